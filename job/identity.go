@@ -21,7 +21,7 @@ var keysOutsideIdentity = []string{
 	"probes",
 	"nodes", "min_nodes", "max_nodes", "algorithm", "store", "save_steps", "save_minutes", "save_total_limit",
 	"save_dtype", "logging_steps", "output_dir", "baseline", "cpu_threads", "metric_for_best_model", "pause_after",
-	"watch", "watch_points", "watch_tokens", "watch_limit", "threshold",
+	"watch", "watch_points", "watch_tokens", "watch_limit", "threshold", "device_kind",
 }
 
 // IsInIdentity reports whether a key of a recipe can change the trained weights.

@@ -72,7 +72,7 @@ func TestParseReadsEveryKey(t *testing.T) {
 		Compression: "q16", Algorithm: "ring", EvalSteps: 50, EvalExamples: 128, MetricForBestModel: "macro_f1",
 		MaxLossIncrease: 0.3, Threshold: 0.3, Watch: "old.csv", WatchPoints: 5, WatchTokens: 900, WatchLimit: 0.2,
 		SaveSteps: 25, SaveMinutes: 2.5, SaveTotalLimit: 2, SaveDtype: "float32", LoggingSteps: 10,
-		OutputDir: "out", Store: "store", Nodes: 3, MinNodes: 2, MaxNodes: 4, Mixed: true, CPUThreads: 2,
+		OutputDir: "out", Store: "store", Nodes: 3, MinNodes: 2, MaxNodes: 4, DeviceKind: "A10G", Mixed: true, CPUThreads: 2,
 	}
 	if !reflect.DeepEqual(s, want) {
 		t.Errorf("Parse = %+v\nwant    %+v", s, want)

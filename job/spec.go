@@ -305,11 +305,14 @@ type Spec struct {
 	// Nodes is the number of nodes that training waits for before it starts. A cluster ignores it, and uses up to
 	// MaxNodes. Default: 1.
 	Nodes int `json:"nodes" yaml:"nodes"`
-	// MinNodes is the number of nodes that is enough to start, after waiting ten seconds for more, or five minutes for nodes
-	// that are still preparing. Default: 1.
+	// MinNodes is the minimum number of nodes. That many are enough to start, after waiting ten seconds for more, or five
+	// minutes for nodes that are still preparing. With fewer, the job saves a checkpoint and waits. Default: 1.
 	MinNodes int `json:"min_nodes" yaml:"min_nodes"`
 	// MaxNodes is the maximum number of nodes. Default: 0, as many as there are lanes.
 	MaxNodes int `json:"max_nodes" yaml:"max_nodes"`
+	// DeviceKind restricts the job to machines whose kind, as carillon nodes shows it, has these words: for example A10G,
+	// cuda or cpu. Default: none, the kind with the most GPUs.
+	DeviceKind string `json:"device_kind,omitempty" yaml:"device_kind"`
 	// Mixed allows nodes on different hardware, whose results differ in some bits, to train
 	// together, or to resume a job. If that happens, the result says that it is not reproducible.
 	// (For mixed precision, set BF16.)

@@ -160,11 +160,11 @@ func (f *fleet) supervise(s leader.Status) error {
 }
 
 func (f *fleet) superviseNodes(s leader.Status) error {
-	running := false
+	running := 0
 	for i, p := range f.nodes {
 		if p.Running() {
 			p.sampleMemory()
-			running = true
+			running++
 			continue
 		}
 		if p.ExitStatus() == node.RestartStatus && !s.Ending {
@@ -175,7 +175,7 @@ func (f *fleet) superviseNodes(s leader.Status) error {
 			}
 			next.peakBytes = p.peakBytes
 			f.nodes[i] = next
-			running = true
+			running++
 			continue
 		}
 		p.missing++ // reported the second time: the status may be older than its end
@@ -184,7 +184,10 @@ func (f *fleet) superviseNodes(s leader.Status) error {
 			f.t.env.Note(fmt.Sprintf("%s has ended: %v (log: %s)", p.Name, p.Err(), p.log))
 		}
 	}
-	if running || s.Ending || f.lastRunning.IsZero() {
+	if s.Roster.Waits && s.SavedStep >= s.Step && s.End == nil && running > 0 && running < f.t.spec.MinNodes {
+		return f.withExitErrors(fmt.Errorf("fewer nodes than min_nodes (%d) are left; step %d is saved", f.t.spec.MinNodes, s.SavedStep))
+	}
+	if running > 0 || s.Ending || f.lastRunning.IsZero() {
 		f.lastRunning = time.Now()
 	}
 	if time.Since(f.lastRunning) > endTimeout {

@@ -97,6 +97,7 @@ func (m *member) config(spec job.Spec, data *shard.Set, start train.State) train
 	return train.Config{
 		Job: "j", Self: m.id, Spec: spec, Steps: uint64(spec.MaxSteps), Identity: "same", Params: paramsOf(m.session), Start: copyOf(start),
 		Model: m, Data: data, Sampler: shard.SamplerOf(spec), Links: m, Reporter: m, Saver: m, Log: slog.New(slog.DiscardHandler),
+		Test: func() error { return nil },
 		Restore: func(context.Context, train.State, func()) (train.State, error) {
 			return train.State{}, errors.New("nothing is restored here")
 		},

@@ -16,7 +16,7 @@ func (t *Trainer) upload() error {
 	}
 	w, err := t.cfg.Model.Upload(t.state.W)
 	if err != nil {
-		return fatal(fmt.Errorf("copy the parameters of step %d to the device: %w", t.state.Step, err))
+		return fatal(modelError(fmt.Errorf("copy the parameters of step %d to the device: %w", t.state.Step, err)))
 	}
 	t.locked(func() { t.state.W = w })
 	t.server.publish(t.state, t.stateHash, nil)
@@ -27,7 +27,7 @@ func (t *Trainer) upload() error {
 	p := t.cfg.Params[int(t.state.Step/readBackEvery)%len(t.cfg.Params)]
 	onDevice, err := t.cfg.Model.ReadBack(p.Name)
 	if err != nil {
-		return fatal(fmt.Errorf("read %s back from the device: %w", p.Name, err))
+		return fatal(modelError(fmt.Errorf("read %s back from the device: %w", p.Name, err)))
 	}
 	return fatal(sameBits(p.Name, onDevice, t.state.W[p.Offset:p.Offset+p.Size]))
 }
@@ -36,8 +36,8 @@ func (t *Trainer) upload() error {
 func sameBits(name string, got, want []float32) error {
 	for i := range want {
 		if i >= len(got) || math.Float32bits(got[i]) != math.Float32bits(want[i]) {
-			return fmt.Errorf("%s: the device's copy differs from the host's at element %d of %d: this machine has bad memory",
-				name, i, len(want))
+			return fmt.Errorf("%w: the device's copy of %s differs from the host's at element %d of %d, so one has bad memory",
+				ErrWrongResults, name, i, len(want))
 		}
 	}
 	return nil

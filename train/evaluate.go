@@ -17,6 +17,7 @@ func (t *Trainer) evaluate(ctx context.Context, mesh Mesh, lanes []int) error {
 	if !t.evaluationDue() {
 		return nil
 	}
+	t.noteWork(t.state.Step)
 	counters, err := t.evaluateLanes(ctx, lanes)
 	if err != nil {
 		return err
@@ -27,7 +28,7 @@ func (t *Trainer) evaluate(ctx context.Context, mesh Mesh, lanes []int) error {
 		}
 	}
 	mesh.Begin(t.state.Step, evaluationRound)
-	sumCtx, cancel := t.untilStalled(ctx, laneTimeout)
+	sumCtx, cancel := t.untilStalled(ctx, memberTimeout)
 	defer cancel()
 	if counters, err = allreduce.SumCounters(sumCtx, mesh, counters); err != nil {
 		return err

@@ -46,7 +46,7 @@ func (t *Trainer) reportFailure(ctx context.Context, err error) error {
 		return cause // Run's own context has ended
 	}
 	t.mu.Lock()
-	t.rosters.failed = true
+	t.rosters.failed, t.rosters.stalled = true, errors.Is(err, allreduce.ErrStalled)
 	for _, id := range allreduce.Suspects(err) {
 		t.addSuspect(id)
 	}

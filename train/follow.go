@@ -47,6 +47,9 @@ func (t *Trainer) follow(ctx context.Context, r roster.Roster) (started bool, _ 
 		if t.superseded(r) {
 			return false, nil
 		}
+		if err := t.testIfDue(); err != nil {
+			return false, err
+		}
 		changed := t.changedChan()
 		mine := t.hello(r.Number)
 		asked := time.Now()

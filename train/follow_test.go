@@ -269,7 +269,7 @@ func TestStrangersAreNotHeard(t *testing.T) {
 func TestStatusDuringAnUpdate(t *testing.T) {
 	const n = 1 << 23
 	s := newSystem(t)
-	start := State{W: make([]float32, n), M: make([]float32, n), V: make([]float32, n)}
+	start := State{W: make([]float32, n), M: make([]float32, n), V: make([]float32, n), Digest: [32]byte{1}}
 	m := &member{s: s, Process: s.net.Start("n1", "n1")}
 	tr, err := New(Config{Spec: s.spec, Steps: 12, Start: start, Data: s.data, Links: m, Saver: m})
 	if err != nil {

@@ -20,6 +20,7 @@ type laneGradient struct {
 	onDevice         DeviceGradient      // with a Rounder, in place of grad, until the lanes are added up
 	loss             float32             // summed likewise
 	tokens, examples int64
+	padded           int // tokens of its batch, with padding
 }
 
 // laneCache holds the lane gradients of one step. If the sum fails and the next roster
@@ -118,6 +119,7 @@ func (t *Trainer) forward(l *laneGradient, step uint64) error {
 	var batch shard.Batch
 	t.cfg.Data.Batch(&batch, t.cfg.Sampler, step, l.lane)
 	l.examples, l.tokens = int64(batch.Real), batch.Predicted()
+	l.padded = batch.Rows * rowLength(&batch)
 	if l.examples > 0 {
 		backward, err := t.cfg.Model.Start(&batch, job.NewRandomKey(t.cfg.Spec.Seed, job.ForDropout, step, uint64(l.lane)))
 		if err != nil {
@@ -136,6 +138,14 @@ func (l *laneGradient) close() error {
 	}
 	defer func() { l.backward = nil }()
 	return l.backward.Close()
+}
+
+// freeDevice frees the gradient that the lane has on the device, if any.
+func (l *laneGradient) freeDevice() {
+	if l.onDevice != nil {
+		_ = l.onDevice.Close() // its numbers are not needed
+		l.onDevice = nil
+	}
 }
 
 // maxExponents sets dst to the largest exponents of the lanes.
@@ -194,12 +204,13 @@ func (c *laneCache) keepOnly(step uint64, lanes []int) (all []*laneGradient) {
 	return all
 }
 
+// hasStarted reports whether a lane of a step has been computed already, wholly or in part.
+func (c *laneCache) hasStarted(step uint64) bool { return c.step == step && len(c.gradients) > 0 }
+
 func (c *laneCache) evict(lane int) {
 	l := c.gradients[lane]
 	_ = l.close() // its numbers are not needed
-	if l.onDevice != nil {
-		_ = l.onDevice.Close()
-	}
+	l.freeDevice()
 	c.free = append(c.free, l.grad)
 	delete(c.gradients, lane)
 }

@@ -2,8 +2,10 @@ package train
 
 import (
 	"errors"
+	"fmt"
 
 	"carillon/allreduce"
+	"carillon/internal/errcode"
 	"carillon/job"
 	"carillon/shard"
 )
@@ -55,10 +57,16 @@ type DeviceGradient interface {
 // others. The step is then repeated on a new roster. All their other errors end the node.
 var ErrDeviceLost = errors.New("a device has failed")
 
+// ErrDeviceFailed is in the chain of Run's error if the last device has returned an error. Another machine may not.
+var ErrDeviceFailed = errcode.New(errcode.DeviceFailed, "the device has failed")
+
 // modelError marks an error of the Model as fatal, unless repeating the step can help.
 func modelError(err error) error {
-	if errors.Is(err, ErrDeviceLost) {
+	switch {
+	case err == nil || errors.Is(err, ErrDeviceLost):
 		return err
+	case errcode.Of(err) == "":
+		return fatal(fmt.Errorf("%w: %w", ErrDeviceFailed, err))
 	}
 	return fatal(err)
 }

@@ -13,6 +13,7 @@ type orderState struct {
 	last          Orders           // as they came
 	stop, stopped bool             // this node has to stop, and has done so
 	saveFrom      uint64           // rank 0 has to announce a checkpoint of this step or a later one
+	testThrough   uint64           // a checkpoint of this step waits for the test batch
 	final         uint64           // the job's last step
 	saved         uint64           // step of the newest checkpoint
 	released      bool             // this node has left
@@ -27,16 +28,17 @@ type orderState struct {
 	lastAsked     job.RosterNumber // the last roster that this node asked the coordinators for
 }
 
-// Orders are what the coordinators want from a node. All but Follow stay in force: a later
+// Orders are what the coordinators want from a node. All but Follow and TestThrough stay in force: a later
 // false does not take them back.
 type Orders struct {
-	Stop     bool   // drop the step or the evaluation, and save the last finished state
-	SaveFrom uint64 // save a checkpoint of this step, or of the next one that begins
-	Saved    uint64 // step of the newest checkpoint that lacks no evaluation
-	Final    uint64 // the job's last step, which early stopping lowers; 0: unchanged
-	Released bool   // this node has left: it may exit
-	Follow   bool   // keep up with the members' steps, so that this node can join; false takes it back
-	WarmFor  uint64 // drills: the joiner that is to join after this step has compiled
+	Stop        bool   // drop the step or the evaluation, and save the last finished state
+	SaveFrom    uint64 // save a checkpoint of this step, or of the next one that begins
+	TestThrough uint64 // run the test batch, if this node has computed for this step or an earlier one since the last time
+	Saved       uint64 // step of the newest checkpoint that lacks no evaluation
+	Final       uint64 // the job's last step, which early stopping lowers; 0: unchanged
+	Released    bool   // this node has left: it may exit
+	Follow      bool   // keep up with the members' steps, so that this node can join; false takes it back
+	WarmFor     uint64 // drills: the joiner that is to join after this step has compiled
 }
 
 // SetOrders passes the leader's orders to the trainer. Only rank 0 acts on SaveFrom: it
@@ -50,6 +52,7 @@ func (t *Trainer) SetOrders(o Orders) {
 	t.orders.last = o
 	t.orders.stop = t.orders.stop || o.Stop
 	t.orders.saveFrom = max(t.orders.saveFrom, o.SaveFrom)
+	t.orders.testThrough = o.TestThrough
 	t.orders.final = min(t.orders.final, cmp.Or(o.Final, t.orders.final))
 	t.orders.released = t.orders.released || o.Released
 	t.orders.follow = o.Follow

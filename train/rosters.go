@@ -19,6 +19,7 @@ type rosterState struct {
 	cancelRoster  context.CancelCauseFunc // ends work on current; nil if there is none
 	synchronized  bool                    // all members of current had the same state, and train
 	failed        bool                    // a sum of current failed on this node
+	stalled       bool                    // it failed because the suspects made no progress
 	suspects      []job.NodeID            // members that this node suspects
 	following     Following
 }
@@ -26,22 +27,26 @@ type rosterState struct {
 // setCurrent makes r the current roster, on which nothing has failed yet.
 func (s *rosterState) setCurrent(r roster.Roster) {
 	s.current = r
-	s.failed = false
+	s.failed, s.stalled = false, false
 	s.suspects = nil
 	s.pendingSwitch = job.RosterNumber{}
 }
 
 // Status is what a node reports in its heartbeats.
 type Status struct {
-	Roster   job.RosterNumber
-	Step     uint64
-	Digest   [32]byte
-	Failed   bool            // a sum of Roster failed on this node
-	Suspects []job.NodeID    // the members that it suspects
-	Finished bool            // the job's last step is done, evaluated and given to the Saver
-	Stopped  bool            // on an order; Step is its last one, and is given to the Saver
-	Holding  uint64          // drills: rank 0 waits after this step for a joiner
-	Eval     checkpoint.Eval // the last finished evaluation
+	Roster     job.RosterNumber
+	Step       uint64
+	Digest     [32]byte
+	Failed     bool            // a sum of Roster failed on this node
+	Stalled    bool            // because the suspects made no progress
+	Suspects   []job.NodeID    // the members that it suspects
+	Finished   bool            // the job's last step is done, evaluated and given to the Saver
+	AwaitsSave bool            // the job cannot continue until the checkpoint of Step is stored
+	Untested   uint64          // the first step that it has computed for since its devices passed their test; 0: none
+	Pace       roster.Pace     // zero: not measured yet
+	Stopped    bool            // on an order; Step is its last one, and is given to the Saver
+	Holding    uint64          // drills: rank 0 waits after this step for a joiner
+	Eval       checkpoint.Eval // the last finished evaluation
 
 	Activity  string    // the text of its Activity
 	Following Following // if this node is not a member
@@ -52,17 +57,21 @@ func (t *Trainer) Status() Status {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return Status{
-		Roster:    t.rosters.current.Number,
-		Step:      t.state.Step,
-		Digest:    t.state.Digest,
-		Failed:    t.rosters.failed,
-		Suspects:  slices.Clone(t.rosters.suspects),
-		Finished:  t.state.Step >= t.orders.final && max(t.orders.savedLocally, t.orders.saved) >= t.orders.final,
-		Stopped:   t.orders.stopped,
-		Holding:   t.orders.holding,
-		Eval:      t.orders.lastEval,
-		Activity:  t.activity.String(),
-		Following: t.rosters.following,
+		Roster:     t.rosters.current.Number,
+		Step:       t.state.Step,
+		Digest:     t.state.Digest,
+		Failed:     t.rosters.failed,
+		Suspects:   slices.Clone(t.rosters.suspects),
+		Finished:   t.state.Step >= t.orders.final && max(t.orders.savedLocally, t.orders.saved) >= t.orders.final,
+		Stalled:    t.rosters.stalled,
+		AwaitsSave: t.orders.savedLocally == t.state.Step && t.orders.saved < t.state.Step && t.isNeeded(),
+		Untested:   t.untested,
+		Pace:       t.pace,
+		Stopped:    t.orders.stopped,
+		Holding:    t.orders.holding,
+		Eval:       t.orders.lastEval,
+		Activity:   t.activity.String(),
+		Following:  t.rosters.following,
 	}
 }
 
@@ -73,6 +82,9 @@ func (t *Trainer) Offer(r roster.Roster) {
 	defer t.mu.Unlock()
 	if !t.rosters.current.Number.Less(r.Number) {
 		return
+	}
+	if r.Has(t.cfg.Self) { // the roster may be faster than the orders
+		t.orders.saved = max(t.orders.saved, r.Saved)
 	}
 	if r.Kind == roster.Planned {
 		if t.rosters.planned.Number.Less(r.Number) {
@@ -109,7 +121,7 @@ func (t *Trainer) abortRoster(cause error) {
 func (t *Trainer) nextRoster(ctx context.Context) (roster.Roster, error) {
 	for {
 		var r roster.Roster
-		err := t.await(ctx, func() bool {
+		err := t.awaitAsSpare(ctx, func() bool {
 			var over bool
 			r, over = t.pickRoster()
 			return over || !r.Number.IsZero()

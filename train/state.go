@@ -17,6 +17,7 @@ type State struct {
 	Digest  [32]byte
 
 	// These are set only for a checkpoint, and by one.
+	Hashes  checkpoint.Hashes
 	Eval    *checkpoint.Eval // this state's evaluation; nil: it has none
 	EvalDue bool             // its evaluation has not finished
 }

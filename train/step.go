@@ -11,9 +11,9 @@ import (
 	"carillon/train/roster"
 )
 
-// laneTimeout is how long a node may compute a lane's gradient. A dead node is noticed by its
-// broken connection or its missing heartbeats; this is for one that lives, but hangs.
-const laneTimeout = 10 * time.Minute
+// memberTimeout is how long a node waits for members that report no progress. A dead one is noticed by its broken connection
+// or its missing heartbeats, and one whose device hangs says so itself. This is for one whose host hangs.
+const memberTimeout = 10 * time.Minute
 
 // step runs one optimizer update on roster r and returns rank 0's directive.
 //
@@ -25,7 +25,10 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directi
 	sentBefore := mesh.BytesSent()
 	sumSeconds := 0.0
 	done := t.state.Step // steps done so far; random numbers use it, too
-	u := t.updater
+	u, self := t.updater, r.Members[mesh.Rank()]
+	var watch stopwatch
+	prepared := t.lanes.hasStarted(done)
+	t.noteWork(done + 1)
 	defer t.lanes.endStep(t.reusesLanes())
 	total := u.newSum(done+1, u.reserve(t.server.sumMemory(done+1, mesh.Size() == 1)))
 
@@ -36,7 +39,7 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directi
 	defer summing.stop()
 	for part := u.parts() - 1; part >= 0; part-- {
 		// 1. Compute the gradient of each of this node's lanes, [size of the part]float32, a lane on each core or device.
-		lanes, counters, err := t.gradients(ctx, done, r.Members[mesh.Rank()].Lanes, part)
+		lanes, counters, err := t.timedGradients(ctx, &watch, done, self.Lanes, part)
 		sumStart := time.Now()
 		if err := summing.wait(err); err != nil {
 			return Directive{}, err
@@ -77,9 +80,18 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directi
 		rec.BytesSent = mesh.BytesSent() - sentBefore
 		rec.Roster, rec.Nodes = r.Number, mesh.Size()
 		t.applyDirective(directive, rec)
-		return t.upload()
+		return nil
 	})
-	return directive, err
+	if err != nil {
+		return Directive{}, err
+	}
+	if !prepared {
+		t.notePace(self, watch)
+	}
+	if watch.lanes > 0 {
+		t.watchdog.Calibrate()
+	}
+	return directive, t.upload()
 }
 
 // sumOfNodes adds up a part's integers of all nodes, and adds the result to total.
@@ -103,7 +115,7 @@ func (t *Trainer) sumOfNodes(
 // agree replaces exps by the largest exponents of all nodes. It returns the sum of their
 // counters, and rank 0's directive.
 func (t *Trainer) agree(ctx context.Context, mesh Mesh, exps []byte, counters allreduce.Counters) (allreduce.Counters, Directive, error) {
-	ctx, cancel := t.untilStalled(ctx, laneTimeout) // the others may still compute
+	ctx, cancel := t.untilStalled(ctx, memberTimeout) // the others may still compute
 	defer cancel()
 	counters, announced, err := allreduce.Agree(ctx, mesh, exps, counters, t.directive().encode())
 	if err != nil {
@@ -126,8 +138,8 @@ func (t *Trainer) optimizerStep(g *gradientSum) (Record, error) {
 		Epoch:        t.epoch(s.Step + 1),
 		LearningRate: t.updater.schedule.At(s.Step, t.cfg.Steps),
 	}}
-	newDigest := checkpoint.NextDigest(s.Digest, g.canonical) // hashes the sum during the update
-	stateHash, err := t.updater.updateState(s, g)             // this line changes the weights
+	newDigest := checkpoint.NextDigest(s.Digest, g.canonical)  // hashes the sum during the update
+	stateHash, err := t.updater.updateState(s, t.stateHash, g) // this line changes the weights
 	digest := newDigest(stateHash)
 	if err != nil {
 		return Record{}, err

@@ -11,7 +11,7 @@ import (
 	"carillon/checkpoint"
 )
 
-// The hash is that of the updated state, and each element is updated once, on any number of
+// The hashes are those of the state before and after, and each element is updated once, on any number of
 // cores.
 func TestUpdateAndHash(t *testing.T) {
 	for _, size := range []int{0, 5, 2*checkpoint.HashBlock + 5} {
@@ -19,8 +19,9 @@ func TestUpdateAndHash(t *testing.T) {
 			t.Run(fmt.Sprintf("%d parameters on %d cores", size, cores), func(t *testing.T) {
 				defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(cores))
 				s := State{W: make([]float32, size), M: make([]float32, size), V: make([]float32, size)}
-				h := checkpoint.NewStateHasher(s.W, s.M, s.V)
-				change := updateAndHash(h, size)
+				before := checkpoint.StateHash(s.W, s.M, s.V)
+				old, h := checkpoint.NewStateHasher(s.W, s.M, s.V), checkpoint.NewStateHasher(s.W, s.M, s.V)
+				change := updateAndHash(old, h, size)
 				for _, r := range [][2]int{{0, size / 3}, {size / 3, size/3 + size/100}, {size/3 + size/100, size}} {
 					change(r[0], r[1], func(from, to int) {
 						for i := from; i < to; i++ {
@@ -36,8 +37,8 @@ func TestUpdateAndHash(t *testing.T) {
 						t.Fatalf("element %d is %v, %v, %v; want one update", i, s.W[i], s.M[i], s.V[i])
 					}
 				}
-				if want := checkpoint.StateHash(s.W, s.M, s.V); hash != want {
-					t.Errorf("hash %x, want %x", hash, want)
+				if want := checkpoint.StateHash(s.W, s.M, s.V); hash != want || old.Sum() != before {
+					t.Errorf("hashes %x and %x, want %x and %x", old.Sum(), hash, before, want)
 				}
 			})
 		}

@@ -54,14 +54,8 @@ func (t *Trainer) stopOnOrder(ctx context.Context, drop context.CancelCauseFunc)
 	defer func() { <-t.stateLock }()
 	t.mu.Lock()
 	r := t.rosters.current
-	unsaved := t.state.Step > t.orders.saved
 	t.mu.Unlock()
-	if r.Has(t.cfg.Self) {
-		t.report()
-	}
-	if unsaved {
-		err = t.save(r.Rank(t.cfg.Self), len(r.Members), true)
-	}
+	err = t.saveUnsaved(r.Rank(t.cfg.Self), len(r.Members))
 	t.locked(func() { t.orders.stopped = true })
 	t.cfg.Log.Info("stopped", job.LogAt, t.at(r))
 	t.cfg.Reporter.Changed()

@@ -183,26 +183,33 @@ func (u *updater) readMean(g *gradientSum, part int) error {
 	return u.addMean(g, part, sum, exps)
 }
 
-// updateState updates s with a sum, and returns the hash of its vectors.
-func (u *updater) updateState(s *State, g *gradientSum) ([32]byte, error) {
-	h := checkpoint.NewStateHasher(s.W, s.M, s.V)
-	err := u.apply(s, g, updateAndHash(h, len(s.W)))
-	return h.Sum(), err
+// updateState updates s with a sum, and returns the hash of its vectors. They must have had the hash before, or a bit has
+// flipped since the last update (docs/internals/protocol.md#a-node-checks-its-own-state).
+func (u *updater) updateState(s *State, before [32]byte, g *gradientSum) ([32]byte, error) {
+	old, next := checkpoint.NewStateHasher(s.W, s.M, s.V), checkpoint.NewStateHasher(s.W, s.M, s.V)
+	err := u.apply(s, g, updateAndHash(old, next, len(s.W)))
+	if err == nil && old.Sum() != before {
+		err = badMemory(s.Step)
+	}
+	return next.Sum(), err
 }
 
 // updateAndHash returns a function that updates one range after the other of vectors of a size, and
-// hashes them block by block, on all cores. A block is hashed while it is still in the cache, so a
-// large state is read from memory once instead of twice.
-func updateAndHash(h *checkpoint.StateHasher, size int) func(from, to int, update func(from, to int)) {
+// hashes them block by block before and after, on all cores. A block is hashed while it is still in the cache, so a
+// large state is read from memory only once.
+func updateAndHash(old, next *checkpoint.StateHasher, size int) func(from, to int, update func(from, to int)) {
 	const block = checkpoint.HashBlock
 	return func(from, to int, update func(from, to int)) {
 		first, end := from/block, (to+block-1)/block
 		parallel.Chunks(end-first, 1, func(i, _ int) {
 			blockFrom := (first + i) * block
 			blockTo := min(blockFrom+block, size)
+			if blockFrom >= from { // else the range before has begun with this block
+				old.HashRange(blockFrom, blockTo)
+			}
 			update(max(from, blockFrom), min(to, blockTo))
 			if blockTo <= to { // else the next range continues with this block
-				h.HashRange(blockFrom, blockTo)
+				next.HashRange(blockFrom, blockTo)
 			}
 		})
 	}

@@ -22,9 +22,8 @@ const (
 
 const (
 	// stallTimeout is how long the members may make no progress towards the same state. There
-	// is no limit for all of it, because a large state takes long on a slow network. A member
-	// may still be computing a gradient, which cannot be interrupted. A dead one is noticed
-	// earlier, by its missing heartbeats.
+	// is no limit for all of it, because a large state takes long on a slow network. A dead member
+	// is noticed earlier, by its missing heartbeats.
 	stallTimeout = time.Minute
 	// requestTimeout is for one request to one member.
 	requestTimeout = 5 * time.Second
@@ -42,6 +41,11 @@ func (t *Trainer) synchronize(ctx context.Context, r roster.Roster) error {
 		changed := t.changedChan()
 		mine := t.hello(r.Number)
 		others, _ := t.exchangeHellos(ctx, r, requestTimeout)
+		if cause := context.Cause(ctx); errors.Is(cause, allreduce.ErrStalled) {
+			return blameStall(mine, r, before) // the last hellos that could be answered
+		} else if cause != nil {
+			return cause
+		}
 		if !slices.Equal(others, before) {
 			t.news.Add(1)
 			before = others
@@ -54,20 +58,15 @@ func (t *Trainer) synchronize(ctx context.Context, r roster.Roster) error {
 			return nil
 		}
 		more := false
-		if next == syncPrepare {
+		if next == syncPrepare && !r.Waits {
 			more, err = t.prepare(ctx, r.Members[r.Rank(t.cfg.Self)].Lanes)
 		} else {
 			err = t.getState(ctx, r, next, others)
 		}
-		if cause := context.Cause(ctx); errors.Is(cause, allreduce.ErrStalled) {
-			return blameStall(mine, r, others)
-		} else if cause != nil {
-			return cause
-		}
 		if isFatal(err) {
 			return err
 		}
-		if err != nil {
+		if err != nil && ctx.Err() == nil {
 			t.cfg.Log.Warn("catching up", job.LogAt, t.at(r), "error", err)
 		}
 		if err != nil || next == syncWait || next == syncPrepare && !more {

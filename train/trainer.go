@@ -19,6 +19,8 @@
 // they missed, or the full state. If it succeeded on none, the next roster repeats the
 // step. Its result does not depend on which nodes compute it.
 //
+// A device that fails, hangs (package watchdog) or computes wrongly (selftest.go) ends Run.
+//
 // # Who decides
 //
 // The coordinators' leader decides who is in a roster (package roster), and Offer passes
@@ -45,6 +47,7 @@ import (
 	"carillon/job"
 	"carillon/shard"
 	"carillon/train/roster"
+	"carillon/train/watchdog"
 )
 
 // Mesh connects this node with the other members of one roster.
@@ -119,7 +122,12 @@ type Config struct {
 	Limits Limits // optional
 	Start  State  // initial, from a checkpoint, or Empty for a node that joins; the Trainer changes it in place
 
-	Model    Model
+	Model Model
+	// Test runs a test batch on each device of the Model, whatever the parameters are. It returns ErrWrongResults if a
+	// device's result has changed.
+	Test      func() error
+	Compiling func() bool // reports whether the Model compiles a program now; optional
+
 	Data     *shard.Set
 	Sampler  shard.Sampler
 	Links    Links
@@ -156,6 +164,8 @@ type Trainer struct {
 	stateLock chan struct{} // full while the state changes, or is given to the Saver
 	onDevice  [32]byte      // digest of the state whose parameters the device has
 	work      atomic.Uint64 // rises with each piece of data that comes, and each lane: the others wait as long as it does
+	watchdog  *watchdog.Watchdog
+	meter     paceMeter
 	activity  Activity
 	news      atomic.Uint64 // counts the progress of this node and of others
 
@@ -164,6 +174,8 @@ type Trainer struct {
 	changed   chan struct{}        // closed and replaced by wake
 	state     State                // its vectors change only while the server is paused
 	stateHash [32]byte             // checkpoint.StateHash of state
+	untested  uint64               // the first step that this node has computed for since its last test; 0: none
+	pace      roster.Pace          // the last measurement
 	hellos    map[job.NodeID]Hello // the last hello of each node
 	rosters   rosterState
 	orders    orderState
@@ -187,6 +199,7 @@ func New(cfg Config) (*Trainer, error) {
 		changed:   make(chan struct{}),
 		hellos:    map[job.NodeID]Hello{},
 	}
+	t.watchDevices()
 	t.fetcher = &fetcher{
 		links: cfg.Links, updater: u, work: &t.work, activity: &t.activity, sliceSize: cmp.Or(cfg.Limits.SliceSize, maxSlice),
 	}
@@ -204,6 +217,15 @@ func New(cfg Config) (*Trainer, error) {
 	return t, nil
 }
 
+// watchDevices puts the Model under a watchdog. A call within its limit counts as progress, so the others wait for it.
+func (t *Trainer) watchDevices() {
+	t.watchdog = &watchdog.Watchdog{Compiling: t.cfg.Compiling, Waiting: func() { t.work.Add(1) }}
+	t.cfg.Model = watchedModel{t.cfg.Model, t.watchdog}
+	if t.cfg.Rounder != nil {
+		t.cfg.Rounder = watchedRounder{t.cfg.Rounder, t.watchdog}
+	}
+}
+
 // Run trains on one roster after another. It returns nil when the job's last step is saved, or
 // when this node has left and was released. After an order to stop it saves, and stays for the
 // leader's requests until ctx ends. It returns an error when ctx ends, or after an error that a
@@ -212,7 +234,7 @@ func (t *Trainer) Run(ctx context.Context) error {
 	work, drop := context.WithCancelCause(ctx)
 	var stopper errgroup.Group
 	stopper.Go(func() error { return t.stopOnOrder(work, drop) })
-	err := t.runRosters(work)
+	err := t.afterFailure(t.runRosters(work))
 	if !errors.Is(err, errStopped) {
 		drop(errDone)
 	}
@@ -280,6 +302,9 @@ func (t *Trainer) runSteps(ctx context.Context, mesh Mesh, r roster.Roster) erro
 		if t.finished() || !directive.Switch.IsZero() {
 			t.setPendingSwitch(directive.Switch)
 			return nil
+		}
+		if r.Waits {
+			return t.withState(func() error { return t.saveUnsaved(mesh.Rank(), mesh.Size()) })
 		}
 		if err := t.awaitSaved(ctx); err != nil {
 			return t.reportFailure(ctx, err)

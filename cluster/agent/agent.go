@@ -3,7 +3,7 @@
 //
 // # How
 //
-// The agent sends heartbeats without a job to the coordinators. The replies name the current
+// The agent opens and tests its devices, and sends heartbeats without a job to the coordinators. The replies name the current
 // job; the agent starts a child process for each device, and waits until they end with the
 // job. The children use the machine's certificate.
 //
@@ -56,6 +56,7 @@ type Config struct {
 	Advertise    string    // host at which other nodes reach this machine; "": detected
 	ViaHub       bool      // do not listen: other nodes reach this machine through a coordinator
 	Devices      []Device
+	MaxFailing   time.Duration   // see SupervisorConfig
 	Backend      backend.Options // Name is taken from Devices
 	Command      []string        // this program: executable and arguments before the subcommand
 	Cloud        spot.Cloud
@@ -100,6 +101,7 @@ func Run(ctx context.Context, cfg Config, leave <-chan string) error {
 	}
 	a.supervisor = NewSupervisor(SupervisorConfig{
 		ID: a.id, Devices: a.deviceNames(), SendHeartbeat: a.sendHeartbeat, RunNode: a.runNode, TrimCache: a.trimCache, Log: a.log,
+		OpenDevices: a.openDevices, MaxFailing: cfg.MaxFailing,
 	})
 	unlock, err := a.lock()
 	if err != nil {
@@ -119,8 +121,7 @@ func Run(ctx context.Context, cfg Config, leave <-chan string) error {
 	go a.renewLoop(ctx)
 	a.lastAnswered = time.Now()
 	a.log.Info("waiting for a job", "machine", cfg.Name, "devices", a.deviceNames(), "coordinators", strings.Join(a.coordinators(), ","))
-	a.supervisor.Run(ctx)
-	return nil
+	return a.supervisor.Run(ctx)
 }
 
 // lock makes sure that no other agent uses the directory, and writes the PID file.

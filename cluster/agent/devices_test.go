@@ -1,26 +1,37 @@
 package agent
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
 	"testing"
 )
 
-func TestDevices(t *testing.T) {
-	dev := t.TempDir()
-	for _, name := range []string{"nvidia0", "nvidia1", "nvidiactl", "null"} {
-		if err := os.WriteFile(filepath.Join(dev, name), nil, 0o644); err != nil {
+// rootWith returns a folder with some files.
+func rootWith(t *testing.T, files map[string]string) string {
+	root := t.TempDir()
+	for name, text := range files {
+		path := filepath.Join(root, name)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o644)); err != nil {
 			t.Fatal(err)
 		}
 	}
+	return root
+}
+
+func TestDevices(t *testing.T) {
+	dev := rootWith(t, map[string]string{"dev/nvidia3": "", "dev/nvidiactl": ""}) // a container with its host's fourth GPU
+	noDriver := rootWith(t, map[string]string{"sys/bus/pci/devices/1/vendor": "0x10de\n", "sys/bus/pci/devices/1/class": "0x030200\n"})
 	none := t.TempDir()
 	for _, tt := range []struct {
 		text, dev, visible string // visible "-": not set
 		want               []string
 	}{
-		{"all", dev, "-", []string{"cuda:0,1 0,1"}},
-		{"all", dev, "3,GPU-ab", []string{"cuda:3,GPU-ab 3,GPU-ab"}},
+		{"all", dev, "-", []string{"cuda "}},
+		{"cuda", dev, "3,GPU-ab", []string{"cuda "}},
+		{"all", noDriver, "-", []string{"cuda "}},
+		{"all", noDriver, "-1", []string{"cpu "}},
 		{"standin:4", dev, "-", []string{"standin:4 "}},
 		{"all", dev, "", []string{"cpu "}},
 		{"all", none, "-", []string{"cpu "}},
@@ -28,7 +39,7 @@ func TestDevices(t *testing.T) {
 		{"cpu:2", dev, "-", []string{"cpu:0 ", "cpu:1 "}},
 		{"go", dev, "-", []string{"go:0 "}},
 		{"tpu", dev, "-", []string{"tpu "}},
-		{"cuda", none, "-", nil}, {"cuda:0,0", dev, "-", nil}, {"cuda:x", dev, "-", nil}, {"cpu:0", dev, "-", nil}, {"gpu", dev, "-", nil},
+		{"cuda:0,0", dev, "-", nil}, {"cuda:x", dev, "-", nil}, {"cpu:0", dev, "-", nil}, {"gpu", dev, "-", nil},
 		{"", dev, "-", nil},
 	} {
 		t.Setenv(visibleGPUs, tt.visible) // restores the old value after the test

@@ -42,10 +42,8 @@ func (a *Agent) startNode(s NodeStart) (*subprocess.Process, error) {
 		return nil, err
 	}
 	d := a.cfg.Devices[s.Device]
-	opts := a.cfg.Backend
-	opts.Name = d.Backend
-	opts.Threads = cmp.Or(spec.CPUThreads, backend.ShareOfCores(len(a.cfg.Devices)))
-	opts.ProberEnv = d.Env
+	opts := a.backendOptions(d)
+	opts.Threads = cmp.Or(spec.CPUThreads, opts.Threads)
 	opts.FlashAttention = spec.FlashAttention
 	choice, err := backend.Choose(s.Leave, opts)
 	if err != nil {
@@ -57,6 +55,13 @@ func (a *Agent) startNode(s NodeStart) (*subprocess.Process, error) {
 		return nil, err
 	}
 	return subprocess.Start(s.Name, slices.Concat(a.cfg.Command, args), append(backend.MallocEnv(), d.Env...), a.out.withPrefix(s.Name))
+}
+
+// backendOptions returns the options that choose a device's backend.
+func (a *Agent) backendOptions(d Device) backend.Options {
+	opts := a.cfg.Backend
+	opts.Name, opts.ProberEnv, opts.Threads = d.Backend, d.Env, backend.ShareOfCores(len(a.cfg.Devices))
+	return opts
 }
 
 // addressArgs returns the flags that say where others reach a device's node.

@@ -1,8 +1,11 @@
 package agent
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -11,12 +14,17 @@ import (
 	"carillon/job"
 )
 
-// SupervisorConfig is what a Supervisor needs. All fields are required.
+// SupervisorConfig is what a Supervisor needs. All fields but MaxFailing are required.
 type SupervisorConfig struct {
 	ID      job.NodeID // the machine's
 	Devices []string   // their names
 	// SendHeartbeat is (*wire.Control).SendHeartbeat.
 	SendHeartbeat func(context.Context, wire.Heartbeat) (wire.HeartbeatReply, error)
+	// OpenDevices tests the devices, and returns what they are.
+	OpenDevices func(context.Context) (Offer, error)
+	// MaxFailing is how long the machine stays while its devices do not open, or the leader finds it at fault.
+	// 0: no limit.
+	MaxFailing time.Duration
 	// RunNode runs a node until it has ended, and kills it when ctx ends. The error is
 	// node.ErrRestart if the node only needs a restart.
 	RunNode func(context.Context, NodeStart) error
@@ -42,8 +50,13 @@ type Supervisor struct {
 	leaving context.Context // ends when the machine must leave
 	leave   context.CancelCauseFunc
 	atRisk  atomic.Bool
-	run     *jobRun // used only by Run; nil between jobs
-	refusal string  // used only by Run; from the leader's last reply
+	opening opening
+
+	// Only Run uses the fields below.
+	run          *jobRun   // nil between jobs
+	refusal      string    // from the leader's last reply
+	failingSince time.Time // zero: it is not failing
+	failure      error     // why it leaves, after MaxFailing
 }
 
 // NewSupervisor returns a Supervisor without a job.
@@ -74,8 +87,13 @@ const (
 )
 
 // Run sends heartbeats and works on the job that the replies name, until the machine has left. When
-// ctx ends, it kills the nodes.
-func (s *Supervisor) Run(ctx context.Context) {
+// ctx ends, it kills the nodes. It returns an error if the machine has left after MaxFailing.
+func (s *Supervisor) Run(ctx context.Context) error {
+	var opener sync.WaitGroup
+	defer opener.Wait()
+	opening, stopOpening := context.WithCancel(ctx)
+	defer stopOpening()
+	opener.Go(func() { s.open(opening) })
 	tick := time.NewTicker(heartbeatInterval)
 	defer tick.Stop()
 	for {
@@ -83,27 +101,41 @@ func (s *Supervisor) Run(ctx context.Context) {
 			s.run = nil
 		}
 		left := s.run == nil && s.leaving.Err() != nil
-		if reply, ok := s.sendHeartbeat(ctx); ok {
+		hb := s.newHeartbeat()
+		reply, ok := s.sendHeartbeat(ctx, hb)
+		if ok && hb.Kind != "" {
 			s.follow(ctx, reply)
 		}
 		if left {
-			return
+			return s.failure
 		}
+		s.noteFailing(hb, reply.Failing || reply.Refused != "" || hb.Kind == "" && hb.Error != "")
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			if s.run != nil {
 				<-s.run.done
 			}
-			return
+			return nil
 		}
 	}
 }
 
-// sendHeartbeat returns the leader's reply, if there is one.
-func (s *Supervisor) sendHeartbeat(ctx context.Context) (wire.HeartbeatReply, bool) {
-	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
-	defer cancel()
+// noteFailing lets a machine leave that has been failing for MaxFailing: it is paid for, and only another one can help.
+func (s *Supervisor) noteFailing(hb wire.Heartbeat, isFailing bool) {
+	switch {
+	case !isFailing || s.cfg.MaxFailing == 0:
+		s.failingSince = time.Time{}
+	case s.failingSince.IsZero():
+		s.failingSince = time.Now()
+	case time.Since(s.failingSince) >= s.cfg.MaxFailing && s.leaving.Err() == nil:
+		why := errcode.New(hb.ErrorCode, cmp.Or(s.refusal, hb.Error))
+		s.failure = fmt.Errorf("this machine has been unable to train for %v: %w", s.cfg.MaxFailing, why)
+		s.Leave(s.failure.Error())
+	}
+}
+
+func (s *Supervisor) newHeartbeat() wire.Heartbeat {
 	hb := wire.Heartbeat{
 		ID:      s.cfg.ID,
 		Name:    s.cfg.ID.Name(),
@@ -112,6 +144,7 @@ func (s *Supervisor) sendHeartbeat(ctx context.Context) (wire.HeartbeatReply, bo
 		AtRisk:  s.atRisk.Load(),
 		Leaving: s.leaving.Err() != nil,
 	}
+	s.opening.report(&hb)
 	switch {
 	case hb.Leaving:
 		hb.State = "leaving"
@@ -121,6 +154,13 @@ func (s *Supervisor) sendHeartbeat(ctx context.Context) (wire.HeartbeatReply, bo
 		hb.FailedStarts = count
 		hb.ErrorCode, hb.Error = errcode.Split(last)
 	}
+	return hb
+}
+
+// sendHeartbeat returns the leader's reply, if there is one.
+func (s *Supervisor) sendHeartbeat(ctx context.Context, hb wire.Heartbeat) (wire.HeartbeatReply, bool) {
+	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
+	defer cancel()
 	reply, err := s.cfg.SendHeartbeat(ctx, hb)
 	if reply.Drain {
 		s.Leave("drained by a user")

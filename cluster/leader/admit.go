@@ -30,7 +30,13 @@ func (v *view) isOutdated(hb wire.Heartbeat) bool {
 
 // refusal returns why a node can never take part in the job, or nil.
 func (v *view) refusal(hb wire.Heartbeat) error {
+	if err := v.leftOutError(hb); err != nil {
+		return err
+	}
 	switch j, first := v.job, v.job.Fingerprint; {
+	case !v.fitsRecipe(hb.Kind):
+		return fmt.Errorf("%s on %s is of the kind %q, and device_kind is %q; change the key, or use another machine",
+			hb.ID, hb.Host, hb.Kind, v.spec.DeviceKind)
 	case hb.Identity != "" && j.Info.Identity != "" && hb.Identity != j.Info.Identity:
 		return fmt.Errorf("%s does not have this job's recipe, base model or data (identity %.16s, expected %.16s); "+
 			"start it with the same ones", hb.ID, hb.Identity, j.Info.Identity)

@@ -31,6 +31,7 @@ type checkpointKey struct {
 type pendingCheckpoint struct {
 	checkpointKey
 	size      int64                    // the state's size in bytes; 0: not known yet
+	hashes    checkpoint.Hashes        // known with size
 	evaluated bool                     // a node has its evaluation, or none is due
 	eval      *checkpoint.Eval         // nil: it has none
 	chunks    map[int]checkpoint.Chunk // the chunks that nodes have stored, by index
@@ -81,7 +82,7 @@ func (p *pendingCheckpoint) add(now time.Time, c wire.StoredChunk) (isNew bool) 
 		if isNew {
 			p.evaluated, p.eval = true, c.Eval
 		}
-		p.size = c.Size
+		p.size, p.hashes = c.Size, c.Hashes
 		return isNew
 	}
 	if old, ok := p.chunks[c.Index]; ok && (!p.lost[c.Index] || old == c.Chunk) {
@@ -108,6 +109,14 @@ func (ps pendingCheckpoints) newest(ok func(*pendingCheckpoint) bool) (best *pen
 	return best
 }
 
+// testThrough returns the newest step whose checkpoint waits for the nodes' test batches, or 0.
+func (ps pendingCheckpoints) testThrough(isUrgent func(step uint64) bool) uint64 {
+	if p := ps.newest(func(p *pendingCheckpoint) bool { return !isUrgent(p.step) }); p != nil {
+		return p.step
+	}
+	return 0
+}
+
 // missing lists the chunks that are not stored yet, once the state's size is known.
 func (p *pendingCheckpoint) missing() (chunks []int) {
 	for i, r := range checkpoint.Ranges(p.size) {
@@ -132,7 +141,7 @@ func (p *pendingCheckpoint) isComplete() bool { return p.size > 0 && len(p.missi
 func (p *pendingCheckpoint) entry() *ledger.Checkpoint {
 	c := &ledger.Checkpoint{
 		Name: checkpoint.Name(p.generation, p.step), Generation: p.generation, Step: p.step, Digest: p.digest, Size: p.size,
-		Eval: p.eval, EvalDue: !p.evaluated,
+		Eval: p.eval, EvalDue: !p.evaluated, Hashes: p.hashes,
 	}
 	for i := range checkpoint.Ranges(p.size) {
 		c.Chunks = append(c.Chunks, p.chunks[i])
@@ -146,7 +155,7 @@ func (v *view) holders(key checkpointKey) (ids []job.NodeID) {
 		return s.Index == wire.FullState && key == checkpointKey{s.Generation, s.Step, s.Digest}
 	}
 	for _, n := range v.nodes {
-		if v.alive(n) && v.speaksForJob(n.heartbeat) && slices.ContainsFunc(n.heartbeat.Chunks, isCopy) {
+		if slices.ContainsFunc(n.heartbeat.Chunks, isCopy) && v.alive(n) && v.speaksForJob(n.heartbeat) {
 			ids = append(ids, n.heartbeat.ID)
 		}
 	}
@@ -157,6 +166,9 @@ func (v *view) holders(key checkpointKey) (ids []job.NodeID) {
 // to have not, or because the store has lost them. They belong to the newest state of which
 // there are holders, who take turns. A lost chunk is requested once after each setLost.
 func (ps pendingCheckpoints) wanted(now time.Time, id job.NodeID, holders func(checkpointKey) []job.NodeID) (step uint64, chunks []int) {
+	if ps.newest(func(p *pendingCheckpoint) bool { return now.Sub(p.idleSince) >= holderTimeout }) == nil {
+		return 0, nil // as for most heartbeats, which should not look at all nodes
+	}
 	p := ps.newest(func(p *pendingCheckpoint) bool { return len(holders(p.checkpointKey)) > 0 })
 	if p == nil || p.size == 0 || now.Sub(p.idleSince) < holderTimeout {
 		return 0, nil

@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -31,16 +32,20 @@ type view struct {
 // leaderMemory is what the leader knows of its current job that is neither in the ledger
 // nor in a heartbeat. The next leader rebuilds it.
 type leaderMemory struct {
-	jobSince     time.Time // when it became the current job
-	storeOpened  bool      // HEAD was read, and this ledger has claimed the store
-	headRead     time.Time // when HEAD was read last
-	savedStep    uint64    // HEAD names the checkpoint of this step
-	evalDue      bool      // the checkpoint of savedStep lacks its evaluation
-	verifiedStep uint64    // the leader has verified the checkpoint of this step
-	lastSave     time.Time // when a checkpoint was last requested or saved
-	saveFrom     uint64    // rank 0 is asked for a checkpoint of this step or a later one
-	unwritten    lasting   // there are steps that metrics.jsonl lacks
-	fault        error     // why the job must end; nil: it can continue
+	jobSince     time.Time    // when it became the current job
+	storeOpened  bool         // HEAD was read, and this ledger has claimed the store
+	headRead     time.Time    // when HEAD was read last
+	savedStep    uint64       // HEAD names the checkpoint of this step
+	evalDue      bool         // the checkpoint of savedStep lacks its evaluation
+	verifiedStep uint64       // the leader has verified the checkpoint of this step
+	lastSave     time.Time    // when a checkpoint was last requested or saved
+	saveFrom     uint64       // rank 0 is asked for a checkpoint of this step or a later one
+	urgentFrom   uint64       // saveFrom, if machines are about to go
+	peakMembers  int          // the most members since the last checkpoint was requested or saved
+	strikes      strikes      // the devices that have hung or computed wrongly
+	followers    []job.NodeID // see roster.Followers
+	unwritten    lasting      // there are steps that metrics.jsonl lacks
+	fault        error        // why the job must end; nil: it can continue
 }
 
 // settledStep returns the newest step that is saved with all that belongs to it. Nodes are told
@@ -61,6 +66,7 @@ type decision struct {
 
 // rules are evaluated in this order, until one returns an entry or a reason to wait.
 var rules = []func(*view) decision{
+	awaitRollback,
 	failOnFault,
 	failOnMemberError,
 	endWhenComplete,
@@ -71,6 +77,7 @@ var rules = []func(*view) decision{
 	setFingerprint,
 	fireDrill,
 	awaitIntactCheckpoint,
+	awaitHandover,
 	changeRoster,
 }
 
@@ -116,28 +123,10 @@ func (v *view) fail(err error) decision {
 	return decision{&ledger.Entry{End: end}, end.Error}
 }
 
-// failOnMemberError ends the job if a member has failed and no other one is left. In a cluster
-// the machine may be at fault, so members on other machines first repeat the step without it. If
-// the job is at fault, they soon fail, too.
-func failOnMemberError(v *view) decision {
-	members := slices.DeleteFunc(slices.Clone(v.nodes), func(n *nodeState) bool {
-		return !v.job.Roster.Has(n.heartbeat.ID) || v.isPlanned(n)
-	})
-	for _, failed := range members {
-		continues := func(n *nodeState) bool {
-			return v.inCluster && v.alive(n) && n.heartbeat.Error == "" && n.machine() != failed.machine()
-		}
-		if failed.heartbeat.Error != "" && !slices.ContainsFunc(members, continues) {
-			return v.fail(failed.errorOf(string(failed.heartbeat.ID)))
-		}
-	}
-	return decision{}
-}
-
 // isPlanned reports whether a node is a member only of a planned roster, which may never begin.
 func (v *view) isPlanned(n *nodeState) bool {
 	r := v.job.Roster
-	return r.IsJoiner(n.heartbeat.ID) && n.heartbeat.Roster != r.Number
+	return n.heartbeat.Roster != r.Number && r.IsJoiner(n.heartbeat.ID)
 }
 
 // endWhenComplete ends the job when its last step is saved.
@@ -166,22 +155,6 @@ func (v *view) lastStep() uint64 {
 	return v.spec.LastStep(v.job.Info.Steps)
 }
 
-// setFingerprint records the backend fingerprint of the first node that is ready, unless the job's
-// checkpoint has one. All nodes of the job must match it.
-func setFingerprint(v *view) decision {
-	if v.job.Fingerprint.Hash != "" || v.job.Incarnation == 0 {
-		return decision{}
-	}
-	for _, n := range v.nodes {
-		if hb := n.heartbeat; hb.Ready && hb.Fingerprint != "" && v.mayTrain(hb) {
-			f := &ledger.Fingerprint{Hash: hb.Fingerprint, Node: hb.ID, Host: hb.Host}
-			reason := fmt.Sprintf("%s is the first node, with backend fingerprint %.16s", f.Node, f.Hash)
-			return decision{&ledger.Entry{Fingerprint: f}, reason}
-		}
-	}
-	return decision{}
-}
-
 // countEvaluation records the next evaluation, from which the best state is
 // chosen. After an early stop none counts.
 func countEvaluation(v *view) decision {
@@ -190,7 +163,7 @@ func countEvaluation(v *view) decision {
 		return decision{}
 	}
 	for _, n := range v.nodes {
-		if e := n.heartbeat.Eval; e != nil && v.speaksForJob(n.heartbeat) && e.Step > best.Step &&
+		if e := n.heartbeat.Eval; e != nil && e.Step > best.Step && v.speaksForJob(n.heartbeat) &&
 			v.spec.CountsForBest(e.Step, v.job.Info.Steps) {
 			return decision{&ledger.Entry{Eval: e}, fmt.Sprintf("step %d was evaluated", e.Step)}
 		}
@@ -237,19 +210,21 @@ func changeRoster(v *view) decision {
 	}
 	next, reason := roster.Next(v.now, v.job.Roster, v.rosterHeartbeats(v.accepted()), v.policy())
 	if next.Number == v.job.Roster.Number {
-		return decision{nil, reason}
+		return decision{nil, cmp.Or(v.missingKind(), reason)}
 	}
 	if n := v.otherBackend(next); n != nil && !v.job.Mixed {
 		reason = fmt.Sprintf("%s computes different bits: the result will not be reproducible", n.heartbeat.ID)
 		return decision{&ledger.Entry{Mix: &ledger.Mix{}}, reason}
 	}
+	next.Saved = v.memory.settledStep()
+	next.Step = max(next.Step, next.Saved)
 	return decision{&ledger.Entry{Roster: &next}, reason}
 }
 
 // otherBackend returns a member of r whose fingerprint is not the job's, or nil.
 func (v *view) otherBackend(r roster.Roster) *nodeState {
 	for _, n := range v.nodes {
-		if hb := n.heartbeat; r.Has(hb.ID) && hb.Ready && hb.Fingerprint != v.job.Fingerprint.Hash {
+		if hb := &n.heartbeat; hb.Ready && hb.Fingerprint != v.job.Fingerprint.Hash && r.Has(hb.ID) {
 			return n
 		}
 	}

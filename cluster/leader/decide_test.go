@@ -43,7 +43,7 @@ func newView(changes ...change) *view {
 func newNode(name string, report func(*wire.Heartbeat)) *nodeState {
 	n := &nodeState{
 		lastSeen: start, readySince: start,
-		heartbeat: wire.Heartbeat{Job: "j", ID: job.NodeID(name), Name: name, Ready: true, Fingerprint: "aa"},
+		heartbeat: wire.Heartbeat{Job: "j", ID: job.NodeID(name), Name: name, Ready: true, Fingerprint: "aa", Kind: "cpu"},
 	}
 	if report != nil {
 		report(&n.heartbeat)
@@ -81,7 +81,7 @@ func hasStopped(hb *wire.Heartbeat) { hb.Stopped = true }
 // machine adds a machine whose nodes have failed so often.
 func machine(name string, failures int, reports ...func(*wire.Heartbeat)) change {
 	return func(v *view) {
-		m := &nodeState{lastSeen: start, heartbeat: wire.Heartbeat{ID: job.NodeID(name), Name: name, FailedStarts: failures}}
+		m := &nodeState{lastSeen: start, heartbeat: wire.Heartbeat{ID: job.NodeID(name), Name: name, Kind: "cpu", FailedStarts: failures}}
 		if failures > 0 {
 			m.heartbeat.Error = "no driver"
 		}
@@ -362,21 +362,21 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 
 		{
 			"the first fingerprint is recorded", []change{noFingerprint}, "fingerprint aa",
-			"n1 is the first node, with backend fingerprint aa",
+			"the job takes nodes like n1, with backend fingerprint aa",
 		},
 		{
 			"but not that of a node that is refused",
 			[]change{noFingerprint, node("n1", func(hb *wire.Heartbeat) { hb.Identity, hb.Fingerprint = "ff", "bb" })}, "fingerprint aa",
-			"n2 is the first node, with backend fingerprint aa",
+			"the job takes nodes like n2, with backend fingerprint aa",
 		},
 		{"nor one before the checkpoint's is known", []change{noFingerprint, notClaimed}, "", ""},
 		{
 			"a fingerprint comes before a drill", []change{noFingerprint, drillAt(6)}, "fingerprint aa",
-			"n1 is the first node, with backend fingerprint aa",
+			"the job takes nodes like n1, with backend fingerprint aa",
 		},
 		{
 			"and before the first roster", []change{noFingerprint, notStarted, node("n1", nil), node("n2", nil)}, "fingerprint aa",
-			"n1 is the first node, with backend fingerprint aa",
+			"the job takes nodes like n1, with backend fingerprint aa",
 		},
 
 		{

@@ -14,9 +14,12 @@ import (
 // fireDrill records that a drill is due. The leader then kills itself. It is due when the
 // step before the drill's is done, so that the leader dies during the drill's step.
 func fireDrill(v *view) decision {
+	if len(v.job.Info.Drills) == 0 {
+		return decision{}
+	}
 	done := uint64(0)
 	for _, n := range v.nodes {
-		done = max(done, v.stepOf(n.heartbeat))
+		done = max(done, v.stepOf(&n.heartbeat))
 	}
 	for _, d := range v.job.Info.Drills {
 		if d.Kind == job.DrillKill && d.Target == job.DrillCoordinator && d.Step <= done+1 && done > 0 && !slices.Contains(v.job.Fired, d) {

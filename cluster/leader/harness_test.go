@@ -65,7 +65,7 @@ func runLeader(t *testing.T) (*Leader, *alone) {
 }
 
 // submission returns a job of 20 steps for one node, with 10 parameters.
-func submission(t *testing.T, id job.ID, keys string) wire.JobInfo {
+func submission(t testing.TB, id job.ID, keys string) wire.JobInfo {
 	spec, err := job.Parse("r.yaml",
 		[]byte("base_model: m\nmethod: lora\ndatasets: [{path: d.jsonl}]\nmax_steps: 20\nval_set_size: 5\neval_steps: 2\n"+keys))
 	if err != nil {

@@ -19,17 +19,17 @@ import (
 const headInterval = 2 * time.Second
 
 // syncHead claims HEAD for this ledger after a submission. Later it polls
-// HEAD, and goes back if the newest checkpoint is damaged and no node has a newer state.
+// HEAD, and goes back if the newest checkpoint is damaged and no node has a newer state, or if a node computes wrongly.
 func (w storeWorker) syncHead(ctx context.Context, j *ledger.Job) error {
 	if j.Incarnation == 0 {
 		return w.claimHead(ctx, j)
 	}
-	var v *view
-	w.l.locked(func() { v = w.l.view(time.Now(), w.jobState, j) })
-	if v.needsOlderCheckpoint() {
+	v := w.view(j)
+	wrong := v.wrongNode()
+	if wrong == nil && v.needsOlderCheckpoint() {
 		return w.goBack(ctx, j)
 	}
-	if v.memory.storeOpened && v.now.Sub(v.memory.headRead) < headInterval {
+	if wrong == nil && v.memory.storeOpened && v.now.Sub(v.memory.headRead) < headInterval {
 		return nil
 	}
 	head, err := w.readHead(ctx, j)
@@ -38,6 +38,9 @@ func (w storeWorker) syncHead(ctx context.Context, j *ledger.Job) error {
 	}
 	if w.hasMoved(j, head) {
 		return w.headMoved(ctx, j, head)
+	}
+	if wrong != nil {
+		return w.rollBack(ctx, j, head, wrong)
 	}
 	w.setHead(head)
 	return nil
@@ -134,7 +137,7 @@ func (w storeWorker) followHead(ctx context.Context, j *ledger.Job, reason strin
 	if now := w.job(); now != nil && now.WentBack != j.WentBack {
 		w.log.Error(now.WentBack)
 	}
-	w.l.locked(func() { w.checkpoints = pendingCheckpoints{} }) // the next heartbeats repeat what still counts
+	w.l.locked(w.forgetChunks) // the next heartbeats repeat what still counts
 	return nil
 }
 
@@ -165,7 +168,7 @@ func (w storeWorker) setHead(head checkpoint.Head) {
 	w.l.mu.Lock()
 	defer w.l.mu.Unlock()
 	if !w.memory.storeOpened || head.Step != w.memory.savedStep {
-		w.memory.lastSave = time.Now()
+		w.memory.lastSave, w.memory.peakMembers = time.Now(), 0
 	}
 	w.memory.storeOpened = true
 	w.memory.savedStep = head.Step

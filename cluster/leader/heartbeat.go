@@ -33,6 +33,9 @@ func (l *Leader) Heartbeat(hb wire.Heartbeat) (reply wire.HeartbeatReply) {
 	hb.Name = hb.ID.Name()
 	hb = leavingIfOtherVersion(hb)
 	before := l.nodes.record(now, j, hb)
+	if hb.Job == "" && before.heartbeat.ID == "" && l.term != nil {
+		l.term.job.memory.strikes = l.term.job.memory.strikes.without(hb.Name)
+	}
 	reply.Revoked = l.cfg.Ledger.State().Revoked
 	reply.Leader = l.isElected() && !l.mayHaveMissedJob(now, hb, j)
 	if !reply.Leader { // its ledger may be behind
@@ -43,20 +46,35 @@ func (l *Leader) Heartbeat(hb wire.Heartbeat) (reply wire.HeartbeatReply) {
 	case hb.Job == "":
 		l.replyToMachine(now, j, before.heartbeat, hb, &reply)
 	case j == nil && !l.cfg.Cluster: // carillon train starts the nodes before it submits the job
-	case j == nil || j.End != nil || !isOfJob(hb, j):
+	case j == nil || j.End != nil || !isOfJob(&hb, j):
 		reply.Over, reply.Recorded = true, math.MaxUint64
 	case s.isOf(j):
 		v := l.view(now, s, j)
-		l.addReport(v, s, hb)
+		l.addReport(v, s, before.heartbeat, hb, &reply)
 		l.fillOrders(v, s, hb, &reply)
-		l.wake()
+		if newsOf(&before.heartbeat) != newsOf(&hb) {
+			l.wake()
+		}
 	}
 	limitReply(j, hb, &reply)
 	return reply
 }
 
+// news is the part of a heartbeat whose change the leader decides on at once. The rest can wait for the next tick.
+type news struct {
+	roster, following                         job.RosterNumber
+	step                                      uint64
+	failed, ready, leaving, finished, stopped bool
+	hasRecords                                bool
+	failure                                   string
+}
+
+func newsOf(hb *wire.Heartbeat) news {
+	return news{hb.Roster, hb.Following, hb.Step, hb.Failed, hb.Ready, hb.Leaving, hb.Finished, hb.Stopped, len(hb.Records) > 0, hb.Error}
+}
+
 // isOfJob reports whether a node works on the present submission of a job.
-func isOfJob(hb wire.Heartbeat, j *ledger.Job) bool {
+func isOfJob(hb *wire.Heartbeat, j *ledger.Job) bool {
 	return hb.Job == j.ID && (hb.Submission == "" || hb.Submission == j.Submission)
 }
 
@@ -83,18 +101,25 @@ func (l *Leader) replyToMachine(now time.Time, j *ledger.Job, before, hb wire.He
 	if j == nil || j.End != nil || j.Incarnation == 0 {
 		return
 	}
-	reply.Job = newJobInfo(j)
-	if s := l.term.job; s.isOf(j) {
-		reply.Step = l.view(now, s, j).step()
-		if hb.AtRisk && !before.AtRisk && hasMemberOn(j, hb.Name) {
-			s.memory.saveFrom = reply.Step + 1
-		}
+	if hb.Kind == "" || l.specs.get(j).AcceptsDeviceKind(hb.Kind) {
+		reply.Job = newJobInfo(j)
+	}
+	s := l.term.job
+	if !s.isOf(j) {
+		return
+	}
+	v := l.view(now, s, j)
+	reply.Step = v.step()
+	reply.Failing = v.isFailing(l.nodes.byID[hb.ID])
+	if hb.AtRisk && !before.AtRisk && hasMemberOn(j, hb.Name) {
+		s.saveUrgently(v)
 	}
 }
 
 // addReport adds the records and stored chunks of a heartbeat, if the node speaks for the job.
 // l.mu is held.
-func (l *Leader) addReport(v *view, s *jobState, hb wire.Heartbeat) {
+func (l *Leader) addReport(v *view, s *jobState, before, hb wire.Heartbeat, reply *wire.HeartbeatReply) {
+	s.memory.strikes = s.memory.strikes.with(hb)
 	if !v.speaksForJob(hb) {
 		if len(hb.Records)+len(hb.Chunks) > 0 && !v.job.HasTrained(hb.ID) {
 			l.cfg.Hub.Refuse("steps and checkpoints of nodes that never trained the job", hb.ID)
@@ -109,7 +134,13 @@ func (l *Leader) addReport(v *view, s *jobState, hb wire.Heartbeat) {
 	if len(hb.Records) > 0 || s.records.eval.Step > s.records.evalAdded {
 		wake(s.metricsCh)
 	}
-	if s.memory.storeOpened && s.checkpoints.addHeartbeat(v.now, hb, v.job.Generation, s.memory.settledStep()) {
+	if !s.memory.storeOpened {
+		return
+	}
+	reply.ChunkList = s.chunkList
+	isNew := s.checkpoints.addHeartbeat(v.now, hb, v.job.Generation, s.memory.settledStep())
+	mayBeTested := len(s.checkpoints) > 0 && (hb.Untested != before.Untested || hb.Step != before.Step)
+	if isNew || mayBeTested || hb.Error != before.Error {
 		wake(s.storeCh)
 	}
 }
@@ -126,6 +157,7 @@ func (l *Leader) fillOrders(v *view, s *jobState, hb wire.Heartbeat, reply *wire
 	}
 	if !hb.Ready {
 		reply.Job = newJobInfo(j)
+		reply.Job.LeftOut, _ = s.memory.strikes.leftOut(hb.Name)
 	}
 	if hb.Roster.Less(j.Roster.Number) && len(j.Roster.Members) > 0 {
 		reply.Roster = &j.Roster // docs/internals/protocol.md#v2-repeat-a-lost-roster
@@ -133,25 +165,29 @@ func (l *Leader) fillOrders(v *view, s *jobState, hb wire.Heartbeat, reply *wire
 	// A roster of an earlier ledger is not foreign: the next one replaces it.
 	reply.Foreign = j.Incarnation > 0 && hb.Roster.Incarnation >= j.Incarnation && j.Roster.Number.Less(hb.Roster)
 	reply.KeptOut = roster.KeptOut(v.now, j.Roster, v.rosterHeartbeat(l.nodes.byID[hb.ID]))
-	reply.Released = v.isReleased(hb)
-	reply.Follow = v.mustFollow(hb)
+	reply.Released = v.isReleased(l.nodes.byID[hb.ID])
+	reply.Follow = slices.Contains(s.memory.followers, hb.ID)
+	reply.TestThrough = s.checkpoints.testThrough(v.isUrgent)
 	reply.WantStep, reply.WantChunks = s.checkpoints.wanted(v.now, hb.ID, v.holders)
 	if hb.Holding > 0 {
 		reply.HoldAfter = hb.Holding
 		reply.Hold = v.holdsForJoiner(hb.Holding)
 	}
-	if j.Roster.Rank(hb.ID) == 0 && v.saveDue() {
+	if v.saveDue() && j.Roster.Rank(hb.ID) == 0 {
 		s.memory.saveFrom = hb.Step + 1
 		s.memory.lastSave = v.now
 	}
 	reply.SaveFrom = s.memory.saveFrom
 }
 
-// isReleased reports whether a node that wants to leave may exit: no member needs it, and it need
+// isReleased reports whether a node that has failed or wants to leave may exit: no member needs it, and it need
 // not save.
-func (v *view) isReleased(hb wire.Heartbeat) bool {
+func (v *view) isReleased(n *nodeState) bool {
+	hb := n.heartbeat
 	switch {
-	case !hb.Leaving:
+	case hb.Error != "":
+		return !v.holdsUnsavedState(n) && !v.hasSpoiled(&hb)
+	case !hb.Leaving || v.job.Roster.Has(hb.ID):
 		return false
 	case !v.job.HasTrained(hb.ID):
 		return true
@@ -159,12 +195,9 @@ func (v *view) isReleased(hb wire.Heartbeat) bool {
 	return v.job.Stop == nil && !v.allLeave() && roster.Released(hb.ID, v.job.Roster, v.rosterHeartbeats(v.nodes))
 }
 
-// mustFollow reports whether a node has to keep up with the members' steps, in order to join.
-func (v *view) mustFollow(hb wire.Heartbeat) bool {
-	if r := v.job.Roster; !hb.Ready || r.Has(hb.ID) && !r.IsJoiner(hb.ID) {
-		return false
-	}
-	return slices.Contains(roster.Followers(v.now, v.job.Roster, v.rosterHeartbeats(v.accepted()), v.policy()), hb.ID)
+// followers returns the nodes that have to keep up with the members' steps, in order to join.
+func (v *view) followers() []job.NodeID {
+	return roster.Followers(v.now, v.job.Roster, v.rosterHeartbeats(v.accepted()), v.policy())
 }
 
 // saveDue reports whether a checkpoint is due by the recipe's save_minutes.
@@ -175,11 +208,11 @@ func (v *view) saveDue() bool {
 
 // stepOf returns the last step that a node has done. One that never trained can have no newer
 // state than the last checkpoint.
-func (v *view) stepOf(hb wire.Heartbeat) uint64 {
-	if v.job.HasTrained(hb.ID) {
+func (v *view) stepOf(hb *wire.Heartbeat) uint64 {
+	if hb.Step <= v.memory.savedStep || v.job.HasTrained(hb.ID) {
 		return hb.Step
 	}
-	return min(hb.Step, v.memory.savedStep)
+	return v.memory.savedStep
 }
 
 // rosterHeartbeats converts the nodes' last heartbeats for roster.Next.
@@ -193,12 +226,12 @@ func (v *view) rosterHeartbeats(nodes []*nodeState) []roster.Heartbeat {
 
 func (v *view) rosterHeartbeat(n *nodeState) roster.Heartbeat {
 	hb := &n.heartbeat
-	return roster.Heartbeat{
+	b := roster.Heartbeat{
 		ID:           hb.ID,
 		Name:         hb.Name,
 		Addr:         hb.Addr,
 		Roster:       hb.Roster,
-		Step:         v.stepOf(*hb),
+		Step:         v.stepOf(hb),
 		Failed:       hb.Failed,
 		Ready:        hb.Ready,
 		Leaving:      hb.Leaving,
@@ -214,7 +247,13 @@ func (v *view) rosterHeartbeat(n *nodeState) roster.Heartbeat {
 		FailedSince:  n.failedSince,
 		Disconnected: n.disconnected,
 		Broken:       hb.Error != "",
+		Stalled:      hb.Stalled,
+		CannotStore:  hb.AwaitsSave && hb.StoreError != "",
 	}
+	if v.inCluster { // the nodes of carillon train share one machine
+		b.Pace = hb.Pace
+	}
+	return b
 }
 
 // newJobInfo returns what a node must know of a job. Until the leader has checked the job's

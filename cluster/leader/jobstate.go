@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"carillon/cluster/ledger"
@@ -25,6 +26,7 @@ type jobState struct {
 	// Leader.mu guards the fields below.
 	memory      leaderMemory
 	checkpoints pendingCheckpoints
+	chunkList   uint64 // when checkpoints was made; see wire.HeartbeatReply
 	records     records
 	limits      reportLimits
 	errors      map[string]currentError // by topic
@@ -36,17 +38,17 @@ type jobState struct {
 func (l *Leader) beginJob(ctx context.Context, term uint64, j *ledger.Job) *jobState {
 	now := time.Now()
 	s := &jobState{
-		term:        term,
-		log:         l.log,
-		done:        make(chan struct{}),
-		cancel:      func() {},
-		storeCh:     make(chan struct{}, 1),
-		metricsCh:   make(chan struct{}, 1),
-		memory:      leaderMemory{jobSince: now, lastSave: now},
-		checkpoints: pendingCheckpoints{},
-		records:     newRecords(),
-		errors:      map[string]currentError{},
+		term:      term,
+		log:       l.log,
+		done:      make(chan struct{}),
+		cancel:    func() {},
+		storeCh:   make(chan struct{}, 1),
+		metricsCh: make(chan struct{}, 1),
+		memory:    leaderMemory{jobSince: now, lastSave: now},
+		records:   newRecords(),
+		errors:    map[string]currentError{},
 	}
+	s.forgetChunks()
 	if j == nil {
 		return s
 	}
@@ -66,6 +68,30 @@ func (l *Leader) beginJob(ctx context.Context, term uint64, j *ledger.Job) *jobS
 		storeWorker{l, s}.run(ctx)
 	})
 	return s
+}
+
+// forgetChunks begins a new list of stored chunks, so that the nodes report theirs again. Leader.mu is held.
+func (s *jobState) forgetChunks() {
+	s.checkpoints = pendingCheckpoints{}
+	s.chunkList = max(s.chunkList+1, uint64(time.Now().UnixNano()))
+}
+
+// remember updates what the replies to heartbeats need, and would take too long to work out for each. Leader.mu is held.
+func (s *jobState) remember(v *view) {
+	s.memory.unwritten.update(v.now, s.records.isBehind(v))
+	staying := len(slices.DeleteFunc(v.members(), func(n *nodeState) bool { return n.heartbeat.Leaving || !v.alive(n) }))
+	s.memory.peakMembers = max(s.memory.peakMembers, staying)
+	if staying > 0 && 2*staying <= s.memory.peakMembers { // docs/internals/protocol.md#a-shrinking-roster-saves
+		s.saveUrgently(v)
+		s.memory.peakMembers = staying
+	}
+	v.memory = s.memory
+}
+
+// saveUrgently asks for a checkpoint of the next step, which waits for no test. Leader.mu is held.
+func (s *jobState) saveUrgently(v *view) {
+	s.memory.saveFrom = v.step() + 1
+	s.memory.urgentFrom = s.memory.saveFrom
 }
 
 // isOf reports whether s is the state of j, which may be nil. A job that was reopened is a new one: its old faults

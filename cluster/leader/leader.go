@@ -244,11 +244,11 @@ func (l *Leader) proposeNext(ctx context.Context, s *jobState, j *ledger.Job) {
 	var v *view
 	l.locked(func() {
 		v = l.view(time.Now(), s, j)
-		s.memory.unwritten.update(v.now, s.records.isBehind(v))
-		v.memory.unwritten = s.memory.unwritten
+		s.remember(v)
 	})
-	d := decide(v)
+	d, followers := decide(v), v.followers()
 	l.locked(func() {
+		s.memory.followers = followers
 		s.waiting = ""
 		if d.entry == nil {
 			s.waiting = d.reason

@@ -2,6 +2,7 @@ package leader
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"encoding/json"
 	"slices"
 
@@ -35,7 +36,8 @@ func (l *reportLimits) check(j *ledger.Job, hb wire.Heartbeat) string {
 	maxSize := cmp.Or(l.stateSize, maxStateSize)
 	isWrong := func(c wire.StoredChunk) bool {
 		if c.Index == wire.FullState {
-			return c.Size <= 0 || c.Size > maxSize || l.stateSize > 0 && c.Size != l.stateSize
+			return c.Size <= 0 || c.Size > maxSize || l.stateSize > 0 && c.Size != l.stateSize ||
+				len(c.Hashes.State)+len(c.Hashes.Weights) > 4*sha256.Size
 		}
 		return c.Index < 0 || int64(c.Index) > maxSize/checkpoint.ChunkSize || !job.IsSHA256(c.SHA256)
 	}

@@ -16,6 +16,7 @@ type Machine struct {
 	Name    string       `json:"name"`
 	Host    string       `json:"host"`
 	State   string       `json:"state"`
+	Kind    string       `json:"kind"` // of its devices, for a recipe's device_kind; "": not open yet
 	Devices []string     `json:"devices"`
 	Silent  float64      `json:"silent_seconds"`
 	Error   string       `json:"error,omitempty"` // why it cannot run the current job
@@ -64,7 +65,7 @@ func (l *Leader) Machines(r MachinesRequest) ([]Machine, error) {
 func (v *view) describeMachine(n *nodeState, nodes []NodeStatus) Machine {
 	hb := n.heartbeat
 	m := Machine{Name: hb.Name, Host: hb.Host, State: hb.State, Devices: hb.Devices, Silent: v.now.Sub(n.lastSeen).Seconds()}
-	m.Program, m.Expires = programOf(hb), hb.Expires
+	m.Kind, m.Program, m.Expires = hb.Kind, programOf(hb), hb.Expires
 	m.Error = wire.Shorten(v.machineError(n), maxErrorSize)
 	switch {
 	case hb.Leaving && !v.alive(n):

@@ -140,4 +140,17 @@ func (j *metricsLog) write(at int64, lines []train.Metrics, e checkpoint.Eval) e
 	return j.readLastStep()
 }
 
+// truncateAfter removes the lines of later steps.
+func (j *metricsLog) truncateAfter(step uint64) error {
+	return j.withLock(func() error {
+		err := j.readLastStep()
+		for err == nil && j.last.Step > step {
+			if err = j.f.Truncate(j.size - j.lastSize); err == nil {
+				err = j.readLastStep()
+			}
+		}
+		return err
+	})
+}
+
 func (j *metricsLog) close() error { return j.f.Close() }

@@ -33,6 +33,7 @@ func (n *nodeState) machine() string { return wire.MachineOf(n.heartbeat.Name) }
 // nodeTable has the nodes and machines that have sent heartbeats to this coordinator.
 type nodeTable struct {
 	byID    map[job.NodeID]*nodeState
+	sorted  []*nodeState  // the same, by id
 	timeout time.Duration // Config.HeartbeatTimeout
 	refused uint64        // connections and messages that members have reported as refused
 }
@@ -49,6 +50,7 @@ func (t *nodeTable) record(now time.Time, j *ledger.Job, hb wire.Heartbeat) (bef
 		hb.Chunks, hb.Suspects = nil, nil
 	}
 	hb.Unreachable, hb.Suspects = membersIn(j, hb.Unreachable), membersIn(j, hb.Suspects)
+	hb.Kind = wire.Shorten(hb.Kind, maxNameSize)
 	hb.Host, hb.State = wire.Shorten(hb.Host, maxNameSize), wire.Shorten(hb.State, maxNameSize)
 	before, _ = t.lookup(nil, hb.ID)
 	n := before
@@ -62,22 +64,42 @@ func (t *nodeTable) record(now time.Time, j *ledger.Job, hb wire.Heartbeat) (bef
 		t.refused += hb.RefusedCount - before.heartbeat.RefusedCount
 	}
 	n.heartbeat, n.lastSeen, n.disconnected = hb, now, false
-	t.byID[hb.ID] = &n
+	t.put(&n)
 	return before
+}
+
+// put adds a node, or replaces its state.
+func (t *nodeTable) put(n *nodeState) {
+	t.byID[n.heartbeat.ID] = n
+	i, found := slices.BinarySearchFunc(t.sorted, n, func(a, b *nodeState) int { return cmp.Compare(a.heartbeat.ID, b.heartbeat.ID) })
+	if found {
+		t.sorted[i] = n
+	} else {
+		t.sorted = slices.Insert(t.sorted, i, n)
+	}
 }
 
 // membersIn returns the members of the job's roster in a list that any node may have sent, of any
 // length. j may be nil.
 func membersIn(j *ledger.Job, ids []job.NodeID) (members []job.NodeID) {
-	if j == nil {
+	if j == nil || len(ids) == 0 {
 		return nil
 	}
+	isMember := memberSet(j)
 	for _, id := range ids[:min(len(ids), len(j.Roster.Members))] {
-		if j.Roster.Has(id) {
+		if isMember[id] {
 			members = append(members, id)
 		}
 	}
 	return members
+}
+
+func memberSet(j *ledger.Job) map[job.NodeID]bool {
+	isMember := make(map[job.NodeID]bool, len(j.Roster.Members))
+	for _, m := range j.Roster.Members {
+		isMember[m.ID] = true
+	}
+	return isMember
 }
 
 // lookup returns a copy of the state of a node that has sent a heartbeat, or is a member of j's
@@ -97,7 +119,7 @@ func (t *nodeTable) lookup(j *ledger.Job, id job.NodeID) (n nodeState, known boo
 func (t *nodeTable) change(j *ledger.Job, id job.NodeID, change func(*nodeState)) {
 	if n, known := t.lookup(j, id); known {
 		change(&n)
-		t.byID[id] = &n
+		t.put(&n)
 	}
 }
 
@@ -120,17 +142,15 @@ func (t *nodeTable) expectMembers(now time.Time, j *ledger.Job) {
 
 // of returns the nodes of a job, and all machines, both sorted by id. j may be nil.
 func (t *nodeTable) of(j *ledger.Job) (nodes, machines []*nodeState) {
-	for _, n := range t.byID {
+	nodes, machines = make([]*nodeState, 0, len(t.sorted)), make([]*nodeState, 0, len(t.sorted))
+	for _, n := range t.sorted {
 		switch {
 		case n.heartbeat.Job == "":
 			machines = append(machines, n)
-		case j != nil && isOfJob(n.heartbeat, j):
+		case j != nil && isOfJob(&n.heartbeat, j):
 			nodes = append(nodes, n)
 		}
 	}
-	byID := func(a, b *nodeState) int { return cmp.Compare(a.heartbeat.ID, b.heartbeat.ID) }
-	slices.SortFunc(nodes, byID)
-	slices.SortFunc(machines, byID)
 	return nodes, machines
 }
 
@@ -158,19 +178,23 @@ const (
 func (t *nodeTable) removeStale(now time.Time, j *ledger.Job) {
 	isMember := func(n *nodeState) bool { return j != nil && j.Roster.Has(n.heartbeat.ID) }
 	t.forgetIf(func(n *nodeState) bool { return now.Sub(n.lastSeen) > staleNodeTimeout && !isMember(n) })
-	if len(t.byID) <= maxNodesPerMachine {
+	count := map[string]int{}
+	for _, n := range t.sorted {
+		count[n.machine()]++
+	}
+	if !slices.ContainsFunc(t.sorted, func(n *nodeState) bool { return count[n.machine()] > maxNodesPerMachine }) {
 		return
 	}
-	count := map[string]int{}
+	clear(count)
+	excess := map[*nodeState]bool{}
 	for _, n := range slices.SortedFunc(maps.Values(t.byID), newestFirst) {
 		if isMember(n) {
 			continue
 		}
 		count[n.machine()]++
-		if count[n.machine()] > maxNodesPerMachine {
-			delete(t.byID, n.heartbeat.ID)
-		}
+		excess[n] = count[n.machine()] > maxNodesPerMachine
 	}
+	t.forgetIf(func(n *nodeState) bool { return excess[n] })
 }
 
 func newestFirst(a, b *nodeState) int { return b.lastSeen.Compare(a.lastSeen) }
@@ -178,4 +202,5 @@ func newestFirst(a, b *nodeState) int { return b.lastSeen.Compare(a.lastSeen) }
 // forgetIf removes the nodes for which gone is true.
 func (t *nodeTable) forgetIf(gone func(*nodeState) bool) {
 	maps.DeleteFunc(t.byID, func(_ job.NodeID, n *nodeState) bool { return gone(n) })
+	t.sorted = slices.DeleteFunc(t.sorted, gone)
 }

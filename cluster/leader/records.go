@@ -19,14 +19,15 @@ import (
 
 // records are the reported steps on their way to metrics.jsonl.
 type records struct {
-	written   uint64                  // the file is complete through this step
-	pending   map[uint64]train.Record // records of later steps
-	gapSince  time.Time               // since when the next record is missing; zero: it is not
-	last      *train.Record           // the record of the highest step
-	evaluated *train.Record           // the record of the highest step with an evaluation
-	eval      checkpoint.Eval         // the newest; it comes without a record if a stopped job had dropped it
-	evalAdded uint64                  // the step of the newest evaluation that the file has, or cannot take
-	digests   map[uint64]digestReport // state digests of at least the last keptDigests steps
+	written      uint64                  // the file is complete through this step
+	pending      map[uint64]train.Record // records of later steps
+	gapSince     time.Time               // since when the next record is missing; zero: it is not
+	last         *train.Record           // the record of the highest step
+	evaluated    *train.Record           // the record of the highest step with an evaluation
+	eval         checkpoint.Eval         // the newest; it comes without a record if a stopped job had dropped it
+	evalAdded    uint64                  // the step of the newest evaluation that the file has, or cannot take
+	discardAfter *uint64                 // the steps after this one may be wrong, and must leave the file; nil: none
+	digests      map[uint64]digestReport // state digests of at least the last keptDigests steps
 }
 
 // digestReport is the first digest that was reported for a step.
@@ -121,7 +122,7 @@ func (r *records) isBehind(v *view) bool {
 		hb := n.heartbeat
 		return len(hb.Records) > 0 && hb.Step > r.written && v.alive(n) && v.speaksForJob(hb)
 	}
-	return len(r.pending) > 0 || r.eval.Step > r.evalAdded || slices.ContainsFunc(v.nodes, hasMore)
+	return r.discardAfter != nil || len(r.pending) > 0 || r.eval.Step > r.evalAdded || slices.ContainsFunc(v.nodes, hasMore)
 }
 
 // markWritten records that the file is complete through step.
@@ -150,6 +151,7 @@ func (w metricsWorker) run(path string) {
 	defer file.close()
 	w.note(file.last.Step, nil)
 	for w.awaitWork(w.metricsCh, tick.C) {
+		w.discardWrongSteps(file)
 		var due []train.Record
 		var eval checkpoint.Eval
 		w.l.locked(func() { due, eval = w.records.next(time.Now()), w.records.eval })

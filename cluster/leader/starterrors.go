@@ -56,9 +56,8 @@ func (v *view) firstStartError() error {
 // failedStarts returns the lowest failure count of the machines that could take the job, and one
 // of the errors. It returns 0 if a node is ready, or there is no machine.
 func (v *view) failedStarts() (count int, why error) {
-	for _, m := range v.machines {
+	for _, m := range v.eligibleMachines() {
 		switch hb := m.heartbeat; {
-		case !v.alive(m) || hb.Leaving || hb.IsOtherVersion():
 		case hb.FailedStarts == 0 || v.machineError(m) == "":
 			return 0, nil
 		case count == 0 || hb.FailedStarts < count:
@@ -68,7 +67,8 @@ func (v *view) failedStarts() (count int, why error) {
 	return count, why
 }
 
-// machineError returns why a machine is refused, or why its nodes of this job have failed, unless one is ready now.
+// machineError returns why a machine is refused, why its devices do not open, or why its nodes of this job have failed,
+// unless one is ready now.
 func (v *view) machineError(m *nodeState) string {
 	if m.heartbeat.IsOtherVersion() {
 		return otherVersion(m.heartbeat)
@@ -76,6 +76,9 @@ func (v *view) machineError(m *nodeState) string {
 	works := func(n *nodeState) bool {
 		hb := n.heartbeat
 		return n.machine() == m.heartbeat.Name && v.alive(n) && hb.Ready && hb.Error == "" && v.mayTrain(hb)
+	}
+	if m.heartbeat.Error == "" || m.isOpening() {
+		return m.heartbeat.Error
 	}
 	if m.heartbeat.Submission != v.job.Submission || slices.ContainsFunc(v.nodes, works) {
 		return ""

@@ -30,6 +30,7 @@ type Status struct {
 	Waiting      string                `json:"waiting,omitempty"` // why there is no new roster
 	Ending       bool                  `json:"ending,omitempty"`  // it will end without further steps
 	Advice       string                `json:"advice,omitempty"`
+	Slowest      string                `json:"slowest,omitempty"`    // the member that sets the pace, of several: see NodeStatus.Compute
 	Rosters      []ledger.RosterChange `json:"rosters"`              // the last rosters, oldest first
 	Nodes        []NodeStatus          `json:"nodes"`                // members of the roster first, by rank
 	MoreNodes    int                   `json:"more_nodes,omitempty"` // how many nodes do not fit into the list
@@ -57,6 +58,7 @@ type NodeStatus struct {
 	Roster   job.RosterNumber `json:"roster"` // the one the node is on
 	Step     uint64           `json:"step"`
 	Silent   float64          `json:"silent_seconds"`
+	Compute  float64          `json:"compute_seconds,omitempty"` // measured: for its lanes of a step
 	Error    string           `json:"error,omitempty"`
 
 	KeptOut string `json:"kept_out,omitempty"` // which members it cannot reach, or cannot be reached by
@@ -127,10 +129,21 @@ func (l *Leader) newStatus(now time.Time, j *ledger.Job) Status {
 	}
 	s.SavedStep = v.memory.savedStep
 	s.Step = v.step()
-	s.Nodes, s.MoreNodes = fit(v.nodeStatuses())
+	nodes := v.nodeStatuses()
+	s.Slowest = slowest(nodes)
+	s.Nodes, s.MoreNodes = fit(nodes)
 	slices.Sort(s.Errors)
 	s.Errors = fitErrors(append(s.Errors, v.errors()...))
 	return s
+}
+
+// slowest returns the name of the member that computes longest in a step, or "" unless several have been measured.
+func slowest(nodes []NodeStatus) string {
+	measured := slices.DeleteFunc(slices.Clone(nodes), func(n NodeStatus) bool { return n.Compute == 0 || n.State == StateLost })
+	if len(measured) < 2 {
+		return ""
+	}
+	return slices.MaxFunc(measured, func(a, b NodeStatus) int { return cmp.Compare(a.Compute, b.Compute) }).Name
 }
 
 // maxErrors is how many errors a status lists.
@@ -152,10 +165,12 @@ func fitErrors(all []string) (out []string) {
 func (v *view) step() uint64 {
 	step := v.memory.savedStep
 	for _, n := range v.nodes {
-		hb := n.heartbeat
-		gone := !v.job.Roster.Has(hb.ID) && (hb.Leaving || !v.alive(n))
-		if v.speaksForJob(hb) && !gone && hb.Step <= v.job.Info.Steps {
-			step = max(step, hb.Step)
+		hb := &n.heartbeat
+		if hb.Step <= step || hb.Step > v.job.Info.Steps {
+			continue
+		}
+		if gone := (hb.Leaving || !v.alive(n)) && !v.job.Roster.Has(hb.ID); !gone && v.speaksForJob(*hb) {
+			step = hb.Step
 		}
 	}
 	return step
@@ -234,6 +249,7 @@ func (v *view) nodeStatus(n *nodeState) NodeStatus {
 	}
 	if s.Rank >= 0 {
 		s.Lanes = r.Members[s.Rank].Lanes
+		s.Compute = hb.Pace.Lane * float64(r.Members[s.Rank].Rounds())
 	}
 	switch {
 	case hb.Leaving && s.Rank < 0:

@@ -55,6 +55,12 @@ func (w storeWorker) remembered() (m leaderMemory) {
 	return m
 }
 
+// view returns the inputs of the leader's rules.
+func (w storeWorker) view(j *ledger.Job) (v *view) {
+	w.l.locked(func() { v = w.l.view(time.Now(), w.jobState, j) })
+	return v
+}
+
 // noteError stores an error of the store; nil clears it. The work is tried again,
 // but a full store ends the job: a person must make room.
 func (w storeWorker) noteError(err error) {
@@ -75,7 +81,7 @@ func (w storeWorker) fail(why error) {
 // A checkpoint that cannot be finished does not hold up the next one.
 func (w storeWorker) sync(ctx context.Context) error {
 	j := w.job()
-	if j == nil || j.Info.Identity == "" || w.remembered().fault != nil {
+	if j == nil || j.Info.Identity == "" || w.remembered().fault != nil && w.view(j).wrongNode() == nil {
 		return nil
 	}
 	if err := w.syncHead(ctx, j); err != nil {
@@ -96,8 +102,12 @@ func (w storeWorker) completeCheckpoint() *ledger.Checkpoint {
 	j := w.job()
 	w.l.mu.Lock()
 	defer w.l.mu.Unlock()
-	complete := w.checkpoints.newest((*pendingCheckpoint).isComplete)
-	if j == nil || complete == nil || complete.evaluated && !canCommit(j, w.l.specs.get(j), complete.step) {
+	if j == nil {
+		return nil
+	}
+	v := w.l.view(time.Now(), w.jobState, j)
+	complete := w.checkpoints.newest(func(p *pendingCheckpoint) bool { return p.isComplete() && v.isTested(p.step) })
+	if complete == nil || complete.evaluated && !canCommit(j, w.l.specs.get(j), complete.step) {
 		return nil
 	}
 	next := complete.entry()
@@ -186,7 +196,7 @@ func manifestOf(j *ledger.Job) checkpoint.Manifest {
 		Job: j.ID, Identity: j.Info.Identity, BaseHash: j.Info.BaseHash, DataHash: j.Info.DataHash,
 		Incarnation: uint64(j.Incarnation), Generation: c.Generation, Step: c.Step, Digest: c.Digest,
 		Spec: j.Info.Spec, Size: c.Size, Eval: c.Eval, EvalDue: c.EvalDue, BestSoFar: c.BestSoFar,
-		Fingerprint: j.Fingerprint.Hash, Mixed: c.Mixed, Chunks: c.Chunks,
+		Fingerprint: j.Fingerprint.Hash, Mixed: c.Mixed, Chunks: c.Chunks, Hashes: c.Hashes,
 	}
 	_ = json.Unmarshal(j.Info.Params, &m.Params) // Submit has checked that it parses
 	return m

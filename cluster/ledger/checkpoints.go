@@ -79,6 +79,8 @@ func (j *Job) claim(c Claim) error {
 	if last := j.LastCheckpoint; last != nil && c.Generation > j.Generation && c.Step < last.Step {
 		j.WentBack = fmt.Sprintf("the job WENT BACK from the checkpoint of step %d to step %d (%s): %d STEPS ARE LOST and will be repeated",
 			last.Step, c.Step, cmp.Or(c.Reason, "HEAD was moved"), last.Step-c.Step)
+	} else if c.Reason != "" {
+		j.WentBack = fmt.Sprintf("the job WENT BACK to step %d (%s): the steps since then will be repeated", c.Step, c.Reason)
 	}
 	if c.Fingerprint != "" && c.Fingerprint != j.Fingerprint.Hash || c.Name == "" && !c.Moved && j.Submission != "" {
 		j.Fingerprint = Fingerprint{Hash: c.Fingerprint}

@@ -98,6 +98,7 @@ type Checkpoint struct {
 	Generation uint64             `json:"generation"`
 	Step       uint64             `json:"step"`
 	Digest     string             `json:"digest"` // the state's digest, in hex
+	Hashes     checkpoint.Hashes  `json:"hashes,omitzero"`
 	Size       int64              `json:"size"`   // bytes of the state
 	Chunks     []checkpoint.Chunk `json:"chunks"` // in order
 	Eval       *checkpoint.Eval   `json:"eval,omitempty"`

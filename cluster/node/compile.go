@@ -10,8 +10,8 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"slices"
 
-	"carillon/allreduce"
 	"carillon/cluster/wire"
 	"carillon/internal/safetensors"
 	"carillon/job"
@@ -19,8 +19,8 @@ import (
 	"carillon/model/backend"
 	"carillon/model/upload"
 	"carillon/objstore/open"
-	"carillon/shard"
 	"carillon/train"
+	"carillon/train/watchdog"
 )
 
 // compiler loads a job's base model, and compiles it for a real backend.
@@ -33,7 +33,7 @@ type compiler struct {
 // on this machine, else in the store.
 func (c compiler) compile(ctx context.Context, spec job.Spec, info wire.JobInfo, setState func(string)) (*Model, error) {
 	if info.Model == "" {
-		return c.compileDir(ctx, spec, setState)
+		return c.compileDir(ctx, spec, info.LeftOut, setState)
 	}
 	setState("fetching")
 	store, err := open.Store(ctx, info.Store)
@@ -44,7 +44,7 @@ func (c compiler) compile(ctx context.Context, spec job.Spec, info wire.JobInfo,
 	if spec.BaseModel, err = upload.Get(ctx, store, info.Model, cache, func(int64, int64) {}); err != nil {
 		return nil, err
 	}
-	m, err := c.compileDir(ctx, spec, setState)
+	m, err := c.compileDir(ctx, spec, info.LeftOut, setState)
 	if err == nil && hex.EncodeToString(m.BaseHash[:]) != info.BaseHash {
 		m.Close()
 		err = fmt.Errorf("%s has hash %.8x, but the job's base model has %.16s", spec.BaseModel, m.BaseHash, info.BaseHash)
@@ -55,8 +55,8 @@ func (c compiler) compile(ctx context.Context, spec job.Spec, info wire.JobInfo,
 	return m, err
 }
 
-// compileDir opens the backend, loads the model and compiles the job's programs.
-func (c compiler) compileDir(ctx context.Context, spec job.Spec, setState func(string)) (*Model, error) {
+// compileDir opens the backend, loads the model and compiles the job's programs. It does not use the devices in leftOut.
+func (c compiler) compileDir(ctx context.Context, spec job.Spec, leftOut []int, setState func(string)) (*Model, error) {
 	setState("opening backend")
 	opts := c.Backend
 	opts.Threads = cmp.Or(spec.CPUThreads, opts.Threads)
@@ -67,7 +67,7 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, setState func(s
 	}
 	c.log.Info("backend", "kind", be.Kind(), "why", be.Why())
 	setState("loading")
-	base, all, err := c.load(be, spec)
+	base, all, err := c.load(be, spec, leftOut)
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +76,7 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, setState func(s
 	if err != nil {
 		return nil, err
 	}
-	fingerprint, err := s.test()
+	fingerprint, err := watchdog.Call(&watchdog.Watchdog{}, 0, s.fingerprint)
 	if err != nil {
 		return nil, err
 	}
@@ -86,6 +86,7 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, setState func(s
 		c.log.Warn("other processor types may compute different bits, and would be refused", "operations", found)
 	}
 	m := &Model{Device: s, Params: paramsOf(s.first), Parts: s.first.Parts(), Fingerprint: hex.EncodeToString(fingerprint[:])}
+	m.Kind, m.Compiling = be.Choice().DeviceKind(), backend.IsCompiling
 	if s.first.RoundsOnDevice() {
 		m.Rounder = s
 	}
@@ -96,28 +97,8 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, setState func(s
 	return m, err
 }
 
-// test runs the test batch on each device, and tests its rounding. It returns the fingerprint of the devices that remain.
-func (s *sessions) test() ([32]byte, error) {
-	q, err := allreduce.NewQuantizer(allreduce.Codec(s.spec.Compression), s.spec.Lanes)
-	if err != nil {
-		return [32]byte{}, err
-	}
-	var all []*model.Session
-	for _, d := range s.working() {
-		all = append(all, d.Session)
-	}
-	sampler := shard.SamplerOf(s.spec)
-	sums, errs := model.Fingerprints(all, sampler.MicroBatch, sampler.Buckets, sampler.TargetLen, sampler.Seed, s.Concurrency()/len(all))
-	for i, session := range all {
-		if errs[i] == nil && session.RoundsOnDevice() {
-			errs[i] = session.CheckRounding(q)
-		}
-	}
-	return s.keepMatching(sums, errs)
-}
-
 // load loads the base model onto each device, and applies the job's method to it. It returns the first device's model.
-func (c compiler) load(be *backend.Backend, spec job.Spec) (first *model.Model, _ *devices, _ error) {
+func (c compiler) load(be *backend.Backend, spec job.Spec, leftOut []int) (first *model.Model, _ *devices, _ error) {
 	options := model.OptionsOf(spec)
 	all := &devices{log: c.log}
 	options.ShareDir = c.Weights
@@ -126,6 +107,10 @@ func (c compiler) load(be *backend.Backend, spec job.Spec) (first *model.Model, 
 	}
 	var shared *model.Session
 	for _, on := range be.Devices() {
+		if slices.Contains(leftOut, on.Number()) {
+			c.log.Error("a device is left out of this job, because it has hung or computed wrongly", "device", on.Number())
+			continue
+		}
 		m, err := model.Load(on, spec.BaseModel, options)
 		if err != nil {
 			return nil, nil, err
@@ -140,6 +125,9 @@ func (c compiler) load(be *backend.Backend, spec job.Spec) (first *model.Model, 
 		}
 		shared = s
 		all.all = append(all.all, &device{Session: s, backend: on})
+	}
+	if first == nil {
+		return nil, nil, errors.New("all devices are left out of this job, because they have hung or computed wrongly")
 	}
 	if err := first.ShareError(); err != nil {
 		c.log.Warn("cannot share the base weights with other nodes of this machine; using a private copy", "error", err)

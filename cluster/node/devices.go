@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"carillon/model"
 	"carillon/model/backend"
@@ -15,8 +16,17 @@ import (
 // device is a GPU, a TPU chip or the host's cores, with the job's model on it.
 type device struct {
 	*model.Session
-	backend *backend.Backend
-	lanes   int // whose passes are open; guarded by devices.mu
+	backend  *backend.Backend
+	lanes    int          // whose passes are open; guarded by devices.mu
+	expected []byte       // its result of the test batch
+	wrong    atomic.Bool  // it has had another one
+	calls    atomic.Int64 // that have not returned
+}
+
+// use counts a call to the device until done is called.
+func (d *device) use() (done func()) {
+	d.calls.Add(1)
+	return func() { d.calls.Add(-1) }
 }
 
 // devices are those of a node that work. A node continues without one that has failed

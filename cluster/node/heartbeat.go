@@ -28,6 +28,7 @@ type report struct {
 	state        string     // for display
 	model        *Model     // nil until the programs are compiled
 	failure      error      // it ends the job
+	badDevices   []int      // the devices that failure is about; nil: all
 	leaving      bool
 	askedToLeave bool           // else it leaves because it cannot continue
 	restart      bool           // it must be restarted
@@ -118,7 +119,7 @@ func (n *node) sendHeartbeat(ctx context.Context) {
 		n.leaveWithoutLeader(hb.Step)
 		return
 	}
-	n.applyReply(reply)
+	n.applyReply(hb, reply)
 }
 
 // fail ends this node's work, and reports the error in the next heartbeat.
@@ -163,14 +164,16 @@ func (n *node) newHeartbeat() wire.Heartbeat {
 		RefusedCount: n.Links.Refused(),
 	}
 	b.ErrorCode, b.Error = errcode.Split(n.report.failure)
+	b.BadDevices = n.report.badDevices
 	if m := n.report.model; m != nil {
 		working, failed := m.Devices()
-		b.Fingerprint, b.DeviceCount, b.FailedDevices = m.Fingerprint, uint8(working), uint8(failed)
+		b.Fingerprint, b.DeviceCount, b.FailedDevices, b.Kind = m.Fingerprint, uint8(working), uint8(failed), m.Kind
 	}
 	if n.report.trainer != nil {
 		s := n.report.trainer.Status()
 		b.Ready, b.Roster, b.Step, b.Digest = true, s.Roster, s.Step, hex.EncodeToString(s.Digest[:])
 		b.Failed, b.Suspects, b.Finished, b.Stopped, b.Holding = s.Failed, s.Suspects, s.Finished, s.Stopped, s.Holding
+		b.Stalled, b.AwaitsSave, b.Untested, b.Pace = s.Stalled, s.AwaitsSave, s.Untested, s.Pace
 		b.Following, b.Unreachable = s.Following.Roster, s.Following.Unreachable
 		b.Activity = cmp.Or(b.Activity, s.Activity)
 		if s.Following.TooSlow {
@@ -188,15 +191,15 @@ func (n *node) newHeartbeat() wire.Heartbeat {
 // maxRecords is how many records a heartbeat may have. The rest follows with the next one.
 const maxRecords = 200
 
-// applyReply passes on what the leader has answered.
-func (n *node) applyReply(reply wire.HeartbeatReply) {
+// applyReply passes on what the leader has answered to a heartbeat.
+func (n *node) applyReply(hb wire.Heartbeat, reply wire.HeartbeatReply) {
 	n.applyRevocations(reply.Revoked)
 	if reply.Refused != "" {
 		n.cancelWork(errcode.New(reply.RefusedCode, reply.Refused))
 		return
 	}
 	t, s := n.noteReply(reply)
-	if reply.Over || t == nil && reply.Released {
+	if reply.Over || reply.Released && (t == nil || hb.Error != "") {
 		n.exitNow()
 		return
 	}
@@ -209,8 +212,9 @@ func (n *node) applyReply(reply wire.HeartbeatReply) {
 	if t != nil {
 		t.SetOrders(train.Orders{
 			Stop: reply.Stop, SaveFrom: reply.SaveFrom, Saved: reply.SavedStep, Final: reply.LastStep,
-			Released: reply.Released, Follow: reply.Follow, WarmFor: warmFor(reply),
+			Released: reply.Released, Follow: reply.Follow, WarmFor: warmFor(reply), TestThrough: reply.TestThrough,
 		})
+		s.acknowledge(reply.ChunkList)
 		s.setCommitted(reply.SavedStep)
 		s.storeChunks(reply.WantStep, reply.WantChunks)
 	}

@@ -24,9 +24,11 @@ type Model struct {
 	Device
 	Rounder     train.Rounder // see train.Config
 	Params      []train.Param
-	Parts       []int    // see train.Config
-	BaseHash    [32]byte // hash of the base model's weights
-	Fingerprint string   // the compute backend's fingerprint, in hex
+	Parts       []int       // see train.Config
+	BaseHash    [32]byte    // hash of the base model's weights
+	Kind        string      // backend.Choice.DeviceKind
+	Compiling   func() bool // see train.Config
+	Fingerprint string      // the compute backend's fingerprint, in hex
 }
 
 // Device computes with a model.
@@ -39,6 +41,11 @@ type Device interface {
 	Initial(context.Context, objstore.Store) ([]float32, error)
 	// Devices returns how many GPUs or TPU chips work now, and how many have failed; none on the host's cores.
 	Devices() (working, failed int)
+	// Test is train.Config.Test.
+	Test() error
+	// Faulty returns the numbers of the devices that have failed Test, or are in a call that has not returned. It returns
+	// nil if that is true of all.
+	Faulty() []int
 	Close()
 }
 
@@ -66,7 +73,9 @@ func newSessions(be *backend.Backend, all *devices, spec job.Spec) (*sessions, e
 func (s *sessions) Upload(flat []float32) (_ []float32, err error) {
 	s.uploaded.Do(debug.FreeOSMemory) // what loading took
 	for _, d := range s.working() {
+		done := d.use()
 		err = errors.Join(err, d.Upload(flat))
+		done()
 		flat = d.Memory()
 	}
 	return flat, err
@@ -107,6 +116,7 @@ func (s *sessions) Concurrency() int {
 
 func (s *sessions) Start(b *shard.Batch, dropout job.RandomKey) (train.Backward, error) {
 	d := s.take()
+	defer d.use()()
 	backward, err := d.Start(*b, dropout)
 	if err != nil {
 		s.release(d)
@@ -117,6 +127,7 @@ func (s *sessions) Start(b *shard.Batch, dropout job.RandomKey) (train.Backward,
 
 func (s *sessions) Loss(b *shard.Batch) (float32, error) {
 	d := s.take()
+	defer d.use()()
 	defer s.release(d)
 	loss, err := d.Loss(*b)
 	return loss, s.failed(d, err)
@@ -127,7 +138,11 @@ func (s *sessions) ReadBack(name string) (values []float32, err error) {
 	params := s.first.Params()
 	host := s.first.Memory()[params[slices.IndexFunc(params, func(p model.Param) bool { return p.Name == name })].Offset:]
 	for _, d := range s.working() {
-		if values, err = d.ReadBack(name); err != nil || !slices.Equal(values, host[:len(values)]) {
+		done := d.use()
+		values, err = d.ReadBack(name)
+		done()
+		if err != nil || !slices.Equal(values, host[:len(values)]) {
+			d.wrong.Store(err == nil)
 			break
 		}
 	}
@@ -146,6 +161,7 @@ func (s *sessions) Close() {
 
 func (s *sessions) Keep(b train.Backward) (train.DeviceGradient, float32, error) {
 	l := b.(*lane)
+	defer l.device.use()()
 	g, loss, err := l.Keep()
 	if err != nil {
 		return nil, 0, s.failed(l.device, err)
@@ -175,11 +191,13 @@ type lane struct {
 }
 
 func (l *lane) Next(add func(at int, piece []float32)) (float32, error) {
+	defer l.device.use()()
 	loss, err := l.Backward.Next(add)
 	return loss, l.of.failed(l.device, err)
 }
 
 func (l *lane) Close() error {
+	defer l.device.use()()
 	defer l.of.release(l.device)
 	return l.of.failed(l.device, l.Backward.Close())
 }

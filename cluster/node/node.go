@@ -14,7 +14,8 @@
 //
 // If a new roster can help, package train waits for one. Any other error goes into the last
 // heartbeats, and Run returns it. The coordinators then continue without this node, or end the job
-// if the others fail, too. A node that is killed sends nothing: the others notice it.
+// if the others fail, too. After a fault of a device the node first stays until the leader has its state.
+// A node that is killed sends nothing: the others notice it.
 package node
 
 import (
@@ -39,6 +40,7 @@ import (
 	"carillon/shard"
 	"carillon/train"
 	"carillon/train/roster"
+	"carillon/train/watchdog"
 )
 
 // Config has the settings of a node.
@@ -115,6 +117,9 @@ func Serve(ctx context.Context, cfg Config, env Env) error {
 	loop.Wait()
 	n.report.mu.Lock()
 	defer n.report.mu.Unlock()
+	if isDeviceFault(n.report.failure) {
+		err = n.report.failure // it has left only because of that
+	}
 	if err != nil && n.report.restart {
 		return fmt.Errorf("%w: %w", ErrRestart, err)
 	}
@@ -135,7 +140,7 @@ type node struct {
 }
 
 // work prepares the job and trains.
-func (n *node) work(ctx context.Context) error {
+func (n *node) work(ctx context.Context) (err error) {
 	release, err := diskcache.Cache{Dir: n.cfg.Cache}.Use(ctx)
 	if err != nil {
 		return err
@@ -153,7 +158,11 @@ func (n *node) work(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer m.Close()
+	defer func() {
+		if !errors.Is(err, watchdog.ErrHung) { // else a call still uses it
+			m.Close()
+		}
+	}()
 	n.setCompiled(m)
 	if info, err = n.awaitJobInfo(ctx, func(j wire.JobInfo) bool { return j.DataHash != "" }); err != nil {
 		return err
@@ -188,9 +197,9 @@ func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *M
 	t, err := train.New(train.Config{
 		Job: n.cfg.Job, Self: n.ID, Spec: spec, Steps: info.Steps, Identity: info.Identity,
 		Params: m.Params, Parts: m.Parts, Rounder: m.Rounder, Start: start, Limits: n.Limits,
-		Model: m, Data: data, Sampler: shard.SamplerOf(spec), Links: n.Links, Reporter: n, Saver: saver,
-		Restore: states.restore,
-		KillAt:  drillStep(n.cfg.Drills, job.DrillKill, n.cfg.Name), Kill: n.Kill,
+		Model: m, Test: m.Test, Compiling: m.Compiling, Data: data, Sampler: shard.SamplerOf(spec), Links: n.Links, Reporter: n,
+		Saver: saver, Restore: states.restore,
+		KillAt: drillStep(n.cfg.Drills, job.DrillKill, n.cfg.Name), Kill: n.Kill,
 		HoldAfter: holdAfter(n.cfg.Drills),
 		Log:       n.log,
 	})
@@ -201,6 +210,8 @@ func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *M
 	switch err = t.Run(ctx); {
 	case errors.Is(err, train.ErrUnreachable):
 		n.exitForRestart(err)
+	case isDeviceFault(err):
+		n.reportFault(ctx, err, m.Faulty())
 	case err != nil && ctx.Err() == nil:
 		n.fail(err) // now, because it may take long to store the last chunks
 	}

@@ -33,6 +33,7 @@ type saver struct {
 	mu         sync.Mutex    // guards the fields below, and the copies' fields
 	changed    chan struct{} // closed and replaced when a chunk is stored or fails, or an upload ends
 	copies     []*stateCopy  // the first one is the oldest, and is overwritten next
+	chunkList  uint64        // the last wire.HeartbeatReply.ChunkList
 	skipped    uint64        // the last step whose checkpoint was skipped
 	storeError string        // why the last chunk was not stored
 }
@@ -131,7 +132,7 @@ func (s *saver) newCopy(st *train.State, memory []byte) *stateCopy {
 	c := &stateCopy{state: *st, started: map[int]bool{}, header: wire.StoredChunk{
 		Chunk:      checkpoint.Chunk{Index: wire.FullState, Size: checkpoint.StateSize(len(st.W))},
 		Generation: s.generation, Step: st.Step, Digest: hex.EncodeToString(st.Digest[:]),
-		Eval: st.Eval, EvalDue: st.EvalDue, // a heartbeat may report the copy at once
+		Hashes: st.Hashes, Eval: st.Eval, EvalDue: st.EvalDue, // a heartbeat may report the copy at once
 	}}
 	if s.copying {
 		c.data = checkpoint.EncodeState(memory[:0], st.W, st.M, st.V, st.Updates)
@@ -208,6 +209,24 @@ func (s *saver) report(hb *wire.Heartbeat) {
 		}
 	}
 	hb.SkippedCheckpoint, hb.StoreError = s.skipped, s.storeError
+}
+
+// acknowledge notes that the leader has added the chunks of the last heartbeat to a list. If the list is a new one, all are
+// reported again. List 0 means that it has not.
+func (s *saver) acknowledge(list uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if list == 0 {
+		return
+	}
+	for _, c := range s.copies {
+		if list == s.chunkList {
+			c.acknowledged = c.listed
+		} else {
+			c.acknowledged, c.listed = 0, 0
+		}
+	}
+	s.chunkList = list
 }
 
 // setCommitted ends the reports of the checkpoints up to the saved step.

@@ -155,9 +155,14 @@ func TestHeartbeatsOfALargeStateAreShort(t *testing.T) {
 		for _, chunk := range all[1:] {
 			seen[chunk.Index] = true
 		}
+		s.acknowledge(1)
 	}
-	if len(seen) != chunks {
-		t.Errorf("%d of %d chunks were reported", len(seen), chunks)
+	if len(seen) != chunks || len(s.chunks()) != 1 {
+		t.Errorf("%d of %d chunks were reported, and the next heartbeat has %d entries", len(seen), chunks, len(s.chunks()))
+	}
+	s.acknowledge(2)
+	if len(s.chunks()) != 1+maxListed {
+		t.Error("a new leader does not get the chunks again")
 	}
 }
 
@@ -256,6 +261,20 @@ func TestStateThatIsNotCopied(t *testing.T) {
 	if want := objstore.SHA256(checkpoint.EncodeState(nil, []float32{1}, []float32{0}, []float32{0}, 3)); len(reported) != 1 ||
 		reported[0].SHA256 != want {
 		t.Errorf("after the update the node reports %+v, want the chunk of step 3", reported)
+	}
+}
+
+// The leader asks for a chunk of a state that is not copied, and may be changing.
+func TestReleasedStateIsNotStored(t *testing.T) {
+	s := newSaver("j", &objstore.Mem{}, 0, 1, 0, slog.New(slog.DiscardHandler), func() {}, func(err error) { t.Error(err) })
+	if err := s.Save(stateAt(3, 1), 1, 2, true); err != nil { // the one chunk is rank 0's
+		t.Fatal(err)
+	}
+	s.Release(func() {})
+	s.storeChunks(3, []int{0})
+	s.wait()
+	if got := s.chunks(); len(got) > 0 {
+		t.Errorf("the node reports %+v", got)
 	}
 }
 

@@ -20,7 +20,8 @@ type stateCopy struct {
 	started      map[int]bool       // chunks that this node is storing or has stored; nil: it has no state yet
 	chunks       []checkpoint.Chunk // the started chunks that are stored
 	reported     int                // how many of chunks were in a heartbeat
-	listed       int                // where the next heartbeat continues with chunks, if they are many
+	listed       int                // where the last heartbeat ended with chunks
+	acknowledged int                // how many of chunks the leader has
 	committed    bool               // HEAD names it, or a later one
 	reused       bool               // its memory is used for another copy now, or the state may change
 	uploads      int                // number of running uploads
@@ -52,7 +53,7 @@ func (c *stateCopy) forgetReported(indices []int) {
 			kept = append(kept, chunk)
 		}
 	}
-	c.chunks, c.reported, c.listed = kept, 0, 0
+	c.chunks, c.reported, c.listed, c.acknowledged = kept, 0, 0, 0
 }
 
 // maxListed is how many chunks of a copy a heartbeat lists. All chunks of a large state would be
@@ -60,7 +61,7 @@ func (c *stateCopy) forgetReported(indices []int) {
 const maxListed = 1000
 
 // nextChunks returns an entry that says that this node has the full state, and the stored
-// chunks: if they are many, some of them, and the next ones with the next call.
+// chunks that the leader has not acknowledged: if they are many, the first of them.
 func (c *stateCopy) nextChunks() (out []wire.StoredChunk) {
 	if c.started == nil || c.committed {
 		return nil
@@ -70,10 +71,7 @@ func (c *stateCopy) nextChunks() (out []wire.StoredChunk) {
 		header.Storing = c.uploads > 0
 		out = append(out, header)
 	}
-	from := c.listed
-	if from >= len(c.chunks) || len(c.chunks) <= maxListed {
-		from = 0
-	}
+	from := c.acknowledged
 	c.listed = min(from+maxListed, len(c.chunks))
 	c.reported = max(c.reported, c.listed)
 	for _, chunk := range c.chunks[from:c.listed] {

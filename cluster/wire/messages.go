@@ -14,7 +14,7 @@ import (
 
 // Version is the version of all messages between nodes and coordinators, and of frames.
 // Processes with different versions do not train together: see version.go.
-const Version = 5
+const Version = 6
 
 // FullState is the Index of a StoredChunk that is not a chunk. It says that the sender
 // has a copy of the full state, of Size bytes, and can store any chunk of it.
@@ -28,13 +28,14 @@ type StoredChunk struct {
 	Digest           string `json:"digest"` // the state's digest, in hex
 
 	// Only with FullState:
-	Storing bool             `json:"storing,omitempty"`        // the sender is storing chunks of it now
-	Eval    *checkpoint.Eval `json:"eval,omitempty"`           // this state's evaluation
-	EvalDue bool             `json:"evaluation_due,omitempty"` // the sender was stopped before this state's evaluation had finished
+	Hashes  checkpoint.Hashes `json:"hashes,omitzero"`
+	Storing bool              `json:"storing,omitempty"`        // the sender is storing chunks of it now
+	Eval    *checkpoint.Eval  `json:"eval,omitempty"`           // this state's evaluation
+	EvalDue bool              `json:"evaluation_due,omitempty"` // the sender was stopped before this state's evaluation had finished
 }
 
-// Heartbeat is a node's report to the coordinators. Each is complete, so a lost one does
-// no harm, and a new leader needs only the next.
+// Heartbeat is a node's report to the coordinators. Each is complete but for acknowledged chunks, so a lost one
+// does no harm, and a new leader needs only the next ones.
 type Heartbeat struct {
 	Version    int              `json:"version"`              // Version
 	Job        job.ID           `json:"job"`                  // "": from a machine, whose nodes report for themselves
@@ -44,15 +45,19 @@ type Heartbeat struct {
 	Addr       string           `json:"addr"` // from Links.Addr
 	Host       string           `json:"host"`
 	PID        int              `json:"pid"`
-	Roster     job.RosterNumber `json:"roster"`           // the roster that the node is on
-	Step       uint64           `json:"step"`             // the last finished step
-	Digest     string           `json:"digest"`           // digest of the state after Step, in hex
-	Failed     bool             `json:"failed,omitempty"` // a sum of Roster failed
-	Ready      bool             `json:"ready,omitempty"`  // the node can train
+	Roster     job.RosterNumber `json:"roster"`            // the roster that the node is on
+	Step       uint64           `json:"step"`              // the last finished step
+	Digest     string           `json:"digest"`            // digest of the state after Step, in hex
+	Failed     bool             `json:"failed,omitempty"`  // a sum of Roster failed
+	Stalled    bool             `json:"stalled,omitempty"` // with Failed: the suspects made no progress
+	Ready      bool             `json:"ready,omitempty"`   // the node can train
 	Leaving    bool             `json:"leaving,omitempty"`
 	// with Leaving: nobody asked the node to leave; it cannot continue
 	GaveUp      bool             `json:"gave_up,omitempty"`
-	Finished    bool             `json:"finished,omitempty"`     // the job's last step is done and evaluated
+	Finished    bool             `json:"finished,omitempty"`    // the job's last step is done and evaluated
+	AwaitsSave  bool             `json:"awaits_save,omitempty"` // the job cannot continue until the checkpoint of Step is stored
+	Untested    uint64           `json:"untested,omitempty"`    // the first step that it has computed for since its test batch passed
+	Pace        roster.Pace      `json:"pace,omitzero"`
 	Stopped     bool             `json:"stopped,omitempty"`      // it has obeyed HeartbeatReply.Stop: Step is its last one
 	Holding     uint64           `json:"holding,omitempty"`      // drill: rank 0 waits after this step for a joiner
 	JoinAfter   uint64           `json:"join_after,omitempty"`   // drill: this node joins after this step
@@ -63,7 +68,7 @@ type Heartbeat struct {
 	Identity    string           `json:"identity,omitempty"`     // the job's identity, in hex
 	Records     []train.Record   `json:"records,omitempty"`      // the records after HeartbeatReply.Recorded
 	Eval        *checkpoint.Eval `json:"eval,omitempty"`         // the last finished one
-	Chunks      []StoredChunk    `json:"chunks,omitempty"`       // stored chunks; a large state needs several heartbeats
+	Chunks      []StoredChunk    `json:"chunks,omitempty"`       // the states that it has, and stored chunks until they are acknowledged
 	Generation  uint64           `json:"generation,omitempty"`   // the job's generation when this node loaded its state
 	DamagedStep uint64           `json:"damaged_step,omitempty"` // step of the newest checkpoint, if this node cannot read it
 	// last step whose checkpoint was skipped, because earlier ones were still being stored
@@ -71,8 +76,11 @@ type Heartbeat struct {
 	StoreError        string `json:"store_error,omitempty"` // why it cannot store its checkpoint
 	// machines only: how often each device's node has failed since the job's last new step
 	FailedStarts  int          `json:"failed_starts,omitempty"`
-	DeviceCount   uint8        `json:"device_count,omitempty"`   // nodes only: the GPUs or TPU chips that work
-	FailedDevices uint8        `json:"failed_devices,omitempty"` // and those that it continues without
+	DeviceCount   uint8        `json:"device_count,omitempty"`   // the GPUs or TPU chips that work
+	FailedDevices uint8        `json:"failed_devices,omitempty"` // nodes only: those that it continues without
+	BadDevices    []int        `json:"bad_devices,omitempty"`    // nodes only: the devices that Error is about; nil: all
+	Kind          string       `json:"kind,omitempty"`           // backend.Choice.DeviceKind; "": not known yet
+	Cores         int          `json:"cores,omitempty"`          // machines only: the cores that XLA computes on
 	Devices       []string     `json:"devices,omitempty"`        // machines only
 	AtRisk        bool         `json:"at_risk,omitempty"`        // the cloud may soon take this machine away
 	State         string       `json:"state,omitempty"`          // one word for display: installing, compiling, ready, …
@@ -104,10 +112,10 @@ func Shorten(text string, size int) string {
 
 // textSize returns the size of the strings that a coordinator keeps, in bytes.
 func (hb *Heartbeat) textSize() int {
-	n := len(hb.Devices) + len(hb.ErrorCode) + len(hb.Program)
+	n := len(hb.Devices) + len(hb.ErrorCode) + len(hb.Program) + 8*len(hb.BadDevices)
 	texts := []string{
 		string(hb.Job), string(hb.ID), hb.Submission, hb.Name, hb.Addr, hb.Host, hb.Digest, hb.Fingerprint, hb.Identity,
-		hb.State, hb.Activity, hb.Error, hb.StoreError,
+		hb.State, hb.Activity, hb.Error, hb.StoreError, hb.Kind,
 	}
 	for _, s := range append(texts, hb.Devices...) {
 		n += len(s)
@@ -134,7 +142,11 @@ type HeartbeatReply struct {
 	WantStep   uint64         `json:"want_step,omitempty"` // the step of WantChunks
 	// chunks of a checkpoint that the node must store now, also if it has reported them
 	WantChunks []int `json:"want_chunks,omitempty"`
-	Stop       bool  `json:"stop,omitempty"` // drop the step or evaluation, and save the last finished state
+	// acknowledges the heartbeat's chunks, unless it is 0. If it changes, the leader has forgotten the earlier ones
+	ChunkList uint64 `json:"chunk_list,omitempty"`
+	// a checkpoint of this step waits for the node's test batch, if Untested is not later
+	TestThrough uint64 `json:"test_through,omitempty"`
+	Stop        bool   `json:"stop,omitempty"` // drop the step or evaluation, and save the last finished state
 	// rank 0 must announce a checkpoint, unless it has one of this step or a later one
 	SaveFrom    uint64       `json:"save_from,omitempty"`
 	HoldAfter   uint64       `json:"hold_after,omitempty"`   // drill: while Hold is set, rank 0 starts no step after this one
@@ -143,6 +155,7 @@ type HeartbeatReply struct {
 	RefusedCode errcode.Code `json:"refused_code,omitempty"` // of Refused
 	KeptOut     string       `json:"kept_out,omitempty"`     // which members this node cannot reach, or cannot be reached by
 	Drain       bool         `json:"drain,omitempty"`        // the machine must leave
+	Failing     bool         `json:"failing,omitempty"`      // the machine cannot run the job, and is itself at fault
 	Revoked     []string     `json:"revoked,omitempty"`      // revoked certificates, as role/name
 }
 
@@ -160,6 +173,7 @@ type JobInfo struct {
 	Model      string          `json:"model,omitempty"` // hash of the base model in the store; "": use the directory that Spec names
 	BaseHash   string          `json:"base_hash,omitempty"`
 	Generation uint64          `json:"generation,omitempty"`
+	LeftOut    []int           `json:"left_out,omitempty"` // for a node: its devices that must not be used
 
 	// The coordinators need these; they do not tell the nodes.
 	Params json.RawMessage `json:"params,omitempty"` // []checkpoint.Param: the trainable parameters in flat order

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -22,6 +23,7 @@ type machineFlags struct {
 	name, coordinators, tokenFile, cacheSize       string
 	dir, listen, advertise, devices, spot, backend string
 	offline, untilStdinEnds, hub                   bool
+	maxFailing                                     time.Duration
 }
 
 // Node returns the command node, which is also a standalone program.
@@ -65,6 +67,8 @@ long it takes; a second signal ends it at once.`,
 	flags.StringVar(&f.devices, "devices", "all", "devices to offer: all, cpu, cpu:N (N processes), cuda:0,1, tpu or go")
 	flags.StringVar(&f.backend, "backend", "", "compute backend for all devices, such as a plugin: cuda:FILE or tpu:FILE")
 	flags.BoolVar(&f.offline, "offline", false, "do not download a compute backend")
+	flags.DurationVar(&f.maxFailing, "max-failing", 0,
+		"exit with an error after being unable to train for this `time`, such as 15m, so that the machine is replaced (default: never)")
 	spotFlag(cmd, &f.spot)
 	untilStdinEndsFlag(cmd, &f.untilStdinEnds)
 	return cmd
@@ -133,7 +137,7 @@ func (f machineFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
 	cfg.Dir, cfg.Listen, cfg.Advertise = f.dir, f.listen, f.advertise
 	cfg.Command = []string{exe}
 	cfg.Backend = run.Env{Offline: f.offline, OnEvent: newView(cmd.ErrOrStderr()).show}.BackendOptions(0)
-	cfg.ViaHub = f.hub
+	cfg.ViaHub, cfg.MaxFailing = f.hub, f.maxFailing
 	if f.hub && (f.listen != "" || f.advertise != "") {
 		return cfg, usage(cmd, "--hub accepts no connections: omit --listen and --advertise")
 	}

@@ -20,8 +20,8 @@ func nodesCommand() *cobra.Command {
 
 func printMachines(w io.Writer, all []leader.Machine) {
 	for _, m := range all {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\tlast heartbeat %.1f s ago\t%s\n",
-			m.Name, m.Host, m.State, strings.Join(m.Devices, " "), m.Silent, formatDetails(m.Program, m.Expires))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\tlast heartbeat %.1f s ago\t%s\n",
+			m.Name, m.Host, m.State, strings.Join(m.Devices, " "), cmp.Or(m.Kind, "-"), m.Silent, formatDetails(m.Program, m.Expires))
 		if m.Error != "" {
 			fmt.Fprintf(w, "  error: %s\n", m.Error)
 		}

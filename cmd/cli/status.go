@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/dustin/go-humanize"
@@ -78,7 +79,7 @@ func printStatus(w io.Writer, s jobStatus) {
 	if m := s.Metrics; m != nil && s.Record != nil {
 		fmt.Fprintf(w, "speed\t%.0f %s/s, %s sent per step and node\n", m.TokensPerSecond, s.Record.Unit(), humanize.Bytes(m.BytesSent))
 	}
-	for _, row := range [][2]string{{"waiting", s.Waiting}, {"advice", s.Advice}, {"result", s.Export}} {
+	for _, row := range [][2]string{{"pace", describePace(s.Status)}, {"waiting", s.Waiting}, {"advice", s.Advice}, {"result", s.Export}} {
 		if row[1] != "" {
 			fmt.Fprintf(w, "%s\t%s\n", row[0], row[1])
 		}
@@ -103,6 +104,15 @@ func printStatus(w io.Writer, s jobStatus) {
 	if s.End != nil && s.End.Error+s.End.Stopped != "" {
 		fmt.Fprintf(w, "reason\t%s\n", cmp.Or(s.End.Error, s.End.Stopped))
 	}
+}
+
+// describePace names the node that the others wait for, or returns "".
+func describePace(s leader.Status) string {
+	i := slices.IndexFunc(s.Nodes, func(n leader.NodeStatus) bool { return n.Name == s.Slowest })
+	if i < 0 {
+		return ""
+	}
+	return fmt.Sprintf("set by %s, which computes for %.3g s in each step", s.Slowest, s.Nodes[i].Compute)
 }
 
 func formatLosses(m train.Metrics) string {

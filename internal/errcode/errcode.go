@@ -27,6 +27,9 @@ const (
 	DamagedCheckpoint Code = "damaged_checkpoint" // leader.ErrDamagedCheckpoint
 	NoJob             Code = "no_job"             // leader.ErrNoJob
 	OtherBackend      Code = "other_backend"      // leader.ErrOtherBackend
+	DeviceFailed      Code = "device_failed"      // train.ErrDeviceFailed
+	DeviceHung        Code = "device_hung"        // watchdog.ErrHung
+	WrongResults      Code = "wrong_results"      // train.ErrWrongResults
 	StoreFull         Code = "store_full"         // objstore.ErrFull
 	OwnAddress        Code = "own_address"        // wire.ErrOwnAddress
 	Offline           Code = "offline"            // xlaplugin.ErrOffline

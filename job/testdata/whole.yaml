@@ -102,5 +102,6 @@ store: store
 nodes: 3
 min_nodes: 2
 max_nodes: 4
+device_kind: A10G
 mixed: true
 cpu_threads: 2

@@ -50,23 +50,30 @@ func (b *bucket) keys(prefix string) (keys []string) {
 }
 
 // open returns a process's connection, which retries as that of package objstore/open does.
-func (b *bucket) open(p *nettest.Process) objstore.Store {
-	return objstore.Retry(connection{b, p}, time.Minute)
+func (b *bucket) open(p *nettest.Process, expired *atomic.Bool) objstore.Store {
+	return objstore.Retry(connection{b, p, expired}, time.Minute)
 }
 
 // connection is one process's way to the bucket.
 type connection struct {
-	b    *bucket
-	from *nettest.Process
+	b       *bucket
+	from    *nettest.Process
+	expired *atomic.Bool // its keys
 }
 
-var errSlowDown = fmt.Errorf("%w: 503 Slow Down", objstore.ErrTemporary)
+var (
+	errSlowDown = fmt.Errorf("%w: 503 Slow Down", objstore.ErrTemporary)
+	errExpired  = errors.New("400 ExpiredToken")
+)
 
 // call makes a call, unless the process has ended or the bucket is down.
 func (c connection) call(ctx context.Context, do func() error) error {
 	sleep(ctx, 2*c.b.w.latency+time.Duration(c.b.delay.Load()))
 	if err := errors.Join(ctx.Err(), c.from.Run(ctx)); err != nil {
 		return err
+	}
+	if c.expired.Load() {
+		return errExpired
 	}
 	if c.b.down.Load() > 0 {
 		return errSlowDown

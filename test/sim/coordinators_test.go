@@ -61,7 +61,8 @@ func (g *coordinators) start(i int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	c.Leader = leader.New(leader.Config{
-		ID: name, Ledger: replica{c}, Hub: replica{c}, Store: g.w.bucket.open(c.Process), Cluster: g.isCluster, StoreAddr: "bucket",
+		ID: name, Ledger: replica{c}, Hub: replica{c}, Store: g.w.bucket.open(c.Process, new(atomic.Bool)),
+		Cluster: g.isCluster, StoreAddr: "bucket",
 		OutputDir: filepath.Join(g.dir, name), LeaderAddr: func() string { return "" }, Kill: c.kill, Patience: 2 * time.Second,
 		Log: g.w.log.With("coordinator", name),
 	})

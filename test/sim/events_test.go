@@ -112,6 +112,22 @@ var machineEvents = []event{
 		m.slowness.Add(3)
 		l.lasts(func() { m.slowness.Store(0) })
 	}},
+	{"a machine is slow for minutes", false, func(l *life, m *machine) {
+		m.slowness.Add(5)
+		l.after(l.between(time.Minute, 3*time.Minute), func() { m.slowness.Store(0) })
+	}},
+	{"a device hangs", false, func(l *life, m *machine) {
+		l.withNode(m, func(n *nodeProcess) {
+			if n.lastHeartbeat().Pace.Lane > 0 && !l.hung[m] { // else the limit is an hour, or the machine is left out
+				l.hung[m] = true
+				n.fault.Store(hangs)
+			}
+		})
+	}},
+	{"a device fails", false, func(l *life, m *machine) {
+		l.judge.excuse("", errToyFails.Error())
+		l.withNode(m, func(n *nodeProcess) { n.fault.CompareAndSwap(nil, fails) })
+	}},
 	{"no machine can start a node", false, func(l *life, _ *machine) {
 		l.judge.excuse("", errNoDriver.Error())
 		for _, m := range l.liveMachines() {
@@ -224,11 +240,11 @@ func (l *life) breaks(f nettest.Fault, ways ...nettest.Way) { l.lasts(l.net.Brea
 
 // withNode lets a fault strike a machine's node, if it has one.
 func (l *life) withNode(m *machine, strike func(*nodeProcess)) {
-	if n := m.node(); n != nil {
+	l.world.withNode(m, func(n *nodeProcess) {
 		l.disturb()
 		l.judge.excuse("", errKilled.Error())
 		strike(n)
-	}
+	})
 }
 
 // killAt kills a node when it comes to a hop of a sum, unless disarm is called before.

@@ -25,14 +25,15 @@ type judge struct {
 	w     *world
 	specs specCache // used only by watchProgress
 
-	mu         sync.Mutex // guards the fields below
-	reported   map[uint64]train.Record
-	excuses    map[job.ID][]string // parts of the reasons with which a job may end early
-	damaged    map[job.ID]bool     // a user has removed objects
-	complete   map[state]bool      // a ledger has this checkpoint
-	committed  map[state]checkpoint.Manifest
-	progressAt time.Time // of the last step, or the last change of a job's phase
-	ends       map[string]int
+	mu                          sync.Mutex // guards the fields below
+	reported                    map[uint64]train.Record
+	excuses                     map[job.ID][]string // parts of the reasons with which a job may end early
+	damaged                     map[job.ID]bool     // a user has removed objects
+	complete                    map[state]bool      // a ledger has this checkpoint
+	committed                   map[state]checkpoint.Manifest
+	wrongSteps, wrongCheckpoint bool      // a machine may compute wrongly, and an emergency checkpoint may have its steps
+	progressAt                  time.Time // of the last step, or the last change of a job's phase
+	ends                        map[string]int
 }
 
 // state names a state of a job.
@@ -70,6 +71,9 @@ func (j *judge) forgetExcuses() { j.locked(func() { clear(j.excuses) }) }
 
 func (j *judge) sawDamage(name job.ID) { j.locked(func() { j.damaged[name] = true }) }
 
+func (j *judge) expectWrongSteps()      { j.locked(func() { j.wrongSteps = true }) }
+func (j *judge) expectWrongCheckpoint() { j.locked(func() { j.wrongCheckpoint = true }) }
+
 // records returns the last report of each step.
 func (j *judge) records() (all map[uint64]train.Record) {
 	j.locked(func() { all = maps.Clone(j.reported) })
@@ -88,7 +92,8 @@ func (j *judge) sawHeartbeat(before, hb *wire.Heartbeat) {
 	}
 	for _, got := range hb.Records {
 		j.reported[got.Step] = got
-		if r := recipeOf[hb.Identity]; r != nil && hb.Fingerprint == usualBackend && !isSameStep(got, r.records[got.Step]) {
+		r := recipeOf[hb.Identity]
+		if r != nil && hb.Fingerprint == usualBackend && !j.wrongSteps && !isSameStep(got, r.records[got.Step]) {
 			j.w.errorf("%s of job %s made step %d to digest %.8s, expected %.8s, with the same losses",
 				hb.ID, hb.Job, got.Step, got.Digest, r.records[got.Step].Digest)
 		}
@@ -142,13 +147,14 @@ func (j *judge) checkEnd(ended *ledger.Job) {
 // result is what the export of a job depends on, and its last validation loss.
 type result struct {
 	Digest string
+	Hashes checkpoint.Hashes
 	Best   checkpoint.Eval
 	IsKept bool // the best state has a checkpoint
 	Eval   checkpoint.Eval
 }
 
 func resultOf(m checkpoint.Manifest) result {
-	r := result{Digest: m.Digest}
+	r := result{Digest: m.Digest, Hashes: m.Hashes}
 	if m.Eval != nil {
 		r.Eval = *m.Eval
 	}
@@ -183,7 +189,8 @@ func (j *judge) checkCommit(key string) {
 		err = json.Unmarshal(data, &m)
 	}
 	if err == nil {
-		_, err = checkpoint.ReadVectors(context.Background(), j.w.bucket.Mem, m, make([]float32, size), nil, nil)
+		_, err = checkpoint.ReadVectors(context.Background(), j.w.bucket.Mem, m, make([]float32, size), make([]float32, size),
+			make([]float32, size))
 	}
 	s, r := state{m.Job, m.Identity, m.Step}, recipeOf[m.Identity]
 	j.committed[s] = m
@@ -192,7 +199,7 @@ func (j *judge) checkCommit(key string) {
 		j.w.errorf("HEAD names %s, which is not whole: %v", key, err)
 	case err == nil && !j.complete[s]:
 		j.w.errorf("HEAD names %s, which no ledger has", key)
-	case r != nil && m.Fingerprint == usualBackend && !m.Mixed && m.Digest != r.records[m.Step].Digest:
+	case r != nil && m.Fingerprint == usualBackend && !m.Mixed && !j.wrongCheckpoint && m.Digest != r.records[m.Step].Digest:
 		j.w.errorf("HEAD names %s with digest %.8s, expected %.8s", key, m.Digest, r.records[m.Step].Digest)
 	}
 }

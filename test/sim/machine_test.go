@@ -17,18 +17,25 @@ import (
 	"carillon/train/nettest"
 )
 
-// machine runs a real Supervisor, with one device.
+// machine runs a real Supervisor, with one node.
 type machine struct {
 	*agent.Supervisor
-	w        *world
-	name     string
-	ctx      context.Context // ends when the machine is switched off, or has left
-	off      context.CancelFunc
-	process  *nettest.Process
-	backend  string       // its fingerprint; another one computes other bits
-	slowness atomic.Int64 // how many more batches' time it needs for each batch
-	noDriver atomic.Bool  // its nodes cannot start
-	leaving  atomic.Bool
+	w          *world
+	name       string
+	ctx        context.Context // ends when the machine is switched off, or has left
+	off        context.CancelFunc
+	process    *nettest.Process
+	backend    string // its fingerprint; another one computes other bits
+	kind       string
+	devices    int
+	prepare    time.Duration // its time to load and compile
+	maxFailing time.Duration
+	wrong      atomic.Bool  // its device computes wrong results
+	expired    atomic.Bool  // its keys for the store
+	testTime   atomic.Int64 // nanoseconds that its test batch takes beyond the usual
+	slowness   atomic.Int64 // how many more batches' time it needs for each batch
+	noDriver   atomic.Bool  // its nodes cannot start
+	leaving    atomic.Bool
 }
 
 // The errors of nodes that send no heartbeat about them.
@@ -50,16 +57,40 @@ func (w *world) addMachines(n int, changes ...func(*machine)) (all []*machine) {
 	return all
 }
 
-func (w *world) startMachine(name string, changes ...func(*machine)) *machine {
-	m := &machine{w: w, name: name, process: w.net.Start(job.NewNodeID(name), name), backend: usualBackend}
-	m.ctx, m.off = context.WithCancel(w.ctx)
+// newMachine returns a machine that does not run. Its name decides its number of devices, so that machines get unequal shares.
+func (w *world) newMachine(name string, changes ...func(*machine)) *machine {
+	m := &machine{w: w, name: name, backend: usualBackend, kind: usualKind, devices: int(name[len(name)-1] % 3), prepare: w.prepare}
 	for _, change := range changes {
 		change(m)
 	}
+	return m
+}
+
+func oneDevice(m *machine) { m.devices = 1 }
+
+func (m *machine) fingerprint() string {
+	if m.wrong.Load() {
+		return "wrong"
+	}
+	return m.backend
+}
+
+// openDevices implements agent.SupervisorConfig.OpenDevices.
+func (m *machine) openDevices(context.Context) (agent.Offer, error) {
+	if m.noDriver.Load() {
+		return agent.Offer{}, errNoDriver
+	}
+	return agent.Offer{Kind: m.kind, Devices: m.devices}, nil
+}
+
+func (w *world) startMachine(name string, changes ...func(*machine)) *machine {
+	m := w.newMachine(name, changes...)
+	m.process = w.net.Start(job.NewNodeID(name), name)
+	m.ctx, m.off = context.WithCancel(w.ctx)
 	control := w.cluster.dial(m.process, "")
 	m.Supervisor = agent.NewSupervisor(agent.SupervisorConfig{
 		ID: m.process.ID, Devices: []string{"toy"}, SendHeartbeat: control.SendHeartbeat, RunNode: m.runNode,
-		TrimCache: func(wire.JobInfo) {}, Log: w.log.With("machine", name),
+		TrimCache: func(wire.JobInfo) {}, Log: w.log.With("machine", name), OpenDevices: m.openDevices, MaxFailing: m.maxFailing,
 	})
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -67,7 +98,7 @@ func (w *world) startMachine(name string, changes ...func(*machine)) *machine {
 	w.spawn(func() {
 		defer m.off()
 		defer control.close()
-		m.Run(m.ctx)
+		_ = m.Run(m.ctx) // it has logged why it left
 	})
 	return m
 }
@@ -123,6 +154,7 @@ type nodeProcess struct {
 	ctx        context.Context // ends with the process
 	kill       func()
 	evaluating atomic.Bool              // the last batch that it has begun is a validation example
+	fault      atomic.Value             // a fault
 	onExchange atomic.Pointer[exchange] // nil: nothing
 }
 
@@ -151,7 +183,9 @@ func (n *nodeProcess) run(leave <-chan string) error {
 	w, ended := n.machine.w, make(chan error, 1)
 	env := node.Env{
 		ID: n.ID, Links: links{n.Process}, Control: n.control, Kill: n.kill, Compile: n.compile,
-		OpenStore: func(context.Context, string) (objstore.Store, error) { return w.bucket.open(n.Process), nil },
+		OpenStore: func(context.Context, string) (objstore.Store, error) {
+			return w.bucket.open(n.Process, &n.machine.expired), nil
+		},
 	}
 	env.Limits, env.MaxCopied = w.limits()
 	w.spawn(func() {
@@ -171,7 +205,7 @@ func (n *nodeProcess) run(leave <-chan string) error {
 // compile implements node.Env.Compile.
 func (n *nodeProcess) compile(_ context.Context, spec job.Spec, _ wire.JobInfo, setState func(string)) (*node.Model, error) {
 	setState("compiling")
-	n.compute(n.machine.w.prepare)
+	n.compute(n.machine.prepare)
 	return newModel(n, spec), nil
 }
 

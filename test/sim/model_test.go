@@ -2,9 +2,11 @@ package sim
 
 import (
 	"context"
+	"errors"
 	"hash/crc32"
 	"math"
 	"slices"
+	"time"
 
 	"carillon/cluster/node"
 	"carillon/job"
@@ -16,8 +18,20 @@ import (
 // size is the model's number of parameters.
 const size = 600
 
-// usualBackend is the fingerprint of nearly all machines.
-const usualBackend = "aa"
+// The fingerprint and the kind of nearly all machines.
+const usualBackend, usualKind = "aa", "cuda toy"
+
+// fault is what happens to a node from now on.
+type fault string
+
+const (
+	hangs     fault = "the device hangs"
+	hostHangs fault = "the host hangs"
+	fails     fault = "the device fails"
+	flipsABit fault = "a bit of the weights flips" // once
+)
+
+var errToyFails = errors.New("the toy fails")
 
 // toy is a model whose gradient depends on its weights, its batch, the dropout key and the backend.
 type toy struct {
@@ -29,7 +43,8 @@ type toy struct {
 // newModel returns a node's model. With method full its gradient has three parts.
 func newModel(n *nodeProcess, spec job.Spec) *node.Model {
 	m := &node.Model{
-		Device: &toy{node: n, spec: spec}, Params: []train.Param{{Name: "w", Size: size, Decay: true}}, Fingerprint: n.machine.backend,
+		Device: &toy{node: n, spec: spec}, Params: []train.Param{{Name: "w", Size: size, Decay: true}},
+		Fingerprint: n.machine.fingerprint(), Kind: n.machine.kind,
 	}
 	m.Parts = partsOf(spec)
 	return m
@@ -44,11 +59,37 @@ func partsOf(spec job.Spec) []int {
 
 func (m *toy) Weights() []float32                 { return make([]float32, size) }
 func (m *toy) ReadBack(string) ([]float32, error) { return slices.Clone(m.w), nil }
-func (m *toy) Concurrency() int                   { return 1 }
-func (m *toy) Devices() (int, int) {
-	return int(m.node.machine.name[len(m.node.machine.name)-1] % 3), 0
-}                     // so machines get unequal shares
-func (m *toy) Close() {}
+func (m *toy) Devices() (int, int)                { return m.node.machine.devices, 0 }
+func (m *toy) Faulty() []int                      { return nil }
+func (m *toy) Close()                             {}
+
+// Concurrency is the call that the watchdog does not see.
+func (m *toy) Concurrency() int {
+	if m.node.fault.Load() == hostHangs {
+		<-m.node.ctx.Done()
+	}
+	return max(1, m.node.machine.devices)
+}
+
+func (m *toy) Test() error {
+	m.node.compute(m.node.machine.batchTime()/4 + time.Duration(m.node.machine.testTime.Load()))
+	if m.node.machine.wrong.Load() {
+		return train.ErrWrongResults
+	}
+	return nil
+}
+
+// run takes a batch's time, and lets the node's fault happen.
+func (m *toy) run() error {
+	m.node.compute(m.node.machine.batchTime())
+	switch m.node.fault.Load() {
+	case hangs:
+		<-m.node.ctx.Done()
+	case fails:
+		return errToyFails
+	}
+	return nil
+}
 
 func (m *toy) Initial(context.Context, objstore.Store) ([]float32, error) {
 	w, key := m.Weights(), job.NewRandomKey(m.spec.Seed, job.ForInit)
@@ -66,13 +107,16 @@ func (m *toy) Upload(flat []float32) ([]float32, error) {
 	if &m.w[0] != &flat[0] {
 		copy(m.w, flat)
 	}
+	if m.node.fault.CompareAndSwap(flipsABit, fault("")) {
+		m.w[1] = math.Float32frombits(math.Float32bits(m.w[1]) ^ 1<<20)
+	}
 	return m.w, nil
 }
 
 func (m *toy) Loss(b *shard.Batch) (float32, error) {
 	m.node.evaluating.Store(true)
-	m.node.compute(m.node.machine.batchTime())
-	return m.loss(b), nil
+	err := m.run()
+	return m.loss(b), err
 }
 
 // loss goes up and down with the steps, so that the best state is not the last one.
@@ -82,8 +126,10 @@ func (m *toy) loss(b *shard.Batch) float32 {
 
 func (m *toy) Start(b *shard.Batch, dropout job.RandomKey) (train.Backward, error) {
 	m.node.evaluating.Store(false)
-	m.node.compute(m.node.machine.batchTime())
-	backend := crc32.ChecksumIEEE([]byte(m.node.machine.backend))
+	if err := m.run(); err != nil {
+		return nil, err
+	}
+	backend := crc32.ChecksumIEEE([]byte(m.node.machine.fingerprint()))
 	key := job.NewRandomKey(hash(b), job.ForFingerprint, uint64(dropout[0]), uint64(dropout[1]), uint64(backend))
 	return &backward{w: m.w, parts: partsOf(m.spec), key: key, loss: m.loss(b)}, nil
 }

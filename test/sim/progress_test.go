@@ -30,7 +30,8 @@ func (j *judge) watchProgress() {
 			slowest = max(slowest, 2*n.machine.batchTime()*time.Duration(spec.Lanes+validationBatches))
 		}
 		j.locked(func() { idleSince = later(idleSince, j.progressAt) })
-		if len(nodes) == 0 || !w.canTrain(current, spec, nodes) {
+		isHung := slices.ContainsFunc(w.liveNodes(), (*nodeProcess).isHung) // TestHungDevice limits that time
+		if len(nodes) == 0 || isHung || !w.canTrain(current, spec, nodes) {
 			idleSince = now
 		}
 		if now.Sub(idleSince) > maxPause+slowest {
@@ -38,7 +39,7 @@ func (j *judge) watchProgress() {
 		}
 		out := map[*nodeProcess]time.Time{}
 		for _, n := range nodes {
-			if !w.canJoin(n, current, spec) {
+			if isHung || !w.canJoin(n, current, spec) {
 				continue
 			}
 			if out[n] = cmp.Or(outSince[n], now); now.Sub(out[n]) > maxJoinTime+slowest {
@@ -51,6 +52,8 @@ func (j *judge) watchProgress() {
 		}
 	}
 }
+
+func (n *nodeProcess) isHung() bool { return n.fault.Load() == hangs || n.fault.Load() == hostHangs }
 
 func later(a, b time.Time) time.Time {
 	if b.After(a) {
@@ -67,7 +70,8 @@ func (w *world) healthyNodes(j *ledger.Job) (nodes []*nodeProcess, spec job.Spec
 	}
 	return slices.DeleteFunc(w.liveNodes(), func(n *nodeProcess) bool {
 		hb := n.lastHeartbeat()
-		return hb.Job != j.ID || !hb.Ready || hb.Leaving || hb.Fingerprint != j.Fingerprint.Hash || !w.net.Reach(n.Process, c.Process)
+		return hb.Job != j.ID || !hb.Ready || hb.Leaving || hb.Error != "" || n.machine.expired.Load() ||
+			hb.Fingerprint != j.Fingerprint.Hash || !w.net.Reach(n.Process, c.Process)
 	}), w.judge.specs.of(j)
 }
 

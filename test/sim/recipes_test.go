@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -31,7 +32,6 @@ const commonKeys = `base_model: toy
 datasets: [{path: toy.jsonl}]
 sequence_len: 8
 val_set_size: 24
-lanes: 4
 micro_batch_size: 2
 learning_rate: 0.01
 `
@@ -47,8 +47,9 @@ var (
 		keys: "method: full\nmax_steps: 40\neval_steps: 3\nload_best_model_at_end: true\nearly_stopping_patience: 3\n",
 	}
 	long     = &recipe{name: "long", keys: "method: lora\nmax_steps: 200\neval_steps: 0\n"}
+	wide     = &recipe{name: "wide", keys: "method: lora\nmax_steps: 200\neval_steps: 0\nlanes: 12\n"}
 	shortest = []*recipe{plain, inParts, best, patient}
-	recipes  = append(shortest[:4:4], long)
+	recipes  = append(shortest[:4:4], long, wide)
 )
 
 // The dataset of all jobs, and the nodes' cache.
@@ -63,7 +64,7 @@ const validationBatches = 12
 
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(800)        // the heap is small, and most of it is garbage
-	checkpoint.ChunkSize = 2 << 10 // the toy's state has four chunks
+	checkpoint.ChunkSize = 1 << 10 // the toy's state has eight chunks, twice as many as are stored at a time
 	var err error
 	if cacheDir, err = os.MkdirTemp("", "sim"); err == nil {
 		defer os.RemoveAll(cacheDir)
@@ -91,7 +92,11 @@ func buildShard(path string) (err error) {
 
 // submission returns what a user submits under a name. The other keys must not change the result.
 func (r *recipe) submission(name job.ID, otherKeys string) wire.JobInfo {
-	spec, err := job.Parse("toy.yaml", []byte(commonKeys+r.keys+otherKeys))
+	keys := commonKeys + r.keys + otherKeys
+	if !strings.Contains(keys, "lanes:") {
+		keys += "lanes: 4\n"
+	}
+	spec, err := job.Parse("toy.yaml", []byte(keys))
 	if err != nil {
 		panic(err)
 	}

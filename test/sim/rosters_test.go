@@ -162,7 +162,7 @@ func TestHalfReachableNodeHoldsUpNobody(t *testing.T) {
 			m := w.train(long, 3, "", 3)
 			w.net.Break(nettest.Fault{Firewall: true}, blocked...)
 			w.addMachine()
-			w.awaitStep(10)
+			w.awaitStep(20)
 			good := w.addMachine()
 			w.drain(m[2])
 			w.until("one has joined, and one has left", 12*time.Second, func() bool { return w.isMember(good) && m[2].hasLeft() })

@@ -109,10 +109,7 @@ func (w *world) awaitStep(step uint64) {
 // if all its nodes have ended before.
 func (w *world) trainLocally(name job.ID, r *recipe, otherKeys string, changes ...func(*machine)) *ledger.End {
 	w.note("train %s on a laptop: %s", name, r.name)
-	laptop := &machine{w: w, name: fmt.Sprintf("laptop%d", w.names.Add(1)), backend: usualBackend}
-	for _, change := range changes {
-		change(laptop)
-	}
+	laptop := w.newMachine(fmt.Sprintf("laptop%d", w.names.Add(1)), changes...)
 	g, info := w.startCoordinators(laptop.name, 1, false), r.submission(name, otherKeys)
 	defer g.list()[0].kill()
 	ctx, cancel := context.WithCancel(w.ctx)

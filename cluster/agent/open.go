@@ -1,0 +1,79 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"carillon/cluster/wire"
+	"carillon/internal/errcode"
+	"carillon/model/backend"
+)
+
+// Offer is what a machine has to train with.
+type Offer struct {
+	Kind    string // backend.Choice.DeviceKind
+	Devices int    // GPUs or TPU chips
+	Cores   int    // that XLA computes on, if it has no such devices
+}
+
+// openDevices implements SupervisorConfig.OpenDevices. It downloads the backend's plugin, if that is missing.
+func (a *Agent) openDevices(ctx context.Context) (Offer, error) {
+	c, err := backend.Choose(ctx, a.backendOptions(a.cfg.Devices[0]))
+	switch kind := a.cfg.Devices[0].Backend; {
+	case err != nil && (kind == backend.CUDA || kind == backend.TPU):
+		return Offer{}, fmt.Errorf("%w; check its driver, or set the devices to cpu", err)
+	case err != nil:
+		return Offer{}, err
+	case backend.IsDevice(c.Kind):
+		return Offer{Kind: c.DeviceKind(), Devices: len(c.Devices)}, nil
+	}
+	return Offer{Kind: c.DeviceKind(), Cores: c.Threads * len(a.cfg.Devices)}, nil
+}
+
+// opening is a machine's attempts to open its devices. It takes no job until one has succeeded.
+type opening struct {
+	mu       sync.Mutex // guards the fields below
+	offer    Offer      // zero: not open yet
+	failures int
+	err      error
+}
+
+// open calls OpenDevices until it succeeds, or ctx ends: a driver may load late.
+func (s *Supervisor) open(ctx context.Context) {
+	for delay := minRestartDelay; ctx.Err() == nil; delay = min(2*delay, maxRestartDelay) {
+		offer, err := s.cfg.OpenDevices(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		s.opening.set(offer, err)
+		if err == nil {
+			s.cfg.Log.Info("the devices are open", "kind", offer.Kind)
+			return
+		}
+		s.cfg.Log.Error("cannot open the devices; trying again", "error", err, "in", delay)
+		select {
+		case <-time.After(delay):
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (o *opening) set(offer Offer, err error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.offer, o.err = offer, err
+	o.failures++
+}
+
+// report fills in the offer, or why there is none.
+func (o *opening) report(hb *wire.Heartbeat) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	hb.Kind, hb.DeviceCount, hb.Cores = o.offer.Kind, uint8(o.offer.Devices), o.offer.Cores
+	if hb.Kind == "" {
+		hb.State, hb.FailedStarts = "opening", o.failures
+		hb.ErrorCode, hb.Error = errcode.Split(o.err)
+	}
+}

@@ -1,0 +1,48 @@
+package leader
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"carillon/checkpoint"
+	"carillon/cluster/ledger"
+)
+
+// rollBack moves HEAD back before the first step that a node may have computed wrongly, and the ledger follows. All nodes
+// must then restart, which only a cluster's machines do by themselves.
+func (w storeWorker) rollBack(ctx context.Context, j *ledger.Job, head checkpoint.Head, wrong *nodeState) error {
+	hb := &wrong.heartbeat
+	step, err := checkpoint.DiscardFrom(ctx, w.l.cfg.Store, j.ID, head, hb.Untested)
+	if err != nil {
+		return fmt.Errorf("go back before step %d: %w", hb.Untested, err)
+	}
+	why := wrong.errorOf(hb.Name)
+	w.l.locked(func() {
+		w.records.discardAfter = &step
+		if !w.l.cfg.Cluster {
+			w.memory.fault = fmt.Errorf("%w; the job has gone back to step %d: resume it", why, step)
+		}
+	})
+	return w.followHead(ctx, j, why.Error())
+}
+
+// discardWrongSteps removes the steps that a rollback has made void, once no node may report them any more.
+func (w metricsWorker) discardWrongSteps(file *metricsLog) {
+	var after *uint64
+	w.l.locked(func() {
+		if j := w.l.jobByID(w.id); w.records.discardAfter != nil && j != nil && w.l.view(time.Now(), w.jobState, j).wrongNode() == nil {
+			after = w.records.discardAfter
+			w.records = newRecords()
+			w.records.discardAfter = after
+		}
+	})
+	if after == nil {
+		return
+	}
+	err := file.truncateAfter(*after)
+	if err == nil {
+		w.l.locked(func() { w.records.discardAfter = nil })
+	}
+	w.note(file.last.Step, err)
+}

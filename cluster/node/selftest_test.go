@@ -1,0 +1,64 @@
+package node
+
+import (
+	"errors"
+	"log/slog"
+	"slices"
+	"testing"
+
+	"carillon/job"
+	"carillon/model/backend"
+	"carillon/model/backend/backendtest"
+	"carillon/train"
+)
+
+// compileOn compiles a tiny job for a backend, without some of its devices.
+func compileOn(t *testing.T, name, method string, leftOut ...int) *Model {
+	backendtest.CPU(t)
+	spec, err := job.Parse("r.yaml", []byte("base_model: ../../demo/base\ndatasets: [{path: d.jsonl}]\ntask_type: causal_lm\n"+
+		"sequence_len: 8\nlanes: 2\nmicro_batch_size: 1\nmethod: "+method))
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := compiler{Config{Backend: backend.Options{Name: name, Offline: true}}, slog.New(slog.DiscardHandler)}
+	m, err := c.compileDir(t.Context(), spec, leftOut, func(string) {})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return m
+}
+
+// All devices get the new weights, and the test batch neither reads nor changes them.
+func TestTestBatchPassesWithAnyWeights(t *testing.T) {
+	for name, method := range map[string]string{"standin:2": "lora", "cpu": "full"} {
+		m := compileOn(t, name, method)
+		p, w := m.Params[0], m.Weights()
+		_, before := m.ReadBack(p.Name) // a device fetches its weights when it needs them
+		w[0]++
+		want := slices.Clone(w[:p.Size])
+		_, upload := m.Upload(w)
+		test := m.Test()
+		got, err := m.ReadBack(p.Name)
+		if err := errors.Join(before, upload, test, err); err != nil || !slices.Equal(got, want) {
+			t.Errorf("%s: the weights begin with %v, want %v: %v", name, got[0], want[0], err)
+		}
+	}
+}
+
+func TestTestBatchFindsTheWrongDevice(t *testing.T) {
+	const programs = 100 // more than the start takes
+	t.Setenv(backend.FailureEnv, "1@100:wrong")
+	m := compileOn(t, "standin:3", "lora")
+	err := m.Test()
+	for range programs {
+		if err == nil {
+			err = m.Test()
+		}
+	}
+	if !errors.Is(err, train.ErrWrongResults) || !slices.Equal(m.Faulty(), []int{1}) {
+		t.Errorf("the test gives %v, and blames the devices %v", err, m.Faulty())
+	}
+	if working, failed := compileOn(t, "standin:3", "lora", 1).Devices(); working != 2 || failed != 1 {
+		t.Errorf("with one left out, %d devices work, and %d have failed", working, failed)
+	}
+}

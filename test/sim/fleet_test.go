@@ -1,0 +1,212 @@
+package sim
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+)
+
+// This file has scenarios with machines that differ, and with too few of them.
+
+func slower(times int64) func(*machine) { return func(m *machine) { m.slowness.Store(times - 1) } }
+
+// timeOfWideJob returns how long the job wide trains on some fast machines and on others, and its last 50 steps.
+func timeOfWideJob(t *testing.T, fast int, others ...func(*machine)) (whole, last time.Duration) {
+	scenario(t, usual, func(w *world) {
+		w.addMachines(fast, oneDevice)
+		for _, change := range others {
+			w.addMachine(oneDevice, change)
+		}
+		w.mustSubmit("a", wide, fmt.Sprintf("nodes: %d\nsave_steps: 0\n", fast+len(others)))
+		w.until("a roster", time.Minute, func() bool { return len(w.members()) > 0 })
+		began := time.Now()
+		w.awaitStep(wide.last.Step - 50)
+		nearEnd := time.Now()
+		w.awaitEnd("a", time.Hour)
+		whole, last = time.Since(began), time.Since(nearEnd)
+	})
+	return whole, last
+}
+
+func TestSlowMachineDoesNotSlowTheJob(t *testing.T) {
+	for _, tt := range []struct{ fast, times int }{{3, 4}, {1, 10}} {
+		whole, last := timeOfWideJob(t, tt.fast)
+		wholeWith, lastWith := timeOfWideJob(t, tt.fast, slower(int64(tt.times)))
+		ofWhole, ofLast := float64(wholeWith)/float64(whole), float64(lastWith)/float64(last)
+		t.Logf("%+v: %.3f times as long, the last steps %.3f", tt, ofWhole, ofLast)
+		if ofWhole > 1.05 || ofLast > 1.02 {
+			t.Errorf("%+v: the job takes %.3f times as long with the slow machine, and its last steps %.3f", tt, ofWhole, ofLast)
+		}
+	}
+}
+
+func TestLanesFollowTheSpeed(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		w.addMachine(oneDevice)
+		w.addMachine(oneDevice, slower(3))
+		w.mustSubmit("a", wide, "nodes: 2\n")
+		w.awaitStep(20)
+		if m := w.cluster.current().Roster.Members; len(m) != 2 || len(m[0].Lanes) != 9 {
+			w.errorf("the members are %+v, want 9 and 3 lanes", m)
+		}
+		w.checkNoSumFailed()
+	})
+}
+
+// Lanes take memory, so a fast machine gets no more of them than min_nodes machines would.
+func TestStatusNamesTheMachineThatSetsThePace(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		w.addMachine(oneDevice)
+		slow := w.addMachine(oneDevice, slower(3))
+		w.mustSubmit("a", wide, "nodes: 2\nmin_nodes: 2\n")
+		w.awaitStep(20)
+		if s, _ := w.cluster.status(""); s.Slowest != slow.name || len(s.Rosters) > 1 {
+			w.errorf("the slowest is %q, after the rosters %+v", s.Slowest, s.Rosters)
+		}
+	})
+}
+
+// A spare that was too slow measures itself, and joins when it has recovered.
+func TestSlowSpareReturnsWhenItIsFaster(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		w.addMachine(oneDevice)
+		slow := w.addMachine(oneDevice, slower(20))
+		w.mustSubmit("a", wide, "nodes: 2\n")
+		w.until("it is a spare", 3*time.Minute, func() bool { return w.cluster.current().Roster.IsTooSlow(slow.name) })
+		sleep(w.ctx, 2*time.Minute)
+		if why := w.machineStatus(slow).Nodes[0].KeptOut; len(w.rosters()) != 2 || !strings.Contains(why, "too slow") {
+			w.errorf("it is kept out for %q, after the rosters %+v", why, w.rosters())
+		}
+		slow.slowness.Store(0)
+		w.until("it is a member", 2*time.Minute, func() bool { return w.isMember(slow) })
+		w.awaitEnd("a", time.Hour)
+	})
+}
+
+func TestSpareReplacesASlowMember(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		w.addMachine(oneDevice)
+		w.addMachine(oneDevice, slower(3))
+		w.mustSubmit("a", wide, "nodes: 2\nmax_nodes: 2\n")
+		w.awaitStep(1)
+		spare := w.addMachine(oneDevice)
+		w.until("it is a member", 2*time.Minute, func() bool { return w.isMember(spare) })
+	})
+}
+
+// Each machine is up to twice as slow at random, and at times all but stands still.
+func TestNoiseChangesNoRoster(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		r := rand.New(rand.NewPCG(1, 2))
+		m := w.addMachines(3, oneDevice)
+		w.mustSubmit("a", wide, "nodes: 3\n")
+		for w.cluster.end("a") == nil && sleep(w.ctx, w.pace) {
+			for _, m := range m {
+				m.slowness.Store(pick[int64](r, 0, 0, 0, 0, 0, 0, 1, 1))
+			}
+			if r.IntN(100) == 0 {
+				pick(r, m...).slowness.Store(20)
+			}
+		}
+		if n := len(w.rosters()); n > 1 {
+			w.errorf("%d rosters: %+v", n, w.rosters())
+		}
+	})
+}
+
+// onCPU makes a machine without a GPU, which is ready first.
+func onCPU(m *machine) {
+	m.kind, m.backend, m.devices, m.prepare = "cpu amd64", "bb", 0, 0
+}
+
+func TestJobTakesTheKindWithMostToOffer(t *testing.T) {
+	s := usual
+	s.prepare = 2 * time.Minute
+	scenario(t, s, func(w *world) {
+		w.addMachines(3, onCPU)
+		gpu := w.addMachine(oneDevice)
+		w.mustSubmit("a", plain, "")
+		w.awaitStep(1)
+		if !w.isMember(gpu) {
+			w.errorf("the members are %+v", w.cluster.current().Roster.Members)
+		}
+	})
+}
+
+func TestRecipeNamesTheKind(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		gpu := w.addMachine(oneDevice)
+		w.mustSubmit("a", plain, "device_kind: CPU\n")
+		sleep(w.ctx, time.Minute)
+		if s, _ := w.cluster.status(""); gpu.node() != nil || !strings.Contains(s.Waiting, "the cluster has: "+usualKind) {
+			w.errorf("the job waits for %q", s.Waiting)
+		}
+		w.addMachine(onCPU)
+		w.awaitEnd("a", time.Minute)
+	})
+}
+
+func TestMachineWhoseGPUDoesNotOpenSaysSo(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		m := w.addMachine(func(m *machine) { m.noDriver.Store(true) })
+		sleep(w.ctx, 10*time.Second)
+		if got := w.machineStatus(m); got.State != "failing" || got.Error != errNoDriver.Error() {
+			w.errorf("the machine is %+v", got)
+		}
+		m.noDriver.Store(false)
+		w.until("it is idle", time.Minute, func() bool { return w.machineStatus(m).State == "idle" })
+	})
+}
+
+func TestRosterThatLosesHalfSaves(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		m := w.train(long, 4, "save_steps: 0\n", 10)
+		m[3].notice(30 * time.Second)
+		sleep(w.ctx, 5*time.Second)
+		if saved := w.bucket.latest("a").Step; saved > 0 {
+			w.errorf("step %d is saved, although only a quarter has left", saved)
+		}
+		m[2].losePower()
+		w.until("a checkpoint", 10*time.Second, func() bool { return w.bucket.latest("a").Step > 10 })
+	})
+}
+
+func TestJobWaitsBelowMinNodes(t *testing.T) {
+	for name, lose := range map[string]func(*machine){
+		"notice": func(m *machine) { m.notice(30 * time.Second) }, "power": (*machine).losePower,
+	} {
+		t.Run(name, func(t *testing.T) {
+			scenario(t, usual, func(w *world) {
+				m := w.train(long, 4, "min_nodes: 3\nsave_steps: 0\n", 10)
+				for _, m := range m[1:] {
+					lose(m)
+				}
+				w.until("they have left", 10*time.Second, func() bool { return len(w.cluster.current().Roster.Members) == 1 })
+				w.addMachine()
+				sleep(w.ctx, time.Minute)
+				s, _ := w.cluster.status("")
+				if s.Step > 12 || s.SavedStep != s.Step || !strings.Contains(s.Waiting, "min_nodes is 3") {
+					w.errorf("it is at step %d, with %d saved, and waits for %q", s.Step, s.SavedStep, s.Waiting)
+				}
+				w.addMachine()
+				w.awaitEnd("a", 5*time.Minute)
+			})
+		})
+	}
+}
+
+// The member's keys for the store expire. A machine with good keys saves the last checkpoint, or the best one.
+func TestMachineWithGoodKeysSaves(t *testing.T) {
+	for _, r := range []*recipe{plain, best} {
+		for _, keys := range []string{"", "max_nodes: 1\n"} {
+			scenario(t, usual, func(w *world) {
+				w.train(r, 1, "save_steps: 0\n"+keys, 2)[0].expired.Store(true)
+				w.statusSays("cannot be stored", time.Minute)
+				w.addMachine()
+				w.awaitEnd("a", 2*time.Minute)
+			})
+		}
+	}
+}

@@ -1,0 +1,274 @@
+package sim
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"carillon/checkpoint"
+	"carillon/cluster/leader"
+	"carillon/job"
+	"carillon/objstore"
+	"carillon/train"
+)
+
+// This file has scenarios with machines that are alive, but hang, fail or compute wrongly.
+
+var faultMoments = flag.Uint64("moments", 12, "at how many random moments TestWrongBitsNeverReachTheResult injects each fault")
+
+// longestPause waits for the end of job a, and returns the longest time in which it reached no new step.
+func (w *world) longestPause() (longest time.Duration) {
+	w.t.Helper()
+	step, since := w.step(), time.Now()
+	w.until("the end of job a", time.Hour, func() bool {
+		longest = max(longest, time.Since(since))
+		if now := w.step(); now > step {
+			step, since = now, time.Now()
+		}
+		return w.cluster.end("a") != nil
+	})
+	return longest
+}
+
+// machineStatus returns what carillon nodes says of a machine.
+func (w *world) machineStatus(m *machine) leader.Machine {
+	all, _ := w.cluster.leading().Machines(leader.MachinesRequest{})
+	return all[slices.IndexFunc(all, func(o leader.Machine) bool { return o.Name == m.name })]
+}
+
+// The hung node saves and restarts, no step is repeated, and the others are never suspected.
+func TestHungDevice(t *testing.T) {
+	for _, tt := range []struct{ members, spares, hung int }{{1, 0, 0}, {1, 1, 0}, {2, 1, 0}, {2, 1, 1}, {3, 1, 0}} {
+		t.Run(fmt.Sprintf("%+v", tt), func(t *testing.T) {
+			s := usual
+			s.pace, s.large = 2*time.Second/time.Duration((4+tt.members-1)/tt.members), tt.spares == 0
+			scenario(t, s, func(w *world) {
+				w.addMachines(tt.spares, oneDevice)
+				w.addMachines(tt.members, oneDevice)
+				w.mustSubmit("a", inParts, fmt.Sprintf("nodes: %d\nmax_nodes: %[1]d\nsave_steps: 0\n", tt.members))
+				w.awaitStep(10)
+				hung := w.members()[tt.hung]
+				hung.fault.Store(hangs)
+				pause := w.longestPause()
+				t.Logf("no step for %v", pause.Round(time.Second))
+				if pause > 70*time.Second {
+					w.errorf("no step for %v", pause)
+				}
+				for _, r := range w.rosters()[1:] {
+					if r.Step < 10 || strings.Contains(r.Reason, "left out") || strings.Contains(r.Reason, "suspects") {
+						w.errorf("roster %v at step %d: %s", r.Number, r.Step, r.Reason)
+					}
+				}
+			})
+		})
+	}
+}
+
+// A machine that hangs twice is left out, and exits so that it is replaced. After a restart it may train again.
+func TestMachineThatHangsAgainIsLeftOut(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		m := w.addMachine(func(m *machine) { m.maxFailing = 30 * time.Second })
+		w.mustSubmit("a", long, "")
+		for _, step := range []uint64{5, 10} {
+			w.awaitStep(step)
+			m.node().fault.Store(hangs)
+		}
+		w.statusSays("is left out of this job", 2*time.Minute)
+		w.until("it has exited", time.Minute, m.hasLeft)
+		w.startMachine(m.name)
+		w.awaitEnd("a", time.Hour)
+	})
+}
+
+// A call that is slow but within its node's limit is progress, for which the others wait.
+func TestLongBatchIsNoHang(t *testing.T) {
+	s := usual
+	s.pace = 15 * time.Minute
+	scenario(t, s, func(w *world) {
+		slow := w.addMachine(oneDevice)
+		w.addMachine(oneDevice, func(m *machine) { m.slowness.Store(-1) })
+		w.mustSubmit("a", plain, "nodes: 2\n")
+		w.until("a roster", time.Minute, func() bool { return len(w.members()) == 2 })
+		n := slow.node()
+		sleep(w.ctx, 12*time.Minute)
+		if slow.node() != n {
+			w.errorf("the slow node has ended")
+		}
+		w.checkNoSumFailed()
+	})
+}
+
+// A node whose host hangs cannot say so. The others wait for it, and then only it is blamed.
+func TestHungHostIsLost(t *testing.T) {
+	for _, members := range []int{2, 3} {
+		scenario(t, usual, func(w *world) {
+			m := w.train(inParts, members, "", 5)
+			m[0].node().fault.Store(hostHangs)
+			w.awaitEnd("a", 14*time.Minute)
+			if last := w.rosters()[len(w.rosters())-1]; last.Nodes != members-1 || !strings.Contains(last.Reason, m[0].name+" is lost") {
+				w.errorf("the rosters are %+v", w.rosters())
+			}
+		})
+	}
+}
+
+// The spare continues from the step at which the only member's device has failed.
+func TestFailedDeviceHandsOver(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		w.addMachines(2)
+		w.mustSubmit("a", inParts, "max_nodes: 1\nsave_steps: 0\n")
+		w.awaitStep(10)
+		w.members()[0].machine.noDriver.Store(true)
+		w.members()[0].fault.Store(fails)
+		if pause := w.longestPause(); pause > 10*time.Second || w.bucket.hasNo("a", 10) {
+			w.errorf("no step for %v; the store has %q", pause, w.bucket.keys("a/"))
+		}
+	})
+}
+
+// hasNo reports whether a job has no checkpoint of a step.
+func (b *bucket) hasNo(name string, step uint64) bool {
+	return len(b.keys(name+"/"+checkpoint.Name(0, step))) == 0
+}
+
+// A step that fails on every machine ends the job, with the steps before it saved.
+func TestStepThatNoMachineCanRunEndsTheJob(t *testing.T) {
+	for _, machines := range []int{1, 3} {
+		scenario(t, usual, func(w *world) {
+			w.addMachines(machines)
+			w.mustSubmit("a", inParts, "max_nodes: 1\nsave_steps: 0\n")
+			w.awaitStep(10)
+			for _, n := range w.liveNodes() {
+				n.fault.Store(fails)
+			}
+			w.mustFail("a", errToyFails.Error())
+			if saved := w.bucket.latest("a").Step; saved != 10 {
+				w.errorf("step %d is saved, want 10", saved)
+			}
+		})
+	}
+}
+
+// The judge compares each job's last digest and best state with the undisturbed run's, and checkResult its stored values.
+func TestWrongBitsNeverReachTheResult(t *testing.T) {
+	for name, inject := range map[string]func(w *world, n *nodeProcess, r *rand.Rand){
+		"a device goes wrong":      func(_ *world, n *nodeProcess, _ *rand.Rand) { n.machine.wrong.Store(true) },
+		"a bit flips in the state": func(_ *world, n *nodeProcess, _ *rand.Rand) { n.fault.Store(flipsABit) },
+		"a bit flips in a saved chunk": func(w *world, _ *nodeProcess, r *rand.Rand) {
+			w.flipStoredBit(r)
+			for _, n := range w.liveNodes() {
+				n.kill()
+			}
+		},
+	} {
+		for seed := range *faultMoments {
+			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {
+				t.Parallel()
+				r := rand.New(rand.NewPCG(seed, 1))
+				scenario(t, randomSetup(r), func(w *world) {
+					recipe := pick(r, shortest...)
+					w.judge.expectWrongSteps()
+					m := w.train(recipe, 2+r.IntN(2), fmt.Sprintf("save_steps: %d\nsave_total_limit: 1\n", pick(r, 0, 1, 3, 10)), 1)
+					w.awaitStep(1 + r.Uint64N(recipe.last.Step-1))
+					sleep(w.ctx, between(r, 0, w.pace))
+					w.withNode(pick(r, m...), func(n *nodeProcess) { inject(w, n, r) })
+					w.awaitEnd("a", time.Hour)
+					w.checkResult("a", recipe)
+				})
+			})
+		}
+	}
+}
+
+func (w *world) withNode(m *machine, do func(*nodeProcess)) {
+	if n := m.node(); n != nil {
+		do(n)
+	}
+}
+
+// flipStoredBit changes a chunk of the newest checkpoint of job a, if there is one.
+func (w *world) flipStoredBit(r *rand.Rand) {
+	m := w.bucket.latest("a")
+	if m.Step == 0 {
+		return
+	}
+	w.judge.sawDamage("a")
+	key := fmt.Sprintf("a/%s/%s", m.Name(), pick(r, m.Chunks...).SHA256)
+	data, tag, _ := objstore.ReadAll(w.ctx, w.bucket.Mem, key)
+	data = slices.Clone(data)
+	data[r.IntN(len(data))] ^= 1
+	if _, err := w.bucket.CompareAndSwap(w.ctx, key, tag, data); err != nil {
+		w.errorf("flip a bit: %v", err)
+	}
+}
+
+// checkResult checks that a job that has ended has the values of the undisturbed run, and its metrics no other step.
+func (w *world) checkResult(name job.ID, r *recipe) {
+	m := w.bucket.latest(name)
+	if _, err := checkpoint.ReadVectors(w.ctx, w.bucket.Mem, m, make([]float32, size), nil, nil); err != nil || m.Hashes != r.last.Hashes {
+		w.errorf("the result has %+v, expected %+v: %v", m.Hashes, r.last.Hashes, err)
+	}
+	w.judge.checkMetrics(w.cluster.ledger().Jobs[name])
+}
+
+// An emergency checkpoint waits for no test, so it may be wrong. It is discarded when the test fails.
+func TestUrgentCheckpointOfAWrongDeviceIsDiscarded(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		w.judge.expectWrongSteps()
+		m := w.train(long, 2, "save_steps: 10\n", 12)
+		m[1].wrong.Store(true)
+		m[1].testTime.Store(int64(30 * time.Second))
+		w.awaitStep(14)
+		w.judge.expectWrongCheckpoint()
+		m[0].AtRisk()
+		w.until("a checkpoint", 5*time.Second, func() bool { return w.bucket.latest("a").Step > 14 })
+		wrong := w.bucket.latest("a").Step
+		w.statusSays("WENT BACK", time.Minute)
+		if saved := w.bucket.latest("a").Step; saved != 10 || !w.bucket.hasNo("a", wrong) {
+			w.errorf("HEAD is at step %d, and the store has %q", saved, w.bucket.keys("a/"))
+		}
+		w.statusSays(m[1].name+" is left out", time.Minute)
+		w.awaitEnd("a", time.Hour)
+		w.checkResult("a", long)
+	})
+}
+
+// Under carillon train the job goes back, and then ends with an error that names the node.
+func TestWrongDeviceEndsALocalJob(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		w.judge.expectWrongSteps()
+		w.judge.excuse("a", "n1: ")
+		end := w.trainLocally("a", plain, "save_steps: 5\n", func(m *machine) {
+			w.spawn(func() {
+				w.within(time.Minute, func() bool { return w.bucket.latest("a").Step == 5 })
+				m.wrong.Store(true)
+			})
+		})
+		if end == nil || !errors.Is(end.Err(), train.ErrWrongResults) || w.bucket.latest("a").Step != 5 {
+			w.errorf("it has ended with %+v, and step %d saved", end, w.bucket.latest("a").Step)
+		}
+		w.trainLocally("a", plain, "")
+		if got := w.bucket.latest("a").Hashes; got != plain.last.Hashes {
+			w.errorf("resumed, it has %+v, expected %+v", got, plain.last.Hashes)
+		}
+	})
+}
+
+// A large state is stored in place, several chunks at a time. The next update must wait for the last one.
+func TestSlowStoreGetsOneStateOnly(t *testing.T) {
+	s := usual
+	s.large = true
+	scenario(t, s, func(w *world) {
+		w.bucket.delay.Store(int64(time.Second))
+		w.train(inParts, 1, "save_steps: 5\n", 7)
+		w.until("a checkpoint", time.Minute, func() bool { return w.bucket.latest("a").Step == 5 })
+		if m := w.bucket.latest("a"); m.Hashes.State == "" { // else the judge has compared nothing
+			w.errorf("the manifest has no hash")
+		}
+	})
+}

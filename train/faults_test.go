@@ -1,0 +1,147 @@
+package train
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"testing"
+	"time"
+
+	"carillon/allreduce"
+	"carillon/internal/testtool"
+	"carillon/job"
+	"carillon/train/roster"
+)
+
+// fakeRounder rounds on the host. Like a device, it cannot add up a gradient twice.
+type fakeRounder struct{}
+
+type keptGradient struct {
+	*allreduce.Gradient
+}
+
+func (g *keptGradient) Close() error {
+	g.Gradient = nil
+	return nil
+}
+
+func (fakeRounder) Keep(b Backward) (DeviceGradient, float32, error) {
+	g := &keptGradient{&allreduce.Gradient{}}
+	g.Reset(size, size)
+	loss, err := b.Next(g.Add)
+	return g, loss, err
+}
+
+func (fakeRounder) SumLanes(q allreduce.Quantizer, sum []int32, exps []byte, lanes []DeviceGradient, noise []job.RandomKey) error {
+	var all []allreduce.Lane
+	for i, l := range lanes {
+		all = append(all, l.(*keptGradient).Lane(noise[i]))
+		defer l.Close()
+	}
+	q.SumLanes(sum, exps, all...)
+	return nil
+}
+
+// A sum fails after the devices have added up their lanes, so the repeated step must compute them again.
+func TestLanesThatADeviceHasAddedUpAreComputedAgain(t *testing.T) {
+	want := oneNodeOutcome(t)
+	testtool.Bubble(t, func(t *testing.T) {
+		s := newSystem(t)
+		for _, name := range []string{"n1", "n2", "n3"} {
+			s.start(name, func(c *Config) { c.Rounder = fakeRounder{} })
+		}
+		s.faultAt("n3", 6, allreduce.Hop{Phase: allreduce.PhaseReduce}, true)
+		s.repair()
+		s.checkOutcome(want)
+	})
+}
+
+// slowSaver stores in place, which takes a minute.
+type slowSaver struct{ Saver }
+
+func (slowSaver) Release(func()) { time.Sleep(time.Minute) }
+
+// The order to stop comes while the update waits for the state to be stored. Then that state is the last one.
+func TestStopWhileALargeStateIsStoredEndsWithThatState(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
+		s := newSystem(t)
+		m := s.start("n1", func(c *Config) { c.Saver = slowSaver{c.Saver} })
+		s.offer(s.roster(roster.Forced, m))
+		s.every(time.Second, "step 2", m.at(2))
+		time.Sleep(10 * time.Second)
+		s.stop()
+		if !slices.Equal(s.saves, []uint64{2}) {
+			t.Errorf("steps %v are saved, want 2", s.saves)
+		}
+	})
+}
+
+// A slice from before a sum arrives while that sum is applied to the other slices. It would never get the sum.
+func TestSliceIsNotTakenWhileItsSumIsApplied(t *testing.T) {
+	state := State{W: make([]float32, 2), M: make([]float32, 2), V: make([]float32, 2)}
+	p, slice := newPartialState(state, 1), state.encodeSlice(0, 1)
+	err := p.add(0, proof{step: 4}, slice)
+	p.beginStep()
+	err = errors.Join(err, p.add(1, proof{step: 4}, slice))
+	p.endStep(proof{step: 5}, true)
+	if got := p.missingSlices(); err != nil || !slices.Equal(got, []int{1}) {
+		t.Errorf("slices %v are missing, %v; want the second", got, err)
+	}
+}
+
+// A bit flips in a member's state, which a joiner then fetches.
+func TestFetchedStateProvesItself(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
+		s := newSystem(t)
+		m := s.startAll(2)
+		m[0].trainer.state.V[7] = 1
+		into := m[1].trainer.state.Empty()
+		if _, _, err := m[1].trainer.fetcher.fetchState(context.Background(), s.roster(roster.Forced, m[0]).Members, into); err == nil {
+			t.Error("a state without its hash was taken")
+		}
+	})
+}
+
+// Even a node that trains alone finds a flipped bit, in the next update or before it saves.
+func TestFlippedBitEndsItsNode(t *testing.T) {
+	for _, step := range []uint64{5, 12} {
+		testtool.Bubble(t, func(t *testing.T) {
+			s := newSystem(t)
+			m := s.start("n1", func(c *Config) { c.Model = &flipping{Model: c.Model, after: step} })
+			s.offer(s.roster(roster.Forced, m))
+			s.join()
+			if got := m.trainer.Status(); !errors.Is(m.err, ErrWrongResults) || got.Step != step || got.Untested != 1 || len(s.saves) > 0 {
+				t.Errorf("it has ended with %v at %+v, and saved the steps %v", m.err, got, s.saves)
+			}
+		})
+	}
+}
+
+// flipping flips a bit of the host's parameters after a step.
+type flipping struct {
+	Model
+	after, uploads uint64
+}
+
+func (m *flipping) Upload(flat []float32) ([]float32, error) {
+	if m.uploads == m.after {
+		flat[3] = math.Float32frombits(math.Float32bits(flat[3]) ^ 1)
+	}
+	m.uploads++
+	return m.Model.Upload(flat)
+}
+
+// A gradient that is not a number is blamed on the device, not on the learning rate, if the device fails its test.
+func TestFaultyDeviceIsBlamedForNaN(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
+		s := newSystem(t)
+		m := s.start("n1", func(c *Config) { c.Test = func() error { return ErrWrongResults } })
+		m.nan = 7
+		s.offer(s.roster(roster.Forced, m))
+		s.join()
+		if !errors.Is(m.err, ErrWrongResults) {
+			t.Errorf("it has ended with %v", m.err)
+		}
+	})
+}

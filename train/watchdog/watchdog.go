@@ -1,0 +1,137 @@
+// Package watchdog ends the wait for a call to a device that does not return.
+//
+// # How
+//
+// Each call runs in a goroutine of its own, while its caller counts seconds. The seconds are ticks of a timer, which stands
+// still while the process is paused or the machine sleeps. The limit is an hour until the caller has run a whole step.
+// From then on it is 20 times the slowest call so far, and at least a minute. Compiling does not count towards that.
+//
+// # Failure
+//
+// A call that exceeds its limit returns ErrHung, and so does every later one. The goroutine is abandoned, because a call
+// into a device's driver cannot be interrupted. The process must exit.
+//
+// # Who decides
+//
+// The leader decides whether the device is used again (docs/internals/protocol.md#a-node-watches-its-own-devices).
+package watchdog
+
+import (
+	"fmt"
+	"sync"
+	"time"
+
+	"carillon/internal/errcode"
+)
+
+// ErrHung is in the chain of the error of a call that has exceeded its limit.
+var ErrHung = errcode.New(errcode.DeviceHung, "a device hangs")
+
+const (
+	tick       = time.Second
+	minLimit   = time.Minute
+	firstLimit = time.Hour // while nothing is known of the job's times
+	slack      = 20        // how many times slower than the slowest one a call may be
+)
+
+// Watchdog watches the calls of one process. It is safe for concurrent use, and its zero value is ready.
+type Watchdog struct {
+	Compiling func() bool // reports whether a program is being compiled; may be nil
+	Waiting   func()      // called each second for each call that is within its limit; may be nil
+
+	mu         sync.Mutex // guards the fields below
+	running    int        // calls
+	most       load       // the maxima of all calls that have returned
+	calibrated bool
+	err        error
+}
+
+// load is what the time of a call depends on, and that time.
+type load struct {
+	length  int           // of the batch's rows, in tokens; 0: it has no batch
+	running int           // calls at the same time, which may share the cores
+	took    time.Duration // without compiling
+}
+
+// Calibrate says that the calls so far are typical, so that the limit can follow from them.
+func (w *Watchdog) Calibrate() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.calibrated = true
+}
+
+// Call returns the results of call, or ErrHung. length is that of the rows of its batch in tokens, or 0 without a batch.
+func Call[T any](w *Watchdog, length int, call func() (T, error)) (result T, err error) {
+	var value T // not read if the call hangs
+	err = w.Run(length, func() (err error) {
+		value, err = call()
+		return err
+	})
+	if errcode.Of(err) == errcode.DeviceHung {
+		return result, err
+	}
+	return value, err
+}
+
+// Run is Call without a result.
+func (w *Watchdog) Run(length int, call func() error) error {
+	if err := w.begin(); err != nil {
+		return err
+	}
+	done := make(chan error, 1)
+	go func() { done <- call() }()
+	ticker := time.NewTicker(tick)
+	defer ticker.Stop()
+	own := load{length: length}
+	for waited := tick; ; waited += tick {
+		select {
+		case err := <-done:
+			w.end(own)
+			return err
+		case <-ticker.C:
+		}
+		if w.Compiling == nil || !w.Compiling() {
+			own.took += tick
+		}
+		if err := w.check(&own, waited); err != nil {
+			return err
+		}
+		if w.Waiting != nil {
+			w.Waiting()
+		}
+	}
+}
+
+func (w *Watchdog) begin() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.running++
+	return w.err
+}
+
+func (w *Watchdog) end(l load) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.most = load{max(w.most.length, l.length), max(w.most.running, l.running, w.running), max(w.most.took, l.took)}
+	w.running--
+}
+
+// check returns an error if a call has exceeded its limit. waited includes the time for compiling.
+func (w *Watchdog) check(l *load, waited time.Duration) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	l.running = max(l.running, w.running)
+	usual := slack * (w.most.took + tick)
+	if waited < max(firstLimit, usual) && (!w.calibrated || l.took < max(minLimit, w.scaled(usual, *l))) {
+		return nil
+	}
+	w.err = fmt.Errorf("%w: a call has not returned for %v", ErrHung, waited)
+	return w.err
+}
+
+// scaled raises a limit for a load beyond any so far. Attention is quadratic in the length.
+func (w *Watchdog) scaled(limit time.Duration, l load) time.Duration {
+	longer := max(1, float64(l.length)/float64(max(1, w.most.length)))
+	more := max(1, float64(l.running)/float64(max(1, w.most.running)))
+	return time.Duration(min(float64(limit)*longer*longer*more, float64(max(firstLimit, limit))))
+}
