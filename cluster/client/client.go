@@ -35,13 +35,16 @@ type Client struct {
 	user    *pki.Identity // nil on loopback
 }
 
+// handshakeTimeout leaves time for a user who is far away, or whose tunnel opens only when it is used.
+const handshakeTimeout = 3 * time.Second
+
 // Dial starts to connect to coordinators: host or host:port, separated by commas. user is nil on loopback.
 func Dial(coordinators string, user *pki.Identity) (*Client, error) {
 	urls, err := wire.HubURLs(coordinators)
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
-	cfg := wire.ControlConfig{Coordinators: urls, Log: slog.New(slog.DiscardHandler)}
+	cfg := wire.ControlConfig{Coordinators: urls, Log: slog.New(slog.DiscardHandler), HandshakeTimeout: handshakeTimeout}
 	if user != nil {
 		cfg.TLS = user.ClientTLS(pki.Coordinator)
 	}

@@ -48,6 +48,9 @@ type ControlConfig struct {
 	Self         job.NodeID  // "" if the caller is not a node
 	TLS          *tls.Config // nil: nothing is encrypted
 	Log          *slog.Logger
+
+	// HandshakeTimeout limits the TLS and NATS handshakes of one attempt to connect; 0: as long as on a local network.
+	HandshakeTimeout time.Duration
 }
 
 // Control is a process's connections to all coordinators. They reconnect by themselves.
@@ -84,7 +87,8 @@ func Dial(cfg ControlConfig) (*Control, error) {
 func (c *Control) dial(h *hubConn) (err error) {
 	opts := append(tlsOptions(c.cfg.TLS, h.server.store),
 		h.recordErrors(), nats.Name(c.name), nats.CustomInboxPrefix(inboxPrefix(c.name)),
-		nats.SetCustomDialer(h.dialer), nats.Timeout(redialTimeout), nats.FlusherTimeout(redialTimeout),
+		nats.SetCustomDialer(h.dialer), nats.FlusherTimeout(redialTimeout),
+		nats.Timeout(cmp.Or(c.cfg.HandshakeTimeout, redialTimeout)),
 		nats.RetryOnFailedConnect(true), nats.MaxReconnects(-1), nats.CustomReconnectDelay(h.redialDelay), nats.ReconnectBufSize(-1),
 		nats.IgnoreAuthErrorAbort(), nats.IgnoreDiscoveredServers())
 	h.nc, err = nats.Connect(h.addr, opts...)
