@@ -173,7 +173,7 @@ func (j MemoryPlan) activationBytes(lanes int) int64 {
 // sumBytes is the memory of gradient sums: one part of this step's, converted from integers to
 // floats in place; those of the last steps, packed, for nodes that missed them; and messages.
 func (j MemoryPlan) sumBytes(flat, part int64, nodes int) int64 {
-	partial, finished := j.SumBits()
+	partial, finished := j.sumBits()
 	joining := j.processes() > max(1, j.Spec.Nodes)
 	sum := part + int64(train.SumsInMemory(j.Base.TrainableSize, nodes, joining))*flat*finished/32
 	if nodes > 1 || joining {
@@ -182,8 +182,8 @@ func (j MemoryPlan) sumBytes(flat, part int64, nodes int) int64 {
 	return sum
 }
 
-// SumBits returns the maximum bits per value in the job's partial gradient sums, and in its final ones.
-func (j MemoryPlan) SumBits() (partial, finished int64) {
+// sumBits returns the maximum bits per value in the job's partial gradient sums, and in its final ones.
+func (j MemoryPlan) sumBits() (partial, finished int64) {
 	q, err := allreduce.NewQuantizer(allreduce.Codec(j.Spec.Compression), j.Spec.Lanes)
 	if err != nil {
 		return 32, 32

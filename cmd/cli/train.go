@@ -12,6 +12,7 @@ import (
 	"carillon/cluster/spot"
 	"carillon/internal/subprocess"
 	"carillon/job"
+	"carillon/launch/estimate"
 	"carillon/run"
 	"carillon/study/sweep"
 	"carillon/study/trial"
@@ -169,13 +170,23 @@ func (f trainFlags) watchSpotNotices(cmd *cobra.Command, env carillon.Env) (cont
 	return leave, nil
 }
 
-// printMemory prints a job's data, settings and predicted memory use. It returns an error if the job would be refused.
+// printMemory prints a job's data, settings, predicted memory use and traffic. It returns an error if the job would be refused.
 func (f trainFlags) printMemory(cmd *cobra.Command, env carillon.Env, v *view, p *carillon.Plan) error {
 	p.Announce(env)
+	traffic, err := estimate.TrafficOf(p, p.Spec.Nodes)
+	if err != nil {
+		return err
+	}
+	if text := traffic.Warning(0); text != "" {
+		env.Emit(run.Warning{Text: text})
+	}
 	memory, err := carillon.PredictMemory(cmd.Context(), env, p, f.local)
 	v.end()
 	if memory.Nodes > 0 {
 		fmt.Fprintln(cmd.OutOrStdout(), memory.Table())
+	}
+	if traffic.Bytes > 0 {
+		fmt.Fprintln(cmd.OutOrStdout(), "\nsent:", traffic)
 	}
 	return err
 }

@@ -33,6 +33,7 @@ type Estimate struct {
 	BusyLanes  int     // the fewest lanes that keep the devices busy for busyEnough of a step, and fit; 0: no number does
 	BusyMemory int64   // the bytes of a host with those lanes, after two machines are lost
 	Checkpoint int64   // bytes
+	Traffic    Traffic
 	Warnings   []string
 }
 
@@ -44,11 +45,16 @@ func Of(p *plan.Plan, m Machines) (e Estimate, err error) {
 	if err != nil {
 		return e, job.BadInput(err)
 	}
+	traffic, err := TrafficOf(p, m.Count)
+	if err != nil {
+		return e, job.BadInput(err)
+	}
 	spec := p.Spec
 	e = Estimate{
 		Machines: j.Machines, Memory: j.plan.Predict(), Step: j.step(), Steps: p.Steps(), Busy: j.busy(),
 		Tokens:     int(fill(p)*float64(spec.SequenceLen)) * spec.MicroBatchSize * spec.Lanes,
 		Checkpoint: checkpoint.StateSize(p.Base.TrainableSize),
+		Traffic:    traffic,
 	}
 	e.BusyLanes, e.BusyMemory = j.busyLanes()
 	if advice := launch.SpeedAdvice(m.Device.Kind, spec, p.Base); advice != "" {
@@ -57,6 +63,9 @@ func Of(p *plan.Plan, m Machines) (e Estimate, err error) {
 	if e.Busy < 0.5 {
 		e.Warnings = append(e.Warnings,
 			fmt.Sprintf("the devices would be idle for %.0f %% of the time; %s", 100*(1-e.Busy), j.remedy(e.BusyLanes)))
+	}
+	if text := traffic.Warning(e.Step.Seconds()); text != "" {
+		e.Warnings = append(e.Warnings, text)
 	}
 	return e, j.plan.CheckMachine(m.Memory)
 }

@@ -84,9 +84,11 @@ func TestASlowLinkLimitsAStep(t *testing.T) {
 	// seconds: each of two machines sends one half unfinished, in 12 bits, and the other in 9
 	const sending = 1.2358e9 / 2 * (12 + 9) / 0.9e9
 	checkNear(t, "seconds", e.Step.Seconds(), sending, 0.1)
+	checkNear(t, "bytes of a step", e.Traffic.Bytes, sending*0.9e9/8, 0.01)
 	checkNear(t, "cost", e.Cost(), 100*sending/3600*2*3, 0.1)
 	checkNear(t, "checkpoint", float64(e.Checkpoint), 12*1.2358e9, 0.001)
-	if e.Step.Limit() != "the link" || len(e.Warnings) != 1 || !strings.Contains(e.Warnings[0], "a faster link") {
+	if e.Step.Limit() != "the link" || len(e.Warnings) != 2 || !strings.Contains(e.Warnings[0], "a faster link") ||
+		!strings.Contains(e.Warnings[1], "one zone") {
 		t.Errorf("limited by %s, with the warnings %q", e.Step.Limit(), e.Warnings)
 	}
 }

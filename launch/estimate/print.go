@@ -20,6 +20,7 @@ func (e Estimate) String() string {
 		{"  backward", phase(e.Step.Backward)},
 		{"  then", phase(e.Step.Update)},
 		{"devices busy", e.busyText()},
+		{"sent", e.Traffic.String()},
 		{"a checkpoint", humanize.Bytes(uint64(e.Checkpoint))},
 		{"the job", e.jobText()},
 	} {

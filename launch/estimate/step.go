@@ -120,20 +120,24 @@ func (j setup) gradientBytes(lanes float64) float64 {
 	return j.parameters() * 4
 }
 
-// sum returns the cost of the gradient all-reduce. A ring sends each value twice, as a partial and as a final sum,
-// except for a machine's own chunk.
+// sum returns the cost of the gradient all-reduce.
 func (j setup) sum() []Resource {
 	addends := ceilDiv(j.plan.Spec.Lanes, j.Count)
 	if j.plan.Base.Memory.Rounds {
 		addends = min(addends, j.Devices)
 	}
-	partial, finished := j.plan.SumBits()
-	sent := float64(j.Count-1) / float64(j.Count) * j.parameters() * float64(partial+finished) / 8
+	sent := j.traffic().Bytes
 	all := []Resource{{summing, (float64(addends)*j.parameters()*roundSeconds + sent*sendSeconds) / float64(j.Cores)}}
 	if sent > 0 {
 		all = append(all, Resource{link, sent / (linkFraction * j.Link / 8)}, Resource{"the cores that send", sent / maxSendRate})
 	}
 	return all
+}
+
+// traffic returns what the machines send with the plan's current lanes.
+func (j setup) traffic() Traffic {
+	t, _ := newTraffic(j.plan.Spec, j.plan.Base.TrainableSize, j.Count) // Of has checked the spec
+	return t
 }
 
 // update returns the seconds of the update, which the cores or the memory limit.

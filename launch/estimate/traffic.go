@@ -1,0 +1,86 @@
+package estimate
+
+import (
+	"fmt"
+
+	"github.com/dustin/go-humanize"
+
+	"carillon/allreduce"
+	"carillon/job"
+	"carillon/launch/plan"
+)
+
+// Traffic is what the nodes of a job send to each other.
+type Traffic struct {
+	Nodes int     // that have a lane
+	Bytes float64 // the most that a node sends in a step; 0: there is one node
+	Steps uint64  // 0: not known
+}
+
+// TrafficOf returns the traffic of a plan on the given number of nodes.
+func TrafficOf(p *plan.Plan, nodes int) (t Traffic, err error) {
+	if p.Spec.IsFitted() || nodes < 2 {
+		return t, nil
+	}
+	t, err = newTraffic(p.Spec, p.Base.TrainableSize, nodes)
+	if p.HasData() {
+		t.Steps = p.Steps()
+	}
+	return t, err
+}
+
+func newTraffic(spec job.Spec, parameters, nodes int) (t Traffic, err error) {
+	q, err := allreduce.NewQuantizer(allreduce.Codec(spec.Compression), spec.Lanes)
+	if err != nil {
+		return t, err
+	}
+	alg, err := allreduce.ParseAlgorithm(spec.Algorithm)
+	if err != nil {
+		return t, err
+	}
+	t.Nodes = min(nodes, spec.Lanes)
+	t.Bytes = allreduce.MaxBytesSent(alg, q, t.Nodes, parameters)
+	return t, nil
+}
+
+// String says what a step sends.
+func (t Traffic) String() string {
+	if t.Bytes == 0 {
+		return "nothing, with one node"
+	}
+	return fmt.Sprintf("up to %s per step and node, %s for %d nodes",
+		humanize.Bytes(uint64(t.Bytes)), humanize.Bytes(uint64(t.Bytes*float64(t.Nodes))), t.Nodes)
+}
+
+const (
+	zones         = 3    // over which a cloud's group spreads its machines by default
+	zonePrice     = 0.02 // US dollars for a GB from one zone to another: AWS charges 0.01 at each end
+	leastZoneCost = 1    // US dollars of a job, below which there is no warning
+)
+
+// zoneCost returns the US dollars of a step whose nodes are spread evenly over the zones.
+func (t Traffic) zoneCost() float64 {
+	if t.Nodes < 2 {
+		return 0
+	}
+	pairs := 0 // of a sender and a receiver in different zones
+	for zone := range zones {
+		here := (t.Nodes + zone) / zones
+		pairs += here * (t.Nodes - here)
+	}
+	return float64(pairs) * t.Bytes / float64(t.Nodes-1) / 1e9 * zonePrice
+}
+
+// Warning says what the traffic would cost between zones, or is "" if that is little. stepSeconds is 0 if it is not known.
+func (t Traffic) Warning(stepSeconds float64) string {
+	all := t.zoneCost() * float64(t.Steps)
+	if all < leastZoneCost {
+		return ""
+	}
+	cost := "$" + humanize.Comma(int64(all+0.5))
+	if stepSeconds > 0 {
+		cost += fmt.Sprintf(" ($%.2f an hour)", t.zoneCost()*3600/stepSeconds)
+	}
+	return fmt.Sprintf("keep the machines in one zone: across %d zones, at AWS's $%.2f per GB, the job's gradients would cost up to %s",
+		zones, zonePrice, cost)
+}
