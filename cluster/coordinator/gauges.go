@@ -11,7 +11,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"carillon/cluster/leader"
 	"carillon/objstore"
 )
 
@@ -50,34 +49,7 @@ func (g *Gauges) Count(call, outcome string, took time.Duration, bytes int64) {
 
 // Register adds the metrics of a coordinator.
 func (g *Gauges) Register(c *Coordinator) {
-	gauge := func(name, help string, value func(leader.Status) float64) {
-		g.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 {
-			s, err := c.status("")
-			if err != nil { // it is not the leader
-				return 0
-			}
-			return value(s)
-		}))
-	}
-	gauge("carillon_leads", "1 if this coordinator is the leader; the other values are 0 on the others.", func(s leader.Status) float64 {
-		return float64(min(s.Leader.Term, 1))
-	})
-	gauge("carillon_step", "The highest step that a node of the job has finished.", func(s leader.Status) float64 {
-		return float64(s.Step)
-	})
-	gauge("carillon_steps", "The job's number of steps.", func(s leader.Status) float64 { return float64(s.Steps) })
-	gauge("carillon_saved_step", "Step of the newest saved checkpoint.", func(s leader.Status) float64 { return float64(s.SavedStep) })
-	gauge("carillon_members", "Nodes that train now.", func(s leader.Status) float64 { return float64(len(s.Roster.Members)) })
-	gauge("carillon_roster_count", "Rosters of this incarnation so far.", func(s leader.Status) float64 {
-		return float64(s.Roster.Number.Count)
-	})
-	gauge("carillon_errors", "Current errors of the job.", func(s leader.Status) float64 { return float64(len(s.Errors)) })
-	gauge("carillon_loss", "Mean loss of the newest step.", func(s leader.Status) float64 {
-		if s.Record == nil {
-			return 0
-		}
-		return s.Record.Counters.MeanLoss()
-	})
+	g.registry.MustRegister(leaderCollector{c})
 	counter := func(name, help string, value func() uint64) {
 		g.registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 {
 			return float64(value())

@@ -35,6 +35,7 @@ type leaderMemory struct {
 	jobSince     time.Time    // when it became the current job
 	storeOpened  bool         // HEAD was read, and this ledger has claimed the store
 	headRead     time.Time    // when HEAD was read last
+	headChanged  time.Time    // when this leader first saw HEAD name savedStep
 	savedStep    uint64       // HEAD names the checkpoint of this step
 	evalDue      bool         // the checkpoint of savedStep lacks its evaluation
 	verifiedStep uint64       // the leader has verified the checkpoint of this step

@@ -169,6 +169,7 @@ func (w storeWorker) setHead(head checkpoint.Head) {
 	defer w.l.mu.Unlock()
 	if !w.memory.storeOpened || head.Step != w.memory.savedStep {
 		w.memory.lastSave, w.memory.peakMembers = time.Now(), 0
+		w.memory.headChanged = w.memory.lastSave
 	}
 	w.memory.storeOpened = true
 	w.memory.savedStep = head.Step
