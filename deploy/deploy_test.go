@@ -109,7 +109,9 @@ func TestOpenPorts(t *testing.T) {
 	hub, raft, first, last := fmt.Sprint(wire.HubPort), fmt.Sprint(wire.RaftPort), fmt.Sprint(wire.NodePort),
 		fmt.Sprint(wire.NodePort+maxDevices-1)
 	for name, want := range map[string][]string{
-		"Containerfile": {hub, raft, first}, "kubernetes/coordinators.yaml": {hub, raft}, "kubernetes/nodes.yaml": {first, last},
+		"Containerfile":                {hub, raft, first, metricsPort},
+		"kubernetes/coordinators.yaml": {hub, raft, metricsPort},
+		"kubernetes/nodes.yaml":        {first, last},
 	} {
 		text, err := os.ReadFile(name)
 		if err != nil {

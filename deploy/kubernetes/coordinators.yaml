@@ -38,6 +38,10 @@ spec:
         - podSelector:
             matchLabels: {app: carillon-coordinator}
       ports: [{protocol: TCP, port: 7401}]
+    - from:
+        - namespaceSelector:
+            matchLabels: {kubernetes.io/metadata.name: monitoring} # the namespace of Prometheus
+      ports: [{protocol: TCP, port: 9464}]
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -53,6 +57,7 @@ spec:
   template:
     metadata:
       labels: {app: carillon-coordinator}
+      annotations: {prometheus.io/scrape: "true", prometheus.io/port: "9464"}
     spec:
       terminationGracePeriodSeconds: 30
       automountServiceAccountToken: false
@@ -78,6 +83,7 @@ spec:
             - --tls=/tls/$(POD_NAME)
             - --store=$(STORE)
             - --dir=/var/lib/carillon
+            - --metrics=:9464
           env:
             - name: POD_NAME
               valueFrom:
@@ -87,6 +93,7 @@ spec:
           ports:
             - {name: hub, containerPort: 7400}
             - {name: raft, containerPort: 7401}
+            - {name: metrics, containerPort: 9464}
           livenessProbe:
             tcpSocket: {port: hub}
             periodSeconds: 10

@@ -1,4 +1,4 @@
-# Nodes, one per machine. Each pod joins with the token, and leaves its job before it stops.
+# Nodes, with one GPU each. Each pod joins with the token, and leaves its job before it stops.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -20,9 +20,9 @@ metadata:
   name: carillon-node
   namespace: carillon
 spec:
-  replicas: 4
+  replicas: 4 # they hold their GPUs also while no job runs
   strategy:
-    rollingUpdate: {maxSurge: 1, maxUnavailable: 1}
+    rollingUpdate: {maxSurge: 0, maxUnavailable: 1} # an additional pod would rent another GPU
   selector:
     matchLabels: {app: carillon-node}
   template:
@@ -36,6 +36,17 @@ spec:
         runAsUser: 65532
         fsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
+      tolerations:
+        - {key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}
+      affinity:
+        podAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: topology.kubernetes.io/zone # every GB of gradients between zones is charged for
+              labelSelector:
+                matchLabels: {app: carillon-node}
+            - topologyKey: node.kubernetes.io/instance-type # a job needs one kind of GPU
+              labelSelector:
+                matchLabels: {app: carillon-node}
       containers:
         - name: node
           image: registry.example/carillon:latest
@@ -46,6 +57,8 @@ spec:
             - --token-file=/token/token
             - --devices=all
             - --dir=/var/lib/carillon
+            - --max-failing=15m
+          terminationMessagePolicy: FallbackToLogsOnError
           env:
             - name: HOME
               value: /var/lib/carillon
@@ -64,7 +77,7 @@ spec:
               exec:
                 command: [carillon, drain, --dir=/var/lib/carillon]
           resources:
-            requests: {cpu: "4", memory: 16Gi}
+            requests: {cpu: "3", memory: 12Gi, ephemeral-storage: 10Gi} # fits a machine with 4 cores and 16 GB
             limits: {memory: 32Gi, nvidia.com/gpu: "1"} # remove nvidia.com/gpu if there are no GPUs
           securityContext:
             allowPrivilegeEscalation: false

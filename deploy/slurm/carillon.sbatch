@@ -2,9 +2,12 @@
 # Trains a recipe on the machines of an allocation:
 #   sbatch --nodes=8 --gpus-per-node=4 deploy/slurm/carillon.sbatch recipe.yaml [flags of carillon launch]
 # All machines must see the store. Without --store it is the folder carillon-store in the current directory.
+# Each machine gets the cores and the memory below. A dry run of the recipe prints what it needs; pass --cpus-per-task and --mem to sbatch.
 #SBATCH --job-name=carillon
 #SBATCH --nodes=4
 #SBATCH --ntasks-per-node=1
+#SBATCH --cpus-per-task=8
+#SBATCH --mem=32G
 #SBATCH --time=04:00:00
 #SBATCH --signal=B:TERM@120
 #SBATCH --requeue
@@ -13,6 +16,8 @@
 set -u
 recipe=${1:?usage: sbatch carillon.sbatch RECIPE [flags]}
 shift
+export SRUN_CPUS_PER_TASK=${SLURM_CPUS_PER_TASK:-1} # since Slurm 22.05, srun may not inherit it
+set -- --port $((20000 + ${SLURM_JOB_ID:-0} % 600 * 20)) "$@" # other jobs may share the machines
 case " $* " in *" --store"*) ;; *) set -- --store "$PWD/carillon-store" "$@" ;; esac
 
 # Slurm sends SIGTERM two minutes before the time limit. The job is then saved, and continues when Slurm runs this script again.

@@ -22,7 +22,7 @@ type statement struct {
 	actions, resources []string
 }
 
-// nodeStatements returns all that the role of AWS's nodes may do.
+// nodeStatements returns all that the role of AWS's nodes may do with the bucket and the secrets.
 func nodeStatements(t *testing.T) (all []statement) {
 	t.Helper()
 	name := filepath.Join("aws", "storage.tf")
@@ -66,7 +66,6 @@ func nodeStatements(t *testing.T) (all []statement) {
 func constants(t *testing.T, body *hclsyntax.Body, name string) (out []string) {
 	t.Helper()
 	arn := func(s string) cty.Value { return cty.ObjectVal(map[string]cty.Value{"arn": cty.StringVal(s)}) }
-	object := func(name string, v cty.Value) cty.Value { return cty.ObjectVal(map[string]cty.Value{name: v}) }
 	v, diags := body.Attributes[name].Expr.Value(&hcl.EvalContext{Variables: map[string]cty.Value{
 		"aws_s3_bucket": object("store", arn("STORE")),
 		"local":         object("binary", cty.StringVal("BINARY")),
@@ -117,14 +116,14 @@ func TestNodesOnlyReadAndStoreChunks(t *testing.T) {
 		chunk, report, manifest, "my-0000000100/holds/A", "_prune/A", checkpoint.HeadKey("my-job"), checkpoint.HeadKey("my-0000000100"),
 		checkpoint.ShardKey("00"), checkpoint.ModelPieceKey("00"),
 	} {
-		object := "STORE/jobs/" + key
-		if !allows(all, "s3:GetObject", object) {
+		arn := "STORE/jobs/" + key
+		if !allows(all, "s3:GetObject", arn) {
 			t.Errorf("nodes cannot read %s", key)
 		}
-		if want := key == chunk || key == report; allows(all, "s3:PutObject", object) != want {
+		if want := key == chunk || key == report; allows(all, "s3:PutObject", arn) != want {
 			t.Errorf("nodes can write %s: %t", key, !want)
 		}
-		if allows(all, "s3:DeleteObject", object) {
+		if allows(all, "s3:DeleteObject", arn) {
 			t.Errorf("nodes can delete %s", key)
 		}
 	}

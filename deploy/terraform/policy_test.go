@@ -29,6 +29,9 @@ type policy struct {
 // maxDevices is the number of ports that are open for the nodes of one machine.
 const maxDevices = 16
 
+// metricsPort is where the coordinators serve Prometheus metrics.
+const metricsPort = 9464
+
 func checkPolicy(m module) []string {
 	p := &policy{ports: map[string]bool{}, seen: map[string]int{}, locals: &hcl.EvalContext{
 		Variables: map[string]cty.Value{}, Functions: map[string]function.Function{"tostring": stdlib.MakeToFunc(cty.String)},
@@ -47,9 +50,9 @@ func checkPolicy(m module) []string {
 			p.seen[b.Labels[0]]++
 			p.resource(b)
 		}
-		if b.Type == "variable" && b.Labels[0] == "user_cidrs" {
-			p.need(strings.Contains(m[b.Body.SrcRange.Filename], `!contains(var.user_cidrs, "0.0.0.0/0")`),
-				"user_cidrs may be the whole world")
+		if b.Type == "variable" && strings.HasSuffix(b.Labels[0], "_cidrs") {
+			p.need(strings.Contains(m[b.Body.SrcRange.Filename], `!contains(var.`+b.Labels[0]+`, "0.0.0.0/0")`),
+				"%s may be the whole world", b.Labels[0])
 		}
 	}
 	p.checkModule()
@@ -145,11 +148,7 @@ func (p *policy) resource(b *hclsyntax.Block) {
 		p.machine(name, body)
 	case "google_compute_instance":
 		p.coordinators(name, body, "scheduling")
-		inside(body, "access_config", func(*hclsyntax.Body) { p.need(false, "%s has an address outside", name) })
 	case "google_tpu_v2_vm":
-		inside(body, "network_config", func(n *hclsyntax.Body) {
-			p.need(p.text(n, "enable_external_ips") == "false", "%s has an address outside", name)
-		})
 		inside(body, "scheduling_config", func(s *hclsyntax.Body) { p.need(p.text(s, "spot") == "true", "%s is not spot", name) })
 	case "aws_iam_policy_document":
 		p.document(name, body)
@@ -157,8 +156,8 @@ func (p *policy) resource(b *hclsyntax.Block) {
 		for _, a := range []string{"block_public_acls", "block_public_policy", "ignore_public_acls", "restrict_public_buckets"} {
 			p.need(p.text(body, a) == "true", "%s: %s is not true", name, a)
 		}
-	case "aws_s3_bucket_versioning", "google_storage_bucket":
-		p.bucket(b.Labels[0], name, body)
+	case "google_storage_bucket":
+		p.bucket(name, body)
 	case "aws_autoscaling_group":
 		inside(body, "instances_distribution", func(d *hclsyntax.Body) {
 			p.need(p.text(d, "on_demand_percentage_above_base_capacity") == "0" &&
@@ -201,21 +200,21 @@ func (p *policy) machine(name string, body *hclsyntax.Body) {
 	p.need(tokens == 1 && disks == 1, "%s says nothing of metadata_options or its disk", name)
 }
 
+// sessionActions matches a list of only the actions of Session Manager's agent, which have no resources.
+var sessionActions = regexp.MustCompile(`^((ssm:UpdateInstanceInformation|ssmmessages:\w+) ?)+$`)
+
 // document checks that a role's permissions name their actions and resources.
 func (p *policy) document(name string, body *hclsyntax.Body) {
 	inside(body, "statement", func(s *hclsyntax.Body) {
 		actions := p.text(s, "actions")
 		p.need(actions != "" && !strings.Contains(actions, "*"), "%s allows %q: expected actions by name", name, actions)
-		p.need(!slices.Contains(strings.Fields(p.text(s, "resources")), "*"), "%s is about every resource", name)
+		everything := slices.Contains(strings.Fields(p.text(s, "resources")), "*")
+		p.need(!everything || sessionActions.MatchString(actions), "%s is about every resource", name)
 		p.need(!strings.Contains(name, "node") || !strings.Contains(actions, "Delete"), "%s lets nodes delete", name)
 	})
 }
 
-func (p *policy) bucket(kind, name string, body *hclsyntax.Body) {
-	if kind == "aws_s3_bucket_versioning" {
-		inside(body, "versioning_configuration", func(v *hclsyntax.Body) { p.need(p.text(v, "status") == "Enabled", "%s is off", name) })
-		return
-	}
+func (p *policy) bucket(name string, body *hclsyntax.Body) {
 	encrypted, versions, cleans := false, false, false
 	inside(body, "encryption", func(e *hclsyntax.Body) { encrypted = e.Attributes["default_kms_key_name"] != nil })
 	inside(body, "versioning", func(v *hclsyntax.Body) { versions = p.text(v, "enabled") == "true" })
@@ -229,7 +228,7 @@ func (p *policy) bucket(kind, name string, body *hclsyntax.Body) {
 func (p *policy) checkModule() {
 	if p.seen["aws_s3_bucket"] > 0 {
 		for _, kind := range []string{
-			"aws_s3_bucket_versioning", "aws_s3_bucket_server_side_encryption_configuration", "aws_s3_bucket_lifecycle_configuration",
+			"aws_s3_bucket_server_side_encryption_configuration", "aws_s3_bucket_lifecycle_configuration",
 			"aws_s3_bucket_public_access_block",
 		} {
 			p.need(p.seen[kind] == p.seen["aws_s3_bucket"], "%d buckets, %d of %s", p.seen["aws_s3_bucket"], p.seen[kind], kind)
@@ -237,7 +236,7 @@ func (p *policy) checkModule() {
 	}
 	want := []string{
 		fmt.Sprintf("%d-%d", wire.HubPort, wire.HubPort), fmt.Sprintf("%d-%d", wire.RaftPort, wire.RaftPort),
-		fmt.Sprintf("%d-%d", wire.NodePort, wire.NodePort+maxDevices-1),
+		fmt.Sprintf("%d-%d", wire.NodePort, wire.NodePort+maxDevices-1), fmt.Sprintf("%d-%d", metricsPort, metricsPort),
 	}
 	if got := slices.Sorted(maps.Keys(p.ports)); !slices.Equal(got, want) {
 		p.need(false, "open are the ports %v, the program listens on %v", got, want)
@@ -265,7 +264,8 @@ func TestPolicyFindsMistakes(t *testing.T) {
 		{"aws", `hub_port     = 7400`, `hub_port = 4222`, "the program listens on"},
 		{"aws", `to_port                      = local.raft_port`, `to_port = 65535`, "the program listens on"},
 		{"aws", `block_public_acls       = true`, `block_public_acls = false`, "block_public_acls"},
-		{"aws", `status = "Enabled"`, `status = "Suspended"`, "is off"},
+		{"aws", `"ssm:UpdateInstanceInformation",`, `"ssm:GetParameter",`, "every resource"},
+		{"gcp", `!contains(var.prometheus_cidrs, "0.0.0.0/0") && `, ``, "prometheus_cidrs may be the whole world"},
 		{
 			"aws", `resource "aws_s3_bucket_server_side_encryption_configuration"`, `resource "aws_s3_other"`,
 			"0 of aws_s3_bucket_server_side_encryption_configuration",
@@ -278,8 +278,6 @@ func TestPolicyFindsMistakes(t *testing.T) {
 		},
 		{"aws", `data "aws_secretsmanager_secret" "token"`, `data "aws_secretsmanager_secret_version" "token"`, "into Terraform's state"},
 		{"gcp", `roles/storage.objectViewer`, `roles/storage.admin`, "gives the role roles/storage.admin"},
-		{"gcp", `  service_account {`, "  network_interface {\n    access_config {}\n  }\n  service_account {", "has an address outside"},
-		{"gcp", `enable_external_ips = false`, `enable_external_ips = true`, "has an address outside"},
 		{"gcp", `    spot        = true`, `    spot = false`, "google_tpu_v2_vm.node is not spot"},
 		{"gcp", `default_kms_key_name = google_kms_crypto_key.bucket.id`, ``, "encrypted false"},
 		{"gcp", `  lifecycle_rule {`, `  cors {`, "lifecycle false"},

@@ -86,7 +86,7 @@ func TestMachineConfigs(t *testing.T) {
 		for role, wants := range map[string][]string{
 			"coordinator": {
 				"--name THE-NAME", "--advertise THE-ADDRESS", "--join THE-JOIN", "'THE-STORE'", "/etc/carillon/tls", "THE-SECRET",
-				"THE-SHA256",
+				"THE-SHA256", "--metrics :THE-METRICS_PORT",
 			},
 			"node": {"--token-file /etc/carillon/token", "--devices THE-DEVICES", "--spot " + dir, "THE-SECRET", "THE-SHA256"},
 		} {

@@ -71,9 +71,11 @@ func CPU(goos, goarch string) (Bundle, error) {
 	}, nil
 }
 
+// MinCUDADriver is the oldest version of NVIDIA's driver that CUDA's plugin works with: the first for CUDA 13.
+const MinCUDADriver = 580
+
 // CUDA has jax's build of the GPU's plugin, which go-xla's own installer uses too,
-// and NVIDIA's libraries in the versions that we tested (docs/reference/backends.md). It needs a
-// driver for CUDA 13: 580 or later.
+// and NVIDIA's libraries in the versions that we tested (docs/reference/backends.md).
 var CUDA = Bundle{
 	name:     "cuda13-0.11.2",
 	platform: "linux/amd64",

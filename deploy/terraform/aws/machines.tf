@@ -36,17 +36,18 @@ resource "aws_instance" "coordinator" {
     encrypted   = true
   }
   user_data = templatefile("${path.module}/coordinator.yaml.tftpl", {
-    name    = "c${count.index + 1}"
-    address = local.coordinators[count.index]
-    join    = join(",", local.coordinators)
-    store   = local.store
-    secret  = var.coordinator_secrets[count.index]
-    region  = var.region
-    binary  = var.binary_url
-    sha256  = var.binary_sha256
+    name         = "c${count.index + 1}"
+    address      = local.coordinators[count.index]
+    join         = join(",", local.coordinators)
+    store        = local.store
+    secret       = var.coordinator_secrets[count.index]
+    region       = var.region
+    binary       = var.binary_url
+    sha256       = var.binary_sha256
+    metrics_port = local.metrics_port
   })
   tags       = { Name = "${var.name}-c${count.index + 1}" }
-  depends_on = [aws_eip.coordinator, aws_iam_role_policy.coordinator_secret, aws_iam_role_policy.coordinator_store]
+  depends_on = [aws_eip.coordinator, aws_iam_role_policy.coordinator_secret, aws_iam_role_policy.coordinator_store, aws_iam_role_policy.coordinator_sessions]
   # A new image or program must not restart all three at once. README.md says how to update them.
   lifecycle {
     ignore_changes = [ami, user_data]
@@ -57,6 +58,8 @@ resource "aws_launch_template" "node" {
   name_prefix            = "${var.name}-node-"
   image_id               = data.aws_ssm_parameter.node_ami.value
   vpc_security_group_ids = [aws_security_group.nodes.id]
+  # The group replaces a machine that has turned itself off (node.yaml.tftpl).
+  instance_initiated_shutdown_behavior = "terminate"
   iam_instance_profile {
     name = aws_iam_instance_profile.node.name
   }
@@ -68,9 +71,10 @@ resource "aws_launch_template" "node" {
   block_device_mappings {
     device_name = "/dev/xvda"
     ebs {
-      volume_type = "gp3"
-      volume_size = var.node_disk_gb
-      encrypted   = true
+      volume_type           = "gp3"
+      volume_size           = var.node_disk_gb
+      encrypted             = true
+      delete_on_termination = true
     }
   }
   user_data = base64encode(templatefile("${path.module}/node.yaml.tftpl", {
@@ -86,12 +90,13 @@ resource "aws_launch_template" "node" {
   }
 }
 
+# The nodes share one zone, because every GB of gradients between zones is charged for.
 resource "aws_autoscaling_group" "nodes" {
   name                = "${var.name}-nodes"
   min_size            = 0
   max_size            = max(var.node_count, 64)
   desired_capacity    = var.node_count
-  vpc_zone_identifier = aws_subnet.zone[*].id
+  vpc_zone_identifier = [aws_subnet.zone[try(index(local.zones, local.node_zone), 0)].id]
   capacity_rebalance  = true
   mixed_instances_policy {
     instances_distribution {
@@ -113,6 +118,9 @@ resource "aws_autoscaling_group" "nodes" {
     }
   }
   lifecycle {
-    ignore_changes = [desired_capacity]
+    precondition {
+      condition     = contains(local.node_zones, local.node_zone)
+      error_message = "Want a node_zone that offers ${var.node_types[0]}. In ${var.region} those are [${join(", ", local.node_zones)}]."
+    }
   }
 }

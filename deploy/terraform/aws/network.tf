@@ -1,15 +1,31 @@
 data "aws_availability_zones" "all" {
   state = "available"
+  filter {
+    name   = "zone-type"
+    values = ["availability-zone"]
+  }
+}
+
+data "aws_ec2_instance_type_offerings" "node" {
+  location_type = "availability-zone"
+  filter {
+    name   = "instance-type"
+    values = [var.node_types[0]]
+  }
 }
 
 locals {
-  zones = slice(data.aws_availability_zones.all.names, 0, 3)
+  zones      = data.aws_availability_zones.all.names
+  node_zones = [for z in local.zones : z if contains(data.aws_ec2_instance_type_offerings.node.locations, z)]
+  node_zone  = var.node_zone != "" ? var.node_zone : try(local.node_zones[0], "")
   # The addresses are fixed, because every machine must know them before it starts.
   coordinators = [for i in range(3) : cidrhost(cidrsubnet(var.vpc_cidr, 4, i), 10)]
   hub_port     = 7400
   raft_port    = 7401
   node_port    = 7402
   node_devices = 16
+  metrics_port = 9464
+  tunnel_ports = [17401, 17402, 17403] # on the user's machine, one for each coordinator
 }
 
 resource "aws_vpc" "main" {
@@ -22,13 +38,14 @@ resource "aws_internet_gateway" "main" {
   vpc_id = aws_vpc.main.id
 }
 
+# Every zone has a subnet, so that the nodes can move to any. The coordinators are in the first three.
 resource "aws_subnet" "zone" {
-  count                   = 3
+  count                   = max(3, length(local.zones))
   vpc_id                  = aws_vpc.main.id
   cidr_block              = cidrsubnet(var.vpc_cidr, 4, count.index)
-  availability_zone       = local.zones[count.index]
+  availability_zone       = element(local.zones, count.index)
   map_public_ip_on_launch = true # to download XLA; no port is open to the internet
-  tags                    = { Name = "${var.name}-${local.zones[count.index]}" }
+  tags                    = { Name = "${var.name}-${element(local.zones, count.index)}" }
 }
 
 resource "aws_route_table" "main" {
@@ -40,12 +57,12 @@ resource "aws_route_table" "main" {
 }
 
 resource "aws_route_table_association" "zone" {
-  count          = 3
+  count          = length(aws_subnet.zone)
   subnet_id      = aws_subnet.zone[count.index].id
   route_table_id = aws_route_table.main.id
 }
 
-# Checkpoints go to S3 directly, not over the internet.
+# Checkpoints go to S3 directly. This endpoint is free, and a NAT gateway would charge for every GB.
 resource "aws_vpc_endpoint" "s3" {
   vpc_id            = aws_vpc.main.id
   service_name      = "com.amazonaws.${var.region}.s3"
@@ -91,6 +108,16 @@ resource "aws_vpc_security_group_ingress_rule" "hub_from_users" {
   ip_protocol       = "tcp"
   from_port         = local.hub_port
   to_port           = local.hub_port
+}
+
+resource "aws_vpc_security_group_ingress_rule" "metrics" {
+  count             = length(var.prometheus_cidrs)
+  description       = "Prometheus"
+  security_group_id = aws_security_group.coordinators.id
+  cidr_ipv4         = var.prometheus_cidrs[count.index]
+  ip_protocol       = "tcp"
+  from_port         = local.metrics_port
+  to_port           = local.metrics_port
 }
 
 resource "aws_vpc_security_group_ingress_rule" "raft" {

@@ -8,12 +8,15 @@ output "coordinators" {
   value       = join(",", local.coordinators)
 }
 
-output "next" {
-  description = "The next commands, for a machine that can reach the coordinators."
-  value       = <<-EOT
-    export CARILLON_COORDINATORS=${join(",", local.coordinators)} CARILLON_TLS=alice
-    carillon store check '${local.store}'
-    carillon nodes
-    carillon submit recipe.yaml --wait
-  EOT
+output "node_zone" {
+  description = "Zone of the nodes."
+  value       = local.node_zone
+}
+
+output "connect" {
+  description = "Shell commands that open a tunnel to each coordinator, and set CARILLON_COORDINATORS."
+  value = join("\n", concat(
+    [for i, port in local.tunnel_ports : "aws ssm start-session --region ${var.region} --target ${aws_instance.coordinator[i].id} --document-name AWS-StartPortForwardingSession --parameters portNumber=${local.hub_port},localPortNumber=${port} </dev/null &"],
+    ["export CARILLON_COORDINATORS=${join(",", formatlist("127.0.0.1:%d", local.tunnel_ports))}"],
+  ))
 }

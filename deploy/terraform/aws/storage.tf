@@ -1,12 +1,6 @@
+# The bucket has no versioning: it would keep, and charge for, every checkpoint that a job has pruned.
 resource "aws_s3_bucket" "store" {
   bucket = var.bucket
-}
-
-resource "aws_s3_bucket_versioning" "store" {
-  bucket = aws_s3_bucket.store.id
-  versioning_configuration {
-    status = "Enabled"
-  }
 }
 
 resource "aws_s3_bucket_server_side_encryption_configuration" "store" {
@@ -27,16 +21,12 @@ resource "aws_s3_bucket_public_access_block" "store" {
   restrict_public_buckets = true
 }
 
-# Deleted checkpoints stay for a week as old versions, in case someone deletes one by mistake.
 resource "aws_s3_bucket_lifecycle_configuration" "store" {
   bucket = aws_s3_bucket.store.id
   rule {
-    id     = "old-versions"
+    id     = "unfinished-uploads"
     status = "Enabled"
     filter {}
-    noncurrent_version_expiration {
-      noncurrent_days = 7
-    }
     abort_incomplete_multipart_upload {
       days_after_initiation = 1
     }

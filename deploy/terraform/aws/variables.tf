@@ -67,13 +67,19 @@ variable "coordinator_type" {
 }
 
 variable "node_types" {
-  description = "Instance types of the nodes. With more types, spot capacity is more likely."
+  description = "Instance types of the nodes, with one kind of GPU. With more types, spot capacity is more likely. A job must fit the smallest."
   type        = list(string)
-  default     = ["g5.xlarge", "g6.xlarge", "g4dn.xlarge", "g5.2xlarge", "g6.2xlarge"]
+  default     = ["g5.xlarge", "g5.2xlarge", "g5.4xlarge"]
   validation {
-    condition     = length(var.node_types) >= 3
-    error_message = "Want at least three types."
+    condition     = length(var.node_types) > 0 && length(distinct([for t in var.node_types : try(regex("^[gp][^.]*", t), "cpu")])) == 1
+    error_message = "Want GPU types of one family, such as g5, or only types without a GPU: a job refuses machines that compute other bits."
   }
+}
+
+variable "node_zone" {
+  description = "Zone of all nodes, such as us-east-1a. Empty: the first that offers the first of node_types."
+  type        = string
+  default     = ""
 }
 
 variable "node_disk_gb" {
@@ -83,9 +89,8 @@ variable "node_disk_gb" {
 }
 
 variable "node_count" {
-  description = "Initial number of nodes; change it later with aws autoscaling set-desired-capacity."
+  description = "Number of nodes. They are paid for also while no job runs; set 0 to pause."
   type        = number
-  default     = 4
 }
 
 variable "devices" {
@@ -101,17 +106,27 @@ variable "coordinator_ami" {
 }
 
 variable "node_ami" {
-  description = "SSM parameter with the nodes' image; GPUs need one with NVIDIA's driver."
+  description = "SSM parameter with the nodes' image; GPUs need one with NVIDIA's driver 580 or later."
   type        = string
   default     = "/aws/service/deeplearning/ami/x86_64/base-oss-nvidia-driver-gpu-amazon-linux-2023/latest/ami-id"
 }
 
 variable "user_cidrs" {
-  description = "Addresses from which users reach the coordinators' port 7400, inside the network or through a VPN. Empty: only machines of the cluster."
+  description = "Addresses from which users reach the coordinators' port 7400, inside the network or through a VPN. Empty: only through a tunnel."
   type        = list(string)
   default     = []
   validation {
     condition     = !contains(var.user_cidrs, "0.0.0.0/0") && !contains(var.user_cidrs, "::/0")
     error_message = "Must not be the whole internet: give the addresses of your office or VPN."
+  }
+}
+
+variable "prometheus_cidrs" {
+  description = "Addresses from which Prometheus reads the coordinators' port 9464, over plain HTTP. Empty: only through a tunnel."
+  type        = list(string)
+  default     = []
+  validation {
+    condition     = !contains(var.prometheus_cidrs, "0.0.0.0/0") && !contains(var.prometheus_cidrs, "::/0")
+    error_message = "Must not be the whole internet: give the addresses of your Prometheus servers."
   }
 }

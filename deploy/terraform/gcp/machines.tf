@@ -23,6 +23,7 @@ resource "google_compute_instance" "coordinator" {
   network_interface {
     subnetwork = google_compute_subnetwork.main.id
     network_ip = local.coordinators[count.index]
+    access_config {}
   }
   service_account {
     email  = google_service_account.coordinator[count.index].email
@@ -42,9 +43,10 @@ resource "google_compute_instance" "coordinator" {
       store_secret = var.store_secret
       bucket       = var.bucket
       sha256       = var.binary_sha256
+      metrics_port = local.metrics_port
     })
   }
-  depends_on = [google_secret_manager_secret_iam_member.coordinator, google_secret_manager_secret_iam_member.store, google_compute_router_nat.main]
+  depends_on = [google_secret_manager_secret_iam_member.coordinator, google_secret_manager_secret_iam_member.store]
 }
 
 resource "google_compute_region_instance_template" "node" {
@@ -55,10 +57,12 @@ resource "google_compute_region_instance_template" "node" {
   disk {
     source_image = var.node_image
     disk_size_gb = var.node_disk_gb
+    disk_type    = "pd-balanced" # G2 machines do not take the default, pd-standard
     boot         = true
   }
   network_interface {
     subnetwork = google_compute_subnetwork.main.id
+    access_config {}
   }
   scheduling {
     provisioning_model          = "SPOT"
@@ -88,7 +92,8 @@ resource "google_compute_region_instance_group_manager" "nodes" {
   version {
     instance_template = google_compute_region_instance_template.node.self_link
   }
-  distribution_policy_target_shape = "ANY"
+  # The nodes share one zone, because every GB of gradients between zones is charged for.
+  distribution_policy_target_shape = "ANY_SINGLE_ZONE"
   instance_flexibility_policy {
     instance_selections {
       name          = "any"
@@ -101,9 +106,6 @@ resource "google_compute_region_instance_group_manager" "nodes" {
     instance_redistribution_type = "NONE"
     max_surge_fixed              = 0
     max_unavailable_fixed        = max(3, length(data.google_compute_zones.all.names)) # Google refuses fewer than the number of zones
-  }
-  lifecycle {
-    ignore_changes = [target_size]
   }
 }
 
@@ -118,7 +120,7 @@ resource "google_tpu_v2_vm" "node" {
   network_config {
     network             = google_compute_network.main.id
     subnetwork          = google_compute_subnetwork.main.id
-    enable_external_ips = false
+    enable_external_ips = true
   }
   scheduling_config {
     preemptible = false
@@ -130,5 +132,11 @@ resource "google_tpu_v2_vm" "node" {
   }
   metadata = {
     user-data = local.node_config
+  }
+  lifecycle {
+    precondition {
+      condition     = var.node_count == 0
+      error_message = "Want node_count = 0 with tpu_type: a job uses one kind of device, and the other kind would be idle."
+    }
   }
 }

@@ -10,8 +10,12 @@ locals {
   raft_port    = 7401
   node_port    = 7402
   node_devices = 16
+  metrics_port = 9464
+  tunnel_ports = [17401, 17402, 17403] # on the user's machine, one for each coordinator
 }
 
+# Each machine has an external address, and the network has no Cloud NAT, which would charge for every GB of every
+# checkpoint. Only what a rule below allows comes in.
 resource "google_compute_network" "main" {
   name                    = var.name
   auto_create_subnetworks = false
@@ -22,19 +26,6 @@ resource "google_compute_subnetwork" "main" {
   network                  = google_compute_network.main.id
   ip_cidr_range            = var.cidr
   private_ip_google_access = true
-}
-
-# The machines have no public addresses. They download XLA through this router.
-resource "google_compute_router" "main" {
-  name    = var.name
-  network = google_compute_network.main.id
-}
-
-resource "google_compute_router_nat" "main" {
-  name                               = var.name
-  router                             = google_compute_router.main.name
-  nat_ip_allocate_option             = "AUTO_ONLY"
-  source_subnetwork_ip_ranges_to_nat = "ALL_SUBNETWORKS_ALL_IP_RANGES"
 }
 
 # The addresses are fixed, because every machine must know them before it starts.
@@ -65,6 +56,34 @@ resource "google_compute_firewall" "hub_from_users" {
   allow {
     protocol = "tcp"
     ports    = [tostring(local.hub_port)]
+  }
+}
+
+# Identity-Aware Proxy forwards the connections of users whom IAM allows it.
+resource "google_compute_firewall" "tunnels" {
+  name          = "${var.name}-tunnels"
+  network       = google_compute_network.main.id
+  source_ranges = ["35.235.240.0/20"]
+  target_tags   = ["${var.name}-coordinator"]
+  allow {
+    protocol = "tcp"
+    ports    = [tostring(local.hub_port)]
+  }
+  allow {
+    protocol = "tcp"
+    ports    = [tostring(local.metrics_port)]
+  }
+}
+
+resource "google_compute_firewall" "metrics" {
+  count         = length(var.prometheus_cidrs) > 0 ? 1 : 0
+  name          = "${var.name}-metrics"
+  network       = google_compute_network.main.id
+  source_ranges = var.prometheus_cidrs
+  target_tags   = ["${var.name}-coordinator"]
+  allow {
+    protocol = "tcp"
+    ports    = [tostring(local.metrics_port)]
   }
 }
 

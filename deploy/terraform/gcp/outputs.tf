@@ -3,12 +3,10 @@ output "coordinators" {
   value       = join(",", local.coordinators)
 }
 
-output "next" {
-  description = "The next commands, for a machine that can reach the coordinators."
-  value       = <<-EOT
-    export CARILLON_COORDINATORS=${join(",", local.coordinators)} CARILLON_TLS=alice
-    carillon store check '${var.store}'
-    carillon nodes
-    carillon submit recipe.yaml --wait
-  EOT
+output "connect" {
+  description = "Shell commands that open a tunnel to each coordinator, and set CARILLON_COORDINATORS."
+  value = join("\n", concat(
+    [for i, port in local.tunnel_ports : "gcloud compute start-iap-tunnel ${google_compute_instance.coordinator[i].name} ${local.hub_port} --project ${var.project} --zone ${local.zones[i]} --local-host-port 127.0.0.1:${port} </dev/null &"],
+    ["export CARILLON_COORDINATORS=${join(",", formatlist("127.0.0.1:%d", local.tunnel_ports))}"],
+  ))
 }

@@ -4,7 +4,7 @@ variable "project" {
 }
 
 variable "region" {
-  description = "Region of all resources. Coordinators and nodes are spread over its zones."
+  description = "Region of all resources. The coordinators are spread over its zones, and the nodes share one."
   type        = string
 }
 
@@ -44,7 +44,7 @@ variable "node_store_secret" {
 }
 
 variable "bucket" {
-  description = "Name of the new bucket for the program and for exports."
+  description = "Name of the new bucket for the program."
   type        = string
 }
 
@@ -78,12 +78,12 @@ variable "coordinator_type" {
 }
 
 variable "node_types" {
-  description = "Machine types of the nodes; the group takes those that have spot capacity."
+  description = "Machine types of the nodes, with one kind of GPU. The group takes those that have spot capacity. A job must fit the smallest."
   type        = list(string)
   default     = ["g2-standard-4", "g2-standard-8", "g2-standard-12"]
   validation {
-    condition     = length(var.node_types) >= 2
-    error_message = "Want at least two types."
+    condition     = length(var.node_types) > 0 && length(distinct([for t in var.node_types : try(regex("^[ag][0-9]x?-[a-z]+", t), "cpu")])) == 1
+    error_message = "Want GPU types of one family, such as g2-standard, or only types without a GPU: a job refuses machines that compute other bits."
   }
 }
 
@@ -94,9 +94,8 @@ variable "node_disk_gb" {
 }
 
 variable "node_count" {
-  description = "Initial number of nodes; change it later with gcloud compute instance-groups managed resize."
+  description = "Number of nodes. They are paid for also while no job runs; set 0 to pause."
   type        = number
-  default     = 4
 }
 
 variable "devices" {
@@ -112,9 +111,9 @@ variable "coordinator_image" {
 }
 
 variable "node_image" {
-  description = "Image of the nodes, with cloud-init and gcloud, and for GPUs NVIDIA's driver."
+  description = "Image of the nodes, with cloud-init and gcloud, and for GPUs NVIDIA's driver 580 or later."
   type        = string
-  default     = "projects/ubuntu-os-accelerator-images/global/images/family/ubuntu-accelerator-2404-amd64-with-nvidia-570"
+  default     = "projects/ubuntu-os-accelerator-images/global/images/family/ubuntu-accelerator-2404-amd64-with-nvidia-580"
 }
 
 variable "tpu_type" {
@@ -142,11 +141,21 @@ variable "tpu_runtime" {
 }
 
 variable "user_cidrs" {
-  description = "Addresses from which users reach the coordinators' port 7400. Empty: only machines of the cluster."
+  description = "Addresses from which users reach the coordinators' port 7400. Empty: only through a tunnel."
   type        = list(string)
   default     = []
   validation {
     condition     = !contains(var.user_cidrs, "0.0.0.0/0") && !contains(var.user_cidrs, "::/0")
     error_message = "Must not be the whole internet: give the addresses of your office or VPN."
+  }
+}
+
+variable "prometheus_cidrs" {
+  description = "Addresses from which Prometheus reads the coordinators' port 9464, over plain HTTP. Empty: only through a tunnel."
+  type        = list(string)
+  default     = []
+  validation {
+    condition     = !contains(var.prometheus_cidrs, "0.0.0.0/0") && !contains(var.prometheus_cidrs, "::/0")
+    error_message = "Must not be the whole internet: give the addresses of your Prometheus servers."
   }
 }
