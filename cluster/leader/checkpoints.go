@@ -49,6 +49,7 @@ type pendingCheckpoints map[checkpointKey]*pendingCheckpoint
 // and above the saved step. It reports whether anything is new.
 func (ps pendingCheckpoints) addHeartbeat(now time.Time, hb wire.Heartbeat, generation, saved uint64) (isNew bool) {
 	for _, chunk := range hb.Chunks {
+		chunk.Storing = chunk.Storing && hb.StoreError == "" // else it only retries
 		if chunk.Generation == generation && chunk.Step > saved {
 			isNew = ps.get(now, checkpointKey{chunk.Generation, chunk.Step, chunk.Digest}).add(now, chunk) || isNew
 		}

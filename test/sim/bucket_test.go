@@ -63,7 +63,7 @@ type connection struct {
 
 var (
 	errSlowDown = fmt.Errorf("%w: 503 Slow Down", objstore.ErrTemporary)
-	errExpired  = errors.New("400 ExpiredToken")
+	errExpired  = fmt.Errorf("%w: 400 ExpiredToken", objstore.ErrTemporary)
 )
 
 // call makes a call, unless the process has ended or the bucket is down.

@@ -205,7 +205,7 @@ func TestMachineWithGoodKeysSaves(t *testing.T) {
 				w.train(r, 1, "save_steps: 0\n"+keys, 2)[0].expired.Store(true)
 				w.statusSays("cannot be stored", time.Minute)
 				w.addMachine()
-				w.awaitEnd("a", 2*time.Minute)
+				w.awaitEnd("a", 50*time.Second)
 			})
 		}
 	}
