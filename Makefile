@@ -111,7 +111,7 @@ bench-sum:
 	unshare --net sh -c 'ip link set lo up && tc qdisc add dev lo root tbf rate 3gbit burst 256k latency 20ms && $(SUMS)'
 
 MINUTES = 10
-SEED = 1
+SEED = 4
 
 chaos:
 	go test -count=1 -v -timeout=0 -run=Chaos ./test/cluster -minutes $(MINUTES) -seed $(SEED)

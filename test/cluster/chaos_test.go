@@ -31,7 +31,8 @@ var (
 // always go on.
 type chaos struct {
 	*cluster
-	backend string // of all nodes: Go's, or with an even seed XLA's
+	backend string // of all nodes: Go's, or with an even seed XLA's, which stands in for a GPU with every fourth
+	faults  []fault
 	*progress
 	random *rand.Rand
 	end    time.Time       // then no more faults strike, if each kind has struck
@@ -82,16 +83,16 @@ const spareTime = 8 * time.Minute
 
 // goesOn reports whether faults still strike.
 func (c *chaos) goesOn() bool {
-	return time.Now().Before(c.end) || len(c.struck) < len(faults) && time.Since(c.end) < spareTime
+	return time.Now().Before(c.end) || len(c.struck) < len(c.faults) && time.Since(c.end) < spareTime
 }
 
 // reportFaults logs how often each kind of fault struck. One that never did has tested nothing.
 func (c *chaos) reportFaults() {
-	for _, kind := range faults {
+	for _, kind := range c.faults {
 		c.t.Logf("%3d x %s", c.struck[kind.name], kind.name)
 	}
-	if len(c.struck) < len(faults) && !c.t.Failed() {
-		c.t.Errorf("%d kinds of fault have never struck: the run was too short", len(faults)-len(c.struck))
+	if len(c.struck) < len(c.faults) && !c.t.Failed() {
+		c.t.Errorf("%d kinds of fault have never struck: the run was too short", len(c.faults)-len(c.struck))
 	}
 }
 
@@ -101,7 +102,10 @@ const nodeShare = 0.25
 
 func startChaos(t *testing.T) *chaos {
 	c := createChaos(t, manyPositions, nodeShare)
-	if *seed%2 == 0 {
+	switch *seed % 4 {
+	case 0:
+		c.backend, c.faults = backend.StandIn, slices.Concat(faults, deviceFaults)
+	case 2:
 		c.backend = backend.CPU
 	}
 	c.devices = []string{"--devices", c.backend}
@@ -116,7 +120,7 @@ func startChaos(t *testing.T) *chaos {
 func createChaos(t *testing.T, config string, share float64) *chaos {
 	c := &chaos{
 		cluster: create(t), backend: backend.Go, random: rand.New(rand.NewPCG(*seed, 0)), busy: map[string]int{}, struck: map[string]int{},
-		lost: map[string]bool{},
+		lost: map[string]bool{}, faults: faults,
 	}
 	if c.hosts["c1"].ns == "" {
 		t.Fatal("this test needs Linux, root, and the ip command, for network namespaces")
@@ -283,8 +287,8 @@ func (c *chaos) between(low, high time.Duration) time.Duration {
 
 // strike lets the deck's next fault strike for which there are enough machines without one.
 func (c *chaos) strike() {
-	if len(c.deck) < len(faults) {
-		more := slices.Clone(faults)
+	if len(c.deck) < len(c.faults) {
+		more := slices.Clone(c.faults)
 		c.random.Shuffle(len(more), func(i, j int) { more[i], more[j] = more[j], more[i] })
 		c.deck = append(c.deck, more...)
 	}

@@ -8,10 +8,12 @@ import (
 	"testing"
 )
 
+// period is that of a control group's quota, in microseconds: short, so that a node is not silent for long.
+const period = 20000
+
 // limitProcessor lets a host use only a share of one core, so that it gets no faster when others
 // die. It needs control groups, version 1 or 2.
 func (h *host) limitProcessor(t *testing.T, share float64) {
-	const period = 20000 // microseconds: short, so that a node is not silent for long
 	name := fmt.Sprintf("carillon%d-%s", os.Getpid(), h.name)
 	quota := fmt.Sprint(int(share * period))
 	v1, v2 := filepath.Join("/sys/fs/cgroup/cpu", name), filepath.Join("/sys/fs/cgroup", name)
@@ -25,6 +27,18 @@ func (h *host) limitProcessor(t *testing.T, share float64) {
 		return
 	}
 	h.group = v2
+}
+
+// changeShare changes the share of a core that limitProcessor has set.
+func (h host) changeShare(share float64) error {
+	if h.group == "" {
+		return errors.ErrUnsupported
+	}
+	quota := []byte(fmt.Sprint(int(share * period)))
+	if os.WriteFile(filepath.Join(h.group, "cpu.max"), quota, 0o644) == nil {
+		return nil
+	}
+	return os.WriteFile(filepath.Join(h.group, "cpu.cfs_quota_us"), quota, 0o644)
 }
 
 func configureGroup(t *testing.T, dir string, settings map[string]string) error {
