@@ -23,6 +23,18 @@ func (t *Trainer) betweenSteps(ctx context.Context, mesh Mesh, r roster.Roster) 
 	return t.testIfDue()
 }
 
+// saveFirst saves the state before a roster's first step, in which its few members may run out of memory. It waits until a
+// large state is stored.
+func (t *Trainer) saveFirst(ctx context.Context, mesh Mesh, r roster.Roster) error {
+	if err := t.betweenSteps(ctx, mesh, r); err != nil {
+		return err
+	}
+	if err := t.withState(func() error { return t.saveUnsaved(mesh.Rank(), mesh.Size()) }); err != nil || r.Waits {
+		return err
+	}
+	return t.changeState(func() error { return nil })
+}
+
 // saveUnsaved reports the last step if this node is a member, and saves the state unless HEAD has it. The caller has the
 // state's lock.
 func (t *Trainer) saveUnsaved(rank, size int) error {

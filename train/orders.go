@@ -2,6 +2,7 @@ package train
 
 import (
 	"cmp"
+	"time"
 
 	"carillon/checkpoint"
 	"carillon/job"
@@ -31,14 +32,15 @@ type orderState struct {
 // Orders are what the coordinators want from a node. All but Follow and TestThrough stay in force: a later
 // false does not take them back.
 type Orders struct {
-	Stop        bool   // drop the step or the evaluation, and save the last finished state
-	SaveFrom    uint64 // save a checkpoint of this step, or of the next one that begins
-	TestThrough uint64 // run the test batch, if this node has computed for this step or an earlier one since the last time
-	Saved       uint64 // step of the newest checkpoint that lacks no evaluation
-	Final       uint64 // the job's last step, which early stopping lowers; 0: unchanged
-	Released    bool   // this node has left: it may exit
-	Follow      bool   // keep up with the members' steps, so that this node can join; false takes it back
-	WarmFor     uint64 // drills: the joiner that is to join after this step has compiled
+	Stop        bool          // drop the step or the evaluation, and save the last finished state
+	SaveFrom    uint64        // save a checkpoint of this step, or of the next one that begins
+	TestThrough uint64        // run the test batch, if this node has computed for this step or an earlier one since the last time
+	Saved       uint64        // step of the newest checkpoint that lacks no evaluation
+	Final       uint64        // the job's last step, which early stopping lowers; 0: unchanged
+	Released    bool          // this node has left: it may exit
+	Follow      bool          // keep up with the members' steps, so that this node can join; false takes it back
+	StepTime    time.Duration // of a recent step, on any node; 0: not known
+	WarmFor     uint64        // drills: the joiner that is to join after this step has compiled
 }
 
 // SetOrders passes the leader's orders to the trainer. Only rank 0 acts on SaveFrom: it
@@ -50,6 +52,7 @@ func (t *Trainer) SetOrders(o Orders) {
 		return
 	}
 	t.orders.last = o
+	t.watchdog.Expect(o.StepTime)
 	t.orders.stop = t.orders.stop || o.Stop
 	t.orders.saveFrom = max(t.orders.saveFrom, o.SaveFrom)
 	t.orders.testThrough = o.TestThrough

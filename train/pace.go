@@ -26,6 +26,7 @@ const (
 // paceMeter measures a node's pace. Only the trainer's goroutine uses it.
 type paceMeter struct {
 	member  roster.Member // this node, when it last had lanes
+	step    uint64        // in which all of them had examples
 	fastest roster.Pace   // of the current measurement
 	samples int
 	began   time.Time
@@ -34,6 +35,7 @@ type paceMeter struct {
 
 // stopwatch is the time that a step's lanes take, without waiting for other nodes.
 type stopwatch struct {
+	step   uint64
 	took   time.Duration
 	lanes  int // that have examples
 	tokens int // of their batches, with padding
@@ -45,7 +47,7 @@ func (t *Trainer) timedGradients(
 ) (out []*laneGradient, counters allreduce.Counters, err error) {
 	began := time.Now()
 	out, counters, err = t.gradients(ctx, step, lanes, part)
-	*w = stopwatch{took: w.took + time.Since(began), lanes: len(out)}
+	*w = stopwatch{step: step, took: w.took + time.Since(began), lanes: len(out)}
 	for _, l := range out {
 		w.tokens += l.padded
 	}
@@ -65,7 +67,7 @@ func (m *paceMeter) add(now time.Time, member roster.Member, w stopwatch) (_ ros
 	if m.samples == 0 {
 		m.fastest, m.began = sample, now.Add(-w.took)
 	}
-	m.member = member
+	m.member, m.step = member, w.step
 	m.fastest = fastest(m.fastest, sample)
 	m.samples++
 	if m.samples < paceSteps || now.Sub(m.began) < paceTime {
@@ -112,7 +114,7 @@ func (t *Trainer) awaitAsSpare(ctx context.Context, ready func() bool) error {
 // So the leader learns when it has become faster. Its errors are fatal.
 func (t *Trainer) measureSpare(ctx context.Context) error {
 	t.mu.Lock()
-	tooSlow := t.rosters.current.IsTooSlow(t.cfg.Self.Name())
+	tooSlow := t.rosters.current.IsStraggler(t.cfg.Self.Name())
 	t.mu.Unlock()
 	if !tooSlow {
 		return nil
@@ -122,7 +124,7 @@ func (t *Trainer) measureSpare(ctx context.Context) error {
 	member := t.meter.member
 	member.Lanes = member.Lanes[:min(len(member.Lanes), t.cfg.Model.Concurrency())] // a roster may need this node at any time
 	for part := t.updater.parts() - 1; part >= 0; part-- {
-		lanes, _, err := t.timedGradients(ctx, &w, min(t.state.Step, t.cfg.Steps-1), member.Lanes, part)
+		lanes, _, err := t.timedGradients(ctx, &w, t.meter.step, member.Lanes, part)
 		if isFatal(err) {
 			return err
 		}

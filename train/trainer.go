@@ -294,6 +294,11 @@ func (t *Trainer) runSteps(ctx context.Context, mesh Mesh, r roster.Roster) erro
 	if err := t.upload(); err != nil { // the state may have changed since the last step of this node
 		return err
 	}
+	if r.Saves {
+		if err := t.saveFirst(ctx, mesh, r); err != nil {
+			return t.reportFailure(ctx, err)
+		}
+	}
 	var directive Directive // the last step's directive
 	for {
 		if err := t.betweenSteps(ctx, mesh, r); err != nil {
@@ -304,7 +309,7 @@ func (t *Trainer) runSteps(ctx context.Context, mesh Mesh, r roster.Roster) erro
 			return nil
 		}
 		if r.Waits {
-			return t.withState(func() error { return t.saveUnsaved(mesh.Rank(), mesh.Size()) })
+			return nil
 		}
 		if err := t.awaitSaved(ctx); err != nil {
 			return t.reportFailure(ctx, err)

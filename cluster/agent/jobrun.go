@@ -18,6 +18,7 @@ type jobRun struct {
 	finish   func()        // starts no more nodes, and lets the others end with their job
 	done     chan struct{} // closed when all nodes have ended
 	failures failures
+	forgiven int // failures.count when the leader last found no fault; used only by Run
 }
 
 // finishTimeout is how long nodes may take to end after their job. Then they are killed.
@@ -103,6 +104,7 @@ func (s *Supervisor) nodeName(i int) string {
 type failures struct {
 	mu     sync.Mutex // guards the fields below
 	counts []int      // by device, since the job's last new step
+	total  int        // of all devices, since the job began
 	last   error
 	step   uint64 // the job's highest so far
 }
@@ -111,6 +113,7 @@ func (f *failures) add(device int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.counts[device]++
+	f.total++
 	f.last = err
 }
 
@@ -122,6 +125,12 @@ func (f *failures) noteStep(step uint64) {
 		f.step = step
 		clear(f.counts)
 	}
+}
+
+func (f *failures) count() int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.total
 }
 
 // report returns the lowest failure count of any device, and the last error.

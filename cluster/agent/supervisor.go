@@ -109,7 +109,7 @@ func (s *Supervisor) Run(ctx context.Context) error {
 		if left {
 			return s.failure
 		}
-		s.noteFailing(hb, reply.Failing || reply.Refused != "" || hb.Kind == "" && hb.Error != "")
+		s.noteFailing(hb, s.failsAgain(reply) || reply.Refused != "" || hb.Kind == "" && hb.Error != "")
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -119,6 +119,19 @@ func (s *Supervisor) Run(ctx context.Context) error {
 			return nil
 		}
 	}
+}
+
+// failsAgain reports whether the leader finds the machine at fault, and its nodes have kept failing since. After one crash, the
+// next node may only need long to prepare.
+func (s *Supervisor) failsAgain(reply wire.HeartbeatReply) bool {
+	if s.run == nil {
+		return false
+	}
+	count := s.run.failures.count()
+	if !reply.Failing {
+		s.run.forgiven = count
+	}
+	return count-s.run.forgiven >= 2
 }
 
 // noteFailing lets a machine leave that has been failing for MaxFailing: it is paid for, and only another one can help.

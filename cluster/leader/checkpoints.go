@@ -111,8 +111,8 @@ func (ps pendingCheckpoints) newest(ok func(*pendingCheckpoint) bool) (best *pen
 }
 
 // testThrough returns the newest step whose checkpoint waits for the nodes' test batches, or 0.
-func (ps pendingCheckpoints) testThrough(isUrgent func(step uint64) bool) uint64 {
-	if p := ps.newest(func(p *pendingCheckpoint) bool { return !isUrgent(p.step) }); p != nil {
+func (ps pendingCheckpoints) testThrough(isEmergency func(step uint64) bool) uint64 {
+	if p := ps.newest(func(p *pendingCheckpoint) bool { return !isEmergency(p.step) }); p != nil {
 		return p.step
 	}
 	return 0

@@ -32,21 +32,20 @@ type view struct {
 // leaderMemory is what the leader knows of its current job that is neither in the ledger
 // nor in a heartbeat. The next leader rebuilds it.
 type leaderMemory struct {
-	jobSince     time.Time    // when it became the current job
-	storeOpened  bool         // HEAD was read, and this ledger has claimed the store
-	headRead     time.Time    // when HEAD was read last
-	headChanged  time.Time    // when this leader first saw HEAD name savedStep
-	savedStep    uint64       // HEAD names the checkpoint of this step
-	evalDue      bool         // the checkpoint of savedStep lacks its evaluation
-	verifiedStep uint64       // the leader has verified the checkpoint of this step
-	lastSave     time.Time    // when a checkpoint was last requested or saved
-	saveFrom     uint64       // rank 0 is asked for a checkpoint of this step or a later one
-	urgentFrom   uint64       // saveFrom, if machines are about to go
-	peakMembers  int          // the most members since the last checkpoint was requested or saved
-	strikes      strikes      // the devices that have hung or computed wrongly
-	followers    []job.NodeID // see roster.Followers
-	unwritten    lasting      // there are steps that metrics.jsonl lacks
-	fault        error        // why the job must end; nil: it can continue
+	jobSince      time.Time    // when it became the current job
+	storeOpened   bool         // HEAD was read, and this ledger has claimed the store
+	headRead      time.Time    // when HEAD was read last
+	headChanged   time.Time    // when this leader first saw HEAD name savedStep
+	savedStep     uint64       // HEAD names the checkpoint of this step
+	evalDue       bool         // the checkpoint of savedStep lacks its evaluation
+	verifiedStep  uint64       // the leader has verified the checkpoint of this step
+	lastSave      time.Time    // when a checkpoint was last requested or saved
+	saveFrom      uint64       // rank 0 is asked for a checkpoint of this step or a later one
+	emergencyFrom uint64       // saveFrom, if machines are about to go
+	rollback      lasting      // a node computes wrongly, and the job has not gone back yet
+	followers     []job.NodeID // see roster.Followers
+	unwritten     lasting      // there are steps that metrics.jsonl lacks
+	fault         error        // why the job must end; nil: it can continue
 }
 
 // settledStep returns the newest step that is saved with all that belongs to it. Nodes are told
@@ -67,6 +66,7 @@ type decision struct {
 
 // rules are evaluated in this order, until one returns an entry or a reason to wait.
 var rules = []func(*view) decision{
+	recordStrike,
 	awaitRollback,
 	failOnFault,
 	failOnMemberError,
@@ -78,7 +78,7 @@ var rules = []func(*view) decision{
 	setFingerprint,
 	fireDrill,
 	awaitIntactCheckpoint,
-	awaitHandover,
+	awaitFailedNodesSave,
 	changeRoster,
 }
 
@@ -217,8 +217,6 @@ func changeRoster(v *view) decision {
 		reason = fmt.Sprintf("%s computes different bits: the result will not be reproducible", n.heartbeat.ID)
 		return decision{&ledger.Entry{Mix: &ledger.Mix{}}, reason}
 	}
-	next.Saved = v.memory.settledStep()
-	next.Step = max(next.Step, next.Saved)
 	return decision{&ledger.Entry{Roster: &next}, reason}
 }
 
@@ -243,6 +241,7 @@ func (v *view) policy() roster.Policy {
 	p := roster.Policy{
 		Incarnation: v.job.Incarnation, Lanes: s.Lanes, Nodes: s.Nodes, MinNodes: s.MinNodes, MaxNodes: s.MaxNodes,
 		HeartbeatTimeout: v.heartbeatTimeout, SuspectTimeout: min(suspectTimeout, v.heartbeatTimeout), JoinWait: joinWait,
+		Saved: v.memory.settledStep(),
 	}
 	if !s.Mixed {
 		p.Fingerprint = v.job.Fingerprint.Hash

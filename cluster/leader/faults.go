@@ -3,89 +3,13 @@ package leader
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"carillon/cluster/wire"
 	"carillon/internal/errcode"
-	"carillon/job"
 )
 
 // This file holds the leader's rules for devices that fail, hang or compute wrongly. They are pure, like those in decide.go.
-
-// strike is a node's report that its devices hang or compute wrongly.
-type strike struct {
-	node    job.NodeID
-	devices []int // wholeNode, or the numbers of some
-	weight  int
-	text    string
-}
-
-const (
-	// wholeNode stands for all devices of a node, or for its host.
-	wholeNode = -1
-	// maxStrikes is the weight at which a device is left out of the job.
-	maxStrikes = 2
-)
-
-// strikeWeights leave a device out when it has hung twice, or has computed wrongly once.
-var strikeWeights = map[errcode.Code]int{errcode.DeviceHung: 1, errcode.WrongResults: maxStrikes}
-
-// strikes are those of a job. The slice is replaced, never changed, so that a view can refer to it.
-type strikes []strike
-
-// with adds what a heartbeat reports, if that is new.
-func (all strikes) with(hb wire.Heartbeat) strikes {
-	weight := strikeWeights[hb.ErrorCode]
-	if weight == 0 || slices.ContainsFunc(all, func(s strike) bool { return s.node == hb.ID }) {
-		return all
-	}
-	s := strike{node: hb.ID, devices: hb.BadDevices, weight: weight, text: wire.Shorten(hb.Error, maxErrorSize)}
-	if len(s.devices) == 0 {
-		s.devices = []int{wholeNode}
-	}
-	return append(slices.Clip(all), s)
-}
-
-// without forgets the strikes of a machine that has been restarted: it may have been repaired or replaced.
-func (all strikes) without(machine string) strikes {
-	return slices.DeleteFunc(slices.Clone(all), func(s strike) bool { return wire.MachineOf(s.node.Name()) == machine })
-}
-
-// leftOut returns the devices that the nodes of a name must not use any more, and the last reason.
-func (all strikes) leftOut(name string) (devices []int, why string) {
-	weights := map[int]int{}
-	for _, s := range all {
-		for _, d := range s.devices {
-			if s.node.Name() != name || slices.Contains(devices, d) {
-				continue
-			}
-			if weights[d] += s.weight; weights[d] >= maxStrikes {
-				devices, why = append(devices, d), s.text
-			}
-		}
-	}
-	return devices, why
-}
-
-// leftOutError returns why a new node must not take part, or nil. The node that has reported the fault may still have to save.
-func (v *view) leftOutError(hb wire.Heartbeat) error {
-	if hb.Ready {
-		return nil
-	}
-	devices, why := v.memory.strikes.leftOut(hb.Name)
-	if !slices.Contains(devices, wholeNode) {
-		return nil
-	}
-	return fmt.Errorf("%s is left out of this job until its machine is restarted: %s", hb.Name, why)
-}
-
-// isFailing reports whether a machine cannot run the job, and is itself at fault: it is left out, or others train.
-func (v *view) isFailing(m *nodeState) bool {
-	if v.machineError(m) == "" {
-		return false
-	}
-	devices, _ := v.memory.strikes.leftOut(m.heartbeat.Name)
-	return slices.Contains(devices, wholeNode) || slices.ContainsFunc(v.members(), v.trains)
-}
 
 // trains reports whether a member works.
 func (v *view) trains(n *nodeState) bool { return v.alive(n) && n.heartbeat.Error == "" }
@@ -93,41 +17,55 @@ func (v *view) trains(n *nodeState) bool { return v.alive(n) && n.heartbeat.Erro
 // wrongNode returns the node with the earliest step that may be wrong, or nil.
 func (v *view) wrongNode() (first *nodeState) {
 	for _, n := range v.nodes {
-		if hb := &n.heartbeat; v.hasSpoiled(hb) && (first == nil || hb.Untested < first.heartbeat.Untested) {
+		if hb := &n.heartbeat; v.mayHaveCorrupted(hb) && (first == nil || hb.Untested < first.heartbeat.Untested) {
 			first = n
 		}
 	}
 	return first
 }
 
-// hasSpoiled reports whether a node has computed for the job's present state, and has then turned out to compute wrongly.
-func (v *view) hasSpoiled(hb *wire.Heartbeat) bool {
+// mayHaveCorrupted reports whether a node has computed for the job's present state, and has then turned out to compute wrongly.
+func (v *view) mayHaveCorrupted(hb *wire.Heartbeat) bool {
 	return hb.ErrorCode == errcode.WrongResults && hb.Untested > 0 && v.speaksForJob(*hb)
 }
 
+// rollbackTimeout is how long a rollback may take. The leader reads the checkpoint to which it goes back.
+const rollbackTimeout = 15 * time.Minute
+
 // awaitRollback decides nothing while the storeWorker moves HEAD back before a step that may be wrong.
 func awaitRollback(v *view) decision {
-	if n := v.wrongNode(); n != nil {
-		return decision{nil, fmt.Sprintf("%s computes wrong results: going back before step %d", n.heartbeat.Name, n.heartbeat.Untested)}
+	n := v.wrongNode()
+	switch {
+	case n == nil:
+		return decision{}
+	case v.memory.rollback.duration(v.now) > rollbackTimeout:
+		return v.fail(fmt.Errorf("%w; the job could not go back in the store: restore a checkpoint before step %d, and resume it",
+			n.errorOf(n.heartbeat.Name), n.heartbeat.Untested))
 	}
-	return decision{}
+	return decision{nil, fmt.Sprintf("%s computes wrong results: going back before step %d", n.heartbeat.Name, n.heartbeat.Untested)}
 }
 
-// isTested reports whether the checkpoint of a step may be committed, as far as the members' test batches go
+// mayCommit reports whether the checkpoint of a step may be committed, as far as the members' test batches go
 // (docs/internals/protocol.md#a-checkpoint-waits-for-the-test-batch).
-func (v *view) isTested(step uint64) bool {
+func (v *view) mayCommit(step uint64) bool {
 	if v.wrongNode() != nil {
 		return false
 	}
-	return v.isUrgent(step) || !slices.ContainsFunc(v.members(), func(n *nodeState) bool {
+	isOffered := func(n *nodeState) bool { return n.heartbeat.Step == step && v.holdsUnsavedState(n) }
+	return v.isEmergency(step) || slices.ContainsFunc(v.nodes, isOffered) || v.havePassed(step)
+}
+
+// havePassed reports whether the members have tested their devices since their work for a step.
+func (v *view) havePassed(step uint64) bool {
+	return !slices.ContainsFunc(v.members(), func(n *nodeState) bool {
 		hb := &n.heartbeat
 		return v.trains(n) && (hb.Step < step || hb.Untested > 0 && hb.Untested <= step)
 	})
 }
 
-// isUrgent reports whether the checkpoint of a step saves the work of machines that are about to go.
-func (v *view) isUrgent(step uint64) bool {
-	from := v.memory.urgentFrom
+// isEmergency reports whether the checkpoint of a step saves the work of machines that are about to go.
+func (v *view) isEmergency(step uint64) bool {
+	from := v.memory.emergencyFrom
 	return v.job.Stop != nil || from > v.memory.savedStep && step >= from && step < v.lastStep()
 }
 
@@ -138,7 +76,7 @@ func (v *view) members() []*nodeState {
 }
 
 // failOnMemberError ends the job if a member has failed, and nothing else could run the step
-// (docs/internals/protocol.md#a-failed-device-hands-over).
+// (docs/internals/protocol.md#a-node-whose-device-fails-saves).
 func failOnMemberError(v *view) decision {
 	for _, n := range v.nodes {
 		hb := &n.heartbeat
@@ -188,11 +126,11 @@ func (v *view) holdsUnsavedState(failed *nodeState) bool {
 		v.alive(failed) && v.speaksForJob(*hb) && !slices.ContainsFunc(v.nodes, hasIt)
 }
 
-// awaitHandover starts no roster from an older checkpoint while a failed node saves its state.
-func awaitHandover(v *view) decision { return decision{nil, v.handover()} }
+// awaitFailedNodesSave starts no roster from an older checkpoint while a failed node saves its state.
+func awaitFailedNodesSave(v *view) decision { return decision{nil, v.savingFailedNode()} }
 
-// handover says which failed node is saving its state, or "".
-func (v *view) handover() string {
+// savingFailedNode says which failed node is saving its state, or "".
+func (v *view) savingFailedNode() string {
 	i := slices.IndexFunc(v.nodes, v.holdsUnsavedState)
 	if i < 0 {
 		return ""

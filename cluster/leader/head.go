@@ -168,7 +168,7 @@ func (w storeWorker) setHead(head checkpoint.Head) {
 	w.l.mu.Lock()
 	defer w.l.mu.Unlock()
 	if !w.memory.storeOpened || head.Step != w.memory.savedStep {
-		w.memory.lastSave, w.memory.peakMembers = time.Now(), 0
+		w.memory.lastSave = time.Now()
 		w.memory.headChanged = w.memory.lastSave
 	}
 	w.memory.storeOpened = true

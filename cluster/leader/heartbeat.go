@@ -33,9 +33,6 @@ func (l *Leader) Heartbeat(hb wire.Heartbeat) (reply wire.HeartbeatReply) {
 	hb.Name = hb.ID.Name()
 	hb = leavingIfOtherVersion(hb)
 	before := l.nodes.record(now, j, hb)
-	if hb.Job == "" && before.heartbeat.ID == "" && l.term != nil {
-		l.term.job.memory.strikes = l.term.job.memory.strikes.without(hb.Name)
-	}
 	reply.Revoked = l.cfg.Ledger.State().Revoked
 	reply.Leader = l.isElected() && !l.mayHaveMissedJob(now, hb, j)
 	if !reply.Leader { // its ledger may be behind
@@ -112,14 +109,13 @@ func (l *Leader) replyToMachine(now time.Time, j *ledger.Job, before, hb wire.He
 	reply.Step = v.step()
 	reply.Failing = v.isFailing(l.nodes.byID[hb.ID])
 	if hb.AtRisk && !before.AtRisk && hasMemberOn(j, hb.Name) {
-		s.saveUrgently(v)
+		s.memory.saveFrom, s.memory.emergencyFrom = reply.Step+1, reply.Step+1
 	}
 }
 
 // addReport adds the records and stored chunks of a heartbeat, if the node speaks for the job.
 // l.mu is held.
 func (l *Leader) addReport(v *view, s *jobState, before, hb wire.Heartbeat, reply *wire.HeartbeatReply) {
-	s.memory.strikes = s.memory.strikes.with(hb)
 	if !v.speaksForJob(hb) {
 		if len(hb.Records)+len(hb.Chunks) > 0 && !v.job.HasTrained(hb.ID) {
 			l.cfg.Hub.Refuse("steps and checkpoints of nodes that never trained the job", hb.ID)
@@ -137,7 +133,7 @@ func (l *Leader) addReport(v *view, s *jobState, before, hb wire.Heartbeat, repl
 	if !s.memory.storeOpened {
 		return
 	}
-	reply.ChunkList = s.chunkList
+	reply.ChunkEpoch = s.chunkEpoch
 	isNew := s.checkpoints.addHeartbeat(v.now, hb, v.job.Generation, s.memory.settledStep())
 	mayBeTested := len(s.checkpoints) > 0 && (hb.Untested != before.Untested || hb.Step != before.Step)
 	if isNew || mayBeTested || hb.Error != before.Error {
@@ -152,12 +148,13 @@ func (l *Leader) fillOrders(v *view, s *jobState, hb wire.Heartbeat, reply *wire
 	reply.Over = v.isOver(hb)
 	reply.Stop = v.mustStop(hb)
 	reply.Recorded = s.records.written
+	reply.StepSeconds = s.records.stepSeconds
 	if v.isClaimed() {
 		reply.SavedStep, reply.LastStep = s.memory.settledStep(), v.lastStep()
 	}
 	if !hb.Ready {
 		reply.Job = newJobInfo(j)
-		reply.Job.LeftOut, _ = s.memory.strikes.leftOut(hb.Name)
+		reply.Job.LeftOut, _ = v.leftOut(hb.Name)
 	}
 	if hb.Roster.Less(j.Roster.Number) && len(j.Roster.Members) > 0 {
 		reply.Roster = &j.Roster // docs/internals/protocol.md#v2-repeat-a-lost-roster
@@ -167,7 +164,7 @@ func (l *Leader) fillOrders(v *view, s *jobState, hb wire.Heartbeat, reply *wire
 	reply.KeptOut = roster.KeptOut(v.now, j.Roster, v.rosterHeartbeat(l.nodes.byID[hb.ID]))
 	reply.Released = v.isReleased(l.nodes.byID[hb.ID])
 	reply.Follow = slices.Contains(s.memory.followers, hb.ID)
-	reply.TestThrough = s.checkpoints.testThrough(v.isUrgent)
+	reply.TestThrough = s.checkpoints.testThrough(v.isEmergency)
 	reply.WantStep, reply.WantChunks = s.checkpoints.wanted(v.now, hb.ID, v.holders)
 	if hb.Holding > 0 {
 		reply.HoldAfter = hb.Holding
@@ -186,7 +183,7 @@ func (v *view) isReleased(n *nodeState) bool {
 	hb := n.heartbeat
 	switch {
 	case hb.Error != "":
-		return !v.holdsUnsavedState(n) && !v.hasSpoiled(&hb)
+		return !v.holdsUnsavedState(n) && !v.mayHaveCorrupted(&hb)
 	case !hb.Leaving || v.job.Roster.Has(hb.ID):
 		return false
 	case !v.job.HasTrained(hb.ID):

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"slices"
 	"time"
 
 	"carillon/cluster/ledger"
@@ -26,7 +25,7 @@ type jobState struct {
 	// Leader.mu guards the fields below.
 	memory      leaderMemory
 	checkpoints pendingCheckpoints
-	chunkList   uint64 // when checkpoints was made; see wire.HeartbeatReply
+	chunkEpoch  uint64 // when checkpoints was made; see wire.HeartbeatReply
 	records     records
 	limits      reportLimits
 	errors      map[string]currentError // by topic
@@ -73,25 +72,7 @@ func (l *Leader) beginJob(ctx context.Context, term uint64, j *ledger.Job) *jobS
 // forgetChunks begins a new list of stored chunks, so that the nodes report theirs again. Leader.mu is held.
 func (s *jobState) forgetChunks() {
 	s.checkpoints = pendingCheckpoints{}
-	s.chunkList = max(s.chunkList+1, uint64(time.Now().UnixNano()))
-}
-
-// remember updates what the replies to heartbeats need, and would take too long to work out for each. Leader.mu is held.
-func (s *jobState) remember(v *view) {
-	s.memory.unwritten.update(v.now, s.records.isBehind(v))
-	staying := len(slices.DeleteFunc(v.members(), func(n *nodeState) bool { return n.heartbeat.Leaving || !v.alive(n) }))
-	s.memory.peakMembers = max(s.memory.peakMembers, staying)
-	if staying > 0 && 2*staying <= s.memory.peakMembers { // docs/internals/protocol.md#a-shrinking-roster-saves
-		s.saveUrgently(v)
-		s.memory.peakMembers = staying
-	}
-	v.memory = s.memory
-}
-
-// saveUrgently asks for a checkpoint of the next step, which waits for no test. Leader.mu is held.
-func (s *jobState) saveUrgently(v *view) {
-	s.memory.saveFrom = v.step() + 1
-	s.memory.urgentFrom = s.memory.saveFrom
+	s.chunkEpoch = max(s.chunkEpoch+1, uint64(time.Now().UnixNano()))
 }
 
 // isOf reports whether s is the state of j, which may be nil. A job that was reopened is a new one: its old faults

@@ -96,7 +96,7 @@ func (v *view) readyOfBestKind() (ready []*nodeState, waiting string) {
 	isBest := func(n *nodeState) bool { return kindOf(n) == best }
 	if !slices.ContainsFunc(ready, isBest) {
 		if len(working) > 0 && v.now.Sub(slices.MinFunc(ready, readyFirst).readySince) < kindWait {
-			return nil, fmt.Sprintf("the machines with most to offer (%s) are not ready yet", cmp.Or(best, "of unknown kind"))
+			return nil, fmt.Sprintf("the machines with the most GPUs or cores (%s) are not ready yet", cmp.Or(best, "of unknown kind"))
 		}
 		best = bestOf(ready, kindOf)
 	}

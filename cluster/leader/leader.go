@@ -244,7 +244,9 @@ func (l *Leader) proposeNext(ctx context.Context, s *jobState, j *ledger.Job) {
 	var v *view
 	l.locked(func() {
 		v = l.view(time.Now(), s, j)
-		s.remember(v)
+		s.memory.unwritten.update(v.now, s.records.isBehind(v))
+		s.memory.rollback.update(v.now, v.wrongNode() != nil)
+		v.memory = s.memory
 	})
 	d, followers := decide(v), v.followers()
 	l.locked(func() {

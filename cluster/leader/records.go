@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"cmp"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -26,6 +27,7 @@ type records struct {
 	evaluated    *train.Record           // the record of the highest step with an evaluation
 	eval         checkpoint.Eval         // the newest; it comes without a record if a stopped job had dropped it
 	evalAdded    uint64                  // the step of the newest evaluation that the file has, or cannot take
+	stepSeconds  float64                 // the time of a recent step
 	discardAfter *uint64                 // the steps after this one may be wrong, and must leave the file; nil: none
 	digests      map[uint64]digestReport // state digests of at least the last keptDigests steps
 }
@@ -60,6 +62,7 @@ func (r *records) addHeartbeat(hb wire.Heartbeat) (fault error) {
 		if r.last == nil || rec.Step > r.last.Step {
 			r.last = &rec
 		}
+		r.stepSeconds = cmp.Or(rec.Seconds, r.stepSeconds)
 		if rec.EvalCounters != nil && (r.evaluated == nil || rec.Step > r.evaluated.Step) {
 			r.evaluated = &rec
 		}

@@ -2,6 +2,7 @@ package leader
 
 import (
 	"slices"
+	"time"
 
 	"carillon/cluster/ledger"
 )
@@ -15,6 +16,8 @@ const (
 	// hour, or until it has yielded to the queue maxRequeues times.
 	maxFailedRestarts = 100
 	maxRequeues       = 3
+	// driverWait is how long a job waits for a machine whose devices do not open: its driver may load late.
+	driverWait = time.Minute
 )
 
 // failOnStartErrors ends the job if its nodes fail or are refused while none trains. Under carillon
@@ -58,7 +61,7 @@ func (v *view) firstStartError() error {
 func (v *view) failedStarts() (count int, why error) {
 	for _, m := range v.eligibleMachines() {
 		switch hb := m.heartbeat; {
-		case hb.FailedStarts == 0 || v.machineError(m) == "":
+		case hb.FailedStarts == 0 || v.machineError(m) == "", m.isOpening() && v.now.Sub(v.memory.jobSince) < driverWait:
 			return 0, nil
 		case count == 0 || hb.FailedStarts < count:
 			count, why = hb.FailedStarts, m.errorOf(hb.Name)

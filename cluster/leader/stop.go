@@ -68,7 +68,7 @@ func (v *view) unsaved() string {
 	if v.job.Incarnation > 0 && v.memory.lacks(v.job.LastCheckpoint) {
 		return fmt.Sprintf("the checkpoint of step %d is being committed", saved)
 	}
-	if why := v.handover(); why != "" {
+	if why := v.savingFailedNode(); why != "" {
 		return why
 	}
 	oneHasStopped := slices.ContainsFunc(v.nodes, func(n *nodeState) bool {

@@ -106,7 +106,7 @@ func (w storeWorker) completeCheckpoint() *ledger.Checkpoint {
 		return nil
 	}
 	v := w.l.view(time.Now(), w.jobState, j)
-	complete := w.checkpoints.newest(func(p *pendingCheckpoint) bool { return p.isComplete() && v.isTested(p.step) })
+	complete := w.checkpoints.newest(func(p *pendingCheckpoint) bool { return p.isComplete() && v.mayCommit(p.step) })
 	if complete == nil || complete.evaluated && !canCommit(j, w.l.specs.get(j), complete.step) {
 		return nil
 	}
@@ -142,6 +142,9 @@ func (w storeWorker) commitNewest(ctx context.Context) error {
 	}
 	w.setHead(head)
 	w.log.Info("saved", job.LogStep, head.Step, "generation", head.Generation, "seconds", time.Since(began).Seconds())
+	if j.Stop == nil && !w.view(j).havePassed(head.Step) { // the job may have to go back to an older one
+		return nil
+	}
 	return w.prune(ctx, j)
 }
 

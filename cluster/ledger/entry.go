@@ -36,6 +36,7 @@ type Entry struct {
 	Claim       *Claim           `json:"claim,omitempty"`
 	Fingerprint *Fingerprint     `json:"fingerprint,omitempty"`
 	Mix         *Mix             `json:"mix,omitempty"`
+	Strike      *Strike          `json:"strike,omitempty"`
 	Roster      *roster.Roster   `json:"roster,omitempty"`
 	Eval        *checkpoint.Eval `json:"eval,omitempty"`
 	Checkpoint  *Checkpoint      `json:"checkpoint,omitempty"`
@@ -90,6 +91,15 @@ type Fingerprint struct {
 
 // Mix says that a node with another fingerprint is about to train, as the recipe's mixed allows.
 type Mix struct{}
+
+// Strike says that a node's devices have hung or computed wrongly.
+type Strike struct {
+	Node    job.NodeID   `json:"node"`
+	Machine job.NodeID   `json:"machine,omitempty"` // the id of its machine's agent, which a restart changes; "": not known
+	Devices []int        `json:"devices,omitempty"` // none: the whole node
+	Code    errcode.Code `json:"code"`
+	Error   string       `json:"error"`
+}
 
 // Checkpoint says that all chunks of a state are stored. It has all that the manifest
 // needs, so that any later leader can write it.

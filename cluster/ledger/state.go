@@ -53,6 +53,8 @@ type Job struct {
 	// BestSoFar is zero unless the job tracks its best checkpoint (job.Spec.TracksBest).
 	BestSoFar checkpoint.BestSoFar `json:"best_so_far,omitzero"`
 
+	Strikes []Strike `json:"strikes,omitempty"` // of this submission, at most MaxStrikes
+
 	Fired []job.Drill `json:"fired"`
 	Stop  *Stop       `json:"stop"`
 	End   *End        `json:"end"`
@@ -74,6 +76,9 @@ const (
 	maxFormer  = 1024
 	maxRemoved = 64
 )
+
+// MaxStrikes is the maximal length of Job.Strikes.
+const MaxStrikes = 512
 
 // HasTrained reports whether a node is or was a member of a roster. What others report about the
 // training does not count (docs/internals/protocol.md#v11-only-members-speak-for-the-job).
@@ -159,6 +164,8 @@ func (j *Job) apply(e Entry) error {
 		j.Fingerprint = *e.Fingerprint
 	case e.Mix != nil:
 		j.Mixed = true
+	case e.Strike != nil:
+		return j.addStrike(*e.Strike)
 	case e.Roster != nil:
 		return j.setRoster(*e.Roster, e.Time)
 	case e.Eval != nil:
@@ -186,6 +193,19 @@ func (j *Job) apply(e Entry) error {
 	return nil
 }
 
+// TakesStrikeOf reports whether a strike of a node would be recorded: each has at most one.
+func (j *Job) TakesStrikeOf(id job.NodeID) bool {
+	return len(j.Strikes) < MaxStrikes && !slices.ContainsFunc(j.Strikes, func(s Strike) bool { return s.Node == id })
+}
+
+func (j *Job) addStrike(s Strike) error {
+	if !j.TakesStrikeOf(s.Node) {
+		return fmt.Errorf("%s has a strike, or the job has too many: %w", s.Node, ErrVoid)
+	}
+	j.Strikes = append(slices.Clip(j.Strikes), s)
+	return nil
+}
+
 // IsCancelled reports whether the job is being stopped permanently, and not only until other nodes come.
 func (j *Job) IsCancelled() bool { return j.Stop != nil && j.Stop.Reason != AllLeave }
 
@@ -198,7 +218,7 @@ func (j *Job) suspend(s Suspend) {
 
 // beginSubmission notes that the entry creates or reopens the job.
 func (j *Job) beginSubmission(e Entry) {
-	j.Submission, j.History, j.Requeues = e.Submit.Ledger, nil, 0
+	j.Submission, j.History, j.Requeues, j.Strikes = e.Submit.Ledger, nil, 0, nil
 }
 
 // submit adds what is new. A job's identity cannot change; its recipe can, in the keys

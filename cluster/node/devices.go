@@ -17,17 +17,13 @@ import (
 type device struct {
 	*model.Session
 	backend  *backend.Backend
-	lanes    int          // whose passes are open; guarded by devices.mu
-	expected []byte       // its result of the test batch
-	wrong    atomic.Bool  // it has had another one
-	calls    atomic.Int64 // that have not returned
+	lanes    int         // whose passes are open; guarded by devices.mu
+	expected []byte      // its result of the test batch
+	wrong    atomic.Bool // it has had another one
 }
 
-// use counts a call to the device until done is called.
-func (d *device) use() (done func()) {
-	d.calls.Add(1)
-	return func() { d.calls.Add(-1) }
-}
+// use marks the device as busy until done is called.
+func (d *device) use() (done func()) { return d.backend.Offload().Use() }
 
 // devices are those of a node that work. A node continues without one that has failed
 // (docs/internals/protocol.md#a-machine-is-one-node).

@@ -213,8 +213,9 @@ func (n *node) applyReply(hb wire.Heartbeat, reply wire.HeartbeatReply) {
 		t.SetOrders(train.Orders{
 			Stop: reply.Stop, SaveFrom: reply.SaveFrom, Saved: reply.SavedStep, Final: reply.LastStep,
 			Released: reply.Released, Follow: reply.Follow, WarmFor: warmFor(reply), TestThrough: reply.TestThrough,
+			StepTime: time.Duration(reply.StepSeconds * float64(time.Second)),
 		})
-		s.acknowledge(reply.ChunkList)
+		s.acknowledge(reply.ChunkEpoch)
 		s.setCommitted(reply.SavedStep)
 		s.storeChunks(reply.WantStep, reply.WantChunks)
 	}

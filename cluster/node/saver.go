@@ -33,7 +33,7 @@ type saver struct {
 	mu         sync.Mutex    // guards the fields below, and the copies' fields
 	changed    chan struct{} // closed and replaced when a chunk is stored or fails, or an upload ends
 	copies     []*stateCopy  // the first one is the oldest, and is overwritten next
-	chunkList  uint64        // the last wire.HeartbeatReply.ChunkList
+	chunkEpoch uint64        // the last wire.HeartbeatReply.ChunkEpoch
 	skipped    uint64        // the last step whose checkpoint was skipped
 	storeError string        // why the last chunk was not stored
 }
@@ -211,22 +211,22 @@ func (s *saver) report(hb *wire.Heartbeat) {
 	hb.SkippedCheckpoint, hb.StoreError = s.skipped, s.storeError
 }
 
-// acknowledge notes that the leader has added the chunks of the last heartbeat to a list. If the list is a new one, all are
-// reported again. List 0 means that it has not.
-func (s *saver) acknowledge(list uint64) {
+// acknowledge notes that the leader has the chunks of the last heartbeat, unless epoch is 0. In a new epoch all are
+// reported again.
+func (s *saver) acknowledge(epoch uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if list == 0 {
+	if epoch == 0 {
 		return
 	}
 	for _, c := range s.copies {
-		if list == s.chunkList {
+		if epoch == s.chunkEpoch {
 			c.acknowledged = c.listed
 		} else {
 			c.acknowledged, c.listed = 0, 0
 		}
 	}
-	s.chunkList = list
+	s.chunkEpoch = epoch
 }
 
 // setCommitted ends the reports of the checkpoints up to the saved step.

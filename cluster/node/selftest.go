@@ -66,7 +66,7 @@ func (s *sessions) Test() error {
 func (s *devices) Faulty() (numbers []int) {
 	working := s.working()
 	for _, d := range working {
-		if d.calls.Load() > 0 || d.wrong.Load() {
+		if d.backend.Offload().InUse() || d.wrong.Load() {
 			numbers = append(numbers, d.backend.Number())
 		}
 	}

@@ -142,8 +142,10 @@ type HeartbeatReply struct {
 	WantStep   uint64         `json:"want_step,omitempty"` // the step of WantChunks
 	// chunks of a checkpoint that the node must store now, also if it has reported them
 	WantChunks []int `json:"want_chunks,omitempty"`
+	// the time of a recent step, from which a node takes the time limit for its first one
+	StepSeconds float64 `json:"step_seconds,omitempty"`
 	// acknowledges the heartbeat's chunks, unless it is 0. If it changes, the leader has forgotten the earlier ones
-	ChunkList uint64 `json:"chunk_list,omitempty"`
+	ChunkEpoch uint64 `json:"chunk_list,omitempty"`
 	// a checkpoint of this step waits for the node's test batch, if Untested is not later
 	TestThrough uint64 `json:"test_through,omitempty"`
 	Stop        bool   `json:"stop,omitempty"` // drop the step or evaluation, and save the last finished state

@@ -113,6 +113,7 @@ func SumLanes(q allreduce.Quantizer, sum []int32, exps []byte, lanes []*Lane, no
 	var devices sync.WaitGroup
 	for k, t := range totals {
 		devices.Go(func() {
+			defer t.Device.Use()()
 			if thrown := exceptions.TryCatch[error](func() { errs[k] = t.addAll() }); thrown != nil || errs[k] != nil {
 				errs[k] = &DeviceError{t.Device, cmp.Or(thrown, errs[k])}
 			}

@@ -40,6 +40,7 @@ type chaos struct {
 	active []activeFault   // by the time of their end
 	busy   map[string]int  // the number of active faults of each machine
 	struck map[string]int  // number of times, by kind
+	wasted map[string]int  // how often the job ended before the fault had an effect
 	voting []ledger.Peer   // the coordinators when all three were healthy
 	lost   map[string]bool // of them, by ID, those whose disk was lost
 
@@ -120,7 +121,7 @@ func startChaos(t *testing.T) *chaos {
 func createChaos(t *testing.T, config string, share float64) *chaos {
 	c := &chaos{
 		cluster: create(t), backend: backend.Go, random: rand.New(rand.NewPCG(*seed, 0)), busy: map[string]int{}, struck: map[string]int{},
-		lost: map[string]bool{}, faults: faults,
+		lost: map[string]bool{}, faults: faults, wasted: map[string]int{},
 	}
 	if c.hosts["c1"].ns == "" {
 		t.Fatal("this test needs Linux, root, and the ip command, for network namespaces")
@@ -304,8 +305,11 @@ func (c *chaos) strike() {
 }
 
 func (c *chaos) begin(f fault, machines []string) {
+	wasted := c.wasted[f.name]
 	a := activeFault{f, machines, time.Now().Add(c.between(time.Second, 12*time.Second)), f.begin(c, machines)}
-	c.struck[f.name]++
+	if c.wasted[f.name] == wasted {
+		c.struck[f.name]++
+	}
 	for _, m := range machines {
 		c.busy[m]++
 	}

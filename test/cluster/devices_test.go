@@ -33,6 +33,7 @@ func (c *chaos) awaitReaction(fault string, has func(leader.Status) bool) {
 	for began := time.Now(); !has(c.last()); {
 		if c.job.ended(pollInterval) {
 			c.t.Logf("the job has ended before this had an effect: %s", fault)
+			c.wasted[fault]++
 			return
 		}
 		if time.Since(began) > 3*time.Minute {

@@ -80,7 +80,7 @@ func (c *chaos) someNodes(n int) []string {
 func allNodes(c *chaos) []string {
 	all, now := names(nodeNames), c.last()
 	if now.SavedStep == 0 || now.Step == now.Steps ||
-		slices.ContainsFunc(all, func(name string) bool { return c.busy[name] > 0 || !c.trains(name) && !now.Roster.IsTooSlow(name) }) {
+		slices.ContainsFunc(all, func(name string) bool { return c.busy[name] > 0 || !c.trains(name) && !now.Roster.IsStraggler(name) }) {
 		return nil
 	}
 	return all

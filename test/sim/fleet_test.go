@@ -74,7 +74,7 @@ func TestSlowSpareReturnsWhenItIsFaster(t *testing.T) {
 		w.addMachine(oneDevice)
 		slow := w.addMachine(oneDevice, slower(20))
 		w.mustSubmit("a", wide, "nodes: 2\n")
-		w.until("it is a spare", 3*time.Minute, func() bool { return w.cluster.current().Roster.IsTooSlow(slow.name) })
+		w.until("it is a spare", 3*time.Minute, func() bool { return w.cluster.current().Roster.IsStraggler(slow.name) })
 		sleep(w.ctx, 2*time.Minute)
 		if why := w.machineStatus(slow).Nodes[0].KeptOut; len(w.rosters()) != 2 || !strings.Contains(why, "too slow") {
 			w.errorf("it is kept out for %q, after the rosters %+v", why, w.rosters())
@@ -157,6 +157,17 @@ func TestMachineWhoseGPUDoesNotOpenSaysSo(t *testing.T) {
 		}
 		m.noDriver.Store(false)
 		w.until("it is idle", time.Minute, func() bool { return w.machineStatus(m).State == "idle" })
+	})
+}
+
+// One crash, and a node that then needs long to prepare, is no reason to give up a machine.
+func TestSlowStartIsNotFailing(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		w.train(wide, 1, "", 1)
+		m := w.addMachine(func(m *machine) { m.maxFailing, m.prepare = 10*time.Second, time.Minute })
+		w.until("its node has started", time.Minute, func() bool { return m.node() != nil })
+		m.node().kill()
+		w.until("it is a member", 2*time.Minute, func() bool { return w.isMember(m) })
 	})
 }
 

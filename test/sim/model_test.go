@@ -25,10 +25,11 @@ const usualBackend, usualKind = "aa", "cuda toy"
 type fault string
 
 const (
-	hangs     fault = "the device hangs"
-	hostHangs fault = "the host hangs"
-	fails     fault = "the device fails"
-	flipsABit fault = "a bit of the weights flips" // once
+	hangs         fault = "the device hangs"
+	hostHangs     fault = "the host hangs"
+	fails         fault = "the device fails"
+	failsToUpload fault = "the device fails after an update"
+	flipsABit     fault = "a bit of the weights flips" // once
 )
 
 var errToyFails = errors.New("the toy fails")
@@ -101,6 +102,9 @@ func (m *toy) Initial(context.Context, objstore.Store) ([]float32, error) {
 
 // Upload returns the device's own memory, as the CPU's backend does.
 func (m *toy) Upload(flat []float32) ([]float32, error) {
+	if m.node.fault.Load() == failsToUpload {
+		return nil, errToyFails
+	}
 	if m.w == nil {
 		m.w = m.Weights()
 	}

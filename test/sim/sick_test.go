@@ -10,11 +10,13 @@ import (
 	"testing"
 	"time"
 
+	"carillon/allreduce"
 	"carillon/checkpoint"
 	"carillon/cluster/leader"
 	"carillon/job"
 	"carillon/objstore"
 	"carillon/train"
+	"carillon/train/nettest"
 )
 
 // This file has scenarios with machines that are alive, but hang, fail or compute wrongly.
@@ -69,17 +71,19 @@ func TestHungDevice(t *testing.T) {
 	}
 }
 
-// A machine that hangs twice is left out, and exits so that it is replaced. After a restart it may train again.
+// A machine that hangs twice is left out, also by the next leader. It exits so that it is replaced. After a restart it may
+// train again.
 func TestMachineThatHangsAgainIsLeftOut(t *testing.T) {
 	scenario(t, usual, func(w *world) {
-		m := w.addMachine(func(m *machine) { m.maxFailing = 30 * time.Second })
+		m := w.addMachine(func(m *machine) { m.maxFailing = time.Minute })
 		w.mustSubmit("a", long, "")
 		for _, step := range []uint64{5, 10} {
 			w.awaitStep(step)
 			m.node().fault.Store(hangs)
 		}
 		w.statusSays("is left out of this job", 2*time.Minute)
-		w.until("it has exited", time.Minute, m.hasLeft)
+		w.cluster.leading().kill()
+		w.until("it has exited", 2*time.Minute, m.hasLeft)
 		w.startMachine(m.name)
 		w.awaitEnd("a", time.Hour)
 	})
@@ -88,18 +92,54 @@ func TestMachineThatHangsAgainIsLeftOut(t *testing.T) {
 // A call that is slow but within its node's limit is progress, for which the others wait.
 func TestLongBatchIsNoHang(t *testing.T) {
 	s := usual
-	s.pace = 15 * time.Minute
+	s.pace = 2 * time.Minute
 	scenario(t, s, func(w *world) {
-		slow := w.addMachine(oneDevice)
-		w.addMachine(oneDevice, func(m *machine) { m.slowness.Store(-1) })
+		m := w.addMachines(2, oneDevice)
 		w.mustSubmit("a", plain, "nodes: 2\n")
-		w.until("a roster", time.Minute, func() bool { return len(w.members()) == 2 })
-		n := slow.node()
-		sleep(w.ctx, 12*time.Minute)
-		if slow.node() != n {
+		w.awaitStep(1)
+		m[0].slowness.Store(14)
+		n := m[0].node()
+		sleep(w.ctx, 20*time.Minute)
+		if m[0].node() != n {
 			w.errorf("the slow node has ended")
 		}
 		w.checkNoSumFailed()
+	})
+}
+
+// A node that joins takes its limit from the others' steps.
+func TestJoinerHangsInItsFirstStep(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		w.train(long, 1, "", 3)
+		joiner := w.addMachine()
+		w.until("its node has started", time.Minute, func() bool { return joiner.node() != nil })
+		joiner.node().fault.Store(hangs)
+		if pause := w.longestPause(); pause > 190*time.Second {
+			w.errorf("no step for %v", pause)
+		}
+	})
+}
+
+// A device fails in a step that only its node has finished. The other member cannot test that step.
+func TestFailedNodeIsAStepAhead(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		m := w.train(inParts, 2, "save_steps: 0\nalgorithm: fanout\n", 3)
+		ahead, parts := m[0].node(), 0
+		cut := exchange(func(step uint64, hop allreduce.Hop, _ [][]byte) {
+			if step == 6 && hop.Phase == allreduce.PhaseReduce {
+				parts++
+			}
+			if parts == 3 {
+				parts++
+				ahead.fault.Store(failsToUpload)
+				w.after(3*time.Second, w.net.Break(nettest.Fault{Cut: true}, nettest.Way{From: m[0].name, To: m[1].name}))
+			}
+		})
+		ahead.onExchange.Store(&cut)
+		w.awaitEnd("a", time.Minute)
+		if w.bucket.hasNo("a", 6) {
+			w.errorf("the failed node's step is not saved: %q", w.bucket.keys("a/"))
+		}
 	})
 }
 
@@ -118,7 +158,7 @@ func TestHungHostIsLost(t *testing.T) {
 }
 
 // The spare continues from the step at which the only member's device has failed.
-func TestFailedDeviceHandsOver(t *testing.T) {
+func TestSpareContinuesAfterAFailedDevice(t *testing.T) {
 	scenario(t, usual, func(w *world) {
 		w.addMachines(2)
 		w.mustSubmit("a", inParts, "max_nodes: 1\nsave_steps: 0\n")
@@ -217,10 +257,10 @@ func (w *world) checkResult(name job.ID, r *recipe) {
 }
 
 // An emergency checkpoint waits for no test, so it may be wrong. It is discarded when the test fails.
-func TestUrgentCheckpointOfAWrongDeviceIsDiscarded(t *testing.T) {
+func TestEmergencyCheckpointOfAWrongDeviceIsDiscarded(t *testing.T) {
 	scenario(t, usual, func(w *world) {
 		w.judge.expectWrongSteps()
-		m := w.train(long, 2, "save_steps: 10\n", 12)
+		m := w.train(long, 2, "save_steps: 10\nsave_total_limit: 1\n", 12)
 		m[1].wrong.Store(true)
 		m[1].testTime.Store(int64(30 * time.Second))
 		w.awaitStep(14)

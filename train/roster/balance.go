@@ -56,9 +56,9 @@ func typicalPace(nodes []Heartbeat) Pace {
 
 // Balance remembers the changes of the roster that were made for speed.
 type Balance struct {
-	Time    time.Time `json:"time"`               // of the last one
-	Count   int       `json:"count"`              // how many there were, each within calmBalance of the one before
-	TooSlow []string  `json:"too_slow,omitempty"` // the names of the nodes that are spares because they did not help
+	Time       time.Time `json:"time"`                 // of the last one
+	Count      int       `json:"count"`                // how many there were, each within calmBalance of the one before
+	Stragglers []string  `json:"stragglers,omitempty"` // the names of the nodes that are spares because they did not help
 }
 
 const (
@@ -76,8 +76,8 @@ func (b Balance) isPaused(now time.Time) bool {
 	return b.Count > 0 && ago >= 0 && ago < backOff(b.Count-1)
 }
 
-// IsTooSlow reports whether the node of this name is a spare because it did not help.
-func (r Roster) IsTooSlow(name string) bool { return slices.Contains(r.Balance.TooSlow, name) }
+// IsStraggler reports whether the node of this name is a spare because it was too slow to help.
+func (r Roster) IsStraggler(name string) bool { return slices.Contains(r.Balance.Stragglers, name) }
 
 // withLanes returns nodes as members, with their lanes. Lanes take memory, so none gets more than each of MinNodes would.
 func (v *view) withLanes(nodes []Heartbeat) []Member {
@@ -121,7 +121,7 @@ func (v *view) rebalance() (Roster, string) {
 	}
 	r := v.newRoster(helping, why)
 	r.Kind = Planned
-	r.Balance = Balance{Time: v.now, Count: 1, TooSlow: append(r.Balance.TooSlow, namesOf(slow)...)}
+	r.Balance = Balance{Time: v.now, Count: 1, Stragglers: append(r.Balance.Stragglers, namesOf(slow)...)}
 	if v.now.Sub(v.cur.Balance.Time) < calmBalance {
 		r.Balance.Count += v.cur.Balance.Count
 	}
@@ -133,7 +133,7 @@ func (v *view) rebalance() (Roster, string) {
 func (v *view) splitOffSlow() (helping, slow []Heartbeat) {
 	spares := 0
 	if len(v.alive) == v.maxMembers() {
-		spares = len(slices.DeleteFunc(v.candidates(), func(b Heartbeat) bool { return v.cur.IsTooSlow(b.Name) || !v.fits(b, v.alive) }))
+		spares = len(slices.DeleteFunc(v.candidates(), func(b Heartbeat) bool { return v.cur.IsStraggler(b.Name) || !v.fits(b, v.alive) }))
 	}
 	for i, m := range v.withLanes(v.alive) {
 		b := v.alive[i]
@@ -152,7 +152,7 @@ func (v *view) splitOffSlow() (helping, slow []Heartbeat) {
 
 // helps reports whether a node may join the living members, as far as its speed goes.
 func (v *view) helps(b Heartbeat) bool {
-	if !v.cur.IsTooSlow(b.Name) {
+	if !v.cur.IsStraggler(b.Name) {
 		return true
 	}
 	if v.cur.Balance.isPaused(v.now) {

@@ -184,7 +184,7 @@ func KeptOut(now time.Time, cur Roster, b Heartbeat) string {
 
 func reasonsToStayOut(now time.Time, cur Roster, b Heartbeat) iter.Seq[string] {
 	return func(yield func(string) bool) {
-		if cur.IsTooSlow(b.Name) && !yield("it is too slow to help, and joins again when it is faster") {
+		if cur.IsStraggler(b.Name) && !yield("it is too slow to help, and joins again when it is faster") {
 			return
 		}
 		for _, m := range cur.Members {

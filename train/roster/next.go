@@ -41,6 +41,7 @@ type Heartbeat struct {
 // Policy is what a job requires of its rosters.
 type Policy struct {
 	Incarnation      uint32        // the ledger's incarnation
+	Saved            uint64        // the step of the newest checkpoint
 	Lanes            int           // the job's lanes, at least 1
 	Nodes            int           // how many nodes start together
 	MinNodes         int           // how many nodes are enough after JoinWait; fewer run no step
@@ -84,7 +85,7 @@ func Next(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) (next Ros
 	case len(v.alive) == 0:
 		return v.begin()
 	case v.noneCanStore():
-		return v.addStorer()
+		return v.addUploader()
 	case !slices.ContainsFunc(v.alive, func(b Heartbeat) bool { return !b.Finished }):
 		return cur, "all living members have finished"
 	case len(v.lost) > 0:
@@ -165,10 +166,15 @@ func (v *view) newRoster(members []Heartbeat, why string) Roster {
 		Number: job.RosterNumber{Incarnation: v.policy.Incarnation, Count: v.cur.Number.Count + 1},
 		Base:   v.cur.Number,
 		Reason: fmt.Sprintf("%d -> %d nodes: %s", len(v.members), len(members), why),
-		Step:   v.step, Failures: v.failures.all, Members: v.withLanes(members), Waits: len(members) < v.minMembers(),
-		Balance: v.cur.Balance,
+		Step:   max(v.step, v.policy.Saved), Saved: v.policy.Saved, Failures: v.failures.all, Members: v.withLanes(members),
+		Waits: len(members) < v.minMembers(), Peak: max(v.cur.Peak, len(members)), Balance: v.cur.Balance,
 	}
-	r.Balance.TooSlow = slices.DeleteFunc(slices.Clone(r.Balance.TooSlow), func(name string) bool {
+	hasHalved := 2*len(members) <= r.Peak // docs/internals/protocol.md#a-shrinking-roster-saves
+	r.Saves = r.Waits || hasHalved || v.cur.Saves && v.cur.Saved == r.Saved
+	if hasHalved {
+		r.Peak = len(members)
+	}
+	r.Balance.Stragglers = slices.DeleteFunc(slices.Clone(r.Balance.Stragglers), func(name string) bool {
 		hasName := func(b Heartbeat) bool { return b.Name == name }
 		return slices.ContainsFunc(members, hasName) || !slices.ContainsFunc(v.heartbeats, hasName)
 	})

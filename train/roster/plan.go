@@ -108,12 +108,12 @@ func Followers(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) (ids
 		return nil
 	}
 	staying, _ := v.withoutLeavers()
-	room, needsStorer := v.maxMembers()-len(staying), v.noneCanStore()
-	if needsStorer {
+	room, needsUploader := v.maxMembers()-len(staying), v.noneCanStore()
+	if needsUploader {
 		room = max(room, 1)
 	}
 	candidates := slices.DeleteFunc(v.candidates(), func(b Heartbeat) bool {
-		return !v.fits(b, v.alive) || needsStorer && b.CannotStore || !needsStorer && !v.helps(b)
+		return !v.fits(b, v.alive) || needsUploader && b.CannotStore || !needsUploader && !v.helps(b)
 	})
 	// Those that are slow, or cannot join for now, must not take the others' places.
 	slices.SortStableFunc(candidates, func(a, b Heartbeat) int {

@@ -35,9 +35,9 @@ func (v *view) noneCanStore() bool {
 	return !slices.ContainsFunc(v.alive, func(b Heartbeat) bool { return !b.CannotStore })
 }
 
-// addStorer makes a forced roster with a node that has the state, and may be able to store it. It replaces the last member
+// addUploader makes a forced roster with a node that has the state, and may be able to store it. It replaces the last member
 // if the roster is full (docs/internals/protocol.md#a-member-that-cannot-store-has-not-finished).
-func (v *view) addStorer() (Roster, string) {
+func (v *view) addUploader() (Roster, string) {
 	const why = "no member can store the checkpoint"
 	members := v.alive[:min(len(v.alive), v.maxMembers()-1)]
 	for _, b := range v.candidates() {

@@ -46,11 +46,13 @@ type Roster struct {
 	Members []Member         `json:"members"` // in rank order
 	Reason  string           `json:"reason"`
 	Step    uint64           `json:"step"`            // the highest step that a node had done when the roster was made
-	Saved   uint64           `json:"saved,omitempty"` // the step of the newest checkpoint then; the leader sets it
+	Saved   uint64           `json:"saved,omitempty"` // the step of the newest checkpoint then
 
 	Joiners  int      `json:"joiners,omitempty"`  // in a planned roster: how many of the last members are not on its base
 	Replaces bool     `json:"replaces,omitempty"` // it replaces another planned roster with the same base
-	Waits    bool     `json:"waits,omitempty"`    // it has fewer members than the job needs: they save, and run no step
+	Saves    bool     `json:"saves,omitempty"`    // its members save the state before their first step
+	Peak     int      `json:"peak,omitempty"`     // the most members since the last roster that Saves
+	Waits    bool     `json:"waits,omitempty"`    // it has fewer members than the job needs, and they run no step
 	Balance  Balance  `json:"balance,omitzero"`
 	Failures Failures `json:"failures,omitempty"` // which nodes could not train together
 }

@@ -78,7 +78,7 @@ func (v *view) suspicions() map[job.NodeID]*Heartbeat {
 			continue
 		}
 		for _, id := range f.Suspects {
-			if id != f.ID && (by[id] == nil || v.hasWaitedInVain(f)) {
+			if id != f.ID && (by[id] == nil || v.hasTimedOut(f)) {
 				by[id] = f
 			}
 		}
@@ -86,7 +86,7 @@ func (v *view) suspicions() map[job.NodeID]*Heartbeat {
 	return by
 }
 
-func (v *view) hasWaitedInVain(f *Heartbeat) bool { return f.Stalled && f.Roster == v.cur.Number }
+func (v *view) hasTimedOut(f *Heartbeat) bool { return f.Stalled && f.Roster == v.cur.Number }
 
 // areStillOn reports whether all these members are known to be on a roster, and at least one
 // is alive.
@@ -121,7 +121,7 @@ func (v *view) suspectReason(b Heartbeat, by *Heartbeat) string {
 		return ""
 	case !v.isRecent(b):
 		return fmt.Sprintf("%s suspects it, last seen %.1f s ago", by.Name, v.now.Sub(b.LastSeen).Seconds())
-	case v.hasWaitedInVain(by) && b.Roster != v.cur.Number:
+	case v.hasTimedOut(by) && b.Roster != v.cur.Number:
 		return fmt.Sprintf("it makes no progress, and has not begun roster %v", v.cur.Number)
 	}
 	return ""

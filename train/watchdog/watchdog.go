@@ -3,8 +3,9 @@
 // # How
 //
 // Each call runs in a goroutine of its own, while its caller counts seconds. The seconds are ticks of a timer, which stands
-// still while the process is paused or the machine sleeps. The limit is an hour until the caller has run a whole step.
-// From then on it is 20 times the slowest call so far, and at least a minute. Compiling does not count towards that.
+// still while the process is paused or the machine sleeps. Once the caller has run a whole step, the limit is 20 times the
+// slowest call so far, and at least a minute. Before, it follows from the steps of other nodes, or else is an hour. Compiling
+// counts only towards that hour.
 //
 // # Failure
 //
@@ -28,10 +29,11 @@ import (
 var ErrHung = errcode.New(errcode.DeviceHung, "a device hangs")
 
 const (
-	tick       = time.Second
-	minLimit   = time.Minute
-	firstLimit = time.Hour // while nothing is known of the job's times
-	slack      = 20        // how many times slower than the slowest one a call may be
+	tick          = time.Second
+	minLimit      = time.Minute
+	minFirstLimit = 3 * time.Minute // in the first step, the weights may still have to come from the disk
+	firstLimit    = time.Hour       // while nothing is known of the job's times
+	slack         = 20              // how many times slower than the slowest one a call may be
 )
 
 // Watchdog watches the calls of one process. It is safe for concurrent use, and its zero value is ready.
@@ -43,6 +45,7 @@ type Watchdog struct {
 	running    int        // calls
 	most       load       // the maxima of all calls that have returned
 	calibrated bool
+	stepTime   time.Duration // see Expect
 	err        error
 }
 
@@ -58,6 +61,13 @@ func (w *Watchdog) Calibrate() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.calibrated = true
+}
+
+// Expect says how long a whole step takes on other nodes; 0 if that is not known. It sets the limit until Calibrate.
+func (w *Watchdog) Expect(stepTime time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.stepTime = stepTime
 }
 
 // Call returns the results of call, or ErrHung. length is that of the rows of its batch in tokens, or 0 without a batch.
@@ -121,17 +131,25 @@ func (w *Watchdog) check(l *load, waited time.Duration) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	l.running = max(l.running, w.running)
-	usual := slack * (w.most.took + tick)
-	if waited < max(firstLimit, usual) && (!w.calibrated || l.took < max(minLimit, w.scaled(usual, *l))) {
+	limit := w.limit(*l)
+	if l.took < limit && waited < max(firstLimit, limit) {
 		return nil
 	}
 	w.err = fmt.Errorf("%w: a call has not returned for %v", ErrHung, waited)
 	return w.err
 }
 
-// scaled raises a limit for a load beyond any so far. Attention is quadratic in the length.
-func (w *Watchdog) scaled(limit time.Duration, l load) time.Duration {
+// limit returns how long a call may take, without compiling. w.mu is held.
+func (w *Watchdog) limit(l load) time.Duration {
+	switch {
+	case !w.calibrated && w.stepTime == 0:
+		return firstLimit
+	case !w.calibrated:
+		return max(minFirstLimit, slack*w.stepTime)
+	}
+	// The load may be beyond any so far. Attention is quadratic in the length.
+	usual := slack * (w.most.took + tick)
 	longer := max(1, float64(l.length)/float64(max(1, w.most.length)))
 	more := max(1, float64(l.running)/float64(max(1, w.most.running)))
-	return time.Duration(min(float64(limit)*longer*longer*more, float64(max(firstLimit, limit))))
+	return max(minLimit, time.Duration(min(float64(usual)*longer*longer*more, float64(max(firstLimit, usual)))))
 }

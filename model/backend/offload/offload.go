@@ -29,6 +29,7 @@ import (
 	"log/slog"
 	"regexp"
 	"sync"
+	"sync/atomic"
 
 	"github.com/dustin/go-humanize"
 	"github.com/gomlx/compute"
@@ -52,7 +53,21 @@ type Device struct {
 	next     []*buffer // see Prefetch
 	clock    uint64    // counts the uses of buffers
 	stats    Stats
+
+	users atomic.Int64 // see Use
 }
+
+// Use marks the device as busy until done is called, so that a hang can be traced to it. d may be nil.
+func (d *Device) Use() (done func()) {
+	if d == nil {
+		return func() {}
+	}
+	d.users.Add(1)
+	return func() { d.users.Add(-1) }
+}
+
+// InUse reports whether a Use has not ended. d may be nil.
+func (d *Device) InUse() bool { return d != nil && d.users.Load() > 0 }
 
 // Stats count bytes since the Device was made.
 type Stats struct {
