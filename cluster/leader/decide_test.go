@@ -10,6 +10,7 @@ import (
 	"carillon/checkpoint"
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
+	"carillon/internal/errcode"
 	"carillon/job"
 	"carillon/objstore"
 	"carillon/train/roster"
@@ -105,6 +106,15 @@ func evalDue(v *view) {
 	}
 }
 
+// faulty is the report of a node whose device has worked on step 5, and then had a fault.
+func faulty(code errcode.Code) func(*wire.Heartbeat) {
+	return func(hb *wire.Heartbeat) { hb.ErrorCode, hb.Error, hb.Untested = code, string(code), 5 }
+}
+
+func struck(v *view) { v.job.Strikes = []ledger.Strike{{Node: "n2"}} }
+
+func rollbackIsLate(v *view) { v.memory.rollback.since = start.Add(-time.Hour) }
+
 func mixed(v *view) { v.spec.Mixed = true }
 
 // cannotRead is the report of a node that found the newest checkpoint damaged.
@@ -196,6 +206,8 @@ func describe(e *ledger.Entry) string {
 		return fmt.Sprint("stopped ", e.End.Step)
 	case e.End != nil && e.End.Paused:
 		return fmt.Sprint("paused ", e.End.Step)
+	case e.Strike != nil:
+		return "strike " + string(e.Strike.Node)
 	case e.Mix != nil:
 		return "mix"
 	case e.End != nil:
@@ -248,6 +260,16 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 		{"or are lost", []change{inCluster, silent, node("n2", failed)}, "fail", "n2: no driver"},
 		{"the error of a node outside the roster does not", []change{node("n3", failed)}, "", ""},
 		{"nor does that of a joiner before the switch", []change{n2Joins, node("n2", failed)}, "roster n1", "n2 cannot join any more"},
+		{"a hang is recorded", []change{node("n2", faulty(errcode.DeviceHung))}, "strike n2", "n2: device_hung"},
+		{"and does not end the job", []change{struck, node("n2", faulty(errcode.DeviceHung))}, "roster n1", "n2 is lost"},
+		{
+			"nothing is decided until the job has gone back from wrong results",
+			[]change{struck, saved(20), node("n2", faulty(errcode.WrongResults))}, "", "going back before step 5",
+		},
+		{
+			"unless that takes too long",
+			[]change{struck, rollbackIsLate, node("n2", faulty(errcode.WrongResults))}, "fail", "restore a checkpoint before step 5",
+		},
 		{"a member's error comes before the end", []change{saved(20), node("n2", failed)}, "fail", "n2: no driver"},
 
 		{
