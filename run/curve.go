@@ -67,7 +67,8 @@ func (h Health) Of(c Curve, steps uint64) (all []string) {
 type Health struct {
 	Weighted bool // classes have weights, so a step's loss depends much on how many rare examples it has
 
-	from, step          uint64    // the first and the last one seen
+	step                uint64    // the last one seen
+	firstUntil          uint64    // the last step in the mean that is first
 	recent              []float64 // losses of the last steps seen
 	first, lowest       float64   // mean of recent
 	jumped, checkedFlat bool
@@ -92,14 +93,14 @@ func (h *Health) SeeStep(m train.Metrics, steps uint64) string {
 	if m.Step <= h.step {
 		return ""
 	}
-	h.from, h.step = cmp.Or(h.from, m.Step), m.Step
+	h.step = m.Step
 	h.recent = append(h.recent, m.Loss)
 	if len(h.recent) < h.window() {
 		return ""
 	}
 	mean := stat.Mean(h.recent, nil)
 	h.recent = h.recent[1:]
-	h.first = cmp.Or(h.first, mean)
+	h.first, h.firstUntil = cmp.Or(h.first, mean), cmp.Or(h.firstUntil, m.Step)
 	h.lowest = min(cmp.Or(h.lowest, mean), mean)
 	return h.judge(mean, steps)
 }
@@ -115,7 +116,7 @@ func (h *Health) window() int {
 // judge returns a warning about the mean loss of the last steps, or "".
 func (h *Health) judge(mean float64, steps uint64) string {
 	switch {
-	case h.jumped, h.from > healthWindow: // a resumed run has no first loss to compare with
+	case h.jumped, h.firstUntil > 2*uint64(h.window()): // a resumed run has no first loss, nor one of which only some steps are seen
 	case mean > min(muchHigher*h.first, h.lowest+jump*h.first):
 		h.jumped = true
 		return fmt.Sprintf("the loss has risen from %.4f to %.4f: try a third of the learning rate", h.lowest, mean)

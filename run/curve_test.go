@@ -59,3 +59,13 @@ func TestARunThatOverfitsIsNotStillLearning(t *testing.T) {
 		}
 	}
 }
+
+// A display that polls sees only some of a fast job's steps. Their first window says nothing about the first loss.
+func TestSparseStepsAreNotFlat(t *testing.T) {
+	var h Health
+	for step := uint64(1); step <= 60; step += 3 {
+		if text := h.SeeStep(train.Metrics{StepInfo: train.StepInfo{Step: step + 2}, Loss: 7 - float64(step)/20}, 60); text != "" {
+			t.Error(text)
+		}
+	}
+}
