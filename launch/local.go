@@ -84,6 +84,11 @@ func (l Local) trainOn(ctx context.Context, t *training, f *fleet) error {
 		return err
 	}
 	t.run.PeakBytes = f.peakMemory()
+	for _, n := range w.status.Nodes {
+		if len(n.Working) > 0 { // the result is not evaluated on a device that has failed
+			t.env.Devices = n.Working
+		}
+	}
 	return w.export(ctx)
 }
 

@@ -196,7 +196,7 @@ func (w *watcher) noteLostSteps(s leader.Status) {
 	hasMember := len(s.Nodes) > 0 && s.Nodes[0].Rank >= 0 // else a new leader may not know the step yet
 	switch {
 	case s.Generation != w.status.Generation:
-		w.resumedStep = min(w.resumedStep, s.SavedStep)
+		w.resumedStep, w.health = min(w.resumedStep, s.SavedStep), w.newHealth()
 	case hasMember && s.Roster.Number != w.status.Roster.Number && s.Step+1 < w.reached:
 		w.env.Note(fmt.Sprintf(
 			"no node has the newest state any more: steps %d to %d are lost and will be repeated; a lower save_steps loses fewer",

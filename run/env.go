@@ -14,6 +14,8 @@ import (
 type Env struct {
 	// Backend is the compute backend: cuda, tpu, cpu (XLA) or go. "" takes the best one that works.
 	Backend string
+	// Devices are the numbers of the GPUs or TPU chips to use; nil: all that pass the device test.
+	Devices []int `json:",omitempty"`
 	// Offline uses only the models, datasets and XLA plugins that are on this machine.
 	Offline bool
 	// OnEvent gets the progress, unless it is nil. Several goroutines may call it at once.
@@ -59,7 +61,7 @@ func (e Env) Locate(ctx context.Context, names ...*string) (err error) {
 
 // BackendOptions returns the options for a backend with the given number of threads; 0 is the default.
 func (e Env) BackendOptions(threads int) backend.Options {
-	o := backend.Options{Name: e.Backend, Threads: threads, Offline: e.Offline, Progress: e}
+	o := backend.Options{Name: e.Backend, Threads: threads, Devices: e.Devices, Offline: e.Offline, Progress: e}
 	if self, err := subprocess.Self(); err == nil { // else no GPU or TPU is tried, and the backend says so
 		o.Prober = []string{self, "probe"}
 	}

@@ -59,6 +59,18 @@ func (t *Trainer) test() error {
 	return nil
 }
 
+// testAfterStop runs the test batch while the emergency checkpoint is being stored. It returns only ErrWrongResults: the job
+// has stopped, so it needs no working device.
+func (t *Trainer) testAfterStop() error {
+	if t.Status().Untested == 0 {
+		return nil
+	}
+	if err := t.test(); errors.Is(err, ErrWrongResults) {
+		return err
+	}
+	return nil
+}
+
 // idle is await, but runs the test batch meanwhile whenever that is due.
 func (t *Trainer) idle(ctx context.Context, ready func() bool) error {
 	for {

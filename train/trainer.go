@@ -227,7 +227,7 @@ func (t *Trainer) watchDevices() {
 }
 
 // Run trains on one roster after another. It returns nil when the job's last step is saved, or
-// when this node has left and was released. After an order to stop it saves, and stays for the
+// when this node has left and was released. After an order to stop it saves, tests its devices, and stays for the
 // leader's requests until ctx ends. It returns an error when ctx ends, or after an error that a
 // new roster cannot fix.
 func (t *Trainer) Run(ctx context.Context) error {
@@ -240,6 +240,9 @@ func (t *Trainer) Run(ctx context.Context) error {
 	}
 	if failed := stopper.Wait(); failed != nil || !errors.Is(err, errStopped) {
 		return cmp.Or(failed, err)
+	}
+	if err := t.testAfterStop(); err != nil {
+		return err
 	}
 	return t.await(ctx, func() bool { return t.orders.released })
 }

@@ -44,6 +44,7 @@ type leaderMemory struct {
 	emergencyFrom uint64       // saveFrom, if machines are about to go
 	rollback      lasting      // a node computes wrongly, and the job has not gone back yet
 	followers     []job.NodeID // see roster.Followers
+	stopping      lasting      // the job is being stopped
 	unwritten     lasting      // there are steps that metrics.jsonl lacks
 	fault         error        // why the job must end; nil: it can continue
 }
@@ -89,7 +90,7 @@ func decide(v *view) decision {
 	}
 	for _, rule := range rules {
 		if d := rule(v); d != (decision{}) {
-			return v.afterMetrics(d)
+			return v.afterMetrics(v.afterLastTests(d))
 		}
 	}
 	return decision{}

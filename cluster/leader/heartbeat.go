@@ -154,6 +154,7 @@ func (l *Leader) fillOrders(v *view, s *jobState, hb wire.Heartbeat, reply *wire
 	}
 	if !hb.Ready {
 		reply.Job = newJobInfo(j)
+		reply.Job.Fingerprint = j.Fingerprint.Hash
 		reply.Job.LeftOut, _ = v.leftOut(hb.Name)
 	}
 	if hb.Roster.Less(j.Roster.Number) && len(j.Roster.Members) > 0 {

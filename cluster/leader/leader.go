@@ -246,6 +246,7 @@ func (l *Leader) proposeNext(ctx context.Context, s *jobState, j *ledger.Job) {
 		v = l.view(time.Now(), s, j)
 		s.memory.unwritten.update(v.now, s.records.isBehind(v))
 		s.memory.rollback.update(v.now, v.wrongNode() != nil)
+		s.memory.stopping.update(v.now, j.Stop != nil)
 		v.memory = s.memory
 	})
 	d, followers := decide(v), v.followers()

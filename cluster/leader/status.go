@@ -63,8 +63,9 @@ type NodeStatus struct {
 
 	KeptOut string `json:"kept_out,omitempty"` // which members it cannot reach, or cannot be reached by
 
-	Devices       int `json:"devices,omitempty"` // GPUs or TPU chips that work
-	FailedDevices int `json:"failed_devices,omitempty"`
+	Devices       int   `json:"devices,omitempty"` // GPUs or TPU chips that work
+	FailedDevices int   `json:"failed_devices,omitempty"`
+	Working       []int `json:"working_devices,omitempty"` // with FailedDevices: the numbers of the others
 }
 
 // Info describes the coordinator that answered.
@@ -246,13 +247,14 @@ func (v *view) nodeStatus(n *nodeState) NodeStatus {
 		KeptOut:       wire.Shorten(roster.KeptOut(v.now, r, v.rosterHeartbeat(n)), maxErrorSize),
 		Devices:       int(hb.DeviceCount),
 		FailedDevices: int(hb.FailedDevices),
+		Working:       hb.Working,
 	}
 	if s.Rank >= 0 {
 		s.Lanes = r.Members[s.Rank].Lanes
 		s.Compute = hb.Pace.Lane * float64(r.Members[s.Rank].Rounds())
 	}
 	switch {
-	case hb.Leaving && s.Rank < 0:
+	case hb.Leaving && (s.Rank < 0 || v.job.End != nil && hb.Error == ""):
 		s.State = StateLeft
 	case !v.alive(n):
 		s.State = StateLost

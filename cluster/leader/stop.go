@@ -58,6 +58,25 @@ func endWhenStopped(v *view) decision {
 	return decision{&ledger.Entry{End: &ledger.End{Step: saved, Stopped: why}}, fmt.Sprintf("stopped (%s), step %d is saved", why, saved)}
 }
 
+// lastTestTimeout is how long a stopped job whose checkpoint is saved waits for its nodes' test batches. A node must first
+// finish the batch that it has begun.
+const lastTestTimeout = 5 * time.Second
+
+// afterLastTests delays the end or the suspension of a stopped job until its nodes have tested their devices. If one fails,
+// the emergency checkpoint is discarded, and not resumed.
+func (v *view) afterLastTests(d decision) decision {
+	ends := d.entry != nil && (d.entry.Suspend != nil || d.entry.End != nil && d.entry.End.Error == "")
+	if !ends || v.job.Stop == nil || min(v.memory.stopping.duration(v.now), v.now.Sub(v.memory.headChanged)) >= lastTestTimeout {
+		return d
+	}
+	for _, n := range v.nodes {
+		if hb := n.heartbeat; hb.Untested > 0 && v.trains(n) && v.mustStop(hb) {
+			return decision{nil, hb.Name + " is testing its devices"}
+		}
+	}
+	return d
+}
+
 // returnTimeout is how long the end of a stopped job waits for a silent node that may have unsaved
 // steps: it may be on a busy machine.
 const returnTimeout = 30 * time.Second

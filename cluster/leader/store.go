@@ -142,9 +142,6 @@ func (w storeWorker) commitNewest(ctx context.Context) error {
 	}
 	w.setHead(head)
 	w.log.Info("saved", job.LogStep, head.Step, "generation", head.Generation, "seconds", time.Since(began).Seconds())
-	if j.Stop == nil && !w.view(j).havePassed(head.Step) { // the job may have to go back to an older one
-		return nil
-	}
 	return w.prune(ctx, j)
 }
 
@@ -180,6 +177,9 @@ func (w storeWorker) prune(ctx context.Context, j *ledger.Job) error {
 		return nil
 	}
 	keep := checkpoint.KeepPolicy{Last: s.SaveTotalLimit, Step: func(step uint64) bool { return s.KeepsState(step, j.Info.Steps) }}
+	if !w.view(j).havePassed(j.LastCheckpoint.Step) { // the job may have to go back to the one before
+		keep.Last = max(2, keep.Last)
+	}
 	if name := j.BestSoFar.Name; name != "" {
 		keep.Pinned = []string{name}
 	}

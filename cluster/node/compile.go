@@ -33,7 +33,7 @@ type compiler struct {
 // on this machine, else in the store.
 func (c compiler) compile(ctx context.Context, spec job.Spec, info wire.JobInfo, setState func(string)) (*Model, error) {
 	if info.Model == "" {
-		return c.compileDir(ctx, spec, info.LeftOut, setState)
+		return c.compileDir(ctx, spec, info, setState)
 	}
 	setState("fetching")
 	store, err := open.Store(ctx, info.Store)
@@ -44,7 +44,7 @@ func (c compiler) compile(ctx context.Context, spec job.Spec, info wire.JobInfo,
 	if spec.BaseModel, err = upload.Get(ctx, store, info.Model, cache, func(int64, int64) {}); err != nil {
 		return nil, err
 	}
-	m, err := c.compileDir(ctx, spec, info.LeftOut, setState)
+	m, err := c.compileDir(ctx, spec, info, setState)
 	if err == nil && hex.EncodeToString(m.BaseHash[:]) != info.BaseHash {
 		m.Close()
 		err = fmt.Errorf("%s has hash %.8x, but the job's base model has %.16s", spec.BaseModel, m.BaseHash, info.BaseHash)
@@ -55,8 +55,8 @@ func (c compiler) compile(ctx context.Context, spec job.Spec, info wire.JobInfo,
 	return m, err
 }
 
-// compileDir opens the backend, loads the model and compiles the job's programs. It does not use the devices in leftOut.
-func (c compiler) compileDir(ctx context.Context, spec job.Spec, leftOut []int, setState func(string)) (*Model, error) {
+// compileDir opens the backend, loads the model and compiles the job's programs.
+func (c compiler) compileDir(ctx context.Context, spec job.Spec, info wire.JobInfo, setState func(string)) (*Model, error) {
 	setState("opening backend")
 	opts := c.Backend
 	opts.Threads = cmp.Or(spec.CPUThreads, opts.Threads)
@@ -67,7 +67,7 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, leftOut []int, 
 	}
 	c.log.Info("backend", "kind", be.Kind(), "why", be.Why())
 	setState("loading")
-	base, all, err := c.load(be, spec, leftOut)
+	base, all, err := c.load(be, spec, info.LeftOut)
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +76,7 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, leftOut []int, 
 	if err != nil {
 		return nil, err
 	}
-	fingerprint, err := watchdog.Call(&watchdog.Watchdog{}, 0, s.fingerprint)
+	fingerprint, err := watchdog.Call(&watchdog.Watchdog{}, 0, func() ([32]byte, error) { return s.fingerprint(info.Fingerprint) })
 	if err != nil {
 		return nil, err
 	}

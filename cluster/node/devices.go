@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"encoding/hex"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -71,9 +72,9 @@ func (s *devices) failed(d *device, err error) error {
 	return fmt.Errorf("%w: number %d: %w", train.ErrDeviceLost, d.backend.Number(), err)
 }
 
-// keepMatching takes each working device's fingerprint or error, and keeps those with the most common fingerprint, which it
-// returns. Of equally common ones it takes the first; the leader then compares it with the job's.
-func (s *devices) keepMatching(sums [][32]byte, errs []error) (common [32]byte, _ error) {
+// keepMatching takes each working device's fingerprint or error, and keeps those with the job's fingerprint (hex; "" if it has
+// none yet), or else with the most common one, which it returns. A tie is an error: the wrong device cannot be told.
+func (s *devices) keepMatching(sums [][32]byte, errs []error, ofJob string) (common [32]byte, _ error) {
 	count := map[[32]byte]int{}
 	for i, sum := range sums {
 		if errs[i] == nil {
@@ -83,7 +84,16 @@ func (s *devices) keepMatching(sums [][32]byte, errs []error) (common [32]byte, 
 	if len(count) == 0 {
 		return common, errs[0]
 	}
+	for sum := range count {
+		if hex.EncodeToString(sum[:]) == ofJob {
+			count[sum] = len(sums)
+		}
+	}
 	common = slices.MaxFunc(sums, func(a, b [32]byte) int { return cmp.Compare(count[a], count[b]) })
+	if slices.ContainsFunc(sums, func(sum [32]byte) bool { return sum != common && count[sum] == count[common] }) {
+		return common, fmt.Errorf("this machine's devices give different results on the test batch, and none has a majority "+
+			"(fingerprints %.4x); one is faulty, or they are of different kinds: use only some of them", sums)
+	}
 	for i, d := range s.working() {
 		if errs[i] != nil || sums[i] != common {
 			mismatch := fmt.Errorf("its fingerprint on the test batch is %.8x, but that of the other devices is %.8x", sums[i], common)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"encoding/hex"
 	"errors"
 	"log/slog"
 	"slices"
@@ -26,7 +27,6 @@ func TestADeviceWithOtherBitsIsLeftOut(t *testing.T) {
 	}{
 		"all alike":        {[]byte{1, 1, 1}, []int{0, 1, 2}},
 		"the first is odd": {[]byte{2, 1, 1}, []int{1, 2}},
-		"a tie":            {[]byte{2, 1}, []int{0}},
 		"most have failed": {[]byte{0, 0, 1}, []int{2}},
 	} {
 		s, all := newDevices(len(tt.sums))
@@ -35,11 +35,22 @@ func TestADeviceWithOtherBitsIsLeftOut(t *testing.T) {
 		for _, sum := range tt.sums {
 			sums, errs = append(sums, [32]byte{sum}), append(errs, map[byte]error{0: broken}[sum])
 		}
-		common, err := s.keepMatching(sums, errs)
+		common, err := s.keepMatching(sums, errs, "")
 		if err != nil || common != sums[tt.want[0]] ||
 			!slices.EqualFunc(s.working(), tt.want, func(d *device, i int) bool { return d == all[i] }) {
 			t.Errorf("%s: fingerprint %.1x, %v, %d devices; want the devices %v", name, common, err, len(s.working()), tt.want)
 		}
+	}
+}
+
+func TestOnlyTheJobsFingerprintBreaksATie(t *testing.T) {
+	sums, errs := [][32]byte{{2}, {1}}, make([]error, 2)
+	s, all := newDevices(2)
+	if _, err := s.keepMatching(sums, errs, ""); err == nil {
+		t.Error("one of two devices that disagree is trusted")
+	}
+	if _, err := s.keepMatching(sums, errs, hex.EncodeToString(sums[1][:])); err != nil || !slices.Equal(s.working(), all[1:]) {
+		t.Errorf("%d devices remain, %v; want the second", len(s.working()), err)
 	}
 }
 

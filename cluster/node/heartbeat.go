@@ -167,7 +167,10 @@ func (n *node) newHeartbeat() wire.Heartbeat {
 	b.BadDevices = n.report.badDevices
 	if m := n.report.model; m != nil {
 		working, failed := m.Devices()
-		b.Fingerprint, b.DeviceCount, b.FailedDevices, b.Kind = m.Fingerprint, uint8(working), uint8(failed), m.Kind
+		b.Fingerprint, b.DeviceCount, b.FailedDevices, b.Kind = m.Fingerprint, uint8(len(working)), uint8(failed), m.Kind
+		if failed > 0 {
+			b.Working = working
+		}
 	}
 	if n.report.trainer != nil {
 		s := n.report.trainer.Status()

@@ -39,8 +39,8 @@ type Device interface {
 	// Initial returns the trainable parameters before the first step, [parameters]. If the job
 	// starts from an adapter, that is in the store.
 	Initial(context.Context, objstore.Store) ([]float32, error)
-	// Devices returns how many GPUs or TPU chips work now, and how many have failed; none on the host's cores.
-	Devices() (working, failed int)
+	// Devices returns the numbers of the GPUs or TPU chips that work now, and how many have failed; none on the host's cores.
+	Devices() (working []int, failed int)
 	// Test is train.Config.Test.
 	Test() error
 	// Faulty returns the numbers of the devices that have failed Test, or are in a call that has not returned. It returns
@@ -97,12 +97,14 @@ func (s *sessions) Initial(ctx context.Context, store objstore.Store) ([]float32
 	return w, nil
 }
 
-func (s *sessions) Devices() (working, failed int) {
+func (s *sessions) Devices() (working []int, failed int) {
 	if !backend.IsDevice(s.backend.Kind()) {
-		return 0, 0
+		return nil, 0
 	}
-	working = len(s.devices.working())
-	return working, len(s.backend.Devices()) - working
+	for _, d := range s.working() {
+		working = append(working, d.backend.Number())
+	}
+	return working, len(s.backend.Devices()) - len(working)
 }
 
 // Concurrency implements train.Model: a lane for each device. Or a lane for each core, as far as half of the available

@@ -14,8 +14,8 @@ import (
 )
 
 // fingerprint runs the test batch of each length on each device, and tests its rounding. It returns the fingerprint of the devices
-// that remain, and records what Test must find on them.
-func (s *sessions) fingerprint() ([32]byte, error) {
+// that remain, and records what Test must find on them. ofJob is as for keepMatching.
+func (s *sessions) fingerprint(ofJob string) ([32]byte, error) {
 	q, err := allreduce.NewQuantizer(allreduce.Codec(s.spec.Compression), s.spec.Lanes)
 	if err != nil {
 		return [32]byte{}, err
@@ -35,7 +35,7 @@ func (s *sessions) fingerprint() ([32]byte, error) {
 			d.expected, errs[i] = s.selfTest(d)
 		}
 	}
-	return s.keepMatching(sums, errs)
+	return s.keepMatching(sums, errs, ofJob)
 }
 
 // selfTest returns a device's result for the shortest test batch.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"carillon/cluster/wire"
 	"carillon/job"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
@@ -21,7 +22,7 @@ func compileOn(t *testing.T, name, method string, leftOut ...int) *Model {
 		t.Fatal(err)
 	}
 	c := compiler{Config{Backend: backend.Options{Name: name, Offline: true}}, slog.New(slog.DiscardHandler)}
-	m, err := c.compileDir(t.Context(), spec, leftOut, func(string) {})
+	m, err := c.compileDir(t.Context(), spec, wire.JobInfo{LeftOut: leftOut}, func(string) {})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +59,7 @@ func TestTestBatchFindsTheWrongDevice(t *testing.T) {
 	if !errors.Is(err, train.ErrWrongResults) || !slices.Equal(m.Faulty(), []int{1}) {
 		t.Errorf("the test gives %v, and blames the devices %v", err, m.Faulty())
 	}
-	if working, failed := compileOn(t, "standin:3", "lora", 1).Devices(); working != 2 || failed != 1 {
-		t.Errorf("with one left out, %d devices work, and %d have failed", working, failed)
+	if working, failed := compileOn(t, "standin:3", "lora", 1).Devices(); !slices.Equal(working, []int{0, 2}) || failed != 1 {
+		t.Errorf("with one left out, the devices %v work, and %d have failed", working, failed)
 	}
 }

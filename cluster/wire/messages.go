@@ -78,6 +78,7 @@ type Heartbeat struct {
 	FailedStarts  int          `json:"failed_starts,omitempty"`
 	DeviceCount   uint8        `json:"device_count,omitempty"`   // the GPUs or TPU chips that work
 	FailedDevices uint8        `json:"failed_devices,omitempty"` // nodes only: those that it continues without
+	Working       []int        `json:"working,omitempty"`        // with FailedDevices: the numbers of the others
 	BadDevices    []int        `json:"bad_devices,omitempty"`    // nodes only: the devices that Error is about; nil: all
 	Kind          string       `json:"kind,omitempty"`           // backend.Choice.DeviceKind; "": not known yet
 	Cores         int          `json:"cores,omitempty"`          // machines only: the cores that XLA computes on
@@ -112,7 +113,7 @@ func Shorten(text string, size int) string {
 
 // textSize returns the size of the strings that a coordinator keeps, in bytes.
 func (hb *Heartbeat) textSize() int {
-	n := len(hb.Devices) + len(hb.ErrorCode) + len(hb.Program) + 8*len(hb.BadDevices)
+	n := len(hb.Devices) + len(hb.ErrorCode) + len(hb.Program) + 8*(len(hb.BadDevices)+len(hb.Working))
 	texts := []string{
 		string(hb.Job), string(hb.ID), hb.Submission, hb.Name, hb.Addr, hb.Host, hb.Digest, hb.Fingerprint, hb.Identity,
 		hb.State, hb.Activity, hb.Error, hb.StoreError, hb.Kind,
@@ -165,17 +166,18 @@ type HeartbeatReply struct {
 // a node compiles the model from Spec while the data is still being tokenized. Nodes get DataHash
 // only when the leader has checked the job's checkpoints.
 type JobInfo struct {
-	ID         job.ID          `json:"id"`
-	Submission string          `json:"submission,omitempty"` // the leader sets it: a job that is resumed has a new one, and new nodes
-	Spec       json.RawMessage `json:"spec,omitempty"`       // job.Spec
-	Identity   string          `json:"identity,omitempty"`
-	DataHash   string          `json:"data_hash,omitempty"`
-	Steps      uint64          `json:"steps,omitempty"` // the job's total steps
-	Store      string          `json:"store,omitempty"` // address of the object store
-	Model      string          `json:"model,omitempty"` // hash of the base model in the store; "": use the directory that Spec names
-	BaseHash   string          `json:"base_hash,omitempty"`
-	Generation uint64          `json:"generation,omitempty"`
-	LeftOut    []int           `json:"left_out,omitempty"` // for a node: its devices that must not be used
+	ID          job.ID          `json:"id"`
+	Submission  string          `json:"submission,omitempty"` // the leader sets it: a job that is resumed has a new one, and new nodes
+	Spec        json.RawMessage `json:"spec,omitempty"`       // job.Spec
+	Identity    string          `json:"identity,omitempty"`
+	DataHash    string          `json:"data_hash,omitempty"`
+	Steps       uint64          `json:"steps,omitempty"` // the job's total steps
+	Store       string          `json:"store,omitempty"` // address of the object store
+	Model       string          `json:"model,omitempty"` // hash of the base model in the store; "": use the directory that Spec names
+	BaseHash    string          `json:"base_hash,omitempty"`
+	Generation  uint64          `json:"generation,omitempty"`
+	Fingerprint string          `json:"fingerprint,omitempty"` // for a node: that of the job's backend, once it is known
+	LeftOut     []int           `json:"left_out,omitempty"`    // for a node: its devices that must not be used
 
 	// The coordinators need these; they do not tell the nodes.
 	Params json.RawMessage `json:"params,omitempty"` // []checkpoint.Param: the trainable parameters in flat order

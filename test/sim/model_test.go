@@ -60,7 +60,7 @@ func partsOf(spec job.Spec) []int {
 
 func (m *toy) Weights() []float32                 { return make([]float32, size) }
 func (m *toy) ReadBack(string) ([]float32, error) { return slices.Clone(m.w), nil }
-func (m *toy) Devices() (int, int)                { return m.node.machine.devices, 0 }
+func (m *toy) Devices() ([]int, int)              { return make([]int, m.node.machine.devices), 0 }
 func (m *toy) Faulty() []int                      { return nil }
 func (m *toy) Close()                             {}
 

@@ -278,6 +278,31 @@ func TestEmergencyCheckpointOfAWrongDeviceIsDiscarded(t *testing.T) {
 	})
 }
 
+// A device goes wrong, and the job is stopped before the next checkpoint.
+func TestStoppedJobIsTestedBeforeItIsResumed(t *testing.T) {
+	for _, stop := range []func(*world){func(w *world) { w.cancel("a"); w.awaitEnd("a", time.Minute) }, (*world).noticeAll} {
+		scenario(t, usual, func(w *world) {
+			w.judge.expectWrongSteps()
+			w.judge.expectWrongCheckpoint()
+			w.train(inParts, 2, "save_steps: 10\n", 12)[1].wrong.Store(true)
+			w.awaitStep(14)
+			stop(w)
+			w.addMachine()
+			w.judge.forgetExcuses()
+			w.mustSubmit("a", inParts, "")
+			w.awaitEnd("a", time.Hour)
+			w.checkResult("a", inParts)
+		})
+	}
+}
+
+func (w *world) noticeAll() {
+	for _, m := range w.liveMachines() {
+		m.notice(30 * time.Second)
+	}
+	sleep(w.ctx, 30*time.Second)
+}
+
 // Under carillon train the job goes back, and then ends with an error that names the node.
 func TestWrongDeviceEndsALocalJob(t *testing.T) {
 	scenario(t, usual, func(w *world) {

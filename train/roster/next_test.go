@@ -180,7 +180,7 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 		},
 		{
 			"a new leader without a heartbeat from a member", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("c", 4, 8)}, nil, Forced,
-			"a c", "b is lost (it never sent a heartbeat)",
+			"a c", "b is lost (it no longer takes part)",
 		},
 		// docs/internals/protocol.md#v1-a-failed-sum-gets-a-new-roster
 		{

@@ -57,7 +57,7 @@ func (v *view) sortMembers() {
 	v.alive = make([]Heartbeat, 0, len(v.members))
 	for _, m := range v.members {
 		v.isMember[m.ID] = true
-		b, why := v.byID[m.ID], "it never sent a heartbeat"
+		b, why := v.byID[m.ID], "it no longer takes part"
 		if b != nil {
 			why = cmp.Or(v.lostReason(*b), v.suspectReason(*b, suspectedBy[m.ID]))
 		}

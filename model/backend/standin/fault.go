@@ -8,7 +8,6 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/gomlx/compute"
@@ -74,7 +73,8 @@ func fail(compute.Backend, execution) ([]compute.Buffer, error) {
 func hang(compute.Backend, execution) ([]compute.Buffer, error) { select {} }
 
 func abort(compute.Backend, execution) ([]compute.Buffer, error) {
-	return nil, syscall.Kill(syscall.Getpid(), syscall.SIGKILL)
+	go panic("the stand-in aborts, as requested") // no caller can recover from it
+	select {}
 }
 
 func crawl(_ compute.Backend, execute execution) ([]compute.Buffer, error) {
