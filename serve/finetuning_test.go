@@ -213,7 +213,7 @@ func TestFiles(t *testing.T) {
 // A new key of recipes that takes any text may name a file. Then jobs.checkReach must refuse it; else it belongs into this list.
 func TestNoKeyNamesAPath(t *testing.T) {
 	t.Parallel()
-	const areNoPaths = "split_by baseline balance_by source_prefix init_sha256 metric_for_best_model"
+	const areNoPaths = "split_by baseline balance_by source_prefix init_sha256 metric_for_best_model device_kind"
 	s := start(t, newBase(t))
 	file := s.uploaded(answers)
 	for field := range reflect.TypeFor[job.Spec]().Fields() {
