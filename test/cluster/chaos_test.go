@@ -306,7 +306,9 @@ func (c *chaos) strike() {
 
 func (c *chaos) begin(f fault, machines []string) {
 	wasted := c.wasted[f.name]
-	a := activeFault{f, machines, time.Now().Add(c.between(time.Second, 12*time.Second)), f.begin(c, machines)}
+	lasts := c.between(time.Second, 12*time.Second)
+	end := f.begin(c, machines)
+	a := activeFault{f, machines, time.Now().Add(lasts), end}
 	if c.wasted[f.name] == wasted {
 		c.struck[f.name]++
 	}
