@@ -14,7 +14,7 @@ func (t *Trainer) upload() error {
 	if t.onDevice == t.state.Digest { // also if the state is empty
 		return nil
 	}
-	w, err := t.cfg.Model.Upload(t.state.W)
+	w, err := t.computer.model.Upload(t.state.W)
 	if err != nil {
 		return fatal(modelError(fmt.Errorf("copy the parameters of step %d to the device: %w", t.state.Step, err)))
 	}
@@ -25,7 +25,7 @@ func (t *Trainer) upload() error {
 		return nil
 	}
 	p := t.cfg.Params[int(t.state.Step/readBackEvery)%len(t.cfg.Params)]
-	onDevice, err := t.cfg.Model.ReadBack(p.Name)
+	onDevice, err := t.computer.model.ReadBack(p.Name)
 	if err != nil {
 		return fatal(modelError(fmt.Errorf("read %s back from the device: %w", p.Name, err)))
 	}

@@ -18,12 +18,12 @@ func (t *Trainer) evaluate(ctx context.Context, mesh Mesh, lanes []int) error {
 		return nil
 	}
 	t.noteWork(t.state.Step)
-	counters, err := t.evaluateLanes(ctx, lanes)
+	counters, err := t.computer.evaluateLanes(ctx, lanes)
 	if err != nil {
 		return err
 	}
 	if t.cfg.Spec.EvaluatesTrainingLoss() {
-		if err := t.addTrainingLoss(ctx, &counters, lanes); err != nil {
+		if err := t.computer.addTrainingLoss(ctx, &counters, lanes); err != nil {
 			return err
 		}
 	}
@@ -41,23 +41,23 @@ func (t *Trainer) evaluate(ctx context.Context, mesh Mesh, lanes []int) error {
 }
 
 // evaluateLanes adds up the losses of the lanes' evaluation batches. Counters are integers, so the order does not matter.
-func (t *Trainer) evaluateLanes(ctx context.Context, lanes []int) (counters allreduce.Counters, err error) {
+func (c *computer) evaluateLanes(ctx context.Context, lanes []int) (counters allreduce.Counters, err error) {
 	var batches []int
 	for _, lane := range lanes {
-		for i := lane; i < t.cfg.Data.EvalBatches(t.cfg.Sampler); i += t.cfg.Spec.Lanes {
+		for i := lane; i < c.data.EvalBatches(c.sampler); i += c.lanes {
 			batches = append(batches, i)
 		}
 	}
-	defer t.activity.Begin("evaluating", 0, int64(len(batches)))()
+	defer c.activity.Begin("evaluating", 0, int64(len(batches)))()
 	var mu sync.Mutex // guards counters
-	err = t.concurrently(ctx, len(batches), func(i int) error {
+	err = c.concurrently(ctx, len(batches), func(i int) error {
 		var b shard.Batch
-		t.cfg.Data.EvalBatch(&b, t.cfg.Sampler, batches[i])
-		loss, err := t.cfg.Model.Loss(&b)
+		c.data.EvalBatch(&b, c.sampler, batches[i])
+		loss, err := c.model.Loss(&b)
 		if err != nil {
 			return fmt.Errorf("evaluation batch %d: %w", batches[i], err)
 		}
-		t.activity.Add(1)
+		c.activity.Add(1)
 		mu.Lock()
 		defer mu.Unlock()
 		(&laneGradient{loss: loss, tokens: b.Predicted(), examples: int64(b.Real)}).addTo(&counters)
@@ -67,17 +67,17 @@ func (t *Trainer) evaluateLanes(ctx context.Context, lanes []int) (counters allr
 }
 
 // addTrainingLoss adds the losses of the lanes' batches of the first step.
-func (t *Trainer) addTrainingLoss(ctx context.Context, counters *allreduce.Counters, lanes []int) error {
-	defer t.activity.Begin("evaluating", 0, int64(len(lanes)))()
+func (c *computer) addTrainingLoss(ctx context.Context, counters *allreduce.Counters, lanes []int) error {
+	defer c.activity.Begin("evaluating", 0, int64(len(lanes)))()
 	var mu sync.Mutex // guards counters
-	return t.concurrently(ctx, len(lanes), func(i int) error {
-		defer t.activity.Add(1)
+	return c.concurrently(ctx, len(lanes), func(i int) error {
+		defer c.activity.Add(1)
 		var b shard.Batch
-		t.cfg.Data.Batch(&b, t.cfg.Sampler, 0, lanes[i])
+		c.data.Batch(&b, c.sampler, 0, lanes[i])
 		if b.Real == 0 {
 			return nil
 		}
-		loss, err := t.cfg.Model.Loss(&b)
+		loss, err := c.model.Loss(&b)
 		if err != nil {
 			return fmt.Errorf("training loss of lane %d: %w", lanes[i], err)
 		}

@@ -1,14 +1,9 @@
 package train
 
 import (
-	"context"
-	"fmt"
 	"slices"
 
 	"carillon/allreduce"
-	"carillon/internal/parallel"
-	"carillon/job"
-	"carillon/shard"
 )
 
 // laneGradient is what one lane contributes to a step.
@@ -29,106 +24,6 @@ type laneCache struct {
 	step      uint64
 	gradients map[int]*laneGradient // by lane
 	free      []*allreduce.Gradient // memory for further gradients
-}
-
-// gradients computes a part of the lanes' gradients, and their counters. Lanes without examples
-// are left out. It stops when ctx ends, because then this step's sum has failed.
-func (t *Trainer) gradients(
-	ctx context.Context, step uint64, lanes []int, part int,
-) (out []*laneGradient, counters allreduce.Counters, err error) {
-	all := t.lanes.keepOnly(step, lanes)
-	if err := t.concurrently(ctx, len(all), func(i int) error { return t.gradient(all[i], step, part) }); err != nil {
-		return nil, counters, err
-	}
-	for _, l := range all {
-		if l.examples > 0 {
-			out = append(out, l)
-			l.addTo(&counters)
-		}
-	}
-	return out, counters, nil
-}
-
-// concurrently calls compute for 0 to n-1, as many at a time as the model wants. Its errors are the model's. No more
-// calls begin after one, or when ctx has ended.
-func (t *Trainer) concurrently(ctx context.Context, n int, compute func(i int) error) error {
-	return parallel.Each(n, t.cfg.Model.Concurrency(), func(i int) error {
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		defer t.work.Add(1)
-		return modelError(compute(i))
-	})
-}
-
-// gradient computes a part of a lane's gradient, unless the lane has it already.
-func (t *Trainer) gradient(l *laneGradient, step uint64, part int) error {
-	err := t.forward(l, step)
-	if err == nil && l.backward != nil {
-		err = t.nextPart(l, part)
-	}
-	if err == nil && part == 0 {
-		err = l.close()
-	}
-	if err != nil {
-		_ = l.close() // another device may compute it again
-		l.started = false
-		return fmt.Errorf("gradient of lane %d: %w", l.lane, err)
-	}
-	return nil
-}
-
-// nextPart continues a lane's backward pass.
-func (t *Trainer) nextPart(l *laneGradient, part int) (err error) {
-	if r := t.cfg.Rounder; r != nil {
-		l.onDevice, l.loss, err = r.Keep(l.backward)
-		return err
-	}
-	l.grad.Reset(t.updater.partSize(part), t.updater.largestPart())
-	l.loss, err = l.backward.Next(l.grad.Add)
-	return err
-}
-
-// prepare computes the gradients of some more lanes for the next step, while other members catch up. It
-// reports whether there were any. Of a gradient in parts, it runs only the forward pass.
-func (t *Trainer) prepare(ctx context.Context, lanes []int) (more bool, err error) {
-	if t.finished() {
-		return false, nil
-	}
-	step := t.state.Step
-	waiting := slices.DeleteFunc(t.lanes.keepOnly(step, lanes), func(l *laneGradient) bool { return l.started })
-	if len(waiting) == 0 {
-		return false, nil
-	}
-	if err := t.upload(); err != nil {
-		return false, err
-	}
-	return true, t.concurrently(ctx, min(len(waiting), t.cfg.Model.Concurrency()), func(i int) error {
-		if t.updater.parts() == 1 {
-			return t.gradient(waiting[i], step, 0)
-		}
-		return t.forward(waiting[i], step)
-	})
-}
-
-// forward runs a lane's batch, if it has examples and has not run yet.
-func (t *Trainer) forward(l *laneGradient, step uint64) error {
-	if l.started {
-		return nil
-	}
-	var batch shard.Batch
-	t.cfg.Data.Batch(&batch, t.cfg.Sampler, step, l.lane)
-	l.examples, l.tokens = int64(batch.Real), batch.Predicted()
-	l.padded = batch.Rows * rowLength(&batch)
-	if l.examples > 0 {
-		backward, err := t.cfg.Model.Start(&batch, job.NewRandomKey(t.cfg.Spec.Seed, job.ForDropout, step, uint64(l.lane)))
-		if err != nil {
-			return err
-		}
-		l.backward = backward
-	}
-	l.started = true
-	return nil
 }
 
 // close ends the backward pass, if it has not ended.
@@ -158,24 +53,6 @@ func maxExponents(dst []byte, lanes []*laneGradient) {
 			l.grad.MaxExponents(dst)
 		}
 	}
-}
-
-// sumLanes rounds a part of the lanes' gradients, and adds them up.
-func (t *Trainer) sumLanes(sum []int32, exps []byte, lanes []*laneGradient, part int) error {
-	var onHost []allreduce.Lane
-	var onDevice []DeviceGradient
-	var noise []job.RandomKey
-	for i, l := range lanes {
-		noise = append(noise, job.NewRandomKey(t.cfg.Spec.Seed, job.ForRounding, t.state.Step, uint64(l.lane), uint64(part)))
-		onHost = append(onHost, l.grad.Lane(noise[i]))
-		onDevice = append(onDevice, l.onDevice)
-		l.onDevice = nil
-	}
-	if r := t.cfg.Rounder; r != nil {
-		return modelError(r.SumLanes(t.updater.quantizer, sum, exps, onDevice, noise))
-	}
-	t.updater.quantizer.SumLanes(sum, exps, onHost...)
-	return nil
 }
 
 func (l *laneGradient) addTo(counters *allreduce.Counters) {
@@ -214,10 +91,6 @@ func (c *laneCache) evict(lane int) {
 	c.free = append(c.free, l.grad)
 	delete(c.gradients, lane)
 }
-
-// reusesLanes reports whether a lane's gradient outlasts a failed sum. It does not if only a part of it is here, or if
-// the device may have added it up.
-func (t *Trainer) reusesLanes() bool { return t.updater.parts() == 1 && t.cfg.Rounder == nil }
 
 // endStep removes what cannot be used again if the step's sum has failed: gradients that are not reusable, and passes
 // that have not ended.

@@ -52,7 +52,7 @@ func (t *Trainer) SetOrders(o Orders) {
 		return
 	}
 	t.orders.last = o
-	t.watchdog.Expect(o.StepTime)
+	t.computer.watchdog.Expect(o.StepTime)
 	t.orders.stop = t.orders.stop || o.Stop
 	t.orders.saveFrom = max(t.orders.saveFrom, o.SaveFrom)
 	t.orders.testThrough = o.TestThrough

@@ -42,11 +42,11 @@ type stopwatch struct {
 }
 
 // timedGradients is gradients, with a stopwatch.
-func (t *Trainer) timedGradients(
+func (c *computer) timedGradients(
 	ctx context.Context, w *stopwatch, step uint64, lanes []int, part int,
 ) (out []*laneGradient, counters allreduce.Counters, err error) {
 	began := time.Now()
-	out, counters, err = t.gradients(ctx, step, lanes, part)
+	out, counters, err = c.gradients(ctx, step, lanes, part)
 	*w = stopwatch{step: step, took: w.took + time.Since(began), lanes: len(out)}
 	for _, l := range out {
 		w.tokens += l.padded
@@ -119,12 +119,12 @@ func (t *Trainer) measureSpare(ctx context.Context) error {
 	if !tooSlow {
 		return nil
 	}
-	defer t.lanes.endStep(false)
+	defer t.computer.dropLanes()
 	var w stopwatch
 	member := t.meter.member
-	member.Lanes = member.Lanes[:min(len(member.Lanes), t.cfg.Model.Concurrency())] // a roster may need this node at any time
+	member.Lanes = member.Lanes[:min(len(member.Lanes), t.computer.model.Concurrency())] // a roster may need this node at any time
 	for part := t.updater.parts() - 1; part >= 0; part-- {
-		lanes, _, err := t.timedGradients(ctx, &w, t.meter.step, member.Lanes, part)
+		lanes, _, err := t.computer.timedGradients(ctx, &w, t.meter.step, member.Lanes, part)
 		if isFatal(err) {
 			return err
 		}

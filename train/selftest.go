@@ -46,10 +46,10 @@ func (t *Trainer) testIfDue() error {
 
 // test runs the test batch on each device. Its errors are fatal.
 func (t *Trainer) test() error {
-	t.lanes.endStep(false) // the test needs their memory
+	t.computer.dropLanes() // the test needs their memory
 	err := ErrDeviceLost
 	for errors.Is(err, ErrDeviceLost) {
-		err = t.watchdog.Run(0, t.cfg.Test)
+		err = t.computer.watchdog.Run(0, t.cfg.Test)
 	}
 	if err != nil {
 		return modelError(fmt.Errorf("test batch: %w", err))

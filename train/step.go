@@ -27,9 +27,9 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directi
 	done := t.state.Step // steps done so far; random numbers use it, too
 	u, self := t.updater, r.Members[mesh.Rank()]
 	var watch stopwatch
-	prepared := t.lanes.hasStarted(done)
+	prepared := t.computer.cache.hasStarted(done)
 	t.noteWork(done + 1)
-	defer t.lanes.endStep(t.reusesLanes())
+	defer t.computer.endStep()
 	total := u.newSum(done+1, u.reserve(t.server.sumMemory(done+1, mesh.Size() == 1)))
 
 	// Points 1 to 4 are repeated for each part of a large model, so that only one part of its gradient is in memory.
@@ -39,7 +39,7 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directi
 	defer summing.stop()
 	for part := u.parts() - 1; part >= 0; part-- {
 		// 1. Compute the gradient of each of this node's lanes, [size of the part]float32, a lane on each core or device.
-		lanes, counters, err := t.timedGradients(ctx, &watch, done, self.Lanes, part)
+		lanes, counters, err := t.computer.timedGradients(ctx, &watch, done, self.Lanes, part)
 		sumStart := time.Now()
 		if err := summing.wait(err); err != nil {
 			return Directive{}, err
@@ -56,7 +56,7 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directi
 		}
 
 		// 3. Round each lane to integers, on the scale that these exponents set, and add them up.
-		if err := t.sumLanes(sum, exps, lanes, part); err != nil {
+		if err := t.computer.sumLanes(sum, exps, lanes, done, part); err != nil {
 			return Directive{}, err
 		}
 
@@ -89,7 +89,7 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directi
 		t.notePace(self, watch)
 	}
 	if watch.lanes > 0 {
-		t.watchdog.Calibrate()
+		t.computer.watchdog.Calibrate()
 	}
 	return directive, t.upload()
 }

@@ -27,7 +27,7 @@ func (t *Trainer) withState(use func() error) error {
 // changeState calls change when the state may change: passes that prepare has begun are ended,
 // and the Saver no longer reads it.
 func (t *Trainer) changeState(change func() error) error {
-	t.lanes.endStep(t.reusesLanes())
+	t.computer.endStep()
 	return t.withState(func() error {
 		t.cfg.Saver.Release(func() { t.work.Add(1) })
 		if t.mustStop() { // the Saver may just have stored this state, which is then the last one

@@ -75,6 +75,17 @@ func (t *Trainer) synchronize(ctx context.Context, r roster.Roster) error {
 	}
 }
 
+// prepare computes some more lanes of the next step, while other members catch up. It reports whether there were any.
+func (t *Trainer) prepare(ctx context.Context, lanes []int) (more bool, err error) {
+	if t.finished() {
+		return false, nil
+	}
+	if err := t.upload(); err != nil {
+		return false, err
+	}
+	return t.computer.prepare(ctx, t.state.Step, lanes)
+}
+
 // getState gets a newer state from the members or from the store, if next says so.
 func (t *Trainer) getState(ctx context.Context, r roster.Roster, next syncAction, others []Hello) error {
 	switch next {

@@ -8,8 +8,9 @@
 // and those that are behind catch up. When all have the same step and digest, they train,
 // until the job ends or another roster follows.
 //
-// An updater applies sums to a state. A stateServer gives sums and slices of the state to other
-// nodes, and a fetcher gets them from there. None of the three knows the Trainer.
+// A computer runs batches on the devices, and an updater applies sums to a state.
+// A stateServer gives sums and slices of the state to other nodes, and a fetcher gets them from
+// there. None of the four knows the Trainer.
 //
 // # Failure
 //
@@ -47,7 +48,6 @@ import (
 	"carillon/job"
 	"carillon/shard"
 	"carillon/train/roster"
-	"carillon/train/watchdog"
 )
 
 // Mesh connects this node with the other members of one roster.
@@ -157,14 +157,13 @@ type Limits struct {
 type Trainer struct {
 	cfg       Config
 	algorithm allreduce.Algorithm
-	lanes     laneCache
+	computer  *computer
 	updater   *updater
 	fetcher   *fetcher
 	server    *stateServer
 	stateLock chan struct{} // full while the state changes, or is given to the Saver
 	onDevice  [32]byte      // digest of the state whose parameters the device has
 	work      atomic.Uint64 // rises with each piece of data that comes, and each lane: the others wait as long as it does
-	watchdog  *watchdog.Watchdog
 	meter     paceMeter
 	activity  Activity
 	news      atomic.Uint64 // counts the progress of this node and of others
@@ -199,7 +198,7 @@ func New(cfg Config) (*Trainer, error) {
 		changed:   make(chan struct{}),
 		hellos:    map[job.NodeID]Hello{},
 	}
-	t.watchDevices()
+	t.computer = newComputer(cfg, u, &t.work, &t.activity)
 	t.fetcher = &fetcher{
 		links: cfg.Links, updater: u, work: &t.work, activity: &t.activity, sliceSize: cmp.Or(cfg.Limits.SliceSize, maxSlice),
 	}
@@ -215,15 +214,6 @@ func New(cfg Config) (*Trainer, error) {
 	cfg.Links.Handle(verbState, t.server.answerState)
 	cfg.Links.Handle(verbPing, t.answerPing)
 	return t, nil
-}
-
-// watchDevices puts the Model under a watchdog. A call within its limit counts as progress, so the others wait for it.
-func (t *Trainer) watchDevices() {
-	t.watchdog = &watchdog.Watchdog{Compiling: t.cfg.Compiling, Waiting: func() { t.work.Add(1) }}
-	t.cfg.Model = watchedModel{t.cfg.Model, t.watchdog}
-	if t.cfg.Rounder != nil {
-		t.cfg.Rounder = watchedRounder{t.cfg.Rounder, t.watchdog}
-	}
 }
 
 // Run trains on one roster after another. It returns nil when the job's last step is saved, or

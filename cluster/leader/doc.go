@@ -1,6 +1,6 @@
 // Package leader runs a cluster's jobs: it receives the nodes' heartbeats, decides, and moves HEAD. It knows
 // neither raft nor NATS, so package coordinator runs it on real ones, and test/sim in memory.
-// Its decisions are in decide.go, as pure functions. More rules are elsewhere: who trains next in
+// Its decisions are pure functions, which decide.go lists. More rules are elsewhere: who trains next in
 // roster, what was agreed on in ledger, and in which order a checkpoint is written in checkpoint.
 //
 // # How
