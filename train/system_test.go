@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"math"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"testing"
@@ -170,6 +171,11 @@ func (s *system) start(name string, change ...func(*Config)) *member {
 	})
 	go func() {
 		defer close(m.done)
+		defer func() {
+			if p := recover(); p != nil { // so that it fails only this test
+				s.t.Errorf("%s panics: %v\n%s", name, p, debug.Stack())
+			}
+		}()
 		m.err = m.trainer.Run(ctx) // its connections stay, so that the others' last sums end undisturbed
 	}()
 	return m

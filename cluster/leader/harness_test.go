@@ -57,11 +57,16 @@ func newLeader(a *alone, dir string) *Leader {
 // runLeader runs an elected leader until the test ends. Call it in a bubble.
 func runLeader(t *testing.T) (*Leader, *alone) {
 	a := &alone{}
-	l, done := newLeader(a, t.TempDir()), make(chan struct{})
+	l := newLeader(a, t.TempDir())
+	runUntilCleanup(t, l)
+	return l, a
+}
+
+func runUntilCleanup(t *testing.T, l *Leader) {
+	done := make(chan struct{})
 	go func() { defer close(done); l.Run(t.Context()) }()
 	t.Cleanup(func() { <-done; l.Wait() })
 	synctest.Wait()
-	return l, a
 }
 
 // submission returns a job of 20 steps for one node, with 10 parameters.

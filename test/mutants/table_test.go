@@ -17,7 +17,7 @@ var mutants = []mutant{
 	{"v4-publish-only-applied-rosters", "a roster is published before raft has applied it", "cluster/leader/leader.go",
 		"\td.entry.Generation = ",
 		"\tif d.entry.Roster != nil {\n\t\t_ = l.cfg.Hub.PublishRoster(j.ID, *d.entry.Roster)\n\t}\n\td.entry.Generation = ",
-		[]string{lives}},
+		[]string{"cluster/leader TestRejectedRosterIsNotPublished"}},
 	{"v4-publish-only-applied-rosters", "a roster that was decided on an older one is applied", "cluster/ledger/state.go",
 		"case r.Number != want || r.Base != j.Roster.Number && !replaces:", "case false && replaces:",
 		[]string{"cluster/ledger TestEntryThatFitsIsAppliedAndAnotherIsVoid"}},
