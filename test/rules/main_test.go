@@ -28,6 +28,7 @@ func must[T any](x T, err error) T {
 // repositoryFiles returns the paths of all files outside test data and ignored folders. Because it opens every folder,
 // go test notices a new file, and does not use a cached result.
 var repositoryFiles = sync.OnceValue(func() (paths []string) {
+	must(0, os.Chdir(must(os.Getwd()))) // go test has not seen the change in TestMain, and would watch the wrong files
 	must(0, filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
