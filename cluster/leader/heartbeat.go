@@ -187,7 +187,7 @@ func (v *view) isReleased(n *nodeState) bool {
 		return !v.holdsUnsavedState(n) && !v.mayHaveCorrupted(&hb)
 	case !hb.Leaving || v.job.Roster.Has(hb.ID):
 		return false
-	case !v.job.HasTrained(hb.ID):
+	case !v.job.HasTrained(hb.ID), hb.Step <= v.memory.savedStep && !slices.ContainsFunc(v.members(), v.trains):
 		return true
 	}
 	return v.job.Stop == nil && !v.allLeave() && roster.Released(hb.ID, v.job.Roster, v.rosterHeartbeats(v.nodes))

@@ -138,7 +138,10 @@ func (j *judge) checkEnd(ended *ledger.Job) {
 	if r == nil || ended.Fingerprint.Hash != usualBackend || ended.Mixed {
 		return
 	}
-	got := j.committed[state{ended.ID, ended.Info.Identity, end.Step}]
+	got, ok := j.committed[state{ended.ID, ended.Info.Identity, end.Step}]
+	if !ok { // a user has moved HEAD to it, just before the leader did
+		got = j.w.bucket.latest(ended.ID)
+	}
 	if want := resultOf(r.last); !reflect.DeepEqual(resultOf(got), want) {
 		j.w.errorf("job %s has ended at step %d with %+v, expected %+v", ended.ID, end.Step, resultOf(got), want)
 	}

@@ -53,6 +53,17 @@ func TestLeaverGoesWithoutLosingAStep(t *testing.T) {
 	})
 }
 
+// The member that was to take over is dead. The leaver has nothing to save, so it does not wait for another one.
+func TestLeaverIsReleasedWhenNoMemberIsLeft(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		m := w.train(long, 2, "save_steps: 1\n", 3)
+		w.slowDown()
+		m[0].losePower()
+		w.drain(m[1])
+		w.until("it has left", time.Minute, m[1].hasLeft)
+	})
+}
+
 // A joiner dies at any moment of its planned roster, while the members hear of the next plan at
 // different times (docs/internals/protocol.md#v10-replace-a-plan-that-cannot-begin). If none has switched yet,
 // no sum fails.
