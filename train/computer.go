@@ -31,7 +31,8 @@ type computer struct {
 func newComputer(cfg Config, u *updater, work *atomic.Uint64, activity *Activity) *computer {
 	dog := &watchdog.Watchdog{Compiling: cfg.Compiling, Waiting: func() { work.Add(1) }}
 	c := &computer{
-		model: watchedModel{cfg.Model, dog}, watchdog: dog, data: cfg.Data, sampler: cfg.Sampler, seed: cfg.Spec.Seed, lanes: cfg.Spec.Lanes,
+		model: watchedModel{cfg.Model, dog}, watchdog: dog, data: cfg.Data, sampler: cfg.Sampler,
+		seed: cfg.Spec.Seed, lanes: cfg.Spec.Lanes,
 		updater: u, work: work, activity: activity,
 	}
 	if cfg.Rounder != nil {
