@@ -29,8 +29,11 @@ func (t *Trainer) saveFirst(ctx context.Context, mesh Mesh, r roster.Roster) err
 	if err := t.betweenSteps(ctx, mesh, r); err != nil {
 		return err
 	}
-	if err := t.withState(func() error { return t.saveUnsaved(mesh.Rank(), mesh.Size()) }); err != nil || r.Waits {
+	if err := t.withState(func() error { return t.saveUnsaved(mesh.Rank(), mesh.Size()) }); err != nil {
 		return err
+	}
+	if _, needed := t.saveDue(); needed || r.Waits { // no step follows until it is committed, so it must stay on offer
+		return nil
 	}
 	return t.changeState(func() error { return nil })
 }

@@ -184,6 +184,23 @@ func TestRosterThatLosesHalfSaves(t *testing.T) {
 	})
 }
 
+// A halved roster begins with a checkpoint that the job waits for, of a state that is stored in place. No leader hears of it
+// until the upload has ended.
+func TestHalvedRosterKeepsOfferingANeededCheckpoint(t *testing.T) {
+	s := usual
+	s.large = true
+	scenario(t, s, func(w *world) {
+		m := w.train(best, 2, "", 8)
+		m[1].node().kill()
+		m[1].losePower()
+		w.until("it is alone", 5*time.Second, func() bool { return len(w.rosters()) == 2 && w.isMember(m[0]) })
+		for _, c := range w.cluster.list() {
+			w.after(20*time.Second, c.Pause())
+		}
+		w.awaitEnd("a", 2*time.Minute)
+	})
+}
+
 func TestJobWaitsBelowMinNodes(t *testing.T) {
 	for name, lose := range map[string]func(*machine){
 		"notice": func(m *machine) { m.notice(30 * time.Second) }, "power": (*machine).losePower,

@@ -139,7 +139,7 @@ func (j *judge) checkEnd(ended *ledger.Job) {
 		return
 	}
 	got, ok := j.committed[state{ended.ID, ended.Info.Identity, end.Step}]
-	if !ok { // a user has moved HEAD to it, just before the leader did
+	if !ok || got.EvalDue { // a user has moved HEAD to it, just before the leader did
 		got = j.w.bucket.latest(ended.ID)
 	}
 	if want := resultOf(r.last); !reflect.DeepEqual(resultOf(got), want) {
