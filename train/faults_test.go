@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"carillon/allreduce"
@@ -95,6 +96,7 @@ func TestFetchedStateProvesItself(t *testing.T) {
 	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		m := s.startAll(2)
+		synctest.Wait() // until they have uploaded their parameters
 		m[0].trainer.state.V[7] = 1
 		into := m[1].trainer.state.Empty()
 		if _, _, err := m[1].trainer.fetcher.fetchState(context.Background(), s.roster(roster.Forced, m[0]).Members, into); err == nil {
