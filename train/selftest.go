@@ -27,16 +27,17 @@ func (t *Trainer) noteWork(step uint64) {
 	t.locked(func() { t.untested = min(cmp.Or(t.untested, step), step) })
 }
 
-// testDue reports whether a checkpoint waits for this node's test, or this node no longer trains. t.mu is held.
+// testDue reports whether a checkpoint waits for this node's test, or this node no longer trains. After the order to stop,
+// saving comes first: see testAfterStop. t.mu is held.
 func (t *Trainer) testDue() bool {
 	awaited := t.untested <= max(t.orders.testThrough, t.orders.savedLocally)
-	return t.untested > 0 && (awaited || !t.rosters.current.Has(t.cfg.Self))
+	return t.untested > 0 && !t.orders.stop && (awaited || !t.rosters.current.Has(t.cfg.Self))
 }
 
 // testIfDue runs the test batch if that is due. Its errors are fatal.
 func (t *Trainer) testIfDue() error {
 	t.mu.Lock()
-	due := t.testDue() && !t.orders.stop
+	due := t.testDue()
 	t.mu.Unlock()
 	if !due {
 		return nil
@@ -77,7 +78,7 @@ func (t *Trainer) idle(ctx context.Context, ready func() bool) error {
 		isReady := false
 		err := t.await(ctx, func() bool {
 			isReady = ready()
-			return isReady || t.testDue() && !t.orders.stop
+			return isReady || t.testDue()
 		})
 		if err != nil || isReady {
 			return err

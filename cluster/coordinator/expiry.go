@@ -24,8 +24,8 @@ func (c *Coordinator) expiryWarnings(now time.Time) (out []string) {
 	return out
 }
 
-// RegisterExpiry adds the expiry of every coordinator's certificate, as far as c knows it.
-func (g *Gauges) RegisterExpiry(c *Coordinator) {
+// registerExpiry adds the expiry of every coordinator's certificate, as far as c knows it.
+func (g *Gauges) registerExpiry(c *Coordinator) {
 	desc := prometheus.NewDesc("carillon_certificate_expiry_timestamp_seconds",
 		"When a coordinator's certificate expires, in Unix time.", []string{"coordinator"}, nil)
 	g.registry.MustRegister(prometheus.CollectorFunc(func(metrics chan<- prometheus.Metric) {

@@ -41,7 +41,7 @@ func TestEveryCoordinatorsCertificateIsReported(t *testing.T) {
 		t.Errorf("errors: %q", errs)
 	}
 	g := NewGauges()
-	g.RegisterExpiry(c.members[all.Leader].coordinator())
+	g.registerExpiry(c.members[all.Leader].coordinator())
 	metrics := httptest.NewRecorder()
 	promhttp.HandlerFor(g.registry, promhttp.HandlerOpts{}).ServeHTTP(metrics, httptest.NewRequest("GET", "/metrics", nil))
 	for i, name := range names(all.Coordinators) {

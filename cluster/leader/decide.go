@@ -79,7 +79,7 @@ var rules = []func(*view) decision{
 	setFingerprint,
 	fireDrill,
 	awaitIntactCheckpoint,
-	awaitFailedNodesSave,
+	awaitEmergencyCheckpoint,
 	changeRoster,
 }
 

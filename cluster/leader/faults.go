@@ -45,9 +45,9 @@ func awaitRollback(v *view) decision {
 	return decision{nil, fmt.Sprintf("%s computes wrong results: going back before step %d", n.heartbeat.Name, n.heartbeat.Untested)}
 }
 
-// mayCommit reports whether the checkpoint of a step may be committed, as far as the members' test batches go
+// isTestedOrExempt reports whether the members have passed their tests for a step, or its checkpoint is an emergency one
 // (docs/internals/protocol.md#a-checkpoint-waits-for-the-test-batch).
-func (v *view) mayCommit(step uint64) bool {
+func (v *view) isTestedOrExempt(step uint64) bool {
 	if v.wrongNode() != nil {
 		return false
 	}
@@ -126,8 +126,8 @@ func (v *view) holdsUnsavedState(failed *nodeState) bool {
 		v.alive(failed) && v.speaksForJob(*hb) && !slices.ContainsFunc(v.nodes, hasIt)
 }
 
-// awaitFailedNodesSave starts no roster from an older checkpoint while a failed node saves its state.
-func awaitFailedNodesSave(v *view) decision { return decision{nil, v.savingFailedNode()} }
+// awaitEmergencyCheckpoint starts no roster from an older checkpoint while a failed node saves its state.
+func awaitEmergencyCheckpoint(v *view) decision { return decision{nil, v.savingFailedNode()} }
 
 // savingFailedNode says which failed node is saving its state, or "".
 func (v *view) savingFailedNode() string {

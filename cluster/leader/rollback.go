@@ -21,7 +21,7 @@ func (w storeWorker) rollBack(ctx context.Context, j *ledger.Job, head checkpoin
 	w.l.locked(func() {
 		w.records.discardAfter = &step
 		if !w.l.cfg.Cluster {
-			w.memory.fault = fmt.Errorf("%w; the job has gone back to step %d: resume it", why, step)
+			w.memory.fault = fmt.Errorf("%w; the job has gone back to step %d: resume it without that device", why, step)
 		}
 	})
 	return w.followHead(ctx, j, why.Error())

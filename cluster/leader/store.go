@@ -106,7 +106,7 @@ func (w storeWorker) completeCheckpoint() *ledger.Checkpoint {
 		return nil
 	}
 	v := w.l.view(time.Now(), w.jobState, j)
-	complete := w.checkpoints.newest(func(p *pendingCheckpoint) bool { return p.isComplete() && v.mayCommit(p.step) })
+	complete := w.checkpoints.newest(func(p *pendingCheckpoint) bool { return p.isComplete() && v.isTestedOrExempt(p.step) })
 	if complete == nil || complete.evaluated && !canCommit(j, w.l.specs.get(j), complete.step) {
 		return nil
 	}

@@ -111,7 +111,6 @@ func (f coordinatorFlags) serve(ctx context.Context, cfg coordinator.Config) (er
 		return err
 	}
 	gauges.Register(c)
-	gauges.RegisterExpiry(c)
 	if err := f.serveMetrics(ctx, gauges); err != nil {
 		return err
 	}

@@ -178,7 +178,7 @@ var mutants = []mutant{
 		"return badMemory(s.Step)", "_ = hash",
 		[]string{"train TestFlippedBitEndsItsNode"}},
 	{"a-checkpoint-waits-for-the-test-batch", "the leader does not wait", "cluster/leader/store.go",
-		" && v.mayCommit(p.step)", " && v != nil",
+		" && v.isTestedOrExempt(p.step)", " && v != nil",
 		[]string{"test/sim TestWrongBitsNeverReachTheResult"}},
 	{"a-checkpoint-waits-for-the-test-batch", "an emergency checkpoint waits", "cluster/leader/faults.go",
 		"from > v.memory.savedStep && ", "false && ",

@@ -78,7 +78,7 @@ type Policy struct {
 //     members and has their state, so that nobody waits for it (see Followers).
 //  7. If a planned roster has not begun, and one of its new members cannot join, another
 //     planned roster replaces it (docs/internals/protocol.md#v10-replace-a-plan-that-cannot-begin).
-//  8. If other lanes would make a step faster, a planned roster follows.
+//  8. If another assignment of the lanes would shorten a step, a planned roster follows.
 func Next(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) (next Roster, reason string) {
 	v := newView(now, cur, heartbeats, p)
 	switch {

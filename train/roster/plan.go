@@ -115,7 +115,7 @@ func Followers(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) (ids
 	candidates := slices.DeleteFunc(v.candidates(), func(b Heartbeat) bool {
 		return !v.fits(b, v.alive) || needsUploader && b.CannotStore || !needsUploader && !v.helps(b)
 	})
-	// Those that are slow, or cannot join for now, must not take the others' places.
+	// A node that is slow, or does not reach all members, must not take the place of a better one.
 	slices.SortStableFunc(candidates, func(a, b Heartbeat) int {
 		slower := cmp.Compare(a.Pace.relativeTo(v.typical), b.Pace.relativeTo(v.typical))
 		return cmp.Or(cmp.Compare(len(a.Unreachable), len(b.Unreachable)), slower)
