@@ -23,7 +23,7 @@ var generationCases = slices.Concat(texts, []refCase{
 })
 
 // Steps with the KV cache give the same logits as reading the whole text at once, with
-// every method, also when beams change rows.
+// every method, also when beams change rows and the cache grows.
 func TestCachedStepsGiveTheLogitsOfWholeTexts(t *testing.T) {
 	for _, c := range generationCases {
 		t.Run(c.model+"/"+c.name, func(t *testing.T) {
@@ -44,7 +44,12 @@ func TestCachedStepsGiveTheLogitsOfWholeTexts(t *testing.T) {
 func checkSteps(t *testing.T, s *Session, prompts [][]int32) {
 	t.Helper()
 	config := decoding.Config{MaxNewTokens: 9, Strategy: decoding.Strategy{NumBeams: 2}}
-	batch := generation{s, config, len(prompts), len(prompts[1])}.newTextBatch(prompts)
+	batch := generation{session: s, config: config, rows: len(prompts), length: 12, slots: 12}.newTextBatch(prompts)
+	if s.task.hasDecoder {
+		batch.slots = 4
+	}
+	batch.session.mu.RLock()
+	defer batch.session.mu.RUnlock()
 	defer func() {
 		if err := backend.Free(slices.Concat(append(batch.cache, batch.mask)...)...); err != nil {
 			t.Error(err)
@@ -138,4 +143,44 @@ func TestLongTextsShareLengths(t *testing.T) {
 			t.Errorf("%d tokens in rows of %d, want %d", n, got, want)
 		}
 	}
+}
+
+func TestAGrowingPromptReusesItsPrograms(t *testing.T) {
+	s := sessionOfLoRA(t)
+	for n := 1; n < 50; n += 4 {
+		prompt, config := slices.Repeat([]int32{7, int32(n)}, n)[:n], decoding.Config{MaxNewTokens: 1 + n%9, StopToken: -1}
+		if _, err := s.GenerateOne(prompt, config); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if n := s.countRuns(); n > 4 {
+		t.Errorf("%d sets of programs, want a prefill and a step for each of two buckets", n)
+	}
+}
+
+func TestProgramsAreBounded(t *testing.T) {
+	s := sessionOfLoRA(t)
+	logits := func(rows, length int) []float32 {
+		all, err := s.Logits(shard.PadInputs([]shard.Example{{Tokens: []int32{5}}}, rows, length))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return all
+	}
+	want := logits(1, 1)
+	for i := range maxProgramSets + 3 {
+		logits(1+i%9, 1+i/9)
+	}
+	if n := s.countRuns(); n > maxProgramSets+1 || !slices.Equal(logits(1, 1), want) {
+		t.Errorf("%d sets of programs, or a freed one computes other logits", n)
+	}
+}
+
+func sessionOfLoRA(t *testing.T) *Session {
+	s, err := openModel(t, backendtest.Go(t), "gpt2").NewSession(lora("gpt2", "lora", on("c_attn")).spec)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { s.Close() })
+	return s
 }

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -13,10 +14,11 @@ import (
 	"carillon/nn"
 )
 
-// programCache compiles the programs of a session when they are first needed, and keeps them.
+// programCache compiles the programs of a session when they are first needed, and keeps up to maxProgramSets.
 type programCache struct {
 	session *Session
-	mu      sync.Mutex // guards the maps
+	mu      sync.Mutex // guards the fields below
+	uses    uint64     // of all sets
 	sets    map[programKey]*programSet
 	numbers map[[2]uint32]compute.Buffer // see number
 }
@@ -30,6 +32,7 @@ type programSet struct {
 	mu       sync.Mutex
 	programs map[unitKey]*program
 	blocks   map[blockProgram]int // the first block with each program
+	lastUse  uint64               // programCache.uses at that time; guarded by programCache.mu
 }
 
 // blockProgram identifies a block's program within its stack.
@@ -53,7 +56,28 @@ func (c *programCache) programSet(key programKey) *programSet {
 	if c.sets[key] == nil {
 		c.sets[key] = &programSet{programs: map[unitKey]*program{}, blocks: map[blockProgram]int{}}
 	}
+	c.uses++
+	c.sets[key].lastUse = c.uses
 	return c.sets[key]
+}
+
+// maxProgramSets is more than a job or a conversation needs. Only a server that gets batches of all shapes reaches it.
+const maxProgramSets = 64
+
+// limitPrograms frees the least recently used programs beyond maxProgramSets, unless a program is running.
+func (s *Session) limitPrograms() {
+	c := s.programs
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.sets) <= maxProgramSets || !s.mu.TryLock() {
+		return
+	}
+	defer s.mu.Unlock()
+	keys := slices.SortedFunc(maps.Keys(c.sets), func(a, b programKey) int { return cmp.Compare(c.sets[b].lastUse, c.sets[a].lastUse) })
+	for _, key := range keys[maxProgramSets:] {
+		c.sets[key].free()
+		delete(c.sets, key)
+	}
 }
 
 // findProgram is program while set.mu is held. Blocks with equal programs share their gradient

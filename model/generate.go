@@ -23,8 +23,13 @@ func (s *Session) Generate(prompts [][]int32, c decoding.Config) ([][]int32, err
 	if err := g.check(prompts); err != nil || c.MaxNewTokens < 1 {
 		return make([][]int32, len(prompts)), err
 	}
+	longest := 0
 	for _, p := range prompts {
-		g.longest = max(g.longest, len(p))
+		longest = max(longest, len(p))
+	}
+	g.length, g.slots = g.roundUp(longest), g.roundUp(longest+c.MaxNewTokens)
+	if s.task.hasDecoder {
+		g.slots = g.roundUp(c.MaxNewTokens)
 	}
 	var all [][]int32
 	for batch := range slices.Chunk(prompts, g.rows) {
@@ -42,14 +47,22 @@ type generation struct {
 	session *Session
 	config  decoding.Config
 	rows    int // prompts in a batch
-	longest int // tokens of the longest prompt
+	length  int // of their rows, in tokens
+	slots   int // tokens that a new KV cache has room for
 }
 
 // PromptError says what is wrong with one prompt of several.
 type PromptError struct {
-	Prompt int // its number, from 0
-	Reason string
+	Prompt  int // its number, from 0
+	Reason  string
+	TooLong bool // a shorter prompt would do; the error is then ErrTooLong
 }
+
+// ErrTooLong is in the chain of the error for a text that has more tokens than a model takes.
+var ErrTooLong = errors.New("too long")
+
+// Is implements errors.Is.
+func (e *PromptError) Is(target error) bool { return e.TooLong && target == ErrTooLong }
 
 func (e *PromptError) Error() string { return fmt.Sprintf("prompt %d %s", e.Prompt, e.Reason) }
 
@@ -73,7 +86,7 @@ func (g generation) check(prompts [][]int32) error {
 	}
 	for i, prompt := range prompts {
 		if len(prompt) == 0 {
-			return &PromptError{i, "is empty"}
+			return &PromptError{Prompt: i, Reason: "is empty"}
 		}
 		n, context := len(prompt)+max(c.MaxNewTokens, 0), s.Context()
 		if s.task.hasDecoder {
@@ -82,7 +95,7 @@ func (g generation) check(prompts [][]int32) error {
 		if n > context {
 			reason := fmt.Sprintf("has %d tokens; with %d more it is longer than the model's context of %d",
 				len(prompt), c.MaxNewTokens, context)
-			return &PromptError{i, reason}
+			return &PromptError{Prompt: i, Reason: reason, TooLong: true}
 		}
 	}
 	return nil

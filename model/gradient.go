@@ -118,6 +118,7 @@ func (s *Session) runBatch(k programKey, in shard.Batch, extra []uint32, use fun
 	if err := s.checkInput(in); err != nil {
 		return err
 	}
+	s.limitPrograms()
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	r, err := s.startBatch(s.task.key(k, in), in, extra)

@@ -26,6 +26,7 @@ type pass struct {
 	cache   [][]compute.Buffer      // the KV cache of each block that has one
 	part    int                     // the current part of the loss, see lossParts
 	once    bool                    // run only one of the blocks that have equal programs
+	pause   func() error            // see decoding.Config; may be nil
 }
 
 // visit holds the forward-pass values that a unit's gradient needs.
@@ -92,14 +93,29 @@ func (r *pass) numbers() ([]float32, error) {
 
 // forward runs all units but the last, and returns its input.
 func (r *pass) forward() (x []compute.Buffer, err error) {
-	defer backend.Computing()()
+	done := backend.Computing()
+	defer func() { done() }()
+	pause := func() (err error) {
+		if r.pause != nil {
+			done()
+			r.session.unlocked(func() { err = r.pause() })
+			done = backend.Computing()
+		}
+		return err
+	}
 	first, stacks := r.session.units.stacksOf(r.key.kind)
 	for i, l := range stacks {
+		if err := pause(); err != nil {
+			return nil, err
+		}
 		in, err := r.enter(nn.Unit{Stack: first + i, Layer: nn.Between}, x)
 		if err != nil {
 			return nil, err
 		}
 		for layer := range l.Count {
+			if err := pause(); err != nil {
+				return nil, err
+			}
 			y, err := r.enter(nn.Unit{Stack: first + i, Layer: layer}, in)
 			if err != nil {
 				return nil, err

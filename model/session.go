@@ -125,6 +125,13 @@ func (s *Session) Parts() (begin []int) {
 // Size returns the length of the flat vector.
 func (s *Session) Size() int { return s.trainables.size }
 
+// unlocked runs f without s.mu, which the caller holds for reading, so that others can use the session meanwhile.
+func (s *Session) unlocked(f func()) {
+	s.mu.RUnlock()
+	defer s.mu.RLock()
+	f()
+}
+
 // Close frees the trainable parameters on the device and the compiled programs.
 func (s *Session) Close() error {
 	s.mu.Lock()

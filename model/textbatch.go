@@ -17,6 +17,7 @@ import (
 // then each step reads one new token of each row.
 type textBatch struct {
 	session   *Session
+	pause     func() error       // see decoding.Config
 	in        shard.Batch        // the prompts, and the decoders' start tokens
 	beams     int                // rows generated for each prompt
 	slots     int                // tokens that the KV cache of a row has room for
@@ -28,8 +29,7 @@ type textBatch struct {
 // newTextBatch lays out prompts in a batch of rows; more rows than prompts are padding.
 func (g generation) newTextBatch(prompts [][]int32) *textBatch {
 	s, c, rows := g.session, g.config, g.rows
-	length := g.roundUp(g.longest)
-	b := &textBatch{session: s, beams: c.Beams(), slots: g.roundUp(g.longest + c.MaxNewTokens), positions: make([]int32, rows*c.Beams())}
+	b := &textBatch{session: s, beams: c.Beams(), slots: g.slots, pause: c.Pause, positions: make([]int32, rows*c.Beams())}
 	examples := make([]shard.Example, len(prompts))
 	for r, prompt := range prompts {
 		examples[r].Tokens = prompt
@@ -37,9 +37,8 @@ func (g generation) newTextBatch(prompts [][]int32) *textBatch {
 			b.positions[r*b.beams+beam] = int32(len(prompt) - 1)
 		}
 	}
-	b.in = shard.PadInputs(examples, rows, length)
+	b.in = shard.PadInputs(examples, rows, g.length)
 	if s.task.hasDecoder {
-		b.slots = g.roundUp(c.MaxNewTokens)
 		clear(b.positions)
 		b.in.TargetLen = 1
 		for range rows {
@@ -51,13 +50,17 @@ func (g generation) newTextBatch(prompts [][]int32) *textBatch {
 
 // generate runs steps until all searches are done, and returns their texts.
 func (b *textBatch) generate(searches []decoding.Search) (texts [][]int32, err error) {
+	b.session.limitPrograms()
 	b.session.mu.RLock()
 	defer b.session.mu.RUnlock()
 	defer func() { err = errors.Join(err, backend.Free(slices.Concat(b.cache...)...), backend.Free(b.mask...)) }()
 	tokens, from := make([]int32, len(b.positions)), make([]int32, len(b.positions))
 	logits, err := b.prefill()
-	for err == nil && b.add(searches, logits, tokens, from) {
-		logits, err = b.step(tokens, from)
+	for more := true; err == nil && more; {
+		b.session.unlocked(func() { more = b.add(searches, logits, tokens, from) }) // a callback may wait for a reader
+		if more {
+			logits, err = b.step(tokens, from)
+		}
 	}
 	for _, search := range searches {
 		texts = append(texts, search.Text())
@@ -105,6 +108,9 @@ func (b *textBatch) step(tokens, from []int32) ([]float32, error) {
 	for r := range b.positions {
 		b.positions[r]++
 	}
+	if err := b.growCache(); err != nil {
+		return nil, err
+	}
 	key := programKey{kind: stepLogits, rows: len(b.positions), slots: b.slots, beams: min(b.beams, 2)}
 	for _, shape := range backend.ShapesOf(b.mask) {
 		key.len = shape.Dim(1)
@@ -120,6 +126,7 @@ func (b *textBatch) step(tokens, from []int32) ([]float32, error) {
 // run runs the model, keeps the new KV cache, and returns the logits.
 func (b *textBatch) run(r *pass) (logits []float32, err error) {
 	old := slices.Concat(b.cache...)
+	r.pause = b.pause
 	outputs, err := r.outputs()
 	if err != nil {
 		return nil, errors.Join(err, r.close())

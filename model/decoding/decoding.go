@@ -15,12 +15,17 @@ type Config struct {
 	// stop words of several tokens. prompt is the prompt's index.
 	IsComplete func(prompt int, added []int32) bool
 	// OnToken, if set, is called for each token added to a prompt as soon as it is final;
-	// with beam search when the text is complete. OnToken and IsComplete must not call
-	// the session.
+	// with beam search when the text is complete.
 	OnToken func(prompt int, token int32)
 	// Choose, if set, chooses a prompt's next token from the logits [vocabulary] in place of
 	// Strategy, which must not ask for beams. It must not keep them, or call the session.
 	Choose func(prompt int, logits []float32) int32
+	// OnLogits, if set, gets each chosen token, also StopToken, with the logits [vocabulary] that it was chosen from. It
+	// must not keep them. Beam search does not call it.
+	OnLogits func(prompt int, token int32, logits []float32)
+	// Pause, if set, is called before each block of the model. Others may use the session until it returns, but it must then
+	// have the same parameters again. An error ends the generation.
+	Pause func() error
 }
 
 // Beams returns how many texts are generated for a prompt at a time.
@@ -69,6 +74,9 @@ func (s *sampler) choose(logits []float32) int32 {
 
 func (s *sampler) Add(logits []float32) (tokens, from []int32) {
 	token := s.choose(logits)
+	if s.config.OnLogits != nil {
+		s.config.OnLogits(s.promptIndex, token, logits)
+	}
 	tokens, from = []int32{token}, []int32{0}
 	if token == s.config.StopToken {
 		s.ended = true
