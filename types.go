@@ -78,10 +78,18 @@ type (
 	Request = eval.Request
 	// Message is a turn of a conversation.
 	Message = chat.Message
+	// Conversation is messages, and the tools that the assistant can call.
+	Conversation = chat.Conversation
+	// Prompt is a text or its token ids.
+	Prompt = eval.Prompt
 	// GenerationConfig configures the output length and the decoding strategy.
 	GenerationConfig = infer.GenerationConfig
 	// Answer is a generated text.
 	Answer = infer.Answer
+	// Reply is an answer to a conversation.
+	Reply = eval.Reply
+	// Logprob is a token with its log-probability.
+	Logprob = infer.Logprob
 )
 
 // AllAnswers makes an evaluation generate a response to every prompt.
@@ -119,5 +127,7 @@ var (
 	ErrDataChanged       = eval.ErrDataChanged         // the validation examples are no longer the run's
 	ErrNoBase            = eval.ErrNoBase              // an adapter's base model cannot be found
 	ErrNoReference       = eval.ErrNoReference         // the model was stored without hashes and probes
+	ErrNoChat            = eval.ErrNoChat              // the model answers only a single message
+	ErrTooLong           = infer.ErrTooLong            // a text has more tokens than the model takes
 	ErrNoText            = eval.ErrNoText              // the model predicts classes or numbers
 )

@@ -7,7 +7,7 @@ import (
 )
 
 // Library opens models one after the other. All that have the same base model share one copy of it. Only one goroutine may
-// use the library and its models at a time.
+// use the library and its models at a time, but others may while that one yields (package timeslice).
 type Library struct{ loader *loader }
 
 // NewLibrary returns a library without models. Its models refuse a text of more than maxPromptTokens tokens; 0 is no

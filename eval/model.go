@@ -9,6 +9,7 @@ import (
 	"carillon/data"
 	"carillon/data/chat"
 	"carillon/data/schema"
+	"carillon/internal/timeslice"
 	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/model/feature"
@@ -177,7 +178,8 @@ func (h *tokenHead) outputs(ctx context.Context, env run.Env, inputs []schema.In
 	}
 	for i, x := range examples {
 		if h.maxTokens > 0 && len(x.Tokens) > h.maxTokens {
-			return nil, nil, job.BadInput(fmt.Errorf("text %d has %d tokens; expected at most %d", i+1, len(x.Tokens), h.maxTokens))
+			return nil, nil, job.BadInput(fmt.Errorf("text %d is %w: it has %d tokens; expected at most %d",
+				i+1, infer.ErrTooLong, len(x.Tokens), h.maxTokens))
 		}
 	}
 	all := make([][]float64, len(inputs))
@@ -204,7 +206,7 @@ func (h *tokenHead) eachRow(ctx context.Context, env run.Env, rows []shard.Examp
 	for batch, in := range shard.Batches(rows, h.context, len(rows)) {
 		env.Progress("predicting", done, len(rows))
 		flat, err := h.compute(in)
-		if err = cmp.Or(ctx.Err(), err); err != nil {
+		if err = cmp.Or(timeslice.Yield(ctx), err); err != nil {
 			return err
 		}
 		for r, i := range batch {

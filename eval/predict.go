@@ -76,19 +76,24 @@ func (m *Model) PredictInputs(ctx context.Context, inputs []schema.Input, o Pred
 
 // problem says why the model cannot take an input, or is "".
 func (m *Model) problem(in schema.Input, o PredictOptions) string {
+	if problem := inputProblem(in); problem != "" || !m.Generates() {
+		return problem
+	}
+	if bad, ok := errors.AsType[*infer.PromptError](m.request(in, o).Check(o.GenerationConfig, m.loader.maxPromptTokens)); ok {
+		return "the text " + bad.Reason
+	}
+	return ""
+}
+
+// inputProblem says why no model can take an input, or is "".
+func inputProblem(in schema.Input) string {
 	if in.Problem == "" && strings.TrimSpace(in.Text) == "" {
 		return "the text is empty"
 	}
 	if in.Words != nil && startsOf(in.Words, in.Text) == nil {
 		return "the text does not have the words"
 	}
-	if in.Problem != "" || !m.Generates() {
-		return in.Problem
-	}
-	if bad, ok := errors.AsType[*infer.PromptError](m.request(in, o).Check(o.GenerationConfig, m.loader.maxPromptTokens)); ok {
-		return "the text " + bad.Reason
-	}
-	return ""
+	return in.Problem
 }
 
 // request asks a language model as it was asked in training.

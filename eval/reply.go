@@ -1,7 +1,9 @@
 package eval
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -31,22 +33,97 @@ func (m *Model) Chats() bool {
 		m.CheckGenerates() == nil && m.Input.Dataset == nil && m.Input.Template == "" && m.network.Tokenizer().ChatTemplate() != ""
 }
 
-// Reply answers a conversation. A single message of the user, after a system message or none, is answered as by Predict. Only a
-// model that Chats takes more messages.
-func (m *Model) Reply(ctx context.Context, messages []chat.Message, config infer.GenerationConfig) (infer.Answer, error) {
+// Prompt is a text or its token ids.
+type Prompt struct {
+	Text string
+	IDs  []int32 // instead of Text
+}
+
+func (m *Model) rawRequest(p Prompt) infer.Request {
+	return infer.Request{Model: m.network, Prompt: p.Text, PromptIDs: p.IDs}
+}
+
+// Continue continues a prompt as it is, without the template of the training.
+func (m *Model) Continue(ctx context.Context, p Prompt, config infer.GenerationConfig) (infer.Answer, error) {
 	if err := m.CheckGenerates(); err != nil {
 		return infer.Answer{}, err
 	}
-	chats := m.Chats()
-	system, text, isSingle := singleMessage(messages)
-	switch {
-	case !chats && (!isSingle || system != "" && m.Input.Template == ""):
-		return infer.Answer{}, job.BadInput(fmt.Errorf("%s was not trained on conversations: expected a single user message", m.Name))
-	case chats && (!isSingle || fills(m.Input.ColumnTemplate().Fill(gapFor), text)):
-		return m.answerOne(ctx, infer.Request{Model: m.network, Conversation: chat.Conversation{Messages: messages}}, config)
+	return m.answerOne(ctx, m.rawRequest(p), config)
+}
+
+// Echo returns a prompt as an answer: its text, and with config.Logprobs the log-probability of each token.
+func (m *Model) Echo(ctx context.Context, p Prompt, config infer.GenerationConfig) (infer.Answer, error) {
+	if err := m.CheckGenerates(); err != nil {
+		return infer.Answer{}, err
 	}
-	in := schema.Input{Text: text, Record: records.Record{Fields: map[string]any{"system": system}}}
-	return m.answerInput(ctx, in, PredictOptions{Chat: chats, GenerationConfig: config})
+	r := m.rawRequest(p)
+	if err := r.Check(infer.GenerationConfig{UpTo: 1}, m.loader.maxPromptTokens); err != nil {
+		return infer.Answer{}, job.BadInput(err)
+	}
+	echo, err := r.Echo(ctx, config)
+	if _, ok := errors.AsType[*infer.PromptError](err); ok {
+		err = job.BadInput(err)
+	}
+	return echo, err
+}
+
+// Reply is an answer to a conversation.
+type Reply struct {
+	infer.Answer
+	Probabilities map[string]float64 // of a classifier's classes, or labels
+}
+
+// ErrNoChat is in the chain of Reply's error if the model answers only a single message.
+var ErrNoChat = errors.New("was not trained on conversations")
+
+// Reply answers a conversation. A single message of the user, after a system message or none, is answered as by Predict. Only a
+// model that Chats takes more messages, or tools. A model that generates no text answers with its prediction for the last message.
+func (m *Model) Reply(ctx context.Context, c chat.Conversation, config infer.GenerationConfig) (r Reply, err error) {
+	if err := m.checkOpen(); err != nil {
+		return r, err
+	}
+	chats := m.Chats()
+	system, text, isSingle := singleMessage(c.Messages)
+	switch {
+	case !chats && len(c.Tools) > 0:
+		err = job.BadInput(fmt.Errorf("%s has no chat template, so it cannot call tools", m.Name))
+	case !m.Generates():
+		return m.replyWithPrediction(ctx, c.Messages, config)
+	case !chats && (!isSingle || system != "" && m.Input.Template == ""):
+		err = job.BadInput(fmt.Errorf("%s %w: expected a single user message", m.Name, ErrNoChat))
+	case chats && (!isSingle || len(c.Tools) > 0 || fills(m.Input.ColumnTemplate().Fill(gapFor), text)):
+		r.Answer, err = m.answerOne(ctx, infer.Request{Model: m.network, Conversation: c}, config)
+	default:
+		in := schema.Input{Text: text, Record: records.Record{Fields: map[string]any{"system": system}}}
+		r.Answer, err = m.answerInput(ctx, in, PredictOptions{Chat: chats, GenerationConfig: config})
+	}
+	return r, err
+}
+
+// replyWithPrediction answers with a class, with labels, or with what Describe says.
+func (m *Model) replyWithPrediction(ctx context.Context, messages []chat.Message, config infer.GenerationConfig) (r Reply, err error) {
+	switch {
+	case config.Logprobs:
+		return r, job.BadInput(fmt.Errorf("%s generates no tokens, so it has no logprobs; its reply has the probabilities", m.Name))
+	case len(messages) == 0 || messages[len(messages)-1].Role != "user":
+		return r, job.BadInput(fmt.Errorf("%s reads only the last message: expected one of the user", m.Name))
+	}
+	all, err := m.Predict(ctx, messages[len(messages)-1].Content)
+	if err != nil {
+		return r, err
+	}
+	p := all[0]
+	r.Text, r.PromptCut = m.Describe(p), p.TextTruncated
+	if m.Task.HasClasses() && m.Task.PerText() {
+		r.Text, r.Probabilities = cmp.Or(p.Class, strings.Join(p.Labels, ", ")), map[string]float64{}
+		for i, label := range m.Labels {
+			r.Probabilities[label] = p.Probabilities[i]
+		}
+	}
+	if config.OnText != nil {
+		config.OnText(0, r.Text)
+	}
+	return r, nil
 }
 
 // singleMessage returns the texts of a conversation that has one message of the user, and perhaps a system message before it.
@@ -54,7 +131,7 @@ func singleMessage(messages []chat.Message) (system, text string, ok bool) {
 	if len(messages) == 2 && messages[0].Role == "system" {
 		system, messages = messages[0].Content, messages[1:]
 	}
-	if len(messages) != 1 || messages[0].Role != "user" {
+	if len(messages) != 1 || messages[0].Role != "user" || len(messages[0].Fields) > 0 {
 		return "", "", false
 	}
 	return system, messages[0].Content, true
@@ -63,7 +140,7 @@ func singleMessage(messages []chat.Message) (system, text string, ok bool) {
 // answerInput is PredictInputs for one input of a language model.
 func (m *Model) answerInput(ctx context.Context, in schema.Input, o PredictOptions) (infer.Answer, error) {
 	in = in.As(m.Input)
-	if problem := m.problem(in, o); problem != "" {
+	if problem := inputProblem(in); problem != "" {
 		return infer.Answer{}, job.BadInput(fmt.Errorf("%s: %s", m.Name, problem))
 	}
 	if onText := o.OnText; onText != nil {

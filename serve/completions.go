@@ -127,7 +127,8 @@ func (s *Server) chat(w http.ResponseWriter, r *http.Request) error {
 	}
 	return s.generate(newReply(w, request.generation, true), r,
 		func(ctx context.Context, m *carillon.Model, c carillon.GenerationConfig) (carillon.Answer, error) {
-			return m.Reply(ctx, messages, c)
+			r, err := m.Reply(ctx, carillon.Conversation{Messages: messages}, c)
+			return r.Answer, err
 		})
 }
 

@@ -192,3 +192,15 @@ func joinParts(name string, parts []any) (string, error) {
 func roleNames() string {
 	return strings.Join(slices.Sorted(maps.Keys(job.Roles)), ", ")
 }
+
+// ParseConversation reads a JSON object with messages and tools, in the same way as a training example. It needs no answer.
+func ParseConversation(text []byte) (chat.Conversation, error) {
+	fields, err := records.ParseObject(text)
+	if err != nil {
+		return chat.Conversation{}, err
+	}
+	p := rowParser{Schema: Schema{fields: map[string]string{keyMessages: "messages"}}, row: records.Record{Fields: fields}}
+	turns, _ := records.ListOf(fields["messages"]) // else there are none, which is an error
+	c := chat.Conversation{Messages: p.messages(keyMessages, turns), Tools: p.tools()}
+	return c, p.err
+}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"carillon/data/chat"
+	"carillon/internal/timeslice"
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/decoding"
@@ -16,8 +18,12 @@ type GenerationConfig struct {
 	// MaxNewTokens is the most tokens to add. With 0 an answer may be as long as the longest trained one, or else as
 	// DefaultLength, or else 64 tokens, as far as the model's context has room.
 	MaxNewTokens, DefaultLength int
-	ChatTemplate                string   // replaces the model's own; it takes what a recipe's chat_template does
-	StopStrings                 []string // each ends a text and is left out, as is the end-of-text token
+	// UpTo replaces MaxNewTokens if it is above 0. An answer ends sooner if the context is full, which is then no error.
+	UpTo         int
+	Logprobs     bool     // answers have them
+	TopLogprobs  int      // alternatives for each token
+	ChatTemplate string   // replaces the model's own; it takes what a recipe's chat_template does
+	StopStrings  []string // each ends a text and is left out, as is the end-of-text token
 	decoding.Strategy
 
 	// OnText, unless it is nil, gets a prompt's number and each piece of its answer as
@@ -34,16 +40,23 @@ type Answer struct {
 	PromptTokens int
 	Cut          bool // it reached the length limit
 	PromptCut    bool // the source was too long for a model with a decoder, and was truncated
+
+	Logprobs []Logprob   // of its tokens, and of the end-of-text token if that has ended it
+	Calls    []chat.Call // of the conversation's tools; Text is without them
 }
 
 // PromptError says what is wrong with one prompt of several.
 type PromptError = model.PromptError
+
+// ErrTooLong is in the chain of the error for a text that has more tokens than a model takes.
+var ErrTooLong = model.ErrTooLong
 
 // prompt is the tokens that an answer follows.
 type prompt struct {
 	tokens []int32
 	end    int32 // a token that ends the answer and is left out, besides the end of text; negative: none
 	cut    bool
+	calls  chat.CallFormat
 }
 
 // prompt tokenizes a text, with the special tokens that examples have in training. A text
@@ -54,7 +67,7 @@ func (a *Model) prompt(text string) prompt {
 	if a.isSeq2Seq() {
 		excess := min(len(tokens), max(0, len(around)-a.Input.Limit(a.Context())))
 		kept := a.Input.TruncationSide.Truncate(tokens, len(tokens)-excess)
-		return prompt{a.tok.AddSpecialTokens(kept, nil), -1, excess > 0}
+		return prompt{tokens: a.tok.AddSpecialTokens(kept, nil), end: -1, cut: excess > 0}
 	}
 	const marker = -1 // not a token
 	front := slices.Index(a.tok.AddSpecialTokens([]int32{marker}, nil), marker)
@@ -79,21 +92,47 @@ func (a *Model) generate(ctx context.Context, prompts []prompt, config Generatio
 	for i, p := range prompts {
 		tokens[i] = p.tokens
 	}
+	streamers := a.newStreamers(len(prompts), config)
+	settings, answers := a.streamConfig(ctx, prompts, streamers, config), make([]Answer, len(prompts))
+	if config.Logprobs {
+		settings.OnLogits = func(i int, token int32, logits []float32) {
+			answers[i].Logprobs = append(answers[i].Logprobs, a.logprobOf(token, logits, config.TopLogprobs))
+		}
+	}
+	added, err := a.generateTokens(tokens, settings)
+	if err != nil {
+		return nil, err
+	}
+	for i, s := range streamers {
+		answer := &answers[i]
+		answer.Text, answer.Calls = prompts[i].calls.Parse(s.finish())
+		answer.Tokens, answer.PromptTokens, answer.PromptCut = s.tokens, len(tokens[i]), prompts[i].cut
+		answer.Cut = !s.stopped && len(added[i]) == config.MaxNewTokens && added[i][len(added[i])-1] != prompts[i].end
+	}
+	return answers, cmp.Or(ctx.Err(), a.tok.Err())
+}
+
+func (a *Model) generateTokens(prompts [][]int32, c decoding.Config) ([][]int32, error) {
 	session, err := a.Session()
 	if err != nil {
 		return nil, err
 	}
-	streamers := a.newStreamers(len(prompts), config)
-	added, err := session.Generate(tokens, a.streamConfig(ctx, prompts, streamers, config))
-	if err != nil {
-		return nil, err
+	if len(prompts) != 1 {
+		return session.Generate(prompts, c)
 	}
-	answers := make([]Answer, len(prompts))
-	for i, s := range streamers {
-		answers[i] = Answer{Text: s.finish(), Tokens: s.tokens, PromptTokens: len(tokens[i]), PromptCut: prompts[i].cut}
-		answers[i].Cut = !s.stopped && len(added[i]) == config.MaxNewTokens && added[i][len(added[i])-1] != prompts[i].end
+	added, err := session.GenerateOne(prompts[0], c)
+	return [][]int32{added}, err
+}
+
+// pause returns a decoding.Config.Pause that lets other requests run, and then loads the model's adapter again.
+func (a *Model) pause(ctx context.Context) func() error {
+	return func() error {
+		if err := timeslice.Yield(ctx); err != nil {
+			return err
+		}
+		_, err := a.Session()
+		return err
 	}
-	return answers, cmp.Or(ctx.Err(), a.tok.Err())
 }
 
 // newStreamers returns a streamer for each of n answers.
@@ -114,6 +153,7 @@ func (a *Model) streamConfig(ctx context.Context, prompts []prompt, streamers []
 	if eos, ok := a.tok.EOS(); ok {
 		m.StopToken = eos
 	}
+	m.Pause = a.pause(ctx)
 	m.OnToken = func(i int, token int32) { streamers[i].push(token) }
 	m.IsComplete = func(i int, added []int32) bool {
 		if ctx.Err() != nil || added[len(added)-1] == prompts[i].end {

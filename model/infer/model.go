@@ -8,7 +8,7 @@ import (
 )
 
 // Model is a base model with or without an adapter, ready for inference. Of all models
-// that share a base, only one may be used at a time.
+// that share a base, only one may be used at a time, or while another one yields (package timeslice).
 type Model struct {
 	*Base
 	name       string // the adapter's name, for messages

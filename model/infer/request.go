@@ -15,7 +15,8 @@ import (
 type Request struct {
 	Model             *Model
 	Prompt            string
-	chat.Conversation // instead of Prompt
+	PromptIDs         []int32 // instead of Prompt
+	chat.Conversation         // instead of Prompt
 }
 
 // Generate returns the answers in the order of the requests. Requests to one model run as one batch, and sample as if
@@ -39,16 +40,18 @@ func Generate(ctx context.Context, requests []Request, config GenerationConfig) 
 // maxTokens, unless that is 0.
 func (r Request) Check(config GenerationConfig, maxTokens int) error {
 	p, err := r.prompt(0, config.ChatTemplate)
-	if maxTokens > 0 && len(p.tokens) > maxTokens {
-		return &PromptError{Reason: fmt.Sprintf("has %d tokens; expected at most %d", len(p.tokens), maxTokens)}
-	}
-	if err != nil || r.Model.isSeq2Seq() {
+	if err != nil {
 		return err
 	}
-	if room := r.Model.answerLength(p, config); len(p.tokens)+room > r.Model.Context() {
-		reason := fmt.Sprintf("has %d tokens; with %d more it is longer than the model's context of %d",
-			len(p.tokens), room, r.Model.Context())
-		return &PromptError{Reason: reason}
+	n, context := len(p.tokens), r.Model.Context()
+	switch room := r.Model.answerLength(p, config); {
+	case n == 0:
+		return &PromptError{Reason: "is empty"}
+	case maxTokens > 0 && n > maxTokens && (maxTokens < context || r.Model.isSeq2Seq()):
+		return &PromptError{Reason: fmt.Sprintf("has %d tokens; expected at most %d", n, maxTokens), TooLong: true}
+	case n > context, n+room > context && !r.Model.isSeq2Seq():
+		reason := fmt.Sprintf("has %d tokens; with %d more it is longer than the model's context of %d", n, room, context)
+		return &PromptError{Reason: reason, TooLong: true}
 	}
 	return nil
 }
@@ -83,14 +86,14 @@ const usualAnswerLength = 64
 
 // answerLength returns the most tokens that a prompt's answer may have.
 func (a *Model) answerLength(p prompt, config GenerationConfig) int {
-	if config.MaxNewTokens > 0 {
+	if config.MaxNewTokens > 0 && config.UpTo == 0 {
 		return config.MaxNewTokens
 	}
 	room := a.Context()
 	if !a.isSeq2Seq() {
 		room -= len(p.tokens)
 	}
-	return max(1, min(room, cmp.Or(a.Input.AnswerLength, config.DefaultLength, usualAnswerLength)))
+	return max(1, min(room, cmp.Or(config.UpTo, a.Input.AnswerLength, config.DefaultLength, usualAnswerLength)))
 }
 
 // generate answers a group's requests, and stores the answers by the requests' numbers.
@@ -105,7 +108,7 @@ func (g group) generate(ctx context.Context, prompts []prompt, config Generation
 	config.MaxNewTokens = g.maxNewTokens
 	all, err := g.model.generate(ctx, ours, config)
 	if bad, ok := errors.AsType[*PromptError](err); ok {
-		return &PromptError{Prompt: g.numbers[bad.Prompt], Reason: bad.Reason}
+		return &PromptError{Prompt: g.numbers[bad.Prompt], Reason: bad.Reason, TooLong: bad.TooLong}
 	}
 	for k, answer := range all {
 		answers[g.numbers[k]] = answer
@@ -116,6 +119,13 @@ func (g group) generate(ctx context.Context, prompts []prompt, config Generation
 // prompt tokenizes the request with a number. template replaces the model's own, unless it is "".
 func (r Request) prompt(number int, template string) (prompt, error) {
 	a := r.Model
+	if r.PromptIDs != nil {
+		if i := slices.IndexFunc(r.PromptIDs, func(id int32) bool { return id < 0 || int(id) >= a.tok.VocabSize() }); i >= 0 {
+			reason := fmt.Sprintf("has the token %d; expected 0 to %d", r.PromptIDs[i], a.tok.VocabSize()-1)
+			return prompt{}, &PromptError{Prompt: number, Reason: reason}
+		}
+		return prompt{tokens: r.PromptIDs, end: -1}, nil
+	}
 	if r.Messages == nil {
 		return a.prompt(schema.WithSourcePrefix(a.Input.SourcePrefix, r.Prompt)), nil
 	}
@@ -125,7 +135,10 @@ func (r Request) prompt(number int, template string) (prompt, error) {
 	}
 	r.Messages = chat.WithSystem(a.Input.System, r.Messages)
 	p := prompt{end: -1}
-	if p.tokens, err = t.Prompt(r.Conversation); err != nil {
+	if p.tokens, err = t.Prompt(r.Conversation); err == nil {
+		p.calls, err = t.CallFormat(r.Conversation)
+	}
+	if err != nil {
 		return p, &PromptError{Prompt: number, Reason: "does not fit the chat template: " + err.Error()}
 	}
 	if end, ok := t.EndOfTurn(); ok {

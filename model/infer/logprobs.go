@@ -1,0 +1,73 @@
+package infer
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+)
+
+// Logprob is a token with the natural logarithm of its probability, before temperature and penalties.
+type Logprob struct {
+	Token   string    // its text
+	Logprob float64   // NaN for the first token of a prompt
+	Top     []Logprob // the most probable tokens at its position, the best first
+}
+
+// logprobOf returns a token's Logprob under logits [vocabulary], with a number of alternatives.
+func (a *Model) logprobOf(token int32, logits []float32, top int) Logprob {
+	largest, sum := float64(slices.Max(logits)), 0.0
+	var best []int32
+	for id, x := range logits {
+		sum += math.Exp(float64(x) - largest)
+		if len(best) < top || top > 0 && x > logits[best[top-1]] {
+			best = append(best, int32(id))
+			slices.SortStableFunc(best, func(i, j int32) int { return cmp.Compare(logits[j], logits[i]) })
+			best = best[:min(top, len(best))]
+		}
+	}
+	of := func(id int32) Logprob {
+		return Logprob{Token: a.tokenText(id), Logprob: float64(logits[id]) - largest - math.Log(sum)}
+	}
+	l := of(token)
+	for _, id := range best {
+		l.Top = append(l.Top, of(id))
+	}
+	return l
+}
+
+// tokenText returns a token's text inside of a text. Alone, a SentencePiece token would lose its space.
+func (a *Model) tokenText(id int32) string {
+	alone, twice := a.tok.Decode([]int32{id}), a.tok.Decode([]int32{id, id})
+	if twice == alone+" "+alone {
+		return " " + alone
+	}
+	return alone
+}
+
+// Echo returns the prompt of a request as an answer: its text, and with config.Logprobs the Logprob of each token.
+func (r Request) Echo(ctx context.Context, config GenerationConfig) (Answer, error) {
+	a := r.Model
+	p, err := r.prompt(0, config.ChatTemplate)
+	if err != nil {
+		return Answer{}, err
+	}
+	echo := Answer{Text: cmp.Or(r.Prompt, a.tok.Decode(p.tokens)), PromptTokens: len(p.tokens), Cut: true}
+	if !config.Logprobs {
+		return echo, nil
+	}
+	if a.isSeq2Seq() {
+		return Answer{}, &PromptError{Reason: "has no log-probabilities, because an encoder reads it"}
+	}
+	session, err := a.Session()
+	if err != nil {
+		return Answer{}, err
+	}
+	echo.Logprobs = []Logprob{{Token: a.tokenText(p.tokens[0]), Logprob: math.NaN()}}
+	err = session.EachLogits(p.tokens, a.pause(ctx), func(position int, logits []float32) {
+		if position+1 < len(p.tokens) {
+			echo.Logprobs = append(echo.Logprobs, a.logprobOf(p.tokens[position+1], logits, config.TopLogprobs))
+		}
+	})
+	return echo, err
+}
