@@ -28,7 +28,8 @@ func (m *Model) Embed(ctx context.Context, texts ...string) (vectors [][]float64
 	for i, text := range texts {
 		tokens += len(examples[i].Tokens)
 		if cut[i] {
-			return nil, tokens, job.BadInput(fmt.Errorf("text %d is %w: expected at most %d tokens", i+1, model.ErrTooLong, m.embedder.context))
+			return nil, tokens, job.BadInput(fmt.Errorf("text %d is %w: expected at most %d tokens",
+				i+1, model.ErrTooLong, m.embedder.context))
 		}
 		if strings.TrimSpace(text) == "" {
 			return nil, tokens, job.BadInput(fmt.Errorf("text %d is empty", i+1))

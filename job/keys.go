@@ -19,6 +19,17 @@ var sections = func() map[string]map[string]int {
 	return all
 }()
 
+// Keys returns all keys of a recipe, in order. Those of a section have its name before them: lora.r, datasets.path.
+func Keys() (all []string) {
+	for section, keys := range sections {
+		for key := range keys {
+			all = append(all, strings.TrimPrefix(section+"."+key, "."))
+		}
+	}
+	slices.Sort(all)
+	return all
+}
+
 // fieldIndexes maps recipe keys to the indexes of a struct's fields.
 func fieldIndexes(t reflect.Type) map[string]int {
 	fields := map[string]int{}

@@ -2,10 +2,12 @@ package job
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -20,7 +22,7 @@ func Parse(file string, text []byte) (Spec, error) {
 
 // parseYAML returns the one YAML document in text.
 func parseYAML(text []byte) (*yaml.Node, error) {
-	d := yaml.NewDecoder(bytes.NewReader(text))
+	d := yaml.NewDecoder(bytes.NewReader(joinSurrogates(text)))
 	var doc, more yaml.Node
 	switch err := d.Decode(&doc); {
 	case errors.Is(err, io.EOF) || err == nil && len(doc.Content) == 0:
@@ -32,6 +34,21 @@ func parseYAML(text []byte) (*yaml.Node, error) {
 		return nil, errors.New("more than one YAML document; expected one")
 	}
 	return followAlias(doc.Content[0]), nil
+}
+
+// jsonEscapes matches an escaped backslash, or a character that JSON escapes as a UTF-16 surrogate pair (RFC 8259, section 7).
+var jsonEscapes = regexp.MustCompile(`\\\\|\\u[dD][89abAB]..\\u[dD][c-fC-F]..`)
+
+// joinSurrogates rewrites the surrogate pairs of a JSON text, which YAML rejects. Python writes emoji that way.
+func joinSurrogates(text []byte) []byte {
+	if !json.Valid(text) {
+		return text
+	}
+	return jsonEscapes.ReplaceAllFunc(text, func(escape []byte) []byte {
+		var character string
+		_ = json.Unmarshal([]byte(`"`+string(escape)+`"`), &character) // the text is valid
+		return fmt.Appendf(nil, `\U%08x`, []rune(character)[0])
+	})
 }
 
 // parser fills a Spec from YAML nodes and remembers the line of each key. It continues after an

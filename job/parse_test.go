@@ -397,3 +397,10 @@ func loadSpec(path string) (Spec, error) {
 	r, err := LoadRecipe(path)
 	return r.Spec(), err
 }
+
+func TestJSONMayEscapeAnEmoji(t *testing.T) {
+	s, err := Parse("r.json", []byte(`{"base_model": "\ud83d\udd14 \\ud83d\\udd14", "method": "lora", "datasets": [{"path": "d"}]}`))
+	if want := `🔔 \ud83d\udd14`; err != nil || s.BaseModel != want {
+		t.Errorf("%q, %v; want %q", s.BaseModel, err, want)
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -86,6 +87,9 @@ func IDFor(text string) ID {
 
 // Spec returns the recipe with the defaults that depend on no data.
 func (r Recipe) Spec() Spec { return r.orEmpty().spec }
+
+// WrittenKeys returns the keys that the user has set, in order and as Keys spells them, without those inside of datasets.
+func (r Recipe) WrittenKeys() []string { return slices.Sorted(maps.Keys(r.written)) }
 
 // Validate returns an error that names the recipe and its first mistake.
 func (r Recipe) Validate() error {

@@ -62,10 +62,12 @@ func (s Spec) checkData() *keyError {
 	if err := checkDatasets("test_datasets", s.TestDatasets); err != nil {
 		return err
 	}
-	for i, name := range s.Labels {
-		if slices.Contains(s.Labels[:i], name) {
+	listed := map[string]bool{}
+	for _, name := range s.Labels {
+		if listed[name] {
 			return &keyError{"labels", fmt.Sprintf("%q is listed twice; expected each class once", name)}
 		}
+		listed[name] = true
 	}
 	if s.OutputDir == "" {
 		return &keyError{"output_dir", "empty; expected a directory, such as runs/mine"}

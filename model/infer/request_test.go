@@ -82,7 +82,7 @@ func TestConversations(t *testing.T) {
 		t.Fatal(err)
 	}
 	answers, err := infer.Generate(t.Context(), requests, infer.GenerationConfig{ChatTemplate: template, MaxNewTokens: 8})
-	if err != nil || answers[0].Text.Text == "" || answers[0].Text != answers[1].Text || answers[0].Text == answers[2].Text {
+	if err != nil || answers[0].Text == "" || answers[0].Text != answers[1].Text || answers[0].Text == answers[2].Text {
 		t.Errorf("%+v, %v; want the first two to be one text, and the third another", answers, err)
 	}
 	if _, err := infer.Generate(t.Context(), []infer.Request{{Model: a, Conversation: chat.Conversation{Messages: []chat.Message{}}}},
