@@ -2,6 +2,7 @@ package metrics
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -109,6 +110,18 @@ func (h Headline) Doubt() string {
 		return ""
 	}
 	return "the model " + h.Mark() + ": " + reason
+}
+
+// Lead returns by how much h is better than another headline of the same metric, and whether that is significant at p = 0.05.
+// It combines the facing halves of the two intervals (Newcombe, 1998, method 10), as for independent samples. On the same records
+// a paired test can find a smaller difference.
+func (h Headline) Lead(other Headline) (gain float64, significant bool) {
+	gain = Named(h.Metric).Gain(h.Value, other.Value)
+	if h.Value < other.Value {
+		h, other = other, h
+	}
+	hasIntervals := h.Low < h.High && other.Low < other.High
+	return gain, hasIntervals && h.Value-other.Value > math.Hypot(h.Value-h.Low, other.High-other.Value)
 }
 
 // MeanOverSeeds returns the headline of runs that differ only by their seed: the mean score, the mean bounds, and the
