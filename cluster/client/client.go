@@ -31,8 +31,9 @@ import (
 
 // Client is safe for concurrent use.
 type Client struct {
-	control *wire.Control
-	user    *pki.Identity // nil on loopback
+	control      *wire.Control
+	user         *pki.Identity // nil on loopback
+	coordinators string
 }
 
 // handshakeTimeout leaves time for a user who is far away, or whose tunnel opens only when it is used.
@@ -52,7 +53,33 @@ func Dial(coordinators string, user *pki.Identity) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Client{control, user}, nil
+	return &Client{control, user, coordinators}, nil
+}
+
+// Target is what another process on this machine needs to connect like a client.
+type Target struct {
+	Coordinators string
+	User         *pki.Files // nil on loopback
+}
+
+// Target returns the client's Target.
+func (c *Client) Target() Target {
+	if c.user == nil {
+		return Target{Coordinators: c.coordinators}
+	}
+	return Target{c.coordinators, new(c.user.Files())}
+}
+
+// Dial loads the user's identity, and starts to connect.
+func (t Target) Dial() (*Client, error) {
+	if t.User == nil {
+		return Dial(t.Coordinators, nil)
+	}
+	user, err := pki.Load(*t.User)
+	if err != nil {
+		return nil, err
+	}
+	return Dial(t.Coordinators, user)
 }
 
 // Close ends the connections.

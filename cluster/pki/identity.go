@@ -51,6 +51,9 @@ func Load(f Files) (*Identity, error) {
 	return id, id.reload()
 }
 
+// Files returns the files that the identity is read from.
+func (id *Identity) Files() Files { return id.files }
+
 // Name returns the role and name in this process's certificate.
 func (id *Identity) Name() Name {
 	id.mu.Lock()
