@@ -9,6 +9,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"unsafe"
 
 	"carillon/internal/hostmemory"
@@ -32,6 +33,20 @@ type file struct {
 
 var shared = file{values: map[uint64][]byte{}}
 
+// written is the result of Written.
+var written atomic.Int64
+
+// Written returns how many bytes this process has moved to disk.
+func Written() int64 { return written.Load() }
+
+// counter counts bytes as written.
+type counter struct{}
+
+func (counter) Write(b []byte) (int, error) {
+	written.Add(int64(len(b)))
+	return len(b), nil
+}
+
 // put returns the file's copy of b, which begins at a multiple of 4.
 func (f *file) put(b []byte) ([]byte, error) {
 	f.mu.Lock()
@@ -51,6 +66,7 @@ func (f *file) put(b []byte) ([]byte, error) {
 	if _, err := f.f.WriteAt(b, f.size-int64(len(f.free))); err != nil {
 		return nil, err
 	}
+	written.Add(int64(room))
 	f.values[hash] = f.free[:len(b):len(b)]
 	f.free = f.free[room:]
 	return f.values[hash], nil
@@ -127,7 +143,7 @@ func ReadAll(r io.Reader) (data []byte, free func() error, err error) {
 		return nil, nil, explain(err)
 	}
 	defer f.Close()
-	if _, err = io.Copy(f, io.MultiReader(bytes.NewReader(data), r)); err != nil {
+	if _, err = io.Copy(io.MultiWriter(f, counter{}), io.MultiReader(bytes.NewReader(data), r)); err != nil {
 		if failed, ok := errors.AsType[*os.PathError](err); ok && failed.Path == f.Name() {
 			err = explain(err)
 		}
