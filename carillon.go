@@ -19,7 +19,6 @@ import (
 	"carillon/launch"
 	"carillon/launch/estimate"
 	"carillon/launch/plan"
-	"carillon/launch/preview"
 	"carillon/run"
 )
 
@@ -49,12 +48,6 @@ func NewPlan(ctx context.Context, env Env, recipe Recipe) (*Plan, error) {
 // and the plan cannot be trained.
 func PreviewPlan(ctx context.Context, env Env, recipe Recipe) (*Plan, error) {
 	return plan.MakePreview(ctx, env, recipe)
-}
-
-// PreviewInChild plans a recipe in a child process, and returns the text of carillon preview with a number of rows. Call it before
-// NewPlan on untrusted data: data that needs more than maxBytes of memory is an *InputError, and terminates only the child.
-func PreviewInChild(ctx context.Context, env Env, recipe Recipe, rows int, maxBytes int64) (string, error) {
-	return preview.Run(ctx, env, recipe, rows, maxBytes)
 }
 
 // Resume is NewPlan for a job that continues from its newest checkpoint. runner is where it will be trained; nil is Local.

@@ -8,7 +8,7 @@ import (
 	"carillon/cluster/coordinator"
 	"carillon/cluster/node"
 	"carillon/internal/subprocess"
-	"carillon/launch/preview"
+	"carillon/launch/isolate"
 	"carillon/model/backend"
 )
 
@@ -16,14 +16,14 @@ import (
 var children = map[string]func(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer) error{
 	"trainer":    node.Command,        // a node
 	"voter":      coordinator.Command, // a coordinator of a local run
-	preview.Verb: preview.Command,     // plans a recipe for a server
+	isolate.Verb: isolate.Command,     // of a Worker
 	"probe": func(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer) error { // tests a compute backend
 		return backend.ProbeCommand(ctx, args, stdin, os.Stdout, stderr)
 	},
 }
 
 // RunChild must be the first call of a program that trains, or uses a GPU or TPU; in tests, of TestMain. Carillon starts
-// the program again as a node, with the first argument trainer, voter, planner or probe. In such a process RunChild does
+// the program again as a node, with the first argument trainer, voter, worker or probe. In such a process RunChild does
 // that work and never returns. Otherwise it returns at once.
 func RunChild() {
 	subprocess.AllowSelf()

@@ -9,6 +9,7 @@ import (
 	"carillon/job"
 	"carillon/launch"
 	"carillon/launch/estimate"
+	"carillon/launch/isolate"
 	"carillon/launch/plan"
 	"carillon/model/infer"
 	"carillon/objstore"
@@ -47,6 +48,18 @@ type (
 	Run = run.Run
 	// Event is a progress report for Env.OnEvent. Package run defines its types.
 	Event = run.Event
+)
+
+// Where untrusted data is trained.
+type (
+	// Worker previews, trains and merges in a child process, with limits on memory and disk.
+	Worker = isolate.Worker
+	// WorkerJob is a job for Worker.Train.
+	WorkerJob = isolate.Job
+	// Planned is what was chosen for a WorkerJob.
+	Planned = isolate.Planned
+	// Preview is a dataset as a table, and what a job would do with it.
+	Preview = isolate.Preview
 )
 
 // How a model is used.
@@ -120,6 +133,9 @@ var (
 	ErrNeedsNoNodes      = launch.ErrNeedsNoNodes      // only Local trains with this method
 	ErrNoStore           = launch.ErrNoStore           // Hosts needs a store
 	ErrBadStore          = launch.ErrBadStore          // the store cannot keep checkpoints
+	ErrCrashed           = isolate.ErrCrashed          // a Worker's process has ended without a result
+	ErrDiskLimit         = isolate.ErrDiskLimit        // a Worker has exceeded MaxDisk
+	ErrDiscard           = isolate.ErrDiscard          // as a context's cause, it stops a Worker's run without saving
 	ErrNotFinite         = allreduce.ErrNotFinite      // training has diverged
 	ErrStoreFull         = objstore.ErrFull            // a checkpoint does not fit into the store
 	ErrOtherBackend      = leader.ErrOtherBackend      // a node's backend gives different bits, and mixed is not set

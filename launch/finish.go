@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"carillon/eval"
+	"carillon/internal/durable"
 	"carillon/metrics"
 	"carillon/run"
 	"carillon/run/report"
@@ -142,9 +143,30 @@ func (e *evaluator) score(ctx context.Context, m *eval.Model, d *eval.Data) erro
 		}
 	}
 	r.Scores = e.scoresOf(result)
+	if e.SavePredictions {
+		if err := e.savePredictions(result); err != nil {
+			e.keepWarning("the predictions are not saved: " + err.Error())
+		}
+	}
 	if e.OnResult != nil {
 		return e.OnResult(m, result)
 	}
+	return nil
+}
+
+func (e *evaluator) savePredictions(result *eval.Result) error {
+	f, err := durable.Create(e.run.Path(run.PredictionsFile), 0o644)
+	if err != nil {
+		return err
+	}
+	defer f.Cleanup()
+	if err := result.Table().WriteCSV(f); err != nil {
+		return err
+	}
+	if err := f.Replace(); err != nil {
+		return err
+	}
+	e.run.Files.Predictions = run.PredictionsFile
 	return nil
 }
 

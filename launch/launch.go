@@ -55,6 +55,8 @@ type Options struct {
 	// OnResult, unless it is nil, gets the trained model and its evaluation. It replaces the answers and the comparison
 	// with the base model.
 	OnResult func(*eval.Model, *eval.Result) error
+	// SavePredictions writes the validation records with their predictions to run.PredictionsFile.
+	SavePredictions bool
 	// ExportAtDeadline makes the last finished step the result if the context's deadline stops the run.
 	ExportAtDeadline bool
 	// PauseAfter ends the run after this step, in the state job.Paused and with that step's result. The steps are those

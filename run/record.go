@@ -123,4 +123,6 @@ type Files struct {
 	Export  string `json:"export,omitempty"` // the adapter or the model
 	Metrics string `json:"metrics,omitempty"`
 	Report  string `json:"report,omitempty"`
+
+	Predictions string `json:"predictions,omitempty"` // for the validation records
 }

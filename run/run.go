@@ -33,11 +33,12 @@ import (
 
 // Folders and files of a run's directory.
 const (
-	RecordFile  = "run.json"
-	MetricsFile = "metrics.jsonl"
-	DataFile    = "data.shard" // the tokenized data
-	StoreDir    = "store"
-	LogDir      = "logs"
+	RecordFile      = "run.json"
+	MetricsFile     = "metrics.jsonl"
+	PredictionsFile = "predictions.csv"
+	DataFile        = "data.shard" // the tokenized data
+	StoreDir        = "store"
+	LogDir          = "logs"
 )
 
 // version is the version of run.json.
@@ -146,6 +147,7 @@ func RecordExport(dir, sha256 string) error {
 	if r.AdapterSHA256 != sha256 {
 		r.AdapterSHA256, r.Digest, r.Threshold = sha256, "", 0
 		r.ValidationLoss, r.Scores, r.Samples, r.Mistakes, r.Advice = nil, nil, nil, nil, nil
+		r.Files.Predictions = ""
 	}
 	return r.Save()
 }

@@ -1,39 +1,76 @@
 package serve
 
 import (
+	"fmt"
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 
+	"carillon/job"
 	"carillon/serve/httperr"
 	"carillon/serve/keys"
 )
 
-// sameOrigin refuses a request that could change something, if a page of another origin has made a browser send it.
-var sameOrigin = http.NewCrossOriginProtection()
+// access decides who may do what.
+type access struct {
+	keys           keys.File
+	loopback       bool
+	origins, hosts []string
+	// crossOrigin refuses a request that could change something, if a page of another origin has made a browser send it.
+	crossOrigin *http.CrossOriginProtection
+}
 
-// admit returns an error unless a request has the needed role. A server on loopback admits all, as long as it never had a key.
-func (s *Server) admit(r *http.Request, needed keys.Role) error {
-	all, err := s.keys.List()
-	role := keys.RoleOf(all, secretOf(r))
-	isOpen := s.loopback && len(all) == 0
+func newAccess(c Config) (*access, error) {
+	a := &access{keys: keys.File{Dir: c.Dir}, origins: c.AllowedOrigins, hosts: c.AllowedHosts}
+	a.crossOrigin = http.NewCrossOriginProtection()
+	for _, origin := range a.origins {
+		if err := a.crossOrigin.AddTrustedOrigin(origin); err != nil {
+			return nil, job.BadInput(fmt.Errorf("%w; expected an origin such as http://localhost:3000", err))
+		}
+	}
+	return a, nil
+}
+
+// admit returns a request's key, and an error unless that has the needed role. A server on loopback admits all, as long as it
+// never had a key.
+func (a *access) admit(r *http.Request, needed keys.Role) (keys.Key, error) {
+	if needed == keys.Anyone {
+		return keys.Key{}, nil
+	}
+	all, err := a.keys.List()
+	key := keys.Of(all, secretOf(r))
+	isOpen := a.loopback && len(all) == 0
 	switch {
 	case err != nil:
-		return err
-	case sameOrigin.Check(r) != nil:
-		return httperr.New(http.StatusForbidden, "cross_origin", "a page of another origin cannot use this server")
-	case isOpen && !isLoopback(r.Host): // a page whose own name now leads here: DNS rebinding
-		return httperr.New(http.StatusForbidden, "unknown_host", "Host is %.100q: without keys this server answers only as localhost",
-			r.Host)
+	case a.crossOrigin.Check(r) != nil:
+		err = httperr.New(http.StatusForbidden, "cross_origin",
+			"a page of another origin cannot use this server, unless the operator allows it")
+	case isOpen && !a.knowsHost(r.Host): // a page whose own name now leads here: DNS rebinding
+		err = httperr.New(http.StatusForbidden, "unknown_host",
+			"Host is %.100q: without keys this server answers only as localhost, and as the hosts that the operator allows", r.Host)
 	case isOpen:
-		return nil
-	case role == "":
-		return httperr.New(http.StatusUnauthorized, "invalid_api_key", "the API key is missing, unknown or revoked")
-	case !role.Allows(needed):
-		return httperr.New(http.StatusForbidden, "insufficient_permissions", "this key has role %s; expected role %s", role, needed)
+	case key.Role == "":
+		err = httperr.New(http.StatusUnauthorized, "invalid_api_key", "the API key is missing, unknown or revoked")
+	case !key.Role.Allows(needed):
+		err = httperr.New(http.StatusForbidden, "insufficient_permissions", "this key has role %s; expected role %s", key.Role, needed)
 	}
-	return nil
+	return key, err
+}
+
+// allowOrigin lets a page of an allowed origin read the API's response (https://fetch.spec.whatwg.org/#http-cors-protocol). It
+// reports whether the request only asks for that permission.
+func (a *access) allowOrigin(h http.Header, r *http.Request) (isPreflight bool) {
+	origin := r.Header.Get("Origin")
+	if !slices.Contains(a.origins, origin) || !strings.HasPrefix(r.URL.Path, "/v1/") {
+		return false
+	}
+	h.Set("Access-Control-Allow-Origin", origin)
+	h.Set("Access-Control-Allow-Methods", "GET, POST, DELETE")
+	h.Set("Access-Control-Allow-Headers", r.Header.Get("Access-Control-Request-Headers"))
+	h.Set("Vary", "Origin")
+	return r.Method == http.MethodOptions
 }
 
 // secretOf returns a request's key: a bearer token, or a browser's password.
@@ -44,9 +81,9 @@ func secretOf(r *http.Request) string {
 	return strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
 }
 
-func isLoopback(hostAndPort string) bool {
+func (a *access) knowsHost(hostAndPort string) bool {
 	host := (&url.URL{Host: hostAndPort}).Hostname()
-	return host == "localhost" || net.ParseIP(host).IsLoopback()
+	return host == "localhost" || net.ParseIP(host).IsLoopback() || slices.Contains(a.hosts, host)
 }
 
 // setSafeHeaders keeps pages from loading anything from elsewhere, and from being shown inside others.

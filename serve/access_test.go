@@ -20,10 +20,14 @@ import (
 // readOnly are the routes for a key that may only look. A new route needs one that may train, unless it is added here.
 var readOnly = []string{
 	"GET /v1/models", "GET /v1/models/{id...}", "POST /v1/chat/completions", "POST /v1/completions", "POST /v1/embeddings",
-	"POST /v1/predict",
+	"POST /v1/predict", "POST /v1/responses", "GET /metrics",
 	"GET /v1/files", "GET /v1/files/{id}", "GET /v1/fine_tuning/jobs", "GET /v1/fine_tuning/jobs/{id}",
 	"GET /v1/fine_tuning/jobs/{id}/events", "GET /v1/fine_tuning/jobs/{id}/checkpoints",
 	"GET /{$}", "GET /page.js", "GET /runs/{id}", "GET /compare", "GET /machines", "GET /try", "POST /try",
+}
+
+func (s *testServer) routesWithKeys() []route {
+	return slices.DeleteFunc(s.routes(), func(rt route) bool { return rt.pattern == "GET /health" })
 }
 
 func pathOf(pattern string) string {
@@ -41,17 +45,17 @@ func gate(r response) int {
 func TestEveryRouteWithEveryRole(t *testing.T) {
 	t.Parallel()
 	s := start(t, newBase(t))
-	revoked := must(s.keys.Create("old", keys.Train))
-	must(0, s.keys.Revoke("old"))
+	revoked := must(s.access.keys.Create("old", keys.Train))
+	must(0, s.access.keys.Revoke("old"))
 	s.refuses(s.do("GET /v1/models", ""), 401, "missing") // the last key is revoked, and the server is not open again
 	for _, tt := range []struct {
 		key              string
 		toLook, toChange int
 	}{
-		{"", 401, 401}, {"ck-guess", 401, 401}, {revoked, 401, 401}, {must(s.keys.List())[0].SHA256, 401, 401},
-		{must(s.keys.Create("a", keys.Look)), 0, 403}, {must(s.keys.Create("b", keys.Train)), 0, 0},
+		{"", 401, 401}, {"ck-guess", 401, 401}, {revoked, 401, 401}, {must(s.access.keys.List())[0].SHA256, 401, 401},
+		{must(s.access.keys.Create("a", keys.Look)), 0, 403}, {must(s.access.keys.Create("b", keys.Train)), 0, 0},
 	} {
-		for _, rt := range s.routes() {
+		for _, rt := range s.routesWithKeys() {
 			want := map[bool]int{true: tt.toLook, false: tt.toChange}[slices.Contains(readOnly, rt.pattern)]
 			s.key = tt.key
 			fromBrowser := s.request(pathOf(rt.pattern), "")
@@ -69,7 +73,7 @@ func TestEveryRouteWithEveryRole(t *testing.T) {
 func TestAWebPageCannotDriveTheServer(t *testing.T) {
 	t.Parallel()
 	s := start(t, newBase(t))
-	for _, rt := range s.routes() {
+	for _, rt := range s.routesWithKeys() {
 		rebound, foreign := s.request(pathOf(rt.pattern), ""), s.request(pathOf(rt.pattern), "")
 		rebound.Host = "evil.example:8000"
 		foreign.Header.Set("Origin", "http://localhost:3000")

@@ -1,261 +1,200 @@
 package serve
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
-	"fmt"
 	"maps"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
+	"unicode/utf8"
 
 	"carillon"
-	"carillon/job"
 	"carillon/serve/httperr"
 )
 
-// generation holds the fields shared by completion and chat requests
-// (https://platform.openai.com/docs/api-reference/chat/create).
-type generation struct {
-	Model             string            `json:"model"`
-	MaxTokens         *int              `json:"max_tokens"`
-	MaxCompletion     *int              `json:"max_completion_tokens"`
-	Temperature       float64           `json:"temperature"` // 0 by default, as for predict
-	TopP              *float64          `json:"top_p"`
-	TopK              int               `json:"top_k"`              // as in vLLM
-	RepetitionPenalty float64           `json:"repetition_penalty"` // likewise
-	Seed              *int64            `json:"seed"`
-	Stop              oneOrMany[string] `json:"stop"`
-	User              string            `json:"user"` // accepted and ignored
-	Stream            bool              `json:"stream"`
-	StreamOptions     struct {
-		IncludeUsage bool `json:"include_usage"`
-	} `json:"stream_options"`
+// completionRequest is https://platform.openai.com/docs/api-reference/completions/create.
+type completionRequest struct {
+	sampling
+	Prompt   prompts `json:"prompt"`
+	N        int     `json:"n"`
+	Echo     bool    `json:"echo"`
+	Logprobs *int    `json:"logprobs"` // the number of alternatives
 }
 
-// The limits of a request for a completion.
-const (
-	maxTokens     = 1 << 14
-	maxStops      = 16
-	maxStopLength = 1 << 10 // bytes
-)
-
-func (g generation) config() (c carillon.GenerationConfig, err error) {
-	c.Temperature, c.TopK, c.RepetitionPenalty, c.StopStrings = g.Temperature, g.TopK, g.RepetitionPenalty, g.Stop
-	c.Seed = uint64(*cmp.Or(g.Seed, new(int64(job.HashName(rand.Text())))))
-	c.TopP = *cmp.Or(g.TopP, new(1.0))
-	if c.TopP == 0 { // the smallest set of tokens
-		c.TopK = 1
-	}
-	if g.MaxCompletion != nil && g.MaxTokens != nil && *g.MaxCompletion != *g.MaxTokens {
-		return c, httperr.Invalid("max_tokens", "it differs from max_completion_tokens; expected only one of them")
-	}
-	if n := cmp.Or(g.MaxCompletion, g.MaxTokens); n != nil {
-		c.MaxNewTokens = *n
-		if *n < 1 || *n > maxTokens {
-			return c, httperr.Invalid("max_tokens", "%d; expected 1 to %d", *n, maxTokens)
-		}
-	}
-	if len(g.Stop) > maxStops || slices.ContainsFunc(g.Stop, func(s string) bool { return s == "" || len(s) > maxStopLength }) {
-		return c, httperr.Invalid("stop", "expected at most %d texts of 1 to %d bytes", maxStops, maxStopLength)
-	}
-	return c, job.BadInput(c.Check())
-}
-
-// message is a message of a chat request. Clients may echo the empty fields of a response in it.
-type message struct {
-	Role        string          `json:"role"`
-	Content     oneOrMany[part] `json:"content"`
-	Refusal     *struct{}       `json:"refusal"`
-	Annotations []struct{}      `json:"annotations"`
-	Audio       any             `json:"audio"`
-	Function    any             `json:"function_call"`
-	Calls       []any           `json:"tool_calls"`
-}
-
-// part is a text, or an object that has one.
-type part string
+// prompts is a text or token ids, or a list of one of these.
+type prompts []carillon.Prompt
 
 // UnmarshalJSON implements json.Unmarshaler.
-func (p *part) UnmarshalJSON(text []byte) error {
-	var typed struct{ Type, Text string }
-	if json.Unmarshal(text, &typed) == nil && typed.Type == "text" {
-		*p = part(typed.Text)
-	} else if json.Unmarshal(text, (*string)(p)) != nil {
-		return httperr.Invalid("messages", "a content is %.60s; expected a string, or parts of type text", text)
-	}
-	return nil
-}
-
-// roles maps OpenAI's roles to those of chat templates.
-var roles = map[string]string{"system": "system", "developer": "system", "user": "user", "assistant": "assistant"}
-
-func conversationOf(messages []message) (all []carillon.Message, err error) {
-	for _, m := range messages {
-		if roles[m.Role] == "" {
-			return nil, httperr.Invalid("messages", "role %.40q; expected one of %q", m.Role, slices.Sorted(maps.Keys(roles)))
-		}
-		if len(m.Calls) > 0 || m.Function != nil || m.Audio != nil {
-			return nil, httperr.Invalid("messages", "this server supports neither tool_calls nor audio: expected only role and content")
-		}
-		var text strings.Builder
-		for _, p := range m.Content {
-			text.WriteString(string(p))
-		}
-		all = append(all, carillon.Message{Role: roles[m.Role], Content: text.String()})
-	}
-	if all == nil {
-		return nil, httperr.Invalid("messages", "missing; expected at least one")
-	}
-	return all, nil
-}
-
-func (s *Server) chat(w http.ResponseWriter, r *http.Request) error {
-	var request struct {
-		generation
-		Messages []message `json:"messages"`
-	}
-	if err := decode(r, &request); err != nil {
-		return err
-	}
-	messages, err := conversationOf(request.Messages)
-	if err != nil {
-		return err
-	}
-	return s.generate(newReply(w, request.generation, true), r,
-		func(ctx context.Context, m *carillon.Model, c carillon.GenerationConfig) (carillon.Answer, error) {
-			r, err := m.Reply(ctx, carillon.Conversation{Messages: messages}, c)
-			return r.Answer, err
-		})
-}
-
-func (s *Server) complete(w http.ResponseWriter, r *http.Request) error {
-	var request struct {
-		generation
-		Prompt oneOrMany[string] `json:"prompt"`
-	}
-	if err := decode(r, &request); err != nil {
-		return err
-	}
-	if len(request.Prompt) != 1 {
-		return httperr.Invalid("prompt", "%d texts; expected one, or use /v1/predict", len(request.Prompt))
-	}
-	return s.generate(newReply(w, request.generation, false), r,
-		func(ctx context.Context, m *carillon.Model, c carillon.GenerationConfig) (carillon.Answer, error) {
-			return m.Complete(ctx, request.Prompt[0], c)
-		})
-}
-
-// generate lets a model answer. The request's context ends if the client disconnects, and with it the computation.
-func (s *Server) generate(
-	to *reply, r *http.Request, ask func(context.Context, *carillon.Model, carillon.GenerationConfig) (carillon.Answer, error),
-) error {
-	config, err := to.config()
-	if err != nil {
-		return err
-	}
-	if to.Stream {
-		config.OnText = func(_ int, text string) { to.sendChoice(text, nil) }
-	}
-	var answer carillon.Answer
-	err = s.models.Use(r.Context(), to.Model, func(m *carillon.Model) (err error) {
-		answer, err = ask(r.Context(), m, config)
-		return err
-	})
+func (p *prompts) UnmarshalJSON(text []byte) error {
+	var texts oneOrMany[string]
+	var ids []int32
+	var lists [][]int32
 	switch {
-	case err == nil:
-		return to.finish(answer)
-	case !to.begun:
-		return err
-	case r.Context().Err() == nil:
-		to.send(errorObject(s.forClient(r, err)))
-	}
-	return nil
-}
-
-// reply is the answer to a request for a completion: one object, or a stream of server-sent events.
-type reply struct {
-	generation
-	w      http.ResponseWriter
-	isChat bool
-	head   object // the fields of each object
-	begun  bool   // an event was sent
-}
-
-func newReply(w http.ResponseWriter, g generation, isChat bool) *reply {
-	head := object{"id": "cmpl-" + rand.Text(), "object": "text_completion", "created": time.Now().Unix(), "model": g.Model}
-	if isChat {
-		head["id"], head["object"] = "chatcmpl-"+rand.Text(), "chat.completion"
-		if g.Stream {
-			head["object"] = "chat.completion.chunk"
+	case json.Unmarshal(text, &texts) == nil:
+		for _, text := range texts {
+			*p = append(*p, carillon.Prompt{Text: text})
 		}
-	}
-	return &reply{generation: g, w: w, isChat: isChat, head: head}
-}
-
-func (r *reply) with(fields object) object {
-	maps.Copy(fields, r.head)
-	return fields
-}
-
-// choices returns the only choice, with a text.
-func (r *reply) choices(text string, finishReason any) []object {
-	choice := object{"index": 0, "finish_reason": finishReason, "logprobs": nil}
-	switch {
-	case !r.isChat:
-		choice["text"] = text
-	case !r.Stream:
-		choice["message"] = object{"role": "assistant", "content": text, "refusal": nil}
-	case !r.begun:
-		choice["delta"] = object{"role": "assistant", "content": text}
+	case json.Unmarshal(text, &ids) == nil:
+		*p = prompts{{IDs: ids}}
+	case json.Unmarshal(text, &lists) == nil:
+		for _, ids := range lists {
+			*p = append(*p, carillon.Prompt{IDs: ids})
+		}
 	default:
-		choice["delta"] = object{"content": text}
+		return httperr.Invalid("prompt", "%.40s; expected a text or token ids, or a list of one of these", text)
 	}
-	return []object{choice}
-}
-
-func (r *reply) sendChoice(text string, finishReason any) {
-	r.send(r.with(object{"choices": r.choices(text, finishReason)}))
-}
-
-func (r *reply) send(event object) {
-	text, _ := json.Marshal(event) // it is only strings and integers
-	r.sendData(text)
-}
-
-// writeTimeout is how long a client that does not read can hold up the others.
-const writeTimeout = 5 * time.Second
-
-// sendData sends an event. If that fails, the server ends the request's context.
-func (r *reply) sendData(data []byte) {
-	r.w.Header().Set("Content-Type", "text/event-stream")
-	control := http.NewResponseController(r.w)
-	_ = control.SetWriteDeadline(time.Now().Add(writeTimeout))
-	fmt.Fprintf(r.w, "data: %s\n\n", data)
-	_ = control.Flush()
-	_ = control.SetWriteDeadline(time.Time{})
-	r.begun = true
-}
-
-func (r *reply) finish(a carillon.Answer) error {
-	usage := object{"prompt_tokens": a.PromptTokens, "completion_tokens": a.Tokens, "total_tokens": a.PromptTokens + a.Tokens}
-	reason := "stop"
-	if a.Cut {
-		reason = "length"
-	}
-	if a.PromptCut {
-		r.head["text_cut"] = true // as in /v1/predict
-	}
-	if !r.Stream {
-		return writeJSON(r.w, http.StatusOK, r.with(object{"choices": r.choices(a.Text, reason), "usage": usage}))
-	}
-	r.sendChoice("", reason)
-	if r.StreamOptions.IncludeUsage {
-		r.send(r.with(object{"choices": []object{}, "usage": usage}))
-	}
-	r.sendData([]byte("[DONE]"))
 	return nil
+}
+
+func (s *Server) complete(out *stream, r *http.Request) error {
+	request := completionRequest{N: 1}
+	if err := decode(r, &request); err != nil {
+		return err
+	}
+	if len(request.Prompt) == 0 {
+		return httperr.Invalid("prompt", "missing; expected at least one")
+	}
+	onlyEcho := request.Echo && request.MaxTokens != nil && *request.MaxTokens == 0
+	if onlyEcho {
+		request.MaxTokens = nil
+	}
+	config, err := request.config(s.config.MaxNewTokens)
+	if err != nil {
+		return err
+	}
+	if request.Logprobs != nil {
+		config.Logprobs, config.TopLogprobs = true, *request.Logprobs
+	}
+	g := generation{model: request.Model, config: config, choices: len(request.Prompt) * min(max(0, request.N), maxChoices+1)}
+	g.answer = func(ctx context.Context, m *carillon.Model, i int, c carillon.GenerationConfig) (carillon.Reply, error) {
+		a, err := completeOne(ctx, m, request.Prompt[i/request.N], c, request.Echo, onlyEcho)
+		return carillon.Reply{Answer: a}, err
+	}
+	to := completion{request.sampling, request.N, "cmpl-", "text_completion", "text_completion", textChoice}
+	return s.writeCompletion(out, r, to, g)
+}
+
+// completeOne continues a prompt. A text gets the template of the training, unless it is to be echoed.
+func completeOne(ctx context.Context, m *carillon.Model, p carillon.Prompt, c carillon.GenerationConfig, echo, onlyEcho bool) (
+	a carillon.Answer, err error,
+) {
+	if !echo && p.IDs == nil {
+		return m.Complete(ctx, p.Text, c)
+	}
+	var prompt carillon.Answer
+	if echo {
+		if prompt, err = m.Echo(ctx, p, c); err != nil {
+			return a, err
+		}
+		if c.OnText != nil {
+			c.OnText(0, prompt.Text)
+		}
+	}
+	if onlyEcho {
+		return prompt, nil
+	}
+	a, err = m.Continue(ctx, p, c)
+	a.Text, a.Logprobs = prompt.Text+a.Text, slices.Concat(prompt.Logprobs, a.Logprobs)
+	return a, err
+}
+
+// textChoice implements completion.choice.
+func textChoice(text string, r *carillon.Reply) object {
+	if r == nil || r.Logprobs == nil {
+		return object{"text": text}
+	}
+	var tokens, logprobs, tops, offsets []any
+	offset := 0
+	for _, l := range r.Logprobs {
+		var top object
+		if finite(l.Logprob) != nil {
+			top = object{l.Token: finite(l.Logprob)}
+			for _, other := range slices.Backward(l.Top) { // of tokens with the same text, the best stays
+				top[other.Token] = finite(other.Logprob)
+			}
+		}
+		tokens, logprobs = append(tokens, l.Token), append(logprobs, finite(l.Logprob))
+		tops, offsets = append(tops, top), append(offsets, offset)
+		offset += utf8.RuneCountInString(l.Token)
+	}
+	all := object{"tokens": tokens, "token_logprobs": logprobs, "top_logprobs": tops, "text_offset": offsets}
+	return object{"text": text, "logprobs": all}
+}
+
+// completion is the form of a response with choices: that of a text, or of a chat.
+type completion struct {
+	sampling
+	n                         int // choices for each prompt
+	idPrefix, kind, chunkKind string
+	// choice returns the fields of a choice with a text. In a stream that is a piece, and r is nil until the last one.
+	choice func(text string, r *carillon.Reply) object
+}
+
+// writeCompletion answers with one object, or with a stream of them.
+func (s *Server) writeCompletion(out *stream, r *http.Request, c completion, g generation) error {
+	head := object{"id": c.idPrefix + rand.Text(), "object": c.kind, "created": time.Now().Unix(), "model": c.Model}
+	withHead := func(choices ...object) object {
+		o := maps.Clone(head)
+		o["choices"] = append([]object{}, choices...)
+		return o
+	}
+	if c.Stream {
+		head["object"] = c.chunkKind
+		g.onText = func(i int, text string) []object { return []object{withHead(c.choiceAt(i, text, nil))} }
+		g.onEnd = func(i int, reply carillon.Reply) []object {
+			if reply.PromptCut {
+				head["text_cut"] = true
+			}
+			return []object{withHead(c.choiceAt(i, "", &reply))}
+		}
+	}
+	replies, err := s.generate(r, out, g)
+	if err != nil {
+		return err
+	}
+	head["usage"] = c.usage(replies)
+	if c.Stream {
+		if c.StreamOptions.IncludeUsage {
+			out.send(r.Context(), withHead())
+		}
+		out.sendText(r.Context(), []byte("data: [DONE]\n\n"))
+		return nil
+	}
+	var choices []object
+	for i, reply := range replies {
+		choices = append(choices, c.choiceAt(i, reply.Text, &reply))
+		if reply.PromptCut {
+			head["text_cut"] = true // as in /v1/predict
+		}
+	}
+	return writeJSON(out.w, http.StatusOK, withHead(choices...))
+}
+
+func (c completion) choiceAt(index int, text string, r *carillon.Reply) object {
+	choice := object{"index": index, "finish_reason": nil, "logprobs": nil}
+	maps.Copy(choice, c.choice(text, r))
+	switch {
+	case r == nil:
+	case r.Cut:
+		choice["finish_reason"] = "length"
+	case r.Calls != nil:
+		choice["finish_reason"] = "tool_calls"
+	default:
+		choice["finish_reason"] = "stop"
+	}
+	return choice
+}
+
+// usage counts each prompt once.
+func (c completion) usage(replies []carillon.Reply) object {
+	prompt, generated := 0, 0
+	for i, r := range replies {
+		generated += r.Tokens
+		if i%c.n == 0 {
+			prompt += r.PromptTokens
+		}
+	}
+	return object{"prompt_tokens": prompt, "completion_tokens": generated, "total_tokens": prompt + generated}
 }

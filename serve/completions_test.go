@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/base64"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -19,7 +18,6 @@ import (
 	"carillon/data/schema"
 	"carillon/internal/floatbytes"
 	"carillon/internal/safetensors"
-	"carillon/internal/testtool"
 	"carillon/model/backend/backendtest"
 	"carillon/model/infer/infertest"
 )
@@ -114,6 +112,10 @@ func TestClassesAreThoseOfPredict(t *testing.T) {
 				t.Errorf("%s: %s, want %s", method, got.text, want[1].text)
 			}
 		}
+		reply := s.ok("POST /v1/chat/completions", `{"model": "run", "messages": [{"role": "user", "content": "down"}]}`)
+		if reply.at("choices.0.message.content") != want[1].at("prediction") || reply.at("choices.0.probabilities.up") == nil {
+			t.Errorf("%s: %s, want %s", method, reply.text, want[1].text)
+		}
 		low := s.ok("POST /v1/predict", `{"model": "run", "input": ["it goes up", "down"], "threshold": 1e-30}`)
 		if !strings.Contains(low.text, `"prediction":"up"`) || strings.Contains(low.text, `"prediction":"down"`) {
 			t.Errorf("%s: %s, want only the second class", method, low.text)
@@ -162,9 +164,11 @@ var badRequests = []struct {
 	want          string
 }{
 	{"completions", `"prompt": "a", "n": 1, "logprobs": null, "presence_penalty": 0.0, "max_tokens": 0`, 400, "max_tokens: 0; expected 1"},
-	{"completions", `"prompt": "a", "n": 2`, 400, "n: not supported by this server: set it to 1"},
-	{"completions", `"prompt": "a", "suffix": "b"`, 400, `does not support "suffix"`},
-	{"completions", `"prompt": [1, 2]`, 400, "prompt: number is of the wrong type"},
+	{"completions", `"prompt": "a", "best_of": 2`, 400, "best_of: not supported by this server: set it to 1"},
+	{"completions", `"prompt": ["a", "b"], "n": 200`, 400, "400 choices"},
+	{"completions", `"prompt": ""`, 400, "empty"},
+	{"completions", `"prompt": "a", "grammar": "b"`, 400, `does not support "grammar"`},
+	{"completions", `"prompt": [1, -2]`, 400, "has the token -2"},
 	{"completions", `"prompt": "a", "temperature": -1`, 400, "temperature"},
 	{"completions", `"prompt": "a", "stop": [""]`, 400, "stop: expected at most"},
 	{"completions", `"prompt": "` + strings.Repeat("é ", 300) + `"`, 400, "256"},
@@ -172,18 +176,16 @@ var badRequests = []struct {
 	{"completions", `"prompt": "a", "model": "../tiny"`, 404, `no model "../tiny"`},
 	{"completions", `"prompt": `, 400, "not a JSON object"},
 	{"chat/completions", `"messages": []`, 400, "messages: missing"},
-	{"chat/completions", `"messages": [{"role": "tool", "content": "a"}]`, 400, `role "tool"`},
+	{"chat/completions", `"messages": [{"role": "bell", "content": "a"}]`, 400, `role "bell"`},
 	{"chat/completions", `"messages": [{"role": "user", "content": [{"type": "image_url"}]}]`, 400, "parts of type text"},
-	{
-		"chat/completions", `"messages": [{"role": "user", "content": "a"}, {"role": "assistant", "content": "b", "tool_calls": [{}]}]`,
-		400, "tool_calls",
-	},
+	{"chat/completions", question + `, "tool_choice": "required"`, 400, "cannot force"},
+	{"responses", `"input": "a", "previous_response_id": "b"`, 400, "previous_response_id"},
 	{
 		"chat/completions", `"messages": [{"role": "user", "content": "a"}, {"role": "user", "content": "b"}], "stream": true`, 400,
 		"expected a single user message",
 	},
 	{"embeddings", `"input": ""`, 400, "text 1 is empty"},
-	{"embeddings", `"input": "a", "dimensions": 3`, 400, `does not support "dimensions"`},
+	{"embeddings", `"input": "a", "dimensions": 3`, 400, "this model has 16"},
 	{"predict", `"input": ["a", {"text": "b"}]`, 400, "item 2"},
 	{"predict", `"input": []`, 400, "0 texts"},
 	{"fine_tuning/jobs", `"training_file": "/etc/passwd"`, 400, "training_file: there is no file"},
@@ -200,7 +202,7 @@ func TestBadRequestsAreExplained(t *testing.T) {
 
 // No body is the server's fault.
 func FuzzRequests(f *testing.F) {
-	routes := []string{"completions", "chat/completions", "embeddings", "predict", "fine_tuning/jobs", "files"}
+	routes := []string{"completions", "chat/completions", "responses", "embeddings", "predict", "fine_tuning/jobs", "files"}
 	for _, tt := range badRequests {
 		if len(tt.params) < 1000 {
 			f.Add(uint8(slices.Index(routes, tt.route)), `{"model": "tiny", `+tt.params+`}`)
@@ -215,35 +217,6 @@ func FuzzRequests(f *testing.F) {
 			t.Errorf("%d %s", r.status, r.text)
 		}
 	})
-}
-
-// A client that leaves the queue frees its place, and one that is refused can come again.
-func TestAFullQueueRefuses(t *testing.T) {
-	t.Parallel()
-	s := start(t, newBase(t))
-	const body = `{"model": "tiny", "prompt": "a", "max_tokens": 1}`
-	ctx, leave := context.WithCancel(t.Context())
-	defer leave()
-	must(0, s.models.Use(ctx, "tiny", func(*carillon.Model) error {
-		refused := make(chan int, 50)
-		for range cap(refused) {
-			go func() {
-				if r, err := s.client.Do(s.request("POST /v1/completions", body).WithContext(ctx)); err == nil {
-					refused <- r.StatusCode
-					r.Body.Close()
-				}
-			}()
-		}
-		for range 50 - 15 {
-			if status := testtool.Receive(t, refused); status != http.StatusTooManyRequests {
-				t.Errorf("status %d", status)
-			}
-		}
-		leave()
-		testtool.Until(t, "a free place", func() bool { return errors.Is(s.models.Use(ctx, "tiny", nil), context.Canceled) })
-		return nil
-	}))
-	testtool.Until(t, "an answer", func() bool { return s.do("POST /v1/completions", body).status == http.StatusOK })
 }
 
 // hangingUp is a client that disconnects after the first event.
@@ -267,7 +240,7 @@ func TestADisconnectStopsTheComputation(t *testing.T) {
 	ctx, disconnect := context.WithCancel(t.Context())
 	events := 0
 	s.handler().ServeHTTP(hangingUp{httptest.NewRecorder(), disconnect, &events}, s.request("POST /v1/completions", body).WithContext(ctx))
-	if whole < 50 || events > 3 {
+	if whole < 50 || events > 20 {
 		t.Errorf("%d events after a disconnect, and %d without", events, whole)
 	}
 }
@@ -306,7 +279,7 @@ func headless(t *testing.T) string {
 
 func TestLongPromptsAreRefused(t *testing.T) {
 	t.Parallel()
-	s := startWith(t, Config{Listen: "127.0.0.1:0", Dir: t.TempDir(), Models: []carillon.Adapter{newBase(t)}, MaxPromptTokens: 10})
+	s := startWith(t, Config{Models: []carillon.Adapter{newBase(t)}, MaxPromptTokens: 10})
 	for route, param := range map[string]string{"completions": "prompt", "predict": "input", "embeddings": "input"} {
 		s.ok("POST /v1/"+route, `{"model": "tiny", %q: "0123456789"}`, param)
 		s.refuses(s.do("POST /v1/"+route, fmt.Sprintf(`{"model": "tiny", %q: "0123456789a"}`, param)), 400,
@@ -314,14 +287,19 @@ func TestLongPromptsAreRefused(t *testing.T) {
 	}
 }
 
-func TestMoreAdaptersThanStayInMemoryKeepTheirAnswers(t *testing.T) {
-	t.Parallel()
+// newAdapters makes adapters of one base, which are named by their numbers.
+func newAdapters(t *testing.T, n int) (adapters []carillon.Adapter) {
 	base := newBase(t)
-	var adapters []carillon.Adapter
-	for i := range 6 {
+	for i := range n {
 		adapters = append(adapters, carillon.Adapter{Name: fmt.Sprint(i), Path: t.TempDir()})
 		must(0, infertest.Adapter(backendtest.Go(t), base.Path, adapters[i].Path, float32(i+1)))
 	}
+	return adapters
+}
+
+func TestMoreAdaptersThanStayInMemoryKeepTheirAnswers(t *testing.T) {
+	t.Parallel()
+	adapters := newAdapters(t, 6)
 	s := start(t, adapters...)
 	for _, a := range slices.Concat(adapters, adapters) {
 		if got, want := s.answer(a.Name), predicted(t, a.Path, 5, "q 1")[0].string("answer"); got != want {

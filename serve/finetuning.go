@@ -3,6 +3,8 @@ package serve
 import (
 	"cmp"
 	"fmt"
+	"io"
+	"mime"
 	"net/http"
 	"strings"
 	"time"
@@ -87,7 +89,11 @@ func jobObject(j jobs.Job) object {
 		"hyperparameters": h, "method": object{"type": "supervised", "supervised": object{"hyperparameters": h}},
 		"seed": *cmp.Or(j.Seed, new(carillon.Recipe{}.Spec().Seed)), "user_provided_suffix": orNull(j.Suffix), "metadata": j.Metadata,
 		"trained_tokens": orNull(j.Tokens),
-		"carillon":       object{"keys": j.Carillon, "adapter_sha256": orNull(j.AdapterSHA256)},
+		"carillon": object{
+			"keys": j.Carillon, "adapter_sha256": orNull(j.AdapterSHA256), "created_by": orNull(j.Key),
+			"headline": j.Result.Headline, "scores": j.Result.Scores, "warnings": append([]string{}, j.Result.Warnings...),
+			"downloads": append([]string{}, j.Result.Downloads...),
+		},
 	}
 	if j.IsFinal() {
 		o["finished_at"] = j.Finished.Unix()
@@ -115,7 +121,7 @@ func (s *Server) createJob(r *http.Request) (any, error) {
 	if err := decode(r, &request); err != nil {
 		return nil, err
 	}
-	j, err := s.jobs.Create(request)
+	j, err := s.jobs.Create(r.Context(), request)
 	return jobObject(j), err
 }
 
@@ -147,9 +153,21 @@ func (s *Server) getJob(r *http.Request) (any, error) {
 
 func (s *Server) changeJob(verb string) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) {
-		j, err := s.jobs.Change(r.PathValue("id"), verb)
+		j, err := s.jobs.Change(r.Context(), r.PathValue("id"), verb)
 		return jobObject(j), err
 	}
+}
+
+func (s *Server) deleteJob(r *http.Request) (any, error) {
+	return object{"id": r.PathValue("id"), "object": "fine_tuning.job", "deleted": true}, s.jobs.Delete(r.Context(), r.PathValue("id"))
+}
+
+func (s *Server) download(w http.ResponseWriter, r *http.Request) error {
+	return s.jobs.Download(r.Context(), r.PathValue("id"), r.PathValue("kind"), func(name string) io.Writer {
+		w.Header().Set("Content-Type", "application/octet-stream")
+		w.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": name}))
+		return w
+	})
 }
 
 func (s *Server) listEvents(r *http.Request) (any, error) {

@@ -124,11 +124,11 @@ func TestABadFileFailsItsJobAndNotTheNext(t *testing.T) {
 
 func TestAFileThatTakesTooMuchMemoryFailsItsJob(t *testing.T) {
 	t.Parallel()
-	s := startWith(t, Config{Listen: "127.0.0.1:0", Dir: t.TempDir(), Models: []carillon.Adapter{newBase(t)}, PlanMemory: 100e6})
+	s := startWith(t, Config{Models: []carillon.Adapter{newBase(t)}, JobMemory: 200e6})
 	file := s.sendFile("POST /v1/files", "a.csv", "fine-tune", strings.Repeat(",", 20e6)).string("id")
 	path := jobsPath + "/" + s.ok("POST "+jobsPath, `{"model": "tiny", "training_file": %q}`, file).string("id")
 	for _, text := range []string{s.until(path, "failed").string("error.message"), s.ok("GET /new?file="+file, "").text} {
-		if !strings.Contains(text, "more than 100 MB of memory") {
+		if !strings.Contains(text, "MB of memory, which is the limit") {
 			t.Error(text)
 		}
 	}
@@ -167,6 +167,9 @@ func TestWhatAJobCannotHonourIsRefused(t *testing.T) {
 		`"hyperparameters": {"batch_size": 1.5}`:                            "expected an integer",
 		`"hyperparameters": {"n_epochs": 0}`:                                "above 0",
 		`"hyperparameters": {"n_epochs": 1}, "carillon": {"num_epochs": 2}`: "another parameter sets it",
+		`"metadata": {"a": "` + strings.Repeat("b", 513) + `"}`:             "at most 512",
+		`"carillon": {"labels": ["` + strings.Repeat("b", 1<<16) + `"]}`:    "at most 65536",
+		`"carillon": {"lora_model_dir": "/etc"}`:                            "path of the server",
 		`"suffix": "../x"`:                                                  "suffix",
 		`"model": "openai-community/gpt2"`:                                  "there is no model",
 		`"model": "ft:tiny:carillon::x:ckpt-step-2"`:                        "not fine-tuned",
@@ -191,8 +194,9 @@ func TestFiles(t *testing.T) {
 	s := start(t, newBase(t))
 	s.refuses(s.sendFile("POST /v1/files", "a.jsonl", "batch", answers), 400, "expected fine-tune")
 	s.refuses(s.sendFile("POST /v1/files", "a.jsonl", "fine-tune", ""), 400, "empty")
+	s.refuses(s.sendFile("POST /v1/files", strings.Repeat("a", 256), "fine-tune", "a"), 400, "at most 255")
 	var ids []string
-	for _, name := range []string{"../../keys.json", "..", `c:\a b*[1].csv`, strings.Repeat("語", 300)} {
+	for _, name := range []string{"../../keys.json", "..", `c:\a b*[1].csv`, strings.Repeat("語", 85)} {
 		ids = slices.Insert(ids, 0, s.sendFile("POST /v1/files", name, "fine-tune", name).string("id"))
 		if got := s.ok("GET /v1/files/"+ids[0]+"/content", "").text; got != name {
 			t.Errorf("%q has become %q", name, got)
@@ -210,7 +214,7 @@ func TestFiles(t *testing.T) {
 	}
 }
 
-// A new key of recipes that takes any text may name a file. Then jobs.checkReach must refuse it; else it belongs into this list.
+// A new key of recipes that takes any text may name a file. Then its mark must refuse it; else it belongs into this list.
 func TestNoKeyNamesAPath(t *testing.T) {
 	t.Parallel()
 	const areNoPaths = "split_by baseline balance_by source_prefix init_sha256 metric_for_best_model device_kind"

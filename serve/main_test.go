@@ -2,6 +2,7 @@ package serve
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -78,17 +79,31 @@ func trainRun(t *testing.T, base carillon.Adapter, data string, set ...string) *
 type testServer struct {
 	*Server
 	t        testing.TB
-	config   Config
+	log      func() string
 	stop     func()
 	client   *http.Client
 	url, key string
 }
 
 func start(t testing.TB, models ...carillon.Adapter) *testServer {
-	return startWith(t, Config{Listen: "127.0.0.1:0", Dir: t.TempDir(), Models: models})
+	return startWith(t, Config{Models: models})
 }
 
 func startWith(t testing.TB, c Config) *testServer {
+	c.Listen, c.Dir = cmp.Or(c.Listen, "127.0.0.1:0"), cmp.Or(c.Dir, t.TempDir())
+	var mu sync.Mutex
+	var lines string
+	env := env
+	env.OnEvent = func(e carillon.Event) {
+		mu.Lock()
+		defer mu.Unlock()
+		lines += fmt.Sprintln(e)
+	}
+	log := func() string {
+		mu.Lock()
+		defer mu.Unlock()
+		return lines
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	s, done := must(Listen(ctx, env, c)), make(chan error)
 	go func() { done <- s.Serve(ctx) }()
@@ -99,7 +114,7 @@ func startWith(t testing.TB, c Config) *testServer {
 		}
 	})
 	t.Cleanup(stop)
-	return &testServer{Server: s, t: t, config: c, stop: stop, client: &http.Client{Timeout: testtool.Limit(t)}, url: s.URL()}
+	return &testServer{Server: s, t: t, log: log, stop: stop, client: &http.Client{Timeout: testtool.Limit(t)}, url: s.URL()}
 }
 
 // response is an answer of the server.

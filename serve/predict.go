@@ -2,6 +2,7 @@ package serve
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -32,11 +33,11 @@ func (s *Server) getModel(r *http.Request) (any, error) {
 }
 
 func (s *Server) deleteModel(r *http.Request) (any, error) {
-	return object{"id": r.PathValue("id"), "object": "model", "deleted": true}, s.jobs.DeleteModel(r.PathValue("id"))
+	return object{"id": r.PathValue("id"), "object": "model", "deleted": true}, s.jobs.DeleteModel(r.Context(), r.PathValue("id"))
 }
 
-// maxInputs is how many texts a request may have, so that it does not hold up the others for long.
-const maxInputs = 256
+// maxInputs is how many texts a request may have. LangChain sends up to 1,000.
+const maxInputs = 1024
 
 func checkInputs(n int) error {
 	if n < 1 || n > maxInputs {
@@ -48,12 +49,15 @@ func checkInputs(n int) error {
 // embed implements https://platform.openai.com/docs/api-reference/embeddings/create.
 func (s *Server) embed(r *http.Request) (answer any, err error) {
 	var request struct {
-		Model  string            `json:"model"`
-		Input  oneOrMany[string] `json:"input"`
-		Format string            `json:"encoding_format"`
-		User   string            `json:"user"` // accepted and ignored
+		Model      string            `json:"model"`
+		Input      oneOrMany[string] `json:"input"`
+		Format     string            `json:"encoding_format"`
+		Dimensions int               `json:"dimensions"`
 	}
 	if err := decode(r, &request); err != nil {
+		if e := httperr.Of(err); e.Param == "input" {
+			err = httperr.Invalid("input", "expected texts, not token ids; in LangChain, set check_embedding_ctx_length=False")
+		}
 		return nil, err
 	}
 	if f := request.Format; f != "" && f != "float" && f != "base64" {
@@ -62,8 +66,11 @@ func (s *Server) embed(r *http.Request) (answer any, err error) {
 	if err := checkInputs(len(request.Input)); err != nil {
 		return nil, err
 	}
-	err = s.models.Use(r.Context(), request.Model, func(m *carillon.Model) error {
-		vectors, tokens, err := m.Embed(r.Context(), request.Input...)
+	err = s.models.Use(r.Context(), request.Model, func(ctx context.Context, m *carillon.Model) error {
+		vectors, tokens, err := m.Embed(ctx, request.Input...)
+		if err == nil && request.Dimensions != 0 && request.Dimensions != len(vectors[0]) {
+			return httperr.Unsupported("dimensions", "%d; this model has %d", request.Dimensions, len(vectors[0]))
+		}
 		var data []object
 		for i, v := range vectors {
 			data = append(data, object{"object": "embedding", "index": i, "embedding": encodeVector(v, request.Format)})
@@ -102,7 +109,7 @@ func (s *Server) predict(r *http.Request) (answer any, err error) {
 		return nil, err
 	}
 	var lines bytes.Buffer
-	err = s.models.Use(r.Context(), request.Model, func(m *carillon.Model) error {
+	err = s.models.Use(r.Context(), request.Model, func(ctx context.Context, m *carillon.Model) error {
 		inputs, err := inputsOf(m, request.Input)
 		if err != nil {
 			return err
@@ -112,7 +119,7 @@ func (s *Server) predict(r *http.Request) (answer any, err error) {
 				return err
 			}
 		}
-		all, err := m.PredictInputs(r.Context(), inputs, carillon.PredictOptions{})
+		all, err := m.PredictInputs(ctx, inputs, carillon.PredictOptions{})
 		if err != nil {
 			return err
 		}

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"net/http"
@@ -15,14 +16,24 @@ import (
 	"carillon/serve/httperr"
 )
 
-// neutral has OpenAI's parameters that this server lacks, each with its no-op values. Any other value is an error.
+// ignored are the parameters of OpenAI, vLLM, llama.cpp and Ollama that cannot change an answer.
+var ignored = strings.Fields(`user metadata store service_tier safety_identifier prompt_cache_key prompt_cache_retention prediction
+	keep_alive cache_prompt request_id`)
+
+// neutral has parameters that this server lacks, each with its no-op values. Any other value is an error.
 var neutral = map[string][]string{
-	"n": {"1"}, "best_of": {"1"}, "echo": {"false"}, "logprobs": {"false"}, "top_logprobs": {"0"}, "logit_bias": {"{}"},
-	"frequency_penalty": {"0"}, "presence_penalty": {"0"}, "response_format": {`{"type":"text"}`}, "modalities": {`["text"]`},
-	"tools": {"[]"}, "tool_choice": {`"none"`}, "store": {"false"}, "service_tier": {`"auto"`, `"default"`}, "integrations": {"[]"},
+	"best_of": {"1"}, "logit_bias": {"{}"}, "frequency_penalty": {"0"}, "presence_penalty": {"0"}, "suffix": {`""`},
+	"response_format": {`{"type":"text"}`}, "modalities": {`["text"]`}, "integrations": {"[]"},
+	"tools": {"[]"}, "functions": {"[]"}, "tool_choice": {`"none"`, `"auto"`}, "function_call": {`"none"`, `"auto"`},
+	"parallel_tool_calls": {"true", "false"}, "reasoning_effort": {`"none"`}, "verbosity": {`"medium"`},
+	"n": {"1"}, "echo": {"false"}, "top_logprobs": {"0"},
+	"min_p": {"0"}, "min_tokens": {"0"}, "ignore_eos": {"false"}, "chat_template_kwargs": {"{}"}, "skip_special_tokens": {"true"},
+	"text": {"{}", `{"format":{"type":"text"}}`}, "reasoning": {"{}"}, "include": {"[]"}, "truncation": {`"disabled"`},
+	"background": {"false"},
 }
 
-// decode reads a request's JSON into a struct. A parameter that this has no field for is an error, unless it is null or neutral.
+// decode reads a request's JSON into a struct. A parameter that this has no field for is an error, unless it is null, ignored
+// or neutral.
 func decode(r *http.Request, into any) error {
 	body, err := io.ReadAll(r.Body)
 	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
@@ -41,24 +52,63 @@ func decode(r *http.Request, into any) error {
 }
 
 func decodeParam(name string, text json.RawMessage, into any) error {
-	values, isLacking := neutral[name]
-	if string(text) == "null" || slices.Contains(values, canonical(text)) {
+	if string(text) == "null" {
 		return nil
 	}
-	if isLacking {
-		return httperr.Invalid(name, "not supported by this server: set it to %s, or omit it", strings.Join(values, " or "))
+	if isKnown := decodeField(name, nil, into) == nil; !isKnown {
+		return checkUnknown(name, text)
 	}
-	one, _ := json.Marshal(map[string]json.RawMessage{name: text}) // it was JSON before
-	d := json.NewDecoder(bytes.NewReader(one))
-	d.DisallowUnknownFields()
-	err := d.Decode(into)
+	err := decodeField(name, text, into)
+	if err != nil { // only now, because this changes the order of keys, which templates keep
+		err = decodeField(name, withoutNulls(parse(text)), into)
+	}
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		return httperr.Invalid(name, "%s is of the wrong type or range", wrong.Value)
+		return httperr.Invalid(name, "%.40s is of the wrong type or range", wrong.Value)
 	}
 	if _, isOurs := errors.AsType[*httperr.Error](err); err == nil || isOurs {
 		return err
 	}
-	return httperr.Invalid(name, "%s", strings.Replace(err.Error(), "json: unknown field", "this server does not support", 1))
+	return httperr.Invalid(name, "%.200s", strings.Replace(err.Error(), "json: unknown field", "this server does not support", 1))
+}
+
+// decodeField sets one field of a struct.
+func decodeField(name string, value, into any) error {
+	one, _ := json.Marshal(map[string]any{name: value}) // it was JSON before
+	d := json.NewDecoder(bytes.NewReader(one))
+	d.DisallowUnknownFields()
+	return d.Decode(into)
+}
+
+// checkUnknown returns an error unless a parameter that a route does not read leaves its answer as it is.
+func checkUnknown(name string, text json.RawMessage) error {
+	switch values, isNeutral := neutral[name]; {
+	case slices.Contains(ignored, name), slices.Contains(values, canonical(text)):
+		return nil
+	case isNeutral:
+		return httperr.Unsupported(name, "not supported by this server: set it to %s, or omit it", strings.Join(values, " or "))
+	}
+	return httperr.Unsupported(fmt.Sprintf("%.100s", name), "this server does not support %.100q", name)
+}
+
+// parse returns the value of valid JSON, with exact numbers.
+func parse(text []byte) (value any) {
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.UseNumber()
+	_ = d.Decode(&value)
+	return value
+}
+
+// withoutNulls removes the fields that are null, at any depth.
+func withoutNulls(value any) any {
+	switch v := value.(type) {
+	case object:
+		maps.DeleteFunc(v, func(_ string, field any) bool { return withoutNulls(field) == nil })
+	case []any:
+		for _, item := range v {
+			withoutNulls(item)
+		}
+	}
+	return value
 }
 
 // canonical writes a short value in one way, such as 0 for 0.0.
@@ -67,7 +117,7 @@ func canonical(text []byte) string {
 	if len(text) > 100 || json.Unmarshal(text, &value) != nil {
 		return ""
 	}
-	text, _ = json.Marshal(value) // it was JSON before
+	text, _ = json.Marshal(withoutNulls(value)) // it was JSON before
 	return string(text)
 }
 
@@ -76,7 +126,7 @@ type oneOrMany[T any] []T
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (l *oneOrMany[T]) UnmarshalJSON(text []byte) error {
-	if text[0] != '[' {
+	if text[0] != '[' && string(text) != "null" {
 		text = slices.Concat([]byte("["), text, []byte("]"))
 	}
 	return json.Unmarshal(text, (*[]T)(l))

@@ -1,20 +1,21 @@
 package serve
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 	"time"
 
 	"carillon/run"
 	"carillon/serve/httperr"
-	"carillon/serve/jobs"
 	"carillon/serve/keys"
+	"carillon/serve/quota"
 )
 
-// handler answers a request. If it returns an error, it has written nothing.
+// handler answers a request. If it returns an error after it has written, the connection is aborted.
 type handler func(http.ResponseWriter, *http.Request) error
 
 // route is something that a client can ask for.
@@ -29,10 +30,11 @@ func (s *Server) routes() []route {
 		{"GET /v1/models", keys.Look, asJSON(s.listModels)},
 		{"GET /v1/models/{id...}", keys.Look, asJSON(s.getModel)},
 		{"DELETE /v1/models/{id...}", keys.Train, asJSON(s.deleteModel)},
-		{"POST /v1/chat/completions", keys.Look, s.chat},
-		{"POST /v1/completions", keys.Look, s.complete},
-		{"POST /v1/embeddings", keys.Look, asJSON(s.embed)},
-		{"POST /v1/predict", keys.Look, asJSON(s.predict)},
+		{"POST /v1/chat/completions", keys.Look, s.queued(s.streaming(s.chat))},
+		{"POST /v1/completions", keys.Look, s.queued(s.streaming(s.complete))},
+		{"POST /v1/responses", keys.Look, s.queued(s.streaming(s.respond))},
+		{"POST /v1/embeddings", keys.Look, s.queued(asJSON(s.embed))},
+		{"POST /v1/predict", keys.Look, s.queued(asJSON(s.predict))},
 
 		{"POST /v1/files", keys.Train, asJSON(s.upload)},
 		{"GET /v1/files", keys.Look, asJSON(s.listFiles)},
@@ -43,92 +45,116 @@ func (s *Server) routes() []route {
 		{"POST /v1/fine_tuning/jobs", keys.Train, asJSON(s.createJob)},
 		{"GET /v1/fine_tuning/jobs", keys.Look, asJSON(s.listJobs)},
 		{"GET /v1/fine_tuning/jobs/{id}", keys.Look, asJSON(s.getJob)},
+		{"DELETE /v1/fine_tuning/jobs/{id}", keys.Train, asJSON(s.deleteJob)},
+		{"GET /v1/fine_tuning/jobs/{id}/download/{kind}", keys.Train, s.download},
 		{"POST /v1/fine_tuning/jobs/{id}/cancel", keys.Train, asJSON(s.changeJob("cancel"))},
 		{"POST /v1/fine_tuning/jobs/{id}/pause", keys.Train, asJSON(s.changeJob("pause"))},
 		{"POST /v1/fine_tuning/jobs/{id}/resume", keys.Train, asJSON(s.changeJob("resume"))},
 		{"GET /v1/fine_tuning/jobs/{id}/events", keys.Look, asJSON(s.listEvents)},
 		{"GET /v1/fine_tuning/jobs/{id}/checkpoints", keys.Look, asJSON(s.listCheckpoints)},
 
+		{"GET /health", keys.Anyone, asJSON(func(*http.Request) (any, error) { return object{"status": "ok"}, nil })},
+		{"GET /metrics", keys.Look, s.monitor.serveMetrics},
+
 		{"GET /{$}", keys.Look, s.pages.Runs},
 		{"GET /page.js", keys.Look, s.pages.Script},
 		{"GET /runs/{id}", keys.Look, s.pages.Run},
 		{"GET /runs/{id}/report", keys.Train, s.pages.Report}, // it has examples of the data
+		{"GET /runs/{id}/download/{kind}", keys.Train, s.download},
 		{"POST /runs/{id}", keys.Train, s.pages.Change},
 		{"GET /compare", keys.Look, s.pages.Compare},
 		{"GET /machines", keys.Look, s.pages.Machines},
 		{"GET /try", keys.Look, s.pages.Try},
-		{"POST /try", keys.Look, s.pages.Try},
+		{"POST /try", keys.Look, s.queued(s.pages.Try)},
 		{"GET /new", keys.Train, s.pages.Preview},
 		{"POST /files", keys.Train, s.pages.Upload},
+		{"POST /files/{id}/delete", keys.Train, s.pages.DeleteFile},
 		{"POST /new", keys.Train, s.pages.Start},
 	}
 }
 
-// The limits of a request: for a file, and for anything else.
+// The numbers of requests at a time. One client gets half of them: see quota.Slots.
 const (
-	maxUpload, uploadTime = jobs.MaxFileSize + maxBody, time.Hour
-	maxBody, bodyTime     = 1 << 20, time.Minute
-	stallTime             = 20 * time.Second // without a byte
+	maxRequests      = 256
+	maxModelRequests = 32
 )
 
 // handler returns the handler of all routes.
 func (s *Server) handler() http.Handler {
 	mux := http.NewServeMux()
 	for _, rt := range append(s.routes(), route{"/", keys.Look, unknownRoute}) {
-		mux.HandleFunc(rt.pattern, func(w http.ResponseWriter, r *http.Request) {
-			setSafeHeaders(w.Header())
-			err := s.admit(r, rt.role)
-			if err == nil {
-				err = rt.handle(w, limited(w, r))
-			}
-			if err != nil && r.Context().Err() != nil { // the client may still listen
-				err = httperr.New(http.StatusRequestTimeout, "timeout", "the request has stalled, or was cancelled")
-			}
-			if err != nil {
-				s.writeError(w, r, err)
-			}
-		})
+		mux.HandleFunc(rt.pattern, func(w http.ResponseWriter, r *http.Request) { s.serveRoute(w.(*timedWriter), r, rt) })
 	}
-	return mux
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		s.handling.RLock()
+		defer s.handling.RUnlock()
+		timed := &timedWriter{ResponseWriter: w, end: time.Now().Add(max(transferTime, s.config.RequestTimeout+stallTime))}
+		defer timed.extend() // for what is still buffered
+		limitBody(w, r)
+		setSafeHeaders(w.Header())
+		if s.access.allowOrigin(w.Header(), r) {
+			w.WriteHeader(http.StatusNoContent)
+			return
+		}
+		mux.ServeHTTP(timed, r)
+	})
+}
+
+func (s *Server) serveRoute(w *timedWriter, r *http.Request, rt route) {
+	defer func(began time.Time) { s.monitor.observe(rt.pattern, w.status, began) }(time.Now())
+	key, err := s.access.admit(r, rt.role)
+	client := addressOf(r.RemoteAddr)
+	if key.Name != "" {
+		client = keys.Describe(key.Name)
+	}
+	r = r.WithContext(quota.WithClient(keys.WithName(r.Context(), key.Name), client))
+	switch {
+	case err != nil || rt.role == keys.Anyone: // a stranger takes no slot, and the server does not wait for its body
+		w.Header().Set("Connection", "close")
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(time.Second))
+		if err == nil {
+			err = rt.handle(w, r)
+		}
+	default:
+		err = s.handleAdmitted(w, r, rt.handle)
+	}
+	if err != nil && w.status != 0 {
+		panic(http.ErrAbortHandler) // so that the client does not take a part for the whole
+	}
+	if err != nil {
+		s.writeError(w, r, err)
+	}
+}
+
+func (s *Server) handleAdmitted(w http.ResponseWriter, r *http.Request, handle handler) error {
+	free, err := s.requests.Take(r.Context())
+	if err != nil {
+		w.Header().Set("Connection", "close")
+		return err
+	}
+	defer free()
+	s.connections.setBusy(r, true)
+	defer s.connections.setBusy(r, false)
+	return handle(w, r)
+}
+
+// queued returns a handler that has one of the slots for models, from reading its request to writing its response, and that
+// ends after Config.RequestTimeout.
+func (s *Server) queued(handle handler) handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		free, err := s.modelRequests.Take(r.Context())
+		if err != nil {
+			return err
+		}
+		defer free()
+		ctx, cancel := context.WithTimeout(r.Context(), s.config.RequestTimeout)
+		defer cancel()
+		return handle(w, r.WithContext(ctx))
+	}
 }
 
 func unknownRoute(_ http.ResponseWriter, r *http.Request) error {
 	return httperr.New(http.StatusNotFound, "unknown_url", "this server has no %s %.200s", r.Method, r.URL.Path)
-}
-
-// limited limits the size of a request's body, and the time in which it must come.
-func limited(w http.ResponseWriter, r *http.Request) *http.Request {
-	size, timeout := int64(maxBody), bodyTime
-	if strings.HasSuffix(r.Pattern, "/files") {
-		size, timeout = maxUpload, uploadTime
-	}
-	if r.ContentLength != 0 {
-		body := &timedBody{ReadCloser: r.Body, control: http.NewResponseController(w), end: time.Now().Add(timeout)}
-		body.extend()
-		r.Body = body
-	}
-	r.Body = http.MaxBytesReader(w, r.Body, size)
-	return r
-}
-
-// timedBody is a body that must neither stall nor miss its deadline.
-type timedBody struct {
-	io.ReadCloser
-	control *http.ResponseController
-	end     time.Time
-}
-
-// Read implements io.Reader. At the body's end the server removes the deadline.
-func (b *timedBody) Read(p []byte) (int, error) {
-	n, err := b.ReadCloser.Read(p)
-	if err == nil {
-		b.extend()
-	}
-	return n, err
-}
-
-func (b *timedBody) extend() {
-	_ = b.control.SetReadDeadline(time.Now().Add(min(stallTime, time.Until(b.end)))) // it fails only if the connection has ended
 }
 
 // asJSON returns a handler that answers with a value.
@@ -170,11 +196,20 @@ func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	}
 }
 
-// forClient returns an error as a client gets it. The operator is told of those that are the server's.
+// forClient returns an error as a client gets it, and tells the operator.
 func (s *Server) forClient(r *http.Request, err error) httperr.Error {
+	switch {
+	case errors.Is(err, context.DeadlineExceeded):
+		err = httperr.New(http.StatusRequestTimeout, "timeout",
+			"the request has taken more than %v, which is the limit", s.config.RequestTimeout)
+	case r.Context().Err() != nil: // the client may still listen
+		err = httperr.New(http.StatusRequestTimeout, "timeout", "the request has stalled, or was cancelled")
+	}
 	e := httperr.Of(err)
-	if e.Status == http.StatusInternalServerError {
+	if e.Status >= http.StatusInternalServerError {
 		s.env.Emit(run.Warning{Text: fmt.Sprintf("%s: %v", r.Pattern, err)})
+	} else {
+		s.monitor.logRefusal(r, e)
 	}
 	e.Message = s.jobs.WithoutPaths(e.Message)
 	return e
@@ -185,7 +220,7 @@ type object = map[string]any
 
 func errorObject(e httperr.Error) object {
 	kind := "invalid_request_error"
-	if e.Status == http.StatusInternalServerError {
+	if e.Status >= http.StatusInternalServerError {
 		kind = "server_error"
 	}
 	return object{"error": object{"message": e.Message, "type": kind, "param": orNull(e.Param), "code": orNull(e.Code)}}

@@ -9,6 +9,7 @@
 // # Failure
 //
 // A refused request changes nothing, and gets an error object as at OpenAI. What a client sends is bounded, and so is every queue.
+// Clients share the connections, the queues and the device, so that none can starve the others (package quota).
 //
 // # Who decides
 //
@@ -22,20 +23,23 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"math"
 	"net"
 	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/gofrs/flock"
-	"golang.org/x/net/netutil"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/time/rate"
 
 	"carillon"
 	"carillon/cluster/client"
+	"carillon/internal/diskspace"
 	"carillon/internal/durable"
 	"carillon/internal/hostmemory"
 	"carillon/job"
@@ -43,6 +47,7 @@ import (
 	"carillon/serve/keys"
 	"carillon/serve/models"
 	"carillon/serve/page"
+	"carillon/serve/quota"
 )
 
 // Config describes a server.
@@ -53,12 +58,31 @@ type Config struct {
 	Cluster     *client.Client     // nil: jobs run on this machine
 	Certificate *tls.Certificate   // nil: plain HTTP, only on loopback
 
-	MaxPromptTokens int   // 0: DefaultMaxPromptTokens
-	PlanMemory      int64 // the memory limit for reading the data of a job; 0: a quarter of the machine's memory
+	AllowedOrigins []string // of web pages that may use the API, such as http://localhost:3000
+	AllowedHosts   []string // names besides localhost under which a server without keys answers
+
+	// These limits have a default for 0.
+	MaxPromptTokens, MaxNewTokens int
+	RequestTimeout                time.Duration // for a model's answer, and for a preview
+	JobMemory                     int64         // bytes of a job on this machine; by default, 60 % of its memory
+	JobDisk, UploadDisk           int64         // bytes of a job's files, and of all uploads; by default, a quarter of the disk each
 }
 
-// DefaultMaxPromptTokens limits prompts, because the memory for one grows with the square of its length.
-const DefaultMaxPromptTokens = 2048
+// The defaults of Config. The memory for a prompt grows with the square of its length.
+const (
+	DefaultMaxPromptTokens = 4096
+	DefaultMaxNewTokens    = 2048
+	DefaultRequestTimeout  = 10 * time.Minute
+)
+
+func (c *Config) setDefaults() {
+	c.MaxPromptTokens = cmp.Or(c.MaxPromptTokens, DefaultMaxPromptTokens)
+	c.MaxNewTokens = cmp.Or(c.MaxNewTokens, DefaultMaxNewTokens)
+	c.RequestTimeout = cmp.Or(c.RequestTimeout, DefaultRequestTimeout)
+	c.JobMemory = cmp.Or(c.JobMemory, hostmemory.Total()/10*6)
+	c.JobDisk = cmp.Or(c.JobDisk, diskspace.Total(c.Dir)/4)
+	c.UploadDisk = cmp.Or(c.UploadDisk, diskspace.Total(c.Dir)/4, math.MaxInt64)
+}
 
 // Errors of Listen, for errors.Is. A server on another address than loopback needs both.
 var (
@@ -71,23 +95,32 @@ type Server struct {
 	env      carillon.Env
 	listener net.Listener
 	scheme   string
-	loopback bool
+	config   Config
 	lock     *flock.Flock
-	keys     keys.File
+	access   *access
+	monitor  *monitor
 	models   *models.Catalog
 	jobs     *jobs.Queue
 	pages    *page.Pages
-}
 
-// maxConnections bounds the memory of clients that wait or are slow. Further ones wait to be accepted.
-const maxConnections = 512
+	connections             connections
+	requests, modelRequests *quota.Slots
+	handling                sync.RWMutex // each request holds it for reading
+}
 
 // Listen checks the configuration, fetches the models, and opens the port. Call Serve next.
 func Listen(ctx context.Context, env carillon.Env, c Config) (s *Server, err error) {
 	if c.Dir, err = filepath.Abs(c.Dir); err != nil {
 		return nil, err
 	}
-	s = &Server{env: env, keys: keys.File{Dir: c.Dir}, lock: flock.New(filepath.Join(c.Dir, "lock"))}
+	c.setDefaults()
+	s = &Server{
+		env: env, config: c, lock: flock.New(filepath.Join(c.Dir, "lock")), connections: connections{open: map[net.Conn]*connection{}},
+		requests: quota.NewSlots("requests", maxRequests), modelRequests: quota.NewSlots("requests for models", maxModelRequests),
+	}
+	if s.access, err = newAccess(c); err != nil {
+		return nil, err
+	}
 	if err := s.listen(c); err != nil {
 		return nil, err
 	}
@@ -102,21 +135,21 @@ func (s *Server) listen(c Config) error {
 	if err != nil {
 		return job.BadInput(fmt.Errorf("%w; expected host:port, such as 127.0.0.1:8000", err))
 	}
-	all, err := s.keys.List()
-	s.loopback = address.IP.IsLoopback()
+	all, err := s.access.keys.List()
+	s.access.loopback = address.IP.IsLoopback()
 	switch {
 	case err != nil:
 		return err
-	case !s.loopback && c.Certificate == nil:
+	case !s.access.loopback && c.Certificate == nil:
 		return job.BadInput(fmt.Errorf("%s is not on loopback, so the server %w", c.Listen, ErrNeedsTLS))
-	case !s.loopback && !slices.ContainsFunc(all, func(k keys.Key) bool { return !k.Revoked }):
+	case !s.access.loopback && !slices.ContainsFunc(all, func(k keys.Key) bool { return !k.Revoked }):
 		return job.BadInput(fmt.Errorf("%s is not on loopback, so the server %w, and %s has none", c.Listen, ErrNeedsKey, c.Dir))
 	}
 	l, err := net.ListenTCP("tcp", address)
 	if err != nil {
 		return err
 	}
-	s.listener, s.scheme = netutil.LimitListener(l, maxConnections), "http"
+	s.listener, s.scheme = l, "http"
 	if c.Certificate != nil {
 		s.listener = tls.NewListener(s.listener, &tls.Config{Certificates: []tls.Certificate{*c.Certificate}})
 		s.scheme = "https"
@@ -135,14 +168,18 @@ func (s *Server) open(ctx context.Context, c Config) error {
 	if !locked {
 		return job.BadInput(fmt.Errorf("another server is using %s; give each server its own folder", c.Dir))
 	}
-	if s.models, err = models.New(ctx, s.env, c.Models, cmp.Or(c.MaxPromptTokens, DefaultMaxPromptTokens)); err != nil {
+	if s.models, err = models.New(ctx, s.env, c.Models, c.MaxPromptTokens); err != nil {
 		return err
 	}
 	s.jobs, err = jobs.Open(jobs.Config{
-		Dir: c.Dir, Env: s.env, Models: s.models, Cluster: c.Cluster, PlanMemory: cmp.Or(c.PlanMemory, hostmemory.Total()/4),
+		Dir: c.Dir, Env: s.env, Models: s.models, Cluster: c.Cluster,
+		JobMemory: c.JobMemory, JobDisk: c.JobDisk, UploadDisk: c.UploadDisk, PreviewTimeout: c.RequestTimeout,
 	})
-	s.pages = page.New(s.jobs)
-	return err
+	if err != nil {
+		return err
+	}
+	s.pages, s.monitor = page.New(s.jobs), newMonitor(s.env, s.jobs)
+	return nil
 }
 
 // URL returns the server's address, with the machine's name if it listens on all. That of the API has /v1 after it.
@@ -159,15 +196,22 @@ func (s *Server) Serve(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	web := &http.Server{
 		Handler: s.handler(), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 64 << 10,
-		BaseContext: func(net.Listener) context.Context { return ctx }, ErrorLog: log.New(s.env, "", 0),
+		BaseContext: func(net.Listener) context.Context { return ctx }, ErrorLog: log.New(httpLog{s.env, rate.NewLimiter(1, 20)}, "", 0),
+		WriteTimeout: stallTime, ConnContext: s.connections.add, ConnState: s.connections.onState,
 	}
 	defer context.AfterFunc(ctx, func() { _ = web.Close() })() // Serve has its errors
-	g.Go(func() error { return s.jobs.Work(ctx) })
+	g.Go(func() error {
+		s.jobs.Work(ctx)
+		return nil
+	})
 	g.Go(func() error {
 		if err := web.Serve(s.listener); !errors.Is(err, http.ErrServerClosed) {
 			return err
 		}
 		return nil
 	})
-	return errors.Join(g.Wait(), s.models.Close(), s.lock.Close())
+	err := g.Wait()
+	s.handling.Lock() // the requests end, because their connections are closed
+	defer s.handling.Unlock()
+	return errors.Join(err, s.models.Close(), s.lock.Close())
 }

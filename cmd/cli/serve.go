@@ -2,9 +2,13 @@ package cli
 
 import (
 	"crypto/tls"
+	"errors"
 	"fmt"
+	"math"
+	"strconv"
 	"sync/atomic"
 
+	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"carillon/run"
@@ -46,10 +50,36 @@ On loopback no setup is needed. Any other address needs --https-cert, --https-ke
 	flags.StringVar(&f.key, "https-key", "", "`file` with that certificate's key")
 	flags.IntVar(&f.config.MaxPromptTokens, "max-prompt-tokens", serve.DefaultMaxPromptTokens,
 		"maximum prompt `length` in tokens; memory grows quadratically with it")
+	flags.IntVar(&f.config.MaxNewTokens, "max-new-tokens", serve.DefaultMaxNewTokens, "maximum `length` of an answer, in tokens")
+	flags.DurationVar(&f.config.RequestTimeout, "request-timeout", serve.DefaultRequestTimeout, "maximum `time` for a model's answer")
+	flags.Var((*byteSize)(&f.config.JobMemory), "job-memory", "memory limit of a job, such as 16GB (default: 60% of the machine's)")
+	flags.Var((*byteSize)(&f.config.JobDisk), "job-disk", "disk limit of a job (default: a quarter of the disk)")
+	flags.Var((*byteSize)(&f.config.UploadDisk), "upload-disk", "disk limit of all uploaded files (default: a quarter of the disk)")
+	flags.StringSliceVar(&f.config.AllowedOrigins, "allow-origin", nil, "`origin` of a web page that may use the API")
+	flags.StringSliceVar(&f.config.AllowedHosts, "allow-host", nil,
+		"host `name` besides localhost under which a server without keys answers")
 	f.envFlags.add(cmd)
 	f.cluster.add(cmd)
 	return cmd
 }
+
+// byteSize is a flag such as 16GB.
+type byteSize int64
+
+// Set implements pflag.Value.
+func (b *byteSize) Set(text string) error {
+	n, err := humanize.ParseBytes(text)
+	if err != nil || n == 0 || n > math.MaxInt64 {
+		return errors.New("expected a size such as 16GB")
+	}
+	*b = byteSize(n)
+	return nil
+}
+
+func (b *byteSize) String() string { return strconv.FormatInt(int64(*b), 10) }
+
+// Type implements pflag.Value.
+func (*byteSize) Type() string { return "size" }
 
 func serverDirFlag(cmd *cobra.Command, dir *string) {
 	cmd.Flags().StringVar(dir, "dir", "runs/server", "the server's `folder`, for uploads, jobs and keys")
@@ -58,6 +88,12 @@ func serverDirFlag(cmd *cobra.Command, dir *string) {
 func (f serveFlags) run(cmd *cobra.Command, args []string) (err error) {
 	if n := f.config.MaxPromptTokens; n < 1 {
 		return usage(cmd, "--max-prompt-tokens %d: expected a positive integer", n)
+	}
+	if n := f.config.MaxNewTokens; n < 1 {
+		return usage(cmd, "--max-new-tokens %d: expected a positive integer", n)
+	}
+	if d := f.config.RequestTimeout; d <= 0 {
+		return usage(cmd, "--request-timeout %v: expected a positive time, such as 10m", d)
 	}
 	for _, arg := range args {
 		f.config.Models = append(f.config.Models, parseAdapter(arg))

@@ -2,8 +2,10 @@ package report
 
 import (
 	"bytes"
+	"cmp"
 	"image/color"
 	"math"
+	"slices"
 	"strconv"
 
 	"gonum.org/v1/plot"
@@ -52,7 +54,19 @@ type Point struct {
 }
 
 // SVG draws the chart.
-func (c Chart) SVG() ([]byte, error) {
+func (c Chart) SVG() ([]byte, error) { return c.draw(18 * vg.Centimeter) }
+
+// HTML draws the chart twice, for wide screens and for phones. The style of the template head shows one of them.
+func (c Chart) HTML() ([]byte, error) {
+	wide, err1 := c.SVG()
+	narrow, err2 := c.draw(9 * vg.Centimeter)
+	return slices.Concat(withoutDeclaration(wide), withoutDeclaration(narrow)), cmp.Or(err1, err2)
+}
+
+// withoutDeclaration removes the XML declaration of an SVG file.
+func withoutDeclaration(svg []byte) []byte { return svg[max(0, bytes.Index(svg, []byte("<svg"))):] }
+
+func (c Chart) draw(width vg.Length) ([]byte, error) {
 	p, colored := newPlot(c.X, c.Y), 0
 	for _, s := range c.Series {
 		ink := color.Color(pale)
@@ -65,7 +79,7 @@ func (c Chart) SVG() ([]byte, error) {
 		}
 	}
 	c.layOut(p)
-	return render(p)
+	return render(p, width)
 }
 
 // layOut marks the axes, and leaves room around the points and for the legend.
@@ -149,8 +163,8 @@ func (plainTicks) Ticks(low, high float64) []plot.Tick {
 	return ticks
 }
 
-func render(p *plot.Plot) ([]byte, error) {
-	canvas := vgsvg.New(18*vg.Centimeter, 7*vg.Centimeter)
+func render(p *plot.Plot, width vg.Length) ([]byte, error) {
+	canvas := vgsvg.New(width, 7*vg.Centimeter)
 	p.Draw(draw.Crop(draw.New(canvas), 0, -2*vg.Millimeter, 0, 0)) // a wider font needs room for the last tick
 	var out bytes.Buffer
 	_, err := canvas.WriteTo(&out)

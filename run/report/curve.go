@@ -5,9 +5,9 @@ import (
 	"carillon/train"
 )
 
-// Curve draws the losses of all steps as an SVG. The training loss is overlaid with its moving average, because small batches
+// Curve is the chart of the losses of all steps. The training loss is overlaid with its moving average, because small batches
 // are noisy.
-func Curve(steps []train.Metrics) ([]byte, error) {
+func Curve(steps []train.Metrics) Chart {
 	var trained, validation []Point
 	for _, m := range steps {
 		trained = append(trained, Point{float64(m.Step), metrics.Estimate{Value: m.Loss}})
@@ -19,7 +19,7 @@ func Curve(steps []train.Metrics) ([]byte, error) {
 		{Pale: true, Dense: true, Points: trained},
 		{Name: "training", Dense: true, Points: movingMean(trained, min(100, len(trained)/20))},
 		{Name: "validation", Points: validation},
-	}}.SVG()
+	}}
 }
 
 // movingMean replaces each point by its mean with up to n points on either side.

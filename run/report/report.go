@@ -38,18 +38,19 @@ const (
 // Write writes the files into the directory of a finished run.
 func Write(r *run.Run, steps run.Curve) (err error) {
 	files := map[string][]byte{}
+	var curve, forgetting []byte
 	if len(steps) > 0 {
 		files[EventsFile] = events(steps, float64(r.Ended.UnixMilli())/1000-r.Seconds)
-		if files[CurveFile], err = Curve(steps); err != nil {
+		if files[CurveFile], curve, err = drawTwice(Curve(steps)); err != nil {
 			return err
 		}
 	}
 	if chart := forgettingChart(r.Forgetting); len(chart.Series) > 0 {
-		if files[ForgettingFile], err = chart.SVG(); err != nil {
+		if files[ForgettingFile], forgetting, err = drawTwice(chart); err != nil {
 			return err
 		}
 	}
-	if files[PageFile], err = page(r, files[CurveFile], files[ForgettingFile]); err != nil {
+	if files[PageFile], err = page(r, curve, forgetting); err != nil {
 		return err
 	}
 	for name, data := range files {
@@ -63,6 +64,14 @@ func Write(r *run.Run, steps run.Curve) (err error) {
 	return nil
 }
 
+// drawTwice draws a chart as a file, and for a page.
+func drawTwice(c Chart) (file, html []byte, err error) {
+	if file, err = c.SVG(); err == nil {
+		html, err = c.HTML()
+	}
+	return file, html, err
+}
+
 //go:embed *.html
 var templates embed.FS
 
@@ -73,8 +82,7 @@ var pages = Templates()
 func Templates() *template.Template {
 	return template.Must(template.New("").Funcs(template.FuncMap{
 		"value": func(x *float64) float64 { return *x },
-		// without the XML declaration
-		"svg": func(svg []byte) template.HTML { return template.HTML(svg[max(0, bytes.Index(svg, []byte("<svg"))):]) },
+		"svg":   func(svg []byte) template.HTML { return template.HTML(withoutDeclaration(svg)) },
 	}).ParseFS(templates, "*.html"))
 }
 

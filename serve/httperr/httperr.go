@@ -6,9 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"syscall"
 
 	"github.com/dustin/go-humanize"
 
+	"carillon"
+	"carillon/internal/diskspace"
 	"carillon/job"
 )
 
@@ -32,9 +35,15 @@ func Invalid(param, format string, args ...any) error {
 	return &Error{Status: http.StatusBadRequest, Code: "invalid_value", Param: param, Message: param + ": " + fmt.Sprintf(format, args...)}
 }
 
+// Unsupported says that a parameter asks for something that the server cannot do.
+func Unsupported(param, format string, args ...any) error {
+	message := param + ": " + fmt.Sprintf(format, args...)
+	return &Error{Status: http.StatusBadRequest, Code: "unsupported_parameter", Param: param, Message: message}
+}
+
 // NotFound says that there is no model, file or job with an id.
 func NotFound(kind, id string) error {
-	return New(http.StatusNotFound, kind+"_not_found", "there is no %s %q", kind, id)
+	return New(http.StatusNotFound, kind+"_not_found", "there is no %s %.200q", kind, id)
 }
 
 // Conflict says that something is not possible in the present state.
@@ -45,6 +54,19 @@ func Conflict(format string, args ...any) error {
 // Busy says that a queue is full, and that the request can be repeated.
 func Busy(format string, args ...any) error {
 	return New(http.StatusTooManyRequests, "rate_limit_exceeded", format+"; try again later", args...)
+}
+
+// causes are the errors that have a code of their own.
+var causes = []struct {
+	err    error
+	status int
+	code   string
+}{
+	{carillon.ErrTooLong, http.StatusBadRequest, "context_length_exceeded"},
+	{carillon.ErrNoChat, http.StatusBadRequest, "not_a_chat_model"},
+	{carillon.ErrStoreFull, http.StatusInsufficientStorage, "disk_full"},
+	{diskspace.ErrNoRoom, http.StatusInsufficientStorage, "disk_full"},
+	{syscall.ENOSPC, http.StatusInsufficientStorage, "disk_full"},
 }
 
 // Of returns any error as an Error. Bad input is the client's fault, and all else the server's.
@@ -58,21 +80,13 @@ func Of(err error) Error {
 			Message: "the request is too large: expected at most " + humanize.IBytes(uint64(e.Limit)),
 		}
 	}
+	for _, c := range causes {
+		if errors.Is(err, c.err) {
+			return Error{Status: c.status, Code: c.code, Message: err.Error()}
+		}
+	}
 	if _, ok := errors.AsType[*job.InputError](err); ok {
-		return Error{Status: http.StatusBadRequest, Message: err.Error()}
+		return Error{Status: http.StatusBadRequest, Code: "invalid_value", Message: err.Error()}
 	}
 	return Error{Status: http.StatusInternalServerError, Message: err.Error()}
-}
-
-// Slots bounds how many requests do something at the same time.
-type Slots chan struct{}
-
-// Take takes a slot until free is called, or says that the server is busy with what.
-func (s Slots) Take(what string) (free func(), err error) {
-	select {
-	case s <- struct{}{}:
-		return func() { <-s }, nil
-	default:
-		return nil, Busy("too many %s at once: the limit is %d", what, cap(s))
-	}
 }

@@ -8,8 +8,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -59,7 +59,7 @@ func (q *Queue) Events(id string) (all []Event, err error) {
 
 // addEvent appends an event. If it cannot, it tells the operator. q.mu is held.
 func (q *Queue) addEvent(id string, e Event) {
-	e.Time, e.Message = time.Now(), q.WithoutPaths(e.Message)
+	e.Time, e.Message = time.Now(), shorten(q.WithoutPaths(e.Message))
 	f, err := os.OpenFile(q.eventsFile(id), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
 	if err == nil {
 		line, encodeErr := json.Marshal(e)
@@ -71,15 +71,20 @@ func (q *Queue) addEvent(id string, e Event) {
 	}
 }
 
-// WithoutPaths removes the server's folders from a message for a client.
-func (q *Queue) WithoutPaths(text string) string {
-	return regexp.MustCompile(regexp.QuoteMeta(q.Dir)+`/(files/[^/]+/content/)?`).ReplaceAllString(text, "")
+// The limits of a job's events, in bytes.
+const maxMessage, maxEvents = 8 << 10, 4 << 20
+
+func shorten(message string) string {
+	if len(message) <= maxMessage {
+		return message
+	}
+	return strings.ToValidUTF8(message[:maxMessage], "") + "…"
 }
 
 func (q *Queue) setLive(id string, change func(*Live)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	j, _ := q.find(id) // the worker's job exists
+	j, _ := q.find(id) // of a deleted job it changes a copy
 	change(&j.Live)
 }
 
@@ -94,6 +99,7 @@ type listener struct {
 	mu   sync.Mutex // guards the fields below
 	told uint64     // the last step with an event
 	pace run.Pace
+	full bool // it has said that maxEvents is reached
 }
 
 // onEvent implements carillon.Env.OnEvent.
@@ -106,6 +112,7 @@ func (l *listener) onEvent(event run.Event) {
 	case run.Warning:
 		l.add(Event{Level: "warn", Message: e.Text})
 	case run.Saved:
+		l.noteProgress()
 		l.add(Event{Level: "info", Message: fmt.Sprintf("checkpoint of step %d saved", e.Step), Saved: e.Step})
 	case run.RosterChanged:
 		l.addRoster(e)
@@ -121,7 +128,22 @@ func (l *listener) onEvent(event run.Event) {
 func (l *listener) add(e Event) {
 	l.q.mu.Lock()
 	defer l.q.mu.Unlock()
-	l.q.addEvent(l.id, e)
+	if info, err := os.Stat(l.q.eventsFile(l.id)); err != nil || info.Size() < maxEvents {
+		l.q.addEvent(l.id, e)
+	} else if !l.full {
+		l.full = true
+		l.q.addEvent(l.id, Event{Level: "info", Message: "the job has too many events: only changes of its state are recorded from now on"})
+	}
+}
+
+// noteProgress records that the current start has saved a checkpoint.
+func (l *listener) noteProgress() {
+	l.q.mu.Lock()
+	defer l.q.mu.Unlock()
+	if j, _ := l.q.find(l.id); j.Starts > 0 {
+		j.Starts, j.Crash = 0, ""
+		_ = l.q.save(j, *j, "") // the next record has it, too
+	}
 }
 
 // addRoster adds a roster, unless a cluster has reported it before the job was resumed.

@@ -16,16 +16,18 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"carillon/internal/diskspace"
 	"carillon/internal/durable"
 	"carillon/serve/httperr"
+	"carillon/serve/keys"
 )
 
 // The limits of uploads.
 const (
 	MaxFileSize = 512 << 20 // bytes, as at OpenAI
-	maxStored   = 100 << 30 // bytes of all files
+	maxName     = 255       // bytes
 	maxFiles    = 10_000
-	maxUploads  = 4 // at the same time
+	maxUploads  = 8 // at the same time
 )
 
 // Purpose is the only one that a file can have.
@@ -34,7 +36,8 @@ const Purpose = "fine-tune"
 // File is an uploaded file.
 type File struct {
 	ID      string    `json:"id"`
-	Name    string    `json:"name"` // as the client has given it
+	Name    string    `json:"name"`          // as the client has given it
+	Key     string    `json:"key,omitempty"` // the name of the API key that has uploaded it
 	Bytes   int64     `json:"bytes"`
 	Created time.Time `json:"created"`
 }
@@ -51,17 +54,24 @@ func (q *Queue) fileDir(id string) string { return filepath.Join(q.Dir, "files",
 
 // Upload stores the part file of a request's form, whose part purpose must be Purpose.
 func (q *Queue) Upload(r *http.Request) (f File, err error) {
-	free, err := q.uploads.Take("uploads")
+	free, err := q.uploads.Take(r.Context())
 	if err != nil {
 		return f, err
 	}
 	defer free()
+	size := r.ContentLength
+	if size < 0 {
+		size = MaxFileSize
+	}
+	if err := diskspace.Check(q.Dir, min(size, MaxFileSize), diskReserve); err != nil {
+		return f, err
+	}
 	form, err := r.MultipartReader()
 	if err != nil {
 		return f, httperr.Invalid("file", "%v", err)
 	}
 	q.mu.Lock()
-	f = File{ID: q.newID("file"), Created: time.Now()}
+	f = File{ID: q.newID("file"), Key: keys.NameIn(r.Context()), Created: time.Now()}
 	q.mu.Unlock()
 	if err = q.readForm(form, &f); err == nil {
 		err = q.addFile(f)
@@ -89,7 +99,7 @@ func (q *Queue) readForm(form *multipart.Reader, f *File) error {
 		case part.FormName() == "file" && f.Name == "":
 			err = q.store(part, f)
 		default:
-			return httperr.Invalid(part.FormName(), "this server takes only one file, and its purpose")
+			return httperr.Invalid(fmt.Sprintf("%.100s", part.FormName()), "this server takes only one file, and its purpose")
 		}
 		if err != nil {
 			return blameUpload(err)
@@ -105,21 +115,24 @@ func blameUpload(err error) error {
 	return httperr.Invalid("file", "the upload is incomplete: %v", err)
 }
 
-// store writes a file's content.
+// store writes a file's content into its folder, which counts only once it has a record.
 func (q *Queue) store(part *multipart.Part, f *File) error {
 	f.Name = cmp.Or(part.FileName(), "upload")
+	if len(f.Name) > maxName {
+		return httperr.Invalid("file", "its name has %d bytes; expected at most %d", len(f.Name), maxName)
+	}
 	if err := durable.MkdirAll(filepath.Dir(q.Path(*f)), 0o700); err != nil {
 		return err
 	}
-	out, err := durable.Create(q.Path(*f), 0o600)
+	out, err := os.OpenFile(q.Path(*f), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
-	defer out.Cleanup()
+	defer out.Close()
 	if f.Bytes, err = io.Copy(out, http.MaxBytesReader(nil, part, MaxFileSize)); err != nil {
 		return err
 	}
-	return out.Replace()
+	return durable.SyncAll(filepath.Dir(q.Path(*f)))
 }
 
 func (q *Queue) addFile(f File) error {
@@ -129,9 +142,9 @@ func (q *Queue) addFile(f File) error {
 	for _, other := range q.files {
 		stored += other.Bytes
 	}
-	if stored > maxStored || len(q.files) >= maxFiles {
+	if stored > q.UploadDisk || len(q.files) >= maxFiles {
 		return httperr.New(http.StatusRequestEntityTooLarge, "storage_limit", "this server keeps at most %d files and %s: delete some",
-			maxFiles, humanize.IBytes(maxStored))
+			maxFiles, humanize.Bytes(uint64(q.UploadDisk)))
 	}
 	if err := durable.WriteJSON(filepath.Join(q.fileDir(f.ID), recordFile), f, 0o600); err != nil {
 		return err

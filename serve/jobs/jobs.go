@@ -2,13 +2,14 @@
 //
 // # How
 //
-// A Request becomes an ordinary recipe (recipe.go), and one worker trains the recipes in turn, through the root package
-// (worker.go). Each file and each job is a folder, whose record is written before a client is answered.
+// A Request becomes an ordinary recipe (recipe.go), and one worker trains the recipes in turn, each in a child process
+// with limits (worker.go). Each file and each job is a folder, whose record is written before a client is answered.
 //
 // # Failure
 //
 // A job that was running when the server ended continues from its newest checkpoint after the next start, to the same
-// bits. A folder without a record is left over from an interrupted upload or deletion, and is removed.
+// bits. So does a job whose process has crashed; three starts without a new checkpoint fail it. While the disk is full, jobs wait.
+// A folder without a record is left over from an interrupted upload or deletion, and is removed.
 //
 // # Who decides
 //
@@ -16,11 +17,13 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -35,16 +38,20 @@ import (
 	"carillon/job"
 	"carillon/run"
 	"carillon/serve/httperr"
+	"carillon/serve/keys"
 	"carillon/serve/models"
+	"carillon/serve/quota"
 )
 
-// maxUnfinished is how many jobs may wait, run or be paused.
-const maxUnfinished = 100
+// The numbers of jobs that may wait, run or be paused, and of all jobs.
+const maxUnfinished, maxJobs = 100, 1000
 
 // Job is the record of a fine-tuning job.
 type Job struct {
 	Request
 	ID       string          `json:"id"`
+	Key      string          `json:"key,omitempty"` // the name of the API key that has created it
+	FileName string          `json:"file_name"`     // of the training file, which may be deleted
 	Recipe   json.RawMessage `json:"recipe"`
 	State    job.State       `json:"state"`
 	Created  time.Time       `json:"created"`
@@ -57,7 +64,15 @@ type Job struct {
 	AdapterSHA256 string `json:"adapter_sha256,omitempty"` // "": it has no model, or that was deleted
 	Tokens        int64  `json:"tokens,omitempty"`         // with a loss, in all steps
 
+	Result Result `json:"result,omitzero"`
+
+	Starts int    `json:"starts,omitempty"` // since its last checkpoint
+	Crash  string `json:"crash,omitempty"`  // how the last one of them has ended
+
 	Live Live `json:"-"`
+
+	deleting  bool
+	notBefore time.Time // it has filled the disk, and waits
 }
 
 // Live is the progress of the job that is running.
@@ -71,6 +86,9 @@ type Live struct {
 func (j Job) IsFinal() bool {
 	return j.State == job.Finished || j.State == job.Failed || j.State == job.Cancelled
 }
+
+// Name returns what people call a job: its suffix, or else the name of its file.
+func (j Job) Name() string { return cmp.Or(j.Suffix, j.FileName, j.ID) }
 
 // ModelID returns the id of a job's result. As at OpenAI, its third field is the organization.
 func (j Job) ModelID() string {
@@ -88,21 +106,23 @@ type Config struct {
 	Models  *models.Catalog
 	Cluster *client.Client // nil: they are trained on this machine
 
-	PlanMemory int64 // the memory limit for reading the data of a job
+	JobMemory, JobDisk, UploadDisk int64 // in bytes
+	PreviewTimeout                 time.Duration
 }
 
 // Queue is the files and jobs of a server. It is safe for concurrent use.
 type Queue struct {
 	Config
-	uploads httperr.Slots
-	wake    chan struct{} // a job may be ready
+	uploads, downloads, helpers *quota.Slots
+	paths                       []pathRule
+	exporting                   sync.Mutex    // held while a checkpoint is exported, or a run is removed
+	wake                        chan struct{} // a job may be ready
 
 	mu      sync.Mutex // guards the fields below, and the files of events
 	files   []File
 	jobs    []*Job
-	lastID  int64                   // see newID
-	current string                  // the id of the worker's job
-	stop    context.CancelCauseFunc // ends that
+	lastID  int64    // see newID
+	current *attempt // of the worker; nil: it is idle
 }
 
 // recordFile is the record in the folder of a file or a job.
@@ -110,7 +130,13 @@ const recordFile = "record.json"
 
 // Open reads the files and jobs of earlier starts, and offers the models of those that have finished.
 func Open(c Config) (q *Queue, err error) {
-	q = &Queue{Config: c, uploads: make(httperr.Slots, maxUploads), wake: make(chan struct{}, 1)}
+	q = &Queue{Config: c, paths: c.pathRules(), wake: make(chan struct{}, 1)}
+	q.uploads = quota.NewSlots("uploads", maxUploads)
+	q.downloads = quota.NewSlots("downloads", maxDownloads)
+	q.helpers = quota.NewSlots("previews and merges", maxHelpers)
+	if err := os.RemoveAll(q.scratchDir()); err != nil {
+		return nil, err
+	}
 	if q.files, err = readRecords[File](q.fileDir("")); err != nil {
 		return nil, err
 	}
@@ -181,7 +207,8 @@ func (q *Queue) RunDir(id string) string { return filepath.Join(q.jobDir(id), "r
 
 func (q *Queue) offer(j Job) {
 	if j.AdapterSHA256 != "" {
-		q.Models.Add(models.Entry{ID: j.ModelID(), Path: q.RunDir(j.ID), Created: j.Finished})
+		title := j.Name() + j.Created.Format(", Jan 2 15:04")
+		q.Models.Add(models.Entry{ID: j.ModelID(), Title: title, Path: q.RunDir(j.ID), Created: j.Finished})
 	}
 }
 
@@ -193,6 +220,11 @@ func (q *Queue) Jobs() (all []Job) {
 		all = append(all, *j)
 	}
 	return all
+}
+
+// Count returns the number of jobs in a state.
+func (q *Queue) Count(state job.State) int {
+	return len(slices.DeleteFunc(q.Jobs(), func(j Job) bool { return j.State != state }))
 }
 
 // Job returns the job with an id.
@@ -212,27 +244,46 @@ func (q *Queue) find(id string) (*Job, error) {
 }
 
 // Create checks a request, and adds its job to the queue. The data is checked when the job begins.
-func (q *Queue) Create(r Request) (_ Job, err error) {
+func (q *Queue) Create(ctx context.Context, r Request) (_ Job, err error) {
 	q.mu.Lock()
-	defer q.mu.Unlock()
-	if n := len(slices.DeleteFunc(slices.Clone(q.jobs), (*Job).IsFinal)); n >= maxUnfinished {
-		return Job{}, httperr.Busy("%d jobs have not ended", n)
-	}
-	j := &Job{Request: r, ID: q.newID("ftjob"), State: job.Queued, Created: time.Now()}
+	j := &Job{Request: r, ID: q.newID("ftjob"), Key: keys.NameIn(ctx), State: job.Queued, Created: time.Now()}
+	q.mu.Unlock()
 	if j.Recipe, err = q.recipeText(r, j.ID); err != nil {
 		return Job{}, err
 	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if err := q.checkRoomFor(r); err != nil {
+		return Job{}, err
+	}
+	f, _ := findFile(q.files, r.TrainingFile) // it was just found
+	j.FileName = f.Name
 	if err := durable.MkdirAll(q.jobDir(j.ID), 0o700); err != nil {
 		return Job{}, err
 	}
-	if err := q.save(j, *j, "the job is queued"); err != nil {
-		return Job{}, err
+	if err := q.save(j, *j, "the job is queued"+byKey(j.Key)); err != nil {
+		return Job{}, errors.Join(err, os.RemoveAll(q.jobDir(j.ID)))
 	}
 	q.jobs = append(q.jobs, j)
+	slices.SortFunc(q.jobs, func(a, b *Job) int { return cmp.Compare(a.ID, b.ID) })
 	return *j, nil
 }
 
-// save stores next, makes it the record j, and adds a message to its events unless that is "". q.mu is held.
+// checkRoomFor returns an error if there are too many jobs, or what a request names has just been deleted. q.mu is held.
+func (q *Queue) checkRoomFor(r Request) error {
+	if n := len(slices.DeleteFunc(slices.Clone(q.jobs), (*Job).IsFinal)); n >= maxUnfinished {
+		return httperr.Busy("%d jobs have not ended", n)
+	}
+	if len(q.jobs) >= maxJobs {
+		return httperr.New(http.StatusRequestEntityTooLarge, "storage_limit", "this server keeps at most %d jobs: delete some", maxJobs)
+	}
+	_, err1 := q.Models.Find(r.Model)
+	_, err2 := findFile(q.files, r.TrainingFile)
+	_, err3 := findFile(q.files, cmp.Or(r.ValidationFile, r.TrainingFile))
+	return cmp.Or(err1, err2, err3)
+}
+
+// save stores next, makes it the record j, and adds a message to its events and the log, unless that is "". q.mu is held.
 func (q *Queue) save(j *Job, next Job, message string) error {
 	if err := durable.WriteJSON(filepath.Join(q.jobDir(j.ID), recordFile), next, 0o600); err != nil {
 		return err
@@ -240,48 +291,15 @@ func (q *Queue) save(j *Job, next Job, message string) error {
 	*j = next
 	if message != "" {
 		q.addEvent(j.ID, Event{Level: levelOf(next.State), Message: message})
+		q.Env.Note(fmt.Sprintf("job %s: %s", j.ID, strings.ReplaceAll(message, "\n", "; ")))
 	}
-	select {
-	case q.wake <- struct{}{}:
-	default: // the worker will look anyway
-	}
+	q.wakeWorker()
 	return nil
 }
 
-// transitions are what a client can do with a job.
-var transitions = map[string]struct {
-	from []job.State
-	to   job.State
-}{
-	"cancel": {[]job.State{job.Queued, job.Preparing, job.Running, job.Stopped}, job.Cancelled},
-	"pause":  {[]job.State{job.Queued, job.Preparing, job.Running}, job.Stopped},
-	"resume": {[]job.State{job.Stopped}, job.Queued},
-}
-
-// Allows reports whether a job can be cancelled, paused or resumed: see Change.
-func (j Job) Allows(verb string) bool { return slices.Contains(transitions[verb].from, j.State) }
-
-// Change carries out cancel, pause or resume. A running job saves its last finished step afterwards.
-func (q *Queue) Change(id, verb string) (Job, error) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	j, err := q.find(id)
-	if err != nil {
-		return Job{}, err
+func (q *Queue) wakeWorker() {
+	select {
+	case q.wake <- struct{}{}:
+	default: // it will look anyway
 	}
-	if !j.Allows(verb) {
-		return Job{}, httperr.Conflict("cannot %s job %s: it is %s", verb, id, j.State)
-	}
-	next := *j
-	next.State = transitions[verb].to
-	if next.IsFinal() {
-		next.Finished = time.Now()
-	}
-	if err := q.save(j, next, "the job is "+string(next.State)); err != nil {
-		return Job{}, err
-	}
-	if q.current == id {
-		q.stop(errAsked)
-	}
-	return next, nil
 }

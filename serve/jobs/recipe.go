@@ -2,14 +2,12 @@ package jobs
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
-	"fmt"
 	"maps"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"carillon"
 	"carillon/job"
@@ -81,9 +79,10 @@ func (r Request) Asked() Hyperparameters {
 // The limits of a request.
 const (
 	maxBatchSize = 1 << 16
-	maxLanes     = 8 // for a batch_size: the most that a recipe gets by default
-	maxNodes     = 8 // processes on the server's machine
-	maxMetadata  = 16
+	maxLanes     = 8        // for a batch_size: the most that a recipe gets by default
+	maxKeysSize  = 64 << 10 // bytes of the object carillon
+
+	maxMetadata, maxMetadataKey, maxMetadataValue = 16, 64, 512 // as at OpenAI
 )
 
 var suffixPattern = regexp.MustCompile(`^[\w.-]{0,64}$`)
@@ -91,7 +90,7 @@ var suffixPattern = regexp.MustCompile(`^[\w.-]{0,64}$`)
 func (r Request) check() error {
 	switch batch := r.Asked().BatchSize; {
 	case r.Method != nil && r.Method.Type != "supervised":
-		return httperr.Invalid("method", "type %q; expected supervised", r.Method.Type)
+		return httperr.Invalid("method", "type %.40q; expected supervised", r.Method.Type)
 	case r.Method != nil && r.Method.Supervised.Hyperparameters != nil && r.Hyperparameters != nil:
 		return httperr.Invalid("hyperparameters", "they are also set in method; set them in one place only")
 	case batch != Auto(int(batch)) || batch > maxBatchSize:
@@ -101,23 +100,16 @@ func (r Request) check() error {
 	case len(r.Metadata) > maxMetadata:
 		return httperr.Invalid("metadata", "%d keys; expected at most %d", len(r.Metadata), maxMetadata)
 	}
+	for key, value := range r.Metadata {
+		if utf8.RuneCountInString(key) > maxMetadataKey || utf8.RuneCountInString(value) > maxMetadataValue {
+			return httperr.Invalid("metadata", "%.80q; expected a key of at most %d characters, and a value of at most %d",
+				key, maxMetadataKey, maxMetadataValue)
+		}
+	}
+	if text, _ := json.Marshal(r.Carillon); len(text) > maxKeysSize { // it was JSON before
+		return httperr.Invalid("carillon", "%d bytes; expected at most %d", len(text), maxKeysSize)
+	}
 	return nil
-}
-
-// Preview returns what carillon preview would print for a request, with a number of rows.
-func (q *Queue) Preview(ctx context.Context, r Request, rows int) (string, error) {
-	q.mu.Lock()
-	text, err := q.recipeText(r, "preview")
-	q.mu.Unlock()
-	if err != nil {
-		return "", err
-	}
-	recipe, err := parseRecipe("preview", text)
-	if err != nil {
-		return "", err
-	}
-	shown, err := carillon.PreviewInChild(ctx, q.Env, recipe, rows, q.PlanMemory)
-	return q.WithoutPaths(shown), err
 }
 
 func parseRecipe(id string, text []byte) (carillon.Recipe, error) {
@@ -126,7 +118,7 @@ func parseRecipe(id string, text []byte) (carillon.Recipe, error) {
 	return r, err
 }
 
-// recipeText returns the checked recipe of a job, in JSON. q.mu is held.
+// recipeText returns the checked recipe of a job, in JSON.
 func (q *Queue) recipeText(r Request, id string) ([]byte, error) {
 	keys := map[string]any{"output_dir": q.RunDir(id)}
 	if err := r.check(); err != nil {
@@ -150,7 +142,7 @@ func (q *Queue) recipeText(r Request, id string) ([]byte, error) {
 	if err != nil {
 		return nil, httperr.Invalid("carillon", "%s", positions.ReplaceAllString(err.Error(), ""))
 	}
-	return text, checkReach(recipe.Spec(), keys)
+	return text, r.checkMarks(recipe.Spec())
 }
 
 // positions matches the places in the errors of a recipe that the client has never seen.
@@ -179,7 +171,7 @@ func (q *Queue) setModel(keys map[string]any, id string) (err error) {
 	return err
 }
 
-// setFiles sets the datasets. q.mu is held.
+// setFiles sets the datasets.
 func (q *Queue) setFiles(keys map[string]any, r Request) error {
 	for _, set := range []struct{ key, param, id string }{
 		{"datasets", "training_file", r.TrainingFile}, {"test_datasets", "validation_file", r.ValidationFile},
@@ -187,7 +179,7 @@ func (q *Queue) setFiles(keys map[string]any, r Request) error {
 		if set.id == "" && set.key != "datasets" {
 			continue
 		}
-		f, err := findFile(q.files, set.id)
+		f, err := q.File(set.id)
 		if err != nil {
 			return httperr.Invalid(set.param, "%v", err)
 		}
@@ -231,37 +223,24 @@ func (r Request) setOwnKeys(keys map[string]any) error {
 	return nil
 }
 
-// checkReach returns an error if a spec reaches beyond its job: to a path of the server, another model, or too many processes. It looks at
-// the parsed recipe, because a key may have several spellings. given has the keys that the server has set.
-func checkReach(s job.Spec, given map[string]any) error {
-	initFrom, _ := given["init_from"].(string)
-	_, hasTest := given["test_datasets"].([]any)
-	for _, rule := range []struct {
-		key    string
-		broken bool
-	}{
-		{"base_model", s.BaseModel != given["base_model"]},
-		{"init_from", s.InitFrom != initFrom},
-		{"output_dir", s.OutputDir != given["output_dir"]},
-		{"test_datasets", len(s.TestDatasets) > 0 && !hasTest},
-		{"store", s.Store != ""},
-		{"probes", s.Probes != ""},
-		{"swap", s.Swap != "" && !strings.Contains(s.Swap, "\n")},
-		{"chat_template", filepath.Ext(s.ChatTemplate) == ".jinja"},
-		{"watch", !slices.Contains([]string{"", "none", "general"}, s.Watch)},
-	} {
-		if rule.broken {
-			return httperr.Invalid("carillon."+rule.key, "a request cannot name a path of the server")
+// checkMarks returns an error if the request sets a key that clients may not. spec is that of the whole recipe.
+func (r Request) checkMarks(spec job.Spec) error {
+	var dataset map[string]any
+	_ = json.Unmarshal(r.Carillon["dataset"], &dataset) // setFiles has checked it
+	text, _ := json.Marshal(r.Carillon)                 // it was JSON before
+	own, _ := job.ParseRecipe("carillon", text)         // it lacks keys, but resolves the other spellings of those that it has
+	written := own.WrittenKeys()
+	for key := range dataset {
+		written = append(written, "datasets."+key)
+	}
+	for _, key := range written {
+		reason := "a request cannot set this key"
+		if mark := marks[key]; mark != nil {
+			reason = mark(spec)
+		}
+		if reason != "" {
+			return httperr.Invalid("carillon."+key, "%s", reason)
 		}
 	}
-	if s.Nodes > maxNodes {
-		return httperr.Invalid("carillon.nodes", "%d; expected at most %d", s.Nodes, maxNodes)
-	}
 	return nil
-}
-
-// multiplied returns a plan's recipe with a multiple of its learning rate.
-func multiplied(p *carillon.Plan, by Auto) (carillon.Recipe, error) {
-	r, err := p.Recipe.With(fmt.Sprintf("learning_rate=%.6g", float64(by)*p.Spec.LearningRate))
-	return r.WithWarmup(), err
 }

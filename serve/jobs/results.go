@@ -3,9 +3,7 @@ package jobs
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,13 +13,59 @@ import (
 	"carillon"
 	"carillon/checkpoint"
 	"carillon/job"
+	"carillon/metrics"
 	"carillon/model/export"
 	"carillon/objstore"
 	"carillon/objstore/open"
 	"carillon/run"
-	"carillon/serve/httperr"
 	"carillon/train"
 )
+
+// Result is what lists and pages show of a run that has finished.
+type Result struct {
+	Task        job.Task          `json:"task_type"`
+	Method      string            `json:"method"`
+	IsFullModel bool              `json:"full_model,omitempty"`
+	Headline    *metrics.Headline `json:"headline,omitempty"` // nil: it was not evaluated
+	Scores      metrics.Values    `json:"scores,omitempty"`
+	Warnings    []string          `json:"warnings,omitempty"`
+	Downloads   []string          `json:"downloads,omitempty"` // kinds of Downloads
+}
+
+// maxWarnings bounds a job's record. Its events have all warnings.
+const maxWarnings = 20
+
+// ResultOf returns the Result of a run, with the warnings among its job's events.
+func (q *Queue) ResultOf(r *carillon.Run, events []Event) Result {
+	result := Result{Task: r.Task, Method: r.Method, IsFullModel: r.ExportsFullModel(), Downloads: downloadsOf(r)}
+	var warnings []string
+	if r.Scores != nil {
+		result.Headline, result.Scores = new(r.Scores.Main()), r.Scores.Values
+		warnings = append(warnings, result.Headline.Doubt())
+	}
+	if r.NotEvaluated != "" {
+		warnings = append(warnings, "the model was not evaluated: "+r.NotEvaluated)
+	}
+	for _, text := range slices.Concat(warnings, r.Warnings, Warnings(events)) {
+		if text = shorten(q.WithoutPaths(text)); text != "" && !slices.Contains(result.Warnings, text) {
+			result.Warnings = append(result.Warnings, text)
+		}
+	}
+	if n := len(result.Warnings) - maxWarnings; n > 0 {
+		result.Warnings = append(result.Warnings[:maxWarnings], fmt.Sprintf("the job's messages have %d more warnings", n))
+	}
+	return result
+}
+
+// Warnings returns the different warnings among events.
+func Warnings(events []Event) (all []string) {
+	for _, e := range events {
+		if e.Level == "warn" && !slices.Contains(all, e.Message) {
+			all = append(all, e.Message)
+		}
+	}
+	return all
+}
 
 // Checkpoint is a saved state of a job.
 type Checkpoint struct {
@@ -88,6 +132,8 @@ func (q *Queue) checkpointModel(ctx context.Context, model string) (path string,
 	if !ok {
 		return "", nil
 	}
+	q.exporting.Lock()
+	defer q.exporting.Unlock()
 	all, store, err := q.checkpoints(ctx, j.ID)
 	i := slices.IndexFunc(all, func(c Checkpoint) bool { return c.Model == model })
 	if i < 0 {
@@ -107,51 +153,4 @@ func (q *Queue) jobOfModel(model string) (_ Job, ok bool) {
 		}
 	}
 	return Job{}, false
-}
-
-// DeleteModel deletes the run of the job that has made a model. Checkpoints in a cluster's store stay there.
-func (q *Queue) DeleteModel(model string) error {
-	if _, err := q.Models.Find(model); err != nil {
-		return err
-	}
-	made, ok := q.jobOfModel(model)
-	if !ok {
-		return httperr.New(http.StatusForbidden, "not_fine_tuned",
-			"model %s is the operator's: only those of this server's jobs can be deleted", model)
-	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	for _, j := range q.jobs {
-		if err := q.checkUnneeded(made, *j); err != nil {
-			return err
-		}
-	}
-	j, err := q.find(made.ID)
-	made.AdapterSHA256 = ""
-	if err = errors.Join(err, q.save(j, made, "its model is deleted")); err != nil {
-		return err
-	}
-	q.Models.Remove(model)
-	return os.RemoveAll(q.RunDir(j.ID))
-}
-
-// madeFullModel reports whether a job's result is a full model. Its recipe's spec may leave the task to the data.
-func (q *Queue) madeFullModel(j Job, spec job.Spec) bool {
-	if r, err := carillon.OpenRun(q.RunDir(j.ID)); err == nil {
-		spec.TaskType = r.Task
-	}
-	return spec.ExportsFullModel()
-}
-
-// checkUnneeded returns an error if another job, or its adapter, needs the model that a job has made.
-func (q *Queue) checkUnneeded(made, other Job) error {
-	recipe, err := parseRecipe(other.ID, other.Recipe)
-	isBase := err == nil && strings.HasPrefix(recipe.Spec().BaseModel, q.RunDir(made.ID))
-	switch {
-	case !other.IsFinal() && (isBase || other.Model == made.ModelID()):
-		return httperr.Conflict("job %s still needs model %s: wait for it to finish, or cancel it", other.ID, made.ModelID())
-	case isBase && other.AdapterSHA256 != "" && !q.madeFullModel(other, recipe.Spec()):
-		return httperr.Conflict("model %s is the base of %s: delete that first", made.ModelID(), other.ModelID())
-	}
-	return nil
 }

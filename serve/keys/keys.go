@@ -3,6 +3,7 @@
 package keys
 
 import (
+	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/json"
@@ -25,8 +26,9 @@ type Role string
 
 // The roles.
 const (
-	Look  Role = "look"  // view runs and jobs, and query models
-	Train Role = "train" // also upload, read and delete files, and start and end jobs
+	Anyone Role = ""      // of a route that needs no key
+	Look   Role = "look"  // view runs and jobs, and query models
+	Train  Role = "train" // also upload, read and delete files, and start and end jobs
 )
 
 // Allows reports whether a role includes another. The empty role allows nothing.
@@ -61,13 +63,34 @@ func (f File) List() (all []Key, err error) {
 	return all, nil
 }
 
-// RoleOf returns the role of a secret, or "".
-func RoleOf(all []Key, secret string) Role {
+// Of returns the key with a secret. Without one, its role is "".
+func Of(all []Key, secret string) Key {
 	hash := hashOf(secret)
 	if i := slices.IndexFunc(all, func(k Key) bool { return k.SHA256 == hash && !k.Revoked }); i >= 0 {
-		return all[i].Role
+		return all[i]
 	}
-	return ""
+	return Key{}
+}
+
+type nameKey struct{}
+
+// WithName returns the context of a request with the key of that name.
+func WithName(ctx context.Context, name string) context.Context {
+	return context.WithValue(ctx, nameKey{}, name)
+}
+
+// NameIn returns the name of a request's key, or "".
+func NameIn(ctx context.Context) string {
+	name, _ := ctx.Value(nameKey{}).(string)
+	return name
+}
+
+// Describe names a key, or its absence, for a log line.
+func Describe(name string) string {
+	if name == "" {
+		return "no key"
+	}
+	return fmt.Sprintf("key %q", name)
 }
 
 func hashOf(secret string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(secret))) }

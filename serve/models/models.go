@@ -2,13 +2,13 @@
 //
 // # How
 //
-// A model is opened when it is first used. All share a library, so each base model is in memory once. Requests take turns, and
-// each is computed alone: its answer does not depend on the others.
+// A model is opened when it is first used. All share a library, so each base model is in memory once. Clients take turns in time
+// slices (turns.go), and each request is computed alone: its answer does not depend on the others.
 //
 // # Failure
 //
-// If too many requests wait, the next one is refused. After an error that is not the request's fault, and when too many models are open,
-// all are closed, and opened again as they are needed.
+// After an error that is not the request's fault, and when too many models are open, the library is replaced. The old one is
+// closed when its last request ends. Until then a request that would need a third one is refused.
 //
 // # Who decides
 //
@@ -16,30 +16,28 @@
 package models
 
 import (
+	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"carillon"
+	"carillon/internal/timeslice"
+	"carillon/run"
 	"carillon/serve/httperr"
-)
-
-const (
-	maxWaiting  = 16  // requests, with the one that is computed
-	maxBases    = 3   // full models in memory, besides the one that is being opened
-	maxOpen     = 100 // models in memory, with adapters
-	maxAdapters = 4   // in memory; another one is read again, in a twentieth of a second for 10 MB
+	"carillon/serve/quota"
 )
 
 // Entry is a model that is offered.
 type Entry struct {
 	ID      string
+	Title   string // for people; "": ID
 	Path    string // what carillon.Open takes
 	Created time.Time
+	Encoder bool // it is a base model that cannot generate text
 }
 
 // Catalog is the models of a server. It is safe for concurrent use.
@@ -50,15 +48,13 @@ type Catalog struct {
 	env             carillon.Env
 	maxPromptTokens int
 	runs            []Entry
-	waiting         httperr.Slots
-	turn            chan struct{} // full while a request is computed; it guards library, open and recent
+	scheduler       scheduler
 
-	library *carillon.Library
-	open    map[string]*carillon.Model // by path
-	recent  []string                   // the paths of the open adapters, the last used one last
+	current, retired *library // guarded by the device's turn; retired is nil unless requests still use it
 
-	mu      sync.Mutex // guards entries
+	mu      sync.Mutex // guards the fields below
 	entries []Entry
+	deleted []string // folders whose models may still be open
 }
 
 // List returns the models, the oldest entry first.
@@ -85,6 +81,19 @@ func (c *Catalog) Remove(id string) {
 	c.entries = slices.DeleteFunc(c.entries, func(e Entry) bool { return e.ID == id })
 }
 
+// Forget frees the models in a folder that was deleted. It does not wait for the device, so that may happen later.
+func (c *Catalog) Forget(dir string) {
+	c.mu.Lock()
+	c.deleted = append(c.deleted, dir)
+	c.mu.Unlock()
+	select {
+	case c.scheduler.device <- struct{}{}:
+		c.tidy()
+		<-c.scheduler.device
+	default:
+	}
+}
+
 // Find returns a listed model.
 func (c *Catalog) Find(id string) (Entry, error) {
 	all := c.List()
@@ -92,87 +101,85 @@ func (c *Catalog) Find(id string) (Entry, error) {
 		return all[i], nil
 	}
 	return Entry{}, httperr.New(http.StatusNotFound, "model_not_found",
-		"there is no model %q; /v1/models lists those that this server offers", id)
+		"there is no model %.200q; /v1/models lists those that this server offers", id)
 }
 
-// Use waits for its turn, and calls use with a model, which is valid until that returns.
-func (c *Catalog) Use(ctx context.Context, id string, use func(*carillon.Model) error) error {
-	free, err := c.waiting.Take("requests for models")
+// Use waits for its turn, and calls use with a model, which is valid until that returns. use must compute with the context
+// that it gets, through which it yields to other requests.
+func (c *Catalog) Use(ctx context.Context, id string, use func(context.Context, *carillon.Model) error) error {
+	e, err := c.resolve(ctx, id)
 	if err != nil {
 		return err
 	}
-	defer free()
-	select {
-	case c.turn <- struct{}{}:
-		defer func() { <-c.turn }()
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	m, err := c.model(ctx, id)
-	if err != nil {
+	return c.scheduler.run(ctx, quota.Client(ctx), func(t *turn) error {
+		c.current.stale = c.current.stale || !c.current.canOpen(e.Path)
+		c.tidy()
+		l := c.current
+		if !l.canOpen(e.Path) {
+			return httperr.Busy("too many models are in use")
+		}
+		l.requests++
+		defer func() {
+			l.requests--
+			c.tidy()
+		}()
+		m, err := l.model(ctx, e)
+		if err != nil {
+			_, deleted := c.resolve(ctx, id) // while the request waited
+			return cmp.Or(deleted, err)
+		}
+		err = use(timeslice.With(ctx, t), m)
+		if err != nil && ctx.Err() == nil && httperr.Of(err).Status == http.StatusInternalServerError {
+			l.stale = true
+		}
 		return err
-	}
-	if err = use(m); err != nil && ctx.Err() == nil && httperr.Of(err).Status == http.StatusInternalServerError {
-		return errors.Join(err, c.reset())
-	}
-	return err
+	})
 }
 
-// model returns an open model. The caller has the turn.
-func (c *Catalog) model(ctx context.Context, id string) (m *carillon.Model, err error) {
+// resolve returns a listed model, or else the one of Missing.
+func (c *Catalog) resolve(ctx context.Context, id string) (Entry, error) {
 	e, err := c.Find(id)
 	if err != nil && c.Missing != nil {
 		if path, failed := c.Missing(ctx, id); path != "" || failed != nil {
-			e.Path, err = path, failed
+			return Entry{ID: id, Path: path}, failed
 		}
 	}
-	if err == nil && c.open[e.Path] == nil {
-		err = c.load(ctx, id, e.Path)
-	}
-	m = c.open[e.Path]
-	if err == nil && m.IsAdapter() {
-		c.keepRecent(e.Path)
-	}
-	return m, err
+	return e, err
 }
 
-// keepRecent notes the use of an adapter, and drops the least recently used one if there are too many.
-func (c *Catalog) keepRecent(path string) {
-	c.recent = append(slices.DeleteFunc(c.recent, func(p string) bool { return p == path }), path)
-	if len(c.recent) > maxAdapters {
-		delete(c.open, c.recent[0])
-		c.recent = c.recent[1:]
-	}
-}
-
-func (c *Catalog) load(ctx context.Context, id, path string) error {
-	if c.library.Bases() > maxBases || len(c.open) >= maxOpen {
-		if err := c.reset(); err != nil {
-			return err
+// tidy replaces a stale library, and closes the one that no request uses any more. The caller has the turn.
+func (c *Catalog) tidy() {
+	c.mu.Lock()
+	for _, dir := range c.deleted {
+		for path, m := range c.current.open {
+			if strings.HasPrefix(path, dir) {
+				c.current.stale = c.current.stale || m != nil && !m.IsAdapter() // only an adapter is freed on its own
+				c.current.open[path] = nil
+			}
 		}
 	}
-	m, err := c.library.Open(ctx, carillon.Adapter{Name: id, Path: path})
-	if err != nil {
-		return fmt.Errorf("model %s cannot be opened: %v", id, err) // not %w: the request is not to blame
+	c.deleted = nil
+	c.mu.Unlock()
+	c.closeRetired()
+	if c.current.stale && c.retired == nil {
+		c.retired, c.current = c.current, c.newLibrary()
+		c.closeRetired()
 	}
-	c.open[path] = m
-	return nil
 }
 
-func (c *Catalog) reset() error {
-	err := c.library.Close()
-	c.newLibrary()
-	return err
+func (c *Catalog) closeRetired() {
+	if c.retired == nil || c.retired.requests > 0 {
+		return
+	}
+	if err := c.retired.Close(); err != nil {
+		c.env.Emit(run.Warning{Text: "models could not be freed: " + err.Error()})
+	}
+	c.retired = nil
 }
 
-func (c *Catalog) newLibrary() {
-	c.library = carillon.NewLibrary(c.env, c.maxPromptTokens)
-	c.open, c.recent = map[string]*carillon.Model{}, nil
+func (c *Catalog) newLibrary() *library {
+	return &library{Library: carillon.NewLibrary(c.env, c.maxPromptTokens), open: map[string]*carillon.Model{}}
 }
 
-// Close waits for the request that is computed, and frees the models.
-func (c *Catalog) Close() error {
-	c.turn <- struct{}{}
-	defer func() { <-c.turn }()
-	return c.reset()
-}
+// Close frees the models. No request may use them.
+func (c *Catalog) Close() error { return c.current.Close() }

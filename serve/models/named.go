@@ -11,17 +11,19 @@ import (
 	"time"
 
 	"carillon"
+	"carillon/data/guess"
 	"carillon/internal/hub"
 	"carillon/job"
+	"carillon/model"
 	"carillon/run"
-	"carillon/serve/httperr"
 )
 
 // New returns a catalog of the named models, and of the base models of those that are runs. It fetches those of the hub, but opens none.
 // A model without a name has that of its folder, or its name on the hub.
 func New(ctx context.Context, env carillon.Env, named []carillon.Adapter, maxPromptTokens int) (*Catalog, error) {
-	c := &Catalog{env: env, maxPromptTokens: maxPromptTokens, waiting: make(httperr.Slots, maxWaiting), turn: make(chan struct{}, 1)}
-	c.newLibrary()
+	c := &Catalog{env: env, maxPromptTokens: maxPromptTokens}
+	c.scheduler = scheduler{device: make(chan struct{}, 1), clients: map[string]*client{}}
+	c.current = c.newLibrary()
 	for _, a := range named {
 		if err := c.addNamed(ctx, a); err != nil {
 			return nil, job.BadInput(err)
@@ -85,10 +87,13 @@ func (c *Catalog) locate(ctx context.Context, a carillon.Adapter) (Entry, error)
 	if err := c.env.Locate(ctx, &dir); err != nil {
 		return e, err
 	}
+	kind, err := model.KindOf(dir)
+	e.Encoder = err == nil && kind == guess.Encoder
 	info, err := os.Stat(a.Path)
 	if err != nil { // it is a name on the hub
 		name, _, _ := strings.Cut(a.Path, "@")
-		return Entry{cmp.Or(a.Name, name), hub.Portable(dir), e.Created}, nil
+		e.ID, e.Path = cmp.Or(a.Name, name), hub.Portable(dir)
+		return e, nil
 	}
 	e.Path, err = filepath.Abs(a.Path)
 	e.ID, e.Created = cmp.Or(a.Name, filepath.Base(e.Path)), info.ModTime()

@@ -28,16 +28,43 @@ func (p *Pages) Compare(w http.ResponseWriter, r *http.Request) error {
 	if a.Run == nil || b.Run == nil {
 		return httperr.Conflict("one of the jobs has not begun to train")
 	}
+	if a.Name() == b.Name() {
+		a.Job.Suffix, b.Job.Suffix = a.Name()+a.Created().Format(" of 15:04:05"), b.Name()+b.Created().Format(" of 15:04:05")
+	}
 	f := facts{
-		"Title": a.Name() + " and " + b.Name(), "Results": resultsOf(a, b), "Settings": p.settingsOf(a, b),
-		"OtherData": a.Run.ExamplesSHA256 != b.Run.ExamplesSHA256,
+		"Title": a.Name() + " and " + b.Name(), "Verdict": verdictOf(a, b), "Results": resultsOf(a, b), "Settings": p.settingsOf(a, b),
 	}
 	if chart := lossChart(a, b); len(chart.Series) > 0 {
-		if f["Curve"], errA = chart.SVG(); errA != nil {
+		if f["Curve"], errA = chart.HTML(); errA != nil {
 			return errA
 		}
 	}
 	return show(w, http.StatusOK, "compare.html", f)
+}
+
+// verdictOf says which run is better, and whether that could be chance.
+func verdictOf(a, b shownRun) string {
+	x, y := a.Result.Headline, b.Result.Headline
+	switch {
+	case x == nil || y == nil:
+		return "One of the runs has no score."
+	case a.Run.ExamplesSHA256 != b.Run.ExamplesSHA256 || x.Metric != y.Metric:
+		return "The runs have different data, validation sets or metrics, so their scores cannot be compared."
+	case x.Metric == metrics.Loss && a.Run.DataSHA256 != b.Run.DataSHA256:
+		return "The runs split their texts into different tokens, so their losses cannot be compared."
+	}
+	gain, significant := x.Lead(*y)
+	if gain == 0 {
+		return fmt.Sprintf("Both runs have the same score: %s.", a.Score())
+	}
+	if gain < 0 {
+		a, b = b, a
+	}
+	scores := a.Score() + " against " + metrics.Named(x.Metric).Format(b.Result.Headline.Value)
+	if significant {
+		return fmt.Sprintf("%s is better: %s. That is unlikely to be chance.", a.Name(), scores)
+	}
+	return fmt.Sprintf("%s scores better (%s), but with %d validation examples that could be chance.", a.Name(), scores, x.Examples)
 }
 
 // lossChart has the mean training loss of each twentieth of the steps, and the validation losses.
@@ -83,10 +110,10 @@ func resultsOf(a, b shownRun) *report.Table {
 		r := s.Run
 		all := map[string]string{
 			"status": s.Status(), "steps": fmt.Sprint(r.Steps), "seconds": fmt.Sprintf("%.0f", r.Seconds),
-			"result": strings.TrimSuffix(s.Result()+"; "+s.Doubt(), "; "), "trainable parameters": fmt.Sprint(r.Trainable),
+			"warnings": fmt.Sprint(len(s.Result.Warnings)), "trainable parameters": fmt.Sprint(r.Trainable),
 		}
 		for name, value := range cmp.Or(r.Scores, &metrics.Scores{}).Values {
-			all["validation "+name] = fmt.Sprintf("%.4f", value)
+			all["validation "+metrics.Named(name).Name] = fmt.Sprintf("%.4f", value)
 		}
 		return all
 	})
@@ -94,15 +121,33 @@ func resultsOf(a, b shownRun) *report.Table {
 
 func (p *Pages) settingsOf(a, b shownRun) *report.Table {
 	t := sideBySide(a, b, func(s shownRun) map[string]string {
-		var keys map[string]json.RawMessage
+		var keys map[string]any
 		recipe, _ := s.Run.Settings() // one that cannot be read shows the defaults
 		_ = json.Unmarshal(recipe.Spec().Encode(), &keys)
-		all := map[string]string{}
-		for key, value := range keys {
-			all[key] = p.jobs.WithoutPaths(string(value))
+		if s.Run.IsFitted() { // it runs no steps, and ignores their settings
+			keys = map[string]any{"method": keys["method"], "base_model": keys["base_model"], "feature": keys["feature"]}
 		}
+		all := map[string]string{}
+		p.flatten(all, "", keys)
 		return all
 	})
-	t.Rows = slices.DeleteFunc(t.Rows, func(row []string) bool { return row[1] == row[2] || row[0] == "output_dir" })
+	t.Rows = slices.DeleteFunc(t.Rows, func(row []string) bool { return row[1] == row[2] || row[0] == "output dir" })
 	return t
+}
+
+// flatten adds a row for each setting in a value, with its keys in words.
+func (p *Pages) flatten(rows map[string]string, name string, value any) {
+	switch v := value.(type) {
+	case nil:
+	case map[string]any:
+		for key, field := range v {
+			p.flatten(rows, strings.TrimSpace(name+" "+strings.ReplaceAll(key, "_", " ")), field)
+		}
+	case []any:
+		for _, item := range v {
+			p.flatten(rows, name, item)
+		}
+	default:
+		rows[name] = strings.TrimPrefix(rows[name]+", "+p.jobs.WithoutPaths(fmt.Sprint(v)), ", ")
+	}
 }

@@ -2,17 +2,20 @@ package page
 
 import (
 	"cmp"
-	"encoding/json"
+	"errors"
 	"net/http"
 	"net/url"
-	"strings"
+	"slices"
 
-	"go.yaml.in/yaml/v4"
+	"github.com/dustin/go-humanize"
 
+	"carillon"
 	"carillon/job"
 	"carillon/run"
+	"carillon/run/report"
 	"carillon/serve/httperr"
 	"carillon/serve/jobs"
+	"carillon/serve/models"
 )
 
 // Upload stores a dropped file, and redirects to its preview.
@@ -24,86 +27,106 @@ func (p *Pages) Upload(w http.ResponseWriter, r *http.Request) error {
 	return err
 }
 
-// Preview shows the form for a job. With a file it also shows what carillon preview would.
-func (p *Pages) Preview(w http.ResponseWriter, r *http.Request) (err error) {
-	form, offered := r.URL.Query(), p.jobs.Models.List()
-	f := facts{"Title": "New job", "Files": p.jobs.Files(), "Models": offered, "Methods": job.Methods, "Form": form}
-	if form.Has("file") {
-		if f["File"], err = p.jobs.File(form.Get("file")); err != nil {
-			return err
-		}
-		for i := len(offered) - 1; i >= 0 && !form.Has("model"); i-- { // the last base model
-			if !run.Is(offered[i].Path) {
-				form.Set("model", offered[i].ID)
-			}
-		}
-		if f["Preview"], err = p.preview(r, form); err != nil {
-			f["Error"] = p.jobs.WithoutPaths(err.Error())
-		}
+// DeleteFile deletes an uploaded file.
+func (p *Pages) DeleteFile(w http.ResponseWriter, r *http.Request) error {
+	err := p.jobs.DeleteFile(r.PathValue("id"))
+	if err == nil {
+		http.Redirect(w, r, "/new", http.StatusSeeOther)
 	}
-	return show(w, http.StatusOK, "new.html", f)
+	return err
 }
 
-// previewRows is how many examples a preview has.
-const previewRows = 3
-
-func (p *Pages) preview(r *http.Request, form url.Values) (string, error) {
-	free, err := p.previews.Take("previews")
-	if err != nil {
-		return "", err
-	}
-	defer free()
-	request, err := requestOf(form)
-	if err != nil {
-		return "", err
-	}
-	return p.jobs.Preview(r.Context(), request, previewRows)
+// Preview shows the form for a job. With a file it also shows its first records, and what the job would do.
+func (p *Pages) Preview(w http.ResponseWriter, r *http.Request) error {
+	return p.showForm(w, r, r.URL.Query(), nil)
 }
 
-// Start starts the job of a form, and redirects to its page.
+// Start starts the job of a form, and redirects to its page. A mistake returns to the form.
 func (p *Pages) Start(w http.ResponseWriter, r *http.Request) error {
 	if err := parseForm(r); err != nil {
 		return err
 	}
 	request, err := requestOf(r.PostForm)
-	if err != nil {
-		return err
-	}
-	j, err := p.jobs.Create(request)
 	if err == nil {
-		http.Redirect(w, r, shownRun{ID: j.ID}.Link(), http.StatusSeeOther)
+		_, err = p.jobs.Preview(r.Context(), request)
 	}
-	return err
+	if err != nil {
+		return p.showForm(w, r, r.PostForm, err)
+	}
+	j, err := p.jobs.Create(r.Context(), request)
+	if err != nil {
+		return p.showForm(w, r, r.PostForm, err)
+	}
+	http.Redirect(w, r, shownRun{ID: j.ID}.Link(), http.StatusSeeOther)
+	return nil
 }
 
-// requestOf returns what a client of the API would send for a form.
-func requestOf(form url.Values) (jobs.Request, error) {
-	r := jobs.Request{Model: form.Get("model"), TrainingFile: form.Get("file"), Suffix: form.Get("name")}
-	keys, dataset := map[string]any{}, map[string]any{}
-	if err := yaml.Unmarshal([]byte(cmp.Or(strings.TrimSpace(form.Get("keys")), "{}")), &keys); err != nil || keys == nil {
-		return r, httperr.Invalid("keys", "expected one key per line, such as num_epochs: 2")
+// showForm shows a form with the values that it had. refused is why its job was not started, or nil.
+func (p *Pages) showForm(w http.ResponseWriter, r *http.Request, form url.Values, refused error) (err error) {
+	f := facts{"Title": "New job", "Files": p.jobs.Files(), "Models": p.jobs.Models.List(), "Methods": job.Methods, "Form": form}
+	status := http.StatusOK
+	if refused != nil {
+		status = httperr.Of(refused).Status
 	}
-	if method := form.Get("method"); method != "" {
-		keys["method"] = method
+	if !form.Has("file") {
+		if refused != nil {
+			return refused
+		}
+		return show(w, status, "new.html", f)
 	}
-	var inputs []string
-	for column := range strings.SplitSeq(form.Get("input"), ",") {
-		if name := strings.TrimSpace(column); name != "" {
-			inputs = append(inputs, name)
+	if f["File"], err = p.jobs.File(form.Get("file")); err != nil {
+		return err
+	}
+	preview, err := p.preview(r, form)
+	if r.Context().Err() != nil {
+		return r.Context().Err()
+	}
+	if err = cmp.Or(refused, err); err != nil {
+		f["Error"] = p.plain(err.Error())
+	}
+	if fixable, ok := errors.AsType[*job.Fixable](err); ok {
+		f["Fixes"] = fixesOf(form, fixable.Changes)
+	}
+	f["Preview"], f["Columns"] = preview, columnsOf(form, preview)
+	f["Warnings"], f["Notes"] = p.allPlain(preview.Warnings), p.allPlain(preview.Notes)
+	if preview.Task != "" {
+		f["Figures"] = []figure{
+			{"task", report.TaskName(preview.Task)}, {"training examples", humanize.Comma(int64(preview.Train))},
+			{"validation examples", humanize.Comma(int64(preview.Validation))}, {"memory needed", humanize.Bytes(uint64(preview.Memory))},
 		}
 	}
-	if inputs != nil {
-		dataset["input"] = inputs
+	return show(w, status, "new.html", f)
+}
+
+// preview previews a form. Without a model, it chooses the first base model that can learn from the file.
+func (p *Pages) preview(r *http.Request, form url.Values) (preview carillon.Preview, err error) {
+	candidates := []string{form.Get("model")}
+	if !form.Has("model") {
+		candidates = suggestedModels(p.jobs.Models.List())
 	}
-	if column := strings.TrimSpace(form.Get("output")); column != "" {
-		dataset["output"] = column
+	for _, model := range candidates {
+		form.Set("model", model)
+		request, mistake := requestOf(form)
+		preview, err = p.jobs.Preview(r.Context(), request)
+		if err != nil && httperr.Of(err).Param != "" { // the table is still wanted
+			preview, _ = p.jobs.Preview(r.Context(), jobs.Request{Model: model, TrainingFile: request.TrainingFile})
+		}
+		if err = cmp.Or(mistake, err); err == nil && (preview.Task.Output() != job.MaskedTokens || len(candidates) == 1) {
+			break
+		}
 	}
-	if len(dataset) > 0 {
-		keys["dataset"] = dataset
+	return preview, err
+}
+
+// suggestedModels returns an encoder, which classifies best for its size, and a model that generates text.
+func suggestedModels(all []models.Entry) (ids []string) {
+	for _, encoder := range []bool{true, false} {
+		if i := slices.IndexFunc(all, func(e models.Entry) bool { return e.Encoder == encoder && !run.Is(e.Path) }); i >= 0 {
+			ids = append(ids, all[i].ID)
+		}
 	}
-	text, err := json.Marshal(keys)
-	if err != nil {
-		return r, httperr.Invalid("keys", "%v", err)
+	if ids == nil && len(all) > 0 {
+		return []string{all[0].ID}
 	}
-	return r, json.Unmarshal(text, &r.Carillon)
+	return ids
 }

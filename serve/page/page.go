@@ -2,8 +2,8 @@
 //
 // # How
 //
-// All HTML is made here, with the templates and charts of package report. page.js only lets a page follow a job and take
-// a dropped file; without it, links and forms still work.
+// All HTML is made here, with the templates and charts of package report. page.js only lets a page follow a job, take
+// a dropped file and stream a conversation; without it, links and forms still work.
 //
 // # Failure
 //
@@ -19,6 +19,7 @@ import (
 	"embed"
 	"html/template"
 	"net/http"
+	"strings"
 	"sync"
 
 	"carillon/run/report"
@@ -33,16 +34,31 @@ var templates = template.Must(report.Templates().ParseFS(files, "*.html"))
 
 // Pages has a handler for each page. It is safe for concurrent use.
 type Pages struct {
-	jobs     *jobs.Queue
-	previews httperr.Slots
-	devices  func() string // of this machine
+	jobs    *jobs.Queue
+	devices func() string // of this machine
 }
 
 // New returns the pages of a queue and its models.
 func New(q *jobs.Queue) *Pages {
-	p := &Pages{jobs: q, previews: make(httperr.Slots, 2)}
+	p := &Pages{jobs: q}
 	p.devices = sync.OnceValue(p.findDevices)
 	return p
+}
+
+// plainWords replaces what messages call the datasets of a recipe, which the pages never show.
+var plainWords = strings.NewReplacer(
+	"test_datasets[0]", "the validation file", "datasets[0]: ", "", "datasets[0].", "", "datasets[0]", "the file", "carillon.", "",
+	"carillon: ", "", ", or to a file that ends in .jinja", "", "suffix: ", "name: ",
+)
+
+// plain returns a message for a page.
+func (p *Pages) plain(message string) string { return plainWords.Replace(p.jobs.WithoutPaths(message)) }
+
+func (p *Pages) allPlain(messages []string) (all []string) {
+	for _, m := range messages {
+		all = append(all, p.plain(m))
+	}
+	return all
 }
 
 // facts are what a template shows.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -56,8 +57,8 @@ func (s shownRun) figures(c run.Curve) (all []figure) {
 	}
 	add(live.Left > 0, "time left", "%s", run.FormatLeft(live.Left))
 	add(last.Seconds > 0, cmp.Or(live.Unit, s.unit())+" per second", "%.0f", last.TokensPerSecond)
-	add(true, "nodes", "%d", last.Nodes)
-	add(true, "sent per step", "%s", humanize.Bytes(last.BytesSent))
+	add(last.Nodes > 1, "nodes", "%d", last.Nodes)
+	add(last.Nodes > 1, "sent per step", "%s", humanize.Bytes(last.BytesSent))
 	fraction := s.stepTimeFraction(c)
 	add(fraction > 0, "time spent on steps", "%.0f %%", 100*fraction)
 	return all
@@ -99,15 +100,21 @@ type moment struct {
 	Warns bool
 }
 
-// timeline says who joined, left or died, and why.
+// timeline says who joined, left or died, and why. It is empty for a job that one node has trained from start to end.
 func (s shownRun) timeline() (all []moment) {
 	for _, e := range s.events {
 		if e.Roster != nil {
-			all = append(all, moment{Time: e.Time, Text: e.Message})
+			all = append(all, moment{Time: e.Time, Text: e.Roster.Reason})
 		}
 	}
 	for i := 0; s.Job.ID == "" && s.Run != nil && i < len(s.Run.Rosters); i++ {
 		all = append(all, moment{Text: s.Run.Rosters[i]})
+	}
+	if len(all) == 1 && strings.Contains(all[0].Text, "-> 1 node") {
+		return nil
+	}
+	for i := range all {
+		all[i].Text = strings.Replace(all[i].Text, " -> ", " → ", 1)
 	}
 	return all
 }

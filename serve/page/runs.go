@@ -3,12 +3,15 @@ package page
 import (
 	"cmp"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
-	"os"
 	"slices"
+	"time"
 
 	"carillon"
+	"carillon/job"
+	"carillon/metrics"
 	"carillon/run/report"
 	"carillon/serve/httperr"
 	"carillon/serve/jobs"
@@ -17,13 +20,23 @@ import (
 // shownRun is a job of this server, or a run that the operator has named.
 type shownRun struct {
 	ID     string
-	Job    jobs.Job      // its ID is "" for the operator's
-	Run    *carillon.Run // nil: it has no directory yet
+	Job    jobs.Job // its ID is "" for the operator's
+	Result jobs.Result
+	Run    *carillon.Run // nil: it was not opened, or has no directory yet
+	dir    string
 	events []jobs.Event
 }
 
 // Name is what people call the run.
-func (s shownRun) Name() string { return cmp.Or(s.Job.Suffix, s.ID) }
+func (s shownRun) Name() string { return cmp.Or(s.Job.Name(), s.ID) }
+
+// Created is when the job was created, or when the operator's run has ended.
+func (s shownRun) Created() time.Time {
+	if s.Job.ID == "" && s.Run != nil {
+		return s.Run.Ended
+	}
+	return s.Job.Created
+}
 
 // Link is the address of its page.
 func (s shownRun) Link() string { return "/runs/" + url.PathEscape(s.ID) }
@@ -39,20 +52,41 @@ func (s shownRun) Status() string {
 	return cmp.Or(string(s.Job.State), "gone")
 }
 
-// Result is the run's headline, or "".
-func (s shownRun) Result() string {
-	if s.Run == nil || s.Run.Scores == nil {
+// Score is the metric and the value of the run's headline, or "".
+func (s shownRun) Score() string {
+	h := s.Result.Headline
+	if h == nil || h.Metric == "" {
 		return ""
 	}
-	return s.Run.Scores.Main().String()
+	return metrics.Named(h.Metric).Name + " " + metrics.Named(h.Metric).Format(h.Value)
 }
 
-// Doubt says that the run's model has learned nothing or has diverged, or is "".
-func (s shownRun) Doubt() string {
-	if s.Run == nil || s.Run.Scores == nil {
+// verdict says in one sentence how a run has ended, or is "".
+func (s shownRun) verdict() string {
+	switch h := s.Result.Headline; {
+	case s.Job.State == job.Failed:
+		return "The job has failed."
+	case s.Result.Method == "":
 		return ""
+	case h == nil:
+		return "The model is trained, but has no score."
+	case h.Mark() != "":
+		return fmt.Sprintf("The model %s: %s.", h.Mark(), s.Score())
+	case h.Standing == metrics.Better:
+		return fmt.Sprintf("The model does better than %s: %s.", h.Baseline, s.Score())
 	}
-	return s.Run.Scores.Main().Doubt()
+	return fmt.Sprintf("The model is trained: %s.", s.Score())
+}
+
+// warnings returns the error of a job, and the warnings of its result, or those so far.
+func (s shownRun) warnings() []string {
+	switch {
+	case s.Job.Error != "":
+		return []string{s.Job.Error}
+	case s.Result.Method != "":
+		return s.Result.Warnings
+	}
+	return jobs.Warnings(s.events)
 }
 
 // Task is the run's task in words. The run must have a directory.
@@ -69,52 +103,37 @@ func (s shownRun) Model() string {
 	return ""
 }
 
-// all returns the jobs, the newest first, and then the operator's runs. It reads none.
-func (p *Pages) all() (all []shownRun, dirs map[string]string) {
-	dirs = map[string]string{}
+// all returns the jobs, the newest first, and then the operator's runs. It opens none.
+func (p *Pages) all() (all []shownRun) {
 	for _, j := range slices.Backward(p.jobs.Jobs()) {
-		all = append(all, shownRun{ID: j.ID, Job: j})
-		dirs[j.ID] = p.jobs.RunDir(j.ID)
+		all = append(all, shownRun{ID: j.ID, Job: j, Result: j.Result, dir: p.jobs.RunDir(j.ID)})
 	}
 	for _, e := range p.jobs.Models.Runs() {
-		all = append(all, shownRun{ID: e.ID})
-		dirs[e.ID] = e.Path
+		all = append(all, shownRun{ID: e.ID, dir: e.Path})
 	}
-	return all, dirs
+	return all
+}
+
+// opened returns a run with its record, if it has one.
+func (p *Pages) opened(s shownRun) shownRun {
+	s.Run, _ = carillon.OpenRun(s.dir)
+	if s.Job.ID == "" && s.Run != nil && s.Run.Export != "" {
+		s.Result = p.jobs.ResultOf(s.Run, nil)
+	}
+	return s
 }
 
 func (p *Pages) find(id string) (s shownRun, err error) {
-	all, dirs := p.all()
+	all := p.all()
 	i := slices.IndexFunc(all, func(s shownRun) bool { return s.ID == id })
 	if i < 0 {
 		return s, httperr.NotFound("run", id)
 	}
-	s = all[i]
-	s.Run, _ = carillon.OpenRun(dirs[id])
+	s = p.opened(all[i])
 	if s.Job.ID != "" {
 		s.events, err = p.jobs.Events(id)
 	}
 	return s, err
-}
-
-// maxListed is how many runs the list has. The API lists all.
-const maxListed = 200
-
-// Runs shows the queue and the runs.
-func (p *Pages) Runs(w http.ResponseWriter, _ *http.Request) error {
-	var queue, ended []shownRun
-	all, dirs := p.all()
-	for _, s := range all {
-		if s.Job.ID != "" && !s.Job.IsFinal() {
-			queue = slices.Insert(queue, 0, s)
-		} else if len(ended) < maxListed || s.Job.ID == "" {
-			s.Run, _ = carillon.OpenRun(dirs[s.ID]) // a job that has failed may have none
-			ended = append(ended, s)
-		}
-	}
-	return show(w, http.StatusOK, "runs.html", facts{
-		"Title": "Runs", "Queue": queue, "Runs": ended, "More": len(all) - len(queue) - len(ended), "Live": true,
-	})
 }
 
 // Run shows a run, and follows it while it trains.
@@ -126,10 +145,13 @@ func (p *Pages) Run(w http.ResponseWriter, r *http.Request) error {
 	curve := s.curve()
 	f := facts{
 		"Title": s.Name(), "Run": s, "Figures": s.figures(curve), "Timeline": s.timeline(), "Messages": s.messages(),
-		"Live": s.Job.ID != "" && !s.Job.IsFinal(),
+		"Verdict": s.verdict(), "Warnings": p.allPlain(s.warnings()), "Live": s.Job.ID != "" && !s.Job.IsFinal(),
 	}
+	f["Downloads"] = slices.DeleteFunc(slices.Clone(jobs.Downloads), func(d jobs.Download) bool {
+		return !slices.Contains(s.Result.Downloads, d.Kind)
+	})
 	if len(curve) > 1 {
-		if f["Curve"], err = report.Curve(thinned(curve)); err != nil {
+		if f["Curve"], err = report.Curve(thinned(curve)).HTML(); err != nil {
 			return err
 		}
 	}
@@ -145,19 +167,25 @@ func (p *Pages) Report(w http.ResponseWriter, r *http.Request) error {
 	if s.Run == nil || s.Run.Files.Report == "" {
 		return httperr.NotFound("report", s.ID)
 	}
-	text, err := os.ReadFile(s.Run.Path(report.PageFile))
+	text, err := p.jobs.Report(s.Run)
 	if err == nil {
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
-		_, _ = w.Write(text) // the client is gone if this fails
+		_, _ = io.WriteString(w, text) // the client is gone if this fails
 	}
 	return err
 }
 
-// Change cancels, pauses or resumes a job.
-func (p *Pages) Change(w http.ResponseWriter, r *http.Request) error {
-	j, err := p.jobs.Change(r.PathValue("id"), r.PostFormValue("verb"))
+// Change cancels, pauses, resumes or deletes a job.
+func (p *Pages) Change(w http.ResponseWriter, r *http.Request) (err error) {
+	id, next := r.PathValue("id"), "/"
+	if verb := r.PostFormValue("verb"); verb == "delete" {
+		err = p.jobs.Delete(r.Context(), id)
+	} else {
+		_, err = p.jobs.Change(r.Context(), id, verb)
+		next = shownRun{ID: id}.Link()
+	}
 	if err == nil {
-		http.Redirect(w, r, shownRun{ID: j.ID}.Link(), http.StatusSeeOther)
+		http.Redirect(w, r, next, http.StatusSeeOther)
 	}
 	return err
 }

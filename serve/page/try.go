@@ -8,27 +8,30 @@ import (
 	"carillon/data/schema"
 )
 
-// Try shows a form, and after a POST a model's output for its text, next to the base model's.
+// Try shows a form for a conversation, which page.js holds with the API. After a POST it shows a
+// model's output for its text, next to the base model's.
 func (p *Pages) Try(w http.ResponseWriter, r *http.Request) error {
 	if err := parseForm(r); err != nil {
 		return err
 	}
 	f := facts{"Title": "Try a model", "Models": p.jobs.Models.List(), "Form": r.Form}
 	if r.Method == http.MethodPost {
-		err := p.jobs.Models.Use(r.Context(), r.Form.Get("model"), func(m *carillon.Model) (err error) {
-			f["Answers"], err = answersOf(r.Context(), m, r.Form.Get("text"))
+		err := p.jobs.Models.Use(r.Context(), r.Form.Get("model"), func(ctx context.Context, m *carillon.Model) (err error) {
+			in := schema.Texts(r.Form.Get("text"))
+			in[0].Fields["system"] = r.Form.Get("system")
+			f["Answers"], err = answersOf(ctx, m, in)
 			return err
 		})
 		if err != nil {
-			f["Error"] = p.jobs.WithoutPaths(err.Error())
+			f["Error"] = p.plain(err.Error())
 		}
 	}
 	return show(w, http.StatusOK, "try.html", f)
 }
 
 // answersOf queries a model, and its base if it is generative. The base of a classifier has no head.
-func answersOf(ctx context.Context, m *carillon.Model, text string) ([]figure, error) {
-	own, err := answerOf(ctx, m, text)
+func answersOf(ctx context.Context, m *carillon.Model, in []schema.Input) ([]figure, error) {
+	own, err := answerOf(ctx, m, in)
 	if err != nil || !m.Generates() || m.BaseName == "" {
 		return []figure{{"this model", own}}, err
 	}
@@ -36,12 +39,12 @@ func answersOf(ctx context.Context, m *carillon.Model, text string) ([]figure, e
 	if err != nil {
 		return []figure{{"this model", own}}, err
 	}
-	before, err := answerOf(ctx, base, text)
+	before, err := answerOf(ctx, base, in)
 	return []figure{{"this model", own}, {"base model", before}}, err
 }
 
-func answerOf(ctx context.Context, m *carillon.Model, text string) (string, error) {
-	all, err := m.PredictInputs(ctx, schema.Texts(text), carillon.PredictOptions{Chat: m.Chats()})
+func answerOf(ctx context.Context, m *carillon.Model, in []schema.Input) (string, error) {
+	all, err := m.PredictInputs(ctx, in, carillon.PredictOptions{Chat: m.Chats()})
 	if err != nil {
 		return "", err
 	}

@@ -1,0 +1,68 @@
+package isolate
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"runtime/debug"
+	"runtime/metrics"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"carillon/internal/spill"
+	"carillon/job"
+)
+
+// Command is the child of a Worker. Its process must exit when it returns, because the work may still be running.
+func Command(ctx context.Context, _ []string, stdin io.Reader, out io.Writer) error {
+	var r request
+	if err := json.NewDecoder(stdin).Decode(&r); err != nil {
+		return err
+	}
+	s := &sender{out: out}
+	r.Worker.Env.OnEvent = s.sendEvent
+	replies := make(chan reply, 3)
+	go func() { replies <- r.answer(ctx, s) }()
+	go func() { replies <- reply{Error: encodeError(r.Worker.awaitLimit())} }()
+	go func() {
+		_, _ = io.Copy(io.Discard, stdin) // until the parent ends, whose successor may need the run's directory at once
+		replies <- reply{Error: encodeError(errors.New("the parent has ended"))}
+	}()
+	return s.send(message{Reply: new(<-replies)})
+}
+
+func (r request) answer(ctx context.Context, s *sender) (answer reply) {
+	var err error
+	switch {
+	case r.Preview != nil:
+		err = answer.Preview.fill(ctx, r.Worker, *r.Preview)
+	case r.Train != nil:
+		err = r.Train.train(ctx, r.Worker, s)
+	case r.Merge != nil:
+		err = r.Merge.write(ctx, r.Worker.Env)
+	}
+	answer.Error = encodeError(err)
+	return answer
+}
+
+// awaitLimit returns when this process has too large a heap, or has spilled too much. The parent sees the first late, and the
+// second not at all.
+func (w Worker) awaitLimit() error {
+	if w.MaxMemory > 0 {
+		debug.SetMemoryLimit(w.MaxMemory / 4 * 3) // so that garbage does not count
+	}
+	heap := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
+	for tick := time.Tick(10 * time.Millisecond); ; <-tick {
+		metrics.Read(heap)
+		if w.MaxMemory > 0 && heap[0].Value.Uint64() > uint64(w.MaxMemory) {
+			return memoryError(w.MaxMemory)
+		}
+		if w.MaxSpill > 0 && spill.Written() > w.MaxSpill {
+			return job.BadInput(fmt.Errorf("the data expands to more than %s, which is the limit for files of this size",
+				humanize.Bytes(uint64(w.MaxSpill))))
+		}
+	}
+}

@@ -1,0 +1,142 @@
+// Package isolate previews, trains and merges in a child process with limits, for programs that take untrusted data and recipes.
+//
+// # How
+//
+// A Worker starts a child, sends it one request, and passes its events on. The child watches its own heap and what it spills
+// to disk. The parent watches the memory of the child and its nodes, and the size of its folders.
+//
+// # Failure
+//
+// A small file can need any amount of memory or disk: a compressed one, or a table with millions of columns. That ends the child,
+// and is a *job.InputError. A child that ends without a reply is ErrCrashed. The child ends when its parent does.
+//
+// # Who decides
+//
+// The caller sets the limits. All else is as in package launch.
+package isolate
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"carillon/internal/subprocess"
+	"carillon/job"
+	"carillon/run"
+)
+
+// Verb is the first argument of the child.
+const Verb = "worker"
+
+// Worker runs requests in child processes. A limit of 0 is none.
+type Worker struct {
+	Env        run.Env
+	TempDir    string // the child's folder for temporary files. It must exist, and the caller removes it
+	MaxMemory  int64  // bytes of the child and its nodes, without mapped files
+	MaxDisk    int64  // bytes in TempDir and the run's directory
+	MaxSpill   int64  // bytes of texts that the child may move from memory to disk
+	MaxClasses int    // of a classifier, whose record has a count for each pair of them
+}
+
+// Errors of a Worker, for errors.Is.
+var (
+	ErrCrashed   = errors.New("the process has crashed")
+	ErrDiskLimit = errors.New("of disk space, which is the limit")
+)
+
+func memoryError(limit int64) error {
+	return job.BadInput(fmt.Errorf("this takes more than %s of memory, which is the limit: use less data, or a smaller model or batch",
+		humanize.Bytes(uint64(limit))))
+}
+
+func diskError(limit int64) error {
+	return job.BadInput(fmt.Errorf("this takes more than %s %w", humanize.Bytes(uint64(limit)), ErrDiskLimit))
+}
+
+func (w Worker) checkClasses(s job.Spec) error {
+	if w.MaxClasses > 0 && s.TaskType.Output() == job.OneClass && len(s.Labels) > w.MaxClasses {
+		return job.BadInput(fmt.Errorf("there are %d classes, and the limit is %d: is the right column predicted?",
+			len(s.Labels), w.MaxClasses))
+	}
+	return nil
+}
+
+const (
+	watchInterval = 250 * time.Millisecond
+	saveTimeout   = 5 * time.Minute // for a run that is stopped
+)
+
+// ErrDiscard, as the cause with which a context ends, stops a run at once, without saving it.
+var ErrDiscard = errors.New("the run is discarded")
+
+// run starts a child for a request, and returns its reply. The files in runDir count for MaxDisk.
+func (w Worker) run(ctx context.Context, r request, runDir string, onPlan func(Planned)) (reply, error) {
+	r.Worker = w
+	program, err1 := subprocess.Self()
+	line, err2 := json.Marshal(r)
+	if err := cmp.Or(err1, err2, ctx.Err()); err != nil {
+		return reply{}, err
+	}
+	out := &receiver{env: w.Env, onPlan: onPlan}
+	child, err := subprocess.Start(Verb, []string{program, Verb}, []string{"TMPDIR=" + w.TempDir}, out)
+	if err != nil {
+		return reply{}, err
+	}
+	_ = child.WriteStdin(string(line) + "\n") // it fails only if the child has ended
+	exceeded := w.watch(ctx, child, runDir)
+	if exceeded == nil && out.started.Load() && !errors.Is(context.Cause(ctx), ErrDiscard) {
+		child.Signal(syscall.SIGTERM)
+		select {
+		case <-child.Done():
+		case <-time.After(saveTimeout):
+		}
+	}
+	switch err := cmp.Or(child.Kill(), exceeded); {
+	case err != nil:
+		return reply{}, err
+	case out.reply != nil:
+		return *out.reply, out.reply.Error.decode()
+	case ctx.Err() != nil:
+		return reply{}, ctx.Err()
+	}
+	return reply{}, fmt.Errorf("%w: %v", ErrCrashed, child.ExitError())
+}
+
+// watch returns when the child or the context has ended, or with an error when the child exceeds a limit.
+func (w Worker) watch(ctx context.Context, child *subprocess.Process, runDir string) error {
+	for tick := time.Tick(watchInterval); ; {
+		select {
+		case <-child.Done():
+			return nil
+		case <-ctx.Done():
+			return nil
+		case <-tick:
+		}
+		if w.MaxMemory > 0 && child.TreeMemory() > w.MaxMemory {
+			return memoryError(w.MaxMemory)
+		}
+		if w.MaxDisk > 0 && sizeOf(w.TempDir)+sizeOf(runDir) > w.MaxDisk {
+			return diskError(w.MaxDisk)
+		}
+	}
+}
+
+// sizeOf returns the bytes of the files in a folder, which may be missing or changing.
+func sizeOf(dir string) (size int64) {
+	_ = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error {
+		if info, err := os.Lstat(path); err == nil && info.Mode().IsRegular() {
+			size += info.Size()
+		}
+		return nil
+	})
+	return size
+}

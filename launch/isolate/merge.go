@@ -1,0 +1,59 @@
+package isolate
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+
+	"carillon/internal/gguf"
+	"carillon/job"
+	"carillon/model/export"
+	"carillon/run"
+)
+
+// merge is the request of Worker.Merge.
+type merge struct{ Run, Out, GGUF string }
+
+// Merge writes the result of the run in runDir as a full model into TempDir, and returns its folder. Unless gguf is "", the
+// folder also has a file for llama.cpp, with weights of that type.
+func (w Worker) Merge(ctx context.Context, runDir, gguf string) (dir string, err error) {
+	dir = filepath.Join(w.TempDir, "model")
+	_, err = w.run(ctx, request{Merge: &merge{runDir, dir, gguf}}, "", nil)
+	return dir, err
+}
+
+func (m merge) write(ctx context.Context, env run.Env) error {
+	r, err := run.Open(m.Run)
+	if err != nil {
+		return err
+	}
+	recipe, err := r.Settings()
+	if err != nil {
+		return err
+	}
+	base := recipe.Spec().BaseModel
+	if r.ExportsFullModel() {
+		base = r.Export
+	}
+	if err := env.Locate(ctx, &base); err != nil {
+		return err
+	}
+	if m.GGUF != "" {
+		if err := gguf.Check(base); err != nil {
+			return job.BadInput(err)
+		}
+	}
+	if r.ExportsFullModel() {
+		err = os.CopyFS(m.Out, os.DirFS(r.Export))
+	} else {
+		_, err = export.MergeScaled(m.Out, base, r.Export, 1, false)
+	}
+	if err != nil || m.GGUF == "" {
+		return err
+	}
+	_, note, err := export.GGUF(m.Out, m.GGUF)
+	if note != "" {
+		env.Emit(run.Warning{Text: note})
+	}
+	return err
+}

@@ -1,0 +1,156 @@
+package isolate
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"reflect"
+	"sync"
+	"sync/atomic"
+	"syscall"
+
+	"carillon/internal/diskspace"
+	"carillon/internal/errcode"
+	"carillon/job"
+	"carillon/launch"
+	"carillon/run"
+)
+
+// request is the line that the child reads. One of its pointers is set.
+type request struct {
+	Worker  Worker
+	Preview *job.Recipe `json:",omitempty"`
+	Train   *Job        `json:",omitempty"`
+	Merge   *merge      `json:",omitempty"`
+}
+
+// message is a line that the child writes, after messageMark. Its libraries may write other lines.
+type message struct {
+	Type    string          `json:",omitempty"` // of Event
+	Event   json.RawMessage `json:",omitempty"`
+	Planned *Planned        `json:",omitempty"`
+	Reply   *reply          `json:",omitempty"`
+}
+
+const messageMark = "carillon message: "
+
+// reply is the child's last message.
+type reply struct {
+	Preview Preview
+	Error   *wireError
+}
+
+// wireError is an error with what callers need to know of its chain.
+type wireError struct {
+	Text              string
+	Code              errcode.Code
+	BadInput, Stopped bool
+	Changes           []string // of a *job.Fixable
+}
+
+func encodeError(err error) *wireError {
+	if err == nil {
+		return nil
+	}
+	e := &wireError{Text: err.Error(), Code: errcode.Of(err), Stopped: errors.Is(err, launch.ErrStopped)}
+	_, isInput := errors.AsType[*job.InputError](err)
+	_, isTooLarge := errors.AsType[*launch.TooLargeError](err)
+	e.BadInput = isInput || isTooLarge
+	if fixable, ok := errors.AsType[*job.Fixable](err); ok {
+		e.Changes = fixable.Changes
+	}
+	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, diskspace.ErrNoRoom) {
+		e.Code = errcode.StoreFull
+	}
+	return e
+}
+
+func (e *wireError) decode() error {
+	if e == nil {
+		return nil
+	}
+	if e.Stopped {
+		return launch.ErrStopped
+	}
+	err := errcode.New(e.Code, e.Text)
+	if e.BadInput {
+		return job.BadInput(&job.Fixable{Err: err, Changes: e.Changes})
+	}
+	return err
+}
+
+// sender writes the child's messages. It is safe for concurrent use.
+type sender struct {
+	mu  sync.Mutex
+	out io.Writer
+}
+
+func (s *sender) send(m message) error {
+	text, err := json.Marshal(m)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, err = fmt.Fprintf(s.out, "\n%s%s\n", messageMark, text)
+	return err
+}
+
+func (s *sender) sendEvent(e run.Event) {
+	text, err := json.Marshal(e)
+	if err == nil { // else it is a status with a loss that is not finite, which the run's error reports
+		_ = s.send(message{Type: reflect.TypeOf(e).Name(), Event: text}) // the parent is gone if this fails
+	}
+}
+
+// eventTypes has a value of each type of run.Event.
+var eventTypes = []run.Event{
+	run.Note{}, run.Warning{}, run.Progress{}, run.Started{}, run.Status{}, run.Saved{}, run.RosterChanged{}, run.Stopping{},
+}
+
+// receiver reads the child's output.
+type receiver struct {
+	env     run.Env
+	onPlan  func(Planned)
+	partial []byte      // the last line, until it ends
+	started atomic.Bool // a run has begun
+	reply   *reply      // read it only after the child has ended
+}
+
+// Write implements io.Writer.
+func (r *receiver) Write(p []byte) (int, error) {
+	for line := range bytes.Lines(p) {
+		r.partial = append(r.partial, line...)
+		if !bytes.HasSuffix(line, []byte("\n")) {
+			break
+		}
+		var m message
+		if text, ok := bytes.CutPrefix(r.partial, []byte(messageMark)); ok && json.Unmarshal(text, &m) == nil {
+			r.handle(m)
+		}
+		r.partial = nil
+	}
+	return len(p), nil
+}
+
+// Close implements io.Closer.
+func (*receiver) Close() error { return nil }
+
+func (r *receiver) handle(m message) {
+	switch {
+	case m.Reply != nil:
+		r.reply = m.Reply
+	case m.Planned != nil:
+		r.onPlan(*m.Planned)
+	case m.Type == reflect.TypeFor[run.Started]().Name():
+		r.started.Store(true)
+	}
+	for _, zero := range eventTypes {
+		event := reflect.New(reflect.TypeOf(zero))
+		if m.Type == reflect.TypeOf(zero).Name() && json.Unmarshal(m.Event, event.Interface()) == nil {
+			r.env.Emit(event.Elem().Interface().(run.Event))
+		}
+	}
+}

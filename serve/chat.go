@@ -1,0 +1,212 @@
+package serve
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"strings"
+
+	"carillon"
+	"carillon/data/schema"
+	"carillon/serve/httperr"
+)
+
+// chatRequest is https://platform.openai.com/docs/api-reference/chat/create.
+type chatRequest struct {
+	sampling
+	Messages    []message         `json:"messages"`
+	N           int               `json:"n"`
+	Logprobs    bool              `json:"logprobs"`
+	TopLogprobs int               `json:"top_logprobs"`
+	Tools       []json.RawMessage `json:"tools"`
+	ToolChoice  any               `json:"tool_choice"`
+	Parallel    *bool             `json:"parallel_tool_calls"`
+}
+
+// message is a message of a request, with the fields that a chat template gets.
+type message struct {
+	Role    string  `json:"role"`
+	Content content `json:"content"`
+	Name    string  `json:"name,omitempty"`
+	CallID  string  `json:"tool_call_id,omitempty"`
+	Calls   []struct {
+		ID       string `json:"id"`
+		Type     string `json:"type"`
+		Function struct {
+			Name      string          `json:"name"`
+			Arguments json.RawMessage `json:"arguments"`
+		} `json:"function"`
+	} `json:"tool_calls,omitempty"`
+}
+
+// UnmarshalJSON implements json.Unmarshaler. It ignores the fields that clients repeat from an earlier response.
+func (m *message) UnmarshalJSON(text []byte) error {
+	type plain message
+	var with struct {
+		*plain
+		Type         string
+		Audio        any
+		FunctionCall any `json:"function_call"`
+	}
+	with.plain = (*plain)(m)
+	if err := json.Unmarshal(text, &with); err != nil {
+		return err
+	}
+	switch {
+	case with.Audio != nil || with.FunctionCall != nil:
+		return httperr.Unsupported("messages", "this server supports neither audio nor function_call: use text, and tool_calls")
+	case with.Type != "" && with.Type != "message":
+		return httperr.Unsupported("input", "an item has the type %.40q; expected only messages", with.Type)
+	case !slices.Contains(roles, m.Role):
+		return httperr.Invalid("messages", "role %.40q; expected one of %q", m.Role, roles)
+	}
+	return nil
+}
+
+var roles = []string{"system", "developer", "user", "assistant", "tool"}
+
+// content is a text. A client may send a list of parts, which become its lines, as in vLLM.
+type content string
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (c *content) UnmarshalJSON(text []byte) error {
+	var parts oneOrMany[json.RawMessage]
+	_ = json.Unmarshal(text, &parts) // it is valid
+	lines := make([]string, len(parts))
+	for i, part := range parts {
+		var typed struct{ Type, Text string }
+		if json.Unmarshal(part, &typed) == nil && slices.Contains([]string{"text", "input_text", "output_text"}, typed.Type) {
+			lines[i] = typed.Text
+		} else if json.Unmarshal(part, &lines[i]) != nil {
+			return httperr.Unsupported("messages", "a content is %.60s; expected a string, or parts of type text", part)
+		}
+	}
+	*c = content(strings.Join(lines, "\n"))
+	return nil
+}
+
+// conversationOf reads messages and tools as those of a training example are read.
+func conversationOf(messages []message, tools []json.RawMessage) (c carillon.Conversation, err error) {
+	if len(messages) == 0 {
+		return c, httperr.Invalid("messages", "missing; expected at least one")
+	}
+	for _, text := range tools {
+		var tool struct{ Function struct{ Name string } }
+		if json.Unmarshal(text, &tool) != nil || tool.Function.Name == "" {
+			return c, httperr.Invalid("tools", "%.60s; expected a function with a name", text)
+		}
+	}
+	text, err := json.Marshal(object{"messages": messages, "tools": tools})
+	if err != nil {
+		return c, err
+	}
+	if c, err = schema.ParseConversation(text); err != nil {
+		return c, httperr.Invalid("messages", "%v", err)
+	}
+	return c, nil
+}
+
+// offeredTools returns the tools that the model may call. It cannot be forced to call one, or only one.
+func (r chatRequest) offeredTools() ([]json.RawMessage, error) {
+	switch {
+	case r.ToolChoice == "none":
+		return nil, nil
+	case r.ToolChoice != nil && r.ToolChoice != "auto":
+		return nil, httperr.Unsupported("tool_choice", `this server cannot force a call: expected "auto" or "none"`)
+	case len(r.Tools) > 0 && r.Parallel != nil && !*r.Parallel:
+		return nil, httperr.Unsupported("parallel_tool_calls", "this server cannot limit the number of calls: omit it")
+	}
+	return r.Tools, nil
+}
+
+func (s *Server) chat(out *stream, r *http.Request) error {
+	request := chatRequest{N: 1}
+	if err := decode(r, &request); err != nil {
+		return err
+	}
+	tools, err1 := request.offeredTools()
+	conversation, err2 := conversationOf(request.Messages, tools)
+	config, err3 := request.config(s.config.MaxNewTokens)
+	if err := cmp.Or(err1, err2, err3); err != nil {
+		return err
+	}
+	config.Logprobs, config.TopLogprobs = request.Logprobs, request.TopLogprobs
+	g := generation{model: request.Model, config: config, choices: request.N, answer: replyTo(conversation)}
+	form := chatForm{stream: request.Stream}
+	to := completion{request.sampling, request.N, "chatcmpl-", "chat.completion", "chat.completion.chunk", form.choice}
+	return s.writeCompletion(out, r, to, g)
+}
+
+// replyTo returns a generation's answer for a conversation. With tools it is streamed in one piece, when its calls are known.
+func replyTo(conversation carillon.Conversation) answerFunc {
+	return func(ctx context.Context, m *carillon.Model, _ int, c carillon.GenerationConfig) (carillon.Reply, error) {
+		onText := c.OnText
+		if len(conversation.Tools) == 0 || onText == nil {
+			return m.Reply(ctx, conversation, c)
+		}
+		c.OnText = nil
+		reply, err := m.Reply(ctx, conversation, c)
+		if reply.Text != "" {
+			onText(0, reply.Text)
+		}
+		return reply, err
+	}
+}
+
+// chatForm writes the choices of a chat, one after the other.
+type chatForm struct {
+	stream bool
+	begun  bool // a piece of the current choice was sent, with its role
+}
+
+// choice implements completion.choice.
+func (f *chatForm) choice(text string, r *carillon.Reply) object {
+	m := object{"content": text}
+	choice := object{"delta": m}
+	if !f.stream {
+		choice, m["refusal"] = object{"message": m}, nil
+	}
+	if !f.begun {
+		m["role"] = "assistant"
+	}
+	f.begun = r == nil
+	if r == nil {
+		return choice
+	}
+	var calls, logprobs []object
+	for i, c := range r.Calls {
+		id := rand.Text()[:9] // Mistral's template takes no other length
+		calls = append(calls, object{"id": id, "type": "function", "function": object{"name": c.Name, "arguments": c.Arguments}})
+		if f.stream {
+			calls[i]["index"] = i
+		}
+	}
+	if calls != nil {
+		m["tool_calls"], m["content"] = calls, orNull(text)
+	}
+	if r.Logprobs != nil {
+		for _, l := range r.Logprobs[:r.Tokens] {
+			logprobs = append(logprobs, chatLogprob(l, true))
+		}
+		choice["logprobs"] = object{"content": logprobs, "refusal": nil}
+	}
+	if r.Probabilities != nil {
+		choice["probabilities"] = r.Probabilities
+	}
+	return choice
+}
+
+func chatLogprob(l carillon.Logprob, withTop bool) object {
+	o := object{"token": l.Token, "logprob": finite(l.Logprob), "bytes": nil}
+	if withTop {
+		top := []object{}
+		for _, other := range l.Top {
+			top = append(top, chatLogprob(other, false))
+		}
+		o["top_logprobs"] = top
+	}
+	return o
+}

@@ -1,0 +1,212 @@
+package serve
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"math"
+	"net/http"
+	"slices"
+
+	"carillon"
+	"carillon/internal/timeslice"
+	"carillon/job"
+	"carillon/serve/httperr"
+)
+
+// sampling holds the parameters that all requests for generated text have
+// (https://platform.openai.com/docs/api-reference/chat/create).
+type sampling struct {
+	Model             string            `json:"model"`
+	MaxTokens         *float64          `json:"max_tokens"` // some clients write 16.0
+	MaxCompletion     *float64          `json:"max_completion_tokens"`
+	MaxOutput         *float64          `json:"max_output_tokens"`
+	Temperature       float64           `json:"temperature"` // 0 by default, as for predict
+	TopP              *float64          `json:"top_p"`
+	TopK              int               `json:"top_k"`              // as in vLLM
+	RepetitionPenalty float64           `json:"repetition_penalty"` // likewise
+	Seed              *int64            `json:"seed"`
+	Stop              oneOrMany[string] `json:"stop"`
+	Stream            bool              `json:"stream"`
+	StreamOptions     struct {
+		IncludeUsage bool `json:"include_usage"`
+		Obfuscation  bool `json:"include_obfuscation"` // ignored
+	} `json:"stream_options"`
+}
+
+// The limits of a request for generated text.
+const (
+	maxStops       = 16
+	maxStopLength  = 1 << 10 // bytes
+	maxChoices     = 256     // prompts times n
+	maxTopLogprobs = 20
+	maxLogprobs    = 1 << 17 // in a response, with the alternatives
+)
+
+// tokenLimit returns max_tokens under any of its names, or -1 if there is none. That is also how llama.cpp's clients say so.
+func (p sampling) tokenLimit() (int, error) {
+	n := cmp.Or(p.MaxCompletion, p.MaxOutput, p.MaxTokens, new(-1.0))
+	if p.MaxTokens != nil && *p.MaxTokens != *n {
+		return 0, httperr.Invalid("max_tokens", "it differs from another limit of the request; expected only one")
+	}
+	if *n < -1 || *n != math.Trunc(*n) {
+		return 0, httperr.Invalid("max_tokens", "%v; expected 1 or more", *n)
+	}
+	return int(min(*n, math.MaxInt32)), nil
+}
+
+// config returns the configuration of a request whose answers run until the model ends them, up to the operator's limit.
+func (p sampling) config(limit int) (c carillon.GenerationConfig, err error) {
+	n, err := p.tokenLimit()
+	switch {
+	case err != nil:
+		return c, err
+	case n == 0:
+		return c, httperr.Invalid("max_tokens", "0; expected 1 or more")
+	case len(p.Stop) > maxStops || slices.ContainsFunc(p.Stop, func(s string) bool { return s == "" || len(s) > maxStopLength }):
+		return c, httperr.Invalid("stop", "expected at most %d texts of 1 to %d bytes", maxStops, maxStopLength)
+	case n > 0:
+		limit = min(n, limit)
+	}
+	c.UpTo, c.StopStrings = limit, p.Stop
+	c.Temperature, c.RepetitionPenalty = p.Temperature, p.RepetitionPenalty
+	c.Seed = uint64(*cmp.Or(p.Seed, new(int64(job.HashName(rand.Text())))))
+	if c.Temperature != 0 { // else they change nothing
+		c.TopK, c.TopP = max(0, p.TopK), *cmp.Or(p.TopP, new(1.0))
+		if c.TopP == 0 { // the smallest set of tokens
+			c.TopK = 1
+		}
+	}
+	return c, job.BadInput(c.Check())
+}
+
+// answerFunc computes one choice.
+type answerFunc func(ctx context.Context, m *carillon.Model, choice int, c carillon.GenerationConfig) (carillon.Reply, error)
+
+// generation is the work for a request: choices, one after the other.
+type generation struct {
+	model   string
+	config  carillon.GenerationConfig
+	choices int
+	answer  answerFunc
+
+	// These return the events of a stream. Without onEnd nothing is streamed.
+	onText func(choice int, text string) []object
+	onEnd  func(choice int, r carillon.Reply) []object
+}
+
+func (g generation) check() error {
+	if g.choices < 1 || g.choices > maxChoices {
+		return httperr.Invalid("n", "%d choices in all; expected 1 to %d", g.choices, maxChoices)
+	}
+	if n := g.config.TopLogprobs; n < 0 || n > maxTopLogprobs {
+		return httperr.Invalid("logprobs", "%d alternatives; expected 0 to %d", n, maxTopLogprobs)
+	}
+	return nil
+}
+
+// generate computes the choices. The request's context ends if the client disconnects, and with it the computation.
+func (s *Server) generate(r *http.Request, out *stream, g generation) (replies []carillon.Reply, err error) {
+	if err := g.check(); err != nil {
+		return nil, err
+	}
+	err = s.models.Use(r.Context(), g.model, func(ctx context.Context, m *carillon.Model) error {
+		logprobs := 0
+		for i := range g.choices {
+			config := g.config
+			config.Seed += uint64(i)
+			if g.onEnd != nil {
+				config.OnText = func(_ int, text string) { out.send(ctx, g.onText(i, text)...) }
+			}
+			reply, err := g.answer(ctx, m, i, config)
+			if err == nil {
+				err = timeslice.Yield(ctx)
+			}
+			if err != nil {
+				return err
+			}
+			logprobs += len(reply.Logprobs) * (1 + config.TopLogprobs)
+			if logprobs > maxLogprobs {
+				return httperr.Invalid("logprobs", "the response would have more than %d: send fewer prompts at once", maxLogprobs)
+			}
+			s.monitor.tokens.WithLabelValues("prompt").Add(float64(reply.PromptTokens))
+			s.monitor.tokens.WithLabelValues("generated").Add(float64(reply.Tokens))
+			replies = append(replies, reply)
+			if g.onEnd != nil {
+				out.send(ctx, g.onEnd(i, reply)...)
+			}
+		}
+		return nil
+	})
+	return replies, err
+}
+
+// stream writes server-sent events in a goroutine of its own, so that a slow reader does not keep the device.
+type stream struct {
+	w       http.ResponseWriter
+	events  chan []byte // nil before the first one
+	written chan struct{}
+}
+
+// send queues events. One with a field type also has that as its name, as in the Responses API.
+func (s *stream) send(ctx context.Context, events ...object) {
+	for _, e := range events {
+		var text []byte
+		if name, ok := e["type"]; ok {
+			text = fmt.Appendf(text, "event: %s\n", name)
+		}
+		data, _ := json.Marshal(e) // its numbers are finite
+		s.sendText(ctx, fmt.Appendf(text, "data: %s\n\n", data))
+	}
+}
+
+func (s *stream) sendText(ctx context.Context, text []byte) {
+	if s.events == nil {
+		s.w.Header().Set("Content-Type", "text/event-stream")
+		s.events, s.written = make(chan []byte, 16), make(chan struct{})
+		go s.write()
+	}
+	select {
+	case s.events <- text:
+	default:
+		timeslice.Block(ctx, func() { s.events <- text })
+	}
+}
+
+// write ignores errors, because the server then ends the request's context.
+func (s *stream) write() {
+	defer close(s.written)
+	for text := range s.events {
+		_, _ = s.w.Write(text)
+		_ = http.NewResponseController(s.w).Flush()
+	}
+}
+
+// streaming returns a handler that may write to a stream. An error after the first event becomes the last one.
+func (s *Server) streaming(handle func(*stream, *http.Request) error) handler {
+	return func(w http.ResponseWriter, r *http.Request) (err error) {
+		out := &stream{w: w}
+		defer func() {
+			if out.events == nil {
+				return
+			}
+			if err != nil {
+				out.send(r.Context(), errorObject(s.forClient(r, err)))
+				err = nil
+			}
+			close(out.events)
+			<-out.written
+		}()
+		return handle(out, r)
+	}
+}
+
+// finite returns a log-probability that JSON can hold. OpenAI has the same lowest value.
+func finite(logprob float64) any {
+	if math.IsNaN(logprob) {
+		return nil
+	}
+	return max(logprob, -9999)
+}

@@ -1,0 +1,47 @@
+package jobs
+
+import (
+	"cmp"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"carillon/serve/models"
+)
+
+// pathRule replaces a path of the server.
+type pathRule struct {
+	path *regexp.Regexp
+	with string
+}
+
+// pathRules returns the rules for the server's folder, the operator's models, and the caches.
+func (c Config) pathRules() []pathRule {
+	rules := []pathRule{
+		{regexp.MustCompile(regexp.QuoteMeta(c.Dir) + `/(files/[^/]+/content/)?`), ""},
+		{regexp.MustCompile(`/[^\s"'<>]*/models--([^\s/]+?)--([^\s/]+)/snapshots/\w+`), "$1/$2"}, // the cache of the Hub
+	}
+	entries := slices.Concat(c.Models.List(), c.Models.Runs())
+	slices.SortFunc(entries, func(a, b models.Entry) int { return cmp.Compare(len(b.Path), len(a.Path)) })
+	for _, e := range entries {
+		if filepath.IsAbs(e.Path) {
+			rules = append(rules, pathRule{regexp.MustCompile(regexp.QuoteMeta(e.Path) + `\b`), strings.ReplaceAll(e.ID, "$", "$$")})
+		}
+	}
+	for _, folder := range []func() (string, error){os.UserCacheDir, os.Getwd, os.UserHomeDir} {
+		if dir, err := folder(); err == nil && dir != "/" {
+			rules = append(rules, pathRule{regexp.MustCompile(`\B` + regexp.QuoteMeta(dir) + `/([\w.-]+/)*`), ""})
+		}
+	}
+	return append(rules, pathRule{regexp.MustCompile(regexp.QuoteMeta(c.Dir)), "the server's folder"})
+}
+
+// WithoutPaths removes the server's folders from a text for a client.
+func (q *Queue) WithoutPaths(text string) string {
+	for _, rule := range q.paths {
+		text = rule.path.ReplaceAllString(text, rule.with)
+	}
+	return text
+}

@@ -1,0 +1,130 @@
+package serve
+
+import (
+	"archive/zip"
+	"fmt"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"carillon"
+	"carillon/internal/testtool"
+)
+
+func namesInZip(r response) (names []string) {
+	for _, f := range must(zip.NewReader(strings.NewReader(r.text), int64(len(r.text)))).File {
+		names = append(names, f.Name)
+	}
+	return names
+}
+
+func TestAResultCanBeTakenHome(t *testing.T) {
+	t.Parallel()
+	base := newBase(t)
+	s := start(t, base)
+	path := s.create("tiny", classes, `"carillon": {"max_steps": 1, "learning_rate": 1e-9}`)
+	j := s.until(path, "succeeded")
+	if j.at("carillon.scores.accuracy") == nil || !strings.Contains(j.string("carillon.warnings"), "learned nothing") {
+		t.Errorf("no scores or warnings: %s", j.text)
+	}
+	for kind, want := range map[string]string{"adapter": "adapter_model.safetensors", "model": "model.safetensors"} {
+		if names := namesInZip(s.ok("GET "+path+"/download/"+kind, "")); !slices.Contains(names, want) {
+			t.Errorf("%s has %q", kind, names)
+		}
+	}
+	if text := s.ok("GET "+path+"/download/predictions", "").text; !strings.HasPrefix(text, "text,label,prediction") {
+		t.Error(text)
+	}
+	s.refuses(s.do("GET "+path+"/download/gguf", ""), 400, `this job has ["adapter" "model" "report" "predictions"]`)
+	page := "/runs/" + j.string("id")
+	if text := s.ok("GET "+page, "").text; !strings.Contains(text[:strings.Index(text, "<h2>")], "learned nothing") {
+		t.Errorf("the page does not start with the warning: %s", text)
+	}
+	for _, shown := range []string{page, page + "/report", path + "/download/report", path + "/events?limit=999", "/", "/new"} {
+		if text := s.ok("GET "+shown, "").text; strings.Contains(text, s.config.Dir) || strings.Contains(text, base.Path) {
+			t.Errorf("%s has a path of the server: %s", shown, text)
+		}
+	}
+}
+
+func TestADeletedJobLeavesNothing(t *testing.T) {
+	t.Parallel()
+	s := start(t, newBase(t))
+	finished := s.create("tiny", answers, `"carillon": {"max_steps": 1, "method": "full", "watch": "none"}`)
+	model := s.until(finished, "succeeded").string("fine_tuned_model")
+	s.answer(model)
+	running, queued := s.create("tiny", answers, `"carillon": {"max_steps": 1000000}`), s.create("tiny", answers, `"seed": 1`)
+	s.untilEvent(running, "training loss")
+	for _, path := range []string{queued, running, finished} {
+		s.ok("DELETE "+path, "")
+		s.refuses(s.do("DELETE "+path, ""), 404, "no job")
+	}
+	s.refuses(s.do("GET /v1/models/"+model, ""), 404, "no model")
+	for _, folder := range []string{"jobs", "tmp"} {
+		if left := testtool.NamesIn(t, filepath.Join(s.config.Dir, folder)); len(left) > 0 {
+			t.Errorf("%s has %q", folder, left)
+		}
+	}
+	s.answer("tiny")
+}
+
+func TestAJobBeyondALimitFails(t *testing.T) {
+	t.Parallel()
+	var numbers []string
+	for i := range 999 {
+		numbers = append(numbers, fmt.Sprintf(`, "%d"`, i))
+	}
+	for want, tt := range map[string]struct {
+		config Config
+		keys   string
+	}{
+		"10 kB of disk space": {Config{JobDisk: 10e3}, `"max_steps": 1000000`},
+		"the limit is 1000":   {Config{}, `"labels": ["up", "down"` + strings.Join(numbers, "") + `]`},
+		"150 MB of memory":    {Config{JobMemory: 150e6}, `"max_steps": 1000000, "nodes": 8, "lanes": 8`},
+		"expands to more than 1.0 MB": {
+			Config{JobDisk: 1e6}, fmt.Sprintf(`"dataset": {"template": %q, "output": "label"}`, strings.Repeat("{text}", 8000)),
+		},
+	} {
+		tt.config.Models = []carillon.Adapter{newBase(t)}
+		s := startWith(t, tt.config)
+		data := strings.ReplaceAll(classes, "goes", strings.Repeat("goes ", 200))
+		path := s.create("tiny", data, `"carillon": {"excess_length_strategy": "truncate", `+tt.keys+`}`)
+		if j := s.until(path, "failed"); !strings.Contains(j.string("error.message"), want) || j.at("error.code") != "invalid_input" {
+			t.Errorf("%s, want %s", j.text, want)
+		}
+	}
+}
+
+func TestAJobWaitsUntilItCanBeRecorded(t *testing.T) {
+	t.Parallel()
+	s := start(t, newBase(t))
+	first := s.create("tiny", answers, `"carillon": {"max_steps": 1000000}`)
+	next := s.create("tiny", classes, `"carillon": {"max_steps": 1}`)
+	record := filepath.Join(s.config.Dir, "jobs", filepath.Base(next), "record.json")
+	must(0, os.Remove(record))
+	must(0, os.Mkdir(record, 0o700)) // no file can replace it
+	s.ok("POST "+first+"/cancel", "")
+	testtool.Until(t, "a job that waits", func() bool { return strings.Contains(s.log(), "waiting for free disk space") })
+	s.answer("tiny")
+	must(0, os.Remove(record))
+	s.until(next, "succeeded")
+}
+
+func TestAMistakeReturnsToTheForm(t *testing.T) {
+	t.Parallel()
+	s := start(t, newBase(t))
+	file := s.uploaded(classes)
+	for _, tt := range [][3]string{
+		{"keys", "a: &a xxxx\nb: [*a, *a]", "alias"}, {"epochs", "many", "expected a number"}, {"keys", "lora_rank: 4", "lora_rank"},
+		{"keys", "dataset: {output: nothing}", "no column"},
+	} {
+		r := s.do("POST /new", url.Values{"file": {file}, "model": {"tiny"}, "name": {"kept"}, tt[0]: {tt[1]}}.Encode())
+		if r.status != 400 || !strings.Contains(r.text, tt[2]) || !strings.Contains(r.text, `value="kept"`) ||
+			!strings.Contains(r.text, "it goes up 0") || strings.Contains(r.text, "datasets[0]") {
+			t.Errorf("%s: %d %s", tt[1], r.status, r.text)
+		}
+	}
+}

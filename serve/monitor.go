@@ -1,0 +1,106 @@
+package serve
+
+import (
+	"bytes"
+	"fmt"
+	"net/http"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"golang.org/x/time/rate"
+
+	"carillon"
+	"carillon/job"
+	"carillon/serve/httperr"
+	"carillon/serve/jobs"
+	"carillon/serve/keys"
+)
+
+// monitor is what the operator sees of the requests: log lines, and Prometheus metrics.
+type monitor struct {
+	env      carillon.Env
+	metrics  http.Handler
+	requests *prometheus.CounterVec
+	seconds  *prometheus.HistogramVec
+	tokens   *prometheus.CounterVec
+
+	withKey, withoutKey refusalLog // so that strangers cannot hide what a key does
+}
+
+// refusalLog keeps a flood of refused requests from filling the disk.
+type refusalLog struct {
+	limit   *rate.Limiter
+	skipped atomic.Int64
+}
+
+func newMonitor(env carillon.Env, queue *jobs.Queue) *monitor {
+	const linesPerSecond, burst = 2, 200
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	with := promauto.With(registry)
+	for _, state := range job.States {
+		with.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "carillon_server_jobs", Help: "Fine-tuning jobs.", ConstLabels: prometheus.Labels{"state": string(state)},
+		}, func() float64 { return float64(queue.Count(state)) })
+	}
+	return &monitor{
+		env:     env,
+		metrics: promhttp.HandlerFor(registry, promhttp.HandlerOpts{}),
+		requests: with.NewCounterVec(prometheus.CounterOpts{Name: "carillon_server_requests_total", Help: "Answered requests."},
+			[]string{"route", "status"}),
+		seconds: with.NewHistogramVec(prometheus.HistogramOpts{
+			Name: "carillon_server_request_seconds", Help: "Time of a request.", Buckets: prometheus.ExponentialBuckets(0.01, 4, 9),
+		}, []string{"route"}),
+		tokens: with.NewCounterVec(prometheus.CounterOpts{Name: "carillon_server_tokens_total", Help: "Tokens of completions."},
+			[]string{"kind"}),
+		withKey:    refusalLog{limit: rate.NewLimiter(linesPerSecond, burst)},
+		withoutKey: refusalLog{limit: rate.NewLimiter(linesPerSecond, burst)},
+	}
+}
+
+func (m *monitor) serveMetrics(w http.ResponseWriter, r *http.Request) error {
+	m.metrics.ServeHTTP(w, r)
+	return nil
+}
+
+func (m *monitor) observe(route string, status int, began time.Time) {
+	m.requests.WithLabelValues(route, strconv.Itoa(status)).Inc()
+	m.seconds.WithLabelValues(route).Observe(time.Since(began).Seconds())
+}
+
+// logRefusal logs a refused request. It leaves the message out, which may quote the client's data.
+func (m *monitor) logRefusal(r *http.Request, e httperr.Error) {
+	log, key := &m.withoutKey, keys.NameIn(r.Context())
+	if key != "" {
+		log = &m.withKey
+	}
+	if !log.limit.Allow() {
+		log.skipped.Add(1)
+		return
+	}
+	line := fmt.Sprintf("refused %.100q from %s, %s: %d %s",
+		r.Method+" "+r.URL.Path, addressOf(r.RemoteAddr), keys.Describe(key), e.Status, e.Code)
+	if n := log.skipped.Swap(0); n > 0 {
+		line += fmt.Sprintf(" (after %d refusals that were not logged)", n)
+	}
+	m.env.Note(line)
+}
+
+// httpLog takes the lines of net/http, such as one for each failed TLS handshake, which any stranger can cause.
+type httpLog struct {
+	env   carillon.Env
+	limit *rate.Limiter
+}
+
+// Write implements io.Writer.
+func (l httpLog) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte("TLS handshake error")) && !l.limit.Allow() {
+		return len(line), nil
+	}
+	return l.env.Write(line)
+}

@@ -1,0 +1,75 @@
+package page
+
+import (
+	"cmp"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"carillon/metrics"
+)
+
+// listColumns are the columns of the list of runs, each with its order.
+var listColumns = []struct {
+	name    string
+	compare func(a, b shownRun) int
+}{
+	{"Name", func(a, b shownRun) int { return cmp.Compare(strings.ToLower(a.Name()), strings.ToLower(b.Name())) }},
+	{"Score", compareScores},
+	{"Status", func(a, b shownRun) int { return cmp.Compare(a.Status(), b.Status()) }},
+	{"Base model", func(a, b shownRun) int { return cmp.Compare(a.Job.Model, b.Job.Model) }},
+	{"File", func(a, b shownRun) int { return cmp.Compare(a.Job.FileName, b.Job.FileName) }},
+	{"By", func(a, b shownRun) int { return cmp.Compare(a.Job.Key, b.Job.Key) }},
+	{"Date", func(a, b shownRun) int { return b.Created().Compare(a.Created()) }},
+}
+
+// compareScores groups runs by their metric, and puts the best one of each first.
+func compareScores(a, b shownRun) int {
+	x, y := cmp.Or(a.Result.Headline, &metrics.Headline{}), cmp.Or(b.Result.Headline, &metrics.Headline{})
+	return cmp.Or(cmp.Compare(y.Metric, x.Metric), cmp.Compare(0, metrics.Named(x.Metric).Gain(x.Value, y.Value)))
+}
+
+// heading is the heading of a column, which sorts by it.
+type heading struct{ Name, Link, Order string }
+
+// Runs shows the queue, and the runs that match the parameter q, in the order of the parameters sort and reverse.
+func (p *Pages) Runs(w http.ResponseWriter, r *http.Request) error {
+	query := r.URL.Query()
+	var queue, ended []shownRun
+	for _, s := range p.all() {
+		if s.Job.ID == "" {
+			s = p.opened(s)
+		}
+		if s.Job.ID != "" && !s.Job.IsFinal() {
+			queue = slices.Insert(queue, 0, s)
+		} else if s.matches(query.Get("q")) {
+			ended = append(ended, s)
+		}
+	}
+	var headings []heading
+	for _, c := range listColumns {
+		h, link := heading{Name: c.name}, url.Values{"q": {query.Get("q")}, "sort": {c.name}}
+		if c.name == cmp.Or(query.Get("sort"), "Date") {
+			slices.SortStableFunc(ended, c.compare)
+			h.Order = "▾"
+			if query.Has("reverse") {
+				slices.Reverse(ended)
+				h.Order = "▴"
+			} else {
+				link.Set("reverse", "")
+			}
+		}
+		h.Link = "/?" + link.Encode()
+		headings = append(headings, h)
+	}
+	return show(w, http.StatusOK, "runs.html", facts{
+		"Title": "Runs", "Queue": queue, "Runs": ended, "Headings": headings, "Form": query, "Live": len(queue) > 0,
+	})
+}
+
+// matches reports whether a run's row has all words of a search.
+func (s shownRun) matches(search string) bool {
+	row := strings.ToLower(strings.Join([]string{s.ID, s.Name(), s.Status(), s.Job.Model, s.Job.FileName, s.Job.Key, s.Result.Method}, " "))
+	return !slices.ContainsFunc(strings.Fields(strings.ToLower(search)), func(word string) bool { return !strings.Contains(row, word) })
+}

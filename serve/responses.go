@@ -1,0 +1,147 @@
+package serve
+
+import (
+	"cmp"
+	"crypto/rand"
+	"encoding/json"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"carillon"
+)
+
+// responseRequest is https://platform.openai.com/docs/api-reference/responses/create, for text only. Nothing is stored.
+type responseRequest struct {
+	sampling
+	Input        responseInput `json:"input"`
+	Instructions content       `json:"instructions"`
+}
+
+// responseInput is messages, or the text of the user's only one.
+type responseInput []message
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (in *responseInput) UnmarshalJSON(text []byte) error {
+	if text[0] != '"' {
+		return json.Unmarshal(text, (*[]message)(in))
+	}
+	*in = responseInput{{Role: "user"}}
+	return json.Unmarshal(text, &(*in)[0].Content)
+}
+
+func (s *Server) respond(out *stream, r *http.Request) error {
+	var request responseRequest
+	if err := decode(r, &request); err != nil {
+		return err
+	}
+	if request.Instructions != "" {
+		request.Input = slices.Insert(request.Input, 0, message{Role: "system", Content: request.Instructions})
+	}
+	conversation, err1 := conversationOf(request.Input, nil)
+	config, err2 := request.config(s.config.MaxNewTokens)
+	if err := cmp.Or(err1, err2); err != nil {
+		return err
+	}
+	form := &responseForm{request: request, id: rand.Text(), created: time.Now().Unix()}
+	g := generation{model: request.Model, config: config, choices: 1, answer: replyTo(conversation)}
+	if request.Stream {
+		g.onText, g.onEnd = form.onText, form.onEnd
+	}
+	replies, err := s.generate(r, out, g)
+	if err != nil || request.Stream {
+		return err
+	}
+	return writeJSON(out.w, http.StatusOK, form.response(&replies[0]))
+}
+
+// responseForm writes a response, and its events. A reply is nil until it is complete.
+type responseForm struct {
+	request responseRequest
+	id      string
+	created int64
+	events  int // so far
+}
+
+func statusOf(r *carillon.Reply) string {
+	switch {
+	case r == nil:
+		return "in_progress"
+	case r.Cut:
+		return "incomplete"
+	}
+	return "completed"
+}
+
+func outputText(text string) object {
+	return object{"type": "output_text", "text": text, "annotations": []object{}}
+}
+
+func (f *responseForm) item(r *carillon.Reply) object {
+	item := object{"id": "msg_" + f.id, "type": "message", "role": "assistant", "status": statusOf(r), "content": []object{}}
+	if r != nil {
+		item["content"] = []object{outputText(r.Text)}
+	}
+	return item
+}
+
+func (f *responseForm) response(r *carillon.Reply) object {
+	o := object{
+		"id": "resp_" + f.id, "object": "response", "created_at": f.created, "model": f.request.Model, "status": statusOf(r),
+		"output": []object{}, "error": nil, "incomplete_details": nil, "instructions": orNull(f.request.Instructions),
+		"tools": []object{}, "tool_choice": "auto", "parallel_tool_calls": true, "store": false,
+		"temperature": f.request.Temperature, "top_p": f.request.TopP, "metadata": object{},
+	}
+	if r == nil {
+		return o
+	}
+	o["output"] = []object{f.item(r)}
+	o["usage"] = object{
+		"input_tokens": r.PromptTokens, "output_tokens": r.Tokens, "total_tokens": r.PromptTokens + r.Tokens,
+		"input_tokens_details": object{"cached_tokens": 0, "cache_write_tokens": 0}, "output_tokens_details": object{"reasoning_tokens": 0},
+	}
+	if r.Cut {
+		o["incomplete_details"] = object{"reason": "max_output_tokens"}
+	}
+	if r.PromptCut {
+		o["text_cut"] = true // as in /v1/predict
+	}
+	return o
+}
+
+func (f *responseForm) event(name string, fields object) object {
+	e := object{"type": "response." + name, "sequence_number": f.events}
+	if fields["response"] == nil {
+		maps.Copy(e, object{"item_id": "msg_" + f.id, "output_index": 0, "content_index": 0})
+	}
+	maps.Copy(e, fields)
+	f.events++
+	return e
+}
+
+// opening returns the first events, once.
+func (f *responseForm) opening() []object {
+	if f.events > 0 {
+		return nil
+	}
+	return []object{
+		f.event("created", object{"response": f.response(nil)}),
+		f.event("in_progress", object{"response": f.response(nil)}),
+		f.event("output_item.added", object{"item": f.item(nil)}),
+		f.event("content_part.added", object{"part": outputText("")}),
+	}
+}
+
+func (f *responseForm) onText(_ int, text string) []object {
+	return append(f.opening(), f.event("output_text.delta", object{"delta": text, "logprobs": []object{}}))
+}
+
+func (f *responseForm) onEnd(_ int, r carillon.Reply) []object {
+	return append(f.opening(),
+		f.event("output_text.done", object{"text": r.Text, "logprobs": []object{}}),
+		f.event("content_part.done", object{"part": outputText(r.Text)}),
+		f.event("output_item.done", object{"item": f.item(&r)}),
+		f.event(statusOf(&r), object{"response": f.response(&r)}),
+	)
+}
