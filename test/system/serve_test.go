@@ -18,11 +18,15 @@ import (
 	"carillon/cluster/client"
 	"carillon/internal/testtool"
 	"carillon/model/backend"
+	"carillon/objstore/open"
 	"carillon/serve"
 )
 
 // serverConfig is the argument of the process server.
-type serverConfig struct{ Dir, Base, Hub string }
+type serverConfig struct {
+	Dir, Base, Hub string
+	Memory, Disk   int64 // of a job
+}
 
 // server prints its address, and serves the model "tiny" until it is killed.
 func server(text string) (err error) {
@@ -31,6 +35,7 @@ func server(text string) (err error) {
 		return err
 	}
 	c := serve.Config{Listen: "127.0.0.1:0", Dir: s.Dir, Models: []carillon.Adapter{{Name: "tiny", Path: s.Base}}}
+	c.JobMemory, c.JobDisk, c.UploadDisk = s.Memory, s.Disk, s.Disk
 	if s.Hub != "" {
 		if c.Cluster, err = client.Dial(s.Hub, nil); err != nil {
 			return err
@@ -131,3 +136,29 @@ func TestAJobSurvivesAKilledServer(t *testing.T) {
 
 // The program of docs/guides/serving.md tunes SmolLM2 with OpenAI's package, and gets the adapter of carillon train.
 func TestPythonTunesWithOpenAIsPackage(t *testing.T) { runPython(t, "serving.py", "../..") }
+
+// OpenAI's package, LangChain, LiteLLM and lm-evaluation-harness work with their defaults.
+func TestPythonClientsWorkWithTheirDefaults(t *testing.T) { runPython(t, "clients.py") }
+
+func TestADeletedJobLeavesTheCluster(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t)
+	c.machine("m1", "go:2")
+	url, _ := startServer(t, serverConfig{Dir: t.TempDir(), Base: base(t), Hub: c.hubs[0]})
+	job := url + createJob(url, spec(t).Datasets[0].Path)
+	testtool.Until(t, "a checkpoint", func() bool { return strings.Contains(answerOf(http.Get(job+"/events?limit=1000")).text, " saved") })
+	if deleted := answerOf(http.DefaultClient.Do(must(http.NewRequest(http.MethodDelete, job, nil)))); deleted.Error != nil {
+		t.Fatal(deleted.text)
+	}
+	user := must(client.Dial(c.hubs[0], nil))
+	defer user.Close()
+	if jobs := must(user.Jobs(t.Context())); len(jobs) > 0 {
+		t.Errorf("the cluster still lists %v", jobs)
+	}
+	must(0, must(open.Interactive(t.Context(), must(user.Cluster(t.Context())).Store)).List(t.Context(), "", func(key string) error {
+		if strings.HasPrefix(key, "ftjob-") || strings.HasPrefix(key, "shards/") {
+			t.Errorf("the store still has %s", key)
+		}
+		return nil
+	}))
+}
