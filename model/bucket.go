@@ -69,15 +69,15 @@ func (b *textBatch) growCache() error {
 }
 
 // EachLogits gives use the logits [vocabulary] after each token of a text, in order. use must not keep them. The model must
-// have no encoder. pause is as in decoding.Config, and may be nil.
-func (s *Session) EachLogits(text []int32, pause func() error, use func(position int, logits []float32)) error {
+// have no encoder. yield is as in decoding.Config, and may be nil.
+func (s *Session) EachLogits(text []int32, yield func() error, use func(position int, logits []float32)) error {
 	if !s.task.name.Generates() || s.task.hasDecoder {
 		return errors.New("only a model without an encoder predicts the tokens of a prompt")
 	}
 	in := shard.PadInputs([]shard.Example{{Tokens: text}}, 1, max(len(text), s.bucketLength(len(text))))
 	var states []float32
 	err := s.runBatch(programKey{kind: lastStates}, in, make([]uint32, 1), func(r *pass) (err error) {
-		r.pause = pause
+		r.yield = yield
 		states, err = r.numbers()
 		return err
 	})
@@ -94,8 +94,8 @@ func (s *Session) EachLogits(text []int32, pause func() error, use func(position
 		for i := range min(driftTokens, len(text)-at) {
 			use(at+i, logits[i*vocab:][:vocab])
 		}
-		if pause != nil {
-			if err := pause(); err != nil {
+		if yield != nil {
+			if err := yield(); err != nil {
 				return err
 			}
 		}

@@ -93,7 +93,7 @@ func (g generation) check(prompts [][]int32) error {
 			n = max(len(prompt), c.MaxNewTokens)
 		}
 		if n > context {
-			reason := fmt.Sprintf("has %d tokens; with %d more it is longer than the model's context of %d",
+			reason := fmt.Sprintf("has %d tokens; with %d more it is longer than the model's context length of %d",
 				len(prompt), c.MaxNewTokens, context)
 			return &PromptError{Prompt: i, Reason: reason, TooLong: true}
 		}

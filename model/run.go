@@ -26,7 +26,7 @@ type pass struct {
 	cache   [][]compute.Buffer      // the KV cache of each block that has one
 	part    int                     // the current part of the loss, see lossParts
 	once    bool                    // run only one of the blocks that have equal programs
-	pause   func() error            // see decoding.Config; may be nil
+	yield   func() error            // see decoding.Config; may be nil
 }
 
 // visit holds the forward-pass values that a unit's gradient needs.
@@ -95,17 +95,17 @@ func (r *pass) numbers() ([]float32, error) {
 func (r *pass) forward() (x []compute.Buffer, err error) {
 	done := backend.Computing()
 	defer func() { done() }()
-	pause := func() (err error) {
-		if r.pause != nil {
+	yield := func() (err error) {
+		if r.yield != nil {
 			done()
-			r.session.unlocked(func() { err = r.pause() })
+			r.session.unlocked(func() { err = r.yield() })
 			done = backend.Computing()
 		}
 		return err
 	}
 	first, stacks := r.session.units.stacksOf(r.key.kind)
 	for i, l := range stacks {
-		if err := pause(); err != nil {
+		if err := yield(); err != nil {
 			return nil, err
 		}
 		in, err := r.enter(nn.Unit{Stack: first + i, Layer: nn.Between}, x)
@@ -113,7 +113,7 @@ func (r *pass) forward() (x []compute.Buffer, err error) {
 			return nil, err
 		}
 		for layer := range l.Count {
-			if err := pause(); err != nil {
+			if err := yield(); err != nil {
 				return nil, err
 			}
 			y, err := r.enter(nn.Unit{Stack: first + i, Layer: layer}, in)

@@ -17,7 +17,7 @@ import (
 // then each step reads one new token of each row.
 type textBatch struct {
 	session   *Session
-	pause     func() error       // see decoding.Config
+	yield     func() error       // see decoding.Config
 	in        shard.Batch        // the prompts, and the decoders' start tokens
 	beams     int                // rows generated for each prompt
 	slots     int                // tokens that the KV cache of a row has room for
@@ -29,7 +29,7 @@ type textBatch struct {
 // newTextBatch lays out prompts in a batch of rows; more rows than prompts are padding.
 func (g generation) newTextBatch(prompts [][]int32) *textBatch {
 	s, c, rows := g.session, g.config, g.rows
-	b := &textBatch{session: s, beams: c.Beams(), slots: g.slots, pause: c.Pause, positions: make([]int32, rows*c.Beams())}
+	b := &textBatch{session: s, beams: c.Beams(), slots: g.slots, yield: c.Yield, positions: make([]int32, rows*c.Beams())}
 	examples := make([]shard.Example, len(prompts))
 	for r, prompt := range prompts {
 		examples[r].Tokens = prompt
@@ -126,7 +126,7 @@ func (b *textBatch) step(tokens, from []int32) ([]float32, error) {
 // run runs the model, keeps the new KV cache, and returns the logits.
 func (b *textBatch) run(r *pass) (logits []float32, err error) {
 	old := slices.Concat(b.cache...)
-	r.pause = b.pause
+	r.yield = b.yield
 	outputs, err := r.outputs()
 	if err != nil {
 		return nil, errors.Join(err, r.close())

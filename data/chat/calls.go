@@ -10,8 +10,8 @@ import (
 	"carillon/internal/jinja"
 )
 
-// Call is a model's call of a tool.
-type Call struct {
+// ToolCall is a model's call of a tool.
+type ToolCall struct {
 	Name      string
 	Arguments string // a JSON object
 }
@@ -57,11 +57,11 @@ func (c *Template) CallFormat(x Conversation) (CallFormat, error) {
 }
 
 // Parse returns the calls in an answer, and the rest of its text. A call that is malformed, or names no tool, stays text.
-func (f CallFormat) Parse(answer string) (text string, calls []Call) {
+func (f CallFormat) Parse(answer string) (text string, calls []ToolCall) {
 	var rest []string
 	for found := true; found; {
 		var before string
-		var call Call
+		var call ToolCall
 		if before, call, answer, found = f.cut(answer); found {
 			calls = append(calls, call)
 		}
@@ -80,7 +80,7 @@ func (f CallFormat) Parse(answer string) (text string, calls []Call) {
 }
 
 // cut splits a text around its first call.
-func (f CallFormat) cut(text string) (before string, call Call, after string, found bool) {
+func (f CallFormat) cut(text string) (before string, call ToolCall, after string, found bool) {
 	for at, r := range text {
 		if r != '{' {
 			continue
@@ -95,9 +95,9 @@ func (f CallFormat) cut(text string) (before string, call Call, after string, fo
 		}
 		for _, arguments := range []string{string(object.Arguments), string(object.Parameters)} {
 			if strings.HasPrefix(arguments, "{") {
-				return text[:at], Call{object.Name, arguments}, text[at+int(d.InputOffset()):], true
+				return text[:at], ToolCall{object.Name, arguments}, text[at+int(d.InputOffset()):], true
 			}
 		}
 	}
-	return text, Call{}, "", false
+	return text, ToolCall{}, "", false
 }

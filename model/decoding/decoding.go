@@ -23,9 +23,9 @@ type Config struct {
 	// OnLogits, if set, gets each chosen token, also StopToken, with the logits [vocabulary] that it was chosen from. It
 	// must not keep them. Beam search does not call it.
 	OnLogits func(prompt int, token int32, logits []float32)
-	// Pause, if set, is called before each block of the model. Others may use the session until it returns, but it must then
+	// Yield, if set, is called before each block of the model. Others may use the session until it returns, but it must then
 	// have the same parameters again. An error ends the generation.
-	Pause func() error
+	Yield func() error
 }
 
 // Beams returns how many texts are generated for a prompt at a time.

@@ -41,8 +41,8 @@ type Answer struct {
 	Cut          bool // it reached the length limit
 	PromptCut    bool // the source was too long for a model with a decoder, and was truncated
 
-	Logprobs []Logprob   // of its tokens, and of the end-of-text token if that has ended it
-	Calls    []chat.Call // of the conversation's tools; Text is without them
+	Logprobs []Logprob       // of its tokens, and of the end-of-text token if that has ended it
+	Calls    []chat.ToolCall // of the conversation's tools; Text is without them
 }
 
 // PromptError says what is wrong with one prompt of several.
@@ -124,8 +124,8 @@ func (a *Model) generateTokens(prompts [][]int32, c decoding.Config) ([][]int32,
 	return [][]int32{added}, err
 }
 
-// pause returns a decoding.Config.Pause that lets other requests run, and then loads the model's adapter again.
-func (a *Model) pause(ctx context.Context) func() error {
+// yield returns a decoding.Config.Yield that lets other requests run, and then loads the model's adapter again.
+func (a *Model) yield(ctx context.Context) func() error {
 	return func() error {
 		if err := timeslice.Yield(ctx); err != nil {
 			return err
@@ -153,7 +153,7 @@ func (a *Model) streamConfig(ctx context.Context, prompts []prompt, streamers []
 	if eos, ok := a.tok.EOS(); ok {
 		m.StopToken = eos
 	}
-	m.Pause = a.pause(ctx)
+	m.Yield = a.yield(ctx)
 	m.OnToken = func(i int, token int32) { streamers[i].push(token) }
 	m.IsComplete = func(i int, added []int32) bool {
 		if ctx.Err() != nil || added[len(added)-1] == prompts[i].end {

@@ -85,7 +85,7 @@ func TestCompleteDoesNotDependOnTheOtherPrompts(t *testing.T) {
 		}
 	}
 	if _, err := complete(t.Context(), a, []string{strings.Repeat("zq", 40)}, infer.GenerationConfig{MaxNewTokens: 6}); err == nil ||
-		!strings.Contains(err.Error(), "context of 64") {
+		!strings.Contains(err.Error(), "context length of 64") {
 		t.Errorf("a prompt longer than the context: %v", err)
 	}
 }

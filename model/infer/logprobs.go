@@ -64,7 +64,7 @@ func (r Request) Echo(ctx context.Context, config GenerationConfig) (Answer, err
 		return Answer{}, err
 	}
 	echo.Logprobs = []Logprob{{Token: a.tokenText(p.tokens[0]), Logprob: math.NaN()}}
-	err = session.EachLogits(p.tokens, a.pause(ctx), func(position int, logits []float32) {
+	err = session.EachLogits(p.tokens, a.yield(ctx), func(position int, logits []float32) {
 		if position+1 < len(p.tokens) {
 			echo.Logprobs = append(echo.Logprobs, a.logprobOf(p.tokens[position+1], logits, config.TopLogprobs))
 		}

@@ -48,9 +48,10 @@ func (r Request) Check(config GenerationConfig, maxTokens int) error {
 	case n == 0:
 		return &PromptError{Reason: "is empty"}
 	case maxTokens > 0 && n > maxTokens && (maxTokens < context || r.Model.isSeq2Seq()):
-		return &PromptError{Reason: fmt.Sprintf("has %d tokens; expected at most %d", n, maxTokens), TooLong: true}
+		// LiteLLM recognizes this error and the next by their words.
+		return &PromptError{Reason: fmt.Sprintf("has %d tokens; the maximum input length is %d", n, maxTokens), TooLong: true}
 	case n > context, n+room > context && !r.Model.isSeq2Seq():
-		reason := fmt.Sprintf("has %d tokens; with %d more it is longer than the model's context of %d", n, room, context)
+		reason := fmt.Sprintf("has %d tokens; with %d more it is longer than the model's context length of %d", n, room, context)
 		return &PromptError{Reason: reason, TooLong: true}
 	}
 	return nil

@@ -50,8 +50,8 @@ func TestWhatIsWrongWithARequestIsNumbered(t *testing.T) {
 		want  string
 	}{
 		{infer.Request{Model: first}, "is empty"},
-		{infer.Request{Model: first, Prompt: strings.Repeat("zq", 40)}, "context of 64"},
-		{infer.Request{Model: prefix, Prompt: strings.Repeat("z", 59)}, "context of 61"}, // the prefix takes 3
+		{infer.Request{Model: first, Prompt: strings.Repeat("zq", 40)}, "context length of 64"},
+		{infer.Request{Model: prefix, Prompt: strings.Repeat("z", 59)}, "context length of 61"}, // the prefix takes 3
 	} {
 		requests := []infer.Request{{Model: alone, Prompt: "bell"}, {Model: first, Prompt: "bell"}, tt.wrong}
 		_, err := infer.Generate(t.Context(), requests, infer.GenerationConfig{MaxNewTokens: 3})
