@@ -178,7 +178,7 @@ func (h *tokenHead) outputs(ctx context.Context, env run.Env, inputs []schema.In
 	}
 	for i, x := range examples {
 		if h.maxTokens > 0 && len(x.Tokens) > h.maxTokens {
-			return nil, nil, job.BadInput(fmt.Errorf("text %d is %w: it has %d tokens; expected at most %d",
+			return nil, nil, job.BadInput(fmt.Errorf("text %d is %w: it has %d tokens; the maximum input length is %d",
 				i+1, infer.ErrTooLong, len(x.Tokens), h.maxTokens))
 		}
 	}

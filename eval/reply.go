@@ -84,6 +84,7 @@ func (m *Model) Reply(ctx context.Context, c chat.Conversation, config infer.Gen
 	}
 	chats := m.Chats()
 	system, text, isSingle := singleMessage(c.Messages)
+	hasFields := isSingle && len(c.Messages[len(c.Messages)-1].Fields) > 0 // which only a chat template can use
 	switch {
 	case !chats && len(c.Tools) > 0:
 		err = job.BadInput(fmt.Errorf("%s has no chat template, so it cannot call tools", m.Name))
@@ -91,7 +92,7 @@ func (m *Model) Reply(ctx context.Context, c chat.Conversation, config infer.Gen
 		return m.replyWithPrediction(ctx, c.Messages, config)
 	case !chats && (!isSingle || system != "" && m.Input.Template == ""):
 		err = job.BadInput(fmt.Errorf("%s %w: expected a single user message", m.Name, ErrNoChat))
-	case chats && (!isSingle || len(c.Tools) > 0 || fills(m.Input.ColumnTemplate().Fill(gapFor), text)):
+	case chats && (!isSingle || hasFields || len(c.Tools) > 0 || fills(m.Input.ColumnTemplate().Fill(gapFor), text)):
 		r.Answer, err = m.answerOne(ctx, infer.Request{Model: m.network, Conversation: c}, config)
 	default:
 		in := schema.Input{Text: text, Record: records.Record{Fields: map[string]any{"system": system}}}
@@ -131,7 +132,7 @@ func singleMessage(messages []chat.Message) (system, text string, ok bool) {
 	if len(messages) == 2 && messages[0].Role == "system" {
 		system, messages = messages[0].Content, messages[1:]
 	}
-	if len(messages) != 1 || messages[0].Role != "user" || len(messages[0].Fields) > 0 {
+	if len(messages) != 1 || messages[0].Role != "user" {
 		return "", "", false
 	}
 	return system, messages[0].Content, true
