@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/shirou/gopsutil/v4/process"
 
 	"carillon/internal/errcode"
 	"carillon/internal/subprocess"
@@ -67,4 +70,24 @@ func TestErrorOfAChildKeepsItsCode(t *testing.T) {
 			t.Errorf("got %q with code %q, want the child's text and code %q", err, errcode.Of(err), code)
 		}
 	}
+}
+
+func TestKillTreeEndsTheDescendants(t *testing.T) {
+	r, w := io.Pipe()
+	defer r.Close()
+	p, err := subprocess.Start("shell", []string{"sh", "-c", "tail -f /dev/null >/dev/null 2>&1 & echo $!; wait"}, nil, w)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var grandchild process.Process
+	if _, err := fmt.Fscanln(r, &grandchild.Pid); err != nil {
+		t.Fatal(err)
+	}
+	if err := p.KillTree(); err != nil {
+		t.Fatal(err)
+	}
+	testtool.Until(t, "the grandchild's end", func() bool {
+		status, err := grandchild.Status()
+		return err != nil || status[0] == process.Zombie
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"os"
 	"regexp"
 	"strconv"
+	"time"
 
 	"github.com/shirou/gopsutil/v4/process"
 )
@@ -12,6 +13,33 @@ import (
 // TreeMemory returns the resident bytes of the child and its descendants. On Linux these are without mapped files, which the
 // system can drop.
 func (p *Process) TreeMemory() (bytes int64) {
+	for _, member := range p.tree() {
+		bytes += residentBytes(member)
+	}
+	return bytes
+}
+
+// KillTree is Kill for the child and its descendants. It waits up to exitTimeout until they have freed their memory.
+func (p *Process) KillTree() error {
+	if !p.Running() { // its id may be in use again
+		return nil
+	}
+	descendants := p.tree()[1:]
+	p.Signal(os.Kill) // first, so that it starts no others
+	for _, d := range descendants {
+		_ = d.Kill() // it fails if the process has ended
+	}
+	deadline, tick := time.Now().Add(exitTimeout), time.Tick(10*time.Millisecond)
+	for _, d := range descendants {
+		for residentBytes(d) > 0 && time.Now().Before(deadline) {
+			<-tick
+		}
+	}
+	return p.Kill()
+}
+
+// tree returns the child, and then its descendants.
+func (p *Process) tree() []*process.Process {
 	children := map[int32][]*process.Process{}
 	pids, _ := process.Pids() // without them only the child counts
 	for _, pid := range pids {
@@ -20,12 +48,12 @@ func (p *Process) TreeMemory() (bytes int64) {
 			children[parent] = append(children[parent], other)
 		}
 	}
-	for tree := []*process.Process{{Pid: int32(p.Pid())}}; len(tree) > 0; tree = tree[1:] {
-		bytes += residentBytes(tree[0])
-		tree = append(tree, children[tree[0].Pid]...)
-		delete(children, tree[0].Pid) // reused ids could form a cycle
+	tree := []*process.Process{{Pid: int32(p.Pid())}}
+	for i := 0; i < len(tree); i++ {
+		tree = append(tree, children[tree[i].Pid]...)
+		delete(children, tree[i].Pid) // reused ids could form a cycle
 	}
-	return bytes
+	return tree
 }
 
 var residentLines = regexp.MustCompile(`(?m)^Rss(?:Anon|Shmem):\s*(\d+) kB`)

@@ -53,9 +53,11 @@ var (
 	ErrDiskLimit = errors.New("of disk space, which is the limit")
 )
 
+var errMemoryLimit = errors.New("of memory, which is the limit")
+
 func memoryError(limit int64) error {
-	return job.BadInput(fmt.Errorf("this takes more than %s of memory, which is the limit: use less data, or a smaller model or batch",
-		humanize.Bytes(uint64(limit))))
+	return job.BadInput(fmt.Errorf("this takes more than %s %w: use less data, or a smaller model or batch",
+		humanize.Bytes(uint64(limit)), errMemoryLimit))
 }
 
 func diskError(limit int64) error {
@@ -95,14 +97,15 @@ func (w Worker) run(ctx context.Context, r request, runDir string, onPlan func(P
 	exceeded := w.watch(ctx, child, runDir)
 	if exceeded == nil && out.started.Load() && !errors.Is(context.Cause(ctx), ErrDiscard) {
 		child.Signal(syscall.SIGTERM)
-		select {
-		case <-child.Done():
-		case <-time.After(saveTimeout):
-		}
+		saving, cancel := context.WithTimeout(context.WithoutCancel(ctx), saveTimeout)
+		defer cancel()
+		exceeded = w.watch(saving, child, runDir)
 	}
-	switch err := cmp.Or(child.Kill(), exceeded); {
+	switch err := cmp.Or(child.KillTree(), exceeded); {
 	case err != nil:
 		return reply{}, err
+	case out.reply != nil && out.reply.Error != nil && out.reply.Error.OutOfMemory:
+		return *out.reply, memoryError(w.MaxMemory)
 	case out.reply != nil:
 		return *out.reply, out.reply.Error.decode()
 	case ctx.Err() != nil:
@@ -133,7 +136,7 @@ func (w Worker) watch(ctx context.Context, child *subprocess.Process, runDir str
 // sizeOf returns the bytes of the files in a folder, which may be missing or changing.
 func sizeOf(dir string) (size int64) {
 	_ = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error {
-		if info, err := os.Lstat(path); err == nil && info.Mode().IsRegular() {
+		if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() {
 			size += info.Size()
 		}
 		return nil

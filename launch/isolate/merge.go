@@ -5,17 +5,22 @@ import (
 	"os"
 	"path/filepath"
 
+	"carillon/internal/diskspace"
+	"carillon/internal/durable"
 	"carillon/internal/gguf"
 	"carillon/job"
 	"carillon/model/export"
 	"carillon/run"
 )
 
+// mergeFactor bounds a merged model and its GGUF file, as a multiple of the base model's size.
+const mergeFactor = 3
+
 // merge is the request of Worker.Merge.
 type merge struct{ Run, Out, GGUF string }
 
 // Merge writes the result of the run in runDir as a full model into TempDir, and returns its folder. Unless gguf is "", the
-// folder also has a file for llama.cpp, with weights of that type.
+// folder also has a file for llama.cpp, with weights of that type, and WARNING.txt if llama.cpp will tokenize differently.
 func (w Worker) Merge(ctx context.Context, runDir, gguf string) (dir string, err error) {
 	dir = filepath.Join(w.TempDir, "model")
 	_, err = w.run(ctx, request{Merge: &merge{runDir, dir, gguf}}, "", nil)
@@ -43,6 +48,9 @@ func (m merge) write(ctx context.Context, env run.Env) error {
 			return job.BadInput(err)
 		}
 	}
+	if err := diskspace.Check(m.Out, mergeFactor*sizeOf(base)); err != nil {
+		return err
+	}
 	if r.ExportsFullModel() {
 		err = os.CopyFS(m.Out, os.DirFS(r.Export))
 	} else {
@@ -52,8 +60,8 @@ func (m merge) write(ctx context.Context, env run.Env) error {
 		return err
 	}
 	_, note, err := export.GGUF(m.Out, m.GGUF)
-	if note != "" {
-		env.Emit(run.Warning{Text: note})
+	if err != nil || note == "" {
+		return err
 	}
-	return err
+	return durable.WriteFile(filepath.Join(m.Out, "WARNING.txt"), []byte(note+"\n"), 0o644)
 }

@@ -19,6 +19,8 @@ import (
 
 // Preview is the first dataset of a recipe as a table, and what a job would do with it.
 type Preview struct {
+	OverLimit bool // the error is a limit of the preview, so the job may still work
+
 	Columns []string
 	Rows    [][]string // the first records, with shortened cells
 
@@ -45,6 +47,7 @@ const (
 // Preview plans a recipe. With an error, the preview has what was known until then.
 func (w Worker) Preview(ctx context.Context, recipe job.Recipe) (Preview, error) {
 	r, err := w.run(ctx, request{Preview: &recipe}, "", nil)
+	r.Preview.OverLimit = r.Preview.OverLimit || errors.Is(err, errMemoryLimit)
 	return r.Preview, err
 }
 
@@ -94,7 +97,8 @@ func (v *Preview) readRows(ctx context.Context, env run.Env, d job.Dataset) erro
 		rows = append(rows, r)
 	}
 	if n := len(records.FieldNames(rows)); n > previewColumns {
-		return job.BadInput(fmt.Errorf("the file has %d columns, and a preview shows at most %d: remove those that are not needed",
+		v.OverLimit = true
+		return job.BadInput(fmt.Errorf("the file has %d columns, and a preview shows at most %d",
 			n, previewColumns))
 	}
 	for _, r := range rows {

@@ -47,6 +47,7 @@ type wireError struct {
 	Text              string
 	Code              errcode.Code
 	BadInput, Stopped bool
+	OutOfMemory       bool
 	Changes           []string // of a *job.Fixable
 }
 
@@ -58,6 +59,7 @@ func encodeError(err error) *wireError {
 	_, isInput := errors.AsType[*job.InputError](err)
 	_, isTooLarge := errors.AsType[*launch.TooLargeError](err)
 	e.BadInput = isInput || isTooLarge
+	e.OutOfMemory = errors.Is(err, errMemoryLimit)
 	if fixable, ok := errors.AsType[*job.Fixable](err); ok {
 		e.Changes = fixable.Changes
 	}
