@@ -283,7 +283,7 @@ func TestLongPromptsAreRefused(t *testing.T) {
 	for route, param := range map[string]string{"completions": "prompt", "predict": "input", "embeddings": "input"} {
 		s.ok("POST /v1/"+route, `{"model": "tiny", %q: "0123456789"}`, param)
 		s.refuses(s.do("POST /v1/"+route, fmt.Sprintf(`{"model": "tiny", %q: "0123456789a"}`, param)), 400,
-			"has 11 tokens; expected at most 10")
+			"has 11 tokens; the maximum input length is 10")
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"io"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"carillon/serve/jobs"
@@ -22,7 +21,7 @@ const (
 // limitBody limits the size of a request's body, and the time in which it must come.
 func limitBody(w http.ResponseWriter, r *http.Request) {
 	size, timeout := int64(maxBody), bodyTime
-	if strings.HasSuffix(r.URL.Path, "/files") {
+	if r.URL.Path == "/files" || r.URL.Path == "/v1/files" {
 		size, timeout = maxUpload, transferTime
 	}
 	if r.ContentLength != 0 {

@@ -180,6 +180,8 @@ func TestWhatAJobCannotHonourIsRefused(t *testing.T) {
 		`"carillon": {"test_datasets": [{"path": "/etc/passwd"}]}`:          "path of the server",
 		`"carillon": {"store": "s3://theirs"}`:                              "path of the server",
 		`"carillon": {"watch": "/etc/passwd"}`:                              "path of the server",
+		`"carillon": {"chat_template": "{{ messages }}"}`:                   "its own Jinja",
+		`"carillon": {"dataset": {"template": "{a}{a}{a}{a}{a}"}}`:          "{a} more than 4 times",
 		`"carillon": {"chat_template": "/etc/x.jinja"}`:                     "path of the server",
 	} {
 		s.refuses(s.do("POST "+jobsPath, fmt.Sprintf(`{"model": "tiny", "training_file": %q, %s}`, file, params)), 400, want)

@@ -43,7 +43,10 @@ func TestAResultCanBeTakenHome(t *testing.T) {
 	if text := s.ok("GET "+page, "").text; !strings.Contains(text[:strings.Index(text, "<h2>")], "learned nothing") {
 		t.Errorf("the page does not start with the warning: %s", text)
 	}
-	for _, shown := range []string{page, page + "/report", path + "/download/report", path + "/events?limit=999", "/", "/new"} {
+	for _, shown := range []string{
+		page, page + "/report", path + "/download/report", path + "/events?limit=999", "/", "/new",
+		path + "/download/adapter", path + "/download/model", path + "/download/predictions",
+	} {
 		if text := s.ok("GET "+shown, "").text; strings.Contains(text, s.config.Dir) || strings.Contains(text, base.Path) {
 			t.Errorf("%s has a path of the server: %s", shown, text)
 		}
@@ -80,17 +83,18 @@ func TestAJobBeyondALimitFails(t *testing.T) {
 	for want, tt := range map[string]struct {
 		config Config
 		keys   string
+		words  int // of a text
 	}{
-		"10 kB of disk space": {Config{JobDisk: 10e3}, `"max_steps": 1000000`},
-		"the limit is 1000":   {Config{}, `"labels": ["up", "down"` + strings.Join(numbers, "") + `]`},
-		"150 MB of memory":    {Config{JobMemory: 150e6}, `"max_steps": 1000000, "nodes": 8, "lanes": 8`},
+		"10 kB of disk space": {Config{JobDisk: 10e3}, `"max_steps": 1000000`, 1},
+		"the limit is 1000":   {Config{}, `"labels": ["up", "down"` + strings.Join(numbers, "") + `]`, 1},
+		"150 MB of memory":    {Config{JobMemory: 150e6}, `"max_steps": 1000000, "nodes": 8, "lanes": 8`, 1},
 		"expands to more than 1.0 MB": {
-			Config{JobDisk: 1e6}, fmt.Sprintf(`"dataset": {"template": %q, "output": "label"}`, strings.Repeat("{text}", 8000)),
+			Config{JobDisk: 1e6}, `"dataset": {"template": "{text}{text}{text}{text}", "output": "label"}`, 4e5,
 		},
 	} {
 		tt.config.Models = []carillon.Adapter{newBase(t)}
 		s := startWith(t, tt.config)
-		data := strings.ReplaceAll(classes, "goes", strings.Repeat("goes ", 200))
+		data := strings.ReplaceAll(classes, "goes", strings.Repeat("goes ", tt.words))
 		path := s.create("tiny", data, `"carillon": {"excess_length_strategy": "truncate", `+tt.keys+`}`)
 		if j := s.until(path, "failed"); !strings.Contains(j.string("error.message"), want) || j.at("error.code") != "invalid_input" {
 			t.Errorf("%s, want %s", j.text, want)
@@ -126,5 +130,40 @@ func TestAMistakeReturnsToTheForm(t *testing.T) {
 			!strings.Contains(r.text, "it goes up 0") || strings.Contains(r.text, "datasets[0]") {
 			t.Errorf("%s: %d %s", tt[1], r.status, r.text)
 		}
+	}
+}
+
+func TestAFileWithoutAPreviewCanBeTrained(t *testing.T) {
+	t.Parallel()
+	s := start(t, newBase(t))
+	var columns strings.Builder
+	for i := range 200 {
+		fmt.Fprintf(&columns, `"c%d": 0, `, i)
+	}
+	file := s.uploaded(strings.ReplaceAll(classes, `"label"`, columns.String()+`"label"`))
+	if text := s.ok("GET /new?file="+file, "").text; !strings.Contains(text, "no preview, but") {
+		t.Error(text)
+	}
+	keys := "{max_steps: 1, dataset: {input: text, output: label}}"
+	s.do("POST /new", url.Values{"file": {file}, "model": {"tiny"}, "keys": {keys}}.Encode())
+	s.until(jobsPath+"/"+s.ok("GET "+jobsPath, "").string("data.0.id"), "succeeded")
+}
+
+func TestOnlyTheLastQueriedCheckpointsStayOnTheDisk(t *testing.T) {
+	t.Parallel()
+	s := start(t, newBase(t))
+	path := s.create("tiny", answers, `"carillon": {"max_steps": 6, "save_steps": 1, "save_total_limit": 6, "watch": "none"}`)
+	s.until(path, "succeeded")
+	saved := s.ok("GET "+path+"/checkpoints", "")
+	for i := range saved.at("data").([]any) {
+		s.answer(saved.string(fmt.Sprintf("data.%d.fine_tuned_model_checkpoint", i)))
+	}
+	scratch := filepath.Join(s.config.Dir, "tmp")
+	if left := testtool.NamesIn(t, scratch); len(left) > 4 || len(left) == 0 {
+		t.Errorf("the exports are %q, want at most four", left)
+	}
+	s.ok("DELETE "+path, "")
+	if left := testtool.NamesIn(t, scratch); len(left) > 0 {
+		t.Errorf("a deleted job has left %q", left)
 	}
 }

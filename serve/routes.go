@@ -119,6 +119,9 @@ func (s *Server) serveRoute(w *timedWriter, r *http.Request, rt route) {
 		err = s.handleAdmitted(w, r, rt.handle)
 	}
 	if err != nil && w.status != 0 {
+		if r.Context().Err() == nil {
+			s.env.Emit(run.Warning{Text: fmt.Sprintf("%s: the response is incomplete: %v", r.Pattern, err)})
+		}
 		panic(http.ErrAbortHandler) // so that the client does not take a part for the whole
 	}
 	if err != nil {
@@ -206,8 +209,8 @@ func (s *Server) forClient(r *http.Request, err error) httperr.Error {
 		err = httperr.New(http.StatusRequestTimeout, "timeout", "the request has stalled, or was cancelled")
 	}
 	e := httperr.Of(err)
-	if e.Status >= http.StatusInternalServerError {
-		s.env.Emit(run.Warning{Text: fmt.Sprintf("%s: %v", r.Pattern, err)})
+	if e.Status == http.StatusInternalServerError {
+		s.env.Emit(run.Warning{Text: fmt.Sprintf("%s, %s: %v", r.Pattern, keys.Describe(keys.NameIn(r.Context())), err)})
 	} else {
 		s.monitor.logRefusal(r, e)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"time"
 
@@ -53,6 +54,9 @@ func (q *Queue) change(id, verb, key string) (_ Job, isCurrent bool, err error) 
 	}
 	if !j.Allows(verb) {
 		return Job{}, false, httperr.Conflict("cannot %.20s job %s: it is %s", verb, id, j.State)
+	}
+	if info, err := os.Stat(q.eventsFile(id)); err == nil && info.Size() > 2*maxEvents && verb == "resume" {
+		return Job{}, false, httperr.Conflict("job %s has been paused and resumed too often: create a new one", id)
 	}
 	next := *j
 	next.State = transitions[verb].to

@@ -104,10 +104,10 @@ func (q *Queue) removeRun(ctx context.Context, id string) error {
 	}
 	q.exporting.Lock()
 	defer q.exporting.Unlock()
-	defer q.Models.Forget(q.RunDir(id))
 	scratch, err := filepath.Glob(filepath.Join(q.scratchDir(), id+"-*"))
 	for _, dir := range append(scratch, q.RunDir(id)) {
 		err = errors.Join(err, os.RemoveAll(dir))
+		q.Models.Forget(dir)
 	}
 	return err
 }

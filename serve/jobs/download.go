@@ -2,6 +2,7 @@ package jobs
 
 import (
 	"archive/zip"
+	"bufio"
 	"cmp"
 	"compress/flate"
 	"context"
@@ -95,9 +96,9 @@ func (q *Queue) Download(ctx context.Context, id, kind string, create func(name 
 		}
 		return err
 	case kind == "predictions":
-		return copyFile(r.Path(run.PredictionsFile), func() (io.Writer, error) { return create(name), nil })
+		return q.copyFile(r.Path(run.PredictionsFile), func() (io.Writer, error) { return create(name), nil })
 	case kind == "adapter", kind == "model" && r.ExportsFullModel():
-		return writeZip(create(name), r.Export, "")
+		return q.writeZip(create(name), r.Export, "")
 	}
 	return q.downloadMerged(ctx, id, r, kind == "gguf", func() io.Writer { return create(name) })
 }
@@ -130,18 +131,18 @@ func (q *Queue) downloadMerged(ctx context.Context, id string, r *carillon.Run, 
 	defer os.RemoveAll(w.TempDir) // else the next start of the server does it
 	weights, endings := "", []string{""}
 	if asGGUF {
-		weights, endings = "q8_0", []string{".gguf", export.Modelfile}
+		weights, endings = "q8_0", []string{".gguf", export.Modelfile, "WARNING.txt"}
 	}
 	dir, err := w.Merge(ctx, r.Dir, weights)
 	free() // a slow client keeps only the files
 	if err != nil {
 		return err
 	}
-	return writeZip(create(), dir, endings...)
+	return q.writeZip(create(), dir, endings...)
 }
 
 // writeZip writes the files of a folder whose names have one of the endings. Weights hardly compress, so none is.
-func writeZip(out io.Writer, dir string, endings ...string) error {
+func (q *Queue) writeZip(out io.Writer, dir string, endings ...string) error {
 	archive := zip.NewWriter(out)
 	archive.RegisterCompressor(zip.Deflate, func(w io.Writer) (io.WriteCloser, error) { return flate.NewWriter(w, flate.NoCompression) })
 	err := fs.WalkDir(os.DirFS(dir), ".", func(path string, d fs.DirEntry, err error) error {
@@ -149,7 +150,7 @@ func writeZip(out io.Writer, dir string, endings ...string) error {
 		if err != nil || d.IsDir() || !matches {
 			return err
 		}
-		return copyFile(filepath.Join(dir, path), func() (io.Writer, error) {
+		return q.copyFile(filepath.Join(dir, path), func() (io.Writer, error) {
 			return archive.CreateHeader(&zip.FileHeader{Name: path, Method: zip.Deflate, Modified: time.Now()})
 		})
 	})
@@ -159,15 +160,30 @@ func writeZip(out io.Writer, dir string, endings ...string) error {
 	return archive.Close()
 }
 
-func copyFile(path string, create func() (io.Writer, error)) error {
+// filesWithPaths are the files of a result that can name the base model's folder, or an uploaded file.
+var filesWithPaths = []string{"adapter_config.json", "carillon.json", "README.md", run.PredictionsFile}
+
+func (q *Queue) copyFile(path string, create func() (io.Writer, error)) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
 	out, err := create()
-	if err == nil {
-		_, err = io.Copy(out, f)
+	if err != nil {
+		return err
 	}
-	return err
+	if !slices.Contains(filesWithPaths, filepath.Base(path)) {
+		_, err = io.Copy(out, f)
+		return err
+	}
+	for lines := bufio.NewReader(f); ; {
+		line, readErr := lines.ReadString('\n')
+		if _, err := io.WriteString(out, q.withoutInputPaths(line)); err != nil || readErr == io.EOF {
+			return err
+		}
+		if readErr != nil {
+			return readErr
+		}
+	}
 }

@@ -116,6 +116,7 @@ type Queue struct {
 	uploads, downloads, helpers *quota.Slots
 	paths                       []pathRule
 	exporting                   sync.Mutex    // held while a checkpoint is exported, or a run is removed
+	exports                     []string      // the folders of exported checkpoints, the last used one last; exporting guards it
 	wake                        chan struct{} // a job may be ready
 
 	mu      sync.Mutex // guards the fields below, and the files of events

@@ -3,6 +3,7 @@ package jobs
 import (
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -35,13 +36,43 @@ func atMost(limit int, value func(job.Spec) int) mark {
 	}
 }
 
+// namedChatTemplate refuses Jinja, which the server itself would run for each chat.
+func namedChatTemplate(s job.Spec) string {
+	switch {
+	case filepath.Ext(s.ChatTemplate) == ".jinja":
+		return namesAPath
+	case strings.Contains(s.ChatTemplate, "{"):
+		return "a request cannot bring its own Jinja; expected the name of a template, such as chatml"
+	}
+	return ""
+}
+
+// maxRepeats is how often a template may have the same column. The server itself fills it for each prediction.
+const maxRepeats = 4
+
+var placeholder = regexp.MustCompile(`\{[^{}]+\}`)
+
+func fewRepeats(s job.Spec) string {
+	for _, d := range s.Datasets {
+		counts := map[string]int{}
+		for _, name := range placeholder.FindAllString(string(d.Template), -1) {
+			counts[name]++
+			if counts[name] > maxRepeats {
+				return fmt.Sprintf("it has %.40s more than %d times, which is the limit", name, maxRepeats)
+			}
+		}
+	}
+	return ""
+}
+
 // marks has a mark for each of job.Keys, and a test fails on a key without one. Mark a key as allowed only if no value of it
 // reaches beyond its job: to a path, an address, another model, or more processes.
 var marks = marksOf([]markedKeys{
 	{forbidden, "", "base_model init_from datasets test_datasets output_dir store probes"},
 	{forbidden, "datasets.", "path"},
 	{noPathIf(func(s job.Spec) bool { return s.Swap == "" || strings.Contains(s.Swap, "\n") }), "", "swap"},
-	{noPathIf(func(s job.Spec) bool { return filepath.Ext(s.ChatTemplate) != ".jinja" }), "", "chat_template"},
+	{namedChatTemplate, "", "chat_template"},
+	{fewRepeats, "datasets.", "template"},
 	{noPathIf(func(s job.Spec) bool { return slices.Contains([]string{"", "none", "general"}, s.Watch) }), "", "watch"},
 	{atMost(8, func(s job.Spec) int { return s.Nodes }), "", "nodes"},
 	{atMost(256, func(s job.Spec) int { return s.CPUThreads }), "", "cpu_threads"},
@@ -54,7 +85,7 @@ var marks = marksOf([]markedKeys{
 		warmup_ratio warmup_steps weight_decay adam_beta1 adam_beta2 adam_epsilon max_grad_norm compression algorithm eval_steps
 		eval_examples early_stopping_patience load_best_model_at_end max_loss_increase metric_for_best_model watch_points watch_tokens
 		watch_limit save_steps save_minutes save_total_limit save_dtype logging_steps min_nodes max_nodes device_kind mixed`},
-	{allowed, "datasets.", `type input output template limit weight replay ds_type split name columns header delimiter quotechar
+	{allowed, "datasets.", `type input output limit weight replay ds_type split name columns header delimiter quotechar
 		label_position field encoding sheet field_text field_text2 field_prompt field_completion field_instruction field_input
 		field_output field_system field_messages message_field_role message_field_content message_field_training
 		message_field_training_detail roles_to_train field_label field_source field_target`},

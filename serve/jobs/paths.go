@@ -13,35 +13,46 @@ import (
 
 // pathRule replaces a path of the server.
 type pathRule struct {
-	path *regexp.Regexp
-	with string
+	path  *regexp.Regexp
+	with  string
+	broad bool // it could match a path in a user's data
 }
 
 // pathRules returns the rules for the server's folder, the operator's models, and the caches.
 func (c Config) pathRules() []pathRule {
 	rules := []pathRule{
-		{regexp.MustCompile(regexp.QuoteMeta(c.Dir) + `/(files/[^/]+/content/)?`), ""},
-		{regexp.MustCompile(`/[^\s"'<>]*/models--([^\s/]+?)--([^\s/]+)/snapshots/\w+`), "$1/$2"}, // the cache of the Hub
+		{regexp.MustCompile(regexp.QuoteMeta(c.Dir) + `/(files/[^/]+/content/)?`), "", false},
+		{regexp.MustCompile(`/[^\s"'<>]*/models--([^\s/]+?)--([^\s/]+)/snapshots/\w+`), "$1/$2", false}, // the cache of the Hub
 	}
 	entries := slices.Concat(c.Models.List(), c.Models.Runs())
 	slices.SortFunc(entries, func(a, b models.Entry) int { return cmp.Compare(len(b.Path), len(a.Path)) })
 	for _, e := range entries {
 		if filepath.IsAbs(e.Path) {
-			rules = append(rules, pathRule{regexp.MustCompile(regexp.QuoteMeta(e.Path) + `\b`), strings.ReplaceAll(e.ID, "$", "$$")})
+			rules = append(rules, pathRule{regexp.MustCompile(regexp.QuoteMeta(e.Path) + `\b`), strings.ReplaceAll(e.ID, "$", "$$"), false})
 		}
 	}
 	for _, folder := range []func() (string, error){os.UserCacheDir, os.Getwd, os.UserHomeDir} {
 		if dir, err := folder(); err == nil && dir != "/" {
-			rules = append(rules, pathRule{regexp.MustCompile(`\B` + regexp.QuoteMeta(dir) + `/([\w.-]+/)*`), ""})
+			rules = append(rules, pathRule{regexp.MustCompile(`\B` + regexp.QuoteMeta(dir) + `/([\w.-]+/)*`), "", true})
 		}
 	}
-	return append(rules, pathRule{regexp.MustCompile(regexp.QuoteMeta(c.Dir)), "the server's folder"})
+	return append(rules, pathRule{regexp.MustCompile(regexp.QuoteMeta(c.Dir)), "the server's folder", true})
 }
 
 // WithoutPaths removes the server's folders from a text for a client.
 func (q *Queue) WithoutPaths(text string) string {
 	for _, rule := range q.paths {
 		text = rule.path.ReplaceAllString(text, rule.with)
+	}
+	return text
+}
+
+// withoutInputPaths is WithoutPaths for a text with a user's data. It removes only the paths of models and uploaded files.
+func (q *Queue) withoutInputPaths(text string) string {
+	for _, rule := range q.paths {
+		if !rule.broad {
+			text = rule.path.ReplaceAllString(text, rule.with)
+		}
 	}
 	return text
 }

@@ -12,6 +12,8 @@ import (
 
 	"carillon"
 	"carillon/checkpoint"
+	"carillon/internal/diskspace"
+	"carillon/internal/durable"
 	"carillon/job"
 	"carillon/metrics"
 	"carillon/model/export"
@@ -139,11 +141,34 @@ func (q *Queue) checkpointModel(ctx context.Context, model string) (path string,
 	if i < 0 {
 		return "", err
 	}
-	path = filepath.Join(q.RunDir(j.ID), fmt.Sprint("step-", all[i].Metrics.Step))
+	path = filepath.Join(q.scratchDir(), fmt.Sprint(j.ID, "-step-", all[i].Metrics.Step))
 	if _, err = os.Stat(path); err != nil {
-		_, err = export.FromStore(ctx, store, export.Job{ID: job.ID(j.ID), State: all[i].name}, path, "")
+		if err := diskspace.Check(q.Dir, diskReserve); err != nil {
+			return "", err
+		}
+		if err := durable.MkdirAll(q.scratchDir(), 0o700); err != nil {
+			return "", err
+		}
+		if _, err := export.FromStore(ctx, store, export.Job{ID: job.ID(j.ID), State: all[i].name}, path, ""); err != nil {
+			return "", err
+		}
 	}
-	return path, err
+	return path, q.keepExport(path)
+}
+
+// maxExports is how many exported checkpoints stay on the disk.
+const maxExports = 4
+
+// keepExport notes the use of an exported checkpoint, and removes the least recently used one if there are too many.
+func (q *Queue) keepExport(path string) error {
+	q.exports = append(slices.DeleteFunc(q.exports, func(p string) bool { return p == path }), path)
+	if len(q.exports) <= maxExports {
+		return nil
+	}
+	oldest := q.exports[0]
+	q.exports = q.exports[1:]
+	q.Models.Forget(oldest)
+	return os.RemoveAll(oldest)
 }
 
 func (q *Queue) jobOfModel(model string) (_ Job, ok bool) {

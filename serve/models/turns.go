@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	timeSlice = 200 * time.Millisecond
-	maxBegun  = 4 // requests of one client that have begun to compute; each may have a KV cache
+	timeSlice   = 200 * time.Millisecond
+	maxInFlight = 4 // requests of one client that have begun to compute; each may have a KV cache
 )
 
 // scheduler gives the device to the clients in turn, and a client's turns to its requests. It relies on the order in which
@@ -74,7 +74,7 @@ func (s *scheduler) count(name string, n int) *client {
 	defer s.mu.Unlock()
 	c := s.clients[name]
 	if c == nil {
-		c = &client{begun: make(chan struct{}, maxBegun), next: make(chan struct{}, 1)}
+		c = &client{begun: make(chan struct{}, maxInFlight), next: make(chan struct{}, 1)}
 		s.clients[name] = c
 	}
 	c.requests += n

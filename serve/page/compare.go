@@ -113,7 +113,7 @@ func resultsOf(a, b shownRun) *report.Table {
 			"warnings": fmt.Sprint(len(s.Result.Warnings)), "trainable parameters": fmt.Sprint(r.Trainable),
 		}
 		for name, value := range cmp.Or(r.Scores, &metrics.Scores{}).Values {
-			all["validation "+metrics.Named(name).Name] = fmt.Sprintf("%.4f", value)
+			all["validation "+strings.TrimPrefix(metrics.Named(name).Name, "validation ")] = fmt.Sprintf("%.4f", value)
 		}
 		return all
 	})

@@ -3,6 +3,7 @@ package page
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
@@ -47,10 +48,11 @@ func (p *Pages) Start(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	request, err := requestOf(r.PostForm)
+	var preview carillon.Preview
 	if err == nil {
-		_, err = p.jobs.Preview(r.Context(), request)
+		preview, err = p.jobs.Preview(r.Context(), request)
 	}
-	if err != nil {
+	if err != nil && !preview.OverLimit {
 		return p.showForm(w, r, r.PostForm, err)
 	}
 	j, err := p.jobs.Create(r.Context(), request)
@@ -83,6 +85,9 @@ func (p *Pages) showForm(w http.ResponseWriter, r *http.Request, form url.Values
 	}
 	if err = cmp.Or(refused, err); err != nil {
 		f["Error"] = p.plain(err.Error())
+	}
+	if preview.OverLimit && refused == nil {
+		f["Error"] = fmt.Sprint("There is no preview, but the job can be started. ", f["Error"])
 	}
 	if fixable, ok := errors.AsType[*job.Fixable](err); ok {
 		f["Fixes"] = fixesOf(form, fixable.Changes)

@@ -177,8 +177,11 @@ func (p *Pages) Report(w http.ResponseWriter, r *http.Request) error {
 
 // Change cancels, pauses, resumes or deletes a job.
 func (p *Pages) Change(w http.ResponseWriter, r *http.Request) (err error) {
+	if err := parseForm(r); err != nil {
+		return err
+	}
 	id, next := r.PathValue("id"), "/"
-	if verb := r.PostFormValue("verb"); verb == "delete" {
+	if verb := r.PostForm.Get("verb"); verb == "delete" {
 		err = p.jobs.Delete(r.Context(), id)
 	} else {
 		_, err = p.jobs.Change(r.Context(), id, verb)
