@@ -11,6 +11,7 @@
 # make cluster-test      three coordinators, five nodes and an S3 server on nine addresses; launch over ssh and in Slurm (eight minutes)
 # make demo              runs the demo
 # make fuzz              runs every fuzz target for FUZZTIME (20000x means 20,000 inputs)
+# make hostile           hostile clients attack a server for MINUTES, beside an honest one (Linux)
 # make interop           round-trip tests against CARILLON_PYTHON's libraries and llama.cpp (docs/internals/testing.md has the details)
 # make lives             simulates LIVES lives of a cluster, in virtual time (5,000 take ten minutes on two cores)
 # make mutants           switches off one rule of docs/internals/protocol.md at a time, and checks that a test notices it (five to ten minutes)
@@ -97,6 +98,9 @@ browser:
 	mkdir -p out/pages
 	go test -count=1 -v -run=Browser ./test/system -screenshots $(CURDIR)/out/pages
 
+hostile:
+	go test -count=1 -v -timeout=0 -run=Hostile ./test/system -hostile $(MINUTES)m
+
 bench-checkpoint:
 	go test ./cluster/node -run='^$$' -bench=Save -benchtime=20x
 	go test ./objstore/s3 -run='^$$' -bench=BesidePlain -benchtime=7x
@@ -163,4 +167,4 @@ newcomer:
 cluster-test:
 	go test -count=1 -v -timeout=40m ./test/cluster -cluster
 
-.PHONY: accelerators standin check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu bench-jobs bench-serve bench-sum browser chaos lives mutants resilience interop pins processors published quality newcomer uses cluster-test
+.PHONY: accelerators standin check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu bench-jobs bench-serve bench-sum browser hostile chaos lives mutants resilience interop pins processors published quality newcomer uses cluster-test

@@ -21,7 +21,7 @@ def refused(kind, call, **params):
 
 
 def check_job(client, job, folder):
-    carillon("train", "recipes/data/chats.jsonl", "--base", BASE, "--set", "num_epochs=4", "--out", folder / "by-hand")
+    carillon("train", "recipes/data/chats.jsonl", "--base", BASE, "--set", "num_epochs=10", "--out", folder / "by-hand")
     want = json.loads((folder / "by-hand/run.json").read_text())["adapter_sha256"]
     assert job.carillon["adapter_sha256"] == want, (job, want)
     print("the hash of carillon train:", want)
@@ -37,7 +37,7 @@ def check_answers(client, model, answer):
     assert answer.startswith("Ahoy"), answer
     assert answer == "".join(c.choices[0].delta.content for c in client.chat.completions.create(model=model, messages=messages, stream=True))
     assert answer == client.completions.create(model=model, prompt=messages[0]["content"]).choices[0].text
-    assert refused(openai.BadRequestError, client.chat.completions.create, model=model, messages=messages, n=2).param == "n"
+    assert refused(openai.BadRequestError, client.chat.completions.create, model=model, messages=messages, presence_penalty=1).param == "presence_penalty"
     refused(openai.NotFoundError, client.chat.completions.create, model="gpt-4o", messages=messages)
     parcel, package, weather = (e.embedding for e in client.embeddings.create(model=ENCODER, input=["Where is my parcel?", "My package is late.", "It rains."]).data)
     assert sum(x * (y - z) for x, y, z in zip(parcel, package, weather)) > 0.2
