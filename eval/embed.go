@@ -62,7 +62,7 @@ func (m *Model) openEmbedder() error {
 		tok:       m.weights.Tokenizer(),
 		context:   m.weights.Weights().Config().Context,
 		maxTokens: m.loader.maxPromptTokens,
-		compute:   encoder.Features,
+		compute:   encoder.FeaturesYielding,
 		finish:    normalized,
 	}
 	return nil

@@ -52,12 +52,18 @@ func (m *Model) use(network *infer.Model) {
 	m.Task = network.Task()
 	m.Labels = network.Labels()
 	m.Input = network.Input
-	compute := func(in shard.Batch) ([]float32, error) {
+	compute := func(in shard.Batch, yield func() error) ([]float32, error) {
 		session, err := network.Session()
 		if err != nil {
 			return nil, err
 		}
-		_, outputs, err := session.Evaluate(in)
+		_, outputs, err := session.EvaluateYielding(in, func() error {
+			if err := yield(); err != nil {
+				return err
+			}
+			_, err := network.Session() // another request may have loaded its adapter
+			return err
+		})
 		return outputs, err
 	}
 	m.head = headFor(m.Task, &tokenHead{
@@ -165,8 +171,8 @@ type head interface {
 type tokenHead struct {
 	tok       *tokenizer.Tokenizer
 	context   int
-	maxTokens int                                  // a longer text is refused; 0: no limit
-	compute   func(shard.Batch) ([]float32, error) // the same number of values for each row
+	maxTokens int                                                         // a longer text is refused; 0: no limit
+	compute   func(in shard.Batch, yield func() error) ([]float32, error) // the same number of values for each row
 	finish    func(row []float32) []float64
 	cache     *feature.Cache // replaces compute; may be nil
 }
@@ -205,8 +211,8 @@ func (h *tokenHead) eachRow(ctx context.Context, env run.Env, rows []shard.Examp
 	done := 0
 	for batch, in := range shard.Batches(rows, h.context, len(rows)) {
 		env.Progress("predicting", done, len(rows))
-		flat, err := h.compute(in)
-		if err = cmp.Or(timeslice.Yield(ctx), err); err != nil {
+		flat, err := h.compute(in, func() error { return timeslice.Yield(ctx) })
+		if err != nil {
 			return err
 		}
 		for r, i := range batch {

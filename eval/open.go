@@ -308,12 +308,15 @@ func (l *loader) openClassifier(ctx context.Context, m *Model) error {
 	m.Task, m.Labels, m.Input = c.Task, c.Labels, c.InputFormat
 	m.storedThreshold = c.Threshold
 	config := b.Weights().Config()
-	h := tokenHead{tok: b.Tokenizer(), context: config.Context, maxTokens: l.maxPromptTokens, compute: encoder.Features, finish: c.Outputs}
+	h := tokenHead{
+		tok: b.Tokenizer(), context: config.Context, maxTokens: l.maxPromptTokens, compute: encoder.FeaturesYielding, finish: c.Outputs,
+	}
 	m.head = headFor(m.Task, &h)
 	m.cached = func(dir string) head {
 		cached := h
 		cached.cache = &feature.Cache{Dir: dir, Progress: l.env.Progress, Encoder: feature.Encoder{
-			Config: config, BaseHash: c.BaseHash, BaseBits: m.BaseBits, Pooling: c.Pooling, Backend: l.backend.Kind(), Features: h.compute,
+			Config: config, BaseHash: c.BaseHash, BaseBits: m.BaseBits, Pooling: c.Pooling, Backend: l.backend.Kind(),
+			Features: encoder.Features,
 		}}
 		return headFor(m.Task, &cached)
 	}

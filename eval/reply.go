@@ -57,7 +57,7 @@ func (m *Model) Echo(ctx context.Context, p Prompt, config infer.GenerationConfi
 		return infer.Answer{}, err
 	}
 	r := m.rawRequest(p)
-	if err := r.Check(infer.GenerationConfig{UpTo: 1}, m.loader.maxPromptTokens); err != nil {
+	if err := r.CheckEcho(m.loader.maxPromptTokens); err != nil {
 		return infer.Answer{}, job.BadInput(err)
 	}
 	echo, err := r.Echo(ctx, config)

@@ -47,10 +47,13 @@ func (m *Model) hidden(p nn.Params, in inputs) *Node {
 
 // Features returns the vectors [Rows, Width] of a batch's texts. It reads only Tokens and
 // Mask. Pooling cls needs padding on the right.
-func (e *Encoder) Features(in shard.Batch) ([]float32, error) {
+func (e *Encoder) Features(in shard.Batch) ([]float32, error) { return e.FeaturesYielding(in, nil) }
+
+// FeaturesYielding is Features with a yield function as in decoding.Config.
+func (e *Encoder) FeaturesYielding(in shard.Batch, yield func() error) ([]float32, error) {
 	return e.session.firstOutput(programKey{kind: pooled, pooling: e.pooling}, shard.Batch{
 		Rows: in.Rows, Len: in.Len, Tokens: in.Tokens, Mask: in.Mask,
-	})
+	}, yield)
 }
 
 // Close frees the compiled programs. The model owns the parameters.

@@ -49,7 +49,13 @@ func (s *Session) Loss(in shard.Batch) (loss float32, err error) {
 // [Rows, classes], for token_cls [Rows, Len, classes], for a regression [Rows, 1]; Labels and Targets
 // may be nil then, and the loss is 0.
 func (s *Session) Evaluate(in shard.Batch) (loss float32, outputs []float32, err error) {
+	return s.EvaluateYielding(in, nil)
+}
+
+// EvaluateYielding is Evaluate with a yield function as in decoding.Config.
+func (s *Session) EvaluateYielding(in shard.Batch, yield func() error) (loss float32, outputs []float32, err error) {
 	err = s.runBatch(programKey{kind: lossOnly}, in, make([]uint32, in.Rows), func(r *pass) error {
+		r.yield = yield
 		x, err := r.forward()
 		if err != nil {
 			return err
@@ -91,12 +97,13 @@ func (s *Session) Logits(in shard.Batch) ([]float32, error) {
 	if s.task.outputs > 0 {
 		return nil, fmt.Errorf("the model's task is %v: it has no next token", s.task)
 	}
-	return s.firstOutput(programKey{kind: allLogits}, in)
+	return s.firstOutput(programKey{kind: allLogits}, in, nil)
 }
 
 // firstOutput runs the model on a batch, and returns what it computes first.
-func (s *Session) firstOutput(k programKey, in shard.Batch) (out []float32, err error) {
+func (s *Session) firstOutput(k programKey, in shard.Batch, yield func() error) (out []float32, err error) {
 	err = s.runBatch(k, in, make([]uint32, in.Rows), func(r *pass) error {
+		r.yield = yield
 		out, err = r.numbers()
 		return err
 	})
@@ -156,5 +163,5 @@ func (s *Session) HiddenStates(in shard.Batch) ([]float32, error) {
 	if s.task.outputs > 0 {
 		return nil, fmt.Errorf("the model's task is %v; only language models have hidden states for their head", s.task)
 	}
-	return s.firstOutput(programKey{kind: lastStates}, in)
+	return s.firstOutput(programKey{kind: lastStates}, in, nil)
 }

@@ -43,8 +43,21 @@ func (r Request) Check(config GenerationConfig, maxTokens int) error {
 	if err != nil {
 		return err
 	}
-	n, context := len(p.tokens), r.Model.Context()
-	switch room := r.Model.answerLength(p, config); {
+	return r.checkLength(len(p.tokens), r.Model.answerLength(p, config), maxTokens)
+}
+
+// CheckEcho is Check for Echo, which needs no room for an answer.
+func (r Request) CheckEcho(maxTokens int) error {
+	p, err := r.prompt(0, "")
+	if err != nil {
+		return err
+	}
+	return r.checkLength(len(p.tokens), 0, maxTokens)
+}
+
+// checkLength checks a prompt of n tokens, and room for its answer.
+func (r Request) checkLength(n, room, maxTokens int) error {
+	switch context := r.Model.Context(); {
 	case n == 0:
 		return &PromptError{Reason: "is empty"}
 	case maxTokens > 0 && n > maxTokens && (maxTokens < context || r.Model.isSeq2Seq()):
