@@ -117,3 +117,14 @@ func TestAResponseIsThatOfAChat(t *testing.T) {
 		t.Errorf("%s, want %q", events, want)
 	}
 }
+
+func TestEchoCountsCharactersAndMayFillTheContext(t *testing.T) {
+	t.Parallel()
+	s := start(t, newBase(t))
+	const request = `{"model": "tiny", "prompt": %q, "echo": true, "logprobs": 0, "max_tokens": 0}`
+	if got := s.ok("POST /v1/completions", request, "é😀 x").string("choices.0.logprobs.text_offset"); got != "[0 0 1 1 1 1 2 3]" {
+		t.Errorf("the offsets are %s", got)
+	}
+	s.ok("POST /v1/completions", request, strings.Repeat("z", 256))
+	s.refuses(s.do("POST /v1/completions", fmt.Sprintf(request, strings.Repeat("z", 257))), 400, "context length of 256")
+}

@@ -105,8 +105,7 @@ func textChoice(text string, r *carillon.Reply) object {
 	if r == nil || r.Logprobs == nil {
 		return object{"text": text}
 	}
-	var tokens, logprobs, tops, offsets []any
-	offset := 0
+	var tokens, logprobs, tops []any
 	for _, l := range r.Logprobs {
 		var top object
 		if finite(l.Logprob) != nil {
@@ -116,11 +115,28 @@ func textChoice(text string, r *carillon.Reply) object {
 			}
 		}
 		tokens, logprobs = append(tokens, l.Token), append(logprobs, finite(l.Logprob))
-		tops, offsets = append(tops, top), append(offsets, offset)
-		offset += utf8.RuneCountInString(l.Token)
+		tops = append(tops, top)
 	}
-	all := object{"tokens": tokens, "token_logprobs": logprobs, "top_logprobs": tops, "text_offset": offsets}
+	all := object{"tokens": tokens, "token_logprobs": logprobs, "top_logprobs": tops, "text_offset": textOffsets(r.Answer)}
 	return object{"text": text, "logprobs": all}
+}
+
+// textOffsets returns the character in which each token begins. A token may have only some of a character's bytes.
+func textOffsets(a carillon.Answer) (offsets []int) {
+	begun := 0 // characters
+	for _, l := range a.Logprobs {
+		if l.Token == "" || utf8.RuneStart(l.Token[0]) {
+			offsets = append(offsets, begun)
+		} else {
+			offsets = append(offsets, max(0, begun-1))
+		}
+		for _, b := range []byte(l.Token) {
+			if utf8.RuneStart(b) {
+				begun++
+			}
+		}
+	}
+	return offsets
 }
 
 // completion is the form of a response with choices: that of a text, or of a chat.

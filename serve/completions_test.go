@@ -165,7 +165,7 @@ var badRequests = []struct {
 }{
 	{"completions", `"prompt": "a", "n": 1, "logprobs": null, "presence_penalty": 0.0, "max_tokens": 0`, 400, "max_tokens: 0; expected 1"},
 	{"completions", `"prompt": "a", "best_of": 2`, 400, "best_of: not supported by this server: set it to 1"},
-	{"completions", `"prompt": ["a", "b"], "n": 200`, 400, "400 choices"},
+	{"completions", `"prompt": ["a", "b"], "n": 200`, 400, "1 to 256 choices"},
 	{"completions", `"prompt": ""`, 400, "empty"},
 	{"completions", `"prompt": "a", "grammar": "b"`, 400, `does not support "grammar"`},
 	{"completions", `"prompt": [1, -2]`, 400, "has the token -2"},

@@ -99,7 +99,7 @@ type generation struct {
 
 func (g generation) check() error {
 	if g.choices < 1 || g.choices > maxChoices {
-		return httperr.Invalid("n", "%d choices in all; expected 1 to %d", g.choices, maxChoices)
+		return httperr.Invalid("n", "expected 1 to %d choices for all prompts together", maxChoices)
 	}
 	if n := g.config.TopLogprobs; n < 0 || n > maxTopLogprobs {
 		return httperr.Invalid("logprobs", "%d alternatives; expected 0 to %d", n, maxTopLogprobs)

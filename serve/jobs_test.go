@@ -167,3 +167,15 @@ func TestOnlyTheLastQueriedCheckpointsStayOnTheDisk(t *testing.T) {
 		t.Errorf("a deleted job has left %q", left)
 	}
 }
+
+func TestTheFormNeedsAColumnToRead(t *testing.T) {
+	t.Parallel()
+	s := start(t, newBase(t))
+	form := url.Values{
+		"file": {s.uploaded(classes)}, "model": {"tiny"},
+		"column": {"text", "label"}, "guessed": {"input,output"}, "role": {"not used", "output"},
+	}
+	if r := s.do("POST /new", form.Encode()); r.status != 400 || !strings.Contains(r.text, "choose one that the model reads") {
+		t.Errorf("%d %s", r.status, r.text)
+	}
+}

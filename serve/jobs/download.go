@@ -58,8 +58,11 @@ const maxDownloads = 6
 // RunOf returns the run of a job, or one that the operator has named, and what people call it.
 func (q *Queue) RunOf(id string) (r *carillon.Run, name string, err error) {
 	if j, err := q.Job(id); err == nil {
+		if j.AdapterSHA256 == "" && j.State == job.Finished {
+			return nil, "", httperr.Conflict("job %s has no result: its model was deleted", id)
+		}
 		if j.AdapterSHA256 == "" {
-			return nil, "", httperr.Conflict("job %s has no result: it is %s, or its model was deleted", id, j.State)
+			return nil, "", httperr.Conflict("job %s has no result: it is %s", id, j.State)
 		}
 		r, err = carillon.OpenRun(q.RunDir(id))
 		return r, cmp.Or(j.Suffix, id), err

@@ -99,7 +99,7 @@ func (q *Queue) readForm(form *multipart.Reader, f *File) error {
 		case part.FormName() == "file" && f.Name == "":
 			err = q.store(part, f)
 		default:
-			return httperr.Invalid(fmt.Sprintf("%.100s", part.FormName()), "this server takes only one file, and its purpose")
+			return httperr.Invalid(fmt.Sprintf("%.100s", part.FormName()), "not supported; expected one file and its purpose")
 		}
 		if err != nil {
 			return blameUpload(err)

@@ -46,6 +46,9 @@ func requestOf(form url.Values) (jobs.Request, error) {
 		keys["method"] = method
 	}
 	dataset, _ := keys["dataset"].(map[string]any)
+	if err := checkRoles(form); err != nil && dataset["type"] == nil {
+		return r, err
+	}
 	dataset = withRoles(dataset, form)
 	for _, change := range form["fix"] {
 		key, text, _ := strings.Cut(change, "=")
@@ -93,6 +96,17 @@ func hasAlias(n *yaml.Node) bool {
 // choseRoles reports whether the user has changed the role of a column. The form has the guessed roles in a hidden field.
 func choseRoles(form url.Values) bool {
 	return len(form["role"]) == len(form["column"]) && strings.Join(form["role"], ",") != form.Get("guessed")
+}
+
+// checkRoles refuses a choice that leaves no input or no output, for the job would guess that column again.
+func checkRoles(form url.Values) error {
+	guessed := strings.Split(form.Get("guessed"), ",")
+	for _, need := range [][2]string{{string(guess.Input), "reads"}, {string(guess.Output), "predicts"}} {
+		if choseRoles(form) && slices.Contains(guessed, need[0]) && !slices.Contains(form["role"], need[0]) {
+			return httperr.Invalid("columns", "choose one that the model %s", need[1])
+		}
+	}
+	return nil
 }
 
 // withRoles returns the keys of a dataset, with the columns that the user has chosen.
