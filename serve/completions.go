@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"slices"
 	"time"
-	"unicode/utf8"
 
 	"carillon"
 	"carillon/serve/httperr"
@@ -117,26 +116,8 @@ func textChoice(text string, r *carillon.Reply) object {
 		tokens, logprobs = append(tokens, l.Token), append(logprobs, finite(l.Logprob))
 		tops = append(tops, top)
 	}
-	all := object{"tokens": tokens, "token_logprobs": logprobs, "top_logprobs": tops, "text_offset": textOffsets(r.Answer)}
+	all := object{"tokens": tokens, "token_logprobs": logprobs, "top_logprobs": tops, "text_offset": r.TextOffsets()}
 	return object{"text": text, "logprobs": all}
-}
-
-// textOffsets returns the character in which each token begins. A token may have only some of a character's bytes.
-func textOffsets(a carillon.Answer) (offsets []int) {
-	begun := 0 // characters
-	for _, l := range a.Logprobs {
-		if l.Token == "" || utf8.RuneStart(l.Token[0]) {
-			offsets = append(offsets, begun)
-		} else {
-			offsets = append(offsets, max(0, begun-1))
-		}
-		for _, b := range []byte(l.Token) {
-			if utf8.RuneStart(b) {
-				begun++
-			}
-		}
-	}
-	return offsets
 }
 
 // completion is the form of a response with choices: that of a text, or of a chat.

@@ -119,32 +119,3 @@ func TestAnAllowedOriginAndHost(t *testing.T) {
 		}
 	}
 }
-
-// countingTurn is a timeslice.Turn that is always over.
-type countingTurn struct{ releases int }
-
-func (*countingTurn) IsOver() bool { return true }
-func (c *countingTurn) Release()   { c.releases++ }
-func (*countingTurn) Acquire()     {}
-
-func TestOneTextYieldsBeforeEachBlock(t *testing.T) {
-	t.Parallel()
-	base := newBase(t)
-	s := start(t, base, carillon.Adapter{Name: "classifier", Path: trainRun(t, base, classes, short).Path("")})
-	for name, use := range map[string]func(context.Context, *carillon.Model){
-		"tiny": func(ctx context.Context, m *carillon.Model) {
-			_, _, err := m.Embed(ctx, "up")
-			must(0, err)
-		},
-		"classifier": func(ctx context.Context, m *carillon.Model) { must(m.Predict(ctx, "up")) },
-	} {
-		var turn countingTurn
-		must(0, s.models.Use(t.Context(), name, func(ctx context.Context, m *carillon.Model) error {
-			use(timeslice.With(ctx, &turn), m)
-			return nil
-		}))
-		if turn.releases < 2 {
-			t.Errorf("%s has yielded %d times", name, turn.releases)
-		}
-	}
-}

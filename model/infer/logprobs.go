@@ -5,6 +5,7 @@ import (
 	"context"
 	"math"
 	"slices"
+	"unicode/utf8"
 )
 
 // Logprob is a token with the natural logarithm of its probability, before temperature and penalties.
@@ -70,4 +71,22 @@ func (r Request) Echo(ctx context.Context, config GenerationConfig) (Answer, err
 		}
 	})
 	return echo, err
+}
+
+// TextOffsets returns the character in which each token of Logprobs begins. A token may have only some of a character's bytes.
+func (a Answer) TextOffsets() (offsets []int) {
+	begun := 0 // characters
+	for _, l := range a.Logprobs {
+		if l.Token == "" || utf8.RuneStart(l.Token[0]) {
+			offsets = append(offsets, begun)
+		} else {
+			offsets = append(offsets, max(0, begun-1))
+		}
+		for _, b := range []byte(l.Token) {
+			if utf8.RuneStart(b) {
+				begun++
+			}
+		}
+	}
+	return offsets
 }

@@ -3,7 +3,6 @@ package jobs
 import (
 	"fmt"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -50,15 +49,11 @@ func namedChatTemplate(s job.Spec) string {
 // maxRepeats is how often a template may have the same column. The server itself fills it for each prediction.
 const maxRepeats = 4
 
-var placeholder = regexp.MustCompile(`\{[^{}]+\}`)
-
 func fewRepeats(s job.Spec) string {
 	for _, d := range s.Datasets {
-		counts := map[string]int{}
-		for _, name := range placeholder.FindAllString(string(d.Template), -1) {
-			counts[name]++
-			if counts[name] > maxRepeats {
-				return fmt.Sprintf("it has %.40s more than %d times, which is the limit", name, maxRepeats)
+		for _, name := range d.Template.Columns() {
+			if strings.Count(string(d.Template), "{"+name+"}") > maxRepeats {
+				return fmt.Sprintf("it has {%.40s} more than %d times, which is the limit", name, maxRepeats)
 			}
 		}
 	}
