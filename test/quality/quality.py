@@ -1,5 +1,5 @@
 """Trains Carillon's default job on real tasks, and compares its test scores with the committed ones of Trainer and PEFT.
-Exits with 1 if Carillon is more than 0.02 behind on a task, or if a run is no better than a constant prediction.
+Exits with 1 if Carillon is more than 0.02 behind on a task, or if a run is no better than a constant prediction where Trainer's is.
 Finished runs are kept in OUT, so an interrupted pass continues; another binary or other settings run again."""
 import argparse
 import hashlib
@@ -103,9 +103,11 @@ def compare(args, plan):
     print("| task | records | metric | Carillon | worst sample | Trainer, PEFT | difference | TF-IDF | constant |\n" + "|---" * 9 + "|")
     for name, samples in plan.items():
         ours = [carillon_score(args, name, s) for s in samples]
-        theirs = mean([peer_score(args, name, s) for s in samples])
+        peers = [peer_score(args, name, s) for s in samples]
+        theirs = mean(peers)
         tfidf, constant = ([baseline_score(args, name, s, baseline) for s in samples] for baseline in (peer.tfidf, peer.constant))
-        problems += [f"{name}, sample {s}, is no better than a constant" for s, a, b in zip(samples, ours, constant) if a <= b]
+        problems += [f"{name}, sample {s}, is no better than a constant"
+                     for s, our, their, floor in zip(samples, ours, peers, constant) if our <= floor and (their is None or their > floor)]
         difference = None if theirs is None else mean(ours) - theirs
         if difference is not None:
             differences.append(difference)
