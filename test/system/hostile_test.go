@@ -194,8 +194,9 @@ func (a *attacker) fuzz(round uint64, file string) {
 			text = text[:span[0]] + values[int(key.Uint32(2))%len(values)] + text[span[1]:]
 		}
 		path, body, _ := strings.Cut(text, "\n")
-		if id := idIn(a.send("fuzz", path, "application/x-www-form-urlencoded", strings.NewReader(body))); strings.HasPrefix(id, "ftjob-") {
-			jobID = id
+		response := a.send("fuzz", path, "application/x-www-form-urlencoded", strings.NewReader(body))
+		if path == "POST /v1/fine_tuning/jobs" { // a list also has the jobs of other attacks
+			jobID = idIn(response)
 		}
 	}
 }
