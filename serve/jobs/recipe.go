@@ -80,7 +80,7 @@ func (r Request) Asked() Hyperparameters {
 const (
 	maxBatchSize = 1 << 16
 	maxLanes     = 8        // for a batch_size: the most that a recipe gets by default
-	maxKeysSize  = 64 << 10 // bytes of the object carillon
+	MaxKeysSize  = 64 << 10 // bytes of the object carillon, or of a form's YAML
 
 	maxMetadata, maxMetadataKey, maxMetadataValue = 16, 64, 512 // as at OpenAI
 )
@@ -106,8 +106,8 @@ func (r Request) check() error {
 				key, maxMetadataKey, maxMetadataValue)
 		}
 	}
-	if text, _ := json.Marshal(r.Carillon); len(text) > maxKeysSize { // it was JSON before
-		return httperr.Invalid("carillon", "%d bytes; expected at most %d", len(text), maxKeysSize)
+	if text, _ := json.Marshal(r.Carillon); len(text) > MaxKeysSize { // it was JSON before
+		return httperr.Invalid("carillon", "%d bytes; expected at most %d", len(text), MaxKeysSize)
 	}
 	return nil
 }

@@ -25,6 +25,7 @@ import (
 	"time"
 
 	"carillon"
+	"carillon/internal/malloc"
 	"carillon/internal/timeslice"
 	"carillon/run"
 	"carillon/serve/httperr"
@@ -128,6 +129,7 @@ func (c *Catalog) Use(ctx context.Context, id string, use func(context.Context, 
 			_, deleted := c.resolve(ctx, id) // while the request waited
 			return cmp.Or(deleted, err)
 		}
+		defer malloc.TrimIfSlow(time.Now())
 		err = use(timeslice.With(ctx, t), m)
 		if err != nil && ctx.Err() == nil && httperr.Of(err).Status == http.StatusInternalServerError {
 			l.stale = true

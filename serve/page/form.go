@@ -18,9 +18,6 @@ import (
 	"carillon/serve/jobs"
 )
 
-// maxKeysSize bounds the YAML of a form, in bytes.
-const maxKeysSize = 64 << 10
-
 // requestOf returns what a client of the API would send for a form. With an error it has at least the model and the file.
 func requestOf(form url.Values) (jobs.Request, error) {
 	r := jobs.Request{Model: form.Get("model"), TrainingFile: form.Get("file")}
@@ -78,8 +75,8 @@ func requestOf(form url.Values) (jobs.Request, error) {
 func parseKeys(text string) (keys map[string]any, err error) {
 	var document yaml.Node
 	switch {
-	case len(text) > maxKeysSize:
-		return nil, httperr.Invalid("more settings", "%d bytes; expected at most %d", len(text), maxKeysSize)
+	case len(text) > jobs.MaxKeysSize:
+		return nil, httperr.Invalid("more settings", "%d bytes; expected at most %d", len(text), jobs.MaxKeysSize)
 	case yaml.Unmarshal([]byte(cmp.Or(strings.TrimSpace(text), "{}")), &document) != nil:
 	case hasAlias(&document):
 		return nil, httperr.Invalid("more settings", "an alias such as *name is not allowed: write the value itself")
