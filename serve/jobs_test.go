@@ -89,7 +89,7 @@ func TestAJobBeyondALimitFails(t *testing.T) {
 		"the limit is 1000":   {Config{}, `"labels": ["up", "down"` + strings.Join(numbers, "") + `]`, 1},
 		"150 MB of memory":    {Config{JobMemory: 150e6}, `"max_steps": 1000000, "nodes": 8, "lanes": 8`, 1},
 		"expands to more than 1.0 MB": {
-			Config{JobDisk: 1e6}, `"dataset": {"template": "{text}{text}{text}{text}", "output": "label"}`, 4e5,
+			Config{JobDisk: 1e6}, `"dataset": {"template": "{text}{text}{text}{text}", "output": "label"}`, 1e4,
 		},
 	} {
 		tt.config.Models = []carillon.Adapter{newBase(t)}

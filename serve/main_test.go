@@ -17,6 +17,7 @@ import (
 	"testing"
 
 	"carillon"
+	"carillon/internal/spill"
 	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/model/backend"
@@ -25,6 +26,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	spill.OnHeap = 1 << 20 // so that a small file reaches the limit of what a job may spill
 	carillon.RunChild()
 	testtool.NoRaceExitDelay()
 	testtool.Overlap(4)
