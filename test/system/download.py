@@ -6,7 +6,8 @@ import json, subprocess, sys
 import peft, safetensors.torch, torch, transformers
 
 carillon, base, adapter = sys.argv[1:]
-want = json.loads(subprocess.check_output([carillon, "predict", "--adapter", adapter, "--json", "Where is my parcel?"]))["probabilities"]
+predict = [carillon, "predict", "--adapter", adapter, "--base", base]  # a download names its base as the server does
+want = json.loads(subprocess.check_output([*predict, "--json", "Where is my parcel?"]))["probabilities"]
 model = transformers.AutoModelForSequenceClassification.from_pretrained(base, num_labels=len(want), dtype=torch.float32)
 model = peft.PeftModel.from_pretrained(model, adapter).eval()
 saved, loaded = safetensors.torch.load_file(adapter + "/adapter_model.safetensors"), peft.get_peft_model_state_dict(model)
