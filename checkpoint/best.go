@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"carillon/allreduce"
+	"carillon/internal/strictmath"
 	"carillon/job"
 )
 
@@ -49,13 +50,20 @@ func (m Manifest) ExportsBest() (bool, error) {
 }
 
 // isClearlyWorse reports whether e's mean loss is higher than best's by more than max_loss_increase, unless e is of a classifier
-// that still fits its training set.
+// that has only grown more confident.
 func (e Eval) isClearlyWorse(best Eval, spec job.Spec) bool {
 	if e.Counters[allreduce.BadLoss] > best.Counters[allreduce.BadLoss] {
 		return true
 	}
-	if spec.EvaluatesTrainingLoss() && e.Counters.MeanTrainingLoss() <= spec.MaxLossIncrease {
+	if spec.EvaluatesTrainingLoss() && e.isOnlyConfident(spec) {
 		return false
 	}
 	return e.Counters.MeanLoss()-best.Counters.MeanLoss() > spec.MaxLossIncrease
+}
+
+// isOnlyConfident reports whether confidence explains a rise of a classifier's validation loss: it still fits its training set,
+// and its validation loss is at most twice that of guessing. Beyond that it has memorized the training set.
+func (e Eval) isOnlyConfident(spec job.Spec) bool {
+	guessing := strictmath.Log(float64(max(2, len(spec.Labels))))
+	return e.Counters.MeanTrainingLoss() <= spec.MaxLossIncrease && e.Counters.MeanLoss() <= 2*guessing
 }

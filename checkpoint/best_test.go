@@ -48,6 +48,7 @@ func TestTheBestIsExportedOnlyIfTheLastIsClearlyWorse(t *testing.T) {
 		{job.Spec{LoadBestModelAtEnd: true}, 5 * unit, 0, 0, true},
 		{classifier, 7 * unit, 0, unit, false}, // it has only grown confident
 		{classifier, 7 * unit, 0, 7 * unit, true},
+		{classifier, 14 * unit, 0, unit, true}, // it has memorized: more than twice the loss of guessing
 		{classifier, 5 * unit, 0, 7 * unit, false},
 		{classifier, 0, 1, 0, true},
 	} {

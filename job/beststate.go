@@ -1,6 +1,8 @@
 package job
 
-import "cmp"
+import (
+	"cmp"
+)
 
 // This file says which states of a training run matter besides the last one.
 
@@ -45,7 +47,7 @@ func (s Spec) TracksBest() bool {
 
 // EvaluatesTrainingLoss reports whether an evaluation also computes the loss of the first step's examples. The validation loss of a
 // classifier rises when it grows confident, although its accuracy does not fall (Guo et al., 2017, https://arxiv.org/abs/1706.04599,
-// section 3). So max_loss_increase applies only if its training loss is high too.
+// section 3). The training loss tells that from a model that is worse.
 func (s Spec) EvaluatesTrainingLoss() bool {
 	return s.TracksBest() && !s.LoadBestModelAtEnd && s.TaskType.HasClasses()
 }

@@ -25,6 +25,7 @@ type Method struct {
 	// suits models of any size. MaxRate is the limit for very narrow ones.
 	MaxRate      float64
 	RateWithHead float64    // replaces LearningRate in a task with a head, which a high rate can destroy; 0: it does not
+	RateForT5    float64    // replaces it in seq2seq_lm: T5's weights are larger than other families'; 0: it does not
 	otherRate    *otherRate // nil: LearningRate is always the default
 
 	Fitted        bool // for a task with a head, it fits a linear model instead of running steps: see Spec.IsFitted
@@ -59,7 +60,7 @@ var Methods = []Method{
 	},
 	{
 		Name: "lora", Use: "several tasks, small files", aliases: []string{"LORA"},
-		Examples: 100, LearningRate: 7.5e-4, RateWithHead: 5e-4, MaxRate: 3e-3, Merges: true, InitFrom: true,
+		Examples: 100, LearningRate: 7.5e-4, RateWithHead: 5e-4, RateForT5: 2e-3, MaxRate: 3e-3, Merges: true, InitFrom: true,
 		section: "lora", settings: &LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{"all-linear"}, Bias: "none"},
 	},
 	{

@@ -96,6 +96,9 @@ func describeRates() string {
 		if m.RateWithHead > 0 {
 			others = append(others, formatRate(m.RateWithHead)+" with a head")
 		}
+		if m.RateForT5 > 0 {
+			others = append(others, formatRate(m.RateForT5)+" for `seq2seq_lm`")
+		}
 		if o := m.otherRate; o != nil && o.when != "" {
 			others = append(others, formatRate(o.rate)+" "+o.when)
 		}

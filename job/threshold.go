@@ -1,6 +1,9 @@
 package job
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // DefaultThreshold is the threshold of a model that stores none.
 const DefaultThreshold = 0.5
@@ -51,8 +54,15 @@ func (s Spec) checkThresholdOfLabels() *keyError {
 }
 
 // ChoosesThreshold reports whether the threshold of a resolved spec's result is chosen from the data. Class weights that
-// the user has set say what each mistake costs, and a threshold would undo them.
+// the user has set say what each mistake costs, and a threshold would undo them. For the accuracy of two unweighted classes,
+// 0.5 is the best threshold already (the Bayes classifier), and another would only fit the training set.
 func (s Spec) ChoosesThreshold() bool {
-	ownWeights := len(s.ClassWeights) > 0 && s.Balance != "weights"
-	return s.TaskType.HasThreshold(s.Labels) && s.Threshold == 0 && !ownWeights
+	if !s.TaskType.HasThreshold(s.Labels) || s.Threshold != 0 {
+		return false
+	}
+	if s.Balance == "weights" || s.Balance == "sampling" && len(s.ClassWeights) == 0 {
+		return true
+	}
+	byAccuracy := !s.TaskType.HasLabelLists() && slices.Contains([]string{"", "loss", "accuracy"}, s.MetricForBestModel)
+	return len(s.ClassWeights) == 0 && !byAccuracy
 }

@@ -59,7 +59,8 @@ def trainer(task, train, test, learning_rate):
     train = train[:round(len(train) * (0.8 if len(train) < 1000 else 0.9))]
     transformers.set_seed(42)
     head = HEADS[task.kind](transformers, task.base, train)
-    config = peft.LoraConfig(task_type=head.task_type, r=8, lora_alpha=16, target_modules="all-linear", exclude_modules=["classifier"])
+    config = peft.LoraConfig(task_type=head.task_type, r=8, lora_alpha=16, target_modules="all-linear",
+                             exclude_modules=["classifier", "pre_classifier"])  # PEFT trains the head in full
     with tempfile.TemporaryDirectory() as out:
         args = transformers.TrainingArguments(
             out, learning_rate=learning_rate, num_train_epochs=EPOCHS, warmup_steps=EPOCHS * len(train) // BATCH_SIZE // 10,

@@ -1,0 +1,111 @@
+// Package strictmath has the elementary functions that a job's bits depend on, with the same result on every processor.
+//
+// Package math does not promise that: it has different assembly for each architecture, and the compiler fuses products
+// with sums on arm64 and with GOAMD64=v3. Here every product is either inside math.FMA, which IEEE 754 defines exactly, or
+// inside a conversion, which forbids fusing (https://go.dev/ref/spec#Floating_point_operators).
+//
+// The functions reduce their argument as in Cody and Waite (1980), and sum a Taylor series. Results are within a few units in
+// the last place of the true value. Special cases are those of package math.
+package strictmath
+
+import "math"
+
+// Each constant is split into its nearest float64 and the remainder.
+const (
+	ln2        = 0x1.62e42fefa39efp-1
+	ln2Rest    = math.Ln2 - ln2
+	halfPi     = 0x1.921fb54442d18p+0
+	halfPiRest = math.Pi/2 - halfPi
+)
+
+// reduce returns k and r with x = k·(unit+rest) + r, where r is at most half a unit.
+func reduce(x, unit, rest float64) (k int, r float64) {
+	n := math.Round(x / unit)
+	return int(n), math.FMA(-n, rest, math.FMA(-n, unit, x))
+}
+
+// inverseFactorials holds 1/n!.
+var inverseFactorials = func() (all [20]float64) {
+	factorial := 1.0
+	for n := range all {
+		all[n] = 1 / factorial
+		factorial *= float64(n + 1)
+	}
+	return all
+}()
+
+// series returns the sum of xᵏ/(first+k·stride)! for k from 0 to terms-1, by Horner's rule.
+func series(x float64, first, stride, terms int) (sum float64) {
+	for k := terms - 1; k >= 0; k-- {
+		sum = math.FMA(sum, x, inverseFactorials[first+k*stride])
+	}
+	return sum
+}
+
+// Exp returns eˣ.
+func Exp(x float64) float64 {
+	if math.IsNaN(x) {
+		return x
+	}
+	k, r := reduce(min(max(x, -800), 800), ln2, ln2Rest) // beyond, the result is 0 or +Inf anyway
+	return math.Ldexp(series(r, 0, 1, 14), k)
+}
+
+// Log returns the natural logarithm of x.
+func Log(x float64) float64 {
+	switch {
+	case x == 0:
+		return math.Inf(-1)
+	case x < 0:
+		return math.NaN()
+	case math.IsNaN(x) || math.IsInf(x, 1):
+		return x
+	}
+	m, k := math.Frexp(x)
+	if m < math.Sqrt2/2 {
+		m, k = math.Ldexp(m, 1), k-1
+	}
+	s, sum := (m-1)/(m+1), 0.0 // log m = 2·artanh s
+	for n := 23.0; n > 0; n -= 2 {
+		sum = math.FMA(sum, float64(s*s), 2/n)
+	}
+	return math.FMA(float64(k), ln2, math.FMA(float64(k), ln2Rest, float64(s*sum)))
+}
+
+// Pow returns xʸ. The error grows with |log x|, and with a large |y|.
+func Pow(x, y float64) float64 {
+	whole, fraction := math.Modf(y)
+	if fraction == 0 || math.Abs(y) == 0.5 || !(x > 0) || x == 1 || math.IsInf(x, 0) || math.IsInf(y, 0) {
+		return math.Pow(x, y) // in these cases it only multiplies, or takes a square root
+	}
+	return float64(math.Pow(x, whole) * Exp(float64(fraction*Log(x))))
+}
+
+// Tanh returns the hyperbolic tangent of x.
+func Tanh(x float64) float64 {
+	if math.Abs(x) >= 0.25 {
+		return math.Copysign(1-2/(Exp(float64(2*math.Abs(x)))+1), x)
+	}
+	square := float64(x * x) // near 0, the difference above would lose digits
+	return float64(x*series(square, 1, 2, 8)) / series(square, 0, 2, 8)
+}
+
+// Sincos returns the sine and the cosine of x, in radians. It is accurate for |x| < 1e9, and returns NaN beyond 1e15.
+func Sincos(x float64) (sin, cos float64) {
+	if !(math.Abs(x) <= 1e15) {
+		return math.NaN(), math.NaN()
+	}
+	k, r := reduce(x, halfPi, halfPiRest)
+	square := float64(-r * r)
+	sin, cos = float64(r*series(square, 1, 2, 10)), series(square, 0, 2, 10)
+	for range k & 3 { // a quarter turn each
+		sin, cos = cos, -sin
+	}
+	return sin, cos
+}
+
+// Cos returns the cosine of x, as Sincos does.
+func Cos(x float64) float64 {
+	_, cos := Sincos(x)
+	return cos
+}
