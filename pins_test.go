@@ -18,7 +18,8 @@ import (
 
 var update = flag.Bool("update", false, "rewrite "+pinsFile+" with the hashes that the program computes now")
 
-// pinsFile has a line for each of pinnedJobs. Its hashes hold on every x86-64 processor with AVX2 and FMA.
+// pinsFile has a line for each of pinnedJobs. Its hashes hold on every x86-64 processor with AVX2 and FMA and, except for
+// fitted classifiers, on arm64.
 const pinsFile = "test/pins.tsv"
 
 const llama = `{"model_type": "llama", "architectures": ["LlamaForCausalLM"], "vocab_size": 260, "hidden_size": 64, "intermediate_size": 64,
@@ -87,10 +88,7 @@ func (j pinnedJob) plan(t *testing.T, e carillon.Env) *carillon.Plan {
 // pin is the first 16 hex digits of a job's three hashes.
 type pin struct{ identity, shard, adapter string }
 
-func readPins(t *testing.T) map[string]pin {
-	if runtime.GOARCH != "amd64" {
-		t.Skip("the hashes are pinned for x86-64")
-	}
+func readPins() map[string]pin {
 	pins := map[string]pin{}
 	for line := range strings.Lines(string(must(os.ReadFile(pinsFile)))) {
 		f := strings.Split(strings.TrimSpace(line), "\t")
@@ -115,7 +113,7 @@ func TestPinnedPlans(t *testing.T) {
 	if *update {
 		t.Skip("TestPinnedAdapters updates all hashes")
 	}
-	pins := readPins(t)
+	pins := readPins()
 	if len(pins) != len(pinnedJobs) {
 		t.Errorf("%s has %d jobs, want %d", pinsFile, len(pins), len(pinnedJobs))
 	}
@@ -138,7 +136,7 @@ func TestPinnedAdapters(t *testing.T) {
 		t.Skipf("the hashes are pinned for XLA on the CPU; the backend is %s", be.Why())
 	}
 	var mu sync.Mutex
-	pins := readPins(t)
+	pins := readPins()
 	t.Cleanup(func() {
 		if *update && !t.Failed() {
 			writePins(pins)
@@ -148,7 +146,11 @@ func TestPinnedAdapters(t *testing.T) {
 	for _, j := range pinnedJobs {
 		t.Run(j.name, func(t *testing.T) {
 			t.Parallel()
-			r := must(carillon.Train(testtool.Context(t), onCPU, j.plan(t, onCPU), carillon.TrainOptions{Answers: -1}))
+			p := j.plan(t, onCPU)
+			if p.Spec.IsFitted() && runtime.GOARCH != "amd64" {
+				t.Skip("fitted classifiers are pinned for x86-64")
+			}
+			r := must(carillon.Train(testtool.Context(t), onCPU, p, carillon.TrainOptions{Answers: -1}))
 			got := pin{r.Identity[:16], r.DataSHA256[:16], r.AdapterSHA256[:16]}
 
 			mu.Lock()

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"carillon/data"
+	"carillon/internal/strictmath"
 	"carillon/job"
 	"carillon/metrics"
 	"carillon/model/export"
@@ -24,7 +25,7 @@ type decider interface {
 	decisions(labels []string) int
 }
 
-func logit(p float64) float64 { return math.Log(p / (1 - p)) }
+func logit(p float64) float64 { return strictmath.Log(p / (1 - p)) }
 
 // Threshold returns the probability above which a multi-label model predicts a label, and a model with two classes the
 // second. It is 0 for other models.

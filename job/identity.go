@@ -13,7 +13,7 @@ import (
 )
 
 // identityFormat is the version of what Identity hashes, and of the numbers that a job computes.
-const identityFormat = 6
+const identityFormat = 7
 
 // keysOutsideIdentity are the keys that cannot change the trained weights. They may change
 // when a job is resumed. save_dtype only rounds what method full exports.

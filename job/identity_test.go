@@ -28,7 +28,7 @@ func TestIdentityStaysTheSame(t *testing.T) {
 	s.TrainOnInputs = true
 	s.HeadLearningRate, s.MaxLossIncrease = 0, 0 // keys that are newer than the hash
 	id := s.Identity([32]byte{1}, [32]byte{2})
-	const want = "2c1b0ed3a6d1688cf8dc9815ff5dcc9feaa7f9761d5444e6ec224de608c1a966"
+	const want = "699984a9398c3091e40af922db8cc96dab32942674d5e8d8c70b015256ad6263"
 	if got := hex.EncodeToString(id[:]); got != want {
 		t.Errorf("identity = %s\nwant       %s", got, want)
 	}

@@ -1,4 +1,4 @@
-//go:build cgo && linux && amd64
+//go:build cgo && linux && (amd64 || arm64)
 
 package model
 
@@ -15,8 +15,8 @@ import (
 
 var loraWithDropout = loraOf(job.LoRA{R: 4, LoraAlpha: 8, LoraDropout: 0.1, TargetModules: []string{"all-linear"}})
 
-// These hashes hold on every x86-64 processor with AVX2 and FMA; make processors checks them on emulated ones. If
-// you must change them, raise identityFormat in package job.
+// These hashes hold on every x86-64 processor with AVX2 and FMA, and on arm64; make processors checks them on emulated ones.
+// If you must change them, raise identityFormat in package job.
 var committedHashes = []struct {
 	model  string
 	method nn.Method

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"math"
 
+	"carillon/internal/strictmath"
+
 	. "github.com/gomlx/gomlx/core/graph"
 )
 
@@ -55,7 +57,7 @@ func (r RopeConfig) Rotary(theta float64, headDim, context int) (Rotary, error) 
 	}
 	frequencies := make([]float64, headDim/2)
 	for i := range frequencies {
-		frequencies[i] = math.Pow(theta, -2*float64(i)/float64(headDim))
+		frequencies[i] = strictmath.Pow(theta, -2*float64(i)/float64(headDim))
 	}
 	return Rotary{frequencies, context}, r.scale(frequencies)
 }
@@ -94,7 +96,7 @@ func (r RopeConfig) scaleLlama3(frequencies []float64) error {
 		waves := r.OriginalMaxPositionEmbeddings * f / (2 * math.Pi) // in the original context
 		kept := (waves - r.LowFreqFactor) / (r.HighFreqFactor - r.LowFreqFactor)
 		kept = min(max(kept, 0), 1)
-		frequencies[i] = kept*f + (1-kept)*f/r.Factor
+		frequencies[i] = float64(kept*f) + (1-kept)*f/r.Factor // the conversion forbids a fused multiply-add
 	}
 	return nil
 }
@@ -105,7 +107,10 @@ func (r RopeConfig) scaleLlama3(frequencies []float64) error {
 // block's program has the tables, and they are half of its text if they are larger.
 func (r Rotary) Angles(positions *Node) (cos, sin *Node) {
 	g, b, t := positions.Graph(), positions.Shape().Dim(0), positions.Shape().Dim(1)
-	base := int(math.Ceil(math.Cbrt(float64(2*r.Context + 1))))
+	base := 1
+	for base*base*base <= 2*r.Context {
+		base++
+	}
 	for step := 1; step <= base*base; step *= base {
 		rest := Div(positions, Scalar(g, positions.DType(), base))
 		digit := ExpandDims(Sub(positions, MulScalar(rest, base)), -1)
@@ -126,7 +131,7 @@ func (r Rotary) table(step float64, rows int) (cos, sin [][]float32) {
 	for row := range rows {
 		c, s := make([]float32, len(r.Frequencies)), make([]float32, len(r.Frequencies))
 		for i, f := range r.Frequencies {
-			sin, cos := math.Sincos(step * float64(row) * f)
+			sin, cos := strictmath.Sincos(step * float64(row) * f)
 			c[i], s[i] = float32(cos), float32(sin)
 		}
 		cos, sin = append(cos, c), append(sin, s)

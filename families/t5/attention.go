@@ -5,6 +5,7 @@ import (
 
 	. "github.com/gomlx/gomlx/core/graph"
 
+	"carillon/internal/strictmath"
 	"carillon/nn"
 )
 
@@ -71,8 +72,9 @@ func (m Model) bucket(distance int, both bool) int {
 	if far < exact {
 		return first + far
 	}
-	log := math.Log(float64(far)/float64(exact)) / math.Log(float64(m.MaxDistance)/float64(exact))
-	return first + min(exact+int(log*float64(rows-exact)), rows-1)
+	log := strictmath.Log(float64(far)/float64(exact)) / strictmath.Log(float64(m.MaxDistance)/float64(exact))
+	const margin = 1e-9 // a distance at the border of two buckets belongs to the upper one, however the logarithms round
+	return first + min(exact+int(float64(log*float64(rows-exact))+margin), rows-1)
 }
 
 // crossAttention is the sublayer at p in which the decoder's x [B, Td, d] attends to the

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+
+	"carillon/internal/strictmath"
 )
 
 // modelConfig is the part of a config.json that a GGUF file has, too.
@@ -47,7 +49,7 @@ type llama3 struct {
 func (l llama3) factors(theta float64, headDim int) []float32 {
 	all := make([]float32, headDim/2)
 	for i := range all {
-		turns := l.Original * math.Pow(theta, -2*float64(i)/float64(headDim)) / (2 * math.Pi)
+		turns := l.Original * strictmath.Pow(theta, -2*float64(i)/float64(headDim)) / (2 * math.Pi)
 		kept := min(max((turns-l.Low)/(l.High-l.Low), 0), 1)
 		all[i] = float32(1 / (kept + (1-kept)/l.Factor))
 	}

@@ -4,6 +4,8 @@ import (
 	"math"
 	"strconv"
 	"strings"
+
+	"carillon/internal/strictmath"
 )
 
 func toInt(s *state, v any, a args) any {
@@ -55,7 +57,7 @@ func round(s *state, v any, a args) any {
 		return n
 	}
 	f := s.aNumber("round", v)
-	by := math.Pow(10, float64(digits))
+	by := strictmath.Pow(10, float64(digits))
 	switch method := s.text("round", g[1], "common"); method {
 	case "common":
 		text := strconv.FormatFloat(f, 'f', int(min(max(digits, 0), 100)), 64)

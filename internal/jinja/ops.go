@@ -4,6 +4,8 @@ import (
 	"math"
 	"slices"
 	"strings"
+
+	"carillon/internal/strictmath"
 )
 
 // compare evaluates a comparison.
@@ -265,7 +267,7 @@ func (s *state) floatArithmetic(op string, x, y float64) any {
 	case "//":
 		return math.Floor(x / y)
 	case "%":
-		return x - y*math.Floor(x/y)
+		return x - float64(y*math.Floor(x/y)) // the conversion forbids a fused multiply-add
 	}
-	return math.Pow(x, y)
+	return strictmath.Pow(x, y)
 }

@@ -2,8 +2,9 @@ package decoding
 
 import (
 	"cmp"
-	"math"
 	"slices"
+
+	"carillon/internal/strictmath"
 )
 
 // minScore is a log-probability below all real ones.
@@ -56,7 +57,7 @@ func (s *beamSearch) Add(logits []float32) (tokens, from []int32) {
 	for i, b := range best {
 		switch {
 		case b.ended && i < n:
-			b.score /= math.Pow(float64(length), s.config.LengthPenalty)
+			b.score /= strictmath.Pow(float64(length), s.config.LengthPenalty)
 			s.finished = append(s.finished, b)
 		case !b.ended && len(running) < n:
 			running = append(running, b)
@@ -116,11 +117,11 @@ func (b *beam) appendToken(s *beamSearch) {
 func (s *beamSearch) logProbs(logits []float32, added []int32) []float32 {
 	largest, sum := float64(slices.Max(logits)), 0.0
 	for _, x := range logits {
-		sum += math.Exp(float64(x) - largest)
+		sum += strictmath.Exp(float64(x) - largest)
 	}
 	all := make([]float32, len(logits))
 	for i, x := range logits {
-		all[i] = float32(float64(x) - largest - math.Log(sum))
+		all[i] = float32(float64(x) - largest - strictmath.Log(sum))
 	}
 	return s.config.penalize(all, slices.Concat(s.tokens, added))
 }
@@ -138,7 +139,7 @@ func (s *beamSearch) canStop(best float64, length int) bool {
 	if s.config.EarlyStopping == "never" && s.config.LengthPenalty > 0 {
 		length = s.config.MaxNewTokens
 	}
-	return best/math.Pow(float64(length), s.config.LengthPenalty) <= s.finished[len(s.finished)-1].score
+	return best/strictmath.Pow(float64(length), s.config.LengthPenalty) <= s.finished[len(s.finished)-1].score
 }
 
 // emitTokens calls OnToken for each token of the result.

@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"carillon/internal/strictmath"
 	"carillon/job"
 )
 
@@ -165,7 +166,7 @@ func rank(x float32) uint32 {
 func softmax(c []candidate) {
 	largest, sum := c[0].logit, 0.0
 	for i := range c {
-		c[i].logit = math.Exp(c[i].logit - largest)
+		c[i].logit = strictmath.Exp(c[i].logit - largest)
 		sum += c[i].logit
 	}
 	for i := range c {

@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 
 	"carillon/internal/safetensors"
+	"carillon/internal/strictmath"
 	"carillon/job"
 	"carillon/methods"
 )
@@ -191,7 +191,7 @@ func projectPrefix(tensors []safetensors.Tensor) ([]safetensors.Tensor, error) {
 	}
 	h := affine(x.Data, w0, b0)
 	for i := range h {
-		h[i] = float32(math.Tanh(float64(h[i])))
+		h[i] = float32(strictmath.Tanh(float64(h[i])))
 	}
 	return []safetensors.Tensor{{Name: promptKey, Shape: []int{x.Shape[0], w2.Shape[0]}, Data: affine(h, w2, b2)}}, nil
 }

@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 	"unicode/utf8"
+
+	"carillon/internal/strictmath"
 )
 
 // Logprob is a token with the natural logarithm of its probability, before temperature and penalties.
@@ -20,7 +22,7 @@ func (a *Model) logprobOf(token int32, logits []float32, top int) Logprob {
 	largest, sum := float64(slices.Max(logits)), 0.0
 	var best []int32
 	for id, x := range logits {
-		sum += math.Exp(float64(x) - largest)
+		sum += strictmath.Exp(float64(x) - largest)
 		if len(best) < top || top > 0 && x > logits[best[top-1]] {
 			best = append(best, int32(id))
 			slices.SortStableFunc(best, func(i, j int32) int { return cmp.Compare(logits[j], logits[i]) })
@@ -28,7 +30,7 @@ func (a *Model) logprobOf(token int32, logits []float32, top int) Logprob {
 		}
 	}
 	of := func(id int32) Logprob {
-		return Logprob{Token: a.tokenText(id), Logprob: float64(logits[id]) - largest - math.Log(sum)}
+		return Logprob{Token: a.tokenText(id), Logprob: float64(logits[id]) - largest - strictmath.Log(sum)}
 	}
 	l := of(token)
 	for _, id := range best {

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"carillon/internal/strictmath"
 	"carillon/job"
 	"carillon/shard"
 )
@@ -81,7 +82,7 @@ func (d Dimension) at(place float64) string {
 	}
 	x, digits := d.Low+float64(place*(d.High-d.Low)), 3
 	if d.Low > 0 && d.High >= 9.999*d.Low {
-		x, digits = d.Low*math.Pow(d.High/d.Low, place), 2
+		x, digits = d.Low*strictmath.Pow(d.High/d.Low, place), 2
 	}
 	switch {
 	case d.IsInteger:

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 
+	"carillon/internal/strictmath"
 	"carillon/job"
 )
 
@@ -38,7 +39,7 @@ func (s Schedule) At(step, total uint64) float64 {
 		return s.peak * max(0, (n-t)/max(1, n-warmup))
 	case "cosine":
 		progress := (t - warmup) / max(1, n-warmup)
-		return s.peak * max(0, 0.5*(1+math.Cos(math.Pi*progress)))
+		return s.peak * max(0, 0.5*(1+strictmath.Cos(math.Pi*progress)))
 	}
 	return s.peak
 }
