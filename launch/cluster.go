@@ -13,6 +13,7 @@ import (
 	"carillon/cluster/leader"
 	"carillon/cluster/wire"
 	"carillon/job"
+	"carillon/model/backend"
 	"carillon/train/roster"
 )
 
@@ -104,6 +105,11 @@ func (c Cluster) check(ctx context.Context, t *training) (err error) {
 	}
 	if s.Store, err = c.store(ctx, *s); err != nil {
 		return err
+	}
+	if !c.NoWait { // this machine chooses the result's checkpoint and threshold
+		if _, err := backend.Choose(ctx, t.env.TrainingOptions(0)); err != nil {
+			return err
+		}
 	}
 	// The job starts with the nodes that are ready ten seconds after the first min_nodes.
 	s.Nodes = max(s.MinNodes, min(cmp.Or(s.MaxNodes, s.Lanes), s.Lanes))

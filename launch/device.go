@@ -12,8 +12,9 @@ import (
 
 // chooseBackend chooses and tests the backend of a job's nodes on this machine. They share a GPU's memory in equal parts.
 func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choice, error) {
-	o := env.BackendOptions(j.Threads)
+	o := env.TrainingOptions(j.Threads)
 	o.FlashAttention = j.Spec.FlashAttention
+	o.Preallocate = j.processes() == 1 && !env.SharesDevices
 	c, err := backend.Choose(ctx, o)
 	if err != nil {
 		return c, err

@@ -20,12 +20,13 @@ func (l Local) fit(ctx context.Context, t *training) error {
 	if err := l.checkFit(ctx, t); err != nil {
 		return job.BadInput(err)
 	}
-	be, err := backend.Open(ctx, t.env.BackendOptions(t.spec.CPUThreads))
+	be, err := backend.Open(ctx, t.env.TrainingOptions(t.spec.CPUThreads))
 	if err != nil {
 		return err
 	}
 	defer be.Close()
 	t.run.Origin.Backend = be.Choice().Platform()
+	t.recordXLAFlags(be.Choice().XLAFlags())
 	t.env.Note("backend: " + be.Why())
 	if t.spec.Nodes > 1 {
 		t.env.Note(fmt.Sprintf("nodes: %d has no effect: method %s runs in this process", t.spec.Nodes, t.spec.Method))
@@ -89,7 +90,7 @@ func predictFit(ctx context.Context, env run.Env, p *plan.Plan) (Prediction, err
 	if !p.HasData() {
 		return Prediction{}, job.BadInput(fmt.Errorf("the store has the checkpoints of another job; method %s has none", p.Spec.Method))
 	}
-	choice, err := backend.Choose(ctx, env.BackendOptions(p.Spec.CPUThreads))
+	choice, err := backend.Choose(ctx, env.TrainingOptions(p.Spec.CPUThreads))
 	if err != nil {
 		return Prediction{}, err
 	}

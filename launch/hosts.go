@@ -6,11 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	"carillon/cluster/client"
 	"carillon/cluster/ssh"
 	"carillon/cluster/wire"
+	"carillon/internal/xlaplugin"
 	"carillon/job"
+	"carillon/model/backend"
 	"carillon/objstore/open"
 	"carillon/run"
 )
@@ -19,6 +22,7 @@ import (
 // must be a bucket, or a folder that all hosts share.
 type Hosts struct {
 	Program string   // the carillon executable that is copied to the hosts; required
+	Others  []string // executables of the same version for other platforms; a host gets the first that suits it, or else Program
 	File    string   // one host per line, as for MPI; "": the hosts of the Slurm allocation
 	SSH     []string // the command that runs commands on a host; nil: ssh
 	Srun    []string // the same in a Slurm allocation; nil: srun
@@ -87,8 +91,10 @@ func (h Hosts) config(ctx context.Context, t *training) (cfg ssh.Config, err err
 		return cfg, err
 	}
 	cfg = ssh.Config{
-		Program: h.Program, Job: t.run.Job, Store: t.spec.Store, Devices: cmp.Or(h.Devices, "all"), Port: cmp.Or(h.Port, wire.HubPort),
-		Env: open.Env, LogDir: t.run.Path(run.LogDir), Note: t.env.Note,
+		Program: h.Program, Others: h.Others, Job: t.run.Job, Store: t.spec.Store,
+		Devices: cmp.Or(h.Devices, "all"), Port: cmp.Or(h.Port, wire.HubPort),
+		Env:    append(slices.Clip(open.Env), backend.FlagsEnv, xlaplugin.IndexEnv),
+		LogDir: t.run.Path(run.LogDir), Note: t.env.Note,
 	}
 	if cfg.Hosts, cfg.Runner, err = h.machines(); err != nil {
 		return cfg, err

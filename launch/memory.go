@@ -76,7 +76,7 @@ func (j MemoryPlan) nodeMemory(nodes int) NodeMemory {
 	n := NodeMemory{
 		{Name: "program", Host: j.programBytes()},
 		{Name: "frozen base weights", Device: m.Frozen, Hint: j.frozenHint()},
-		{Name: "trained weights", Host: flat, Device: j.deviceWeights(), Hint: smaller},
+		{Name: "trained weights", Host: flat + j.halfWeights(), Device: j.deviceWeights(), Hint: smaller},
 		{Name: "optimizer moments", Host: 2 * flat, Hint: smaller},
 		{
 			Name: "gradients of " + english.Plural(lanes, "lane", ""), Host: onHost, Device: onDevice,
@@ -116,6 +116,8 @@ func (j MemoryPlan) gradientBytes(lanes int64) (host, device int64) {
 		device = (lanes - 1) * m.Tied // the running lane's are among its activations
 	}
 	switch {
+	case !m.Rounds && backend.IsDevice(j.Kind):
+		return (lanes + int64(max(1, j.Devices))) * m.Part, device // and what each device downloads into
 	case !m.Rounds:
 		return lanes * m.Part, device
 	case j.Spec.BF16:
@@ -139,6 +141,14 @@ func (j MemoryPlan) programBytes() int64 {
 		return goBytes
 	}
 	return nodeBytes + operationBytes*int64(j.Base.Memory.Operations)*int64(max(1, len(j.Spec.LengthBuckets)))
+}
+
+// halfWeights is the memory of the host's bfloat16 copy of the trained weights.
+func (j MemoryPlan) halfWeights() int64 {
+	if j.Spec.BF16 {
+		return 2 * int64(j.Base.TrainableSize)
+	}
+	return 0
 }
 
 // deviceWeights is the memory of the device's copy of the trained weights. XLA on the CPU computes

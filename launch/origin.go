@@ -2,9 +2,11 @@ package launch
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"carillon/internal/version"
+	"carillon/model/backend"
 	"carillon/run"
 )
 
@@ -28,5 +30,14 @@ func (t *training) recordCheckpoint(ctx context.Context) {
 		if t.NoResult && m.Step == t.run.Steps {
 			t.run.Digest = m.Digest
 		}
+	}
+}
+
+// recordXLAFlags records the user's flags that a backend of the job has, and warns of them.
+func (t *training) recordXLAFlags(flags string) {
+	if flags != "" && t.run.Origin.XLAFlags == "" {
+		t.run.Origin.XLAFlags = flags
+		t.keepWarning(fmt.Sprintf("%s is %q: these flags may change the bits, so resuming or reproducing this run needs the same",
+			backend.FlagsEnv, flags))
 	}
 }

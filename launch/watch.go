@@ -144,6 +144,11 @@ func (w *watcher) update(s leader.Status) {
 	w.updateRosters(s)
 	w.noteLostSteps(s)
 	w.warnOfDevices(s.Nodes)
+	for _, n := range s.Nodes {
+		if n.Rank >= 0 {
+			w.recordXLAFlags(n.XLAFlags)
+		}
+	}
 	wentBack := s.Generation != w.status.Generation && s.State != job.Failed // the job may end before the next status
 	for _, e := range s.Errors {
 		if wentBack || slices.Contains(w.status.Errors, e) { // when it is seen again: one that ends the job is returned instead

@@ -17,12 +17,13 @@ import (
 // Close.
 type Backward struct {
 	*pass
-	parts   int                    // parts remaining
-	visits  int                    // units remaining
-	loss    float32                // known after the first Next
-	dy      []compute.Buffer       // the output gradient of the next unit to process
-	pending map[int][]packGradient // partial gradients of packs shared with an earlier unit, by pack
-	terms   []*Backward            // the passes of the loss terms
+	parts     int                    // parts remaining
+	visits    int                    // units remaining
+	loss      float32                // known after the first Next
+	dy        []compute.Buffer       // the output gradient of the next unit to process
+	pending   map[int][]packGradient // partial gradients of packs shared with an earlier unit, by pack
+	downloads downloads              // the loss and the gradients on their way
+	terms     []*Backward            // the passes of the loss terms
 }
 
 // Start runs a batch, and the recipe's loss terms. dropout is the random key of its dropout; the zero key turns dropout off.
@@ -62,7 +63,8 @@ func (s *Session) startTask(in shard.Batch, dropout job.RandomKey, once bool) (*
 
 func newBackward(r *pass, once bool) *Backward {
 	r.once = once
-	return &Backward{pass: r, parts: len(r.session.trainables.parts), pending: map[int][]packGradient{}}
+	s := r.session
+	return &Backward{pass: r, parts: len(s.trainables.parts), pending: map[int][]packGradient{}, downloads: downloads{model: s.model}}
 }
 
 func (b *Backward) runForward() (err error) {
@@ -76,20 +78,21 @@ func (b *Backward) runForward() (err error) {
 // batch, summed over its labeled tokens (for a classifier, over its rows). The loss terms add to the gradient only.
 func (b *Backward) Next(add func(at int, piece []float32)) (loss float32, err error) {
 	from := b.session.trainables.parts[b.parts-1].from
-	return b.nextOfAll(b.session.toHost(func(at int, piece []float32) { add(at-from, piece) }))
+	return b.nextOfAll(toHost(&b.downloads, func(at int, piece []float32) { add(at-from, piece) }))
 }
 
 // nextOfAll gives the gradients of the next part to take: the task's, then those of the loss terms.
 func (b *Backward) nextOfAll(take taker) (loss float32, err error) {
-	loss, err = b.next(take)
+	err = b.next(take)
 	for i := 0; err == nil && i < len(b.terms); i++ {
-		_, err = b.terms[i].next(take)
+		err = errors.Join(b.terms[i].next(take), b.terms[i].downloads.flush())
 	}
-	return loss, err
+	err = errors.Join(err, b.downloads.flush())
+	return b.loss, err
 }
 
 // next is nextOfAll without the loss terms.
-func (b *Backward) next(take taker) (loss float32, err error) {
+func (b *Backward) next(take taker) (err error) {
 	defer backend.Computing()()
 	b.parts--
 	if b.parts == len(b.session.trainables.parts)-1 {
@@ -101,7 +104,7 @@ func (b *Backward) next(take taker) (loss float32, err error) {
 		b.prefetchNext()
 		err = b.unit(b.visited[b.visits], take)
 	}
-	return b.loss, err
+	return err
 }
 
 // hasNext reports whether another unit belongs to the current part.
@@ -140,10 +143,8 @@ func (b *Backward) last(x []compute.Buffer, take taker) error {
 		if p, all, err = b.execute(key, b.site, values[compute.Buffer]{in: x, dy: before}); err != nil {
 			return err
 		}
-		loss, err := scalar(all[0])
-		b.loss += loss
 		sums = all[1:]
-		return errors.Join(err, b.drop(append(before, all[0])...))
+		return errors.Join(b.downloads.addScalar(&b.loss, b.take(all[:1])[0]), b.drop(before...))
 	})
 	if err != nil {
 		return err

@@ -93,7 +93,9 @@ func (c *programCache) findProgram(set *programSet, key unitKey, v values[comput
 		if p, err = c.findProgram(set, first, v); err != nil {
 			return nil, err
 		}
-		p = &program{executable: p.executable, packs: own.packs, packOutputs: p.packOutputs, frozen: own.frozen, like: own.like}
+		p = &program{
+			executable: p.executable, packs: own.packs, packOutputs: p.packOutputs, donated: p.donated, frozen: own.frozen, like: own.like,
+		}
 	} else if p, err = c.compile(key, v); err == nil {
 		p.like = c.firstLike(set, key, p)
 	} else {

@@ -253,3 +253,60 @@ func TestTheLeastMemoryIsEnough(t *testing.T) {
 		check(t, errors.Join(err, s.Close(), m.Close()))
 	}
 }
+
+func TestALaneOfLoRAIsOneDownload(t *testing.T) {
+	config := strings.Replace(deepLlama, `layers": 8`, `layers": 16`, 1)
+	gradient := func(be *backend.Backend) (float32, []float32) {
+		s := startTask(t, modelOf(t, be, config), loraOf(job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{methods.AllLinear}}),
+			task{name: job.CausalLM})
+		check(t, s.Upload(disturbed(s, job.RandomKey{7})))
+		g := make([]float32, s.Size())
+		loss, err := s.Gradient(testBatch{s, job.RandomKey{1}, 2, 4}.input(4), job.RandomKey{}, g)
+		check(t, err)
+		return loss, g
+	}
+	device := backendtest.StandInOnGo(t, 0)
+	wantLoss, want := gradient(backendtest.Go(t))
+	if loss, got := gradient(device); loss != wantLoss || !slices.Equal(got, want) {
+		t.Error("the device's loss or gradient differs from the host's")
+	}
+	if n := device.Offload().Stats().Downloads; n != 1 {
+		t.Errorf("%d downloads, want 1", n)
+	}
+}
+
+// A second KV cache would not fit beside the first.
+func TestGenerationUpdatesTheKVCacheInPlace(t *testing.T) {
+	const oneLayer = `{"model_type": "llama", "vocab_size": 257, "hidden_size": 128, "intermediate_size": 8, "num_hidden_layers": 1,
+		"num_attention_heads": 1, "max_position_embeddings": 4096}`
+	const cache = 2 * 4096 * 128 * 4 // bytes
+	be := backendtest.StandIn(t, 0)
+	s := startTask(t, modelOf(t, be, oneLayer), loraOf(job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{"q_proj"}}),
+		task{name: job.CausalLM})
+	b := generation{session: s, rows: 1, length: 16, slots: 4096}.newTextBatch([][]int32{{1, 2}})
+	_, err := b.prefill()
+	check(t, err)
+	be.Offload().ResetPeak()
+	used := be.Offload().Stats().Used
+	_, err = b.step([]int32{3}, []int32{0})
+	check(t, errors.Join(err, backend.Free(slices.Concat(b.cache...)...)))
+	if more := be.Offload().Stats().Peak - used; more > cache/4 {
+		t.Errorf("a step needs %d more bytes, and the cache has %d", more, cache)
+	}
+}
+
+func TestDevicesShareTheHostsWork(t *testing.T) {
+	spec := job.Spec{Method: "lora", BF16: true, LoRA: &job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{methods.AllLinear}}}
+	dir := t.TempDir()
+	check(t, os.CopyFS(dir, os.DirFS(openModel(t, backendtest.Go(t), "llama").dir)))
+	models, err := LoadOn([]*backend.Backend{backendtest.StandInOnGo(t, 0), backendtest.StandInOnGo(t, 0)}, dir, Options{})
+	check(t, err)
+	first, err := models[0].NewSession(spec)
+	check(t, err)
+	check(t, os.RemoveAll(dir)) // the second device needs no file
+	second, err := models[1].NewSessionBeside(first, spec)
+	check(t, err)
+	if sums, errs := Fingerprints([]*Session{first, second}, 2, []int{4}, 0, 1, 1); errors.Join(errs...) != nil || sums[0] != sums[1] {
+		t.Errorf("fingerprints %x, errors %v", sums, errs)
+	}
+}

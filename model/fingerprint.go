@@ -32,9 +32,14 @@ func Fingerprints(all []*Session, rows int, lengths []int, target int, seed uint
 	sums, errs := make([][sha256.Size]byte, len(all)), make([]error, len(all))
 	err := all[0].Reset()
 	perturb(all[0].trainables.flat, key) // no copy: they may fill half of the memory
+	for i, s := range all {
+		errs[i] = s.Upload(s.trainables.flat)
+	}
 	var devices sync.WaitGroup
 	for i, s := range all {
-		devices.Go(func() { sums[i], errs[i] = testBatch{s, key, rows, target}.hashGradients(lengths, workers) })
+		if errs[i] == nil {
+			devices.Go(func() { sums[i], errs[i] = testBatch{s, key, rows, target}.hashGradients(lengths, workers) })
+		}
 	}
 	devices.Wait()
 	err = errors.Join(err, all[0].Reset())
@@ -54,9 +59,6 @@ type testBatch struct {
 
 // hashGradients hashes the gradients of a batch of each length.
 func (t testBatch) hashGradients(lengths []int, workers int) (sum [sha256.Size]byte, err error) {
-	if err := t.session.Upload(t.session.trainables.flat); err != nil {
-		return sum, err
-	}
 	sums := make([][]byte, len(lengths))
 	err = parallel.Each(len(lengths), workers, func(i int) (err error) {
 		sums[i], err = t.hashGradient(t.input(lengths[i]))

@@ -7,6 +7,7 @@ import (
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/shapes"
 
+	"carillon/internal/parallel"
 	"carillon/model/precision"
 	"carillon/nn"
 )
@@ -49,11 +50,27 @@ func (m *Model) moveFrozen(decls []nn.Decl, half bool) error {
 	})
 }
 
-// move moves one parameter. m.mu is held.
+// move moves one parameter, also to the devices of the replicas. m.mu is held.
 func (m *Model) move(r reader, d nn.Decl, f precision.Format) error {
 	stored, err := r.encoded(d, f)
 	if err != nil {
 		return err
+	}
+	all := append([]*Model{m}, m.replicas...)
+	return parallel.Each(len(all), len(all), func(i int) error {
+		if i > 0 {
+			all[i].mu.Lock()
+			defer all[i].mu.Unlock()
+		}
+		return all[i].put(d, f, stored)
+	})
+}
+
+// put moves an encoded parameter to the device, unless it is there. m.mu is held.
+func (m *Model) put(d nn.Decl, f precision.Format, stored []any) (err error) {
+	key := bufferKey{d.Name, f}
+	if m.buffers[key] != nil {
+		return nil
 	}
 	buffers := make([]compute.Buffer, len(stored))
 	for i, shape := range f.Shapes(d.Shape) {
@@ -61,7 +78,7 @@ func (m *Model) move(r reader, d nn.Decl, f precision.Format) error {
 			return fmt.Errorf("move %s to the device: %w", d.Name, oneLine{err})
 		}
 	}
-	m.buffers[bufferKey{d.Name, f}] = buffers
+	m.buffers[key] = buffers
 	return nil
 }
 

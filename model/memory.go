@@ -25,6 +25,7 @@ type Memory struct {
 	Rounds      bool  // see Session.RoundsOnDevice
 	Least       int64 // the most that one program needs with its weights: a device's memory must hold that
 	Unfused     int64 // Activations on the Go backend, which fuses no operations
+	Programs    int   // that a lane runs; the host waits for each
 	Operations  int   // nodes of the gradient's graph
 }
 
@@ -48,6 +49,7 @@ func (s *Session) GradientMemory(spec job.Spec) (m Memory, err error) {
 		m.measure(s, key)
 		m.addTerms(s)
 		m.addRounding(s)
+		m.addDownloads(s)
 		return nil
 	})
 }
@@ -62,6 +64,7 @@ func (s *Session) longestBatch(spec job.Spec) programKey {
 func (m *Memory) measure(s *Session, key programKey) {
 	var maxFused, maxUnfused int64
 	m.Kept = dryRun{s, key}.eachProgram(func(p builtProgram) {
+		m.Programs += p.runs
 		if !p.largest {
 			return
 		}
@@ -83,7 +86,7 @@ func (p builtProgram) workspace(backendKind string) int64 {
 	switch backendKind {
 	case backend.CUDA, backend.TPU:
 		l := cost.NewLiveness(nodes, p.outputs, cost.AsOnGPU)
-		return l.Peak() + l.Padded() + outputs
+		return l.Peak() + l.Padded() + l.FlashWorkspace() + outputs
 	case backend.StandIn:
 		l := cost.NewLiveness(nodes, p.outputs, cost.AsOnCPU)
 		return l.Peak() + l.Widened() + outputs
@@ -103,6 +106,14 @@ func (m *Memory) addRounding(s *Session) {
 	if m.Rounds {
 		m.Activations = max(m.Activations, m.Kept+pieces)
 		m.Least = max(m.Least, pieces+m.Part)
+	}
+}
+
+// addDownloads adds the gradients that wait on a device to be downloaded together, and their concatenation.
+func (m *Memory) addDownloads(s *Session) {
+	if backend.IsDevice(s.model.backendKind) && !m.Rounds {
+		queued := min(m.Part+m.Tied, joinLimit)
+		m.Activations = max(m.Activations, queued) + queued
 	}
 }
 

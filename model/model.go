@@ -20,8 +20,8 @@
 // # Same bits
 //
 // The same input gives the same bits in every process whose backend has the same
-// Fingerprint, as all x86-64 processors with AVX2 and FMA do. The shape of the batch is part of the input: a row gives different bits next
-// to different rows, or with different padding.
+// Fingerprint, as x86-64 processors with AVX2 and FMA, and arm64, do. The shape of the batch is part of the input: a row gives
+// different bits next to different rows, or with different padding.
 //
 // # Failure
 //
@@ -95,6 +95,7 @@ type Model struct {
 	hash        func() ([sha256.Size]byte, error) // reads all files, once
 	params      []nn.Decl                         // parameters that the files hold
 	dir         string
+	replicas    []*Model          // on further devices, see LoadOn
 	tensors     map[string]string // parameter -> tensor in dir's files; nil with ReinitWeights
 
 	mu       sync.Mutex                     // guards the fields below
@@ -115,6 +116,20 @@ func Load(be *backend.Backend, dir string, opts Options) (*Model, error) {
 	}
 	m.backendKind, m.engine, m.device = be.Kind(), be, be.Offload()
 	return m, nil
+}
+
+// LoadOn is Load for several devices. The sessions of the first model read and encode each frozen parameter once, and move it
+// to all devices at the same time. What is offloaded is on the host once.
+func LoadOn(devices []*backend.Backend, dir string, opts Options) (all []*Model, _ error) {
+	for _, be := range devices {
+		m, err := Load(be, dir, opts)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, m)
+	}
+	all[0].replicas = all[1:]
+	return all, nil
 }
 
 // open reads the configuration and matches the tensors with parameters.

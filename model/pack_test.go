@@ -6,12 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gomlx/compute"
-	"github.com/gomlx/compute/dtypes"
-	"github.com/gomlx/compute/shapes"
-
 	"carillon/job"
 	"carillon/methods"
+	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
 	"carillon/shard"
 )
@@ -38,31 +35,11 @@ func TestParallelCopy(t *testing.T) {
 	}
 }
 
-// Gradients are read from memory that is shared with the host, and from memory that is not.
-func TestGradientsAreFetched(t *testing.T) {
-	be := backendtest.Go(t).Compute()
-	b, err := be.BufferFromFlatData(0, []float32{1, 2, 3}, shapes.Make(dtypes.Float32, 3))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, shared := range []bool{true, false} {
-		flat := []float32{7, 7, 7}
-		if err := (packGradient{b}).addTo(addInto(flat), pack{}, shared); err != nil || !slices.Equal(flat, []float32{8, 9, 10}) {
-			t.Errorf("shared %v: %v, %v", shared, flat, err)
-		}
-	}
-}
-
-// separateMemory is a backend that does not share the host's memory, like a GPU's.
-type separateMemory struct{ compute.Backend }
-
-func (separateMemory) HasSharedBuffers() bool { return false }
-
 func TestSameGradientWithoutSharedMemory(t *testing.T) {
 	f := openFixture(t, "gpt2/full")
 	var gradients [2][]float32
-	for i, be := range []compute.Backend{backendtest.Go(t).Compute(), separateMemory{backendtest.Go(t).Compute()}} {
-		m, err := open(be, "testdata/gpt2", Options{})
+	for i, be := range []*backend.Backend{backendtest.Go(t), backendtest.StandInOnGo(t, 0)} {
+		m, err := Load(be, "testdata/gpt2", Options{})
 		if err != nil {
 			t.Fatal(err)
 		}

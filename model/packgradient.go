@@ -1,7 +1,6 @@
 package model
 
 import (
-	"errors"
 	"slices"
 
 	"carillon/model/backend"
@@ -30,46 +29,26 @@ type packGradient []compute.Buffer
 // taker gets the gradients of packs, and frees them.
 type taker func(pack, packGradient) error
 
-// toHost returns the taker that gives all gradients to add.
-func (s *Session) toHost(add adder) taker {
+// toHost returns the taker that gives all gradients to add, at the latest when d is flushed. An id's rows come in the order of
+// the tokens.
+func toHost(d *downloads, add adder) taker {
 	return func(p pack, g packGradient) error {
-		return errors.Join(g.addTo(add, p, s.model.compute.HasSharedBuffers()), backend.Free(g...))
+		return d.add(g, func(words [][]uint32) {
+			values := as[float32](words[0])
+			if len(words) == 1 {
+				add(p.from, values)
+				return
+			}
+			rows, width := p.shape.Dim(0), p.shape.Dim(1)
+			for i, id := range as[int32](words[1]) {
+				add(p.from+width*max(0, min(int(id), rows-1)), values[i*width:][:width]) // the lookup clamps, too
+			}
+		})
 	}
 }
 
 // discard is the taker that needs no gradient.
 func discard(_ pack, g packGradient) error { return backend.Free(g...) }
-
-// addTo gives the gradient to add; an id's rows in the order of the tokens. shared means that the
-// buffers' memory is the host's.
-func (g packGradient) addTo(add adder, p pack, shared bool) error {
-	values, err := hostMemory[float32](g[0], shared)
-	if err != nil {
-		return err
-	}
-	if len(g) == 1 {
-		add(p.from, values)
-		return nil
-	}
-	ids, err := hostMemory[int32](g[1], shared)
-	rows, width := p.shape.Dim(0), p.shape.Dim(1)
-	for i, id := range ids {
-		add(p.from+width*max(0, min(int(id), rows-1)), values[i*width:][:width]) // the lookup clamps, too
-	}
-	return err
-}
-
-// hostMemory returns the numbers in b; shared means that b's memory is the host's.
-func hostMemory[T float32 | int32](b compute.Buffer, shared bool) ([]T, error) {
-	if !shared {
-		return backend.Download[T](b)
-	}
-	memory, err := b.Data()
-	if err != nil {
-		return nil, err
-	}
-	return memory.([]T), nil
-}
 
 // onlyLookup returns the node that looks up rows of a pack's table (nn.Embedding), if nothing else in the graph reads
 // the table. Otherwise it returns nil.

@@ -9,6 +9,7 @@ import (
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
+	"carillon/model/backend"
 	"carillon/nn"
 )
 
@@ -98,6 +99,7 @@ type program struct {
 	packs       []int // numbers of the packs that it reads
 	packOutputs []int // of a gradient program: the number of outputs for each pack, see packGradient
 	frozen      []compute.Buffer
+	donated     []int  // the indices in values.all of the inputs that an output replaces
 	outputs     int    // number of the unit's own outputs, without cache and kept
 	cached      int    // outputs for the KV cache
 	dropouts    uint32 // number of dropout sites
@@ -139,14 +141,27 @@ func (s *Session) build(g *Graph, key unitKey, shapes values[shapeOf], p *progra
 	p.dropouts, p.outputs = params.Dropouts(), len(outputs)
 	if key.gradient && in.part != nil {
 		found := b.gradientNodes(outputs, values[*Node]{in: u.In})
-		return append(found[:1], in.part.sum(v.dy, found[1:], key.wanted)...)
+		return b.replacing(v, v.dy, 1, append(found[:1], in.part.sum(v.dy, found[1:], key.wanted)...))
 	}
 	if key.gradient {
 		return b.gradientNodes(outputs, v)
 	}
 	all := append(slices.Clone(outputs), cacheNodes(key.programKey, cache)...)
 	p.cached = len(all) - len(outputs)
+	if key.kind == stepLogits && key.beams <= 1 && p.cached > 0 { // beams change their rows, which needs a copy anyway
+		b.replacing(v, v.cache[:p.cached], len(outputs), all)
+	}
 	return append(all, u.Kept...)
+}
+
+// replacing makes the outputs from an index on take the memory of some of the values, and returns the outputs.
+func (b *unitGraph) replacing(v values[*Node], inputs []*Node, first int, outputs []*Node) []*Node {
+	for i, x := range inputs {
+		if x.Shape().Equal(outputs[first+i].Shape()) && backend.Alias(x, first+i) {
+			b.program.donated = append(b.program.donated, slices.Index(v.all(), x))
+		}
+	}
+	return outputs
 }
 
 // numberShape is the shape of a unit's number and first dropout site.

@@ -167,7 +167,7 @@ func (r *pass) drop(all ...compute.Buffer) error {
 	return backend.Free(r.take(all)...)
 }
 
-// execute runs the program of a unit, or of its gradient.
+// execute runs the program of a unit, or of its gradient. The caller still frees the values, also those that were donated.
 func (r *pass) execute(key unitKey, site uint32, v values[compute.Buffer]) (*program, []compute.Buffer, error) {
 	p, err := r.session.programs.program(key, v)
 	if err != nil {
@@ -181,7 +181,12 @@ func (r *pass) execute(key unitKey, site uint32, v values[compute.Buffer]) (*pro
 	for _, i := range p.packs {
 		inputs = append(inputs, r.session.trainables.weights[i])
 	}
-	outputs, err := p.executable.Execute(append(inputs, p.frozen...), nil, 0)
+	inputs = append(inputs, p.frozen...)
+	donate := make([]bool, len(inputs))
+	for _, i := range p.donated {
+		donate[len(r.fixed)+1+i] = true
+	}
+	outputs, err := p.executable.Execute(inputs, donate, 0)
 	if err != nil {
 		return nil, nil, fmt.Errorf("run on %v: %w", key.programKey, oneLine{err})
 	}

@@ -78,7 +78,7 @@ func (m *Model) sessionFor(method nn.Method, t task, seed uint64, beside *Sessio
 		return nil, err
 	}
 	if beside != nil {
-		s.trainables.flat = beside.trainables.flat
+		s.trainables.flat, s.trainables.half = beside.trainables.flat, beside.trainables.half
 		return s, s.trainables.renew()
 	}
 	if err := s.trainables.allocate(); err != nil {

@@ -35,12 +35,13 @@ type trainables struct {
 	// Session.mu guards the fields below and their memory.
 	weights []compute.Buffer // on the device, one buffer a pack
 	flat    []float32        // see Session.Memory
+	half    *halfWeights     // shared as flat is
 	pin     *runtime.Pinner  // keeps flat in its place, if weights are views of it; else nil
 }
 
 // layOut returns the trainable parameters of an outline in their places. They have no memory yet.
 func layOut(m *Model, method nn.Method, task task, o outline) *trainables {
-	t := &trainables{model: m, task: task}
+	t := &trainables{model: m, task: task, half: &halfWeights{}}
 	t.decls = slices.DeleteFunc(slices.Clone(o.decls), func(d nn.Decl) bool { return d.Key == "" })
 	t.packs = packsOf(t.decls, o.params.Users)
 	var keys []string
@@ -147,6 +148,7 @@ func (t *trainables) renew() error {
 	if t.pin != nil {
 		return nil
 	}
+	t.half.invalidate()
 	err := backend.Free(t.weights...)
 	clear(t.weights)
 	for i := 0; err == nil && i < len(t.packs); i++ {
@@ -161,9 +163,14 @@ func (t *trainables) renew() error {
 // packBuffer returns a buffer with a pack's values. A device fetches them when a program needs them.
 func (t *trainables) packBuffer(p pack) (compute.Buffer, error) {
 	m, f := t.model, t.formatOf(p)
-	values := func() any { return f.Encode(p.of(t.flat, 0))[0] }
-	if m.options.NoValues {
-		values = func() any { return nil }
+	values := func() any {
+		switch {
+		case m.options.NoValues:
+			return nil
+		case f == precision.BFloat16:
+			return t.half.of(p, t.flat)
+		}
+		return p.of(t.flat, 0)
 	}
 	shape := f.Shapes(p.shape.Dimensions)[0]
 	if m.device != nil {

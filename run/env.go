@@ -16,6 +16,8 @@ type Env struct {
 	Backend string
 	// Devices are the numbers of the GPUs or TPU chips to use; nil: all that pass the device test.
 	Devices []int `json:",omitempty"`
+	// SharesDevices says that another process uses the GPUs, too. A job then takes their memory only as it needs it.
+	SharesDevices bool `json:",omitempty"`
 	// Offline uses only the models, datasets and XLA plugins that are on this machine.
 	Offline bool
 	// OnEvent gets the progress, unless it is nil. Several goroutines may call it at once.
@@ -57,6 +59,13 @@ func (e Env) Locate(ctx context.Context, names ...*string) (err error) {
 		}
 	}
 	return err
+}
+
+// TrainingOptions is BackendOptions for a backend that decides the bits of a job.
+func (e Env) TrainingOptions(threads int) backend.Options {
+	o := e.BackendOptions(threads)
+	o.Training = true
+	return o
 }
 
 // BackendOptions returns the options for a backend with the given number of threads; 0 is the default.

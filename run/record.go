@@ -72,6 +72,7 @@ type Origin struct {
 	Programs    []string          `json:"programs,omitempty"`    // the versions that began and resumed it; see Program
 	Backend     string            `json:"backend,omitempty"`     // such as cpu/amd64, if it was trained on this machine
 	Fingerprint string            `json:"fingerprint,omitempty"` // of the backend that began it, if it had nodes
+	XLAFlags    string            `json:"xla_flags,omitempty"`   // the user's, see backend.FlagsEnv
 	DataFiles   map[string]string `json:"data_files,omitempty"`  // the SHA-256 of each file's examples, by its path
 	Spec        json.RawMessage   `json:"spec,omitempty"`        // job.Spec: all settings, also the derived ones
 }

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -24,6 +25,8 @@ func (a *Agent) openDevices(ctx context.Context) (Offer, error) {
 	switch kind := a.cfg.Devices[0].Backend; {
 	case err != nil && (kind == backend.CUDA || kind == backend.TPU):
 		return Offer{}, fmt.Errorf("%w; check its driver, or set the devices to cpu", err)
+	case errors.Is(err, backend.ErrNoPlugin):
+		return Offer{}, fmt.Errorf("%w; or set the devices to go, which is 20 times slower and gives other bits", err)
 	case err != nil:
 		return Offer{}, err
 	case backend.IsDevice(c.Kind):

@@ -66,6 +66,8 @@ type NodeStatus struct {
 	Devices       int   `json:"devices,omitempty"` // GPUs or TPU chips that work
 	FailedDevices int   `json:"failed_devices,omitempty"`
 	Working       []int `json:"working_devices,omitempty"` // with FailedDevices: the numbers of the others
+
+	XLAFlags string `json:"xla_flags,omitempty"` // see backend.FlagsEnv
 }
 
 // Info describes the coordinator that answered.
@@ -248,6 +250,7 @@ func (v *view) nodeStatus(n *nodeState) NodeStatus {
 		Devices:       int(hb.DeviceCount),
 		FailedDevices: int(hb.FailedDevices),
 		Working:       hb.Working,
+		XLAFlags:      hb.XLAFlags,
 	}
 	if s.Rank >= 0 {
 		s.Lanes = r.Members[s.Rank].Lanes

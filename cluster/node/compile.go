@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -65,7 +66,7 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, info wire.JobIn
 	if err != nil {
 		return nil, err
 	}
-	c.log.Info("backend", "kind", be.Kind(), "why", be.Why())
+	c.log.Info("backend", "kind", be.Kind(), "why", be.Why(), backend.FlagsEnv, be.Choice().XLAFlags())
 	setState("loading")
 	base, all, err := c.load(be, spec, info.LeftOut)
 	if err != nil {
@@ -80,13 +81,17 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, info wire.JobIn
 	if err != nil {
 		return nil, err
 	}
+	flags := be.Choice().XLAFlags()
+	if flags != "" { // the test batch may not show what they change
+		fingerprint = sha256.Sum256(append(fingerprint[:], flags...))
+	}
 	compiled, loaded := backend.Compilations()
 	c.log.Info("programs", "compiled", compiled, "from the cache", loaded)
 	if found := backend.MachineDependent(); len(found) > 0 {
 		c.log.Warn("other processor types may compute different bits, and would be refused", "operations", found)
 	}
 	m := &Model{Device: s, Params: paramsOf(s.first), Parts: s.first.Parts(), Fingerprint: hex.EncodeToString(fingerprint[:])}
-	m.Kind, m.Compiling = be.Choice().DeviceKind(), backend.IsCompiling
+	m.Kind, m.XLAFlags, m.Compiling = be.Choice().DeviceKind(), flags, backend.IsCompiling
 	if s.first.RoundsOnDevice() {
 		m.Rounder = s
 	}
@@ -98,36 +103,35 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, info wire.JobIn
 }
 
 // load loads the base model onto each device, and applies the job's method to it. It returns the first device's model.
-func (c compiler) load(be *backend.Backend, spec job.Spec, leftOut []int) (first *model.Model, _ *devices, _ error) {
+func (c compiler) load(be *backend.Backend, spec job.Spec, leftOut []int) (*model.Model, *devices, error) {
 	options := model.OptionsOf(spec)
 	all := &devices{log: c.log}
 	options.ShareDir = c.Weights
 	if c.Recompute && be.Kind() == backend.CPU {
 		spec.GradientCheckpointing = true
 	}
-	var shared *model.Session
-	for _, on := range be.Devices() {
-		if slices.Contains(leftOut, on.Number()) {
+	used := slices.DeleteFunc(slices.Clone(be.Devices()), func(on *backend.Backend) bool {
+		isLeftOut := slices.Contains(leftOut, on.Number())
+		if isLeftOut {
 			c.log.Error("a device is left out of this job, because it has hung or computed wrongly", "device", on.Number())
-			continue
 		}
-		m, err := model.Load(on, spec.BaseModel, options)
-		if err != nil {
-			return nil, nil, err
-		}
-		if first == nil {
-			first = m
-			go func() { _, _ = m.Hash() }() // takes seconds for a large model; the caller waits for it
-		}
-		s, err := m.NewSessionBeside(shared, spec)
-		if err != nil {
-			return nil, nil, err
-		}
-		shared = s
-		all.all = append(all.all, &device{Session: s, backend: on})
-	}
-	if first == nil {
+		return isLeftOut
+	})
+	if len(used) == 0 {
 		return nil, nil, errors.New("all devices are left out of this job, because they have hung or computed wrongly")
+	}
+	models, err := model.LoadOn(used, spec.BaseModel, options)
+	if err != nil {
+		return nil, nil, err
+	}
+	first := models[0]
+	go func() { _, _ = first.Hash() }() // takes seconds for a large model; the caller waits for it
+	var session *model.Session
+	for i, m := range models {
+		if session, err = m.NewSessionBeside(session, spec); err != nil {
+			return nil, nil, err
+		}
+		all.all = append(all.all, &device{Session: session, backend: used[i]})
 	}
 	if err := first.ShareError(); err != nil {
 		c.log.Warn("cannot share the base weights with other nodes of this machine; using a private copy", "error", err)

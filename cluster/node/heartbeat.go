@@ -168,6 +168,7 @@ func (n *node) newHeartbeat() wire.Heartbeat {
 	if m := n.report.model; m != nil {
 		working, failed := m.Devices()
 		b.Fingerprint, b.DeviceCount, b.FailedDevices, b.Kind = m.Fingerprint, uint8(len(working)), uint8(failed), m.Kind
+		b.XLAFlags = m.XLAFlags
 		if failed > 0 {
 			b.Working = working
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -29,6 +30,7 @@ type Model struct {
 	Kind        string      // backend.Choice.DeviceKind
 	Compiling   func() bool // see train.Config
 	Fingerprint string      // the compute backend's fingerprint, in hex
+	XLAFlags    string      // backend.Choice.XLAFlags
 }
 
 // Device computes with a model.
@@ -156,8 +158,12 @@ func (s *sessions) Close() {
 		if cache := d.Offload(); cache != nil {
 			bytes := cache.Stats()
 			s.log.Info("device memory in bytes", "device", d.Number(), "peak", bytes.Peak, "up", bytes.Up, "down", bytes.Down)
+			s.log.Info("waits for the device", "device", d.Number(), "programs", bytes.Programs, "downloads", bytes.Downloads)
 		}
 	}
+	var heap runtime.MemStats
+	runtime.ReadMemStats(&heap)
+	s.log.Info("host memory in bytes", "allocated", heap.TotalAlloc)
 	s.backend.Close()
 }
 

@@ -3,11 +3,8 @@ package ssh
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"path/filepath"
@@ -26,8 +23,9 @@ import (
 type Config struct {
 	Hosts   []Host
 	Runner  Runner
-	Program string // file of this program
-	Job     job.ID // part of the remote directory's name
+	Program string   // file of this program
+	Others  []string // files of the same version for other platforms
+	Job     job.ID   // part of the remote directory's name
 	Store   string
 	Devices string   // as in carillon node --devices, for hosts without slots
 	Port    int      // the coordinators' hub port; raft uses the next port, nodes the ports after that
@@ -39,9 +37,9 @@ type Config struct {
 // Cluster is a running cluster.
 type Cluster struct {
 	cfg          Config
-	localDir     string // on this machine: the certificate authority
-	remoteDir    string // on each host
-	program      string // path on each host
+	localDir     string   // on this machine: the certificate authority
+	remoteDir    string   // on each host
+	programs     []string // the path on each host
 	coordinators []Host
 	processes    []*subprocess.Process
 }
@@ -134,40 +132,22 @@ func (c *Cluster) Identity() (*pki.Identity, error) { return pki.Load(pki.FilesI
 func (c *Cluster) install(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, installTimeout, fmt.Errorf("not reached within %v", installTimeout))
 	defer cancel()
-	sum, err := hashFile(c.cfg.Program)
+	programs, err := readPrograms(c.cfg.Program, c.cfg.Others)
 	if err != nil {
 		return err
 	}
-	c.program = "$HOME/.cache/carillon/bin/carillon-" + sum[:16]
+	c.programs = make([]string, len(c.cfg.Hosts))
 	errs := make([]error, len(c.cfg.Hosts))
 	var all sync.WaitGroup
 	for i, h := range c.cfg.Hosts {
 		all.Go(func() {
-			if errs[i] = c.copyProgram(ctx, h, sum); errs[i] == nil {
+			if c.programs[i], errs[i] = c.cfg.installProgram(ctx, h, programs); errs[i] == nil {
 				errs[i] = c.copyFiles(ctx, i, h)
 			}
 		})
 	}
 	all.Wait()
 	return errors.Join(errs...)
-}
-
-// copyProgram copies this program to a host, unless the host has it.
-func (c *Cluster) copyProgram(ctx context.Context, h Host, sum string) error {
-	have, err := runScript(ctx, c.cfg.Runner, h, fmt.Sprintf(`sha256sum "%s" 2>/dev/null | cut -d' ' -f1`, c.program), nil)
-	if err != nil || have == sum {
-		return err
-	}
-	c.cfg.Note("copying the program to " + h.Name)
-	f, err := os.Open(c.cfg.Program)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	script := fmt.Sprintf(
-		`set -e; mkdir -p "$(dirname "%[1]s")"; t="%[1]s.$$"; cat > "$t"; chmod 755 "$t"; mv "$t" "%[1]s"; "%[1]s" version`, c.program)
-	_, err = runScript(ctx, c.cfg.Runner, h, script, f)
-	return err
 }
 
 // copyFiles copies a host's secrets to files that only the user can read.
@@ -205,7 +185,7 @@ func (c *Cluster) startAll() error {
 			"coordinator", "--name", coordinatorName(i), "--advertise", h.Addr(), "--listen", c.listen(h, 0), "--join", c.Coordinators(),
 			"--dir", c.hostDir(i) + "/coordinator", "--store", c.cfg.Store, "--tls", c.hostDir(i) + "/tls", "--until-stdin-ends",
 		}
-		if err := c.start(h, coordinatorName(i), args); err != nil {
+		if err := c.start(i, coordinatorName(i), args); err != nil {
 			return err
 		}
 	}
@@ -219,7 +199,7 @@ func (c *Cluster) startAll() error {
 			"node", "--name", name, "--advertise", h.Addr(), "--listen", c.listen(h, 2), "--token-file", c.hostDir(i) + "/token",
 			"--dir", c.hostDir(i) + "/node", "--devices", devices, "--until-stdin-ends",
 		}
-		if err := c.start(h, name, args); err != nil {
+		if err := c.start(i, name, args); err != nil {
 			return err
 		}
 	}
@@ -263,15 +243,16 @@ func (c *Cluster) listen(h Host, portOffset int) string {
 	return net.JoinHostPort(host, strconv.Itoa(c.cfg.Port+portOffset))
 }
 
-// start starts this program on a host. The environment variables are the first lines of its
+// start starts the program on host i. The environment variables are the first lines of its
 // standard input, so that no credential is on a command line.
-func (c *Cluster) start(h Host, name string, args []string) error {
+func (c *Cluster) start(i int, name string, args []string) error {
 	var quoted []string
 	for _, a := range args {
 		quoted = append(quoted, shellQuote(a))
 	}
-	script := fmt.Sprintf(`while IFS= read -r v && [ -n "$v" ]; do export "$v"; done; exec "%s" %s`, c.program, strings.Join(quoted, " "))
-	p, err := startScript(c.cfg.Runner, h, name, script, filepath.Join(c.cfg.LogDir, name+".log"))
+	script := fmt.Sprintf(`while IFS= read -r v && [ -n "$v" ]; do export "$v"; done; exec "%s" %s`,
+		c.programs[i], strings.Join(quoted, " "))
+	p, err := startScript(c.cfg.Runner, c.cfg.Hosts[i], name, script, filepath.Join(c.cfg.LogDir, name+".log"))
 	if err != nil {
 		return err
 	}
@@ -346,17 +327,4 @@ func (c *Cluster) stop(which func(*subprocess.Process) bool) {
 		}
 	}
 	all.Wait()
-}
-
-func hashFile(path string) (string, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return "", err
-	}
-	defer f.Close()
-	h := sha256.New()
-	if _, err := io.Copy(h, f); err != nil {
-		return "", err
-	}
-	return hex.EncodeToString(h.Sum(nil)), nil
 }

@@ -65,6 +65,7 @@ type Heartbeat struct {
 	Following   job.RosterNumber `json:"following,omitzero"`     // the roster that a joining node has (nearly) caught up with
 	Unreachable []job.NodeID     `json:"unreachable,omitempty"`  // members that do not answer this node, if it follows a roster
 	Fingerprint string           `json:"fingerprint,omitempty"`  // the compute backend's fingerprint, in hex
+	XLAFlags    string           `json:"xla_flags,omitempty"`    // the user's, which are part of the fingerprint
 	Identity    string           `json:"identity,omitempty"`     // the job's identity, in hex
 	Records     []train.Record   `json:"records,omitempty"`      // the records after HeartbeatReply.Recorded
 	Eval        *checkpoint.Eval `json:"eval,omitempty"`         // the last finished one
@@ -116,7 +117,7 @@ func (hb *Heartbeat) textSize() int {
 	n := len(hb.Devices) + len(hb.ErrorCode) + len(hb.Program) + 8*(len(hb.BadDevices)+len(hb.Working))
 	texts := []string{
 		string(hb.Job), string(hb.ID), hb.Submission, hb.Name, hb.Addr, hb.Host, hb.Digest, hb.Fingerprint, hb.Identity,
-		hb.State, hb.Activity, hb.Error, hb.StoreError, hb.Kind,
+		hb.State, hb.Activity, hb.Error, hb.StoreError, hb.Kind, hb.XLAFlags,
 	}
 	for _, s := range append(texts, hb.Devices...) {
 		n += len(s)

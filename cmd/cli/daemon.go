@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon/cluster/spot"
+	"carillon/internal/diskcache"
 	"carillon/internal/subprocess"
 )
 
@@ -62,8 +63,8 @@ func hostName() (string, error) {
 
 // stateDir is the default --dir of carillon node.
 func stateDir() string {
-	if dir, err := os.UserCacheDir(); err == nil {
-		return filepath.Join(dir, "carillon", "node")
+	if dir := diskcache.Home(); dir != "" {
+		return filepath.Join(dir, "node")
 	}
 	return "carillon-node"
 }

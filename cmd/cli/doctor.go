@@ -1,7 +1,11 @@
 package cli
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
+	"io"
+	"os"
 
 	"github.com/spf13/cobra"
 
@@ -10,6 +14,8 @@ import (
 
 func doctorCommand() *cobra.Command {
 	var f envFlags
+	var full bool
+	var out string
 	cmd := &cobra.Command{
 		Use:   "doctor",
 		Short: "Checks that this machine's GPU, TPU or CPU can train",
@@ -17,20 +23,39 @@ func doctorCommand() *cobra.Command {
 device test, and trains a small model with random weights twice: both runs must give the same
 bits. It needs no model and no data. --backend cuda or tpu installs the plugin if it is missing.
 
+--full takes some minutes, and also writes the report to a file. On a GPU or TPU it trains on one
+device and on all, with offloading, and with CUDA graphs. It measures the copies, the host's waits,
+and a block's time beside its roofline, loads cached programs, and runs out of memory on purpose.
+
 The exit status is 1 if a check fails. Paste the output into a bug report.`,
 		Args: arguments(0, 0, ""),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := printVersion(cmd.OutOrStdout()); err != nil {
-				return err
+			if !full && cmd.Flags().Changed("out") {
+				return usage(cmd, "--out needs --full")
 			}
+			w := cmd.OutOrStdout()
+			if full {
+				file, err := os.Create(out) // line by line, because a device may crash this process
+				if err != nil {
+					return err
+				}
+				defer file.Close()
+				defer fmt.Fprintln(cmd.ErrOrStderr(), "the report is in", out)
+				w = io.MultiWriter(w, file)
+			}
+			failure := printVersion(w)
 			env, v := f.env(cmd)
 			defer v.end()
-			return doctor.Run(cmd.Context(), env, func(l doctor.Line) {
+			err := doctor.Run(cmd.Context(), env, full, func(l doctor.Line) {
 				v.end()
-				fmt.Fprintln(cmd.OutOrStdout(), l)
+				_, err := fmt.Fprintln(w, l)
+				failure = cmp.Or(failure, err)
 			})
+			return errors.Join(err, failure)
 		},
 	}
+	cmd.Flags().BoolVar(&full, "full", false, "run all checks and measurements, and write the report to a file")
+	cmd.Flags().StringVar(&out, "out", "carillon-doctor.txt", "the `file` of --full")
 	f.add(cmd)
 	return cmd
 }

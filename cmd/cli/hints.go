@@ -11,6 +11,7 @@ import (
 	"carillon/data/schema"
 	"carillon/internal/hub"
 	"carillon/internal/xlaplugin"
+	"carillon/model/backend"
 	"carillon/model/export"
 	"carillon/run"
 	"carillon/serve"
@@ -47,15 +48,20 @@ var hints = []struct {
 	{is(serve.ErrNeedsKey), "carillon keys create makes one"},
 	{is(hub.ErrPublic), "add --public if everybody may see the files"},
 	{is(inputs.ErrPruning), "carillon store prune ADDRESS --unlock does that"},
+	{is(backend.ErrNoPlugin), installHint + "; --backend go trains without XLA, about 20 times slower and to other bits"},
+	{is(xlaplugin.ErrDownload), installHint},
 	{is(xlaplugin.ErrOffline), "omit --offline"},
 	{is(wire.ErrOwnAddress), "set it with --advertise"},
 	{is(agent.ErrFolderInUse), "start each with its own --dir"},
 	{is(agent.ErrNoCoordinators), "set --coordinators or --token-file"},
+	{is(ssh.ErrNoProgram), "--program names carillon for another platform"},
 	{is(ssh.ErrNoSlurm), "name the hosts with --hosts"},
 	{is(carillon.ErrOtherBackend), "--set mixed=true does that"},
 	{is(carillon.ErrDamagedCheckpoint), "run the same command with --resume"},
 	{isType[*carillon.TooLargeError], "--force starts it anyway"},
 }
+
+const installHint = "carillon backend install also takes a folder of wheels, or your own package index"
 
 func is(target error) func(error) bool { return func(err error) bool { return errors.Is(err, target) } }
 

@@ -36,7 +36,8 @@ processes of the kind that --devices names:
   alice@gpu2
 
 ssh must work without a password, and the machines must reach each other by the names in the
-file. Inside a Slurm allocation no host file is needed: srun starts everything.
+file. Inside a Slurm allocation no host file is needed: srun starts everything. For hosts
+with another architecture or system than this machine's, pass their program with --program.
 
 The store is a bucket, or a folder that all machines share. Ctrl-C and SIGTERM end the job
 with a checkpoint; --resume continues from it, also on other machines.
@@ -55,6 +56,8 @@ it has lanes, by default 4 or 8: set lanes and micro_batch_size to use more.`,
 	flags.StringVar(&f.hosts.Devices, "devices", "all", "devices to train on, on each machine, as for carillon node")
 	flags.IntVar(&f.hosts.Port, "port", wire.HubPort,
 		"first `port` to use; coordinators take it and the next one, and each device one more")
+	flags.StringArrayVar(&f.hosts.Others, "program", nil,
+		"`file` of this version of carillon for hosts of another platform; may be repeated")
 	flags.StringVar(&f.ssh, "ssh", "ssh", "`command` that runs commands on a host")
 	flags.StringVar(&f.srun, "srun", "srun", "`command` that starts processes in the Slurm allocation")
 	flags.Lookup("resume").Usage += " (default: if Slurm has restarted this job)"

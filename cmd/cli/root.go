@@ -34,7 +34,7 @@ const stoppedStatus = 3
 func execute(ctx context.Context, cmd *cobra.Command, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	cmd.SilenceErrors = true // printed below
 	cmd.SilenceUsage = true
-	cmd.CompletionOptions.HiddenDefaultCmd = true
+	cmd.CompletionOptions.HiddenDefaultCmd = !cmd.HasSubCommands()
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return usage(cmd, "%v", err) })
 	cmd.SetArgs(args)
 	cmd.SetIn(stdin)
@@ -81,7 +81,7 @@ func Carillon() *cobra.Command {
 	add("Train on several machines:", launchCommand(), submitCommand(), statusCommand(), jobsCommand(), logsCommand(), cancelCommand())
 	add("Run a cluster:", Coordinator(), Node(), nodesCommand(), drainCommand(), coordinatorsCommand(), caCommand(), revokeCommand())
 	add("Manage checkpoints:", checkpointsCommand(), storeCommand())
-	cmd.AddCommand(doctorCommand(), versionCommand())
+	cmd.AddCommand(backendCommand(), doctorCommand(), versionCommand())
 	return cmd
 }
 

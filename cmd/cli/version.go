@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"runtime"
 	"runtime/debug"
 
 	"github.com/spf13/cobra"
 
 	"carillon/checkpoint"
 	"carillon/cluster/wire"
+	"carillon/model/backend"
 	steps "carillon/train" // train is a verb here
 )
 
@@ -29,8 +31,12 @@ func printVersion(w io.Writer) error {
 	if !ok {
 		info = &debug.BuildInfo{}
 	}
-	_, err := fmt.Fprintf(w, "carillon %s\nrevision %s\n%s\nformats: checkpoint %d, messages %d, training protocol %d\n",
-		cmp.Or(info.Main.Version, "(unknown)"), revision(info), cmp.Or(info.GoVersion, "go (unknown)"),
+	xla := "without XLA"
+	if backend.HasXLA() {
+		xla = "with XLA"
+	}
+	_, err := fmt.Fprintf(w, "carillon %s\nrevision %s\n%s %s/%s, %s\nformats: checkpoint %d, messages %d, training protocol %d\n",
+		cmp.Or(info.Main.Version, "(unknown)"), revision(info), cmp.Or(info.GoVersion, "go (unknown)"), runtime.GOOS, runtime.GOARCH, xla,
 		checkpoint.Version, wire.Version, steps.Protocol)
 	return err
 }

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"io"
 	"os"
-	"path/filepath"
 	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"unsafe"
 
+	"carillon/internal/diskcache"
 	"carillon/internal/hostmemory"
 
 	"github.com/edsrzf/mmap-go"
@@ -111,10 +111,10 @@ func limitHeap() {
 	}
 }
 
-// folder is not the folder for temporary files, which is often in memory.
+// folder prefers the cache to the folder for temporary files, which is often in memory.
 func folder() string {
-	if cache, err := os.UserCacheDir(); err == nil {
-		return filepath.Join(cache, "carillon")
+	if cache, err := diskcache.Root(); err == nil {
+		return cache
 	}
 	return os.TempDir()
 }

@@ -23,6 +23,13 @@ type Bundle struct {
 // Name returns the bundle's name, with its version.
 func (b Bundle) Name() string { return b.name }
 
+// Requirement returns the plugin's own wheel as pip names it, such as xla-cpu-pjrt==0.0.1.
+func (b Bundle) Requirement() string { return b.wheels[0].requirement() }
+
+// AsyncOffset returns the place of the field asynchronous_ in the client of the library with the pinned hash, in bytes, or
+// 0 if it is not known.
+func (b Bundle) AsyncOffset() int { return b.wheels[0].asyncOffset }
+
 // Size returns how many bytes are fetched.
 func (b Bundle) Size() (n int64) {
 	for _, w := range b.wheels {
@@ -41,6 +48,7 @@ var cpuWheels = map[string]wheel{
 		size:        63461052,
 		librarySize: 259284552,
 		libraryXXH3: "f69a7657990c11f9510d69f0f4fd5f9f",
+		asyncOffset: 464,
 	},
 	"linux/arm64": {
 		pkg: "xla-cpu-pjrt", version: "0.0.1", what: "XLA's CPU plugin",
@@ -49,6 +57,7 @@ var cpuWheels = map[string]wheel{
 		size:        49514947,
 		librarySize: 200328224,
 		libraryXXH3: "d1013bd1e4140ed73db863c601af529e",
+		asyncOffset: 464,
 	},
 }
 
@@ -71,8 +80,11 @@ func CPU(goos, goarch string) (Bundle, error) {
 	}, nil
 }
 
-// MinCUDADriver is the oldest version of NVIDIA's driver that CUDA's plugin works with: the first for CUDA 13.
-const MinCUDADriver = 580
+// CUDA's plugin needs at least these, as CUDA 13 does.
+const (
+	MinCUDADriver        = 580
+	MinComputeCapability = 7.5
+)
 
 // CUDA has jax's build of the GPU's plugin, which go-xla's own installer uses too,
 // and NVIDIA's libraries in the versions that we tested (docs/reference/backends.md).

@@ -3,6 +3,7 @@
 package xlaplugin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,8 +13,11 @@ import (
 	"path"
 	"path/filepath"
 	"runtime"
+	"slices"
+	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
 	"github.com/gofrs/flock"
 
 	"carillon/internal/download"
@@ -21,23 +25,34 @@ import (
 	"carillon/internal/errcode"
 )
 
-// An Installer installs a bundle in its folder in the cache. For a machine without network, a person
-// may put copies of the wheels there.
+// Source says where wheels come from. The zero value is the index of IndexEnv, or else pip's default.
+type Source struct {
+	Offline bool   // use no network
+	Folder  string // has the wheels, and implies Offline; "": the bundle's own folder may have copies
+	Index   string // the address of a package index
+}
+
+// An Installer installs a bundle in a folder of its own.
 type Installer struct {
 	Bundle
 	dir      string
 	offline  bool
+	folder   string // see Source
 	lookUp   func(context.Context, wheel) (url string, err error)
 	timeout  time.Duration
 	progress io.Writer
 }
 
-// New returns the installer of a bundle. It has a folder in dir, uses no network if offline is set, and
-// tells progress what it does.
-func New(b Bundle, dir string, offline bool, progress io.Writer) Installer {
-	return Installer{
-		Bundle: b, dir: filepath.Join(dir, b.name), offline: offline, lookUp: lookUp, timeout: download.Silence, progress: progress,
+// New returns the installer of a bundle. It has a folder in dir, and tells progress what it does.
+func New(b Bundle, dir string, from Source, progress io.Writer) Installer {
+	in := Installer{
+		Bundle: b, dir: filepath.Join(dir, b.name), offline: from.Offline || from.Folder != "", folder: from.Folder,
+		lookUp: lookUp, timeout: download.Silence, progress: progress,
 	}
+	if index := cmp.Or(from.Index, os.Getenv(IndexEnv)); index != "" {
+		in.lookUp = func(ctx context.Context, w wheel) (string, error) { return lookUpIn(ctx, index, w) }
+	}
+	return in
 }
 
 // site is the folder with the bundle's files, laid out as pip does.
@@ -52,16 +67,18 @@ func (in Installer) Library() string {
 }
 
 // wheelPath is where a person may put a copy of the wheel.
-func (in Installer) wheelPath(w wheel) string { return filepath.Join(in.dir, w.name) }
+func (in Installer) wheelPath(w wheel) string {
+	return filepath.Join(cmp.Or(in.folder, in.dir), w.name)
+}
 
-// HaveWheels reports whether the folder has copies of all wheels.
-func (in Installer) HaveWheels() bool {
-	for _, w := range in.wheels {
-		if _, err := os.Stat(in.wheelPath(w)); err != nil {
-			return false
-		}
-	}
-	return true
+// HaveWheels reports whether there are copies of all wheels.
+func (in Installer) HaveWheels() bool { return len(in.missingWheels()) == 0 }
+
+func (in Installer) missingWheels() []wheel {
+	return slices.DeleteFunc(slices.Clone(in.wheels), func(w wheel) bool {
+		_, err := os.Stat(in.wheelPath(w))
+		return err == nil
+	})
 }
 
 // Run returns the library's path. A missing or damaged bundle is installed first: from copies of the
@@ -100,6 +117,9 @@ func (in Installer) checkInstallable() error {
 	if !in.offline || in.HaveWheels() {
 		return nil
 	}
+	if in.folder != "" {
+		return in.missingWheelsError()
+	}
 	err := in.Check()
 	if errors.Is(err, fs.ErrNotExist) {
 		err = fmt.Errorf("%s is not installed", in.what)
@@ -109,6 +129,19 @@ func (in Installer) checkInstallable() error {
 
 // ErrOffline is in the chain of Run's error if the plugin would have to be fetched.
 var ErrOffline = errcode.New(errcode.Offline, "offline mode is on")
+
+func (in Installer) missingWheelsError() error {
+	var files, requirements []string
+	for _, w := range in.missingWheels() {
+		files = append(files, w.name)
+		requirements = append(requirements, w.requirement())
+	}
+	return fmt.Errorf("%s lacks %s; pip download fetches them: %s",
+		in.folder, english.WordSeries(files, "and"), strings.Join(requirements, " "))
+}
+
+// ErrDownload is in the chain of Run's error if a wheel could not be fetched.
+var ErrDownload = errors.New("try again")
 
 // hint says what a person can do if the network fails.
 func (in Installer) hint() string {
@@ -122,7 +155,7 @@ func (in Installer) hint() string {
 // releases the lock of a process that dies.
 func (in Installer) lock(ctx context.Context) (unlock func(), err error) {
 	if err := os.MkdirAll(in.dir, 0o755); err != nil {
-		return nil, fmt.Errorf("make the cache folder: %w", err)
+		return nil, fmt.Errorf("make the folder for %s: %w", in.what, err)
 	}
 	l := flock.New(filepath.Join(in.dir, "lock"))
 	ok, err := l.TryLock()
@@ -182,7 +215,7 @@ func (in Installer) add(ctx context.Context, w wheel, dir string) error {
 		file += ".part"
 		defer download.Remove(file)
 		if err := in.fetch(ctx, w, file); err != nil {
-			return fmt.Errorf("%w; try again, or %s", err, in.hint())
+			return fmt.Errorf("%w; %w, or %s", err, ErrDownload, in.hint())
 		}
 	} else if err := w.checkWheel(file); err != nil {
 		return fmt.Errorf("%w; remove it", err)

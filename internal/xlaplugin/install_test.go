@@ -301,7 +301,7 @@ func TestAFileInPlaceOfTheCacheFolderIsAnError(t *testing.T) {
 	r := newRegistry(t)
 	put(t, r.dir, nil)
 	_, err := r.Run(t.Context())
-	wantError(t, err, "make the cache folder", r.dir)
+	wantError(t, err, "make the folder for a small plugin", r.dir)
 }
 
 func TestPlatformsWithoutAWheelAreNamed(t *testing.T) {

@@ -22,7 +22,10 @@ type wheel struct {
 	// damage, not attacks: whoever can write to the user's cache can do worse anyway.
 	librarySize int64
 	libraryXXH3 string // 128 bits
+	asyncOffset int    // see Bundle.AsyncOffset
 }
+
+func (w wheel) requirement() string { return w.pkg + "==" + w.version }
 
 // check returns nil if the file at path is the wheel's library, by size and hash, and
 // fs.ErrNotExist, wrapped, if there is no file. It reads the file once, at memory speed if

@@ -94,7 +94,7 @@ func newSetup(p *plan.Plan, m Machines) (j setup, err error) {
 		Machines: m,
 		plan: launch.MemoryPlan{
 			Spec: spec, Base: p.Base, Kind: m.Device.Kind, Devices: m.Devices,
-			DeviceMemory: int64(backend.MemoryFraction * m.Device.Memory),
+			DeviceMemory: int64(backend.UsableMemory(m.Device.Memory)),
 		},
 	}
 	if j.plan, err = j.plan.OnBackend(); err != nil {

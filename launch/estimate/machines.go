@@ -78,6 +78,19 @@ func ParseDevices(text string) (count int, d Device, err error) {
 	return count, devices[i], nil
 }
 
+// DeviceOf returns the device whose name is a word of a model's description, such as "NVIDIA H100 80GB HBM3". Of variants
+// that differ in their memory, it takes the nearest in bytes.
+func DeviceOf(model string, memory int64) (found Device, ok bool) {
+	words := strings.FieldsFunc(strings.ReplaceAll(model, "RTX ", "RTX"), func(r rune) bool { return r == ' ' || r == '-' })
+	distance := func(d Device) float64 { return math.Abs(d.Memory - float64(memory)) }
+	for _, d := range devices {
+		if name, _, _ := strings.Cut(d.Name, "-"); slices.Contains(words, name) && (!ok || distance(d) < distance(found)) {
+			found, ok = d, true
+		}
+	}
+	return found, ok
+}
+
 // DeviceNames lists the names that ParseDevices accepts.
 func DeviceNames() string {
 	var names []string

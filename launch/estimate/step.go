@@ -13,6 +13,7 @@ import (
 const (
 	rooflineFraction = 0.7  // of a device's roofline that its kernels reach
 	copyRate         = 10e9 // bytes per second between the host and each device, from unpinned memory
+	waitSeconds      = 1e-4 // for which a device is idle after each program, until the host has started the next
 	linkFraction     = 0.9  // of a link's bits that carry sums
 	memoryRate       = 2e9  // bytes per second of the host's memory for each core; at least that of 25 cores
 )
@@ -21,6 +22,8 @@ const (
 const (
 	roundSeconds  = 1.1e-9 // for a parameter of a lane that the host rounds, or of a device's sum that it adds
 	updateSeconds = 5.5e-9 // for a parameter: packing the sum, its norm, AdamW and the digest
+	halfSeconds   = 3.2e-9 // for a parameter: its conversion to bfloat16, once for all devices
+	halfBytes     = 6      // that the conversion reads and writes
 	updateBytes   = 27     // that the update reads and writes for a parameter
 	sendSeconds   = 5.0e-9 // for a byte that is sent, with TLS
 	maxSendRate   = 3.6e9  // bytes per second that the goroutines of all channels send
@@ -71,7 +74,7 @@ type setup struct {
 	forward, backward float64 // seconds of a lane on a device
 }
 
-// addKernels adds the time of a lane's kernels. fill is the mean length of a batch over the longest.
+// addKernels adds the time of a lane's kernels and waits. fill is the mean length of a batch over the longest.
 func (j *setup) addKernels(all []cost.Kernel, fill float64) {
 	for _, k := range all {
 		k.FLOPs, k.Bytes = fill*k.FLOPs, fill*k.Bytes
@@ -82,6 +85,9 @@ func (j *setup) addKernels(all []cost.Kernel, fill float64) {
 			j.forward += seconds
 		}
 	}
+	waits := float64(j.plan.Base.Memory.Programs) * waitSeconds
+	j.forward += waits / 2
+	j.backward += waits / 2
 }
 
 // busy returns the fraction of a step in which an average device computes.
@@ -142,8 +148,11 @@ func (j setup) traffic() Traffic {
 
 // update returns the seconds of the update, which the cores or the memory limit.
 func (j setup) update() float64 {
-	n, cores := j.parameters(), float64(j.Cores)
-	return n * max(updateSeconds/cores, updateBytes/(memoryRate*max(25, cores)))
+	seconds, bytes, cores := updateSeconds, float64(updateBytes), float64(j.Cores)
+	if j.plan.Spec.BF16 {
+		seconds, bytes = seconds+halfSeconds, bytes+halfBytes
+	}
+	return j.parameters() * max(seconds/cores, bytes/(memoryRate*max(25, cores)))
 }
 
 func (j setup) parameters() float64 { return float64(j.plan.Base.TrainableSize) }

@@ -14,7 +14,7 @@
 // The bits that XLA computes depend on its flags and on GoMLX's switches. Open therefore
 // sets all of them in the process's environment before it opens the plugin, and logs what it
 // overrides. On the CPU, products and sums are those of package kernels, and XLA's other loops are the same
-// code on all x86-64 processors. So all that have AVX2 and FMA give the same bits, with any number
+// code on all processors. So x86-64 with AVX2 and FMA, and arm64, give the same bits, with any number
 // of threads. For other machines the model's fingerprint tells whether two are alike.
 //
 // A device is tested first: a separate process (Options.Prober) opens the plugin, runs one
@@ -25,7 +25,7 @@
 // # Failure
 //
 // With a name other than "auto", Open opens that backend or returns an error. With "auto"
-// a missing XLA is not an error: Open takes the next kind, and Why says in one line what was
+// a missing XLA is not an error, except for Options.Training: Open takes the next kind, and Why says in one line what was
 // wrong with the better ones and how to get them. A damaged library in the cache is
 // downloaded again, or is an error with Options.Offline; it is never loaded. Nothing is
 // written to standard output.
@@ -39,18 +39,15 @@ package backend
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"runtime"
 	"strconv"
 	"strings"
 
 	"github.com/gomlx/compute"
-
-	"carillon/internal/xlaplugin"
 )
 
 // The kinds of backend, which are also the names that Options.Name takes.
@@ -67,6 +64,9 @@ const (
 // IsDevice reports whether a kind of backend has memory of its own, and multiplies bfloat16.
 func IsDevice(kind string) bool { return kind == CUDA || kind == TPU || kind == StandIn }
 
+// HasXLA reports whether this build can open XLA's plugins.
+func HasXLA() bool { return noXLA() == nil }
+
 // ShareOfCores returns the Threads for each of several processes that compute on this machine.
 func ShareOfCores(processes int) int {
 	return min(1+(runtime.GOMAXPROCS(0)-1)/max(1, processes), 256)
@@ -80,10 +80,19 @@ type Options struct {
 	Batches  int          // how many batches the caller expects to run at the same time; it changes only the speed
 	Devices  []int        // the numbers of the devices to use; nil: all that pass the device test
 	Memory   int64        // the most bytes of a device's memory that are used; 0 means the value of MemoryEnv, else all
-	CacheDir string       // where plugins are stored; "" means carillon's folder in the user's cache
+	CacheDir string       // where plugins and compiled programs are stored; "" means diskcache.Root
 	Offline  bool         // use what is installed, never the network
 	Progress io.Writer    // progress messages while a plugin is downloaded or tested; nil: none
 	Log      *slog.Logger // gets the environment variables that were overridden; nil: none
+
+	// Training makes it an error for Auto if this build has XLA, and its plugin cannot be installed or opened: an accident
+	// must not choose a job's bits.
+	Training bool
+	// Preallocate takes all usable memory of a GPU at once, unless Memory limits it. It is for a process that has its GPUs alone.
+	Preallocate bool
+
+	// These are for Install: the folder to install into, instead of the cache; and an xlaplugin.Source's Folder and Index.
+	PluginDir, Wheels, Index string
 
 	// Prober is the command line, without arguments, of a process that runs ProbeCommand
 	// to test a device. Without it only a device that is Tried can be opened.
@@ -118,12 +127,15 @@ type Choice struct {
 	Why      string // in one line what it is and why it was taken; if Fallback, also how to get a better one
 	Threads  int    // the cores that XLA uses, if it computes on the host
 	Fallback bool   // Auto would have preferred another: XLA, or a device that the machine has
+
+	preallocate bool // see Options
 }
 
 // Platform names the kind of backend and of processor, such as "cpu/amd64".
 func (c Choice) Platform() string { return c.Kind + "/" + runtime.GOARCH }
 
-// DeviceKind names the hardware, such as "cuda NVIDIA A10G" or "cpu amd64". Machines of one kind compute the same bits.
+// DeviceKind names the hardware, such as "cuda NVIDIA A10G" or "cpu amd64". Machines of one kind compute the same bits,
+// and so do the two kinds of CPU.
 func (c Choice) DeviceKind() string {
 	if c.Kind == StandIn {
 		return StandIn
@@ -140,7 +152,9 @@ func (c Choice) Flags() []string {
 	if c.Threads > 0 {
 		flags = append(flags, "--threads", strconv.Itoa(c.Threads))
 	}
-	if c.Memory > 0 {
+	if c.preallocate {
+		flags = append(flags, "--preallocate")
+	} else if c.Memory > 0 {
 		flags = append(flags, "--device-memory", strconv.FormatInt(c.Memory, 10))
 	}
 	if len(c.Devices) > 0 {
@@ -189,7 +203,7 @@ func Open(ctx context.Context, o Options) (*Backend, error) {
 	if c.Kind == "" {
 		return openHost(ctx, o, reasons)
 	}
-	be, err := openDevice(o, c)
+	be, err := openDevice(ctx, o, c)
 	switch {
 	case err == nil:
 		return be, nil
@@ -219,22 +233,8 @@ func Choose(ctx context.Context, o Options) (Choice, error) {
 	return be.choice, nil
 }
 
-// Install returns the path of XLA's CPU plugin, which it installs first if needed.
-func Install(ctx context.Context, o Options) (path string, err error) {
-	o, err = o.withDefaults()
-	if err != nil {
-		return "", err
-	}
-	b, err := xlaplugin.CPU(runtime.GOOS, runtime.GOARCH)
-	if err != nil {
-		return "", err
-	}
-	return o.installer(b).Run(ctx)
-}
-
-func (o Options) installer(b xlaplugin.Bundle) xlaplugin.Installer {
-	return xlaplugin.New(b, filepath.Join(o.CacheDir, "xla"), o.Offline, o.Progress)
-}
+// ErrNoPlugin is in the chain of the error if Options.Training forbids the Go backend.
+var ErrNoPlugin = errors.New("cannot open XLA")
 
 // openHost opens a backend on the host's cores. reasons says why no device is used.
 func openHost(ctx context.Context, o Options, reasons []string) (*Backend, error) {
@@ -253,6 +253,8 @@ func openHost(ctx context.Context, o Options, reasons []string) (*Backend, error
 		return nil, fmt.Errorf("open the cpu backend: %w", ctx.Err())
 	case o.Name != Auto:
 		return nil, fmt.Errorf("open the %s backend: %w", o.Name, err)
+	case o.Training && HasXLA():
+		return nil, fmt.Errorf("%w: %w", ErrNoPlugin, err)
 	}
 	reasons = append([]string{"go: XLA, about 20 times faster, is not available: " + oneLine(err)}, reasons...)
 	be, err = openGo(o, strings.Join(reasons, "; "))
@@ -282,7 +284,7 @@ func (o Options) withDefaults() (Options, error) {
 			return o, err
 		}
 	}
-	return o.withCache()
+	return o, checkUserFlags()
 }
 
 // CheckName returns an error unless name may be Options.Name.
@@ -318,27 +320,6 @@ func (o Options) parseName() (Options, error) {
 		o.plugin = path
 	}
 	o.Name = kind
-	return o, nil
-}
-
-// withCache fills in CacheDir and makes it absolute: the dynamic linker and processes
-// started in other folders must find the same files.
-func (o Options) withCache() (Options, error) {
-	if o.CacheDir == "" {
-		dir, err := os.UserCacheDir()
-		if err != nil {
-			if o.Name == Go {
-				return o, nil
-			}
-			dir = filepath.Join(os.TempDir(), fmt.Sprintf("cache-%d", os.Getuid()))
-		}
-		o.CacheDir = filepath.Join(dir, "carillon")
-	}
-	dir, err := filepath.Abs(o.CacheDir)
-	if err != nil {
-		return o, fmt.Errorf("cache folder %q: %w", o.CacheDir, err)
-	}
-	o.CacheDir = dir
 	return o, nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -214,6 +215,31 @@ func TestAutoFallsBackToGoAndSaysWhy(t *testing.T) {
 	o.Name = backend.CPU
 	if _, err := backend.Open(t.Context(), o); err == nil || !strings.HasPrefix(err.Error(), "open the cpu backend: ") {
 		t.Errorf("cpu: err = %v, want that it cannot be opened", err)
+	}
+}
+
+func TestTrainingNeverFallsBackIfXLACouldRun(t *testing.T) {
+	c, err := backend.Choose(t.Context(), backend.Options{CacheDir: t.TempDir(), Offline: true, Training: true})
+	switch {
+	case !backend.HasXLA() && c.Kind != backend.Go:
+		t.Errorf("a build without XLA chooses %+v, %v; want go", c, err)
+	case backend.HasXLA() && !errors.Is(err, backend.ErrNoPlugin):
+		t.Errorf("it chooses %+v, %v; want an error", c, err)
+	}
+}
+
+func TestTheUsersFlagsReachXLA(t *testing.T) {
+	backendtest.CPU(t)
+	dump := t.TempDir()
+	if _, stderr, err := child(t, backend.CPU, backend.FlagsEnv+"=--xla_dump_to="+dump); err != nil {
+		t.Fatal(err, stderr)
+	}
+	if files, _ := os.ReadDir(dump); len(files) == 0 { // so a program that was cached without the flag was not taken
+		t.Error("XLA has dumped nothing")
+	}
+	_, stderr, err := child(t, backend.CPU, backend.FlagsEnv+"=fast")
+	if err == nil || !strings.Contains(stderr, `CARILLON_XLA_FLAGS has "fast"`) {
+		t.Errorf("a word that is no flag: %v, %s", err, stderr)
 	}
 }
 

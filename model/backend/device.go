@@ -21,7 +21,6 @@ type device struct {
 	files    []string               // the plugin's names in the folders of pluginDirs
 	flags    []xlaFlag              // XLA's, for reproducible bits
 	env      []setting              // the same for the libraries below XLA
-	options  string                 // go-xla's, each after a comma
 	bundle   xlaplugin.Bundle       // the plugin and its dependencies
 }
 
@@ -39,8 +38,7 @@ var cuda = device{
 		{"CUBLAS_WORKSPACE_CONFIG", ":4096:8"}, // one workspace per stream: cuBLAS needs it for reproducible bits
 		{"GOPJRT_CUDA_CHECKS", "0"},            // no search for libraries by go-xla, which would add to XLA_FLAGS
 	},
-	options: fmt.Sprint(",preallocate=false,memory_fraction=", MemoryFraction), // several nodes may share a GPU
-	bundle:  xlaplugin.CUDA,
+	bundle: xlaplugin.CUDA,
 }
 
 var tpu = device{
@@ -50,6 +48,14 @@ var tpu = device{
 	files:    []string{"pjrt_c_api_tpu_plugin.so", "libtpu.so"},
 	env:      []setting{{"LIBTPU_INIT_ARGS", ""}}, // the flags of its compiler
 	bundle:   xlaplugin.TPU,
+}
+
+// check returns an error if the system under root has such a device, and the pinned plugin cannot run on it.
+func (d device) check(ctx context.Context, root string) error {
+	if d.kind == CUDA && d.present(root) {
+		return checkGPUs(ctx, root)
+	}
+	return nil
 }
 
 func deviceOf(kind string) (device, bool) {
@@ -103,6 +109,7 @@ func (o Options) prepare(ctx context.Context, d device) (Choice, error) {
 		return Choice{}, err
 	}
 	c := Choice{Kind: d.kind, Name: d.kind + ":" + path, Why: fmt.Sprintf("%s: XLA's plugin %s", d.kind, path)}
+	c.preallocate = d.kind == CUDA && o.Preallocate && o.Memory == 0
 	if o.Tried {
 		return c, nil
 	}
@@ -128,15 +135,19 @@ func (o Options) findPlugin(ctx context.Context, d device) (string, error) {
 	if !d.present(o.root) {
 		return "", fmt.Errorf("no such device found: expected %s; to try a plugin anyway, use %s:FILE", d.evidence, d.kind)
 	}
-	in := o.installer(d.bundle)
-	if in.Check() == nil {
-		return in.Library(), nil
+	pinned := o.installed(d.bundle)
+	if own := installedPlugin(d, pluginDirs(os.Getenv)); pinned == "" && own != "" {
+		return own, nil
 	}
-	if path := installedPlugin(d, pluginDirs(os.Getenv)); path != "" {
-		return path, nil
+	if err := d.check(ctx, o.root); err != nil || pinned != "" {
+		return pinned, err
+	}
+	in, err := o.installer(d.bundle)
+	if err != nil {
+		return "", err
 	}
 	if o.Name == Auto && !in.HaveWheels() {
-		return "", fmt.Errorf("its plugin is not installed; naming the backend %s fetches it once (%.1f GB), and %s:FILE uses yours",
+		return "", fmt.Errorf("its plugin is not installed; carillon backend install %s fetches it once (%.1f GB), and %s:FILE uses yours",
 			d.kind, float64(in.Size())/1e9, d.kind)
 	}
 	return in.Run(ctx)
@@ -256,34 +267,8 @@ func readTrimmed(path string) string {
 	return strings.TrimSpace(string(b))
 }
 
-// Driver returns the version of the kernel's driver for a kind of backend, or "" if it has none or does not tell.
-func Driver(kind string) string {
-	if kind != CUDA {
-		return ""
-	}
-	return readTrimmed("/sys/module/nvidia/version")
-}
-
-// InstallFor returns the plugin of a bundle for a kind of device, which it installs first if needed, and sets this
-// process's environment as Open does for that device. It is for compiling without a device.
-func InstallFor(ctx context.Context, kind string, b xlaplugin.Bundle, o Options) (plugin string, err error) {
-	if o, err = o.withDefaults(); err != nil {
-		return "", err
-	}
-	if plugin, err = o.installer(b).Run(ctx); err != nil {
-		return "", err
-	}
-	d, _ := deviceOf(kind)
-	openMu.Lock()
-	defer openMu.Unlock()
-	return plugin, setEnvironment(d.settings(o.Threads, plugin, os.Environ()), o.Log)
-}
-
 // beforeAmpere matches the names of NVIDIA's GPUs that multiply bfloat16 no faster than float32.
 var beforeAmpere = regexp.MustCompile(`Tesla|Quadro|TITAN|GTX|RTX 20[678]0|\b(T4G?|T\d{3,4}|V100)\b`)
-
-// MemoryFraction is the fraction of a GPU's memory that XLA may use. Its default is 0.75.
-const MemoryFraction = 0.95
 
 // HasBF16 reports whether the device has hardware for bfloat16, or stands in for one that has.
 func (c Choice) HasBF16() bool { return IsDevice(c.Kind) && !beforeAmpere.MatchString(c.Device) }

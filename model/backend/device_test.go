@@ -180,7 +180,7 @@ func TestADeviceWithoutPluginIsNamed(t *testing.T) {
 	o := withGPU(t, "")
 	o.CacheDir = t.TempDir()
 	c, err := backend.Choose(t.Context(), o)
-	if want := "cuda is not used: its plugin is not installed; naming the backend cuda fetches it once (2.0 GB), " +
+	if want := "cuda is not used: its plugin is not installed; carillon backend install cuda fetches it once (2.0 GB), " +
 		"and cuda:FILE uses yours"; err != nil || !strings.Contains(c.Why, want) {
 		t.Errorf("auto chooses %+v, %v; want %q", c, err, want)
 	}

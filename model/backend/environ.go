@@ -49,11 +49,37 @@ func (d device) settings(threads int, plugin string, environ []string) []setting
 	return append(withFlags(settings(threads, environ), flags), d.env...)
 }
 
-// withFlags sets XLA_FLAGS in all and returns all.
+// FlagsEnv is the environment variable with the user's own flags for XLA. They may change the bits, so they are part of the
+// fingerprint, and of the key of compiled programs.
+const FlagsEnv = "CARILLON_XLA_FLAGS"
+
+// UserFlags returns the flags in FlagsEnv, separated by single spaces.
+func UserFlags() string { return strings.Join(strings.Fields(os.Getenv(FlagsEnv)), " ") }
+
+func checkUserFlags() error {
+	const prefix = "--xla_"
+	for flag := range strings.FieldsSeq(UserFlags()) {
+		if !strings.HasPrefix(flag, prefix) {
+			return fmt.Errorf("%s has %q; expected flags of XLA, which begin with %s", FlagsEnv, flag, prefix)
+		}
+	}
+	return nil
+}
+
+// XLAFlags returns the user's flags, if they apply to this backend.
+func (c Choice) XLAFlags() string {
+	if c.Kind == Go {
+		return ""
+	}
+	return UserFlags()
+}
+
+// withFlags sets XLA_FLAGS in all and returns all. The user's flags replace those of the same name.
 func withFlags(all []setting, flags []xlaFlag) []setting {
+	flags = slices.DeleteFunc(slices.Clone(flags), func(f xlaFlag) bool { return strings.Contains(" "+UserFlags(), " --"+f.name+"=") })
 	for i, s := range all {
 		if s.name == "XLA_FLAGS" {
-			all[i].value = text(flags)
+			all[i].value = strings.TrimSpace(text(flags) + " " + UserFlags())
 		}
 	}
 	return all
@@ -90,8 +116,7 @@ var applied = map[string]string{}
 func setEnvironment(all []setting, log *slog.Logger) error {
 	for _, s := range all {
 		if had := os.Getenv(s.name); had != "" && had != s.value && had != applied[s.name] {
-			log.Warn("environment variable overridden: it can change the results",
-				"name", s.name, "was", had, "now", s.value)
+			log.Warn("environment variable overridden: it can change the results", "name", s.name, "was", had, "now", s.value)
 		}
 		if err := s.apply(); err != nil {
 			return fmt.Errorf("set environment variable %s: %w", s.name, err)
@@ -123,6 +148,10 @@ var cudaFlags = []xlaFlag{
 		"no sums by atomic additions, whose order differs from run to run: scatter and reductions use another algorithm, or fail",
 	},
 	{"xla_gpu_autotune_level", "0", "no kernel is chosen by measured time, which differs between processes"},
+	{
+		"xla_gpu_enable_command_buffer", "",
+		"no CUDA graphs: all blocks share a program, so each run has other addresses, and XLA would capture the graph again",
+	},
 }
 
 // text returns flags in the format of XLA_FLAGS.

@@ -5,6 +5,7 @@ package backend
 import (
 	"fmt"
 	"maps"
+	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -33,6 +34,8 @@ type client struct {
 	*plugin
 	cache programCache
 	onCPU bool // it has the pinned plugin for the CPU
+
+	asyncOffset int // see runOnCaller; 0 unless the plugin's hash is known
 }
 
 // programID names a program in this process.
@@ -71,8 +74,8 @@ func (k *keeper) create(args unsafe.Pointer) unsafe.Pointer {
 	if failure != nil {
 		return failure
 	}
-	if k.opening.onCPU {
-		runOnCaller(handle)
+	if k.opening.asyncOffset > 0 {
+		runOnCaller(handle, k.opening.asyncOffset)
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -150,5 +153,10 @@ func (k *keeper) free(args unsafe.Pointer) unsafe.Pointer {
 
 // programCache returns the user's cache, for programs that depend on these things.
 func (o Options) programCache(maker ...any) programCache {
-	return programCache{filepath.Join(o.CacheDir, "programs"), fmt.Sprintln(maker...)}
+	dir, err := o.cacheDir()
+	if err != nil {
+		o.Log.Warn("compiled programs are not cached", "error", err)
+		dir = os.DevNull // nothing can be read or written below it
+	}
+	return programCache{filepath.Join(dir, "programs"), fmt.Sprintln(maker...)}
 }

@@ -26,8 +26,7 @@ func (o ordered) Builder(name string) compute.Builder { return orderedBuilder{o.
 // UseExpansionKernel makes y the result of kernels.Expansion, which must be what y is anyway. XLA's own loop for that
 // takes half as long as the products of a short text.
 func (ordered) UseExpansionKernel(y, codes, scales, levels *graph.Node) error {
-	value := func(x *graph.Node) compute.Value { return (*field[[]compute.Value](x, "outputOps"))[0] }
-	return replace(value(y), kernels.Expansion(y.Shape().Dim(0)), value(codes), value(scales), value(levels))
+	return replace(valueOf(y), kernels.Expansion(y.Shape().Dim(0)), valueOf(codes), valueOf(scales), valueOf(levels))
 }
 
 type orderedBuilder struct{ compute.Builder }
@@ -120,19 +119,19 @@ const typedFFI = 4
 
 // replace makes a new node the result of a custom call. XLA removes the operation that it stood for.
 func replace(node compute.Value, call kernels.Call, operands ...compute.Value) error {
-	valueOf := func(node compute.Value) **stablehlo.Value { return field[*stablehlo.Value](node, "value") }
+	hloOf := func(node compute.Value) **stablehlo.Value { return field[*stablehlo.Value](node, "value") }
 	var inputs []*stablehlo.Value
 	for _, x := range operands {
-		inputs = append(inputs, *valueOf(x))
+		inputs = append(inputs, *hloOf(x))
 	}
 	rowMajor := make([][]int, len(inputs))
-	outputs, err := stablehlo.CustomCallV2(call.Target, "", inputs, rowMajor, []xlashapes.Shape{(*valueOf(node)).Shape()}, rowMajor[:1])
+	outputs, err := stablehlo.CustomCallV2(call.Target, "", inputs, rowMajor, []xlashapes.Shape{(*hloOf(node)).Shape()}, rowMajor[:1])
 	if err != nil {
 		return err
 	}
 	attributes := (*field[*stablehlo.Statement](outputs[0], "stmt")).Attributes
 	attributes["api_version"], attributes["backend_config"] = int32(typedFFI), sizes(call.Sizes)
-	*valueOf(node) = outputs[0]
+	*hloOf(node) = outputs[0]
 	return nil
 }
 

@@ -120,16 +120,13 @@ func (p *plugin) create(args unsafe.Pointer) (client, failure unsafe.Pointer) {
 	return (*C.create_args)(args).client, failure
 }
 
-// asynchronousOffset is the place of the field asynchronous_ in the pinned CPU plugin's client, on amd64 and arm64.
-const asynchronousOffset = 464
-
 // runOnCaller makes a client of the CPU's plugin run each program on the thread that calls it.
 //
 // By default a client queues its programs for a thread of its own. So one runs at a time, and handing over takes
 // a quarter of a step with short texts. XLA has a switch for that (in JAX: jax_cpu_enable_async_dispatch), but this
-// plugin's C API lacks it. The plugin is pinned by its hash, so the switch is set in its memory;
+// plugin's C API lacks it. The plugin is pinned by its hash, so the switch is set at an offset in its memory;
 // TestProgramsRunOnTheCallersThread fails for a plugin that has it elsewhere.
-func runOnCaller(client unsafe.Pointer) { C.run_on_caller(client, asynchronousOffset) }
+func runOnCaller(client unsafe.Pointer, offset int) { C.run_on_caller(client, C.size_t(offset)) }
 
 // compileRequest holds the arguments and the result of PJRT_Client_Compile.
 type compileRequest C.compile_args

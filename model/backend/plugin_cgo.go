@@ -9,6 +9,7 @@ import "C"
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -27,7 +28,7 @@ import (
 func noXLA() error { return nil }
 
 // openDevice opens the plugin in this process.
-func openDevice(o Options, c Choice) (*Backend, error) {
+func openDevice(ctx context.Context, o Options, c Choice) (*Backend, error) {
 	d, _ := deviceOf(c.Kind)
 	path := strings.TrimPrefix(c.Name, c.Kind+":")
 	openMu.Lock()
@@ -38,7 +39,11 @@ func openDevice(o Options, c Choice) (*Backend, error) {
 	}
 	preload(path)
 	var client client
-	be, err := client.open(path, deviceOptions+d.options, nil)
+	options := deviceOptions
+	if d.kind == CUDA {
+		options += cudaOptions(GPUs(ctx), c.preallocate)
+	}
+	be, err := client.open(path, options, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -5,10 +5,8 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
-	"syscall"
 	"time"
 
 	"github.com/gofrs/flock"
@@ -62,7 +60,7 @@ func (p cachedProgram) lock() (unlock func()) {
 
 // read returns the compiled program, or nil if the cache has none that can be trusted.
 func (p cachedProgram) read() []byte {
-	if !isPrivate(filepath.Dir(p.path)) || !isPrivate(p.path) {
+	if !diskcache.IsPrivate(filepath.Dir(p.path)) || !diskcache.IsPrivate(p.path) {
 		return nil
 	}
 	data, err := os.ReadFile(p.path)
@@ -71,16 +69,6 @@ func (p cachedProgram) read() []byte {
 	}
 	diskcache.Touch(p.path)
 	return data[sha256.Size:]
-}
-
-// isPrivate reports whether only this user, or root, can write a file or folder.
-func isPrivate(path string) bool {
-	info, err := os.Lstat(path)
-	if err != nil {
-		return false
-	}
-	owner := info.Sys().(*syscall.Stat_t).Uid
-	return info.Mode().Perm()&0o022 == 0 && info.Mode().Type()&fs.ModeSymlink == 0 && (owner == uint32(os.Getuid()) || owner == 0)
 }
 
 // write puts a compiled program into the cache, and removes those beyond its limits. That needs

@@ -13,6 +13,8 @@ import (
 	"github.com/gomlx/compute/shapes"
 	"github.com/gomlx/go-xla/compute/xla"
 	"github.com/gomlx/go-xla/pjrt"
+	"github.com/gomlx/go-xla/stablehlo"
+	"github.com/gomlx/gomlx/core/graph"
 )
 
 // PJRT can make buffers from existing memory, and so can go-xla's client. But xla.Backend,
@@ -110,3 +112,21 @@ func has[Struct, Field any](name string) bool {
 func field[Field any](in any, name string) *Field {
 	return (*Field)(unsafe.Pointer(reflect.ValueOf(in).Elem().FieldByName(name).UnsafeAddr()))
 }
+
+// Alias makes XLA write a program's output, by its index, into the memory of a parameter of equal shape. Execute must then
+// be told to donate that input, or it copies it first. It returns false for a graph of another backend.
+func Alias(parameter *graph.Node, output int) bool {
+	node, ok := valueOf(parameter).(*xla.Node)
+	if !ok {
+		return false
+	}
+	value := *field[*stablehlo.Value](node, "value")
+	if value.Attributes == nil {
+		value.Attributes = map[string]any{}
+	}
+	value.Attributes["tf.aliasing_output"] = int32(output)
+	return true
+}
+
+// valueOf returns the backend's value of a node.
+func valueOf(x *graph.Node) compute.Value { return (*field[[]compute.Value](x, "outputOps"))[0] }

@@ -13,6 +13,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 	"github.com/gomlx/go-xla/pjrt"
 
+	"carillon/internal/xlaplugin"
 	"carillon/model/backend/kernels"
 )
 
@@ -29,18 +30,22 @@ var cpuFlags = []xlaFlag{
 	{"xla_allow_excess_precision", "false", "the stand-in must round to bfloat16 where a device does"},
 }
 
-// sameCodeFlags make XLA's own loops give the same bits on every x86-64 processor. Products and sums are not among
-// these loops, see ordered.
-var sameCodeFlags = map[string][]xlaFlag{"amd64": {
-	{
-		"xla_cpu_max_isa", "AVX",
-		"all processors run the same code, and it has no fused multiply-adds, which the compiler would place as it likes",
+// sameCodeFlags make XLA's own loops give the same bits on every processor. Products and sums are not among these
+// loops, see ordered. Left alone, LLVM would fuse multiplications with additions where it likes.
+var sameCodeFlags = map[string][]xlaFlag{
+	"amd64": {
+		{"xla_cpu_max_isa", "AVX", "all processors run the same code, which has no fused multiply-adds"},
+		{"xla_backend_extra_options", sameMath, "see sameMath"},
 	},
-	{
-		"xla_backend_extra_options", "xla_cpu_disable_platform_dependent_math",
-		"no rsqrtps, an approximation that Intel and AMD compute differently",
+	"arm64": {
+		{"xla_cpu_max_isa", "NEON", "with SVE, LLVM fuses in a pass that cannot be disabled"},
+		{"xla_backend_extra_options", sameMath + ",-aarch64-enable-mcr=false", "with NEON, LLVM fuses in its machine combiner"},
 	},
-}}[runtime.GOARCH]
+}[runtime.GOARCH]
+
+// sameMath forbids rsqrtps, an approximation that Intel and AMD compute differently. It also forbids ending a loop with a
+// vector of two numbers: XLA has no exp or log of that width, and would call the C library's.
+const sameMath = "xla_cpu_disable_platform_dependent_math,-enable-epilogue-vectorization=false"
 
 // serialLoops is for a process that has a batch for each thread.
 var serialLoops = xlaFlag{
@@ -55,7 +60,11 @@ func Computing() (done func()) {
 
 // openCPU opens XLA's CPU plugin, which it installs first if needed.
 func openCPU(ctx context.Context, o Options) (*Backend, error) {
-	path, err := Install(ctx, o)
+	bundle, err := xlaplugin.CPU(runtime.GOOS, runtime.GOARCH)
+	if err != nil {
+		return nil, err
+	}
+	path, err := o.install(ctx, device{}, bundle)
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +82,7 @@ func openCPU(ctx context.Context, o Options) (*Backend, error) {
 	if err := setEnvironment(environment, o.Log); err != nil {
 		return nil, err
 	}
-	c := client{cache: o.programCache(path, environment, processor()), onCPU: true}
+	c := client{cache: o.programCache(path, environment, processor()), onCPU: true, asyncOffset: bundle.AsyncOffset()}
 	be, err := c.open(path, "", pjrt.NamedValuesMap{"cpu_device_count": int64(o.standIns)}) // the pool has a thread for each device
 	if err != nil {
 		return nil, err

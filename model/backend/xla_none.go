@@ -9,6 +9,7 @@ import (
 
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/shapes"
+	"github.com/gomlx/gomlx/core/graph"
 
 	"carillon/internal/xlaplugin"
 )
@@ -17,7 +18,7 @@ import (
 func openCPU(context.Context, Options) (*Backend, error) { return nil, noXLA() }
 
 // openDevice returns the same.
-func openDevice(Options, Choice) (*Backend, error) { return nil, noXLA() }
+func openDevice(context.Context, Options, Choice) (*Backend, error) { return nil, noXLA() }
 
 func temporaryBytes(compute.Executable) int64 { return 0 }
 
@@ -41,6 +42,9 @@ func (b *Backend) View([]float32, shapes.Shape) (compute.Buffer, error) {
 
 // ProgramID returns 0: only XLA compiles equal programs once.
 func (b *Backend) ProgramID(compute.Executable) uintptr { return 0 }
+
+// Alias returns false: it needs XLA.
+func Alias(*graph.Node, int) bool { return false }
 
 // IsCompiling returns false: it is about XLA.
 func IsCompiling() bool { return false }

@@ -156,6 +156,18 @@ func (l *Liveness) Padded() (bytes int64) {
 	return bytes
 }
 
+// FlashWorkspace returns the memory that cuDNN takes for the gradient of flash attention: the scores of all rows and heads in
+// bfloat16. Versions before 9.25 need it on Hopper if they must be deterministic (NVIDIA/cudnn-frontend#398).
+func (l *Liveness) FlashWorkspace() (bytes int64) {
+	for _, n := range l.nodes {
+		if n.Type() == NodeTypeFusedScaledDotProductAttentionVJP {
+			q := n.Inputs()[0].Shape() // [B, H, T, d]
+			bytes = max(bytes, 2*int64(q.Dim(0)*q.Dim(1))*int64(q.Dim(2))*int64(q.Dim(2)))
+		}
+	}
+	return bytes
+}
+
 // bfloat16Factors returns the factors of all products in bfloat16.
 func (l *Liveness) bfloat16Factors() (factors []*Node) {
 	for _, n := range l.nodes {

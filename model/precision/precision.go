@@ -64,12 +64,17 @@ func (bfloat16Format) Shapes(dims []int) []shapes.Shape {
 
 func (bfloat16Format) Encode(x []float32) []any {
 	half := make([]bfloat16.BFloat16, len(x))
+	ToBFloat16(half, x)
+	return []any{half}
+}
+
+// ToBFloat16 fills half with x in the format BFloat16, on all cores.
+func ToBFloat16(half []bfloat16.BFloat16, x []float32) {
 	parallel.Chunks(len(x), chunk, func(from, to int) {
 		for i := from; i < to; i++ {
 			half[i] = bfloat16.FromFloat32(x[i])
 		}
 	})
-	return []any{half}
 }
 
 func (bfloat16Format) Decode(stored []*Node, _ []int) *Node {

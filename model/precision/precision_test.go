@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/gomlx/compute"
+	"github.com/gomlx/compute/dtypes/bfloat16"
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/job"
@@ -97,4 +98,16 @@ func BenchmarkDecode(b *testing.B) {
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/(out*in), "ns/number")
 		})
 	}
+}
+
+func BenchmarkToBFloat16(b *testing.B) {
+	x := make([]float32, 1<<25)
+	for i := range x {
+		x[i] = 1.37 * float32(i)
+	}
+	half := make([]bfloat16.BFloat16, len(x))
+	for b.Loop() {
+		precision.ToBFloat16(half, x)
+	}
+	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*len(x)), "ns/parameter")
 }

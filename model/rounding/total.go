@@ -15,6 +15,7 @@ import (
 	"carillon/internal/parallel"
 	"carillon/job"
 	"carillon/model/backend"
+	"carillon/model/backend/offload"
 )
 
 // total adds up the lanes of one device.
@@ -69,30 +70,32 @@ func (t *total) add(lane *Lane, noise job.RandomKey) (err error) {
 	if err != nil {
 		return err
 	}
-	outputs, err := t.run(lane.values, key)
-	if err == nil {
-		err = backend.Free(t.sum)
-		t.sum = outputs[0]
-	}
-	return errors.Join(err, key.Finalize())
+	return errors.Join(t.accumulate(lane.values, key), key.Finalize())
 }
 
-// run returns the sum with one more lane.
-func (t *total) run(values, key compute.Buffer) ([]compute.Buffer, error) {
+// accumulate adds a lane to the device's sum.
+func (t *total) accumulate(values, key compute.Buffer) error {
 	inputs, dtype := []compute.Buffer{values, t.agreed, key}, dtypes.Int32
-	if t.sum != nil {
-		inputs = append(inputs, t.sum)
-	}
 	if t.isNarrow() {
 		dtype = dtypes.Int16
 	}
-	return t.Programs.Run(fmt.Sprint("rounding ", t.quantizer, dtype), inputs, func(_ *Graph, in []*Node) []*Node {
-		sum := integers(t.quantizer, in[0], in[1], in[2])
-		if len(in) > 3 {
-			sum = Add(sum, ConvertDType(in[3], dtypes.Int32))
+	name := fmt.Sprint("rounding ", t.quantizer, dtype)
+	if t.sum == nil {
+		outputs, err := t.Programs.Run(name, inputs, func(_ *Graph, in []*Node) []*Node {
+			return []*Node{ConvertDType(integers(t.quantizer, in[0], in[1], in[2]), dtype)}
+		})
+		if err == nil {
+			t.sum = outputs[0]
 		}
-		return []*Node{ConvertDType(sum, dtype)}
+		return err
+	}
+	sum, err := t.Programs.Update(name, append(inputs, t.sum), func(in []*Node) *Node {
+		return ConvertDType(Add(integers(t.quantizer, in[0], in[1], in[2]), ConvertDType(in[3], dtypes.Int32)), dtype)
 	})
+	if err == nil {
+		t.sum = sum
+	}
+	return err
 }
 
 // downloadSum adds the device's sum to the host's.
@@ -107,14 +110,14 @@ func (t *total) downloadSum() error {
 }
 
 func addToHost[T int16 | int32](t *total) error {
-	x, err := backend.Download[T](t.sum)
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	parallel.Chunks(len(t.host), chunk, func(from, to int) {
-		sum := t.host[from:to]
-		for i, v := range x[from:to] {
-			sum[i] += int32(v)
-		}
+	return offload.Read(t.sum, func(x []T) {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		parallel.Chunks(len(t.host), chunk, func(from, to int) {
+			sum := t.host[from:to]
+			for i, v := range x[from:to] {
+				sum[i] += int32(v)
+			}
+		})
 	})
-	return err
 }

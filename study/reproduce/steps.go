@@ -10,6 +10,7 @@ import (
 
 	"carillon"
 	"carillon/job"
+	"carillon/model/backend"
 	"carillon/model/export"
 	"carillon/run"
 )
@@ -206,6 +207,8 @@ func (x *reproduction) explain(again *run.Run) {
 	switch {
 	case x.run.NotReproducible || again.NotReproducible:
 		r.add(Backend, "backends that compute different bits have trained together (mixed: true), which cannot be repeated")
+	case now.XLAFlags != then.XLAFlags:
+		r.add(Backend, "%s is %q, and was %q", backend.FlagsEnv, now.XLAFlags, then.XLAFlags)
 	case then.Fingerprint != "" && now.Fingerprint != then.Fingerprint:
 		r.add(Backend, "this one has the fingerprint %.12s%s, and the run's had %.12s%s",
 			now.Fingerprint, inBrackets(now.Backend), then.Fingerprint, inBrackets(then.Backend))

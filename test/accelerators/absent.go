@@ -18,6 +18,7 @@ type absent struct {
 	target   *target
 	programs map[*program]bool // those that it was asked for
 	cost     cost              // of all runs
+	donated  int64             // bytes, in all runs
 }
 
 func newAbsent(t *target) *absent {
@@ -60,6 +61,7 @@ func (b builder) Compile() (compute.Executable, error) {
 type program struct {
 	id        uintptr
 	temporary int64
+	aliased   int64
 	cost      cost
 }
 
@@ -81,7 +83,7 @@ func (t *target) program(text []byte) (*program, error) {
 	if err != nil {
 		return nil, err
 	}
-	t.programs[name] = &program{uintptr(len(t.programs) + 1), c.Temporary, module.cost(t.kernelCost)}
+	t.programs[name] = &program{uintptr(len(t.programs) + 1), c.Temporary, c.Aliased, module.cost(t.kernelCost)}
 	return t.programs[name], nil
 }
 
@@ -95,7 +97,17 @@ type executable struct {
 func (x *executable) Finalize()               {}
 func (x *executable) Outputs() []shapes.Shape { return x.outputs }
 
-func (x *executable) Execute([]compute.Buffer, []bool, compute.DeviceNum) (outputs []compute.Buffer, _ error) {
+func (x *executable) Execute(inputs []compute.Buffer, donate []bool, _ compute.DeviceNum) (outputs []compute.Buffer, _ error) {
+	var donated int64
+	for i := range donate {
+		if donate[i] {
+			donated += int64(inputs[i].(*buffer).shape.ByteSize())
+		}
+	}
+	if donated != x.aliased {
+		return nil, fmt.Errorf("%d bytes are donated, and the compiled program aliases %d", donated, x.aliased)
+	}
+	x.device.donated += donated
 	x.device.cost.add(x.cost)
 	for _, shape := range x.outputs {
 		outputs = append(outputs, &buffer{shape: shape})

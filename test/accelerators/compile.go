@@ -55,6 +55,7 @@ type compiler struct {
 // compiled is what a compiler has made of a program.
 type compiled struct {
 	Temporary int64  // bytes of memory besides inputs and outputs
+	Aliased   int64  // bytes of inputs whose memory outputs take
 	Optimized []byte // a HloModuleProtoWithConfig
 }
 
@@ -96,7 +97,7 @@ func (c *compiler) compile(program []byte) (compiled, error) {
 		return compiled{}, err
 	}
 	optimized, err := c.optimized(args.executable)
-	return compiled{int64(memory.temporary), optimized}, err
+	return compiled{int64(memory.temporary), int64(memory.aliases), optimized}, err
 }
 
 func (c *compiler) optimized(executable unsafe.Pointer) ([]byte, error) {

@@ -1,10 +1,10 @@
 //go:build cgo && linux && amd64
 
-// Command accelerators lets XLA's pinned plugins compile Carillon's programs for an H100 and a TPU v5e, which need not
-// be there. The real engine makes a step on a device whose buffers have only shapes. The command fails if a program is
+// Command accelerators lets XLA's pinned plugins compile Carillon's programs for GPUs and a TPU v5e, which need not
+// be there. The real engine runs a step on a device whose buffers have only shapes. The command fails if a program is
 // refused, has a loop, or has a float32 product under bf16. It prints memory, bytes moved and the roofline time.
 //
-//	accelerators [-targets h100,v5e] [-set short|tiny|real] [-yardstick DIR] [CASE...]
+//	accelerators [-targets l4,a100,h100,v5e] [-set short|tiny|real] [-yardstick DIR] [CASE...]
 //
 // A case looks like "llama1b lora 1x2048 bf16 flash". Nothing runs on a device, so all times are estimates.
 package main
@@ -20,6 +20,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -28,7 +29,7 @@ import (
 )
 
 var (
-	names     = flag.String("targets", "h100,v5e", "the devices")
+	names     = flag.String("targets", "l4,a100,h100", "the devices")
 	set       = flag.String("set", "tiny", "the cases, unless some are given: short, tiny or real")
 	out       = flag.String("out", "out/accelerators", "folder for the programs; those that are there are not compiled again")
 	yardstick = flag.String("yardstick", "", "measure the programs that yardstick.py has written to this folder, instead of any case")
@@ -39,7 +40,7 @@ func main() {
 	log.SetFlags(0)
 	var err error
 	if all := strings.Split(*names, ","); len(all) > 1 {
-		err = parallel.Each(len(all), len(all), func(i int) error { return runProcess(all[i]) })
+		err = parallel.Each(len(all), runtime.NumCPU(), func(i int) error { return runProcess(all[i]) })
 	} else {
 		err = runTarget(context.Background(), *names)
 	}
@@ -66,7 +67,7 @@ func runTarget(ctx context.Context, name string) error {
 		cases = sets[*set]
 	}
 	if i < 0 || len(cases) == 0 {
-		return fmt.Errorf("target %q, set %q: want h100 or v5e, and short, tiny or real", name, *set)
+		return fmt.Errorf("target %q, set %q: want l4, a100, h100 or v5e, and short, tiny or real", name, *set)
 	}
 	t := targets[i]
 	if err := t.open(ctx, *out); err != nil {
@@ -98,12 +99,15 @@ func (c cost) String() string {
 }
 
 func (r result) String() string {
-	text := fmt.Sprintf("%v, %2d programs, %5.1f bytes copied a parameter; memory %6.3f GB, of which weights %6.3f; "+
+	text := fmt.Sprintf("%v, %2d programs, %2d downloads, %5.1f bytes copied a parameter; memory %6.3f GB, of which weights %6.3f; "+
 		"predicted %+5.1f %%, without weights %+5.1f %%",
-		r.cost, r.programs, r.copiedParameter, float64(r.peak)/1e9, float64(r.weights)/1e9,
+		r.cost, r.programs, r.downloads, r.copiedParameter, float64(r.peak)/1e9, float64(r.weights)/1e9,
 		100*float64(r.predicted-r.peak)/float64(r.peak), 100*float64(r.predicted-r.peak)/float64(r.peak-r.weights))
 	if r.estimated > 0 {
 		text += fmt.Sprintf("; time from the graphs %+3.0f %%", 100*(r.estimated/r.seconds-1))
+	}
+	if r.aliasedCache > 0 {
+		text += fmt.Sprintf("; %d bytes of the KV cache aliased", r.aliasedCache)
 	}
 	return text
 }

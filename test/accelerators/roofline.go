@@ -50,13 +50,15 @@ func (in *instruction) isProduct() bool {
 	return in.Opcode == "dot" || in.Opcode == "convolution" || strings.HasPrefix(in.CustomCallTarget, "__cublas")
 }
 
-// h100Cost is the roofline of a compiled kernel.
-func h100Cost(in *instruction) cost {
-	k := graphcost.Kernel{Bytes: in.bytesMoved()}
-	if call := in.libraryCall(); call != nil {
-		k.FLOPs, k.BF16 = call.flops(), call.operands[0].Shape.ElementType != "F32"
+// gpuCost returns the roofline of a compiled kernel on a device.
+func gpuCost(d estimate.Device) func(*instruction) cost {
+	return func(in *instruction) cost {
+		k := graphcost.Kernel{Bytes: in.bytesMoved()}
+		if call := in.libraryCall(); call != nil {
+			k.FLOPs, k.BF16 = call.flops(), call.operands[0].Shape.ElementType != "F32"
+		}
+		return cost{seconds: d.Roofline(k), bytes: k.Bytes, flops: k.FLOPs}
 	}
-	return cost{seconds: estimate.H100.Roofline(k), bytes: k.Bytes, flops: k.FLOPs}
 }
 
 // libraryCall returns the kernel's custom call, or nil. XLA puts one into a fusion if it reads slices.

@@ -14,7 +14,6 @@ import (
 	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job"
 	"carillon/launch"
-	"carillon/launch/estimate"
 	"carillon/model"
 	"carillon/model/backend"
 	"carillon/model/decoding"
@@ -28,7 +27,9 @@ type result struct {
 	programs        int     // distinct ones, with those for evaluation and generation
 	weights, peak   int64   // bytes on the device: between steps, and at most
 	predicted       int64   // of peak, by the memory table
-	estimated       float64 // seconds on an H100, from the graphs alone, as train --dry-run has them
+	estimated       float64 // seconds on a GPU, from the graphs alone, as train --dry-run has them
+	downloads       int64   // blocking copies from the device
+	aliasedCache    int64   // see generate
 	copiedParameter float64 // bytes up and down for a trained parameter
 }
 
@@ -55,10 +56,20 @@ func runCase(t *target, words []string) (res result, err error) {
 		_, _, err = r.session.Evaluate(r.input())
 	}
 	if err == nil && slices.Contains(words, "generate") {
-		_, err = r.session.Generate([][]int32{{1, 2}, {3}}, decoding.Config{MaxNewTokens: 2, StopToken: -1})
+		res.aliasedCache, err = r.generate()
 	}
 	res.programs = len(r.device.programs)
 	return res, errors.Join(err, r.check())
+}
+
+// generate runs the prefill and one more token. It returns the bytes of the KV cache that are updated in place.
+func (r *run) generate() (aliased int64, err error) {
+	before := r.device.donated
+	_, err = r.session.Generate([][]int32{{1, 2}, {3}}, decoding.Config{MaxNewTokens: 2, StopToken: -1})
+	if aliased = r.device.donated - before; err == nil && aliased == 0 {
+		err = errors.New("the KV cache is copied for each token; want it aliased")
+	}
+	return aliased, err
 }
 
 func (r *run) load(t *target, words []string) (err error) {
@@ -98,7 +109,7 @@ func (r *run) measureStep() (res result, err error) {
 		return res, err
 	}
 	after := r.backend.Offload().Stats()
-	res = result{cost: r.device.cost, weights: after.Used, peak: after.Peak}
+	res = result{cost: r.device.cost, weights: after.Used, peak: after.Peak, downloads: after.Downloads - before.Downloads}
 	res.copiedParameter = float64(after.Up+after.Down-before.Up-before.Down) / float64(r.session.Size())
 	facts, err := model.Inspect(r.spec)
 	if err != nil {
@@ -114,7 +125,7 @@ func (r *run) measureStep() (res result, err error) {
 	}
 	kernels, err := model.Kernels(backend.CUDA, r.spec)
 	for _, k := range kernels {
-		res.estimated += float64(r.spec.Lanes) * estimate.H100.Roofline(k)
+		res.estimated += float64(r.spec.Lanes) * r.device.target.device.Roofline(k)
 	}
 	return res, err
 }

@@ -7,10 +7,13 @@ import (
 	_ "embed"
 	"encoding/json"
 	"errors"
+	"html/template"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"carillon/internal/xlaplugin"
+	"carillon/launch/estimate"
 	"carillon/model/backend"
 )
 
@@ -22,6 +25,7 @@ type target struct {
 	options    map[string]string // of the topology
 	moreFlags  string            // XLA's, beside those of a real device
 	env        map[string]string
+	device     estimate.Device // of a GPU
 	kernelCost func(*instruction) cost
 
 	dir      string // gets each program, and what the compiler has made of it
@@ -29,16 +33,43 @@ type target struct {
 	programs map[string]*program
 }
 
-//go:embed h100.txtpb
-var h100 string
+//go:embed gpu.txtpb
+var gpuConfig string
 
-var targets = []*target{
-	{
-		name: "h100", kind: backend.CUDA, bundle: xlaplugin.CUDACompiler, kernelCost: h100Cost,
-		options: map[string]string{"target_config": h100, "topology": "1x1x1"},
+// gpu is what gpu.txtpb needs to know of a GPU, from NVIDIA's data sheets and the CUDA programming guide's table of
+// compute capabilities.
+type gpu struct {
+	Name, Capability         string
+	Cores, FPUs, Threads     int     // the last two are for a core
+	Clock                    float64 // GHz
+	Memory, Bandwidth, L2    int64
+	SharedBytes, TensorFlops int // for a core; multiply-adds of bfloat16 in a tensor core's cycle
+}
+
+// SharedBytesOfBlock is the most shared memory that a block can ask for.
+func (g gpu) SharedBytesOfBlock() int { return g.SharedBytes - 1024 }
+
+func gpuTarget(name string, g gpu) *target {
+	var config strings.Builder
+	if err := template.Must(template.New("").Parse(gpuConfig)).Execute(&config, g); err != nil {
+		panic(err)
+	}
+	device, _ := estimate.DeviceOf(g.Name, g.Memory)
+	return &target{
+		name: name, kind: backend.CUDA, bundle: xlaplugin.CUDACompiler, device: device, kernelCost: gpuCost(device),
+		options: map[string]string{"target_config": config.String(), "topology": "1x1x1"},
 		// deterministic_ops turns Triton's products off anyway. But with them on, XLA asks the device for cuBLAS's algorithms.
 		moreFlags: " --xla_gpu_enable_triton_gemm=false",
-	},
+	}
+}
+
+var targets = []*target{
+	gpuTarget("l4", gpu{"NVIDIA L4", "major: 8 minor: 9", 58, 128, 1536, 2.04, 23583784960, 300048000000, 48 << 20, 102400, 128}),
+	gpuTarget("a100", gpu{"NVIDIA A100-SXM4-80GB", "major: 8", 108, 64, 2048, 1.41, 84974239744, 2039040000000, 40 << 20, 167936, 256}),
+	gpuTarget("h100", gpu{
+		"NVIDIA H100 80GB HBM3", "major: 9 feature_extension: ACCELERATED_FEATURES",
+		132, 128, 2048, 1.98, 84942979072, 3352320000000, 50 << 20, 233472, 512,
+	}),
 	{
 		name: "v5e", kind: backend.TPU, bundle: xlaplugin.TPU, kernelCost: v5eCost, topology: "v5e:2x2",
 		env: map[string]string{ // or libtpu asks Google's metadata server, writes logs to /tmp, and locks the machine's chips
@@ -54,7 +85,7 @@ func (t *target) open(ctx context.Context, out string) error {
 	if err != nil {
 		return err
 	}
-	t.dir, t.programs = filepath.Join(out, t.bundle.Name()), map[string]*program{}
+	t.dir, t.programs = filepath.Join(out, t.name+"-"+t.bundle.Name()), map[string]*program{}
 	err = errors.Join(os.MkdirAll(t.dir, 0o755), os.Setenv("XLA_FLAGS", os.Getenv("XLA_FLAGS")+t.moreFlags))
 	for name, value := range t.env {
 		err = errors.Join(err, os.Setenv(name, value))

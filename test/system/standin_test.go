@@ -100,6 +100,30 @@ func TestBytesForAParameter(t *testing.T) {
 	}
 }
 
+func TestAStepMakesNoGarbageOfTheModelsSize(t *testing.T) {
+	needStandIn(t)
+	for _, devices := range []int{1, 4} {
+		var allocated [2]int64
+		var parameters int
+		for i := range allocated { // the difference leaves out the start and the checkpoint
+			r := start(t, randomLlama(t, 1024, 1536, 8, "lanes=4", "save_steps=100", "max_steps="+strconv.Itoa(2+4*i)), 1, "")
+			r.Backend, r.note = fmt.Sprint(backend.StandIn, ":", devices), func(string) {}
+			res, _ := r.runToEnd(t)
+			log, err := os.ReadFile(filepath.Join(res.Dir, run.LogDir, "n1.log"))
+			line := regexp.MustCompile(`allocated=.*`).FindString(string(log))
+			if _, errScan := fmt.Sscanf(line, "allocated=%d", &allocated[i]); errScan != nil {
+				t.Fatal(err, errScan)
+			}
+			parameters = res.Trainable
+		}
+		each := float64(allocated[1]-allocated[0]) / 4 / float64(parameters)
+		t.Logf("%d devices: %.2f bytes a parameter and step", devices, each)
+		if each >= 0.5 {
+			t.Error("want less than 0.5")
+		}
+	}
+}
+
 func TestHalfABillionParametersInHalfAGigabyte(t *testing.T) {
 	needStandIn(t)
 	if res, _, _ := onStandIn(t, randomLlama(t, 1536, 4096, 18), 5e8, 1, ""); res.Steps != 3 || res.Trainable < 5e8 {

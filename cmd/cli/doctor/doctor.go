@@ -17,6 +17,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 
 	"github.com/dustin/go-humanize"
@@ -52,16 +53,21 @@ type doctor struct {
 	failed bool
 }
 
-// Run runs all checks, and passes each line to show as soon as it is known.
-func Run(ctx context.Context, env carillon.Env, show func(Line)) error {
+// Run runs the checks, and passes each line to show as soon as it is known. With full it also trains in more ways, and
+// measures a device; it changes this process's environment meanwhile.
+func Run(ctx context.Context, env carillon.Env, full bool, show func(Line)) error {
 	if err := backend.CheckName(env.Backend); err != nil {
 		return job.BadInput(err)
 	}
 	d := &doctor{env: env, show: show}
 	d.say("machine", machine(ctx))
 	d.say("NVIDIA driver", cmp.Or(backend.Driver(backend.CUDA), "none"))
+	d.describeGPUs(ctx)
+	if flags := backend.UserFlags(); flags != "" {
+		d.say("your XLA flags", flags)
+	}
 	if choice, ok := d.testBackend(ctx); ok {
-		d.trainTwice(ctx, choice)
+		d.testTraining(ctx, choice, full)
 	}
 	if d.failed {
 		return cmp.Or(ctx.Err(), ErrFailed)
@@ -111,7 +117,7 @@ func (d *doctor) testBackend(ctx context.Context) (backend.Choice, bool) {
 		d.check("device test", "", errors.New(why))
 	}
 	o.FlashAttention = true
-	if c.HasBF16() && c.Kind != backend.TPU {
+	if hasFlashAttention(c) {
 		_, err = o.Test(ctx, c.Name)
 		d.check("flash attention", "the same bits in each run, and close to standard attention", err)
 	}
@@ -125,3 +131,13 @@ func passed(r backend.TestResult) string {
 	}
 	return text
 }
+
+// describeGPUs shows each kind of GPU that nvidia-smi knows.
+func (d *doctor) describeGPUs(ctx context.Context) {
+	for _, g := range slices.Compact(backend.GPUs(ctx)) {
+		memory := humanize.Bytes(uint64(g.Memory))
+		d.say("GPU", fmt.Sprintf("%s, compute capability %.1f, %s, driver %s", g.Name, g.Capability, memory, g.Driver))
+	}
+}
+
+func hasFlashAttention(c backend.Choice) bool { return c.HasBF16() && c.Kind != backend.TPU }

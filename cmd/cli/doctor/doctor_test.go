@@ -23,16 +23,24 @@ func TestMain(m *testing.M) {
 
 func report(t *testing.T, name string) (string, error) {
 	var lines strings.Builder
-	err := doctor.Run(testtool.Context(t), carillon.Env{Backend: name, Offline: true}, func(l doctor.Line) { fmt.Fprintln(&lines, l) })
+	env := carillon.Env{Backend: name, Offline: true}
+	err := doctor.Run(testtool.Context(t), env, true, func(l doctor.Line) { fmt.Fprintln(&lines, l) })
 	return lines.String(), err
 }
 
 func TestTheStandInPasses(t *testing.T) {
 	testtool.Long(t)
 	backendtest.CPU(t)
+	t.Setenv(backend.MemoryEnv, "100MB")
 	got, err := report(t, backend.StandIn+":2")
-	if want := `device test +2 x stand-in: the same bits.*\nflash attention +the same.*\njob .*bf16: true\n(.* run +digest .*\n` +
-		`){2}same bits +yes\n$`; err != nil || !regexp.MustCompile(want).MatchString(got) {
+	want := strings.Join([]string{
+		`device test +2 x stand-in: the same bits.*`, `flash attention +the same.*`, `job .*bf16: true`,
+		`first run +digest .*`, `second run +digest .*`, `same bits +yes`, `one device +digest .*`, `offloading +digest .*`,
+		`XLA_FLAGS +--xla.*`, `copies .*B/s to the device.*`, `one wait .*s for a program.*`,
+		`LoRA lane .* waits: \d+ programs, 1 downloads; activations .*`, `with flash .*`,
+		`cached programs +[1-9]\d* loaded.*`, `out of memory +recognized.*`,
+	}, `\n`)
+	if err != nil || !regexp.MustCompile(want+`\n$`).MatchString(got) {
 		t.Errorf("%v\n%s", err, got)
 	}
 }

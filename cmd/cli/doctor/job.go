@@ -17,44 +17,70 @@ import (
 )
 
 // size is the size of the test job, which trains all weights of a Llama.
-type size struct{ width, layers, rows, tokens, steps int }
+type size struct {
+	width, layers, rows, tokens, steps int
+
+	copyBytes int // of a copy whose rate is measured
+}
 
 // A job for a real device keeps it busy. The others finish in seconds.
 var (
-	deviceSize = size{width: 1024, layers: 8, rows: 4, tokens: 512, steps: 12}
-	hostSize   = size{width: 64, layers: 2, rows: 2, tokens: 32, steps: 6}
+	deviceSize = size{width: 1024, layers: 8, rows: 4, tokens: 512, steps: 12, copyBytes: 256e6}
+	hostSize   = size{width: 64, layers: 2, rows: 2, tokens: 32, steps: 6, copyBytes: 1e6}
 )
 
 const lanes = 4
 
-func (d *doctor) trainTwice(ctx context.Context, c backend.Choice) {
-	s := hostSize
+// testJob is the test job on a backend.
+type testJob struct {
+	size
+	choice backend.Choice
+	dir    string // has its inputs and runs
+	digest string // of its first run
+	keep   bool   // dir stays, because a run has failed
+}
+
+func (d *doctor) testTraining(ctx context.Context, c backend.Choice, full bool) {
+	j := &testJob{size: hostSize, choice: c}
 	if c.Kind == backend.CUDA || c.Kind == backend.TPU {
-		s = deviceSize
+		j.size = deviceSize
 	}
-	d.say("job",
-		fmt.Sprintf("all weights of a Llama, from random values, %d wide and %d deep; %d steps of %d x %d tokens; bf16: %t",
-			s.width, s.layers, s.steps, lanes*s.rows, s.tokens, c.HasBF16()))
-	dir, err := os.MkdirTemp("", "carillon-doctor-")
-	if err == nil {
-		err = s.writeInputs(dir)
+	var err error
+	if j.dir, err = os.MkdirTemp("", "carillon-doctor-"); err == nil {
+		err = j.writeInputs(j.dir)
 	}
-	var digests []string
-	for _, name := range []string{"first", "second"} {
-		var last result
-		if err == nil {
-			last, err = d.train(ctx, c, dir, s.settings(filepath.Join(dir, name), c.HasBF16()))
-		}
-		if !d.check(name+" run", last.String(), err) {
-			d.say("logs", filepath.Join(dir, name, run.LogDir))
-			return
-		}
-		digests = append(digests, last.digest)
+	text := fmt.Sprintf("all weights of a Llama, from random values, %d wide and %d deep; %d steps of %d x %d tokens; bf16: %t",
+		j.width, j.layers, j.steps, lanes*j.rows, j.tokens, c.HasBF16())
+	if !d.check("job", text, err) {
+		return
 	}
-	if digests[0] != digests[1] {
+	j.keep = !d.trainTwice(ctx, j)
+	if full && j.digest != "" && backend.IsDevice(c.Kind) {
+		d.vary(ctx, j)
+		d.measure(ctx, j)
+	}
+	if j.keep {
+		d.say("logs", filepath.Join(j.dir, "*", run.LogDir))
+	} else {
+		_ = os.RemoveAll(j.dir) // it is among the temporary files
+	}
+}
+
+// trainTwice reports whether two runs end with the same digest.
+func (d *doctor) trainTwice(ctx context.Context, j *testJob) bool {
+	first, err := d.train(ctx, j, "first", nil)
+	if !d.check("first run", first.String(), err) {
+		return false
+	}
+	j.digest = first.digest
+	second, err := d.train(ctx, j, "second", nil)
+	if !d.check("second run", second.String(), err) {
+		return false
+	}
+	if second.digest != j.digest {
 		err = errors.New("the digests differ: this backend is not deterministic, so nodes cannot replace each other")
 	}
-	d.check("same bits", "yes", errors.Join(err, os.RemoveAll(dir)))
+	return d.check("same bits", "yes", err)
 }
 
 // result is the outcome of a training run.
@@ -68,15 +94,11 @@ func (r result) String() string {
 	return fmt.Sprintf("digest %.16s, loss %.4f, %.0f tokens/s", r.digest, r.loss, r.tokensPerSecond)
 }
 
-// train trains without a result, so that this process never opens the device.
-func (d *doctor) train(ctx context.Context, c backend.Choice, dir string, settings []string) (result, error) {
-	env := carillon.Env{Backend: c.Name, Offline: d.env.Offline}
+// train trains without a result, so that this process does not open the device. devices is as in carillon.Env.
+func (d *doctor) train(ctx context.Context, j *testJob, name string, devices []int) (result, error) {
+	env := carillon.Env{Backend: j.choice.Name, Devices: devices, Offline: d.env.Offline}
 	d.env.Progress("training", 0, 0)
-	recipe, err := carillon.NewRecipe(dir, carillon.Dataset{Path: filepath.Join(dir, dataFile)}).With(settings...)
-	if err != nil {
-		return result{}, err
-	}
-	p, err := carillon.NewPlan(ctx, env, recipe)
+	p, err := j.plan(ctx, env, name)
 	if err != nil {
 		return result{}, err
 	}
@@ -101,10 +123,17 @@ func resultOf(r *carillon.Run) (result, error) {
 	return result{last.Digest, last.Loss, speeds[len(speeds)/2]}, nil
 }
 
-func (s size) settings(out string, bf16 bool) []string {
-	return append(strings.Fields(fmt.Sprintf(
+// plan plans a run of the job with a name, and with changes to its settings.
+func (j *testJob) plan(ctx context.Context, env carillon.Env, name string, changes ...string) (*carillon.Plan, error) {
+	settings := strings.Fields(fmt.Sprintf(
 		"method=full reinit_weights=true val_set_size=0 watch=none lanes=%d micro_batch_size=%d sequence_len=%d max_steps=%d bf16=%t",
-		lanes, s.rows, s.tokens, s.steps, bf16)), "output_dir="+out)
+		lanes, j.rows, j.tokens, j.steps, j.choice.HasBF16()))
+	settings = append(settings, "output_dir="+filepath.Join(j.dir, strings.ReplaceAll(name, " ", "-")))
+	recipe, err := carillon.NewRecipe(j.dir, carillon.Dataset{Path: filepath.Join(j.dir, dataFile)}).With(append(settings, changes...)...)
+	if err != nil {
+		return nil, err
+	}
+	return carillon.NewPlan(ctx, env, recipe)
 }
 
 const dataFile = "texts.jsonl"

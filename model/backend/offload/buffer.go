@@ -74,7 +74,7 @@ func (b *buffer) ToFlatData(flat any) error {
 
 // In the methods below, d.mu is held.
 
-func (d *Device) fits(bytes int64) bool { return d.budget == 0 || d.used+bytes <= d.budget }
+func (d *Device) fits(bytes int64) bool { return d.budget.bytes == 0 || d.used+bytes <= d.budget.bytes }
 
 func (d *Device) reserve(bytes int64) {
 	d.used += bytes
@@ -157,6 +157,7 @@ func (d *Device) evict(b *buffer) error {
 
 func (d *Device) download(b *buffer, flat any) error {
 	d.stats.Down += b.size()
+	d.stats.Downloads++
 	return b.onDevice.ToFlatData(flat)
 }
 

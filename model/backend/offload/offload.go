@@ -16,7 +16,7 @@
 // # Failure
 //
 // If the device is out of memory although the buffers should fit, because of fragmentation or another process, the
-// Device uses less from then on, and tries again. It returns the error only when nothing is left to evict.
+// Device uses less for a while, and tries again. It returns the error only when nothing is left to evict.
 //
 // # Who decides
 //
@@ -47,14 +47,15 @@ type Device struct {
 	running sync.Mutex // held while a program runs
 
 	mu       sync.Mutex // guards the fields below, and those of all buffers
-	budget   int64      // bytes that may be in use; 0: any
-	used     int64      // by buffers on the device, and by the running program
+	budget   budget
+	used     int64 // by buffers on the device, and by the running program
 	resident map[*buffer]bool
 	next     []*buffer // see Prefetch
 	clock    uint64    // counts the uses of buffers
 	stats    Stats
 
-	users atomic.Int64 // see Use
+	users   atomic.Int64 // see Use
+	staging staging      // see Read
 }
 
 // Use marks the device as busy until done is called, so that a hang can be traced to it. d may be nil.
@@ -69,11 +70,12 @@ func (d *Device) Use() (done func()) {
 // InUse reports whether a Use has not ended. d may be nil.
 func (d *Device) InUse() bool { return d != nil && d.users.Load() > 0 }
 
-// Stats count bytes since the Device was made.
+// Stats are counters since the Device was made. The host waits for the device once for each program and each download.
 type Stats struct {
-	Up, Down int64 // copied to the device, and from it
-	Used     int64 // on the device now
-	Peak     int64 // the maximum of Used, including the temporary memory of programs
+	Up, Down            int64 // bytes copied to the device, and from it
+	Used                int64 // bytes on the device now
+	Peak                int64 // the maximum of Used, including the temporary memory of programs
+	Programs, Downloads int64
 }
 
 // headroom is the part of a device's memory, 1/32, that is left for alignment and the programs' code.
@@ -82,8 +84,9 @@ const headroom = 32
 // New returns a device of be with a limit on its memory, in bytes; 0 means that it is not known. temporary returns the bytes that a
 // program of be needs besides its inputs and outputs. log gets a warning if less memory is usable.
 func New(be compute.Backend, number int, limit int64, temporary func(compute.Executable) int64, log *slog.Logger) *Device {
+	limit -= limit / headroom
 	return &Device{
-		Backend: be, number: compute.DeviceNum(number), temporary: temporary, log: log, budget: limit - limit/headroom,
+		Backend: be, number: compute.DeviceNum(number), temporary: temporary, log: log, budget: budget{bytes: limit, limit: limit},
 		resident: map[*buffer]bool{},
 	}
 }
@@ -94,6 +97,20 @@ func (d *Device) Stats() Stats {
 	defer d.mu.Unlock()
 	d.stats.Used = d.used
 	return d.stats
+}
+
+// ResetPeak makes Stats.Peak start from what is in use now.
+func (d *Device) ResetPeak() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.stats.Peak = d.used
+}
+
+// Budget returns how many bytes may be in use now, or 0 for any.
+func (d *Device) Budget() int64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.budget.bytes
 }
 
 // HasSharedBuffers implements compute.Backend: a buffer may be anywhere, so nobody gets its memory.
@@ -164,18 +181,22 @@ func (d *Device) Holds(b compute.Buffer) bool {
 func (d *Device) retry(need int64, attempt func() error) error {
 	for {
 		err := attempt()
-		if err == nil || !outOfMemory.MatchString(err.Error()) {
+		if err == nil || !IsOutOfMemory(err) {
 			return err
 		}
 		if d.victim(working) == nil {
 			return fmt.Errorf("the device has too little memory for one program, which needs %s; "+
 				"use fewer or shorter texts in a batch, or a device with more memory: %w", humanize.Bytes(uint64(need)), err)
 		}
-		d.budget = max(1, d.used-d.used/8)
+		d.budget.lower(d.used)
 		d.log.Warn("the device ran out of memory earlier than expected; offloading more buffers to the host", "usable",
-			humanize.Bytes(uint64(d.budget)))
+			humanize.Bytes(uint64(d.budget.bytes)))
 	}
 }
 
-// outOfMemory matches PJRT's errors for a failed allocation. go-xla has only their text, with code 8 for RESOURCE_EXHAUSTED.
-var outOfMemory = regexp.MustCompile(`(?i)code=8\)|RESOURCE_EXHAUSTED|out of memory`)
+// IsOutOfMemory reports whether an error is a failed allocation of PJRT or of one of NVIDIA's libraries.
+func IsOutOfMemory(err error) bool { return outOfMemory.MatchString(err.Error()) }
+
+// go-xla has only the text of an error, with code 8 for RESOURCE_EXHAUSTED.
+var outOfMemory = regexp.MustCompile(
+	`(?i)code=8\)|RESOURCE_EXHAUSTED|out.of.memory|_STATUS_\w*ALLOC(ATION)?_FAILED|resource allocation failed`)

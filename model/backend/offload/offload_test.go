@@ -142,3 +142,36 @@ func TestPassesAtTheSameTime(t *testing.T) {
 	}
 	passes.Wait()
 }
+
+func TestTheBudgetRecoversFromAFailedAllocation(t *testing.T) {
+	c := newChain(t, 12, 12)
+	limit := c.Budget()
+	intruder, err := c.Backend.BufferFromFlatData(0, filled(0), vector) // as another process would
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.forward(t, false)
+	if c.Budget() >= limit || intruder.Finalize() != nil {
+		t.Fatalf("the budget is %d of %d bytes, want less", c.Budget(), limit)
+	}
+	for range 200 {
+		c.forward(t, false)
+	}
+	if c.Budget() != limit {
+		t.Errorf("the budget is %d bytes, want all %d again", c.Budget(), limit)
+	}
+}
+
+func TestFailedAllocationsOfLibrariesAreRecognized(t *testing.T) {
+	for text, want := range map[string]bool{
+		"PJRT error (code=8): Failed to allocate 1GiB":         true,
+		"cublas error: CUBLAS_STATUS_ALLOC_FAILED":             true,
+		"CUDNN_STATUS_INTERNAL_ERROR_DEVICE_ALLOCATION_FAILED": true,
+		"CUDA_ERROR_OUT_OF_MEMORY":                             true,
+		"CUBLAS_STATUS_EXECUTION_FAILED":                       false,
+	} {
+		if offload.IsOutOfMemory(errors.New(text)) != want {
+			t.Errorf("%s: want %t", text, want)
+		}
+	}
+}

@@ -36,22 +36,36 @@ type program struct {
 // Unwrap returns the backend's own executable.
 func (p *program) Unwrap() compute.Executable { return p.Executable }
 
-// Execute implements compute.Executable. No input is donated.
-func (p *program) Execute(inputs []compute.Buffer, _ []bool, _ compute.DeviceNum) (outputs []compute.Buffer, err error) {
-	d, in, need := p.device, own(inputs), p.bytes
+// Execute implements compute.Executable. Each donated input must be aliased with an output. After an error it is only
+// good for Finalize.
+func (p *program) Execute(inputs []compute.Buffer, donate []bool, _ compute.DeviceNum) (outputs []compute.Buffer, err error) {
+	d, in := p.device, own(inputs)
 	d.running.Lock()
 	defer d.running.Unlock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	defer d.pin(in)()
-	for _, b := range in {
-		need += b.size()
+	c := call{program: p, in: in, donate: donate, bytes: p.bytes}
+	var inputBytes int64
+	for i, b := range in {
+		inputBytes += b.size()
+		if donate != nil && donate[i] {
+			c.bytes -= b.size()
+		}
 	}
-	err = d.retry(need, func() error {
-		outputs, err = p.attempt(in)
+	err = d.retry(inputBytes+c.bytes, func() error {
+		outputs, err = c.attempt()
 		return err
 	})
 	return outputs, err
+}
+
+// call is one execution of a program.
+type call struct {
+	program *program
+	in      []*buffer
+	donate  []bool
+	bytes   int64 // that it needs besides its inputs
 }
 
 // pin keeps buffers from being evicted, until unpin is called.
@@ -69,37 +83,48 @@ func (d *Device) pin(all []*buffer) (unpin func()) {
 }
 
 // attempt brings the inputs to the device, and runs the program.
-func (p *program) attempt(in []*buffer) ([]compute.Buffer, error) {
-	d, onDevice := p.device, make([]compute.Buffer, len(in))
-	for i, b := range in {
+func (c call) attempt() ([]compute.Buffer, error) {
+	d, onDevice := c.program.device, make([]compute.Buffer, len(c.in))
+	for i, b := range c.in {
 		if err := d.load(b, working); err != nil {
 			return nil, err
 		}
 		onDevice[i] = b.onDevice
 	}
-	if err := d.makeRoom(p.bytes, working); err != nil {
+	if err := d.makeRoom(c.bytes, working); err != nil {
 		return nil, err
 	}
-	outputs, err := p.run(onDevice)
+	outputs, err := c.run(onDevice)
+	if err != nil {
+		return nil, err
+	}
+	d.stats.Programs++
+	d.budget.ran()
+	for i, donated := range c.donate {
+		if donated {
+			c.in[i].host = nil
+			_ = d.release(c.in[i]) // the backend has taken it
+		}
+	}
 	for i, output := range outputs {
-		b := &buffer{device: d, shape: p.Outputs()[i], role: working}
+		b := &buffer{device: d, shape: c.program.Outputs()[i], role: working}
 		d.admit(b, output)
 		outputs[i] = b
 	}
-	return outputs, err
+	return outputs, nil
 }
 
 // run runs the program, and prefetches meanwhile. It gives up d.mu for that time.
-func (p *program) run(inputs []compute.Buffer) ([]compute.Buffer, error) {
-	d := p.device
-	d.reserve(p.bytes)
-	defer d.reserve(-p.bytes)
+func (c call) run(inputs []compute.Buffer) ([]compute.Buffer, error) {
+	d := c.program.device
+	d.reserve(c.bytes)
+	defer d.reserve(-c.bytes)
 	d.mu.Unlock()
 	defer d.mu.Lock()
 	var prefetching sync.WaitGroup
 	prefetching.Go(d.prefetch)
 	defer prefetching.Wait()
-	return p.Executable.Execute(inputs, nil, d.number)
+	return c.program.Executable.Execute(inputs, c.donate, d.number)
 }
 
 // prefetch loads the next buffers, as far as parked results and weights can make room. It stops at an error, which

@@ -94,12 +94,18 @@ func (p *program) Execute(inputs []compute.Buffer, donate []bool, number compute
 	for _, shape := range p.Outputs() {
 		need += int64(shape.ByteSize())
 	}
+	onHost := make([]compute.Buffer, len(inputs))
+	var donated []*buffer
+	for i, input := range inputs {
+		b := input.(*buffer)
+		onHost[i] = b.Buffer
+		if donate != nil && donate[i] {
+			donated = append(donated, b)
+			need -= b.size
+		}
+	}
 	if err := d.allocate(need); err != nil {
 		return nil, err
-	}
-	onHost := make([]compute.Buffer, len(inputs))
-	for i, b := range inputs {
-		onHost[i] = b.(*buffer).Buffer
 	}
 	execute := func() ([]compute.Buffer, error) { return p.Executable.Execute(onHost, donate, number) }
 	outputs, err := d.fault.run(d.runs.Add(1), d.Backend, execute)
@@ -107,6 +113,10 @@ func (p *program) Execute(inputs []compute.Buffer, donate []bool, number compute
 		size := int64(p.Outputs()[i].ByteSize())
 		outputs[i] = &buffer{b, d, size}
 		need -= size
+	}
+	for i := 0; err == nil && i < len(donated); i++ { // an output has its memory now
+		need += donated[i].size
+		donated[i].size = 0
 	}
 	d.used.Add(-need) // the outputs stay
 	return outputs, err

@@ -1,0 +1,107 @@
+package ssh
+
+import (
+	"context"
+	"crypto/sha256"
+	"debug/buildinfo"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/dustin/go-humanize/english"
+
+	"carillon/internal/download"
+)
+
+// program is an executable of Carillon on this machine.
+type program struct {
+	file, sha256 string
+	platform     string // GOOS/GOARCH
+	version      string
+}
+
+// programs are executables of one version for different platforms.
+type programs []program
+
+// readPrograms reads this process's executable and further ones, which are preferred to it.
+func readPrograms(own string, others []string) (programs, error) {
+	self, err := readProgram(own)
+	if err != nil {
+		return nil, err
+	}
+	var all programs
+	for _, file := range others {
+		p, err := readProgram(file)
+		if err != nil {
+			return nil, err
+		}
+		if p.version != self.version {
+			return nil, fmt.Errorf("program %s has version %s; expected %s, as this one", file, p.version, self.version)
+		}
+		all = append(all, p)
+	}
+	return append(all, self), nil
+}
+
+func readProgram(file string) (p program, err error) {
+	info, err := buildinfo.ReadFile(file)
+	if err != nil {
+		return p, fmt.Errorf("program: %w", err)
+	}
+	settings := map[string]string{}
+	for _, s := range info.Settings {
+		settings[s.Key] = s.Value
+	}
+	p = program{file: file, platform: settings["GOOS"] + "/" + settings["GOARCH"], version: info.Main.Path + " " + info.Main.Version}
+	p.sha256, err = download.HashFile(file, sha256.New())
+	return p, err
+}
+
+// goNames maps the lowercase words of uname to Go's.
+var goNames = strings.NewReplacer("x86_64", "amd64", "aarch64", "arm64", " ", "/")
+
+// choose returns the program for a host, given the last line of its `uname -sm`.
+func (all programs) choose(h Host, uname string) (program, error) {
+	platform := goNames.Replace(strings.ToLower(uname[strings.LastIndexByte(uname, '\n')+1:])) // a login script may print, too
+	var have []string
+	for _, p := range all {
+		if p.platform == platform {
+			return p, nil
+		}
+		have = append(have, p.platform)
+	}
+	return program{}, fmt.Errorf("host %s is %s, and %w, only for %s", h.Name, platform, ErrNoProgram, english.WordSeries(have, "and"))
+}
+
+// ErrNoProgram is in the chain of the error for a host of another platform.
+var ErrNoProgram = errors.New("there is no program for it")
+
+// remotePath returns where a host keeps the program, for a shell.
+func (p program) remotePath() string { return "$HOME/.cache/carillon/bin/carillon-" + p.sha256[:16] }
+
+// installProgram copies the program for its platform to a host, unless the host has it. It returns its remotePath.
+func (c Config) installProgram(ctx context.Context, h Host, all programs) (string, error) {
+	uname, err := runScript(ctx, c.Runner, h, "uname -sm", nil)
+	if err != nil {
+		return "", err
+	}
+	p, err := all.choose(h, uname)
+	if err != nil {
+		return "", err
+	}
+	have, err := runScript(ctx, c.Runner, h, fmt.Sprintf(`sha256sum "%s" 2>/dev/null | cut -d' ' -f1`, p.remotePath()), nil)
+	if err != nil || have == p.sha256 {
+		return p.remotePath(), err
+	}
+	c.Note("copying the program to " + h.Name)
+	f, err := os.Open(p.file)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	script := fmt.Sprintf(
+		`set -e; mkdir -p "$(dirname "%[1]s")"; t="%[1]s.$$"; cat > "$t"; chmod 755 "$t"; mv "$t" "%[1]s"; "%[1]s" version`, p.remotePath())
+	_, err = runScript(ctx, c.Runner, h, script, f)
+	return p.remotePath(), err
+}

@@ -1,0 +1,66 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"carillon/internal/xlaplugin"
+	"carillon/model/backend"
+)
+
+func backendCommand() *cobra.Command {
+	cmd := group("backend", "Manages the compute backends")
+	cmd.AddCommand(backendInstallCommand())
+	return cmd
+}
+
+func backendInstallCommand() *cobra.Command {
+	var o backend.Options
+	var system bool
+	kinds := []string{backend.CPU, backend.CUDA, backend.TPU}
+	cmd := &cobra.Command{
+		Use:   "install [cpu|cuda|tpu]...",
+		Short: "Installs XLA's plugins ahead of their first use",
+		Long: `Installs XLA's plugin for the CPU (the default), for NVIDIA GPUs with NVIDIA's libraries, or for TPUs,
+and prints its path. Other commands download a plugin when they first need it; use this one for
+images, and for machines without the internet. The device need not be there.
+
+The plugins are Python wheels, pinned by SHA-256. They come from a folder (--from), from the
+package index of --index-url or ` + xlaplugin.IndexEnv + `, or from pip's default index.`,
+		Example: `  carillon backend install cuda --index-url https://mirror.example/simple
+  carillon backend install cpu cuda --from wheels --system`,
+		ValidArgs: kinds,
+		RunE: func(cmd *cobra.Command, names []string) (err error) {
+			if i := slices.IndexFunc(names, func(name string) bool { return !slices.Contains(kinds, name) }); i >= 0 {
+				return usage(cmd, "%q has no plugin; expected cpu, cuda or tpu", names[i])
+			}
+			if o.Wheels != "" && o.Index != "" {
+				return usage(cmd, "--from and --index-url exclude each other")
+			}
+			if system {
+				if o.PluginDir, err = xlaplugin.SystemDir(); err != nil {
+					return err
+				}
+			}
+			if len(names) == 0 {
+				names = kinds[:1]
+			}
+			o.Progress = cmd.ErrOrStderr()
+			for _, o.Name = range names {
+				path, err := backend.Install(cmd.Context(), o)
+				if err != nil {
+					return err
+				}
+				fmt.Fprintln(cmd.OutOrStdout(), path)
+			}
+			return nil
+		},
+	}
+	cmd.Flags().StringVar(&o.Wheels, "from", "", "`folder` with the wheels; nothing is downloaded")
+	cmd.Flags().StringVar(&o.Index, "index-url", "", "`address` of a Python package index, as for pip")
+	cmd.Flags().BoolVar(&system, "system", false,
+		"install for all users: in PREFIX/lib/carillon, if this program is in PREFIX/bin (default: in your cache)")
+	return cmd
+}

@@ -1,0 +1,110 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"carillon"
+	"carillon/job"
+	"carillon/launch/estimate"
+	"carillon/methods"
+	"carillon/model/backend"
+)
+
+// measure opens the first device in this process, after all others have ended, and measures it.
+func (d *doctor) measure(ctx context.Context, j *testJob) {
+	o := d.env.BackendOptions(0)
+	o.Name, o.Tried, o.Devices = j.choice.Name, true, j.choice.Devices[:1]
+	be, err := backend.Open(ctx, o)
+	if !d.check("XLA_FLAGS", os.Getenv("XLA_FLAGS"), err) {
+		return
+	}
+	defer be.Close()
+	m := meter{be, j}
+	for _, x := range []struct {
+		name    string
+		applies bool
+		measure func() (string, error)
+	}{
+		{"copies", true, m.copies},
+		{"one wait", true, m.waits},
+		{"LoRA lane", true, func() (string, error) { return m.lane(ctx, false) }},
+		{"with flash", hasFlashAttention(j.choice), func() (string, error) { return m.lane(ctx, true) }},
+		{"cached programs", true, func() (string, error) { return m.cachedPrograms(ctx) }},
+		{"out of memory", be.Choice().Memory > 0, m.outOfMemory}, // last, because the device may not recover
+	} {
+		if x.applies && ctx.Err() == nil {
+			text, err := x.measure()
+			d.check(x.name, text, err)
+		}
+	}
+}
+
+// meter measures a device. Its methods return a line of the report.
+type meter struct {
+	device *backend.Backend
+	job    *testJob
+}
+
+func (m meter) copies() (string, error) {
+	up, down, err := backend.MeasureCopies(m.device, m.job.copyBytes)
+	return fmt.Sprintf("%s/s to the device, %s/s from it", humanize.Bytes(uint64(up)), humanize.Bytes(uint64(down))), err
+}
+
+func (m meter) waits() (string, error) {
+	program, download, err := backend.MeasureWaits(m.device)
+	return fmt.Sprintf("%v for a program, %v for a download", program, download), err
+}
+
+func (m meter) outOfMemory() (string, error) {
+	refusal, err := backend.ExhaustMemory(m.device)
+	if refusal == "" {
+		return "twice the usable memory could be allocated", err
+	}
+	return "recognized, and the device still works: " + refusal, err
+}
+
+func (m meter) measureLane(ctx context.Context, flash bool) (estimate.Lane, error) {
+	p, err := m.job.plan(ctx, carillon.Env{Offline: true}, "lora", fmt.Sprint("flash_attention=", flash))
+	if err != nil {
+		return estimate.Lane{}, err
+	}
+	spec := p.Spec // a plan refuses LoRA on random weights
+	spec.Method, spec.LoRA = "lora", &job.LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{methods.AllLinear}}
+	return estimate.MeasureLane(m.device, spec)
+}
+
+// lane describes a lane of the test job's model, which is nearly all blocks.
+func (m meter) lane(ctx context.Context, flash bool) (string, error) {
+	l, err := m.measureLane(ctx, flash)
+	blocks := time.Duration(m.job.layers)
+	bound := fmt.Sprint("roofline ", l.Roofline/blocks)
+	if l.Roofline == 0 {
+		bound = humanize.SIWithDigits(l.FLOPs/float64(blocks), 1, "FLOP")
+	}
+	return fmt.Sprintf("%v for each block (%s); waits: %d programs, %d downloads; activations %s, predicted %s",
+		l.Time/blocks, bound, l.Programs, l.Downloads, humanize.Bytes(uint64(l.Activations)), humanize.Bytes(uint64(l.Predicted))), err
+}
+
+// cachedPrograms runs the lane again, twice. Its programs must come from the cache, and give the same bits.
+func (m meter) cachedPrograms(ctx context.Context) (string, error) {
+	compiledBefore, loadedBefore := backend.Compilations()
+	first, errFirst := m.measureLane(ctx, false)
+	second, errSecond := m.measureLane(ctx, false)
+	compiled, loaded := backend.Compilations()
+	switch err := errors.Join(errFirst, errSecond); {
+	case err != nil:
+		return "", err
+	case compiled > compiledBefore:
+		return "", fmt.Errorf("%d were compiled again", compiled-compiledBefore)
+	case !slices.Equal(first.Gradient, second.Gradient):
+		return "", errors.New("their gradients differ")
+	}
+	return fmt.Sprintf("%d loaded, and none compiled again", loaded-loadedBefore), nil
+}

@@ -1,0 +1,72 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"os"
+
+	"carillon"
+
+	"carillon/model/backend"
+)
+
+// withGraphs is the flag that turns CUDA graphs on, for the kinds of kernel that XLA captures by default.
+const withGraphs = "--xla_gpu_enable_command_buffer=FUSION,CUBLAS,CUBLASLT,CUDNN,CUSTOM_CALL"
+
+// variation is a way to run the test job that must not change its digest.
+type variation struct {
+	name    string
+	applies bool
+	devices []int
+	env     map[string]string
+}
+
+// vary trains the test job in other ways.
+func (d *doctor) vary(ctx context.Context, j *testJob) {
+	little, err := d.littleMemory(ctx, j)
+	if err != nil {
+		d.check("offloading", "", err)
+	}
+	c, flags := j.choice, backend.UserFlags()+" "+withGraphs
+	for _, v := range []variation{
+		{name: "one device", applies: len(c.Devices) > 1, devices: c.Devices[:1]},
+		{name: "offloading", applies: err == nil, env: map[string]string{backend.MemoryEnv: fmt.Sprint(little)}},
+		{name: "CUDA graphs", applies: c.Kind == backend.CUDA, env: map[string]string{backend.FlagsEnv: flags}},
+	} {
+		if !v.applies {
+			continue
+		}
+		restore := setEnv(v.env)
+		r, err := d.train(ctx, j, v.name, v.devices)
+		restore()
+		if err == nil && r.digest != j.digest {
+			err = fmt.Errorf("%v, but the first run had the digest %.16s", r, j.digest)
+		}
+		j.keep = !d.check(v.name, r.String(), err) || j.keep
+	}
+}
+
+// littleMemory returns a size of device, in bytes, that holds little more than the job's largest program.
+func (d *doctor) littleMemory(ctx context.Context, j *testJob) (int64, error) {
+	env := carillon.Env{Backend: j.choice.Name, Offline: d.env.Offline}
+	p, err := j.plan(ctx, env, "prediction")
+	if err != nil {
+		return 0, err
+	}
+	prediction, err := carillon.PredictMemory(ctx, env, p, carillon.Local{})
+	return prediction.DeviceLeast * 9 / 8, err
+}
+
+// setEnv sets environment variables, which a job's nodes inherit, until restore is called.
+func setEnv(values map[string]string) (restore func()) {
+	before := map[string]string{}
+	for name, value := range values {
+		before[name] = os.Getenv(name)
+		_ = os.Setenv(name, value) // it fails only for an invalid name
+	}
+	return func() {
+		for name, value := range before {
+			_ = os.Setenv(name, value)
+		}
+	}
+}

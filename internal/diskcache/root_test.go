@@ -1,0 +1,29 @@
+package diskcache
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestRootIsTemporaryIfTheHomeIsReadOnly(t *testing.T) {
+	home, temporary := t.TempDir(), t.TempDir()
+	t.Setenv("XDG_CACHE_HOME", "")
+	t.Setenv("TMPDIR", temporary)
+	t.Setenv("HOME", home)
+	if dir, err := Root(); err != nil || !strings.HasPrefix(dir, home) {
+		t.Errorf("with a home: %q, %v", dir, err)
+	}
+	t.Setenv("HOME", os.DevNull) // not even root can make a folder there
+	dir, err := Root()
+	if err != nil || filepath.Dir(dir) != temporary || !IsPrivate(dir) {
+		t.Fatalf("without: %q, %v; want a private folder in %s", dir, err, temporary)
+	}
+	if err := os.Chmod(dir, 0o777); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Root(); err == nil || !strings.Contains(err.Error(), "XDG_CACHE_HOME") {
+		t.Errorf("with a folder that others can write: error %v, want one that names the variable", err)
+	}
+}

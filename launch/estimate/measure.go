@@ -1,0 +1,71 @@
+package estimate
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"carillon/job"
+	"carillon/model"
+	"carillon/model/backend"
+	"carillon/shard"
+)
+
+// Lane is a measurement of one lane's forward and backward pass on a device, beside the estimates for it.
+type Lane struct {
+	Time, Roofline         time.Duration // Roofline is 0 for a device without a data sheet here
+	FLOPs                  float64
+	Programs, Downloads    int64 // the host's waits
+	Activations, Predicted int64 // bytes at the peak, with the libraries' workspaces
+	Gradient               []float32
+}
+
+// MeasureLane measures a causal language model's job on a device, with a batch of its longest length.
+func MeasureLane(device *backend.Backend, spec job.Spec) (l Lane, err error) {
+	m, err := model.Load(device, spec.BaseModel, model.OptionsOf(spec))
+	if err != nil {
+		return l, err
+	}
+	defer func() { err = errors.Join(err, m.Close()) }()
+	s, err := m.NewSession(spec)
+	if err != nil {
+		return l, err
+	}
+	defer func() { err = errors.Join(err, s.Close()) }()
+	if err := l.run(device, s, spec); err != nil {
+		return l, err
+	}
+	memory, err := s.GradientMemory(spec)
+	if err != nil {
+		return l, err
+	}
+	l.Predicted = memory.Activations
+	return l, l.addRoofline(device.Choice(), spec)
+}
+
+func (l *Lane) run(device *backend.Backend, s *model.Session, spec job.Spec) (err error) {
+	ones := slices.Repeat([]int32{1}, spec.MicroBatchSize*spec.SequenceLen)
+	batch := shard.Batch{Rows: spec.MicroBatchSize, Len: spec.SequenceLen, Tokens: ones, Labels: ones, Mask: ones}
+	l.Gradient = make([]float32, s.Size())
+	l.Time, err = backend.MedianTime(9, func() error {
+		device.Offload().ResetPeak()
+		before := device.Offload().Stats()
+		_, err := s.Gradient(batch, job.RandomKey{}, l.Gradient)
+		after := device.Offload().Stats()
+		l.Programs, l.Downloads, l.Activations = after.Programs-before.Programs, after.Downloads-before.Downloads, after.Peak-before.Used
+		return err
+	})
+	return err
+}
+
+func (l *Lane) addRoofline(c backend.Choice, spec job.Spec) error {
+	kernels, err := model.Kernels(c.Kind, spec)
+	device, isKnown := DeviceOf(c.Device, c.Memory)
+	for _, k := range kernels {
+		l.FLOPs += k.FLOPs
+		if isKnown {
+			l.Roofline += time.Duration(device.Roofline(k) * float64(time.Second))
+		}
+	}
+	return err
+}

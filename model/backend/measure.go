@@ -1,0 +1,86 @@
+package backend
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gomlx/compute"
+	"github.com/gomlx/compute/dtypes"
+	"github.com/gomlx/compute/shapes"
+	"github.com/gomlx/gomlx/core/graph"
+
+	"carillon/model/backend/offload"
+)
+
+// MedianTime runs f once to warm up and then so many times, and returns the median time of those.
+func MedianTime(runs int, f func() error) (time.Duration, error) {
+	var all []time.Duration
+	for range runs + 1 {
+		began := time.Now()
+		if err := f(); err != nil {
+			return 0, err
+		}
+		all = append(all, time.Since(began))
+	}
+	return slices.Sorted(slices.Values(all[1:]))[runs/2], nil
+}
+
+// MeasureCopies returns the bytes per second of copies of a size, in bytes, to a device and from it.
+func MeasureCopies(device *Backend, size int) (up, down float64, err error) {
+	values := make([]float32, size/4)
+	var b compute.Buffer
+	upTime, err := MedianTime(5, func() (err error) {
+		if err = Free(b); err == nil {
+			b, err = device.compute.BufferFromFlatData(0, values, shapes.Make(dtypes.Float32, len(values)))
+		}
+		return err
+	})
+	if err != nil {
+		return 0, 0, err
+	}
+	downTime, err := MedianTime(5, func() error { return b.ToFlatData(values) })
+	return float64(size) / upTime.Seconds(), float64(size) / downTime.Seconds(), errors.Join(err, b.Finalize())
+}
+
+// MeasureWaits returns how long the host waits for a program that computes nothing, and for the download of one number.
+func MeasureWaits(device *Backend) (program, download time.Duration, err error) {
+	programs := NewPrograms(device.compute)
+	defer programs.Close()
+	var zero []compute.Buffer
+	program, err = MedianTime(101, func() (err error) {
+		if err = Free(zero...); err == nil {
+			zero, err = programs.Run("zero", nil, zeros(1))
+		}
+		return err
+	})
+	if err != nil {
+		return 0, 0, err
+	}
+	download, err = MedianTime(101, func() error { return zero[0].ToFlatData(make([]float32, 1)) })
+	return program, download, errors.Join(err, Free(zero...))
+}
+
+// ExhaustMemory asks a device for twice its known memory, and returns the text of its refusal, or "" if there is none. It
+// returns an error if package offload would not recognize the refusal, or the device does not work afterwards.
+func ExhaustMemory(device *Backend) (refusal string, err error) {
+	programs := NewPrograms(device.compute)
+	defer programs.Close()
+	outputs, err := programs.Run("too large", nil, zeros(int(device.choice.Memory/2048), 1024))
+	switch {
+	case err == nil:
+		return "", Free(outputs...)
+	case !offload.IsOutOfMemory(err):
+		return "", fmt.Errorf("this error is not recognized: %w", err)
+	}
+	refusal = oneLine(err)
+	_, _, err = MeasureWaits(device)
+	return refusal, err
+}
+
+func zeros(dimensions ...int) func(*graph.Graph, []*graph.Node) []*graph.Node {
+	return func(g *graph.Graph, _ []*graph.Node) []*graph.Node {
+		return []*graph.Node{graph.Zeros(g, shapes.Make(dtypes.Float32, dimensions...))}
+	}
+}
