@@ -1,5 +1,5 @@
 # make check             format, vet, staticcheck and all tests, the long ones too: run it before you commit (CI runs more: .ci/run)
-# make accelerators      XLA's plugins compile the programs for an H100 and a TPU v5e that are not there; SET=real for the table of docs/reference/backends.md
+# make accelerators      XLA's plugins compile the programs for an L4, an A100 and an H100 that are not there; TARGETS=v5e for a TPU; SET=real for the table of docs/reference/backends.md
 # make bits              trains the demo's job with and without failures, and compares the hashes (ten minutes on two cores)
 # make bench             writes docs/reference/benchmarks.md; needs an idle machine, and in CARILLON_PYTHON a Python with torch, peft and adapters
 # make bench-checkpoint  measures how long a checkpoint delays a step, and the speed of saving to and restoring from a bucket
@@ -17,9 +17,11 @@
 # make mutants           switches off one rule of docs/internals/protocol.md at a time, and checks that a test notices it (five to ten minutes)
 # make newcomer          a first day, and the commands of the docs, with real models; CARILLON_PYTHON needs torch and peft
 # make pins              trains a tiny job of each task and method, and compares its hashes with test/pins.tsv; UPDATE=1 rewrites them
-# make processors        checks the committed hashes of gradients on an emulated Haswell and Rome; needs qemu-user (eight minutes)
+# make processors        checks the committed hashes on emulated Intel, AMD and Arm processors; .ci/processors names the packages that it needs
 # make published         fetches a published BERT from the Hugging Face Hub (90 MB), and compares its outputs with the reference
 # make quality           trains the default job on eleven real tasks in the folder DATA, beside Trainer and TF-IDF; QUICK=1 runs five of them
+# make release           builds this commit into out/release: programs, wheels, notices, SBOMs and checksums; needs micromamba
+# make release-check     installs that wheel, and trains with it as nobody, with a read-only home and no network (as root)
 # make resilience        measures how a cluster recovers and grows, for docs/cluster/fault-tolerance.md (as root; needs an idle machine for an hour)
 # make standin           trains on the stand-in for a GPU, with less and less device memory, up to 0.5 B parameters (ten minutes, 12 GB)
 # make uses              measures the tables of docs/guides/use-cases beside Trainer, on the files in the folder DATA; needs the same as bench, and rouge-score
@@ -49,15 +51,15 @@ demo:
 bits:
 	go test -count=1 -timeout=3h -run TestBits -v ./test/system -bits
 
-# The plugins are downloaded once: 233 MB for h100, 205 MB for v5e.
-TARGETS = h100,v5e
+# The plugins are downloaded once: 233 MB for the GPUs, 205 MB for v5e.
+TARGETS = l4,a100,h100
 SET = tiny
 
 accelerators:
 	go run ./test/accelerators -targets $(TARGETS) -set $(SET)
 
 standin:
-	CARILLON_LONG_TESTS=1 go test -count=1 -v -timeout=60m -run='Offloading|BytesForAParameter|HalfABillion|MachinesTrain' ./test/system -standin
+	CARILLON_LONG_TESTS=1 go test -count=1 -v -timeout=60m -run='Offloading|BytesForAParameter|NoGarbage|HalfABillion|MachinesTrain' ./test/system -standin
 
 FUZZTIME = 20000x
 
@@ -151,6 +153,12 @@ interop:
 	@test -n "$$CARILLON_PYTHON$$CARILLON_LLAMA_CPP" || { echo "set CARILLON_PYTHON or CARILLON_LLAMA_CPP: see docs/internals/testing.md"; exit 1; }
 	go test -count=1 -v -timeout=30m ./model/export ./internal/hub ./test/system -run='Libraries|Python|Llama'
 
+release:
+	sh deploy/release/build.sh
+
+release-check:
+	sh deploy/release/check.sh
+
 pins:
 	CARILLON_LONG_TESTS=1 go test -count=1 -run=Pinned . $(if $(UPDATE),-update)
 
@@ -167,4 +175,4 @@ newcomer:
 cluster-test:
 	go test -count=1 -v -timeout=40m ./test/cluster -cluster
 
-.PHONY: accelerators standin check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu bench-jobs bench-serve bench-sum browser hostile chaos lives mutants resilience interop pins processors published quality newcomer uses cluster-test
+.PHONY: accelerators standin check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu bench-jobs bench-serve bench-sum browser hostile chaos lives mutants release release-check resilience interop pins processors published quality newcomer uses cluster-test

@@ -1,0 +1,108 @@
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"carillon/internal/durable"
+)
+
+const preamble = `Carillon contains the Go standard library and the Go modules below, unmodified. The source code of each
+is available from its own project, and with: go mod download MODULE@VERSION
+
+Portions of this software are copyright (c) The FreeType Project (www.freetype.org). All rights reserved.
+
+The programs for Linux are linked by Zig, and may contain parts of its compiler runtime (MIT license,
+copyright (c) Zig contributors). XLA's plugins and NVIDIA's libraries are not part of this release.
+`
+
+// platforms are the settings of the builds in deploy/release/goreleaser.yaml.
+var platforms = []string{
+	"GOOS=linux GOARCH=amd64 CGO_ENABLED=1", "GOOS=linux GOARCH=arm64 CGO_ENABLED=1", "GOOS=darwin GOARCH=arm64 CGO_ENABLED=0",
+}
+
+// module is a linked module.
+type module struct {
+	dir     string
+	folders map[string]bool // of its linked packages, and those above them
+}
+
+// linkedModules returns the modules of the program on all platforms, by MODULE@VERSION.
+func linkedModules() (map[string]module, error) {
+	const format = `{{if .Standard}}std|{{.Root}}|{{.Root}}
+{{else if not .Module.Main}}{{.Module.Path}}@{{.Module.Version}}|{{.Module.Dir}}|{{.Dir}}
+{{end}}`
+	all := map[string]module{}
+	for _, platform := range platforms {
+		list := exec.Command("go", "list", "-deps", "-f", format, "carillon/cmd/carillon")
+		list.Env, list.Stderr = append(os.Environ(), strings.Fields(platform)...), os.Stderr
+		out, err := list.Output()
+		if err != nil {
+			return nil, fmt.Errorf("go list for %s: %w", platform, err)
+		}
+		for line := range strings.Lines(string(out)) {
+			fields := strings.Split(strings.TrimSpace(line), "|")
+			name, dir := fields[0], fields[1]
+			if _, ok := all[name]; !ok {
+				all[name] = module{dir, map[string]bool{filepath.Join(dir, "licenses"): true}}
+			}
+			for folder := fields[2]; strings.HasPrefix(folder, dir); folder = filepath.Dir(folder) {
+				all[name].folders[folder] = true
+			}
+		}
+	}
+	return all, nil
+}
+
+var legalFile = regexp.MustCompile(`(?i)/((un)?licen[cs]e|copying|notice|patents)[^/]*$|/licenses/[^/]*$`)
+
+// legalFiles returns the paths of the module's licenses and notices.
+func (m module) legalFiles() (paths []string) {
+	for _, folder := range slices.Sorted(maps.Keys(m.folders)) {
+		entries, _ := os.ReadDir(folder) // most modules have no folder licenses
+		for _, e := range entries {
+			if path := filepath.Join(folder, e.Name()); !e.IsDir() && legalFile.MatchString(path) && filepath.Ext(path) != ".go" {
+				paths = append(paths, path)
+			}
+		}
+	}
+	return paths
+}
+
+// notices returns the text of the third-party notices. A module without a license is an error.
+func notices() ([]byte, error) {
+	modules, err := linkedModules()
+	if err != nil {
+		return nil, err
+	}
+	text := bytes.NewBufferString(preamble)
+	for _, name := range slices.Sorted(maps.Keys(modules)) {
+		files := modules[name].legalFiles()
+		if len(files) == 0 {
+			return nil, fmt.Errorf("%s has no license file in %s", name, modules[name].dir)
+		}
+		for _, file := range files {
+			content, err := os.ReadFile(file)
+			if err != nil {
+				return nil, err
+			}
+			fmt.Fprintf(text, "\n======== %s%s\n\n%s", name, strings.TrimPrefix(file, modules[name].dir), content)
+		}
+	}
+	return text.Bytes(), nil
+}
+
+func writeNotices(dir string) error {
+	text, err := notices()
+	if err != nil {
+		return err
+	}
+	return durable.WriteFile(filepath.Join(dir, "THIRD_PARTY_NOTICES"), text, 0o644)
+}
