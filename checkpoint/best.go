@@ -64,6 +64,10 @@ func (e Eval) isClearlyWorse(best Eval, spec job.Spec) bool {
 // isOnlyConfident reports whether confidence explains a rise of a classifier's validation loss: it still fits its training set,
 // and its validation loss is at most twice that of guessing. Beyond that it has memorized the training set.
 func (e Eval) isOnlyConfident(spec job.Spec) bool {
-	guessing := strictmath.Log(float64(max(2, len(spec.Labels))))
+	classes := max(2, len(spec.Labels))
+	if spec.TaskType.HasLabelLists() { // the loss is per label
+		classes = 2
+	}
+	guessing := strictmath.Log(float64(classes))
 	return e.Counters.MeanTrainingLoss() <= spec.MaxLossIncrease && e.Counters.MeanLoss() <= 2*guessing
 }

@@ -1,8 +1,6 @@
 package job
 
-import (
-	"cmp"
-)
+import "cmp"
 
 // This file says which states of a training run matter besides the last one.
 
@@ -47,7 +45,7 @@ func (s Spec) TracksBest() bool {
 
 // EvaluatesTrainingLoss reports whether an evaluation also computes the loss of the first step's examples. The validation loss of a
 // classifier rises when it grows confident, although its accuracy does not fall (Guo et al., 2017, https://arxiv.org/abs/1706.04599,
-// section 3). The training loss tells that from a model that is worse.
+// section 3). A low training loss shows that this is the cause.
 func (s Spec) EvaluatesTrainingLoss() bool {
 	return s.TracksBest() && !s.LoadBestModelAtEnd && s.TaskType.HasClasses()
 }

@@ -73,8 +73,8 @@ func (s Spec) DefaultLearningRate(width int) float64 {
 	if m.RateWithHead > 0 && s.TaskType.HasHead() {
 		m.LearningRate = m.RateWithHead
 	}
-	if m.RateForT5 > 0 && s.TaskType.Output() == TargetTokens {
-		m.LearningRate = m.RateForT5
+	if m.RateForSeq2Seq > 0 && s.TaskType.Output() == TargetTokens {
+		m.LearningRate = m.RateForSeq2Seq
 	}
 	if m.MaxRate > 0 && width > 0 {
 		return twoDigits(min(m.MaxRate, m.LearningRate*usualWidth/float64(width)))

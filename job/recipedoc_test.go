@@ -96,8 +96,8 @@ func describeRates() string {
 		if m.RateWithHead > 0 {
 			others = append(others, formatRate(m.RateWithHead)+" with a head")
 		}
-		if m.RateForT5 > 0 {
-			others = append(others, formatRate(m.RateForT5)+" for `seq2seq_lm`")
+		if m.RateForSeq2Seq > 0 {
+			others = append(others, formatRate(m.RateForSeq2Seq)+" for `seq2seq_lm`")
 		}
 		if o := m.otherRate; o != nil && o.when != "" {
 			others = append(others, formatRate(o.rate)+" "+o.when)

@@ -256,7 +256,7 @@ type Spec struct {
 	// evaluation then saves a checkpoint. Requires `eval_steps`. Default: false.
 	LoadBestModelAtEnd bool `json:"load_best_model_at_end" yaml:"load_best_model_at_end"`
 	// MaxLossIncrease is how far the last validation loss may be above the lowest, without `load_best_model_at_end`. If it is
-	// higher, the checkpoint with the lowest is exported; of a classifier not if it has only grown more confident. Each
+	// higher, the checkpoint with the lowest is exported, unless a classifier has only grown more confident. Each
 	// evaluation then saves a checkpoint. 0 always exports the last one, as does a job without evaluations. Default:
 	// [chosen for the task](../guides/settings.md#defaults), or 0 if you set EvalSteps, MaxSteps or LoadBestModelAtEnd.
 	MaxLossIncrease float64 `json:"max_loss_increase,omitempty" yaml:"max_loss_increase"`

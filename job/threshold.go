@@ -57,12 +57,13 @@ func (s Spec) checkThresholdOfLabels() *keyError {
 // the user has set say what each mistake costs, and a threshold would undo them. For the accuracy of two unweighted classes,
 // 0.5 is the best threshold already (the Bayes classifier), and another would only fit the training set.
 func (s Spec) ChoosesThreshold() bool {
-	if !s.TaskType.HasThreshold(s.Labels) || s.Threshold != 0 {
+	switch {
+	case !s.TaskType.HasThreshold(s.Labels) || s.Threshold != 0:
 		return false
-	}
-	if s.Balance == "weights" || s.Balance == "sampling" && len(s.ClassWeights) == 0 {
+	case len(s.ClassWeights) > 0:
+		return s.Balance == "weights"
+	case s.TaskType.HasLabelLists() || s.Balance == "weights" || s.Balance == "sampling":
 		return true
 	}
-	byAccuracy := !s.TaskType.HasLabelLists() && slices.Contains([]string{"", "loss", "accuracy"}, s.MetricForBestModel)
-	return len(s.ClassWeights) == 0 && !byAccuracy
+	return !slices.Contains([]string{"", "loss", "accuracy"}, s.MetricForBestModel)
 }

@@ -107,7 +107,7 @@ func (c Cluster) check(ctx context.Context, t *training) (err error) {
 		return err
 	}
 	if !c.NoWait { // this machine chooses the result's checkpoint and threshold
-		if _, err := backend.Choose(ctx, t.env.TrainingOptions(0)); err != nil {
+		if err := backend.CheckXLA(ctx, t.env.BackendOptions(0)); err != nil {
 			return err
 		}
 	}

@@ -14,18 +14,16 @@ import (
 func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choice, error) {
 	o := env.TrainingOptions(j.Threads)
 	o.FlashAttention = j.Spec.FlashAttention
-	o.Preallocate = j.processes() == 1 && !env.SharesDevices
+	o.Preallocate = !env.SharesDevices
 	c, err := backend.Choose(ctx, o)
 	if err != nil {
 		return c, err
 	}
 	env.Note("backend: " + c.Why)
-	switch n := j.processes(); {
-	case c.Kind == backend.TPU && n > 1:
+	if n := j.processes(); c.Kind == backend.TPU && n > 1 {
 		return c, job.BadInput(fmt.Errorf("%d nodes on this machine; expected 1, because only one process can open its TPU", n))
-	case c.Kind == backend.CUDA:
-		c.Memory /= int64(n)
 	}
+	c = c.SharedBy(j.processes())
 	if devices := len(c.Devices); j.Spec.Lanes < devices {
 		env.Note(fmt.Sprintf("%d lanes leave some of the %d devices idle; %s", j.Spec.Lanes, devices, j.Spec.LanesAdvice(devices)))
 	}

@@ -21,13 +21,13 @@ import (
 // Hosts starts a cluster for one job, over ssh or in a Slurm allocation, and removes it afterwards. The recipe's store
 // must be a bucket, or a folder that all hosts share.
 type Hosts struct {
-	Program string   // the carillon executable that is copied to the hosts; required
-	Others  []string // executables of the same version for other platforms; a host gets the first that suits it, or else Program
-	File    string   // one host per line, as for MPI; "": the hosts of the Slurm allocation
-	SSH     []string // the command that runs commands on a host; nil: ssh
-	Srun    []string // the same in a Slurm allocation; nil: srun
-	Devices string   // of each host; "": all
-	Port    int      // the first one to use; 0: wire.HubPort
+	Program       string   // the carillon executable that is copied to the hosts; required
+	OtherPrograms []string // executables of the same version for other platforms; a host gets the first that suits it, or else Program
+	File          string   // one host per line, as for MPI; "": the hosts of the Slurm allocation
+	SSH           []string // the command that runs commands on a host; nil: ssh
+	Srun          []string // the same in a Slurm allocation; nil: srun
+	Devices       string   // of each host; "": all
+	Port          int      // the first one to use; 0: wire.HubPort
 }
 
 // ErrNoStore is in the chain of the error if Hosts has no store.
@@ -45,6 +45,9 @@ func (h Hosts) train(ctx context.Context, t *training) error {
 	cfg, err := h.config(ctx, t)
 	if err != nil {
 		return job.BadInput(err)
+	}
+	if err := backend.CheckXLA(ctx, t.env.BackendOptions(0)); err != nil { // before any host is started
+		return err
 	}
 	cluster, err := ssh.Start(ctx, cfg)
 	if err != nil {
@@ -91,7 +94,7 @@ func (h Hosts) config(ctx context.Context, t *training) (cfg ssh.Config, err err
 		return cfg, err
 	}
 	cfg = ssh.Config{
-		Program: h.Program, Others: h.Others, Job: t.run.Job, Store: t.spec.Store,
+		Program: h.Program, OtherPrograms: h.OtherPrograms, Job: t.run.Job, Store: t.spec.Store,
 		Devices: cmp.Or(h.Devices, "all"), Port: cmp.Or(h.Port, wire.HubPort),
 		Env:    append(slices.Clip(open.Env), backend.FlagsEnv, xlaplugin.IndexEnv),
 		LogDir: t.run.Path(run.LogDir), Note: t.env.Note,

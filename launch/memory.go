@@ -76,7 +76,7 @@ func (j MemoryPlan) nodeMemory(nodes int) NodeMemory {
 	n := NodeMemory{
 		{Name: "program", Host: j.programBytes()},
 		{Name: "frozen base weights", Device: m.Frozen, Hint: j.frozenHint()},
-		{Name: "trained weights", Host: flat + j.halfWeights(), Device: j.deviceWeights(), Hint: smaller},
+		{Name: "trained weights", Host: flat + j.bf16Weights(), Device: j.deviceWeights(), Hint: smaller},
 		{Name: "optimizer moments", Host: 2 * flat, Hint: smaller},
 		{
 			Name: "gradients of " + english.Plural(lanes, "lane", ""), Host: onHost, Device: onDevice,
@@ -143,8 +143,8 @@ func (j MemoryPlan) programBytes() int64 {
 	return nodeBytes + operationBytes*int64(j.Base.Memory.Operations)*int64(max(1, len(j.Spec.LengthBuckets)))
 }
 
-// halfWeights is the memory of the host's bfloat16 copy of the trained weights.
-func (j MemoryPlan) halfWeights() int64 {
+// bf16Weights is the memory of the host's bfloat16 copy of the trained weights.
+func (j MemoryPlan) bf16Weights() int64 {
 	if j.Spec.BF16 {
 		return 2 * int64(j.Base.TrainableSize)
 	}

@@ -89,7 +89,9 @@ func TestDeviceMemoryIsSeparate(t *testing.T) {
 	cpu, _ := onCPU.Host()
 	cuda, _ := onCUDA.Host()
 	device, lost := 3*onCUDA.Node.Device(), onCUDA.Lost.Device()
-	if cpu-cuda != 3*onCPU.Node.Device() || device/mb != 3*236 || lost/mb != 236 { // weights, activations, workspace
+	downloads := 3 * (onCUDA.Node.Host() - onCPU.Node.Host()) // the host's memory that gradients are copied to
+	if downloads < 3*j.Base.Memory.Part || (cpu-cuda+downloads)/mb != 3*onCPU.Node.Device()/mb ||
+		device/mb != 3*236 || lost/mb != 236 { // weights, activations, workspace
 		t.Errorf("machine memory: %d MB with the CPU, %d with CUDA; device memory: %d (two lost: %d), want 708 (236)",
 			cpu/mb, cuda/mb, device/mb, lost/mb)
 	}

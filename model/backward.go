@@ -8,6 +8,7 @@ import (
 
 	"carillon/job"
 	"carillon/model/backend"
+	"carillon/model/backend/offload"
 	"carillon/nn"
 	"carillon/shard"
 )
@@ -85,9 +86,9 @@ func (b *Backward) Next(add func(at int, piece []float32)) (loss float32, err er
 func (b *Backward) nextOfAll(take taker) (loss float32, err error) {
 	err = b.next(take)
 	for i := 0; err == nil && i < len(b.terms); i++ {
-		err = errors.Join(b.terms[i].next(take), b.terms[i].downloads.flush())
+		err = b.terms[i].next(take)
 	}
-	err = errors.Join(err, b.downloads.flush())
+	err = b.downloads.finish(err)
 	return b.loss, err
 }
 
@@ -132,25 +133,34 @@ func (b *Backward) Close() error {
 func (b *Backward) last(x []compute.Buffer, take taker) error {
 	u := b.session.units.last(b.key.kind)
 	key := unitKey{programKey: b.key, Unit: u, gradient: true, wanted: b.session.units.wanted(u, len(x))}
-	sums, err := b.zeros(b.session.sumShapes(key, backend.ShapesOf(x)))
-	if err != nil {
-		return err
+	p, losses, sums, err := b.sumParts(key, x)
+	for errors.Is(err, offload.ErrDonationLost) {
+		p, losses, sums, err = b.sumParts(key, x)
 	}
-	var p *program
-	err = b.eachPart(x, func() error {
-		var all []compute.Buffer
-		before := sums
-		if p, all, err = b.execute(key, b.site, values[compute.Buffer]{in: x, dy: before}); err != nil {
-			return err
-		}
-		sums = all[1:]
-		return errors.Join(b.downloads.addScalar(&b.loss, b.take(all[:1])[0]), b.drop(before...))
-	})
+	for i := 0; err == nil && i < len(losses) && b.key.term == 0; i++ { // nobody reads the loss of a term
+		err = b.downloads.addScalar(&b.loss, b.take(losses[i : i+1])[0])
+	}
 	if err != nil {
 		return err
 	}
 	b.dy = sums[:key.wanted]
 	return errors.Join(b.drop(x...), b.fetch(u, p, sums[key.wanted:], take))
+}
+
+// sumParts runs the last unit for each part of the loss. It returns the parts' losses, and the sums of their gradients.
+func (b *Backward) sumParts(key unitKey, x []compute.Buffer) (p *program, losses, sums []compute.Buffer, err error) {
+	if sums, err = b.zeros(b.session.sumShapes(key, backend.ShapesOf(x))); err != nil {
+		return nil, nil, nil, err
+	}
+	err = b.eachPart(x, func() (err error) {
+		var all []compute.Buffer
+		before := sums
+		if p, all, err = b.execute(key, b.site, values[compute.Buffer]{in: x, dy: before}); err == nil {
+			losses, sums = append(losses, all[0]), all[1:]
+		}
+		return errors.Join(err, b.drop(before...))
+	})
+	return p, losses, sums, err
 }
 
 // unit computes a unit's input gradient from its output gradient. An input that the blocks of

@@ -2,12 +2,14 @@ package model
 
 import (
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/dtypes/bfloat16"
 
 	"carillon/allreduce"
@@ -308,5 +310,63 @@ func TestDevicesShareTheHostsWork(t *testing.T) {
 	check(t, err)
 	if sums, errs := Fingerprints([]*Session{first, second}, 2, []int{4}, 0, 1, 1); errors.Join(errs...) != nil || sums[0] != sums[1] {
 		t.Errorf("fingerprints %x, errors %v", sums, errs)
+	}
+}
+
+// lateFailure is a device on which one program with a donated input runs, and then reports that it is out of memory.
+type lateFailure struct {
+	compute.Backend
+	countdown *int
+}
+
+func (d lateFailure) Builder(name string) compute.Builder {
+	return lateBuilder{d.Backend.Builder(name), d.countdown}
+}
+
+type lateBuilder struct {
+	compute.Builder
+	countdown *int
+}
+
+func (b lateBuilder) Compile() (compute.Executable, error) {
+	x, err := b.Builder.Compile()
+	return lateProgram{x, b.countdown}, err
+}
+
+type lateProgram struct {
+	compute.Executable
+	countdown *int
+}
+
+func (p lateProgram) Execute(in []compute.Buffer, donate []bool, on compute.DeviceNum) ([]compute.Buffer, error) {
+	out, err := p.Executable.Execute(in, donate, on)
+	if slices.Contains(donate, true) {
+		*p.countdown--
+		if *p.countdown == 0 {
+			return nil, errors.Join(errors.New("CUBLAS_STATUS_ALLOC_FAILED"), backend.Free(out...))
+		}
+	}
+	return out, err
+}
+
+func TestALossIsSummedAgainIfItsDonatedSumIsLost(t *testing.T) {
+	defer func(limit int) { deviceLogitsLimit = limit }(deviceLogitsLimit)
+	deviceLogitsLimit = 3 * 257
+	var gradients [2][]float32
+	var losses [2]float32
+	for i, countdown := range []int{0, 2} {
+		device := lateFailure{backendtest.CPU(t).Compute(), &countdown}
+		be := backend.OnDevice(device, backend.Choice{Kind: backend.StandIn}, slog.New(slog.DiscardHandler))
+		m := modelOf(t, be, strings.Replace(deepLlama, `layers": 8`, `layers": 1`, 1))
+		s := startTask(t, m, methods.Full{}, task{name: job.CausalLM})
+		gradients[i] = make([]float32, s.Size())
+		var err error
+		losses[i], err = s.Gradient(testBatch{s, job.RandomKey{1}, 2, 4}.input(4), job.RandomKey{}, gradients[i])
+		if err != nil || countdown >= 0 {
+			t.Fatalf("error %v; %d more programs should have had a donated input", err, countdown)
+		}
+	}
+	if losses[0] != losses[1] || !slices.Equal(gradients[0], gradients[1]) {
+		t.Error("the failure has changed the loss or the gradient")
 	}
 }

@@ -52,20 +52,33 @@ func (d *downloads) add(buffers []compute.Buffer, use func(words [][]uint32)) (e
 
 // limit is joinLimit, or less on a device that has little memory to spare.
 func (d *downloads) limit() int64 {
-	if budget := d.model.device.Budget(); budget > 0 {
-		return min(joinLimit, budget/32)
+	if memory := d.model.device.Limit(); memory > 0 {
+		return min(joinLimit, memory/32)
 	}
 	return joinLimit
 }
 
-// flush downloads and frees all that is queued.
-func (d *downloads) flush() (err error) {
-	queue := d.queue
-	d.queue, d.bytes = nil, 0
-	var all []compute.Buffer
+// finish flushes the queue or, after an error, only frees it.
+func (d *downloads) finish(err error) error {
+	if err == nil {
+		return d.flush()
+	}
+	_, all := d.takeQueue()
+	return errors.Join(err, backend.Free(all...))
+}
+
+// takeQueue empties the queue, and returns it and its buffers.
+func (d *downloads) takeQueue() (queue []download, all []compute.Buffer) {
+	queue, d.queue, d.bytes = d.queue, nil, 0
 	for _, x := range queue {
 		all = append(all, x.buffers...)
 	}
+	return queue, all
+}
+
+// flush downloads and frees all that is queued.
+func (d *downloads) flush() (err error) {
+	queue, all := d.takeQueue()
 	defer func() { err = errors.Join(err, backend.Free(all...)) }()
 	switch len(all) {
 	case 0:

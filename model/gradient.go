@@ -40,7 +40,7 @@ func (s *Session) Loss(in shard.Batch) (loss float32, err error) {
 		return 0, err
 	}
 	defer backend.Computing()()
-	err = errors.Join(b.last(b.dy, discard), b.downloads.flush())
+	err = b.downloads.finish(b.last(b.dy, discard))
 	return b.loss, errors.Join(err, b.Close())
 }
 

@@ -141,7 +141,7 @@ func (s *Session) build(g *Graph, key unitKey, shapes values[shapeOf], p *progra
 	p.dropouts, p.outputs = params.Dropouts(), len(outputs)
 	if key.gradient && in.part != nil {
 		found := b.gradientNodes(outputs, values[*Node]{in: u.In})
-		return b.replacing(v, v.dy, 1, append(found[:1], in.part.sum(v.dy, found[1:], key.wanted)...))
+		return b.aliasOutputs(v, v.dy, 1, append(found[:1], in.part.sum(v.dy, found[1:], key.wanted)...))
 	}
 	if key.gradient {
 		return b.gradientNodes(outputs, v)
@@ -149,13 +149,13 @@ func (s *Session) build(g *Graph, key unitKey, shapes values[shapeOf], p *progra
 	all := append(slices.Clone(outputs), cacheNodes(key.programKey, cache)...)
 	p.cached = len(all) - len(outputs)
 	if key.kind == stepLogits && key.beams <= 1 && p.cached > 0 { // beams change their rows, which needs a copy anyway
-		b.replacing(v, v.cache[:p.cached], len(outputs), all)
+		b.aliasOutputs(v, v.cache[:p.cached], len(outputs), all)
 	}
 	return append(all, u.Kept...)
 }
 
-// replacing makes the outputs from an index on take the memory of some of the values, and returns the outputs.
-func (b *unitGraph) replacing(v values[*Node], inputs []*Node, first int, outputs []*Node) []*Node {
+// aliasOutputs makes the outputs from an index on take the memory of some of the values, and returns the outputs.
+func (b *unitGraph) aliasOutputs(v values[*Node], inputs []*Node, first int, outputs []*Node) []*Node {
 	for i, x := range inputs {
 		if x.Shape().Equal(outputs[first+i].Shape()) && backend.Alias(x, first+i) {
 			b.program.donated = append(b.program.donated, slices.Index(v.all(), x))

@@ -39,7 +39,7 @@ func (t *trainables) testWeights(key job.RandomKey) (weights []compute.Buffer, f
 	for _, p := range t.packs {
 		size = max(size, p.size())
 	}
-	test := &trainables{model: t.model, task: t.task, decls: t.decls, flat: alignedVector(size), half: &halfWeights{}}
+	test := &trainables{model: t.model, task: t.task, decls: t.decls, flat: alignedVector(size), half: &bf16Weights{}}
 	perturb(test.flat, key)
 	var pin runtime.Pinner
 	pin.Pin(&test.flat[0])

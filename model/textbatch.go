@@ -123,7 +123,7 @@ func (b *textBatch) step(tokens, from []int32) ([]float32, error) {
 	return b.run(r)
 }
 
-// run runs the model, keeps the new KV cache, and returns the logits.
+// run runs the model, keeps the new KV cache, and returns the logits. After an error the cache can only be freed.
 func (b *textBatch) run(r *pass) (logits []float32, err error) {
 	old := slices.Concat(b.cache...)
 	r.yield = b.yield

@@ -35,13 +35,13 @@ type trainables struct {
 	// Session.mu guards the fields below and their memory.
 	weights []compute.Buffer // on the device, one buffer a pack
 	flat    []float32        // see Session.Memory
-	half    *halfWeights     // shared as flat is
+	half    *bf16Weights     // shared as flat is
 	pin     *runtime.Pinner  // keeps flat in its place, if weights are views of it; else nil
 }
 
 // layOut returns the trainable parameters of an outline in their places. They have no memory yet.
 func layOut(m *Model, method nn.Method, task task, o outline) *trainables {
-	t := &trainables{model: m, task: task, half: &halfWeights{}}
+	t := &trainables{model: m, task: task, half: &bf16Weights{}}
 	t.decls = slices.DeleteFunc(slices.Clone(o.decls), func(d nn.Decl) bool { return d.Key == "" })
 	t.packs = packsOf(t.decls, o.params.Users)
 	var keys []string

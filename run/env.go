@@ -64,7 +64,7 @@ func (e Env) Locate(ctx context.Context, names ...*string) (err error) {
 // TrainingOptions is BackendOptions for a backend that decides the bits of a job.
 func (e Env) TrainingOptions(threads int) backend.Options {
 	o := e.BackendOptions(threads)
-	o.Training = true
+	o.RequireXLA = true
 	return o
 }
 

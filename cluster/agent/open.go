@@ -25,7 +25,7 @@ func (a *Agent) openDevices(ctx context.Context) (Offer, error) {
 	switch kind := a.cfg.Devices[0].Backend; {
 	case err != nil && (kind == backend.CUDA || kind == backend.TPU):
 		return Offer{}, fmt.Errorf("%w; check its driver, or set the devices to cpu", err)
-	case errors.Is(err, backend.ErrNoPlugin):
+	case errors.Is(err, backend.ErrNoXLA):
 		return Offer{}, fmt.Errorf("%w; or set the devices to go, which is 20 times slower and gives other bits", err)
 	case err != nil:
 		return Offer{}, err

@@ -50,7 +50,7 @@ func (t *nodeTable) record(now time.Time, j *ledger.Job, hb wire.Heartbeat) (bef
 		hb.Chunks, hb.Suspects = nil, nil
 	}
 	hb.Unreachable, hb.Suspects = membersIn(j, hb.Unreachable), membersIn(j, hb.Suspects)
-	hb.Kind = wire.Shorten(hb.Kind, maxNameSize)
+	hb.Kind, hb.XLAFlags = wire.Shorten(hb.Kind, maxNameSize), wire.Shorten(hb.XLAFlags, 8*maxNameSize)
 	hb.Host, hb.State = wire.Shorten(hb.Host, maxNameSize), wire.Shorten(hb.State, maxNameSize)
 	before, _ = t.lookup(nil, hb.ID)
 	n := before

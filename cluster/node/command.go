@@ -72,7 +72,7 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 		id.AddRevoked(strings.FieldsFunc(*revoked, func(r rune) bool { return r == ',' }))
 		cfg.Identity = id
 	}
-	cfg.Backend.Log, cfg.Backend.Training = cfg.Log, true
+	cfg.Backend.Log, cfg.Backend.RequireXLA = cfg.Log, true
 	cfg.Backend.Threads = cmp.Or(cfg.Backend.Threads, backend.ShareOfCores(1))
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 1) // lanes hold one for each core while they are in XLA; heartbeats need one, too
 	if exe, err := os.Executable(); err == nil {

@@ -66,7 +66,7 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, info wire.JobIn
 	if err != nil {
 		return nil, err
 	}
-	c.log.Info("backend", "kind", be.Kind(), "why", be.Why(), backend.FlagsEnv, be.Choice().XLAFlags())
+	c.log.Info("backend", "kind", be.Kind(), "why", be.Why())
 	setState("loading")
 	base, all, err := c.load(be, spec, info.LeftOut)
 	if err != nil {
@@ -83,6 +83,7 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, info wire.JobIn
 	}
 	flags := be.Choice().XLAFlags()
 	if flags != "" { // the test batch may not show what they change
+		c.log.Warn("XLA has further flags, which may change the bits", backend.FlagsEnv, flags)
 		fingerprint = sha256.Sum256(append(fingerprint[:], flags...))
 	}
 	compiled, loaded := backend.Compilations()

@@ -21,17 +21,17 @@ import (
 
 // Config describes a cluster to start.
 type Config struct {
-	Hosts   []Host
-	Runner  Runner
-	Program string   // file of this program
-	Others  []string // files of the same version for other platforms
-	Job     job.ID   // part of the remote directory's name
-	Store   string
-	Devices string   // as in carillon node --devices, for hosts without slots
-	Port    int      // the coordinators' hub port; raft uses the next port, nodes the ports after that
-	Env     []string // names of environment variables to pass on: credentials of the store
-	LogDir  string   // on this machine
-	Note    func(string)
+	Hosts         []Host
+	Runner        Runner
+	Program       string   // file of this program
+	OtherPrograms []string // files of the same version for other platforms
+	Job           job.ID   // part of the remote directory's name
+	Store         string
+	Devices       string   // as in carillon node --devices, for hosts without slots
+	Port          int      // the coordinators' hub port; raft uses the next port, nodes the ports after that
+	Env           []string // names of environment variables to pass on: credentials of the store
+	LogDir        string   // on this machine
+	Note          func(string)
 }
 
 // Cluster is a running cluster.
@@ -132,7 +132,7 @@ func (c *Cluster) Identity() (*pki.Identity, error) { return pki.Load(pki.FilesI
 func (c *Cluster) install(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, installTimeout, fmt.Errorf("not reached within %v", installTimeout))
 	defer cancel()
-	programs, err := readPrograms(c.cfg.Program, c.cfg.Others)
+	programs, err := readPrograms(c.cfg.Program, c.cfg.OtherPrograms)
 	if err != nil {
 		return err
 	}

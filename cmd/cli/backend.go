@@ -25,10 +25,10 @@ func backendInstallCommand() *cobra.Command {
 		Short: "Installs XLA's plugins ahead of their first use",
 		Long: `Installs XLA's plugin for the CPU (the default), for NVIDIA GPUs with NVIDIA's libraries, or for TPUs,
 and prints its path. Other commands download a plugin when they first need it; use this one for
-images, and for machines without the internet. The device need not be there.
+images, and for machines without the internet. The device need not be there; if it is, its driver is checked.
 
 The plugins are Python wheels, pinned by SHA-256. They come from a folder (--from), from the
-package index of --index-url or ` + xlaplugin.IndexEnv + `, or from pip's default index.`,
+package index of --index-url or ` + xlaplugin.IndexEnv + `, or from the public Python package index.`,
 		Example: `  carillon backend install cuda --index-url https://mirror.example/simple
   carillon backend install cpu cuda --from wheels --system`,
 		ValidArgs: kinds,
@@ -36,7 +36,7 @@ package index of --index-url or ` + xlaplugin.IndexEnv + `, or from pip's defaul
 			if i := slices.IndexFunc(names, func(name string) bool { return !slices.Contains(kinds, name) }); i >= 0 {
 				return usage(cmd, "%q has no plugin; expected cpu, cuda or tpu", names[i])
 			}
-			if o.Wheels != "" && o.Index != "" {
+			if o.Source.Folder != "" && o.Source.Index != "" {
 				return usage(cmd, "--from and --index-url exclude each other")
 			}
 			if system {
@@ -58,8 +58,8 @@ package index of --index-url or ` + xlaplugin.IndexEnv + `, or from pip's defaul
 			return nil
 		},
 	}
-	cmd.Flags().StringVar(&o.Wheels, "from", "", "`folder` with the wheels; nothing is downloaded")
-	cmd.Flags().StringVar(&o.Index, "index-url", "", "`address` of a Python package index, as for pip")
+	cmd.Flags().StringVar(&o.Source.Folder, "from", "", "`folder` with the wheels; nothing is downloaded")
+	cmd.Flags().StringVar(&o.Source.Index, "index-url", "", "`address` of a Python package index, as for pip")
 	cmd.Flags().BoolVar(&system, "system", false,
 		"install for all users: in PREFIX/lib/carillon, if this program is in PREFIX/bin (default: in your cache)")
 	return cmd

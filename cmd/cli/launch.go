@@ -56,7 +56,7 @@ it has lanes, by default 4 or 8: set lanes and micro_batch_size to use more.`,
 	flags.StringVar(&f.hosts.Devices, "devices", "all", "devices to train on, on each machine, as for carillon node")
 	flags.IntVar(&f.hosts.Port, "port", wire.HubPort,
 		"first `port` to use; coordinators take it and the next one, and each device one more")
-	flags.StringArrayVar(&f.hosts.Others, "program", nil,
+	flags.StringArrayVar(&f.hosts.OtherPrograms, "program", nil,
 		"`file` of this version of carillon for hosts of another platform; may be repeated")
 	flags.StringVar(&f.ssh, "ssh", "ssh", "`command` that runs commands on a host")
 	flags.StringVar(&f.srun, "srun", "srun", "`command` that starts processes in the Slurm allocation")

@@ -85,9 +85,9 @@ func (d *demo) choose(ctx context.Context) (p *carillon.Plan, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if choice.Kind == backend.Go && choice.Fallback { // no other job falls back
+	if choice.Fallback { // no other job falls back
 		d.note("backend: %s", choice.Why)
-		d.env.Backend = backend.Go
+		d.env.Backend = choice.Name
 	}
 	if err = d.checkAssistant(choice.Kind); err == nil {
 		if p, err = d.plan(ctx, assistant); err == nil || ctx.Err() != nil {

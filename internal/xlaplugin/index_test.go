@@ -50,7 +50,7 @@ func TestWheelsComeFromAFolder(t *testing.T) {
 	r, folder := newBundleRegistry(t), t.TempDir()
 	in := New(r.Bundle, t.TempDir(), Source{Folder: folder}, r.progress)
 	_, err := in.Run(t.Context())
-	wantError(t, err, folder+" lacks plugin.whl and libraries.whl; pip download fetches them: plugin.whl==1 libraries.whl==1")
+	wantError(t, err, folder+" lacks plugin.whl and libraries.whl; pip can download them as plugin.whl==1 libraries.whl==1")
 	for name, data := range r.files {
 		if err := os.WriteFile(filepath.Join(folder, name), data, 0o444); err != nil {
 			t.Fatal(err)
@@ -72,7 +72,7 @@ func TestOnlyThePinnedLibraryIsTakenFromPython(t *testing.T) {
 		if err := os.WriteFile(path, []byte(content), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		if got := r.findInPython(prefix); got != want {
+		if got := r.findInPython(filepath.Join(prefix, "lib")); got != want {
 			t.Errorf("found %q, want %q", got, want)
 		}
 	}

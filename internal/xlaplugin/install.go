@@ -136,12 +136,12 @@ func (in Installer) missingWheelsError() error {
 		files = append(files, w.name)
 		requirements = append(requirements, w.requirement())
 	}
-	return fmt.Errorf("%s lacks %s; pip download fetches them: %s",
+	return fmt.Errorf("%s lacks %s; pip can download them as %s",
 		in.folder, english.WordSeries(files, "and"), strings.Join(requirements, " "))
 }
 
 // ErrDownload is in the chain of Run's error if a wheel could not be fetched.
-var ErrDownload = errors.New("try again")
+var ErrDownload = errors.New("cannot download")
 
 // hint says what a person can do if the network fails.
 func (in Installer) hint() string {
@@ -215,7 +215,7 @@ func (in Installer) add(ctx context.Context, w wheel, dir string) error {
 		file += ".part"
 		defer download.Remove(file)
 		if err := in.fetch(ctx, w, file); err != nil {
-			return fmt.Errorf("%w; %w, or %s", err, ErrDownload, in.hint())
+			return fmt.Errorf("%w; try again, or %s", err, in.hint())
 		}
 	} else if err := w.checkWheel(file); err != nil {
 		return fmt.Errorf("%w; remove it", err)

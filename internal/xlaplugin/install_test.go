@@ -251,7 +251,7 @@ func TestABadAnswerLeavesNothingBehind(t *testing.T) {
 				r.timeout = 100 * time.Millisecond
 			}
 			_, err := r.Run(t.Context())
-			wantError(t, err, "fetch plugin.whl", tt.want)
+			wantError(t, err, "cannot download plugin.whl", tt.want)
 			wantOnly(t, r.dir, "lock")
 		})
 	}
@@ -322,7 +322,7 @@ func TestABundleContinuesWhereItStopped(t *testing.T) {
 		_, _ = w.Write(r.files["plugin.whl"])
 	}
 	_, err := r.Run(t.Context())
-	wantError(t, err, "fetch libraries.whl", "404", "put copies of its 2 wheels (plugin.whl and the others) into "+r.dir)
+	wantError(t, err, "cannot download libraries.whl", "404", "put copies of its 2 wheels (plugin.whl and the others) into "+r.dir)
 	if _, err := os.Stat(r.Library()); err == nil {
 		t.Error("half a bundle can be opened")
 	}

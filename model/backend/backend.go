@@ -25,7 +25,7 @@
 // # Failure
 //
 // With a name other than "auto", Open opens that backend or returns an error. With "auto"
-// a missing XLA is not an error, except for Options.Training: Open takes the next kind, and Why says in one line what was
+// a missing XLA is not an error, except for Options.RequireXLA: Open takes the next kind, and Why says in one line what was
 // wrong with the better ones and how to get them. A damaged library in the cache is
 // downloaded again, or is an error with Options.Offline; it is never loaded. Nothing is
 // written to standard output.
@@ -46,6 +46,9 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"sync/atomic"
+
+	"carillon/internal/xlaplugin"
 
 	"github.com/gomlx/compute"
 )
@@ -85,14 +88,15 @@ type Options struct {
 	Progress io.Writer    // progress messages while a plugin is downloaded or tested; nil: none
 	Log      *slog.Logger // gets the environment variables that were overridden; nil: none
 
-	// Training makes it an error for Auto if this build has XLA, and its plugin cannot be installed or opened: an accident
-	// must not choose a job's bits.
-	Training bool
+	// RequireXLA makes it an error for Auto if this build has XLA and its CPU plugin cannot be installed or opened, or if a
+	// device with a plugin fails its test: an accident must not choose a job's bits.
+	RequireXLA bool
 	// Preallocate takes all usable memory of a GPU at once, unless Memory limits it. It is for a process that has its GPUs alone.
 	Preallocate bool
 
-	// These are for Install: the folder to install into, instead of the cache; and an xlaplugin.Source's Folder and Index.
-	PluginDir, Wheels, Index string
+	Source     xlaplugin.Source // where plugins come from; its Offline is ignored
+	PluginDir  string           // the only folder for plugins; "": see CacheDir
+	ProgramDir string           // the folder for compiled programs; "": see CacheDir
 
 	// Prober is the command line, without arguments, of a process that runs ProbeCommand
 	// to test a device. Without it only a device that is Tried can be opened.
@@ -141,6 +145,14 @@ func (c Choice) DeviceKind() string {
 		return StandIn
 	}
 	return c.Kind + " " + cmp.Or(c.Device, runtime.GOARCH)
+}
+
+// SharedBy returns the choice for each of several processes. On a GPU, each needs its own reserve for CUDA's libraries.
+func (c Choice) SharedBy(processes int) Choice {
+	if n := int64(processes); c.Kind == CUDA && n > 1 {
+		c.Memory, c.preallocate = max(c.Memory-(n-1)*gpuReserve, c.Memory/2)/n, false
+	}
+	return c
 }
 
 // Flags returns the flags with which a child process opens exactly this backend.
@@ -206,12 +218,16 @@ func Open(ctx context.Context, o Options) (*Backend, error) {
 	be, err := openDevice(ctx, o, c)
 	switch {
 	case err == nil:
+		hasOpenedDevice.Store(true)
 		return be, nil
-	case o.Name != Auto:
+	case o.Name != Auto || o.RequireXLA:
 		return nil, fmt.Errorf("open the %s backend: %w", c.Kind, err)
 	}
 	return openHost(ctx, o, append(reasons, notUsed(c.Kind, err)))
 }
+
+// hasOpenedDevice says that this process may hold memory of a GPU, so that its children do not have it alone.
+var hasOpenedDevice atomic.Bool
 
 // Choose returns what Open would open, without opening a device in this process. Other
 // processes on this machine open the same with Choice.Name as their Options.Name, and may
@@ -233,8 +249,8 @@ func Choose(ctx context.Context, o Options) (Choice, error) {
 	return be.choice, nil
 }
 
-// ErrNoPlugin is in the chain of the error if Options.Training forbids the Go backend.
-var ErrNoPlugin = errors.New("cannot open XLA")
+// ErrNoXLA is in the chain of the error if Options.RequireXLA forbids the Go backend.
+var ErrNoXLA = errors.New("cannot open XLA")
 
 // openHost opens a backend on the host's cores. reasons says why no device is used.
 func openHost(ctx context.Context, o Options, reasons []string) (*Backend, error) {
@@ -253,8 +269,8 @@ func openHost(ctx context.Context, o Options, reasons []string) (*Backend, error
 		return nil, fmt.Errorf("open the cpu backend: %w", ctx.Err())
 	case o.Name != Auto:
 		return nil, fmt.Errorf("open the %s backend: %w", o.Name, err)
-	case o.Training && HasXLA():
-		return nil, fmt.Errorf("%w: %w", ErrNoPlugin, err)
+	case o.RequireXLA && HasXLA():
+		return nil, fmt.Errorf("%w: %w", ErrNoXLA, err)
 	}
 	reasons = append([]string{"go: XLA, about 20 times faster, is not available: " + oneLine(err)}, reasons...)
 	be, err = openGo(o, strings.Join(reasons, "; "))

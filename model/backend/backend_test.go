@@ -219,11 +219,11 @@ func TestAutoFallsBackToGoAndSaysWhy(t *testing.T) {
 }
 
 func TestTrainingNeverFallsBackIfXLACouldRun(t *testing.T) {
-	c, err := backend.Choose(t.Context(), backend.Options{CacheDir: t.TempDir(), Offline: true, Training: true})
+	c, err := backend.Choose(t.Context(), backend.Options{CacheDir: t.TempDir(), Offline: true, RequireXLA: true})
 	switch {
 	case !backend.HasXLA() && c.Kind != backend.Go:
 		t.Errorf("a build without XLA chooses %+v, %v; want go", c, err)
-	case backend.HasXLA() && !errors.Is(err, backend.ErrNoPlugin):
+	case backend.HasXLA() && !errors.Is(err, backend.ErrNoXLA):
 		t.Errorf("it chooses %+v, %v; want an error", c, err)
 	}
 }

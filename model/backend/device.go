@@ -50,10 +50,10 @@ var tpu = device{
 	bundle:   xlaplugin.TPU,
 }
 
-// check returns an error if the system under root has such a device, and the pinned plugin cannot run on it.
-func (d device) check(ctx context.Context, root string) error {
-	if d.kind == CUDA && d.present(root) {
-		return checkGPUs(ctx, root)
+// check returns an error if the machine has such a device, and the pinned plugin cannot run on it.
+func (d device) check(ctx context.Context, o Options) error {
+	if d.kind == CUDA && d.present(o.root) {
+		return checkGPUs(o.visibleGPUs(ctx), nvidiaDriver(o.root))
 	}
 	return nil
 }
@@ -91,13 +91,16 @@ func (o Options) chooseDevice(ctx context.Context) (c Choice, reasons []string, 
 			return c, reasons, nil
 		case ctx.Err() != nil:
 			return Choice{}, nil, fmt.Errorf("open the %s backend: %w", d.kind, ctx.Err())
-		case errors.Is(err, ErrFlashAttention): // no other backend could train this job
+		case errors.Is(err, ErrFlashAttention), o.RequireXLA && errors.Is(err, ErrDeviceTest): // no other backend gives this job's bits
 			return Choice{}, nil, fmt.Errorf("open the %s backend: %w", d.kind, err)
 		}
 		reasons = append(reasons, notUsed(d.kind, err))
 	}
 	return Choice{}, reasons, nil
 }
+
+// ErrDeviceTest is in the chain of the error for a device that has a plugin, and fails its test.
+var ErrDeviceTest = errors.New("the device test has failed")
 
 func notUsed(kind string, err error) string { return kind + " is not used: " + oneLine(err) }
 
@@ -109,13 +112,13 @@ func (o Options) prepare(ctx context.Context, d device) (Choice, error) {
 		return Choice{}, err
 	}
 	c := Choice{Kind: d.kind, Name: d.kind + ":" + path, Why: fmt.Sprintf("%s: XLA's plugin %s", d.kind, path)}
-	c.preallocate = d.kind == CUDA && o.Preallocate && o.Memory == 0
+	c.preallocate = d.kind == CUDA && o.Preallocate && o.Memory == 0 && !hasOpenedDevice.Load()
 	if o.Tried {
 		return c, nil
 	}
 	v, err := o.Test(ctx, c.Name)
 	if err != nil {
-		return Choice{}, fmt.Errorf("%w (plugin %s)", err, path)
+		return Choice{}, fmt.Errorf("%w: %w (plugin %s)", ErrDeviceTest, err, path)
 	}
 	c.Device, c.Devices, c.Memory = v.Device, v.Passed, lesserLimit(v.Memory, o.Memory)
 	c.Why = fmt.Sprintf("%s: %d x %s, XLA's plugin %s, tried: within %.0e of the Go backend",
@@ -139,7 +142,7 @@ func (o Options) findPlugin(ctx context.Context, d device) (string, error) {
 	if own := installedPlugin(d, pluginDirs(os.Getenv)); pinned == "" && own != "" {
 		return own, nil
 	}
-	if err := d.check(ctx, o.root); err != nil || pinned != "" {
+	if err := d.check(ctx, o); err != nil || pinned != "" {
 		return pinned, err
 	}
 	in, err := o.installer(d.bundle)

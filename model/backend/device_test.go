@@ -129,6 +129,12 @@ func TestADeviceThatFailsItsTrialIsNotOpened(t *testing.T) {
 			if !strings.Contains(c.Why, "; cuda is not used: ") || !strings.Contains(c.Why, want) || strings.Contains(c.Why, "\n") {
 				t.Errorf("Why is %q, want %q in one line", c.Why, want)
 			}
+			o.RequireXLA = true
+			if fault == "exit" {
+				if _, err := backend.Choose(t.Context(), o); !errors.Is(err, backend.ErrDeviceTest) {
+					t.Errorf("for training: error %v, want that the test has failed", err)
+				}
+			}
 		})
 	}
 }
@@ -166,7 +172,7 @@ func TestADeviceThatCannotBeTriedIsNotOpened(t *testing.T) {
 	o.Prober = nil
 	c, err := backend.Choose(t.Context(), o)
 	if err != nil || c.Kind != backend.CPU ||
-		!strings.Contains(c.Why, "cuda is not used: this program has no probe process to test a device") {
+		!strings.Contains(c.Why, "cuda is not used: the device test has failed: this program has no probe process to test a device") {
 		t.Errorf("auto chooses %+v, %v", c, err)
 	}
 	o.Prober = []string{filepath.Join(t.TempDir(), "gone")}

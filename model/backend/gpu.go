@@ -1,9 +1,11 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"encoding/csv"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -16,7 +18,7 @@ import (
 
 // GPU is an NVIDIA GPU as nvidia-smi describes it.
 type GPU struct {
-	Name       string
+	Name, UUID string
 	Capability float64 // the compute capability, such as 8.9; 0: not known
 	Memory     int64   // in bytes; 0: not known
 	Driver     string
@@ -30,7 +32,7 @@ const smiTimeout = 20 * time.Second
 func GPUs(ctx context.Context) []GPU {
 	ctx, cancel := context.WithTimeout(ctx, smiTimeout)
 	defer cancel()
-	const query = "--query-gpu=name,compute_cap,memory.total,driver_version"
+	const query = "--query-gpu=name,compute_cap,memory.total,driver_version,uuid"
 	for _, program := range []string{"nvidia-smi", "/usr/local/nvidia/bin/nvidia-smi", "/usr/lib/wsl/lib/nvidia-smi"} { // GKE, WSL 2
 		cmd := exec.CommandContext(ctx, program, query, "--format=csv,noheader,nounits")
 		cmd.WaitDelay = time.Second
@@ -43,18 +45,43 @@ func GPUs(ctx context.Context) []GPU {
 
 func parseGPUs(text string) (all []GPU) {
 	r := csv.NewReader(strings.NewReader(text))
-	r.FieldsPerRecord, r.TrimLeadingSpace = 4, true
+	r.FieldsPerRecord, r.TrimLeadingSpace = 5, true
 	rows, _ := r.ReadAll() // none for an unknown format
 	for _, row := range rows {
 		capability, _ := strconv.ParseFloat(row[1], 64) // 0 for [N/A]
 		mebibytes, _ := strconv.ParseUint(row[2], 10, 32)
-		all = append(all, GPU{row[0], capability, int64(mebibytes) << 20, row[3]})
+		all = append(all, GPU{row[0], row[4], capability, int64(mebibytes) << 20, row[3]})
 	}
 	return all
 }
 
-func (g GPU) isTooOld() bool {
-	return g.Capability > 0 && g.Capability < xlaplugin.MinComputeCapability
+// visibleGPUs returns the GPUs that a process with o.ProberEnv sees.
+func (o Options) visibleGPUs(ctx context.Context) []GPU {
+	environment := map[string]string{}
+	for _, entry := range append(os.Environ(), o.ProberEnv...) {
+		name, value, _ := strings.Cut(entry, "=")
+		environment[name] = value
+	}
+	return visibleOf(GPUs(ctx), environment["CUDA_VISIBLE_DEVICES"], environment["CUDA_DEVICE_ORDER"])
+}
+
+// visibleOf returns those GPUs, in nvidia-smi's order, that a list of numbers and UUIDs names; "" names all. It leaves
+// out MIG slices. CUDA numbers the fastest GPU first, unless order is PCI_BUS_ID; that is taken to be the newest.
+func visibleOf(all []GPU, list, order string) (visible []GPU) {
+	if list == "" {
+		return all
+	}
+	if order != "PCI_BUS_ID" {
+		slices.SortStableFunc(all, func(a, b GPU) int { return cmp.Compare(b.Capability, a.Capability) })
+	}
+	for i, g := range all {
+		if slices.ContainsFunc(strings.Split(list, ","), func(name string) bool {
+			return name == strconv.Itoa(i) || strings.HasPrefix(name, "GPU-") && strings.HasPrefix(g.UUID, name)
+		}) {
+			visible = append(visible, g)
+		}
+	}
+	return visible
 }
 
 // Driver returns the version of the kernel's driver for a kind of backend, or "" if it has none or does not tell.
@@ -69,15 +96,14 @@ func nvidiaDriver(root string) string {
 	return readTrimmed(filepath.Join(root, "sys/module/nvidia/version"))
 }
 
-// checkGPUs returns an error if the pinned CUDA plugin is known not to work on the system under root.
-func checkGPUs(ctx context.Context, root string) error {
-	gpus, driver := GPUs(ctx), nvidiaDriver(root)
-	if len(gpus) > 0 {
-		driver = gpus[0].Driver
-	}
-	if len(gpus) > 0 && !slices.ContainsFunc(gpus, func(g GPU) bool { return !g.isTooOld() }) {
-		return fmt.Errorf("the %s has compute capability %.1f; CUDA 13 needs %.1f or later, such as a T4, L4, A100 or H100",
-			gpus[0].Name, gpus[0].Capability, xlaplugin.MinComputeCapability)
+// checkGPUs returns an error if the pinned CUDA plugin is known not to work with these GPUs, or the kernel's driver.
+func checkGPUs(gpus []GPU, driver string) error {
+	for _, g := range gpus {
+		if g.Capability > 0 && g.Capability < xlaplugin.MinComputeCapability {
+			return fmt.Errorf("the %s has compute capability %.1f; CUDA 13 needs %.1f or later, such as a T4, L4, A100 or H100. "+
+				"If the machine has such a GPU, select it with CUDA_VISIBLE_DEVICES", g.Name, g.Capability, xlaplugin.MinComputeCapability)
+		}
+		driver = g.Driver
 	}
 	major, _, _ := strings.Cut(driver, ".")
 	if n, err := strconv.Atoi(major); err == nil && n < xlaplugin.MinCUDADriver {
@@ -96,14 +122,10 @@ func UsableMemory(total float64) float64 { return max(total-gpuReserve, total/2)
 // cudaOptions returns go-xla's options for the memory of these GPUs. One fraction holds for all, so the smallest decides.
 // A pool that grows on demand has regions that never merge, so it can fail with much free memory (jax-ml/jax#788).
 func cudaOptions(gpus []GPU, preallocate bool) string {
-	smallest := 0.0
+	var bytes int64
 	for _, g := range gpus {
-		if !g.isTooOld() {
-			smallest = float64(lesserLimit(int64(smallest), g.Memory))
-		}
+		bytes = lesserLimit(bytes, g.Memory)
 	}
-	if smallest == 0 {
-		smallest = 16e9 // a T4's
-	}
+	smallest := cmp.Or(float64(bytes), 10e9) // if it is not known, a small MIG slice
 	return fmt.Sprintf(",preallocate=%t,memory_fraction=%.3f", preallocate, UsableMemory(smallest)/smallest)
 }

@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	t4   = "Tesla T4, 7.5, 15360, 580.65.06\n"
-	v100 = "Tesla V100-SXM2-16GB, 7.0, 16384, 580.65.06\n"
-	h100 = "NVIDIA H100 80GB HBM3, 9.0, 81559, 580.65.06\n"
+	t4   = "Tesla T4, 7.5, 15360, 580.65.06, GPU-aa11\n"
+	v100 = "Tesla V100-SXM2-16GB, 7.0, 16384, 580.65.06, GPU-bb22\n"
+	h100 = "NVIDIA H100 80GB HBM3, 9.0, 81559, 580.65.06, GPU-cc33\n"
 )
 
 func writeFile(t *testing.T, path, text string) {
@@ -29,8 +29,8 @@ func TestAnOldDriverOrGPUIsNamedBeforeAnyDownload(t *testing.T) {
 		{"570.158.01", "", "NVIDIA's driver is 570.158.01; CUDA 13 needs driver 580 or later"},
 		{"", strings.Replace(t4, "580", "550", 1), "NVIDIA's driver is 550.65.06"},
 		{"580.65.06", v100, "the Tesla V100-SXM2-16GB has compute capability 7.0; CUDA 13 needs 7.5 or later"},
-		{"580.65.06", v100 + t4, offline},
-		{"", "NVIDIA GB10, [N/A], [N/A], 580.65.06\n", offline},
+		{"580.65.06", t4 + h100, offline},
+		{"", "NVIDIA GB10, [N/A], [N/A], 580.65.06, GPU-1\n", offline},
 		{"", "No devices were found\n", offline},
 	} {
 		root := t.TempDir()
@@ -46,9 +46,24 @@ func TestAnOldDriverOrGPUIsNamedBeforeAnyDownload(t *testing.T) {
 }
 
 func TestEveryGPUKeepsItsReserve(t *testing.T) {
-	for gpus, want := range map[string]string{t4: "0.907", h100: "0.982", h100 + t4: "0.907", v100 + h100: "0.982", "": "0.906"} {
+	for gpus, want := range map[string]string{t4: "0.907", h100: "0.982", h100 + t4: "0.907", "": "0.850"} {
 		if got := cudaOptions(parseGPUs(gpus), true); got != ",preallocate=true,memory_fraction="+want {
 			t.Errorf("%q: options %s, want the fraction %s", gpus, got, want)
+		}
+	}
+}
+
+func TestOnlyVisibleGPUsCount(t *testing.T) {
+	for _, tt := range []struct{ list, order, want string }{
+		{"", "", "GPU-bb22 GPU-cc33"}, {"0", "", "GPU-cc33"}, {"0", "PCI_BUS_ID", "GPU-bb22"},
+		{"GPU-bb", "", "GPU-bb22"}, {"MIG-cc", "", ""},
+	} {
+		var got []string
+		for _, g := range visibleOf(parseGPUs(v100+h100), tt.list, tt.order) {
+			got = append(got, g.UUID)
+		}
+		if strings.Join(got, " ") != tt.want {
+			t.Errorf("%+v: %q", tt, got)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -27,6 +28,17 @@ func Install(ctx context.Context, o Options) (path string, err error) {
 	return o.install(ctx, device{}, b)
 }
 
+// CheckXLA returns the error of RequireXLA for a missing plugin, without opening or testing anything.
+func CheckXLA(ctx context.Context, o Options) error {
+	if cmp.Or(o.Name, Auto) != Auto || !HasXLA() {
+		return nil
+	}
+	if _, err := Install(ctx, o); err != nil {
+		return fmt.Errorf("%w: %w", ErrNoXLA, err)
+	}
+	return nil
+}
+
 // InstallFor returns the plugin of a bundle for a kind of device, which it installs first if needed, and sets this
 // process's environment as Open does for that device. It is for compiling without a device.
 func InstallFor(ctx context.Context, kind string, b xlaplugin.Bundle, o Options) (plugin string, err error) {
@@ -44,7 +56,7 @@ func InstallFor(ctx context.Context, kind string, b xlaplugin.Bundle, o Options)
 
 // install returns the library of a bundle for a device, or for the zero device. It has its pinned hash.
 func (o Options) install(ctx context.Context, d device, b xlaplugin.Bundle) (string, error) {
-	if err := d.check(ctx, o.root); err != nil {
+	if err := d.check(ctx, o); err != nil {
 		return "", err
 	}
 	if path := o.installed(b); path != "" {
@@ -59,16 +71,10 @@ func (o Options) install(ctx context.Context, d device, b xlaplugin.Bundle) (str
 
 // installed returns the library of a bundle, or "" if it must be installed. A read-only folder may have it.
 func (o Options) installed(b xlaplugin.Bundle) string {
-	if o.PluginDir != "" {
-		if in, _ := o.installer(b); in.Check() == nil {
-			return in.Library()
-		}
+	if o.PluginDir != "" { // Installer.Run looks there
 		return ""
 	}
 	var dirs []string
-	if system, err := xlaplugin.SystemDir(); err == nil {
-		dirs = append(dirs, system)
-	}
 	if home := diskcache.Home(); home != "" && o.CacheDir == "" {
 		dirs = append(dirs, filepath.Join(home, pluginFolder))
 	}
@@ -90,7 +96,8 @@ func (o Options) installer(b xlaplugin.Bundle) (xlaplugin.Installer, error) {
 		}
 		dir = filepath.Join(cache, pluginFolder)
 	}
-	return xlaplugin.New(b, dir, xlaplugin.Source{Offline: o.Offline, Folder: o.Wheels, Index: o.Index}, o.Progress), nil
+	o.Source.Offline = o.Offline
+	return xlaplugin.New(b, dir, o.Source, o.Progress), nil
 }
 
 // cacheDir returns the cache's folder as an absolute path: the dynamic linker and processes started in other folders

@@ -153,10 +153,15 @@ func (k *keeper) free(args unsafe.Pointer) unsafe.Pointer {
 
 // programCache returns the user's cache, for programs that depend on these things.
 func (o Options) programCache(maker ...any) programCache {
+	c := programCache{o.ProgramDir, fmt.Sprintln(maker...)}
+	if c.dir != "" {
+		return c
+	}
 	dir, err := o.cacheDir()
 	if err != nil {
 		o.Log.Warn("compiled programs are not cached", "error", err)
-		dir = os.DevNull // nothing can be read or written below it
+		dir = os.DevNull // no file can be read or written below it
 	}
-	return programCache{filepath.Join(dir, "programs"), fmt.Sprintln(maker...)}
+	c.dir = filepath.Join(dir, "programs")
+	return c
 }

@@ -41,7 +41,7 @@ func openDevice(ctx context.Context, o Options, c Choice) (*Backend, error) {
 	var client client
 	options := deviceOptions
 	if d.kind == CUDA {
-		options += cudaOptions(GPUs(ctx), c.preallocate)
+		options += cudaOptions(o.visibleGPUs(ctx), c.preallocate)
 	}
 	be, err := client.open(path, options, nil)
 	if err != nil {

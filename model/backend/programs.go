@@ -15,63 +15,41 @@ type Programs struct {
 	be compute.Backend
 
 	mu       sync.Mutex
-	compiled map[string]*program
+	compiled map[string]*Graph
 }
 
 // NewPrograms returns an empty set of programs for a backend.
 func NewPrograms(be compute.Backend) *Programs {
-	return &Programs{be: be, compiled: map[string]*program{}}
+	return &Programs{be: be, compiled: map[string]*Graph{}}
 }
 
 // Run returns the outputs of the graph that build makes of the inputs. The caller frees them. name must tell apart all
 // graphs that have inputs of equal shapes.
 func (p *Programs) Run(name string, inputs []compute.Buffer, build func(g *Graph, in []*Node) []*Node) ([]compute.Buffer, error) {
-	x, err := p.program(name, inputs, func(x *program, in []*Node) []*Node { return build(x.Graph, in) })
+	g, err := p.graph(name, inputs, build)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("compile %s: %w", name, err)
 	}
-	return x.Executable().Execute(inputs, nil, 0)
+	return g.Executable().Execute(inputs, nil, 0)
 }
 
-// Update is Run for a graph with one output, which replaces its last input. XLA writes it into that input's memory.
-func (p *Programs) Update(name string, inputs []compute.Buffer, build func(in []*Node) *Node) (compute.Buffer, error) {
-	last := len(inputs) - 1
-	x, err := p.program(name+", in place", inputs, func(x *program, in []*Node) []*Node {
-		x.donate = append(make([]bool, last), Alias(in[last], 0))
-		return []*Node{build(in)}
-	})
-	if err != nil {
-		return nil, err
-	}
-	outputs, err := x.Executable().Execute(inputs, x.donate, 0)
-	if err != nil {
-		return nil, err
-	}
-	return outputs[0], inputs[last].Finalize()
-}
-
-type program struct {
-	*Graph
-	donate []bool
-}
-
-func (p *Programs) program(name string, inputs []compute.Buffer, build func(*program, []*Node) []*Node) (*program, error) {
+func (p *Programs) graph(name string, inputs []compute.Buffer, build func(*Graph, []*Node) []*Node) (*Graph, error) {
 	all := ShapesOf(inputs)
 	key := fmt.Sprint(name, all)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if x, ok := p.compiled[key]; ok {
-		return x, nil
+	if g, ok := p.compiled[key]; ok {
+		return g, nil
 	}
-	x, in := &program{Graph: NewGraph(p.be, "small")}, make([]*Node, len(all))
+	g, in := NewGraph(p.be, "small"), make([]*Node, len(all))
 	for i, shape := range all {
-		in[i] = Parameter(x.Graph, fmt.Sprint("input_", i), shape)
+		in[i] = Parameter(g, fmt.Sprint("input_", i), shape)
 	}
-	if err := x.Compile(build(x, in)...); err != nil {
-		return nil, fmt.Errorf("compile %s: %w", name, err)
+	if err := g.Compile(build(g, in)...); err != nil {
+		return nil, err
 	}
-	p.compiled[key] = x
-	return x, nil
+	p.compiled[key] = g
+	return g, nil
 }
 
 // Close frees the compiled programs.

@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -184,7 +185,7 @@ func TestEveryFlagHasAReason(t *testing.T) {
 	}
 	for _, d := range devices {
 		for _, f := range d.flags {
-			if f.reason == "" || !strings.Contains(string(docs), "| `--"+f.name+"` | "+f.value+" |") {
+			if f.reason == "" || !strings.Contains(string(docs), "| `--"+f.name+"` | "+cmp.Or(f.value, "empty")+" |") {
 				t.Errorf("%+v has no reason, or docs/reference/backends.md has no such line", f)
 			}
 		}

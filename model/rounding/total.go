@@ -70,32 +70,30 @@ func (t *total) add(lane *Lane, noise job.RandomKey) (err error) {
 	if err != nil {
 		return err
 	}
-	return errors.Join(t.accumulate(lane.values, key), key.Finalize())
+	outputs, err := t.run(lane.values, key)
+	if err == nil {
+		err = backend.Free(t.sum)
+		t.sum = outputs[0]
+	}
+	return errors.Join(err, key.Finalize())
 }
 
-// accumulate adds a lane to the device's sum.
-func (t *total) accumulate(values, key compute.Buffer) error {
+// run returns the sum with one more lane.
+func (t *total) run(values, key compute.Buffer) ([]compute.Buffer, error) {
 	inputs, dtype := []compute.Buffer{values, t.agreed, key}, dtypes.Int32
+	if t.sum != nil {
+		inputs = append(inputs, t.sum)
+	}
 	if t.isNarrow() {
 		dtype = dtypes.Int16
 	}
-	name := fmt.Sprint("rounding ", t.quantizer, dtype)
-	if t.sum == nil {
-		outputs, err := t.Programs.Run(name, inputs, func(_ *Graph, in []*Node) []*Node {
-			return []*Node{ConvertDType(integers(t.quantizer, in[0], in[1], in[2]), dtype)}
-		})
-		if err == nil {
-			t.sum = outputs[0]
+	return t.Programs.Run(fmt.Sprint("rounding ", t.quantizer, dtype), inputs, func(_ *Graph, in []*Node) []*Node {
+		sum := integers(t.quantizer, in[0], in[1], in[2])
+		if len(in) > 3 {
+			sum = Add(sum, ConvertDType(in[3], dtypes.Int32))
 		}
-		return err
-	}
-	sum, err := t.Programs.Update(name, append(inputs, t.sum), func(in []*Node) *Node {
-		return ConvertDType(Add(integers(t.quantizer, in[0], in[1], in[2]), ConvertDType(in[3], dtypes.Int32)), dtype)
+		return []*Node{ConvertDType(sum, dtype)}
 	})
-	if err == nil {
-		t.sum = sum
-	}
-	return err
 }
 
 // downloadSum adds the device's sum to the host's.

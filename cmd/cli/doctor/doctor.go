@@ -17,7 +17,6 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"slices"
 	"strings"
 
 	"github.com/dustin/go-humanize"
@@ -132,9 +131,9 @@ func passed(r backend.TestResult) string {
 	return text
 }
 
-// describeGPUs shows each kind of GPU that nvidia-smi knows.
+// describeGPUs shows each GPU that nvidia-smi knows.
 func (d *doctor) describeGPUs(ctx context.Context) {
-	for _, g := range slices.Compact(backend.GPUs(ctx)) {
+	for _, g := range backend.GPUs(ctx) {
 		memory := humanize.Bytes(uint64(g.Memory))
 		d.say("GPU", fmt.Sprintf("%s, compute capability %.1f, %s, driver %s", g.Name, g.Capability, memory, g.Driver))
 	}

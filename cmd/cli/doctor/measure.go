@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -21,12 +22,13 @@ import (
 func (d *doctor) measure(ctx context.Context, j *testJob) {
 	o := d.env.BackendOptions(0)
 	o.Name, o.Tried, o.Devices = j.choice.Name, true, j.choice.Devices[:1]
+	o.ProgramDir = filepath.Join(j.dir, "programs") // empty, so that the first lane is compiled
 	be, err := backend.Open(ctx, o)
 	if !d.check("XLA_FLAGS", os.Getenv("XLA_FLAGS"), err) {
 		return
 	}
 	defer be.Close()
-	m := meter{be, j}
+	m := &meter{device: be, job: j}
 	for _, x := range []struct {
 		name    string
 		applies bool
@@ -48,21 +50,22 @@ func (d *doctor) measure(ctx context.Context, j *testJob) {
 
 // meter measures a device. Its methods return a line of the report.
 type meter struct {
-	device *backend.Backend
-	job    *testJob
+	device   *backend.Backend
+	job      *testJob
+	gradient []float32 // of the lane without flash attention, from newly compiled programs
 }
 
-func (m meter) copies() (string, error) {
+func (m *meter) copies() (string, error) {
 	up, down, err := backend.MeasureCopies(m.device, m.job.copyBytes)
 	return fmt.Sprintf("%s/s to the device, %s/s from it", humanize.Bytes(uint64(up)), humanize.Bytes(uint64(down))), err
 }
 
-func (m meter) waits() (string, error) {
+func (m *meter) waits() (string, error) {
 	program, download, err := backend.MeasureWaits(m.device)
 	return fmt.Sprintf("%v for a program, %v for a download", program, download), err
 }
 
-func (m meter) outOfMemory() (string, error) {
+func (m *meter) outOfMemory() (string, error) {
 	refusal, err := backend.ExhaustMemory(m.device)
 	if refusal == "" {
 		return "twice the usable memory could be allocated", err
@@ -70,7 +73,7 @@ func (m meter) outOfMemory() (string, error) {
 	return "recognized, and the device still works: " + refusal, err
 }
 
-func (m meter) measureLane(ctx context.Context, flash bool) (estimate.Lane, error) {
+func (m *meter) measureLane(ctx context.Context, flash bool) (estimate.Lane, error) {
 	p, err := m.job.plan(ctx, carillon.Env{Offline: true}, "lora", fmt.Sprint("flash_attention=", flash))
 	if err != nil {
 		return estimate.Lane{}, err
@@ -81,8 +84,11 @@ func (m meter) measureLane(ctx context.Context, flash bool) (estimate.Lane, erro
 }
 
 // lane describes a lane of the test job's model, which is nearly all blocks.
-func (m meter) lane(ctx context.Context, flash bool) (string, error) {
+func (m *meter) lane(ctx context.Context, flash bool) (string, error) {
 	l, err := m.measureLane(ctx, flash)
+	if !flash {
+		m.gradient = l.Gradient
+	}
 	blocks := time.Duration(m.job.layers)
 	bound := fmt.Sprint("roofline ", l.Roofline/blocks)
 	if l.Roofline == 0 {
@@ -92,19 +98,18 @@ func (m meter) lane(ctx context.Context, flash bool) (string, error) {
 		l.Time/blocks, bound, l.Programs, l.Downloads, humanize.Bytes(uint64(l.Activations)), humanize.Bytes(uint64(l.Predicted))), err
 }
 
-// cachedPrograms runs the lane again, twice. Its programs must come from the cache, and give the same bits.
-func (m meter) cachedPrograms(ctx context.Context) (string, error) {
+// cachedPrograms runs the lane again. Its programs must come from the cache, and give the same bits.
+func (m *meter) cachedPrograms(ctx context.Context) (string, error) {
 	compiledBefore, loadedBefore := backend.Compilations()
-	first, errFirst := m.measureLane(ctx, false)
-	second, errSecond := m.measureLane(ctx, false)
+	l, err := m.measureLane(ctx, false)
 	compiled, loaded := backend.Compilations()
-	switch err := errors.Join(errFirst, errSecond); {
+	switch {
 	case err != nil:
 		return "", err
 	case compiled > compiledBefore:
 		return "", fmt.Errorf("%d were compiled again", compiled-compiledBefore)
-	case !slices.Equal(first.Gradient, second.Gradient):
-		return "", errors.New("their gradients differ")
+	case !slices.Equal(l.Gradient, m.gradient):
+		return "", errors.New("their gradient differs from that of the compiled programs")
 	}
 	return fmt.Sprintf("%d loaded, and none compiled again", loaded-loadedBefore), nil
 }

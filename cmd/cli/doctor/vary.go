@@ -6,7 +6,6 @@ import (
 	"os"
 
 	"carillon"
-
 	"carillon/model/backend"
 )
 

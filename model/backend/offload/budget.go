@@ -3,28 +3,28 @@ package offload
 // budget is how many bytes of a device may be in use. It falls when an allocation fails. The cause may pass, such as another
 // process, so it rises again after some programs, and waits twice as long after each failure.
 type budget struct {
-	bytes    int64 // 0: any
-	limit    int64 // the most that bytes may be; 0: any
-	patience int   // programs between two rises
-	calm     int   // programs since the last change
+	bytes       int64 // 0: any
+	limit       int64 // the most that bytes may be; 0: any
+	backoff     int   // programs between two rises
+	sinceChange int   // programs since the last change
 }
 
-// firstPatience is the programs of several lanes.
-const firstPatience = 256
+// firstBackoff is the first wait, in programs: as many as a few lanes run.
+const firstBackoff = 256
 
 // lower notes that an allocation has failed while that many bytes were in use.
 func (b *budget) lower(used int64) {
-	b.bytes, b.calm = max(1, used-used/8), 0
-	b.patience = min(max(firstPatience, 2*b.patience), 1<<24)
+	b.bytes, b.sinceChange = max(1, used-used/8), 0
+	b.backoff = min(max(firstBackoff, 2*b.backoff), 1<<24)
 }
 
 // ran notes that a program has run.
 func (b *budget) ran() {
-	b.calm++
-	if b.bytes == b.limit || b.calm < b.patience {
+	b.sinceChange++
+	if b.bytes == b.limit || b.sinceChange < b.backoff {
 		return
 	}
-	b.bytes, b.calm = b.bytes+b.bytes/16+1, 0
+	b.bytes, b.sinceChange = b.bytes+b.bytes/16+1, 0
 	if b.limit > 0 && b.bytes > b.limit || b.bytes > 1<<50 {
 		b.bytes = b.limit
 	}

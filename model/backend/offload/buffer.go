@@ -19,7 +19,8 @@ const (
 	working
 )
 
-// buffer is a tensor on the device, on the host, or on both. Its values never change. Device.mu guards its fields.
+// buffer is a tensor on the device, on the host, or on both. Its values do not change unless it is donated.
+// Device.mu guards its fields.
 type buffer struct {
 	device   *Device
 	shape    shapes.Shape

@@ -16,7 +16,8 @@
 // # Failure
 //
 // If the device is out of memory although the buffers should fit, because of fragmentation or another process, the
-// Device uses less for a while, and tries again. It returns the error only when nothing is left to evict.
+// Device uses less for a while, and tries again. It returns the error only when nothing is left to evict. A program
+// with donated inputs is never repeated here: see ErrDonationLost.
 //
 // # Who decides
 //
@@ -75,6 +76,7 @@ type Stats struct {
 	Up, Down            int64 // bytes copied to the device, and from it
 	Used                int64 // bytes on the device now
 	Peak                int64 // the maximum of Used, including the temporary memory of programs
+	Budget              int64 // bytes that may be in use now; 0: any
 	Programs, Downloads int64
 }
 
@@ -95,7 +97,7 @@ func New(be compute.Backend, number int, limit int64, temporary func(compute.Exe
 func (d *Device) Stats() Stats {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.stats.Used = d.used
+	d.stats.Used, d.stats.Budget = d.used, d.budget.bytes
 	return d.stats
 }
 
@@ -106,12 +108,8 @@ func (d *Device) ResetPeak() {
 	d.stats.Peak = d.used
 }
 
-// Budget returns how many bytes may be in use now, or 0 for any.
-func (d *Device) Budget() int64 {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.budget.bytes
-}
+// Limit returns the most bytes that may be in use, or 0 if that is not known.
+func (d *Device) Limit() int64 { return d.budget.limit }
 
 // HasSharedBuffers implements compute.Backend: a buffer may be anywhere, so nobody gets its memory.
 func (d *Device) HasSharedBuffers() bool { return false }
@@ -191,6 +189,9 @@ func (d *Device) retry(need int64, attempt func() error) error {
 		d.budget.lower(d.used)
 		d.log.Warn("the device ran out of memory earlier than expected; offloading more buffers to the host", "usable",
 			humanize.Bytes(uint64(d.budget.bytes)))
+		if _, ok := err.(afterDonation); ok {
+			return fmt.Errorf("%w: %w", ErrDonationLost, err)
+		}
 	}
 }
 

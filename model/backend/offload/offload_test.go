@@ -145,20 +145,20 @@ func TestPassesAtTheSameTime(t *testing.T) {
 
 func TestTheBudgetRecoversFromAFailedAllocation(t *testing.T) {
 	c := newChain(t, 12, 12)
-	limit := c.Budget()
+	limit := c.Stats().Budget
 	intruder, err := c.Backend.BufferFromFlatData(0, filled(0), vector) // as another process would
 	if err != nil {
 		t.Fatal(err)
 	}
 	c.forward(t, false)
-	if c.Budget() >= limit || intruder.Finalize() != nil {
-		t.Fatalf("the budget is %d of %d bytes, want less", c.Budget(), limit)
+	if c.Stats().Budget >= limit || intruder.Finalize() != nil {
+		t.Fatalf("the budget is %d of %d bytes, want less", c.Stats().Budget, limit)
 	}
 	for range 200 {
 		c.forward(t, false)
 	}
-	if c.Budget() != limit {
-		t.Errorf("the budget is %d bytes, want all %d again", c.Budget(), limit)
+	if c.Stats().Budget != limit {
+		t.Errorf("the budget is %d bytes, want all %d again", c.Stats().Budget, limit)
 	}
 }
 

@@ -1,6 +1,8 @@
 package offload
 
 import (
+	"errors"
+	"slices"
 	"sync"
 
 	"github.com/gomlx/compute"
@@ -36,8 +38,8 @@ type program struct {
 // Unwrap returns the backend's own executable.
 func (p *program) Unwrap() compute.Executable { return p.Executable }
 
-// Execute implements compute.Executable. Each donated input must be aliased with an output. After an error it is only
-// good for Finalize.
+// Execute implements compute.Executable. Each donated input must be aliased with an output. If the program runs out of
+// memory, it may have changed them: the error is then ErrDonationLost.
 func (p *program) Execute(inputs []compute.Buffer, donate []bool, _ compute.DeviceNum) (outputs []compute.Buffer, err error) {
 	d, in := p.device, own(inputs)
 	d.running.Lock()
@@ -59,6 +61,13 @@ func (p *program) Execute(inputs []compute.Buffer, donate []bool, _ compute.Devi
 	})
 	return outputs, err
 }
+
+// ErrDonationLost is in the chain of the error of a program with donated inputs that has run out of memory. The Device
+// uses less now, so the caller can compute those inputs again, and repeat the program.
+var ErrDonationLost = errors.New("a donated input is lost")
+
+// afterDonation is the error of a program that cannot be repeated with the same inputs.
+type afterDonation struct{ error }
 
 // call is one execution of a program.
 type call struct {
@@ -95,6 +104,9 @@ func (c call) attempt() ([]compute.Buffer, error) {
 		return nil, err
 	}
 	outputs, err := c.run(onDevice)
+	if err != nil && slices.Contains(c.donate, true) {
+		return nil, afterDonation{err}
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -8,23 +8,23 @@ import (
 	"carillon/model/precision"
 )
 
-// halfWeights is the host's bfloat16 copy of the trainable parameters. The sessions of all devices share it, so a pack is
+// bf16Weights is the host's bfloat16 copy of the trainable parameters. The sessions of all devices share it, so a pack is
 // converted once after each update, when the first device needs it.
-type halfWeights struct {
+type bf16Weights struct {
 	mu    sync.Mutex
 	flat  []bfloat16.BFloat16 // nil until a pack needs it
 	fresh map[[2]int]bool     // the starts and sizes of the packs that are converted
 }
 
 // invalidate notes that the float32 parameters have changed.
-func (h *halfWeights) invalidate() {
+func (h *bf16Weights) invalidate() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	clear(h.fresh)
 }
 
 // of returns a pack of the flat vector in bfloat16.
-func (h *halfWeights) of(p pack, flat []float32) []bfloat16.BFloat16 {
+func (h *bf16Weights) of(p pack, flat []float32) []bfloat16.BFloat16 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.flat == nil {
