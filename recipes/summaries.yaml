@@ -9,7 +9,7 @@ method: lora
 # sequence_len: 56 # in tokens, derived from the data; if you set it, it also truncates inputs at inference
 # length_buckets: [56] # each example is padded to the smallest length that fits
 # max_target_length: 16 # each target is padded to this length
-learning_rate: 0.0011 # the most important setting; chosen for the method and the model size
+learning_rate: 0.003 # the most important setting; chosen for the method and the model size
 warmup_ratio: 0.1
 num_epochs: 9 # higher for small datasets
 lanes: 4 # at most this many machines or devices can share the work

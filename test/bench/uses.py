@@ -26,7 +26,8 @@ MAX_LENGTH = 512  # Carillon's default
 # For each use: its file, the flags of carillon train, and the baselines as functions of a record.
 USES = {
     "legal": ("legal-summaries.jsonl",
-              "--base google-t5/t5-small --input original_text --output reference_summary --split-by doc --set 'source_prefix=summarize: ' --set num_epochs=2",
+              "--base google-t5/t5-small --input original_text --output reference_summary --split-by doc --set 'source_prefix=summarize: ' --set num_epochs=2 "
+              "--set learning_rate=0.0011 --set warmup_ratio=0.1",
               {"the first sentence": lambda r: re.split(r"(?<=[.!?])\s", r["original_text"])[0], "copying the clause": lambda r: r["original_text"]}),
     "medquad": ("medquad-ninds.jsonl",
                 r"--base distilbert/distilgpt2 --template 'Q: {question}\nA:' --output answer --split-by focus --set 'datasets.split=train[:400]' --set num_epochs=1",
