@@ -5,7 +5,11 @@
 
 #include "kernels.h"
 
+#if __clang_major__ >= 18 && __clang_major__ < 22 // in these versions, zig cc disables the 512-bit registers separately
+#define TARGET __attribute__((target("avx512f,evex512")))
+#else
 #define TARGET __attribute__((target("avx512f")))
+#endif
 #define INLINE TARGET static inline __attribute__((always_inline))
 
 typedef __m512 vec;
