@@ -164,6 +164,7 @@ pins:
 
 processors:
 	sh .ci/processors
+	sh .ci/mixed
 
 published:
 	go test -count=1 -v -run=MiniLM ./families/bert -published
