@@ -4,10 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"runtime/debug"
+	"runtime/metrics"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"carillon/allreduce"
 	"carillon/internal/hostmemory"
@@ -60,6 +61,17 @@ type sessions struct {
 	spec        job.Spec
 	activations int64 // on the host's cores: bytes that a running lane takes; 0 if only one runs at a time
 	uploaded    sync.Once
+	allocations allocations
+}
+
+// allocations measures the bytes that the process allocates between two calls of mark.
+type allocations struct{ total, last atomic.Uint64 }
+
+func (a *allocations) mark() {
+	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
+	metrics.Read(sample)
+	now := sample[0].Value.Uint64()
+	a.last.Store(now - a.total.Swap(now))
 }
 
 func newSessions(be *backend.Backend, all *devices, spec job.Spec) (*sessions, error) {
@@ -74,6 +86,7 @@ func newSessions(be *backend.Backend, all *devices, spec job.Spec) (*sessions, e
 
 func (s *sessions) Upload(flat []float32) (_ []float32, err error) {
 	s.uploaded.Do(debug.FreeOSMemory) // what loading took
+	s.allocations.mark()
 	for _, d := range s.working() {
 		done := d.use()
 		err = errors.Join(err, d.Upload(flat))
@@ -161,9 +174,7 @@ func (s *sessions) Close() {
 			s.log.Info("waits for the device", "device", d.Number(), "programs", bytes.Programs, "downloads", bytes.Downloads)
 		}
 	}
-	var heap runtime.MemStats
-	runtime.ReadMemStats(&heap)
-	s.log.Info("host memory in bytes", "allocated", heap.TotalAlloc)
+	s.log.Info("host memory in bytes, between the last two updates", "allocated", s.allocations.last.Load())
 	s.backend.Close()
 }
 

@@ -103,23 +103,19 @@ func TestBytesForAParameter(t *testing.T) {
 func TestAStepMakesNoGarbageOfTheModelsSize(t *testing.T) {
 	needStandIn(t)
 	for _, devices := range []int{1, 4} {
-		var allocated [2]int64
-		var parameters int
-		for i := range allocated { // the difference leaves out the start and the checkpoint
-			r := start(t, randomLlama(t, 1024, 1536, 8, "lanes=4", "save_steps=100", "max_steps="+strconv.Itoa(2+4*i)), 1, "")
-			r.Backend, r.note = fmt.Sprint(backend.StandIn, ":", devices), func(string) {}
-			res, _ := r.runToEnd(t)
-			log, err := os.ReadFile(filepath.Join(res.Dir, run.LogDir, "n1.log"))
-			line := regexp.MustCompile(`allocated=.*`).FindString(string(log))
-			if _, errScan := fmt.Sscanf(line, "allocated=%d", &allocated[i]); errScan != nil {
-				t.Fatal(err, errScan)
-			}
-			parameters = res.Trainable
+		r := start(t, randomLlama(t, 1024, 1536, 8, "lanes=4", "save_steps=100", "max_steps=4"), 1, "")
+		r.Backend, r.note = fmt.Sprint(backend.StandIn, ":", devices), func(string) {}
+		res, _ := r.runToEnd(t)
+		log, err := os.ReadFile(filepath.Join(res.Dir, run.LogDir, "n1.log"))
+		var allocated float64
+		line := regexp.MustCompile(`allocated=.*`).FindString(string(log))
+		if _, errScan := fmt.Sscanf(line, "allocated=%g", &allocated); errScan != nil {
+			t.Fatal(err, errScan)
 		}
-		each := float64(allocated[1]-allocated[0]) / 4 / float64(parameters)
-		t.Logf("%d devices: %.2f bytes a parameter and step", devices, each)
-		if each >= 0.5 {
-			t.Error("want less than 0.5")
+		each := allocated / float64(res.Trainable)
+		t.Logf("%d devices: %.3f bytes a parameter and step", devices, each)
+		if each >= 0.5 || each < 1e-3 { // the exponents alone are more
+			t.Error("want between 0.001 and 0.5")
 		}
 	}
 }
