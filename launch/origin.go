@@ -15,6 +15,7 @@ func (t *training) recordOrigin() {
 	o := &t.run.Origin
 	if earlier, err := run.Open(t.run.Dir); err == nil && t.plan.Resume {
 		o.Programs = earlier.Origin.Programs
+		t.recordXLAFlags(earlier.Origin.XLAFlags) // a finished job starts no node that would report them
 	}
 	o.Spec = t.spec.Encode()
 	if !slices.Contains(o.Programs, version.Program()) {

@@ -53,4 +53,5 @@ func (v *view) refusal(hb wire.Heartbeat) error {
 
 // ErrOtherBackend is in the chain of the error if a node's backend computes different bits from the job's.
 var ErrOtherBackend = errcode.New(errcode.OtherBackend,
-	"use identical machines and the same backend, or continue with mixed: true, whose result is not reproducible")
+	"use identical machines, the same backend and the same CARILLON_XLA_FLAGS, "+
+		"or continue with mixed: true, whose result is not reproducible")

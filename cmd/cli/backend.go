@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"slices"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -41,8 +42,9 @@ package index of --index-url or ` + xlaplugin.IndexEnv + `, or from the public P
 			}
 			if system {
 				if o.PluginDir, err = xlaplugin.SystemDir(); err != nil {
-					return err
+					return fmt.Errorf("--system: %w", err)
 				}
+				syscall.Umask(0o022) // all users must be able to read it
 			}
 			if len(names) == 0 {
 				names = kinds[:1]

@@ -27,7 +27,7 @@ func launchCommand() *cobra.Command {
 		Long: `Trains on several machines, over ssh or in a Slurm allocation. It copies this program to each
 machine, starts a node on each and coordinators on the first three (on one, if there are
 fewer than three machines), and submits the recipe. When the job has ended it fetches the
-result, and removes everything from the machines.
+result, and removes everything but the cached program from the machines.
 
 The host file has one host per line, in the format of DeepSpeed and MPI. slots=N starts N
 processes of the kind that --devices names:

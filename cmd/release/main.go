@@ -24,15 +24,21 @@ func main() {
 		log.Fatal("usage: release DIR VERSION")
 	}
 	dir, version := os.Args[1], os.Args[2]
-	if err := errors.Join(writeManuals(dir, version), writeNotices(dir), writeWheelMetadata(dir, version)); err != nil {
+	err := errors.Join(os.MkdirAll(dir, 0o755), writeNotices(dir), writeWheelMetadata(dir, version), writeManuals(dir, version))
+	if err != nil {
 		log.Fatal(err)
 	}
 }
 
-// writeManuals writes the completions and the man pages, whose date is SOURCE_DATE_EPOCH.
+// writeManuals writes the completions and the man pages, whose date is SOURCE_DATE_EPOCH. It clears the rest of the
+// environment, which the defaults of flags would show.
 func writeManuals(dir, version string) error {
 	man, completions := filepath.Join(dir, "man"), filepath.Join(dir, "completions")
-	if err := errors.Join(os.MkdirAll(man, 0o755), os.MkdirAll(completions, 0o755)); err != nil {
+	date := os.Getenv("SOURCE_DATE_EPOCH")
+	os.Clearenv()
+	err := errors.Join(os.Setenv("SOURCE_DATE_EPOCH", date), os.Setenv("HOME", "~"),
+		os.MkdirAll(man, 0o755), os.MkdirAll(completions, 0o755))
+	if err != nil {
 		return err
 	}
 	root := cli.Carillon()

@@ -10,6 +10,9 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
+
+	"golang.org/x/text/encoding/charmap"
 
 	"carillon/internal/durable"
 )
@@ -92,6 +95,9 @@ func notices() ([]byte, error) {
 			content, err := os.ReadFile(file)
 			if err != nil {
 				return nil, err
+			}
+			if !utf8.Valid(content) {
+				content, _ = charmap.ISO8859_1.NewDecoder().Bytes(content) // every byte is valid in it
 			}
 			fmt.Fprintf(text, "\n======== %s%s\n\n%s", name, strings.TrimPrefix(file, modules[name].dir), content)
 		}

@@ -9,6 +9,7 @@ tools=${RELEASE_TOOLS:-$PWD/out/release-tools}
 tag=$(git describe --tags --exact-match --match 'v*' 2>/dev/null) || tag=v0.0.0+g$(git rev-parse --short=12 HEAD)
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 export PATH="$tools/bin:$PATH" VERSION="${tag#v}" SOURCE_DATE_EPOCH TZ=UTC SYFT_CHECK_FOR_APP_UPDATE=false
+export SYFT_GOLANG_SEARCH_LOCAL_MOD_CACHE_LICENSES=true SYFT_GOLANG_LOCAL_MOD_CACHE_DIR="$(go env GOMODCACHE)"
 export GOFLAGS=-mod=readonly GOAMD64=v1 GOARM64=v8.0 # not the user's
 
 rm -rf out/release out/release-files

@@ -22,8 +22,8 @@ func (in Installer) fetch(ctx context.Context, w wheel, file string) error {
 		return fmt.Errorf("%w %s: look it up: %w", ErrDownload, w.pkg, err)
 	}
 	bar := download.Bar(in.progress, w.size)
-	err = download.Files(ctx, []download.File{{URL: url, Path: file, Size: w.size, Hash: sha256.New(), Sum: w.sha256}}, in.timeout, bar)
-	if err != nil {
+	wanted := download.File{URL: url, Header: in.index.header(url), Path: file, Size: w.size, Hash: sha256.New(), Sum: w.sha256}
+	if err := download.Files(ctx, []download.File{wanted}, in.timeout, bar); err != nil {
 		return fmt.Errorf("%w %s: %w", ErrDownload, w.name, err)
 	}
 	return nil

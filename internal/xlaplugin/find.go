@@ -1,6 +1,7 @@
 package xlaplugin
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -31,6 +32,9 @@ func ownerOf(path string) int64 {
 // SystemDir returns the folder with the plugins of all users of this program: PREFIX/lib/carillon/xla for PREFIX/bin/carillon.
 func SystemDir() (string, error) {
 	lib, _, err := libDir()
+	if program, _ := os.Executable(); err == nil && filepath.Base(filepath.Dir(program)) != "bin" {
+		err = fmt.Errorf("%s is not in a folder named bin, such as /usr/local/bin", program)
+	}
 	return filepath.Join(lib, "carillon", "xla"), err
 }
 

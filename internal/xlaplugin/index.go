@@ -20,18 +20,35 @@ const IndexEnv = "PIP_INDEX_URL"
 // maxPageSize limits an index's list of a package's files, in bytes.
 const maxPageSize = 16 << 20
 
-// lookUpIn returns the wheel's URL in a package index with the simple repository API (PEP 503). As with pip, a user and
-// password in the index's address are also sent for files on the same host.
-func lookUpIn(ctx context.Context, index string, w wheel) (string, error) {
-	base, err := url.Parse(index)
-	if err != nil || base.Scheme != "http" && base.Scheme != "https" || base.Host == "" {
-		return "", errors.New("the package index's address is invalid; expected https://HOST/simple") // it may hold a password
+// index is the address of a package index with the simple repository API (PEP 503). It may have a user and a password, or
+// a token as the user. Those are sent as a header, so that no error shows them.
+type index string
+
+// header returns the header for a request to an address. As with pip, the credentials are also for files on the same host.
+func (x index) header(address string) http.Header {
+	base, errBase := url.Parse(string(x))
+	other, errOther := url.Parse(address)
+	request := http.Request{Header: http.Header{}}
+	if errBase == nil && errOther == nil && base.User != nil && download.SameOrigin(base, other) {
+		password, _ := base.User.Password()
+		request.SetBasicAuth(base.User.Username(), password)
 	}
-	page := base.JoinPath(w.pkg, "/")
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, page.String(), nil)
+	return request.Header
+}
+
+// lookUp returns the wheel's URL.
+func (x index) lookUp(ctx context.Context, w wheel) (string, error) {
+	base, err := url.Parse(string(x))
+	if err != nil || base.Scheme != "http" && base.Scheme != "https" || base.Host == "" {
+		return "", errors.New("the package index's address is invalid; expected https://HOST/simple")
+	}
+	base.User = nil
+	page := base.JoinPath(w.pkg, "/").String()
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, page, nil)
 	if err != nil {
 		return "", err
 	}
+	request.Header = x.header(page)
 	request.Header.Set("Accept", "text/html")
 	response, err := download.Client.Do(request)
 	if err != nil {
@@ -39,15 +56,12 @@ func lookUpIn(ctx context.Context, index string, w wheel) (string, error) {
 	}
 	if response.StatusCode != http.StatusOK {
 		response.Body.Close()
-		return "", fmt.Errorf("%s answered %s", page.Redacted(), response.Status)
+		return "", fmt.Errorf("%s answered %s", page, response.Status)
 	}
 	defer response.Body.Close()
 	link, err := findLink(io.LimitReader(response.Body, maxPageSize), response.Request.URL, w.name)
 	if err != nil {
-		return "", fmt.Errorf("%s: %w", page.Redacted(), err)
-	}
-	if link.User == nil && download.SameOrigin(link, base) {
-		link.User = base.User
+		return "", fmt.Errorf("%s: %w", page, err)
 	}
 	return link.String(), nil
 }

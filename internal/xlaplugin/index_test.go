@@ -32,10 +32,10 @@ func newIndex(t *testing.T, r *registry) string {
 func TestWheelsComeFromTheUsersIndex(t *testing.T) {
 	r := newBundleRegistry(t)
 	index := newIndex(t, r)
-	_, err := New(r.Bundle, t.TempDir(), Source{Index: strings.Replace(index, "//", "//me:wrong@", 1)}, r.progress).Run(t.Context())
+	_, err := New(r.Bundle, t.TempDir(), Source{Index: strings.Replace(index, "//", "//wrong:wrong@", 1)}, r.progress).Run(t.Context())
 	wantError(t, err, "/simple/plugin.whl/ answered 401 Unauthorized")
 	if strings.Contains(err.Error(), "wrong") {
-		t.Errorf("the error has the password: %v", err)
+		t.Errorf("the error has the credentials: %v", err)
 	}
 	t.Setenv(IndexEnv, strings.Replace(index, "//", "//me:secret@", 1))
 	dir := t.TempDir()

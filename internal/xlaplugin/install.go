@@ -38,6 +38,7 @@ type Installer struct {
 	dir      string
 	offline  bool
 	folder   string // see Source
+	index    index  // "": the public one
 	lookUp   func(context.Context, wheel) (url string, err error)
 	timeout  time.Duration
 	progress io.Writer
@@ -49,8 +50,8 @@ func New(b Bundle, dir string, from Source, progress io.Writer) Installer {
 		Bundle: b, dir: filepath.Join(dir, b.name), offline: from.Offline || from.Folder != "", folder: from.Folder,
 		lookUp: lookUp, timeout: download.Silence, progress: progress,
 	}
-	if index := cmp.Or(from.Index, os.Getenv(IndexEnv)); index != "" {
-		in.lookUp = func(ctx context.Context, w wheel) (string, error) { return lookUpIn(ctx, index, w) }
+	if in.index = index(cmp.Or(from.Index, os.Getenv(IndexEnv))); in.index != "" {
+		in.lookUp = in.index.lookUp
 	}
 	return in
 }
@@ -131,6 +132,9 @@ func (in Installer) checkInstallable() error {
 var ErrOffline = errcode.New(errcode.Offline, "offline mode is on")
 
 func (in Installer) missingWheelsError() error {
+	if info, err := os.Stat(in.folder); err != nil || !info.IsDir() {
+		return fmt.Errorf("%s is not a folder; expected one with the wheels of %s", in.folder, in.what)
+	}
 	var files, requirements []string
 	for _, w := range in.missingWheels() {
 		files = append(files, w.name)

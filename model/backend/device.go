@@ -53,7 +53,7 @@ var tpu = device{
 // check returns an error if the machine has such a device, and the pinned plugin cannot run on it.
 func (d device) check(ctx context.Context, o Options) error {
 	if d.kind == CUDA && d.present(o.root) {
-		return checkGPUs(o.visibleGPUs(ctx), nvidiaDriver(o.root))
+		return o.checkGPUs(ctx)
 	}
 	return nil
 }

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"encoding/csv"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,21 +29,28 @@ type GPU struct {
 // smiTimeout limits nvidia-smi, which hangs if a GPU does.
 const smiTimeout = 20 * time.Second
 
-// GPUs returns all GPUs of this machine, also those that CUDA_VISIBLE_DEVICES hides. It needs no plugin. It returns nil
-// if nvidia-smi is missing or fails.
-func GPUs(ctx context.Context) []GPU {
+// GPUs returns all GPUs of this machine, also those that CUDA_VISIBLE_DEVICES hides. It needs no plugin. It returns none
+// if nvidia-smi is missing, and an error with its message if it fails.
+func GPUs(ctx context.Context) ([]GPU, error) {
 	ctx, cancel := context.WithTimeout(ctx, smiTimeout)
 	defer cancel()
 	const query = "--query-gpu=name,compute_cap,memory.total,driver_version,uuid"
 	for _, program := range []string{"nvidia-smi", "/usr/local/nvidia/bin/nvidia-smi", "/usr/lib/wsl/lib/nvidia-smi"} { // GKE, WSL 2
 		cmd := exec.CommandContext(ctx, program, query, "--format=csv,noheader,nounits")
 		cmd.WaitDelay = time.Second
-		if text, err := cmd.Output(); err == nil {
-			return parseGPUs(string(text))
+		text, err := cmd.Output()
+		if err == nil {
+			return parseGPUs(string(text)), nil
+		}
+		if failure, ok := errors.AsType[*exec.ExitError](err); ok {
+			return nil, fmt.Errorf("nvidia-smi: %w: %s", err, strings.Join(strings.Fields(string(text)+string(failure.Stderr)), " "))
 		}
 	}
-	return nil
+	return nil, nil
 }
+
+// brokenDriver matches the errors of nvidia-smi that CUDA would get, too.
+var brokenDriver = regexp.MustCompile(`version mismatch|couldn't communicate with the NVIDIA driver`)
 
 func parseGPUs(text string) (all []GPU) {
 	r := csv.NewReader(strings.NewReader(text))
@@ -55,14 +64,15 @@ func parseGPUs(text string) (all []GPU) {
 	return all
 }
 
-// visibleGPUs returns the GPUs that a process with o.ProberEnv sees.
-func (o Options) visibleGPUs(ctx context.Context) []GPU {
+// visibleGPUs returns the GPUs that a process with o.ProberEnv sees, and the error of GPUs.
+func (o Options) visibleGPUs(ctx context.Context) ([]GPU, error) {
 	environment := map[string]string{}
 	for _, entry := range append(os.Environ(), o.ProberEnv...) {
 		name, value, _ := strings.Cut(entry, "=")
 		environment[name] = value
 	}
-	return visibleOf(GPUs(ctx), environment["CUDA_VISIBLE_DEVICES"], environment["CUDA_DEVICE_ORDER"])
+	all, err := GPUs(ctx)
+	return visibleOf(all, environment["CUDA_VISIBLE_DEVICES"], environment["CUDA_DEVICE_ORDER"]), err
 }
 
 // visibleOf returns those GPUs, in nvidia-smi's order, that a list of numbers and UUIDs names; "" names all. It leaves
@@ -93,11 +103,19 @@ func Driver(kind string) string {
 }
 
 func nvidiaDriver(root string) string {
-	return readTrimmed(filepath.Join(root, "sys/module/nvidia/version"))
+	described := driverVersion.FindString(readTrimmed(filepath.Join(root, "proc/driver/nvidia/version"))) // also in gVisor
+	return cmp.Or(readTrimmed(filepath.Join(root, "sys/module/nvidia/version")), described)
 }
 
-// checkGPUs returns an error if the pinned CUDA plugin is known not to work with these GPUs, or the kernel's driver.
-func checkGPUs(gpus []GPU, driver string) error {
+var driverVersion = regexp.MustCompile(`\b\d{3}\.\d+(\.\d+)?`)
+
+// checkGPUs returns an error if the pinned CUDA plugin is known not to work with the visible GPUs or their driver.
+func (o Options) checkGPUs(ctx context.Context) error {
+	gpus, err := o.visibleGPUs(ctx)
+	if err != nil && brokenDriver.MatchString(err.Error()) {
+		return fmt.Errorf("NVIDIA's driver does not work: %w; after an upgrade of the driver, reboot", err)
+	}
+	driver := nvidiaDriver(o.root)
 	for _, g := range gpus {
 		if g.Capability > 0 && g.Capability < xlaplugin.MinComputeCapability {
 			return fmt.Errorf("the %s has compute capability %.1f; CUDA 13 needs %.1f or later, such as a T4, L4, A100 or H100. "+

@@ -32,6 +32,8 @@ func TestAnOldDriverOrGPUIsNamedBeforeAnyDownload(t *testing.T) {
 		{"580.65.06", t4 + h100, offline},
 		{"", "NVIDIA GB10, [N/A], [N/A], 580.65.06, GPU-1\n", offline},
 		{"", "No devices were found\n", offline},
+		{"470.82.01", "Field compute_cap is not a valid field to query.'; exit 2; '", "NVIDIA's driver is 470.82.01"},
+		{"580.65.06", "Failed to initialize NVML: Driver/library version mismatch'; exit 18; '", "does not work: nvidia-smi"},
 	} {
 		root := t.TempDir()
 		writeFile(t, filepath.Join(root, "dev/nvidia0"), "")

@@ -41,7 +41,8 @@ func openDevice(ctx context.Context, o Options, c Choice) (*Backend, error) {
 	var client client
 	options := deviceOptions
 	if d.kind == CUDA {
-		options += cudaOptions(o.visibleGPUs(ctx), c.preallocate)
+		gpus, _ := o.visibleGPUs(ctx) // without them the reserve is generous
+		options += cudaOptions(gpus, c.preallocate)
 	}
 	be, err := client.open(path, options, nil)
 	if err != nil {

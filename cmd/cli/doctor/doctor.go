@@ -133,7 +133,11 @@ func passed(r backend.TestResult) string {
 
 // describeGPUs shows each GPU that nvidia-smi knows.
 func (d *doctor) describeGPUs(ctx context.Context) {
-	for _, g := range backend.GPUs(ctx) {
+	gpus, err := backend.GPUs(ctx)
+	if err != nil {
+		d.say("GPU", err.Error())
+	}
+	for _, g := range gpus {
 		memory := humanize.Bytes(uint64(g.Memory))
 		d.say("GPU", fmt.Sprintf("%s, compute capability %.1f, %s, driver %s", g.Name, g.Capability, memory, g.Driver))
 	}
