@@ -73,9 +73,7 @@ func (s Spec) DefaultLearningRate(width int) float64 {
 	if m.RateWithHead > 0 && s.TaskType.HasHead() {
 		m.LearningRate = m.RateWithHead
 	}
-	if m.RateForSeq2Seq > 0 && s.TaskType.Output() == TargetTokens {
-		m.LearningRate = m.RateForSeq2Seq
-	}
+	m.LearningRate = cmp.Or(m.RateByOutput[s.TaskType.Output()], m.LearningRate)
 	if m.MaxRate > 0 && width > 0 {
 		return twoDigits(min(m.MaxRate, m.LearningRate*usualWidth/float64(width)))
 	}

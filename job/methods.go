@@ -23,10 +23,12 @@ type Method struct {
 	// With a MaxRate, LearningRate is for a base model of usualWidth. For others it is in proportion to 1/width,
 	// as for Adam in the maximal update parametrization (Yang et al., 2022, table 8): then one value
 	// suits models of any size. MaxRate is the limit for very narrow ones.
-	MaxRate        float64
-	RateWithHead   float64    // replaces LearningRate in a task with a head, which a high rate can destroy; 0: it does not
-	RateForSeq2Seq float64    // replaces it in seq2seq_lm: T5's weights are larger than other families'; 0: it does not
-	otherRate      *otherRate // nil: LearningRate is always the default
+	MaxRate      float64
+	RateWithHead float64 // replaces LearningRate in a task with a head, which a high rate can destroy; 0: it does not
+	// RateByOutput replaces both for some tasks: T5's weights are larger than other families', and a label for each token gives
+	// a less noisy gradient than one for each text.
+	RateByOutput map[Output]float64
+	otherRate    *otherRate // nil: LearningRate is always the default
 
 	Fitted        bool // for a task with a head, it fits a linear model instead of running steps: see Spec.IsFitted
 	fullModel     bool // unless it is fitted, its export is a full model, not an adapter
@@ -60,8 +62,9 @@ var Methods = []Method{
 	},
 	{
 		Name: "lora", Use: "several tasks, small files", aliases: []string{"LORA"},
-		Examples: 100, LearningRate: 7.5e-4, RateWithHead: 5e-4, RateForSeq2Seq: 2e-3, MaxRate: 3e-3, Merges: true, InitFrom: true,
-		section: "lora", settings: &LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{"all-linear"}, Bias: "none"},
+		Examples: 100, LearningRate: 7.5e-4, RateWithHead: 5e-4, MaxRate: 3e-3, Merges: true, InitFrom: true,
+		RateByOutput: map[Output]float64{TargetTokens: 2e-3, TokenClasses: 1e-3},
+		section:      "lora", settings: &LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{"all-linear"}, Bias: "none"},
 	},
 	{
 		Name: "adapter", Summary: "small bottleneck layers", Use: "several tasks on one base",

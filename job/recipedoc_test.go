@@ -96,8 +96,10 @@ func describeRates() string {
 		if m.RateWithHead > 0 {
 			others = append(others, formatRate(m.RateWithHead)+" with a head")
 		}
-		if m.RateForSeq2Seq > 0 {
-			others = append(others, formatRate(m.RateForSeq2Seq)+" for `seq2seq_lm`")
+		for _, task := range []Task{TokenCls, Seq2SeqLM} {
+			if rate := m.RateByOutput[task.Output()]; rate > 0 {
+				others = append(others, fmt.Sprintf("%s for `%s`", formatRate(rate), task))
+			}
 		}
 		if o := m.otherRate; o != nil && o.when != "" {
 			others = append(others, formatRate(o.rate)+" "+o.when)
