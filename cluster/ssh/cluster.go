@@ -29,7 +29,7 @@ type Config struct {
 	Store         string
 	Devices       string   // as in carillon node --devices, for hosts without slots
 	Port          int      // the coordinators' hub port; raft uses the next port, nodes the ports after that
-	Env           []string // names of environment variables to pass on: credentials of the store
+	Env           []string // names of environment variables to pass on, such as the credentials of the store
 	LogDir        string   // on this machine
 	Note          func(string)
 }

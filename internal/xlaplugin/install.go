@@ -25,7 +25,7 @@ import (
 	"carillon/internal/errcode"
 )
 
-// Source says where wheels come from. The zero value is the index of IndexEnv, or else pip's default.
+// Source says where wheels come from. The zero value is the index of IndexEnv, or else the public one.
 type Source struct {
 	Offline bool   // use no network
 	Folder  string // has the wheels, and implies Offline; "": the bundle's own folder may have copies

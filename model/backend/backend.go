@@ -25,7 +25,7 @@
 // # Failure
 //
 // With a name other than "auto", Open opens that backend or returns an error. With "auto"
-// a missing XLA is not an error, except for Options.RequireXLA: Open takes the next kind, and Why says in one line what was
+// and without Options.RequireXLA, a missing XLA is not an error: Open takes the next kind, and Why says in one line what was
 // wrong with the better ones and how to get them. A damaged library in the cache is
 // downloaded again, or is an error with Options.Offline; it is never loaded. Nothing is
 // written to standard output.

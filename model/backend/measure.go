@@ -14,7 +14,7 @@ import (
 	"carillon/model/backend/offload"
 )
 
-// MedianTime runs f once to warm up and then so many times, and returns the median time of those.
+// MedianTime returns the median time of several runs of f, after one more to warm up.
 func MedianTime(runs int, f func() error) (time.Duration, error) {
 	var all []time.Duration
 	for range runs + 1 {

@@ -114,7 +114,7 @@ def compare(args, plan):
             problems += [f"{name} is {-difference:.3f} behind Trainer"] if difference < -TOLERANCE else []
         cells = ("" if x is None else f"{x:.3f}" for x in (mean(ours), min(ours), theirs, difference, mean(tfidf), mean(constant)))
         task = TASKS[name]
-        print(f"| {name}{'' if task.tuned_on else '*'} | {len(samples)} x {task.size} | {task.metric} | {' | '.join(cells)} |", flush=True)
+        print(f"| {name} | {len(samples)} x {task.size} | {task.metric} | {' | '.join(cells)} |", flush=True)
     if differences:
         print(f"\nThe mean difference over {len(differences)} tasks is {mean(differences):+.3f}.")
     return problems

@@ -17,7 +17,6 @@ class Task:
     size: int  # the records of a sample
     base: str = MINILM
     test_size: int = 1000
-    tuned_on: bool = True  # Carillon's defaults were chosen on this task
 
     @property
     def samples(self):
@@ -156,8 +155,8 @@ TASKS = {
     "stsb": Task(stsb, "regression", 500),
     "goemotions": Task(goemotions, "multi_label", 1000),
     "trec": Task(trec, "classification", 500, DISTILBERT),
-    "agnews": Task(agnews, "classification", 300, tuned_on=False),
-    "mrpc": Task(mrpc, "classification", 500, tuned_on=False),
-    "wnut17": Task(wnut17, "token_cls", 600, DISTILBERT, tuned_on=False),
-    "e2e": Task(e2e, "seq2seq", 400, T5, test_size=200, tuned_on=False),
+    "agnews": Task(agnews, "classification", 300),
+    "mrpc": Task(mrpc, "classification", 500),
+    "wnut17": Task(wnut17, "token_cls", 600, DISTILBERT),
+    "e2e": Task(e2e, "seq2seq", 400, T5, test_size=200),
 }
