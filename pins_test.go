@@ -12,6 +12,7 @@ import (
 
 	"carillon"
 	"carillon/internal/testtool"
+	"carillon/job"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
 )
@@ -68,6 +69,25 @@ var pinnedJobs = []pinnedJob{
 	{"token_cls lora", entities, ""},
 	{"token_cls prompt", entities, "method=prompt sequence_len=6"},
 	{"token_cls feature", entities, "method=feature"},
+	{"gemma2", answers.on(tiny("gemma2", `"num_key_value_heads": 1, "head_dim": 8, "sliding_window": 4`)), forThreeNodes},
+	{"gemma4", answers.on(tiny("gemma4_text", `"num_key_value_heads": 1, "global_head_dim": 8, "num_kv_shared_layers": 1,
+		"layer_types": ["full_attention", "full_attention"], "hidden_size_per_layer_input": 4, "vocab_size_per_layer_input": 260`)),
+		forThreeNodes + " method=full"},
+	{"lfm2", answers.on(tiny("lfm2", `"layer_types": ["conv", "conv"]`)), forThreeNodes},
+	{"qwen3_5", answers.on(tiny("qwen3_5_text", `"num_key_value_heads": 1, "head_dim": 8, "full_attention_interval": 2,
+		"linear_num_key_heads": 1, "linear_num_value_heads": 2, "linear_key_head_dim": 8, "linear_value_head_dim": 8`)),
+		forThreeNodes + " sample_packing=true sequence_len=32"},
+	{"modernbert", classes.on(tiny("modernbert", `"local_attention": 4`)), forThreeNodes},
+	{"mpnet", classes.on(tiny("mpnet", `"architectures": ["MPNetForMaskedLM"]`)), forThreeNodes + " method=full"},
+}
+
+// forThreeNodes marks the jobs that TestPinnedAdaptersWithFaults trains, too.
+const forThreeNodes = "lanes=3 max_steps=6"
+
+// tiny returns the config.json of a model with two layers, and further keys.
+func tiny(modelType, keys string) string {
+	return fmt.Sprintf(`{"model_type": %q, "vocab_size": 260, "hidden_size": 16, "intermediate_size": 16, "num_hidden_layers": 2,
+"num_attention_heads": 2, "max_position_embeddings": 64, "eos_token_id": 259, %s}`, modelType, keys)
 }
 
 // on returns the task with another base model.
@@ -130,11 +150,16 @@ func TestPinnedPlans(t *testing.T) {
 	}
 }
 
-func TestPinnedAdapters(t *testing.T) {
+func pinnedEnv(t *testing.T) carillon.Env {
 	testtool.Long(t)
 	if be := backendtest.CPU(t); be.Kind() != backend.CPU {
 		t.Skipf("the hashes are pinned for XLA on the CPU; the backend is %s", be.Why())
 	}
+	return carillon.Env{Backend: backend.CPU, Offline: true}
+}
+
+func TestPinnedAdapters(t *testing.T) {
+	onCPU := pinnedEnv(t)
 	var mu sync.Mutex
 	pins := readPins()
 	t.Cleanup(func() {
@@ -142,7 +167,6 @@ func TestPinnedAdapters(t *testing.T) {
 			writePins(pins)
 		}
 	})
-	onCPU := carillon.Env{Backend: backend.CPU, Offline: true}
 	for _, j := range pinnedJobs {
 		t.Run(j.name, func(t *testing.T) {
 			t.Parallel()
@@ -160,6 +184,25 @@ func TestPinnedAdapters(t *testing.T) {
 			}
 			if got != pins[j.name] {
 				t.Errorf("got %+v, want %+v; see \"Does your change keep the bits?\" in CONTRIBUTING.md", got, pins[j.name])
+			}
+		})
+	}
+}
+
+// Three nodes, of which one is killed, give the hash of one node.
+func TestPinnedAdaptersWithFaults(t *testing.T) {
+	onCPU, pins := pinnedEnv(t), readPins()
+	for _, j := range pinnedJobs {
+		if !strings.Contains(j.set, forThreeNodes) {
+			continue
+		}
+		t.Run(j.name, func(t *testing.T) {
+			t.Parallel()
+			j.set += " nodes=3"
+			runner := carillon.Local{Drills: must(job.ParseDrills("kill=n2@3")), Coordinators: 1}
+			r := must(carillon.Train(testtool.Context(t), onCPU, j.plan(t, onCPU), carillon.TrainOptions{Runner: runner, Answers: -1}))
+			if got, want := r.AdapterSHA256[:16], pins[j.name].adapter; got != want || len(r.Rosters) < 2 {
+				t.Errorf("hash %s after the rosters %q, want %s after at least two", got, r.Rosters, want)
 			}
 		})
 	}

@@ -12,15 +12,28 @@ import (
 	"carillon/data/schema"
 	"carillon/job"
 	"carillon/model"
+	"carillon/model/sentence"
 )
 
-// Embed returns a vector of length 1 for each text, [texts][width], and the number of their tokens. The hidden states are pooled as
-// the files of sentence-transformers say, or else by their mean. It is an error if it is not a full model, or a text is too long.
+// Embed returns a vector of length 1 for each text, [texts][width], and the number of their tokens. It runs the modules of
+// sentence-transformers, with the default prompt, or else takes the mean of the hidden states. It is an error if it is not a full
+// model, or a text is too long.
 func (m *Model) Embed(ctx context.Context, texts ...string) (vectors [][]float64, tokens int, err error) {
+	return m.EmbedWithPrompt(ctx, "", texts...)
+}
+
+// EmbedWithPrompt is Embed with one of the model's prompts, such as "query" or "document".
+func (m *Model) EmbedWithPrompt(ctx context.Context, promptName string, texts ...string) (vectors [][]float64, tokens int, err error) {
 	if err := m.openEmbedder(); err != nil {
 		return nil, 0, err
 	}
-	inputs := schema.Texts(texts...)
+	prompted := make([]string, len(texts))
+	for i, text := range texts {
+		if prompted[i], err = m.modules.Prepare(promptName, text); err != nil {
+			return nil, 0, job.BadInput(err)
+		}
+	}
+	inputs := schema.Texts(prompted...)
 	examples, cut, err := data.TokenizeInputs(m.embedder.tok, m.embedder.context, job.TruncateRight, inputs)
 	if err != nil {
 		return nil, 0, err
@@ -49,15 +62,16 @@ func (m *Model) openEmbedder() error {
 		return job.BadInput(fmt.Errorf(
 			"%s is an adapter or a classifier, and gives no embeddings: use a full model, such as its base", m.Name))
 	}
-	pooling, err := model.PoolingOf(m.Dir)
+	modules, err := sentence.Read(m.Dir)
 	if err != nil {
 		return job.BadInput(err)
 	}
-	encoder, err := m.weights.Weights().Encoder(cmp.Or(pooling, "mean"))
+	encoder, err := m.weights.Weights().Encoder(cmp.Or(modules.Pooling, "mean"))
 	if err != nil {
 		return err
 	}
 	m.loader.closers = append(m.loader.closers, encoder.Close)
+	m.modules = modules
 	m.embedder = &tokenHead{
 		tok:       m.weights.Tokenizer(),
 		context:   m.weights.Weights().Config().Context,

@@ -15,6 +15,7 @@ import (
 	"carillon/model/feature"
 	"carillon/model/feature/words"
 	"carillon/model/infer"
+	"carillon/model/sentence"
 	"carillon/run"
 	"carillon/shard"
 )
@@ -42,6 +43,7 @@ type Model struct {
 	head     head                  // for classes and numbers
 	cached   func(dir string) head // head with a cache of vectors; nil unless it is a classifier of method feature
 	embedder *tokenHead            // nil before the first Embed
+	modules  sentence.Modules      // of the embedder
 	weights  *infer.Base           // nil unless it is a full model
 	noHead   error                 // why it can only Embed; nil: it has a head
 }

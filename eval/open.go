@@ -308,6 +308,7 @@ func (l *loader) openClassifier(ctx context.Context, m *Model) error {
 	m.Task, m.Labels, m.Input = c.Task, c.Labels, c.InputFormat
 	m.storedThreshold = c.Threshold
 	config := b.Weights().Config()
+	config.Width = encoder.Width()
 	h := tokenHead{
 		tok: b.Tokenizer(), context: config.Context, maxTokens: l.maxPromptTokens, compute: encoder.FeaturesYielding, finish: c.Outputs,
 	}
@@ -329,10 +330,13 @@ func openEncoder(b *infer.Base, c *feature.Classifier) (*model.Encoder, error) {
 		return nil, err
 	case hex.EncodeToString(hash[:]) != c.BaseHash:
 		return nil, fmt.Errorf("it is for a base model with hash %.12s…, and this one has %.6x…", c.BaseHash, hash)
-	case c.Width() != b.Weights().Config().Width:
-		return nil, fmt.Errorf("it takes vectors of %d numbers, and the base model gives %d", c.Width(), b.Weights().Config().Width)
 	}
-	return b.Weights().Encoder(c.Pooling)
+	encoder, err := b.Weights().Encoder(c.Pooling)
+	if err == nil && c.Width() != encoder.Width() {
+		err = fmt.Errorf("it takes vectors of %d numbers, and the base model gives %d", c.Width(), encoder.Width())
+		return nil, errors.Join(err, encoder.Close())
+	}
+	return encoder, err
 }
 
 func openWords(m *Model) error {

@@ -34,6 +34,12 @@ type Classifier interface {
 	Score(p nn.Params, x *Node, s nn.Sequence, n int) *Node
 }
 
+// HeadTransform is an architecture whose head for token classification has a hidden layer.
+type HeadTransform interface {
+	// Transform returns the input [B, T, d] of the output layer for hidden states x [B, T, d].
+	Transform(p nn.Params, x *Node) *Node
+}
+
 // EncoderDecoder is an architecture with an encoder and a decoder.
 type EncoderDecoder interface {
 	// Decode returns the decoder's hidden states [B, Td, d] for its input ids (int32 [B,

@@ -1,7 +1,7 @@
 // Package families lists the supported model families, such as BERT and Llama, and says what a family must implement.
 //
-// A family is a folder here, which reads its config.json and builds its graph from the layers of package nn, and a row in
-// [ByModelType]. It knows no fine-tuning method and no loss.
+// A family is a folder here, which reads its config.json and builds its graph from the layers of package nn, or a variant in
+// package decoder. It has a row in [ByModelType], and knows no fine-tuning method and no loss.
 package families
 
 import (
@@ -9,12 +9,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
 	"carillon/families/bert"
+	"carillon/families/decoder"
 	"carillon/families/gpt2"
-	"carillon/families/llama"
+	"carillon/families/modernbert"
 	"carillon/families/t5"
 	"carillon/nn"
 )
@@ -43,21 +45,62 @@ var ByModelType = map[string]Family{
 	"gpt2": {
 		"GPT2", []string{"LMHeadModel", "Model", nn.ForSequences, nn.ForTokens}, "transformer.", "GPT2Tokenizer", parser(gpt2.ParseConfig),
 	},
-	"llama":   {"Llama", decoders, "model.", "LlamaTokenizer", parser(llama.ParseConfig)},
-	"mistral": {"Mistral", decoders, "model.", "LlamaTokenizer", parser(llama.ParseConfig)},
-	"qwen2":   {"Qwen2", decoders, "model.", "Qwen2Tokenizer", parser(llama.ParseConfig)},
-	"qwen3":   {"Qwen3", decoders, "model.", "Qwen2Tokenizer", parser(llama.ParseConfig)},
-	"t5":      {"T5", []string{"ForConditionalGeneration", "Model", "WithLMHeadModel"}, "", "T5Tokenizer", parser(t5.ParseConfig)},
+	"mpnet":      {"MPNet", encoders, "mpnet.", "MPNetTokenizer", parser(bert.ParseConfig)},
+	"modernbert": {"ModernBert", encoders, "model.", "", parser(modernbert.ParseConfig)},
+	"t5":         {"T5", []string{"ForConditionalGeneration", "Model", "WithLMHeadModel"}, "", "T5Tokenizer", parser(t5.ParseConfig)},
+
+	"llama":               text("Llama", "LlamaTokenizer", decoders...),
+	"mistral":             text("Mistral", "LlamaTokenizer", decoders...),
+	"ministral":           text("Ministral", "", decoders...),
+	"ministral3":          text("Ministral3", "", decoders...),
+	"qwen2":               text("Qwen2", "Qwen2Tokenizer", decoders...),
+	"qwen3":               text("Qwen3", "Qwen2Tokenizer", decoders...),
+	"qwen3_5_text":        text("Qwen3_5", "Qwen3_5Tokenizer", "TextModel", "Text"+nn.ForSequences),
+	"gemma2":              text("Gemma2", "GemmaTokenizer", decoders...),
+	"gemma3_text":         text("Gemma3", "GemmaTokenizer", "TextModel", "Text"+nn.ForSequences),
+	"gemma4_text":         text("Gemma4", "GemmaTokenizer", "TextModel"),
+	"gemma4_unified_text": text("Gemma4Unified", "GemmaTokenizer", "TextModel"),
+	"phi3":                text("Phi3", "", decoders...),
+	"smollm3":             text("SmolLM3", "", decoders...),
+	"olmo3":               text("Olmo3", "", "Model", nn.ForSequences),
+	"granite":             text("Granite", "", "Model"),
+	"lfm2":                text("Lfm2", "", "Model"),
+
+	"mistral3":       multimodal("Mistral3", "", decoder.Multimodal{Text: "mistral", Tied: true}),
+	"qwen3_5":        multimodal("Qwen3_5", "Qwen3_5Tokenizer", decoder.Multimodal{Text: "qwen3_5_text"}, nn.ForSequences, nn.ForTokens),
+	"gemma3":         multimodal("Gemma3", "GemmaTokenizer", decoder.Multimodal{Text: "gemma3_text", Tied: true}, nn.ForSequences),
+	"gemma4":         multimodal("Gemma4", "GemmaTokenizer", decoder.Multimodal{Text: "gemma4_text", Tied: true}),
+	"gemma4_unified": multimodal("Gemma4Unified", "GemmaTokenizer", decoder.Multimodal{Text: "gemma4_unified_text", Tied: true}),
+}
+
+// text returns the family of a variant in package decoder, with these heads besides a language model's.
+func text(class, tokenizer string, heads ...string) Family {
+	return Family{class, append([]string{"ForCausalLM"}, heads...), "model.", tokenizer, parser(decoder.ParseConfig)}
+}
+
+// multimodal is text for a checkpoint with a vision tower.
+func multimodal(class, tokenizer string, m decoder.Multimodal, heads ...string) Family {
+	return Family{class, append([]string{"ForConditionalGeneration", "Model"}, heads...), "model.", tokenizer, parser(m.ParseConfig)}
+}
+
+// ClassFor returns the family's class in transformers whose name has that end, or an error if there is none.
+func (f Family) ClassFor(head string) (string, error) {
+	for _, own := range []string{head, "Text" + head} {
+		if slices.Contains(f.Heads, own) {
+			return f.Class + own, nil
+		}
+	}
+	return "", fmt.Errorf("transformers has no class %s%s", f.Class, head)
 }
 
 var (
 	encoders = []string{"ForMaskedLM", nn.ForSequences, "Model", nn.ForTokens}
-	decoders = []string{"ForCausalLM", "Model", nn.ForSequences, nn.ForTokens}
+	decoders = []string{"Model", nn.ForSequences, nn.ForTokens}
 )
 
 // otherTokenizers are the tokenizer classes of families whose weights are not read; make interop compares their tokens.
 var otherTokenizers = map[string]string{
-	"electra": "ElectraTokenizer", "gemma": "GemmaTokenizer", "gemma2": "GemmaTokenizer", "gpt_neox": "GPTNeoXTokenizer",
+	"electra": "ElectraTokenizer", "gemma": "GemmaTokenizer", "gpt_neox": "GPTNeoXTokenizer",
 	"mixtral": "LlamaTokenizer", "mt5": "T5Tokenizer",
 }
 
@@ -79,6 +122,9 @@ func Parse(config []byte) (modelType string, arch Architecture, err error) {
 	if err := json.Unmarshal(config, &head); err != nil {
 		return "", nil, err
 	}
+	if kind := unsupportedKind(head.ModelType, config); kind != "" {
+		return "", nil, fmt.Errorf("this model (model_type %q) is %s, which is not supported", head.ModelType, kind)
+	}
 	f, ok := ByModelType[head.ModelType]
 	if !ok {
 		return "", nil, fmt.Errorf("model_type %q is unknown; expected one of %q", head.ModelType, slices.Sorted(maps.Keys(ByModelType)))
@@ -87,6 +133,28 @@ func Parse(config []byte) (modelType string, arch Architecture, err error) {
 		err = f.checkClasses(head.ModelType, head.Architectures, arch.Describe().OtherHead != "")
 	}
 	return head.ModelType, arch, err
+}
+
+// unsupportedKinds are kinds of models that users are likely to try, with a pattern for their model_type or their config.json.
+var unsupportedKinds = []struct {
+	name              string
+	modelType, config *regexp.Regexp
+}{
+	{"a Mamba model", regexp.MustCompile(`[mjbz]amba|falcon_h1|nemotron_h`), regexp.MustCompile(`"mamba_d_state"`)},
+	{
+		"a mixture of experts", regexp.MustCompile(`moe|mixtral|gpt_oss`),
+		regexp.MustCompile(`"(num_(local_)?experts|n_routed_experts)"\s*:\s*[1-9]|"enable_moe_block"\s*:\s*true`),
+	},
+	{"a DeBERTa", regexp.MustCompile(`^deberta`), regexp.MustCompile(`"pos_att_type"`)},
+}
+
+func unsupportedKind(modelType string, config []byte) string {
+	for _, kind := range unsupportedKinds {
+		if kind.modelType.MatchString(modelType) || kind.config.Match(config) {
+			return kind.name
+		}
+	}
+	return ""
 }
 
 // checkClasses returns an error if one of the classes is not of the family. otherHead: the model's head is left out.
@@ -101,13 +169,4 @@ func (f Family) checkClasses(modelType string, classes []string, otherHead bool)
 		}
 	}
 	return nil
-}
-
-// TraitsOf returns the traits of the model that a config.json describes.
-func TraitsOf(config []byte) (nn.Traits, error) {
-	_, arch, err := Parse(config)
-	if err != nil {
-		return nn.Traits{}, err
-	}
-	return arch.Describe(), nil
 }

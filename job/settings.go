@@ -48,7 +48,7 @@ type LoRA struct {
 	// 0.
 	LoraDropout float64 `json:"lora_dropout" yaml:"lora_dropout"`
 	// TargetModules are the modules to apply LoRA to: full module paths or their last
-	// parts, a regular expression that matches whole paths, or all-linear alone. Default:
+	// parts, with all-linear for all linear layers but the head, or one regular expression that matches whole paths. Default:
 	// all-linear.
 	TargetModules []string `json:"target_modules" yaml:"target_modules"`
 	// ExcludeModules are modules to exclude even if TargetModules matches them. Default:
@@ -87,8 +87,6 @@ func (l *LoRA) check(Spec) *keyError {
 	switch {
 	case len(l.TargetModules) == 0 || slices.Contains(l.TargetModules, ""):
 		return &keyError{"lora.target_modules", "a name is missing; expected module names such as c_attn, or all-linear"}
-	case len(l.TargetModules) > 1 && slices.Contains(l.TargetModules, "all-linear"):
-		return &keyError{"lora.target_modules", "all-linear together with other names; expected all-linear alone, or only module names"}
 	}
 	for name, r := range l.RankPattern {
 		if r < 1 {

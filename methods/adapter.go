@@ -142,9 +142,9 @@ func (a Adapter) size(layer, d int) int {
 func (a Adapter) scale(p nn.Params, key string, y *Node) *Node {
 	switch a.LearnScaling {
 	case "learned":
-		return mulVector(y, p.Trainable(key+"scaling", nn.One, 1))
+		return nn.MulVector(y, p.Trainable(key+"scaling", nn.One, 1))
 	case "channel":
-		return mulVector(y, p.Trainable(key+"scaling", nn.One, y.Shape().Dim(-1)))
+		return nn.MulVector(y, p.Trainable(key+"scaling", nn.One, y.Shape().Dim(-1)))
 	}
 	if a.Scaling == 1 {
 		return y

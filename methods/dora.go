@@ -34,7 +34,7 @@ func (l LoRA) doraLinear(p nn.Params, m nn.Linear, init nn.Init) *Node {
 	m.Bias = nil
 	low := nn.MatT(MulScalar(nn.MatT(x, a), s), b) // [..., out]
 	frozen := m.Apply(x)
-	y := mulVector(Add(frozen, low), factor)
+	y := nn.MulVector(Add(frozen, low), factor)
 	if x != m.X {
 		y = Add(y, Sub(m.Apply(m.X), frozen))
 	}
@@ -43,9 +43,6 @@ func (l LoRA) doraLinear(p nn.Params, m nn.Linear, init nn.Init) *Node {
 	}
 	return y
 }
-
-// mulVector multiplies each row of x [..., n] by v [n].
-func mulVector(x, v *Node) *Node { return Mul(x, nn.ExpandLeft(v, x.Rank())) }
 
 // norms returns the row lengths |W + B·A| [out], without a gradient.
 func norms(m nn.Linear, b, a *Node) *Node {

@@ -29,7 +29,7 @@ func (f feature) Trains(name string) (string, bool) {
 // Linear gives a model with tied embeddings an output layer of its own, initially a copy
 // of them.
 func (f feature) Linear(p nn.Params, m nn.Linear) *Node {
-	if f.languageModel && m.Head && m.Name != outputLayer {
+	if f.languageModel && m.Role == nn.LMHead && m.Name != outputLayer {
 		m.W = p.TrainableFrom(outputLayer, nn.CopyOf(m.Name), m.Out, m.In)
 	}
 	return m.Apply(m.X)

@@ -2,9 +2,7 @@ package methods
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 
@@ -67,22 +65,20 @@ func expressionText(e *expression) string {
 }
 
 // Rates returns the layers' factors of the learning rate.
-func (f Full) Rates(keys []string) []float64 {
-	rates := slices.Repeat([]float64{1}, len(keys))
+func (f Full) Rates(trained []nn.Decl) []float64 {
+	rates := slices.Repeat([]float64{1}, len(trained))
 	if f.decay == 0 || f.decay == 1 {
 		return rates
 	}
 	layers := 0
-	for _, key := range keys {
-		if n, ok := layerIn(key, firstNumber); ok {
-			layers = max(layers, n+1)
-		}
+	for _, d := range trained {
+		layers = max(layers, d.Unit.Layer+1)
 	}
-	for i, key := range keys {
-		switch n, ok := layerIn(key, firstNumber); {
-		case ok:
-			rates[i] = power(f.decay, layers-n)
-		case isEmbedding(key):
+	for i, d := range trained {
+		switch {
+		case d.Unit.Layer != nn.Between:
+			rates[i] = power(f.decay, layers-d.Unit.Layer)
+		case d.Unit.Stack == 0: // the embeddings
 			rates[i] = power(f.decay, layers+1)
 		}
 	}
@@ -96,24 +92,4 @@ func power(x float64, n int) float64 {
 		p *= x
 	}
 	return p
-}
-
-var firstNumber = regexp.MustCompile(`\.(\d+)\.`)
-
-// layerIn returns the layer number in a name, which the first group of pattern matches.
-func layerIn(name string, pattern *regexp.Regexp) (int, bool) {
-	found := pattern.FindStringSubmatch(name)
-	if found == nil {
-		return 0, false
-	}
-	n, err := strconv.Atoi(found[1])
-	return n, err == nil
-}
-
-// isEmbedding reports whether a parameter is used before the first layer, by the names of
-// all model families.
-func isEmbedding(name string) bool {
-	return slices.ContainsFunc([]string{"embed", "wte.", "wpe.", "shared."}, func(module string) bool {
-		return strings.Contains(name, module)
-	})
 }

@@ -20,16 +20,8 @@ import (
 type IA3 struct {
 	targets     targets
 	feedForward selection
-	defaults    bool // the recipe names no targets: Check drops those that the model lacks
+	defaults    bool // the recipe names no targets: the roles of the layers decide
 }
-
-// Default targets: keys, values (in GPT-2 queries too, which the same layer computes) and
-// the second feed-forward layer, by their names in each family. In BERT the name
-// output.dense also matches attention's output layer, as in PEFT.
-var (
-	defaultOutputs = []string{"c_attn", "k_proj", "v_proj", "key", "value", "k_lin", "v_lin", "k", "v"}
-	defaultInputs  = []string{"mlp.c_proj", "down_proj", "output.dense", "ffn.lin2", "wo"}
-)
 
 var _ = register("ia3", newIA3)
 
@@ -38,10 +30,7 @@ func newIA3(spec job.Spec) (nn.Method, error) {
 	c := *spec.IA3
 	defaults := len(c.TargetModules) == 0
 	if defaults {
-		if len(c.FeedforwardModules) == 0 {
-			c.FeedforwardModules = defaultInputs
-		}
-		c.TargetModules = slices.Concat(defaultOutputs, c.FeedforwardModules)
+		c.TargetModules = c.FeedforwardModules
 	}
 	t, err := newTargets("ia3", c.TargetModules, nil, nil, nil)
 	if err != nil {
@@ -64,10 +53,8 @@ func (IA3) Trains(name string) (string, bool) { return peftPrefix + name, InHead
 
 // Check refuses a target that matches no module of the model.
 func (m IA3) Check(modules, _ []string) error {
-	if m.defaults {
-		m.targets.include.names = slices.DeleteFunc(slices.Clone(m.targets.include.names), func(name string) bool {
-			return !slices.ContainsFunc(modules, func(path string) bool { return endsIn(path, name) })
-		})
+	if m.defaults && len(m.feedForward.names) == 0 {
+		return nil
 	}
 	if err := m.feedForward.expression.err(); err != nil {
 		return err
@@ -75,15 +62,16 @@ func (m IA3) Check(modules, _ []string) error {
 	return m.targets.check(modules)
 }
 
-// Linear scales a targeted layer.
+// Linear scales a targeted layer. The default targets are the keys and values, with the queries if one layer computes all
+// three, and the down projection.
 func (m IA3) Linear(p nn.Params, l nn.Linear) *Node {
 	key := peftPrefix + p.Path() + ".ia3_l"
+	named := m.targets.changesLinear(p.Path(), l.Role == nn.LMHead)
 	switch {
-	case !m.targets.changesLinear(p.Path(), l.Head):
-		return l.Apply(l.X)
-	case m.feedForward.has(p.Path()):
-		return l.Apply(mulVector(l.X, Reshape(p.Trainable(key, nn.One, 1, l.In), l.In)))
-	default:
-		return mulVector(l.Apply(l.X), Reshape(p.Trainable(key, nn.One, l.Out, 1), l.Out))
+	case named && m.feedForward.has(p.Path()), m.defaults && len(m.feedForward.names) == 0 && l.Role.Has(nn.Down):
+		return l.Apply(nn.MulVector(l.X, Reshape(p.Trainable(key, nn.One, 1, l.In), l.In)))
+	case named, m.defaults && l.Role.Has(nn.Key|nn.Value):
+		return nn.MulVector(l.Apply(l.X), Reshape(p.Trainable(key, nn.One, l.Out, 1), l.Out))
 	}
+	return l.Apply(l.X)
 }

@@ -123,13 +123,13 @@ func moduleNames(parameters []string) []string {
 const embeddingRate = 1e-6
 
 // Rates returns 1 for all tensors, unless LoRA+ is on.
-func (l LoRA) Rates(keys []string) []float64 {
-	rates := slices.Repeat([]float64{1}, len(keys))
+func (l LoRA) Rates(trained []nn.Decl) []float64 {
+	rates := slices.Repeat([]float64{1}, len(trained))
 	if l.LoraplusLRRatio == 0 {
 		return rates
 	}
-	for i, key := range keys {
-		switch {
+	for i, d := range trained {
+		switch key := d.Key; {
 		case strings.Contains(key, ".lora_embedding_"):
 			rates[i] = l.embeddingLR
 		case strings.HasSuffix(key, ".lora_B.weight"), strings.HasSuffix(key, "bias"), strings.HasSuffix(key, magnitudeSuffix):
@@ -154,7 +154,7 @@ func (l LoRA) Rank(path string) int { return l.ranks.valueFor(path, l.R) }
 // Linear adds the correction to a targeted layer.
 func (l LoRA) Linear(p nn.Params, m nn.Linear) *Node {
 	path := p.Path()
-	if !l.targets.changesLinear(path, m.Head) {
+	if !l.targets.changesLinear(path, m.Role == nn.LMHead) {
 		return m.Apply(m.X)
 	}
 	r, key := l.checkedRank(path, m.In, m.Out), peftPrefix+path
@@ -172,14 +172,14 @@ func (l LoRA) Linear(p nn.Params, m nn.Linear) *Node {
 	return Add(y, nn.MatT(MulScalar(low, l.Scale(path)), b))  // [..., out]
 }
 
-// checkedRank returns the rank for a weight, and panics if the rank is larger than the
-// weight's smaller side.
+// checkedRank returns the rank for a weight, and panics if the rank is larger than both of its
+// sides. One side may be smaller: a delta net has layers with a single output for each head.
 func (l LoRA) checkedRank(path string, in, out int) int {
 	r, key := l.Rank(path), "lora.r"
 	if r != l.R {
 		key = "lora.rank_pattern"
 	}
-	if largest := min(in, out); r > largest {
+	if largest := max(in, out); r > largest {
 		panic(fmt.Errorf("%s is %d for %s with %d inputs and %d outputs; expected at most %d", key, r, path, in, out, largest))
 	}
 	return r
@@ -190,7 +190,7 @@ func (l LoRA) checkedRank(path string, in, out int) int {
 func (l LoRA) Embedding(p nn.Params, e nn.Lookup) *Node {
 	path := p.Path()
 	x := nn.Embedding(e.Table, e.IDs)
-	if !l.targets.changesEmbedding(path) {
+	if !l.targets.has(path) {
 		return x
 	}
 	dims := e.Table.Shape().Dimensions

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -14,7 +15,7 @@ import (
 	"github.com/dlclark/regexp2/v2"
 )
 
-// AllLinear as the only target module means every linear layer except a language model's
+// AllLinear among the target modules means every linear layer except a language model's
 // head.
 const AllLinear = "all-linear"
 
@@ -106,8 +107,8 @@ func (s selection) has(path string) bool {
 // endsIn reports whether name is the path or its end after a dot.
 func endsIn(path, name string) bool { return path == name || strings.HasSuffix(path, "."+name) }
 
-// isAllLinear reports whether the selection is AllLinear.
-func (s selection) isAllLinear() bool { return len(s.names) == 1 && s.names[0] == AllLinear }
+// isAllLinear reports whether the selection includes AllLinear.
+func (s selection) isAllLinear() bool { return slices.Contains(s.names, AllLinear) }
 
 func newTargets(key string, include, exclude, saved []string, layers []int) (t targets, err error) {
 	t = targets{key: key, modulesToSave: saved, layers: layers}
@@ -126,15 +127,10 @@ func newTargets(key string, include, exclude, saved []string, layers []int) (t t
 
 // changesLinear reports whether a linear layer is a target.
 func (t targets) changesLinear(path string, head bool) bool {
-	if t.include.isAllLinear() {
-		return !head && t.allowed(path) && t.inLayers(path)
-	}
-	return t.has(path)
+	return t.has(path) || t.include.isAllLinear() && !head && t.allowed(path) && t.inLayers(path)
 }
 
-// changesEmbedding reports whether an embedding is a target.
-func (t targets) changesEmbedding(path string) bool { return !t.include.isAllLinear() && t.has(path) }
-
+// has reports whether a module is a target by its name.
 func (t targets) has(path string) bool {
 	return t.include.has(path) && t.allowed(path) && (slices.Contains(t.include.names, path) || t.inLayers(path))
 }
@@ -148,13 +144,23 @@ func (t targets) allowed(path string) bool {
 
 var layerNumber = regexp.MustCompile(`^.*?\.[^.]*\.(\d+)\.`)
 
+// layerIn returns the layer number in a module's path.
+func layerIn(path string) (int, bool) {
+	found := layerNumber.FindStringSubmatch(path)
+	if found == nil {
+		return 0, false
+	}
+	n, err := strconv.Atoi(found[1])
+	return n, err == nil
+}
+
 // inLayers reports whether a module is in one of the selected layers. The first number in
 // its path is the layer.
 func (t targets) inLayers(path string) bool {
 	if t.layers == nil {
 		return true
 	}
-	n, ok := layerIn(path, layerNumber)
+	n, ok := layerIn(path)
 	return ok && slices.Contains(t.layers, n)
 }
 
@@ -167,14 +173,14 @@ func (t targets) check(modules []string) error {
 
 func (t targets) checkNames(modules []string) error {
 	for _, name := range t.include.names {
-		if t.include.isAllLinear() || t.include.expression != nil {
-			break
+		if name == AllLinear || t.include.expression != nil {
+			continue
 		}
 		if !slices.ContainsFunc(modules, func(path string) bool { return endsIn(path, name) }) {
 			return fmt.Errorf("%s.target_modules: the model has no module %q; it has %q", t.key, name, byDistance(name, lastParts(modules)))
 		}
 	}
-	if !slices.ContainsFunc(modules, func(path string) bool { return t.changesLinear(path, false) || t.changesEmbedding(path) }) {
+	if !slices.ContainsFunc(modules, func(path string) bool { return t.changesLinear(path, false) }) {
 		return t.noTargetError(modules)
 	}
 	return nil
@@ -202,7 +208,7 @@ func (t targets) noTargetError(modules []string) error {
 func layersOf(modules []string) (path string, n int) {
 	path = modules[0]
 	for _, m := range modules {
-		if i, ok := layerIn(m, layerNumber); ok && i >= n {
+		if i, ok := layerIn(m); ok && i >= n {
 			path, n = m, i+1
 		}
 	}

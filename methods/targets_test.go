@@ -47,7 +47,7 @@ func TestTargetsMatchAsInPEFT(t *testing.T) {
 		var got []string
 		for _, path := range someModules {
 			if targets.changesLinear(path, path == "lm_head") && !strings.HasPrefix(path, "transformer.w") ||
-				targets.changesEmbedding(path) {
+				targets.has(path) {
 				got = append(got, strings.TrimPrefix(path, "transformer."))
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"carillon/model/backend"
+	"carillon/model/sentence"
 	"carillon/nn"
 	"carillon/shard"
 )
@@ -80,7 +81,7 @@ func (b baseValues) KeysValues(ids []int32) (all []float32, err error) {
 
 // run lets use run the unchanged model on ids, in one row.
 func (b baseValues) run(kind programKind, ids []int32, use func(*pass) error) error {
-	s, err := b.model.frozenSession()
+	s, err := b.model.frozenSession(sentence.Modules{Pooling: nn.NoPooling})
 	if err != nil {
 		return err
 	}

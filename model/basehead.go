@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"carillon/families"
+	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/nn"
 )
@@ -83,18 +84,40 @@ func (t task) headNote(arch families.Architecture, method job.Method) string {
 	return fmt.Sprintf("%s is replaced by a new one for %v", head, t)
 }
 
-// lacksPooler reports whether a graph with these parameters has a pooler that the files lack, as the files of a question-answering
-// BERT do.
-func (m *Model) lacksPooler(decls []nn.Decl) bool {
-	weight := m.arch.Describe().Pooler + ".weight"
-	return !m.options.ReinitWeights && !m.has(weight) && slices.ContainsFunc(decls, func(d nn.Decl) bool { return d.Name == weight })
+// missingPooler returns those of decls that belong to a pooler that the files lack, as the files of a question-answering BERT do.
+func (m *Model) missingPooler(decls []nn.Decl) (missing []nn.Decl) {
+	for _, d := range decls {
+		if !m.options.ReinitWeights && strings.HasPrefix(d.Name, m.arch.Describe().Pooler+".") && !m.has(d.Name) {
+			missing = append(missing, d)
+		}
+	}
+	return missing
 }
 
-// NeutralPooler fills dst with the weight [d, d] or the bias [d] of a frozen pooler that the base model's files lack:
-// the identity, and zeros. No adapter holds a frozen pooler, so it must not depend on a job's seed.
-func NeutralPooler(shape []int, dst []float32) {
-	clear(dst)
-	for i := 0; len(shape) == 2 && i < len(dst); i += shape[1] + 1 {
-		dst[i] = 1
+// NewPooler returns the parameters of the pooler that a spec's task needs, if the files of the model in dir lack them.
+func NewPooler(dir string, spec job.Spec) (all []safetensors.Tensor, err error) {
+	m, err := openForGraphs(dir, Options{})
+	if err != nil {
+		return nil, err
 	}
+	defer m.compute.Finalize()
+	o, err := outlineOf(m.compute, m.arch, noMethod{}, task{name: spec.TaskType, outputs: max(1, len(spec.Labels))})
+	for _, d := range m.missingPooler(o.decls) {
+		all = append(all, neutralTensor(d))
+	}
+	return all, err
+}
+
+// neutralTensor returns a frozen parameter that the base model's files lack: a vector has its constant initial value, and a
+// weight [d, d] is the identity. No adapter holds it, so it must not depend on a job's seed.
+func neutralTensor(d nn.Decl) safetensors.Tensor {
+	t := safetensors.Tensor{Name: d.Name, Shape: d.Shape, Data: make([]float32, d.Size())}
+	if len(d.Shape) == 1 {
+		d.Init(job.RandomKey{}, t.Data)
+		return t
+	}
+	for i := 0; i < len(t.Data); i += d.Shape[1] + 1 {
+		t.Data[i] = 1
+	}
+	return t
 }

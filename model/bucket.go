@@ -9,6 +9,7 @@ import (
 
 	"carillon/model/backend"
 	"carillon/model/decoding"
+	"carillon/nn"
 	"carillon/shard"
 )
 
@@ -50,10 +51,12 @@ func (b *textBatch) growCache() error {
 		return nil
 	}
 	added := b.session.bucketLength(needed) - b.slots
-	for _, block := range b.cache {
+	for layer, block := range b.cache {
+		if b.session.model.isRecurrent(layer) {
+			continue
+		}
 		grown, err := b.session.model.programs.Run(fmt.Sprint("grow cache by ", added), block[:2], func(_ *Graph, in []*Node) []*Node {
-			slots := in[0].Shape().Dim(2) + added
-			return []*Node{padSlots(in[0], slots), padSlots(in[1], slots)}
+			return []*Node{nn.PadZeros(in[0], 2, 0, added), nn.PadZeros(in[1], 2, 0, added)}
 		})
 		if err != nil {
 			return oneLine{err}

@@ -1,7 +1,8 @@
 package model
 
 import (
-	"github.com/gomlx/compute/shapes"
+	"slices"
+
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/families"
@@ -16,21 +17,33 @@ const stepInputs = 3
 func (in runNodes) row(i int) *Node { return Squeeze(Slice(in.step, AxisElem(i)), 0) }
 
 // useCache makes a block read and write its KV cache, if there is one. cached are the tensors that
-// the step before has returned: keys and values of self-attention, then of cross-attention.
-func (in runNodes) useCache(p nn.Params, key programKey, cached []*Node) *nn.KVCache {
+// the step before has returned: keys and values of self-attention, then of cross-attention, or the state of a recurrent block.
+func (in runNodes) useCache(p nn.Params, key programKey, cached []*Node, recurrent bool) *nn.KVCache {
 	if key.kind != firstLogits && key.kind != stepLogits && key.kind != keysValues {
 		return nil
 	}
 	cache := &nn.KVCache{}
 	p.WithCache(cache)
-	if len(cached) > 0 {
-		cache.SelfAttention, cache.CrossAttention = cached[:2:2], cached[2:]
-		if key.beams > 1 {
-			cache.SelfAttention = []*Node{Gather(cached[0], ExpandDims(in.row(2), -1)), Gather(cached[1], ExpandDims(in.row(2), -1))}
-		}
-		cache.Slot = AddScalar(in.row(1), int32(cached[0].Shape().Dim(2)-key.slots))
+	if len(cached) == 0 {
+		return cache
 	}
+	own := slices.Clone(cached[:min(2, len(cached))]) // what differs between the beams of a prompt
+	for i := 0; key.beams > 1 && i < len(own); i++ {
+		own[i] = Gather(own[i], ExpandDims(in.row(2), -1))
+	}
+	if recurrent {
+		cache.Recurrent, cache.Slot = own, in.row(1)
+		return cache
+	}
+	cache.SelfAttention, cache.CrossAttention = own, cached[2:]
+	cache.Slot = AddScalar(in.row(1), int32(cached[0].Shape().Dim(2)-key.slots))
 	return cache
+}
+
+// isRecurrent reports whether a block has a state instead of keys and values.
+func (m *Model) isRecurrent(layer int) bool {
+	all := m.arch.Describe().Recurrent
+	return all != nil && layer != nn.Between && all[layer]
 }
 
 // cacheNodes returns the keys and values that a block's program outputs. A prefill repeats them for
@@ -40,26 +53,15 @@ func cacheNodes(key programKey, cache *nn.KVCache) (all []*Node) {
 	case cache == nil:
 		return nil
 	case key.kind == stepLogits || key.kind == keysValues:
-		return cache.SelfAttention
+		return slices.Concat(cache.SelfAttention, cache.Recurrent)
 	}
 	for _, x := range cache.SelfAttention {
-		virtual := x.Shape().Dim(2) - key.outputLen()
-		all = append(all, repeatRows(padSlots(x, key.slots+virtual), key.beams))
+		all = append(all, repeatRows(nn.PadZeros(x, 2, 0, key.slots-key.outputLen()), key.beams))
 	}
-	for _, x := range cache.CrossAttention {
+	for _, x := range slices.Concat(cache.CrossAttention, cache.Recurrent) {
 		all = append(all, repeatRows(x, key.beams))
 	}
 	return all
-}
-
-// padSlots pads x [B, KV, T, hd] with zeros to [B, KV, n, hd].
-func padSlots(x *Node, n int) *Node {
-	dims := x.Shape().Clone().Dimensions
-	if dims[2] == n {
-		return x
-	}
-	dims[2] = n - dims[2]
-	return Concatenate([]*Node{x, Zeros(x.Graph(), shapes.Make(x.DType(), dims...))}, 2)
 }
 
 // repeatRows repeats each row of x n times.
@@ -80,7 +82,7 @@ func (t task) stepHidden(arch families.Architecture, p nn.Params, in runNodes) *
 	if t.hasDecoder {
 		return arch.(families.EncoderDecoder).Decode(p, token, nil, nn.Sequence{Mask: in.mask})
 	}
-	s := nn.Sequence{X: arch.Embed(p, token), Positions: position, Mask: OnesLike(token)}
+	s := nn.Sequence{X: arch.Embed(p, token), Tokens: token, Positions: position, Mask: OnesLike(token)}
 	s = nn.ChangeInputs(p, s)
 	// The cache already holds the method's virtual tokens.
 	virtual := s.X.Shape().Dim(1) - 1

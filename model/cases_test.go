@@ -132,13 +132,10 @@ func checkOutputs(t *testing.T, s *Session, in shard.Batch, want fixture) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(got) != len(ref) {
-		t.Fatalf("%d logits, want %d", len(got), len(ref))
-	}
 	if s.task.name == job.CausalLM || s.task.name == job.MaskedLM {
 		hidePadding(got, in, s.model.config.Vocab)
 	}
-	if d := furthest(got, ref) / largest(ref); d > logitsTolerance {
+	if d := furthest(sampled(got, ref), ref) / largest(ref); d > logitsTolerance {
 		t.Errorf("logits differ by %.2g of the largest, want at most %g", d, logitsTolerance)
 	}
 }
@@ -195,9 +192,9 @@ func checkGradient(t *testing.T, s *Session, in shard.Batch, want fixture) {
 	for _, p := range s.Params() {
 		top = max(top, largest(want.floats("grad/"+p.Name)))
 	}
-	for _, p := range s.Params() {
+	for i, p := range s.Params() {
 		ref := want.floats("grad/" + p.Name)
-		got := want.withoutNoise(p.Name, grad[p.Offset:][:len(ref)], ref)
+		got := want.withoutNoise(p.Name, sampled(grad[p.Offset:][:s.trainables.decls[i].Size()], ref), ref)
 		d := furthest(got, ref)
 		if d > gradientTolerance*top || d > tensorTolerance*largest(ref) && !want.isZero(p.Name) {
 			t.Errorf("gradient of %s is off by %.2g: %.2g of the case's largest, %.2g of its own", p.Name, d, d/top, d/largest(ref))

@@ -4,11 +4,16 @@ import (
 	"cmp"
 	"fmt"
 
+	"carillon/families"
+	"carillon/job"
 	"carillon/nn"
 )
 
 // outline returns the outline of the model with a method in it, for a task.
 func (m *Model) outline(method nn.Method, t task) (outline, error) {
+	if err := checkVirtualTokens(method, m.arch.Describe()); err != nil {
+		return outline{}, err
+	}
 	o, err := outlineOf(m.compute, m.arch, method, t)
 	if err != nil {
 		return o, err
@@ -20,6 +25,33 @@ func (m *Model) outline(method nn.Method, t task) (outline, error) {
 		return o, err
 	}
 	return o, cmp.Or(m.checkHead(t, o.decls), m.checkDevice(t, o))
+}
+
+// checkVirtualTokens rejects a prefix or a prompt that the model has no place for.
+func checkVirtualTokens(method nn.Method, traits nn.Traits) error {
+	var name, obstacle string
+	switch method.(type) {
+	case nn.KeysValues:
+		name, obstacle = "prefix", traits.NoPrefix
+	case nn.VirtualTokens:
+		name, obstacle = "prompt", traits.NoPrompt
+	}
+	if obstacle != "" {
+		return fmt.Errorf("%s tuning does not work with this model: %s; use method lora", name, obstacle)
+	}
+	return nil
+}
+
+// checkClass rejects a job whose result no class of transformers could load.
+func (m *Model) checkClass(spec job.Spec) error {
+	if spec.TaskType == "" || spec.TaskType.Generates() || spec.IsFitted() {
+		return nil
+	}
+	if _, err := families.ByModelType[m.config.Type].ClassFor(spec.TaskType.HF().Class); err != nil {
+		return fmt.Errorf("task_type %s: %w, so no other program could load the result; use another base model, or for labels method feature",
+			spec.TaskType, err)
+	}
+	return nil
 }
 
 // checkTrainable rejects a method that trains far more than the model has. An untrusted adapter

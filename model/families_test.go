@@ -1,14 +1,15 @@
 package model
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
 	"carillon/families"
+	"carillon/nn"
 )
 
 func TestClassesOfOtherFamiliesAreRefused(t *testing.T) {
@@ -56,32 +57,59 @@ func TestSpecialTokensFollowFromTheModelType(t *testing.T) {
 	}
 }
 
-// The pages that list models name each row of Families.
-func TestPagesListAllFamilies(t *testing.T) {
-	for _, tt := range []struct {
-		page, before, after string
-		head                string // of the listed families; "": any
-	}{
-		{"../README.md", "**Supported models:** ", ".\n", ""},
-		{"../docs/guides/data.md", "An encoder (", ")", "ForMaskedLM"},
+// The table of families names each model_type.
+func TestTheGuideListsAllFamilies(t *testing.T) {
+	page, err := os.ReadFile("../docs/guides/base-models.md")
+	check(t, err)
+	for modelType := range families.ByModelType {
+		if !strings.Contains(string(page), "`"+modelType+"`") {
+			t.Errorf("base-models.md does not list %s", modelType)
+		}
+	}
+}
+
+func TestUnsupportedKindsAreRefusedByName(t *testing.T) {
+	for config, want := range map[string]string{
+		`{"model_type": "qwen3_5_moe"}`:                                       "a mixture of experts",
+		`{"model_type": "deepseek_v3", "n_routed_experts": 256}`:              "a mixture of experts",
+		`{"model_type": "gemma4", "text_config": {"enable_moe_block": true}}`: "a mixture of experts",
+		`{"model_type": "falcon_h1"}`:                                         "a Mamba model",
+		`{"model_type": "deberta-v2"}`:                                        "a DeBERTa",
 	} {
-		text, err := os.ReadFile(tt.page)
-		if err != nil {
-			t.Fatal(err)
+		if err := CheckConfig([]byte(config)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: error %v, want one with %q", config, err, want)
 		}
-		_, list, _ := strings.Cut(string(text), tt.before)
-		list, _, _ = strings.Cut(list, tt.after)
-		listed := strings.Split(strings.ToLower(strings.NewReplacer("-", "", " and ", ", ").Replace(list)), ", ")
-		slices.Sort(listed)
-		var want []string
-		for modelType, f := range families.ByModelType {
-			if tt.head == "" || f.Heads[0] == tt.head {
-				want = append(want, strings.ReplaceAll(modelType, "-", ""))
-			}
+	}
+}
+
+// changedCopy returns a copy of a model in testdata whose config.json has further keys.
+func changedCopy(t *testing.T, name, keys string) string {
+	dir := t.TempDir()
+	check(t, os.CopyFS(dir, os.DirFS("testdata/"+name)))
+	text, err := os.ReadFile(filepath.Join(dir, "config.json"))
+	check(t, err)
+	config := nn.FieldsOf(json.RawMessage(text))
+	check(t, json.Unmarshal([]byte(keys), &config))
+	check(t, os.WriteFile(filepath.Join(dir, "config.json"), config.JSON(), 0o644))
+	return dir
+}
+
+func TestEveryFamilyRefusesUnknownKeys(t *testing.T) {
+	for _, name := range []string{"gpt2", "bert-cls", "t5", "llama", "families/models/modernbert-cls", "families/models/gemma3-wrapped"} {
+		if _, err := ReadTraits(changedCopy(t, name, `{"use_magic": false}`)); err == nil || !strings.Contains(err.Error(), "use_magic is false") {
+			t.Errorf("%s: error %v, want one that names the key", name, err)
 		}
-		slices.Sort(want)
-		if !slices.Equal(listed, want) {
-			t.Errorf("%s lists %q, and Families has %q", tt.page, listed, want)
+	}
+}
+
+func TestKeysOfTransformers5(t *testing.T) {
+	const unscaled = `{"tie_word_embeddings": true, "scale_decoder_outputs": false}`
+	for name, tied := range map[string]bool{"t5": true, "t5-v1_1": false} { // the second has a head of its own
+		if got, err := ReadTraits(changedCopy(t, name, unscaled)); err != nil || got.Tied != tied || got.HeadScale != 0 {
+			t.Errorf("%s: %+v, %v; want no scale, and tied: %v", name, got.Tokens, err, tied)
 		}
+	}
+	if got, err := ReadTraits(changedCopy(t, "qwen3", `{"is_causal": false}`)); err != nil || got.Causal {
+		t.Errorf("is_causal false: causal %v, %v", got.Causal, err)
 	}
 }

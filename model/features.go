@@ -8,32 +8,47 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/job"
+	"carillon/model/sentence"
 	"carillon/nn"
 	"carillon/shard"
 )
 
 // Encoder computes embedding vectors of texts with an unchanged base model. It is safe
 // for concurrent use.
-type Encoder struct {
-	session *Session
-	pooling string
-}
+type Encoder struct{ session *Session }
 
 // Encoder returns an encoder that reduces the hidden states of a text to one vector, as a
-// recipe's feature.pooling says. Of a model with a decoder it runs only the encoder.
+// recipe's feature.pooling says. Of a model with a decoder it runs only the encoder. The Dense layers of an
+// embedding model follow, if the pooling is the model's own.
 func (m *Model) Encoder(pooling string) (*Encoder, error) {
-	if poolings[pooling] == nil {
-		return nil, fmt.Errorf("pooling %q is unknown; expected one of %q", pooling, slices.Sorted(maps.Keys(poolings)))
+	if nn.Poolings[pooling] == nil {
+		return nil, fmt.Errorf("pooling %q is unknown; expected one of %q", pooling, slices.Sorted(maps.Keys(nn.Poolings)))
 	}
-	s, err := m.frozenSession()
-	return &Encoder{s, pooling}, err
+	modules, err := m.modulesWith(pooling)
+	if err != nil {
+		return nil, err
+	}
+	s, err := m.frozenSession(modules)
+	return &Encoder{s}, err
 }
 
+// modulesWith returns what turns hidden states into vectors with a pooling.
+func (m *Model) modulesWith(pooling string) (sentence.Modules, error) {
+	own, err := sentence.Read(m.dir)
+	if err != nil || own.Pooling != pooling { // whoever asks for the model's own pooling gets the error
+		return sentence.Modules{Pooling: pooling}, nil
+	}
+	return own, own.LoadDense(m.dir, m.config.Width)
+}
+
+// Width returns the length of a vector.
+func (e *Encoder) Width() int { return e.session.task.modules.Width(e.session.model.config.Width) }
+
 // frozenSession returns a session for the hidden states of the unchanged model, or of its encoder.
-func (m *Model) frozenSession() (*Session, error) {
+func (m *Model) frozenSession(modules sentence.Modules) (*Session, error) {
 	t := task{name: job.MaskedTokens.DefaultTask()}.forArchitecture(m.arch) // the task of a bare encoder
-	t.hasDecoder = false
-	o, err := outlineOfGraph(m.compute, noMethod{}, t, func(p nn.Params, in inputs) { m.hidden(p, in) })
+	t.hasDecoder, t.modules = false, modules
+	o, err := outlineOfGraph(m.compute, noMethod{}, t, func(p nn.Params, in inputs) { modules.Apply(p, m.hidden(p, in), in.mask) })
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +57,7 @@ func (m *Model) frozenSession() (*Session, error) {
 
 // hidden returns the hidden states [B, T, d] of the unchanged model, or of its encoder.
 func (m *Model) hidden(p nn.Params, in inputs) *Node {
-	return m.arch.Hidden(p, nn.Sequence{X: m.arch.Embed(p, in.tokens), Positions: in.positions, Mask: in.mask})
+	return m.arch.Hidden(p, nn.Sequence{X: m.arch.Embed(p, in.tokens), Tokens: in.tokens, Positions: in.positions, Mask: in.mask})
 }
 
 // Features returns the vectors [Rows, Width] of a batch's texts. It reads only Tokens and
@@ -51,7 +66,7 @@ func (e *Encoder) Features(in shard.Batch) ([]float32, error) { return e.Feature
 
 // FeaturesYielding is Features with a yield function as in decoding.Config.
 func (e *Encoder) FeaturesYielding(in shard.Batch, yield func() error) ([]float32, error) {
-	return e.session.firstOutput(programKey{kind: pooled, pooling: e.pooling}, shard.Batch{
+	return e.session.firstOutput(programKey{kind: pooled}, shard.Batch{
 		Rows: in.Rows, Len: in.Len, Tokens: in.Tokens, Mask: in.Mask,
 	}, yield)
 }

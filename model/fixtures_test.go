@@ -6,7 +6,6 @@ import (
 	"maps"
 	"math"
 	"os"
-	"path"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -45,8 +44,14 @@ func openFixture(t testing.TB, name string) fixture {
 	if !strings.Contains(name, "/") {
 		name = "gpt2/" + name
 	}
+	return readFixture(t, filepath.Join("testdata/cases", name))
+}
+
+// readFixture reads the files of a case, whose names begin with name.
+func readFixture(t testing.TB, name string) fixture {
+	t.Helper()
 	f := fixture{t: t, tensors: map[string][]uint32{}}
-	data, err := os.ReadFile(filepath.Join("testdata/cases", name+".safetensors"))
+	data, err := os.ReadFile(name + ".safetensors")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +70,7 @@ func openFixture(t testing.TB, name string) fixture {
 		}
 		f.tensors[strings.Replace(key, ".adapters.demo.", ".adapters."+methods.AdapterName+".", 1)] = bits
 	}
-	facts, err := os.ReadFile(filepath.Join("testdata/cases", name+".json"))
+	facts, err := os.ReadFile(name + ".json")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,7 +78,7 @@ func openFixture(t testing.TB, name string) fixture {
 		t.Fatal(err)
 	}
 	if !f.has("input/input_ids") { // all cases of a model share a batch
-		maps.Copy(f.tensors, openFixture(t, path.Dir(name)+"/base").inputs())
+		maps.Copy(f.tensors, readFixture(t, filepath.Join(filepath.Dir(name), "base")).inputs())
 	}
 	return f
 }
@@ -107,9 +112,9 @@ func (f fixture) ints(name string) []int32 {
 	return out
 }
 
-// batch returns the case's batch of 3 x 16 tokens.
+// batch returns the case's batch of 3 rows.
 func (f fixture) batch() shard.Batch {
-	in := shard.Batch{Rows: 3, Len: 16, Tokens: f.ints("input/input_ids"), Mask: f.ints("input/attention_mask")}
+	in := shard.Batch{Rows: 3, Len: len(f.tensors["input/input_ids"]) / 3, Tokens: f.ints("input/input_ids"), Mask: f.ints("input/attention_mask")}
 	for i, kind := range f.ints("input/token_type_ids") {
 		in.Mask[i] *= 1 + kind
 	}
@@ -167,6 +172,18 @@ func startTask(t testing.TB, m *Model, method nn.Method, task task) *Session {
 		}
 	})
 	return s
+}
+
+// sampled returns the values of got that a fixture has: all, or a sample and then the largest magnitude.
+func sampled(got, ref []float32) []float32 {
+	if len(got) == len(ref) {
+		return got
+	}
+	var sample []float32
+	for i := range len(ref) - 1 {
+		sample = append(sample, got[i*7919%len(got)])
+	}
+	return append(sample, float32(largest(got)))
 }
 
 // largest returns the largest magnitude of x.

@@ -8,6 +8,7 @@ import (
 	"github.com/gomlx/compute/shapes"
 
 	"carillon/internal/parallel"
+	"carillon/internal/safetensors"
 	"carillon/model/precision"
 	"carillon/nn"
 )
@@ -35,7 +36,7 @@ func (m *Model) moveFrozen(decls []nn.Decl, half bool) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	missing := slices.DeleteFunc(slices.Clone(decls), func(d nn.Decl) bool {
-		return m.buffers[bufferKey{d.Name, m.formatOf(d, half)}] != nil || d.Key != ""
+		return m.buffers[bufferKey{d.Name, m.formatOf(d, half)}] != nil || d.Key != "" || d.PerToken
 	})
 	if m.canShare(half) {
 		missing, m.shareErr = m.viewFrozen(missing)
@@ -109,17 +110,23 @@ func (m *Model) frozen(d nn.Decl, half bool) []compute.Buffer {
 	return m.buffers[bufferKey{d.Name, m.formatOf(d, half)}]
 }
 
-// QuantizedIn returns the names of the parameters that Options.Bits changes in the model in dir.
-func QuantizedIn(dir string) (names []string, err error) {
-	m, err := openForGraphs(dir, Options{})
+// ParamsIn returns the parameters of the model in dir.
+func ParamsIn(dir string, opts Options) ([]nn.Decl, error) {
+	m, err := openForGraphs(dir, opts)
 	if err != nil {
 		return nil, err
 	}
 	defer m.compute.Finalize()
-	for _, d := range m.params {
-		if d.InBlock {
-			names = append(names, d.Name)
+	return m.params, nil
+}
+
+// NewBuffers returns the tensors of the model in dir that no method trains, with their initial values. It reads only config.json.
+func NewBuffers(dir string) (all []safetensors.Tensor, err error) {
+	params, err := ParamsIn(dir, Options{ReinitWeights: true})
+	for _, d := range params {
+		if d.Buffer {
+			all = append(all, neutralTensor(d))
 		}
 	}
-	return names, nil
+	return all, err
 }

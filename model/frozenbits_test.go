@@ -15,13 +15,14 @@ import (
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
 	"carillon/model/precision"
+	"carillon/nn"
 )
 
 // expandedCopy writes the model in dir with the values that it has in so many bits, as float32.
 func expandedCopy(t *testing.T, dir string, bits int) string {
 	t.Helper()
 	out := t.TempDir()
-	quantized, err := QuantizedIn(dir)
+	params, err := ParamsIn(dir, Options{})
 	check(t, err)
 	files, err := safetensors.OpenDir(dir)
 	check(t, err)
@@ -30,7 +31,7 @@ func expandedCopy(t *testing.T, dir string, bits int) string {
 	for _, info := range files.Tensors() {
 		x := make([]float32, info.Size())
 		check(t, files.Float32(info.Name, x))
-		if slices.Contains(quantized, info.Name) {
+		if slices.ContainsFunc(params, func(d nn.Decl) bool { return d.InBlock && d.Name == info.Name }) {
 			precision.Quantized(bits).Round(x)
 		}
 		tensors = append(tensors, safetensors.Tensor{Name: info.Name, Shape: info.Shape, Data: x})

@@ -138,6 +138,7 @@ func (s *Session) runBatch(k programKey, in shard.Batch, extra []uint32, use fun
 // startBatch moves a batch to the device. s.mu is held for reading until the run is closed.
 func (s *Session) startBatch(key programKey, in shard.Batch, extra []uint32) (*pass, error) {
 	r := s.newPass(key)
+	r.tokens = slices.Clone(in.Tokens) // the caller may reuse the batch before the backward pass
 	err := r.upload(extra, shapes.Make(dtypes.Uint32, len(extra)))
 	if err == nil {
 		err = r.upload(s.task.batch(in), shapes.Make(dtypes.Int32, 4, in.Rows, in.Len))

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"carillon/internal/safetensors"
+	"carillon/model/sentence"
 )
 
 // TokenizerFiles are the files that a tokenizer may have in a model's directory.
@@ -32,6 +33,8 @@ func Files(dir string, opts Options) ([]string, error) {
 		}
 		names = append(names, weights...)
 	}
+	modules, _ := sentence.Read(dir) // whoever runs them reports an error
+	names = append(names, modules.DenseFiles()...)
 	slices.Sort(names)
 	missing := func(name string) bool {
 		_, err := os.Stat(filepath.Join(dir, name))

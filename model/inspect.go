@@ -30,7 +30,7 @@ type Facts struct {
 	Memory        Memory            // needed for a gradient
 	CouldFlash    bool              // the model and the recipe allow flash attention
 	HeadNote      string            // for the user: what happens to the base model's head; "" if it has none, or a language model's
-	NewPooler     bool              // the task needs a pooler that the base model's files lack; see NeutralPooler
+	NewPooler     bool              // the task needs a pooler that the base model's files lack; see NewPooler
 }
 
 // KindOf returns what the model in dir can do. How data is read depends on it. A model that is not supported is an error.
@@ -61,23 +61,40 @@ func CheckConfig(config []byte) error {
 
 // architectureIn returns the architecture of the model in dir, or nil and why it is not supported.
 func architectureIn(dir string) (families.Architecture, error) {
+	_, arch, err := parseDir(dir)
+	return arch, err
+}
+
+// parseDir is families.Parse for a directory, whose weights may untie the head.
+func parseDir(dir string) (modelType string, arch families.Architecture, err error) {
 	data, err := bounded.ReadFile(filepath.Join(dir, "config.json"), bounded.Config)
 	if err != nil {
-		return nil, err
+		return "", nil, err
 	}
-	_, arch, err := families.Parse(data)
+	if modelType, arch, err = families.Parse(data); err != nil {
+		return "", nil, configError(err)
+	}
+	if t := arch.Describe(); !t.Tied || !t.MayUntie || !hasOwnHead(dir, t) {
+		return modelType, arch, nil
+	}
+	config := nn.FieldsOf(json.RawMessage(data))
+	config["tie_word_embeddings"] = json.RawMessage("false")
+	return families.Parse(config.JSON())
+}
+
+// ReadTraits returns the traits of the model in dir.
+func ReadTraits(dir string) (nn.Traits, error) {
+	arch, err := architectureIn(dir)
 	if err != nil {
-		return nil, configError(err)
+		return nn.Traits{}, fmt.Errorf("%s: %w", dir, err)
 	}
-	return arch, nil
+	return arch.Describe(), nil
 }
 
 // Traits returns the traits of the model in dir; the zero value if its config.json is of an unknown type.
 func Traits(dir string) nn.Traits {
-	if arch, _ := architectureIn(dir); arch != nil {
-		return arch.Describe()
-	}
-	return nn.Traits{}
+	t, _ := ReadTraits(dir)
+	return t
 }
 
 // Classes returns the names of the classes of the model in dir, by number, or nil if it is not a classifier.
@@ -119,7 +136,7 @@ func KeepsHead(spec job.Spec) bool {
 // encoders do, and those of decoders only if they classify tokens.
 func HeadHasBias(dir string, task job.Task) bool {
 	arch, _ := architectureIn(dir)
-	return arch != nil && (!arch.Describe().Causal || !task.PerText())
+	return arch != nil && (arch.Describe().ScoreBias || !task.PerText())
 }
 
 // Inspect reads the facts of a spec's base model and its method, if it has one, and checks that the
@@ -191,13 +208,16 @@ func (f *Facts) declare(m *Model, spec job.Spec, look func(*Session) error) erro
 	if err != nil {
 		return err
 	}
+	if err := m.checkClass(spec); err != nil {
+		return err
+	}
 	f.VirtualTokens = task.virtualTokens(method)
 	o, err := m.outline(method, task)
 	if err != nil {
 		return err
 	}
 	f.HeadNote = task.headNote(m.arch, job.MethodNamed(spec.Method))
-	f.NewPooler = m.lacksPooler(o.decls)
+	f.NewPooler = m.missingPooler(o.decls) != nil
 	f.CouldFlash = o.params.FlashObstacle() == ""
 	s := m.newSession(method, task, o)
 	if err := s.addTerms(spec); err != nil {
@@ -206,7 +226,9 @@ func (f *Facts) declare(m *Model, spec job.Spec, look func(*Session) error) erro
 	f.Trainables, f.TrainableSize = s.trainables.params, s.trainables.size
 	for _, d := range o.decls {
 		f.Total += d.Size()
-		f.TotalBytes += precision.Bytes(m.formatOf(d, false), d.Shape)
+		if !d.PerToken {
+			f.TotalBytes += precision.Bytes(m.formatOf(d, false), d.Shape)
+		}
 	}
 	return look(s)
 }

@@ -36,15 +36,14 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path/filepath"
 	"slices"
 	"sync"
 
 	"github.com/gomlx/compute"
 
 	"carillon/families"
-	"carillon/internal/bounded"
 	"carillon/internal/hub"
+	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/model/backend"
 	"carillon/model/backend/offload"
@@ -101,6 +100,7 @@ type Model struct {
 	mu       sync.Mutex                     // guards the fields below
 	buffers  map[bufferKey][]compute.Buffer // frozen parameters on the device
 	shared   *sharedWeights                 // the file that they are mapped from, or nil
+	files    *safetensors.Dir               // open once a pass has read rows of a table, see readRow
 	shareErr error                          // why ShareDir could not be used
 }
 
@@ -133,15 +133,11 @@ func LoadOn(devices []*backend.Backend, dir string, opts Options) (all []*Model,
 }
 
 // open reads the configuration and matches the tensors with parameters.
-func open(be compute.Backend, dir string, opts Options) (*Model, error) {
-	data, err := bounded.ReadFile(filepath.Join(dir, "config.json"), bounded.Config)
-	if err != nil {
-		return nil, err
-	}
+func open(be compute.Backend, dir string, opts Options) (_ *Model, err error) {
 	m := &Model{compute: be, dir: dir, options: opts, buffers: map[bufferKey][]compute.Buffer{}, programs: backend.NewPrograms(be)}
 	m.hash = sync.OnceValues(func() ([sha256.Size]byte, error) { return HashDir(dir, opts) })
-	if m.config.Type, m.arch, err = families.Parse(data); err != nil {
-		return nil, configError(err)
+	if m.config.Type, m.arch, err = parseDir(dir); err != nil {
+		return nil, err
 	}
 	if err := m.checkDepth(); err != nil {
 		return nil, err
@@ -179,6 +175,10 @@ func (m *Model) Close() error {
 	m.programs.Close()
 	err := backend.Free(slices.Concat(slices.Collect(maps.Values(m.buffers))...)...)
 	clear(m.buffers)
+	if m.files != nil {
+		err = errors.Join(err, m.files.Close())
+		m.files = nil
+	}
 	if m.shared != nil {
 		err = errors.Join(err, m.shared.memory.Unmap())
 		m.shared = nil

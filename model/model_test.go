@@ -2,6 +2,7 @@ package model
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -120,4 +121,26 @@ func TestReadBack(t *testing.T) {
 			t.Error("a trainable that does not exist was read back")
 		}
 	})
+}
+
+func TestLayerLRDecay(t *testing.T) {
+	for dir, want := range map[string]map[string]float64{
+		"bert-cls": {
+			"bert.embeddings.LayerNorm.bias": 0.125, "bert.encoder.layer.0.output.dense.bias": 0.25,
+			"bert.encoder.layer.1.output.dense.bias": 0.5, "bert.pooler.dense.weight": 1, "classifier.weight": 1,
+		},
+		"families/models/lfm2": {"model.embed_tokens.weight": 0.0625, "model.embedding_norm.weight": 1}, // its final norm
+	} {
+		facts, err := Inspect(job.Spec{BaseModel: "testdata/" + dir, Method: "full", LayerLRDecay: 0.5})
+		check(t, err)
+		got := map[string]float64{}
+		for _, p := range facts.Trainables {
+			if want[p.Name] != 0 {
+				got[p.Name] = p.Rate
+			}
+		}
+		if !maps.Equal(got, want) {
+			t.Errorf("rates %v, want %v", got, want)
+		}
+	}
 }

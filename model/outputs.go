@@ -75,7 +75,7 @@ func (b *unitGraph) outputs(p nn.Params, in runNodes) []*Node {
 		x := s.task.stepHidden(arch, p, in)
 		return []*Node{arch.Logits(p, Squeeze(x, 1))}
 	case pooled:
-		return []*Node{poolings[key.pooling](s.model.hidden(p, in.inputs), in.mask)}
+		return []*Node{s.task.modules.Apply(p, s.model.hidden(p, in.inputs), in.mask)}
 	case keysValues: // only the KV cache is read
 		return []*Node{s.model.hidden(p, in.inputs)}
 	}

@@ -1,41 +1,16 @@
 package model
 
 import (
+	"bytes"
 	"math"
+	"os"
 	"testing"
+	"testing/fstest"
 
+	"carillon/internal/safetensors"
 	"carillon/model/backend/backendtest"
 	"carillon/shard"
 )
-
-func TestPoolingFiles(t *testing.T) {
-	for text, want := range map[string]string{
-		`{"word_embedding_dimension": 384, "pooling_mode_cls_token": true, "pooling_mode_mean_tokens": false}`: "cls",
-		`{"pooling_mode_mean_tokens": true, "include_prompt": true}`:                                           "mean",
-		`{"pooling_mode_lasttoken": true}`:                                                                     "last",
-		`{"pooling_mode_max_tokens": true}`:                                                                    "max",
-		`{"pooling_mode_weightedmean_tokens": true}`:                                                           "weightedmean",
-		`{"pooling_mode_mean_sqrt_len_tokens": true}`:                                                          "mean_sqrt_len",
-		`{"pooling_mode": "lasttoken"}`:                                                                        "last",
-		`{"pooling_mode": ["cls"]}`:                                                                            "cls",
-		`{"pooling_mode_cls_token": true, "pooling_mode_mean_tokens": true}`:                                   "",
-		`{"pooling_mode": "median"}`:                                                                           "",
-		`{}`:                                                                                                   "",
-	} {
-		if got, err := parsePooling([]byte(text)); got != want || (err == nil) != (want != "") {
-			t.Errorf("%s: %q, %v; want %q", text, got, err, want)
-		}
-	}
-}
-
-func FuzzPooling(f *testing.F) {
-	f.Add([]byte(`{"pooling_mode_cls_token": true, "pooling_mode": ["mean"]}`))
-	f.Fuzz(func(t *testing.T, text []byte) {
-		if pooling, err := parsePooling(text); err == nil && poolings[pooling] == nil {
-			t.Errorf("%q is no pooling", pooling)
-		}
-	})
-}
 
 // In a decoder, the states of a text's tokens are the last states of its beginnings.
 func TestPoolingsFollowTheirFormulas(t *testing.T) {
@@ -55,5 +30,31 @@ func TestPoolingsFollowTheirFormulas(t *testing.T) {
 		if got := features(t, m, pooling, in)[d:]; furthest(got, want) > 1e-5 {
 			t.Errorf("%s: %v; want %v", pooling, got, want)
 		}
+	}
+}
+
+func TestEncoderAppliesDenseLayers(t *testing.T) {
+	c := openFamily(t, backendtest.Go(t), "embeddinggemma", "config.json")
+	in := shard.Batch{Rows: 1, Len: 3, Tokens: []int32{5, 9, 7}, Mask: []int32{1, 1, 1}}
+	mean, weight := features(t, c.Model, "mean", in), make([]float32, 2*32)
+	weight[3], weight[32+5] = 2, -1
+	var tensors bytes.Buffer
+	check(t, safetensors.Write(&tensors, safetensors.F32, []safetensors.Tensor{
+		{Name: "linear.weight", Shape: []int{2, 32}, Data: weight}, {Name: "linear.bias", Shape: []int{2}, Data: []float32{0, 1}},
+	}))
+	before, _ := HashDir(c.dir, Options{})
+	check(t, os.CopyFS(c.dir, fstest.MapFS{
+		"modules.json": {Data: []byte(`[{"type": "sentence_transformers.Transformer"},
+			{"path": "1_Pooling", "type": "sentence_transformers.Pooling"}, {"path": "2_Dense", "type": "sentence_transformers.Dense"}]`)},
+		"1_Pooling/config.json":     {Data: []byte(`{"pooling_mode": "mean"}`)},
+		"2_Dense/config.json":       {Data: []byte(`{"out_features": 2}`)},
+		"2_Dense/model.safetensors": {Data: tensors.Bytes()},
+	}))
+	want := []float32{float32(math.Tanh(2 * float64(mean[3]))), float32(math.Tanh(1 - float64(mean[5])))}
+	if got := features(t, c.Model, "mean", in); len(got) != 2 || furthest(got, want) > 1e-6 {
+		t.Errorf("vector %v, want %v", got, want)
+	}
+	if after, _ := HashDir(c.dir, Options{}); after == before {
+		t.Error("the base hash does not depend on the Dense layer")
 	}
 }

@@ -4,8 +4,10 @@ package model
 
 import (
 	"fmt"
+	"path"
 	"testing"
 
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/methods"
 	"carillon/model/backend"
@@ -27,12 +29,26 @@ var committedHashes = []struct {
 	{"t5", loraWithDropout, "24249303eab9a894"},
 	{"llama", loraWithDropout, "4ae35652fb242b4b"},
 	{"qwen3", methods.Full{}, "d319d3b096a52f26"},
+	{"families/models/gemma2", loraWithDropout, "f8d82d8f5f8ed430"},
+	{"families/models/gemma4-e", loraWithDropout, "194d26174a04450c"},
+	{"families/models/ministral3", loraWithDropout, "c6b12eee5630a556"},
+	{"families/models/lfm2", methods.Full{}, "9c76956882d6790d"},
+	{"families/models/qwen3_5", methods.Full{}, "65564ef7083089b5"},
+	{"families/models/modernbert-cls", methods.Full{}, "ef578906eb42a28d"},
+	{"families/models/mpnet-cls", methods.Full{}, "169de502e121e020"},
 }
 
 func TestSameBitsOnAllProcessors(t *testing.T) {
 	for _, c := range committedHashes {
-		backendtest.EachCPU(t, c.model, func(t *testing.T, be *backend.Backend) {
-			sum, err := startSession(t, openModel(t, be, c.model), c.method).Fingerprint(2, []int{40}, 24, 7, 1)
+		backendtest.EachCPU(t, path.Base(c.model), func(t *testing.T, be *backend.Backend) {
+			if path.Dir(c.model) != "." { // these have several kinds of blocks to compile
+				testtool.Long(t)
+			}
+			m, length := openModel(t, be, c.model), 40
+			if m.isRecurrent(0) {
+				length = 70 // two chunks
+			}
+			sum, err := startSession(t, m, c.method).Fingerprint(2, []int{length}, 24, 7, 1)
 			if got := fmt.Sprintf("%x", sum[:8]); err != nil || got != c.hash {
 				t.Errorf("hash %s, want %s; error %v", got, c.hash, err)
 			}

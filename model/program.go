@@ -21,7 +21,7 @@ const (
 	lossOnly                           // the loss, and a classifier's outputs [B, n]
 	allLogits                          // [B, T, V], of the decoder, where there is one
 	lastStates                         // [B, T, d]: the input of the language model's head
-	pooled                             // [B, d], or without pooling [B, T, d]: see programKey.pooling
+	pooled                             // [B, d], or without pooling [B, T, d]: see task.modules
 	tokenEmbeddings                    // [B, T, d]
 	keysValues                         // no logits, but the keys and values of each block
 	headLogits                         // for hidden states [n, d]: the logits [n, V]
@@ -34,11 +34,10 @@ const (
 type programKey struct {
 	kind      programKind
 	rows, len int
-	target    int    // length of the decoder's rows; 0: no decoder
-	slots     int    // tokens that the KV cache has room for
-	beams     int    // rows generated for each prompt; of steps: 1 if rows keep their places
-	pooling   string // for pooled: a key of poolings
-	term      int    // the pass is for this one of lossTerms, from 1; 0: for the task
+	target    int // length of the decoder's rows; 0: no decoder
+	slots     int // tokens that the KV cache has room for
+	beams     int // rows generated for each prompt; of steps: 1 if rows keep their places
+	term      int // the pass is for this one of lossTerms, from 1; 0: for the task
 }
 
 func (k programKey) String() string {
@@ -96,9 +95,10 @@ type shapeOf = shapes.Shape
 // the loss (last unit only), the gradients of values.in, and the gradients of the packs.
 type program struct {
 	executable  compute.Executable
-	packs       []int // numbers of the packs that it reads
-	packOutputs []int // of a gradient program: the number of outputs for each pack, see packGradient
-	frozen      []compute.Buffer
+	packs       []int            // numbers of the packs that it reads
+	packOutputs []int            // of a gradient program: the number of outputs for each pack, see packGradient
+	frozen      []compute.Buffer // nil stands for the rows of hostTable
+	hostTable   *nn.Decl
 	donated     []int  // the indices in values.all of the inputs that an output replaces
 	outputs     int    // number of the unit's own outputs, without cache and kept
 	cached      int    // outputs for the KV cache
@@ -130,7 +130,7 @@ func (s *Session) build(g *Graph, key unitKey, shapes values[shapeOf], p *progra
 	})
 	b.addTrained()
 	params := s.task.params(g, s.method, b.parameter, in.dropout)
-	cache := in.useCache(params, key.programKey, v.cache)
+	cache := in.useCache(params, key.programKey, v.cache, s.model.isRecurrent(key.Layer))
 	first, _ := s.units.stacksOf(key.kind)
 	u := &nn.UnitBuilder{Unit: key.Unit, First: first, In: v.in, Number: number, Kept: v.kept}
 	u.Keep = key.kind == gradients && !key.gradient && s.keeps()
@@ -171,6 +171,9 @@ var numberShape = shapes.Make(dtypes.Uint32, 2)
 func (b *unitGraph) parameter(d nn.Decl) *Node {
 	if n, ok := b.trained[d.Key]; ok {
 		return n
+	}
+	if d.PerToken {
+		return b.hostRows(d)
 	}
 	m, bf16 := b.session.model, b.session.task.bf16
 	f := m.formatOf(d, bf16)

@@ -20,6 +20,7 @@ type pass struct {
 	session *Session
 	key     programKey
 	fixed   []compute.Buffer        // inputs of all programs
+	tokens  []int32                 // of the batch, or of a generation step
 	live    map[compute.Buffer]bool // buffers that close frees
 	site    uint32                  // dropout sites so far
 	visited []visit                 // units whose gradient may be wanted
@@ -182,6 +183,14 @@ func (r *pass) execute(key unitKey, site uint32, v values[compute.Buffer]) (*pro
 		inputs = append(inputs, r.session.trainables.weights[i])
 	}
 	inputs = append(inputs, p.frozen...)
+	if p.hostTable != nil {
+		rows, err := r.hostRows(*p.hostTable)
+		if err != nil {
+			return nil, nil, err
+		}
+		defer rows.Finalize()
+		inputs[slices.Index(inputs, nil)] = rows
+	}
 	donate := make([]bool, len(inputs))
 	for _, i := range p.donated {
 		donate[len(r.fixed)+1+i] = true

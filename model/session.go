@@ -93,7 +93,7 @@ func (m *Model) newSession(method nn.Method, t task, o outline) *Session {
 	s.programs = newProgramCache(s)
 	s.units = newUnits(o.params.Stacks(), t.hasDecoder, s.trainables.parts)
 	for _, d := range o.decls {
-		if d.Key != "" {
+		if d.Key != "" || d.PerToken {
 			continue
 		}
 		s.frozenBytes += precision.Bytes(m.formatOf(d, t.bf16), d.Shape)

@@ -60,7 +60,7 @@ func (m *Model) layout() (l layout, err error) {
 	id := sha256.New()
 	fmt.Fprintf(id, "weights 1: base %x\n", base)
 	for _, d := range m.params {
-		if d.Key != "" {
+		if d.Key != "" || d.PerToken {
 			continue
 		}
 		fmt.Fprintf(id, "%s at %d: %v\n", d.Name, l.size, d.Shape)

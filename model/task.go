@@ -8,6 +8,7 @@ import (
 
 	"carillon/families"
 	"carillon/job"
+	"carillon/model/sentence"
 	"carillon/nn"
 	"carillon/objectives"
 )
@@ -15,21 +16,22 @@ import (
 // task holds a session's task type, and the settings that change the graph.
 type task struct {
 	name       job.Task
-	labels     []string  // a classifier's classes, by number
-	outputs    int       // the head's outputs: one for each class, 1 for a regression, 0 for a language model
-	weights    []float32 // factor of each class's loss; nil: 1
-	scale      job.Scale // the head of a regression predicts standardized targets
-	newHead    bool      // the base model's head is not known to have the targets' unit
-	bias       []float32 // the initial bias of a new head; nil: 0
-	headRate   float64   // factor of the output layer's learning rate; 0: the method decides
-	packed     bool      // rows hold several examples that do not attend to each other
-	noise      float64   // NEFTune's alpha; 0: none
-	bf16       bool      // matrix products have bfloat16 factors
-	flash      bool      // causal attention is cuDNN's, where that applies
-	recompute  bool      // gradient checkpointing: each block is recomputed in the backward pass
-	hasDecoder bool      // the model has an encoder and a decoder
-	segmentIDs bool      // the mask holds segment numbers even without packing (token types)
-	baseHead   headUse   // what happens to the base model's head
+	labels     []string         // a classifier's classes, by number
+	outputs    int              // the head's outputs: one for each class, 1 for a regression, 0 for a language model
+	weights    []float32        // factor of each class's loss; nil: 1
+	scale      job.Scale        // the head of a regression predicts standardized targets
+	newHead    bool             // the base model's head is not known to have the targets' unit
+	bias       []float32        // the initial bias of a new head; nil: 0
+	headRate   float64          // factor of the output layer's learning rate; 0: the method decides
+	packed     bool             // rows hold several examples that do not attend to each other
+	noise      float64          // NEFTune's alpha; 0: none
+	bf16       bool             // matrix products have bfloat16 factors
+	flash      bool             // causal attention is cuDNN's, where that applies
+	recompute  bool             // gradient checkpointing: each block is recomputed in the backward pass
+	hasDecoder bool             // the model has an encoder and a decoder
+	segmentIDs bool             // the mask holds segment numbers even without packing (token types)
+	modules    sentence.Modules // what turns hidden states into a vector
+	baseHead   headUse          // what happens to the base model's head
 }
 
 // ownTask returns the task that a base model was made for, by its configuration.
@@ -129,7 +131,7 @@ func (t task) checkArchitecture(arch families.Architecture) error {
 		return fmt.Errorf("task_type %s needs an encoder such as BERT; this model is decoder-only, for %s or a task with labels",
 			t.name, own)
 	}
-	return fmt.Errorf("task_type %s needs a decoder-only model such as GPT-2; this model is an encoder: "+
+	return fmt.Errorf("task_type %s needs a decoder-only model such as GPT-2; this model is an encoder (is_causal is false): "+
 		"use data with labels, or set task_type: %s to train it on texts", t.name, own)
 }
 
@@ -150,7 +152,7 @@ func (t task) String() string {
 // it.
 func (t task) hidden(arch families.Architecture, p nn.Params, in inputs) (*Node, nn.Sequence) {
 	s := nn.Sequence{
-		X: arch.Embed(p, in.tokens), Positions: in.positions, Mask: in.mask,
+		X: arch.Embed(p, in.tokens), Tokens: in.tokens, Positions: in.positions, Mask: in.mask,
 		Packed: t.packed, Encoder: t.hasDecoder, Classify: t.name.PerText(),
 	}
 	if !s.Classify {
@@ -183,7 +185,7 @@ func (t task) loss(arch families.Architecture, p nn.Params, in inputs) (loss, ou
 		}
 		outputs = arch.Logits(p, x)
 	case job.TokenClasses:
-		outputs = t.scoreTokens(arch.Describe(), p, x, in.tokens.Shape().Dim(1))
+		outputs = t.scoreTokens(arch, p, x, in.tokens.Shape().Dim(1))
 		targets = in.labels
 	case job.OneClass, job.Number:
 		outputs = arch.(families.Classifier).Score(p, x, s, t.outputs)
@@ -197,10 +199,14 @@ func (t task) loss(arch families.Architecture, p nn.Params, in inputs) (loss, ou
 
 // scoreTokens returns the logits [B, length, outputs] of the last hidden states of x. Those before them are a
 // method's virtual tokens.
-func (t task) scoreTokens(traits nn.Traits, p nn.Params, x *Node, length int) *Node {
+func (t task) scoreTokens(arch families.Architecture, p nn.Params, x *Node, length int) *Node {
 	if virtual := x.Shape().Dim(1) - length; virtual > 0 {
 		x = Slice(x, AxisRange(), AxisRange(virtual))
 	}
+	if head, ok := arch.(families.HeadTransform); ok {
+		x = head.Transform(p, x)
+	}
+	traits := arch.Describe()
 	return nn.LinearOf(p.In(traits.TokenHead), x, t.outputs, true, traits.Std)
 }
 

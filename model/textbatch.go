@@ -116,6 +116,7 @@ func (b *textBatch) step(tokens, from []int32) ([]float32, error) {
 		key.len = shape.Dim(1)
 	}
 	r := b.session.newPass(key)
+	r.tokens = tokens
 	if err := r.upload(slices.Concat(tokens, b.positions, from), shapes.Make(dtypes.Int32, stepInputs, len(b.positions))); err != nil {
 		return nil, err
 	}

@@ -44,14 +44,12 @@ func layOut(m *Model, method nn.Method, task task, o outline) *trainables {
 	t := &trainables{model: m, task: task, half: &bf16Weights{}}
 	t.decls = slices.DeleteFunc(slices.Clone(o.decls), func(d nn.Decl) bool { return d.Key == "" })
 	t.packs = packsOf(t.decls, o.params.Users)
-	var keys []string
 	for _, d := range t.decls {
 		t.params = append(t.params, Param{Name: d.Key, Shape: d.Shape, Offset: t.size, Decay: d.Decay})
-		keys = append(keys, d.Key)
 		t.size += d.Size()
 	}
 	if m, ok := method.(nn.Rates); ok {
-		for i, rate := range m.Rates(keys) {
+		for i, rate := range m.Rates(t.decls) {
 			t.params[i].Rate = rate
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"maps"
 	"slices"
-	"strings"
 
 	"carillon/internal/hub"
 	"carillon/internal/safetensors"
@@ -42,8 +41,8 @@ func (m *Model) read(decls []nn.Decl, fn func(reader) error) error {
 // value fills dst with the initial value of a base parameter.
 func (r reader) value(d nn.Decl, dst []float32) error {
 	tensor := r.model.tensors[d.Name]
-	if tensor == "" && !r.model.options.ReinitWeights && strings.HasPrefix(d.Name, r.model.arch.Describe().Pooler+".") {
-		NeutralPooler(d.Shape, dst)
+	if r.model.missingPooler([]nn.Decl{d}) != nil {
+		copy(dst, neutralTensor(d).Data)
 		return nil
 	}
 	if tensor == "" { // ReinitWeights, or a new head
@@ -106,6 +105,21 @@ func (m *tensorMatch) checkCopies(files *safetensors.Dir) error {
 		}
 	}
 	return nil
+}
+
+// hasOwnHead reports whether the files in dir have a language model's head that differs from the token embeddings.
+func hasOwnHead(dir string, t nn.Traits) bool {
+	files, err := safetensors.OpenDir(dir)
+	if err != nil {
+		return false // whoever loads the model reports it
+	}
+	defer files.Close()
+	tensors := map[string]string{}
+	for _, tensor := range files.Tensors() {
+		tensors[t.ParamName(tensor.Name)] = tensor.Name
+	}
+	same, err := files.Same(tensors[t.Table+".weight"], tensors[t.LMHead+".weight"])
+	return err == nil && !same
 }
 
 // ErrNoWeights is in the chain of the error of a model whose directory lacks a file of weights.

@@ -42,7 +42,7 @@ func MergeHeads(x *Node) *Node {
 // Distances returns relative positions, key position minus query position, for t new tokens and n keys that end
 // with the tokens' own: int32 [B or 1, t, n], 0 for a token itself and negative for earlier keys.
 func Distances(p Params, t, n int) *Node {
-	if c := p.b.cache; c != nil && c.Slot != nil { // the slots after the new token are empty
+	if c := p.b.cache; c.stepping() { // the slots after the new token are empty
 		b, slots := c.Slot.Shape().Dim(0), c.SelfAttention[0].Shape().Dim(2)
 		own := Reshape(AddScalar(c.Slot, int32(n-slots)), b, 1, 1)
 		return Sub(Iota(p.b.graph, shapes.Make(dtypes.Int32, b, 1, n), 2), BroadcastToDims(own, b, 1, n))
@@ -100,18 +100,29 @@ func PaddingMask(s Sequence, lead int) *Node {
 // https://arxiv.org/abs/2305.13245). These query heads are an axis of one product, so no key or value
 // is copied.
 func Attention(q, k, v, bias *Node, scale float64) *Node {
+	return Scores{Scale: scale}.attention(q, k, v, bias)
+}
+
+// Scores says how self-attention scores the keys.
+type Scores struct {
+	Scale  float64 // the factor of q·kᵀ
+	Cap    float64 // see SoftCap; it applies before the mask
+	Window int     // a token attends only to keys that are fewer positions away; 0: to all
+}
+
+func (sc Scores) attention(q, k, v, bias *Node) *Node {
 	kv := k.Shape().Dim(1)
 	if kv == q.Shape().Dim(1) {
-		return attend(MulScalar(q, scale), k, v, bias, "t")
+		return sc.attend(MulScalar(q, sc.Scale), k, v, bias, "t")
 	}
 	// With a reshape between the product and the bias, XLA would write the bias out for every head.
-	y := attend(groupHeads(MulScalar(q, scale), kv), k, v, groupHeads(bias, kv), "gt")
+	y := sc.attend(groupHeads(MulScalar(q, sc.Scale), kv), k, v, groupHeads(bias, kv), "gt")
 	return Reshape(y, q.Shape().Dimensions...)
 }
 
 // attend is Attention for scaled queries; rows names their axes between the key head and the last one.
-func attend(q, k, v, bias *Node, rows string) *Node {
-	weights := softmax(Add(einsum(q, k, "bh"+rows+"d", "bhsd", "bh"+rows+"s"), bias))
+func (sc Scores) attend(q, k, v, bias *Node, rows string) *Node {
+	weights := softmax(Add(SoftCap(einsum(q, k, "bh"+rows+"d", "bhsd", "bh"+rows+"s"), sc.Cap), bias))
 	return einsum(weights, v, "bh"+rows+"s", "bhsd", "bh"+rows+"d")
 }
 

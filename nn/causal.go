@@ -1,6 +1,7 @@
 package nn
 
 import (
+	"cmp"
 	"fmt"
 
 	. "github.com/gomlx/gomlx/core/graph"
@@ -33,25 +34,27 @@ func (p Params) FlashObstacle() string {
 }
 
 // CausalAttention is a decoder's self-attention [B, H, T, hd] for q [B, H, T, hd], and the k and v [B, KV, T, hd] of
-// the same tokens. It adds the KV cache and the method's prefix. For window, see HideLater.
+// the same tokens. It adds the KV cache and the method's prefix.
 //
 // Generation, and rows that are longer than the window, never use flash attention.
-func CausalAttention(p Params, s Sequence, q, k, v *Node, scale float64, window int) *Node {
+func CausalAttention(p Params, s Sequence, q, k, v *Node, sc Scores) *Node {
 	k, v = SelfCache(p, k, v)
 	t, f := q.Shape().Dim(2), &p.b.flash
-	f.asked, f.obstacle = true, flashObstacle(p, s, q.Shape().Dim(3))
-	if f.on && f.obstacle == "" && p.b.cache == nil && (window == 0 || t <= window) {
-		return flash.Attention(q, k, v, scale) // no token attends to the padding after it
+	f.asked, f.obstacle = true, cmp.Or(f.obstacle, flashObstacle(p, s, sc, q.Shape().Dim(3)))
+	if f.on && f.obstacle == "" && p.b.cache == nil && (sc.Window == 0 || t <= sc.Window) {
+		return flash.Attention(q, k, v, sc.Scale) // no token attends to the padding after it
 	}
-	return Attention(q, k, v, CausalMask(p, s, t, k.Shape().Dim(2), window), scale)
+	return sc.attention(q, k, v, CausalMask(p, s, t, k.Shape().Dim(2), sc.Window))
 }
 
-func flashObstacle(p Params, s Sequence, width int) string {
+func flashObstacle(p Params, s Sequence, sc Scores, width int) string {
 	switch {
 	case s.Packed:
 		return "it takes no mask, which sample_packing needs"
 	case p.b.added != nil:
 		return "it takes no extra keys, which method prefix adds"
+	case sc.Cap != 0:
+		return "it cannot cap the scores, as this model does"
 	case width%8 != 0 || width > maxFlashWidth:
 		return fmt.Sprintf("the model's heads are %d wide, and it takes multiples of 8 up to %d", width, maxFlashWidth)
 	}

@@ -1,7 +1,6 @@
 package nn
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -44,19 +43,6 @@ func (c *ConfigCheck) Epsilon(key string, value float64) {
 // Activation refuses an unknown activation function.
 func (c *ConfigCheck) Activation(key, name string) {
 	c.Refuse(activations[name] == nil, "%s: activation %q is unknown; expected one of %q", key, name, slices.Sorted(maps.Keys(activations)))
-}
-
-// Unsupported refuses fields that would change the computation. Each has a value that changes
-// nothing. null, false, 0, "" and empty values change nothing either.
-func (c *ConfigCheck) Unsupported(config []byte, unsupported map[string]string) {
-	var fields map[string]any
-	err := json.Unmarshal(config, &fields)
-	c.Refuse(err != nil, "%v", err)
-	for _, key := range slices.Sorted(maps.Keys(unsupported)) {
-		text, _ := json.Marshal(fields[key]) // it was JSON before
-		harmless := []string{"null", "false", "0", `""`, "[]", "{}", unsupported[key]}
-		c.Refuse(!slices.Contains(harmless, string(text)), "%s is %s, which is not supported", key, text)
-	}
 }
 
 // Err returns an error that names all that was refused, or nil.

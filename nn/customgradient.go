@@ -63,3 +63,15 @@ func Unbind(x *Node) []*Node {
 		return Concatenate(rows, 1)
 	})
 }
+
+// Parts cuts the last axis of x into parts of these sizes, like torch.split. Its gradient is written by hand, as Unbind's is.
+func Parts(x *Node, sizes ...int) []*Node {
+	return customGradient(x, func(x *Node) (parts []*Node) {
+		from := 0
+		for _, size := range sizes {
+			parts = append(parts, SliceAxis(x, -1, AxisRange(from, from+size)))
+			from += size
+		}
+		return parts
+	}, func(_, dy []*Node) *Node { return Concatenate(dy, -1) })
+}

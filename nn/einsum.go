@@ -31,6 +31,15 @@ func factor(x *Node) *Node {
 // first in out. Its gradients are written by hand: the derived ones would transpose whole weight gradients, and
 // would not round their factors to bfloat16.
 func einsum(a, b *Node, left, right, out string) *Node {
+	return einsumOf(factor, a, b, left, right, out)
+}
+
+// einsum32 is einsum in float32, also in a graph with bfloat16 products.
+func einsum32(a, b *Node, left, right, out string) *Node {
+	return einsumOf(func(x *Node) *Node { return x }, a, b, left, right, out)
+}
+
+func einsumOf(factor func(*Node) *Node, a, b *Node, left, right, out string) *Node {
 	return customGradients([]*Node{a, b}, func(x []*Node) []*Node {
 		return []*Node{dotGeneral(factor(x[0]), factor(x[1]), left, right, out)}
 	}, func(_, dy []*Node) *Node {

@@ -18,6 +18,9 @@ type KVCache struct {
 	SelfAttention []*Node
 	// CrossAttention has the keys, then the values [B, H, S, hd] of the encoder's output.
 	CrossAttention []*Node
+	// Recurrent is what a block without attention keeps instead, whatever the length of the text: the last inputs of its
+	// CausalConv, and then the state of its DeltaRule, if it has one.
+	Recurrent []*Node
 }
 
 // WithCache makes the graph's attention read and update the cache k.
@@ -30,7 +33,7 @@ func (p Params) Cache() *KVCache { return p.b.cache }
 // cache, or else from compute.
 func CrossCache(p Params, compute func() (k, v *Node)) (keys, values *Node) {
 	cache := p.b.cache
-	if cache != nil && cache.Slot != nil {
+	if cache.stepping() {
 		return cache.CrossAttention[0], cache.CrossAttention[1]
 	}
 	keys, values = compute()
@@ -39,6 +42,9 @@ func CrossCache(p Params, compute func() (k, v *Node)) (keys, values *Node) {
 	}
 	return keys, values
 }
+
+// stepping reports whether the graph is that of a generation step. c may be nil.
+func (c *KVCache) stepping() bool { return c != nil && c.Slot != nil }
 
 // update adds the keys and values k and v [B, KV, T, hd] of new tokens. It returns them during
 // prefill, and later all cached ones.

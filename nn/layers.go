@@ -3,6 +3,8 @@ package nn
 import (
 	"math"
 
+	"github.com/gomlx/compute/dtypes"
+	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 )
 
@@ -21,11 +23,11 @@ func LayerNorm(p Params, x *Node, epsilon float64) *Node {
 
 // LayerNormWith is LayerNorm with the given weight (gain) and bias [d].
 func LayerNormWith(x, gain, bias *Node, epsilon float64) *Node {
-	return AddVector(Mul(standardize(x, epsilon), ExpandLeft(gain, x.Rank())), bias)
+	return AddVector(MulVector(Standardize(x, epsilon), gain), bias)
 }
 
-// standardize gives each row of x mean 0 and variance 1.
-func standardize(x *Node, epsilon float64) *Node {
+// Standardize gives each row of x mean 0 and variance 1.
+func Standardize(x *Node, epsilon float64) *Node {
 	var scale *Node // [..., 1]
 	return customGradient(x, func(x *Node) []*Node {
 		c := Sub(x, mean(x))
@@ -41,11 +43,11 @@ func standardize(x *Node, epsilon float64) *Node {
 // at p (Zhang and Sennrich, 2019, https://arxiv.org/abs/1910.07467).
 func RMSNorm(p Params, x *Node, epsilon float64) *Node {
 	gain := p.Vector("weight", One, x.Shape().Dim(-1))
-	return Mul(rmsNormalize(x, epsilon), ExpandLeft(gain, x.Rank()))
+	return MulVector(RMSNormalize(x, epsilon), gain)
 }
 
-// rmsNormalize gives each row of x the mean square 1.
-func rmsNormalize(x *Node, epsilon float64) *Node {
+// RMSNormalize gives each row of x the mean square 1.
+func RMSNormalize(x *Node, epsilon float64) *Node {
 	var scale *Node // [..., 1]
 	return customGradient(x, func(x *Node) []*Node {
 		scale = Inverse(Sqrt(AddScalar(mean(Mul(x, x)), epsilon)))
@@ -103,6 +105,54 @@ func normalDistribution(x *Node) (cdf, pdf *Node) {
 func silu(x *Node) *Node { return Mul(x, Logistic(x)) }
 
 func relu(x *Node) *Node { return Max(x, ZerosLike(x)) }
+
+// SoftPlus returns ln(1 + eˣ). GoMLX's own would call the C library.
+func SoftPlus(x *Node) *Node {
+	top := StopGradient(Max(x, ZerosLike(x)))
+	return Add(top, Log(Add(Exp(Neg(top)), Exp(Sub(x, top))))) // its gradient is right at 0, too
+}
+
+// SoftCap returns limit·tanh(x/limit), or x if limit is 0 (Gemma 2: https://arxiv.org/abs/2408.00118, section 2).
+func SoftCap(x *Node, limit float64) *Node {
+	if limit == 0 {
+		return x
+	}
+	return MulScalar(Tanh(MulScalar(x, 1/limit)), limit)
+}
+
+// Scale returns factor·x. The factor 0 stands for none.
+func Scale(x *Node, factor float64) *Node {
+	if factor == 0 || factor == 1 {
+		return x
+	}
+	return MulScalar(x, factor)
+}
+
+// indices returns an int32 tensor whose elements are their index along an axis.
+func indices(g *Graph, axis int, dims ...int) *Node {
+	return Iota(g, shapes.Make(dtypes.Int32, dims...), axis)
+}
+
+// only returns x where the mask, which is broadcast, is true, and 0 elsewhere.
+func only(mask, x *Node) *Node {
+	return Where(BroadcastToDims(mask, x.Shape().Dimensions...), x, ZerosLike(x))
+}
+
+// PadZeros returns x with zeros before and after it along an axis.
+func PadZeros(x *Node, axis, before, after int) *Node {
+	zeros := func(n int) *Node {
+		shape := x.Shape().Clone()
+		shape.Dimensions[axis] = n
+		return Zeros(x.Graph(), shape)
+	}
+	if before > 0 {
+		x = Concatenate([]*Node{zeros(before), x}, axis)
+	}
+	if after > 0 {
+		x = Concatenate([]*Node{x, zeros(after)}, axis)
+	}
+	return x
+}
 
 // PickRows returns x[b, at[b]] of x [B, T, d] for each b: [B, d], at int32 [B].
 func PickRows(x, at *Node) *Node {

@@ -8,8 +8,8 @@ type Linear struct {
 	W       *Node // [In, Out] if InOut, else [Out, In]
 	Bias    *Node // [Out] or nil
 	In, Out int
-	InOut   bool   // the layout of GPT-2's Conv1D
-	Head    bool   // the language model's head
+	InOut   bool // the layout of GPT-2's Conv1D
+	Role    Role
 	Name    string // the name of parameter W
 }
 
@@ -52,6 +52,7 @@ func LinearOf(p Params, x *Node, out int, bias bool, std float64) *Node {
 // applyLinear applies a linear layer, which the method may change.
 func applyLinear(p Params, m Linear) *Node {
 	p.b.modules = append(p.b.modules, p.path)
+	m.Role = p.role
 	if m.Name == "" {
 		m.Name = p.In("weight").path
 	}
@@ -78,6 +79,9 @@ const letters = "abcdefgh"
 
 // AddVector adds v [n] to each row of x [..., n].
 func AddVector(x, v *Node) *Node { return Add(x, ExpandLeft(v, x.Rank())) }
+
+// MulVector multiplies each row of x [..., n] by v [n].
+func MulVector(x, v *Node) *Node { return Mul(x, ExpandLeft(v, x.Rank())) }
 
 // ExpandLeft adds axes of length 1 in front of x's axes, up to rank.
 func ExpandLeft(x *Node, rank int) *Node {

@@ -24,8 +24,8 @@ type Checker interface {
 
 // Rates is a method with several learning rates.
 type Rates interface {
-	// Rates returns the learning rate multiplier for each trainable tensor, by key.
-	Rates(keys []string) []float64
+	// Rates returns the learning rate multiplier for each trainable tensor.
+	Rates(trained []Decl) []float64
 }
 
 // Apart is a method that unties tied weights: each module trains its own copy. PEFT's
@@ -90,6 +90,7 @@ type Residuals interface {
 // Sequence is a batch of token sequences for the first block.
 type Sequence struct {
 	X         *Node // [B, T, d] embeddings, positions not yet added
+	Tokens    *Node // int32 [B, T], without virtual tokens
 	Positions *Node // int32 [B, T]
 	Mask      *Node // int32 [B, T]: 0 for padding, 1 for tokens; packed: the number of the segment, from 1; nil in a generation step
 	Packed    bool  // a row holds several examples that do not attend to each other

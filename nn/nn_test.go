@@ -114,13 +114,13 @@ func TestHandWrittenGradientsAreDerivatives(t *testing.T) {
 	}
 	for name, f := range map[string]func(x *Node) *Node{
 		"softmax":   func(x *Node) *Node { return weigh(softmax(x)) },
-		"normalize": func(x *Node) *Node { return weigh(rmsNormalize(x, 1e-5)) },
+		"normalize": func(x *Node) *Node { return weigh(RMSNormalize(x, 1e-5)) },
 		"rotate": func(x *Node) *Node {
 			x = Reshape(x, 2, 1, 3, 12)
 			angles := Slice(IotaFull(x.Graph(), x.Shape()), AxisRange(), AxisRange(), AxisRange(), AxisRange(0, 6))
 			return weigh(Rotate(x, Cos(angles), Sin(angles)))
 		},
-		"standardize": func(x *Node) *Node { return weigh(standardize(x, 1e-5)) },
+		"standardize": func(x *Node) *Node { return weigh(Standardize(x, 1e-5)) },
 		"split": func(x *Node) *Node {
 			q, k, v := SplitQKV(x, 2)
 			return Add(weigh(Mul(q, k)), weigh(Mul(k, v)))

@@ -17,6 +17,10 @@ type Decl struct {
 	Key          string       // the name under which it is trained and saved; "" if it is frozen
 	Decay        bool         // subject to weight decay when it is trained
 	Matrix       bool         // only matrix products and lookups read it, so that it can be stored as bfloat16
+	Buffer       bool         // no method trains it
+	PerToken     bool         // see TokenRows
+	Role         Role         // of its module
+	Unit         Unit         // the first one that uses it, where the whole graph is built
 	InBlock      bool         // it is the weight of a linear layer in a block, which can be quantized
 }
 
@@ -33,6 +37,7 @@ func (d Decl) Size() int {
 // path in the model; In returns the Params of a submodule.
 type Params struct {
 	path string
+	role Role
 	b    *builder
 }
 
@@ -80,7 +85,7 @@ func (p Params) In(path ...any) Params {
 	for _, name := range path {
 		p.path = strings.TrimPrefix(fmt.Sprintf("%s.%v", p.path, name), ".")
 	}
-	return p
+	return p.As(0)
 }
 
 // Weight returns a parameter of the base model, named below this module.
@@ -105,6 +110,21 @@ func (p Params) inBlock() bool {
 // decay (the rule of Hugging Face's Trainer).
 func (p Params) Vector(name string, init Init, size int) *Node {
 	return p.modelParam(Decl{Name: p.In(name).path, Shape: []int{size}, Init: init})
+}
+
+// Buffer returns a tensor of the base model that no method trains.
+func (p Params) Buffer(name string, init Init, shape ...int) *Node {
+	return p.param(Decl{Name: p.In(name).path, Shape: shape, Init: init, Buffer: true})
+}
+
+// TokenRows returns the rows [B, T, width] of the embedding table [vocab, width] at p for the batch's tokens (int32 [B, T]).
+// It is for a table that is too large for a device: while it is frozen, the source may give the rows instead of the table.
+func (p Params) TokenRows(tokens *Node, init Init, vocab, width int) *Node {
+	x := p.modelParam(Decl{Name: p.In("weight").path, Shape: []int{vocab, width}, Init: init, Decay: true, PerToken: true})
+	if x.Rank() == 3 {
+		return x
+	}
+	return Embedding(x, tokens)
 }
 
 // bias returns the bias of the linear layer at p.
@@ -152,6 +172,7 @@ func (p Params) param(d Decl) *Node {
 	if n, ok := p.b.nodes[d.Name]; ok {
 		return n
 	}
+	d.Role, d.Unit = p.role, p.b.at
 	n := p.b.source(d)
 	p.b.nodes[d.Name] = n
 	return n

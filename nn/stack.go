@@ -52,6 +52,16 @@ func (p Params) addedKeysValues(s Layers, layer int, all *Node) []*Node {
 	return Unbind(Reshape(rows, 1, 2, -1, s.KVHeads, s.HeadDim))
 }
 
+// OfLayer returns all[layer] for a shared input that has an element for each block of the stack.
+func (p Params) OfLayer(layer int, all *Node) *Node {
+	at, dims := p.layerNode(layer), all.Shape().Dimensions
+	return customGradient(all, func(all *Node) []*Node {
+		return []*Node{Squeeze(Embedding(all, Reshape(at, 1)), 0)}
+	}, func(_, dy []*Node) *Node {
+		return only(Equal(indices(p.b.graph, 0, dims...), at), BroadcastToDims(ExpandDims(dy[0], 0), dims...))
+	})[0]
+}
+
 // layerNode returns the number of a block in its stack, int32. It is an input of the program, so
 // that equal blocks have equal programs.
 func (p Params) layerNode(layer int) *Node {

@@ -12,23 +12,36 @@ import (
 type Traits struct {
 	Context      int   // longest sequence, in tokens
 	Depth, Heads int   // number of layers, including a decoder's, and attention heads per layer
+	EncoderDepth int   // layers of the encoder, if there is a decoder too
+	KVHeads      int   // heads for keys and values in the first layer; 0: Heads
 	Causal       bool  // a token attends only to those before it, so that the model can continue a text
 	Bare         bool  // config.json describes a model without a head
 	DecoderStart int32 // first token of the decoder's input, if there is a decoder
 
 	TokenHead string // module of the linear layer that classifies each token; "": the family has none
 	OtherHead string // see Head.Other
-	Pooler    string // a layer [Width, Width] outside the head that only classifiers use, so that files may lack it; "": none
+	Pooler    string // a module before the head, with a layer [Width, Width], that the files of an encoder may lack; "": none
+	ScoreBias bool   // the head for whole texts has a bias
+	Conv1D    bool   // the blocks' linear layers store their weights as [in, out]
+
+	Recurrent []bool // for each layer: it has a state instead of a KV cache; nil: none has
+	NoPrefix  string // why a method cannot add keys and values; "": it can
+	NoPrompt  string // why a method cannot add input embeddings; "": it can
+	HostTable string // the module in Root whose table stays on the host while it is frozen, see Params.TokenRows; "": none
+	Version4  Fields // keys that transformers 4 needs in config.json to read it as version 5 does
 	Tokens
 	Names
 }
+
+// NoCacheInTransformers is a reason for NoPrefix.
+const NoCacheInTransformers = "transformers gives its attention no KV cache, so PEFT could not run the result"
 
 // Describe returns the traits.
 func (t Traits) Describe() Traits { return t }
 
 // TiedTo returns the parameter that a tensor of a file is a copy of, or "".
 func (t Traits) TiedTo(tensor string) string {
-	if t.Tied && tensor == t.LMHead+".weight" {
+	if t.Tied && t.ParamName(tensor) == t.LMHead+".weight" {
 		return t.Table + ".weight"
 	}
 	return t.Copies[t.ParamName(tensor)]
@@ -37,20 +50,23 @@ func (t Traits) TiedTo(tensor string) string {
 // UnusedReason returns why no graph needs a tensor, or "".
 func (t Traits) UnusedReason(tensor string) string {
 	top := func(name string) string { return strings.Split(name, ".")[0] }
-	known := []string{top(t.Table), top(t.LMHead), "encoder", "decoder"}
+	known := []string{top(t.Table), top(t.LMHead), top(t.Pooler), "encoder", "decoder"}
 	if t.OtherHead != "" && !slices.Contains(known, top(t.ParamName(tensor))) {
 		return "the head of " + t.OtherHead + ", which no task computes"
 	}
-	return t.Names.UnusedReason(tensor)
+	return t.UnusedAs(tensor).Reason
 }
 
 // Tokens is a table of token embeddings, and a language model's head over it.
 type Tokens struct {
-	Table, LMHead string // their modules
-	Vocab, Width  int    // the table is [Vocab, Width]
-	Std           float64
-	Tied          bool    // the head uses the table, and has no weight of its own
-	TiedScale     float64 // what x is multiplied by before a tied head; 0: nothing
+	Table, LMHead        string // their modules
+	Vocab, Width         int    // the table is [Vocab, Width]
+	Std                  float64
+	Tied                 bool    // the head uses the table, and has no weight of its own
+	MayUntie             bool    // Tied holds only if the files have no other head, as in transformers 5
+	EmbedScale           float64 // the factor of the embeddings; 0: none
+	HeadScale            float64 // the factor of the head's input; 0: none
+	LogitScale, LogitCap float64 // the factor of the logits, and then their SoftCap; 0: none
 }
 
 // Embed returns the token embeddings [B, T, d] of ids (int32 [B, T]).
@@ -58,7 +74,7 @@ func (t Tokens) Embed(p Params, ids *Node) *Node { return t.EmbedIn(t.Table, p, 
 
 // EmbedIn is Embed for a module that has the table under another name.
 func (t Tokens) EmbedIn(module string, p Params, ids *Node) *Node {
-	return EmbeddingOf(p.In(module), t.weight(p, module, t.Table), ids)
+	return Scale(EmbeddingOf(p.In(module), t.weight(p.As(TokenEmbeddings), module, t.Table), ids), t.EmbedScale)
 }
 
 // Logits returns x·Eᵀ [..., V] for hidden states x [..., d], where E is the table, or the head's own
@@ -68,12 +84,10 @@ func (t Tokens) Logits(p Params, x *Node) *Node {
 	if t.Tied {
 		owner = t.Table
 	}
-	if t.Tied && t.TiedScale != 0 {
-		x = MulScalar(x, t.TiedScale)
-	}
-	return applyLinear(p.In(t.LMHead), Linear{
-		X: x, W: t.weight(p, t.LMHead, owner), In: t.Width, Out: t.Vocab, Head: true, Name: p.In(owner, "weight").path,
+	logits := applyLinear(p.In(t.LMHead).As(LMHead), Linear{
+		X: Scale(x, t.HeadScale), W: t.weight(p.As(LMHead), t.LMHead, owner), In: t.Width, Out: t.Vocab, Name: p.In(owner, "weight").path,
 	})
+	return SoftCap(Scale(logits, t.LogitScale), t.LogitCap)
 }
 
 // weight returns the weight [V, d] of a module, which belongs to owner. If several modules share it, some
@@ -96,13 +110,17 @@ type Names struct {
 	Copies map[string]string // tensors that files may hold as well, and the parameter that each repeats
 	Unused []UnusedTensors
 
-	OtherRoot string // what some classes call Root; "": none does
+	// OtherRoots are what other classes call Root, or a module around it and the head, outermost first.
+	OtherRoots []string
+	// Multimodal: the files also hold models for images or sound, which are among Unused.
+	Multimodal bool
 }
 
 // UnusedTensors are tensors that no graph needs.
 type UnusedTensors struct {
 	Names  *regexp.Regexp
 	Reason string
+	Kept   bool // other programs need them, so an exported model has a copy
 }
 
 // oldNames maps a norm's parameter names in old files to the current names.
@@ -110,8 +128,8 @@ var oldNames = strings.NewReplacer(".LayerNorm.gamma", ".LayerNorm.weight", ".La
 
 // ParamName returns the parameter that a tensor holds.
 func (n Names) ParamName(tensor string) string {
-	if n.OtherRoot != "" {
-		tensor = strings.TrimPrefix(tensor, n.OtherRoot+".")
+	for _, root := range n.OtherRoots {
+		tensor = strings.TrimPrefix(tensor, root+".")
 	}
 	if first, _, _ := strings.Cut(tensor, "."); slices.Contains(n.Below, first) {
 		tensor = n.Root + "." + tensor
@@ -119,12 +137,12 @@ func (n Names) ParamName(tensor string) string {
 	return oldNames.Replace(tensor)
 }
 
-// UnusedReason returns why no graph needs a tensor, or "".
-func (n Names) UnusedReason(tensor string) string {
+// UnusedAs returns the entry of Unused that a tensor belongs to, or the zero value.
+func (n Names) UnusedAs(tensor string) UnusedTensors {
 	for _, u := range n.Unused {
 		if u.Names.MatchString(n.ParamName(tensor)) {
-			return u.Reason
+			return u
 		}
 	}
-	return ""
+	return UnusedTensors{}
 }

@@ -4,6 +4,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/job"
+	"carillon/nn"
 )
 
 var _ = register(job.MultiLabel, binaryCrossEntropy)
@@ -15,8 +16,6 @@ func binaryCrossEntropy(in Inputs) *Node {
 	logits, targets := in.Outputs, in.Targets
 	zero := ZerosLike(logits)
 	wrong := Where(GreaterThan(targets, ZerosLike(targets)), Neg(logits), logits) // the logit of the wrong answer
-	top := StopGradient(Max(wrong, zero))
-	softplus := Add(top, Log(Add(Exp(Neg(top)), Exp(Sub(wrong, top))))) // its gradient is right at 0, too
-	sum := ReduceAllSum(Where(GreaterOrEqual(targets, ZerosLike(targets)), softplus, zero))
+	sum := ReduceAllSum(Where(GreaterOrEqual(targets, ZerosLike(targets)), nn.SoftPlus(wrong), zero))
 	return DivScalar(sum, float32(logits.Shape().Dim(1)))
 }

@@ -53,6 +53,7 @@ func (s *Server) embed(r *http.Request) (answer any, err error) {
 		Input      oneOrMany[string] `json:"input"`
 		Format     string            `json:"encoding_format"`
 		Dimensions int               `json:"dimensions"`
+		PromptName string            `json:"prompt_name"` // as in sentence-transformers
 	}
 	if err := decode(r, &request); err != nil {
 		if e := httperr.Of(err); e.Param == "input" {
@@ -67,7 +68,7 @@ func (s *Server) embed(r *http.Request) (answer any, err error) {
 		return nil, err
 	}
 	err = s.models.Use(r.Context(), request.Model, func(ctx context.Context, m *carillon.Model) error {
-		vectors, tokens, err := m.Embed(ctx, request.Input...)
+		vectors, tokens, err := m.EmbedWithPrompt(ctx, request.PromptName, request.Input...)
 		if err == nil && request.Dimensions != 0 && request.Dimensions != len(vectors[0]) {
 			return httperr.Unsupported("dimensions", "%d; this model has %d", request.Dimensions, len(vectors[0]))
 		}

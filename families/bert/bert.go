@@ -1,9 +1,9 @@
-// Package bert is BERT, RoBERTa and DistilBERT, as Hugging Face's classes
+// Package bert is BERT, RoBERTa, DistilBERT and MPNet, as Hugging Face's classes
 // ForSequenceClassification, ForTokenClassification, ForMaskedLM and the bare Model compute them: config.json,
 // graph, heads, and the names in files.
 //
-// The three share one graph, an encoder with its norms after the residual sums. Their
-// module names and small differences are values of type family, one file each.
+// They share one graph, an encoder with its norms after the residual sums. Their
+// module names and small differences are values of type family.
 //
 // Every token attends to all tokens of its row. The type of a token (0 or 1, for the
 // first or second text of a pair) is its segment number in nn.Sequence's mask, less one.
@@ -41,11 +41,15 @@ func (m Model) traits() nn.Traits {
 	if f.decoder != f.decoderBias {
 		names.Copies = map[string]string{f.decoder + ".bias": f.decoderBias + ".bias"}
 	}
-	return nn.Traits{
+	t := nn.Traits{
 		Context: m.MaxPositionEmbeddings - m.firstPosition(), Depth: m.NumHiddenLayers, Heads: m.NumAttentionHeads,
 		Bare: len(m.Architectures) == 0 || m.Head.Bare(), OtherHead: m.Head.Other(), TokenHead: "classifier", Pooler: f.pooler,
-		Tokens: words, Names: names,
+		Tokens: words, Names: names, ScoreBias: true,
 	}
+	if f.relativeBias {
+		t.NoPrefix = nn.NoCacheInTransformers
+	}
+	return t
 }
 
 // firstPosition returns the row of the position embeddings for the first token.
@@ -77,8 +81,18 @@ func (m Model) Hidden(p nn.Params, s nn.Sequence) *Node {
 		if s.Classify && i == m.NumHiddenLayers-1 {
 			x = Slice(x, AxisRange(), AxisRange(0, 1))
 		}
-		return m.layer(p.In(m.family.layers, i), x, in[0], s)
+		return m.layer(p.In(m.family.layers, i), x, in[0], m.positionBias(p, x, in[0]), s)
 	}, x)
+}
+
+// positionBias returns the bias [1, H, T or 1, T] on the scores of x for the keys of seen, or nil if the family has none.
+func (m Model) positionBias(p nn.Params, x, seen *Node) *Node {
+	if !m.family.relativeBias {
+		return nil
+	}
+	bias, t := nn.RelativeBias{Buckets: 32, MaxDistance: 128, Bidirectional: true}, seen.Shape().Dim(1)
+	table := p.In("encoder", "relative_attention_bias").Weight("weight", nn.Normal(m.InitializerRange), bias.Buckets, m.NumAttentionHeads)
+	return bias.Of(table, SliceAxis(nn.Distances(p, t, t), 1, AxisRange(0, x.Shape().Dim(1))))
 }
 
 // tokenTypes returns the type of each token, int32 [B, T]; padding has type 0.
@@ -92,29 +106,32 @@ func (m Model) normalize(p nn.Params, x *Node) *Node { return nn.LayerNorm(p, x,
 // layer is attention, then the feed-forward sublayer, each with a norm after its sum.
 // seen [B, T, d] is the output of the previous layer. x has the tokens that the result is
 // needed for: all of seen, or the first token [B, 1, d].
-func (m Model) layer(p nn.Params, x, seen *Node, s nn.Sequence) *Node {
+func (m Model) layer(p nn.Params, x, seen, positionBias *Node, s nn.Sequence) *Node {
 	f := m.family
 	norm := func(x *Node) *Node { return m.normalize(p.In(f.attentionNorm), x) }
-	a := m.attention(p, x, seen, s)
+	a := m.attention(p, x, seen, positionBias, s)
 	x = norm(nn.AddResidual(p.In(f.attentionBottleneck), nn.Residual{X: x, A: a, Norm: norm}))
 
 	norm = func(x *Node) *Node { return m.normalize(p.In(f.outputNorm), x) }
-	h := nn.Activate(m.HiddenAct, m.linear(p.In(f.up), x, m.IntermediateSize)) // [..., intermediate_size]
-	a = m.linear(p.In(f.down), h, m.HiddenSize)
+	h := nn.Activate(m.HiddenAct, m.linear(p.In(f.up).As(nn.Up), x, m.IntermediateSize)) // [..., intermediate_size]
+	a = m.linear(p.In(f.down).As(nn.Down), h, m.HiddenSize)
 	return norm(nn.AddResidual(p.In(f.outputBottleneck), nn.Residual{X: x, A: a, FeedForward: true, Norm: norm}))
 }
 
 // attention lets each token of x attend to all tokens of seen [B, T, d].
-func (m Model) attention(p nn.Params, x, seen *Node, s nn.Sequence) *Node {
+func (m Model) attention(p nn.Params, x, seen, positionBias *Node, s nn.Sequence) *Node {
 	f, d, t := m.family, m.HiddenSize, seen.Shape().Dim(1)
-	project := func(name string, x *Node) *Node {
-		return nn.SplitHeads(m.linear(p.In(name), x, d), m.NumAttentionHeads)
+	project := func(name string, role nn.Role, x *Node) *Node {
+		return nn.SplitHeads(m.linear(p.In(name).As(role), x, d), m.NumAttentionHeads)
 	}
-	q, k, v := project(f.query, x), project(f.key, seen), project(f.value, seen) // [B, H, T or 1, hd]
+	q, k, v := project(f.query, nn.Query, x), project(f.key, nn.Key, seen), project(f.value, nn.Value, seen) // [B, H, T or 1, hd]
 	k, v = nn.SelfCache(p, k, v)
 	bias := nn.PaddingMask(s, k.Shape().Dim(2)-t)
+	if positionBias != nil {
+		bias = Add(bias, positionBias)
+	}
 	y := nn.Attention(q, k, v, bias, 1/math.Sqrt(float64(d/m.NumAttentionHeads)))
-	return m.linear(p.In(f.output), nn.MergeHeads(y), d)
+	return m.linear(p.In(f.output).As(f.outputRole()), nn.MergeHeads(y), d)
 }
 
 func (m Model) linear(p nn.Params, x *Node, out int) *Node {

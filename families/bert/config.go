@@ -10,24 +10,19 @@ import (
 // Config holds the fields of config.json that the graph depends on, by BERT's names;
 // distilKeys has DistilBERT's.
 type Config struct {
-	ModelType             string           `json:"model_type"`
-	VocabSize             int              `json:"vocab_size"`
-	HiddenSize            int              `json:"hidden_size"`
-	NumHiddenLayers       int              `json:"num_hidden_layers"`
-	NumAttentionHeads     int              `json:"num_attention_heads"`
-	IntermediateSize      int              `json:"intermediate_size"`
-	HiddenAct             string           `json:"hidden_act"`
-	MaxPositionEmbeddings int              `json:"max_position_embeddings"`
-	TypeVocabSize         int              `json:"type_vocab_size"` // 0: tokens have no types
-	LayerNormEps          float64          `json:"layer_norm_eps"`
-	InitializerRange      float64          `json:"initializer_range"`
-	PadTokenID            int              `json:"pad_token_id"`
-	TieWordEmbeddings     bool             `json:"tie_word_embeddings"`
-	PositionEmbeddingType string           `json:"position_embedding_type"`
-	IsDecoder             bool             `json:"is_decoder"`
-	IsEncoderDecoder      bool             `json:"is_encoder_decoder"`
-	AddCrossAttention     bool             `json:"add_cross_attention"`
-	PrunedHeads           map[string][]int `json:"pruned_heads"`
+	ModelType             string  `json:"model_type"`
+	VocabSize             int     `json:"vocab_size"`
+	HiddenSize            int     `json:"hidden_size"`
+	NumHiddenLayers       int     `json:"num_hidden_layers"`
+	NumAttentionHeads     int     `json:"num_attention_heads"`
+	IntermediateSize      int     `json:"intermediate_size"`
+	HiddenAct             string  `json:"hidden_act"`
+	MaxPositionEmbeddings int     `json:"max_position_embeddings"`
+	TypeVocabSize         int     `json:"type_vocab_size"` // 0: tokens have no types
+	LayerNormEps          float64 `json:"layer_norm_eps"`
+	InitializerRange      float64 `json:"initializer_range"`
+	PadTokenID            int     `json:"pad_token_id"`
+	TieWordEmbeddings     bool    `json:"tie_word_embeddings"`
 	nn.Head
 }
 
@@ -37,12 +32,18 @@ var distilKeys = map[string]string{
 	"intermediate_size": "hidden_dim", "hidden_act": "activation",
 }
 
-// ParseConfig reads the config.json of a BERT, a RoBERTa or a DistilBERT. Missing fields
+// otherKeys are in published files. The pooler_ keys and directionality are from the first, TensorFlow checkpoints.
+var otherKeys = nn.Keys{
+	Harmless: "pooler_* directionality sinusoidal_pos_embds tie_weights_ embedding_size",
+	Neutral:  `position_embedding_type="absolute" is_causal=false relative_attention_num_buckets=32`,
+}
+
+// ParseConfig reads the config.json of a model of this family. Missing fields
 // have Hugging Face's defaults; sizes must not be missing.
 func ParseConfig(data []byte) (Model, error) {
 	m := Model{Config: Config{
 		HiddenAct: "gelu", TypeVocabSize: 2, LayerNormEps: 1e-12, InitializerRange: 0.02,
-		TieWordEmbeddings: true, PositionEmbeddingType: "absolute", PadTokenID: -1,
+		TieWordEmbeddings: true, PadTokenID: -1,
 	}}
 	if err := json.Unmarshal(data, &m.Config); err != nil {
 		return m, err
@@ -56,18 +57,20 @@ func ParseConfig(data []byte) (Model, error) {
 		m.PadTokenID = f.padTokenID
 	}
 	if !f.tokenTypes {
+		m.TypeVocabSize = 0
+	}
+	if f.distilKeys {
 		if err := m.readDistil(data); err != nil {
 			return m, err
 		}
 	}
 	m.Traits = m.traits()
-	return m, m.check()
+	return m, m.check(data)
 }
 
-// readDistil reads the fields that DistilBERT calls by other names. DistilBERT has no
-// token types, and a fixed layer_norm_eps.
+// readDistil reads the fields that DistilBERT calls by other names. DistilBERT has a fixed layer_norm_eps.
 func (m *Model) readDistil(data []byte) error {
-	m.TypeVocabSize, m.LayerNormEps = 0, 1e-12
+	m.LayerNormEps = 1e-12
 	return json.Unmarshal(data, &struct {
 		Dim        *int    `json:"dim"`
 		NLayers    *int    `json:"n_layers"`
@@ -79,13 +82,13 @@ func (m *Model) readDistil(data []byte) error {
 
 // key returns the name of one of BERT's keys in the model's own config.json.
 func (m Model) key(name string) string {
-	if other, ok := distilKeys[name]; ok && !m.family.tokenTypes {
+	if other, ok := distilKeys[name]; ok && m.family.distilKeys {
 		return other
 	}
 	return name
 }
 
-func (m Model) check() error {
+func (m Model) check(data json.RawMessage) error {
 	var wrong nn.ConfigCheck
 	size := func(name string, value, minSize, maxSize int) { wrong.Size(m.key(name), value, minSize, maxSize) }
 	size("vocab_size", m.VocabSize, 1, nn.MaxSize)
@@ -101,11 +104,11 @@ func (m Model) check() error {
 	wrong.Multiple(m.key("hidden_size"), m.HiddenSize, m.key("num_attention_heads"), m.NumAttentionHeads)
 	wrong.Epsilon("layer_norm_eps", m.LayerNormEps)
 	wrong.Activation(m.key("hidden_act"), m.HiddenAct)
-	wrong.Refuse(m.PositionEmbeddingType != "absolute", "position_embedding_type is %q; expected absolute", m.PositionEmbeddingType)
-	wrong.Refuse(m.IsDecoder, "is_decoder is true; only encoders of this family are supported")
-	wrong.Refuse(m.IsEncoderDecoder, "is_encoder_decoder is true; only encoders of this family are supported")
-	wrong.Refuse(m.AddCrossAttention, "add_cross_attention is true; cross-attention is not supported")
-	wrong.Refuse(len(m.PrunedHeads) > 0, "pruned_heads is not empty; pruned layers are not supported")
+	read := nn.FieldsOf(m.Config)
+	for name := range distilKeys {
+		read[m.key(name)] = read[name]
+	}
+	wrong.Keys(nn.FieldsOf(data), read, otherKeys)
 	m.Head.Check(&wrong)
 	return wrong.Err()
 }

@@ -29,7 +29,7 @@ func TestUnsupportedConfigsAreRefused(t *testing.T) {
 		{"bert", `"is_decoder": true`, "is_decoder is true"},
 		{"roberta", `"add_cross_attention": true`, "add_cross_attention is true"},
 		{"bert", `"is_encoder_decoder": true`, "is_encoder_decoder is true"},
-		{"bert", `"pruned_heads": {"0": [1]}`, "pruned_heads is not empty"},
+		{"bert", `"pruned_heads": {"0": [1]}`, "pruned_heads is {"},
 		{"bert", `"layer_norm_eps": 0`, "layer_norm_eps is 0"},
 		{"bert", `"type_vocab_size": 0`, "type_vocab_size is 0"},
 		{"bert", `"num_attention_heads": 3`, "hidden_size 8 is not a multiple of num_attention_heads 3"},

@@ -2,16 +2,19 @@ package bert
 
 import (
 	"regexp"
+	"strings"
 
 	"carillon/nn"
 )
 
-// family holds the module names of one of the three models, and their differences.
+// family holds the module names of one of the models, and their differences.
 type family struct {
 	root              string // module of the model without a head
 	tokenTypes        bool   // tokens have types
 	padTokenID        int    // pad_token_id where config.json has none
 	positionsAfterPad bool   // positions start after pad_token_id, not at 0
+	relativeBias      bool   // all layers add one nn.RelativeBias to their scores
+	distilKeys        bool   // config.json has DistilBERT's names
 
 	layers                    string // parent module of the layers; the following modules are in each layer
 	query, key, value, output string
@@ -38,7 +41,7 @@ var positionIDs = nn.UnusedTensors{
 }
 
 // families by their model_type. XLM-RoBERTa is RoBERTa trained on a hundred languages.
-var families = map[string]family{"bert": bert, "roberta": roberta, "xlm-roberta": roberta, "distilbert": distilbert}
+var families = map[string]family{"bert": bert, "roberta": roberta, "xlm-roberta": roberta, "distilbert": distilbert, "mpnet": mpnet()}
 
 // bert is the original (Devlin et al., 2018, https://arxiv.org/abs/1810.04805). Its
 // classifiers read the pooler's output.
@@ -48,7 +51,7 @@ var bert = family{
 	query:  "attention.self.query", key: "attention.self.key", value: "attention.self.value",
 	output: "attention.output.dense", attentionNorm: "attention.output.LayerNorm", attentionBottleneck: "attention.output",
 	up: "intermediate.dense", down: "output.dense", outputNorm: "output.LayerNorm", outputBottleneck: "output",
-	pooler: "bert.pooler.dense", activation: "tanh", classifier: "classifier",
+	pooler: "bert.pooler", activation: "tanh", classifier: "classifier",
 	transform: "cls.predictions.transform.dense", transformNorm: "cls.predictions.transform.LayerNorm",
 	decoder: "cls.predictions.decoder", decoderBias: "cls.predictions",
 	unused: []nn.UnusedTensors{positionIDs, {
@@ -70,14 +73,14 @@ var roberta = family{
 	transform: "lm_head.dense", transformNorm: "lm_head.layer_norm", lmActivation: "gelu",
 	decoder: "lm_head.decoder", decoderBias: "lm_head",
 	unused: []nn.UnusedTensors{positionIDs, {
-		Names: regexp.MustCompile(`^(roberta\.)?pooler\.`), Reason: "no head of this family uses the pooler",
+		Names: regexp.MustCompile(`^(\w+\.)?pooler\.`), Reason: "no head of this family uses the pooler",
 	}},
 }
 
 // distilbert is a BERT with half the layers (Sanh et al., 2019,
 // https://arxiv.org/abs/1910.01108), without token types and pooler.
 var distilbert = family{
-	root:   "distilbert",
+	root: "distilbert", distilKeys: true,
 	layers: "transformer.layer",
 	query:  "attention.q_lin", key: "attention.k_lin", value: "attention.v_lin",
 	output: "attention.out_lin", attentionNorm: "sa_layer_norm", attentionBottleneck: "attention_adapters",
@@ -86,4 +89,22 @@ var distilbert = family{
 	transform: "vocab_transform", transformNorm: "vocab_layer_norm",
 	decoder: "vocab_projector", decoderBias: "vocab_projector",
 	unused: []nn.UnusedTensors{positionIDs},
+}
+
+// mpnet is RoBERTa without token types, and with T5's position bias (Song et al., 2020, https://arxiv.org/abs/2004.09297).
+func mpnet() family {
+	f := roberta
+	f.root, f.tokenTypes, f.relativeBias = "mpnet", false, true
+	f.query, f.key, f.value, f.output = "attention.attn.q", "attention.attn.k", "attention.attn.v", "attention.attn.o"
+	f.attentionNorm, f.attentionBottleneck = "attention.LayerNorm", "attention"
+	return f
+}
+
+// outputRole returns the role of attention's output layer. PEFT selects layers by the end of their name, and so takes BERT's
+// attention.output.dense for a second output.dense.
+func (f family) outputRole() nn.Role {
+	if strings.HasSuffix(f.output, "."+f.down) {
+		return nn.AttentionOutput | nn.Down
+	}
+	return nn.AttentionOutput
 }

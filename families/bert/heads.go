@@ -24,7 +24,7 @@ func (m Model) features(p nn.Params, x *Node) *Node {
 	if m.family.pooler == "" {
 		return first
 	}
-	return nn.Activate(m.family.activation, m.linear(p.In(m.family.pooler), first, m.HiddenSize))
+	return nn.Activate(m.family.activation, m.linear(p.In(m.family.pooler, "dense"), first, m.HiddenSize))
 }
 
 // Logits returns the masked-LM head's output [..., V] for hidden states x [..., d]: a

@@ -28,10 +28,12 @@ type Config struct {
 	InitializerRange           float64 `json:"initializer_range"`
 	ScaleAttnWeights           bool    `json:"scale_attn_weights"`
 	ScaleAttnByInverseLayerIdx bool    `json:"scale_attn_by_inverse_layer_idx"`
-	AddCrossAttention          bool    `json:"add_cross_attention"`
 	TieWordEmbeddings          bool    `json:"tie_word_embeddings"`
 	nn.Head
 }
+
+// otherKeys are in published files. The summary_ keys are for a head that no task computes.
+var otherKeys = nn.Keys{Harmless: "n_ctx summary_* reorder_and_upcast_attn predict_special_tokens", Neutral: "is_causal=true n_special=0"}
 
 // ParseConfig reads config.json. Missing fields have Hugging Face's defaults; sizes must
 // not be missing.
@@ -46,10 +48,10 @@ func ParseConfig(data []byte) (Model, error) {
 	if c.NInner == 0 {
 		c.NInner = 4 * c.NEmbd
 	}
-	return newModel(c), c.check()
+	return newModel(c), c.check(data)
 }
 
-func (c Config) check() error {
+func (c Config) check(data json.RawMessage) error {
 	var wrong nn.ConfigCheck
 	wrong.Size("vocab_size", c.VocabSize, 1, nn.MaxSize)
 	wrong.Size("n_positions", c.NPositions, 1, nn.MaxSize)
@@ -59,7 +61,7 @@ func (c Config) check() error {
 	wrong.Size("n_inner", c.NInner, 1, nn.MaxSize)
 	wrong.Multiple("n_embd", c.NEmbd, "n_head", c.NHead)
 	wrong.Epsilon("layer_norm_epsilon", c.LayerNormEpsilon)
-	wrong.Refuse(c.AddCrossAttention, "add_cross_attention is true; cross-attention is not supported")
+	wrong.Keys(nn.FieldsOf(data), nn.FieldsOf(c), otherKeys)
 	wrong.Activation("activation_function", c.ActivationFunction)
 	c.Head.Check(&wrong)
 	return wrong.Err()

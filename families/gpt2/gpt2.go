@@ -20,7 +20,7 @@ var maskBuffer = regexp.MustCompile(`^transformer\.h\.\d+\.attn\.(bias|masked_bi
 func newModel(c Config) Model {
 	return Model{c, nn.Traits{
 		Context: c.NPositions, Depth: c.NLayer, Heads: c.NHead, Causal: true, Bare: c.Head.Bare(), OtherHead: c.Head.Other(),
-		TokenHead: "classifier",
+		TokenHead: "classifier", Conv1D: true,
 		Tokens: nn.Tokens{
 			Table: "transformer.wte", LMHead: "lm_head", Vocab: c.VocabSize, Width: c.NEmbd, Std: c.InitializerRange,
 			Tied: c.TieWordEmbeddings,
@@ -62,9 +62,9 @@ func (m Model) block(p nn.Params, layer int, x *Node, s nn.Sequence) *Node {
 // v.
 func (m Model) attention(p nn.Params, layer int, x *Node, s nn.Sequence) *Node {
 	d := m.NEmbd
-	q, k, v := nn.SplitQKV(nn.Conv1D(p.In("c_attn"), x, 3*d, m.InitializerRange), m.NHead)
-	y := nn.MergeHeads(nn.CausalAttention(p, s, q, k, v, m.scale(layer), 0))
-	return nn.Conv1D(p.In("c_proj"), y, d, m.residualStd())
+	q, k, v := nn.SplitQKV(nn.Conv1D(p.In("c_attn").As(nn.Query|nn.Key|nn.Value), x, 3*d, m.InitializerRange), m.NHead)
+	y := nn.MergeHeads(nn.CausalAttention(p, s, q, k, v, nn.Scores{Scale: m.scale(layer)}))
+	return nn.Conv1D(p.In("c_proj").As(nn.AttentionOutput), y, d, m.residualStd())
 }
 
 // scale returns the factor of the attention scores.
@@ -80,8 +80,8 @@ func (m Model) scale(layer int) float64 {
 }
 
 func (m Model) feedForward(p nn.Params, x *Node) *Node {
-	h := nn.Activate(m.ActivationFunction, nn.Conv1D(p.In("c_fc"), x, m.NInner, m.InitializerRange))
-	return nn.Conv1D(p.In("c_proj"), h, m.NEmbd, m.residualStd())
+	h := nn.Activate(m.ActivationFunction, nn.Conv1D(p.In("c_fc").As(nn.Up), x, m.NInner, m.InitializerRange))
+	return nn.Conv1D(p.In("c_proj").As(nn.Down), h, m.NEmbd, m.residualStd())
 }
 
 // residualStd returns the initial standard deviation of the layers before the residual

@@ -12,7 +12,9 @@
 package t5
 
 import (
+	"cmp"
 	"encoding/json"
+	"math"
 	"strings"
 
 	"carillon/nn"
@@ -36,6 +38,7 @@ type Config struct {
 	DenseActFn          string  `json:"dense_act_fn"` // redundant: follows from feed_forward_proj
 	IsGatedAct          *bool   `json:"is_gated_act"` // redundant too
 	TieWordEmbeddings   bool    `json:"tie_word_embeddings"`
+	ScaleDecoderOutputs *bool   `json:"scale_decoder_outputs"` // transformers 5; before, tie_word_embeddings decided
 	DecoderStartTokenID *int    `json:"decoder_start_token_id"`
 	PadTokenID          int     `json:"pad_token_id"`
 	IsEncoderDecoder    bool    `json:"is_encoder_decoder"`
@@ -61,7 +64,7 @@ func ParseConfig(data []byte) (Model, error) {
 	return newModel(c), c.check(data)
 }
 
-func (c Config) check(data []byte) error {
+func (c Config) check(data json.RawMessage) error {
 	var wrong nn.ConfigCheck
 	wrong.Size("vocab_size", c.VocabSize, 1, nn.MaxSize)
 	wrong.Size("d_model", c.DModel, 1, nn.MaxSize)
@@ -87,7 +90,7 @@ func (c Config) check(data []byte) error {
 		c.DenseActFn, c.FeedForwardProj, c.activation)
 	wrong.Refuse(c.IsGatedAct != nil && *c.IsGatedAct != c.gated, "is_gated_act is not %v, but feed_forward_proj is %q",
 		c.gated, c.FeedForwardProj)
-	wrong.Unsupported(data, unsupported)
+	wrong.Keys(nn.FieldsOf(data), nn.FieldsOf(c), nn.Keys{Harmless: "n_positions"})
 	return wrong.Err()
 }
 
@@ -108,9 +111,10 @@ func (c *Config) readFeedForward() {
 	}
 }
 
-// unsupported are fields of config.json with which other models and programs change the
-// computation. null, false, 0, "" and empty values change nothing.
-var unsupported = map[string]string{
-	"encoder_attention_type": "", "global_block_size": "", "local_radius": "", "is_decoder": "", "num_experts": "", "pruned_heads": "",
-	"quantization_config": "", "scalable_attention": "", "sparse_step": "",
+// headScale returns nn.Tokens.HeadScale.
+func (c Config) headScale() float64 {
+	if *cmp.Or(c.ScaleDecoderOutputs, &c.TieWordEmbeddings) {
+		return 1 / math.Sqrt(float64(c.DModel))
+	}
+	return 0
 }

@@ -5,6 +5,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"carillon/nn"
 )
 
 const small = `{"model_type":"t5","vocab_size":10,"d_model":8,"d_kv":4,"d_ff":16,"num_layers":2,"num_heads":2}`
@@ -76,9 +78,12 @@ func TestRelativePositionBuckets(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	bucket := func(d int, both bool) int {
+		return nn.RelativeBias{Buckets: m.Buckets, MaxDistance: m.MaxDistance, Bidirectional: both}.Bucket(d)
+	}
 	for i := range want.Bidirectional {
 		d := want.First + i
-		if a, b := m.bucket(d, true), m.bucket(d, false); a != want.Bidirectional[i] || b != want.Causal[i] {
+		if a, b := bucket(d, true), bucket(d, false); a != want.Bidirectional[i] || b != want.Causal[i] {
 			t.Errorf("distance %d: %d and %d, want %d and %d", d, a, b, want.Bidirectional[i], want.Causal[i])
 		}
 	}

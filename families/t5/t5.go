@@ -20,13 +20,13 @@ func newModel(c Config) Model {
 	return Model{c, nn.Traits{
 		Context: 1 << 20, // T5 has no limit; this is far above what fits in memory
 		Depth:   c.NumLayers + c.NumDecoderLayers, Heads: c.NumHeads, Bare: c.Head.Bare(), OtherHead: c.otherHead(),
-		DecoderStart: int32(c.startTokenID()),
+		EncoderDepth: c.NumLayers, DecoderStart: int32(c.startTokenID()),
 		Tokens: nn.Tokens{
 			Table: table, LMHead: "lm_head", Vocab: c.VocabSize, Width: c.DModel, Std: c.InitializerFactor, Tied: c.TieWordEmbeddings,
-			TiedScale: 1 / math.Sqrt(float64(c.DModel)),
+			HeadScale: c.headScale(), MayUntie: c.ScaleDecoderOutputs != nil,
 		},
 		Names: nn.Names{
-			OtherRoot: "transformer",
+			OtherRoots: []string{"transformer"},
 			Copies: map[string]string{
 				"encoder.embed_tokens.weight": table + ".weight", "decoder.embed_tokens.weight": table + ".weight",
 			},
@@ -98,10 +98,11 @@ func (m Model) feedForward(p nn.Params, x *Node) *Node {
 	y, dense := m.norm(p.In("layer_norm"), x), p.In("DenseReluDense")
 	var h *Node // [B, T, ff]
 	if m.gated {
-		h = Mul(nn.Activate(m.activation, m.linear(dense.In("wi_0"), y, m.DFF, m.DModel)), m.linear(dense.In("wi_1"), y, m.DFF, m.DModel))
+		gate := nn.Activate(m.activation, m.linear(dense.In("wi_0").As(nn.Gate), y, m.DFF, m.DModel))
+		h = Mul(gate, m.linear(dense.In("wi_1").As(nn.Up), y, m.DFF, m.DModel))
 	} else {
-		h = nn.Activate(m.activation, m.linear(dense.In("wi"), y, m.DFF, m.DModel))
+		h = nn.Activate(m.activation, m.linear(dense.In("wi").As(nn.Up), y, m.DFF, m.DModel))
 	}
-	a := m.linear(dense.In("wo"), h, m.DModel, m.DFF)
+	a := m.linear(dense.In("wo").As(nn.Down), h, m.DModel, m.DFF)
 	return nn.AddResidual(p, nn.Residual{X: x, A: a, FeedForward: true})
 }

@@ -50,7 +50,8 @@ func (c Client) dropUnusedWeights(ctx context.Context, r Repo, commit string, fi
 		}
 	}
 	return slices.DeleteFunc(files, func(f file) bool {
-		return path.Ext(f.Path) == weightsExt && !slices.Contains(used, f.Path) && !slices.Contains(adapterWeights, f.Path)
+		return path.Ext(f.Path) == weightsExt && !slices.Contains(used, f.Path) && !slices.Contains(adapterWeights, f.Path) &&
+			!IsModuleFile(f.Path)
 	}), nil
 }
 

@@ -3,6 +3,7 @@ package hub
 import (
 	"fmt"
 	"path"
+	"regexp"
 	"strings"
 
 	"github.com/dustin/go-humanize"
@@ -18,6 +19,9 @@ var limits = map[string]int64{
 	"config.json":            bounded.Config,
 	"generation_config.json": bounded.Config,
 	safetensors.IndexFile:    bounded.Config,
+	ModulesFile:              bounded.Config,
+	PromptsFile:              bounded.Config,
+	TransformerFile:          bounded.Config,
 	PoolingFile:              bounded.Config,
 
 	"added_tokens.json":       bounded.Config,
@@ -39,6 +43,15 @@ var limits = map[string]int64{
 	"words.json":          bounded.Words,
 }
 
+// ProcessorFiles say how a multimodal model reads images and sound. Exports keep them, because vLLM needs them.
+var ProcessorFiles = []string{"preprocessor_config.json", "processor_config.json", "video_preprocessor_config.json"}
+
+func init() {
+	for _, file := range ProcessorFiles {
+		limits[file] = bounded.Config
+	}
+}
+
 // adapterWeights are the files with the weights of PEFT's adapters, of AdapterHub's adapters and heads,
 // and of the classifiers of method feature.
 var adapterWeights = []string{"adapter_model.safetensors", "adapter.safetensors", "model_head.safetensors", "feature.safetensors"}
@@ -47,6 +60,10 @@ const (
 	weightsExt = ".safetensors"
 	// PoolingFile says how an embedding model of sentence-transformers pools a text into one vector.
 	PoolingFile = "1_Pooling/config.json"
+	// ModulesFile lists its modules, PromptsFile has its prompts, and TransformerFile the options of its first module.
+	ModulesFile     = "modules.json"
+	PromptsFile     = "config_sentence_transformers.json"
+	TransformerFile = "sentence_bert_config.json"
 	// ReferenceFile has the hashes and the probes that a result is verified against.
 	ReferenceFile = "verify.json"
 	// cardFile describes a repository. A dataset's card is read, because it lists the splits.
@@ -56,8 +73,13 @@ const (
 // IsModelFile reports whether a file of a repository may belong to a model, an adapter or a classifier.
 // Many repositories have other files too, and the same weights in other formats.
 func IsModelFile(file string) bool {
-	return limits[file] > 0 || isNamedTemplate(file) || !strings.Contains(file, "/") && path.Ext(file) == weightsExt
+	return limits[file] > 0 || isNamedTemplate(file) || IsModuleFile(file) || !strings.Contains(file, "/") && path.Ext(file) == weightsExt
 }
+
+var moduleFile = regexp.MustCompile(`^\d+_(Pooling|Dense)/(config\.json|model\.safetensors)$`)
+
+// IsModuleFile reports whether a file belongs to a module of sentence-transformers that follows the transformer.
+func IsModuleFile(file string) bool { return moduleFile.MatchString(file) }
 
 // isNamedTemplate reports whether a file is a chat template other than the default. Exports keep those.
 func isNamedTemplate(file string) bool {
@@ -67,7 +89,7 @@ func isNamedTemplate(file string) bool {
 // limitOf returns how many bytes a file may have. It is 0 for weights and data, which only the disk limits.
 func limitOf(kind Kind, file string) int64 {
 	switch {
-	case file == cardFile || isNamedTemplate(file):
+	case file == cardFile || isNamedTemplate(file) || IsModuleFile(file) && path.Ext(file) != weightsExt:
 		return bounded.Config
 	case kind == Model:
 		return limits[file]

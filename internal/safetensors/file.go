@@ -255,3 +255,17 @@ func (d *Dir) Float32(name string, dst []float32) error {
 	}
 	return t.float32s(dst)
 }
+
+// Row fills dst with one row of a matrix.
+func (d *Dir) Row(name string, row int, dst []float32) error {
+	t, err := d.tensor(name)
+	if err != nil {
+		return err
+	}
+	if len(t.Shape) != 2 || row < 0 || row >= t.Shape[0] || len(dst) != t.Shape[1] {
+		return fmt.Errorf("tensor %q has shape %v, and no row %d of %d elements", name, t.Shape, row, len(dst))
+	}
+	size := len(t.data) / t.Shape[0]
+	t.data = t.data[row*size:][:size]
+	return t.float32s(dst)
+}

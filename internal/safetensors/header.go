@@ -38,7 +38,14 @@ type Info struct {
 	DType DType
 	Shape []int
 
-	data []byte // its bytes in the mapped file
+	data     []byte // its bytes in the mapped file
+	verbatim bool
+}
+
+// Verbatim returns a tensor of an open file as one whose bytes WriteEach copies, whatever its type and values.
+func (t Info) Verbatim() Info {
+	t.verbatim = true
+	return t
 }
 
 // Size returns the number of elements.

@@ -26,6 +26,12 @@ func WriteEach(w io.Writer, infos []Info, value func(t Info, dst []float32) erro
 	}
 	var data []float32
 	for _, t := range infos {
+		if t.verbatim {
+			if _, err := w.Write(t.data); err != nil {
+				return err
+			}
+			continue
+		}
 		data = slices.Grow(data[:0], t.Size())[:t.Size()]
 		if err := value(t, data); err != nil {
 			return err
@@ -59,7 +65,7 @@ func headerOf(infos []Info) ([]byte, error) {
 	b.WriteString(`{"__metadata__":{"format":"pt"}`)
 	var at int64
 	for _, t := range infos {
-		if !t.DType.Float() {
+		if !t.DType.Float() && !t.verbatim {
 			return nil, fmt.Errorf("tensor %q: type %q; expected F32, F16 or BF16", t.Name, t.DType)
 		}
 		name, err := json.Marshal(t.Name)

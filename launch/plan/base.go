@@ -3,6 +3,7 @@ package plan
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -10,6 +11,7 @@ import (
 	"carillon/internal/hub"
 	"carillon/job"
 	"carillon/model"
+	"carillon/model/sentence"
 )
 
 // choosePooling fills in feature.pooling, if the recipe leaves it to the base model.
@@ -17,19 +19,26 @@ func (p *Plan) choosePooling() (err error) {
 	if p.Spec.Feature == nil || p.Spec.Feature.Pooling != "" {
 		return nil
 	}
-	var own string
+	var modules sentence.Modules
 	if p.Spec.TaskType.HasHead() && p.Spec.TaskType.Output() != job.TokenClasses { // the others have a vector for each token
-		own, err = model.PoolingOf(p.Spec.BaseModel)
+		if modules, err = sentence.Read(p.Spec.BaseModel); err != nil {
+			return fmt.Errorf("%w; set feature.pooling to use only its transformer", err)
+		}
 	}
+	if prompt := modules.Prompts[modules.DefaultPrompt]; prompt != "" {
+		p.notes = append(p.notes, fmt.Sprintf("the classifier reads the texts without the base model's default prompt %q", prompt))
+	}
+	own := modules.Pooling
 	if own != "" {
 		p.chosen = append(p.chosen, job.Choice{Key: "feature.pooling", Value: own, Reason: "as in the base model's " + hub.PoolingFile})
 	}
 	p.Spec.Feature = &job.Feature{Pooling: cmp.Or(own, "mean")}
-	return err
+	return nil
 }
 
 // inspectBase reads the facts of the base model. It lets LoRA train and save a pooler that the base model lacks.
 func (p *Plan) inspectBase(ctx context.Context) (err error) {
+	p.freezeHostTable()
 	s := p.Spec
 	s.ReinitWeights = s.ReinitWeights || p.noWeights != nil // config.json alone gives the shapes
 	p.Base, err = model.Inspect(s)
@@ -37,16 +46,29 @@ func (p *Plan) inspectBase(ctx context.Context) (err error) {
 		return err
 	}
 	lora := *s.LoRA // other plans may share the section
-	lora.ModulesToSave = append(slices.Clone(lora.ModulesToSave), pooler)
+	lora.ModulesToSave = append(slices.Clone(lora.ModulesToSave), p.pooler())
 	p.Spec.LoRA = &lora
 	return p.inspectBase(ctx)
 }
 
-// pooler is the name of BERT's pooler in modules_to_save.
-const pooler = "pooler"
+// pooler returns the name of the base model's pooler in modules_to_save.
+func (p *Plan) pooler() string {
+	path := model.Traits(p.Spec.BaseModel).Pooler
+	return path[strings.LastIndex(path, ".")+1:]
+}
+
+// freezeHostTable leaves per-layer embeddings out of full fine-tuning, unless the recipe chooses the parameters.
+func (p *Plan) freezeHostTable() {
+	table := model.Traits(p.Spec.BaseModel).HostTable
+	if table == "" || p.Spec.Method != "full" || p.Spec.UnfrozenParameters != nil || p.Spec.ReinitWeights {
+		return
+	}
+	p.Spec.UnfrozenParameters = []string{"(?!.*" + table + ")"}
+	p.notes = append(p.notes, table+" stays frozen, so that it needs no device memory; unfrozen_parameters: ['.*'] trains it, too")
+}
 
 func (p *Plan) savesPooler() bool {
-	return p.Spec.LoRA != nil && slices.Contains(p.Spec.LoRA.ModulesToSave, pooler)
+	return p.Spec.LoRA != nil && slices.Contains(p.Spec.LoRA.ModulesToSave, p.pooler())
 }
 
 // templateAsSaved returns the recipe's chat_template as a new job would save it: the text of a file, or of a template

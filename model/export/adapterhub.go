@@ -206,11 +206,8 @@ func (a AdapterInfo) hub(tensors []safetensors.Tensor) (c hubConfig, err error) 
 	}
 	name := methods.AdapterName
 	c = hubConfig{ModelName: a.Base, Name: &name, Version: hubVersion}
-	if c.HiddenSize, err = a.number("hidden_size", "n_embd", "d_model", "dim"); err != nil {
-		return c, err
-	}
-	_ = json.Unmarshal(a.Model["model_type"], &c.ModelType) // className returns the error
-	if c.ModelClass, err = className(a.Model, a.classSuffix(c.ModelType)); err != nil {
+	c.HiddenSize, c.ModelType = a.traits.Width, a.modelType
+	if c.ModelClass, err = className(c.ModelType, a.classSuffix(c.ModelType)); err != nil {
 		return c, err
 	}
 	c.Config = bottleneckOf(*a.Spec.Bottleneck, c.HiddenSize)

@@ -52,10 +52,10 @@ func headTask(named job.Task, head []safetensors.Tensor) (task job.Task, labels 
 	return job.OneClass.DefaultTask(), labels, nil
 }
 
-// SpecOn returns the adapter's spec on the base model in dir. PEFT's format has no names of labels, and does not
+// specOn returns the adapter's spec on the base model in dir. PEFT's format has no names of labels, and does not
 // say whether a text has one label or several. So without our metadata a base with a head of the same kind and size
 // decides, as in transformers.
-func (a AdapterInfo) SpecOn(dir string) job.Spec {
+func (a AdapterInfo) specOn(dir string) job.Spec {
 	var base nn.Head
 	config, _ := bounded.ReadFile(filepath.Join(dir, configFile), bounded.Config) // whoever loads the model reports an error
 	if json.Unmarshal(config, &base) != nil || a.BaseSHA256 != "" || !a.Spec.TaskType.HasClasses() {
@@ -94,15 +94,13 @@ func lastLayer(head []safetensors.Tensor) safetensors.Tensor {
 	return head[0]
 }
 
-// className returns transformers' class for a configuration's family and a purpose.
-func className(config map[string]json.RawMessage, purpose string) (string, error) {
-	var modelType string
-	_ = json.Unmarshal(config["model_type"], &modelType) // an error leaves it empty: unknown
+// className returns transformers' class for a model_type and a purpose.
+func className(modelType, purpose string) (string, error) {
 	family, ok := families.ByModelType[modelType]
 	if !ok {
-		return "", fmt.Errorf("config.json: model_type is %s, which is not supported %s", config["model_type"], purpose)
+		return "", fmt.Errorf("config.json: model_type is %q, which is not supported %s", modelType, purpose)
 	}
-	return family.Class + purpose, nil
+	return family.ClassFor(purpose)
 }
 
 // setTask adapts a base model's configuration to a task, as transformers reads it: the class
@@ -132,7 +130,7 @@ func setTask(config map[string]json.RawMessage, spec job.Spec) error {
 			values["problem_type"] = problem
 		}
 	}
-	architecture, err := className(config, purpose)
+	architecture, err := className(modelType, purpose)
 	if err != nil {
 		return err
 	}

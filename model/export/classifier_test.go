@@ -73,7 +73,7 @@ func TestTheBaseNamesTheLabelsOfAForeignAdapter(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, configFile), []byte(tt.config), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		spec := AdapterInfo{BaseSHA256: tt.hash, Spec: job.Spec{TaskType: job.SeqCls, Labels: []string{"LABEL_0", "LABEL_1"}}}.SpecOn(dir)
+		spec := AdapterInfo{BaseSHA256: tt.hash, Spec: job.Spec{TaskType: job.SeqCls, Labels: []string{"LABEL_0", "LABEL_1"}}}.specOn(dir)
 		if got := fmt.Sprint(spec.TaskType, " ", spec.Labels); got != tt.want {
 			t.Errorf("%s: %s, want %s", tt.config, got, tt.want)
 		}

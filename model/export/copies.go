@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"carillon/internal/safetensors"
+	"carillon/model"
 )
 
 // takeCopies removes the frozen weights that PEFT saves with an adapter: with a
@@ -35,7 +36,7 @@ func (a AdapterInfo) checkCopies(dir string) (err error) {
 	if len(a.copies) == 0 {
 		return nil
 	}
-	names, err := traits(dir)
+	names, err := model.ReadTraits(dir)
 	if err != nil {
 		return err
 	}

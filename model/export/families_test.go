@@ -1,119 +1,229 @@
-package export_test
+package export
 
 import (
 	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
+	"carillon/checkpoint"
 	"carillon/families"
-	"carillon/internal/safetensors"
+	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/methods"
 	"carillon/model"
 	"carillon/model/backend/backendtest"
-	"carillon/model/export"
 	"carillon/shard"
 )
 
-// Each row of families.ByModelType opens a directory of testdata, trains a step, and is exported
-// as a model that opens again: a classifier, if the family has one.
-func TestEachFamilyIsTrainedAndExported(t *testing.T) {
+// result is an adapter or a full model, with its logits for the tokens 5 to 16.
+type result struct {
+	Dir, Base, Class string
+	Logits           []float32
+}
+
+// familyMethods are the methods that each family either exports or refuses with a reason.
+var familyMethods = []job.Spec{
+	{Method: "full"},
+	{Method: "lora", LoRA: &job.LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{methods.AllLinear}}},
+	{Method: "ia3", IA3: &job.IA3{}},
+	{Method: "adapter", Bottleneck: &job.Bottleneck{Architecture: "double_seq_bn", ReductionFactor: 4}},
+	{Method: "prompt", Prompt: &job.Prompt{NumVirtualTokens: 3, PromptTuningInit: "sample_vocab"}},
+	{Method: "prefix", Prefix: &job.Prefix{NumVirtualTokens: 3}},
+}
+
+// modelsOf returns the directories of a model_type that match a pattern.
+func modelsOf(pattern, modelType string) []string {
+	dirs, _ := filepath.Glob(pattern)
+	return slices.DeleteFunc(dirs, func(dir string) bool {
+		config, _ := readConfig(dir)
+		return string(config["model_type"]) != strconv.Quote(modelType)
+	})
+}
+
+const newerModels = "../testdata/families/models/*"
+
+// Each row of families.ByModelType has a model in testdata, whose results open again and give the same logits.
+func TestEachFamilyIsExported(t *testing.T) {
 	for modelType, family := range families.ByModelType {
 		t.Run(modelType, func(t *testing.T) {
-			base := dirOf(t, modelType, family.Class+family.Heads[0])
-			spec := job.Spec{Method: "full", TaskType: job.SeqCls, Labels: []string{"bad", "good", "odd"}}
-			class := family.Class + "ForSequenceClassification"
-			if !slices.Contains(family.Heads, "ForSequenceClassification") {
-				spec, class = job.Spec{Method: "full"}, family.Class+family.Heads[0]
+			t.Parallel()
+			dirs := append(modelsOf(newerModels, modelType), modelsOf("../testdata/*", modelType)...)
+			if len(dirs) == 0 {
+				t.Fatal("model/testdata has no such model: add a small one")
 			}
-			tensors := trainStep(t, base, spec)
-			for _, x := range tensors {
-				if head, _, _ := strings.Cut(x.Name, "."); !strings.HasPrefix(x.Name, family.Root) &&
-					!slices.Contains([]string{"classifier", "pre_classifier", "score"}, head) {
-					t.Errorf("%s does not begin with the family's root %q", x.Name, family.Root)
-				}
+			specs := familyMethods[:2]
+			if testtool.WithLongTests() {
+				specs = familyMethods
 			}
-			out := filepath.Join(t.TempDir(), "model")
-			if _, err := export.FullModel(out, base, spec, tensors); err != nil {
-				t.Fatal(err)
-			}
-			if got := configOf(t, out).Architectures; !slices.Equal(got, []string{class}) {
-				t.Errorf("architectures are %q, want %s", got, class)
-			}
-			if again := trainStep(t, out, spec); len(again) != len(tensors) {
-				t.Errorf("the exported model trains %d tensors, want %d", len(again), len(tensors))
+			for _, r := range exportAll(t, family, dirs[0], specs) {
+				r.check(t)
 			}
 		})
 	}
 }
 
-type modelConfig struct {
-	ModelType     string   `json:"model_type"`
-	Architectures []string `json:"architectures"`
-}
-
-func configOf(t *testing.T, dir string) (c modelConfig) {
-	t.Helper()
-	data, err := os.ReadFile(filepath.Join(dir, "config.json"))
-	if err == nil {
-		err = json.Unmarshal(data, &c)
+// transformers and PEFT give our logits with our adapters and models, and we give theirs.
+func TestTheLibrariesOpenEachFamily(t *testing.T) {
+	python := os.Getenv(pythonEnv)
+	if python == "" {
+		t.Skipf("set %s to a Python with torch, transformers and peft", pythonEnv)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return c
-}
-
-// dirOf returns a model of a family and class among those of the model tests.
-func dirOf(t *testing.T, modelType, class string) string {
-	t.Helper()
-	configs, err := filepath.Glob("../testdata/*/config.json")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, path := range configs {
-		if c := configOf(t, filepath.Dir(path)); c.ModelType == modelType && slices.Equal(c.Architectures, []string{class}) {
-			return filepath.Dir(path)
+	var ours, theirs []result
+	inPEFT := slices.DeleteFunc(slices.Clone(familyMethods), func(s job.Spec) bool { return s.Bottleneck != nil })
+	for modelType, family := range families.ByModelType {
+		for _, dir := range modelsOf(newerModels, modelType) {
+			ours = append(ours, exportAll(t, family, dir, inPEFT)...)
 		}
 	}
-	t.Fatalf("model/testdata has no %s: add a small one", class)
-	return ""
+	path := filepath.Join(t.TempDir(), "results.json")
+	text, err := json.Marshal(ours)
+	require(t, err, os.WriteFile(path, text, 0o644))
+	output, err := testtool.Command(t, python, "testdata/families.py", path).CombinedOutput()
+	t.Logf("%s", output)
+	if err != nil {
+		t.Error(err)
+	}
+	text, err = os.ReadFile(path)
+	require(t, err, json.Unmarshal(text, &theirs))
+	for _, r := range theirs {
+		t.Run(filepath.Base(r.Dir), r.check)
+	}
 }
 
-// trainStep returns the trained tensors of a model after a step against the gradient.
-func trainStep(t *testing.T, dir string, spec job.Spec) (tensors []safetensors.Tensor) {
+func require(t *testing.T, errs ...error) {
 	t.Helper()
-	m, err := model.Load(backendtest.Go(t), dir, model.Options{})
-	if err != nil {
+	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)
 	}
-	defer m.Close()
-	s, err := m.NewSession(spec)
-	if err != nil {
-		t.Fatal(err)
+}
+
+// exportAll exports a model with each method for its first task, and with LoRA for each other task that its family has a class for.
+func exportAll(t *testing.T, family families.Family, base string, specs []job.Spec) (all []result) {
+	for _, task := range []job.Task{job.CausalLM, job.Seq2SeqLM, job.SeqCls, job.TokenCls} {
+		class, err := family.ClassFor(task.HF().Class)
+		if task.Generates() && task == model.OwnTask(base) {
+			class = family.Class + family.Heads[0]
+		} else if err != nil || task.Generates() {
+			continue
+		}
+		for _, spec := range specs {
+			spec.TaskType, spec.BaseModel = task, base
+			if task.HasHead() {
+				spec.Labels = []string{"bad", "good", "odd"}
+			}
+			dir := filepath.Join(t.TempDir(), fmt.Sprintf("%s-%s-%s", filepath.Base(base), task, spec.Method))
+			all = append(all, result{Dir: dir, Base: base, Class: class}.export(t, spec)...)
+		}
+		specs = familyMethods[1:2]
 	}
-	defer s.Close()
-	in := shard.Batch{
-		Rows: 1, Len: 4, Tokens: []int32{5, 6, 7, 8}, Labels: []int32{5, 6, 7, 8}, Mask: []int32{1, 1, 1, 1}, Targets: []int32{1},
+	return all
+}
+
+// export writes the result of a method whose parameters have changed a little, and merges it if it can.
+func (r result) export(t *testing.T, spec job.Spec) []result {
+	s, err := sessionOn(t, r.Base, spec)
+	if err != nil && strings.Contains(err.Error(), "tuning does not work with this model") {
+		return nil
 	}
-	if spec.TaskType == "" {
-		in.Targets, in.DecoderTokens, in.TargetLen = []int32{5, 6}, []int32{0, 5}, 2
-	}
-	flat, grad := s.Initial(), make([]float32, s.Size())
-	if err := s.Upload(flat); err != nil {
-		t.Fatal(err)
-	}
-	if loss, err := s.Gradient(in, job.RandomKey{}, grad); err != nil || !(loss > 0) {
-		t.Fatalf("loss %v, %v", loss, err)
+	require(t, err)
+	flat, manifest := s.Initial(), checkpoint.Manifest{}
+	for i := range flat {
+		flat[i] += 0.1 * (job.RandomKey{1, 2}.Uniform(uint64(i)) - 0.5)
 	}
 	for _, p := range s.Params() {
-		x := safetensors.Tensor{Name: p.Name, Shape: p.Shape}
-		for i := range (safetensors.Info{Shape: p.Shape}).Size() {
-			x.Data = append(x.Data, flat[p.Offset+i]-0.01*grad[p.Offset+i])
-		}
-		tensors = append(tensors, x)
+		manifest.Params = append(manifest.Params, checkpoint.Param{Name: p.Name, Shape: p.Shape})
 	}
-	return tensors
+	r.Logits = logitsWith(t, s, flat)
+	manifest.Spec, _ = json.Marshal(spec)
+	_, err = fromWeights(manifest, flat, r.Dir, r.Base)
+	require(t, err)
+	if spec.LoRA == nil && spec.IA3 == nil {
+		return []result{r}
+	}
+	merged := r
+	merged.Dir += "-merged"
+	_, err = mergeFully(merged.Dir, r.Base, r.Dir)
+	require(t, err)
+	return []result{r, merged}
+}
+
+func sessionOn(t *testing.T, dir string, spec job.Spec) (*model.Session, error) {
+	m, err := model.Load(backendtest.Go(t), dir, model.Options{})
+	require(t, err)
+	t.Cleanup(func() { m.Close() })
+	return m.NewSession(spec)
+}
+
+// logitsWith returns the logits of a session with these trainable parameters, and closes it.
+func logitsWith(t *testing.T, s *model.Session, flat []float32) (logits []float32) {
+	in := shard.PadInputs([]shard.Example{{Tokens: []int32{5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16}}}, 1, 12)
+	in.DecoderTokens, in.TargetLen = []int32{0, 5}, 2
+	err := s.Upload(flat)
+	require(t, err)
+	if s.Task().HasHead() {
+		_, logits, err = s.Evaluate(in)
+	} else {
+		logits, err = s.Logits(in)
+	}
+	require(t, err, s.Close())
+	return logits
+}
+
+// check opens the result, and compares its logits.
+func (r result) check(t *testing.T) {
+	info, tensors, err := OpenOn(r.Dir, r.Base)
+	dir := r.Base
+	if errors.Is(err, fs.ErrNotExist) {
+		dir, info.Spec, err = r.Dir, job.Spec{Method: "full"}, nil
+	}
+	require(t, err)
+	s, err := sessionOn(t, dir, info.Spec)
+	require(t, err)
+	flat := s.Initial()
+	for _, x := range tensors {
+		i := slices.IndexFunc(s.Params(), func(p model.Param) bool { return p.Name == x.Name })
+		if i < 0 {
+			t.Fatalf("%s: tensor %s is not trained", r.Dir, x.Name)
+		}
+		copy(flat[s.Params()[i].Offset:], x.Data)
+	}
+	limit := 1e-4 * max(slices.Max(r.Logits), -slices.Min(r.Logits))
+	if got := logitsWith(t, s, flat); !slices.EqualFunc(got, r.Logits, func(a, b float32) bool { return max(a-b, b-a) < limit }) {
+		t.Errorf("%s: logits %v…, want %v…", r.Dir, got[:3], r.Logits[:3])
+	}
+}
+
+// The adapter of a multimodal model names only modules of the text model, as transformers and vLLM call them. Full models keep
+// the towers, also tensors that are infinite, and say to transformers 4 what the rotary embeddings are.
+func TestMultimodalExports(t *testing.T) {
+	const base = "../testdata/families/models/gemma"
+	export := func(name string, spec job.Spec) []result {
+		spec.TaskType = job.CausalLM
+		return result{Dir: filepath.Join(t.TempDir(), "result"), Base: base + name}.export(t, spec)
+	}
+	tuned := export("3-wrapped", adapterOf("q_proj").Spec)
+	info, _, err := Open(tuned[0].Dir)
+	require(t, err)
+	if got := info.Spec.LoRA.TargetModules; len(got) != 3 || got[0] != "model.language_model.layers.0.self_attn.q_proj" {
+		t.Errorf("target_modules %q, want the three of the text model", got)
+	}
+	text := keysOf(t, filepath.Join(tuned[1].Dir, configFile))["text_config"].(map[string]any)
+	if got := fmt.Sprint(text["rope_theta"], text["rope_local_base_freq"], text["rope_scaling"]); got != "10000 100 map[factor:8 rope_type:linear]" {
+		t.Errorf("the keys for transformers 4 are %s", got)
+	}
+	for _, r := range []result{tuned[1], export("4-wrapped", familyMethods[0])[0]} {
+		got := tensorsOfDir(t, r.Dir)
+		for name, want := range tensorsOfDir(t, r.Base) {
+			if got[name].Data == nil || !strings.Contains(name, "language_model") && !slices.Equal(got[name].Data, want.Data) {
+				t.Errorf("%s: tensor %s is missing, or has changed", r.Base, name)
+			}
+		}
+	}
 }

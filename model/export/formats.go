@@ -15,17 +15,20 @@ import (
 	"carillon/internal/hub"
 	"carillon/internal/safetensors"
 	"carillon/job"
+	"carillon/model"
+	"carillon/nn"
 )
 
 // AdapterInfo describes an adapter.
 type AdapterInfo struct {
-	Base        string                     // where the base model is: base_model_name_or_path
-	BaseSHA256  string                     // its base hash in hex; "" if unknown
-	Spec        job.Spec                   // Method, its section, TaskType and Input; after reading also Labels, by number
-	FanInFanOut bool                       // the targeted layers store W as [in, out], as GPT-2's do
-	Model       map[string]json.RawMessage // the base's config.json; nil after reading
+	Base        string   // where the base model is: base_model_name_or_path
+	BaseSHA256  string   // its base hash in hex; "" if unknown
+	Spec        job.Spec // Method, its section, TaskType and Input; after reading also Labels, by number
+	FanInFanOut bool     // the targeted layers store W as [in, out], as GPT-2's do
 
-	copies []safetensors.Tensor // weights of the base that PEFT has written, too, with its names
+	modelType string // of the base model, like traits; empty after reading
+	traits    nn.Traits
+	copies    []safetensors.Tensor // weights of the base that PEFT has written, too, with its names
 }
 
 type (
@@ -74,8 +77,10 @@ func newAdapterInfo(spec job.Spec, baseDir string) (AdapterInfo, error) {
 	if err != nil {
 		return AdapterInfo{}, fmt.Errorf("base model: %w", err)
 	}
-	conv1D := string(config["model_type"]) == `"gpt2"` // the only family that has it
-	return AdapterInfo{Base: hub.Portable(spec.BaseModel), Spec: spec, FanInFanOut: conv1D, Model: config}, nil
+	traits, err := model.ReadTraits(baseDir)
+	info := AdapterInfo{Base: hub.Portable(spec.BaseModel), Spec: spec, FanInFanOut: traits.Conv1D, traits: traits}
+	_ = json.Unmarshal(config["model_type"], &info.modelType) // ReadTraits has checked it
+	return info, err
 }
 
 // Open reads an adapter's directory in PEFT's or AdapterHub's format: its configuration,

@@ -10,10 +10,12 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 
 	"carillon/internal/bounded"
 	"carillon/internal/gguf"
@@ -21,12 +23,13 @@ import (
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/model"
+	"carillon/nn"
 )
 
 const configFile = "config.json"
 
 // copiedFiles are the files of a base model that an export copies, if they exist.
-var copiedFiles = append(slices.Clone(model.TokenizerFiles), generationFile)
+var copiedFiles = slices.Concat(model.TokenizerFiles, hub.ProcessorFiles, []string{generationFile})
 
 // exportedBy marks a config.json as ours. When Hugging Face saves such a model, it keeps
 // the mark and adds its own version; then the directory is no longer ours.
@@ -175,20 +178,36 @@ func fullConfig(baseDir string, spec job.Spec, untied bool) ([]byte, error) {
 	if spec.TaskType.HasHead() {
 		setPadToken(config, baseDir)
 	}
-	if untied {
-		config["tie_word_embeddings"] = json.RawMessage("false")
-	}
-	dtype, err := json.Marshal(cmp.Or(spec.SaveDtype, "float32"))
-	if err != nil {
-		return nil, err
-	}
-	config["torch_dtype"] = dtype
-	if _, ok := config["dtype"]; ok { // the newer key, which has precedence
-		config["dtype"] = dtype
+	traits := model.Traits(baseDir)
+	setWeightKeys(config, spec, untied || traits.MayUntie && !traits.Tied && traits.HeadScale == 0)
+	if text := nn.FieldsOf(config["text_config"]); text != nil {
+		setWeightKeys(text, spec, untied || !traits.Tied)
+		maps.Copy(text, traits.Version4)
+		if spec.TaskType.HasHead() {
+			setPadToken(text, baseDir)
+		}
+		config["text_config"] = text.JSON()
+	} else {
+		maps.Copy(config, traits.Version4)
 	}
 	config[exportedBy] = json.RawMessage(`"` + us + `"`)
 	delete(config, "transformers_version") // it names the version that saved the base model
 	return encode(config)
+}
+
+// setWeightKeys sets the keys that say how the weights are stored.
+func setWeightKeys(config nn.Fields, spec job.Spec, untied bool) {
+	set := func(key, newerKey, value string) { // the newer key has precedence, if it is there
+		config[key] = json.RawMessage(value)
+		if config[newerKey] != nil {
+			config[newerKey] = config[key]
+		}
+	}
+	set("torch_dtype", "dtype", strconv.Quote(cmp.Or(spec.SaveDtype, "float32")))
+	if untied {
+		set("tie_word_embeddings", "scale_decoder_outputs", "false") // the head's weight includes T5's scale
+		delete(config, "tie_embedding")                              // LFM2's name for it
+	}
 }
 
 func copyFiles(dir, baseDir string) error {

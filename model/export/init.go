@@ -39,7 +39,7 @@ func InheritSection(spec job.Spec) (job.Spec, error) {
 
 // openInitFrom opens the init_from adapter, which must be of the job's method.
 func openInitFrom(spec job.Spec) (AdapterInfo, []safetensors.Tensor, error) {
-	info, tensors, err := Open(spec.InitFrom)
+	info, tensors, err := openRenamed(spec.InitFrom, spec.BaseModel)
 	if err != nil {
 		return info, nil, fmt.Errorf("init_from: %w", err)
 	}

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"carillon/internal/bounded"
+	"carillon/model"
 )
 
 // writeInputNames keeps the tokenizer of the decoder in dir from returning token_type_ids. transformers' class for
@@ -24,7 +25,7 @@ func writeInputNames(dir string) error {
 		string(config["tokenizer_class"]) != `"PreTrainedTokenizerFast"` {
 		return err // whoever opens the tokenizer reports a bad file
 	}
-	if names, err := traits(dir); err != nil || !names.Causal {
+	if names, err := model.ReadTraits(dir); err != nil || !names.Causal {
 		return err
 	}
 	config[key] = json.RawMessage(`["input_ids", "attention_mask"]`)

@@ -93,7 +93,7 @@ func ScaleModel(dir, baseDir, resultDir string, scale float64) (out Scaled, err 
 
 // writeBetween writes the scaled weights of a full model, and returns their hash.
 func (s *scaler) writeBetween(dir, baseDir, resultDir string) (sum string, err error) {
-	names, err := traits(baseDir)
+	names, err := model.ReadTraits(baseDir)
 	if err != nil {
 		return "", err
 	}
@@ -109,11 +109,13 @@ func (s *scaler) writeBetween(dir, baseDir, resultDir string) (sum string, err e
 	defer func() { err = errors.Join(err, result.Close()) }()
 	s.adjust = func(name string, x []float32) {
 		if names.Tied && name == names.LMHead+".weight" {
-			foldTiedScale(x, names.TiedScale)
+			foldTiedScale(x, names.HeadScale)
 		}
 	}
-	infos := slices.DeleteFunc(slices.Clone(result.Tensors()), func(t safetensors.Info) bool { return !t.DType.Float() })
-	return writeModel(dir, infos, shardSize, func(t safetensors.Info, dst []float32) error {
+	infos := slices.DeleteFunc(slices.Clone(result.Tensors()), func(t safetensors.Info) bool {
+		return !t.DType.Float() || names.UnusedAs(t.Name).Kept
+	})
+	return writeModel(dir, append(infos, keptTensors(result, names)...), shardSize, func(t safetensors.Info, dst []float32) error {
 		inBase, err := counterpart(base, names, t)
 		if err != nil {
 			return err

@@ -132,7 +132,7 @@ func (a AdapterInfo) lora(adapted []string) loraConfig {
 		LoRAAlpha: l.LoraAlpha, LoRADropout: l.LoraDropout, PEFTType: "LORA", R: l.R,
 		TargetModules: l.TargetModules, TaskType: peftTask(a.Spec.TaskType), UseDoRA: l.UseDoRA, UseRSLoRA: l.UseRSLoRA,
 	}
-	if slices.Contains(l.TargetModules, methods.AllLinear) {
+	if slices.Contains(l.TargetModules, methods.AllLinear) || a.traits.Multimodal { // a tower has modules of the same names
 		c.TargetModules, c.ExcludeModules, c.LayersToTransform = adapted, nil, nil
 	}
 	if l.InitLoraWeights == "gaussian" {

@@ -5,12 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path/filepath"
 	"slices"
 	"strings"
 
-	"carillon/families"
-	"carillon/internal/bounded"
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/methods"
@@ -29,11 +26,11 @@ const shardSize = 5_000_000_000
 // cannot be merged. An adapter that was trained on a quantized base is merged into the quantized values.
 // scale is in [0, 1]: see Scaled. With unquantized the adapter is merged into the base's own values in any case.
 func MergeScaled(dir, baseDir, adapterDir string, scale float64, unquantized bool) (out Scaled, err error) {
-	info, tensors, err := Open(adapterDir)
+	info, tensors, err := OpenOn(adapterDir, baseDir)
 	if err != nil {
 		return out, err
 	}
-	spec := info.SpecOn(baseDir)
+	spec := info.Spec
 	if unquantized {
 		spec = spec.WithBaseBits(0)
 	}
@@ -57,18 +54,18 @@ func MergeScaled(dir, baseDir, adapterDir string, scale float64, unquantized boo
 
 // merger merges trained tensors into the weights of a base model.
 type merger struct {
-	base        *safetensors.Dir
-	tensors     map[string]string // their names in base, by the parameters' names
-	method      methods.Merger    // nil: trained tensors replace the base model's tensors
-	fanInFanOut bool              // linear maps are stored [in, out]
-	trained     map[string]safetensors.Tensor
-	used        map[string]bool // keys of trained that were merged
-	untied      string          // the weight of a head that the base ties to its token embeddings, but the adapter changed apart from them
-	untiedScale float64         // what the base multiplies its input by
-	task        job.Task        // the job's task_type; "": unknown
-	scaler      *scaler
-	quantized   []string // the parameters that were quantized to format during training
-	format      precision.Format
+	base      *safetensors.Dir
+	tensors   map[string]string    // their names in base, by the parameters' names
+	method    methods.Merger       // nil: trained tensors replace the base model's tensors
+	traits    nn.Traits            // of the base model
+	pooler    []safetensors.Tensor // see model.NewPooler
+	trained   map[string]safetensors.Tensor
+	used      map[string]bool // keys of trained that were merged
+	untied    string          // the weight of a head that the base ties to its token embeddings, but the adapter changed apart from them
+	task      job.Task        // the job's task_type; "": unknown
+	scaler    *scaler
+	quantized []string // the parameters that were quantized to format during training
+	format    precision.Format
 }
 
 // mergeWeights merges what a job trained into its base model's weights: by the method's
@@ -115,32 +112,53 @@ func newMerging(base *safetensors.Dir, baseDir string, spec job.Spec, trained []
 		return nil, nil, fmt.Errorf("method %s changes more than weights, so it cannot be merged; use the adapter with the base model",
 			spec.Method)
 	}
-	info, err := newAdapterInfo(spec, baseDir)
-	if err != nil {
+	if err := m.readBase(baseDir, spec); err != nil {
 		return nil, nil, err
-	}
-	m.fanInFanOut, m.task = info.FanInFanOut, spec.TaskType
-	if m.format = precision.Quantized(spec.BaseBits()); m.format != nil {
-		if m.quantized, err = model.QuantizedIn(baseDir); err != nil {
-			return nil, nil, err
-		}
 	}
 	for _, t := range trained {
 		m.trained[t.Name] = t
 	}
-	infos, err := m.list(baseDir, dtypes[spec.SaveDtype], spec.SaveDtype == "")
+	infos, err := m.list(baseDir, spec)
 	for i, t := range infos {
+		if spec.SaveDtype != "" {
+			t.DType = dtypes[spec.SaveDtype]
+		}
 		infos[i].DType = storedType(spec, t.Name, t.DType)
+		if m.traits.Multimodal && t.Name != m.untied { // named in the same way as the towers beside it
+			infos[i].Name = cmp.Or(m.tensors[t.Name], t.Name)
+		}
 	}
-	return m, infos, err
+	return m, append(infos, keptTensors(base, m.traits)...), err
 }
 
-// list returns the tensors to write, with dtype or, if own is set, with the base's types.
-func (m *merger) list(baseDir string, dtype safetensors.DType, own bool) (infos []safetensors.Info, err error) {
-	names, err := traits(baseDir)
-	if err != nil {
-		return nil, err
+// readBase reads the traits of the base model, and which of its parameters the job quantized.
+func (m *merger) readBase(baseDir string, spec job.Spec) (err error) {
+	m.task, m.format = spec.TaskType, precision.Quantized(spec.BaseBits())
+	if m.traits, err = model.ReadTraits(baseDir); err != nil || m.format == nil {
+		return err
 	}
+	params, err := model.ParamsIn(baseDir, model.Options{})
+	for _, d := range params {
+		if d.InBlock {
+			m.quantized = append(m.quantized, d.Name)
+		}
+	}
+	return err
+}
+
+// keptTensors returns the tensors that no graph reads and that an export copies, such as those of a vision tower.
+func keptTensors(files *safetensors.Dir, traits nn.Traits) (kept []safetensors.Info) {
+	for _, t := range files.Tensors() {
+		if traits.UnusedAs(t.Name).Kept {
+			kept = append(kept, t.Verbatim())
+		}
+	}
+	return kept
+}
+
+// list returns the parameters to write, with the base's types.
+func (m *merger) list(baseDir string, spec job.Spec) (infos []safetensors.Info, err error) {
+	names := m.traits
 	if names.OtherHead != "" && m.task == "" {
 		return nil, fmt.Errorf("the adapter names no task, and the base model's head (%s) is not supported", names.OtherHead)
 	}
@@ -163,25 +181,22 @@ func (m *merger) list(baseDir string, dtype safetensors.DType, own bool) (infos 
 	_, ownHead := m.trained[names.LMHead+".weight"]
 	unties := names.Tied && (ownHead || !names.Bare && m.changes(names.Table, names.LMHead))
 	if i := slices.IndexFunc(infos, func(t safetensors.Info) bool { return t.Name == names.Table+".weight" }); i >= 0 && unties {
-		m.untied, m.untiedScale = names.LMHead+".weight", names.TiedScale
+		m.untied = names.LMHead + ".weight"
 		m.tensors[m.untied] = m.tensors[infos[i].Name]
 		infos = append(infos, safetensors.Info{Name: m.untied, Shape: infos[i].Shape, DType: infos[i].DType})
 	}
-	needsPooler := names.Pooler != "" && m.task.HasHead() && m.task.Output() != job.TokenClasses
-	if weight := names.Pooler + ".weight"; needsPooler && m.tensors[weight] == "" {
-		d := names.Width
-		infos = append(infos, safetensors.Info{Name: weight, Shape: []int{d, d}, DType: infos[0].DType},
-			safetensors.Info{Name: names.Pooler + ".bias", Shape: []int{d}, DType: infos[0].DType})
+	if names.Pooler != "" && m.task.HasHead() {
+		if m.pooler, err = model.NewPooler(baseDir, spec); err != nil {
+			return nil, err
+		}
+	}
+	for _, t := range m.pooler {
+		infos = append(infos, safetensors.Info{Name: t.Name, Shape: t.Shape, DType: infos[0].DType})
 	}
 	for _, key := range slices.Sorted(maps.Keys(m.trained)) {
 		name := strings.TrimPrefix(key, peftPrefix)
 		if m.tensors[name] == "" && methods.InHead(name) {
 			infos = append(infos, safetensors.Info{Name: name, Shape: m.trained[key].Shape, DType: infos[0].DType})
-		}
-	}
-	for i := range infos {
-		if !own {
-			infos[i].DType = dtype
 		}
 	}
 	return infos, nil
@@ -192,19 +207,6 @@ func (m *merger) list(baseDir string, dtype safetensors.DType, own bool) (infos 
 func (m *merger) inOldHead(name string, shape []int) bool {
 	trained, ok := m.replacement(name)
 	return m.task != "" && methods.InHead(name) && !(ok && slices.Equal(trained.Shape, shape))
-}
-
-// traits returns the traits of the model in a directory.
-func traits(dir string) (nn.Traits, error) {
-	config, err := bounded.ReadFile(filepath.Join(dir, configFile), bounded.Config)
-	if err != nil {
-		return nn.Traits{}, err
-	}
-	names, err := families.TraitsOf(config)
-	if err != nil {
-		return names, fmt.Errorf("%s: %s: %w", dir, configFile, err)
-	}
-	return names, nil
 }
 
 // changes reports whether the adapter changes one of these modules.
@@ -231,14 +233,15 @@ func dtypeName(infos []safetensors.Info) string {
 
 // value fills dst with a parameter's merged values.
 func (m *merger) value(t safetensors.Info, dst []float32) error {
+	t.Name = m.traits.ParamName(t.Name)
 	if trained, ok := m.replacement(t.Name); ok {
 		if !slices.Equal(trained.Shape, t.Shape) {
 			return fmt.Errorf("tensor %s has shape %v, but the base model's %s has %v", trained.Name, trained.Shape, t.Name, t.Shape)
 		}
 		m.used[trained.Name] = true
 		copy(dst, trained.Data)
-	} else if m.tensors[t.Name] == "" {
-		model.NeutralPooler(t.Shape, dst)
+	} else if i := slices.IndexFunc(m.pooler, func(p safetensors.Tensor) bool { return p.Name == t.Name }); i >= 0 {
+		copy(dst, m.pooler[i].Data)
 	} else if err := m.base.Float32(m.tensors[t.Name], dst); err != nil {
 		return err
 	} else {
@@ -248,7 +251,7 @@ func (m *merger) value(t safetensors.Info, dst []float32) error {
 		return err
 	}
 	if t.Name == m.untied {
-		foldTiedScale(dst, m.untiedScale)
+		foldTiedScale(dst, m.traits.HeadScale)
 	}
 	return nil
 }
@@ -268,7 +271,7 @@ func (m *merger) applyMethod(t safetensors.Info, dst []float32) error {
 	if m.method == nil {
 		return nil
 	}
-	inOut := m.fanInFanOut && !strings.HasPrefix(t.Name, "lm_head.")
+	inOut := m.traits.Conv1D && !strings.HasPrefix(t.Name, m.traits.LMHead+".")
 	used, err := m.method.Merge(safetensors.Tensor{Name: t.Name, Shape: t.Shape, Data: dst}, inOut, m.trained)
 	if err != nil {
 		return err

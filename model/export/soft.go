@@ -3,6 +3,7 @@ package export
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -103,14 +104,12 @@ func (a AdapterInfo) soft(t safetensors.Tensor) (c softConfig, err error) {
 	if a.Spec.TaskType.HasHead() {
 		c.ModulesToSave = methods.HeadModules
 	}
-	if string(a.Model["is_encoder_decoder"]) == "true" {
-		c.Submodules = 2
+	if a.traits.Depth == 0 {
+		return c, errors.New("the base model is not known")
 	}
-	if c.Layers, err = a.number("num_hidden_layers", "num_layers", "n_layer", "n_layers"); err != nil {
-		return c, err
-	}
-	if c.Heads, err = a.number("num_attention_heads", "n_head", "num_heads", "n_heads"); err != nil {
-		return c, err
+	c.Layers, c.Heads = a.traits.Depth, a.traits.Heads
+	if a.traits.EncoderDepth > 0 {
+		c.Layers, c.Submodules = a.traits.EncoderDepth, 2
 	}
 	rows := 0
 	if p := a.Spec.Prompt; a.Spec.Method == "prompt" && p != nil {
@@ -119,29 +118,13 @@ func (a AdapterInfo) soft(t safetensors.Tensor) (c softConfig, err error) {
 	if p := a.Spec.Prefix; a.Spec.Method == "prefix" && p != nil {
 		c.PEFTType, c.Tokens, rows = "PREFIX_TUNING", p.NumVirtualTokens, p.NumVirtualTokens
 		c.TokenDim = t.Shape[1] / (2 * c.Layers)
-		if a.Model["num_key_value_heads"] != nil {
-			c.Heads, err = a.number("num_key_value_heads")
-		}
+		c.Heads = cmp.Or(a.traits.KVHeads, c.Heads)
 	}
-	if err == nil && (rows == 0 || t.Shape[0] != rows || a.Spec.Method == "prefix" && t.Shape[1]%(2*c.Layers*c.Heads) != 0) {
+	if rows == 0 || t.Shape[0] != rows || a.Spec.Method == "prefix" && t.Shape[1]%(2*c.Layers*c.Heads) != 0 {
 		err = fmt.Errorf("tensor %q has shape %v, which does not fit %d virtual tokens in %d layers of %d heads",
 			t.Name, t.Shape, c.Tokens, c.Layers, c.Heads)
 	}
 	return c, err
-}
-
-// number returns a positive number from the base's configuration, under the first of
-// names that is there: each family has its own.
-func (a AdapterInfo) number(names ...string) (n int, err error) {
-	for _, name := range names {
-		if value, there := a.Model[name]; there && string(value) != "null" {
-			if err := json.Unmarshal(value, &n); err != nil || n < 1 {
-				return 0, fmt.Errorf("config.json: %s is %s; expected a number above 0", name, value)
-			}
-			return n, nil
-		}
-	}
-	return 0, fmt.Errorf("config.json: %s is missing", names[0])
 }
 
 // peftTask returns PEFT's name for a task, or nil if it has none.

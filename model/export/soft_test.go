@@ -181,14 +181,14 @@ func TestSoftAdaptersThatDoNotFitAreRefused(t *testing.T) {
 	six := softOf(t, "prompt-gpt2")
 	six.Spec.Prompt.NumVirtualTokens = 6
 	bare := softOf(t, "prompt-gpt2")
-	bare.Model = nil
+	bare.traits.Depth = 0
 	for _, tt := range []struct {
 		info    AdapterInfo
 		tensors []safetensors.Tensor
 		want    string
 	}{
 		{six, prompt, "6 virtual tokens"},
-		{bare, prompt, "num_hidden_layers"},
+		{bare, prompt, "the base model is not known"},
 		{softOf(t, "prompt-bert-cls"), prompt, "has no tensor of its head"},
 		{softOf(t, "prompt-gpt2"), tensorsIn(t, "testdata/prompt-bert-cls"), "belongs to a classifier's head"},
 		{softOf(t, "prefix-gpt2"), append(prefix[:1:1], prompt...), "prompt_embeddings alone"},

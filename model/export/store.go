@@ -14,6 +14,7 @@ import (
 	"carillon/checkpoint"
 	"carillon/internal/safetensors"
 	"carillon/job"
+	"carillon/model"
 	"carillon/objstore"
 )
 
@@ -148,7 +149,7 @@ func fromWeights(m checkpoint.Manifest, weights []float32, out, baseDir string) 
 	}
 	switch {
 	case spec.Method == "full" && spec.UnfrozenParameters == nil:
-		return FullModel(out, baseDir, spec, tensors)
+		return fullyTrained(out, baseDir, spec, tensors)
 	case spec.ExportsFullModel():
 		return mergeWeights(out, baseDir, spec, tensors, shardSize, nil)
 	}
@@ -158,6 +159,29 @@ func fromWeights(m checkpoint.Manifest, weights []float32, out, baseDir string) 
 	}
 	info.BaseSHA256 = m.BaseHash
 	return Adapter(out, info, tensors)
+}
+
+// fullyTrained exports a model whose parameters were all trained. Buffers and towers come from the base model.
+func fullyTrained(out, baseDir string, spec job.Spec, tensors []safetensors.Tensor) (sum string, err error) {
+	buffers, err := model.NewBuffers(baseDir)
+	if err != nil {
+		return "", err
+	}
+	if !spec.ReinitWeights && (len(buffers) > 0 || hasKeptTensors(baseDir)) {
+		spec.SaveDtype = cmp.Or(spec.SaveDtype, "float32")
+		return mergeWeights(out, baseDir, spec, tensors, shardSize, nil)
+	}
+	return FullModel(out, baseDir, spec, append(tensors, buffers...))
+}
+
+func hasKeptTensors(dir string) bool {
+	traits := model.Traits(dir)
+	files, err := safetensors.OpenDir(dir)
+	if err != nil {
+		return traits.Multimodal // other exports need no weights of the base model
+	}
+	defer files.Close()
+	return keptTensors(files, traits) != nil
 }
 
 // tensorsOf splits the trainables into the tensors that the manifest lists.

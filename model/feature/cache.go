@@ -17,6 +17,7 @@ import (
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend"
+	"carillon/nn"
 	"carillon/shard"
 )
 
@@ -59,7 +60,7 @@ func idOf(x shard.Example) textID {
 
 // Encoded is the vectors of some texts, in mapped files.
 type Encoded struct {
-	// Texts has a vector for each text, or with model.NoPooling one for each of its tokens, [tokens, width]. It is read-only.
+	// Texts has a vector for each text, or with nn.NoPooling one for each of its tokens, [tokens, width]. It is read-only.
 	Texts    [][]float32
 	Computed int // the number of texts that were not in the cache
 
@@ -152,7 +153,7 @@ func (c Cache) compute(ctx context.Context, examples []shard.Example, add addTex
 
 // Numbers returns the size of the vectors of some texts, which have that many tokens together.
 func (e Encoder) Numbers(texts, tokens int) int {
-	if e.Pooling == model.NoPooling {
+	if e.Pooling == nn.NoPooling {
 		return tokens * e.Width
 	}
 	return texts * e.Width

@@ -7,6 +7,7 @@ import (
 	"carillon/model"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
+	"carillon/nn"
 	"carillon/shard"
 )
 
@@ -42,7 +43,7 @@ func TestATextIsEncodedOnceAndWithTheSameBitsInAnyBatch(t *testing.T) {
 	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
 		m := must(model.Load(be, tinyBase(t, backendtest.Go(t)), model.Options{}))
 		t.Cleanup(func() { m.Close() })
-		for _, pooling := range []string{"mean", model.NoPooling} {
+		for _, pooling := range []string{"mean", nn.NoPooling} {
 			together, _ := newCache(t, m, be.Kind(), pooling)
 			want := encode(t, together, examples)
 			inParts, read := newCache(t, m, be.Kind(), pooling)

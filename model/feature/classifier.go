@@ -21,8 +21,8 @@ import (
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/metrics"
-	"carillon/model"
 	"carillon/model/feature/linear"
+	"carillon/nn"
 	"carillon/shard"
 )
 
@@ -273,9 +273,9 @@ func Load(dir string) (*Classifier, error) {
 		return nil, fmt.Errorf("%s: unknown format %d; expected %d", InfoFile, c.Format, format)
 	case c.Kind == "" || c.Kind != c.Task.LinearModel():
 		return nil, fmt.Errorf("%s: classifier %q does not fit task_type %q", InfoFile, c.Kind, c.Task)
-	case c.Task.PerText() == (c.Pooling == model.NoPooling):
+	case c.Task.PerText() == (c.Pooling == nn.NoPooling):
 		return nil, fmt.Errorf("%s: pooling %q with task_type %s; expected %s if words have classes, and only then",
-			InfoFile, c.Pooling, c.Task, model.NoPooling)
+			InfoFile, c.Pooling, c.Task, nn.NoPooling)
 	}
 	files, err := safetensors.Open(filepath.Join(dir, weightsFile))
 	if err != nil {

@@ -31,6 +31,7 @@ import (
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend"
+	"carillon/nn"
 	"carillon/shard"
 )
 
@@ -78,7 +79,7 @@ type training struct {
 // PoolingOf returns the pooling of a resolved spec's vectors.
 func PoolingOf(spec job.Spec) string {
 	if !spec.TaskType.PerText() {
-		return model.NoPooling
+		return nn.NoPooling
 	}
 	return spec.Feature.Pooling
 }
@@ -94,6 +95,7 @@ func (t *training) encode(ctx context.Context, examples []shard.Example) (*Encod
 		Config: t.Base.Config, BaseHash: hex.EncodeToString(t.Base.Hash[:]), BaseBits: t.Spec.BaseBits(), Pooling: PoolingOf(t.Spec),
 		Backend: t.backend, Features: encoder.Features,
 	}}
+	cache.Encoder.Width = encoder.Width()
 	began := time.Now()
 	encoded, err := cache.Encode(ctx, examples)
 	if err != nil {

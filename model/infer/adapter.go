@@ -15,14 +15,13 @@ import (
 
 // WithAdapter returns the model with the adapter in dir, which must be for this base. name is for messages.
 func (b *Base) WithAdapter(name, dir string) (*Model, error) {
-	info, tensors, err := export.Open(dir)
+	info, tensors, err := export.OpenOn(dir, b.dir)
 	if err != nil {
 		return nil, err
 	}
 	if err := b.checkBase(info); err != nil {
 		return nil, err
 	}
-	info.Spec = info.SpecOn(b.dir)
 	spec := job.Spec{TaskType: info.Spec.TaskType, Labels: info.Spec.Labels}.WithMethod(info.Spec)
 	slot, err := b.slotFor(spec)
 	if err != nil {

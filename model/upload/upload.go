@@ -46,6 +46,7 @@ import (
 	"carillon/internal/diskcache"
 	"carillon/internal/diskspace"
 	"carillon/internal/durable"
+	"carillon/internal/hub"
 	"carillon/objstore"
 )
 
@@ -228,7 +229,7 @@ func readManifest(ctx context.Context, store objstore.Store, hash string) (m man
 		return m, fmt.Errorf("%s: %w", checkpoint.ModelKey(hash), err)
 	}
 	for _, f := range m.Files {
-		if f.Name != filepath.Base(f.Name) || f.Name == "." || f.Name == ".." || m.Version != 1 {
+		if f.Name != filepath.Base(f.Name) && !hub.IsModuleFile(f.Name) || f.Name == "." || f.Name == ".." || m.Version != 1 {
 			return m, fmt.Errorf("%s: file %q in a manifest of version %d: expected plain names and version 1",
 				checkpoint.ModelKey(hash), f.Name, m.Version)
 		}
@@ -237,7 +238,11 @@ func readManifest(ctx context.Context, store objstore.Store, hash string) (m man
 }
 
 func (f file) fetch(ctx context.Context, store objstore.Store, dir string, fetched func(int64)) error {
-	out, err := os.Create(filepath.Join(dir, f.Name))
+	path := filepath.Join(dir, f.Name)
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return err
+	}
+	out, err := os.Create(path)
 	if err != nil {
 		return err
 	}

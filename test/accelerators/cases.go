@@ -17,7 +17,17 @@ var configs = map[string]string{
 		"num_hidden_layers":2,"num_attention_heads":2,"max_position_embeddings":256,"type_vocab_size":2}`,
 	"t5": `{"model_type":"t5","is_encoder_decoder":true,"vocab_size":512,"d_model":128,"d_kv":64,"d_ff":256,"num_layers":2,"num_heads":2,
 		"decoder_start_token_id":0,"pad_token_id":0}`,
-	"llama": llama(512, 128, 256, 2, 2, 1, true),
+	"llama":  llama(512, 128, 256, 2, 2, 1, true),
+	"gemma2": small("gemma2", 2, `"num_key_value_heads":1,"head_dim":64,"sliding_window":32`),
+	"gemma4": small("gemma4_text", 2, `"num_key_value_heads":1,"global_head_dim":64,"layer_types":["full_attention","full_attention"],
+		"num_kv_shared_layers":1,"hidden_size_per_layer_input":16`),
+	"ministral3": small("ministral3", 1, `"num_key_value_heads":1`),
+	"phi3":       small("phi3", 1, `"partial_rotary_factor":0.5`),
+	"lfm2":       small("lfm2", 1, `"layer_types":["conv"]`),
+	"qwen3_5": small("qwen3_5_text", 2, `"num_key_value_heads":1,"head_dim":64,"full_attention_interval":2,"linear_num_key_heads":1,
+		"linear_num_value_heads":2`),
+	"modernbert": small("modernbert", 2, `"local_attention":32`),
+	"mpnet":      small("mpnet", 1, `"architectures":["MPNetForMaskedLM"]`),
 	// Its gradient is large enough for the device to round it.
 	"llama35m":  llama(32768, 1024, 256, 1, 16, 4, true),
 	"llama1b":   llama(128256, 2048, 8192, 16, 32, 8, true),
@@ -27,6 +37,12 @@ var configs = map[string]string{
 		"num_hidden_layers":12,"num_attention_heads":12,"max_position_embeddings":512,"type_vocab_size":2}`,
 	"t5-220m": `{"model_type":"t5","is_encoder_decoder":true,"vocab_size":32128,"d_model":768,"d_kv":64,"d_ff":3072,"num_layers":12,"num_heads":12,
 		"decoder_start_token_id":0,"pad_token_id":0}`,
+}
+
+// small returns the config.json of a small model with further keys.
+func small(modelType string, layers int, keys string) string {
+	return fmt.Sprintf(`{"model_type":%q,"vocab_size":512,"hidden_size":128,"intermediate_size":256,"num_hidden_layers":%d,
+		"num_attention_heads":2,"max_position_embeddings":256,%s}`, modelType, layers, keys)
 }
 
 func llama(vocab, width, hidden, layers, heads, kvHeads int, tied bool) string {
@@ -53,6 +69,14 @@ var sets = map[string][]string{
 		"t5 full 2x128 bf16 eval generate",
 		"t5 lora 2x128 dropout",
 		"t5 prefix 2x128 bf16",
+		"gemma2 lora 2x128 bf16",
+		"gemma4 lora 2x128 bf16 4bit generate",
+		"ministral3 lora 2x128 bf16 flash",
+		"phi3 lora 2x128 bf16 flash",
+		"lfm2 full 2x128 bf16 packing generate",
+		"qwen3_5 full 2x128 bf16 packing generate",
+		"modernbert lora 2x128 bf16 classes eval",
+		"mpnet full 2x128 bf16",
 	},
 	"real": {
 		"llama1b lora 1x2048 bf16 flash",

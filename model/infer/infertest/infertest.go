@@ -59,12 +59,16 @@ func weights(be *backend.Backend, dir string, seed uint64) error {
 	if err != nil {
 		return err
 	}
+	buffers, err := model.NewBuffers(dir)
+	if err != nil {
+		return err
+	}
 	f, err := os.Create(filepath.Join(dir, safetensors.SingleFile))
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	return safetensors.Write(f, safetensors.F32, tensors)
+	return safetensors.Write(f, safetensors.F32, append(tensors, buffers...))
 }
 
 // Adapter makes a LoRA adapter for the model in base, which changes its output, in dir. The change grows with times.

@@ -1,0 +1,151 @@
+package decoder
+
+import (
+	"fmt"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	. "github.com/gomlx/gomlx/core/graph"
+
+	"carillon/nn"
+)
+
+// gemma4Config holds the keys that only Gemma 4 has.
+type gemma4Config struct {
+	PerLayerConfig          map[int]nn.Fields `json:"per_layer_config"` // replaces the next two, which are for full attention
+	GlobalHeadDim           int               `json:"global_head_dim"`
+	NumGlobalKeyValueHeads  int               `json:"num_global_key_value_heads"`
+	AttentionKEqV           bool              `json:"attention_k_eq_v"` // full attention has one projection for keys and values
+	NumKVSharedLayers       int               `json:"num_kv_shared_layers"`
+	UseDoubleWideMLP        bool              `json:"use_double_wide_mlp"` // in those layers
+	HiddenSizePerLayerInput int               `json:"hidden_size_per_layer_input"`
+	VocabSizePerLayerInput  int               `json:"vocab_size_per_layer_input"`
+}
+
+func (c Config) checkGemma4(wrong *nn.ConfigCheck) {
+	wrong.Size("num_kv_shared_layers", c.NumKVSharedLayers, 0, max(0, c.NumHiddenLayers-1))
+	wrong.Size("hidden_size_per_layer_input", c.HiddenSizePerLayerInput, 0, maxHeadDim)
+	if c.HiddenSizePerLayerInput > 0 {
+		wrong.Size("vocab_size_per_layer_input", c.VocabSizePerLayerInput, c.VocabSize, nn.MaxSize)
+	}
+	if n := len(c.LayerTypes); c.GlobalHeadDim > 0 && n > 0 {
+		wrong.Refuse(c.LayerTypes[n-1] != nn.FullAttention, "layer_types ends with %q; expected %s", c.LayerTypes[n-1], nn.FullAttention)
+	}
+}
+
+// headShapeOf returns what a layer's heads have instead of the model's sizes, or zeros.
+func (c gemma4Config) headShapeOf(l layer, wrong *nn.ConfigCheck) (own headShape) {
+	switch {
+	case c.PerLayerConfig != nil:
+		wrong.Keys(c.PerLayerConfig[l.number], nn.FieldsOf(own))
+		err := c.PerLayerConfig[l.number].Decode(&own)
+		wrong.Refuse(err != nil, "per_layer_config of layer %d is %s; expected integers", l.number, c.PerLayerConfig[l.number].JSON())
+	case l.kind == nn.FullAttention:
+		own.HeadDim = c.GlobalHeadDim
+		if c.AttentionKEqV {
+			own.NumKeyValueHeads = c.NumGlobalKeyValueHeads
+		}
+	}
+	return own
+}
+
+// sharing describes how a layer takes part in KV sharing: each of the last layers reuses the keys and values of the last earlier
+// layer of its type. A block returns one tensor, so the blocks pass them on behind the hidden states, and so their gradients.
+type sharing struct {
+	stores, reuses bool
+	carried        []int // the widths of the keys and values that follow the hidden states in its input
+	slot           int   // the index in carried of the keys that it stores or reuses
+}
+
+// shareKeysValues fills in the sharing of all layers.
+func (m Model) shareKeysValues(layers []layer) error {
+	first, stored := len(layers)-m.NumKVSharedLayers, map[string]layer{}
+	var carried []int
+	for i := range layers {
+		l := &layers[i]
+		sameType := func(other layer) bool { return other.kind == l.kind }
+		l.carried, l.reuses = carried, i >= first
+		l.stores = i < first && !slices.ContainsFunc(layers[i+1:first], sameType) && slices.ContainsFunc(layers[first:], sameType)
+		switch {
+		case l.stores:
+			l.slot = len(carried)
+			stored[l.kind] = *l
+			carried = append(carried, l.NumKeyValueHeads*l.HeadDim, l.NumKeyValueHeads*l.HeadDim)
+		case l.reuses && stored[l.kind].headShape != l.headShape:
+			return fmt.Errorf("num_kv_shared_layers is %d, but no earlier layer has the type and the heads of layer %d", m.NumKVSharedLayers, i)
+		case l.reuses:
+			l.slot = stored[l.kind].slot
+			if m.UseDoubleWideMLP {
+				l.mlpWidth *= 2
+			}
+		}
+	}
+	return nil
+}
+
+// takeShared splits the shared keys and values off a block's input, and returns the hidden states.
+func (b *block) takeShared(x *Node) *Node {
+	if len(b.carried) == 0 {
+		return x
+	}
+	parts := nn.Parts(x, append([]int{b.m.HiddenSize}, b.carried...)...)
+	b.shared = parts[1:]
+	return parts[0]
+}
+
+// appendShared is the inverse of takeShared, except in the last block.
+func (b *block) appendShared(x *Node) *Node {
+	if len(b.shared) == 0 || b.number == b.m.NumHiddenLayers-1 {
+		return x
+	}
+	return Concatenate(append([]*Node{x}, b.shared...), 2)
+}
+
+// The modules of the per-layer embeddings of E2B and E4B.
+const (
+	perLayerTable      = "embed_tokens_per_layer"
+	perLayerProjection = "per_layer_model_projection"
+	perLayerNorm       = "per_layer_projection_norm"
+)
+
+// perLayerInputs returns the input that all blocks share [layers, B, T, width], if the model has per-layer embeddings.
+func (m Model) perLayerInputs(p nn.Params, s nn.Sequence) []*Node {
+	n, width := m.NumHiddenLayers, m.HiddenSizePerLayerInput
+	if width == 0 {
+		return nil
+	}
+	byLayer := func(x *Node) *Node { return Transpose(nn.SplitHeads(x, n), 0, 1) }
+	rows := p.In(perLayerTable).TokenRows(s.Tokens, nn.Normal(m.InitializerRange), m.VocabSizePerLayerInput, n*width)
+	projected := MulScalar(m.linear(p.In(perLayerProjection), s.X, n*width, false), 1/m.EmbedScale)
+	sum := Add(nn.RMSNorm(p.In(perLayerNorm), byLayer(projected), m.RMSNormEps), MulScalar(byLayer(rows), math.Sqrt(float64(width))))
+	return []*Node{MulScalar(sum, 1/math.Sqrt2)}
+}
+
+// perLayerBranch returns what the block's per-layer embeddings add to x [B, T, d].
+func (b *block) perLayerBranch(x, perLayerInputs *Node) *Node {
+	m, p := b.m, b.p
+	gate := nn.Activate(m.HiddenAct, m.linear(p.In("per_layer_input_gate"), x, m.HiddenSizePerLayerInput, false))
+	y := m.linear(p.In("per_layer_projection"), Mul(gate, p.OfLayer(b.number, perLayerInputs)), m.HiddenSize, false)
+	return nn.RMSNorm(p.In("post_per_layer_input_norm"), y, m.RMSNormEps)
+}
+
+func (m Model) addGemma4Traits(t *nn.Traits) {
+	if m.HiddenSizePerLayerInput > 0 {
+		t.Below = append(t.Below, perLayerTable, perLayerProjection, perLayerNorm)
+		t.HostTable = perLayerTable
+		t.NoPrompt = "each of its layers has embeddings of its own, which virtual tokens lack"
+	}
+	var reusing []string
+	for _, l := range m.layers[len(m.layers)-m.NumKVSharedLayers:] {
+		reusing = append(reusing, strconv.Itoa(l.number))
+	}
+	if reusing != nil {
+		t.Unused = append(slices.Clone(t.Unused), nn.UnusedTensors{
+			Names:  regexp.MustCompile(`\.layers\.(` + strings.Join(reusing, "|") + `)\.self_attn\.[kv]_(proj|norm)\.`),
+			Reason: "the layer reuses the keys and values of an earlier one", Kept: true,
+		})
+	}
+}

@@ -1,0 +1,87 @@
+package decoder
+
+import (
+	"math"
+
+	. "github.com/gomlx/gomlx/core/graph"
+
+	"carillon/nn"
+	"carillon/nn/flash"
+)
+
+// hybridConfig holds the keys that only models with recurrent layers have: Qwen3.5 and LFM2.
+type hybridConfig struct {
+	LinearConvKernelDim int `json:"linear_conv_kernel_dim"`
+	LinearKeyHeadDim    int `json:"linear_key_head_dim"`
+	LinearValueHeadDim  int `json:"linear_value_head_dim"`
+	LinearNumKeyHeads   int `json:"linear_num_key_heads"`
+	LinearNumValueHeads int `json:"linear_num_value_heads"`
+
+	BlockAutoAdjustFFDim  bool     `json:"block_auto_adjust_ff_dim"`
+	BlockFFNDimMultiplier *float64 `json:"block_ffn_dim_multiplier"`
+	BlockMultipleOf       int      `json:"block_multiple_of"`
+}
+
+func (m Model) checkHybrid(wrong *nn.ConfigCheck) {
+	const maxTaps = 16
+	wrong.Refuse(m.recurrent != "" && !m.causal(), "is_causal is false, but layers of type %s are causal; expected true", m.recurrent)
+	switch m.recurrent {
+	case shortConv:
+		wrong.Size("conv_L_cache", m.LinearConvKernelDim, 2, maxTaps)
+		wrong.Size("block_multiple_of", m.BlockMultipleOf, 1, nn.MaxSize)
+		wrong.Size("intermediate_size after block_auto_adjust_ff_dim", m.adjustedWidth(m.IntermediateSize), 1, nn.MaxSize)
+	case linearAttention:
+		wrong.Size("linear_conv_kernel_dim", m.LinearConvKernelDim, 2, maxTaps)
+		wrong.Size("linear_key_head_dim", m.LinearKeyHeadDim, 1, maxHeadDim)
+		wrong.Size("linear_value_head_dim", m.LinearValueHeadDim, 1, maxHeadDim)
+		wrong.Size("linear_num_value_heads", m.LinearNumValueHeads, 1, 1<<12)
+		wrong.Size("linear_num_key_heads", m.LinearNumKeyHeads, 1, m.LinearNumValueHeads)
+		wrong.Multiple("linear_num_value_heads", m.LinearNumValueHeads, "linear_num_key_heads", m.LinearNumKeyHeads)
+	}
+}
+
+// adjustedWidth returns the width of the feed-forward sublayers for an intermediate_size.
+func (c hybridConfig) adjustedWidth(size int) int {
+	if !c.BlockAutoAdjustFFDim {
+		return size
+	}
+	size = 2 * size / 3
+	if c.BlockFFNDimMultiplier == nil {
+		return size
+	}
+	step := max(c.BlockMultipleOf, 1)
+	return (int(*c.BlockFFNDimMultiplier*float64(size)) + step - 1) / step * step
+}
+
+// gatedConv is LFM2's gated short convolution of x [B, T, d] (Liquid AI, 2025, https://arxiv.org/abs/2511.23404).
+func (b *block) gatedConv(x *Node) *Node {
+	m, p, d := b.m, b.p.In("conv"), b.m.HiddenSize
+	parts := nn.Parts(m.linear(p.In("in_proj"), x, 3*d, false), d, d, d)
+	inGate, outGate, x := parts[0], parts[1], parts[2]
+	y := nn.CausalConv(p.In("conv"), b.s, Mul(inGate, x), m.LinearConvKernelDim, m.InitializerRange)
+	return m.linear(p.In("out_proj"), Mul(outGate, y), d, false)
+}
+
+// deltaNet is Qwen3.5's gated delta net over x [B, T, d].
+func (b *block) deltaNet(x *Node) *Node {
+	m, p, heads := b.m, b.p.In("linear_attn"), b.m.LinearNumValueHeads
+	dk := float64(m.LinearKeyHeadDim)
+	keyWidth, valueWidth := m.LinearNumKeyHeads*m.LinearKeyHeadDim, heads*m.LinearValueHeadDim
+	withLength := func(x *Node, length float64) *Node { // each key head serves neighbouring value heads
+		x = nn.RMSNormalize(nn.SplitHeads(x, m.LinearNumKeyHeads), 1e-6/dk)
+		return flash.RepeatHeads(MulScalar(x, length/math.Sqrt(dk)), heads)
+	}
+	mixed := m.linear(p.In("in_proj_qkv").As(nn.Query|nn.Key|nn.Value), x, 2*keyWidth+valueWidth, false)
+	mixed = nn.CausalConv(p.In("conv1d"), b.s, mixed, m.LinearConvKernelDim, m.InitializerRange)
+	qkv := nn.Parts(nn.Activate(m.HiddenAct, mixed), keyWidth, keyWidth, valueWidth)
+	gate := nn.Activate("silu", m.linear(p.In("in_proj_z"), x, valueWidth, false))
+	beta := Logistic(m.linear(p.In("in_proj_b"), x, heads, false))
+	rate := nn.SoftPlus(nn.AddVector(m.linear(p.In("in_proj_a"), x, heads, false), p.Vector("dt_bias", nn.One, heads)))
+	decay := Neg(nn.MulVector(rate, Exp(p.Vector("A_log", nn.Zero, heads))))
+	y := nn.DeltaRule{
+		Q: withLength(qkv[0], 1/math.Sqrt(dk)), K: withLength(qkv[1], 1), V: nn.SplitHeads(qkv[2], heads),
+		Decay: nn.SplitHeads(decay, heads), Beta: nn.SplitHeads(beta, heads),
+	}.Apply(p, b.s)
+	y = nn.MergeHeads(nn.RMSNorm(p.In("norm"), y, m.RMSNormEps)) // unlike the model's other norms, it has a plain gain
+	return m.linear(p.In("out_proj").As(nn.AttentionOutput), Mul(y, gate), m.HiddenSize, false)
+}

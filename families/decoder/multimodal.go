@@ -1,0 +1,57 @@
+package decoder
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+
+	"carillon/nn"
+)
+
+// Multimodal is a checkpoint that has a decoder beside models for images or sound. Only the decoder runs.
+type Multimodal struct {
+	Text string // the decoder's model_type, unless text_config has one
+	Tied bool   // the default of tie_word_embeddings
+}
+
+// towerKeys describe the other models, or repeat what text_config says.
+var towerKeys = nn.Keys{Harmless: `text_config vision_* audio_* mm_tokens_per_image image_seq_length multimodal_projector_bias
+	projector_hidden_act spatial_merge_size language_model_only ignore_index hidden_size vocab_size`}
+
+var towers = nn.UnusedTensors{
+	Names:  regexp.MustCompile(`^(visual|(vision|audio)_\w+|embed_(vision|audio)|multi_modal_projector)\.`),
+	Reason: "a model for images or sound", Kept: true,
+}
+
+// ParseConfig reads config.json. The parameters have the names that they have in transformers' class for the whole checkpoint.
+func (w Multimodal) ParseConfig(data []byte) (Model, error) {
+	fields := nn.FieldsOf(json.RawMessage(data))
+	text := nn.FieldsOf(fields["text_config"])
+	if text == nil {
+		return Model{}, errors.New("text_config is missing; expected the configuration of the text model")
+	}
+	if text["model_type"] == nil {
+		text["model_type"] = json.RawMessage(strconv.Quote(w.Text))
+	}
+	const tie = "tie_word_embeddings"
+	outer := nn.FieldsOf(nn.Head{}) // the head belongs to the whole checkpoint
+	outer[tie] = json.RawMessage(strconv.FormatBool(w.Tied || string(text[tie]) == "true"))
+	var wrong nn.ConfigCheck
+	wrong.Keys(fields, outer, towerKeys)
+	for key, otherwise := range outer {
+		text[key] = otherwise
+		if fields[key] != nil {
+			text[key] = fields[key]
+		}
+	}
+	m, err := parseFields(text, "model.language_model")
+	if err != nil {
+		return m, fmt.Errorf("text_config: %w", err)
+	}
+	m.Multimodal, m.MayUntie = true, true
+	m.Unused = append(slices.Clone(m.Unused), towers)
+	return m, wrong.Err()
+}

@@ -1,0 +1,82 @@
+package modernbert
+
+import (
+	"math"
+
+	. "github.com/gomlx/gomlx/core/graph"
+
+	"carillon/nn"
+)
+
+// Model builds the graph of a Config.
+type Model struct {
+	Config
+	nn.Traits
+	layers []layer
+}
+
+// Hidden returns the last hidden states of a sequence: [B, T, d].
+func (m Model) Hidden(p nn.Params, s nn.Sequence) *Node {
+	p = p.In(m.Root)
+	x := nn.Blocks(p, nn.Layers{Count: m.NumHiddenLayers}, func(i int, in []*Node) *Node {
+		return m.block(p.In("layers", i), i, in[0], s)
+	}, m.norm(p.In("embeddings", "norm"), s.X))
+	return m.norm(p.In("final_norm"), x)
+}
+
+// block is one layer for x [B, T, d]. The first one has no norm before attention: the embeddings have just had one.
+func (m Model) block(p nn.Params, i int, x *Node, s nn.Sequence) *Node {
+	a := x
+	if i > 0 {
+		a = m.norm(p.In("attn_norm"), x)
+	}
+	x = nn.AddResidual(p.In("attention_adapters"), nn.Residual{X: x, A: m.attention(p.In("attn"), m.layers[i], a, s)})
+	f := m.feedForward(p.In("mlp"), m.norm(p.In("mlp_norm"), x))
+	return nn.AddResidual(p.In("output_adapters"), nn.Residual{X: x, A: f, FeedForward: true})
+}
+
+func (m Model) attention(p nn.Params, l layer, x *Node, s nn.Sequence) *Node {
+	d := m.HiddenSize
+	q, k, v := nn.SplitQKV(m.linear(p.In("Wqkv").As(nn.Query|nn.Key|nn.Value), x, 3*d, m.AttentionBias), m.NumAttentionHeads)
+	cos, sin := l.rotary.Angles(s.Positions)
+	scores := nn.Scores{Scale: 1 / math.Sqrt(float64(d/m.NumAttentionHeads)), Window: l.window}
+	y := nn.BidirectionalAttention(p, s, nn.Rotate(q, cos, sin), nn.Rotate(k, cos, sin), v, scores)
+	return m.linear(p.In("Wo").As(nn.AttentionOutput), nn.MergeHeads(y), d, m.AttentionBias)
+}
+
+func (m Model) feedForward(p nn.Params, x *Node) *Node {
+	n := m.IntermediateSize
+	gateUp := nn.Parts(m.linear(p.In("Wi").As(nn.Gate|nn.Up), x, 2*n, m.MLPBias), n, n)
+	return m.linear(p.In("Wo").As(nn.Down), Mul(nn.Activate(m.HiddenActivation, gateUp[0]), gateUp[1]), m.HiddenSize, m.MLPBias)
+}
+
+// Transform applies the hidden layer of all heads to x [..., d].
+func (m Model) Transform(p nn.Params, x *Node) *Node {
+	p = p.In(m.Pooler)
+	return m.norm(p.In("norm"), nn.Activate(m.ClassifierActivation, m.linear(p.In("dense"), x, m.HiddenSize, m.ClassifierBias)))
+}
+
+// Score returns a classifier's n outputs [B, n] for hidden states x [B, T, d].
+func (m Model) Score(p nn.Params, x *Node, s nn.Sequence, n int) *Node {
+	return m.linear(p.In("classifier"), m.Transform(p, nn.Poolings[m.ClassifierPooling](x, s.Mask)), n, true)
+}
+
+// Logits returns the masked-LM head's output [..., V] for hidden states x [..., d].
+func (m Model) Logits(p nn.Params, x *Node) *Node {
+	logits := m.Tokens.Logits(p, m.Transform(p, x))
+	if !m.DecoderBias {
+		return logits
+	}
+	return nn.AddVector(logits, p.In(m.LMHead).Vector("bias", nn.Zero, m.VocabSize))
+}
+
+func (m Model) norm(p nn.Params, x *Node) *Node {
+	if m.NormBias {
+		return nn.LayerNorm(p, x, m.NormEps)
+	}
+	return nn.MulVector(nn.Standardize(x, m.NormEps), p.Vector("weight", nn.One, m.HiddenSize))
+}
+
+func (m Model) linear(p nn.Params, x *Node, out int, bias bool) *Node {
+	return nn.LinearOf(p, x, out, bias, m.InitializerRange)
+}

@@ -1,0 +1,225 @@
+package model
+
+import (
+	"encoding/json"
+	"errors"
+	"flag"
+	"maps"
+	"os"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/gomlx/gomlx/core/graph"
+	"gonum.org/v1/gonum/stat"
+
+	"carillon/families"
+	"carillon/internal/testtool"
+	"carillon/job"
+	"carillon/methods"
+	"carillon/model/backend"
+	"carillon/model/backend/backendtest"
+	"carillon/model/decoding"
+	"carillon/nn"
+	"carillon/shard"
+)
+
+var familyFixtures = flag.String("families", "testdata/families", "what testdata/families/generate.py has written")
+
+// familyModels returns the names of the models in familyFixtures.
+func familyModels(t *testing.T) (names []string) {
+	entries, err := os.ReadDir(filepath.Join(*familyFixtures, "models"))
+	if err != nil || len(entries) < 18 {
+		t.Fatalf("%d models, want at least 18; %v", len(entries), err)
+	}
+	for _, e := range entries {
+		names = append(names, e.Name())
+	}
+	return names
+}
+
+// familyCase is a model of familyFixtures.
+type familyCase struct {
+	*Model
+	name string
+}
+
+// openFamily opens a model with one of its configuration files.
+func openFamily(t *testing.T, be *backend.Backend, name, config string) familyCase {
+	t.Helper()
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, os.DirFS(filepath.Join(*familyFixtures, "models", name))); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Rename(filepath.Join(dir, config), filepath.Join(dir, "config.json")); err != nil {
+		t.Fatal(err)
+	}
+	m, err := Load(be, dir, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { m.Close() })
+	if name == "embeddinggemma" {
+		m.arch = meanAsLogits{m.arch}
+	}
+	return familyCase{m, name}
+}
+
+// meanAsLogits is the classifier that the fixtures make of an embedding model.
+type meanAsLogits struct{ families.Architecture }
+
+func (a meanAsLogits) Classes() []string { return make([]string, a.Describe().Width) }
+func (meanAsLogits) HeadTask() job.Task  { return job.SeqCls }
+func (meanAsLogits) Score(_ nn.Params, x *graph.Node, s nn.Sequence, _ int) *graph.Node {
+	return nn.Poolings["mean"](x, s.Mask)
+}
+
+// fixture opens a case, with the names that its parameters have here.
+func (c familyCase) fixture(t *testing.T, name string) fixture {
+	f := readFixture(t, filepath.Join(*familyFixtures, "cases", c.name, name))
+	prefix := regexp.MustCompile(`^(grad|init)/(base_model\.model\.)?`)
+	for key, values := range maps.Clone(f.tensors) {
+		if start := prefix.FindString(key); start != "" {
+			delete(f.tensors, key)
+			param := c.arch.Describe().ParamName(key[len(start):])
+			f.tensors[start+param] = values
+			if strings.HasSuffix(param, "attn.k.bias") { // it shifts all scores of a query alike
+				f.facts.Zero = append(f.facts.Zero, param)
+			}
+		}
+	}
+	return f
+}
+
+func TestFamiliesMatchTransformers5(t *testing.T) {
+	for _, name := range familyModels(t) {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			if os.Getenv(allOnXLA) == "" {
+				checkFamily(t, backendtest.Go(t), name)
+				return
+			}
+			backendtest.Each(t, func(t *testing.T, be *backend.Backend) { checkFamily(t, be, name) })
+		})
+	}
+}
+
+func checkFamily(t *testing.T, be *backend.Backend, name string) {
+	c := openFamily(t, be, name, "config.json")
+	base, tuned := c.fixture(t, "base"), c.fixture(t, "lora")
+	in, s := base.batch(), full(name, "base").start(t, c.Model, base)
+	checkOutputs(t, s, in, base)
+	checkGradient(t, s, in, base)
+	adapted := lora(name, "lora", on(methods.AllLinear)).start(t, c.Model, tuned)
+	checkOutputs(t, adapted, in, tuned)
+	checkGradient(t, adapted, in, tuned)
+	if _, err := os.Stat(filepath.Join(c.dir, "config-v4.json")); err == nil {
+		checkOutputs(t, startSession(t, openFamily(t, be, name, "config-v4.json").Model, methods.Full{}), in, base)
+	}
+	if !s.Task().Generates() {
+		return
+	}
+	c.checkGreedyTokens(t, s)
+	checkSteps(t, adapted, [][]int32{{9}, {100, 3, 50, 61, 72, 83, 94, 105, 16, 27, 38}})
+
+	// No state leaks between packed examples, and recomputed blocks lose no gradient of shared keys and values.
+	c.config.Context = in.Rows * in.Len // positions start again in each segment
+	checkGradient(t, startTask(t, c.Model, methods.Full{}, task{name: job.CausalLM, packed: true, recompute: true}), packRows(in), base)
+}
+
+func (c familyCase) checkGreedyTokens(t *testing.T, s *Session) {
+	var texts []struct{ Prompt, Tokens []int32 }
+	data, err := os.ReadFile(filepath.Join(*familyFixtures, "cases", c.name, "generate.json"))
+	if err := errors.Join(err, json.Unmarshal(data, &texts)); err != nil {
+		t.Fatal(err)
+	}
+	var prompts, want [][]int32
+	for _, text := range texts {
+		prompts, want = append(prompts, text.Prompt), append(want, text.Tokens)
+	}
+	if got, err := s.Generate(prompts, decoding.Config{MaxNewTokens: 12, StopToken: -1}); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("greedy tokens %v (%v), want %v", got, err, want)
+	}
+}
+
+// A loss that is computed in parts keeps the scale and the cap of the logits.
+func TestPartsOfTheLossScaleTheLogits(t *testing.T) {
+	defer func(old int) { logitsLimit = old }(logitsLimit)
+	logitsLimit = 256 * 20
+	for _, name := range []string{"granite", "gemma2"} {
+		c := openFamily(t, backendtest.Go(t), name, "config.json")
+		want := c.fixture(t, "base")
+		checkGradient(t, startSession(t, c.Model, methods.Full{}), want.batch(), want)
+	}
+}
+
+// Frozen per-layer embeddings take no memory of the device, however many there are.
+func TestPerLayerEmbeddingsStayOnTheHost(t *testing.T) {
+	config, err := os.ReadFile("testdata/families/models/gemma4-e/config.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	memory := func(rows string) Memory {
+		fields, spec := nn.FieldsOf(json.RawMessage(config)), lora("", "", on(methods.AllLinear)).spec
+		fields["vocab_size_per_layer_input"] = json.RawMessage(rows)
+		spec.BaseModel, spec.ReinitWeights, spec.MicroBatchSize, spec.SequenceLen = t.TempDir(), true, 1, 16
+		if err := os.WriteFile(filepath.Join(spec.BaseModel, "config.json"), fields.JSON(), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		m, err := MemoryOn(backend.CUDA, spec)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return m
+	}
+	if small, large := memory("256"), memory("16000000"); small != large {
+		t.Errorf("memory %+v with a large table, want %+v", large, small)
+	}
+}
+
+// With bf16 on a device, and in 8 and 4 bits, the gradient of a LoRA points nearly where it does in float32.
+func TestFamiliesInLowerPrecision(t *testing.T) {
+	testtool.Long(t)
+	for _, name := range familyModels(t) {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			gradient := func(bits int, bf16 bool) (all []float64) {
+				c, adapter := openFamily(t, backendtest.StandInOnGo(t, 0), name, "config.json"), lora(name, "lora", on(methods.AllLinear))
+				c.options.Bits, adapter.spec.BF16 = bits, bf16
+				f := c.fixture(t, "lora")
+				s := adapter.start(t, c.Model, f)
+				grad := make([]float32, s.Size())
+				_, err := s.Gradient(f.batch(), job.RandomKey{}, grad)
+				check(t, err)
+				for _, x := range grad {
+					all = append(all, float64(x))
+				}
+				return all
+			}
+			exact := gradient(0, false)
+			for bits, least := range map[int]float64{0: 0.95, 8: 0.9, 4: 0.1} { // the weights are large and random
+				if r := stat.Correlation(gradient(bits, true), exact, nil); !(r > least && r < 1) {
+					t.Errorf("%d bits: the correlation is %.3f, want more than %v", bits, r, least)
+				}
+			}
+		})
+	}
+}
+
+// Attention in bands gives what a mask on all pairs gives: padding makes the rows long enough for it.
+func TestLongRowsOfEncoders(t *testing.T) {
+	for _, name := range []string{"modernbert-cls", "embeddinggemma"} {
+		c := openFamily(t, backendtest.Go(t), name, "config.json")
+		want := c.fixture(t, "base")
+		short := want.batch()
+		long, padding := shard.Batch{Rows: 3, Len: short.Len + 25, Targets: short.Targets}, make([]int32, 25)
+		for r := range 3 {
+			long.Tokens = slices.Concat(long.Tokens, short.Tokens[r*short.Len:][:short.Len], padding)
+			long.Mask = slices.Concat(long.Mask, short.Mask[r*short.Len:][:short.Len], padding)
+		}
+		checkGradient(t, startSession(t, c.Model, methods.Full{}), long, want)
+	}
+}

@@ -1,0 +1,69 @@
+package export
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"carillon/internal/safetensors"
+	"carillon/model"
+)
+
+// OpenOn is Open for the base model in baseDir: the names and the task are those that the adapter has on that model.
+func OpenOn(dir, baseDir string) (AdapterInfo, []safetensors.Tensor, error) {
+	info, tensors, err := openRenamed(dir, baseDir)
+	info.Spec = info.specOn(baseDir)
+	return info, tensors, err
+}
+
+// openRenamed opens an adapter, and gives its modules the paths that they have here. PEFT takes them from the class that it has
+// wrapped, which may be the model without its head, or only the text model of a multimodal checkpoint.
+func openRenamed(dir, baseDir string) (AdapterInfo, []safetensors.Tensor, error) {
+	info, tensors, err := Open(dir)
+	if err != nil || info.Spec.LoRA == nil && info.Spec.IA3 == nil {
+		return info, tensors, err
+	}
+	traits := model.Traits(baseDir) // whoever loads the model reports an error
+	var renamed []safetensors.Tensor
+	for _, t := range tensors {
+		name := strings.TrimPrefix(t.Name, peftPrefix)
+		switch unused := traits.UnusedAs(name); {
+		case !unused.Kept:
+			t.Name = peftPrefix + traits.ParamName(name)
+			renamed = append(renamed, t)
+		case !changesNothing(t):
+			return info, nil, fmt.Errorf("%s: tensor %s changes a part of the base model that Carillon does not run (%s); "+
+				"merge this adapter with PEFT", dir, t.Name, unused.Reason)
+		}
+	}
+	for i, t := range info.copies {
+		info.copies[i].Name = traits.ParamName(t.Name)
+	}
+	if !slices.EqualFunc(tensors, renamed, func(a, b safetensors.Tensor) bool { return a.Name == b.Name }) {
+		err = info.targetOnly(renamed)
+	}
+	return info, renamed, err
+}
+
+// changesNothing reports whether a tensor still has its neutral initial value, as it has in a vision tower after training on
+// texts. LoRA's A has no effect while B is zero.
+func changesNothing(t safetensors.Tensor) bool {
+	var neutral float32
+	if strings.HasSuffix(t.Name, ia3Suffix) {
+		neutral = 1
+	}
+	return strings.HasSuffix(t.Name, ".lora_A.weight") || !slices.ContainsFunc(t.Data, func(x float32) bool { return x != neutral })
+}
+
+// targetOnly makes the modules that have tensors the adapter's targets.
+func (a AdapterInfo) targetOnly(tensors []safetensors.Tensor) error {
+	if l := a.Spec.LoRA; l != nil {
+		byModule, err := a.loraTensors(tensors)
+		l.TargetModules, l.ExcludeModules, l.LayersToTransform = slices.Sorted(maps.Keys(byModule)), nil, nil
+		return err
+	}
+	outputs, inputs, err := a.scaled(tensors)
+	a.Spec.IA3.TargetModules, a.Spec.IA3.FeedforwardModules = slices.Concat(outputs, inputs), inputs
+	return err
+}

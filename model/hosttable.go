@@ -1,0 +1,53 @@
+package model
+
+import (
+	"github.com/gomlx/compute"
+	"github.com/gomlx/compute/dtypes"
+	"github.com/gomlx/compute/shapes"
+	. "github.com/gomlx/gomlx/core/graph"
+
+	"carillon/internal/safetensors"
+	"carillon/job"
+	"carillon/nn"
+)
+
+// This file serves nn.Params.TokenRows: a frozen table stays in its mapped file, and a program gets the rows of its tokens.
+
+// rowsShape returns the shape of a table's rows in a run. A generation step has one token a row.
+func rowsShape(key programKey, table nn.Decl) shapeOf {
+	return shapes.Make(dtypes.Float32, key.rows, max(key.len, 1), table.Shape[1])
+}
+
+// hostRows returns the program's input for the rows of a table.
+func (b *unitGraph) hostRows(table nn.Decl) *Node {
+	b.program.hostTable = &table
+	b.program.frozen = append(b.program.frozen, nil)
+	return Parameter(b.graph, "rows", rowsShape(b.key.programKey, table))
+}
+
+// hostRows moves the rows of the pass's tokens to the device.
+func (r *pass) hostRows(table nn.Decl) (compute.Buffer, error) {
+	m, width := r.session.model, table.Shape[1]
+	rows := make([]float32, len(r.tokens)*width)
+	for i, token := range r.tokens {
+		if err := m.readRow(table, int(token), rows[i*width:][:width]); err != nil {
+			return nil, err
+		}
+	}
+	return m.compute.BufferFromFlatData(0, rows, rowsShape(r.key, table))
+}
+
+func (m *Model) readRow(table nn.Decl, row int, dst []float32) (err error) {
+	if m.options.ReinitWeights { // only measurements freeze random weights
+		table.Init(job.NewRandomKey(m.options.Seed, job.ForInit, job.HashName(table.Name)+uint64(row)), dst)
+		return nil
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.files == nil {
+		if m.files, err = safetensors.OpenDir(m.dir); err != nil {
+			return err
+		}
+	}
+	return m.files.Row(m.tensors[table.Name], row, dst)
+}

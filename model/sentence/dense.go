@@ -1,0 +1,123 @@
+package sentence
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"path"
+	"path/filepath"
+	"slices"
+
+	. "github.com/gomlx/gomlx/core/graph"
+
+	"carillon/internal/hub"
+	"carillon/internal/safetensors"
+	"carillon/job"
+	"carillon/nn"
+)
+
+// Dense is a linear layer after the pooling, with an activation. No method trains it.
+type Dense struct {
+	In         int    `json:"in_features"`
+	Out        int    `json:"out_features"`
+	Bias       bool   `json:"bias"`
+	Activation string `json:"activation_function"` // a class of PyTorch
+
+	folder  string
+	tensors map[string][]float32
+}
+
+// activations are the names in package nn of PyTorch's activations.
+var activations = map[string]string{".Identity": "", ".Tanh": "tanh", ".ReLU": "relu", ".GELU": "gelu", ".SiLU": "silu"}
+
+func readDense(dir, folder string) (Dense, error) {
+	d, file := Dense{Bias: true, Activation: "torch.nn.Tanh", folder: folder}, folder+"/config.json"
+	var fields nn.Fields
+	if err := readJSON(dir, file, &fields); err != nil {
+		return d, err
+	}
+	err := fields.Decode(&d)
+	_, known := activations[path.Ext(d.Activation)]
+	var wrong nn.ConfigCheck
+	wrong.Refuse(!known, "activation_function is %.80q; expected Identity, Tanh, ReLU, GELU or SiLU of torch.nn", d.Activation)
+	wrong.Size("out_features", d.Out, 1, 1<<16)
+	wrong.Keys(fields, nn.FieldsOf(d), nn.Keys{
+		Neutral: `module_input_name="sentence_embedding" module_output_name="sentence_embedding" use_residual=false`,
+	})
+	if err := cmp.Or(err, wrong.Err()); err != nil {
+		return d, fmt.Errorf("%s: %w", file, err)
+	}
+	return d, nil
+}
+
+// LoadDense reads the weights of the Dense layers of the model in dir, whose transformer has a width.
+func (m *Modules) LoadDense(dir string, width int) error {
+	for i := range m.Dense {
+		d := &m.Dense[i]
+		if err := d.load(filepath.Join(dir, d.folder), width); err != nil {
+			return fmt.Errorf("embedding model %s: %s: %w", hub.Portable(dir), d.folder, err)
+		}
+		width = d.Out
+	}
+	return nil
+}
+
+func (d *Dense) load(dir string, width int) error {
+	files, err := safetensors.OpenDir(dir)
+	if err != nil {
+		return err
+	}
+	defer files.Close()
+	want, got := map[string][]int{"linear.weight": {d.Out, width}}, map[string][]int{}
+	if d.Bias {
+		want["linear.bias"] = []int{d.Out}
+	}
+	d.tensors = map[string][]float32{}
+	for _, t := range files.Tensors() {
+		got[t.Name], d.tensors[t.Name] = t.Shape, make([]float32, t.Size())
+		if err := files.Float32(t.Name, d.tensors[t.Name]); err != nil {
+			return err
+		}
+	}
+	if !maps.EqualFunc(got, want, slices.Equal) {
+		return fmt.Errorf("its tensors have the shapes %v; expected %v", got, want)
+	}
+	return nil
+}
+
+// Width returns the length of the vectors, for a transformer of a width.
+func (m Modules) Width(transformer int) int {
+	if len(m.Dense) == 0 {
+		return transformer
+	}
+	return m.Dense[len(m.Dense)-1].Out
+}
+
+// Apply returns the vectors [B, Width] for hidden states x [B, T, d] and their mask, without normalizing them. It needs LoadDense.
+func (m Modules) Apply(p nn.Params, x, mask *Node) *Node {
+	x = nn.Poolings[m.Pooling](x, mask)
+	for _, d := range m.Dense {
+		tensor := func(name string, shape ...int) *Node {
+			return p.In(d.folder).Buffer(name, func(_ job.RandomKey, dst []float32) { copy(dst, d.tensors[name]) }, shape...)
+		}
+		x = nn.MatT(x, tensor("linear.weight", d.Out, x.Shape().Dim(1)))
+		if d.Bias {
+			x = nn.AddVector(x, tensor("linear.bias", d.Out))
+		}
+		if name := activations[path.Ext(d.Activation)]; name != "" {
+			x = nn.Activate(name, x)
+		}
+	}
+	return x
+}
+
+// DenseFiles lists the files that the Dense layers are read from, with slashes. It is empty if there are none.
+func (m Modules) DenseFiles() (files []string) {
+	for _, d := range m.Dense {
+		files = append(files, d.folder+"/config.json", d.folder+"/"+safetensors.SingleFile)
+	}
+	if files == nil {
+		return nil
+	}
+	return append(files, hub.ModulesFile, hub.PoolingFile)
+}

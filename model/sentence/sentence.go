@@ -1,0 +1,158 @@
+// Package sentence reads the files in which sentence-transformers describes an embedding model: what follows the transformer,
+// and the prompts for its texts.
+//
+// A model is a Transformer, a Pooling, any number of Dense layers, and optionally Normalize. Any other module, order or option
+// is an error, because the vectors would not be the model's.
+package sentence
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"carillon/internal/bounded"
+	"carillon/internal/hub"
+	"carillon/nn"
+)
+
+// Modules describes an embedding model. It is empty for a model without the files of sentence-transformers.
+type Modules struct {
+	Pooling       string            `json:"-"` // a key of nn.Poolings
+	Dense         []Dense           `json:"-"`
+	Prompts       map[string]string `json:"prompts"` // texts that go before an input, by name
+	DefaultPrompt string            `json:"default_prompt_name"`
+	LowerCase     bool              `json:"do_lower_case"`
+}
+
+// module is an entry of modules.json.
+type module struct {
+	Path string `json:"path"`
+	Type string `json:"type"` // its class, with the Python package
+}
+
+func (m module) class() string {
+	if !strings.HasPrefix(m.Type, "sentence_transformers.") {
+		return m.Type
+	}
+	return path.Ext(m.Type)[1:]
+}
+
+var supportedOrder = regexp.MustCompile(`^Transformer(, Pooling(, Dense)*(, Normalize)?)?$`)
+
+// Read reads the modules of the model in dir, without the weights of its Dense layers.
+func Read(dir string) (m Modules, err error) {
+	if err := m.read(dir); err != nil {
+		return m, fmt.Errorf("embedding model %s: %w", hub.Portable(dir), err)
+	}
+	return m, nil
+}
+
+func (m *Modules) read(dir string) error {
+	var list []module
+	for file, into := range map[string]any{hub.ModulesFile: &list, hub.PromptsFile: m, hub.TransformerFile: m} {
+		if err := readJSON(dir, file, into); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	if list == nil {
+		if err := m.readPooling(dir, hub.PoolingFile); !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		return nil
+	}
+	var classes []string
+	for _, entry := range list {
+		classes = append(classes, entry.class())
+	}
+	if order := strings.Join(classes, ", "); !supportedOrder.MatchString(order) {
+		return fmt.Errorf("%s lists %.200s; expected Transformer, Pooling, and optionally Dense and Normalize", hub.ModulesFile, order)
+	}
+	for _, entry := range list[1:] {
+		if err := m.readModule(dir, entry); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (m *Modules) readModule(dir string, entry module) error {
+	file := entry.Path + "/config.json"
+	switch {
+	case entry.class() == "Normalize":
+		return nil
+	case !hub.IsModuleFile(file):
+		return fmt.Errorf("%s has the path %.80q; expected one such as 2_Dense", hub.ModulesFile, entry.Path)
+	case entry.class() == "Pooling":
+		return m.readPooling(dir, file)
+	}
+	d, err := readDense(dir, entry.Path)
+	m.Dense = append(m.Dense, d)
+	return err
+}
+
+func readJSON(dir, file string, into any) error {
+	text, err := bounded.ReadFile(filepath.Join(dir, filepath.FromSlash(file)), bounded.Config)
+	if err != nil {
+		return err
+	}
+	if err := json.Unmarshal(text, into); err != nil {
+		return fmt.Errorf("%s: %w", file, err)
+	}
+	return nil
+}
+
+func (m *Modules) readPooling(dir, file string) (err error) {
+	var keys map[string]any
+	if err := readJSON(dir, file, &keys); err != nil {
+		return err
+	}
+	if keys["include_prompt"] == false {
+		return fmt.Errorf("%s: include_prompt is false, which is not supported", file)
+	}
+	if m.Pooling, err = poolingOf(keys); err != nil {
+		return fmt.Errorf("%s: %w", file, err)
+	}
+	return nil
+}
+
+// modeNames turns the names of sentence-transformers, such as cls_token, mean_tokens and lasttoken, into ours.
+var modeNames = strings.NewReplacer("_tokens", "", "_token", "", "token", "")
+
+// poolingOf reads the keys of a Pooling. Old files have a key for each mode, new ones name the modes in pooling_mode.
+func poolingOf(keys map[string]any) (string, error) {
+	var modes []string
+	for _, key := range slices.Sorted(maps.Keys(keys)) {
+		if mode, ok := strings.CutPrefix(key, "pooling_mode_"); ok && keys[key] == true {
+			modes = append(modes, mode)
+		}
+	}
+	if named := keys["pooling_mode"]; named != nil { // a name, or a list of them
+		modes = strings.Fields(strings.Trim(fmt.Sprint(named), "[]"))
+	}
+	pooling := modeNames.Replace(strings.Join(modes, " "))
+	if _, ok := nn.Poolings[pooling]; !ok || pooling == nn.NoPooling {
+		return "", fmt.Errorf("the pooling modes are %q; expected one of %q", modes, slices.Sorted(maps.Keys(nn.Poolings)))
+	}
+	return pooling, nil
+}
+
+// Prepare returns a text as the model reads it, after the prompt with a name. "" names the default prompt, if there is one.
+func (m Modules) Prepare(promptName, text string) (string, error) {
+	promptName = cmp.Or(promptName, m.DefaultPrompt)
+	prompt, ok := m.Prompts[promptName]
+	if !ok && promptName != "" {
+		return "", fmt.Errorf("the model has no prompt %.40q; it has %q", promptName, slices.Sorted(maps.Keys(m.Prompts)))
+	}
+	if m.LowerCase {
+		return strings.ToLower(prompt + text), nil
+	}
+	return prompt + text, nil
+}

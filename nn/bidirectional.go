@@ -1,0 +1,83 @@
+package nn
+
+import (
+	. "github.com/gomlx/gomlx/core/graph"
+
+	"carillon/internal/strictmath"
+)
+
+// BidirectionalAttention is an encoder's self-attention [B, H, T, hd] for q [B, H, T, hd], and the k and v [B, KV, T, hd] of the
+// same tokens.
+func BidirectionalAttention(p Params, s Sequence, q, k, v *Node, sc Scores) *Node {
+	t, bias := q.Shape().Dim(2), PaddingMask(s, 0)
+	switch {
+	case sc.Window > 1 && t > 6*sc.Window:
+		return sc.banded(s, q, k, v)
+	case sc.Window > 0 && t > sc.Window:
+		bias = Add(bias, sc.hideFar(Distances(p, t, t)))
+	}
+	return sc.attention(q, k, v, bias)
+}
+
+// hideFar returns the bias [1, 1, t, n] that hides the keys outside the window, for distances [1, t, n].
+func (sc Scores) hideFar(distances *Node) *Node {
+	return hideUnless(LessThan(Abs(distances), Const(distances.Graph(), int32(sc.Window))), 0)
+}
+
+// banded is BidirectionalAttention for rows that are much longer than the window. Each chunk of queries attends to its own chunk
+// of keys and to the two beside it, so time and memory grow linearly (Beltagy et al., 2020, https://arxiv.org/abs/2004.05150).
+func (sc Scores) banded(s Sequence, q, k, v *Node) *Node {
+	g, b, t, size := q.Graph(), q.Shape().Dim(0), q.Shape().Dim(2), sc.Window-1
+	n := (t + size - 1) / size
+	chunks := func(x *Node, shift int) *Node { // [B, H, T, hd] -> [B·n, H, size, hd], from chunk number shift on
+		heads, from := x.Shape().Dim(1), (1+shift)*size
+		x = SliceAxis(PadZeros(x, 2, size, (n+1)*size-t), 2, AxisRange(from, from+n*size))
+		return Reshape(Transpose(Reshape(x, b, heads, n, size, -1), 1, 2), b*n, heads, size, -1)
+	}
+	around := func(x *Node) *Node { return Concatenate([]*Node{chunks(x, -1), chunks(x, 0), chunks(x, 1)}, 2) }
+	mask := Reshape(around(Reshape(s.Mask, b, 1, t, 1)), b*n, 3*size)
+	distances := Sub(AddScalar(indices(g, 2, 1, size, 3*size), int32(-size)), indices(g, 1, 1, size, 3*size))
+	y := sc.attention(chunks(q, 0), around(k), around(v), Add(PaddingMask(Sequence{Mask: mask}, 0), sc.hideFar(distances)))
+	heads := y.Shape().Dim(1)
+	y = Reshape(Transpose(Reshape(y, b, n, heads, size, -1), 1, 2), b, heads, n*size, -1)
+	return SliceAxis(y, 2, AxisRange(0, t))
+}
+
+// RelativeBias is a bias on attention scores that depends on the distance between two tokens (Raffel et al., 2020,
+// https://arxiv.org/abs/1910.10683, section 2.1).
+type RelativeBias struct {
+	Buckets, MaxDistance int
+	Bidirectional        bool // half of the buckets are for later keys
+}
+
+// Of returns the bias [B, H, t, n] for Distances [B, t, n], from a table [Buckets, H].
+func (r RelativeBias) Of(table, distances *Node) *Node {
+	n := distances.Shape().Dim(2)
+	rows := make([]int32, 2*n-1) // the table row for each distance from 1-n on
+	for i := range rows {
+		rows[i] = int32(r.Bucket(i + 1 - n))
+	}
+	bias := Embedding(table, Embedding(Const(table.Graph(), rows), AddScalar(distances, int32(n-1))))
+	return TransposeAllAxes(bias, 0, 3, 1, 2)
+}
+
+// Bucket returns the row of the table for a distance (key - query). Each near distance has its own row; farther ones share
+// rows, on a logarithmic scale.
+func (r RelativeBias) Bucket(distance int) int {
+	rows, first := r.Buckets, 0
+	if r.Bidirectional {
+		rows /= 2
+		if distance > 0 {
+			first = rows
+		}
+	} else {
+		distance = min(distance, 0)
+	}
+	far, exact := max(distance, -distance), rows/2
+	if far < exact {
+		return first + far
+	}
+	log := strictmath.Log(float64(far)/float64(exact)) / strictmath.Log(float64(r.MaxDistance)/float64(exact))
+	const margin = 1e-9 // a distance at the border of two buckets belongs to the upper one, however the logarithms round
+	return first + min(exact+int(float64(log*float64(rows-exact))+margin), rows-1)
+}

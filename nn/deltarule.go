@@ -1,0 +1,116 @@
+package nn
+
+import (
+	"github.com/gomlx/compute/dtypes"
+	"github.com/gomlx/compute/shapes"
+	. "github.com/gomlx/gomlx/core/graph"
+)
+
+// DeltaRule holds the inputs of the gated delta rule (Yang et al., 2025, https://arxiv.org/abs/2412.06464, section 3). Each
+// head has a state S [dk, dv], which is zero where a segment begins. For each token:
+//
+//	S ← exp(Decay)·S,   S ← S + Beta·k(v − Sᵀk)ᵀ,   output = Sᵀq
+//
+// Its products are float32 also with bf16, as in transformers.
+type DeltaRule struct {
+	Q, K, V     *Node // [B, H, T, dk], and V [B, H, T, dv]
+	Decay, Beta *Node // [B, H, T, 1]; Decay is at most 0
+}
+
+// Apply returns the outputs [B, H, T, dv]. Padding leaves the state unchanged. In generation it must follow a CausalConv.
+func (r DeltaRule) Apply(p Params, s Sequence) (y *Node) {
+	cache := p.b.cache
+	if cache.stepping() {
+		y, cache.Recurrent[1] = r.step(cache.Recurrent[1])
+		return y
+	}
+	b, h, t := r.Q.Shape().Dim(0), r.Q.Shape().Dim(1), r.Q.Shape().Dim(2)
+	size := chunkSize(t)
+	chunks := func(x *Node) *Node { // [B·H, N, size, n]
+		return Reshape(PadZeros(x, 2, 0, (size-t%size)%size), b*h, -1, size, x.Shape().Dim(3))
+	}
+	segments := chunks(BroadcastToDims(Reshape(s.Mask, b, 1, t, 1), b, h, t, 1))
+	isToken := GreaterThan(segments, ZerosLike(segments))
+	if !s.Packed || cache != nil {
+		segments = OnesLike(segments)
+	}
+	r = DeltaRule{chunks(r.Q), chunks(r.K), chunks(r.V), only(isToken, chunks(r.Decay)), only(isToken, chunks(r.Beta))}
+	y, state := r.chunked(segments)
+	if cache != nil {
+		cache.Recurrent = append(cache.Recurrent, Reshape(state, b, h, state.Shape().Dim(1), -1))
+	}
+	return SliceAxis(Reshape(y, b, h, -1, y.Shape().Dim(3)), 2, AxisRange(0, t))
+}
+
+// step applies the rule to one token of each row, and to the state [B, H, dk, dv].
+func (r DeltaRule) step(state *Node) (y, next *Node) {
+	state = Mul(state, Exp(r.Decay))
+	value := Mul(Sub(r.V, matmul32(r.K, state)), r.Beta)
+	next = Add(state, Mul(Transpose(r.K, 2, 3), value))
+	return matmul32(r.Q, next), next
+}
+
+// chunkSize returns the number of tokens in a chunk of a row of t tokens, a power of two. It decides the bits. The chunks follow
+// each other in the program, so long rows get larger chunks to compile in time.
+func chunkSize(t int) int {
+	const usual, largest, maxChunks = 64, 512, 32
+	size := 2
+	for size < min(t, usual) || size*maxChunks < t && size < largest {
+		size *= 2
+	}
+	return size
+}
+
+// chunked applies the rule to inputs [H, N, C, n] that are cut into N chunks of C tokens, with their segments [H, N, C, 1].
+// It also returns the last state [H, dk, dv]. Only two products of each chunk depend on the chunk before.
+func (r DeltaRule) chunked(segments *Node) (y, state *Node) {
+	g, h, n, c := r.Q.Graph(), r.Q.Shape().Dim(0), r.Q.Shape().Dim(1), r.Q.Shape().Dim(2)
+	asRow := func(x *Node) *Node { return Reshape(x, h, n, 1, c) }
+	last := func(x *Node) *Node { return SliceAxis(x, 2, AxisRange(c-1)) }
+	earlier := GreaterOrEqual(indices(g, 2, h, n, c, c), indices(g, 3, h, n, c, c))
+	seen := LogicalAnd(earlier, Equal(segments, asRow(segments)))
+	continues := Equal(segments, SliceAxis(PadZeros(last(segments), 1, 1, 0), 1, AxisRange(0, n)))
+
+	// The decay between two tokens, since the chunk's start, and until its end. No exponent is positive, so none overflows.
+	total := ReduceAndKeep(only(seen, BroadcastToDims(asRow(r.Decay), h, n, c, c)), ReduceSum, -1)
+	between := only(seen, Exp(only(seen, Sub(total, asRow(total)))))
+	sinceStart, untilEnd := only(continues, Exp(total)), Reshape(last(between), h, n, c, 1)
+
+	scores := func(x *Node) *Node { return Mul(einsum32(x, r.K, "hnik", "hnjk", "hnij"), between) }
+	inverse := invertUnitLower(scores(Mul(r.K, r.Beta)))
+	u := Unbind(matmul32(inverse, Mul(r.V, r.Beta)))
+	w := Unbind(matmul32(inverse, Mul(r.K, Mul(r.Beta, sinceStart))))
+	keys, kept := Unbind(Mul(r.K, untilEnd)), Unbind(last(sinceStart))
+
+	state = Zeros(g, shapes.Make(dtypes.Float32, h, r.K.Shape().Dim(3), r.V.Shape().Dim(3)))
+	states, values := make([]*Node, n), make([]*Node, n)
+	for i := range n {
+		states[i] = state
+		values[i] = Sub(u[i], einsum32(w[i], state, "hck", "hkv", "hcv"))
+		state = Add(Mul(state, kept[i]), einsum32(keys[i], values[i], "hck", "hcv", "hkv"))
+	}
+	return Add(matmul32(Mul(r.Q, sinceStart), Stack(states, 1)), matmul32(scores(r.Q), Stack(values, 1))), state
+}
+
+// invertUnitLower returns (I + a)⁻¹ for the part of a [H, N, C, C] below the diagonal. It joins the inverses of blocks on the
+// diagonal, two at a time. The shorter (I − a)(I + a²)(I + a⁴)… loses all precision if keys are similar.
+func invertUnitLower(a *Node) *Node {
+	g, c := a.Graph(), a.Shape().Dim(3)
+	i, j := indices(g, 2, 1, 1, c, c), indices(g, 3, 1, 1, c, c)
+	sameBlock := func(size int) *Node { return Equal(Div(i, Const(g, int32(size))), Div(j, Const(g, int32(size)))) }
+	corners := func(a *Node, size int) *Node {
+		return only(LogicalAnd(LogicalAnd(sameBlock(2*size), LogicalNot(sameBlock(size))), GreaterThan(i, j)), a)
+	}
+	return customGradient(a, func(a *Node) []*Node {
+		x := Sub(ConvertDType(Equal(i, j), dtypes.Float32), corners(a, 1))
+		for size := 2; size < c; size *= 2 {
+			x = Sub(x, matmul32(matmul32(x, corners(a, size)), x))
+		}
+		return []*Node{x}
+	}, func(x, dx []*Node) *Node { // −xᵀ·dx·xᵀ
+		return only(GreaterThan(i, j), Neg(einsum32(einsum32(x[0], dx[0], "hnji", "hnjk", "hnik"), x[0], "hnij", "hnkj", "hnik")))
+	})[0]
+}
+
+// matmul32 multiplies the matrices of a [H, N, i, j] and b [H, N, j, k].
+func matmul32(a, b *Node) *Node { return einsum32(a, b, "hnij", "hnjk", "hnik") }

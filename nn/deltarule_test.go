@@ -1,0 +1,43 @@
+package nn
+
+import (
+	"math"
+	"testing"
+
+	. "github.com/gomlx/gomlx/core/graph"
+	"github.com/gomlx/gomlx/core/tensors"
+
+	"carillon/job"
+	"carillon/model/backend/backendtest"
+)
+
+// Chunks give what the definition gives token by token, also where other implementations have failed on trained weights.
+func TestDeltaRuleInChunks(t *testing.T) {
+	const length, width = 150, 8
+	for name, c := range map[string]struct{ alike, decay float64 }{
+		"random keys": {0, 0.01}, "nearly equal keys": {30, 0.001}, "a decay whose exponential overflows": {0, 20},
+	} {
+		t.Run(name, func(t *testing.T) {
+			values := make([]float32, length*(3*width+2))
+			Normal(1)(job.RandomKey{1, 2}, values)
+			out, err := MustNewExec(backendtest.Go(t).Compute(), func(x *Node) *Node {
+				g, in := x.Graph(), Parts(Reshape(x, 1, 1, length, -1), width, width, width, 1, 1)
+				key := MulScalar(RMSNormalize(AddScalar(in[1], c.alike), 1e-9), 1/math.Sqrt(width))
+				r := DeltaRule{in[0], key, in[2], MulScalar(Logistic(in[3]), -c.decay), Logistic(AddScalar(in[4], 2))}
+				got := r.Apply(NewParams(g, nil, nil, nil), Sequence{Mask: OnesLike(indices(g, 0, 1, length))})
+				want, state := make([]*Node, length), BroadcastToDims(Const(g, float32(0)), 1, 1, width, width)
+				for i := range want {
+					at := func(x *Node) *Node { return SliceAxis(x, 2, AxisRange(i, i+1)) }
+					want[i], state = DeltaRule{at(r.Q), at(r.K), at(r.V), at(r.Decay), at(r.Beta)}.step(state)
+				}
+				return ReduceAllMean(Abs(Sub(got, Concatenate(want, 2))))
+			}).Call(values)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if off := tensors.ToScalar[float32](out[0]); !(off < 1e-5) {
+				t.Errorf("the outputs are off by %v on average", off)
+			}
+		})
+	}
+}

@@ -1,0 +1,149 @@
+package nn
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+
+	"carillon/internal/strictmath"
+)
+
+// RopeConfig is rope_parameters of config.json, for one type of layer.
+type RopeConfig struct {
+	RopeType                      string    `json:"rope_type"`
+	Type                          string    `json:"type"` // in older files
+	RopeTheta                     float64   `json:"rope_theta"`
+	PartialRotaryFactor           float64   `json:"partial_rotary_factor"`
+	Factor                        float64   `json:"factor"`
+	OriginalMaxPositionEmbeddings float64   `json:"original_max_position_embeddings"`
+	AttentionFactor               float64   `json:"attention_factor"`
+	LowFreqFactor                 float64   `json:"low_freq_factor"`
+	HighFreqFactor                float64   `json:"high_freq_factor"`
+	BetaFast                      float64   `json:"beta_fast"`
+	BetaSlow                      float64   `json:"beta_slow"`
+	MScale                        float64   `json:"mscale"`
+	MScaleAllDim                  float64   `json:"mscale_all_dim"`
+	Truncate                      *bool     `json:"truncate"`
+	ShortFactor                   []float64 `json:"short_factor"`
+	LongFactor                    []float64 `json:"long_factor"`
+	Llama4ScalingBeta             float64   `json:"llama_4_scaling_beta"` // Ministral 3 scales its queries by it
+}
+
+// ropeTypes change the default rotary embedding, by their rope_type.
+var ropeTypes = map[string]func(RopeConfig, *Rotary) error{
+	"default":      func(RopeConfig, *Rotary) error { return nil },
+	"linear":       RopeConfig.linear,
+	"llama3":       RopeConfig.llama3,
+	"proportional": RopeConfig.proportional,
+	"yarn":         RopeConfig.yarn,
+	"longrope":     RopeConfig.longRoPE,
+	"su":           RopeConfig.longRoPE, // its first name
+}
+
+// name returns the kind of scaling.
+func (r RopeConfig) name() string { return cmp.Or(r.RopeType, r.Type, "default") }
+
+// Rotary returns the rotary embedding for heads of a size, in a model with a context of that many tokens.
+func (r RopeConfig) Rotary(headDim, context int) (Rotary, error) {
+	scale, width := ropeTypes[r.name()], int(float64(headDim)*r.PartialRotaryFactor)
+	var wrong ConfigCheck
+	wrong.Refuse(scale == nil, "rope_type %q is not supported; expected one of %q", r.name(), slices.Sorted(maps.Keys(ropeTypes)))
+	wrong.Refuse(!(r.RopeTheta > 1 && r.RopeTheta < 1e12), "rope_theta is %v; it must lie between 1 and 1e12", r.RopeTheta)
+	wrong.Refuse(width < 2 || width > headDim || width%2 != 0,
+		"partial_rotary_factor is %v; it must select an even number of a head's %d dimensions", r.PartialRotaryFactor, headDim)
+	needsFactor := r.Factor != 0 || slices.Contains([]string{"linear", "llama3", "yarn"}, r.name())
+	wrong.Refuse(needsFactor && !(r.Factor >= 1 && r.Factor < 1e6),
+		"the factor of rope_type %s is %v; it must lie between 1 and 1e6", r.name(), r.Factor)
+	wrong.Refuse(r.OriginalMaxPositionEmbeddings < 1, "original_max_position_embeddings is %v; expected at least 1",
+		r.OriginalMaxPositionEmbeddings)
+	if err := wrong.Err(); err != nil {
+		return Rotary{}, err
+	}
+	if r.name() == "proportional" {
+		width = headDim
+	}
+	rotary := Rotary{Frequencies: make([]float64, width/2), Context: context}
+	for i := range rotary.Frequencies {
+		rotary.Frequencies[i] = strictmath.Pow(r.RopeTheta, -2*float64(i)/float64(width))
+	}
+	err := scale(r, &rotary)
+	return rotary, err
+}
+
+// linear is position interpolation (Chen et al., 2023, https://arxiv.org/abs/2306.15595).
+func (r RopeConfig) linear(rotary *Rotary) error {
+	for i := range rotary.Frequencies {
+		rotary.Frequencies[i] /= cmp.Or(r.Factor, 1)
+	}
+	return nil
+}
+
+// proportional keeps the pairs and frequencies of the whole head, and leaves the slowest pairs unrotated (Barbero et al., 2025,
+// https://arxiv.org/abs/2410.06205).
+func (r RopeConfig) proportional(rotary *Rotary) error {
+	clear(rotary.Frequencies[int(float64(len(rotary.Frequencies))*r.PartialRotaryFactor):])
+	return r.linear(rotary)
+}
+
+// blend returns a frequency of which the fraction kept is unscaled.
+func (r RopeConfig) blend(frequency, kept float64) float64 {
+	kept = min(max(kept, 0), 1)
+	return float64(kept*frequency) + (1-kept)*frequency/r.Factor // the conversion forbids a fused multiply-add
+}
+
+// llama3 is Llama 3.1's scaling. It divides frequencies with fewer than low_freq_factor waves in the original context by
+// factor, keeps those with more than high_freq_factor waves, and interpolates between.
+func (r RopeConfig) llama3(rotary *Rotary) error {
+	if !(r.LowFreqFactor > 0 && r.HighFreqFactor > r.LowFreqFactor) {
+		return fmt.Errorf("rope_type llama3 has low_freq_factor %v and high_freq_factor %v; expected 0 < low < high",
+			r.LowFreqFactor, r.HighFreqFactor)
+	}
+	for i, f := range rotary.Frequencies {
+		waves := r.OriginalMaxPositionEmbeddings * f / (2 * math.Pi)
+		rotary.Frequencies[i] = r.blend(f, (waves-r.LowFreqFactor)/(r.HighFreqFactor-r.LowFreqFactor))
+	}
+	return nil
+}
+
+// yarn is YaRN (Peng et al., 2023, https://arxiv.org/abs/2309.00071, section 3), with the ramp of transformers.
+func (r RopeConfig) yarn(rotary *Rotary) error {
+	fast, slow, pairs := cmp.Or(r.BetaFast, 32), cmp.Or(r.BetaSlow, 1), len(rotary.Frequencies)
+	if !(0 < slow && slow <= fast) {
+		return fmt.Errorf("rope_type yarn has beta_slow %v and beta_fast %v; expected 0 < slow ≤ fast", slow, fast)
+	}
+	pairWith := func(waves float64) float64 {
+		return float64(pairs) * strictmath.Log(r.OriginalMaxPositionEmbeddings/(2*math.Pi*waves)) / strictmath.Log(r.RopeTheta)
+	}
+	low, high := max(pairWith(fast), 0), min(pairWith(slow), float64(2*pairs-1))
+	if r.Truncate == nil || *r.Truncate {
+		low, high = math.Floor(low), math.Ceil(high)
+	}
+	for i, f := range rotary.Frequencies {
+		rotary.Frequencies[i] = r.blend(f, 1-(float64(i)-low)/cmp.Or(high-low, 0.001))
+	}
+	magnitude := func(scale float64) float64 { return float64(0.1*scale*strictmath.Log(r.Factor)) + 1 }
+	factor := magnitude(1)
+	if r.MScale != 0 && r.MScaleAllDim != 0 {
+		factor = magnitude(r.MScale) / magnitude(r.MScaleAllDim)
+	}
+	rotary.Factor = cmp.Or(r.AttentionFactor, factor)
+	return nil
+}
+
+// longRoPE is LongRoPE (Ding et al., 2024, https://arxiv.org/abs/2402.13753) within the original context. Beyond it transformers
+// switches to long_factor by the longest row of a batch, so that a text's result would depend on its neighbours.
+func (r RopeConfig) longRoPE(rotary *Rotary) error {
+	if len(r.ShortFactor) != len(rotary.Frequencies) || slices.Min(r.ShortFactor) <= 0 {
+		return fmt.Errorf("short_factor is %v; expected %d positive numbers", r.ShortFactor, len(rotary.Frequencies))
+	}
+	for i, factor := range r.ShortFactor {
+		rotary.Frequencies[i] /= factor
+	}
+	original := min(r.OriginalMaxPositionEmbeddings, float64(rotary.Context))
+	stretch := cmp.Or(r.Factor, float64(rotary.Context)/original)
+	rotary.Factor = cmp.Or(r.AttentionFactor, math.Sqrt(1+strictmath.Log(stretch)/strictmath.Log(max(original, 2))))
+	rotary.Context = int(original)
+	return nil
+}
