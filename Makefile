@@ -151,7 +151,7 @@ interop: export CARILLON_PYTHON := $(CARILLON_PYTHON)
 interop: export CARILLON_LLAMA_CPP := $(CARILLON_LLAMA_CPP)
 interop:
 	@test -n "$$CARILLON_PYTHON$$CARILLON_LLAMA_CPP" || { echo "set CARILLON_PYTHON or CARILLON_LLAMA_CPP: see docs/internals/testing.md"; exit 1; }
-	go test -count=1 -v -timeout=30m ./model/export ./internal/hub ./test/system -run='Libraries|Python|Llama'
+	go test -count=1 -v -timeout=30m ./model/export/... ./internal/hub ./test/system -run='Libraries|Python|Llama'
 
 release:
 	sh deploy/release/build.sh

@@ -82,6 +82,9 @@ func parseDir(dir string) (modelType string, arch families.Architecture, err err
 	return families.Parse(config.JSON())
 }
 
+// ReadArchitecture returns the model_type and the architecture of the model in dir.
+func ReadArchitecture(dir string) (string, families.Architecture, error) { return parseDir(dir) }
+
 // ReadTraits returns the traits of the model in dir.
 func ReadTraits(dir string) (nn.Traits, error) {
 	arch, err := architectureIn(dir)

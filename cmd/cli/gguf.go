@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"carillon/internal/gguf"
 	"carillon/model/export"
+	"carillon/model/export/gguf"
 )
 
 // ggufFlag adds --gguf to a command that writes a model.
@@ -31,8 +31,8 @@ func writeGGUF(cmd *cobra.Command, dir, weights string) error {
 	if weights == "" {
 		return nil
 	}
-	path, note, err := export.GGUF(dir, weights)
-	if note != "" {
+	path, notes, err := export.GGUF(dir, weights)
+	for _, note := range notes {
 		cmd.PrintErrln("warning:", note)
 	}
 	if err == nil {

@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon"
-	"carillon/internal/gguf"
 	"carillon/job"
 	"carillon/model/export"
+	"carillon/model/export/gguf"
 )
 
 // mergeFlags are the flags of merge.

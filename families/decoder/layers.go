@@ -21,6 +21,25 @@ type layer struct {
 	sharing
 }
 
+// Attention describes a layer's attention to an exporter, with all defaults applied.
+type Attention struct {
+	headShape
+	nn.Scores
+	Rope   nn.RopeConfig
+	Rotary nn.Rotary
+}
+
+// Attention returns the attention of each layer; the zero value for a layer without attention.
+func (m Model) Attention() (all []Attention) {
+	for _, l := range m.layers {
+		all = append(all, Attention{l.headShape, l.scores, l.rope, l.rotary})
+	}
+	return all
+}
+
+// OffsetNorm reports whether the gain of a norm is 1 + weight.
+func (m Model) OffsetNorm() bool { return m.offsetNorm }
+
 // newLayers derives the layers from a checked configuration.
 func (m Model) newLayers() (layers []layer, err error) {
 	layers = make([]layer, m.NumHiddenLayers)

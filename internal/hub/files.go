@@ -9,7 +9,6 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"carillon/internal/bounded"
-	"carillon/internal/gguf"
 	"carillon/internal/safetensors"
 )
 
@@ -66,6 +65,8 @@ const (
 	TransformerFile = "sentence_bert_config.json"
 	// ReferenceFile has the hashes and the probes that a result is verified against.
 	ReferenceFile = "verify.json"
+	// TemplatesDir is the folder of a model in which transformers keeps chat templates other than the default, as NAME.jinja.
+	TemplatesDir = "additional_chat_templates"
 	// cardFile describes a repository. A dataset's card is read, because it lists the splits.
 	cardFile = "README.md"
 )
@@ -83,7 +84,7 @@ func IsModuleFile(file string) bool { return moduleFile.MatchString(file) }
 
 // isNamedTemplate reports whether a file is a chat template other than the default. Exports keep those.
 func isNamedTemplate(file string) bool {
-	return path.Dir(file) == gguf.TemplatesDir && path.Ext(file) == ".jinja"
+	return path.Dir(file) == TemplatesDir && path.Ext(file) == ".jinja"
 }
 
 // limitOf returns how many bytes a file may have. It is 0 for weights and data, which only the disk limits.

@@ -3,12 +3,12 @@ package hub
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"path"
 	"slices"
 	"strings"
 
-	"carillon/internal/gguf"
 	"carillon/internal/safetensors"
 )
 
@@ -17,7 +17,7 @@ import (
 func (c Client) Locate(ctx context.Context, name string) (dir string, err error) {
 	info, err := os.Stat(name)
 	switch {
-	case err == nil && info.Mode().IsRegular() && gguf.Is(name):
+	case err == nil && info.Mode().IsRegular() && isGGUF(name):
 		return "", ggufError(name)
 	case err == nil:
 		return name, nil
@@ -46,4 +46,16 @@ func (c Client) Locate(ctx context.Context, name string) (dir string, err error)
 func ggufError(name string) error {
 	return fmt.Errorf("%s is a GGUF model, which cannot be loaded; use the model that it was converted from: "+
 		"a directory or a Hub repository with .safetensors files (load_in_4bit quantizes it)", name)
+}
+
+// isGGUF reports whether a regular file begins like a GGUF file. Its name does not matter: Ollama names files by their hashes.
+func isGGUF(path string) bool {
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	const magic = "GGUF"
+	start, _ := io.ReadAll(io.LimitReader(f, int64(len(magic))))
+	return string(start) == magic
 }

@@ -4,12 +4,13 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"carillon/internal/diskspace"
 	"carillon/internal/durable"
-	"carillon/internal/gguf"
 	"carillon/job"
 	"carillon/model/export"
+	"carillon/model/export/gguf"
 	"carillon/run"
 )
 
@@ -59,9 +60,9 @@ func (m merge) write(ctx context.Context, env run.Env) error {
 	if err != nil || m.GGUF == "" {
 		return err
 	}
-	_, note, err := export.GGUF(m.Out, m.GGUF)
-	if err != nil || note == "" {
+	_, notes, err := export.GGUF(m.Out, m.GGUF)
+	if err != nil || len(notes) == 0 {
 		return err
 	}
-	return durable.WriteFile(filepath.Join(m.Out, "WARNING.txt"), []byte(note+"\n"), 0o644)
+	return durable.WriteFile(filepath.Join(m.Out, "WARNING.txt"), []byte(strings.Join(notes, "\n")+"\n"), 0o644)
 }

@@ -9,7 +9,7 @@ import (
 
 	"carillon/data/chat"
 	"carillon/internal/bounded"
-	"carillon/internal/gguf"
+	"carillon/internal/hub"
 	"carillon/job"
 	"carillon/model"
 )
@@ -31,7 +31,7 @@ func writeChatTemplate(dir string, spec job.Spec) error {
 
 // copyNamedTemplates copies the base's other chat templates, such as that for tools, unless the model has learned the recipe's.
 func copyNamedTemplates(dir, baseDir string, spec job.Spec) error {
-	from, to := filepath.Join(baseDir, gguf.TemplatesDir), filepath.Join(dir, gguf.TemplatesDir)
+	from, to := filepath.Join(baseDir, hub.TemplatesDir), filepath.Join(dir, hub.TemplatesDir)
 	entries, err := os.ReadDir(from)
 	if spec.ChatTemplate != "" || errors.Is(err, os.ErrNotExist) {
 		return nil

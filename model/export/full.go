@@ -18,7 +18,6 @@ import (
 	"strconv"
 
 	"carillon/internal/bounded"
-	"carillon/internal/gguf"
 	"carillon/internal/hub"
 	"carillon/internal/safetensors"
 	"carillon/job"
@@ -234,7 +233,7 @@ func checkEarlierModel(dir string) error {
 	known := func(name string) bool {
 		return name == configFile || name == metadataFile || name == safetensors.SingleFile || name == safetensors.IndexFile ||
 			shardName.MatchString(name) || slices.Contains(copiedFiles, name) ||
-			name == gguf.TemplatesDir || name == Modelfile || name == hub.ReferenceFile || filepath.Ext(name) == ".gguf"
+			name == hub.TemplatesDir || name == Modelfile || name == hub.ReferenceFile || filepath.Ext(name) == ".gguf"
 	}
 	if err := checkOnlyFiles(dir, known); err != nil {
 		return err

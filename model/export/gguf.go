@@ -10,39 +10,39 @@ import (
 
 	"carillon/data/chat"
 	"carillon/internal/durable"
-	"carillon/internal/gguf"
 	"carillon/internal/tokenizer"
 	"carillon/model"
+	"carillon/model/export/gguf"
 )
 
 // Modelfile is the name of Ollama's description of a model.
 const Modelfile = "Modelfile"
 
 // GGUF adds a file for llama.cpp and a Modelfile to the directory of a full model, and returns the first one's path.
-// weights is one of gguf.Types. note is that of gguf.Write.
-func GGUF(dir, weights string) (path, note string, err error) {
+// weights is one of gguf.Types. notes are those of gguf.Write.
+func GGUF(dir, weights string) (path string, notes []string, err error) {
 	tok, err := model.OpenTokenizer(dir)
 	if err != nil {
-		return "", "", err
+		return "", nil, err
 	}
 	input, err := ReadInputFormat(dir)
 	if err != nil {
-		return "", "", err
+		return "", nil, err
 	}
 	if _, err := os.Stat(filepath.Join(dir, tokenizer.FileName)); errors.Is(err, fs.ErrNotExist) {
 		if err := tok.Write(dir); err != nil { // the model has SentencePiece's file alone
-			return "", "", err
+			return "", nil, err
 		}
 	}
 	path = filepath.Join(dir, "model-"+weights+".gguf")
-	if note, err = gguf.Write(dir, path, gguf.Options{Weights: weights, Chat: input.IsChat()}); err != nil {
-		return "", "", err
+	if notes, err = gguf.Write(dir, path, gguf.Options{Weights: weights, Chat: input.IsChat()}); err != nil {
+		return "", nil, err
 	}
 	text, err := modelfileOf(filepath.Base(path), tok, input.System)
 	if err != nil {
-		return "", "", err
+		return "", nil, err
 	}
-	return path, note, durable.WriteFile(filepath.Join(dir, Modelfile), []byte(text), 0o644)
+	return path, notes, durable.WriteFile(filepath.Join(dir, Modelfile), []byte(text), 0o644)
 }
 
 // modelfileOf returns Ollama's description of a model (https://docs.ollama.com/modelfile). Its template is the model's chat

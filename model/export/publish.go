@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 
 	"carillon/internal/durable"
-	"carillon/internal/gguf"
+	"carillon/internal/hub"
 )
 
 // publish creates the directory out atomically, with the contents that fill writes. If out exists, it is replaced only if
@@ -49,7 +49,7 @@ func checkOnlyFiles(dir string, known func(name string) bool) error {
 		return err
 	}
 	for _, e := range entries {
-		if e.IsDir() && e.Name() == gguf.TemplatesDir && known(e.Name()) &&
+		if e.IsDir() && e.Name() == hub.TemplatesDir && known(e.Name()) &&
 			checkOnlyFiles(filepath.Join(dir, e.Name()), isTemplateFile) == nil {
 			continue
 		}

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"carillon"
-	"carillon/internal/gguf"
 	"carillon/job"
 	"carillon/model/export"
+	"carillon/model/export/gguf"
 	"carillon/run"
 	"carillon/run/report"
 	"carillon/serve/httperr"

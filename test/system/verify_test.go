@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/internal/gguf"
 	"carillon/internal/testtool"
 	"carillon/model/export"
+	"carillon/model/export/gguf"
 	"carillon/run"
 	"carillon/study/verify"
 )

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -23,6 +25,13 @@ const (
 const (
 	llama3Split = `(?i:'s|'t|'re|'ve|'m|'ll|'d)|[^\r\n\p{L}\p{N}]?\p{L}+|\p{N}{1,3}| ?[^\s\p{L}\p{N}]+[\r\n]*|\s*[\r\n]+|\s+(?!\S)|\s+`
 	qwen2Split  = `(?i:'s|'t|'re|'ve|'m|'ll|'d)|[^\r\n\p{L}\p{N}]?\p{L}+|\p{N}| ?[^\s\p{L}\p{N}]+[\r\n]*|\s*[\r\n]+|\s+(?!\S)|\s+`
+	o200kSplit  = lowerWord + contraction + `|` + upperWord + contraction + `|\p{N}{1,3}|` + nonWord
+	tekkenSplit = lowerWord + `|` + upperWord + `|\p{N}|` + nonWord
+
+	lowerWord   = `[^\r\n\p{L}\p{N}]?[\p{Lu}\p{Lt}\p{Lm}\p{Lo}\p{M}]*[\p{Ll}\p{Lm}\p{Lo}\p{M}]+`
+	upperWord   = `[^\r\n\p{L}\p{N}]?[\p{Lu}\p{Lt}\p{Lm}\p{Lo}\p{M}]+[\p{Ll}\p{Lm}\p{Lo}\p{M}]*`
+	contraction = `(?i:'s|'t|'re|'ve|'m|'ll|'d)?`
+	nonWord     = ` ?[^\s\p{L}\p{N}]+[\r\n/]*|\s*[\r\n]+|\s+(?!\S)|\s+`
 )
 
 type object = map[string]any
@@ -44,6 +53,8 @@ var preTokenizers = map[string]object{
 	"gpt-2":     byteLevel(true),
 	"llama-bpe": splitBy(llama3Split),
 	"qwen2":     splitBy(qwen2Split),
+	"gpt-4o":    splitBy(o200kSplit),
+	"tekken":    splitBy(tekkenSplit),
 	"smollm":    sequence(object{"type": "Digits", "individual_digits": true}, byteLevel(true)),
 }
 
@@ -53,6 +64,8 @@ type tokenizerFile struct {
 		ID      int    `json:"id"`
 		Content string `json:"content"`
 		Special bool   `json:"special"`
+		LStrip  bool   `json:"lstrip"`
+		RStrip  bool   `json:"rstrip"`
 	} `json:"added_tokens"`
 	Normalizer   json.RawMessage `json:"normalizer"`
 	PreTokenizer json.RawMessage `json:"pre_tokenizer"`
@@ -98,10 +111,14 @@ func describeTokenizer(m *metadata, dir string, size int, chat bool) error {
 	for _, a := range f.Added {
 		kind := int32(userToken)
 		switch {
+		case a.ID >= size: // the text-only Gemma 3 has no embedding for its image token
+			continue
 		case isUnknown(a.Content):
 			kind = unknownToken
 		case a.Special:
 			kind = controlToken
+		case f.Model.ByteFallback && strings.Trim(a.Content, "▁") == "": // Gemma's indentation: a userToken is printed as it is
+			kind = normalToken
 		}
 		errs = append(errs, set(a.ID, a.Content, kind))
 	}
@@ -110,6 +127,7 @@ func describeTokenizer(m *metadata, dir string, size int, chat bool) error {
 			tokens[id] = fmt.Sprintf("[PAD%d]", id)
 		}
 	}
+	f.describeName(m, filepath.Base(filepath.Clean(dir)), tokens)
 	merges := f.merges()
 	if f.Model.ByteFallback {
 		m.add("tokenizer.ggml.model", "llama")
@@ -127,6 +145,25 @@ func describeTokenizer(m *metadata, dir string, size int, chat bool) error {
 	return errors.Join(append(errs, f.describeRoles(m, dir, tokens))...)
 }
 
+var phi3Name = regexp.MustCompile(`(?i)(phi)-?3`)
+
+// describeName adds the model's name. GGUF has no key for tokens that strip whitespace. llama.cpp strips it after special tokens
+// if the name matches phi3Name, and then fails unless the vocabulary has Phi-3's tokens.
+func (f tokenizerFile) describeName(m *metadata, name string, tokens []string) {
+	name = phi3Name.ReplaceAllString(name, "$1 3")
+	var left, right bool
+	for _, a := range f.Added {
+		left, right = left || a.LStrip, right || a.RStrip
+	}
+	missing := func(token string) bool { return !slices.Contains(tokens, token) }
+	if right && !left && !slices.ContainsFunc([]string{"<unk>", "<s>", "</s>", "<|endoftext|>"}, missing) {
+		name += " (Phi-3)"
+	} else if left || right {
+		m.note("llama.cpp keeps the whitespace next to special tokens, which this tokenizer strips")
+	}
+	m.add("general.name", name)
+}
+
 // describeSpace says whether SentencePiece's space comes before a text. llama.cpp then adds one after each special token
 // too, and so cannot follow a tokenizer that adds only the first (transformers' legacy: false).
 func (f tokenizerFile) describeSpace(m *metadata, chat bool) {
@@ -135,11 +172,11 @@ func (f tokenizerFile) describeSpace(m *metadata, chat bool) {
 	switch onlyFirst := has("Metaspace") && has("first"); {
 	case onlyFirst && chat:
 		space = false
-		m.note = "llama.cpp cannot add a space only before a text's first word, as this tokenizer does; " +
-			"it adds none, which is right after the special tokens of a conversation"
+		m.note("llama.cpp cannot add a space only before a text's first word, as this tokenizer does; " +
+			"it adds none, which is right after the special tokens of a conversation")
 	case onlyFirst:
-		m.note = "llama.cpp cannot add a space only before a text's first word, as this tokenizer does; " +
-			"it also adds one after each special token in a text"
+		m.note("llama.cpp cannot add a space only before a text's first word, as this tokenizer does; " +
+			"it also adds one after each special token in a text")
 	}
 	m.add("tokenizer.ggml.add_space_prefix", space)
 }

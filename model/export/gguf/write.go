@@ -1,18 +1,17 @@
 // Package gguf writes a Hugging Face model directory as one file for llama.cpp, with weights, configuration, tokenizer and
-// chat templates (https://github.com/ggml-org/ggml/blob/master/docs/gguf.md). It supports the families Llama, Mistral, Qwen2
-// and Qwen3. It does not read such files.
+// chat templates (https://github.com/ggml-org/ggml/blob/master/docs/gguf.md). It does not read such files.
+//
+// Sizes come from the parsed decoder, and tensors are named by their roles. A setting that llama.cpp would ignore is refused.
 package gguf
 
 import (
 	"bufio"
-	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"math"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -28,17 +27,6 @@ var Types = []string{"f16", "q8_0"}
 
 // magic is the start of every file.
 const magic = "GGUF"
-
-// Is reports whether a regular file begins like a GGUF file. Its name does not matter: Ollama names files by their hashes.
-func Is(path string) bool {
-	f, err := os.Open(path)
-	if err != nil {
-		return false
-	}
-	defer f.Close()
-	start, _ := io.ReadAll(io.LimitReader(f, int64(len(magic))))
-	return string(start) == magic
-}
 
 // The types of metadata, by their numbers in files.
 const (
@@ -57,7 +45,11 @@ const alignment = 32
 type metadata struct {
 	data  []byte
 	count uint64
-	note  string // a warning about what the format cannot express
+	notes []string // warnings about what the format cannot express
+}
+
+func (m *metadata) note(format string, args ...any) {
+	m.notes = append(m.notes, fmt.Sprintf(format, args...))
 }
 
 func (m *metadata) key(name string, t uint32) {
@@ -106,10 +98,10 @@ func (m *metadata) list(name string, t uint32, n int) {
 
 // outgoing is a tensor to write.
 type outgoing struct {
-	name, from string // in the file, and in the directory; no from: values
-	shape      []int
-	kind       kind
-	values     []float32
+	name   string
+	shape  []int
+	kind   kind
+	values func() ([]float32, error)
 }
 
 func (t outgoing) bytes() int {
@@ -123,30 +115,8 @@ func (t outgoing) bytes() int {
 
 // Check returns an error if the model in a Hugging Face directory cannot be exported to GGUF.
 func Check(dir string) error {
-	_, _, err := describeModel(dir)
+	_, err := readConfig(dir)
 	return err
-}
-
-// architectures maps the supported values of model_type to their names in GGUF files.
-var architectures = map[string]string{"llama": "llama", "mistral": "llama", "qwen2": "qwen2", "qwen3": "qwen3"}
-
-// describeModel reads a model's configuration, and returns the name of its family in GGUF files.
-func describeModel(dir string) (c modelConfig, arch string, err error) {
-	if err := readJSON(dir, "config.json", &c); err != nil {
-		return c, "", err
-	}
-	if c.Rope != nil {
-		c.Scaling = c.Rope
-	}
-	if c.Scaling != nil {
-		c.Theta = cmp.Or(c.Scaling.Theta, c.Theta)
-	}
-	arch = architectures[c.ModelType]
-	if arch == "" {
-		return c, arch, fmt.Errorf("%s: GGUF export supports the model types llama, mistral, qwen2 and qwen3, not %s",
-			dir, c.ModelType)
-	}
-	return c, arch, c.checkSizes(filepath.Join(dir, "config.json"))
 }
 
 // Options say how a file is written.
@@ -155,16 +125,16 @@ type Options struct {
 	Chat    bool   // the model is for conversations: their tokens matter more than those of plain texts
 }
 
-// Write converts a Hugging Face directory to a GGUF file at path. It returns a note for the user if llama.cpp will tokenize
-// some texts differently from the directory's tokenizer.
-func Write(dir, path string, o Options) (note string, err error) {
+// Write converts a Hugging Face directory to a GGUF file at path. It returns notes for the user about how the model will differ
+// in llama.cpp.
+func Write(dir, path string, o Options) (notes []string, err error) {
 	var m metadata
 	err = write(&m, dir, path, o)
-	return m.note, err
+	return m.notes, err
 }
 
 func write(m *metadata, dir, path string, o Options) error {
-	c, arch, err := describeModel(dir)
+	c, err := readConfig(dir)
 	if err != nil {
 		return err
 	}
@@ -173,15 +143,16 @@ func write(m *metadata, dir, path string, o Options) error {
 		return err
 	}
 	defer base.Close()
-	tensors, err := c.tensors(arch, base, map[string]kind{"f16": f16, "q8_0": q8_0}[o.Weights])
+	tensors, err := c.tensors(dir, base, map[string]kind{"f16": f16, "q8_0": q8_0}[o.Weights])
 	if err != nil {
 		return fmt.Errorf("%s: %w", dir, err)
 	}
-	m.add("general.architecture", arch)
-	m.add("general.name", filepath.Base(filepath.Clean(dir)))
+	m.add("general.architecture", c.arch.name)
 	m.add("general.file_type", map[string]int{"f16": 1, "q8_0": 7}[o.Weights])
 	m.add("general.quantization_version", 2)
-	c.describe(m, arch)
+	c.describe(m)
+	tensors = append(tensors, c.describeRopeScaling(m)...)
+	slices.SortFunc(tensors, func(a, b outgoing) int { return strings.Compare(a.name, b.name) })
 	if err := describeTokenizer(m, dir, c.Vocab, o.Chat); err != nil {
 		return fmt.Errorf("%s: %w", dir, err)
 	}
@@ -191,25 +162,7 @@ func write(m *metadata, dir, path string, o Options) error {
 	}
 	defer out.Cleanup()
 	w := bufio.NewWriterSize(out, 1<<20)
-	err = writeFile(w, *m, tensors, func(t outgoing, x []float32) ([]float32, error) {
-		if t.from == "" {
-			return t.values, nil
-		}
-		if err := base.Float32(t.from, x); err != nil {
-			return nil, err
-		}
-		if isRotated(arch, t.from) {
-			heads := c.Heads
-			if strings.Contains(t.from, ".k_proj.") {
-				heads = cmp.Or(c.KVHeads, c.Heads)
-			}
-			if err := checkHeads(t.from, t.shape, heads); err != nil {
-				return nil, err
-			}
-			x = swapHalves(x, t.shape[0], heads)
-		}
-		return x, nil
-	})
+	err = writeFile(w, *m, tensors)
 	if err := errors.Join(err, w.Flush()); err != nil {
 		return err
 	}
@@ -228,35 +181,8 @@ func readJSON(dir, name string, into any) error {
 	return nil
 }
 
-// tensors lists what to write.
-func (c modelConfig) tensors(arch string, base *safetensors.Dir, matrices kind) (all []outgoing, err error) {
-	for _, t := range base.Tensors() {
-		if c.Tied && t.Name == "lm_head.weight" || strings.HasSuffix(t.Name, ".rotary_emb.inv_freq") {
-			continue
-		}
-		name, err := rename(t.Name)
-		if err != nil {
-			return nil, err
-		}
-		o := outgoing{name: name, from: t.Name, shape: t.Shape, kind: f32}
-		if len(t.Shape) == 2 {
-			o.kind = matrices
-			if t.Shape[1]%blocks[matrices].numbers != 0 {
-				o.kind = f16
-			}
-		}
-		all = append(all, o)
-	}
-	if s := c.Scaling; s != nil && cmp.Or(s.RopeType, s.Type) == "llama3" {
-		factors := s.factors(cmp.Or(c.Theta, 10000), cmp.Or(c.HeadDim, c.Width/c.Heads))
-		all = append(all, outgoing{name: ropeFactors, shape: []int{len(factors)}, kind: f32, values: factors})
-	}
-	slices.SortFunc(all, func(a, b outgoing) int { return strings.Compare(a.name, b.name) })
-	return all, nil
-}
-
-// writeFile writes a whole file. value returns a tensor's numbers; it may use x.
-func writeFile(w io.Writer, m metadata, tensors []outgoing, value func(t outgoing, x []float32) ([]float32, error)) error {
+// writeFile writes a whole file.
+func writeFile(w io.Writer, m metadata, tensors []outgoing) error {
 	head := []byte(magic)
 	head = binary.LittleEndian.AppendUint32(head, 3) // the version
 	head = binary.LittleEndian.AppendUint64(head, uint64(len(tensors)))
@@ -275,8 +201,7 @@ func writeFile(w io.Writer, m metadata, tensors []outgoing, value func(t outgoin
 		return err
 	}
 	for _, t := range tensors {
-		n := t.bytes() / blocks[t.kind].bytes * blocks[t.kind].numbers
-		x, err := value(t, make([]float32, n))
+		x, err := t.values()
 		if err != nil {
 			return err
 		}

@@ -13,10 +13,8 @@ import (
 	"strings"
 
 	"carillon/internal/bounded"
+	"carillon/internal/hub"
 )
-
-// TemplatesDir is the folder of a model in which transformers keeps chat templates other than the default, as NAME.jinja.
-const TemplatesDir = "additional_chat_templates"
 
 const (
 	templateFile    = "chat_template.jinja"
@@ -49,13 +47,13 @@ func readTemplates(dir string, inConfig json.RawMessage) (map[string]string, err
 
 func readTemplateFiles(dir string) (map[string]string, error) {
 	files := map[string]string{defaultTemplate: templateFile}
-	entries, err := os.ReadDir(filepath.Join(dir, TemplatesDir))
+	entries, err := os.ReadDir(filepath.Join(dir, hub.TemplatesDir))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	for _, e := range entries {
 		if name, ok := strings.CutSuffix(e.Name(), ".jinja"); ok {
-			files[name] = filepath.Join(TemplatesDir, e.Name())
+			files[name] = filepath.Join(hub.TemplatesDir, e.Name())
 		}
 	}
 	all := map[string]string{}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/internal/hub"
 	"carillon/internal/safetensors"
 )
 
@@ -45,7 +46,7 @@ func TestQuantization(t *testing.T) {
 func makeModel(t *testing.T, model, tokenizer string, change func(config map[string]any)) string {
 	t.Helper()
 	dir := t.TempDir()
-	if err := os.CopyFS(dir, os.DirFS(filepath.Join("../../model/testdata", model))); err != nil {
+	if err := os.CopyFS(dir, os.DirFS(filepath.Join("../../testdata", model))); err != nil {
 		t.Fatal(err)
 	}
 	var config map[string]any
@@ -55,7 +56,7 @@ func makeModel(t *testing.T, model, tokenizer string, change func(config map[str
 	}
 	// The tiny models know 256 tokens: keep as many of the tokenizer.
 	var f map[string]any
-	fromJSON(t, filepath.Join("../tokenizer/testdata", tokenizer, "tokenizer.json"), &f)
+	fromJSON(t, filepath.Join("../../../internal/tokenizer/testdata", tokenizer, "tokenizer.json"), &f)
 	m := f["model"].(map[string]any)
 	vocab := map[string]any{}
 	for text, id := range m["vocab"].(map[string]any) {
@@ -80,7 +81,7 @@ func makeModel(t *testing.T, model, tokenizer string, change func(config map[str
 }
 
 // A GGUF file has the model's configuration, tokens and weights. Tests with llama.cpp itself
-// are in test/system.
+// are in llamacpp_test.go and test/system.
 func TestWrite(t *testing.T) {
 	llama3Scaling := func(c map[string]any) {
 		c["rope_scaling"] = map[string]any{
@@ -101,7 +102,7 @@ func TestWrite(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "model.gguf")
 			must(Write(dir, path, Options{Weights: tt.weights}))
 			f, arch := open(path), strings.Replace(tt.model, "mistral", "llama", 1)
-			if !Is(path) || f.values["general.architecture"] != arch {
+			if f.values["general.architecture"] != arch {
 				t.Fatalf("architecture %v", f.values["general.architecture"])
 			}
 			var config map[string]any
@@ -130,17 +131,23 @@ func TestWrite(t *testing.T) {
 	}
 }
 
+const ropeFactors = "rope_freqs.weight"
+
+var llamaNames = strings.NewReplacer("model.embed_tokens", "token_embd", "model.norm", "output_norm", "lm_head", "output",
+	"model.layers", "blk", "input_layernorm", "attn_norm", "post_attention_layernorm", "ffn_norm", "self_attn.o_proj", "attn_output",
+	"self_attn.", "attn_", "mlp.", "ffn_", "_proj", "")
+
 func compareWeights(t *testing.T, dir string, f file, within float64) {
 	t.Helper()
 	weights := must(safetensors.OpenDir(dir))
 	defer weights.Close()
 	for _, info := range weights.Tensors() {
-		want, got := make([]float32, info.Size()), f.tensors[must(rename(info.Name))]
+		want, got := make([]float32, info.Size()), f.tensors[llamaNames.Replace(info.Name)]
 		must(0, weights.Float32(info.Name, want))
 		if !slices.Equal(got.Shape, info.Shape) {
 			t.Fatalf("%s has shape %v; want %v", info.Name, got.Shape, info.Shape)
 		}
-		if isRotated(f.values["general.architecture"].(string), info.Name) {
+		if f.values["general.architecture"] == "llama" && (strings.Contains(info.Name, "q_proj") || strings.Contains(info.Name, "k_proj")) {
 			want = swapHalves(want, info.Shape[0], info.Shape[0]/int(f.values["llama.attention.key_length"].(float64)))
 		}
 		largest := float64(max(slices.Max(want), -slices.Min(want)))
@@ -157,13 +164,6 @@ func TestHalvesOfAHeadBecomePairs(t *testing.T) {
 	got := swapHalves([]float32{0, 1, 2, 3, 4, 5, 10, 11, 12, 13, 14, 15}, 12, 2)
 	if want := []float32{0, 3, 1, 4, 2, 5, 10, 13, 11, 14, 12, 15}; !slices.Equal(got, want) {
 		t.Errorf("got %v; want %v", got, want)
-	}
-}
-
-func TestOtherFamiliesAreRefused(t *testing.T) {
-	err := Check("../../model/testdata/gpt2")
-	if err == nil || !strings.Contains(err.Error(), "model types llama, mistral, qwen2 and qwen3, not gpt2") {
-		t.Errorf("GPT-2: %v", err)
 	}
 }
 
@@ -193,7 +193,7 @@ func TestHostileConfigurationsAreNotWritten(t *testing.T) {
 		want  string
 	}{
 		{"num_attention_heads", 0, "num_attention_heads is 0"},
-		{"num_key_value_heads", 1 << 20, "rows for 1048576 heads"},
+		{"num_key_value_heads", 1 << 20, "num_key_value_heads is 1048576"},
 		{"vocab_size", -1, "vocab_size is -1"},
 		{"vocab_size", 1 << 50, "vocab_size is"},
 		{"max_position_embeddings", 1 << 32, "max_position_embeddings is"},
@@ -219,7 +219,7 @@ func TestEveryFormOfChatTemplate(t *testing.T) {
 		"a list":                {list, nil, "map[default:D tool_use:T]"},
 		"a list, no default":    {list[:1], nil, "map[tool_use:T]"},
 		"a file replaces them":  {list, map[string]string{templateFile: "F"}, "map[default:F]"},
-		"a folder of templates": {nil, map[string]string{templateFile: "F", TemplatesDir + "/rag.jinja": "R"}, "map[default:F rag:R]"},
+		"a folder of templates": {nil, map[string]string{templateFile: "F", hub.TemplatesDir + "/rag.jinja": "R"}, "map[default:F rag:R]"},
 	} {
 		dir, path := makeModel(t, "qwen3", "qwen2", nil), filepath.Join(t.TempDir(), "m.gguf")
 		must(0, writeJSON(dir, "tokenizer_config.json", object{"chat_template": tt.inConfig}))
@@ -260,7 +260,7 @@ func TestSpaceBeforeTheFirstWordOnly(t *testing.T) {
 		}))
 		note := must(Write(dir, path, Options{Weights: "f16", Chat: tt.chat}))
 		f := open(path)
-		if space := f.values["tokenizer.ggml.add_space_prefix"]; space != tt.space || (note != "") != tt.noted {
+		if space := f.values["tokenizer.ggml.add_space_prefix"]; space != tt.space || (note != nil) != tt.noted {
 			t.Errorf("%+v: space %v, note %q", tt, space, note)
 		}
 	}

@@ -1,0 +1,161 @@
+package gguf
+
+import (
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	"carillon/families/decoder"
+	"carillon/model"
+	"carillon/nn"
+)
+
+// architecture is a graph of llama.cpp, with the settings that it can compute.
+type architecture struct {
+	name                   string
+	activations, ropeTypes string // separated by spaces
+}
+
+var (
+	llama  = architecture{"llama", "silu swish", "default linear yarn llama3"}
+	gemma3 = architecture{"gemma3", "gelu_pytorch_tanh gelu_new gelu_fast", "default linear"}
+
+	// architectures lists the supported values of model_type.
+	architectures = map[string]architecture{
+		"llama": llama, "mistral": llama, "ministral": llama, "gemma3": gemma3, "gemma3_text": gemma3,
+		"qwen2": {"qwen2", "silu swish", "default linear yarn"},
+		"qwen3": {"qwen3", "silu swish", "default linear yarn"},
+		"phi3":  {"phi3", "silu swish", "default longrope su"},
+	}
+)
+
+// config is a model as llama.cpp sees it: every period-th layer has the attention full, and the others are like the first.
+type config struct {
+	decoder.Model
+	arch        architecture
+	first, full decoder.Attention
+	period      int
+}
+
+// readConfig reads the configuration of the model in dir, and refuses what llama.cpp would compute differently.
+func readConfig(dir string) (c config, err error) {
+	modelType, parsed, err := model.ReadArchitecture(dir)
+	if err != nil {
+		return c, fmt.Errorf("%s: %w", dir, err)
+	}
+	c.Model, _ = parsed.(decoder.Model)
+	c.arch = architectures[c.ModelType]
+	if outer, ok := architectures[modelType]; !ok || outer != c.arch {
+		return c, fmt.Errorf("%s: GGUF export does not support model_type %s; expected one of %s",
+			dir, modelType, strings.Join(slices.Sorted(maps.Keys(architectures)), ", "))
+	}
+	layers := c.Attention()
+	c.period = 1
+	for c.arch == gemma3 && c.period < len(layers) && layers[c.period-1].Window > 0 {
+		c.period++
+	}
+	c.first, c.full = layers[0], layers[c.period-1]
+	if err := c.check(); err != nil {
+		return c, fmt.Errorf("%s cannot be exported to GGUF: config.json: %w", dir, err)
+	}
+	return c, nil
+}
+
+func (c config) check() error {
+	var wrong nn.ConfigCheck
+	oneOf := func(key, value string, allowed []string) {
+		wrong.Refuse(!slices.Contains(allowed, value), "%s is %q; expected one of %q", key, value, allowed)
+	}
+	oneOf("hidden_act", c.HiddenAct, strings.Fields(c.arch.activations))
+	oneOf("rope_type", c.full.Rope.RopeType, strings.Fields(c.arch.ropeTypes))
+	wrong.Refuse(!c.Causal, "is_causal or use_bidirectional_attention makes attention bidirectional; expected a causal model")
+	wrong.Refuse(c.AttentionBias && c.arch != llama, "attention_bias is true; expected false")
+	wrong.Refuse(c.period > 1 && c.first.Rope.RopeType != "default", "rope_parameters scales sliding_attention; expected rope_type default")
+	for i, l := range c.Attention() {
+		switch full := (i+1)%c.period == 0; {
+		case c.arch == gemma3 && full != (l.Window == 0):
+			return fmt.Errorf("layer_types has the wrong type for layer %d; expected full_attention at regular intervals", i)
+		case full && !reflect.DeepEqual(l.Rope, c.full.Rope):
+			return fmt.Errorf("rope_parameters differs between layers 0 and %d; expected the same for all", i)
+		}
+	}
+	switch r := c.full.Rope; r.RopeType {
+	case "yarn":
+		wrong.Refuse(!reflect.DeepEqual(c.full.Rotary, c.plainRotary("yarn")),
+			"rope_type yarn has its own attention_factor, beta_fast, beta_slow, mscale or truncate; expected their defaults")
+	case "longrope", "su":
+		wrong.Refuse(len(r.LongFactor) != len(r.ShortFactor), "long_factor is %v; expected %d numbers", r.LongFactor, len(r.ShortFactor))
+	}
+	return wrong.Err()
+}
+
+// plainRotary returns the model's rotary embedding with a rope_type whose options have their defaults.
+func (c config) plainRotary(ropeType string) nn.Rotary {
+	r := c.full.Rope
+	rotary, _ := nn.RopeConfig{
+		RopeType: ropeType, RopeTheta: r.RopeTheta, PartialRotaryFactor: r.PartialRotaryFactor, Factor: r.Factor,
+		OriginalMaxPositionEmbeddings: r.OriginalMaxPositionEmbeddings,
+	}.Rotary(c.full.HeadDim, c.MaxPositionEmbeddings) // the decoder has checked these values
+	return rotary
+}
+
+// describe adds the model's sizes.
+func (c config) describe(m *metadata) {
+	add := func(key string, value any) { m.add(c.arch.name+"."+key, value) }
+	context := c.Context
+	for _, l := range c.Attention() {
+		if c.arch != gemma3 && l.Window > 0 && l.Window < context {
+			context = l.Window
+			m.note("llama.cpp has no sliding window for this family, so the GGUF file's context is one window of %d tokens", context)
+		}
+	}
+	add("context_length", context)
+	add("embedding_length", c.Width)
+	add("block_count", c.Depth)
+	add("feed_forward_length", c.IntermediateSize)
+	add("attention.head_count", c.Heads)
+	add("attention.head_count_kv", c.full.NumKeyValueHeads)
+	add("attention.key_length", c.full.HeadDim)
+	add("attention.value_length", c.full.HeadDim)
+	add("attention.layer_norm_rms_epsilon", c.RMSNormEps)
+	add("rope.freq_base", c.full.Rope.RopeTheta)
+	add("rope.dimension_count", 2*len(c.full.Rotary.Frequencies))
+	add("vocab_size", c.Vocab)
+	if c.period > 1 {
+		add("attention.sliding_window", c.first.Window)
+		add("attention.sliding_window_pattern", c.period)
+		add("rope.freq_base_swa", c.first.Rope.RopeTheta)
+	}
+	if c.LogitCap != 0 {
+		add("final_logit_softcapping", c.LogitCap)
+	}
+	if c.Multimodal {
+		m.note("the GGUF file has only the text model, without the vision tower")
+	}
+}
+
+// describeRopeScaling adds the scaling of the rotary embeddings, and returns its tensors: what each frequency is divided by.
+func (c config) describeRopeScaling(m *metadata) []outgoing {
+	add := func(key string, value any) { m.add(c.arch.name+".rope.scaling."+key, value) }
+	switch r := c.full.Rope; r.RopeType {
+	case "linear", "yarn":
+		add("type", r.RopeType)
+		add("factor", r.Factor)
+		add("original_context_length", int(r.OriginalMaxPositionEmbeddings))
+	case "llama3":
+		factors := c.plainRotary("default").Frequencies
+		for i, scaled := range c.full.Rotary.Frequencies {
+			factors[i] /= scaled
+		}
+		return []outgoing{vector("rope_freqs.weight", factors)}
+	case "longrope", "su":
+		add("original_context_length", c.Context)
+		add("attn_factor", c.full.Rotary.Factor)
+		m.note("the GGUF file's context is the original %d tokens, because with a longer one llama.cpp uses LongRoPE's long_factor "+
+			"for short texts too", c.Context)
+		return []outgoing{vector("rope_factors_short.weight", r.ShortFactor), vector("rope_factors_long.weight", r.LongFactor)}
+	}
+	return nil
+}

@@ -1,0 +1,107 @@
+package gguf
+
+import (
+	"fmt"
+	"math"
+	"path"
+
+	"carillon/internal/safetensors"
+	"carillon/model"
+	"carillon/nn"
+)
+
+// moduleNames are the names of modules in GGUF files.
+var moduleNames = map[nn.Role]string{
+	nn.TokenEmbeddings: "token_embd", nn.FinalNorm: "output_norm", nn.LMHead: "output",
+	nn.Query: "attn_q", nn.Key: "attn_k", nn.Value: "attn_v", nn.Query | nn.Key | nn.Value: "attn_qkv", nn.AttentionOutput: "attn_output",
+	nn.Gate: "ffn_gate", nn.Up: "ffn_up", nn.Gate | nn.Up: "ffn_up", nn.Down: "ffn_down",
+	nn.AttentionNorm: "attn_norm", nn.PostAttentionNorm: "post_attention_norm", nn.QueryNorm: "attn_q_norm", nn.KeyNorm: "attn_k_norm",
+	nn.FeedForwardNorm: "ffn_norm", nn.PostFeedForwardNorm: "post_ffw_norm",
+}
+
+const norms = nn.AttentionNorm | nn.PostAttentionNorm | nn.QueryNorm | nn.KeyNorm | nn.FeedForwardNorm | nn.PostFeedForwardNorm |
+	nn.FinalNorm
+
+// tensors lists the parameters of the model in dir, whose weights are in files.
+func (c config) tensors(dir string, files *safetensors.Dir, matrices kind) (all []outgoing, err error) {
+	params, err := model.ParamsIn(dir, model.Options{})
+	if err != nil {
+		return nil, err
+	}
+	inFiles := map[string]string{}
+	for _, t := range files.Tensors() {
+		inFiles[c.ParamName(t.Name)] = t.Name
+	}
+	for _, d := range params {
+		if moduleNames[d.Role] == "" {
+			return nil, fmt.Errorf("GGUF has no name for the tensor %s; expected a language model", d.Name)
+		}
+		o := outgoing{name: moduleNames[d.Role] + path.Ext(d.Name), shape: d.Shape, kind: f32}
+		if d.Unit.Layer != nn.Between {
+			o.name = fmt.Sprintf("blk.%d.%s", d.Unit.Layer, o.name)
+		}
+		if len(d.Shape) == 2 {
+			o.kind = matrices
+			if d.Shape[1]%blocks[matrices].numbers != 0 {
+				o.kind = f16
+			}
+		}
+		o.values = func() ([]float32, error) {
+			x := make([]float32, d.Size())
+			err := files.Float32(inFiles[d.Name], x)
+			return c.convert(d, x), err
+		}
+		all = append(all, o)
+	}
+	return all, nil
+}
+
+// vector returns a tensor that is not a parameter.
+func vector(name string, values []float64) outgoing {
+	x := make([]float32, len(values))
+	for i, v := range values {
+		x[i] = float32(v)
+	}
+	return outgoing{name, []int{len(x)}, f32, func() ([]float32, error) { return x, nil }}
+}
+
+// convert returns the values of a parameter as llama.cpp expects them. It may change x.
+func (c config) convert(d nn.Decl, x []float32) []float32 {
+	switch {
+	case c.arch == llama && d.Role.Has(nn.Query|nn.Key):
+		return swapHalves(x, d.Shape[0], d.Shape[0]/c.full.HeadDim)
+	case c.OffsetNorm() && d.Role.Has(norms):
+		scale := float32(1)
+		if d.Role == nn.QueryNorm {
+			scale = c.queryScale()
+		}
+		for i, w := range x {
+			x[i] = (1 + w) * scale
+		}
+	}
+	return x
+}
+
+// queryScale returns the factor of Gemma 3's queries that makes up for query_pre_attn_scalar, which llama.cpp guesses from the
+// model's sizes. It is 1 for Google's models.
+func (c config) queryScale() float32 {
+	guess := c.full.HeadDim
+	if c.Depth == 62 { // Gemma 3 27B
+		guess = c.Width / c.Heads
+	}
+	return float32(c.full.Scale * math.Sqrt(float64(guess)))
+}
+
+// swapHalves reorders the rows of a query or key weight [heads·d, columns]: llama.cpp rotates neighbouring rows of a Llama
+// model, transformers the first half with the second.
+func swapHalves(x []float32, rows, heads int) []float32 {
+	columns, d := len(x)/rows, rows/heads
+	out := make([]float32, len(x))
+	for row := range rows {
+		head, at := row/d, row%d
+		half, pair := at/(d/2), at%(d/2) // its place in transformers
+		there := head*d + 2*pair + half
+		copy(out[there*columns:][:columns], x[row*columns:][:columns])
+	}
+	return out
+}
