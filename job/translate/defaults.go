@@ -21,7 +21,7 @@ var assumptions = []assumption{
 	{axolotl, "micro_batch_size", "micro_batch_size", always(1)},
 	{axolotl, "num_epochs", "num_epochs", when(countsEpochs, 1)},
 	{axolotl, "warmup_ratio", "warmup_ratio", axolotlWarmup},
-	{axolotl, "lora_target_modules", targetModules, when(makesAdapter, []string{"q_proj", "v_proj"})}, // PEFT's
+	{axolotl, "lora_target_modules", targetModules, func(r *recipe) any { return when(makesAdapter, r.defaultTargets)(r) }},
 	{axolotl, "load_best_model_at_end", "load_best_model_at_end", when(axolotlKeepsBest, true)},
 
 	{llamaFactory, "finetuning_type", "method", always("lora")},

@@ -17,6 +17,8 @@ type Files interface {
 	Survey(d job.Dataset, s *Survey)
 	// SpecialToken returns the text of a base model's token for a role such as eos_token, or "" if it has none.
 	SpecialToken(base, role string) (string, error)
+	// QueryValueModules returns the names of a base model's query and value projections, which are PEFT's default targets.
+	QueryValueModules(base string) ([]string, error)
 }
 
 // Survey counts the fields of records.
@@ -98,8 +100,7 @@ func (s *section) namesFiles() bool {
 
 // specialToken accepts a token that the base model has in that role anyway.
 func specialToken(k key) Note {
-	base := textOf(withRevision(k.top.from["base_model"], k.top.from["revision_of_model"]))
-	switch own, err := k.files.SpecialToken(base, k.name); {
+	switch own, err := k.files.SpecialToken(k.axolotlBase(), k.name); {
 	case err != nil:
 		return refused("the base model's tokenizer cannot be read (%v); remove the key if it has this token", err)
 	case own == "" || own != k.value:

@@ -2,6 +2,7 @@ package translate
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,6 +23,10 @@ func withRevision(name, revision any) any {
 
 func baseModel(revision string) rule {
 	return func(k key) Note { return k.keep("base_model", withRevision(k.value, k.from[revision]), "") }
+}
+
+func (r *recipe) axolotlBase() string {
+	return textOf(withRevision(r.top.from["base_model"], r.top.from["revision_of_model"]))
 }
 
 func sameAsBase(k key) Note {
@@ -100,34 +105,22 @@ func loraTarget(k key) Note {
 	return k.keep(targetModules, namesOf(k.value), "")
 }
 
-// linearLayers are the linear layers of the families that have embed_tokens: Llama, Mistral and Qwen.
-var linearLayers = []string{"q_proj", "k_proj", "v_proj", "o_proj", "gate_proj", "up_proj", "down_proj"}
+var moduleName = regexp.MustCompile(`^[\w.]+$`)
 
-// otherTargets returns the names in lora_target_modules that are not of linear layers.
-func (k key) otherTargets() []string {
-	return slices.DeleteFunc(namesOf(k.from["lora_target_modules"]), func(name string) bool { return slices.Contains(linearLayers, name) })
-}
-
-// linearTargets translates lora_target_linear, to which Axolotl adds lora_target_modules.
+// linearTargets translates lora_target_linear. Axolotl adds lora_target_modules to its list, where an expression matches nothing.
 func linearTargets(k key) Note {
-	if others := k.otherTargets(); len(others) > 0 {
-		return k.keep(targetModules, slices.Concat(linearLayers, others), "the linear layers of Llama, Mistral and Qwen")
+	names := slices.DeleteFunc(namesOf(k.from["lora_target_modules"]), func(name string) bool { return !moduleName.MatchString(name) })
+	if len(names) == 0 {
+		return k.keep(targetModules, allLinear, "")
 	}
-	return k.keep(targetModules, allLinear, "")
+	return k.keep(targetModules, append([]string{allLinear}, names...), "")
 }
 
 func listedTargets(k key) Note {
-	others := k.otherTargets()
-	switch {
-	case isOff(k.from["lora_target_linear"]):
+	if isOff(k.from["lora_target_linear"]) {
 		return k.keep(targetModules, k.value, "")
-	case len(others) == 0:
-		return harmless("lora_target_linear has them all")
-	case slices.ContainsFunc(others, func(name string) bool { return name != "embed_tokens" && name != "lm_head" }):
-		return refused(
-			"only embed_tokens and lm_head can be added to lora_target_linear; list all modules here, and remove that key")
 	}
-	return partOf(targetModules)(k)
+	return linearTargets(k)
 }
 
 // quantized translates the bits of the base model.
@@ -156,6 +149,12 @@ func adapter(k key) Note {
 	if k.value == "qlora" && isOff(k.from["load_in_4bit"]) && isOff(k.from["load_in_8bit"]) {
 		k.to["load_in_4bit"] = true
 		n.Why = "with load_in_4bit"
+	}
+	if n.Fate == Kept && makesAdapter(k.recipe) && isOff(k.from["lora_target_linear"]) && isOff(k.from["lora_target_modules"]) {
+		var err error
+		if k.defaultTargets, err = k.files.QueryValueModules(k.axolotlBase()); err != nil {
+			return refused("PEFT's default targets depend on the base model, which cannot be read (%v); set lora_target_modules", err)
+		}
 	}
 	return n
 }

@@ -58,6 +58,8 @@ type recipe struct {
 	lines   map[string]int // of keys, by their paths
 	top     *section
 	notes   []Note
+
+	defaultTargets []string // of LoRA, if the recipe names none
 }
 
 // Recipe translates the text of a recipe in the file at path. It returns a note for each key that has a value, and for each

@@ -48,6 +48,8 @@ func (inMemory) SpecialToken(_, role string) (string, error) {
 	return map[string]string{"eos_token": "</s>"}[role], nil
 }
 
+func (inMemory) QueryValueModules(string) ([]string, error) { return []string{"qkv_proj"}, nil }
+
 // inProject changes to a folder with LLaMA-Factory's data.
 func inProject(t testing.TB) {
 	dir := t.TempDir()
@@ -123,14 +125,16 @@ func TestMeaningIsKept(t *testing.T) {
 		{ax, "eval_steps: 5, save_steps: 10, val_set_size: 0.1", "load_best_model_at_end: true"},
 		{ax, "eval_steps: 4, save_steps: 10, val_set_size: 0.1", "load_best_model_at_end: null"},
 		{
-			ax, "adapter: qlora, lora_r: 4, lora_target_linear: true, lora_target_modules: [q_proj]",
+			ax, "adapter: qlora, lora_r: 4, lora_target_linear: true, lora_target_modules: '.*_proj'",
 			"method: lora, load_in_4bit: true, lora: {r: 4, target_modules: all-linear}",
 		},
 		{lf, "quantization_bit: '8', quantization_method: bnb", "load_in_8bit: true"},
 		{
 			ax, "adapter: lora, lora_target_linear: true, lora_target_modules: [embed_tokens]",
-			"lora: {target_modules: [q_proj, k_proj, v_proj, o_proj, gate_proj, up_proj, down_proj, embed_tokens]}",
+			"lora: {target_modules: [all-linear, embed_tokens]}",
 		},
+		{ax, "adapter: lora", "lora: {target_modules: [qkv_proj]}"},
+		{ax, "adapter: lora, lora_target_modules: '.*_proj'", "lora: {target_modules: '.*_proj'}"},
 		{ax, "adapter: lora, lora_model_dir: old, lora_r: 4", "init_from: old, lora: null"},
 		{
 			ax, "datasets: [{path: me/a, revision: v1, split: 'train[:1%]', type: completion, field: body}]",
