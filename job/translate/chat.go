@@ -3,6 +3,7 @@ package translate
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -11,19 +12,29 @@ import (
 type chatTemplate struct {
 	of     program
 	names  string // separated by spaces
-	family string // base models with this in their name have the template themselves
+	family string // a regular expression: base models with it in their lowercase name have the template themselves
 	here   string // for other base models: a name or the text of a template; "": none
 }
 
 var chatTemplates = []chatTemplate{
-	{both, "chatml qwen3_nothink", "", "chatml"},
+	{both, "chatml qwen3_nothink qwen3_5_nothink", "", "chatml"},
 	{both, "llama3", "", "llama3"},
-	{both, "gemma", "", "gemma"},
+	{both, "gemma gemma2 gemma3", "", "gemma"},
+	{both, "gemma4 gemma4n gemma4_unified", "gemma-?4.*-it", ""},
 	{both, "alpaca", "", "alpaca"},
-	{both, "qwen3", "qwen3", ""},
+	{both, "qwen3", `qwen3([^.]|$)`, ""},
+	{both, "qwen3_5", `qwen3[._]5`, ""},
+	{llamaFactory, "qwen3_6", `qwen3[._]6`, ""},
 	{both, "qwen qwen_25", "qwen2.5", chatML("You are Qwen, created by Alibaba Cloud. You are a helpful assistant.")},
 	{axolotl, "mistral_v1", "", "mistral"},
-	{both, "mistral mistral_v2v3 mistral_v3_tekken", "mistral", ""},
+	{both, "mistral mistral_v2v3 mistral_v3_tekken mistral_v7_tekken mistral_small ministral ministral3", "mi(ni)?stral", ""},
+	{both, "phi phi_35", "", tagged("<|%s|>\n", "<|end|>\n", "")},
+	{axolotl, "phi_3", "", "{{ bos_token }}" + tagged("<|%s|>\n", "<|end|>\n", "")},
+	{axolotl, "phi_4", "phi-4-reasoning", ""},
+	{llamaFactory, "phi4", "", tagged("<|im_start|>%s<|im_sep|>", "<|im_end|>", "")},
+	{llamaFactory, "phi4_mini", "", tagged("<|%s|>", "<|end|>", "")},
+	{llamaFactory, "granite3 granite4", "granite", ""},
+	{llamaFactory, "lfm2", "", chatML("You are a helpful AI assistant.")},
 	{llamaFactory, "llama2", "", "llama2"},
 	{llamaFactory, "default", "", turns("System: %s"+eos+"\n", "Human: %s"+eos+"\nAssistant:", "%s"+eos+"\n", "")},
 	{
@@ -66,7 +77,7 @@ func (r *recipe) templateNamed(name string) chatTemplate {
 func (r *recipe) isOwnTemplate(name string) bool {
 	base := cmp.Or(textOf(r.top.from["model_name_or_path"]), textOf(r.top.from["base_model"]))
 	family := r.templateNamed(name).family
-	return strings.HasPrefix(name, "tokenizer_default") || family != "" && strings.Contains(strings.ToLower(base), family)
+	return strings.HasPrefix(name, "tokenizer_default") || family != "" && regexp.MustCompile(family).MatchString(strings.ToLower(base))
 }
 
 // keepTemplate translates the name of a chat template.
@@ -76,15 +87,21 @@ func (k key) keepTemplate(name string) Note {
 	case k.isOwnTemplate(name):
 		return ownTemplate
 	case here == "":
-		return refused("this chat template is not known here; remove the key to use the base model's own")
+		return refused("this chat template is not known here for this base model; remove the key to use the model's own, " +
+			"or to name a Jinja file as chat_template in the imported recipe")
 	}
 	return k.top.keep("chat_template", here, "")
 }
 
 // chatML returns the template ChatML with a system message for conversations without one.
 func chatML(usualSystem string) string {
-	return turns("<|im_start|>system\n%s<|im_end|>\n",
-		"<|im_start|>user\n%s<|im_end|>\n<|im_start|>assistant\n", "%s<|im_end|>\n", usualSystem)
+	return tagged("<|im_start|>%s\n", "<|im_end|>\n", usualSystem)
+}
+
+// tagged is turns for a template that writes each message between start, where %s is its role, and end.
+func tagged(start, end, usualSystem string) string {
+	tag := func(role string) string { return fmt.Sprintf(start, role) }
+	return turns(tag("system")+"%s"+end, tag("user")+"%s"+end+tag("assistant"), "%s"+end, usualSystem)
 }
 
 // shareGPT translates the type sharegpt of Axolotl 0.4, whose key conversation names the template.

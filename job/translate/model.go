@@ -123,6 +123,13 @@ func listedTargets(k key) Note {
 	return linearTargets(k)
 }
 
+func unfrozen(k key) Note {
+	if k.isLoRA() {
+		return refused("Axolotl freezes all other parameters, also the adapter's; remove the key to train the adapter of the text model")
+	}
+	return as(k.name)(k)
+}
+
 // quantized translates the bits of the base model.
 func quantized(bits int) rule {
 	return func(k key) Note {

@@ -43,7 +43,7 @@ func init() {
 		{both, "rl_beta trl orpo_alpha dpo_* kto_* pref_* ppo_* vllm", noEffect("it is only for preferences and rewards")},
 		{axolotl, "processor_type", refuse(textOnly)},
 		{
-			llamaFactory, "image_*_pixels video_* audio_sampling_rate media_dir freeze_vision_tower freeze_multi_modal_projector",
+			both, "image_*_pixels video_* audio_sampling_rate media_dir freeze_vision_tower freeze_multi_modal_projector freeze_mm_modules",
 			noEffect("it is only for images, audio and video"),
 		},
 
@@ -52,6 +52,12 @@ func init() {
 		{llamaFactory, "model_name_or_path", baseModel("model_revision")},
 		{both, "revision_of_model model_revision", partOf("base_model")},
 		{axolotl, "tokenizer_config base_model_config", sameAsBase},
+		{axolotl, "cls_model_config", noEffect("config.json says what the model is")},
+		{axolotl, "resize_token_embeddings_to_32x", miss("the embeddings keep their size")},
+		{
+			axolotl, "tokenizer_use_mistral_common",
+			refuse("mistral-common is not used; remove the key to use the base model's chat template, which may add a system message"),
+		},
 		{axolotl, "special_tokens", open},
 		{
 			axolotl, "special_tokens.pad_token special_tokens.unk_token",
@@ -96,6 +102,8 @@ func init() {
 		{axolotl, "lora_target_linear", ofLoRA(ifOn(linearTargets))},
 		{axolotl, "lora_target_modules", ofLoRA(ifOn(listedTargets))},
 		{llamaFactory, "lora_target", ofLoRA(loraTarget)},
+		{axolotl, "lora_target_parameters", refuse("LoRA applies only to modules, and mixtures of experts are not supported")},
+		{axolotl, "unfrozen_parameters", ifOn(unfrozen)},
 		{llamaFactory, "pissa_init", miss("LoRA starts from random values")},
 		{axolotl, "qat", miss("quantization-aware training is not supported")},
 		{axolotl, "lisa_n_layers relora", miss("the same weights are trained in all steps")},
@@ -110,7 +118,7 @@ func init() {
 		{both, "warmup_ratio", ofWarmup(warmupRatio)},
 		{both, "lr_scheduler lr_scheduler_type", scheduler},
 		{
-			both, "cosine_min_lr_ratio cosine_constant_lr_ratio lr_quadratic_warmup lr_scheduler_kwargs jagged_restart_steps",
+			both, "cosine_min_lr_ratio cosine_constant_lr_ratio lr_quadratic_warmup lr_scheduler_kwargs eta_min jagged_restart_steps",
 			miss("the schedules have no options"),
 		},
 		{both, "embedding_lr embedding_lr_scale lr_groups", miss("there is one learning rate")},
@@ -225,7 +233,7 @@ func init() {
 		{axolotl, "flash_attention", noEffect("it is off here; on an NVIDIA GPU, set it together with bf16")},
 		{
 			both, "liger_* lora_*_kernel flash_attn_* *_attention use_*kernels use_scattermoe use_sonicmoe experts_implementation " +
-				"fused_attn_kernel cut_cross_entropy " +
+				"fused_attn_kernel gemma4_hybrid_attn_impl cut_cross_entropy " +
 				"chunked_cross_entropy tiled_mlp torch_compile_* flex_attn_* *_fusion use_kt kt_*", noEffect("XLA chooses how to compute"),
 		},
 		{

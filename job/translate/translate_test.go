@@ -197,6 +197,10 @@ func TestMeaningIsKept(t *testing.T) {
 			"datasets: [{path: me/web, name: en, split: test, type: completion, field_text: body}], chat_template: " +
 				"null, sample_packing: true, packing_strategy: wrapped",
 		},
+		{ax, "chat_template: gemma3, freeze_mm_modules: true, cls_model_config: Gemma3TextConfig", "chat_template: gemma"},
+		{ax, "base_model: google/gemma-4-E2B-it, chat_template: gemma4, gemma4_hybrid_attn_impl: true", "chat_template: null"},
+		{ax, "base_model: Qwen/Qwen3.5-9B, chat_template: qwen3_5, unfrozen_parameters: [lm_head]", "unfrozen_parameters: [lm_head]"},
+		{lf, "template: qwen3_5_nothink, freeze_vision_tower: true", "chat_template: chatml"},
 		{lf, "packing: false, neat_packing: true, template: qwen3_nothink", "sample_packing: true, chat_template: chatml"},
 	} {
 		result, _, err := imported(t, with(t, tt.recipe, tt.keys))
@@ -224,6 +228,10 @@ func TestAnotherMeaningIsRefused(t *testing.T) {
 		{ax, "processor_type: AutoProcessor", "processor_type"},
 		{ax, "plugins: [axolotl.integrations.liger.LigerPlugin, axolotl.integrations.kd.KDPlugin]", "plugins"},
 		{ax, "label_smoothing_factor: 0.1", "label_smoothing_factor"},
+		{ax, "base_model: google/gemma-4-E2B, chat_template: gemma4", "chat_template"},
+		{ax, "base_model: Qwen/Qwen3.5-9B, chat_template: qwen3", "chat_template"},
+		{ax, "adapter: lora, unfrozen_parameters: [lm_head]", "unfrozen_parameters"},
+		{ax, "tokenizer_use_mistral_common: true", "tokenizer_use_mistral_common"},
 		{ax, "new_key: 3", "new_key"},
 		{ax, "lanes: 2, gradient_accumulation_steps: 4", "lanes"},
 		{ax, "special_tokens: {pad_token: a, eos_token: b}", "special_tokens.eos_token"},
