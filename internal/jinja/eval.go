@@ -157,10 +157,8 @@ func (s *state) at(v, key any) any {
 	case undefined:
 		s.fail("%s is not defined, so it has no %v", v.what, s.str(key))
 	case *dict:
-		if s.isKey(key) {
-			if found, ok := v.values[key]; ok {
-				return found
-			}
+		if found, ok := v.values[key]; ok {
+			return found
 		}
 	case *namespace:
 		if found, ok := v.values[name]; ok && isName {

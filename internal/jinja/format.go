@@ -65,3 +65,32 @@ func formatFilter(s *state, v any, a args) any {
 	}
 	return s.format(s.str(v), a.plain)
 }
+
+// replacementField matches what is not plain text for str.format.
+var replacementField = regexp.MustCompile(`\{\{|\}\}|\{[^{}]*\}|[{}]`)
+
+// formatFields is Python's str.format, for {}, {0} and {name}.
+func (s *state) formatFields(text string, a args) string {
+	if !s.read(text) || !s.countSteps(strings.Count(text, "{")+strings.Count(text, "}")) {
+		return ""
+	}
+	values, next := Dict(a.named).Map(), 0
+	for i, v := range a.plain {
+		values[strconv.Itoa(i)] = v
+	}
+	return s.limitText(replacementField.ReplaceAllStringFunc(text, func(part string) string {
+		name := strings.Trim(part, "{}")
+		switch {
+		case part == "{{" || part == "}}" || s.err != nil:
+			return part[:1]
+		case part == "{}":
+			name = strconv.Itoa(next)
+			next++
+		}
+		v, ok := values[name]
+		if !ok {
+			s.fail("format has no value for %s; expected {}, or the number or name of an argument in braces", part)
+		}
+		return s.limitText(s.str(v))
+	}))
+}

@@ -83,6 +83,9 @@ func (s *state) method(v any, name string) *function {
 }
 
 func textMethod(text, name string) *function {
+	if name == "format" {
+		return &function{name: name, fn: func(s *state, a args) any { return s.formatFields(text, a) }}
+	}
 	m, ok := stringMethods[name]
 	if !ok {
 		return nil

@@ -134,7 +134,7 @@ func (s *state) contains(v, wanted any) bool {
 	case *list:
 		return slices.ContainsFunc(v.items, func(item any) bool { return s.equal(item, wanted) })
 	case *dict:
-		if !s.isKey(wanted) {
+		if _, isUndefined := wanted.(undefined); isUndefined || !s.isKey(wanted) {
 			return false
 		}
 		_, ok := v.values[wanted]
