@@ -17,7 +17,7 @@ import (
 
 // TokenizerFiles are the files that a tokenizer may have in a model's directory.
 var TokenizerFiles = []string{
-	"added_tokens.json", "chat_template.jinja", "merges.txt",
+	"added_tokens.json", "chat_template.jinja", "chat_template.json", "merges.txt",
 	"special_tokens_map.json", "spiece.model", "tokenizer.json", "tokenizer.model",
 	"tokenizer_config.json", "vocab.json", "vocab.txt",
 }

@@ -25,6 +25,7 @@ var limits = map[string]int64{
 
 	"added_tokens.json":       bounded.Config,
 	"chat_template.jinja":     bounded.Config,
+	"chat_template.json":      bounded.Config,
 	"merges.txt":              bounded.Tokenizer,
 	"special_tokens_map.json": bounded.Config,
 	"spiece.model":            bounded.SentencePiece,

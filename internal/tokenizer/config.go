@@ -33,6 +33,7 @@ type config struct {
 // tokenizerConfig is a tokenizer_config.json: the keys that this package uses.
 type tokenizerConfig struct {
 	Class        string               `json:"tokenizer_class"`
+	Backend      string               `json:"backend"` // only transformers 5 writes it
 	AddBOS       *bool                `json:"add_bos_token"`
 	AddEOS       *bool                `json:"add_eos_token"`
 	PrefixSpace  json.RawMessage      `json:"add_prefix_space"`
@@ -92,14 +93,22 @@ func (c *config) findClass(other string) string {
 }
 
 // template returns the chat template: the content of chat_template.jinja, else the string in
-// tokenizer_config.json, else the entry named "default" of the list there.
+// tokenizer_config.json, else the entry named "default" of the list there, else the string in a processor's
+// chat_template.json.
 func (c *tokenizerConfig) template(dir string) (string, error) {
 	data, err := bounded.ReadFile(filepath.Join(dir, "chat_template.jinja"), bounded.Config)
 	if err == nil || !errors.Is(err, fs.ErrNotExist) {
 		return string(data), err
 	}
+	if len(c.Chat) == 0 || string(c.Chat) == "null" {
+		var processor struct {
+			Chat string `json:"chat_template"`
+		}
+		err := readJSON(filepath.Join(dir, "chat_template.json"), &processor)
+		return processor.Chat, err
+	}
 	var text string
-	if len(c.Chat) == 0 || json.Unmarshal(c.Chat, &text) == nil {
+	if json.Unmarshal(c.Chat, &text) == nil {
 		return text, nil
 	}
 	var list []struct{ Name, Template string }
@@ -124,7 +133,7 @@ func (c *config) applyTo(f *file) error {
 		return err
 	}
 	c.addNamed(f)
-	if c.exists && f.PreTokenizer.name() == byteLevel && string(c.tokens.PrefixSpace) != "null" {
+	if c.exists && c.class != "TokenizersBackend" && f.PreTokenizer.name() == byteLevel && string(c.tokens.PrefixSpace) != "null" {
 		f.PreTokenizer.set("add_prefix_space", string(c.tokens.PrefixSpace) == "true")
 	}
 	if families[c.class].bert && f.Normalizer.name() == "BertNormalizer" {
@@ -132,13 +141,21 @@ func (c *config) applyTo(f *file) error {
 		f.Normalizer.set("strip_accents", c.tokens.StripAccents)
 		f.Normalizer.set("handle_chinese_chars", valueOr(c.tokens.Chinese, true))
 	}
-	if families[c.class].template && string(c.tokens.PrefixSpace) == "false" &&
-		(f.PreTokenizer.mentions("Metaspace") || f.Normalizer.mentions("Prepend")) {
+	if families[c.class].template && string(c.tokens.PrefixSpace) == "false" && f.addsPrefixSpace() {
 		return fmt.Errorf(
 			"%s: add_prefix_space: false is not supported, because %s adds a space before a text; expected a %s that does not",
 			c.file, FileName, FileName)
 	}
 	return nil
+}
+
+// addsPrefixSpace reports whether SentencePiece's space is put before a text. build reports invalid components.
+func (f *file) addsPrefixSpace() bool {
+	steps, _ := f.PreTokenizer.flatten("pretokenizers")
+	return f.Normalizer.mentions("Prepend") || slices.ContainsFunc(steps, func(p *component) bool {
+		o, err := p.metaspace()
+		return p.Type == "Metaspace" && err == nil && o.PrependScheme != "never"
+	})
 }
 
 // addTokens adds the tokens in added_tokens_decoder, or else those in added_tokens.json. They may be missing in tokenizer.json, or

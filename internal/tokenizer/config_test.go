@@ -49,6 +49,32 @@ func TestTheConfigurationOverridesTokenizerJSON(t *testing.T) {
 			"a", "a <|im_end|>",
 		},
 		{
+			"transformers 5 has saved no bos_token", "qwen2", "", "",
+			map[string]string{"tokenizer_config.json": `{"tokenizer_class":"LlamaTokenizer","backend":"tokenizers","bos_token":"b"}`},
+			"a", "a",
+		},
+		{
+			"transformers 5 has saved an eos_token", "bert-uncased", "", "",
+			map[string]string{"tokenizer_config.json": `{"tokenizer_class":"GemmaTokenizer","backend":"tokenizers"}`},
+			"a", "[CLS] a [SEP]",
+		},
+		{
+			"no prefix space in either file", "small-llama2-nonlegacy", `"first"`, `"never"`,
+			map[string]string{"tokenizer_config.json": `{"tokenizer_class":"LlamaTokenizer","add_prefix_space":false}`},
+			"a", "<s> a",
+		},
+		{
+			"TokenizersBackend keeps the prefix space", "qwen2", `"pre_tokenizer": {`,
+			`"pre_tokenizer": {"type":"ByteLevel","add_prefix_space":true}, "padding": {`,
+			map[string]string{"tokenizer_config.json": `{"tokenizer_class":"TokenizersBackend"}`},
+			"a", "Ġa",
+		},
+		{
+			"MPNet keeps capitals", "bert-uncased", "", "",
+			map[string]string{"tokenizer_config.json": `{"tokenizer_class":"MPNetTokenizer","do_lower_case":false}`},
+			"the The", "[CLS] the [UNK] [SEP]",
+		},
+		{
 			"other classes ignore add_eos_token", "qwen2", "", "",
 			map[string]string{
 				"tokenizer_config.json": `{"tokenizer_class":"PreTrainedTokenizerFast","add_eos_token":true,"eos_token":"<|im_end|>"}`,
@@ -209,4 +235,13 @@ func TestEncodeAfterContinuesAText(t *testing.T) {
 			t.Errorf("%q, want going", got)
 		}
 	})
+}
+
+func TestAProcessorsChatTemplateComesLast(t *testing.T) {
+	for config, want := range map[string]string{`{}`: "P", `{"chat_template":null}`: "P", `{"chat_template":"T"}`: "T"} {
+		files := map[string]string{"tokenizer_config.json": config, "chat_template.json": `{"chat_template":"P"}`}
+		if tok, err := openChanged(t, "qwen2", "", "", files); err != nil || tok.ChatTemplate() != want {
+			t.Errorf("%s: want the template %s (%v)", config, want, err)
+		}
+	}
 }

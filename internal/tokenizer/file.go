@@ -20,7 +20,7 @@ const FileName = "tokenizer.json"
 
 // Open reads the tokenizer of a Hugging Face directory: tokenizer.json, else the SentencePiece
 // model tokenizer.model or spiece.model, else the files of a slow tokenizer. It also reads tokenizer_config.json,
-// special_tokens_map.json, config.json and chat_template.jinja, if they exist: see config.
+// special_tokens_map.json, config.json and the chat template, if they exist: see config.
 //
 // Old files do not name the tokenizer's class, on which the special tokens depend. Then it is
 // class, such as "BertTokenizer", or unknown if that is "". model.OpenTokenizer knows it.

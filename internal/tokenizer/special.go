@@ -47,7 +47,9 @@ func (c *config) name(t *Tokenizer) error {
 			t.special[role] = id
 		}
 	}
-	if family := families[c.class]; family.template {
+	// transformers 5 saves add_bos_token and add_eos_token only as the post-processor of tokenizer.json.
+	inFile := c.tokens.Backend == "tokenizers" && c.model == nil && c.tokens.AddBOS == nil && c.tokens.AddEOS == nil
+	if family := families[c.class]; family.template && !inFile {
 		return c.setTemplate(t, family)
 	}
 	return nil
@@ -143,9 +145,11 @@ var (
 		"mask_token": "<mask>"}}
 	llamaFamily = family{template: true, bos: true, tokens: map[string]string{
 		"unk_token": "<unk>", "bos_token": "<s>", "eos_token": "</s>"}}
+	qwenFamily = family{tokens: map[string]string{
+		"unk_token": "<|endoftext|>", "eos_token": "<|endoftext|>", "pad_token": "<|endoftext|>"}}
 )
 
-// families are the tokenizer classes, as in transformers 4.57.
+// families are the tokenizer classes of transformers that have defaults. Others, such as TokenizersBackend, follow their files.
 var families = map[string]family{
 	"BertTokenizer":        bertFamily,
 	"ConvBertTokenizer":    bertFamily,
@@ -165,8 +169,11 @@ var families = map[string]family{
 		"unk_token": "<|endoftext|>", "bos_token": "<|endoftext|>", "eos_token": "<|endoftext|>"}},
 	"GPT2Tokenizer": {tokens: map[string]string{
 		"unk_token": "<|endoftext|>", "bos_token": "<|endoftext|>", "eos_token": "<|endoftext|>"}},
-	"Qwen2Tokenizer": {tokens: map[string]string{
-		"unk_token": "<|endoftext|>", "eos_token": "<|endoftext|>", "pad_token": "<|endoftext|>"}},
+	"Qwen2Tokenizer":   qwenFamily,
+	"Qwen3_5Tokenizer": qwenFamily,
+	"MPNetTokenizer": {bert: true, tokens: map[string]string{
+		"unk_token": "[UNK]", "bos_token": "<s>", "eos_token": "</s>", "sep_token": "</s>", "cls_token": "<s>", "pad_token": "<pad>",
+		"mask_token": "<mask>"}},
 	"T5Tokenizer": {tokens: map[string]string{
 		"unk_token": "<unk>", "eos_token": "</s>", "pad_token": "<pad>"}},
 	"RobertaTokenizer":    robertaFamily,
