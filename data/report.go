@@ -48,6 +48,8 @@ type Report struct {
 	FirstUnusable      string // error of the first of them
 	EmptyCompletions   int    // training examples with an empty completion or answer
 	SplitChats         int    // conversations that became several examples
+	Mismatched         int    // conversations with an answer that does not follow its generation prompt
+	FirstMismatch      string // where the first one is, and how it differs
 	Divided            int    // lists of words longer than sequence_len, which became several examples
 	WithoutLabels      int    // training examples that have none of the labels
 	Unlabeled          int    // examples with the label -1, dropped

@@ -1,6 +1,7 @@
 package data
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -108,6 +109,7 @@ func (t *exampleTokenizer) tokenizeChat(x schema.Example) (tokenizedExample, err
 	all := tokenizedExample{outcome: dropped, splitChat: true}
 	for _, row := range rows {
 		one, err := t.truncate(x, row.Tokens, t.chatLabels(row))
+		one.mismatch = row.Mismatch
 		if err != nil || len(rows) == 1 {
 			return one, err
 		}
@@ -126,6 +128,7 @@ func (t *exampleTokenizer) tokenizeChat(x schema.Example) (tokenizedExample, err
 		}
 		all.rows = append(all.rows, one.rows...)
 		all.outcome = kept
+		all.mismatch = cmp.Or(all.mismatch, one.mismatch)
 	}
 	return all, nil
 }
@@ -172,6 +175,10 @@ func countCausal(r *Report, x schema.Example, tokenized tokenizedExample) {
 	if tokenized.splitChat {
 		r.SplitChats++
 	}
+	if tokenized.mismatch != "" {
+		r.Mismatched++
+		r.FirstMismatch = cmp.Or(r.FirstMismatch, fmt.Sprintf("%s: %s", x.From, tokenized.mismatch))
+	}
 	if !tokenized.plainText {
 		countAnswer(r, x, tokenized)
 	}
@@ -187,4 +194,14 @@ func describeCausal(r Report) description {
 		lessPadding: "consider sample_packing: true, or length_buckets",
 		warnings:    emptyAnswerWarnings(r),
 	}
+}
+
+// mismatchWarnings warns of answers that do not follow their generation prompt.
+func mismatchWarnings(r Report) []string {
+	if r.Mismatched == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("in %s, an answer is trained after a different prompt than the model gets at inference (%s): "+
+		"set chat_template_kwargs, such as enable_thinking, to match the data, or use another chat_template",
+		plural(r.Mismatched, "conversation"), r.FirstMismatch)}
 }

@@ -40,7 +40,7 @@ func (c *Corpus) tokenizeRows(
 	}
 	rows, report := b.finish()
 	report.ContextLength = limit
-	report.ModelWarnings = slices.Concat(report.ModelWarnings, unknown.warnings(), m.layoutWarnings(c.examples))
+	report.ModelWarnings = slices.Concat(report.ModelWarnings, unknown.warnings(), m.layoutWarnings(c.examples), mismatchWarnings(report))
 	if report.Train == 0 {
 		return nil, report, fmt.Errorf("%w: %s", ErrEmpty, report.whyEmpty())
 	}
@@ -64,8 +64,9 @@ type tokenizedExample struct {
 	rows      []shard.Example // none if it is dropped or unusable
 	plainText bool            // the only row has a whole text without labels, which is still to be cut into rows
 	outcome   outcome
-	err       error // for unusable
-	fullLen   int   // length before truncation
+	err       error  // for unusable
+	fullLen   int    // length before truncation
+	mismatch  string // see chat.Row
 
 	onlyTarget                 bool // the target is too long, and the source is not
 	splitChat                  bool // the chat template has made several rows of a conversation

@@ -1,6 +1,7 @@
 package chat
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ type Row struct {
 	Tokens   []int32
 	Trained  []bool
 	Excluded []bool // what the data excludes from the loss, also with train_on_inputs
+	Mismatch string // how the text before an answer differs from its generation prompt; "": it does not
 }
 
 // Encode returns a conversation's tokens, and which of them have a loss: what the
@@ -22,7 +24,8 @@ type Row struct {
 //
 // Some templates render a turn differently once others follow: Qwen3's drops the reasoning of
 // earlier answers, and Mistral's puts the system message into the last question. Such a turn is
-// learned in a row of its own that ends with it, as the model will generate it.
+// learned in a row of its own that ends with it, as the model will generate it. So is a turn whose generation
+// prompt has more than the template writes in the history, such as Gemma 4's empty thought.
 func (c *Template) Encode(x Conversation, maskHistory bool) ([]Row, error) {
 	x.Messages = c.mergeSystem(x.Messages)
 	e := &chatEncoder{c, x}
@@ -41,21 +44,40 @@ func (c *Template) Encode(x Conversation, maskHistory bool) ([]Row, error) {
 			}
 			rows = append(rows, whole)
 		}
-		if err := rows[len(rows)-1].learn(i); err != nil {
-			own, ownErr := e.text(i + 1)
-			if ownErr == nil {
-				ownErr = own.learn(i)
-			}
-			if ownErr != nil {
-				return nil, ownErr
-			}
-			rows = append(rows, own)
+		row, err := e.learnIn(rows[len(rows)-1], i)
+		if err != nil {
+			return nil, err
+		}
+		if row != rows[len(rows)-1] {
+			rows = append(rows, row)
 		}
 		if maskHistory {
 			break
 		}
 	}
 	return rowsToLearn(rows), e.exclude(rows)
+}
+
+// learnIn marks message i in the row shared if possible, or else in a row that ends with it. It returns that row.
+func (e *chatEncoder) learnIn(shared *chatText, i int) (*chatText, error) {
+	prompt := ""
+	if i > 0 && e.Messages[i].Role == "assistant" {
+		prompt, _ = e.renderStart(i, true) // learn reports an error
+	}
+	if shared.mismatch(prompt) == "" && shared.learn(i) == nil {
+		return shared, nil
+	}
+	row, err := e.text(i + 1)
+	if err != nil {
+		return nil, err
+	}
+	if row.mismatch(prompt) != "" && shared.learn(i) == nil { // another row would not help
+		row = shared
+	} else if err := row.learn(i); err != nil {
+		return nil, err
+	}
+	row.Mismatch = cmp.Or(row.mismatch(prompt), row.Mismatch)
+	return row, nil
 }
 
 // exclude marks the messages that the data excludes from the loss, which matters only if all others have one.
@@ -98,7 +120,7 @@ type chatText struct {
 	*chatEncoder
 	n      int
 	text   string
-	prompt string // the generation prompt that starts text, if it differs from the rendered history
+	prompt string // the last message's generation prompt, if text starts with it
 	Row
 }
 
@@ -112,46 +134,9 @@ func (e *chatEncoder) text(n int) (*chatText, error) {
 	if last := e.Messages[n-1]; last.Role == "assistant" && n > 1 {
 		t.followPrompt(last.Content)
 	}
-	t.Tokens = e.tok.Encode(t.text, nil)
+	t.Tokens = t.encode(t.text)
 	t.Trained, t.Excluded = make([]bool, len(t.Tokens)), make([]bool, len(t.Tokens))
 	return t, nil
-}
-
-// followPrompt puts the last answer after the text with which a model is asked for it, if the
-// template writes the messages before the answer differently once it is there.
-func (t *chatText) followPrompt(answer string) {
-	before, err := t.renderStart(t.n-1, false)
-	if err != nil || strings.HasPrefix(t.text, before) {
-		return
-	}
-	prompt, err := t.renderStart(t.n-1, true)
-	answerAt := strings.LastIndex(t.text, strings.TrimSpace(answer))
-	if err != nil || answerAt < 0 {
-		return
-	}
-	if from := endOfCommon(t.text[:answerAt], prompt); from > 0 {
-		t.text, t.prompt = prompt+t.text[from:], prompt
-	}
-}
-
-// endOfCommon returns where the longest piece of text ends that also ends prompt. Between it and the
-// end of text are only a few bytes, such as the space before an answer.
-func endOfCommon(text, prompt string) int {
-	const near, enough = 64, 3
-	best, longest := 0, enough-1
-	for end := len(text); end >= max(1, len(text)-near); end-- {
-		if n := commonSuffix(text[:end], prompt); n > longest {
-			best, longest = end, n
-		}
-	}
-	return best
-}
-
-func commonSuffix(a, b string) (n int) {
-	for n < min(len(a), len(b)) && a[len(a)-1-n] == b[len(b)-1-n] {
-		n++
-	}
-	return n
 }
 
 // learn marks the tokens of message i.
@@ -265,7 +250,7 @@ func (t *chatText) promptOf(i int, withTurn string) (string, error) {
 		}
 	}
 	if t.Messages[i].Role != "assistant" {
-		return t.headerOf(i, before, withTurn)
+		return t.headerOf(i, t.Messages[i], before, withTurn)
 	}
 	prompt, err := t.renderStart(i, true)
 	if err == nil && !strings.HasPrefix(prompt, before) {
@@ -274,12 +259,11 @@ func (t *chatText) promptOf(i int, withTurn string) (string, error) {
 	return prompt, err
 }
 
-// headerOf returns the text before the content of message i, which a template also writes before any other content.
-func (t *chatText) headerOf(i int, before, withTurn string) (string, error) {
+// headerOf returns the text before the content of m as message i, which a template also writes before any other content.
+func (t *chatText) headerOf(i int, m Message, before, withTurn string) (string, error) {
 	const other = "CONTENT OF THE MESSAGE"
-	messages := slices.Clone(t.Messages[:i+1])
-	messages[i].Content = other
-	text, err := t.render(messages, t.Tools, false)
+	m.Content = other
+	text, err := t.render(append(t.Messages[:i:i], m), t.Tools, false)
 	if err != nil {
 		return "", err
 	}
@@ -313,7 +297,7 @@ func (t *chatText) commonTokens(text string) int {
 
 // tokensBefore is commonTokens. exact reports whether these are all tokens of text.
 func (t *chatText) tokensBefore(text string) (n int, exact bool) {
-	ids := t.tok.Encode(text, nil)
+	ids := t.encode(text)
 	for n < min(len(ids), len(t.Tokens)) && t.Tokens[n] == ids[n] {
 		n++
 	}
