@@ -71,10 +71,13 @@ func modelfileOf(file string, tok *tokenizer.Tokenizer, usualSystem string) (str
 		return "", err
 	}
 	first, rest, _ := strings.Cut(all, question)
-	_, rest, _ = strings.Cut(rest, answer)
+	answered, rest, _ := strings.Cut(rest, answer)
 	later, after, ok := strings.Cut(rest, next)
 	if !ok {
 		return text, nil // the template changes the messages
+	}
+	if !strings.HasPrefix(answered, after) { // only the last question gets the generation prompt
+		after = "{{ if eq (len (slice $.Messages $i)) 1 }}" + after + "{{ else }}" + answered + "{{ end }}"
 	}
 	before := "{{ if eq $i 0 }}" + first + "{{ else }}" + later + "{{ end }}"
 	start := ""

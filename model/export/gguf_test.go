@@ -17,14 +17,14 @@ import (
 // own chat template writes.
 func TestModelfile(t *testing.T) {
 	type turn struct{ Role, Content string }
-	for _, name := range []string{"llama3", "qwen2"} {
+	for name, more := range map[string]string{"llama3": "", "qwen2": "{{ '<think></think>' if add_generation_prompt }}"} {
 		dir := t.TempDir()
 		if err := os.CopyFS(dir, os.DirFS("../../internal/tokenizer/testdata/"+name)); err != nil {
 			t.Fatal(err)
 		}
 		chatTemplate, err := os.ReadFile("../../data/chat/templates/" + name + ".jinja")
 		if err == nil {
-			err = os.WriteFile(filepath.Join(dir, "chat_template.jinja"), chatTemplate, 0o644)
+			err = os.WriteFile(filepath.Join(dir, "chat_template.jinja"), append(chatTemplate, more...), 0o644)
 		}
 		if err != nil {
 			t.Fatal(err)
