@@ -12,7 +12,7 @@
 # make demo              runs the demo
 # make fuzz              runs every fuzz target for FUZZTIME (20000x means 20,000 inputs)
 # make hostile           hostile clients attack a server for MINUTES, beside an honest one (Linux)
-# make interop           round-trip tests against CARILLON_PYTHON's libraries and llama.cpp (docs/internals/testing.md has the details)
+# make interop           round-trip tests against transformers 4 (CARILLON_PYTHON), 5 (CARILLON_PYTHON5) and llama.cpp (docs/internals/testing.md has the details)
 # make lives             simulates LIVES lives of a cluster, in virtual time (5,000 take ten minutes on two cores)
 # make mutants           switches off one rule of docs/internals/protocol.md at a time, and checks that a test notices it (five to ten minutes)
 # make newcomer          a first day, and the commands of the docs, with real models; CARILLON_PYTHON needs torch and peft
@@ -148,10 +148,16 @@ resilience:
 	go test -count=1 -v -timeout=0 -run='Recovery|RandomKills|Joining' ./test/cluster -trials $(TRIALS)
 
 interop: export CARILLON_PYTHON := $(CARILLON_PYTHON)
+interop: export CARILLON_PYTHON5 := $(CARILLON_PYTHON5)
 interop: export CARILLON_LLAMA_CPP := $(CARILLON_LLAMA_CPP)
 interop:
-	@test -n "$$CARILLON_PYTHON$$CARILLON_LLAMA_CPP" || { echo "set CARILLON_PYTHON or CARILLON_LLAMA_CPP: see docs/internals/testing.md"; exit 1; }
+	@test -n "$$CARILLON_PYTHON$$CARILLON_PYTHON5$$CARILLON_LLAMA_CPP" || { echo "set CARILLON_PYTHON, CARILLON_PYTHON5 or CARILLON_LLAMA_CPP: see docs/internals/testing.md"; exit 1; }
 	go test -count=1 -v -timeout=30m ./model/export/... ./internal/hub ./test/system -run='Libraries|Python|Llama'
+ifeq ($(CARILLON_PYTHON5),)
+	@echo "skipped transformers 5: CARILLON_PYTHON5 is not set"
+else
+	CARILLON_PYTHON="$$CARILLON_PYTHON5" go test -count=1 -v -timeout=30m ./model/export/... ./internal/hub ./test/system -run='Libraries|Python'
+endif
 
 release:
 	sh deploy/release/build.sh

@@ -230,6 +230,7 @@ func TestPythonSharesTheCache(t *testing.T) {
 	s.Add("me/other", model())
 	t.Setenv("HF_TOKEN", hubtest.Token)
 	t.Setenv("HF_HUB_DISABLE_XET", "1")
+	t.Setenv("HF_HUB_DISABLE_TELEMETRY", "1") // it makes requests of its own
 	dir := locate(t, "me/bell")
 	run := func(code string) string {
 		t.Helper()

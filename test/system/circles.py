@@ -5,7 +5,12 @@ compute the loss on the same examples, and the losses must be equal to 1e-4.
 usage: circles.py CARILLON MODELS, the program and a folder of models. Needs torch, transformers, peft and adapters."""
 import json, os, shutil, subprocess, sys, tempfile
 
-import adapters, peft, torch, transformers
+import peft, torch, transformers
+from transformers.convert_slow_tokenizer import bytes_to_unicode
+
+HAS_ADAPTERS = transformers.__version__.startswith("4.")
+if HAS_ADAPTERS:
+    import adapters
 
 CARILLON, MODELS = sys.argv[1:3]
 
@@ -52,7 +57,7 @@ class Bytes:
         return [self.ids[b] for b in text.encode()]
 
     def save(self, folder):
-        letters = transformers.models.gpt2.tokenization_gpt2.bytes_to_unicode()
+        letters = bytes_to_unicode()
         vocab = {letters[b]: i for b, i in self.ids.items()} | {"<eos>": self.eos, "<pad>": self.pad}
         special = [{"id": vocab[t], "content": t, "special": True, "single_word": False, "lstrip": False, "rstrip": False, "normalized": False} for t in ("<eos>", "<pad>")]
         level = {"type": "ByteLevel", "add_prefix_space": False, "trim_offsets": True, "use_regex": False}
@@ -194,6 +199,9 @@ class Circle:
 def main():
     bad = 0
     for name, method, keys, config in PAIRS:
+        if method == "adapter" and not HAS_ADAPTERS:
+            print("skipped", name, method + ": adapters needs transformers 4", flush=True)
+            continue
         with tempfile.TemporaryDirectory() as folder:
             circle = Circle(folder, name, method)
             start = circle.loss(circle.model())

@@ -29,6 +29,20 @@ func TestPythonHasTheSameLabels(t *testing.T) { runPython(t, "labels.py", "../..
 // Published models have the tokens that they have in Python.
 func TestPythonHasTheSameTokens(t *testing.T) { runPython(t, "tokens.py", os.Args[0]) }
 
+// needModules skips a test if Python lacks one of the modules.
+func needModules(t *testing.T, names ...string) {
+	t.Helper()
+	python := program(t, pythonEnv)
+	const code = "import importlib.util, sys; print(*(m for m in sys.argv[1:] if not importlib.util.find_spec(m)), end='')"
+	missing, err := testtool.Command(t, python, append([]string{"-c", code}, names...)...).Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(missing) > 0 {
+		t.Skipf("%s lacks %s", python, missing)
+	}
+}
+
 func runPython(t *testing.T, script string, args ...string) {
 	t.Helper()
 	python := program(t, pythonEnv)

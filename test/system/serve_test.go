@@ -135,10 +135,16 @@ func TestAJobSurvivesAKilledServer(t *testing.T) {
 }
 
 // The program of docs/guides/serving.md tunes SmolLM2 with OpenAI's package, and gets the adapter of carillon train.
-func TestPythonTunesWithOpenAIsPackage(t *testing.T) { runPython(t, "serving.py", "../..") }
+func TestPythonTunesWithOpenAIsPackage(t *testing.T) {
+	needModules(t, "openai")
+	runPython(t, "serving.py", "../..")
+}
 
 // OpenAI's package, LangChain, LiteLLM and lm-evaluation-harness work with their defaults.
-func TestPythonClientsWorkWithTheirDefaults(t *testing.T) { runPython(t, "clients.py") }
+func TestPythonClientsWorkWithTheirDefaults(t *testing.T) {
+	needModules(t, "openai", "langchain_openai", "litellm", "lm_eval")
+	runPython(t, "clients.py")
+}
 
 func TestADeletedJobLeavesTheCluster(t *testing.T) {
 	t.Parallel()

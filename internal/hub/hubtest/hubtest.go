@@ -252,7 +252,7 @@ func (s *Server) tree(w http.ResponseWriter, r *http.Request, files map[string][
 	for _, name := range names {
 		f := map[string]any{"type": "file", "path": name, "size": len(files[name]), "oid": oid(files[name])}
 		if len(files[name]) >= lfsSize {
-			f["lfs"] = map[string]any{"oid": sum(files[name]), "size": len(files[name])}
+			f["lfs"] = map[string]any{"oid": sum(files[name]), "size": len(files[name]), "pointerSize": 130}
 		}
 		all = append(all, f)
 	}

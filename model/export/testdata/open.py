@@ -18,10 +18,13 @@ def base(model):
     return cls.from_pretrained(model, attn_implementation="eager", dtype=torch.float32).eval()
 
 
-def adapted(directory, model):
+def of_peft(directory):
     with open(os.path.join(directory, "adapter_config.json")) as f:
-        of_peft = "peft_type" in json.load(f)
-    if of_peft:
+        return "peft_type" in json.load(f)
+
+
+def adapted(directory, model):
+    if of_peft(directory):
         import peft
         return peft.PeftModel.from_pretrained(base(model), directory).eval()
     import adapters
@@ -51,6 +54,9 @@ def main():
         rows = json.load(f)
     bad = 0
     for row in rows:
+        if not of_peft(row["dir"]) and not transformers.__version__.startswith("4."):
+            print("skipped", row["dir"] + ": adapters needs transformers 4", flush=True)
+            continue
         try:
             d = distance(row)
         except Exception as e:  # the library's own refusal is the result
