@@ -26,6 +26,7 @@ func (c *Corpus) inputFormat(spec job.Spec) job.InputFormat {
 		TrainOnInputs:  spec.TrainOnInputs,
 		MLMProbability: spec.MLMProbability,
 	}
+	f.ChatTemplateKwargs = spec.ChatTemplateKwargs
 	if !spec.Auto.Lengths {
 		f.MaxLength = spec.SequenceLen
 	}

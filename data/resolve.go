@@ -94,6 +94,8 @@ func (c *Corpus) checkUnusedKeys(spec job.Spec, encoderDecoder bool) error {
 	case spec.ChatTemplate != "" && !hasChats:
 		return fmt.Errorf("chat_template: %s; only conversations (type messages or sharegpt) use it, and the data has none",
 			spec.ChatTemplate)
+	case spec.ChatTemplateKwargs != "" && !hasChats:
+		return errors.New("chat_template_kwargs: only conversations (type messages or sharegpt) use them, and the data has none")
 	case spec.PackingStrategy == job.Wrapped &&
 		slices.ContainsFunc(c.examples, func(x schema.Example) bool { return x.Type != schema.TypeText }):
 		return fmt.Errorf("packing_strategy: %s; only texts (type completion) can be concatenated and split anywhere", job.Wrapped)

@@ -111,6 +111,7 @@ func newExampleTokenizer(spec job.Spec, tok *tokenizer.Tokenizer, limit int, exa
 		if t.chat, err = chat.Open(spec.ChatTemplate, tok); err != nil {
 			return nil, err
 		}
+		t.chat = t.chat.With(spec.ChatTemplateKwargs)
 		t.chat.TrainOnInputs = spec.TrainOnInputs
 	}
 	return t, nil

@@ -32,6 +32,7 @@ func TokenizeEach(ctx context.Context, examples []schema.Example, spec job.Spec,
 	spec.SequenceLen = f.Limit(limit)
 	spec.ExcessLengthStrategy = "truncate"
 	spec.TruncationSide = f.TruncationSide
+	spec.ChatTemplateKwargs = f.ChatTemplateKwargs
 	spec.OnBadRow = "skip"
 	rowLength := min(limit, cmp.Or(f.MaxLength, textRowLength))
 	if spec.TaskType.SplitsLongTexts() {

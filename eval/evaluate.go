@@ -128,6 +128,7 @@ func (m *Model) forData(d *Data) (*Model, error) {
 	asked.Input = d.spec.Input
 	asked.Input.MaxLength = cmp.Or(d.spec.Input.MaxLength, m.Input.MaxLength)
 	asked.Input.TruncationSide = cmp.Or(d.spec.Input.TruncationSide, m.Input.TruncationSide)
+	asked.Input.ChatTemplateKwargs = cmp.Or(d.spec.Input.ChatTemplateKwargs, m.Input.ChatTemplateKwargs)
 	asked.Input.AnswerLength = m.Input.AnswerLength
 	if !task.HasHead() {
 		network := *asked.network

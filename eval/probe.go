@@ -22,6 +22,8 @@ type Probe struct {
 	Words    []string `json:"words,omitempty"`
 	Messages []Turn   `json:"messages,omitempty"` // instead of Text
 
+	Kwargs job.Kwargs `json:"chat_template_kwargs,omitempty"` // what another program needs to render Messages
+
 	// Outputs are the logits of a classifier, the number of a regression, or a language model's mean loss on the
 	// tokens of the input.
 	Outputs []float64 `json:"outputs"`
@@ -90,7 +92,7 @@ func probeOf(in schema.Input, format job.InputFormat) Probe {
 	if messages == nil {
 		return Probe{Text: schema.WithSourcePrefix(format.SourcePrefix, text), Text2: in.Text2, Words: in.Words}
 	}
-	var p Probe
+	p := Probe{Kwargs: format.ChatTemplateKwargs}
 	for _, message := range chat.WithSystem(format.System, messages) {
 		p.Messages = append(p.Messages, Turn{message.Role, message.Content})
 	}

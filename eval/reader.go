@@ -70,6 +70,7 @@ func specOfFile(d job.Dataset, changes []string) (job.Spec, error) {
 func (r reader) inputFor(spec job.Spec) job.InputFormat {
 	input := r.input
 	input.TruncationSide = cmp.Or(spec.TruncationSide, input.TruncationSide)
+	input.ChatTemplateKwargs = cmp.Or(spec.ChatTemplateKwargs, input.ChatTemplateKwargs)
 	if !spec.Auto.Lengths {
 		input.MaxLength = spec.SequenceLen
 	}

@@ -88,6 +88,8 @@ func (m *Model) Reply(ctx context.Context, c chat.Conversation, config infer.Gen
 	switch {
 	case !chats && len(c.Tools) > 0:
 		err = job.BadInput(fmt.Errorf("%s has no chat template, so it cannot call tools", m.Name))
+	case !chats && config.ChatTemplateKwargs != "":
+		err = job.BadInput(fmt.Errorf("%s has no chat template, so it takes no chat_template_kwargs", m.Name))
 	case !m.Generates():
 		return m.replyWithPrediction(ctx, c.Messages, config)
 	case !chats && (!isSingle || system != "" && m.Input.Template == ""):

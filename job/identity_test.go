@@ -26,7 +26,7 @@ func whole(t *testing.T) Spec {
 func TestIdentityStaysTheSame(t *testing.T) {
 	s := whole(t)
 	s.TrainOnInputs = true
-	s.HeadLearningRate, s.MaxLossIncrease = 0, 0 // keys that are newer than the hash
+	s.HeadLearningRate, s.MaxLossIncrease, s.ChatTemplateKwargs = 0, 0, "" // keys that are newer than the hash
 	id := s.Identity([32]byte{1}, [32]byte{2})
 	const want = "699984a9398c3091e40af922db8cc96dab32942674d5e8d8c70b015256ad6263"
 	if got := hex.EncodeToString(id[:]); got != want {
@@ -52,8 +52,9 @@ func TestIdentityIncludesWhatCanChangeTheWeights(t *testing.T) {
 		"val_set_size": "0", "excess_length_strategy": "drop", "truncation_side": "left", "eval_steps": "0",
 		"eval_examples": "0", "method": "full", "lora": "{r: 8}",
 		"datasets": "[{path: d.jsonl}]", "test_datasets": "[{path: test.jsonl, type: alpaca}]", "labels": "good,bad",
-		"class_weights": "2,1",
-		"mask_history":  "false", "token_dropout": "0", "mlm_probability": "0.3", "neftune_noise_alpha": "0", "bf16": "false",
+		"class_weights":        "2,1",
+		"chat_template_kwargs": "{enable_thinking: true}",
+		"mask_history":         "false", "token_dropout": "0", "mlm_probability": "0.3", "neftune_noise_alpha": "0", "bf16": "false",
 		"flash_attention": "false", "load_in_4bit": "false", "gradient_checkpointing": "false", "source_prefix": "",
 		"chat_template": "zephyr",
 	}

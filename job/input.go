@@ -20,7 +20,8 @@ type InputFormat struct {
 	MaxLength    int `json:"max_length,omitempty"`    // sequence_len if the user has set it; 0: only the model limits a text
 	AnswerLength int `json:"answer_length,omitempty"` // tokens of the longest answer in the data; 0: unknown
 
-	TruncationSide TruncationSide `json:"truncation_side,omitempty"` // as in the recipe
+	TruncationSide     TruncationSide `json:"truncation_side,omitempty"`      // as in the recipe
+	ChatTemplateKwargs Kwargs         `json:"chat_template_kwargs,omitempty"` // as in the recipe
 
 	// Unit is the scale of a regression's targets. The result predicts in it already; a later job can tell whether it has the same.
 	Unit Scale `json:"unit,omitzero"`

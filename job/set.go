@@ -131,7 +131,7 @@ func (s *Spec) clone() Spec {
 
 // valueNode parses a value from the command line, where text needs no quotes.
 func valueNode(v reflect.Value, value string) (*yaml.Node, error) {
-	if v.Kind() == reflect.String || strings.TrimSpace(value) == "" {
+	if v.Kind() == reflect.String && v.Type() != reflect.TypeFor[Kwargs]() || strings.TrimSpace(value) == "" {
 		return textNode(value), nil
 	}
 	if v.Kind() == reflect.Slice && v.Type().Elem().Kind() != reflect.Struct && !strings.HasPrefix(value, "[") {

@@ -95,6 +95,9 @@ type Spec struct {
 	// mistral, alpaca or zephyr), a Jinja file whose name ends in .jinja, or the text of a
 	// template. Default: the base model's own.
 	ChatTemplate string `json:"chat_template,omitempty" yaml:"chat_template"`
+	// ChatTemplateKwargs are [variables for the chat template](../guides/data.md#template-variables), such as
+	// {enable_thinking: false}. They are saved with the result, and also apply at inference. Default: none.
+	ChatTemplateKwargs Kwargs `json:"chat_template_kwargs,omitempty" yaml:"chat_template_kwargs"`
 	// MaskHistory computes the loss only on the last answer of a conversation, not on every
 	// answer. Default: false.
 	MaskHistory bool `json:"mask_history" yaml:"mask_history"`

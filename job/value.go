@@ -13,6 +13,9 @@ import (
 // setScalar stores a YAML scalar in a string, bool, integer or float. It converts nothing: a
 // number in quotes is text, and text where a number belongs is an error.
 func setScalar(v reflect.Value, n *yaml.Node) error {
+	if k, ok := v.Addr().Interface().(*Kwargs); ok { // a mapping that is stored as a string
+		return k.set(n)
+	}
 	if n.Kind != yaml.ScalarNode {
 		return fmt.Errorf("%s; expected %s", describeNode(n), describeKind(v.Kind()))
 	}

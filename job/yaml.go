@@ -47,8 +47,10 @@ func prune(n *yaml.Node, keys []string) {
 		pairs = slices.DeleteFunc(pairs, func(pair []*yaml.Node) bool { return isEmpty(pair[1]) || slices.Contains(keys, pair[0].Value) })
 		n.Content = slices.Concat(pairs...)
 	}
-	for _, child := range n.Content {
-		prune(child, nil)
+	for i, child := range n.Content {
+		if i == 0 || n.Content[i-1].Value != "chat_template_kwargs" { // to a template, an empty variable is not a missing one
+			prune(child, nil)
+		}
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"carillon"
 	"carillon/data/schema"
+	"carillon/job"
 	"carillon/serve/httperr"
 )
 
@@ -24,6 +25,7 @@ type chatRequest struct {
 	Tools       []json.RawMessage `json:"tools"`
 	ToolChoice  any               `json:"tool_choice"`
 	Parallel    *bool             `json:"parallel_tool_calls"`
+	Kwargs      job.Kwargs        `json:"chat_template_kwargs"`
 }
 
 // message is a message of a request, with the fields that a chat template gets.
@@ -134,6 +136,7 @@ func (s *Server) chat(out *stream, r *http.Request) error {
 		return err
 	}
 	config.Logprobs, config.TopLogprobs = request.Logprobs, request.TopLogprobs
+	config.ChatTemplateKwargs = request.Kwargs
 	g := generation{model: request.Model, config: config, choices: request.N, answer: replyTo(conversation)}
 	form := chatForm{stream: request.Stream}
 	to := completion{request.sampling, request.N, "chatcmpl-", "chat.completion", "chat.completion.chunk", form.choice}

@@ -128,3 +128,22 @@ func TestEchoCountsCharactersAndMayFillTheContext(t *testing.T) {
 	s.ok("POST /v1/completions", request, strings.Repeat("z", 256))
 	s.refuses(s.do("POST /v1/completions", fmt.Sprintf(request, strings.Repeat("z", 257))), 400, "context length of 256")
 }
+
+func TestARequestOverridesTheTrainedKwargs(t *testing.T) {
+	t.Parallel()
+	base := newBase(t)
+	run := trainRun(t, base, chats, "max_steps=1", "chat_template_kwargs={a: x, b: y}",
+		"chat_template={{ a }}{{ b }}{% for m in messages %}{{ m.content }}{{ eos_token }}{% endfor %}")
+	s := start(t, base, carillon.Adapter{Name: "chat", Path: run.Dir})
+	ask := func(model, kwargs string) response {
+		return s.do("POST /v1/chat/completions",
+			fmt.Sprintf(`{"model": %q, "max_tokens": 1, "chat_template_kwargs": %s, %s}`, model, kwargs, question))
+	}
+	usual, _ := ask("chat", `{}`).at("usage.prompt_tokens").(float64)
+	if r := ask("chat", `{"a": ""}`); r.at("usage.prompt_tokens") != usual-1 {
+		t.Errorf("%s, want %v tokens", r.text, usual-1)
+	}
+	s.refuses(ask("chat", `{"c": 1}`), 400, "never reads it")
+	s.refuses(ask("chat", `{"messages": []}`), 400, "comes from the conversation")
+	s.refuses(ask("tiny", `{"a": 1}`), 400, "has no chat template")
+}

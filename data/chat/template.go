@@ -28,7 +28,7 @@ type Template struct {
 	text     string
 	tok      *tokenizer.Tokenizer
 	template *jinja.Template
-	special  map[string]any // the tokenizer's special tokens, such as bos_token
+	values   map[string]any // the tokenizer's special tokens, such as bos_token, and the variables of With
 
 	refusesSystem bool // the template accepts no system message
 	TrainOnInputs bool // the recipe's train_on_inputs; set it before Encode
@@ -38,7 +38,7 @@ type Template struct {
 // name that ends in .jinja is a file, any other name is one of the embedded templates, and
 // anything else is the text of a template.
 func Open(template string, tok *tokenizer.Tokenizer) (*Template, error) {
-	c := &Template{name: template, tok: tok, special: map[string]any{}}
+	c := &Template{name: template, tok: tok, values: map[string]any{}}
 	var err error
 	if c.text, err = c.source(tok); err != nil {
 		return nil, err
@@ -48,7 +48,7 @@ func Open(template string, tok *tokenizer.Tokenizer) (*Template, error) {
 	}
 	for _, role := range []string{"bos", "eos", "unk", "sep", "pad", "cls", "mask"} {
 		if text := tok.SpecialText(role + "_token"); text != "" {
-			c.special[role+"_token"] = text
+			c.values[role+"_token"] = text
 		}
 	}
 	talk := []Message{{Role: "system", Content: "a"}, {Role: "user", Content: "b"}, {Role: "assistant", Content: "c"}}
@@ -171,7 +171,7 @@ func (c *Template) render(messages []Message, tools []any, generationPrompt bool
 	if len(tools) > 0 {
 		values["tools"] = tools
 	}
-	maps.Copy(values, c.special)
+	maps.Copy(values, c.values)
 	text, err := c.template.Render(values)
 	if err != nil {
 		return "", fmt.Errorf("chat template %s: %w", c.name, err)

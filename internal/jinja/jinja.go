@@ -9,7 +9,13 @@ import (
 )
 
 // Template is a parsed template. It is safe for concurrent use.
-type Template struct{ body []node }
+type Template struct {
+	body      []node
+	variables map[string]bool
+}
+
+// Reads reports whether an expression of the template has a variable of this name.
+func (t *Template) Reads(name string) bool { return t.variables[name] }
 
 // Parse parses a template. Its errors contain the line.
 func Parse(source string) (*Template, error) {
@@ -20,12 +26,12 @@ func Parse(source string) (*Template, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &parser{tokens: tokens}
+	p := &parser{tokens: tokens, variables: map[string]bool{}}
 	body := p.body()
 	if p.err == nil && p.peek().kind != tokenEnd {
 		p.fail("end tag %s without a start tag", p.peek())
 	}
-	return &Template{body}, p.err
+	return &Template{body, p.variables}, p.err
 }
 
 // Pair is one entry of a Dict.

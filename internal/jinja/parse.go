@@ -8,11 +8,12 @@ import (
 // parser builds the syntax tree. After the first error, err, every next token is tokenEnd, so
 // that parsing stops.
 type parser struct {
-	tokens []token
-	pos    int
-	depth  int
-	loops  int // number of enclosing loops, for break and continue
-	err    error
+	tokens    []token
+	pos       int
+	depth     int
+	loops     int // number of enclosing loops, for break and continue
+	err       error
+	variables map[string]bool // the names that expressions read
 }
 
 // fail stores the first error, with its line.

@@ -171,6 +171,7 @@ func (p *parser) word(t token) expr {
 	case "not", "and", "or", "in", "is", "if", "else":
 		p.fail("unexpected %s, expected a value", t)
 	}
+	p.variables[t.text] = true
 	return &variable{t.text}
 }
 

@@ -88,7 +88,7 @@ func (p *Plan) templateAsSaved() (template string, err error) {
 	if err != nil {
 		return "", err
 	}
-	fixed, _ := t.WithEnd()
+	fixed, _ := t.With(p.Spec.ChatTemplateKwargs).WithEnd()
 	return cmp.Or(fixed, template), nil
 }
 

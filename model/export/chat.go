@@ -29,6 +29,26 @@ func writeChatTemplate(dir string, spec job.Spec) error {
 	return os.WriteFile(filepath.Join(dir, chatTemplateFile), []byte(text), 0o644)
 }
 
+// writeModelTemplate is writeChatTemplate for a model, whose tokenizer files are in dir. chat_template_kwargs become the
+// template's defaults. A processor's chat_template.json is converted, because tokenizers and GGUF do not read it, and
+// processors prefer it to the trained template.
+func writeModelTemplate(dir string, spec job.Spec) error {
+	processorFile, kwargs := filepath.Join(dir, "chat_template.json"), spec.Input.ChatTemplateKwargs
+	_, errProcessor := os.Stat(processorFile)
+	if err := writeChatTemplate(dir, spec); err != nil || kwargs == "" && errProcessor != nil {
+		return err
+	}
+	tok, err := model.OpenTokenizer(dir)
+	if err != nil {
+		return err
+	}
+	text := tok.ChatTemplate()
+	if t, err := chat.Open("", tok); err == nil { // otherwise the job did not use it
+		text = t.TextWithDefaults(kwargs)
+	}
+	return errors.Join(os.WriteFile(filepath.Join(dir, chatTemplateFile), []byte(text), 0o644), os.RemoveAll(processorFile))
+}
+
 // copyNamedTemplates copies the base's other chat templates, such as that for tools, unless the model has learned the recipe's.
 func copyNamedTemplates(dir, baseDir string, spec job.Spec) error {
 	from, to := filepath.Join(baseDir, hub.TemplatesDir), filepath.Join(dir, hub.TemplatesDir)

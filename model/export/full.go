@@ -92,7 +92,7 @@ func publishModel(
 		if err := copyNamedTemplates(tmp, baseDir, spec); err != nil {
 			return err
 		}
-		if err := writeChatTemplate(tmp, spec); err != nil {
+		if err := writeModelTemplate(tmp, spec); err != nil {
 			return err
 		}
 		if err := writeModelMetadata(tmp, baseDir, spec); err != nil || spec.TaskType.Output() != job.NextTokens {

@@ -10,7 +10,7 @@ import (
 
 // Tokens returns the tokens that the model reads for a request.
 func (r Request) Tokens() ([]int32, error) {
-	p, err := r.prompt(0, "")
+	p, err := r.prompt(0, GenerationConfig{})
 	return p.tokens, err
 }
 
@@ -29,7 +29,7 @@ type Fit struct {
 func (a *Model) Follow(ctx context.Context, requests []Request, texts []string, n int, margin float64) (fits []Fit, err error) {
 	prompts, all := make([]prompt, len(requests)), make([]follower, len(requests))
 	for i, r := range requests {
-		if prompts[i], err = r.prompt(i, ""); err != nil {
+		if prompts[i], err = r.prompt(i, GenerationConfig{}); err != nil {
 			return nil, err
 		}
 		all[i] = follower{Fit: Fit{Fits: true}, model: a, text: valid(texts[i]), end: prompts[i].end, margin: margin}

@@ -26,6 +26,9 @@ type GenerationConfig struct {
 	StopStrings  []string // each ends a text and is left out, as is the end-of-text token
 	decoding.Strategy
 
+	// ChatTemplateKwargs are added to those that the model was trained with. It is an error if the template never reads one.
+	ChatTemplateKwargs job.Kwargs
+
 	// OnText, unless it is nil, gets a prompt's number and each piece of its answer as
 	// soon as that is final: with several beams, when the answer is complete.
 	OnText func(prompt int, text string)

@@ -51,7 +51,7 @@ func (a *Model) tokenText(id int32) string {
 // Echo returns the prompt of a request as an answer: its text, and with config.Logprobs the Logprob of each token.
 func (r Request) Echo(ctx context.Context, config GenerationConfig) (Answer, error) {
 	a := r.Model
-	p, err := r.prompt(0, config.ChatTemplate)
+	p, err := r.prompt(0, config)
 	if err != nil {
 		return Answer{}, err
 	}

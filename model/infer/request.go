@@ -39,7 +39,7 @@ func Generate(ctx context.Context, requests []Request, config GenerationConfig) 
 // Check returns a PromptError if a request does not fit the chat template, leaves no room for its answer, or has more than
 // maxTokens, unless that is 0.
 func (r Request) Check(config GenerationConfig, maxTokens int) error {
-	p, err := r.prompt(0, config.ChatTemplate)
+	p, err := r.prompt(0, config)
 	if err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func (r Request) Check(config GenerationConfig, maxTokens int) error {
 
 // CheckEcho is Check for Echo, which needs no room for an answer.
 func (r Request) CheckEcho(maxTokens int) error {
-	p, err := r.prompt(0, "")
+	p, err := r.prompt(0, GenerationConfig{})
 	if err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ type group struct {
 func groupRequests(requests []Request, config GenerationConfig) (prompts []prompt, groups []group, err error) {
 	prompts = make([]prompt, len(requests))
 	for i, r := range requests {
-		if prompts[i], err = r.prompt(i, config.ChatTemplate); err != nil {
+		if prompts[i], err = r.prompt(i, config); err != nil {
 			return nil, nil, err
 		}
 		length := r.Model.answerLength(prompts[i], config)
@@ -130,8 +130,8 @@ func (g group) generate(ctx context.Context, prompts []prompt, config Generation
 	return err
 }
 
-// prompt tokenizes the request with a number. template replaces the model's own, unless it is "".
-func (r Request) prompt(number int, template string) (prompt, error) {
+// prompt tokenizes the request with a number.
+func (r Request) prompt(number int, config GenerationConfig) (prompt, error) {
 	a := r.Model
 	if r.PromptIDs != nil {
 		if i := slices.IndexFunc(r.PromptIDs, func(id int32) bool { return id < 0 || int(id) >= a.tok.VocabSize() }); i >= 0 {
@@ -143,10 +143,15 @@ func (r Request) prompt(number int, template string) (prompt, error) {
 	if r.Messages == nil {
 		return a.prompt(schema.WithSourcePrefix(a.Input.SourcePrefix, r.Prompt)), nil
 	}
-	t, err := a.openChat(cmp.Or(template, a.ChatTemplate))
+	t, err := a.openChat(cmp.Or(config.ChatTemplate, a.ChatTemplate))
 	if err != nil {
 		return prompt{}, err
 	}
+	t = t.With(a.Input.ChatTemplateKwargs)
+	if err := t.CheckReads(config.ChatTemplateKwargs); err != nil {
+		return prompt{}, &PromptError{Prompt: number, Reason: "has invalid " + err.Error()}
+	}
+	t = t.With(config.ChatTemplateKwargs)
 	r.Messages = chat.WithSystem(a.Input.System, r.Messages)
 	p := prompt{end: -1}
 	if p.tokens, err = t.Prompt(r.Conversation); err == nil {

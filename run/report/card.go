@@ -12,6 +12,7 @@ import (
 
 	"carillon/internal/hub"
 	"carillon/job"
+	"carillon/model/export"
 	"carillon/model/inspect"
 	"carillon/run"
 )
@@ -77,6 +78,10 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 	} else if task.HF().Class != "" {
 		fmt.Fprintf(&b, "\n## Use it\n\n```python\n%s```\n", usage(library, task, name, base, len(r.Labels)))
 		b.WriteString(thresholdUsage(r, task, name, base))
+	}
+	if input, _ := export.ReadInputFormat(dir); input.ChatTemplateKwargs != "" { // inspect has read the file
+		fmt.Fprintf(&b, "\nPass these variables to `apply_chat_template`, or as `chat_template_kwargs` to a server:\n\n    %s\n",
+			input.ChatTemplateKwargs)
 	}
 	if spec.Method != "" {
 		settings, err := settingsOf(spec)

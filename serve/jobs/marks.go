@@ -79,7 +79,8 @@ var marks = marksOf([]markedKeys{
 		flash_attention load_in_4bit load_in_8bit gradient_checkpointing optimizer learning_rate head_learning_rate lr_scheduler
 		warmup_ratio warmup_steps weight_decay adam_beta1 adam_beta2 adam_epsilon max_grad_norm compression algorithm eval_steps
 		eval_examples early_stopping_patience load_best_model_at_end max_loss_increase metric_for_best_model watch_points watch_tokens
-		watch_limit save_steps save_minutes save_total_limit save_dtype logging_steps min_nodes max_nodes device_kind mixed`},
+		watch_limit save_steps save_minutes save_total_limit save_dtype logging_steps min_nodes max_nodes device_kind mixed
+		chat_template_kwargs`},
 	{allowed, "datasets.", `type input output limit weight replay ds_type split name columns header delimiter quotechar
 		label_position field encoding sheet field_text field_text2 field_prompt field_completion field_instruction field_input
 		field_output field_system field_messages message_field_role message_field_content message_field_training

@@ -88,6 +88,9 @@ func (s Server) answer(ctx context.Context, p eval.Probe, n int) (string, error)
 	} else {
 		request["prompt"] = p.Text
 	}
+	if p.Kwargs != "" {
+		request["chat_template_kwargs"] = p.Kwargs
+	}
 	body, err := json.Marshal(request)
 	if err != nil {
 		return "", err
