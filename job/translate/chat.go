@@ -168,3 +168,18 @@ func axolotlTemplate(k key) Note {
 	}
 	return k.keepTemplate(c.name)
 }
+
+func axolotlKwargs(k key) Note {
+	if all, _ := k.chatChoices(); len(all) == 0 {
+		return harmless("no conversation is rendered with them")
+	}
+	return k.keep(k.name, k.value, "")
+}
+
+// enableThinking translates LLaMA-Factory's key, which only its templates for reasoning models use.
+func enableThinking(k key) Note {
+	if k.templateNamed(textOf(k.from["template"])).here != "" {
+		return harmless("the chat template has no reasoning")
+	}
+	return k.keep("chat_template_kwargs", values{k.name: k.value}, "reasoning is never removed from the data")
+}

@@ -142,7 +142,8 @@ func init() {
 			axolotl, "datasets.weight datasets.replay",
 			refuse("the key may have another meaning there; remove it, and set it in the imported recipe"),
 		},
-		{llamaFactory, "enable_thinking", only(true, "the chat template gets no options")},
+		{llamaFactory, "enable_thinking", notInPretraining(enableThinking)},
+		{axolotl, "chat_template_kwargs", ifOn(axolotlKwargs)},
 		{llamaFactory, "ignore_pad_token_for_loss", only(true, "padding has no loss")},
 		{
 			axolotl, "excess_length_strategy",

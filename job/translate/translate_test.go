@@ -150,6 +150,10 @@ func TestMeaningIsKept(t *testing.T) {
 			"chat_template: llama3, datasets: [{path: a, type: messages, message_field_role: who}]",
 		},
 		{ax, "chat_template: jinja, chat_template_jinja: '{{ messages }}'", "chat_template: '{{ messages }}'"},
+		{ax, "chat_template_kwargs: {enable_thinking: false}", "chat_template_kwargs: {enable_thinking: false}"},
+		{ax, "datasets: [{path: a, type: alpaca}], chat_template_kwargs: {a: 1}", "chat_template_kwargs: null"},
+		{lf, "model_name_or_path: Qwen3, template: qwen3, enable_thinking: false", "chat_template_kwargs: {enable_thinking: false}"},
+		{lf, "template: llama3, enable_thinking: false", "chat_template_kwargs: null"},
 		{ax, "base_model: Qwen/Qwen3-0.6B, chat_template: qwen3", "chat_template: null"},
 		{
 			ax, "datasets: [{path: a, type: {field_instruction: q, field_output: r}}]",
