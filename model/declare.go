@@ -48,7 +48,7 @@ func (m *Model) checkClass(spec job.Spec) error {
 		return nil
 	}
 	if _, err := families.ByModelType[m.config.Type].ClassFor(spec.TaskType.HF().Class); err != nil {
-		return fmt.Errorf("task_type %s: %w, so no other program could load the result; use another base model, or for labels method feature",
+		return fmt.Errorf("task_type %s: %w, so no other program could load the result; use another base model, or method feature",
 			spec.TaskType, err)
 	}
 	return nil

@@ -96,7 +96,8 @@ func changedCopy(t *testing.T, name, keys string) string {
 
 func TestEveryFamilyRefusesUnknownKeys(t *testing.T) {
 	for _, name := range []string{"gpt2", "bert-cls", "t5", "llama", "families/models/modernbert-cls", "families/models/gemma3-wrapped"} {
-		if _, err := ReadTraits(changedCopy(t, name, `{"use_magic": false}`)); err == nil || !strings.Contains(err.Error(), "use_magic is false") {
+		if _, err := ReadTraits(changedCopy(t, name, `{"use_magic": false}`)); err == nil ||
+			!strings.Contains(err.Error(), "use_magic is false") {
 			t.Errorf("%s: error %v, want one that names the key", name, err)
 		}
 	}

@@ -114,7 +114,8 @@ func (f fixture) ints(name string) []int32 {
 
 // batch returns the case's batch of 3 rows.
 func (f fixture) batch() shard.Batch {
-	in := shard.Batch{Rows: 3, Len: len(f.tensors["input/input_ids"]) / 3, Tokens: f.ints("input/input_ids"), Mask: f.ints("input/attention_mask")}
+	in := shard.Batch{Rows: 3, Len: len(f.tensors["input/input_ids"]) / 3, Tokens: f.ints("input/input_ids"),
+		Mask: f.ints("input/attention_mask")}
 	for i, kind := range f.ints("input/token_type_ids") {
 		in.Mask[i] *= 1 + kind
 	}

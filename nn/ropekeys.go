@@ -69,7 +69,8 @@ func (k RopeKeys) parametersOf(layerType string) (own Fields, err error) {
 func (r RopeConfig) with(fields Fields) (RopeConfig, error) {
 	var wrong ConfigCheck
 	wrong.Keys(fields, FieldsOf(r), ignoredInRope)
-	if err := cmp.Or(wrong.Err(), fields.Decode(&r)); err != nil {
+	err := fields.Decode(&r)
+	if err := cmp.Or(wrong.Err(), err); err != nil {
 		return r, fmt.Errorf("rope_scaling or rope_parameters: %w", err)
 	}
 	r.RopeType, r.Type = r.name(), ""
@@ -81,7 +82,8 @@ func (r RopeConfig) with(fields Fields) (RopeConfig, error) {
 func (k RopeKeys) ForVersion4(fullTheta, slidingTheta string) Fields {
 	full, _ := k.parametersOf(FullAttention) // Rope reports the errors
 	sliding, _ := k.parametersOf(SlidingAttention)
-	older := Fields{fullTheta: full["rope_theta"], slidingTheta: sliding["rope_theta"], "partial_rotary_factor": full["partial_rotary_factor"]}
+	older := Fields{fullTheta: full["rope_theta"], slidingTheta: sliding["rope_theta"],
+		"partial_rotary_factor": full["partial_rotary_factor"]}
 	scaling := maps.Clone(full)
 	delete(scaling, "rope_theta")
 	delete(scaling, "partial_rotary_factor")

@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"strings"
 
 	"carillon/nn"
 )
@@ -118,7 +119,8 @@ func (v variant) read(fields nn.Fields, wrong *nn.ConfigCheck) nn.Fields {
 			values[key] = value
 		}
 	}
-	for _, key := range []string{"query_pre_attn_scalar", "embedding_multiplier", "residual_multiplier", "attention_multiplier", "logits_scaling"} {
+	const factors = "query_pre_attn_scalar embedding_multiplier residual_multiplier attention_multiplier logits_scaling"
+	for key := range strings.FieldsSeq(factors) {
 		var factor float64
 		wrong.Refuse(json.Unmarshal(values[key], &factor) == nil && factor <= 0, "%s is %s; expected a positive number", key, values[key])
 	}

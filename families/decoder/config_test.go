@@ -214,7 +214,8 @@ func FuzzParseConfig(f *testing.F) {
 			m, err = Multimodal{Text: "gemma3_text"}.ParseConfig([]byte(config))
 		}
 		for i := 0; err == nil && i < m.NumHiddenLayers; i++ {
-			if l := m.layers[i]; !m.Recurrent[i] && (m.NumAttentionHeads%l.NumKeyValueHeads != 0 || 2*len(l.rotary.Frequencies) > l.HeadDim) {
+			if l := m.layers[i]; !m.Recurrent[i] && (m.NumAttentionHeads%l.NumKeyValueHeads != 0 ||
+				2*len(l.rotary.Frequencies) > l.HeadDim) {
 				t.Errorf("%s was read as %+v", config, m)
 			}
 		}

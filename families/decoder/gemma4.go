@@ -75,7 +75,8 @@ func (m Model) shareKeysValues(layers []layer) error {
 			stored[l.kind] = *l
 			carried = append(carried, l.NumKeyValueHeads*l.HeadDim, l.NumKeyValueHeads*l.HeadDim)
 		case l.reuses && stored[l.kind].headShape != l.headShape:
-			return fmt.Errorf("num_kv_shared_layers is %d, but no earlier layer has the type and the heads of layer %d", m.NumKVSharedLayers, i)
+			return fmt.Errorf("num_kv_shared_layers is %d, but no earlier layer has the type and the heads of layer %d",
+				m.NumKVSharedLayers, i)
 		case l.reuses:
 			l.slot = stored[l.kind].slot
 			if m.UseDoubleWideMLP {

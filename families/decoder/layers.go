@@ -93,7 +93,8 @@ func (m Model) newLayer(i int) (l layer, err error) {
 const maxHeadDim = 1 << 12
 
 var unused = []nn.UnusedTensors{
-	{Names: regexp.MustCompile(`\.self_attn\.rotary_emb\.inv_freq$`), Reason: "a buffer: the angles of rotary positions follow from config.json"},
+	{Names: regexp.MustCompile(`\.self_attn\.rotary_emb\.inv_freq$`),
+		Reason: "a buffer: the angles of rotary positions follow from config.json"},
 	{Names: regexp.MustCompile(`^mtp\.`), Reason: "the layers for multi-token prediction", Kept: true},
 }
 

@@ -17,6 +17,9 @@ type Multimodal struct {
 	Tied bool   // the default of tie_word_embeddings
 }
 
+// TextRoot is the module of the decoder.
+const TextRoot = "model.language_model"
+
 // towerKeys describe the other models, or repeat what text_config says.
 var towerKeys = nn.Keys{Harmless: `text_config vision_* audio_* mm_tokens_per_image image_seq_length multimodal_projector_bias
 	projector_hidden_act spatial_merge_size language_model_only ignore_index hidden_size vocab_size`}
@@ -47,7 +50,7 @@ func (w Multimodal) ParseConfig(data []byte) (Model, error) {
 			text[key] = fields[key]
 		}
 	}
-	m, err := parseFields(text, "model.language_model")
+	m, err := parseFields(text, TextRoot)
 	if err != nil {
 		return m, fmt.Errorf("text_config: %w", err)
 	}

@@ -108,7 +108,8 @@ func (c Config) newLayer(i int) (l layer, err error) {
 	} else if i%c.GlobalAttnEveryNLayers != 0 {
 		kind = nn.SlidingAttention
 	}
-	rope := nn.RopeConfig{RopeTheta: c.GlobalRopeTheta, PartialRotaryFactor: 1, OriginalMaxPositionEmbeddings: float64(c.MaxPositionEmbeddings)}
+	rope := nn.RopeConfig{RopeTheta: c.GlobalRopeTheta, PartialRotaryFactor: 1,
+		OriginalMaxPositionEmbeddings: float64(c.MaxPositionEmbeddings)}
 	switch kind {
 	case nn.FullAttention:
 	case nn.SlidingAttention:
@@ -128,7 +129,8 @@ func (c Config) newLayer(i int) (l layer, err error) {
 
 func (c Config) traits() nn.Traits {
 	return nn.Traits{
-		Context: c.MaxPositionEmbeddings, Depth: c.NumHiddenLayers, Heads: c.NumAttentionHeads, Bare: c.Head.Bare(), OtherHead: c.Head.Other(),
+		Context: c.MaxPositionEmbeddings, Depth: c.NumHiddenLayers, Heads: c.NumAttentionHeads, Bare: c.Head.Bare(),
+		OtherHead: c.Head.Other(),
 		TokenHead: "classifier", Pooler: "head", ScoreBias: true, NoPrefix: nn.NoCacheInTransformers,
 		Version4: c.ForVersion4("global_rope_theta", "local_rope_theta"),
 		Tokens: nn.Tokens{

@@ -215,7 +215,8 @@ func TestMultimodalExports(t *testing.T) {
 		t.Errorf("target_modules %q, want the three of the text model", got)
 	}
 	text := keysOf(t, filepath.Join(tuned[1].Dir, configFile))["text_config"].(map[string]any)
-	if got := fmt.Sprint(text["rope_theta"], text["rope_local_base_freq"], text["rope_scaling"]); got != "10000 100 map[factor:8 rope_type:linear]" {
+	got := fmt.Sprint(text["rope_theta"], text["rope_local_base_freq"], text["rope_scaling"])
+	if got != "10000 100 map[factor:8 rope_type:linear]" {
 		t.Errorf("the keys for transformers 4 are %s", got)
 	}
 	for _, r := range []result{tuned[1], export("4-wrapped", familyMethods[0])[0]} {

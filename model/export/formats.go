@@ -71,8 +71,8 @@ func Adapter(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum strin
 	return sum, nil
 }
 
-// newAdapterInfo describes a job's adapter. baseDir is the base model's directory.
-func newAdapterInfo(spec job.Spec, baseDir string) (AdapterInfo, error) {
+// NewAdapterInfo describes a job's adapter. baseDir is the base model's directory.
+func NewAdapterInfo(spec job.Spec, baseDir string) (AdapterInfo, error) {
 	config, err := readConfig(baseDir)
 	if err != nil {
 		return AdapterInfo{}, fmt.Errorf("base model: %w", err)

@@ -46,7 +46,8 @@ func writeIA3(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum stri
 		Base: a.Base, FanInFanOut: a.FanInFanOut, InferenceMode: true, Init: true, PEFTType: "IA3",
 		ModulesToSave: a.modulesToSave(nil, tensors), TaskType: peftTask(a.Spec.TaskType),
 	}
-	if s := a.Spec.IA3; s != nil && len(s.TargetModules) > 0 && !slices.Contains(s.TargetModules, methods.AllLinear) && !a.traits.Multimodal {
+	if s := a.Spec.IA3; s != nil && len(s.TargetModules) > 0 && !slices.Contains(s.TargetModules, methods.AllLinear) &&
+		!a.traits.Multimodal {
 		c.TargetModules, c.FeedForward = s.TargetModules, s.FeedforwardModules
 	} else {
 		c.TargetModules, c.FeedForward = slices.Concat(outputs, inputs), inputs

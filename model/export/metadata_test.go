@@ -25,7 +25,7 @@ func TestAdaptersKnowTheirBaseAndLabels(t *testing.T) {
 			t.Fatal(err)
 		}
 		plain, noted := filepath.Join(t.TempDir(), "plain"), filepath.Join(t.TempDir(), "noted")
-		again, err := newAdapterInfo(info.Spec, "../testdata/bert-cls")
+		again, err := NewAdapterInfo(info.Spec, "../testdata/bert-cls")
 		if err != nil {
 			t.Fatal(err)
 		}

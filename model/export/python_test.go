@@ -37,7 +37,7 @@ func TestTheLibrariesOpenOurDirectories(t *testing.T) {
 			t.Error(err)
 			continue
 		}
-		again, err := newAdapterInfo(info.Spec, export)
+		again, err := NewAdapterInfo(info.Spec, export)
 		if err != nil {
 			t.Fatal(err)
 		}

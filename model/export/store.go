@@ -153,7 +153,7 @@ func fromWeights(m checkpoint.Manifest, weights []float32, out, baseDir string) 
 	case spec.ExportsFullModel():
 		return mergeWeights(out, baseDir, spec, tensors, shardSize, nil)
 	}
-	info, err := newAdapterInfo(spec, baseDir)
+	info, err := NewAdapterInfo(spec, baseDir)
 	if err != nil {
 		return "", err
 	}

@@ -3,8 +3,12 @@ package inspect
 import (
 	"encoding/json"
 	"path/filepath"
+	"slices"
+	"strings"
 
+	"carillon/families/decoder"
 	"carillon/internal/bounded"
+	"carillon/internal/safetensors"
 	"carillon/model/export"
 )
 
@@ -35,6 +39,7 @@ func describeAdapter(r *Report) error {
 	}
 	r.Method, r.Task, r.Labels = info.Spec.Method, info.Spec.TaskType, info.Spec.Labels
 	r.Threshold = info.Spec.Threshold
+	r.Multimodal = slices.ContainsFunc(tensors, func(t safetensors.Tensor) bool { return strings.Contains(t.Name, decoder.TextRoot) })
 	r.BaseSHA256, r.BaseBits = info.BaseSHA256, info.Spec.BaseBits()
 	if _, r.InitSHA256, err = export.EncodeInitFile(tensors); err != nil {
 		return err

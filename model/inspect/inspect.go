@@ -81,6 +81,7 @@ type Report struct {
 	// Of a model.
 	Family        string   `json:"model_type,omitempty"`
 	Architectures []string `json:"architectures,omitempty"`
+	Multimodal    bool     `json:"multimodal,omitempty"` // it, or its base, has a vision tower
 	Width         int      `json:"width,omitempty"`
 	Depth         int      `json:"layers,omitempty"`
 	Heads         int      `json:"heads,omitempty"`

@@ -2,7 +2,6 @@ package inspect
 
 import (
 	"encoding/hex"
-	"encoding/json"
 	"os"
 	"path/filepath"
 	"strings"
@@ -63,7 +62,7 @@ func TestAnAdaptersHashIsThatOfItsExport(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		info.Model = map[string]json.RawMessage{"hidden_size": json.RawMessage("32"), "model_type": json.RawMessage(`"bert"`)}
+		info, _ = export.NewAdapterInfo(info.Spec, "../testdata/bert-cls") // writing the adapter fails without it
 		out := filepath.Join(t.TempDir(), "out")
 		sum, err := export.Adapter(out, info, tensors)
 		if err != nil {

@@ -47,7 +47,7 @@ func (r *Report) readModel() {
 		return
 	}
 	r.Width, r.Depth, r.Heads, r.Context, r.Vocab = f.Width, f.Depth, f.Heads, f.Context, f.Vocab
-	r.Parameters = f.Parameters
+	r.Parameters, r.Multimodal = f.Parameters, model.Traits(r.Dir).Multimodal
 	if r.Labels = model.Classes(r.Dir); r.Labels != nil {
 		r.Task = model.OwnTask(r.Dir)
 	}

@@ -76,7 +76,7 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 	if r.Kind == inspect.Classifier {
 		fmt.Fprintf(&b, "\n## Use it\n\n    carillon predict --adapter %s 'Some text'\n", name)
 	} else if task.HF().Class != "" {
-		fmt.Fprintf(&b, "\n## Use it\n\n```python\n%s```\n", usage(library, task, name, base, len(r.Labels)))
+		fmt.Fprintf(&b, "\n## Use it\n\n```python\n%s```\n", usage(library, task, name, base, r))
 		b.WriteString(thresholdUsage(r, task, name, base))
 	}
 	if input, _ := export.ReadInputFormat(dir); input.ChatTemplateKwargs != "" { // inspect has read the file
@@ -95,7 +95,16 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 }
 
 // usage returns the lines of Python that open a result with its library.
-func usage(library string, task job.Task, name, base string, classes int) string {
+func usage(library string, task job.Task, name, base string, r inspect.Report) string {
+	if r.Multimodal && !task.HasHead() { // AutoModelForCausalLM may make a class whose modules have other names
+		const load = "from transformers import AutoModelForImageTextToText\n\nmodel = AutoModelForImageTextToText.from_pretrained(%q)\n"
+		if library != "peft" {
+			return fmt.Sprintf(load, name)
+		}
+		return fmt.Sprintf("from peft import PeftModel\n"+load+"model = PeftModel.from_pretrained(model, %q)\n", cmp.Or(base, "BASE MODEL"),
+			name)
+	}
+	classes := len(r.Labels)
 	loader, number := task.HF().Class, ""
 	switch task.Output() {
 	case job.NextTokens, job.MaskedTokens, job.TargetTokens:

@@ -3,7 +3,6 @@
 package infertest
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -95,14 +94,11 @@ func Untrained(be *backend.Backend, base, dir string, spec job.Spec) error {
 	if err != nil {
 		return err
 	}
-	data, err := os.ReadFile(filepath.Join(base, "config.json"))
+	info, err := export.NewAdapterInfo(spec, base)
 	if err != nil {
 		return err
 	}
-	info := export.AdapterInfo{Base: base, Spec: spec, FanInFanOut: true}
-	if err := json.Unmarshal(data, &info.Model); err != nil {
-		return err
-	}
+	info.Base = base
 	_, err = export.Adapter(dir, info, tensors)
 	return err
 }
