@@ -66,7 +66,8 @@ func TestWhatCannotRunIsRefused(t *testing.T) {
 }
 
 func TestPrompts(t *testing.T) {
-	m, err := readFiles(t, map[string]string{hub.PromptsFile: `{"prompts": {"query": "Q: ", "document": "D: "}, "default_prompt_name": "query"}`})
+	const prompts = `{"prompts": {"query": "Q: ", "document": "D: "}, "default_prompt_name": "query"}`
+	m, err := readFiles(t, map[string]string{hub.PromptsFile: prompts})
 	if err != nil {
 		t.Fatal(err)
 	}

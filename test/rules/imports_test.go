@@ -15,7 +15,8 @@ var importers = []struct {
 }{
 	{
 		"github.com/gomlx/",
-		"families/... methods objectives nn/... model model/backend/... model/cost model/precision model/rounding model/sentence internal/xlaplugin " +
+		"families/... methods objectives nn/... model model/backend/... model/cost model/precision model/rounding " +
+			"model/sentence internal/xlaplugin " +
 			"test/accelerators",
 		"everything else sees numbers as []float32, names and shapes",
 	},
