@@ -174,15 +174,16 @@ func fullConfig(baseDir string, spec job.Spec, untied bool) ([]byte, error) {
 			return nil, err
 		}
 	}
-	if spec.TaskType.HasHead() {
+	traits := model.Traits(baseDir)
+	readsLastToken := spec.TaskType.HasHead() && traits.Causal // for RoBERTa, another pad token would shift the positions
+	if readsLastToken {
 		setPadToken(config, baseDir)
 	}
-	traits := model.Traits(baseDir)
 	setWeightKeys(config, spec, untied || traits.MayUntie && !traits.Tied && traits.HeadScale == 0)
 	if text := nn.FieldsOf(config["text_config"]); text != nil {
 		setWeightKeys(text, spec, untied || !traits.Tied)
 		maps.Copy(text, traits.Version4)
-		if spec.TaskType.HasHead() {
+		if readsLastToken {
 			setPadToken(text, baseDir)
 		}
 		config["text_config"] = text.JSON()
