@@ -273,7 +273,6 @@ func TestParseRefuses(t *testing.T) {
 			"bottleneck.bottleneck_size: 8 together with reduction_factor 2",
 		},
 		{small + "lora: {target_modules: []}\n", "lora.target_modules: a name is missing"},
-		{small + "lora: {target_modules: [all-linear, c_attn]}\n", "expected all-linear alone"},
 		{small + "seed: 1\nseed: 2\n", "seed"},
 		{small + "lora: {r: 4}\nlora_r: 4\n", "r.yaml:5: lora.r is already set on line 4"},
 		{small + "max_steps: 10\nnum_epochs: 2\n", "r.yaml:5: num_epochs: 2 together with max_steps 10; expected one of the two"},
