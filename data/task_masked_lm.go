@@ -25,7 +25,8 @@ var _ = addEncoder(job.MaskedLM, encoder{
 
 func checkMaskToken(t *exampleTokenizer, _ map[string]bool) error {
 	if t.tok.SpecialText("mask_token") == "" {
-		return fmt.Errorf("task_type: %s; the base model has no mask token: add mask_token to its tokenizer_config.json", t.spec.TaskType)
+		return fmt.Errorf("a model with bidirectional attention (an encoder, or is_causal: false) learns from text by task_type %s, "+
+			"but the base model has no mask token: add mask_token to its tokenizer_config.json", t.spec.TaskType)
 	}
 	return nil
 }

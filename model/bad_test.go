@@ -170,7 +170,7 @@ func TestHugeSizesAreRefused(t *testing.T) {
 	}
 	lora := job.LoRA{R: 1, LoraAlpha: 4, TargetModules: []string{"c_attn"}, RankPattern: map[string]int{"h.1.attn.c_attn": 1 << 30}}
 	if _, err := m.NewSession(job.Spec{Method: "lora", LoRA: &lora, LearningRate: 1}); err == nil ||
-		!strings.Contains(err.Error(), "expected at most 32") {
+		!strings.Contains(err.Error(), "expected at most 96") {
 		t.Errorf("a huge rank: %v", err)
 	}
 }

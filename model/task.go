@@ -131,7 +131,7 @@ func (t task) checkArchitecture(arch families.Architecture) error {
 		return fmt.Errorf("task_type %s needs an encoder such as BERT; this model is decoder-only, for %s or a task with labels",
 			t.name, own)
 	}
-	return fmt.Errorf("task_type %s needs a decoder-only model such as GPT-2; this model is an encoder (is_causal is false): "+
+	return fmt.Errorf("task_type %s needs a decoder-only model such as GPT-2; this model is an encoder, or has is_causal: false; "+
 		"use data with labels, or set task_type: %s to train it on texts", t.name, own)
 }
 

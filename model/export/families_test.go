@@ -97,6 +97,41 @@ func TestTheLibrariesOpenEachFamily(t *testing.T) {
 	}
 }
 
+// The text is longer than ModernBERT's window.
+func TestTheLibrariesGiveTheLogitsOfPublishedEncoders(t *testing.T) {
+	python := os.Getenv(pythonEnv)
+	if python == "" {
+		t.Skipf("set %s to a Python with torch and transformers", pythonEnv)
+	}
+	for _, name := range []string{"answerdotai/ModernBERT-base", "FacebookAI/roberta-base"} {
+		var want struct {
+			Dir    string
+			Tokens []int32
+			Logits [][]float32
+		}
+		output, err := testtool.Command(t, python, "testdata/published.py", name).Output()
+		require(t, err, json.Unmarshal(output, &want))
+		m, err := model.Load(backendtest.CPU(t), want.Dir, model.Options{})
+		require(t, err)
+		s, err := m.NewSession(job.Spec{Method: "ia3", IA3: &job.IA3{}}) // it starts as the identity
+		require(t, err)
+		require(t, s.Upload(s.Initial()))
+		got, err := s.Logits(shard.PadInputs([]shard.Example{{Tokens: want.Tokens}}, 1, len(want.Tokens)))
+		require(t, err, s.Close(), m.Close())
+		var difference, largest float32
+		for i, row := range want.Logits {
+			for k, logit := range row {
+				d := got[40*i*len(row)+k] - logit
+				difference, largest = max(difference, d, -d), max(largest, logit, -logit)
+			}
+		}
+		t.Logf("%s: logits up to %.1f differ by at most %.1e", name, largest, difference)
+		if !(difference < 1e-4*largest) {
+			t.Errorf("%s: the difference is above 1e-4 of the largest logit", name)
+		}
+	}
+}
+
 func require(t *testing.T, errs ...error) {
 	t.Helper()
 	if err := errors.Join(errs...); err != nil {

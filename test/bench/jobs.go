@@ -50,6 +50,8 @@ func (j *jobs) stepRows() (rows []jobRow) {
 	for _, t := range []training{
 		{name: "mails", title: "mails, MiniLM, LoRA", window: 5, args: mails},
 		{name: "sms", title: "SMS, DistilBERT, LoRA", window: 2, args: []string{j.sms, "--base", "distilbert/distilbert-base-uncased"}},
+		{name: "modernbert", title: "mails, ModernBERT, LoRA", window: 1,
+			args: []string{mails[0], "--base", "answerdotai/ModernBERT-base"}},
 		{name: "chats", title: "chats, SmolLM2, LoRA", window: 1, args: []string{"recipes/data/chats.jsonl", "--base", smolLM}},
 		{name: "mails-full", title: "mails, MiniLM, `full`", window: 5, args: full(mails...)},
 		{

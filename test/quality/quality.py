@@ -131,7 +131,7 @@ def main():
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="override a default of Carillon")
     parser.add_argument("--peer", action="store_true", help=f"run Trainer for the rows that {PEER_RESULTS.name} lacks")
     args = parser.parse_args()
-    plan = QUICK if args.quick else {name: task.samples for name, task in TASKS.items()}
+    plan = QUICK if args.quick else {name: task.samples for name, task in TASKS.items() if task.by_default}
     plan = {name: args.samples or plan.get(name, TASKS[name].samples) for name in args.tasks or plan}
     if args.carillon:
         return "\n".join(compare(args, plan)) or None

@@ -17,6 +17,7 @@ class Task:
     size: int  # the records of a sample
     base: str = MINILM
     test_size: int = 1000
+    by_default: bool = True  # False: it runs only if --tasks names it
 
     @property
     def samples(self):
@@ -159,4 +160,6 @@ TASKS = {
     "mrpc": Task(mrpc, "classification", 500),
     "wnut17": Task(wnut17, "token_cls", 600, DISTILBERT),
     "e2e": Task(e2e, "seq2seq", 400, T5, test_size=200),
+    "trec-modernbert": Task(trec, "classification", 500, "answerdotai/ModernBERT-base", by_default=False),
+    "trec-mpnet": Task(trec, "classification", 500, "sentence-transformers/all-mpnet-base-v2", by_default=False),
 }
