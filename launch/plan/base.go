@@ -28,6 +28,9 @@ func (p *Plan) choosePooling() (err error) {
 	if prompt := modules.Prompts[modules.DefaultPrompt]; prompt != "" {
 		p.notes = append(p.notes, fmt.Sprintf("the classifier reads the texts without the base model's default prompt %q", prompt))
 	}
+	if modules.LowerCase {
+		p.notes = append(p.notes, "the classifier reads the texts without the base model's do_lower_case")
+	}
 	own := modules.Pooling
 	if own != "" {
 		p.chosen = append(p.chosen, job.Choice{Key: "feature.pooling", Value: own, Reason: "as in the base model's " + hub.PoolingFile})
@@ -98,10 +101,19 @@ func (p *Plan) noteBase() {
 	if p.Base.HeadNote != "" && !takesHead {
 		p.notes = append(p.notes, p.Base.HeadNote)
 	}
+	if sentence.HasHead(p.Spec.BaseModel) && !p.runsModules() {
+		p.warn("the job uses only the base model's transformer: the Dense layers in its " + hub.ModulesFile + " are not run or exported")
+	}
 	if p.Base.NewPooler && !p.Spec.ExportsFullModel() && !p.Spec.IsFitted() && !p.savesPooler() {
 		p.warn("the base model has no pooler, and the adapter cannot hold one: only Carillon can run this adapter correctly; " +
 			"for other programs use method lora or full")
 	}
+}
+
+// runsModules reports whether the job runs the base model's modules of sentence-transformers.
+func (p *Plan) runsModules() bool {
+	modules, err := sentence.Read(p.Spec.BaseModel)
+	return err == nil && p.Spec.Feature != nil && p.Spec.Feature.Pooling == modules.Pooling
 }
 
 // warn adds a warning to the report of a plan that HasData.

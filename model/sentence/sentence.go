@@ -56,6 +56,9 @@ func Read(dir string) (m Modules, err error) {
 }
 
 func (m *Modules) read(dir string) error {
+	if err := checkOptions(dir); err != nil {
+		return err
+	}
 	var list []module
 	for file, into := range map[string]any{hub.ModulesFile: &list, hub.PromptsFile: m, hub.TransformerFile: m} {
 		if err := readJSON(dir, file, into); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -81,6 +84,33 @@ func (m *Modules) read(dir string) error {
 		}
 	}
 	return nil
+}
+
+// otherOptions may be in the two files with options. A modality "message" would apply the chat template to each text.
+var otherOptions = nn.Keys{
+	Harmless: "max_seq_length similarity_fn_name unpad_inputs",
+	Neutral: `transformer_task="feature-extraction" module_output_name="token_embeddings" truncate_dim=null processing_kwargs={}|null
+		modality_config={"text":{"method":"forward","method_output_name":"last_hidden_state"}} model_args={} tokenizer_args={} config_args={}`,
+}
+
+func checkOptions(dir string) error {
+	for _, file := range []string{hub.PromptsFile, hub.TransformerFile} {
+		var options nn.Fields
+		var wrong nn.ConfigCheck
+		_ = readJSON(dir, file, &options) // read reports the error
+		wrong.Keys(options, nn.FieldsOf(Modules{}), otherOptions)
+		if err := wrong.Err(); err != nil {
+			return fmt.Errorf("%s: %w", file, err)
+		}
+	}
+	return nil
+}
+
+// HasHead reports whether the model in dir has modules with weights after its transformer, whether they are supported or not.
+func HasHead(dir string) bool {
+	var list []module
+	_ = readJSON(dir, hub.ModulesFile, &list) // most models have no such file
+	return slices.ContainsFunc(list, func(m module) bool { return m.class() == "Dense" })
 }
 
 func (m *Modules) readModule(dir string, entry module) error {
@@ -114,7 +144,7 @@ func (m *Modules) readPooling(dir, file string) (err error) {
 	if err := readJSON(dir, file, &keys); err != nil {
 		return err
 	}
-	if keys["include_prompt"] == false {
+	if keys["include_prompt"] == false && cmp.Or(slices.Collect(maps.Values(m.Prompts))...) != "" {
 		return fmt.Errorf("%s: include_prompt is false, which is not supported", file)
 	}
 	if m.Pooling, err = poolingOf(keys); err != nil {

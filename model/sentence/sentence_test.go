@@ -55,9 +55,12 @@ func TestWhatCannotRunIsRefused(t *testing.T) {
 		"lists Transformer, Pooling, LayerNorm": filesOf(strings.Replace(threeModules, ".Dense", ".LayerNorm", 1), mean, dense),
 		"lists custom.models.Transformer":       filesOf(strings.Replace(threeModules, "sentence_transformers", "custom", 1), mean, dense),
 		`the path "../2_Dense"`:                 filesOf(strings.Replace(threeModules, "2_", "../2_", 1), mean, dense),
-		"include_prompt is false":               filesOf(threeModules, `{"pooling_mode": "mean", "include_prompt": false}`, dense),
-		"use_residual is true":                  filesOf(threeModules, mean, `{"out_features": 4, "use_residual": true}`),
-		`"torch.nn.Mish"`:                       filesOf(threeModules, mean, `{"out_features": 4, "activation_function": "torch.nn.Mish"}`),
+		"include_prompt is false": {hub.PoolingFile: `{"include_prompt": false}`,
+			hub.PromptsFile: `{"prompts": {"query": "Q: "}}`},
+		"truncate_dim is 8":    {hub.PromptsFile: `{"truncate_dim": 8}`},
+		"modality_config is":   {hub.TransformerFile: `{"modality_config": {"message": {"method": "forward"}}}`},
+		"use_residual is true": filesOf(threeModules, mean, `{"out_features": 4, "use_residual": true}`),
+		`"torch.nn.Mish"`:      filesOf(threeModules, mean, `{"out_features": 4, "activation_function": "torch.nn.Mish"}`),
 	} {
 		if _, err := readFiles(t, files); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("error %v, want one with %s", err, want)
@@ -67,7 +70,8 @@ func TestWhatCannotRunIsRefused(t *testing.T) {
 
 func TestPrompts(t *testing.T) {
 	const prompts = `{"prompts": {"query": "Q: ", "document": "D: "}, "default_prompt_name": "query"}`
-	m, err := readFiles(t, map[string]string{hub.PromptsFile: prompts})
+	const transformer = `{"modality_config": {"text": {"method": "forward", "method_output_name": "last_hidden_state"}}}`
+	m, err := readFiles(t, map[string]string{hub.PromptsFile: prompts, hub.TransformerFile: transformer})
 	if err != nil {
 		t.Fatal(err)
 	}
