@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,6 +15,7 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/families"
+	"carillon/internal/safetensors"
 	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/methods"
@@ -36,6 +38,12 @@ var familyMethods = []job.Spec{
 	{Method: "adapter", Bottleneck: &job.Bottleneck{Architecture: "double_seq_bn", ReductionFactor: 4}},
 	{Method: "prompt", Prompt: &job.Prompt{NumVirtualTokens: 3, PromptTuningInit: "sample_vocab"}},
 	{Method: "prefix", Prefix: &job.Prefix{NumVirtualTokens: 3}},
+}
+
+// refusals matches the models in testdata that refuse a method.
+var refusals = map[string]*regexp.Regexp{
+	"prefix": regexp.MustCompile(`^(qwen3_5|gemma4|lfm2|modernbert|mpnet|embeddinggemma)`),
+	"prompt": regexp.MustCompile(`^gemma4-e`),
 }
 
 // modelsOf returns the directories of a model_type that match a pattern.
@@ -164,7 +172,10 @@ func exportAll(t *testing.T, family families.Family, base string, specs []job.Sp
 // export writes the result of a method whose parameters have changed a little, and merges it if it can.
 func (r result) export(t *testing.T, spec job.Spec) []result {
 	s, err := sessionOn(t, r.Base, spec)
-	if err != nil && strings.Contains(err.Error(), "tuning does not work with this model") {
+	if refusing := refusals[spec.Method]; refusing != nil && refusing.MatchString(filepath.Base(r.Base)) {
+		if err == nil {
+			t.Errorf("%s accepts method %s", r.Base, spec.Method)
+		}
 		return nil
 	}
 	require(t, err)
@@ -260,6 +271,28 @@ func TestMultimodalExports(t *testing.T) {
 			if got[name].Data == nil || !strings.Contains(name, "language_model") && !slices.Equal(got[name].Data, want.Data) {
 				t.Errorf("%s: tensor %s is missing, or has changed", r.Base, name)
 			}
+		}
+	}
+}
+
+// PEFT names the modules of a multimodal model after the class that it has wrapped.
+func TestForeignAdaptersOnAMultimodalModel(t *testing.T) {
+	const text, tower = "model.layers.0.self_attn.q_proj", "model.vision_tower.encoder.layers.0.self_attn.q_proj"
+	for _, inTower := range []float32{0, 1} {
+		var tensors []safetensors.Tensor
+		for module, b := range map[string]float32{text: 1, tower: inTower} {
+			tensors = append(tensors, safetensors.Tensor{Name: peftPrefix + module + ".lora_A.weight", Shape: []int{1, 1},
+				Data: []float32{1}},
+				safetensors.Tensor{Name: peftPrefix + module + ".lora_B.weight", Shape: []int{1, 1}, Data: []float32{b}})
+		}
+		dir, theirs := filepath.Join(t.TempDir(), "adapter"), adapterOf("q_proj")
+		theirs.Spec.LoRA.R, theirs.Spec.LoRA.AlphaPattern = 1, map[string]float64{text: 3}
+		_, err := Adapter(dir, theirs, tensors)
+		require(t, err)
+		info, _, err := OpenOn(dir, "../testdata/families/models/gemma3-wrapped")
+		const renamed = "model.language_model.layers.0.self_attn.q_proj"
+		if (err != nil) != (inTower != 0) || err == nil && info.Spec.LoRA.AlphaPattern[renamed] != 3 {
+			t.Errorf("with B = %v in the tower: %+v, %v", inTower, info.Spec.LoRA, err)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"carillon/internal/safetensors"
 	"carillon/model"
+	"carillon/nn"
 )
 
 // OpenOn is Open for the base model in baseDir: the names and the task are those that the adapter has on that model.
@@ -42,18 +43,44 @@ func openRenamed(dir, baseDir string) (AdapterInfo, []safetensors.Tensor, error)
 	}
 	if !slices.EqualFunc(tensors, renamed, func(a, b safetensors.Tensor) bool { return a.Name == b.Name }) {
 		err = info.targetOnly(renamed)
+		info.renamePatterns(traits)
 	}
 	return info, renamed, err
 }
 
+// renamePatterns renames the modules that a LoRA's configuration names by their whole paths.
+func (a AdapterInfo) renamePatterns(traits nn.Traits) {
+	l := a.Spec.LoRA
+	if l == nil {
+		return
+	}
+	rename := func(module string) string {
+		if path := traits.ParamName(strings.TrimPrefix(module, "^")); slices.Contains(l.TargetModules, path) {
+			return path
+		}
+		return module
+	}
+	l.RankPattern, l.AlphaPattern = withKeys(l.RankPattern, rename), withKeys(l.AlphaPattern, rename)
+}
+
+func withKeys[V any](m map[string]V, rename func(string) string) map[string]V {
+	out := maps.Clone(m)
+	for key, value := range m {
+		delete(out, key)
+		out[rename(key)] = value
+	}
+	return out
+}
+
 // changesNothing reports whether a tensor still has its neutral initial value, as it has in a vision tower after training on
-// texts. LoRA's A has no effect while B is zero.
+// texts. If LoRA's B is zero, the module was not trained, so A and DoRA's magnitudes do not count.
 func changesNothing(t safetensors.Tensor) bool {
 	var neutral float32
 	if strings.HasSuffix(t.Name, ia3Suffix) {
 		neutral = 1
 	}
-	return strings.HasSuffix(t.Name, ".lora_A.weight") || !slices.ContainsFunc(t.Data, func(x float32) bool { return x != neutral })
+	return strings.HasSuffix(t.Name, ".lora_A.weight") || strings.Contains(t.Name, ".lora_magnitude_vector") ||
+		!slices.ContainsFunc(t.Data, func(x float32) bool { return x != neutral })
 }
 
 // targetOnly makes the modules that have tensors the adapter's targets.

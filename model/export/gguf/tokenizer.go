@@ -112,6 +112,7 @@ func describeTokenizer(m *metadata, dir string, size int, chat bool) error {
 		kind := int32(userToken)
 		switch {
 		case a.ID >= size: // the text-only Gemma 3 has no embedding for its image token
+			m.note("the token %q is left out, because the model has no embedding for it", a.Content)
 			continue
 		case isUnknown(a.Content):
 			kind = unknownToken
