@@ -26,6 +26,9 @@ func (s *Spec) Set(key, value string) error {
 	if m := datasetKey.FindStringSubmatch(key); m != nil {
 		return s.setInDatasets(m[1], m[2]+m[3], m[4], value)
 	}
+	if name, ok := strings.CutPrefix(key, "chat_template_kwargs."); ok {
+		return fmt.Errorf("%s: set all of them at once, as in chat_template_kwargs={%s: %s}", key, name, value)
+	}
 	full, skip, err := resolveDotted(key, value)
 	if err != nil || skip {
 		return err

@@ -200,10 +200,11 @@ func TestFamiliesInLowerPrecision(t *testing.T) {
 				return all
 			}
 			exact := gradient(0, false)
-			for bits, least := range map[int]float64{0: 0.95, 8: 0.9, 4: 0.1} { // the weights are large and random
-				if r := stat.Correlation(gradient(bits, true), exact, nil); !(r > least && r < 1) {
-					t.Errorf("%d bits: the correlation is %.3f, want more than %v", bits, r, least)
-				}
+			correlation := func(bits int, bf16 bool) float64 { return stat.Correlation(gradient(bits, bf16), exact, nil) }
+			bf16, eight, four := correlation(0, true), correlation(8, false), correlation(4, true)
+			t.Logf("correlations: %.4f with bf16, %.4f in 8 bits, %.4f in 4 bits", bf16, eight, four)
+			if !(0.95 < bf16 && bf16 < 1 && 0.9 < eight && eight < 1 && 0.1 < four && four < min(bf16, eight)) { // the weights are random
+				t.Error("one is too low, or so high that nothing was rounded")
 			}
 		})
 	}

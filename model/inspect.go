@@ -61,12 +61,12 @@ func CheckConfig(config []byte) error {
 
 // architectureIn returns the architecture of the model in dir, or nil and why it is not supported.
 func architectureIn(dir string) (families.Architecture, error) {
-	_, arch, err := parseDir(dir)
+	_, arch, err := ReadArchitecture(dir)
 	return arch, err
 }
 
-// parseDir is families.Parse for a directory, whose weights may untie the head.
-func parseDir(dir string) (modelType string, arch families.Architecture, err error) {
+// ReadArchitecture is families.Parse for a directory, whose weights may untie the head.
+func ReadArchitecture(dir string) (modelType string, arch families.Architecture, err error) {
 	data, err := bounded.ReadFile(filepath.Join(dir, "config.json"), bounded.Config)
 	if err != nil {
 		return "", nil, err
@@ -81,9 +81,6 @@ func parseDir(dir string) (modelType string, arch families.Architecture, err err
 	config["tie_word_embeddings"] = json.RawMessage("false")
 	return families.Parse(config.JSON())
 }
-
-// ReadArchitecture returns the model_type and the architecture of the model in dir.
-func ReadArchitecture(dir string) (string, families.Architecture, error) { return parseDir(dir) }
 
 // ReadTraits returns the traits of the model in dir.
 func ReadTraits(dir string) (nn.Traits, error) {
@@ -229,7 +226,7 @@ func (f *Facts) declare(m *Model, spec job.Spec, look func(*Session) error) erro
 	f.Trainables, f.TrainableSize = s.trainables.params, s.trainables.size
 	for _, d := range o.decls {
 		f.Total += d.Size()
-		if !d.PerToken {
+		if !d.PerToken || d.Key != "" {
 			f.TotalBytes += precision.Bytes(m.formatOf(d, false), d.Shape)
 		}
 	}

@@ -136,7 +136,7 @@ func LoadOn(devices []*backend.Backend, dir string, opts Options) (all []*Model,
 func open(be compute.Backend, dir string, opts Options) (_ *Model, err error) {
 	m := &Model{compute: be, dir: dir, options: opts, buffers: map[bufferKey][]compute.Buffer{}, programs: backend.NewPrograms(be)}
 	m.hash = sync.OnceValues(func() ([sha256.Size]byte, error) { return HashDir(dir, opts) })
-	if m.config.Type, m.arch, err = parseDir(dir); err != nil {
+	if m.config.Type, m.arch, err = ReadArchitecture(dir); err != nil {
 		return nil, err
 	}
 	if err := m.checkDepth(); err != nil {

@@ -2,30 +2,30 @@ package nn
 
 import . "github.com/gomlx/gomlx/core/graph"
 
-// CausalConv applies the causal depthwise convolution at p, whose weight is [d, 1, taps], to x [B, T, d]. A token reads
+// CausalConv applies the causal depthwise convolution at p, whose weight is [d, 1, kernelSize], to x [B, T, d]. A token reads
 // only tokens of its own segment, and no padding. The convolution is a sum of shifted products, because XLA's own would
 // choose the order of its additions by the processor.
-func CausalConv(p Params, s Sequence, x *Node, taps int, std float64) *Node {
+func CausalConv(p Params, s Sequence, x *Node, kernelSize int, std float64) *Node {
 	t, d, cache := x.Shape().Dim(1), x.Shape().Dim(2), p.b.cache
-	weights := Unbind(Reshape(p.Weight("weight", Normal(std), d, 1, taps), d, taps))
-	padded := PadZeros(x, 1, taps-1, 0)
+	weights := Unbind(Reshape(p.Weight("weight", Normal(std), d, 1, kernelSize), d, kernelSize))
+	padded := PadZeros(x, 1, kernelSize-1, 0)
 	switch {
 	case cache.stepping():
 		padded = Concatenate([]*Node{cache.Recurrent[0], x}, 1)
 		cache.Recurrent[0] = SliceAxis(padded, 1, AxisRange(1))
 	case cache != nil: // prompts are padded on the right
 		var last []*Node
-		for i := 1; i < taps; i++ {
+		for i := 1; i < kernelSize; i++ {
 			last = append(last, PickRows(padded, AddScalar(LastTokens(s.Mask), int32(i))))
 		}
 		cache.Recurrent = []*Node{Stack(last, 1)}
 	}
-	y := MulVector(x, weights[taps-1])
-	for i := range taps - 1 {
+	y := MulVector(x, weights[kernelSize-1])
+	for i := range kernelSize - 1 {
 		earlier := SliceAxis(padded, 1, AxisRange(i, i+t))
 		if s.Mask != nil {
-			segments := SliceAxis(PadZeros(s.Mask, 1, taps-1, 0), 1, AxisRange(i, i+t))
-			earlier = only(ExpandDims(Equal(segments, s.Mask), -1), earlier)
+			segments := SliceAxis(PadZeros(s.Mask, 1, kernelSize-1, 0), 1, AxisRange(i, i+t))
+			earlier = masked(ExpandDims(Equal(segments, s.Mask), -1), earlier)
 		}
 		y = Add(y, MulVector(earlier, weights[i]))
 	}

@@ -64,8 +64,8 @@ func Unbind(x *Node) []*Node {
 	})
 }
 
-// Parts cuts the last axis of x into parts of these sizes, like torch.split. Its gradient is written by hand, as Unbind's is.
-func Parts(x *Node, sizes ...int) []*Node {
+// SplitLast cuts the last axis of x into parts of these sizes, like torch.split. Its gradient is written by hand, as Unbind's is.
+func SplitLast(x *Node, sizes ...int) []*Node {
 	return customGradient(x, func(x *Node) (parts []*Node) {
 		from := 0
 		for _, size := range sizes {

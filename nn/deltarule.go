@@ -34,7 +34,7 @@ func (r DeltaRule) Apply(p Params, s Sequence) (y *Node) {
 	if !s.Packed || cache != nil {
 		segments = OnesLike(segments)
 	}
-	r = DeltaRule{chunks(r.Q), chunks(r.K), chunks(r.V), only(isToken, chunks(r.Decay)), only(isToken, chunks(r.Beta))}
+	r = DeltaRule{chunks(r.Q), chunks(r.K), chunks(r.V), masked(isToken, chunks(r.Decay)), masked(isToken, chunks(r.Beta))}
 	y, state := r.chunked(segments)
 	if cache != nil {
 		cache.Recurrent = append(cache.Recurrent, Reshape(state, b, h, state.Shape().Dim(1), -1))
@@ -72,9 +72,9 @@ func (r DeltaRule) chunked(segments *Node) (y, state *Node) {
 	continues := Equal(segments, SliceAxis(PadZeros(last(segments), 1, 1, 0), 1, AxisRange(0, n)))
 
 	// The decay between two tokens, since the chunk's start, and until its end. No exponent is positive, so none overflows.
-	total := ReduceAndKeep(only(seen, BroadcastToDims(asRow(r.Decay), h, n, c, c)), ReduceSum, -1)
-	between := only(seen, Exp(only(seen, Sub(total, asRow(total)))))
-	sinceStart, untilEnd := only(continues, Exp(total)), Reshape(last(between), h, n, c, 1)
+	total := ReduceAndKeep(masked(seen, BroadcastToDims(asRow(r.Decay), h, n, c, c)), ReduceSum, -1)
+	between := masked(seen, Exp(masked(seen, Sub(total, asRow(total)))))
+	sinceStart, untilEnd := masked(continues, Exp(total)), Reshape(last(between), h, n, c, 1)
 
 	scores := func(x *Node) *Node { return Mul(einsum32(x, r.K, "hnik", "hnjk", "hnij"), between) }
 	inverse := invertUnitLower(scores(Mul(r.K, r.Beta)))
@@ -99,7 +99,7 @@ func invertUnitLower(a *Node) *Node {
 	i, j := indices(g, 2, 1, 1, c, c), indices(g, 3, 1, 1, c, c)
 	sameBlock := func(size int) *Node { return Equal(Div(i, Const(g, int32(size))), Div(j, Const(g, int32(size)))) }
 	corners := func(a *Node, size int) *Node {
-		return only(LogicalAnd(LogicalAnd(sameBlock(2*size), LogicalNot(sameBlock(size))), GreaterThan(i, j)), a)
+		return masked(LogicalAnd(LogicalAnd(sameBlock(2*size), LogicalNot(sameBlock(size))), GreaterThan(i, j)), a)
 	}
 	return customGradient(a, func(a *Node) []*Node {
 		x := Sub(ConvertDType(Equal(i, j), dtypes.Float32), corners(a, 1))
@@ -108,7 +108,7 @@ func invertUnitLower(a *Node) *Node {
 		}
 		return []*Node{x}
 	}, func(x, dx []*Node) *Node { // −xᵀ·dx·xᵀ
-		return only(GreaterThan(i, j), Neg(einsum32(einsum32(x[0], dx[0], "hnji", "hnjk", "hnik"), x[0], "hnij", "hnkj", "hnik")))
+		return masked(GreaterThan(i, j), Neg(einsum32(einsum32(x[0], dx[0], "hnji", "hnjk", "hnik"), x[0], "hnij", "hnkj", "hnik")))
 	})[0]
 }
 

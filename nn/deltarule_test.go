@@ -21,7 +21,7 @@ func TestDeltaRuleInChunks(t *testing.T) {
 			values := make([]float32, length*(3*width+2))
 			Normal(1)(job.RandomKey{1, 2}, values)
 			out, err := MustNewExec(backendtest.Go(t).Compute(), func(x *Node) *Node {
-				g, in := x.Graph(), Parts(Reshape(x, 1, 1, length, -1), width, width, width, 1, 1)
+				g, in := x.Graph(), SplitLast(Reshape(x, 1, 1, length, -1), width, width, width, 1, 1)
 				key := MulScalar(RMSNormalize(AddScalar(in[1], c.alike), 1e-9), 1/math.Sqrt(width))
 				r := DeltaRule{in[0], key, in[2], MulScalar(Logistic(in[3]), -c.decay), Logistic(AddScalar(in[4], 2))}
 				got := r.Apply(NewParams(g, nil, nil, nil), Sequence{Mask: OnesLike(indices(g, 0, 1, length))})
@@ -30,13 +30,14 @@ func TestDeltaRuleInChunks(t *testing.T) {
 					at := func(x *Node) *Node { return SliceAxis(x, 2, AxisRange(i, i+1)) }
 					want[i], state = DeltaRule{at(r.Q), at(r.K), at(r.V), at(r.Decay), at(r.Beta)}.step(state)
 				}
-				return ReduceAllMean(Abs(Sub(got, Concatenate(want, 2))))
+				difference := Sub(got, Concatenate(want, 2))
+				return Add(ReduceAllMax(Abs(difference)), ReduceAllMax(Abs(Gradient(ReduceAllSum(difference), x)[0])))
 			}).Call(values)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if off := tensors.ToScalar[float32](out[0]); !(off < 1e-5) {
-				t.Errorf("the outputs are off by %v on average", off)
+			if off := tensors.ToScalar[float32](out[0]); !(off < 1e-3) {
+				t.Errorf("an output or a gradient is off by %v", off)
 			}
 		})
 	}

@@ -133,8 +133,8 @@ func indices(g *Graph, axis int, dims ...int) *Node {
 	return Iota(g, shapes.Make(dtypes.Int32, dims...), axis)
 }
 
-// only returns x where the mask, which is broadcast, is true, and 0 elsewhere.
-func only(mask, x *Node) *Node {
+// masked returns x where the mask, which is broadcast, is true, and 0 elsewhere.
+func masked(mask, x *Node) *Node {
 	return Where(BroadcastToDims(mask, x.Shape().Dimensions...), x, ZerosLike(x))
 }
 

@@ -43,11 +43,11 @@ func (k RopeKeys) Rope(layerType string, defaults RopeConfig) (RopeConfig, error
 }
 
 // WithoutScaling returns the keys for layers that are scaled only if rope_parameters says so for their own type.
-func (k RopeKeys) WithoutScaling() RopeKeys {
-	if k.byLayerType() {
-		return RopeKeys{RopeParameters: k.RopeParameters}
+func (k RopeKeys) WithoutScaling() (RopeKeys, error) {
+	if len(k.RopeParameters) > 0 && !k.byLayerType() {
+		return k, fmt.Errorf("rope_parameters is for all layers; expected objects for %s and %s", FullAttention, SlidingAttention)
 	}
-	return RopeKeys{}
+	return RopeKeys{RopeParameters: k.RopeParameters}, nil
 }
 
 func (k RopeKeys) byLayerType() bool {
@@ -78,7 +78,7 @@ func (r RopeConfig) with(fields Fields) (RopeConfig, error) {
 }
 
 // ForVersion4 returns the keys that say to transformers 4 what rope_parameters says, which it ignores. The arguments name the
-// keys for the base of full and of sliding attention; the second may be "".
+// keys for the base of full and of sliding attention.
 func (k RopeKeys) ForVersion4(fullTheta, slidingTheta string) Fields {
 	full, _ := k.parametersOf(FullAttention) // Rope reports the errors
 	sliding, _ := k.parametersOf(SlidingAttention)
@@ -97,6 +97,6 @@ func (k RopeKeys) ForVersion4(fullTheta, slidingTheta string) Fields {
 	if r.name() != "default" {
 		older["rope_scaling"] = scaling.JSON()
 	}
-	maps.DeleteFunc(older, func(key string, value json.RawMessage) bool { return key == "" || value == nil })
+	maps.DeleteFunc(older, func(_ string, value json.RawMessage) bool { return value == nil })
 	return older
 }

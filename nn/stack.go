@@ -58,7 +58,7 @@ func (p Params) OfLayer(layer int, all *Node) *Node {
 	return customGradient(all, func(all *Node) []*Node {
 		return []*Node{Squeeze(Embedding(all, Reshape(at, 1)), 0)}
 	}, func(_, dy []*Node) *Node {
-		return only(Equal(indices(p.b.graph, 0, dims...), at), BroadcastToDims(ExpandDims(dy[0], 0), dims...))
+		return masked(Equal(indices(p.b.graph, 0, dims...), at), BroadcastToDims(ExpandDims(dy[0], 0), dims...))
 	})[0]
 }
 

@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 
 	"carillon/nn"
@@ -92,6 +93,9 @@ func parseFields(fields nn.Fields, root string) (m Model, err error) {
 	}
 	m.Config.check(&wrong)
 	m.checkHybrid(&wrong)
+	isOther := func(layerType string) bool { return layerType != slidingIf(m.window() > 0) }
+	wrong.Refuse(m.uniform && slices.ContainsFunc(m.LayerTypes, isOther),
+		"layer_types differs from sliding_window, which is for all layers")
 	if err := wrong.Err(); err != nil {
 		return m, err
 	}
@@ -180,12 +184,20 @@ func (c Config) rope(v variant, layerType string) (nn.RopeConfig, error) {
 		OriginalMaxPositionEmbeddings: float64(cmp.Or(c.OriginalMaxPositionEmbeddings, c.MaxPositionEmbeddings)),
 	}
 	if layerType == nn.SlidingAttention && v.scalesFullOnly {
-		keys = keys.WithoutScaling()
+		var err error
+		if keys, err = keys.WithoutScaling(); err != nil {
+			return defaults, err
+		}
 		defaults.RopeTheta = cmp.Or(c.RopeLocalBaseFreq, c.RopeTheta)
 	}
 	r, err := keys.Rope(layerType, defaults)
 	var wrong nn.ConfigCheck
 	wrong.Refuse(r.PartialRotaryFactor != 1 && !v.partialRotary, "partial_rotary_factor is %v; expected 1", r.PartialRotaryFactor)
+	original := float64(c.OriginalMaxPositionEmbeddings)
+	wrong.Refuse(original != 0 && original != r.OriginalMaxPositionEmbeddings,
+		"original_max_position_embeddings is %v, and %v for the rotary embeddings; expected the same", original,
+		r.OriginalMaxPositionEmbeddings)
+	wrong.Refuse(r.RopeType == "yarn" && r.ShortFactor != nil, "rope_type is yarn, with a short_factor; expected longrope")
 	wrong.Refuse(r.Llama4ScalingBeta != 0 && !v.scalesQueries, "llama_4_scaling_beta is %v; %s has none", r.Llama4ScalingBeta, c.ModelType)
 	return r, cmp.Or(err, wrong.Err())
 }

@@ -118,10 +118,10 @@ func (b *block) projections(x *Node) (q, k, v, gate *Node) {
 	qWidth, kvWidth := m.NumAttentionHeads*b.HeadDim, b.NumKeyValueHeads*b.HeadDim
 	switch {
 	case m.fused:
-		qkv := nn.Parts(b.project(nn.Query|nn.Key|nn.Value, x, qWidth+2*kvWidth), qWidth, kvWidth, kvWidth)
+		qkv := nn.SplitLast(b.project(nn.Query|nn.Key|nn.Value, x, qWidth+2*kvWidth), qWidth, kvWidth, kvWidth)
 		return qkv[0], qkv[1], qkv[2], nil
 	case m.gatedAttention: // each head has its query, then its gate
-		both := nn.Parts(nn.SplitHeads(b.project(nn.Query, x, 2*qWidth), m.NumAttentionHeads), b.HeadDim, b.HeadDim)
+		both := nn.SplitLast(nn.SplitHeads(b.project(nn.Query, x, 2*qWidth), m.NumAttentionHeads), b.HeadDim, b.HeadDim)
 		q, gate = nn.MergeHeads(both[0]), nn.MergeHeads(both[1])
 	default:
 		q = b.project(nn.Query, x, qWidth)
@@ -184,7 +184,7 @@ func (b *block) queryScale() *Node {
 func (b *block) feedForward(x *Node) *Node {
 	var gateUp []*Node
 	if b.m.fused {
-		gateUp = nn.Parts(b.project(nn.Gate|nn.Up, x, 2*b.mlpWidth), b.mlpWidth, b.mlpWidth)
+		gateUp = nn.SplitLast(b.project(nn.Gate|nn.Up, x, 2*b.mlpWidth), b.mlpWidth, b.mlpWidth)
 	} else {
 		gateUp = []*Node{b.project(nn.Gate, x, b.mlpWidth), b.project(nn.Up, x, b.mlpWidth)}
 	}

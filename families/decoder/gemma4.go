@@ -92,7 +92,7 @@ func (b *block) takeShared(x *Node) *Node {
 	if len(b.carried) == 0 {
 		return x
 	}
-	parts := nn.Parts(x, append([]int{b.m.HiddenSize}, b.carried...)...)
+	parts := nn.SplitLast(x, append([]int{b.m.HiddenSize}, b.carried...)...)
 	b.shared = parts[1:]
 	return parts[0]
 }

@@ -56,7 +56,7 @@ func (c hybridConfig) adjustedWidth(size int) int {
 // gatedConv is LFM2's gated short convolution of x [B, T, d] (Liquid AI, 2025, https://arxiv.org/abs/2511.23404).
 func (b *block) gatedConv(x *Node) *Node {
 	m, p, d := b.m, b.p.In("conv"), b.m.HiddenSize
-	parts := nn.Parts(m.linear(p.In("in_proj"), x, 3*d, false), d, d, d)
+	parts := nn.SplitLast(m.linear(p.In("in_proj"), x, 3*d, false), d, d, d)
 	inGate, outGate, x := parts[0], parts[1], parts[2]
 	y := nn.CausalConv(p.In("conv"), b.s, Mul(inGate, x), m.LinearConvKernelDim, m.InitializerRange)
 	return m.linear(p.In("out_proj"), Mul(outGate, y), d, false)
@@ -73,7 +73,7 @@ func (b *block) deltaNet(x *Node) *Node {
 	}
 	mixed := m.linear(p.In("in_proj_qkv").As(nn.Query|nn.Key|nn.Value), x, 2*keyWidth+valueWidth, false)
 	mixed = nn.CausalConv(p.In("conv1d"), b.s, mixed, m.LinearConvKernelDim, m.InitializerRange)
-	qkv := nn.Parts(nn.Activate(m.HiddenAct, mixed), keyWidth, keyWidth, valueWidth)
+	qkv := nn.SplitLast(nn.Activate(m.HiddenAct, mixed), keyWidth, keyWidth, valueWidth)
 	gate := nn.Activate("silu", m.linear(p.In("in_proj_z"), x, valueWidth, false))
 	beta := Logistic(m.linear(p.In("in_proj_b"), x, heads, false))
 	rate := nn.SoftPlus(nn.AddVector(m.linear(p.In("in_proj_a"), x, heads, false), p.Vector("dt_bias", nn.One, heads)))

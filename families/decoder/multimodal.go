@@ -21,7 +21,7 @@ type Multimodal struct {
 const TextRoot = "model.language_model"
 
 // towerKeys describe the other models, or repeat what text_config says.
-var towerKeys = nn.Keys{Harmless: `text_config vision_* audio_* mm_tokens_per_image image_seq_length multimodal_projector_bias
+var towerKeys = nn.Keys{Harmless: `text_config mtp_* vision_* audio_* mm_tokens_per_image image_seq_length multimodal_projector_bias
 	projector_hidden_act spatial_merge_size language_model_only ignore_index hidden_size vocab_size`}
 
 var towers = nn.UnusedTensors{

@@ -29,6 +29,7 @@ type variant struct {
 	scalesFullOnly   bool // rope_scaling is not for sliding attention
 	scalesQueries    bool // by their position, with llama_4_scaling_beta
 	layerScalar      bool // a buffer scales each block's output
+	uniform          bool // transformers ignores its layer_types
 	sinceVersion5    bool // transformers 4 does not have it
 }
 
@@ -48,7 +49,7 @@ const llamaDefaults = `{"vocab_size": 0, "hidden_size": 0, "intermediate_size": 
 
 // llamaOthers apply to all variants that do not read these keys.
 var llamaOthers = nn.Keys{
-	Harmless: "is_llama_config max_sequence_length max_window_layers",
+	Harmless: "is_llama_config max_sequence_length max_window_layers is_decoder",
 	Neutral: `attention_bias=false mlp_bias=false sliding_window=null use_sliding_window=false rope_interleaved=false use_mrope=false
 		use_bidirectional_attention=null|false attn_logit_softcapping=null`,
 }
@@ -62,7 +63,7 @@ var variants = map[string]variant{
 		defaults: `{"num_key_value_heads": 8, "head_dim": 128, "rms_norm_eps": 1e-5, "sliding_window": null, "rope_parameters": {
 			"rope_type": "yarn", "rope_theta": 1e6, "factor": 16, "original_max_position_embeddings": 16384, "mscale": 1,
 			"mscale_all_dim": 1, "llama_4_scaling_beta": 0.1}}`,
-		scalesQueries: true, sinceVersion5: true,
+		scalesQueries: true, uniform: true, sinceVersion5: true,
 	},
 	"qwen2": {defaults: `{` + qwenDefaults + `}`, layerType: qwenLayer, qkvBias: true, others: nn.Keys{Neutral: "attention_bias=true"}},
 	"qwen3": {defaults: `{` + qwenDefaults + `, "head_dim": 128, "attention_bias": false}`, layerType: qwenLayer, qkNorm: eachHead},
@@ -93,7 +94,7 @@ var variants = map[string]variant{
 	"phi3": {
 		defaults: `{"rms_norm_eps": 1e-5, "sliding_window": null, "original_max_position_embeddings": 4096}`,
 		others:   nn.Keys{Neutral: "full_attn_mod=1 interpolate_factor=1 lm_head_bias=false"},
-		fused:    true, partialRotary: true,
+		fused:    true, uniform: true, partialRotary: true,
 	},
 	"smollm3": {
 		defaults: `{"num_key_value_heads": 4, "tie_word_embeddings": true, "rope_theta": 2e6, "no_rope_layers": null,
@@ -114,11 +115,12 @@ var variants = map[string]variant{
 			"linear_conv_kernel_dim": 3, "block_auto_adjust_ff_dim": true, "block_ffn_dim_multiplier": 1, "block_multiple_of": 256}`,
 		aliases: map[string]string{
 			"norm_eps": "rms_norm_eps", "tie_embedding": "tie_word_embeddings", "block_ff_dim": "intermediate_size",
-			"conv_L_cache": "linear_conv_kernel_dim", "theta": "rope_theta",
+			"conv_L_cache": "linear_conv_kernel_dim",
 		},
 		others: nn.Keys{
-			Harmless: "block_dim block_norm_eps *_init_scale *_use_xavier_init conv_dim conv_dim_out num_heads",
-			Neutral:  "conv_bias=false block_use_swiglu=true use_pos_enc=true",
+			Harmless: "block_dim block_norm_eps *_init_scale *_use_xavier_init conv_dim conv_dim_out num_heads " +
+				"block__name_mlp *_te_autocast *_across_tp",
+			Neutral: "conv_bias=false block_use_swiglu=true use_pos_enc=true theta=1000000",
 		},
 		layerType: lfm2Layer, recurrent: shortConv, modules: lfm2Modules, qkNorm: eachHead,
 	},

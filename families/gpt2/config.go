@@ -33,7 +33,8 @@ type Config struct {
 }
 
 // otherKeys are in published files. The summary_ keys are for a head that no task computes.
-var otherKeys = nn.Keys{Harmless: "n_ctx summary_* reorder_and_upcast_attn predict_special_tokens", Neutral: "is_causal=true n_special=0"}
+var otherKeys = nn.Keys{Harmless: "n_ctx is_decoder summary_* reorder_and_upcast_attn predict_special_tokens",
+	Neutral: "is_causal=true n_special=0"}
 
 // ParseConfig reads config.json. Missing fields have Hugging Face's defaults; sizes must
 // not be missing.

@@ -46,7 +46,7 @@ func (m Model) attention(p nn.Params, l layer, x *Node, s nn.Sequence) *Node {
 
 func (m Model) feedForward(p nn.Params, x *Node) *Node {
 	n := m.IntermediateSize
-	gateUp := nn.Parts(m.linear(p.In("Wi").As(nn.Gate|nn.Up), x, 2*n, m.MLPBias), n, n)
+	gateUp := nn.SplitLast(m.linear(p.In("Wi").As(nn.Gate|nn.Up), x, 2*n, m.MLPBias), n, n)
 	return m.linear(p.In("Wo").As(nn.Down), Mul(nn.Activate(m.HiddenActivation, gateUp[0]), gateUp[1]), m.HiddenSize, m.MLPBias)
 }
 
