@@ -123,7 +123,7 @@ func TestAddedTokens(t *testing.T) {
 	}{
 		{phi3Tokens, "phi 3 (Phi-3)", false},
 		{`[{"id": 8, "content": "<|user|>", "special": true, "rstrip": true}]`, "phi 3", true},
-		{`[{"id": 7, "content": "▁▁"}, {"id": 256, "content": "<image_soft_token>", "special": true}]`, "phi 3", false},
+		{`[{"id": 7, "content": "▁▁"}, {"id": 256, "content": "<image_soft_token>", "special": true}]`, "phi 3", true},
 	} {
 		dir := filepath.Join(t.TempDir(), "phi3")
 		must(0, os.Rename(makeModel(t, "llama", "llama3", nil), dir))
