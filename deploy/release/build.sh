@@ -16,6 +16,7 @@ rm -rf out/release out/release-files
 mkdir -p out/release
 CGO_ENABLED=0 GOOS= GOARCH= go run -trimpath ./cmd/release out/release-files "$VERSION"
 goreleaser release --config deploy/release/goreleaser.yaml --snapshot --clean --timeout 1h
+! grep -lF "$tools" out/release-work/*/carillon || { echo "these programs depend on the folder of the build" >&2 && exit 1; }
 cp out/release-work/*.tar.gz out/release-files/THIRD_PARTY_NOTICES out/release
 
 cd out/release

@@ -12,7 +12,7 @@ builds:
     main: ./cmd/carillon
     targets: [linux_amd64, linux_arm64]
     flags: [-trimpath]
-    ldflags: [-s -w -buildid=]
+    ldflags: [-s -w -buildid= -extldflags=-s] # the debug information of Zig's libraries names their folder
     mod_timestamp: "{{ .CommitTimestamp }}"
     env: # XLA's plugin needs glibc 2.27, too
       - CGO_ENABLED=1
