@@ -38,7 +38,8 @@ func fileParamsOf(be compute.Backend, arch families.Architecture) (p fileParams,
 		}
 		return decls
 	}
-	p.required = declared(own, arch.Describe().Bare || arch.Describe().OtherHead != "")
+	mayLackHead := own.name.Output() == job.MaskedTokens // embedding models keep the class that they were tuned from
+	p.required = declared(own, mayLackHead || arch.Describe().Bare || arch.Describe().OtherHead != "")
 	p.optional = declared(task{name: languageTask(arch)}.forArchitecture(arch), false)
 	if _, ok := arch.(families.Classifier); ok {
 		two, three := declared(classifierTask(2, arch), false), declared(classifierTask(3, arch), false)
