@@ -180,15 +180,16 @@ func TestPerLayerEmbeddingsStayOnTheHost(t *testing.T) {
 	}
 }
 
-// With bf16 on a device, and in 8 and 4 bits, the gradient of a LoRA points nearly where it does in float32.
+// With bf16 on a device, the gradient of a LoRA points nearly where it does in float32. In 8 and 4 bits, it is exactly that of the
+// rounded weights.
 func TestFamiliesInLowerPrecision(t *testing.T) {
 	testtool.Long(t)
 	for _, name := range familyModels(t) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			gradient := func(bits int, bf16 bool) (all []float64) {
+			gradient := func(bf16 bool) (all []float64) {
 				c, adapter := openFamily(t, backendtest.StandInOnGo(t, 0), name, "config.json"), lora(name, "lora", on(methods.AllLinear))
-				c.options.Bits, adapter.spec.BF16 = bits, bf16
+				adapter.spec.BF16 = bf16
 				f := c.fixture(t, "lora")
 				s := adapter.start(t, c.Model, f)
 				grad := make([]float32, s.Size())
@@ -199,12 +200,11 @@ func TestFamiliesInLowerPrecision(t *testing.T) {
 				}
 				return all
 			}
-			exact := gradient(0, false)
-			correlation := func(bits int, bf16 bool) float64 { return stat.Correlation(gradient(bits, bf16), exact, nil) }
-			bf16, eight, four := correlation(0, true), correlation(8, false), correlation(4, true)
-			t.Logf("correlations: %.4f with bf16, %.4f in 8 bits, %.4f in 4 bits", bf16, eight, four)
-			if !(0.95 < bf16 && bf16 < 1 && 0.9 < eight && eight < 1 && 0.1 < four && four < min(bf16, eight)) { // the weights are random
-				t.Error("one is too low, or so high that nothing was rounded")
+			if r := stat.Correlation(gradient(true), gradient(false), nil); !(0.95 < r && r < 1) {
+				t.Errorf("correlation %.4f with bf16, want above 0.95, and below 1 because of rounding", r)
+			}
+			for _, bits := range []int{8, 4} {
+				wantExpandedBits(t, backendtest.Go(t), filepath.Join(*familyFixtures, "models", name), bits)
 			}
 		})
 	}

@@ -22,16 +22,21 @@ import (
 func expandedCopy(t *testing.T, dir string, bits int) string {
 	t.Helper()
 	out := t.TempDir()
-	params, err := ParamsIn(dir, Options{})
+	m, err := Load(backendtest.Go(t), dir, Options{})
 	check(t, err)
+	defer m.Close()
 	files, err := safetensors.OpenDir(dir)
 	check(t, err)
 	defer files.Close()
 	var tensors []safetensors.Tensor
 	for _, info := range files.Tensors() {
+		i := slices.IndexFunc(m.params, func(d nn.Decl) bool { return m.tensors[d.Name] == info.Name })
+		if i < 0 { // such as a vision tower's
+			continue
+		}
 		x := make([]float32, info.Size())
 		check(t, files.Float32(info.Name, x))
-		if slices.ContainsFunc(params, func(d nn.Decl) bool { return d.InBlock && d.Name == info.Name }) {
+		if m.params[i].InBlock {
 			precision.Quantized(bits).Round(x)
 		}
 		tensors = append(tensors, safetensors.Tensor{Name: info.Name, Shape: info.Shape, Data: x})
