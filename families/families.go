@@ -83,6 +83,9 @@ func multimodal(class, tokenizer string, m decoder.Multimodal, heads ...string) 
 	return Family{class, append([]string{"ForConditionalGeneration", "Model"}, heads...), "model.", tokenizer, parser(m.ParseConfig)}
 }
 
+// IsEncoderDecoder reports whether the family's models have an encoder and a decoder, which share no root.
+func (f Family) IsEncoderDecoder() bool { return f.Root == "" }
+
 // ClassFor returns the family's class in transformers whose name has that end, or an error if there is none.
 func (f Family) ClassFor(head string) (string, error) {
 	for _, own := range []string{head, "Text" + head} {

@@ -55,7 +55,7 @@ func parseHub(data []byte) (c hubConfig, info AdapterInfo, err error) {
 	if err != nil {
 		return c, info, fmt.Errorf("config: %w", err)
 	}
-	spec := job.Spec{BaseModel: c.ModelName, Method: "adapter", Bottleneck: b, TaskType: taskFromClass(c.ModelClass)}
+	spec := job.Spec{BaseModel: c.ModelName, Method: "adapter", Bottleneck: b, TaskType: taskFromClass(c.ModelType, c.ModelClass)}
 	return c, AdapterInfo{Base: c.ModelName, Spec: spec}, nil
 }
 
@@ -77,8 +77,12 @@ func knownBottleneck(data []byte) error {
 
 // taskFromClass returns the task of a class in transformers, or "" for a classifier of texts,
 // whose head says it.
-func taskFromClass(class string) job.Task {
-	class = strings.NewReplacer("LMHeadModel", "ForCausalLM", "ForConditionalGeneration", "ForSeq2SeqLM").Replace(class)
+func taskFromClass(modelType, class string) job.Task {
+	generation := "ForCausalLM" // a decoder with a vision tower
+	if families.ByModelType[modelType].IsEncoderDecoder() {
+		generation = "ForSeq2SeqLM"
+	}
+	class = strings.NewReplacer("LMHeadModel", "ForCausalLM", "ForConditionalGeneration", generation).Replace(class)
 	return job.FindTask(func(t job.Task) bool { return !t.PerText() && strings.HasSuffix(class, t.HF().Class) })
 }
 
