@@ -14,6 +14,7 @@
 # make hostile           hostile clients attack a server for MINUTES, beside an honest one (Linux)
 # make interop           round-trip tests against transformers 4 (CARILLON_PYTHON), 5 (CARILLON_PYTHON5) and llama.cpp (docs/internals/testing.md has the details)
 # make lives             simulates LIVES lives of a cluster, in virtual time (5,000 take ten minutes on two cores)
+# make monitoring        promtool tests the alert rules, and Prometheus scrapes a coordinator; on Debian it fetches both if they are missing
 # make mutants           switches off one rule of docs/internals/protocol.md at a time, and checks that a test notices it (five to ten minutes)
 # make newcomer          a first day, and the commands of the docs, with real models; CARILLON_PYTHON needs torch and peft
 # make pins              trains a tiny job of each task and method, and compares its hashes with test/pins.tsv; UPDATE=1 rewrites them
@@ -88,6 +89,8 @@ quality:
 	@test -d "$(DATA)" || { echo "set DATA to the folder with the datasets that docs/internals/testing.md names"; exit 1; }
 	mkdir -p out/quality
 	go build -buildvcs=false -o out/quality/carillon ./cmd/carillon
+	$(or $(CARILLON_PYTHON),python3) -B test/quality/retrieval.py '$(DATA)' out/quality --carillon out/quality/carillon $(if $(QUICK),--quick)
+	$(or $(CARILLON_PYTHON),python3) -B test/quality/answers.py '$(DATA)' out/quality --carillon out/quality/carillon --tasks dpo $(if $(QUICK),--seeds 1)
 	$(or $(CARILLON_PYTHON),python3) -B test/quality/quality.py '$(DATA)' out/quality --carillon out/quality/carillon $(if $(QUICK),--quick)
 
 bench-serve:
@@ -123,6 +126,9 @@ chaos:
 	go test -count=1 -v -timeout=0 -run=Chaos ./test/cluster -minutes $(MINUTES) -seed $(SEED)
 	go test -count=1 -v -timeout=60m -run=LeavingAtAnyMoment ./test/system -leaves 24
 	go test -count=1 -v -run=TwoLeaders ./checkpoint -rounds 1000
+
+monitoring:
+	sh .ci/monitoring
 
 LIVES = 5000
 
@@ -182,4 +188,4 @@ newcomer:
 cluster-test:
 	go test -count=1 -v -timeout=40m ./test/cluster -cluster
 
-.PHONY: accelerators standin check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu bench-jobs bench-serve bench-sum browser hostile chaos lives mutants release release-check resilience interop pins processors published quality newcomer uses cluster-test
+.PHONY: accelerators standin check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu bench-jobs bench-serve bench-sum browser hostile chaos lives monitoring mutants release release-check resilience interop pins processors published quality newcomer uses cluster-test

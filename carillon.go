@@ -50,6 +50,16 @@ func PreviewPlan(ctx context.Context, env Env, recipe Recipe) (*Plan, error) {
 	return plan.MakePreview(ctx, env, recipe)
 }
 
+// SampleAnswers samples and grades answers to n prompts with the model that a plan starts from. It returns none if the plan has no
+// graders, or no weights.
+func SampleAnswers(ctx context.Context, env Env, p *Plan, n int) ([]run.SampledGroup, error) {
+	corpus, err := p.Corpus(ctx, env)
+	if err != nil || !p.Spec.TaskType.Groups().Sampled || p.CheckWeights() != nil {
+		return nil, err
+	}
+	return eval.SampleAtStart(ctx, env, corpus, p.Spec, n)
+}
+
 // Resume is NewPlan for a job that continues from its newest checkpoint. runner is where it will be trained; nil is Local.
 func Resume(ctx context.Context, env Env, recipe Recipe, runner Runner) (*Plan, error) {
 	return launch.Resume(ctx, env, recipe, runner)

@@ -3,6 +3,7 @@ package carillon_test
 import (
 	"flag"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -69,6 +70,16 @@ var pinnedJobs = []pinnedJob{
 	{"token_cls lora", entities, ""},
 	{"token_cls prompt", entities, "method=prompt sequence_len=6"},
 	{"token_cls feature", entities, "method=feature"},
+	{"embedding lora", triplets, forThreeNodes + " micro_batch_size=2 matryoshka_dims=[8] lora.lora_dropout=0.1"},
+	{"embedding classes", sameClass, "method=full micro_batch_size=2"},
+	{"similarity lora", scoredPairs, forThreeNodes},
+	{"reranker softmax", candidates, forThreeNodes + " loss_type=softmax"},
+	{"reranker pairs", labeledPairs, "method=full"},
+	{"dpo", preferences, forThreeNodes + " rpo_alpha=0.5 micro_batch_size=2"},
+	{"simpo", preferences.as(job.SimPO), "method=prompt"},
+	{"orpo", preferences.as(job.ORPO), "method=full"},
+	{"reward", preferences.as(job.Reward), ""},
+	{"grpo", graded, forThreeNodes},
 	{"gemma2", answers.on(tiny("gemma2", `"num_key_value_heads": 1, "head_dim": 8, "sliding_window": 4`)), forThreeNodes},
 	{"gemma4", answers.on(tiny("gemma4_text", `"num_key_value_heads": 1, "global_head_dim": 8, "num_kv_shared_layers": 1,
 		"layer_types": ["full_attention", "full_attention"], "hidden_size_per_layer_input": 4, "vocab_size_per_layer_input": 260`)),
@@ -198,6 +209,10 @@ func TestPinnedAdaptersWithFaults(t *testing.T) {
 		}
 		t.Run(j.name, func(t *testing.T) {
 			t.Parallel()
+			if j.task.name.HasGroups() {
+				checkGroupsWithFaults(t, onCPU, j, pins[j.name].adapter)
+				return
+			}
 			j.set += " nodes=3"
 			runner := carillon.Local{Drills: must(job.ParseDrills("kill=n2@3")), Coordinators: 1}
 			r := must(carillon.Train(testtool.Context(t), onCPU, j.plan(t, onCPU), carillon.TrainOptions{Runner: runner, Answers: -1}))
@@ -205,5 +220,43 @@ func TestPinnedAdaptersWithFaults(t *testing.T) {
 				t.Errorf("hash %s after the rosters %q, want %s after at least two", got, r.Rosters, want)
 			}
 		})
+	}
+}
+
+// checkGroupsWithFaults kills a node in each phase of a step, lets others join, and resumes a paused job on three nodes.
+func checkGroupsWithFaults(t *testing.T, e carillon.Env, j pinnedJob, want string) {
+	train := func(p *carillon.Plan, drills string, pause uint64) *carillon.Run {
+		runner := carillon.Local{Drills: must(job.ParseDrills(drills)), Coordinators: 1} // a drill that does not fire is an error
+		return must(carillon.Train(testtool.Context(t), e, p, carillon.TrainOptions{Runner: runner, Answers: -1, PauseAfter: pause}))
+	}
+	p := j.plan(t, e)
+	train(p, "", 2)
+	resumed := must(carillon.Resume(t.Context(), e, must(p.Recipe.With("nodes=3")), nil))
+	if got := train(resumed, "", 0).AdapterSHA256[:16]; got != want {
+		t.Errorf("resumed: hash %s, want %s", got, want)
+	}
+	drills := "kill=n2@2:forward,join=n4@3,kill=n3@5:backward"
+	if p.Spec.TaskType.Groups().InBatch {
+		drills += ",kill=n1@6:gather"
+	}
+	j.set += " nodes=3"
+	if got := train(j.plan(t, e), drills, 0).AdapterSHA256[:16]; got != want {
+		t.Errorf("%s: hash %s, want %s", drills, got, want)
+	}
+}
+
+// A joiner never has the state of step 0, and must still take that as the reference.
+func TestPinnedReferenceWithInitFrom(t *testing.T) {
+	e := pinnedEnv(t)
+	train := func(recipe carillon.Recipe, drills string, changes ...string) *carillon.Run {
+		p := must(carillon.NewPlan(t.Context(), e, must(recipe.With(append(changes, "output_dir="+t.TempDir())...))))
+		runner := carillon.Local{Drills: must(job.ParseDrills(drills)), Coordinators: 1}
+		return must(carillon.Train(testtool.Context(t), e, p, carillon.TrainOptions{Runner: runner, Answers: -1}))
+	}
+	recipe := pinnedJob{task: preferences, set: forThreeNodes}.plan(t, e).Recipe
+	from := "init_from=" + train(recipe, "").Path("adapter")
+	alone, joined := train(recipe, "", from), train(recipe, "join=n2@2,kill=n1@5", from)
+	if first := must(alone.Curve())[0].Loss; joined.AdapterSHA256 != alone.AdapterSHA256 || math.Abs(first-math.Ln2) > 1e-6 {
+		t.Errorf("hashes %s and %s, first loss %v", alone.AdapterSHA256, joined.AdapterSHA256, first)
 	}
 }

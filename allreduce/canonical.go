@@ -11,21 +11,21 @@ import (
 // nodes. len(exps) is Blocks(len(sum)).
 func Canonical(dst []byte, exps []byte, sum []int32, counters Counters) []byte {
 	mustMatch("sum", len(sum), len(exps))
-	return counters.append(Partition(exps, 1).pack(append(dst, exps...), sum, exps, 0))
+	return counters.appendCanonical(Partition(exps, 1).pack(append(dst, exps...), sum, exps, 0))
 }
 
 // ParseCanonical is the inverse of Canonical for a vector of n values. It copies what it
 // returns. It checks that b is canonical, but not the values: Dequantize finds those that
 // are not finite.
 func ParseCanonical(b []byte, n int) (exps []byte, sum []int32, counters Counters, err error) {
-	if n < 0 || len(b) < Blocks(n)+countersSize {
+	rest, counters := cutCounters(b)
+	if n < 0 || rest == nil || len(rest) < Blocks(n) {
 		return nil, nil, counters, fmt.Errorf("canonical sum of %d bytes is too short for %d values", len(b), n)
 	}
 	exps, sum = make([]byte, Blocks(n)), make([]int32, n)
 	if err := ReadCanonical(b, sum, exps); err != nil {
 		return nil, nil, counters, err
 	}
-	counters = parseCounters(b[len(b)-countersSize:])
 	if !bytes.Equal(Canonical(nil, exps, sum, counters), b) {
 		return nil, nil, counters, fmt.Errorf("canonical sum of %d bytes: its blocks are not packed as tightly as possible", len(b))
 	}
@@ -34,11 +34,12 @@ func ParseCanonical(b []byte, n int) (exps []byte, sum []int32, counters Counter
 
 // ReadCanonical fills sum and exps from a canonical form that this node has made or checked.
 func ReadCanonical(b []byte, sum []int32, exps []byte) error {
-	if len(b) < len(exps)+countersSize {
+	rest, _ := cutCounters(b)
+	if rest == nil || len(rest) < len(exps) {
 		return fmt.Errorf("canonical sum of %d bytes is too short for %d values", len(b), len(sum))
 	}
 	copy(exps, b)
-	if err := Partition(exps, 1).setPacked(sum, exps, 0, b[len(exps):len(b)-countersSize]); err != nil {
+	if err := Partition(exps, 1).setPacked(sum, exps, 0, rest[len(exps):]); err != nil {
 		return fmt.Errorf("canonical sum: %w", err)
 	}
 	return nil

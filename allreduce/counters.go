@@ -1,23 +1,28 @@
 package allreduce
 
 import (
+	"cmp"
 	"encoding/binary"
+	"encoding/json"
 	"math"
 )
 
 // Counters are integers that are added up over all lanes together with the gradient. They
 // are never rounded.
-type Counters [8]int64
+type Counters [16]int64
 
-// The indices of Counters. Those from 6 on are reserved and zero.
+// The indices of Counters. 7 is reserved and zero.
 const (
-	Tokens   = 0 // tokens with loss
+	Tokens   = 0 // tokens with loss, or what else the gradient is divided by
 	Examples = 1
 	Loss     = 2 // summed loss in units of 2^-20 (FixedPointLoss)
 	BadLoss  = 3 // lanes whose loss is not finite; they add 0 to Loss
 	// An evaluation may also have Tokens and Loss of some training examples (job.Spec.EvaluatesTrainingLoss).
 	TrainingTokens = 4
 	TrainingLoss   = 5
+	// Only a task with groups has the following. Its Loss and its metrics are sums over that many groups.
+	Groups      = 6
+	FirstMetric = 8 // the first of job.Spec.StepMetrics, in the units of Loss
 )
 
 // countersSize is the size of encoded Counters in bytes.
@@ -48,8 +53,28 @@ func (c *Counters) AddLoss(loss float32) {
 	c[Loss] += FixedPointLoss(loss)
 }
 
-// MeanLoss returns the loss per token; 0 if there are no tokens.
-func (c Counters) MeanLoss() float64 { return meanLoss(c[Loss], c[Tokens]) }
+// MeanLoss returns the loss per token or group; 0 if there are none.
+func (c Counters) MeanLoss() float64 { return meanLoss(c[Loss], cmp.Or(c[Groups], c[Tokens])) }
+
+// Metrics returns the means of the metrics with these names, or nil if there are no groups.
+func (c Counters) Metrics(names []string) map[string]float64 {
+	if c[Groups] == 0 {
+		return nil
+	}
+	means := map[string]float64{}
+	for i, name := range names {
+		means[name] = meanLoss(c[FirstMetric+i], c[Groups])
+	}
+	return means
+}
+
+// MarshalJSON leaves the metrics out, unless there are groups.
+func (c Counters) MarshalJSON() ([]byte, error) {
+	if c[Groups] == 0 {
+		return json.Marshal(c[:FirstMetric])
+	}
+	return json.Marshal(c[:])
+}
 
 // MeanTrainingLoss is MeanLoss for the training examples of an evaluation.
 func (c Counters) MeanTrainingLoss() float64 { return meanLoss(c[TrainingLoss], c[TrainingTokens]) }
@@ -83,4 +108,29 @@ func parseCounters(b []byte) (c Counters) {
 		c[i] = int64(binary.LittleEndian.Uint64(b[8*i:]))
 	}
 	return c
+}
+
+// appendCanonical encodes the counters for the end of a canonical sum: the metrics, if there are groups, and then the others.
+func (c Counters) appendCanonical(dst []byte) []byte {
+	all := c.append(make([]byte, 0, countersSize))
+	if c[Groups] != 0 {
+		dst = append(dst, all[8*FirstMetric:]...)
+	}
+	return append(dst, all[:8*FirstMetric]...)
+}
+
+// cutCounters is the inverse of appendCanonical. rest is nil if b is too short.
+func cutCounters(b []byte) (rest []byte, c Counters) {
+	var all [countersSize]byte
+	for _, part := range [][]byte{all[:8*FirstMetric], all[8*FirstMetric:]} {
+		if len(b) < len(part) {
+			return nil, c
+		}
+		copy(part, b[len(b)-len(part):])
+		b, c = b[:len(b)-len(part)], parseCounters(all[:])
+		if c[Groups] == 0 {
+			break
+		}
+	}
+	return b, c
 }

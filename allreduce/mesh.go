@@ -19,6 +19,7 @@ const (
 	PhaseReduce    Phase = 2 // partial sums to the owner of a piece
 	PhaseGather    Phase = 3 // finished pieces to all
 	PhaseEval      Phase = 4 // SumCounters: the counters of an evaluation
+	PhaseOutputs   Phase = 5 // AllGather, before all others: the outputs of a forward pass
 )
 
 // String returns the phase's name in logs and errors.
@@ -32,6 +33,8 @@ func (p Phase) String() string {
 		return "all-gather"
 	case PhaseEval:
 		return "eval"
+	case PhaseOutputs:
+		return "outputs"
 	}
 	return fmt.Sprintf("phase %d", uint8(p))
 }

@@ -403,7 +403,7 @@ func TestBytesSent(t *testing.T) {
 	for l := range zeros {
 		zeros[l] = make([]float32, 32<<10)
 	}
-	const agree = 2 * (64 + 128) // counters and exponents to two ranks
+	const agree = 2 * (128 + 128) // counters and exponents to two ranks
 	if got := sent(allreduce.TwoShot, zeros); got != agree {
 		t.Errorf("a vector of zeros takes %d bytes, want %d", got, agree)
 	}

@@ -45,6 +45,12 @@ func (h Head) String() string {
 // incarnation may be lower, if a user has deleted the job's folder in between.
 func (h Head) IsClaimedByOther(ledger string) bool { return h.Ledger != "" && h.Ledger != ledger }
 
+// MayExist reports false if the store says that a job has no HEAD.
+func MayExist(ctx context.Context, store objstore.Store, id job.ID) bool {
+	_, _, err := ReadHead(ctx, store, id)
+	return !errors.Is(err, objstore.ErrNotExist)
+}
+
 // ReadHead returns HEAD and its tag. The error is objstore.ErrNotExist if there is none.
 func ReadHead(ctx context.Context, store objstore.Store, id job.ID) (Head, string, error) {
 	b, tag, err := objstore.ReadAll(ctx, store, HeadKey(id))

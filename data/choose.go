@@ -31,10 +31,14 @@ func (c *Corpus) Choose(ctx context.Context, spec job.Spec, base Model, env Env)
 				"num_virtual_tokens %d leaves no room for a text in the base model's context of %d tokens; use fewer",
 				spec.VirtualTokens(), base.ContextLength)
 		}
-		spec.SequenceLen = min(spec.SequenceLen, room)
+		if spec.MaxCompletionLength > 0 && room-spec.MaxCompletionLength < minSequenceLen(base.Tokenizer) {
+			return spec, fmt.Errorf("max_completion_length %d leaves no room for a prompt in the base model's %d tokens; use fewer",
+				spec.MaxCompletionLength, room)
+		}
+		spec.SequenceLen = min(spec.SequenceLen, room-spec.MaxCompletionLength)
 		spec.LengthBuckets = []int{spec.SequenceLen}
 	}
-	if facts.Lengths, facts.Target, err = c.measure(ctx, spec, base.Tokenizer, env); err != nil {
+	if err := c.measure(ctx, spec, base.Tokenizer, env, &facts); err != nil {
 		return spec, err
 	}
 	if spec, err = c.fitReplayed(ctx, spec.Choose(facts), spec, base.Tokenizer, env); err != nil {
@@ -43,21 +47,30 @@ func (c *Corpus) Choose(ctx context.Context, spec job.Spec, base Model, env Env)
 	return spec, spec.CheckChosen()
 }
 
-// measure returns the length of each example and of the longest target, after the spec's limits have dropped or truncated
-// what is too long. It returns nothing if no length is to be chosen.
-func (c *Corpus) measure(ctx context.Context, spec job.Spec, tok *tokenizer.Tokenizer, env Env) (lengths []int, target int, err error) {
+// measure fills in the length of each example and of the longest target, after the spec's limits have dropped or truncated
+// what is too long. It does nothing if no length is to be chosen.
+func (c *Corpus) measure(ctx context.Context, spec job.Spec, tok *tokenizer.Tokenizer, env Env, f *job.Facts) error {
 	needsTarget := spec.TaskType.Accepts("max_target_length") && spec.MaxTargetLength == 0
 	if spec.SamplePacking || !spec.Auto.Lengths && !needsTarget {
-		return nil, 0, nil
+		return nil
 	}
 	rows, report, err := c.tokenizeRows(ctx, spec, tok, 0, env) // a sequence_len beyond the model's context is refused later
 	if err != nil {
-		return nil, 0, err
+		return err
 	}
+	var lengths []int
 	for _, x := range rows {
 		lengths = append(lengths, len(x.Tokens))
+		if spec.TaskType.HasGroups() {
+			var group []int
+			for _, row := range x.Rows(spec.TaskType) {
+				group = append(group, len(row.Tokens))
+			}
+			f.Groups = append(f.Groups, group)
+		}
 	}
 	longest := slices.Index(lengths, slices.Max(lengths))
 	lengths[longest] = max(lengths[longest], minSequenceLen(tok)) // even the shortest texts need a valid sequence_len
-	return lengths, report.LongestTarget, nil
+	f.Lengths, f.Target = lengths, report.LongestTarget
+	return nil
 }

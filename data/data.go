@@ -1,6 +1,7 @@
 package data
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -127,6 +128,9 @@ func readDataset(ctx context.Context, d recipeDataset, spec job.Spec, o guess.Op
 	for i := range examples {
 		examples[i].Validation = examples[i].Validation || d.validation
 		examples[i].Set = d.set
+		if encoders[spec.TaskType].byQuery {
+			examples[i].Group = cmp.Or(examples[i].Group, examples[i].Text)
+		}
 		examples[i].Stratum = stratumOf(examples[i].Record, spec.BalanceBy)
 	}
 	source.Path, source.Replay = d.Path, d.Replay

@@ -17,6 +17,7 @@ import (
 type encoder struct {
 	types          []string // the record types that it accepts
 	encoderDecoder bool     // the task is for encoder-decoder models, and only for those
+	byQuery        bool     // the examples with one Text stay on one side of the validation split
 
 	// resolve fills in the keys that follow from the data, such as labels. A second call must change nothing.
 	resolve func(c *Corpus, spec job.Spec) (job.Spec, error)
@@ -31,7 +32,7 @@ type encoder struct {
 	completeInfo func(info *shard.Info, tok *tokenizer.Tokenizer) error
 	// forEvaluation changes a row as a validation batch would.
 	forEvaluation func(t *exampleTokenizer, row shard.Example) shard.Example
-	// preview decodes the labels of row i into p, which already has the input.
+	// preview decodes the labels of row i into p, which already has the input. For a group it sets the Headings.
 	preview func(t *Tokenized, i int, p *PreviewRow)
 	// describe returns the task's part of the report.
 	describe func(r Report) description
@@ -74,8 +75,13 @@ func DefaultTask(recordType string, encoderDecoder bool) job.Task {
 
 // guessOptions returns the options for reading the records of a task, which may be "".
 func guessOptions(task job.Task, spec job.Spec, base guess.Base) guess.Options {
-	o := guess.Options{Base: base, Task: task, Baseline: spec.Baseline, BalanceBy: spec.BalanceBy}
-	if types := encoders[task].types; len(types) == 1 {
+	if task == "" && len(spec.Graders) > 0 {
+		task = DefaultTask(schema.TypePrompt, false)
+	}
+	o := guess.Options{Base: base, Task: task, Baseline: spec.Baseline, BalanceBy: spec.BalanceBy, Graders: spec.Graders}
+	types := slices.DeleteFunc(slices.Clone(encoders[task].types), func(typ string) bool { return typ == schema.TypeRetrieval })
+	o.Retrieves = len(types) < len(encoders[task].types)
+	if len(types) == 1 {
 		o.RecordType = types[0]
 	}
 	return o

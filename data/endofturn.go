@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"carillon/data/chat"
-	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
 )
@@ -13,7 +12,7 @@ import (
 // endTurns gives a job on conversations a chat template whose answers end with a special token, and warns if it had
 // none, or if it ignores one of chat_template_kwargs.
 func (c *Corpus) endTurns(spec job.Spec, tok *tokenizer.Tokenizer) (job.Spec, error) {
-	if !slices.ContainsFunc(c.examples, func(x schema.Example) bool { return len(x.Messages) > 0 }) {
+	if !slices.ContainsFunc(c.examples, isChat) {
 		return spec, nil
 	}
 	template, err := chat.Open(spec.ChatTemplate, tok)

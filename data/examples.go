@@ -40,3 +40,5 @@ func countValidation(examples []schema.Example) (n int) {
 	}
 	return n
 }
+
+func isChat(x schema.Example) bool { return len(x.Messages) > 0 }

@@ -49,12 +49,15 @@ func appendExample(b []byte, x *schema.Example) []byte {
 	return append(append(b, boolByte(x.Continued), boolByte(x.Validation)), chatDetails(x)...)
 }
 
-// appendLists appends an example's lists of words and labels, if it has any.
+// appendLists appends an example's lists of words, labels or documents, if it has any.
 func appendLists(b []byte, x *schema.Example) []byte {
-	if len(x.Words)+len(x.Labels)+len(x.Absent) == 0 {
+	lists := [][]string{x.Words, x.Labels, x.Absent}
+	if len(x.Positives)+len(x.Negatives) > 0 && x.Label == "" { // the positive of a text with a class follows from the other examples
+		lists = append(lists, x.Positives, x.Negatives)
+	} else if len(x.Words)+len(x.Labels)+len(x.Absent) == 0 {
 		return b
 	}
-	for _, list := range [][]string{x.Words, x.Labels, x.Absent} {
+	for _, list := range lists {
 		b = binary.AppendUvarint(b, uint64(len(list)))
 		for _, s := range list {
 			b = appendText(b, s)
@@ -63,7 +66,7 @@ func appendLists(b []byte, x *schema.Example) []byte {
 	return b
 }
 
-// chatDetails returns what a conversation has besides roles and texts, as JSON; nothing if it has no more.
+// chatDetails returns what a conversation has besides roles and texts, and a rejected answer, as JSON; nothing if there is no more.
 func chatDetails(x *schema.Example) []byte {
 	type details struct {
 		Fields jinja.Dict
@@ -74,6 +77,10 @@ func chatDetails(x *schema.Example) []byte {
 	for i, m := range x.Messages {
 		all[i] = details{m.Fields, m.Loss, m.NoLoss}
 		some = some || len(m.Fields)+len(m.NoLoss) > 0 || m.Loss != chat.LossByRole
+	}
+	if x.Rejected != nil {
+		text, _ := json.Marshal([]any{x.Tools, all, x.Rejected})
+		return text
 	}
 	if !some {
 		return nil

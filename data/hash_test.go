@@ -62,6 +62,8 @@ func change(t *testing.T, v reflect.Value) {
 		v.SetFloat(1)
 	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
+	case reflect.Pointer:
+		v.Set(reflect.New(v.Type().Elem()))
 	case reflect.Struct:
 		v.Set(reflect.ValueOf(records.Record{Fields: map[string]any{"x": "x"}}))
 	default:

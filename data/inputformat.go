@@ -2,6 +2,7 @@ package data
 
 import (
 	"cmp"
+	"slices"
 
 	"carillon/data/schema"
 	"carillon/job"
@@ -27,6 +28,10 @@ func (c *Corpus) inputFormat(spec job.Spec) job.InputFormat {
 		MLMProbability: spec.MLMProbability,
 	}
 	f.ChatTemplateKwargs = spec.ChatTemplateKwargs
+	f.LossType = spec.LossType
+	if len(spec.MatryoshkaDims) > 0 {
+		f.MinDimensions = slices.Min(spec.MatryoshkaDims)
+	}
 	if !spec.Auto.Lengths {
 		f.MaxLength = spec.SequenceLen
 	}
@@ -41,12 +46,13 @@ func (c *Corpus) inputFormat(spec job.Spec) job.InputFormat {
 
 // template returns job.InputFormat.Template. d is the first dataset. Examples of different types share no template.
 func (s exampleSet) template(d job.Dataset) string {
+	instructs := schema.ComparesAnswers(d.Type) && schema.HasInstructions(d)
 	switch {
-	case s.all(func(x schema.Example) bool { return x.Type == schema.TypeAlpaca }):
+	case s.all(func(x schema.Example) bool { return x.Type == schema.TypeAlpaca || instructs && !isChat(x) }):
 		return job.AlpacaPrompt
-	case !s.all(func(x schema.Example) bool { return len(x.Messages) > 0 }):
+	case !s.all(isChat):
 		return ""
-	case d.Type == schema.TypeInstruction:
+	case d.Type == schema.TypeInstruction, instructs:
 		return job.InstructionPrompt
 	}
 	return job.ChatPrompt

@@ -90,6 +90,7 @@ func (t *Tokenized) mix(ctx context.Context, c *Corpus, env Env) error {
 		if err != nil {
 			return err
 		}
+		t.Report.GroupRows = max(t.Report.GroupRows, r.GroupRows)
 		t.addReplayed(rows, r, &parts[i+1])
 	}
 	return t.makePools(parts)
@@ -163,7 +164,7 @@ func (t *Tokenized) addPool(rows []*shardRow, draws int, part *Part) {
 	trained := 0
 	for _, row := range rows {
 		row.Pool = len(t.pools)
-		trained += countTrained(row.Example)
+		trained += countTrained(row.Rows(t.spec.TaskType)...)
 	}
 	t.pools = append(t.pools, shard.Pool{Examples: len(rows), Draws: draws})
 	part.Rows += len(rows)

@@ -18,6 +18,8 @@ type PreviewRow struct {
 	Label  string   // name of the class, for job.OneClass
 	Names  []string // of the labels, for job.ClassSet
 	Value  float64  // for job.Number
+	// Headings name the Segments of a group, which are its rows.
+	Headings []string
 }
 
 // Segment is a text, divided where Trained or Special changes.
@@ -74,7 +76,13 @@ func (r PreviewRow) TrainedTokens() int { return countTrained(r.Example) }
 // previewRow decodes row i.
 func (t *Tokenized) previewRow(i int) PreviewRow {
 	p := PreviewRow{Example: t.rows[i].Example, From: t.rows[i].from}
-	p.Segments = segmentsOf(t.tok, p.Example, func(int) bool { return false })
+	if t.spec.TaskType.HasGroups() {
+		for _, row := range p.Rows(t.spec.TaskType) {
+			p.Segments = append(p.Segments, spansOf(t.tok, row.Tokens, func(at int) bool { return row.Labels[at] != shard.Ignore }))
+		}
+	} else {
+		p.Segments = segmentsOf(t.tok, p.Example, func(int) bool { return false })
+	}
 	encoders[t.spec.TaskType].preview(t, i, &p)
 	return p
 }

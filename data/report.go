@@ -38,6 +38,7 @@ type Report struct {
 	TrainedTokens      int    // training tokens with loss; all that may be masked, or those of the targets
 	P50, P95           int    // percentiles of the training examples' lengths, in tokens
 	Longest            int    // length of the longest training example
+	GroupRows          int    // the most rows of an example, for a task with groups
 	LongestTarget      int    // length of the longest target
 	LongestAnswer      int    // tokens with loss of the longest answer, validation examples included; 0 for plain texts
 	Dropped            int    // examples longer than sequence_len or max_target_length, and removed
@@ -54,6 +55,8 @@ type Report struct {
 	WithoutLabels      int    // training examples that have none of the labels
 	Unlabeled          int    // examples with the label -1, dropped
 	MaybeUnlabeled     bool   // the labels are -1, 0 and 1
+
+	Positives, Negatives int // the documents of the training examples
 
 	Swapped Swapped
 

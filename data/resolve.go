@@ -88,7 +88,7 @@ func (c *Corpus) checkUnusedKeys(spec job.Spec, encoderDecoder bool) error {
 		hasType := func(x schema.Example) bool { return slices.Contains(types, x.Type) }
 		return slices.ContainsFunc(c.examples, hasType) || slices.ContainsFunc(c.replayed, hasType)
 	}
-	hasChats := has(schema.TypeMessages, schema.TypeShareGPT)
+	hasChats := slices.ContainsFunc(c.examples, isChat) || slices.ContainsFunc(c.replayed, isChat)
 	hasSources := encoderDecoder || has(schema.TypeSeq2Seq)
 	switch {
 	case spec.ChatTemplate != "" && !hasChats:

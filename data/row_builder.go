@@ -1,6 +1,8 @@
 package data
 
 import (
+	"cmp"
+
 	"carillon/data/schema"
 	"carillon/internal/spill"
 	"carillon/job"
@@ -39,7 +41,7 @@ func newRowBuilder(spec job.Spec, report Report) *rowBuilder {
 	report.Task = spec.TaskType
 	report.Method = spec.Method
 	report.Balance = spec.Balance
-	report.Scale = spec.TargetScale
+	report.Scale = cmp.Or(spec.TargetScale, spec.Input.Unit)
 	report.SequenceLen = spec.SequenceLen
 	report.Truncates = spec.ExcessLengthStrategy == "truncate"
 	report.CanSetSide = spec.TruncationSide == "" && spec.TaskType.Accepts("truncation_side")
@@ -140,14 +142,21 @@ func (b *rowBuilder) addRow(x shard.Example, from string) {
 		b.rows = append(b.rows, shardRow{spillRow(&b.tokens, x), []string{from}, b.set, b.group})
 	}
 	r := &b.report
+	rows, tokens := x.Rows(r.Task), 0
+	for _, row := range rows {
+		tokens += len(row.Tokens)
+	}
+	if r.Task.HasGroups() {
+		r.GroupRows = max(r.GroupRows, len(rows))
+	}
 	if x.Validation {
 		r.ValidationExamples++
-		r.ValidationTokens += len(x.Tokens)
+		r.ValidationTokens += tokens
 		return
 	}
 	r.Examples++
-	r.Tokens += len(x.Tokens)
-	r.TrainedTokens += countTrained(x)
+	r.Tokens += tokens
+	r.TrainedTokens += countTrained(rows...)
 	b.lengths = append(b.lengths, len(x.Tokens))
 }
 
@@ -168,14 +177,15 @@ func (b *rowBuilder) finish() ([]shardRow, Report) {
 	return b.rows, b.report
 }
 
-func countTrained(x shard.Example) int {
-	if x.Labels == nil {
-		return len(x.Tokens)
-	}
-	n := 0
-	for _, l := range x.Labels {
-		if l != shard.Ignore {
-			n++
+func countTrained(rows ...shard.Example) (n int) {
+	for _, x := range rows {
+		if x.Labels == nil {
+			n += len(x.Tokens)
+		}
+		for _, l := range x.Labels {
+			if l != shard.Ignore {
+				n++
+			}
 		}
 	}
 	return n

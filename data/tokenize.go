@@ -106,7 +106,7 @@ func newExampleTokenizer(spec job.Spec, tok *tokenizer.Tokenizer, limit int, exa
 	if err := t.check(types, limit); err != nil {
 		return nil, err
 	}
-	if types[schema.TypeShareGPT] || types[schema.TypeMessages] {
+	if slices.ContainsFunc(examples, isChat) {
 		var err error
 		if t.chat, err = chat.Open(spec.ChatTemplate, tok); err != nil {
 			return nil, err

@@ -48,6 +48,9 @@ func TokenizeEach(ctx context.Context, examples []schema.Example, spec job.Spec,
 	all := make([]Tokens, 0, len(examples))
 	err = t.tokenizeAll(ctx, examples, nil, func(_ schema.Example, tokenized tokenizedExample) error {
 		x := tokenized.forEvaluation(rowLength, spec.SequenceLen)
+		if spec.TaskType.HasGroups() && tokenized.outcome == dropped {
+			x.LeftOut = fmt.Sprintf("longer than %d tokens", spec.SequenceLen)
+		}
 		if change := t.encoder.forEvaluation; change != nil {
 			for i, row := range x.Rows {
 				x.Rows[i] = change(t, row)

@@ -34,6 +34,9 @@ type encodedTexts struct {
 }
 
 func (t *exampleTokenizer) encodeTexts(text, text2 string) encodedTexts {
+	if t.spec.TaskType.Output() == job.Vector { // a pooling reads all tokens
+		return encodedTexts{t.single, t.tok.Encode(text, nil), nil, -1}
+	}
 	if text2 == "" {
 		return encodedTexts{t.single, t.tok.Encode(text, nil), nil, paddingEOS(t.tok)}
 	}
@@ -98,7 +101,15 @@ func longestFirst(a, b, sum int) (int, int) {
 func TokenizeInputs(
 	tok *tokenizer.Tokenizer, limit int, side job.TruncationSide, inputs []schema.Input,
 ) (examples []shard.Example, cut []bool, err error) {
+	return TokenizeInputsFor("", tok, limit, side, inputs)
+}
+
+// TokenizeInputsFor is TokenizeInputs for any task with an output for each text.
+func TokenizeInputsFor(
+	task job.Task, tok *tokenizer.Tokenizer, limit int, side job.TruncationSide, inputs []schema.Input,
+) (examples []shard.Example, cut []bool, err error) {
 	t := &exampleTokenizer{tok: tok, single: specialTokensOf(tok, false), double: specialTokensOf(tok, true)}
+	t.spec.TaskType = task
 	examples, cut = make([]shard.Example, len(inputs)), make([]bool, len(inputs))
 	for i, in := range inputs {
 		texts := t.encodeTexts(in.Text, in.Text2)

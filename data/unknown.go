@@ -8,6 +8,7 @@ import (
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
+	"carillon/shard"
 )
 
 // unknownTokens counts the tokens that stand for text which the tokenizer cannot encode.
@@ -45,7 +46,11 @@ func (u *unknownTokens) add(x schema.Example, tokenized tokenizedExample) {
 		return
 	}
 	var tokens, inInput, inTarget int
-	for _, row := range tokenized.rows {
+	var rows []shard.Example
+	for _, example := range tokenized.rows {
+		rows = append(rows, example.Rows(u.task)...)
+	}
+	for _, row := range rows {
 		n, unknown := u.count(row.Tokens)
 		tokens += n
 		inInput += unknown

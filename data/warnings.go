@@ -18,8 +18,8 @@ func (r Report) Warnings() []string {
 		}
 	}
 	enough := job.MethodNamed(r.Method).Examples
-	warn(r.Examples < enough, "only %s; method %s should have %d or more: watch the validation loss",
-		plural(r.Examples, "example"), r.Method, enough)
+	warn(r.Examples < enough, "only %s; method %s should have %d or more: watch the validation %s",
+		plural(r.Examples, "example"), r.Method, enough, r.Task.LossName())
 	for _, s := range r.Sources {
 		out = append(out, s.Reading.Warnings...)
 	}
@@ -78,7 +78,7 @@ func (r Report) lessTooLong() string {
 	if r.SequenceLen == r.ContextLength {
 		return "that is the base model's limit, so shorten or split them, or use another model"
 	}
-	if r.Truncates {
+	if r.Truncates || !r.Task.Accepts("excess_length_strategy") {
 		return "raise it, or shorten them" + r.whyNotTruncated()
 	}
 	return "raise it, or set excess_length_strategy"

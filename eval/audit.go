@@ -14,7 +14,7 @@ import (
 // Classes returns the true and the predicted classes of a measured outcome's text, as the model spells them. They are nil
 // unless the task classifies entire texts.
 func (r *Result) Classes(o *Outcome) (truth, predicted []string) {
-	if !r.Task.PerText() {
+	if !r.Task.PerText() || !r.Task.HasLabels() {
 		return nil, nil
 	}
 	truth, predicted = headScorerOf(r.Task).classes(o, r.Labels)
@@ -32,7 +32,7 @@ func (o *Outcome) Shown() string {
 
 // Like returns other examples with the same input format as d. All of them are measured.
 func (d *Data) Like(examples []schema.Example) *Data {
-	other := &Data{Examples: examples, spec: d.spec, unlabeled: d.unlabeled}
+	other := &Data{Examples: examples, spec: d.spec, unlabeled: d.unlabeled, untrusted: d.untrusted}
 	other.spec.EvalExamples = 0
 	return other
 }

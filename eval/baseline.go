@@ -32,7 +32,9 @@ func (r *Result) beside(b baseline) (ours, theirs *Result) {
 	return ours, theirs
 }
 
-func (r *Result) hasPrediction(o *Outcome) bool { return o.Answered || r.Task.HasHead() }
+func (r *Result) hasPrediction(o *Outcome) bool {
+	return o.Answered || !r.Task.PredictsTokens() || r.Task.HasGroups()
+}
 
 // scoreBaselines scores the column Baseline, and the simple answers to the prompts that the model has answered.
 func (r *Result) scoreBaselines(s *metrics.Scores) {
@@ -43,6 +45,9 @@ func (r *Result) scoreBaselines(s *metrics.Scores) {
 	if r.Baseline != "" {
 		of := scoresOf(column(r.Baseline))
 		s.Baseline = &metrics.Baseline{Column: r.Baseline, Examples: of.Examples, Values: of.Values}
+	}
+	if r.measured()[0].byWords != nil {
+		s.TFIDF = scoresOf(byWords).Values
 	}
 	if s.Answers > 0 {
 		s.CopyInput = scoresOf(copyInput).Values

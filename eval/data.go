@@ -26,6 +26,9 @@ type Data struct {
 	spec job.Spec
 
 	unlabeled bool // see ReadLabeledOrNot
+	untrusted bool // see job.Recipe
+
+	atStart measuredAnswers // of the model at step 0, which is both the reference and the baseline
 }
 
 // ErrNoValidationSet is returned if a recipe has no examples to evaluate on.
@@ -62,7 +65,11 @@ func (m *Model) ReadValidation(ctx context.Context, recipe job.Recipe, hash stri
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
-	return Validation(c, spec)
+	d, err := Validation(c, spec)
+	if err == nil {
+		d.untrusted = recipe.Untrusted
+	}
+	return d, err
 }
 
 // loadCorpus reads a recipe's data as its training does. That needs the base model if the recipe leaves types to be guessed.

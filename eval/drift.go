@@ -52,7 +52,7 @@ func (m *Model) Forgetting(ctx context.Context, d *Data) (f run.Forgetting, err 
 func NewWatch(ctx context.Context, m, start *Model, d *Data, maxTokens int) (w *Watch, err error) {
 	w = &Watch{data: d, start: start}
 	switch {
-	case !m.Task.HasHead():
+	case m.Task.PredictsTokens():
 		err = w.takeRows(ctx, m, maxTokens)
 	case start != nil:
 		w.before, err = start.EvaluateData(ctx, d, Options{})
@@ -63,6 +63,9 @@ func NewWatch(ctx context.Context, m, start *Model, d *Data, maxTokens int) (w *
 // takeRows tokenizes the records for m, and runs the initial model on them.
 func (w *Watch) takeRows(ctx context.Context, m *Model, maxTokens int) error {
 	m, err := m.forData(w.data)
+	if err == nil {
+		err = checkWatchable(m.Task, w.data)
+	}
 	if err != nil {
 		return job.BadInput(err)
 	}
@@ -148,7 +151,7 @@ func (w *Watch) Drift(ctx context.Context, m *Model) (run.Drift, error) {
 func (w *Watch) Forgetting(ctx context.Context, m *Model, o Options) (f run.Forgetting, err error) {
 	var after *Result
 	before := w.before
-	if m.Task.HasHead() {
+	if !m.Task.PredictsTokens() {
 		after, err = m.EvaluateData(ctx, w.data, o)
 	} else {
 		before, after, f.KL, err = w.compareTokens(ctx, m)

@@ -16,8 +16,8 @@ import (
 )
 
 // Embed returns a vector of length 1 for each text, [texts][width], and the number of their tokens. It runs the modules of
-// sentence-transformers, with the default prompt, or else takes the mean of the hidden states. It is an error if it is not a full
-// model, or a text is too long.
+// sentence-transformers, with the default prompt, or else takes the mean of the hidden states. It is an error if it is neither an
+// embedding model nor a full model, or a text is too long.
 func (m *Model) Embed(ctx context.Context, texts ...string) (vectors [][]float64, tokens int, err error) {
 	return m.EmbedWithPrompt(ctx, "", texts...)
 }
@@ -34,7 +34,11 @@ func (m *Model) EmbedWithPrompt(ctx context.Context, promptName string, texts ..
 		}
 	}
 	inputs := schema.Texts(prompted...)
-	examples, cut, err := data.TokenizeInputs(m.embedder.tok, m.embedder.context, job.TruncateRight, inputs)
+	limit := m.embedder.context
+	if m.Task.Output() == job.Vector { // beyond this, sentence-transformers would give other vectors
+		limit = m.Input.Limit(limit)
+	}
+	examples, cut, err := data.TokenizeInputsFor(m.embedder.task, m.embedder.tok, limit, job.TruncateRight, inputs)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -42,7 +46,7 @@ func (m *Model) EmbedWithPrompt(ctx context.Context, promptName string, texts ..
 		tokens += len(examples[i].Tokens)
 		if cut[i] {
 			return nil, tokens, job.BadInput(fmt.Errorf("text %d is %w: expected at most %d tokens",
-				i+1, model.ErrTooLong, m.embedder.context))
+				i+1, model.ErrTooLong, limit))
 		}
 		if strings.TrimSpace(text) == "" {
 			return nil, tokens, job.BadInput(fmt.Errorf("text %d is empty", i+1))
@@ -73,6 +77,7 @@ func (m *Model) openEmbedder() error {
 	m.loader.closers = append(m.loader.closers, encoder.Close)
 	m.modules = modules
 	m.embedder = &tokenHead{
+		task:      job.Vector.DefaultTask(),
 		tok:       m.weights.Tokenizer(),
 		context:   m.weights.Weights().Config().Context,
 		maxTokens: m.loader.maxPromptTokens,
@@ -87,3 +92,48 @@ func normalized(x []float32) []float64 {
 	floats.Scale(1/max(floats.Norm(y, 2), 1e-12), y) // the bound is that of torch.nn.functional.normalize
 	return y
 }
+
+// Shorten cuts a vector of the model to n numbers, and gives it length 1 again. The model must have been trained for that.
+func (m *Model) Shorten(vector []float64, n int) ([]float64, error) {
+	switch least := m.Input.MinDimensions; {
+	case n == len(vector):
+		return vector, nil
+	case least == 0:
+		return nil, fmt.Errorf("%d; this model has %d", n, len(vector))
+	case n < least || n > len(vector):
+		return nil, fmt.Errorf("%d; this model was trained for %d to %d", n, least, len(vector))
+	}
+	return floats.ScaleTo(make([]float64, n), 1/max(floats.Norm(vector[:n], 2), 1e-12), vector[:n]), nil
+}
+
+// textSet numbers the different texts of an evaluation, so that each is embedded once.
+type textSet struct {
+	numbers map[[2]string]int
+	plain   []string
+	prompts []string
+}
+
+// add returns the number of a text with a prompt.
+func (t *textSet) add(prompt, text string) int {
+	if t.numbers == nil {
+		t.numbers = map[[2]string]int{}
+	}
+	n, known := t.numbers[[2]string{prompt, text}]
+	if !known {
+		n = len(t.plain)
+		t.numbers[[2]string{prompt, text}] = n
+		t.plain, t.prompts = append(t.plain, text), append(t.prompts, prompt)
+	}
+	return n
+}
+
+// embed returns the vector of each text, and whether the text was truncated.
+func (t *textSet) embed(ctx context.Context, m *Model) ([][]float64, []bool, error) {
+	inputs := make([]schema.Input, len(t.plain))
+	for i, text := range t.plain {
+		inputs[i].Text, inputs[i].From = m.prompts().Apply(t.prompts[i], text), fmt.Sprintf("%.40q", text)
+	}
+	return m.finiteOutputs(ctx, inputs)
+}
+
+func (m *Model) prompts() job.Prompts { return m.modules.Roles() }

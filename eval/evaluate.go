@@ -64,7 +64,7 @@ func (m *Model) EvaluateData(ctx context.Context, d *Data, o Options) (*Result, 
 	}
 	err = scorerOf(m.Task).measure(ctx, m, r, o)
 	d.dropTruncated(r)
-	if err == nil && o.Answers > 0 && m.Generates() {
+	if err == nil && o.Answers > 0 && m.Generates() && !m.Task.Groups().Sampled {
 		err = evaluateAnswers(ctx, m, r, o)
 	}
 	if err == nil && len(r.measured()) == 0 {
@@ -114,15 +114,20 @@ func (m *Model) forData(d *Data) (*Model, error) {
 	}
 	asked := *m
 	task, otherTask := m.reader().taskOf(d)
+	asked.data = d
 	switch {
+	case otherTask == nil:
+		asked.Task = task
 	case task != m.Task && m.IsFull && d.spec.TaskType != "": // a recipe's base model, before its training
 		untrained, err := m.network.Alone(task, d.spec.Labels)
 		if err != nil {
 			return nil, err
 		}
-		m.loader.env.Emit(run.Warning{Text: fmt.Sprintf("%s is not trained for task_type %s: its head is random", m.Name, task)})
+		if !task.HasGroups() || !StartsTrained(task, m.Dir) {
+			m.loader.env.Emit(run.Warning{Text: fmt.Sprintf("%s is not trained for task_type %s: its head is random", m.Name, task)})
+		}
 		asked.use(untrained)
-	case otherTask != nil:
+	default:
 		return nil, otherTask
 	}
 	asked.Input = d.spec.Input
@@ -130,7 +135,7 @@ func (m *Model) forData(d *Data) (*Model, error) {
 	asked.Input.TruncationSide = cmp.Or(d.spec.Input.TruncationSide, m.Input.TruncationSide)
 	asked.Input.ChatTemplateKwargs = cmp.Or(d.spec.Input.ChatTemplateKwargs, m.Input.ChatTemplateKwargs)
 	asked.Input.AnswerLength = m.Input.AnswerLength
-	if !task.HasHead() {
+	if !task.HasHead() || task.ScoresAnswers() {
 		network := *asked.network
 		network.Input = asked.Input
 		network.ChatTemplate = cmp.Or(d.spec.ChatTemplate, network.ChatTemplate)

@@ -59,12 +59,9 @@ func (h withHead) measure(ctx context.Context, m *Model, r *Result, _ Options) e
 }
 
 func (withHead) predict(ctx context.Context, m *Model, inputs []schema.Input, _ PredictOptions) ([]Prediction, error) {
-	outputs, cut, err := m.head.outputs(ctx, m.loader.env, inputs, m.Input)
+	outputs, cut, err := m.finiteOutputs(ctx, inputs)
 	all := make([]Prediction, len(outputs))
 	for i, row := range outputs {
-		if sum := floats.Sum(row); sum-sum != 0 {
-			return nil, fmt.Errorf("%s: the outputs of %s are %v; expected finite numbers", inputs[i].From, m.Name, row)
-		}
 		all[i] = headScorerOf(m.Task).decode(inputs[i], row, m.Labels)
 		if threshold := m.Threshold(); threshold > 0 {
 			scorerOf(m.Task).(decider).decide(&all[i], m.Labels, logit(threshold))
@@ -72,6 +69,17 @@ func (withHead) predict(ctx context.Context, m *Model, inputs []schema.Input, _ 
 		all[i].TextTruncated = cut[i]
 	}
 	return all, err
+}
+
+// finiteOutputs returns the outputs of the model's head, and which inputs were truncated.
+func (m *Model) finiteOutputs(ctx context.Context, inputs []schema.Input) ([][]float64, []bool, error) {
+	outputs, cut, err := m.head.outputs(ctx, m.loader.env, inputs, m.Input)
+	for i, row := range outputs {
+		if sum := floats.Sum(row); sum-sum != 0 {
+			return nil, nil, fmt.Errorf("%s: the outputs of %s are %v; expected finite numbers", inputs[i].From, m.Name, row)
+		}
+	}
+	return outputs, cut, err
 }
 
 // isRight reports whether a classifier has predicted exactly the label or the labels of an outcome.

@@ -17,15 +17,24 @@ type trivial struct {
 	ceiling  float64 // a model with a higher loss is far worse
 }
 
+const untunedName = "the untuned base model"
+
+// withTrivial is a scorer that chooses its own trivial baseline.
+type withTrivial interface {
+	trivial(r *Result) (_ trivial, ok bool)
+}
+
 // trivial returns the best constant answer, or for a language model the untuned base. ok is false without one.
 func (r *Result) trivial() (_ trivial, ok bool) {
-	switch {
+	switch own, hasOwn := scorerOf(r.Task).(withTrivial); {
+	case hasOwn:
+		return own.trivial(r)
 	case r.Task.HasHead():
 		return headScorerOf(r.Task).constant(r), true
 	case r.Untuned == nil:
 		return trivial{}, false
 	}
-	return trivial{"the untuned base model", r.Untuned, []string{metrics.Loss}, 2 * r.Untuned.losses().Value()}, true
+	return trivial{untunedName, r.Untuned, []string{metrics.Loss}, 2 * r.Untuned.losses().Value()}, true
 }
 
 // withPredictions returns the measured outcomes with other predictions, and their losses.

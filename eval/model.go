@@ -12,6 +12,7 @@ import (
 	"carillon/internal/timeslice"
 	"carillon/internal/tokenizer"
 	"carillon/job"
+	"carillon/model"
 	"carillon/model/feature"
 	"carillon/model/feature/words"
 	"carillon/model/infer"
@@ -35,6 +36,9 @@ type Model struct {
 	metric   string      // of its run's headline
 	splitBy  string      // of its run
 	file     job.Dataset // its run's first dataset
+	settings job.Spec    // of its run; zero without one
+	data     *Data       // that it is being evaluated on; see forData
+	isStart  bool        // it is the result of Start
 
 	storedThreshold, setThreshold float64 // in its files, and by the user; 0: none
 
@@ -68,9 +72,14 @@ func (m *Model) use(network *infer.Model) {
 		})
 		return outputs, err
 	}
-	m.head = headFor(m.Task, &tokenHead{
+	h := &tokenHead{
 		tok: network.Tokenizer(), context: network.Context(), maxTokens: m.loader.maxPromptTokens, compute: compute, finish: toFloat64,
-	})
+	}
+	if m.Task.Output() == job.Vector {
+		h.task, h.finish = m.Task, normalized
+		m.embedder, m.modules = h, network.Modules()
+	}
+	m.head = headFor(m.Task, h)
 }
 
 // IsAdapter reports whether the model is an adapter on a base. Its own weights are freed by the garbage collector.
@@ -91,7 +100,7 @@ func (m *Model) Base(ctx context.Context) (*Model, error) {
 	base, err := m.PlainBase(ctx)
 	if err == nil {
 		base.Input, base.network.Input = m.Input, m.Input
-		base.splitBy, base.file = m.splitBy, m.file
+		base.splitBy, base.file, base.settings = m.splitBy, m.file, m.settings
 		base.network.ChatTemplate = cmp.Or(m.network.ChatTemplate, m.network.Tokenizer().ChatTemplate())
 	}
 	return base, err
@@ -109,7 +118,7 @@ func (m *Model) PlainBase(ctx context.Context) (*Model, error) {
 	switch err := m.checkOpen(); {
 	case err != nil:
 		return nil, err
-	case m.Task.HasHead():
+	case m.Task.HasHead() && !m.startsTrained(ctx):
 		return nil, job.BadInput(fmt.Errorf(
 			"%s is for task_type %s, and its base model has no head for that; the scores include a trivial baseline to compare with",
 			m.Name, m.Task))
@@ -127,6 +136,21 @@ func (m *Model) PlainBase(ctx context.Context) (*Model, error) {
 	base := &Model{Name: infer.BaseName, IsFull: true, BaseBits: m.BaseBits, loader: m.loader}
 	base.use(alone)
 	return base, nil
+}
+
+// startsTrained is StartsTrained for the model's own base.
+func (m *Model) startsTrained(ctx context.Context) bool {
+	if m.Task.HasLabels() {
+		return false
+	}
+	dir, err := m.loader.locate(ctx, m.BaseName)
+	return err == nil && StartsTrained(m.Task, dir)
+}
+
+// StartsTrained reports whether the base model in dir can do a task as it is, so that it is a baseline: the task needs no head, or
+// only a score, which the model has.
+func StartsTrained(task job.Task, dir string) bool {
+	return !task.HasHead() || !task.HasLabels() && model.IsRegression(dir)
 }
 
 // Generates reports whether the model generates text.
@@ -171,6 +195,7 @@ type head interface {
 
 // tokenHead is a head on a model that reads tokens.
 type tokenHead struct {
+	task      job.Task // only an embedder needs one
 	tok       *tokenizer.Tokenizer
 	context   int
 	maxTokens int                                                         // a longer text is refused; 0: no limit
@@ -180,7 +205,7 @@ type tokenHead struct {
 }
 
 func (h *tokenHead) outputs(ctx context.Context, env run.Env, inputs []schema.Input, format job.InputFormat) ([][]float64, []bool, error) {
-	examples, cut, err := data.TokenizeInputs(h.tok, format.Limit(h.context), format.TruncationSide, inputs)
+	examples, cut, err := data.TokenizeInputsFor(h.task, h.tok, format.Limit(h.context), format.TruncationSide, inputs)
 	if err != nil {
 		return nil, nil, err
 	}

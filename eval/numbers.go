@@ -1,6 +1,7 @@
 package eval
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"strconv"
@@ -67,3 +68,18 @@ func (r *Result) StandardizedLoss(scale job.Scale) float64 {
 	}
 	return standardized.losses().Value()
 }
+
+// withScore is the predictor of a head whose only output orders texts, as that of a reranker or a reward model does.
+type withScore struct{}
+
+func (withScore) predict(ctx context.Context, m *Model, inputs []schema.Input, _ PredictOptions) (all []Prediction, _ error) {
+	outputs, cut, err := m.finiteOutputs(ctx, inputs)
+	for i, row := range outputs {
+		all = append(all, Prediction{Value: row[0], TextTruncated: cut[i]})
+	}
+	return all, err
+}
+
+func (withScore) describe(p Prediction, _ []string) string { return numberScorer{}.describe(p, nil) }
+
+func (withScore) fields(p Prediction, _ []string) []newField { return []newField{{"score", p.Value}} }

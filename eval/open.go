@@ -37,6 +37,7 @@ import (
 	"carillon/model/feature/words"
 	"carillon/model/infer"
 	"carillon/model/inspect"
+	"carillon/model/sentence"
 	"carillon/run"
 )
 
@@ -63,6 +64,8 @@ type OpenOptions struct {
 	Unquantized bool
 	// BaseBits quantizes a full model, as load_in_4bit or load_in_8bit do: 4, 8, or 0 for not at all.
 	BaseBits int
+	// Task is that of a full model; "" is the one that it was made for.
+	Task job.Task
 }
 
 // OpenAll opens adapters that share one copy of their base model. Without adapters it opens o.Base itself, whatever that
@@ -146,7 +149,7 @@ func (m *Model) followRun(r *run.Run) {
 	}
 	recipe, _ := r.Settings() // one that cannot be read has no keys
 	spec := recipe.Spec()
-	m.splitBy = spec.SplitBy
+	m.splitBy, m.settings = spec.SplitBy, spec
 	if len(spec.Datasets) > 0 {
 		m.file = spec.Datasets[0]
 	}
@@ -212,7 +215,10 @@ func (l *loader) openFull(ctx context.Context, m *Model) error {
 		return err
 	}
 	m.weights = b
-	alone, err := b.Alone("", nil)
+	alone, err := b.Alone(l.options.Task, nil)
+	if modules, _ := sentence.Read(m.Dir); err != nil && modules.Pooling != "" && !l.takesHeadless { // a published embedding model
+		alone, err = b.Alone(job.Vector.DefaultTask(), nil)
+	}
 	if err != nil && l.takesHeadless {
 		m.noHead = job.BadInput(fmt.Errorf("%s gives only embeddings until it is tuned: %w", m.Name, err))
 		return nil

@@ -9,6 +9,7 @@ import (
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/metrics"
 	"carillon/model/infer"
 )
 
@@ -19,7 +20,8 @@ type Prediction struct {
 	Labels        []string  // multi_label: those with a probability above Model.Threshold; token_cls: one for each of Words
 	Words         []string  // token_cls
 	Entities      []Entity  // token_cls: the runs of words that Labels mark
-	Value         float64   // a regression's number
+	Value         float64   // a regression's number, a score, or a cosine
+	Vector        []float64 // an embedding, of length 1
 	Answer        string    // a language model's text
 
 	LeftOut         string // why there is no prediction: the text is empty, for instance; the other fields are empty then
@@ -27,6 +29,7 @@ type Prediction struct {
 	AnswerTruncated bool   // the answer has reached the length limit
 
 	outputs []float64
+	ranking metrics.Values // in an evaluation, the scores of its query
 }
 
 // Describe puts one of the model's predictions into words.

@@ -24,7 +24,7 @@ type Probe struct {
 
 	Kwargs job.Kwargs `json:"chat_template_kwargs,omitempty"` // what another program needs to render Messages
 
-	// Outputs are the logits of a classifier, the number of a regression, or a language model's mean loss on the
+	// Outputs are the logits of a classifier, a number, an embedding, or a language model's mean loss on the
 	// tokens of the input.
 	Outputs []float64 `json:"outputs"`
 }
@@ -89,6 +89,9 @@ func ownProbes(format job.InputFormat) (probes []Probe) {
 
 func probeOf(in schema.Input, format job.InputFormat) Probe {
 	text, messages := in.Prompt(format)
+	if messages != nil && in.Text2 != "" { // of a reward model
+		return Probe{Text: in.Text, Text2: in.Text2}
+	}
 	if messages == nil {
 		return Probe{Text: schema.WithSourcePrefix(format.SourcePrefix, text), Text2: in.Text2, Words: in.Words}
 	}
@@ -119,7 +122,7 @@ func (p Prober) Outputs(ctx context.Context) ([]Probe, error) {
 		return nil, err
 	}
 	compute := p.losses
-	if p.Model.Task.HasHead() {
+	if !p.Model.Task.PredictsTokens() {
 		compute = p.logits
 	}
 	outputs, err := compute(ctx)

@@ -26,11 +26,12 @@ type reader struct {
 	hasChatTemplate bool        // the model's tokenizer has one
 	splitBy         string      // of the model's run
 	file            job.Dataset // that run's first dataset
+	settings        job.Spec    // of that run
 }
 
 func (m *Model) reader() reader {
 	hasChatTemplate := m.network != nil && m.network.Tokenizer().ChatTemplate() != ""
-	return reader{m.loader.env, m.Name, m.Task, m.Labels, m.Input, hasChatTemplate, m.splitBy, m.file}
+	return reader{m.loader.env, m.Name, m.Task, m.Labels, m.Input, hasChatTemplate, m.splitBy, m.file, m.settings}
 }
 
 // ReadFile reads all records of a file. Unless d names a type or fields, they are as in the training data, or else
@@ -45,6 +46,8 @@ func (r reader) readFile(ctx context.Context, d job.Dataset, changes ...string) 
 		return nil, err
 	}
 	spec.Datasets[0] = r.withFileKeys(ctx, spec.Datasets[0])
+	untrusted := spec.Graders == nil // else the user has named them
+	spec = withObjectiveOf(r.settings, spec)
 	c, err := r.readAsTrained(ctx, spec)
 	if err != nil {
 		return nil, job.BadInput(err)
@@ -57,7 +60,8 @@ func (r reader) readFile(ctx context.Context, d job.Dataset, changes ...string) 
 		c.GroupBy(r.splitBy)
 	}
 	spec.Input = r.inputFor(spec)
-	return &Data{Examples: c.Examples(), Skipped: c.Sources()[0].Skipped, Incomplete: c.Sources()[0].Incomplete, spec: spec}, nil
+	source := c.Sources()[0]
+	return &Data{Examples: c.Examples(), Skipped: source.Skipped, Incomplete: source.Incomplete, spec: spec, untrusted: untrusted}, nil
 }
 
 // specOfFile returns the spec of a recipe with one dataset, and changes.
@@ -109,7 +113,17 @@ func numberedLabels(labels []string) string {
 // readAsTrained reads a spec's only dataset for the model's task, if possible with the columns of its training data.
 func (r reader) readAsTrained(ctx context.Context, spec job.Spec) (*data.Corpus, error) {
 	spec.Labels, spec.TaskType, spec.Input = r.labels, r.task, r.input
+	if spec.Graders != nil && r.task.Generates() {
+		spec.TaskType = data.DefaultTask(schema.TypePrompt, false)
+	}
 	c, err := data.LoadFor(ctx, spec, r.kind(), r.env)
+	if err != nil && r.task.ComparesAnswers() && !errors.As(err, new(*records.Error)) { // it is a language model, too
+		spec.TaskType, spec.Input.Dataset, spec.Graders = r.task.Output().DefaultTask(), nil, nil
+		if plain, errPlain := data.LoadFor(ctx, spec, r.kind(), r.env); errPlain == nil {
+			r.env.Note(fmt.Sprintf("the model is evaluated as a language model, not for %s: %v", r.task, err))
+			c, err = plain, nil
+		}
+	}
 	if bad, ok := errors.AsType[*data.DatasetError](err); ok { // the user has named a file, not a recipe's key
 		return nil, bad.Err
 	}
@@ -124,6 +138,9 @@ func (r reader) readAsTrained(ctx context.Context, spec job.Spec) (*data.Corpus,
 
 // kind returns what the model can do, now that it has its task.
 func (r reader) kind() guess.Base {
+	if r.task.ScoresAnswers() && r.input.IsChat() {
+		return guess.ChatModel
+	}
 	switch r.task.Output() {
 	case job.TargetTokens:
 		return guess.EncoderDecoder
@@ -132,7 +149,7 @@ func (r reader) kind() guess.Base {
 			return guess.ChatModel
 		}
 		return guess.Decoder
-	case job.MaskedTokens, job.OneClass, job.ClassSet, job.TokenClasses, job.Number:
+	case job.MaskedTokens, job.OneClass, job.ClassSet, job.TokenClasses, job.Number, job.Vector:
 	}
 	return guess.Encoder
 }
@@ -145,6 +162,9 @@ func (r reader) taskOf(d *Data) (job.Task, error) {
 		return r.task, nil
 	}
 	task := cmp.Or(d.spec.TaskType, data.DefaultTask(first.Type, encoderDecoder))
+	if task.Generates() && task.Output() == r.task.Output() { // they have the same head
+		return task, nil
+	}
 	return task, fmt.Errorf("%s is for task_type %s, and %s is a record of type %s, for %s", r.name, r.task, first.From, first.Type, task)
 }
 

@@ -18,9 +18,14 @@ type Outcome struct {
 	Tokens     int     // with a loss; 1 for a text's labels or its number; for token_cls, words
 	Bytes      int     // the text of these tokens
 
-	target  float64  // the number of the class, -1 for an unknown one; or the number to predict
-	unknown []string // its labels that the model lacks
-	labels  []string // Example.Labels as the model spells them; for multi_label in its order
+	atStart   *Outcome       // of the reference, for a task that has one
+	means     metrics.Values // its terms of the scores that are means over the examples
+	target    float64        // the number of the class, -1 for an unknown one; or the number to predict
+	documents int            // that its query ranks
+	atRandom  metrics.Values // the expected metrics of a random order of them
+	byWords   *Prediction    // of TF-IDF, for a task that compares texts
+	unknown   []string       // its labels that the model lacks
+	labels    []string       // Example.Labels as the model spells them; for multi_label in its order
 }
 
 // question identifies what a language model is asked.
@@ -73,7 +78,9 @@ func (r *Result) Scores() metrics.Scores {
 	}
 	loss := r.losses().Estimate()
 	s.Values.Set(metrics.Loss, loss.Value)
-	loss.Low = max(0, loss.Low)
+	if r.Task.LossName() == job.AsLoss {
+		loss.Low = max(0, loss.Low)
+	}
 	s.SetInterval(metrics.Loss, loss)
 	scorerOf(r.Task).score(r, &s)
 	r.scoreBaselines(&s)

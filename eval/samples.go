@@ -13,7 +13,7 @@ import (
 // Mistakes returns the n worst predictions of a classifier or a regression: the wrong ones with the highest loss.
 func (r *Result) Mistakes(n int) (all []run.Sample) {
 	wrong := slices.DeleteFunc(r.measured(), func(o *Outcome) bool {
-		return !r.Task.HasHead() || r.Task.HasClasses() && r.isRight(o)
+		return !r.Task.HasLabels() || r.Task.HasClasses() && r.isRight(o)
 	})
 	slices.SortStableFunc(wrong, func(a, b *Outcome) int { return cmp.Compare(b.Loss, a.Loss) })
 	for _, o := range wrong[:min(n, len(wrong))] {

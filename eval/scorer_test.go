@@ -13,8 +13,8 @@ func TestEachTaskHasAScorer(t *testing.T) {
 		if !ok {
 			t.Errorf("%s has no scorer: call addScorer in eval/task_%[1]s.go", task)
 		}
-		if _, isForHead := s.(headScorer); ok && isForHead != task.HasHead() {
-			t.Errorf("%s: its scorer is a headScorer: %v; expected %v", task, isForHead, task.HasHead())
+		if _, isForHead := s.(headScorer); ok && isForHead != task.HasLabels() {
+			t.Errorf("%s: its scorer is a headScorer: %v; expected %v", task, isForHead, task.HasLabels())
 		}
 	}
 }

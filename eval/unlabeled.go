@@ -16,7 +16,7 @@ func (m *Model) ReadLabeledOrNot(ctx context.Context, d job.Dataset, changes ...
 	if err != nil {
 		return nil, err
 	}
-	if _, output := spec.Datasets[0].Named(); !m.Task.PerText() || output != "" {
+	if _, output := spec.Datasets[0].Named(); !m.Task.PerText() || !m.Task.HasLabels() || output != "" {
 		return m.ReadFile(ctx, d, changes...)
 	}
 	spec.Datasets[0] = m.reader().withFileKeys(ctx, spec.Datasets[0])

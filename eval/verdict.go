@@ -27,8 +27,14 @@ func (r *Result) Judged() metrics.Scores {
 	if r.Baseline != "" {
 		add(metrics.Match{Column: r.Baseline}, column(r.Baseline))
 	}
+	if _, ok := s.Values[metrics.RewardMargin]; ok {
+		add(metrics.Match{Simple: metrics.LongerAnswer}, longerAnswer)
+	}
 	if s.Answers > 0 {
 		add(metrics.Match{Simple: metrics.CopyInput}, copyInput)
+	}
+	if s.TFIDF != nil {
+		add(metrics.Match{Simple: metrics.TFIDF}, byWords)
 	}
 	if s.FirstSentence != nil {
 		add(metrics.Match{Simple: metrics.FirstSentence}, firstSentence)
@@ -53,6 +59,8 @@ func (r *Result) match(m metrics.Match, b baseline) (_ metrics.Match, ok bool) {
 	}
 	return m, false
 }
+
+func byWords(o *Outcome) (Prediction, bool) { return *o.byWords, true }
 
 func copyInput(o *Outcome) (Prediction, bool) {
 	return Prediction{Answer: o.Example.Given()}, o.Answered

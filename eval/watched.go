@@ -26,6 +26,9 @@ func ReadWatched(ctx context.Context, env run.Env, spec job.Spec, file string) (
 		return generalSample(spec), nil
 	}
 	r := reader{env: env, name: "the model", task: spec.TaskType, labels: spec.Labels, input: spec.Input}
+	if r.task.ComparesAnswers() {
+		r.task, r.hasChatTemplate, r.input.Dataset = r.task.Output().DefaultTask(), r.input.IsChat(), nil
+	}
 	d, err := r.readFile(ctx, job.Dataset{Path: file}, "on_bad_row="+spec.OnBadRow)
 	if err != nil {
 		return nil, job.NotFixable(err)
@@ -33,11 +36,22 @@ func ReadWatched(ctx context.Context, env run.Env, spec job.Spec, file string) (
 	if len(d.Examples) == 0 {
 		return nil, job.BadInput(fmt.Errorf("%s has no complete record", file))
 	}
-	if !r.task.HasHead() { // the training's lengths are for other texts
+	if r.task.PredictsTokens() { // the training's lengths are for other texts
 		d.spec.Input.MaxLength, d.spec.Input.MaxTargetLength = 0, 0
 	}
-	_, err = r.taskOf(d)
+	task, err := r.taskOf(d)
+	if err == nil {
+		err = checkWatchable(task, d)
+	}
 	return d, job.BadInput(err)
+}
+
+func checkWatchable(task job.Task, d *Data) error {
+	if task.ComparesAnswers() {
+		x := d.Examples[0]
+		return fmt.Errorf("%s is a record of type %s; forgetting is measured on texts, or on prompts with one answer", x.From, x.Type)
+	}
+	return nil
 }
 
 // generalSample returns the general sample in the form that a job trains on, but without its system message and prefix.

@@ -47,6 +47,9 @@ func (r *Result) fields(o Outcome) (all []newField) {
 	if o.LeftOut != "" {
 		return []newField{{"left_out", o.LeftOut}, {"left_out_at", o.Example.From}}
 	}
+	if o.means != nil {
+		return o.meanFields(r.Task)
+	}
 	if r.hasPrediction(&o) {
 		all = o.Prediction.fields(r.Task, r.Labels)
 	}
@@ -64,7 +67,9 @@ func (p Prediction) fields(task job.Task, labels []string) (all []newField) {
 	if p.LeftOut != "" {
 		return []newField{{"left_out", p.LeftOut}}
 	}
-	all = scorerOf(task).fields(p, labels)
+	if all = p.rankingFields(); all == nil {
+		all = scorerOf(task).fields(p, labels)
+	}
 	if p.TextTruncated {
 		all = append(all, newField{"text_cut", true})
 	}

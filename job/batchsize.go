@@ -1,6 +1,9 @@
 package job
 
-import "fmt"
+import (
+	"cmp"
+	"fmt"
+)
 
 const (
 	// usualLanes is the default of lanes, and the smallest batch size that is chosen. A job with little work in a lane gets half.
@@ -10,6 +13,8 @@ const (
 	// An example with one label gives a noisy gradient, and at a batch size of 8 a single hard example can destroy a classifier.
 	// With at least headBatchExamples, a task with a head gets headBatch.
 	headBatch, headBatchExamples = 16, 160
+	// An embedding model gets maxBatch as long as an epoch has minVectorSteps.
+	minVectorSteps = 10
 	// laneTokens limits a lane's memory. Without a language model's logits, a lane may have laneValues: tokens times hidden size.
 	laneTokens, laneValues = 512, 1 << 20
 	// Each lane reads all weights and writes a whole gradient, which takes longer than computing a few tokens. A lane with fewer than
@@ -19,6 +24,9 @@ const (
 
 // chooseBatch returns lanes and micro_batch_size. The lengths must be chosen.
 func (s Spec) chooseBatch(f Facts) (lanes, rows int) {
+	if s.TaskType.Groups().Sampled { // the answers to one prompt fill a lane
+		return usualLanes / 2, 1
+	}
 	batch, tokens := min(maxBatch, f.Examples/stepsPerEpoch), laneTokens
 	if s.TaskType.HasHead() && f.Examples >= headBatchExamples {
 		batch = max(batch, headBatch)
@@ -26,7 +34,13 @@ func (s Spec) chooseBatch(f Facts) (lanes, rows int) {
 	if s.TaskType.HasHead() && f.Width > 0 {
 		tokens = max(tokens, laneValues/f.Width)
 	}
+	if s.TaskType.Output() == Vector { // there are no logits, and the other examples of a batch may be the negatives
+		batch, tokens = min(maxBatch, f.Examples/minVectorSteps), max(tokens, laneValues/cmp.Or(f.Width, usualWidth))
+	}
 	fit := tokens / (s.SequenceLen + s.MaxTargetLength)
+	if s.TaskType.ComparesAnswers() || s.TaskType.ScoresAnswers() {
+		fit /= 2
+	}
 	rows = max(1, min(batch/usualLanes, fit))
 	if 2*rows <= fit && rows*s.meanTokens(f) < minLaneTokens && f.Width <= smallWidth {
 		return usualLanes / 2, 2 * rows

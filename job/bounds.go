@@ -1,6 +1,7 @@
 package job
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 )
@@ -43,6 +44,12 @@ func (s Spec) bounds() []bound {
 		{"neftune_noise_alpha", s.NeftuneNoiseAlpha, 0, 1e6, false, false},
 		{"kl_weight", s.KLWeight, 0, 1e6, false, false},
 		{"kl_texts", float64(s.KLTexts), 0, 1 << 16, false, false},
+		{"beta", s.Beta, 0, 1e3, false, false},
+		{"rpo_alpha", s.RPOAlpha, 0, 1e3, false, false},
+		{"simpo_gamma", s.Margin(), 0, 1e3, false, false},
+		{"temperature", s.Temperature, 0, 1e3, false, false},
+		{"num_generations", float64(cmp.Or(s.NumGenerations, 2)), 2, 1 << 10, false, false},
+		{"max_completion_length", float64(s.MaxCompletionLength), 0, maxTokens, false, false},
 		{"lanes", float64(s.Lanes), 1, MaxLanes, false, false},
 		{"micro_batch_size", float64(s.MicroBatchSize), 1, 1 << 16, false, false},
 		{"max_steps", float64(s.MaxSteps), 0, unbounded, false, false},

@@ -47,13 +47,14 @@ func (o *Auto) close(key string) {
 // Facts are the inputs for automatic settings. The number of machines is not
 // among them, so that the same job gives the same bits on any.
 type Facts struct {
-	Width          int   // the base model's hidden size; 0: not known
-	Examples       int   // for training
-	Lengths        []int // every example's length, in tokens; not needed if the recipe sets the lengths
-	Validation     int   // examples for evaluation; 0: none, or examples are not rows
-	Target         int   // the longest target's length, in tokens; only for seq2seq_lm
-	Pairs          bool  // an example has two texts
-	NewEncoderHead bool  // the base model is an encoder, and the job starts with an untrained classification head
+	Width          int     // the base model's hidden size; 0: not known
+	Examples       int     // for training
+	Lengths        []int   // every example's length, in tokens; not needed if the recipe sets the lengths
+	Groups         [][]int // for a task with groups, the length of each row of those examples
+	Validation     int     // examples for evaluation; 0: none, or examples are not rows
+	Target         int     // the longest target's length, in tokens; only for seq2seq_lm
+	Pairs          bool    // an example has two texts
+	NewEncoderHead bool    // the base model is an encoder, and the job starts with an untrained classification head
 }
 
 // MinSteps is how many steps a model needs to learn a task at the default learning rate.
@@ -83,12 +84,15 @@ func (s Spec) Choose(f Facts) Spec {
 		s.Lanes, s.MicroBatchSize = s.chooseBatch(f)
 	}
 	if s.Auto.Lengths && len(f.Lengths) > 0 {
-		s.LengthBuckets = chooseLengths(s.batchLengths(f.Lengths), s.SequenceLen)
+		s.LengthBuckets = chooseLengths(s.batchLengths(f), s.SequenceLen)
 	}
 	if s.Auto.Epochs && f.Examples > 0 {
 		enough := math.Ceil(float64(s.neededSteps(f)*s.Lanes*s.MicroBatchSize) / float64(f.Examples))
 		s.NumEpochs = min(max(usualEpochs, enough), maxEpochs)
-		if s.Auto.Rate {
+		if s.TaskType.ComparesAnswers() { // such a step takes long, and a second epoch already overfits
+			s.NumEpochs = min(enough, usualEpochs)
+		}
+		if s.Auto.Rate && !s.TaskType.Groups().Sampled {
 			s.LearningRate = s.rateForSteps(s.TotalSteps(f.Examples))
 		}
 	}
@@ -128,12 +132,15 @@ func (s Spec) rateForSteps(steps uint64) float64 {
 // neededSteps returns how many steps the epochs should give. A head needs more for each further class. It also needs more to
 // compare two texts, or to predict more than a class, because less of that is in the base model's features.
 func (s Spec) neededSteps(f Facts) int {
-	const perClass = 25
+	const perClass, forAnswers = 25, 12
+	if s.TaskType.ComparesAnswers() {
+		return forAnswers
+	}
 	steps := MinSteps
 	if s.TaskType.Output() == OneClass {
 		steps = min(MinSteps+perClass*max(0, len(s.Labels)-2), 3*MinSteps)
 	}
-	if s.TaskType.HasHead() && (f.Pairs || s.TaskType.Output() != OneClass) {
+	if s.TaskType.HasHead() && !s.TaskType.ScoresDocuments() && (f.Pairs || s.TaskType.Output() != OneClass) {
 		steps = max(steps, 2*MinSteps)
 	}
 	return steps

@@ -152,5 +152,5 @@ func (d Dataset) Named() (inputs []string, output string) {
 	if first := cmp.Or(d.FieldText, d.FieldPrompt, d.FieldSource, d.FieldInstruction); inputs == nil && first != "" {
 		inputs = slices.DeleteFunc([]string{first, cmp.Or(d.FieldText2, d.FieldInput)}, func(name string) bool { return name == "" })
 	}
-	return inputs, cmp.Or(d.Output, d.FieldLabel, d.FieldCompletion, d.FieldTarget, d.FieldOutput)
+	return inputs, cmp.Or(d.Output, d.FieldLabel, d.FieldCompletion, d.FieldTarget, d.FieldPositive, d.FieldOutput)
 }

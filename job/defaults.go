@@ -70,10 +70,13 @@ func (s Spec) DefaultLearningRate(width int) float64 {
 	if m.otherRate != nil && m.otherRate.applies(s) {
 		return m.otherRate.rate
 	}
-	if m.RateWithHead > 0 && s.TaskType.HasHead() {
+	if m.RateWithHead > 0 && !s.TaskType.PredictsTokens() {
 		m.LearningRate = m.RateWithHead
 	}
 	m.LearningRate = cmp.Or(m.RateByOutput[s.TaskType.Output()], m.LearningRate)
+	if s.TaskType.Accepts("beta") { // at the full rate both answers of a pair soon become unlikely
+		m.LearningRate /= 4
+	}
 	if m.MaxRate > 0 && width > 0 {
 		return twoDigits(min(m.MaxRate, m.LearningRate*usualWidth/float64(width)))
 	}
@@ -127,7 +130,9 @@ func (s Spec) WithResolved(saved Spec) Spec {
 	s.MetricForBestModel = cmp.Or(s.MetricForBestModel, saved.MetricForBestModel)
 	s = s.withChosen(saved)
 	s.Input, s.TargetScale, s.NewHead = saved.Input, saved.TargetScale, saved.NewHead
-	s.HeadBias = saved.HeadBias
+	s.HeadBias, s.GroupRows, s.StopTokens = saved.HeadBias, saved.GroupRows, saved.StopTokens
+	s.Pooling = cmp.Or(s.Pooling, saved.Pooling)
+	s.setGroupDefaults()
 	s.Datasets, s.TestDatasets = withGuessed(s.Datasets, saved.Datasets), withGuessed(s.TestDatasets, saved.TestDatasets)
 	if s.Labels == nil {
 		s.Labels = saved.Labels

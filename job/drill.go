@@ -2,15 +2,17 @@ package job
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 )
 
 // Drill is a scripted event: a process is killed, or a node joins late, at a given step.
 type Drill struct {
-	Kind   string `json:"kind"`   // Kill or Join
-	Target string `json:"target"` // a node's name, n1 and up, or Coordinator
-	Step   uint64 `json:"step"`   // kill during this step, or let the node join after it
+	Kind   string `json:"kind"`             // Kill or Join
+	Target string `json:"target"`           // a node's name, n1 and up, or Coordinator
+	Step   uint64 `json:"step"`             // kill during this step, or let the node join after it
+	During string `json:"during,omitempty"` // the phase of the step in which a node is killed; "": before the sum
 }
 
 // The kinds of drills, and the one target that is not a node.
@@ -20,9 +22,19 @@ const (
 	DrillCoordinator = "coordinator"
 )
 
-func (d Drill) String() string { return fmt.Sprintf("%s=%s@%d", d.Kind, d.Target, d.Step) }
+// The phases of a step. Only a task with groups has the first, which includes its sampling, and only one that compares all lanes
+// has the second.
+const (
+	DuringForward  = "forward"
+	DuringGather   = "gather"
+	DuringBackward = "backward"
+)
 
-// ParseDrills reads a list such as kill=n2@7,join=n4@12,kill=coordinator@9.
+func (d Drill) String() string {
+	return strings.TrimSuffix(fmt.Sprintf("%s=%s@%d:%s", d.Kind, d.Target, d.Step, d.During), ":")
+}
+
+// ParseDrills reads a list such as kill=n2@7,join=n4@12,kill=coordinator@9,kill=n3@15:backward.
 func ParseDrills(s string) ([]Drill, error) {
 	var drills []Drill
 	for item := range strings.SplitSeq(s, ",") {
@@ -45,6 +57,11 @@ func parseDrill(s string) (Drill, error) {
 	if !ok || (kind != DrillKill && kind != DrillJoin) {
 		return Drill{}, fmt.Errorf("expected kill=NODE@STEP, kill=coordinator@STEP or join=NODE@STEP, for instance kill=n2@7")
 	}
+	step, during, hasPhase := strings.Cut(step, ":")
+	phases := []string{DuringForward, DuringGather, DuringBackward}
+	if hasPhase && (kind != DrillKill || target == DrillCoordinator || !slices.Contains(phases, during)) {
+		return Drill{}, fmt.Errorf("phase %q: expected one of %q, when a node is killed", during, phases)
+	}
 	n, err := strconv.ParseUint(step, 10, 32)
 	if err != nil || n == 0 {
 		return Drill{}, fmt.Errorf("step %q: expected a number from 1", step)
@@ -55,7 +72,7 @@ func parseDrill(s string) (Drill, error) {
 	if target != DrillCoordinator && !isNodeName(target) {
 		return Drill{}, fmt.Errorf("target %q: expected coordinator, or a node such as n2", target)
 	}
-	return Drill{Kind: kind, Target: target, Step: n}, nil
+	return Drill{Kind: kind, Target: target, Step: n, During: during}, nil
 }
 
 func isNodeName(s string) bool {

@@ -57,7 +57,7 @@ func (s Spec) checkWatch() *keyError {
 		return &keyError{"watch", fmt.Sprintf("%q; expected files or %s, joined by commas, or only %s", s.Watch, WatchGeneral, WatchNone)}
 	case len(files) > 0 && s.ReinitWeights:
 		return &keyError{"watch", s.Watch + " with reinit_weights; random weights have nothing to forget"}
-	case slices.Contains(files, WatchGeneral) && s.TaskType.HasHead():
+	case slices.Contains(files, WatchGeneral) && !s.TaskType.PredictsTokens():
 		return &keyError{
 			"watch", fmt.Sprintf("%s with task_type %s; the general sample has no labels, expected a file with labels",
 				WatchGeneral, s.TaskType),

@@ -6,11 +6,31 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"regexp"
 	"strings"
 )
 
-// ID names a job.
+// ID names a job. In a cluster it is usually NAME@OWNER, so that two people can use one name.
 type ID string
+
+// idPattern restricts ids, which are part of NATS subjects, store keys and paths.
+var idPattern = regexp.MustCompile(`^([a-z0-9][a-z0-9-]{0,62})(?:@([A-Za-z0-9][A-Za-z0-9_-]{0,62}))?$`)
+
+// Split returns the id's name and its owner, which may be "". Both are "" if the id is not valid.
+func (id ID) Split() (name ID, owner string) {
+	if m := idPattern.FindStringSubmatch(string(id)); m != nil {
+		return ID(m[1]), m[2]
+	}
+	return "", ""
+}
+
+// OwnedBy adds an owner to an id that has none.
+func (id ID) OwnedBy(owner string) ID {
+	if owner == "" || strings.Contains(string(id), "@") {
+		return id
+	}
+	return id + "@" + ID(owner)
+}
 
 // NodeID names one process of a node: the node's name and 64 random bits, new at each start.
 // So an old roster never includes a restarted node.

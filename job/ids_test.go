@@ -69,12 +69,12 @@ func TestLocationInALog(t *testing.T) {
 }
 
 func TestParseDrills(t *testing.T) {
-	got, err := ParseDrills("kill=n2@7, join=n4@12,kill=coordinator@9,")
-	want := []Drill{{DrillKill, "n2", 7}, {DrillJoin, "n4", 12}, {DrillKill, DrillCoordinator, 9}}
+	got, err := ParseDrills("kill=n2@7:gather, join=n4@12,kill=coordinator@9,")
+	want := []Drill{{DrillKill, "n2", 7, "gather"}, {DrillJoin, "n4", 12, ""}, {DrillKill, DrillCoordinator, 9, ""}}
 	if err != nil || !slices.Equal(got, want) {
 		t.Errorf("ParseDrills = %v, %v; want %v", got, err, want)
 	}
-	if s := fmt.Sprint(want); s != "[kill=n2@7 join=n4@12 kill=coordinator@9]" {
+	if s := fmt.Sprint(want); s != "[kill=n2@7:gather join=n4@12 kill=coordinator@9]" {
 		t.Errorf("printed %s", s)
 	}
 	if got, err := ParseDrills(""); len(got) != 0 || err != nil {

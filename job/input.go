@@ -3,6 +3,7 @@ package job
 import (
 	"cmp"
 	"slices"
+	"strings"
 )
 
 // InputFormat says how the training data became a model's input. It is saved with the result, so that new texts
@@ -26,11 +27,31 @@ type InputFormat struct {
 	// Unit is the scale of a regression's targets. The result predicts in it already; a later job can tell whether it has the same.
 	Unit Scale `json:"unit,omitzero"`
 
+	Prompts       Prompts `json:"prompts,omitzero"`         // of an embedding model
+	MinDimensions int     `json:"min_dimensions,omitempty"` // the smallest of matryoshka_dims; 0: there are none
+	LossType      string  `json:"loss_type,omitempty"`      // as in the recipe
+
 	// These are the recipe's keys. They say which tokens have a loss.
 	MaxTargetLength int     `json:"max_target_length,omitempty"`
 	MaskHistory     bool    `json:"mask_history,omitempty"`
 	TrainOnInputs   bool    `json:"train_on_inputs,omitempty"`
 	MLMProbability  float64 `json:"mlm_probability,omitempty"`
+}
+
+// Prompts say how an embedding model reads a text: after the prompt for its role, and perhaps in lower case.
+type Prompts struct {
+	Query     string `json:"query,omitempty"`
+	Document  string `json:"document,omitempty"`
+	Default   string `json:"default,omitempty"` // for texts that are compared with their like
+	LowerCase bool   `json:"do_lower_case,omitempty"`
+}
+
+// Apply returns a text as the model reads it after a prompt.
+func (p Prompts) Apply(prompt, text string) string {
+	if p.LowerCase {
+		return strings.ToLower(prompt + text)
+	}
+	return prompt + text
 }
 
 // Limit returns the length at which texts are truncated, for a model that takes context tokens.

@@ -13,11 +13,15 @@ import (
 // sections maps the name of each group of keys to its keys; "" is the top level.
 var sections = func() map[string]map[string]int {
 	all := map[string]map[string]int{"": fieldIndexes(reflect.TypeFor[Spec]()), "datasets": fieldIndexes(reflect.TypeFor[Dataset]())}
+	all["graders"] = fieldIndexes(reflect.TypeFor[Grader]())
 	for _, m := range configurable() {
 		all[m.section] = fieldIndexes(reflect.TypeOf(m.settings).Elem())
 	}
 	return all
 }()
+
+// isList reports whether a section is a list of entries with its keys.
+func isList(section string) bool { return section == "datasets" || section == "graders" }
 
 // Keys returns all keys of a recipe, in order. Those of a section have its name before them: lora.r, datasets.path.
 func Keys() (all []string) {

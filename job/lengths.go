@@ -12,17 +12,29 @@ const maxBuckets = 4
 
 // batchLengths returns the length of each micro batch in an epoch of examples with these lengths. As in training, a step draws
 // its examples at random, and sorts them by length. The order does not depend on the job's seed.
-func (s Spec) batchLengths(lengths []int) (longest []int) {
-	shuffled, key := slices.Clone(lengths), NewRandomKey(0, ForBuckets)
-	slices.Sort(shuffled)
+// A lane with groups has a micro batch for each of its passes.
+func (s Spec) batchLengths(f Facts) (longest []int) {
+	byLongest := func(a, b []int) int { return slices.Max(a) - slices.Max(b) }
+	shuffled, key := slices.Clone(f.Groups), NewRandomKey(0, ForBuckets)
+	if shuffled == nil {
+		shuffled = slices.Collect(slices.Chunk(f.Lengths, 1))
+	} else {
+		longest = []int{s.SequenceLen} // the shortest valid length may be above all rows
+	}
+	slices.SortStableFunc(shuffled, byLongest)
 	for i := range shuffled {
 		j := key.Uint32(uint64(i)) % uint32(i+1)
 		shuffled[i], shuffled[j] = shuffled[j], shuffled[i]
 	}
+	passRows, _ := s.PassShapes()
 	for step := range slices.Chunk(shuffled, s.Lanes*s.MicroBatchSize) {
-		slices.Sort(step)
-		for batch := range slices.Chunk(step, s.MicroBatchSize) {
-			longest = append(longest, slices.Max(batch))
+		slices.SortStableFunc(step, byLongest)
+		for lane := range slices.Chunk(step, s.MicroBatchSize) {
+			rows := slices.Concat(lane...)
+			slices.Sort(rows)
+			for i := len(rows) - 1; i >= 0; i -= passRows {
+				longest = append(longest, rows[i])
+			}
 		}
 	}
 	return longest

@@ -114,7 +114,7 @@ func (p *parser) setSection(into reflect.Value, key string, n *yaml.Node) {
 			continue
 		}
 		p.spec.Addr().Interface().(*Spec).Auto.close(full)
-		if section != "datasets" && (sections[full] == nil || full == "datasets") {
+		if !isList(section) && (sections[full] == nil || isList(full)) {
 			p.written[full] = true
 		}
 		p.set(field(into, strings.TrimPrefix(full, section+".")), indexed, value)
@@ -173,6 +173,8 @@ func (p *parser) set(v reflect.Value, key string, n *yaml.Node) {
 	default:
 		if err := setScalar(v, n); err != nil {
 			p.fail(n.Line, key, fmt.Errorf("%s%w", keyPrefix(key), err))
+		} else if v.IsZero() && slices.Contains(neverZero, key) {
+			p.fail(n.Line, key, fmt.Errorf("%s0; expected a positive number, or leave the key out", keyPrefix(key)))
 		}
 	}
 }

@@ -83,7 +83,8 @@ func TestParseReadsEveryKey(t *testing.T) {
 		if !strings.Contains(string(text), "\n"+key+":") &&
 			!slices.Contains([]string{
 				"split_seed", "num_epochs", "warmup_steps", "reinit_weights", "unfrozen_parameters", "bottleneck", "prompt", "prefix",
-				"ia3", "feature", "init_from", "init_sha256",
+				"ia3", "feature", "init_from", "init_sha256", "temperature", "loss_type", "rpo_alpha", "max_completion_length",
+				"num_generations", "simpo_gamma", "graders", "pooling", "matryoshka_dims", "beta",
 			}, key) {
 			t.Errorf("testdata/whole.yaml does not set %s", key)
 		}
@@ -197,13 +198,13 @@ func TestParseRefuses(t *testing.T) {
 		{small + "mlm_probability: 1.5\n", "mlm_probability: 1.5; expected a number from 0 to 1"},
 		{
 			small + "token_dropout: 0.2\ntask_type: masked_lm\n",
-			"r.yaml:4: token_dropout: 0.2 is not supported with task_type masked_lm; set mlm_probability",
+			"r.yaml:4: token_dropout: 0.2 is not supported with task_type masked_lm; it requires",
 		},
 		{small + "sample_packing: true\ntask_type: masked_lm\n", "sample_packing: true is not supported with task_type masked_lm"},
 		{small + "task_type: question_ans\n", "task_type: question_ans is not supported yet"},
 		{
 			small + "task_type: token_cls\nexcess_length_strategy: drop\n",
-			"drop is not supported with task_type token_cls; this task splits",
+			"drop is not supported with task_type token_cls; this task never truncates",
 		},
 		{small + "on_bad_row: ignore\n", `on_bad_row: "ignore" is unknown; expected error or skip`},
 		{small + "test_datasets: [{type: alpaca}]\n", "test_datasets[0]: path missing"},
@@ -403,5 +404,11 @@ func TestJSONMayEscapeAnEmoji(t *testing.T) {
 	s, err := Parse("r.json", []byte(`{"base_model": "\ud83d\udd14 \\ud83d\\udd14", "method": "lora", "datasets": [{"path": "d"}]}`))
 	if want := `🔔 \ud83d\udd14`; err != nil || s.BaseModel != want {
 		t.Errorf("%q, %v; want %q", s.BaseModel, err, want)
+	}
+}
+
+func TestAZeroDoesNotBecomeTheDefault(t *testing.T) {
+	if _, err := Parse("r.yaml", []byte(small+"task_type: dpo\nbeta: 0\n")); err == nil || !strings.Contains(err.Error(), "beta: 0;") {
+		t.Errorf("error %v", err)
 	}
 }

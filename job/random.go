@@ -37,6 +37,8 @@ const (
 
 	ForBuckets Purpose = 22 // the sample of batches from which length_buckets are chosen; seed 0
 
+	ForCompletions Purpose = 23 // the tokens of an answer that a lane samples: (position, number of the answer)
+
 	ForSweep Purpose = 18 // the settings that a sweep tries: (key)
 
 	ForPools Purpose = 13 // the permutation of a pass over a pool of examples: (pool, pass)

@@ -18,6 +18,9 @@ import (
 type Recipe struct {
 	// Name is the job's name: by default, the name of the recipe's file.
 	Name ID
+	// Untrusted says that the user may not have written it: it comes from a run, a server's client or JSON.
+	// Its grader programs need consent.
+	Untrusted bool
 
 	file    string // for errors
 	spec    Spec
@@ -30,7 +33,9 @@ func LoadRecipe(path string) (Recipe, error) {
 	if err != nil {
 		return Recipe{}, BadInput(fmt.Errorf("recipe: %w", err))
 	}
-	return ParseRecipe(path, text)
+	r, err := ParseRecipe(path, text)
+	r.Untrusted = !slices.Contains([]string{".yaml", ".yml"}, filepath.Ext(path)) // the user may take it for a dataset
+	return r, err
 }
 
 // ParseRecipe reads and validates a recipe in YAML or JSON. The error has a line for each mistake. file is the
@@ -140,7 +145,7 @@ func (r *Recipe) noteWritten(key, value string) {
 // markWritten marks a key. Of a method's section that is set as a whole, it marks all keys.
 func (r *Recipe) markWritten(key string) {
 	names, isSection := sections[key]
-	if !isSection || key == "datasets" {
+	if !isSection || isList(key) {
 		r.written[key] = true
 		return
 	}
@@ -179,5 +184,6 @@ func (r Recipe) MarshalJSON() ([]byte, error) {
 // UnmarshalJSON is ParseRecipe. It keeps the recipe's Name.
 func (r *Recipe) UnmarshalJSON(text []byte) (err error) {
 	*r, err = ParseRecipe(string(cmp.Or(r.Name, "job"))+".json", text)
+	r.Untrusted = true
 	return err
 }

@@ -45,12 +45,12 @@ func TestRecipePageListsEveryKey(t *testing.T) {
 
 // keyTables returns the page's tables by the names in the comments that mark their places.
 func keyTables(t *testing.T) map[string]string {
-	types := []reflect.Type{reflect.TypeFor[Spec](), reflect.TypeFor[Dataset]()}
+	types := []reflect.Type{reflect.TypeFor[Spec](), reflect.TypeFor[Dataset](), reflect.TypeFor[Grader]()}
 	for _, m := range configurable() {
 		types = append(types, reflect.TypeOf(m.settings).Elem())
 	}
 	keys, tables := keysOf(types...), map[string]string{}
-	for _, name := range []string{"spec.go", "settings.go"} {
+	for _, name := range []string{"spec.go", "settings.go", "graders.go"} {
 		file, err := goparser.ParseFile(token.NewFileSet(), name, nil, goparser.ParseComments)
 		if err != nil {
 			t.Fatal(err)

@@ -104,7 +104,7 @@ func (p *parser) setText(v reflect.Value, key, value string) error {
 // resolveDotted is resolveKey for a key such as lora.r.
 func resolveDotted(key, value string) (full string, skip bool, err error) {
 	section, name, dotted := strings.Cut(key, ".")
-	if _, known := sections[section]; !dotted || !known || section == "datasets" {
+	if _, known := sections[section]; !dotted || !known || isList(section) {
 		section, name = "", key
 	}
 	return resolveKey(section, name, value)

@@ -284,5 +284,7 @@ func (f *Feature) check(s Spec) *keyError {
 	case f.Pooling == "": // the base model decides
 		return nil
 	}
-	return oneOf("feature.pooling", f.Pooling, "mean", "max", "cls", "last", "weightedmean", "mean_sqrt_len")
+	return oneOf("feature.pooling", f.Pooling, poolings...)
 }
+
+var poolings = []string{"mean", "max", "cls", "last", "weightedmean", "mean_sqrt_len"}

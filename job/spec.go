@@ -15,6 +15,10 @@ type Spec struct {
 	NewHead bool `json:"new_head,omitempty" yaml:"-"`
 	// HeadBias is derived from the training labels: the initial bias of a new classification head, one for each label. nil: 0.
 	HeadBias []float32 `json:"head_bias,omitempty" yaml:"-"`
+	// GroupRows is the most rows of an example in the data, for a task with groups.
+	GroupRows int `json:"group_rows,omitempty" yaml:"-"`
+	// StopTokens end a sampled answer.
+	StopTokens []int32 `json:"stop_tokens,omitempty" yaml:"-"`
 	// PauseAfter is no recipe key: it ends the job for now after this step. The job can be resumed. 0: no pause.
 	PauseAfter uint64 `json:"pause_after,omitempty" yaml:"-"`
 
@@ -71,8 +75,10 @@ type Spec struct {
 
 	// TaskType is the task: causal_lm (text generation), masked_lm (masked language modeling, for encoders such as BERT),
 	// seq_cls (text classification), multi_label (multi-label classification), token_cls (token classification, as for named
-	// entities), regression, or seq2seq_lm (text to text with an encoder-decoder such as T5). Default: inferred from the
-	// data, except masked_lm, which you must set.
+	// entities), regression, [embedding, similarity](../guides/embeddings.md), [reranker](../guides/rerankers.md),
+	// [dpo, simpo, orpo, reward](../guides/preferences.md), [grpo](../guides/reinforcement.md),
+	// or seq2seq_lm (text to text with an encoder-decoder such as T5). Default: inferred from the
+	// data, except masked_lm, similarity, simpo, orpo and a decoder's reward, which you must set.
 	TaskType Task `json:"task_type,omitempty" yaml:"task_type"`
 	// Labels are the class names, in the order of their ids. Default: the classes in the training data, sorted (numerically
 	// if all are numbers; columns of 0 and 1 keep their order); the labels of InitFrom or BaseModel if that is a classifier
@@ -195,6 +201,31 @@ type Spec struct {
 	// per step. Default: 0, which means 64.
 	KLTexts int `json:"kl_texts,omitempty" yaml:"kl_texts"`
 
+	// Pooling is how an embedding model reduces a text's hidden states to one vector: one of the values of feature.pooling.
+	// Default: the base model's own, or else mean.
+	Pooling string `json:"pooling,omitempty" yaml:"pooling"`
+	// MatryoshkaDims are shorter lengths at which the embeddings should work, too, such as [256, 64]. The loss is the sum over
+	// these and the full length. Default: none.
+	MatryoshkaDims []int `json:"matryoshka_dims,omitempty" yaml:"matryoshka_dims"`
+	// LossType is a reranker's loss: logistic, for each candidate alone, or softmax, over the candidates of a query. Default: logistic.
+	LossType string `json:"loss_type,omitempty" yaml:"loss_type"`
+	// Beta scales the rewards of dpo and simpo, and is the weight of the odds ratio in orpo. With dpo, a higher value keeps the
+	// model nearer to where it started. Default: 0.1; for simpo 2.5.
+	Beta float64 `json:"beta,omitempty" yaml:"beta"`
+	// RPOAlpha is the weight of a supervised term in dpo: the chosen answer's loss per token. Default: 0, none.
+	RPOAlpha float64 `json:"rpo_alpha,omitempty" yaml:"rpo_alpha"`
+	// SimPOGamma is the margin by which the chosen answer should win in simpo. Default: 0.5.
+	SimPOGamma *float64 `json:"simpo_gamma,omitempty" yaml:"simpo_gamma"`
+	// Temperature divides the logits when grpo samples and trains, or the cosines in the loss of an embedding model
+	// (1/scale in sentence-transformers). Default: 1; for embeddings 0.05.
+	Temperature float64 `json:"temperature,omitempty" yaml:"temperature"`
+	// NumGenerations is the number of answers that grpo samples for each prompt. Default: 8.
+	NumGenerations int `json:"num_generations,omitempty" yaml:"num_generations"`
+	// MaxCompletionLength is the most tokens of such an answer. sequence_len limits only the prompt. Default: 32.
+	MaxCompletionLength int `json:"max_completion_length,omitempty" yaml:"max_completion_length"`
+	// Graders give each answer of grpo its reward: the weighted sum of the scores of up to four [graders](#graders).
+	Graders []Grader `json:"graders,omitempty" yaml:"graders"`
+
 	// BF16 multiplies matrices in bfloat16. Sums, norms, softmax and the trained parameters
 	// stay in float32. Only for GPUs and TPUs. Default: false.
 	BF16 bool `json:"bf16" yaml:"bf16"`
@@ -308,8 +339,9 @@ type Spec struct {
 	// Nodes is the number of nodes that training waits for before it starts. A cluster ignores it, and uses up to
 	// MaxNodes. Default: 1.
 	Nodes int `json:"nodes" yaml:"nodes"`
-	// MinNodes is the minimum number of nodes. That many are enough to start, after waiting ten seconds for more, or five
-	// minutes for nodes that are still preparing. With fewer, the job saves a checkpoint and waits. Default: 1.
+	// MinNodes is the minimum number of nodes. That many are enough to start, after waiting up to five minutes for
+	// nodes that are still preparing (with launch, also ten seconds for more hosts).
+	// With fewer, the job saves a checkpoint and waits. Default: 1.
 	MinNodes int `json:"min_nodes" yaml:"min_nodes"`
 	// MaxNodes is the maximum number of nodes. Default: 0, as many as there are lanes.
 	MaxNodes int `json:"max_nodes" yaml:"max_nodes"`
@@ -330,8 +362,8 @@ type Dataset struct {
 	// Path is a file, a glob pattern with * and ?, a directory of files or of class folders, or the name of a dataset on the
 	// Hugging Face Hub (USER/NAME or USER/NAME@REVISION).
 	Path string `json:"path" yaml:"path"`
-	// Type is the type of the records: completion, prompt_completion, alpaca,
-	// instruction, sharegpt, messages, classification, multi_label, token_cls, regression or seq2seq. Default:
+	// Type is the type of the records: completion, prompt_completion, alpaca, preference, chat_preference, prompt, chat_prompt,
+	// instruction, sharegpt, messages, classification, multi_label, token_cls, retrieval, regression or seq2seq. Default:
 	// [inferred](../guides/data.md#columns)
 	// from the records and the base model.
 	Type string `json:"type,omitempty" yaml:"type"`
@@ -382,10 +414,17 @@ type Dataset struct {
 	Encoding string `json:"encoding,omitempty" yaml:"encoding"`
 	// Sheet is the name of the sheet of an Excel file. Default: the first.
 	Sheet string `json:"sheet,omitempty" yaml:"sheet"`
-	// FieldText is the field with the text to train on or to classify. Default: text; tokens for type token_cls.
+	// FieldText is the field with the text to train on or to classify. Default: text; tokens for type token_cls; anchor or query
+	// for type retrieval.
 	FieldText string `json:"field_text,omitempty" yaml:"field_text"`
 	// FieldText2 is the field with the second text of a pair. Default: text2.
 	FieldText2 string `json:"field_text2,omitempty" yaml:"field_text2"`
+	// FieldPositive is the field with the document that answers the query in field_text, or a list of them, for type retrieval.
+	// Default: positive or pos.
+	FieldPositive string `json:"field_positive,omitempty" yaml:"field_positive"`
+	// FieldNegative is the field with a document that does not answer it, or a list of them. A name that ends in _1 stands for
+	// _2, _3 and so on, too. Default: negative, neg or negative_1.
+	FieldNegative string `json:"field_negative,omitempty" yaml:"field_negative"`
 	// FieldPrompt is the field with the prompt. Default: prompt.
 	FieldPrompt string `json:"field_prompt,omitempty" yaml:"field_prompt"`
 	// FieldCompletion is the field with the completion. Default: completion.
@@ -420,4 +459,8 @@ type Dataset struct {
 	FieldSource string `json:"field_source,omitempty" yaml:"field_source"`
 	// FieldTarget is the field with the target text of seq2seq. Default: target.
 	FieldTarget string `json:"field_target,omitempty" yaml:"field_target"`
+	// FieldChosen is the field with the better answer of a preference. Default: chosen.
+	FieldChosen string `json:"field_chosen,omitempty" yaml:"field_chosen"`
+	// FieldRejected is the field with the worse answer. Default: rejected.
+	FieldRejected string `json:"field_rejected,omitempty" yaml:"field_rejected"`
 }

@@ -6,7 +6,8 @@ type State string
 
 // The states of a job that has not ended, in their usual order.
 const (
-	Queued    State = "queued"    // other jobs run first
+	Queued    State = "queued"    // other jobs run first, or no machine fits
+	Held      State = "held"      // it gets no machines until it is released
 	Preparing State = "preparing" // its data is being read and checked
 	Waiting   State = "waiting"   // it is its turn, and it waits for nodes
 	Running   State = "running"   // in run.json also if its process was killed, or a cluster continues without that
@@ -23,9 +24,12 @@ const (
 )
 
 // States lists all states, for tables that need a row for each.
-var States = []State{Queued, Preparing, Waiting, Running, Stopping, Stopped, Paused, Cancelled, Finished, Failed}
+var States = []State{Queued, Held, Preparing, Waiting, Running, Stopping, Stopped, Paused, Cancelled, Finished, Failed}
 
 // HasEnded reports whether the job runs no more steps, unless somebody resumes it.
 func (s State) HasEnded() bool {
 	return s == Stopped || s == Paused || s == Cancelled || s == Finished || s == Failed
 }
+
+// IsInQueue reports whether the job is open, and has no machines.
+func (s State) IsInQueue() bool { return s == Queued || s == Held }

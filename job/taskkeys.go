@@ -20,19 +20,31 @@ var taskKeys = []struct {
 	{"sample_packing", func(s Spec) (any, bool) { return true, s.SamplePacking }, ""},
 	{"train_on_inputs", func(s Spec) (any, bool) { return true, s.TrainOnInputs }, ""},
 	{"mlm_probability", func(s Spec) (any, bool) { return s.MLMProbability, s.MLMProbability > 0 }, ""},
-	{"token_dropout", func(s Spec) (any, bool) { return s.TokenDropout, s.TokenDropout > 0 }, "set mlm_probability instead"},
+	{"token_dropout", func(s Spec) (any, bool) { return s.TokenDropout, s.TokenDropout > 0 }, ""},
 	{
-		"excess_length_strategy", func(s Spec) (any, bool) { return s.ExcessLengthStrategy, s.ExcessLengthStrategy != "" },
-		"this task splits long texts and loses no word, so remove the key",
+		"excess_length_strategy", func(s Spec) (any, bool) {
+			return s.ExcessLengthStrategy, s.ExcessLengthStrategy != "" && s.ExcessLengthStrategy != s.TaskType.row().excessLength
+		},
+		"this task never truncates an example, so remove the key",
 	},
 	{"truncation_side", func(s Spec) (any, bool) { return s.TruncationSide, s.TruncationSide != "" }, ""},
 	{"kl_weight", func(s Spec) (any, bool) { return s.KLWeight, s.KLWeight > 0 }, "mix the earlier data into datasets instead"},
+	{"pooling", func(s Spec) (any, bool) { return s.Pooling, s.Pooling != "" }, ""},
+	{"matryoshka_dims", func(s Spec) (any, bool) { return s.MatryoshkaDims, len(s.MatryoshkaDims) > 0 }, ""},
+	{"loss_type", func(s Spec) (any, bool) { return s.LossType, s.LossType != "" }, ""},
+	{"beta", func(s Spec) (any, bool) { return s.Beta, s.Beta > 0 }, ""},
+	{"rpo_alpha", func(s Spec) (any, bool) { return s.RPOAlpha, s.RPOAlpha > 0 }, ""},
+	{"simpo_gamma", func(s Spec) (any, bool) { return s.Margin(), s.SimPOGamma != nil }, ""},
+	{"temperature", func(s Spec) (any, bool) { return s.Temperature, s.Temperature > 0 }, ""},
+	{"num_generations", func(s Spec) (any, bool) { return s.NumGenerations, s.NumGenerations > 0 }, ""},
+	{"max_completion_length", func(s Spec) (any, bool) { return s.MaxCompletionLength, s.MaxCompletionLength > 0 }, ""},
+	{"graders", func(s Spec) (any, bool) { return "a list", len(s.Graders) > 0 }, ""},
 }
 
 // CheckTaskKeys returns an error if the spec sets a key that its task, or its method for that task, does not accept.
 // Validate checks this too; call it again after the task has been inferred from the data.
 func (s Spec) CheckTaskKeys() error {
-	if err := cmp.Or(s.checkTaskKeys(), s.checkMix()); err != nil {
+	if err := cmp.Or(s.checkTaskKeys(), s.checkMix(), s.checkGroups()); err != nil {
 		return err
 	}
 	return nil
@@ -67,6 +79,7 @@ func (s *Spec) SetTask(task Task) {
 	if task.Accepts("mlm_probability") {
 		s.MLMProbability = cmp.Or(s.MLMProbability, defaultMLMProbability)
 	}
+	s.setGroupDefaults()
 }
 
 // taskChoice returns the values of task_type.
@@ -74,7 +87,7 @@ func taskChoice() choice {
 	c := choice{
 		key:         "task_type",
 		value:       func(s Spec) string { return string(cmp.Or(s.TaskType, tasks[0].name)) }, // it may be unset
-		unsupported: []string{"question_ans", "feature_extraction"},
+		unsupported: []string{"question_ans"},
 		suggestions: map[string]string{},
 	}
 	for _, row := range tasks {

@@ -1,6 +1,7 @@
 package job
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 )
@@ -20,6 +21,20 @@ const (
 	MultiLabel Task = "multi_label"
 	TokenCls   Task = "token_cls"
 	Regression Task = "regression"
+	Embedding  Task = "embedding"
+	Similarity Task = "similarity"
+	Reranker   Task = "reranker"
+	Reward     Task = "reward"
+	DPO        Task = "dpo"
+	SimPO      Task = "simpo"
+	ORPO       Task = "orpo"
+	GRPO       Task = "grpo"
+)
+
+// The loss of sampled answers is minus their reward, which is shown instead.
+const (
+	AsLoss   LossName = "loss"
+	AsReward LossName = "reward"
 )
 
 // Output is the form of a task's labels and predictions. Several tasks may have the same. A switch on an Output must
@@ -35,6 +50,7 @@ const (
 	ClassSet                       // any number of classes for a text
 	TokenClasses                   // one class for each word
 	Number                         // one number for a text
+	Vector                         // an embedding of a text
 )
 
 // HFNames are the names that Hugging Face's libraries have for a task.
@@ -72,9 +88,24 @@ type taskRow struct {
 	hf      HFNames
 	// linear is the linear model that minimizes its loss, which method feature fits. "": there is none.
 	linear LinearModel
+	// groups is nil if an example is one row with a loss of its own.
+	groups *Groups
+}
+
+// Groups describes a task whose examples are groups of rows, such as a chosen and a rejected answer. Its loss is computed on the
+// host, between the forward and the backward pass (docs/internals/design.md#losses-that-compare-rows).
+type Groups struct {
+	InBatch   bool // the loss compares the rows of all lanes
+	Reference bool // it needs the log-probabilities of the model at step 0
+	Sampled   bool // the rows are answers that the model samples for a prompt, and the loss is minus their reward
+	// Metrics name the means over a step's groups that the loss reports, as TRL does.
+	Metrics []string
+	beta    float64 // the default of the key
 }
 
 var textMetrics = []string{"exact_match", "token_f1", "rouge1", "rouge2", "rougeL", "bleu"}
+
+var rankingMetrics = []string{"ndcg_at_10", "mrr_at_10", "accuracy_at_1", "accuracy_at_10", "recall_at_1", "recall_at_10", "loss"}
 
 // tasks is the only list of tasks. The first task with an output is the default for that output.
 var tasks = []taskRow{
@@ -84,7 +115,7 @@ var tasks = []taskRow{
 		keys:         []string{"sample_packing", "train_on_inputs", "kl_weight", "token_dropout", "excess_length_strategy"},
 		excessLength: "drop",
 		metrics:      slices.Concat([]string{"loss", "perplexity", "bits_per_byte"}, textMetrics),
-		hf:           HFNames{PEFT: "CAUSAL_LM", Class: "ForCausalLM", Pipeline: "text-generation"},
+		hf:           textGeneration,
 	},
 	{
 		name: MaskedLM, code: 4, aliases: []string{"MASKED_LM", "mlm", "fill-mask"},
@@ -140,6 +171,75 @@ var tasks = []taskRow{
 		hf:           sequenceClassification("regression"),
 		linear:       Ridge,
 	},
+	{
+		name: Embedding, code: 7, aliases: []string{"FEATURE_EXTRACTION", "feature_extraction", "sentence-similarity"},
+		output:       Vector,
+		keys:         []string{"pooling", "temperature", "matryoshka_dims", "excess_length_strategy"},
+		excessLength: "truncate",
+		metrics:      rankingMetrics,
+		hf:           sentenceSimilarity,
+		groups:       &Groups{InBatch: true, Metrics: []string{"accuracy"}},
+	},
+	{
+		name: Similarity, code: 8,
+		output:       Vector,
+		keys:         []string{"pooling", "matryoshka_dims", "excess_length_strategy"},
+		excessLength: "truncate",
+		metrics:      []string{"spearman", "pearson", "loss"},
+		hf:           sentenceSimilarity,
+		groups:       &Groups{},
+	},
+	{
+		name: Reranker, code: 9, aliases: []string{"text-ranking", "cross_encoder"},
+		output:       Number,
+		keys:         []string{"loss_type", "excess_length_strategy"},
+		excessLength: "truncate",
+		metrics:      rankingMetrics,
+		hf:           HFNames{PEFT: "SEQ_CLS", Class: "ForSequenceClassification", Pipeline: "text-ranking"},
+		groups:       &Groups{Metrics: []string{"accuracy"}},
+	},
+	preferences(DPO, 11, Groups{Reference: true, beta: 0.1}, "rpo_alpha"),
+	preferences(SimPO, 12, Groups{beta: 2.5}, "simpo_gamma"),
+	preferences(ORPO, 13, Groups{beta: 0.1}),
+	{
+		name: Reward, code: 10, aliases: []string{"rm", "reward_model"},
+		output:       Number,
+		excessLength: "drop",
+		metrics:      []string{"accuracy", "rewards/margins", "loss"},
+		hf:           sequenceClassification(""),
+		groups:       &Groups{Metrics: []string{"accuracy"}},
+	},
+	{
+		name: GRPO, code: 14, aliases: []string{"reinforcement"},
+		output:       NextTokens,
+		keys:         []string{"graders", "num_generations", "max_completion_length", "temperature"},
+		excessLength: "drop",
+		metrics:      []string{string(AsReward), "completions/mean_length", "loss"},
+		hf:           textGeneration,
+		groups: &Groups{Sampled: true, Metrics: []string{
+			"frac_reward_zero_std", "completions/mean_length", "completions/clipped_ratio", "sampling/sampling_logp_difference/mean",
+		}},
+	},
+}
+
+var (
+	textGeneration     = HFNames{PEFT: "CAUSAL_LM", Class: "ForCausalLM", Pipeline: "text-generation"}
+	sentenceSimilarity = HFNames{PEFT: "FEATURE_EXTRACTION", Class: "Model", Pipeline: "sentence-similarity"}
+)
+
+// preferences returns the row of a task that learns from a chosen and a rejected answer.
+func preferences(name Task, code uint32, groups Groups, keys ...string) taskRow {
+	groups.Metrics = []string{"rewards/accuracies", "rewards/margins", "rewards/chosen", "rewards/rejected", "logps/chosen",
+		"logps/rejected"}
+	return taskRow{
+		name: name, code: code,
+		output:       NextTokens,
+		keys:         append(keys, "beta"),
+		excessLength: "drop",
+		metrics:      slices.Concat(groups.Metrics, []string{"logps/accuracies", "loss"}),
+		hf:           textGeneration,
+		groups:       &groups,
+	}
 }
 
 func sequenceClassification(problemType string) HFNames {
@@ -210,6 +310,18 @@ func (t Task) HF() HFNames { return t.row().hf }
 // LinearModel returns the linear model that has the task's loss, or "" if there is none.
 func (t Task) LinearModel() LinearModel { return t.row().linear }
 
+// HasGroups reports whether the task's examples are groups of rows.
+func (t Task) HasGroups() bool { return t.row().groups != nil }
+
+// Groups describes the task's groups. It is the zero value if there are none.
+func (t Task) Groups() Groups { return *cmp.Or(t.row().groups, &Groups{}) }
+
+// ComparesAnswers reports whether a language model learns which of its answers to a prompt are better.
+func (t Task) ComparesAnswers() bool { return t.HasGroups() && t.Generates() }
+
+// ScoresAnswers reports whether a head learns that instead.
+func (t Task) ScoresAnswers() bool { return t == Reward }
+
 // traits are what several outputs have in common.
 type traits struct {
 	generates, hasHead, hasClasses, hasLabelLists, perText bool
@@ -231,6 +343,8 @@ func (o Output) traits() traits {
 		return traits{hasHead: true, hasClasses: true, hasLabelLists: true, lossIncrease: 0.1}
 	case Number:
 		return traits{hasHead: true, perText: true, lossIncrease: 0.1}
+	case Vector:
+		return traits{perText: true, lossIncrease: 0.1}
 	}
 	return traits{}
 }
@@ -250,3 +364,13 @@ func (t Task) HasLabelLists() bool { return t.Output().traits().hasLabelLists }
 // PerText reports whether the model makes one prediction for a whole text, so that the loss is a mean over examples.
 // Otherwise it is a mean over tokens.
 func (t Task) PerText() bool { return t.Output().traits().perText }
+
+// HasLabels reports whether a head predicts each example's own classes or number. The score of a reranker or a reward model only
+// orders the rows of a group.
+func (t Task) HasLabels() bool { return t.HasHead() && !t.HasGroups() }
+
+// PredictsTokens reports whether the task uses the language modeling head.
+func (t Task) PredictsTokens() bool { return !t.HasHead() && !t.PerText() }
+
+// ScoresDocuments reports whether a head reads a query together with a document, as a cross-encoder does.
+func (t Task) ScoresDocuments() bool { return t == Reranker }

@@ -42,7 +42,7 @@ func (s Spec) problems() (all []*keyError) {
 	}
 	for _, check := range []func(Spec) *keyError{
 		Spec.checkTaskKeys, Spec.checkTogether, Spec.checkMix, Spec.checkBest, Spec.checkWatch, Spec.checkKL, Spec.checkPrecision,
-		Spec.checkThresholdOfLabels,
+		Spec.checkThresholdOfLabels, Spec.checkGroups, Spec.checkGraders,
 	} {
 		add(check(s))
 	}

@@ -2,6 +2,7 @@ package job
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 
 	"go.yaml.in/yaml/v4"
@@ -16,6 +17,11 @@ func (s Spec) YAML() ([]byte, error) {
 		return nil, err
 	}
 	keys, comment := s.commentedKeys()
+	for _, key := range neverZero {
+		if field(reflect.ValueOf(&s).Elem(), key).IsZero() {
+			keys = append(keys, key)
+		}
+	}
 	prune(&n, keys)
 	text, err := yaml.Marshal(&n)
 	return append(text, comment...), err

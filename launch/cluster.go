@@ -6,14 +6,20 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"time"
 
 	"github.com/dustin/go-humanize/english"
 
+	"carillon/checkpoint"
+	"carillon/checkpoint/inputs"
 	"carillon/cluster/client"
 	"carillon/cluster/leader"
 	"carillon/cluster/wire"
 	"carillon/job"
 	"carillon/model/backend"
+	"carillon/objstore"
+	"carillon/objstore/open"
+	"carillon/run"
 	"carillon/train/roster"
 )
 
@@ -25,8 +31,14 @@ type Cluster struct {
 	NoWait bool
 	// KeepRunning lets the job continue if the context ends. Train then returns ErrStillRunning.
 	KeepRunning bool
+	// Attach makes Train wait for the result of the job that an earlier call with NoWait has submitted.
+	Attach bool
+	// UniqueName makes the recipe's name the job's id. Otherwise that is NAME@OWNER.
+	UniqueName bool
+	// Scheduling has the job's priority, hold and time limit. Train predicts its Memory.
+	Scheduling job.Scheduling
 
-	lost func() error // says why the cluster is gone, or is nil
+	lost func() error // says why the cluster is gone, or is nil; only Hosts sets it
 }
 
 // ErrStillRunning is in the chain of Train's error if the job continues in the cluster.
@@ -61,6 +73,9 @@ func (c Cluster) train(ctx context.Context, t *training) error {
 	if err := w.saveMetrics(context.WithoutCancel(ctx), collected); err != nil {
 		return err
 	}
+	if c.Attach {
+		t.began, t.run.FirstStep = time.Now().Add(-time.Duration(w.status.RunTime*float64(time.Second))), 0
+	}
 	return w.export(ctx)
 }
 
@@ -76,6 +91,16 @@ func (c Cluster) submit(ctx context.Context, t *training) error {
 	if err := c.check(ctx, t); err != nil {
 		return err
 	}
+	switch s, err := c.Client.Status(ctx, t.run.Job); {
+	case errors.Is(err, leader.ErrNoJob):
+	case err != nil:
+		return err
+	case c.Attach:
+		return t.attach(ctx, s)
+	case !s.State.HasEnded():
+		return job.BadInput(fmt.Errorf("job %s %w (%s): choose another name, or cancel that job", s.Job, ErrJobExists, s.State))
+	}
+	t.env.Note(describeLanes(t.spec))
 	if err := t.beginWithStore(ctx); err != nil {
 		return err
 	}
@@ -85,6 +110,10 @@ func (c Cluster) submit(ctx context.Context, t *training) error {
 	}
 	if info.Model, err = t.putModel(ctx); err != nil {
 		return err
+	}
+	info.Scheduling = c.Scheduling
+	if c.lost == nil { // Hosts has no other machines to wait for
+		info.Scheduling.Memory = MemoryPlan{Spec: t.spec, Base: t.plan.Base}.lowerBound()
 	}
 	t.inCluster = true // also if the reply is lost
 	return submit(ctx, c.Client, info)
@@ -97,7 +126,7 @@ func submit(ctx context.Context, c *client.Client, info wire.JobInfo) error {
 	return nil
 }
 
-// check refuses a job that the cluster cannot take, and sets its store and its nodes.
+// check refuses a job that the cluster cannot take, and sets its store, its nodes and its id.
 func (c Cluster) check(ctx context.Context, t *training) (err error) {
 	s := &t.spec
 	if err := checkHasNodes(*s); err != nil {
@@ -111,16 +140,54 @@ func (c Cluster) check(ctx context.Context, t *training) (err error) {
 			return err
 		}
 	}
-	// The job starts with the nodes that are ready ten seconds after the first min_nodes.
+	// This is the most that the job can use. The leader decides how many it gets.
 	s.Nodes = max(s.MinNodes, min(cmp.Or(s.MaxNodes, s.Lanes), s.Lanes))
-	t.env.Note(describeLanes(*s))
-	jobs, err := c.Client.Jobs(ctx)
-	for _, j := range jobs {
-		if j.ID == t.run.Job && !j.State.HasEnded() {
-			return job.BadInput(fmt.Errorf("job %s %w (%s): choose another name, or cancel that job", j.ID, ErrJobExists, j.State))
-		}
+	if t.store, err = open.Interactive(ctx, s.Store); err == nil {
+		t.run.Job = c.jobID(ctx, t.store, t.run.Job, t.plan.Resume)
 	}
 	return err
+}
+
+// jobID adds the owner to a job's name, unless it resumes a job that the store has only without one.
+func (c Cluster) jobID(ctx context.Context, store objstore.Store, name job.ID, resumes bool) job.ID {
+	id := name.OwnedBy(c.Client.User())
+	if c.UniqueName || resumes && !checkpoint.MayExist(ctx, store, id) && checkpoint.MayExist(ctx, store, name) {
+		return name
+	}
+	return id
+}
+
+// attach is beginWithStore for a job that the cluster has.
+func (t *training) attach(ctx context.Context, s leader.Status) error {
+	if err := t.lockDir(); err != nil {
+		return err
+	}
+	if err := t.checkDir(func(earlier *run.Run) bool { return earlier.Identity == s.Identity }); err != nil {
+		return err
+	}
+	if err := t.begin(ctx); err != nil {
+		return err
+	}
+	if t.run.Identity != s.Identity {
+		return job.BadInput(fmt.Errorf("the recipe, the base model or the data of job %s has changed since it was submitted", s.Job))
+	}
+	t.inCluster, t.resumedStep = true, s.SavedStep
+	t.holder = inputs.Holder{Store: t.store, Job: s.Job}
+	return t.holder.Adopt(ctx)
+}
+
+// Follow emits the progress of a run that was submitted with NoWait, until its job has ended. It needs neither data nor model.
+func (c Cluster) Follow(ctx context.Context, env run.Env, r *run.Run) error {
+	spec, err := job.DecodeSpec(r.Origin.Spec)
+	if err != nil {
+		return err
+	}
+	t := &training{env: env, spec: spec, run: r, resumedStep: r.Steps}
+	w := &watcher{training: t, client: c.Client, interval: remoteInterval, keepRunning: true, patient: true, supervise: c.supervise}
+	if err := w.watch(ctx); w.status.State != job.Stopped && !errors.Is(err, leader.ErrNoJob) {
+		return err
+	}
+	return ErrStopped
 }
 
 // ErrNeedsNoNodes is in the chain of the error if only Local can train with a method.

@@ -51,6 +51,9 @@ func (e *evaluator) finish(ctx context.Context) error {
 		return fmt.Errorf("the result is in %s, but its hashes cannot be written: %w", r.Export, err)
 	}
 	r.Warnings = append(r.Warnings, e.newHealth().Of(curve, e.spec.TotalSteps(e.data.train))...)
+	for _, text := range r.ObjectiveWarnings(curve) {
+		e.keepWarning(text)
+	}
 	r.Advice = report.Training{Record: r.Record, Spec: e.spec, Width: e.plan.Base.Width, Curve: curve}.Advise()
 	if err := report.Write(r, curve); err != nil {
 		return fmt.Errorf("the result is in %s, but its report cannot be written: %w", r.Export, err)
@@ -120,7 +123,7 @@ func (e *evaluator) evalOptions() eval.Options {
 		return eval.Options{FeatureCache: run.FeatureCache(e.spec)}
 	case e.plan.Metric().OfAnswers:
 		return eval.Options{}.For(e.plan.Metric(), e.Answers)
-	case e.OnResult != nil:
+	case e.OnResult != nil, e.spec.TaskType.Groups().Sampled:
 		return eval.Options{}
 	case e.Answers == 0: // samples only: too few and too short to be scored
 		return eval.Options{Answers: 3, MaxNewTokens: min(64, e.spec.Input.AnswerLength)}
@@ -136,8 +139,10 @@ func (e *evaluator) score(ctx context.Context, m *eval.Model, d *eval.Data) erro
 	r := e.run
 	r.Mistakes = result.Mistakes(keptMistakes)
 	r.Samples = result.Samples(keptSamples)
-	r.ValidationLoss = new(result.StandardizedLoss(e.spec.TargetScale))
-	if e.OnResult == nil && !m.Task.HasHead() && !e.spec.ReinitWeights { // it has started from a model for its task
+	if r.ValidationLoss == nil || !eval.HasOwnLoss(m.Task) {
+		r.ValidationLoss = new(result.StandardizedLoss(e.spec.TargetScale))
+	}
+	if e.OnResult == nil && eval.StartsTrained(m.Task, e.spec.BaseModel) && !e.spec.ReinitWeights {
 		if result.Untuned, err = e.scoreBase(ctx, m, d); err != nil {
 			e.keepWarning("the base model is not evaluated: " + err.Error())
 		}
@@ -171,7 +176,11 @@ func (e *evaluator) savePredictions(result *eval.Result) error {
 }
 
 func (e *evaluator) scoreBase(ctx context.Context, m *eval.Model, d *eval.Data) (*eval.Result, error) {
-	base, err := m.Base(ctx)
+	open := m.Base
+	if m.Task.ComparesAnswers() {
+		open = func(ctx context.Context) (*eval.Model, error) { return m.Start(ctx, d) }
+	}
+	base, err := open(ctx)
 	if err != nil {
 		return nil, err
 	}

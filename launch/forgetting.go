@@ -80,7 +80,7 @@ func (e *evaluator) openStart(ctx context.Context, m *eval.Model) (start *eval.M
 	switch {
 	case e.spec.InitFrom != "":
 		start, err = m.OpenBeside(ctx, e.spec.InitFrom)
-	case !m.Task.HasHead():
+	case eval.StartsTrained(m.Task, e.spec.BaseModel):
 		start, err = m.Base(ctx)
 	case model.IsTuned(e.spec.BaseModel):
 		start, err = m.OpenBeside(ctx, e.spec.BaseModel)

@@ -79,7 +79,7 @@ func trainWhileAlive(ctx context.Context, t *training, cluster *ssh.Cluster, c *
 			cancel(context.Cause(alive))
 		}
 	}()
-	err := Cluster{Client: c, lost: func() error { return context.Cause(alive) }}.train(ctx, t)
+	err := Cluster{Client: c, UniqueName: true, lost: func() error { return context.Cause(alive) }}.train(ctx, t)
 	if err != nil {
 		return cmp.Or(context.Cause(alive), err)
 	}
@@ -98,6 +98,7 @@ func (h Hosts) config(ctx context.Context, t *training) (cfg ssh.Config, err err
 		Devices: cmp.Or(h.Devices, "all"), Port: cmp.Or(h.Port, wire.HubPort),
 		Env:    append(slices.Clip(open.Env), backend.FlagsEnv, xlaplugin.IndexEnv),
 		LogDir: t.run.Path(run.LogDir), Note: t.env.Note,
+		AllowPrograms: t.spec.RunsPrograms(), // the user's own, on the user's machines
 	}
 	if cfg.Hosts, cfg.Runner, err = h.machines(); err != nil {
 		return cfg, err

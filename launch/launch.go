@@ -57,7 +57,7 @@ type Options struct {
 	OnResult func(*eval.Model, *eval.Result) error
 	// SavePredictions writes the validation records with their predictions to run.PredictionsFile.
 	SavePredictions bool
-	// ExportAtDeadline makes the last finished step the result if the context's deadline stops the run.
+	// ExportAtDeadline makes the last finished step the result if the context's deadline, or a cluster's time limit, stops the run.
 	ExportAtDeadline bool
 	// PauseAfter ends the run after this step, in the state job.Paused and with that step's result. The steps are those
 	// of the whole job, so a resumed run ends with the bits of one without a pause. 0: no pause.

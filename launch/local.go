@@ -143,6 +143,9 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ Predic
 	}
 	j.Kind, j.Devices, j.DeviceMemory = choice.Kind, len(choice.Devices), choice.Memory
 	flags = choice.Flags()
+	if p.Spec.RunsPrograms() { // the user's own, on the user's machine
+		flags = append(flags, "--"+node.AllowProgramsFlag)
+	}
 	if j, err = j.OnBackend(); err != nil {
 		return Prediction{}, nil, err
 	}

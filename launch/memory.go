@@ -73,6 +73,7 @@ func (j MemoryPlan) nodeMemory(nodes int) NodeMemory {
 	each := (lanes + devices - 1) / devices // the column for the device is for one of them
 	onHost, _ := j.gradientBytes(int64(lanes))
 	_, onDevice := j.gradientBytes(int64(each))
+	rows, _ := s.PassShapes()
 	n := NodeMemory{
 		{Name: "program", Host: j.programBytes()},
 		{Name: "frozen base weights", Device: m.Frozen, Hint: j.frozenHint()},
@@ -85,8 +86,8 @@ func (j MemoryPlan) nodeMemory(nodes int) NodeMemory {
 		{Name: "gradient sums", Host: j.sumBytes(flat, m.Part, nodes), Hint: smaller},
 		{Name: "copies for checkpoints", Host: int64(node.CheckpointCopies(s, j.Base.TrainableSize)) * 3 * flat, Hint: smaller},
 		{
-			Name: fmt.Sprintf("activations of %d x %d tokens", s.MicroBatchSize, s.SequenceLen), Device: j.activationBytes(each),
-			Hint: j.activationsHint(),
+			Name:   fmt.Sprintf("activations of %d x %d tokens", rows*s.MaxPasses(), s.SequenceLen+s.MaxCompletionLength),
+			Device: j.activationBytes(each), Hint: j.activationsHint(),
 		},
 	}
 	if backend.IsDevice(j.Kind) {
@@ -168,7 +169,7 @@ func (j MemoryPlan) activationBytes(lanes int) int64 {
 	if j.Kind == backend.CPU {
 		running = int64(max(1, min(lanes, j.Threads)))
 	}
-	if m.Parts > 1 {
+	if m.Parts > 1 || j.Spec.TaskType.Groups().InBatch && backend.IsDevice(j.Kind) { // a CPU frees them if it must
 		others = (int64(lanes) - running) * m.Kept
 	}
 	switch {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend"
 )
@@ -101,4 +102,17 @@ func (p Prediction) exceeds(have int64) *TooLargeError {
 		What: "machine's", Want: want, Have: have, Largest: largest, Bytes: size(largest),
 		Hint: "use " + cmp.Or(largest.Hint, "a larger machine"),
 	}
+}
+
+// lowerBound returns the memory below which a machine cannot be one of min_nodes nodes: two thirds of the prediction for one lane at
+// a time. Predictions have been up to 22 % too high (docs/guides/memory.md).
+func (j MemoryPlan) lowerBound() (m job.NodeMemory) {
+	j.Kind = backend.CPU
+	n := j.nodeMemory(max(1, j.Spec.MinNodes))
+	m.CPU = (n.Host() + n.Device()) * 2 / 3
+	j.Kind = backend.CUDA
+	if j, err := j.OnBackend(); err == nil { // else its nodes report why
+		m.Host, m.Device = j.nodeMemory(max(1, j.Spec.MinNodes)).Host()*2/3, j.least()*2/3
+	}
+	return m
 }

@@ -21,7 +21,7 @@ func (w *watcher) export(ctx context.Context) error {
 	if err := w.addMetrics(); err != nil {
 		return err
 	}
-	exportsAnyway := w.ExportAtDeadline && errors.Is(ctx.Err(), context.DeadlineExceeded) && end.Step > 0
+	exportsAnyway := w.ExportAtDeadline && (errors.Is(ctx.Err(), context.DeadlineExceeded) || w.status.OutOfTime) && end.Step > 0
 	if w.NoResult || end.Stopped != "" && !exportsAnyway {
 		r.State, r.Seconds = job.Stopped, time.Since(w.began).Seconds()
 		if why := w.status.MetricsError; why != "" { // such as a full disk, which the resumed run would meet again
@@ -46,7 +46,7 @@ func (w *watcher) export(ctx context.Context) error {
 	}
 	if v := e.Newest.BestSoFar; v != nil && (w.spec.LoadBestModelAtEnd || e.Step != e.Newest.Step) {
 		if !w.spec.LoadBestModelAtEnd {
-			w.keepWarning(describeLossIncrease(v.Best, *e.Newest.Eval))
+			w.keepWarning(describeLossIncrease(w.spec.TaskType.LossName(), v.Best, *e.Newest.Eval))
 		}
 		r.BestStep = e.Step
 		r.ValidationLoss = new(v.Best.Counters.MeanLoss())
@@ -59,14 +59,15 @@ func (w *watcher) export(ctx context.Context) error {
 }
 
 // describeLossIncrease says why the result is the best checkpoint, and not the last.
-func describeLossIncrease(best, last checkpoint.Eval) string {
-	rise := fmt.Sprintf("rose from %.4f after step %d to %.4f after step %d",
-		best.Counters.MeanLoss(), best.Step, last.Counters.MeanLoss(), last.Step)
+func describeLossIncrease(name job.LossName, best, last checkpoint.Eval) string {
+	verb := map[job.LossName]string{job.AsLoss: "rose", job.AsReward: "fell"}[name]
+	rise := fmt.Sprintf("%s from %.4f after step %d to %.4f after step %d",
+		verb, name.Of(best.Counters.MeanLoss()), best.Step, name.Of(last.Counters.MeanLoss()), last.Step)
 	if last.Counters[allreduce.BadLoss] > 0 { // the mean leaves such losses out
 		rise = fmt.Sprintf("is not finite after step %d", last.Step)
 	}
-	return fmt.Sprintf("the validation loss %s, so the result is the checkpoint of step %d; the validation set chose it, "+
-		"so its scores are optimistic (a job with max_loss_increase: 0 exports the last)", rise, best.Step)
+	return fmt.Sprintf("the validation %s %s, so the result is the checkpoint of step %d; the validation set chose it, "+
+		"so its scores are optimistic (a job with max_loss_increase: 0 exports the last)", name, rise, best.Step)
 }
 
 // afterStop returns ctx, or if its end has stopped the job a context that is not cancelled.

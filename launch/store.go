@@ -53,7 +53,11 @@ func savedSpec(ctx context.Context, recipe job.Recipe, runner Runner) (job.Spec,
 	if err != nil {
 		return spec, err
 	}
-	m, err := newestManifest(ctx, store, cmp.Or(recipe.Name, "job"))
+	id := cmp.Or(recipe.Name, "job")
+	if c, ok := runner.(Cluster); ok {
+		id = c.jobID(ctx, store, id, true)
+	}
+	m, err := newestManifest(ctx, store, id)
 	if err != nil {
 		return spec, err
 	}

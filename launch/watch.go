@@ -21,6 +21,7 @@ type watcher struct {
 	client      *client.Client
 	interval    time.Duration
 	keepRunning bool                      // the end of the context ends only the watching
+	patient     bool                      // it waits for a leader without a time limit
 	supervise   func(leader.Status) error // monitors the job's processes; an error means that the job cannot continue
 
 	status     leader.Status // the last one
@@ -76,7 +77,10 @@ func (w *watcher) poll(ctx context.Context) (ended bool, err error) {
 	began := time.Now()
 	s, err := w.client.Status(ctx, w.run.Job)
 	w.noteAnswer(err == nil, w.interval+time.Since(began))
-	if w.unanswered > leaderTimeout {
+	if errors.Is(err, leader.ErrNoJob) {
+		return false, err
+	}
+	if w.unanswered > leaderTimeout && !w.patient {
 		return false, fmt.Errorf("no coordinator has answered for %v: %w", leaderTimeout, err)
 	}
 	if err == nil {
@@ -156,7 +160,8 @@ func (w *watcher) update(s leader.Status) {
 		}
 	}
 	w.tellOnce(s.Advice)
-	if (s.State == job.Queued || s.State == job.Waiting) && len(s.Nodes) == 0 && time.Since(w.since) > patience {
+	w.noteWaiting(s)
+	if s.State == job.Waiting && len(s.Nodes) == 0 && time.Since(w.since) > patience {
 		w.tellOnce("no machine has joined the job yet: " + s.Waiting)
 	}
 	if s.SavedStep > max(w.status.SavedStep, w.resumedStep) {
@@ -164,6 +169,19 @@ func (w *watcher) update(s leader.Status) {
 	}
 	w.status = s
 	w.env.Emit(w.statusEvent(s))
+}
+
+// noteWaiting tells the user why a job has no machines, once two statuses agree, and why it was stopped.
+func (w *watcher) noteWaiting(s leader.Status) {
+	switch why := s.Waiting; {
+	case s.State == job.Stopped && w.keepRunning:
+		w.tellOnce("the job was stopped: " + s.End.Stopped)
+	case !s.State.IsInQueue() || why != w.status.Waiting:
+	case len(s.Rosters) > 0:
+		w.tellOnce(fmt.Sprintf("the job has no machines any more, and will continue after step %d: %s", s.SavedStep, why))
+	default:
+		w.tellOnce("the job is waiting: " + why)
+	}
 }
 
 func (w *watcher) tellOnce(text string) {
@@ -215,7 +233,7 @@ func (w *watcher) noteLostSteps(s leader.Status) {
 
 // statusEvent converts a status, and warns if training goes wrong.
 func (w *watcher) statusEvent(s leader.Status) run.Status {
-	e := run.Status{Steps: s.Steps}
+	e := run.Status{Steps: s.Steps, State: s.State, Waiting: s.Waiting}
 	for _, m := range s.Roster.Members {
 		e.Members = append(e.Members, m.Name)
 	}

@@ -53,7 +53,7 @@ func (m Metric) clip(e Estimate) Estimate {
 	if m.isFraction || m.Lower || m.OfAnswers {
 		e.Low = max(0, e.Low)
 	}
-	if !m.Lower && m.Key != BLEU {
+	if !m.Lower && m.Key != BLEU && !m.unbounded {
 		e.High = min(1, e.High)
 	}
 	return e

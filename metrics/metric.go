@@ -17,6 +17,7 @@ type Metric struct {
 	OfAnswers bool   // a language model must generate answers for it
 
 	isFraction bool   // it is between 0 and 1
+	unbounded  bool   // it may have any value
 	format     string // "": four decimals
 }
 
@@ -36,9 +37,19 @@ var all = []Metric{
 	{Key: R2, Name: "R2"},
 	{Key: Pearson, Name: "Pearson"},
 	{Key: Spearman, Name: "Spearman"},
+	{Key: NDCG10, Name: "nDCG@10", isFraction: true},
+	{Key: MRR10, Name: "MRR@10", isFraction: true},
+	{Key: Accuracy1, Name: "accuracy@1", isFraction: true},
+	{Key: Accuracy10, Name: "accuracy@10", isFraction: true},
+	{Key: Recall1, Name: "recall@1", isFraction: true},
+	{Key: Recall10, Name: "recall@10", isFraction: true},
 	{Key: Loss, Name: "validation loss", Lower: true},
 	{Key: Perplexity, Name: "perplexity", Lower: true, format: "%.2f"},
 	{Key: BitsPerByte, Name: "bits per byte", Lower: true},
+	{Key: RewardAccuracy, Name: "reward accuracy", isFraction: true},
+	{Key: LikelierChosen, Name: "chosen is likelier", isFraction: true},
+	unbounded(RewardMargin), unbounded("rewards/chosen"), unbounded("rewards/rejected"), unbounded(ChosenLogP), unbounded("logps/rejected"),
+	unbounded(MeanReward), unbounded(MeanLength),
 	{Key: ExactMatch, Name: "exact match", OfAnswers: true, isFraction: true},
 	{Key: TokenF1, Name: "F1 of words", OfAnswers: true, isFraction: true},
 	{Key: Rouge1, Name: "ROUGE-1", OfAnswers: true, isFraction: true},
@@ -46,6 +57,8 @@ var all = []Metric{
 	{Key: RougeL, Name: "ROUGE-L", OfAnswers: true, isFraction: true},
 	{Key: BLEU, Name: "BLEU", OfAnswers: true, format: "%.2f"},
 }
+
+func unbounded(key string) Metric { return Metric{Key: key, Name: key, unbounded: true} }
 
 // Named returns the metric with a key. An unknown one is shown by its key, and higher is better.
 func Named(key string) Metric {

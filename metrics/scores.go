@@ -33,6 +33,21 @@ const (
 	Pearson  = "pearson"
 	Spearman = "spearman"
 
+	NDCG10     = "ndcg_at_10"
+	MRR10      = "mrr_at_10"
+	Accuracy1  = "accuracy_at_1" // the first document is relevant
+	Accuracy10 = "accuracy_at_10"
+	Recall1    = "recall_at_1"
+	Recall10   = "recall_at_10" // the fraction of the relevant documents that are among the first ten
+
+	// The names are TRL's, except LikelierChosen: how often the chosen answer is more probable than the rejected one.
+	RewardAccuracy = "rewards/accuracies"
+	RewardMargin   = "rewards/margins"
+	ChosenLogP     = "logps/chosen"
+	LikelierChosen = "logps/accuracies"
+	MeanReward     = string(job.AsReward)
+	MeanLength     = "completions/mean_length"
+
 	ExactMatch = "exact_match"
 	TokenF1    = "token_f1"
 	Rouge1     = "rouge1"
@@ -66,6 +81,10 @@ type Scores struct {
 
 	Baseline *Baseline `json:"baseline,omitempty"`
 	Verdict  []Match   `json:"verdict,omitempty"` // the model beside each baseline
+
+	// An embedding model and a reranker have these.
+	TFIDF     Values  `json:"tfidf,omitempty"`     // the metrics of the cosines of TF-IDF vectors
+	Documents float64 `json:"documents,omitempty"` // the mean number that a query ranks
 
 	// A classifier has these. Confusion, and the Tallies of a multi-label model, continue with Unknown.Labels.
 	Labels    []string  `json:"labels,omitempty"`

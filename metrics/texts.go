@@ -18,7 +18,7 @@ func OfTexts(answers []string, references [][]string) Values {
 	for i, answer := range answers {
 		best := Values{}
 		for _, reference := range references[i] {
-			for name, x := range ofPair(answer, reference) {
+			for name, x := range OfPair(answer, reference) {
 				best[name] = max(best[name], x)
 			}
 		}
@@ -32,7 +32,8 @@ func OfTexts(answers []string, references [][]string) Values {
 	return v
 }
 
-func ofPair(answer, reference string) Values {
+// OfPair is OfTexts for one answer and one reference, without BLEU.
+func OfPair(answer, reference string) Values {
 	a, b := plainWords(answer), plainWords(reference)
 	v := Values{ExactMatch: 0, TokenF1: f1(common(a, b, 1))}
 	if slices.Equal(a, b) {

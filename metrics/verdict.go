@@ -1,9 +1,11 @@
 package metrics
 
-// The simple answers that a language model is compared with, by their names in a Match.
+// The simple answers that a model is compared with, by their names in a Match.
 const (
 	CopyInput     = "copy_input"
 	FirstSentence = "first_sentence"
+	TFIDF         = "tfidf"
+	LongerAnswer  = "longer_answer" // of a pair is taken for the better one
 )
 
 // Standing says how a model compares with a baseline.
@@ -22,7 +24,7 @@ const (
 // Match compares a model with a baseline by one metric, on the records for which both have a prediction.
 type Match struct {
 	Column   string   `json:"column,omitempty"` // the baseline is a column of the data,
-	Simple   string   `json:"simple,omitempty"` // or CopyInput or FirstSentence
+	Simple   string   `json:"simple,omitempty"` // or a simple answer
 	Metric   string   `json:"metric"`
 	Model    float64  `json:"model"`
 	Baseline float64  `json:"baseline"`

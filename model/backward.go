@@ -24,7 +24,7 @@ type Backward struct {
 	dy        []compute.Buffer       // the output gradient of the next unit to process
 	pending   map[int][]packGradient // partial gradients of packs shared with an earlier unit, by pack
 	downloads downloads              // the loss and the gradients on their way
-	terms     []*Backward            // the passes of the loss terms
+	terms     []*Backward            // the passes of the loss terms, or of further rows
 }
 
 // Start runs a batch, and the recipe's loss terms. dropout is the random key of its dropout; the zero key turns dropout off.
@@ -137,7 +137,7 @@ func (b *Backward) last(x []compute.Buffer, take taker) error {
 	for errors.Is(err, offload.ErrDonationLost) {
 		p, losses, sums, err = b.sumParts(key, x)
 	}
-	for i := 0; err == nil && i < len(losses) && b.key.term == 0; i++ { // nobody reads the loss of a term
+	for i := 0; err == nil && i < len(losses) && b.key.term == 0 && !b.session.task.name.HasGroups(); i++ { // else it is not read
 		err = b.downloads.addScalar(&b.loss, b.take(losses[i : i+1])[0])
 	}
 	if err != nil {

@@ -72,7 +72,7 @@ func (t task) headNote(arch families.Architecture, method job.Method) string {
 	switch {
 	case t.baseHead == noHead:
 		return ""
-	case t.outputs == 0 || method.Fitted:
+	case !t.name.HasHead() || method.Fitted:
 		return head + " is not used"
 	case t.baseHead == keptHead:
 		return fmt.Sprintf("%s is kept, and trained further for %v", head, t)

@@ -29,7 +29,7 @@ func (r *pass) prefetch(u nn.Unit, saved ...compute.Buffer) {
 		next = append(next, s.model.frozen(d, s.task.bf16)...)
 	}
 	for _, i := range s.trainables.packsOf(u) {
-		next = append(next, s.trainables.weights[i])
+		next = append(next, r.trained.weights[i])
 	}
 	s.model.device.Prefetch(append(next, saved...))
 }

@@ -21,9 +21,6 @@ type Encoder struct{ session *Session }
 // recipe's feature.pooling says. Of a model with a decoder it runs only the encoder. The Dense layers of an
 // embedding model follow, if the pooling is the model's own.
 func (m *Model) Encoder(pooling string) (*Encoder, error) {
-	if nn.Poolings[pooling] == nil {
-		return nil, fmt.Errorf("pooling %q is unknown; expected one of %q", pooling, slices.Sorted(maps.Keys(nn.Poolings)))
-	}
 	modules, err := m.modulesWith(pooling)
 	if err != nil {
 		return nil, err
@@ -34,6 +31,9 @@ func (m *Model) Encoder(pooling string) (*Encoder, error) {
 
 // modulesWith returns what turns hidden states into vectors with a pooling.
 func (m *Model) modulesWith(pooling string) (sentence.Modules, error) {
+	if nn.Poolings[pooling] == nil {
+		return sentence.Modules{}, fmt.Errorf("pooling %q is unknown; expected one of %q", pooling, slices.Sorted(maps.Keys(nn.Poolings)))
+	}
 	own, err := sentence.Read(m.dir)
 	if err != nil || own.Pooling != pooling { // whoever asks for the model's own pooling gets the error
 		return sentence.Modules{Pooling: pooling}, nil

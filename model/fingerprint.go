@@ -59,9 +59,14 @@ type testBatch struct {
 
 // hashGradients hashes the gradients of a batch of each length.
 func (t testBatch) hashGradients(lengths []int, workers int) (sum [sha256.Size]byte, err error) {
-	sums := make([][]byte, len(lengths))
-	err = parallel.Each(len(lengths), workers, func(i int) (err error) {
-		sums[i], err = t.hashGradient(t.input(lengths[i]))
+	samplings := t.session.task.samplings
+	sums := make([][]byte, len(lengths)+len(samplings))
+	err = parallel.Each(len(sums), workers, func(i int) (err error) {
+		if i < len(lengths) {
+			sums[i], err = t.hashGradient(t.input(lengths[i]))
+		} else {
+			sums[i], err = t.session.hashSampling(samplings[i-len(lengths)])
+		}
 		return err
 	})
 	if err == nil && t.session.terms != nil {
@@ -81,6 +86,11 @@ func (t testBatch) hashGradient(in shard.Batch) ([]byte, error) {
 		return nil, err
 	}
 	h := sha256.New()
+	if t.session.task.name.HasGroups() {
+		var outputs []float32
+		outputs, err = b.readOutputs()
+		writeFloats(h, outputs)
+	}
 	for i := 0; err == nil && i < len(t.session.trainables.parts); i++ {
 		_, err = b.Next(func(_ int, piece []float32) { writeFloats(h, piece) })
 	}

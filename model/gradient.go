@@ -151,6 +151,10 @@ func (s *Session) startBatch(key programKey, in shard.Batch, extra []uint32) (*p
 		decoder := slices.Concat(in.DecoderTokens, targetsOrNone(in, len(in.DecoderTokens)))
 		err = r.upload(decoder, shapes.Make(dtypes.Int32, 2, in.Rows, in.TargetLen))
 	}
+	shape := s.rowOutputsShape(key)
+	if err == nil && key.kind == gradients && s.task.name.HasGroups() {
+		err = r.upload(slices.Repeat([]float32{1}, shape.Size()), shape) // until SetWeights
+	}
 	if err != nil {
 		return nil, errors.Join(err, r.close())
 	}

@@ -77,6 +77,7 @@ func (s *Session) checkInput(in shard.Batch) error {
 		return s.task.checkLabelSets(in)
 	case job.TokenClasses:
 		return s.task.checkTokenClasses(in)
+	case job.Vector:
 	}
 	return s.task.name.Check()
 }
@@ -127,7 +128,7 @@ func (t task) checkTargets(in shard.Batch) error {
 			if target < 0 || int(target) >= t.outputs {
 				return fmt.Errorf("the target of row %d is class %d; there are %d classes", r, target, t.outputs)
 			}
-		case job.ClassSet, job.TokenClasses, job.NextTokens, job.MaskedTokens, job.TargetTokens: // they have no single target for a row
+		case job.ClassSet, job.TokenClasses, job.NextTokens, job.MaskedTokens, job.TargetTokens, job.Vector: // no single target
 		}
 	}
 	return nil

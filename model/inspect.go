@@ -204,7 +204,7 @@ func (f *Facts) declare(m *Model, spec job.Spec, look func(*Session) error) erro
 	if err != nil {
 		return err
 	}
-	task, err := taskOf(spec, m.arch)
+	task, err := m.taskFor(spec)
 	if err != nil {
 		return err
 	}

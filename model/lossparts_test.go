@@ -7,6 +7,7 @@ import (
 	"carillon/job"
 	"carillon/methods"
 	"carillon/model/backend/backendtest"
+	"carillon/shard"
 )
 
 // The loss and its gradient are the same if the logits are computed for some tokens after the others,
@@ -52,4 +53,25 @@ func distance(a, b []float32) float64 {
 		norm += math.Pow(float64(b[i]), 2)
 	}
 	return math.Sqrt(difference / norm)
+}
+
+// Log-probabilities and their weighted gradient do not depend on the parts, also after virtual tokens.
+func TestRowOutputsInParts(t *testing.T) {
+	defer func(old int) { logitsLimit = old }(logitsLimit)
+	in := openFixture(t, "base").batch()
+	run := func(limit int) []float32 {
+		logitsLimit = limit
+		s := startTask(t, openModel(t, backendtest.Go(t), "gpt2"), methods.Prompt{N: 3, Init: "random"}, task{name: job.DPO})
+		b, outputs, err := s.StartRows([]shard.Batch{in}, job.RandomKey{}, nil)
+		check(t, err)
+		defer b.Close()
+		check(t, b.SetWeights(outputs))
+		gradient := make([]float32, s.Size())
+		_, err = b.Next(addInto(gradient))
+		check(t, err)
+		return append(gradient, outputs[0]...)
+	}
+	if whole, parts := run(1<<25), run(256*13); furthest(parts, whole) > 1e-5*largest(whole) {
+		t.Errorf("in parts they are off by %v of %v", furthest(parts, whole), largest(whole))
+	}
 }

@@ -48,6 +48,7 @@ func (s *Session) GradientMemory(spec job.Spec) (m Memory, err error) {
 	return m, try(func() error {
 		m.measure(s, key)
 		m.addTerms(s)
+		m.addGroups(s, spec)
 		m.addRounding(s)
 		m.addDownloads(s)
 		return nil
@@ -55,8 +56,9 @@ func (s *Session) GradientMemory(spec job.Spec) (m Memory, err error) {
 }
 
 func (s *Session) longestBatch(spec job.Spec) programKey {
+	rows, _ := spec.PassShapes()
 	return s.task.key(programKey{kind: gradients}, shard.Batch{
-		Rows: spec.MicroBatchSize, Len: spec.SequenceLen, TargetLen: cmp.Or(spec.MaxTargetLength, spec.SequenceLen),
+		Rows: rows, Len: spec.SequenceLen + spec.MaxCompletionLength, TargetLen: cmp.Or(spec.MaxTargetLength, spec.SequenceLen),
 	})
 }
 
@@ -95,6 +97,21 @@ func (p builtProgram) workspace(backendKind string) int64 {
 		outputs = 0
 	}
 	return cost.NewLiveness(nodes, p.outputs, cost.AsOnCPU).Peak() + outputs
+}
+
+// addGroups adds the further passes of a lane, the KV cache that samples its rows, and the reference.
+func (m *Memory) addGroups(s *Session, spec job.Spec) {
+	more := int64(spec.MaxPasses()-1) * m.Kept
+	m.Kept, m.Activations, m.Unfused = m.Kept+more, m.Activations+more, m.Unfused+more
+	stack := s.units.stacks[0]
+	if spec.TaskType.Groups().Sampled {
+		tokens := spec.MicroBatchSize * spec.NumGenerations * (spec.SequenceLen + spec.MaxCompletionLength)
+		width := cmp.Or(stack.KVHeads*stack.HeadDim, s.model.config.Width)
+		m.Activations = max(m.Activations, 4*2*int64(tokens)*int64(stack.Count*width))
+	}
+	if spec.TaskType.Groups().Reference {
+		m.Frozen += m.Trained
+	}
 }
 
 // addRounding adds what Backward.Keep needs: a part's pieces in float32, and the vector that it makes of them.

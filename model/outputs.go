@@ -18,6 +18,7 @@ type runNodes struct {
 
 	baseLogits *Node // the logits to compare with: [B, T, V] for a loss term, [n, V] for headDrift
 	factor     *Node // [1]: of a loss term
+	weights    *Node // the derivative of the loss by each of rowOutputs
 }
 
 // runNodes creates the inputs for a run of the model: a batch, int32 [4, B, T]; for a model with a
@@ -45,6 +46,9 @@ func (b *unitGraph) runNodes() (in runNodes) {
 		in.at = Parameter(g, "at", shapes.Make(dtypes.Uint32, key.rows))
 	}
 	in.inputs = s.task.batchNodes(g, key)
+	if key.kind == gradients && s.task.name.HasGroups() {
+		in.weights = Parameter(g, "weights", s.rowOutputsShape(key))
+	}
 	if key.term > 0 {
 		in.baseLogits = Parameter(g, "base_logits", shapes.Make(dtypes.Float32, key.rows, key.outputLen(), s.model.config.Vocab))
 		in.factor = Parameter(g, "factor", shapes.Make(dtypes.Float32, 1))
@@ -60,8 +64,11 @@ func (b *unitGraph) outputs(p nn.Params, in runNodes) []*Node {
 		if key.term > 0 {
 			return []*Node{b.termLoss(p, in)}
 		}
+		if in.weights != nil {
+			return []*Node{b.rowOutputs(p, in)}
+		}
 		loss, outputs := s.task.loss(arch, p, in.inputs)
-		if !s.task.name.HasHead() || key.kind == gradients {
+		if s.task.outputs == 0 || key.kind == gradients {
 			return []*Node{loss}
 		}
 		return []*Node{loss, outputs}
@@ -73,7 +80,7 @@ func (b *unitGraph) outputs(p nn.Params, in runNodes) []*Node {
 		return []*Node{driftNode(arch.Logits(p, in.states), in)}
 	case stepLogits:
 		x := s.task.stepHidden(arch, p, in)
-		return []*Node{arch.Logits(p, Squeeze(x, 1))}
+		return []*Node{b.nextLogits(p, Squeeze(x, 1))}
 	case pooled:
 		return []*Node{s.task.modules.Apply(p, s.model.hidden(p, in.inputs), in.mask)}
 	case keysValues: // only the KV cache is read
@@ -88,7 +95,7 @@ func (b *unitGraph) outputs(p nn.Params, in runNodes) []*Node {
 	}
 	virtual := x.Shape().Dim(1) - key.outputLen()
 	x = nn.PickRows(x, AddScalar(ConvertDType(in.at, dtypes.Int32), int32(virtual)))
-	all := []*Node{repeatRows(arch.Logits(p, x), key.beams)}
+	all := []*Node{repeatRows(b.nextLogits(p, x), key.beams)}
 	if s.task.hasDecoder {
 		all = append(all, repeatRows(seq.Mask, key.beams))
 	}

@@ -34,10 +34,11 @@ const (
 type programKey struct {
 	kind      programKind
 	rows, len int
-	target    int // length of the decoder's rows; 0: no decoder
-	slots     int // tokens that the KV cache has room for
-	beams     int // rows generated for each prompt; of steps: 1 if rows keep their places
-	term      int // the pass is for this one of lossTerms, from 1; 0: for the task
+	target    int  // length of the decoder's rows; 0: no decoder
+	slots     int  // tokens that the KV cache has room for
+	beams     int  // rows generated for each prompt; of steps: 1 if rows keep their places
+	logProbs  bool // generation returns the log-probabilities at the task's temperature instead of logits
+	term      int  // the pass is for this one of lossTerms, from 1; 0: for the task
 }
 
 func (k programKey) String() string {
@@ -133,7 +134,7 @@ func (s *Session) build(g *Graph, key unitKey, shapes values[shapeOf], p *progra
 	cache := in.useCache(params, key.programKey, v.cache, s.model.isRecurrent(key.Layer))
 	first, _ := s.units.stacksOf(key.kind)
 	u := &nn.UnitBuilder{Unit: key.Unit, First: first, In: v.in, Number: number, Kept: v.kept}
-	u.Keep = key.kind == gradients && !key.gradient && s.keeps()
+	u.Keep = key.kind == gradients && !key.gradient && s.keeps() && !(s.task.name.HasGroups() && key.Unit == s.units.last(key.kind))
 	if in.part = b.newLossPart(number, v.in); in.part != nil {
 		u.In = []*Node{in.part.of(v.in[0])}
 	}

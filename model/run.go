@@ -19,6 +19,7 @@ import (
 type pass struct {
 	session *Session
 	key     programKey
+	trained *trainables             // the session's, or its reference
 	fixed   []compute.Buffer        // inputs of all programs
 	tokens  []int32                 // of the batch, or of a generation step
 	live    map[compute.Buffer]bool // buffers that close frees
@@ -41,7 +42,7 @@ type visit struct {
 func (v visit) saved() []compute.Buffer { return slices.Concat(v.in[:min(1, len(v.in))], v.kept) }
 
 func (s *Session) newPass(key programKey) *pass {
-	return &pass{session: s, key: key, live: map[compute.Buffer]bool{}}
+	return &pass{session: s, trained: s.trainables, key: key, live: map[compute.Buffer]bool{}}
 }
 
 // upload adds an input of all programs.
@@ -180,7 +181,7 @@ func (r *pass) execute(key unitKey, site uint32, v values[compute.Buffer]) (*pro
 	}
 	inputs := slices.Concat(r.fixed, []compute.Buffer{number}, v.all())
 	for _, i := range p.packs {
-		inputs = append(inputs, r.session.trainables.weights[i])
+		inputs = append(inputs, r.trained.weights[i])
 	}
 	inputs = append(inputs, p.frozen...)
 	if p.hostTable != nil {

@@ -34,6 +34,7 @@ type Session struct {
 
 	mu         sync.RWMutex // guards the memory of trainables; read-locked while a program runs
 	trainables *trainables
+	reference  *trainables // see KeepReference; may be nil
 
 	building sync.Mutex // held while a graph is built: a method may note what the model asks of it
 	programs *programCache
@@ -51,7 +52,7 @@ func (m *Model) NewSessionBeside(first *Session, spec job.Spec) (*Session, error
 	if err != nil {
 		return nil, err
 	}
-	task, err := taskOf(spec, m.arch)
+	task, err := m.taskFor(spec)
 	if err != nil {
 		return nil, err
 	}
@@ -137,6 +138,9 @@ func (s *Session) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	err := errors.Join(s.programs.close(), s.trainables.close())
+	if s.reference != nil {
+		err = errors.Join(err, s.reference.close())
+	}
 	if s.terms != nil {
 		err = errors.Join(err, s.terms.base.Close())
 	}

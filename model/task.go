@@ -2,8 +2,10 @@ package model
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
+	"github.com/gomlx/compute/dtypes"
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/families"
@@ -15,23 +17,25 @@ import (
 
 // task holds a session's task type, and the settings that change the graph.
 type task struct {
-	name       job.Task
-	labels     []string         // a classifier's classes, by number
-	outputs    int              // the head's outputs: one for each class, 1 for a regression, 0 for a language model
-	weights    []float32        // factor of each class's loss; nil: 1
-	scale      job.Scale        // the head of a regression predicts standardized targets
-	newHead    bool             // the base model's head is not known to have the targets' unit
-	bias       []float32        // the initial bias of a new head; nil: 0
-	headRate   float64          // factor of the output layer's learning rate; 0: the method decides
-	packed     bool             // rows hold several examples that do not attend to each other
-	noise      float64          // NEFTune's alpha; 0: none
-	bf16       bool             // matrix products have bfloat16 factors
-	flash      bool             // causal attention is cuDNN's, where that applies
-	recompute  bool             // gradient checkpointing: each block is recomputed in the backward pass
-	hasDecoder bool             // the model has an encoder and a decoder
-	segmentIDs bool             // the mask holds segment numbers even without packing (token types)
-	modules    sentence.Modules // what turns hidden states into a vector
-	baseHead   headUse          // what happens to the base model's head
+	name        job.Task
+	labels      []string         // a classifier's classes, by number
+	outputs     int              // the head's outputs: one for each class, 1 for a regression, 0 for a language model
+	weights     []float32        // factor of each class's loss; nil: 1
+	scale       job.Scale        // the head of a regression predicts standardized targets
+	newHead     bool             // the base model's head is not known to have the targets' unit
+	bias        []float32        // the initial bias of a new head; nil: 0
+	headRate    float64          // factor of the output layer's learning rate; 0: the method decides
+	packed      bool             // rows hold several examples that do not attend to each other
+	noise       float64          // NEFTune's alpha; 0: none
+	bf16        bool             // matrix products have bfloat16 factors
+	flash       bool             // causal attention is cuDNN's, where that applies
+	recompute   bool             // gradient checkpointing: each block is recomputed in the backward pass
+	hasDecoder  bool             // the model has an encoder and a decoder
+	segmentIDs  bool             // the mask holds segment numbers even without packing (token types)
+	modules     sentence.Modules // what turns hidden states into a vector
+	temperature float64          // divides the logits of sampled answers; 0: there are none
+	samplings   []Sampling       // all that the job runs
+	baseHead    headUse          // what happens to the base model's head
 }
 
 // ownTask returns the task that a base model was made for, by its configuration.
@@ -92,6 +96,12 @@ func taskOf(spec job.Spec, arch families.Architecture) (task, error) {
 	if spec.HeadLearningRate > 0 {
 		t.headRate = spec.HeadLearningRate / spec.LearningRate
 	}
+	if t.name.Groups().Sampled {
+		t.temperature = spec.Temperature
+		for _, length := range spec.LengthBuckets {
+			t.samplings = append(t.samplings, SamplingOf(spec, length, false), SamplingOf(spec, length, true))
+		}
+	}
 	t.packed, t.noise = spec.SamplePacking, spec.NeftuneNoiseAlpha
 	t.bf16, t.flash, t.recompute = spec.BF16, spec.FlashAttention, spec.GradientCheckpointing
 	t = t.forArchitecture(arch)
@@ -100,6 +110,24 @@ func taskOf(spec job.Spec, arch families.Architecture) (task, error) {
 	}
 	t.baseHead = t.useOfHead(arch)
 	return t, t.checkOrder(own)
+}
+
+// taskFor is taskOf, with the modules of an embedding model.
+func (m *Model) taskFor(spec job.Spec) (t task, err error) {
+	if t, err = taskOf(spec, m.arch); err != nil || t.name.Output() != job.Vector {
+		return t, err
+	}
+	if t.modules, err = sentence.ReadWith(m.dir, spec.Pooling); err != nil {
+		return t, err
+	}
+	if err := t.modules.LoadDense(m.dir, m.config.Width); err != nil {
+		return t, err
+	}
+	t.outputs = t.modules.Width(m.config.Width)
+	if slices.ContainsFunc(spec.MatryoshkaDims, func(n int) bool { return n > t.outputs }) {
+		err = fmt.Errorf("matryoshka_dims: %v; the model's embeddings have only %d numbers", spec.MatryoshkaDims, t.outputs)
+	}
+	return t, err
 }
 
 // check returns an error if the task is invalid or does not fit the architecture.
@@ -121,7 +149,9 @@ func (t task) checkArchitecture(arch families.Architecture) error {
 	_, classifies := arch.(families.Classifier)
 	own := languageTask(arch)
 	switch {
-	case t.name.Output() == own.Output() || classifies && t.name.HasHead():
+	case t.name.Output() == job.Vector && arch.Describe().Multimodal:
+		return fmt.Errorf("task_type %s needs a model for text alone; this one is multimodal", t.name)
+	case t.name.Output() == own.Output() || classifies && t.name.HasHead() || !t.hasDecoder && t.name.Output() == job.Vector:
 		return nil
 	case t.hasDecoder:
 		return fmt.Errorf("task_type %s: an encoder-decoder model supports only %s", t.name, own)
@@ -153,7 +183,7 @@ func (t task) String() string {
 func (t task) hidden(arch families.Architecture, p nn.Params, in inputs) (*Node, nn.Sequence) {
 	s := nn.Sequence{
 		X: arch.Embed(p, in.tokens), Tokens: in.tokens, Positions: in.positions, Mask: in.mask,
-		Packed: t.packed, Encoder: t.hasDecoder, Classify: t.name.PerText(),
+		Packed: t.packed, Encoder: t.hasDecoder, Classify: t.name.PerText() && t.name.HasHead(),
 	}
 	if !s.Classify {
 		s.Labels = in.labels
@@ -171,12 +201,24 @@ func (t task) hidden(arch families.Architecture, p nn.Params, in inputs) (*Node,
 
 // loss returns the summed loss, and the outputs of the head that it was computed from (see objectives.Inputs).
 func (t task) loss(arch families.Architecture, p nn.Params, in inputs) (loss, outputs *Node) {
-	objective, err := objectives.Of(t.name)
+	outputs, targets := t.head(arch, p, in)
+	name := t.name
+	switch {
+	case name.HasGroups() && !name.Generates(): // a row alone has no loss
+		return ScalarZero(outputs.Graph(), dtypes.Float32), outputs
+	case name.HasGroups(): // it is evaluated as any language model
+		name = name.Output().DefaultTask()
+	}
+	objective, err := objectives.Of(name)
 	if err != nil {
 		panic(err) // as GoMLX does while it builds a graph; try returns it
 	}
+	return objective(objectives.Inputs{Outputs: outputs, Targets: targets, ClassWeights: t.weights}), outputs
+}
+
+// head returns the outputs of the task's head, and their targets.
+func (t task) head(arch families.Architecture, p nn.Params, in inputs) (outputs, targets *Node) {
 	x, s := t.hidden(arch, p, in)
-	var targets *Node
 	switch t.name.Output() {
 	case job.NextTokens, job.MaskedTokens, job.TargetTokens:
 		targets = t.predicted(s, in)
@@ -193,8 +235,10 @@ func (t task) loss(arch families.Architecture, p nn.Params, in inputs) (loss, ou
 	case job.ClassSet:
 		outputs = arch.(families.Classifier).Score(p, x, s, t.outputs)
 		targets = in.labelSets
+	case job.Vector:
+		outputs = t.modules.Apply(p, x, s.Mask)
 	}
-	return objective(objectives.Inputs{Outputs: outputs, Targets: targets, ClassWeights: t.weights}), outputs
+	return outputs, targets
 }
 
 // scoreTokens returns the logits [B, length, outputs] of the last hidden states of x. Those before them are a
@@ -220,7 +264,7 @@ func (t task) predicted(s nn.Sequence, in inputs) *Node {
 		return s.Labels
 	case job.TargetTokens:
 		return in.decoderLabels
-	case job.OneClass, job.ClassSet, job.TokenClasses, job.Number:
+	case job.OneClass, job.ClassSet, job.TokenClasses, job.Number, job.Vector:
 	}
 	panic(fmt.Errorf("task_type %s predicts no tokens", t.name))
 }

@@ -19,6 +19,7 @@ type textBatch struct {
 	session   *Session
 	yield     func() error       // see decoding.Config
 	in        shard.Batch        // the prompts, and the decoders' start tokens
+	logProbs  bool               // see programKey
 	beams     int                // rows generated for each prompt
 	slots     int                // tokens that the KV cache of a row has room for
 	positions []int32            // the position of each row's newest token
@@ -91,7 +92,7 @@ func (b *textBatch) prefill() ([]float32, error) {
 		return nil, err
 	}
 	key := b.session.task.key(programKey{kind: firstLogits}, b.in)
-	key.slots, key.beams = b.slots, b.beams
+	key.slots, key.beams, key.logProbs = b.slots, b.beams, b.logProbs
 	extra := make([]uint32, b.in.Rows)
 	for r := range extra {
 		extra[r] = uint32(b.positions[r*b.beams])
@@ -111,7 +112,7 @@ func (b *textBatch) step(tokens, from []int32) ([]float32, error) {
 	if err := b.growCache(); err != nil {
 		return nil, err
 	}
-	key := programKey{kind: stepLogits, rows: len(b.positions), slots: b.slots, beams: min(b.beams, 2)}
+	key := programKey{kind: stepLogits, rows: len(b.positions), slots: b.slots, beams: min(b.beams, 2), logProbs: b.logProbs}
 	for _, shape := range backend.ShapesOf(b.mask) {
 		key.len = shape.Dim(1)
 	}

@@ -39,3 +39,9 @@ func negativeLogLikelihood(logits, class *Node) (nll, labeled *Node) {
 	labeled = GreaterOrEqual(class, ScalarZero(g, dtypes.Int32))
 	return Sub(lse, picked), labeled
 }
+
+// LogLikelihood returns the LogProbabilities of logits [..., C] at each class (int32 [...]), or 0 for IgnoreIndex.
+func LogLikelihood(logits, class *Node) *Node {
+	nll, labeled := negativeLogLikelihood(logits, class)
+	return Where(labeled, Neg(nll), ZerosLike(nll))
+}

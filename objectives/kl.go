@@ -8,11 +8,12 @@ import (
 // a model and its base: Σ p (log p − log q), with the base's probabilities p and the model's q. It is
 // the loss of distillation, less a constant (Hinton et al., 2015, https://arxiv.org/abs/1503.02531).
 func KL(logits, base *Node) *Node {
-	logP := logProbabilities(base)
-	return ReduceSum(Mul(Exp(logP), Sub(logP, logProbabilities(logits))), -1)
+	logP := LogProbabilities(base)
+	return ReduceSum(Mul(Exp(logP), Sub(logP, LogProbabilities(logits))), -1)
 }
 
-func logProbabilities(logits *Node) *Node {
+// LogProbabilities returns the log-probabilities [..., C] for logits.
+func LogProbabilities(logits *Node) *Node {
 	z := Sub(logits, StopGradient(ReduceAndKeep(logits, ReduceMax, -1)))
 	return Sub(z, Log(ReduceAndKeep(Exp(z), ReduceSum, -1)))
 }

@@ -15,7 +15,7 @@ import (
 
 func TestEveryTaskHasALoss(t *testing.T) {
 	for _, task := range job.Tasks() {
-		if _, err := Of(task); err != nil {
+		if _, err := Of(task); err != nil && !task.HasGroups() {
 			t.Error(err)
 		}
 	}

@@ -1,4 +1,4 @@
-// Package objectives has the loss of each task, as a graph.
+// Package objectives has the loss of each task, as a graph, or as a GroupLoss if the task compares several rows.
 //
 // Each file has one formula, and registers it for the tasks that minimize it. Package model runs the head that a task's
 // job.Output needs, and passes its outputs here. A loss is a sum, never a mean: the step divides once, after all lanes

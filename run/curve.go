@@ -3,8 +3,10 @@ package run
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 
+	"carillon/job"
 	"carillon/train"
 
 	"gonum.org/v1/gonum/stat"
@@ -34,7 +36,7 @@ func (c Curve) Ends() (first, last float64) {
 // HasRisen reports whether the model is much worse at the end than at its start.
 func (c Curve) HasRisen() bool {
 	first, last := c.Ends()
-	return last > muchHigher*first
+	return last-first > (muchHigher-1)*math.Abs(first) // minus a reward is negative
 }
 
 // IsStillFalling reports whether the run has ended too early: its loss fell by a tenth in the last fifth of the steps,
@@ -85,6 +87,7 @@ const (
 	jump          = 0.6  // times the first loss, above the lowest: most of what was learned is lost
 	hardlyLower   = 0.95 // times the first loss
 	clearlyWorse  = 1.1  // times the lowest validation loss
+	minReward     = 0.25 // the changes of a smaller reward are mostly noise
 	risingTooLong = 3    // evaluations
 )
 
@@ -102,7 +105,20 @@ func (h *Health) SeeStep(m train.Metrics, steps uint64) string {
 	h.recent = h.recent[1:]
 	h.first, h.firstUntil = cmp.Or(h.first, mean), cmp.Or(h.firstUntil, m.Step)
 	h.lowest = min(cmp.Or(h.lowest, mean), mean)
+	if m.LossName() == job.AsReward {
+		return h.judgeReward(-mean)
+	}
 	return h.judge(mean, steps)
+}
+
+// judgeReward is judge for a mean reward, which may have any sign.
+func (h *Health) judgeReward(mean float64) string {
+	highest := -h.lowest
+	if h.jumped || highest-mean <= jump*max(math.Abs(highest), minReward) {
+		return ""
+	}
+	h.jumped = true
+	return fmt.Sprintf("the reward has fallen from %.4f to %.4f: try a third of the learning rate", highest, mean)
 }
 
 // window returns the number of steps whose mean loss is compared. With one rare example in ten, weights triple the variance.
@@ -139,12 +155,14 @@ func (h *Health) SeeValidation(m train.Metrics) string {
 	switch {
 	case h.bestStep == 0 || *m.EvalLoss < h.best:
 		h.best, h.bestStep, h.rising = *m.EvalLoss, m.Step, 0
-	case *m.EvalLoss > clearlyWorse*h.best:
+	case *m.EvalLoss-h.best > (clearlyWorse-1)*math.Abs(h.best):
 		h.rising++
 	}
 	if h.rising < risingTooLong {
 		return ""
 	}
-	return fmt.Sprintf("the validation loss was lowest after step %d (%.4f) and is %.4f now: the model overfits; "+
-		"with load_best_model_at_end the result is the best checkpoint", h.bestStep, h.best, *m.EvalLoss)
+	name := m.LossName()
+	best := map[job.LossName]string{job.AsLoss: "lowest", job.AsReward: "highest"}[name]
+	return fmt.Sprintf("the validation %s was %s after step %d (%.4f) and is %.4f now: the model overfits; "+
+		"with load_best_model_at_end the result is the best checkpoint", name, best, h.bestStep, name.Of(h.best), name.Of(*m.EvalLoss))
 }

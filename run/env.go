@@ -20,6 +20,8 @@ type Env struct {
 	SharesDevices bool `json:",omitempty"`
 	// Offline uses only the models, datasets and XLA plugins that are on this machine.
 	Offline bool
+	// AllowPrograms runs the grader programs that a run or a server's client names. Those of the user's own recipe always run.
+	AllowPrograms bool `json:",omitempty"`
 	// OnEvent gets the progress, unless it is nil. Several goroutines may call it at once.
 	OnEvent func(Event) `json:"-"`
 }

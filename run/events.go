@@ -28,6 +28,8 @@ type Started struct {
 
 // Status is the state of a run on nodes. It comes several times a second, also if nothing has changed.
 type Status struct {
+	State          job.State
+	Waiting        string         // what it waits for
 	Steps          uint64         // of the entire job
 	Step           *train.Metrics // the newest step; nil before the first
 	ValidationLoss *float64       // of the newest evaluation

@@ -40,11 +40,12 @@ type Record struct {
 	Choice       *Choice  `json:"choice,omitempty"`        // if a metric other than the loss selected it
 	Loss         *float64 `json:"loss,omitempty"`          // training loss per token or example, in the last step
 	Threshold    float64  `json:"threshold,omitempty"`     // the one that the export stores
-	// ValidationLoss is the loss in Scores. If the result was not evaluated, it is the nodes' own measurement.
+	// ValidationLoss is the loss in Scores. If the result was not evaluated, or is an embedding model or a
+	// reranker, it is the nodes' own measurement.
 	ValidationLoss *float64 `json:"validation_loss,omitempty"`
 
 	Scores       *metrics.Scores `json:"scores,omitempty"`        // the result on the validation examples
-	BaseScores   *metrics.Scores `json:"base_scores,omitempty"`   // the untuned base of a language model
+	BaseScores   *metrics.Scores `json:"base_scores,omitempty"`   // the untuned base, if it can do the task
 	NotEvaluated string          `json:"not_evaluated,omitempty"` // why validation examples have no Scores
 	Forgetting   []Forgetting    `json:"forgetting,omitempty"`    // one for each watched file
 	Samples      []Sample        `json:"samples,omitempty"`       // a language model's answers
@@ -110,6 +111,14 @@ type Sample struct {
 	Expected string `json:"expected"`
 	Output   string `json:"output"`
 	Base     string `json:"base_output,omitempty"`
+}
+
+// SampledGroup is the answers that a model has sampled for a prompt, with their rewards.
+type SampledGroup struct {
+	From    string    `json:"from"` // file and line
+	Input   string    `json:"input"`
+	Answers []string  `json:"answers"`
+	Rewards []float32 `json:"rewards"`
 }
 
 // Advice says what is wrong with a result, and what to try.

@@ -188,6 +188,9 @@ func (r *Run) Settings() (job.Recipe, error) {
 	if err != nil {
 		return recipe, err
 	}
+	recipe.Untrusted = true
+	_, owner := r.Job.Split()
+	recipe.Name = recipe.Name.OwnedBy(owner)
 	return recipe.With(append(r.movedPaths(recipe.Spec()), "output_dir="+r.Dir)...)
 }
 
@@ -228,7 +231,10 @@ func (r *Run) Curve() (Curve, error) {
 }
 
 // RecipeFile returns the name of a job's recipe in its directory.
-func RecipeFile(id job.ID) string { return string(id) + ".yaml" }
+func RecipeFile(id job.ID) string {
+	name, _ := id.Split()
+	return string(cmp.Or(name, id)) + ".yaml"
+}
 
 // WriteRecipe writes a recipe with all settings to dir, and returns the file's name. Its paths work from any
 // directory.

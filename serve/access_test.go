@@ -20,6 +20,7 @@ import (
 // readOnly are the routes for a key that may only look. A new route needs one that may train, unless it is added here.
 var readOnly = []string{
 	"GET /v1/models", "GET /v1/models/{id...}", "POST /v1/chat/completions", "POST /v1/completions", "POST /v1/embeddings",
+	"POST /v1/rerank",
 	"POST /v1/predict", "POST /v1/responses", "GET /metrics",
 	"GET /v1/files", "GET /v1/files/{id}", "GET /v1/fine_tuning/jobs", "GET /v1/fine_tuning/jobs/{id}",
 	"GET /v1/fine_tuning/jobs/{id}/events", "GET /v1/fine_tuning/jobs/{id}/checkpoints",
@@ -104,4 +105,18 @@ func TestOtherAddressesNeedTLSAndAKey(t *testing.T) {
 		!strings.Contains(err.Error(), "another server") {
 		t.Errorf("a second server in the folder: %v", err)
 	}
+}
+
+func TestOnlyItsKeyOrAnAdminChangesAJob(t *testing.T) {
+	t.Parallel()
+	s := start(t, newBase(t))
+	s.key = must(s.access.keys.Create("ann", keys.Train))
+	path := s.create("tiny", answers, `"carillon": {"max_steps": 1000000}`)
+	s.ok("POST "+path+"/pause", "")
+	s.key = must(s.access.keys.Create("bob", keys.Train))
+	for _, route := range []string{"POST " + path + "/resume", "POST " + path + "/cancel", "DELETE " + path} {
+		s.refuses(s.do(route, ""), 403, "belongs to")
+	}
+	s.key = must(s.access.keys.Create("ops", keys.Admin))
+	s.ok("DELETE "+path, "")
 }

@@ -202,7 +202,7 @@ func TestBadRequestsAreExplained(t *testing.T) {
 
 // No body is the server's fault.
 func FuzzRequests(f *testing.F) {
-	routes := []string{"completions", "chat/completions", "responses", "embeddings", "predict", "fine_tuning/jobs", "files"}
+	routes := []string{"completions", "chat/completions", "responses", "embeddings", "rerank", "predict", "fine_tuning/jobs", "files"}
 	for _, tt := range badRequests {
 		if len(tt.params) < 1000 {
 			f.Add(uint8(slices.Index(routes, tt.route)), `{"model": "tiny", `+tt.params+`}`)

@@ -69,6 +69,7 @@ func (s *Server) deleteFile(r *http.Request) (any, error) {
 var openAIStatus = map[job.State]string{
 	job.Queued:    "queued",
 	job.Preparing: "validating_files",
+	job.Held:      "paused",
 	job.Waiting:   "queued",
 	job.Running:   "running",
 	job.Stopping:  "running",
@@ -86,7 +87,7 @@ func jobObject(j jobs.Job) object {
 		"created_at": j.Created.Unix(), "finished_at": nil, "estimated_finish": nil, "fine_tuned_model": nil, "error": nil,
 		"training_file": j.TrainingFile, "validation_file": orNull(j.ValidationFile),
 		"result_files": []string{}, "integrations": []string{},
-		"hyperparameters": h, "method": object{"type": "supervised", "supervised": object{"hyperparameters": h}},
+		"hyperparameters": h, "method": j.MethodWith(*h),
 		"seed": *cmp.Or(j.Seed, new(carillon.Recipe{}.Spec().Seed)), "user_provided_suffix": orNull(j.Suffix), "metadata": j.Metadata,
 		"trained_tokens": orNull(j.Tokens),
 		"carillon": object{
@@ -191,6 +192,13 @@ func (s *Server) listEvents(r *http.Request) (any, error) {
 }
 
 func metricsObject(m train.Metrics) object {
+	if name := m.LossName(); name == job.AsReward {
+		o := object{"step": m.Step, "train_mean_reward": name.Of(m.Loss)}
+		if m.EvalLoss != nil {
+			o["full_valid_mean_reward"] = name.Of(*m.EvalLoss)
+		}
+		return o
+	}
 	return object{"step": m.Step, "train_loss": orNull(m.Loss), "full_valid_loss": m.EvalLoss}
 }
 

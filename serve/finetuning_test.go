@@ -77,6 +77,33 @@ func TestAJobGivesTheAdapterOfTrain(t *testing.T) {
 	s.answer(further)
 }
 
+func withGrader(grader string) string {
+	return `"method": {"type": "reinforcement", "reinforcement": {"grader": ` + grader + `}}`
+}
+
+func program(text string) string {
+	return fmt.Sprintf(`"carillon": {"graders": [{"type": "program", "program": %q}]}`, text)
+}
+
+func TestAReinforcementJobGivesTheAdapterOfTrain(t *testing.T) {
+	t.Parallel()
+	base := newBase(t)
+	s := start(t, base)
+	records := strings.Repeat(`{"prompt": "q", "letters": ["a", "b", "c", "d", "e", "f", "g", "h"]}`+"\n", 8)
+	grader := withGrader(`{"type": "multi", "calculate_output": "2 * has", "graders": {"has":
+		{"type": "string_check", "operation": "ilike", "input": "{{ sample.output_text }}", "reference": "{{item.letters}}"}}}`)
+	path := s.create("tiny", records, grader+`, "carillon": {"max_steps": 2, "lanes": 1, "max_completion_length": 6, "watch": "none"}`)
+	want := trainRun(t, base, records, "max_steps=2", "lanes=1", "max_completion_length=6",
+		"graders=[{type: contains, field: letters, ignore_case: true, weight: 2, name: has}]")
+	if j := s.until(path, "succeeded"); j.at("carillon.adapter_sha256") != want.AdapterSHA256 ||
+		j.at("method.reinforcement.grader.type") != "multi" {
+		t.Errorf("%s, want the hash %s", j.text, want.AdapterSHA256)
+	}
+	if got := s.ok("GET "+path+"/checkpoints", "").at("data.0.metrics.train_mean_reward"); got != -*want.Loss || got == 0.0 {
+		t.Errorf("the reward is %v, want %v, and not 0", got, -*want.Loss)
+	}
+}
+
 func TestAMultiplierMultipliesTheRateThatWouldBeChosen(t *testing.T) {
 	t.Parallel()
 	base := newBase(t)
@@ -161,7 +188,13 @@ func TestWhatAJobCannotHonourIsRefused(t *testing.T) {
 	s := start(t, newBase(t))
 	file := s.uploaded(answers)
 	for params, want := range map[string]string{
-		`"method": {"type": "dpo"}`:                                         "expected supervised",
+		`"method": {"type": "reinforcement"}`:                              "expected a grader",
+		`"method": {"type": "dpo", "supervised": {"hyperparameters": {}}}`: "another type",
+		withGrader(`{"type": "python", "source": "x"}`):                    `"python" is not supported`,
+		withGrader(`{"type": "string_check", "operation": "eq"}`):          "{{item.FIELD}}",
+		withGrader(`{"type": "multi", "calculate_output": "a / b"}`):       "expected a sum",
+		program("#!/bin/sh"):                                                "has not allowed",
+		`"method": {"type": "kto"}`:                                         "expected supervised",
 		`"integrations": [{"type": "wandb"}]`:                               "integrations: not supported",
 		`"hyperparameters": {"beta": 1}`:                                    `"beta"`,
 		`"hyperparameters": {"batch_size": 1.5}`:                            "expected an integer",

@@ -2,6 +2,7 @@ package serve
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -69,11 +70,12 @@ func (s *Server) embed(r *http.Request) (answer any, err error) {
 	}
 	err = s.models.Use(r.Context(), request.Model, func(ctx context.Context, m *carillon.Model) error {
 		vectors, tokens, err := m.EmbedWithPrompt(ctx, request.PromptName, request.Input...)
-		if err == nil && request.Dimensions != 0 && request.Dimensions != len(vectors[0]) {
-			return httperr.Unsupported("dimensions", "%d; this model has %d", request.Dimensions, len(vectors[0]))
-		}
 		var data []object
 		for i, v := range vectors {
+			v, err := m.Shorten(v, cmp.Or(request.Dimensions, len(v)))
+			if err != nil {
+				return httperr.Unsupported("dimensions", "%v", err)
+			}
 			data = append(data, object{"object": "embedding", "index": i, "embedding": encodeVector(v, request.Format)})
 		}
 		answer = object{

@@ -34,6 +34,7 @@ func (s *Server) routes() []route {
 		{"POST /v1/completions", keys.Look, s.queued(s.streaming(s.complete))},
 		{"POST /v1/responses", keys.Look, s.queued(s.streaming(s.respond))},
 		{"POST /v1/embeddings", keys.Look, s.queued(asJSON(s.embed))},
+		{"POST /v1/rerank", keys.Look, s.queued(asJSON(s.rerank))},
 		{"POST /v1/predict", keys.Look, s.queued(asJSON(s.predict))},
 
 		{"POST /v1/files", keys.Train, asJSON(s.upload)},
@@ -107,7 +108,7 @@ func (s *Server) serveRoute(w *timedWriter, r *http.Request, rt route) {
 	if key.Name != "" {
 		client = keys.Describe(key.Name)
 	}
-	r = r.WithContext(quota.WithClient(keys.WithName(r.Context(), key.Name), client))
+	r = r.WithContext(quota.WithClient(keys.With(r.Context(), key), client))
 	switch {
 	case err != nil || rt.role == keys.Anyone: // a stranger takes no slot, and the server does not wait for its body
 		w.Header().Set("Connection", "close")
@@ -210,7 +211,7 @@ func (s *Server) forClient(r *http.Request, err error) httperr.Error {
 	}
 	e := httperr.Of(err)
 	if e.Status == http.StatusInternalServerError {
-		s.env.Emit(run.Warning{Text: fmt.Sprintf("%s, %s: %v", r.Pattern, keys.Describe(keys.NameIn(r.Context())), err)})
+		s.env.Emit(run.Warning{Text: fmt.Sprintf("%s, %s: %v", r.Pattern, keys.Describe(keys.In(r.Context()).Name), err)})
 	} else {
 		s.monitor.logRefusal(r, e)
 	}

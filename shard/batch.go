@@ -28,6 +28,9 @@ type Batch struct {
 	// with DecoderStart first and 0 for Ignore, as in Hugging Face's T5.
 	DecoderTokens []int32
 
+	// Groups take the place of all tensors for a task with groups. Rows is then the number of their rows, and Real their own.
+	Groups []Group
+
 	picks []pick  // the examples of the real rows
 	words []int32 // memory for reading one of them
 }
@@ -62,7 +65,7 @@ func (s *Set) EvalLen(p Sampler) int {
 // EvalBatches returns the number of evaluation batches: batch j, in
 // [0, EvalBatches), belongs to lane j mod V.
 func (s *Set) EvalBatches(p Sampler) int {
-	return (s.EvalLen(p) + p.MicroBatch - 1) / p.MicroBatch
+	return (s.EvalLen(p) + p.evalRows() - 1) / p.evalRows()
 }
 
 // EvalBatch fills b with evaluation batch j. The evaluated examples are sorted as those of a step
@@ -80,6 +83,10 @@ func (s *Set) EvalBatch(b *Batch, p Sampler, j int) {
 
 // rows fills the first rows of b with its picks.
 func (s *Set) rows(b *Batch, p Sampler) {
+	if s.header.info.Task.HasGroups() {
+		s.groups(b, p)
+		return
+	}
 	b.reset(p.MicroBatch, p.length(b.picks), len(b.picks))
 	b.resetTargets(s.header.info, p.TargetLen)
 	for row, picked := range b.picks {
@@ -127,7 +134,7 @@ func (b *Batch) Predicted() int64 {
 		return int64(b.Real)
 	case job.NextTokens:
 		predictsFirst = false
-	case job.MaskedTokens, job.TargetTokens, job.OneClass, job.TokenClasses, job.Number:
+	case job.MaskedTokens, job.TargetTokens, job.OneClass, job.TokenClasses, job.Number, job.Vector:
 	}
 	var n int64
 	for i, label := range b.Labels {

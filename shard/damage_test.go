@@ -96,7 +96,7 @@ func TestInvalidNumbersAreRefused(t *testing.T) {
 		{"magic", texts, at(0), 'X', "not a shard"},
 		{"version", texts, at(8), 9, "format version 9; this program reads version 2"},
 		{"version 1", texts, at(8), 1, "format version 1; this program reads version 2"},
-		{"task", texts, at(12), 7, "task 7 is unknown"},
+		{"task", texts, at(12), 99, "task 99 is unknown"},
 		{"vocabulary", texts, at(16), 0, "vocabulary of 0"},
 		{"too small a vocabulary", texts, at(16), 5, "example 4: token 0 is 5, outside the vocabulary of 5"},
 		{"classes", texts, at(20), 2, "2 classes for causal_lm"},

@@ -24,6 +24,7 @@ type Example struct {
 	//   - job.MaskedTokens: the tokens themselves; Ignore for tokens that are never masked.
 	//   - job.ClassSet: the text's classes, ascending; there may be none.
 	//   - job.TokenClasses: one for each token, its class; Ignore for tokens without loss.
+	//   - a task with groups: see Group.Example.
 	Labels []int32
 	// Starts are where the second and later segments start in Tokens, ascending: the
 	// examples of a pack (job.NextTokens), or the second text of a pair (job.OneClass,
@@ -47,6 +48,9 @@ func (x *Example) check(info Info) error {
 	if err := x.checkStarts(info.Task); err != nil {
 		return err
 	}
+	if info.Task.HasGroups() {
+		return x.checkGroup(info)
+	}
 	switch info.Task.Output() {
 	case job.NextTokens:
 		return x.checkCausal(info)
@@ -60,6 +64,7 @@ func (x *Example) check(info Info) error {
 		return x.checkTokenClasses(info)
 	case job.OneClass, job.Number:
 		return x.checkAnswer(info)
+	case job.Vector: // all such tasks have groups
 	}
 	return info.Task.Check()
 }

@@ -60,7 +60,7 @@ func (s *Set) lanePicks(dst []pick, p Sampler, step uint64, lane int) []pick {
 
 // evalPicks returns the examples of evaluation batch j. It uses dst's memory.
 func (s *Set) evalPicks(dst []pick, p Sampler, j int) []pick {
-	return s.evaluations.batch(dst, span{n: s.EvalLen(p)}, j, p.MicroBatch, func(k uint64) pick {
+	return s.evaluations.batch(dst, span{n: s.EvalLen(p)}, j, p.evalRows(), func(k uint64) pick {
 		return s.pick(k, s.evalExample(int(k)))
 	})
 }

@@ -72,7 +72,7 @@ func (b *Batch) resetTargets(info Info, targetLen int) {
 	b.Task = info.Task
 	decoder := 0
 	switch b.Task.Output() {
-	case job.NextTokens, job.MaskedTokens, job.TokenClasses:
+	case job.NextTokens, job.MaskedTokens, job.TokenClasses, job.Vector:
 		b.TargetLen = 0
 	case job.OneClass, job.Number:
 		b.TargetLen = 1
@@ -128,6 +128,7 @@ func (b *Batch) setLabels(row int, x Example, decoderStart int32) {
 	case job.TargetTokens:
 		copy(targets, x.Labels)
 		shiftRight(b.DecoderTokens[row*b.TargetLen:][:b.TargetLen], targets, decoderStart)
+	case job.Vector:
 	}
 }
 

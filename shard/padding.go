@@ -13,12 +13,13 @@ const maxCountedRows = 1 << 18
 
 // CountPadding counts the tokens of the batches that a job with the given number of steps draws from the shard that Build would
 // write. Of a long job it counts the steps of the first 262,144 rows. It returns the errors of Build and Check.
+// It counts nothing for a task with groups, whose lanes make their own batches.
 func CountPadding(info Info, examples []Example, p Sampler, steps uint64, pools ...Pool) (Padding, error) {
 	s, err := indexOf(info, examples, pools)
 	if err == nil {
 		err = s.Check(p)
 	}
-	if err != nil {
+	if err != nil || info.Task.HasGroups() {
 		return Padding{}, err
 	}
 	var count Padding

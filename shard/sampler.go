@@ -34,7 +34,12 @@ type Sampler struct {
 	MLMProbability float64
 	// TargetLen is the padded length of targets. job.TargetTokens only.
 	TargetLen int
+	// Generations is the number of answers that are sampled for a training example, if any are.
+	Generations int
 }
+
+// evalRows returns the examples of an evaluation batch. Each has one answer, so it has as many answers as a training batch.
+func (p Sampler) evalRows() int { return p.MicroBatch * max(1, p.Generations) }
 
 // SamplerOf returns the sampler of a recipe. sequence_len is the default for length_buckets and
 // max_target_length. With max_steps, num_epochs is ignored.
@@ -50,6 +55,7 @@ func SamplerOf(spec job.Spec) Sampler {
 		TokenDropout:   spec.TokenDropout,
 		MLMProbability: spec.MLMProbability,
 		TargetLen:      cmp.Or(spec.MaxTargetLength, spec.SequenceLen),
+		Generations:    spec.NumGenerations,
 	}
 	if spec.MaxSteps > 0 {
 		p.Epochs = 0
@@ -84,6 +90,8 @@ func (s *Set) checkChanges(p Sampler) error {
 	switch {
 	case p.Balanced && info.Task.Output() != job.OneClass:
 		return fmt.Errorf("balance sampling: the shard's task is %v, which has no classes", info.Task)
+	case p.TokenDropout > 0 && info.Task.HasGroups():
+		return fmt.Errorf("token_dropout %v: task %v has none", p.TokenDropout, info.Task)
 	case !(p.TokenDropout >= 0 && p.TokenDropout < 1):
 		return fmt.Errorf("token_dropout %v: expected 0 or more, and less than 1", p.TokenDropout)
 	case p.TokenDropout > 0 && info.Blank < 0:

@@ -243,7 +243,7 @@ func TestBuildRefuses(t *testing.T) {
 			"2 segments; an example of masked_lm has one",
 		},
 		{"no mask token", Info{Task: job.MaskedLM, Vocab: 10, Blank: -1}, nil, "blank -1 for masked_lm, expected the id of the mask token"},
-		{"no such task", Info{Task: "dpo", Vocab: 1000, Blank: -1}, nil, `task_type: "dpo" is unknown`},
+		{"no such task", Info{Task: "ppo", Vocab: 1000, Blank: -1}, nil, `task_type: "ppo" is unknown`},
 		{"no vocabulary", Info{Task: job.CausalLM, Blank: -1}, nil, "vocabulary of 0"},
 		{"no classes", Info{Task: job.SeqCls, Vocab: 10, Blank: -1}, nil, "0 classes, expected 1"},
 		{"classes of texts", Info{Task: job.CausalLM, Vocab: 10, Classes: 2, Blank: -1}, nil, "2 classes for causal_lm"},

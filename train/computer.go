@@ -15,24 +15,26 @@ import (
 
 // computer runs batches on this node's devices, each call under a watchdog. Only the trainer's goroutine uses it.
 type computer struct {
-	model    Model
-	rounder  Rounder // may be nil
-	watchdog *watchdog.Watchdog
-	data     *shard.Set
-	sampler  shard.Sampler
-	seed     uint64
-	lanes    int // of the job
-	updater  *updater
-	work     *atomic.Uint64 // raised for each batch, and while a call is within its limit, so that the others wait
-	activity *Activity
-	cache    laneCache
+	model     Model
+	rounder   Rounder   // may be nil
+	objective Objective // may be nil
+	maybeKill func(step uint64, during string)
+	watchdog  *watchdog.Watchdog
+	data      *shard.Set
+	sampler   shard.Sampler
+	seed      uint64
+	lanes     int // of the job
+	updater   *updater
+	work      *atomic.Uint64 // raised for each batch, and while a call is within its limit, so that the others wait
+	activity  *Activity
+	cache     laneCache
 }
 
 func newComputer(cfg Config, u *updater, work *atomic.Uint64, activity *Activity) *computer {
 	dog := &watchdog.Watchdog{Compiling: cfg.Compiling, Waiting: func() { work.Add(1) }}
 	c := &computer{
 		model: watchedModel{cfg.Model, dog}, watchdog: dog, data: cfg.Data, sampler: cfg.Sampler,
-		seed: cfg.Spec.Seed, lanes: cfg.Spec.Lanes,
+		seed: cfg.Spec.Seed, lanes: cfg.Spec.Lanes, objective: cfg.Objective, maybeKill: cfg.maybeKill,
 		updater: u, work: work, activity: activity,
 	}
 	if cfg.Rounder != nil {
@@ -47,7 +49,7 @@ func (c *computer) gradients(
 	ctx context.Context, step uint64, lanes []int, part int,
 ) (out []*laneGradient, counters allreduce.Counters, err error) {
 	all := c.cache.keepOnly(step, lanes)
-	if err := c.concurrently(ctx, len(all), func(i int) error { return c.gradient(all[i], step, part) }); err != nil {
+	if err := c.concurrently(ctx, len(all), func(i int) error { return c.gradient(ctx, all[i], step, part) }); err != nil {
 		return nil, counters, err
 	}
 	for _, l := range all {
@@ -72,10 +74,11 @@ func (c *computer) concurrently(ctx context.Context, n int, compute func(i int) 
 }
 
 // gradient computes a part of a lane's gradient, unless the lane has it already.
-func (c *computer) gradient(l *laneGradient, step uint64, part int) error {
-	err := c.forward(l, step)
+func (c *computer) gradient(ctx context.Context, l *laneGradient, step uint64, part int) error {
+	err := c.forward(ctx, l, step)
 	if err == nil && l.backward != nil {
 		err = c.nextPart(l, part)
+		c.maybeKill(step+1, job.DuringBackward)
 	}
 	if err == nil && part == 0 {
 		err = l.close()
@@ -100,20 +103,29 @@ func (c *computer) nextPart(l *laneGradient, part int) (err error) {
 }
 
 // forward runs a lane's batch, if it has examples and has not run yet.
-func (c *computer) forward(l *laneGradient, step uint64) error {
+func (c *computer) forward(ctx context.Context, l *laneGradient, step uint64) error {
 	if l.started {
 		return nil
 	}
 	var batch shard.Batch
 	c.data.Batch(&batch, c.sampler, step, l.lane)
-	l.examples, l.tokens = int64(batch.Real), batch.Predicted()
+	l.examples = batch.Real
 	l.padded = batch.Rows * rowLength(&batch)
-	if l.examples > 0 {
-		backward, err := c.model.Start(&batch, job.NewRandomKey(c.seed, job.ForDropout, step, uint64(l.lane)))
+	dropout := job.NewRandomKey(c.seed, job.ForDropout, step, uint64(l.lane))
+	switch {
+	case l.examples == 0:
+	case c.objective != nil:
+		paused, err := c.forwardGroups(ctx, &batch, dropout, step+1)
 		if err != nil {
 			return err
 		}
-		l.backward = backward
+		l.paused, l.backward, l.counters = paused, watchedBackward{paused, c.watchdog, rowLength(&batch)}, paused.Counters()
+	default:
+		backward, err := c.model.Start(&batch, dropout)
+		if err != nil {
+			return err
+		}
+		l.backward, l.counters = backward, countersOf(&batch)
 	}
 	l.started = true
 	return nil
@@ -137,9 +149,11 @@ func (c *computer) sumLanes(sum []int32, exps []byte, lanes []*laneGradient, ste
 	return nil
 }
 
-// reusesLanes reports whether a lane's gradient outlasts a failed sum. It does not if only a part of it is here, or if
-// the device may have added it up.
-func (c *computer) reusesLanes() bool { return c.updater.parts() == 1 && c.rounder == nil }
+// reusesLanes reports whether a lane's gradient outlasts a failed sum. It does not if only a part of it is here, if
+// the device may have added it up, or if the other nodes need its outputs again.
+func (c *computer) reusesLanes() bool {
+	return c.updater.parts() == 1 && c.rounder == nil && !c.gathers()
+}
 
 // endStep removes the gradients that a repeated step could not use.
 func (c *computer) endStep() { c.cache.endStep(c.reusesLanes()) }
@@ -147,14 +161,14 @@ func (c *computer) endStep() { c.cache.endStep(c.reusesLanes()) }
 // dropLanes removes all gradients.
 func (c *computer) dropLanes() { c.cache.endStep(false) }
 
-// prepare computes some more of a step's lanes, and reports whether there were any. Of a gradient in parts, it runs only the
-// forward pass.
+// prepare computes some more of a step's lanes, and reports whether there were any. Of a gradient in parts, or one that
+// needs all lanes, it runs only the forward pass.
 func (c *computer) prepare(ctx context.Context, step uint64, lanes []int) (more bool, err error) {
 	waiting := slices.DeleteFunc(c.cache.keepOnly(step, lanes), func(l *laneGradient) bool { return l.started })
 	return len(waiting) > 0, c.concurrently(ctx, min(len(waiting), c.model.Concurrency()), func(i int) error {
-		if c.updater.parts() == 1 {
-			return c.gradient(waiting[i], step, 0)
+		if c.updater.parts() == 1 && !c.gathers() {
+			return c.gradient(ctx, waiting[i], step, 0)
 		}
-		return c.forward(waiting[i], step)
+		return c.forward(ctx, waiting[i], step)
 	})
 }

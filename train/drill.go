@@ -28,9 +28,9 @@ func (t *Trainer) waitForDrillJoiner(ctx context.Context, rank int) error {
 	return err
 }
 
-// maybeKill kills this process if a drill wants that in this step.
-func (t *Trainer) maybeKill(step uint64) {
-	if t.cfg.KillAt == step {
-		t.cfg.Kill()
+// maybeKill kills this process if a drill wants that in this phase of a step.
+func (cfg Config) maybeKill(step uint64, during string) {
+	if step > 0 && cfg.KillAt == step && cfg.KillDuring == during {
+		cfg.Kill()
 	}
 }

@@ -42,27 +42,42 @@ func (t *Trainer) evaluate(ctx context.Context, mesh Mesh, lanes []int) error {
 
 // evaluateLanes adds up the losses of the lanes' evaluation batches. Counters are integers, so the order does not matter.
 func (c *computer) evaluateLanes(ctx context.Context, lanes []int) (counters allreduce.Counters, err error) {
+	total, together := c.data.EvalBatches(c.sampler), 1
+	if c.gathers() { // as many negatives as in a step
+		together = c.lanes
+	}
 	var batches []int
 	for _, lane := range lanes {
-		for i := lane; i < c.data.EvalBatches(c.sampler); i += c.lanes {
+		for i := lane * together; i < total; i += c.lanes * together {
 			batches = append(batches, i)
 		}
 	}
 	defer c.activity.Begin("evaluating", 0, int64(len(batches)))()
 	var mu sync.Mutex // guards counters
 	err = c.concurrently(ctx, len(batches), func(i int) error {
-		var b shard.Batch
-		c.data.EvalBatch(&b, c.sampler, batches[i])
-		loss, err := c.model.Loss(&b)
+		own, err := c.evaluateBatches(ctx, batches[i], min(together, total-batches[i]))
 		if err != nil {
 			return fmt.Errorf("evaluation batch %d: %w", batches[i], err)
 		}
 		c.activity.Add(1)
 		mu.Lock()
 		defer mu.Unlock()
-		(&laneGradient{loss: loss, tokens: b.Predicted(), examples: int64(b.Real)}).addTo(&counters)
+		counters.Add(own)
 		return nil
 	})
+	return counters, err
+}
+
+// evaluateBatches returns the counters of n batches. Only a task with groups has more than one.
+func (c *computer) evaluateBatches(ctx context.Context, first, n int) (allreduce.Counters, error) {
+	if c.objective != nil {
+		return c.evaluateGroups(ctx, first, n)
+	}
+	var b shard.Batch
+	c.data.EvalBatch(&b, c.sampler, first)
+	loss, err := c.model.Loss(&b)
+	counters := countersOf(&b)
+	counters.AddLoss(loss)
 	return counters, err
 }
 

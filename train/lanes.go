@@ -4,18 +4,21 @@ import (
 	"slices"
 
 	"carillon/allreduce"
+	"carillon/shard"
 )
 
 // laneGradient is what one lane contributes to a step.
 type laneGradient struct {
-	lane             int
-	started          bool                // its forward pass has run
-	backward         Backward            // nil after the last part
-	grad             *allreduce.Gradient // one part's gradient, summed over the lane's target tokens
-	onDevice         DeviceGradient      // with a Rounder, in place of grad, until the lanes are added up
-	loss             float32             // summed likewise
-	tokens, examples int64
-	padded           int // tokens of its batch, with padding
+	lane     int
+	started  bool                // its forward pass has run
+	backward Backward            // nil after the last part
+	grad     *allreduce.Gradient // one part's gradient, summed over the lane's target tokens
+	onDevice DeviceGradient      // with a Rounder, in place of grad, until the lanes are added up
+	loss     float32             // summed likewise
+	paused   Paused              // backward, for a task with groups
+	examples int
+	counters allreduce.Counters // without loss
+	padded   int                // tokens of its batch, with padding
 }
 
 // laneCache holds the lane gradients of one step. If the sum fails and the next roster
@@ -55,9 +58,13 @@ func maxExponents(dst []byte, lanes []*laneGradient) {
 	}
 }
 
+// countersOf returns the counters of a batch without groups, apart from its loss.
+func countersOf(b *shard.Batch) allreduce.Counters {
+	return allreduce.Counters{allreduce.Tokens: b.Predicted(), allreduce.Examples: int64(b.Real)}
+}
+
 func (l *laneGradient) addTo(counters *allreduce.Counters) {
-	counters[allreduce.Tokens] += l.tokens
-	counters[allreduce.Examples] += l.examples
+	counters.Add(l.counters)
 	counters.AddLoss(l.loss)
 }
 

@@ -7,6 +7,7 @@ import (
 	"os"
 
 	"carillon/allreduce"
+	"carillon/job"
 )
 
 // Metrics is a line of metrics.jsonl: one finished step.
@@ -54,4 +55,21 @@ func (r Record) Unit() string {
 		return "examples"
 	}
 	return "tokens"
+}
+
+// objectiveMetrics returns StepInfo.Objective.
+func objectiveMetrics(spec job.Spec, c allreduce.Counters) map[string]float64 {
+	means := c.Metrics(spec.StepMetrics())
+	if name := spec.TaskType.LossName(); means != nil && name != job.AsLoss {
+		means[string(name)] = name.Of(c.MeanLoss())
+	}
+	return means
+}
+
+// LossName is job.Task.LossName for the step's task.
+func (s StepInfo) LossName() job.LossName {
+	if _, ok := s.Objective[string(job.AsReward)]; ok {
+		return job.AsReward
+	}
+	return job.AsLoss
 }

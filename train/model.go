@@ -63,7 +63,7 @@ var ErrDeviceFailed = errcode.New(errcode.DeviceFailed, "the device has failed")
 // modelError marks an error of the Model as fatal, unless repeating the step can help.
 func modelError(err error) error {
 	switch {
-	case err == nil || errors.Is(err, ErrDeviceLost):
+	case err == nil || errors.Is(err, ErrDeviceLost) || errors.Is(err, errInterrupted):
 		return err
 	case errcode.Of(err) == "":
 		return fatal(fmt.Errorf("%w: %w", ErrDeviceFailed, err))

@@ -32,6 +32,13 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directi
 	defer t.computer.endStep()
 	total := u.newSum(done+1, u.reserve(t.server.sumMemory(done+1, mesh.Size() == 1)))
 
+	// 0. If the loss compares the rows of all lanes, run their forward passes, and gather their outputs.
+	if t.computer.gathers() {
+		if err := t.gather(ctx, mesh, r, &watch); err != nil {
+			return Directive{}, err
+		}
+	}
+
 	// Points 1 to 4 are repeated for each part of a large model, so that only one part of its gradient is in memory.
 	// Point 4 of a part runs in the background, beside point 1 of the next
 	// (docs/internals/protocol.md#the-sum-hides-behind-the-backward-pass).
@@ -44,13 +51,13 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directi
 		if err := summing.wait(err); err != nil {
 			return Directive{}, err
 		}
-		t.maybeKill(done + 1)
+		t.cfg.maybeKill(done+1, "")
 
 		// 2. Agree on one exponent for each block of 256 values: the largest in any lane of any node.
 		// The same messages add up the counters (tokens, losses) and carry rank 0's directive.
 		sum, exps := u.buffers(part)
 		maxExponents(exps, lanes)
-		mesh.Begin(done+1, uint32(u.parts()-1-part))
+		mesh.Begin(done+1, uint32(u.parts()-part))
 		if counters, directive, err = t.agree(ctx, mesh, exps, counters); err != nil {
 			return Directive{}, err
 		}
@@ -137,6 +144,7 @@ func (t *Trainer) optimizerStep(g *gradientSum) (Record, error) {
 		Step:         s.Step + 1,
 		Epoch:        t.epoch(s.Step + 1),
 		LearningRate: t.updater.schedule.At(s.Step, t.cfg.Steps),
+		Objective:    objectiveMetrics(t.cfg.Spec, g.counters),
 	}}
 	newDigest := checkpoint.NextDigest(s.Digest, g.canonical)  // hashes the sum during the update
 	stateHash, err := t.updater.updateState(s, t.stateHash, g) // this line changes the weights

@@ -53,7 +53,7 @@ import (
 // Mesh connects this node with the other members of one roster.
 type Mesh interface {
 	allreduce.Mesh
-	// Begin starts a round of a step: there is one for each part of the gradient, and then the
+	// Begin starts a round of a step: the gatherRound, one for each part of the gradient, and then the
 	// evaluationRound. Messages of earlier rounds are dropped.
 	Begin(step uint64, round uint32)
 	// BytesSent returns how many bytes this mesh has sent so far.
@@ -61,6 +61,9 @@ type Mesh interface {
 	// Close ends running exchanges with an error and frees the connections.
 	Close()
 }
+
+// gatherRound is the first round of a step, for Mesh.Begin. Only a loss that compares all lanes has it.
+const gatherRound = 0
 
 // evaluationRound is the last round of a step, for Mesh.Begin. It adds up the validation losses after
 // the step, if an evaluation is due.
@@ -122,7 +125,8 @@ type Config struct {
 	Limits Limits // optional
 	Start  State  // initial, from a checkpoint, or Empty for a node that joins; the Trainer changes it in place
 
-	Model Model
+	Model     Model
+	Objective Objective // nil unless the task has groups
 	// Test runs a test batch on each device of the Model, whatever the parameters are. It returns ErrWrongResults if a
 	// device's result has changed.
 	Test      func() error
@@ -137,11 +141,12 @@ type Config struct {
 	// Restore loads the newest checkpoint into the memory of an empty state, or the initial state if nothing is saved. It is
 	// called if no member has a later state. It calls received whenever more bytes have come.
 	Restore func(ctx context.Context, into State, received func()) (State, error)
-	// For drills. Step KillAt calls Kill after the gradients; 0 means never. After each step
+	// For drills. Step KillAt calls Kill in the phase KillDuring (see job.Drill); 0 means never. After each step
 	// in HoldAfter, rank 0 waits for a new node.
-	KillAt    uint64
-	Kill      func()
-	HoldAfter []uint64
+	KillAt     uint64
+	KillDuring string
+	Kill       func()
+	HoldAfter  []uint64
 
 	Log *slog.Logger
 }

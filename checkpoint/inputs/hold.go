@@ -38,6 +38,12 @@ func (h *Holder) Hold(ctx context.Context, keys ...string) error {
 	return h.awaitPrune(ctx, keys)
 }
 
+// Adopt takes over the holds of the process that has submitted the job.
+func (h *Holder) Adopt(ctx context.Context) (err error) {
+	h.holds, err = listKeys(ctx, h.Store, string(h.Job)+"/holds/", holdKey)
+	return err
+}
+
 // Release ends the protection. Call it when the job has ended, or was never submitted.
 func (h *Holder) Release(ctx context.Context) error {
 	return removeAll(ctx, h.Store, h.holds...)

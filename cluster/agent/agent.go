@@ -3,8 +3,8 @@
 //
 // # How
 //
-// The agent opens and tests its devices, and sends heartbeats without a job to the coordinators. The replies name the current
-// job; the agent starts a child process for each device, and waits until they end with the
+// The agent opens and tests its devices, and sends heartbeats without a job to the coordinators. The replies name its
+// job; the agent starts a child process for each device, and tells them to leave when it gets another
 // job. The children use the machine's certificate.
 //
 // # Failure
@@ -62,6 +62,8 @@ type Config struct {
 	Cloud        spot.Cloud
 	Output       io.Writer // the children's output, line by line
 	Log          *slog.Logger
+
+	AllowPrograms bool // see node.Config
 }
 
 // Agent is a running agent.
@@ -235,6 +237,7 @@ func (a *Agent) deviceNames() (names []string) {
 func (a *Agent) sendHeartbeat(ctx context.Context, hb wire.Heartbeat) (wire.HeartbeatReply, error) {
 	hb.Host, _ = os.Hostname()
 	hb.PID = os.Getpid()
+	hb.Log = a.out.lastLines(hb.Submission == "")
 	hb.Program = version.Program()
 	if a.hasExternalCert() {
 		hb.Expires = a.identity.Expires()

@@ -71,6 +71,7 @@ func TestMachineWithAnEndedCertificateComesBack(t *testing.T) {
 	})
 
 	a := &Agent{
+		out: &lineWriter{},
 		cfg: Config{Name: "m1", Dir: t.TempDir(), Coordinators: []string{hub.Addr()}, ViaHub: true, Log: quiet},
 		id:  job.NewNodeID("m1"), log: quiet, supervisor: NewSupervisor(SupervisorConfig{}),
 	}
@@ -102,7 +103,7 @@ func TestMachineReportsTheExpiryOfAnExternalCertificate(t *testing.T) {
 		return wire.HeartbeatReply{Leader: true, Drain: pki.ExpiresSoon(hb.Expires, time.Now())}
 	})
 	files := pki.FilesIn(pkitest.New(t).Issue(t, "node/m1")) // for a day
-	a := &Agent{log: quiet}
+	a := &Agent{log: quiet, out: &lineWriter{}}
 	if a.identity, err = pki.Load(files); err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,9 @@ import (
 // jobRun is this machine's work on one job: a node for each device.
 type jobRun struct {
 	job      wire.JobInfo
-	finish   func()        // starts no more nodes, and lets the others end with their job
+	leave    func() // starts no more nodes, and tells the others to leave
+	kill     func()
+	deadline *time.Timer   // calls kill; nil: the nodes have no time limit. Used only by Run
 	done     chan struct{} // closed when all nodes have ended
 	failures failures
 	forgiven int // failures.count when the leader last found no fault; used only by Run
@@ -29,12 +31,9 @@ func (s *Supervisor) startJob(ctx context.Context, info wire.JobInfo) *jobRun {
 	ctx, kill := context.WithCancel(ctx)
 	leave, tellToLeave := context.WithCancel(s.leaving)
 	context.AfterFunc(ctx, tellToLeave)
-	starting, stopStarting := context.WithCancel(leave)
-	run := &jobRun{job: info, done: make(chan struct{}), failures: failures{counts: make([]int, len(s.cfg.Devices))}}
-	run.finish = sync.OnceFunc(func() {
-		stopStarting()
-		time.AfterFunc(finishTimeout, kill)
-	})
+	run := &jobRun{
+		job: info, leave: tellToLeave, kill: kill, done: make(chan struct{}), failures: failures{counts: make([]int, len(s.cfg.Devices))},
+	}
 	go func() { // Run waits for done
 		defer close(run.done)
 		defer kill()
@@ -42,13 +41,24 @@ func (s *Supervisor) startJob(ctx context.Context, info wire.JobInfo) *jobRun {
 		var nodes sync.WaitGroup
 		for i := range s.cfg.Devices {
 			nodes.Go(func() {
-				s.superviseNode(ctx, starting, &run.failures, NodeStart{Job: info, Name: s.nodeName(i), Device: i, Leave: leave})
+				s.superviseNode(ctx, &run.failures, NodeStart{Job: info, Name: s.nodeName(i), Device: i, Leave: leave})
 			})
 		}
 		nodes.Wait()
 		s.cfg.TrimCache(wire.JobInfo{})
 	}()
 	return run
+}
+
+// limit kills the nodes after finishTimeout, unless it is called with false before.
+func (run *jobRun) limit(isOver bool) {
+	switch {
+	case isOver && run.deadline == nil:
+		run.deadline = time.AfterFunc(finishTimeout, run.kill)
+	case !isOver && run.deadline != nil:
+		run.deadline.Stop()
+		run.deadline = nil
+	}
 }
 
 func (run *jobRun) hasEnded() bool {
@@ -68,13 +78,13 @@ const (
 	stableUptime    = time.Minute
 )
 
-// superviseNode runs and restarts a device's node until the context starting ends.
-func (s *Supervisor) superviseNode(ctx, starting context.Context, failed *failures, start NodeStart) {
-	for delay := minRestartDelay; starting.Err() == nil; delay = min(2*delay, maxRestartDelay) {
+// superviseNode runs and restarts a device's node until it is told to leave.
+func (s *Supervisor) superviseNode(ctx context.Context, failed *failures, start NodeStart) {
+	for delay := minRestartDelay; start.Leave.Err() == nil; delay = min(2*delay, maxRestartDelay) {
 		began := time.Now()
 		err := s.cfg.RunNode(ctx, start)
 		start.Attempt++
-		if starting.Err() != nil {
+		if start.Leave.Err() != nil {
 			return
 		}
 		if err != nil && !errors.Is(err, node.ErrRestart) {
@@ -86,7 +96,7 @@ func (s *Supervisor) superviseNode(ctx, starting context.Context, failed *failur
 		s.cfg.Log.Warn("a node has exited; restarting it", "node", start.Name, "error", err, "in", delay)
 		select {
 		case <-time.After(delay):
-		case <-starting.Done():
+		case <-start.Leave.Done():
 		}
 	}
 }

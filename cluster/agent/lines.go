@@ -5,12 +5,28 @@ import (
 	"io"
 	"strings"
 	"sync"
+
+	"carillon/cluster/wire"
 )
 
 // lineWriter merges the output of several children, line by line.
 type lineWriter struct {
-	mu sync.Mutex // guards w
-	w  io.Writer
+	mu   sync.Mutex // guards the fields below
+	w    io.Writer
+	tail string // the last lines, at most maxTail bytes
+}
+
+// maxTail is small, because every heartbeat repeats the tail.
+const maxTail = 4 << 10
+
+// lastLines returns the tail. An idle machine forgets it, so that the next job does not get it.
+func (l *lineWriter) lastLines(isIdle bool) string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if isIdle {
+		l.tail = ""
+	}
+	return l.tail
 }
 
 // withPrefix returns a writer for one child's output; each line gets the child's name.
@@ -47,4 +63,8 @@ func (p *prefixWriter) print(line string) {
 	p.to.mu.Lock()
 	defer p.to.mu.Unlock()
 	fmt.Fprintf(p.to.w, "%s: %s\n", p.name, line)
+	p.to.tail += p.name + ": " + wire.Shorten(strings.ToValidUTF8(line, "?"), maxTail/4) + "\n"
+	for len(p.to.tail) > maxTail {
+		_, p.to.tail, _ = strings.Cut(p.to.tail, "\n")
+	}
 }

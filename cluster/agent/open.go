@@ -9,6 +9,7 @@ import (
 
 	"carillon/cluster/wire"
 	"carillon/internal/errcode"
+	"carillon/internal/hostmemory"
 	"carillon/model/backend"
 )
 
@@ -17,6 +18,8 @@ type Offer struct {
 	Kind    string // backend.Choice.DeviceKind
 	Devices int    // GPUs or TPU chips
 	Cores   int    // that XLA computes on, if it has no such devices
+
+	Memory, DeviceMemory int64 // in bytes; 0: not known
 }
 
 // openDevices implements SupervisorConfig.OpenDevices. It downloads the backend's plugin, if that is missing.
@@ -30,9 +33,9 @@ func (a *Agent) openDevices(ctx context.Context) (Offer, error) {
 	case err != nil:
 		return Offer{}, err
 	case backend.IsDevice(c.Kind):
-		return Offer{Kind: c.DeviceKind(), Devices: len(c.Devices)}, nil
+		return Offer{Kind: c.DeviceKind(), Devices: len(c.Devices), Memory: hostmemory.Total(), DeviceMemory: c.Memory}, nil
 	}
-	return Offer{Kind: c.DeviceKind(), Cores: c.Threads * len(a.cfg.Devices)}, nil
+	return Offer{Kind: c.DeviceKind(), Cores: max(1, c.Threads*len(a.cfg.Devices)), Memory: hostmemory.Total()}, nil
 }
 
 // opening is a machine's attempts to open its devices. It takes no job until one has succeeded.
@@ -75,6 +78,7 @@ func (o *opening) report(hb *wire.Heartbeat) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	hb.Kind, hb.DeviceCount, hb.Cores = o.offer.Kind, uint8(o.offer.Devices), o.offer.Cores
+	hb.Memory, hb.DeviceMemory = o.offer.Memory, o.offer.DeviceMemory
 	if hb.Kind == "" {
 		hb.State, hb.FailedStarts = "opening", o.failures
 		hb.ErrorCode, hb.Error = errcode.Split(o.err)

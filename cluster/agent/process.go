@@ -54,6 +54,9 @@ func (a *Agent) startNode(s NodeStart) (*subprocess.Process, error) {
 	if err != nil {
 		return nil, err
 	}
+	if a.cfg.AllowPrograms {
+		args = append(args, "--"+node.AllowProgramsFlag)
+	}
 	return subprocess.Start(s.Name, slices.Concat(a.cfg.Command, args), append(backend.MallocEnv(), d.Env...), a.out.withPrefix(s.Name))
 }
 

@@ -158,14 +158,14 @@ func (s *Supervisor) newHeartbeat() wire.Heartbeat {
 		Leaving: s.leaving.Err() != nil,
 	}
 	s.opening.report(&hb)
-	switch {
-	case hb.Leaving:
-		hb.State = "leaving"
-	case s.run != nil:
+	if s.run != nil {
 		hb.State, hb.Submission = "working", s.run.job.Submission
 		count, last := s.run.failures.report()
 		hb.FailedStarts = count
 		hb.ErrorCode, hb.Error = errcode.Split(last)
+	}
+	if hb.Leaving {
+		hb.State = "leaving"
 	}
 	return hb
 }
@@ -192,7 +192,7 @@ func (s *Supervisor) noteRefusal(why string) {
 	s.refusal = why
 }
 
-// follow starts the current job, after the nodes of the previous one have ended.
+// follow starts the assigned job, after the nodes of the previous one have left.
 func (s *Supervisor) follow(ctx context.Context, reply wire.HeartbeatReply) {
 	switch current := reply.Job; {
 	case s.run == nil:
@@ -200,8 +200,10 @@ func (s *Supervisor) follow(ctx context.Context, reply wire.HeartbeatReply) {
 			s.run = s.startJob(ctx, *current)
 		}
 	case current == nil || current.ID != s.run.job.ID || current.Submission != s.run.job.Submission:
-		s.run.finish()
+		s.run.leave()
+		s.run.limit(!reply.HandOver)
 	default:
+		s.run.limit(!reply.HandOver && s.run.deadline != nil)
 		s.run.failures.noteStep(reply.Step)
 	}
 }

@@ -23,7 +23,7 @@ func TestEndOfAJobEndsTheRestartDelay(t *testing.T) {
 		})
 		run := s.startJob(t.Context(), wire.JobInfo{})
 		<-time.After(4 * minRestartDelay)
-		run.finish()
+		run.leave()
 		synctest.Wait()
 		if !run.hasEnded() {
 			t.Error("the machine still waits to start a node")

@@ -20,10 +20,16 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
+	"os/user"
+	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"carillon/cluster/coordinator"
 	"carillon/cluster/leader"
+	"carillon/cluster/ledger"
 	"carillon/cluster/pki"
 	"carillon/cluster/wire"
 	"carillon/job"
@@ -34,6 +40,7 @@ type Client struct {
 	control      *wire.Control
 	user         *pki.Identity // nil on loopback
 	coordinators string
+	sender       wire.Sender
 }
 
 // handshakeTimeout leaves time for a user who is far away, or whose tunnel opens only when it is used.
@@ -53,7 +60,7 @@ func Dial(coordinators string, user *pki.Identity) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Client{control, user, coordinators}, nil
+	return &Client{control, user, coordinators, SenderOf(user)}, nil
 }
 
 // Target is what another process on this machine needs to connect like a client.
@@ -96,25 +103,20 @@ var ErrNoAnswer = errors.New("is a majority of the coordinators running?")
 
 // Submit adds a job to the queue. Its data and base model must be in the store.
 func (c *Client) Submit(ctx context.Context, info wire.JobInfo) error {
-	payload, err := json.Marshal(info)
-	if err == nil {
-		_, err = c.send(ctx, startTimeout, coordinator.VerbSubmit, payload)
-	}
-	return err
+	return c.order(ctx, startTimeout, coordinator.VerbSubmit, info)
 }
 
-// Status describes a job; with "", the running one, or else the last.
+// Status describes a job; with "", the oldest open one, or else the last.
 func (c *Client) Status(ctx context.Context, id job.ID) (leader.Status, error) {
 	return ask[leader.Status](ctx, c, answerTimeout, coordinator.VerbStatus, id)
 }
 
 // Stop ends a job, after its last finished step is saved.
 func (c *Client) Stop(ctx context.Context, r leader.StopRequest) error {
-	_, err := ask[struct{}](ctx, c, answerTimeout, coordinator.VerbStop, r)
-	return err
+	return c.order(ctx, answerTimeout, coordinator.VerbStop, r)
 }
 
-// Jobs lists the jobs, in the order in which they run.
+// Jobs lists the jobs, the oldest first.
 func (c *Client) Jobs(ctx context.Context) ([]leader.JobSummary, error) {
 	return ask[[]leader.JobSummary](ctx, c, answerTimeout, coordinator.VerbJobs, nil)
 }
@@ -124,7 +126,7 @@ func (c *Client) Forget(ctx context.Context, id job.ID) error {
 	if _, err := c.Status(ctx, id); err != nil { // there is no such job
 		return err
 	}
-	return c.order(ctx, coordinator.VerbForget, string(id))
+	return c.order(ctx, answerTimeout, coordinator.VerbForget, string(id))
 }
 
 // Cluster describes the coordinators, and names the store.
@@ -147,12 +149,12 @@ func (c *Client) RemoveCoordinator(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	return c.order(ctx, coordinator.VerbRemove, id)
+	return c.order(ctx, answerTimeout, coordinator.VerbRemove, id)
 }
 
 // Revoke ends the access of ROLE/NAME forever.
 func (c *Client) Revoke(ctx context.Context, name string) error {
-	return c.order(ctx, coordinator.VerbRevoke, name)
+	return c.order(ctx, answerTimeout, coordinator.VerbRevoke, name)
 }
 
 // RevokeToken stops further machines from joining with a token.
@@ -164,17 +166,23 @@ func (c *Client) RevokeToken(ctx context.Context, token string) error {
 	return c.Revoke(ctx, coordinator.TokenPrefix+t.ID)
 }
 
-// order sends a request whose payload is a name and whose answer is empty.
-func (c *Client) order(ctx context.Context, verb, name string) error {
-	_, err := c.send(ctx, answerTimeout, verb, []byte(name))
-	return err
+// order sends a request that changes something, in the user's name.
+func (c *Client) order(ctx context.Context, limit time.Duration, verb string, request any) error {
+	payload, err := json.Marshal(request)
+	if err != nil {
+		return err
+	}
+	return c.send(ctx, limit, func(ctx context.Context) error { return c.control.Order(ctx, c.sender, verb, payload) })
 }
 
 // ask sends a request and decodes the answer, both as JSON.
 func ask[T any](ctx context.Context, c *Client, limit time.Duration, verb string, request any) (answer T, err error) {
 	text, err := json.Marshal(request)
 	if err == nil {
-		text, err = c.send(ctx, limit, verb, text)
+		err = c.send(ctx, limit, func(ctx context.Context) (err error) {
+			text, err = c.control.Request(ctx, verb, text)
+			return err
+		})
 	}
 	if err == nil && len(text) > 0 {
 		err = json.Unmarshal(text, &answer)
@@ -183,15 +191,100 @@ func ask[T any](ctx context.Context, c *Client, limit time.Duration, verb string
 }
 
 // send returns the leader's own error without technical context.
-func (c *Client) send(ctx context.Context, limit time.Duration, verb string, payload []byte) ([]byte, error) {
+func (c *Client) send(ctx context.Context, limit time.Duration, request func(context.Context) error) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no answer within %.0f seconds: %w", limit.Seconds(), ErrNoAnswer))
 	defer cancel()
-	answer, err := c.control.Request(ctx, verb, payload)
+	err := request(ctx)
 	if remote, ok := errors.AsType[*wire.RemoteError](err); ok {
-		return nil, remote
+		return remote
 	}
 	if _, expired := c.user.CheckExpiry(time.Now()); err != nil && expired != nil { // since Dial, or before
-		return nil, expired
+		return expired
 	}
-	return answer, err
+	return err
+}
+
+// SenderOf returns the holder of a certificate. Without one it is the operating system's user, who may do everything.
+func SenderOf(id *pki.Identity) wire.Sender {
+	name := pki.Name{Role: pki.Admin, Name: strconv.Itoa(os.Getuid())}
+	if id != nil {
+		name = id.Name()
+	} else if u, err := user.Current(); err == nil {
+		name.Name = plainName(u.Username)
+	}
+	return wire.Sender{Certificate: name, User: name.Name}
+}
+
+// plainName returns a name that a certificate could have. Different names stay different.
+func plainName(name string) string {
+	if pki.CheckName(name) == nil {
+		return name
+	}
+	return fmt.Sprintf("%.50s-%08x", job.IDFor(name), uint32(job.HashName(name)))
+}
+
+// User returns the owner of the jobs that the client submits.
+func (c *Client) User() string { return c.sender.User }
+
+// For returns a client on the same connections that acts in another user's name, if that is set and the certificate allows it.
+func (c *Client) For(name string) *Client {
+	other := *c
+	if name != "" && (c.user == nil || c.sender.Certificate.Role == pki.Server) {
+		other.sender.User = plainName(name)
+	}
+	return &other
+}
+
+// Resolve returns the id of the job that the user means: their own of that name, or else the one with that id. "" means their only
+// open job, or else their last one. It stays "" if they have none.
+func (c *Client) Resolve(ctx context.Context, name job.ID) (job.ID, error) {
+	all, err := c.Jobs(ctx)
+	id, open := name, []string{}
+	for _, j := range all {
+		switch {
+		case j.ID == name.OwnedBy(c.User()):
+			return j.ID, nil
+		case name != "" || j.Owner != c.User():
+		case !j.State.HasEnded():
+			id, open = j.ID, append(open, string(j.ID))
+		case len(open) == 0:
+			id = j.ID
+		}
+	}
+	if len(open) > 1 {
+		return "", fmt.Errorf("you have %d open jobs; name one: %s", len(open), wire.Shorten(strings.Join(open, ", "), 400))
+	}
+	return id, err
+}
+
+// Update changes a job's priority or time limit, or holds or releases it.
+func (c *Client) Update(ctx context.Context, id job.ID, u ledger.Update) error {
+	return c.order(ctx, answerTimeout, coordinator.VerbUpdate, leader.UpdateRequest{Job: id, Update: u})
+}
+
+// AnnounceRestore returns an error unless the user may roll a job back, and records that they do.
+func (c *Client) AnnounceRestore(ctx context.Context, id job.ID) error {
+	return c.order(ctx, answerTimeout, coordinator.VerbRestore, id)
+}
+
+// Audit returns what users have done, the oldest first.
+func (c *Client) Audit(ctx context.Context) ([]ledger.Action, error) {
+	return ask[[]ledger.Action](ctx, c, answerTimeout, coordinator.VerbAudit, nil)
+}
+
+// StopAll stops those of the jobs that are open, and waits until they have ended. It outlasts elections.
+func (c *Client) StopAll(ctx context.Context, reason string, ids ...job.ID) error {
+	for tick := time.Tick(500 * time.Millisecond); ctx.Err() == nil; <-tick {
+		all, err := c.Jobs(ctx)
+		all = slices.DeleteFunc(all, func(j leader.JobSummary) bool { return j.State.HasEnded() || !slices.Contains(ids, j.ID) })
+		if err == nil && len(all) == 0 {
+			return nil
+		}
+		for _, j := range slices.Backward(all) { // so that no queued one starts
+			if err := c.Stop(ctx, leader.StopRequest{Job: j.ID, Reason: reason}); wire.IsRemote(err) {
+				return err
+			}
+		}
+	}
+	return ctx.Err()
 }

@@ -23,7 +23,7 @@ func (c *Client) Machines(ctx context.Context) ([]leader.Machine, error) {
 
 // Drain tells a machine to leave, and returns when it has. Saving a large state takes minutes, so it has no time limit.
 func (c *Client) Drain(ctx context.Context, name string) error {
-	if err := c.order(ctx, coordinator.VerbDrain, name); err != nil {
+	if err := c.order(ctx, answerTimeout, coordinator.VerbDrain, name); err != nil {
 		return err
 	}
 	for lastListed := time.Now(); ; {
@@ -37,7 +37,7 @@ func (c *Client) Drain(ctx context.Context, name string) error {
 		case len(listed) > 0 || time.Since(lastListed) > 2*leader.DefaultHeartbeatTimeout: // a new leader's list is empty at first
 			return nil
 		}
-		_ = c.order(ctx, coordinator.VerbDrain, name) // again, for a new leader; an error may mean that it has just left
+		_ = c.order(ctx, answerTimeout, coordinator.VerbDrain, name) // again, for a new leader; an error may mean that it has just left
 		select {
 		case <-time.After(200 * time.Millisecond):
 		case <-ctx.Done():

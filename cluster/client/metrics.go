@@ -68,3 +68,15 @@ func mergeMetrics(lines map[uint64]train.Metrics, answers [][]byte, after *uint6
 	*after = max(*after, reached)
 	return more, nil
 }
+
+// LostLogs returns the last lines of a job's lost machines, from the coordinators that answer.
+func (c *Client) LostLogs(ctx context.Context, id job.ID) (all []leader.LostLog) {
+	answers, _ := c.control.RequestAll(ctx, wire.Users, coordinator.VerbLostLogs, fmt.Appendf(nil, "%q", id)) // Metrics names the others
+	for _, a := range answers {
+		var logs []leader.LostLog
+		if json.Unmarshal(a, &logs) == nil {
+			all = append(all, logs...)
+		}
+	}
+	return all
+}

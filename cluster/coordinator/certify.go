@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
 	"carillon/cluster/pki"
 	"carillon/cluster/wire"
@@ -104,14 +105,13 @@ func (c *Coordinator) checkMachineName(machine string) error {
 }
 
 // revoke answers VerbRevoke: the certificates of a name, or a token, are refused from now on.
-func (c *Coordinator) revoke(payload []byte) ([]byte, error) {
-	name := string(payload)
+func (c *Coordinator) revoke(u leader.User, name string) error {
 	if !strings.HasPrefix(name, TokenPrefix) {
 		if _, err := pki.ParseName(name); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return nil, c.leader.Propose(ledger.Entry{Revoke: &ledger.Revoke{Name: name}})
+	return c.leader.ProposeFor(u, "revoke "+name, ledger.Entry{Revoke: &ledger.Revoke{Name: name}})
 }
 
 // applyRevocations makes this coordinator refuse the revoked names of the ledger, and

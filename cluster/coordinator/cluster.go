@@ -25,6 +25,8 @@ import (
 // keeps its id: the name and some random characters. A coordinator that lost its directory
 // is therefore a new voter, which replaces the old one of that name.
 type ClusterConfig struct {
+	Dedicated bool // see leader.Config
+
 	Name      string
 	Listen    string   // host:port of the hub; raft listens on the next port
 	Advertise string   // host at which the others reach this one

@@ -159,7 +159,7 @@ func TestAMinorityDecidesNothing(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 	defer cancel()
-	_, err := c.user.Request(ctx, VerbSubmit, []byte(`{"id":"j"}`))
+	err := c.user.Order(ctx, admin, VerbSubmit, []byte(`{"id":"j"}`))
 	if !errors.Is(err, wire.ErrNoLeader) {
 		t.Errorf("a minority answers %v, want ErrNoLeader", err)
 	}
@@ -183,7 +183,7 @@ func TestJobsQueueForMachines(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, pkitest.New(t), "c1")
 	m := c.control("m1-1")
-	idle := wire.Heartbeat{ID: "m1-1", Name: "m1", Host: "h", Devices: []string{"cpu:0"}, State: "idle"}
+	idle := wire.Heartbeat{ID: "m1-1", Name: "m1", Host: "h", Devices: []string{"cpu:0"}, State: "idle", Kind: "cpu amd64"}
 	if a := c.sendHeartbeat(m, idle); a.Job != nil {
 		t.Errorf("got job %+v before one was submitted", a.Job)
 	}
@@ -192,11 +192,8 @@ func TestJobsQueueForMachines(t *testing.T) {
 		c.submit(wire.JobInfo{ID: id, Spec: spec, Steps: 30})
 	}
 	testtool.Until(t, "job a's turn", func() bool { a := c.sendHeartbeat(m, idle); return a.Job != nil && a.Job.ID == "a" })
-	if a := c.sendHeartbeat(m, wire.Heartbeat{ID: "m1-1", Name: "m1", Job: "b"}); !a.Over || a.Refused != "" {
-		t.Errorf("a node of a queued job got %+v, want that it ends", a)
-	}
 	var s leader.Status
-	if err := c.request(VerbStatus, "\"b\"", &s); err != nil || s.Job != "b" || !strings.Contains(s.Waiting, "job a") {
+	if err := c.request(VerbStatus, "\"b\"", &s); err != nil || s.Job != "b" || !strings.Contains(s.Waiting, "older jobs") {
 		t.Errorf("status of b: %+v, %v", s, err)
 	}
 	for _, id := range []job.ID{"d", "a"} { // a queued job, and the current one
@@ -205,7 +202,7 @@ func TestJobsQueueForMachines(t *testing.T) {
 		}
 	}
 	testtool.Until(t, "job b's turn", func() bool { a := c.sendHeartbeat(m, idle); return a.Job != nil && a.Job.ID == "b" })
-	if a := c.sendHeartbeat(m, wire.Heartbeat{ID: "m1-1", Name: "m1", Job: "a"}); !a.Over {
+	if a := c.sendHeartbeat(c.control("m1-2"), wire.Heartbeat{ID: "m1-2", Job: "a"}); !a.Over {
 		t.Errorf("a node of a job that has ended got %+v, want that it ends", a)
 	}
 	var jobs []leader.JobSummary
@@ -476,17 +473,18 @@ func TestAMachineAtRiskHasTheJobSaved(t *testing.T) {
 	if a := c.sendHeartbeat(n, ready); a.SaveFrom > 0 {
 		t.Error("rank 0 must save before any machine is at risk")
 	}
-	c.sendHeartbeat(other, wire.Heartbeat{ID: "m1-1", AtRisk: true})
+	submission := c.leader().coordinator().ledger.State().Jobs["a"].Submission
+	c.sendHeartbeat(other, wire.Heartbeat{ID: "m1-1", Submission: submission, AtRisk: true})
 	if a := c.sendHeartbeat(n, ready); a.SaveFrom > 0 {
 		t.Error("rank 0 must save although no member's machine is at risk")
 	}
-	c.sendHeartbeat(m, wire.Heartbeat{ID: "n1-2", AtRisk: true})
+	c.sendHeartbeat(m, wire.Heartbeat{ID: "n1-2", Submission: submission, AtRisk: true})
 	if a := c.sendHeartbeat(n, ready); a.SaveFrom != 1 {
 		t.Error("rank 0 is not told to save")
 	}
 	ready.Step = 5
 	c.sendHeartbeat(n, ready)
-	c.sendHeartbeat(m, wire.Heartbeat{ID: "n1-2", AtRisk: true})
+	c.sendHeartbeat(m, wire.Heartbeat{ID: "n1-2", Submission: submission, AtRisk: true})
 	if a := c.sendHeartbeat(n, ready); a.SaveFrom != 1 {
 		t.Error("rank 0 must save twice for one risk")
 	}

@@ -1,7 +1,9 @@
 package coordinator
 
 import (
+	"cmp"
 	"maps"
+	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -9,23 +11,21 @@ import (
 	"carillon/job"
 )
 
-// jobLabel names the job of a metric. Prometheus uses the label "job" for what it scrapes.
-const jobLabel = "job_id"
-
-// jobGauge is a metric of the job whose turn it is.
+// jobGauge is a metric of each open job. Its label is job_id, because Prometheus uses "job" for what it scrapes.
 type jobGauge struct {
 	desc  *prometheus.Desc
 	value func(scrape) (value float64, known bool)
 }
 
-// scrape is what the leader reports at one moment.
+// scrape is what the leader reports about a job.
 type scrape struct {
 	leader.Status
+	summary  leader.JobSummary
 	overview leader.Overview
 }
 
 func newJobGauge(name, help string, value func(scrape) (float64, bool)) jobGauge {
-	return jobGauge{prometheus.NewDesc(name, help, []string{jobLabel}, nil), value}
+	return jobGauge{prometheus.NewDesc(name, help, []string{"job_id", "owner"}, nil), value}
 }
 
 var jobGauges = []jobGauge{
@@ -36,7 +36,12 @@ var jobGauges = []jobGauge{
 	newJobGauge("carillon_saved_step", "Step of the newest saved checkpoint.",
 		func(s scrape) (float64, bool) { return float64(s.SavedStep), true }),
 	newJobGauge("carillon_checkpoint_age_seconds", "Time since the newest checkpoint, or since this coordinator began to lead the job.",
-		func(s scrape) (float64, bool) { return s.overview.CheckpointAge.Seconds(), true }),
+		func(s scrape) (float64, bool) {
+			age, runs := s.overview.CheckpointAge[s.Job]
+			return age.Seconds(), runs
+		}),
+	newJobGauge("carillon_waited_seconds", "Time since the job last ran, or was submitted; 0 while it runs. A held job has none.",
+		func(s scrape) (float64, bool) { return s.summary.Waited, s.State != job.Held }),
 	newJobGauge("carillon_members", "Nodes that train now.",
 		func(s scrape) (float64, bool) { return float64(len(s.Roster.Members)), true }),
 	newJobGauge("carillon_roster_count", "Rosters of this incarnation so far.",
@@ -61,11 +66,15 @@ var (
 	errorsDesc   = prometheus.NewDesc("carillon_errors", "Current errors, as in carillon status.", nil, nil)
 	jobsDesc     = prometheus.NewDesc("carillon_jobs", "Jobs by state, as in carillon jobs.", []string{"state"}, nil)
 	machinesDesc = prometheus.NewDesc("carillon_machines", "Machines by state, as in carillon nodes.", []string{"state"}, nil)
+	wantedDesc   = prometheus.NewDesc("carillon_wanted_machines", "Machines that the open jobs could use.", []string{"kind"}, nil)
+	usageDesc    = prometheus.NewDesc("carillon_device_seconds_total", "Device time of an owner's jobs.", []string{"owner"}, nil)
 )
 
 // These states are reported also if nothing is in them, so that a query gives 0 instead of no data.
 var (
-	noJobs     = map[job.State]int{job.Queued: 0, job.Waiting: 0, job.Running: 0, job.Stopping: 0, job.Finished: 0, job.Failed: 0}
+	noJobs = map[job.State]int{
+		job.Queued: 0, job.Held: 0, job.Waiting: 0, job.Running: 0, job.Stopping: 0, job.Finished: 0, job.Failed: 0,
+	}
 	noMachines = map[string]int{"idle": 0, "working": 0, leader.StateDraining: 0, leader.StateFailing: 0, leader.StateLost: 0}
 )
 
@@ -74,7 +83,7 @@ type leaderCollector struct{ c *Coordinator }
 
 // Describe implements prometheus.Collector.
 func (leaderCollector) Describe(out chan<- *prometheus.Desc) {
-	for _, desc := range []*prometheus.Desc{leadsDesc, errorsDesc, jobsDesc, machinesDesc} {
+	for _, desc := range []*prometheus.Desc{leadsDesc, errorsDesc, jobsDesc, machinesDesc, wantedDesc, usageDesc} {
 		out <- desc
 	}
 	for _, g := range jobGauges {
@@ -84,31 +93,32 @@ func (leaderCollector) Describe(out chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (l leaderCollector) Collect(out chan<- prometheus.Metric) {
-	s, err := l.scrape()
-	if err != nil { // it is not the leader
+	first, err1 := l.c.status("")
+	overview, err2 := l.c.leader.Overview()
+	jobs, err3 := l.c.leader.Jobs()
+	if cmp.Or(err1, err2, err3) != nil { // it is not the leader
 		out <- sample(leadsDesc, 0)
 		return
 	}
 	out <- sample(leadsDesc, 1)
-	out <- sample(errorsDesc, float64(len(s.Errors)))
-	collectStates(out, jobsDesc, noJobs, s.overview.Jobs)
-	collectStates(out, machinesDesc, noMachines, s.overview.Machines)
-	if s.Job == "" || s.End != nil {
-		return
+	collectStates(out, jobsDesc, noJobs, overview.Jobs)
+	collectStates(out, machinesDesc, noMachines, overview.Machines)
+	collectStates(out, wantedDesc, map[string]int{}, overview.Wanted)
+	for owner, u := range overview.Usage {
+		out <- prometheus.MustNewConstMetric(usageDesc, prometheus.CounterValue, u.Seconds, owner)
 	}
-	for _, g := range jobGauges {
-		if value, known := g.value(s); known {
-			out <- sample(g.desc, value, string(s.Job))
+	errs := first.Errors
+	for _, j := range slices.DeleteFunc(jobs, func(j leader.JobSummary) bool { return j.State.HasEnded() }) {
+		s, err := l.c.leader.Status(j.ID)
+		errs = append(errs, s.Errors...)
+		for _, g := range jobGauges {
+			if value, known := g.value(scrape{s, j, overview}); known && err == nil {
+				out <- sample(g.desc, value, string(j.ID), j.Owner)
+			}
 		}
 	}
-}
-
-func (l leaderCollector) scrape() (s scrape, err error) {
-	if s.Status, err = l.c.status(""); err != nil {
-		return s, err
-	}
-	s.overview, err = l.c.leader.Overview()
-	return s, err
+	slices.Sort(errs)
+	out <- sample(errorsDesc, float64(len(slices.Compact(errs))))
 }
 
 func collectStates[State ~string](out chan<- prometheus.Metric, desc *prometheus.Desc, zeros, counts map[State]int) {

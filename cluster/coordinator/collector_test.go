@@ -56,7 +56,7 @@ func TestMetricsOfQueueAndMachines(t *testing.T) {
 	machines := map[*wire.Control]wire.Heartbeat{}
 	for name, state := range map[string]string{"m1": "idle", "m2": "idle", "m3": "working"} {
 		id := job.NewNodeID(name)
-		machines[c.control(id)] = wire.Heartbeat{ID: id, Name: name, Devices: []string{"cpu:0"}, State: state}
+		machines[c.control(id)] = wire.Heartbeat{ID: id, Name: name, Devices: []string{"cpu:0"}, State: state, Kind: "cuda A10G"}
 	}
 	beat := func() {
 		for ctl, hb := range machines {
@@ -65,12 +65,12 @@ func TestMetricsOfQueueAndMachines(t *testing.T) {
 	}
 	ids := []job.ID{"a", "b", "d"}
 	for _, id := range ids {
-		c.submit(wire.JobInfo{ID: id, Spec: testSpec(t, nil), Steps: 30})
+		c.submit(wire.JobInfo{ID: id, Spec: testSpec(t, func(s *job.Spec) { s.Lanes, s.MinNodes = 6, 3 }), Steps: 30})
 	}
 	c.awaitSamples(map[string]float64{
 		"carillon_jobs{state=queued}": 2, "carillon_jobs{state=waiting}": 1, "carillon_jobs{state=running}": 0,
 		"carillon_machines{state=idle}": 2, "carillon_machines{state=working}": 1, "carillon_machines{state=failing}": 0,
-		"carillon_steps{job_id=a}": 30,
+		"carillon_steps{job_id=a}{owner=u}": 30, "carillon_steps{job_id=d}{owner=u}": 30, "carillon_wanted_machines{kind=cuda A10G}": 18,
 	}, beat)
 
 	for _, id := range ids {
@@ -78,10 +78,12 @@ func TestMetricsOfQueueAndMachines(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	got := c.awaitSamples(map[string]float64{"carillon_jobs{state=queued}": 0, "carillon_jobs{state=waiting}": 0}, beat)
+	got := c.awaitSamples(map[string]float64{
+		"carillon_jobs{state=queued}": 0, "carillon_jobs{state=waiting}": 0, "carillon_wanted_machines{kind=cuda A10G}": 0,
+	}, beat)
 	for _, id := range ids {
-		if age, ok := got[fmt.Sprintf("carillon_checkpoint_age_seconds{job_id=%s}", id)]; ok {
-			t.Errorf("job %s has ended, and its checkpoint still ages: %f s", id, age)
+		if _, ok := got[fmt.Sprintf("carillon_steps{job_id=%s}{owner=u}", id)]; ok {
+			t.Errorf("job %s has ended, and still has metrics", id)
 		}
 	}
 }
@@ -99,15 +101,17 @@ func TestMetricsOfARunningJob(t *testing.T) {
 		p.set(func(hb *wire.Heartbeat) { hb.Step, hb.Digest, hb.Records = 1, first.Digest, []train.Record{first} })
 	})
 	c.awaitSamples(map[string]float64{
-		"carillon_step{job_id=j}": 1, "carillon_step_seconds{job_id=j}": 2.5, "carillon_loss{job_id=j}": first.Counters.MeanLoss(),
-		"carillon_jobs{state=running}": 1,
+		"carillon_step{job_id=j}{owner=u}": 1, "carillon_step_seconds{job_id=j}{owner=u}": 2.5,
+		"carillon_loss{job_id=j}{owner=u}": first.Counters.MeanLoss(),
+		"carillon_jobs{state=running}":     1,
 	}, func() {})
 
 	beforeSave := time.Now()
 	nodes[0].save(1, true)
-	c.awaitSamples(map[string]float64{"carillon_saved_step{job_id=j}": 1}, func() {})
+	c.awaitSamples(map[string]float64{"carillon_saved_step{job_id=j}{owner=u}": 1}, func() {})
 	got := c.awaitSamples(map[string]float64{"carillon_leads": 1}, func() {})
-	if age, most := got["carillon_checkpoint_age_seconds{job_id=j}"], time.Since(beforeSave).Seconds(); age <= 0 || age > most {
+	age, most := got["carillon_checkpoint_age_seconds{job_id=j}{owner=u}"], time.Since(beforeSave).Seconds()
+	if age <= 0 || age > most {
 		t.Errorf("the checkpoint is %f s old, and was saved within the last %f s", age, most)
 	}
 }

@@ -108,6 +108,7 @@ func (c *Coordinator) newLeader() *leader.Leader {
 		Hub:              c.hub,
 		Store:            c.cfg.Store,
 		Cluster:          c.cfg.Cluster != nil,
+		Dedicated:        c.cfg.Cluster != nil && c.cfg.Cluster.Dedicated,
 		StoreAddr:        c.cfg.StoreAddr,
 		OutputDir:        c.cfg.OutputDir,
 		LeaderAddr:       c.leaderAddr,
@@ -125,6 +126,7 @@ func (c *Coordinator) registerHandlers() {
 	for verb, fn := range c.userHandlers() {
 		c.hub.Handle(verb, fn)
 	}
+	c.handleOrders()
 	c.hub.HandleFrom(wire.Voters, verbAddNonvoter, c.addNonvoter)
 	c.hub.HandleFrom(wire.Voters, verbAddVoter, c.addVoter)
 	c.hub.HandleFrom(wire.Voters, verbReport, c.exchangeReport)

@@ -25,6 +25,8 @@ import (
 
 var quiet = slog.New(slog.DiscardHandler)
 
+var admin = wire.Sender{Certificate: pki.Name{Role: pki.Admin, Name: "u"}, User: "u"}
+
 // testCluster runs coordinators in this process, on real connections. A user is connected to them.
 type testCluster struct {
 	t         *testing.T
@@ -173,7 +175,7 @@ func (m *member) coordinator() *Coordinator {
 func (c *testCluster) control(self job.NodeID) *wire.Control {
 	cc := wire.ControlConfig{Coordinators: c.hubs, Self: self, Log: quiet}
 	if c.authority != nil {
-		role := "user/u"
+		role := "admin/u"
 		if self != "" {
 			role = "node/" + self.Name()
 		}
@@ -187,11 +189,12 @@ func (c *testCluster) control(self job.NodeID) *wire.Control {
 	return ctl
 }
 
-// request sends a user's request to the leader. The payload is a text, or is sent as JSON.
+// request sends a user's request to the leader. The payload of a query may be a text; others are sent as JSON.
 func (c *testCluster) request(verb string, payload, into any) error {
 	c.t.Helper()
 	var b []byte
-	if s, ok := payload.(string); ok {
+	isOrder := slices.Contains([]string{VerbSubmit, VerbStop, VerbUpdate, VerbForget, VerbDrain, VerbRemove, VerbRevoke}, verb)
+	if s, ok := payload.(string); ok && !isOrder {
 		b = []byte(s)
 	} else if payload != nil {
 		var err error
@@ -201,6 +204,9 @@ func (c *testCluster) request(verb string, payload, into any) error {
 	}
 	ctx, cancel := context.WithTimeout(c.t.Context(), 30*time.Second)
 	defer cancel()
+	if isOrder {
+		return c.user.Order(ctx, admin, verb, b)
+	}
 	answer, err := c.user.Request(ctx, verb, b)
 	if err == nil && into != nil {
 		err = json.Unmarshal(answer, into)

@@ -10,43 +10,80 @@ import (
 
 	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
+	"carillon/cluster/pki"
 	"carillon/cluster/wire"
+	"carillon/internal/version"
 	"carillon/job"
 )
 
-// The requests of users. Each can be repeated. The leader answers all but VerbMetrics.
+// The queries of users. The leader answers them, and every coordinator the last two.
 const (
-	VerbSubmit   = "submit"   // wire.JobInfo
-	VerbStatus   = "status"   // a job's id as JSON, or nothing for the current job -> leader.Status
-	VerbStop     = "stop"     // leader.StopRequest
+	VerbStatus   = "status"   // a job's id as JSON, or nothing for the oldest open job -> leader.Status
 	VerbJobs     = "jobs"     // -> []leader.JobSummary
 	VerbMachines = "machines" // leader.MachinesRequest -> []leader.Machine
-	VerbDrain    = "drain"    // a machine's name
 	VerbCluster  = "cluster"  // -> ClusterStatus
-	VerbRemove   = "remove"   // a coordinator's id (ClusterStatus.CoordinatorID)
-	VerbRevoke   = "revoke"   // role/name
-	VerbForget   = "forget"   // the id of a job that has ended
+	VerbAudit    = "audit"    // -> []ledger.Action
 	VerbMetrics  = "metrics"  // leader.MetricsRequest -> lines that this coordinator wrote as leader
+	VerbLostLogs = "lost"     // a job's id as JSON -> []leader.LostLog
 )
+
+// The orders of users, with their payloads as JSON. The leader answers them, and each can be repeated.
+const (
+	VerbSubmit  = "submit"  // wire.JobInfo
+	VerbStop    = "stop"    // leader.StopRequest
+	VerbUpdate  = "update"  // leader.UpdateRequest
+	VerbForget  = "forget"  // the id of a job that has ended
+	VerbRestore = "restore" // the id of a job that the sender is about to roll back in the store
+	VerbDrain   = "drain"   // a machine's name
+	VerbRemove  = "remove"  // a coordinator's id (ClusterStatus.CoordinatorID)
+	VerbRevoke  = "revoke"  // role/name
+)
+
+func (c *Coordinator) handleOrders() {
+	handleOrder(c, VerbSubmit, pki.User, c.submit)
+	handleOrder(c, VerbStop, pki.User, c.leader.Stop)
+	handleOrder(c, VerbUpdate, pki.User, c.leader.Update)
+	handleOrder(c, VerbForget, pki.User, c.leader.Forget)
+	handleOrder(c, VerbRestore, pki.User, func(u leader.User, id job.ID) error { return c.leader.Record(u, id, "restore") })
+	handleOrder(c, VerbDrain, pki.Admin, c.leader.Drain)
+	handleOrder(c, VerbRemove, pki.Admin, c.remove)
+	handleOrder(c, VerbRevoke, pki.Admin, c.revoke)
+}
+
+// handleOrder answers a verb for all users, or only for those with the role pki.Admin.
+func handleOrder[T any](c *Coordinator, verb string, needed pki.Role, do func(leader.User, T) error) {
+	c.hub.HandleOrder(verb, func(from wire.Sender, payload []byte) error {
+		role := from.Certificate.Role
+		if needed == pki.Admin && role != needed {
+			return fmt.Errorf("only an administrator may %s, and this certificate is for %s; "+
+				"use carillon ca issue to create one with the role admin", verb, from.Certificate)
+		}
+		u := leader.User{Name: from.User, Admin: role == pki.Admin || role == pki.Server}
+		if role == pki.Server {
+			u.Via = from.Certificate.String()
+		}
+		_, err := decoding(func(request T) ([]byte, error) { return nil, do(u, request) })(payload)
+		return err
+	})
+	c.hub.Handle(verb, func([]byte) ([]byte, error) { // older programs send orders without a name
+		return nil, c.asLeader(func() error { return fmt.Errorf("the cluster runs carillon %s; upgrade yours", version.Program()) })
+	})
+}
 
 // handler answers the payload of a request.
 type handler = func(payload []byte) ([]byte, error)
 
-// userHandlers returns the handlers of the users' requests, by verb.
+// userHandlers returns the handlers of the users' queries, by verb.
 func (c *Coordinator) userHandlers() map[string]handler {
 	l := c.leader
 	return map[string]handler{
-		VerbSubmit:   decoding(c.submit),
 		VerbStatus:   decoding(func(id job.ID) ([]byte, error) { return encode(c.status(id)) }),
-		VerbStop:     decoding(func(r leader.StopRequest) ([]byte, error) { return nil, l.Stop(r) }),
 		VerbMetrics:  decoding(l.Metrics),
 		VerbJobs:     func([]byte) ([]byte, error) { return encode(l.Jobs()) },
 		VerbMachines: decoding(func(r leader.MachinesRequest) ([]byte, error) { return encode(l.Machines(r)) }),
-		VerbDrain:    func(name []byte) ([]byte, error) { return nil, l.Drain(string(name)) },
-		VerbForget:   func(id []byte) ([]byte, error) { return nil, l.Forget(job.ID(id)) },
 		VerbCluster:  c.cluster,
-		VerbRemove:   c.remove,
-		VerbRevoke:   c.revoke,
+		VerbAudit:    func([]byte) ([]byte, error) { return encode(l.Audit()) },
+		VerbLostLogs: decoding(func(id job.ID) ([]byte, error) { return json.Marshal(l.LostLogs(id)) }),
 	}
 }
 
@@ -130,15 +167,18 @@ func (s ClusterStatus) CoordinatorID(want string) (string, error) {
 
 // remove answers VerbRemove: a coordinator loses its vote permanently. An unknown id is not
 // an error, since the request is repeated when a leader resigns before it has answered.
-func (c *Coordinator) remove(id []byte) ([]byte, error) {
-	return nil, c.asLeader(func() error {
+func (c *Coordinator) remove(u leader.User, id string) error {
+	return c.asLeader(func() error {
 		all := c.ledger.Servers()
-		if !slices.ContainsFunc(all, func(p ledger.Peer) bool { return p.ID == string(id) }) {
+		if !slices.ContainsFunc(all, func(p ledger.Peer) bool { return p.ID == id }) {
 			return nil
 		}
 		if len(all) == 1 {
 			return fmt.Errorf("coordinator %s is the only one, so it cannot be removed", id)
 		}
-		return c.ledger.RemoveServer(string(id))
+		if err := c.leader.Record(u, "", "remove coordinator "+id); err != nil { // first, because the leader may remove itself
+			return err
+		}
+		return c.ledger.RemoveServer(id)
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
 	"carillon/internal/version"
@@ -62,14 +63,14 @@ func (c *Coordinator) versionFault() string {
 }
 
 // submit answers VerbSubmit. It refuses a job that this version could not train.
-func (c *Coordinator) submit(info wire.JobInfo) ([]byte, error) {
+func (c *Coordinator) submit(u leader.User, info wire.JobInfo) error {
 	err := c.asLeader(info.CheckVersion)
 	if errors.Is(err, job.ErrOtherVersion) {
-		return nil, fmt.Errorf("the cluster runs carillon %s, which cannot train the jobs of your version; submit it with the cluster's",
+		return fmt.Errorf("the cluster runs carillon %s, which cannot train the jobs of your version; submit it with the cluster's",
 			version.Program())
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return nil, c.leader.Submit(info)
+	return c.leader.Submit(u, info)
 }

@@ -34,7 +34,10 @@ func TestCoordinatorsNameTheJobsThatTheyCannotContinue(t *testing.T) {
 	if err := c.request(VerbSubmit, old, nil); !strings.Contains(fmt.Sprint(err), "cannot train the jobs of your version") {
 		t.Errorf("a submission of another version: %v", err)
 	}
-	testtool.Until(t, "an earlier leader has accepted it", func() bool { return c.leader().coordinator().leader.Submit(old) == nil })
+	testtool.Until(t, "an earlier leader has accepted it", func() bool {
+		return c.leader().coordinator().leader.Submit(leader.User{},
+			old) == nil
+	})
 	for name := range c.members {
 		c.statusSays("coordinator "+name+": ", "cannot continue these jobs of another version: old;")
 	}

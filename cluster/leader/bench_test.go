@@ -24,7 +24,7 @@ func trainingOn(b *testing.B, n int) (l *Leader, nodes, machines []wire.Heartbea
 		l.Wait()
 	})
 	l.lead(ctx)
-	if err := l.Submit(submission(b, "j", fmt.Sprintf("lanes: %d\nnodes: %[1]d\n", n))); err != nil {
+	if err := l.Submit(User{}, submission(b, "j", fmt.Sprintf("lanes: %d\nnodes: %[1]d\n", n))); err != nil {
 		b.Fatal(err)
 	}
 	for i := range n {
@@ -33,12 +33,12 @@ func trainingOn(b *testing.B, n int) (l *Leader, nodes, machines []wire.Heartbea
 		nodes = append(nodes, wire.Heartbeat{Job: "j", ID: job.NewNodeID(name), Ready: true, Fingerprint: "aa", Kind: "cuda", Pace: pace})
 		machines = append(machines, wire.Heartbeat{ID: job.NewNodeID(name), Kind: "cuda", DeviceCount: 1})
 	}
-	for len(l.currentJob().Roster.Members) == 0 {
+	for len(l.oldestJob().Roster.Members) == 0 {
 		send(l, slices.Concat(nodes, machines))
 		l.lead(ctx)
 	}
 	for i := range nodes {
-		nodes[i].Roster = l.currentJob().Roster.Number
+		nodes[i].Roster = l.oldestJob().Roster.Number
 	}
 	return l, nodes, machines
 }
@@ -77,7 +77,7 @@ func BenchmarkSplitNetwork(b *testing.B) {
 	for _, n := range []int{64, 128, 256} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
 			l, _, _ := trainingOn(b, n)
-			v := l.view(time.Now(), l.term.job, l.currentJob())
+			v := l.view(time.Now(), l.term.jobs["j"], l.oldestJob())
 			cur, beats := v.job.Roster, v.rosterHeartbeats(v.nodes)
 			for i := range beats {
 				beats[i].Failed, beats[i].LastSeen = true, v.now

@@ -1,7 +1,6 @@
 package leader
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -22,17 +21,18 @@ type view struct {
 	job              *ledger.Job
 	spec             job.Spec // zero: the recipe is not known yet
 	memory           leaderMemory
-	nodes            []*nodeState // the job's, by id
-	machines         []*nodeState // by id
-	inCluster        bool         // as opposed to carillon train
-	othersWait       bool         // other jobs are queued
+	nodes            []*nodeState              // the job's, by id
+	machines         []*nodeState              // by id
+	inCluster        bool                      // as opposed to carillon train
+	dedicated        bool                      // see Config
+	assigned         map[job.NodeID]Assignment // by machine
 	heartbeatTimeout time.Duration
 }
 
-// leaderMemory is what the leader knows of its current job that is neither in the ledger
+// leaderMemory is what the leader knows of a job that is neither in the ledger
 // nor in a heartbeat. The next leader rebuilds it.
 type leaderMemory struct {
-	jobSince      time.Time    // when it became the current job
+	jobSince      time.Time    // when its workers began
 	storeOpened   bool         // HEAD was read, and this ledger has claimed the store
 	headRead      time.Time    // when HEAD was read last
 	headChanged   time.Time    // when this leader first saw HEAD name savedStep
@@ -46,7 +46,8 @@ type leaderMemory struct {
 	followers     []job.NodeID // see roster.Followers
 	stopping      lasting      // the job is being stopped
 	unwritten     lasting      // there are steps that metrics.jsonl lacks
-	fault         error        // why the job must end; nil: it can continue
+	machines      machineHistory
+	fault         error // why the job must end; nil: it can continue
 }
 
 // settledStep returns the newest step that is saved with all that belongs to it. Nodes are told
@@ -73,10 +74,13 @@ var rules = []func(*view) decision{
 	failOnMemberError,
 	endWhenComplete,
 	countEvaluation,
+	stopAtTimeLimit,
 	stopWhenAllLeave,
 	endWhenStopped,
+	suspendWhenAllLost,
 	failOnStartErrors,
 	setFingerprint,
+	recordKind,
 	fireDrill,
 	awaitIntactCheckpoint,
 	awaitEmergencyCheckpoint,
@@ -212,7 +216,7 @@ func changeRoster(v *view) decision {
 	}
 	next, reason := roster.Next(v.now, v.job.Roster, v.rosterHeartbeats(v.accepted()), v.policy())
 	if next.Number == v.job.Roster.Number {
-		return decision{nil, cmp.Or(v.missingKind(), reason)}
+		return decision{nil, reason}
 	}
 	if n := v.otherBackend(next); n != nil && !v.job.Mixed {
 		reason = fmt.Sprintf("%s computes different bits: the result will not be reproducible", n.heartbeat.ID)
@@ -243,6 +247,9 @@ func (v *view) policy() roster.Policy {
 		Incarnation: v.job.Incarnation, Lanes: s.Lanes, Nodes: s.Nodes, MinNodes: s.MinNodes, MaxNodes: s.MaxNodes,
 		HeartbeatTimeout: v.heartbeatTimeout, SuspectTimeout: min(suspectTimeout, v.heartbeatTimeout), JoinWait: joinWait,
 		Saved: v.memory.settledStep(),
+	}
+	if n := v.assignedNodes(); n > 0 && !v.dedicated {
+		p.Nodes = max(s.MinNodes, min(s.Nodes, n))
 	}
 	if !s.Mixed {
 		p.Fingerprint = v.job.Fingerprint.Hash

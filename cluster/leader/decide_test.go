@@ -27,8 +27,9 @@ func newView(changes ...change) *view {
 		now: start, spec: job.Spec{Lanes: 8, Nodes: 2}, heartbeatTimeout: 2 * time.Second,
 		memory: leaderMemory{storeOpened: true, savedStep: 4, jobSince: start.Add(-time.Hour), lastSave: start},
 		job: &ledger.Job{
-			ID: "j", Info: ledger.Submit{Steps: 20, Identity: "ee"}, Incarnation: 1, Fingerprint: ledger.Fingerprint{Hash: "aa"},
-			Roster: roster.Roster{Number: number, Members: []roster.Member{{ID: "n1", Name: "n1"}, {ID: "n2", Name: "n2"}}},
+			ID: "j", Info: ledger.Submit{Steps: 20, Identity: "ee"}, Incarnation: 1,
+			Fingerprint: ledger.Fingerprint{Hash: "aa", Kind: "cpu"},
+			Roster:      roster.Roster{Number: number, Members: []roster.Member{{ID: "n1", Name: "n1"}, {ID: "n2", Name: "n2"}}},
 		},
 	}
 	for _, name := range []string{"n1", "n2"} {
@@ -147,9 +148,8 @@ func withoutN2(v *view) {
 	node("n2", func(hb *wire.Heartbeat) { hb.Following = v.job.Roster.Number })(v)
 }
 
-func inCluster(v *view)  { v.inCluster = true }
-func othersWait(v *view) { v.othersWait = true }
-func fault(v *view)      { v.memory.fault = objstore.ErrFull }
+func inCluster(v *view) { v.inCluster = true }
+func fault(v *view)     { v.memory.fault = objstore.ErrFull }
 func disconnected(v *view) {
 	for _, n := range v.nodes {
 		n.disconnected = true
@@ -212,8 +212,6 @@ func describe(e *ledger.Entry) string {
 		return "mix"
 	case e.End != nil:
 		return fmt.Sprint("end ", e.End.Step)
-	case e.Suspend != nil && e.Suspend.Requeue:
-		return "requeue"
 	case e.Suspend != nil:
 		return "suspend"
 	case e.Fingerprint != nil:
@@ -305,17 +303,8 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 		},
 		{"but not forever", []change{inCluster, notStarted, hasTrained, machine("a", maxFailedRestarts)}, "fail", "a: no driver"},
 		{
-			"it lets the queued jobs run first", []change{inCluster, othersWait, notStarted, hasTrained, machine("a", 3)}, "requeue",
-			"cannot start: a: no driver",
-		},
-		{
-			"but not again and again",
-			[]change{inCluster, othersWait, notStarted, hasTrained, machine("a", 3), func(v *view) { v.job.Requeues = maxRequeues }},
-			"fail", "a: no driver",
-		},
-		{
 			"a stop comes before failed starts",
-			[]change{inCluster, othersWait, notStarted, hasTrained, stopped("enough"), machine("a", 3)}, "stopped 4", "stopped (enough)",
+			[]change{inCluster, notStarted, hasTrained, stopped("enough"), machine("a", 3)}, "stopped 4", "stopped (enough)",
 		},
 		{"so does the end", []change{notStarted, saved(20), node("n1", failed)}, "end 20", "step 20 of 20 is saved"},
 
@@ -391,7 +380,8 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 			[]change{noFingerprint, node("n1", func(hb *wire.Heartbeat) { hb.Identity, hb.Fingerprint = "ff", "bb" })}, "fingerprint aa",
 			"the job takes nodes like n2, with backend fingerprint aa",
 		},
-		{"nor one before the checkpoint's is known", []change{noFingerprint, notClaimed}, "", ""},
+		{"a missing kind is recorded", []change{func(v *view) { v.job.Fingerprint.Kind = "" }}, "fingerprint aa", "the job trains on cpu"},
+		{"none is recorded before the checkpoint's is known", []change{noFingerprint, notClaimed}, "", ""},
 		{
 			"a fingerprint comes before a drill", []change{noFingerprint, drillAt(6)}, "fingerprint aa",
 			"the job takes nodes like n1, with backend fingerprint aa",

@@ -24,6 +24,6 @@
 // # Who decides
 //
 // The elected leader alone, and only through the ledger. The coordinators that carillon train
-// starts serve one job. A cluster's coordinators (Config.Cluster) run jobs one after another, in
-// the order of their submission.
+// starts serve one job. A cluster's coordinators (Config.Cluster) share the machines among any number of jobs:
+// see package schedule.
 package leader

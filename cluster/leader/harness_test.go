@@ -81,7 +81,7 @@ func submission(t testing.TB, id job.ID, keys string) wire.JobInfo {
 
 // startJob submits job j, and returns the heartbeat of its only member.
 func startJob(t *testing.T, l *Leader) wire.Heartbeat {
-	if err := l.Submit(submission(t, "j", "")); err != nil {
+	if err := l.Submit(User{}, submission(t, "j", "")); err != nil {
 		t.Fatal(err)
 	}
 	hb := wire.Heartbeat{Job: "j", ID: job.NewNodeID("n1"), Ready: true, Fingerprint: "aa"}

@@ -176,5 +176,5 @@ func (w storeWorker) setHead(head checkpoint.Head) {
 	w.memory.evalDue = head.EvalDue && head.Step > 0
 	w.memory.headRead = time.Now()
 	w.checkpoints.removeThrough(w.memory.settledStep())
-	w.l.wake()
+	w.l.wakeFor(w.jobState)
 }

@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"cmp"
 	"errors"
 	"time"
 )
@@ -23,7 +24,28 @@ func (l *Leader) fault(now time.Time) string {
 	if l.term == nil {
 		return ""
 	}
-	s := l.term.job
+	var faults, storeFaults []string
+	storeWorks := false
+	for _, s := range l.term.jobs {
+		j := l.jobByID(s.id)
+		if !s.isActive || j == nil || j.End != nil {
+			continue
+		}
+		faults = append(faults, l.faultWith(now, s))
+		e, failed := s.errors[topicStore]
+		storeWorks = storeWorks || !failed && j.Devices > 0
+		if failed && l.cfg.Cluster && now.Sub(e.since) > storePatience {
+			storeFaults = append(storeFaults, e.text)
+		}
+	}
+	if !storeWorks { // else a job's own objects are at fault
+		faults = append(faults, storeFaults...)
+	}
+	return cmp.Or(faults...)
+}
+
+// faultWith returns what is wrong with this coordinator's ledger or disk, as a job has found it. l.mu is held.
+func (l *Leader) faultWith(now time.Time, s *jobState) string {
 	l.noteHangingWork(now, s)
 	if e, failed := s.errors[topicLedger]; failed {
 		return e.text
@@ -32,9 +54,6 @@ func (l *Leader) fault(now time.Time) string {
 		return ""
 	}
 	if e, failed := s.errors[topicMetrics]; failed && now.Sub(e.since) > l.cfg.Patience {
-		return e.text
-	}
-	if e, failed := s.errors[topicStore]; failed && now.Sub(e.since) > storePatience {
 		return e.text
 	}
 	return ""
@@ -46,8 +65,8 @@ func (l *Leader) noteHangingWork(now time.Time, s *jobState) {
 		s.setError(topicMetrics, errors.New("the file in "+l.cfg.OutputDir+" cannot be written; is the disk full or too slow?"))
 	}
 	j := l.jobByID(s.id)
-	l.noStore.update(now, j != nil && j.End == nil && j.Info.Identity != "" && !s.memory.storeOpened && s.memory.fault == nil)
-	if l.noStore.duration(now) > storePatience {
+	s.noStore.update(now, j != nil && j.End == nil && j.Info.Identity != "" && !s.memory.storeOpened && s.memory.fault == nil)
+	if s.noStore.duration(now) > storePatience {
 		s.setError(topicStore, errors.New("it does not answer"))
 	}
 }

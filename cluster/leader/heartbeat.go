@@ -15,8 +15,19 @@ import (
 
 // Disconnected records that a node's connection to this coordinator broke.
 func (l *Leader) Disconnected(id job.NodeID) {
-	l.locked(func() { l.nodes.change(l.currentJob(), id, func(n *nodeState) { n.disconnected = true }) })
-	l.wake()
+	state := l.cfg.Ledger.State()
+	var of *ledger.Job
+	for _, j := range state.OpenJobs() {
+		if j.Roster.Has(id) {
+			of = j
+		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.nodes.change(of, id, func(n *nodeState) { n.disconnected = true })
+	if of != nil && l.term != nil && l.term.jobs[of.ID] != nil {
+		l.wakeFor(l.term.jobs[of.ID])
+	}
 }
 
 // Heartbeat answers a heartbeat at once, from memory. The caller has checked that hb.ID is the
@@ -25,32 +36,34 @@ func (l *Leader) Heartbeat(hb wire.Heartbeat) (reply wire.HeartbeatReply) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
-	j := l.currentJob()
-	if j != nil && hb.Job != j.ID && !l.cfg.Cluster {
-		reply.Refused = fmt.Sprintf("this cluster trains job %s, not %s", j.ID, hb.Job)
+	state := l.cfg.Ledger.State()
+	j := state.Jobs[hb.Job]
+	if j == nil && len(state.Jobs) > 0 && !l.cfg.Cluster {
+		reply.Refused = fmt.Sprintf("this cluster trains job %s, not %s", state.Oldest().ID, hb.Job)
 		return reply
 	}
 	hb.Name = hb.ID.Name()
 	hb = leavingIfOtherVersion(hb)
 	before := l.nodes.record(now, j, hb)
-	reply.Revoked = l.cfg.Ledger.State().Revoked
-	reply.Leader = l.isElected() && !l.mayHaveMissedJob(now, hb, j)
+	reply.Revoked = state.Revoked
+	reply.Leader = l.isElected() && !l.mayHaveMissedJob(now, hb, &state)
 	if !reply.Leader { // its ledger may be behind
 		reply.LeaderAddr = l.cfg.LeaderAddr()
 		return reply
 	}
-	switch s := l.term.job; {
+	switch {
 	case hb.Job == "":
-		l.replyToMachine(now, j, before.heartbeat, hb, &reply)
+		j = l.replyToMachine(now, &state, before.heartbeat, hb, &reply)
 	case j == nil && !l.cfg.Cluster: // carillon train starts the nodes before it submits the job
 	case j == nil || j.End != nil || !isOfJob(&hb, j):
 		reply.Over, reply.Recorded = true, math.MaxUint64
-	case s.isOf(j):
+	case l.term.stateOf(j).isActive:
+		s := l.term.stateOf(j)
 		v := l.view(now, s, j)
 		l.addReport(v, s, before.heartbeat, hb, &reply)
 		l.fillOrders(v, s, hb, &reply)
 		if newsOf(&before.heartbeat) != newsOf(&hb) {
-			l.wake()
+			l.wakeFor(s)
 		}
 	}
 	limitReply(j, hb, &reply)
@@ -78,12 +91,15 @@ func isOfJob(hb *wire.Heartbeat, j *ledger.Job) bool {
 // isElected reports whether this coordinator leads, as far as it knows. l.mu is held.
 func (l *Leader) isElected() bool { return l.term != nil && l.term.number == l.cfg.Ledger.Term() }
 
-// mayHaveMissedJob reports whether a heartbeat is about a job that another leader may have begun
+// mayHaveMissedJob reports whether a heartbeat is about a job that another leader may have begun or assigned
 // while this one was stalled. Until raft has had the time to depose this leader, it must not say
 // that such a job is over: the nodes would exit with unsaved steps. l.mu is held.
-func (l *Leader) mayHaveMissedJob(now time.Time, hb wire.Heartbeat, current *ledger.Job) bool {
-	isOther := hb.Submission != "" && (current == nil || hb.Submission != current.Submission)
-	return isOther && (l.hasStalled(now) || now.Sub(l.wokeAt) < deposeTime)
+func (l *Leader) mayHaveMissedJob(now time.Time, hb wire.Heartbeat, state *ledger.State) bool {
+	if hb.Submission == "" || !l.hasStalled(now) && now.Sub(l.wokeAt) >= deposeTime {
+		return false
+	}
+	j := state.BySubmission(hb.Submission)
+	return j == nil || hb.Job == "" && j != l.term.scheduler.jobOf(state, &hb)
 }
 
 // hasMemberOn reports whether a machine has a member of the job's roster.
@@ -91,33 +107,37 @@ func hasMemberOn(j *ledger.Job, machine string) bool {
 	return slices.ContainsFunc(j.Roster.Members, func(m roster.Member) bool { return wire.MachineOf(m.Name) == machine })
 }
 
-// replyToMachine names the current job, which may be nil. Machines begin a job only when the
+// replyToMachine names a machine's job, and returns it, or nil. Machines begin a job only when the
 // store has answered, so that the queue waits for a store that is down. l.mu is held.
-func (l *Leader) replyToMachine(now time.Time, j *ledger.Job, before, hb wire.Heartbeat, reply *wire.HeartbeatReply) {
+func (l *Leader) replyToMachine(now time.Time, state *ledger.State, before, hb wire.Heartbeat, reply *wire.HeartbeatReply) *ledger.Job {
 	reply.Drain = l.nodes.byID[hb.ID].draining
-	if j == nil || j.End != nil || j.Incarnation == 0 {
-		return
+	if present := state.BySubmission(hb.Submission); present != nil {
+		s := l.term.stateOf(present)
+		v := l.view(now, s, present)
+		reply.Step = v.step()
+		reply.Failing = v.isFailing(l.nodes.byID[hb.ID])
+		reply.HandOver = slices.ContainsFunc(v.nodes, func(n *nodeState) bool {
+			return n.machine() == hb.Name && now.Sub(n.lastSeen) < returnTimeout
+		})
+		if hb.AtRisk && !before.AtRisk && hasMemberOn(present, hb.Name) {
+			s.memory.saveFrom, s.memory.emergencyFrom = reply.Step+1, reply.Step+1
+		}
 	}
-	if hb.Kind == "" || l.specs.get(j).AcceptsDeviceKind(hb.Kind) {
+	j := l.term.scheduler.jobOf(state, &hb)
+	if hb.IsOtherVersion() && j == nil { // an older one does not report its job while it leaves
+		j = state.Oldest()
+	}
+	if j != nil && j.End == nil && j.Incarnation > 0 {
 		reply.Job = newJobInfo(j)
 	}
-	s := l.term.job
-	if !s.isOf(j) {
-		return
-	}
-	v := l.view(now, s, j)
-	reply.Step = v.step()
-	reply.Failing = v.isFailing(l.nodes.byID[hb.ID])
-	if hb.AtRisk && !before.AtRisk && hasMemberOn(j, hb.Name) {
-		s.memory.saveFrom, s.memory.emergencyFrom = reply.Step+1, reply.Step+1
-	}
+	return j
 }
 
 // addReport adds the records and stored chunks of a heartbeat, if the node speaks for the job.
 // l.mu is held.
 func (l *Leader) addReport(v *view, s *jobState, before, hb wire.Heartbeat, reply *wire.HeartbeatReply) {
 	if !v.speaksForJob(hb) {
-		if len(hb.Records)+len(hb.Chunks) > 0 && !v.job.HasTrained(hb.ID) {
+		if len(hb.Records)+len(hb.Chunks) > 0 && !v.job.HasTrained(hb.ID) && !hb.Stopped { // a suspension forgets the members
 			l.cfg.Hub.Refuse("steps and checkpoints of nodes that never trained the job", hb.ID)
 		}
 		return
@@ -141,7 +161,7 @@ func (l *Leader) addReport(v *view, s *jobState, before, hb wire.Heartbeat, repl
 	}
 }
 
-// fillOrders fills in what a node of the current job has to do. l.mu is held.
+// fillOrders fills in what a node of the job has to do. l.mu is held.
 func (l *Leader) fillOrders(v *view, s *jobState, hb wire.Heartbeat, reply *wire.HeartbeatReply) {
 	j := v.job
 	reply.RefusedCode, reply.Refused = errcode.Split(v.refusal(hb))

@@ -4,25 +4,36 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"carillon/cluster/ledger"
 	"carillon/job"
 )
 
-// jobState is what a leader remembers of its current job. Another job, or another term, has a new
+// jobState is what a leader remembers of a job. Another submission, or another term, has a new
 // one, so work that ends late changes nothing that still counts.
 type jobState struct {
-	id         job.ID // "": there is no job
+	id         job.ID
 	submission string
 	term       uint64
 	log        *slog.Logger
-	done       chan struct{}      // closed when it is no longer the current one: the workers finish, and end
+	done       chan struct{}      // closed by end
+	end        func()             // lets the workers finish what they are doing, and end
 	cancel     context.CancelFunc // ends the workers at once
 	storeCh    chan struct{}      // wakes the storeWorker
 	metricsCh  chan struct{}      // wakes the metricsWorker
+	hasNews    atomic.Bool
+
+	// Only Run uses these.
+	decidedOn *ledger.Job
+	nextTick  time.Time
 
 	// Leader.mu guards the fields below.
+	isActive    bool    // it has workers
+	noStore     lasting // the leader has not read HEAD yet
 	memory      leaderMemory
 	checkpoints pendingCheckpoints
 	chunkEpoch  uint64 // when checkpoints was made; see wire.HeartbeatReply
@@ -32,29 +43,66 @@ type jobState struct {
 	waiting     string                  // what the leader waits for, from decide
 }
 
-// beginJob returns the state of a job that has become the current one, and starts its workers.
-// j may be nil. l.mu is held.
-func (l *Leader) beginJob(ctx context.Context, term uint64, j *ledger.Job) *jobState {
-	now := time.Now()
+// stateOf returns the state of a job as the ledger has it now. Leader.mu is held.
+func (t *term) stateOf(j *ledger.Job) *jobState {
+	old := t.jobs[j.ID]
+	if old != nil && old.isOf(j) {
+		return old
+	}
+	if old != nil {
+		old.end()
+	}
 	s := &jobState{
-		term:      term,
-		log:       l.log,
-		done:      make(chan struct{}),
-		cancel:    func() {},
-		storeCh:   make(chan struct{}, 1),
-		metricsCh: make(chan struct{}, 1),
-		memory:    leaderMemory{jobSince: now, lastSave: now},
-		records:   newRecords(),
-		errors:    map[string]currentError{},
+		id:         j.ID,
+		submission: j.Submission,
+		term:       t.number,
+		log:        t.log.With("job", j.ID),
+		done:       make(chan struct{}),
+		cancel:     func() {},
+		storeCh:    make(chan struct{}, 1),
+		metricsCh:  make(chan struct{}, 1),
+		records:    newRecords(),
+		errors:     map[string]currentError{},
 	}
+	s.end = sync.OnceFunc(func() { close(s.done) })
 	s.forgetChunks()
-	if j == nil {
-		return s
+	t.jobs[j.ID] = s
+	return s
+}
+
+// activeJobs assigns the machines, and returns the jobs for which there may be something to decide. A job that has never run
+// costs no request to the store, except the oldest.
+func (l *Leader) activeJobs(ctx context.Context) map[*jobState]*ledger.Job {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	t, state := l.term, l.cfg.Ledger.State()
+	for id, s := range t.jobs {
+		if j := state.Jobs[id]; j == nil || j.End != nil {
+			s.end()
+			s.waiting = ""
+		}
 	}
-	s.id, s.submission = j.ID, j.Submission
-	if j.End != nil {
-		return s
+	maps.DeleteFunc(t.jobs, func(id job.ID, _ *jobState) bool { return state.Jobs[id] == nil })
+	if l.cfg.Cluster {
+		l.assignMachines(time.Now(), &state)
 	}
+	active := map[*jobState]*ledger.Job{}
+	for i, j := range state.OpenJobs() {
+		s := t.stateOf(j)
+		if !s.isActive && (i == 0 || j.Incarnation > 0 || j.Stop != nil || t.scheduler.hasMachines(j.ID)) {
+			l.activate(ctx, s, j)
+		}
+		if s.isActive {
+			active[s] = j
+		}
+	}
+	return active
+}
+
+// activate starts the workers of a job. l.mu is held.
+func (l *Leader) activate(ctx context.Context, s *jobState, j *ledger.Job) {
+	now := time.Now()
+	s.isActive, s.memory.jobSince, s.memory.lastSave = true, now, now
 	l.nodes.expectMembers(now, j)
 	ctx, s.cancel = context.WithCancel(ctx)
 	path := l.metricsPath(j)
@@ -62,11 +110,19 @@ func (l *Leader) beginJob(ctx context.Context, term uint64, j *ledger.Job) *jobS
 		l.removeOldMetrics()
 		metricsWorker{l, s}.run(path)
 	})
+	previous, ended := l.storeTurns[j.ID], make(chan struct{})
+	l.storeTurns[j.ID] = ended
 	l.workers.Go(func() {
+		defer close(ended)
 		defer s.cancel()
+		if previous != nil { // of an earlier submission or term
+			<-previous
+		}
 		storeWorker{l, s}.run(ctx)
+		l.locked(func() {
+			maps.DeleteFunc(l.storeTurns, func(_ job.ID, turn chan struct{}) bool { return turn == ended })
+		})
 	})
-	return s
 }
 
 // forgetChunks begins a new list of stored chunks, so that the nodes report theirs again. Leader.mu is held.
@@ -75,17 +131,11 @@ func (s *jobState) forgetChunks() {
 	s.chunkEpoch = max(s.chunkEpoch+1, uint64(time.Now().UnixNano()))
 }
 
-// isOf reports whether s is the state of j, which may be nil. A job that was reopened is a new one: its old faults
+// isOf reports whether s is the state of j. A job that was reopened is a new one: its old faults
 // do not count.
 func (s *jobState) isOf(j *ledger.Job) bool {
-	if j == nil {
-		return s.id == ""
-	}
 	return s.id == j.ID && s.submission == j.Submission
 }
-
-// end lets the workers finish what they are doing, and end.
-func (s *jobState) end() { close(s.done) }
 
 // awaitWork waits for a signal on ch, or for the next tick. It returns false if s has ended.
 func (s *jobState) awaitWork(ch <-chan struct{}, tick <-chan time.Time) bool {

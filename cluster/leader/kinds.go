@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"carillon/cluster/ledger"
+	"carillon/cluster/schedule"
 	"carillon/train/roster"
 )
 
@@ -43,16 +43,39 @@ func bestOf(all []*nodeState, key func(*nodeState) string) (best string) {
 }
 
 func kindOf(n *nodeState) string        { return n.heartbeat.Kind }
+func poolOf(n *nodeState) string        { return schedule.Pool(n.heartbeat.Kind) }
 func fingerprintOf(n *nodeState) string { return n.heartbeat.Fingerprint }
 
 // isOpening reports whether a machine does not know its kind yet.
 func (n *nodeState) isOpening() bool { return n.heartbeat.Job == "" && n.heartbeat.Kind == "" }
 
-// eligibleMachines returns the live machines of this version that stay, and that the recipe's device_kind does not rule out.
+// eligibleMachines returns the live machines of this version that stay, and that the job fits, as far as that is known.
 func (v *view) eligibleMachines() []*nodeState {
+	needs := v.needs()
+	if !v.spec.Mixed && !v.dedicated {
+		needs.Pool = schedule.Pool(v.job.Fingerprint.Kind)
+	}
 	return slices.DeleteFunc(slices.Clone(v.machines), func(m *nodeState) bool {
-		return !v.alive(m) || m.heartbeat.Leaving || m.heartbeat.IsOtherVersion() || !v.fitsRecipe(m.heartbeat.Kind)
+		return !m.isAvailable(v.now, v.heartbeatTimeout) || !m.isOpening() && !needs.Fits(m.hardware())
 	})
+}
+
+// workingMachines returns the eligible machines that have not failed to start the job. If some pools have min_nodes, it returns
+// only theirs.
+func (v *view) workingMachines() []*nodeState {
+	working := slices.DeleteFunc(v.eligibleMachines(), func(m *nodeState) bool {
+		count, _ := v.failedStartsOf(m)
+		return count >= maxFailedStarts || count > 0 && (v.dedicated || m.isOpening())
+	})
+	nodes := map[string]int{}
+	for _, m := range working {
+		nodes[poolOf(m)] += m.hardware().Nodes
+	}
+	isTooFew := func(m *nodeState) bool { return !m.isOpening() && nodes[poolOf(m)] < v.spec.MinNodes }
+	if enough := slices.DeleteFunc(slices.Clone(working), isTooFew); len(enough) > 0 {
+		return enough
+	}
+	return working
 }
 
 // fitsRecipe reports whether a kind of machine, which may be unknown, may run the job.
@@ -76,9 +99,23 @@ func setFingerprint(v *view) decision {
 		}
 	}
 	hb := &ready[slices.IndexFunc(ready, func(n *nodeState) bool { return fingerprintOf(n) == p.Fingerprint })].heartbeat
-	f := &ledger.Fingerprint{Hash: hb.Fingerprint, Node: hb.ID, Host: hb.Host}
+	f := &ledger.Fingerprint{Hash: hb.Fingerprint, Node: hb.ID, Host: hb.Host, Kind: hb.Kind}
 	reason := fmt.Sprintf("the job takes nodes like %s, with backend fingerprint %.16s", f.Node, f.Hash)
 	return decision{&ledger.Entry{Fingerprint: f}, reason}
+}
+
+// recordKind adds the kind of device to a fingerprint that is from a checkpoint.
+func recordKind(v *view) decision {
+	f := v.job.Fingerprint
+	if f.Kind != "" || f.Hash == "" {
+		return decision{}
+	}
+	for _, n := range v.members() {
+		if f.Kind = kindOf(n); f.Kind != "" && fingerprintOf(n) == f.Hash {
+			return decision{&ledger.Entry{Fingerprint: &f}, "the job trains on " + f.Kind}
+		}
+	}
+	return decision{}
 }
 
 // readyOfBestKind returns the ready nodes of the kind of machine that has most to offer. If there are none, it may say what
@@ -89,13 +126,13 @@ func (v *view) readyOfBestKind() (ready []*nodeState, waiting string) {
 		return !hb.Ready || hb.Fingerprint == "" || hb.Error != "" || !v.alive(n)
 	})
 	if len(ready) == 0 {
-		return nil, v.missingKind()
+		return nil, ""
 	}
-	working := slices.DeleteFunc(v.eligibleMachines(), func(m *nodeState) bool { return v.machineError(m) != "" })
+	working := v.workingMachines()
 	best := bestOf(working, kindOf)
-	isBest := func(n *nodeState) bool { return kindOf(n) == best }
+	isBest := func(n *nodeState) bool { return poolOf(n) == schedule.Pool(best) }
 	if !slices.ContainsFunc(ready, isBest) {
-		if len(working) > 0 && v.now.Sub(slices.MinFunc(ready, readyFirst).readySince) < kindWait {
+		if len(working) > 0 && !v.spec.Mixed && v.now.Sub(slices.MinFunc(ready, readyFirst).readySince) < kindWait {
 			return nil, fmt.Sprintf("the machines with the most GPUs or cores (%s) are not ready yet", cmp.Or(best, "of unknown kind"))
 		}
 		best = bestOf(ready, kindOf)
@@ -104,18 +141,3 @@ func (v *view) readyOfBestKind() (ready []*nodeState, waiting string) {
 }
 
 func readyFirst(a, b *nodeState) int { return a.readySince.Compare(b.readySince) }
-
-// missingKind says that only the recipe's device_kind keeps the machines from the job, or returns "".
-func (v *view) missingKind() string {
-	kinds := map[string]bool{}
-	for _, m := range v.machines {
-		if v.alive(m) && !v.fitsRecipe(kindOf(m)) {
-			kinds[kindOf(m)] = true
-		}
-	}
-	if len(kinds) == 0 || len(v.eligibleMachines()) > 0 {
-		return ""
-	}
-	return fmt.Sprintf("no machine has device_kind %q; the cluster has: %s",
-		v.spec.DeviceKind, strings.Join(slices.Sorted(maps.Keys(kinds)), ", "))
-}

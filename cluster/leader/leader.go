@@ -1,11 +1,11 @@
 package leader
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -39,6 +39,7 @@ type Config struct {
 	Store  objstore.Store
 
 	Cluster   bool   // it runs a queue of jobs; false: one job, for carillon train
+	Dedicated bool   // with Cluster: a job gets all idle machines, and waits joinWait for those that are still starting
 	StoreAddr string // with Cluster: the store's address, for nodes and users
 	OutputDir string // for metrics.jsonl; with Cluster, each job has its own file
 
@@ -71,31 +72,39 @@ type Leader struct {
 	cfg       Config
 	log       *slog.Logger
 	wakeCh    chan struct{}
-	published publishedRoster // used only by Run
+	published map[string]job.RosterNumber // by submission; used only by Run
 	specs     specCache
 	health    atomic.Pointer[Health]
 	workers   sync.WaitGroup
-	storeTurn chan struct{} // full while a storeWorker runs
 
-	mu      sync.Mutex // guards the fields below, and all that they point to
-	nodes   nodeTable
-	term    *term     // nil: this coordinator is not elected
-	noStore lasting   // the leader has not read HEAD yet
-	wokeAt  time.Time // when the loop last resumed after a stall
+	mu         sync.Mutex // guards the fields below, and all that they point to
+	nodes      nodeTable
+	term       *term                    // nil: this coordinator is not elected
+	storeTurns map[job.ID]chan struct{} // closed when the job's newest storeWorker has ended
+	lostLogs   []LostLog
+	wokeAt     time.Time // when the loop last resumed after a stall
 }
 
 // term is a time in which this coordinator is elected.
 type term struct {
-	number uint64
-	since  time.Time
-	job    *jobState // never nil
+	number    uint64
+	since     time.Time
+	jobs      map[job.ID]*jobState // see stateOf
+	scheduler scheduler
+	log       *slog.Logger
+}
+
+func newTerm(number uint64, log *slog.Logger) *term {
+	t := &term{number: number, since: time.Now(), jobs: map[job.ID]*jobState{}, log: log}
+	t.scheduler.history = map[job.NodeID][]Assignment{}
+	return t
 }
 
 // New returns a Leader that knows no node yet.
 func New(cfg Config) *Leader {
 	cfg.HeartbeatTimeout = cmp.Or(cfg.HeartbeatTimeout, DefaultHeartbeatTimeout)
 	l := &Leader{
-		cfg: cfg, log: cfg.Log, wakeCh: make(chan struct{}, 1), storeTurn: make(chan struct{}, 1),
+		cfg: cfg, log: cfg.Log, wakeCh: make(chan struct{}, 1), storeTurns: map[job.ID]chan struct{}{},
 		nodes: newNodeTable(cfg.HeartbeatTimeout),
 	}
 	l.health.Store(&Health{At: time.Now()})
@@ -129,6 +138,12 @@ func (l *Leader) Wait() { l.workers.Wait() }
 // wake makes Run decide at once.
 func (l *Leader) wake() { wake(l.wakeCh) }
 
+// wakeFor is wake for news about a job that is not in the ledger.
+func (l *Leader) wakeFor(s *jobState) {
+	s.hasNews.Store(true)
+	l.wake()
+}
+
 // wake lets the loop that reads ch, which has room for one value, look for work.
 func wake(ch chan struct{}) {
 	select {
@@ -148,36 +163,37 @@ func (l *Leader) locked(change func()) {
 func (l *Leader) tidy(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if j := l.currentJob(); j != nil && now.Sub(l.Health().At) > l.cfg.HeartbeatTimeout { // the machine has slept, maybe with all nodes
-		l.nodes.expectMembers(now, j)
+	state := l.cfg.Ledger.State()
+	if now.Sub(l.Health().At) > l.cfg.HeartbeatTimeout { // the machine has slept, maybe with all nodes
+		for _, j := range state.OpenJobs() {
+			l.nodes.expectMembers(now, j)
+		}
 	}
 	if l.hasStalled(now) {
 		l.wokeAt = now
 	}
 	l.health.Store(&Health{At: now, Fault: l.fault(now), Heard: l.nodes.heardMachines(now)})
-	l.nodes.removeStale(now, l.currentJob())
+	l.keepLostLogs(now, &state)
+	l.nodes.removeStale(now, state.Jobs)
 }
 
 // hasStalled reports whether the loop has missed an iteration.
 func (l *Leader) hasStalled(now time.Time) bool { return now.Sub(l.Health().At) > 2*idleInterval }
 
-// publishedRoster names the roster that was published last.
-type publishedRoster struct {
-	job    job.ID
-	roster job.RosterNumber
-}
-
-// publish sends the current roster to the nodes that are connected here, after raft has
+// publish sends each new roster to the nodes that are connected here, after raft has
 // applied it (docs/internals/protocol.md#v4-publish-only-applied-rosters).
 func (l *Leader) publish() {
-	j := l.currentJob()
-	if j == nil || len(j.Roster.Members) == 0 || l.published.job == j.ID && !l.published.roster.Less(j.Roster.Number) {
-		return
+	state, published := l.cfg.Ledger.State(), map[string]job.RosterNumber{}
+	for _, j := range state.OpenJobs() {
+		published[j.Submission] = j.Roster.Number
+		if len(j.Roster.Members) == 0 || !l.published[j.Submission].Less(j.Roster.Number) {
+			continue
+		}
+		if err := l.cfg.Hub.PublishRoster(j.ID, j.Roster); err != nil {
+			l.log.Warn("publish", "error", err) // nodes get it with the next heartbeat's reply, too
+		}
 	}
-	l.published = publishedRoster{j.ID, j.Roster.Number}
-	if err := l.cfg.Hub.PublishRoster(j.ID, j.Roster); err != nil {
-		l.log.Warn("publish", "error", err) // nodes get it with the next heartbeat's reply, too
-	}
+	l.published = published
 }
 
 // lead does the leader's work, and reports whether this coordinator is elected and has a job. Only
@@ -190,21 +206,23 @@ func (l *Leader) lead(ctx context.Context) (busy bool) {
 	if number == 0 {
 		return false
 	}
-	j := l.currentJob()
 	if l.term == nil {
-		l.locked(func() { l.term = &term{number: number, since: time.Now(), job: l.beginJob(ctx, number, j)} })
+		l.locked(func() { l.term = newTerm(number, l.log) })
 		l.log.Info("this coordinator is the leader", "term", number)
 	}
-	if !l.term.job.isOf(j) {
-		l.term.job.end()
-		l.locked(func() { l.term.job = l.beginJob(ctx, number, j) })
+	var proposals sync.WaitGroup
+	defer proposals.Wait()
+	for s, j := range l.activeJobs(ctx) {
+		busy = true
+		if !s.hasNews.Swap(false) && s.decidedOn == j && time.Now().Before(s.nextTick) {
+			continue
+		}
+		if d := l.decideNext(s, j); d.entry != nil {
+			d.entry.Generation = j.Generation
+			proposals.Go(func() { l.carryOut(ctx, s, d) })
+		}
 	}
-	if j == nil || j.End != nil {
-		l.locked(func() { l.term.job.waiting = "" })
-		return false
-	}
-	l.proposeNext(ctx, l.term.job, j)
-	return true
+	return busy
 }
 
 // stepDown ends the leader's work, if this coordinator was elected.
@@ -214,15 +232,17 @@ func (l *Leader) stepDown() {
 		return
 	}
 	l.locked(func() { l.term = nil })
-	t.job.end()
-	t.job.cancel()
+	for _, s := range t.jobs {
+		s.end()
+		s.cancel()
+	}
 	l.log.Info("this coordinator is no longer the leader", "term", t.number)
 }
 
-// currentJob returns the job that is being worked on, or nil.
-func (l *Leader) currentJob() *ledger.Job {
+// oldestJob returns the oldest open job, or else the last one, or nil.
+func (l *Leader) oldestJob() *ledger.Job {
 	s := l.cfg.Ledger.State()
-	return s.Current()
+	return s.Oldest()
 }
 
 // jobByID returns a job of the ledger, or nil.
@@ -230,17 +250,19 @@ func (l *Leader) jobByID(id job.ID) *ledger.Job { return l.cfg.Ledger.State().Jo
 
 // view returns the inputs of the leader's rules. l.mu is held.
 func (l *Leader) view(now time.Time, s *jobState, j *ledger.Job) *view {
-	state := l.cfg.Ledger.State()
 	v := &view{
 		now: now, job: j, spec: l.specs.get(j), memory: s.memory,
-		inCluster: l.cfg.Cluster, othersWait: state.HasQueue(), heartbeatTimeout: l.cfg.HeartbeatTimeout,
+		inCluster: l.cfg.Cluster, dedicated: l.cfg.Dedicated, heartbeatTimeout: l.cfg.HeartbeatTimeout,
+	}
+	if l.term != nil {
+		v.assigned = l.term.scheduler.assigned
 	}
 	v.nodes, v.machines = l.nodes.of(j)
 	return v
 }
 
-// proposeNext proposes the entry that decide returns, if any.
-func (l *Leader) proposeNext(ctx context.Context, s *jobState, j *ledger.Job) {
+// decideNext calls decide, and updates the leader's memory of the job.
+func (l *Leader) decideNext(s *jobState, j *ledger.Job) decision {
 	var v *view
 	l.locked(func() {
 		v = l.view(time.Now(), s, j)
@@ -249,6 +271,10 @@ func (l *Leader) proposeNext(ctx context.Context, s *jobState, j *ledger.Job) {
 		s.memory.stopping.update(v.now, j.Stop != nil)
 		v.memory = s.memory
 	})
+	s.decidedOn, s.nextTick = j, v.now.Add(tickInterval)
+	if !slices.ContainsFunc(v.nodes, v.alive) {
+		s.nextTick = v.now.Add(idleInterval)
+	}
 	d, followers := decide(v), v.followers()
 	l.locked(func() {
 		s.memory.followers = followers
@@ -257,14 +283,15 @@ func (l *Leader) proposeNext(ctx context.Context, s *jobState, j *ledger.Job) {
 			s.waiting = d.reason
 		}
 	})
-	if d.entry == nil {
-		return
-	}
-	d.entry.Generation = j.Generation
+	return d
+}
+
+// carryOut proposes the entry of a decision.
+func (l *Leader) carryOut(ctx context.Context, s *jobState, d decision) {
 	if !l.propose(ctx, s, *d.entry) {
 		return
 	}
-	log := l.log
+	log := s.log
 	if r := d.entry.Roster; r != nil {
 		log = log.With(job.LogRoster, r.Number.String(), "kind", r.Kind)
 	}
@@ -299,23 +326,26 @@ func (l *Leader) propose(ctx context.Context, s *jobState, e ledger.Entry) bool 
 	return err == nil
 }
 
-// specCache keeps the recipe that was decoded last.
+// specCache keeps decoded recipes.
 type specCache struct {
-	mu   sync.Mutex // guards the fields below
-	raw  []byte
-	spec job.Spec
+	mu    sync.Mutex           // guards specs
+	specs map[string]*job.Spec // by their JSON
 }
 
 // get returns the job's recipe, or the zero Spec if it is not known yet.
 func (s *specCache) get(j *ledger.Job) job.Spec {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.raw == nil || !bytes.Equal(s.raw, j.Info.Spec) {
-		spec, err := job.DecodeSpec(j.Info.Spec)
-		if err != nil {
-			return job.Spec{}
-		}
-		s.raw, s.spec = j.Info.Spec, spec
+	if spec := s.specs[string(j.Info.Spec)]; spec != nil {
+		return *spec
 	}
-	return s.spec
+	spec, err := job.DecodeSpec(j.Info.Spec)
+	if err != nil {
+		return job.Spec{}
+	}
+	if s.specs == nil || len(s.specs) > ledger.MaxOpenJobs+ledger.MaxEndedJobs {
+		s.specs = map[string]*job.Spec{}
+	}
+	s.specs[string(j.Info.Spec)] = &spec
+	return spec
 }

@@ -73,7 +73,7 @@ func TestTheListOfJobsFitsIntoAMessage(t *testing.T) {
 		}
 	}
 	l := newLeader(a, "")
-	l.term = &term{number: 1}
+	l.term = newTerm(1, l.log)
 	jobs, err := l.Jobs()
 	checkSize(t, "the list", jobs, err)
 	if len(jobs) != ledger.MaxEndedJobs+ledger.MaxOpenJobs {
@@ -101,7 +101,7 @@ func TestReportsOfAMemberHaveBounds(t *testing.T) {
 			report(&hb)
 			l.Heartbeat(hb)
 			synctest.Wait()
-			if s := l.term.job; len(a.refused) != 1 || len(s.checkpoints)+len(s.records.pending) > 0 {
+			if s := l.term.jobs["j"]; len(a.refused) != 1 || len(s.checkpoints)+len(s.records.pending) > 0 {
 				t.Errorf("%s: refused are %q; the leader keeps %d checkpoints and %d records",
 					name, a.refused, len(s.checkpoints), len(s.records.pending))
 			}
@@ -125,9 +125,9 @@ func TestMetricsLeaveWithTheirJob(t *testing.T) {
 		l, _ := runLeader(t)
 		for _, id := range []job.ID{"kept", "a", "b", "a"} {
 			for _, request := range []func() error{
-				func() error { return l.Submit(submission(t, id, "")) },
-				func() error { return l.Stop(StopRequest{Job: id}) },
-				func() error { return l.Forget(id[:1]) }, // no job is named k
+				func() error { return l.Submit(User{}, submission(t, id, "")) },
+				func() error { return l.Stop(User{}, StopRequest{Job: id}) },
+				func() error { return l.Forget(User{}, id[:1]) }, // no job is named k
 			} {
 				if err := request(); err != nil {
 					t.Fatal(err)

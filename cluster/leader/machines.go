@@ -9,6 +9,7 @@ import (
 
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
+	"carillon/job"
 )
 
 // Machine is a machine that offers its devices to the cluster.
@@ -19,8 +20,11 @@ type Machine struct {
 	Kind    string       `json:"kind"` // of its devices, for a recipe's device_kind; "": not open yet
 	Devices []string     `json:"devices"`
 	Silent  float64      `json:"silent_seconds"`
-	Error   string       `json:"error,omitempty"` // why it cannot run the current job
-	Nodes   []NodeStatus `json:"nodes"`           // the current job's nodes on this machine
+	Error   string       `json:"error,omitempty"` // why it cannot run its job
+	Nodes   []NodeStatus `json:"nodes"`           // its job's nodes on this machine
+
+	Job     job.ID       `json:"job,omitempty"`
+	History []Assignment `json:"history"` // its last jobs under this leader, oldest first
 
 	Program string    `json:"program"`                      // the version of its program
 	Expires time.Time `json:"certificate_expires,omitzero"` // zero: it has no certificate, or renews it by itself
@@ -45,13 +49,12 @@ type MachinesRequest struct {
 func (l *Leader) Machines(r MachinesRequest) ([]Machine, error) {
 	out := []Machine{}
 	err := l.asLeader(func(now time.Time) error {
-		j := cmp.Or(l.currentJob(), &ledger.Job{End: &ledger.End{}})
-		v := l.view(now, l.term.job, j)
-		nodes := v.nodeStatuses()
+		state := l.cfg.Ledger.State()
+		_, machines := l.nodes.of(nil)
 		listed := map[string]bool{}
-		for _, m := range slices.SortedFunc(slices.Values(v.machines), newestFirst) {
+		for _, m := range slices.SortedFunc(slices.Values(machines), newestFirst) {
 			if name := m.heartbeat.Name; name > r.After && !listed[name] {
-				out = append(out, v.describeMachine(m, nodes))
+				out = append(out, l.describeMachine(now, &state, m))
 				listed[name] = true
 			}
 		}
@@ -62,10 +65,13 @@ func (l *Leader) Machines(r MachinesRequest) ([]Machine, error) {
 	return out[:max(len(kept), min(1, len(out)))], err
 }
 
-func (v *view) describeMachine(n *nodeState, nodes []NodeStatus) Machine {
+// describeMachine describes a machine with the job that it reports. l.mu is held.
+func (l *Leader) describeMachine(now time.Time, state *ledger.State, n *nodeState) Machine {
 	hb := n.heartbeat
+	v := l.view(now, &jobState{}, cmp.Or(state.BySubmission(hb.Submission), &ledger.Job{}))
 	m := Machine{Name: hb.Name, Host: hb.Host, State: hb.State, Devices: hb.Devices, Silent: v.now.Sub(n.lastSeen).Seconds()}
 	m.Kind, m.Program, m.Expires = hb.Kind, programOf(hb), hb.Expires
+	m.Job, m.History = v.job.ID, slices.Clone(l.term.scheduler.history[hb.ID])
 	m.Error = wire.Shorten(v.machineError(n), maxErrorSize)
 	switch {
 	case hb.Leaving && !v.alive(n):
@@ -79,17 +85,20 @@ func (v *view) describeMachine(n *nodeState, nodes []NodeStatus) Machine {
 	case m.Error != "":
 		m.State = StateFailing
 	}
-	m.Nodes, _ = fit(slices.DeleteFunc(slices.Clone(nodes), func(s NodeStatus) bool { return wire.MachineOf(s.Name) != m.Name }))
+	v.nodes = slices.DeleteFunc(v.nodes, func(n *nodeState) bool { return n.machine() != m.Name })
+	m.Nodes, _ = fit(v.nodeStatuses())
 	return m
 }
 
 // Drain tells a machine to leave, with the reply to its next heartbeat.
-func (l *Leader) Drain(name string) error {
-	return l.asLeader(func(now time.Time) error {
+func (l *Leader) Drain(u User, name string) error {
+	isNew := false // clients repeat the request
+	err := l.asLeader(func(now time.Time) error {
 		var known []string
 		_, machines := l.nodes.of(nil)
 		for _, m := range machines {
 			if m.alive(now, l.cfg.HeartbeatTimeout) {
+				isNew = isNew || m.heartbeat.Name == name && !m.draining
 				known = append(known, m.heartbeat.Name)
 				l.nodes.change(nil, m.heartbeat.ID, func(n *nodeState) { n.draining = n.draining || n.heartbeat.Name == name })
 			}
@@ -100,4 +109,40 @@ func (l *Leader) Drain(name string) error {
 		}
 		return nil
 	})
+	if !isNew {
+		return err
+	}
+	return l.Record(u, "", "drain "+name)
+}
+
+// LostLog is the end of the nodes' log on a machine that was lost during a job.
+type LostLog struct {
+	Job     job.ID     `json:"job"`
+	Machine job.NodeID `json:"machine"`
+	Time    time.Time  `json:"time"` // of its last heartbeat
+	Text    string     `json:"text"`
+}
+
+// keepLostLogs takes the logs from the last heartbeats of lost machines, which the table of nodes soon forgets. l.mu is held.
+func (l *Leader) keepLostLogs(now time.Time, state *ledger.State) {
+	const maxLostLogs = 256
+	for _, n := range l.nodes.sorted {
+		hb := &n.heartbeat
+		if hb.Log == "" || n.alive(now, l.cfg.HeartbeatTimeout) {
+			continue
+		}
+		if j := state.BySubmission(hb.Submission); j != nil && (n.disconnected || l.isElected()) { // a follower expects no heartbeats
+			kept := slices.DeleteFunc(l.lostLogs, func(old LostLog) bool { return old.Machine == hb.ID && old.Job == j.ID })
+			l.lostLogs = append(kept[max(0, len(kept)+1-maxLostLogs):], LostLog{j.ID, hb.ID, n.lastSeen, hb.Log})
+		}
+		l.nodes.change(nil, hb.ID, func(n *nodeState) { n.heartbeat.Log = "" })
+	}
+}
+
+// LostLogs returns what this coordinator has kept of a job, the newest first.
+func (l *Leader) LostLogs(id job.ID) (logs []LostLog) {
+	l.locked(func() { logs = slices.Clone(l.lostLogs) })
+	slices.Reverse(logs)
+	logs, _ = fit(slices.DeleteFunc(logs, func(log LostLog) bool { return log.Job != id }))
+	return logs
 }

@@ -138,7 +138,9 @@ func TestMetricsAreBehindWhileANodeHasMore(t *testing.T) {
 			hb.Records = records
 			l.Heartbeat(hb)
 			synctest.Wait()
-			l.locked(func() { is = l.term.job.records.isBehind(l.view(time.Now(), l.term.job, a.State().Jobs["j"])) })
+			l.locked(func() {
+				is = l.term.jobs["j"].records.isBehind(l.view(time.Now(), l.term.jobs["j"], a.State().Jobs["j"]))
+			})
 			return is
 		}
 		hb.Step, hb.Digest = 2, record(2).Digest

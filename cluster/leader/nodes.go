@@ -27,6 +27,11 @@ func (n *nodeState) alive(now time.Time, timeout time.Duration) bool {
 	return !n.disconnected && now.Sub(n.lastSeen) <= timeout
 }
 
+// isAvailable reports whether a machine is alive, stays, and has this version.
+func (n *nodeState) isAvailable(now time.Time, timeout time.Duration) bool {
+	return n.alive(now, timeout) && !n.heartbeat.Leaving && !n.draining && !n.heartbeat.IsOtherVersion()
+}
+
 // machine returns the name of a node's machine.
 func (n *nodeState) machine() string { return wire.MachineOf(n.heartbeat.Name) }
 
@@ -174,9 +179,12 @@ const (
 )
 
 // removeStale forgets nodes that have been silent for staleNodeTimeout, and the oldest nodes of
-// a machine that has too many. It keeps the members of j, which may be nil.
-func (t *nodeTable) removeStale(now time.Time, j *ledger.Job) {
-	isMember := func(n *nodeState) bool { return j != nil && j.Roster.Has(n.heartbeat.ID) }
+// a machine that has too many. It keeps the members of open jobs.
+func (t *nodeTable) removeStale(now time.Time, jobs map[job.ID]*ledger.Job) {
+	isMember := func(n *nodeState) bool {
+		j := jobs[n.heartbeat.Job]
+		return j != nil && j.End == nil && j.Roster.Has(n.heartbeat.ID)
+	}
 	t.forgetIf(func(n *nodeState) bool { return now.Sub(n.lastSeen) > staleNodeTimeout && !isMember(n) })
 	count := map[string]int{}
 	for _, n := range t.sorted {

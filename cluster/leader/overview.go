@@ -3,17 +3,21 @@ package leader
 import (
 	"time"
 
+	"carillon/cluster/ledger"
+	"carillon/cluster/schedule"
 	"carillon/job"
 )
 
 // Overview counts what a cluster has, for monitoring.
 type Overview struct {
-	Jobs     map[job.State]int // the listed jobs, by state
-	Machines map[string]int    // the listed machines, by state
+	Jobs     map[job.State]int       // the listed jobs, by state
+	Machines map[string]int          // the listed machines, by state
+	Wanted   map[string]int          // see schedule.Wanted; nil until this leader has heard from the machines
+	Usage    map[string]ledger.Usage // by owner
 
-	// CheckpointAge is how long the current job's newest checkpoint has been the newest, but at most since
+	// CheckpointAge is how long each running job's newest checkpoint has been the newest, but at most since
 	// this coordinator has led the job.
-	CheckpointAge time.Duration
+	CheckpointAge map[job.ID]time.Duration
 }
 
 // Overview returns the cluster's overview.
@@ -40,8 +44,19 @@ func (l *Leader) Overview() (Overview, error) {
 		}
 	}
 	err = l.asLeader(func(now time.Time) error {
-		m := l.term.job.memory
-		o.CheckpointAge = min(now.Sub(m.jobSince), now.Sub(m.headChanged))
+		state := l.cfg.Ledger.State()
+		o.Usage, o.CheckpointAge = map[string]ledger.Usage{}, map[job.ID]time.Duration{}
+		for owner, u := range state.Usage {
+			o.Usage[owner] = u.At(now)
+		}
+		for _, j := range state.OpenJobs() {
+			if s := l.term.stateOf(j); s.isActive && j.Devices > 0 {
+				o.CheckpointAge[j.ID] = min(now.Sub(s.memory.jobSince), now.Sub(s.memory.headChanged))
+			}
+		}
+		if s := &l.term.scheduler; !s.at.IsZero() {
+			o.Wanted = schedule.Wanted(s.cluster.Jobs, s.hardware)
+		}
 		return nil
 	})
 	return o, err

@@ -38,7 +38,7 @@ func TestRejectedRosterIsNotPublished(t *testing.T) {
 		l := newLeader(d.alone, t.TempDir())
 		l.cfg.Ledger, l.cfg.Hub = d, d
 		runUntilCleanup(t, l)
-		if err := l.Submit(submission(t, "j", "")); err != nil {
+		if err := l.Submit(User{}, submission(t, "j", "")); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()

@@ -140,7 +140,7 @@ type metricsWorker struct {
 	*jobState
 }
 
-// run writes until the job is no longer the current one.
+// run writes until the job has ended.
 func (w metricsWorker) run(path string) {
 	tick := time.NewTicker(gapTimeout / 8)
 	defer tick.Stop()
@@ -174,7 +174,7 @@ func (w metricsWorker) note(written uint64, err error) {
 		w.memory.unwritten = lasting{}
 	}
 	w.records.markWritten(written)
-	w.l.wake()
+	w.l.wakeFor(w.jobState)
 }
 
 // metricsPath returns the path of a job's metrics file. In a cluster it has the job's first

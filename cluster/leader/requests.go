@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"regexp"
 	"time"
 
 	"carillon/checkpoint"
@@ -56,10 +55,10 @@ func (l *Leader) Propose(e ledger.Entry) error {
 	return err
 }
 
-// listedJob returns a job, or nil; "" means the current one, or else the last.
+// listedJob returns a job, or nil; "" means the oldest open one, or else the last.
 func (l *Leader) listedJob(id job.ID) *ledger.Job {
 	if id == "" {
-		return l.currentJob()
+		return l.oldestJob()
 	}
 	return l.jobByID(id)
 }
@@ -72,7 +71,7 @@ func noJobError(id job.ID) error {
 }
 
 // Submit creates a job, or adds to what is known of it. A job that has ended is resumed.
-func (l *Leader) Submit(info wire.JobInfo) error {
+func (l *Leader) Submit(u User, info wire.JobInfo) error {
 	if err := l.checkSubmission(info); err != nil {
 		return err
 	}
@@ -92,13 +91,15 @@ func (l *Leader) Submit(info wire.JobInfo) error {
 		Model:    info.Model,
 		Drills:   info.Drills,
 		Ledger:   rand.Text(),
+
+		Scheduling: info.Scheduling,
 	}
-	if err := l.Propose(ledger.Entry{Job: info.ID, Submit: s}); err != nil {
+	if err := l.ProposeFor(u, "submit", ledger.Entry{Job: info.ID, Submit: s}); err != nil {
 		return err
 	}
 	l.locked(func() {
-		if l.term != nil {
-			wake(l.term.job.storeCh) // the job may have its identity now
+		if l.term != nil && l.term.jobs[info.ID] != nil {
+			wake(l.term.jobs[info.ID].storeCh) // the job may have its identity now
 		}
 		if before != nil && before.End != nil { // these nodes are from an earlier time, and have not learned which
 			l.nodes.forgetIf(func(n *nodeState) bool { return n.heartbeat.Job == info.ID && n.heartbeat.Submission == "" })
@@ -107,12 +108,10 @@ func (l *Leader) Submit(info wire.JobInfo) error {
 	return nil
 }
 
-// jobIDPattern restricts job ids, which are part of NATS subjects, store keys and paths.
-var jobIDPattern = regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,62}$`)
-
 func (l *Leader) checkSubmission(info wire.JobInfo) error {
-	switch cur := l.currentJob(); {
-	case !jobIDPattern.MatchString(string(info.ID)):
+	name, _ := info.ID.Split()
+	switch cur := l.oldestJob(); {
+	case name == "":
 		return fmt.Errorf("job id %q: expected at most 63 lowercase letters, digits and -, not starting with -", info.ID)
 	case l.cfg.Cluster && info.DataHash != "" && info.Model == "":
 		return errors.New("the submission names no base model in the store; use carillon submit, which uploads it")
@@ -134,18 +133,18 @@ func (l *Leader) checkSubmission(info wire.JobInfo) error {
 
 // StopRequest asks to end a job.
 type StopRequest struct {
-	Job     job.ID `json:"job"` // "": the current job
+	Job     job.ID `json:"job"` // "": the oldest open job
 	Reason  string `json:"reason"`
 	Discard bool   `json:"discard,omitempty"` // end it at once, without the steps since its last checkpoint
 }
 
-// Stop ends the current job as soon as its last finished step is saved. A queued job ends at once.
-func (l *Leader) Stop(r StopRequest) error {
+// Stop ends a job as soon as its last finished step is saved. One that has not begun ends at once.
+func (l *Leader) Stop(u User, r StopRequest) error {
 	if err := l.checkElected(); err != nil {
 		return err
 	}
 	j := l.listedJob(r.Job)
-	reason := wire.Shorten(cmp.Or(r.Reason, "requested by a user"), maxDetailSize)
+	reason := wire.Shorten(cmp.Or(r.Reason, "cancelled by "+cmp.Or(u.Name, "a user")), maxDetailSize)
 	switch {
 	case r.Job != "" && j == nil:
 		return noJobError(r.Job)
@@ -156,7 +155,7 @@ func (l *Leader) Stop(r StopRequest) error {
 	if r.Discard {
 		e.Stop, e.End = nil, &ledger.End{Step: j.SavedStep(), Stopped: reason}
 	}
-	if err := l.Propose(e); !errors.Is(err, ledger.ErrVoid) { // void: it has ended, or was stopped, meanwhile
+	if err := l.ProposeFor(u, "cancel", e); !errors.Is(err, ledger.ErrVoid) { // void: it has ended, or was stopped, meanwhile
 		return err
 	}
 	return nil
@@ -164,7 +163,7 @@ func (l *Leader) Stop(r StopRequest) error {
 
 // Forget takes a job that has ended off the list. A job that is not listed is not an error, because the
 // request may be a repeated one.
-func (l *Leader) Forget(id job.ID) error {
+func (l *Leader) Forget(u User, id job.ID) error {
 	if err := l.checkElected(); err != nil {
 		return err
 	}
@@ -174,7 +173,7 @@ func (l *Leader) Forget(id job.ID) error {
 	case j.End == nil:
 		return fmt.Errorf("job %s has not ended; end it with carillon cancel %s", id, id)
 	}
-	return l.Propose(ledger.Entry{Job: id, Forget: &ledger.Forget{}})
+	return l.ProposeFor(u, "remove", ledger.Entry{Job: id, Forget: &ledger.Forget{}})
 }
 
 // JobSummary is a job in the list of jobs.
@@ -187,26 +186,38 @@ type JobSummary struct {
 	Nodes     int       `json:"nodes"`
 	Stopped   string    `json:"stopped,omitempty"` // why it has ended before it was complete
 	Error     string    `json:"error,omitempty"`   // its beginning and end; Status has all of it
+
+	Owner     string  `json:"owner,omitempty"`
+	Priority  int     `json:"priority"`
+	Waiting   string  `json:"waiting,omitempty"` // why it does not run
+	Waited    float64 `json:"waited_seconds"`    // since it last ran, or was submitted; 0 if it runs or has ended
+	RunTime   float64 `json:"run_seconds"`
+	TimeLimit float64 `json:"time_limit_seconds,omitempty"`
 }
 
-// Jobs lists the jobs in the order in which they run. The ledger bounds their number.
+// Jobs lists the jobs in the order of their submission. The ledger bounds their number.
 func (l *Leader) Jobs() ([]JobSummary, error) {
 	out := []JobSummary{}
-	err := l.asLeader(func(time.Time) error {
+	err := l.asLeader(func(now time.Time) error {
 		s := l.cfg.Ledger.State()
-		current := s.Current()
 		for _, id := range s.Order {
-			out = append(out, summarize(s.Jobs[id], current))
+			out = append(out, l.summarize(now, s.Jobs[id]))
 		}
 		return nil
 	})
 	return out, err
 }
 
-func summarize(j, current *ledger.Job) JobSummary {
+func (l *Leader) summarize(now time.Time, j *ledger.Job) JobSummary {
 	s := JobSummary{
-		ID: j.ID, State: j.State(current), Submitted: j.Submitted, Steps: j.Info.Steps, Nodes: len(j.Roster.Members),
-		SavedStep: j.SavedStep(),
+		ID: j.ID, Submitted: j.Submitted, Steps: j.Info.Steps, Nodes: len(j.Roster.Members),
+		SavedStep: j.SavedStep(), Owner: j.Owner, Priority: j.Scheduling.Priority, RunTime: j.RunTime(now).Seconds(),
+		TimeLimit: j.Scheduling.TimeLimit.Seconds(),
+	}
+	state, why := l.stateAndReason(j)
+	s.State = state
+	if j.End == nil && j.Devices == 0 {
+		s.Waiting, s.Waited = wire.Shorten(why, maxDetailSize), now.Sub(cmp.Or(j.Resized, j.Submitted)).Seconds()
 	}
 	if j.End != nil {
 		s.Nodes, s.Stopped, s.Error = 0, j.End.Stopped, wire.Shorten(j.End.Error, maxDetailSize)

@@ -1,10 +1,9 @@
 package leader
 
 import (
+	"errors"
 	"slices"
 	"time"
-
-	"carillon/cluster/ledger"
 )
 
 // This file holds the leader's rule for a job that no machine can start.
@@ -12,10 +11,10 @@ import (
 const (
 	// maxFailedStarts is how often the nodes of each machine must fail before a cluster gives up a job.
 	maxFailedStarts = 3
-	// A job that has trained waits for better machines: for maxFailedRestarts failures, which take about an
-	// hour, or until it has yielded to the queue maxRequeues times.
+	// A job that has trained waits for better machines: for maxFailedRestarts failures, which take about an hour.
 	maxFailedRestarts = 100
-	maxRequeues       = 3
+	// maxFailedMachines is how many machines must fail in a large cluster.
+	maxFailedMachines = 8
 	// driverWait is how long a job waits for a machine whose devices do not open: its driver may load late.
 	driverWait = time.Minute
 )
@@ -28,16 +27,10 @@ func failOnStartErrors(v *view) decision {
 	}
 	count, why := v.failedStarts()
 	hasTrained := v.job.LastCheckpoint != nil && len(v.job.History) > 0
-	switch {
-	case count < maxFailedStarts:
+	if count < maxFailedStarts || hasTrained && count < maxFailedRestarts {
 		return decision{}
-	case !hasTrained || count >= maxFailedRestarts || v.job.Requeues >= maxRequeues:
-		return v.fail(why)
-	case v.othersWait:
-		reason := "the queued jobs run first, because this one cannot start: " + why.Error()
-		return decision{&ledger.Entry{Suspend: &ledger.Suspend{Requeue: true}}, reason}
 	}
-	return decision{}
+	return v.fail(why)
 }
 
 // firstStartError returns why a node cannot train a job that has no roster yet, or nil.
@@ -59,15 +52,32 @@ func (v *view) firstStartError() error {
 // failedStarts returns the lowest failure count of the machines that could take the job, and one
 // of the errors. It returns 0 if a node is ready, or there is no machine.
 func (v *view) failedStarts() (count int, why error) {
-	for _, m := range v.eligibleMachines() {
-		switch hb := m.heartbeat; {
-		case hb.FailedStarts == 0 || v.machineError(m) == "", m.isOpening() && v.now.Sub(v.memory.jobSince) < driverWait:
+	machines := v.eligibleMachines()
+	givenUp := slices.DeleteFunc(slices.Clone(machines), func(m *nodeState) bool {
+		failed, err := v.failedStartsOf(m)
+		return failed < maxFailedStarts || m.isOpening() || errors.Is(err, ErrOtherBackend)
+	})
+	if len(givenUp) >= maxFailedMachines && v.memory.machines.startup == 0 { // no node has ever been ready
+		machines = givenUp
+	}
+	for _, m := range machines {
+		switch failed, err := v.failedStartsOf(m); {
+		case failed == 0, m.isOpening() && v.now.Sub(v.memory.jobSince) < driverWait:
 			return 0, nil
-		case count == 0 || hb.FailedStarts < count:
-			count, why = hb.FailedStarts, m.errorOf(hb.Name)
+		case count == 0 || failed < count:
+			count, why = failed, err
 		}
 	}
 	return count, why
+}
+
+// failedStartsOf returns how often a machine has failed to start the job, also if it has moved on since, and why.
+func (v *view) failedStartsOf(m *nodeState) (count int, why error) {
+	p := v.memory.machines.problems[m.heartbeat.ID]
+	if v.machineError(m) != "" && m.heartbeat.FailedStarts >= p.starts {
+		return m.heartbeat.FailedStarts, m.errorOf(m.heartbeat.Name)
+	}
+	return p.starts, p.err
 }
 
 // machineError returns why a machine is refused, why its devices do not open, or why its nodes of this job have failed,

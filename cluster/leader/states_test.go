@@ -37,7 +37,7 @@ func TestLeaderCanReadEveryStateOfTheLedger(t *testing.T) {
 			}
 		}
 	}
-	for _, kind := range []string{"fail", "end ", "stop", "susp", "requ", "fing", "mix", "eval", "rost"} {
+	for _, kind := range []string{"fail", "end ", "stop", "susp", "fing", "mix", "eval", "rost"} {
 		if decided[kind] == 0 {
 			t.Errorf("the leader never decided %q: %v", kind, decided)
 		}
@@ -119,7 +119,7 @@ func (g *generator) heartbeat(j *ledger.Job, id job.NodeID) wire.Heartbeat {
 
 // decide lets a new leader hear random nodes, answer every request, and decide.
 func (g *generator) decide(t *testing.T) *ledger.Entry {
-	j := g.state.Current()
+	j := g.state.Oldest()
 	if j == nil {
 		return nil
 	}
@@ -127,7 +127,9 @@ func (g *generator) decide(t *testing.T) *ledger.Entry {
 	l.cfg.Cluster = !g.chance(4)
 	s := &jobState{id: j.ID, submission: j.Submission, log: l.log, checkpoints: pendingCheckpoints{}, records: newRecords()}
 	s.memory = leaderMemory{storeOpened: !g.chance(5), savedStep: oneOf(g, j.SavedStep(), j.SavedStep(), 0)}
-	l.term = &term{number: 1, job: s}
+	s.isActive = true
+	l.term = newTerm(1, l.log)
+	l.term.jobs[j.ID] = s
 	l.nodes.expectMembers(time.Now(), j)
 	l.Heartbeat(wire.Heartbeat{ID: "m-1", Submission: j.Submission, FailedStarts: g.IntN(4), Error: "no driver", AtRisk: true})
 	for _, id := range someNodes[:g.IntN(5)] {
@@ -136,6 +138,7 @@ func (g *generator) decide(t *testing.T) *ledger.Entry {
 			l.Disconnected(id)
 		}
 	}
+	l.assignMachines(time.Now().Add(l.cfg.HeartbeatTimeout), &g.state)
 	_, err1 := l.Status("")
 	_, err2 := l.Jobs()
 	_, err3 := l.Machines(MachinesRequest{})

@@ -19,6 +19,7 @@ import (
 type Status struct {
 	Version      int                   `json:"version"`
 	Job          job.ID                `json:"job"`
+	Owner        string                `json:"owner,omitempty"`
 	Identity     string                `json:"identity,omitempty"`  // the job's identity, in hex
 	State        job.State             `json:"state,omitempty"`     // "": no job was submitted
 	Step         uint64                `json:"step"`                // the highest that a node has finished
@@ -40,6 +41,8 @@ type Status struct {
 	Mixed        bool                  `json:"mixed,omitempty"` // backends with different bits have trained: the result is not reproducible
 	Fired        []job.Drill           `json:"fired"`           // drills that killed a coordinator
 	Errors       []string              `json:"errors"`
+	RunTime      float64               `json:"run_seconds"`
+	OutOfTime    bool                  `json:"out_of_time,omitempty"` // its time limit has passed
 	// the one of Errors that says why steps are missing in the metrics file
 	MetricsError string      `json:"metrics_error,omitempty"`
 	End          *ledger.End `json:"end,omitempty"`
@@ -79,7 +82,7 @@ type Info struct {
 	Since float64 `json:"since_seconds"`
 }
 
-// Status returns the status of a job; "" means the current one, or else the last.
+// Status returns the status of a job; "" means the oldest open one, or else the last.
 func (l *Leader) Status(id job.ID) (s Status, err error) {
 	err = l.asLeader(func(now time.Time) error {
 		j := l.listedJob(id)
@@ -94,40 +97,35 @@ func (l *Leader) Status(id job.ID) (s Status, err error) {
 
 // newStatus returns a job's status; j may be nil. l.mu is held.
 func (l *Leader) newStatus(now time.Time, j *ledger.Job) Status {
-	t, state := l.term, l.term.job
+	t := l.term
 	s := Status{
 		Version: wire.Version,
 		Leader:  Info{ID: l.cfg.ID, PID: os.Getpid(), NATS: l.cfg.Hub.Addr(), Term: t.number, Since: now.Sub(t.since).Seconds()},
-	}
-	for _, e := range state.errors {
-		if state.isOf(j) {
-			s.Errors = append(s.Errors, e.text)
-		}
 	}
 	s.Errors = append(s.Errors, l.expiringMachines(now)...)
 	if j == nil {
 		return s
 	}
-	current := l.currentJob()
-	s.Job = j.ID
+	state := t.stateOf(j)
+	for _, e := range state.errors {
+		s.Errors = append(s.Errors, e.text)
+	}
+	s.Job, s.Owner = j.ID, j.Owner
+	s.RunTime = j.RunTime(now).Seconds()
+	s.OutOfTime = j.Scheduling.TimeLimit > 0 && j.RunTime(now) >= j.Scheduling.TimeLimit
 	s.Identity = j.Info.Identity
-	s.State = j.State(current)
+	s.State, s.Waiting = l.stateAndReason(j)
 	s.Steps = j.Info.Steps
 	s.Generation = j.Generation
 	s.Roster, s.Rosters, s.Fired, s.End, s.Mixed = j.Roster, j.History, j.Fired, j.End, j.Mixed
 	s.Advice = roster.Advice(l.specs.get(j).Lanes, j.Roster.Members)
 	v := l.view(now, state, j)
-	if state.isOf(j) {
-		s.Record = state.records.last
-		s.Evaluated = state.records.evaluated
-		s.RecordedStep = state.records.written
-		s.Waiting = state.waiting
-		s.Ending = j.Stop != nil || state.waiting == waitingForMetrics
-		s.MetricsError = state.errors[topicMetrics].text
-	} else if s.State == job.Queued {
-		s.Waiting = fmt.Sprintf("job %s runs first", current.ID)
-	}
-	if !state.isOf(j) || !state.memory.storeOpened {
+	s.Record = state.records.last
+	s.Evaluated = state.records.evaluated
+	s.RecordedStep = state.records.written
+	s.Ending = j.Stop != nil || state.waiting == waitingForMetrics
+	s.MetricsError = state.errors[topicMetrics].text
+	if !state.memory.storeOpened || j.End != nil {
 		v.memory.savedStep = j.SavedStep()
 	}
 	s.SavedStep = v.memory.savedStep
@@ -138,6 +136,18 @@ func (l *Leader) newStatus(now time.Time, j *ledger.Job) Status {
 	slices.Sort(s.Errors)
 	s.Errors = fitErrors(append(s.Errors, v.errors()...))
 	return s
+}
+
+// stateAndReason returns a job's state, and what it waits for. l.mu is held.
+func (l *Leader) stateAndReason(j *ledger.Job) (job.State, string) {
+	switch state := j.State(!l.cfg.Cluster || l.term.scheduler.hasMachines(j.ID)); state {
+	case job.Queued:
+		return state, l.term.scheduler.whyQueued(j.ID)
+	case job.Held:
+		return state, "it is held until it is released"
+	default:
+		return state, l.term.stateOf(j).waiting
+	}
 }
 
 // slowest returns the name of the member that computes longest in a step, or "" unless several have been measured.

@@ -12,6 +12,26 @@ import (
 // This file holds the leader's rules for a job that stops before its end
 // (docs/internals/protocol.md#saving-comes-first). Each node saves on its own, so they need no roster.
 
+// stopAtTimeLimit stops a job that has run for as long as it may.
+func stopAtTimeLimit(v *view) decision {
+	limit := v.job.Scheduling.TimeLimit
+	if limit <= 0 || v.job.IsCancelled() || v.job.RunTime(v.now) < limit {
+		return decision{}
+	}
+	why := fmt.Sprintf("its time limit of %v has passed", limit)
+	return decision{&ledger.Entry{Stop: &ledger.Stop{Reason: why}}, why}
+}
+
+// suspendWhenAllLost returns a job to the queue if its members have gone without saving, and no machines replace them. Its owner is
+// then no longer charged.
+func suspendWhenAllLost(v *view) decision {
+	mayReturn := func(n *nodeState) bool { return v.now.Sub(n.lastSeen) < returnTimeout }
+	if !v.inCluster || len(v.job.Roster.Members) == 0 || slices.ContainsFunc(v.nodes, mayReturn) {
+		return decision{}
+	}
+	return decision{&ledger.Entry{Suspend: &ledger.Suspend{}}, "all nodes are lost"}
+}
+
 // stopWhenAllLeave stops the job if its last nodes were asked to leave.
 func stopWhenAllLeave(v *view) decision {
 	if v.job.Stop != nil || !v.allLeave() {

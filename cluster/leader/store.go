@@ -22,17 +22,11 @@ type storeWorker struct {
 // storeRetryInterval is how soon a failed operation at the store is tried again.
 const storeRetryInterval = time.Second
 
-// run works until the job is no longer the current one, or ctx ends.
+// run works until the job has ended, or ctx ends.
 func (w storeWorker) run(ctx context.Context) {
-	select { // the worker of an earlier job or term may not have ended yet
-	case w.l.storeTurn <- struct{}{}:
-		defer func() { <-w.l.storeTurn }()
-	case <-w.done:
-		return
-	}
 	tick := time.NewTicker(storeRetryInterval)
 	defer tick.Stop()
-	for more := true; more; more = w.awaitWork(w.storeCh, tick.C) {
+	for more := ctx.Err() == nil; more; more = w.awaitWork(w.storeCh, tick.C) {
 		err := w.sync(ctx)
 		if ctx.Err() != nil {
 			return
@@ -73,7 +67,7 @@ func (w storeWorker) noteError(err error) {
 // fail makes the leader end the job with an error.
 func (w storeWorker) fail(why error) {
 	w.l.locked(func() { w.setFault(why) })
-	w.l.wake()
+	w.l.wakeFor(w.jobState)
 }
 
 // sync does what is due at the store, in this order: read HEAD, go back if the newest

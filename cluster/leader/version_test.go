@@ -56,8 +56,8 @@ func TestNodeOfAnotherVersionSavesBeforeItExits(t *testing.T) {
 		if head, _, err := checkpoint.ReadHead(t.Context(), l.cfg.Store, "j"); err != nil || head.Step != 7 {
 			t.Errorf("HEAD is %+v, %v; want step 7", head, err)
 		}
-		if j := a.State().Jobs["j"]; j.State(j) != job.Waiting {
-			t.Errorf("the job is %s; want that it waits for upgraded machines", j.State(j))
+		if j := a.State().Jobs["j"]; j.State(true) != job.Waiting {
+			t.Errorf("the job is %s; want that it waits for upgraded machines", j.State(true))
 		}
 		sendAsOtherVersion(t, l, oldMachine, `"refused":"it runs carillon v0.1.0`, `"job"`)
 	})
@@ -66,7 +66,7 @@ func TestNodeOfAnotherVersionSavesBeforeItExits(t *testing.T) {
 func TestMachineOfAnotherVersionIsListedAndDrained(t *testing.T) {
 	testtool.Bubble(t, func(t *testing.T) {
 		l, _ := runLeader(t)
-		if err := l.Submit(submission(t, "j", "")); err != nil {
+		if err := l.Submit(User{}, submission(t, "j", "")); err != nil {
 			t.Fatal(err)
 		}
 		sendAsOtherVersion(t, l, `"job": "j", "id": "n1-spare", "ready": true, "fingerprint": "aa"`, `"over":true`, `"job"`)
@@ -76,7 +76,7 @@ func TestMachineOfAnotherVersionIsListedAndDrained(t *testing.T) {
 			!strings.Contains(all[0].Error, "install the leader's version") {
 			t.Errorf("%+v, %v", all, err)
 		}
-		if err := l.Drain("n1"); err != nil {
+		if err := l.Drain(User{}, "n1"); err != nil {
 			t.Fatal(err)
 		}
 		sendAsOtherVersion(t, l, oldMachine, `"drain":true`, `"job"`)

@@ -49,7 +49,6 @@ func (j *Job) applyCheckpoint(c Checkpoint) error {
 	}
 	c.Mixed = j.Mixed
 	j.LastCheckpoint = &c
-	j.Requeues = 0
 	return nil
 }
 

@@ -33,9 +33,13 @@ func (s *State) applyCluster(e Entry) (is bool, err error) {
 	switch {
 	case e.Redeem != nil:
 		return true, s.redeem(*e.Redeem)
+	case e.Note != nil:
+		s.audit(e)
+		return true, nil
 	case e.Revoke != nil:
 		if !slices.Contains(s.Revoked, e.Revoke.Name) {
 			s.Revoked = append(slices.Clip(s.Revoked), e.Revoke.Name)
+			s.audit(e)
 		}
 		return true, nil
 	}

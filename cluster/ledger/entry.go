@@ -18,7 +18,10 @@ import (
 // field omitempty, and older coordinators keep working until it is used. Raise Version if Apply
 // treats an old entry differently, and keep the old rule for entries of older versions: all
 // coordinators must derive the same state from the same log.
-const Version = 2
+const Version = 3
+
+// oneJobVersion is the oldest version that is read. Its clusters ran one job at a time.
+const oneJobVersion = 2
 
 // Entry is one change that the coordinators agreed on. Exactly one of the pointers is
 // set.
@@ -31,8 +34,12 @@ type Entry struct {
 	Submission string `json:"submission,omitempty"`
 	// Generation is the job's generation when the leader decided on an Eval or an End. They are void for a later one.
 	Generation uint64 `json:"generation,omitempty"`
+	// User has asked for the entry, and Action describes it in the audit log.
+	User   string `json:"user,omitempty"`
+	Action string `json:"action,omitempty"`
 
 	Submit      *Submit          `json:"submit,omitempty"`
+	Update      *Update          `json:"update,omitempty"`
 	Claim       *Claim           `json:"claim,omitempty"`
 	Fingerprint *Fingerprint     `json:"fingerprint,omitempty"`
 	Mix         *Mix             `json:"mix,omitempty"`
@@ -47,8 +54,9 @@ type Entry struct {
 	End         *End             `json:"end,omitempty"`
 	Forget      *Forget          `json:"forget,omitempty"`
 
-	Redeem *Redeem `json:"redeem,omitempty"` // Job is ""
-	Revoke *Revoke `json:"revoke,omitempty"` // Job is ""
+	Note   *struct{} `json:"note,omitempty"`   // only adds Action to the audit log
+	Redeem *Redeem   `json:"redeem,omitempty"` // Job is ""
+	Revoke *Revoke   `json:"revoke,omitempty"` // Job is ""
 }
 
 // Submit creates a job or adds to it: empty fields leave the old values. Fields that
@@ -65,6 +73,15 @@ type Submit struct {
 	Drills   []job.Drill     `json:"drills,omitempty"`
 	Ledger   string          `json:"ledger,omitempty"`    // a random id: Job.Submission, and the first one becomes State.ID
 	NewSteps bool            `json:"new_steps,omitempty"` // the job has ended, and Steps replaces its number of steps
+
+	Scheduling job.Scheduling `json:"scheduling,omitzero"` // of a new or reopened job
+}
+
+// Update changes a job's scheduling. Fields that are nil keep their values.
+type Update struct {
+	Priority  *int           `json:"priority,omitempty"`
+	Held      *bool          `json:"held,omitempty"`
+	TimeLimit *time.Duration `json:"time_limit,omitempty"`
 }
 
 // Claim says that HEAD belongs to this ledger, and what it names. The job continues from
@@ -87,6 +104,7 @@ type Fingerprint struct {
 	Hash string     `json:"hash"` // hex
 	Node job.NodeID `json:"node"` // the first node that reported it; "": it is from a checkpoint
 	Host string     `json:"host"`
+	Kind string     `json:"kind,omitempty"` // of that node's devices
 }
 
 // Mix says that a node with another fingerprint is about to train, as the recipe's mixed allows.
@@ -136,7 +154,7 @@ const AllLeave = "every node is leaving"
 
 // Suspend says that a job is saved and that it has no nodes. It continues when others come.
 type Suspend struct {
-	Requeue bool `json:"requeue,omitempty"` // the queued jobs run first
+	Requeue bool `json:"requeue,omitempty"` // only in oneJobVersion: the queued jobs run first
 }
 
 // End says that a job is over. At most one of Paused, Stopped and Error is set.
@@ -196,7 +214,7 @@ func decodeKnown(data []byte, to any) error {
 	if err := json.Unmarshal(data, &header); err != nil {
 		return err
 	}
-	if header.Version != Version {
+	if header.Version < oneJobVersion || header.Version > Version {
 		return fmt.Errorf("it has version %d, and this program reads %d: %w", header.Version, Version, ErrNewer)
 	}
 	d := json.NewDecoder(bytes.NewReader(data))

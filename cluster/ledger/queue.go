@@ -15,9 +15,8 @@ const (
 	MaxEndedJobs = 500
 )
 
-// Current returns the job that is being worked on: the first in Order that has not
-// ended. If all have ended, it is the last one; without jobs it is nil.
-func (s *State) Current() *Job {
+// Oldest returns the first job in Order that has not ended. If all have ended, it is the last one; without jobs it is nil.
+func (s *State) Oldest() *Job {
 	for _, id := range s.Order {
 		if s.Jobs[id].End == nil {
 			return s.Jobs[id]
@@ -29,23 +28,22 @@ func (s *State) Current() *Job {
 	return nil
 }
 
-// State returns the job's state, given the job that is being worked on.
-func (j *Job) State(current *Job) job.State {
+// State returns the job's state, given whether machines are assigned to it.
+func (j *Job) State(hasMachines bool) job.State {
 	switch {
 	case j.End != nil:
 		return j.End.State()
-	case j.ID != current.ID:
-		return job.Queued
 	case j.Stop != nil:
 		return job.Stopping
 	case len(j.Roster.Members) > 0:
 		return job.Running
+	case j.Scheduling.Held:
+		return job.Held
+	case hasMachines:
+		return job.Waiting
 	}
-	return job.Waiting
+	return job.Queued
 }
-
-// HasQueue reports whether jobs wait for the current one to end.
-func (s *State) HasQueue() bool { return s.openJobs() > 1 }
 
 // enqueue moves a new or reopened job to the end of the queue.
 func (s *State) enqueue(j *Job, before *Job) {
@@ -56,14 +54,24 @@ func (s *State) enqueue(j *Job, before *Job) {
 	s.Order = append(rest, j.ID)
 }
 
-// openJobs returns how many jobs have not ended.
-func (s *State) openJobs() (n int) {
-	for _, j := range s.Jobs {
-		if j.End == nil {
-			n++
+// OpenJobs returns the jobs that have not ended, oldest first.
+func (s *State) OpenJobs() (open []*Job) {
+	for _, id := range s.Order {
+		if j := s.Jobs[id]; j.End == nil {
+			open = append(open, j)
 		}
 	}
-	return n
+	return open
+}
+
+// BySubmission returns the open job that has a submission, or nil.
+func (s *State) BySubmission(submission string) *Job {
+	for _, j := range s.Jobs {
+		if j.End == nil && j.Submission == submission && submission != "" {
+			return j
+		}
+	}
+	return nil
 }
 
 // forget takes a job off the list. s.Jobs is a map that nobody else sees yet.
@@ -75,7 +83,7 @@ func (s *State) forget(id job.ID) {
 // forgetOldest takes the first ended jobs beyond MaxEndedJobs off the list, but not the one that
 // has just ended.
 func (s *State) forgetOldest(justEnded job.ID) {
-	excess := len(s.Jobs) - s.openJobs() - MaxEndedJobs
+	excess := len(s.Jobs) - len(s.OpenJobs()) - MaxEndedJobs
 	for _, id := range s.Order {
 		if excess > 0 && id != justEnded && s.Jobs[id].End != nil {
 			s.forget(id)

@@ -3,6 +3,7 @@ package ledger
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 
 	"carillon/job"
@@ -31,8 +32,8 @@ func TestEndedJobsLeaveTheLedger(t *testing.T) {
 			sizes = append(sizes, len(snapshot))
 		}
 	}
-	if sizes[3] != sizes[0] || len(s.Order) != MaxEndedJobs || s.Current().ID != "job-001999" {
-		t.Errorf("its snapshots have %d bytes; it lists %d jobs, up to %s", sizes, len(s.Order), s.Current().ID)
+	if sizes[3] != sizes[0] || len(s.Order) != MaxEndedJobs || s.Oldest().ID != "job-001999" {
+		t.Errorf("its snapshots have %d bytes; it lists %d jobs, up to %s", sizes, len(s.Order), s.Oldest().ID)
 	}
 }
 
@@ -65,7 +66,7 @@ func TestLateDecisionsAreVoid(t *testing.T) {
 		},
 	} {
 		var s State
-		mustApply(t, &s, "j", append([]Entry{{Submit: &Submit{Ledger: "first"}}}, tt.before...)...)
+		mustApply(t, &s, "j", append([]Entry{{Submit: &Submit{Ledger: "first"}}, {Claim: &Claim{Incarnation: 1}}}, tt.before...)...)
 		tt.late.Job = "j"
 		if !errors.Is(s.Apply(tt.late), ErrVoid) {
 			t.Errorf("%s is applied", name)
@@ -94,6 +95,7 @@ func TestEmptiedRosterHasNoJoiners(t *testing.T) {
 func TestStateOfAJob(t *testing.T) {
 	for want, j := range map[job.State]Job{
 		job.Queued:   {ID: "b"},
+		job.Held:     {ID: "b", Scheduling: job.Scheduling{Held: true}},
 		job.Waiting:  {ID: "a"},
 		job.Running:  {ID: "a", Roster: *aRoster(1, "n1")},
 		job.Stopping: {ID: "a", Roster: *aRoster(1, "n1"), Stop: &Stop{}},
@@ -102,8 +104,28 @@ func TestStateOfAJob(t *testing.T) {
 		job.Finished: {ID: "b", End: &End{}},
 		job.Failed:   {ID: "a", Stop: &Stop{}, End: &End{Error: "no driver"}},
 	} {
-		if got := j.State(&Job{ID: "a"}); got != want || got.HasEnded() != (j.End != nil) {
+		if got := j.State(j.ID == "a"); got != want || got.HasEnded() != (j.End != nil) {
 			t.Errorf("the job is %s (ended: %v), want %s", got, got.HasEnded(), want)
 		}
+	}
+}
+
+// A cluster of version 2 ended any job at once that was not the first.
+func TestOldEntriesKeepTheirRule(t *testing.T) {
+	for _, version := range []int{oneJobVersion, Version} {
+		var s State
+		mustApply(t, &s, "a", Entry{Submit: &Submit{}})
+		mustApply(t, &s, "b", Entry{Submit: &Submit{}}, Entry{Claim: &Claim{Incarnation: 1}}, Entry{Version: version, Stop: &Stop{}})
+		if ended := s.Jobs["b"].End != nil; ended != (version == oneJobVersion) {
+			t.Errorf("version %d: ended = %v", version, ended)
+		}
+	}
+}
+
+func TestNobodyFlushesTheActionsOfOthers(t *testing.T) {
+	s := State{Audit: append([]Action{{User: "ann"}}, slices.Repeat([]Action{{User: "bob"}}, maxActions-1)...)}
+	mustApply(t, &s, "tune@cem", Entry{User: "bob", Action: "submit", Submit: &Submit{}})
+	if owner := s.Jobs["tune@cem"].Owner; len(s.Audit) != maxActions || s.Audit[0].User != "ann" || owner != "cem" {
+		t.Errorf("%d actions, the first of %s; the job belongs to %s", len(s.Audit), s.Audit[0].User, owner)
 	}
 }

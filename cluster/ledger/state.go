@@ -23,7 +23,10 @@ type State struct {
 	Version int             `json:"version"`
 	ID      string          `json:"id,omitempty"` // random; in the HEAD of each job that this ledger has claimed
 	Jobs    map[job.ID]*Job `json:"jobs"`
-	Order   []job.ID        `json:"order"` // in which the jobs run
+	Order   []job.ID        `json:"order"` // of submission
+
+	Usage map[string]Usage `json:"usage,omitempty"` // by owner
+	Audit []Action         `json:"audit,omitempty"`
 
 	Tokens  map[string]UsedToken `json:"tokens,omitempty"`
 	Revoked []string             `json:"revoked,omitempty"` // as role/name
@@ -48,7 +51,13 @@ type Job struct {
 	LastCheckpoint *Checkpoint `json:"last_checkpoint"`
 	WentBack       string      `json:"went_back,omitempty"` // how many steps were lost with a damaged checkpoint or by a restore
 	Removed        []string    `json:"removed"`             // the last maxRemoved checkpoints that were pruned
-	Requeues       int         `json:"requeues,omitempty"`  // how often it yielded to the queue since its last checkpoint
+	Requeues       int         `json:"requeues,omitempty"`  // unused, but snapshots of oneJobVersion have it
+
+	Owner      string         `json:"owner,omitempty"` // who first submitted it
+	Scheduling job.Scheduling `json:"scheduling,omitzero"`
+	Devices    int            `json:"devices,omitempty"` // that its owner is charged for
+	Resized    time.Time      `json:"resized,omitzero"`  // when Devices last changed, or it was submitted
+	Ran        time.Duration  `json:"ran,omitempty"`     // RunTime at that time
 
 	// BestSoFar is zero unless the job tracks its best checkpoint (job.Spec.TracksBest).
 	BestSoFar checkpoint.BestSoFar `json:"best_so_far,omitzero"`
@@ -105,6 +114,10 @@ func (s *State) Apply(e Entry) error {
 		s.Jobs = map[job.ID]*Job{}
 	}
 	s.Jobs[e.Job] = next
+	if e.Version != oneJobVersion {
+		s.account(next, e.Time)
+		s.audit(e)
+	}
 	switch {
 	case e.Submit != nil:
 		s.ID = cmp.Or(s.ID, e.Submit.Ledger)
@@ -125,7 +138,7 @@ func (s *State) jobAfter(e Entry, old *Job) (*Job, error) {
 	switch {
 	case e.Job == "" || old == nil && e.Submit == nil:
 		return nil, fmt.Errorf("it was never submitted: %w", ErrVoid)
-	case e.Submit != nil && (old == nil || old.End != nil) && s.openJobs() >= MaxOpenJobs:
+	case e.Submit != nil && (old == nil || old.End != nil) && len(s.OpenJobs()) >= MaxOpenJobs:
 		return nil, fmt.Errorf("the queue is full (%d jobs); submit again when one has ended: %w", MaxOpenJobs, ErrVoid)
 	case old == nil:
 		next.beginSubmission(e)
@@ -137,10 +150,18 @@ func (s *State) jobAfter(e Entry, old *Job) (*Job, error) {
 	default:
 		next = *old
 	}
-	if e.Stop != nil && s.Current().ID != e.Job { // a queued job ends at once
+	if e.Stop != nil && s.endsAtOnce(e, &next) {
 		e.Stop, e.End = nil, &End{Step: next.SavedStep(), Stopped: e.Stop.Reason}
 	}
 	return &next, next.apply(e)
+}
+
+// endsAtOnce reports whether a job that an entry stops has nothing to save.
+func (s *State) endsAtOnce(e Entry, j *Job) bool {
+	if e.Version == oneJobVersion {
+		return s.Oldest().ID != j.ID
+	}
+	return e.Stop.Reason != AllLeave && j.Incarnation == 0
 }
 
 // apply changes j, a copy that nobody else sees yet. Slices are shared with older
@@ -155,10 +176,16 @@ func (j *Job) apply(e Entry) error {
 		}
 	case j.End != nil && e.Remove == nil && (e.Claim == nil || !e.Claim.Moved): // checkpoints may be removed or restored after the end
 		return fmt.Errorf("it has ended: %w", ErrVoid)
+	case e.Update != nil:
+		s := &j.Scheduling
+		s.Priority = *cmp.Or(e.Update.Priority, &s.Priority)
+		s.Held = *cmp.Or(e.Update.Held, &s.Held)
+		s.TimeLimit = *cmp.Or(e.Update.TimeLimit, &s.TimeLimit)
 	case e.Claim != nil:
 		return j.claim(*e.Claim)
 	case e.Fingerprint != nil:
-		if j.Fingerprint.Hash != "" {
+		addsKind := j.Fingerprint.Kind == "" && e.Fingerprint.Kind != "" && j.Fingerprint.Hash == e.Fingerprint.Hash
+		if j.Fingerprint.Hash != "" && !addsKind {
 			return fmt.Errorf("its backend fingerprint is known, from %s: %w", j.Fingerprint.Node, ErrVoid)
 		}
 		j.Fingerprint = *e.Fingerprint
@@ -184,7 +211,10 @@ func (j *Job) apply(e Entry) error {
 	case e.Stop != nil:
 		j.Stop = e.Stop
 	case e.Suspend != nil:
-		j.suspend(*e.Suspend)
+		if e.Version != oneJobVersion { // lost members may return with unsaved steps
+			j.Former = formerMembers(j, roster.Roster{})
+		}
+		j.Stop, j.Roster = nil, j.Roster.Emptied()
 	case e.End != nil:
 		j.End = e.End
 	default:
@@ -209,16 +239,14 @@ func (j *Job) addStrike(s Strike) error {
 // IsCancelled reports whether the job is being stopped permanently, and not only until other nodes come.
 func (j *Job) IsCancelled() bool { return j.Stop != nil && j.Stop.Reason != AllLeave }
 
-func (j *Job) suspend(s Suspend) {
-	j.Stop, j.Roster = nil, j.Roster.Emptied()
-	if s.Requeue {
-		j.Requeues++
-	}
-}
-
 // beginSubmission notes that the entry creates or reopens the job.
 func (j *Job) beginSubmission(e Entry) {
-	j.Submission, j.History, j.Requeues, j.Strikes = e.Submit.Ledger, nil, 0, nil
+	j.Submission, j.History, j.Strikes = e.Submit.Ledger, nil, nil
+	if e.Version != oneJobVersion {
+		_, owner := j.ID.Split()
+		j.Owner = cmp.Or(j.Owner, owner, e.User)
+		j.Scheduling, j.Ran, j.Resized = e.Submit.Scheduling, 0, e.Time
+	}
 }
 
 // submit adds what is new. A job's identity cannot change; its recipe can, in the keys

@@ -225,7 +225,7 @@ func TestReopenedJobForgetsAFingerprintOnlyWithoutACheckpoint(t *testing.T) {
 	}
 }
 
-func TestSuspendedJobMayLetOthersRunFirst(t *testing.T) {
+func TestAnOldLogMayRequeueAJob(t *testing.T) {
 	s := applyAll(t, initialEntries()...)
 	for _, e := range []Entry{
 		{Version: Version, Job: "k", Submit: &Submit{}},
@@ -235,7 +235,7 @@ func TestSuspendedJobMayLetOthersRunFirst(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if !slices.Equal(s.Order, []job.ID{"k", "j"}) || s.Current().ID != "k" || !s.HasQueue() {
+	if !slices.Equal(s.Order, []job.ID{"k", "j"}) || s.Oldest().ID != "k" {
 		t.Errorf("the order is %v", s.Order)
 	}
 }

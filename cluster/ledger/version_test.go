@@ -16,7 +16,7 @@ var fromAnotherVersion = map[string]string{
 	"a new kind":    `{"version":2,"time":"2026-11-25T12:00:00Z","job":"j","pause":{}}`,
 	"a new field":   `{"version":2,"time":"2026-11-25T12:00:00Z","job":"j","stop":{"reason":"x","after":7}}`,
 	"earlier rules": `{"version":1,"time":"2026-11-25T12:00:00Z","job":"j","stop":{"reason":"x"}}`,
-	"other rules":   `{"version":3,"time":"2026-11-25T12:00:00Z","job":"j","stop":{"reason":"x"}}`,
+	"other rules":   `{"version":4,"time":"2026-11-25T12:00:00Z","job":"j","stop":{"reason":"x"}}`,
 	"cut by a disk": `{"version":2,`,
 }
 
@@ -53,7 +53,7 @@ func TestUnknownEntryStopsAVoter(t *testing.T) {
 func TestUnknownSnapshotIsRefused(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{
-		`{"version":1,"jobs":{}}`, `{"version":3,"jobs":{"j":{}}}`, `{"version":2,"jobs":{"j":{"paused":true}}}`,
+		`{"version":1,"jobs":{}}`, `{"version":4,"jobs":{"j":{}}}`, `{"version":2,"jobs":{"j":{"paused":true}}}`,
 	} {
 		if _, err := decodeState([]byte(text)); !errors.Is(err, ErrNewer) {
 			t.Errorf("%s: %v", text, err)

@@ -157,7 +157,7 @@ func TestJobsTakeTurns(t *testing.T) {
 		}
 	}
 	current := func() string {
-		if j := s.Current(); j != nil {
+		if j := s.Oldest(); j != nil {
 			return string(j.ID)
 		}
 		return ""

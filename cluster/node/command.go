@@ -21,6 +21,9 @@ import (
 // RecomputeFlag is the name of the flag for Config.Recompute.
 const RecomputeFlag = "recompute"
 
+// AllowProgramsFlag is the name of the flag for Config.AllowPrograms.
+const AllowProgramsFlag = "allow-grader-programs"
+
 // Command runs a node with the given flags until the job has ended, or stdin closes, because then the
 // parent process has died. When ctx ends, the node leaves. It logs to stderr.
 func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer) error {
@@ -43,6 +46,7 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 		"directory for base weights that all nodes of this machine share, on the CPU (default: each has its own copy)")
 	flags.BoolVar(&cfg.Recompute, RecomputeFlag, false,
 		"on the CPU: recompute activations in the backward pass; uses less memory and gives identical results")
+	flags.BoolVar(&cfg.AllowPrograms, AllowProgramsFlag, false, "run the scripts that a job names as graders")
 	flags.StringVar(&cfg.Backend.Name, "backend", backend.Auto,
 		"compute backend: auto, cuda, tpu, cpu (XLA) or go; cuda:FILE and tpu:FILE name a plugin")
 	flags.IntVar(&cfg.Backend.Threads, "threads", 0, "cores for XLA on the CPU, unless the recipe has cpu_threads (default: all)")

@@ -96,6 +96,16 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, info wire.JobIn
 	if s.first.RoundsOnDevice() {
 		m.Rounder = s
 	}
+	if spec.TaskType.HasGroups() {
+		o, err := newObjective(s, c.AllowPrograms)
+		if err != nil {
+			return nil, err
+		}
+		m.Objective = o
+		if spec.TaskType.Groups().Reference {
+			m.KeepReference = o.keepReference
+		}
+	}
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(GCPercent(s.first.Size()))
 	}

@@ -41,6 +41,13 @@ func (s *devices) working() []*device {
 	return slices.Clone(s.all)
 }
 
+func (s *devices) workingSessions() (all []*model.Session) {
+	for _, d := range s.working() {
+		all = append(all, d.Session)
+	}
+	return all
+}
+
 // take returns the device with the fewest lanes, for one more.
 func (s *devices) take() *device {
 	s.mu.Lock()

@@ -8,14 +8,14 @@ import (
 	"carillon/job"
 )
 
-// drillStep returns the step of the drill of a kind that is about the node name, or 0.
-func drillStep(drills []job.Drill, kind, name string) uint64 {
+// drillOf returns the drill of a kind that is about the node name, or one for step 0.
+func drillOf(drills []job.Drill, kind, name string) job.Drill {
 	for _, d := range drills {
 		if d.Kind == kind && d.Target == name {
-			return d.Step
+			return d
 		}
 	}
-	return 0
+	return job.Drill{}
 }
 
 // holdAfter returns the steps after which rank 0 waits for a joiner.

@@ -43,7 +43,9 @@ type report struct {
 	lastReply    time.Time // when a leader last replied
 	keptOut      string    // the leader's last HeartbeatReply.KeptOut
 	reachability reachability
-	foreignSince time.Time // since when the leader does not know this node's roster
+	foreignSince time.Time     // since when the leader does not know this node's roster
+	began        time.Time     // of its first heartbeat
+	startup      time.Duration // from then until it was ready
 }
 
 var _ train.Reporter = (*node)(nil)
@@ -87,6 +89,7 @@ func (n *node) setCompiled(m *Model) {
 func (n *node) setReady(t *train.Trainer, s *saver, generation uint64) {
 	n.report.mu.Lock()
 	n.report.trainer, n.report.saver, n.report.generation = t, s, generation
+	n.report.startup = time.Since(n.report.began)
 	n.report.mu.Unlock()
 	n.setState("ready")
 }
@@ -146,6 +149,7 @@ func (n *node) sendLastHeartbeat(ctx context.Context, err error) {
 func (n *node) newHeartbeat() wire.Heartbeat {
 	n.report.mu.Lock()
 	defer n.report.mu.Unlock()
+	n.report.began = cmp.Or(n.report.began, time.Now())
 	b := wire.Heartbeat{
 		Version:      wire.Version,
 		Job:          n.cfg.Job,
@@ -157,11 +161,12 @@ func (n *node) newHeartbeat() wire.Heartbeat {
 		PID:          os.Getpid(),
 		State:        n.report.state,
 		Activity:     n.report.activity.String(),
-		JoinAfter:    drillStep(n.cfg.Drills, job.DrillJoin, n.cfg.Name),
+		JoinAfter:    drillOf(n.cfg.Drills, job.DrillJoin, n.cfg.Name).Step,
 		Leaving:      n.report.leaving,
 		GaveUp:       n.report.leaving && !n.report.askedToLeave,
 		Records:      n.report.records[:min(len(n.report.records), maxRecords)],
 		RefusedCount: n.Links.Refused(),
+		Startup:      n.report.startup,
 	}
 	b.ErrorCode, b.Error = errcode.Split(n.report.failure)
 	b.BadDevices = n.report.badDevices

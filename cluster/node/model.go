@@ -24,14 +24,17 @@ import (
 // Model is a job's model, compiled for this node's device.
 type Model struct {
 	Device
-	Rounder     train.Rounder // see train.Config
-	Params      []train.Param
-	Parts       []int       // see train.Config
-	BaseHash    [32]byte    // hash of the base model's weights
-	Kind        string      // backend.Choice.DeviceKind
-	Compiling   func() bool // see train.Config
-	Fingerprint string      // the compute backend's fingerprint, in hex
-	XLAFlags    string      // backend.Choice.XLAFlags
+	Rounder   train.Rounder   // see train.Config
+	Objective train.Objective // see train.Config
+	// KeepReference is called once before training, if it is not nil.
+	KeepReference func(context.Context, objstore.Store) error
+	Params        []train.Param
+	Parts         []int       // see train.Config
+	BaseHash      [32]byte    // hash of the base model's weights
+	Kind          string      // backend.Choice.DeviceKind
+	Compiling     func() bool // see train.Config
+	Fingerprint   string      // the compute backend's fingerprint, in hex
+	XLAFlags      string      // backend.Choice.XLAFlags
 }
 
 // Device computes with a model.
@@ -59,7 +62,7 @@ type sessions struct {
 	first       *model.Session // for what all have in common; its device may have failed
 	backend     *backend.Backend
 	spec        job.Spec
-	activations int64 // on the host's cores: bytes that a running lane takes; 0 if only one runs at a time
+	activations int64 // bytes that a running lane takes; 0 if only one is open at a time
 	uploaded    sync.Once
 	allocations allocations
 }
@@ -76,7 +79,7 @@ func (a *allocations) mark() {
 
 func newSessions(be *backend.Backend, all *devices, spec job.Spec) (*sessions, error) {
 	s := &sessions{devices: all, first: all.working()[0].Session, backend: be, spec: spec}
-	if be.Threads() < 2 {
+	if be.Threads() < 2 && !spec.TaskType.Groups().InBatch {
 		return s, nil
 	}
 	m, err := s.first.GradientMemory(spec)
@@ -125,7 +128,7 @@ func (s *sessions) Devices() (working []int, failed int) {
 // Concurrency implements train.Model: a lane for each device. Or a lane for each core, as far as half of the available
 // memory holds them; the other cores then share the lanes' products.
 func (s *sessions) Concurrency() int {
-	if s.activations == 0 {
+	if s.activations == 0 || s.backend.Threads() < 2 {
 		return len(s.working())
 	}
 	return int(max(1, min(int64(s.backend.Threads()), hostmemory.Available()/2/s.activations)))
@@ -179,6 +182,13 @@ func (s *sessions) Close() {
 }
 
 func (s *sessions) Keep(b train.Backward) (train.DeviceGradient, float32, error) {
+	if paused, ok := b.(*pausedLane); ok {
+		resumed, err := paused.resume()
+		if err != nil {
+			return nil, 0, err
+		}
+		b = resumed
+	}
 	l := b.(*lane)
 	defer l.device.use()()
 	g, loss, err := l.Keep()

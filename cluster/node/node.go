@@ -36,6 +36,7 @@ import (
 	"carillon/internal/diskspace"
 	"carillon/job"
 	"carillon/model/backend"
+	"carillon/objectives/grader"
 	"carillon/objstore"
 	"carillon/shard"
 	"carillon/train"
@@ -45,20 +46,21 @@ import (
 
 // Config has the settings of a node.
 type Config struct {
-	Job          job.ID
-	Name         string        // for display, unique in the job
-	Coordinators []string      // NATS addresses of all coordinators
-	Listen       string        // host:port of its own server; "": any free port of 127.0.0.1
-	Advertise    string        // host under which other nodes reach it; "": Listen's host
-	ViaHub       bool          // it accepts no connections: others reach it through a coordinator
-	Identity     *pki.Identity // nil: no encryption, only for 127.0.0.1
-	Leave        <-chan string // receives the reason once, if the node should leave; may be nil
-	Backend      backend.Options
-	Cache        string // directory for data and models from the store
-	Recompute    bool   // on the CPU: recompute activations in the backward pass (gradient_checkpointing)
-	Weights      string // directory for base weights that all nodes of this machine share; "": a private copy
-	Drills       []job.Drill
-	Log          *slog.Logger
+	Job           job.ID
+	Name          string        // for display, unique in the job
+	Coordinators  []string      // NATS addresses of all coordinators
+	Listen        string        // host:port of its own server; "": any free port of 127.0.0.1
+	Advertise     string        // host under which other nodes reach it; "": Listen's host
+	ViaHub        bool          // it accepts no connections: others reach it through a coordinator
+	Identity      *pki.Identity // nil: no encryption, only for 127.0.0.1
+	Leave         <-chan string // receives the reason once, if the node should leave; may be nil
+	Backend       backend.Options
+	Cache         string // directory for data and models from the store
+	Recompute     bool   // on the CPU: recompute activations in the backward pass (gradient_checkpointing)
+	Weights       string // directory for base weights that all nodes of this machine share; "": a private copy
+	AllowPrograms bool   // a job's graders may run its user's code
+	Drills        []job.Drill
+	Log           *slog.Logger
 }
 
 // Env connects a node with everything outside its process. Run makes a real one, and the
@@ -154,6 +156,9 @@ func (n *node) work(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if spec.RunsPrograms() && !n.cfg.AllowPrograms {
+		return grader.ErrNotAllowed
+	}
 	m, err := n.Compile(ctx, spec, info, n.setState)
 	if err != nil {
 		return err
@@ -163,7 +168,9 @@ func (n *node) work(ctx context.Context) (err error) {
 			m.Close()
 		}
 	}()
-	n.setCompiled(m)
+	if !spec.RunsPrograms() { // else the fingerprint needs the data
+		n.setCompiled(m)
+	}
 	if info, err = n.awaitJobInfo(ctx, func(j wire.JobInfo) bool { return j.DataHash != "" }); err != nil {
 		return err
 	}
@@ -176,6 +183,18 @@ func (n *node) work(ctx context.Context) (err error) {
 		return err
 	}
 	defer data.Close()
+	if spec.RunsPrograms() {
+		graders := grader.Set{Graders: spec.Graders, AllowPrograms: n.cfg.AllowPrograms}
+		if m.Fingerprint, err = fingerprintWithGraders(m.Fingerprint, graders, data); err != nil {
+			return err
+		}
+		n.setCompiled(m)
+	}
+	if m.KeepReference != nil {
+		if err := m.KeepReference(ctx, store); err != nil {
+			return err
+		}
+	}
 	return n.train(ctx, spec, info, m, store, data)
 }
 
@@ -194,12 +213,13 @@ func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *M
 	copies := copiesOf(spec, size, cmp.Or(n.MaxCopied, checkpoint.LargeState))
 	saver := newSaver(n.cfg.Job, store, info.Generation, size, copies, n.log, n.Changed, n.fail)
 	defer saver.wait()
+	kill := drillOf(n.cfg.Drills, job.DrillKill, n.cfg.Name)
 	t, err := train.New(train.Config{
 		Job: n.cfg.Job, Self: n.ID, Spec: spec, Steps: info.Steps, Identity: info.Identity,
-		Params: m.Params, Parts: m.Parts, Rounder: m.Rounder, Start: start, Limits: n.Limits,
+		Params: m.Params, Parts: m.Parts, Rounder: m.Rounder, Objective: m.Objective, Start: start, Limits: n.Limits,
 		Model: m, Test: m.Test, Compiling: m.Compiling, Data: data, Sampler: shard.SamplerOf(spec), Links: n.Links, Reporter: n,
 		Saver: saver, Restore: states.restore,
-		KillAt: drillStep(n.cfg.Drills, job.DrillKill, n.cfg.Name), Kill: n.Kill,
+		KillAt: kill.Step, KillDuring: kill.During, Kill: n.Kill,
 		HoldAfter: holdAfter(n.cfg.Drills),
 		Log:       n.log,
 	})

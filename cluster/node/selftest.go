@@ -20,13 +20,10 @@ func (s *sessions) fingerprint(ofJob string) ([32]byte, error) {
 	if err != nil {
 		return [32]byte{}, err
 	}
-	working := s.working()
-	var all []*model.Session
-	for _, d := range working {
-		all = append(all, d.Session)
-	}
+	working, all := s.working(), s.workingSessions()
 	sampler := shard.SamplerOf(s.spec)
-	sums, errs := model.Fingerprints(all, sampler.MicroBatch, sampler.Buckets, sampler.TargetLen, sampler.Seed, s.Concurrency()/len(all))
+	rows, lengths := s.spec.PassShapes()
+	sums, errs := model.Fingerprints(all, rows, lengths, sampler.TargetLen, sampler.Seed, s.Concurrency()/len(all))
 	for i, d := range working {
 		if errs[i] == nil && d.RoundsOnDevice() {
 			errs[i] = d.CheckRounding(q)
@@ -42,7 +39,8 @@ func (s *sessions) fingerprint(ofJob string) ([32]byte, error) {
 func (s *sessions) selfTest(d *device) ([]byte, error) {
 	defer d.use()()
 	sampler := shard.SamplerOf(s.spec)
-	return d.SelfTest(sampler.MicroBatch, slices.Min(sampler.Buckets), sampler.TargetLen, sampler.Seed)
+	rows, lengths := s.spec.PassShapes()
+	return d.SelfTest(rows, slices.Min(lengths), sampler.TargetLen, sampler.Seed)
 }
 
 // Test implements train.Config.Test.

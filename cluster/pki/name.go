@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -16,9 +17,14 @@ type Role string
 const (
 	Coordinator Role = "coordinator" // votes, leads, certifies nodes
 	Node        Role = "node"        // trains
-	User        Role = "user"        // submits and watches jobs
+	User        Role = "user"        // submits jobs, and changes its own
+	Server      Role = "server"      // carillon serve: submits and changes any job, in the names of its API keys
+	Admin       Role = "admin"       // changes any job, drains, revokes, and removes coordinators
 	issuer      Role = "issuer"      // signs nodes' certificates; never connects
 )
+
+// UserRoles are the roles that commands connect with.
+var UserRoles = []Role{User, Server, Admin}
 
 // Name identifies the holder of a certificate.
 type Name struct {
@@ -51,8 +57,8 @@ func CheckName(name string) error {
 func ParseName(s string) (Name, error) {
 	role, name, ok := strings.Cut(s, "/")
 	n := Name{Role(role), name}
-	if !ok || n.Role != Coordinator && n.Role != Node && n.Role != User {
-		return Name{}, fmt.Errorf("%q: expected coordinator/NAME, node/NAME or user/NAME", s)
+	if !ok || n.Role != Coordinator && n.Role != Node && !slices.Contains(UserRoles, n.Role) {
+		return Name{}, fmt.Errorf("%q: expected coordinator/NAME, node/NAME, user/NAME, server/NAME or admin/NAME", s)
 	}
 	return n, CheckName(name)
 }
@@ -66,10 +72,10 @@ func NameOf(cert *x509.Certificate) (Name, error) {
 			continue
 		}
 		switch r := Role(role); r {
-		case Coordinator, Node, User, issuer:
+		case Coordinator, Node, User, Server, Admin, issuer:
 			return Name{r, name}, CheckName(name)
 		}
-		return Name{}, fmt.Errorf("certificate: unknown role in its URI %s; expected coordinator, node or user", u)
+		return Name{}, fmt.Errorf("certificate: unknown role in its URI %s; expected coordinator, node, user, server or admin", u)
 	}
 	return Name{}, errors.New("certificate: no URI of the form spiffe://ROLE.carillon/NAME")
 }

@@ -3,6 +3,7 @@ package spot
 import (
 	"context"
 	"encoding/json"
+	"io"
 	"strings"
 	"time"
 
@@ -14,7 +15,7 @@ func runsOnAWS(firmware func(name string) string) bool {
 	return firmware("sys_vendor") == "Amazon EC2" || strings.Contains(firmware("product_version"), "amazon")
 }
 
-// watchAWS polls the instance metadata service for a spot interruption and for a rebalance
+// watchAWS polls the instance metadata service for a spot interruption, a scale-in and a rebalance
 // recommendation. AWS_EC2_METADATA_SERVICE_ENDPOINT replaces the service's address.
 // (AWS, EC2 User Guide: "Spot Instance interruption notices", "EC2 instance rebalance
 // recommendations".)
@@ -25,24 +26,25 @@ func watchAWS(ctx context.Context, notify func(Notice)) {
 			Action string    `json:"action"` // terminate, stop or hibernate
 			Time   time.Time `json:"time"`
 		}
-		if readAWS(ctx, client, "spot/instance-action", &action) {
+		if json.Unmarshal(readAWS(ctx, client, "spot/instance-action"), &action) == nil {
 			notify(Notice{Cloud: AWS, Event: "spot interruption (" + action.Action + ")", At: action.Time, Leave: true})
 		}
-		var rebalance struct {
-			NoticeTime time.Time `json:"noticeTime"`
+		if string(readAWS(ctx, client, "autoscaling/target-lifecycle-state")) == "Terminated" {
+			notify(Notice{Cloud: AWS, Event: "the autoscaling group removes this machine", Leave: true})
 		}
-		if readAWS(ctx, client, "events/recommendations/rebalance", &rebalance) {
+		if json.Valid(readAWS(ctx, client, "events/recommendations/rebalance")) {
 			notify(Notice{Cloud: AWS, Event: "rebalance recommendation: an interruption is likely"})
 		}
 	})
 }
 
-// readAWS reads the metadata at a path and reports whether there is any; usually not.
-func readAWS(ctx context.Context, client *imds.Client, path string, into any) bool {
+// readAWS returns the metadata at a path; usually there is none.
+func readAWS(ctx context.Context, client *imds.Client, path string) []byte {
 	out, err := client.GetMetadata(ctx, &imds.GetMetadataInput{Path: path})
 	if err != nil {
-		return false // 404: no notice; other errors: the next poll tries again
+		return nil // 404: no notice; other errors: the next poll tries again
 	}
 	defer out.Content.Close()
-	return json.NewDecoder(out.Content).Decode(into) == nil
+	text, _ := io.ReadAll(out.Content) // a truncated text is no notice
+	return text
 }

@@ -70,6 +70,26 @@ func TestAWS(t *testing.T) {
 	}
 }
 
+func TestAWSScaleIn(t *testing.T) {
+	var asked atomic.Int32
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.URL.Path != "/latest/meta-data/autoscaling/target-lifecycle-state":
+			http.NotFound(w, r)
+		case asked.Add(1) == 1:
+			fmt.Fprint(w, "InService")
+		default:
+			fmt.Fprint(w, "Terminated")
+		}
+	}))
+	defer server.Close()
+	t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", server.URL)
+	n := first(t, watchAWS, leave)
+	if asked.Load() < 2 {
+		t.Errorf("a machine that is in service got the notice %v", n)
+	}
+}
+
 // googleServer is a mock of the metadata server. It serves a value with its ETag, and a
 // request that waits for a change gets the next value from the returned channel.
 func googleServer(t *testing.T) (changes chan string) {

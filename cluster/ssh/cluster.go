@@ -27,6 +27,7 @@ type Config struct {
 	OtherPrograms []string // files of the same version for other platforms
 	Job           job.ID   // part of the remote directory's name
 	Store         string
+	AllowPrograms bool     // the nodes run the job's grader programs
 	Devices       string   // as in carillon node --devices, for hosts without slots
 	Port          int      // the coordinators' hub port; raft uses the next port, nodes the ports after that
 	Env           []string // names of environment variables to pass on, such as the credentials of the store
@@ -95,7 +96,7 @@ func (c *Cluster) makeCertificates() (err error) {
 			return err
 		}
 	}
-	if err := a.Issue(pki.Name{Role: pki.User, Name: "launch"}, certLifetime, c.path("user")); err != nil {
+	if err := a.Issue(pki.Name{Role: pki.Admin, Name: "launch"}, certLifetime, c.path("user")); err != nil {
 		return err
 	}
 	token, err := a.IssueToken(c.addresses(), certLifetime, len(c.cfg.Hosts))
@@ -184,6 +185,7 @@ func (c *Cluster) startAll() error {
 		args := []string{
 			"coordinator", "--name", coordinatorName(i), "--advertise", h.Addr(), "--listen", c.listen(h, 0), "--join", c.Coordinators(),
 			"--dir", c.hostDir(i) + "/coordinator", "--store", c.cfg.Store, "--tls", c.hostDir(i) + "/tls", "--until-stdin-ends",
+			"--dedicated",
 		}
 		if err := c.start(i, coordinatorName(i), args); err != nil {
 			return err
@@ -198,6 +200,9 @@ func (c *Cluster) startAll() error {
 		args := []string{
 			"node", "--name", name, "--advertise", h.Addr(), "--listen", c.listen(h, 2), "--token-file", c.hostDir(i) + "/token",
 			"--dir", c.hostDir(i) + "/node", "--devices", devices, "--until-stdin-ends",
+		}
+		if c.cfg.AllowPrograms {
+			args = append(args, "--allow-grader-programs")
 		}
 		if err := c.start(i, name, args); err != nil {
 			return err

@@ -276,3 +276,42 @@ func TestOneMachineCannotTakeAllConnections(t *testing.T) {
 		t.Errorf("another machine: %v", err)
 	}
 }
+
+// Each attacker sends forged orders, and then one that is allowed. A connection keeps their order, so a forged one would come first.
+func TestNobodyOrdersInAnotherName(t *testing.T) {
+	t.Parallel()
+	a := pkitest.New(t)
+	h := serveTLS(t, a, false)
+	got := make(chan string, 100)
+	h.HandleOrder("stop", func(from Sender, _ []byte) error {
+		got <- from.Certificate.String() + "." + from.User
+		return nil
+	})
+	const prefix = controlPrefix + "order.stop."
+	for _, tt := range []struct{ certificate, client, allowed string }{
+		{"node/alice", "alice", ""}, {"node/alice", relayPrefix + "alice", ""},
+		{"user/eve", "~e", "user/eve.eve"}, {"admin/ops", "~o", "admin/ops.ops"}, {"server/web", "~w", "server/web.alice"},
+	} {
+		nc, err := rogue(t, a.Identity(t, tt.certificate), h.Addr(), tt.client)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, forged := range []string{
+			"user/alice.alice", "user/eve.alice", "admin/eve.eve", "server/eve.alice", "admin/ops.alice", "admin/web.web",
+			"*.*", "server/web.*",
+		} {
+			nc.Publish(prefix+forged, nil)
+			nc.PublishRequest(controlPrefix+"ask.status", prefix+forged, nil) // the hub itself would send the answer there
+		}
+		if err := nc.Flush(); err != nil {
+			t.Fatal(err)
+		}
+		if tt.allowed == "" {
+			continue
+		}
+		nc.Publish(prefix+tt.allowed, nil)
+		if first := testtool.Receive(t, got); first != tt.allowed {
+			t.Fatalf("an order of %s came before that of %s", first, tt.allowed)
+		}
+	}
+}

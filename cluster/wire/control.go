@@ -171,6 +171,12 @@ func (c *Control) RequestAs(ctx context.Context, callers Callers, verb string, p
 	return answer, nil
 }
 
+// Order is Request for a handler of HandleOrder. An order that the certificate does not allow gets no answer.
+func (c *Control) Order(ctx context.Context, from Sender, verb string, payload []byte) error {
+	_, err := c.requestWithRetry(ctx, orderSubject(verb, from.Certificate.String(), from.User), payload)
+	return err
+}
+
 // Join requests a certificate with a join token.
 func (c *Control) Join(ctx context.Context, payload []byte) ([]byte, error) {
 	return c.requestWithRetry(ctx, joinSubject, payload)

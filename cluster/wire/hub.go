@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"log/slog"
@@ -45,7 +46,7 @@ type Hub struct {
 func Serve(cfg HubConfig) (*Hub, error) {
 	auth := &authenticator{
 		refusals: newRefusals(cfg.Log), identity: cfg.Identity, permissionsFor: cfg.permissionsFor,
-		roles: []pki.Role{pki.Node, pki.User, pki.Coordinator}, allowAnonymous: cfg.AllowJoin,
+		roles: append([]pki.Role{pki.Node, pki.Coordinator}, pki.UserRoles...), allowAnonymous: cfg.AllowJoin,
 	}
 	srv, err := startServer(cfg.Listen, auth, cfg.Log, func(o *server.Options) {
 		o.NoSystemAccount = false // it reports lost connections
@@ -89,9 +90,9 @@ func (c HubConfig) permissionsFor(client pki.Name, self string) *server.Permissi
 		if canActAs(client, job.NodeID(self)) {
 			return permissions(self, []string{heartbeatSubject(job.NodeID(self)), renewSubject(client.Name)}, []string{rosterSubject("*")})
 		}
-	case pki.User:
+	case pki.User, pki.Server, pki.Admin:
 		if isNonNode {
-			return permissions(self, []string{controlPrefix + string(Users) + ".*"}, nil)
+			return permissions(self, []string{controlPrefix + string(Users) + ".*", allowedOrders(client)}, nil)
 		}
 	case pki.Coordinator:
 		if isNonNode {
@@ -160,6 +161,19 @@ func (h *Hub) HandleFrom(callers Callers, verb string, fn func(payload []byte) (
 	}
 	h.handlers.subscribe(h.nc, controlPrefix+string(callers)+"."+verb, func(m *nats.Msg) {
 		h.auth.respond(m, clientPrefix, wrapReply(fn(m.Data)))
+	})
+}
+
+// HandleOrder is Handle for orders.
+func (h *Hub) HandleOrder(verb string, fn func(from Sender, payload []byte) error) {
+	h.handlers.subscribe(h.nc, orderSubject(verb, "*", "*"), func(m *nats.Msg) {
+		tokens := strings.Split(m.Subject, ".")
+		certificate, err := pki.ParseName(tokens[4])
+		nameErr := pki.CheckName(tokens[5])
+		if err = cmp.Or(err, nameErr); err == nil {
+			err = fn(Sender{certificate, tokens[5]}, m.Data)
+		}
+		h.auth.respond(m, clientPrefix, wrapReply(nil, err))
 	})
 }
 

@@ -14,7 +14,7 @@ import (
 
 // Version is the version of all messages between nodes and coordinators, and of frames.
 // Processes with different versions do not train together: see version.go.
-const Version = 6
+const Version = 7
 
 // FullState is the Index of a StoredChunk that is not a chunk. It says that the sender
 // has a copy of the full state, of Size bytes, and can store any chunk of it.
@@ -76,24 +76,28 @@ type Heartbeat struct {
 	SkippedCheckpoint uint64 `json:"skipped_checkpoint,omitempty"`
 	StoreError        string `json:"store_error,omitempty"` // why it cannot store its checkpoint
 	// machines only: how often each device's node has failed since the job's last new step
-	FailedStarts  int          `json:"failed_starts,omitempty"`
-	DeviceCount   uint8        `json:"device_count,omitempty"`   // the GPUs or TPU chips that work
-	FailedDevices uint8        `json:"failed_devices,omitempty"` // nodes only: those that it continues without
-	Working       []int        `json:"working,omitempty"`        // with FailedDevices: the numbers of the others
-	BadDevices    []int        `json:"bad_devices,omitempty"`    // nodes only: the devices that Error is about; nil: all
-	Kind          string       `json:"kind,omitempty"`           // backend.Choice.DeviceKind; "": not known yet
-	Cores         int          `json:"cores,omitempty"`          // machines only: the cores that XLA computes on
-	Devices       []string     `json:"devices,omitempty"`        // machines only
-	AtRisk        bool         `json:"at_risk,omitempty"`        // the cloud may soon take this machine away
-	State         string       `json:"state,omitempty"`          // one word for display: installing, compiling, ready, …
-	Activity      string       `json:"activity,omitempty"`       // for display: what it does besides steps, and its progress
-	Error         string       `json:"error,omitempty"`          // the error that ended this node, or a machine's last node
-	ErrorCode     errcode.Code `json:"error_code,omitempty"`     // of Error
-	RefusedCount  uint64       `json:"refused_count,omitempty"`  // connections and messages that this node has refused
+	FailedStarts  int           `json:"failed_starts,omitempty"`
+	DeviceCount   uint8         `json:"device_count,omitempty"`   // the GPUs or TPU chips that work
+	FailedDevices uint8         `json:"failed_devices,omitempty"` // nodes only: those that it continues without
+	Working       []int         `json:"working,omitempty"`        // with FailedDevices: the numbers of the others
+	BadDevices    []int         `json:"bad_devices,omitempty"`    // nodes only: the devices that Error is about; nil: all
+	Kind          string        `json:"kind,omitempty"`           // backend.Choice.DeviceKind; "": not known yet
+	Cores         int           `json:"cores,omitempty"`          // machines only: the cores that XLA computes on
+	Devices       []string      `json:"devices,omitempty"`        // machines only
+	AtRisk        bool          `json:"at_risk,omitempty"`        // the cloud may soon take this machine away
+	State         string        `json:"state,omitempty"`          // one word for display: installing, compiling, ready, …
+	Activity      string        `json:"activity,omitempty"`       // for display: what it does besides steps, and its progress
+	Error         string        `json:"error,omitempty"`          // the error that ended this node, or a machine's last node
+	ErrorCode     errcode.Code  `json:"error_code,omitempty"`     // of Error
+	RefusedCount  uint64        `json:"refused_count,omitempty"`  // connections and messages that this node has refused
+	Startup       time.Duration `json:"startup,omitempty"`        // how long the node took to become ready
 
 	// Machines only:
-	Program string    `json:"program,omitempty"`            // version.Program
-	Expires time.Time `json:"certificate_expires,omitzero"` // zero: it has no certificate, or renews it by itself
+	Log          string    `json:"log,omitempty"`                // the last lines of the job's nodes
+	Memory       int64     `json:"memory,omitempty"`             // in bytes
+	DeviceMemory int64     `json:"device_memory,omitempty"`      // of each GPU or TPU chip
+	Program      string    `json:"program,omitempty"`            // version.Program
+	Expires      time.Time `json:"certificate_expires,omitzero"` // zero: it has no certificate, or renews it by itself
 }
 
 // A coordinator keeps the strings of a node's last heartbeat, and sends them to users.
@@ -117,7 +121,7 @@ func (hb *Heartbeat) textSize() int {
 	n := len(hb.Devices) + len(hb.ErrorCode) + len(hb.Program) + 8*(len(hb.BadDevices)+len(hb.Working))
 	texts := []string{
 		string(hb.Job), string(hb.ID), hb.Submission, hb.Name, hb.Addr, hb.Host, hb.Digest, hb.Fingerprint, hb.Identity,
-		hb.State, hb.Activity, hb.Error, hb.StoreError, hb.Kind, hb.XLAFlags,
+		hb.State, hb.Activity, hb.Error, hb.StoreError, hb.Kind, hb.XLAFlags, hb.Log,
 	}
 	for _, s := range append(texts, hb.Devices...) {
 		n += len(s)
@@ -159,6 +163,7 @@ type HeartbeatReply struct {
 	RefusedCode errcode.Code `json:"refused_code,omitempty"` // of Refused
 	KeptOut     string       `json:"kept_out,omitempty"`     // which members this node cannot reach, or cannot be reached by
 	Drain       bool         `json:"drain,omitempty"`        // the machine must leave
+	HandOver    bool         `json:"hand_over,omitempty"`    // the machine's nodes may have to save before they leave their job
 	Failing     bool         `json:"failing,omitempty"`      // the machine cannot run the job, and is itself at fault
 	Revoked     []string     `json:"revoked,omitempty"`      // revoked certificates, as role/name
 }
@@ -181,6 +186,7 @@ type JobInfo struct {
 	LeftOut     []int           `json:"left_out,omitempty"`    // for a node: its devices that must not be used
 
 	// The coordinators need these; they do not tell the nodes.
-	Params json.RawMessage `json:"params,omitempty"` // []checkpoint.Param: the trainable parameters in flat order
-	Drills []job.Drill     `json:"drills,omitempty"`
+	Params     json.RawMessage `json:"params,omitempty"` // []checkpoint.Param: the trainable parameters in flat order
+	Drills     []job.Drill     `json:"drills,omitempty"`
+	Scheduling job.Scheduling  `json:"scheduling,omitzero"`
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"unicode"
 
+	"carillon/cluster/pki"
 	"carillon/job"
 )
 
@@ -17,7 +18,8 @@ import (
 //	carillon.<job>.<node>.frame.<channel>.<from> frames of a peer
 //	carillon.<job>.<node>.ask.<verb>.<from> requests between nodes
 //	carillon.control.beat.<node>            heartbeats, to a coordinator
-//	carillon.control.ask.<verb>             requests of users, to a coordinator
+//	carillon.control.ask.<verb>             queries of users, to a coordinator
+//	carillon.control.order.<verb>.<certificate>.<user> their requests that change something
 //	carillon.control.voter.<verb>           requests of other coordinators
 //	carillon.control.renew.<machine>        a machine's request for its next certificate
 //	carillon.control.join                   a machine's request with a join token
@@ -55,4 +57,23 @@ func checkSubjectToken(what, s string) error {
 		return fmt.Errorf("%s %q: expected a word without spaces, control characters or any of . * >", what, s)
 	}
 	return nil
+}
+
+// Sender is who sends an order: a user's request that changes something. It is part of the subject, so the server's permissions
+// authenticate it.
+type Sender struct {
+	Certificate pki.Name
+	User        string // the certificate's name; only a pki.Server may name another
+}
+
+// The verb must stay the fourth token: at any other position, relayPermissions would let nodes send orders.
+func orderSubject(verb, certificate, user string) string {
+	return controlPrefix + "order." + verb + "." + certificate + "." + user
+}
+
+func allowedOrders(client pki.Name) string {
+	if client.Role == pki.Server {
+		return orderSubject("*", client.String(), "*")
+	}
+	return orderSubject("*", client.String(), client.Name)
 }

@@ -71,7 +71,7 @@ certificates to nodes that have a token. Copy the directory to its machine, and 
 		},
 	}
 	caFlag(cmd, &ca)
-	cmd.Flags().StringVar(&role, "role", "", "role of the certificate: coordinator, node or user")
+	cmd.Flags().StringVar(&role, "role", "", "role of the certificate: coordinator, node, user, admin, or server (for carillon serve)")
 	cmd.Flags().StringVar(&out, "out", "", "`directory` to create")
 	cmd.Flags().DurationVar(&life, "ttl", pki.DefaultValidity, "how long it is valid")
 	return cmd

@@ -207,11 +207,17 @@ func pruneCheckpoints(cmd *cobra.Command, s objstore.Store, id job.ID, keep chec
 }
 
 func (f *storeFlags) restoreCommand() *cobra.Command {
-	return f.verb("restore NAME", "Rolls a job back to an older checkpoint", `Rolls a job back to an older checkpoint: HEAD points to it from now on, and train --resume starts
+	var unchecked bool
+	cmd := f.verb("restore NAME", "Rolls a job back to an older checkpoint", `Rolls a job back to an older checkpoint: HEAD points to it from now on, and train --resume starts
 there. The checkpoint is pinned; later ones stay until they are pruned. If a cluster runs the
-job, its nodes start again from there; a running carillon train ends.`, checkpointArg,
+job, its nodes start again from there; a running carillon train ends.
+
+For a cluster's job, the coordinators first check that you may change it, and record that.`, checkpointArg,
 		func(cmd *cobra.Command, s objstore.Store, id job.ID, args []string) error {
 			m, err := checkpoint.Find(cmd.Context(), s, id, args[0])
+			if err == nil && !unchecked {
+				err = f.announceRestore(cmd, m)
+			}
 			if err != nil {
 				return err
 			}
@@ -222,4 +228,20 @@ job, its nodes start again from there; a running carillon train ends.`, checkpoi
 				id, m.Name(), m.Step)
 			return err
 		})
+	f.cluster.add(cmd)
+	cmd.Flags().BoolVar(&unchecked, "no-cluster", false, "do not ask the coordinators, because the job's cluster no longer exists")
+	return cmd
+}
+
+// announceRestore asks the cluster, if the job may be one of its jobs.
+func (f *storeFlags) announceRestore(cmd *cobra.Command, m checkpoint.Manifest) error {
+	if _, owner := m.Job.Split(); owner == "" && (f.store == "" || f.cluster.coordinators == "") {
+		return nil
+	}
+	c, err := f.cluster.dial(cmd)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return c.AnnounceRestore(cmd.Context(), m.Job)
 }

@@ -8,6 +8,8 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -15,6 +17,7 @@ import (
 	"carillon"
 	"carillon/cluster/client"
 	"carillon/cluster/pki"
+	"carillon/job"
 )
 
 // certFlags choose this process's certificate.
@@ -45,9 +48,9 @@ func (f *certFlags) files(cmd *cobra.Command) (pki.Files, error) {
 	return given, nil
 }
 
-// identity reads the certificate, which must be for the role and not have expired. It returns nil if none is
+// identity reads the certificate, which must be for one of the roles and not have expired. It returns nil if none is
 // given, as on loopback.
-func (f *certFlags) identity(cmd *cobra.Command, role pki.Role) (*pki.Identity, error) {
+func (f *certFlags) identity(cmd *cobra.Command, roles ...pki.Role) (*pki.Identity, error) {
 	files, err := f.files(cmd)
 	if err != nil || files == (pki.Files{}) {
 		return nil, err
@@ -59,8 +62,8 @@ func (f *certFlags) identity(cmd *cobra.Command, role pki.Role) (*pki.Identity, 
 	if err != nil {
 		return nil, err
 	}
-	if id.Name().Role != role {
-		return nil, usage(cmd, "%s: the certificate is for %s; expected one for role %s", files.Cert, id.Name(), role)
+	if !slices.Contains(roles, id.Name().Role) {
+		return nil, usage(cmd, "%s: the certificate is for %s; expected one for role %s", files.Cert, id.Name(), roles[0])
 	}
 	warning, err := id.CheckExpiry(time.Now())
 	if warning != "" {
@@ -86,7 +89,7 @@ func (f *clusterFlags) dial(cmd *cobra.Command) (*client.Client, error) {
 	if err := required(cmd, "coordinators"); err != nil {
 		return nil, err
 	}
-	id, err := f.cert.identity(cmd, pki.User)
+	id, err := f.cert.identity(cmd, pki.UserRoles...)
 	if err != nil {
 		return nil, err
 	}
@@ -112,6 +115,18 @@ func clusterVerb(
 	}}
 	f.add(cmd)
 	return cmd
+}
+
+// jobVerb is clusterVerb for a command about one job. If use ends with [JOB], the job is optional: see client.Resolve.
+func jobVerb(use, short, long string, do func(*cobra.Command, *client.Client, job.ID) error) *cobra.Command {
+	args := arguments(1-strings.Count(use, "[JOB]"), 1, "JOB")
+	return clusterVerb(use, short, long, args, func(cmd *cobra.Command, c *client.Client, args []string) error {
+		id, err := c.Resolve(cmd.Context(), job.ID(strings.Join(args, "")))
+		if err != nil {
+			return err
+		}
+		return do(cmd, c, id)
+	})
 }
 
 // clusterQuery returns a subcommand that queries a cluster and prints the reply, as a table or with --json as JSON.

@@ -22,7 +22,7 @@ type coordinatorFlags struct {
 	cert                                      certFlags
 	name, listen, advertise, join, dir, store string
 	metrics                                   string
-	untilStdinEnds                            bool
+	untilStdinEnds, dedicated                 bool
 }
 
 // Coordinator returns the command coordinator, which is also a standalone program.
@@ -53,6 +53,7 @@ coordinators only. Except on loopback a certificate is needed (carillon ca issue
 	flags.StringVar(&f.join, "join", "", "the first coordinators, this one included: `host` or host:port, separated by commas")
 	flags.StringVar(&f.dir, "dir", "", "`directory` for the ledger and the metrics of this coordinator; do not share it")
 	flags.StringVar(&f.store, "store", "", "`address` of the object store: s3://BUCKET/PREFIX, or a folder that all machines share")
+	flags.BoolVar(&f.dedicated, "dedicated", false, "give all idle machines to a running job, as spares (for a cluster that runs one job)")
 	flags.StringVar(&f.metrics, "metrics", "", "`host:port` for Prometheus, which reads /metrics over plain HTTP (default: none)")
 	f.cert.add(cmd)
 	untilStdinEndsFlag(cmd, &f.untilStdinEnds)
@@ -135,7 +136,7 @@ func (f coordinatorFlags) serveMetrics(ctx context.Context, g *coordinator.Gauge
 }
 
 func (f coordinatorFlags) config(cmd *cobra.Command) (cfg coordinator.Config, err error) {
-	k := &coordinator.ClusterConfig{Name: f.name, Listen: f.listen, Advertise: f.advertise}
+	k := &coordinator.ClusterConfig{Name: f.name, Listen: f.listen, Advertise: f.advertise, Dedicated: f.dedicated}
 	if k.Name == "" {
 		if k.Name, err = hostName(); err != nil {
 			return cfg, err

@@ -15,7 +15,7 @@ func drainCommand() *cobra.Command {
 		Use: "drain [MACHINE]", Short: "Makes a machine leave the cluster, without losing a step",
 		Long: `Makes a machine leave the cluster: after the current step the other nodes take over its lanes,
 and its process ends. The last machine saves the job first. The command returns when the machine
-has left, however long that takes.
+has left, however long that takes. It needs an administrator's certificate.
 
 Without a name it is this machine, found by --dir; that needs no certificate. Use it in
 shutdown hooks, such as Kubernetes' preStop.`,

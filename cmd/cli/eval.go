@@ -65,6 +65,7 @@ only once, and each adapter gets its scores.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
 	f.add(cmd)
+	allowProgramsFlag(cmd, &f.allowPrograms, "a run")
 	f.thresholdFlag(cmd)
 	f.recipe.columns.addAll(cmd)
 	setFlag(cmd, &f.recipe.set)

@@ -13,6 +13,7 @@ import (
 	"carillon/internal/xlaplugin"
 	"carillon/model/backend"
 	"carillon/model/export"
+	"carillon/objectives/grader"
 	"carillon/run"
 	"carillon/serve"
 	"carillon/study/reproduce"
@@ -46,6 +47,7 @@ var hints = []struct {
 	{is(verify.ErrRefused), "set " + apiKeyEnv},
 	{is(serve.ErrNeedsTLS), "name it with --https-cert and --https-key"},
 	{is(serve.ErrNeedsKey), "carillon keys create makes one"},
+	{is(grader.ErrNotAllowed), "read it in the run's recipe; --allow-grader-programs runs it"},
 	{is(hub.ErrPublic), "add --public if everybody may see the files"},
 	{is(inputs.ErrPruning), "carillon store prune ADDRESS --unlock does that"},
 	{is(backend.ErrNoXLA), installHint + "; --backend go trains without XLA, which is about 20 times slower and gives other bits"},

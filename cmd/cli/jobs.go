@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
@@ -15,23 +16,67 @@ import (
 )
 
 func jobsCommand() *cobra.Command {
-	long := fmt.Sprintf("Lists a cluster's jobs in the order in which they run. Only the last %d ended jobs are kept.", ledger.MaxEndedJobs)
+	long := fmt.Sprintf("Lists a cluster's jobs, and why each waits. Only the last %d ended jobs are kept.", ledger.MaxEndedJobs)
 	cmd := clusterQuery("jobs", "Lists a cluster's jobs", long, (*client.Client).Jobs, printJobs)
-	cmd.AddCommand(removeJobCommand())
+	cmd.AddCommand(holdCommand("hold", "Saves a job, and takes its machines away"), holdCommand("release", "Lets a held job run"))
+	cmd.AddCommand(updateJobCommand(), removeJobCommand(), clusterQuery("history", "Prints the audit log",
+		"Prints the audit log: who has submitted or changed which job, drained, revoked or removed.", (*client.Client).Audit, printAudit))
 	return cmd
 }
 
 func printJobs(w io.Writer, all []leader.JobSummary) {
 	for _, j := range all {
-		fmt.Fprintf(w, "%s\t%s\tsaved %d of %d steps\t%d nodes\tsubmitted %s\t%s\n",
-			j.ID, j.State, j.SavedStep, j.Steps, j.Nodes, humanize.Time(j.Submitted), cmp.Or(j.Error, j.Stopped))
+		fmt.Fprintf(w, "%s\t%s\tpriority %d\t%s\tsaved %d of %d steps\t%d nodes\tsubmitted %s\t%s\n",
+			j.ID, cmp.Or(j.Owner, "-"), j.Priority, j.State, j.SavedStep, j.Steps, j.Nodes, humanize.Time(j.Submitted),
+			cmp.Or(j.Error, j.Stopped, j.Waiting))
 	}
 }
 
 func removeJobCommand() *cobra.Command {
-	return clusterVerb("remove JOB", "Removes an ended job from the list", `Removes an ended job from the list. Its checkpoints stay in the store, in the folder with the
-job's name. Delete that folder if you no longer need them, or to give the name to another job.`, arguments(1, 1, "JOB"),
-		func(cmd *cobra.Command, c *client.Client, args []string) error {
-			return c.Forget(cmd.Context(), job.ID(args[0]))
+	return jobVerb("remove JOB", "Removes an ended job from the list", `Removes an ended job from the list. Its checkpoints stay in the store, in the folder with the
+job's id. Delete that folder if you no longer need them, or to give the name to another job.`,
+		func(cmd *cobra.Command, c *client.Client, id job.ID) error {
+			return c.Forget(cmd.Context(), id)
 		})
+}
+
+func printAudit(w io.Writer, all []ledger.Action) {
+	for _, a := range all {
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", a.Time.Format(time.RFC3339), a.User, cmp.Or(a.Job, "-"), a.What)
+	}
+}
+
+// schedulingFlags adds --priority and --time-limit.
+func schedulingFlags(cmd *cobra.Command, s *job.Scheduling) {
+	cmd.Flags().IntVar(&s.Priority, "priority", 0, "the job takes machines from jobs with a lower `number`, which may be negative")
+	cmd.Flags().DurationVar(&s.TimeLimit, "time-limit", 0, "save and stop the job when it has run for this `time`, such as 2h; 0: never")
+	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
+		if s.TimeLimit < 0 {
+			return usage(cmd, "--time-limit %v: expected a positive time, or 0 for no limit", s.TimeLimit)
+		}
+		return nil
+	}
+}
+
+func updateJobCommand() *cobra.Command {
+	var s job.Scheduling
+	cmd := jobVerb("update JOB", "Changes a job's priority or time limit", "", func(cmd *cobra.Command, c *client.Client, id job.ID) error {
+		var u ledger.Update
+		if cmd.Flags().Changed("priority") {
+			u.Priority = &s.Priority
+		}
+		if cmd.Flags().Changed("time-limit") {
+			u.TimeLimit = &s.TimeLimit
+		}
+		return c.Update(cmd.Context(), id, u)
+	})
+	schedulingFlags(cmd, &s)
+	cmd.MarkFlagsOneRequired("priority", "time-limit")
+	return cmd
+}
+
+func holdCommand(verb, short string) *cobra.Command {
+	return jobVerb(verb+" JOB", short, "", func(cmd *cobra.Command, c *client.Client, id job.ID) error {
+		return c.Update(cmd.Context(), id, ledger.Update{Held: new(verb == "hold")})
+	})
 }

@@ -22,7 +22,8 @@ func keysCommand() *cobra.Command {
 			return err
 		},
 	}
-	create.Flags().StringVar(&role, "role", string(keys.Look), "look (view runs, query models) or train (also upload files, start jobs)")
+	create.Flags().StringVar(&role, "role", string(keys.Look),
+		"look (view runs, query models), train (also upload files, start jobs) or admin (also change the jobs of other keys)")
 	revoke := &cobra.Command{
 		Use: "revoke NAME", Short: "Revokes a key, even on a running server", Args: arguments(1, 1, "NAME"),
 		RunE: func(_ *cobra.Command, args []string) error { return file.Revoke(args[0]) },

@@ -3,6 +3,8 @@ package cli
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
+	"regexp"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,19 +15,24 @@ import (
 
 func logsCommand() *cobra.Command {
 	var follow bool
-	cmd := clusterVerb("logs JOB", "Prints a job's metrics", `Prints a job's metrics, one JSON object per step, as in metrics.jsonl. Log messages are not
-included: each process writes them to standard error on its machine.`, arguments(1, 1, "JOB"),
-		func(cmd *cobra.Command, c *client.Client, args []string) error {
-			return printLogs(cmd, c, job.ID(args[0]), follow)
+	cmd := jobVerb("logs JOB", "Prints a job's metrics", `Prints a job's metrics, one JSON object per step, as in metrics.jsonl. Each process writes its log
+messages to standard error on its machine. For a machine that was lost during the job, this
+command prints the last of them to standard error.`,
+		func(cmd *cobra.Command, c *client.Client, id job.ID) error {
+			return printLogs(cmd, c, id, follow)
 		})
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing until the job has ended")
 	return cmd
 }
 
+// controlCharacters in another machine's text could control the terminal.
+var controlCharacters = regexp.MustCompile(`[^\PC\n\t]`)
+
 func printLogs(cmd *cobra.Command, c *client.Client, id job.ID, follow bool) error {
 	out := json.NewEncoder(cmd.OutOrStdout())
-	after := uint64(0) // the last step that was printed
-	warned := ""       // the last warning
+	after := uint64(0)         // the last step that was printed
+	warned := ""               // the last warning
+	shown := map[string]bool{} // the logs of lost machines
 	for {
 		s, err := c.Status(cmd.Context(), id)
 		if err != nil {
@@ -44,6 +51,13 @@ func printLogs(cmd *cobra.Command, c *client.Client, id job.ID, follow bool) err
 			if err := out.Encode(m); err != nil {
 				return err
 			}
+		}
+		for _, l := range c.LostLogs(cmd.Context(), id) {
+			text := fmt.Sprintf("machine %s was lost at %s; its last lines:\n%s", l.Machine.Name(), l.Time.Format(time.RFC3339), l.Text)
+			if !shown[text] {
+				cmd.PrintErr(controlCharacters.ReplaceAllString(text, "?"))
+			}
+			shown[text] = true
 		}
 		if !follow || s.End != nil {
 			return nil

@@ -22,7 +22,7 @@ type machineFlags struct {
 	cert                                           certFlags
 	name, coordinators, tokenFile, cacheSize       string
 	dir, listen, advertise, devices, spot, backend string
-	offline, untilStdinEnds, hub                   bool
+	offline, untilStdinEnds, hub, allowPrograms    bool
 	maxFailing                                     time.Duration
 }
 
@@ -69,6 +69,7 @@ long it takes; a second signal ends it at once.`,
 	flags.BoolVar(&f.offline, "offline", false, "do not download a compute backend")
 	flags.DurationVar(&f.maxFailing, "max-failing", 0,
 		"exit with an error after being unable to train for this `time`, such as 15m, so that the machine is replaced (default: never)")
+	allowProgramsFlag(cmd, &f.allowPrograms, "the cluster's jobs")
 	spotFlag(cmd, &f.spot)
 	untilStdinEndsFlag(cmd, &f.untilStdinEnds)
 	return cmd
@@ -135,6 +136,7 @@ func (f machineFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
 		cfg.Devices[i].Backend = cmp.Or(f.backend, cfg.Devices[i].Backend)
 	}
 	cfg.Dir, cfg.Listen, cfg.Advertise = f.dir, f.listen, f.advertise
+	cfg.AllowPrograms = f.allowPrograms
 	cfg.Command = []string{exe}
 	cfg.Backend = run.Env{Offline: f.offline, OnEvent: newView(cmd.ErrOrStderr()).show}.BackendOptions(0)
 	cfg.ViaHub, cfg.MaxFailing = f.hub, f.maxFailing

@@ -5,15 +5,17 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"carillon"
 	"carillon/run/report"
 )
 
 // previewFlags are the flags of preview.
 type previewFlags struct {
 	recipeFlags
-	n     int
-	color string
-	json  bool
+	compute envFlags
+	n       int
+	color   string
+	json    bool
 }
 
 func previewCommand() *cobra.Command {
@@ -25,7 +27,8 @@ func previewCommand() *cobra.Command {
 the chat template, and truncated, packed and masked as the recipe says. Tokens that the
 model is trained on (those with a loss) are green on a terminal, and between ⟦ and ⟧
 elsewhere. ↵ marks a line break. The last example is a validation example, if there are any. A
-report on all the data follows.
+report on all the data follows. For a recipe with graders, the model also samples answers to some
+prompts, which are shown with their rewards.
 
 It checks everything that training checks, so a recipe that it shows can be trained. Only the
 base model's weights may be missing, which is a warning.`,
@@ -37,6 +40,7 @@ base model's weights may be missing, which is a warning.`,
 	cmd.Flags().StringVar(&f.color, "color", "auto", "`when` to use colours: auto, always or never")
 	cmd.Flags().BoolVar(&f.json, "json", false, "print one JSON object")
 	f.add(cmd)
+	f.compute.add(cmd)
 	return cmd
 }
 
@@ -49,16 +53,20 @@ func (f previewFlags) run(cmd *cobra.Command, file string) error {
 	case f.n < 1:
 		return usage(cmd, "--number %d: expected a positive integer", f.n)
 	}
-	env, v := envFlags{}.env(cmd)
+	env, v := f.compute.env(cmd)
 	defer v.end()
 	f.weightsOptional = true
 	p, err := f.newPlan(cmd, env, file)
+	if err != nil {
+		return err
+	}
+	sampled, err := carillon.SampleAnswers(cmd.Context(), env, p, f.n)
 	v.end()
 	if err != nil {
 		return err
 	}
 	defer p.AnnounceSettings(env)
-	preview := report.Preview{Spec: p.Spec, Rows: p.Preview(f.n), Report: p.Report()}
+	preview := report.Preview{Spec: p.Spec, Rows: p.Preview(f.n), Report: p.Report(), Sampled: sampled}
 	if f.json {
 		return preview.WriteJSON(cmd.OutOrStdout())
 	}

@@ -200,8 +200,8 @@ var publishedFiles = []publishedFile{
 			`"tools": "[{\"name\": \"ring\", \"description\": \"rings\"}]"}`),
 	},
 	{
-		name: "DPO", path: "dpo.jsonl", base: "chat", refuses: "preferences between two answers",
-		text: repeated(`{"prompt": "{S}", "chosen": "{S}", "rejected": "{S}"}`),
+		name: "DPO", path: "dpo.jsonl", base: "chat", reads: "120 chat_preference prompt -> chosen,rejected",
+		text: repeated(`{"id": {N}, "prompt": "{S}", "chosen": "{S}", "rejected": "{S}"}`),
 	},
 	{
 		name: "Self-Instruct", path: "seed_tasks.jsonl", base: "chat", reads: "120 instruction instruction,input -> output",

@@ -46,6 +46,7 @@ is 1 if there is a difference.`,
 	flags.StringVar(&f.Store, "store", "", "the `address` of the run's checkpoints, if they have moved")
 	flags.BoolVar(&f.json, "json", false, "print one JSON object, and nothing else on standard output")
 	f.envFlags.add(cmd)
+	allowProgramsFlag(cmd, &f.allowPrograms, "the run")
 	f.where.add(cmd)
 	return cmd
 }

@@ -26,6 +26,7 @@ import (
 type runFlags struct {
 	envFlags
 	recipeFlags
+	study                    studyFlags
 	name, out, store, metric string
 	threshold                string
 	keepsLast                bool // --metric does not select a checkpoint
@@ -37,6 +38,7 @@ type runFlags struct {
 func (f *runFlags) add(cmd *cobra.Command, inCluster bool) {
 	f.recipeFlags.add(cmd)
 	f.envFlags.add(cmd)
+	allowProgramsFlag(cmd, &f.allowPrograms, "a run that is resumed from its directory")
 	flags := cmd.Flags()
 	flags.StringVar(&f.out, "out", "", "output directory (default: the recipe's output_dir)")
 	flags.BoolVar(&f.resume, "resume", false, "continue from the job's newest checkpoint")
@@ -188,7 +190,7 @@ func useCommand(r *carillon.Run) string {
 	}
 	input, _ := export.ReadInputFormat(r.Export)
 	switch {
-	case r.Task.HasHead():
+	case !r.Task.PredictsTokens():
 		return "carillon predict " + model + " FILE --out predicted.csv"
 	case !r.Task.Generates():
 		return "carillon train FILE --base MODEL, with the merged model (carillon merge) as MODEL"
@@ -202,7 +204,8 @@ func useCommand(r *carillon.Run) string {
 func againCommand(cmd *cobra.Command, r *carillon.Run, spec job.Spec, suffix string, set []string) string {
 	args := []string{r.Path(r.Files.Recipe)}
 	if cmd.Flags().Lookup("name") != nil {
-		args = append(args, "--name", string(r.Job)+suffix)
+		name, _ := r.Job.Split()
+		args = append(args, "--name", string(name)+suffix)
 	} else if spec.Store != "" { // it holds this job
 		set = append(slices.Clip(set), "store=")
 	}
@@ -219,7 +222,7 @@ func sameCommand(cmd *cobra.Command) string {
 	text := cmd.CommandPath()
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		switch {
-		case cmd.Name() == "train" && f.Name != "folds" && f.Name != "shares", slices.Contains(omitted, f.Name):
+		case cmd.Name() == "train" && f.Name != "folds" && f.Name != "shares", slices.Contains(omitted, f.Name), f.Name == "hold":
 		case f.Value.Type() == "bool":
 			text += " --" + f.Name
 		default:

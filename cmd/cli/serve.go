@@ -33,8 +33,8 @@ and machines. A MODEL is a run, an adapter, a folder or a name on the Hugging Fa
 gives it another name. The base model of a run is served, too. Clients can query and fine-tune these
 models and the results of their jobs, and no others. Adapters share one copy of their base.
 
-Jobs run one after the other on this machine, or with --coordinators in a cluster. They continue
-after a restart of the server.
+Jobs run one after the other on this machine. With --coordinators they join a cluster's queue, in
+the names of their API keys if --tls has the role server. They continue after a restart.
 
 On loopback no setup is needed. Any other address needs --https-cert, --https-key and an API key
 ("carillon keys create").`,
@@ -59,6 +59,7 @@ On loopback no setup is needed. Any other address needs --https-cert, --https-ke
 	flags.StringSliceVar(&f.config.AllowedHosts, "allow-host", nil,
 		"host `name` besides localhost under which a server without keys answers")
 	f.envFlags.add(cmd)
+	allowProgramsFlag(cmd, &f.allowPrograms, "clients' jobs")
 	f.cluster.add(cmd)
 	return cmd
 }

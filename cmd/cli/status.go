@@ -21,10 +21,11 @@ import (
 
 func statusCommand() *cobra.Command {
 	var asJSON bool
-	cmd := clusterVerb("status [JOB]", "Shows the progress of a job", `Shows the progress of a job: step, loss, speed and nodes, and how to fetch the result of one that
-has ended. Without JOB it is the running one, or else the last.`, arguments(0, 1, "JOB"),
-		func(cmd *cobra.Command, c *client.Client, args []string) error {
-			s, err := readStatus(cmd.Context(), c, strings.Join(args, ""))
+	cmd := jobVerb("status [JOB]", "Shows the progress of a job", `Shows the progress of a job: step, loss, speed and nodes, and how to fetch the result of one that
+has ended. Without JOB it is your only open job, or else your last one. If you have none, it is
+the cluster's oldest open job.`,
+		func(cmd *cobra.Command, c *client.Client, id job.ID) error {
+			s, err := readStatus(cmd.Context(), c, id)
 			if err != nil {
 				return err
 			}
@@ -41,8 +42,8 @@ type jobStatus struct {
 	Export  string         `json:"export,omitempty"`  // the command that fetches the result
 }
 
-func readStatus(ctx context.Context, c *client.Client, id string) (s jobStatus, err error) {
-	if s.Status, err = c.Status(ctx, job.ID(id)); err != nil {
+func readStatus(ctx context.Context, c *client.Client, id job.ID) (s jobStatus, err error) {
+	if s.Status, err = c.Status(ctx, id); err != nil {
 		return s, err
 	}
 	if s.Record != nil {
@@ -74,7 +75,7 @@ func printStatus(w io.Writer, s jobStatus) {
 	}
 	fmt.Fprintf(w, "job\t%s\nstate\t%s\nstep\t%d of %d, checkpoint at step %d\n", s.Job, s.State, s.Step, s.Steps, s.SavedStep)
 	if m := s.Metrics; m != nil {
-		fmt.Fprintf(w, "loss\t%s\n", formatLosses(*m))
+		fmt.Fprintf(w, "%s\t%s\n", m.LossName(), formatLosses(*m))
 	}
 	if m := s.Metrics; m != nil && s.Record != nil {
 		fmt.Fprintf(w, "speed\t%.0f %s/s, %s sent per step and node\n", m.TokensPerSecond, s.Record.Unit(), humanize.Bytes(m.BytesSent))
@@ -117,9 +118,9 @@ func describePace(s leader.Status) string {
 
 func formatLosses(m train.Metrics) string {
 	if m.EvalLoss != nil {
-		return fmt.Sprintf("%.4f, validation %.4f", m.Loss, *m.EvalLoss)
+		return fmt.Sprintf("%.4f, validation %.4f", m.LossName().Of(m.Loss), m.LossName().Of(*m.EvalLoss))
 	}
-	return fmt.Sprintf("%.4f", m.Loss)
+	return fmt.Sprintf("%.4f", m.LossName().Of(m.Loss))
 }
 
 func printErrors(w io.Writer, s jobStatus) {

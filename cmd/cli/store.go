@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon/checkpoint"
+	"carillon/cluster/client"
+	"carillon/cluster/pki"
 	"carillon/job"
 	"carillon/objstore"
 	"carillon/objstore/open"
@@ -20,13 +23,16 @@ import (
 )
 
 // storeFlags choose a store, and a job in it.
-type storeFlags struct{ run, store, job string }
+type storeFlags struct {
+	run, store, job string
+	cluster         clusterFlags // only restore has these flags
+}
 
 func (f *storeFlags) add(cmd *cobra.Command) {
 	flags := cmd.PersistentFlags()
 	flags.StringVar(&f.run, "run", "", "the run's output `directory`")
 	flags.StringVar(&f.store, "store", "", "`address` of the store, if it is not in the run's directory: a folder, or s3://BUCKET/PREFIX")
-	flags.StringVar(&f.job, "job", "", "`id` of the job, if the store holds several")
+	flags.StringVar(&f.job, "job", "", "`id` of the job, if the store holds several; NAME@OWNER for another user's")
 }
 
 // address returns the store's address.
@@ -55,10 +61,14 @@ func (f *storeFlags) open(cmd *cobra.Command) (objstore.Store, job.ID, error) {
 		return nil, "", err
 	}
 	id := job.ID(f.job)
+	f.cluster.cert.dir = cmp.Or(f.cluster.cert.dir, os.Getenv("CARILLON_TLS"))
+	user, _ := f.cluster.cert.identity(cmd, pki.UserRoles...) // the store needs no certificate
 	if id == "" {
 		if id, err = onlyJob(cmd.Context(), s, at); err != nil {
 			return nil, "", err
 		}
+	} else if own := id.OwnedBy(client.SenderOf(user).User); checkpoint.MayExist(cmd.Context(), s, own) {
+		id = own
 	}
 	head, _, err := checkpoint.ReadHead(cmd.Context(), s, id)
 	if errors.Is(err, objstore.ErrNotExist) || err == nil && head.Manifest == "" {

@@ -13,7 +13,7 @@ import (
 	"carillon/study/trial"
 )
 
-// studyFlags are the flags of train for cross-validation and learning curves.
+// studyFlags are the flags of train and submit for cross-validation and learning curves.
 type studyFlags struct {
 	folds  int
 	list   string
@@ -37,13 +37,13 @@ func (f *studyFlags) parse(cmd *cobra.Command) (err error) {
 func (f studyFlags) wanted() bool { return f.folds > 0 || f.shares != nil }
 
 // trainAndStudy trains a plan, and then its folds and data fractions.
-func (f trainFlags) trainAndStudy(cmd *cobra.Command, env carillon.Env, v *view, p *carillon.Plan) error {
-	cfg := trial.Config{Runner: f.local, Folds: f.study.folds, Answers: f.answers}
+func (f runFlags) trainAndStudy(cmd *cobra.Command, env carillon.Env, v *view, p *carillon.Plan, runner carillon.Runner) error {
+	cfg := trial.Config{Runner: runner, Folds: f.study.folds, Answers: f.answers}
 	series, err := trial.OpenStudy(cmd.Context(), env, p, cfg, f.study.shares)
 	if err != nil {
 		return err
 	}
-	r, err := f.trainOnly(cmd, env, v, p, f.local)
+	r, err := f.trainOnly(cmd, env, v, p, runner)
 	if err != nil {
 		return f.printRun(cmd, r, p.Spec, err)
 	}

@@ -3,14 +3,17 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
+	"carillon/job"
+
 	"carillon"
 )
 
 // submitFlags are the flags of submit.
 type submitFlags struct {
 	runFlags
-	cluster clusterFlags
-	wait    bool
+	cluster    clusterFlags
+	wait       bool
+	scheduling job.Scheduling
 }
 
 func submitCommand() *cobra.Command {
@@ -22,9 +25,10 @@ func submitCommand() *cobra.Command {
 cluster's store, unless it is there already. So this machine needs access to the store, too
 ("carillon store check --help" explains credentials).
 
-Jobs run one after the other, in the order submitted. Each uses all machines, up to the
-recipe's max_nodes (or lanes). A job starts when min_nodes are ready, after waiting ten seconds
-for more.
+Jobs share the machines by priority, then by their owners' recent use, then by age. A job starts
+when it has min_nodes, and grows up to max_nodes (or lanes) while that shortens its step.
+"carillon jobs" says why a job waits. With --folds or --shares, their jobs run side by side
+after the recipe's own, and Ctrl-C stops them.
 
 With --wait the command shows the progress, and at the end writes the adapter (or the model)
 with its scores and report to the output directory. Ctrl-C then only stops watching;
@@ -39,10 +43,20 @@ it has lanes, by default 4 or 8: set lanes and micro_batch_size to use more.`,
 	f.cluster.add(cmd)
 	f.add(cmd, true)
 	cmd.Flags().BoolVar(&f.wait, "wait", false, "wait until the job has ended, and fetch the result")
+	cmd.Flags().BoolVar(&f.scheduling.Held, "hold", false, "give the job no machines until carillon jobs release")
+	schedulingFlags(cmd, &f.scheduling)
+	f.study.add(cmd)
 	return cmd
 }
 
 func (f submitFlags) run(cmd *cobra.Command, arg string) error {
+	if err := f.study.parse(cmd); err != nil {
+		return err
+	}
+	f.keepsLast = f.study.wanted()
+	if f.study.wanted() && (!f.wait || f.scheduling.Held) {
+		return usage(cmd, "--folds and --shares are scored on this machine: pass --wait, and omit --hold")
+	}
 	c, err := f.cluster.dial(cmd)
 	if err != nil {
 		return err
@@ -50,10 +64,13 @@ func (f submitFlags) run(cmd *cobra.Command, arg string) error {
 	defer c.Close()
 	env, v := f.env(cmd)
 	defer v.end()
-	runner := carillon.Cluster{Client: c, NoWait: !f.wait, KeepRunning: true}
+	runner := carillon.Cluster{Client: c, NoWait: !f.wait, KeepRunning: true, Scheduling: f.scheduling}
 	p, err := f.plan(cmd, env, arg, runner)
 	if err != nil {
 		return err
+	}
+	if f.study.wanted() {
+		return f.trainAndStudy(cmd, env, v, p, runner)
 	}
 	return f.train(cmd, env, v, p, runner)
 }

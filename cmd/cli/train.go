@@ -21,7 +21,6 @@ import (
 // trainFlags are the flags of train.
 type trainFlags struct {
 	runFlags
-	study          studyFlags
 	estimate       estimateFlags
 	local          carillon.Local
 	drill, spot    string
@@ -116,7 +115,7 @@ func (f trainFlags) run(cmd *cobra.Command, arg string) error {
 	case f.dryRun:
 		return f.printMemory(cmd, env, v, p)
 	case f.study.wanted():
-		return f.trainAndStudy(cmd, env, v, p)
+		return f.trainAndStudy(cmd, env, v, p, f.local)
 	}
 	for _, dir := range trial.UnfinishedStudies(p.Spec.OutputDir) {
 		env.Emit(run.Warning{Text: dir + " is not finished; add the same --folds and --shares to continue it"})

@@ -15,14 +15,16 @@ import (
 	"golang.org/x/term"
 
 	"carillon"
+	"carillon/cluster/node"
 	"carillon/model/backend"
 	"carillon/run"
 )
 
 // envFlags are the flags of commands that compute.
 type envFlags struct {
-	backend string
-	offline bool
+	backend       string
+	offline       bool
+	allowPrograms bool
 }
 
 func (f *envFlags) add(cmd *cobra.Command) {
@@ -31,11 +33,16 @@ func (f *envFlags) add(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.offline, "offline", false, "download nothing: no model, dataset or compute backend")
 }
 
+// allowProgramsFlag adds the consent to grader programs that the user has not named in a recipe.
+func allowProgramsFlag(cmd *cobra.Command, allow *bool, whose string) {
+	cmd.Flags().BoolVar(allow, node.AllowProgramsFlag, false, "run the grader programs of "+whose+", without a sandbox")
+}
+
 // env returns the Env of a command, and the view that shows its events on standard error. End the view before the
 // command prints.
 func (f envFlags) env(cmd *cobra.Command) (carillon.Env, *view) {
 	v := newView(cmd.ErrOrStderr())
-	return carillon.Env{Backend: f.backend, Offline: f.offline, OnEvent: v.show}, v
+	return carillon.Env{Backend: f.backend, Offline: f.offline, AllowPrograms: f.allowPrograms, OnEvent: v.show}, v
 }
 
 // locate downloads a model from the Hugging Face Hub, and replaces its name with its local folder.
@@ -156,23 +163,31 @@ func (v *view) showStatus(s run.Status) {
 	}
 	if validation != nil && s.ValidationStep != v.validated {
 		v.validated = s.ValidationStep
-		fmt.Fprintf(v.w, "validation loss %.4f after step %d\n", *validation, s.ValidationStep)
+		fmt.Fprintf(v.w, "validation %s after step %d\n", s.Step.LossName().Format(*validation), s.ValidationStep)
 	}
 }
 
 // statusLine describes a job in one line: its progress, or before the first step the
 // states of its nodes. What matters most comes first, because a terminal truncates the line.
 func (v *view) statusLine(s run.Status, now time.Time) string {
+	if s.State.IsInQueue() {
+		return string(s.State) + ": " + s.Waiting
+	}
 	m := s.Step
 	if m == nil {
 		return strings.Join(s.Nodes, ", ")
 	}
-	line := fmt.Sprintf("step %d/%d  loss %.4f", m.Step, s.Steps, m.Loss)
+	line := fmt.Sprintf("step %d/%d  %s", m.Step, s.Steps, m.LossName().Format(m.Loss))
 	if v.terminal {
 		line = bar(m.Step, s.Steps) + " " + line
 	}
 	if s.ValidationLoss != nil {
-		line += fmt.Sprintf("  validation %.4f", *s.ValidationLoss)
+		line += fmt.Sprintf("  validation %.4f", m.LossName().Of(*s.ValidationLoss))
+	}
+	for _, name := range []string{"accuracy", "rewards/accuracies", "frac_reward_zero_std"} {
+		if x, ok := m.Objective[name]; ok {
+			line += fmt.Sprintf("  %s %.2f", name, x)
+		}
 	}
 	if len(s.Activities) > 0 {
 		line += "  (" + strings.Join(s.Activities, ", ") + ")"
@@ -180,7 +195,11 @@ func (v *view) statusLine(s run.Status, now time.Time) string {
 	if left := v.pace.Left(now, m.Step, s.Steps); left > 0 {
 		line += "  " + run.FormatLeft(left) + " left"
 	}
-	line += fmt.Sprintf("  %.0f %s/s", m.TokensPerSecond, s.Unit)
+	speed := "  %.0f %s/s"
+	if m.TokensPerSecond < 1 {
+		speed = "  %.2g %s/s"
+	}
+	line += fmt.Sprintf(speed, m.TokensPerSecond, s.Unit)
 	if len(s.Members) > 1 {
 		line += fmt.Sprintf("  %s, %s sent per step and node", strings.Join(s.Members, " "), humanize.Bytes(m.BytesSent))
 	}

@@ -19,6 +19,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -43,8 +44,10 @@ type Options struct {
 	Base              Base
 	Task              job.Task // task_type, or ""
 	RecordType        string   // the only type that Task accepts; "": it accepts several
+	Retrieves         bool     // Task also accepts the type retrieval
 	SplitBy, Baseline string   // columns that are neither input nor output, unless the dataset says so
 	BalanceBy         string   // another one
+	Graders           []job.Grader
 
 	// Like is how a model's training data is read, or nil. Other records are read in the same way if they can be.
 	Like *job.Dataset
@@ -75,6 +78,7 @@ func Read(d job.Dataset, all []records.Record, o Options) (r Reading, err error)
 	if r.Schema, err = schema.New(r.Dataset, all); err != nil {
 		return r, err
 	}
+	r.Schema.Graders = o.Graders
 	r.HadType = d.Type != ""
 	t.assignRoles(r.Schema)
 	r.Columns = t.columns
@@ -121,6 +125,16 @@ func (t *table) checkNames(d job.Dataset) error {
 
 // complete fills in the unset keys of a dataset, and reports whether there were any.
 func (t *table) complete(d job.Dataset) (_ job.Dataset, guessed bool, err error) {
+	if typ := cmp.Or(d.Type, t.RecordType); schema.ComparesAnswers(typ) {
+		guessed, d.Type = d.Type == "", cmp.Or(d.Type, t.forBase(typ))
+		if len(d.Input) > 1 && d.Template == "" {
+			d.Template = job.TemplateFor(d.Input)
+		}
+		return d, guessed, nil
+	}
+	if completed, ok, err := t.asRetrieval(d); ok {
+		return completed, !reflect.DeepEqual(completed, d), err
+	}
 	if d.Type == "" {
 		d.Type, err = t.usualType(d)
 		if err == nil && d.Type == "" {
@@ -147,8 +161,9 @@ func (t *table) usualType(d job.Dataset) (string, error) {
 	if typ == "" {
 		return "", err
 	}
-	if typ == schema.TypeAlpaca && t.Base == ChatModel { // it will be asked through its chat template
-		typ = schema.TypeInstruction
+	typ = t.forBase(typ)
+	if schema.ComparesAnswers(typ) {
+		return typ, nil
 	}
 	d.Type = typ
 	s, _ := schema.New(d, t.records) // it fits
@@ -158,6 +173,14 @@ func (t *table) usualType(d job.Dataset) (string, error) {
 		return "", nil
 	}
 	return typ, t.checkNoLabel(d, s)
+}
+
+// forBase returns the variant of a type for the base model. A chat model will be asked through its chat template.
+func (t *table) forBase(typ string) string {
+	if t.Base == ChatModel {
+		return schema.ForChatModel(typ)
+	}
+	return typ
 }
 
 // checkNoLabel returns an error if a known format leaves out a label. That may mark the answers that are bad.
@@ -205,7 +228,8 @@ var generativeType = map[Base]string{
 }
 
 var errNothingToPredict = fmt.Errorf("no column has classes, labels or numbers, and the base model is an encoder, "+
-	"which cannot generate text: name the output, use a generative model, or set task_type: %s", job.MaskedTokens.DefaultTask())
+	"which cannot generate text: name the output, use a generative model, or set task_type: %s (%s for queries and documents)",
+	job.MaskedTokens.DefaultTask(), job.Vector.DefaultTask())
 
 // typeFor returns the type for an output, which may be "". A type that is given stays.
 func (t *table) typeFor(d job.Dataset, output string) (string, error) {

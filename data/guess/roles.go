@@ -9,6 +9,8 @@ import (
 
 	"carillon/data/records"
 	"carillon/data/schema"
+	"carillon/job"
+	"carillon/objectives/grader"
 )
 
 // Role is what a column is used for.
@@ -21,6 +23,7 @@ const (
 	SplitBy   Role = "split_by"
 	Baseline  Role = "baseline"
 	BalanceBy Role = "balance_by"
+	Graded    Role = "read by a grader"
 	NotUsed   Role = "not used"
 )
 
@@ -32,10 +35,12 @@ func (t *table) assignRoles(s schema.Schema) {
 			return c.Name == field || strings.HasPrefix(c.Name, field+".") && t.column(field) == nil
 		}
 		switch {
-		case slices.ContainsFunc(outputs, isIn):
+		case slices.ContainsFunc(outputs, isIn), s.Rejected() != "" && isIn(s.Rejected()):
 			c.Role = Output
 		case slices.ContainsFunc(inputs, isIn):
 			c.Role = Input
+		case slices.ContainsFunc(t.Graders, func(g job.Grader) bool { return g.Type == job.ProgramGrader || isIn(grader.Field(g)) }):
+			c.Role = Graded
 		case c.Name == t.SplitBy:
 			c.Role = SplitBy
 		case c.Name == t.Baseline:

@@ -48,20 +48,25 @@ func alpacaPrompt(instruction, input, system string) string {
 // instruction reads a row as a conversation, with the earlier turns in its field history, as LLaMA-Factory does.
 func (p *rowParser) instruction(x *Example) {
 	question := instructionMessage(p.text(keyInstruction), p.optionalText(keyInput))
+	x.Type = TypeMessages
+	x.Messages = p.addSystem(append(p.afterHistory(question), chat.Message{Role: "assistant", Content: p.text(keyOutput)}))
+	p.finishConversation(x)
+}
+
+// afterHistory returns the turns in the field history, and then a question.
+func (p *rowParser) afterHistory(question string) (messages []chat.Message) {
 	turns, _ := records.ListOf(p.row.Fields["history"])
-	for _, turn := range append(turns, []any{question, p.text(keyOutput)}) {
+	for _, turn := range turns {
 		pair, _ := turn.([]any)
 		if len(pair) != 2 || !isText(pair[0]) || !isText(pair[1]) {
 			p.fail("field %q: expected a list of pairs of question and answer", "history")
-			return
+			return nil
 		}
-		x.Messages = append(x.Messages,
+		messages = append(messages,
 			chat.Message{Role: "user", Content: pair[0].(string)},
 			chat.Message{Role: "assistant", Content: pair[1].(string)})
 	}
-	x.Type = TypeMessages
-	x.Messages = p.addSystem(x.Messages)
-	p.finishConversation(x)
+	return append(messages, chat.Message{Role: "user", Content: question})
 }
 
 // instructionMessage returns the user's message for an instruction and its input.

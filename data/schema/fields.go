@@ -17,10 +17,12 @@ type namedField struct{ key, field string }
 // fieldsOf returns the keys of a dataset that name fields.
 func fieldsOf(d *job.Dataset) map[string]*string {
 	return map[string]*string{
+		keyPositive: &d.FieldPositive, keyNegative: &d.FieldNegative,
 		keyText: &d.FieldText, keyText2: &d.FieldText2, keyPrompt: &d.FieldPrompt, keyCompletion: &d.FieldCompletion,
 		keyInstruction: &d.FieldInstruction, keyInput: &d.FieldInput, keyOutput: &d.FieldOutput, keySystem: &d.FieldSystem,
 		keyMessages: &d.FieldMessages, keyRole: &d.FieldRole, keyContent: &d.FieldContent, keyLabel: &d.FieldLabel,
 		keySource: &d.FieldSource, keyTarget: &d.FieldTarget, keyTraining: &d.FieldTraining, keyTrainingDetail: &d.FieldTrainingDetail,
+		keyChosen: &d.FieldChosen, keyRejected: &d.FieldRejected,
 	}
 }
 

@@ -188,7 +188,7 @@ func TestSchemaErrors(t *testing.T) {
 		{job.Dataset{}, []string{`{"a":1,"b":2}`}, "no column has texts"},
 		{job.Dataset{}, []string{`{"segments":[]}`}, `records with the field "segments" are not supported (segments with separate masks)`},
 		{job.Dataset{}, []string{`{"input_ids":[1],"labels":[1]}`}, `"input_ids" are not supported (token ids`},
-		{job.Dataset{}, []string{`{"prompt":"a","chosen":"b","rejected":"c"}`}, `"chosen" are not supported (preferences`},
+		{job.Dataset{}, []string{`{"prompt":"a","chosen":"b"}`}, `"chosen" are not supported (a preference also needs`},
 		{
 			job.Dataset{}, []string{`{"messages":[{"role":"user","content":"x"}],"prompt":"a","completion":"b"}`},
 			`may be of type prompt_completion or messages`,
@@ -202,7 +202,7 @@ func TestSchemaErrors(t *testing.T) {
 		{job.Dataset{Type: "pygmalion"}, []string{`{"text":"a"}`}, `type "pygmalion" is not supported`},
 		{
 			job.Dataset{Type: "alpacca"}, []string{`{"text":"a"}`},
-			`type "alpacca" is unknown: expected one of text (completion), prompt_completion, alpaca, instruction, sharegpt`,
+			`type "alpacca" is unknown: expected one of text (completion), prompt_completion, alpaca, instruction, preference`,
 		},
 		{
 			job.Dataset{Type: "alpaca"}, []string{`{"text":"a"}`},

@@ -14,7 +14,7 @@ import (
 // A type's first field is its input. These keys are those of a second input, and of an output.
 var (
 	secondInputKeys = []string{keyText2, keyInput}
-	outputKeys      = []string{keyCompletion, keyOutput, keyLabel, keyTarget}
+	outputKeys      = []string{keyCompletion, keyOutput, keyLabel, keyPositive, keyTarget, keyChosen, keyRejected}
 )
 
 // keyAmong returns the one of some keys that the type uses, or "".
@@ -70,7 +70,7 @@ func (s Schema) Output() string {
 
 // Inputs returns the other fields of a record that an example is made of.
 func (s Schema) Inputs() []string {
-	names := s.template.Columns()
+	names := append(s.template.Columns(), s.negatives...)
 	for _, key := range slices.Sorted(maps.Keys(s.fields)) {
 		if name := s.fields[key]; !isMessageKey(key) && name != s.Output() && !slices.Contains(names, name) {
 			names = append(names, name)
@@ -81,9 +81,11 @@ func (s Schema) Inputs() []string {
 
 // fixedFields are the optional fields that no key can rename, by type.
 var fixedFields = map[string][]string{
-	TypeInstruction: append([]string{"history"}, toolFields...),
-	TypeMessages:    toolFields,
-	TypeShareGPT:    toolFields,
+	TypeInstruction:    append([]string{"history"}, toolFields...),
+	TypeMessages:       toolFields,
+	TypeShareGPT:       toolFields,
+	TypeChatPreference: append([]string{"history"}, toolFields...),
+	TypeChatPrompt:     append([]string{"history"}, toolFields...),
 }
 
 // filledTemplate returns the template with the record's values. A list of texts is joined with line breaks.

@@ -23,8 +23,13 @@ const (
 	TypeClassification   = "classification"    // one or two texts and a class
 	TypeMultiLabel       = "multi_label"       // one or two texts and any number of labels
 	TypeTokenCls         = "token_cls"         // words and a label for each
+	TypeRetrieval        = "retrieval"         // a query, the documents that answer it, and perhaps some that do not
 	TypeRegression       = "regression"        // one or two texts and a number
 	TypeSeq2Seq          = "seq2seq"           // a source and a target text
+	TypePreference       = "preference"        // a prompt, a chosen and a rejected answer: texts or messages
+	TypeChatPreference   = "chat_preference"   // the same, but texts become messages; an example of it is of type preference
+	TypePrompt           = "prompt"            // a prompt, and the columns that graders read
+	TypeChatPrompt       = "chat_prompt"       // the same, but a text becomes a message; an example of it is of type prompt
 )
 
 // Example is an example before tokenization. Type says which of the fields are set.
@@ -40,6 +45,13 @@ type Example struct {
 	Words  []string // token_cls; Text has them with spaces between
 	Labels []string // multi_label: the text's labels, sorted; token_cls: one for each of Words
 	Absent []string // multi_label: the labels that the record marks with 0
+
+	// Positives and Negatives are the documents for the query in Text, for retrieval. An embedding model's text with a class gets
+	// another text of that class as its positive.
+	Positives, Negatives []string
+	// Rejected is the worse answer of a preference. The chosen one is Completion, or the last of Messages. An example of type prompt
+	// has a JSON object in that place, with the columns that its graders read.
+	Rejected *chat.Message
 
 	Continued  bool   // the next example continues this Text, without an end of text
 	Group      string // the validation split never divides a group; "": a group of equal examples
@@ -84,9 +96,12 @@ type Schema struct {
 	rolesToTrain []string   // roles of chat templates; none: the assistant
 	flags        labelFlags // multi_label
 	separator    Separator  // multi_label
+	negatives    []string   // retrieval: the fields that have them
 
 	// Classes are known to be the names of classes, even if they look like a missing value, as NA does.
 	Classes []string
+	// Graders choose and check the columns that an example of type prompt keeps.
+	Graders []job.Grader
 }
 
 // New returns the schema of a dataset with a type. It finds the fields that d does not name by their usual names.
@@ -117,6 +132,9 @@ func (t datasetType) schema(d job.Dataset, all []records.Record) (s Schema, err 
 	if s, err = t.match(named, all); err != nil {
 		return s, err
 	}
+	if ComparesAnswers(s.typ) && s.fields[keyPrompt] != "instruction" && d.FieldInput == "" { // only Alpaca's format has an input
+		delete(s.fields, keyInput)
+	}
 	if d.Template != "" {
 		s.template, s.templated = d.Template, t.fields[0].key
 	}
@@ -124,6 +142,7 @@ func (t datasetType) schema(d job.Dataset, all []records.Record) (s Schema, err 
 		s.flags = findFlags(s.fields[keyLabel], all)
 		s.separator = findSeparator(s.fields[keyLabel], all)
 	}
+	s.negatives = numberedFields(s.fields[keyNegative], all)
 	s.rolesToTrain, err = s.chatRoles(d.RolesToTrain)
 	return s, err
 }

@@ -11,9 +11,18 @@ func (x Example) WithTexts(change func(string) string) Example {
 	for _, text := range []*string{&x.Text, &x.Text2, &x.Prompt, &x.Completion, &x.given} {
 		*text = change(*text)
 	}
+	for _, list := range []*[]string{&x.Positives, &x.Negatives} {
+		*list = slices.Clone(*list)
+		for i, text := range *list {
+			(*list)[i] = change(text)
+		}
+	}
 	x.Messages = slices.Clone(x.Messages)
 	for i, m := range x.Messages {
 		x.Messages[i] = withContent(m, change)
+	}
+	if x.Rejected != nil {
+		x.Rejected = new(withContent(*x.Rejected, change))
 	}
 	return x
 }

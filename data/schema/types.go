@@ -12,6 +12,8 @@ import (
 const (
 	keyText           = "field_text"
 	keyText2          = "field_text2"
+	keyPositive       = "field_positive"
+	keyNegative       = "field_negative"
 	keyPrompt         = "field_prompt"
 	keyCompletion     = "field_completion"
 	keyInstruction    = "field_instruction"
@@ -26,6 +28,8 @@ const (
 	keyLabel          = "field_label"
 	keySource         = "field_source"
 	keyTarget         = "field_target"
+	keyChosen         = "field_chosen"
+	keyRejected       = "field_rejected"
 )
 
 // datasetType describes the rows of one type.
@@ -59,6 +63,10 @@ var datasetTypes = []datasetType{
 		}},
 	{TypeAlpaca, "", (*rowParser).alpaca, instructionFields},
 	{TypeInstruction, "", (*rowParser).instruction, instructionFields},
+	{TypePreference, "", (*rowParser).preference, preferenceFields},
+	{TypeChatPreference, "", (*rowParser).preference, preferenceFields},
+	{TypePrompt, "", (*rowParser).gradedPrompt, promptFields(false)},
+	{TypeChatPrompt, "", (*rowParser).gradedPrompt, promptFields(false)},
 	{TypeShareGPT, "",
 		(*rowParser).conversation, []typeField{
 			{keyMessages, []string{"conversations", "messages"}, false},
@@ -94,6 +102,12 @@ var datasetTypes = []datasetType{
 			{keyText, []string{"tokens", "words"}, false},
 			{keyLabel, []string{"ner_tags", "tags"}, false},
 		}},
+	{TypeRetrieval, "",
+		(*rowParser).retrieval, []typeField{
+			{keyText, []string{"anchor", "query", "question"}, false},
+			{keyPositive, []string{"positive", "pos", "positives"}, false},
+			{keyNegative, []string{"negative", "neg", "negatives", "hard_negatives", "negative_1"}, true},
+		}},
 	{TypeRegression, "",
 		func(p *rowParser, x *Example) { x.Text, x.Text2, x.Value = p.text(keyText), p.secondText(), p.number() }, []typeField{
 			{keyText, []string{"text", "sentence", "content", "review"}, false},
@@ -111,7 +125,7 @@ var datasetTypes = []datasetType{
 // text.
 var textPairs = [][2]string{
 	{"text", "text2"}, {"text1", "text2"}, {"sentence1", "sentence2"}, {"premise", "hypothesis"},
-	{"question", "sentence"}, {"question1", "question2"}, {"text_a", "text_b"},
+	{"question", "sentence"}, {"question1", "question2"}, {"text_a", "text_b"}, {"query", "document"}, {"query", "passage"},
 }
 
 // unsupportedTypes maps other trainers' types, and fields that give them away, to
@@ -123,10 +137,8 @@ var unsupportedTypes = map[string]string{
 	"input_ids":    "token ids instead of text",
 	"pygmalion":    "conversations in another format",
 	"metharme":     "conversations in another format",
-	"chosen":       "preferences between two answers",
-	"dpo":          "preferences between two answers",
-	"orpo":         "preferences between two answers",
-	"kto":          "preferences between two answers",
+	"chosen":       "a preference also needs the field rejected",
+	"kto":          "single answers with a rating",
 }
 
 // findType returns the type with that name or alias.

@@ -14,9 +14,13 @@ import (
 // or "" if they have none. The names of the fields decide. It is an error if several types fit, or only one that is
 // not supported.
 func Usual(d job.Dataset, all []records.Record) (string, error) {
+	if arePreferences(d, all) {
+		return TypePreference, nil
+	}
 	var fits []Schema
 	for _, t := range datasetTypes {
-		if s, err := t.schema(d, all); err == nil && t.name != TypeText && !t.uses(keyLabel) {
+		isFormat := t.name != TypeText && t.name != TypeRetrieval && !t.uses(keyLabel) && !ComparesAnswers(t.name)
+		if s, err := t.schema(d, all); err == nil && isFormat {
 			fits = append(fits, s)
 		}
 	}

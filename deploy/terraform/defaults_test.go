@@ -62,6 +62,7 @@ func value(t *testing.T, body *hclsyntax.Body, name string, vars map[string]cty.
 	v, diags := body.Attributes[name].Expr.Value(&hcl.EvalContext{Variables: vars, Functions: map[string]function.Function{
 		"concat": stdlib.ConcatFunc, "distinct": stdlib.DistinctFunc, "formatlist": stdlib.FormatListFunc, "join": stdlib.JoinFunc,
 		"length": stdlib.LengthFunc, "regex": stdlib.RegexFunc, "try": tryfunc.TryFunc,
+		"range": stdlib.RangeFunc, "max": stdlib.MaxFunc, "ceil": stdlib.CeilFunc,
 	}})
 	if diags.HasErrors() {
 		t.Fatal(diags)

@@ -209,7 +209,8 @@ func (p *policy) document(name string, body *hclsyntax.Body) {
 		actions := p.text(s, "actions")
 		p.need(actions != "" && !strings.Contains(actions, "*"), "%s allows %q: expected actions by name", name, actions)
 		everything := slices.Contains(strings.Fields(p.text(s, "resources")), "*")
-		p.need(!everything || sessionActions.MatchString(actions), "%s is about every resource", name)
+		isOwnMetric := actions == "cloudwatch:PutMetricData" && countInside(s, "condition") == 1 // it has no resources either
+		p.need(!everything || isOwnMetric || sessionActions.MatchString(actions), "%s is about every resource", name)
 		p.need(!strings.Contains(name, "node") || !strings.Contains(actions, "Delete"), "%s lets nodes delete", name)
 	})
 }

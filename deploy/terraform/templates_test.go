@@ -126,8 +126,8 @@ func checkFiles(t *testing.T, what string, c cloudConfig) {
 		}
 		cmd := testtool.Command(t, "sh", "-n")
 		cmd.Stdin = strings.NewReader(f.Content)
-		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(f.Content, "sha256sum -c") ||
-			!strings.Contains(f.Content, "umask 077") {
+		isCareful := strings.Contains(f.Content, "sha256sum -c") && strings.Contains(f.Content, "umask 077")
+		if out, err := cmd.CombinedOutput(); err != nil || strings.HasSuffix(f.Path, "-install") && !isCareful {
 			t.Errorf("%s: %s: %v %s", what, f.Path, err, out)
 		}
 	}

@@ -30,6 +30,7 @@ const (
 	DeviceFailed      Code = "device_failed"      // train.ErrDeviceFailed
 	DeviceHung        Code = "device_hung"        // watchdog.ErrHung
 	WrongResults      Code = "wrong_results"      // train.ErrWrongResults
+	GraderFailed      Code = "grader_failed"      // grader.ErrFailed
 	StoreFull         Code = "store_full"         // objstore.ErrFull
 	OwnAddress        Code = "own_address"        // wire.ErrOwnAddress
 	Offline           Code = "offline"            // xlaplugin.ErrOffline

@@ -21,8 +21,9 @@ func (r row) has(p program, key string) bool {
 }
 
 const (
-	supervised = "only supervised fine-tuning and pretraining are supported, not preferences or rewards"
-	textOnly   = "only text is supported, not images, audio or video"
+	supervised = "only supervised fine-tuning and pretraining are converted, not preferences or rewards: " +
+		"see docs/guides/preferences.md and docs/guides/reinforcement.md"
+	textOnly = "only text is supported, not images, audio or video"
 )
 
 // table has the keys that do not simply mean the same here. The first row with a key counts. Keys that recipes refuse

@@ -80,6 +80,8 @@ func newSetup(p *plan.Plan, m Machines) (j setup, err error) {
 	switch {
 	case p.Spec.IsFitted():
 		return j, fmt.Errorf("method %s runs on one machine, and is not estimated", p.Spec.Method)
+	case p.Spec.TaskType.HasGroups():
+		return j, fmt.Errorf("task_type %s runs a varying number of passes in a lane, and is not estimated", p.Spec.TaskType)
 	case !p.HasData():
 		return j, fmt.Errorf("a job that continues a checkpoint is not estimated; expected the plan of a new job")
 	}

@@ -18,14 +18,17 @@ type Job struct {
 	Recipe     job.Recipe
 	Resume     bool           // continue from a checkpoint, if there is one
 	Multiplier float64        // of the learning rate that would be chosen; 0 is 1
-	Cluster    *client.Target // nil: train on this machine. A job in a cluster continues when the child ends
+	Cluster    *client.Target // nil: train on this machine. Else only submit the job, unless it is Planned.Fitted
+	Owner      string         // with Cluster: see client.Client.For
+	Attach     bool           // with Cluster: fetch and evaluate the result of the job that was submitted
 }
 
 // Planned is what was chosen for a job, before it trains.
 type Planned struct {
 	Recipe    job.Recipe // to resume with: it has the multiplied learning rate
 	Epochs    float64
-	BatchSize int // examples of a step
+	BatchSize int  // examples of a step
+	Fitted    bool // only this machine can train it
 }
 
 // Train plans, trains and evaluates a job as launch.Train does, and saves its predictions. The result is in the recipe's
@@ -43,7 +46,7 @@ func (j Job) train(ctx context.Context, w Worker, s *sender) error {
 			return err
 		}
 		defer c.Close()
-		runner = launch.Cluster{Client: c, KeepRunning: true}
+		runner = launch.Cluster{Client: c.For(j.Owner), KeepRunning: true, UniqueName: true, NoWait: !j.Attach, Attach: j.Attach}
 	}
 	p, err := j.plan(ctx, w.Env, runner)
 	if err == nil {
@@ -52,10 +55,13 @@ func (j Job) train(ctx context.Context, w Worker, s *sender) error {
 	if err != nil {
 		return err
 	}
-	if err := s.send(message{Planned: &Planned{p.Recipe, p.Spec.NumEpochs, p.Spec.Lanes * p.Spec.MicroBatchSize}}); err != nil {
+	planned := &Planned{p.Recipe, p.Spec.NumEpochs, p.Spec.Lanes * p.Spec.MicroBatchSize, p.Spec.IsFitted()}
+	if err := s.send(message{Planned: planned}); err != nil || planned.Fitted && j.Cluster != nil {
 		return err
 	}
-	p.Announce(w.Env)
+	if !j.Attach {
+		p.Announce(w.Env)
+	}
 	_, err = launch.Train(ctx, w.Env, p, launch.Options{Runner: runner, SavePredictions: true})
 	return err
 }

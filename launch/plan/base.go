@@ -11,6 +11,7 @@ import (
 	"carillon/internal/hub"
 	"carillon/job"
 	"carillon/model"
+	"carillon/model/export"
 	"carillon/model/sentence"
 )
 
@@ -36,6 +37,28 @@ func (p *Plan) choosePooling() (err error) {
 		p.chosen = append(p.chosen, job.Choice{Key: "feature.pooling", Value: own, Reason: "as in the base model's " + hub.PoolingFile})
 	}
 	p.Spec.Feature = &job.Feature{Pooling: cmp.Or(own, "mean")}
+	return nil
+}
+
+// followModules gives an embedding model the prompts of its base model, and the pooling that it starts from.
+func (p *Plan) followModules() error {
+	s := &p.Spec
+	own, err := sentence.Read(s.BaseModel)
+	if err != nil {
+		return err
+	}
+	if s.Pooling == "" && s.InitFrom != "" {
+		info, _, _ := export.Open(s.InitFrom) // whoever loads its weights reports an error
+		s.Pooling = info.Spec.Pooling
+	}
+	if s.Pooling == "" {
+		s.Pooling = cmp.Or(own.Pooling, "mean")
+		p.chosen = append(p.chosen, job.Choice{Key: "pooling", Value: s.Pooling, Reason: "the base model's, or else the mean"})
+	}
+	if own.Dense != nil {
+		p.notes = append(p.notes, "the base model's Dense layers follow the pooling, and stay frozen")
+	}
+	s.Input.Prompts = own.Roles()
 	return nil
 }
 
@@ -113,7 +136,7 @@ func (p *Plan) noteBase() {
 // runsModules reports whether the job runs the base model's modules of sentence-transformers.
 func (p *Plan) runsModules() bool {
 	modules, err := sentence.Read(p.Spec.BaseModel)
-	return err == nil && p.Spec.Feature != nil && p.Spec.Feature.Pooling == modules.Pooling
+	return err == nil && (p.Spec.TaskType.Output() == job.Vector || p.Spec.Feature != nil && p.Spec.Feature.Pooling == modules.Pooling)
 }
 
 // warn adds a warning to the report of a plan that HasData.

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 
 	"carillon/data"
 	"carillon/data/guess"
+	"carillon/data/schema"
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/export"
@@ -29,10 +31,19 @@ func (p *Plan) readData(ctx context.Context, env run.Env) error {
 	if p.corpus, err = data.LoadFor(ctx, p.Spec, base, env); err != nil {
 		return err
 	}
+	if p.Spec.TaskType == "" && p.corpus.Sources()[0].Type == schema.TypeRetrieval && model.IsRegression(p.Spec.BaseModel) {
+		p.Spec.TaskType = job.FindTask(job.Task.ScoresDocuments)
+	}
+	if base == guess.Encoder && p.corpus.Sources()[0].FieldRejected != "" { // it cannot generate the answers
+		p.Spec.TaskType = cmp.Or(p.Spec.TaskType, job.FindTask(job.Task.ScoresAnswers))
+	}
 	if p.Spec, err = resolveTask(p.corpus, p.Spec, base == guess.EncoderDecoder); err != nil {
 		return err
 	}
-	if p.Spec.TaskType.Output() == job.Number {
+	if p.Spec.TaskType.Output() == job.Vector {
+		return p.followModules()
+	}
+	if p.Spec.TaskType.Output() == job.Number && p.Spec.TaskType.HasLabels() {
 		p.Spec.TargetScale = p.corpus.TargetScale(model.HeadHasBias(p.Spec.BaseModel, p.Spec.TaskType))
 		p.Spec.Input.Unit = p.Spec.TargetScale
 		if p.Spec.NewHead, err = needsNewHead(p.Spec, env); err != nil {
@@ -110,6 +121,9 @@ func (p *Plan) choose(ctx context.Context, env run.Env) (err error) {
 		return err
 	}
 	p.Spec, err = p.corpus.Choose(ctx, p.Spec, m, env)
+	if err == nil && p.Spec.TaskType.Groups().Sampled {
+		p.Spec.StopTokens, err = data.StopTokens(p.corpus.Examples(), p.Spec, m.Tokenizer)
+	}
 	return err
 }
 

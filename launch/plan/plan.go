@@ -28,6 +28,7 @@ import (
 	"carillon/model"
 	"carillon/model/backend"
 	"carillon/model/export"
+	"carillon/objectives/grader"
 	"carillon/run"
 )
 
@@ -69,7 +70,13 @@ func makeNew(ctx context.Context, env run.Env, recipe job.Recipe, weightsOptiona
 			return nil, job.BadInput(err)
 		}
 	}
-	p.Spec.Input.AnswerLength = p.Report().LongestAnswer
+	p.Spec.Input.AnswerLength = cmp.Or(p.Spec.MaxCompletionLength, p.Report().LongestAnswer)
+	p.Spec.GroupRows = p.Report().GroupRows
+	if p.Spec.GroupRows > 0 { // the memory depends on it
+		if err := p.inspectBase(ctx); err != nil {
+			return nil, job.BadInput(err)
+		}
+	}
 	if p.Spec.TaskType.HasClasses() && !p.Spec.IsFitted() && model.HeadHasBias(p.Spec.BaseModel, p.Spec.TaskType) {
 		p.Spec.HeadBias = p.tokenized.HeadBias()
 	}
@@ -109,6 +116,12 @@ func locate(ctx context.Context, env run.Env, recipe job.Recipe) (*Plan, error) 
 	if p.Spec, err = data.WithSwapLists(p.Spec); err != nil {
 		return nil, err
 	}
+	if recipe.Untrusted && p.Spec.RunsPrograms() && !env.AllowPrograms {
+		return nil, grader.ErrNotAllowed
+	}
+	if p.Spec.Graders, err = grader.WithPrograms(p.Spec.Graders); err != nil {
+		return nil, err
+	}
 	if _, isName := hub.ParseName(hub.Model, p.Spec.InitFrom); isName { // a resumed job does not need its folder
 		if err := env.Locate(ctx, &p.Spec.InitFrom); err != nil {
 			return nil, err
@@ -145,6 +158,9 @@ func (p *Plan) inspect(ctx context.Context) (err error) {
 	switch {
 	case err != nil:
 		return err
+	case s.MaxCompletionLength > 0 && s.SequenceLen+s.MaxCompletionLength > p.Base.Context-p.Base.VirtualTokens:
+		return fmt.Errorf("sequence_len %d and max_completion_length %d; the base model %s takes at most %d tokens for both",
+			s.SequenceLen, s.MaxCompletionLength, hub.Portable(s.BaseModel), p.Base.Context-p.Base.VirtualTokens)
 	case s.SequenceLen > p.Base.Context-p.Base.VirtualTokens && p.Base.VirtualTokens > 0:
 		return fmt.Errorf("sequence_len: %d; the base model %s takes at most %d tokens, of which method %s takes %d",
 			s.SequenceLen, hub.Portable(s.BaseModel), p.Base.Context, s.Method, p.Base.VirtualTokens)

@@ -184,3 +184,18 @@ func Argmax(numbers []float32) int {
 	}
 	return best
 }
+
+// Draw returns the token at which the sum of the probabilities passes u, which lies in [0, 1). It needs no sorting.
+func Draw(logProbs []float32, u float32) int32 {
+	const negligible = -25 // a million such tokens together have a probability of 1e-5
+	rest := float64(u)
+	for token, logP := range logProbs {
+		if logP > negligible {
+			rest -= strictmath.Exp(float64(logP))
+		}
+		if rest < 0 {
+			return int32(token)
+		}
+	}
+	return int32(Argmax(logProbs)) // by rounding, the sum is a little below 1
+}

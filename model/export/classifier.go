@@ -115,8 +115,10 @@ func setTask(config map[string]json.RawMessage, spec job.Spec) error {
 	for _, key := range []string{"id2label", "label2id", "num_labels", "_num_labels", "problem_type"} { // of the base model's head
 		delete(config, key)
 	}
-	if spec.TaskType.HasHead() {
+	if !spec.TaskType.PredictsTokens() {
 		purpose = spec.TaskType.HF().Class
+	}
+	if spec.TaskType.HasHead() {
 		labels := spec.Labels
 		if spec.TaskType.Output() == job.Number {
 			labels = []string{"LABEL_0"}

@@ -16,6 +16,7 @@ import (
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/model"
+	"carillon/model/sentence"
 	"carillon/nn"
 )
 
@@ -26,7 +27,8 @@ type AdapterInfo struct {
 	Spec        job.Spec // Method, its section, TaskType and Input; after reading also Labels, by number
 	FanInFanOut bool     // the targeted layers store W as [in, out], as GPT-2's do
 
-	modelType string // of the base model, like traits; empty after reading
+	modelType string // of the base model, like baseDir and traits; empty after reading
+	baseDir   string
 	traits    nn.Traits
 	copies    []safetensors.Tensor // weights of the base that PEFT has written, too, with its names
 }
@@ -65,6 +67,11 @@ func Adapter(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum strin
 	if !ok {
 		return "", fmt.Errorf("method %q has no adapter; %q have one", a.Spec.Method, slices.Sorted(maps.Keys(writers)))
 	}
+	if a.Spec.TaskType.Output() == job.Vector {
+		if a, tensors, err = a.withoutRoot(tensors); err != nil {
+			return "", fmt.Errorf("export adapter: %w", err)
+		}
+	}
 	if sum, err = write(dir, a, tensors); err != nil {
 		return "", fmt.Errorf("export adapter: %w", err)
 	}
@@ -78,7 +85,7 @@ func NewAdapterInfo(spec job.Spec, baseDir string) (AdapterInfo, error) {
 		return AdapterInfo{}, fmt.Errorf("base model: %w", err)
 	}
 	traits, err := model.ReadTraits(baseDir)
-	info := AdapterInfo{Base: hub.Portable(spec.BaseModel), Spec: spec, FanInFanOut: traits.Conv1D, traits: traits}
+	info := AdapterInfo{Base: hub.Portable(spec.BaseModel), Spec: spec, FanInFanOut: traits.Conv1D, traits: traits, baseDir: baseDir}
 	_ = json.Unmarshal(config["model_type"], &info.modelType) // ReadTraits has checked it
 	return info, err
 }
@@ -94,6 +101,11 @@ func Open(dir string) (AdapterInfo, []safetensors.Tensor, error) {
 	info, tensors, err := openAs(dir, data)
 	if err == nil {
 		err = info.readMetadata(dir)
+	}
+	if err == nil && info.Spec.TaskType.Output() == job.Vector {
+		var modules sentence.Modules
+		modules, err = sentence.Read(dir)
+		info.Spec.Pooling = modules.Pooling
 	}
 	if err != nil {
 		return AdapterInfo{}, nil, fmt.Errorf("%s: %w", dir, err)
@@ -180,6 +192,9 @@ func (a AdapterInfo) writePEFT(dir string, config any, tensors []safetensors.Ten
 		if err := os.WriteFile(filepath.Join(tmp, adapterConfigFile), text, 0o644); err != nil {
 			return err
 		}
+		if err := a.writeForSentences(tmp); err != nil {
+			return err
+		}
 		return a.writeMetadata(tmp)
 	})
 	return sum, err
@@ -215,7 +230,11 @@ func encode(config any) ([]byte, error) {
 // checkEarlierAdapter returns an error if Adapter did not write dir: other libraries
 // write their version into the configuration, and no newline at its end.
 func checkEarlierAdapter(dir string) error {
-	known := func(name string) bool { return slices.Contains(adapterFiles, name) || name == hub.ReferenceFile }
+	files := adapterFiles
+	if _, err := os.Stat(filepath.Join(dir, metadataFile)); err == nil {
+		files = slices.Concat(files, copiedFiles, sentenceFiles)
+	}
+	known := func(name string) bool { return slices.Contains(files, name) || name == hub.ReferenceFile }
 	if err := checkOnlyFiles(dir, known); err != nil {
 		return err
 	}

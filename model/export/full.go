@@ -86,10 +86,13 @@ func publishModel(
 		if err := copyFiles(tmp, baseDir); err != nil {
 			return err
 		}
-		if err := writeInputNames(tmp); err != nil {
+		if err := writeInputNames(tmp, baseDir); err != nil {
 			return err
 		}
 		if err := copyNamedTemplates(tmp, baseDir, spec); err != nil {
+			return err
+		}
+		if err := writeModules(tmp, baseDir, spec); err != nil {
 			return err
 		}
 		if err := writeModelTemplate(tmp, spec); err != nil {
@@ -169,7 +172,7 @@ func fullConfig(baseDir string, spec job.Spec, untied bool) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("base model: %w", err)
 	}
-	if spec.TaskType.HasHead() || spec.TaskType.Output() == job.MaskedTokens || spec.TaskType != "" && model.IsTuned(baseDir) {
+	if !spec.TaskType.PredictsTokens() || spec.TaskType.Output() == job.MaskedTokens || spec.TaskType != "" && model.IsTuned(baseDir) {
 		if err := setTask(config, spec); err != nil {
 			return nil, err
 		}
@@ -233,7 +236,7 @@ var shardName = regexp.MustCompile(`^model-\d{5}-of-\d{5}\.safetensors$`)
 func checkEarlierModel(dir string) error {
 	known := func(name string) bool {
 		return name == configFile || name == metadataFile || name == safetensors.SingleFile || name == safetensors.IndexFile ||
-			shardName.MatchString(name) || slices.Contains(copiedFiles, name) ||
+			shardName.MatchString(name) || slices.Contains(copiedFiles, name) || slices.Contains(sentenceFiles, name) ||
 			name == hub.TemplatesDir || name == Modelfile || name == hub.ReferenceFile || filepath.Ext(name) == ".gguf"
 	}
 	if err := checkOnlyFiles(dir, known); err != nil {

@@ -11,6 +11,7 @@ import (
 	"carillon/data/chat"
 	"carillon/internal/durable"
 	"carillon/internal/tokenizer"
+	"carillon/job"
 	"carillon/model"
 	"carillon/model/export/gguf"
 )
@@ -25,9 +26,12 @@ func GGUF(dir, weights string) (path string, notes []string, err error) {
 	if err != nil {
 		return "", nil, err
 	}
-	input, err := ReadInputFormat(dir)
+	input, err := metadataIn(dir)
 	if err != nil {
 		return "", nil, err
+	}
+	if input.Task.Output() == job.Vector {
+		return "", nil, fmt.Errorf("%s is an embedding model, whose pooling the file would lack; GGUF export supports text generation", dir)
 	}
 	if _, err := os.Stat(filepath.Join(dir, tokenizer.FileName)); errors.Is(err, fs.ErrNotExist) {
 		if err := tok.Write(dir); err != nil { // the model has SentencePiece's file alone

@@ -13,7 +13,7 @@ import (
 
 // writeInputNames keeps the tokenizer of the decoder in dir from returning token_type_ids. transformers' class for
 // tokenizers of no family returns them by default, and GPT-2 adds their embeddings, which training has not done.
-func writeInputNames(dir string) error {
+func writeInputNames(dir, baseDir string) error {
 	const key = "model_input_names"
 	path := filepath.Join(dir, "tokenizer_config.json")
 	text, err := bounded.ReadFile(path, bounded.Config)
@@ -25,7 +25,7 @@ func writeInputNames(dir string) error {
 		string(config["tokenizer_class"]) != `"PreTrainedTokenizerFast"` {
 		return err // whoever opens the tokenizer reports a bad file
 	}
-	if names, err := model.ReadTraits(dir); err != nil || !names.Causal {
+	if names, err := model.ReadTraits(baseDir); err != nil || !names.Causal {
 		return err
 	}
 	config[key] = json.RawMessage(`["input_ids", "attention_mask"]`)

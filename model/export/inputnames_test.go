@@ -17,7 +17,7 @@ func TestADecodersTokenizerReturnsNoTokenTypes(t *testing.T) {
 			"tokenizer_config.json": {Data: []byte(`{"tokenizer_class": "` + class + `"}`)},
 		})
 		if err == nil {
-			err = writeInputNames(dir)
+			err = writeInputNames(dir, dir)
 		}
 		if text, _ := os.ReadFile(dir + "/tokenizer_config.json"); err != nil ||
 			strings.Contains(string(text), "model_input_names") != want {

@@ -27,12 +27,12 @@ type Scaled struct {
 // scaler moves a result's parameters towards the base model's. A nil scaler leaves them as they are.
 type scaler struct {
 	scale    float64
-	sameHead bool // the base's head predicts the same classes, or in the same unit
+	sameHead bool // the base's head predicts the same classes, in the same unit, or only a score
 	unscaled []string
 	adjust   func(name string, x []float32) // makes the base's values those that training started from; may be nil
 }
 
-func newScaler(scale float64, baseDir string, labels []string, unit job.Scale) (*scaler, error) {
+func newScaler(scale float64, baseDir string, task job.Task, labels []string, unit job.Scale) (*scaler, error) {
 	if !(scale >= 0 && scale <= 1) {
 		return nil, fmt.Errorf("scale %v: expected a number from 0 (the base model) to 1 (the result)", scale)
 	}
@@ -40,7 +40,7 @@ func newScaler(scale float64, baseDir string, labels []string, unit job.Scale) (
 		return &scaler{scale: scale, sameHead: len(labels) > 0 && slices.Equal(labels, model.Classes(baseDir))}, nil
 	}
 	from, err := ReadInputFormat(baseDir)
-	return &scaler{scale: scale, sameHead: unit != (job.Scale{}) && unit.Near(from.Unit)}, err
+	return &scaler{scale: scale, sameHead: task.HasGroups() || unit != (job.Scale{}) && unit.Near(from.Unit)}, err
 }
 
 // apply scales dst, the result's values of a parameter. inBase is its name in base, or "". Each product is rounded, so that
@@ -73,11 +73,11 @@ func ScaleModel(dir, baseDir, resultDir string, scale float64) (out Scaled, err 
 	if sameDir(dir, baseDir) || sameDir(dir, resultDir) {
 		return out, fmt.Errorf("%s is the directory of the base model or of the result; name another one", dir)
 	}
-	input, err := ReadInputFormat(resultDir)
+	result, err := metadataIn(resultDir)
 	if err != nil {
 		return out, err
 	}
-	s, err := newScaler(scale, baseDir, model.Classes(resultDir), input.Unit)
+	s, err := newScaler(scale, baseDir, result.Task, model.Classes(resultDir), result.Unit)
 	if err != nil {
 		return out, err
 	}
@@ -153,6 +153,13 @@ func copyDescription(dir, from string) error {
 		return err
 	}
 	if err := copyNamedTemplates(dir, from, job.Spec{}); err != nil {
+		return err
+	}
+	m, err := metadataIn(from)
+	if err == nil {
+		err = writeModules(dir, from, job.Spec{TaskType: m.Task, Input: m.InputFormat})
+	}
+	if err != nil {
 		return err
 	}
 	for _, name := range []string{configFile, metadataFile} {

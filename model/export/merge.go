@@ -34,7 +34,7 @@ func MergeScaled(dir, baseDir, adapterDir string, scale float64, unquantized boo
 	if unquantized {
 		spec = spec.WithBaseBits(0)
 	}
-	s, err := newScaler(scale, baseDir, spec.Labels, spec.Input.Unit)
+	s, err := newScaler(scale, baseDir, spec.TaskType, spec.Labels, spec.Input.Unit)
 	if err != nil {
 		return out, err
 	}
@@ -127,6 +127,9 @@ func newMerging(base *safetensors.Dir, baseDir string, spec job.Spec, trained []
 		if m.traits.Multimodal && t.Name != m.untied { // named in the same way as the towers beside it
 			infos[i].Name = cmp.Or(m.tensors[t.Name], t.Name)
 		}
+	}
+	if spec.TaskType.Output() == job.Vector {
+		infos = withoutHead(infos, m.traits.Root)
 	}
 	return m, append(infos, keptTensors(base, m.traits)...), err
 }

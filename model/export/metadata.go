@@ -55,7 +55,7 @@ func writeModelMetadata(dir, baseDir string, spec job.Spec) error {
 
 // taskToRecord returns the spec's task, or "" if a reader would assume it anyway.
 func taskToRecord(spec job.Spec) job.Task {
-	if spec.TaskType == spec.TaskType.Output().DefaultTask() {
+	if spec.TaskType == spec.TaskType.Output().DefaultTask() && spec.TaskType.Output() != job.Vector { // no head tells of that
 		return ""
 	}
 	return spec.TaskType

@@ -53,6 +53,10 @@ func checkOnlyFiles(dir string, known func(name string) bool) error {
 			checkOnlyFiles(filepath.Join(dir, e.Name()), isTemplateFile) == nil {
 			continue
 		}
+		inModule := func(name string) bool { return hub.IsModuleFile(e.Name() + "/" + name) }
+		if e.IsDir() && inModule(configFile) && checkOnlyFiles(filepath.Join(dir, e.Name()), inModule) == nil {
+			continue
+		}
 		if !e.Type().IsRegular() || !known(e.Name()) {
 			return fmt.Errorf("%s is not part of an export", e.Name())
 		}

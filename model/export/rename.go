@@ -25,6 +25,9 @@ func openRenamed(dir, baseDir string) (AdapterInfo, []safetensors.Tensor, error)
 	if err != nil || info.Spec.LoRA == nil && info.Spec.IA3 == nil {
 		return info, tensors, err
 	}
+	if err := info.checkModules(dir, baseDir); err != nil {
+		return info, nil, err
+	}
 	traits := model.Traits(baseDir) // whoever loads the model reports an error
 	var renamed []safetensors.Tensor
 	for _, t := range tensors {

@@ -161,13 +161,13 @@ func fromWeights(m checkpoint.Manifest, weights []float32, out, baseDir string) 
 	return Adapter(out, info, tensors)
 }
 
-// fullyTrained exports a model whose parameters were all trained. Buffers and towers come from the base model.
+// fullyTrained exports a model whose parameters were all trained. Buffers, towers and an unused pooler come from the base model.
 func fullyTrained(out, baseDir string, spec job.Spec, tensors []safetensors.Tensor) (sum string, err error) {
 	buffers, err := model.NewBuffers(baseDir)
 	if err != nil {
 		return "", err
 	}
-	if !spec.ReinitWeights && (len(buffers) > 0 || hasKeptTensors(baseDir)) {
+	if !spec.ReinitWeights && (len(buffers) > 0 || hasKeptTensors(baseDir) || spec.TaskType.Output() == job.Vector) {
 		spec.SaveDtype = cmp.Or(spec.SaveDtype, "float32")
 		return mergeWeights(out, baseDir, spec, tensors, shardSize, nil)
 	}

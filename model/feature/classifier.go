@@ -298,7 +298,7 @@ func (c *Classifier) read(files *safetensors.Dir) error {
 		outputs = len(c.Labels)
 	case job.OneClass, job.TokenClasses:
 		outputs = linear.Outputs(len(c.Labels))
-	case job.NextTokens, job.MaskedTokens, job.TargetTokens:
+	case job.NextTokens, job.MaskedTokens, job.TargetTokens, job.Vector:
 		return fmt.Errorf("task %s has no linear classifier", c.Task)
 	}
 	shape := shapes["output.weight"]

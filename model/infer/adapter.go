@@ -22,7 +22,7 @@ func (b *Base) WithAdapter(name, dir string) (*Model, error) {
 	if err := b.checkBase(info); err != nil {
 		return nil, err
 	}
-	spec := job.Spec{TaskType: info.Spec.TaskType, Labels: info.Spec.Labels}.WithMethod(info.Spec)
+	spec := job.Spec{TaskType: info.Spec.TaskType, Labels: info.Spec.Labels, Pooling: info.Spec.Pooling}.WithMethod(info.Spec)
 	slot, err := b.slotFor(spec)
 	if err != nil {
 		return nil, err
@@ -45,6 +45,44 @@ func (b *Base) Alone(task job.Task, labels []string) (*Model, error) {
 	}
 	input, err := export.ReadInputFormat(b.dir)
 	return &Model{Base: b, name: BaseName, slot: slot, Input: input}, err
+}
+
+// AtStart returns the model at step 0 of a job with this base: its init_from, or else its method's initial values. It samples at the
+// job's temperature.
+func (b *Base) AtStart(of job.Spec) (*Model, error) {
+	spec := job.Spec{TaskType: of.TaskType, Temperature: of.Temperature}
+	of.BaseModel = b.dir
+	of, err := export.InheritSection(of)
+	if err != nil {
+		return nil, err
+	}
+	if of.InitFrom != "" || job.MethodNamed(of.Method).ChangesOutput {
+		spec = spec.WithMethod(of)
+		spec.Seed, spec.BaseModel = of.Seed, b.dir
+	}
+	a := &Model{Base: b, name: BaseName}
+	if a.slot, err = b.slotFor(spec); err != nil || of.InitFrom == "" {
+		return a, err
+	}
+	hash, err := b.model.Hash()
+	if err == nil {
+		_, err = export.LoadInitWeights(of, hash, a.params()) // it must still be the same adapter
+	}
+	if err != nil {
+		return nil, err
+	}
+	_, tensors, err := export.OpenOn(of.InitFrom, b.dir)
+	if err == nil {
+		a.trainables, err = a.flatten(tensors)
+	}
+	return a, err
+}
+
+func (a *Model) params() (all []checkpoint.Param) {
+	for _, p := range a.session().Params() {
+		all = append(all, checkpoint.Param{Name: p.Name, Shape: p.Shape})
+	}
+	return all
 }
 
 // checkBase returns an error if an adapter is for another base model, according to the
@@ -79,13 +117,11 @@ func (b *Base) checkBase(info export.AdapterInfo) error {
 
 // flatten copies tensors into the session's flat order.
 func (a *Model) flatten(tensors []safetensors.Tensor) ([]float32, error) {
-	var params []checkpoint.Param
 	offsets := map[string]int{}
 	for _, p := range a.session().Params() {
-		params = append(params, checkpoint.Param{Name: p.Name, Shape: p.Shape})
 		offsets[p.Name] = p.Offset
 	}
-	if err := export.CheckFit(tensors, params); err != nil {
+	if err := export.CheckFit(tensors, a.params()); err != nil {
 		return nil, fmt.Errorf("the tensors do not fit %s: %w", a.dir, err)
 	}
 	flat := make([]float32, a.session().Size())

@@ -5,6 +5,7 @@ import (
 
 	"carillon/job"
 	"carillon/model"
+	"carillon/model/sentence"
 )
 
 // Model is a base model with or without an adapter, ready for inference. Of all models
@@ -55,3 +56,6 @@ func (a *Model) Labels() []string { return a.session().Labels() }
 
 // Context returns the length of the longest text that the model takes, in tokens.
 func (a *Model) Context() int { return a.session().Context() }
+
+// Modules returns those of an embedding model.
+func (a *Model) Modules() sentence.Modules { return a.session().Modules() }

@@ -51,6 +51,9 @@ func (r *Report) readModel() {
 	if r.Labels = model.Classes(r.Dir); r.Labels != nil {
 		r.Task = model.OwnTask(r.Dir)
 	}
+	if task, _ := export.ReadTask(r.Dir); task != "" { // describeModel reports the error
+		r.Task = task
+	}
 	if !spec.ReinitWeights {
 		r.BaseSHA256 = hex.EncodeToString(f.Hash[:])
 	}

@@ -111,10 +111,14 @@ func (m Modules) Apply(p nn.Params, x, mask *Node) *Node {
 	return x
 }
 
+func (d Dense) files() []string {
+	return []string{d.folder + "/config.json", d.folder + "/" + safetensors.SingleFile}
+}
+
 // DenseFiles lists the files that the Dense layers are read from, with slashes. It is empty if there are none.
 func (m Modules) DenseFiles() (files []string) {
 	for _, d := range m.Dense {
-		files = append(files, d.folder+"/config.json", d.folder+"/"+safetensors.SingleFile)
+		files = append(files, d.files()...)
 	}
 	if files == nil {
 		return nil

@@ -20,6 +20,7 @@ import (
 
 	"carillon/internal/bounded"
 	"carillon/internal/hub"
+	"carillon/job"
 	"carillon/nn"
 )
 
@@ -53,6 +54,23 @@ func Read(dir string) (m Modules, err error) {
 		return m, fmt.Errorf("embedding model %s: %w", hub.Portable(dir), err)
 	}
 	return m, nil
+}
+
+// ReadWith is Read for a model that is tuned with a pooling. "" is its own, or else the mean.
+func ReadWith(dir, pooling string) (Modules, error) {
+	m, err := Read(dir)
+	pooling = cmp.Or(pooling, m.Pooling, "mean")
+	switch {
+	case err != nil:
+	case modeKeys[pooling] == "":
+		err = fmt.Errorf("pooling: %q is unknown; expected one of %q", pooling, slices.Sorted(maps.Keys(modeKeys)))
+	case m.Dense != nil && pooling != m.Pooling:
+		err = fmt.Errorf("pooling: %s; the model's Dense layers expect %s", pooling, m.Pooling)
+	default:
+		_, err = m.Prepare("", "") // the default prompt must exist
+	}
+	m.Pooling = pooling
+	return m, err
 }
 
 func (m *Modules) read(dir string) error {
@@ -181,8 +199,13 @@ func (m Modules) Prepare(promptName, text string) (string, error) {
 	if !ok && promptName != "" {
 		return "", fmt.Errorf("the model has no prompt %.40q; it has %q", promptName, slices.Sorted(maps.Keys(m.Prompts)))
 	}
-	if m.LowerCase {
-		return strings.ToLower(prompt + text), nil
+	return job.Prompts{LowerCase: m.LowerCase}.Apply(prompt, text), nil
+}
+
+// Roles returns the prompts of encode_query, encode_document and encode in sentence-transformers.
+func (m Modules) Roles() job.Prompts {
+	p := m.Prompts
+	return job.Prompts{
+		Query: p["query"], Document: cmp.Or(p["document"], p["passage"], p["corpus"]), Default: p[m.DefaultPrompt], LowerCase: m.LowerCase,
 	}
-	return prompt + text, nil
 }

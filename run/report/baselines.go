@@ -10,7 +10,10 @@ import (
 	"carillon/metrics"
 )
 
-var simpleNames = map[string]string{metrics.CopyInput: "copying the input", metrics.FirstSentence: "the first sentence"}
+var simpleNames = map[string]string{
+	metrics.CopyInput: "copying the input", metrics.FirstSentence: "the first sentence", metrics.TFIDF: "TF-IDF",
+	metrics.LongerAnswer: "choosing the longer answer",
+}
 
 // claims are the words for each standing, the worst first.
 var claims = []struct {

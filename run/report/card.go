@@ -43,6 +43,8 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 		library, what = "carillon", "A classifier"
 	case r.Method == "adapter":
 		library = "adapters"
+	case task.Output() == job.Vector:
+		library = "sentence-transformers"
 	}
 	facts := map[string]any{"library_name": library, "tags": []string{"carillon", "fine-tuned"}}
 	if base != "" {
@@ -108,12 +110,17 @@ func usage(library string, task job.Task, name, base string, r inspect.Report) s
 	loader, number := task.HF().Class, ""
 	switch task.Output() {
 	case job.NextTokens, job.MaskedTokens, job.TargetTokens:
+	case job.Vector:
+		return fmt.Sprintf("from sentence_transformers import SentenceTransformer\n\nmodel = SentenceTransformer(%q)\n", name)
 	case job.ClassSet:
 		number = fmt.Sprintf(`, num_labels=%d, problem_type=%q`, classes, task.HF().ProblemType)
 	case job.OneClass, job.TokenClasses:
 		number = fmt.Sprintf(", num_labels=%d", classes)
 	case job.Number:
 		number = ", num_labels=1"
+		if task.ScoresDocuments() && (r.Kind != inspect.Adapter || job.MethodNamed(r.Method).Merges) {
+			return fmt.Sprintf("from sentence_transformers import CrossEncoder\n\nmodel = CrossEncoder(%q%s)\n", name, number)
+		}
 	}
 	switch library {
 	case "peft":
@@ -142,7 +149,7 @@ func ofRun(dir string) (spec job.Spec, scores string) {
 	case r.Scores != nil:
 		return spec, r.Scores.Main().String()
 	case r.Loss != nil:
-		return spec, fmt.Sprintf("training loss %.4f after %d steps", *r.Loss, r.Steps)
+		return spec, fmt.Sprintf("training %s after %d steps", r.Task.LossName().Format(*r.Loss), r.Steps)
 	}
 	return spec, ""
 }

@@ -1,7 +1,13 @@
 package report
 
 import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"carillon/job"
 	"carillon/metrics"
+	"carillon/run"
 	"carillon/train"
 )
 
@@ -9,13 +15,15 @@ import (
 // are noisy.
 func Curve(steps []train.Metrics) Chart {
 	var trained, validation []Point
+	name := job.AsLoss
 	for _, m := range steps {
-		trained = append(trained, Point{float64(m.Step), metrics.Estimate{Value: m.Loss}})
+		name = m.LossName()
+		trained = append(trained, Point{float64(m.Step), metrics.Estimate{Value: name.Of(m.Loss)}})
 		if m.EvalLoss != nil {
-			validation = append(validation, Point{float64(m.Step), metrics.Estimate{Value: *m.EvalLoss}})
+			validation = append(validation, Point{float64(m.Step), metrics.Estimate{Value: name.Of(*m.EvalLoss)}})
 		}
 	}
-	return Chart{X: "step", Y: "loss", Series: []Series{
+	return Chart{X: "step", Y: string(name), Series: []Series{
 		{Pale: true, Dense: true, Points: trained},
 		{Name: "training", Dense: true, Points: movingMean(trained, min(100, len(trained)/20))},
 		{Name: "validation", Points: validation},
@@ -33,4 +41,16 @@ func movingMean(points []Point, n int) []Point {
 		}
 	}
 	return means
+}
+
+// objectiveLines compares the first and the last tenth of the steps by each metric of the objective.
+func objectiveLines(steps run.Curve) (lines []string) {
+	if len(steps) == 0 {
+		return nil
+	}
+	for _, name := range slices.Sorted(maps.Keys(steps[0].Objective)) {
+		first, last := steps.ObjectiveMeans(name)
+		lines = append(lines, fmt.Sprintf("%s: from %.4f to %.4f", name, first, last))
+	}
+	return lines
 }

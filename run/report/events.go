@@ -3,7 +3,9 @@ package report
 import (
 	"encoding/binary"
 	"hash/crc32"
+	"maps"
 	"math"
+	"slices"
 
 	"carillon/train"
 
@@ -25,12 +27,18 @@ func events(steps []train.Metrics, began float64) []byte {
 	out := appendRecord(nil, protowire.AppendString(first, "brain.Event:2"))
 	for _, m := range steps {
 		began += m.Seconds
-		summary := appendScalar(nil, "train/loss", m.Loss)
+		name := m.LossName()
+		summary := appendScalar(nil, "train/"+string(name), name.Of(m.Loss))
+		for _, key := range slices.Sorted(maps.Keys(m.Objective)) {
+			if key != string(name) {
+				summary = appendScalar(summary, "train/"+key, m.Objective[key])
+			}
+		}
 		summary = appendScalar(summary, "train/learning_rate", m.LearningRate)
 		summary = appendScalar(summary, "train/grad_norm", m.GradNorm)
 		summary = appendScalar(summary, "train/tokens_per_second", m.TokensPerSecond)
 		if m.EvalLoss != nil {
-			summary = appendScalar(summary, "eval/loss", *m.EvalLoss)
+			summary = appendScalar(summary, "eval/"+string(name), name.Of(*m.EvalLoss))
 		}
 		e := protowire.AppendTag(eventAt(began, m.Step), eventSummary, protowire.BytesType)
 		out = appendRecord(out, protowire.AppendBytes(e, summary))

@@ -107,10 +107,14 @@ func ForgettingWarning(spec job.Spec, f run.Forgetting) string {
 func remedies(spec job.Spec) (all []string) {
 	if spec.KLWeight > 0 {
 		all = append(all, "raise kl_weight")
-	} else if spec.TaskType.Generates() {
+	} else if spec.TaskType.Accepts("kl_weight") {
 		all = append(all, "set kl_weight: 1")
 	}
-	all = append(all, "replay such data during training")
+	if spec.TaskType.ComparesAnswers() { // it can only replay records like its own
+		all = append(all, "lower the learning rate")
+	} else {
+		all = append(all, "replay such data during training")
+	}
 	if spec.InitFrom == "" && !spec.TaskType.HasHead() && (job.MethodNamed(spec.Method).Merges || spec.ExportsFullModel()) {
 		all = append(all, "merge with a scale of 0.5")
 	}

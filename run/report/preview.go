@@ -5,17 +5,30 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"slices"
 	"strings"
 
 	"carillon/data"
 	"carillon/job"
+	"carillon/run"
 )
 
 // Preview is some training examples as the model will see them, and a report on all.
 type Preview struct {
-	Spec   job.Spec
-	Rows   []data.PreviewRow
-	Report data.Report
+	Spec    job.Spec
+	Rows    []data.PreviewRow
+	Report  data.Report
+	Sampled []run.SampledGroup // for a task with graders
+}
+
+// warnings adds one to the report's if no sampled answer is better than another to its prompt.
+func (p Preview) warnings() []string {
+	all := append([]string{}, p.Report.Warnings()...)
+	hasSignal := func(g run.SampledGroup) bool { return slices.Min(g.Rewards) < slices.Max(g.Rewards) }
+	if p.Sampled == nil || slices.ContainsFunc(p.Sampled, hasSignal) {
+		return all
+	}
+	return append(all, fmt.Sprintf("for each of %d prompts, %s", len(p.Sampled), run.NoSignal))
 }
 
 // WriteText writes the preview as text. Tokens with a loss are green with colours, else between ⟦ and ⟧.
@@ -28,8 +41,15 @@ func (p Preview) WriteText(w io.Writer, colours bool) error {
 	for i, row := range p.Rows {
 		fmt.Fprintf(&b, "%s\n%s\n", paint.head(fmt.Sprintf("%d. %s", i+1, rowHead(spec, row))), paint.row(spec, row))
 	}
+	for _, g := range p.Sampled {
+		fmt.Fprintln(&b, paint.head(fmt.Sprintf("rewards of sampled answers to %s: %.200q", g.From, g.Input)))
+		for i, answer := range g.Answers {
+			fmt.Fprintf(&b, "%7.2f  %q\n", g.Rewards[i], answer)
+		}
+		fmt.Fprintln(&b)
+	}
 	fmt.Fprintln(&b, p.Report)
-	for _, text := range p.Report.Warnings() {
+	for _, text := range p.warnings() {
 		fmt.Fprintln(&b, "warning:", text)
 	}
 	_, err := io.WriteString(w, b.String())
@@ -57,6 +77,9 @@ type rowLabels struct {
 }
 
 func labelsOf(task job.Task, row data.PreviewRow) (l rowLabels) {
+	if task.HasGroups() {
+		return rowLabels{summary: " in its longest row", json: map[string]any{"headings": row.Headings}, inText: task.Generates()}
+	}
 	withLoss := func() string { return fmt.Sprintf(", %d with loss", row.TrainedTokens()) }
 	withTarget := map[string]any{"target": row.Target, "labels": row.Labels}
 	switch task.Output() {
@@ -76,6 +99,7 @@ func labelsOf(task job.Task, row data.PreviewRow) (l rowLabels) {
 		l.json = map[string]any{"classes": append([]int32{}, row.Labels...), "labels": append([]string{}, row.Names...)}
 	case job.Number:
 		l = rowLabels{summary: fmt.Sprintf(", value %g", float32(row.Value)), json: map[string]any{"value": row.Value}}
+	case job.Vector: // all such tasks have groups
 	}
 	return l
 }
@@ -96,7 +120,7 @@ func (p Preview) WriteJSON(w io.Writer) error {
 		"labels":              spec.Labels,
 		"class_weights":       spec.ClassWeights,
 		"examples":            examples,
-		"warnings":            append([]string{}, report.Warnings()...),
+		"warnings":            p.warnings(),
 		"training_examples":   report.Examples,
 		"validation_examples": report.ValidationExamples,
 		"training_rows":       report.Train,
@@ -109,6 +133,9 @@ func (p Preview) WriteJSON(w io.Writer) error {
 		"notes":               append([]string{}, report.Notes()...),
 		"duplicates":          report.Duplicates,
 		"overlap":             report.Overlap,
+	}
+	if p.Sampled != nil {
+		all["sampled"] = p.Sampled
 	}
 	if report.Parts != nil {
 		all["epoch"] = report.Parts
@@ -145,6 +172,8 @@ func (p palette) row(spec job.Spec, row data.PreviewRow) string {
 	labels := labelsOf(spec.TaskType, row)
 	for i, segment := range row.Segments {
 		switch {
+		case row.Headings != nil:
+			fmt.Fprintln(&b, p.head(visible(row.Headings[i])))
 		case len(row.From) > 1:
 			fmt.Fprintln(&b, p.head(fmt.Sprintf("part %d, %s", i+1, row.From[i])))
 		case len(row.Segments) > 1:

@@ -50,7 +50,7 @@ func Write(r *run.Run, steps run.Curve) (err error) {
 			return err
 		}
 	}
-	if files[PageFile], err = page(r, curve, forgetting); err != nil {
+	if files[PageFile], err = page(r, steps, curve, forgetting); err != nil {
 		return err
 	}
 	for name, data := range files {
@@ -89,12 +89,14 @@ func Templates() *template.Template {
 // maxPageColumns is the largest number of classes whose confusion the page shows.
 const maxPageColumns = 30
 
-func page(r *run.Run, svg, forgetting []byte) ([]byte, error) {
+func page(r *run.Run, steps run.Curve, svg, forgetting []byte) ([]byte, error) {
 	facts := map[string]any{
 		"Run":             r,
 		"Title":           title(r),
 		"Task":            TaskName(r.Task),
 		"Settings":        settings(r.Record),
+		"Loss":            r.Task.LossName(),
+		"Objective":       objectiveLines(steps),
 		"Curve":           svg,
 		"NotReproducible": NotReproducible,
 		"Forgetting":      forgetting,

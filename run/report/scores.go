@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -70,6 +71,9 @@ func Remarks(s metrics.Scores) (lines []string) {
 	if s.Baseline != nil {
 		lines = append(lines, baselineLine(s))
 	}
+	if len(s.TFIDF) > 0 {
+		lines = append(lines, simpleNames[metrics.TFIDF]+": "+list(s.Task.Metrics(), s.TFIDF))
+	}
 	lines = append(lines, thresholdLines(s)...)
 	for _, why := range slices.Sorted(maps.Keys(s.LeftOut)) {
 		lines = append(lines, fmt.Sprintf("%d of %d records left out: %s", s.LeftOut[why], s.Records, why))
@@ -78,7 +82,8 @@ func Remarks(s metrics.Scores) (lines []string) {
 		lines = append(lines, fmt.Sprintf("%d of %d texts were too long, and were truncated", s.Cut, s.Examples))
 	}
 	if s.CutAnswers > 0 {
-		lines = append(lines, fmt.Sprintf("%d of %d answers reached the length limit, and were truncated", s.CutAnswers, s.Answers))
+		lines = append(lines, fmt.Sprintf("%d of %d answers reached the length limit, and were truncated",
+			s.CutAnswers, cmp.Or(s.Answers, s.Examples)))
 	}
 	return lines
 }

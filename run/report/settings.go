@@ -5,6 +5,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"carillon/run"
 )
@@ -14,7 +15,7 @@ var genericNames = []string{"train", "training", "data", "dataset"}
 
 // title returns the job's name. A generic one comes after the name of the data's folder.
 func title(r *run.Run) string {
-	name := string(r.Job)
+	name, _, _ := strings.Cut(string(r.Job), "@")
 	recipe, err := r.Settings()
 	if err != nil || !slices.Contains(genericNames, name) || len(recipe.Spec().Datasets) == 0 {
 		return name

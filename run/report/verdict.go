@@ -32,10 +32,10 @@ func effort(r run.Record) string {
 		line = fmt.Sprintf("fitted in %.1f s", r.Seconds)
 	}
 	if r.Loss != nil {
-		line += fmt.Sprintf(", loss %.4f", *r.Loss)
+		line += ", " + r.Task.LossName().Format(*r.Loss)
 	}
 	if r.ValidationLoss != nil {
-		line += fmt.Sprintf(", validation loss %.4f", *r.ValidationLoss)
+		line += ", validation " + r.Task.LossName().Format(*r.ValidationLoss)
 	}
 	if r.Choice != nil {
 		line += fmt.Sprintf(" (after step %d, which has the best %s)", r.BestStep, metrics.Named(r.Choice.Metric).Name)
@@ -90,6 +90,9 @@ func (t Training) doubt() string {
 		return t.Scores.Main().Doubt()
 	}
 	if first, last := t.Curve.Ends(); len(t.Curve) >= fewSteps && last >= first {
+		if t.Task.LossName() == job.AsReward {
+			return "the model has learned nothing: its reward has not risen"
+		}
 		return "the model has learned nothing: its loss has not fallen"
 	}
 	return ""

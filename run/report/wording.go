@@ -2,6 +2,7 @@ package report
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -22,6 +23,9 @@ type wording struct {
 func wordingOf(task job.Task) wording {
 	switch task.Output() {
 	case job.NextTokens:
+		if task.HasGroups() {
+			return wording{task: "text generation (" + string(task) + ")", lossPer: "pair"}
+		}
 		return wording{task: "text generation", lossPer: "token"}
 	case job.MaskedTokens:
 		return wording{task: "masked language modeling", lossPer: "token"}
@@ -34,7 +38,12 @@ func wordingOf(task job.Task) wording {
 	case job.TokenClasses:
 		return wording{"token classification", "word", "word accuracy", "label"}
 	case job.Number:
+		if !task.HasLabels() {
+			return wording{task: "text ranking"}
+		}
 		return wording{task: "text regression"}
+	case job.Vector:
+		return wording{task: "text embedding"}
 	}
 	return wording{task: string(task)} // the record is from a version with more tasks
 }
@@ -51,7 +60,7 @@ func otherScores(s metrics.Scores) []string {
 		x, ok := s.Values[key]
 		switch {
 		case !ok || key == shown || m.OfAnswers:
-		case key == metrics.Loss && w.lossPer == "": // it is one of the errors
+		case key == metrics.Loss && (w.lossPer == "" || s.Task.LossName() != job.AsLoss): // it is an error, or minus the reward
 		case key == metrics.Loss:
 			all = append(all, fmt.Sprintf("%s %s nats per %s", m.Name, m.Format(x), w.lossPer))
 		case key == metrics.Accuracy && w.accuracy != "":
@@ -60,12 +69,20 @@ func otherScores(s metrics.Scores) []string {
 			all = append(all, m.Name+" "+m.Format(x))
 		}
 	}
+	for _, key := range slices.Sorted(maps.Keys(s.Values)) {
+		if strings.HasSuffix(key, "/mean") { // a grader's
+			all = append(all, list([]string{key}, s.Values))
+		}
+	}
 	if all == nil {
 		return nil
 	}
 	line := strings.Join(all, ", ")
 	if s.Tokens > 0 && w.lossPer != "" {
 		line += " (" + english.Plural(s.Tokens, w.lossPer, "") + ")"
+	}
+	if s.Documents > 0 {
+		line += fmt.Sprintf(" (among %.0f documents)", s.Documents)
 	}
 	return []string{line}
 }

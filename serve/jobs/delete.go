@@ -26,7 +26,7 @@ func (q *Queue) Delete(ctx context.Context, id string) error {
 			return err
 		}
 		q.jobs = slices.DeleteFunc(q.jobs, func(other *Job) bool { return other == j })
-		q.Env.Note("job " + id + ": the job is deleted" + byKey(keys.NameIn(ctx)))
+		q.Env.Note("job " + id + ": the job is deleted" + byKey(keys.In(ctx).Name))
 		return os.RemoveAll(q.jobDir(id))
 	})
 }
@@ -44,13 +44,13 @@ func (q *Queue) DeleteModel(ctx context.Context, model string) error {
 	return q.erase(ctx, made.ID, func(j *Job) error {
 		next := *j
 		next.AdapterSHA256, next.Result.Downloads = "", nil
-		return q.save(j, next, "its model is deleted"+byKey(keys.NameIn(ctx)))
+		return q.save(j, next, "its model is deleted"+byKey(keys.In(ctx).Name))
 	})
 }
 
 // erase stops a job and removes its run. It then calls finish, while q.mu is held. Until then it needs no free disk space.
 func (q *Queue) erase(ctx context.Context, id string, finish func(*Job) error) error {
-	done, err := q.beginErasing(id)
+	done, err := q.beginErasing(id, keys.In(ctx))
 	if err != nil {
 		return err
 	}
@@ -68,11 +68,11 @@ func (q *Queue) erase(ctx context.Context, id string, finish func(*Job) error) e
 	return finish(j)
 }
 
-// beginErasing cancels a job, and keeps others from using it. done is nil unless it is the worker's.
-func (q *Queue) beginErasing(id string) (done <-chan struct{}, err error) {
+// beginErasing cancels a job, and keeps others from using it. done is nil unless it has an attempt.
+func (q *Queue) beginErasing(id string, key keys.Key) (done <-chan struct{}, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	j, err := q.find(id)
+	j, err := q.findOwn(id, key)
 	if err != nil {
 		return nil, err
 	}
@@ -84,18 +84,18 @@ func (q *Queue) beginErasing(id string) (done <-chan struct{}, err error) {
 			return nil, err
 		}
 	}
-	j.deleting = true
+	j.deleting, j.changedBy = true, key.Name
 	if !j.IsFinal() {
 		j.State, j.Finished = job.Cancelled, time.Now()
 		_ = q.save(j, *j, "") // so that a restart does not train it, if the disk has room for that
 	}
 	q.Models.Remove(j.ModelID())
-	if q.current == nil || q.current.id != id {
+	if j.attempt == nil {
 		return nil, nil
 	}
-	q.current.stop(carillon.ErrDiscard)
-	q.wakeWorker()
-	return q.current.done, nil
+	j.attempt.stop(carillon.ErrDiscard)
+	close(j.attempt.deleted)
+	return j.attempt.done, nil
 }
 
 func (q *Queue) removeRun(ctx context.Context, id string) error {

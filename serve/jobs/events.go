@@ -161,7 +161,8 @@ func (l *listener) onStatus(s run.Status) {
 		if m.Step > l.told && (m.Step >= l.told+min(s.Steps/stepEvents, l.told/4) || m.Step == s.Steps) {
 			l.told = m.Step
 			l.add(Event{
-				Level: "info", Message: fmt.Sprintf("step %d/%d: training loss %.4f", m.Step, s.Steps, m.Loss), Step: m, Steps: s.Steps,
+				Level: "info", Message: fmt.Sprintf("step %d/%d: training %s", m.Step, s.Steps, m.LossName().Format(m.Loss)),
+				Step: m, Steps: s.Steps,
 			})
 		}
 	}

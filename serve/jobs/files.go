@@ -71,7 +71,7 @@ func (q *Queue) Upload(r *http.Request) (f File, err error) {
 		return f, httperr.Invalid("file", "%v", err)
 	}
 	q.mu.Lock()
-	f = File{ID: q.newID("file"), Key: keys.NameIn(r.Context()), Created: time.Now()}
+	f = File{ID: q.newID("file"), Key: keys.In(r.Context()).Name, Created: time.Now()}
 	q.mu.Unlock()
 	if err = q.readForm(form, &f); err == nil {
 		err = q.addFile(f)

@@ -3,7 +3,8 @@
 // # How
 //
 // A Request becomes an ordinary recipe (recipe.go), and one worker trains the recipes in turn, each in a child process
-// with limits (worker.go). Each file and each job is a folder, whose record is written before a client is answered.
+// with limits (worker.go). With a cluster, the cluster's queue decides instead (cluster.go).
+// Each file and each job is a folder, whose record is written before a client is answered.
 //
 // # Failure
 //
@@ -69,8 +70,13 @@ type Job struct {
 	Starts int    `json:"starts,omitempty"` // since its last checkpoint
 	Crash  string `json:"crash,omitempty"`  // how the last one of them has ended
 
+	Stage  stage `json:"stage,omitempty"`
+	Fitted bool  `json:"fitted,omitempty"` // a cluster cannot train it
+
 	Live Live `json:"-"`
 
+	attempt   *attempt // nil: nothing works on it
+	changedBy string   // the key that has last cancelled, paused, resumed or deleted it
 	deleting  bool
 	notBefore time.Time // it has filled the disk, and waits
 }
@@ -119,11 +125,10 @@ type Queue struct {
 	exports                     []string      // the folders of exported checkpoints, the last used one last; exporting guards it
 	wake                        chan struct{} // a job may be ready
 
-	mu      sync.Mutex // guards the fields below, and the files of events
-	files   []File
-	jobs    []*Job
-	lastID  int64    // see newID
-	current *attempt // of the worker; nil: it is idle
+	mu     sync.Mutex // guards the fields below, and the files of events
+	files  []File
+	jobs   []*Job
+	lastID int64 // see newID
 }
 
 // recordFile is the record in the folder of a file or a job.
@@ -148,10 +153,13 @@ func Open(c Config) (q *Queue, err error) {
 		if !slices.Contains(job.States, j.State) {
 			return nil, fmt.Errorf("%s has the state %q, which this version does not know: remove that folder", q.jobDir(j.ID), j.State)
 		}
-		if j.State == job.Preparing || j.State == job.Running {
+		if !j.State.HasEnded() {
 			j.State = job.Queued
 		}
 		q.offer(*j)
+	}
+	if c.Cluster != nil && c.Cluster.For("key").User() != "key" {
+		c.Env.Emit(run.Warning{Text: "the cluster takes all keys for one owner; issue a certificate with the role server"})
 	}
 	c.Models.Missing = q.checkpointModel
 	return q, nil
@@ -247,7 +255,7 @@ func (q *Queue) find(id string) (*Job, error) {
 // Create checks a request, and adds its job to the queue. The data is checked when the job begins.
 func (q *Queue) Create(ctx context.Context, r Request) (_ Job, err error) {
 	q.mu.Lock()
-	j := &Job{Request: r, ID: q.newID("ftjob"), Key: keys.NameIn(ctx), State: job.Queued, Created: time.Now()}
+	j := &Job{Request: r, ID: q.newID("ftjob"), Key: keys.In(ctx).Name, State: job.Queued, Created: time.Now()}
 	q.mu.Unlock()
 	if j.Recipe, err = q.recipeText(r, j.ID); err != nil {
 		return Job{}, err

@@ -46,6 +46,10 @@ func namedChatTemplate(s job.Spec) string {
 	return ""
 }
 
+func hasNoProgramFile(s job.Spec) bool {
+	return !slices.ContainsFunc(s.Graders, func(g job.Grader) bool { return g.Program != "" && !strings.HasPrefix(g.Program, "#!") })
+}
+
 // maxRepeats is how often a template may have the same column. The server itself fills it for each prediction.
 const maxRepeats = 4
 
@@ -80,11 +84,15 @@ var marks = marksOf([]markedKeys{
 		warmup_ratio warmup_steps weight_decay adam_beta1 adam_beta2 adam_epsilon max_grad_norm compression algorithm eval_steps
 		eval_examples early_stopping_patience load_best_model_at_end max_loss_increase metric_for_best_model watch_points watch_tokens
 		watch_limit save_steps save_minutes save_total_limit save_dtype logging_steps min_nodes max_nodes device_kind mixed
-		chat_template_kwargs`},
+		chat_template_kwargs pooling matryoshka_dims loss_type beta rpo_alpha simpo_gamma temperature num_generations
+		max_completion_length`},
+	{noPathIf(hasNoProgramFile), "", "graders"},
+	{allowed, "graders.", "type field pattern ignore_case weight name program"},
 	{allowed, "datasets.", `type input output limit weight replay ds_type split name columns header delimiter quotechar
-		label_position field encoding sheet field_text field_text2 field_prompt field_completion field_instruction field_input
+		label_position field encoding sheet field_text field_text2
+		field_positive field_negative field_prompt field_completion field_instruction field_input
 		field_output field_system field_messages message_field_role message_field_content message_field_training
-		message_field_training_detail roles_to_train field_label field_source field_target`},
+		message_field_training_detail roles_to_train field_label field_source field_target field_chosen field_rejected`},
 	{allowed, "lora.", `r lora_alpha lora_dropout target_modules exclude_modules layers_to_transform rank_pattern alpha_pattern
 		modules_to_save bias use_rslora use_dora loraplus_lr_ratio init_lora_weights`},
 	{allowed, "bottleneck.", `architecture reduction_factor bottleneck_size reduction_factors leave_out non_linearity scaling

@@ -11,6 +11,7 @@ import (
 
 	"carillon"
 	"carillon/job"
+	"carillon/objectives/grader"
 	"carillon/run"
 	"carillon/serve/httperr"
 	"carillon/serve/models"
@@ -31,19 +32,12 @@ type Request struct {
 	Carillon map[string]json.RawMessage `json:"carillon,omitempty"`
 }
 
-// Method is OpenAI's kind of training. Only supervised is known.
-type Method struct {
-	Type       string `json:"type"`
-	Supervised struct {
-		Hyperparameters *Hyperparameters `json:"hyperparameters,omitempty"`
-	} `json:"supervised"`
-}
-
 // Hyperparameters are OpenAI's settings.
 type Hyperparameters struct {
 	Epochs     Auto `json:"n_epochs"`
 	BatchSize  Auto `json:"batch_size"`               // examples of a step
 	Multiplier Auto `json:"learning_rate_multiplier"` // of the rate that would be chosen
+	Beta       Auto `json:"beta,omitempty"`
 }
 
 // Auto is a positive number, or 0 for "auto".
@@ -70,10 +64,7 @@ func (a Auto) MarshalJSON() ([]byte, error) {
 
 // Asked returns a request's hyperparameters, wherever it has them.
 func (r Request) Asked() Hyperparameters {
-	if r.Method != nil && r.Method.Supervised.Hyperparameters != nil {
-		return *r.Method.Supervised.Hyperparameters
-	}
-	return *cmp.Or(r.Hyperparameters, &Hyperparameters{})
+	return *cmp.Or(r.Method.section().Hyperparameters, r.Hyperparameters, &Hyperparameters{})
 }
 
 // The limits of a request.
@@ -89,9 +80,7 @@ var suffixPattern = regexp.MustCompile(`^[\w.-]{0,64}$`)
 
 func (r Request) check() error {
 	switch batch := r.Asked().BatchSize; {
-	case r.Method != nil && r.Method.Type != "supervised":
-		return httperr.Invalid("method", "type %.40q; expected supervised", r.Method.Type)
-	case r.Method != nil && r.Method.Supervised.Hyperparameters != nil && r.Hyperparameters != nil:
+	case r.Method.section().Hyperparameters != nil && r.Hyperparameters != nil:
 		return httperr.Invalid("hyperparameters", "they are also set in method; set them in one place only")
 	case batch != Auto(int(batch)) || batch > maxBatchSize:
 		return httperr.Invalid("batch_size", "%v; expected an integer up to %d", batch, maxBatchSize)
@@ -131,6 +120,9 @@ func (q *Queue) recipeText(r Request, id string) ([]byte, error) {
 		return nil, err
 	}
 	r.setHyperparameters(keys)
+	if err := r.setMethod(keys); err != nil {
+		return nil, err
+	}
 	if err := r.setOwnKeys(keys); err != nil {
 		return nil, err
 	}
@@ -141,6 +133,9 @@ func (q *Queue) recipeText(r Request, id string) ([]byte, error) {
 	recipe, err := parseRecipe(id, text)
 	if err != nil {
 		return nil, httperr.Invalid("carillon", "%s", positions.ReplaceAllString(err.Error(), ""))
+	}
+	if recipe.Spec().RunsPrograms() && !q.Env.AllowPrograms {
+		return nil, httperr.Invalid("carillon.graders", "%v; expected built-in graders", grader.ErrNotAllowed)
 	}
 	return text, r.checkMarks(recipe.Spec())
 }

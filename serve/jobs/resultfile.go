@@ -44,13 +44,14 @@ func (q *Queue) stepMetrics(j Job) (string, error) {
 		return "", err
 	}
 	curve, err := r.Curve()
-	lines := []string{"step,train_loss,valid_loss\n"}
+	name := r.Task.LossName()
+	lines := []string{fmt.Sprintf("step,train_%s,valid_%[1]s\n", name)}
 	for _, m := range curve {
 		validation := ""
 		if m.EvalLoss != nil {
-			validation = fmt.Sprint(*m.EvalLoss)
+			validation = fmt.Sprint(name.Of(*m.EvalLoss))
 		}
-		lines = append(lines, fmt.Sprintf("%d,%v,%s\n", m.Step, m.Loss, validation))
+		lines = append(lines, fmt.Sprintf("%d,%v,%s\n", m.Step, name.Of(m.Loss), validation))
 	}
 	return strings.Join(lines, ""), err
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"sync"
 	"syscall"
 	"time"
 
@@ -27,45 +28,69 @@ const (
 
 // attempt is a start of a job.
 type attempt struct {
-	id   string
-	stop context.CancelCauseFunc
-	done chan struct{} // closed when its process has ended, and that is recorded
+	stage   stage
+	deleted chan struct{} // closed when the job is being deleted
+	stop    context.CancelCauseFunc
+	done    chan struct{} // closed when its process has ended, and that is recorded
 }
 
 // Work trains the queued jobs, the oldest first, until ctx ends. A job on this machine is then saved, and one in a
 // cluster continues.
 func (q *Queue) Work(ctx context.Context) {
+	var attempts sync.WaitGroup
+	defer attempts.Wait()
 	for ctx.Err() == nil {
 		jobCtx, stop := context.WithCancelCause(ctx)
-		if j, ok := q.take(stop); ok {
-			q.record(ctx, jobCtx, j.ID, q.train(jobCtx, j))
-		} else {
-			q.sleep(ctx)
+		j, ok := q.take(stop)
+		if !ok {
+			stop(nil)
+			sleep(ctx, q.wake)
+			continue
 		}
-		stop(nil)
+		attempts.Go(func() {
+			defer stop(nil)
+			err := q.train(jobCtx, j)
+			stopInCluster := sync.OnceFunc(func() { q.stopOrWarn(ctx, j.ID) })
+			next, _ := afterAttempt(j, nil, err, jobCtx.Err() != nil)
+			if next.State == job.Failed || errors.Is(context.Cause(jobCtx), errAsked) {
+				stopInCluster()
+			}
+			q.record(ctx, jobCtx, j, err)
+			if errors.Is(context.Cause(jobCtx), errAsked) { // maybe only just now
+				stopInCluster()
+			}
+		})
 	}
 }
 
 // sleep returns when a job or the disk may have changed.
-func (q *Queue) sleep(ctx context.Context) {
+func sleep(ctx context.Context, wake <-chan struct{}) {
 	select {
-	case <-q.wake:
+	case <-wake:
 	case <-time.After(diskInterval):
 	case <-ctx.Done():
 	}
 }
 
-// take makes the next job the worker's, and counts its start. The job waits if the disk is full.
+// take begins an attempt at the next job whose stage has room, and counts its start. The job waits if the disk is full.
 func (q *Queue) take(stop context.CancelCauseFunc) (_ Job, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	i := slices.IndexFunc(q.jobs, func(j *Job) bool { return j.State == job.Queued && !j.deleting && time.Now().After(j.notBefore) })
+	i := slices.IndexFunc(q.jobs, func(j *Job) bool {
+		return !j.State.HasEnded() && j.attempt == nil && !j.deleting && time.Now().After(j.notBefore) && q.hasRoom(q.stageOf(j))
+	})
 	if i < 0 {
 		return Job{}, false
 	}
 	j, next := q.jobs[i], *q.jobs[i]
-	next.State, next.Live = job.Preparing, Live{}
-	next.Starts++
+	next.attempt = &attempt{stage: q.stageOf(j), stop: stop, deleted: make(chan struct{}), done: make(chan struct{})}
+	next.Live = Live{}
+	if next.attempt.stage != following {
+		next.Starts++
+	}
+	if next.attempt.stage == local || next.attempt.stage == submitting {
+		next.State = job.Preparing
+	}
 	err := diskspace.Check(q.Dir, diskReserve)
 	if err == nil {
 		err = q.save(j, next, "")
@@ -74,7 +99,6 @@ func (q *Queue) take(stop context.CancelCauseFunc) (_ Job, ok bool) {
 		q.waitForDisk(j, err)
 		return Job{}, false
 	}
-	q.current = &attempt{id: j.ID, stop: stop, done: make(chan struct{})}
 	return *j, true
 }
 
@@ -86,39 +110,42 @@ func (q *Queue) waitForDisk(j *Job, err error) {
 	j.Live = Live{Activity: waitingForDisk}
 }
 
-// train trains a job in a child process.
+// train runs the stage of a job's attempt.
 func (q *Queue) train(ctx context.Context, j Job) (err error) {
+	stage, memory := q.stageOf(&j), q.JobMemory
+	if stage == following {
+		return q.follow(ctx, j.ID)
+	}
 	if j.Starts > maxStarts {
 		q.stopOrWarn(ctx, j.ID)
 		return fmt.Errorf("it was started %d times, and saved no progress: %s",
 			maxStarts, cmp.Or(j.Crash, "the server has ended each time"))
 	}
-	request := carillon.WorkerJob{Name: job.ID(j.ID), Resume: j.Chosen != nil}
+	request := carillon.WorkerJob{Name: job.ID(j.ID), Owner: j.Key, Resume: j.Chosen != nil}
 	if request.Recipe, err = parseRecipe(j.ID, j.Recipe); err != nil {
 		return err
 	}
 	if j.Chosen == nil {
 		request.Multiplier = float64(j.Asked().Multiplier)
 	}
-	if q.Cluster != nil {
-		request.Cluster = new(q.Cluster.Target())
+	if stage != local {
+		request.Cluster, request.Attach = new(q.Cluster.Target()), stage == scoring
 	}
-	if err := q.stopInCluster(ctx, j.ID, "the server takes it over again"); err != nil {
-		return err
+	if stage == submitting {
+		memory /= 2 // it runs beside another job's process
+		q.setLive(j.ID, func(l *Live) { l.Activity = "waiting for the cluster" })
+		if err := q.stopInCluster(ctx, j.ID, "the server submits it again"); err != nil {
+			return err
+		}
 	}
-	w, err := q.newWorker(j.ID, j.Request, q.JobMemory)
+	w, err := q.newWorker(j.ID, j.Request, memory)
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(w.TempDir) // else the next start of the server does it
 	w.Env.OnEvent = (&listener{q: q, id: j.ID}).onEvent
 	q.setLive(j.ID, func(l *Live) { l.Activity = "checking the data" })
-	err = w.Train(ctx, request, func(p carillon.Planned) { q.begin(j.ID, p) })
-	_, exceedsLimit := errors.AsType[*carillon.InputError](err)
-	if errors.Is(context.Cause(ctx), errAsked) || exceedsLimit {
-		q.stopOrWarn(ctx, j.ID)
-	}
-	return err
+	return w.Train(ctx, request, func(p carillon.Planned) { q.begin(j.ID, p) })
 }
 
 // begin records a job's plan. If it cannot, it stops the job, which could not be resumed without that.
@@ -131,23 +158,25 @@ func (q *Queue) begin(id string, p carillon.Planned) {
 	if multiplier != 1 && j.Chosen == nil {
 		next.Recipe, _ = json.Marshal(p.Recipe) // it was JSON before
 	}
-	next.Chosen = &Hyperparameters{Auto(p.Epochs), Auto(p.BatchSize), multiplier}
-	if j.State == job.Preparing {
+	next.Chosen = &Hyperparameters{Auto(p.Epochs), Auto(p.BatchSize), multiplier, j.Asked().Beta}
+	next.Fitted = p.Fitted
+	if j.State == job.Preparing && j.attempt.stage == local {
 		next.State, message = job.Running, "the job is running"
 	}
 	if err := q.save(j, next, message); err != nil {
-		q.current.stop(carillon.ErrDiscard)
+		j.attempt.stop(carillon.ErrDiscard)
 	}
 }
 
-// record records how the worker's job has ended. It waits while the disk is full, unless the job is being deleted.
-func (q *Queue) record(ctx, jobCtx context.Context, id string, failure error) {
+// record records how an attempt has ended. It waits while the disk is full, unless the job is being deleted.
+func (q *Queue) record(ctx, jobCtx context.Context, taken Job, failure error) {
+	id, attempt := taken.ID, taken.attempt
 	if errors.Is(failure, carillon.ErrDiskLimit) {
 		_ = os.RemoveAll(q.RunDir(id)) // deleting the job tries again
 	}
 	var result Result
 	var r *carillon.Run
-	if failure == nil {
+	if failure == nil && attempt.stage.hasResult() {
 		result, r, failure = q.readResult(id)
 	}
 	if headline := result.Headline; headline != nil {
@@ -166,25 +195,26 @@ func (q *Queue) record(ctx, jobCtx context.Context, id string, failure error) {
 			q.offer(*j)
 		}
 		if err == nil || j.deleting || ctx.Err() != nil {
-			close(q.current.done)
-			q.current = nil
+			close(attempt.done)
+			j.attempt = nil
+			q.wakeWorker()
 			q.mu.Unlock()
 			return
 		}
 		q.waitForDisk(j, err)
 		q.mu.Unlock()
-		q.sleep(ctx)
+		sleep(ctx, attempt.deleted)
 	}
 }
 
-// afterAttempt returns what a job becomes when its process has ended, and a message for its events. r is its run unless it has
-// failed. If the server has interrupted the job, its state says what follows.
+// afterAttempt returns what a job becomes when its process has ended, and a message for its events. r is its run if it has a
+// result. If the server has interrupted the job, its state says what follows.
 func afterAttempt(j Job, r *carillon.Run, failure error, interrupted bool) (next Job, message string) {
 	j.Live = Live{}
 	switch {
 	case interrupted:
 		j.Starts = 0
-		if j.State == job.Preparing || j.State == job.Running {
+		if !j.State.HasEnded() {
 			j.State = job.Queued
 		}
 		return j, ""
@@ -203,6 +233,12 @@ func afterAttempt(j Job, r *carillon.Run, failure error, interrupted bool) (next
 		j.State, j.Finished = job.Failed, time.Now()
 		j.Error = shorten(failure.Error())
 		return j, "the job has failed: " + j.Error
+	case r == nil && j.Stage == submitting:
+		j.Stage, j.State, j.Starts = following, job.Queued, 0
+		return j, ""
+	case r == nil:
+		j.Stage, j.State = scoring, job.Running
+		return j, ""
 	}
 	curve, _ := r.Curve() // without it the tokens are not counted
 	for _, m := range curve {

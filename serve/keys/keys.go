@@ -28,11 +28,14 @@ type Role string
 const (
 	Anyone Role = ""      // of a route that needs no key
 	Look   Role = "look"  // view runs and jobs, and query models
-	Train  Role = "train" // also upload, read and delete files, and start and end jobs
+	Train  Role = "train" // also upload, read and delete files, and start and end its own jobs
+	Admin  Role = "admin" // also change and delete the jobs of other keys
 )
 
 // Allows reports whether a role includes another. The empty role allows nothing.
-func (r Role) Allows(needed Role) bool { return r == Train || r == Look && needed == Look }
+func (r Role) Allows(needed Role) bool {
+	return r == Admin || r == Train && needed != Admin || r == Look && needed == Look
+}
 
 // Key describes a key.
 type Key struct {
@@ -72,17 +75,15 @@ func Of(all []Key, secret string) Key {
 	return Key{}
 }
 
-type nameKey struct{}
+type contextKey struct{}
 
-// WithName returns the context of a request with the key of that name.
-func WithName(ctx context.Context, name string) context.Context {
-	return context.WithValue(ctx, nameKey{}, name)
-}
+// With returns the context of a request with a key.
+func With(ctx context.Context, k Key) context.Context { return context.WithValue(ctx, contextKey{}, k) }
 
-// NameIn returns the name of a request's key, or "".
-func NameIn(ctx context.Context) string {
-	name, _ := ctx.Value(nameKey{}).(string)
-	return name
+// In returns a request's key, or the zero Key.
+func In(ctx context.Context) Key {
+	k, _ := ctx.Value(contextKey{}).(Key)
+	return k
 }
 
 // Describe names a key, or its absence, for a log line.
@@ -97,8 +98,8 @@ func hashOf(secret string) string { return fmt.Sprintf("%x", sha256.Sum256([]byt
 
 // Create adds a key, and returns its secret, which cannot be retrieved later.
 func (f File) Create(name string, role Role) (secret string, err error) {
-	if role != Look && role != Train {
-		return "", job.BadInput(fmt.Errorf("role %q: expected %s or %s", role, Look, Train))
+	if !role.Allows(Look) {
+		return "", job.BadInput(fmt.Errorf("role %q: expected %s, %s or %s", role, Look, Train, Admin))
 	}
 	secret = "ck-" + rand.Text()
 	return secret, f.change(func(all []Key) ([]Key, error) {

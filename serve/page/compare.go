@@ -76,9 +76,10 @@ func lossChart(runs ...shownRun) report.Chart {
 		for part := range slices.Chunk(curve, 1+len(curve)/20) {
 			mean := 0.0
 			for _, m := range part {
-				mean += m.Loss / float64(len(part))
+				chart.Y = string(m.LossName())
+				mean += m.LossName().Of(m.Loss) / float64(len(part))
 				if m.EvalLoss != nil {
-					validation.Points = append(validation.Points, pointAt(m.Step, *m.EvalLoss))
+					validation.Points = append(validation.Points, pointAt(m.Step, m.LossName().Of(*m.EvalLoss)))
 				}
 			}
 			trained.Points = append(trained.Points, pointAt(part[len(part)/2].Step, mean))

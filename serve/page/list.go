@@ -65,6 +65,7 @@ func (p *Pages) Runs(w http.ResponseWriter, r *http.Request) error {
 	}
 	return show(w, http.StatusOK, "runs.html", facts{
 		"Title": "Runs", "Queue": queue, "Runs": ended, "Headings": headings, "Form": query, "Live": len(queue) > 0,
+		"Cluster": p.jobs.Cluster != nil,
 	})
 }
 

@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
 	"carillon/cluster/leader"
+	"carillon/job"
 	"carillon/model/backend"
 	"carillon/run/report"
 )
@@ -20,7 +22,7 @@ func (p *Pages) Machines(w http.ResponseWriter, r *http.Request) error {
 	f := facts{"Title": "Machines", "Table": t, "Live": true}
 	if p.jobs.Cluster == nil {
 		t.Rows = [][]string{p.thisMachine()}
-	} else if err := p.addCluster(r.Context(), t); err != nil {
+	} else if err := p.addCluster(r.Context(), t, f); err != nil {
 		f["Error"] = "The cluster is not responding: " + err.Error()
 	}
 	return show(w, http.StatusOK, "machines.html", f)
@@ -49,7 +51,7 @@ func (p *Pages) findDevices() string {
 	return fmt.Sprintf("%s, %d cores", c.Platform(), cmp.Or(c.Threads, backend.ShareOfCores(1)))
 }
 
-func (p *Pages) addCluster(ctx context.Context, t *report.Table) error {
+func (p *Pages) addCluster(ctx context.Context, t *report.Table, f facts) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	machines, err := p.jobs.Cluster.Machines(ctx)
@@ -62,5 +64,46 @@ func (p *Pages) addCluster(ctx context.Context, t *report.Table) error {
 		}
 		t.Rows = append(t.Rows, []string{m.Name, cmp.Or(m.Error, m.State), strings.Join(m.Devices, " "), strings.Join(nodes, ", ")})
 	}
-	return err
+	all, jobsErr := p.jobs.Cluster.Jobs(ctx)
+	label := func(id job.ID) span {
+		j, _ := p.jobs.Job(string(id)) // it may not be this server's
+		i := slices.IndexFunc(all, func(j leader.JobSummary) bool { return j.ID == id })
+		return span{Job: cmp.Or(j.Name(), string(id)), Hue: 137 * i} // the golden angle keeps neighbors apart
+	}
+	queue := &report.Table{Head: []string{"job", "owner", "priority", "state", "nodes", "why it waits"}, Texts: 6}
+	for _, j := range slices.DeleteFunc(slices.Clone(all), func(j leader.JobSummary) bool { return j.State.HasEnded() }) {
+		queue.Rows = append(queue.Rows,
+			[]string{label(j.ID).Job, j.Owner, fmt.Sprint(j.Priority), string(j.State), fmt.Sprint(j.Nodes), j.Waiting})
+	}
+	f["Queue"] = queue
+	f["Timeline"], f["Since"] = timeline(time.Now(), machines, label)
+	return cmp.Or(err, jobsErr)
+}
+
+// span is a time in which a machine has worked for a job. Left and Right are its margins, in percent of the timeline.
+type span struct {
+	Job         string
+	Hue         int
+	Left, Right float64
+}
+
+// timeline returns the spans of at most the last day by machine, and when the first begins.
+func timeline(now time.Time, machines []leader.Machine, label func(job.ID) span) (map[string][]span, time.Time) {
+	length, spans := time.Second, map[string][]span{}
+	for _, m := range machines {
+		if len(m.History) > 0 {
+			length = min(max(length, now.Sub(m.History[0].Since)), 24*time.Hour)
+		}
+	}
+	for _, m := range machines {
+		right := 100 * m.Silent / length.Seconds()
+		for _, a := range slices.Backward(m.History) {
+			left := max(0, 100-100*now.Sub(a.Since).Seconds()/length.Seconds())
+			if a.Job != "" && left+right < 100 {
+				spans[m.Name] = append(spans[m.Name], span{label(a.Job).Job, label(a.Job).Hue, left, right})
+			}
+			right = 100 - left
+		}
+	}
+	return spans, now.Add(-length)
 }

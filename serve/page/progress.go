@@ -51,9 +51,10 @@ func (s shownRun) figures(c run.Curve) (all []figure) {
 			all = append(all, figure{name, fmt.Sprintf(format, value)})
 		}
 	}
-	add(true, "training loss", "%.4f", last.Loss)
+	name := last.LossName()
+	add(true, "training "+string(name), "%.4f", name.Of(last.Loss))
 	if loss := cmp.Or(live.ValidationLoss, cmp.Or(s.Run, &carillon.Run{}).ValidationLoss); loss != nil {
-		add(true, "validation loss", "%.4f", *loss)
+		add(true, "validation "+string(name), "%.4f", name.Of(*loss))
 	}
 	add(live.Left > 0, "time left", "%s", run.FormatLeft(live.Left))
 	add(last.Seconds > 0, cmp.Or(live.Unit, s.unit())+" per second", "%.0f", last.TokensPerSecond)

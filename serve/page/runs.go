@@ -46,6 +46,9 @@ func (s shownRun) Status() string {
 	if s.Job.ID == "" && s.Run != nil {
 		return string(s.Run.State)
 	}
+	if why := s.Job.Live.Waiting; why != "" && s.Job.State.IsInQueue() {
+		return fmt.Sprintf("%s: %s", s.Job.State, why)
+	}
 	if live := s.Job.Live; live.Step != nil {
 		return fmt.Sprintf("%s, step %d of %d", s.Job.State, live.Step.Step, live.Steps)
 	}

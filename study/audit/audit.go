@@ -28,6 +28,7 @@ import (
 	"slices"
 
 	"carillon"
+	"carillon/data/schema"
 	"carillon/data/swap"
 	"carillon/eval"
 	"carillon/job"
@@ -108,6 +109,9 @@ func RunFolds(
 // check finds mistakes before the model runs, and reads the word lists.
 func (o Options) check(m *carillon.Model, d *carillon.Data) (lists *swap.Lists, err error) {
 	switch {
+	case m.Task.HasGroups() && !m.Generates(), len(d.Examples) > 0 && schema.ComparesAnswers(d.Examples[0].Type):
+		return nil, fmt.Errorf("%s is for task_type %s, and an audit needs a class, a number or an answer for each record; "+
+			"an evaluation by a column compares the scores of groups", m.Name, m.Task)
 	case o.By+o.Pairs+o.Swap == "":
 		return nil, errors.New("nothing to compare: expected a column of groups, a column of pairs, or word lists")
 	case !designOf(m.Task).hasPairs && o.Pairs+o.Swap != "":

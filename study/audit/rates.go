@@ -99,6 +99,7 @@ func designOf(task job.Task) (d design) {
 		d = design{scores: []string{metrics.Accuracy, metrics.EntityF1}, rates: lossRates}
 	case job.Number:
 		d = design{scores: []string{task.Metrics()[0], metrics.R2}, rates: numberRates, hasNumbers: true, hasPairs: true}
+	case job.Vector: // Options.check refuses it
 	}
 	return d
 }

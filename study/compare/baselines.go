@@ -20,7 +20,7 @@ func (c *comparison) addBaselines(ctx context.Context) error {
 	switch spec := c.series.Plan.Spec; spec.TaskType.Output() {
 	case job.OneClass:
 		c.addWords(ctx)
-	case job.NextTokens, job.MaskedTokens, job.TargetTokens:
+	case job.NextTokens, job.MaskedTokens, job.TargetTokens, job.Vector:
 		if !spec.ReinitWeights { // else the base model's weights are not used
 			return c.addBase(ctx)
 		}
@@ -59,6 +59,9 @@ func (c *comparison) addConstant(context.Context) error {
 	task := c.series.Plan.Spec.TaskType
 	if task.Output() == job.OneClass {
 		row.Method = "majority class"
+	}
+	if task.HasHead() && task.HasGroups() {
+		row.Method = "baseline"
 	}
 	if task.HasHead() {
 		c.table.Rows = slices.Insert(c.table.Rows, 0, row)
@@ -117,7 +120,7 @@ func (c *comparison) addBase(ctx context.Context) error {
 		return c.series.Untuned(ctx, p)
 	})
 	c.table.Rows = append(c.table.Rows, row)
-	if err != nil || spec.TaskType.Output() != job.NextTokens {
+	if err != nil || spec.TaskType.Output() != job.NextTokens || spec.TaskType.HasGroups() {
 		return err
 	}
 	if c.Shots == 0 || spec.Input.AnswerLength == 0 || c.series.Metric.OfAnswers { // shots count only for the loss of an answer

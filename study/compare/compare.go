@@ -64,18 +64,24 @@ func Run(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config) (_
 
 // addMethods trains each method with each of its settings.
 func (c *comparison) addMethods(ctx context.Context) (first error) {
+	var all []variant
+	var trials []trial.Trial
 	for _, method := range c.Methods {
 		for _, v := range variants(method, c.Settings[method]) {
-			row, err := c.train(ctx, v)
-			if err != nil && ctx.Err() != nil {
-				return ctx.Err()
-			}
-			first = cmp.Or(first, err)
-			if err != nil {
-				row.Failed = err.Error()
-			}
-			c.table.Rows = append(c.table.Rows, row)
+			all, trials = append(all, v), append(trials, c.trialsOf(v)...)
 		}
+	}
+	defer c.series.Queue(ctx, trials...)()
+	for _, v := range all {
+		row, err := c.train(ctx, v)
+		if err != nil && ctx.Err() != nil {
+			return ctx.Err()
+		}
+		first = cmp.Or(first, err)
+		if err != nil {
+			row.Failed = err.Error()
+		}
+		c.table.Rows = append(c.table.Rows, row)
 	}
 	if _, ok := c.table.Best(); ok {
 		return nil

@@ -14,16 +14,14 @@ import (
 
 // train trains a variant with each seed.
 func (c *comparison) train(ctx context.Context, v variant) (row Row, err error) {
-	about, first := job.MethodNamed(v.method), c.series.Plan.Spec.Seed
+	about := job.MethodNamed(v.method)
 	row = Row{
 		Method: v.name, Use: about.Use, Merges: about.Merges || c.jobWith(v.method).ExportsFullModel(), Settings: v.settings,
 		changes: append(c.defaultsOf(v.method), v.settings...),
 	}
 	var scores []trial.Score
-	for seed := first; seed < first+uint64(c.Seeds); seed++ {
-		r, err := c.series.Run(ctx, trial.Trial{
-			Name: fmt.Sprintf("%s-%d", v.folder(), seed), Changes: append(slices.Clip(row.changes), fmt.Sprint("seed=", seed)),
-		})
+	for _, t := range c.trialsOf(v) {
+		r, err := c.series.Run(ctx, t)
 		if err == nil {
 			err = row.add(r)
 		}
@@ -35,6 +33,16 @@ func (c *comparison) train(ctx context.Context, v variant) (row Row, err error) 
 	c.table.Examples = scores[0].Examples
 	row.setScore(scores...)
 	return row, nil
+}
+
+// trialsOf returns a variant's trial for each seed.
+func (c *comparison) trialsOf(v variant) (all []trial.Trial) {
+	for i := range uint64(c.Seeds) {
+		seed := c.series.Plan.Spec.Seed + i
+		changes := slices.Concat(c.defaultsOf(v.method), v.settings, []string{fmt.Sprint("seed=", seed)})
+		all = append(all, trial.Trial{Name: fmt.Sprintf("%s-%d", v.folder(), seed), Changes: changes})
+	}
+	return all
 }
 
 // jobWith returns a spec that has only a method and the comparison's task.

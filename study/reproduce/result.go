@@ -122,7 +122,8 @@ func (r *Result) chart() *report.Chart {
 		s, every := report.Series{Name: name}, uint64(len(r.curves[i])/maxPoints+1)
 		for k, m := range r.curves[i] {
 			if uint64(k)%every == 0 {
-				s.Points = append(s.Points, report.Point{X: float64(m.Step), Estimate: metrics.Estimate{Value: m.Loss}})
+				c.Y = "training " + string(m.LossName())
+				s.Points = append(s.Points, report.Point{X: float64(m.Step), Estimate: metrics.Estimate{Value: m.LossName().Of(m.Loss)}})
 			}
 		}
 		if s.Points != nil {

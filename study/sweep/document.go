@@ -22,7 +22,7 @@ func (t *Table) Document() report.Document {
 }
 
 func (t *Table) legend(m metrics.Metric) []string {
-	if len(t.Rungs) == 1 || m.Key == metrics.Loss {
+	if len(t.Rungs) == 1 || m.Key == metrics.Loss || m.Key == metrics.MeanReward {
 		return nil
 	}
 	return []string{"Before the end, the validation loss decides among the trials within the interval of the best " + m.Name + "."}
@@ -67,7 +67,7 @@ func (t *Table) cells(r Row, m metrics.Metric) []string {
 		scores[i] = m.Format(stage.Value)
 		if i == len(scores)-1 {
 			scores[i] = m.Describe(stage.Estimate)
-		} else if m.Key != metrics.Loss {
+		} else if m.Key != metrics.Loss && m.Key != metrics.MeanReward {
 			scores[i] += fmt.Sprintf(", loss %#.3g", stage.Loss)
 		}
 	}

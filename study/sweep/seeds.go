@@ -35,12 +35,12 @@ func (s Space) withoutSeeds() (rest Space, seeds []string, err error) {
 }
 
 // trialsOf returns a row's trial for each seed, or its only one.
-func (s *sweep) trialsOf(row Row) (all []trial.Trial) {
+func (s *sweep) trialsOf(row Row, until float64) (all []trial.Trial) {
 	if s.table.Seeds == nil {
-		return []trial.Trial{{Name: row.Trial, Changes: row.Settings}}
+		return []trial.Trial{{Name: row.Trial, Changes: row.Settings, Until: until}}
 	}
 	for _, seed := range s.table.Seeds {
-		all = append(all, trial.Trial{Name: filepath.Join(row.Trial, seed), Changes: append(slices.Clip(row.Settings), seed)})
+		all = append(all, trial.Trial{Name: filepath.Join(row.Trial, seed), Changes: append(slices.Clip(row.Settings), seed), Until: until})
 	}
 	return all
 }
@@ -48,8 +48,7 @@ func (s *sweep) trialsOf(row Row) (all []trial.Trial) {
 // runSeeds trains a row with each seed until a fraction of its steps.
 func (s *sweep) runSeeds(ctx context.Context, row Row, until float64) (all trial.Result, err error) {
 	var scores []trial.Score
-	for _, t := range s.trialsOf(row) {
-		t.Until = until
+	for _, t := range s.trialsOf(row, until) {
 		r, err := s.Run(ctx, t)
 		if err != nil {
 			return all, err

@@ -173,10 +173,8 @@ func (s *sweep) loadProgress() error {
 func (s *sweep) search(ctx context.Context) error {
 	s.Note(fmt.Sprintf("%s; %s decides", describeRungs(s.table.Rungs), s.Metric.Name))
 	for rung := range s.table.Rungs {
-		for _, row := range s.table.entrants(rung) {
-			if err := s.advance(ctx, row, rung); err != nil {
-				return err
-			}
+		if err := s.trainRung(ctx, rung); err != nil {
+			return err
 		}
 	}
 	s.table.sort()
@@ -186,15 +184,30 @@ func (s *sweep) search(ctx context.Context) error {
 	return s.removeCheckpoints(s.table.Rows[1:])
 }
 
-// advance trains a trial until the end of a rung, unless it has been there.
-func (s *sweep) advance(ctx context.Context, row *Row, rung int) error {
-	switch {
-	case len(row.Rungs) > rung || row.Failed != "":
-		return nil
-	case rung > 0 && row.Rungs[rung-1].Ended: // it has stopped early, or has no steps
-		row.Rungs = append(row.Rungs, row.Rungs[rung-1])
-		return nil
+// trainRung advances the trials that have not been at the end of a rung.
+func (s *sweep) trainRung(ctx context.Context, rung int) error {
+	var rows []*Row
+	var trials []trial.Trial
+	for _, row := range s.table.entrants(rung) {
+		switch {
+		case len(row.Rungs) > rung || row.Failed != "":
+		case rung > 0 && row.Rungs[rung-1].Ended: // it has stopped early, or has no steps
+			row.Rungs = append(row.Rungs, row.Rungs[rung-1])
+		default:
+			rows, trials = append(rows, row), append(trials, s.trialsOf(*row, s.table.Rungs[rung].Until)...)
+		}
 	}
+	defer s.Queue(ctx, trials...)()
+	for _, row := range rows {
+		if err := s.advance(ctx, row, rung); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// advance trains a trial until the end of a rung.
+func (s *sweep) advance(ctx context.Context, row *Row, rung int) error {
 	r, err := s.runSeeds(ctx, *row, s.table.Rungs[rung].Until)
 	switch {
 	case err == nil:
@@ -211,7 +224,7 @@ func (s *sweep) advance(ctx context.Context, row *Row, rung int) error {
 // removeCheckpoints frees the disk of the trials that have lost. Their results stay.
 func (s *sweep) removeCheckpoints(losers []Row) (err error) {
 	for _, row := range losers {
-		for _, t := range s.trialsOf(row) {
+		for _, t := range s.trialsOf(row, 0) {
 			for fold := range s.Folds + 1 {
 				err = errors.Join(err, os.RemoveAll(filepath.Join(s.Path(trial.Folder(t.Name, fold)), run.StoreDir)))
 			}
@@ -222,7 +235,7 @@ func (s *sweep) removeCheckpoints(losers []Row) (err error) {
 
 // trainWinner writes the winner's recipe. If the trials have had other data than that, it trains it.
 func (s *sweep) trainWinner(ctx context.Context) (err error) {
-	best := s.trialsOf(s.table.Rows[0])[0] // the first seed: the score of the best one would be optimistic
+	best := s.trialsOf(s.table.Rows[0], 0)[0] // the first seed: the score of the best one would be optimistic
 	w, hasTest := &s.table.Winner, s.Plan.Spec.TestDatasets != nil
 	if w.Recipe, err = s.WriteBest(ctx, best.Changes); err != nil {
 		return err

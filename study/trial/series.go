@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -43,6 +44,7 @@ type Series struct {
 	env    carillon.Env // passes on only what matters of a trial
 
 	untuned map[string]*carillon.Result // see Untuned
+	queue   []*queuedJob                // see Queue
 }
 
 // Open begins a series of trials of a plan's recipe, or continues it. question is what else must be the same when it is
@@ -148,4 +150,80 @@ func quiet(env carillon.Env, known []string) carillon.Env {
 		user.Emit(event)
 	}
 	return env
+}
+
+// maxAhead is how many jobs a series has in a cluster at once. It leaves room in the queue for others.
+const maxAhead = 100
+
+// queuedJob is a fold of a trial that Run will be asked for.
+type queuedJob struct {
+	trial Trial
+	fold  int
+	tried bool
+	id    job.ID // "": the cluster cannot have it
+	taken bool   // the cluster has it
+}
+
+// Queue announces the next calls of Run, in their order. A cluster then trains those trials side by side, while this machine still
+// tokenizes and scores one at a time. end stops the jobs that Run was not asked for.
+func (s *Series) Queue(ctx context.Context, trials ...Trial) (end func()) {
+	if _, inCluster := s.Runner.(carillon.Cluster); !inCluster {
+		return func() {}
+	}
+	for _, t := range trials {
+		for fold := min(1, s.Folds); fold <= s.Folds; fold++ {
+			s.queue = append(s.queue, &queuedJob{trial: t, fold: fold})
+		}
+	}
+	return func() { s.drop(ctx, len(s.queue)) }
+}
+
+// submitFrom submits a plan's job and those after it, if it is queued. It reports whether the cluster has that job.
+func (s *Series) submitFrom(ctx context.Context, p *carillon.Plan) bool {
+	i := slices.IndexFunc(s.queue, func(j *queuedJob) bool { return s.Path(Folder(j.trial.Name, j.fold)) == p.Spec.OutputDir })
+	if i < 0 {
+		return false
+	}
+	s.drop(ctx, i) // they have ended, or another fold or seed of their trial has failed
+	for _, j := range s.queue[:min(len(s.queue), maxAhead)] {
+		if !j.tried && ctx.Err() == nil {
+			s.submit(ctx, j)
+		}
+	}
+	return s.queue[0].taken
+}
+
+// submit ignores errors. Run tries that job again, so it meets errors in the same order as on one machine.
+func (s *Series) submit(ctx context.Context, j *queuedJob) {
+	j.tried = true
+	p, err := s.planOf(ctx, j.trial, j.fold)
+	if err != nil || p.Spec.IsFitted() || isScored(resumeIfBegun(p)) {
+		return
+	}
+	c := s.cluster()
+	c.NoWait, j.id = true, p.Recipe.Name
+	_, err = carillon.Train(ctx, s.env, p, carillon.TrainOptions{Runner: c, PauseAfter: pauseOf(p, j.trial.Until)})
+	j.taken = err == nil || errors.Is(err, carillon.ErrJobExists) // from a process that was killed
+}
+
+// cluster returns the Runner of a series in a cluster. Its time limit does not count the wait in the queue.
+func (s *Series) cluster() carillon.Cluster {
+	c := s.Runner.(carillon.Cluster)
+	c.UniqueName, c.KeepRunning = true, false
+	c.Scheduling.TimeLimit = cmp.Or(s.TimeLimit, c.Scheduling.TimeLimit)
+	return c
+}
+
+// drop stops the first n jobs of the queue, also if ctx has ended.
+func (s *Series) drop(ctx context.Context, n int) {
+	var ids []job.ID
+	for _, j := range s.queue[:n] {
+		ids = append(ids, j.id)
+	}
+	s.queue = s.queue[n:]
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
+	defer cancel()
+	if err := s.cluster().Client.StopAll(ctx, "its series of trials does not wait for it", ids...); err != nil {
+		s.user.Emit(run.Warning{Text: fmt.Sprintf("trials may still be running in the cluster (%v); carillon jobs lists them", err)})
+	}
 }

@@ -106,6 +106,11 @@ func asBegun(ctx context.Context, env carillon.Env, p *carillon.Plan) (*carillon
 // Study trains the folds and the fractions. full is the run of the recipe itself, which is not trained again.
 func (s *Series) Study(ctx context.Context, full *carillon.Run, fractions []float64) (*Study, error) {
 	study := &Study{Dir: s.Dir, AdapterSHA256: full.AdapterSHA256}
+	trials := make([]Trial, min(1, s.Folds)) // with folds, the one with all examples
+	for _, fraction := range fractions[:max(0, len(fractions)-1)] {
+		trials = append(trials, Trial{Name: fmt.Sprint("share-", fraction), Changes: []string{fmt.Sprint("train_share=", fraction)}})
+	}
+	defer s.Queue(ctx, trials...)()
 	all, err := s.runFull(ctx, full)
 	if err == nil && s.Folds > 0 {
 		study.CrossValidation, err = s.crossValidation(ctx, all)
@@ -114,7 +119,7 @@ func (s *Series) Study(ctx context.Context, full *carillon.Run, fractions []floa
 		err = addToReport(full, all.Headline)
 	}
 	if err == nil && fractions != nil {
-		study.LearningCurve, err = s.learningCurve(ctx, fractions, all)
+		study.LearningCurve, err = s.learningCurve(ctx, fractions, trials[min(1, s.Folds):], all)
 	}
 	if err != nil {
 		return nil, err
@@ -143,10 +148,10 @@ func (s *Series) runFull(ctx context.Context, full *carillon.Run) (Result, error
 	return Result{Score: score, Runs: []*carillon.Run{full}}, err
 }
 
-func (s *Series) learningCurve(ctx context.Context, fractions []float64, all Result) (*LearningCurve, error) {
+func (s *Series) learningCurve(ctx context.Context, fractions []float64, trials []Trial, all Result) (*LearningCurve, error) {
 	c := &LearningCurve{Metric: s.Metric.Key}
-	for _, fraction := range fractions[:len(fractions)-1] {
-		r, err := s.Run(ctx, Trial{Name: fmt.Sprint("share-", fraction), Changes: []string{fmt.Sprint("train_share=", fraction)}})
+	for i, fraction := range fractions[:len(fractions)-1] {
+		r, err := s.Run(ctx, trials[i])
 		if err != nil {
 			return nil, fmt.Errorf("fraction %v: %w", fraction, err)
 		}

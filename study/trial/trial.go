@@ -131,29 +131,47 @@ func (s *Series) planOf(ctx context.Context, t Trial, fold int) (*carillon.Plan,
 
 // train trains one job for a fraction of its steps, and evaluates it.
 func (s *Series) train(ctx context.Context, p *carillon.Plan, until float64) (r *carillon.Run, outcomes *carillon.Result, err error) {
-	earlier, err := carillon.OpenRun(p.Spec.OutputDir)
-	p.Resume = err == nil
-	if p.Resume && earlier.State == job.Finished && earlier.Scores != nil {
+	isSubmitted := s.submitFrom(ctx, p)
+	earlier := resumeIfBegun(p)
+	if isScored(earlier) {
 		outcomes, err = s.Evaluate(ctx, p, earlier.Export, eval.Options{})
 		return earlier, outcomes, err
 	}
 	o := carillon.TrainOptions{Answers: s.Answers, PauseAfter: pauseOf(p, until), ExportAtDeadline: s.TimeLimit > 0}
-	o.Runner = s.runnerFor(p, cmp.Or(earlier, &carillon.Run{}).Steps, o.PauseAfter)
+	o.Runner = s.runnerFor(p, earlier.Steps, o.PauseAfter)
 	o.OnResult = func(_ *carillon.Model, r *carillon.Result) error {
 		outcomes = r
 		return nil
 	}
-	limited, cancel := s.withTimeLimit(ctx)
+	limited, cancel := ctx, func() {}
+	if _, inCluster := o.Runner.(carillon.Cluster); inCluster {
+		c := s.cluster()
+		c.Attach = isSubmitted
+		o.Runner = c
+	} else if s.TimeLimit > 0 {
+		limited, cancel = context.WithTimeout(ctx, s.TimeLimit)
+	}
 	defer cancel()
 	r, err = carillon.Train(limited, s.env, p, o)
 	switch {
 	case err != nil && ctx.Err() == nil && limited.Err() != nil:
 		err = fmt.Errorf("no step was completed within the budget of %v", s.TimeLimit)
+	case errors.Is(err, carillon.ErrStopped) && ctx.Err() == nil:
+		err = fmt.Errorf("job %s was stopped after step %d, by a user or its time limit", r.Job, r.Steps)
 	case err == nil && outcomes == nil && p.Report().Validation > 0:
 		err = cmp.Or(ctx.Err(), fmt.Errorf("%s is not evaluated: %s", r.Dir, r.NotEvaluated))
 	}
 	return r, outcomes, err
 }
+
+// resumeIfBegun lets a plan continue the run in its directory, and returns that, or else an empty one.
+func resumeIfBegun(p *carillon.Plan) *carillon.Run {
+	earlier, err := carillon.OpenRun(p.Spec.OutputDir)
+	p.Resume = err == nil
+	return cmp.Or(earlier, &carillon.Run{})
+}
+
+func isScored(r *carillon.Run) bool { return r.State == job.Finished && r.Scores != nil }
 
 // pauseOf returns the step after a fraction of a plan's steps, or 0 if that is the last one.
 func pauseOf(p *carillon.Plan, fraction float64) uint64 {
@@ -178,13 +196,6 @@ func (s *Series) runnerFor(p *carillon.Plan, after, pause uint64) carillon.Runne
 	return local
 }
 
-func (s *Series) withTimeLimit(ctx context.Context) (context.Context, context.CancelFunc) {
-	if s.TimeLimit <= 0 {
-		return context.WithCancel(ctx)
-	}
-	return context.WithTimeout(ctx, s.TimeLimit)
-}
-
 // Evaluate evaluates a model on the validation examples of a plan, with what the metric needs.
 func (s *Series) Evaluate(ctx context.Context, p *carillon.Plan, model string, o eval.Options) (*carillon.Result, error) {
 	corpus, err := p.Corpus(ctx, s.env)
@@ -197,7 +208,7 @@ func (s *Series) Evaluate(ctx context.Context, p *carillon.Plan, model string, o
 	}
 	open := carillon.OpenOptions{Base: model}
 	if model == p.Spec.BaseModel { // as the training has it
-		open.BaseBits = p.Spec.BaseBits()
+		open.BaseBits, open.Task = p.Spec.BaseBits(), p.Spec.TaskType
 	}
 	models, err := carillon.OpenAll(ctx, s.env, open)
 	if err != nil {

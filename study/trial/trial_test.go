@@ -3,21 +3,10 @@ package trial
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"carillon/job"
 	"carillon/metrics"
 )
-
-func TestTimeLimit(t *testing.T) {
-	for limit, limited := range map[time.Duration]bool{time.Minute: true, 0: false, -time.Minute: false} {
-		ctx, cancel := (&Series{Config: Config{TimeLimit: limit}}).withTimeLimit(t.Context())
-		if _, ok := ctx.Deadline(); ok != limited || ctx.Err() != nil {
-			t.Errorf("limit %v: limited is %t, %v; want %t", limit, ok, ctx.Err(), limited)
-		}
-		cancel()
-	}
-}
 
 func TestVaryKeepsWarmupAndSplit(t *testing.T) {
 	recipe, err := Vary(job.NewRecipe("base", job.Dataset{Path: "d.csv"}), "learning_rate=0.5", "seed=7")

@@ -12,7 +12,10 @@ import (
 // Untuned evaluates a plan's base model on its validation examples, once for all plans that would give the same result.
 func (s *Series) Untuned(ctx context.Context, p *carillon.Plan) (*carillon.Result, error) {
 	spec := p.Spec
-	key, err := json.Marshal([]any{spec.BaseModel, spec.BaseBits(), spec.Fold, spec.Input, spec.ChatTemplate, p.Report().ValidationTokens})
+	key, err := json.Marshal([]any{
+		spec.BaseModel, spec.BaseBits(), spec.Fold, spec.Input, spec.ChatTemplate, p.Report().ValidationTokens,
+		spec.TaskType, spec.Beta, spec.RPOAlpha, spec.SimPOGamma, spec.Graders,
+	})
 	if known := s.untuned[string(key)]; known != nil || err != nil {
 		return known, err
 	}
@@ -24,9 +27,9 @@ func (s *Series) Untuned(ctx context.Context, p *carillon.Plan) (*carillon.Resul
 	return r, nil
 }
 
-// addUntuned gives the outcomes of a tuned language model their baseline.
+// addUntuned gives the outcomes of a tuned model their baseline, if its base model is one.
 func (s *Series) addUntuned(ctx context.Context, p *carillon.Plan, outcomes *carillon.Result) (err error) {
-	if !p.Spec.TaskType.HasHead() && !p.Spec.ReinitWeights {
+	if eval.StartsTrained(p.Spec.TaskType, p.Spec.BaseModel) && !p.Spec.ReinitWeights {
 		outcomes.Untuned, err = s.Untuned(ctx, p)
 	}
 	return err

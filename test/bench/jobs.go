@@ -17,6 +17,8 @@ const jobsTitle = "Default jobs vs. Trainer and PEFT"
 // jobsScript is the other side of all rows of that section.
 const jobsScript = "test/bench/jobs.py"
 
+const trlScript = "test/bench/answers.py"
+
 // jobs measures the commands that users run, with default settings.
 type jobs struct {
 	exe   string         // the carillon program; "": build it
@@ -47,17 +49,23 @@ var mails = []string{"recipes/data/mails.csv", "--base", miniLM}
 
 func (j *jobs) stepRows() (rows []jobRow) {
 	full := func(args ...string) []string { return append([]string{"--set", "method=full"}, args...) }
+	const sentencesScript = "test/bench/sentences.py"
+	search := []string{"recipes/data/helpdesk.jsonl", "--base", miniLM}
 	for _, t := range []training{
 		{name: "mails", title: "mails, MiniLM, LoRA", window: 5, args: mails},
 		{name: "sms", title: "SMS, DistilBERT, LoRA", window: 2, args: []string{j.sms, "--base", "distilbert/distilbert-base-uncased"}},
 		{name: "modernbert", title: "mails, ModernBERT, LoRA", window: 1,
 			args: []string{mails[0], "--base", "answerdotai/ModernBERT-base"}},
 		{name: "chats", title: "chats, SmolLM2, LoRA", window: 1, args: []string{"recipes/data/chats.jsonl", "--base", smolLM}},
+		{name: "pairs", title: "DPO, SmolLM2, LoRA (TRL)", window: 1, args: []string{"recipes/preferences.yaml"}, script: trlScript},
+		{name: "sums", title: "GRPO, SmolLM2, LoRA (TRL)", window: 1, args: []string{"recipes/sums.yaml"}, script: trlScript},
 		{name: "mails-full", title: "mails, MiniLM, `full`", window: 5, args: full(mails...)},
 		{
 			name: "contracts-full", title: "contracts, T5 small, `full`", window: 1,
 			args: full("recipes/data/contracts.jsonl", "--base", "google-t5/t5-small"),
 		},
+		{name: "search", title: "search, MiniLM, LoRA (sentence-transformers)", window: 2, args: search, script: sentencesScript},
+		{name: "search-full", title: "the same, `full`", window: 2, args: full(search...), script: sentencesScript},
 		{name: "mails-avx2", title: "mails, MiniLM, LoRA, AVX2 only on both sides", window: 5, args: mails, avx2: true},
 	} {
 		rows = append(rows, jobRow{t.name, t.title, func(ctx context.Context) ([][]string, error) { return j.steps(ctx, t) }})

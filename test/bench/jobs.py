@@ -72,6 +72,7 @@ def load(spec):
         if lora["target_modules"] == ["all-linear"]:  # PEFT's own "all-linear" fails on DistilBERT's head
             linear = (torch.nn.Linear, t.Conv1D)
             lora["target_modules"] = [path for path, layer in model.base_model.named_modules() if isinstance(layer, linear) and path != "lm_head"]
+            lora["target_modules"] += ["head.dense"] if hasattr(model, "head") else []  # ModernBERT's pooler
         model = peft.get_peft_model(model, peft.LoraConfig(task_type=PEFT_TASKS[spec["task_type"]], **lora))
     tokenizer = t.AutoTokenizer.from_pretrained(name, revision=revision)
     tokenizer.pad_token = tokenizer.pad_token or tokenizer.eos_token  # GPT-2 has none

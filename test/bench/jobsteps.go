@@ -20,10 +20,14 @@ type training struct {
 	args        []string // of carillon train
 	window      uint64   // the steps of one turn
 	avx2        bool     // both sides use no newer instructions than AVX2
+	script      string   // the other side, which needs python5; "": jobsScript
 }
 
 // warmUpSteps are left out at the start: they allocate memory, and fill caches.
 const warmUpSteps = 2
+
+// python5 is the environment variable that names a Python with transformers 5, and the libraries that build on it.
+const python5 = "CARILLON_PYTHON5"
 
 // maxISA is the environment variable that limits Carillon's instructions.
 const maxISA = "CARILLON_MAX_ISA"
@@ -65,6 +69,9 @@ func (j *jobs) canMeasure(t training) error {
 	if slices.Contains(t.args, "") {
 		return notMeasured("no file with the data was named")
 	}
+	if t.script != "" && os.Getenv(python5) == "" {
+		return notMeasured(python5 + " is not set")
+	}
 	if !t.avx2 {
 		return nil
 	}
@@ -79,6 +86,9 @@ func (j *jobs) canMeasure(t training) error {
 // Carillon starts, and then waits for the job that Carillon has chosen.
 func (j *jobs) warmUp(ctx context.Context, t training, ours, theirs *trainee) (*trainerJob, error) {
 	script := trainerCommand(ctx, "steps", theirs.dir)
+	if t.script != "" {
+		script = exec.CommandContext(ctx, os.Getenv(python5), t.script, theirs.dir)
+	}
 	input, err := script.StdinPipe()
 	if err != nil {
 		return nil, err

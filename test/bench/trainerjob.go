@@ -24,8 +24,9 @@ type trainerJob struct {
 
 // example is a row without its padding.
 type example struct {
-	Tokens []int32 `json:"input_ids"`
-	Labels any     `json:"labels"` // a class, or the ids of tokens
+	Tokens []int32     `json:"input_ids"`
+	Labels any         `json:"labels"`         // a class, or the ids of tokens
+	Rows   []shard.Row `json:"rows,omitempty"` // of a group, instead of the others
 }
 
 // trainerCommand returns the command that reads a trainerJob from its input. Carillon has fetched the
@@ -89,9 +90,15 @@ func (t *trainerJob) addExamples(set *shard.Set) {
 
 // examplesOf returns copies of a batch's rows.
 func examplesOf(b *shard.Batch, task job.Task) (all []example) {
+	if task.HasGroups() {
+		for _, g := range b.Groups {
+			all = append(all, example{Rows: g.Rows})
+		}
+		return all
+	}
 	for row := range b.Real {
 		n := len(before(b.Mask[row*b.Len:][:b.Len], 0))
-		e := example{slices.Clone(b.Tokens[row*b.Len:][:n]), slices.Clone(b.Labels[row*b.Len:][:n])}
+		e := example{Tokens: slices.Clone(b.Tokens[row*b.Len:][:n]), Labels: slices.Clone(b.Labels[row*b.Len:][:n])}
 		switch task.Output() {
 		case job.OneClass:
 			e.Labels = b.Targets[row]

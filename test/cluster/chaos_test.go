@@ -44,6 +44,9 @@ type chaos struct {
 	voting []ledger.Peer   // the coordinators when all three were healthy
 	lost   map[string]bool // of them, by ID, those whose disk was lost
 
+	bobs   []*submission // the jobs that have run beside alice's
+	bobRan time.Time
+
 	submit  func(flags ...string) // starts c.job, the command that submits the current job and waits
 	spoiled []string              // folders of the checkpoints that the test has damaged
 }
@@ -62,7 +65,7 @@ const (
 	minNodes  = 2
 )
 
-// A cluster trains one job after another while machines, links, disks and stored checkpoints
+// A cluster trains two users' jobs at once while machines, links, disks and stored checkpoints
 // fail. Each job must give the bits of an undisturbed run, and must never stand still while a
 // majority of the coordinators and min_nodes machines are healthy.
 func TestChaos(t *testing.T) {
@@ -73,6 +76,12 @@ func TestChaos(t *testing.T) {
 	c.end = time.Now().Add(time.Duration(*minutes * float64(time.Minute)))
 	for n := 1; c.goesOn() && !t.Failed(); n++ {
 		c.trainUnderFaults(fmt.Sprintf("chaos%d", n), []string{"full", "lora"}[n%2])
+	}
+	for _, s := range c.bobs {
+		c.checkResult(s)
+	}
+	if len(c.bobs) == 0 {
+		t.Error("no second job has run")
 	}
 	c.reportFaults()
 	t.Logf("seed %d: the longest time without a step was %.1f s, after: %s", *seed, c.longest.Seconds(), c.longestAfter)
@@ -261,6 +270,7 @@ func (c *chaos) strikeUntilEnd() {
 		case <-time.After(min(time.Second, time.Until(due))):
 		}
 		c.checkProgress()
+		c.shareWithBob()
 		c.endFaults(time.Now())
 		if !c.t.Failed() && !time.Now().Before(next) {
 			if c.goesOn() {
@@ -295,7 +305,7 @@ func (c *chaos) strike() {
 	}
 	for i, f := range c.deck {
 		machines := f.machines(c)
-		if machines == nil {
+		if machines == nil || c.awaitsDeviceFaults() && f.name != hangsName && f.name != slowName {
 			continue
 		}
 		c.deck = slices.Delete(c.deck, i, i+1)

@@ -90,7 +90,9 @@ func create(t *testing.T) *cluster {
 	c.hosts = makeHosts(t, "c1", "c2", "c3", "n1", "n2", "n3", "n4", "n5", "s3")
 	c.startStore()
 	c.carillon("ca", "init", c.path("ca"))
-	c.carillon("ca", "issue", "alice", "--ca", c.path("ca"), "--role", "user", "--out", c.path("alice"))
+	for name, role := range map[string]string{"alice": "user", "bob": "user", "ops": "admin"} {
+		c.carillon("ca", "issue", name, "--ca", c.path("ca"), "--role", role, "--out", c.path(name))
+	}
 	for name := range strings.SplitSeq(coordinatorNames, ",") {
 		c.carillon("ca", "issue", name, "--ca", c.path("ca"), "--role", "coordinator", "--out", c.path("tls", name))
 	}
@@ -242,7 +244,7 @@ func (c *cluster) awaitEvery(interval time.Duration, what string, ok func() bool
 	})
 }
 
-// status returns the status of the current job.
+// status returns the status of alice's job.
 func (c *cluster) status() (s leader.Status) {
 	cmd := testtool.Command(c.t, c.bin, "status", "--json")
 	cmd.Env = append(os.Environ(), c.env...)

@@ -22,10 +22,16 @@ const (
 
 // youngJob returns a node if all train without a fault, and the job has most of its steps before it.
 func youngJob(c *chaos) []string {
-	if now := c.last(); 2*now.Step > now.Steps || len(c.active) > 0 || len(now.Roster.Members) < len(names(nodeNames)) {
+	if now := c.last(); 2*now.Step > now.Steps || len(c.active)+c.bobsMachines() > 0 || len(now.Roster.Members) < len(names(nodeNames)) {
 		return nil
 	}
 	return oneNode(c)
+}
+
+// awaitsDeviceFaults reports whether other faults and jobs must wait, because youngJob would rarely find a quiet cluster.
+func (c *chaos) awaitsDeviceFaults() bool {
+	now := c.last()
+	return c.backend == backend.StandIn && min(c.struck[hangsName], c.struck[slowName]) == 0 && 2*now.Step <= now.Steps
 }
 
 // awaitReaction waits for a status, or for the end of the job.

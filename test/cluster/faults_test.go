@@ -69,7 +69,7 @@ func (c *chaos) someNodes(n int) []string {
 			training++
 		}
 	}
-	if training < minNodes {
+	if training < minNodes+c.bobsMachines() {
 		return nil
 	}
 	return free[:n]
@@ -79,8 +79,9 @@ func (c *chaos) someNodes(n int) []string {
 // job's result: nobody could save it again after the nodes have left.
 func allNodes(c *chaos) []string {
 	all, now := names(nodeNames), c.last()
-	if now.SavedStep == 0 || now.Step == now.Steps ||
-		slices.ContainsFunc(all, func(name string) bool { return c.busy[name] > 0 || !c.trains(name) && !now.Roster.IsStraggler(name) }) {
+	absent := slices.DeleteFunc(names(nodeNames), func(name string) bool { return c.trains(name) || now.Roster.IsStraggler(name) })
+	if now.SavedStep == 0 || now.Step == now.Steps || len(absent) > c.bobsMachines() ||
+		slices.ContainsFunc(all, func(name string) bool { return c.busy[name] > 0 }) {
 		return nil
 	}
 	return all

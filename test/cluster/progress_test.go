@@ -15,7 +15,7 @@ import (
 	"carillon/train/roster"
 )
 
-// progress watches the current job, and measures the times without a step.
+// progress watches alice's job, and measures the times without a step.
 type progress struct {
 	mu           sync.Mutex
 	status       leader.Status // the last one
@@ -52,7 +52,11 @@ func (p *progress) watch(ctx context.Context, user *client.Client) {
 	defer tick.Stop()
 	for ctx.Err() == nil {
 		limited, cancel := context.WithTimeout(ctx, time.Second)
-		s, err := user.Status(limited, "")
+		var s leader.Status
+		id, err := user.Resolve(limited, "")
+		if err == nil {
+			s, err = user.Status(limited, id)
+		}
 		cancel()
 		if err == nil {
 			p.see(s)

@@ -53,9 +53,9 @@ func (c *chaos) checkSaved(stop func()) {
 	c.excuse(true)
 	before := c.cluster.status()
 	stop()
-	isHeld := false // after all nodes were killed, none has the steps until there is a new roster
+	isHeld := false // after all nodes were killed, none has the steps until it has read a checkpoint, which may be damaged
 	for _, n := range before.Nodes {
-		isHeld = isHeld || n.Rank >= 0 && n.PID != 0 && n.Silent < 1
+		isHeld = isHeld || n.Rank >= 0 && n.PID != 0 && n.Step > 0 && n.Silent < 1
 	}
 	if now := c.cluster.status(); isHeld && now.SavedStep < before.Step {
 		c.t.Errorf("step %d was finished, and step %d is saved: %+v", before.Step, now.SavedStep, now)

@@ -12,8 +12,9 @@ import (
 // taskFiles may name a task: its row, and the files of its encoding, its loss and its scores.
 var taskFiles = regexp.MustCompile(`^(job/tasks\.go|objectives/\w+\.go|(data|eval)/task_\w+\.go)$`)
 
-// recordTypes are the files with values of a dataset's key type. Some are spelled like the task that they suggest.
-var recordTypes = []string{"data/schema/schema.go", "data/records/conll.go"}
+// recordTypes are the files with values of a dataset's key type. Some are spelled like the task that they suggest. So is an
+// object of OpenAI's API.
+var recordTypes = []string{"data/schema/schema.go", "data/records/conll.go", "serve/predict.go"}
 
 // constantsIn returns the names and the quoted values of the constants of a type in job/tasks.go.
 func constantsIn(t *testing.T, typeName string) (names, values []string) {

@@ -26,8 +26,10 @@ type bucket struct {
 
 func newBucket(w *world) *bucket {
 	b := &bucket{Mem: &objstore.Mem{}, w: w}
-	if err := objstore.PutOnce(w.ctx, b.Mem, checkpoint.ShardKey(shardHash.String()), shardBytes); err != nil {
-		w.t.Fatal(err)
+	for hash, data := range shardBytes {
+		if err := objstore.PutOnce(w.ctx, b.Mem, checkpoint.ShardKey(hash.String()), data); err != nil {
+			w.t.Fatal(err)
+		}
 	}
 	return b
 }

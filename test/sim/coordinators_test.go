@@ -62,7 +62,7 @@ func (g *coordinators) start(i int) {
 	defer g.mu.Unlock()
 	c.Leader = leader.New(leader.Config{
 		ID: name, Ledger: replica{c}, Hub: replica{c}, Store: g.w.bucket.open(c.Process, new(atomic.Bool)),
-		Cluster: g.isCluster, StoreAddr: "bucket",
+		Cluster: g.isCluster, Dedicated: g.w.dedicated, StoreAddr: "bucket",
 		OutputDir: filepath.Join(g.dir, name), LeaderAddr: func() string { return "" }, Kill: c.kill, Patience: 2 * time.Second,
 		Log: g.w.log.With("coordinator", name),
 	})
@@ -155,9 +155,9 @@ func (g *coordinators) ledger() *ledger.State {
 	return &state
 }
 
-// current returns the job that is being worked on, or nil.
+// current returns the oldest open job, or nil.
 func (g *coordinators) current() *ledger.Job {
-	if j := g.ledger().Current(); j != nil && j.End == nil {
+	if j := g.ledger().Oldest(); j != nil && j.End == nil {
 		return j
 	}
 	return nil

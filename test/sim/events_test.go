@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"carillon/allreduce"
+	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
 	"carillon/job"
 	"carillon/train/nettest"
@@ -75,6 +76,15 @@ var userEvents = []event{
 		l.disturb()
 		l.judge.excuse(name, append(sharedName, "is damaged")...)
 		l.laptops.Go(func() { l.trainLocally(name, r, keys) })
+	}},
+	{"a user changes a priority", false, func(l *life, _ *machine) {
+		l.update(l.someJob(),
+			ledger.Update{Priority: new(l.random.IntN(3) - 1)})
+	}},
+	{"a user holds a job", false, func(l *life, _ *machine) {
+		name := l.someJob()
+		l.update(name, ledger.Update{Held: new(true)})
+		l.lasts(func() { l.spawn(func() { l.update(name, ledger.Update{Held: new(false)}) }) })
 	}},
 	{"a user drains a machine", false, func(l *life, m *machine) { l.drain(m) }},
 }

@@ -172,7 +172,7 @@ func TestSlowStartIsNotFailing(t *testing.T) {
 }
 
 func TestRosterThatLosesHalfSaves(t *testing.T) {
-	scenario(t, usual, func(w *world) {
+	scenario(t, withSpares, func(w *world) {
 		m := w.train(long, 4, "save_steps: 0\n", 10)
 		m[3].notice(30 * time.Second)
 		sleep(w.ctx, 5*time.Second)
@@ -187,7 +187,7 @@ func TestRosterThatLosesHalfSaves(t *testing.T) {
 // A halved roster begins with a checkpoint that the job waits for, of a state that is stored in place. No leader hears of it
 // until the upload has ended.
 func TestHalvedRosterKeepsOfferingANeededCheckpoint(t *testing.T) {
-	s := usual
+	s := withSpares
 	s.large = true
 	scenario(t, s, func(w *world) {
 		m := w.train(best, 2, "", 8)
@@ -206,7 +206,7 @@ func TestJobWaitsBelowMinNodes(t *testing.T) {
 		"notice": func(m *machine) { m.notice(30 * time.Second) }, "power": (*machine).losePower,
 	} {
 		t.Run(name, func(t *testing.T) {
-			scenario(t, usual, func(w *world) {
+			scenario(t, withSpares, func(w *world) {
 				m := w.train(long, 4, "min_nodes: 3\nsave_steps: 0\n", 10)
 				for _, m := range m[1:] {
 					lose(m)

@@ -31,8 +31,9 @@ type judge struct {
 	damaged                     map[job.ID]bool     // a user has removed objects
 	complete                    map[state]bool      // a ledger has this checkpoint
 	committed                   map[state]checkpoint.Manifest
-	wrongSteps, wrongCheckpoint bool      // a machine may compute wrongly, and an emergency checkpoint may have its steps
-	progressAt                  time.Time // of the last step, or the last change of a job's phase
+	wrongSteps, wrongCheckpoint bool // a machine may compute wrongly, and an emergency checkpoint may have its steps
+	shares                      shares
+	progressAt                  map[job.ID]time.Time // of the last step, or the last change of a job's phase
 	ends                        map[string]int
 }
 
@@ -52,6 +53,7 @@ func newJudge(w *world) *judge {
 	return &judge{
 		w: w, reported: map[uint64]train.Record{}, excuses: map[job.ID][]string{}, damaged: map[job.ID]bool{},
 		complete: map[state]bool{}, committed: map[state]checkpoint.Manifest{}, ends: map[string]int{},
+		specs: specCache{}, progressAt: map[job.ID]time.Time{}, shares: shares{devices: map[string]int{}},
 	}
 }
 
@@ -88,7 +90,7 @@ func (j *judge) sawHeartbeat(before, hb *wire.Heartbeat) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if hb.Step > before.Step && before.Ready {
-		j.progressAt = time.Now()
+		j.progressAt[hb.Job] = time.Now()
 	}
 	for _, got := range hb.Records {
 		j.reported[got.Step] = got
@@ -111,7 +113,7 @@ func (j *judge) sawEntry(e ledger.Entry, before, after *ledger.Job) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if e.Submit != nil || e.Suspend != nil || e.End != nil || e.Claim != nil {
-		j.progressAt = time.Now()
+		j.progressAt[e.Job] = time.Now()
 	}
 	switch {
 	case e.Checkpoint != nil:

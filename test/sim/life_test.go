@@ -94,6 +94,7 @@ func randomSetup(r *rand.Rand) setup {
 	return setup{
 		latency: between(r, 0, 30*time.Millisecond), // so that faults strike in the middle of a sum
 		pace:    between(r, 50*time.Millisecond, 500*time.Millisecond), prepare: between(r, 0, 5*time.Second), large: r.IntN(3) == 0,
+		dedicated: r.IntN(3) == 0,
 	}
 }
 
@@ -124,8 +125,8 @@ func (l *life) run() {
 	l.submitted, l.hung = map[job.ID]*recipe{}, map[*machine]bool{}
 	l.addMachines(l.random.IntN(4))
 	for i := uint64(1); i <= eventsOfLife && !l.t.Failed(); i++ {
-		l.random = rand.New(rand.NewPCG(l.seed, i)) // an event does not depend on how those before it went
-		if l.cluster.current() == nil {
+		l.random = rand.New(rand.NewPCG(l.seed, i))              // an event does not depend on how those before it went
+		if len(l.cluster.ledger().OpenJobs()) <= int(l.seed%2) { // in half of the lives, jobs compete
 			l.submitRandom()
 		}
 		l.strike(pick(l.random, events...), pick(l.random, moments...))

@@ -25,6 +25,7 @@ type machine struct {
 	ctx        context.Context // ends when the machine is switched off, or has left
 	off        context.CancelFunc
 	process    *nettest.Process
+	control    *control
 	backend    string // its fingerprint; another one computes other bits
 	kind       string
 	devices    int
@@ -87,9 +88,9 @@ func (w *world) startMachine(name string, changes ...func(*machine)) *machine {
 	m := w.newMachine(name, changes...)
 	m.process = w.net.Start(job.NewNodeID(name), name)
 	m.ctx, m.off = context.WithCancel(w.ctx)
-	control := w.cluster.dial(m.process, "")
+	m.control = w.cluster.dial(m.process, "")
 	m.Supervisor = agent.NewSupervisor(agent.SupervisorConfig{
-		ID: m.process.ID, Devices: []string{"toy"}, SendHeartbeat: control.SendHeartbeat, RunNode: m.runNode,
+		ID: m.process.ID, Devices: []string{"toy"}, SendHeartbeat: m.control.SendHeartbeat, RunNode: m.runNode,
 		TrimCache: func(wire.JobInfo) {}, Log: w.log.With("machine", name), OpenDevices: m.openDevices, MaxFailing: m.maxFailing,
 	})
 	w.mu.Lock()
@@ -97,7 +98,7 @@ func (w *world) startMachine(name string, changes ...func(*machine)) *machine {
 	w.machines = append(w.machines, m)
 	w.spawn(func() {
 		defer m.off()
-		defer control.close()
+		defer m.control.close()
 		_ = m.Run(m.ctx) // it has logged why it left
 	})
 	return m
@@ -137,6 +138,7 @@ func (m *machine) runNode(ctx context.Context, s agent.NodeStart) error {
 	if m.noDriver.Load() {
 		return errNoDriver
 	}
+	m.w.judge.sawNodeStart(m, s.Job.ID)
 	leave := make(chan string, 1)
 	defer context.AfterFunc(s.Leave, func() { leave <- "terminated" })()
 	n := m.newNode(ctx, m.w.cluster, s.Job.ID, s.Name)

@@ -48,6 +48,9 @@ func newModel(n *nodeProcess, spec job.Spec) *node.Model {
 		Fingerprint: n.machine.fingerprint(), Kind: n.machine.kind,
 	}
 	m.Parts = partsOf(spec)
+	if spec.TaskType.HasGroups() {
+		m.Objective = m.Device.(*toy)
+	}
 	return m
 }
 

@@ -19,37 +19,51 @@ const (
 	maxJoinTime = time.Minute
 )
 
-// watchProgress fails the test if the current job stands still or a node stays out, although
+// watchProgress fails the test if a job stands still or a node stays out, although
 // nothing hinders them.
 func (j *judge) watchProgress() {
-	idleSince, outSince, slowest := time.Now(), map[*nodeProcess]time.Time{}, time.Duration(0)
-	for w := j.w; sleep(w.ctx, time.Second) && !w.t.Failed(); {
-		now, current := time.Now(), w.cluster.current()
-		nodes, spec := w.healthyNodes(current)
-		for _, n := range w.liveNodes() {
-			slowest = max(slowest, 2*n.machine.batchTime()*time.Duration(spec.Lanes+validationBatches))
+	all := map[string]*progress{}
+	for sleep(j.w.ctx, time.Second) && !j.w.t.Failed() {
+		for _, of := range j.w.cluster.ledger().OpenJobs() {
+			all[of.Submission] = cmp.Or(all[of.Submission], &progress{})
+			j.checkProgress(all[of.Submission], of)
 		}
-		j.locked(func() { idleSince = later(idleSince, j.progressAt) })
-		isHung := slices.ContainsFunc(w.liveNodes(), (*nodeProcess).isHung) // TestHungDevice limits that time
-		if len(nodes) == 0 || isHung || !w.canTrain(current, spec, nodes) {
-			idleSince = now
+	}
+}
+
+// progress is what the judge remembers of a job.
+type progress struct {
+	idleSince time.Time
+	outSince  map[*nodeProcess]time.Time
+	slowest   time.Duration
+}
+
+func (j *judge) checkProgress(p *progress, current *ledger.Job) {
+	w, now := j.w, time.Now()
+	nodes, spec := w.healthyNodes(current)
+	for _, n := range w.liveNodes() {
+		p.slowest = max(p.slowest, 2*n.machine.batchTime()*time.Duration(spec.Lanes+validationBatches))
+	}
+	j.locked(func() { p.idleSince = later(p.idleSince, j.progressAt[current.ID]) })
+	isHung := slices.ContainsFunc(w.liveNodes(), (*nodeProcess).isHung) // TestHungDevice limits that time
+	if len(nodes) == 0 || isHung || !w.canTrain(current, spec, nodes) {
+		p.idleSince = now
+	}
+	if now.Sub(p.idleSince) > maxPause+p.slowest {
+		w.errorf("no step for %v, although enough nodes reach each other%s", now.Sub(p.idleSince), w.dump())
+	}
+	out := map[*nodeProcess]time.Time{}
+	for _, n := range nodes {
+		if isHung || !w.canJoin(n, current, spec) {
+			continue
 		}
-		if now.Sub(idleSince) > maxPause+slowest {
-			w.errorf("no step for %v, although enough nodes reach each other%s", now.Sub(idleSince), w.dump())
+		if out[n] = cmp.Or(p.outSince[n], now); now.Sub(out[n]) > maxJoinTime+p.slowest {
+			w.errorf("%s has not joined for %v%s", n.ID, now.Sub(out[n]), w.dump())
 		}
-		out := map[*nodeProcess]time.Time{}
-		for _, n := range nodes {
-			if isHung || !w.canJoin(n, current, spec) {
-				continue
-			}
-			if out[n] = cmp.Or(outSince[n], now); now.Sub(out[n]) > maxJoinTime+slowest {
-				w.errorf("%s has not joined for %v%s", n.ID, now.Sub(out[n]), w.dump())
-			}
-		}
-		outSince = out
-		if len(out) == 0 && now.Sub(idleSince) <= time.Second && len(nodes) == 0 {
-			slowest = 0
-		}
+	}
+	p.outSince = out
+	if len(out) == 0 && now.Sub(p.idleSince) <= time.Second && len(nodes) == 0 {
+		p.slowest = 0
 	}
 }
 
@@ -77,9 +91,9 @@ func (w *world) healthyNodes(j *ledger.Job) (nodes []*nodeProcess, spec job.Spec
 
 // canTrain reports whether enough of the nodes reach each other, and need not wait for the store.
 func (w *world) canTrain(j *ledger.Job, spec job.Spec, nodes []*nodeProcess) bool {
-	members := w.members()
+	members := w.membersOf(j)
 	if !w.bucket.isWell() &&
-		(len(members) == 0 || spec.LoadBestModelAtEnd || w.step() == j.Info.Steps || w.large && w.bucket.down.Load() == 0) {
+		(len(members) == 0 || spec.LoadBestModelAtEnd || highestStep(members) == j.Info.Steps || w.large && w.bucket.down.Load() == 0) {
 		return false
 	}
 	return w.hasGroup(nil, nodes, max(1, spec.MinNodes))
@@ -87,9 +101,9 @@ func (w *world) canTrain(j *ledger.Job, spec job.Spec, nodes []*nodeProcess) boo
 
 // canJoin reports whether there is room for a node, and it reaches all members.
 func (w *world) canJoin(n *nodeProcess, j *ledger.Job, spec job.Spec) bool {
-	members, hb := w.members(), n.lastHeartbeat()
+	members, hb := w.membersOf(j), n.lastHeartbeat()
 	return !j.Roster.Has(n.ID) && len(members) > 0 && len(j.Roster.Members) < cmp.Or(spec.MaxNodes, spec.Lanes) &&
-		w.step() < j.Info.Steps &&
+		highestStep(members) < j.Info.Steps &&
 		w.hasGroup([]*nodeProcess{n}, members, 1+len(members)) && w.bucket.isWell() &&
 		roster.KeptOut(time.Now(), j.Roster, roster.Heartbeat{ID: n.ID, Name: hb.Name}) == ""
 }
@@ -108,16 +122,14 @@ func (w *world) hasGroup(group, others []*nodeProcess, n int) bool {
 	return false
 }
 
-// specCache keeps the recipe that was decoded last.
-type specCache struct {
-	raw  string
-	spec job.Spec
-}
+// specCache keeps decoded recipes.
+type specCache map[string]job.Spec
 
-func (c *specCache) of(j *ledger.Job) job.Spec {
-	if c.raw != string(j.Info.Spec) {
-		c.raw = string(j.Info.Spec)
-		c.spec, _ = job.DecodeSpec(j.Info.Spec) // the leader has checked it
+func (c specCache) of(j *ledger.Job) job.Spec {
+	spec, known := c[string(j.Info.Spec)]
+	if !known {
+		spec, _ = job.DecodeSpec(j.Info.Spec) // the leader has checked it
+		c[string(j.Info.Spec)] = spec
 	}
-	return c.spec
+	return spec
 }

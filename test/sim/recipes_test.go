@@ -1,12 +1,15 @@
 package sim
 
 import (
+	"cmp"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -46,17 +49,18 @@ var (
 		name: "early stopping",
 		keys: "method: full\nmax_steps: 40\neval_steps: 3\nload_best_model_at_end: true\nearly_stopping_patience: 3\n",
 	}
+	gathered = &recipe{name: "gathered", keys: "task_type: embedding\nmethod: lora\nmax_steps: 20\neval_steps: 7\n"}
 	long     = &recipe{name: "long", keys: "method: lora\nmax_steps: 200\neval_steps: 0\n"}
 	wide     = &recipe{name: "wide", keys: "method: lora\nmax_steps: 200\neval_steps: 0\nlanes: 12\n"}
-	shortest = []*recipe{plain, inParts, best, patient}
-	recipes  = append(shortest[:4:4], long, wide)
+	shortest = []*recipe{plain, inParts, best, patient, gathered}
+	recipes  = append(slices.Clip(shortest), long, wide)
 )
 
-// The dataset of all jobs, and the nodes' cache.
+// The datasets of the jobs by their task_type, and the nodes' cache.
 var (
-	shardBytes []byte
-	shardHash  shard.Hash
-	cacheDir   string
+	shardBytes  = map[shard.Hash][]byte{}
+	shardHashes = map[job.Task]shard.Hash{}
+	cacheDir    string
 )
 
 // validationBatches is how many batches an evaluation has.
@@ -68,7 +72,7 @@ func TestMain(m *testing.M) {
 	var err error
 	if cacheDir, err = os.MkdirTemp("", "sim"); err == nil {
 		defer os.RemoveAll(cacheDir)
-		err = buildShard(filepath.Join(cacheDir, "toy"))
+		err = errors.Join(buildShard(""), buildShard(job.Embedding))
 	}
 	if err != nil {
 		panic(err)
@@ -76,16 +80,23 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-func buildShard(path string) (err error) {
+func buildShard(task job.Task) error {
 	examples := make([]shard.Example, 60+2*validationBatches)
 	for i := range examples {
-		examples[i].Validation = i >= 60
 		for j := range 3 + i%6 {
 			examples[i].Tokens = append(examples[i].Tokens, int32((i*7+j*3)%50))
 		}
+		tokens := examples[i].Tokens
+		if task.HasGroups() {
+			examples[i] = shard.Group{Rows: slices.Repeat([]shard.Row{{Tokens: tokens}}, 2+i%3)}.Example()
+		}
+		examples[i].Validation = i >= 60
 	}
-	if shardHash, err = shard.Build(path, shard.Info{Task: job.CausalLM, Vocab: 50, Blank: -1}, examples); err == nil {
-		shardBytes, err = os.ReadFile(path)
+	path := filepath.Join(cacheDir, "toy")
+	hash, err := shard.Build(path, shard.Info{Task: cmp.Or(task, job.CausalLM), Vocab: 50, Blank: -1}, examples)
+	if err == nil {
+		shardHashes[task] = hash
+		shardBytes[hash], err = os.ReadFile(path)
 	}
 	return err
 }
@@ -101,6 +112,7 @@ func (r *recipe) submission(name job.ID, otherKeys string) wire.JobInfo {
 		panic(err)
 	}
 	var base [32]byte
+	shardHash := shardHashes[spec.TaskType]
 	identity := spec.Identity(base, shardHash)
 	return wire.JobInfo{
 		ID: name, Spec: spec.Encode(), Identity: hex.EncodeToString(identity[:]), DataHash: shardHash.String(),

@@ -55,7 +55,7 @@ func TestLeaverGoesWithoutLosingAStep(t *testing.T) {
 
 // The member that was to take over is dead. The leaver has nothing to save, so it does not wait for another one.
 func TestLeaverIsReleasedWhenNoMemberIsLeft(t *testing.T) {
-	scenario(t, usual, func(w *world) {
+	scenario(t, withSpares, func(w *world) {
 		m := w.train(long, 2, "save_steps: 1\n", 3)
 		w.slowDown()
 		m[0].losePower()
@@ -70,7 +70,7 @@ func TestLeaverIsReleasedWhenNoMemberIsLeft(t *testing.T) {
 func TestJoinerDiesAtAnyMoment(t *testing.T) {
 	for after := time.Duration(0); after < 1200*time.Millisecond; after += 40 * time.Millisecond {
 		t.Run(fmt.Sprint(after), func(t *testing.T) {
-			scenario(t, usual, func(w *world) {
+			scenario(t, withSpares, func(w *world) {
 				m := w.train(plain, 2, "", 1)
 				w.net.Break(nettest.Fault{Delay: 100 * time.Millisecond}, nettest.Way{From: w.cluster.machine, To: m[1].name})
 				joiner := w.addMachine()

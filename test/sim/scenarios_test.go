@@ -28,6 +28,9 @@ func (w *world) train(r *recipe, machines int, otherKeys string, step uint64) []
 	all := w.addMachines(machines)
 	w.mustSubmit("a", r, fmt.Sprintf("nodes: %d\n%s", machines, otherKeys))
 	w.awaitStep(step)
+	if n := len(w.liveNodes()); step > 0 && n < machines {
+		w.t.Fatalf("only %d machines shorten the step: use withSpares", n)
+	}
 	return all
 }
 
@@ -67,7 +70,7 @@ func TestAllMachinesLeaveAfterAJoin(t *testing.T) {
 }
 
 func TestNodeDiesInTheLastEvaluation(t *testing.T) {
-	scenario(t, usual, func(w *world) {
+	scenario(t, withSpares, func(w *world) {
 		m := w.train(plain, 2, "", 20)
 		m[1].losePower()
 		w.awaitEnd("a", time.Minute)
@@ -79,7 +82,7 @@ func TestNodeDiesInTheLastEvaluation(t *testing.T) {
 func TestStopInTheLastEvaluation(t *testing.T) {
 	for _, r := range []*recipe{plain, best, patient} {
 		runUndisturbed(t)
-		scenario(t, usual, func(w *world) {
+		scenario(t, withSpares, func(w *world) {
 			w.train(r, 2, "", r.last.Step)
 			w.checkSaved(func() { w.cancel("a"); w.awaitEnd("a", time.Second) })
 			if end, m := w.cluster.end("a"), w.bucket.latest("a"); end.Stopped == "" || !m.EvalDue {
@@ -181,7 +184,7 @@ func TestEvaluationDoesNotOutliveARestore(t *testing.T) {
 
 func TestTrainingGoesOnWhileTheStoreIsDown(t *testing.T) {
 	for _, large := range []bool{false, true} {
-		s := usual
+		s := withSpares
 		s.large = large
 		scenario(t, s, func(w *world) {
 			w.train(long, 2, "save_steps: 50\nsave_minutes: 1\n", 3)
@@ -196,7 +199,7 @@ func TestTrainingGoesOnWhileTheStoreIsDown(t *testing.T) {
 
 // While the store is down, a cancelled job waits for it, unless the user gives up the last steps.
 func TestCancelWhileTheStoreIsDown(t *testing.T) {
-	scenario(t, usual, func(w *world) {
+	scenario(t, withSpares, func(w *world) {
 		w.train(long, 2, "", 3)
 		w.bucket.down.Store(1)
 		w.cancel("a")
@@ -205,7 +208,7 @@ func TestCancelWhileTheStoreIsDown(t *testing.T) {
 			w.errorf("it has ended without its steps")
 		}
 		w.statusSays("cannot be stored", 0)
-		_ = w.cluster.leading().Stop(leader.StopRequest{Job: "a", Reason: cancelled, Discard: true})
+		_ = w.cluster.leading().Stop(admin, leader.StopRequest{Job: "a", Reason: cancelled, Discard: true})
 		w.awaitEnd("a", 0)
 		w.until("the nodes have ended", 2*time.Second, func() bool { return len(w.liveNodes()) == 0 })
 	})
@@ -277,11 +280,11 @@ func TestMachineThatCannotStartSaysWhy(t *testing.T) {
 		}
 		m.noDriver.Store(true)
 		w.mustSubmit("b", plain, "")
-		w.mustSubmit("c", plain, "")
 		w.judge.excuse("", errNoDriver.Error())
 		w.awaitEnd("a", time.Hour)
 		w.mustFail("b", errNoDriver.Error())
 		m.noDriver.Store(false)
+		w.mustSubmit("c", plain, "")
 		if end := w.awaitEnd("c", time.Minute); end.Error != "" {
 			w.errorf("the next job has failed, too: %s", end.Error)
 		}

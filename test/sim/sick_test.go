@@ -122,7 +122,7 @@ func TestJoinerHangsInItsFirstStep(t *testing.T) {
 
 // A device fails in a step that only its node has finished. The other member cannot test that step.
 func TestFailedNodeIsAStepAhead(t *testing.T) {
-	scenario(t, usual, func(w *world) {
+	scenario(t, withSpares, func(w *world) {
 		m := w.train(inParts, 2, "save_steps: 0\nalgorithm: fanout\n", 3)
 		ahead, parts := m[0].node(), 0
 		cut := exchange(func(step uint64, hop allreduce.Hop, _ [][]byte) {
@@ -146,7 +146,7 @@ func TestFailedNodeIsAStepAhead(t *testing.T) {
 // A node whose host hangs cannot say so. The others wait for it, and then only it is blamed.
 func TestHungHostIsLost(t *testing.T) {
 	for _, members := range []int{2, 3} {
-		scenario(t, usual, func(w *world) {
+		scenario(t, withSpares, func(w *world) {
 			m := w.train(inParts, members, "", 5)
 			m[0].node().fault.Store(hostHangs)
 			w.awaitEnd("a", 14*time.Minute)
@@ -179,7 +179,7 @@ func (b *bucket) hasNo(name string, step uint64) bool {
 // A step that fails on every machine ends the job, with the steps before it saved.
 func TestStepThatNoMachineCanRunEndsTheJob(t *testing.T) {
 	for _, machines := range []int{1, 3} {
-		scenario(t, usual, func(w *world) {
+		scenario(t, withSpares, func(w *world) {
 			w.addMachines(machines)
 			w.mustSubmit("a", inParts, "max_nodes: 1\nsave_steps: 0\n")
 			w.awaitStep(10)
@@ -258,7 +258,7 @@ func (w *world) checkResult(name job.ID, r *recipe) {
 
 // An emergency checkpoint waits for no test, so it may be wrong. It is discarded when the test fails.
 func TestEmergencyCheckpointOfAWrongDeviceIsDiscarded(t *testing.T) {
-	scenario(t, usual, func(w *world) {
+	scenario(t, withSpares, func(w *world) {
 		w.judge.expectWrongSteps()
 		m := w.train(long, 2, "save_steps: 10\nsave_total_limit: 1\n", 12)
 		m[1].wrong.Store(true)
@@ -281,7 +281,7 @@ func TestEmergencyCheckpointOfAWrongDeviceIsDiscarded(t *testing.T) {
 // A device goes wrong, and the job is stopped before the next checkpoint.
 func TestStoppedJobIsTestedBeforeItIsResumed(t *testing.T) {
 	for _, stop := range []func(*world){func(w *world) { w.cancel("a"); w.awaitEnd("a", time.Minute) }, (*world).noticeAll} {
-		scenario(t, usual, func(w *world) {
+		scenario(t, withSpares, func(w *world) {
 			w.judge.expectWrongSteps()
 			w.judge.expectWrongCheckpoint()
 			w.train(inParts, 2, "save_steps: 10\n", 12)[1].wrong.Store(true)

@@ -18,8 +18,18 @@ import (
 // This file has what users do. Unlike the commands, they check nothing first: another user may
 // always be faster than such a check.
 
+var (
+	admin   = leader.User{Name: "root", Admin: true}
+	ownerOf = map[job.ID]string{"a": "ann", "b": "bob", "c": "ann"}
+)
+
+// update changes a job's scheduling, unless it has ended.
+func (w *world) update(name job.ID, u ledger.Update) {
+	_ = w.cluster.ask(func(l *leader.Leader) error { return l.Update(admin, leader.UpdateRequest{Job: name, Update: u}) })
+}
+
 func (g *coordinators) submit(info wire.JobInfo) error {
-	return g.ask(func(l *leader.Leader) error { return l.Submit(info) })
+	return g.ask(func(l *leader.Leader) error { return l.Submit(leader.User{Name: ownerOf[info.ID]}, info) })
 }
 
 // submit submits a job to the cluster, or resumes it.
@@ -42,19 +52,21 @@ func (w *world) mustSubmit(name job.ID, r *recipe, otherKeys string) {
 func (w *world) cancel(name job.ID) {
 	w.note("cancel %s", name)
 	w.judge.excuse(name, cancelled)
-	_ = w.cluster.ask(func(l *leader.Leader) error { return l.Stop(leader.StopRequest{Job: name, Reason: cancelled}) }) // it may be gone
+	_ = w.cluster.ask(func(l *leader.Leader) error {
+		return l.Stop(admin, leader.StopRequest{Job: name, Reason: cancelled})
+	}) // it may be gone
 }
 
 // remove takes a job off the list.
 func (w *world) remove(name job.ID) error {
 	w.note("remove %s", name)
-	return w.cluster.ask(func(l *leader.Leader) error { return l.Forget(name) })
+	return w.cluster.ask(func(l *leader.Leader) error { return l.Forget(admin, name) })
 }
 
 // drain tells a machine to leave, without a time limit.
 func (w *world) drain(m *machine) {
 	w.note("drain %s", m.name)
-	if w.cluster.ask(func(l *leader.Leader) error { return l.Drain(m.name) }) == nil {
+	if w.cluster.ask(func(l *leader.Leader) error { return l.Drain(leader.User{}, m.name) }) == nil {
 		m.leaving.Store(true)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"carillon/cluster/ledger"
 	"carillon/internal/testtool"
 	"carillon/train"
 	"carillon/train/nettest"
@@ -19,14 +20,18 @@ import (
 
 // setup is all that may differ between clusters that give the same bits.
 type setup struct {
-	latency time.Duration // of the network
-	pace    time.Duration // a node's time for one batch
-	prepare time.Duration // a node's time to load and compile
-	large   bool          // the state is handled like a large one: not copied, fetched in slices, one sum kept
+	latency   time.Duration // of the network
+	pace      time.Duration // a node's time for one batch
+	prepare   time.Duration // a node's time to load and compile
+	large     bool          // the state is handled like a large one: not copied, fetched in slices, one sum kept
+	dedicated bool          // see leader.Config
 }
 
 // usual is the setup of most scenarios.
 var usual = setup{latency: time.Millisecond, pace: 200 * time.Millisecond, prepare: time.Second}
+
+// withSpares is for scenarios in which a job needs machines that do not shorten its step.
+var withSpares = setup{latency: usual.latency, pace: usual.pace, prepare: usual.prepare, dedicated: true}
 
 func (s setup) limits() (limits train.Limits, maxCopied int64) {
 	if s.large {
@@ -72,6 +77,7 @@ func simulate(t *testing.T, s setup, script func(*world)) {
 			}
 		}()
 		w.spawn(w.judge.watchProgress)
+		w.spawn(w.judge.watchShares)
 		script(w)
 	})
 }
@@ -155,10 +161,11 @@ func (w *world) until(what string, limit time.Duration, holds func() bool) {
 	}
 }
 
-// dump describes the current job and the nodes.
+// dump describes the open jobs and the nodes.
 func (w *world) dump() (text string) {
-	if s, err := w.cluster.status(""); err == nil {
-		text = fmt.Sprintf("\njob %s is %s at step %d, saved %d; waiting: %q; errors: %q",
+	for _, j := range w.cluster.ledger().OpenJobs() {
+		s, _ := w.cluster.status(j.ID)
+		text += fmt.Sprintf("\njob %s is %s at step %d, saved %d; waiting: %q; errors: %q",
 			s.Job, s.State, s.Step, s.SavedStep, s.Waiting, s.Errors)
 	}
 	for _, n := range w.liveNodes() {
@@ -185,8 +192,9 @@ func (w *world) liveNodes() []*nodeProcess {
 }
 
 // members returns the live members of the current job's roster, by rank.
-func (w *world) members() (members []*nodeProcess) {
-	j := w.cluster.current()
+func (w *world) members() []*nodeProcess { return w.membersOf(w.cluster.current()) }
+
+func (w *world) membersOf(j *ledger.Job) (members []*nodeProcess) {
 	if j == nil {
 		return nil
 	}
@@ -196,8 +204,10 @@ func (w *world) members() (members []*nodeProcess) {
 }
 
 // step returns the highest step of the current job that a live member has finished.
-func (w *world) step() (step uint64) {
-	for _, n := range w.members() {
+func (w *world) step() uint64 { return highestStep(w.members()) }
+
+func highestStep(nodes []*nodeProcess) (step uint64) {
+	for _, n := range nodes {
 		step = max(step, n.lastHeartbeat().Step)
 	}
 	return step

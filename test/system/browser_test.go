@@ -143,6 +143,8 @@ func TestADayInTheBrowser(t *testing.T) {
 	b.look("compare")
 	b.do(chromedp.Click(css("nav a[href='/machines']")))
 	b.sees("#machines", "m1")
+	b.sees("#timeline", "short")
+	b.sees("#queue", "No job")
 	b.look("machines")
 }
 

@@ -36,7 +36,7 @@ func TestAMachineTrimsItsCache(t *testing.T) {
 	if err := (diskcache.Cache{Dir: filepath.Dir(old)}).Trim(diskcache.Limit{}); err != nil || len(cached()) == 0 {
 		t.Errorf("another process has removed what the node uses: %v", err)
 	}
-	if err := c.user.Stop(t.Context(), leader.StopRequest{Job: "one", Reason: "enough"}); err != nil {
+	if err := c.user.Stop(t.Context(), leader.StopRequest{Job: c.own("one"), Reason: "enough"}); err != nil {
 		t.Fatal(err)
 	}
 	testtool.Receive(t, done)

@@ -29,6 +29,12 @@ func TestPythonHasTheSameLabels(t *testing.T) { runPython(t, "labels.py", "../..
 // Published models have the tokens that they have in Python.
 func TestPythonHasTheSameTokens(t *testing.T) { runPython(t, "tokens.py", os.Args[0]) }
 
+// Embedding models and rerankers have the losses and gradients of sentence-transformers, which loads them and gives their outputs.
+func TestPythonHasTheSameEmbeddingsAndScores(t *testing.T) {
+	needModules(t, "sentence_transformers")
+	runPython(t, "sentences.py", t.TempDir())
+}
+
 // needModules skips a test if Python lacks one of the modules.
 func needModules(t *testing.T, names ...string) {
 	t.Helper()
@@ -41,6 +47,12 @@ func needModules(t *testing.T, names ...string) {
 	if len(missing) > 0 {
 		t.Skipf("%s lacks %s", python, missing)
 	}
+}
+
+// Preferences, reward models and GRPO have TRL's losses and gradients, PEFT loads their results, and OpenAI's package runs a dpo job.
+func TestPythonComparesAnswersAlike(t *testing.T) {
+	needModules(t, "trl", "openai")
+	runPython(t, "answers.py", t.TempDir())
 }
 
 func runPython(t *testing.T, script string, args ...string) {

@@ -37,7 +37,10 @@ type cluster struct {
 	user     *client.Client
 }
 
-func startCluster(t *testing.T) *cluster {
+func startCluster(t *testing.T) *cluster { return startClusterWith(t, false) }
+
+// startClusterWith starts a cluster that, if dedicated, also gives a job machines that do not shorten its step.
+func startClusterWith(t *testing.T, dedicated bool) *cluster {
 	t.Helper()
 	folder := t.TempDir()
 	storeDir := filepath.Join(folder, "store")
@@ -49,7 +52,8 @@ func startCluster(t *testing.T) *cluster {
 	c := &cluster{t: t, hubs: []string{"nats://" + hub}, storeDir: storeDir}
 	ctx, cancel := context.WithCancel(context.Background())
 	co, err := coordinator.Open(ctx, coordinator.Config{
-		Cluster: &coordinator.ClusterConfig{Name: "c1", Listen: hub, Join: c.hubs}, Dir: folder, Store: store, StoreAddr: storeDir,
+		Cluster: &coordinator.ClusterConfig{Name: "c1", Listen: hub, Join: c.hubs, Dedicated: dedicated},
+		Dir:     folder, Store: store, StoreAddr: storeDir,
 		OutputDir: filepath.Join(folder, "jobs"), Log: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
@@ -78,6 +82,9 @@ func (c *cluster) status() (s leader.Status) {
 	}
 	return s
 }
+
+// own returns the id of the user's job.
+func (c *cluster) own(name job.ID) job.ID { return name.OwnedBy(c.user.User()) }
 
 // until waits until ok accepts the status, and returns it.
 func (c *cluster) until(what string, ok func(leader.Status) bool) (s leader.Status) {
@@ -244,7 +251,7 @@ func TestCancelledJobResumesFromAnOlderCheckpoint(t *testing.T) {
 	c.machine("m1", "go")
 	got := c.submit("one", spec(t, oneNode...))
 	c.until("two checkpoints", func(s leader.Status) bool { return s.SavedStep >= 10 })
-	if err := c.user.Stop(t.Context(), leader.StopRequest{Job: "one", Reason: "a test"}); err != nil {
+	if err := c.user.Stop(t.Context(), leader.StopRequest{Job: c.own("one"), Reason: "a test"}); err != nil {
 		t.Fatal(err)
 	}
 	if res := testtool.Receive(t, got); res.State != job.Stopped || res.Steps >= longSteps {
@@ -276,7 +283,7 @@ func TestFinishedJobResumesFromAnOlderCheckpoint(t *testing.T) {
 }
 
 func (c *cluster) checkWentBackOnce(id job.ID) {
-	t := c.t
+	t, id := c.t, c.own(id)
 	t.Helper()
 	store, err := dir.Open(c.storeDir)
 	if err != nil {
@@ -290,6 +297,7 @@ func (c *cluster) checkWentBackOnce(id job.ID) {
 // damageNewest replaces the chunks of a job's newest checkpoint, unless the job has gone back.
 func (c *cluster) damageNewest(id job.ID) {
 	c.t.Helper()
+	id = c.own(id)
 	store, err := dir.Open(c.storeDir)
 	if err != nil {
 		c.t.Fatal(err)
@@ -328,7 +336,7 @@ func TestJobContinuesAfterMachinesLeave(t *testing.T) {
 		t.Fatal(err)
 	}
 	testtool.Receive(t, machines[1].done)
-	s = c.until("nobody is left", func(s leader.Status) bool { return s.State == job.Waiting })
+	s = c.until("nobody is left", func(s leader.Status) bool { return s.State == job.Queued })
 	if s.SavedStep == 0 || s.SavedStep >= longSteps {
 		t.Errorf("the saved step is %d after all have left, want one between 0 and the last", s.SavedStep)
 	}
@@ -357,7 +365,23 @@ func TestClusterTakesMinNodesWithoutNodes(t *testing.T) {
 	if _, err := r.train(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if s := c.status(); s.State != job.Waiting {
+	if s := c.status(); s.State != job.Queued {
 		t.Errorf("the job is %s; want that it waits for machines", s.State)
+	}
+}
+
+// Earlier versions gave ids no owner. Such a job resumes in its folder, and a new job of its name gets another.
+func TestJobWithoutAnOwnerInItsIDResumes(t *testing.T) {
+	testtool.Long(t)
+	t.Parallel()
+	c := startCluster(t)
+	c.machine("m1", "go")
+	old := testtool.Receive(t, c.submit("one", spec(t), func(r *trial) { r.runner = carillon.Cluster{Client: c.user, UniqueName: true} }))
+	if again := testtool.Receive(t, c.submit("one", spec(t), resume)); again.Job != "one" || again.AdapterSHA256 != old.AdapterSHA256 {
+		t.Errorf("the resumed job is %+v", again)
+	}
+	other := testtool.Receive(t, c.submit("one", spec(t, "seed=7")))
+	if name := must(other.Settings()).Name; other.Job != c.own("one") || name != other.Job {
+		t.Errorf("the new job is %s, and its directory resumes %s", other.Job, name)
 	}
 }

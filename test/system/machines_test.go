@@ -44,7 +44,7 @@ func checkLayouts(t *testing.T, s job.Spec, layouts ...layout) outcome {
 		warned := slices.ContainsFunc(res.Warnings, func(text string) bool {
 			return strings.HasPrefix(text, "n1 continues with 3 of its 4 devices")
 		})
-		if got != want || err != nil || warned != (l.fails != "") || strings.Contains(string(log), "number 1: ") != (l.fails != "") {
+		if got != want || err != nil || warned != (l.fails != "") || strings.Contains(string(log), "device=1 left=3") != (l.fails != "") {
 			t.Errorf("%+v: %v, %q, %v; want %v, and a lost device only if one fails. Its log:\n%s", l, got, res.Warnings, err, want, log)
 		}
 	}
@@ -70,7 +70,7 @@ func TestAMachineIsOneNode(t *testing.T) {
 	backendtest.CPU(t)
 	s := spec(t, append([]string{"bf16=true"}, long...)...)
 	want := checkLayouts(t, s, layout{1, "standin:4", "", "1@40"}, layout{2, "standin:2", "kill=n2@5,join=n3@7", ""})
-	c := startCluster(t)
+	c := startClusterWith(t, true)
 	c.machine("m1", "standin:3")
 	c.machine("m2", "standin:1")
 	s.Nodes = 2

@@ -10,16 +10,19 @@ import (
 	"mime/multipart"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 
 	"carillon"
 	"carillon/cluster/client"
+	"carillon/cluster/ledger"
 	"carillon/internal/testtool"
 	"carillon/model/backend"
 	"carillon/objstore/open"
 	"carillon/serve"
+	"carillon/serve/keys"
 )
 
 // serverConfig is the argument of the process server.
@@ -86,14 +89,17 @@ func answerOf(r *http.Response, err error) (o apiObject) {
 
 // createJob uploads a file, creates a long job, and returns its path.
 func createJob(url, file string) string {
+	return createJobWith(url, file, `"max_steps": 200, "lanes": 2, "micro_batch_size": 1, "save_steps": 20, "watch": "none"`)
+}
+
+func createJobWith(url, file, keys string) string {
 	var body bytes.Buffer
 	form := multipart.NewWriter(&body)
 	must(must(form.CreateFormFile("file", "data.jsonl")).Write(must(os.ReadFile(file))))
 	must(0, form.WriteField("purpose", "fine-tune"))
 	must(0, form.Close())
 	id := answerOf(http.Post(url+"/v1/files", form.FormDataContentType(), &body)).ID
-	request := fmt.Sprintf(`{"model": "tiny", "training_file": %q, "carillon": {"max_steps": 200, "lanes": 2, "micro_batch_size": `+
-		`1, "save_steps": 20, "watch": "none"}}`, id)
+	request := fmt.Sprintf(`{"model": "tiny", "training_file": %q, "carillon": {%s}}`, id, keys)
 	return "/v1/fine_tuning/jobs/" + answerOf(http.Post(url+"/v1/fine_tuning/jobs", "", strings.NewReader(request))).ID
 }
 
@@ -167,4 +173,47 @@ func TestADeletedJobLeavesTheCluster(t *testing.T) {
 		}
 		return nil
 	}))
+}
+
+// The cluster has no machine at first, so its queue keeps what the server hands over.
+func TestTheServerUsesTheClustersQueue(t *testing.T) {
+	testtool.Long(t)
+	t.Parallel()
+	c, dir, file := startCluster(t), t.TempDir(), spec(t).Datasets[0].Path
+	url, _ := startServer(t, serverConfig{Dir: dir, Base: base(t), Hub: c.hubs[0]})
+	var jobs []string
+	for _, key := range []string{"ann", "bob", "cy"} {
+		url = "http://:" + must(keys.File{Dir: dir}.Create(key, keys.Admin)) + "@" + url[strings.Index(url, "127."):]
+		jobs = append(jobs, createJobWith(url, file, `"max_steps": 10, "lanes": 2, "watch": "none"`))
+	}
+	testtool.Until(t, "three jobs in the cluster", func() bool { return len(c.openJobs()) == 3 })
+	must(0, c.user.Update(t.Context(), c.openJobs()[0].ID, ledger.Update{Held: new(true)}))
+	testtool.Until(t, "the held job is paused", func() bool { return answerOf(http.Get(url+jobs[0])).Status == "paused" })
+	answerOf(http.Post(url+jobs[1]+"/cancel", "", nil))
+	testtool.Until(t, "the cancelled job has ended", func() bool { return len(c.openJobs()) == 2 })
+	var did []string
+	for _, a := range must(c.user.Audit(t.Context())) {
+		did = append(did, a.User+" "+a.What)
+	}
+	if want := []string{"ann submit", "bob submit", "cy submit", c.user.User() + " hold", "cy cancel"}; !slices.Equal(did, want) {
+		t.Errorf("the audit log has %q, want %q", did, want)
+	}
+	classes := ""
+	for i := range 40 {
+		classes += fmt.Sprintf(`{"text": "bell number %d rings", "label": "%c"}`+"\n", i, 'a'+i%2)
+	}
+	write(t, file, classes)
+	hashOfJob(t, url+createJobWith(url, file, `"method": "feature"`))
+	for _, path := range []string{"/", "/machines"} {
+		r := must(http.Get(url + path))
+		if page := must(io.ReadAll(r.Body)); !bytes.Contains(page, []byte("the cluster has no machine")) {
+			t.Errorf("%s does not say why the job waits:\n%s", path, page)
+		}
+		r.Body.Close()
+	}
+	c.machine("m1", "go")
+	answerOf(http.Post(url+jobs[0]+"/resume", "", nil))
+	if a, b := hashOfJob(t, url+jobs[0]), hashOfJob(t, url+jobs[2]); a != b {
+		t.Errorf("the job that was held has the hash %s, and the other %s", a, b)
+	}
 }

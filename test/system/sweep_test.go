@@ -1,12 +1,19 @@
 package system
 
 import (
+	"context"
+	"encoding/json"
 	"reflect"
+	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"carillon"
+	"carillon/cluster/leader"
 	"carillon/internal/testtool"
 	"carillon/model/backend"
+	"carillon/study/compare"
 	"carillon/study/sweep"
 )
 
@@ -15,8 +22,6 @@ func TestSweepInACluster(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
 	c, env := startCluster(t), carillon.Env{Backend: backend.Go, Offline: true}
-	c.machine("m1", "go")
-	c.machine("m2", "go")
 	p, err := start(t, spec(t, "max_nodes=2", "max_steps=6", "val_set_size=6"), 1, "").plan(t.Context(), env)
 	if err != nil {
 		t.Fatal(err)
@@ -25,7 +30,8 @@ func TestSweepInACluster(t *testing.T) {
 	for _, runner := range []carillon.Runner{carillon.Local{}, carillon.Cluster{Client: c.user}} {
 		cfg := sweep.Config{Space: sweep.Space{{Key: "learning_rate", Values: []string{"1e-5", "1e-2"}}}}
 		cfg.Dir, cfg.Runner = t.TempDir(), runner
-		table, err := sweep.Run(testtool.Context(t), env, p, cfg)
+		var table *sweep.Table
+		c.withWholeQueue(runner, 2, func() { table, err = sweep.Run(testtool.Context(t), env, p, cfg) })
 		if err != nil {
 			t.Fatalf("%T: %v", runner, err)
 		}
@@ -34,5 +40,97 @@ func TestSweepInACluster(t *testing.T) {
 	}
 	if here := tables[0]; !reflect.DeepEqual(here, tables[1]) || len(here.Rows[0].Rungs) != 2 || here.Winner.SHA256 == "" {
 		t.Errorf("one machine gives\n%vand the cluster\n%v", here.Document(), tables[1].Document())
+	}
+}
+
+func (c *cluster) openJobs() []leader.JobSummary {
+	return slices.DeleteFunc(must(c.user.Jobs(c.t.Context())), func(j leader.JobSummary) bool { return j.State.HasEnded() })
+}
+
+// withWholeQueue calls train. In a cluster, it starts two machines only when that has submitted so many jobs.
+func (c *cluster) withWholeQueue(runner carillon.Runner, jobs int, train func()) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		train()
+	}()
+	if _, ok := runner.(carillon.Cluster); ok {
+		testtool.Until(c.t, "all jobs are in the queue", func() bool { return len(c.openJobs()) == jobs })
+		c.machine("m1", "go")
+		c.machine("m2", "go")
+	}
+	testtool.Receive(c.t, done)
+}
+
+func TestComparisonWithFoldsInACluster(t *testing.T) {
+	testtool.Long(t)
+	t.Parallel()
+	c, env := startCluster(t), carillon.Env{Backend: backend.Go, Offline: true}
+	p := must(start(t, spec(t, "max_steps=4"), 1, "").plan(t.Context(), env))
+	var tables []string
+	for _, runner := range []carillon.Runner{carillon.Local{}, carillon.Cluster{Client: c.user}} {
+		cfg := compare.Config{Methods: []string{"lora", "full"}}
+		cfg.Dir, cfg.Runner, cfg.Folds = t.TempDir(), runner, 2
+		var rows []compare.Row
+		c.withWholeQueue(runner, 4, func() { rows = must(compare.Run(testtool.Context(t), env, p, cfg)).Rows })
+		for i := range rows {
+			r := &rows[i]
+			r.Seconds, r.TokensPerSecond, r.PeakBytes, r.BytesPerStep = 0, 0, 0, 0 // these measure the machines
+		}
+		tables = append(tables, string(must(json.Marshal(rows))))
+	}
+	if tables[0] != tables[1] || strings.Contains(tables[0], `"failed"`) {
+		t.Errorf("one machine gives\n%s\nand the cluster\n%s", tables[0], tables[1])
+	}
+}
+
+func TestABudgetIsTheTimeLimitInACluster(t *testing.T) {
+	testtool.Long(t)
+	t.Parallel()
+	c, env := startCluster(t), carillon.Env{Backend: backend.Go, Offline: true}
+	c.machine("m1", "go")
+	cfg := compare.Config{Methods: []string{"lora", "full"}}
+	cfg.Dir, cfg.Runner, cfg.TimeLimit = t.TempDir(), carillon.Cluster{Client: c.user}, 4*time.Second
+	p := must(start(t, spec(t, "max_steps=100000"), 1, "").plan(t.Context(), env))
+	for _, r := range must(compare.Run(testtool.Context(t), env, p, cfg)).Rows {
+		if slices.Contains(cfg.Methods, r.Method) && (r.Steps == 0 || r.Seconds < 4) {
+			t.Errorf("%s has %d steps in %.1f s: %s", r.Method, r.Steps, r.Seconds, r.Failed)
+		}
+	}
+}
+
+func TestASweepThatEndsEarlyLeavesNoJob(t *testing.T) {
+	t.Parallel()
+	c, env := startCluster(t), carillon.Env{Backend: backend.Go, Offline: true}
+	p := must(start(t, spec(t), 1, "").plan(t.Context(), env))
+	cfg := sweep.Config{Space: sweep.Space{{Key: "learning_rate", Values: []string{"1e-5", "1e-3", "1e-2"}}}}
+	cfg.Dir, cfg.Runner, cfg.Resume = t.TempDir(), carillon.Cluster{Client: c.user}, true
+	for _, isInterrupted := range []bool{true, false} {
+		ctx, interrupt := context.WithCancel(t.Context())
+		defer interrupt()
+		ended := make(chan error, 1)
+		go func() {
+			_, err := sweep.Run(ctx, env, p, cfg)
+			ended <- err
+		}()
+		testtool.Until(t, "the rung is in the queue", func() bool { return len(c.openJobs()) == 3 })
+		if isInterrupted {
+			interrupt()
+		} else {
+			must(0, c.user.Stop(ctx, leader.StopRequest{Job: c.openJobs()[0].ID}))
+		}
+		if err := testtool.Receive(t, ended); err == nil || len(c.openJobs()) > 0 {
+			t.Errorf("the sweep has ended with %v, and left %+v", err, c.openJobs())
+		}
+	}
+}
+
+func TestABudgetEndsATrialOnThisMachine(t *testing.T) {
+	t.Parallel()
+	env, cfg := carillon.Env{Backend: backend.Go, Offline: true}, compare.Config{Methods: []string{"lora"}}
+	cfg.Dir, cfg.TimeLimit = t.TempDir(), time.Nanosecond
+	_, err := compare.Run(testtool.Context(t), env, must(start(t, spec(t), 1, "").plan(t.Context(), env)), cfg)
+	if err == nil || !strings.Contains(err.Error(), "within the budget") {
+		t.Errorf("error %v, want that no step fits the budget", err)
 	}
 }

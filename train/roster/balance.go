@@ -39,6 +39,9 @@ func (p Pace) relativeTo(other Pace) float64 {
 	return 1
 }
 
+// IsMuchSlowerThan reports whether a node of another pace should replace one of this pace.
+func (p Pace) IsMuchSlowerThan(other Pace) bool { return p.relativeTo(other) >= largeGain }
+
 // typicalPace returns the median pace of some nodes; of two, the faster one's.
 func typicalPace(nodes []Heartbeat) Pace {
 	var known []Pace
@@ -140,7 +143,7 @@ func (v *view) splitOffSlow() (helping, slow []Heartbeat) {
 		switch mayGo := len(v.alive)-len(slow) > v.minMembers(); {
 		case mayGo && len(m.Lanes) == 0:
 			slow = append(slow, b)
-		case mayGo && spares > 0 && b.Pace.relativeTo(v.typical) >= largeGain:
+		case mayGo && spares > 0 && b.Pace.IsMuchSlowerThan(v.typical):
 			slow = append(slow, b)
 			spares--
 		default:

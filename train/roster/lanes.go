@@ -121,3 +121,6 @@ func Advice(v int, members []Member) string {
 	}
 	return ""
 }
+
+// Devices returns how many devices the members have. A node on a CPU counts as one.
+func (r Roster) Devices() int { return devicesOf(r.Members) }

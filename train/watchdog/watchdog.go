@@ -20,6 +20,7 @@ package watchdog
 import (
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"carillon/internal/errcode"
@@ -72,9 +73,15 @@ func (w *Watchdog) Expect(stepTime time.Duration) {
 
 // Call returns the results of call, or ErrHung. length is that of the rows of its batch in tokens, or 0 without a batch.
 func Call[T any](w *Watchdog, length int, call func() (T, error)) (result T, err error) {
+	return CallWithProgress(w, length, func(func()) (T, error) { return call() })
+}
+
+// CallWithProgress is Call for one whose time is not known, such as that of sampling. Its limit starts anew at each progress.
+func CallWithProgress[T any](w *Watchdog, length int, call func(progress func()) (T, error)) (result T, err error) {
+	var progressed atomic.Bool
 	var value T // not read if the call hangs
-	err = w.Run(length, func() (err error) {
-		value, err = call()
+	err = w.run(length, &progressed, func() (err error) {
+		value, err = call(func() { progressed.Store(true) })
 		return err
 	})
 	if errcode.Of(err) == errcode.DeviceHung {
@@ -85,6 +92,10 @@ func Call[T any](w *Watchdog, length int, call func() (T, error)) (result T, err
 
 // Run is Call without a result.
 func (w *Watchdog) Run(length int, call func() error) error {
+	return w.run(length, new(atomic.Bool), call)
+}
+
+func (w *Watchdog) run(length int, progressed *atomic.Bool, call func() error) error {
 	if err := w.begin(); err != nil {
 		return err
 	}
@@ -92,7 +103,7 @@ func (w *Watchdog) Run(length int, call func() error) error {
 	go func() { done <- call() }()
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
-	own := load{length: length}
+	own, since := load{length: length}, time.Duration(0) // since is own.took at the last progress
 	for waited := tick; ; waited += tick {
 		select {
 		case err := <-done:
@@ -103,7 +114,10 @@ func (w *Watchdog) Run(length int, call func() error) error {
 		if w.Compiling == nil || !w.Compiling() {
 			own.took += tick
 		}
-		if err := w.check(&own, waited); err != nil {
+		if progressed.Swap(false) {
+			since, waited = own.took, 0
+		}
+		if err := w.check(&own, since, waited); err != nil {
 			return err
 		}
 		if w.Waiting != nil {
@@ -127,12 +141,12 @@ func (w *Watchdog) end(l load) {
 }
 
 // check returns an error if a call has exceeded its limit. waited includes the time for compiling.
-func (w *Watchdog) check(l *load, waited time.Duration) error {
+func (w *Watchdog) check(l *load, since, waited time.Duration) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	l.running = max(l.running, w.running)
 	limit := w.limit(*l)
-	if l.took < limit && waited < max(firstLimit, limit) {
+	if l.took-since < limit && waited < max(firstLimit, limit) {
 		return nil
 	}
 	w.err = fmt.Errorf("%w: a call has not returned for %v", ErrHung, waited)

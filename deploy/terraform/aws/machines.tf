@@ -45,6 +45,7 @@ resource "aws_instance" "coordinator" {
     binary       = var.binary_url
     sha256       = var.binary_sha256
     metrics_port = local.metrics_port
+    namespace    = "Carillon/${var.name}"
   })
   tags       = { Name = "${var.name}-c${count.index + 1}" }
   depends_on = [aws_eip.coordinator, aws_iam_role_policy.coordinator_secret, aws_iam_role_policy.coordinator_store, aws_iam_role_policy.coordinator_sessions]
@@ -94,8 +95,8 @@ resource "aws_launch_template" "node" {
 resource "aws_autoscaling_group" "nodes" {
   name                = "${var.name}-nodes"
   min_size            = 0
-  max_size            = max(var.node_count, 64)
-  desired_capacity    = var.node_count
+  max_size            = var.autoscale ? var.node_count : max(var.node_count, 64)
+  desired_capacity    = var.autoscale ? null : var.node_count
   vpc_zone_identifier = [aws_subnet.zone[try(index(local.zones, local.node_zone), 0)].id]
   capacity_rebalance  = true
   mixed_instances_policy {

@@ -89,8 +89,14 @@ variable "node_disk_gb" {
 }
 
 variable "node_count" {
-  description = "Number of nodes. They are paid for also while no job runs; set 0 to pause."
+  description = "Number of nodes, or with autoscale their maximum. Without it they are paid for also while no job runs; set 0 to pause."
   type        = number
+}
+
+variable "autoscale" {
+  description = "Start as many nodes as the jobs could use, from none to node_count."
+  type        = bool
+  default     = false
 }
 
 variable "devices" {

@@ -118,3 +118,27 @@ func (s sparse) Add(i int, x float64, w []float64) {
 		w[e.column] += x * e.value
 	}
 }
+
+// Index compares texts with documents by the cosine of their TF-IDF vectors. Only one goroutine may use it at a time.
+type Index struct {
+	vocabulary *vocabulary
+	documents  sparse
+	query      []float64 // zeros between calls
+}
+
+// NewIndex returns the index of documents, from which it takes the words and their frequencies.
+func NewIndex(documents []string) Index {
+	v := fitVocabulary(documents)
+	return Index{v, v.rows(documents), make([]float64, len(v.IDF))}
+}
+
+// Cosines compares a text with the documents that have these numbers.
+func (x Index) Cosines(text string, documents []int) (cosines []float64) {
+	query := x.vocabulary.rows([]string{text})
+	query.Add(0, 1, x.query)
+	for _, i := range documents {
+		cosines = append(cosines, x.documents.Dot(i, x.query))
+	}
+	query.Add(0, -1, x.query)
+	return cosines
+}

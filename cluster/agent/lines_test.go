@@ -1,0 +1,20 @@
+package agent
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+)
+
+func TestTheTailHasTheLastLinesOfOneJob(t *testing.T) {
+	l := &lineWriter{w: io.Discard}
+	fmt.Fprint(l.withPrefix("n1"), strings.Repeat("old\n", 1000), strings.Repeat("x", 2*maxTail), "\nlast\n")
+	if got := l.lastLines(false); len(got) > maxTail || !strings.HasPrefix(got, "n1: old\n") || !strings.HasSuffix(got, "x\nn1: last\n") {
+		t.Errorf("the tail is %q", got)
+	}
+	l.lastLines(true)
+	if got := l.lastLines(false); got != "" {
+		t.Errorf("the next job begins with %q", got)
+	}
+}

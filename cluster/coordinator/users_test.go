@@ -1,0 +1,77 @@
+package coordinator
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	"carillon/cluster/leader"
+	"carillon/cluster/ledger"
+	"carillon/cluster/pki"
+	"carillon/cluster/pki/pkitest"
+	"carillon/cluster/wire"
+	"carillon/internal/testtool"
+	"carillon/job"
+)
+
+func TestWhoMayChangeWhat(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, pkitest.New(t), "c1")
+	submission := func(id job.ID) wire.JobInfo { return wire.JobInfo{ID: id, Spec: testSpec(t, nil), Identity: "ee"} }
+	hold := func(id job.ID) leader.UpdateRequest {
+		return leader.UpdateRequest{Job: id, Update: ledger.Update{Held: new(true)}}
+	}
+	const notBobs, noAdmin = "belongs to alice", "role admin"
+	for _, tt := range []struct {
+		certificate, user, verb string
+		request                 any
+		refusal                 string
+	}{
+		{"user/bob", "bob", VerbSubmit, submission("j@alice"), notBobs},
+		{"user/alice", "alice", VerbSubmit, submission("j@alice"), ""},
+		{"user/bob", "bob", VerbSubmit, submission("j@bob"), ""},
+		{"server/web", "alice", VerbSubmit, submission("ftjob"), ""},
+		{"user/bob", "bob", VerbSubmit, submission("ftjob"), notBobs},
+		{"user/bob", "bob", VerbUpdate, hold("j@alice"), notBobs},
+		{"user/alice", "alice", VerbUpdate, hold("ftjob"), ""},
+		{"user/bob", "bob", VerbStop, leader.StopRequest{Job: "j@alice"}, notBobs},
+		{"user/bob", "bob", VerbStop, leader.StopRequest{}, notBobs},
+		{"admin/ops", "ops", VerbStop, leader.StopRequest{Job: "j@alice", Discard: true}, ""},
+		{"user/bob", "bob", VerbForget, "j@alice", notBobs},
+		{"user/alice", "alice", VerbForget, "j@alice", ""},
+		{"user/bob", "bob", VerbRestore, "j@alice", notBobs},
+		{"user/alice", "alice", VerbRestore, "j@alice", ""},
+		{"user/bob", "bob", VerbDrain, "m1", noAdmin},
+		{"user/bob", "bob", VerbRemove, "c1", noAdmin},
+		{"server/web", "ops", VerbRevoke, "user/alice", noAdmin},
+		{"admin/ops", "ops", VerbRevoke, "user/bob", ""},
+	} {
+		id := c.authority.Identity(t, tt.certificate)
+		control, err := wire.Dial(wire.ControlConfig{Coordinators: c.hubs, TLS: id.ClientTLS(pki.Coordinator), Log: quiet})
+		if err != nil {
+			t.Fatal(err)
+		}
+		payload, _ := json.Marshal(tt.request)
+		err = control.Order(testtool.Context(t), wire.Sender{Certificate: id.Name(), User: tt.user}, tt.verb, payload)
+		control.Close()
+		if !strings.Contains(fmt.Sprint(err), cmp.Or(tt.refusal, "<nil>")) {
+			t.Errorf("%s: %s %.40s: error %v, want %q", tt.certificate, tt.verb, payload, err, tt.refusal)
+		}
+	}
+	if _, err := c.user.Request(testtool.Context(t), VerbStop, nil); !strings.Contains(fmt.Sprint(err), "upgrade yours") {
+		t.Errorf("an order without a name: %v", err)
+	}
+	var log []ledger.Action
+	err := c.request(VerbAudit, nil, &log)
+	got := ""
+	for _, a := range log {
+		got += fmt.Sprintf("%s %s %s; ", a.User, a.Job, a.What)
+	}
+	want := "alice j@alice submit; bob j@bob submit; alice ftjob submit, through server/web; alice ftjob hold; ops j@alice cancel; " +
+		"alice j@alice remove; alice j@alice restore; ops  revoke user/bob; "
+	if err != nil || got != want {
+		t.Errorf("the audit log has\n%s\nwant\n%s\nerror %v", got, want, err)
+	}
+}

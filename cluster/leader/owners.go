@@ -1,0 +1,94 @@
+package leader
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"carillon/cluster/ledger"
+	"carillon/cluster/wire"
+	"carillon/job"
+)
+
+// User is the authenticated sender of a request.
+type User struct {
+	Name  string
+	Admin bool   // may change the jobs of others
+	Via   string // the server that speaks for the user, if any
+}
+
+// mayChange returns an error unless the user owns a job, or is an administrator. j is nil if the job is not listed.
+func (u User) mayChange(id job.ID, j *ledger.Job) error {
+	name, owner := id.Split()
+	if name == "" && id != "" {
+		return noJobError(id)
+	}
+	if owner == "" && j != nil {
+		owner = j.Owner
+	}
+	if u.Admin || owner == u.Name || owner == "" {
+		return nil
+	}
+	return fmt.Errorf("job %s belongs to %s; only its owner or an administrator may change it", id, owner)
+}
+
+// ProposeFor adds a user's entry to the ledger, and the action to the audit log. If it is about a job, that must be the user's.
+func (l *Leader) ProposeFor(u User, action string, e ledger.Entry) error {
+	if err := cmp.Or(l.checkElected(), u.mayChange(e.Job, l.jobByID(e.Job))); err != nil {
+		return err
+	}
+	e.User, e.Action = u.Name, wire.Shorten(action, maxNameSize)
+	if u.Via != "" {
+		e.Action += ", through " + u.Via
+	}
+	if err := l.Propose(e); err != nil {
+		return err
+	}
+	l.log.Info("request", "user", u.Name, "job", e.Job, "action", e.Action)
+	return nil
+}
+
+// Record is ProposeFor for an action that is carried out outside the ledger. id may be "".
+func (l *Leader) Record(u User, id job.ID, action string) error {
+	return l.ProposeFor(u, action, ledger.Entry{Job: id, Note: &struct{}{}})
+}
+
+// UpdateRequest changes the scheduling of a job.
+type UpdateRequest struct {
+	Job job.ID `json:"job"`
+	ledger.Update
+}
+
+// Update changes a job's priority or time limit, or holds or releases it. A running job that is held saves, and gives up its machines.
+func (l *Leader) Update(u User, r UpdateRequest) error {
+	if err := l.checkElected(); err != nil {
+		return err
+	}
+	switch j := l.jobByID(r.Job); {
+	case j == nil:
+		return noJobError(r.Job)
+	case j.End != nil:
+		return fmt.Errorf("job %s has ended; only an open job can be changed", r.Job)
+	}
+	var actions []string
+	if r.Priority != nil {
+		actions = append(actions, fmt.Sprint("priority ", *r.Priority))
+	}
+	if r.TimeLimit != nil {
+		actions = append(actions, fmt.Sprint("time limit ", *r.TimeLimit))
+	}
+	if r.Held != nil {
+		actions = append(actions, map[bool]string{true: "hold", false: "release"}[*r.Held])
+	}
+	return l.ProposeFor(u, strings.Join(actions, ", "), ledger.Entry{Job: r.Job, Update: &r.Update})
+}
+
+// Audit returns what users have done, oldest first.
+func (l *Leader) Audit() (log []ledger.Action, err error) {
+	err = l.asLeader(func(time.Time) error {
+		log = l.cfg.Ledger.State().Audit
+		return nil
+	})
+	return log, err
+}

@@ -1,0 +1,88 @@
+package ledger
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"carillon/internal/strictmath"
+	"carillon/job"
+)
+
+// This file records who has used the cluster, and who has done what. Times are those of the entries, so Apply stays pure.
+
+// Usage is an owner's use of devices until Time. A node on a CPU counts as one device.
+type Usage struct {
+	Time    time.Time `json:"time"`
+	Devices int       `json:"devices"` // in the rosters of their jobs
+	Seconds float64   `json:"seconds"` // device seconds, ever
+	Recent  float64   `json:"recent"`  // an exponential moving average of Devices
+}
+
+// usageTime is the time constant of Usage.Recent.
+const usageTime = time.Hour
+
+// At returns the usage at a later time.
+func (u Usage) At(now time.Time) Usage {
+	elapsed, devices := max(0, now.Sub(u.Time)).Seconds(), float64(u.Devices)
+	u.Time = now
+	u.Seconds += float64(devices * elapsed) // the conversions prevent fused multiply-adds, which only some coordinators would use
+	u.Recent = devices + float64((u.Recent-devices)*strictmath.Exp(-elapsed/usageTime.Seconds()))
+	return u
+}
+
+// RunTime returns how long the job has had a roster, since it was last submitted.
+func (j *Job) RunTime(now time.Time) time.Duration {
+	if j.Devices == 0 {
+		return j.Ran
+	}
+	return j.Ran + max(0, now.Sub(j.Resized))
+}
+
+// account charges a job's owner for its devices until now, if their number has changed. Nobody else sees j yet.
+func (s *State) account(j *Job, now time.Time) {
+	devices := j.Roster.Devices()
+	if j.End != nil || j.Roster.Waits {
+		devices = 0
+	}
+	if devices == j.Devices {
+		return
+	}
+	u := s.Usage[j.Owner].At(now)
+	u.Devices += devices - j.Devices
+	all := map[string]Usage{}
+	maps.Copy(all, s.Usage)
+	all[j.Owner] = u
+	s.Usage = all
+	j.Ran = j.RunTime(now)
+	j.Devices, j.Resized = devices, now
+}
+
+// Action is a line of the audit log.
+type Action struct {
+	Time time.Time `json:"time"`
+	User string    `json:"user"`
+	Job  job.ID    `json:"job,omitempty"`
+	What string    `json:"what"` // such as "cancel" or "priority 5"
+}
+
+// maxActions is the length of the audit log.
+const maxActions = 2000
+
+// audit logs a user's entry. A full log drops the oldest action of whoever has the most, so nobody can flush those of others.
+func (s *State) audit(e Entry) {
+	if e.Action == "" {
+		return
+	}
+	s.Audit = append(slices.Clone(s.Audit), Action{e.Time, e.User, e.Job, e.Action})
+	if len(s.Audit) <= maxActions {
+		return
+	}
+	counts := map[string]int{}
+	for _, a := range s.Audit {
+		counts[a.User]++
+	}
+	i := slices.Index(s.Audit, slices.MaxFunc(s.Audit, func(a, b Action) int { return cmp.Compare(counts[a.User], counts[b.User]) }))
+	s.Audit = slices.Delete(s.Audit, i, i+1)
+}

@@ -1,0 +1,140 @@
+package schedule
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+
+	"carillon/job"
+)
+
+// Hardware describes a machine.
+type Hardware struct {
+	Kind         string // backend.Choice.DeviceKind
+	Nodes        int    // its processes, at least 1
+	Devices      int    // its GPUs or TPU chips, or else Nodes
+	Cores        int    // 0 if it has GPUs or TPU chips
+	Memory       int64  // in bytes; 0: not known
+	DeviceMemory int64  // of each GPU or TPU chip, in bytes; 0: not known
+}
+
+// Pool returns the name that all kinds of machines with the same bits have: CPUs of any architecture are "cpu".
+func Pool(kind string) string {
+	if strings.HasPrefix(kind, "cpu ") {
+		return "cpu"
+	}
+	return kind
+}
+
+// Needs says which machines a job can use, and how many.
+type Needs struct {
+	Lanes, MinNodes, MaxNodes int    // 1 <= MinNodes <= MaxNodes <= Lanes
+	DeviceKind                string // the recipe's key
+	Pool                      string // "": any
+	Memory                    job.NodeMemory
+}
+
+// Fits reports whether a machine has the right kind, and enough memory.
+func (n *Needs) Fits(h Hardware) bool { return n.fitsKind(h) && n.lackingMemory(h) == "" }
+
+func (n *Needs) fitsKind(h Hardware) bool {
+	return (n.Pool == "" || n.Pool == Pool(h.Kind)) && (n.DeviceKind == "" || job.Spec{DeviceKind: n.DeviceKind}.AcceptsDeviceKind(h.Kind))
+}
+
+func (n *Needs) lackingMemory(h Hardware) string {
+	host, device := n.Memory.Host, n.Memory.Device
+	if h.Cores > 0 {
+		host = n.Memory.CPU // several nodes share the frozen weights, and divide the lanes
+	}
+	switch {
+	case h.Memory > 0 && host > h.Memory:
+		return humanize.Bytes(uint64(host)) + " of memory"
+	case h.DeviceMemory > 0 && device > h.DeviceMemory:
+		return humanize.Bytes(uint64(device)) + " on a device"
+	}
+	return ""
+}
+
+// capacity is what some machines have together.
+type capacity struct{ nodes, devices int }
+
+func (c capacity) add(machines int, h Hardware) capacity {
+	return capacity{c.nodes + machines*h.Nodes, c.devices + machines*h.Devices}
+}
+
+// rounds returns how many lanes the busiest device computes in a step; math.MaxInt if the job cannot run.
+func (n *Needs) rounds(c capacity) int {
+	if c.nodes < n.MinNodes {
+		return math.MaxInt
+	}
+	devices := c.devices * min(c.nodes, n.MaxNodes) / c.nodes
+	return (n.Lanes + devices - 1) / devices
+}
+
+// WhyQueued says why Next gives a job no machines.
+func (c Cluster) WhyQueued(j Job) string {
+	var kinds []string
+	var lacking string
+	nodes, outranking := 0, 0
+	for _, m := range c.Machines {
+		kinds = append(kinds, m.Kind)
+		if !j.fitsKind(m.Hardware) {
+			continue
+		}
+		if why := j.lackingMemory(m.Hardware); why != "" {
+			lacking = why
+			continue
+		}
+		nodes += m.Nodes
+		if slices.ContainsFunc(c.Jobs, func(other Job) bool { return other.ID == m.Job && other.Priority > j.Priority }) {
+			outranking += m.Nodes
+		}
+	}
+	slices.Sort(kinds)
+	switch {
+	case len(kinds) == 0:
+		return "the cluster has no machine that is ready"
+	case nodes < j.MinNodes && lacking != "":
+		return fmt.Sprintf("too few machines have %s, which the job needs with min_nodes: %d", lacking, j.MinNodes)
+	case nodes == 0:
+		return fmt.Sprintf("no machine has device_kind %q; the cluster has: %s",
+			cmp.Or(j.Pool, j.DeviceKind), strings.Join(slices.Compact(kinds), ", "))
+	case nodes < j.MinNodes:
+		return fmt.Sprintf("min_nodes is %d, and the cluster has %d that fit", j.MinNodes, nodes)
+	case nodes-outranking < j.MinNodes:
+		return "jobs of a higher priority have the machines"
+	}
+	return "older jobs, or the fair shares of other owners, have the machines"
+}
+
+// AnyPool is the key in Wanted of the jobs that can run anywhere.
+const AnyPool = "any"
+
+// Wanted returns how many machines the jobs could use, by pool. known has the hardware that the cluster has, or has had. If none of
+// it is of a job's kind, the job wants MinNodes machines, under its DeviceKind or AnyPool.
+func Wanted(jobs []Job, known []Hardware) map[string]int {
+	wanted := map[string]int{AnyPool: 0}
+	for _, h := range known {
+		wanted[Pool(h.Kind)] = 0
+	}
+	for _, j := range jobs {
+		if i := slices.IndexFunc(known, j.Fits); i >= 0 {
+			wanted[Pool(known[i].Kind)] += j.fastest(known[i])
+		} else if !slices.ContainsFunc(known, j.fitsKind) {
+			wanted[cmp.Or(j.Pool, j.DeviceKind, AnyPool)] += j.MinNodes
+		}
+	}
+	return wanted
+}
+
+// fastest returns the fewest machines that give the shortest step.
+func (n *Needs) fastest(h Hardware) (machines int) {
+	for n.rounds(capacity{}.add(machines, h)) > n.rounds(capacity{}.add(n.MaxNodes, h)) {
+		machines++
+	}
+	return machines
+}

@@ -1,0 +1,219 @@
+// Package schedule decides which machine works for which job.
+//
+// # How
+//
+// Next is a pure function of the jobs, the machines with their present jobs, and the owners' recent usage. Jobs take turns by
+// priority, then by their owner's load, then by age. In its turn a job takes the fewest machines that start it, or that shorten
+// its step: idle ones first, and else those of other jobs, by the rules in preempt.go. If it cannot get that many, it takes none.
+//
+// # Failure
+//
+// A machine that does not help its job does not count for it, so the job gets another one. A bad schedule costs only time: a move
+// is a leave and a join, which lose no step and change no bit.
+//
+// # Who decides
+//
+// The coordinators' leader calls Next. The result is not in the ledger: machines report their jobs, and a new leader starts there.
+package schedule
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"carillon/job"
+)
+
+// Machine is a machine that can take a job.
+type Machine struct {
+	ID job.NodeID
+	Hardware
+	Job    job.ID        // "": it is idle
+	For    time.Duration // how long it has had that job
+	Trains bool          // it has a member of that job's roster
+}
+
+// Job is a job that wants machines.
+type Job struct {
+	ID       job.ID
+	Owner    string
+	Priority int
+	Needs
+	Startup   time.Duration // how long a machine takes to load, compile and join: the cost of a move
+	Remaining time.Duration // until its last step, at its present speed; 0: not known
+	Waited    time.Duration // since it last had a machine
+	Problems  map[job.NodeID]Problem
+}
+
+// Problem says why a machine does not count for a job. Zero means that it does.
+type Problem int
+
+// The problems.
+const (
+	Degraded Problem = iota + 1 // the job keeps it, and gets another one beside it
+	Failing                     // any other job may take it
+)
+
+// Cluster is the input of Next.
+type Cluster struct {
+	Jobs      []Job // oldest first
+	Machines  []Machine
+	Usage     map[string]float64 // by owner: a moving average of the number of devices
+	Dedicated bool               // machines that no job needs are spares of the first job that they fit
+}
+
+// Next returns the job of each of c.Machines, or "". A machine keeps its job until another job takes it.
+func Next(c Cluster) []job.ID {
+	p := newPlan(c)
+	for turns := slices.SortedFunc(slices.Values(p.jobs), p.compareTurns); len(turns) > 0; {
+		if p.grow(turns[0]) {
+			slices.SortFunc(turns, p.compareTurns)
+		} else {
+			turns = turns[1:]
+		}
+	}
+	for _, j := range slices.SortedFunc(slices.Values(p.jobs), p.compareTurns) {
+		p.addIdle(j)
+	}
+	out := make([]job.ID, len(p.machines))
+	for i, m := range p.machines {
+		if m.holder != nil {
+			out[i] = m.holder.ID
+		}
+	}
+	return out
+}
+
+// plan is a schedule in the making.
+type plan struct {
+	Cluster
+	jobs     []*allocation
+	machines []*slot
+	devices  map[string]int // by owner
+}
+
+// allocation is a job with what it has in a plan.
+type allocation struct {
+	*Job
+	age     int      // 0: the oldest
+	healthy capacity // of its machines without a problem
+	working capacity // with the degraded ones
+}
+
+func (j *allocation) hasStarted() bool { return j.working.nodes >= j.MinNodes }
+
+// slot is a machine with its job in a plan.
+type slot struct {
+	*Machine
+	holder *allocation // nil: it is idle
+}
+
+func newPlan(c Cluster) *plan {
+	p := &plan{Cluster: c, devices: map[string]int{}}
+	byID := map[job.ID]*allocation{}
+	for i := range c.Jobs {
+		j := &allocation{Job: &c.Jobs[i], age: i}
+		p.jobs, byID[j.ID] = append(p.jobs, j), j
+	}
+	for i := range c.Machines {
+		m := &slot{Machine: &c.Machines[i]}
+		p.machines = append(p.machines, m)
+		if j := byID[m.Job]; j != nil && (m.Trains || j.Fits(m.Hardware)) {
+			p.move(m, j)
+		}
+	}
+	return p
+}
+
+// move gives a machine to a job, which may be nil.
+func (p *plan) move(m *slot, to *allocation) {
+	p.count(m, -1)
+	m.holder = to
+	p.count(m, 1)
+}
+
+func (p *plan) count(m *slot, sign int) {
+	j := m.holder
+	if j == nil || j.Problems[m.ID] == Failing {
+		return
+	}
+	p.devices[j.Owner] += sign * m.Devices
+	j.working = j.working.add(sign, m.Hardware)
+	if j.Problems[m.ID] == 0 {
+		j.healthy = j.healthy.add(sign, m.Hardware)
+	}
+}
+
+// usageWeight is how much an owner's recent devices count beside the present ones. Above 1, two owners take turns on a single
+// machine; with 4, a turn lasts half as long as the moving average's time constant.
+const usageWeight = 4
+
+// load is what fair sharing keeps equal between owners.
+func (p *plan) load(owner string) float64 {
+	return float64(p.devices[owner]) + usageWeight*p.Usage[owner]
+}
+
+func (p *plan) compareTurns(a, b *allocation) int {
+	size := func(j *allocation) int {
+		if !j.hasStarted() {
+			return 0
+		}
+		return j.working.devices
+	}
+	return cmp.Or(cmp.Compare(b.Priority, a.Priority), cmp.Compare(p.load(a.Owner), p.load(b.Owner)),
+		cmp.Compare(size(a), size(b)), cmp.Compare(a.age, b.age))
+}
+
+// grow gives a job the fewest machines that start it or shorten its step, and reports whether there are that many.
+func (p *plan) grow(j *allocation) bool {
+	r := request{plan: p, job: j, starts: !j.hasStarted(), ownerWaits: p.runningJobs(j.Owner) == 0}
+	before := j.rounds(j.healthy)
+	taken := map[*slot]*allocation{}
+	for before > 1 && j.healthy.nodes < j.MaxNodes {
+		m := r.cheapest()
+		if m == nil {
+			break
+		}
+		if m.harm() > none {
+			r.harmed = append(r.harmed, m.holder)
+		}
+		taken[m] = m.holder
+		p.move(m, j)
+		if j.rounds(j.healthy) < before {
+			return true
+		}
+	}
+	for m, holder := range taken {
+		p.move(m, holder)
+	}
+	return false
+}
+
+// addIdle lets a job that could be faster try idle machines again with which it has had problems. In a dedicated cluster
+// it takes all that fit.
+func (p *plan) addIdle(j *allocation) {
+	var idle []*slot
+	all := capacity{}
+	for _, m := range p.machines {
+		if m.holder == nil && j.Fits(m.Hardware) {
+			idle = append(idle, m)
+		} else if m.holder != j {
+			continue
+		}
+		all = all.add(1, m.Hardware)
+	}
+	if p.Dedicated || j.healthy.nodes < j.MaxNodes && j.rounds(all) < j.rounds(j.healthy) {
+		for _, m := range idle {
+			p.move(m, j)
+		}
+	}
+}
+
+func (p *plan) runningJobs(owner string) (n int) {
+	for _, j := range p.jobs {
+		if j.Owner == owner && j.hasStarted() {
+			n++
+		}
+	}
+	return n
+}

@@ -1,0 +1,159 @@
+package schedule
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"carillon/job"
+)
+
+var a10 = Hardware{Kind: "cuda NVIDIA A10G", Nodes: 1, Devices: 1, Memory: 16e9, DeviceMemory: 24e9}
+
+// cluster has a job of 8 lanes for each letter of jobs, and a machine for each letter of machines: its job, or a dot.
+// Ann owns a, b and c, and Bob the others.
+func cluster(jobs, machines string) Cluster {
+	c := Cluster{Usage: map[string]float64{}}
+	for _, id := range jobs {
+		j := Job{ID: job.ID(id), Owner: "bob", Needs: Needs{Lanes: 8, MinNodes: 1, MaxNodes: 8}, Startup: time.Minute}
+		if id <= 'c' {
+			j.Owner = "ann"
+		}
+		c.Jobs = append(c.Jobs, j)
+	}
+	for i, id := range machines {
+		c.Machines = append(c.Machines, Machine{job.NodeID(fmt.Sprint(i)), a10, job.ID(strings.Trim(string(id), ".")), time.Hour,
+			id != '.'})
+	}
+	return c
+}
+
+func justMoved(c *Cluster) {
+	for i := range c.Machines {
+		c.Machines[i].For = time.Minute
+	}
+}
+
+func TestNext(t *testing.T) {
+	type change = func(*Cluster)
+	urgent := func(c *Cluster) { c.Jobs[1].Priority = 1 }
+	heavyAnn := func(c *Cluster) { c.Usage["ann"] = 4 }
+	needsFour := func(c *Cluster) { c.Jobs[1].MinNodes = 4 }
+	problem := func(p Problem) change {
+		return func(c *Cluster) { c.Jobs[0].Problems = map[job.NodeID]Problem{"0": p} }
+	}
+	for _, tt := range []struct {
+		name, jobs, before, want string
+		changes                  []change
+	}{
+		{"only machines that shorten the step", "a", ".......", "aaaa...", nil},
+		{"all in a dedicated cluster", "a", ".....", "aaaaa", []change{func(c *Cluster) { c.Dedicated = true }}},
+		{"the machine with most devices", "a", "...", ".a.", []change{func(c *Cluster) { c.Machines[1].Devices = 8 }}},
+		{"only its kind", "a", "..", "..", []change{func(c *Cluster) { c.Jobs[0].Pool = "cpu" }}},
+		{"only with its memory", "a", "..", "..", []change{func(c *Cluster) { c.Jobs[0].Memory.Device = 30e9 }}},
+		{"owners take turns", "abcx", "....", "axbx", nil},
+		{"the lighter user goes first", "ax", ".", "x", []change{heavyAnn}},
+		{"a job that cannot start blocks nobody", "ax", "...", "aaa", []change{urgent, needsFour}},
+		{"a higher priority takes all at once", "ax", "aaaa", "xxxx", []change{urgent, justMoved}},
+		{"a lower one gets what does not help", "ax", "xxxxx", "axxxx", []change{urgent}},
+		{"another owner gets half", "ax", "aaaa", "xxaa", nil},
+		{"but only a start until the last move has paid back", "ax", "aaaa", "xaaa", []change{justMoved}},
+		{"two jobs do not swap their sizes", "ax", "aaaaaaaaxxxx", "aaaaaaaaxxxx", nil},
+		{"a heavy user keeps one job", "ax", "aaaa", "xxxa", []change{heavyAnn}},
+		{"unless the other has none", "ax", "a", "x", []change{heavyAnn}},
+		{"a job that is about to end keeps its machines", "ax", "aa", "aa",
+			[]change{func(c *Cluster) { c.Jobs[0].Remaining = time.Second }}},
+		{"and takes no more", "ax", "axxx", "axxx", []change{func(c *Cluster) { c.Jobs[0].Remaining = time.Minute }}},
+		{"a younger job does not suspend its owner's older one", "ab", "a", "a", nil},
+		{"an older one does", "ab", "b", "a", nil},
+		{"a job beyond its share waits", "ax", "aaaa", "aaaa", []change{needsFour}},
+		{"but not forever", "ax", "aaaa", "xxxx", []change{needsFour, justMoved, func(c *Cluster) { c.Jobs[1].Waited = MaxWait }}},
+		{"a failing machine goes to another job", "ax", "a", "x", []change{problem(Failing)}},
+		{"or is tried again", "a", ".", "a", []change{problem(Failing)}},
+		{"a degraded one gets help", "a", "aaaa..", "aaaaa.", []change{problem(Degraded)}},
+	} {
+		c := cluster(tt.jobs, tt.before)
+		for _, change := range tt.changes {
+			change(&c)
+		}
+		got := ""
+		for _, id := range Next(c) {
+			got += string(max(id, "."))
+		}
+		if got != tt.want {
+			t.Errorf("%s: %s became %s, want %s", tt.name, tt.before, got, tt.want)
+		}
+	}
+}
+
+// While no time passes, machines stop moving. Otherwise they would only ever load models.
+func TestSchedulesSettle(t *testing.T) {
+	for seed := range uint64(5000) {
+		r := rand.New(rand.NewPCG(seed, 0))
+		c := cluster("axbycz"[:1+r.IntN(6)], strings.Repeat(".", 1+r.IntN(12)))
+		for i := range c.Jobs {
+			j := &c.Jobs[i]
+			j.Owner, j.Priority, j.Waited = fmt.Sprint(r.IntN(3)), r.IntN(4)/3, time.Duration(r.IntN(90))*time.Minute
+			j.MinNodes, j.MaxNodes = 1+r.IntN(4), 4+r.IntN(5)
+			j.Problems = map[job.NodeID]Problem{job.NodeID(fmt.Sprint(r.IntN(12))): Problem(r.IntN(3))}
+			c.Usage[j.Owner] = r.Float64()
+		}
+		for i := range c.Machines {
+			c.Machines[i].Job, c.Machines[i].Devices = c.Jobs[r.IntN(len(c.Jobs))].ID, 1+r.IntN(4)/3
+		}
+		for round := 0; follow(&c); round++ {
+			if round > 4 {
+				t.Fatalf("seed %d: machines still move, to %v, for %+v", seed, Next(c), c.Jobs)
+			}
+		}
+	}
+}
+
+// follow applies Next, and reports whether a machine has moved.
+func follow(c *Cluster) (moved bool) {
+	for i, j := range newPlan(*c).jobs {
+		if j.hasStarted() {
+			c.Jobs[i].Waited = 0
+		}
+	}
+	for i, id := range Next(*c) {
+		if m := &c.Machines[i]; m.Job != id {
+			m.Job, m.For, moved = id, 0, true
+		}
+	}
+	return moved
+}
+
+func TestWanted(t *testing.T) {
+	c := cluster("abc", ".")
+	c.Jobs[1].DeviceKind, c.Jobs[1].MinNodes = "H100", 2
+	c.Jobs[2].Memory.Host = 1e12
+	if got := Wanted(c.Jobs, nil); !maps.Equal(got, map[string]int{AnyPool: 2, "H100": 2}) {
+		t.Errorf("without machines: %v", got)
+	}
+	large := a10
+	large.Devices = 4
+	if got := Wanted(c.Jobs, []Hardware{large}); !maps.Equal(got, map[string]int{AnyPool: 0, "H100": 2, a10.Kind: 2}) {
+		t.Errorf("with machines of four GPUs: %v", got)
+	}
+	for i, want := range map[int]string{1: `"H100"; the cluster has: cuda NVIDIA A10G`, 2: "1.0 TB of memory"} {
+		if got := c.WhyQueued(c.Jobs[i]); !strings.Contains(got, want) {
+			t.Errorf("job %d waits because %s", i, got)
+		}
+	}
+}
+
+// The longest queue, on a full cluster of 128 machines.
+func BenchmarkNext(b *testing.B) {
+	c := cluster(strings.Repeat("ax", 250), strings.Repeat(".", 128))
+	for i := range c.Jobs {
+		c.Jobs[i].ID = job.ID(fmt.Sprint(i))
+	}
+	follow(&c)
+	for b.Loop() {
+		Next(c)
+	}
+}

@@ -1,0 +1,102 @@
+package data
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+
+	"carillon/data/schema"
+	"carillon/job"
+	"carillon/shard"
+)
+
+// This file has what the tasks share that compare a text with documents: embedding models and rerankers.
+
+// tokenizeDocuments returns the group with a row for each input and its target. It is too long if one of its rows is.
+func (t *exampleTokenizer) tokenizeDocuments(x schema.Example, inputs []schema.Input, targets []float64) (out tokenizedExample, _ error) {
+	var g shard.Group
+	if x.Label != "" { // two classes with one number would only lose each other as negatives
+		g.Class = 1 + int32(job.HashName(x.Label)%math.MaxInt32)
+	}
+	for i, in := range inputs {
+		one, err := t.tokenizeLabeled(schema.Example{Text: in.Text, Text2: in.Text2, From: x.From}, nil)
+		if one.rows == nil {
+			return one, err
+		}
+		if one.fullLen > out.fullLen {
+			out = one
+		}
+		row := shard.Row{Tokens: one.rows[0].Tokens, Target: float32(targets[i])}
+		if starts := one.rows[0].Starts; starts != nil {
+			row.Start = starts[0]
+		}
+		g.Rows = append(g.Rows, row)
+	}
+	out.rows = []shard.Example{g.Example()}
+	return out, nil
+}
+
+// CheckTexts returns an error if an example has the wrong number of texts for an embedding model or a reranker.
+func CheckTexts(task job.Task, x schema.Example) error {
+	switch {
+	case x.Type == schema.TypeRegression && x.Text2 == "":
+		return fmt.Errorf("%s: task_type %s expects two texts with a score, and the record has one; set input to two columns", x.From, task)
+	case x.Type == schema.TypeClassification && x.Text2 != "":
+		return fmt.Errorf("%s: task_type %s expects one text with a class, and the record has two; set input to one column, "+
+			"or use a task for scored pairs", x.From, task)
+	}
+	return nil
+}
+
+// CheckRankingBaseline returns an error for a recipe's baseline, unless it is "".
+func CheckRankingBaseline(column string) error {
+	if column == "" {
+		return nil
+	}
+	return fmt.Errorf("baseline: %s; a ranking is compared with TF-IDF and the untuned model, not with a column: remove the key", column)
+}
+
+// resolveScores checks the examples, and sets the unit in which the scores of pairs are at most 1. None may be below lowest.
+func resolveScores(c *Corpus, spec job.Spec, lowest float64) (job.Spec, error) {
+	for _, x := range slices.Concat(c.examples, c.replayed) {
+		if err := CheckTexts(spec.TaskType, x); err != nil {
+			return spec, err
+		}
+		if x.Value < lowest {
+			return spec, fmt.Errorf("%s: the score is %g; task_type %s expects at least %g", x.From, x.Value, spec.TaskType, lowest)
+		}
+		if x.Value > 1 {
+			spec.Input.Unit.Std = max(spec.Input.Unit.Std, float32(x.Value))
+		}
+	}
+	return spec, nil
+}
+
+func countDocuments(r *Report, x schema.Example, _ tokenizedExample) {
+	if !x.Validation {
+		r.Positives += len(x.Positives)
+		r.Negatives += len(x.Negatives)
+	}
+}
+
+func previewDocuments(t *Tokenized, _ int, p *PreviewRow) {
+	g, _ := p.Group() // tokenizeDocuments has made it
+	for _, row := range g.Rows {
+		name := map[float32]string{0: "negative", 1: "positive"}[row.Target]
+		p.Headings = append(p.Headings, cmp.Or(name, fmt.Sprintf("score %g", row.Target)))
+	}
+	if t.spec.TaskType.Output() == job.Vector {
+		p.Headings[0] = "anchor"
+	}
+}
+
+func describeDocuments(r Report) (d description) {
+	if r.Positives > 0 {
+		d.lines = [][2]string{{"documents", plural(r.Positives, "positive") + ", " + plural(r.Negatives, "hard negative")}}
+	}
+	if r.Scale.Std != 0 {
+		d.lines = append(d.lines, [2]string{"scores", fmt.Sprintf("divided by the highest, %g", r.Scale.Std)})
+	}
+	return d
+}

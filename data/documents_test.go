@@ -1,0 +1,90 @@
+package data
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"carillon/data/guess"
+	"carillon/data/schema"
+	"carillon/job"
+)
+
+// resolvedFor reads records for an encoder.
+func resolvedFor(t *testing.T, task job.Task, records string, validation float64) (*Corpus, job.Spec, error) {
+	d := job.Dataset{Path: file(t, "a.jsonl", records)}
+	spec := job.Spec{TaskType: task, Datasets: []job.Dataset{d}, ValSetSize: validation}
+	c, err := LoadFor(t.Context(), spec, guess.Encoder, nil)
+	if err == nil {
+		spec, err = c.Resolve(spec, false)
+	}
+	return c, spec, err
+}
+
+func TestQueriesAndDocuments(t *testing.T) {
+	for _, tt := range []struct {
+		task         job.Task
+		record, want string
+	}{
+		{"", `{"anchor": "a", "positive": "b"}`, "embedding a [b] []"},
+		{"", `{"query": "a", "pos": ["b", "c"], "neg": ["d"]}`, "embedding a [b c] [d]"},
+		{"", `{"query": "a", "positive": "b", "negative_1": "c", "negative_2": null, "negative_3": "d"}`, "a [b] [c d]"},
+		{job.Embedding, `{"answer": "it is in the tower", "question": "where is it"}`, "where is it [it is in the tower] []"},
+		{"", `{"query": "a", "pos": "b", "neg": ["c", 7]}`, `a.jsonl:1: field "neg" has 7; expected a text`},
+		{"", `{"query": "a", "pos": "b", "neg": "b"}`, `field "neg" has "b", as "pos" does`},
+		{job.Reranker, `{"query": "a", "pos": "b"}`, "needs negatives"},
+	} {
+		c, spec, err := resolvedFor(t, tt.task, tt.record, 0)
+		got := fmt.Sprint(err)
+		if err == nil {
+			got = fmt.Sprintln(spec.TaskType, c.examples[0].Text, c.examples[0].Positives, c.examples[0].Negatives)
+		}
+		if !strings.Contains(got, tt.want) {
+			t.Errorf("%s: %s, want %s", tt.record, got, tt.want)
+		}
+	}
+}
+
+func TestTextsArePairedWithinTheirClassAndSplit(t *testing.T) {
+	var lines []string
+	for i := range 30 {
+		lines = append(lines, fmt.Sprintf(`{"text": "text number %d", "label": "c%d"}`, i, i%3))
+	}
+	var orders [2]map[string]string
+	for i := range orders {
+		slices.Reverse(lines)
+		c, _, err := resolvedFor(t, job.Embedding, strings.Join(lines, "\n"), 9)
+		if err != nil {
+			t.Fatal(err)
+		}
+		orders[i] = map[string]string{}
+		for _, x := range c.examples {
+			other := c.examples.where(func(y schema.Example) bool { return y.Text == x.Positives[0] })[0]
+			if other.Text == x.Text || other.Label != x.Label || other.Validation != x.Validation {
+				t.Errorf("%+v is paired with %+v", x, other)
+			}
+			orders[i][other.Text] = x.Text
+		}
+	}
+	if len(orders[0]) != len(lines) || !maps.Equal(orders[0], orders[1]) {
+		t.Errorf("the pairs are %v and %v, want each text as a positive in any order of the file", orders[0], orders[1])
+	}
+}
+
+func TestTheCandidatesOfAQueryStayTogether(t *testing.T) {
+	var lines string
+	for i := range 40 {
+		lines += fmt.Sprintf(`{"query": "where is bell %d", "passage": "in tower %d", "label": %d}`+"\n", i/4, i, i%4)
+	}
+	c, spec, err := resolvedFor(t, job.Reranker, lines, 8)
+	if err != nil || spec.Input.Unit.Std != 3 {
+		t.Fatalf("the unit is %v: %v", spec.Input.Unit, err)
+	}
+	for i, x := range c.examples {
+		if x.Validation != c.examples[i/4*4].Validation {
+			t.Errorf("%s is apart from the first record of its query", x.From)
+		}
+	}
+}

@@ -1,0 +1,88 @@
+package data
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"carillon/data/schema"
+	"carillon/job"
+)
+
+// An anchor must find its positives among the documents of a step.
+var _ = addEncoder(job.Embedding, encoder{
+	types:    []string{schema.TypeRetrieval, schema.TypeClassification},
+	resolve:  resolveAnchors,
+	check:    checkNegatives,
+	encode:   encodeAnchor,
+	count:    countDocuments,
+	preview:  previewDocuments,
+	describe: describeDocuments,
+})
+
+func resolveAnchors(c *Corpus, spec job.Spec) (job.Spec, error) {
+	removed, _ := c.examples.dropUnlabeled(nil)
+	c.report.Unlabeled += removed
+	if c.examples.all(func(x schema.Example) bool { return x.Label != "" && x.Label == c.examples[0].Label }) {
+		return spec, fmt.Errorf("every example has the label %q: expected two classes or more%s", c.examples[0].Label, c.selectionHint())
+	}
+	c.examples.pairByClass()
+	c.replayed.pairByClass()
+	if err := CheckRankingBaseline(spec.Baseline); err != nil {
+		return spec, err
+	}
+	return resolveScores(c, spec, 0)
+}
+
+// pairByClass gives each text with a class the next other text of its class and split as its positive, if there is one. The texts
+// form a ring in the order of their hashes, so each is a positive once, and neither a seed nor the order of the file matters.
+func (s exampleSet) pairByClass() {
+	type ring struct {
+		label      string
+		validation bool
+	}
+	rings := map[ring]map[string][]int{} // the examples with each hash
+	for i, x := range s {
+		if x.Type != schema.TypeClassification {
+			continue
+		}
+		key, hash := ring{x.Label, x.Validation}, contentOf(x).String()
+		if rings[key] == nil {
+			rings[key] = map[string][]int{}
+		}
+		rings[key][hash] = append(rings[key][hash], i)
+	}
+	for _, byHash := range rings {
+		hashes := slices.Sorted(maps.Keys(byHash))
+		for k := 0; k < len(hashes) && len(hashes) > 1; k++ {
+			next := byHash[hashes[(k+1)%len(hashes)]][0]
+			for _, i := range byHash[hashes[k]] {
+				s[i].Positives = []string{s[next].Text}
+			}
+		}
+	}
+}
+
+func checkNegatives(t *exampleTokenizer, _ map[string]bool) error {
+	if t.spec.Lanes*t.spec.MicroBatchSize == 1 {
+		return errors.New("lanes and micro_batch_size are 1, so a step has no in-batch negatives; expected a batch of 2 or more")
+	}
+	return nil
+}
+
+// encodeAnchor makes a row of the example's text, and one of each document.
+func encodeAnchor(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {
+	documents, targets := x.Documents(t.spec.Input.Unit)
+	if len(documents) == 0 {
+		err := fmt.Errorf("%s: no other text on its side of the validation split has the class %q", x.From, x.Label)
+		return tokenizedExample{outcome: unusable, err: err}, nil
+	}
+	prompts := t.spec.Input.Prompts
+	forQuery, forDocument := x.Prompts(prompts)
+	inputs := []schema.Input{{Text: prompts.Apply(forQuery, x.Text)}}
+	for _, text := range documents {
+		inputs = append(inputs, schema.Input{Text: prompts.Apply(forDocument, text)})
+	}
+	return t.tokenizeDocuments(x, inputs, slices.Insert(targets, 0, 0))
+}

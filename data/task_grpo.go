@@ -1,0 +1,56 @@
+package data
+
+import (
+	"errors"
+	"slices"
+
+	"carillon/data/chat"
+	"carillon/data/schema"
+	"carillon/internal/tokenizer"
+	"carillon/job"
+	"carillon/shard"
+)
+
+// An example is a prompt as generation gets it, and the columns that its graders read.
+var _ = addEncoder(job.GRPO, encoder{
+	types:  []string{schema.TypePrompt},
+	encode: encodePrompt,
+	preview: func(_ *Tokenized, _ int, p *PreviewRow) {
+		g, _ := p.Group() // encodePrompt has made it
+		p.Headings = []string{"prompt; the graders read " + g.Record}
+	},
+	describe: func(Report) description { return description{trained: "without the sampled answers"} },
+})
+
+func encodePrompt(t *exampleTokenizer, x schema.Example, _ bool) (_ tokenizedExample, err error) {
+	prompt, conversation, record, _ := x.Question()
+	tokens := t.encodeStart(prompt)
+	if isChat(x) {
+		tokens, err = t.chat.Prompt(conversation)
+	}
+	if err == nil && len(tokens) == 0 {
+		err = errors.New("the prompt has no token")
+	}
+	if err != nil {
+		return t.skipOrFail(x, err)
+	}
+	return t.wholeOrDropped(shard.Group{Rows: []shard.Row{{Tokens: tokens}}, Record: record}), nil
+}
+
+// StopTokens returns the tokens that end an answer to the examples: the end of text, and for conversations the end of a turn.
+func StopTokens(examples []schema.Example, spec job.Spec, tok *tokenizer.Tokenizer) (stop []int32, err error) {
+	if eos, ok := tok.EOS(); ok {
+		stop = append(stop, eos)
+	}
+	if !slices.ContainsFunc(examples, isChat) {
+		return stop, nil
+	}
+	template, err := chat.Open(spec.ChatTemplate, tok)
+	if err != nil {
+		return nil, err
+	}
+	if end, ok := template.With(spec.Input.ChatTemplateKwargs).EndOfTurn(); ok {
+		stop = append(stop, end)
+	}
+	return slices.Compact(stop), nil
+}

@@ -1,0 +1,140 @@
+package data
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"carillon/data/chat"
+	"carillon/data/schema"
+	"carillon/job"
+	"carillon/shard"
+)
+
+// A pair has a row for each answer, which is tokenized as for supervised training. A pair is never truncated, because that could
+// remove the difference between its answers.
+var (
+	_ = addEncoder(job.DPO, pairEncoder(answerRow, nil))
+	_ = addEncoder(job.SimPO, pairEncoder(answerRow, nil))
+	_ = addEncoder(job.ORPO, pairEncoder(answerRow, nil))
+	_ = addEncoder(job.Reward, pairEncoder(scoredRow, resolveReward))
+)
+
+// rowEncoder returns the row of an example with one answer. turn has the tokens of a conversation.
+type rowEncoder func(t *exampleTokenizer, x schema.Example, turn chat.Row) (shard.Row, error)
+
+func pairEncoder(rowOf rowEncoder, resolve func(*Corpus, job.Spec) (job.Spec, error)) encoder {
+	return encoder{
+		types:   []string{schema.TypePreference},
+		resolve: resolve,
+		encode:  rowOf.encodePair,
+		count: func(r *Report, x schema.Example, tokenized tokenizedExample) {
+			if r.Task.Generates() {
+				tokenized.rows = tokenized.rows[0].Rows(r.Task)[:1]
+				countCausal(r, x, tokenized)
+			}
+		},
+		preview: func(_ *Tokenized, _ int, p *PreviewRow) { p.Headings = []string{"chosen", "rejected"} },
+		describe: func(r Report) description {
+			return description{trained: "with both answers", warnings: emptyAnswerWarnings(r)}
+		},
+	}
+}
+
+var errEqualAnswers = errors.New("the chosen and the rejected answer are equal")
+
+func (rowOf rowEncoder) encodePair(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {
+	var g shard.Group
+	mismatch := ""
+	for _, one := range x.Answers() {
+		turn, err := t.lastTurn(one)
+		if err != nil {
+			return t.skipOrFail(x, err)
+		}
+		mismatch = cmp.Or(mismatch, turn.Mismatch)
+		row, err := rowOf(t, one, turn)
+		if err != nil {
+			return t.skipOrFail(x, err)
+		}
+		g.Rows = append(g.Rows, row)
+	}
+	if len(g.Rows) == 2 && slices.Equal(g.Rows[0].Tokens, g.Rows[1].Tokens) {
+		return tokenizedExample{outcome: unusable, err: fmt.Errorf("%s: %w", x.From, errEqualAnswers)}, nil
+	}
+	g.Rows[0].Target = 1
+	out := t.wholeOrDropped(g)
+	out.mismatch = mismatch
+	return out, nil
+}
+
+func (t *exampleTokenizer) wholeOrDropped(g shard.Group) tokenizedExample {
+	x := g.Example()
+	if len(x.Tokens) > t.spec.SequenceLen {
+		return tokenizedExample{outcome: dropped, fullLen: len(x.Tokens)}
+	}
+	return tokenizedExample{rows: []shard.Example{x}}
+}
+
+// answerRow returns the prompt and the answer, up to the token that ends it.
+func answerRow(t *exampleTokenizer, x schema.Example, row chat.Row) (shard.Row, error) {
+	if !isChat(x) {
+		prompt := t.encodeStart(x.Prompt)
+		if len(prompt) == 0 || x.Prompt == "" {
+			return shard.Row{}, errors.New("the answers have no common start; expected a field prompt (field_prompt sets another name)")
+		}
+		return shard.Row{Tokens: t.appendEOS(t.tok.EncodeAfter(x.Completion, prompt)), Start: int32(len(prompt))}, t.checkEOS()
+	}
+	start := slices.Index(row.Trained, true)
+	end := start + slices.Index(append(row.Trained[start:], false), false)
+	return shard.Row{Tokens: row.Tokens[:end], Start: int32(start)}, nil
+}
+
+// lastTurn tokenizes a conversation, and marks its last message. The row of any other example is empty.
+func (t *exampleTokenizer) lastTurn(x schema.Example) (chat.Row, error) {
+	if !isChat(x) {
+		return chat.Row{}, nil
+	}
+	if last := x.Messages[len(x.Messages)-1]; !last.HasLoss() || last.NoLoss != nil {
+		return chat.Row{}, errors.New("an answer is excluded from the loss; expected whole answers to compare")
+	}
+	rows, err := t.chat.Encode(chat.Conversation{Messages: x.Messages, Tools: x.Tools}, true)
+	if err != nil || len(rows) == 0 {
+		return chat.Row{}, cmp.Or(err, fmt.Errorf("chat template %s renders no assistant message", t.chat.Name()))
+	}
+	return rows[0], nil
+}
+
+// scoredRow returns what a reward model reads: a conversation in the chat template, or else a text or a pair, as a classifier does.
+func scoredRow(t *exampleTokenizer, x schema.Example, turn chat.Row) (shard.Row, error) {
+	var texts encodedTexts
+	switch {
+	case isChat(x):
+		texts = encodedTexts{a: turn.Tokens, padding: paddingEOS(t.tok)}
+	case t.spec.Input.Text2 == "":
+		texts = t.encodeTexts(x.Prompt+x.Completion, "")
+	default:
+		texts = t.encodeTexts(x.Prompt, x.Completion)
+	}
+	tokens, starts := texts.wrap(texts.len(), "")
+	if len(tokens) == 0 {
+		return shard.Row{}, errors.New("the text has no token")
+	}
+	return shard.Row{Tokens: tokens, Start: append(starts, 0)[0]}, nil
+}
+
+// resolveReward names the columns of new records. A language model's predictions have the same.
+func resolveReward(c *Corpus, spec job.Spec) (job.Spec, error) {
+	f := &spec.Input
+	if f.ColumnTemplate() != "" {
+		return spec, fmt.Errorf("template: %q; task_type %s reads its prompt from one column", f.ColumnTemplate(), spec.TaskType)
+	}
+	if f.Text == "" && !f.IsChat() { // the answers are whole texts
+		return spec, nil
+	}
+	if _, isText := c.examples[0].Record.Fields[f.Text].(string); !isText {
+		f.Text = "prompt"
+	}
+	f.Text2 = "answer"
+	return spec, nil
+}

@@ -1,0 +1,51 @@
+package data
+
+import (
+	"cmp"
+	"fmt"
+
+	"carillon/data/schema"
+	"carillon/job"
+)
+
+// A query is read together with each of its documents, which gets a score.
+var _ = addEncoder(job.Reranker, encoder{
+	types:    []string{schema.TypeRetrieval, schema.TypeRegression},
+	byQuery:  true,
+	resolve:  resolveCandidates,
+	encode:   encodeCandidates,
+	count:    countDocuments,
+	preview:  previewDocuments,
+	describe: describeDocuments,
+})
+
+func resolveCandidates(c *Corpus, spec job.Spec) (job.Spec, error) {
+	if c.examples.all(func(x schema.Example) bool {
+		return x.Validation || x.Type == schema.TypeRetrieval && x.Negatives == nil
+	}) {
+		return spec, fmt.Errorf("task_type %s needs negatives, and no training record has one: add a column negative, or set "+
+			"field_negative; task_type %s learns from pairs alone", job.Reranker, job.Embedding)
+	}
+	spec.Input.Text2 = cmp.Or(spec.Input.Text2, "document") // a new record has one, which is neither positive nor negative
+	if err := CheckRankingBaseline(spec.Baseline); err != nil {
+		return spec, err
+	}
+	spec, err := resolveScores(c, spec, 0)
+	if err == nil && spec.Input.ColumnTemplate() != "" {
+		err = fmt.Errorf("template: task_type %s reads a query and a document as they are; remove the key", job.Reranker)
+	}
+	return spec, err
+}
+
+func encodeCandidates(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {
+	if t.spec.LossType == job.SoftmaxLoss && x.Negatives == nil {
+		return t.skipOrFail(x, fmt.Errorf("loss_type %s expects a positive and a negative in each record; %s takes single pairs",
+			job.SoftmaxLoss, job.LogisticLoss))
+	}
+	documents, targets := x.Documents(t.spec.Input.Unit)
+	var inputs []schema.Input
+	for _, text := range documents {
+		inputs = append(inputs, schema.Input{Text: x.Text, Text2: text})
+	}
+	return t.tokenizeDocuments(x, inputs, targets)
+}

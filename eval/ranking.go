@@ -1,0 +1,93 @@
+package eval
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"carillon/data"
+	"carillon/job"
+	"carillon/metrics"
+)
+
+// withRankings scores a task in which each query orders documents. The records of one query share its ranking.
+type withRankings struct{}
+
+// HasOwnLoss reports whether a task's loss in an evaluation may differ from the validation loss of its training. It then depends on
+// neither batch size, temperature nor matryoshka_dims, and leaves out the queries that cannot be ranked.
+func HasOwnLoss(task job.Task) bool {
+	return task.Output() == job.Vector || task.ScoresDocuments()
+}
+
+// checkTexts returns an error if a record has the wrong number of texts.
+func (r *Result) checkTexts() error {
+	for _, o := range r.measured() {
+		if err := data.CheckTexts(r.Task, o.Example); err != nil {
+			return job.BadInput(err)
+		}
+	}
+	return nil
+}
+
+// byQuery checks the measured outcomes, and groups them by their text.
+func (r *Result) byQuery() (queries [][]*Outcome, err error) {
+	var known textSet
+	for _, o := range r.measured() {
+		n := known.add("", o.Example.Text)
+		if n == len(queries) {
+			queries = append(queries, nil)
+		}
+		queries[n] = append(queries[n], o)
+	}
+	return queries, cmp.Or(r.checkTexts(), job.BadInput(data.CheckRankingBaseline(r.Baseline)))
+}
+
+// rank gives the outcomes of a query the metrics of the model's scores and of TF-IDF's, or leaves them out.
+func rank(query []*Outcome, scores, tfidf, gains []float64) {
+	ours, theirs := metrics.OfRanking(scores, gains), metrics.OfRanking(tfidf, gains)
+	random := metrics.OfRanking(make([]float64, len(gains)), gains)
+	for _, o := range query {
+		switch {
+		case ours == nil:
+			*o = Outcome{Example: o.Example, LeftOut: "no document is relevant to its query"}
+		case slices.Min(gains) == slices.Max(gains):
+			*o = Outcome{Example: o.Example, LeftOut: "all documents are equally relevant to its query"}
+		default:
+			o.Prediction.ranking, o.byWords = ours, &Prediction{ranking: theirs}
+			o.atRandom, o.documents, o.Tokens = random, len(gains), 1
+		}
+	}
+}
+
+func (w withRankings) score(r *Result, s *metrics.Scores) { w.scorePredictions(r, s) }
+
+func (withRankings) scorePredictions(r *Result, s *metrics.Scores) {
+	queries, _ := r.byQuery() // measure has checked them
+	sums := metrics.Values{}
+	for _, query := range queries {
+		s.Documents += float64(query[0].documents)
+		for key, x := range query[0].Prediction.ranking {
+			sums[key] += x
+		}
+	}
+	s.Documents /= float64(len(queries))
+	for key, sum := range sums {
+		s.Values.Set(key, sum/float64(len(queries)))
+	}
+}
+
+func (withRankings) trivial(r *Result) (trivial, bool) {
+	if r.Untuned != nil {
+		return trivial{name: untunedName, result: r.Untuned, evidence: []string{metrics.NDCG10}}, true
+	}
+	_, random := r.beside(func(o *Outcome) (Prediction, bool) { return Prediction{ranking: o.atRandom}, true })
+	return trivial{name: "a random order", result: random, evidence: []string{metrics.NDCG10}}, r.Metric != metrics.Loss
+}
+
+// rankingFields returns the metrics of an evaluated record's query, if it has any.
+func (p Prediction) rankingFields() (all []newField) {
+	for _, key := range slices.Sorted(maps.Keys(p.ranking)) {
+		all = append(all, newField{key, rounded(p.ranking[key])})
+	}
+	return all
+}

@@ -1,0 +1,69 @@
+package eval
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"gonum.org/v1/gonum/floats"
+
+	"carillon/data/schema"
+	"carillon/job"
+	"carillon/metrics"
+	"carillon/model/feature/words"
+)
+
+var _ = addScorer(job.Similarity, cosineScorer{})
+
+// cosineScorer compares the cosine of two texts' embeddings with their score.
+type cosineScorer struct{ withScore }
+
+func (cosineScorer) predict(ctx context.Context, m *Model, inputs []schema.Input, _ PredictOptions) (all []Prediction, _ error) {
+	var t textSet
+	var pairs [][2]int
+	for _, in := range inputs {
+		pairs = append(pairs, [2]int{t.add(m.prompts().Default, in.Text), t.add(m.prompts().Default, in.Text2)})
+	}
+	vectors, cut, err := t.embed(ctx, m)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range pairs {
+		all = append(all, Prediction{Value: floats.Dot(vectors[p[0]], vectors[p[1]]), TextTruncated: cut[p[0]] || cut[p[1]]})
+	}
+	return all, nil
+}
+
+func (s cosineScorer) measure(ctx context.Context, m *Model, r *Result, _ Options) error {
+	if err := r.checkTexts(); err != nil {
+		return err
+	}
+	var inputs []schema.Input
+	var both []string
+	for _, o := range r.measured() {
+		inputs = append(inputs, schema.Input{Text: o.Example.Text, Text2: o.Example.Text2})
+		both = append(both, o.Example.Text, o.Example.Text2)
+	}
+	predictions, err := s.predict(ctx, m, inputs, PredictOptions{})
+	if err != nil {
+		return err
+	}
+	index := words.NewIndex(both)
+	for i, o := range r.measured() {
+		o.Prediction, o.target = predictions[i], m.Input.Unit.Standardize(o.Example.Value)
+		o.Loss, o.Tokens = squaredError(o.Prediction.Value, o.target), 1
+		o.byWords = &Prediction{Value: index.Cosines(o.Example.Text, []int{2*i + 1})[0]}
+	}
+	return nil
+}
+
+func (c cosineScorer) score(r *Result, s *metrics.Scores) { c.scorePredictions(r, s) }
+
+func (cosineScorer) scorePredictions(r *Result, s *metrics.Scores) {
+	numberScorer{}.scorePredictions(r, s)
+	maps.DeleteFunc(s.Values, func(key string, _ float64) bool { return !slices.Contains(r.Task.Metrics(), key) })
+}
+
+func (cosineScorer) trivial(r *Result) (trivial, bool) {
+	return trivial{name: untunedName, result: r.Untuned, evidence: []string{metrics.Spearman}}, r.Untuned != nil
+}

@@ -1,0 +1,120 @@
+package job
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+// The values of loss_type.
+const (
+	LogisticLoss = "logistic"
+	SoftmaxLoss  = "softmax"
+)
+
+// CosineTemperature is the default temperature of an embedding model.
+const CosineTemperature = 0.05
+
+// neverZero are keys whose 0 would silently become the default.
+var neverZero = []string{"beta", "temperature", "num_generations", "max_completion_length"}
+
+// setGroupDefaults fills in the unset keys of a task with groups.
+func (s *Spec) setGroupDefaults() {
+	groups := s.TaskType.Groups()
+	s.Beta = cmp.Or(s.Beta, groups.beta)
+	if groups.InBatch {
+		s.Temperature = cmp.Or(s.Temperature, CosineTemperature)
+	}
+	if groups.Sampled {
+		s.Temperature = cmp.Or(s.Temperature, 1)
+		s.NumGenerations = cmp.Or(s.NumGenerations, 8)
+		s.MaxCompletionLength = cmp.Or(s.MaxCompletionLength, 32)
+	}
+}
+
+// Margin returns simpo_gamma.
+func (s Spec) Margin() float64 { return *cmp.Or(s.SimPOGamma, new(0.5)) }
+
+func (s Spec) checkGroups() *keyError {
+	// Noise would make the model differ from its reference or its sampler, and two answers' log-probabilities incomparable.
+	noiseless := s.TaskType.ComparesAnswers()
+	const noNoise = "%v is not supported with task_type %s, which needs exact log-probabilities; expected 0"
+	forVectors := namesOf(func(m Method) bool { return m.Merges || m.fullModel && !m.Fitted })
+	switch {
+	case noiseless && s.LoRA != nil && s.LoRA.LoraDropout > 0:
+		return &keyError{"lora.lora_dropout", fmt.Sprintf(noNoise, s.LoRA.LoraDropout, s.TaskType)}
+	case noiseless && s.NeftuneNoiseAlpha > 0:
+		return &keyError{"neftune_noise_alpha", fmt.Sprintf(noNoise, s.NeftuneNoiseAlpha, s.TaskType)}
+	case s.TaskType.Output() == Vector && s.Method != "" && !slices.Contains(forVectors, s.Method):
+		return &keyError{"method", fmt.Sprintf("%s with task_type %s gives no model that sentence-transformers can run; expected %s",
+			s.Method, s.TaskType, joinOr(forVectors))}
+	case noiseless && s.ReinitWeights:
+		return &keyError{"reinit_weights", fmt.Sprintf("true; task_type %s improves the answers of a trained model", s.TaskType)}
+	case s.Baseline != "" && (noiseless || s.TaskType.ScoresAnswers()):
+		return &keyError{"baseline", fmt.Sprintf("%s; task_type %s has no output to compare a column with", s.Baseline, s.TaskType)}
+	case s.TaskType.Groups().Sampled && len(s.Graders) == 0:
+		return &keyError{"graders", "missing; expected at least one, such as [{type: exact, field: answer}]"}
+	case s.Pooling != "" && !slices.Contains(poolings, s.Pooling):
+		return oneOf("pooling", s.Pooling, poolings...)
+	case len(s.MatryoshkaDims) > 16 || slices.ContainsFunc(s.MatryoshkaDims, func(n int) bool { return n < 1 }):
+		return &keyError{"matryoshka_dims", fmt.Sprintf("%v; expected up to 16 positive lengths", s.MatryoshkaDims)}
+	}
+	return oneOf("loss_type", cmp.Or(s.LossType, LogisticLoss), LogisticLoss, SoftmaxLoss)
+}
+
+// PassShapes returns the shapes of the batches that a job computes gradients for: the number of rows, and the ascending lengths.
+// A lane with groups sorts its rows by length, and runs them in as many such passes as it needs.
+func (s Spec) PassShapes() (rows int, lengths []int) {
+	lengths = s.LengthBuckets
+	if len(lengths) == 0 {
+		lengths = []int{s.SequenceLen}
+	}
+	switch {
+	case s.TaskType.Groups().Sampled:
+		var withAnswers []int
+		for _, prompt := range lengths {
+			withAnswers = append(withAnswers, prompt+s.MaxCompletionLength)
+		}
+		return s.NumGenerations, withAnswers
+	case s.TaskType.HasGroups() && s.TaskType.Output() != Vector && s.GroupRows != 1: // an example's rows are about equally long
+		return 2 * s.MicroBatchSize, lengths
+	}
+	return s.MicroBatchSize, lengths
+}
+
+// MaxPasses returns the most passes of a lane.
+func (s Spec) MaxPasses() int {
+	rows, _ := s.PassShapes()
+	return 1 + (s.MicroBatchSize*max(1, s.GroupRows, s.NumGenerations)-1)/max(1, rows)
+}
+
+// StepMetrics names the means that each step reports besides its loss, in the order of their counters.
+func (s Spec) StepMetrics() []string {
+	names := slices.Clone(s.TaskType.Groups().Metrics)
+	for _, g := range s.Graders {
+		names = append(names, "rewards/"+g.Label()+"/mean")
+	}
+	return names
+}
+
+// LossName is the name under which users see a task's loss.
+type LossName string
+
+// LossName returns how the task's loss is shown.
+func (t Task) LossName() LossName {
+	if t.Groups().Sampled {
+		return AsReward
+	}
+	return AsLoss
+}
+
+// Of returns the number that is shown for a loss.
+func (n LossName) Of(loss float64) float64 {
+	if n == AsReward {
+		return 0 - loss // never -0
+	}
+	return loss
+}
+
+// Format returns the name and the number, such as "reward 0.8125".
+func (n LossName) Format(loss float64) string { return fmt.Sprintf("%s %.4f", n, n.Of(loss)) }

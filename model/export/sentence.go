@@ -1,0 +1,113 @@
+package export
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+
+	"carillon/families"
+	"carillon/internal/bounded"
+	"carillon/internal/hub"
+	"carillon/internal/safetensors"
+	"carillon/job"
+	"carillon/model"
+	"carillon/model/sentence"
+	"carillon/nn"
+)
+
+// sentenceFiles are the files of sentence-transformers beside the folders of its modules.
+var sentenceFiles = []string{hub.ModulesFile, hub.PromptsFile, hub.TransformerFile}
+
+// writeModules adds the files of sentence-transformers to a reranker or an embedding model. The latter has the modules of the model
+// in from, with the spec's pooling.
+func writeModules(dir, from string, spec job.Spec) error {
+	traits := model.Traits(from)
+	if spec.TaskType.ScoresDocuments() {
+		return sentence.WriteCrossEncoder(dir, spec.Input.Limit(traits.Context))
+	}
+	if spec.TaskType.Output() != job.Vector {
+		return nil
+	}
+	modules, err := sentence.ReadWith(from, spec.Pooling)
+	if err != nil {
+		return err
+	}
+	return modules.Write(dir, from, traits.Width, spec.Input.Limit(traits.Context))
+}
+
+// writeForSentences adds what sentence-transformers looks for beside the adapter of an embedding model or a reranker.
+func (a AdapterInfo) writeForSentences(dir string) error {
+	if !a.Spec.TaskType.ScoresDocuments() && a.Spec.TaskType.Output() != job.Vector {
+		return nil
+	}
+	if err := copyFiles(dir, a.baseDir); err != nil {
+		return err
+	}
+	return errors.Join(writeTokenizerClass(dir, a.modelType), writeInputNames(dir, a.baseDir), writeModules(dir, a.baseDir, a.Spec))
+}
+
+// writeTokenizerClass names the class of the tokenizer in dir, unless its files do. An adapter has no config.json that would.
+func writeTokenizerClass(dir, modelType string) error {
+	const key = "tokenizer_class"
+	path, config := filepath.Join(dir, "tokenizer_config.json"), nn.Fields{}
+	text, _ := bounded.ReadFile(path, bounded.Config) // a base model may have none
+	maps.Copy(config, nn.FieldsOf(json.RawMessage(text)))
+	if config[key] != nil {
+		return nil
+	}
+	config[key] = json.RawMessage(strconv.Quote(cmp.Or(families.TokenizerClass(modelType), "PreTrainedTokenizerFast")))
+	return writeConfig(path, config)
+}
+
+// withoutRoot names an embedding model's adapter as PEFT does for a model without a head. With the names that are trained,
+// sentence-transformers would ignore it. openRenamed is the inverse.
+func (a AdapterInfo) withoutRoot(tensors []safetensors.Tensor) (AdapterInfo, []safetensors.Tensor, error) {
+	tensors = slices.Clone(tensors)
+	for i, t := range tensors {
+		tensors[i].Name = strings.Replace(t.Name, peftPrefix+a.traits.Root+".", peftPrefix, 1)
+	}
+	if a.Spec.LoRA != nil { // the caller keeps its section
+		a.Spec.LoRA = new(*a.Spec.LoRA)
+	} else {
+		a.Spec.IA3 = &job.IA3{}
+	}
+	return a, tensors, a.targetOnly(tensors)
+}
+
+// withoutHead returns the tensors of the model without its head, with the names that they have there.
+func withoutHead(infos []safetensors.Info, root string) (bare []safetensors.Info) {
+	for _, t := range infos {
+		if name, ok := strings.CutPrefix(t.Name, root+"."); ok {
+			t.Name = name
+			bare = append(bare, t)
+		}
+	}
+	return bare
+}
+
+// checkModules returns an error if an embedding model's adapter in dir has other Dense layers or prompts than its base model,
+// whose modules Carillon runs.
+func (a AdapterInfo) checkModules(dir, baseDir string) error {
+	if a.Spec.Pooling == "" { // it has no modules
+		return nil
+	}
+	var both [2][]any
+	for i, from := range []string{dir, baseDir} {
+		m, err := sentence.Read(from)
+		if err := errors.Join(err, m.LoadDense(from, model.Traits(baseDir).Width)); err != nil {
+			return err
+		}
+		both[i] = []any{m.Roles(), m.Dense}
+	}
+	if !reflect.DeepEqual(both[0], both[1]) {
+		return fmt.Errorf("%s has other Dense layers or prompts than its base model; merge it with sentence-transformers", dir)
+	}
+	return nil
+}

@@ -1,0 +1,247 @@
+// Package groups runs a lane of a task whose examples are groups of rows (job.Groups).
+//
+// A lane takes its rows from the shard, or samples and grades them. It sorts them by length, and runs the forward half of as many
+// passes as they need. The task's objectives.GroupLoss turns the outputs into weights, and the backward half starts from those.
+// If the loss compares all lanes, the lane waits in between, and the caller gathers the outputs.
+//
+// An error of yield or of a grader says nothing about the device.
+package groups
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+
+	"carillon/allreduce"
+	"carillon/internal/tokenizer"
+	"carillon/job"
+	"carillon/model"
+	"carillon/objectives"
+	"carillon/objectives/grader"
+	"carillon/shard"
+)
+
+// Objective is what all lanes of a job share. It is safe for concurrent use.
+type Objective struct {
+	Spec job.Spec
+	// Only a task that samples needs these.
+	Tokenizer *tokenizer.Tokenizer
+	Graders   grader.Set
+}
+
+// Lane is a lane between the two halves of its passes.
+type Lane struct {
+	session  *model.Session
+	dropout  job.RandomKey
+	groups   []objectives.Group
+	rows     []*objectives.Row // those that the passes compute, in their order
+	batches  []shard.Batch
+	counters allreduce.Counters
+	backward *model.Backward // nil without passes, and after Free
+	weighted bool            // backward has the weights
+}
+
+// Forward runs the forward half of a lane, and its loss, unless that needs the other lanes. The zero dropout key marks a validation
+// batch. yield is called before each block of the model; its error ends the lane.
+func (o Objective) Forward(s *model.Session, b *shard.Batch, dropout job.RandomKey, yield func() error) (l *Lane, err error) {
+	task := o.Spec.TaskType.Groups()
+	l = &Lane{session: s, dropout: dropout, groups: groupsOf(b)}
+	if task.Sampled {
+		if l.groups, err = o.Sample(s, b, dropout == job.RandomKey{}, yield); err != nil {
+			return nil, err
+		}
+	}
+	l.layOut(o.Spec)
+	var outputs [][]float32
+	if task.Reference {
+		if outputs, err = s.ReferenceOutputs(l.batches, yield); err != nil {
+			return nil, err
+		}
+		l.eachRow(outputs, func(r *objectives.Row, y []float32) { r.Reference = convert[float64](y) })
+	}
+	if len(l.batches) > 0 {
+		if l.backward, outputs, err = s.StartRows(l.batches, dropout, yield); err != nil {
+			return nil, err
+		}
+		l.eachRow(outputs, func(r *objectives.Row, y []float32) { r.Outputs = convert[float64](y) })
+	}
+	if !task.InBatch {
+		l.counters = o.loss(l.groups)
+	}
+	return l, nil
+}
+
+func groupsOf(b *shard.Batch) []objectives.Group {
+	groups := make([]objectives.Group, len(b.Groups))
+	for i, g := range b.Groups {
+		groups[i].Class = g.Class
+		for _, r := range g.Rows {
+			groups[i].Rows = append(groups[i].Rows, objectives.Row{Row: r})
+		}
+	}
+	return groups
+}
+
+// rowsOf returns the rows of all groups, in order.
+func rowsOf(groups ...objectives.Group) (rows []*objectives.Row) {
+	for _, g := range groups {
+		for i := range g.Rows {
+			rows = append(rows, &g.Rows[i])
+		}
+	}
+	return rows
+}
+
+// Sample returns the graded answers to each prompt of a batch: num_generations of them, or the most probable one for an
+// evaluation. The random numbers follow from the prompt's position.
+func (o Objective) Sample(s *model.Session, b *shard.Batch, evaluation bool, yield func() error) ([]objectives.Group, error) {
+	c := model.SamplingOf(o.Spec, b.Len, evaluation)
+	c.Yield = yield
+	var prompts [][]int32
+	for _, g := range b.Groups {
+		prompts = append(prompts, g.Rows[0].Tokens)
+		for i := 0; i < c.Answers && !evaluation; i++ {
+			c.Keys = append(c.Keys, job.NewRandomKey(o.Spec.Seed, job.ForCompletions, g.Position, uint64(i)))
+		}
+	}
+	completions, err := s.Sample(prompts, c)
+	if err != nil {
+		return nil, err
+	}
+	answers := make([]grader.Answer, len(completions))
+	for i, a := range completions {
+		if a.Ended {
+			a.Tokens = a.Tokens[:len(a.Tokens)-1]
+		}
+		answers[i] = grader.Answer{Completion: o.Tokenizer.DecodeText(a.Tokens), Ended: a.Ended,
+			Record: json.RawMessage(b.Groups[i/c.Answers].Record)}
+	}
+	grades, err := o.Graders.Grade(answers, yield)
+	groups := make([]objectives.Group, len(prompts))
+	for i, grade := range grades {
+		a, g, prompt := completions[i], &groups[i/c.Answers], prompts[i/c.Answers]
+		row := shard.Row{Tokens: slices.Concat(prompt, a.Tokens), Start: int32(len(prompt)), Target: float32(grade.Reward)}
+		g.Rows = append(g.Rows, objectives.Row{Row: row, Reference: a.LogProbs, Scores: grade.Scores, Ended: a.Ended,
+			Text: answers[i].Completion})
+	}
+	return groups, err
+}
+
+// layOut puts the rows that can have a gradient into batches, the longest first.
+func (l *Lane) layOut(spec job.Spec) {
+	for _, g := range l.groups {
+		if !spec.TaskType.Groups().Sampled || g.HasSignal() {
+			l.rows = append(l.rows, rowsOf(g)...)
+		}
+	}
+	if l.rows == nil && l.session.RoundsOnDevice() && l.dropout != (job.RandomKey{}) { // the device must hold a gradient, even of zeros
+		l.rows = rowsOf(l.groups[0])
+	}
+	slices.SortStableFunc(l.rows, func(a, b *objectives.Row) int { return len(b.Tokens) - len(a.Tokens) })
+	n, lengths := spec.PassShapes()
+	for chunk := range slices.Chunk(l.rows, n) {
+		var rows []shard.Row
+		for _, r := range chunk {
+			rows = append(rows, r.Row)
+		}
+		l.batches = append(l.batches, shard.PadRows(spec.TaskType, rows, n, lengths))
+	}
+}
+
+// eachRow gives use each row, and its part of values, which has the shape of the passes' outputs.
+func (l *Lane) eachRow(values [][]float32, use func(r *objectives.Row, values []float32)) {
+	for i, r := range l.rows {
+		n := l.batches[0].Rows
+		width := len(values[i/n]) / n
+		own := values[i/n][i%n*width:][:width]
+		if l.session.Task().Generates() { // the position before a token predicts it
+			own = own[r.Start-1 : len(r.Tokens)-1]
+		}
+		use(r, own)
+	}
+}
+
+func (o Objective) loss(groups []objectives.Group) (c allreduce.Counters) {
+	sums := objectives.OfGroups(o.Spec, groups)
+	c[allreduce.Tokens], c[allreduce.Examples], c[allreduce.Groups] = int64(sums.Divisor), int64(len(groups)), int64(len(groups))
+	c.AddLoss(float32(sums.Loss))
+	for i, x := range sums.Metrics {
+		c[allreduce.FirstMetric+i] = allreduce.FixedPointLoss(float32(x))
+	}
+	return c
+}
+
+// BatchLoss computes a loss that compares all lanes, from the Outputs of each lane's batch. It returns each lane's weights.
+func (o Objective) BatchLoss(batches []shard.Batch, outputs [][]float32) ([][]float32, allreduce.Counters) {
+	lanes := make([][]objectives.Group, len(batches))
+	for i, y := range outputs {
+		lanes[i] = groupsOf(&batches[i])
+		for k, r := range rowsOf(lanes[i]...) {
+			width := len(y) / batches[i].Rows
+			r.Outputs = convert[float64](y[k*width:][:width])
+		}
+	}
+	counters, weights := o.loss(slices.Concat(lanes...)), make([][]float32, len(lanes))
+	for i, groups := range lanes {
+		for _, r := range rowsOf(groups...) {
+			weights[i] = append(weights[i], convert[float32](r.Gradient)...)
+		}
+	}
+	return weights, counters
+}
+
+// Counters returns the lane's loss and metrics, unless they are BatchLoss's.
+func (l *Lane) Counters() allreduce.Counters { return l.counters }
+
+// Outputs returns the outputs of all rows, in the order of the batch.
+func (l *Lane) Outputs() (all []float32) {
+	for _, r := range rowsOf(l.groups...) {
+		all = append(all, convert[float32](r.Outputs)...)
+	}
+	return all
+}
+
+// SetWeights sets the derivative of the loss by each of Outputs.
+func (l *Lane) SetWeights(weights []float32) {
+	for _, r := range rowsOf(l.groups...) {
+		r.Gradient, weights = convert[float64](weights[:len(r.Outputs)]), weights[len(r.Outputs):]
+	}
+}
+
+// Backward returns the backward half, or nil if the gradient is zero. After Free it runs the forward half again, to the same bits
+// (Gao et al., 2021, https://arxiv.org/abs/2101.06983).
+func (l *Lane) Backward() (_ *model.Backward, err error) {
+	if l.weighted || len(l.batches) == 0 {
+		return l.backward, nil
+	}
+	if l.backward == nil {
+		if l.backward, _, err = l.session.StartRows(l.batches, l.dropout, nil); err != nil {
+			return nil, err
+		}
+	}
+	var weights [][]float32
+	for _, b := range l.batches {
+		weights = append(weights, make([]float32, b.Rows*cmp.Or(l.session.Outputs(), b.Len)))
+	}
+	l.eachRow(weights, func(r *objectives.Row, w []float32) { copy(w, convert[float32](r.Gradient)) })
+	l.weighted = true
+	return l.backward, l.backward.SetWeights(weights)
+}
+
+// Free frees the activations of the passes.
+func (l *Lane) Free() error {
+	b := l.backward
+	l.backward, l.weighted = nil, false
+	if b == nil {
+		return nil
+	}
+	return b.Close()
+}
+
+func convert[To, From float32 | float64](x []From) []To {
+	y := make([]To, len(x))
+	for i, v := range x {
+		y[i] = To(v)
+	}
+	return y
+}

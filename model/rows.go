@@ -1,0 +1,173 @@
+package model
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"github.com/gomlx/compute"
+	"github.com/gomlx/compute/dtypes"
+	"github.com/gomlx/compute/shapes"
+	. "github.com/gomlx/gomlx/core/graph"
+
+	"carillon/job"
+	"carillon/model/backend"
+	"carillon/model/sentence"
+	"carillon/nn"
+	"carillon/objectives"
+	"carillon/shard"
+)
+
+// This file pauses a pass after its forward half, for a task with groups. The caller reads the outputs y, computes the loss, and
+// sets its derivative w; the backward half is that of the sum of w·y.
+
+// rowOutputsShape returns the shape of y: [B, outputs], or [B, T] for the log-probability of the token after each position.
+func (s *Session) rowOutputsShape(key programKey) shapeOf {
+	return shapes.Make(dtypes.Float32, key.rows, cmp.Or(s.task.outputs, key.len))
+}
+
+// rowOutputs returns y or, for the gradient, the sum of w·y. Log-probabilities include virtual tokens, and come in parts.
+func (b *unitGraph) rowOutputs(p nn.Params, in runNodes) *Node {
+	t, w := b.session.task, in.weights
+	y, targets := t.head(b.session.model.arch, p, in.inputs)
+	if t.name.Generates() {
+		y = objectives.LogLikelihood(t.tempered(y), targets)
+		w = nn.PadZeros(w, 1, b.session.promptTokens(), 0)
+	}
+	if !b.key.gradient {
+		return y
+	}
+	if in.part != nil {
+		w = Squeeze(in.part.of(ExpandDims(w, -1)), 2)
+	}
+	return ReduceAllSum(Mul(w, y))
+}
+
+// promptTokens returns the number of virtual tokens that have hidden states.
+func (s *Session) promptTokens() int {
+	if _, isPrefix := s.method.(nn.KeysValues); isPrefix {
+		return 0
+	}
+	return s.task.virtualTokens(s.method)
+}
+
+// StartRows runs the forward half of a pass for each batch, and returns their outputs: for each row its embedding or score, or
+// the log-probability of the token after each position, if that has a label. Call SetWeights before the backward half, which
+// adds the passes' gradients. yield is as in decoding.Config.
+func (s *Session) StartRows(batches []shard.Batch, dropout job.RandomKey, yield func() error) (*Backward, [][]float32, error) {
+	s.mu.RLock()
+	var passes []*Backward
+	var outputs [][]float32
+	for i, in := range batches {
+		b, y, err := s.forwardRows(s.trainables, in, dropout, uint32(i)<<16, yield) // each pass has its own dropout sites
+		if err != nil {
+			s.mu.RUnlock()
+			return nil, nil, errors.Join(err, (&Backward{terms: passes}).closeTerms())
+		}
+		passes, outputs = append(passes, b), append(outputs, y)
+	}
+	passes[0].terms = passes[1:]
+	return passes[0], outputs, nil
+}
+
+// ReferenceOutputs returns the outputs of StartRows for the parameters of KeepReference. It runs the same programs, so equal
+// parameters give equal bits.
+func (s *Session) ReferenceOutputs(batches []shard.Batch, yield func() error) (outputs [][]float32, err error) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for _, in := range batches {
+		b, y, err := s.forwardRows(s.reference, in, job.RandomKey{}, 0, yield)
+		if err == nil {
+			err = b.close()
+		}
+		if err != nil {
+			return nil, err
+		}
+		outputs = append(outputs, y)
+	}
+	return outputs, nil
+}
+
+// KeepReference copies Memory as the reference of sessions that share it. No program may run meanwhile.
+func KeepReference(all ...*Session) (err error) {
+	for _, s := range all {
+		t := s.trainables
+		s.reference = &trainables{
+			model: t.model, task: t.task, decls: t.decls, size: t.size, packs: t.packs, half: &bf16Weights{},
+			weights: make([]compute.Buffer, len(t.packs)),
+		}
+		first := all[0].reference
+		if s == all[0] {
+			err = first.allocate()
+			copy(first.flat, t.flat)
+		} else {
+			s.reference.flat, s.reference.half = first.flat, first.half
+		}
+		err = errors.Join(err, s.reference.renew())
+	}
+	return err
+}
+
+// forwardRows runs the forward half of one pass. s.mu is held for reading.
+func (s *Session) forwardRows(
+	trained *trainables, in shard.Batch, dropout job.RandomKey, site uint32, yield func() error,
+) (b *Backward, y []float32, err error) {
+	if err := s.checkInput(in); err != nil {
+		return nil, nil, err
+	}
+	r, err := s.startBatch(s.task.key(programKey{kind: gradients}, in), in, dropoutInput(dropout))
+	if err != nil {
+		return nil, nil, err
+	}
+	r.trained, r.site, r.yield = trained, site, yield
+	b = newBackward(r, false)
+	if err = b.runForward(); err == nil {
+		y, err = b.readOutputs()
+	}
+	if err != nil {
+		return nil, nil, errors.Join(err, r.close())
+	}
+	return b, y, nil
+}
+
+// readOutputs runs the last unit forward, and returns y.
+func (b *Backward) readOutputs() ([]float32, error) {
+	defer backend.Computing()()
+	width, skipped := b.session.rowOutputsShape(b.key).Dim(1), 0
+	if b.session.task.name.Generates() {
+		skipped = b.session.promptTokens()
+	}
+	all := make([]float32, b.key.rows*(skipped+width))
+	err := b.eachPart(b.dy, func() error {
+		outputs, err := b.pass.last(b.dy)
+		if err != nil {
+			return err
+		}
+		part, err := backend.Download[float32](outputs[0])
+		rest := all[min(b.part*len(part), len(all)):]
+		copy(rest, part[max(0, len(part)-len(rest)):]) // the last part overlaps the one before
+		return errors.Join(err, b.drop(outputs...))
+	})
+	var y []float32
+	for row := range slices.Chunk(all, skipped+width) {
+		y = append(y, row[skipped:]...)
+	}
+	return y, err
+}
+
+// SetWeights sets the derivative of the loss by each output of StartRows.
+func (b *Backward) SetWeights(weights [][]float32) error {
+	for i, r := range append([]*Backward{b}, b.terms...) {
+		r.fixed = r.fixed[:len(r.fixed)-1] // startBatch has put the weights last
+		if err := r.upload(weights[i], b.session.rowOutputsShape(r.key)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Outputs returns the length of an embedding, or the number of a head's outputs.
+func (s *Session) Outputs() int { return s.task.outputs }
+
+// Modules returns those of an embedding model.
+func (s *Session) Modules() sentence.Modules { return s.task.modules }

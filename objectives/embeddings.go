@@ -1,0 +1,146 @@
+package objectives
+
+import (
+	"cmp"
+	"math"
+
+	"carillon/internal/floatbytes"
+	"carillon/internal/parallel"
+	"carillon/job"
+)
+
+var (
+	_ = registerGroups(job.Embedding, onUnitVectors(inBatchNegatives))
+	_ = registerGroups(job.Similarity, onUnitVectors(squaredCosineError))
+)
+
+// onUnitVectors applies a loss to the embeddings with length 1, and adds it for their beginnings of matryoshka_dims numbers
+// (Kusupati et al., 2022, https://arxiv.org/abs/2205.13147, equation 1).
+func onUnitVectors(loss GroupLoss) GroupLoss {
+	return func(spec job.Spec, groups []Group) Sums {
+		width := len(groups[0].Rows[0].Outputs)
+		s := normalized(loss, spec, groups, width)
+		for _, n := range spec.MatryoshkaDims {
+			if n < width {
+				s.Loss += normalized(loss, spec, groups, n).Loss
+			}
+		}
+		return s
+	}
+}
+
+// normalized applies a loss to the first n numbers of each embedding, divided by their length.
+func normalized(loss GroupLoss, spec job.Spec, groups []Group, n int) Sums {
+	scaleOf := func(r Row) float64 { return 1 / max(math.Sqrt(dot(r.Outputs[:n], r.Outputs)), 1e-12) }
+	units := make([]Group, len(groups))
+	for i, g := range groups {
+		units[i].Class = g.Class
+		for _, r := range g.Rows {
+			unit := Row{Row: r.Row, Outputs: make([]float64, n), Gradient: make([]float64, n)}
+			addScaled(unit.Outputs, scaleOf(r), r.Outputs[:n])
+			units[i].Rows = append(units[i].Rows, unit)
+		}
+	}
+	s := loss(spec, units)
+	for i, g := range groups {
+		for k, r := range g.Rows {
+			unit := units[i].Rows[k]
+			addScaled(unit.Gradient, -dot(unit.Gradient, unit.Outputs), unit.Outputs)
+			addScaled(r.Gradient, scaleOf(r), unit.Gradient)
+		}
+	}
+	return s
+}
+
+// inBatchNegatives lets each anchor find its positives among the documents of all groups (Henderson et al., 2017,
+// https://arxiv.org/abs/1705.00652, section 4.4; MultipleNegativesRankingLoss in sentence-transformers).
+func inBatchNegatives(spec job.Spec, groups []Group) (s Sums) {
+	var documents []Row
+	for _, g := range groups {
+		documents = append(documents, g.Rows[1:]...)
+	}
+	labels := relevances(groups)
+	losses, hits, slopes := make([]float64, len(groups)), make([]float64, len(groups)), make([][]float64, len(groups))
+	parallel.Chunks(len(groups), 1, func(i, _ int) {
+		anchor, logits := groups[i].Rows[0], make([]float64, len(documents))
+		for j, d := range documents {
+			logits[j] = dot(anchor.Outputs, d.Outputs) / spec.Temperature
+		}
+		losses[i], slopes[i], hits[i] = softmaxLoss(logits, labels[i])
+		for j, d := range documents {
+			addScaled(anchor.Gradient, slopes[i][j]/spec.Temperature, d.Outputs)
+		}
+	})
+	parallel.Chunks(len(documents), 1, func(j, _ int) {
+		for i, g := range groups {
+			addScaled(documents[j].Gradient, slopes[i][j]/spec.Temperature, g.Rows[0].Outputs)
+		}
+	})
+	for i := range groups {
+		s.add(losses[i], 1, hits[i])
+	}
+	return s
+}
+
+// relevances returns what each document of all groups is to each anchor. False negatives are masked: the text of the anchor
+// itself, and of any positive in a group with the same anchor or class.
+func relevances(groups []Group) [][]relevance {
+	numbers, texts := map[string]int{}, make([][]int, len(groups)) // equal texts have one number
+	for i, g := range groups {
+		for _, r := range g.Rows {
+			text := string(floatbytes.Of(r.Tokens))
+			numbers[text] = cmp.Or(numbers[text], len(numbers)+1)
+			texts[i] = append(texts[i], numbers[text])
+		}
+	}
+	all := make([][]relevance, len(groups))
+	for i, own := range groups {
+		byText := make([]relevance, len(numbers)+1)
+		for k, g := range groups {
+			related := texts[k][0] == texts[i][0] || own.Class != 0 && g.Class == own.Class
+			for row := 0; related && row < len(g.Rows); row++ {
+				if row == 0 || g.Rows[row].Target > 0 {
+					byText[texts[k][row]] = masked
+				}
+			}
+		}
+		for k, g := range groups {
+			for row := 1; row < len(g.Rows); row++ {
+				label := byText[texts[k][row]]
+				if k == i && g.Rows[row].Target > 0 {
+					label = positive
+				}
+				all[i] = append(all[i], label)
+			}
+		}
+	}
+	return all
+}
+
+// squaredCosineError is (cos(a, b) − b's target)² (Reimers and Gurevych, 2019, https://arxiv.org/abs/1908.10084, section 3;
+// CosineSimilarityLoss in sentence-transformers).
+func squaredCosineError(_ job.Spec, groups []Group) (s Sums) {
+	for _, g := range groups {
+		a, b := g.Rows[0], g.Rows[1]
+		off := dot(a.Outputs, b.Outputs) - float64(b.Target)
+		addScaled(a.Gradient, 2*off, b.Outputs)
+		addScaled(b.Gradient, 2*off, a.Outputs)
+		s.add(float64(off*off), 1)
+	}
+	return s
+}
+
+// dot returns the dot product of a with the beginning of b.
+func dot(a, b []float64) (total float64) {
+	for i, x := range a {
+		total += float64(x * b[i])
+	}
+	return total
+}
+
+// addScaled adds factor·x to the beginning of dst.
+func addScaled(dst []float64, factor float64, x []float64) {
+	for i, v := range x {
+		dst[i] += float64(factor * v)
+	}
+}

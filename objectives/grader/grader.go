@@ -1,0 +1,187 @@
+// Package grader gives sampled answers their rewards, as a recipe's graders say.
+//
+// A score is a pure function of the answer and its record, so that a repeated step gives the same bits. A grader that cannot
+// give one returns an error, never a score of 0. The caller decides whether a user's program may run.
+package grader
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/big"
+	"regexp"
+	"slices"
+	"strings"
+
+	"carillon/internal/errcode"
+	"carillon/job"
+	"carillon/metrics"
+)
+
+// ErrFailed is in the chain of all errors of Grade.
+var ErrFailed = errcode.New(errcode.GraderFailed, "a grader has failed")
+
+// ErrNotAllowed says that a program needs consent.
+var ErrNotAllowed = errors.New("a grader is a program, and the operator of this machine has not allowed grader programs")
+
+// Answer is what is graded. A program gets it as a line of JSON.
+type Answer struct {
+	Completion string          `json:"completion"` // without special tokens
+	Ended      bool            `json:"ended"`      // by a stop token
+	Record     json.RawMessage `json:"record"`     // an object with the columns of its prompt
+}
+
+// Grade is an answer's reward: the weighted sum of the scores.
+type Grade struct {
+	Reward float64
+	Scores []float64 // by grader
+}
+
+// Set is the graders of a valid recipe. It is safe for concurrent use.
+type Set struct {
+	Graders       []job.Grader
+	AllowPrograms bool
+}
+
+// comparisons are the graders that need a reference, and checks the other built-in ones.
+var (
+	comparisons = map[string]func(answer, reference string) float64{
+		"exact":       func(a, r string) float64 { return score(strings.TrimSpace(a) == strings.TrimSpace(r)) },
+		"contains":    func(a, r string) float64 { return score(strings.Contains(a, r)) },
+		"last_number": func(a, r string) float64 { return score(lastNumber(a) == lastNumber(r)) },
+		"f1":          func(a, r string) float64 { return metrics.OfPair(a, r)[metrics.TokenF1] },
+		"rouge":       func(a, r string) float64 { return metrics.OfPair(a, r)[metrics.RougeL] },
+	}
+	checks = map[string]func(Answer) bool{
+		"regex": func(Answer) bool { return true }, // the pattern has matched
+		"ended": func(a Answer) bool { return a.Ended },
+		"json": func(a Answer) bool {
+			return json.Valid([]byte(a.Completion)) && strings.IndexAny(strings.TrimSpace(a.Completion), "{[") == 0
+		},
+	}
+)
+
+// Field returns the column that a built-in grader reads, or "".
+func Field(g job.Grader) string {
+	if comparisons[g.Type] == nil {
+		return ""
+	}
+	return cmp.Or(g.Field, "answer")
+}
+
+// Grade grades answers. yield is called while a program runs, and ends it with an error; it may be nil.
+func (s Set) Grade(answers []Answer, yield func() error) ([]Grade, error) {
+	grades := make([]Grade, len(answers))
+	for _, g := range s.Graders {
+		scores, err := s.scores(g, answers, yield)
+		if err != nil {
+			return nil, fmt.Errorf("%w: %s: %w", ErrFailed, g.Label(), err)
+		}
+		for i, x := range scores {
+			grades[i].Scores = append(grades[i].Scores, x)
+			grades[i].Reward += float64(g.Factor() * x)
+		}
+	}
+	return grades, nil
+}
+
+func (s Set) scores(g job.Grader, answers []Answer, yield func() error) (scores []float64, err error) {
+	if g.Type == job.ProgramGrader && !s.AllowPrograms {
+		return nil, ErrNotAllowed
+	}
+	if g.IgnoreCase && g.Pattern != "" {
+		g.Pattern = "(?i)" + g.Pattern
+	}
+	pattern, err := regexp.Compile(cmp.Or(g.Pattern, "(?s).*"))
+	if err != nil {
+		return nil, err
+	}
+	parts, matched := slices.Clone(answers), make([]bool, len(answers))
+	for i, a := range answers {
+		if match := pattern.FindStringSubmatch(a.Completion); match != nil {
+			parts[i].Completion, matched[i] = match[min(1, len(match)-1)], true
+		}
+	}
+	if g.Type == job.ProgramGrader {
+		scores, err = runTwice(g.Program, parts, yield)
+	} else {
+		scores, err = builtIn(g, parts)
+	}
+	for i := range scores {
+		if !matched[i] {
+			scores[i] = 0
+		}
+	}
+	return scores, err
+}
+
+// builtIn returns the score of each answer, for the best of its references.
+func builtIn(g job.Grader, answers []Answer) ([]float64, error) {
+	scores := make([]float64, len(answers))
+	for i, a := range answers {
+		if check := checks[g.Type]; check != nil {
+			scores[i] = score(check(a))
+		}
+		references, err := References(g, a.Record)
+		if err != nil {
+			return nil, err
+		}
+		for _, reference := range references {
+			if g.IgnoreCase {
+				a.Completion, reference = strings.ToLower(a.Completion), strings.ToLower(reference)
+			}
+			scores[i] = max(scores[i], comparisons[g.Type](a.Completion, reference))
+		}
+	}
+	return scores, nil
+}
+
+// References returns the references in a record that a grader compares with, if it does, or an error if it cannot use them.
+func References(g job.Grader, record json.RawMessage) (references []string, err error) {
+	if Field(g) == "" {
+		return nil, nil
+	}
+	var columns map[string]json.RawMessage
+	if err := json.Unmarshal(record, &columns); err != nil {
+		return nil, err
+	}
+	var values []json.RawMessage
+	if json.Unmarshal(columns[Field(g)], &values) != nil || len(values) == 0 {
+		values = []json.RawMessage{columns[Field(g)]}
+	}
+	for _, value := range values {
+		var text string
+		if json.Unmarshal(value, &text) != nil && string(value) != "[]" {
+			text = string(value) // such as a number
+		}
+		if text == "" || g.Type == "last_number" && lastNumber(text) == "" {
+			return nil, fmt.Errorf("field %q is %.60s; expected a reference for %s", Field(g), cmp.Or(string(value), "missing"), g.Type)
+		}
+		references = append(references, text)
+	}
+	return references, nil
+}
+
+// number matches 42, -0.5 and 1,000.50. A minus after a word or a digit is not a sign.
+var number = regexp.MustCompile(`(?:\B-)?(?:\d{1,3}(?:,\d{3})+\b|\d+)(?:\.\d+)?`)
+
+// lastNumber returns the last number in a text, in one form for each value, or "".
+func lastNumber(text string) string {
+	all := number.FindAllString(text, -1)
+	if all == nil {
+		return ""
+	}
+	value, ok := new(big.Rat).SetString(strings.ReplaceAll(all[len(all)-1], ",", ""))
+	if !ok {
+		return ""
+	}
+	return value.String()
+}
+
+func score(right bool) float64 {
+	if right {
+		return 1
+	}
+	return 0
+}

@@ -1,0 +1,104 @@
+package grader
+
+import (
+	"errors"
+	"math"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"carillon/job"
+)
+
+func grade(g job.Grader, record string, completions ...string) ([]Grade, error) {
+	var answers []Answer
+	for _, text := range completions {
+		answers = append(answers, Answer{Completion: text, Ended: text != "cut", Record: []byte(record)})
+	}
+	return Set{Graders: []job.Grader{g}, AllowPrograms: true}.Grade(answers, nil)
+}
+
+func script(text string) job.Grader {
+	return job.Grader{Type: job.ProgramGrader, Program: "#!/bin/sh\n" + text}
+}
+
+func TestGraders(t *testing.T) {
+	tested := map[string]bool{}
+	for _, tt := range []struct {
+		grader                  job.Grader
+		reference, right, wrong string
+	}{
+		{job.Grader{Type: "exact"}, `"Paris"`, " Paris\n", "paris"},
+		{job.Grader{Type: "exact", IgnoreCase: true}, `["Rome", "Paris"]`, "paris", "Paris."},
+		{job.Grader{Type: "exact", Pattern: "<a>(.*)</a>"}, `true`, "so <a>true</a>", "true"},
+		{job.Grader{Type: "contains"}, `"bell"`, "a bell rings", "a ball"},
+		{job.Grader{Type: "last_number"}, `1200`, "3 x 400 = 1,200.00.", "1200 or 3"},
+		{job.Grader{Type: "last_number"}, `"so #### -3"`, "it is -3", "5-3"},
+		{job.Grader{Type: "last_number"}, `10`, "010", "ten"},
+		{job.Grader{Type: "regex", Pattern: `^\d+$`}, `null`, "12", "12 bells"},
+		{job.Grader{Type: "json"}, `null`, ` {"a": 1}`, "12"},
+		{job.Grader{Type: "ended"}, `null`, "whole", "cut"},
+		{job.Grader{Type: "f1"}, `"the old bell"`, "Old bell!", "a tower"},
+		{job.Grader{Type: "rouge"}, `"old bell"`, "old bell", "a tower"},
+		{script(`while read -r x; do case $x in *ding*7*) echo 1;; *) echo 0;; esac; done`), `7`, "ding", "dong"},
+	} {
+		tested[tt.grader.Type], tt.grader.Weight = true, new(0.5)
+		got, err := grade(tt.grader, `{"answer": `+tt.reference+`}`, tt.right, tt.wrong)
+		if want := []Grade{{0.5, []float64{1}}, {0, []float64{0}}}; err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%+v: %v, %v; want %v", tt, got, err, want)
+		}
+	}
+	if len(tested) != len(job.GraderTypes) {
+		t.Errorf("tested %v, want all of %v", tested, job.GraderTypes)
+	}
+}
+
+func TestAFailureIsNeverAScore(t *testing.T) {
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+	for want, g := range map[string]job.Grader{
+		"exit status 3: key=.":   script(`echo 0; echo 0; echo "key=$AWS_SECRET_ACCESS_KEY." >&2; exit 3`),
+		"1 scores for 2 answers": script("echo 1"),
+		`is "NaN"`:               script("echo 1; echo NaN"),
+		"must be deterministic":  script("echo 1; echo 2"),
+		`"label" is missing`:     {Type: "exact", Field: "label"},
+		`"answer" is "many"`:     {Type: "last_number"},
+	} {
+		if got, err := grade(g, `{"answer": "many"}`, "a", "b"); got != nil || !errors.Is(err, ErrFailed) ||
+			!strings.Contains(err.Error(), want) {
+			t.Errorf("%v, %v; want an error with %s", got, err, want)
+		}
+	}
+}
+
+func TestAProgramThatHangsIsEnded(t *testing.T) {
+	defer func(old time.Duration) { programTimeout = old }(programTimeout)
+	programTimeout = time.Millisecond
+	if _, err := grade(script("tail -f /dev/null"), `{}`, "a"); err == nil || !strings.Contains(err.Error(), "has not ended") {
+		t.Errorf("error %v, want a timeout", err)
+	}
+}
+
+func TestProgramsNeedPermission(t *testing.T) {
+	trace := filepath.Join(t.TempDir(), "trace")
+	_, err := Set{Graders: []job.Grader{script("touch " + trace)}}.Grade(nil, nil)
+	if _, missing := os.Stat(trace); err == nil || missing == nil {
+		t.Errorf("error %v, and the program's file: %v; want both", err, missing)
+	}
+}
+
+func FuzzGrade(f *testing.F) {
+	f.Add(`{"answer": ["1,000"]}`, "-1000.0\n2")
+	f.Fuzz(func(t *testing.T, record, text string) {
+		for name := range comparisons {
+			if got, err := grade(job.Grader{Type: name}, record, text); err == nil && !(got[0].Reward >= 0 && got[0].Reward <= 1) {
+				t.Errorf("%s: reward %v", name, got[0].Reward)
+			}
+		}
+		if scores, err := parseScores(text, 2); err == nil && math.IsNaN(scores[0]-scores[1]) {
+			t.Errorf("scores %v", scores)
+		}
+	})
+}

@@ -1,0 +1,152 @@
+package grader
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"math"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+	"unicode/utf8"
+
+	"carillon/internal/bounded"
+	"carillon/job"
+)
+
+const (
+	maxProgramBytes = 64 << 10 // the text travels with the job's recipe
+	maxOutputBytes  = 1 << 20
+	maxScore        = 1e3
+)
+
+// programTimeout limits a run, which grades the answers of one lane. Only tests change it.
+var programTimeout = 5 * time.Minute
+
+// WithPrograms returns the graders with the text of each program in place of the name of its file.
+func WithPrograms(graders []job.Grader) ([]job.Grader, error) {
+	graders = slices.Clone(graders)
+	for i, g := range graders {
+		if g.Program == "" || strings.HasPrefix(g.Program, "#!") {
+			continue
+		}
+		text, err := bounded.ReadFile(g.Program, maxProgramBytes)
+		if err == nil && !(bytes.HasPrefix(text, []byte("#!")) && utf8.Valid(text)) {
+			err = fmt.Errorf("%s is not a script; expected UTF-8 text with a first line such as #!/usr/bin/env python3", g.Program)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("graders[%d].program: %w", i, err)
+		}
+		graders[i].Program = string(text)
+	}
+	return graders, nil
+}
+
+// runTwice runs a program on the answers, and again in reverse order. That finds most programs that are not pure functions
+// before they make two nodes disagree.
+func runTwice(program string, answers []Answer, yield func() error) ([]float64, error) {
+	scores, err := run(program, answers, yield)
+	if err != nil {
+		return nil, err
+	}
+	reversed := slices.Clone(answers)
+	slices.Reverse(reversed)
+	again, err := run(program, reversed, yield)
+	slices.Reverse(again)
+	for i := 0; err == nil && i < len(scores); i++ {
+		if scores[i] != again[i] {
+			err = fmt.Errorf("it scored %.60q as %v, and then as %v; it must be deterministic", answers[i].Completion, scores[i], again[i])
+		}
+	}
+	return scores, err
+}
+
+// run gives a program a line of JSON for each answer, and reads a number for each. It runs in an empty directory, and without
+// the node's environment, which has the credentials of the store. That is no sandbox.
+func run(program string, answers []Answer, yield func() error) ([]float64, error) {
+	dir, err := os.MkdirTemp("", "carillon-grader")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(dir)
+	var input bytes.Buffer
+	for _, a := range answers {
+		if err := json.NewEncoder(&input).Encode(a); err != nil {
+			return nil, err
+		}
+	}
+	const script = "./grader"
+	if err := os.WriteFile(filepath.Join(dir, script), []byte(program), 0o600); err != nil {
+		return nil, err
+	}
+	firstLine, _, _ := strings.Cut(strings.TrimPrefix(program, "#!"), "\n")
+	command := append(strings.Fields(firstLine), script) // the directory may not allow executing files
+	var output, messages tail
+	cmd := exec.Command(command[0], command[1:]...)
+	cmd.Dir, cmd.Stdin, cmd.Stdout, cmd.Stderr = dir, &input, &output, &messages
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + os.Getenv("HOME"), "LC_ALL=C.UTF-8", "PYTHONHASHSEED=0"}
+	if err := await(cmd, yield); err != nil {
+		return nil, fmt.Errorf("%w: %s", err, bytes.TrimSpace(messages[max(0, len(messages)-400):]))
+	}
+	return parseScores(string(output), len(answers))
+}
+
+// await runs a command, and then ends whatever it has started.
+func await(cmd *exec.Cmd, yield func() error) (err error) {
+	cmd.SysProcAttr, cmd.WaitDelay = &syscall.SysProcAttr{Setpgid: true}, time.Second
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	var exit error
+	done := make(chan struct{})
+	go func() {
+		exit = cmd.Wait()
+		close(done)
+	}()
+	defer func() {
+		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // usually none is left
+		<-done
+	}()
+	for deadline := time.After(programTimeout); err == nil; {
+		select {
+		case <-done:
+			return exit
+		case <-deadline:
+			return fmt.Errorf("it has not ended within %v", programTimeout)
+		case <-time.After(time.Second):
+			if yield != nil {
+				err = yield()
+			}
+		}
+	}
+	return err
+}
+
+// tail keeps the last maxOutputBytes that are written to it.
+type tail []byte
+
+func (t *tail) Write(p []byte) (int, error) {
+	*t = append(*t, p...)
+	*t = (*t)[max(0, len(*t)-maxOutputBytes):]
+	return len(p), nil
+}
+
+func parseScores(output string, n int) (scores []float64, err error) {
+	for line := range strings.Lines(strings.TrimSpace(output)) {
+		x, err := strconv.ParseFloat(strings.TrimSpace(line), 64)
+		if err != nil || !(math.Abs(x) <= maxScore) {
+			return nil, fmt.Errorf("line %d of its output is %.60q; expected a number from %v to %v", len(scores)+1, line, -maxScore,
+				maxScore)
+		}
+		scores = append(scores, x)
+	}
+	if len(scores) != n {
+		return nil, fmt.Errorf("it printed %d scores for %d answers; expected a line for each", len(scores), n)
+	}
+	return scores, nil
+}

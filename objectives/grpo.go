@@ -1,0 +1,53 @@
+package objectives
+
+import (
+	"math"
+	"slices"
+
+	"carillon/internal/strictmath"
+	"carillon/job"
+)
+
+var _ = registerGroups(job.GRPO, grpo)
+
+// maxRatio truncates the importance weights.
+const maxRatio = 2
+
+// grpo is the policy gradient with advantages relative to the group (Shao et al., 2024, https://arxiv.org/abs/2402.03300, section
+// 4.1), averaged over all tokens of the step (Yu et al., 2025, https://arxiv.org/abs/2503.14476, section 3.3). Each batch of
+// samples gives one update, so nothing is clipped. If the sampler's log-probabilities differ from the trainer's, as they do on a
+// GPU, their ratio corrects the gradient.
+//
+// The policy loss itself is always near zero, so Sums.Loss is minus the mean reward. Rows without a signal need no Outputs.
+func grpo(spec job.Spec, groups []Group) (s Sums) {
+	for _, g := range groups {
+		n, scores := float64(len(g.Rows)), make([]float64, len(spec.Graders))
+		var mean, squares, clipped, gap float64
+		tokens := 0
+		for _, r := range g.Rows {
+			mean += float64(r.Target)
+			clipped += indicator(!r.Ended)
+			tokens += len(r.Reference)
+			addScaled(scores, 1/n, r.Scores)
+		}
+		mean /= n
+		for _, r := range g.Rows {
+			squares += float64((float64(r.Target) - mean) * (float64(r.Target) - mean))
+		}
+		for _, r := range g.Rows {
+			advantage := (float64(r.Target) - mean) / (math.Sqrt(squares/max(n-1, 1)) + 1e-4)
+			for i, logP := range r.Outputs {
+				gap += math.Abs(logP - r.Reference[i])
+				r.Gradient[i] = -advantage * min(strictmath.Exp(logP-r.Reference[i]), maxRatio)
+			}
+		}
+		metrics := []float64{indicator(!g.HasSignal()), float64(tokens) / n, clipped / n, gap / float64(tokens)}
+		s.add(-mean, tokens, append(metrics, scores...)...)
+	}
+	return s
+}
+
+// HasSignal reports whether the rewards of a group's answers differ. Otherwise its gradient is zero.
+func (g Group) HasSignal() bool {
+	return slices.ContainsFunc(g.Rows, func(r Row) bool { return r.Target != g.Rows[0].Target })
+}

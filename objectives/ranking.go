@@ -1,0 +1,42 @@
+package objectives
+
+import "carillon/job"
+
+var (
+	_ = registerGroups(job.Reranker, func(spec job.Spec, groups []Group) Sums { return ranking(groups, spec.LossType) })
+	_ = registerGroups(job.Reward, func(_ job.Spec, groups []Group) Sums { return ranking(groups, job.SoftmaxLoss) })
+)
+
+// ranking is the loss of one score for each candidate. The softmax loss takes those with a target above 0 as right; of two
+// candidates it is Bradley and Terry's (Ouyang et al., 2022, https://arxiv.org/abs/2203.02155, equation 1). The logistic loss is
+// the mean binary cross-entropy, for targets from 0 to 1 (Nogueira and Cho, 2019, https://arxiv.org/abs/1901.04085).
+func ranking(groups []Group, lossType string) (s Sums) {
+	for _, g := range groups {
+		scores, labels := make([]float64, len(g.Rows)), make([]relevance, len(g.Rows))
+		for i, r := range g.Rows {
+			scores[i] = r.Outputs[0]
+			if r.Target > 0 {
+				labels[i] = positive
+			}
+		}
+		loss, slopes, hit := softmaxLoss(scores, labels)
+		n := float64(len(g.Rows))
+		if lossType != job.SoftmaxLoss {
+			loss = 0
+			for i, r := range g.Rows {
+				ifRight, slope := logistic(scores[i])
+				wrong := 1 - float64(r.Target)
+				loss += (ifRight + float64(wrong*scores[i])) / n
+				slopes[i] = (slope + wrong) / n
+			}
+		}
+		if len(g.Rows) == 1 { // a labeled pair has no rival
+			hit = indicator((scores[0] > 0) == (g.Rows[0].Target >= 0.5))
+		}
+		for i, r := range g.Rows {
+			r.Gradient[0] = slopes[i]
+		}
+		s.add(loss, 1, hit)
+	}
+	return s
+}

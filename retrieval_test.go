@@ -1,0 +1,91 @@
+package carillon_test
+
+import (
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"carillon"
+	"carillon/internal/hub"
+	"carillon/internal/testtool"
+	"carillon/job"
+	"carillon/metrics"
+	"carillon/model/export"
+)
+
+var (
+	triplets = task{job.Embedding, bert, func(i int, text string) map[string]any {
+		return map[string]any{"query": text, "pos": fmt.Sprint("is ", i), "neg": []string{fmt.Sprint("no ", i), "never"}[:1+i%2]}
+	}, nil}
+	sameClass   = task{job.Embedding, bert, classes.record, []string{"task_type=embedding"}}
+	candidates  = task{job.Reranker, bert, triplets.record, []string{"task_type=reranker"}}
+	scoredPairs = task{job.Similarity, gpt2, func(i int, text string) map[string]any {
+		return map[string]any{"sentence1": text, "sentence2": fmt.Sprint("it is ", i), "score": float64(i%7) / 2}
+	}, []string{"task_type=similarity", "pooling=last"}}
+	labeledPairs = task{job.Reranker, bert, func(i int, text string) map[string]any {
+		return map[string]any{"query": fmt.Sprint("is it ", i/2), "passage": text, "label": i % 2}
+	}, candidates.set}
+)
+
+// The nodes, the run and each form of its result measure the same, so they have the same prompts, pooling and tensors. The validation
+// set fits in one step, so that the nodes rank all of its documents too.
+func TestEmbeddersAndRerankersAgree(t *testing.T) {
+	const untuned, random = "the untuned base model", "a random order"
+	for _, tt := range []struct {
+		task
+		set, baseline string
+	}{
+		{triplets, "method=lora pooling=max", untuned}, {scoredPairs, "method=full", untuned},
+		{candidates, "method=lora loss_type=softmax", random}, {labeledPairs, "method=full", random},
+	} {
+		t.Run(string(tt.name)+" "+tt.set, func(t *testing.T) {
+			t.Parallel()
+			test := tt.file(t, 100, 2, "")
+			recipe := tt.recipe(t, test, strings.Fields(tt.set+" max_steps=2 sequence_len=24")...)
+			const prompts = `{"prompts": {"query": "q ", "passage": "p ", "any": "a "}, "default_prompt_name": "any"}`
+			must(0, os.WriteFile(filepath.Join(recipe.Spec().BaseModel, hub.PromptsFile), []byte(prompts), 0o644))
+			r := must(carillon.Train(testtool.Context(t), env, must(carillon.NewPlan(t.Context(), env, recipe)), carillon.TrainOptions{}))
+			if r.Task != tt.name || r.Scores == nil || r.Scores.Main().Baseline != tt.baseline || r.Scores.TFIDF == nil {
+				t.Fatalf("the run is %+v, with the scores %+v", r.Record, r.Scores)
+			}
+			checkNodesAgree(t, r)
+			forms := formsOf(t, r)[1:]
+			if r.Method == "full" {
+				forms[0] = t.TempDir()
+				for range 2 { // the second export replaces the first
+					must(export.ScaleModel(forms[0], recipe.Spec().BaseModel, r.Export, 1))
+				}
+			}
+			for _, form := range forms {
+				m := must(carillon.Open(t.Context(), env, form))
+				defer m.Close()
+				if got := must(m.Evaluate(t.Context(), test)).Scores().Values[metrics.Loss]; math.Abs(got-*r.ValidationLoss) > 1e-4 {
+					t.Errorf("%s has a loss of %v, and the nodes %v", form, got, *r.ValidationLoss)
+				}
+			}
+		})
+	}
+}
+
+func TestWhatEmbeddersAndRerankersRefuse(t *testing.T) {
+	for _, tt := range []struct {
+		task
+		set, want string
+	}{
+		{triplets, "method=prompt", "expected full, lora, ia3 or bitfit"},
+		{triplets, "matryoshka_dims=[17]", "only 16 numbers"},
+		{triplets, "lanes=1", "no in-batch negatives"},
+		{triplets, "watch=general", "expected a file"},
+		{triplets, "baseline=id", "compared with TF-IDF"},
+		{numbers, "task_type=similarity", "expects two texts"},
+		{labeledPairs, "loss_type=softmax", "data.jsonl:1: loss_type softmax expects a positive and a negative"},
+	} {
+		_, err := carillon.NewPlan(t.Context(), env, tt.recipe(t, tt.file(t, 100, 4, ""), tt.set))
+		if !isInputError(err) || !strings.Contains(err.Error(), tt.want) {
+			t.Errorf("%s: %v, want %q", tt.set, err, tt.want)
+		}
+	}
+}

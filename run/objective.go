@@ -1,0 +1,48 @@
+package run
+
+import (
+	"fmt"
+
+	"carillon/metrics"
+)
+
+// NoSignal ends the warning about groups of sampled answers that have no gradient.
+const NoSignal = "all answers have the same reward, so there is no signal to learn from: check the graders, " +
+	"add one that gives partial credit, raise max_completion_length or num_generations, or train on some right answers first"
+
+// ObjectiveMeans returns the mean of a metric of the objective in the first and in the last tenth of the steps.
+func (c Curve) ObjectiveMeans(name string) (first, last float64) {
+	n := min(len(c), max(1, len(c)/10))
+	for i := range n {
+		first += c[i].Objective[name] / float64(n)
+		last += c[len(c)-1-i].Objective[name] / float64(n)
+	}
+	return first, last
+}
+
+// ObjectiveWarnings warns if sampled answers gave hardly any signal, or if the chosen answers have become less likely. For that it
+// compares the validation scores, or else the steps, whose examples differ.
+func (r Record) ObjectiveWarnings(c Curve) []string {
+	withoutSignal := 0.0
+	for _, m := range c {
+		withoutSignal += m.Objective["frac_reward_zero_std"] / float64(len(c))
+	}
+	if withoutSignal > 0.95 {
+		return []string{fmt.Sprintf("for %.0f %% of the prompts, %s", 100*withoutSignal, NoSignal)}
+	}
+	before, after := c.ObjectiveMeans(metrics.ChosenLogP)
+	hasFallen := len(c) >= healthWindow && after < muchHigher*before
+	if r.Scores != nil && r.BaseScores != nil {
+		before, after = r.BaseScores.Values[metrics.ChosenLogP], r.Scores.Values[metrics.ChosenLogP]
+		hasFallen = after < 1.02*before
+	}
+	if !hasFallen {
+		return nil
+	}
+	advice := "lower the learning rate"
+	if r.Task.Accepts("rpo_alpha") {
+		advice += " or set rpo_alpha: 1"
+	}
+	return []string{fmt.Sprintf("the chosen answers have become less likely (%s from %.2f to %.2f): read some answers, and if they "+
+		"are worse, %s", metrics.ChosenLogP, before, after, advice)}
+}
