@@ -158,6 +158,10 @@ func References(g job.Grader, record json.RawMessage) (references []string, err 
 		if text == "" || g.Type == "last_number" && lastNumber(text) == "" {
 			return nil, fmt.Errorf("field %q is %.60s; expected a reference for %s", Field(g), cmp.Or(string(value), "missing"), g.Type)
 		}
+		if g.Type == "last_number" && endsInExpression.MatchString(text) {
+			return nil, fmt.Errorf("field %q is %.60s; %s expects a decimal number at its end: use exact, with a pattern",
+				Field(g), value, g.Type)
+		}
 		references = append(references, text)
 	}
 	return references, nil
@@ -165,6 +169,9 @@ func References(g job.Grader, record json.RawMessage) (references []string, err 
 
 // number matches 42, -0.5 and 1,000.50. A minus after a word or a digit is not a sign.
 var number = regexp.MustCompile(`(?:\B-)?(?:\d{1,3}(?:,\d{3})+\b|\d+)(?:\.\d+)?`)
+
+// endsInExpression matches a text whose last number is only a part of its value, as in 1/2, \frac{1}{2}, \sqrt{2}, 3^2 and 1e-2.
+var endsInExpression = regexp.MustCompile(`(?:\d ?/ ?|\}\{|sqrt[{(]?|\^\{?|\d[eE])[-+]?[\d.]*\d\D*$`)
 
 // lastNumber returns the last number in a text, in one form for each value, or "".
 func lastNumber(text string) string {

@@ -1,12 +1,16 @@
 package grader
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"math"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"reflect"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -61,6 +65,7 @@ func TestAFailureIsNeverAScore(t *testing.T) {
 	for want, g := range map[string]job.Grader{
 		"exit status 3: key=.":   script(`echo 0; echo 0; echo "key=$AWS_SECRET_ACCESS_KEY." >&2; exit 3`),
 		"1 scores for 2 answers": script("echo 1"),
+		"printed more than":      script("yes 1"),
 		`is "NaN"`:               script("echo 1; echo NaN"),
 		"must be deterministic":  script("echo 1; echo 2"),
 		`"label" is missing`:     {Type: "exact", Field: "label"},
@@ -78,6 +83,35 @@ func TestAProgramThatHangsIsEnded(t *testing.T) {
 	programTimeout = time.Millisecond
 	if _, err := grade(script("tail -f /dev/null"), `{}`, "a"); err == nil || !strings.Contains(err.Error(), "has not ended") {
 		t.Errorf("error %v, want a timeout", err)
+	}
+}
+
+func TestAProgramEndsWithItsCaller(t *testing.T) {
+	if fifo := os.Getenv("GRADER_FIFO"); fifo != "" {
+		t.Fatal(grade(script("exec >"+fifo+"; tail -f /dev/null & kill -9 $PPID; wait"), `{}`, "a"))
+	}
+	dir := t.TempDir()
+	fifo := filepath.Join(dir, "fifo")
+	caller := exec.Command(os.Args[0], "-test.run="+t.Name())
+	caller.Env = append(os.Environ(), "GRADER_FIFO="+fifo, "TMPDIR="+dir)
+	if err := errors.Join(syscall.Mkfifo(fifo, 0o600), caller.Start()); err != nil {
+		t.Fatal(err)
+	}
+	defer caller.Wait()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if err := exec.CommandContext(ctx, "cat", fifo).Run(); err != nil { // it ends with the last writer
+		t.Errorf("the program or its child still runs: %v", err)
+	}
+}
+
+func TestLastNumberRefusesAnExpression(t *testing.T) {
+	for text, ok := range map[string]bool{
+		`1/2`: false, `\frac{1}{2}`: false, `\sqrt{2}`: false, `3^2`: false, `1e-2`: false, `\boxed{2}`: true, `4/2 = 2.`: true,
+	} {
+		if _, err := grade(job.Grader{Type: "last_number"}, fmt.Sprintf(`{"answer": %q}`, text), "2"); (err == nil) != ok {
+			t.Errorf("%s: error %v", text, err)
+		}
 	}
 }
 

@@ -86,11 +86,16 @@ func run(program string, answers []Answer, yield func() error) ([]float64, error
 	}
 	firstLine, _, _ := strings.Cut(strings.TrimPrefix(program, "#!"), "\n")
 	command := append(strings.Fields(firstLine), script) // the directory may not allow executing files
-	var output, messages tail
+	var output limited
+	var messages tail
 	cmd := exec.Command(command[0], command[1:]...)
 	cmd.Dir, cmd.Stdin, cmd.Stdout, cmd.Stderr = dir, &input, &output, &messages
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + os.Getenv("HOME"), "LC_ALL=C.UTF-8", "PYTHONHASHSEED=0"}
-	if err := await(cmd, yield); err != nil {
+	err = await(cmd, yield)
+	if len(output) > maxOutputBytes {
+		return nil, errTooMuchOutput
+	}
+	if err != nil {
 		return nil, fmt.Errorf("%w: %s", err, bytes.TrimSpace(messages[max(0, len(messages)-400):]))
 	}
 	return parseScores(string(output), len(answers))
@@ -98,8 +103,13 @@ func run(program string, answers []Answer, yield func() error) ([]float64, error
 
 // await runs a command, and then ends whatever it has started.
 func await(cmd *exec.Cmd, yield func() error) (err error) {
-	cmd.SysProcAttr, cmd.WaitDelay = &syscall.SysProcAttr{Setpgid: true}, time.Second
+	group, kill, err := newProcessGroup()
+	if err != nil {
+		return err
+	}
+	cmd.SysProcAttr, cmd.WaitDelay = &syscall.SysProcAttr{Setpgid: true, Pgid: group}, time.Second
 	if err := cmd.Start(); err != nil {
+		kill()
 		return err
 	}
 	var exit error
@@ -109,7 +119,8 @@ func await(cmd *exec.Cmd, yield func() error) (err error) {
 		close(done)
 	}()
 	defer func() {
-		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // usually none is left
+		kill()
+		_ = cmd.Process.Kill() // in case it has left the group
 		<-done
 	}()
 	for deadline := time.After(programTimeout); err == nil; {
@@ -125,6 +136,35 @@ func await(cmd *exec.Cmd, yield func() error) (err error) {
 		}
 	}
 	return err
+}
+
+// newProcessGroup returns a process group that kill ends. It also ends if this process dies, because its leader waits on a pipe.
+func newProcessGroup() (id int, kill func(), err error) {
+	leader := exec.Command("/bin/sh", "-c", "read -r line; kill -9 0")
+	leader.Env, leader.SysProcAttr = []string{}, &syscall.SysProcAttr{Setpgid: true}
+	if _, err := leader.StdinPipe(); err != nil {
+		return 0, nil, err
+	}
+	if err := leader.Start(); err != nil {
+		return 0, nil, err
+	}
+	return leader.Process.Pid, func() {
+		_ = syscall.Kill(-leader.Process.Pid, syscall.SIGKILL) // it exists until Wait
+		_ = leader.Wait()                                      // it reports the signal
+	}, nil
+}
+
+var errTooMuchOutput = fmt.Errorf("it printed more than %d bytes; expected a line for each answer", maxOutputBytes)
+
+// limited keeps what is written to it, and fails after maxOutputBytes.
+type limited []byte
+
+func (l *limited) Write(p []byte) (int, error) {
+	*l = append(*l, p...)
+	if len(*l) > maxOutputBytes {
+		return 0, errTooMuchOutput
+	}
+	return len(p), nil
 }
 
 // tail keeps the last maxOutputBytes that are written to it.
