@@ -183,6 +183,15 @@ func TestAStalledUploadIsEnded(t *testing.T) {
 	s.refuses(s.send(r), 408, "stalled")
 }
 
+func TestADPOJobNeedsNoBeta(t *testing.T) {
+	t.Parallel()
+	s := start(t, newBase(t))
+	file := s.uploaded(`{"prompt": "a", "chosen": "b", "rejected": "c"}`)
+	for _, section := range []string{`{}`, `{"hyperparameters": {"beta": "auto"}}`} {
+		s.ok("POST /v1/fine_tuning/jobs", `{"model": "tiny", "training_file": %q, "method": {"type": "dpo", "dpo": %s}}`, file, section)
+	}
+}
+
 func TestWhatAJobCannotHonourIsRefused(t *testing.T) {
 	t.Parallel()
 	s := start(t, newBase(t))

@@ -55,6 +55,8 @@ func (r Request) setMethod(keys map[string]any) (err error) {
 		return httperr.Invalid("hyperparameters", `"beta" is only for method %s`, preferences)
 	case (own.Grader != nil) != (m.Type == reinforcement):
 		return httperr.Invalid("method", "expected a grader with type %s, and only with that", reinforcement)
+	case m.Type == preferences && beta == 0:
+		keys["task_type"] = preferences
 	case m.Type == preferences:
 		keys["task_type"], keys["beta"] = preferences, float64(beta)
 	case m.Type == reinforcement:
