@@ -31,6 +31,10 @@ func TestQueriesAndDocuments(t *testing.T) {
 		{"", `{"anchor": "a", "positive": "b"}`, "embedding a [b] []"},
 		{"", `{"query": "a", "pos": ["b", "c"], "neg": ["d"]}`, "embedding a [b c] [d]"},
 		{"", `{"query": "a", "positive": "b", "negative_1": "c", "negative_2": null, "negative_3": "d"}`, "a [b] [c d]"},
+		{"", `{"query": "a", "positive": "b", "negative_0": "c", "negative_1": "d"}`, "a [b] [c d]"},
+		{"", `{"query": "a", "positive": "b", "hard_negative": "c"}`, "a [b] [c]"},
+		{job.Embedding, `{"sentence1": "where is it", "sentence2": "it is not here", "score": 0.5}`, "set task_type: similarity"},
+		{job.Embedding, `{"query": "where is it", "answer": "it is not here", "label": 0}`, "set task_type: similarity"},
 		{job.Embedding, `{"answer": "it is in the tower", "question": "where is it"}`, "where is it [it is in the tower] []"},
 		{"", `{"query": "a", "pos": "b", "neg": ["c", 7]}`, `a.jsonl:1: field "neg" has 7; expected a text`},
 		{"", `{"query": "a", "pos": "b", "neg": "b"}`, `field "neg" has "b", as "pos" does`},
@@ -76,7 +80,7 @@ func TestTextsArePairedWithinTheirClassAndSplit(t *testing.T) {
 func TestTheCandidatesOfAQueryStayTogether(t *testing.T) {
 	var lines string
 	for i := range 40 {
-		lines += fmt.Sprintf(`{"query": "where is bell %d", "passage": "in tower %d", "label": %d}`+"\n", i/4, i, i%4)
+		lines += fmt.Sprintf(`{"query": "where is bell %d", "answer": "in tower %d", "label": %d}`+"\n", i/4, i, i%4)
 	}
 	c, spec, err := resolvedFor(t, job.Reranker, lines, 8)
 	if err != nil || spec.Input.Unit.Std != 3 {
@@ -85,6 +89,18 @@ func TestTheCandidatesOfAQueryStayTogether(t *testing.T) {
 	for i, x := range c.examples {
 		if x.Validation != c.examples[i/4*4].Validation {
 			t.Errorf("%s is apart from the first record of its query", x.From)
+		}
+	}
+}
+
+func TestUnusedTextsBesideDocumentsAndAnswers(t *testing.T) {
+	for _, fields := range []string{`"query": "a", "positive": "b"`, `"prompt": "a", "chosen": "b", "rejected": "c"`} {
+		c, _, err := resolvedFor(t, "", `{`+fields+`, "background": "the bell is in the tower"}`, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(c.Sources()[0].Reading.Warnings); !strings.Contains(got, `["background"] are not used`) {
+			t.Errorf("%s: warnings %s", fields, got)
 		}
 	}
 }

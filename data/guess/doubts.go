@@ -51,12 +51,15 @@ func (t *table) doubts(given, read job.Dataset) (warnings []string) {
 		warnings = append(warnings,
 			fmt.Sprintf("the nested lists in %q are not used; if they hold the examples, write a record for each item", lists.names()))
 	}
-	if named, _ := given.Named(); named == nil && read.Input != nil {
+	if named, _ := given.Named(); named == nil && (read.Input != nil || schema.ComparesAnswers(read.Type)) {
 		if texts := t.unusedTexts(inputs); len(texts) > 0 {
 			warnings = append(warnings,
 				fmt.Sprintf("the texts in %q are not used; if new records have them too, and the model should read them, "+
 					"add them to input", texts.names()))
 		}
+	}
+	if texts := t.unusedTexts(inputs); len(texts) > 0 && read.Type == schema.TypeRetrieval && read.Input == nil {
+		warnings = append(warnings, fmt.Sprintf("the texts in %q are not used; if they are negatives, set field_negative", texts.names()))
 	}
 	n := t.countConflicts(inputs, outputs)
 	if !generates(read.Type) && 5*n > len(t.records) || 2*n > len(t.records) && len(t.columns.where(hasRole(NotUsed))) > 0 {

@@ -17,7 +17,9 @@ func (t *table) findInputs(typ, output string) ([]string, error) {
 	if output == "" || hintsOf(output)&digest != 0 { // a title is a summary itself
 		texts = texts.prefer(func(c *Column) bool { return !c.says(heading) })
 	}
-	texts = likeliest(texts)
+	if isPair := t.Task.HasGroups() && typ == schema.TypeRegression && len(texts) == 2; !isPair {
+		texts = likeliest(texts)
+	}
 	if typ == schema.TypeInstruction { // it becomes the system message
 		texts = texts.prefer(func(c *Column) bool { return c.Name != "system" })
 	}

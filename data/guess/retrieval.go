@@ -1,6 +1,7 @@
 package guess
 
 import (
+	"fmt"
 	"slices"
 
 	"carillon/data/schema"
@@ -26,6 +27,10 @@ func (t *table) asRetrieval(d job.Dataset) (_ job.Dataset, ok bool, err error) {
 	case err == nil: // a column positive may hold votes
 		c = t.column(s.Output())
 		return d, c == nil || 2*c.numbers <= c.filled, t.checkNoLabel(d, s)
+	case isWanted && !isGiven && inputs == nil && t.RecordType != schema.TypeRegression && t.pairScore() != nil:
+		similarity := job.FindTask(func(task job.Task) bool { return task.Output() == job.Vector && !task.Groups().InBatch })
+		return d, true, fmt.Errorf("%q may score pairs of texts, which task_type %s would ignore: set task_type: %s, or set input "+
+			"and output to a query and its document, or to a text and its class", t.pairScore().Name, t.Task, similarity)
 	case !isWanted || !isGiven && output == "" && len(t.targets(t.free(inputs...), t.RecordType)) > 0:
 		return d, false, nil
 	}
@@ -41,4 +46,13 @@ func (t *table) asRetrieval(d job.Dataset) (_ job.Dataset, ok bool, err error) {
 		return d, true, err
 	}
 	return d, true, nil
+}
+
+// pairScore returns a column of numeric labels or scores beside two texts, or nil.
+func (t *table) pairScore() *Column {
+	scores := t.free().where(func(c *Column) bool { return c.says(label|amount) && c.numbers > 0 })
+	if len(scores) == 0 || len(t.free().texts()) != 2 {
+		return nil
+	}
+	return scores[0]
 }

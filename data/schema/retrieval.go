@@ -56,6 +56,9 @@ func numberedFields(first string, all []records.Record) []string {
 		return nil
 	}
 	names := []string{first}
+	if stem, ok := strings.CutSuffix(first, "_0"); ok && HasField(all, stem+"_1") {
+		return append(names, numberedFields(stem+"_1", all)...)
+	}
 	stem, isNumbered := strings.CutSuffix(first, "_1")
 	for n := 2; isNumbered && HasField(all, fmt.Sprint(stem, "_", n)); n++ {
 		names = append(names, fmt.Sprint(stem, "_", n))

@@ -106,7 +106,7 @@ var datasetTypes = []datasetType{
 		(*rowParser).retrieval, []typeField{
 			{keyText, []string{"anchor", "query", "question"}, false},
 			{keyPositive, []string{"positive", "pos", "positives"}, false},
-			{keyNegative, []string{"negative", "neg", "negatives", "hard_negatives", "negative_1"}, true},
+			{keyNegative, []string{"negative", "neg", "negatives", "hard_negative", "hard_negatives", "negative_0", "negative_1"}, true},
 		}},
 	{TypeRegression, "",
 		func(p *rowParser, x *Example) { x.Text, x.Text2, x.Value = p.text(keyText), p.secondText(), p.number() }, []typeField{
