@@ -65,6 +65,12 @@ func TestEmbeddersAndRerankersAgree(t *testing.T) {
 				if got := must(m.Evaluate(t.Context(), test)).Scores().Values[metrics.Loss]; math.Abs(got-*r.ValidationLoss) > 1e-4 {
 					t.Errorf("%s has a loss of %v, and the nodes %v", form, got, *r.ValidationLoss)
 				}
+				if tt.name == triplets.name {
+					pairs := job.Dataset{Path: scoredPairs.file(t, 100, 4, "")}
+					if x := must(m.ReadFile(t.Context(), pairs, "task_type=similarity")).Examples[0]; x.Text2 == "" {
+						t.Errorf("a scored pair is read as %+v", x)
+					}
+				}
 			}
 		})
 	}

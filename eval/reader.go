@@ -112,7 +112,11 @@ func numberedLabels(labels []string) string {
 
 // readAsTrained reads a spec's only dataset for the model's task, if possible with the columns of its training data.
 func (r reader) readAsTrained(ctx context.Context, spec job.Spec) (*data.Corpus, error) {
+	asked := spec.TaskType
 	spec.Labels, spec.TaskType, spec.Input = r.labels, r.task, r.input
+	if asked != r.task && asked.HasGroups() && asked.Output() == r.task.Output() { // it needs the same head
+		spec.TaskType, spec.Input.Dataset = asked, nil
+	}
 	if spec.Graders != nil && r.task.Generates() {
 		spec.TaskType = data.DefaultTask(schema.TypePrompt, false)
 	}
@@ -162,7 +166,7 @@ func (r reader) taskOf(d *Data) (job.Task, error) {
 		return r.task, nil
 	}
 	task := cmp.Or(d.spec.TaskType, data.DefaultTask(first.Type, encoderDecoder))
-	if task.Generates() && task.Output() == r.task.Output() { // they have the same head
+	if (task.Generates() || task.HasGroups()) && task.Output() == r.task.Output() { // they have the same head
 		return task, nil
 	}
 	return task, fmt.Errorf("%s is for task_type %s, and %s is a record of type %s, for %s", r.name, r.task, first.From, first.Type, task)

@@ -3,6 +3,7 @@ package report
 import (
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 
@@ -82,7 +83,7 @@ func otherScores(s metrics.Scores) []string {
 		line += " (" + english.Plural(s.Tokens, w.lossPer, "") + ")"
 	}
 	if s.Documents > 0 {
-		line += fmt.Sprintf(" (among %.0f documents)", s.Documents)
+		line += fmt.Sprintf(" (among %v documents)", math.Round(10*s.Documents)/10)
 	}
 	return []string{line}
 }
