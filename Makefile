@@ -172,7 +172,7 @@ release-check:
 	sh deploy/release/check.sh
 
 pins:
-	CARILLON_LONG_TESTS=1 go test -count=1 -run=Pinned . $(if $(UPDATE),-update)
+	CARILLON_LONG_TESTS=1 go test -count=1 -timeout=30m -run=Pinned . $(if $(UPDATE),-update)
 
 processors:
 	sh .ci/processors
