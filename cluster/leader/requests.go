@@ -189,7 +189,7 @@ type JobSummary struct {
 
 	Owner     string  `json:"owner,omitempty"`
 	Priority  int     `json:"priority"`
-	Waiting   string  `json:"waiting,omitempty"` // why it does not run
+	Waiting   string  `json:"waiting,omitempty"` // why it does not run, or that it is about to be held
 	Waited    float64 `json:"waited_seconds"`    // since it last ran, or was submitted; 0 if it runs or has ended
 	RunTime   float64 `json:"run_seconds"`
 	TimeLimit float64 `json:"time_limit_seconds,omitempty"`
@@ -218,6 +218,9 @@ func (l *Leader) summarize(now time.Time, j *ledger.Job) JobSummary {
 	s.State = state
 	if j.End == nil && j.Devices == 0 {
 		s.Waiting, s.Waited = wire.Shorten(why, maxDetailSize), now.Sub(cmp.Or(j.Resized, j.Submitted)).Seconds()
+	}
+	if state == job.Running && j.Scheduling.Held {
+		s.Waiting = "it will be held when its nodes have saved and left"
 	}
 	if j.End != nil {
 		s.Nodes, s.Stopped, s.Error = 0, j.End.Stopped, wire.Shorten(j.End.Error, maxDetailSize)

@@ -16,7 +16,7 @@ import (
 
 // ErrVoid is in the chain of the errors of Apply and Propose if an entry does not fit
 // the state: it has changed nothing, and never will.
-var ErrVoid = errors.New("the entry is void")
+var ErrVoid = errors.New("nothing was changed")
 
 // State is all that the coordinators agreed on.
 type State struct {

@@ -108,7 +108,7 @@ func (c Cluster) WhyQueued(j Job) string {
 	case nodes-outranking < j.MinNodes:
 		return "jobs of a higher priority have the machines"
 	}
-	return "older jobs, or the fair shares of other owners, have the machines"
+	return "older jobs have the machines, or other owners whose turn has not ended; a higher priority takes them at once"
 }
 
 // AnyPool is the key in Wanted of the jobs that can run anywhere.

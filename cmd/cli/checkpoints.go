@@ -210,7 +210,8 @@ func (f *storeFlags) restoreCommand() *cobra.Command {
 	var unchecked bool
 	cmd := f.verb("restore NAME", "Rolls a job back to an older checkpoint", `Rolls a job back to an older checkpoint: HEAD points to it from now on, and train --resume starts
 there. The checkpoint is pinned; later ones stay until they are pruned. If a cluster runs the
-job, its nodes start again from there; a running carillon train ends.
+job, its nodes start again from there; a running carillon train ends. The status of a job that
+has ended shows that end until it is resumed.
 
 For a cluster's job, the coordinators first check that you may change it, and record that.`, checkpointArg,
 		func(cmd *cobra.Command, s objstore.Store, id job.ID, args []string) error {
@@ -224,7 +225,8 @@ For a cluster's job, the coordinators first check that you may change it, and re
 			if err := checkpoint.RestoreTo(cmd.Context(), s, m); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "job %s continues from checkpoint %s (step %d), which is now pinned\n",
+			_, err = fmt.Fprintf(cmd.OutOrStdout(),
+				"job %s is rolled back to checkpoint %s (step %d), which is now pinned; if it has ended, continue it with --resume\n",
 				id, m.Name(), m.Step)
 			return err
 		})

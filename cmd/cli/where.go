@@ -9,15 +9,17 @@ import (
 
 // whereFlags choose between this machine and a cluster, for commands that train as an intermediate step.
 type whereFlags struct {
-	cluster clusterFlags
-	local   carillon.Local
-	drill   string
+	cluster  clusterFlags
+	local    carillon.Local
+	drill    string
+	priority int
 }
 
 func (f *whereFlags) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.BoolVar(&f.local.Force, "force", false, "train even if a job is predicted not to fit into memory")
 	flags.StringVar(&f.drill, "drill", "", "failures to simulate in each run on this machine, such as kill=n2@7")
+	flags.IntVar(&f.priority, "priority", 0, "with --coordinators: take machines from jobs with a lower `number`")
 	f.cluster.add(cmd)
 	flags.Lookup("coordinators").Usage = "train in the cluster with these coordinators: `host` or host:port, separated by commas"
 }
@@ -28,11 +30,13 @@ func (f whereFlags) runner(cmd *cobra.Command) (_ carillon.Runner, done func(), 
 	switch {
 	case err != nil:
 		return nil, nil, usage(cmd, "--drill: %v", err)
+	case !cmd.Flags().Changed("coordinators") && f.priority != 0:
+		return nil, nil, usage(cmd, "--priority is for a cluster: add --coordinators")
 	case !cmd.Flags().Changed("coordinators"):
 		return f.local, func() {}, nil
 	case f.drill != "":
 		return nil, nil, usage(cmd, "--drill is for nodes on this machine: omit --coordinators")
 	}
 	c, err := f.cluster.dial(cmd)
-	return carillon.Cluster{Client: c}, func() { c.Close() }, err
+	return carillon.Cluster{Client: c, Scheduling: job.Scheduling{Priority: f.priority}}, func() { c.Close() }, err
 }
