@@ -7,6 +7,8 @@ transformers.logging.set_verbosity_error()
 transformers.logging.disable_progress_bar()
 torch.set_grad_enabled(False)
 IDS = torch.arange(5, 17)[None]
+# Version 4 lacks these classes, or has other names for the vision tower that a merge copies from the base model.
+ONLY_IN_5 = ("Gemma4", "Qwen3_5", "Ministral3", "Mistral3", "Olmo3ForSequence", "Gemma3ForConditional", "Gemma3ForSequence")
 
 
 def load(folder, cls=None, complete=False, **keys):
@@ -49,8 +51,8 @@ def write_theirs(result, cls):
 path, theirs, failed, compared = pathlib.Path(sys.argv[1]), [], 0, 0
 for result in json.loads(path.read_text()):
     version4 = transformers.__version__ < "5"
-    if version4 and (not result["Dir"].endswith("merged") or result["Class"].startswith(("Gemma4", "Qwen3_5", "Ministral3", "Mistral3"))):
-        continue  # it lacks these classes, and misreads a base model that version 5 has written
+    if version4 and (not result["Dir"].endswith("merged") or result["Class"].startswith(ONLY_IN_5)):
+        continue  # it misreads a base model that version 5 has written
     try:
         compare(result)
         compared += 1
