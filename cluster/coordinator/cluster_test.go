@@ -192,10 +192,11 @@ func TestJobsQueueForMachines(t *testing.T) {
 		c.submit(wire.JobInfo{ID: id, Spec: spec, Steps: 30})
 	}
 	testtool.Until(t, "job a's turn", func() bool { a := c.sendHeartbeat(m, idle); return a.Job != nil && a.Job.ID == "a" })
-	var s leader.Status
-	if err := c.request(VerbStatus, "\"b\"", &s); err != nil || s.Job != "b" || !strings.Contains(s.Waiting, "older jobs") {
-		t.Errorf("status of b: %+v, %v", s, err)
-	}
+	testtool.Until(t, "the reason why b waits", func() bool {
+		c.sendHeartbeat(m, idle)
+		var s leader.Status
+		return c.request(VerbStatus, `"b"`, &s) == nil && s.Job == "b" && strings.Contains(s.Waiting, "older jobs")
+	})
 	for _, id := range []job.ID{"d", "a"} { // a queued job, and the current one
 		if err := c.request(VerbStop, leader.StopRequest{Job: id, Reason: "enough"}, nil); err != nil {
 			t.Fatal(err)

@@ -74,9 +74,16 @@ func (w *world) timeUrgentJob(machines int) time.Duration {
 	return time.Since(began) - w.prepare - step
 }
 
+func longWithoutRace(t *testing.T) {
+	testtool.Long(t)
+	if testtool.Raced {
+		t.Skip("32 machines take too long under the race detector")
+	}
+}
+
 // The judge compares each job's result with that of one machine alone.
 func TestATeamOfFive(t *testing.T) {
-	testtool.Long(t)
+	longWithoutRace(t)
 	inTeam(t, team, 32, func(w *world) {
 		random := rand.New(rand.NewPCG(1, 2))
 		w.spawn(func() {
@@ -111,7 +118,7 @@ func TestATeamOfFive(t *testing.T) {
 
 // One owner has many small jobs, and the other a few wide ones.
 func TestTwoOwnersGetEqualTime(t *testing.T) {
-	testtool.Long(t)
+	longWithoutRace(t)
 	slow := team
 	slow.pace *= 4
 	inTeam(t, slow, 32, func(w *world) {
