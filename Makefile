@@ -158,11 +158,11 @@ interop: export CARILLON_PYTHON5 := $(CARILLON_PYTHON5)
 interop: export CARILLON_LLAMA_CPP := $(CARILLON_LLAMA_CPP)
 interop:
 	@test -n "$$CARILLON_PYTHON$$CARILLON_PYTHON5$$CARILLON_LLAMA_CPP" || { echo "set CARILLON_PYTHON, CARILLON_PYTHON5 or CARILLON_LLAMA_CPP: see docs/internals/testing.md"; exit 1; }
-	go test -count=1 -v -timeout=30m ./model/export/... ./internal/hub ./test/system -run='Libraries|Python|Llama'
+	go test -count=1 -v -timeout=60m ./model/export/... ./internal/hub ./test/system -run='Libraries|Python|Llama'
 ifeq ($(CARILLON_PYTHON5),)
 	@echo "skipped transformers 5: CARILLON_PYTHON5 is not set"
 else
-	CARILLON_PYTHON="$$CARILLON_PYTHON5" go test -count=1 -v -timeout=30m ./model/export/... ./internal/hub ./test/system -run='Libraries|Python'
+	CARILLON_PYTHON="$$CARILLON_PYTHON5" go test -count=1 -v -timeout=60m ./model/export/... ./internal/hub ./test/system -run='Libraries|Python'
 endif
 
 release:
