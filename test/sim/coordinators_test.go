@@ -255,7 +255,7 @@ func (r replica) PublishRoster(id job.ID, next roster.Roster) error {
 	controls := slices.Clone(r.group.controls)
 	r.group.mu.Unlock()
 	for _, c := range controls {
-		if c.job == id && r.group.w.net.Reach(r.Process, c.from) {
+		if c.job == id && !r.group.w.lossy && r.group.w.net.Reach(r.Process, c.from) {
 			c.receiveRoster(next)
 		}
 	}

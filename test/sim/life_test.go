@@ -94,7 +94,7 @@ func randomSetup(r *rand.Rand) setup {
 	return setup{
 		latency: between(r, 0, 30*time.Millisecond), // so that faults strike in the middle of a sum
 		pace:    between(r, 50*time.Millisecond, 500*time.Millisecond), prepare: between(r, 0, 5*time.Second), large: r.IntN(3) == 0,
-		dedicated: r.IntN(3) == 0,
+		dedicated: r.IntN(3) == 0, lossy: r.IntN(10) == 0,
 	}
 }
 

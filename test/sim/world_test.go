@@ -25,6 +25,7 @@ type setup struct {
 	prepare   time.Duration // a node's time to load and compile
 	large     bool          // the state is handled like a large one: not copied, fetched in slices, one sum kept
 	dedicated bool          // see leader.Config
+	lossy     bool          // published rosters are lost, so nodes learn them only from replies
 }
 
 // usual is the setup of most scenarios.
