@@ -105,7 +105,7 @@ func (w *world) checkLastLineIsEvaluated(name job.ID) {
 }
 
 func TestCancelEndsAJobThatWaitsForMachines(t *testing.T) {
-	scenario(t, usual, func(w *world) {
+	scenario(t, withSpares, func(w *world) {
 		w.addMachine()
 		w.mustSubmit("a", plain, "min_nodes: 2\nnodes: 2\n")
 		w.mustSubmit("b", plain, "")
