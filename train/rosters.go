@@ -37,7 +37,7 @@ type Status struct {
 	Roster     job.RosterNumber
 	Step       uint64
 	Digest     [32]byte
-	Failed     bool            // a sum of Roster failed on this node
+	Failed     bool            // a sum of Roster failed on this node; of its base, if this node is no member
 	Stalled    bool            // because the suspects made no progress
 	Suspects   []job.NodeID    // the members that it suspects
 	Finished   bool            // the job's last step is done, evaluated and given to the Saver
@@ -184,9 +184,14 @@ func (t *Trainer) enterRoster(ctx context.Context, r roster.Roster) (_ context.C
 	}
 }
 
-// standBy makes r the current roster, in which this node has no part.
+// standBy makes r the current roster, in which this node has no part. If its sum on the base of a planned roster has failed, it
+// keeps reporting that, because it sends no hello from which the others would learn it.
 func (t *Trainer) standBy(r roster.Roster) {
-	t.locked(func() { t.rosters.setCurrent(r) })
+	t.locked(func() {
+		failed := t.rosters.failed && r.Kind == roster.Planned && r.Base == t.rosters.current.Number && t.rosters.current.Has(t.cfg.Self)
+		t.rosters.setCurrent(r)
+		t.rosters.failed = failed
+	})
 	t.cfg.Reporter.Changed()
 }
 

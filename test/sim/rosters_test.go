@@ -53,6 +53,18 @@ func TestLeaverGoesWithoutLosingAStep(t *testing.T) {
 	})
 }
 
+// Only the leaver knows that it cannot connect. The others must not wait for it until their timeout.
+func TestSumFailsOnlyOnTheLeaver(t *testing.T) {
+	scenario(t, withSpares, func(w *world) {
+		m := w.train(long, 2, "", 3)
+		joiner := w.addMachine()
+		w.net.Break(nettest.Fault{Firewall: true}, nettest.Way{From: m[0].name, To: joiner.name})
+		w.until("it has joined", time.Minute, func() bool { return w.isMember(joiner) })
+		w.drain(m[0])
+		w.until("it has left", 10*time.Second, m[0].hasLeft)
+	})
+}
+
 // The member that was to take over is dead. The leaver has nothing to save, so it does not wait for another one.
 func TestLeaverIsReleasedWhenNoMemberIsLeft(t *testing.T) {
 	scenario(t, withSpares, func(w *world) {

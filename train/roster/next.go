@@ -18,7 +18,7 @@ type Heartbeat struct {
 	Devices     int              // see Member
 	Roster      job.RosterNumber // the node's current roster
 	Step        uint64           // steps done
-	Failed      bool             // a sum of Roster failed on the node
+	Failed      bool             // a sum of Roster failed on the node; of its base, if the node is no member
 	Stalled     bool             // with Failed: the suspects made no progress
 	Ready       bool             // it can train
 	Leaving     bool             // it wants to leave
@@ -78,6 +78,7 @@ type Policy struct {
 //     members and has their state, so that nobody waits for it (see Followers).
 //  7. If a planned roster has not begun, and one of its new members cannot join, another
 //     planned roster replaces it (docs/internals/protocol.md#v10-replace-a-plan-that-cannot-begin).
+//     If a sum failed on a node that it leaves out, a forced roster follows.
 //  8. If another assignment of the lanes would shorten a step, a planned roster follows.
 func Next(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) (next Roster, reason string) {
 	v := newView(now, cur, heartbeats, p)
@@ -93,6 +94,9 @@ func Next(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) (next Ros
 	}
 	if failed := v.failed(); len(failed) > 0 {
 		return v.retry(failed)
+	}
+	if b, ok := v.failedLeaver(); ok {
+		return v.forced(v.alive, fmt.Sprintf("a sum failed on %s, which leaves", b.Name))
 	}
 	if b, ok := v.onReplacedPlan(); ok {
 		return v.forced(v.alive, fmt.Sprintf("%s is on roster %v, which was replaced", b.Name, b.Roster))

@@ -158,3 +158,13 @@ func (v *view) candidates() []Heartbeat {
 func (v *view) isDue(b Heartbeat) bool {
 	return b.JoinAfter <= v.step || len(v.alive) == 0 && len(v.lost) > 0
 }
+
+// failedLeaver returns a node that has left cur's base after a failed sum, in which the members may still wait for it.
+func (v *view) failedLeaver() (Heartbeat, bool) {
+	for _, b := range v.heartbeats {
+		if v.planned && b.Failed && b.Roster == v.cur.Number && !v.cur.Has(b.ID) {
+			return b, true
+		}
+	}
+	return Heartbeat{}, false
+}
