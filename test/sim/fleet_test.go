@@ -122,17 +122,18 @@ func onCPU(m *machine) {
 }
 
 func TestJobTakesTheKindWithMostToOffer(t *testing.T) {
-	s := usual
-	s.prepare = 2 * time.Minute
-	scenario(t, s, func(w *world) {
-		w.addMachines(3, onCPU)
-		gpu := w.addMachine(oneDevice)
-		w.mustSubmit("a", plain, "")
-		w.awaitStep(1)
-		if !w.isMember(gpu) {
-			w.errorf("the members are %+v", w.cluster.current().Roster.Members)
-		}
-	})
+	for _, s := range []setup{usual, withSpares} {
+		s.prepare = 2 * time.Minute
+		scenario(t, s, func(w *world) {
+			w.addMachines(3, onCPU)
+			gpu := w.addMachine(oneDevice)
+			w.mustSubmit("a", plain, "")
+			w.awaitStep(1)
+			if !w.isMember(gpu) {
+				w.errorf("the members are %+v", w.cluster.current().Roster.Members)
+			}
+		})
+	}
 }
 
 func TestRecipeNamesTheKind(t *testing.T) {
