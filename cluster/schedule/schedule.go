@@ -150,7 +150,7 @@ const usageWeight = 4
 
 // load is what fair sharing keeps equal between owners.
 func (p *plan) load(owner string) float64 {
-	return float64(p.devices[owner]) + usageWeight*p.Usage[owner]
+	return float64(p.devices[owner]) + float64(usageWeight*p.Usage[owner])
 }
 
 func (p *plan) compareTurns(a, b *allocation) int {
