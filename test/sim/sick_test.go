@@ -213,10 +213,11 @@ func TestWrongBitsNeverReachTheResult(t *testing.T) {
 				scenario(t, randomSetup(r), func(w *world) {
 					recipe := pick(r, shortest...)
 					w.judge.expectWrongSteps()
-					m := w.train(recipe, 2+r.IntN(2), fmt.Sprintf("save_steps: %d\nsave_total_limit: 1\n", pick(r, 0, 1, 3, 10)), 1)
+					w.train(recipe, 2+r.IntN(2), fmt.Sprintf("save_steps: %d\nsave_total_limit: 1\n", pick(r, 0, 1, 3, 10)), 0)
 					w.awaitStep(1 + r.Uint64N(recipe.last.Step-1))
+					victim := pick(r, w.liveNodes()...).machine // a machine that does not shorten the step may have no node
 					sleep(w.ctx, between(r, 0, w.pace))
-					w.withNode(pick(r, m...), func(n *nodeProcess) { inject(w, n, r) })
+					w.withNode(victim, func(n *nodeProcess) { inject(w, n, r) })
 					w.awaitEnd("a", time.Hour)
 					w.checkResult("a", recipe)
 				})
