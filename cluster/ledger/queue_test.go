@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"carillon/checkpoint"
 	"carillon/job"
 	"carillon/train/roster"
 )
@@ -51,12 +52,15 @@ func TestTheQueueHasABound(t *testing.T) {
 // The leader decides on a state that may be old when raft applies the entry.
 func TestLateDecisionsAreVoid(t *testing.T) {
 	cancel, allLeave := Entry{Stop: &Stop{Reason: "cancelled"}}, Entry{Stop: &Stop{Reason: AllLeave}}
+	restore := Entry{Claim: &Claim{Incarnation: 2, Generation: 1, Moved: true}}
 	for name, tt := range map[string]struct {
 		before []Entry
 		late   Entry
 	}{
 		"all nodes leave after a cancel": {[]Entry{cancel}, allLeave},
 		"a suspension after a cancel":    {[]Entry{allLeave, cancel}, Entry{Suspend: &Suspend{}}},
+		"an evaluation after a restore":  {[]Entry{restore}, Entry{Submission: "first", Eval: &checkpoint.Eval{Step: 9}}},
+		"an end after a restore":         {[]Entry{restore}, Entry{Submission: "first", End: &End{}}},
 		"the end of an old submission": {
 			[]Entry{{End: &End{}}, {Submit: &Submit{Ledger: "second"}}}, Entry{Submission: "first", End: &End{}},
 		},

@@ -3,7 +3,6 @@ package sim
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -170,16 +169,6 @@ func TestPausedLeaderDoesNotEndALaterJob(t *testing.T) {
 			w.errorf("the node has exited with unsaved steps")
 		}
 	})
-}
-
-// In this life the leader counts an evaluation just while the ledger follows a restored checkpoint. If it counted for
-// the new generation, the job would skip earlier evaluations, and end with another best state.
-func TestEvaluationDoesNotOutliveARestore(t *testing.T) {
-	const seed = 16734
-	for range 5 { // the order of goroutines is not fixed
-		random := rand.New(rand.NewPCG(seed, 0))
-		scenario(t, randomSetup(random), func(w *world) { (&life{world: w, seed: seed, random: random, tally: &tally{}}).run() })
-	}
 }
 
 func TestTrainingGoesOnWhileTheStoreIsDown(t *testing.T) {
