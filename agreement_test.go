@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -28,6 +29,7 @@ import (
 // These tests check that training, evaluating and predicting agree, for each task and each kind of result.
 
 func TestMain(m *testing.M) {
+	debug.SetGCPercent(400) // the models are tiny, so by default it runs very often
 	carillon.RunChild()
 	testtool.NoRaceExitDelay()
 	m.Run()
@@ -124,6 +126,9 @@ func TestTrainEvalAndPredictAgree(t *testing.T) {
 		{targets, "method=lora"}, {targets, "method=full"}, {targets, "method=feature"}, {masked, "method=lora"},
 	} {
 		t.Run(string(tt.name)+" "+tt.set, func(t *testing.T) {
+			if tt.set != "method=lora" {
+				testtool.Long(t)
+			}
 			t.Parallel()
 			test := tt.file(t, 100, 12, "")
 			r := must(carillon.Train(testtool.Context(t), env,

@@ -73,6 +73,7 @@ func TestTrainAndEvalCompareAnswersAlike(t *testing.T) {
 }
 
 func TestTheReferenceIsTheAdapterOfInitFrom(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	recipe := preferences.recipe(t, preferences.file(t, 100, 4, ""), "max_steps=2")
 	first := trained(t, must(recipe.With("output_dir="+filepath.Join(t.TempDir(), "first"))))

@@ -39,6 +39,7 @@ func planAndNotes(t *testing.T, recipe carillon.Recipe) (*carillon.Plan, string)
 
 // The nodes, the adapter and the merged model compute the same, although the base has another head or no pooler.
 func TestResultsOfBasesWithOtherHeadsAgree(t *testing.T) {
+	testtool.Long(t)
 	threeClasses := strings.Replace(gpt2, "{", `{"architectures": ["GPT2ForSequenceClassification"], "num_labels": 3, `, 1)
 	for _, tt := range []struct {
 		task

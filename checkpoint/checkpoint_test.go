@@ -12,6 +12,7 @@ import (
 	"sync"
 	"testing"
 
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/objstore"
 	"carillon/objstore/storetest"
@@ -148,6 +149,7 @@ func TestPowerLostAnywhereInASave(t *testing.T) {
 }
 
 func TestPowerLostAnywhereInAPrune(t *testing.T) {
+	testtool.Long(t)
 	onEveryStore(t, func(t *testing.T, empty func() objstore.Store) {
 		for writes := 0; ; writes++ {
 			store := empty()

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"carillon/internal/testtool"
 	"carillon/objstore"
 )
 
@@ -113,6 +114,7 @@ func TestAPausedLeaderIsDeposed(t *testing.T) {
 // 200 checkpoints are saved while others prune and read. A reader always gets a complete
 // one, which is not older than the one before.
 func TestSavingPruningAndReadingAtOnce(t *testing.T) {
+	testtool.Long(t)
 	const saves, last = 80, 3
 	onEveryStore(t, func(t *testing.T, empty func() objstore.Store) {
 		store := empty()

@@ -9,10 +9,12 @@ import (
 	"testing"
 
 	"carillon/data/schema"
+	"carillon/internal/testtool"
 	"carillon/job"
 )
 
 func TestChosenSplit(t *testing.T) {
+	testtool.Long(t)
 	for _, tt := range []struct {
 		keys                 string
 		examples, validation int

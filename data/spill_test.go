@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"carillon/internal/spill"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/shard"
 )
@@ -21,6 +22,7 @@ func heapSize() int {
 
 // Data that is too large for the heap gives the same shard, and the heap does not hold it.
 func TestSpilledDataGivesTheSameShard(t *testing.T) {
+	testtool.Long(t)
 	t.Setenv("XDG_CACHE_HOME", t.TempDir())
 	defer func(usual int) { spill.OnHeap = usual }(spill.OnHeap)
 	tok := byteTokenizer(t, end)

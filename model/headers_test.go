@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"carillon/internal/safetensors"
+	"carillon/internal/testtool"
 	"carillon/model/backend/backendtest"
 )
 
@@ -46,6 +47,7 @@ var widths = map[string]int{"F32": 4, "BF16": 2, "I64": 8}
 // The test writes files of the checkpoints' full size with holes for the numbers. Every
 // tensor must be a parameter, a copy, or known to be unused.
 func TestPublishedCheckpointsMatchByNameAndShape(t *testing.T) {
+	testtool.Long(t)
 	paths, err := filepath.Glob("testdata/headers/*.json")
 	if err != nil || len(paths) != 13 {
 		t.Fatalf("%d headers of published files (%v), want 13", len(paths), err)

@@ -105,6 +105,7 @@ func TestAReinforcementJobGivesTheAdapterOfTrain(t *testing.T) {
 }
 
 func TestAMultiplierMultipliesTheRateThatWouldBeChosen(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	base := newBase(t)
 	s := start(t, base)
@@ -118,6 +119,7 @@ func TestAMultiplierMultipliesTheRateThatWouldBeChosen(t *testing.T) {
 }
 
 func TestPausesAndRestartsChangeNoBit(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	base := newBase(t)
 	s := start(t, base)
@@ -150,6 +152,7 @@ func TestABadFileFailsItsJobAndNotTheNext(t *testing.T) {
 }
 
 func TestAFileThatTakesTooMuchMemoryFailsItsJob(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	s := startWith(t, Config{Models: []carillon.Adapter{newBase(t)}, JobMemory: 200e6})
 	file := s.sendFile("POST /v1/files", "a.csv", "fine-tune", strings.Repeat(",", 20e6)).string("id")
@@ -162,6 +165,7 @@ func TestAFileThatTakesTooMuchMemoryFailsItsJob(t *testing.T) {
 }
 
 func TestTheBaseOfAnAdapterCannotBeDeleted(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	s := start(t, newBase(t))
 	whole := s.until(s.create("tiny", answers, `"carillon": {"method": "full", "max_steps": 1, "watch": "none"}`), "succeeded").string(
@@ -173,6 +177,7 @@ func TestTheBaseOfAnAdapterCannotBeDeleted(t *testing.T) {
 }
 
 func TestAStalledUploadIsEnded(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	s := start(t, newBase(t))
 	body, sender := io.Pipe()

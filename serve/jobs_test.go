@@ -54,6 +54,7 @@ func TestAResultCanBeTakenHome(t *testing.T) {
 }
 
 func TestADeletedJobLeavesNothing(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	s := start(t, newBase(t))
 	finished := s.create("tiny", answers, `"carillon": {"max_steps": 1, "method": "full", "watch": "none"}`)
@@ -75,6 +76,7 @@ func TestADeletedJobLeavesNothing(t *testing.T) {
 }
 
 func TestAJobBeyondALimitFails(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	var numbers []string
 	for i := range 999 {
@@ -103,6 +105,7 @@ func TestAJobBeyondALimitFails(t *testing.T) {
 }
 
 func TestAJobWaitsUntilItCanBeRecorded(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	s := start(t, newBase(t))
 	first := s.create("tiny", answers, `"carillon": {"max_steps": 1000000}`)
@@ -150,6 +153,7 @@ func TestAFileWithoutAPreviewCanBeTrained(t *testing.T) {
 }
 
 func TestOnlyTheLastQueriedCheckpointsStayOnTheDisk(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	s := start(t, newBase(t))
 	path := s.create("tiny", answers, `"carillon": {"max_steps": 6, "save_steps": 1, "save_total_limit": 6, "watch": "none"}`)

@@ -218,6 +218,7 @@ func TestOpenRefusesATakenPort(t *testing.T) {
 // A node that fails together with a member is kept out for a while. The node and the users
 // learn which address does not answer.
 func TestNodeKeptOutIsToldWhy(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	c := newLocalCluster(t)
 	n1, n2 := c.node("n1"), c.node("n2")

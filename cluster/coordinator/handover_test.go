@@ -253,6 +253,7 @@ func lockFile(t *testing.T, path string) (unlock func()) {
 
 // What a revoked coordinator says of itself and of others must not change the leader.
 func TestRevokedCoordinatorIsNotHeard(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	c := newTestCluster(t, pkitest.New(t), "c1", "c2", "c3")
 	leader := c.members[c.cluster().Leader]
@@ -271,6 +272,7 @@ func TestRevokedCoordinatorIsNotHeard(t *testing.T) {
 
 // The leader itself is revoked. The others elect another one, which a job's node obeys.
 func TestRevokedLeaderIsReplaced(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	c := newTestCluster(t, pkitest.New(t), "c1", "c2", "c3")
 	revoked := c.cluster().Leader

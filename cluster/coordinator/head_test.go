@@ -33,6 +33,7 @@ func (c *testCluster) untilSaved(step uint64) {
 // A chunk is lost after a node has stored it. The next checkpoint is saved all the same. If the
 // last one loses a chunk, a node that has the state stores it again, and the job ends.
 func TestMissingChunkDoesNotStopSaving(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	c := newLocalCluster(t)
 	n1, n2 := c.node("n1"), c.node("n2")
@@ -173,6 +174,7 @@ func TestClusterGoesOnFromARestoredCheckpoint(t *testing.T) {
 
 // All nodes die, and the newest checkpoint is damaged. The leader finds the newest intact one.
 func TestClusterGoesBackFromADamagedCheckpoint(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	c, n1, _ := savedTwice(t)
 	n1.kill()
@@ -195,6 +197,7 @@ func TestClusterGoesBackFromADamagedCheckpoint(t *testing.T) {
 
 // The job is resumed elsewhere, so it ends in the cluster. Later it comes back.
 func TestJobComesBackFromAnotherRun(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	c, n1, info := savedTwice(t)
 	other, err := checkpoint.Claim(t.Context(), c.store, "j", checkpoint.Head{Ledger: "another", Term: 1})

@@ -10,6 +10,7 @@ import (
 	"carillon/checkpoint"
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/train/roster"
 )
@@ -18,6 +19,7 @@ import (
 // Random entries lead to states. On each the leader decides and
 // answers with random heartbeats, and the ledger must accept what it decides.
 func TestLeaderCanReadEveryStateOfTheLedger(t *testing.T) {
+	testtool.Long(t)
 	specs := []wire.JobInfo{
 		{}, submission(t, "", ""), submission(t, "", "min_nodes: 2\nnodes: 3\nmixed: true\n"),
 		submission(t, "", "load_best_model_at_end: true\nearly_stopping_patience: 1\n"),

@@ -214,6 +214,7 @@ func TestRevokedForEver(t *testing.T) {
 // Raft cannot hand over while the leader's disk hangs, but its heartbeats go on. The others must
 // elect a leader all the same.
 func TestLeaderWhoseDiskHangsResigns(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	ps, dir := peers(t, 3), t.TempDir()
 	disks := make([]sync.Mutex, len(ps))

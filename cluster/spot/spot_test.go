@@ -71,6 +71,7 @@ func TestAWS(t *testing.T) {
 }
 
 func TestAWSScaleIn(t *testing.T) {
+	testtool.Long(t)
 	var asked atomic.Int32
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
@@ -169,6 +170,7 @@ func TestAzure(t *testing.T) {
 }
 
 func TestWatchReportsANoticeOnce(t *testing.T) {
+	testtool.Long(t)
 	var requests atomic.Int32
 	ctx, cancel := context.WithCancel(t.Context())
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -192,6 +192,7 @@ func dialTLS(t *testing.T, h *Hub, id *pki.Identity, self job.NodeID) *Control {
 }
 
 func TestWhatEachRoleMayRequest(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	a := pkitest.New(t)
 	h := serveTLS(t, a, true)

@@ -236,6 +236,7 @@ func TestANodeLeavesARevokedCoordinator(t *testing.T) {
 
 // A node that reads slowly gets all its messages.
 func TestASlowReaderIsNotCutOff(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	h, err := Serve(HubConfig{Listen: "127.0.0.1:0", Log: quiet})
 	if err != nil {

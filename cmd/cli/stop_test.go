@@ -136,6 +136,7 @@ func TestRepeatedSIGTERMSavesTheRun(t *testing.T) {
 
 // The reader of the output is stuck, as less is. The checkpoint does not wait for it.
 func TestRunIsSavedWhileItsOutputIsBlocked(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	r := newTraining(t)
 	reader, writer, err := os.Pipe()
@@ -178,6 +179,7 @@ func (r *training) signalAll(s syscall.Signal, processes int) {
 
 // systemd and Slurm signal all processes of a run.
 func TestSignalToAllProcessesSavesTheRun(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	for _, s := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT} {
 		r := newTraining(t)
@@ -252,6 +254,7 @@ func TestLastErrorNamesTheFileThatCannotBeWritten(t *testing.T) {
 
 // A stopped run can be exported, but only from its own checkpoints.
 func TestExportChecksTheJob(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	r := newTraining(t)
 	r.start()

@@ -40,6 +40,7 @@ func randomBase(t *testing.T, config string) string {
 
 // The program trains on each type of records. TestPreviewOfEachShape has the formats of files.
 func TestTrainReadsEveryShape(t *testing.T) {
+	testtool.Long(t)
 	base := wideBase(t)
 	for _, s := range slices.CompactFunc(slices.Clone(shapes), func(a, b shapeOf) bool {
 		return a.guess == b.guess && a.whole == b.whole

@@ -39,6 +39,7 @@ func TestMain(m *testing.M) {
 }
 
 func TestChildThatIgnoresItsContextExits(t *testing.T) {
+	testtool.Long(t)
 	cmd := testtool.Command(t, os.Args[0])
 	cmd.Env = append(os.Environ(), stuckEnv+"=1")
 	stdin, err := cmd.StdinPipe()

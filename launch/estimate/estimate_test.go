@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/internal/testtool"
 	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job"
 	"carillon/launch"
@@ -94,6 +95,7 @@ func TestASlowLinkLimitsAStep(t *testing.T) {
 }
 
 func TestTheAdvisedLanesKeepTheDevicesBusy(t *testing.T) {
+	testtool.Long(t)
 	p, m := llama1B(t, "gradient_checkpointing=true", "micro_batch_size=8"), Machines{Count: 2, Devices: 2, Device: H100, Link: 100e9}
 	advised := estimate(t, p, m).BusyLanes
 	for lanes, want := range map[int]bool{advised - 4: false, advised: true} {
@@ -110,6 +112,7 @@ func TestTheAdvisedLanesKeepTheDevicesBusy(t *testing.T) {
 }
 
 func TestWhatDoesNotFitIsRefused(t *testing.T) {
+	testtool.Long(t)
 	small := H100
 	small.Memory = 1e9
 	for what, m := range map[string]Machines{

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"carillon/internal/testtool"
 	"carillon/objstore"
 )
 
@@ -28,6 +29,7 @@ func (s nodeStore) PutIfAbsent(ctx context.Context, key string, r io.Reader, siz
 
 // The next submission replaces what a node has found damaged, and downloads nothing else.
 func TestADamagedObjectIsReplacedByTheNextPut(t *testing.T) {
+	testtool.Long(t)
 	dir, names := aModel(t)
 	for _, prefix := range []string{"models/pieces/", "models/"} {
 		store, gets := &objstore.Mem{}, 0

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"carillon/internal/testtool"
 	"carillon/objstore"
 	"carillon/objstore/storetest/s3test"
 )
@@ -174,6 +175,7 @@ var everyFault = map[string][]fault{
 }
 
 func TestEveryCallSurvivesFaults(t *testing.T) {
+	testtool.Long(t)
 	server := s3test.Start(t, false)
 	ctx := t.Context()
 	value := bytes.Repeat([]byte("carillon"), 1<<14) // 128 KiB

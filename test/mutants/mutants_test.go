@@ -78,6 +78,7 @@ func mustFail(t *testing.T, overlay, test string) {
 		cmd.Args = append(cmd.Args, "-lives=1500") // some faults are rare; it ends at the first failure
 	}
 	cmd.Dir = root
+	cmd.Env = append(cmd.Environ(), testtool.LongEnv+"=1")
 	if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), "--- FAIL: "+name) {
 		t.Errorf("the mutant survives %s:\n%.2000s", test, out)
 	}

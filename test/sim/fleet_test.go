@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"carillon/internal/testtool"
 )
 
 // This file has scenarios with machines that differ, and with too few of them.
@@ -31,6 +33,7 @@ func timeOfWideJob(t *testing.T, fast int, others ...func(*machine)) (whole, las
 }
 
 func TestSlowMachineDoesNotSlowTheJob(t *testing.T) {
+	testtool.Long(t)
 	for _, tt := range []struct{ fast, times int }{{3, 4}, {1, 10}} {
 		whole, last := timeOfWideJob(t, tt.fast)
 		wholeWith, lastWith := timeOfWideJob(t, tt.fast, slower(int64(tt.times)))
@@ -203,6 +206,7 @@ func TestHalvedRosterKeepsOfferingANeededCheckpoint(t *testing.T) {
 }
 
 func TestJobWaitsBelowMinNodes(t *testing.T) {
+	testtool.Long(t)
 	for name, lose := range map[string]func(*machine){
 		"notice": func(m *machine) { m.notice(30 * time.Second) }, "power": (*machine).losePower,
 	} {

@@ -30,7 +30,7 @@ func usualLives() uint64 {
 	case testtool.WithLongTests():
 		return 200
 	}
-	return 40
+	return 10
 }
 
 // Whatever happens to a cluster, each job ends: with the bits of an undisturbed run, stopped with

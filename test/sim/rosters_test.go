@@ -80,6 +80,7 @@ func TestLeaverIsReleasedWhenNoMemberIsLeft(t *testing.T) {
 // different times (docs/internals/protocol.md#v10-replace-a-plan-that-cannot-begin). If none has switched yet,
 // no sum fails.
 func TestJoinerDiesAtAnyMoment(t *testing.T) {
+	testtool.Long(t)
 	for after := time.Duration(0); after < 1200*time.Millisecond; after += 40 * time.Millisecond {
 		t.Run(fmt.Sprint(after), func(t *testing.T) {
 			scenario(t, withSpares, func(w *world) {

@@ -11,6 +11,7 @@ import (
 	"carillon/checkpoint"
 	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
+	"carillon/internal/testtool"
 	"carillon/job"
 )
 
@@ -53,6 +54,7 @@ func (w *world) mustFail(name job.ID, text string) {
 
 // An ordinary day on spot machines: one joins, all are taken away, and others come.
 func TestAllMachinesLeaveAfterAJoin(t *testing.T) {
+	testtool.Long(t)
 	for _, large := range []bool{false, true} {
 		s := usual
 		s.large = large
@@ -125,6 +127,7 @@ func TestLastMachineSavesForAsLongAsItTakes(t *testing.T) {
 }
 
 func TestJobIsSavedEveryTenMinutesByDefault(t *testing.T) {
+	testtool.Long(t)
 	s := usual
 	s.pace = 5 * time.Second
 	scenario(t, s, func(w *world) {

@@ -13,6 +13,7 @@ import (
 	"carillon/allreduce"
 	"carillon/checkpoint"
 	"carillon/cluster/leader"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/objstore"
 	"carillon/train"
@@ -91,6 +92,7 @@ func TestMachineThatHangsAgainIsLeftOut(t *testing.T) {
 
 // A call that is slow but within its node's limit is progress, for which the others wait.
 func TestLongBatchIsNoHang(t *testing.T) {
+	testtool.Long(t)
 	s := usual
 	s.pace = 2 * time.Minute
 	scenario(t, s, func(w *world) {
@@ -145,6 +147,7 @@ func TestFailedNodeIsAStepAhead(t *testing.T) {
 
 // A node whose host hangs cannot say so. The others wait for it, and then only it is blamed.
 func TestHungHostIsLost(t *testing.T) {
+	testtool.Long(t)
 	for _, members := range []int{2, 3} {
 		scenario(t, withSpares, func(w *world) {
 			m := w.train(inParts, members, "", 5)

@@ -146,6 +146,7 @@ func TestTwoOwnersGetEqualTime(t *testing.T) {
 }
 
 func TestTrialsRunSideBySide(t *testing.T) {
+	testtool.Long(t)
 	inTeam(t, team, 1, func(w *world) {
 		sweep := func(name string) float64 {
 			began := time.Now()
@@ -208,6 +209,7 @@ func TestJobsShareAndANewLeaderMovesNothing(t *testing.T) {
 
 // Each job takes more than two hours. The judge sees if an owner starves.
 func TestOwnersTakeTurnsOnOneMachine(t *testing.T) {
+	testtool.Long(t)
 	slow := team
 	slow.pace *= 10
 	inTeam(t, slow, 1, func(w *world) {

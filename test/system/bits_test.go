@@ -71,6 +71,7 @@ var long = []string{fmt.Sprintf("max_steps=%d", longSteps), "save_steps=5"}
 
 // All processes get SIGKILL at an arbitrary moment.
 func TestSameBitsWhenEverythingIsKilled(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	want := undisturbedOutcome(t, spec(t, long...))
 	r := start(t, spec(t, long...), 3, "")
@@ -158,6 +159,7 @@ func send(t *testing.T, pid int, s syscall.Signal) {
 
 // Ctrl-C stops the job with a checkpoint. The resumed job has the bits of an undisturbed one.
 func TestSameBitsAfterCtrlC(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	want := undisturbedOutcome(t, spec(t, long...))
 	r := start(t, spec(t, long...), 2, "")

@@ -16,6 +16,7 @@ import (
 // With a limit of 0, a machine removes old files before a job, and the job's own after it. Meanwhile
 // the node protects them.
 func TestAMachineTrimsItsCache(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	c, dir := startCluster(t), t.TempDir()
 	old := filepath.Join(dir, "cache", "old.shard")

@@ -182,6 +182,7 @@ var threeNodes = append([]string{"max_nodes=3"}, long...)
 
 // One machine trains two jobs, one after the other. A killed node is restarted with a new id.
 func TestClusterRunsJobAfterJob(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	want := undisturbedOutcome(t, spec(t, long...))
 	c := startCluster(t)

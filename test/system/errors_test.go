@@ -123,6 +123,7 @@ func TestTakenPortIsAnError(t *testing.T) {
 
 // A node's error passes its heartbeat, the ledger and the client, and errors.Is still knows it. So does the leader's.
 func TestErrorsCrossTheCluster(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	c := startCluster(t)
 	if _, err := c.user.Status(t.Context(), "none"); !errors.Is(err, leader.ErrNoJob) {

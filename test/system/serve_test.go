@@ -114,6 +114,7 @@ func hashOfJob(t *testing.T, url string) string {
 }
 
 func TestAJobSurvivesAKilledServer(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	file := spec(t).Datasets[0].Path
 	url, _ := startServer(t, serverConfig{Dir: t.TempDir(), Base: base(t)})
@@ -153,6 +154,7 @@ func TestPythonClientsWorkWithTheirDefaults(t *testing.T) {
 }
 
 func TestADeletedJobLeavesTheCluster(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	c := startCluster(t)
 	c.machine("m1", "go:2")

@@ -100,6 +100,7 @@ func TestABudgetIsTheTimeLimitInACluster(t *testing.T) {
 }
 
 func TestASweepThatEndsEarlyLeavesNoJob(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	c, env := startCluster(t), carillon.Env{Backend: backend.Go, Offline: true}
 	p := must(start(t, spec(t), 1, "").plan(t.Context(), env))
