@@ -108,12 +108,13 @@ func (w *world) checkLastLineIsEvaluated(name job.ID) {
 func TestCancelEndsAJobThatWaitsForMachines(t *testing.T) {
 	scenario(t, withSpares, func(w *world) {
 		w.addMachine()
+		w.addMachine(func(m *machine) { m.prepare = time.Minute })
 		w.mustSubmit("a", plain, "min_nodes: 2\nnodes: 2\n")
+		sleep(w.ctx, 30*time.Second) // one node is ready, and waits for the other
 		w.mustSubmit("b", plain, "")
-		sleep(w.ctx, time.Minute)
 		w.cancel("a")
-		w.awaitEnd("a", time.Second)
-		w.awaitEnd("b", time.Minute)
+		w.awaitEnd("a", 300*time.Millisecond) // before its nodes have left
+		w.awaitEnd("b", 3*time.Minute)
 	})
 }
 
