@@ -13,9 +13,9 @@
 # make fuzz              runs every fuzz target for FUZZTIME (20000x means 20,000 inputs)
 # make hostile           hostile clients attack a server for MINUTES, beside an honest one (Linux)
 # make interop           round-trip tests against transformers 4 (CARILLON_PYTHON), 5 (CARILLON_PYTHON5) and llama.cpp (docs/internals/testing.md has the details)
-# make lives             simulates LIVES lives of a cluster, in virtual time (5,000 take ten minutes on two cores)
+# make lives             simulates LIVES lives of a cluster, in virtual time
 # make monitoring        promtool tests the alert rules, and Prometheus scrapes a coordinator; on Debian it fetches both if they are missing
-# make mutants           switches off one rule of docs/internals/protocol.md at a time, and checks that a test notices it (five to ten minutes)
+# make mutants           switches off one rule of docs/internals/protocol.md at a time, and checks that a test notices it (a quarter of an hour)
 # make newcomer          a first day, and the commands of the docs, with real models; CARILLON_PYTHON needs torch and peft
 # make pins              trains a tiny job of each task and method, and compares its hashes with test/pins.tsv; UPDATE=1 rewrites them
 # make processors        checks the committed hashes on emulated Intel, AMD and Arm processors; .ci/processors names the packages that it needs
