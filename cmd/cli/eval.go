@@ -70,7 +70,7 @@ only once, and each adapter gets its scores.`,
 	f.recipe.columns.addAll(cmd)
 	setFlag(cmd, &f.recipe.set)
 	flags := cmd.Flags()
-	flags.BoolVar(&f.withBase, "with-base", false, "also evaluate a language model's base model")
+	flags.BoolVar(&f.withBase, "with-base", false, "also evaluate the untuned base of a language model, embedding model or reranker")
 	flags.BoolVar(&f.kl, "kl", false, "print the change of loss and the KL divergence from a language model's base, instead of the scores")
 	flags.BoolVar(&f.json, "json", false, "print one JSON object per model")
 	flags.StringVar(&f.by, "by", "", "`columns` to break the results down by, such as country or gender,age:30:50")
