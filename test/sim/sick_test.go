@@ -218,7 +218,7 @@ func TestWrongBitsNeverReachTheResult(t *testing.T) {
 					w.judge.expectWrongSteps()
 					w.train(recipe, 2+r.IntN(2), fmt.Sprintf("save_steps: %d\nsave_total_limit: 1\n", pick(r, 0, 1, 3, 10)), 0)
 					w.awaitStep(1 + r.Uint64N(recipe.last.Step-1))
-					victim := pick(r, w.liveNodes()...).machine // a machine that does not shorten the step may have no node
+					victim := pick(r, w.members()...).machine // the job may use fewer machines than it asks for
 					sleep(w.ctx, between(r, 0, w.pace))
 					w.withNode(victim, func(n *nodeProcess) { inject(w, n, r) })
 					w.awaitEnd("a", time.Hour)
