@@ -29,7 +29,7 @@ import (
 // These tests check that training, evaluating and predicting agree, for each task and each kind of result.
 
 func TestMain(m *testing.M) {
-	debug.SetGCPercent(400) // the models are tiny, so by default it runs very often
+	debug.SetGCPercent(400) // the models are tiny, so by default the garbage collector runs very often
 	carillon.RunChild()
 	testtool.NoRaceExitDelay()
 	m.Run()

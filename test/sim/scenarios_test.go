@@ -113,7 +113,7 @@ func TestCancelEndsAJobThatWaitsForMachines(t *testing.T) {
 		sleep(w.ctx, 30*time.Second) // one node is ready, and waits for the other
 		w.mustSubmit("b", plain, "")
 		w.cancel("a")
-		w.awaitEnd("a", 300*time.Millisecond) // before its nodes have left
+		w.awaitEnd("a", 300*time.Millisecond) // sooner than the scheduler takes its machines, which would end it too
 		w.awaitEnd("b", 3*time.Minute)
 	})
 }
