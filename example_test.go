@@ -12,7 +12,7 @@ import (
 
 // Train a classifier, and use it. The program's main function begins with carillon.RunChild().
 func Example() {
-	ctx, env := context.Background(), carillon.Env{Backend: "go"}
+	ctx, env := context.Background(), carillon.Env{}
 	out, _ := os.MkdirTemp("", "mails")
 	defer os.RemoveAll(out)
 
@@ -39,7 +39,7 @@ func Example() {
 // Any model is evaluated on any file, also one that was never trained here.
 func ExampleOpen() {
 	ctx := context.Background()
-	model, err := carillon.Open(ctx, carillon.Env{Backend: "go"}, "demo/base")
+	model, err := carillon.Open(ctx, carillon.Env{}, "demo/base")
 	check(err)
 	defer model.Close()
 	result, err := model.Evaluate(ctx, "eval/general.txt")

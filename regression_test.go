@@ -37,6 +37,7 @@ func checkSameR2(t *testing.T, what string, got, want *carillon.Run) {
 }
 
 func TestTheUnitOfARegressionDoesNotMatter(t *testing.T) {
+	testtool.Long(t)
 	for _, tt := range []struct {
 		name, config, method string
 		unit, offset         float64

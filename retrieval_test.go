@@ -42,6 +42,9 @@ func TestEmbeddersAndRerankersAgree(t *testing.T) {
 		{candidates, "method=lora loss_type=softmax", random}, {labeledPairs, "method=full", random},
 	} {
 		t.Run(string(tt.name)+" "+tt.set, func(t *testing.T) {
+			if tt.set == "method=full" {
+				testtool.Long(t)
+			}
 			t.Parallel()
 			test := tt.file(t, 100, 2, "")
 			recipe := tt.recipe(t, test, strings.Fields(tt.set+" max_steps=2 sequence_len=24")...)

@@ -18,6 +18,7 @@ import (
 	"carillon/data/schema"
 	"carillon/internal/floatbytes"
 	"carillon/internal/safetensors"
+	"carillon/internal/testtool"
 	"carillon/model/backend/backendtest"
 	"carillon/model/infer/infertest"
 )
@@ -56,6 +57,9 @@ func TestAnswersAreThoseOfPredict(t *testing.T) {
 	t.Parallel()
 	base, models := newBase(t), []carillon.Adapter{}
 	for method, data := range map[string]string{"lora": chats, "prefix": answers, "prompt": answers, "adapter": answers, "full": answers} {
+		if method != "lora" && method != "prefix" && !testtool.WithLongTests() {
+			continue
+		}
 		set := []string{short, "learning_rate=0.05", "method=" + method}
 		if data == chats {
 			set = append(set, "chat_template=chatml")

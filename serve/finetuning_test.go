@@ -86,6 +86,7 @@ func program(text string) string {
 }
 
 func TestAReinforcementJobGivesTheAdapterOfTrain(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	base := newBase(t)
 	s := start(t, base)

@@ -137,6 +137,7 @@ func TestAMistakeReturnsToTheForm(t *testing.T) {
 }
 
 func TestAFileWithoutAPreviewCanBeTrained(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	s := start(t, newBase(t))
 	var columns strings.Builder

@@ -121,6 +121,7 @@ func (c *testCluster) checkReplaced(old *member, why string) {
 
 // Machines reach two of three coordinators, and the third one leads.
 func TestLeaderThatNoMachineReachesResigns(t *testing.T) {
+	testtool.Long(t)
 	c := newLocalCluster(t, impatient)
 	c.submit(oneNode(t))
 	old := c.leader()
@@ -132,6 +133,7 @@ func TestLeaderThatNoMachineReachesResigns(t *testing.T) {
 
 // The leader's loop waits for something forever.
 func TestLeaderThatStandsStillIsReplaced(t *testing.T) {
+	testtool.Long(t)
 	var hung atomic.Bool
 	release := make(chan struct{})
 	defer close(release)
@@ -193,6 +195,7 @@ func TestLeaderWhoseDiskHangsIsReplaced(t *testing.T) {
 }
 
 func TestLeaderWhoseDiskIsFullIsReplaced(t *testing.T) {
+	testtool.Long(t)
 	c, old, disk := newClusterWithDisks(t)
 	disk.mu.Lock()
 	disk.err = syscall.ENOSPC
@@ -203,6 +206,7 @@ func TestLeaderWhoseDiskIsFullIsReplaced(t *testing.T) {
 
 // Somebody holds the lock of the leader's metrics.jsonl: a backup, or a process that was stopped.
 func TestLeaderWithALockedMetricsFileResigns(t *testing.T) {
+	testtool.Long(t)
 	c := newChangedCluster(t, impatient, nil, "c1", "c2", "c3")
 	old := c.leader()
 	c.submit(oneNode(t))
@@ -216,6 +220,7 @@ func TestLeaderWithALockedMetricsFileResigns(t *testing.T) {
 // The coordinators of carillon train share metrics.jsonl. If it is locked, they go on without it,
 // and write it later.
 func TestJobGoesOnWithALockedMetricsFile(t *testing.T) {
+	testtool.Long(t)
 	c := newLocalCluster(t, impatient)
 	path := filepath.Join(c.dir, "metrics.jsonl")
 	unlock := lockFile(t, path)

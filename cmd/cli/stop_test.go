@@ -115,6 +115,7 @@ func (r *training) stop(status int, how func()) {
 func (r *training) signal(s syscall.Signal) { _ = r.Process.Signal(s) }
 
 func TestClosedTerminalSavesTheRun(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	catchHangup()
 	r := newTraining(t)
@@ -218,6 +219,7 @@ func TestSignalToAllProcessesSavesALaunch(t *testing.T) {
 
 // An ssh connection without a terminal breaks: there is no signal, but nobody reads the output.
 func TestRunSurvivesItsReader(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	r := newTraining(t)
 	r.Stdout, r.Stderr = nil, nil

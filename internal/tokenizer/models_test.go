@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"carillon/internal/testtool"
 )
 
 // modelCase is a line of testdata/models.jsonl or bytelevel.jsonl: a small random model with many ties and unknown
@@ -197,6 +199,7 @@ func fewModels(t testing.TB) []model {
 
 // With a word of a megabyte, quadratic time would take hours.
 func TestModelsTakeAMegabyte(t *testing.T) {
+	testtool.Long(t)
 	for i, m := range fewModels(t) {
 		for _, unit := range []string{"ab", "z", "aba▁bé日"} {
 			n := 1 << 20 / len(unit)

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"testing"
 
+	"carillon/internal/testtool"
 	"carillon/internal/tokenizer/tokenizertest"
 
 	"github.com/dlclark/regexp2/v2"
@@ -130,6 +131,7 @@ func TestEncodeAppendsAndDecodeSkips(t *testing.T) {
 // A long line of one repeated unit loses nothing: it is decoded to the same kinds of characters as
 // a short one, and to as many for each unit. A step with quadratic time would take minutes.
 func TestLongLines(t *testing.T) {
+	testtool.Long(t)
 	eachFixture(t, func(t *testing.T, tok *Tokenizer, _ []golden) {
 		for _, unit := range []string{" ", "\n ", "a", "'", "1", "<", "▁", "é", "e\u0301", "\u0301", "字", "👍🏽"} {
 			roundTrip := func(n int) string { // Go's NFC inserts U+034F after every 30 combining marks

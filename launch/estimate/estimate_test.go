@@ -74,12 +74,14 @@ func TestFLOPsAreThoseOfTheLiterature(t *testing.T) {
 
 // make accelerators gives 26.9 ms for the compiled programs of this lane.
 func TestDeviceTimeIsNearTheCompilers(t *testing.T) {
+	testtool.Long(t)
 	e := estimate(t, llama1B(t, "method=lora", "lora.r=8", "lora.target_modules=all-linear", "lanes=1"),
 		Machines{Count: 1, Devices: 1, Device: H100})
 	checkNear(t, "seconds of the roofline", rooflineFraction*(e.Step.Forward[0].Seconds+e.Step.Backward[0].Seconds), 0.0269, 0.15)
 }
 
 func TestASlowLinkLimitsAStep(t *testing.T) {
+	testtool.Long(t)
 	m := Machines{Count: 2, Devices: 1, Device: H100, Link: 1e9, Price: 3}
 	e := estimate(t, llama1B(t, "gradient_checkpointing=true"), m)
 	// seconds: each of two machines sends one half unfinished, in 12 bits, and the other in 9

@@ -13,6 +13,7 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/internal/diskspace"
+	"carillon/internal/testtool"
 	"carillon/objstore"
 )
 
@@ -121,6 +122,7 @@ func spoil(t *testing.T, store objstore.Store, prefix string) {
 
 // A copy can be truncated or damaged on the disk. It must not stay so forever.
 func TestADamagedCopyIsFetchedAgain(t *testing.T) {
+	testtool.Long(t)
 	dir, names := aModel(t)
 	store, cache := &objstore.Mem{}, t.TempDir()
 	hash, err := put(t.Context(), store, dir, names, nothing)

@@ -46,6 +46,7 @@ func TestSlowMachineDoesNotSlowTheJob(t *testing.T) {
 }
 
 func TestLanesFollowTheSpeed(t *testing.T) {
+	testtool.Long(t)
 	scenario(t, usual, func(w *world) {
 		w.addMachine(oneDevice)
 		w.addMachine(oneDevice, slower(3))
@@ -73,6 +74,7 @@ func TestStatusNamesTheMachineThatSetsThePace(t *testing.T) {
 
 // A spare that was too slow measures itself, and joins when it has recovered.
 func TestSlowSpareReturnsWhenItIsFaster(t *testing.T) {
+	testtool.Long(t)
 	scenario(t, usual, func(w *world) {
 		w.addMachine(oneDevice)
 		slow := w.addMachine(oneDevice, slower(20))
@@ -101,6 +103,7 @@ func TestSpareReplacesASlowMember(t *testing.T) {
 
 // Each machine is up to twice as slow at random, and at times all but stands still.
 func TestNoiseChangesNoRoster(t *testing.T) {
+	testtool.Long(t)
 	scenario(t, usual, func(w *world) {
 		r := rand.New(rand.NewPCG(1, 2))
 		m := w.addMachines(3, oneDevice)

@@ -58,6 +58,7 @@ func TestPruneFollowsAClustersJob(t *testing.T) {
 
 // A run on one machine keeps its data before its first checkpoint, and leaves no hold when it is stopped.
 func TestPruneWhileTraining(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	r := start(t, spec(t, long...), 1, "")
 	r.Spec.Store = t.TempDir()

@@ -10,6 +10,7 @@ import (
 
 // A dry run predicts the bytes_sent of a real run, with its frames and acknowledgements.
 func TestPredictedTraffic(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	const nodes = 3
 	r := start(t, spec(t, "method=full", "lanes=3", "max_steps=3"), nodes, "")
