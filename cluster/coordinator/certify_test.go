@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"context"
 	"encoding/json"
 	"os"
 	"path/filepath"
@@ -13,6 +12,7 @@ import (
 	"carillon/cluster/pki"
 	"carillon/cluster/pki/pkitest"
 	"carillon/cluster/wire"
+	"carillon/internal/testtool"
 	"carillon/job"
 )
 
@@ -25,12 +25,7 @@ type joiner struct {
 
 func (c *testCluster) joiner() *joiner {
 	user := c.authority.Identity(c.t, "user/u")
-	control, err := wire.Dial(wire.ControlConfig{Coordinators: c.hubs, TLS: user.AnonymousTLS(), Log: quiet})
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.t.Cleanup(control.Close)
-	return &joiner{c, control, c.t.TempDir()}
+	return &joiner{c, c.dial("", user.AnonymousTLS()), c.t.TempDir()}
 }
 
 // join asks for a certificate, and saves it.
@@ -40,9 +35,7 @@ func (j *joiner) join(r JoinRequest) error {
 		j.c.t.Fatal(err)
 	}
 	payload, _ := json.Marshal(r)
-	ctx, cancel := context.WithTimeout(j.c.t.Context(), 20*time.Second)
-	defer cancel()
-	answer, err := j.control.Join(ctx, payload)
+	answer, err := j.control.Join(testtool.Context(j.c.t), payload)
 	var bundle pki.CertBundle
 	if err == nil {
 		err = json.Unmarshal(answer, &bundle)

@@ -181,7 +181,7 @@ func (c *testCluster) sendHeartbeat(ctl *wire.Control, b wire.Heartbeat) wire.He
 
 func TestJobsQueueForMachines(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, pkitest.New(t), "c1")
+	c := newChangedCluster(t, noHeartbeatTimeout, pkitest.New(t), "c1")
 	m := c.control("m1-1")
 	idle := wire.Heartbeat{ID: "m1-1", Name: "m1", Host: "h", Devices: []string{"cpu:0"}, State: "idle", Kind: "cpu amd64"}
 	if a := c.sendHeartbeat(m, idle); a.Job != nil {
@@ -259,7 +259,7 @@ func TestEndedJobIsForgotten(t *testing.T) {
 
 func TestMachinesAreListedAndDrained(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, pkitest.New(t), "c1")
+	c := newChangedCluster(t, noHeartbeatTimeout, pkitest.New(t), "c1")
 	m := c.control("m1-1")
 	idle := wire.Heartbeat{ID: "m1-1", Name: "m1", Host: "h", Devices: []string{"cpu:0"}, State: "idle"}
 	c.sendHeartbeat(m, idle)
@@ -301,29 +301,7 @@ func TestTokensThroughCoordinators(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	withToken, err := wire.Dial(wire.ControlConfig{Coordinators: c.hubs, TLS: token.ClientTLS(), Log: quiet})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(withToken.Close)
-	join := func(text, machine, folder string) error {
-		request, err := pki.CreateCertificateRequest(folder)
-		if err != nil {
-			t.Fatal(err)
-		}
-		payload, _ := json.Marshal(JoinRequest{Token: text, Machine: machine, Request: request})
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-		defer cancel()
-		answer, err := withToken.Join(ctx, payload)
-		if err != nil {
-			return err
-		}
-		var g pki.CertBundle
-		if err := json.Unmarshal(answer, &g); err != nil {
-			return err
-		}
-		return g.Save(folder)
-	}
+	withToken := c.dial("", token.ClientTLS())
 	folders := []string{filepath.Join(c.dir, "m1"), filepath.Join(c.dir, "m2"), filepath.Join(c.dir, "m3")}
 	if err := c.request(VerbRevoke, "node/bad", nil); err != nil {
 		t.Fatal(err)
@@ -338,7 +316,8 @@ func TestTokensThroughCoordinators(t *testing.T) {
 		{text, "m3", folders[2], "was used by 2 machines"},
 		{text, "m3", folders[0], "was used by 2 machines"}, // m1's key under another name
 	} {
-		if err := join(tt.text, tt.machine, tt.folder); (err == nil) != (tt.want == "") ||
+		m := joiner{c, withToken, tt.folder}
+		if err := m.join(JoinRequest{Token: tt.text, Machine: tt.machine}); (err == nil) != (tt.want == "") ||
 			err != nil && !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s joins: %v, want %q", tt.machine, err, tt.want)
 		}
@@ -347,16 +326,10 @@ func TestTokensThroughCoordinators(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m, err := wire.Dial(wire.ControlConfig{Coordinators: c.hubs, Self: "m1-1", TLS: id.ClientTLS(pki.Coordinator), Log: quiet})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(m.Close)
+	m := c.dial("m1-1", id.ClientTLS(pki.Coordinator))
 	c.sendHeartbeat(m, wire.Heartbeat{ID: "m1-1", Name: "m1"})
 	request, _ := pki.CreateCertificateRequest(folders[0])
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
-	if _, err := m.Renew(ctx, "m1", request); err != nil {
+	if _, err := m.Renew(testtool.Context(t), "m1", request); err != nil {
 		t.Errorf("renew: %v", err)
 	}
 	if uses := c.cluster().Tokens[token.ID]; uses != 2 {
@@ -398,7 +371,7 @@ func TestARestartRefusesNobody(t *testing.T) {
 // A drained machine that was restarted gets jobs again.
 func TestADrainedMachineMayComeBack(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, nil, "c1")
+	c := newChangedCluster(t, noHeartbeatTimeout, nil, "c1")
 	c.sendHeartbeat(c.control("m1-1"), wire.Heartbeat{ID: "m1-1", Name: "m1"})
 	if err := c.request(VerbDrain, "m1", nil); err != nil {
 		t.Fatal(err)
@@ -466,7 +439,7 @@ func TestMetricsForPrometheus(t *testing.T) {
 // If a cloud may soon take a machine away, the leader asks for a checkpoint, once.
 func TestAMachineAtRiskHasTheJobSaved(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, nil, "c1")
+	c := newChangedCluster(t, noHeartbeatTimeout, nil, "c1")
 	c.submit(wire.JobInfo{ID: "a", Spec: testSpec(t, func(s *job.Spec) { s.Nodes = 1 }), Steps: 30})
 	n, m, other := c.control("n1-1"), c.control("n1-2"), c.control("m1-1")
 	ready := wire.Heartbeat{ID: "n1-1", Job: "a", Addr: "nats://127.0.0.1:1", Ready: true, Fingerprint: "aa", State: "ready"}

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"log/slog"
@@ -79,6 +80,9 @@ func peers(t *testing.T, n int) (out []Peer) {
 func newTestCluster(t *testing.T, a *pkitest.Authority, names ...string) *testCluster {
 	return newChangedCluster(t, func(*Config) {}, a, names...)
 }
+
+// noHeartbeatTimeout is for tests that send single heartbeats: their machines are not lost, however slowly the test runs.
+func noHeartbeatTimeout(c *Config) { c.HeartbeatTimeout = time.Hour }
 
 func newChangedCluster(t *testing.T, change func(*Config), a *pkitest.Authority, names ...string) *testCluster {
 	c := &testCluster{t: t, dir: t.TempDir(), authority: a}
@@ -173,15 +177,19 @@ func (m *member) coordinator() *Coordinator {
 
 // control connects to the cluster as a user, or as the node or machine self.
 func (c *testCluster) control(self job.NodeID) *wire.Control {
-	cc := wire.ControlConfig{Coordinators: c.hubs, Self: self, Log: quiet}
-	if c.authority != nil {
-		role := "admin/u"
-		if self != "" {
-			role = "node/" + self.Name()
-		}
-		cc.TLS = c.authority.Identity(c.t, role).ClientTLS(pki.Coordinator)
+	if c.authority == nil {
+		return c.dial(self, nil)
 	}
-	ctl, err := wire.Dial(cc)
+	role := "admin/u"
+	if self != "" {
+		role = "node/" + self.Name()
+	}
+	return c.dial(self, c.authority.Identity(c.t, role).ClientTLS(pki.Coordinator))
+}
+
+// dial connects to the cluster until the test ends.
+func (c *testCluster) dial(self job.NodeID, tlsConfig *tls.Config) *wire.Control {
+	ctl, err := wire.Dial(wire.ControlConfig{Coordinators: c.hubs, Self: self, TLS: tlsConfig, Log: quiet})
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -202,8 +210,7 @@ func (c *testCluster) request(verb string, payload, into any) error {
 			c.t.Fatal(err)
 		}
 	}
-	ctx, cancel := context.WithTimeout(c.t.Context(), 30*time.Second)
-	defer cancel()
+	ctx := testtool.Context(c.t)
 	if isOrder {
 		return c.user.Order(ctx, admin, verb, b)
 	}

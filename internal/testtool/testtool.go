@@ -118,7 +118,11 @@ func NoRaceExitDelay() {
 const raceOptions = "GORACE"
 
 // Overlap runs more tests at once than there are cores, for a package whose tests mostly wait. Call it in TestMain.
+// It does nothing under the race detector, where the same tests are CPU-bound and would starve each other's heartbeats.
 func Overlap(tests int) {
+	if Raced {
+		return
+	}
 	if err := flag.Set("test.parallel", strconv.Itoa(tests)); err != nil {
 		panic(err)
 	}
