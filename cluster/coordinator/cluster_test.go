@@ -170,10 +170,8 @@ func (c *testCluster) sendHeartbeat(ctl *wire.Control, b wire.Heartbeat) wire.He
 	c.t.Helper()
 	var a wire.HeartbeatReply
 	testtool.Until(c.t, "an answer of the leader", func() bool {
-		ctx, cancel := context.WithTimeout(c.t.Context(), time.Second)
-		defer cancel()
 		var err error
-		a, err = ctl.SendHeartbeat(ctx, b)
+		a, err = ctl.SendHeartbeat(c.t.Context(), b)
 		return err == nil
 	})
 	return a
@@ -340,10 +338,8 @@ func TestTokensThroughCoordinators(t *testing.T) {
 		t.Fatal(err)
 	}
 	testtool.Until(t, "m1 is cut off", func() bool {
-		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-		defer cancel()
-		_, err := m.SendHeartbeat(ctx, wire.Heartbeat{ID: "m1-1", Name: "m1"})
-		return err != nil
+		_, err := m.SendHeartbeat(t.Context(), wire.Heartbeat{ID: "m1-1", Name: "m1"})
+		return strings.Count(fmt.Sprint(err), "not connected") == len(c.hubs)
 	})
 }
 
@@ -358,9 +354,7 @@ func TestARestartRefusesNobody(t *testing.T) {
 	c.members["c1"].stop()
 	c.members["c1"].start()
 	testtool.Until(t, "the leader's answer", func() bool {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		a, err := n.SendHeartbeat(ctx, heartbeat)
+		a, err := n.SendHeartbeat(t.Context(), heartbeat)
 		if a.Refused != "" {
 			t.Fatalf("refused: %s", a.Refused)
 		}

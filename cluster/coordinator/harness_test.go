@@ -82,6 +82,7 @@ func newTestCluster(t *testing.T, a *pkitest.Authority, names ...string) *testCl
 }
 
 // noHeartbeatTimeout is for tests that send single heartbeats: their machines are not lost, however slowly the test runs.
+// The leader must not change, because a new one waits this long for the machines of running jobs.
 func noHeartbeatTimeout(c *Config) { c.HeartbeatTimeout = time.Hour }
 
 func newChangedCluster(t *testing.T, change func(*Config), a *pkitest.Authority, names ...string) *testCluster {

@@ -49,12 +49,9 @@ func TestWhoMayChangeWhat(t *testing.T) {
 		{"admin/ops", "ops", VerbRevoke, "user/bob", ""},
 	} {
 		id := c.authority.Identity(t, tt.certificate)
-		control, err := wire.Dial(wire.ControlConfig{Coordinators: c.hubs, TLS: id.ClientTLS(pki.Coordinator), Log: quiet})
-		if err != nil {
-			t.Fatal(err)
-		}
+		control := c.dial("", id.ClientTLS(pki.Coordinator))
 		payload, _ := json.Marshal(tt.request)
-		err = control.Order(testtool.Context(t), wire.Sender{Certificate: id.Name(), User: tt.user}, tt.verb, payload)
+		err := control.Order(testtool.Context(t), wire.Sender{Certificate: id.Name(), User: tt.user}, tt.verb, payload)
 		control.Close()
 		if !strings.Contains(fmt.Sprint(err), cmp.Or(tt.refusal, "<nil>")) {
 			t.Errorf("%s: %s %.40s: error %v, want %q", tt.certificate, tt.verb, payload, err, tt.refusal)

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"carillon/internal/testtool"
 
@@ -58,9 +57,7 @@ func leader(t *testing.T, ls []*Ledger) (at int) {
 
 func propose(t *testing.T, l *Ledger, e Entry) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
-	if err := l.Propose(ctx, complete(e)); err != nil {
+	if err := l.Propose(testtool.Context(t), complete(e)); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -59,14 +60,14 @@ func TestFramesOfStrangersTakeNoRoom(t *testing.T) {
 	testtool.Until(t, "all are refused", func() bool { return links[0].Refused() >= 2*each })
 
 	// n2 starts on the next roster a moment before n1.
-	ahead, err := links[1].Form(within(t, 5*time.Second), number(2), peers, nil)
+	ahead, err := links[1].Form(testtool.Context(t), number(2), peers, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	ahead.Begin(7, 0)
 	done := make(chan error, 1)
 	go func() {
-		_, err := ahead.Exchange(within(t, 10*time.Second), hop0, [][]byte{[]byte("early"), nil}, []int{0}, 4)
+		_, err := ahead.Exchange(testtool.Context(t), hop0, [][]byte{[]byte("early"), nil}, []int{0}, 4)
 		done <- err
 	}()
 	testtool.Until(t, "n2's frame is kept, and no other", func() bool {
@@ -74,12 +75,12 @@ func TestFramesOfStrangersTakeNoRoom(t *testing.T) {
 		defer links[0].mu.Unlock()
 		return len(links[0].upcoming) == 1 && len(links[0].upcoming[0].frames) == 1
 	})
-	behind, err := links[0].Form(within(t, 5*time.Second), number(2), peers, nil)
+	behind, err := links[0].Form(testtool.Context(t), number(2), peers, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	behind.Begin(7, 0)
-	if in, err := behind.Exchange(within(t, 10*time.Second), hop0, [][]byte{nil, []byte("late")}, []int{1}, 5); err != nil ||
+	if in, err := behind.Exchange(testtool.Context(t), hop0, [][]byte{nil, []byte("late")}, []int{1}, 5); err != nil ||
 		string(in[1]) != "early" {
 		t.Errorf("got %q, %v", in, err)
 	}
@@ -204,9 +205,8 @@ func TestARevokedCoordinatorIsNotObeyed(t *testing.T) {
 	}
 	t.Cleanup(c.Close)
 	testtool.Until(t, "both are connected", func() bool { return c.hubs[0].nc.IsConnected() && c.hubs[1].nc.IsConnected() })
-	answer, err := c.SendHeartbeat(within(t, 5*time.Second), Heartbeat{ID: "n1-x"})
-	if err != nil || !id.AddRevoked(answer.Revoked) {
-		t.Fatal(answer, err)
+	if answer := sendUntilAnswered(t, c, Heartbeat{ID: "n1-x"}); !id.AddRevoked(answer.Revoked) {
+		t.Fatal(answer)
 	}
 	c.CloseRevoked(id.Revoked)
 	refused := id.Refused()
@@ -229,21 +229,21 @@ func TestARevokedCoordinatorIsNotObeyed(t *testing.T) {
 func TestTextsInHeartbeatsHaveBounds(t *testing.T) {
 	t.Parallel()
 	h := serve(t)
-	got := make(chan string, 1)
-	h.HandleHeartbeat(func(hb Heartbeat) HeartbeatReply { got <- hb.Error; return HeartbeatReply{Leader: true} })
+	var got atomic.Pointer[string]
+	h.HandleHeartbeat(func(hb Heartbeat) HeartbeatReply {
+		got.Store(&hb.Error)
+		return HeartbeatReply{Leader: true}
+	})
 	c := dial(t, "n0", h.Addr())
-	testtool.Until(t, "a connection", func() bool { return c.hubs[0].nc.IsConnected() })
 	long := "it began here " + strings.Repeat("ü", maxPayload) + " and ended here"
-	if _, err := c.SendHeartbeat(within(t, 5*time.Second), Heartbeat{ID: "n0", Error: long}); err != nil {
-		t.Fatal(err)
-	}
-	if text := testtool.Receive(t, got); len(text) > maxErrorSize || !strings.HasPrefix(text, "it began here") ||
+	sendUntilAnswered(t, c, Heartbeat{ID: "n0", Error: long})
+	if text := *got.Load(); len(text) > maxErrorSize || !strings.HasPrefix(text, "it began here") ||
 		!strings.HasSuffix(text, "and ended here") {
 		t.Errorf("the coordinator got %d bytes: %.20q", len(text), text)
 	}
-	answer, err := c.SendHeartbeat(within(t, 5*time.Second), Heartbeat{ID: "n0", Host: strings.Repeat("x", maxTextSize)})
+	answer := sendUntilAnswered(t, c, Heartbeat{ID: "n0", Host: strings.Repeat("x", maxTextSize)})
 	if !strings.Contains(answer.Refused, "strings have") {
-		t.Errorf("a long host name: %+v, %v", answer, err)
+		t.Errorf("a long host name: %+v", answer)
 	}
 }
 

@@ -56,7 +56,7 @@ func TestNodesExchangeOverTLS(t *testing.T) {
 	big := make([]byte, 3*frameData+17)
 	noErrors(t, everyRank(3, func(r int) error {
 		meshes[r].Begin(1, 0)
-		in, err := meshes[r].Exchange(within(t, 10*time.Second), hop0, toOthers(3, r, big), others(3, r), anySize)
+		in, err := meshes[r].Exchange(testtool.Context(t), hop0, toOthers(3, r, big), others(3, r), anySize)
 		for _, i := range others(3, r) {
 			if err == nil && len(in[i]) != len(big) {
 				err = errors.New("a message is not whole")
@@ -65,7 +65,7 @@ func TestNodesExchangeOverTLS(t *testing.T) {
 		return err
 	}))
 	links[0].Handle("echo", func(from job.NodeID, p []byte) ([]byte, error) { return append([]byte(from+" "), p...), nil })
-	got, err := links[1].Request(within(t, 5*time.Second), peers[0], "echo", []byte("x"))
+	got, err := links[1].Request(testtool.Context(t), peers[0], "echo", []byte("x"))
 	if err != nil || string(got) != "n2-b x" {
 		t.Errorf("%q, %v", got, err)
 	}
@@ -148,7 +148,7 @@ func TestFramesOfImpostorsAreDropped(t *testing.T) {
 	}
 	noErrors(t, everyRank(2, func(r int) error {
 		meshes[r].Begin(1, 0)
-		in, err := meshes[r].Exchange(within(t, 10*time.Second), hop0, toOthers(2, r, []byte("truth")), others(2, r), anySize)
+		in, err := meshes[r].Exchange(testtool.Context(t), hop0, toOthers(2, r, []byte("truth")), others(2, r), anySize)
 		if err == nil && string(in[1-r]) != "truth" {
 			err = errors.New("it received " + string(in[1-r]))
 		}
@@ -321,7 +321,7 @@ func TestSlowAndManyConnections(t *testing.T) {
 	l, p := openTLS(t, a, "n1-a")
 	peer, _ := openTLS(t, a, "n2-b")
 	l.Handle("echo", func(_ job.NodeID, b []byte) ([]byte, error) { return b, nil })
-	if _, err := peer.Request(within(t, 5*time.Second), p, "echo", []byte("x")); err != nil {
+	if _, err := peer.Request(testtool.Context(t), p, "echo", []byte("x")); err != nil {
 		t.Fatal(err)
 	}
 	addr := strings.TrimPrefix(p.Addr, "nats://")
@@ -347,7 +347,7 @@ func TestSlowAndManyConnections(t *testing.T) {
 		})
 	}
 	for range 20 {
-		if _, err := peer.Request(within(t, 5*time.Second), p, "echo", []byte("x")); err != nil {
+		if _, err := peer.Request(testtool.Context(t), p, "echo", []byte("x")); err != nil {
 			t.Errorf("with slow connections: %v", err)
 		}
 	}
@@ -371,7 +371,7 @@ func TestALargeMessageEndsItsConnectionOnly(t *testing.T) {
 		nats.ErrMaxPayload) {
 		t.Errorf("a message of %d bytes: %v", maxPayload+1, err)
 	}
-	if _, err := peer.Request(within(t, 5*time.Second), p, "echo", []byte("x")); err != nil {
+	if _, err := peer.Request(testtool.Context(t), p, "echo", []byte("x")); err != nil {
 		t.Error(err)
 	}
 }

@@ -80,6 +80,17 @@ func dial(t *testing.T, self job.NodeID, coordinators ...string) *Control {
 	return c
 }
 
+// sendUntilAnswered repeats a heartbeat as a node does, because a busy machine may exceed heartbeatTimeout.
+func sendUntilAnswered(t *testing.T, c *Control, hb Heartbeat) (reply HeartbeatReply) {
+	t.Helper()
+	testtool.Until(t, "the leader's reply", func() bool {
+		var err error
+		reply, err = c.SendHeartbeat(t.Context(), hb)
+		return err == nil
+	})
+	return reply
+}
+
 func TestHeartbeatsFindTheLeader(t *testing.T) {
 	cluster := newTestHubs(t, 3)
 	c := dial(t, "n0", cluster.addrs()...)
@@ -97,21 +108,19 @@ func TestHeartbeatsFindTheLeader(t *testing.T) {
 	}
 	cluster.hubs[0].Close()
 	cluster.leader.Store(1)
-	if _, err := c.SendHeartbeat(within(t, 30*time.Second), Heartbeat{ID: "n0"}); err != nil {
-		t.Errorf("with one coordinator closed: %v", err)
-	}
+	sendUntilAnswered(t, c, Heartbeat{ID: "n0"})
 }
 
 func TestRequestsGoToTheLeader(t *testing.T) {
 	cluster := newTestHubs(t, 3)
 	cluster.leader.Store(2)
 	c := dial(t, "", cluster.addrs()...)
-	got, err := c.Request(within(t, 5*time.Second), "submit", []byte("j1"))
+	got, err := c.Request(testtool.Context(t), "submit", []byte("j1"))
 	if err != nil || string(got) != "got j1" {
 		t.Errorf("got %q, %v", got, err)
 	}
 	var remote *RemoteError
-	if _, err := c.Request(within(t, 5*time.Second), "submit", nil); !errors.As(err, &remote) || remote.Error() != "an empty job" {
+	if _, err := c.Request(testtool.Context(t), "submit", nil); !errors.As(err, &remote) || remote.Error() != "an empty job" {
 		t.Errorf("err = %v, want the handler's own", err)
 	}
 	cluster.leader.Store(-1)

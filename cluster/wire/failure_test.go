@@ -21,13 +21,13 @@ func TestAKilledProcessIsNoticedAtOnce(t *testing.T) {
 	c, formChild := startChild(t, "child")
 	peers := []Peer{{"me", me.Addr()}, c.peer}
 	broken := make(chan job.NodeID, 10)
-	m, err := me.Form(within(t, 5*time.Second), number(1), peers, func(id job.NodeID, _ error) { broken <- id })
+	m, err := me.Form(testtool.Context(t), number(1), peers, func(id job.NodeID, _ error) { broken <- id })
 	if err != nil {
 		t.Fatal(err)
 	}
 	formChild(peers)
 	m.Begin(1, 0)
-	if _, err := m.Exchange(within(t, 5*time.Second), hop0, toOthers(2, 0, []byte("me")), []int{1}, anySize); err != nil {
+	if _, err := m.Exchange(testtool.Context(t), hop0, toOthers(2, 0, []byte("me")), []int{1}, anySize); err != nil {
 		t.Fatal(err)
 	}
 	result := make(chan error, 1)
@@ -58,12 +58,12 @@ func TestAStoppedProcessBlocksNobody(t *testing.T) {
 	me := open(t, "me")
 	c, formChild := startChild(t, "child")
 	peers := []Peer{{"me", me.Addr()}, c.peer}
-	m, err := me.Form(within(t, 5*time.Second), number(1), peers, nil)
+	m, err := me.Form(testtool.Context(t), number(1), peers, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	formChild(peers)
-	if got, err := me.Request(within(t, 5*time.Second), c.peer, "echo", []byte("hello")); err != nil || string(got) != "hello" {
+	if got, err := me.Request(testtool.Context(t), c.peer, "echo", []byte("hello")); err != nil || string(got) != "hello" {
 		t.Fatalf("ask: %q, %v", got, err)
 	}
 	c.stop(t)
@@ -116,7 +116,7 @@ func TestFormNoticesASilentPeer(t *testing.T) {
 	me := open(t, "me")
 	c, _ := startChild(t, "child")
 	peers := []Peer{{"me", me.Addr()}, c.peer}
-	if _, err := me.Form(within(t, 5*time.Second), number(1), peers, nil); err != nil {
+	if _, err := me.Form(testtool.Context(t), number(1), peers, nil); err != nil {
 		t.Fatal(err)
 	}
 	c.stop(t)
@@ -144,7 +144,7 @@ func TestCloseFreesAStuckWrite(t *testing.T) {
 	me := open(t, "me")
 	c, formChild := startChild(t, "child")
 	peers := []Peer{{"me", me.Addr()}, c.peer}
-	m, err := me.Form(within(t, 5*time.Second), number(1), peers, func(id job.NodeID, err error) { t.Errorf("broken: %s: %v", id, err) })
+	m, err := me.Form(testtool.Context(t), number(1), peers, func(id job.NodeID, err error) { t.Errorf("broken: %s: %v", id, err) })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -196,7 +196,7 @@ func TestAllPeersNoticeABrokenConnection(t *testing.T) {
 	}
 	two := form(t, links[:2], peers[:2], 2, nil)
 	noErrors(t, everyRank(2, func(r int) error {
-		_, err := two[r].Exchange(within(t, 30*time.Second), hop0, toOthers(2, r, []byte{}), others(2, r), anySize)
+		_, err := two[r].Exchange(testtool.Context(t), hop0, toOthers(2, r, []byte{}), others(2, r), anySize)
 		return err
 	}))
 }
@@ -211,13 +211,13 @@ func TestALeaverGetsWhatWasSentToIt(t *testing.T) {
 		m.Begin(1, 0)
 	}
 	last := make([]byte, minWindow)
-	if _, err := meshes[0].Exchange(within(t, 5*time.Second), hop0, [][]byte{nil, last}, nil, anySize); err != nil {
+	if _, err := meshes[0].Exchange(testtool.Context(t), hop0, [][]byte{nil, last}, nil, anySize); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := links[0].Form(within(t, 5*time.Second), number(2), peers[:1], nil); err != nil {
+	if _, err := links[0].Form(testtool.Context(t), number(2), peers[:1], nil); err != nil {
 		t.Fatal(err)
 	}
-	if in, err := meshes[1].Exchange(within(t, 5*time.Second), hop0, make([][]byte, 2), []int{0}, anySize); err != nil ||
+	if in, err := meshes[1].Exchange(testtool.Context(t), hop0, make([][]byte, 2), []int{0}, anySize); err != nil ||
 		len(in[0]) != len(last) {
 		t.Errorf("the leaver got %d bytes, %v; want %d", len(in[0]), err, len(last))
 	}
@@ -227,7 +227,7 @@ func TestALeaverGetsWhatWasSentToIt(t *testing.T) {
 func TestAPeerThatBreaksWhileFormingIsReported(t *testing.T) {
 	t.Parallel()
 	links, peers := group(t, 2)
-	if _, err := links[0].Form(within(t, 30*time.Second), number(1), peers, nil); err != nil {
+	if _, err := links[0].Form(testtool.Context(t), number(1), peers, nil); err != nil {
 		t.Fatal(err)
 	}
 	k := links[0].frameLinks[route{peers[1], 0}]

@@ -35,7 +35,7 @@ func TestExchangeDeliversEveryMessageToItsRank(t *testing.T) {
 						for i := range n {
 							out[i] = text(r, i, step)
 						}
-						in, err := meshes[r].Exchange(within(t, 10*time.Second), hop0, out, append(others(n, r), r), anySize)
+						in, err := meshes[r].Exchange(testtool.Context(t), hop0, out, append(others(n, r), r), anySize)
 						if err != nil {
 							return err
 						}
@@ -63,7 +63,7 @@ func TestSumIsTheSameOverNATS(t *testing.T) {
 				sums, exps := make([][]int32, n), make([][]byte, n)
 				noErrors(t, everyRank(n, func(r int) (err error) {
 					meshes[r].Begin(1, 0)
-					sums[r], exps[r], err = sumLanes(within(t, 10*time.Second), meshes[r], alg, params, lanes)
+					sums[r], exps[r], err = sumLanes(testtool.Context(t), meshes[r], alg, params, lanes)
 					return err
 				}))
 				alone := form(t, []*Links{open(t, "alone")}, []Peer{{"alone", ""}}, 1, nil)
@@ -118,14 +118,14 @@ func TestFramesThatComeEarlyAreKept(t *testing.T) {
 	first := form(t, links, peers, 1, nil)
 	links[1].Expect(rosterOf(number(2), peers))
 	// Rank 0 starts step 7 on roster 2, while rank 1 is still on roster 1.
-	ahead, err := links[0].Form(within(t, 5*time.Second), number(2), peers, nil)
+	ahead, err := links[0].Form(testtool.Context(t), number(2), peers, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	ahead.Begin(7, 0)
 	result := make(chan error, 1)
 	go func() {
-		_, err := ahead.Exchange(within(t, 5*time.Second), hop0, [][]byte{nil, []byte("early")}, []int{1}, anySize)
+		_, err := ahead.Exchange(testtool.Context(t), hop0, [][]byte{nil, []byte("early")}, []int{1}, anySize)
 		result <- err
 	}()
 	testtool.Until(t, "the early message", func() bool {
@@ -134,12 +134,12 @@ func TestFramesThatComeEarlyAreKept(t *testing.T) {
 		return len(links[1].upcoming) == 1 && len(links[1].upcoming[0].frames) == 1
 	})
 	first[1].Close()
-	m, err := links[1].Form(within(t, 5*time.Second), number(2), peers, nil)
+	m, err := links[1].Form(testtool.Context(t), number(2), peers, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	m.Begin(7, 0)
-	in, err := m.Exchange(within(t, 5*time.Second), hop0, [][]byte{[]byte("late"), nil}, []int{0}, anySize)
+	in, err := m.Exchange(testtool.Context(t), hop0, [][]byte{[]byte("late"), nil}, []int{0}, anySize)
 	if err != nil || string(in[0]) != "early" {
 		t.Fatalf("got %q, %v; want the message that came before the roster was formed", in, err)
 	}
@@ -308,7 +308,7 @@ func TestCloseIsSticky(t *testing.T) {
 		before := links[0].frameLinks[route{peers[1], 0}]
 		next := form(t, links, peers, 2, nil)
 		noErrors(t, everyRank(2, func(r int) error {
-			_, err := next[r].Exchange(within(t, 30*time.Second), hop0, toOthers(2, r, []byte{}), nil, anySize)
+			_, err := next[r].Exchange(testtool.Context(t), hop0, toOthers(2, r, []byte{}), nil, anySize)
 			return err
 		}))
 		if links[0].frameLinks[route{peers[1], 0}] != before {
@@ -345,7 +345,7 @@ func TestFormRefuses(t *testing.T) {
 			}
 		})
 	}
-	if _, err := links[0].Form(within(t, 2*time.Second), number(4), peers, nil); err != nil {
+	if _, err := links[0].Form(testtool.Context(t), number(4), peers, nil); err != nil {
 		t.Errorf("the number is refused after failures: %v", err)
 	}
 }

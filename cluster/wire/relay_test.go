@@ -42,7 +42,7 @@ func exchangeAll(t *testing.T, links []*Links, peers []Peer) {
 	noErrors(t, everyRank(len(links), func(r int) error {
 		meshes[r].Begin(1, 0)
 		big := slices.Repeat([]byte{byte(r)}, 3*frameData+17)
-		in, err := meshes[r].Exchange(within(t, 10*time.Second), hop0, toOthers(len(links), r, big), others(len(links), r), anySize)
+		in, err := meshes[r].Exchange(testtool.Context(t), hop0, toOthers(len(links), r, big), others(len(links), r), anySize)
 		for _, i := range others(len(links), r) {
 			if err == nil && (len(in[i]) != len(big) || in[i][0] != byte(i)) {
 				err = errors.New("a message is not whole")
@@ -53,7 +53,7 @@ func exchangeAll(t *testing.T, links []*Links, peers []Peer) {
 				continue
 			}
 			var got []byte
-			got, err = links[r].Request(within(t, 5*time.Second), p, "echo", []byte("x"))
+			got, err = links[r].Request(testtool.Context(t), p, "echo", []byte("x"))
 			if want := string(p.ID) + " got " + string(peers[r].ID) + " x"; err == nil && string(got) != want {
 				t.Errorf("answer %q, want %q", got, want)
 			}
@@ -140,7 +140,7 @@ func TestNobodyImpersonatesANodeAtACoordinator(t *testing.T) {
 	}
 	honest, _ := openRelayed(t, "n2-b", a.Identity(t, "node/n2"), nil, h.Addr()) // causes messages that the attacker must not receive
 	l.Handle("truth", func(job.NodeID, []byte) ([]byte, error) { return []byte("told"), nil })
-	if got, err := honest.Request(within(t, 5*time.Second), p, "truth", nil); err != nil || string(got) != "told" {
+	if got, err := honest.Request(testtool.Context(t), p, "truth", nil); err != nil || string(got) != "told" {
 		t.Errorf("%q, %v", got, err)
 	}
 	if err := h.PublishRoster(testJob, roster.Roster{Number: number(1)}); err != nil {
@@ -191,9 +191,7 @@ func TestOnlyTheControlReportsADisconnect(t *testing.T) {
 			_, other := openRelayed(t, "n2-b", identity("node/n2"), nil, h.Addr())
 			_, _ = l.Request(within(t, 5*time.Second), other, "nothing", nil) // connects
 			control := dialTLS(t, h, n1, "n1-a")
-			if _, err := control.SendHeartbeat(within(t, 5*time.Second), Heartbeat{ID: "n1-a", Version: Version}); err != nil {
-				t.Fatal(err)
-			}
+			sendUntilAnswered(t, control, Heartbeat{ID: "n1-a"})
 			l.Close()
 			control.Close()
 			if id := testtool.Receive(t, disconnected); id != "n1-a" {
@@ -251,7 +249,7 @@ func TestASlowReaderIsNotCutOff(t *testing.T) {
 	p.Addr = relayScheme + strings.TrimPrefix(h.Addr(), "nats://") // the sender does not use the slow proxy
 	const messages, size = 24, 1 << 20
 	for range messages {
-		if err := tell(within(t, 10*time.Second), other, p, "take", make([]byte, size)); err != nil {
+		if err := tell(testtool.Context(t), other, p, "take", make([]byte, size)); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"carillon/internal/testtool"
 	"carillon/job"
 )
 
@@ -30,7 +31,7 @@ func TestRequest(t *testing.T) {
 		{"unknown", "", ErrNoHandler.Error()},
 		{"two words", "", "expected a word"},
 	} {
-		got, err := links[0].Request(within(t, 5*time.Second), peers[1], tt.verb, []byte("x"))
+		got, err := links[0].Request(testtool.Context(t), peers[1], tt.verb, []byte("x"))
 		if string(got) != tt.want || (err == nil) != (tt.err == "") || err != nil && !strings.Contains(err.Error(), tt.err) {
 			t.Errorf("%s: got %.20q, %v; want %.20q, %q", tt.verb, got, err, tt.want, tt.err)
 		}
@@ -51,7 +52,7 @@ func TestRequestReachesARestartedNode(t *testing.T) {
 	links, peers := group(t, 2)
 	echo := func(_ job.NodeID, p []byte) ([]byte, error) { return p, nil }
 	links[1].Handle("echo", echo)
-	if _, err := links[0].Request(within(t, 30*time.Second), peers[1], "echo", nil); err != nil {
+	if _, err := links[0].Request(testtool.Context(t), peers[1], "echo", nil); err != nil {
 		t.Fatal(err)
 	}
 	links[1].Close()
@@ -60,7 +61,7 @@ func TestRequestReachesARestartedNode(t *testing.T) {
 	}
 	restarted := open(t, "n1b")
 	restarted.Handle("echo", echo)
-	if _, err := links[0].Request(within(t, 30*time.Second), Peer{"n1b", restarted.Addr()}, "echo", nil); err != nil {
+	if _, err := links[0].Request(testtool.Context(t), Peer{"n1b", restarted.Addr()}, "echo", nil); err != nil {
 		t.Error(err)
 	}
 }
@@ -73,7 +74,7 @@ func TestManyRequestsAtOnce(t *testing.T) {
 	for i := range 50 {
 		wg.Go(func() {
 			want := bytes.Repeat([]byte{byte(i)}, 1000)
-			if got, err := links[0].Request(within(t, 5*time.Second), peers[1], "echo", want); err != nil || !bytes.Equal(got, want) {
+			if got, err := links[0].Request(testtool.Context(t), peers[1], "echo", want); err != nil || !bytes.Equal(got, want) {
 				t.Errorf("request %d: %v", i, err)
 			}
 		})

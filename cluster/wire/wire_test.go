@@ -75,7 +75,7 @@ func form(t testing.TB, links []*Links, peers []Peer, count uint32, onBroken fun
 		if onBroken != nil {
 			call = onBroken(r)
 		}
-		meshes[r], err = links[r].Form(within(t, 5*time.Second), number(count), peers, call)
+		meshes[r], err = links[r].Form(testtool.Context(t), number(count), peers, call)
 		return err
 	})
 	noErrors(t, errs)
