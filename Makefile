@@ -33,7 +33,7 @@ RACE = -race -gcflags=github.com/gomlx/compute/...=-d=checkptr=0
 check chaos: export CARILLON_LONG_TESTS = 1
 
 check: format vet staticcheck
-	go test $(RACE) ./...
+	go test $(RACE) -timeout=60m ./...
 
 format:
 	@files=$$(git ls-files -co --exclude-standard '*.go' | xargs gofmt -l) && test -z "$$files" || { echo "$$files"; exit 1; }

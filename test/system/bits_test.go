@@ -21,7 +21,7 @@ import (
 func TestSameBitsOnAnyNumberOfNodes(t *testing.T) {
 	t.Parallel()
 	want := undisturbedOutcome(t, spec(t))
-	for _, tt := range selectCases([]struct {
+	for _, tt := range firstUnlessLong([]struct {
 		nodes     int
 		algorithm string
 	}{{5, "ring"}, {5, "twoshot"}, {3, "twoshot"}, {2, "ring"}}) {
@@ -31,9 +31,9 @@ func TestSameBitsOnAnyNumberOfNodes(t *testing.T) {
 	}
 }
 
-// selectCases returns all cases for the long tests without the race detector, and otherwise the first.
-func selectCases[T any](cases []T) []T {
-	if raced || !testtool.WithLongTests() {
+// firstUnlessLong returns all cases for the long tests without the race detector, and otherwise the first.
+func firstUnlessLong[T any](cases []T) []T {
+	if testtool.Raced || !testtool.WithLongTests() {
 		return cases[:1]
 	}
 	return cases
@@ -43,7 +43,7 @@ func selectCases[T any](cases []T) []T {
 func TestSameBitsThroughDrills(t *testing.T) {
 	t.Parallel()
 	want := undisturbedOutcome(t, spec(t))
-	for _, drills := range selectCases([]string{
+	for _, drills := range firstUnlessLong([]string{
 		"kill=n1@5,kill=coordinator@5,join=n4@8",
 		"kill=n2@4",
 		"kill=coordinator@6",

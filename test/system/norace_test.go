@@ -2,7 +2,4 @@
 
 package system
 
-const (
-	raced     = false
-	longSteps = 60
-)
+const longSteps = 60
