@@ -57,9 +57,8 @@ func (t *Trainer) directive() Directive {
 	defer t.mu.Unlock()
 	from := t.orders.saveFrom
 	d := Directive{Algorithm: t.algorithm, Save: from > max(t.orders.savedLocally, t.orders.saved) && from <= t.state.Step+1}
-	current, planned := t.rosters.current.Number, t.rosters.planned
-	if planned.Base == current && current.Less(planned.Number) && t.joinersNear(planned) {
-		d.Switch = planned.Number
+	if t.rosters.hasPlan() && t.joinersNear(t.rosters.planned) {
+		d.Switch = t.rosters.planned.Number
 	}
 	return d
 }

@@ -12,7 +12,7 @@ import (
 const holdTimeout = 5 * time.Minute
 
 // waitForDrillJoiner lets rank 0 wait for the joiner of a drill after this step, if there
-// is one.
+// is one. It waits until the next step can announce the joiner's roster, or a short job could end without it.
 func (t *Trainer) waitForDrillJoiner(ctx context.Context, rank int) error {
 	after := t.state.Step
 	if rank != 0 || !slices.Contains(t.cfg.HoldAfter, after) {
@@ -23,7 +23,9 @@ func (t *Trainer) waitForDrillJoiner(ctx context.Context, rank int) error {
 	defer cancel()
 	t.locked(func() { t.orders.holding = after })
 	t.cfg.Reporter.Changed()
-	err := t.await(ctx, func() bool { return t.orders.warmJoiners[after] })
+	err := t.await(ctx, func() bool {
+		return t.orders.last.WarmFor == after && (!t.rosters.hasPlan() || t.joinersNear(t.rosters.planned))
+	})
 	t.locked(func() { t.orders.holding = 0 })
 	return err
 }

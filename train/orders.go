@@ -19,7 +19,6 @@ type orderState struct {
 	saved         uint64           // step of the newest checkpoint
 	released      bool             // this node has left
 	follow        bool             // keep up with the members' steps, so that this node can join
-	warmJoiners   map[uint64]bool  // drills: the steps whose joiner has compiled
 	saveAfter     uint64           // rank 0 announced: save the state after this step
 	savedLocally  uint64           // the last step whose state the Saver got
 	evaluated     uint64           // the last step with a finished evaluation
@@ -29,7 +28,7 @@ type orderState struct {
 	lastAsked     job.RosterNumber // the last roster that this node asked the coordinators for
 }
 
-// Orders are what the coordinators want from a node. All but Follow and TestThrough stay in force: a later
+// Orders are what the coordinators want from a node. All but Follow, TestThrough and WarmFor stay in force: a later
 // false does not take them back.
 type Orders struct {
 	Stop        bool          // drop the step or the evaluation, and save the last finished state
@@ -40,7 +39,7 @@ type Orders struct {
 	Released    bool          // this node has left: it may exit
 	Follow      bool          // keep up with the members' steps, so that this node can join; false takes it back
 	StepTime    time.Duration // of a recent step, on any node; 0: not known
-	WarmFor     uint64        // drills: the joiner that is to join after this step has compiled
+	WarmFor     uint64        // drills: the joiner of this step is in the newest roster, or a spare
 }
 
 // SetOrders passes the leader's orders to the trainer. Only rank 0 acts on SaveFrom: it
@@ -60,11 +59,5 @@ func (t *Trainer) SetOrders(o Orders) {
 	t.orders.released = t.orders.released || o.Released
 	t.orders.follow = o.Follow
 	t.orders.saved = max(t.orders.saved, o.Saved)
-	if o.WarmFor > 0 {
-		if t.orders.warmJoiners == nil {
-			t.orders.warmJoiners = map[uint64]bool{}
-		}
-		t.orders.warmJoiners[o.WarmFor] = true
-	}
 	t.wake()
 }

@@ -186,7 +186,7 @@ func TestSpareStandsBy(t *testing.T) {
 	})
 }
 
-// In a drill, rank 0 waits after a step until the joiner has compiled.
+// In a drill, rank 0 waits after a step until the joiner can take part, however slow that is.
 func TestDrillWaitsForItsJoiner(t *testing.T) {
 	want := oneNodeOutcome(t)
 	testtool.Bubble(t, func(t *testing.T) {
@@ -200,14 +200,17 @@ func TestDrillWaitsForItsJoiner(t *testing.T) {
 			t.Fatalf("n1 is at step %d, want 4: the joiner has not compiled", got)
 		}
 		late := s.start("late")
+		resume := late.Pause()
 		s.offer(s.roster(roster.Planned, m[0], m[1], late))
-		s.until("the joiner is near", func() bool { return late.trainer.Status().Step >= 3 })
-		for _, m := range m {
-			m.trainer.SetOrders(Orders{WarmFor: 4})
+		m[0].trainer.SetOrders(Orders{WarmFor: 4})
+		<-time.After(time.Second)
+		if got := m[0].trainer.Status().Step; got != 4 {
+			t.Fatalf("n1 is at step %d, want 4: the joiner has not said hello", got)
 		}
+		resume()
 		s.checkOutcome(want)
-		if got := late.records[len(late.records)-1].Nodes; got != 3 {
-			t.Errorf("the last step was made by %d nodes, want 3", got)
+		if !slices.ContainsFunc(late.records, func(r Record) bool { return r.Step == 6 && r.Nodes == 3 }) {
+			t.Errorf("the joiner has not taken part in step 6: %+v", late.records)
 		}
 	})
 }

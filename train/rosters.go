@@ -32,6 +32,11 @@ func (s *rosterState) setCurrent(r roster.Roster) {
 	s.pendingSwitch = job.RosterNumber{}
 }
 
+// hasPlan reports whether a planned roster is to follow the current one.
+func (s *rosterState) hasPlan() bool {
+	return s.planned.Base == s.current.Number && s.current.Number.Less(s.planned.Number)
+}
+
 // Status is what a node reports in its heartbeats.
 type Status struct {
 	Roster     job.RosterNumber

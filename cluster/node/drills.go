@@ -28,7 +28,7 @@ func holdAfter(drills []job.Drill) (steps []uint64) {
 	return steps
 }
 
-// warmFor returns the step after which a drill's joiner joins, if that joiner has compiled.
+// warmFor returns the step after which a drill's joiner joins, once the leader no longer waits for it.
 func warmFor(reply wire.HeartbeatReply) uint64 {
 	if reply.Hold {
 		return 0
