@@ -57,10 +57,7 @@ func (w *watcher) unfiredDrill(f *fleet) error {
 	}
 	for _, d := range f.local.Drills {
 		fired := slices.Contains(w.status.Fired, d)
-		switch {
-		case d.Kind == job.DrillJoin:
-			fired = w.joined[d.Target]
-		case d.Target != job.DrillCoordinator:
+		if d.Kind == job.DrillKill && d.Target != job.DrillCoordinator {
 			fired = f.killedBySignal(d.Target)
 		}
 		if !fired {

@@ -28,7 +28,6 @@ type watcher struct {
 	since      time.Time
 	unanswered time.Duration   // since the last answer, without the time that this machine slept
 	told       map[string]bool // notes that were emitted
-	joined     map[string]bool // names of all nodes that were in a roster
 	reached    uint64          // the highest step that was seen
 	lostUntil  uint64          // steps up to this one were lost, and are repeated
 	health     run.Health
@@ -48,7 +47,7 @@ const (
 // watch returns when the job has ended, with its error.
 func (w *watcher) watch(ctx context.Context) error {
 	w.since = time.Now()
-	w.told, w.joined = map[string]bool{}, map[string]bool{}
+	w.told = map[string]bool{}
 	w.health = w.newHealth()
 	detach := ctx.Done()
 	if !w.keepRunning {
@@ -208,9 +207,6 @@ func (w *watcher) updateRosters(s leader.Status) {
 			w.run.Rosters = append(w.run.Rosters, line)
 			w.env.Emit(run.RosterChanged{Number: c.Number, Nodes: c.Nodes, Reason: c.Reason})
 		}
-	}
-	for _, m := range s.Roster.Members {
-		w.joined[m.Name] = true
 	}
 }
 

@@ -121,7 +121,7 @@ func TestDrillHoldsRankZeroAndKillsTheLeader(t *testing.T) {
 	n2 := c.node("n2", func(hb *wire.Heartbeat) { hb.JoinAfter = 4 })
 	testtool.Until(t, "rank 0 may go on", func() bool { a := n1.last(); return a.HoldAfter == 4 && !a.Hold })
 	c.waitForRoster("n1 n2", n1, n2)
-	if st := c.status(); len(st.Fired) != 1 || st.Fired[0] != drills[0] || st.Leader.ID == old.cfg.ID {
+	if st := c.status(); !slices.Equal(st.Fired, drills) || st.Leader.ID == old.cfg.ID {
 		t.Errorf("fired %v under leader %s", st.Fired, st.Leader.ID)
 	}
 }

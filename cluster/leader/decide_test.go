@@ -540,3 +540,13 @@ func TestDrillHoldsRankZeroForAJoiner(t *testing.T) {
 		}
 	}
 }
+
+// A node may join and be killed between two requests for the status.
+func TestAJoinDrillStaysFired(t *testing.T) {
+	j := &ledger.Job{}
+	j.Info.Drills = []job.Drill{{Kind: job.DrillJoin, Target: "n3", Step: 5}, {Kind: job.DrillJoin, Target: "n4", Step: 9}}
+	j.Former = []job.NodeID{job.NewNodeID("n3")}
+	if got, want := firedDrills(j), j.Info.Drills[:1]; !slices.Equal(got, want) {
+		t.Errorf("fired %v, want %v", got, want)
+	}
+}

@@ -29,6 +29,22 @@ func fireDrill(v *view) decision {
 	return decision{}
 }
 
+// firedDrills returns the drills that have killed a coordinator, and those whose joiner is or was a member.
+func firedDrills(j *ledger.Job) []job.Drill {
+	fired := slices.Clone(j.Fired)
+	for _, d := range j.Info.Drills {
+		wasMember := slices.ContainsFunc(j.Former, func(id job.NodeID) bool { return id.Name() == d.Target })
+		if d.Kind == job.DrillJoin && (wasMember || hasMemberNamed(j.Roster, d.Target)) {
+			fired = append(fired, d)
+		}
+	}
+	return fired
+}
+
+func hasMemberNamed(r roster.Roster, name string) bool {
+	return slices.ContainsFunc(r.Members, func(m roster.Member) bool { return m.Name == name })
+}
+
 // holdsForJoiner reports whether rank 0 must keep waiting after a step of a drill: a node
 // that is to join after this step is neither a member nor, if all lanes are taken, ready
 // as a spare.
@@ -48,8 +64,7 @@ func (v *view) holdsForJoiner(step uint64) bool {
 	}
 	full := len(v.job.Roster.Members) >= v.spec.Lanes
 	for _, name := range names {
-		member := slices.ContainsFunc(v.job.Roster.Members, func(m roster.Member) bool { return m.Name == name })
-		if !member && !(full && ready[name]) {
+		if !hasMemberNamed(v.job.Roster, name) && !(full && ready[name]) {
 			return true
 		}
 	}

@@ -39,7 +39,7 @@ type Status struct {
 	SavedStep    uint64                `json:"saved_step"` // step of the checkpoint that HEAD names
 	Generation   uint64                `json:"generation"`
 	Mixed        bool                  `json:"mixed,omitempty"` // backends with different bits have trained: the result is not reproducible
-	Fired        []job.Drill           `json:"fired"`           // drills that killed a coordinator
+	Fired        []job.Drill           `json:"fired"`           // drills that killed a coordinator or added a node
 	Errors       []string              `json:"errors"`
 	RunTime      float64               `json:"run_seconds"`
 	OutOfTime    bool                  `json:"out_of_time,omitempty"` // its time limit has passed
@@ -117,7 +117,7 @@ func (l *Leader) newStatus(now time.Time, j *ledger.Job) Status {
 	s.State, s.Waiting = l.stateAndReason(j)
 	s.Steps = j.Info.Steps
 	s.Generation = j.Generation
-	s.Roster, s.Rosters, s.Fired, s.End, s.Mixed = j.Roster, j.History, j.Fired, j.End, j.Mixed
+	s.Roster, s.Rosters, s.Fired, s.End, s.Mixed = j.Roster, j.History, firedDrills(j), j.End, j.Mixed
 	s.Advice = roster.Advice(l.specs.get(j).Lanes, j.Roster.Members)
 	v := l.view(now, state, j)
 	s.Record = state.records.last
