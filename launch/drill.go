@@ -1,6 +1,7 @@
 package launch
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -22,30 +23,53 @@ func nodeNames(spec job.Spec, drills []job.Drill) []string {
 	return names
 }
 
-// checkDrills refuses drills that can never fire: for a node that does not exist, for a
-// joiner that already exists, or after the last step, if the recipe sets it.
+// checkDrills refuses drills that can never fire. The last step is known only if the recipe sets it.
 func checkDrills(spec job.Spec, drills []job.Drill) error {
-	initial := nodeNames(spec, nil)
 	all := nodeNames(spec, drills)
-	var joined []string
-	for _, d := range drills {
+	for i, d := range drills {
 		last := uint64(spec.MaxSteps)
 		if d.Kind == job.DrillJoin && last > 0 {
 			last-- // a step must remain after the join
 		}
 		switch {
-		case d.Kind == job.DrillJoin && slices.Contains(initial, d.Target):
-			return fmt.Errorf("drill %v: %s is in the job from the start; name a new node, such as n%d", d, d.Target, spec.Nodes+1)
-		case d.Kind == job.DrillJoin && slices.Contains(joined, d.Target):
-			return fmt.Errorf("drill %v: another drill already adds %s", d, d.Target)
-		case d.Kind == job.DrillKill && d.Target != job.DrillCoordinator && !slices.Contains(all, d.Target):
-			return fmt.Errorf("drill %v: there is no node %s, only %s", d, d.Target, strings.Join(all, ", "))
 		case spec.MaxSteps > 0 && d.Step > last:
 			return fmt.Errorf("drill %v: it would never fire: the job has %d steps; expected a step up to %d", d, spec.MaxSteps, last)
+		case d.Kind == job.DrillJoin:
+			if err := checkJoin(spec, d, slices.Concat(drills[:i], drills[i+1:])); err != nil {
+				return fmt.Errorf("drill %v: %w", d, err)
+			}
+		case d.Target != job.DrillCoordinator && !slices.Contains(all, d.Target):
+			return fmt.Errorf("drill %v: there is no node %s, only %s", d, d.Target, strings.Join(all, ", "))
 		}
-		if d.Kind == job.DrillJoin {
-			joined = append(joined, d.Target)
+	}
+	return nil
+}
+
+// checkJoin checks that a drill adds a new node, for which the other drills leave room.
+func checkJoin(spec job.Spec, join job.Drill, others []job.Drill) error {
+	if slices.Contains(nodeNames(spec, nil), join.Target) {
+		return fmt.Errorf("%s is in the job from the start; name a new node, such as n%d", join.Target, spec.Nodes+1)
+	}
+	firstStep := join.Step + 2 // the step between announces the new roster
+	nodes := spec.Nodes
+	for _, d := range others {
+		joins := d.Kind == job.DrillJoin
+		switch {
+		case joins && d.Target == join.Target:
+			return fmt.Errorf("another drill already adds %s", d.Target)
+		case joins && d.Step == join.Step:
+			return fmt.Errorf("%s joins after the same step; give each joiner its own step", d.Target)
+		case d.Target == join.Target && d.Step < firstStep:
+			return fmt.Errorf("%v would never fire: the first step of %s is %d; kill it then or later", d, d.Target, firstStep)
+		case d.Step > join.Step || d.Target == job.DrillCoordinator:
+		case joins:
+			nodes++
+		default:
+			nodes--
 		}
+	}
+	if most := min(cmp.Or(spec.MaxNodes, spec.Lanes), spec.Lanes); nodes >= most {
+		return fmt.Errorf("it would add node number %d, but lanes and max_nodes allow %d; raise them, or kill a node first", nodes+1, most)
 	}
 	return nil
 }

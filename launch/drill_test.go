@@ -17,13 +17,17 @@ func TestDrillsThatCannotFireAreRefused(t *testing.T) {
 		{"kill=coordinator@11", "expected a step up to 10"},
 		{"join=n4@10", "expected a step up to 9"},
 		{"join=n3@2", "n3 is in the job from the start; name a new node, such as n4"},
-		{"join=n4@2,join=n4@3", "drill join=n4@3: another drill already adds n4"},
+		{"join=n4@2,join=n4@3", "drill join=n4@2: another drill already adds n4"},
+		{"kill=n1@1,join=n4@2,join=n5@2", "n5 joins after the same step"},
+		{"join=n4@5,kill=n4@6", "kill=n4@6 would never fire: the first step of n4 is 7"},
+		{"join=n4@2,kill=n1@3,join=n5@3,kill=n4@4", ""},
+		{"join=n4@2,kill=coordinator@2,join=n5@3,kill=n1@4", "drill join=n5@3: it would add node number 5, but lanes and max_nodes allow 4"},
 	} {
 		drills, err := job.ParseDrills(tt.drills)
 		if err != nil {
 			t.Fatal(err)
 		}
-		switch err := checkDrills(job.Spec{Nodes: 3, MaxSteps: 10}, drills); {
+		switch err := checkDrills(job.Spec{Nodes: 3, Lanes: 8, MaxNodes: 4, MaxSteps: 10}, drills); {
 		case tt.want == "" && err != nil:
 			t.Errorf("%s: %v", tt.drills, err)
 		case tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)):
