@@ -28,18 +28,18 @@ type orderState struct {
 	lastAsked     job.RosterNumber // the last roster that this node asked the coordinators for
 }
 
-// Orders are what the coordinators want from a node. All but Follow, TestThrough and WarmFor stay in force: a later
-// false does not take them back.
+// Orders are what the coordinators want from a node. All but Follow, TestThrough and ContinueAfter stay in force:
+// a later false does not take them back.
 type Orders struct {
-	Stop        bool          // drop the step or the evaluation, and save the last finished state
-	SaveFrom    uint64        // save a checkpoint of this step, or of the next one that begins
-	TestThrough uint64        // run the test batch, if this node has computed for this step or an earlier one since the last time
-	Saved       uint64        // step of the newest checkpoint that lacks no evaluation
-	Final       uint64        // the job's last step, which early stopping lowers; 0: unchanged
-	Released    bool          // this node has left: it may exit
-	Follow      bool          // keep up with the members' steps, so that this node can join; false takes it back
-	StepTime    time.Duration // of a recent step, on any node; 0: not known
-	WarmFor     uint64        // drills: the joiner of this step is in the newest roster, or a spare
+	Stop          bool          // drop the step or the evaluation, and save the last finished state
+	SaveFrom      uint64        // save a checkpoint of this step, or of the next one that begins
+	TestThrough   uint64        // run the test batch, if this node has computed for this step or an earlier one since the last time
+	Saved         uint64        // step of the newest checkpoint that lacks no evaluation
+	Final         uint64        // the job's last step, which early stopping lowers; 0: unchanged
+	Released      bool          // this node has left: it may exit
+	Follow        bool          // keep up with the members' steps, so that this node can join; false takes it back
+	StepTime      time.Duration // of a recent step, on any node; 0: not known
+	ContinueAfter uint64        // drills: the joiner of this step is in the newest roster, or a spare
 }
 
 // SetOrders passes the leader's orders to the trainer. Only rank 0 acts on SaveFrom: it

@@ -186,7 +186,7 @@ func TestSpareStandsBy(t *testing.T) {
 	})
 }
 
-// In a drill, rank 0 waits after a step until the joiner can take part, however slow that is.
+// In a drill, rank 0 waits after a step until the joiner can take part.
 func TestDrillWaitsForItsJoiner(t *testing.T) {
 	want := oneNodeOutcome(t)
 	testtool.Bubble(t, func(t *testing.T) {
@@ -202,7 +202,7 @@ func TestDrillWaitsForItsJoiner(t *testing.T) {
 		late := s.start("late")
 		resume := late.Pause()
 		s.offer(s.roster(roster.Planned, m[0], m[1], late))
-		m[0].trainer.SetOrders(Orders{WarmFor: 4})
+		m[0].trainer.SetOrders(Orders{ContinueAfter: 4})
 		<-time.After(time.Second)
 		if got := m[0].trainer.Status().Step; got != 4 {
 			t.Fatalf("n1 is at step %d, want 4: the joiner has not said hello", got)

@@ -520,6 +520,7 @@ func TestDrillHoldsRankZeroForAJoiner(t *testing.T) {
 		return node("n3", func(hb *wire.Heartbeat) { hb.JoinAfter, hb.Ready = 5, ready })
 	}
 	full := func(v *view) { v.spec.Lanes = 2 }
+	former := func(v *view) { v.job.Former = []job.NodeID{job.NewNodeID("n3")} }
 	member := func(v *view) {
 		v.job.Roster.Members = append(v.job.Roster.Members, roster.Member{ID: "n3", Name: "n3"})
 	}
@@ -532,6 +533,8 @@ func TestDrillHoldsRankZeroForAJoiner(t *testing.T) {
 		{"it has not started", []change{joinAt5}, true},
 		{"it is ready, but no member", []change{joinAt5, joiner(true)}, true},
 		{"it is a member", []change{joinAt5, joiner(true), member}, false},
+		{"a forced roster has replaced its plan", []change{joinAt5, joiner(true), former}, true},
+		{"it has joined and died", []change{joinAt5, former}, false},
 		{"all lanes are taken, and it is a spare", []change{joinAt5, joiner(true), full}, false},
 		{"all lanes are taken, and it compiles", []change{joinAt5, joiner(false), full}, true},
 	} {

@@ -33,12 +33,15 @@ func fireDrill(v *view) decision {
 func firedDrills(j *ledger.Job) []job.Drill {
 	fired := slices.Clone(j.Fired)
 	for _, d := range j.Info.Drills {
-		wasMember := slices.ContainsFunc(j.Former, func(id job.NodeID) bool { return id.Name() == d.Target })
-		if d.Kind == job.DrillJoin && (wasMember || hasMemberNamed(j.Roster, d.Target)) {
+		if d.Kind == job.DrillJoin && (hadMemberNamed(j, d.Target) || hasMemberNamed(j.Roster, d.Target)) {
 			fired = append(fired, d)
 		}
 	}
 	return fired
+}
+
+func hadMemberNamed(j *ledger.Job, name string) bool {
+	return slices.ContainsFunc(j.Former, func(id job.NodeID) bool { return id.Name() == name })
 }
 
 func hasMemberNamed(r roster.Roster, name string) bool {
@@ -47,7 +50,7 @@ func hasMemberNamed(r roster.Roster, name string) bool {
 
 // holdsForJoiner reports whether rank 0 must keep waiting after a step of a drill: a node
 // that is to join after this step is neither a member nor, if all lanes are taken, ready
-// as a spare.
+// as a spare. If the step is repeated after that node has joined and died, nobody waits for it.
 func (v *view) holdsForJoiner(step uint64) bool {
 	var names []string
 	for _, d := range v.job.Info.Drills {
@@ -60,11 +63,12 @@ func (v *view) holdsForJoiner(step uint64) bool {
 		if n.heartbeat.JoinAfter == step {
 			names = append(names, n.heartbeat.Name)
 		}
-		ready[n.heartbeat.Name] = ready[n.heartbeat.Name] || n.heartbeat.Ready
+		ready[n.heartbeat.Name] = ready[n.heartbeat.Name] || n.heartbeat.Ready && v.alive(n)
 	}
 	full := len(v.job.Roster.Members) >= v.spec.Lanes
 	for _, name := range names {
-		if !hasMemberNamed(v.job.Roster, name) && !(full && ready[name]) {
+		died := hadMemberNamed(v.job, name) && !ready[name]
+		if !hasMemberNamed(v.job.Roster, name) && !(full && ready[name]) && !died {
 			return true
 		}
 	}

@@ -39,7 +39,7 @@ type Status struct {
 	SavedStep    uint64                `json:"saved_step"` // step of the checkpoint that HEAD names
 	Generation   uint64                `json:"generation"`
 	Mixed        bool                  `json:"mixed,omitempty"` // backends with different bits have trained: the result is not reproducible
-	Fired        []job.Drill           `json:"fired"`           // drills that killed a coordinator or added a node
+	Fired        []job.Drill           `json:"fired"`           // drills that killed a coordinator or put a node into a roster
 	Errors       []string              `json:"errors"`
 	RunTime      float64               `json:"run_seconds"`
 	OutOfTime    bool                  `json:"out_of_time,omitempty"` // its time limit has passed

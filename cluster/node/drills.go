@@ -28,8 +28,8 @@ func holdAfter(drills []job.Drill) (steps []uint64) {
 	return steps
 }
 
-// warmFor returns the step after which a drill's joiner joins, once the leader no longer waits for it.
-func warmFor(reply wire.HeartbeatReply) uint64 {
+// continueAfter returns the step after which a drill's joiner joins, once the leader no longer waits for it.
+func continueAfter(reply wire.HeartbeatReply) uint64 {
 	if reply.Hold {
 		return 0
 	}

@@ -221,7 +221,7 @@ func (n *node) applyReply(hb wire.Heartbeat, reply wire.HeartbeatReply) {
 	if t != nil {
 		t.SetOrders(train.Orders{
 			Stop: reply.Stop, SaveFrom: reply.SaveFrom, Saved: reply.SavedStep, Final: reply.LastStep,
-			Released: reply.Released, Follow: reply.Follow, WarmFor: warmFor(reply), TestThrough: reply.TestThrough,
+			Released: reply.Released, Follow: reply.Follow, ContinueAfter: continueAfter(reply), TestThrough: reply.TestThrough,
 			StepTime: time.Duration(reply.StepSeconds * float64(time.Second)),
 		})
 		s.acknowledge(reply.ChunkEpoch)
