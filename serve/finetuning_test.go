@@ -36,10 +36,13 @@ func TestAJobGivesTheAdapterOfTrain(t *testing.T) {
 	t.Parallel()
 	base := newBase(t)
 	s := start(t, base)
-	path := s.create("tiny", chats, `"suffix": "mine", "seed": 3, "metadata": {"team": "a"}, "carillon": {"chat_template": "chatml", "learning_rate": 0.05, "watch": "none", "save_steps": 2},
+	// With max_loss_increase, the checkpoint of an evaluated step is never skipped.
+	path := s.create("tiny", chats, `"suffix": "mine", "seed": 3, "metadata": {"team": "a"},
+		"carillon": {"chat_template": "chatml", "learning_rate": 0.05, "watch": "none",
+			"val_set_size": 4, "save_steps": 2, "eval_steps": 2, "max_loss_increase": 1000},
 		"method": {"type": "supervised", "supervised": {"hyperparameters": {"n_epochs": 1, "batch_size": 4, "learning_rate_multiplier": "auto"}}}`)
 	want := trainRun(t, base, chats, "seed=3", "chat_template=chatml", "learning_rate=0.05", "num_epochs=1", "lanes=4",
-		"micro_batch_size=1")
+		"micro_batch_size=1", "val_set_size=4")
 	j := s.until(path, "succeeded")
 	model := j.string("fine_tuned_model")
 	if j.at("carillon.adapter_sha256") != want.AdapterSHA256 || !strings.HasPrefix(model, "ft:tiny:carillon:mine:") ||

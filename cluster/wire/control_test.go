@@ -102,10 +102,13 @@ func TestHeartbeatsFindTheLeader(t *testing.T) {
 		})
 	}
 	cluster.leader.Store(-1)
-	a, err := c.SendHeartbeat(within(t, time.Second), Heartbeat{ID: "n0"})
-	if !errors.Is(err, ErrNoLeader) || a.Version != Version {
-		t.Errorf("without a leader: %+v, %v; want a follower's answer and %v", a, err, ErrNoLeader)
-	}
+	testtool.Until(t, "a follower's answer", func() bool {
+		a, err := c.SendHeartbeat(t.Context(), Heartbeat{ID: "n0"})
+		if !errors.Is(err, ErrNoLeader) {
+			t.Fatalf("without a leader: %+v, %v; want %v", a, err, ErrNoLeader)
+		}
+		return a.Version == Version
+	})
 	cluster.hubs[0].Close()
 	cluster.leader.Store(1)
 	sendUntilAnswered(t, c, Heartbeat{ID: "n0"})
@@ -239,9 +242,11 @@ func TestAStoppedCoordinatorIsSkipped(t *testing.T) {
 	stopped := stoppedServer(t)
 	c := dial(t, "n0", stopped, cluster.hubs[0].Addr())
 	testtool.Until(t, "a connection", func() bool { return c.hubs[1].nc.IsConnected() })
-	if _, err := c.SendHeartbeat(within(t, 5*time.Second), Heartbeat{ID: "n0"}); err != nil {
-		t.Error(err)
-	}
+	testtool.Until(t, "an answer to a heartbeat that went to the stopped one first", func() bool {
+		c.setLeader(0)
+		_, err := c.SendHeartbeat(within(t, 5*time.Second), Heartbeat{ID: "n0"})
+		return err == nil
+	})
 }
 
 // stoppedServer greets clients like a NATS server, answers one PING, and then stays

@@ -177,21 +177,16 @@ func cut(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Check(os.Truncate(paths[0], info.Size()/2))
 }
 
-// taken AFTER starts AWS's metadata service for a spot machine. After so many requests it
+// taken FILE starts AWS's metadata service for a spot machine. Once FILE has content, it
 // announces that the machine will be taken away.
 func taken(ts *testscript.TestScript, _ bool, args []string) {
-	after, err := strconv.Atoi(args[0])
-	ts.Check(err)
-	asked := 0 // one client sends one request at a time
+	path := ts.MkAbs(args[0])
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch {
+		switch info, err := os.Stat(path); {
 		case r.Method == http.MethodPut:
 			w.Header().Set("X-Aws-Ec2-Metadata-Token-Ttl-Seconds", "21600")
 			fmt.Fprint(w, "token")
-		case !strings.HasSuffix(r.URL.Path, "/spot/instance-action"):
-			w.WriteHeader(http.StatusNotFound)
-		case asked < after:
-			asked++
+		case !strings.HasSuffix(r.URL.Path, "/spot/instance-action"), err != nil, info.Size() == 0:
 			w.WriteHeader(http.StatusNotFound)
 		default:
 			fmt.Fprint(w, `{"action":"terminate","time":"2026-11-27T12:00:00Z"}`)

@@ -41,8 +41,8 @@ func (c *chaos) checkResult(s *submission) {
 	c.compareSteps(res, c.compare(res, append(s.recipe, "--backend", c.backend)))
 }
 
-// awaitOutput repeats a command until its output or its error matches.
-func (c *cluster) awaitOutput(pattern string, args ...string) {
+// awaitOutput repeats a command until its output or its error matches, and returns that text.
+func (c *cluster) awaitOutput(pattern string, args ...string) string {
 	c.t.Helper()
 	var out []byte
 	defer func() { c.t.Logf("%s:\n%s", args[0], lastLines(string(out), 8)) }()
@@ -52,6 +52,7 @@ func (c *cluster) awaitOutput(pattern string, args ...string) {
 		out, _ = cmd.CombinedOutput()
 		return regexp.MustCompile(pattern).Match(out)
 	})
+	return string(out)
 }
 
 // Two users' jobs of one name share four machines. An urgent job takes three of them, and then the leader and a machine are killed.
@@ -82,9 +83,14 @@ func TestATeamSharesFourMachines(t *testing.T) {
 	c.awaitOutput(`(?s)(running +saved [1-9]\d* of \d+ steps +2 nodes.*){2}`, "jobs")
 	c.carillon("jobs", "release", "urgent", ops)
 	c.awaitOutput(`priority 5 +running .* 3 nodes`, "jobs")
-	c.running[c.cluster.status().Leader.ID].kill()
-	c.awaitOutput(`(?s)(working +urgent@ops.*){3}`, "nodes")
-	victim := regexp.MustCompile(`(?m)^(n\d) .* urgent@ops`).FindStringSubmatch(c.carillon("nodes"))[1]
+	var leader string
+	c.await("a leader", func() bool {
+		leader = c.cluster.status().Leader.ID
+		return leader != ""
+	})
+	c.running[leader].kill()
+	nodes := c.awaitOutput(`(?s)(working +urgent@ops.*){3}`, "nodes")
+	victim := regexp.MustCompile(`(?m)^(n\d) .* urgent@ops`).FindStringSubmatch(nodes)[1]
 	c.running[victim].kill()
 	c.awaitOutput(fmt.Sprintf("machine %s was lost.*\n%[1]s: ", victim), "logs", "urgent@ops")
 	c.startNode(victim)

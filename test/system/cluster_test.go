@@ -325,10 +325,12 @@ func (c *cluster) damageNewest(id job.ID) {
 func TestJobContinuesAfterMachinesLeave(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
-	want := undisturbedOutcome(t, spec(t, long...))
+	const steps = 4 * longSteps // the job must outlast both machines
+	longer := []string{fmt.Sprint("max_steps=", steps)}
+	want := undisturbedOutcome(t, spec(t, slices.Concat(long, longer)...))
 	c := startCluster(t)
 	machines := []*machine{c.machine("m1", "go:2"), c.machine("m2", "go")}
-	got := c.submit("one", spec(t, threeNodes...))
+	got := c.submit("one", spec(t, slices.Concat(threeNodes, longer)...))
 	c.until("three nodes train", func(s leader.Status) bool { return len(s.Roster.Members) == 3 && s.Step > 0 })
 	machines[0].leave <- "a test"
 	testtool.Receive(t, machines[0].done)
@@ -338,7 +340,7 @@ func TestJobContinuesAfterMachinesLeave(t *testing.T) {
 	}
 	testtool.Receive(t, machines[1].done)
 	s = c.until("nobody is left", func(s leader.Status) bool { return s.State == job.Queued })
-	if s.SavedStep == 0 || s.SavedStep >= longSteps {
+	if s.SavedStep == 0 || s.SavedStep >= steps {
 		t.Errorf("the saved step is %d after all have left, want one between 0 and the last", s.SavedStep)
 	}
 	c.machine("m3", "go:3")

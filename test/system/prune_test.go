@@ -60,7 +60,7 @@ func TestPruneFollowsAClustersJob(t *testing.T) {
 func TestPruneWhileTraining(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
-	r := start(t, spec(t, long...), 1, "")
+	r := start(t, spec(t, "max_steps=1000000", "save_steps=5"), 1, "")
 	r.Spec.Store = t.TempDir()
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()

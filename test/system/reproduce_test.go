@@ -15,7 +15,8 @@ func TestReproduceAClustersRun(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)
 	c.machine("m1", "go")
-	r := testtool.Receive(t, c.submit("bells", spec(t, "max_nodes=1", "max_steps=4", "save_steps=2")))
+	s := spec(t, "max_nodes=1", "max_steps=4", "save_steps=2", "eval_steps=2", "max_loss_increase=1000") // so that no checkpoint is skipped
+	r := testtool.Receive(t, c.submit("bells", s))
 	for _, runner := range []carillon.Runner{carillon.Local{}, carillon.Cluster{Client: c.user}} {
 		got, err := reproduce.Run(testtool.Context(t), carillon.Env{Backend: backend.Go}, r.Dir, reproduce.Options{
 			Runner: runner, Nodes: 1, From: 2,

@@ -173,6 +173,7 @@ func (r *trial) processes(t *testing.T) (pids []int) {
 
 // outcome holds the hashes that must be the same whatever happened.
 type outcome struct {
+	steps   uint64
 	adapter string
 	digests string // one line per step
 }
@@ -180,8 +181,8 @@ type outcome struct {
 // check compares a result of a long job with an undisturbed one.
 func (want outcome) check(t *testing.T, res *run.Run) {
 	t.Helper()
-	if res.AdapterSHA256 != want.adapter || res.Steps != longSteps {
-		t.Errorf("job %s: adapter %s after %d steps, want %s after %d", res.Job, res.AdapterSHA256, res.Steps, want.adapter, longSteps)
+	if res.AdapterSHA256 != want.adapter || res.Steps != want.steps {
+		t.Errorf("job %s: adapter %s after %d steps, want %s after %d", res.Job, res.AdapterSHA256, res.Steps, want.adapter, want.steps)
 	}
 }
 
@@ -192,7 +193,7 @@ func (r *trial) runToEnd(t *testing.T) (*run.Run, outcome) {
 	if err != nil {
 		t.Fatalf("%d nodes: %v%s", r.Spec.Nodes, err, logs(r.Spec.OutputDir))
 	}
-	return res, outcome{res.AdapterSHA256, r.digests(t)}
+	return res, outcome{res.Steps, res.AdapterSHA256, r.digests(t)}
 }
 
 // digests returns the digests in metrics.jsonl, which must have each step once, in order.

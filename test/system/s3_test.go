@@ -6,7 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/checkpoint"
 	"carillon/internal/testtool"
+	"carillon/objstore/open"
 	"carillon/objstore/storetest/s3test"
 )
 
@@ -39,7 +41,7 @@ func TestSameBitsPastADamagedCheckpoint(t *testing.T) {
 	r := start(t, spec(t, long...), 2, "")
 	r.Spec.Store = server.Address("team")
 	killEverything(t, r, func(s progress) bool { return s.SavedStep >= 10 })
-	corrupt(t, server.Objects("team"))
+	corrupt(t, server)
 	next := r.resumed(t, 3)
 	notes := ""
 	next.note = func(text string) { notes += text + "\n" }
@@ -49,14 +51,18 @@ func TestSameBitsPastADamagedCheckpoint(t *testing.T) {
 	}
 }
 
-// corrupt changes one byte of the newest checkpoint in a folder of objects.
-func corrupt(t *testing.T, dir string) {
+// corrupt changes one byte of the checkpoint that HEAD names. A newer one may be complete, but not committed.
+func corrupt(t *testing.T, server *s3test.Server) {
 	t.Helper()
-	manifests, err := filepath.Glob(filepath.Join(dir, "bells", "0-*", "manifest-*.json"))
-	if err != nil || len(manifests) < 2 {
-		t.Fatalf("%v, %v: want two checkpoints", manifests, err)
+	store, err := open.Store(t.Context(), server.Address("team"))
+	if err != nil {
+		t.Fatal(err)
 	}
-	newest := filepath.Dir(manifests[len(manifests)-1])
+	head, _, err := checkpoint.ReadHead(t.Context(), store, "bells")
+	if err != nil {
+		t.Fatal(err)
+	}
+	newest := filepath.Join(server.Objects("team"), "bells", checkpoint.Name(0, head.Step))
 	chunks, err := filepath.Glob(filepath.Join(newest, "[0-9a-f]*"))
 	if err != nil || len(chunks) == 0 {
 		t.Fatal(chunks, err)
