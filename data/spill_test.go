@@ -16,6 +16,7 @@ import (
 func heapSize() int {
 	var m runtime.MemStats
 	runtime.GC()
+	runtime.GC() // a sync.Pool keeps its buffers, one for each core, until the second collection
 	runtime.ReadMemStats(&m)
 	return int(m.HeapAlloc)
 }
