@@ -75,7 +75,7 @@ type Config struct {
 type Ledger struct {
 	raft      *raft.Raft
 	fsm       *fsm
-	transport *raft.NetworkTransport
+	transport *transport
 	stream    *stream
 	lock      *flock.Flock       // on the directory; without it, opening another voter's log would block forever
 	meta      *metadb.BoltMetaDB // the log's; the log does not close it
@@ -101,6 +101,9 @@ func Open(cfg Config) (*Ledger, error) {
 	l := &Ledger{notify: make(chan bool, 16), done: make(chan struct{}), changed: make(chan struct{}, 1)}
 	l.fsm = newFSM(l.signal)
 	if err := l.open(cfg, addr); err != nil {
+		if l.raft != nil {
+			err = errors.Join(err, l.raft.Shutdown().Error())
+		}
 		l.release()
 		err = cmp.Or(l.fsm.err(), err) // raft does not say why a snapshot cannot be read
 		return nil, fmt.Errorf("open ledger in %s: %w", cfg.Dir, err)
@@ -169,7 +172,7 @@ func (l *Ledger) open(cfg Config, addr string) (err error) {
 		return fmt.Errorf("listen on %s: %w", cmp.Or(cfg.Listen, addr), err)
 	}
 	tc.Stream = l.stream
-	l.transport = raft.NewNetworkTransportWithConfig(tc)
+	l.transport = &transport{NetworkTransport: raft.NewNetworkTransportWithConfig(tc)}
 	rc := cfg.raft(out, l.notify)
 	hasState, err := raft.HasExistingState(l.log, l.log, snapshots)
 	if err != nil {
@@ -337,7 +340,6 @@ func (l *Ledger) Close() error {
 // release closes what open has opened.
 func (l *Ledger) release() (err error) {
 	if l.transport != nil {
-		l.transport.CloseStreams() // Close does not close the connections
 		err = l.transport.Close()
 	}
 	if l.log != nil {
