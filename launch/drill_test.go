@@ -21,7 +21,7 @@ func TestDrillsThatCannotFireAreRefused(t *testing.T) {
 		{"kill=n1@1,join=n4@2,join=n5@2", "n5 joins after the same step"},
 		{"join=n4@5,kill=n4@6", "kill=n4@6 would never fire: the first step of n4 is 7"},
 		{"join=n4@2,kill=n1@3,join=n5@3,kill=n4@4", ""},
-		{"join=n4@2,kill=coordinator@2,join=n5@3,kill=n1@4", "drill join=n5@3: it would add node number 5, but lanes and max_nodes allow 4"},
+		{"join=n4@2,kill=coordinator@2,join=n5@3,kill=n1@4", "join=n5@3: it would add node number 5, but lanes and max_nodes allow 4"},
 	} {
 		drills, err := job.ParseDrills(tt.drills)
 		if err != nil {
