@@ -12,7 +12,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -43,7 +42,7 @@ func (m module) class() string {
 	if !strings.HasPrefix(m.Type, "sentence_transformers.") {
 		return m.Type
 	}
-	return path.Ext(m.Type)[1:]
+	return m.Type[strings.LastIndex(m.Type, ".")+1:]
 }
 
 var supportedOrder = regexp.MustCompile(`^Transformer(, Pooling(, Dense)*(, Normalize)?)?$`)

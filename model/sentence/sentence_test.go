@@ -84,6 +84,7 @@ func TestPrompts(t *testing.T) {
 
 func FuzzRead(f *testing.F) {
 	f.Add(threeModules, `{"pooling_mode_cls_token": true, "pooling_mode": ["mean"]}`, `{"out_features": 4}`)
+	f.Add(`[{"type": "sentence_transformers.models/Transformer"}]`, "", "")
 	f.Fuzz(func(t *testing.T, modules, pooling, dense string) {
 		m, err := readFiles(t, filesOf(modules, pooling, dense))
 		if err == nil && (m.Pooling != "" && nn.Poolings[m.Pooling] == nil || m.Width(1) < 1) {
