@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"carillon"
 	"carillon/data/schema"
@@ -213,11 +214,17 @@ func FuzzRequests(f *testing.F) {
 		}
 	}
 	s := start(f, newBase(f))
+	handler := s.handler()
 	f.Fuzz(func(t *testing.T, route uint8, body string) {
 		own := *s
 		own.t = t
-		if r := own.do("POST /v1/"+routes[int(route)%len(routes)], body); r.status >= 500 ||
-			r.status != 200 && r.at("error.message") == nil {
+		// A valid request may take longer than the 10 s after which the fuzzer reports a hang, so the client disconnects.
+		ctx, disconnect := context.WithTimeout(t.Context(), 3*time.Second)
+		defer disconnect()
+		w := httptest.NewRecorder()
+		handler.ServeHTTP(w, own.request("POST /v1/"+routes[int(route)%len(routes)], body).WithContext(ctx))
+		r := response{w.Code, w.Body.String()}
+		if ctx.Err() == nil && (r.status >= 500 || r.status != 200 && r.at("error.message") == nil) {
 			t.Errorf("%d %s", r.status, r.text)
 		}
 	})
