@@ -12,6 +12,114 @@ import (
 	"unicode/utf8"
 )
 
+// Dataset is one source of examples.
+type Dataset struct {
+	// Path is a file, a glob pattern with * and ?, a directory of files or of class folders, or the name of a dataset on the
+	// Hugging Face Hub (USER/NAME or USER/NAME@REVISION).
+	Path string `json:"path" yaml:"path"`
+	// Type is the type of the records: completion, prompt_completion, alpaca, preference, chat_preference, prompt, chat_prompt,
+	// instruction, sharegpt, messages, classification, multi_label, token_cls, retrieval, regression or seq2seq. Default:
+	// [inferred](../guides/data.md#columns)
+	// from the records and the base model.
+	Type string `json:"type,omitempty" yaml:"type"`
+	// Input are the input columns, for any type. For classification, two texts form a pair; other columns are combined by
+	// Template. Default: inferred.
+	Input []string `json:"input,omitempty" yaml:"input"`
+	// Output is the column to predict or generate, for any type. For multi_label it can also be a comma-separated list of
+	// 0/1 columns. Default: inferred.
+	Output string `json:"output,omitempty" yaml:"output"`
+	// Template formats a record as the model's input: {question} is replaced by the column question, and {{ and }} are
+	// literal braces. It is saved with the result. Default: none, or one line per column if there are several.
+	Template Template `json:"template,omitempty" yaml:"template"`
+	// Limit is the number of records to use: a random sample, which is the same for every seed. For the first records, use
+	// Split. Default: 0, all.
+	Limit int `json:"limit,omitempty" yaml:"limit"`
+	// Weight is the [fraction of the training examples](../guides/data.md#mixing-datasets) that is drawn from this dataset,
+	// up to 1. Datasets without a weight fill the remainder, and an epoch is one pass over them. Default: none, or 0.1 with
+	// Replay.
+	Weight float64 `json:"weight,omitempty" yaml:"weight"`
+	// Replay marks a dataset that only serves to limit forgetting. It is never used for validation, and does not affect the
+	// input format. Default: false.
+	Replay bool `json:"replay,omitempty" yaml:"replay"`
+	// DsType is the file format: json, jsonl, csv, tsv, xlsx, parquet or text. Default: inferred from the extension; a .txt
+	// or unknown extension is text, unless the file looks like a table.
+	DsType string `json:"ds_type,omitempty" yaml:"ds_type"`
+	// Split is the split of a Hub dataset. Slices work for files too: `train[:500]`, `train[10%:20%]`. Default: train.
+	Split string `json:"split,omitempty" yaml:"split"`
+	// Name is the configuration of a Hub dataset that has several. Default: the dataset's default.
+	Name string `json:"name,omitempty" yaml:"name"`
+	// Columns are the column names of a table without a header line. Default:
+	// those of the header, or else column1, column2 and so on.
+	Columns []string `json:"columns,omitempty" yaml:"columns"`
+	// Header says whether the first line of a table contains the column names. Default: false if you set Columns, otherwise
+	// true unless the line looks like the records below it.
+	Header *bool `json:"header,omitempty" yaml:"header"`
+	// Delimiter is the column separator of a table, such as ";" or "\t". Default: detected.
+	Delimiter string `json:"delimiter,omitempty" yaml:"delimiter"`
+	// QuoteChar is the character around the cells of a table that contain the delimiter, or none if all quotes are text.
+	// Default: detected among the double and the single quote.
+	QuoteChar string `json:"quotechar,omitempty" yaml:"quotechar"`
+	// LabelPosition is the position of the label in each line of a text file: start or end. Delimiter or a space separates it
+	// from the text. The columns are called text and label. Default: detected.
+	LabelPosition string `json:"label_position,omitempty" yaml:"label_position"`
+	// Field is the key of the list of records, in a JSON file that is one object. Default: the only list of objects.
+	Field string `json:"field,omitempty" yaml:"field"`
+	// Encoding is the text encoding of the file, such as latin-1, windows-1251, gbk or shift_jis. Default: detected among UTF-8,
+	// UTF-16 and Windows-1252.
+	Encoding string `json:"encoding,omitempty" yaml:"encoding"`
+	// Sheet is the name of the sheet of an Excel file. Default: the first.
+	Sheet string `json:"sheet,omitempty" yaml:"sheet"`
+	// FieldText is the field with the text to train on or to classify. Default: text; tokens for type token_cls; anchor or query
+	// for type retrieval.
+	FieldText string `json:"field_text,omitempty" yaml:"field_text"`
+	// FieldText2 is the field with the second text of a pair. Default: text2.
+	FieldText2 string `json:"field_text2,omitempty" yaml:"field_text2"`
+	// FieldPositive is the field with the document that answers the query in field_text, or a list of them, for type retrieval.
+	// Default: positive or pos.
+	FieldPositive string `json:"field_positive,omitempty" yaml:"field_positive"`
+	// FieldNegative is the field with a document that does not answer it, or a list of them. A name that ends in _1 stands for
+	// _2, _3 and so on, too. Default: negative, neg or negative_1.
+	FieldNegative string `json:"field_negative,omitempty" yaml:"field_negative"`
+	// FieldPrompt is the field with the prompt. Default: prompt.
+	FieldPrompt string `json:"field_prompt,omitempty" yaml:"field_prompt"`
+	// FieldCompletion is the field with the completion. Default: completion.
+	FieldCompletion string `json:"field_completion,omitempty" yaml:"field_completion"`
+	// FieldInstruction is the field with Alpaca's instruction. Default: instruction.
+	FieldInstruction string `json:"field_instruction,omitempty" yaml:"field_instruction"`
+	// FieldInput is the field with Alpaca's input. Default: input.
+	FieldInput string `json:"field_input,omitempty" yaml:"field_input"`
+	// FieldOutput is the field with Alpaca's answer. Default: output.
+	FieldOutput string `json:"field_output,omitempty" yaml:"field_output"`
+	// FieldSystem is the field with the system message. Default: system.
+	FieldSystem string `json:"field_system,omitempty" yaml:"field_system"`
+	// FieldMessages is the field with the list of messages. Default: messages or
+	// conversations.
+	FieldMessages string `json:"field_messages,omitempty" yaml:"field_messages"`
+	// FieldRole is the field of a message with the speaker's role. Default: role or from.
+	FieldRole string `json:"message_field_role,omitempty" yaml:"message_field_role"`
+	// FieldContent is the field of a message with its text. Default: content or value.
+	FieldContent string `json:"message_field_content,omitempty" yaml:"message_field_content"`
+	// FieldTraining is the boolean field of a message that includes it in the loss, regardless of its role. Without it, a
+	// field named weight, loss, train, training or learn can exclude an answer. Default: none.
+	FieldTraining string `json:"message_field_training,omitempty" yaml:"message_field_training"`
+	// FieldTrainingDetail is the field of a message that lists the spans to include in the loss, in Axolotl's format.
+	// Default: train_detail or training_detail.
+	FieldTrainingDetail string `json:"message_field_training_detail,omitempty" yaml:"message_field_training_detail"`
+	// RolesToTrain are the roles whose messages contribute to the loss. Default: assistant.
+	RolesToTrain []string `json:"roles_to_train,omitempty" yaml:"roles_to_train"`
+	// FieldLabel is the field with the class, the labels or the number to predict. For type multi_label it
+	// may be several fields, separated by commas, each with 0 or 1. Default: label; ner_tags for type token_cls.
+	FieldLabel string `json:"field_label,omitempty" yaml:"field_label"`
+	// FieldSource is the field with the source text of seq2seq. Default: source.
+	FieldSource string `json:"field_source,omitempty" yaml:"field_source"`
+	// FieldTarget is the field with the target text of seq2seq. Default: target.
+	FieldTarget string `json:"field_target,omitempty" yaml:"field_target"`
+	// FieldChosen is the field with the better answer of a preference. Default: chosen.
+	FieldChosen string `json:"field_chosen,omitempty" yaml:"field_chosen"`
+	// FieldRejected is the field with the worse answer. Default: rejected.
+	FieldRejected string `json:"field_rejected,omitempty" yaml:"field_rejected"`
+}
+
 // NoQuotes is the quotechar of a table whose quotes are all text.
 const NoQuotes = "none"
 

@@ -20,7 +20,7 @@ var update = flag.Bool("update", false, "rewrite the tables of docs/reference/re
 
 const recipePage = "../docs/reference/recipe.md"
 
-// The tables of docs/reference/recipe.md are made from the comments in spec.go and settings.go, and from Methods.
+// The tables of docs/reference/recipe.md are made from the comments of the recipe's fields, and from Methods.
 func TestRecipePageListsEveryKey(t *testing.T) {
 	page, err := os.ReadFile(recipePage)
 	if err != nil {
@@ -50,7 +50,7 @@ func keyTables(t *testing.T) map[string]string {
 		types = append(types, reflect.TypeOf(m.settings).Elem())
 	}
 	keys, tables := keysOf(types...), map[string]string{}
-	for _, name := range []string{"spec.go", "settings.go", "graders.go"} {
+	for _, name := range []string{"spec.go", "dataset.go", "settings.go", "graders.go"} {
 		file, err := goparser.ParseFile(token.NewFileSet(), name, nil, goparser.ParseComments)
 		if err != nil {
 			t.Fatal(err)
@@ -148,7 +148,7 @@ func keyTable(t *testing.T, s *ast.StructType, keys map[string]string) string {
 		}
 		doc := strings.Join(strings.Fields(f.Doc.Text()), " ")
 		if key == "" || doc == "" {
-			t.Errorf("spec.go: field %s has no key or no comment", f.Names[0].Name)
+			t.Errorf("field %s has no key or no comment", f.Names[0].Name)
 		}
 		doc = strings.NewReplacer("one of Methods", describeMethods(), "the rate in Methods", describeRates()).Replace(doc)
 		doc = subject.ReplaceAllString(doc, "") // the row begins with the key
