@@ -141,7 +141,7 @@ func (c Cluster) check(ctx context.Context, t *training) (err error) {
 		}
 	}
 	// This is the most that the job can use. The leader decides how many it gets.
-	s.Nodes = max(s.MinNodes, min(cmp.Or(s.MaxNodes, s.Lanes), s.Lanes))
+	s.Nodes = max(s.MinNodes, roster.MaxMembers(s.Lanes, s.MaxNodes))
 	if t.store, err = open.Interactive(ctx, s.Store); err == nil {
 		t.run.Job = c.jobID(ctx, t.store, t.run.Job, t.plan.Resume)
 	}

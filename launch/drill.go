@@ -1,12 +1,12 @@
 package launch
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 
 	"carillon/job"
+	"carillon/train/roster"
 )
 
 // nodeNames returns the names of a job's nodes: n1 to nN, and the joiners of drills.
@@ -68,7 +68,7 @@ func checkJoin(spec job.Spec, join job.Drill, others []job.Drill) error {
 			nodes--
 		}
 	}
-	if most := min(cmp.Or(spec.MaxNodes, spec.Lanes), spec.Lanes); nodes >= most {
+	if most := roster.MaxMembers(spec.Lanes, spec.MaxNodes); nodes >= most {
 		return fmt.Errorf("it would add node number %d, but lanes and max_nodes allow %d; raise them, or kill a node first", nodes+1, most)
 	}
 	return nil

@@ -118,7 +118,7 @@ func (v *view) lastSignOf(m *nodeState) time.Time {
 // needs returns what the job needs, of any pool.
 func (v *view) needs() schedule.Needs {
 	s := &v.spec
-	most := max(1, min(cmp.Or(s.MaxNodes, s.Lanes), s.Lanes))
+	most := max(1, roster.MaxMembers(s.Lanes, s.MaxNodes))
 	return schedule.Needs{
 		Lanes: s.Lanes, MinNodes: max(1, min(s.MinNodes, most)), MaxNodes: most, DeviceKind: s.DeviceKind, Memory: v.job.Scheduling.Memory,
 	}

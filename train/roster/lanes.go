@@ -124,3 +124,6 @@ func Advice(v int, members []Member) string {
 
 // Devices returns how many devices the members have. A node on a CPU counts as one.
 func (r Roster) Devices() int { return devicesOf(r.Members) }
+
+// MaxMembers returns the size of a job's largest roster: each member needs a lane. A maxNodes of 0 means no other limit.
+func MaxMembers(lanes, maxNodes int) int { return min(cmp.Or(maxNodes, lanes), lanes) }

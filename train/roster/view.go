@@ -134,9 +134,7 @@ func (v *view) isRecent(b Heartbeat) bool { return v.now.Sub(b.LastSeen) <= v.po
 func (v *view) minMembers() int { return max(1, min(v.policy.MinNodes, v.maxMembers())) }
 
 // maxMembers is the largest number of members. Further nodes are spares.
-func (v *view) maxMembers() int {
-	return min(cmp.Or(v.policy.MaxNodes, v.policy.Lanes), v.policy.Lanes)
-}
+func (v *view) maxMembers() int { return MaxMembers(v.policy.Lanes, v.policy.MaxNodes) }
 
 // candidates returns the nodes outside cur that may join now, sorted by name. One that has done
 // the last step is only needed if no member is left that can save it.
