@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"carillon/cluster/node"
@@ -20,7 +21,8 @@ type jobRun struct {
 	deadline *time.Timer   // calls kill; nil: the nodes have no time limit. Used only by Run
 	done     chan struct{} // closed when all nodes have ended
 	failures failures
-	forgiven int // failures.count when the leader last found no fault; used only by Run
+	hadError atomic.Bool // also one that failures does not count, such as the restart after a hang
+	forgiven int         // failures.count when the leader last found no fault; used only by Run
 }
 
 // finishTimeout is how long nodes may take to end after their job. Then they are killed.
@@ -41,7 +43,7 @@ func (s *Supervisor) startJob(ctx context.Context, info wire.JobInfo) *jobRun {
 		var nodes sync.WaitGroup
 		for i := range s.cfg.Devices {
 			nodes.Go(func() {
-				s.superviseNode(ctx, &run.failures, NodeStart{Job: info, Name: s.nodeName(i), Device: i, Leave: leave})
+				s.superviseNode(ctx, run, NodeStart{Job: info, Name: s.nodeName(i), Device: i, Leave: leave})
 			})
 		}
 		nodes.Wait()
@@ -79,16 +81,19 @@ const (
 )
 
 // superviseNode runs and restarts a device's node until it is told to leave.
-func (s *Supervisor) superviseNode(ctx context.Context, failed *failures, start NodeStart) {
+func (s *Supervisor) superviseNode(ctx context.Context, run *jobRun, start NodeStart) {
 	for delay := minRestartDelay; start.Leave.Err() == nil; delay = min(2*delay, maxRestartDelay) {
 		began := time.Now()
 		err := s.cfg.RunNode(ctx, start)
 		start.Attempt++
+		if err != nil && !errors.Is(err, context.Canceled) {
+			run.hadError.Store(true)
+		}
 		if start.Leave.Err() != nil {
 			return
 		}
 		if err != nil && !errors.Is(err, node.ErrRestart) {
-			failed.add(start.Device, err)
+			run.failures.add(start.Device, err)
 		}
 		if err == nil || time.Since(began) > stableUptime {
 			delay = minRestartDelay

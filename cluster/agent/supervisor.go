@@ -57,6 +57,8 @@ type Supervisor struct {
 	refusal      string    // from the leader's last reply
 	failingSince time.Time // zero: it is not failing
 	failure      error     // why it leaves, after MaxFailing
+	health       healthCheck
+	openers      sync.WaitGroup // the goroutines that call OpenDevices
 }
 
 // NewSupervisor returns a Supervisor without a job.
@@ -89,21 +91,26 @@ const (
 // Run sends heartbeats and works on the job that the replies name, until the machine has left. When
 // ctx ends, it kills the nodes. It returns an error if the machine has left after MaxFailing.
 func (s *Supervisor) Run(ctx context.Context) error {
-	var opener sync.WaitGroup
-	defer opener.Wait()
+	defer s.openers.Wait()
 	opening, stopOpening := context.WithCancel(ctx)
 	defer stopOpening()
-	opener.Go(func() { s.open(opening) })
+	s.openers.Go(func() { s.open(opening) })
 	tick := time.NewTicker(heartbeatInterval)
 	defer tick.Stop()
 	for {
 		if s.run != nil && s.run.hasEnded() {
+			if s.run.hadError.Load() {
+				s.health.due = time.Now()
+			}
 			s.run = nil
+		}
+		if s.run == nil {
+			s.checkHealth(opening)
 		}
 		left := s.run == nil && s.leaving.Err() != nil
 		hb := s.newHeartbeat()
 		reply, ok := s.sendHeartbeat(ctx, hb)
-		if ok && hb.Kind != "" {
+		if ok && hb.Kind != "" && s.health.result == nil {
 			s.follow(ctx, reply)
 		}
 		if left {
@@ -142,10 +149,14 @@ func (s *Supervisor) noteFailing(hb wire.Heartbeat, isFailing bool) {
 	case s.failingSince.IsZero():
 		s.failingSince = time.Now()
 	case time.Since(s.failingSince) >= s.cfg.MaxFailing && s.leaving.Err() == nil:
-		why := errcode.New(hb.ErrorCode, cmp.Or(s.refusal, hb.Error))
-		s.failure = fmt.Errorf("this machine has been unable to train for %v: %w", s.cfg.MaxFailing, why)
-		s.Leave(s.failure.Error())
+		s.giveUp(errcode.New(hb.ErrorCode, cmp.Or(s.refusal, hb.Error)))
 	}
+}
+
+// giveUp makes the machine leave, and Run return an error.
+func (s *Supervisor) giveUp(why error) {
+	s.failure = fmt.Errorf("this machine has been unable to train for %v: %w", s.cfg.MaxFailing, why)
+	s.Leave(s.failure.Error())
 }
 
 func (s *Supervisor) newHeartbeat() wire.Heartbeat {

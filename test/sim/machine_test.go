@@ -30,6 +30,7 @@ type machine struct {
 	kind       string
 	devices    int
 	prepare    time.Duration // its time to load and compile
+	deviceTest time.Duration // how long its devices take to open
 	maxFailing time.Duration
 	wrong      atomic.Bool  // its device computes wrong results
 	expired    atomic.Bool  // its keys for the store
@@ -77,7 +78,13 @@ func (m *machine) fingerprint() string {
 }
 
 // openDevices implements agent.SupervisorConfig.OpenDevices.
-func (m *machine) openDevices(context.Context) (agent.Offer, error) {
+func (m *machine) openDevices(ctx context.Context) (agent.Offer, error) {
+	if m.deviceTest > 0 {
+		sleep(ctx, m.deviceTest)
+		if m.node() != nil {
+			m.w.errorf("%s runs a node during its device test", m.name)
+		}
+	}
 	if m.noDriver.Load() {
 		return agent.Offer{}, errNoDriver
 	}

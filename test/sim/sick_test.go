@@ -90,6 +90,38 @@ func TestMachineThatHangsAgainIsLeftOut(t *testing.T) {
 	})
 }
 
+// No job lasts as long as --max-failing. The machine must exit all the same, unless its GPU recovers.
+func TestMachineWhoseGPUBreaksExitsBetweenJobs(t *testing.T) {
+	for name, isBusy := range map[string]bool{"idle": false, "one job after another": true} {
+		t.Run(name, func(t *testing.T) {
+			inTeam(t, team, 2, func(w *world) {
+				configure := func(m *machine) { m.maxFailing, m.deviceTest = 5*time.Minute, 3*time.Second }
+				broken, recovers := w.addMachine(oneDevice, configure), w.addMachine(oneDevice, configure)
+				w.enqueue("ann", "a", plain, 1, 4, job.Scheduling{})
+				w.until("both train", time.Minute, func() bool { return w.isMember(broken) && w.isMember(recovers) })
+				for _, m := range []*machine{broken, recovers} {
+					m.noDriver.Store(true)
+					m.node().kill()
+				}
+				w.awaitEnd("a", 4*time.Minute)
+				sleep(w.ctx, time.Minute)
+				if got := w.machineStatus(broken); got.Kind != usualKind || broken.hasLeft() {
+					w.errorf("before --max-failing, the machine is %+v", got)
+				}
+				recovers.noDriver.Store(false)
+				for i := 0; isBusy && i < 12; i++ {
+					w.enqueue("ann", job.ID(fmt.Sprint("b", i)), plain, 1, 4, job.Scheduling{})
+				}
+				w.until("it has exited", 8*time.Minute, broken.hasLeft)
+				sleep(w.ctx, time.Minute)
+				if recovers.hasLeft() {
+					w.errorf("the machine that has recovered has exited, too")
+				}
+			})
+		})
+	}
+}
+
 // A call that is slow but within its node's limit is progress, for which the others wait.
 func TestLongBatchIsNoHang(t *testing.T) {
 	testtool.Long(t)

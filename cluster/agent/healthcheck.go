@@ -1,0 +1,51 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"time"
+)
+
+// healthCheck repeats the device test between jobs, from a node's failure until the test passes. Without it, a broken machine
+// would never reach MaxFailing if its jobs are shorter than that. The check never changes the machine's Offer, because offers
+// decide a new job's device kind, and so its bits.
+type healthCheck struct {
+	due          time.Time  // of the next test; zero: none is needed
+	result       chan error // nil unless a test runs
+	failingSince time.Time  // the first of the consecutive failures
+}
+
+// checkHealth starts a test that is due, or takes its result. It must not be called while nodes use the devices.
+func (s *Supervisor) checkHealth(ctx context.Context) {
+	h := &s.health
+	if s.cfg.MaxFailing == 0 || s.leaving.Err() != nil || h.due.IsZero() || time.Now().Before(h.due) {
+		return
+	}
+	if h.result == nil {
+		result := make(chan error, 1)
+		h.result = result
+		s.openers.Go(func() {
+			_, err := s.cfg.OpenDevices(ctx)
+			result <- err
+		})
+		return
+	}
+	select {
+	case err := <-h.result:
+		s.noteHealth(err)
+	default:
+	}
+}
+
+func (s *Supervisor) noteHealth(err error) {
+	if err == nil {
+		s.health = healthCheck{}
+		return
+	}
+	s.cfg.Log.Error("the devices no longer open", "error", err)
+	now := time.Now()
+	s.health = healthCheck{due: now.Add(maxRestartDelay), failingSince: cmp.Or(s.health.failingSince, now)}
+	if now.Sub(s.health.failingSince) >= s.cfg.MaxFailing {
+		s.giveUp(err)
+	}
+}
