@@ -54,10 +54,12 @@ func (w *world) takeAllMachines() {
 }
 
 // checkSaved checks that the steps which the current job has finished are saved after stop,
-// unless HEAD was taken away from it, or an earlier notice leaves too little time.
+// unless HEAD was taken away from it, or an earlier notice leaves too little time. A failed node that cannot store does not
+// count (docs/internals/protocol.md#a-node-whose-device-fails-saves).
 func (w *world) checkSaved(stop func()) {
 	w.t.Helper()
-	before, step := w.cluster.current(), w.step()
+	cannotSave := func(n *nodeProcess) bool { return n.lastHeartbeat().Error != "" && n.lastHeartbeat().StoreError != "" }
+	before, step := w.cluster.current(), highestStep(slices.DeleteFunc(w.members(), cannotSave))
 	isDoomed := w.anyMember(func(hb *wire.Heartbeat) bool { return hb.Leaving || hb.Ready && hb.Generation != before.Generation })
 	stop()
 	if step == 0 || isDoomed {

@@ -63,12 +63,21 @@ func (w *world) remove(name job.ID) error {
 	return w.cluster.ask(func(l *leader.Leader) error { return l.Forget(admin, name) })
 }
 
-// drain tells a machine to leave, without a time limit.
+// drain tells a machine to leave, without a time limit. Like the real client, it repeats the request for a new leader.
 func (w *world) drain(m *machine) {
 	w.note("drain %s", m.name)
-	if w.cluster.ask(func(l *leader.Leader) error { return l.Drain(leader.User{}, m.name) }) == nil {
-		m.leaving.Store(true)
+	request := func(l *leader.Leader) error { return l.Drain(leader.User{}, m.name) }
+	if w.cluster.ask(request) != nil {
+		return
 	}
+	m.leaving.Store(true)
+	w.spawn(func() {
+		for sleep(m.ctx, time.Second) && !m.control.lastHeartbeat().Leaving {
+			if c := w.cluster.leading(); c != nil {
+				_ = request(c.Leader) // it may not have heard of the machine yet
+			}
+		}
+	})
 }
 
 // deleteCheckpoints deletes a job's folder in the store.
