@@ -15,13 +15,16 @@ type healthCheck struct {
 	failingSince time.Time  // the first of the consecutive failures
 }
 
+// isRunning reports whether a test uses the devices. No node may start meanwhile.
+func (h *healthCheck) isRunning() bool { return h.result != nil }
+
 // checkHealth starts a test that is due, or takes its result. It must not be called while nodes use the devices.
 func (s *Supervisor) checkHealth(ctx context.Context) {
 	h := &s.health
 	if s.cfg.MaxFailing == 0 || s.leaving.Err() != nil || h.due.IsZero() || time.Now().Before(h.due) {
 		return
 	}
-	if h.result == nil {
+	if !h.isRunning() {
 		result := make(chan error, 1)
 		h.result = result
 		s.openers.Go(func() {
@@ -42,7 +45,7 @@ func (s *Supervisor) noteHealth(err error) {
 		s.health = healthCheck{}
 		return
 	}
-	s.cfg.Log.Error("the devices no longer open", "error", err)
+	s.cfg.Log.Error("the device test has failed", "error", err)
 	now := time.Now()
 	s.health = healthCheck{due: now.Add(maxRestartDelay), failingSince: cmp.Or(s.health.failingSince, now)}
 	if now.Sub(s.health.failingSince) >= s.cfg.MaxFailing {

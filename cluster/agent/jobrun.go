@@ -21,7 +21,7 @@ type jobRun struct {
 	deadline *time.Timer   // calls kill; nil: the nodes have no time limit. Used only by Run
 	done     chan struct{} // closed when all nodes have ended
 	failures failures
-	hadError atomic.Bool // also one that failures does not count, such as the restart after a hang
+	hadError atomic.Bool // a node has ended with an error; unlike failures, this includes the restart after a hang
 	forgiven int         // failures.count when the leader last found no fault; used only by Run
 }
 

@@ -110,7 +110,7 @@ func (s *Supervisor) Run(ctx context.Context) error {
 		left := s.run == nil && s.leaving.Err() != nil
 		hb := s.newHeartbeat()
 		reply, ok := s.sendHeartbeat(ctx, hb)
-		if ok && hb.Kind != "" && s.health.result == nil {
+		if ok && hb.Kind != "" && !s.health.isRunning() {
 			s.follow(ctx, reply)
 		}
 		if left {
