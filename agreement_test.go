@@ -98,14 +98,20 @@ func (k task) file(t *testing.T, from, n int, filler string) string {
 	return path
 }
 
-// recipe returns a recipe whose validation examples are those of the file test.
-func (k task) recipe(t *testing.T, test string, set ...string) carillon.Recipe {
+// base writes the task's model with random weights, and returns its directory.
+func (k task) base(t *testing.T) string {
 	base := t.TempDir()
 	must(0, infertest.Make(backendtest.Go(t), base, k.config, 260, 1))
 	if k.name == job.MaskedLM {
 		must(0, tokenizertest.Write(base, "the bell", 260, "[MASK]", "[PAD]"))
 		must(0, os.WriteFile(filepath.Join(base, "tokenizer_config.json"), []byte(`{"mask_token": "[MASK]", "pad_token": "[PAD]"}`), 0o644))
 	}
+	return base
+}
+
+// recipe returns a recipe whose validation examples are those of the file test.
+func (k task) recipe(t *testing.T, test string, set ...string) carillon.Recipe {
+	base := k.base(t)
 	text := fmt.Sprintf("base_model: %q\ndatasets: [{path: %q, type: %q}]\ntest_datasets: [{path: %q, type: %[3]q}]\nmethod: lora\n"+
 		"watch: none\nlanes: 2\nmax_steps: 4\nlearning_rate: 0.02\noutput_dir: %[5]q\n",
 		base, k.file(t, 0, 40, ""), map[bool]job.Task{true: k.name}[k.name.HasLabelLists()], test, filepath.Join(t.TempDir(), "run"))
