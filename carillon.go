@@ -15,7 +15,6 @@ import (
 
 	"carillon/eval"
 	"carillon/job"
-	"carillon/job/translate"
 	"carillon/launch"
 	"carillon/launch/estimate"
 	"carillon/launch/plan"
@@ -31,12 +30,6 @@ func LoadRecipe(path string) (Recipe, error) { return job.LoadRecipe(path) }
 // NewRecipe returns a recipe that trains a base model on a data file, with LoRA. NewPlan chooses the task, the
 // columns that data leaves unset, and all other settings.
 func NewRecipe(base string, data Dataset) Recipe { return job.NewRecipe(base, data) }
-
-// Import converts an Axolotl or LLaMA-Factory config, read from the file at path, and returns a note for each
-// key (docs/guides/import.md). It reads the data that is on this machine, and may fetch the base model's tokenizer.
-func Import(ctx context.Context, env Env, path string, text []byte) (recipe []byte, notes []translate.Note, err error) {
-	return plan.Import(ctx, env, path, text)
-}
 
 // NewPlan reads a recipe's data and base model, chooses the settings that the recipe leaves unset, and rejects a job that
 // cannot be trained.

@@ -74,7 +74,7 @@ func Carillon() *cobra.Command {
 			cmd.AddCommand(c)
 		}
 	}
-	add("Train:", trainCommand(), initCommand(), importCommand(), previewCommand(), compareCommand(), sweepCommand(), demoCommand())
+	add("Train:", trainCommand(), initCommand(), previewCommand(), compareCommand(), sweepCommand(), demoCommand())
 	add("Use a model:", evalCommand(), predictCommand(), chatCommand(), generateCommand(), serveCommand(), keysCommand())
 	add("Share a model:", pushCommand(), pullCommand(), mergeCommand(), exportCommand(), inspectCommand())
 	add("Check a result:", auditCommand(), verifyCommand(), reproduceCommand())
