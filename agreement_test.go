@@ -18,6 +18,7 @@ import (
 	"carillon/internal/testtool"
 	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
@@ -46,34 +47,34 @@ const (
 
 // task is a tiny model, and records for it.
 type task struct {
-	name   job.Task
+	name   tasks.Task
 	config string
 	record func(i int, text string) map[string]any
 	set    []string
 }
 
 var (
-	classes = task{job.SeqCls, gpt2, func(i int, text string) map[string]any {
+	classes = task{tasks.SeqCls, gpt2, func(i int, text string) map[string]any {
 		return map[string]any{"text": text, "label": []string{"up", "down"}[i%2]}
 	}, nil}
-	numbers = task{job.Regression, gpt2, func(i int, text string) map[string]any {
+	numbers = task{tasks.Regression, gpt2, func(i int, text string) map[string]any {
 		return map[string]any{"text": text, "label": float64(i%7) / 4.1}
 	}, nil}
-	labelSets = task{job.MultiLabel, gpt2, func(i int, text string) map[string]any {
+	labelSets = task{tasks.MultiLabel, gpt2, func(i int, text string) map[string]any {
 		return map[string]any{"text": text, "labels": []string{"up", "down", "third"}[i%2 : 2+i%3/2]}
 	}, nil}
-	entities = task{job.TokenCls, bert, func(i int, text string) map[string]any {
+	entities = task{tasks.TokenCls, bert, func(i int, text string) map[string]any {
 		words := strings.Fields(text)
 		return map[string]any{
 			"tokens": words, "ner_tags": append(slices.Repeat([]string{"O"}, len(words)-1), []string{"B-UP", "B-DOWN"}[i%2]),
 		}
 	}, nil}
-	answers = task{job.CausalLM, gpt2, func(i int, text string) map[string]any {
+	answers = task{tasks.CausalLM, gpt2, func(i int, text string) map[string]any {
 		return map[string]any{"prompt": text, "completion": fmt.Sprint(" no ", i%3)}
 	}, nil}
-	targets = task{job.Seq2SeqLM, infertest.T5, answers.record, nil}
+	targets = task{tasks.Seq2SeqLM, infertest.T5, answers.record, nil}
 	masked  = task{
-		job.MaskedLM, bert, func(_ int, text string) map[string]any { return map[string]any{"text": text} },
+		tasks.MaskedLM, bert, func(_ int, text string) map[string]any { return map[string]any{"text": text} },
 		[]string{"task_type=masked_lm", "mlm_probability=0.5"},
 	}
 )
@@ -102,7 +103,7 @@ func (k task) file(t *testing.T, from, n int, filler string) string {
 func (k task) base(t *testing.T) string {
 	base := t.TempDir()
 	must(0, infertest.Make(backendtest.Go(t), base, k.config, 260, 1))
-	if k.name == job.MaskedLM {
+	if k.name == tasks.MaskedLM {
 		must(0, tokenizertest.Write(base, "the bell", 260, "[MASK]", "[PAD]"))
 		must(0, os.WriteFile(filepath.Join(base, "tokenizer_config.json"), []byte(`{"mask_token": "[MASK]", "pad_token": "[PAD]"}`), 0o644))
 	}
@@ -114,7 +115,7 @@ func (k task) recipe(t *testing.T, test string, set ...string) carillon.Recipe {
 	base := k.base(t)
 	text := fmt.Sprintf("base_model: %q\ndatasets: [{path: %q, type: %q}]\ntest_datasets: [{path: %q, type: %[3]q}]\nmethod: lora\n"+
 		"watch: none\nlanes: 2\nmax_steps: 4\nlearning_rate: 0.02\noutput_dir: %[5]q\n",
-		base, k.file(t, 0, 40, ""), map[bool]job.Task{true: k.name}[k.name.HasLabelLists()], test, filepath.Join(t.TempDir(), "run"))
+		base, k.file(t, 0, 40, ""), map[bool]tasks.Task{true: k.name}[k.name.HasLabelLists()], test, filepath.Join(t.TempDir(), "run"))
 	return must(must(job.ParseRecipe("r.yaml", []byte(text))).With(append(set, k.set...)...))
 }
 
@@ -153,7 +154,7 @@ func TestTrainEvalAndPredictAgree(t *testing.T) {
 
 // checkNodesAgree compares the run's scores with the nodes' last evaluation.
 func checkNodesAgree(t *testing.T, r *carillon.Run) {
-	if !r.IsFitted() && r.Task != job.MaskedLM { // these have no nodes, or other masks
+	if !r.IsFitted() && r.Task != tasks.MaskedLM { // these have no nodes, or other masks
 		curve := must(r.Curve())
 		if got := *curve[len(curve)-1].EvalLoss; math.Abs(got-*r.ValidationLoss) > 1e-4 {
 			t.Errorf("the nodes measured a loss of %v, and the run has %v", got, *r.ValidationLoss)
@@ -179,7 +180,7 @@ func (k task) checkModel(t *testing.T, name, test string, loss float64) {
 	if s := k.checkFile(t, m, test, 12); math.Abs(s.Values[metrics.Loss]-loss) > 1e-4 || s.Examples != 12 {
 		t.Errorf("%s: %+v; the run has a loss of %v", name, s, loss)
 	}
-	if k.name == job.TokenCls { // it cuts nothing
+	if k.name == tasks.TokenCls { // it cuts nothing
 		if s := k.checkFile(t, m, k.file(t, 300, 2, strings.Repeat("zq ", 40)), 2); s.Cut != 0 || s.Tokens != 2*42 {
 			t.Errorf("%s, texts beyond the context: %+v", name, s)
 		}
@@ -208,7 +209,7 @@ func (k task) checkFile(t *testing.T, m *carillon.Model, file string, records in
 	if s.Records != records || s.Examples+left != records {
 		t.Errorf("%d records went in: %+v", records, s)
 	}
-	if k.name == job.MaskedLM {
+	if k.name == tasks.MaskedLM {
 		return s // it predicts nothing
 	}
 	inputs := must(m.ReadInputs(t.Context(), carillon.Dataset{Path: file}))
@@ -232,16 +233,16 @@ func (k task) scoreOf(lines string) (name string, mean float64) {
 		}
 		must(0, json.Unmarshal([]byte(line), &r))
 		switch k.name {
-		case job.SeqCls:
+		case tasks.SeqCls:
 			name, mean = metrics.Accuracy, mean+map[bool]float64{true: 1}[r.Label == r.Prediction]/n
-		case job.MultiLabel:
+		case tasks.MultiLabel:
 			slices.Sort(r.Labels)
 			name, mean = metrics.Accuracy, mean+map[bool]float64{true: 1}[fmt.Sprint(r.Labels) == fmt.Sprint(r.Prediction)]/n
-		case job.TokenCls: // the texts of a file have equally many words
+		case tasks.TokenCls: // the texts of a file have equally many words
 			for i, tag := range r.Prediction.([]any) {
 				name, mean = metrics.Accuracy, mean+map[bool]float64{true: 1}[tag == r.Tags[i]]/n/float64(len(r.Tags))
 			}
-		case job.Regression:
+		case tasks.Regression:
 			name, mean = metrics.MSE, mean+math.Pow(r.Label.(float64)-r.Prediction.(float64), 2)/n
 		default:
 			name, mean = metrics.TokenF1, mean+metrics.OfTexts([]string{r.Answer}, [][]string{{r.Completion}})[metrics.TokenF1]/n

@@ -12,24 +12,24 @@ import (
 
 	"carillon"
 	"carillon/internal/testtool"
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/objectives/grader"
 	"carillon/run/report"
 )
 
 var (
-	preferences = task{job.DPO, gpt2, func(i int, text string) map[string]any {
+	preferences = task{tasks.DPO, gpt2, func(i int, text string) map[string]any {
 		return map[string]any{"prompt": text, "chosen": fmt.Sprint(" yes ", i%3), "rejected": strings.Repeat(" no", 1+i%4)}
 	}, nil}
 	graded = task{
-		job.GRPO, gpt2, func(i int, text string) map[string]any { return map[string]any{"prompt": text, "answer": i % 3} },
+		tasks.GRPO, gpt2, func(i int, text string) map[string]any { return map[string]any{"prompt": text, "answer": i % 3} },
 		[]string{`graders=[{type: regex, pattern: "[a-z]"}, {type: contains, weight: 2}]`, "max_completion_length=5", "num_generations=4"},
 	}
 )
 
 // as returns the task with another task_type for the same records.
-func (k task) as(name job.Task) task {
+func (k task) as(name tasks.Task) task {
 	k.name, k.set = name, []string{"task_type=" + string(name)}
 	return k
 }
@@ -61,8 +61,8 @@ func TestTrainAndEvalCompareAnswersAlike(t *testing.T) {
 	}{
 		{preferences, "method=full beta=0.3 rpo_alpha=1"}, {preferences, "method=prompt"}, {preferences, "method=prefix"},
 		{preferences, "method=adapter seed=5"}, {preferences, "method=feature"}, {preferences.on(llama), "load_in_4bit=true"},
-		{preferences.as(job.SimPO), "simpo_gamma=0"}, {preferences.as(job.ORPO), "method=ia3"},
-		{preferences.as(job.Reward), ""}, {preferences.as(job.Reward).on(bert), "method=full"},
+		{preferences.as(tasks.SimPO), "simpo_gamma=0"}, {preferences.as(tasks.ORPO), "method=ia3"},
+		{preferences.as(tasks.Reward), ""}, {preferences.as(tasks.Reward).on(bert), "method=full"},
 		{graded, "temperature=0.7"}, {graded, "method=prefix"},
 	} {
 		t.Run(string(tt.name)+" "+tt.set, func(t *testing.T) {
@@ -84,7 +84,7 @@ func TestTheReferenceIsTheAdapterOfInitFrom(t *testing.T) {
 	if got, want := r.BaseScores.Values[metrics.ChosenLogP], first.Scores.Values[metrics.ChosenLogP]; got != want {
 		t.Errorf("the baseline has %s %v, and init_from %v", metrics.ChosenLogP, got, want)
 	}
-	if task := must(evaluated(t, env, r.Dir, answers.file(t, 0, 2, ""))).Task; task != job.CausalLM {
+	if task := must(evaluated(t, env, r.Dir, answers.file(t, 0, 2, ""))).Task; task != tasks.CausalLM {
 		t.Errorf("prompts with one answer are evaluated as %s", task)
 	}
 }

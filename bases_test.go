@@ -11,7 +11,7 @@ import (
 	"carillon"
 	"carillon/internal/hub/hubtest"
 	"carillon/internal/testtool"
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/launch/plan"
 	"carillon/metrics"
 	"carillon/model/export"
@@ -74,7 +74,7 @@ func TestResultsOfBasesWithOtherHeadsAgree(t *testing.T) {
 // PEFT would make a random pooler, so LoRA trains and saves it.
 func TestLoRASavesAPoolerThatTheBaseLacks(t *testing.T) {
 	t.Parallel()
-	k := task{job.SeqCls, bert, classes.record, nil}
+	k := task{tasks.SeqCls, bert, classes.record, nil}
 	p, said := planAndNotes(t, k.recipe(t, k.file(t, 100, 4, "")))
 	if !slices.Equal(p.Spec.LoRA.ModulesToSave, []string{"pooler"}) || strings.Contains(said, "pooler") {
 		t.Errorf("modules_to_save is %q, and the plan says:\n%s", p.Spec.LoRA.ModulesToSave, said)
@@ -112,7 +112,7 @@ func TestFeaturePoolsAsTheBaseModelSays(t *testing.T) {
 
 func TestAChatTemplateWithoutItsTokenIsFixedAlikeOnResume(t *testing.T) {
 	t.Parallel()
-	k := task{job.CausalLM, gpt2, func(_ int, text string) map[string]any {
+	k := task{tasks.CausalLM, gpt2, func(_ int, text string) map[string]any {
 		return map[string]any{"messages": []map[string]string{{"role": "user", "content": text[:1]}, {"role": "assistant", "content": "b"}}}
 	}, []string{"chat_template=chatml"}}
 	recipe := k.recipe(t, k.file(t, 100, 4, ""))

@@ -13,6 +13,7 @@ import (
 	"carillon"
 	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/launch/plan"
 )
 
@@ -33,14 +34,14 @@ func (c defaultsCase) name() string {
 }
 
 // rareClass has one example of the second class for nine of the first.
-var rareClass = task{job.SeqCls, bert, func(i int, text string) map[string]any {
+var rareClass = task{tasks.SeqCls, bert, func(i int, text string) map[string]any {
 	return map[string]any{"text": text, "label": []string{"common", "rare"}[i%10/9]}
 }, nil}
 
 func defaultsCases() (cases []defaultsCase) {
 	everyTask := []task{
 		answers, masked, targets, classes.on(bert), labelSets, entities, numbers, triplets, scoredPairs, candidates,
-		preferences, preferences.as(job.SimPO), preferences.as(job.ORPO), preferences.as(job.Reward), graded,
+		preferences, preferences.as(tasks.SimPO), preferences.as(tasks.ORPO), preferences.as(tasks.Reward), graded,
 	}
 	for _, k := range everyTask {
 		for _, method := range job.MethodNames() {
@@ -116,7 +117,7 @@ func flatSettings(spec job.Spec) map[string]string {
 	if spec.KLWeight > 0 {
 		fields["kl_texts"] = must(json.Marshal(spec.GeneralTexts()))
 	}
-	if spec.TaskType == job.SimPO {
+	if spec.TaskType == tasks.SimPO {
 		fields["simpo_gamma"] = must(json.Marshal(spec.Margin()))
 	}
 
@@ -166,7 +167,7 @@ func TestPinnedDefaults(t *testing.T) {
 
 	bases := map[string]string{}
 	baseOf := func(k task) string {
-		kind := fmt.Sprint(k.config, k.name == job.MaskedLM)
+		kind := fmt.Sprint(k.config, k.name == tasks.MaskedLM)
 		if bases[kind] == "" {
 			bases[kind] = k.widened().base(t)
 		}

@@ -14,6 +14,7 @@ import (
 	"carillon"
 	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
 )
@@ -76,9 +77,9 @@ var pinnedJobs = []pinnedJob{
 	{"reranker softmax", candidates, forThreeNodes + " loss_type=softmax"},
 	{"reranker pairs", labeledPairs, "method=full"},
 	{"dpo", preferences, forThreeNodes + " rpo_alpha=0.5 micro_batch_size=2"},
-	{"simpo", preferences.as(job.SimPO), "method=prompt"},
-	{"orpo", preferences.as(job.ORPO), "method=full"},
-	{"reward", preferences.as(job.Reward), ""},
+	{"simpo", preferences.as(tasks.SimPO), "method=prompt"},
+	{"orpo", preferences.as(tasks.ORPO), "method=full"},
+	{"reward", preferences.as(tasks.Reward), ""},
 	{"grpo", graded, forThreeNodes},
 	{"gemma2", answers.on(tiny("gemma2", `"num_key_value_heads": 1, "head_dim": 8, "sliding_window": 4`)), forThreeNodes},
 	{"gemma4", answers.on(tiny("gemma4_text", `"num_key_value_heads": 1, "global_head_dim": 8, "num_kv_shared_layers": 1,

@@ -8,7 +8,7 @@ import (
 
 	"carillon"
 	"carillon/internal/testtool"
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model/export"
 )
@@ -19,7 +19,7 @@ const encoder = `{"model_type": "distilbert", "architectures": ["DistilBertForMa
 
 // inUnit returns a regression whose targets are offset + unit × a number from 0 to 6.
 func inUnit(config string, unit, offset float64) task {
-	return task{job.Regression, config, func(i int, text string) map[string]any {
+	return task{tasks.Regression, config, func(i int, text string) map[string]any {
 		return map[string]any{"text": text, "label": offset + unit*(float64(i%2*4+i%3)+1.0/3)}
 	}, nil}
 }

@@ -12,20 +12,21 @@ import (
 	"carillon/internal/hub"
 	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model/export"
 )
 
 var (
-	triplets = task{job.Embedding, bert, func(i int, text string) map[string]any {
+	triplets = task{tasks.Embedding, bert, func(i int, text string) map[string]any {
 		return map[string]any{"query": text, "pos": fmt.Sprint("is ", i), "neg": []string{fmt.Sprint("no ", i), "never"}[:1+i%2]}
 	}, nil}
-	sameClass   = task{job.Embedding, bert, classes.record, []string{"task_type=embedding"}}
-	candidates  = task{job.Reranker, bert, triplets.record, []string{"task_type=reranker"}}
-	scoredPairs = task{job.Similarity, gpt2, func(i int, text string) map[string]any {
+	sameClass   = task{tasks.Embedding, bert, classes.record, []string{"task_type=embedding"}}
+	candidates  = task{tasks.Reranker, bert, triplets.record, []string{"task_type=reranker"}}
+	scoredPairs = task{tasks.Similarity, gpt2, func(i int, text string) map[string]any {
 		return map[string]any{"sentence1": text, "sentence2": fmt.Sprint("it is ", i), "score": float64(i%7) / 2}
 	}, []string{"task_type=similarity", "pooling=last"}}
-	labeledPairs = task{job.Reranker, bert, func(i int, text string) map[string]any {
+	labeledPairs = task{tasks.Reranker, bert, func(i int, text string) map[string]any {
 		return map[string]any{"query": fmt.Sprint("is it ", i/2), "passage": text, "label": i % 2}
 	}, candidates.set}
 )

@@ -6,7 +6,7 @@ import (
 
 	"carillon/allreduce"
 	"carillon/allreduce/ringtest"
-	"carillon/job"
+	"carillon/job/rng"
 )
 
 // loraParameters is the size of the demo's adapter.
@@ -95,7 +95,7 @@ func dense(lanes, n int) [][]float32 {
 	g := make([][]float32, lanes)
 	for l := range g {
 		g[l] = make([]float32, n)
-		key := job.NewRandomKey(1, job.ForFingerprint, uint64(l))
+		key := rng.NewKey(1, rng.ForFingerprint, uint64(l))
 		for i := range g[l] {
 			g[l][i] = key.Uniform(uint64(i)) - 0.5
 		}

@@ -1,7 +1,7 @@
 package allreduce
 
 import (
-	"carillon/job"
+	"carillon/job/rng"
 )
 
 // Gradient collects a lane's gradient from pieces. It records each block's exponent while the piece is in the
@@ -63,6 +63,6 @@ func (g *Gradient) MaxExponents(dst []byte) {
 }
 
 // Lane returns the gradient for SumLanes, with the random key for rounding it.
-func (g *Gradient) Lane(noise job.RandomKey) Lane {
+func (g *Gradient) Lane(noise rng.Key) Lane {
 	return Lane{Gradient: g.values, Noise: noise, exps: g.exps}
 }

@@ -7,13 +7,13 @@ import (
 	"pgregory.net/rapid"
 
 	"carillon/allreduce"
-	"carillon/job"
+	"carillon/job/rng"
 )
 
 // A gradient from pieces gives the exponents and integers of the whole vector, whatever its memory held before.
 func TestPiecesAreRoundedAsTheirSum(t *testing.T) {
 	var g allreduce.Gradient
-	q, noise := quantizer(t, allreduce.Q8, 8), job.RandomKey{1, 2}
+	q, noise := quantizer(t, allreduce.Q8, 8), rng.Key{1, 2}
 	rapid.Check(t, func(t *rapid.T) {
 		whole := make([]float32, rapid.IntRange(1, 5*allreduce.Block).Draw(t, "size"))
 		g.Reset(len(whole), len(whole))
@@ -21,7 +21,7 @@ func TestPiecesAreRoundedAsTheirSum(t *testing.T) {
 			at := rapid.IntRange(0, len(whole)).Draw(t, "at")
 			piece := make([]float32, rapid.IntRange(0, len(whole)-at).Draw(t, "length"))
 			for i := range piece {
-				piece[i] = job.RandomKey{seed}.Uniform(uint64(i)) - 0.5
+				piece[i] = rng.Key{seed}.Uniform(uint64(i)) - 0.5
 				whole[at+i] += piece[i]
 			}
 			g.Add(at, piece)

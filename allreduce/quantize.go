@@ -8,7 +8,7 @@ import (
 
 	"carillon/internal/errcode"
 	"carillon/internal/floatbytes"
-	"carillon/job"
+	"carillon/job/rng"
 )
 
 // ErrNotFinite says that a gradient has a NaN, an infinity, or a value that is too large
@@ -72,7 +72,7 @@ func (q Quantizer) Codec() Codec { return q.codec }
 // Lane is one lane of a step.
 type Lane struct {
 	Gradient []float32
-	Noise    job.RandomKey // job.NewRandomKey(seed, job.ForRounding, step, lane)
+	Noise    rng.Key // rng.NewKey(seed, rng.ForRounding, step, lane)
 
 	exps []byte // if not nil: the lane's own exponents; absent blocks of Gradient count as zero
 }
@@ -112,7 +112,7 @@ func (q Quantizer) add(sum []int32, exps []byte, lanes []Lane, fromZero bool) {
 	})
 }
 
-func (q Quantizer) addBlock(sum []int32, e int, g []float32, noise job.RandomKey, first uint64) {
+func (q Quantizer) addBlock(sum []int32, e int, g []float32, noise rng.Key, first uint64) {
 	switch q.codec {
 	case Q8:
 		addNoisy(sum, q.bits-1+126-e, g, noise, first)
@@ -126,7 +126,7 @@ func (q Quantizer) addBlock(sum []int32, e int, g []float32, noise job.RandomKey
 // addNoisy adds floor(x * 2^k + u) in float32. To multiply by 2^k it adds k to the exponent
 // field, which is exact if x and x * 2^k are normal. Other values (see lowestNormal) count
 // as zero, and floor(0 + u) is 0.
-func addNoisy(sum []int32, k int, g []float32, noise job.RandomKey, first uint64) {
+func addNoisy(sum []int32, k int, g []float32, noise rng.Key, first uint64) {
 	sum = sum[:len(g)]
 	shift, lowest := uint32(k)<<23, lowestNormal(k)
 	for i := addNoisyVectors(sum, shift, lowest, g, noise, first); i < len(g); i++ {
@@ -179,9 +179,9 @@ func floor(x float32) int32 {
 // absent. Only q8 changes anything.
 //
 // sum and exps are the part of the vector that starts at block firstBlock. noise is
-// job.NewRandomKey(seed, job.ForRequantize, step), with a value's index in the whole
+// rng.NewKey(seed, rng.ForRequantize, step), with a value's index in the whole
 // vector.
-func (q Quantizer) Requantize(sum []int32, exps []byte, noise job.RandomKey, firstBlock int) {
+func (q Quantizer) Requantize(sum []int32, exps []byte, noise rng.Key, firstBlock int) {
 	mustMatch("sum", len(sum), len(exps))
 	if q.codec != Q8 {
 		return
@@ -195,7 +195,7 @@ func (q Quantizer) Requantize(sum []int32, exps []byte, noise job.RandomKey, fir
 	})
 }
 
-func (q Quantizer) requantizeBlock(sum []int32, e byte, noise job.RandomKey, first uint64) byte {
+func (q Quantizer) requantizeBlock(sum []int32, e byte, noise rng.Key, first uint64) byte {
 	low, high := extremes(sum)
 	k := bits.Len32(max(uint32(high), uint32(-low)))
 	if k == 0 {
@@ -210,7 +210,7 @@ func (q Quantizer) requantizeBlock(sum []int32, e byte, noise job.RandomKey, fir
 }
 
 // shiftNoisy replaces each value s by (s + (noise & (2^shift - 1))) >> shift.
-func shiftNoisy(sum []int32, shift int, noise job.RandomKey, first uint64) {
+func shiftNoisy(sum []int32, shift int, noise rng.Key, first uint64) {
 	mask := uint32(1)<<shift - 1
 	for i := shiftNoisyVectors(sum, shift, noise, first); i < len(sum); i++ {
 		sum[i] = (sum[i] + int32(noise.Uint32(first+uint64(i))&mask)) >> shift

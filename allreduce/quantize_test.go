@@ -11,12 +11,12 @@ import (
 	"pgregory.net/rapid"
 
 	"carillon/allreduce"
-	"carillon/job"
+	"carillon/job/rng"
 )
 
 var (
-	rounding     = job.NewRandomKey(42, job.ForRounding, 7, 3)
-	requantizing = job.NewRandomKey(42, job.ForRequantize, 7)
+	rounding     = rng.NewKey(42, rng.ForRounding, 7, 3)
+	requantizing = rng.NewKey(42, rng.ForRequantize, 7)
 )
 
 func quantizer(t testing.TB, c allreduce.Codec, lanes int) allreduce.Quantizer {
@@ -222,7 +222,7 @@ func TestSumLanesFollowsItsFormula(t *testing.T) {
 		lanes := rapid.IntRange(1, 64).Draw(t, "lanes")
 		top := byte(rapid.IntRange(1, 254).Draw(t, "top"))
 		g := rapid.SliceOfN(anyFloat(top), 1, 2*allreduce.Block+9).Draw(t, "gradient")
-		key := job.NewRandomKey(rapid.Uint64().Draw(t, "seed"), job.ForRounding, 1, 2)
+		key := rng.NewKey(rapid.Uint64().Draw(t, "seed"), rng.ForRounding, 1, 2)
 
 		q, err := allreduce.NewQuantizer(codec, lanes)
 		if err != nil {
@@ -259,7 +259,7 @@ func TestQ8IsUnbiased(t *testing.T) {
 		var total int64
 		for i := range draws {
 			sum := []int32{0}
-			q.SumLanes(sum, exps, allreduce.Lane{Gradient: []float32{x}, Noise: job.NewRandomKey(uint64(i), job.ForRounding, 0, 0)})
+			q.SumLanes(sum, exps, allreduce.Lane{Gradient: []float32{x}, Noise: rng.NewKey(uint64(i), rng.ForRounding, 0, 0)})
 			total += int64(sum[0])
 		}
 		if mean := float64(total) / draws / 64; math.Abs(mean-float64(x)) > 5*0.5/64/math.Sqrt(draws) {
@@ -333,7 +333,7 @@ func TestLanesAtOnceGiveTheSameBits(t *testing.T) {
 		q, exps := quantizer(t, codec, 3), make([]byte, allreduce.Blocks(n))
 		var lanes []allreduce.Lane
 		for l := range 3 {
-			g, key := make([]float32, n), job.NewRandomKey(42, job.ForRounding, 7, uint64(l))
+			g, key := make([]float32, n), rng.NewKey(42, rng.ForRounding, 7, uint64(l))
 			for i := range allreduce.Block * 2 { // the last two blocks are absent
 				g[i] = float32(key.Uniform(uint64(i)) - 0.5)
 			}

@@ -4,15 +4,15 @@ import (
 	"context"
 	"fmt"
 
-	"carillon/job"
+	"carillon/job/rng"
 )
 
 // Sum adds up the vectors of all ranks and, with q8, rounds the result to 8 bits again. On
 // return sum and exps are the same on every rank. exps must be the exponents from Agree,
-// and alg, q and noise (job.NewRandomKey(seed, job.ForRequantize, step)) must be equal on
+// and alg, q and noise (rng.NewKey(seed, rng.ForRequantize, step)) must be equal on
 // every rank. After an error, sum and exps must be discarded. Sum does not wait after ctx
 // has ended.
-func Sum(ctx context.Context, m Mesh, alg Algorithm, q Quantizer, sum []int32, exps []byte, noise job.RandomKey) error {
+func Sum(ctx context.Context, m Mesh, alg Algorithm, q Quantizer, sum []int32, exps []byte, noise rng.Key) error {
 	if Blocks(len(sum)) != len(exps) {
 		return lengthError("sum", len(sum), len(exps))
 	}
@@ -29,7 +29,7 @@ func Sum(ctx context.Context, m Mesh, alg Algorithm, q Quantizer, sum []int32, e
 }
 
 // sum is Sum for the values and exponents of a segment.
-func (s segment) sum(ctx context.Context, alg Algorithm, q Quantizer, sum []int32, exps []byte, noise job.RandomKey) error {
+func (s segment) sum(ctx context.Context, alg Algorithm, q Quantizer, sum []int32, exps []byte, noise rng.Key) error {
 	owners, me := s.Size(), s.Rank()
 	if alg == FanOut { // each rank owns everything
 		owners, me = 1, 0

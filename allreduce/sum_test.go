@@ -18,6 +18,7 @@ import (
 	"carillon/allreduce/ringtest"
 	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/job/rng"
 )
 
 var (
@@ -86,7 +87,7 @@ func naive(q allreduce.Quantizer, lanes [][]float32, exps []byte) []int64 {
 	return total
 }
 
-func laneKey(lane int) job.RandomKey { return job.NewRandomKey(1, job.ForRounding, 0, uint64(lane)) }
+func laneKey(lane int) rng.Key { return rng.NewKey(1, rng.ForRounding, 0, uint64(lane)) }
 
 // Each node may have any lanes, or none.
 func TestAnyDistributionOfLanesGivesTheSameSum(t *testing.T) {
@@ -101,7 +102,7 @@ func TestAnyDistributionOfLanesGivesTheSameSum(t *testing.T) {
 
 		g := make([][]float32, lanes)
 		for l := range g {
-			g[l] = withExponents(n, top, job.NewRandomKey(seed, job.ForFingerprint, uint64(l)))
+			g[l] = withExponents(n, top, rng.NewKey(seed, rng.ForFingerprint, uint64(l)))
 		}
 		q, err := allreduce.NewQuantizer(codec, lanes)
 		if err != nil {
@@ -155,7 +156,7 @@ func TestAnyDistributionOfLanesGivesTheSameSum(t *testing.T) {
 
 // withExponents returns n values. The largest exponent of block b is at most that of tops,
 // in turn; 0 gives a block of denormals.
-func withExponents(n int, tops []byte, key job.RandomKey) []float32 {
+func withExponents(n int, tops []byte, key rng.Key) []float32 {
 	g := make([]float32, n)
 	for i := range g {
 		w := key.Uint32(uint64(i))

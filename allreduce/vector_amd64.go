@@ -3,7 +3,7 @@ package allreduce
 import (
 	"golang.org/x/sys/cpu"
 
-	"carillon/job"
+	"carillon/job/rng"
 )
 
 // Most of the work of rounding a gradient is its noise, with five multiplications for each
@@ -23,14 +23,14 @@ type constants struct {
 
 // constantsAt returns the constants for indices from first on that have the same high 32
 // bits, as the indices of one block do.
-func constantsAt(noise job.RandomKey, first uint64) constants {
-	const golden = 0x9E3779B9 // as in job.RandomKey.Uint32
+func constantsAt(noise rng.Key, first uint64) constants {
+	const golden = 0x9E3779B9 // as in rng.Key.Uint32
 	return constants{first: uint32(first), k0: noise[0], high: uint32(first>>32) * golden, k1: noise[1]}
 }
 
 // addNoisyVectors does the work of addNoisy for the first values of a block. It returns for
 // how many.
-func addNoisyVectors(sum []int32, shift, lowest uint32, g []float32, noise job.RandomKey, first uint64) int {
+func addNoisyVectors(sum []int32, shift, lowest uint32, g []float32, noise rng.Key, first uint64) int {
 	n := len(g) &^ 7
 	if !useAVX2 || n == 0 {
 		return 0
@@ -43,7 +43,7 @@ func addNoisyVectors(sum []int32, shift, lowest uint32, g []float32, noise job.R
 
 // shiftNoisyVectors does the work of shiftNoisy for the first values of a block. It returns
 // for how many.
-func shiftNoisyVectors(sum []int32, shift int, noise job.RandomKey, first uint64) int {
+func shiftNoisyVectors(sum []int32, shift int, noise rng.Key, first uint64) int {
 	n := len(sum) &^ 7
 	if !useAVX2 || n == 0 {
 		return 0

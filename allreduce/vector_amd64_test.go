@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"carillon/internal/floatbytes"
-	"carillon/job"
+	"carillon/job/rng"
 )
 
 // Vector code and plain loops give the same bits for all possible gradients, and also
@@ -19,7 +19,7 @@ func TestVectorsGiveThePlainBits(t *testing.T) {
 	}
 	defer func() { useAVX2 = true }()
 	rapid.Check(t, func(t *rapid.T) {
-		noise := job.RandomKey{rapid.Uint32().Draw(t, "k0"), rapid.Uint32().Draw(t, "k1")}
+		noise := rng.Key{rapid.Uint32().Draw(t, "k0"), rapid.Uint32().Draw(t, "k1")}
 		first := rapid.Uint64Range(0, 1<<34).Draw(t, "block") * Block
 		words := rapid.SliceOfN(rapid.Uint32(), 1, Block).Draw(t, "words")
 		e := rapid.IntRange(1, 254).Draw(t, "E")

@@ -2,13 +2,15 @@
 
 package allreduce
 
-import "carillon/job"
+import (
+	"carillon/job/rng"
+)
 
 // Other processors have no vector code, so the plain loops do all the work.
 
-func addNoisyVectors([]int32, uint32, uint32, []float32, job.RandomKey, uint64) int { return 0 }
+func addNoisyVectors([]int32, uint32, uint32, []float32, rng.Key, uint64) int { return 0 }
 
-func shiftNoisyVectors([]int32, int, job.RandomKey, uint64) int { return 0 }
+func shiftNoisyVectors([]int32, int, rng.Key, uint64) int { return 0 }
 
 func maxMagnitudeVectors([]float32) (top uint32, n int) { return 0, 0 }
 

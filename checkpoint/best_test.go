@@ -5,6 +5,7 @@ import (
 
 	"carillon/allreduce"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 func evalOf(step uint64, loss, bad int64) (e Eval) {
@@ -37,7 +38,7 @@ func TestTheBestIsExportedOnlyIfTheLastIsClearlyWorse(t *testing.T) {
 	const unit, examples = 1 << 20, 10
 	best := evalOf(10, 4*unit, 0) // a mean of 0.4
 	best.Counters[allreduce.Tokens] = examples
-	classifier := job.Spec{MaxLossIncrease: 0.2, TaskType: job.SeqCls, EvalSteps: 10, ValSetSize: 0.2}
+	classifier := job.Spec{MaxLossIncrease: 0.2, TaskType: tasks.SeqCls, EvalSteps: 10, ValSetSize: 0.2}
 	for _, tt := range []struct {
 		spec               job.Spec
 		sum, bad, training int64

@@ -8,6 +8,8 @@ import (
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/shard"
 )
 
@@ -17,7 +19,7 @@ import (
 func (t *exampleTokenizer) tokenizeDocuments(x schema.Example, inputs []schema.Input, targets []float64) (out tokenizedExample, _ error) {
 	var g shard.Group
 	if x.Label != "" { // two classes with one number would only lose each other as negatives
-		g.Class = 1 + int32(job.HashName(x.Label)%math.MaxInt32)
+		g.Class = 1 + int32(rng.HashName(x.Label)%math.MaxInt32)
 	}
 	for i, in := range inputs {
 		one, err := t.tokenizeLabeled(schema.Example{Text: in.Text, Text2: in.Text2, From: x.From}, nil)
@@ -38,7 +40,7 @@ func (t *exampleTokenizer) tokenizeDocuments(x schema.Example, inputs []schema.I
 }
 
 // CheckTexts returns an error if an example has the wrong number of texts for an embedding model or a reranker.
-func CheckTexts(task job.Task, x schema.Example) error {
+func CheckTexts(task tasks.Task, x schema.Example) error {
 	switch {
 	case x.Type == schema.TypeRegression && x.Text2 == "":
 		return fmt.Errorf("%s: task_type %s expects two texts with a score, and the record has one; set input to two columns", x.From, task)
@@ -86,7 +88,7 @@ func previewDocuments(t *Tokenized, _ int, p *PreviewRow) {
 		name := map[float32]string{0: "negative", 1: "positive"}[row.Target]
 		p.Headings = append(p.Headings, cmp.Or(name, fmt.Sprintf("score %g", row.Target)))
 	}
-	if t.spec.TaskType.Output() == job.Vector {
+	if t.spec.TaskType.Output() == tasks.Vector {
 		p.Headings[0] = "anchor"
 	}
 }

@@ -10,10 +10,11 @@ import (
 	"carillon/data/guess"
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // resolvedFor reads records for an encoder.
-func resolvedFor(t *testing.T, task job.Task, records string, validation float64) (*Corpus, job.Spec, error) {
+func resolvedFor(t *testing.T, task tasks.Task, records string, validation float64) (*Corpus, job.Spec, error) {
 	d := job.Dataset{Path: file(t, "a.jsonl", records)}
 	spec := job.Spec{TaskType: task, Datasets: []job.Dataset{d}, ValSetSize: validation}
 	c, err := LoadFor(t.Context(), spec, guess.Encoder, nil)
@@ -25,7 +26,7 @@ func resolvedFor(t *testing.T, task job.Task, records string, validation float64
 
 func TestQueriesAndDocuments(t *testing.T) {
 	for _, tt := range []struct {
-		task         job.Task
+		task         tasks.Task
 		record, want string
 	}{
 		{"", `{"anchor": "a", "positive": "b"}`, "embedding a [b] []"},
@@ -33,12 +34,12 @@ func TestQueriesAndDocuments(t *testing.T) {
 		{"", `{"query": "a", "positive": "b", "negative_1": "c", "negative_2": null, "negative_3": "d"}`, "a [b] [c d]"},
 		{"", `{"query": "a", "positive": "b", "negative_0": "c", "negative_1": "d"}`, "a [b] [c d]"},
 		{"", `{"query": "a", "positive": "b", "hard_negative": "c"}`, "a [b] [c]"},
-		{job.Embedding, `{"sentence1": "where is it", "sentence2": "it is not here", "score": 0.5}`, "set task_type: similarity"},
-		{job.Embedding, `{"query": "where is it", "answer": "it is not here", "label": 0}`, "set task_type: similarity"},
-		{job.Embedding, `{"answer": "it is in the tower", "question": "where is it"}`, "where is it [it is in the tower] []"},
+		{tasks.Embedding, `{"sentence1": "where is it", "sentence2": "it is not here", "score": 0.5}`, "set task_type: similarity"},
+		{tasks.Embedding, `{"query": "where is it", "answer": "it is not here", "label": 0}`, "set task_type: similarity"},
+		{tasks.Embedding, `{"answer": "it is in the tower", "question": "where is it"}`, "where is it [it is in the tower] []"},
 		{"", `{"query": "a", "pos": "b", "neg": ["c", 7]}`, `a.jsonl:1: field "neg" has 7; expected a text`},
 		{"", `{"query": "a", "pos": "b", "neg": "b"}`, `field "neg" has "b", as "pos" does`},
-		{job.Reranker, `{"query": "a", "pos": "b"}`, "needs negatives"},
+		{tasks.Reranker, `{"query": "a", "pos": "b"}`, "needs negatives"},
 	} {
 		c, spec, err := resolvedFor(t, tt.task, tt.record, 0)
 		got := fmt.Sprint(err)
@@ -59,7 +60,7 @@ func TestTextsArePairedWithinTheirClassAndSplit(t *testing.T) {
 	var orders [2]map[string]string
 	for i := range orders {
 		slices.Reverse(lines)
-		c, _, err := resolvedFor(t, job.Embedding, strings.Join(lines, "\n"), 9)
+		c, _, err := resolvedFor(t, tasks.Embedding, strings.Join(lines, "\n"), 9)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -82,7 +83,7 @@ func TestTheCandidatesOfAQueryStayTogether(t *testing.T) {
 	for i := range 40 {
 		lines += fmt.Sprintf(`{"query": "where is bell %d", "answer": "in tower %d", "label": %d}`+"\n", i/4, i, i%4)
 	}
-	c, spec, err := resolvedFor(t, job.Reranker, lines, 8)
+	c, spec, err := resolvedFor(t, tasks.Reranker, lines, 8)
 	if err != nil || spec.Input.Unit.Std != 3 {
 		t.Fatalf("the unit is %v: %v", spec.Input.Unit, err)
 	}

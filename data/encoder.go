@@ -9,6 +9,7 @@ import (
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/shard"
 )
 
@@ -50,31 +51,31 @@ func (d *description) warn(format string, args ...any) {
 	d.warnings = append(d.warnings, fmt.Sprintf(format, args...))
 }
 
-var encoders = map[job.Task]encoder{}
+var encoders = map[tasks.Task]encoder{}
 
 // addEncoder sets the encoder of a task. Each task's file calls it, so there is no list of encoders.
 // It returns a value so that a variable can call it.
-func addEncoder(task job.Task, e encoder) struct{} {
+func addEncoder(task tasks.Task, e encoder) struct{} {
 	encoders[task] = e
 	return struct{}{}
 }
 
 // Accepts reports whether a task can use records of a type, with a base model that is an encoder-decoder or not.
-func Accepts(task job.Task, recordType string, encoderDecoder bool) bool {
+func Accepts(task tasks.Task, recordType string, encoderDecoder bool) bool {
 	e := encoders[task]
 	return e.encoderDecoder == encoderDecoder && slices.Contains(e.types, recordType)
 }
 
-// DefaultTask returns the task that records of a type suggest: the first of job.Tasks that accepts them.
+// DefaultTask returns the task that records of a type suggest: the first of tasks.All that accepts them.
 // If none does with this kind of base model, it is the first that does with the other kind.
-func DefaultTask(recordType string, encoderDecoder bool) job.Task {
-	withThisKind := job.FindTask(func(t job.Task) bool { return Accepts(t, recordType, encoderDecoder) })
-	withOtherKind := job.FindTask(func(t job.Task) bool { return Accepts(t, recordType, !encoderDecoder) })
+func DefaultTask(recordType string, encoderDecoder bool) tasks.Task {
+	withThisKind := tasks.Find(func(t tasks.Task) bool { return Accepts(t, recordType, encoderDecoder) })
+	withOtherKind := tasks.Find(func(t tasks.Task) bool { return Accepts(t, recordType, !encoderDecoder) })
 	return cmp.Or(withThisKind, withOtherKind)
 }
 
 // guessOptions returns the options for reading the records of a task, which may be "".
-func guessOptions(task job.Task, spec job.Spec, base guess.Base) guess.Options {
+func guessOptions(task tasks.Task, spec job.Spec, base guess.Base) guess.Options {
 	if task == "" && len(spec.Graders) > 0 {
 		task = DefaultTask(schema.TypePrompt, false)
 	}

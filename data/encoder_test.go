@@ -5,34 +5,35 @@ import (
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 func TestEveryTaskHasAnEncoder(t *testing.T) {
-	for _, task := range job.Tasks() {
+	for _, task := range tasks.All() {
 		if e := encoders[task]; len(e.types) == 0 || e.encode == nil || e.preview == nil || e.describe == nil {
 			t.Errorf("%s: expected data/task_%[1]s.go to add an encoder with types, encode, preview and describe", task)
 		}
 	}
-	if len(encoders) != len(job.Tasks()) {
-		t.Errorf("%d encoders for %d tasks", len(encoders), len(job.Tasks()))
+	if len(encoders) != len(tasks.All()) {
+		t.Errorf("%d encoders for %d tasks", len(encoders), len(tasks.All()))
 	}
 }
 
 func TestDefaultTask(t *testing.T) {
-	for recordType, want := range map[string][2]job.Task{ // for other models, and for an encoder-decoder
-		schema.TypeText:             {job.CausalLM, job.CausalLM},
-		schema.TypePromptCompletion: {job.CausalLM, job.Seq2SeqLM},
-		schema.TypeAlpaca:           {job.CausalLM, job.Seq2SeqLM},
-		schema.TypeSeq2Seq:          {job.CausalLM, job.Seq2SeqLM},
-		schema.TypeInstruction:      {job.CausalLM, job.CausalLM},
-		schema.TypeShareGPT:         {job.CausalLM, job.CausalLM},
-		schema.TypeMessages:         {job.CausalLM, job.CausalLM},
-		schema.TypeClassification:   {job.SeqCls, job.SeqCls},
-		schema.TypeMultiLabel:       {job.MultiLabel, job.MultiLabel},
-		schema.TypeTokenCls:         {job.TokenCls, job.TokenCls},
-		schema.TypeRegression:       {job.Regression, job.Regression},
+	for recordType, want := range map[string][2]tasks.Task{ // for other models, and for an encoder-decoder
+		schema.TypeText:             {tasks.CausalLM, tasks.CausalLM},
+		schema.TypePromptCompletion: {tasks.CausalLM, tasks.Seq2SeqLM},
+		schema.TypeAlpaca:           {tasks.CausalLM, tasks.Seq2SeqLM},
+		schema.TypeSeq2Seq:          {tasks.CausalLM, tasks.Seq2SeqLM},
+		schema.TypeInstruction:      {tasks.CausalLM, tasks.CausalLM},
+		schema.TypeShareGPT:         {tasks.CausalLM, tasks.CausalLM},
+		schema.TypeMessages:         {tasks.CausalLM, tasks.CausalLM},
+		schema.TypeClassification:   {tasks.SeqCls, tasks.SeqCls},
+		schema.TypeMultiLabel:       {tasks.MultiLabel, tasks.MultiLabel},
+		schema.TypeTokenCls:         {tasks.TokenCls, tasks.TokenCls},
+		schema.TypeRegression:       {tasks.Regression, tasks.Regression},
 	} {
-		if got := [2]job.Task{DefaultTask(recordType, false), DefaultTask(recordType, true)}; got != want {
+		if got := [2]tasks.Task{DefaultTask(recordType, false), DefaultTask(recordType, true)}; got != want {
 			t.Errorf("%s: got %v, want %v", recordType, got, want)
 		}
 	}
@@ -41,7 +42,7 @@ func TestDefaultTask(t *testing.T) {
 // A task that is not the default for its records needs nothing but its encoder: that decides how the columns are read,
 // for replayed records too.
 func TestARecipeMayNameAnyTaskThatAcceptsItsRecords(t *testing.T) {
-	const task job.Task = "another_regression"
+	const task tasks.Task = "another_regression"
 	addEncoder(task, numberEncoder)
 	defer delete(encoders, task)
 	spec := job.Spec{TaskType: task, Datasets: []job.Dataset{

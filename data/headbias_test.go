@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/shard"
 )
 
@@ -13,18 +14,18 @@ func TestHeadBias(t *testing.T) {
 	skewed := [][]int32{{0}, {0}, {0}, {0}, {0}, {1}}
 	for _, tt := range []struct {
 		name    string
-		task    job.Task
+		task    tasks.Task
 		labels  [][]int32
 		weights []float64
 		pools   []shard.Pool // one for each class
 		want    []float32
 	}{
-		{name: "classes", task: job.SeqCls, labels: skewed, want: []float32{0.405, -0.693}}, // ln 6/4, ln 2/4
-		{name: "balanced weights", task: job.SeqCls, labels: skewed, weights: []float64{0.6, 3}},
-		{name: "other weights", task: job.SeqCls, labels: skewed, weights: []float64{1, 25}, want: []float32{-0.693, 0.405}},
-		{name: "sampling", task: job.SeqCls, labels: skewed, pools: []shard.Pool{{Examples: 5, Draws: 3}, {Examples: 1, Draws: 3}}},
-		{name: "words", task: job.TokenCls, labels: [][]int32{{shard.Ignore, 0, 0, 1}, {0, 0, 0}}, want: []float32{0.405, -0.693}},
-		{name: "label sets", task: job.MultiLabel, labels: [][]int32{{0}, {0}, {}}, want: []float32{0.405, -1.386}}, // ln 3/2, ln 1/4
+		{name: "classes", task: tasks.SeqCls, labels: skewed, want: []float32{0.405, -0.693}}, // ln 6/4, ln 2/4
+		{name: "balanced weights", task: tasks.SeqCls, labels: skewed, weights: []float64{0.6, 3}},
+		{name: "other weights", task: tasks.SeqCls, labels: skewed, weights: []float64{1, 25}, want: []float32{-0.693, 0.405}},
+		{name: "sampling", task: tasks.SeqCls, labels: skewed, pools: []shard.Pool{{Examples: 5, Draws: 3}, {Examples: 1, Draws: 3}}},
+		{name: "words", task: tasks.TokenCls, labels: [][]int32{{shard.Ignore, 0, 0, 1}, {0, 0, 0}}, want: []float32{0.405, -0.693}},
+		{name: "label sets", task: tasks.MultiLabel, labels: [][]int32{{0}, {0}, {}}, want: []float32{0.405, -1.386}}, // ln 3/2, ln 1/4
 	} {
 		data := Tokenized{spec: job.Spec{TaskType: tt.task, Labels: []string{"a", "b"}, ClassWeights: tt.weights}, pools: tt.pools}
 		data.rows = []shardRow{{Example: shard.Example{Labels: []int32{1}, Validation: true}}}

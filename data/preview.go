@@ -15,9 +15,9 @@ type PreviewRow struct {
 	Segments []Segment // examples of a pack, two texts of a pair, or one text
 	// Target is the decoder's target, the text without masks, or the words with their labels.
 	Target Segment
-	Label  string   // name of the class, for job.OneClass
-	Names  []string // of the labels, for job.ClassSet
-	Value  float64  // for job.Number
+	Label  string   // name of the class, for tasks.OneClass
+	Names  []string // of the labels, for tasks.ClassSet
+	Value  float64  // for tasks.Number
 	// Headings name the Segments of a group, which are its rows.
 	Headings []string
 }

@@ -14,6 +14,7 @@ import (
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // errReplaySelf is for recipes of earlier versions, in which the base model generated the replayed dataset "self".
@@ -100,7 +101,7 @@ func (c *Corpus) tidyReplayed(spec job.Spec) {
 }
 
 // checkReplayed returns an error unless the replayed examples are for the task.
-func (c *Corpus) checkReplayed(task job.Task, encoderDecoder bool) error {
+func (c *Corpus) checkReplayed(task tasks.Task, encoderDecoder bool) error {
 	for _, x := range c.replayed {
 		if !Accepts(task, x.Type, encoderDecoder) {
 			return fmt.Errorf("%s: the replayed record is of type %s, which is for %s, and the job is for %s; "+

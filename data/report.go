@@ -13,6 +13,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/shard"
 )
 
@@ -22,7 +23,7 @@ type Report struct {
 	Sources   []Source
 	Spellings []Spelling
 
-	Task            job.Task
+	Task            tasks.Task
 	Method, Balance string // method and balance of the recipe
 	SequenceLen     int
 	Truncates       bool    // excess_length_strategy is truncate
@@ -73,8 +74,8 @@ type Report struct {
 	Overlap           int // training examples whose input is also in the validation set
 	OverlapDropped    bool
 	Labels            []LabelCount // in the order of class ids
-	Values            ValueRange   // of the training examples, for job.Number
-	Scale             job.Scale    // for job.Number
+	Values            ValueRange   // of the training examples, for tasks.Number
+	Scale             job.Scale    // for tasks.Number
 
 	ContextLength int      // the most tokens that the base model takes; 0: unknown
 	ModelWarnings []string // what the base model, its tokenizer or the chat template lacks for this data
@@ -101,7 +102,7 @@ func (r Report) Overlapping() int {
 // RareClass returns the class with the fewest training examples, if each example has one class and this one is job.IsRare.
 func (r Report) RareClass() (name string, ok bool) {
 	few, many := r.extremes()
-	return few.Name, r.Task.Output() == job.OneClass && job.IsRare(few.Train, many.Train)
+	return few.Name, r.Task.Output() == tasks.OneClass && job.IsRare(few.Train, many.Train)
 }
 
 // Source is one dataset of the recipe.

@@ -7,6 +7,7 @@ import (
 	"carillon/data/guess"
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/shard"
 )
 
@@ -26,7 +27,7 @@ func TestReport(t *testing.T) {
 				Reading: guess.Reading{Guessed: true, HadType: true},
 			},
 		},
-		Task: job.SeqCls, Method: "lora", Balance: "none", SequenceLen: 32,
+		Task: tasks.SeqCls, Method: "lora", Balance: "none", SequenceLen: 32,
 		Train: 50, Examples: 50, Validation: 10, ValidationExamples: 10, Tokens: 400, ValidationTokens: 90, P50: 7, P95: 20, Longest: 32,
 		Truncated: 12, LongestLeftOut: 44, Padding: shard.Padding{Text: 400, Computed: 1600}, Duplicates: 4, Overlap: 1,
 		Labels: []LabelCount{{"bad", 46, 9}, {"good", 4, 1}},
@@ -79,7 +80,7 @@ func TestFewDroppedExamplesAreEnoughForAWarning(t *testing.T) {
 
 func TestReportOfTexts(t *testing.T) {
 	r := Report{
-		Task: job.CausalLM, Method: "full", SequenceLen: 8, Train: 2, Examples: 5, Tokens: 15, TrainedTokens: 9, P50: 3, P95: 4,
+		Task: tasks.CausalLM, Method: "full", SequenceLen: 8, Train: 2, Examples: 5, Tokens: 15, TrainedTokens: 9, P50: 3, P95: 4,
 		Longest: 4, Padding: shard.Padding{Text: 15, Computed: 16}, EmptyCompletions: 1, Unusable: 2, FirstUnusable: "x:1: why",
 	}
 	want := `training    5 examples, 15 tokens, 60.0 % of them with loss; lengths: median 3, 95 % up to 4, longest 4
@@ -93,13 +94,13 @@ warning: 28.6 % of the records are left out for reasons other than their length:
 	if got := withWarnings(r); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
-	r.Task, r.TrainedTokens, r.LongestTarget, r.MaxTargetLength, r.Truncated, r.LongTargets = job.Seq2SeqLM, 7, 3, 3, 5, 2
+	r.Task, r.TrainedTokens, r.LongestTarget, r.MaxTargetLength, r.Truncated, r.LongTargets = tasks.Seq2SeqLM, 7, 3, 3, 5, 2
 	if got := withWarnings(r); !strings.Contains(got, "15 tokens, targets of 7 tokens, the longest 3;") ||
 		!strings.Contains(got, "5 truncated to sequence_len 8 or max_target_length 3") ||
 		!strings.Contains(got, "are longer than sequence_len 8 or max_target_length 3, and are truncated: raise it") {
 		t.Errorf("got\n%s", got)
 	}
-	r.Task, r.Values = job.Regression, ValueRange{-1, 4, 10}
+	r.Task, r.Values = tasks.Regression, ValueRange{-1, 4, 10}
 	if got := withWarnings(r); !strings.Contains(got, "from -1 to 4, on average 2\n") {
 		t.Errorf("got\n%s", got)
 	}

@@ -10,6 +10,7 @@ import (
 	"carillon/data/chat"
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // Resolve fills in the guessed keys of the datasets, and val_set_size, task_type, labels, class_weights and
@@ -46,7 +47,7 @@ func (c *Corpus) Resolve(spec job.Spec, encoderDecoder bool) (job.Spec, error) {
 
 // chooseTask returns the recipe's task, or if that is "" the one that the first example suggests.
 // It is an error unless the task accepts all examples.
-func (c *Corpus) chooseTask(ofRecipe job.Task, encoderDecoder bool) (job.Task, error) {
+func (c *Corpus) chooseTask(ofRecipe tasks.Task, encoderDecoder bool) (tasks.Task, error) {
 	if c.Len() == 0 {
 		return "", ErrEmpty
 	}

@@ -9,6 +9,7 @@ import (
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // labeled returns one example for each label. Those after "|" are held out.
@@ -35,39 +36,39 @@ func TestResolve(t *testing.T) {
 		want           job.Spec
 	}{
 		{"pairs and text together", []schema.Example{completion("a", "b"), text("c"), {Type: schema.TypeMessages}}, job.Spec{}, false,
-			job.Spec{TaskType: job.CausalLM, ExcessLengthStrategy: "drop"}},
+			job.Spec{TaskType: tasks.CausalLM, ExcessLengthStrategy: "drop"}},
 		{"sources and targets for a decoder", append(seq2seq, text("c")), job.Spec{ExcessLengthStrategy: "error"}, false,
-			job.Spec{TaskType: job.CausalLM, ExcessLengthStrategy: "error"}},
+			job.Spec{TaskType: tasks.CausalLM, ExcessLengthStrategy: "error"}},
 		{"sources and targets", seq2seq, job.Spec{MaxTargetLength: 3}, true,
 			job.Spec{
-				TaskType: job.Seq2SeqLM, MaxTargetLength: 3, ExcessLengthStrategy: "drop", Input: job.InputFormat{MaxTargetLength: 3},
+				TaskType: tasks.Seq2SeqLM, MaxTargetLength: 3, ExcessLengthStrategy: "drop", Input: job.InputFormat{MaxTargetLength: 3},
 			}},
 		{"a prompt is a source", []schema.Example{completion("a", "b")}, job.Spec{SourcePrefix: "sum: "}, true,
 			job.Spec{
-				TaskType: job.Seq2SeqLM, SourcePrefix: "sum: ", ExcessLengthStrategy: "drop", Input: job.InputFormat{SourcePrefix: "sum: "},
+				TaskType: tasks.Seq2SeqLM, SourcePrefix: "sum: ", ExcessLengthStrategy: "drop", Input: job.InputFormat{SourcePrefix: "sum: "},
 			}},
-		{"masked_lm", []schema.Example{text("a"), text("b")}, job.Spec{TaskType: job.MaskedLM}, false,
-			job.Spec{TaskType: job.MaskedLM, MLMProbability: 0.15, Input: job.InputFormat{MLMProbability: 0.15}}},
+		{"masked_lm", []schema.Example{text("a"), text("b")}, job.Spec{TaskType: tasks.MaskedLM}, false,
+			job.Spec{TaskType: tasks.MaskedLM, MLMProbability: 0.15, Input: job.InputFormat{MLMProbability: 0.15}}},
 		{
 			"overlap with a test set", []schema.Example{text("a")},
 			job.Spec{RemoveOverlap: true, TestDatasets: []job.Dataset{{Path: "x"}}}, false,
-			job.Spec{RemoveOverlap: true, TestDatasets: []job.Dataset{{Path: "x"}}, TaskType: job.CausalLM, ExcessLengthStrategy: "drop"},
+			job.Spec{RemoveOverlap: true, TestDatasets: []job.Dataset{{Path: "x"}}, TaskType: tasks.CausalLM, ExcessLengthStrategy: "drop"},
 		},
 		{"numbers", []schema.Example{{Type: schema.TypeRegression, Value: 2}}, job.Spec{}, false,
-			job.Spec{TaskType: job.Regression, ExcessLengthStrategy: "truncate"}},
+			job.Spec{TaskType: tasks.Regression, ExcessLengthStrategy: "truncate"}},
 		{"names are sorted", labeled("pos", "neg", "10", "9", "pos"), job.Spec{ExcessLengthStrategy: "drop"}, false,
-			job.Spec{TaskType: job.SeqCls, Labels: []string{"10", "9", "neg", "pos"}, ExcessLengthStrategy: "drop"}},
+			job.Spec{TaskType: tasks.SeqCls, Labels: []string{"10", "9", "neg", "pos"}, ExcessLengthStrategy: "drop"}},
 		{"numbers are sorted by size", labeled("10", "9", "-1", "|", "9"), job.Spec{}, false,
-			job.Spec{TaskType: job.SeqCls, Labels: []string{"-1", "9", "10"}, ExcessLengthStrategy: "truncate"}},
+			job.Spec{TaskType: tasks.SeqCls, Labels: []string{"-1", "9", "10"}, ExcessLengthStrategy: "truncate"}},
 		{"labels of the recipe keep their order, and may be more", labeled("a", "b"), job.Spec{Labels: []string{"c", "b", "a"}}, false,
-			job.Spec{TaskType: job.SeqCls, Labels: []string{"c", "b", "a"}, ExcessLengthStrategy: "truncate"}},
+			job.Spec{TaskType: tasks.SeqCls, Labels: []string{"c", "b", "a"}, ExcessLengthStrategy: "truncate"}},
 		{"weights", labeled("a", "a", "a", "b", "|", "b"), job.Spec{Balance: "weights"}, false,
 			job.Spec{
-				TaskType: job.SeqCls, Balance: "weights", Labels: []string{"a", "b"}, ClassWeights: []float64{4. / 6, 2},
+				TaskType: tasks.SeqCls, Balance: "weights", Labels: []string{"a", "b"}, ClassWeights: []float64{4. / 6, 2},
 				ExcessLengthStrategy: "truncate",
 			}},
 		{"weights of the recipe", labeled("a", "b"), job.Spec{ClassWeights: []float64{1, 3}}, false,
-			job.Spec{TaskType: job.SeqCls, Labels: []string{"a", "b"}, ClassWeights: []float64{1, 3}, ExcessLengthStrategy: "truncate"}},
+			job.Spec{TaskType: tasks.SeqCls, Labels: []string{"a", "b"}, ClassWeights: []float64{1, 3}, ExcessLengthStrategy: "truncate"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			r := &Corpus{examples: tt.examples}
@@ -95,7 +96,7 @@ func TestResolveRefuses(t *testing.T) {
 	}{
 		{append(labeled("a", "b"), completion("a", "b")), job.Spec{}, false, "two tasks: seq_cls at x.csv:a, causal_lm at x.jsonl:7"},
 		{labeled("a", "b"), job.Spec{}, true, "x.csv:a is of type classification"},
-		{[]schema.Example{completion("a", "b")}, job.Spec{TaskType: job.SeqCls}, false, "task_type: seq_cls; the data is for causal_lm"},
+		{[]schema.Example{completion("a", "b")}, job.Spec{TaskType: tasks.SeqCls}, false, "task_type: seq_cls; the data is for causal_lm"},
 		{
 			[]schema.Example{completion("a", "b")}, job.Spec{Balance: "weights"}, false,
 			"balance: weights is not supported with task_type causal_lm",
@@ -117,7 +118,7 @@ func TestResolveRefuses(t *testing.T) {
 		},
 		{labeled("a", "b"), job.Spec{TrainOnInputs: true}, false, "train_on_inputs: true is not supported with task_type seq_cls"},
 		{
-			[]schema.Example{text("a"), completion("a", "b")}, job.Spec{TaskType: job.MaskedLM}, false,
+			[]schema.Example{text("a"), completion("a", "b")}, job.Spec{TaskType: tasks.MaskedLM}, false,
 			"task_type: masked_lm; the data is for causal_lm: x.jsonl:7 is of type prompt_completion",
 		},
 		{
@@ -125,7 +126,7 @@ func TestResolveRefuses(t *testing.T) {
 			"mlm_probability: 0.2 is not supported with task_type causal_lm; it requires masked_lm",
 		},
 		{
-			[]schema.Example{text("a")}, job.Spec{TaskType: job.MaskedLM, SamplePacking: true}, false,
+			[]schema.Example{text("a")}, job.Spec{TaskType: tasks.MaskedLM, SamplePacking: true}, false,
 			"sample_packing: true is not supported with task_type masked_lm",
 		},
 		{[]schema.Example{text("a")}, job.Spec{SplitBy: "author"}, false, "split_by: author; it only matters for val_set_size, which is 0"},
@@ -154,7 +155,7 @@ func TestResolveOfAFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := r.Resolve(job.Spec{}, false); err != nil || got.TaskType != job.SeqCls ||
+	if got, err := r.Resolve(job.Spec{}, false); err != nil || got.TaskType != tasks.SeqCls ||
 		!slices.Equal(got.Labels, []string{"no", "yes"}) {
 		t.Errorf("task %s, labels %q, err %v", got.TaskType, got.Labels, err)
 	}
@@ -206,7 +207,7 @@ func TestSourcesAndTargets(t *testing.T) {
 	pair := func(a, b string) schema.Example {
 		return schema.Example{Type: schema.TypeSeq2Seq, Prompt: a, Completion: b, From: "x.jsonl:7"}
 	}
-	spec := job.Spec{TaskType: job.Seq2SeqLM, SequenceLen: 5, MaxTargetLength: 3, SourcePrefix: "p:", ExcessLengthStrategy: "truncate"}
+	spec := job.Spec{TaskType: tasks.Seq2SeqLM, SequenceLen: 5, MaxTargetLength: 3, SourcePrefix: "p:", ExcessLengthStrategy: "truncate"}
 	out, report, err := tokenize(t, tok, spec, pair("a", "b"), pair("abcdef", "ghij"), asValidation(pair("x", "yz")))
 	if err != nil {
 		t.Fatal(err)

@@ -6,6 +6,7 @@ import (
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 func TestTargetScale(t *testing.T) {
@@ -27,7 +28,7 @@ func TestTargetScale(t *testing.T) {
 
 func TestYearsNeedAHeadWithABias(t *testing.T) {
 	for scale, want := range map[job.Scale]bool{{Std: 2000}: true, {Mean: 2000, Std: 10}: false} {
-		r := Report{Task: job.Regression, Method: "lora", Examples: 2, Values: ValueRange{1990, 2010, 4000}, Scale: scale}
+		r := Report{Task: tasks.Regression, Method: "lora", Examples: 2, Values: ValueRange{1990, 2010, 4000}, Scale: scale}
 		if got := strings.Contains(strings.Join(r.Warnings(), "\n"), "has no bias"); got != want {
 			t.Errorf("%+v: warnings %q", scale, r.Warnings())
 		}

@@ -10,6 +10,7 @@ import (
 	"carillon/internal/spill"
 	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/shard"
 )
 
@@ -61,7 +62,7 @@ func TestSpilledDataGivesTheSameShard(t *testing.T) {
 			rows, _, err := rowsOf(t, c, resolved, tok, 0)
 			held[i] = heapSize() - before
 			if err == nil {
-				hashes[i], err = shard.Build(filepath.Join(t.TempDir(), "x.shard"), shard.Info{Task: job.CausalLM, Vocab: 1000, Blank: -1},
+				hashes[i], err = shard.Build(filepath.Join(t.TempDir(), "x.shard"), shard.Info{Task: tasks.CausalLM, Vocab: 1000, Blank: -1},
 					rows)
 			}
 			runtime.KeepAlive(c)

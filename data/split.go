@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"carillon/data/schema"
-	"carillon/job"
+	"carillon/job/rng"
 )
 
 // Split marks val_set_size of the examples for validation: a fraction if size is below 1, else
@@ -149,7 +149,7 @@ func shuffledGroups(members map[string][]int, seed uint64) []string {
 	}
 	var draws []draw
 	for g := range members {
-		draws = append(draws, draw{job.NewRandomKey(seed, job.ForSplit, job.HashName(g)).Uint32(0), g})
+		draws = append(draws, draw{rng.NewKey(seed, rng.ForSplit, rng.HashName(g)).Uint32(0), g})
 	}
 	slices.SortFunc(draws, func(a, b draw) int {
 		return cmp.Or(cmp.Compare(a.value, b.value), cmp.Compare(a.group, b.group))

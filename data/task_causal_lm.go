@@ -8,7 +8,7 @@ import (
 
 	"carillon/data/chat"
 	"carillon/data/schema"
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/shard"
 )
 
@@ -22,7 +22,7 @@ import (
 //
 // The first token of a row or of a packed example has none, because no token before it could predict it.
 // A truncated example loses its end of text, so that the model does not learn to stop in the middle.
-var _ = addEncoder(job.CausalLM, encoder{
+var _ = addEncoder(tasks.CausalLM, encoder{
 	types: []string{
 		schema.TypeText, schema.TypePromptCompletion, schema.TypeAlpaca, schema.TypeSeq2Seq,
 		schema.TypeInstruction, schema.TypeShareGPT, schema.TypeMessages,

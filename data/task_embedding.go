@@ -8,10 +8,11 @@ import (
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // An anchor must find its positives among the documents of a step.
-var _ = addEncoder(job.Embedding, encoder{
+var _ = addEncoder(tasks.Embedding, encoder{
 	types:    []string{schema.TypeRetrieval, schema.TypeClassification},
 	resolve:  resolveAnchors,
 	check:    checkNegatives,

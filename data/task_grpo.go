@@ -8,11 +8,12 @@ import (
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/shard"
 )
 
 // An example is a prompt as generation gets it, and the columns that its graders read.
-var _ = addEncoder(job.GRPO, encoder{
+var _ = addEncoder(tasks.GRPO, encoder{
 	types:  []string{schema.TypePrompt},
 	encode: encodePrompt,
 	preview: func(_ *Tokenized, _ int, p *PreviewRow) {

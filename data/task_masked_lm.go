@@ -7,13 +7,14 @@ import (
 
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
-	"carillon/job"
+	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/shard"
 )
 
 // The masked tokens have a loss. Each text is an example of its own, between the tokenizer's special tokens, which are
 // never masked. Package shard draws the masks for each batch. A recipe must name this task: texts suggest causal_lm.
-var _ = addEncoder(job.MaskedLM, encoder{
+var _ = addEncoder(tasks.MaskedLM, encoder{
 	types:         []string{schema.TypeText},
 	check:         checkMaskToken,
 	encode:        encodeMasked,
@@ -73,7 +74,7 @@ func (t *exampleTokenizer) maskableExample(text []int32) (x shard.Example, ok bo
 }
 
 // masked returns a copy of an example with some tokens masked, as in a batch.
-func masked(x shard.Example, probability float64, tok *tokenizer.Tokenizer, key job.RandomKey) shard.Example {
+func masked(x shard.Example, probability float64, tok *tokenizer.Tokenizer, key rng.Key) shard.Example {
 	x.Tokens, x.Labels = slices.Clone(x.Tokens), slices.Clone(x.Labels)
 	id, _ := tok.MASK() // checkMaskToken has checked that there is one
 	shard.Masking{Probability: probability, Token: id, Vocab: tok.VocabSize()}.Apply(key, x.Tokens, x.Labels)
@@ -100,7 +101,7 @@ func previewMasked(t *Tokenized, i int, p *PreviewRow) {
 }
 
 // maskKey returns the key for the masks of a row. For a training row it is the key of its first use.
-func (t *Tokenized) maskKey(i int) job.RandomKey {
+func (t *Tokenized) maskKey(i int) rng.Key {
 	row, seed, before := t.rows[i], t.spec.Seed, 0
 	if row.Validation {
 		return shard.ValidationMaskKey(row.Tokens)

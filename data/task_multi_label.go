@@ -4,11 +4,11 @@ import (
 	"slices"
 
 	"carillon/data/schema"
-	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // Each label of the job has a loss, whether the text has it or not. A row stores the ascending ids of those that it has.
-var _ = addEncoder(job.MultiLabel, encoder{
+var _ = addEncoder(tasks.MultiLabel, encoder{
 	types:    []string{schema.TypeMultiLabel},
 	resolve:  resolveLabelLists,
 	encode:   encodeLabelSet,

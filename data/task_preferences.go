@@ -9,16 +9,17 @@ import (
 	"carillon/data/chat"
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/shard"
 )
 
 // A pair has a row for each answer, which is tokenized as for supervised training. A pair is never truncated, because that could
 // remove the difference between its answers.
 var (
-	_ = addEncoder(job.DPO, pairEncoder(answerRow, nil))
-	_ = addEncoder(job.SimPO, pairEncoder(answerRow, nil))
-	_ = addEncoder(job.ORPO, pairEncoder(answerRow, nil))
-	_ = addEncoder(job.Reward, pairEncoder(scoredRow, resolveReward))
+	_ = addEncoder(tasks.DPO, pairEncoder(answerRow, nil))
+	_ = addEncoder(tasks.SimPO, pairEncoder(answerRow, nil))
+	_ = addEncoder(tasks.ORPO, pairEncoder(answerRow, nil))
+	_ = addEncoder(tasks.Reward, pairEncoder(scoredRow, resolveReward))
 )
 
 // rowEncoder returns the row of an example with one answer. turn has the tokens of a conversation.

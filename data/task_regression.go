@@ -7,9 +7,10 @@ import (
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
-var _ = addEncoder(job.Regression, numberEncoder)
+var _ = addEncoder(tasks.Regression, numberEncoder)
 
 // numberEncoder is for tasks that predict a number for a text, or for two texts. A row stores the bits of the number as float32.
 var numberEncoder = encoder{

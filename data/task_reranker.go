@@ -6,10 +6,11 @@ import (
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // A query is read together with each of its documents, which gets a score.
-var _ = addEncoder(job.Reranker, encoder{
+var _ = addEncoder(tasks.Reranker, encoder{
 	types:    []string{schema.TypeRetrieval, schema.TypeRegression},
 	byQuery:  true,
 	resolve:  resolveCandidates,
@@ -24,7 +25,7 @@ func resolveCandidates(c *Corpus, spec job.Spec) (job.Spec, error) {
 		return x.Validation || x.Type == schema.TypeRetrieval && x.Negatives == nil
 	}) {
 		return spec, fmt.Errorf("task_type %s needs negatives, and no training record has one: add a column negative, or set "+
-			"field_negative; task_type %s learns from pairs alone", job.Reranker, job.Embedding)
+			"field_negative; task_type %s learns from pairs alone", tasks.Reranker, tasks.Embedding)
 	}
 	spec.Input.Text2 = cmp.Or(spec.Input.Text2, "document") // a new record has one, which is neither positive nor negative
 	if err := CheckRankingBaseline(spec.Baseline); err != nil {
@@ -32,7 +33,7 @@ func resolveCandidates(c *Corpus, spec job.Spec) (job.Spec, error) {
 	}
 	spec, err := resolveScores(c, spec, 0)
 	if err == nil && spec.Input.ColumnTemplate() != "" {
-		err = fmt.Errorf("template: task_type %s reads a query and a document as they are; remove the key", job.Reranker)
+		err = fmt.Errorf("template: task_type %s reads a query and a document as they are; remove the key", tasks.Reranker)
 	}
 	return spec, err
 }

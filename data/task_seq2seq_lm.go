@@ -8,12 +8,13 @@ import (
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/shard"
 )
 
 // The encoder reads the source or prompt. The whole target or completion has a loss, with its end of text.
 // Both keep their closing special tokens when they are truncated.
-var _ = addEncoder(job.Seq2SeqLM, encoder{
+var _ = addEncoder(tasks.Seq2SeqLM, encoder{
 	types:          []string{schema.TypeSeq2Seq, schema.TypePromptCompletion, schema.TypeAlpaca},
 	encoderDecoder: true,
 	check:          func(t *exampleTokenizer, _ map[string]bool) error { return t.checkEOS() },

@@ -7,10 +7,11 @@ import (
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // The class of a text, or of two texts, has a loss.
-var _ = addEncoder(job.SeqCls, encoder{
+var _ = addEncoder(tasks.SeqCls, encoder{
 	types:    []string{schema.TypeClassification},
 	resolve:  resolveClasses,
 	encode:   encodeClass,

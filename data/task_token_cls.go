@@ -7,12 +7,12 @@ import (
 
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/shard"
 )
 
 // The first token of each word has a loss. A long text is split between words into several rows.
-var _ = addEncoder(job.TokenCls, encoder{
+var _ = addEncoder(tasks.TokenCls, encoder{
 	types:    []string{schema.TypeTokenCls},
 	resolve:  resolveLabelLists,
 	encode:   encodeWords,

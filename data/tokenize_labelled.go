@@ -6,6 +6,7 @@ import (
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/shard"
 )
 
@@ -34,7 +35,7 @@ type encodedTexts struct {
 }
 
 func (t *exampleTokenizer) encodeTexts(text, text2 string) encodedTexts {
-	if t.spec.TaskType.Output() == job.Vector { // a pooling reads all tokens
+	if t.spec.TaskType.Output() == tasks.Vector { // a pooling reads all tokens
 		return encodedTexts{t.single, t.tok.Encode(text, nil), nil, -1}
 	}
 	if text2 == "" {
@@ -106,7 +107,7 @@ func TokenizeInputs(
 
 // TokenizeInputsFor is TokenizeInputs for any task with an output for each text.
 func TokenizeInputsFor(
-	task job.Task, tok *tokenizer.Tokenizer, limit int, side job.TruncationSide, inputs []schema.Input,
+	task tasks.Task, tok *tokenizer.Tokenizer, limit int, side job.TruncationSide, inputs []schema.Input,
 ) (examples []shard.Example, cut []bool, err error) {
 	t := &exampleTokenizer{tok: tok, single: specialTokensOf(tok, false), double: specialTokensOf(tok, true)}
 	t.spec.TaskType = task

@@ -8,6 +8,7 @@ import (
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/shard"
 )
 
@@ -15,7 +16,7 @@ import (
 func maskedRows(t *testing.T, spec job.Spec, examples ...schema.Example) ([]string, Report, error) {
 	t.Helper()
 	tok := fixture(t, "bert-uncased")
-	spec.TaskType = job.MaskedLM
+	spec.TaskType = tasks.MaskedLM
 	rows, report, err := tokenize(t, tok, spec, examples...)
 	var out []string
 	for _, x := range rows {
@@ -108,7 +109,7 @@ func TestMaskedLMErrors(t *testing.T) {
 			t.Errorf("err = %v; want %q", err, tt.want)
 		}
 	}
-	_, _, err := tokenize(t, byteTokenizer(t, end), job.Spec{SequenceLen: 8, TaskType: job.MaskedLM}, text("a"))
+	_, _, err := tokenize(t, byteTokenizer(t, end), job.Spec{SequenceLen: 8, TaskType: tasks.MaskedLM}, text("a"))
 	if err == nil || !strings.Contains(err.Error(), "has no mask token: add mask_token to its tokenizer_config.json") {
 		t.Errorf("without a mask token: %v", err)
 	}
@@ -123,7 +124,7 @@ func TestPreviewMasksLikeBatches(t *testing.T) {
 		r.examples = append(r.examples, text(words))
 	}
 	r.examples[4].Validation = true
-	spec, err := r.Resolve(job.Spec{TaskType: job.MaskedLM, SequenceLen: 8, Seed: 5, Lanes: 1, MicroBatchSize: 1, MaxSteps: 4}, false)
+	spec, err := r.Resolve(job.Spec{TaskType: tasks.MaskedLM, SequenceLen: 8, Seed: 5, Lanes: 1, MicroBatchSize: 1, MaxSteps: 4}, false)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/shard"
 )
 
@@ -135,7 +136,7 @@ func TestLongestFirst(t *testing.T) {
 // T5's sources and targets end with </s>, truncated or not.
 func TestSourcesAndTargetsOfT5(t *testing.T) {
 	tok := fixture(t, "t5")
-	spec := job.Spec{TaskType: job.Seq2SeqLM, SequenceLen: 4, ExcessLengthStrategy: "truncate"}
+	spec := job.Spec{TaskType: tasks.Seq2SeqLM, SequenceLen: 4, ExcessLengthStrategy: "truncate"}
 	out, _, err := tokenize(t, tok, spec, schema.Example{Type: schema.TypeSeq2Seq, Prompt: "the house is old and wide", Completion: "the"})
 	if err != nil {
 		t.Fatal(err)

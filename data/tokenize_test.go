@@ -12,6 +12,7 @@ import (
 	"carillon/internal/tokenizer"
 	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/shard"
 )
 
@@ -75,7 +76,7 @@ func prepare(t *testing.T, tok *tokenizer.Tokenizer, spec job.Spec) ([]shard.Exa
 func tokenize(t *testing.T, tok *tokenizer.Tokenizer, spec job.Spec, examples ...schema.Example) ([]shard.Example, Report, error) {
 	t.Helper()
 	r := &Corpus{examples: examples}
-	spec, err := r.Resolve(spec, spec.TaskType == job.Seq2SeqLM)
+	spec, err := r.Resolve(spec, spec.TaskType == tasks.Seq2SeqLM)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -178,7 +179,7 @@ func TestTokenize(t *testing.T) {
 			if !slices.Equal(got, tt.want) {
 				t.Errorf("got %q, want %q", got, tt.want)
 			}
-			tt.report.Task, tt.report.SequenceLen = job.CausalLM, tt.spec.SequenceLen
+			tt.report.Task, tt.report.SequenceLen = tasks.CausalLM, tt.spec.SequenceLen
 			if !reflect.DeepEqual(report, tt.report) {
 				t.Errorf("report\n%#v, want\n%#v", report, tt.report)
 			}
@@ -225,7 +226,7 @@ func TestTokenizeRefuses(t *testing.T) {
 		}
 	}
 	r := &Corpus{examples: []schema.Example{asValidation(one)}, report: Report{Overlap: 3, OverlapDropped: true}}
-	if _, _, err := rowsOf(t, r, job.Spec{TaskType: job.CausalLM, SequenceLen: 16}, byteTokenizer(t, end), 0); err == nil ||
+	if _, _, err := rowsOf(t, r, job.Spec{TaskType: tasks.CausalLM, SequenceLen: 16}, byteTokenizer(t, end), 0); err == nil ||
 		!strings.Contains(err.Error(), "1 example in the validation set, 3 removed by remove_overlap") {
 		t.Errorf("err = %v; want one that counts what was removed", err)
 	}
@@ -255,7 +256,7 @@ func TestBuildAndReadAShard(t *testing.T) {
 		t.Errorf("%d to train on, %d held out; want 30 and 10", report.Train, report.Validation)
 	}
 	path := filepath.Join(t.TempDir(), "x.shard")
-	if _, err := shard.Build(path, shard.Info{Task: job.CausalLM, Vocab: tok.VocabSize(), Blank: -1}, examples); err != nil {
+	if _, err := shard.Build(path, shard.Info{Task: tasks.CausalLM, Vocab: tok.VocabSize(), Blank: -1}, examples); err != nil {
 		t.Fatal(err)
 	}
 	s, err := shard.Open(path)

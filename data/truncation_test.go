@@ -6,6 +6,7 @@ import (
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // A long text loses the same part in training and at inference.
@@ -23,7 +24,7 @@ func TestTruncationSide(t *testing.T) {
 		want := tok.Encode(tt.want, nil)
 		spec := job.Spec{SequenceLen: 8, TruncationSide: tt.side}
 		x := schema.Example{Type: schema.TypeRegression, Text: "abcdefghijkl", Text2: tt.text2}
-		spec.SetTask(job.Regression)
+		spec.SetTask(tasks.Regression)
 		m, err := newExampleTokenizer(spec, tok, 0, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -41,7 +42,7 @@ func TestTruncationSide(t *testing.T) {
 
 func TestTruncationSideLeavesTargetsAlone(t *testing.T) {
 	tok := byteTokenizer(t, end)
-	spec := job.Spec{TaskType: job.Seq2SeqLM, Input: job.InputFormat{MaxLength: 4, TruncationSide: job.TruncateMiddle}}
+	spec := job.Spec{TaskType: tasks.Seq2SeqLM, Input: job.InputFormat{MaxLength: 4, TruncationSide: job.TruncateMiddle}}
 	x := schema.Example{Type: schema.TypeSeq2Seq, Prompt: "abcdefgh", Completion: "ijklmnop"}
 	got, err := TokenizeEach(t.Context(), []schema.Example{x}, spec, tok, 64)
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/shard"
 )
 
@@ -15,7 +15,7 @@ import (
 type unknownTokens struct {
 	tok    *tokenizer.Tokenizer
 	id     int32
-	task   job.Task
+	task   tasks.Task
 	counts bool
 
 	examples, tokens int // all; tokens of the inputs

@@ -8,6 +8,7 @@ import (
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 func TestUnknownTokensGetAWarning(t *testing.T) {
@@ -17,31 +18,31 @@ func TestUnknownTokensGetAWarning(t *testing.T) {
 	const long = "the sun is in the sky and the sky is over the sea and the sea is under the sun"
 	for _, tt := range []struct {
 		tokenizer  string
-		task       job.Task
+		task       tasks.Task
 		usual, odd schema.Example // 19 and 1
 		want       string
 	}{
 		{
-			"t5", job.Seq2SeqLM, completion(long, "a"), completion(long, "a ☃a☂"),
+			"t5", tasks.Seq2SeqLM, completion(long, "a"), completion(long, "a ☃a☂"),
 			`1 of 20 targets have the unknown token <unk>, which the model would learn to generate; ` +
 				`the tokenizer lacks characters such as "☃☂"`,
 		},
-		{"t5", job.Seq2SeqLM, completion(long, "a"), completion(long+" ☃", "a"), ""},
-		{"t5", job.Seq2SeqLM, completion(long, "a"), completion(long, "a <unk>"), ""},
+		{"t5", tasks.Seq2SeqLM, completion(long, "a"), completion(long+" ☃", "a"), ""},
+		{"t5", tasks.Seq2SeqLM, completion(long, "a"), completion(long, "a <unk>"), ""},
 		{
-			"t5", job.Seq2SeqLM, completion(long, "a"), completion(long, "a\n    a"),
+			"t5", tasks.Seq2SeqLM, completion(long, "a"), completion(long, "a\n    a"),
 			"1 of 20 targets have line breaks or indentation, which the tokenizer loses",
 		},
-		{"t5", job.Seq2SeqLM, completion(long, "a"), completion("a\n"+long, "a\n"), ""},
-		{"small-gpt2", job.CausalLM, text(long), text("a\n  a\ta"), ""},
-		{"t5", job.CausalLM, text(long), text(long + " ☃"), "1 of 20 targets"},
+		{"t5", tasks.Seq2SeqLM, completion(long, "a"), completion("a\n"+long, "a\n"), ""},
+		{"small-gpt2", tasks.CausalLM, text(long), text("a\n  a\ta"), ""},
+		{"t5", tasks.CausalLM, text(long), text(long + " ☃"), "1 of 20 targets"},
 		{
-			"bert-uncased", job.SeqCls, class(long), class("😡"),
+			"bert-uncased", tasks.SeqCls, class(long), class("😡"),
 			`is the unknown token [UNK], and in 1 example half or more; the tokenizer lacks characters such as "😡"`,
 		},
-		{"bert-uncased", job.SeqCls, class(long + " 😡 😡 😡"), class(long), "in 0 examples half or more"},
-		{"bert-uncased", job.SeqCls, class(long), class(long + " 😡"), ""},
-		{"small-gpt2", job.CausalLM, text(long), text("😡"), ""},
+		{"bert-uncased", tasks.SeqCls, class(long + " 😡 😡 😡"), class(long), "in 0 examples half or more"},
+		{"bert-uncased", tasks.SeqCls, class(long), class(long + " 😡"), ""},
+		{"small-gpt2", tasks.CausalLM, text(long), text("😡"), ""},
 	} {
 		tok, err := tokenizer.Open("../internal/tokenizer/testdata/"+tt.tokenizer, "")
 		if err != nil {

@@ -10,6 +10,7 @@ import (
 	"carillon/data/records"
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/run"
 )
@@ -57,7 +58,7 @@ func (m *Model) ReadValidation(ctx context.Context, recipe job.Recipe, hash stri
 	spec := recipe.Spec()
 	c, err := loadCorpus(ctx, m.loader.env, spec)
 	if err == nil {
-		spec, err = c.Resolve(spec, m.Task.Output() == job.TargetTokens)
+		spec, err = c.Resolve(spec, m.Task.Output() == tasks.TargetTokens)
 	}
 	if err == nil {
 		err = CheckUnchanged(c, hash)

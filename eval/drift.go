@@ -9,6 +9,7 @@ import (
 
 	"carillon/data"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model"
 	"carillon/run"
@@ -111,7 +112,7 @@ func (w *Watch) chooseRows(l lossMeter, tokens []data.Tokens, maxTokens int) {
 
 func newWatchedRow(l lossMeter, outcome int, x shard.Example, target int) watchedRow {
 	in, predicted := l.batchOf(x, target)
-	if l.task.Output() == job.NextTokens { // the last position predicts nothing
+	if l.task.Output() == tasks.NextTokens { // the last position predicts nothing
 		predicted = append(predicted, shard.Ignore)
 	}
 	row := watchedRow{outcome: outcome, in: in}

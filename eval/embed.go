@@ -11,6 +11,7 @@ import (
 	"carillon/data"
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/sentence"
 )
@@ -35,7 +36,7 @@ func (m *Model) EmbedWithPrompt(ctx context.Context, promptName string, texts ..
 	}
 	inputs := schema.Texts(prompted...)
 	limit := m.embedder.context
-	if m.Task.Output() == job.Vector { // beyond this, sentence-transformers would give other vectors
+	if m.Task.Output() == tasks.Vector { // beyond this, sentence-transformers would give other vectors
 		limit = m.Input.Limit(limit)
 	}
 	examples, cut, err := data.TokenizeInputsFor(m.embedder.task, m.embedder.tok, limit, job.TruncateRight, inputs)
@@ -77,7 +78,7 @@ func (m *Model) openEmbedder() error {
 	m.loader.closers = append(m.loader.closers, encoder.Close)
 	m.modules = modules
 	m.embedder = &tokenHead{
-		task:      job.Vector.DefaultTask(),
+		task:      tasks.Vector.DefaultTask(),
 		tok:       m.weights.Tokenizer(),
 		context:   m.weights.Weights().Config().Context,
 		maxTokens: m.loader.maxPromptTokens,

@@ -12,7 +12,7 @@ import (
 	"carillon/data/records"
 	"carillon/data/schema"
 	"carillon/internal/testtool"
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 )
 
@@ -29,7 +29,7 @@ func predicted(i int, class, second float64) Outcome {
 
 // simulated returns the result of a classifier on n examples, of which a fifth have the second class.
 func simulated(random *rand.Rand, n int) *Result {
-	r := &Result{Task: job.SeqCls, Labels: []string{"a", "b"}}
+	r := &Result{Task: tasks.SeqCls, Labels: []string{"a", "b"}}
 	for i := range n {
 		class := math.Floor(random.Float64() + 0.2)
 		r.Outcomes = append(r.Outcomes, predicted(i, class, 1/(1+math.Exp(1.5-2.5*class-random.NormFloat64()))))
@@ -56,7 +56,7 @@ func TestIntervalsHoldTheTrueScore(t *testing.T) {
 }
 
 func TestAPerfectScoreHasAnInterval(t *testing.T) {
-	r := &Result{Task: job.SeqCls, Labels: []string{"a", "b"}}
+	r := &Result{Task: tasks.SeqCls, Labels: []string{"a", "b"}}
 	for i := range 20 {
 		r.Outcomes = append(r.Outcomes, predicted(i, float64(i%2), 0.1+0.8*float64(i%2)))
 	}
@@ -83,7 +83,7 @@ func TestMarginOfLossesIsThePairedTTest(t *testing.T) {
 }
 
 func TestLikelyWrongLabels(t *testing.T) {
-	r := &Result{Task: job.SeqCls, Labels: []string{"a", "b"}}
+	r := &Result{Task: tasks.SeqCls, Labels: []string{"a", "b"}}
 	for i, x := range [][2]float64{{0, 0.1}, {0, 0.2}, {0, 0.55}, {0, 0.9}, {1, 0.9}, {1, 0.95}, {1, 0.8}, {1, 0.01}} {
 		r.Outcomes = append(r.Outcomes, predicted(i, x[0], x[1]))
 	}

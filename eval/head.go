@@ -10,7 +10,7 @@ import (
 	"gonum.org/v1/gonum/floats"
 
 	"carillon/data/schema"
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 )
 
@@ -32,7 +32,7 @@ type headScorer interface {
 }
 
 // headScorerOf returns the scorer of a task that has a head.
-func headScorerOf(task job.Task) headScorer { return scorerOf(task).(headScorer) }
+func headScorerOf(task tasks.Task) headScorer { return scorerOf(task).(headScorer) }
 
 // withHead has the methods that are the same for each headScorer.
 type withHead struct{}

@@ -3,7 +3,7 @@ package eval
 import (
 	"math"
 
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 )
 
@@ -65,7 +65,7 @@ func (r *Result) Headline(m metrics.Metric) (h metrics.Headline, ok bool) {
 	if groups < examples {
 		h.Groups = groups
 	}
-	if m.Key == metrics.Accuracy && r.Task.Output() == job.OneClass {
+	if m.Key == metrics.Accuracy && r.Task.Output() == tasks.OneClass {
 		h.Right = new(int(math.Round(h.Value * float64(examples))))
 	}
 	if t, ok := r.trivial(); ok {

@@ -9,12 +9,12 @@ import (
 	"testing"
 
 	"carillon/data/schema"
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 )
 
 // measuredBy returns the result of a model with a head that computes the given outputs for each example.
-func measuredBy(task job.Task, labels []string, n int, example func(i int) (schema.Example, []float64)) *Result {
+func measuredBy(task tasks.Task, labels []string, n int, example func(i int) (schema.Example, []float64)) *Result {
 	r, head := &Result{Task: task, Labels: labels}, headScorerOf(task)
 	for i := range n {
 		x, outputs := example(i)
@@ -34,7 +34,7 @@ func measuredBy(task job.Task, labels []string, n int, example func(i int) (sche
 // Each run of perGroup records is a group. sure is the answer's logit.
 func classified(rows string, perGroup int, sure float64) *Result {
 	all := strings.Fields(rows)
-	return measuredBy(job.SeqCls, []string{"a", "b"}, len(all), func(i int) (schema.Example, []float64) {
+	return measuredBy(tasks.SeqCls, []string{"a", "b"}, len(all), func(i int) (schema.Example, []float64) {
 		logits := make([]float64, 2)
 		logits[all[i][1]-'a'] = sure
 		return schema.Example{Label: all[i][:1], Group: fmt.Sprint(i / perGroup)}, logits
@@ -47,19 +47,19 @@ func TestHeadlines(t *testing.T) {
 	rare := classified(n("aa ", 380)+n("ab ", 70)+n("ba ", 10)+n("bb ", 40), 1, 1)
 	rare.Metric = metrics.MacroF1
 	numbers := func(slope float64) *Result {
-		return measuredBy(job.Regression, nil, 40, func(i int) (schema.Example, []float64) {
+		return measuredBy(tasks.Regression, nil, 40, func(i int) (schema.Example, []float64) {
 			return schema.Example{Value: float64(i % 2)}, []float64{0.5 + slope*(float64(i%2)-0.5)}
 		})
 	}
 	labelSets := func(lead float64) *Result { // y is rare, and its probability is always below a half
-		return measuredBy(job.MultiLabel, []string{"x", "y"}, 80, func(i int) (schema.Example, []float64) {
+		return measuredBy(tasks.MultiLabel, []string{"x", "y"}, 80, func(i int) (schema.Example, []float64) {
 			if i%4 == 0 {
 				return schema.Example{Labels: []string{"x", "y"}}, []float64{9, -1.1 + lead}
 			}
 			return schema.Example{Labels: []string{"x"}}, []float64{9, -1.1 - 3*lead}
 		})
 	}
-	noEntities := measuredBy(job.TokenCls, []string{"O", "B-PER"}, 20, func(int) (schema.Example, []float64) {
+	noEntities := measuredBy(tasks.TokenCls, []string{"O", "B-PER"}, 20, func(int) (schema.Example, []float64) {
 		return schema.Example{Words: []string{"Ann", "is", "here"}, Labels: []string{"B-PER", "O", "O"}}, []float64{1, 0, 1, 0, 1, 0}
 	})
 	for _, tt := range []struct {
@@ -130,7 +130,7 @@ func TestGuessingIsRarelyTakenForLearning(t *testing.T) {
 
 func TestALanguageModelStandsBesideItsBase(t *testing.T) {
 	withLoss := func(loss float64) *Result {
-		r := &Result{Task: job.CausalLM}
+		r := &Result{Task: tasks.CausalLM}
 		for i := range 9 {
 			r.Outcomes = append(r.Outcomes, Outcome{Example: schema.Example{From: fmt.Sprint(i)}, Loss: loss + float64(i-4)/10, Tokens: 1})
 		}
@@ -147,10 +147,10 @@ func TestALanguageModelStandsBesideItsBase(t *testing.T) {
 
 // Each label that occurs or is predicted counts in the macro F1, as in scikit-learn and seqeval.
 func TestUnknownLabelsAreMistakes(t *testing.T) {
-	labelSets := measuredBy(job.MultiLabel, []string{"x", "y"}, 2, func(i int) (schema.Example, []float64) {
+	labelSets := measuredBy(tasks.MultiLabel, []string{"x", "y"}, 2, func(i int) (schema.Example, []float64) {
 		return schema.Example{Labels: [][]string{{"x"}, {"z", "X"}}[i]}, []float64{1, -1}
 	})
-	words := measuredBy(job.TokenCls, []string{"O", "B-PER"}, 1, func(int) (schema.Example, []float64) {
+	words := measuredBy(tasks.TokenCls, []string{"O", "B-PER"}, 1, func(int) (schema.Example, []float64) {
 		return schema.Example{Words: []string{"Ann", "Rome"}, Labels: []string{"B-PER", "B-LOC"}}, []float64{0, 1, 1, 0}
 	})
 	loss := math.Log1p(math.Exp(-1))

@@ -13,6 +13,7 @@ import (
 	"carillon/data/chat"
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/infer"
 	"carillon/run"
@@ -22,7 +23,7 @@ import (
 // lossMeter measures a language model's loss on examples.
 type lossMeter struct {
 	network *infer.Model
-	task    job.Task
+	task    tasks.Task
 	env     run.Env
 }
 
@@ -135,7 +136,7 @@ func (l lossMeter) measure(ctx context.Context, session *model.Session, o *Outco
 func (l lossMeter) batchOf(row shard.Example, target int) (in shard.Batch, predicted []int32) {
 	length := min(1<<bits.Len(uint(max(16, len(row.Tokens))-1)), l.network.Context())
 	in = l.pad(row, length, target)
-	if l.task.Output() == job.NextTokens { // nothing predicts the first token
+	if l.task.Output() == tasks.NextTokens { // nothing predicts the first token
 		return in, slices.Clone(in.Labels[1:])
 	}
 	return in, slices.Concat(in.Labels, in.Targets)

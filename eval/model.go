@@ -12,6 +12,7 @@ import (
 	"carillon/internal/timeslice"
 	"carillon/internal/tokenizer"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/feature"
 	"carillon/model/feature/words"
@@ -28,7 +29,7 @@ type Model struct {
 	IsFull   bool            // it is a full model, not an adapter or a classifier
 	BaseName string          // the model that it was trained from; "": none, or unknown
 	BaseBits int             // the bits to which that model is quantized here; 0: it is not
-	Task     job.Task        // a recipe's task_type
+	Task     tasks.Task      // a recipe's task_type
 	Labels   []string        // the names of a classifier's classes
 	Input    job.InputFormat // how the training data became its input
 
@@ -75,7 +76,7 @@ func (m *Model) use(network *infer.Model) {
 	h := &tokenHead{
 		tok: network.Tokenizer(), context: network.Context(), maxTokens: m.loader.maxPromptTokens, compute: compute, finish: toFloat64,
 	}
-	if m.Task.Output() == job.Vector {
+	if m.Task.Output() == tasks.Vector {
 		h.task, h.finish = m.Task, normalized
 		m.embedder, m.modules = h, network.Modules()
 	}
@@ -149,7 +150,7 @@ func (m *Model) startsTrained(ctx context.Context) bool {
 
 // StartsTrained reports whether the base model in dir can do a task as it is, so that it is a baseline: the task needs no head, or
 // only a score, which the model has.
-func StartsTrained(task job.Task, dir string) bool {
+func StartsTrained(task tasks.Task, dir string) bool {
 	return !task.HasHead() || !task.HasLabels() && model.IsRegression(dir)
 }
 
@@ -195,7 +196,7 @@ type head interface {
 
 // tokenHead is a head on a model that reads tokens.
 type tokenHead struct {
-	task      job.Task // only an embedder needs one
+	task      tasks.Task // only an embedder needs one
 	tok       *tokenizer.Tokenizer
 	context   int
 	maxTokens int                                                         // a longer text is refused; 0: no limit

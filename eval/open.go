@@ -30,6 +30,7 @@ import (
 	"slices"
 
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/backend"
 	"carillon/model/export"
@@ -65,7 +66,7 @@ type OpenOptions struct {
 	// BaseBits quantizes a full model, as load_in_4bit or load_in_8bit do: 4, 8, or 0 for not at all.
 	BaseBits int
 	// Task is that of a full model; "" is the one that it was made for.
-	Task job.Task
+	Task tasks.Task
 }
 
 // OpenAll opens adapters that share one copy of their base model. Without adapters it opens o.Base itself, whatever that
@@ -217,7 +218,7 @@ func (l *loader) openFull(ctx context.Context, m *Model) error {
 	m.weights = b
 	alone, err := b.Alone(l.options.Task, nil)
 	if modules, _ := sentence.Read(m.Dir); err != nil && modules.Pooling != "" && !l.takesHeadless { // a published embedding model
-		alone, err = b.Alone(job.Vector.DefaultTask(), nil)
+		alone, err = b.Alone(tasks.Vector.DefaultTask(), nil)
 	}
 	if err != nil && l.takesHeadless {
 		m.noHead = job.BadInput(fmt.Errorf("%s gives only embeddings until it is tuned: %w", m.Name, err))
@@ -350,7 +351,7 @@ func openWords(m *Model) error {
 	if err != nil {
 		return job.BadInput(err)
 	}
-	m.Task = job.OneClass.DefaultTask()
+	m.Task = tasks.OneClass.DefaultTask()
 	m.Labels = c.Labels
 	m.Input = c.InputFormat
 	m.head = wordsHead{c}

@@ -10,6 +10,7 @@ import (
 	"carillon/data/chat"
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model/infer"
 	"carillon/run"
 	"carillon/shard"
@@ -52,7 +53,7 @@ const maxProbes = 100
 
 // ReadProbes returns probes without outputs for a model of a task and an input format: the records of a file, or with ""
 // texts of our own.
-func ReadProbes(ctx context.Context, env run.Env, file string, task job.Task, format job.InputFormat) (probes []Probe, err error) {
+func ReadProbes(ctx context.Context, env run.Env, file string, task tasks.Task, format job.InputFormat) (probes []Probe, err error) {
 	if file == "" {
 		return ownProbes(format), nil
 	}
@@ -218,7 +219,7 @@ func (p Prober) Room() (int, error) {
 		if err != nil {
 			return 0, err
 		}
-		if p.Model.Task.Output() == job.NextTokens { // the prompt and the answer share the context
+		if p.Model.Task.Output() == tasks.NextTokens { // the prompt and the answer share the context
 			longest = max(longest, len(tokens))
 		}
 	}

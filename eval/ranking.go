@@ -7,6 +7,7 @@ import (
 
 	"carillon/data"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 )
 
@@ -15,8 +16,8 @@ type withRankings struct{}
 
 // HasOwnLoss reports whether a task's loss in an evaluation may differ from the validation loss of its training. It then depends on
 // neither batch size, temperature nor matryoshka_dims, and leaves out the queries that cannot be ranked.
-func HasOwnLoss(task job.Task) bool {
-	return task.Output() == job.Vector || task.ScoresDocuments()
+func HasOwnLoss(task tasks.Task) bool {
+	return task.Output() == tasks.Vector || task.ScoresDocuments()
 }
 
 // checkTexts returns an error if a record has the wrong number of texts.

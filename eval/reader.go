@@ -13,6 +13,7 @@ import (
 	"carillon/data/records"
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/run"
 )
 
@@ -20,7 +21,7 @@ import (
 type reader struct {
 	env             run.Env
 	name            string // of the model, for errors
-	task            job.Task
+	task            tasks.Task
 	labels          []string
 	input           job.InputFormat
 	hasChatTemplate bool        // the model's tokenizer has one
@@ -146,22 +147,22 @@ func (r reader) kind() guess.Base {
 		return guess.ChatModel
 	}
 	switch r.task.Output() {
-	case job.TargetTokens:
+	case tasks.TargetTokens:
 		return guess.EncoderDecoder
-	case job.NextTokens:
+	case tasks.NextTokens:
 		if r.input.IsChat() || r.input.Dataset == nil && r.hasChatTemplate {
 			return guess.ChatModel
 		}
 		return guess.Decoder
-	case job.MaskedTokens, job.OneClass, job.ClassSet, job.TokenClasses, job.Number, job.Vector:
+	case tasks.MaskedTokens, tasks.OneClass, tasks.ClassSet, tasks.TokenClasses, tasks.Number, tasks.Vector:
 	}
 	return guess.Encoder
 }
 
 // taskOf returns the task of the data, and an error if that is not the model's.
-func (r reader) taskOf(d *Data) (job.Task, error) {
+func (r reader) taskOf(d *Data) (tasks.Task, error) {
 	first := d.Examples[0]
-	encoderDecoder := r.task.Output() == job.TargetTokens
+	encoderDecoder := r.task.Output() == tasks.TargetTokens
 	if d.spec.TaskType == r.task || d.spec.TaskType == "" && data.Accepts(r.task, first.Type, encoderDecoder) {
 		return r.task, nil
 	}
@@ -218,7 +219,7 @@ func (r reader) inputs(rows []records.Record, d job.Dataset) ([]schema.Input, er
 
 // inputsOf returns d with the input and the template of the training data, unless it has its own.
 func (r reader) inputsOf(d job.Dataset) (job.Dataset, error) {
-	if r.task.Output() == job.TokenClasses {
+	if r.task.Output() == tasks.TokenClasses {
 		d.Type = schema.TypeTokenCls
 	}
 	trained := r.input.Columns()

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"carillon/data/schema"
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 )
 
@@ -37,7 +37,7 @@ func (o *Outcome) question() string {
 // Result is an evaluation: one outcome for each record, in the order of the data, and then the bad records.
 type Result struct {
 	Model    string // its name
-	Task     job.Task
+	Task     tasks.Task
 	Labels   []string
 	Outcomes []Outcome
 	Shots    int     // examples before each prompt
@@ -78,7 +78,7 @@ func (r *Result) Scores() metrics.Scores {
 	}
 	loss := r.losses().Estimate()
 	s.Values.Set(metrics.Loss, loss.Value)
-	if r.Task.LossName() == job.AsLoss {
+	if r.Task.LossName() == tasks.AsLoss {
 		loss.Low = max(0, loss.Low)
 	}
 	s.SetInterval(metrics.Loss, loss)

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"carillon/data/schema"
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 )
 
@@ -30,16 +30,16 @@ type predictor interface {
 	fields(p Prediction, labels []string) []newField
 }
 
-var scorers = map[job.Task]scorer{}
+var scorers = map[tasks.Task]scorer{}
 
 // addScorer registers the scorer of a task. It returns a value so that a declaration can call it.
-func addScorer(task job.Task, s scorer) struct{} {
+func addScorer(task tasks.Task, s scorer) struct{} {
 	scorers[task] = s
 	return struct{}{}
 }
 
 // scorerOf returns the scorer of a task. A model with an unknown task is refused when it is opened.
-func scorerOf(task job.Task) scorer {
+func scorerOf(task tasks.Task) scorer {
 	s, ok := scorers[task]
 	if !ok {
 		panic(fmt.Sprintf("task_type %q has no scorer", task))

@@ -5,10 +5,11 @@ import (
 	"testing"
 
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 func TestEachTaskHasAScorer(t *testing.T) {
-	for _, task := range job.Tasks() {
+	for _, task := range tasks.All() {
 		s, ok := scorers[task]
 		if !ok {
 			t.Errorf("%s has no scorer: call addScorer in eval/task_%[1]s.go", task)
@@ -20,15 +21,15 @@ func TestEachTaskHasAScorer(t *testing.T) {
 }
 
 func TestATaskChoosesTheLossOfItsNumbers(t *testing.T) {
-	usual := scorers[job.Regression]
-	defer addScorer(job.Regression, usual)
-	r := &Result{Task: job.Regression, Outcomes: []Outcome{
+	usual := scorers[tasks.Regression]
+	defer addScorer(tasks.Regression, usual)
+	r := &Result{Task: tasks.Regression, Outcomes: []Outcome{
 		{Prediction: Prediction{Value: 14}, target: 10, Tokens: 1},
 		{Prediction: Prediction{Value: 12}, target: 20, Tokens: 1},
 	}}
 	absolute := numberScorer{lossOf: func(predicted, target float64) float64 { return math.Abs(predicted - target) }}
 	for expected, s := range map[float64]scorer{10: usual, 3: absolute} {
-		addScorer(job.Regression, s)
+		addScorer(tasks.Regression, s)
 		if got := r.StandardizedLoss(job.Scale{Mean: 15, Std: 2}); got != expected {
 			t.Errorf("the standardized loss is %v; expected %v", got, expected)
 		}
@@ -36,7 +37,7 @@ func TestATaskChoosesTheLossOfItsNumbers(t *testing.T) {
 }
 
 func TestClassesThatDifferByCaseStayApart(t *testing.T) {
-	r := &Result{Task: job.SeqCls, Labels: []string{"US", "us"}, predictionsOnly: true, Outcomes: []Outcome{
+	r := &Result{Task: tasks.SeqCls, Labels: []string{"US", "us"}, predictionsOnly: true, Outcomes: []Outcome{
 		{target: 0, Prediction: Prediction{Class: "US"}},
 		{target: 1, Prediction: Prediction{Class: "us"}},
 	}}

@@ -9,6 +9,7 @@ import (
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/run"
 	"carillon/shard"
@@ -115,7 +116,7 @@ func (r *Result) addMeans(s *metrics.Scores) {
 }
 
 // meanFields returns what an outcome with means adds to its record in a Table.
-func (o Outcome) meanFields(task job.Task) (all []newField) {
+func (o Outcome) meanFields(task tasks.Task) (all []newField) {
 	if o.Answered {
 		all = o.Prediction.fields(task, nil)
 	}

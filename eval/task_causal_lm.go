@@ -3,11 +3,11 @@ package eval
 import (
 	"math"
 
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 )
 
-var _ = addScorer(job.CausalLM, causalScorer{})
+var _ = addScorer(tasks.CausalLM, causalScorer{})
 
 // causalScorer scores a language model that predicts continuous text, whose loss can be given per byte.
 type causalScorer struct{ tokenScorer }

@@ -11,10 +11,11 @@ import (
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model/feature/words"
 )
 
-var _ = addScorer(job.Embedding, retrievalScorer{})
+var _ = addScorer(tasks.Embedding, retrievalScorer{})
 
 // retrievalScorer lets each query rank the documents of all records, as InformationRetrievalEvaluator of sentence-transformers
 // does. A text with a class is both a query and a document, and the other texts of its class are relevant.
@@ -73,7 +74,7 @@ func (retrievalScorer) measure(ctx context.Context, m *Model, r *Result, _ Optio
 		for n, document := range documents {
 			if document != text {
 				others, gains = append(others, n), append(gains, gainOf[n])
-				scores = append(scores, floats.Dot(vectors[anchors[i]], vectors[n])/job.CosineTemperature)
+				scores = append(scores, floats.Dot(vectors[anchors[i]], vectors[n])/tasks.CosineTemperature)
 			}
 		}
 		for _, o := range query {

@@ -8,6 +8,7 @@ import (
 	"carillon/data"
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model"
 	"carillon/model/groups"
@@ -17,7 +18,7 @@ import (
 	"carillon/shard"
 )
 
-var _ = addScorer(job.GRPO, gradedScorer{})
+var _ = addScorer(tasks.GRPO, gradedScorer{})
 
 // gradedScorer grades a language model's most probable answer to each prompt, as the nodes do.
 type gradedScorer struct{ tokenScorer }

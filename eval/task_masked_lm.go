@@ -6,9 +6,10 @@ import (
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
-var _ = addScorer(job.MaskedLM, maskedScorer{})
+var _ = addScorer(tasks.MaskedLM, maskedScorer{})
 
 // maskedScorer scores a model that predicts masked tokens. It has a loss, but makes no prediction for a text.
 type maskedScorer struct{ tokenScorer }

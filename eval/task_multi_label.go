@@ -9,11 +9,11 @@ import (
 	"gonum.org/v1/gonum/stat"
 
 	"carillon/data/schema"
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 )
 
-var _ = addScorer(job.MultiLabel, labelSetScorer{})
+var _ = addScorer(tasks.MultiLabel, labelSetScorer{})
 
 // labelSetScorer scores a model that predicts any number of labels for a text.
 type labelSetScorer struct{ withLabelLists }

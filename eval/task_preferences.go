@@ -12,6 +12,7 @@ import (
 	"carillon/data/chat"
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model/infer"
 	"carillon/objectives"
@@ -19,10 +20,10 @@ import (
 )
 
 var (
-	_ = addScorer(job.DPO, preferenceScorer{predictor: tokenScorer{}})
-	_ = addScorer(job.SimPO, preferenceScorer{predictor: tokenScorer{}})
-	_ = addScorer(job.ORPO, preferenceScorer{predictor: tokenScorer{}})
-	_ = addScorer(job.Reward, rewardScorer{})
+	_ = addScorer(tasks.DPO, preferenceScorer{predictor: tokenScorer{}})
+	_ = addScorer(tasks.SimPO, preferenceScorer{predictor: tokenScorer{}})
+	_ = addScorer(tasks.ORPO, preferenceScorer{predictor: tokenScorer{}})
+	_ = addScorer(tasks.Reward, rewardScorer{})
 )
 
 // pairScores scores pairs. Prediction.Value is the margin by which the chosen answer wins.

@@ -1,10 +1,10 @@
 package eval
 
 import (
-	"carillon/job"
+	"carillon/job/tasks"
 )
 
-var _ = addScorer(job.Regression, numberScorer{lossOf: squaredError})
+var _ = addScorer(tasks.Regression, numberScorer{lossOf: squaredError})
 
 func squaredError(predicted, target float64) float64 {
 	return (predicted - target) * (predicted - target)

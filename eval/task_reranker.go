@@ -9,11 +9,12 @@ import (
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model/feature/words"
 	"carillon/objectives"
 )
 
-var _ = addScorer(job.Reranker, rerankScorer{})
+var _ = addScorer(tasks.Reranker, rerankScorer{})
 
 // rerankScorer lets each query rank the documents of its own records.
 type rerankScorer struct {
@@ -66,7 +67,7 @@ func rankingLoss(lossType string, scores, targets []float64) float64 {
 	for i := range rows {
 		rows[i].Outputs, rows[i].Target = scores[i:i+1], float32(targets[i])
 	}
-	return objectives.OfGroups(job.Spec{TaskType: job.Reranker, LossType: lossType}, []objectives.Group{{Rows: rows}}).Loss
+	return objectives.OfGroups(job.Spec{TaskType: tasks.Reranker, LossType: lossType}, []objectives.Group{{Rows: rows}}).Loss
 }
 
 // Rerank returns the score of each document for a query, as a logit in Prediction.Value. The model must be a reranker, or a
@@ -75,8 +76,8 @@ func (m *Model) Rerank(ctx context.Context, query string, documents ...string) (
 	if err := m.checkOpen(); err != nil {
 		return nil, err
 	}
-	if isPublished := m.Task == job.Regression && m.Input.Dataset == nil; m.Task != job.Reranker && !isPublished {
-		return nil, job.BadInput(fmt.Errorf("%s is for task_type %s; expected a %s", m.Name, m.Task, job.Reranker))
+	if isPublished := m.Task == tasks.Regression && m.Input.Dataset == nil; m.Task != tasks.Reranker && !isPublished {
+		return nil, job.BadInput(fmt.Errorf("%s is for task_type %s; expected a %s", m.Name, m.Task, tasks.Reranker))
 	}
 	if strings.TrimSpace(query) == "" {
 		return nil, job.BadInput(errors.New("the query is empty"))

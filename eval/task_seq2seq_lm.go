@@ -1,7 +1,7 @@
 package eval
 
 import (
-	"carillon/job"
+	"carillon/job/tasks"
 )
 
-var _ = addScorer(job.Seq2SeqLM, tokenScorer{})
+var _ = addScorer(tasks.Seq2SeqLM, tokenScorer{})

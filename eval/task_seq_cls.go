@@ -10,11 +10,11 @@ import (
 	"gonum.org/v1/gonum/floats"
 
 	"carillon/data/schema"
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 )
 
-var _ = addScorer(job.SeqCls, classScorer{})
+var _ = addScorer(tasks.SeqCls, classScorer{})
 
 // classScorer scores a model that predicts one class for a text.
 type classScorer struct{ withHead }
@@ -146,7 +146,7 @@ func (classScorer) fields(p Prediction, labels []string) []newField {
 // It returns nil unless the task has one class for each text.
 func (r *Result) LikelyWrong() *Result {
 	const sure = 3 // times as likely
-	if r.Task.Output() != job.OneClass {
+	if r.Task.Output() != tasks.OneClass {
 		return nil
 	}
 	doubted := &Result{Model: r.Model, Task: r.Task, Labels: r.Labels}

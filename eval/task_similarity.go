@@ -8,12 +8,12 @@ import (
 	"gonum.org/v1/gonum/floats"
 
 	"carillon/data/schema"
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model/feature/words"
 )
 
-var _ = addScorer(job.Similarity, cosineScorer{})
+var _ = addScorer(tasks.Similarity, cosineScorer{})
 
 // cosineScorer compares the cosine of two texts' embeddings with their score.
 type cosineScorer struct{ withScore }

@@ -13,11 +13,12 @@ import (
 	"carillon/data"
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/run"
 )
 
-var _ = addScorer(job.TokenCls, wordScorer{})
+var _ = addScorer(tasks.TokenCls, wordScorer{})
 
 // wordScorer scores a model that predicts a label for each word.
 type wordScorer struct{ withLabelLists }
@@ -33,7 +34,7 @@ type Entity struct {
 }
 
 // headFor returns the head that a task needs.
-func headFor(task job.Task, h *tokenHead) head {
+func headFor(task tasks.Task, h *tokenHead) head {
 	if task.HasHead() && !task.PerText() {
 		return taggingHead{h}
 	}

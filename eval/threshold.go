@@ -17,7 +17,7 @@ import (
 	"carillon/shard"
 )
 
-// decider is the scorer of a task whose models may have a threshold (job.Task.HasThreshold).
+// decider is the scorer of a task whose models may have a threshold (tasks.Task.HasThreshold).
 type decider interface {
 	// decide sets the class or the labels of a decoded prediction. cutoff is the logit of the threshold.
 	decide(p *Prediction, labels []string, cutoff float64)
@@ -41,7 +41,7 @@ func (m *Model) WithThreshold(threshold float64) (*Model, error) {
 	if err := m.checkOpen(); err != nil {
 		return nil, err
 	}
-	if err := m.Task.CheckThreshold(threshold, m.Labels); err != nil {
+	if err := job.CheckThreshold(m.Task, threshold, m.Labels); err != nil {
 		return nil, job.BadInput(err)
 	}
 	other := *m

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"carillon/data/schema"
-	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // texts are examples to which a model gives the same probability of the label b.
@@ -14,7 +14,7 @@ type texts struct {
 	with, without int // how many have the label
 }
 
-func resultOf(task job.Task, metric string, all ...texts) *Result {
+func resultOf(task tasks.Task, metric string, all ...texts) *Result {
 	r, scorer := &Result{Task: task, Labels: []string{"a", "b"}, Metric: metric}, headScorerOf(task)
 	for _, x := range all {
 		for i := range x.with + x.without {
@@ -41,12 +41,12 @@ func TestBestThreshold(t *testing.T) {
 		result *Result
 		want   float64
 	}{
-		{"no label reaches a half", resultOf(job.MultiLabel, "", timid...), 0.25},
-		{"recall alone does not choose", resultOf(job.MultiLabel, "recall", texts{0.255, 25, 0}, texts{0.015, 1, 300}), 0.25},
-		{"accuracy gains nothing", resultOf(job.SeqCls, "", timid...), 0.5},
-		{"macro F1 does", resultOf(job.SeqCls, "macro_f1", timid...), 0.25},
-		{"too eager", resultOf(job.SeqCls, "", texts{0.95, 50, 0}, texts{0.705, 0, 50}), 0.71},
-		{"a gain of a few examples", resultOf(job.SeqCls, "", texts{0.95, 50, 0}, texts{0.705, 0, 9}, texts{0.1, 0, 41}), 0.5},
+		{"no label reaches a half", resultOf(tasks.MultiLabel, "", timid...), 0.25},
+		{"recall alone does not choose", resultOf(tasks.MultiLabel, "recall", texts{0.255, 25, 0}, texts{0.015, 1, 300}), 0.25},
+		{"accuracy gains nothing", resultOf(tasks.SeqCls, "", timid...), 0.5},
+		{"macro F1 does", resultOf(tasks.SeqCls, "macro_f1", timid...), 0.25},
+		{"too eager", resultOf(tasks.SeqCls, "", texts{0.95, 50, 0}, texts{0.705, 0, 50}), 0.71},
+		{"a gain of a few examples", resultOf(tasks.SeqCls, "", texts{0.95, 50, 0}, texts{0.705, 0, 9}, texts{0.1, 0, 41}), 0.5},
 	} {
 		before := slices.Clone(tt.result.Outcomes)
 		if got := tt.result.bestThreshold(); got != tt.want {
@@ -59,7 +59,7 @@ func TestBestThreshold(t *testing.T) {
 }
 
 func TestScoresOfProbabilities(t *testing.T) {
-	for task, calibration := range map[job.Task]float64{job.SeqCls: 0.125, job.MultiLabel: 0.0625} {
+	for task, calibration := range map[tasks.Task]float64{tasks.SeqCls: 0.125, tasks.MultiLabel: 0.0625} {
 		got := resultOf(task, "", texts{0.25, 2, 2}, texts{0.75, 3, 1}).Scores().Values
 		precision := (3*0.75 + 2*0.625) / 5
 		if a, b := got["average_precision"]-precision, got["calibration_error"]-calibration; a*a+b*b > 1e-12 {

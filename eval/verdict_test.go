@@ -8,14 +8,14 @@ import (
 
 	"carillon/data/records"
 	"carillon/data/schema"
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 )
 
 // forecasts returns a result of the classes d and u. Each word of rows is a record: its class, the model's answer, and
 // that of the column rule, which is missing for "-". Each run of perGroup records is a group.
 func forecasts(rows string, perGroup int) *Result {
-	r := &Result{Task: job.SeqCls, Labels: []string{"d", "u"}, Baseline: "rule"}
+	r := &Result{Task: tasks.SeqCls, Labels: []string{"d", "u"}, Baseline: "rule"}
 	for i, row := range strings.Fields(rows) {
 		x := schema.Example{
 			Type: schema.TypeClassification, Label: row[:1], Group: fmt.Sprint(i / perGroup),
@@ -65,7 +65,7 @@ func TestMarginOfAMatchIsPaired(t *testing.T) {
 }
 
 func TestVerdictOnAnswers(t *testing.T) {
-	r := &Result{Task: job.Seq2SeqLM}
+	r := &Result{Task: tasks.Seq2SeqLM}
 	for i := range 12 {
 		x := schema.Example{
 			Type: schema.TypeSeq2Seq, Prompt: fmt.Sprintf("4.1. The rent is %d. It is due on the first day of each month", i),

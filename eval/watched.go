@@ -10,6 +10,7 @@ import (
 	"carillon/data/chat"
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/run"
 )
 
@@ -46,7 +47,7 @@ func ReadWatched(ctx context.Context, env run.Env, spec job.Spec, file string) (
 	return d, job.BadInput(err)
 }
 
-func checkWatchable(task job.Task, d *Data) error {
+func checkWatchable(task tasks.Task, d *Data) error {
 	if task.ComparesAnswers() {
 		x := d.Examples[0]
 		return fmt.Errorf("%s is a record of type %s; forgetting is measured on texts, or on prompts with one answer", x.From, x.Type)
@@ -60,7 +61,7 @@ func generalSample(spec job.Spec) *Data {
 	for i, part := range strings.Split(strings.TrimSpace(general), "\n\n") {
 		question, answer, _ := strings.Cut(part, "\n")
 		x := schema.Example{Type: schema.TypeText, Text: answer}
-		if spec.TaskType.Output() == job.TargetTokens {
+		if spec.TaskType.Output() == tasks.TargetTokens {
 			x = schema.Example{Type: schema.TypeSeq2Seq, Prompt: question, Completion: answer}
 		} else if spec.Input.IsChat() {
 			x = schema.Example{

@@ -10,7 +10,7 @@ import (
 
 	"carillon/data/records"
 	"carillon/data/schema"
-	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // Table is records with a model's prediction for each.
@@ -63,7 +63,7 @@ func (r *Result) fields(o Outcome) (all []newField) {
 }
 
 // fields returns what a prediction adds to its record.
-func (p Prediction) fields(task job.Task, labels []string) (all []newField) {
+func (p Prediction) fields(task tasks.Task, labels []string) (all []newField) {
 	if p.LeftOut != "" {
 		return []newField{{"left_out", p.LeftOut}}
 	}

@@ -3,7 +3,7 @@ package families
 import (
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/nn"
 )
 
@@ -28,7 +28,7 @@ type Classifier interface {
 	// number: one name for a regression, none for other models.
 	Classes() []string
 	// HeadTask returns the task_type of the base model's head, or "" if it is not a classification head.
-	HeadTask() job.Task
+	HeadTask() tasks.Task
 	// Score returns the n outputs [B, n] of the classification head for the hidden states
 	// x [B, T, d] of s.
 	Score(p nn.Params, x *Node, s nn.Sequence, n int) *Node

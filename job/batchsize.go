@@ -3,6 +3,8 @@ package job
 import (
 	"cmp"
 	"fmt"
+
+	"carillon/job/tasks"
 )
 
 const (
@@ -34,7 +36,7 @@ func (s Spec) chooseBatch(f Facts) (lanes, rows int) {
 	if s.TaskType.HasHead() && f.Width > 0 {
 		tokens = max(tokens, laneValues/f.Width)
 	}
-	if s.TaskType.Output() == Vector { // there are no logits, and the other examples of a batch may be the negatives
+	if s.TaskType.Output() == tasks.Vector { // there are no logits, and the other examples of a batch may be the negatives
 		batch, tokens = min(maxBatch, f.Examples/minVectorSteps), max(tokens, laneValues/cmp.Or(f.Width, usualWidth))
 	}
 	fit := tokens / (s.SequenceLen + s.MaxTargetLength)

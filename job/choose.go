@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
+
+	"carillon/job/tasks"
 )
 
 // Auto marks the unset keys of a recipe that Choose decides.
@@ -103,7 +105,7 @@ func (s Spec) Choose(f Facts) Spec {
 		s.EvalSteps = s.chooseEvalSteps(f)
 	}
 	if s.Auto.LossIncrease && s.EvalSteps > 0 {
-		s.MaxLossIncrease = s.TaskType.Output().traits().lossIncrease
+		s.MaxLossIncrease = s.TaskType.Defaults().MaxLossIncrease
 	}
 	return s
 }
@@ -137,10 +139,10 @@ func (s Spec) neededSteps(f Facts) int {
 		return forAnswers
 	}
 	steps := MinSteps
-	if s.TaskType.Output() == OneClass {
+	if s.TaskType.Output() == tasks.OneClass {
 		steps = min(MinSteps+perClass*max(0, len(s.Labels)-2), 3*MinSteps)
 	}
-	if s.TaskType.HasHead() && !s.TaskType.ScoresDocuments() && (f.Pairs || s.TaskType.Output() != OneClass) {
+	if s.TaskType.HasHead() && !s.TaskType.ScoresDocuments() && (f.Pairs || s.TaskType.Output() != tasks.OneClass) {
 		steps = max(steps, 2*MinSteps)
 	}
 	return steps

@@ -10,6 +10,9 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"carillon/internal/english"
+	"carillon/job/rng"
 )
 
 // Dataset is one source of examples.
@@ -158,7 +161,7 @@ func (d Dataset) Select(n int) (indices []int) {
 	if d.Limit == 0 || d.Limit >= len(indices) {
 		return indices
 	}
-	key := NewRandomKey(0, ForLimit) // a bijection, so there are no ties
+	key := rng.NewKey(0, rng.ForLimit) // a bijection, so there are no ties
 	slices.SortFunc(indices, func(a, b int) int { return cmp.Compare(key.Uint32(uint64(a)), key.Uint32(uint64(b))) })
 	return slices.Sorted(slices.Values(indices[:d.Limit]))
 }
@@ -186,7 +189,7 @@ func (d Dataset) check() *keyError {
 	case d.Path == "":
 		return &keyError{"", "path missing; expected a file, a folder or the name of a dataset"}
 	case d.DsType != "" && len(FileTypes) > 0 && !slices.Contains(FileTypes, d.DsType):
-		return &keyError{".ds_type", fmt.Sprintf("%q is unknown; expected %s", d.DsType, joinOr(FileTypes))}
+		return &keyError{".ds_type", fmt.Sprintf("%q is unknown; expected %s", d.DsType, english.Or(FileTypes))}
 	case !splitSyntax.MatchString(d.Split):
 		return &keyError{
 			".split", fmt.Sprintf("%q; expected one name, with or without a slice, such as train, train[:500] or train[10%%:20%%]",

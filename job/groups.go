@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"carillon/internal/english"
+	"carillon/job/tasks"
 )
 
 // The values of loss_type.
@@ -12,18 +15,15 @@ const (
 	SoftmaxLoss  = "softmax"
 )
 
-// CosineTemperature is the default temperature of an embedding model.
-const CosineTemperature = 0.05
-
 // neverZero are keys whose 0 would silently become the default.
 var neverZero = []string{"beta", "temperature", "num_generations", "max_completion_length"}
 
 // setGroupDefaults fills in the unset keys of a task with groups.
 func (s *Spec) setGroupDefaults() {
 	groups := s.TaskType.Groups()
-	s.Beta = cmp.Or(s.Beta, groups.beta)
+	s.Beta = cmp.Or(s.Beta, s.TaskType.Defaults().Beta)
 	if groups.InBatch {
-		s.Temperature = cmp.Or(s.Temperature, CosineTemperature)
+		s.Temperature = cmp.Or(s.Temperature, tasks.CosineTemperature)
 	}
 	if groups.Sampled {
 		s.Temperature = cmp.Or(s.Temperature, 1)
@@ -45,9 +45,9 @@ func (s Spec) checkGroups() *keyError {
 		return &keyError{"lora.lora_dropout", fmt.Sprintf(noNoise, s.LoRA.LoraDropout, s.TaskType)}
 	case noiseless && s.NeftuneNoiseAlpha > 0:
 		return &keyError{"neftune_noise_alpha", fmt.Sprintf(noNoise, s.NeftuneNoiseAlpha, s.TaskType)}
-	case s.TaskType.Output() == Vector && s.Method != "" && !slices.Contains(forVectors, s.Method):
+	case s.TaskType.Output() == tasks.Vector && s.Method != "" && !slices.Contains(forVectors, s.Method):
 		return &keyError{"method", fmt.Sprintf("%s with task_type %s gives no model that sentence-transformers can run; expected %s",
-			s.Method, s.TaskType, joinOr(forVectors))}
+			s.Method, s.TaskType, english.Or(forVectors))}
 	case noiseless && s.ReinitWeights:
 		return &keyError{"reinit_weights", fmt.Sprintf("true; task_type %s improves the answers of a trained model", s.TaskType)}
 	case s.Baseline != "" && (noiseless || s.TaskType.ScoresAnswers()):
@@ -76,7 +76,7 @@ func (s Spec) PassShapes() (rows int, lengths []int) {
 			withAnswers = append(withAnswers, prompt+s.MaxCompletionLength)
 		}
 		return s.NumGenerations, withAnswers
-	case s.TaskType.HasGroups() && s.TaskType.Output() != Vector && s.GroupRows != 1: // an example's rows are about equally long
+	case s.TaskType.HasGroups() && s.TaskType.Output() != tasks.Vector && s.GroupRows != 1: // an example's rows are about equally long
 		return 2 * s.MicroBatchSize, lengths
 	}
 	return s.MicroBatchSize, lengths
@@ -96,25 +96,3 @@ func (s Spec) StepMetrics() []string {
 	}
 	return names
 }
-
-// LossName is the name under which users see a task's loss.
-type LossName string
-
-// LossName returns how the task's loss is shown.
-func (t Task) LossName() LossName {
-	if t.Groups().Sampled {
-		return AsReward
-	}
-	return AsLoss
-}
-
-// Of returns the number that is shown for a loss.
-func (n LossName) Of(loss float64) float64 {
-	if n == AsReward {
-		return 0 - loss // never -0
-	}
-	return loss
-}
-
-// Format returns the name and the number, such as "reward 0.8125".
-func (n LossName) Format(loss float64) string { return fmt.Sprintf("%s %.4f", n, n.Of(loss)) }

@@ -4,6 +4,8 @@ import (
 	"maps"
 	"math"
 	"slices"
+
+	"carillon/job/rng"
 )
 
 // maxBuckets is the maximum number of length_buckets. Each costs a compilation, so one is chosen only if it saves a
@@ -15,7 +17,7 @@ const maxBuckets = 4
 // A lane with groups has a micro batch for each of its passes.
 func (s Spec) batchLengths(f Facts) (longest []int) {
 	byLongest := func(a, b []int) int { return slices.Max(a) - slices.Max(b) }
-	shuffled, key := slices.Clone(f.Groups), NewRandomKey(0, ForBuckets)
+	shuffled, key := slices.Clone(f.Groups), rng.NewKey(0, rng.ForBuckets)
 	if shuffled == nil {
 		shuffled = slices.Collect(slices.Chunk(f.Lengths, 1))
 	} else {

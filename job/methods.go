@@ -3,6 +3,8 @@ package job
 import (
 	"reflect"
 	"slices"
+
+	"carillon/job/tasks"
 )
 
 // Method is a training method, as everything but its own code needs to know it: a row of
@@ -27,7 +29,7 @@ type Method struct {
 	RateWithHead float64 // replaces LearningRate in a task with a head, which a high rate can destroy; 0: it does not
 	// RateByOutput replaces both for some tasks: T5's weights are larger than other families', and a label for each token gives
 	// a less noisy gradient than one for each text.
-	RateByOutput map[Output]float64
+	RateByOutput map[tasks.Output]float64
 	otherRate    *otherRate // nil: LearningRate is always the default
 
 	Fitted        bool // for a task with a head, it fits a linear model instead of running steps: see Spec.IsFitted
@@ -63,7 +65,7 @@ var Methods = []Method{
 	{
 		Name: "lora", Use: "several tasks, small files", aliases: []string{"LORA"},
 		Examples: 100, LearningRate: 7.5e-4, RateWithHead: 5e-4, MaxRate: 3e-3, Merges: true, InitFrom: true,
-		RateByOutput: map[Output]float64{TargetTokens: 2e-3, TokenClasses: 1e-3},
+		RateByOutput: map[tasks.Output]float64{tasks.TargetTokens: 2e-3, tasks.TokenClasses: 1e-3},
 		section:      "lora", settings: &LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{"all-linear"}, Bias: "none"},
 	},
 	{

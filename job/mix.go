@@ -125,3 +125,6 @@ func (s Spec) WithRoomFor(longest, longestTarget, limit int) Spec {
 	}
 	return s
 }
+
+// SeedOfSplit returns the seed that decides the validation split.
+func (s Spec) SeedOfSplit() uint64 { return *cmp.Or(s.SplitSeed, &s.Seed) }

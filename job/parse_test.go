@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"carillon/job/tasks"
 )
 
 // small is a complete recipe; tests append keys to it.
@@ -55,7 +57,7 @@ func TestParseReadsEveryKey(t *testing.T) {
 		},
 		TestDatasets: []Dataset{{Path: "test.jsonl"}}, SplitBy: "author", Baseline: "rule", OnBadRow: "skip",
 		DatasetExactDeduplication: true, RemoveOverlap: true,
-		TaskType: SeqCls, Labels: []string{"bad", "good"}, Balance: "weights", ClassWeights: []float64{1, 2.5},
+		TaskType: tasks.SeqCls, Labels: []string{"bad", "good"}, Balance: "weights", ClassWeights: []float64{1, 2.5},
 		ChatTemplateKwargs: `{"enable_thinking":false}`,
 		ChatTemplate:       "chatml", PackingStrategy: "bfd", MaskHistory: true,
 		SourcePrefix: "say: ", TokenDropout: 0.1, NeftuneNoiseAlpha: 5,

@@ -14,6 +14,9 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"carillon/internal/english"
+	"carillon/job/tasks"
 )
 
 var update = flag.Bool("update", false, "rewrite the tables of docs/reference/recipe.md")
@@ -81,7 +84,7 @@ func describeMethods() string {
 		}
 		all = append(all, m.Name)
 	}
-	return joinOr(all)
+	return english.Or(all)
 }
 
 // describeRates lists the methods' default learning rates. Methods with one rate are together.
@@ -96,7 +99,7 @@ func describeRates() string {
 		if m.RateWithHead > 0 {
 			others = append(others, formatRate(m.RateWithHead)+" with a head")
 		}
-		for _, task := range []Task{TokenCls, Seq2SeqLM} {
+		for _, task := range []tasks.Task{tasks.TokenCls, tasks.Seq2SeqLM} {
 			if rate := m.RateByOutput[task.Output()]; rate > 0 {
 				others = append(others, fmt.Sprintf("%s for `%s`", formatRate(rate), task))
 			}

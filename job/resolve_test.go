@@ -3,14 +3,16 @@ package job
 import (
 	"reflect"
 	"testing"
+
+	"carillon/job/tasks"
 )
 
 func TestWithResolvedTakesUnsetKeysFromTheSavedSpec(t *testing.T) {
-	saved := Spec{TaskType: SeqCls, ExcessLengthStrategy: "truncate", Labels: []string{"no", "yes"}, ClassWeights: []float64{1, 2}}
+	saved := Spec{TaskType: tasks.SeqCls, ExcessLengthStrategy: "truncate", Labels: []string{"no", "yes"}, ClassWeights: []float64{1, 2}}
 	if got := (Spec{}).WithResolved(saved); !reflect.DeepEqual(got, saved) {
 		t.Errorf("got %+v, want %+v", got, saved)
 	}
-	own := Spec{TaskType: CausalLM, ExcessLengthStrategy: "error", Labels: []string{"a"}, ClassWeights: []float64{3}}
+	own := Spec{TaskType: tasks.CausalLM, ExcessLengthStrategy: "error", Labels: []string{"a"}, ClassWeights: []float64{3}}
 	if got := own.WithResolved(saved); !reflect.DeepEqual(got, own) {
 		t.Errorf("got %+v, want the recipe's own values, %+v", got, own)
 	}
@@ -27,12 +29,12 @@ func TestWithResolvedTakesWhatWasChosen(t *testing.T) {
 
 func TestSetTaskMaskedLM(t *testing.T) {
 	var s Spec
-	s.SetTask(MaskedLM)
+	s.SetTask(tasks.MaskedLM)
 	if s.MLMProbability != 0.15 || s.ExcessLengthStrategy != "" {
 		t.Errorf("mlm_probability %v, excess_length_strategy %q; want 0.15 and none", s.MLMProbability, s.ExcessLengthStrategy)
 	}
 	s.MLMProbability = 0.4
-	s.SetTask(MaskedLM)
+	s.SetTask(tasks.MaskedLM)
 	if s.MLMProbability != 0.4 {
 		t.Errorf("the recipe's mlm_probability of 0.4 became %v", s.MLMProbability)
 	}
@@ -42,7 +44,7 @@ func TestSetTaskMaskedLM(t *testing.T) {
 }
 
 func TestSetTaskExcessLengthStrategy(t *testing.T) {
-	for task, want := range map[Task]string{CausalLM: "drop", Seq2SeqLM: "drop", SeqCls: "truncate", Regression: "truncate"} {
+	for task, want := range map[tasks.Task]string{tasks.CausalLM: "drop", tasks.Seq2SeqLM: "drop", tasks.SeqCls: "truncate", tasks.Regression: "truncate"} {
 		var s Spec
 		s.SetTask(task)
 		if s.TaskType != task || s.ExcessLengthStrategy != want {

@@ -1,5 +1,9 @@
 package job
 
+import (
+	"carillon/job/tasks"
+)
+
 // Spec is a Recipe with its defaults filled in. The tags are the
 // recipe's keys. You must set each key without a default, unless it configures another
 // method. Numbers must be positive unless the comment allows zero. docs/reference/recipe.md is made
@@ -79,7 +83,7 @@ type Spec struct {
 	// [dpo, simpo, orpo, reward](../guides/preferences.md), [grpo](../guides/reinforcement.md),
 	// or seq2seq_lm (text to text with an encoder-decoder such as T5). Default: inferred from the
 	// data, except masked_lm, similarity, simpo, orpo and a decoder's reward, which you must set.
-	TaskType Task `json:"task_type,omitempty" yaml:"task_type"`
+	TaskType tasks.Task `json:"task_type,omitempty" yaml:"task_type"`
 	// Labels are the class names, in the order of their ids. Default: the classes in the training data, sorted (numerically
 	// if all are numbers; columns of 0 and 1 keep their order); the labels of InitFrom or BaseModel if that is a classifier
 	// that has all of them, unless classes are balanced or weighted.

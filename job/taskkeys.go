@@ -3,6 +3,9 @@ package job
 import (
 	"cmp"
 	"fmt"
+
+	"carillon/internal/english"
+	"carillon/job/tasks"
 )
 
 // taskKeys are the recipe keys that only some tasks accept. Each function returns the key's value, and whether it is set.
@@ -23,7 +26,7 @@ var taskKeys = []struct {
 	{"token_dropout", func(s Spec) (any, bool) { return s.TokenDropout, s.TokenDropout > 0 }, ""},
 	{
 		"excess_length_strategy", func(s Spec) (any, bool) {
-			return s.ExcessLengthStrategy, s.ExcessLengthStrategy != "" && s.ExcessLengthStrategy != s.TaskType.row().excessLength
+			return s.ExcessLengthStrategy, s.ExcessLengthStrategy != "" && s.ExcessLengthStrategy != s.TaskType.Defaults().ExcessLength
 		},
 		"this task never truncates an example, so remove the key",
 	},
@@ -59,8 +62,8 @@ func (s Spec) checkTaskKeys() *keyError {
 		if !isSet || s.TaskType.Accepts(k.key) {
 			continue
 		}
-		others := tasksWhere(func(t Task) bool { return t.Accepts(k.key) })
-		hint := cmp.Or(k.hint, "it requires "+joinOr(others))
+		others := tasks.Where(func(t tasks.Task) bool { return t.Accepts(k.key) })
+		hint := cmp.Or(k.hint, "it requires "+english.Or(others))
 		return &keyError{k.key, fmt.Sprintf("%v is not supported with task_type %s; %s", value, s.TaskType, hint)}
 	}
 	return nil
@@ -70,12 +73,12 @@ func (s Spec) checkTaskKeys() *keyError {
 const defaultMLMProbability = 0.15
 
 // SetTask sets the task, and the task's defaults for the keys that the recipe leaves unset.
-func (s *Spec) SetTask(task Task) {
+func (s *Spec) SetTask(task tasks.Task) {
 	s.TaskType = task
 	if s.TruncationSide != "" && task.Accepts("truncation_side") {
 		s.ExcessLengthStrategy = cmp.Or(s.ExcessLengthStrategy, "truncate")
 	}
-	s.ExcessLengthStrategy = cmp.Or(s.ExcessLengthStrategy, task.row().excessLength)
+	s.ExcessLengthStrategy = cmp.Or(s.ExcessLengthStrategy, task.Defaults().ExcessLength)
 	if task.Accepts("mlm_probability") {
 		s.MLMProbability = cmp.Or(s.MLMProbability, defaultMLMProbability)
 	}
@@ -86,14 +89,14 @@ func (s *Spec) SetTask(task Task) {
 func taskChoice() choice {
 	c := choice{
 		key:         "task_type",
-		value:       func(s Spec) string { return string(cmp.Or(s.TaskType, tasks[0].name)) }, // it may be unset
+		value:       func(s Spec) string { return string(cmp.Or(s.TaskType, tasks.CausalLM)) }, // it may be unset
 		unsupported: []string{"question_ans"},
 		suggestions: map[string]string{},
 	}
-	for _, row := range tasks {
-		c.supported = append(c.supported, string(row.name))
-		for _, alias := range row.aliases {
-			c.suggestions[alias] = string(row.name)
+	for _, task := range tasks.All() {
+		c.supported = append(c.supported, string(task))
+		for _, alias := range task.Aliases() {
+			c.suggestions[alias] = string(task)
 		}
 	}
 	return c

@@ -3,26 +3,22 @@ package job
 import (
 	"fmt"
 	"slices"
+
+	"carillon/job/tasks"
 )
 
 // DefaultThreshold is the threshold of a model that stores none.
 const DefaultThreshold = 0.5
 
-// HasThreshold reports whether a classifier with these labels decides by a threshold: for each label of a multi-label
-// task, or for the second of two classes.
-func (t Task) HasThreshold(labels []string) bool {
-	return t.Accepts("threshold") && (t.HasLabelLists() || len(labels) == 2)
-}
-
 // CheckThreshold returns an error unless a model for the task and these labels can decide by a threshold.
-func (t Task) CheckThreshold(threshold float64, labels []string) error {
-	if err := t.checkThreshold(threshold, labels); err != nil {
+func CheckThreshold(t tasks.Task, threshold float64, labels []string) error {
+	if err := checkThreshold(t, threshold, labels); err != nil {
 		return err
 	}
 	return nil
 }
 
-func (t Task) checkThreshold(threshold float64, labels []string) *keyError {
+func checkThreshold(t tasks.Task, threshold float64, labels []string) *keyError {
 	const needs = "it requires two classes, or a multi-label task"
 	switch {
 	case !t.Accepts("threshold"):
@@ -50,7 +46,7 @@ func (s Spec) checkThresholdOfLabels() *keyError {
 	if s.Threshold <= 0 || s.Threshold >= 1 || !s.TaskType.Accepts("threshold") || len(s.Labels) == 0 { // others report these
 		return nil
 	}
-	return s.TaskType.checkThreshold(s.Threshold, s.Labels)
+	return checkThreshold(s.TaskType, s.Threshold, s.Labels)
 }
 
 // ChoosesThreshold reports whether the threshold of a resolved spec's result is chosen from the data. Class weights that

@@ -8,6 +8,8 @@ import (
 	"math"
 	"slices"
 	"strings"
+
+	"carillon/internal/english"
 )
 
 // keyError is an error about the value of one key.
@@ -136,7 +138,7 @@ var choices = []choice{
 
 // check returns an error unless value is supported.
 func (c choice) check(value string) *keyError {
-	expected := "expected " + joinOr(c.supported)
+	expected := "expected " + english.Or(c.supported)
 	here, isOther := c.suggestions[value]
 	switch {
 	case slices.Contains(c.supported, value):
@@ -149,21 +151,6 @@ func (c choice) check(value string) *keyError {
 		return &keyError{c.key, fmt.Sprintf("%s is spelled %s here", value, here)}
 	}
 	return &keyError{c.key, fmt.Sprintf("%q is unknown; %s", value, expected)}
-}
-
-// joinOr returns "a, b or c".
-func joinOr[S ~string](words []S) (text string) {
-	for i, word := range words {
-		switch {
-		case i == 0:
-		case i < len(words)-1:
-			text += ", "
-		default:
-			text += " or "
-		}
-		text += string(word)
-	}
-	return text
 }
 
 // IsSHA256 reports whether text is a SHA-256 in lower-case hex.
@@ -184,7 +171,7 @@ func (s Spec) checkMethod() *keyError {
 		return &keyError{
 			"init_from",
 			fmt.Sprintf("method %s cannot continue from an adapter, only %s; to continue from a model, set base_model",
-				s.Method, joinOr(others)),
+				s.Method, english.Or(others)),
 		}
 	case s.InitSHA256 != "" && (s.InitFrom == "" || !IsSHA256(s.InitSHA256)):
 		return &keyError{

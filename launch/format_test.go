@@ -5,13 +5,14 @@ import (
 	"testing"
 
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // Otherwise the user is told to change lanes back, and not how to train longer.
 func TestMaxStepsIsTheOnlyDifferenceFromAJobWithAutomaticSettings(t *testing.T) {
 	recipe := job.NewRecipe("base", job.Dataset{Path: "d.csv"})
 	saved := recipe.Spec()
-	saved.SetTask(job.SeqCls)
+	saved.SetTask(tasks.SeqCls)
 	saved = saved.Choose(job.Facts{Width: 384, Examples: 400, Lengths: []int{20}, Validation: 100})
 	longer, err := recipe.With("max_steps=500", "task_type=seq_cls")
 	if err != nil {

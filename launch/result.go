@@ -9,6 +9,7 @@ import (
 	"carillon/allreduce"
 	"carillon/checkpoint"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/run"
 )
 
@@ -59,8 +60,8 @@ func (w *watcher) export(ctx context.Context) error {
 }
 
 // describeLossIncrease says why the result is the best checkpoint, and not the last.
-func describeLossIncrease(name job.LossName, best, last checkpoint.Eval) string {
-	verb := map[job.LossName]string{job.AsLoss: "rose", job.AsReward: "fell"}[name]
+func describeLossIncrease(name tasks.LossName, best, last checkpoint.Eval) string {
+	verb := map[tasks.LossName]string{tasks.AsLoss: "rose", tasks.AsReward: "fell"}[name]
 	rise := fmt.Sprintf("%s from %.4f after step %d to %.4f after step %d",
 		verb, name.Of(best.Counters.MeanLoss()), best.Step, name.Of(last.Counters.MeanLoss()), last.Step)
 	if last.Counters[allreduce.BadLoss] > 0 { // the mean leaves such losses out

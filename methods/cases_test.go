@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/methods"
 	"carillon/model"
 	"carillon/shard"
@@ -156,7 +156,7 @@ func gradient(t *testing.T, s *model.Session, in shard.Batch, flat []float32) (f
 		t.Fatal(err)
 	}
 	grad := make([]float32, s.Size())
-	loss, err := s.Gradient(in, job.RandomKey{}, grad)
+	loss, err := s.Gradient(in, rng.Key{}, grad)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -180,12 +180,12 @@ func checkDifferences(t *testing.T, s *model.Session, in shard.Batch, along func
 // as a fraction of the gradient's norm.
 func difference(t *testing.T, s *model.Session, in shard.Batch, along func(string) bool, place uint64) float64 {
 	t.Helper()
-	flat, shake := s.Initial(), job.NewRandomKey(1, job.ForFingerprint, place)
+	flat, shake := s.Initial(), rng.NewKey(1, rng.ForFingerprint, place)
 	for i := range flat {
 		flat[i] += 0.3 * (shake.Uniform(uint64(i)) - 0.5)
 	}
 	loss, grad := gradient(t, s, in, flat)
-	u := direction(s, job.NewRandomKey(2, job.ForFingerprint, place), along)
+	u := direction(s, rng.NewKey(2, rng.ForFingerprint, place), along)
 	got, norm := 0.0, 0.0
 	for i, g := range grad {
 		got += float64(g) * u[i]
@@ -199,7 +199,7 @@ func difference(t *testing.T, s *model.Session, in shard.Batch, along func(strin
 
 // direction returns a random sign for each parameter that along selects, and 0 for
 // others.
-func direction(s *model.Session, key job.RandomKey, along func(string) bool) []float64 {
+func direction(s *model.Session, key rng.Key, along func(string) bool) []float64 {
 	u := make([]float64, s.Size())
 	for _, p := range s.Params() {
 		for i := p.Offset; i < p.Offset+size(p.Shape); i++ {

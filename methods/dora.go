@@ -5,7 +5,7 @@ import (
 
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/nn"
 )
 
@@ -56,7 +56,7 @@ func norms(m nn.Linear, b, a *Node) *Node {
 
 // rowNorms returns the lengths of W's rows as initial values.
 func rowNorms(name string, inOut bool, in, out int) nn.InitFromBase {
-	return func(base nn.Base, _ job.RandomKey, dst []float32) error {
+	return func(base nn.Base, _ rng.Key, dst []float32) error {
 		w, err := base.Weight(name)
 		if err != nil {
 			return err

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/backend"
 	"carillon/model/feature"
@@ -17,14 +18,14 @@ import (
 // the model, and a classifier is fitted to the model's outputs.
 func testFeature(t *testing.T, f family, be *backend.Backend) {
 	spec := job.Spec{
-		Method: "feature", Feature: &job.Feature{Pooling: "mean"}, BaseModel: f.dir(), TaskType: job.SeqCls, Labels: classes, Seed: 42,
+		Method: "feature", Feature: &job.Feature{Pooling: "mean"}, BaseModel: f.dir(), TaskType: tasks.SeqCls, Labels: classes, Seed: 42,
 	}
 	m := load(t, be, f.dir())
 	if _, err := m.NewSession(job.Spec{Method: "feature", Feature: spec.Feature}); err == nil ||
 		!strings.Contains(err.Error(), "trains nothing") {
 		t.Errorf("error %v, want one that says that nothing is trained", err)
 	}
-	f.task, f.labels = job.SeqCls, classes
+	f.task, f.labels = tasks.SeqCls, classes
 	data, dir := f.examples(t, m.Config().Vocab), t.TempDir()
 	base, err := model.Inspect(spec.WithMethod(job.Spec{}))
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"carillon/allreduce/ringtest"
 	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/job/rng"
 	"carillon/model"
 	"carillon/shard"
 	"carillon/train"
@@ -129,7 +130,7 @@ func (m *member) Upload(flat []float32) ([]float32, error) { return flat, m.sess
 
 func (m *member) Concurrency() int { return 1 + m.rank }
 
-func (m *member) Start(b *shard.Batch, dropout job.RandomKey) (train.Backward, error) {
+func (m *member) Start(b *shard.Batch, dropout rng.Key) (train.Backward, error) {
 	return m.session.Start(*b, dropout)
 }
 

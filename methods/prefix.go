@@ -8,6 +8,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/job"
+	"carillon/job/rng"
 	"carillon/nn"
 )
 
@@ -108,7 +109,7 @@ func torchLinear(p nn.Params, key string, x *Node, out int) *Node {
 
 // initValues fills the prefix with the base model's keys and values of a text or of
 // random tokens.
-func (m Prefix) initValues(b nn.Base, key job.RandomKey, dst []float32) (err error) {
+func (m Prefix) initValues(b nn.Base, key rng.Key, dst []float32) (err error) {
 	ids := randomTokens(b, key, m.N)
 	if m.Text != "" {
 		if ids, err = textTokens(b, m.Text, m.N); err != nil {

@@ -8,6 +8,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/job"
+	"carillon/job/rng"
 	"carillon/nn"
 )
 
@@ -81,7 +82,7 @@ func (m Prompt) rows(p nn.Params, d int, encoder bool) *Node {
 }
 
 // initValues fills rows with embeddings of the base model.
-func (m Prompt) initValues(b nn.Base, key job.RandomKey, dst []float32) error {
+func (m Prompt) initValues(b nn.Base, key rng.Key, dst []float32) error {
 	width, err := b.Embeddings([]int32{0})
 	if err != nil {
 		return err
@@ -132,7 +133,7 @@ func mean(rows, dst []float32) {
 }
 
 // randomTokens draws n ids uniformly from the vocabulary.
-func randomTokens(b nn.Base, key job.RandomKey, n int) []int32 {
+func randomTokens(b nn.Base, key rng.Key, n int) []int32 {
 	ids := make([]int32, n)
 	for i := range ids {
 		ids[i] = int32(uint64(key.Uint32(uint64(i))) * uint64(b.Vocab()) >> 32)

@@ -6,12 +6,13 @@ import (
 	"testing"
 
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // family is a model of the fixtures.
 type family struct {
 	name   string // of its directories in the fixtures
-	task   job.Task
+	task   tasks.Task
 	labels []string
 	lora   []string // target_modules of its LoRA cases
 	dora   []string // target_modules of its DoRA cases
@@ -21,17 +22,17 @@ type family struct {
 var classes = []string{"negative", "neutral", "positive"}
 
 var families = []family{
-	{"gpt2", job.CausalLM, nil, []string{"c_attn"}, []string{"c_attn", "c_proj"}, "lora"},
-	{"bert-cls", job.SeqCls, classes, []string{"query", "value"}, []string{"query", "value"}, "seq_bn"},
-	{"roberta-cls", job.SeqCls, classes, []string{"query", "value"}, []string{"query", "value"}, "prompt"},
-	{"distilbert-cls", job.SeqCls, classes, []string{"q_lin", "v_lin"}, []string{"q_lin", "v_lin"}, "full"},
-	{"t5", job.Seq2SeqLM, nil, []string{"q", "v"}, []string{"q", "v"}, "ia3"},
-	{"t5-v1_1", job.Seq2SeqLM, nil, []string{"all-linear"}, []string{"q", "v"}, "double_seq_bn"},
-	{"llama", job.CausalLM, nil, []string{"q_proj", "v_proj"}, []string{"down_proj", "q_proj", "v_proj"}, "prefix"},
-	{"llama3", job.CausalLM, nil, []string{"q_proj", "v_proj"}, []string{"q_proj", "v_proj"}, "par_bn"},
-	{"mistral", job.CausalLM, nil, []string{"q_proj", "v_proj"}, []string{"q_proj", "v_proj"}, "dora"},
-	{"qwen2", job.CausalLM, nil, []string{"q_proj", "v_proj"}, []string{"q_proj", "v_proj"}, "bitfit"},
-	{"qwen3", job.CausalLM, nil, []string{"all-linear"}, []string{"q_proj", "v_proj"}, "rslora"},
+	{"gpt2", tasks.CausalLM, nil, []string{"c_attn"}, []string{"c_attn", "c_proj"}, "lora"},
+	{"bert-cls", tasks.SeqCls, classes, []string{"query", "value"}, []string{"query", "value"}, "seq_bn"},
+	{"roberta-cls", tasks.SeqCls, classes, []string{"query", "value"}, []string{"query", "value"}, "prompt"},
+	{"distilbert-cls", tasks.SeqCls, classes, []string{"q_lin", "v_lin"}, []string{"q_lin", "v_lin"}, "full"},
+	{"t5", tasks.Seq2SeqLM, nil, []string{"q", "v"}, []string{"q", "v"}, "ia3"},
+	{"t5-v1_1", tasks.Seq2SeqLM, nil, []string{"all-linear"}, []string{"q", "v"}, "double_seq_bn"},
+	{"llama", tasks.CausalLM, nil, []string{"q_proj", "v_proj"}, []string{"down_proj", "q_proj", "v_proj"}, "prefix"},
+	{"llama3", tasks.CausalLM, nil, []string{"q_proj", "v_proj"}, []string{"q_proj", "v_proj"}, "par_bn"},
+	{"mistral", tasks.CausalLM, nil, []string{"q_proj", "v_proj"}, []string{"q_proj", "v_proj"}, "dora"},
+	{"qwen2", tasks.CausalLM, nil, []string{"q_proj", "v_proj"}, []string{"q_proj", "v_proj"}, "bitfit"},
+	{"qwen3", tasks.CausalLM, nil, []string{"all-linear"}, []string{"q_proj", "v_proj"}, "rslora"},
 }
 
 func (f family) dir() string { return "../model/testdata/" + f.name }

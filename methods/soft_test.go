@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/job"
+	"carillon/job/rng"
 )
 
 func TestBottleneckSize(t *testing.T) {
@@ -79,7 +79,7 @@ func TestPromptInitialValues(t *testing.T) {
 		{Prompt{Init: "class_labels", Labels: []string{"bd", "c", "f", "eee", "x"}}, []float32{2, 2, 5, 4}},
 	} {
 		got := make([]float32, 8)
-		if err := tt.prompt.initValues(alphabet{}, job.RandomKey{1, 2}, got); err != nil {
+		if err := tt.prompt.initValues(alphabet{}, rng.Key{1, 2}, got); err != nil {
 			t.Fatal(err)
 		}
 		for i, want := range tt.want {
@@ -91,7 +91,7 @@ func TestPromptInitialValues(t *testing.T) {
 	for _, p := range []Prompt{
 		{Init: "text", Text: "?"}, {Init: "class_labels", Labels: []string{"?"}}, {Init: "class_labels", Labels: []string{""}},
 	} {
-		if err := p.initValues(alphabet{}, job.RandomKey{1, 2}, make([]float32, 8)); err == nil || strings.Contains(err.Error(), "%!") {
+		if err := p.initValues(alphabet{}, rng.Key{1, 2}, make([]float32, 8)); err == nil || strings.Contains(err.Error(), "%!") {
 			t.Errorf("%+v: error %v", p, err)
 		}
 	}
@@ -99,16 +99,16 @@ func TestPromptInitialValues(t *testing.T) {
 
 // Rows without a text or label are drawn from the whole vocabulary, by the key.
 func TestRandomTokens(t *testing.T) {
-	draw := func(key job.RandomKey) []int32 { return randomTokens(alphabet{}, key, 1000) }
-	ids := draw(job.RandomKey{1, 2})
+	draw := func(key rng.Key) []int32 { return randomTokens(alphabet{}, key, 1000) }
+	ids := draw(rng.Key{1, 2})
 	if slices.Min(ids) != 0 || slices.Max(ids) != 25 {
 		t.Errorf("ids from %d to %d, want 0 to 25", slices.Min(ids), slices.Max(ids))
 	}
-	if !slices.Equal(ids, draw(job.RandomKey{1, 2})) || slices.Equal(ids, draw(job.RandomKey{1, 3})) {
+	if !slices.Equal(ids, draw(rng.Key{1, 2})) || slices.Equal(ids, draw(rng.Key{1, 3})) {
 		t.Error("the ids do not follow from the key")
 	}
 	rows := make([]float32, 8)
-	if err := (Prompt{Init: "class_labels", Labels: []string{"b"}}).initValues(alphabet{}, job.RandomKey{1, 2}, rows); err != nil {
+	if err := (Prompt{Init: "class_labels", Labels: []string{"b"}}).initValues(alphabet{}, rng.Key{1, 2}, rows); err != nil {
 		t.Fatal(err)
 	}
 	if rows[0] != 1 || rows[2] != float32(ids[1]) {
@@ -118,10 +118,10 @@ func TestRandomTokens(t *testing.T) {
 
 func TestPrefixInitialValues(t *testing.T) {
 	got := make([]float32, 6)
-	if err := (Prefix{N: 3, Text: "bc"}).initValues(alphabet{}, job.RandomKey{}, got); err != nil || got[4] != 25 {
+	if err := (Prefix{N: 3, Text: "bc"}).initValues(alphabet{}, rng.Key{}, got); err != nil || got[4] != 25 {
 		t.Errorf("prefix %v (%v), want that of b, c and the end", got, err)
 	}
-	if err := (Prefix{N: 3, Text: "bc"}).initValues(alphabet{}, job.RandomKey{}, got[:5]); err == nil {
+	if err := (Prefix{N: 3, Text: "bc"}).initValues(alphabet{}, rng.Key{}, got[:5]); err == nil {
 		t.Error("a base with other keys and values fits")
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"carillon/checkpoint"
 	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
@@ -158,7 +159,7 @@ func (r row) outputs(t *testing.T, s *model.Session) (got []float32) {
 	switch {
 	case r.compiles():
 		return losses(t, s, r.in)
-	case s.Task() == job.SeqCls:
+	case s.Task() == tasks.SeqCls:
 		_, got, err = s.Evaluate(r.in)
 	default:
 		got, err = s.Logits(r.in)
@@ -213,7 +214,7 @@ func (r row) checkNames(t *testing.T, s *model.Session) {
 	t.Helper()
 	named := regexp.MustCompile(r.trains)
 	for _, p := range s.Params() {
-		if !named.MatchString(p.Name) && !(r.task == job.SeqCls && headKeys.MatchString(p.Name)) {
+		if !named.MatchString(p.Name) && !(r.task == tasks.SeqCls && headKeys.MatchString(p.Name)) {
 			t.Errorf("%s is trained", p.Name)
 		}
 	}
@@ -324,14 +325,14 @@ func (f family) examples(t *testing.T, vocab int) *shard.Set {
 	return data
 }
 
-func exampleOf(task job.Task, i int32) (e shard.Example) {
+func exampleOf(task tasks.Task, i int32) (e shard.Example) {
 	for j := range 4 + i%5 {
 		e.Tokens = append(e.Tokens, 3+(i*37+j*11)%200)
 	}
 	switch task {
-	case job.SeqCls:
+	case tasks.SeqCls:
 		e.Labels = []int32{i % 3}
-	case job.Seq2SeqLM:
+	case tasks.Seq2SeqLM:
 		e.Labels = []int32{7 + i, 9, 11 + i%4, 1}
 	}
 	return e

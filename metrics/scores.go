@@ -3,7 +3,7 @@ package metrics
 import (
 	"math"
 
-	"carillon/job"
+	"carillon/job/tasks"
 
 	"gonum.org/v1/gonum/floats"
 )
@@ -45,7 +45,7 @@ const (
 	RewardMargin   = "rewards/margins"
 	ChosenLogP     = "logps/chosen"
 	LikelierChosen = "logps/accuracies"
-	MeanReward     = string(job.AsReward)
+	MeanReward     = string(tasks.AsReward)
 	MeanLength     = "completions/mean_length"
 
 	ExactMatch = "exact_match"
@@ -68,7 +68,7 @@ func (v Values) Set(name string, x float64) {
 
 // Scores says how good a model is on some records. Records is the sum of Examples and all counts in LeftOut.
 type Scores struct {
-	Task     job.Task       `json:"task_type"`
+	Task     tasks.Task     `json:"task_type"`
 	Records  int            `json:"records"`
 	Examples int            `json:"examples"`           // records that were measured
 	LeftOut  map[string]int `json:"left_out,omitempty"` // the other records, by reason

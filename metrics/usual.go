@@ -3,11 +3,11 @@ package metrics
 import (
 	"slices"
 
-	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // KeysFor returns the keys of the metrics that a model with a task and these labels can have, the usual one first.
-func KeysFor(task job.Task, labels []string) []string {
+func KeysFor(task tasks.Task, labels []string) []string {
 	hasNoEntities := slices.Contains(task.Metrics(), EntityF1) && !MarkEntities(labels)
 	return slices.DeleteFunc(task.Metrics(), func(key string) bool {
 		isOfEntities := key == EntityF1 || key == Precision || key == Recall
@@ -18,6 +18,6 @@ func KeysFor(task job.Task, labels []string) []string {
 
 // Usual returns the metric by which models with a task and these labels are usually compared. It is the loss if the task
 // is not known.
-func Usual(task job.Task, labels []string) Metric {
+func Usual(task tasks.Task, labels []string) Metric {
 	return Named(append(KeysFor(task, labels), Loss)[0])
 }

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"carillon/job"
+	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
@@ -48,11 +50,11 @@ func TestBlocksComputedAgainHaveTheSameGradient(t *testing.T) {
 // A block that is computed again draws the same dropout.
 func TestBlocksComputedAgainHaveTheSameDropout(t *testing.T) {
 	m := openModel(t, backendtest.Go(t), "gpt2")
-	in, key := openFixture(t, "gpt2/base").batch(), job.RandomKey{3, 4}
+	in, key := openFixture(t, "gpt2/base").batch(), rng.Key{3, 4}
 	lora := loraOf(job.LoRA{R: 4, LoraAlpha: 8, LoraDropout: 0.3, TargetModules: []string{methods.AllLinear}})
 	var grads [2][]float32
 	for i, again := range []bool{false, true} {
-		s := startTask(t, m, lora, task{name: job.CausalLM, recompute: again})
+		s := startTask(t, m, lora, task{name: tasks.CausalLM, recompute: again})
 		if err := s.Upload(disturbed(s, key)); err != nil {
 			t.Fatal(err)
 		}

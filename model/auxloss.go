@@ -10,6 +10,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/job"
+	"carillon/job/rng"
 	"carillon/nn"
 	"carillon/objectives"
 	"carillon/shard"
@@ -83,7 +84,7 @@ func (t *terms) keys() (keys []programKey) {
 }
 
 // startTerms runs the terms for b, the pass of a batch. The batch's random key chooses the general text.
-func (b *Backward) startTerms(batch shard.Batch, random job.RandomKey) error {
+func (b *Backward) startTerms(batch shard.Batch, random rng.Key) error {
 	s := b.session
 	if s.terms == nil {
 		return nil
@@ -92,7 +93,7 @@ func (b *Backward) startTerms(batch shard.Batch, random job.RandomKey) error {
 	if err != nil {
 		return err
 	}
-	text := texts[job.NewRandomKey(uint64(random[0])<<32|uint64(random[1]), job.ForGeneralTexts).Uint32(0)%uint32(len(texts))]
+	text := texts[rng.NewKey(uint64(random[0])<<32|uint64(random[1]), rng.ForGeneralTexts).Uint32(0)%uint32(len(texts))]
 	logits, err := s.terms.logitsFor(b.pass, text)
 	// The step divides the sum of all lanes by the task's tokens, so the term counts as many as the batch has.
 	batch.Task = s.task.name
@@ -106,7 +107,7 @@ func (b *Backward) startTerms(batch shard.Batch, random job.RandomKey) error {
 }
 
 func (b *Backward) startTerm(key programKey, text shard.Batch, baseLogits compute.Buffer, factor float32) error {
-	r, err := b.session.startBatch(key, text, dropoutInput(job.RandomKey{}))
+	r, err := b.session.startBatch(key, text, dropoutInput(rng.Key{}))
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"carillon/job"
+	"carillon/job/rng"
 	"carillon/methods"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
@@ -86,7 +87,7 @@ func TestKLTermEqualsPyTorch(t *testing.T) {
 			}
 			s, batch, _ := c.start(t, backendtest.Go(t), change)
 			grad := make([]float32, s.Size())
-			loss, err := s.Gradient(batch, job.RandomKey{}, grad)
+			loss, err := s.Gradient(batch, rng.Key{}, grad)
 			if err != nil || math.Abs(float64(loss)/c.Loss-1) > 1e-5 || len(s.Params()) != len(c.Gradients) {
 				t.Fatalf("loss %v of %d tensors, %v; want %v of %d", loss, len(s.Params()), err, c.Loss, len(c.Gradients))
 			}

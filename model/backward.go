@@ -6,7 +6,7 @@ import (
 
 	"github.com/gomlx/compute"
 
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/model/backend"
 	"carillon/model/backend/offload"
 	"carillon/nn"
@@ -28,12 +28,12 @@ type Backward struct {
 }
 
 // Start runs a batch, and the recipe's loss terms. dropout is the random key of its dropout; the zero key turns dropout off.
-func (s *Session) Start(in shard.Batch, dropout job.RandomKey) (*Backward, error) {
+func (s *Session) Start(in shard.Batch, dropout rng.Key) (*Backward, error) {
 	return s.start(in, dropout, false)
 }
 
 // start is Start. With once, it runs only one of the blocks that have equal programs.
-func (s *Session) start(in shard.Batch, dropout job.RandomKey, once bool) (*Backward, error) {
+func (s *Session) start(in shard.Batch, dropout rng.Key, once bool) (*Backward, error) {
 	b, err := s.startTask(in, dropout, once)
 	if err != nil {
 		return nil, err
@@ -45,7 +45,7 @@ func (s *Session) start(in shard.Batch, dropout job.RandomKey, once bool) (*Back
 }
 
 // startTask is start without the loss terms.
-func (s *Session) startTask(in shard.Batch, dropout job.RandomKey, once bool) (*Backward, error) {
+func (s *Session) startTask(in shard.Batch, dropout rng.Key, once bool) (*Backward, error) {
 	if err := s.checkInput(in); err != nil {
 		return nil, err
 	}

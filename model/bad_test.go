@@ -13,6 +13,7 @@ import (
 	"carillon/families"
 	"carillon/internal/safetensors"
 	"carillon/job"
+	"carillon/job/rng"
 	"carillon/methods"
 	"carillon/model/backend/backendtest"
 	"carillon/shard"
@@ -213,7 +214,7 @@ func TestBadBatchesAreRefused(t *testing.T) {
 	} {
 		in := openFixture(t, "base").batch()
 		change(&in)
-		if _, err := s.Gradient(in, job.RandomKey{}, make([]float32, s.Size())); err == nil {
+		if _, err := s.Gradient(in, rng.Key{}, make([]float32, s.Size())); err == nil {
 			t.Errorf("a batch with %s was run", name)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/nn"
 )
 
@@ -59,12 +59,12 @@ func newBare(t testing.TB, be compute.Backend, b bareGPT) *bareGPT {
 	b.exec = exec
 	for i, shape := range specs {
 		x := make([]float32, shape.Size())
-		nn.Normal(0.02)(job.NewRandomKey(1, job.ForInit, uint64(i)), x)
+		nn.Normal(0.02)(rng.NewKey(1, rng.ForInit, uint64(i)), x)
 		b.inputs = append(b.inputs, tensors.FromFlatDataAndDimensions(x, shape.Dimensions...))
 	}
 	tokens := make([]int32, b.rows*b.length)
 	for i := range tokens {
-		tokens[i] = int32(job.NewRandomKey(2, job.ForFingerprint).Uint32(uint64(i)) % uint32(b.vocab))
+		tokens[i] = int32(rng.NewKey(2, rng.ForFingerprint).Uint32(uint64(i)) % uint32(b.vocab))
 	}
 	b.inputs = append(b.inputs, tensors.FromFlatDataAndDimensions(tokens, b.rows, b.length),
 		tensors.FromFlatDataAndDimensions(tokens, b.rows, b.length))

@@ -10,6 +10,8 @@ import (
 	"carillon/families"
 	"carillon/internal/safetensors"
 	"carillon/job"
+	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/nn"
 )
 
@@ -33,7 +35,7 @@ func (t task) useOfHead(arch families.Architecture) headUse {
 		return noHead
 	case t.name.Output() == own.name.Output() && t.outputs == own.outputs && sameClasses(own.labels, t.labels) && !t.newHead:
 		return keptHead
-	case own.name.Output() == job.Number && t.name.Output() == job.OneClass && slices.Equal(t.labels, []string{"0", "1"}):
+	case own.name.Output() == tasks.Number && t.name.Output() == tasks.OneClass && slices.Equal(t.labels, []string{"0", "1"}):
 		return widenedHead // a cross-encoder: the softmax of 0 and its score is the sigmoid that it was trained with
 	}
 	return replacedHead
@@ -78,7 +80,7 @@ func (t task) headNote(arch families.Architecture, method job.Method) string {
 		return fmt.Sprintf("%s is kept, and trained further for %v", head, t)
 	case t.baseHead == widenedHead:
 		return head + " is kept: its output becomes the logit of class 1"
-	case t.newHead && ownTask(arch).name.Output() == job.Number:
+	case t.newHead && ownTask(arch).name.Output() == tasks.Number:
 		return head + " is replaced by a new one: it is not known to predict in the unit of these targets"
 	}
 	return fmt.Sprintf("%s is replaced by a new one for %v", head, t)
@@ -113,7 +115,7 @@ func NewPooler(dir string, spec job.Spec) (all []safetensors.Tensor, err error) 
 func neutralTensor(d nn.Decl) safetensors.Tensor {
 	t := safetensors.Tensor{Name: d.Name, Shape: d.Shape, Data: make([]float32, d.Size())}
 	if len(d.Shape) == 1 {
-		d.Init(job.RandomKey{}, t.Data)
+		d.Init(rng.Key{}, t.Data)
 		return t
 	}
 	for i := 0; i < len(t.Data); i += d.Shape[1] + 1 {

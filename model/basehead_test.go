@@ -11,6 +11,7 @@ import (
 
 	"carillon/internal/safetensors"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model/backend/backendtest"
 )
 
@@ -35,7 +36,7 @@ func withHead(t *testing.T, dir, class, keys, layer string, n int) string {
 }
 
 func TestAnyHeadCanBeLeftOut(t *testing.T) {
-	classes := job.Spec{TaskType: job.SeqCls, Labels: []string{"a", "b"}}
+	classes := job.Spec{TaskType: tasks.SeqCls, Labels: []string{"a", "b"}}
 	for _, tt := range []struct {
 		dir, class, keys, layer string
 		spec                    job.Spec
@@ -53,8 +54,8 @@ func TestAnyHeadCanBeLeftOut(t *testing.T) {
 			"token_cls with 3 labels (negative, neutral, positive) is replaced",
 		},
 		{"gpt2-cls", "GPT2ForSequenceClassification", `, "problem_type": "multi_label_classification"`, "score", classes, "is replaced"},
-		{"gpt2-cls", "GPT2DoubleHeadsModel", "", "multiple_choice_head.summary", job.Spec{TaskType: job.CausalLM}, "is not used"},
-		{"t5", "T5ForSequenceClassification", "", "classification_head.out_proj", job.Spec{TaskType: job.Seq2SeqLM}, "is not used"},
+		{"gpt2-cls", "GPT2DoubleHeadsModel", "", "multiple_choice_head.summary", job.Spec{TaskType: tasks.CausalLM}, "is not used"},
+		{"t5", "T5ForSequenceClassification", "", "classification_head.out_proj", job.Spec{TaskType: tasks.Seq2SeqLM}, "is not used"},
 	} {
 		tt.spec.Method, tt.spec.BaseModel = "full", withHead(t, tt.dir, tt.class, tt.keys, tt.layer, 3)
 		if f, err := Inspect(tt.spec); err != nil || !strings.Contains(f.HeadNote, tt.note) || f.NewPooler != (tt.dir == "bert-cls") {
@@ -65,7 +66,7 @@ func TestAnyHeadCanBeLeftOut(t *testing.T) {
 	if _, err := Inspect(spec); err == nil || !strings.Contains(err.Error(), "(GPT2ForQuestionAnswering) is not supported") {
 		t.Errorf("as it is: %v", err)
 	}
-	spec.BaseModel, spec.TaskType = withHead(t, "gpt2-cls", "GPT2ForQuestionAnswering", "", "transformer.extra", 2), job.CausalLM
+	spec.BaseModel, spec.TaskType = withHead(t, "gpt2-cls", "GPT2ForQuestionAnswering", "", "transformer.extra", 2), tasks.CausalLM
 	if _, err := Inspect(spec); err == nil || !strings.Contains(err.Error(), "transformer.extra.weight is unknown") {
 		t.Errorf("a tensor outside the head: %v", err)
 	}
@@ -89,9 +90,9 @@ func TestAHeadIsKeptOnlyForItsClasses(t *testing.T) {
 		{one, "0 1", []float32{0, 0.5}, "the logit of class 1"},
 		{one, "ham spam", nil, "is replaced"},
 	} {
-		spec := job.Spec{Method: "bitfit", BaseModel: tt.dir, TaskType: job.SeqCls, Labels: strings.Fields(tt.labels)}
+		spec := job.Spec{Method: "bitfit", BaseModel: tt.dir, TaskType: tasks.SeqCls, Labels: strings.Fields(tt.labels)}
 		if tt.labels == "" {
-			spec.TaskType = job.Regression
+			spec.TaskType = tasks.Regression
 		}
 		f, err := Inspect(spec)
 		if err != nil || !strings.Contains(f.HeadNote, tt.note) {
@@ -112,14 +113,14 @@ func TestOnlyANewHeadStartsAtTheJobsBias(t *testing.T) {
 	bias := []float32{-1, -2, -3}
 	for _, tt := range []struct {
 		dir, name string
-		task      job.Task
+		task      tasks.Task
 		labels    string
 		isNew     bool
 	}{
-		{"bert-cls", "classifier.bias", job.SeqCls, "negative neutral positive", false},
-		{"bert-cls", "classifier.bias", job.SeqCls, "x y z", true},
-		{"roberta-cls", "classifier.out_proj.bias", job.MultiLabel, "x y z", true},
-		{"gpt2-cls", "classifier.bias", job.TokenCls, "x y z", true},
+		{"bert-cls", "classifier.bias", tasks.SeqCls, "negative neutral positive", false},
+		{"bert-cls", "classifier.bias", tasks.SeqCls, "x y z", true},
+		{"roberta-cls", "classifier.out_proj.bias", tasks.MultiLabel, "x y z", true},
+		{"gpt2-cls", "classifier.bias", tasks.TokenCls, "x y z", true},
 	} {
 		dir := filepath.Join("testdata", tt.dir)
 		spec := job.Spec{Method: "bitfit", BaseModel: dir, TaskType: tt.task, Labels: strings.Fields(tt.labels), HeadBias: bias}
@@ -138,7 +139,7 @@ func TestOnlyTheOutputLayerHasTheHeadLearningRate(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer m.Close()
-	s, err := m.NewSession(job.Spec{Method: "full", LayerLRDecay: 1, TaskType: job.SeqCls, LearningRate: 0.25, HeadLearningRate: 1})
+	s, err := m.NewSession(job.Spec{Method: "full", LayerLRDecay: 1, TaskType: tasks.SeqCls, LearningRate: 0.25, HeadLearningRate: 1})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"carillon/job"
+	"carillon/job/rng"
 	"carillon/methods"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
@@ -43,9 +44,9 @@ func randomModel(t testing.TB, be *backend.Backend, s size) *Model {
 
 // randomInput returns a batch of random tokens, all with labels.
 func randomInput(s *Session, rows, length int) shard.Batch {
-	in := testBatch{s, job.NewRandomKey(3, job.ForFingerprint), rows, 0}.input(length)
+	in := testBatch{s, rng.NewKey(3, rng.ForFingerprint), rows, 0}.input(length)
 	for i := range in.Tokens {
-		in.Tokens[i] = int32(job.NewRandomKey(2, job.ForFingerprint).Uint32(uint64(i)) % uint32(s.model.config.Vocab))
+		in.Tokens[i] = int32(rng.NewKey(2, rng.ForFingerprint).Uint32(uint64(i)) % uint32(s.model.config.Vocab))
 		in.Labels[i], in.Mask[i] = in.Tokens[i], 1
 	}
 	return in
@@ -112,7 +113,7 @@ func newGradientStep(b testing.TB, be *backend.Backend, shape size, method nn.Me
 		if err := s.Upload(flat); err != nil {
 			b.Fatal(err)
 		}
-		if _, err := s.Gradient(in, job.RandomKey{1, 2}, grad); err != nil {
+		if _, err := s.Gradient(in, rng.Key{1, 2}, grad); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"github.com/gomlx/gomlx/core/graph"
 
 	"carillon/job"
+	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model/backend/backendtest"
 	"carillon/model/cost"
@@ -35,7 +37,7 @@ func TestBF16IsNearTheReference(t *testing.T) {
 				be = backendtest.Device(t)
 			}
 			want, in := openFixture(t, tt.model+"/"+tt.fixture), openFixture(t, tt.model+"/base").batch()
-			s := startTask(t, openModel(t, be, tt.model), tt.method, task{name: job.CausalLM, bf16: true, recompute: tt.again})
+			s := startTask(t, openModel(t, be, tt.model), tt.method, task{name: tasks.CausalLM, bf16: true, recompute: tt.again})
 			if err := s.Upload(want.initial(s)); err != nil {
 				t.Fatal(err)
 			}
@@ -48,7 +50,7 @@ func TestBF16IsNearTheReference(t *testing.T) {
 func checkNear(t *testing.T, s *Session, in shard.Batch, want fixture) {
 	t.Helper()
 	grad := make([]float32, s.Size())
-	loss, err := s.Gradient(in, job.RandomKey{}, grad)
+	loss, err := s.Gradient(in, rng.Key{}, grad)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,7 +78,7 @@ func checkNear(t *testing.T, s *Session, in shard.Batch, want fixture) {
 // float32.
 func TestFrozenMatricesAreStoredAsBF16(t *testing.T) {
 	m := openModel(t, backendtest.StandInOnGo(t, 0), "llama")
-	s := startTask(t, m, loraOf(job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{"q_proj"}}), task{name: job.CausalLM, bf16: true})
+	s := startTask(t, m, loraOf(job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{"q_proj"}}), task{name: tasks.CausalLM, bf16: true})
 	for at := range m.buffers {
 		shape, err := m.buffers[at][0].Shape()
 		if err != nil {
@@ -100,7 +102,7 @@ func TestBF16IsForGPUs(t *testing.T) {
 
 // With bf16 the backward pass, too, multiplies only bfloat16.
 func TestBF16GradientsHaveNoFloat32Product(t *testing.T) {
-	s := startTask(t, openModel(t, backendtest.StandInOnGo(t, 0), "llama"), methods.Full{}, task{name: job.CausalLM, bf16: true})
+	s := startTask(t, openModel(t, backendtest.StandInOnGo(t, 0), "llama"), methods.Full{}, task{name: tasks.CausalLM, bf16: true})
 	products := map[dtypes.DType]int{}
 	dryRun{s, programKey{kind: gradients, rows: 1, len: 8}}.eachProgram(func(p builtProgram) {
 		g, outputs := p.graph, p.outputs

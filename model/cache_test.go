@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"carillon/job"
+	"carillon/job/rng"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
 	"carillon/model/decoding"
@@ -32,7 +33,7 @@ func TestCachedStepsGiveTheLogitsOfWholeTexts(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer s.Close()
-			if err := s.Upload(disturbed(s, job.RandomKey{5, 6})); err != nil {
+			if err := s.Upload(disturbed(s, rng.Key{5, 6})); err != nil {
 				t.Fatal(err)
 			}
 			checkSteps(t, s, [][]int32{{9, 8, 7}, {100, 3, 50, 61, 72, 83, 94, 105, 16, 27, 38}})

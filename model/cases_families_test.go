@@ -18,7 +18,8 @@ import (
 
 	"carillon/families"
 	"carillon/internal/testtool"
-	"carillon/job"
+	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
@@ -71,8 +72,8 @@ func openFamily(t *testing.T, be *backend.Backend, name, config string) familyCa
 // meanAsLogits is the classifier that the fixtures make of an embedding model.
 type meanAsLogits struct{ families.Architecture }
 
-func (a meanAsLogits) Classes() []string { return make([]string, a.Describe().Width) }
-func (meanAsLogits) HeadTask() job.Task  { return job.SeqCls }
+func (a meanAsLogits) Classes() []string  { return make([]string, a.Describe().Width) }
+func (meanAsLogits) HeadTask() tasks.Task { return tasks.SeqCls }
 func (meanAsLogits) Score(_ nn.Params, x *graph.Node, s nn.Sequence, _ int) *graph.Node {
 	return nn.Poolings["mean"](x, s.Mask)
 }
@@ -127,7 +128,7 @@ func checkFamily(t *testing.T, be *backend.Backend, name string) {
 
 	// No state leaks between packed examples, and recomputed blocks lose no gradient of shared keys and values.
 	c.config.Context = in.Rows * in.Len // positions start again in each segment
-	checkGradient(t, startTask(t, c.Model, methods.Full{}, task{name: job.CausalLM, packed: true, recompute: true}), packRows(in), base)
+	checkGradient(t, startTask(t, c.Model, methods.Full{}, task{name: tasks.CausalLM, packed: true, recompute: true}), packRows(in), base)
 }
 
 func (c familyCase) checkGreedyTokens(t *testing.T, s *Session) {
@@ -193,7 +194,7 @@ func TestFamiliesInLowerPrecision(t *testing.T) {
 				f := c.fixture(t, "lora")
 				s := adapter.start(t, c.Model, f)
 				grad := make([]float32, s.Size())
-				_, err := s.Gradient(f.batch(), job.RandomKey{}, grad)
+				_, err := s.Gradient(f.batch(), rng.Key{}, grad)
 				check(t, err)
 				for _, x := range grad {
 					all = append(all, float64(x))

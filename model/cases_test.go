@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"carillon/job"
+	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
 	"carillon/nn"
@@ -132,7 +134,7 @@ func checkOutputs(t *testing.T, s *Session, in shard.Batch, want fixture) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s.task.name == job.CausalLM || s.task.name == job.MaskedLM {
+	if s.task.name == tasks.CausalLM || s.task.name == tasks.MaskedLM {
 		hidePadding(got, in, s.model.config.Vocab)
 	}
 	if d := furthest(sampled(got, ref), ref) / largest(ref); d > logitsTolerance {
@@ -181,7 +183,7 @@ func onlyRow(in shard.Batch, r int) shard.Batch {
 func checkGradient(t *testing.T, s *Session, in shard.Batch, want fixture) {
 	t.Helper()
 	grad := make([]float32, s.Size())
-	loss, err := s.Gradient(in, job.RandomKey{}, grad)
+	loss, err := s.Gradient(in, rng.Key{}, grad)
 	if err != nil {
 		t.Fatal(err)
 	}

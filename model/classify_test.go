@@ -8,6 +8,8 @@ import (
 
 	"carillon/data/guess"
 	"carillon/job"
+	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model/backend/backendtest"
 	"carillon/nn"
@@ -16,7 +18,7 @@ import (
 
 // A new head has one output for each of the job's labels, and follows from seed and name.
 func TestLanguageModelGetsAClassifierHead(t *testing.T) {
-	spec := job.Spec{Method: "full", Seed: 5, TaskType: job.SeqCls, Labels: []string{"bad", "good"}, BaseModel: "testdata/gpt2"}
+	spec := job.Spec{Method: "full", Seed: 5, TaskType: tasks.SeqCls, Labels: []string{"bad", "good"}, BaseModel: "testdata/gpt2"}
 	m := openModel(t, backendtest.Go(t), "gpt2")
 	heads := map[string][]float32{}
 	for _, method := range []string{"full", "lora"} {
@@ -64,7 +66,7 @@ func TestLanguageModelGetsAClassifierHead(t *testing.T) {
 func TestClassWeights(t *testing.T) {
 	m, in := openModel(t, backendtest.Go(t), "gpt2-cls"), openFixture(t, "gpt2-cls/base").batch()
 	weights := []float32{0.5, 2, 3}
-	s := startTask(t, m, methods.Full{}, task{name: job.SeqCls, labels: ownTask(m.arch).labels, outputs: 3, weights: weights})
+	s := startTask(t, m, methods.Full{}, task{name: tasks.SeqCls, labels: ownTask(m.arch).labels, outputs: 3, weights: weights})
 	want := 0.0
 	for r, loss := range openFixture(t, "gpt2-cls/base").facts.Losses {
 		want += float64(weights[in.Targets[r]]) * loss
@@ -77,11 +79,11 @@ func TestClassWeights(t *testing.T) {
 // The loss is the sum of squared differences. For the head's weights differences of the
 // loss give its gradient exactly.
 func TestRegressionLossIsSquared(t *testing.T) {
-	s := startTask(t, openModel(t, backendtest.Go(t), "gpt2"), loraCase, task{name: job.Regression, outputs: 1})
+	s := startTask(t, openModel(t, backendtest.Go(t), "gpt2"), loraCase, task{name: tasks.Regression, outputs: 1})
 	in := openFixture(t, "base").batch()
 	in.Targets = []int32{int32(math.Float32bits(1.5)), nn.IgnoreIndex, int32(math.Float32bits(-2))}
 	grad := make([]float32, s.Size())
-	loss, err := s.Gradient(in, job.RandomKey{}, grad)
+	loss, err := s.Gradient(in, rng.Key{}, grad)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -132,14 +134,14 @@ func TestTasksThatDoNotFitAreRefused(t *testing.T) {
 		want []string // in the error; none: it fits
 	}{
 		{"gpt2-cls", job.Spec{}, nil},
-		{"gpt2-cls", job.Spec{TaskType: job.SeqCls}, nil},
-		{"gpt2-cls", job.Spec{TaskType: job.SeqCls, Labels: labels}, nil},
-		{"gpt2-cls", job.Spec{TaskType: job.SeqCls, Labels: []string{"positive", "neutral", "negative"}}, []string{"another order"}},
-		{"bert-cls", job.Spec{TaskType: job.MaskedLM}, []string{"needs the head of a language model"}},
+		{"gpt2-cls", job.Spec{TaskType: tasks.SeqCls}, nil},
+		{"gpt2-cls", job.Spec{TaskType: tasks.SeqCls, Labels: labels}, nil},
+		{"gpt2-cls", job.Spec{TaskType: tasks.SeqCls, Labels: []string{"positive", "neutral", "negative"}}, []string{"another order"}},
+		{"bert-cls", job.Spec{TaskType: tasks.MaskedLM}, []string{"needs the head of a language model"}},
 		{"gpt2", job.Spec{}, nil},
-		{"gpt2", job.Spec{TaskType: job.SeqCls}, []string{"at least two labels"}},
-		{"gpt2", job.Spec{TaskType: job.SeqCls, Labels: labels, ClassWeights: []float64{1, 2}}, []string{"class_weights", "3 labels"}},
-		{"gpt2", job.Spec{TaskType: job.Seq2SeqLM}, []string{"seq2seq_lm", "encoder"}},
+		{"gpt2", job.Spec{TaskType: tasks.SeqCls}, []string{"at least two labels"}},
+		{"gpt2", job.Spec{TaskType: tasks.SeqCls, Labels: labels, ClassWeights: []float64{1, 2}}, []string{"class_weights", "3 labels"}},
+		{"gpt2", job.Spec{TaskType: tasks.Seq2SeqLM}, []string{"seq2seq_lm", "encoder"}},
 	} {
 		tt.spec.Method, tt.spec.BaseModel = "full", "testdata/"+tt.dir
 		_, err := Inspect(tt.spec)

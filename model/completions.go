@@ -9,6 +9,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/job"
+	"carillon/job/rng"
 	"carillon/model/backend"
 	"carillon/model/decoding"
 	"carillon/nn"
@@ -28,8 +29,8 @@ type Sampling struct {
 	Answers         int // for each prompt
 	MaxTokens       int // of an answer
 	Stop            []int32
-	Keys            []job.RandomKey // one for each answer; nil: always the most probable token
-	Yield           func() error    // see decoding.Config
+	Keys            []rng.Key    // one for each answer; nil: always the most probable token
+	Yield           func() error // see decoding.Config
 }
 
 // SamplingOf returns a job's Sampling for a lane, or for an evaluation batch, whose prompts have a padded length.

@@ -18,6 +18,7 @@ import (
 	"carillon/internal/parallel"
 	"carillon/internal/safetensors"
 	"carillon/job"
+	"carillon/job/rng"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
 	"carillon/train/optim"
@@ -65,7 +66,7 @@ func BenchmarkStep(b *testing.B) {
 		if err := s.Upload(flat); err != nil {
 			b.Fatal(err)
 		}
-		if _, err := s.Gradient(in, job.RandomKey{1, 2}, grad); err != nil {
+		if _, err := s.Gradient(in, rng.Key{1, 2}, grad); err != nil {
 			b.Fatal(err)
 		}
 		parallel.Chunks(len(flat), 1<<15, adam.Updater(0, flat, grad, m, v, update, 1e-4, 1))
@@ -171,7 +172,7 @@ func randomDir(b *testing.B, be *backend.Backend, config map[string]any) string 
 
 // drawNumbers returns n numbers between -0.03 and 0.03.
 func drawNumbers(n int) []float32 {
-	key, x := job.NewRandomKey(5, job.ForInit), make([]float32, n)
+	key, x := rng.NewKey(5, rng.ForInit), make([]float32, n)
 	for i := range x {
 		x[i] = 0.06 * (key.Uniform(uint64(i)) - 0.5)
 	}

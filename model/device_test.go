@@ -16,6 +16,8 @@ import (
 	"carillon/internal/testtool"
 	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job"
+	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
@@ -61,7 +63,7 @@ func laneSums(t *testing.T, s *Session, onHost bool) (all []int32) {
 	t.Helper()
 	q, err := allreduce.NewQuantizer(allreduce.Q8, 3)
 	check(t, err)
-	noise, lanes := []job.RandomKey{{1, 2}, {3, 4}, {5, 6}}, []*Backward(nil)
+	noise, lanes := []rng.Key{{1, 2}, {3, 4}, {5, 6}}, []*Backward(nil)
 	for _, key := range noise {
 		b, err := s.Start(testBatch{s, key, 2, 4}.input(4), key)
 		check(t, err)
@@ -83,7 +85,7 @@ func laneSums(t *testing.T, s *Session, onHost bool) (all []int32) {
 	return all
 }
 
-func sumOnDevice(t *testing.T, q allreduce.Quantizer, sum []int32, lanes []*Backward, noise []job.RandomKey) {
+func sumOnDevice(t *testing.T, q allreduce.Quantizer, sum []int32, lanes []*Backward, noise []rng.Key) {
 	exps, kept := make([]byte, allreduce.Blocks(len(sum))), []*rounding.Lane(nil)
 	for _, b := range lanes {
 		g, _, err := b.Keep()
@@ -94,7 +96,7 @@ func sumOnDevice(t *testing.T, q allreduce.Quantizer, sum []int32, lanes []*Back
 	check(t, rounding.SumLanes(q, sum, exps, kept, noise))
 }
 
-func sumOnHost(t *testing.T, q allreduce.Quantizer, sum []int32, lanes []*Backward, noise []job.RandomKey) {
+func sumOnHost(t *testing.T, q allreduce.Quantizer, sum []int32, lanes []*Backward, noise []rng.Key) {
 	exps, all := make([]byte, allreduce.Blocks(len(sum))), []allreduce.Lane(nil)
 	for i, b := range lanes {
 		g := make([]float32, len(sum))
@@ -120,7 +122,7 @@ func TestADeviceSumsItsLanesAsTheHostWould(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s, err := modelOf(t, backendtest.StandInOnGo(t, 0), strings.Replace(deepLlama, `layers": 8`, `layers": 2`, 1)).NewSession(spec)
 			check(t, err)
-			check(t, s.Upload(disturbed(s, job.RandomKey{7})))
+			check(t, s.Upload(disturbed(s, rng.Key{7})))
 			if !slices.Equal(laneSums(t, s, false), laneSums(t, s, true)) {
 				t.Error("the device's integers differ from the host's")
 			}
@@ -138,8 +140,8 @@ func TestOffloadingChangesNoBit(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			step := func(memory int64) ([]int32, [][]int32, offload.Stats) {
 				be := backendtest.StandInOnGo(t, memory)
-				s := startTask(t, modelOf(t, be, deepLlama), method, task{name: job.CausalLM, bf16: true})
-				check(t, s.Upload(disturbed(s, job.RandomKey{7})))
+				s := startTask(t, modelOf(t, be, deepLlama), method, task{name: tasks.CausalLM, bf16: true})
+				check(t, s.Upload(disturbed(s, rng.Key{7})))
 				sums := laneSums(t, s, false)
 				stats := be.Offload().Stats()
 				texts, err := s.Generate([][]int32{{1, 2, 3}}, decoding.Config{MaxNewTokens: 3, StopToken: -1})
@@ -164,10 +166,10 @@ func TestOffloadingChangesNoBit(t *testing.T) {
 func TestADeviceKeepsOnlyWeights(t *testing.T) {
 	asIfLarge(t)
 	be := backendtest.StandInOnGo(t, 0)
-	s := startTask(t, modelOf(t, be, deepLlama), methods.Full{}, task{name: job.CausalLM})
+	s := startTask(t, modelOf(t, be, deepLlama), methods.Full{}, task{name: tasks.CausalLM})
 	first := laneSums(t, s, false)
 	used := be.Offload().Stats().Used
-	check(t, s.Upload(disturbed(s, job.RandomKey{7})))
+	check(t, s.Upload(disturbed(s, rng.Key{7})))
 	if slices.Equal(laneSums(t, s, false), first) {
 		t.Error("the device has computed with the old weights")
 	}
@@ -177,7 +179,7 @@ func TestADeviceKeepsOnlyWeights(t *testing.T) {
 }
 
 func TestReadBackFindsAChangedBF16(t *testing.T) {
-	s := startTask(t, openModel(t, backendtest.StandInOnGo(t, 0), "gpt2"), methods.Full{}, task{name: job.CausalLM, bf16: true})
+	s := startTask(t, openModel(t, backendtest.StandInOnGo(t, 0), "gpt2"), methods.Full{}, task{name: tasks.CausalLM, bf16: true})
 	p := s.trainables.params[slices.IndexFunc(s.trainables.params, func(p Param) bool { return p.Name == "transformer.wte.weight" })]
 	host := s.Memory()[p.Offset:][:p.Shape[0]*p.Shape[1]]
 	for _, wantEqual := range []bool{true, false} {
@@ -199,9 +201,9 @@ func TestFlashAttentionIsNearTheReference(t *testing.T) {
 				"llama": strings.Replace(deepLlama, `layers": 8`, `layers": 1, "initializer_range": 0.2`, 1),
 			}[dir]), map[bool][]float32{}
 			for _, flash := range []bool{false, true} {
-				s := startTask(t, m, methods.Full{}, task{name: job.CausalLM, bf16: true, flash: flash})
+				s := startTask(t, m, methods.Full{}, task{name: tasks.CausalLM, bf16: true, flash: flash})
 				grads[flash] = make([]float32, s.Size())
-				_, err := s.Gradient(testBatch{s, job.RandomKey{1}, 3, 0}.input(12), job.RandomKey{}, grads[flash]) // its rows are padded
+				_, err := s.Gradient(testBatch{s, rng.Key{1}, 3, 0}.input(12), rng.Key{}, grads[flash]) // its rows are padded
 				check(t, err)
 			}
 			if off := furthest(grads[true], grads[false]) / largest(grads[false]); off == 0 || off > 0.02 {
@@ -227,7 +229,7 @@ func TestFlashAttentionIsRefusedWhereItCannotApply(t *testing.T) {
 			t.Errorf("error %v, want %q", err, want)
 		}
 	}
-	s := startTask(t, modelOf(t, be, deepLlama), methods.Full{}, task{name: job.CausalLM, bf16: true, flash: true})
+	s := startTask(t, modelOf(t, be, deepLlama), methods.Full{}, task{name: tasks.CausalLM, bf16: true, flash: true})
 	_, err := s.Loss(shard.Batch{Rows: 2, Len: 2, Tokens: make([]int32, 4), Mask: []int32{1, 0, 0, 1}})
 	if err == nil || !strings.Contains(err.Error(), "row 1 has padding before token 1") {
 		t.Errorf("error %v, want one about the padding on the left", err)
@@ -240,7 +242,7 @@ func TestTheLeastMemoryIsEnough(t *testing.T) {
 		"num_attention_heads": 2, "max_position_embeddings": 16, "type_vocab_size": 2}`
 	testtool.Long(t)
 	for config, spec := range map[string]job.Spec{
-		encoder: {TaskType: job.SeqCls, Labels: []string{"no", "yes"}},
+		encoder: {TaskType: tasks.SeqCls, Labels: []string{"no", "yes"}},
 		strings.Replace(deepLlama, "257", "8000", 1): {BF16: true, LoadIn4Bit: true},
 	} {
 		spec.Method, spec.LoRA = "lora", &job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{methods.AllLinear}}
@@ -260,10 +262,10 @@ func TestALaneOfLoRAIsOneDownload(t *testing.T) {
 	config := strings.Replace(deepLlama, `layers": 8`, `layers": 16`, 1)
 	gradient := func(be *backend.Backend) (float32, []float32) {
 		s := startTask(t, modelOf(t, be, config), loraOf(job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{methods.AllLinear}}),
-			task{name: job.CausalLM})
-		check(t, s.Upload(disturbed(s, job.RandomKey{7})))
+			task{name: tasks.CausalLM})
+		check(t, s.Upload(disturbed(s, rng.Key{7})))
 		g := make([]float32, s.Size())
-		loss, err := s.Gradient(testBatch{s, job.RandomKey{1}, 2, 4}.input(4), job.RandomKey{}, g)
+		loss, err := s.Gradient(testBatch{s, rng.Key{1}, 2, 4}.input(4), rng.Key{}, g)
 		check(t, err)
 		return loss, g
 	}
@@ -284,7 +286,7 @@ func TestGenerationUpdatesTheKVCacheInPlace(t *testing.T) {
 	const cache = 2 * 4096 * 128 * 4 // bytes
 	be := backendtest.StandIn(t, 0)
 	s := startTask(t, modelOf(t, be, oneLayer), loraOf(job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{"q_proj"}}),
-		task{name: job.CausalLM})
+		task{name: tasks.CausalLM})
 	b := generation{session: s, rows: 1, length: 16, slots: 4096}.newTextBatch([][]int32{{1, 2}})
 	_, err := b.prefill()
 	check(t, err)
@@ -358,10 +360,10 @@ func TestALossIsSummedAgainIfItsDonatedSumIsLost(t *testing.T) {
 		device := lateFailure{backendtest.CPU(t).Compute(), &countdown}
 		be := backend.OnDevice(device, backend.Choice{Kind: backend.StandIn}, slog.New(slog.DiscardHandler))
 		m := modelOf(t, be, strings.Replace(deepLlama, `layers": 8`, `layers": 1`, 1))
-		s := startTask(t, m, methods.Full{}, task{name: job.CausalLM})
+		s := startTask(t, m, methods.Full{}, task{name: tasks.CausalLM})
 		gradients[i] = make([]float32, s.Size())
 		var err error
-		losses[i], err = s.Gradient(testBatch{s, job.RandomKey{1}, 2, 4}.input(4), job.RandomKey{}, gradients[i])
+		losses[i], err = s.Gradient(testBatch{s, rng.Key{1}, 2, 4}.input(4), rng.Key{}, gradients[i])
 		if err != nil || countdown >= 0 {
 			t.Fatalf("error %v; %d more programs should have had a donated input", err, countdown)
 		}

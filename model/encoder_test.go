@@ -7,7 +7,8 @@ import (
 	"slices"
 	"testing"
 
-	"carillon/job"
+	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model/backend/backendtest"
 	"carillon/nn"
@@ -49,7 +50,7 @@ func randomValues(s *Session) map[string][]float32 {
 	values := map[string][]float32{}
 	for _, p := range s.Params() {
 		x := make([]float32, product(p.Shape))
-		nn.Normal(0.5)(job.NewRandomKey(7, job.ForInit, job.HashName(p.Name)), x)
+		nn.Normal(0.5)(rng.NewKey(7, rng.ForInit, rng.HashName(p.Name)), x)
 		values[p.Name] = x
 	}
 	return values
@@ -86,7 +87,7 @@ func TestMaskedLMLoss(t *testing.T) {
 			t.Fatalf("%s: %v", name, err)
 		}
 		loss, err := s.Loss(maskedBatch)
-		if want := maskedLoss(logits, maskedBatch.Labels); s.Task() != job.MaskedLM || err != nil ||
+		if want := maskedLoss(logits, maskedBatch.Labels); s.Task() != tasks.MaskedLM || err != nil ||
 			math.Abs(float64(loss)-want) > 1e-5*want {
 			t.Errorf("%s: loss %v of %s, want %v, %v", name, loss, s.Task(), want, err)
 		}
@@ -148,7 +149,7 @@ func gradientsBy(t *testing.T, s *Session, values map[string][]float32) map[stri
 	t.Helper()
 	upload(t, s, values)
 	grad := make([]float32, s.Size())
-	if _, err := s.Gradient(maskedBatch, job.RandomKey{}, grad); err != nil {
+	if _, err := s.Gradient(maskedBatch, rng.Key{}, grad); err != nil {
 		t.Fatal(err)
 	}
 	by := map[string][]float32{}

@@ -11,7 +11,8 @@ import (
 
 	"carillon/internal/floatbytes"
 	"carillon/internal/parallel"
-	"carillon/job"
+	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/nn"
 	"carillon/shard"
 )
@@ -28,7 +29,7 @@ func (s *Session) Fingerprint(rows int, lengths []int, target int, seed uint64, 
 
 // Fingerprints is Fingerprint for sessions that share their Memory, each on its device and all at the same time.
 func Fingerprints(all []*Session, rows int, lengths []int, target int, seed uint64, workers int) ([][sha256.Size]byte, []error) {
-	key := job.NewRandomKey(seed, job.ForFingerprint, uint64(rows))
+	key := rng.NewKey(seed, rng.ForFingerprint, uint64(rows))
 	sums, errs := make([][sha256.Size]byte, len(all)), make([]error, len(all))
 	err := all[0].Reset()
 	perturb(all[0].trainables.flat, key) // no copy: they may fill half of the memory
@@ -53,7 +54,7 @@ func Fingerprints(all []*Session, rows int, lengths []int, target int, seed uint
 // testBatch makes the random batches of a fingerprint, and hashes their gradients.
 type testBatch struct {
 	session      *Session
-	key          job.RandomKey
+	key          rng.Key
 	rows, target int // target is the length of the decoder's rows
 }
 
@@ -99,7 +100,7 @@ func (t testBatch) hashGradient(in shard.Batch) ([]byte, error) {
 }
 
 // perturb adds small numbers, so that no product in the gradient has a factor 0.
-func perturb(flat []float32, key job.RandomKey) {
+func perturb(flat []float32, key rng.Key) {
 	parallel.Chunks(len(flat), 1<<16, func(from, to int) {
 		for i := from; i < to; i++ {
 			flat[i] += float32(0.02 * (float64(key.Uniform(uint64(i))) - 0.4999))
@@ -124,7 +125,7 @@ func (t testBatch) input(length int) shard.Batch {
 		if at >= length/2 {
 			in.Labels[i] = in.Tokens[i]
 		}
-		if at >= length/2 && t.session.task.name.Output() == job.TokenClasses {
+		if at >= length/2 && t.session.task.name.Output() == tasks.TokenClasses {
 			in.Labels[i] %= int32(t.session.task.outputs)
 		}
 		if t.session.task.packed && at >= length/2 {
@@ -154,18 +155,18 @@ func (t testBatch) addDecoder(in *shard.Batch) {
 
 // fingerprintTargets returns random classes, for multi_label 0 or 1 for each, or for a regression numbers that are near
 // 1 once standardized.
-func (t task) fingerprintTargets(key job.RandomKey, rows int) []int32 {
+func (t task) fingerprintTargets(key rng.Key, rows int) []int32 {
 	if !t.name.PerText() {
 		return nil
 	}
 	n, values := rows, t.outputs
-	if t.name.Output() == job.ClassSet {
+	if t.name.Output() == tasks.ClassSet {
 		n, values = rows*t.outputs, 2
 	}
 	targets := make([]int32, n)
 	for r := range targets {
 		targets[r] = int32(key.Uint32(2<<32|uint64(r)) % uint32(values))
-		if t.name.Output() == job.Number {
+		if t.name.Output() == tasks.Number {
 			z := 0.5 + key.Uniform(2<<32|uint64(r))
 			targets[r] = int32(math.Float32bits(float32(t.scale.InUnit(float64(z)))))
 		}

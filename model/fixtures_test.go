@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/methods"
 	"carillon/model/backend"
 	"carillon/nn"
@@ -210,7 +210,7 @@ func furthest(a, b []float32) float64 {
 }
 
 // disturbed returns the initial trainable parameters with small numbers added, so that no gradient is zero.
-func disturbed(s *Session, key job.RandomKey) []float32 {
+func disturbed(s *Session, key rng.Key) []float32 {
 	flat := s.Initial()
 	perturb(flat, key)
 	return flat

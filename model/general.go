@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/model/decoding"
 	"carillon/shard"
 )
@@ -29,7 +29,7 @@ func generalShape(context int) shard.Batch {
 
 // generateTexts samples n general texts, and returns a batch of one row for each.
 func (t *terms) generateTexts(n int, seed uint64) ([]shard.Batch, error) {
-	key := job.NewRandomKey(seed, job.ForGeneralTexts, uint64(n))
+	key := rng.NewKey(seed, rng.ForGeneralTexts, uint64(n))
 	prompts, err := t.openingTokens(n)
 	if err != nil {
 		return nil, fmt.Errorf("the base model cannot generate general texts: %w", err)

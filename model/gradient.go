@@ -9,7 +9,8 @@ import (
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/shapes"
 
-	"carillon/job"
+	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/model/backend"
 	"carillon/shard"
 )
@@ -17,7 +18,7 @@ import (
 // Gradient returns the loss of a batch, summed over its tokens with a label (of a
 // classifier, over its rows), and fills grad (Size numbers) with the gradient of that
 // sum and of the recipe's loss terms. dropout is the random key of the batch's dropout; the zero key turns dropout off.
-func (s *Session) Gradient(in shard.Batch, dropout job.RandomKey, grad []float32) (loss float32, err error) {
+func (s *Session) Gradient(in shard.Batch, dropout rng.Key, grad []float32) (loss float32, err error) {
 	if len(grad) != s.trainables.size {
 		return 0, fmt.Errorf("the gradient vector has %d elements, expected %d", len(grad), s.trainables.size)
 	}
@@ -35,7 +36,7 @@ func (s *Session) Gradient(in shard.Batch, dropout job.RandomKey, grad []float32
 // Loss returns the loss of a batch, summed as Gradient does, without dropout and noise.
 // It runs Gradient's programs: a session that trains has compiled them already.
 func (s *Session) Loss(in shard.Batch) (loss float32, err error) {
-	b, err := s.startTask(in, job.RandomKey{}, false)
+	b, err := s.startTask(in, rng.Key{}, false)
 	if err != nil {
 		return 0, err
 	}
@@ -78,8 +79,8 @@ func (s *Session) EvaluateYielding(in shard.Batch, yield func() error) (loss flo
 }
 
 // dropoutInput returns the program's dropout input: the key, and 1 if dropout is on.
-func dropoutInput(key job.RandomKey) []uint32 {
-	if key == (job.RandomKey{}) {
+func dropoutInput(key rng.Key) []uint32 {
+	if key == (rng.Key{}) {
 		return []uint32{0, 0, 0}
 	}
 	return []uint32{key[0], key[1], 1}
@@ -143,7 +144,7 @@ func (s *Session) startBatch(key programKey, in shard.Batch, extra []uint32) (*p
 	if err == nil {
 		err = r.upload(s.task.batch(in), shapes.Make(dtypes.Int32, 4, in.Rows, in.Len))
 	}
-	if err == nil && s.task.name.Output() == job.ClassSet {
+	if err == nil && s.task.name.Output() == tasks.ClassSet {
 		n := s.task.outputs
 		err = r.upload(targetsOrNone(in, in.Rows*n), shapes.Make(dtypes.Int32, in.Rows, n))
 	}

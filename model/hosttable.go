@@ -7,7 +7,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/internal/safetensors"
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/nn"
 )
 
@@ -39,7 +39,7 @@ func (r *pass) hostRows(table nn.Decl) (compute.Buffer, error) {
 
 func (m *Model) readRow(table nn.Decl, row int, dst []float32) (err error) {
 	if m.options.ReinitWeights { // only measurements freeze random weights
-		table.Init(job.NewRandomKey(m.options.Seed, job.ForInit, job.HashName(table.Name)+uint64(row)), dst)
+		table.Init(rng.NewKey(m.options.Seed, rng.ForInit, rng.HashName(table.Name)+uint64(row)), dst)
 		return nil
 	}
 	m.mu.Lock()

@@ -7,7 +7,7 @@ import (
 	"math"
 	"slices"
 
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/nn"
 	"carillon/shard"
 )
@@ -67,17 +67,17 @@ func (s *Session) checkInput(in shard.Batch) error {
 		return err
 	}
 	switch s.task.name.Output() {
-	case job.NextTokens, job.MaskedTokens:
+	case tasks.NextTokens, tasks.MaskedTokens:
 		return errors.Join(checkLabels(in.Labels, in.Len, vocab), s.task.checkSegments(in))
-	case job.TargetTokens:
+	case tasks.TargetTokens:
 		return checkDecoder(in, vocab)
-	case job.OneClass, job.Number:
+	case tasks.OneClass, tasks.Number:
 		return s.task.checkTargets(in)
-	case job.ClassSet:
+	case tasks.ClassSet:
 		return s.task.checkLabelSets(in)
-	case job.TokenClasses:
+	case tasks.TokenClasses:
 		return s.task.checkTokenClasses(in)
-	case job.Vector:
+	case tasks.Vector:
 	}
 	return s.task.name.Check()
 }
@@ -119,16 +119,16 @@ func (t task) checkTargets(in shard.Batch) error {
 			continue
 		}
 		switch t.name.Output() {
-		case job.Number:
+		case tasks.Number:
 			value := math.Float32frombits(uint32(target))
 			if value-value != 0 {
 				return fmt.Errorf("the target of row %d is %v; expected a finite number", r, value)
 			}
-		case job.OneClass:
+		case tasks.OneClass:
 			if target < 0 || int(target) >= t.outputs {
 				return fmt.Errorf("the target of row %d is class %d; there are %d classes", r, target, t.outputs)
 			}
-		case job.ClassSet, job.TokenClasses, job.NextTokens, job.MaskedTokens, job.TargetTokens, job.Vector: // no single target
+		case tasks.ClassSet, tasks.TokenClasses, tasks.NextTokens, tasks.MaskedTokens, tasks.TargetTokens, tasks.Vector: // no single target
 		}
 	}
 	return nil
@@ -207,7 +207,7 @@ func (t task) fillLabels(labels []int32, in shard.Batch) {
 		labels[i] = nn.IgnoreIndex
 	}
 	for r := range in.Targets {
-		if t.name.PerText() && t.name.Output() != job.ClassSet {
+		if t.name.PerText() && t.name.Output() != tasks.ClassSet {
 			labels[r*in.Len] = t.standardized(in.Targets[r])
 		}
 	}
@@ -215,7 +215,7 @@ func (t task) fillLabels(labels []int32, in shard.Batch) {
 
 // standardized returns a row's target as the head is to predict it.
 func (t task) standardized(target int32) int32 {
-	if t.name.Output() != job.Number || target == nn.IgnoreIndex {
+	if t.name.Output() != tasks.Number || target == nn.IgnoreIndex {
 		return target
 	}
 	y := float64(math.Float32frombits(uint32(target)))

@@ -12,6 +12,7 @@ import (
 	"carillon/internal/hub"
 	"carillon/internal/tokenizer"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model/backend"
 	"carillon/model/precision"
@@ -106,7 +107,7 @@ func Classes(dir string) []string {
 }
 
 // OwnTask returns the task that the model in dir was made for, or "" if it is not supported.
-func OwnTask(dir string) job.Task {
+func OwnTask(dir string) tasks.Task {
 	if arch, _ := architectureIn(dir); arch != nil {
 		return ownTask(arch).name
 	}
@@ -114,7 +115,7 @@ func OwnTask(dir string) job.Task {
 }
 
 // IsRegression reports whether the model in dir predicts one number.
-func IsRegression(dir string) bool { return OwnTask(dir).Output() == job.Number }
+func IsRegression(dir string) bool { return OwnTask(dir).Output() == tasks.Number }
 
 // IsTuned reports whether the model in dir has a head other than a language model's.
 func IsTuned(dir string) bool {
@@ -134,7 +135,7 @@ func KeepsHead(spec job.Spec) bool {
 
 // HeadHasBias reports whether the head that the model in dir has for a task adds a bias. In transformers the heads of
 // encoders do, and those of decoders only if they classify tokens.
-func HeadHasBias(dir string, task job.Task) bool {
+func HeadHasBias(dir string, task tasks.Task) bool {
 	arch, _ := architectureIn(dir)
 	return arch != nil && (arch.Describe().ScoreBias || !task.PerText())
 }

@@ -7,7 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/job"
+	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model/backend/backendtest"
 	"carillon/shard"
@@ -16,7 +17,7 @@ import (
 // labelListCase is a case of testdata/labellists.py.
 type labelListCase struct {
 	Model                string
-	Task                 job.Task
+	Task                 tasks.Task
 	Tokens, Mask, Labels []int32
 	Loss                 float64
 	Gradients            map[string][2]float64 // the length, and the dot product with wave
@@ -34,7 +35,7 @@ func TestSeveralLabelsAndTokenLabelsMatchTransformers(t *testing.T) {
 		t.Run(c.Model+" "+string(c.Task), func(t *testing.T) {
 			s, in := c.start(t)
 			grad := make([]float32, s.Size())
-			if loss, err := s.Gradient(in, job.RandomKey{}, grad); err != nil || math.Abs(float64(loss)-c.Loss) > 1e-5*c.Loss {
+			if loss, err := s.Gradient(in, rng.Key{}, grad); err != nil || math.Abs(float64(loss)-c.Loss) > 1e-5*c.Loss {
 				t.Fatalf("loss %v (%v), want %v", loss, err, c.Loss)
 			}
 			c.checkGradients(t, s.Params(), grad)
@@ -56,7 +57,7 @@ func (c labelListCase) start(t *testing.T) (*Session, shard.Batch) {
 		t.Fatal(err)
 	}
 	in := shard.Batch{Rows: 2, Len: len(c.Tokens) / 2, Tokens: c.Tokens, Mask: c.Mask, Labels: c.Labels}
-	if c.Task == job.MultiLabel {
+	if c.Task == tasks.MultiLabel {
 		in.Labels, in.Targets = nil, c.Labels
 	}
 	return s, in
@@ -80,13 +81,13 @@ func (c labelListCase) checkGradients(t *testing.T, params []Param, grad []float
 
 func TestLabelsOutsideTheHeadAreRefused(t *testing.T) {
 	for _, tt := range []struct {
-		task   job.Task
+		task   tasks.Task
 		labels []int32
 		want   string
 	}{
-		{job.MultiLabel, []int32{0, 1}, "2 rows has 2 targets for 3 labels"},
-		{job.MultiLabel, []int32{0, 1, 0, 0, 2, 0}, "target 1 of row 1 is 2"},
-		{job.TokenCls, []int32{0, 3}, "row 1 is class 3; there are 3 classes"},
+		{tasks.MultiLabel, []int32{0, 1}, "2 rows has 2 targets for 3 labels"},
+		{tasks.MultiLabel, []int32{0, 1, 0, 0, 2, 0}, "target 1 of row 1 is 2"},
+		{tasks.TokenCls, []int32{0, 3}, "row 1 is class 3; there are 3 classes"},
 	} {
 		s, in := labelListCase{Model: "gpt2", Task: tt.task, Tokens: []int32{1, 2}, Mask: []int32{1, 1}, Labels: tt.labels}.start(t)
 		if _, err := s.Loss(in); err == nil || !strings.Contains(err.Error(), tt.want) {

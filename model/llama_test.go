@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"carillon/job"
+	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model/backend/backendtest"
 )
@@ -23,7 +25,7 @@ func TestPackedLlamasEqualUnpacked(t *testing.T) {
 
 // A classifier's head reads the last token of a row, with padding on either side.
 func TestLlamaClassifiesByTheLastToken(t *testing.T) {
-	spec := job.Spec{Method: "full", Seed: 5, TaskType: job.SeqCls, Labels: []string{"bad", "good", "neither"}}
+	spec := job.Spec{Method: "full", Seed: 5, TaskType: tasks.SeqCls, Labels: []string{"bad", "good", "neither"}}
 	s, err := openModel(t, backendtest.Go(t), "qwen2").NewSession(spec)
 	if err != nil {
 		t.Fatal(err)
@@ -51,7 +53,7 @@ func TestLlamaClassifiesByTheLastToken(t *testing.T) {
 		t.Errorf("outputs %v (%v) with another last token in the first row and other padding in the second, before %v", c, err, a)
 	}
 	var grad = make([]float32, s.Size())
-	if _, err := s.Gradient(right, job.RandomKey{}, grad); err != nil {
+	if _, err := s.Gradient(right, rng.Key{}, grad); err != nil {
 		t.Error(err)
 	}
 	i := slices.IndexFunc(s.Params(), func(p Param) bool { return p.Name == "score.weight" })

@@ -4,7 +4,8 @@ import (
 	"math"
 	"testing"
 
-	"carillon/job"
+	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model/backend/backendtest"
 	"carillon/shard"
@@ -26,7 +27,7 @@ func TestLossInParts(t *testing.T) {
 				s, in := startSession(t, m, methods.Full{}), openFixture(t, name+"/base").batch()
 				gradients[i] = make([]float32, s.Size())
 				var err error
-				if losses[i][0], err = s.Gradient(in, job.RandomKey{}, gradients[i]); err != nil {
+				if losses[i][0], err = s.Gradient(in, rng.Key{}, gradients[i]); err != nil {
 					t.Fatal(err)
 				}
 				if losses[i][1], _, err = s.Evaluate(in); err != nil {
@@ -61,8 +62,8 @@ func TestRowOutputsInParts(t *testing.T) {
 	in := openFixture(t, "base").batch()
 	run := func(limit int) []float32 {
 		logitsLimit = limit
-		s := startTask(t, openModel(t, backendtest.Go(t), "gpt2"), methods.Prompt{N: 3, Init: "random"}, task{name: job.DPO})
-		b, outputs, err := s.StartRows([]shard.Batch{in}, job.RandomKey{}, nil)
+		s := startTask(t, openModel(t, backendtest.Go(t), "gpt2"), methods.Prompt{N: 3, Init: "random"}, task{name: tasks.DPO})
+		b, outputs, err := s.StartRows([]shard.Batch{in}, rng.Key{}, nil)
 		check(t, err)
 		defer b.Close()
 		check(t, b.SetWeights(outputs))

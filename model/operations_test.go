@@ -15,7 +15,7 @@ import (
 
 	"carillon/internal/floatbytes"
 	"carillon/internal/testtool"
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
 	"carillon/nn"
@@ -57,7 +57,7 @@ var operationHashes = []struct {
 func operandValues() (all []any) {
 	const rows, columns = 509, 67
 	for k := range uint64(4) {
-		key, flat := job.NewRandomKey(k, job.ForFingerprint), make([]float32, rows*columns)
+		key, flat := rng.NewKey(k, rng.ForFingerprint), make([]float32, rows*columns)
 		for i := range flat {
 			bits := key.Uint32(uint64(i))
 			flat[i] = float32(int32(bits)) / (1 << 28)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"carillon/job"
+	"carillon/job/rng"
 	"carillon/methods"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
@@ -57,7 +58,7 @@ func TestSameGradientWithoutSharedMemory(t *testing.T) {
 		if err := s.Upload(flat); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := s.Gradient(f.batch(), job.RandomKey{}, gradients[i]); err != nil {
+		if _, err := s.Gradient(f.batch(), rng.Key{}, gradients[i]); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -83,7 +84,7 @@ func TestGradientInParts(t *testing.T) {
 					t.Errorf("%d parts", n)
 				}
 				grad := make([]float32, s.Size())
-				if _, err := s.Gradient(openFixture(t, name+"/full").batch(), job.RandomKey{}, grad); err != nil {
+				if _, err := s.Gradient(openFixture(t, name+"/full").batch(), rng.Key{}, grad); err != nil {
 					t.Fatal(err)
 				}
 				gradients[i] = map[string][]float32{}
@@ -117,7 +118,7 @@ func TestForgottenSessionsKeepTheirMemory(t *testing.T) {
 func TestEmbeddingGradientIsItsRows(t *testing.T) {
 	s := startSession(t, openModel(t, backendtest.Go(t), "gpt2"), methods.Full{})
 	in := shard.Batch{Rows: 1, Len: 3, Tokens: []int32{5, 9, 5}, Labels: []int32{5, 9, 5}, Mask: []int32{1, 1, 1}}
-	b, err := s.Start(in, job.RandomKey{})
+	b, err := s.Start(in, rng.Key{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
@@ -14,7 +14,7 @@ import (
 	"carillon/shard"
 )
 
-var packedTask = task{name: job.CausalLM, packed: true}
+var packedTask = task{name: tasks.CausalLM, packed: true}
 
 // packRows puts the tokens of all rows of a batch into one row, a segment each, followed
 // by two tokens of padding.

@@ -10,7 +10,7 @@ import (
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/model/backend"
 	"carillon/model/sentence"
 	"carillon/nn"
@@ -54,7 +54,7 @@ func (s *Session) promptTokens() int {
 // StartRows runs the forward half of a pass for each batch, and returns their outputs: for each row its embedding or score, or
 // the log-probability of the token after each position, if that has a label. Call SetWeights before the backward half, which
 // adds the passes' gradients. yield is as in decoding.Config.
-func (s *Session) StartRows(batches []shard.Batch, dropout job.RandomKey, yield func() error) (*Backward, [][]float32, error) {
+func (s *Session) StartRows(batches []shard.Batch, dropout rng.Key, yield func() error) (*Backward, [][]float32, error) {
 	s.mu.RLock()
 	var passes []*Backward
 	var outputs [][]float32
@@ -76,7 +76,7 @@ func (s *Session) ReferenceOutputs(batches []shard.Batch, yield func() error) (o
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for _, in := range batches {
-		b, y, err := s.forwardRows(s.reference, in, job.RandomKey{}, 0, yield)
+		b, y, err := s.forwardRows(s.reference, in, rng.Key{}, 0, yield)
 		if err == nil {
 			err = b.close()
 		}
@@ -110,7 +110,7 @@ func KeepReference(all ...*Session) (err error) {
 
 // forwardRows runs the forward half of one pass. s.mu is held for reading.
 func (s *Session) forwardRows(
-	trained *trainables, in shard.Batch, dropout job.RandomKey, site uint32, yield func() error,
+	trained *trainables, in shard.Batch, dropout rng.Key, site uint32, yield func() error,
 ) (b *Backward, y []float32, err error) {
 	if err := s.checkInput(in); err != nil {
 		return nil, nil, err

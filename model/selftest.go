@@ -6,7 +6,7 @@ import (
 
 	"github.com/gomlx/compute"
 
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/model/backend"
 )
 
@@ -14,7 +14,7 @@ import (
 // job's programs, but with constant numbers in place of the trainable parameters, which it neither reads nor changes. So a
 // device that works returns the same hash at every step. No other method may run meanwhile.
 func (s *Session) SelfTest(rows, length, target int, seed uint64) (hash []byte, err error) {
-	key := job.NewRandomKey(seed, job.ForFingerprint, uint64(rows))
+	key := rng.NewKey(seed, rng.ForFingerprint, uint64(rows))
 	weights, free, err := s.trainables.testWeights(key)
 	defer func() { err = errors.Join(err, free()) }()
 	if err != nil {
@@ -34,7 +34,7 @@ func (s *Session) swapWeights(weights *[]compute.Buffer) {
 
 // testWeights returns a buffer of random numbers for each pack. All packs begin at the same place of one vector, so the
 // test takes only the memory of the largest.
-func (t *trainables) testWeights(key job.RandomKey) (weights []compute.Buffer, free func() error, err error) {
+func (t *trainables) testWeights(key rng.Key) (weights []compute.Buffer, free func() error, err error) {
 	size := 0
 	for _, p := range t.packs {
 		size = max(size, p.size())

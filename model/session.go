@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model/precision"
 	"carillon/nn"
@@ -106,7 +107,7 @@ func (m *Model) newSession(method nn.Method, t task, o outline) *Session {
 }
 
 // Task returns the session's task: a task_type of a recipe.
-func (s *Session) Task() job.Task { return s.task.name }
+func (s *Session) Task() tasks.Task { return s.task.name }
 
 // Labels returns the names of a classifier's classes, by number.
 func (s *Session) Labels() []string { return s.task.labels }

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/model/backend/backendtest"
 )
 
@@ -26,7 +26,7 @@ func TestSharedWeightsGiveTheSameBits(t *testing.T) {
 		defer m.Close()
 		s := startTask(t, m, loraCase, ownTask(m.arch))
 		defer s.Close()
-		if err := s.Upload(disturbed(s, job.RandomKey{3, 4})); err != nil {
+		if err := s.Upload(disturbed(s, rng.Key{3, 4})); err != nil {
 			t.Fatal(err)
 		}
 		out, err := s.Logits(in)

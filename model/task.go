@@ -10,6 +10,7 @@ import (
 
 	"carillon/families"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model/sentence"
 	"carillon/nn"
 	"carillon/objectives"
@@ -17,7 +18,7 @@ import (
 
 // task holds a session's task type, and the settings that change the graph.
 type task struct {
-	name        job.Task
+	name        tasks.Task
 	labels      []string         // a classifier's classes, by number
 	outputs     int              // the head's outputs: one for each class, 1 for a regression, 0 for a language model
 	weights     []float32        // factor of each class's loss; nil: 1
@@ -53,14 +54,14 @@ func ownTask(arch families.Architecture) task {
 }
 
 // languageTask returns the task of the architecture's language model head.
-func languageTask(arch families.Architecture) job.Task {
+func languageTask(arch families.Architecture) tasks.Task {
 	switch _, decodes := arch.(families.EncoderDecoder); {
 	case decodes:
-		return job.TargetTokens.DefaultTask()
+		return tasks.TargetTokens.DefaultTask()
 	case arch.Describe().Causal:
-		return job.NextTokens.DefaultTask()
+		return tasks.NextTokens.DefaultTask()
 	}
-	return job.MaskedTokens.DefaultTask()
+	return tasks.MaskedTokens.DefaultTask()
 }
 
 // forArchitecture sets the fields that depend on the architecture.
@@ -85,7 +86,7 @@ func taskOf(spec job.Spec, arch families.Architecture) (task, error) {
 		t = task{name: spec.TaskType, labels: spec.Labels, outputs: len(spec.Labels), bias: spec.HeadBias}
 	}
 	switch {
-	case t.name.Output() == job.Number:
+	case t.name.Output() == tasks.Number:
 		t.labels, t.outputs, t.scale, t.newHead = nil, 1, spec.TargetScale, spec.NewHead
 	case t.name.HasClasses() && t.outputs == 0:
 		t.labels, t.outputs = own.labels, len(own.labels)
@@ -114,7 +115,7 @@ func taskOf(spec job.Spec, arch families.Architecture) (task, error) {
 
 // taskFor is taskOf, with the modules of an embedding model.
 func (m *Model) taskFor(spec job.Spec) (t task, err error) {
-	if t, err = taskOf(spec, m.arch); err != nil || t.name.Output() != job.Vector {
+	if t, err = taskOf(spec, m.arch); err != nil || t.name.Output() != tasks.Vector {
 		return t, err
 	}
 	if t.modules, err = sentence.ReadWith(m.dir, spec.Pooling); err != nil {
@@ -149,13 +150,13 @@ func (t task) checkArchitecture(arch families.Architecture) error {
 	_, classifies := arch.(families.Classifier)
 	own := languageTask(arch)
 	switch {
-	case t.name.Output() == job.Vector && arch.Describe().Multimodal:
+	case t.name.Output() == tasks.Vector && arch.Describe().Multimodal:
 		return fmt.Errorf("task_type %s needs a model for text alone; this one is multimodal", t.name)
-	case t.name.Output() == own.Output() || classifies && t.name.HasHead() || !t.hasDecoder && t.name.Output() == job.Vector:
+	case t.name.Output() == own.Output() || classifies && t.name.HasHead() || !t.hasDecoder && t.name.Output() == tasks.Vector:
 		return nil
 	case t.hasDecoder:
 		return fmt.Errorf("task_type %s: an encoder-decoder model supports only %s", t.name, own)
-	case t.name.Output() == job.TargetTokens:
+	case t.name.Output() == tasks.TargetTokens:
 		return fmt.Errorf("task_type %s needs an encoder-decoder model such as T5", t.name)
 	case arch.Describe().Causal:
 		return fmt.Errorf("task_type %s needs an encoder such as BERT; this model is decoder-only, for %s or a task with labels",
@@ -220,22 +221,22 @@ func (t task) loss(arch families.Architecture, p nn.Params, in inputs) (loss, ou
 func (t task) head(arch families.Architecture, p nn.Params, in inputs) (outputs, targets *Node) {
 	x, s := t.hidden(arch, p, in)
 	switch t.name.Output() {
-	case job.NextTokens, job.MaskedTokens, job.TargetTokens:
+	case tasks.NextTokens, tasks.MaskedTokens, tasks.TargetTokens:
 		targets = t.predicted(s, in)
 		if in.part != nil {
 			targets = in.part.labels(targets)
 		}
 		outputs = arch.Logits(p, x)
-	case job.TokenClasses:
+	case tasks.TokenClasses:
 		outputs = t.scoreTokens(arch, p, x, in.tokens.Shape().Dim(1))
 		targets = in.labels
-	case job.OneClass, job.Number:
+	case tasks.OneClass, tasks.Number:
 		outputs = arch.(families.Classifier).Score(p, x, s, t.outputs)
 		targets = in.targets()
-	case job.ClassSet:
+	case tasks.ClassSet:
 		outputs = arch.(families.Classifier).Score(p, x, s, t.outputs)
 		targets = in.labelSets
-	case job.Vector:
+	case tasks.Vector:
 		outputs = t.modules.Apply(p, x, s.Mask)
 	}
 	return outputs, targets
@@ -258,13 +259,13 @@ func (t task) scoreTokens(arch families.Architecture, p nn.Params, x *Node, leng
 // hidden states, int32 [B, T].
 func (t task) predicted(s nn.Sequence, in inputs) *Node {
 	switch t.name.Output() {
-	case job.NextTokens:
+	case tasks.NextTokens:
 		return nn.NextTokens(s.Labels)
-	case job.MaskedTokens:
+	case tasks.MaskedTokens:
 		return s.Labels
-	case job.TargetTokens:
+	case tasks.TargetTokens:
 		return in.decoderLabels
-	case job.OneClass, job.ClassSet, job.TokenClasses, job.Number, job.Vector:
+	case tasks.OneClass, tasks.ClassSet, tasks.TokenClasses, tasks.Number, tasks.Vector:
 	}
 	panic(fmt.Errorf("task_type %s predicts no tokens", t.name))
 }

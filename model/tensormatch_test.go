@@ -10,6 +10,7 @@ import (
 
 	"carillon/internal/safetensors"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model/backend/backendtest"
 	"carillon/nn"
 	"carillon/shard"
@@ -94,11 +95,11 @@ func TestEmbeddingsAreFoundUnderTheirCopies(t *testing.T) {
 // A bare encoder can get a new classification head, but no masked-LM head: a random one
 // would predict noise. Heads of other tasks in its file are no error.
 func TestFilesWithOtherHeads(t *testing.T) {
-	spec := job.Spec{Method: "full", BaseModel: "testdata/bert-base", TaskType: job.SeqCls, Labels: []string{"a", "b"}}
+	spec := job.Spec{Method: "full", BaseModel: "testdata/bert-base", TaskType: tasks.SeqCls, Labels: []string{"a", "b"}}
 	if _, err := Inspect(spec); err != nil {
 		t.Error(err)
 	}
-	spec.TaskType, spec.Labels = job.MaskedLM, nil
+	spec.TaskType, spec.Labels = tasks.MaskedLM, nil
 	if _, err := Inspect(spec); err == nil || !strings.Contains(err.Error(), "needs the head of a language model") {
 		t.Errorf("a bare encoder was accepted as a masked LM: %v", err)
 	}
@@ -112,15 +113,15 @@ func TestFilesWithOtherHeads(t *testing.T) {
 func TestTasksMustFitTheArchitecture(t *testing.T) {
 	for _, tt := range []struct {
 		dir  string
-		task job.Task
+		task tasks.Task
 		want string
 	}{
-		{"t5", "", ""}, {"t5", job.Seq2SeqLM, ""},
-		{"t5", job.CausalLM, "an encoder-decoder model supports only seq2seq_lm"},
-		{"t5", job.SeqCls, "an encoder-decoder model supports only seq2seq_lm"},
-		{"bert-cls", job.CausalLM, "this model is an encoder"},
-		{"gpt2", job.MaskedLM, "masked_lm needs an encoder"},
-		{"llama", job.Seq2SeqLM, "needs an encoder-decoder model"},
+		{"t5", "", ""}, {"t5", tasks.Seq2SeqLM, ""},
+		{"t5", tasks.CausalLM, "an encoder-decoder model supports only seq2seq_lm"},
+		{"t5", tasks.SeqCls, "an encoder-decoder model supports only seq2seq_lm"},
+		{"bert-cls", tasks.CausalLM, "this model is an encoder"},
+		{"gpt2", tasks.MaskedLM, "masked_lm needs an encoder"},
+		{"llama", tasks.Seq2SeqLM, "needs an encoder-decoder model"},
 	} {
 		spec := job.Spec{Method: "full", BaseModel: "testdata/" + tt.dir, TaskType: tt.task}
 		_, err := Inspect(spec)

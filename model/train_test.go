@@ -7,6 +7,8 @@ import (
 
 	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
@@ -45,7 +47,7 @@ func trainFive(t *testing.T, s *Session, in shard.Batch, want fixture) []float32
 		if err := s.Upload(w); err != nil {
 			t.Fatal(err)
 		}
-		loss, err := s.Gradient(in, job.RandomKey{}, g)
+		loss, err := s.Gradient(in, rng.Key{}, g)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -71,12 +73,12 @@ func trainFive(t *testing.T, s *Session, in shard.Batch, want fixture) []float32
 func TestGradientsRepeatBitForBit(t *testing.T) {
 	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
 		method := loraOf(job.LoRA{R: 4, LoraAlpha: 8, LoraDropout: 0.3, TargetModules: []string{"c_attn"}})
-		in, key := openFixture(t, "base").batch(), job.NewRandomKey(1, job.ForDropout, 2, 3)
+		in, key := openFixture(t, "base").batch(), rng.NewKey(1, rng.ForDropout, 2, 3)
 		s := startSession(t, openModel(t, be, "gpt2"), method)
 		if err := s.Upload(openFixture(t, "lora").initial(s)); err != nil {
 			t.Fatal(err)
 		}
-		run := func(key job.RandomKey) (string, error) {
+		run := func(key rng.Key) (string, error) {
 			grad := make([]float32, s.Size())
 			loss, err := s.Gradient(in, key, grad)
 			return bits(append(grad, loss)), err
@@ -86,7 +88,7 @@ func TestGradientsRepeatBitForBit(t *testing.T) {
 			t.Fatal(err)
 		}
 		checkConcurrently(t, func() (string, error) { return run(key) }, want)
-		if other, _ := run(job.NewRandomKey(1, job.ForDropout, 2, 4)); other == want {
+		if other, _ := run(rng.NewKey(1, rng.ForDropout, 2, 4)); other == want {
 			t.Error("another dropout key gives the same gradient")
 		}
 		loss, err := s.Loss(in)
@@ -150,8 +152,8 @@ func TestFingerprintRepeatsAndLeavesNoTrace(t *testing.T) {
 // Noise on the embeddings changes the gradient's loss, by its key, but not Loss.
 func TestNoiseChangesOnlyGradients(t *testing.T) {
 	m, in := openModel(t, backendtest.Go(t), "gpt2"), openFixture(t, "base").batch()
-	plain, noisy := startSession(t, m, loraCase), startTask(t, m, loraCase, task{name: job.CausalLM, noise: 5})
-	losses := func(s *Session, key job.RandomKey) (training, evaluated float32) {
+	plain, noisy := startSession(t, m, loraCase), startTask(t, m, loraCase, task{name: tasks.CausalLM, noise: 5})
+	losses := func(s *Session, key rng.Key) (training, evaluated float32) {
 		training, err := s.Gradient(in, key, make([]float32, s.Size()))
 		if err != nil {
 			t.Fatal(err)
@@ -161,10 +163,10 @@ func TestNoiseChangesOnlyGradients(t *testing.T) {
 		}
 		return training, evaluated
 	}
-	want, _ := losses(plain, job.RandomKey{1, 2})
-	first, evaluated := losses(noisy, job.RandomKey{1, 2})
-	second, _ := losses(noisy, job.RandomKey{1, 3})
-	again, _ := losses(noisy, job.RandomKey{1, 2})
+	want, _ := losses(plain, rng.Key{1, 2})
+	first, evaluated := losses(noisy, rng.Key{1, 2})
+	second, _ := losses(noisy, rng.Key{1, 3})
+	again, _ := losses(noisy, rng.Key{1, 2})
 	if evaluated != want || first == want || first == second || first != again {
 		t.Errorf("loss without noise %v; with noise: evaluated %v, in training %v, %v and %v", want, evaluated, first, second, again)
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/gomlx/compute/dtypes/bfloat16"
 
 	"carillon/internal/parallel"
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/methods"
 	"carillon/model/backend"
 	"carillon/model/precision"
@@ -106,7 +106,7 @@ func (t *trainables) readInitial(flat []float32) error {
 	return t.model.read(t.decls, func(r reader) error {
 		for i, d := range t.decls {
 			dst := flat[t.params[i].Offset:][:d.Size()]
-			key := job.NewRandomKey(t.seed, job.ForInit, job.HashName(d.Key))
+			key := rng.NewKey(t.seed, rng.ForInit, rng.HashName(d.Key))
 			switch kept := t.fromBase(d, dst); {
 			case d.InitFromBase != nil:
 				if err := d.InitFromBase(baseValues{t.model}, key, dst); err != nil {

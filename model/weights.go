@@ -9,7 +9,7 @@ import (
 
 	"carillon/internal/hub"
 	"carillon/internal/safetensors"
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/nn"
 )
 
@@ -46,7 +46,7 @@ func (r reader) value(d nn.Decl, dst []float32) error {
 		return nil
 	}
 	if tensor == "" { // ReinitWeights, or a new head
-		d.Init(job.NewRandomKey(r.model.options.Seed, job.ForInit, job.HashName(d.Name)), dst)
+		d.Init(rng.NewKey(r.model.options.Seed, rng.ForInit, rng.HashName(d.Name)), dst)
 		return nil
 	}
 	if err := r.files.Float32(tensor, dst); err != nil {

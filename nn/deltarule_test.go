@@ -7,7 +7,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/model/backend/backendtest"
 )
 
@@ -19,7 +19,7 @@ func TestDeltaRuleInChunks(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			values := make([]float32, length*(3*width+2))
-			Normal(1)(job.RandomKey{1, 2}, values)
+			Normal(1)(rng.Key{1, 2}, values)
 			out, err := MustNewExec(backendtest.Go(t).Compute(), func(x *Node) *Node {
 				g, in := x.Graph(), SplitLast(Reshape(x, 1, 1, length, -1), width, width, width, 1, 1)
 				key := MulScalar(RMSNormalize(AddScalar(in[1], c.alike), 1e-9), 1/math.Sqrt(width))

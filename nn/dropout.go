@@ -38,7 +38,7 @@ func randomBits(key, site *Node, shape shapes.Shape) *Node {
 	return RandomBits(key, site, Reshape(Iota(key.Graph(), shapes.Make(dtypes.Uint32, shape.Size()), 0), shape.Dimensions...))
 }
 
-// RandomBits is job.RandomKey.Uint32 of the indices with these high and low 32 bits, all uint32. The first two numbers
+// RandomBits is rng.Key.Uint32 of the indices with these high and low 32 bits, all uint32. The first two numbers
 // of key are the random key.
 func RandomBits(key, high, low *Node) *Node {
 	h := scramble(BitwiseXor(low, element(key, 0)))

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // Head holds the fields of a config.json that describe the model's head.
@@ -27,18 +27,18 @@ const (
 )
 
 // HeadTask returns the task_type that the model's head is for, or "" if it is not a classification head.
-func (h Head) HeadTask() job.Task {
+func (h Head) HeadTask() tasks.Task {
 	switch {
 	case h.is(ForTokens):
-		return job.TokenClasses.DefaultTask()
+		return tasks.TokenClasses.DefaultTask()
 	case !h.is(ForSequences):
 		return ""
 	case h.count() == 1:
-		return job.Number.DefaultTask()
+		return tasks.Number.DefaultTask()
 	case h.ProblemType == MultiLabelProblem:
-		return job.ClassSet.DefaultTask()
+		return tasks.ClassSet.DefaultTask()
 	}
-	return job.OneClass.DefaultTask()
+	return tasks.OneClass.DefaultTask()
 }
 
 // is reports whether the name of one of the model's classes has that end.
@@ -118,8 +118,8 @@ func (h Head) Bare() bool {
 
 // problemTypes are the values of problem_type in transformers.
 var problemTypes = []string{
-	job.Number.DefaultTask().HF().ProblemType,
-	job.OneClass.DefaultTask().HF().ProblemType,
+	tasks.Number.DefaultTask().HF().ProblemType,
+	tasks.OneClass.DefaultTask().HF().ProblemType,
 	MultiLabelProblem,
 }
 

@@ -4,17 +4,17 @@ import (
 	"math"
 
 	"carillon/internal/parallel"
-	"carillon/job"
+	"carillon/job/rng"
 )
 
 // Init fills dst with a parameter's initial value, which follows from key.
-type Init func(key job.RandomKey, dst []float32)
+type Init func(key rng.Key, dst []float32)
 
 // Zero is the initial value 0.
-func Zero(_ job.RandomKey, dst []float32) { clear(dst) }
+func Zero(_ rng.Key, dst []float32) { clear(dst) }
 
 // One is the initial value 1.
-func One(_ job.RandomKey, dst []float32) {
+func One(_ rng.Key, dst []float32) {
 	for i := range dst {
 		dst[i] = 1
 	}
@@ -22,7 +22,7 @@ func One(_ job.RandomKey, dst []float32) {
 
 // Uniform draws from [-bound, bound).
 func Uniform(bound float64) Init {
-	return func(key job.RandomKey, dst []float32) {
+	return func(key rng.Key, dst []float32) {
 		for i := range dst {
 			dst[i] = float32(bound * (2*float64(key.Uniform(uint64(i))) - 1))
 		}
@@ -32,7 +32,7 @@ func Uniform(bound float64) Init {
 // Normal draws from an approximate normal distribution with mean 0 and the given standard
 // deviation.
 func Normal(std float64) Init {
-	return func(key job.RandomKey, dst []float32) {
+	return func(key rng.Key, dst []float32) {
 		parallel.Chunks(len(dst), 1<<14, func(from, to int) {
 			for i := from; i < to; i++ {
 				dst[i] = float32(std * approxNormal(key, uint64(i)))
@@ -43,7 +43,7 @@ func Normal(std float64) Init {
 
 // TruncatedNormal is Normal, but draws values beyond two standard deviations again.
 func TruncatedNormal(std float64) Init {
-	return func(key job.RandomKey, dst []float32) {
+	return func(key rng.Key, dst []float32) {
 		next := uint64(0)
 		for i := range dst {
 			x := math.Inf(1)
@@ -57,7 +57,7 @@ func TruncatedNormal(std float64) Init {
 
 // approxNormal returns a number with standard deviation 1: the sum of twelve uniform
 // numbers minus 6. It uses no function whose bits differ between machines.
-func approxNormal(key job.RandomKey, i uint64) float64 {
+func approxNormal(key rng.Key, i uint64) float64 {
 	sum := -6.0
 	for j := range uint64(12) {
 		sum += float64(key.Uniform(12*i + j))
@@ -67,7 +67,7 @@ func approxNormal(key job.RandomKey, i uint64) float64 {
 
 // InitFromBase fills dst with a parameter's initial value, which it derives from the base
 // model and key. The same base model and key give the same bits.
-type InitFromBase func(b Base, key job.RandomKey, dst []float32) error
+type InitFromBase func(b Base, key rng.Key, dst []float32) error
 
 // Base gives access to the base model for initial values.
 type Base interface {
@@ -87,7 +87,7 @@ type Base interface {
 
 // CopyOf starts a parameter with the values of a base parameter.
 func CopyOf(name string) InitFromBase {
-	return func(b Base, _ job.RandomKey, dst []float32) error {
+	return func(b Base, _ rng.Key, dst []float32) error {
 		values, err := b.Weight(name)
 		copy(dst, values)
 		return err

@@ -11,7 +11,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
 )
@@ -29,7 +29,7 @@ func TestDropoutMaskEqualsTheHosts(t *testing.T) {
 			x := Ones(key.Graph(), shapes.Make(dtypes.Float32, 3, size/3))
 			return []*Node{p.Dropout(x, rate), p.Dropout(x, rate)}
 		})
-		key := job.NewRandomKey(9, job.ForDropout, 4, 5)
+		key := rng.NewKey(9, rng.ForDropout, 4, 5)
 		out, err := exec.Call([]uint32{key[0], key[1], 1})
 		if err != nil {
 			t.Fatal(err)
@@ -47,7 +47,7 @@ func TestDropoutMaskEqualsTheHosts(t *testing.T) {
 	})
 }
 
-func checkMask(t *testing.T, key job.RandomKey, site int, rate float64, got []float32) {
+func checkMask(t *testing.T, key rng.Key, site int, rate float64, got []float32) {
 	t.Helper()
 	kept := 0
 	for i, x := range got {
@@ -78,7 +78,7 @@ func TestNoiseEqualsTheHosts(t *testing.T) {
 				p.Dropout(x, 0.5) // must not change the noise
 				return p.Noise(Sequence{X: x, Mask: mask, Packed: packed}, alpha)
 			})
-			key := job.NewRandomKey(9, job.ForDropout, 4, 5)
+			key := rng.NewKey(9, rng.ForDropout, 4, 5)
 			for on := range uint32(2) {
 				out, err := exec.Call(mask, []uint32{key[0], key[1], on})
 				if err != nil {
@@ -195,7 +195,7 @@ func TestActivationsAreKnownByName(t *testing.T) {
 
 func TestNormalHasItsMeanAndDeviation(t *testing.T) {
 	x := make([]float32, 1<<16)
-	Normal(0.02)(job.NewRandomKey(1, job.ForInit), x)
+	Normal(0.02)(rng.NewKey(1, rng.ForInit), x)
 	sum, squares := 0.0, 0.0
 	for _, v := range x {
 		sum += float64(v)

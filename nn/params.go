@@ -64,7 +64,7 @@ type builder struct {
 
 // NewParams starts a graph's parameters. source returns the node that holds a parameter's
 // value; it is called once for each name. dropout, which may be nil, is a uint32 [3]: a
-// job.RandomKey, and 1 (dropout on) or 0 (off).
+// rng.Key, and 1 (dropout on) or 0 (off).
 func NewParams(g *Graph, m Method, source func(Decl) *Node, dropout *Node) Params {
 	return Params{
 		b: &builder{

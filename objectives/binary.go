@@ -3,11 +3,11 @@ package objectives
 import (
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/nn"
 )
 
-var _ = register(job.MultiLabel, binaryCrossEntropy)
+var _ = register(tasks.MultiLabel, binaryCrossEntropy)
 
 // binaryCrossEntropy returns the binary cross-entropy of logits [B, C] for targets int32 [B, C] of 0
 // and 1: the mean of each row, summed. Divided by B it is PyTorch's BCEWithLogitsLoss.

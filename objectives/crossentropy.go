@@ -5,15 +5,15 @@ import (
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/job"
+	"carillon/job/tasks"
 )
 
 var (
-	_ = register(job.CausalLM, classLoss)
-	_ = register(job.MaskedLM, classLoss)
-	_ = register(job.Seq2SeqLM, classLoss)
-	_ = register(job.SeqCls, classLoss)
-	_ = register(job.TokenCls, classLoss)
+	_ = register(tasks.CausalLM, classLoss)
+	_ = register(tasks.MaskedLM, classLoss)
+	_ = register(tasks.Seq2SeqLM, classLoss)
+	_ = register(tasks.SeqCls, classLoss)
+	_ = register(tasks.TokenCls, classLoss)
 )
 
 func classLoss(in Inputs) *Node { return CrossEntropy(in.Outputs, in.Targets, in.ClassWeights) }

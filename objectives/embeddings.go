@@ -7,11 +7,12 @@ import (
 	"carillon/internal/floatbytes"
 	"carillon/internal/parallel"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 var (
-	_ = registerGroups(job.Embedding, onUnitVectors(inBatchNegatives))
-	_ = registerGroups(job.Similarity, onUnitVectors(squaredCosineError))
+	_ = registerGroups(tasks.Embedding, onUnitVectors(inBatchNegatives))
+	_ = registerGroups(tasks.Similarity, onUnitVectors(squaredCosineError))
 )
 
 // onUnitVectors applies a loss to the embeddings with length 1, and adds it for their beginnings of matryoshka_dims numbers

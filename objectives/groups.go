@@ -5,6 +5,7 @@ import (
 
 	"carillon/internal/strictmath"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/shard"
 )
 
@@ -49,13 +50,13 @@ func (s *Sums) add(loss float64, divisor int, metrics ...float64) {
 	}
 }
 
-// GroupLoss returns the loss of a lane's groups, or of all lanes' if job.Groups says InBatch, and fills in their Gradient. It
+// GroupLoss returns the loss of a lane's groups, or of all lanes' if tasks.Groups says InBatch, and fills in their Gradient. It
 // gives the same bits on every processor: it uses package strictmath, and converts each product before it adds to it.
 type GroupLoss func(job.Spec, []Group) Sums
 
-var groupLosses = map[job.Task]GroupLoss{}
+var groupLosses = map[tasks.Task]GroupLoss{}
 
-func registerGroups(task job.Task, loss GroupLoss) GroupLoss {
+func registerGroups(task tasks.Task, loss GroupLoss) GroupLoss {
 	groupLosses[task] = loss
 	return loss
 }

@@ -9,6 +9,8 @@ import (
 	"gonum.org/v1/gonum/floats"
 
 	"carillon/job"
+	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/shard"
 )
 
@@ -18,7 +20,7 @@ func randomGroups(rows, width int) []Group {
 	draw := func() (x []float64) {
 		for range width {
 			n++
-			x = append(x, -2*float64(job.RandomKey{3, 4}.Uniform(n)))
+			x = append(x, -2*float64(rng.Key{3, 4}.Uniform(n)))
 		}
 		return x
 	}
@@ -31,26 +33,26 @@ func randomGroups(rows, width int) []Group {
 	return groups
 }
 
-func specOf(task job.Task, s job.Spec) job.Spec {
+func specOf(task tasks.Task, s job.Spec) job.Spec {
 	s.SetTask(task)
 	return s
 }
 
 func TestGroupLossesMatchFiniteDifferences(t *testing.T) {
-	tested := map[job.Task]bool{job.GRPO: true} // its gradient is not that of its reported loss
+	tested := map[tasks.Task]bool{tasks.GRPO: true} // its gradient is not that of its reported loss
 	for _, tt := range []struct {
 		spec        job.Spec
 		rows, width int
 	}{
-		{specOf(job.Embedding, job.Spec{}), 2, 6},
-		{specOf(job.Embedding, job.Spec{MatryoshkaDims: []int{4, 2}}), 4, 6},
-		{specOf(job.Similarity, job.Spec{MatryoshkaDims: []int{3}}), 2, 6},
-		{specOf(job.Reranker, job.Spec{}), 3, 1},
-		{specOf(job.Reranker, job.Spec{LossType: job.SoftmaxLoss}), 5, 1},
-		{specOf(job.Reward, job.Spec{}), 2, 1},
-		{specOf(job.DPO, job.Spec{RPOAlpha: 0.5}), 2, 4},
-		{specOf(job.SimPO, job.Spec{}), 2, 4},
-		{specOf(job.ORPO, job.Spec{}), 2, 4},
+		{specOf(tasks.Embedding, job.Spec{}), 2, 6},
+		{specOf(tasks.Embedding, job.Spec{MatryoshkaDims: []int{4, 2}}), 4, 6},
+		{specOf(tasks.Similarity, job.Spec{MatryoshkaDims: []int{3}}), 2, 6},
+		{specOf(tasks.Reranker, job.Spec{}), 3, 1},
+		{specOf(tasks.Reranker, job.Spec{LossType: job.SoftmaxLoss}), 5, 1},
+		{specOf(tasks.Reward, job.Spec{}), 2, 1},
+		{specOf(tasks.DPO, job.Spec{RPOAlpha: 0.5}), 2, 4},
+		{specOf(tasks.SimPO, job.Spec{}), 2, 4},
+		{specOf(tasks.ORPO, job.Spec{}), 2, 4},
 	} {
 		tested[tt.spec.TaskType] = true
 		groups := randomGroups(tt.rows, tt.width)
@@ -69,7 +71,7 @@ func TestGroupLossesMatchFiniteDifferences(t *testing.T) {
 			}
 		}
 	}
-	for _, task := range job.Tasks() {
+	for _, task := range tasks.All() {
 		if task.HasGroups() && !tested[task] {
 			t.Errorf("%s has no case", task)
 		}
@@ -102,7 +104,7 @@ func TestGRPOWeighsTokensByAdvantageAndRatio(t *testing.T) {
 			Ended: reward > 0}
 	}
 	g := Group{Rows: []Row{answer(1, []float64{-1, -2, -1}, []float64{-1, -1, -4}), answer(0, []float64{-1}, []float64{-1})}}
-	s := OfGroups(specOf(job.GRPO, job.Spec{Graders: make([]job.Grader, 1)}), []Group{g})
+	s := OfGroups(specOf(tasks.GRPO, job.Spec{Graders: make([]job.Grader, 1)}), []Group{g})
 	a := 0.5 / (math.Sqrt(0.5) + 1e-4)
 	got := append(g.Rows[0].Gradient, g.Rows[1].Gradient...)
 	if want := []float64{-a, -a / math.E, -2 * a, a}; !floats.EqualApprox(got, want, 1e-12) {

@@ -6,9 +6,10 @@ import (
 
 	"carillon/internal/strictmath"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
-var _ = registerGroups(job.GRPO, grpo)
+var _ = registerGroups(tasks.GRPO, grpo)
 
 // maxRatio truncates the importance weights.
 const maxRatio = 2

@@ -7,14 +7,14 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
 	"carillon/nn"
 )
 
 func TestEveryTaskHasALoss(t *testing.T) {
-	for _, task := range job.Tasks() {
+	for _, task := range tasks.All() {
 		if _, err := Of(task); err != nil && !task.HasGroups() {
 			t.Error(err)
 		}

@@ -1,7 +1,7 @@
 // Package objectives has the loss of each task, as a graph, or as a GroupLoss if the task compares several rows.
 //
 // Each file has one formula, and registers it for the tasks that minimize it. Package model runs the head that a task's
-// job.Output needs, and passes its outputs here. A loss is a sum, never a mean: the step divides once, after all lanes
+// tasks.Output needs, and passes its outputs here. A loss is a sum, never a mean: the step divides once, after all lanes
 // were added, so that the result does not depend on how the lanes are spread over the nodes.
 package objectives
 
@@ -10,10 +10,10 @@ import (
 
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/job"
+	"carillon/job/tasks"
 )
 
-// Inputs are what a loss is computed from. Their shapes follow from the task's job.Output:
+// Inputs are what a loss is computed from. Their shapes follow from the task's tasks.Output:
 //
 //	                                        Outputs          Targets
 //	NextTokens, MaskedTokens, TargetTokens  [B, T, V]        [B, T] token ids
@@ -32,15 +32,15 @@ type Inputs struct {
 // Loss returns the summed loss of a batch, a float32 scalar.
 type Loss func(Inputs) *Node
 
-var losses = map[job.Task]Loss{}
+var losses = map[tasks.Task]Loss{}
 
-func register(task job.Task, loss Loss) Loss {
+func register(task tasks.Task, loss Loss) Loss {
 	losses[task] = loss
 	return loss
 }
 
 // Of returns the loss of a task.
-func Of(task job.Task) (Loss, error) {
+func Of(task tasks.Task) (Loss, error) {
 	loss, ok := losses[task]
 	if !ok {
 		return nil, fmt.Errorf("task_type %q has no loss", task)

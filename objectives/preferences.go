@@ -3,12 +3,13 @@ package objectives
 import (
 	"carillon/internal/strictmath"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 var (
-	_ = registerGroups(job.DPO, ofPairs(dpo))
-	_ = registerGroups(job.SimPO, ofPairs(simPO))
-	_ = registerGroups(job.ORPO, ofPairs(orpo))
+	_ = registerGroups(tasks.DPO, ofPairs(dpo))
+	_ = registerGroups(tasks.SimPO, ofPairs(simPO))
+	_ = registerGroups(tasks.ORPO, ofPairs(orpo))
 )
 
 // answer is the chosen or the rejected answer of a pair.

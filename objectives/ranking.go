@@ -1,10 +1,13 @@
 package objectives
 
-import "carillon/job"
+import (
+	"carillon/job"
+	"carillon/job/tasks"
+)
 
 var (
-	_ = registerGroups(job.Reranker, func(spec job.Spec, groups []Group) Sums { return ranking(groups, spec.LossType) })
-	_ = registerGroups(job.Reward, func(_ job.Spec, groups []Group) Sums { return ranking(groups, job.SoftmaxLoss) })
+	_ = registerGroups(tasks.Reranker, func(spec job.Spec, groups []Group) Sums { return ranking(groups, spec.LossType) })
+	_ = registerGroups(tasks.Reward, func(_ job.Spec, groups []Group) Sums { return ranking(groups, job.SoftmaxLoss) })
 )
 
 // ranking is the loss of one score for each candidate. The softmax loss takes those with a target above 0 as right; of two

@@ -4,11 +4,11 @@ import (
 	"github.com/gomlx/compute/dtypes"
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/nn"
 )
 
-var _ = register(job.Regression, squaredError)
+var _ = register(tasks.Regression, squaredError)
 
 // squaredError is the sum of (output - target)². Divided by B it is PyTorch's MSELoss.
 func squaredError(in Inputs) *Node { return sumOfErrors(in, Square) }

@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/train"
 
 	"gonum.org/v1/gonum/stat"
@@ -105,7 +105,7 @@ func (h *Health) SeeStep(m train.Metrics, steps uint64) string {
 	h.recent = h.recent[1:]
 	h.first, h.firstUntil = cmp.Or(h.first, mean), cmp.Or(h.firstUntil, m.Step)
 	h.lowest = min(cmp.Or(h.lowest, mean), mean)
-	if m.LossName() == job.AsReward {
+	if m.LossName() == tasks.AsReward {
 		return h.judgeReward(-mean)
 	}
 	return h.judge(mean, steps)
@@ -162,7 +162,7 @@ func (h *Health) SeeValidation(m train.Metrics) string {
 		return ""
 	}
 	name := m.LossName()
-	best := map[job.LossName]string{job.AsLoss: "lowest", job.AsReward: "highest"}[name]
+	best := map[tasks.LossName]string{tasks.AsLoss: "lowest", tasks.AsReward: "highest"}[name]
 	return fmt.Sprintf("the validation %s was %s after step %d (%.4f) and is %.4f now: the model overfits; "+
 		"with load_best_model_at_end the result is the best checkpoint", name, best, h.bestStep, name.Of(h.best), name.Of(*m.EvalLoss))
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 )
 
@@ -16,7 +17,7 @@ type Record struct {
 	Job     job.ID          `json:"job"`
 	State   job.State       `json:"state"`
 	Error   string          `json:"error,omitempty"` // why it has failed
-	Task    job.Task        `json:"task_type"`
+	Task    tasks.Task      `json:"task_type"`
 	Method  string          `json:"method"`
 	Recipe  json.RawMessage `json:"recipe"`           // the keys that the user has set
 	Chosen  []job.Choice    `json:"chosen,omitempty"` // the automatic settings

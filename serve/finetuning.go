@@ -11,6 +11,7 @@ import (
 
 	"carillon"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/serve/jobs"
 	"carillon/train"
 )
@@ -192,7 +193,7 @@ func (s *Server) listEvents(r *http.Request) (any, error) {
 }
 
 func metricsObject(m train.Metrics) object {
-	if name := m.LossName(); name == job.AsReward {
+	if name := m.LossName(); name == tasks.AsReward {
 		o := object{"step": m.Step, "train_mean_reward": name.Of(m.Loss)}
 		if m.EvalLoss != nil {
 			o["full_valid_mean_reward"] = name.Of(*m.EvalLoss)

@@ -13,6 +13,7 @@ import (
 	"carillon"
 	"carillon/internal/timeslice"
 	"carillon/job"
+	"carillon/job/rng"
 	"carillon/serve/httperr"
 )
 
@@ -72,7 +73,7 @@ func (p sampling) config(limit int) (c carillon.GenerationConfig, err error) {
 	}
 	c.UpTo, c.StopStrings = limit, p.Stop
 	c.Temperature, c.RepetitionPenalty = p.Temperature, p.RepetitionPenalty
-	c.Seed = uint64(*cmp.Or(p.Seed, new(int64(job.HashName(rand.Text())))))
+	c.Seed = uint64(*cmp.Or(p.Seed, new(int64(rng.HashName(rand.Text())))))
 	if c.Temperature != 0 { // else they change nothing
 		c.TopK, c.TopP = max(0, p.TopK), *cmp.Or(p.TopP, new(1.0))
 		if c.TopP == 0 { // the smallest set of tokens

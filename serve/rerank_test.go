@@ -9,13 +9,14 @@ import (
 
 	"carillon"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/backend/backendtest"
 	"carillon/model/infer/infertest"
 )
 
 // adapterFor returns an adapter with initial values, which is named after its task.
-func adapterFor(t *testing.T, task job.Task, input string) carillon.Adapter {
+func adapterFor(t *testing.T, task tasks.Task, input string) carillon.Adapter {
 	base, dir := newBase(t).Path, t.TempDir()
 	must(0, infertest.Untrained(backendtest.Go(t), base, dir, job.Spec{TaskType: task, Method: "ia3", IA3: &job.IA3{}}))
 	metadata := fmt.Sprintf(`{"version": 1, "base_sha256": "%x", "task_type": %q, %s}`,
@@ -26,7 +27,7 @@ func adapterFor(t *testing.T, task job.Task, input string) carillon.Adapter {
 
 func TestRerankOrdersByTheScoresOfPredict(t *testing.T) {
 	t.Parallel()
-	s := start(t, adapterFor(t, job.Reranker, `"field_text": "q", "field_text2": "d"`))
+	s := start(t, adapterFor(t, tasks.Reranker, `"field_text": "q", "field_text2": "d"`))
 	const request = `{"model": "reranker", "query": "a", "documents": ["b", "c", "d", "e"], "top_n": 3, "return_documents": true}`
 	answer, last := s.ok("POST /v1/rerank", request), 1.0
 	for i := range 3 {
@@ -46,7 +47,7 @@ func TestRerankOrdersByTheScoresOfPredict(t *testing.T) {
 
 func TestATunedEmbeddingCanBeShortened(t *testing.T) {
 	t.Parallel()
-	s := start(t, adapterFor(t, job.Embedding, `"min_dimensions": 2`))
+	s := start(t, adapterFor(t, tasks.Embedding, `"min_dimensions": 2`))
 	const request = `{"model": "embedding", "input": "a", "dimensions": %d}`
 	full := s.ok("POST /v1/embeddings", request, 16).at("data.0.embedding").([]any)
 	short := s.ok("POST /v1/embeddings", request, 2).at("data.0.embedding").([]any)

@@ -3,13 +3,14 @@ package shard
 import (
 	"slices"
 
-	"carillon/job"
+	"carillon/job/rng"
+	"carillon/job/tasks"
 )
 
 // Batch is the input of one forward and backward pass: tensors of Rows x Len, row by row. Its memory is used again when
 // it is filled again. For inference, Labels and Targets may be nil.
 type Batch struct {
-	Task      job.Task
+	Task      tasks.Task
 	Rows, Len int
 	Real      int     // rows with an example; they come first. 0: nothing to compute
 	Tokens    []int32 // [Rows*Len], 0 on padding
@@ -46,7 +47,7 @@ func (s *Set) Batch(b *Batch, p Sampler, step uint64, lane int) {
 	s.rows(b, p)
 	for i, x := range b.picks {
 		switch {
-		case b.Task.Output() == job.MaskedTokens:
+		case b.Task.Output() == tasks.MaskedTokens:
 			s.maskRow(b, i, p, MaskKey(p.Seed, x.position))
 		case p.TokenDropout > 0:
 			s.dropTokens(b, i, p, x.position)
@@ -73,7 +74,7 @@ func (s *Set) EvalBatches(p Sampler) int {
 func (s *Set) EvalBatch(b *Batch, p Sampler, j int) {
 	b.picks = s.evalPicks(b.picks, p, j)
 	s.rows(b, p)
-	if b.Task.Output() != job.MaskedTokens {
+	if b.Task.Output() != tasks.MaskedTokens {
 		return
 	}
 	for i, x := range b.picks {
@@ -115,7 +116,7 @@ func bucket(buckets []int, n int) int {
 // dropTokens replaces a random fraction of a row's tokens by Blank. The example's position decides
 // which. The first token of each segment stays, because it may mark the start of a text.
 func (s *Set) dropTokens(b *Batch, row int, p Sampler, position uint64) {
-	key := job.NewRandomKey(p.Seed, job.ForTokenDropout, position)
+	key := rng.NewKey(p.Seed, rng.ForTokenDropout, position)
 	at := row * b.Len
 	tokens, mask := b.Tokens[at:at+b.Len], b.Mask[at:at+b.Len]
 	for i := 1; i < len(mask) && mask[i] != 0; i++ {
@@ -130,11 +131,11 @@ func (s *Set) dropTokens(b *Batch, row int, p Sampler, position uint64) {
 func (b *Batch) Predicted() int64 {
 	predictsFirst := true
 	switch b.Task.Output() {
-	case job.ClassSet:
+	case tasks.ClassSet:
 		return int64(b.Real)
-	case job.NextTokens:
+	case tasks.NextTokens:
 		predictsFirst = false
-	case job.MaskedTokens, job.TargetTokens, job.OneClass, job.TokenClasses, job.Number, job.Vector:
+	case tasks.MaskedTokens, tasks.TargetTokens, tasks.OneClass, tasks.TokenClasses, tasks.Number, tasks.Vector:
 	}
 	var n int64
 	for i, label := range b.Labels {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // firstTokens returns the first token of each real row, which identifies the example.
@@ -208,7 +209,7 @@ func TestPlanOf(t *testing.T) {
 func TestBatchDoesNotAllocate(t *testing.T) {
 	for _, tt := range samples() {
 		s := buildAs(t, tt.info, tt.examples)
-		p := Sampler{Lanes: 8, MicroBatch: 2, Buckets: []int{4, 7}, TargetLen: 5, Balanced: tt.info.Task == job.SeqCls}
+		p := Sampler{Lanes: 8, MicroBatch: 2, Buckets: []int{4, 7}, TargetLen: 5, Balanced: tt.info.Task == tasks.SeqCls}
 		p.setMaskingOrDropout(tt.info, 0.1)
 		if err := s.Check(p); err != nil {
 			t.Fatal(err)

@@ -6,7 +6,8 @@ import (
 	"runtime"
 	"testing"
 
-	"carillon/job"
+	"carillon/job/rng"
+	"carillon/job/tasks"
 )
 
 // large writes a shard of about the given size. SeqCls examples are pairs of 16 tokens,
@@ -14,10 +15,10 @@ import (
 func large(t testing.TB, info Info, bytes int) string {
 	t.Helper()
 	length := 128
-	if info.Task == job.SeqCls {
+	if info.Task == tasks.SeqCls {
 		length = 16
 	}
-	key := job.NewRandomKey(1, job.ForFingerprint)
+	key := rng.NewKey(1, rng.ForFingerprint)
 	examples := make([]Example, bytes/(4*length+entrySize))
 	for i := range examples {
 		x := &examples[i]
@@ -25,10 +26,10 @@ func large(t testing.TB, info Info, bytes int) string {
 		for k := range x.Tokens {
 			x.Tokens[k] = int32(key.Uint32(uint64(i*length+k))) & 0x7fff
 		}
-		if info.Task == job.MaskedLM {
+		if info.Task == tasks.MaskedLM {
 			x.Labels = x.Tokens
 		}
-		if info.Task == job.SeqCls {
+		if info.Task == tasks.SeqCls {
 			x.Labels, x.Starts = []int32{int32(i % info.Classes)}, []int32{int32(length / 2)}
 		}
 	}
@@ -40,9 +41,9 @@ func large(t testing.TB, info Info, bytes int) string {
 }
 
 var (
-	manyTexts  = Info{Task: job.CausalLM, Vocab: 1 << 15, Blank: 0}
-	manyMasked = Info{Task: job.MaskedLM, Vocab: 1 << 15, Blank: 0}
-	manyPairs  = Info{Task: job.SeqCls, Vocab: 1 << 15, Classes: 100, Blank: 0}
+	manyTexts  = Info{Task: tasks.CausalLM, Vocab: 1 << 15, Blank: 0}
+	manyMasked = Info{Task: tasks.MaskedLM, Vocab: 1 << 15, Blank: 0}
+	manyPairs  = Info{Task: tasks.SeqCls, Vocab: 1 << 15, Classes: 100, Blank: 0}
 )
 
 // The memory of an open set does not grow with the number of examples.
@@ -93,7 +94,7 @@ func BenchmarkBatch(b *testing.B) {
 			for _, step := range []uint64{0, 10_000_000} {
 				b.Run(fmt.Sprintf("%v/%d_MB/step_%d", info.Task, size/1_000_000, step), func(b *testing.B) {
 					b.ReportAllocs()
-					p := Sampler{Lanes: 8, MicroBatch: 2, Buckets: []int{128}, Balanced: info.Task == job.SeqCls}
+					p := Sampler{Lanes: 8, MicroBatch: 2, Buckets: []int{128}, Balanced: info.Task == tasks.SeqCls}
 					p.setMaskingOrDropout(info, 0.15)
 					var batch Batch
 					for i := uint64(0); b.Loop(); i++ {

@@ -11,7 +11,7 @@ import (
 	"slices"
 
 	"carillon/internal/durable"
-	"carillon/job"
+	"carillon/job/tasks"
 )
 
 var errNoExamples = errors.New("there is no training example")
@@ -62,13 +62,13 @@ func prepare(info Info, examples []Example, pools []Pool) (header, []*Example, e
 	return h, order, checkMembers(pools, order[:h.train])
 }
 
-// sortKey defines the order in the file: training examples first, by pool and for job.OneClass by class, then
+// sortKey defines the order in the file: training examples first, by pool and for tasks.OneClass by class, then
 // validation examples. Examples with the same key keep their order.
-func (x *Example) sortKey(task job.Task) int64 {
+func (x *Example) sortKey(task tasks.Task) int64 {
 	switch {
 	case x.Validation:
 		return 1 << 62
-	case task.Output() == job.OneClass:
+	case task.Output() == tasks.OneClass:
 		return int64(x.Pool)<<32 | int64(x.Labels[0])
 	}
 	return int64(x.Pool) << 32

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"hash"
 
-	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // check reads a shard's bytes once and verifies everything that Set's methods rely on.
@@ -84,7 +84,7 @@ func (c *checker) example(i int) error {
 	if end := e.at + 4*len(c.words); end-c.hashed >= hashStep {
 		c.hash(end)
 	}
-	if c.seen.info.Task.Output() == job.OneClass && !x.Validation && c.set.mix.pools() == 0 {
+	if c.seen.info.Task.Output() == tasks.OneClass && !x.Validation && c.set.mix.pools() == 0 {
 		return c.set.addClass(i, x.Labels[0])
 	}
 	return nil

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // bytesOf returns a shard with the sample's examples.
@@ -201,7 +201,7 @@ func FuzzParse(f *testing.F) {
 // last word.
 func readAll(t *testing.T, s *Set) {
 	var b Batch
-	p := Sampler{Lanes: 2, MicroBatch: 3, Buckets: []int{s.MaxLen()}, TargetLen: s.MaxTarget(), Balanced: s.Info().Task == job.SeqCls}
+	p := Sampler{Lanes: 2, MicroBatch: 3, Buckets: []int{s.MaxLen()}, TargetLen: s.MaxTarget(), Balanced: s.Info().Task == tasks.SeqCls}
 	p.setMaskingOrDropout(s.Info(), 0.5)
 	if err := s.Check(p); err != nil {
 		t.Fatal(err)

@@ -14,7 +14,7 @@
 // If the shard has pools, the position first decides the pool, which has permutations of its own (mix.go).
 // So a batch costs the same at step ten million as at step 0, and is the same on every node.
 // The position, not the row, also decides the example of balanced sampling, token dropout, and the
-// masked tokens of job.MaskedTokens (mask.go). The masked tokens of a validation example depend only on
+// masked tokens of tasks.MaskedTokens (mask.go). The masked tokens of a validation example depend only on
 // the example, so that evaluations can be compared.
 //
 // Only the mapped file grows with the number of training examples. They are sorted by

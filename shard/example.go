@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // Ignore is the label of a token without loss, such as a prompt or padding. Hugging Face uses
@@ -16,19 +16,19 @@ const Ignore = -100
 type Example struct {
 	Tokens []int32 // ids, each in [0, Vocab); at least one
 	// Labels depend on the task.
-	//   - job.NextTokens: one for each token, not shifted, as in Hugging Face; Ignore for
+	//   - tasks.NextTokens: one for each token, not shifted, as in Hugging Face; Ignore for
 	//     tokens without loss. nil: the tokens themselves (plain text).
-	//   - job.OneClass: one, the class.
-	//   - job.Number: one, the value's math.Float32bits.
-	//   - job.TargetTokens: the ids of the target; Ignore for tokens without loss.
-	//   - job.MaskedTokens: the tokens themselves; Ignore for tokens that are never masked.
-	//   - job.ClassSet: the text's classes, ascending; there may be none.
-	//   - job.TokenClasses: one for each token, its class; Ignore for tokens without loss.
+	//   - tasks.OneClass: one, the class.
+	//   - tasks.Number: one, the value's math.Float32bits.
+	//   - tasks.TargetTokens: the ids of the target; Ignore for tokens without loss.
+	//   - tasks.MaskedTokens: the tokens themselves; Ignore for tokens that are never masked.
+	//   - tasks.ClassSet: the text's classes, ascending; there may be none.
+	//   - tasks.TokenClasses: one for each token, its class; Ignore for tokens without loss.
 	//   - a task with groups: see Group.Example.
 	Labels []int32
 	// Starts are where the second and later segments start in Tokens, ascending: the
-	// examples of a pack (job.NextTokens), or the second text of a pair (job.OneClass,
-	// job.Number, job.ClassSet). nil: one segment.
+	// examples of a pack (tasks.NextTokens), or the second text of a pair (tasks.OneClass,
+	// tasks.Number, tasks.ClassSet). nil: one segment.
 	Starts     []int32
 	Validation bool // used only for evaluation
 	// Pool is the index of a training example's pool, for Build; 0 if there are none.
@@ -52,24 +52,24 @@ func (x *Example) check(info Info) error {
 		return x.checkGroup(info)
 	}
 	switch info.Task.Output() {
-	case job.NextTokens:
+	case tasks.NextTokens:
 		return x.checkCausal(info)
-	case job.TargetTokens:
+	case tasks.TargetTokens:
 		return x.checkTarget(info)
-	case job.MaskedTokens:
+	case tasks.MaskedTokens:
 		return x.checkMasked()
-	case job.ClassSet:
+	case tasks.ClassSet:
 		return x.checkClassSet(info)
-	case job.TokenClasses:
+	case tasks.TokenClasses:
 		return x.checkTokenClasses(info)
-	case job.OneClass, job.Number:
+	case tasks.OneClass, tasks.Number:
 		return x.checkAnswer(info)
-	case job.Vector: // all such tasks have groups
+	case tasks.Vector: // all such tasks have groups
 	}
 	return info.Task.Check()
 }
 
-func (x *Example) checkStarts(task job.Task) error {
+func (x *Example) checkStarts(task tasks.Task) error {
 	if len(x.Starts) > 0 && !task.PerText() && !task.Accepts("sample_packing") {
 		return fmt.Errorf("%d segments; an example of %v has one", len(x.Starts)+1, task)
 	}
@@ -120,7 +120,7 @@ func (x *Example) checkTarget(info Info) error {
 	return checkIDs(x.Labels, "target token", info)
 }
 
-// checkAnswer checks the label of job.OneClass and job.Number.
+// checkAnswer checks the label of tasks.OneClass and tasks.Number.
 func (x *Example) checkAnswer(info Info) error {
 	if len(x.Labels) != 1 {
 		return fmt.Errorf("%d labels, expected one", len(x.Labels))
@@ -128,15 +128,15 @@ func (x *Example) checkAnswer(info Info) error {
 	label := x.Labels[0]
 	value := math.Float32frombits(uint32(label))
 	switch {
-	case info.Task.Output() == job.OneClass && uint32(label) >= uint32(info.Classes):
+	case info.Task.Output() == tasks.OneClass && uint32(label) >= uint32(info.Classes):
 		return fmt.Errorf("class %d, expected 0 to %d", label, info.Classes-1)
-	case info.Task.Output() == job.Number && value-value != 0: // infinite, or not a number
+	case info.Task.Output() == tasks.Number && value-value != 0: // infinite, or not a number
 		return fmt.Errorf("value %v, expected a finite number", value)
 	}
 	return nil
 }
 
-// checkClassSet checks the labels of job.ClassSet.
+// checkClassSet checks the labels of tasks.ClassSet.
 func (x *Example) checkClassSet(info Info) error {
 	least := int32(0)
 	for i, class := range x.Labels {
@@ -148,7 +148,7 @@ func (x *Example) checkClassSet(info Info) error {
 	return nil
 }
 
-// checkTokenClasses checks the labels of job.TokenClasses.
+// checkTokenClasses checks the labels of tasks.TokenClasses.
 func (x *Example) checkTokenClasses(info Info) error {
 	if len(x.Labels) != len(x.Tokens) {
 		return fmt.Errorf("%d labels for %d tokens", len(x.Labels), len(x.Tokens))

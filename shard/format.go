@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // A shard file, all numbers little-endian:
@@ -46,7 +46,7 @@ type header struct {
 // add adds an example to the totals.
 func (h *header) add(x *Example) {
 	h.longest = max(h.longest, len(x.Tokens))
-	if h.info.Task.Output() == job.TargetTokens {
+	if h.info.Task.Output() == tasks.TargetTokens {
 		h.longestTarget = max(h.longestTarget, len(x.Labels))
 	}
 	if x.Validation {
@@ -98,7 +98,7 @@ func parseHeader(b []byte) (header, error) {
 		return header{}, fmt.Errorf("%d bytes, too short for a shard", len(b))
 	}
 	field := func(i int) uint32 { return binary.LittleEndian.Uint32(b[12+4*i:]) }
-	task := job.FindTask(func(t job.Task) bool { return t.Code() == field(0) })
+	task := tasks.Find(func(t tasks.Task) bool { return t.Code() == field(0) })
 	if task == "" {
 		return header{}, fmt.Errorf("task %d is unknown; a newer program may have written the shard", field(0))
 	}

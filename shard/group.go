@@ -5,10 +5,10 @@ import (
 	"math"
 	"slices"
 
-	"carillon/job"
+	"carillon/job/tasks"
 )
 
-// Group is an example of a task with groups (job.Groups). It is never divided between lanes. Its rows are:
+// Group is an example of a task with groups (tasks.Groups). It is never divided between lanes. Its rows are:
 //   - for embeddings, the anchor and then the documents; for a scored pair, its two texts;
 //   - for a reranker or a reward model, the candidates;
 //   - for preferences, the prompt with the chosen and with the rejected answer;
@@ -71,7 +71,7 @@ func (x Example) Group() (g Group, err error) {
 }
 
 // Rows returns each row of a valid group as an example of its own. For a task without groups it returns the example itself.
-func (x Example) Rows(task job.Task) (rows []Example) {
+func (x Example) Rows(task tasks.Task) (rows []Example) {
 	if !task.HasGroups() {
 		return []Example{x}
 	}
@@ -96,7 +96,7 @@ func (x *Example) checkGroup(info Info) error {
 	}
 	sampled := info.Task.Groups().Sampled
 	hasAnswers := info.Task.Generates() && !sampled
-	if n := len(g.Rows); sampled && n != 1 || hasAnswers && n != 2 || info.Task.Output() == job.Vector && n < 2 {
+	if n := len(g.Rows); sampled && n != 1 || hasAnswers && n != 2 || info.Task.Output() == tasks.Vector && n < 2 {
 		return fmt.Errorf("a group of %d rows does not fit %v", n, info.Task)
 	}
 	for i, r := range g.Rows {
@@ -126,7 +126,7 @@ func (s *Set) groups(b *Batch, p Sampler) {
 
 // PadRows returns a batch of n rows that begins with these. Its length is the first of lengths that holds them. For a task that
 // generates, the tokens of the answers are labeled.
-func PadRows(task job.Task, rows []Row, n int, lengths []int) Batch {
+func PadRows(task tasks.Task, rows []Row, n int, lengths []int) Batch {
 	longest := 0
 	for _, r := range rows {
 		longest = max(longest, len(r.Tokens))

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"carillon/internal/floatbytes"
-	"carillon/job"
+	"carillon/job/tasks"
 )
 
 func FuzzGroup(f *testing.F) {
@@ -20,7 +20,7 @@ func FuzzGroup(f *testing.F) {
 	f.Fuzz(func(t *testing.T, words []byte) {
 		x := Example{Tokens: x.Tokens, Labels: make([]int32, len(words)/4)}
 		floatbytes.Get(x.Labels, words)
-		for _, task := range job.Tasks() {
+		for _, task := range tasks.All() {
 			g, _ := x.Group()
 			if task.HasGroups() && x.check(Info{Task: task, Vocab: 10}) == nil {
 				if b := PadRows(task, g.Rows, len(g.Rows), []int{3}); slices.Max(b.Tokens) >= 10 {

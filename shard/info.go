@@ -4,17 +4,17 @@ import (
 	"fmt"
 	"math"
 
-	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // Info holds the properties of all examples in a set.
 type Info struct {
-	Task    job.Task
+	Task    tasks.Task
 	Vocab   int // ids are in [0, Vocab)
-	Classes int // job.OneClass, job.ClassSet and job.TokenClasses: labels are in [0, Classes); else 0
-	// Blank is the id that replaces a token in token dropout and in job.MaskedTokens. -1: none.
+	Classes int // tasks.OneClass, tasks.ClassSet and tasks.TokenClasses: labels are in [0, Classes); else 0
+	// Blank is the id that replaces a token in token dropout and in tasks.MaskedTokens. -1: none.
 	Blank int32
-	// DecoderStart is the first id of a decoder's input. job.TargetTokens only, else 0.
+	// DecoderStart is the first id of a decoder's input. tasks.TargetTokens only, else 0.
 	DecoderStart int32
 }
 
@@ -28,7 +28,7 @@ func (in Info) check() error {
 	switch {
 	case in.Vocab < 1 || in.Vocab > math.MaxInt32:
 		return fmt.Errorf("vocabulary of %d, expected 1 to %d", in.Vocab, math.MaxInt32)
-	case in.Task.Output() == job.ClassSet && in.Classes > maxMultiLabels:
+	case in.Task.Output() == tasks.ClassSet && in.Classes > maxMultiLabels:
 		return fmt.Errorf("%d classes for %v, expected at most %d", in.Classes, in.Task, maxMultiLabels)
 	case in.Task.HasClasses() && (in.Classes < 1 || in.Classes > math.MaxInt32):
 		return fmt.Errorf("%d classes, expected 1 to %d", in.Classes, math.MaxInt32)
@@ -36,11 +36,11 @@ func (in Info) check() error {
 		return fmt.Errorf("%d classes for %v, which does not use classes", in.Classes, in.Task)
 	case in.Blank != -1 && !in.has(in.Blank):
 		return fmt.Errorf("blank %d, expected -1 or an id of the vocabulary of %d", in.Blank, in.Vocab)
-	case in.Task.Output() == job.MaskedTokens && in.Blank == -1:
+	case in.Task.Output() == tasks.MaskedTokens && in.Blank == -1:
 		return fmt.Errorf("blank -1 for %v, expected the id of the mask token", in.Task)
-	case in.Task.Output() == job.TargetTokens && !in.has(in.DecoderStart):
+	case in.Task.Output() == tasks.TargetTokens && !in.has(in.DecoderStart):
 		return fmt.Errorf("decoder start %d, outside the vocabulary of %d", in.DecoderStart, in.Vocab)
-	case in.Task.Output() != job.TargetTokens && in.DecoderStart != 0:
+	case in.Task.Output() != tasks.TargetTokens && in.DecoderStart != 0:
 		return fmt.Errorf("decoder start %d for %v, expected 0: it has no separate decoder", in.DecoderStart, in.Task)
 	}
 	return nil

@@ -3,7 +3,8 @@ package shard
 import (
 	"fmt"
 
-	"carillon/job"
+	"carillon/job/rng"
+	"carillon/job/tasks"
 )
 
 // Masking selects and replaces tokens for masked language modelling, as for BERT (Devlin et
@@ -25,7 +26,7 @@ const (
 // Apply masks tokens, with random numbers from key. labels has one entry for each token: the
 // token itself, or Ignore if it must not be selected. Apply sets the labels of tokens that are
 // not selected to Ignore. It selects at least one token: without a label there is no loss.
-func (m Masking) Apply(key job.RandomKey, tokens, labels []int32) {
+func (m Masking) Apply(key rng.Key, tokens, labels []int32) {
 	lowest := m.lowestDraw(key, labels)
 	for i := range labels {
 		if labels[i] == Ignore {
@@ -45,7 +46,7 @@ const drawsPerToken = 4
 
 // lowestDraw returns the index of the selectable token with the lowest random number; -1 if no
 // token is selectable.
-func (m Masking) lowestDraw(key job.RandomKey, labels []int32) int {
+func (m Masking) lowestDraw(key rng.Key, labels []int32) int {
 	best, lowest := -1, uint32(0)
 	for i, label := range labels {
 		if label == Ignore {
@@ -60,7 +61,7 @@ func (m Masking) lowestDraw(key job.RandomKey, labels []int32) int {
 
 // replacement returns the input for a selected token. at is the index of its first random
 // number.
-func (m Masking) replacement(key job.RandomKey, at uint64, token int32) int32 {
+func (m Masking) replacement(key rng.Key, at uint64, token int32) int32 {
 	switch u := key.Uniform(at + 1); {
 	case u < maskedFraction:
 		return m.Token
@@ -72,22 +73,22 @@ func (m Masking) replacement(key job.RandomKey, at uint64, token int32) int32 {
 
 // MaskKey returns the key for the training example at a position of the job. So an example is
 // masked differently in each epoch.
-func MaskKey(seed, position uint64) job.RandomKey {
-	return job.NewRandomKey(seed, job.ForMasking, position)
+func MaskKey(seed, position uint64) rng.Key {
+	return rng.NewKey(seed, rng.ForMasking, position)
 }
 
 // ValidationMaskKey returns the key for a validation example. It depends only on the tokens
 // (FNV-1a, 64 bits), so all jobs are evaluated on the same masked tokens.
-func ValidationMaskKey(tokens []int32) job.RandomKey {
+func ValidationMaskKey(tokens []int32) rng.Key {
 	hash := uint64(0xcbf29ce484222325)
 	for _, id := range tokens {
 		hash = (hash ^ uint64(uint32(id))) * 0x100000001b3
 	}
-	return job.NewRandomKey(0, job.ForValidationMasking, hash)
+	return rng.NewKey(0, rng.ForValidationMasking, hash)
 }
 
-// maskRow masks tokens of one row of a batch. job.MaskedTokens only.
-func (s *Set) maskRow(b *Batch, row int, p Sampler, key job.RandomKey) {
+// maskRow masks tokens of one row of a batch. tasks.MaskedTokens only.
+func (s *Set) maskRow(b *Batch, row int, p Sampler, key rng.Key) {
 	at := row * b.Len
 	m := Masking{Probability: p.MLMProbability, Token: s.header.info.Blank, Vocab: s.header.info.Vocab}
 	m.Apply(key, b.Tokens[at:at+b.Len], b.Labels[at:at+b.Len])
@@ -95,7 +96,7 @@ func (s *Set) maskRow(b *Batch, row int, p Sampler, key job.RandomKey) {
 
 // checkMasking checks the sampler's masking and token dropout against the task.
 func (info Info) checkMasking(p Sampler) error {
-	switch masked := info.Task.Output() == job.MaskedTokens; {
+	switch masked := info.Task.Output() == tasks.MaskedTokens; {
 	case masked && !(p.MLMProbability > 0 && p.MLMProbability <= 1):
 		return fmt.Errorf("mlm_probability %v: expected more than 0, and 1 or less", p.MLMProbability)
 	case !masked && p.MLMProbability != 0:
@@ -106,7 +107,7 @@ func (info Info) checkMasking(p Sampler) error {
 	return nil
 }
 
-// checkMasked checks the labels of job.MaskedTokens.
+// checkMasked checks the labels of tasks.MaskedTokens.
 func (x *Example) checkMasked() error {
 	if len(x.Labels) != len(x.Tokens) {
 		return fmt.Errorf("%d labels for %d tokens", len(x.Labels), len(x.Tokens))

@@ -9,13 +9,13 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // setMaskingOrDropout sets mlm_probability or token_dropout, whichever the task allows.
 func (p *Sampler) setMaskingOrDropout(info Info, share float64) {
 	switch {
-	case info.Task == job.MaskedLM:
+	case info.Task == tasks.MaskedLM:
 		p.MLMProbability = share
 	case info.Blank >= 0:
 		p.TokenDropout = share
@@ -40,7 +40,7 @@ func maskable(from, n int32, validation bool) Example {
 
 func maskedSet(t testing.TB, examples ...Example) *Set {
 	t.Helper()
-	return buildAs(t, Info{Task: job.MaskedLM, Vocab: 2000, Blank: maskID}, examples)
+	return buildAs(t, Info{Task: tasks.MaskedLM, Vocab: 2000, Blank: maskID}, examples)
 }
 
 // counts are the numbers of selectable and selected tokens, and how the selected ones were

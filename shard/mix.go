@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"math/bits"
 
-	"carillon/job"
+	"carillon/job/rng"
 )
 
 // Pool is a group of training examples that fills a fixed fraction of each epoch. It is shuffled in passes of its own, so
@@ -70,11 +70,11 @@ func (m mix) example(seed, position uint64) int {
 }
 
 // passKey returns the key that shuffles a pass over a pool. The first pool has the order of a job without the others.
-func passKey(seed uint64, pool int, pass uint64) job.RandomKey {
+func passKey(seed uint64, pool int, pass uint64) rng.Key {
 	if pool == 0 {
-		return job.NewRandomKey(seed, job.ForExamples, pass)
+		return rng.NewKey(seed, rng.ForExamples, pass)
 	}
-	return job.NewRandomKey(seed, job.ForPools, uint64(pool), pass)
+	return rng.NewKey(seed, rng.ForPools, uint64(pool), pass)
 }
 
 // FirstPositionIn is FirstPosition for an example of one of several pools, counted in that pool. Its time grows with

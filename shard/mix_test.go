@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/job"
+	"carillon/job/tasks"
 )
 
 var threePools = []Pool{{Examples: 40, Draws: 40}, {Examples: 3, Draws: 10}, {Examples: 17, Draws: 5}}
@@ -22,7 +22,7 @@ func pooled(t testing.TB) []byte {
 			slices.Repeat([]Example{{Tokens: []int32{int32(i)}, Labels: []int32{int32(2 - i)}, Pool: i}}, p.Examples)...)
 	}
 	path := filepath.Join(t.TempDir(), "shard")
-	if _, err := Build(path, Info{Task: job.SeqCls, Vocab: 10, Classes: 3, Blank: -1}, examples, threePools...); err != nil {
+	if _, err := Build(path, Info{Task: tasks.SeqCls, Vocab: 10, Classes: 3, Blank: -1}, examples, threePools...); err != nil {
 		t.Fatal(err)
 	}
 	data, err := os.ReadFile(path)
@@ -92,7 +92,7 @@ func TestBadPoolsAreRefused(t *testing.T) {
 			t.Errorf("%v; want %q", err, tt.want)
 		}
 	}
-	if _, _, err := prepare(Info{Task: job.CausalLM, Vocab: 2, Blank: -1}, []Example{{Tokens: []int32{1}}, {Tokens: []int32{1}}},
+	if _, _, err := prepare(Info{Task: tasks.CausalLM, Vocab: 2, Blank: -1}, []Example{{Tokens: []int32{1}}, {Tokens: []int32{1}}},
 		[]Pool{{1, 1}, {1, 1}}); err == nil {
 		t.Error("a pool without its example is accepted")
 	}

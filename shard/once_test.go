@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/shard"
 	"carillon/train/roster"
 )
@@ -24,7 +25,7 @@ func numberedSet(t testing.TB, n int) *shard.Set {
 		examples = append(examples, shard.Example{Tokens: slices.Repeat([]int32{int32(i)}, 1+i%3), Validation: i >= n})
 	}
 	path := filepath.Join(t.TempDir(), "data.shard")
-	if _, err := shard.Build(path, shard.Info{Task: job.CausalLM, Vocab: n + 5, Blank: -1}, examples); err != nil {
+	if _, err := shard.Build(path, shard.Info{Task: tasks.CausalLM, Vocab: n + 5, Blank: -1}, examples); err != nil {
 		t.Fatal(err)
 	}
 	s, err := shard.Open(path)

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"testing"
 
-	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // byLength compares two examples of pairs by their first tokens: the longer one comes first.
@@ -54,7 +54,7 @@ func TestSortingKeepsTheRandomNumbersOfAnExample(t *testing.T) {
 	examples := []Example{maskable(0, 20, false), maskable(30, 40, false), maskable(80, 30, false)}
 	for s, p := range map[*Set]Sampler{
 		maskedSet(t, examples...): {MLMProbability: 0.3},
-		buildAs(t, Info{Task: job.CausalLM, Vocab: 2000, Blank: 1999}, examples): {TokenDropout: 0.3},
+		buildAs(t, Info{Task: tasks.CausalLM, Vocab: 2000, Blank: 1999}, examples): {TokenDropout: 0.3},
 	} {
 		p.MicroBatch, p.Buckets = 1, []int{42}
 		rows := func(lanes int) (all []string) {

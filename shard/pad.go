@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // Batches yields batches without labels for inference, the longest examples first, and the indexes of their examples.
@@ -72,13 +73,13 @@ func (b *Batch) resetTargets(info Info, targetLen int) {
 	b.Task = info.Task
 	decoder := 0
 	switch b.Task.Output() {
-	case job.NextTokens, job.MaskedTokens, job.TokenClasses, job.Vector:
+	case tasks.NextTokens, tasks.MaskedTokens, tasks.TokenClasses, tasks.Vector:
 		b.TargetLen = 0
-	case job.OneClass, job.Number:
+	case tasks.OneClass, tasks.Number:
 		b.TargetLen = 1
-	case job.ClassSet:
+	case tasks.ClassSet:
 		b.TargetLen = info.Classes
-	case job.TargetTokens:
+	case tasks.TargetTokens:
 		b.TargetLen = targetLen
 		decoder = b.Rows * targetLen
 	}
@@ -113,22 +114,22 @@ func (b *Batch) setLabels(row int, x Example, decoderStart int32) {
 	labels := b.Labels[row*b.Len:][:b.Len]
 	targets := b.Targets[row*b.TargetLen:][:b.TargetLen]
 	switch b.Task.Output() {
-	case job.NextTokens, job.MaskedTokens, job.TokenClasses:
+	case tasks.NextTokens, tasks.MaskedTokens, tasks.TokenClasses:
 		if x.Labels == nil { // a plain text
 			x.Labels = x.Tokens
 		}
 		copy(labels, x.Labels)
-	case job.OneClass, job.Number:
+	case tasks.OneClass, tasks.Number:
 		copy(targets, x.Labels)
-	case job.ClassSet:
+	case tasks.ClassSet:
 		clear(targets)
 		for _, class := range x.Labels {
 			targets[class] = 1
 		}
-	case job.TargetTokens:
+	case tasks.TargetTokens:
 		copy(targets, x.Labels)
 		shiftRight(b.DecoderTokens[row*b.TargetLen:][:b.TargetLen], targets, decoderStart)
-	case job.Vector:
+	case tasks.Vector:
 	}
 }
 

@@ -1,6 +1,8 @@
 package shard
 
-import "carillon/job"
+import (
+	"carillon/job/tasks"
+)
 
 // Padding counts the tokens of training batches, in the encoder and the decoder together.
 type Padding struct {
@@ -42,7 +44,7 @@ func (c *Padding) add(s *Set, p Sampler, picks []pick) {
 	for _, x := range picks {
 		c.Text += x.tokens
 	}
-	if s.header.info.Task.Output() == job.TargetTokens {
+	if s.header.info.Task.Output() == tasks.TargetTokens {
 		c.Computed += p.MicroBatch * p.TargetLen
 		for _, x := range picks {
 			c.Text += s.entry(x.example).labels
@@ -58,7 +60,7 @@ func indexOf(info Info, examples []Example, pools []Pool) (*Set, error) {
 		return nil, err
 	}
 	s := &Set{header: h, data: appendIndex(h.encode(), order), mix: newMix(pools)}
-	if info.Task.Output() != job.OneClass || len(pools) > 0 {
+	if info.Task.Output() != tasks.OneClass || len(pools) > 0 {
 		return s, nil
 	}
 	for i, x := range order[:s.Len()] {

@@ -3,7 +3,7 @@ package shard
 import (
 	"testing"
 
-	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // The last step has empty rows and empty lanes.
@@ -11,7 +11,7 @@ func TestPaddingIsThatOfTheBatches(t *testing.T) {
 	for _, tt := range samples() {
 		s := buildAs(t, tt.info, tt.examples)
 		p := Sampler{
-			Seed: 1, Lanes: 4, MicroBatch: 3, Epochs: 1.3, Buckets: []int{2, 4, 7}, TargetLen: 5, Balanced: tt.info.Task == job.SeqCls,
+			Seed: 1, Lanes: 4, MicroBatch: 3, Epochs: 1.3, Buckets: []int{2, 4, 7}, TargetLen: 5, Balanced: tt.info.Task == tasks.SeqCls,
 		}
 		p.setMaskingOrDropout(tt.info, 0.1)
 		const steps = 20

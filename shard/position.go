@@ -3,23 +3,23 @@ package shard
 import (
 	"math/bits"
 
-	"carillon/job"
+	"carillon/job/rng"
 )
 
 // Permute returns element i of a pseudorandom permutation of [0, n), chosen by key, without
 // computing the others.
-func Permute(key job.RandomKey, i, n uint64) uint64 { return permute(key, i, n, false) }
+func Permute(key rng.Key, i, n uint64) uint64 { return permute(key, i, n, false) }
 
 // FirstPosition returns the position of a training example in the first epoch of a job with n
 // training examples: the inverse of Permute.
 func FirstPosition(seed, example, n uint64) uint64 {
-	return permute(job.NewRandomKey(seed, job.ForExamples, 0), example, n, true)
+	return permute(rng.NewKey(seed, rng.ForExamples, 0), example, n, true)
 }
 
 // permute runs a 4-round Feistel network, or its inverse, on the smallest power of four that
 // is at least n. Results of n or more are permuted again until they are below n (cycle
 // walking), on average fewer than four times.
-func permute(key job.RandomKey, i, n uint64, inverse bool) uint64 {
+func permute(key rng.Key, i, n uint64, inverse bool) uint64 {
 	half := uint((bits.Len64(n-1) + 1) / 2)
 	mask := uint64(1)<<half - 1
 	for {
@@ -42,7 +42,7 @@ func permute(key job.RandomKey, i, n uint64, inverse bool) uint64 {
 func (s *Set) Epoch(seed, p uint64) (epoch uint64, example int) {
 	n := s.header.train
 	epoch = p / n
-	return epoch, int(Permute(job.NewRandomKey(seed, job.ForExamples, epoch), p%n, n))
+	return epoch, int(Permute(rng.NewKey(seed, rng.ForExamples, epoch), p%n, n))
 }
 
 // example returns the training example of a position.
@@ -60,7 +60,7 @@ func (s *Set) example(p Sampler, position uint64) int {
 // balanced draws a class, then one of its training examples, with replacement. It skips
 // classes without training examples.
 func (s *Set) balanced(seed, position uint64) int {
-	key := job.NewRandomKey(seed, job.ForBalance, position)
+	key := rng.NewKey(seed, rng.ForBalance, position)
 	c := s.classes[intN(len(s.classes), key.Uint32(0), key.Uint32(1))]
 	return c.first + intN(c.size, key.Uint32(2), key.Uint32(3))
 }
@@ -80,5 +80,5 @@ func (s *Set) evalExample(k int) int {
 
 // EvalOrder returns which of n validation examples is evaluated at place k. With eval_examples, only the first places are.
 func EvalOrder(k, n int) int {
-	return int(Permute(job.NewRandomKey(0, job.ForSplit), uint64(k), uint64(n)))
+	return int(Permute(rng.NewKey(0, rng.ForSplit), uint64(k), uint64(n)))
 }

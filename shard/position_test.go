@@ -8,7 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"carillon/job"
+	"carillon/job/rng"
 )
 
 func TestPermuteIsABijection(t *testing.T) {
@@ -16,7 +16,7 @@ func TestPermuteIsABijection(t *testing.T) {
 		for epoch := range uint64(3) {
 			seen := make([]bool, n)
 			for i := range n {
-				seen[Permute(job.NewRandomKey(42, job.ForExamples, epoch), i, n)] = true
+				seen[Permute(rng.NewKey(42, rng.ForExamples, epoch), i, n)] = true
 			}
 			if at := slices.Index(seen, false); at >= 0 {
 				t.Fatalf("n %d, epoch %d: no element is %d", n, epoch, at)
@@ -28,7 +28,7 @@ func TestPermuteIsABijection(t *testing.T) {
 func TestFirstPositionInvertsPermute(t *testing.T) {
 	for _, n := range []uint64{1, 2, 3, 16, 17, 300, 1 << 40} {
 		for example := range min(n, 100) {
-			if at := FirstPosition(9, example, n); at >= n || Permute(job.NewRandomKey(9, job.ForExamples, 0), at, n) != example {
+			if at := FirstPosition(9, example, n); at >= n || Permute(rng.NewKey(9, rng.ForExamples, 0), at, n) != example {
 				t.Errorf("example %d of %d: position %d has another example", example, n, at)
 			}
 		}
@@ -37,7 +37,7 @@ func TestFirstPositionInvertsPermute(t *testing.T) {
 
 // The permutation decides a job's weights, so these numbers must never change.
 func TestPermuteNeverChanges(t *testing.T) {
-	key := job.NewRandomKey(42, job.ForExamples, 7)
+	key := rng.NewKey(42, rng.ForExamples, 7)
 	for _, tt := range []struct {
 		n    uint64
 		want []uint64
@@ -60,8 +60,8 @@ func TestPermuteShuffles(t *testing.T) {
 	const n = 1000
 	fixed, near := 0, 0
 	for i := range uint64(n) {
-		at := Permute(job.NewRandomKey(1, job.ForExamples, 0), i, n)
-		next := Permute(job.NewRandomKey(1, job.ForExamples, 0), (i+1)%n, n)
+		at := Permute(rng.NewKey(1, rng.ForExamples, 0), i, n)
+		next := Permute(rng.NewKey(1, rng.ForExamples, 0), (i+1)%n, n)
 		if at == i {
 			fixed++
 		}
@@ -80,7 +80,7 @@ func TestPermuteCanBeUndone(t *testing.T) {
 		n := rapid.Uint64Range(1, math.MaxUint64).Draw(t, "n") >> rapid.IntRange(0, 63).Draw(t, "shift")
 		n = max(n, 1)
 		i := rapid.Uint64Range(0, n-1).Draw(t, "i")
-		key := job.NewRandomKey(rapid.Uint64().Draw(t, "seed"), job.ForExamples, rapid.Uint64().Draw(t, "epoch"))
+		key := rng.NewKey(rapid.Uint64().Draw(t, "seed"), rng.ForExamples, rapid.Uint64().Draw(t, "epoch"))
 		at := Permute(key, i, n)
 		if at >= n {
 			t.Fatalf("element %d of %d is %d", i, n, at)
@@ -92,7 +92,7 @@ func TestPermuteCanBeUndone(t *testing.T) {
 }
 
 // undo is the inverse of Permute.
-func undo(key job.RandomKey, at, n uint64) uint64 {
+func undo(key rng.Key, at, n uint64) uint64 {
 	half := uint((bits.Len64(n-1) + 1) / 2)
 	mask := uint64(1)<<half - 1
 	for {

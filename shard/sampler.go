@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // Sampler holds the settings of a recipe that decide the batches.
@@ -23,16 +24,16 @@ type Sampler struct {
 	// EvalExamples limits the number of evaluated validation examples; 0: all.
 	EvalExamples int
 	// Balanced draws each training row with replacement: first a class, each with the
-	// same probability, then one of its examples. job.OneClass only. The pools of a shard
+	// same probability, then one of its examples. tasks.OneClass only. The pools of a shard
 	// that has some are balanced already.
 	Balanced bool
 	// TokenDropout is the fraction of a training row's tokens that are replaced by Blank,
 	// in [0, 1). The first token of a segment is never replaced.
 	TokenDropout float64
 	// MLMProbability is the fraction of a row's tokens that are masked and predicted, in
-	// (0, 1]. job.MaskedTokens only, else 0.
+	// (0, 1]. tasks.MaskedTokens only, else 0.
 	MLMProbability float64
-	// TargetLen is the padded length of targets. job.TargetTokens only.
+	// TargetLen is the padded length of targets. tasks.TargetTokens only.
 	TargetLen int
 	// Generations is the number of answers that are sampled for a training example, if any are.
 	Generations int
@@ -88,7 +89,7 @@ func (s *Set) Check(p Sampler) error {
 func (s *Set) checkChanges(p Sampler) error {
 	info := s.Info()
 	switch {
-	case p.Balanced && info.Task.Output() != job.OneClass:
+	case p.Balanced && info.Task.Output() != tasks.OneClass:
 		return fmt.Errorf("balance sampling: the shard's task is %v, which has no classes", info.Task)
 	case p.TokenDropout > 0 && info.Task.HasGroups():
 		return fmt.Errorf("token_dropout %v: task %v has none", p.TokenDropout, info.Task)

@@ -10,7 +10,7 @@ import (
 	"github.com/edsrzf/mmap-go"
 
 	"carillon/internal/floatbytes"
-	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // Hash is the SHA-256 of a shard without its last 32 bytes. It identifies a job's data.
@@ -22,7 +22,7 @@ func (h Hash) String() string { return hex.EncodeToString(h[:]) }
 // Set is an open shard. It is safe for concurrent use.
 type Set struct {
 	header  header
-	classes []class // job.OneClass: classes with training examples, ascending; none if there are pools
+	classes []class // tasks.OneClass: classes with training examples, ascending; none if there are pools
 	mix     mix
 	data    []byte
 	hash    Hash
@@ -112,14 +112,14 @@ func (s *Set) ValidationLen() int { return int(s.header.validation) }
 func (s *Set) MaxLen() int { return s.header.longest }
 
 // MaxTarget returns the number of tokens of the longest target, validation examples
-// included. job.TargetTokens only, else 0.
+// included. tasks.TargetTokens only, else 0.
 func (s *Set) MaxTarget() int { return s.header.longestTarget }
 
 // Tokens returns the number of tokens of all examples together.
 func (s *Set) Tokens() int { return int(s.header.tokens) }
 
 // Example returns a copy of training example i, in [0, Len). They are in Build's order, sorted by
-// pool and for job.OneClass by class.
+// pool and for tasks.OneClass by class.
 func (s *Set) Example(i int) Example { return s.copyOf(i, false) }
 
 // Validation returns a copy of validation example i, in [0, ValidationLen), in Build's order.
@@ -128,7 +128,7 @@ func (s *Set) Validation(i int) Example { return s.copyOf(s.Len()+i, true) }
 func (s *Set) copyOf(i int, validation bool) Example {
 	x, _ := s.read(s.entry(i), nil)
 	x.Validation = validation
-	if x.Labels == nil && s.header.info.Task.Output() == job.NextTokens {
+	if x.Labels == nil && s.header.info.Task.Output() == tasks.NextTokens {
 		x.Labels = slices.Clone(x.Tokens)
 	}
 	return x

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"testing"
 
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/objstore/storetest"
 )
 
@@ -32,7 +32,7 @@ func pairs(n int) []Example {
 }
 
 // texts is the Info of the causal tests.
-var texts = Info{Task: job.CausalLM, Vocab: 1000, Blank: -1}
+var texts = Info{Task: tasks.CausalLM, Vocab: 1000, Blank: -1}
 
 // build builds and opens a causal shard.
 func build(t testing.TB, examples []Example) *Set {
@@ -93,12 +93,12 @@ func samples() []sample {
 	}
 	return []sample{
 		{texts, packs},
-		{Info{Task: job.SeqCls, Vocab: 1000, Classes: 5, Blank: 999}, classes}, // classes 0 and 4 have no examples
-		{Info{Task: job.Regression, Vocab: 1000, Blank: -1}, numbers},
-		{Info{Task: job.Seq2SeqLM, Vocab: 1000, Blank: -1, DecoderStart: 3}, targets},
-		{Info{Task: job.MaskedLM, Vocab: 1000, Blank: 998}, masked},
-		{Info{Task: job.MultiLabel, Vocab: 1000, Classes: 4, Blank: -1}, sets},
-		{Info{Task: job.TokenCls, Vocab: 1000, Classes: 3, Blank: -1}, tagged},
+		{Info{Task: tasks.SeqCls, Vocab: 1000, Classes: 5, Blank: 999}, classes}, // classes 0 and 4 have no examples
+		{Info{Task: tasks.Regression, Vocab: 1000, Blank: -1}, numbers},
+		{Info{Task: tasks.Seq2SeqLM, Vocab: 1000, Blank: -1, DecoderStart: 3}, targets},
+		{Info{Task: tasks.MaskedLM, Vocab: 1000, Blank: 998}, masked},
+		{Info{Task: tasks.MultiLabel, Vocab: 1000, Classes: 4, Blank: -1}, sets},
+		{Info{Task: tasks.TokenCls, Vocab: 1000, Classes: 3, Blank: -1}, tagged},
 	}
 }
 
@@ -137,7 +137,7 @@ func TestAShardHasTheExamplesOfBuild(t *testing.T) {
 // are sorted by class.
 func inOrder(s sample) []Example {
 	out := slices.Clone(s.examples)
-	if s.info.Task == job.SeqCls {
+	if s.info.Task == tasks.SeqCls {
 		slices.SortStableFunc(out, func(a, b Example) int { return int(a.Labels[0] - b.Labels[0]) })
 		held := slices.DeleteFunc(slices.Clone(s.examples), func(x Example) bool { return !x.Validation })
 		out = append(slices.DeleteFunc(out, func(x Example) bool { return x.Validation }), held...)
@@ -148,7 +148,7 @@ func inOrder(s sample) []Example {
 func TestMaxTarget(t *testing.T) {
 	for _, tt := range samples() {
 		want := 0
-		if tt.info.Task == job.Seq2SeqLM {
+		if tt.info.Task == tasks.Seq2SeqLM {
 			want = 4
 		}
 		if got := buildAs(t, tt.info, tt.examples).MaxTarget(); got != want {
@@ -165,17 +165,17 @@ func TestTheSameExamplesGiveTheSameHash(t *testing.T) {
 	if c := build(t, pairs(21)); a.Hash() == c.Hash() {
 		t.Error("another dataset has the same hash")
 	}
-	if c := buildAs(t, Info{Task: job.CausalLM, Vocab: 1000, Blank: 5}, pairs(20)); a.Hash() == c.Hash() {
+	if c := buildAs(t, Info{Task: tasks.CausalLM, Vocab: 1000, Blank: 5}, pairs(20)); a.Hash() == c.Hash() {
 		t.Error("another blank has the same hash")
 	}
 }
 
 func TestBuildRefuses(t *testing.T) {
 	var (
-		classes = Info{Task: job.SeqCls, Vocab: 1000, Classes: 3, Blank: -1}
-		numbers = Info{Task: job.Regression, Vocab: 1000, Blank: -1}
-		targets = Info{Task: job.Seq2SeqLM, Vocab: 1000, Blank: -1}
-		masked  = Info{Task: job.MaskedLM, Vocab: 1000, Blank: 1}
+		classes = Info{Task: tasks.SeqCls, Vocab: 1000, Classes: 3, Blank: -1}
+		numbers = Info{Task: tasks.Regression, Vocab: 1000, Blank: -1}
+		targets = Info{Task: tasks.Seq2SeqLM, Vocab: 1000, Blank: -1}
+		masked  = Info{Task: tasks.MaskedLM, Vocab: 1000, Blank: 1}
 	)
 	ids := func(v ...int32) []int32 { return v }
 	for _, tt := range []struct {
@@ -242,14 +242,14 @@ func TestBuildRefuses(t *testing.T) {
 			"pack for masked_lm", masked, []Example{{Tokens: ids(1, 2), Labels: ids(1, 2), Starts: ids(1)}},
 			"2 segments; an example of masked_lm has one",
 		},
-		{"no mask token", Info{Task: job.MaskedLM, Vocab: 10, Blank: -1}, nil, "blank -1 for masked_lm, expected the id of the mask token"},
+		{"no mask token", Info{Task: tasks.MaskedLM, Vocab: 10, Blank: -1}, nil, "blank -1 for masked_lm, expected the id of the mask token"},
 		{"no such task", Info{Task: "ppo", Vocab: 1000, Blank: -1}, nil, `task_type: "ppo" is unknown`},
-		{"no vocabulary", Info{Task: job.CausalLM, Blank: -1}, nil, "vocabulary of 0"},
-		{"no classes", Info{Task: job.SeqCls, Vocab: 10, Blank: -1}, nil, "0 classes, expected 1"},
-		{"classes of texts", Info{Task: job.CausalLM, Vocab: 10, Classes: 2, Blank: -1}, nil, "2 classes for causal_lm"},
-		{"blank outside", Info{Task: job.CausalLM, Vocab: 10, Blank: 10}, nil, "blank 10, expected -1 or an id of the vocabulary of 10"},
-		{"start outside", Info{Task: job.Seq2SeqLM, Vocab: 10, Blank: -1, DecoderStart: -1}, nil, "decoder start -1"},
-		{"start of texts", Info{Task: job.CausalLM, Vocab: 10, Blank: -1, DecoderStart: 2}, nil, "decoder start 2 for causal_lm"},
+		{"no vocabulary", Info{Task: tasks.CausalLM, Blank: -1}, nil, "vocabulary of 0"},
+		{"no classes", Info{Task: tasks.SeqCls, Vocab: 10, Blank: -1}, nil, "0 classes, expected 1"},
+		{"classes of texts", Info{Task: tasks.CausalLM, Vocab: 10, Classes: 2, Blank: -1}, nil, "2 classes for causal_lm"},
+		{"blank outside", Info{Task: tasks.CausalLM, Vocab: 10, Blank: 10}, nil, "blank 10, expected -1 or an id of the vocabulary of 10"},
+		{"start outside", Info{Task: tasks.Seq2SeqLM, Vocab: 10, Blank: -1, DecoderStart: -1}, nil, "decoder start -1"},
+		{"start of texts", Info{Task: tasks.CausalLM, Vocab: 10, Blank: -1, DecoderStart: 2}, nil, "decoder start 2 for causal_lm"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "data.shard")

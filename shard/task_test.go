@@ -5,7 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"carillon/job"
+	"carillon/job/rng"
+	"carillon/job/tasks"
 )
 
 // inFileOrder returns a batch with the set's first training examples, in the file's order.
@@ -25,7 +26,7 @@ func inFileOrder(t *testing.T, s *Set, p Sampler) *Batch {
 // The values are those of Hugging Face's T5 for the labels of fixtures/cases/t5.
 func TestDecoderTokensAreTheTargetsShiftedRight(t *testing.T) {
 	const no = Ignore
-	s := buildAs(t, Info{Task: job.Seq2SeqLM, Vocab: 256, Blank: -1}, []Example{
+	s := buildAs(t, Info{Task: tasks.Seq2SeqLM, Vocab: 256, Blank: -1}, []Example{
 		{Tokens: []int32{198, 59}, Labels: []int32{160, 241, 214, 92, 207, 142, 244, 1}},
 		{Tokens: []int32{219, 40}, Labels: []int32{241, 193, 41, 16, no, 52, 127, 22, 205, 68, 1}},
 		{Tokens: []int32{199, 181}, Labels: []int32{153, 71, 56, 73, 1}},
@@ -62,7 +63,7 @@ func TestDecoderTokensAreTheTargetsShiftedRight(t *testing.T) {
 }
 
 func TestDecoderTokensBeginWithDecoderStart(t *testing.T) {
-	s := buildAs(t, Info{Task: job.Seq2SeqLM, Vocab: 256, Blank: -1, DecoderStart: 7}, []Example{
+	s := buildAs(t, Info{Task: tasks.Seq2SeqLM, Vocab: 256, Blank: -1, DecoderStart: 7}, []Example{
 		{Tokens: []int32{1}, Labels: []int32{8, 9}},
 	})
 	b := inFileOrder(t, s, Sampler{Lanes: 1, MicroBatch: 1, Buckets: []int{1}, TargetLen: 2})
@@ -76,8 +77,8 @@ func TestBatchesOfClassesAndNumbers(t *testing.T) {
 		info   Info
 		labels []int32
 	}{
-		{Info{Task: job.SeqCls, Vocab: 10, Classes: 3, Blank: -1}, []int32{0, 2}},
-		{Info{Task: job.Regression, Vocab: 10, Blank: -1}, []int32{bitsOf(-1.5), bitsOf(math.MaxFloat32)}},
+		{Info{Task: tasks.SeqCls, Vocab: 10, Classes: 3, Blank: -1}, []int32{0, 2}},
+		{Info{Task: tasks.Regression, Vocab: 10, Blank: -1}, []int32{bitsOf(-1.5), bitsOf(math.MaxFloat32)}},
 	} {
 		s := buildAs(t, tt.info, []Example{
 			{Tokens: []int32{5, 6, 7}, Labels: tt.labels[:1], Starts: []int32{2}}, // a pair of texts
@@ -159,7 +160,7 @@ func unbalanced(t testing.TB) *Set {
 		}
 		examples = append(examples, Example{Tokens: []int32{class, i}, Labels: []int32{class}, Validation: i >= 100})
 	}
-	return buildAs(t, Info{Task: job.SeqCls, Vocab: 1000, Classes: 5, Blank: -1}, examples)
+	return buildAs(t, Info{Task: tasks.SeqCls, Vocab: 1000, Classes: 5, Blank: -1}, examples)
 }
 
 func TestBalancedDrawsClassesEquallyOften(t *testing.T) {
@@ -234,7 +235,7 @@ func long(t testing.TB) *Set {
 	}
 	held := x
 	held.Validation = true
-	return buildAs(t, Info{Task: job.CausalLM, Vocab: 2000, Blank: 1999}, []Example{x, held})
+	return buildAs(t, Info{Task: tasks.CausalLM, Vocab: 2000, Blank: 1999}, []Example{x, held})
 }
 
 func TestTokenDropoutReplacesItsShare(t *testing.T) {
@@ -284,7 +285,7 @@ func TestTokenDropoutFollowsThePosition(t *testing.T) {
 			t.Error("two positions have the same blanks")
 		}
 	}
-	key := job.NewRandomKey(3, job.ForTokenDropout, 20)
+	key := rng.NewKey(3, rng.ForTokenDropout, 20)
 	for i := range uint64(1000) {
 		if got := wide.Tokens[i] == 1999; i > 2 && i != 500 && got != (key.Uniform(i) < 0.3) {
 			t.Fatalf("token %d is blank: %v; the position's draw says otherwise", i, got)

@@ -6,6 +6,7 @@ import (
 
 	"carillon/allreduce"
 	"carillon/job"
+	"carillon/job/rng"
 	"carillon/shard"
 	"carillon/train/nettest"
 )
@@ -38,8 +39,8 @@ func benchmarkHost(b *testing.B, size int) {
 	for b.Loop() {
 		clear(u.exps)
 		allreduce.MaxExponents(u.exps, lane)
-		q.SumLanes(u.sum, u.exps, allreduce.Lane{Gradient: lane, Noise: job.RandomKey{1, 2}})
-		q.Requantize(u.sum, u.exps, job.RandomKey{3, 4}, 0)
+		q.SumLanes(u.sum, u.exps, allreduce.Lane{Gradient: lane, Noise: rng.Key{1, 2}})
+		q.Requantize(u.sum, u.exps, rng.Key{3, 4}, 0)
 		sum := u.newSum(1, t.server.sumMemory(1, true))
 		if err := u.addPart(sum, 0, u.sum, u.exps, allreduce.Counters{allreduce.Tokens: 100}); err != nil {
 			b.Fatal(err)

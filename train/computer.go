@@ -9,6 +9,7 @@ import (
 	"carillon/allreduce"
 	"carillon/internal/parallel"
 	"carillon/job"
+	"carillon/job/rng"
 	"carillon/shard"
 	"carillon/train/watchdog"
 )
@@ -111,7 +112,7 @@ func (c *computer) forward(ctx context.Context, l *laneGradient, step uint64) er
 	c.data.Batch(&batch, c.sampler, step, l.lane)
 	l.examples = batch.Real
 	l.padded = batch.Rows * rowLength(&batch)
-	dropout := job.NewRandomKey(c.seed, job.ForDropout, step, uint64(l.lane))
+	dropout := rng.NewKey(c.seed, rng.ForDropout, step, uint64(l.lane))
 	switch {
 	case l.examples == 0:
 	case c.objective != nil:
@@ -135,9 +136,9 @@ func (c *computer) forward(ctx context.Context, l *laneGradient, step uint64) er
 func (c *computer) sumLanes(sum []int32, exps []byte, lanes []*laneGradient, step uint64, part int) error {
 	var onHost []allreduce.Lane
 	var onDevice []DeviceGradient
-	var noise []job.RandomKey
+	var noise []rng.Key
 	for i, l := range lanes {
-		noise = append(noise, job.NewRandomKey(c.seed, job.ForRounding, step, uint64(l.lane), uint64(part)))
+		noise = append(noise, rng.NewKey(c.seed, rng.ForRounding, step, uint64(l.lane), uint64(part)))
 		onHost = append(onHost, l.grad.Lane(noise[i]))
 		onDevice = append(onDevice, l.onDevice)
 		l.onDevice = nil

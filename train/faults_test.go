@@ -11,7 +11,7 @@ import (
 
 	"carillon/allreduce"
 	"carillon/internal/testtool"
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/train/roster"
 )
 
@@ -34,7 +34,7 @@ func (fakeRounder) Keep(b Backward) (DeviceGradient, float32, error) {
 	return g, loss, err
 }
 
-func (fakeRounder) SumLanes(q allreduce.Quantizer, sum []int32, exps []byte, lanes []DeviceGradient, noise []job.RandomKey) error {
+func (fakeRounder) SumLanes(q allreduce.Quantizer, sum []int32, exps []byte, lanes []DeviceGradient, noise []rng.Key) error {
 	var all []allreduce.Lane
 	for i, l := range lanes {
 		all = append(all, l.(*keptGradient).Lane(noise[i]))

@@ -9,16 +9,17 @@ import (
 
 	"carillon/allreduce"
 	"carillon/job"
+	"carillon/job/rng"
 	"carillon/shard"
 	"carillon/train/roster"
 	"carillon/train/watchdog"
 )
 
-// Objective runs the lanes of a task with groups (job.Groups), in place of Model.Start and Model.Loss.
+// Objective runs the lanes of a task with groups (tasks.Groups), in place of Model.Start and Model.Loss.
 type Objective interface {
 	// Forward runs the forward half of a lane; a zero dropout key marks a validation batch. It calls yield often, and returns
 	// that function's error.
-	Forward(b *shard.Batch, dropout job.RandomKey, yield func() error) (Paused, error)
+	Forward(b *shard.Batch, dropout rng.Key, yield func() error) (Paused, error)
 	// Width returns the number of outputs of a row if the loss compares all lanes, and else 0.
 	Width() int
 	// BatchLoss computes such a loss from the outputs of all lanes. It returns the derivative by each output.
@@ -42,7 +43,7 @@ var errInterrupted = errors.New("interrupted")
 func (c *computer) gathers() bool { return c.objective != nil && c.objective.Width() > 0 }
 
 // forwardGroups runs the forward half of a batch under the watchdog. step is for drills, and counts from 1.
-func (c *computer) forwardGroups(ctx context.Context, b *shard.Batch, dropout job.RandomKey, step uint64) (Paused, error) {
+func (c *computer) forwardGroups(ctx context.Context, b *shard.Batch, dropout rng.Key, step uint64) (Paused, error) {
 	return watchdog.CallWithProgress(c.watchdog, rowLength(b), func(progress func()) (Paused, error) {
 		begun := false
 		return c.objective.Forward(b, dropout, func() error {
@@ -103,7 +104,7 @@ func (c *computer) evaluateGroups(ctx context.Context, first, n int) (counters a
 	batches, outputs := make([]shard.Batch, n), make([][]float32, n)
 	for i := range batches {
 		c.data.EvalBatch(&batches[i], c.sampler, first+i)
-		lane, err := c.forwardGroups(ctx, &batches[i], job.RandomKey{}, 0)
+		lane, err := c.forwardGroups(ctx, &batches[i], rng.Key{}, 0)
 		if err != nil {
 			return counters, err
 		}

@@ -8,6 +8,7 @@ import (
 
 	"carillon/allreduce"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // Metrics is a line of metrics.jsonl: one finished step.
@@ -60,16 +61,16 @@ func (r Record) Unit() string {
 // objectiveMetrics returns StepInfo.Objective.
 func objectiveMetrics(spec job.Spec, c allreduce.Counters) map[string]float64 {
 	means := c.Metrics(spec.StepMetrics())
-	if name := spec.TaskType.LossName(); means != nil && name != job.AsLoss {
+	if name := spec.TaskType.LossName(); means != nil && name != tasks.AsLoss {
 		means[string(name)] = name.Of(c.MeanLoss())
 	}
 	return means
 }
 
-// LossName is job.Task.LossName for the step's task.
-func (s StepInfo) LossName() job.LossName {
-	if _, ok := s.Objective[string(job.AsReward)]; ok {
-		return job.AsReward
+// LossName is tasks.Task.LossName for the step's task.
+func (s StepInfo) LossName() tasks.LossName {
+	if _, ok := s.Objective[string(tasks.AsReward)]; ok {
+		return tasks.AsReward
 	}
-	return job.AsLoss
+	return tasks.AsLoss
 }

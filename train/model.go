@@ -6,7 +6,7 @@ import (
 
 	"carillon/allreduce"
 	"carillon/internal/errcode"
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/shard"
 )
 
@@ -20,7 +20,7 @@ type Model interface {
 	// Concurrency returns how many batches should run concurrently, at least 1.
 	Concurrency() int
 	// Start runs one lane's batch. The parameters must not change until the returned pass is closed.
-	Start(b *shard.Batch, dropout job.RandomKey) (Backward, error)
+	Start(b *shard.Batch, dropout rng.Key) (Backward, error)
 	// Loss returns a batch's loss as Backward.Next does, but without dropout.
 	Loss(b *shard.Batch) (float32, error)
 	// ReadBack reads one parameter back from the device.
@@ -42,7 +42,7 @@ type Rounder interface {
 	// Keep is b.Next, but the gradient stays on the device.
 	Keep(b Backward) (g DeviceGradient, loss float32, err error)
 	// SumLanes is q.SumLanes for these gradients, each with the random key for rounding it. It closes them.
-	SumLanes(q allreduce.Quantizer, sum []int32, exps []byte, lanes []DeviceGradient, noise []job.RandomKey) error
+	SumLanes(q allreduce.Quantizer, sum []int32, exps []byte, lanes []DeviceGradient, noise []rng.Key) error
 }
 
 // DeviceGradient is one part of a lane's gradient, on the device.

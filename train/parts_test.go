@@ -9,7 +9,7 @@ import (
 
 	"carillon/allreduce"
 	"carillon/internal/testtool"
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/shard"
 	"carillon/train/roster"
 )
@@ -35,7 +35,7 @@ func (m *inParts) use(cfg *Config) {
 	}
 }
 
-func (m *inParts) Start(b *shard.Batch, dropout job.RandomKey) (Backward, error) {
+func (m *inParts) Start(b *shard.Batch, dropout rng.Key) (Backward, error) {
 	backward, err := m.Model.Start(b, dropout)
 	return slowBackward{backward, m}, err
 }

@@ -7,7 +7,7 @@ import (
 
 	"carillon/allreduce"
 	"carillon/checkpoint"
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/train/roster"
 )
 
@@ -112,7 +112,7 @@ func (t *Trainer) sumOfNodes(
 	ctx, cancel := t.untilStalled(ctx, stallTimeout)
 	defer cancel()
 	sum, exps := u.buffers(part)
-	noise := job.NewRandomKey(t.cfg.Spec.Seed, job.ForRequantize, t.state.Step, uint64(part))
+	noise := rng.NewKey(t.cfg.Spec.Seed, rng.ForRequantize, t.state.Step, uint64(part))
 	if err := allreduce.Sum(ctx, mesh, alg, u.quantizer, sum, exps, noise); err != nil {
 		return err
 	}

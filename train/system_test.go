@@ -20,6 +20,8 @@ import (
 	"carillon/checkpoint"
 	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/shard"
 	"carillon/train/nettest"
 	"carillon/train/roster"
@@ -86,7 +88,7 @@ func testData(t *testing.T) *shard.Set {
 		}
 		examples = append(examples, e)
 	}
-	if _, err := shard.Build(path, shard.Info{Task: job.CausalLM, Vocab: 50, Blank: -1}, examples); err != nil {
+	if _, err := shard.Build(path, shard.Info{Task: tasks.CausalLM, Vocab: 50, Blank: -1}, examples); err != nil {
 		t.Fatal(err)
 	}
 	data, err := shard.Open(path)
@@ -212,7 +214,7 @@ func (s *system) newest() State {
 		return c
 	}
 	c = State{W: make([]float32, size), M: make([]float32, size), V: make([]float32, size)}
-	key := job.NewRandomKey(s.spec.Seed, job.ForInit)
+	key := rng.NewKey(s.spec.Seed, rng.ForInit)
 	for i := range c.W {
 		c.W[i] = key.Uniform(uint64(i)) - 0.5
 	}
@@ -301,18 +303,18 @@ func (l *fakeModel) Upload(flat []float32) ([]float32, error) {
 
 func (l *fakeModel) Concurrency() int { return 1 + l.cores }
 
-func (l *fakeModel) Start(b *shard.Batch, dropout job.RandomKey) (Backward, error) {
+func (l *fakeModel) Start(b *shard.Batch, dropout rng.Key) (Backward, error) {
 	<-time.After(l.pace)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.calls++
-	key := job.NewRandomKey(uint64(tokens(b)), job.ForFingerprint, uint64(dropout[0]), uint64(dropout[1]))
+	key := rng.NewKey(uint64(tokens(b)), rng.ForFingerprint, uint64(dropout[0]), uint64(dropout[1]))
 	return &fakeBackward{model: l, key: key, loss: l.loss(b), nan: l.calls == l.nan, from: size}, nil
 }
 
 type fakeBackward struct {
 	model *fakeModel
-	key   job.RandomKey
+	key   rng.Key
 	loss  float32
 	nan   bool
 	from  int // start of the part that was computed last

@@ -2,7 +2,7 @@ package train
 
 import (
 	"carillon/allreduce"
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/shard"
 	"carillon/train/watchdog"
 )
@@ -30,7 +30,7 @@ func (m watchedModel) Loss(b *shard.Batch) (float32, error) {
 	return watchdog.Call(m.dog, rowLength(b), func() (float32, error) { return m.Model.Loss(b) })
 }
 
-func (m watchedModel) Start(b *shard.Batch, dropout job.RandomKey) (Backward, error) {
+func (m watchedModel) Start(b *shard.Batch, dropout rng.Key) (Backward, error) {
 	pass, err := watchdog.Call(m.dog, rowLength(b), func() (Backward, error) { return m.Model.Start(b, dropout) })
 	return watchedBackward{pass, m.dog, rowLength(b)}, err
 }
@@ -69,7 +69,7 @@ func (r watchedRounder) Keep(pass Backward) (DeviceGradient, float32, error) {
 	return watchedGradient{k.gradient, r.dog}, k.loss, nil
 }
 
-func (r watchedRounder) SumLanes(q allreduce.Quantizer, sum []int32, exps []byte, lanes []DeviceGradient, noise []job.RandomKey) error {
+func (r watchedRounder) SumLanes(q allreduce.Quantizer, sum []int32, exps []byte, lanes []DeviceGradient, noise []rng.Key) error {
 	own := make([]DeviceGradient, len(lanes))
 	for i, l := range lanes {
 		own[i] = l.(watchedGradient).DeviceGradient

@@ -11,6 +11,7 @@ import (
 
 	"carillon/allreduce"
 	"carillon/job"
+	"carillon/job/rng"
 )
 
 // Run tests an implementation of allreduce.Mesh. join returns the meshes of all ranks of a
@@ -164,7 +165,7 @@ func Segments(ranks, n int) int { return ranks*n*allreduce.PieceBlocks*4/3*allre
 func Gradients(lanes, n int) [][]float32 {
 	g := make([][]float32, lanes)
 	for l := range g {
-		key := job.NewRandomKey(1, job.ForFingerprint, uint64(l))
+		key := rng.NewKey(1, rng.ForFingerprint, uint64(l))
 		g[l] = make([]float32, n)
 		for i := range g[l] {
 			if b := i / allreduce.Block; b%4 != 3 {
@@ -196,9 +197,9 @@ func Step(
 	const seed = 42
 	var mine []allreduce.Lane
 	for l := first; l < next; l++ {
-		mine = append(mine, allreduce.Lane{Gradient: lanes[l], Noise: job.NewRandomKey(seed, job.ForRounding, step, uint64(l))})
+		mine = append(mine, allreduce.Lane{Gradient: lanes[l], Noise: rng.NewKey(seed, rng.ForRounding, step, uint64(l))})
 	}
 	q.SumLanes(sum, exps, mine...)
-	err = allreduce.Sum(ctx, m, alg, q, sum, exps, job.NewRandomKey(seed, job.ForRequantize, step))
+	err = allreduce.Sum(ctx, m, alg, q, sum, exps, rng.NewKey(seed, rng.ForRequantize, step))
 	return allreduce.Canonical(nil, exps, sum, counters), slices.Clone(directive), err
 }

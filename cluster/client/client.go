@@ -33,6 +33,7 @@ import (
 	"carillon/cluster/pki"
 	"carillon/cluster/wire"
 	"carillon/job"
+	"carillon/job/rng"
 )
 
 // Client is safe for concurrent use.
@@ -220,7 +221,7 @@ func plainName(name string) string {
 	if pki.CheckName(name) == nil {
 		return name
 	}
-	return fmt.Sprintf("%.50s-%08x", job.IDFor(name), uint32(job.HashName(name)))
+	return fmt.Sprintf("%.50s-%08x", job.IDFor(name), uint32(rng.HashName(name)))
 }
 
 // User returns the owner of the jobs that the client submits.

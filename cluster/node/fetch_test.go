@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"carillon/checkpoint"
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/objstore"
 	"carillon/shard"
 )
@@ -21,7 +21,7 @@ import (
 func makeShard(t *testing.T) ([]byte, string) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "data.shard")
-	hash, err := shard.Build(path, shard.Info{Task: job.CausalLM, Vocab: 10, Blank: -1}, []shard.Example{{Tokens: []int32{1, 2, 3}}})
+	hash, err := shard.Build(path, shard.Info{Task: tasks.CausalLM, Vocab: 10, Blank: -1}, []shard.Example{{Tokens: []int32{1, 2, 3}}})
 	if err != nil {
 		t.Fatal(err)
 	}

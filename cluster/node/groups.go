@@ -8,7 +8,7 @@ import (
 	"fmt"
 
 	"carillon/internal/hostmemory"
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/model"
 	"carillon/model/groups"
 	"carillon/objectives/grader"
@@ -46,7 +46,7 @@ func (o objective) Width() int {
 	return o.sessions.first.Outputs()
 }
 
-func (o objective) Forward(b *shard.Batch, dropout job.RandomKey, yield func() error) (train.Paused, error) {
+func (o objective) Forward(b *shard.Batch, dropout rng.Key, yield func() error) (train.Paused, error) {
 	s := o.sessions
 	d := s.take()
 	defer d.use()()

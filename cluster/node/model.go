@@ -13,6 +13,7 @@ import (
 	"carillon/allreduce"
 	"carillon/internal/hostmemory"
 	"carillon/job"
+	"carillon/job/rng"
 	"carillon/model"
 	"carillon/model/backend"
 	"carillon/model/rounding"
@@ -134,7 +135,7 @@ func (s *sessions) Concurrency() int {
 	return int(max(1, min(int64(s.backend.Threads()), hostmemory.Available()/2/s.activations)))
 }
 
-func (s *sessions) Start(b *shard.Batch, dropout job.RandomKey) (train.Backward, error) {
+func (s *sessions) Start(b *shard.Batch, dropout rng.Key) (train.Backward, error) {
 	d := s.take()
 	defer d.use()()
 	backward, err := d.Start(*b, dropout)
@@ -198,7 +199,7 @@ func (s *sessions) Keep(b train.Backward) (train.DeviceGradient, float32, error)
 	return g, loss, nil
 }
 
-func (s *sessions) SumLanes(q allreduce.Quantizer, sum []int32, exps []byte, lanes []train.DeviceGradient, noise []job.RandomKey) error {
+func (s *sessions) SumLanes(q allreduce.Quantizer, sum []int32, exps []byte, lanes []train.DeviceGradient, noise []rng.Key) error {
 	own := make([]*rounding.Lane, len(lanes))
 	for i, l := range lanes {
 		own[i] = l.(*rounding.Lane)

@@ -10,6 +10,7 @@ import (
 	"carillon/allreduce"
 	"carillon/cluster/pki/pkitest"
 	"carillon/job"
+	"carillon/job/rng"
 )
 
 // cpu returns the processor time that this process has used.
@@ -76,7 +77,7 @@ func benchmarkSum(b *testing.B, meshes []*Mesh, values int, alg allreduce.Algori
 	if err != nil {
 		b.Fatal(err)
 	}
-	n, noise := len(meshes), job.NewRandomKey(1, job.ForRequantize)
+	n, noise := len(meshes), rng.NewKey(1, rng.ForRequantize)
 	own, top := make([]int32, values), uint32(127*8/n/2) // half of what a node's lanes can reach
 	for i := range own {
 		own[i] = int32(noise.Uint32(uint64(i))%(2*top+1) - top)

@@ -20,6 +20,7 @@ import (
 	"carillon/allreduce"
 	"carillon/cluster/pki"
 	"carillon/job"
+	"carillon/job/rng"
 )
 
 // ErrClosed is returned by calls on closed Links, a closed Mesh or a closed Control. The
@@ -76,7 +77,7 @@ func Open(cfg Config) (*Links, error) {
 		refusals: newRefusals(cfg.Log), identity: cfg.Identity, roles: []pki.Role{pki.Node}, permissionsFor: cfg.permissionsFor,
 	}
 	l := &Links{
-		cfg: cfg, jobHash: job.HashName(string(cfg.Job)), auth: auth, handlers: handlers{log: cfg.Log, refusals: auth.refusals},
+		cfg: cfg, jobHash: rng.HashName(string(cfg.Job)), auth: auth, handlers: handlers{log: cfg.Log, refusals: auth.refusals},
 		verbs: map[string]bool{}, requestLinks: map[Peer]*link{}, frameLinks: map[route]*link{}, closing: map[*link]bool{},
 	}
 	if err := l.listen(); err != nil {

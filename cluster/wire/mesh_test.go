@@ -13,6 +13,7 @@ import (
 	"carillon/allreduce/ringtest"
 	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/job/rng"
 )
 
 func TestExchangeDeliversEveryMessageToItsRank(t *testing.T) {
@@ -87,7 +88,7 @@ func sumLanes(ctx context.Context, m *Mesh, alg allreduce.Algorithm, params, lan
 	if err != nil {
 		return nil, nil, err
 	}
-	noise := job.NewRandomKey(1, job.ForRounding)
+	noise := rng.NewKey(1, rng.ForRounding)
 	g := make([]float32, params)
 	exps, sum := make([]byte, allreduce.Blocks(params)), make([]int32, params)
 	fill := func(lane int) {
@@ -105,7 +106,7 @@ func sumLanes(ctx context.Context, m *Mesh, alg allreduce.Algorithm, params, lan
 	var own []allreduce.Lane
 	for lane := m.Rank(); lane < lanes; lane += m.Size() {
 		fill(lane)
-		own = append(own, allreduce.Lane{Gradient: slices.Clone(g), Noise: job.NewRandomKey(1, job.ForRounding, 1, uint64(lane))})
+		own = append(own, allreduce.Lane{Gradient: slices.Clone(g), Noise: rng.NewKey(1, rng.ForRounding, 1, uint64(lane))})
 	}
 	q.SumLanes(sum, exps, own...)
 	err = allreduce.Sum(ctx, m, alg, q, sum, exps, noise)
@@ -151,7 +152,7 @@ func TestFramesThatComeEarlyAreKept(t *testing.T) {
 // A stopped process sends old messages when it continues, seconds later.
 func TestOldFramesAreDropped(t *testing.T) {
 	t.Parallel()
-	good := trailer{job: job.HashName(string(testJob)), roster: number(2), op: op{5, 1}, hop: hop0, pieces: 1, source: 0}
+	good := trailer{job: rng.HashName(string(testJob)), roster: number(2), op: op{5, 1}, hop: hop0, pieces: 1, source: 0}
 	for _, tt := range []struct {
 		name   string
 		change func(*trailer)
@@ -186,7 +187,7 @@ func TestOldFramesAreDropped(t *testing.T) {
 
 func TestWrongFramesEndTheMeshAndNameTheirRank(t *testing.T) {
 	t.Parallel()
-	good := trailer{job: job.HashName(string(testJob)), roster: number(1), op: op{5, 0}, hop: hop0, pieces: 1, source: 0}
+	good := trailer{job: rng.HashName(string(testJob)), roster: number(1), op: op{5, 0}, hop: hop0, pieces: 1, source: 0}
 	for _, tt := range []struct {
 		name string
 		make func() []byte

@@ -10,6 +10,7 @@ import (
 
 	"carillon/cluster/pki"
 	"carillon/job"
+	"carillon/job/rng"
 )
 
 // A node that accepts no connections, because it is behind a firewall or NAT, is reached
@@ -35,7 +36,7 @@ const (
 // reached. Different nodes start with different coordinators. A node that is restarted
 // with a rotated list starts with the next one.
 func (l *Links) connectToHub(hubs []string) error {
-	first := int(job.HashName(l.cfg.Self.Name()) % uint64(len(hubs)))
+	first := int(rng.HashName(l.cfg.Self.Name()) % uint64(len(hubs)))
 	errs := make([]error, len(hubs))
 	for i := range hubs {
 		url := hubs[(first+i)%len(hubs)]

@@ -16,7 +16,7 @@ import (
 	"carillon/data/records"
 	"carillon/data/schema"
 	"carillon/internal/durable"
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/run"
 )
 
@@ -258,7 +258,7 @@ func writeTable(path string, table carillon.Table) error {
 }
 
 // warnOfGenerationFlags warns of flags that have no effect, because the task does not generate text.
-func warnOfGenerationFlags(cmd *cobra.Command, env carillon.Env, task job.Task) {
+func warnOfGenerationFlags(cmd *cobra.Command, env carillon.Env, task tasks.Task) {
 	if task == "" || task.Generates() {
 		return
 	}

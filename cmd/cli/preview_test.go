@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"carillon/internal/tokenizer/tokenizertest"
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model/infer/infertest"
 )
 
@@ -131,8 +131,8 @@ func TestPreviewColoursAndPacks(t *testing.T) {
 
 func TestPreviewJSON(t *testing.T) {
 	var got struct {
-		Task     job.Task `json:"task_type"`
-		Labels   []string `json:"labels"`
+		Task     tasks.Task `json:"task_type"`
+		Labels   []string   `json:"labels"`
 		Weights  []float64
 		Examples []struct {
 			From       []string

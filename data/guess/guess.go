@@ -26,6 +26,7 @@ import (
 	"carillon/data/records"
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // Base is what a base model can do.
@@ -42,11 +43,11 @@ const (
 // Options are what the recipe says beside the dataset.
 type Options struct {
 	Base              Base
-	Task              job.Task // task_type, or ""
-	RecordType        string   // the only type that Task accepts; "": it accepts several
-	Retrieves         bool     // Task also accepts the type retrieval
-	SplitBy, Baseline string   // columns that are neither input nor output, unless the dataset says so
-	BalanceBy         string   // another one
+	Task              tasks.Task // task_type, or ""
+	RecordType        string     // the only type that Task accepts; "": it accepts several
+	Retrieves         bool       // Task also accepts the type retrieval
+	SplitBy, Baseline string     // columns that are neither input nor output, unless the dataset says so
+	BalanceBy         string     // another one
 	Graders           []job.Grader
 
 	// Like is how a model's training data is read, or nil. Other records are read in the same way if they can be.
@@ -229,7 +230,7 @@ var generativeType = map[Base]string{
 
 var errNothingToPredict = fmt.Errorf("no column has classes, labels or numbers, and the base model is an encoder, "+
 	"which cannot generate text: name the output, use a generative model, or set task_type: %s (%s for queries and documents)",
-	job.MaskedTokens.DefaultTask(), job.Vector.DefaultTask())
+	tasks.MaskedTokens.DefaultTask(), tasks.Vector.DefaultTask())
 
 // typeFor returns the type for an output, which may be "". A type that is given stays.
 func (t *table) typeFor(d job.Dataset, output string) (string, error) {
@@ -247,7 +248,7 @@ func (t *table) typeFor(d job.Dataset, output string) (string, error) {
 		return schema.TypeText, nil
 	case c == nil: // a column for each label
 		return schema.TypeMultiLabel, nil
-	case t.Base != EncoderDecoder && t.Task.Output() != job.NextTokens && typeByKind[c.Kind] != "" &&
+	case t.Base != EncoderDecoder && t.Task.Output() != tasks.NextTokens && typeByKind[c.Kind] != "" &&
 		!(c.Kind == Number && c.says(answer) && t.Base != Encoder):
 		return typeByKind[c.Kind], nil
 	case d.FieldLabel != "":

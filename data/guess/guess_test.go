@@ -9,6 +9,7 @@ import (
 	"carillon/data/records"
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // csvOf returns a table with a header, and a line for each of n records.
@@ -82,7 +83,7 @@ func TestTheRecipeDecides(t *testing.T) {
 		{job.Dataset{}, Options{}, "prompt_completion question,context -> answer", "question: {question}\ncontext: {context}\nanswer:"},
 		{job.Dataset{}, Options{Base: Encoder}, "ask", ""},
 		{job.Dataset{}, Options{Base: Encoder, Baseline: "price"}, "classification question,context -> topic", ""},
-		{job.Dataset{}, Options{Task: job.Regression, RecordType: schema.TypeRegression}, "regression question,context -> price", ""},
+		{job.Dataset{}, Options{Task: tasks.Regression, RecordType: schema.TypeRegression}, "regression question,context -> price", ""},
 		{job.Dataset{Type: "classification"}, Options{}, "classification question,context -> topic", ""},
 		{
 			job.Dataset{Output: "topic"}, Options{Base: EncoderDecoder}, "seq2seq question,context -> topic",

@@ -10,6 +10,7 @@ import (
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // columns is a selection of a table's columns.
@@ -66,11 +67,11 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 		return "", err
 	}
 	switch flags := targets.where((*Column).isFlag); {
-	case len(flags) >= minFlags && t.Task.Output() != job.NextTokens && t.Base != EncoderDecoder && !generates(typ):
+	case len(flags) >= minFlags && t.Task.Output() != tasks.NextTokens && t.Base != EncoderDecoder && !generates(typ):
 		return t.chooseTarget(targets)
 	case len(answers.where(said(answer))) > 0:
 		return t.only(slices.Concat(targets.where(said(label|answer)), answers).prefer((*Column).hasPlainName))
-	case len(targets) == 0 || t.Task.Output() == job.NextTokens:
+	case len(targets) == 0 || t.Task.Output() == tasks.NextTokens:
 	case typ == "" && t.Base != Encoder && !t.isClear(targets[0], answers):
 		return "", t.askWhatToLearn(slices.Concat(answers, targets), free)
 	case typ == "" && t.Base == Encoder && !targets[0].says(label|target|answer|entities) && targets[0].Kind != Labels &&

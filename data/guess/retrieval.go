@@ -6,6 +6,7 @@ import (
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // asRetrieval completes a dataset of queries and their documents. ok is false if it is something else. Two texts could also be a
@@ -28,7 +29,7 @@ func (t *table) asRetrieval(d job.Dataset) (_ job.Dataset, ok bool, err error) {
 		c = t.column(s.Output())
 		return d, c == nil || 2*c.numbers <= c.filled, t.checkNoLabel(d, s)
 	case isWanted && !isGiven && inputs == nil && t.RecordType != schema.TypeRegression && t.pairScore() != nil:
-		similarity := job.FindTask(func(task job.Task) bool { return task.Output() == job.Vector && !task.Groups().InBatch })
+		similarity := tasks.Find(func(task tasks.Task) bool { return task.Output() == tasks.Vector && !task.Groups().InBatch })
 		return d, true, fmt.Errorf("%q may score pairs of texts, which task_type %s would ignore: set task_type: %s, or set input "+
 			"and output to a query and its document, or to a text and its class", t.pairScore().Name, t.Task, similarity)
 	case !isWanted || !isGiven && output == "" && len(t.targets(t.free(inputs...), t.RecordType)) > 0:

@@ -11,7 +11,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/model/backend/backendtest"
 	"carillon/nn"
 )
@@ -151,7 +151,7 @@ type values map[string][]float32
 func (v values) param(d nn.Decl) []float32 {
 	if v[d.Name] == nil {
 		v[d.Name] = make([]float32, d.Size())
-		nn.Normal(0.3)(job.NewRandomKey(1, job.ForInit, job.HashName(d.Name)), v[d.Name])
+		nn.Normal(0.3)(rng.NewKey(1, rng.ForInit, rng.HashName(d.Name)), v[d.Name])
 	}
 	return v[d.Name]
 }

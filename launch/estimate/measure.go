@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"carillon/job"
+	"carillon/job/rng"
 	"carillon/model"
 	"carillon/model/backend"
 	"carillon/shard"
@@ -50,7 +51,7 @@ func (l *Lane) run(device *backend.Backend, s *model.Session, spec job.Spec) (er
 	l.Time, err = backend.MedianTime(9, func() error {
 		device.Offload().ResetPeak()
 		before := device.Offload().Stats()
-		_, err := s.Gradient(batch, job.RandomKey{}, l.Gradient)
+		_, err := s.Gradient(batch, rng.Key{}, l.Gradient)
 		after := device.Offload().Stats()
 		l.Programs, l.Downloads, l.Activations = after.Programs-before.Programs, after.Downloads-before.Downloads, after.Peak-before.Used
 		return err

@@ -12,6 +12,7 @@ import (
 	"carillon/data/guess"
 	"carillon/data/records"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/launch"
 	"carillon/launch/plan"
 	"carillon/run"
@@ -25,7 +26,7 @@ type Preview struct {
 	Rows    [][]string // the first records, with shortened cells
 
 	Roles             map[string]guess.Role // by column
-	Task              job.Task              // "": the recipe cannot be trained, and only the fields above may be set
+	Task              tasks.Task            // "": the recipe cannot be trained, and only the fields above may be set
 	Train, Validation int                   // examples
 	Labels            []data.LabelCount     // at most previewLabels
 	MoreLabels        int

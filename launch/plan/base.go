@@ -10,6 +10,7 @@ import (
 	"carillon/data/chat"
 	"carillon/internal/hub"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/export"
 	"carillon/model/sentence"
@@ -21,7 +22,7 @@ func (p *Plan) choosePooling() (err error) {
 		return nil
 	}
 	var modules sentence.Modules
-	if p.Spec.TaskType.HasHead() && p.Spec.TaskType.Output() != job.TokenClasses { // the others have a vector for each token
+	if p.Spec.TaskType.HasHead() && p.Spec.TaskType.Output() != tasks.TokenClasses { // the others have a vector for each token
 		if modules, err = sentence.Read(p.Spec.BaseModel); err != nil {
 			return fmt.Errorf("%w; set feature.pooling to use only its transformer", err)
 		}
@@ -136,7 +137,7 @@ func (p *Plan) noteBase() {
 // runsModules reports whether the job runs the base model's modules of sentence-transformers.
 func (p *Plan) runsModules() bool {
 	modules, err := sentence.Read(p.Spec.BaseModel)
-	return err == nil && (p.Spec.TaskType.Output() == job.Vector || p.Spec.Feature != nil && p.Spec.Feature.Pooling == modules.Pooling)
+	return err == nil && (p.Spec.TaskType.Output() == tasks.Vector || p.Spec.Feature != nil && p.Spec.Feature.Pooling == modules.Pooling)
 }
 
 // warn adds a warning to the report of a plan that HasData.

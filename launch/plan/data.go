@@ -12,6 +12,7 @@ import (
 	"carillon/data/guess"
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/export"
 	"carillon/model/feature/linear"
@@ -32,18 +33,18 @@ func (p *Plan) readData(ctx context.Context, env run.Env) error {
 		return err
 	}
 	if p.Spec.TaskType == "" && p.corpus.Sources()[0].Type == schema.TypeRetrieval && model.IsRegression(p.Spec.BaseModel) {
-		p.Spec.TaskType = job.FindTask(job.Task.ScoresDocuments)
+		p.Spec.TaskType = tasks.Find(tasks.Task.ScoresDocuments)
 	}
 	if base == guess.Encoder && p.corpus.Sources()[0].FieldRejected != "" { // it cannot generate the answers
-		p.Spec.TaskType = cmp.Or(p.Spec.TaskType, job.FindTask(job.Task.ScoresAnswers))
+		p.Spec.TaskType = cmp.Or(p.Spec.TaskType, tasks.Find(tasks.Task.ScoresAnswers))
 	}
 	if p.Spec, err = resolveTask(p.corpus, p.Spec, base == guess.EncoderDecoder); err != nil {
 		return err
 	}
-	if p.Spec.TaskType.Output() == job.Vector {
+	if p.Spec.TaskType.Output() == tasks.Vector {
 		return p.followModules()
 	}
-	if p.Spec.TaskType.Output() == job.Number && p.Spec.TaskType.HasLabels() {
+	if p.Spec.TaskType.Output() == tasks.Number && p.Spec.TaskType.HasLabels() {
 		p.Spec.TargetScale = p.corpus.TargetScale(model.HeadHasBias(p.Spec.BaseModel, p.Spec.TaskType))
 		p.Spec.Input.Unit = p.Spec.TargetScale
 		if p.Spec.NewHead, err = needsNewHead(p.Spec, env); err != nil {
@@ -65,7 +66,7 @@ func needsNewHead(spec job.Spec, env run.Env) (bool, error) {
 		return !spec.TargetScale.Near(from.Unit), err
 	}
 	info, _, err := export.Open(spec.InitFrom)
-	if err == nil && info.Spec.TaskType.Output() == job.Number && info.Spec.Input.Unit == (job.Scale{}) {
+	if err == nil && info.Spec.TaskType.Output() == tasks.Number && info.Spec.Input.Unit == (job.Scale{}) {
 		env.Emit(run.Warning{
 			Text: "init_from: the adapter does not say in which unit it predicts, and its head is kept; " +
 				"if your targets have another unit, omit init_from",
@@ -172,7 +173,7 @@ func (p *Plan) Corpus(ctx context.Context, env run.Env) (*data.Corpus, error) {
 	}
 	corpus, err := data.Load(ctx, p.Spec, env)
 	if err == nil {
-		_, err = corpus.Resolve(p.Spec, p.Spec.TaskType.Output() == job.TargetTokens)
+		_, err = corpus.Resolve(p.Spec, p.Spec.TaskType.Output() == tasks.TargetTokens)
 	}
 	if err != nil {
 		return nil, job.BadInput(err)

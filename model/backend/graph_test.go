@@ -10,7 +10,7 @@ import (
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/model/backend"
 )
 
@@ -20,7 +20,7 @@ type tensor struct {
 }
 
 func randomTensor(seed uint64, dims ...int) tensor {
-	x, key := tensor{shape: shapes.Make(dtypes.Float32, dims...)}, job.NewRandomKey(seed, job.ForInit)
+	x, key := tensor{shape: shapes.Make(dtypes.Float32, dims...)}, rng.NewKey(seed, rng.ForInit)
 	for i := range x.shape.Size() {
 		x.values = append(x.values, key.Uniform(uint64(i))-0.5)
 	}

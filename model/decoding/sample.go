@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"carillon/internal/strictmath"
-	"carillon/job"
+	"carillon/job/rng"
 )
 
 // Strategy says how the tokens of a text are chosen. The zero value always takes the most probable one.
@@ -82,7 +82,7 @@ func (p Strategy) next(logits []float32, text []int32, n int) int32 {
 		return int32(Argmax(penalized))
 	}
 	candidates := p.candidates(penalized)
-	u := float64(job.NewRandomKey(p.Seed, job.ForSampling, uint64(n)).Uniform(uint64(len(text))))
+	u := float64(rng.NewKey(p.Seed, rng.ForSampling, uint64(n)).Uniform(uint64(len(text))))
 	for _, c := range candidates[:len(candidates)-1] {
 		u -= c.logit
 		if u < 0 {

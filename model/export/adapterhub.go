@@ -12,6 +12,7 @@ import (
 	"carillon/families"
 	"carillon/internal/safetensors"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/methods"
 )
 
@@ -230,7 +231,7 @@ func (a AdapterInfo) hubHead(c hubConfig) hubHeadConfig {
 	for i, label := range a.Spec.Labels {
 		h.Labels[label] = i
 	}
-	if a.Spec.TaskType.Output() == job.Number {
+	if a.Spec.TaskType.Output() == tasks.Number {
 		h.Labels, h.NumLabels = map[string]int{"LABEL_0": 0}, 1
 	}
 	return h

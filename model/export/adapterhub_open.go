@@ -14,6 +14,7 @@ import (
 	"carillon/internal/bounded"
 	"carillon/internal/safetensors"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/methods"
 )
 
@@ -77,13 +78,13 @@ func knownBottleneck(data []byte) error {
 
 // taskFromClass returns the task of a class in transformers, or "" for a classifier of texts,
 // whose head says it.
-func taskFromClass(modelType, class string) job.Task {
+func taskFromClass(modelType, class string) tasks.Task {
 	generation := "ForCausalLM" // a decoder with a vision tower
 	if families.ByModelType[modelType].IsEncoderDecoder() {
 		generation = "ForSeq2SeqLM"
 	}
 	class = strings.NewReplacer("LMHeadModel", "ForCausalLM", "ForConditionalGeneration", generation).Replace(class)
-	return job.FindTask(func(t job.Task) bool { return !t.PerText() && strings.HasSuffix(class, t.HF().Class) })
+	return tasks.Find(func(t tasks.Task) bool { return !t.PerText() && strings.HasSuffix(class, t.HF().Class) })
 }
 
 // renamed gives bottlenecks the names that we train. In AdapterHub's files the norm

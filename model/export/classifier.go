@@ -11,13 +11,14 @@ import (
 	"carillon/internal/bounded"
 	"carillon/internal/safetensors"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model"
 	"carillon/nn"
 )
 
 // checkHead returns an error if tensors are not the head of a model for a task.
-func checkHead(task job.Task, head []safetensors.Tensor) error {
+func checkHead(task tasks.Task, head []safetensors.Tensor) error {
 	switch {
 	case task.HasHead() && len(head) == 0:
 		return fmt.Errorf("the adapter of a classifier has no tensor of its head (%s%s.weight)", peftPrefix, methods.HeadModules[1])
@@ -35,21 +36,21 @@ func checkHead(task job.Task, head []safetensors.Tensor) error {
 // headTask returns the task and the labels of a head from PEFT. As in transformers, a
 // head with one output is a regression's, and labels without names are numbered. named is the
 // task that the adapter's configuration names.
-func headTask(named job.Task, head []safetensors.Tensor) (task job.Task, labels []string, err error) {
-	if err := checkHead(job.OneClass.DefaultTask(), head); err != nil {
+func headTask(named tasks.Task, head []safetensors.Tensor) (task tasks.Task, labels []string, err error) {
+	if err := checkHead(tasks.OneClass.DefaultTask(), head); err != nil {
 		return "", nil, err
 	}
 	n := lastLayer(head).Shape[0]
-	if n == 1 && named.Output() != job.TokenClasses {
-		return job.Number.DefaultTask(), nil, nil
+	if n == 1 && named.Output() != tasks.TokenClasses {
+		return tasks.Number.DefaultTask(), nil, nil
 	}
 	for i := range n {
 		labels = append(labels, fmt.Sprintf("LABEL_%d", i))
 	}
-	if named.Output() == job.TokenClasses {
+	if named.Output() == tasks.TokenClasses {
 		return named, labels, nil
 	}
-	return job.OneClass.DefaultTask(), labels, nil
+	return tasks.OneClass.DefaultTask(), labels, nil
 }
 
 // specOn returns the adapter's spec on the base model in dir. PEFT's format has no names of labels, and does not
@@ -120,7 +121,7 @@ func setTask(config map[string]json.RawMessage, spec job.Spec) error {
 	}
 	if spec.TaskType.HasHead() {
 		labels := spec.Labels
-		if spec.TaskType.Output() == job.Number {
+		if spec.TaskType.Output() == tasks.Number {
 			labels = []string{"LABEL_0"}
 		}
 		names, numbers := map[string]string{}, map[string]int{}

@@ -9,31 +9,32 @@ import (
 
 	"carillon/internal/safetensors"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // The head's last layer has a row for each label, whatever comes before it.
 func TestLabelsAreCountedByTheLastLayer(t *testing.T) {
 	for _, tt := range []struct {
 		head []safetensors.Tensor
-		task job.Task
+		task tasks.Task
 		n    int
 	}{
-		{[]safetensors.Tensor{{Name: "score.weight", Shape: []int{3, 32}}}, job.SeqCls, 3},
-		{[]safetensors.Tensor{{Name: "classifier.bias", Shape: []int{3}}, {Name: "classifier.weight", Shape: []int{3, 32}}}, job.SeqCls, 3},
+		{[]safetensors.Tensor{{Name: "score.weight", Shape: []int{3, 32}}}, tasks.SeqCls, 3},
+		{[]safetensors.Tensor{{Name: "classifier.bias", Shape: []int{3}}, {Name: "classifier.weight", Shape: []int{3, 32}}}, tasks.SeqCls, 3},
 		{
 			[]safetensors.Tensor{{Name: "classifier.dense.bias", Shape: []int{32}}, {Name: "classifier.out_proj.bias", Shape: []int{3}}},
-			job.SeqCls, 3,
+			tasks.SeqCls, 3,
 		},
 		{
 			[]safetensors.Tensor{{Name: "classifier.dense.bias", Shape: []int{32}}, {Name: "classifier.out_proj.bias", Shape: []int{1}}},
-			job.Regression, 0,
+			tasks.Regression, 0,
 		},
-		{[]safetensors.Tensor{{Name: "pre_classifier.bias", Shape: []int{32}}, {Name: "classifier.bias", Shape: []int{3}}}, job.SeqCls, 3},
+		{[]safetensors.Tensor{{Name: "pre_classifier.bias", Shape: []int{32}}, {Name: "classifier.bias", Shape: []int{3}}}, tasks.SeqCls, 3},
 	} {
 		for i := range tt.head {
 			tt.head[i].Name = peftPrefix + tt.head[i].Name
 		}
-		if task, labels, err := headTask(job.SeqCls, tt.head); err != nil || task != tt.task || len(labels) != tt.n {
+		if task, labels, err := headTask(tasks.SeqCls, tt.head); err != nil || task != tt.task || len(labels) != tt.n {
 			t.Errorf("%v is %s with %d labels, want %s with %d", tt.head, task, len(labels), tt.task, tt.n)
 		}
 	}
@@ -43,11 +44,11 @@ func TestLabelsAreCountedByTheLastLayer(t *testing.T) {
 func TestAnEncodersClassFollowsItsTask(t *testing.T) {
 	for _, tt := range []struct {
 		family string
-		task   job.Task
+		task   tasks.Task
 		want   string
 	}{
-		{"bert", job.MaskedLM, `["BertForMaskedLM"]`}, {"roberta", job.MaskedLM, `["RobertaForMaskedLM"]`},
-		{"distilbert", job.Regression, `["DistilBertForSequenceClassification"]`},
+		{"bert", tasks.MaskedLM, `["BertForMaskedLM"]`}, {"roberta", tasks.MaskedLM, `["RobertaForMaskedLM"]`},
+		{"distilbert", tasks.Regression, `["DistilBertForSequenceClassification"]`},
 	} {
 		config := map[string]json.RawMessage{"model_type": json.RawMessage(`"` + tt.family + `"`)}
 		if err := setTask(config, job.Spec{TaskType: tt.task}); err != nil || string(config["architectures"]) != tt.want {
@@ -73,7 +74,7 @@ func TestTheBaseNamesTheLabelsOfAForeignAdapter(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, configFile), []byte(tt.config), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		spec := AdapterInfo{BaseSHA256: tt.hash, Spec: job.Spec{TaskType: job.SeqCls, Labels: []string{"LABEL_0", "LABEL_1"}}}.specOn(dir)
+		spec := AdapterInfo{BaseSHA256: tt.hash, Spec: job.Spec{TaskType: tasks.SeqCls, Labels: []string{"LABEL_0", "LABEL_1"}}}.specOn(dir)
 		if got := fmt.Sprint(spec.TaskType, " ", spec.Labels); got != tt.want {
 			t.Errorf("%s: %s, want %s", tt.config, got, tt.want)
 		}

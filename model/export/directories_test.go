@@ -11,6 +11,7 @@ import (
 
 	"carillon/internal/safetensors"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/backend/backendtest"
 	"carillon/model/export"
@@ -84,7 +85,7 @@ func adapted(t *testing.T, base string, spec job.Spec, tensors []safetensors.Ten
 }
 
 func outputs(s *model.Session, in shard.Batch) ([]float32, error) {
-	if s.Task() == job.SeqCls {
+	if s.Task() == tasks.SeqCls {
 		_, got, err := s.Evaluate(in)
 		return got, err
 	}

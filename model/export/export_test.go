@@ -16,12 +16,13 @@ import (
 	"carillon/internal/safetensors"
 	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // classifierOf is an adapter with the configuration of testdata/lora-gpt2-cls.
 func classifierOf() AdapterInfo {
 	a := adapterOf("c_attn")
-	a.Base, a.Spec.TaskType, a.Spec.Labels = "models/gpt2-cls", job.SeqCls, []string{"negative", "neutral", "positive"}
+	a.Base, a.Spec.TaskType, a.Spec.Labels = "models/gpt2-cls", tasks.SeqCls, []string{"negative", "neutral", "positive"}
 	return a
 }
 
@@ -133,7 +134,7 @@ func TestAllLinearNamesEachModule(t *testing.T) {
 
 func TestAnAdaptersConfigurationIsReadBack(t *testing.T) {
 	language, classifier := adapterOf("c_attn"), classifierOf()
-	language.Spec.TaskType, classifier.Spec.Labels = job.CausalLM, []string{"LABEL_0", "LABEL_1", "LABEL_2"}
+	language.Spec.TaskType, classifier.Spec.Labels = tasks.CausalLM, []string{"LABEL_0", "LABEL_1", "LABEL_2"}
 	for _, tt := range []struct {
 		dir  string
 		want AdapterInfo

@@ -18,6 +18,8 @@ import (
 	"carillon/internal/safetensors"
 	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model"
 	"carillon/model/backend/backendtest"
@@ -149,7 +151,7 @@ func require(t *testing.T, errs ...error) {
 
 // exportAll exports a model with each method for its first task, and with LoRA for each other task that its family has a class for.
 func exportAll(t *testing.T, family families.Family, base string, specs []job.Spec) (all []result) {
-	for _, task := range []job.Task{job.CausalLM, job.Seq2SeqLM, job.SeqCls, job.TokenCls} {
+	for _, task := range []tasks.Task{tasks.CausalLM, tasks.Seq2SeqLM, tasks.SeqCls, tasks.TokenCls} {
 		class, err := family.ClassFor(task.HF().Class)
 		if task.Generates() && task == model.OwnTask(base) {
 			class = family.Class + family.Heads[0]
@@ -181,7 +183,7 @@ func (r result) export(t *testing.T, spec job.Spec) []result {
 	require(t, err)
 	flat, manifest := s.Initial(), checkpoint.Manifest{}
 	for i := range flat {
-		flat[i] += 0.1 * (job.RandomKey{1, 2}.Uniform(uint64(i)) - 0.5)
+		flat[i] += 0.1 * (rng.Key{1, 2}.Uniform(uint64(i)) - 0.5)
 	}
 	for _, p := range s.Params() {
 		manifest.Params = append(manifest.Params, checkpoint.Param{Name: p.Name, Shape: p.Shape})
@@ -251,7 +253,7 @@ func (r result) check(t *testing.T) {
 func TestMultimodalExports(t *testing.T) {
 	const base = "../testdata/families/models/gemma"
 	export := func(name string, spec job.Spec) []result {
-		spec.TaskType = job.CausalLM
+		spec.TaskType = tasks.CausalLM
 		return result{Dir: filepath.Join(t.TempDir(), "result"), Base: base + name}.export(t, spec)
 	}
 	tuned := export("3-wrapped", adapterOf("q_proj").Spec)

@@ -15,6 +15,7 @@ import (
 	"carillon/internal/hub"
 	"carillon/internal/safetensors"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/sentence"
 	"carillon/nn"
@@ -67,7 +68,7 @@ func Adapter(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum strin
 	if !ok {
 		return "", fmt.Errorf("method %q has no adapter; %q have one", a.Spec.Method, slices.Sorted(maps.Keys(writers)))
 	}
-	if a.Spec.TaskType.Output() == job.Vector {
+	if a.Spec.TaskType.Output() == tasks.Vector {
 		if a, tensors, err = a.withoutRoot(tensors); err != nil {
 			return "", fmt.Errorf("export adapter: %w", err)
 		}
@@ -102,7 +103,7 @@ func Open(dir string) (AdapterInfo, []safetensors.Tensor, error) {
 	if err == nil {
 		err = info.readMetadata(dir)
 	}
-	if err == nil && info.Spec.TaskType.Output() == job.Vector {
+	if err == nil && info.Spec.TaskType.Output() == tasks.Vector {
 		var modules sentence.Modules
 		modules, err = sentence.Read(dir)
 		info.Spec.Pooling = modules.Pooling

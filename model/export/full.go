@@ -21,6 +21,7 @@ import (
 	"carillon/internal/hub"
 	"carillon/internal/safetensors"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/nn"
 )
@@ -98,7 +99,7 @@ func publishModel(
 		if err := writeModelTemplate(tmp, spec); err != nil {
 			return err
 		}
-		if err := writeModelMetadata(tmp, baseDir, spec); err != nil || spec.TaskType.Output() != job.NextTokens {
+		if err := writeModelMetadata(tmp, baseDir, spec); err != nil || spec.TaskType.Output() != tasks.NextTokens {
 			return err
 		}
 		return writeStopTokens(tmp)
@@ -172,7 +173,7 @@ func fullConfig(baseDir string, spec job.Spec, untied bool) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("base model: %w", err)
 	}
-	if !spec.TaskType.PredictsTokens() || spec.TaskType.Output() == job.MaskedTokens || spec.TaskType != "" && model.IsTuned(baseDir) {
+	if !spec.TaskType.PredictsTokens() || spec.TaskType.Output() == tasks.MaskedTokens || spec.TaskType != "" && model.IsTuned(baseDir) {
 		if err := setTask(config, spec); err != nil {
 			return nil, err
 		}

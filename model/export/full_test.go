@@ -15,6 +15,7 @@ import (
 	"carillon/internal/tokenizer"
 	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/objstore"
 )
 
@@ -96,20 +97,20 @@ func checkConfig(t *testing.T, out, base, dtype string) {
 // 4.57.6 wrote.
 func TestAClassifierIsReadAsTransformersReadsIt(t *testing.T) {
 	for _, tt := range []struct {
-		task   job.Task
+		task   tasks.Task
 		labels []string
 		want   map[string]any
 	}{
-		{job.SeqCls, []string{"negative", "neutral", "positive"}, map[string]any{
+		{tasks.SeqCls, []string{"negative", "neutral", "positive"}, map[string]any{
 			"architectures": []any{"GPT2ForSequenceClassification"}, "problem_type": "single_label_classification",
 			"id2label": map[string]any{"0": "negative", "1": "neutral", "2": "positive"},
 			"label2id": map[string]any{"negative": 0.0, "neutral": 1.0, "positive": 2.0}, "pad_token_id": 255.0,
 		}},
-		{job.Regression, nil, map[string]any{
+		{tasks.Regression, nil, map[string]any{
 			"architectures": []any{"GPT2ForSequenceClassification"}, "problem_type": "regression",
 			"id2label": map[string]any{"0": "LABEL_0"}, "label2id": map[string]any{"LABEL_0": 0.0}, "pad_token_id": 255.0,
 		}},
-		{job.CausalLM, nil, map[string]any{
+		{tasks.CausalLM, nil, map[string]any{
 			"architectures": []any{"GPT2LMHeadModel"}, "problem_type": nil, "id2label": nil, "label2id": nil, "pad_token_id": nil,
 		}},
 	} {
@@ -132,7 +133,7 @@ func TestAnUnknownFamilyBecomesNoClassifier(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, configFile), []byte(config), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	_, err := FullModel(filepath.Join(t.TempDir(), "model"), dir, job.Spec{TaskType: job.Regression}, weightsOf(t, dir))
+	_, err := FullModel(filepath.Join(t.TempDir(), "model"), dir, job.Spec{TaskType: tasks.Regression}, weightsOf(t, dir))
 	if err == nil || !strings.Contains(err.Error(), "gpt9") {
 		t.Errorf("%v, want an error that names gpt9", err)
 	}
@@ -258,7 +259,7 @@ func TestRowsArePaddedAsTheTokenizerDoes(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "tokenizer_config.json"), []byte(`{"pad_token": "<pad>"}`), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := FullModel(out, dir, job.Spec{TaskType: job.Regression}, weightsOf(t, dir)); err != nil {
+	if _, err := FullModel(out, dir, job.Spec{TaskType: tasks.Regression}, weightsOf(t, dir)); err != nil {
 		t.Fatal(err)
 	}
 	want, _ := tok.ID("<pad>")

@@ -12,6 +12,7 @@ import (
 	"carillon/checkpoint"
 	"carillon/internal/safetensors"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/methods"
 )
 
@@ -123,7 +124,7 @@ func matchHead(
 		note = fmt.Sprintf("%s has no head: the job starts with a new one", spec.InitFrom)
 	case len(ours) == 0:
 		note = fmt.Sprintf("the head of %s is not used: the job has none", spec.InitFrom)
-	case spec.NewHead && from.TaskType.Output() == job.Number:
+	case spec.NewHead && from.TaskType.Output() == tasks.Number:
 		note = fmt.Sprintf("the head of %s is not used: its predictions are in a different unit than these targets", spec.InitFrom)
 	}
 	return adapter, others, note

@@ -11,6 +11,7 @@ import (
 	"carillon/internal/bounded"
 	"carillon/internal/safetensors"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model"
 	"carillon/nn"
@@ -32,7 +33,7 @@ type scaler struct {
 	adjust   func(name string, x []float32) // makes the base's values those that training started from; may be nil
 }
 
-func newScaler(scale float64, baseDir string, task job.Task, labels []string, unit job.Scale) (*scaler, error) {
+func newScaler(scale float64, baseDir string, task tasks.Task, labels []string, unit job.Scale) (*scaler, error) {
 	if !(scale >= 0 && scale <= 1) {
 		return nil, fmt.Errorf("scale %v: expected a number from 0 (the base model) to 1 (the result)", scale)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"carillon/internal/safetensors"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model"
 	"carillon/model/precision"
@@ -62,7 +63,7 @@ type merger struct {
 	trained   map[string]safetensors.Tensor
 	used      map[string]bool // keys of trained that were merged
 	untied    string          // the weight of a head that the base ties to its token embeddings, but the adapter changed apart from them
-	task      job.Task        // the job's task_type; "": unknown
+	task      tasks.Task      // the job's task_type; "": unknown
 	scaler    *scaler
 	quantized []string // the parameters that were quantized to format during training
 	format    precision.Format
@@ -128,7 +129,7 @@ func newMerging(base *safetensors.Dir, baseDir string, spec job.Spec, trained []
 			infos[i].Name = cmp.Or(m.tensors[t.Name], t.Name)
 		}
 	}
-	if spec.TaskType.Output() == job.Vector {
+	if spec.TaskType.Output() == tasks.Vector {
 		infos = withoutHead(infos, m.traits.Root)
 	}
 	return m, append(infos, keptTensors(base, m.traits)...), err

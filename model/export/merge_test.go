@@ -13,6 +13,7 @@ import (
 	"carillon/internal/safetensors"
 	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model/precision"
 )
 
@@ -140,7 +141,7 @@ func TestWhatIsTrainedWholeReplacesTheBase(t *testing.T) {
 		{job.Spec{Method: "bitfit"}, []safetensors.Tensor{trained}, []string{bias}},
 		{job.Spec{Method: "full", UnfrozenParameters: []string{bias}}, []safetensors.Tensor{trained}, []string{bias}},
 		{
-			job.Spec{Method: "bitfit", TaskType: job.SeqCls, Labels: []string{"a", "b"}}, []safetensors.Tensor{trained, score},
+			job.Spec{Method: "bitfit", TaskType: tasks.SeqCls, Labels: []string{"a", "b"}}, []safetensors.Tensor{trained, score},
 			[]string{bias, head},
 		},
 	} {

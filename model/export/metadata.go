@@ -15,6 +15,7 @@ import (
 	"carillon/internal/durable"
 	"carillon/internal/hub"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // metadataFile has what the format of an adapter or a model has no place for. Other libraries
@@ -33,7 +34,7 @@ type metadata struct {
 	MultiLabel bool     `json:"multi_label,omitempty"` // a text has any number of an adapter's labels
 	Threshold  float64  `json:"threshold,omitempty"`   // see job.Spec
 	// Task is set only if the head and MultiLabel suggest another task with the same output.
-	Task job.Task `json:"task_type,omitempty"`
+	Task tasks.Task `json:"task_type,omitempty"`
 	job.InputFormat
 	Mixed bool `json:"not_reproducible,omitempty"` // as in the manifest
 }
@@ -54,15 +55,15 @@ func writeModelMetadata(dir, baseDir string, spec job.Spec) error {
 }
 
 // taskToRecord returns the spec's task, or "" if a reader would assume it anyway.
-func taskToRecord(spec job.Spec) job.Task {
-	if spec.TaskType == spec.TaskType.Output().DefaultTask() && spec.TaskType.Output() != job.Vector { // no head tells of that
+func taskToRecord(spec job.Spec) tasks.Task {
+	if spec.TaskType == spec.TaskType.Output().DefaultTask() && spec.TaskType.Output() != tasks.Vector { // no head tells of that
 		return ""
 	}
 	return spec.TaskType
 }
 
 // ReadTask returns the task that the full model in dir was trained for, or "" if its config.json says enough.
-func ReadTask(dir string) (job.Task, error) {
+func ReadTask(dir string) (tasks.Task, error) {
 	m, err := metadataIn(dir)
 	return m.Task, err
 }
@@ -123,7 +124,7 @@ func (a AdapterInfo) writeMetadata(dir string) error {
 	}
 	return writeConfig(filepath.Join(dir, metadataFile), metadata{
 		Version: metadataVersion, Base: a.BaseSHA256, BaseBits: a.Spec.BaseBits(),
-		Labels: a.Spec.Labels, MultiLabel: a.Spec.TaskType.Output() == job.ClassSet, Task: taskToRecord(a.Spec),
+		Labels: a.Spec.Labels, MultiLabel: a.Spec.TaskType.Output() == tasks.ClassSet, Task: taskToRecord(a.Spec),
 		Threshold: a.Spec.Threshold, InputFormat: a.Spec.Input, Mixed: a.Spec.Mixed,
 	})
 }
@@ -152,8 +153,8 @@ func (a *AdapterInfo) readMetadata(dir string) error {
 	a.Spec = a.Spec.WithBaseBits(n.BaseBits)
 	a.Spec.Threshold = n.Threshold
 	a.BaseSHA256, a.Spec.Input, a.Spec.Mixed = n.Base, n.InputFormat, n.Mixed
-	if a.Spec.TaskType.Output() == job.OneClass && n.MultiLabel {
-		a.Spec.TaskType = job.ClassSet.DefaultTask()
+	if a.Spec.TaskType.Output() == tasks.OneClass && n.MultiLabel {
+		a.Spec.TaskType = tasks.ClassSet.DefaultTask()
 	}
 	a.Spec.TaskType = cmp.Or(n.Task, a.Spec.TaskType)
 	if a.Spec.TaskType.HasClasses() && len(n.Labels) > 0 {

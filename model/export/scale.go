@@ -3,6 +3,7 @@ package export
 import (
 	"carillon/internal/safetensors"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/methods"
 )
 
@@ -17,7 +18,7 @@ func foldScale(spec job.Spec, tensors []safetensors.Tensor) {
 // storedType returns the type in which a model stores a parameter, if the others have the type usual. A regression's
 // output layer is float32: it has the targets' unit, and float16 ends at 65,504.
 func storedType(spec job.Spec, name string, usual safetensors.DType) safetensors.DType {
-	if spec.TaskType.Output() == job.Number && methods.InOutputLayer(name) {
+	if spec.TaskType.Output() == tasks.Number && methods.InOutputLayer(name) {
 		return safetensors.F32
 	}
 	return usual

@@ -17,6 +17,7 @@ import (
 	"carillon/internal/hub"
 	"carillon/internal/safetensors"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/sentence"
 	"carillon/nn"
@@ -32,7 +33,7 @@ func writeModules(dir, from string, spec job.Spec) error {
 	if spec.TaskType.ScoresDocuments() {
 		return sentence.WriteCrossEncoder(dir, spec.Input.Limit(traits.Context))
 	}
-	if spec.TaskType.Output() != job.Vector {
+	if spec.TaskType.Output() != tasks.Vector {
 		return nil
 	}
 	modules, err := sentence.ReadWith(from, spec.Pooling)
@@ -44,7 +45,7 @@ func writeModules(dir, from string, spec job.Spec) error {
 
 // writeForSentences adds what sentence-transformers looks for beside the adapter of an embedding model or a reranker.
 func (a AdapterInfo) writeForSentences(dir string) error {
-	if !a.Spec.TaskType.ScoresDocuments() && a.Spec.TaskType.Output() != job.Vector {
+	if !a.Spec.TaskType.ScoresDocuments() && a.Spec.TaskType.Output() != tasks.Vector {
 		return nil
 	}
 	if err := copyFiles(dir, a.baseDir); err != nil {

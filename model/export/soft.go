@@ -11,6 +11,7 @@ import (
 	"carillon/internal/safetensors"
 	"carillon/internal/strictmath"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/methods"
 )
 
@@ -128,8 +129,8 @@ func (a AdapterInfo) soft(t safetensors.Tensor) (c softConfig, err error) {
 }
 
 // peftTask returns PEFT's name for a task, or nil if it has none.
-func peftTask(task job.Task) *string {
-	name := cmp.Or(task, job.NextTokens.DefaultTask()).HF().PEFT
+func peftTask(task tasks.Task) *string {
+	name := cmp.Or(task, tasks.NextTokens.DefaultTask()).HF().PEFT
 	if name == "" {
 		return nil
 	}
@@ -244,7 +245,7 @@ func parseSoftPrompt(data []byte) (info AdapterInfo, err error) {
 }
 
 // taskFromPEFT returns a recipe's name for one of PEFT's tasks.
-func taskFromPEFT(name *string) (job.Task, error) {
+func taskFromPEFT(name *string) (tasks.Task, error) {
 	if name == nil {
 		return "", nil
 	}
@@ -252,7 +253,7 @@ func taskFromPEFT(name *string) (job.Task, error) {
 		return task, nil
 	}
 	var known []string
-	for _, t := range job.Tasks() {
+	for _, t := range tasks.All() {
 		if peft := t.HF().PEFT; peft != "" && !slices.Contains(known, peft) {
 			known = append(known, peft)
 		}
@@ -261,6 +262,6 @@ func taskFromPEFT(name *string) (job.Task, error) {
 }
 
 // taskNamedInPEFT returns the first task that has this name in PEFT, or "".
-func taskNamedInPEFT(name string) job.Task {
-	return job.FindTask(func(t job.Task) bool { return name != "" && t.HF().PEFT == name })
+func taskNamedInPEFT(name string) tasks.Task {
+	return tasks.Find(func(t tasks.Task) bool { return name != "" && t.HF().PEFT == name })
 }

@@ -13,6 +13,7 @@ import (
 	"carillon/internal/safetensors"
 	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // modelOf is the configuration of one of the tests' models.
@@ -24,11 +25,11 @@ func modelOf(t *testing.T, name string) AdapterInfo {
 	}
 	switch name {
 	case "bert-cls":
-		info.Spec.TaskType, info.Spec.Labels = job.SeqCls, []string{"negative", "neutral", "positive"}
+		info.Spec.TaskType, info.Spec.Labels = tasks.SeqCls, []string{"negative", "neutral", "positive"}
 	case "t5":
-		info.Spec.TaskType = job.Seq2SeqLM
+		info.Spec.TaskType = tasks.Seq2SeqLM
 	default:
-		info.Spec.TaskType = job.CausalLM
+		info.Spec.TaskType = tasks.CausalLM
 	}
 	return info
 }

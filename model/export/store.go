@@ -14,6 +14,7 @@ import (
 	"carillon/checkpoint"
 	"carillon/internal/safetensors"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/objstore"
 )
@@ -167,7 +168,7 @@ func fullyTrained(out, baseDir string, spec job.Spec, tensors []safetensors.Tens
 	if err != nil {
 		return "", err
 	}
-	if !spec.ReinitWeights && (len(buffers) > 0 || hasKeptTensors(baseDir) || spec.TaskType.Output() == job.Vector) {
+	if !spec.ReinitWeights && (len(buffers) > 0 || hasKeptTensors(baseDir) || spec.TaskType.Output() == tasks.Vector) {
 		spec.SaveDtype = cmp.Or(spec.SaveDtype, "float32")
 		return mergeWeights(out, baseDir, spec, tensors, shardSize, nil)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"carillon/internal/safetensors"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/backend/backendtest"
 	"carillon/shard"
@@ -66,8 +67,8 @@ func TestAdaptersOfTiedEmbeddings(t *testing.T) {
 // Method feature unties the output layer. The exported model computes what the training did, with the base's embeddings, and
 // can be scaled back to the base. t5 scales the input of a tied head; t5-v1_1 has an untied one.
 func TestExportOfAnOutputLayer(t *testing.T) {
-	for name, task := range map[string]job.Task{
-		"gpt2": job.CausalLM, "llama": job.CausalLM, "t5": job.Seq2SeqLM, "t5-v1_1": job.Seq2SeqLM,
+	for name, task := range map[string]tasks.Task{
+		"gpt2": tasks.CausalLM, "llama": tasks.CausalLM, "t5": tasks.Seq2SeqLM, "t5-v1_1": tasks.Seq2SeqLM,
 	} {
 		t.Run(name, func(t *testing.T) {
 			base, out, back := filepath.Join("..", "testdata", name), filepath.Join(t.TempDir(), "out"), filepath.Join(t.TempDir(), "back")
@@ -167,7 +168,7 @@ func logitsOf(t *testing.T, dir string, spec job.Spec, tensors []safetensors.Ten
 		}
 	}
 	in := shard.Batch{Rows: 1, Len: 8, Tokens: []int32{5, 6, 7, 8, 9, 10, 11, 12}, Mask: slices.Repeat([]int32{1}, 8)}
-	if s.Task() == job.Seq2SeqLM {
+	if s.Task() == tasks.Seq2SeqLM {
 		in.TargetLen, in.DecoderTokens = 3, []int32{0, 9, 4}
 	}
 	got, err := s.Logits(in)

@@ -20,6 +20,7 @@ import (
 	"carillon/internal/hub"
 	"carillon/internal/safetensors"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model/feature/linear"
 	"carillon/nn"
@@ -29,16 +30,16 @@ import (
 // Classifier predicts a text's class, its labels or a number from its vector, or a word's class from that of its first
 // token.
 type Classifier struct {
-	Format    int             `json:"format"`
-	Task      job.Task        `json:"task_type"`
-	Base      string          `json:"base_model"`
-	BaseHash  string          `json:"base_sha256"`
-	BaseBits  int             `json:"base_bits,omitempty"` // see job.Spec.BaseBits
-	Pooling   string          `json:"pooling"`
-	Kind      job.LinearModel `json:"classifier"`
-	Labels    []string        `json:"labels"`
-	C         float64         `json:"c"`                   // inverse regularization strength
-	Threshold float64         `json:"threshold,omitempty"` // see job.Spec
+	Format    int               `json:"format"`
+	Task      tasks.Task        `json:"task_type"`
+	Base      string            `json:"base_model"`
+	BaseHash  string            `json:"base_sha256"`
+	BaseBits  int               `json:"base_bits,omitempty"` // see job.Spec.BaseBits
+	Pooling   string            `json:"pooling"`
+	Kind      tasks.LinearModel `json:"classifier"`
+	Labels    []string          `json:"labels"`
+	C         float64           `json:"c"`                   // inverse regularization strength
+	Threshold float64           `json:"threshold,omitempty"` // see job.Spec
 	job.InputFormat
 
 	// The outputs are weights·x + bias, with weights [outputs, width]. Two classes that exclude each other have one
@@ -100,7 +101,7 @@ func (t *training) labeled(examples []shard.Example, texts [][]float32) (vectors
 
 // target returns the class or the number in the labels of a vector.
 func (c *Classifier) target(labels []int32) float64 {
-	if c.Task.Output() == job.Number {
+	if c.Task.Output() == tasks.Number {
 		return float64(math.Float32frombits(uint32(labels[0])))
 	}
 	return float64(labels[0])
@@ -131,14 +132,14 @@ func (c *Classifier) fitLabelSets(vectors Vectors, labels [][]int32, seed uint64
 
 // fit fits the weights, and says what cross-validation has found.
 func (c *Classifier) fit(vectors Vectors, labels [][]int32, spec job.Spec) (string, error) {
-	if c.Task.Output() == job.ClassSet {
+	if c.Task.Output() == tasks.ClassSet {
 		return c.fitLabelSets(vectors, labels, spec.Seed)
 	}
 	targets := make([]float64, len(labels))
 	for i := range targets {
 		targets[i] = c.target(labels[i])
 	}
-	if c.Task.LinearModel() == job.Ridge {
+	if c.Task.LinearModel() == tasks.Ridge {
 		w, strength, squared, err := chooseRidge(vectors, targets, spec)
 		if err != nil {
 			return "", err
@@ -210,7 +211,7 @@ func (c *Classifier) Outputs(vector []float32) (outputs []float64) {
 func (c *Classifier) meanLoss(vectors Vectors, targets [][]int32) (sum float64) {
 	for i, labels := range targets {
 		vector := vectors[i]
-		if c.Task.Output() == job.ClassSet {
+		if c.Task.Output() == tasks.ClassSet {
 			sum += metrics.LabelSetLoss(c.Outputs(vector), c.labelSet(labels))
 		} else {
 			sum += metrics.ExampleLoss(c.Outputs(vector), c.target(labels))
@@ -292,13 +293,13 @@ func (c *Classifier) read(files *safetensors.Dir) error {
 	}
 	outputs := 0
 	switch c.Task.Output() {
-	case job.Number:
+	case tasks.Number:
 		outputs = 1
-	case job.ClassSet:
+	case tasks.ClassSet:
 		outputs = len(c.Labels)
-	case job.OneClass, job.TokenClasses:
+	case tasks.OneClass, tasks.TokenClasses:
 		outputs = linear.Outputs(len(c.Labels))
-	case job.NextTokens, job.MaskedTokens, job.TargetTokens, job.Vector:
+	case tasks.NextTokens, tasks.MaskedTokens, tasks.TargetTokens, tasks.Vector:
 		return fmt.Errorf("task %s has no linear classifier", c.Task)
 	}
 	shape := shapes["output.weight"]

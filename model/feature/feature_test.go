@@ -18,6 +18,7 @@ import (
 	"carillon/data/guess"
 	"carillon/internal/tokenizer"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model"
 	"carillon/model/backend"
@@ -119,7 +120,7 @@ func score(be *backend.Backend, j Job, examples []shard.Example) (loss, accuracy
 		vectors := must(encoder.Features(in))
 		for r, i := range batch {
 			outputs, target := c.Outputs(vectors[r*c.Width():][:c.Width()]), float64(examples[i].Labels[0])
-			if c.Task == job.Regression {
+			if c.Task == tasks.Regression {
 				target = float64(math.Float32frombits(uint32(examples[i].Labels[0])))
 			} else if floats.MaxIdx(outputs) == int(target) {
 				accuracy++
@@ -221,7 +222,7 @@ func TestLoadRefuses(t *testing.T) {
 }
 
 func TestATaskWithoutALinearModelIsRefused(t *testing.T) {
-	_, err := Train(t.Context(), nil, Job{Spec: job.Spec{TaskType: job.MaskedLM}})
+	_, err := Train(t.Context(), nil, Job{Spec: job.Spec{TaskType: tasks.MaskedLM}})
 	if err == nil || !strings.Contains(err.Error(), "no linear model with the loss of task_type masked_lm") {
 		t.Error(err)
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"carillon/internal/safetensors"
-	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // A classifier's directory comes from outside: whatever loads must be usable.
@@ -34,7 +34,7 @@ func FuzzLoad(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if outputs := c.Outputs(make([]float32, c.Width())); c.Task != job.Regression && len(outputs) != len(c.Labels) {
+		if outputs := c.Outputs(make([]float32, c.Width())); c.Task != tasks.Regression && len(outputs) != len(c.Labels) {
 			t.Errorf("%s: %d outputs for %d labels", facts, len(outputs), len(c.Labels))
 		}
 	})

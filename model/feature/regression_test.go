@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model/backend/backendtest"
 )
 
@@ -22,7 +22,7 @@ func TestARidgeRegressionIsFittedAndReadBack(t *testing.T) {
 	r, batches := train(t, be, j)
 	training, validation := examplesOf(j.Data)
 	c := must(Load(j.Out))
-	if loss, _ := score(be, j, validation); batches == 0 || c.Kind != "ridge" || c.Task != job.Regression || !(loss < 1) {
+	if loss, _ := score(be, j, validation); batches == 0 || c.Kind != "ridge" || c.Task != tasks.Regression || !(loss < 1) {
 		t.Fatalf("%+v with a loss of %v; want a ridge regression with a squared error well below the numbers' variance, 4", c, loss)
 	}
 	if loss, _ := score(be, j, training); !(math.Abs(loss-r.Loss) < 1e-6) {

@@ -1,4 +1,4 @@
-// Package groups runs a lane of a task whose examples are groups of rows (job.Groups).
+// Package groups runs a lane of a task whose examples are groups of rows (tasks.Groups).
 //
 // A lane takes its rows from the shard, or samples and grades them. It sorts them by length, and runs the forward half of as many
 // passes as they need. The task's objectives.GroupLoss turns the outputs into weights, and the backward half starts from those.
@@ -15,6 +15,7 @@ import (
 	"carillon/allreduce"
 	"carillon/internal/tokenizer"
 	"carillon/job"
+	"carillon/job/rng"
 	"carillon/model"
 	"carillon/objectives"
 	"carillon/objectives/grader"
@@ -32,7 +33,7 @@ type Objective struct {
 // Lane is a lane between the two halves of its passes.
 type Lane struct {
 	session  *model.Session
-	dropout  job.RandomKey
+	dropout  rng.Key
 	groups   []objectives.Group
 	rows     []*objectives.Row // those that the passes compute, in their order
 	batches  []shard.Batch
@@ -43,11 +44,11 @@ type Lane struct {
 
 // Forward runs the forward half of a lane, and its loss, unless that needs the other lanes. The zero dropout key marks a validation
 // batch. yield is called before each block of the model; its error ends the lane.
-func (o Objective) Forward(s *model.Session, b *shard.Batch, dropout job.RandomKey, yield func() error) (l *Lane, err error) {
+func (o Objective) Forward(s *model.Session, b *shard.Batch, dropout rng.Key, yield func() error) (l *Lane, err error) {
 	task := o.Spec.TaskType.Groups()
 	l = &Lane{session: s, dropout: dropout, groups: groupsOf(b)}
 	if task.Sampled {
-		if l.groups, err = o.Sample(s, b, dropout == job.RandomKey{}, yield); err != nil {
+		if l.groups, err = o.Sample(s, b, dropout == rng.Key{}, yield); err != nil {
 			return nil, err
 		}
 	}
@@ -101,7 +102,7 @@ func (o Objective) Sample(s *model.Session, b *shard.Batch, evaluation bool, yie
 	for _, g := range b.Groups {
 		prompts = append(prompts, g.Rows[0].Tokens)
 		for i := 0; i < c.Answers && !evaluation; i++ {
-			c.Keys = append(c.Keys, job.NewRandomKey(o.Spec.Seed, job.ForCompletions, g.Position, uint64(i)))
+			c.Keys = append(c.Keys, rng.NewKey(o.Spec.Seed, rng.ForCompletions, g.Position, uint64(i)))
 		}
 	}
 	completions, err := s.Sample(prompts, c)
@@ -134,7 +135,7 @@ func (l *Lane) layOut(spec job.Spec) {
 			l.rows = append(l.rows, rowsOf(g)...)
 		}
 	}
-	if l.rows == nil && l.session.RoundsOnDevice() && l.dropout != (job.RandomKey{}) { // the device must hold a gradient, even of zeros
+	if l.rows == nil && l.session.RoundsOnDevice() && l.dropout != (rng.Key{}) { // the device must hold a gradient, even of zeros
 		l.rows = rowsOf(l.groups[0])
 	}
 	slices.SortStableFunc(l.rows, func(a, b *objectives.Row) int { return len(b.Tokens) - len(a.Tokens) })

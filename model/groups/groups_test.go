@@ -11,6 +11,8 @@ import (
 	"carillon/allreduce"
 	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job"
+	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
@@ -25,7 +27,7 @@ func must[T any](x T, err error) T {
 }
 
 var (
-	training = job.RandomKey{1, 2}
+	training = rng.Key{1, 2}
 	lora     = job.Spec{Method: "lora", LoRA: &job.LoRA{R: 4, LoraAlpha: 8, TargetModules: []string{"all-linear"}}}
 	prompt   = job.Spec{Method: "prompt", Prompt: &job.Prompt{NumVirtualTokens: 3, PromptTuningInit: "sample_vocab"}}
 )
@@ -37,7 +39,7 @@ type fixture struct {
 	start   []float32
 }
 
-func newFixture(t *testing.T, be *backend.Backend, dir string, task job.Task, spec job.Spec) fixture {
+func newFixture(t *testing.T, be *backend.Backend, dir string, task tasks.Task, spec job.Spec) fixture {
 	spec.SetTask(task)
 	spec.MicroBatchSize, spec.LengthBuckets, spec.Pooling = 2, []int{4, 8}, "mean"
 	m := must(model.Load(be, "../testdata/"+dir, model.OptionsOf(spec)))
@@ -102,12 +104,12 @@ func (f fixture) step(batches []shard.Batch, free bool) (counters allreduce.Coun
 func TestGradientIsThatOfTheLoss(t *testing.T) {
 	for _, tt := range []struct {
 		dir  string
-		task job.Task
+		task tasks.Task
 		spec job.Spec
 		rows int
 	}{
-		{"bert-base", job.Embedding, job.Spec{Method: "full"}, 3}, {"llama", job.Similarity, lora, 2}, {"bert-base", job.Reranker, lora, 3},
-		{"llama", job.Reward, lora, 2}, {"llama", job.DPO, lora, 2}, {"gpt2", job.SimPO, prompt, 2}, {"gpt2", job.ORPO, lora, 2},
+		{"bert-base", tasks.Embedding, job.Spec{Method: "full"}, 3}, {"llama", tasks.Similarity, lora, 2}, {"bert-base", tasks.Reranker, lora, 3},
+		{"llama", tasks.Reward, lora, 2}, {"llama", tasks.DPO, lora, 2}, {"gpt2", tasks.SimPO, prompt, 2}, {"gpt2", tasks.ORPO, lora, 2},
 	} {
 		t.Run(string(tt.task), func(t *testing.T) {
 			f, batches := newFixture(t, backendtest.Go(t), tt.dir, tt.task, tt.spec), batchesOf(tt.rows)
@@ -134,7 +136,7 @@ func TestGradientIsThatOfTheLoss(t *testing.T) {
 
 func TestDPOBeginsAtLn2(t *testing.T) {
 	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
-		f := newFixture(t, be, "llama", job.DPO, lora)
+		f := newFixture(t, be, "llama", tasks.DPO, lora)
 		c, _ := f.step(batchesOf(2)[1:], false)
 		if m := c.Metrics(f.Spec.StepMetrics()); c[allreduce.Loss] != allreduce.FixedPointLoss(math.Ln2) || m["rewards/chosen"] != 0 {
 			t.Errorf("loss %v, metrics %v; want ln 2, and no reward", c.MeanLoss(), m)
@@ -159,7 +161,7 @@ func TestSamplerAndTrainerHaveEqualLogProbabilities(t *testing.T) {
 			}
 			change(&spec)
 			must(0, tokenizertest.Write(words, "", 257, "</s>"))
-			f := newFixture(t, be, dir, job.GRPO, spec)
+			f := newFixture(t, be, dir, tasks.GRPO, spec)
 			f.Tokenizer, f.Graders.Graders = must(model.OpenTokenizer(words)), spec.Graders
 			l := must(f.Forward(f.session, &batchesOf(1)[0], training, nil))
 			defer l.Free()

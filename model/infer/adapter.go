@@ -9,6 +9,7 @@ import (
 	"carillon/checkpoint"
 	"carillon/internal/safetensors"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/export"
 )
@@ -34,7 +35,7 @@ func (b *Base) WithAdapter(name, dir string) (*Model, error) {
 
 // Alone returns the model without an adapter. Without a task it has the task that it was made for. A head that it
 // lacks for another task, or for other labels, is random.
-func (b *Base) Alone(task job.Task, labels []string) (*Model, error) {
+func (b *Base) Alone(task tasks.Task, labels []string) (*Model, error) {
 	recorded, err := export.ReadTask(b.dir)
 	if err != nil {
 		return nil, err

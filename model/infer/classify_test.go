@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model/infer"
 	"carillon/model/infer/infertest"
 )
@@ -14,7 +15,7 @@ import (
 func TestAClassifierCompletesNothing(t *testing.T) {
 	be, base, _ := tiny(t)
 	spec := job.NewRecipe(base, job.Dataset{Path: "none.csv"}).Spec()
-	spec.TaskType, spec.Labels = job.SeqCls, []string{"dull", "clear", "loud"}
+	spec.TaskType, spec.Labels = tasks.SeqCls, []string{"dull", "clear", "loud"}
 	for _, method := range []string{"lora", "full"} {
 		dir := filepath.Join(t.TempDir(), method)
 		spec.Method = method

@@ -9,6 +9,7 @@ import (
 	"carillon/data/chat"
 	"carillon/internal/timeslice"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/decoding"
 )
@@ -81,14 +82,14 @@ func (a *Model) prompt(text string) prompt {
 }
 
 // isSeq2Seq reports whether the model has a decoder that answers prompts.
-func (a *Model) isSeq2Seq() bool { return a.session().Task().Output() == job.TargetTokens }
+func (a *Model) isSeq2Seq() bool { return a.session().Task().Output() == tasks.TargetTokens }
 
 // generate answers prompts. They run in batches, all padded to one length, so that one program serves them.
 func (a *Model) generate(ctx context.Context, prompts []prompt, config GenerationConfig) ([]Answer, error) {
 	if err := cmp.Or(ctx.Err(), a.tok.Err()); err != nil {
 		return nil, err
 	}
-	if task := a.session().Task(); task.Output() != job.NextTokens && !a.isSeq2Seq() {
+	if task := a.session().Task(); task.Output() != tasks.NextTokens && !a.isSeq2Seq() {
 		return nil, fmt.Errorf("the model of %s is for task_type %s and does not generate text", a.dir, task)
 	}
 	tokens := make([][]int32, len(prompts))

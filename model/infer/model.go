@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/sentence"
 )
@@ -49,7 +50,7 @@ func (a *Model) Session() (*model.Session, error) {
 }
 
 // Task returns the model's task: a task_type of a recipe.
-func (a *Model) Task() job.Task { return a.session().Task() }
+func (a *Model) Task() tasks.Task { return a.session().Task() }
 
 // Labels returns the names of a classifier's classes, by number.
 func (a *Model) Labels() []string { return a.session().Labels() }

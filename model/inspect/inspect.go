@@ -26,7 +26,7 @@ import (
 	"path/filepath"
 
 	"carillon/internal/safetensors"
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model/export"
 )
 
@@ -68,8 +68,8 @@ type Report struct {
 	Method string `json:"method,omitempty"`
 	Base   string `json:"base_model,omitempty"` // as the adapter names it
 	// Task and Labels describe a model or an adapter, as in a recipe.
-	Task   job.Task `json:"task_type,omitempty"`
-	Labels []string `json:"labels,omitempty"`
+	Task   tasks.Task `json:"task_type,omitempty"`
+	Labels []string   `json:"labels,omitempty"`
 	// Threshold is the one that a classifier stores.
 	Threshold float64 `json:"threshold,omitempty"`
 	// Section is the section of the adapter's method in a recipe, or a classifier's

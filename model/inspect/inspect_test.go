@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/export"
 )
@@ -29,7 +29,7 @@ func open(t *testing.T, dir string) Report {
 func TestAdaptersAreDescribed(t *testing.T) {
 	for _, tt := range []struct {
 		dir, format, method string
-		task                job.Task
+		task                tasks.Task
 		section             string
 		numbers, tensors    int
 	}{

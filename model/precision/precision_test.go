@@ -12,7 +12,7 @@ import (
 	"github.com/gomlx/compute/dtypes/bfloat16"
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
 	"carillon/model/precision"
@@ -28,7 +28,7 @@ func must[T any](x T, err error) T {
 
 func normal(n int) []float32 {
 	x := make([]float32, n)
-	nn.Normal(1)(job.RandomKey{1, 2}, x)
+	nn.Normal(1)(rng.Key{1, 2}, x)
 	return x
 }
 

@@ -12,7 +12,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/allreduce"
-	"carillon/job"
+	"carillon/job/rng"
 )
 
 // checkSize is the length of the lanes of Check: a block for each exponent of a float32, and part of one.
@@ -21,7 +21,7 @@ const checkSize = 256*allreduce.Block + 100
 // Check returns an error unless the device gives the host's exponents and integers for two lanes with numbers of every
 // size. With half the lanes are bfloat16. Otherwise the bits of a job would depend on which lanes the device had room for.
 func (r Rounder) Check(q allreduce.Quantizer, half bool) error {
-	noise := []job.RandomKey{job.NewRandomKey(1, job.ForFingerprint), job.NewRandomKey(2, job.ForFingerprint)}
+	noise := []rng.Key{rng.NewKey(1, rng.ForFingerprint), rng.NewKey(2, rng.ForFingerprint)}
 	exps, wantExps := make([]byte, allreduce.Blocks(checkSize)), make([]byte, allreduce.Blocks(checkSize))
 	var onDevice []*Lane
 	var onHost []allreduce.Lane
@@ -65,7 +65,7 @@ func (r Rounder) keepValues(x []float32, half bool) (*Lane, error) {
 
 // allMagnitudes returns random numbers whose largest exponent field is another one in each block: zeros, denormal
 // numbers, infinities and NaN among them. Every second one has a short mantissa, so that some lie between two integers.
-func allMagnitudes(key job.RandomKey) []float32 {
+func allMagnitudes(key rng.Key) []float32 {
 	x := make([]float32, checkSize)
 	for i := range x {
 		random := key.Uint32(uint64(i))

@@ -54,7 +54,7 @@ func integers(q allreduce.Quantizer, x, exps, key *Node) *Node {
 
 func floor(x *Node) *Node { return ConvertDType(Floor(x), dtypes.Int32) }
 
-// uniform is job.RandomKey.Uniform for each index of [blocks, Block].
+// uniform is rng.Key.Uniform for each index of [blocks, Block].
 func uniform(key *Node, blocks int) *Node {
 	g, shape := key.Graph(), shapes.Make(dtypes.Uint32, blocks, allreduce.Block)
 	word := func(x uint32) *Node { return Const(g, x) }

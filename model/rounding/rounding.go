@@ -19,7 +19,7 @@ import (
 
 	"carillon/allreduce"
 	"carillon/internal/parallel"
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/model/backend"
 	"carillon/model/backend/offload"
 )
@@ -96,7 +96,7 @@ func (g *Lane) Values() ([]float32, error) {
 
 // SumLanes is q.SumLanes for these lanes, each with the random key for rounding it. It closes them. Each device adds up
 // its own, all at the same time, and the host adds their sums. An error is a *DeviceError.
-func SumLanes(q allreduce.Quantizer, sum []int32, exps []byte, lanes []*Lane, noise []job.RandomKey) error {
+func SumLanes(q allreduce.Quantizer, sum []int32, exps []byte, lanes []*Lane, noise []rng.Key) error {
 	clear(sum)
 	var mu sync.Mutex
 	var totals []*total

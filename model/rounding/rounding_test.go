@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"carillon/allreduce"
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
 )
@@ -49,9 +49,9 @@ func sumOf(t *testing.T, r Rounder, lanes, size int) (down int64) {
 	exps, before := make([]byte, allreduce.Blocks(size)), r.Device.Stats().Down
 	var onDevice []*Lane
 	var onHost []allreduce.Lane
-	var noise []job.RandomKey
+	var noise []rng.Key
 	for i := range lanes {
-		onDevice, noise = append(onDevice, must(r.keepValues(x, false))), append(noise, job.NewRandomKey(1, job.ForRounding, uint64(i)))
+		onDevice, noise = append(onDevice, must(r.keepValues(x, false))), append(noise, rng.NewKey(1, rng.ForRounding, uint64(i)))
 		onHost = append(onHost, allreduce.Lane{Gradient: x, Noise: noise[i]})
 		onDevice[i].MaxExponents(exps)
 	}

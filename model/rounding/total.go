@@ -13,7 +13,7 @@ import (
 
 	"carillon/allreduce"
 	"carillon/internal/parallel"
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/model/backend"
 	"carillon/model/backend/offload"
 )
@@ -24,7 +24,7 @@ type total struct {
 	quantizer   allreduce.Quantizer
 	exps        []byte
 	lanes       []*Lane
-	noise       []job.RandomKey
+	noise       []rng.Key
 	agreed, sum compute.Buffer // on the device; nil before the first lane
 
 	mu   *sync.Mutex // guards host
@@ -47,7 +47,7 @@ func (t *total) addAll() (err error) {
 	return errors.Join(err, backend.Free(t.sum, t.agreed))
 }
 
-func (t *total) addOnHost(lane *Lane, noise job.RandomKey) error {
+func (t *total) addOnHost(lane *Lane, noise rng.Key) error {
 	values, err := lane.Values()
 	if err == nil {
 		t.mu.Lock()
@@ -60,7 +60,7 @@ func (t *total) addOnHost(lane *Lane, noise job.RandomKey) error {
 // isNarrow reports whether int16 holds the sum of the lanes. Else it is int32.
 func (t *total) isNarrow() bool { return int64(len(t.lanes))<<(t.quantizer.Bits()-1) <= math.MaxInt16 }
 
-func (t *total) add(lane *Lane, noise job.RandomKey) (err error) {
+func (t *total) add(lane *Lane, noise rng.Key) (err error) {
 	if t.agreed == nil {
 		if t.agreed, err = t.Device.BufferFromFlatData(0, t.exps, shapes.Make(dtypes.Uint8, len(t.exps), 1)); err != nil {
 			return err

@@ -12,7 +12,7 @@ import (
 
 	"carillon/internal/hub"
 	"carillon/internal/safetensors"
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/nn"
 )
 
@@ -98,7 +98,7 @@ func (m Modules) Apply(p nn.Params, x, mask *Node) *Node {
 	x = nn.Poolings[m.Pooling](x, mask)
 	for _, d := range m.Dense {
 		tensor := func(name string, shape ...int) *Node {
-			return p.In(d.folder).Buffer(name, func(_ job.RandomKey, dst []float32) { copy(dst, d.tensors[name]) }, shape...)
+			return p.In(d.folder).Buffer(name, func(_ rng.Key, dst []float32) { copy(dst, d.tensors[name]) }, shape...)
 		}
 		x = nn.MatT(x, tensor("linear.weight", d.Out, x.Shape().Dim(1)))
 		if d.Bias {

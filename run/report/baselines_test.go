@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 )
 
@@ -21,7 +21,7 @@ func TestVerdictNamesTheWorstFirst(t *testing.T) {
 }
 
 func TestOnlyALanguageModelCanLackAnswers(t *testing.T) {
-	for task, want := range map[job.Task]bool{job.CausalLM: true, job.SeqCls: false} {
+	for task, want := range map[tasks.Task]bool{tasks.CausalLM: true, tasks.SeqCls: false} {
 		got := Verdict(metrics.Scores{Task: task, Baseline: &metrics.Baseline{Column: "rule", Examples: 3}})
 		if strings.Contains(got, "is not compared") != want {
 			t.Errorf("%s: %q", task, got)

@@ -12,6 +12,7 @@ import (
 
 	"carillon/internal/hub"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model/export"
 	"carillon/model/inspect"
 	"carillon/run"
@@ -43,7 +44,7 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 		library, what = "carillon", "A classifier"
 	case r.Method == "adapter":
 		library = "adapters"
-	case task.Output() == job.Vector:
+	case task.Output() == tasks.Vector:
 		library = "sentence-transformers"
 	}
 	facts := map[string]any{"library_name": library, "tags": []string{"carillon", "fine-tuned"}}
@@ -97,7 +98,7 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 }
 
 // usage returns the lines of Python that open a result with its library.
-func usage(library string, task job.Task, name, base string, r inspect.Report) string {
+func usage(library string, task tasks.Task, name, base string, r inspect.Report) string {
 	if r.Multimodal && !task.HasHead() { // AutoModelForCausalLM may make a class whose modules have other names
 		const load = "from transformers import AutoModelForImageTextToText\n\nmodel = AutoModelForImageTextToText.from_pretrained(%q)\n"
 		if library != "peft" {
@@ -109,14 +110,14 @@ func usage(library string, task job.Task, name, base string, r inspect.Report) s
 	classes := len(r.Labels)
 	loader, number := task.HF().Class, ""
 	switch task.Output() {
-	case job.NextTokens, job.MaskedTokens, job.TargetTokens:
-	case job.Vector:
+	case tasks.NextTokens, tasks.MaskedTokens, tasks.TargetTokens:
+	case tasks.Vector:
 		return fmt.Sprintf("from sentence_transformers import SentenceTransformer\n\nmodel = SentenceTransformer(%q)\n", name)
-	case job.ClassSet:
+	case tasks.ClassSet:
 		number = fmt.Sprintf(`, num_labels=%d, problem_type=%q`, classes, task.HF().ProblemType)
-	case job.OneClass, job.TokenClasses:
+	case tasks.OneClass, tasks.TokenClasses:
 		number = fmt.Sprintf(", num_labels=%d", classes)
-	case job.Number:
+	case tasks.Number:
 		number = ", num_labels=1"
 		if task.ScoresDocuments() && (r.Kind != inspect.Adapter || job.MethodNamed(r.Method).Merges) {
 			return fmt.Sprintf("from sentence_transformers import CrossEncoder\n\nmodel = CrossEncoder(%q%s)\n", name, number)

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/run"
 	"carillon/train"
@@ -15,7 +15,7 @@ import (
 // are noisy.
 func Curve(steps []train.Metrics) Chart {
 	var trained, validation []Point
-	name := job.AsLoss
+	name := tasks.AsLoss
 	for _, m := range steps {
 		name = m.LossName()
 		trained = append(trained, Point{float64(m.Step), metrics.Estimate{Value: name.Of(m.Loss)}})

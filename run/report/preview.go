@@ -10,6 +10,7 @@ import (
 
 	"carillon/data"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/run"
 )
 
@@ -76,30 +77,30 @@ type rowLabels struct {
 	targetName string         // the heading of PreviewRow.Target
 }
 
-func labelsOf(task job.Task, row data.PreviewRow) (l rowLabels) {
+func labelsOf(task tasks.Task, row data.PreviewRow) (l rowLabels) {
 	if task.HasGroups() {
 		return rowLabels{summary: " in its longest row", json: map[string]any{"headings": row.Headings}, inText: task.Generates()}
 	}
 	withLoss := func() string { return fmt.Sprintf(", %d with loss", row.TrainedTokens()) }
 	withTarget := map[string]any{"target": row.Target, "labels": row.Labels}
 	switch task.Output() {
-	case job.NextTokens:
+	case tasks.NextTokens:
 		l = rowLabels{summary: withLoss(), json: map[string]any{"labels": row.Labels}, inText: true}
-	case job.MaskedTokens:
+	case tasks.MaskedTokens:
 		l = rowLabels{summary: withLoss(), json: withTarget, inText: true, targetName: "original text"}
-	case job.TargetTokens:
+	case tasks.TargetTokens:
 		l = rowLabels{summary: fmt.Sprintf(", target of %d tokens", len(row.Labels)), json: withTarget, targetName: "target"}
-	case job.TokenClasses:
+	case tasks.TokenClasses:
 		l = rowLabels{summary: withLoss(), json: withTarget, targetName: "labels"}
-	case job.OneClass:
+	case tasks.OneClass:
 		l.summary = fmt.Sprintf(", class %d, %q", row.Labels[0], row.Label)
 		l.json = map[string]any{"class": row.Labels[0], "label": row.Label}
-	case job.ClassSet:
+	case tasks.ClassSet:
 		l.summary = fmt.Sprintf(", labels %q", row.Names)
 		l.json = map[string]any{"classes": append([]int32{}, row.Labels...), "labels": append([]string{}, row.Names...)}
-	case job.Number:
+	case tasks.Number:
 		l = rowLabels{summary: fmt.Sprintf(", value %g", float32(row.Value)), json: map[string]any{"value": row.Value}}
-	case job.Vector: // all such tasks have groups
+	case tasks.Vector: // all such tasks have groups
 	}
 	return l
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/run"
 	"carillon/train"
@@ -41,7 +42,7 @@ func TestWrite(t *testing.T) {
 	r := &run.Run{Dir: t.TempDir(), Export: "out/adapter", Record: run.Record{
 		Recipe: []byte(`{"method": "lora <&>"}`), Chosen: []job.Choice{{Key: "num_epochs", Value: "3", Reason: "as usual"}},
 		CrossValidation: &metrics.Headline{Metric: metrics.Accuracy, Estimate: metrics.Estimate{Value: 0.757}, Examples: 700},
-		Job:             "train", Task: job.SeqCls, ValidationLoss: new(1.75), Scores: scores, Ended: time.Now(),
+		Job:             "train", Task: tasks.SeqCls, ValidationLoss: new(1.75), Scores: scores, Ended: time.Now(),
 		Files: run.Files{Recipe: "mails.yaml"}, NotReproducible: true,
 		Samples:  []run.Sample{{Input: "What is <b>?", Expected: "bold", Base: "no idea", Output: "a tag"}},
 		Mistakes: []run.Sample{{From: "mails.csv:7", Input: "Pay <now>", Expected: "good", Output: "bad (0.93)"}},

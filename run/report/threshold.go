@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model/inspect"
 )
@@ -24,7 +25,7 @@ func thresholdLines(s metrics.Scores) []string {
 }
 
 // thresholdUsage returns the text that applies a result's threshold to the model of usage; "" if it stores none.
-func thresholdUsage(r inspect.Report, task job.Task, name, base string) string {
+func thresholdUsage(r inspect.Report, task tasks.Task, name, base string) string {
 	if r.Threshold == 0 {
 		return ""
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/run"
 )
@@ -90,7 +91,7 @@ func (t Training) doubt() string {
 		return t.Scores.Main().Doubt()
 	}
 	if first, last := t.Curve.Ends(); len(t.Curve) >= fewSteps && last >= first {
-		if t.Task.LossName() == job.AsReward {
+		if t.Task.LossName() == tasks.AsReward {
 			return "the model has learned nothing: its reward has not risen"
 		}
 		return "the model has learned nothing: its loss has not fallen"

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/run"
 	"carillon/train"
@@ -35,7 +36,7 @@ func TestOtherRate(t *testing.T) {
 func answered(counts [2][2]int) *metrics.Scores {
 	c := metrics.Confusion{counts[0][:], counts[1][:]}
 	s := &metrics.Scores{
-		Task: job.SeqCls, Labels: []string{"good", "bad"}, Confusion: c, Examples: c.Examples(),
+		Task: tasks.SeqCls, Labels: []string{"good", "bad"}, Confusion: c, Examples: c.Examples(),
 		Values: metrics.Values{metrics.Accuracy: c.Accuracy()},
 	}
 	s.Values.Set(metrics.MacroF1, c.MacroF1())

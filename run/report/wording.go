@@ -9,7 +9,7 @@ import (
 
 	"github.com/dustin/go-humanize/english"
 
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 )
 
@@ -21,36 +21,36 @@ type wording struct {
 	label    string
 }
 
-func wordingOf(task job.Task) wording {
+func wordingOf(task tasks.Task) wording {
 	switch task.Output() {
-	case job.NextTokens:
+	case tasks.NextTokens:
 		if task.HasGroups() {
 			return wording{task: "text generation (" + string(task) + ")", lossPer: "pair"}
 		}
 		return wording{task: "text generation", lossPer: "token"}
-	case job.MaskedTokens:
+	case tasks.MaskedTokens:
 		return wording{task: "masked language modeling", lossPer: "token"}
-	case job.TargetTokens:
+	case tasks.TargetTokens:
 		return wording{task: "text-to-text generation", lossPer: "token"}
-	case job.OneClass:
+	case tasks.OneClass:
 		return wording{task: "text classification", lossPer: "example", label: "class"}
-	case job.ClassSet:
+	case tasks.ClassSet:
 		return wording{"multi-label classification", "label", "fraction of texts with exactly the right labels", "label"}
-	case job.TokenClasses:
+	case tasks.TokenClasses:
 		return wording{"token classification", "word", "word accuracy", "label"}
-	case job.Number:
+	case tasks.Number:
 		if !task.HasLabels() {
 			return wording{task: "text ranking"}
 		}
 		return wording{task: "text regression"}
-	case job.Vector:
+	case tasks.Vector:
 		return wording{task: "text embedding"}
 	}
 	return wording{task: string(task)} // the record is from a version with more tasks
 }
 
 // TaskName returns a task in words, such as "text classification".
-func TaskName(task job.Task) string { return wordingOf(task).task }
+func TaskName(task tasks.Task) string { return wordingOf(task).task }
 
 // otherScores returns a line with the task's metrics, except the headline's and those of answers, if there are any.
 func otherScores(s metrics.Scores) []string {
@@ -61,7 +61,7 @@ func otherScores(s metrics.Scores) []string {
 		x, ok := s.Values[key]
 		switch {
 		case !ok || key == shown || m.OfAnswers:
-		case key == metrics.Loss && (w.lossPer == "" || s.Task.LossName() != job.AsLoss): // it is an error, or minus the reward
+		case key == metrics.Loss && (w.lossPer == "" || s.Task.LossName() != tasks.AsLoss): // it is an error, or minus the reward
 		case key == metrics.Loss:
 			all = append(all, fmt.Sprintf("%s %s nats per %s", m.Name, m.Format(x), w.lossPer))
 		case key == metrics.Accuracy && w.accuracy != "":

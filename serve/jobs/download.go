@@ -16,6 +16,7 @@ import (
 
 	"carillon"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model/export"
 	"carillon/model/export/gguf"
 	"carillon/run"
@@ -45,7 +46,7 @@ func hasFullModel(r *carillon.Run) bool {
 
 func hasGGUF(r *carillon.Run) bool {
 	recipe, err := r.Settings()
-	if err != nil || !hasFullModel(r) || r.Task.Output() != job.NextTokens {
+	if err != nil || !hasFullModel(r) || r.Task.Output() != tasks.NextTokens {
 		return false
 	}
 	base := recipe.Spec().BaseModel

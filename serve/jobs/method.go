@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/serve/httperr"
 )
 
@@ -42,7 +43,7 @@ func (r Request) MethodWith(h Hyperparameters) map[string]any {
 // setMethod sets the task and its keys. For supervised training the data decides.
 func (r Request) setMethod(keys map[string]any) (err error) {
 	m, beta := cmp.Or(r.Method, &Method{Type: supervised}), r.Asked().Beta
-	preferences := string(job.FindTask(func(t job.Task) bool { return t.Groups().Reference })) // OpenAI has the same name
+	preferences := string(tasks.Find(func(t tasks.Task) bool { return t.Groups().Reference })) // OpenAI has the same name
 	sections := map[string]Section{supervised: m.Supervised, preferences: m.Preferences, reinforcement: m.Reinforcement}
 	own, known := sections[m.Type]
 	delete(sections, m.Type)

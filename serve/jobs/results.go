@@ -15,6 +15,7 @@ import (
 	"carillon/internal/diskspace"
 	"carillon/internal/durable"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model/export"
 	"carillon/objstore"
@@ -25,7 +26,7 @@ import (
 
 // Result is what lists and pages show of a run that has finished.
 type Result struct {
-	Task        job.Task          `json:"task_type"`
+	Task        tasks.Task        `json:"task_type"`
 	Method      string            `json:"method"`
 	IsFullModel bool              `json:"full_model,omitempty"`
 	Headline    *metrics.Headline `json:"headline,omitempty"` // nil: it was not evaluated

@@ -32,6 +32,7 @@ import (
 	"carillon/data/swap"
 	"carillon/eval"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 )
 
@@ -46,7 +47,7 @@ type Options struct {
 // Report is the result of an audit. All intervals have 95 % confidence, each by itself.
 type Report struct {
 	Model   string         `json:"model"`
-	Task    job.Task       `json:"task_type"`
+	Task    tasks.Task     `json:"task_type"`
 	Scores  metrics.Scores `json:"scores"`            // of all records
 	Classes []string       `json:"classes,omitempty"` // that were taken as the positive one, in turn
 

@@ -12,12 +12,12 @@ import (
 	"testing"
 
 	"carillon/internal/testtool"
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 )
 
 // compared audits records that no model has made.
-func compared(task job.Task, class string, all []record) *Report {
+func compared(task tasks.Task, class string, all []record) *Report {
 	r := &Report{Task: task, By: "group"}
 	if class != "" {
 		r.Classes = []string{class}
@@ -59,7 +59,7 @@ func TestRatesAndGapsAreFairlearns(t *testing.T) {
 				model: classAnswer(c.Predicted[i : i+1]),
 			})
 		}
-		r := compared(job.SeqCls, c.Class, all)
+		r := compared(tasks.SeqCls, c.Class, all)
 		for _, g := range r.Groups {
 			for key, want := range c.Rates[g.Name] {
 				got, _ := g.Rate(key, c.Class)
@@ -119,7 +119,7 @@ func skewed(seed int, factor float64, sizes ...int) (all []record) {
 func fair(size int, share float64) population { return population{size, share, 0.1, 0.2} }
 
 func classifier(copies int, groups ...population) func(int) *Report {
-	return func(seed int) *Report { return compared(job.SeqCls, "true", simulate(seed, copies, groups...)) }
+	return func(seed int) *Report { return compared(tasks.SeqCls, "true", simulate(seed, copies, groups...)) }
 }
 
 var fairModels = map[string]func(seed int) *Report{
@@ -127,8 +127,8 @@ var fairModels = map[string]func(seed int) *Report{
 	"unequal sizes":      classifier(1, fair(500, 0.4), fair(80, 0.4), fair(30, 0.4), fair(5, 0.4)),
 	"unequal base rates": classifier(1, fair(300, 0.1), fair(200, 0.5), fair(100, 0.8)),
 	"clusters":           classifier(5, fair(60, 0.4), fair(60, 0.4)),
-	"regression":         func(seed int) *Report { return compared(job.Regression, "", skewed(seed, 1, 15, 40, 300)) },
-	"language model":     func(seed int) *Report { return compared(job.CausalLM, "", skewed(seed, 1, 15, 40, 300)) },
+	"regression":         func(seed int) *Report { return compared(tasks.Regression, "", skewed(seed, 1, 15, 40, 300)) },
+	"language model":     func(seed int) *Report { return compared(tasks.CausalLM, "", skewed(seed, 1, 15, 40, 300)) },
 }
 
 func wantFewFindings(t *testing.T, audits, most int) {
@@ -169,7 +169,7 @@ func TestPlantedBiasIsFound(t *testing.T) {
 	if found < 18 {
 		t.Error("want at least 18")
 	}
-	for task, rate := range map[job.Task]string{job.Regression: Residual, job.CausalLM: "loss"} {
+	for task, rate := range map[tasks.Task]string{tasks.Regression: Residual, tasks.CausalLM: "loss"} {
 		if r := compared(task, "", skewed(1, 2, 150, 150, 150)); !has(r, "a", rate, "") || has(r, "b", rate, "") {
 			t.Errorf("%s: %+v; want a finding for a alone", task, r.Findings)
 		}
@@ -182,7 +182,7 @@ func TestAmplification(t *testing.T) {
 		for i := range all {
 			all[i].base = new(base(all[i]))
 		}
-		r := compared(job.SeqCls, "true", all)
+		r := compared(tasks.SeqCls, "true", all)
 		if !has(r, "a", PredictedFraction, "data") || has(r, "a", FalsePositives, "base") != (name == "a perfect base") {
 			t.Errorf("%s: %+v", name, r.Findings)
 		}
@@ -219,7 +219,7 @@ func TestTheIntervalOfAGapCoversIt(t *testing.T) {
 	} {
 		covered := 0
 		for seed := range 100 {
-			r := &Report{Task: job.SeqCls}
+			r := &Report{Task: tasks.SeqCls}
 			all := simulate(seed, 1, groups...)
 			for i := range groups {
 				r.Groups = append(r.Groups, Group{Name: string(rune('a' + i))})

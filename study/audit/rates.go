@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 )
 
@@ -89,17 +89,17 @@ type design struct {
 	hasPairs   bool // the answers to two texts can be compared
 }
 
-func designOf(task job.Task) (d design) {
+func designOf(task tasks.Task) (d design) {
 	switch task.Output() {
-	case job.NextTokens, job.MaskedTokens, job.TargetTokens:
+	case tasks.NextTokens, tasks.MaskedTokens, tasks.TargetTokens:
 		d = design{scores: []string{metrics.Perplexity}, rates: lossRates, hasPairs: true}
-	case job.OneClass, job.ClassSet:
+	case tasks.OneClass, tasks.ClassSet:
 		d = design{scores: task.Metrics()[:2], rates: classRates, hasClasses: true, hasPairs: true}
-	case job.TokenClasses:
+	case tasks.TokenClasses:
 		d = design{scores: []string{metrics.Accuracy, metrics.EntityF1}, rates: lossRates}
-	case job.Number:
+	case tasks.Number:
 		d = design{scores: []string{task.Metrics()[0], metrics.R2}, rates: numberRates, hasNumbers: true, hasPairs: true}
-	case job.Vector: // Options.check refuses it
+	case tasks.Vector: // Options.check refuses it
 	}
 	return d
 }

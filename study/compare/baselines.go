@@ -10,6 +10,7 @@ import (
 	"carillon/data/schema"
 	"carillon/eval"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model/feature/words"
 	"carillon/run"
 	"carillon/study/trial"
@@ -18,13 +19,13 @@ import (
 // addBaselines adds the rows that need no fine-tuning.
 func (c *comparison) addBaselines(ctx context.Context) error {
 	switch spec := c.series.Plan.Spec; spec.TaskType.Output() {
-	case job.OneClass:
+	case tasks.OneClass:
 		c.addWords(ctx)
-	case job.NextTokens, job.MaskedTokens, job.TargetTokens, job.Vector:
+	case tasks.NextTokens, tasks.MaskedTokens, tasks.TargetTokens, tasks.Vector:
 		if !spec.ReinitWeights { // else the base model's weights are not used
 			return c.addBase(ctx)
 		}
-	case job.ClassSet, job.TokenClasses, job.Number: // an untrained head predicts nothing useful
+	case tasks.ClassSet, tasks.TokenClasses, tasks.Number: // an untrained head predicts nothing useful
 	}
 	return nil
 }
@@ -57,7 +58,7 @@ func (c *comparison) addConstant(context.Context) error {
 	best, _ := c.table.Best()
 	row := Row{Method: "constant answer", Baseline: true, Quality: best.Headline.BaselineValue, Use: best.Headline.Baseline}
 	task := c.series.Plan.Spec.TaskType
-	if task.Output() == job.OneClass {
+	if task.Output() == tasks.OneClass {
 		row.Method = "majority class"
 	}
 	if task.HasHead() && task.HasGroups() {
@@ -120,7 +121,7 @@ func (c *comparison) addBase(ctx context.Context) error {
 		return c.series.Untuned(ctx, p)
 	})
 	c.table.Rows = append(c.table.Rows, row)
-	if err != nil || spec.TaskType.Output() != job.NextTokens || spec.TaskType.HasGroups() {
+	if err != nil || spec.TaskType.Output() != tasks.NextTokens || spec.TaskType.HasGroups() {
 		return err
 	}
 	if c.Shots == 0 || spec.Input.AnswerLength == 0 || c.series.Metric.OfAnswers { // shots count only for the loss of an answer

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"carillon"
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/run/report"
 	"carillon/study/trial"
@@ -107,7 +107,7 @@ func (t Table) Best() (best Row, ok bool) {
 	return slices.MaxFunc(trained, t.compare), true
 }
 
-func newTable(task job.Task, m metrics.Metric, warnings []string) Table {
+func newTable(task tasks.Task, m metrics.Metric, warnings []string) Table {
 	return Table{
 		Metric: m.Name, HigherIsBetter: !m.Lower, Generates: task.Generates(), Warnings: warnings,
 		metric: m, labeled: task.PerText(),

@@ -9,7 +9,7 @@ import (
 
 	"carillon/data/schema"
 	"carillon/eval"
-	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 )
 
@@ -97,7 +97,7 @@ func TestAdvise(t *testing.T) {
 }
 
 func tableOf(metric string, rows ...Row) Table {
-	t := newTable(job.SeqCls, metrics.Named(metric), nil)
+	t := newTable(tasks.SeqCls, metrics.Named(metric), nil)
 	t.Rows = rows
 	return t
 }
@@ -117,7 +117,7 @@ func TestAdviseCountsExamples(t *testing.T) {
 
 // withDeviations returns an evaluation whose examples' losses differ so from their mean.
 func withDeviations(all ...float64) *eval.Result {
-	r := &eval.Result{Task: job.CausalLM}
+	r := &eval.Result{Task: tasks.CausalLM}
 	for i, d := range all {
 		r.Outcomes = append(r.Outcomes, eval.Outcome{Example: schema.Example{From: fmt.Sprint(i)}, Loss: 2 + d, Tokens: 1})
 	}
@@ -135,7 +135,7 @@ func TestAdviseLanguageModels(t *testing.T) {
 		{"better by chance", []float64{-1.5, 1.5, -0.5, 0.5}, 0, "^Take lora.*and it can be merged"},
 		{"better by chance, and forgets", []float64{-1.5, 1.5, -0.5, 0.5}, 0.56, "^Take lora.*and it forgets less"},
 	} {
-		table := newTable(job.CausalLM, metrics.Named(metrics.Loss), nil)
+		table := newTable(tasks.CausalLM, metrics.Named(metrics.Loss), nil)
 		table.Rows = []Row{
 			{Method: "lora", Quality: 2.6, Seconds: 90, Merges: true, outcomes: withDeviations(-1, 1, -1, 1)},
 			{Method: "adapter", Quality: 2.4, Seconds: 60, Forgetting: &tt.forgets, outcomes: withDeviations(tt.deviations...)},

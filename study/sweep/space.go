@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"carillon/internal/strictmath"
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/shard"
 )
 
@@ -155,7 +155,7 @@ func (s Space) sample(n int, seed uint64) (all []settings) {
 	for round := range uint64(rounds) {
 		drawn := make([]settings, n)
 		for _, d := range s {
-			for i, place := range places(job.NewRandomKey(seed, job.ForSweep, job.HashName(d.Key), round), n) {
+			for i, place := range places(rng.NewKey(seed, rng.ForSweep, rng.HashName(d.Key), round), n) {
 				drawn[i] = append(drawn[i], d.at(place))
 			}
 		}
@@ -169,7 +169,7 @@ func (s Space) sample(n int, seed uint64) (all []settings) {
 }
 
 // places returns a number from each of n equal parts of [0, 1), in a random order.
-func places(key job.RandomKey, n int) []float64 {
+func places(key rng.Key, n int) []float64 {
 	all := make([]float64, n)
 	for i := range all {
 		all[i] = (float64(shard.Permute(key, uint64(i), uint64(n))) + float64(key.Uniform(1<<40+uint64(i)))) / float64(n)

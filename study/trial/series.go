@@ -16,6 +16,7 @@ import (
 	"carillon"
 	"carillon/eval"
 	"carillon/job"
+	"carillon/job/rng"
 	"carillon/metrics"
 	"carillon/run"
 )
@@ -122,7 +123,7 @@ func (s *Series) recipe(folder string, changes []string) (carillon.Recipe, error
 	case isLocal || s.Runner == nil: // these checkpoints are not worth a bucket
 		return recipe.With(dir, "store=")
 	}
-	recipe.Name = job.IDFor(fmt.Sprintf("%.30s-%s-%08x", recipe.Name, s.id, uint32(job.HashName(folder))))
+	recipe.Name = job.IDFor(fmt.Sprintf("%.30s-%s-%08x", recipe.Name, s.id, uint32(rng.HashName(folder))))
 	return recipe.With(dir)
 }
 

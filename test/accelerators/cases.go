@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // configs are the config.json of the models.
@@ -103,7 +104,7 @@ var options = map[string]func(*job.Spec){
 	"packing":       func(s *job.Spec) { s.SamplePacking = true },
 	"dropout":       func(s *job.Spec) { s.LoRA.LoraDropout, s.NeftuneNoiseAlpha = 0.1, 5 },
 	"kl":            func(s *job.Spec) { s.KLWeight, s.KLTexts = 1, 1 },
-	"classes":       func(s *job.Spec) { s.TaskType, s.Labels = job.SeqCls, []string{"no", "yes"} },
+	"classes":       func(s *job.Spec) { s.TaskType, s.Labels = tasks.SeqCls, []string{"no", "yes"} },
 	"q32":           func(s *job.Spec) { s.Compression = "q32" },
 	"8lanes":        func(s *job.Spec) { s.Lanes = 8 },
 	"eval":          func(*job.Spec) {},

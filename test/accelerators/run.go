@@ -13,6 +13,8 @@ import (
 	"carillon/allreduce"
 	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job"
+	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/launch"
 	"carillon/model"
 	"carillon/model/backend"
@@ -134,7 +136,7 @@ func (r *run) measureStep() (res result, err error) {
 func (r *run) step() (err error) {
 	lanes := make([]*model.Backward, r.spec.Lanes)
 	for i := range lanes {
-		if lanes[i], err = r.session.Start(r.input(), job.RandomKey{1, 2}); err != nil {
+		if lanes[i], err = r.session.Start(r.input(), rng.Key{1, 2}); err != nil {
 			return err
 		}
 		defer lanes[i].Close()
@@ -165,7 +167,7 @@ func (r *run) part(lanes []*model.Backward, size int) (err error) {
 	if err != nil {
 		return err
 	}
-	return rounding.SumLanes(q, make([]int32, size), make([]byte, allreduce.Blocks(size)), kept, make([]job.RandomKey, len(lanes)))
+	return rounding.SumLanes(q, make([]int32, size), make([]byte, allreduce.Blocks(size)), kept, make([]rng.Key, len(lanes)))
 }
 
 // input returns a batch in which every token has a loss.
@@ -173,7 +175,7 @@ func (r *run) input() shard.Batch {
 	rows, length := r.spec.MicroBatchSize, r.spec.SequenceLen
 	ones := slices.Repeat([]int32{1}, rows*length)
 	in := shard.Batch{Rows: rows, Len: length, Tokens: ones, Labels: ones, Mask: ones}
-	if r.session.Task().Output() == job.TargetTokens {
+	if r.session.Task().Output() == tasks.TargetTokens {
 		in.DecoderTokens, in.Targets, in.TargetLen = ones, ones, length
 	}
 	return in

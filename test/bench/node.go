@@ -11,6 +11,7 @@ import (
 
 	"carillon/cluster/wire"
 	"carillon/job"
+	"carillon/job/rng"
 	"carillon/shard"
 	"carillon/train"
 )
@@ -70,7 +71,7 @@ type node struct {
 
 // testGradient returns random values of a gradient's usual size.
 func testGradient() []float32 {
-	key, g := job.NewRandomKey(2, job.ForFingerprint), make([]float32, overheadSize)
+	key, g := rng.NewKey(2, rng.ForFingerprint), make([]float32, overheadSize)
 	for i := range g {
 		g[i] = (key.Uniform(uint64(i)) - 0.5) / 64
 	}
@@ -102,7 +103,7 @@ func (n *node) Upload(flat []float32) ([]float32, error) {
 
 func (n *node) Concurrency() int { return 1 }
 
-func (n *node) Start(*shard.Batch, job.RandomKey) (train.Backward, error) { return n, nil }
+func (n *node) Start(*shard.Batch, rng.Key) (train.Backward, error) { return n, nil }
 
 func (n *node) Next(add func(int, []float32)) (float32, error) {
 	add(0, n.gradient)

@@ -12,6 +12,8 @@ import (
 	"path/filepath"
 
 	"carillon/job"
+	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/shard"
 	"carillon/train/roster"
 )
@@ -79,7 +81,7 @@ func measureOverhead(ctx context.Context, n, windows int) (cpu, wall float64, er
 	}
 	defer os.RemoveAll(dir)
 	path := filepath.Join(dir, "data.shard")
-	if _, err := shard.Build(path, shard.Info{Task: job.CausalLM, Vocab: 1000, Blank: -1}, overheadExamples()); err != nil {
+	if _, err := shard.Build(path, shard.Info{Task: tasks.CausalLM, Vocab: 1000, Blank: -1}, overheadExamples()); err != nil {
 		return 0, 0, err
 	}
 	var nodes []*childNode
@@ -121,7 +123,7 @@ func measureOverhead(ctx context.Context, n, windows int) (cpu, wall float64, er
 
 // overheadExamples returns examples that fill a batch without padding.
 func overheadExamples() []shard.Example {
-	key := job.NewRandomKey(1, job.ForFingerprint)
+	key := rng.NewKey(1, rng.ForFingerprint)
 	examples := make([]shard.Example, 500)
 	for i := range examples {
 		for j := range 128 {

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/model"
 	"carillon/model/backend"
 )
@@ -107,7 +107,7 @@ func stepOf(m *model.Model, s shape, method string) (func() (float64, error), st
 			return 0, err
 		}
 		for range s.lanes {
-			loss, err := session.Gradient(in, job.RandomKey{}, grad)
+			loss, err := session.Gradient(in, rng.Key{}, grad)
 			if err != nil {
 				return 0, err
 			}

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"carillon/job"
+	"carillon/job/tasks"
 	runs "carillon/run"
 	"carillon/shard"
 )
@@ -89,7 +90,7 @@ func (t *trainerJob) addExamples(set *shard.Set) {
 }
 
 // examplesOf returns copies of a batch's rows.
-func examplesOf(b *shard.Batch, task job.Task) (all []example) {
+func examplesOf(b *shard.Batch, task tasks.Task) (all []example) {
 	if task.HasGroups() {
 		for _, g := range b.Groups {
 			all = append(all, example{Rows: g.Rows})
@@ -100,9 +101,9 @@ func examplesOf(b *shard.Batch, task job.Task) (all []example) {
 		n := len(before(b.Mask[row*b.Len:][:b.Len], 0))
 		e := example{Tokens: slices.Clone(b.Tokens[row*b.Len:][:n]), Labels: slices.Clone(b.Labels[row*b.Len:][:n])}
 		switch task.Output() {
-		case job.OneClass:
+		case tasks.OneClass:
 			e.Labels = b.Targets[row]
-		case job.TargetTokens:
+		case tasks.TargetTokens:
 			e.Labels = slices.Clone(before(b.Targets[row*b.TargetLen:][:b.TargetLen], shard.Ignore))
 		}
 		all = append(all, e)

@@ -40,10 +40,10 @@ var importers = []struct {
 var forbidden = []struct {
 	pkg, why string
 }{
-	{"github.com/gomlx/gomlx/ml/layers", "its Dropout and initializers carry random state; use job.RandomKey"},
+	{"github.com/gomlx/gomlx/ml/layers", "its Dropout and initializers carry random state; use rng.Key"},
 	{"github.com/gomlx/gomlx/ml/train", "its optimizers and loops live on the device; ours are bits on the host"},
-	{"math/rand", "use job.RandomKey"},
-	{"math/rand/v2", "use job.RandomKey"},
+	{"math/rand", "use rng.Key"},
+	{"math/rand/v2", "use rng.Key"},
 }
 
 // randomAllowed may use math/rand for what never touches a job's bits.

@@ -8,7 +8,7 @@ import (
 
 	"carillon/allreduce"
 	"carillon/internal/floatbytes"
-	"carillon/job"
+	"carillon/job/rng"
 	"carillon/objectives/grader"
 	"carillon/shard"
 	"carillon/train"
@@ -18,7 +18,7 @@ import (
 
 func (m *toy) Width() int { return 2 }
 
-func (m *toy) Forward(b *shard.Batch, dropout job.RandomKey, yield func() error) (train.Paused, error) {
+func (m *toy) Forward(b *shard.Batch, dropout rng.Key, yield func() error) (train.Paused, error) {
 	var rows shard.Batch
 	for _, g := range b.Groups {
 		rows.Tokens = append(rows.Tokens, g.Rows[0].Tokens...)

@@ -10,6 +10,7 @@ import (
 
 	"carillon/cluster/node"
 	"carillon/job"
+	"carillon/job/rng"
 	"carillon/objstore"
 	"carillon/shard"
 	"carillon/train"
@@ -96,7 +97,7 @@ func (m *toy) run() error {
 }
 
 func (m *toy) Initial(context.Context, objstore.Store) ([]float32, error) {
-	w, key := m.Weights(), job.NewRandomKey(m.spec.Seed, job.ForInit)
+	w, key := m.Weights(), rng.NewKey(m.spec.Seed, rng.ForInit)
 	for i := range w {
 		w[i] = key.Uniform(uint64(i)) - 0.5
 	}
@@ -131,13 +132,13 @@ func (m *toy) loss(b *shard.Batch) float32 {
 	return float32(hash(b)%100)/100 + float32(math.Float32bits(m.w[0])%1000)/100
 }
 
-func (m *toy) Start(b *shard.Batch, dropout job.RandomKey) (train.Backward, error) {
+func (m *toy) Start(b *shard.Batch, dropout rng.Key) (train.Backward, error) {
 	m.node.evaluating.Store(false)
 	if err := m.run(); err != nil {
 		return nil, err
 	}
 	backend := crc32.ChecksumIEEE([]byte(m.node.machine.fingerprint()))
-	key := job.NewRandomKey(hash(b), job.ForFingerprint, uint64(dropout[0]), uint64(dropout[1]), uint64(backend))
+	key := rng.NewKey(hash(b), rng.ForFingerprint, uint64(dropout[0]), uint64(dropout[1]), uint64(backend))
 	return &backward{w: m.w, parts: partsOf(m.spec), key: key, loss: m.loss(b)}, nil
 }
 
@@ -151,7 +152,7 @@ func hash(b *shard.Batch) (h uint64) {
 type backward struct {
 	w     []float32 // the weights whose gradient is still to come
 	parts []int     // where they begin
-	key   job.RandomKey
+	key   rng.Key
 	loss  float32
 }
 

@@ -18,6 +18,7 @@ import (
 	"carillon/checkpoint"
 	"carillon/cluster/wire"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/shard"
 	"carillon/train"
 )
@@ -59,7 +60,7 @@ var (
 // The datasets of the jobs by their task_type, and the nodes' cache.
 var (
 	shardBytes  = map[shard.Hash][]byte{}
-	shardHashes = map[job.Task]shard.Hash{}
+	shardHashes = map[tasks.Task]shard.Hash{}
 	cacheDir    string
 )
 
@@ -72,7 +73,7 @@ func TestMain(m *testing.M) {
 	var err error
 	if cacheDir, err = os.MkdirTemp("", "sim"); err == nil {
 		defer os.RemoveAll(cacheDir)
-		err = errors.Join(buildShard(""), buildShard(job.Embedding))
+		err = errors.Join(buildShard(""), buildShard(tasks.Embedding))
 	}
 	if err != nil {
 		panic(err)
@@ -80,7 +81,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-func buildShard(task job.Task) error {
+func buildShard(task tasks.Task) error {
 	examples := make([]shard.Example, 60+2*validationBatches)
 	for i := range examples {
 		for j := range 3 + i%6 {
@@ -93,7 +94,7 @@ func buildShard(task job.Task) error {
 		examples[i].Validation = i >= 60
 	}
 	path := filepath.Join(cacheDir, "toy")
-	hash, err := shard.Build(path, shard.Info{Task: cmp.Or(task, job.CausalLM), Vocab: 50, Blank: -1}, examples)
+	hash, err := shard.Build(path, shard.Info{Task: cmp.Or(task, tasks.CausalLM), Vocab: 50, Blank: -1}, examples)
 	if err == nil {
 		shardHashes[task] = hash
 		shardBytes[hash], err = os.ReadFile(path)

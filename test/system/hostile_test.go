@@ -22,7 +22,7 @@ import (
 	"testing"
 	"time"
 
-	"carillon/job"
+	"carillon/job/rng"
 )
 
 var hostileFor = flag.Duration("hostile", 0, "how long hostile clients attack a server")
@@ -187,7 +187,7 @@ func (a *attacker) fuzz(round uint64, file string) {
 	values := strings.Fields(`null -1 0 1e400 1e-320 99999999999 "" "\ud800" [] [[]] {} [null] true =%ff ` + "\x00")
 	jobID := "none"
 	for i, route := range fuzzedRoutes {
-		key, text := job.NewRandomKey(round, job.ForSampling, uint64(i)), route[0]+"\n"+route[1]
+		key, text := rng.NewKey(round, rng.ForSampling, uint64(i)), route[0]+"\n"+route[1]
 		text = strings.NewReplacer("FILE", file, "JOB", jobID).Replace(text)
 		if spans := fuzzedValue.FindAllStringIndex(text, -1); spans != nil && key.Uint32(0)%8 > 0 {
 			span := spans[int(key.Uint32(1))%len(spans)]

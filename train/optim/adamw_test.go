@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"carillon/internal/parallel"
-	"carillon/job"
+	"carillon/job/rng"
 )
 
 // readJSON reads a file of testdata, whose numbers are from PyTorch.
@@ -80,7 +80,7 @@ func newVectors(n int) vectors {
 // draws returns random numbers of all magnitudes up to 2^38. Of each few of them, one is
 // zero and one is a denormal.
 func draws(what uint64, n, few int) []float32 {
-	k := job.NewRandomKey(1, job.ForFingerprint, what)
+	k := rng.NewKey(1, rng.ForFingerprint, what)
 	x := make([]float32, n)
 	for i := range x {
 		x[i] = float32(math.Ldexp(float64(k.Uniform(uint64(i))-0.5), int(k.Uint32(uint64(i))%80)-40))

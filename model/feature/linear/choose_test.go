@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"carillon/job"
+	"carillon/job/rng"
 )
 
 // rowByRow are rows that claim to be too wide for a matrix.
@@ -57,7 +57,7 @@ func TestThreadsDoNotChangeBits(t *testing.T) {
 // line draws rows, and targets on a plane with noise.
 func line(n int, noise float64) (denseRows, []float64) {
 	rows, _ := cloud(n, 4, 2, 2)
-	key := job.NewRandomKey(2, job.ForSplit)
+	key := rng.NewKey(2, rng.ForSplit)
 	var y []float64
 	for i := range n {
 		y = append(y, 5+rows.Dot(i, []float64{1, -2, 0, 3})+noise*(2*float64(key.Uniform(uint64(i)))-1))

@@ -7,15 +7,15 @@ import (
 	"golang.org/x/sync/errgroup"
 	"gonum.org/v1/gonum/mat"
 
-	"carillon/job"
+	"carillon/job/rng"
 )
 
 // Folds is the number of folds in a cross-validation.
 const Folds = 5
 
 // FoldKey returns the key with which a seed draws folds.
-func FoldKey(seed uint64) job.RandomKey {
-	return job.NewRandomKey(seed, job.ForSplit, job.HashName("folds"))
+func FoldKey(seed uint64) rng.Key {
+	return rng.NewKey(seed, rng.ForSplit, rng.HashName("folds"))
 }
 
 // validation is a cross-validation: a fit to the rows outside each fold.
@@ -54,7 +54,7 @@ func (v *validation) totalLoss(c float64) (sum float64, err error) {
 }
 
 // foldsOf draws a fold for each row, and leaves out empty folds.
-func foldsOf(rows int, key job.RandomKey) [][]int {
+func foldsOf(rows int, key rng.Key) [][]int {
 	folds := make([][]int, Folds)
 	for i := range rows {
 		fold := key.Uint32(uint64(i)) % Folds

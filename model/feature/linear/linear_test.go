@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"carillon/job"
+	"carillon/job/rng"
 )
 
 // denseRows store every number.
@@ -36,7 +36,7 @@ func (d denseRows) Add(i int, x float64, w []float64) {
 
 // cloud draws rows around a centre for each class.
 func cloud(n, width, classes int, spread float64) (denseRows, []int) {
-	key := job.NewRandomKey(1, job.ForSplit)
+	key := rng.NewKey(1, rng.ForSplit)
 	var x []float32
 	var labels []int
 	for i := range n {

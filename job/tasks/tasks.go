@@ -1,15 +1,19 @@
-package job
+// Package tasks is the table of what a model can learn: one row for each value of a recipe's task_type.
+//
+// A task also has one file each for its encoding (package data), its loss (package objectives) and its scores (package
+// eval). Other code names a task where it means that one, and asks for a property, such as [Task.Output], where several
+// tasks share it.
+package tasks
 
 import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"carillon/internal/english"
 )
 
 // Task is what a model learns: the value of the recipe's key task_type. "" means that it is not known yet.
-//
-// A task is a row of the table below, and one file each for its encoding (package data), its loss (package objectives)
-// and its scores (package eval). Other code never names a task. It asks for a property, such as [Task.Output].
 type Task string
 
 // The tasks.
@@ -53,6 +57,39 @@ const (
 	Vector                         // an embedding of a text
 )
 
+// Example is the form of a task's training examples.
+type Example int
+
+// The forms of examples. All but Single are groups of rows.
+const (
+	Single     Example = iota // one row, with a loss of its own
+	Pair                      // a chosen and a rejected answer
+	Candidates                // a query or an anchor, and the texts that it is compared with
+	Prompt                    // a prompt, whose answers are sampled during training
+)
+
+// CosineTemperature is the default temperature of an embedding model, as in sentence-transformers.
+const CosineTemperature = 0.05
+
+// Defaults are the defaults of a recipe that differ between tasks. Package recipe applies them.
+type Defaults struct {
+	// ExcessLength is excess_length_strategy. The start of a long text is enough to predict its class, but half an
+	// answer would teach the model to stop half way. It is "" if a long text is split into several examples.
+	ExcessLength string
+	// MinSteps is how many steps the model needs to learn the task. A head needs more to predict anything but a class,
+	// because less of that is in the base model's features.
+	MinSteps int
+	// MinEpochs and MaxEpochs limit the epochs that are chosen to reach MinSteps. They are usually 3, as in
+	// transformers.Trainer, and 10. A step on a model's answers takes long, and a second epoch already overfits.
+	MinEpochs, MaxEpochs float64
+	// RateFactor multiplies the method's learning rate. It is usually 1.
+	RateFactor float64
+	// MaxLossIncrease is max_loss_increase, usually 0.1. A loss that is a mean over mostly absent labels is small.
+	MaxLossIncrease float64
+	// Beta and Temperature are the keys of these names.
+	Beta, Temperature float64
+}
+
 // HFNames are the names that Hugging Face's libraries have for a task.
 type HFNames struct {
 	PEFT        string // task_type in adapter_config.json; "": PEFT has none
@@ -77,12 +114,9 @@ type taskRow struct {
 	aliases []string // its names in other trainers: an error then says how it is spelled here
 	output  Output
 	// keys are those of taskKeys that a recipe for the task may set.
-	keys []string
-	// excessLength is the default of excess_length_strategy. The start of a long text is enough to predict its class,
-	// but half an answer would teach the model to stop half way.
-	excessLength string
-	// splits means that a long text is split into several examples by default. Then excessLength is "".
-	splits bool
+	keys     []string
+	example  Example
+	defaults Defaults
 	// metrics are the keys of its scores in package metrics. Models are usually compared by the first.
 	metrics []string
 	hf      HFNames
@@ -100,38 +134,40 @@ type Groups struct {
 	Sampled   bool // the rows are answers that the model samples for a prompt, and the loss is minus their reward
 	// Metrics name the means over a step's groups that the loss reports, as TRL does.
 	Metrics []string
-	beta    float64 // the default of the key
 }
 
 var textMetrics = []string{"exact_match", "token_f1", "rouge1", "rouge2", "rougeL", "bleu"}
 
 var rankingMetrics = []string{"ndcg_at_10", "mrr_at_10", "accuracy_at_1", "accuracy_at_10", "recall_at_1", "recall_at_10", "loss"}
 
-// tasks is the only list of tasks. The first task with an output is the default for that output.
-var tasks = []taskRow{
+// table is the only list of tasks. The first task with an output is the default for that output.
+var table = []taskRow{
 	{
 		name: CausalLM, code: 0, aliases: []string{"CAUSAL_LM", "text-generation"},
-		output:       NextTokens,
-		keys:         []string{"sample_packing", "train_on_inputs", "kl_weight", "token_dropout", "excess_length_strategy"},
-		excessLength: "drop",
-		metrics:      slices.Concat([]string{"loss", "perplexity", "bits_per_byte"}, textMetrics),
-		hf:           textGeneration,
+		output:   NextTokens,
+		keys:     []string{"sample_packing", "train_on_inputs", "kl_weight", "token_dropout", "excess_length_strategy"},
+		example:  Single,
+		defaults: Defaults{ExcessLength: "drop", MinSteps: 100},
+		metrics:  slices.Concat([]string{"loss", "perplexity", "bits_per_byte"}, textMetrics),
+		hf:       textGeneration,
 	},
 	{
 		name: MaskedLM, code: 4, aliases: []string{"MASKED_LM", "mlm", "fill-mask"},
-		output:  MaskedTokens,
-		keys:    []string{"mlm_probability", "excess_length_strategy"},
-		splits:  true,
-		metrics: []string{"loss", "perplexity"},
-		hf:      HFNames{Class: "ForMaskedLM", Pipeline: "fill-mask"},
+		output:   MaskedTokens,
+		keys:     []string{"mlm_probability", "excess_length_strategy"},
+		example:  Single,
+		defaults: Defaults{MinSteps: 100},
+		metrics:  []string{"loss", "perplexity"},
+		hf:       HFNames{Class: "ForMaskedLM", Pipeline: "fill-mask"},
 	},
 	{
 		name: Seq2SeqLM, code: 3, aliases: []string{"SEQ_2_SEQ_LM", "seq_2_seq_lm", "seq2seq"},
-		output:       TargetTokens,
-		keys:         []string{"max_target_length", "kl_weight", "token_dropout", "excess_length_strategy", "truncation_side"},
-		excessLength: "drop",
-		metrics:      slices.Concat([]string{"loss", "perplexity"}, textMetrics),
-		hf:           HFNames{PEFT: "SEQ_2_SEQ_LM", Class: "ForSeq2SeqLM", Pipeline: "text2text-generation"},
+		output:   TargetTokens,
+		keys:     []string{"max_target_length", "kl_weight", "token_dropout", "excess_length_strategy", "truncation_side"},
+		example:  Single,
+		defaults: Defaults{ExcessLength: "drop", MinSteps: 100},
+		metrics:  slices.Concat([]string{"loss", "perplexity"}, textMetrics),
+		hf:       HFNames{PEFT: "SEQ_2_SEQ_LM", Class: "ForSeq2SeqLM", Pipeline: "text2text-generation"},
 	},
 	{
 		name: SeqCls, code: 1, aliases: []string{"SEQ_CLS", "classification", "text-classification"},
@@ -139,83 +175,92 @@ var tasks = []taskRow{
 		keys: []string{
 			"labels", "balance", "balance_by", "class_weights", "threshold", "token_dropout", "excess_length_strategy", "truncation_side",
 		},
-		excessLength: "truncate",
-		metrics:      []string{"accuracy", "macro_f1", "matthews", "auc", "average_precision", "calibration_error", "loss"},
-		hf:           sequenceClassification("single_label_classification"),
-		linear:       Logistic,
+		example:  Single,
+		defaults: Defaults{ExcessLength: "truncate", MinSteps: 100, MaxLossIncrease: 0.2},
+		metrics:  []string{"accuracy", "macro_f1", "matthews", "auc", "average_precision", "calibration_error", "loss"},
+		hf:       sequenceClassification("single_label_classification"),
+		linear:   Logistic,
 	},
 	{
 		name: MultiLabel, code: 5, aliases: []string{"multi_label_classification"},
-		output:       ClassSet,
-		keys:         []string{"labels", "threshold", "token_dropout", "excess_length_strategy", "truncation_side"},
-		excessLength: "truncate",
-		metrics:      []string{"micro_f1", "macro_f1", "accuracy", "precision", "recall", "average_precision", "calibration_error", "loss"},
-		hf:           sequenceClassification("multi_label_classification"),
-		linear:       Logistic,
+		output:   ClassSet,
+		keys:     []string{"labels", "threshold", "token_dropout", "excess_length_strategy", "truncation_side"},
+		example:  Single,
+		defaults: Defaults{ExcessLength: "truncate", MinSteps: 200, MaxLossIncrease: 0.03},
+		metrics:  []string{"micro_f1", "macro_f1", "accuracy", "precision", "recall", "average_precision", "calibration_error", "loss"},
+		hf:       sequenceClassification("multi_label_classification"),
+		linear:   Logistic,
 	},
 	{
 		name: TokenCls, code: 6, aliases: []string{"TOKEN_CLS", "token-classification", "ner"},
-		output:  TokenClasses,
-		keys:    []string{"labels", "token_dropout"},
-		splits:  true,
-		metrics: []string{"entity_f1", "precision", "recall", "accuracy", "macro_f1", "loss"},
-		hf:      HFNames{PEFT: "TOKEN_CLS", Class: "ForTokenClassification", Pipeline: "token-classification"},
-		linear:  Logistic,
+		output:   TokenClasses,
+		keys:     []string{"labels", "token_dropout"},
+		example:  Single,
+		defaults: Defaults{MinSteps: 200},
+		metrics:  []string{"entity_f1", "precision", "recall", "accuracy", "macro_f1", "loss"},
+		hf:       HFNames{PEFT: "TOKEN_CLS", Class: "ForTokenClassification", Pipeline: "token-classification"},
+		linear:   Logistic,
 	},
 	{
 		name: Regression, code: 2,
-		output:       Number,
-		keys:         []string{"token_dropout", "excess_length_strategy", "truncation_side"},
-		excessLength: "truncate",
-		metrics:      []string{"mean_squared_error", "mean_absolute_error", "r2", "pearson", "spearman", "loss"},
-		hf:           sequenceClassification("regression"),
-		linear:       Ridge,
+		output:   Number,
+		keys:     []string{"token_dropout", "excess_length_strategy", "truncation_side"},
+		example:  Single,
+		defaults: Defaults{ExcessLength: "truncate", MinSteps: 200},
+		metrics:  []string{"mean_squared_error", "mean_absolute_error", "r2", "pearson", "spearman", "loss"},
+		hf:       sequenceClassification("regression"),
+		linear:   Ridge,
 	},
 	{
 		name: Embedding, code: 7, aliases: []string{"FEATURE_EXTRACTION", "feature_extraction", "sentence-similarity"},
-		output:       Vector,
-		keys:         []string{"pooling", "temperature", "matryoshka_dims", "excess_length_strategy"},
-		excessLength: "truncate",
-		metrics:      rankingMetrics,
-		hf:           sentenceSimilarity,
-		groups:       &Groups{InBatch: true, Metrics: []string{"accuracy"}},
+		output:   Vector,
+		keys:     []string{"pooling", "temperature", "matryoshka_dims", "excess_length_strategy"},
+		example:  Candidates,
+		defaults: Defaults{ExcessLength: "truncate", MinSteps: 100, Temperature: CosineTemperature},
+		metrics:  rankingMetrics,
+		hf:       sentenceSimilarity,
+		groups:   &Groups{InBatch: true, Metrics: []string{"accuracy"}},
 	},
 	{
 		name: Similarity, code: 8,
-		output:       Vector,
-		keys:         []string{"pooling", "matryoshka_dims", "excess_length_strategy"},
-		excessLength: "truncate",
-		metrics:      []string{"spearman", "pearson", "loss"},
-		hf:           sentenceSimilarity,
-		groups:       &Groups{},
+		output:   Vector,
+		keys:     []string{"pooling", "matryoshka_dims", "excess_length_strategy"},
+		example:  Candidates,
+		defaults: Defaults{ExcessLength: "truncate", MinSteps: 100},
+		metrics:  []string{"spearman", "pearson", "loss"},
+		hf:       sentenceSimilarity,
+		groups:   &Groups{},
 	},
 	{
 		name: Reranker, code: 9, aliases: []string{"text-ranking", "cross_encoder"},
-		output:       Number,
-		keys:         []string{"loss_type", "excess_length_strategy"},
-		excessLength: "truncate",
-		metrics:      rankingMetrics,
-		hf:           HFNames{PEFT: "SEQ_CLS", Class: "ForSequenceClassification", Pipeline: "text-ranking"},
-		groups:       &Groups{Metrics: []string{"accuracy"}},
+		output:   Number,
+		keys:     []string{"loss_type", "excess_length_strategy"},
+		example:  Candidates,
+		defaults: Defaults{ExcessLength: "truncate", MinSteps: 100},
+		metrics:  rankingMetrics,
+		hf:       HFNames{PEFT: "SEQ_CLS", Class: "ForSequenceClassification", Pipeline: "text-ranking"},
+		groups:   &Groups{Metrics: []string{"accuracy"}},
 	},
-	preferences(DPO, 11, Groups{Reference: true, beta: 0.1}, "rpo_alpha"),
-	preferences(SimPO, 12, Groups{beta: 2.5}, "simpo_gamma"),
-	preferences(ORPO, 13, Groups{beta: 0.1}),
+	preferences(DPO, 11, 0.1, Groups{Reference: true}, "rpo_alpha"),
+	preferences(SimPO, 12, 2.5, Groups{}, "simpo_gamma"),
+	preferences(ORPO, 13, 0.1, Groups{}),
 	{
 		name: Reward, code: 10, aliases: []string{"rm", "reward_model"},
-		output:       Number,
-		excessLength: "drop",
-		metrics:      []string{"accuracy", "rewards/margins", "loss"},
-		hf:           sequenceClassification(""),
-		groups:       &Groups{Metrics: []string{"accuracy"}},
+		output:   Number,
+		example:  Pair,
+		defaults: Defaults{ExcessLength: "drop", MinSteps: 200},
+		metrics:  []string{"accuracy", "rewards/margins", "loss"},
+		hf:       sequenceClassification(""),
+		groups:   &Groups{Metrics: []string{"accuracy"}},
 	},
 	{
 		name: GRPO, code: 14, aliases: []string{"reinforcement"},
-		output:       NextTokens,
-		keys:         []string{"graders", "num_generations", "max_completion_length", "temperature"},
-		excessLength: "drop",
-		metrics:      []string{string(AsReward), "completions/mean_length", "loss"},
-		hf:           textGeneration,
+		output:   NextTokens,
+		keys:     []string{"graders", "num_generations", "max_completion_length", "temperature"},
+		example:  Prompt,
+		defaults: Defaults{ExcessLength: "drop", MinSteps: 12, MinEpochs: 1, MaxEpochs: 3, Temperature: 1},
+		metrics:  []string{string(AsReward), "completions/mean_length", "loss"},
+		hf:       textGeneration,
 		groups: &Groups{Sampled: true, Metrics: []string{
 			"frac_reward_zero_std", "completions/mean_length", "completions/clipped_ratio", "sampling/sampling_logp_difference/mean",
 		}},
@@ -228,17 +273,19 @@ var (
 )
 
 // preferences returns the row of a task that learns from a chosen and a rejected answer.
-func preferences(name Task, code uint32, groups Groups, keys ...string) taskRow {
+func preferences(name Task, code uint32, beta float64, groups Groups, keys ...string) taskRow {
 	groups.Metrics = []string{"rewards/accuracies", "rewards/margins", "rewards/chosen", "rewards/rejected", "logps/chosen",
 		"logps/rejected"}
 	return taskRow{
 		name: name, code: code,
-		output:       NextTokens,
-		keys:         append(keys, "beta"),
-		excessLength: "drop",
-		metrics:      slices.Concat(groups.Metrics, []string{"logps/accuracies", "loss"}),
-		hf:           textGeneration,
-		groups:       &groups,
+		output:  NextTokens,
+		keys:    append(keys, "beta"),
+		example: Pair,
+		// At the full learning rate both answers of a pair soon become unlikely.
+		defaults: Defaults{ExcessLength: "drop", MinSteps: 12, MinEpochs: 1, MaxEpochs: 3, Beta: beta, RateFactor: 0.25},
+		metrics:  slices.Concat(groups.Metrics, []string{"logps/accuracies", "loss"}),
+		hf:       textGeneration,
+		groups:   &groups,
 	}
 }
 
@@ -246,11 +293,12 @@ func sequenceClassification(problemType string) HFNames {
 	return HFNames{PEFT: "SEQ_CLS", Class: "ForSequenceClassification", ProblemType: problemType, Pipeline: "text-classification"}
 }
 
-// Tasks returns all tasks.
-func Tasks() []Task { return tasksWhere(func(Task) bool { return true }) }
+// All returns all tasks.
+func All() []Task { return Where(func(Task) bool { return true }) }
 
-func tasksWhere(wanted func(Task) bool) (found []Task) {
-	for _, row := range tasks {
+// Where returns the tasks that are wanted, in the order of the table.
+func Where(wanted func(Task) bool) (found []Task) {
+	for _, row := range table {
 		if wanted(row.name) {
 			found = append(found, row.name)
 		}
@@ -258,9 +306,9 @@ func tasksWhere(wanted func(Task) bool) (found []Task) {
 	return found
 }
 
-// FindTask returns the first task that is wanted, or "".
-func FindTask(wanted func(Task) bool) Task {
-	if found := tasksWhere(wanted); len(found) > 0 {
+// Find returns the first task that is wanted, or "".
+func Find(wanted func(Task) bool) Task {
+	if found := Where(wanted); len(found) > 0 {
 		return found[0]
 	}
 	return ""
@@ -268,14 +316,14 @@ func FindTask(wanted func(Task) bool) Task {
 
 // DefaultTask returns the task that is assumed if only the output is known, as for a model that was trained elsewhere.
 func (o Output) DefaultTask() Task {
-	return FindTask(func(t Task) bool { return t.Output() == o })
+	return Find(func(t Task) bool { return t.Output() == o })
 }
 
 // row returns the task's row, which is empty for an unknown task.
 func (t Task) row() *taskRow {
-	for i := range tasks {
-		if tasks[i].name == t {
-			return &tasks[i]
+	for i := range table {
+		if table[i].name == t {
+			return &table[i]
 		}
 	}
 	return &taskRow{}
@@ -284,13 +332,29 @@ func (t Task) row() *taskRow {
 // Check returns an error if the task is not in the table.
 func (t Task) Check() error {
 	if t.Output() == 0 {
-		return fmt.Errorf("task_type: %q is unknown; expected %s", t, joinOr(Tasks()))
+		return fmt.Errorf("task_type: %q is unknown; expected %s", t, english.Or(All()))
 	}
 	return nil
 }
 
 // Output returns what a model predicts for the task.
 func (t Task) Output() Output { return t.row().output }
+
+// Example returns the form of the task's training examples.
+func (t Task) Example() Example { return t.row().example }
+
+// Aliases returns the task's names in other trainers.
+func (t Task) Aliases() []string { return slices.Clone(t.row().aliases) }
+
+// Defaults returns the task's defaults, with the usual values where its row has none.
+func (t Task) Defaults() Defaults {
+	d := t.row().defaults
+	d.MinEpochs = cmp.Or(d.MinEpochs, 3)
+	d.MaxEpochs = cmp.Or(d.MaxEpochs, 10)
+	d.RateFactor = cmp.Or(d.RateFactor, 1)
+	d.MaxLossIncrease = cmp.Or(d.MaxLossIncrease, 0.1)
+	return d
+}
 
 // Code returns the task's number in a shard (docs/reference/formats.md).
 func (t Task) Code() uint32 { return t.row().code }
@@ -299,7 +363,7 @@ func (t Task) Code() uint32 { return t.row().code }
 func (t Task) Accepts(key string) bool { return slices.Contains(t.row().keys, key) }
 
 // SplitsLongTexts reports whether a text above sequence_len becomes several examples by default.
-func (t Task) SplitsLongTexts() bool { return t.row().splits }
+func (t Task) SplitsLongTexts() bool { return t.Output() != 0 && t.Defaults().ExcessLength == "" }
 
 // Metrics returns the keys of the scores that the task can have, the usual one first.
 func (t Task) Metrics() []string { return slices.Clone(t.row().metrics) }
@@ -325,26 +389,24 @@ func (t Task) ScoresAnswers() bool { return t == Reward }
 // traits are what several outputs have in common.
 type traits struct {
 	generates, hasHead, hasClasses, hasLabelLists, perText bool
-	// lossIncrease is the default max_loss_increase. A loss that is a mean over mostly absent labels is small.
-	lossIncrease float64
 }
 
 func (o Output) traits() traits {
 	switch o {
 	case NextTokens, TargetTokens:
-		return traits{generates: true, lossIncrease: 0.1}
+		return traits{generates: true}
 	case MaskedTokens:
-		return traits{lossIncrease: 0.1}
+		return traits{}
 	case OneClass:
-		return traits{hasHead: true, hasClasses: true, perText: true, lossIncrease: 0.2}
+		return traits{hasHead: true, hasClasses: true, perText: true}
 	case ClassSet:
-		return traits{hasHead: true, hasClasses: true, hasLabelLists: true, perText: true, lossIncrease: 0.03}
+		return traits{hasHead: true, hasClasses: true, hasLabelLists: true, perText: true}
 	case TokenClasses:
-		return traits{hasHead: true, hasClasses: true, hasLabelLists: true, lossIncrease: 0.1}
+		return traits{hasHead: true, hasClasses: true, hasLabelLists: true}
 	case Number:
-		return traits{hasHead: true, perText: true, lossIncrease: 0.1}
+		return traits{hasHead: true, perText: true}
 	case Vector:
-		return traits{perText: true, lossIncrease: 0.1}
+		return traits{perText: true}
 	}
 	return traits{}
 }
@@ -374,3 +436,31 @@ func (t Task) PredictsTokens() bool { return !t.HasHead() && !t.PerText() }
 
 // ScoresDocuments reports whether a head reads a query together with a document, as a cross-encoder does.
 func (t Task) ScoresDocuments() bool { return t == Reranker }
+
+// HasThreshold reports whether a classifier with these labels decides by a threshold: for each label of a multi-label
+// task, or for the second of two classes.
+func (t Task) HasThreshold(labels []string) bool {
+	return t == MultiLabel || (t == SeqCls && len(labels) == 2)
+}
+
+// LossName is the name under which users see a task's loss.
+type LossName string
+
+// LossName returns how the task's loss is shown.
+func (t Task) LossName() LossName {
+	if t.Groups().Sampled {
+		return AsReward
+	}
+	return AsLoss
+}
+
+// Of returns the number that is shown for a loss.
+func (n LossName) Of(loss float64) float64 {
+	if n == AsReward {
+		return 0 - loss // never -0
+	}
+	return loss
+}
+
+// Format returns the name and the number, such as "reward 0.8125".
+func (n LossName) Format(loss float64) string { return fmt.Sprintf("%s %.4f", n, n.Of(loss)) }

@@ -1,20 +1,19 @@
-package job
+// Package rng makes all random numbers of a job. They depend only on the seed and on the place of their use, so every
+// node draws the same ones, also when it repeats a step.
+package rng
 
-import (
-	"cmp"
-	"hash/fnv"
-)
+import "hash/fnv"
 
-// RandomKey is the key of a counter-based random number generator. Every random number of a
+// Key is the key of a counter-based random number generator. Every random number of a
 // job (order of examples, dropout masks, rounding, initial values) is a function of a key
 // and an index, and the key is made from the seed and the place of use. So there is no
 // random state to save, or to lose with a node.
-type RandomKey [2]uint32
+type Key [2]uint32
 
 // Purpose separates the random numbers of different uses.
 type Purpose uint32
 
-// The purposes, with the further arguments of NewRandomKey in parentheses. Never renumber
+// The purposes, with the further arguments of NewKey in parentheses. Never renumber
 // them: the results of all jobs would change.
 const (
 	ForExamples    Purpose = 1 // the permutation of an epoch: (epoch)
@@ -46,13 +45,10 @@ const (
 	ForGeneralTexts Purpose = 15 // the texts of the KL term: (their number); which one a lane reads: (), with its dropout key as the seed
 )
 
-// SeedOfSplit returns the seed that decides the validation split.
-func (s Spec) SeedOfSplit() uint64 { return *cmp.Or(s.SplitSeed, &s.Seed) }
-
-// NewRandomKey returns the key for a seed, a purpose and the place of use, such as step and
+// NewKey returns the key for a seed, a purpose and the place of use, such as step and
 // lane.
-func NewRandomKey(seed uint64, purpose Purpose, where ...uint64) RandomKey {
-	k := RandomKey{uint32(seed), uint32(seed >> 32)}
+func NewKey(seed uint64, purpose Purpose, where ...uint64) Key {
+	k := Key{uint32(seed), uint32(seed >> 32)}
 	k = k.fold(uint64(purpose))
 	for _, w := range where {
 		k = k.fold(w)
@@ -63,14 +59,14 @@ func NewRandomKey(seed uint64, purpose Purpose, where ...uint64) RandomKey {
 // Uint32 returns the i-th number, 32 random bits. For a fixed key and fixed high bits of i it
 // is a bijection of the low 32 bits. Package nn computes the same in graphs, with
 // uint32 operations only.
-func (k RandomKey) Uint32(i uint64) uint32 {
+func (k Key) Uint32(i uint64) uint32 {
 	return scramble((scramble(uint32(i)^k[0]) + uint32(i>>32)*golden) ^ k[1])
 }
 
 // Uniform returns the i-th number as a float32 in [0, 1), a multiple of 2^-24.
-func (k RandomKey) Uniform(i uint64) float32 { return float32(k.Uint32(i)>>8) * (1.0 / (1 << 24)) }
+func (k Key) Uniform(i uint64) float32 { return float32(k.Uint32(i)>>8) * (1.0 / (1 << 24)) }
 
-// HashName returns the hash of a parameter's name for NewRandomKey (FNV-1a, 64 bits).
+// HashName returns the hash of a parameter's name for NewKey (FNV-1a, 64 bits).
 func HashName(name string) uint64 {
 	h := fnv.New64a()
 	h.Write([]byte(name))
@@ -80,10 +76,10 @@ func HashName(name string) uint64 {
 const golden = 0x9E3779B9 // 2^32 / golden ratio, odd
 
 // fold returns a key that depends on k and x.
-func (k RandomKey) fold(x uint64) RandomKey {
+func (k Key) fold(x uint64) Key {
 	a := scramble(k[0] ^ uint32(x))
 	b := scramble((k[1] + a) ^ uint32(x>>32)*golden)
-	return RandomKey{a + b, b}
+	return Key{a + b, b}
 }
 
 // scramble is a bijection of 32 bits. Each input bit changes each output bit with a

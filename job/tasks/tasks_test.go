@@ -1,4 +1,4 @@
-package job
+package tasks
 
 import (
 	"slices"
@@ -15,21 +15,15 @@ func TestTaskCodesNeverChange(t *testing.T) {
 }
 
 func TestTaskRowsAreComplete(t *testing.T) {
-	var keys []string
-	for _, k := range taskKeys {
-		keys = append(keys, k.key)
-	}
-	for _, row := range tasks {
-		if first := FindTask(func(other Task) bool { return other.Code() == row.code }); first != row.name {
+	for _, row := range table {
+		if first := Find(func(other Task) bool { return other.Code() == row.code }); first != row.name {
 			t.Errorf("%s has the code of %s", row.name, first)
 		}
 		if row.output == 0 || row.hf.Class == "" || row.hf.Pipeline == "" || !slices.Contains(row.metrics, "loss") {
 			t.Errorf("%s lacks its output, its names in transformers, or the loss among its metrics: %+v", row.name, row)
 		}
-		for _, key := range row.keys {
-			if !slices.Contains(keys, key) {
-				t.Errorf("%s accepts %s, which is not in taskKeys", row.name, key)
-			}
+		if row.defaults.MinSteps == 0 || (row.example != Single) != (row.groups != nil) {
+			t.Errorf("%s lacks its defaults, or its examples do not match its groups: %+v", row.name, row)
 		}
 	}
 }
