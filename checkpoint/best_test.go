@@ -38,15 +38,19 @@ func TestTheBestIsExportedOnlyIfTheLastIsClearlyWorse(t *testing.T) {
 	const unit, examples = 1 << 20, 10
 	best := evalOf(10, 4*unit, 0) // a mean of 0.4
 	best.Counters[allreduce.Tokens] = examples
-	classifier := job.Spec{MaxLossIncrease: 0.2, TaskType: tasks.SeqCls, EvalSteps: 10, ValSetSize: 0.2}
+	classifier := job.Spec{
+		Data:       job.Data{ValSetSize: 0.2},
+		Objective:  job.Objective{TaskType: tasks.SeqCls},
+		Evaluation: job.Evaluation{MaxLossIncrease: 0.2, EvalSteps: 10},
+	}
 	for _, tt := range []struct {
 		spec               job.Spec
 		sum, bad, training int64
 		want               bool
 	}{
-		{job.Spec{MaxLossIncrease: 0.2}, 5 * unit, 0, 0, false},
-		{job.Spec{MaxLossIncrease: 0.2}, 7 * unit, 0, 0, true},
-		{job.Spec{LoadBestModelAtEnd: true}, 5 * unit, 0, 0, true},
+		{job.Spec{Evaluation: job.Evaluation{MaxLossIncrease: 0.2}}, 5 * unit, 0, 0, false},
+		{job.Spec{Evaluation: job.Evaluation{MaxLossIncrease: 0.2}}, 7 * unit, 0, 0, true},
+		{job.Spec{Evaluation: job.Evaluation{LoadBestModelAtEnd: true}}, 5 * unit, 0, 0, true},
 		{classifier, 7 * unit, 0, unit, false}, // it has only grown confident
 		{classifier, 7 * unit, 0, 7 * unit, true},
 		{classifier, 14 * unit, 0, unit, true}, // it has memorized: more than twice the loss of guessing

@@ -57,7 +57,7 @@ func TestLargeGroupsAreNotHeldOutUnasked(t *testing.T) {
 			c.examples = append(c.examples, schema.Example{Group: fmt.Sprint(i % groups)})
 		}
 		var v ValidationSplit
-		v.chooseSize(&c.examples, job.Spec{Seed: 42})
+		v.chooseSize(&c.examples, job.Spec{Batching: job.Batching{Seed: 42}})
 		if countValidation(c.examples) > 0 || v.chosenSize != 0 {
 			t.Errorf("%d groups: %d of 100 examples are held out", groups, countValidation(c.examples))
 		}

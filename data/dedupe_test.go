@@ -75,8 +75,15 @@ func TestLoadReportsDroppedExamples(t *testing.T) {
 `)
 	test := file(t, "test.jsonl", `{"prompt":" C","completion":"e"}`)
 	spec := job.Spec{
-		Datasets: []job.Dataset{{Path: train}}, TestDatasets: []job.Dataset{{Path: test}},
-		DatasetExactDeduplication: true, RemoveOverlap: true, SequenceLen: 8, Method: "lora", Balance: "none",
+		Data: job.Data{
+			Datasets:                  []job.Dataset{{Path: train}},
+			TestDatasets:              []job.Dataset{{Path: test}},
+			DatasetExactDeduplication: true,
+			RemoveOverlap:             true,
+			Balance:                   "none",
+		},
+		Tokenization: job.Tokenization{SequenceLen: 8},
+		Tuning:       job.Tuning{Method: "lora"},
 	}
 	out, report, err := prepare(t, byteTokenizer(t, end), spec)
 	if err != nil {

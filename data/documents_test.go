@@ -16,7 +16,7 @@ import (
 // resolvedFor reads records for an encoder.
 func resolvedFor(t *testing.T, task tasks.Task, records string, validation float64) (*Corpus, job.Spec, error) {
 	d := job.Dataset{Path: file(t, "a.jsonl", records)}
-	spec := job.Spec{TaskType: task, Datasets: []job.Dataset{d}, ValSetSize: validation}
+	spec := job.Spec{Data: job.Data{Datasets: []job.Dataset{d}, ValSetSize: validation}, Objective: job.Objective{TaskType: task}}
 	c, err := LoadFor(t.Context(), spec, guess.Encoder, nil)
 	if err == nil {
 		spec, err = c.Resolve(spec, false)

@@ -37,7 +37,7 @@ func TestBaselineFromEarlierOutputs(t *testing.T) {
 		{"texts", days, "prompt_completion", "day", "expected classes or numbers"},
 	} {
 		d := job.Dataset{Path: file(t, "x.csv", tt.text), Type: tt.typ, Input: []string{"text"}, Output: "y"}
-		c, err := Load(t.Context(), job.Spec{Datasets: []job.Dataset{d}, SplitBy: tt.splitBy, ValSetSize: 1}, nil)
+		c, err := Load(t.Context(), job.Spec{Data: job.Data{Datasets: []job.Dataset{d}, SplitBy: tt.splitBy, ValSetSize: 1}}, nil)
 		if err != nil {
 			t.Fatal(tt.name, err)
 		}

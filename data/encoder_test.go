@@ -45,10 +45,13 @@ func TestARecipeMayNameAnyTaskThatAcceptsItsRecords(t *testing.T) {
 	const task tasks.Task = "another_regression"
 	addEncoder(task, numberEncoder)
 	defer delete(encoders, task)
-	spec := job.Spec{TaskType: task, Datasets: []job.Dataset{
-		{Path: file(t, "x.csv", "text,label\na,0\nb,1\nc,0\nd,1\n")}, // these look like classes
-		{Path: file(t, "old.csv", "text,label\ne,0\nf,1\n"), Replay: true},
-	}}
+	spec := job.Spec{
+		Data: job.Data{Datasets: []job.Dataset{
+			{Path: file(t, "x.csv", "text,label\na,0\nb,1\nc,0\nd,1\n")}, // these look like classes
+			{Path: file(t, "old.csv", "text,label\ne,0\nf,1\n"), Replay: true},
+		}},
+		Objective: job.Objective{TaskType: task},
+	}
 	c, err := Load(t.Context(), spec, nil)
 	if err != nil {
 		t.Fatal(err)

@@ -49,7 +49,10 @@ func TestPromptIsThatOfTheTraining(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			tt.dataset.Path = file(t, "trained.jsonl", tt.trained)
-			x, format := firstExample(t, job.Spec{Datasets: []job.Dataset{tt.dataset}, SourcePrefix: tt.prefix})
+			x, format := firstExample(t, job.Spec{
+				Data:         job.Data{Datasets: []job.Dataset{tt.dataset}},
+				Tokenization: job.Tokenization{SourcePrefix: tt.prefix},
+			})
 			asked := job.Dataset{Path: tt.dataset.Path, FieldText: format.Text, FieldText2: format.Text2}
 			if tt.asked != "" {
 				asked.Path = file(t, "asked.jsonl", tt.asked)

@@ -13,9 +13,12 @@ import (
 // listSpec returns a recipe for files of training and validation records of a type.
 func listSpec(t *testing.T, typ, train, validation string, labels ...string) job.Spec {
 	return job.Spec{
-		Datasets:     []job.Dataset{{Path: file(t, "a.jsonl", train), Type: typ}},
-		TestDatasets: []job.Dataset{{Path: file(t, "b.jsonl", validation), Type: typ}},
-		SequenceLen:  6, Labels: labels,
+		Data: job.Data{
+			Datasets:     []job.Dataset{{Path: file(t, "a.jsonl", train), Type: typ}},
+			TestDatasets: []job.Dataset{{Path: file(t, "b.jsonl", validation), Type: typ}},
+		},
+		Tokenization: job.Tokenization{SequenceLen: 6},
+		Objective:    job.Objective{Labels: labels},
 	}
 }
 
@@ -63,7 +66,7 @@ func TestWordsAreDividedIntoRows(t *testing.T) {
 
 func TestColumnsOfFlagsKeepTheirOrder(t *testing.T) {
 	spec := job.Spec{
-		Datasets: []job.Dataset{{Path: file(t, "a.csv", "text,z,a\nx,1,0\ny,0,1\n"), Type: schema.TypeMultiLabel, FieldLabel: "z,a"}},
+		Data: job.Data{Datasets: []job.Dataset{{Path: file(t, "a.csv", "text,z,a\nx,1,0\ny,0,1\n"), Type: schema.TypeMultiLabel, FieldLabel: "z,a"}}},
 	}
 	c, err := Load(t.Context(), spec, nil)
 	if err != nil {

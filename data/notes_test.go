@@ -57,7 +57,7 @@ func TestWhatIsDecidedAboutCellsIsTold(t *testing.T) {
 			[]string{`1 label read in another spelling: "b" as "B" (1)`},
 		},
 	} {
-		got, c := loaded(t, tt.name, tt.text, job.Spec{Labels: tt.labels})
+		got, c := loaded(t, tt.name, tt.text, job.Spec{Objective: job.Objective{Labels: tt.labels}})
 		if got != tt.want || !slices.Equal(c.Notes(), tt.notes) || !strings.Contains(c.report.String(), strings.Join(tt.notes, "\n")) {
 			t.Errorf("%q: %s with notes %q; want %s with %q", tt.text, got, c.Notes(), tt.want, tt.notes)
 		}
@@ -68,7 +68,9 @@ func TestEveryRecordOfATableIsAnExampleOrCounted(t *testing.T) {
 	outer := t
 	rapid.Check(t, func(t *rapid.T) {
 		lines := rapid.SliceOf(rapid.SampledFrom([]string{"a,x", "b,X ", "NA,y", "c,", ",y", "d,NA", "e", "f,y,z"})).Draw(t, "lines")
-		_, c := loaded(outer, "x.csv", "text,label\n"+strings.Repeat("g,y\n", 2)+strings.Join(lines, "\n"), job.Spec{OnBadRow: "skip"})
+		_, c := loaded(outer, "x.csv", "text,label\n"+strings.Repeat("g,y\n", 2)+strings.Join(lines, "\n"), job.Spec{
+			Data: job.Data{OnBadRow: "skip"},
+		})
 		incomplete, all := c.report.incomplete()
 		warned := strings.Contains(strings.Join(c.report.Warnings(), "\n"), "a value is missing")
 		if c.Len()+c.report.Removed() != len(lines)+2 || all != len(lines)+2 || warned != (20*incomplete > all) {
@@ -98,7 +100,7 @@ func TestClassesKeepTheNumbersOfTheirFile(t *testing.T) {
 	for labels, want := range map[string]string{
 		"": "N/A|yes [yes N/A]", "N/A YES": "N/A|YES [N/A YES]", "ja nein": "nein|ja [ja nein]", "0 1": "1|0 [0 1]",
 	} {
-		spec := job.Spec{Labels: strings.Fields(labels)}
+		spec := job.Spec{Objective: job.Objective{Labels: strings.Fields(labels)}}
 		_, c := loaded(t, "x.parquet", b.String(), spec)
 		spec, err := c.Resolve(spec, false)
 		if got := fmt.Sprint(targetsOf(c), " ", spec.Labels); err != nil || got != want {

@@ -111,7 +111,11 @@ func TestFilesOfOtherPrograms(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			tt.d.Path = file(t, tt.file, tt.text)
-			spec := job.Spec{Datasets: []job.Dataset{tt.d}, SequenceLen: 96, Method: "lora"}
+			spec := job.Spec{
+				Data:         job.Data{Datasets: []job.Dataset{tt.d}},
+				Tokenization: job.Tokenization{SequenceLen: 96},
+				Tuning:       job.Tuning{Method: "lora"},
+			}
 			if strings.Contains(tt.text, "role") || strings.Contains(tt.text, "from") || tt.d.Type == schema.TypeInstruction {
 				spec.ChatTemplate = "chatml"
 			}
@@ -138,7 +142,11 @@ func TestLabelsOfOtherPrograms(t *testing.T) {
 		{"too few names for numbers", `[0, 1, 2]`, "bad,good", `labels: ["bad" "good"]; expected "0" too`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			spec := job.Spec{SequenceLen: 8, Method: "lora", Datasets: []job.Dataset{{Type: schema.TypeClassification}}}
+			spec := job.Spec{
+				Data:         job.Data{Datasets: []job.Dataset{{Type: schema.TypeClassification}}},
+				Tokenization: job.Tokenization{SequenceLen: 8},
+				Tuning:       job.Tuning{Method: "lora"},
+			}
 			if tt.file == "x.csv" {
 				spec.Datasets[0].Columns = []string{"text", "label"}
 				spec.Datasets[0].Path = file(t, tt.file, tt.labels)
@@ -241,7 +249,9 @@ func TestToolCalls(t *testing.T) {
 		},
 	} {
 		spec := job.Spec{
-			Datasets: []job.Dataset{{Path: file(t, "x.jsonl", tt.row)}}, SequenceLen: 400, Method: "lora", ChatTemplate: tt.template,
+			Data:         job.Data{Datasets: []job.Dataset{{Path: file(t, "x.jsonl", tt.row)}}},
+			Tokenization: job.Tokenization{SequenceLen: 400, ChatTemplate: tt.template},
+			Tuning:       job.Tuning{Method: "lora"},
 		}
 		if got := previewed(t, spec, "qwen2"); !strings.HasPrefix(got, tt.want) {
 			t.Errorf("%s:\ngot  %q\nwant %q", tt.name, got, tt.want)
@@ -252,14 +262,15 @@ func TestToolCalls(t *testing.T) {
 // With train_on_inputs everything has a loss but what the data excludes.
 func TestTrainOnInputsKeepsMarks(t *testing.T) {
 	spec := job.Spec{
-		Datasets: []job.Dataset{
+		Data: job.Data{Datasets: []job.Dataset{
 			{
 				Path: file(t, "x.jsonl",
 					`{"messages":[{"role":"user","content":"a"},{"role":"assistant","content":"b","weight":0},{"role":"user",`+
 						`"content":"c"},{"role":"assistant","content":"d"}]}`),
 			},
-		},
-		SequenceLen: 96, Method: "lora", ChatTemplate: "chatml", TrainOnInputs: true,
+		}},
+		Tokenization: job.Tokenization{SequenceLen: 96, ChatTemplate: "chatml", TrainOnInputs: true},
+		Tuning:       job.Tuning{Method: "lora"},
 	}
 	const want = "⟦<|im_start|>user\na<|im_end|>\n<|im_start|>assistant\n⟧b<|im_end|>⟦\n<|im_start|>user\nc<|im_end|>\n" +
 		"<|im_start|>assistant\nd<|im_end|>\n⟧"
@@ -279,9 +290,11 @@ func TestReasoningIsNotLost(t *testing.T) {
 		{"chatml", `"content":"<think>Hm.</think>Four."`, ""},
 	} {
 		spec := job.Spec{
-			Datasets: []job.Dataset{
+			Data: job.Data{Datasets: []job.Dataset{
 				{Path: file(t, "x.jsonl", `{"messages":[{"role":"user","content":"2+2?"},{"role":"assistant",`+tt.answer+`}]}`)},
-			}, SequenceLen: 96, Method: "lora", ChatTemplate: tt.template,
+			}},
+			Tokenization: job.Tokenization{SequenceLen: 96, ChatTemplate: tt.template},
+			Tuning:       job.Tuning{Method: "lora"},
 		}
 		if got := previewed(t, spec, "qwen2"); strings.HasPrefix(got, "error: ") != (tt.want != "") || !strings.Contains(got, tt.want) {
 			t.Errorf("%s: %q; want %q", tt.answer, got, tt.want)

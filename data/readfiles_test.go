@@ -22,7 +22,12 @@ var badLines = strings.Join([]string{
 }, "\n")
 
 func TestOnBadRow(t *testing.T) {
-	spec := job.Spec{Datasets: []job.Dataset{{Path: file(t, "x.jsonl", badLines), Type: schema.TypePromptCompletion}}, OnBadRow: "skip"}
+	spec := job.Spec{
+		Data: job.Data{
+			Datasets: []job.Dataset{{Path: file(t, "x.jsonl", badLines), Type: schema.TypePromptCompletion}},
+			OnBadRow: "skip",
+		},
+	}
 	examples, report, err := readAll(t.Context(), spec, guess.Decoder, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -56,7 +61,12 @@ func TestOnBadRowSkipsOnlyBadRows(t *testing.T) {
 		{"x.jsonl", "{\"text\":\"a\"}", "x.jsonl: columns has no effect on a file of the format jsonl"},
 		{"x.jsonl", "[]\n{\n", `no examples: 2 records, all bad; the first: x.jsonl:1`},
 	} {
-		spec := job.Spec{Datasets: []job.Dataset{{Path: file(t, tt.name, tt.text), Type: schema.TypeText}}, OnBadRow: "skip"}
+		spec := job.Spec{
+			Data: job.Data{
+				Datasets: []job.Dataset{{Path: file(t, tt.name, tt.text), Type: schema.TypeText}},
+				OnBadRow: "skip",
+			},
+		}
 		if strings.Contains(tt.want, "columns has") {
 			spec.Datasets[0].Columns = []string{"text"}
 		}
@@ -68,7 +78,7 @@ func TestOnBadRowSkipsOnlyBadRows(t *testing.T) {
 
 func TestTestDatasetsAreHeldOut(t *testing.T) {
 	train, test := file(t, "train.csv", "text\na\nb\n"), file(t, "test.csv", "text\nc\n")
-	spec := job.Spec{Datasets: []job.Dataset{{Path: train}}, TestDatasets: []job.Dataset{{Path: test}}}
+	spec := job.Spec{Data: job.Data{Datasets: []job.Dataset{{Path: train}}, TestDatasets: []job.Dataset{{Path: test}}}}
 	examples, report, err := readAll(t.Context(), spec, guess.Decoder, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -99,7 +109,9 @@ func TestSplitBy(t *testing.T) {
 		{`{"text":"a","who":[]}`, "", `is a list: expected a string or a number`},
 		{`{"text":"a"}` + "\n" + `{"text":"b","who":"x"}`, "skip", "x"},
 	} {
-		spec := job.Spec{Datasets: []job.Dataset{{Path: file(t, "x.jsonl", tt.text)}}, SplitBy: "who", OnBadRow: tt.skip}
+		spec := job.Spec{
+			Data: job.Data{Datasets: []job.Dataset{{Path: file(t, "x.jsonl", tt.text)}}, SplitBy: "who", OnBadRow: tt.skip},
+		}
 		examples, _, err := readAll(t.Context(), spec, guess.Decoder, nil)
 		var groups []string
 		for _, x := range examples {
@@ -124,7 +136,9 @@ func TestReadProgress(t *testing.T) {
 	}
 	path := file(t, "x.jsonl", lines.String())
 	var reported []string
-	_, err := Load(t.Context(), job.Spec{Datasets: []job.Dataset{{Path: path}}}, progress(func(what string, done, total int) {
+	_, err := Load(t.Context(), job.Spec{
+		Data: job.Data{Datasets: []job.Dataset{{Path: path}}},
+	}, progress(func(what string, done, total int) {
 		reported = append(reported, fmt.Sprint(strings.ReplaceAll(what, path, "FILE"), " ", done, "/", total))
 	}))
 	want := []string{"reading FILE 4096/0", "reading FILE 8192/0", "looking at the columns of FILE 0/0", "looking for duplicates 0/0",
@@ -144,7 +158,7 @@ func TestLimitOfASortedFile(t *testing.T) {
 		"": {Path: path, Limit: 40},
 		`split or limit keeps only 2 of the 4 classes in "label"`: {Path: path, Limit: 40, Split: "train[:200]"},
 	} {
-		examples, report, err := readAll(t.Context(), job.Spec{Datasets: []job.Dataset{d}}, guess.Encoder, nil)
+		examples, report, err := readAll(t.Context(), job.Spec{Data: job.Data{Datasets: []job.Dataset{d}}}, guess.Encoder, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -156,7 +170,12 @@ func TestLimitOfASortedFile(t *testing.T) {
 
 func TestAdviceNamesItsDataset(t *testing.T) {
 	path := file(t, "x.json", `{"train":[{"text":"a"}],"test":[{"text":"b"}]}`)
-	spec := job.Spec{Datasets: []job.Dataset{{Path: path, Field: "train"}}, TestDatasets: []job.Dataset{{Path: path}}}
+	spec := job.Spec{
+		Data: job.Data{
+			Datasets:     []job.Dataset{{Path: path, Field: "train"}},
+			TestDatasets: []job.Dataset{{Path: path}},
+		},
+	}
 	_, _, err := readAll(t.Context(), spec, guess.Decoder, nil)
 	want := []string{"test_datasets.0.field=train", "test_datasets.0.field=test"}
 	if fixable, ok := errors.AsType[*job.Fixable](err); !ok || !slices.Equal(fixable.Changes, want) {

@@ -36,39 +36,76 @@ func TestResolve(t *testing.T) {
 		want           job.Spec
 	}{
 		{"pairs and text together", []schema.Example{completion("a", "b"), text("c"), {Type: schema.TypeMessages}}, job.Spec{}, false,
-			job.Spec{TaskType: tasks.CausalLM, ExcessLengthStrategy: "drop"}},
-		{"sources and targets for a decoder", append(seq2seq, text("c")), job.Spec{ExcessLengthStrategy: "error"}, false,
-			job.Spec{TaskType: tasks.CausalLM, ExcessLengthStrategy: "error"}},
-		{"sources and targets", seq2seq, job.Spec{MaxTargetLength: 3}, true,
+			job.Spec{Tokenization: job.Tokenization{ExcessLengthStrategy: "drop"}, Objective: job.Objective{TaskType: tasks.CausalLM}}},
+		{"sources and targets for a decoder", append(seq2seq, text("c")), job.Spec{
+			Tokenization: job.Tokenization{ExcessLengthStrategy: "error"},
+		}, false,
+			job.Spec{Tokenization: job.Tokenization{ExcessLengthStrategy: "error"}, Objective: job.Objective{TaskType: tasks.CausalLM}}},
+		{"sources and targets", seq2seq, job.Spec{Tokenization: job.Tokenization{MaxTargetLength: 3}}, true,
 			job.Spec{
-				TaskType: tasks.Seq2SeqLM, MaxTargetLength: 3, ExcessLengthStrategy: "drop", Input: job.InputFormat{MaxTargetLength: 3},
+				Tokenization: job.Tokenization{MaxTargetLength: 3, ExcessLengthStrategy: "drop", Input: job.InputFormat{MaxTargetLength: 3}},
+				Objective:    job.Objective{TaskType: tasks.Seq2SeqLM},
 			}},
-		{"a prompt is a source", []schema.Example{completion("a", "b")}, job.Spec{SourcePrefix: "sum: "}, true,
+		{"a prompt is a source", []schema.Example{completion("a", "b")}, job.Spec{
+			Tokenization: job.Tokenization{SourcePrefix: "sum: "},
+		}, true,
 			job.Spec{
-				TaskType: tasks.Seq2SeqLM, SourcePrefix: "sum: ", ExcessLengthStrategy: "drop", Input: job.InputFormat{SourcePrefix: "sum: "},
+				Tokenization: job.Tokenization{
+					SourcePrefix:         "sum: ",
+					ExcessLengthStrategy: "drop",
+					Input:                job.InputFormat{SourcePrefix: "sum: "},
+				},
+				Objective: job.Objective{TaskType: tasks.Seq2SeqLM},
 			}},
-		{"masked_lm", []schema.Example{text("a"), text("b")}, job.Spec{TaskType: tasks.MaskedLM}, false,
-			job.Spec{TaskType: tasks.MaskedLM, MLMProbability: 0.15, Input: job.InputFormat{MLMProbability: 0.15}}},
+		{"masked_lm", []schema.Example{text("a"), text("b")}, job.Spec{Objective: job.Objective{TaskType: tasks.MaskedLM}}, false,
+			job.Spec{
+				Tokenization: job.Tokenization{Input: job.InputFormat{MLMProbability: 0.15}},
+				Objective:    job.Objective{TaskType: tasks.MaskedLM, MLMProbability: 0.15},
+			}},
 		{
 			"overlap with a test set", []schema.Example{text("a")},
-			job.Spec{RemoveOverlap: true, TestDatasets: []job.Dataset{{Path: "x"}}}, false,
-			job.Spec{RemoveOverlap: true, TestDatasets: []job.Dataset{{Path: "x"}}, TaskType: tasks.CausalLM, ExcessLengthStrategy: "drop"},
+			job.Spec{Data: job.Data{RemoveOverlap: true, TestDatasets: []job.Dataset{{Path: "x"}}}}, false,
+			job.Spec{
+				Data:         job.Data{RemoveOverlap: true, TestDatasets: []job.Dataset{{Path: "x"}}},
+				Tokenization: job.Tokenization{ExcessLengthStrategy: "drop"},
+				Objective:    job.Objective{TaskType: tasks.CausalLM},
+			},
 		},
 		{"numbers", []schema.Example{{Type: schema.TypeRegression, Value: 2}}, job.Spec{}, false,
-			job.Spec{TaskType: tasks.Regression, ExcessLengthStrategy: "truncate"}},
-		{"names are sorted", labeled("pos", "neg", "10", "9", "pos"), job.Spec{ExcessLengthStrategy: "drop"}, false,
-			job.Spec{TaskType: tasks.SeqCls, Labels: []string{"10", "9", "neg", "pos"}, ExcessLengthStrategy: "drop"}},
-		{"numbers are sorted by size", labeled("10", "9", "-1", "|", "9"), job.Spec{}, false,
-			job.Spec{TaskType: tasks.SeqCls, Labels: []string{"-1", "9", "10"}, ExcessLengthStrategy: "truncate"}},
-		{"labels of the recipe keep their order, and may be more", labeled("a", "b"), job.Spec{Labels: []string{"c", "b", "a"}}, false,
-			job.Spec{TaskType: tasks.SeqCls, Labels: []string{"c", "b", "a"}, ExcessLengthStrategy: "truncate"}},
-		{"weights", labeled("a", "a", "a", "b", "|", "b"), job.Spec{Balance: "weights"}, false,
 			job.Spec{
-				TaskType: tasks.SeqCls, Balance: "weights", Labels: []string{"a", "b"}, ClassWeights: []float64{4. / 6, 2},
-				ExcessLengthStrategy: "truncate",
+				Tokenization: job.Tokenization{ExcessLengthStrategy: "truncate"},
+				Objective:    job.Objective{TaskType: tasks.Regression},
 			}},
-		{"weights of the recipe", labeled("a", "b"), job.Spec{ClassWeights: []float64{1, 3}}, false,
-			job.Spec{TaskType: tasks.SeqCls, Labels: []string{"a", "b"}, ClassWeights: []float64{1, 3}, ExcessLengthStrategy: "truncate"}},
+		{"names are sorted", labeled("pos", "neg", "10", "9", "pos"), job.Spec{
+			Tokenization: job.Tokenization{ExcessLengthStrategy: "drop"},
+		}, false,
+			job.Spec{
+				Tokenization: job.Tokenization{ExcessLengthStrategy: "drop"},
+				Objective:    job.Objective{TaskType: tasks.SeqCls, Labels: []string{"10", "9", "neg", "pos"}},
+			}},
+		{"numbers are sorted by size", labeled("10", "9", "-1", "|", "9"), job.Spec{}, false,
+			job.Spec{
+				Tokenization: job.Tokenization{ExcessLengthStrategy: "truncate"},
+				Objective:    job.Objective{TaskType: tasks.SeqCls, Labels: []string{"-1", "9", "10"}},
+			}},
+		{"labels of the recipe keep their order, and may be more", labeled("a", "b"), job.Spec{
+			Objective: job.Objective{Labels: []string{"c", "b", "a"}},
+		}, false,
+			job.Spec{
+				Tokenization: job.Tokenization{ExcessLengthStrategy: "truncate"},
+				Objective:    job.Objective{TaskType: tasks.SeqCls, Labels: []string{"c", "b", "a"}},
+			}},
+		{"weights", labeled("a", "a", "a", "b", "|", "b"), job.Spec{Data: job.Data{Balance: "weights"}}, false,
+			job.Spec{
+				Data:         job.Data{Balance: "weights"},
+				Tokenization: job.Tokenization{ExcessLengthStrategy: "truncate"},
+				Objective:    job.Objective{TaskType: tasks.SeqCls, Labels: []string{"a", "b"}, ClassWeights: []float64{4. / 6, 2}},
+			}},
+		{"weights of the recipe", labeled("a", "b"), job.Spec{Objective: job.Objective{ClassWeights: []float64{1, 3}}}, false,
+			job.Spec{
+				Tokenization: job.Tokenization{ExcessLengthStrategy: "truncate"},
+				Objective:    job.Objective{TaskType: tasks.SeqCls, Labels: []string{"a", "b"}, ClassWeights: []float64{1, 3}},
+			}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			r := &Corpus{examples: tt.examples}
@@ -96,52 +133,72 @@ func TestResolveRefuses(t *testing.T) {
 	}{
 		{append(labeled("a", "b"), completion("a", "b")), job.Spec{}, false, "two tasks: seq_cls at x.csv:a, causal_lm at x.jsonl:7"},
 		{labeled("a", "b"), job.Spec{}, true, "x.csv:a is of type classification"},
-		{[]schema.Example{completion("a", "b")}, job.Spec{TaskType: tasks.SeqCls}, false, "task_type: seq_cls; the data is for causal_lm"},
+		{[]schema.Example{completion("a", "b")}, job.Spec{
+			Objective: job.Objective{TaskType: tasks.SeqCls},
+		}, false, "task_type: seq_cls; the data is for causal_lm"},
 		{
-			[]schema.Example{completion("a", "b")}, job.Spec{Balance: "weights"}, false,
+			[]schema.Example{completion("a", "b")}, job.Spec{Data: job.Data{Balance: "weights"}}, false,
 			"balance: weights is not supported with task_type causal_lm",
 		},
 		{
-			[]schema.Example{completion("a", "b")}, job.Spec{Labels: []string{"a"}}, false,
+			[]schema.Example{completion("a", "b")}, job.Spec{Objective: job.Objective{Labels: []string{"a"}}}, false,
 			"labels: [a] is not supported with task_type causal_lm",
 		},
-		{[]schema.Example{completion("a", "b")}, job.Spec{MaxTargetLength: 4}, false, "max_target_length: 4"},
-		{labeled("a", "b"), job.Spec{SamplePacking: true}, false, "sample_packing: true"},
+		{[]schema.Example{completion("a", "b")}, job.Spec{
+			Tokenization: job.Tokenization{MaxTargetLength: 4},
+		}, false, "max_target_length: 4"},
+		{labeled("a", "b"), job.Spec{Tokenization: job.Tokenization{SamplePacking: true}}, false, "sample_packing: true"},
 		{
-			[]schema.Example{completion("a", "b")}, job.Spec{ChatTemplate: "chatml"}, false,
+			[]schema.Example{completion("a", "b")}, job.Spec{Tokenization: job.Tokenization{ChatTemplate: "chatml"}}, false,
 			"chat_template: chatml; only conversations (type messages or sharegpt) use it, and the data has none",
 		},
-		{[]schema.Example{completion("a", "b")}, job.Spec{MaskHistory: true}, false, "mask_history: true; only conversations"},
+		{[]schema.Example{completion("a", "b")}, job.Spec{
+			Tokenization: job.Tokenization{MaskHistory: true},
+		}, false, "mask_history: true; only conversations"},
 		{
-			[]schema.Example{completion("a", "b")}, job.Spec{SourcePrefix: "sum: "}, false,
+			[]schema.Example{completion("a", "b")}, job.Spec{Tokenization: job.Tokenization{SourcePrefix: "sum: "}}, false,
 			`source_prefix: "sum: "; only sources (type seq2seq) use it, and the data has none`,
 		},
-		{labeled("a", "b"), job.Spec{TrainOnInputs: true}, false, "train_on_inputs: true is not supported with task_type seq_cls"},
+		{labeled("a", "b"), job.Spec{
+			Tokenization: job.Tokenization{TrainOnInputs: true},
+		}, false, "train_on_inputs: true is not supported with task_type seq_cls"},
 		{
-			[]schema.Example{text("a"), completion("a", "b")}, job.Spec{TaskType: tasks.MaskedLM}, false,
+			[]schema.Example{text("a"), completion("a", "b")}, job.Spec{Objective: job.Objective{TaskType: tasks.MaskedLM}}, false,
 			"task_type: masked_lm; the data is for causal_lm: x.jsonl:7 is of type prompt_completion",
 		},
 		{
-			[]schema.Example{text("a")}, job.Spec{MLMProbability: 0.2}, false,
+			[]schema.Example{text("a")}, job.Spec{Objective: job.Objective{MLMProbability: 0.2}}, false,
 			"mlm_probability: 0.2 is not supported with task_type causal_lm; it requires masked_lm",
 		},
 		{
-			[]schema.Example{text("a")}, job.Spec{TaskType: tasks.MaskedLM, SamplePacking: true}, false,
+			[]schema.Example{text("a")}, job.Spec{
+				Tokenization: job.Tokenization{SamplePacking: true},
+				Objective:    job.Objective{TaskType: tasks.MaskedLM},
+			}, false,
 			"sample_packing: true is not supported with task_type masked_lm",
 		},
-		{[]schema.Example{text("a")}, job.Spec{SplitBy: "author"}, false, "split_by: author; it only matters for val_set_size, which is 0"},
-		{[]schema.Example{text("a")}, job.Spec{RemoveOverlap: true}, false, "remove_overlap: true; there is no validation set"},
+		{[]schema.Example{text("a")}, job.Spec{
+			Data: job.Data{SplitBy: "author"},
+		}, false, "split_by: author; it only matters for val_set_size, which is 0"},
+		{[]schema.Example{text("a")}, job.Spec{
+			Data: job.Data{RemoveOverlap: true},
+		}, false, "remove_overlap: true; there is no validation set"},
 		{labeled("a", "a"), job.Spec{}, false, `has the label ["a"]: expected two`},
 		{
 			labeled("a", "b", "|", "c"), job.Spec{}, false,
 			`x.csv:c: label "c" is only in the validation data; the training examples have ["a" "b"]`,
 		},
 		{
-			labeled("a", "b", "b"), job.Spec{Labels: []string{"a", "c"}}, false,
+			labeled("a", "b", "b"), job.Spec{Objective: job.Objective{Labels: []string{"a", "c"}}}, false,
 			`labels: ["a" "c"]; expected "b" too, the label of 2 training examples`,
 		},
-		{labeled("a", "b"), job.Spec{Labels: []string{"a", "b", "c"}, Balance: "weights"}, false, `no training example has the label "c"`},
-		{labeled("a", "b"), job.Spec{ClassWeights: []float64{1}}, false, `1 weights for the 2 labels ["a" "b"]`},
+		{labeled("a", "b"), job.Spec{
+			Data:      job.Data{Balance: "weights"},
+			Objective: job.Objective{Labels: []string{"a", "b", "c"}},
+		}, false, `no training example has the label "c"`},
+		{labeled("a", "b"), job.Spec{
+			Objective: job.Objective{ClassWeights: []float64{1}},
+		}, false, `1 weights for the 2 labels ["a" "b"]`},
 	} {
 		_, err := (&Corpus{examples: tt.examples}).Resolve(tt.spec, tt.encoderDecoder)
 		if err == nil || !strings.Contains(err.Error(), tt.want) {
@@ -151,7 +208,9 @@ func TestResolveRefuses(t *testing.T) {
 }
 
 func TestResolveOfAFile(t *testing.T) {
-	r, err := Load(t.Context(), job.Spec{Datasets: []job.Dataset{{Path: file(t, "x.csv", "text,label\na,no\nb,yes\nc,no\n")}}}, nil)
+	r, err := Load(t.Context(), job.Spec{
+		Data: job.Data{Datasets: []job.Dataset{{Path: file(t, "x.csv", "text,label\na,no\nb,yes\nc,no\n")}}},
+	}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -166,7 +225,7 @@ func TestClassesAndNumbers(t *testing.T) {
 	pair := func(a, b, label string) schema.Example {
 		return schema.Example{Type: schema.TypeClassification, Text: a, Text2: b, Label: label, From: "x.csv:7"}
 	}
-	out, report, err := tokenize(t, tok, job.Spec{SequenceLen: 6},
+	out, report, err := tokenize(t, tok, job.Spec{Tokenization: job.Tokenization{SequenceLen: 6}},
 		pair("abc", "", "b"), pair("abcdefgh", "", "a"), pair("ab", "cd", "b"), pair("abcdefgh", "ij", "b"), pair("abcdef", "ghijkl", "b"),
 		asValidation(pair("x", "", "a")))
 	if err != nil {
@@ -184,18 +243,24 @@ func TestClassesAndNumbers(t *testing.T) {
 		t.Errorf("%d cut, labels %v", report.Truncated, l)
 	}
 	number := schema.Example{Type: schema.TypeRegression, Text: "abcdefgh", Value: -0.1, From: "x.csv:7"}
-	out, report, err = tokenize(t, tok, job.Spec{SequenceLen: 6}, number, schema.Example{Type: schema.TypeRegression, Text: "a", Value: 3})
+	out, report, err = tokenize(t, tok, job.Spec{
+		Tokenization: job.Tokenization{SequenceLen: 6},
+	}, number, schema.Example{Type: schema.TypeRegression, Text: "a", Value: 3})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if got := math.Float32frombits(uint32(out[0].Labels[0])); got != float32(-0.1) || report.Values != (ValueRange{-0.1, 3, 2.9}) {
 		t.Errorf("value %v, all values %+v", got, report.Values)
 	}
-	if _, _, err := tokenize(t, tok, job.Spec{SequenceLen: 6, ExcessLengthStrategy: "error"}, number); err == nil ||
+	if _, _, err := tokenize(t, tok, job.Spec{
+		Tokenization: job.Tokenization{SequenceLen: 6, ExcessLengthStrategy: "error"},
+	}, number); err == nil ||
 		!strings.Contains(err.Error(), "x.csv:7: 8 tokens") {
 		t.Errorf("err = %v; want one that names the place", err)
 	}
-	if _, _, err := tokenize(t, tok, job.Spec{SequenceLen: 6}, schema.Example{Type: schema.TypeRegression, From: "x.csv:8"}); err == nil ||
+	if _, _, err := tokenize(t, tok, job.Spec{
+		Tokenization: job.Tokenization{SequenceLen: 6},
+	}, schema.Example{Type: schema.TypeRegression, From: "x.csv:8"}); err == nil ||
 		!strings.Contains(err.Error(), "x.csv:8: the text has no token") {
 		t.Errorf("err = %v; want one that says that the text has no token", err)
 	}
@@ -207,7 +272,10 @@ func TestSourcesAndTargets(t *testing.T) {
 	pair := func(a, b string) schema.Example {
 		return schema.Example{Type: schema.TypeSeq2Seq, Prompt: a, Completion: b, From: "x.jsonl:7"}
 	}
-	spec := job.Spec{TaskType: tasks.Seq2SeqLM, SequenceLen: 5, MaxTargetLength: 3, SourcePrefix: "p:", ExcessLengthStrategy: "truncate"}
+	spec := job.Spec{
+		Tokenization: job.Tokenization{SequenceLen: 5, MaxTargetLength: 3, SourcePrefix: "p:", ExcessLengthStrategy: "truncate"},
+		Objective:    job.Objective{TaskType: tasks.Seq2SeqLM},
+	}
 	out, report, err := tokenize(t, tok, spec, pair("a", "b"), pair("abcdef", "ghij"), asValidation(pair("x", "yz")))
 	if err != nil {
 		t.Fatal(err)

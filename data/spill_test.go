@@ -33,11 +33,11 @@ func TestSpilledDataGivesTheSameShard(t *testing.T) {
 		spec         job.Spec
 	}{
 		{"x.txt", "%s\n\n", job.Spec{}},
-		{"x.jsonl", `{"text": "%s"}` + "\n", job.Spec{SamplePacking: true}},
+		{"x.jsonl", `{"text": "%s"}` + "\n", job.Spec{Tokenization: job.Tokenization{SamplePacking: true}}},
 		{"x.jsonl", `{"instruction": "%s", "output": "yes"}` + "\n", job.Spec{}},
 		{
 			"x.jsonl", `{"messages": [{"role": "user", "content": "%s"}, {"role": "assistant", "content": "yes"}]}` + "\n",
-			job.Spec{ChatTemplate: "chatml"},
+			job.Spec{Tokenization: job.Tokenization{ChatTemplate: "chatml"}},
 		},
 	} {
 		var text strings.Builder

@@ -78,6 +78,9 @@ func (s exampleSet) meanOfTargets(f func(y float64) float64) float64 {
 // needsBias reports whether the targets lie so close together, far from 0, that a head without a bias can hardly
 // tell them apart.
 func (r Report) needsBias() bool {
-	return r.Scale.Mean == 0 && !job.Spec{Method: r.Method, TaskType: r.Task}.IsFitted() &&
+	return r.Scale.Mean == 0 && !job.Spec{
+		Objective: job.Objective{TaskType: r.Task},
+		Tuning:    job.Tuning{Method: r.Method},
+	}.IsFitted() &&
 		5*(r.Values.Max-r.Values.Min) < math.Abs(r.Values.Sum)/float64(r.Examples)
 }

@@ -49,19 +49,31 @@ func TestConversations(t *testing.T) {
 		want   string
 		report Report
 	}{
-		{"all turns", job.Spec{SequenceLen: 200}, long, "one<|im_end|>two<|im_end|>", Report{}},
-		{"the last turn", job.Spec{SequenceLen: 200, MaskHistory: true}, long, "two<|im_end|>", Report{}},
-		{"cut", job.Spec{SequenceLen: whole(long) - 8, ExcessLengthStrategy: "truncate"}, long, "one<|im_end|>", Report{Truncated: 1}},
+		{"all turns", job.Spec{Tokenization: job.Tokenization{SequenceLen: 200}}, long, "one<|im_end|>two<|im_end|>", Report{}},
+		{"the last turn", job.Spec{
+			Tokenization: job.Tokenization{SequenceLen: 200, MaskHistory: true},
+		}, long, "two<|im_end|>", Report{}},
+		{"cut", job.Spec{
+			Tokenization: job.Tokenization{SequenceLen: whole(long) - 8, ExcessLengthStrategy: "truncate"},
+		}, long, "one<|im_end|>", Report{Truncated: 1}},
 		{
-			"cut to nothing", job.Spec{SequenceLen: whole(long) - 8, ExcessLengthStrategy: "truncate", MaskHistory: true}, long, "",
+			"cut to nothing", job.Spec{
+				Tokenization: job.Tokenization{SequenceLen: whole(long) - 8, ExcessLengthStrategy: "truncate", MaskHistory: true},
+			}, long, "",
 			Report{Dropped: 1},
 		},
-		{"too long", job.Spec{SequenceLen: whole(long) - 1}, long, "", Report{Dropped: 1}},
+		{"too long", job.Spec{Tokenization: job.Tokenization{SequenceLen: whole(long) - 1}}, long, "", Report{Dropped: 1}},
 		{
-			"nobody answers", job.Spec{SequenceLen: 200, OnBadRow: "skip"}, talk("a"), "",
+			"nobody answers", job.Spec{
+				Data:         job.Data{OnBadRow: "skip"},
+				Tokenization: job.Tokenization{SequenceLen: 200},
+			}, talk("a"), "",
 			Report{Unusable: 1, FirstUnusable: "x.jsonl:7: no token to train on: chat template chatml renders no assistant message"},
 		},
-		{"refused", job.Spec{SequenceLen: 200, OnBadRow: "skip", ChatTemplate: strict},
+		{"refused", job.Spec{
+			Data:         job.Data{OnBadRow: "skip"},
+			Tokenization: job.Tokenization{SequenceLen: 200, ChatTemplate: strict},
+		},
 			schema.Example{
 				Type: schema.TypeMessages, From: "x.jsonl:7",
 				Messages: []chat.Message{{Role: "user", Content: "a"}, {Role: "user", Content: "b"}, {Role: "assistant", Content: "c"}},
@@ -90,7 +102,9 @@ func TestConversations(t *testing.T) {
 			}
 		})
 	}
-	if _, _, err := tokenize(t, tok, job.Spec{SequenceLen: 200, ChatTemplate: "chatml"}, talk("a")); err == nil ||
+	if _, _, err := tokenize(t, tok, job.Spec{
+		Tokenization: job.Tokenization{SequenceLen: 200, ChatTemplate: "chatml"},
+	}, talk("a")); err == nil ||
 		!strings.Contains(err.Error(), "x.jsonl:7: no token to train on") {
 		t.Errorf("err = %v; want one that names the place", err)
 	}

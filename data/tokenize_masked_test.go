@@ -38,25 +38,36 @@ func TestMaskedLM(t *testing.T) {
 		dropped  int
 		cut      int
 	}{
-		{"special tokens around each text", job.Spec{SequenceLen: 8}, []schema.Example{text("the of"), asValidation(text("a"))},
+		{"special tokens around each text", job.Spec{
+			Tokenization: job.Tokenization{SequenceLen: 8},
+		}, []schema.Example{text("the of"), asValidation(text("a"))},
 			[]string{"([CLS]) the of ([SEP])", "([CLS]) a ([SEP]) held out"}, 0, 0},
-		{"special tokens have no label", job.Spec{SequenceLen: 8}, []schema.Example{text("the [MASK] of \u4e2d")},
+		{"special tokens have no label", job.Spec{
+			Tokenization: job.Tokenization{SequenceLen: 8},
+		}, []schema.Example{text("the [MASK] of \u4e2d")},
 			[]string{"([CLS]) the ([MASK]) of ([UNK]) ([SEP])"}, 0, 0},
 		{
-			"a long text is split; a single last token is dropped", job.Spec{SequenceLen: 5},
+			"a long text is split; a single last token is dropped", job.Spec{Tokenization: job.Tokenization{SequenceLen: 5}},
 			[]schema.Example{text("the of a the of a the of"), text("of a the the")},
 			[]string{"([CLS]) the of a ([SEP])", "([CLS]) the of a ([SEP])", "([CLS]) the of ([SEP])", "([CLS]) of a the ([SEP])"}, 0, 0,
 		},
-		{"truncate", job.Spec{SequenceLen: 5, ExcessLengthStrategy: "truncate"}, []schema.Example{text("the of a the of")},
+		{"truncate", job.Spec{
+			Tokenization: job.Tokenization{SequenceLen: 5, ExcessLengthStrategy: "truncate"},
+		}, []schema.Example{text("the of a the of")},
 			[]string{"([CLS]) the of a ([SEP])"}, 0, 1},
-		{"drop", job.Spec{SequenceLen: 5, ExcessLengthStrategy: "drop"}, []schema.Example{text("the of a the of"), text("a")},
+		{"drop", job.Spec{
+			Tokenization: job.Tokenization{SequenceLen: 5, ExcessLengthStrategy: "drop"},
+		}, []schema.Example{text("the of a the of"), text("a")},
 			[]string{"([CLS]) a ([SEP])"}, 1, 0},
 		{
-			"chunks of a text, one of them empty", job.Spec{SequenceLen: 8},
+			"chunks of a text, one of them empty", job.Spec{Tokenization: job.Tokenization{SequenceLen: 8}},
 			[]schema.Example{continued(text("the of")), continued(text(" \n")), text("a")},
 			[]string{"([CLS]) the of ([SEP])", "([CLS]) a ([SEP])"}, 0, 0,
 		},
-		{"a bad row", job.Spec{SequenceLen: 8, OnBadRow: "skip"}, []schema.Example{text(""), text("a")},
+		{"a bad row", job.Spec{
+			Data:         job.Data{OnBadRow: "skip"},
+			Tokenization: job.Tokenization{SequenceLen: 8},
+		}, []schema.Example{text(""), text("a")},
 			[]string{"([CLS]) a ([SEP])"}, 0, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -73,7 +84,10 @@ func TestMaskedLM(t *testing.T) {
 }
 
 func TestReportOfMaskedLM(t *testing.T) {
-	_, report, err := maskedRows(t, job.Spec{SequenceLen: 8, MLMProbability: 0.2}, text("the of a"), text("the"))
+	_, report, err := maskedRows(t, job.Spec{
+		Tokenization: job.Tokenization{SequenceLen: 8},
+		Objective:    job.Objective{MLMProbability: 0.2},
+	}, text("the of a"), text("the"))
 	if want := "training    2 examples, 8 tokens, 20 % of 4 masked, resampled each time;"; err != nil ||
 		!strings.HasPrefix(report.String(), want) {
 		t.Errorf("got %s, want %s, %v", report, want, err)
@@ -95,21 +109,28 @@ func TestMaskedLMErrors(t *testing.T) {
 		want string
 	}{
 		{
-			schema.Example{Type: schema.TypeText, From: "x.txt:3"}, job.Spec{SequenceLen: 8},
+			schema.Example{Type: schema.TypeText, From: "x.txt:3"}, job.Spec{Tokenization: job.Tokenization{SequenceLen: 8}},
 			"x.txt:3: no token to train on: none can be masked",
 		},
-		{schema.Example{Type: schema.TypeText, From: "x.txt:3", Text: "[SEP]"}, job.Spec{SequenceLen: 8}, "x.txt:3: no token to train on"},
-		{text("a"), job.Spec{SequenceLen: 2}, "sequence_len 2: expected at least 5"},
+		{schema.Example{Type: schema.TypeText, From: "x.txt:3", Text: "[SEP]"}, job.Spec{
+			Tokenization: job.Tokenization{SequenceLen: 8},
+		}, "x.txt:3: no token to train on"},
+		{text("a"), job.Spec{Tokenization: job.Tokenization{SequenceLen: 2}}, "sequence_len 2: expected at least 5"},
 		{
 			schema.Example{Type: schema.TypeText, From: "x.txt:3", Text: "a the of a"},
-			job.Spec{SequenceLen: 5, ExcessLengthStrategy: "error"}, "x.txt:3: 6 tokens, more than sequence_len 5",
+			job.Spec{
+				Tokenization: job.Tokenization{SequenceLen: 5, ExcessLengthStrategy: "error"},
+			}, "x.txt:3: 6 tokens, more than sequence_len 5",
 		},
 	} {
 		if _, _, err := maskedRows(t, tt.spec, tt.x); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("err = %v; want %q", err, tt.want)
 		}
 	}
-	_, _, err := tokenize(t, byteTokenizer(t, end), job.Spec{SequenceLen: 8, TaskType: tasks.MaskedLM}, text("a"))
+	_, _, err := tokenize(t, byteTokenizer(t, end), job.Spec{
+		Tokenization: job.Tokenization{SequenceLen: 8},
+		Objective:    job.Objective{TaskType: tasks.MaskedLM},
+	}, text("a"))
 	if err == nil || !strings.Contains(err.Error(), "has no mask token: add mask_token to its tokenizer_config.json") {
 		t.Errorf("without a mask token: %v", err)
 	}
@@ -124,7 +145,11 @@ func TestPreviewMasksLikeBatches(t *testing.T) {
 		r.examples = append(r.examples, text(words))
 	}
 	r.examples[4].Validation = true
-	spec, err := r.Resolve(job.Spec{TaskType: tasks.MaskedLM, SequenceLen: 8, Seed: 5, Lanes: 1, MicroBatchSize: 1, MaxSteps: 4}, false)
+	spec, err := r.Resolve(job.Spec{
+		Tokenization: job.Tokenization{SequenceLen: 8},
+		Objective:    job.Objective{TaskType: tasks.MaskedLM},
+		Batching:     job.Batching{Seed: 5, Lanes: 1, MicroBatchSize: 1, MaxSteps: 4},
+	}, false)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -66,7 +66,7 @@ func TestRowsOfRealTokenizers(t *testing.T) {
 	} {
 		tok := fixture(t, tt.tokenizer)
 		r := &Corpus{examples: append(tt.examples, otherClass(tt.examples)...)}
-		spec, err := r.Resolve(job.Spec{SequenceLen: 16}, false)
+		spec, err := r.Resolve(job.Spec{Tokenization: job.Tokenization{SequenceLen: 16}}, false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -109,7 +109,7 @@ func TestPairsAreTruncatedLikeHuggingFace(t *testing.T) {
 			if g.Strategy != "longest_first" || g.A == "" || g.B == "" {
 				continue
 			}
-			out, _, err := tokenize(t, tok, job.Spec{SequenceLen: g.MaxLength}, schema.Example{
+			out, _, err := tokenize(t, tok, job.Spec{Tokenization: job.Tokenization{SequenceLen: g.MaxLength}}, schema.Example{
 				Type: schema.TypeRegression, Text: g.A, Text2: g.B,
 			})
 			if err != nil {
@@ -136,7 +136,10 @@ func TestLongestFirst(t *testing.T) {
 // T5's sources and targets end with </s>, truncated or not.
 func TestSourcesAndTargetsOfT5(t *testing.T) {
 	tok := fixture(t, "t5")
-	spec := job.Spec{TaskType: tasks.Seq2SeqLM, SequenceLen: 4, ExcessLengthStrategy: "truncate"}
+	spec := job.Spec{
+		Tokenization: job.Tokenization{SequenceLen: 4, ExcessLengthStrategy: "truncate"},
+		Objective:    job.Objective{TaskType: tasks.Seq2SeqLM},
+	}
 	out, _, err := tokenize(t, tok, spec, schema.Example{Type: schema.TypeSeq2Seq, Prompt: "the house is old and wide", Completion: "the"})
 	if err != nil {
 		t.Fatal(err)

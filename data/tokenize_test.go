@@ -111,55 +111,65 @@ func TestTokenize(t *testing.T) {
 	}{
 		{
 			"a pair learns its completion", []schema.Example{completion("ab", "cd"), asValidation(completion("", "e"))},
-			job.Spec{SequenceLen: 8},
+			job.Spec{Tokenization: job.Tokenization{SequenceLen: 8}},
 			[]string{"[a][b]cd<end>", "e<end> held out"},
 			Report{
 				Train: 1, Validation: 1, Examples: 1, ValidationExamples: 1, Tokens: 5, TrainedTokens: 3, LongestAnswer: 3,
 				ValidationTokens: 2, Longest: 5, P50: 5, P95: 5,
 			},
 		},
-		{"train_on_inputs", []schema.Example{completion("ab", "cd")}, job.Spec{SequenceLen: 8, TrainOnInputs: true},
+		{"train_on_inputs", []schema.Example{completion("ab", "cd")}, job.Spec{
+			Tokenization: job.Tokenization{SequenceLen: 8, TrainOnInputs: true},
+		},
 			[]string{"abcd<end>"},
 			Report{Train: 1, Examples: 1, LongestAnswer: 5, Tokens: 5, TrainedTokens: 5, Longest: 5, P50: 5, P95: 5}},
-		{"an end of text is not put twice", []schema.Example{completion("a", "b"+end)}, job.Spec{SequenceLen: 8},
+		{"an end of text is not put twice", []schema.Example{completion("a", "b"+end)}, job.Spec{
+			Tokenization: job.Tokenization{SequenceLen: 8},
+		},
 			[]string{"[a]b<end>"},
 			Report{Train: 1, Examples: 1, Tokens: 3, LongestAnswer: 2, TrainedTokens: 2, Longest: 3, P50: 3, P95: 3}},
-		{"a completion of nothing", []schema.Example{completion("a", "")}, job.Spec{SequenceLen: 8},
+		{"a completion of nothing", []schema.Example{completion("a", "")}, job.Spec{Tokenization: job.Tokenization{SequenceLen: 8}},
 			[]string{"[a]<end>"},
 			Report{Train: 1, Examples: 1, Tokens: 2, TrainedTokens: 1, Longest: 2, P50: 2, P95: 2, LongestAnswer: 1, EmptyCompletions: 1}},
-		{"drop", long, job.Spec{SequenceLen: 6}, []string{"[a]b<end>"},
+		{"drop", long, job.Spec{Tokenization: job.Tokenization{SequenceLen: 6}}, []string{"[a]b<end>"},
 			Report{
 				Train: 1, Examples: 1, Tokens: 3, TrainedTokens: 2, Longest: 3, P50: 3, P95: 3, LongestAnswer: 2, Dropped: 2,
 				LongestLeftOut: 8,
 			}},
-		{"truncate", long, job.Spec{SequenceLen: 6, ExcessLengthStrategy: "truncate"}, []string{"[a][b][c]def", "[a]b<end>"},
+		{"truncate", long, job.Spec{
+			Tokenization: job.Tokenization{SequenceLen: 6, ExcessLengthStrategy: "truncate"},
+		}, []string{"[a][b][c]def", "[a]b<end>"},
 			Report{
 				Truncates: true, Train: 2, Examples: 2, Tokens: 9, TrainedTokens: 5, Longest: 6, P50: 3, P95: 6, Dropped: 1,
 				LongestAnswer: 3, Truncated: 1, LongestLeftOut: 8,
 			}},
-		{"each text has its own rows", []schema.Example{text("abcd"), text("ef"), text("ghijklm")}, job.Spec{SequenceLen: 5},
+		{"each text has its own rows", []schema.Example{text("abcd"), text("ef"), text("ghijklm")}, job.Spec{
+			Tokenization: job.Tokenization{SequenceLen: 5},
+		},
 			[]string{"abcd<end>", "ef<end>", "ghijk", "lm<end>"},
 			Report{Train: 4, Examples: 4, Tokens: 16, TrainedTokens: 16, Longest: 5, P50: 3, P95: 5}},
 		{
 			"texts are joined and cut", []schema.Example{text("abcd"), asValidation(text("xy")), text("ef"), text("ghi")},
-			job.Spec{SequenceLen: 5, SamplePacking: true, PackingStrategy: job.Wrapped},
+			job.Spec{Tokenization: job.Tokenization{SequenceLen: 5, SamplePacking: true, PackingStrategy: job.Wrapped}},
 			[]string{"abcd<end>", "ef<end>gh", "i<end>", "xy<end> held out"},
 			Report{
 				Train: 3, Validation: 1, Examples: 3, ValidationExamples: 1, Tokens: 12, TrainedTokens: 12, ValidationTokens: 3,
 				Longest: 5, P50: 5, P95: 5,
 			},
 		},
-		{"a text that goes on has no end", []schema.Example{continued(text("ab")), text("cd")}, job.Spec{SequenceLen: 4},
+		{"a text that goes on has no end", []schema.Example{continued(text("ab")), text("cd")}, job.Spec{
+			Tokenization: job.Tokenization{SequenceLen: 4},
+		},
 			[]string{"abcd"}, Report{Train: 1, Examples: 1, Tokens: 4, TrainedTokens: 4, Longest: 4, P50: 4, P95: 4}},
 		{
 			"sources without an encoder are prompts", []schema.Example{{Type: schema.TypeSeq2Seq, Prompt: "a", Completion: "b"}},
-			job.Spec{SequenceLen: 8, SourcePrefix: "x:"},
+			job.Spec{Tokenization: job.Tokenization{SequenceLen: 8, SourcePrefix: "x:"}},
 			[]string{"[x][:][a]b<end>"},
 			Report{Train: 1, Examples: 1, LongestAnswer: 2, Tokens: 5, TrainedTokens: 2, Longest: 5, P50: 5, P95: 5},
 		},
 		{
 			"packs", []schema.Example{completion("a", "bcd"), text("efg"), completion("", "h"), asValidation(completion("i", "j"))},
-			job.Spec{SequenceLen: 8, SamplePacking: true},
+			job.Spec{Tokenization: job.Tokenization{SequenceLen: 8, SamplePacking: true}},
 			[]string{"[a]bcd<end>|[h]<end>", "efg<end>", "[i]j<end> held out"},
 			Report{
 				Train: 2, Validation: 1, Examples: 3, ValidationExamples: 1, Tokens: 11, LongestAnswer: 4, TrainedTokens: 10,
@@ -196,25 +206,34 @@ func TestTokenizeRefuses(t *testing.T) {
 		limit int
 		want  string
 	}{
-		{byteTokenizer(t), one, job.Spec{SequenceLen: 64}, 0, "eos_token"},
-		{byteTokenizer(t, end), one, job.Spec{SequenceLen: 1}, 0, "sequence_len 1"},
-		{byteTokenizer(t, end), one, job.Spec{SequenceLen: 300}, 256, "sequence_len 300 exceeds the 256"},
+		{byteTokenizer(t), one, job.Spec{Tokenization: job.Tokenization{SequenceLen: 64}}, 0, "eos_token"},
+		{byteTokenizer(t, end), one, job.Spec{Tokenization: job.Tokenization{SequenceLen: 1}}, 0, "sequence_len 1"},
+		{byteTokenizer(t, end), one, job.Spec{
+			Tokenization: job.Tokenization{SequenceLen: 300},
+		}, 256, "sequence_len 300 exceeds the 256"},
 		{
-			byteTokenizer(t, end), one, job.Spec{SequenceLen: 4, ExcessLengthStrategy: "error"}, 0,
+			byteTokenizer(t, end), one, job.Spec{Tokenization: job.Tokenization{SequenceLen: 4, ExcessLengthStrategy: "error"}}, 0,
 			"x.jsonl:7: 8 tokens, more than sequence_len 4",
 		},
-		{byteTokenizer(t, end), one, job.Spec{SequenceLen: 4, ExcessLengthStrategy: "wrap"}, 0, `excess_length_strategy "wrap"`},
+		{byteTokenizer(t, end), one, job.Spec{
+			Tokenization: job.Tokenization{SequenceLen: 4, ExcessLengthStrategy: "wrap"},
+		}, 0, `excess_length_strategy "wrap"`},
 		{
-			byteTokenizer(t, end), one, job.Spec{SequenceLen: 4}, 0,
+			byteTokenizer(t, end), one, job.Spec{Tokenization: job.Tokenization{SequenceLen: 4}}, 0,
 			"no training example is left: 0 examples in the validation set, " +
 				"1 longer than sequence_len 4 (the longest has 8 tokens): raise it",
 		},
 		{
-			byteTokenizer(t, end), asValidation(text("abcd")), job.Spec{SequenceLen: 4}, 0,
+			byteTokenizer(t, end), asValidation(text("abcd")), job.Spec{Tokenization: job.Tokenization{SequenceLen: 4}}, 0,
 			"no training example is left: 1 example in the validation set",
 		},
-		{byteTokenizer(t, end), completion("", ""), job.Spec{SequenceLen: 4}, 0, "x.jsonl:7: no token to train on"},
-		{byteTokenizer(t, end), completion("", ""), job.Spec{SequenceLen: 4, OnBadRow: "skip"}, 0, "1 unusable"},
+		{byteTokenizer(t, end), completion("", ""), job.Spec{
+			Tokenization: job.Tokenization{SequenceLen: 4},
+		}, 0, "x.jsonl:7: no token to train on"},
+		{byteTokenizer(t, end), completion("", ""), job.Spec{
+			Data:         job.Data{OnBadRow: "skip"},
+			Tokenization: job.Tokenization{SequenceLen: 4},
+		}, 0, "1 unusable"},
 	} {
 		r := &Corpus{examples: []schema.Example{tt.x}}
 		spec, err := r.Resolve(tt.spec, false)
@@ -226,7 +245,10 @@ func TestTokenizeRefuses(t *testing.T) {
 		}
 	}
 	r := &Corpus{examples: []schema.Example{asValidation(one)}, report: Report{Overlap: 3, OverlapDropped: true}}
-	if _, _, err := rowsOf(t, r, job.Spec{TaskType: tasks.CausalLM, SequenceLen: 16}, byteTokenizer(t, end), 0); err == nil ||
+	if _, _, err := rowsOf(t, r, job.Spec{
+		Tokenization: job.Tokenization{SequenceLen: 16},
+		Objective:    job.Objective{TaskType: tasks.CausalLM},
+	}, byteTokenizer(t, end), 0); err == nil ||
 		!strings.Contains(err.Error(), "1 example in the validation set, 3 removed by remove_overlap") {
 		t.Errorf("err = %v; want one that counts what was removed", err)
 	}
@@ -242,10 +264,9 @@ func TestBuildAndReadAShard(t *testing.T) {
 		lines.WriteString(`{"prompt":"` + strings.Repeat("p", i%5) + `","completion":"` + string(rune('A'+i%26)) + `"}` + "\n")
 	}
 	spec := job.Spec{
-		Datasets:    []job.Dataset{{Path: file(t, "x.jsonl", lines.String())}},
-		ValSetSize:  0.25,
-		SequenceLen: 16,
-		Seed:        7,
+		Data:         job.Data{Datasets: []job.Dataset{{Path: file(t, "x.jsonl", lines.String())}}, ValSetSize: 0.25},
+		Tokenization: job.Tokenization{SequenceLen: 16},
+		Batching:     job.Batching{Seed: 7},
 	}
 	tok := byteTokenizer(t, end)
 	examples, report, err := prepare(t, tok, spec)

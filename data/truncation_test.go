@@ -22,7 +22,7 @@ func TestTruncationSide(t *testing.T) {
 		{job.TruncateMiddle, "mnopqr", "ajklmpqr"},
 	} {
 		want := tok.Encode(tt.want, nil)
-		spec := job.Spec{SequenceLen: 8, TruncationSide: tt.side}
+		spec := job.Spec{Tokenization: job.Tokenization{SequenceLen: 8, TruncationSide: tt.side}}
 		x := schema.Example{Type: schema.TypeRegression, Text: "abcdefghijkl", Text2: tt.text2}
 		spec.SetTask(tasks.Regression)
 		m, err := newExampleTokenizer(spec, tok, 0, nil)
@@ -42,7 +42,10 @@ func TestTruncationSide(t *testing.T) {
 
 func TestTruncationSideLeavesTargetsAlone(t *testing.T) {
 	tok := byteTokenizer(t, end)
-	spec := job.Spec{TaskType: tasks.Seq2SeqLM, Input: job.InputFormat{MaxLength: 4, TruncationSide: job.TruncateMiddle}}
+	spec := job.Spec{
+		Tokenization: job.Tokenization{Input: job.InputFormat{MaxLength: 4, TruncationSide: job.TruncateMiddle}},
+		Objective:    job.Objective{TaskType: tasks.Seq2SeqLM},
+	}
 	x := schema.Example{Type: schema.TypeSeq2Seq, Prompt: "abcdefgh", Completion: "ijklmnop"}
 	got, err := TokenizeEach(t.Context(), []schema.Example{x}, spec, tok, 64)
 	if err != nil {

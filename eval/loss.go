@@ -58,7 +58,10 @@ func (l lossMeter) tokenize(ctx context.Context, examples []schema.Example) ([]d
 			examples[i].Messages = chat.WithSystem(l.network.Input.System, x.Messages)
 		}
 	}
-	spec := job.Spec{TaskType: l.task, ChatTemplate: l.network.ChatTemplate, Input: l.network.Input}
+	spec := job.Spec{
+		Tokenization: job.Tokenization{ChatTemplate: l.network.ChatTemplate, Input: l.network.Input},
+		Objective:    job.Objective{TaskType: l.task},
+	}
 	return data.TokenizeEach(ctx, examples, spec, l.network.Tokenizer(), l.network.Context())
 }
 

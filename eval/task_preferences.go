@@ -152,7 +152,9 @@ type rewardScorer struct {
 func (rewardScorer) trivial(r *Result) (trivial, bool) {
 	tied := r.clone()
 	for _, o := range tied.measured() {
-		o.setPair(job.Spec{TaskType: r.Task}, []objectives.Row{{Outputs: []float64{0}}, {Outputs: []float64{0}}})
+		o.setPair(job.Spec{
+			Objective: job.Objective{TaskType: r.Task},
+		}, []objectives.Row{{Outputs: []float64{0}}, {Outputs: []float64{0}}})
 	}
 	return trivial{name: "guessing", result: tied, evidence: []string{metrics.Accuracy}}, true
 }
@@ -163,7 +165,7 @@ func (rewardScorer) measure(ctx context.Context, m *Model, r *Result, _ Options)
 		return err
 	}
 	for i, o := range r.measured() {
-		o.setPair(job.Spec{TaskType: m.Task}, rows[2*i:][:2])
+		o.setPair(job.Spec{Objective: job.Objective{TaskType: m.Task}}, rows[2*i:][:2])
 	}
 	return nil
 }

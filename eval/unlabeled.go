@@ -42,7 +42,10 @@ func (m *Model) readUnlabeled(ctx context.Context, spec job.Spec) (*Data, error)
 		return nil, err
 	}
 	m.loader.env.Note(d.Path + " has no labels, so only predictions are compared; if it has any, name their column as the output")
-	data := &Data{spec: job.Spec{TaskType: m.Task, Input: m.reader().inputFor(spec)}, unlabeled: true}
+	data := &Data{spec: job.Spec{
+		Tokenization: job.Tokenization{Input: m.reader().inputFor(spec)},
+		Objective:    job.Objective{TaskType: m.Task},
+	}, unlabeled: true}
 	for _, in := range inputs {
 		in = in.As(m.Input)
 		if m.problem(in, PredictOptions{}) != "" {

@@ -63,6 +63,6 @@ func (s Spec) meanTokens(f Facts) int {
 }
 
 // LanesAdvice says how to get more lanes, and keep the batch size as far as possible.
-func (s Spec) LanesAdvice(lanes int) string {
+func (s Batching) LanesAdvice(lanes int) string {
 	return fmt.Sprintf("set lanes: %d and micro_batch_size: %d", lanes, max(1, (s.Lanes*s.MicroBatchSize+lanes/2)/lanes))
 }

@@ -29,12 +29,12 @@ func (s Spec) CheckChosen() error {
 }
 
 // hasValidation reports whether the recipe asks for validation data.
-func (s Spec) hasValidation() bool {
+func (s Data) hasValidation() bool {
 	return s.ValSetSize > 0 || len(s.TestDatasets) > 0 || s.NumFolds > 0
 }
 
 // StopsEarly reports whether the job ends after since evaluations without a better one.
-func (s Spec) StopsEarly(since int) bool {
+func (s Evaluation) StopsEarly(since int) bool {
 	return s.EarlyStoppingPatience > 0 && since >= s.EarlyStoppingPatience
 }
 
@@ -58,7 +58,7 @@ func (s Spec) CountsForBest(step, steps uint64) bool {
 
 // ChoosesByScore reports whether the best state is chosen by a metric other than the loss. The nodes measure only the
 // loss, so all evaluated states are kept, and scored after training.
-func (s Spec) ChoosesByScore() bool {
+func (s Evaluation) ChoosesByScore() bool {
 	return s.LoadBestModelAtEnd && cmp.Or(s.MetricForBestModel, "loss") != "loss"
 }
 
@@ -69,4 +69,4 @@ func (s Spec) KeepsState(step, steps uint64) bool {
 }
 
 // LastStep returns the step after which a job with this many steps ends for now.
-func (s Spec) LastStep(steps uint64) uint64 { return min(steps, cmp.Or(s.PauseAfter, steps)) }
+func (s Saving) LastStep(steps uint64) uint64 { return min(steps, cmp.Or(s.PauseAfter, steps)) }

@@ -220,7 +220,7 @@ func (s Spec) Chosen() (all []Choice) {
 }
 
 // VirtualTokens returns how many tokens the method adds to each example.
-func (s Spec) VirtualTokens() int {
+func (s Tuning) VirtualTokens() int {
 	switch {
 	case s.Method == "prompt" && s.Prompt != nil:
 		return s.Prompt.NumVirtualTokens

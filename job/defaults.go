@@ -15,18 +15,32 @@ import (
 func defaults(file string) Spec {
 	name := strings.TrimSuffix(filepath.Base(file), filepath.Ext(file))
 	return Spec{
-		SequenceLen: 512, OnBadRow: "error", Balance: "none",
-		Lanes: usualLanes, MicroBatchSize: 1, Seed: 42,
-		LayerLRDecay: 1, Optimizer: "adamw", LRScheduler: "cosine", LearningRate: unsetRate,
-		AdamBeta1: 0.9, AdamBeta2: 0.999, AdamEpsilon: 1e-8, MaxGradNorm: 1,
-		Compression: "q8", Algorithm: "auto",
-		SaveSteps: 100, SaveMinutes: 10, SaveTotalLimit: 3, SaveDtype: "float32",
-		OutputDir: "runs/" + name,
-		Nodes:     1, MinNodes: 1,
 		Auto: Auto{
 			Rate: true, HeadRate: true, Warmup: true, Epochs: true, Lengths: true, Batch: true,
 			Validation: true, EvalSteps: true, LossIncrease: true, Balance: true,
 		},
+		Data:         Data{OnBadRow: "error", Balance: "none"},
+		Tokenization: Tokenization{SequenceLen: 512},
+		Tuning:       Tuning{LayerLRDecay: 1},
+		Batching:     Batching{Lanes: usualLanes, MicroBatchSize: 1, Seed: 42},
+		Optimization: Optimization{
+			Optimizer:    "adamw",
+			LRScheduler:  "cosine",
+			LearningRate: unsetRate,
+			AdamBeta1:    0.9,
+			AdamBeta2:    0.999,
+			AdamEpsilon:  1e-8,
+			MaxGradNorm:  1,
+		},
+		AllReduce: AllReduce{Compression: "q8", Algorithm: "auto"},
+		Saving: Saving{
+			SaveSteps:      100,
+			SaveMinutes:    10,
+			SaveTotalLimit: 3,
+			SaveDtype:      "float32",
+			OutputDir:      "runs/" + name,
+		},
+		Placement: Placement{Nodes: 1, MinNodes: 1},
 	}
 }
 

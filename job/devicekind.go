@@ -8,7 +8,7 @@ import (
 
 // AcceptsDeviceKind reports whether device_kind allows a kind of machine, such as "cuda NVIDIA A100-SXM4-80GB". It does if
 // the kind has all of its words, in any case.
-func (s Spec) AcceptsDeviceKind(kind string) bool {
+func (s Placement) AcceptsDeviceKind(kind string) bool {
 	has := wordsOfKind(kind)
 	return !slices.ContainsFunc(wordsOfKind(s.DeviceKind), func(word string) bool { return !slices.Contains(has, word) })
 }

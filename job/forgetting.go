@@ -30,13 +30,13 @@ func (s Spec) Watched() (files []string) {
 }
 
 // TokensToWatch returns watch_tokens, or its default.
-func (s Spec) TokensToWatch() int { return cmp.Or(s.WatchTokens, 4096) }
+func (s Evaluation) TokensToWatch() int { return cmp.Or(s.WatchTokens, 4096) }
 
 // ForgettingLimit returns watch_limit, or its default.
-func (s Spec) ForgettingLimit() float64 { return cmp.Or(s.WatchLimit, 0.1) }
+func (s Evaluation) ForgettingLimit() float64 { return cmp.Or(s.WatchLimit, 0.1) }
 
 // GeneralTexts returns kl_texts, or its default.
-func (s Spec) GeneralTexts() int { return cmp.Or(s.KLTexts, 64) }
+func (s Objective) GeneralTexts() int { return cmp.Or(s.KLTexts, 64) }
 
 // The default of watch_points: an adapter's curve has curvePoints, if the job has curveSteps.
 const curvePoints, curveSteps = 4, 40

@@ -44,7 +44,7 @@ func (g Grader) Label() string { return cmp.Or(g.Name, g.Type) }
 func (g Grader) Factor() float64 { return *cmp.Or(g.Weight, new(1.0)) }
 
 // RunsPrograms reports whether the job runs code of its user on each node.
-func (s Spec) RunsPrograms() bool {
+func (s Objective) RunsPrograms() bool {
 	return slices.ContainsFunc(s.Graders, func(g Grader) bool { return g.Type == ProgramGrader })
 }
 

@@ -33,7 +33,7 @@ func (s *Spec) setGroupDefaults() {
 }
 
 // Margin returns simpo_gamma.
-func (s Spec) Margin() float64 { return *cmp.Or(s.SimPOGamma, new(0.5)) }
+func (s Objective) Margin() float64 { return *cmp.Or(s.SimPOGamma, new(0.5)) }
 
 func (s Spec) checkGroups() *keyError {
 	// Noise would make the model differ from its reference or its sampler, and two answers' log-probabilities incomparable.
@@ -89,7 +89,7 @@ func (s Spec) MaxPasses() int {
 }
 
 // StepMetrics names the means that each step reports besides its loss, in the order of their counters.
-func (s Spec) StepMetrics() []string {
+func (s Objective) StepMetrics() []string {
 	names := slices.Clone(s.TaskType.Groups().Metrics)
 	for _, g := range s.Graders {
 		names = append(names, "rewards/"+g.Label()+"/mean")

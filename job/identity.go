@@ -129,7 +129,7 @@ func canonical(v any) []byte {
 
 // TotalSteps returns the number of steps for a number of training examples: max_steps, or what
 // num_epochs needs. A batch may hold the end of one epoch and the start of the next.
-func (s Spec) TotalSteps(examples int) uint64 {
+func (s Batching) TotalSteps(examples int) uint64 {
 	if s.MaxSteps > 0 {
 		return uint64(s.MaxSteps)
 	}

@@ -32,7 +32,7 @@ func TestWithSectionOf(t *testing.T) {
 	if s.LoRA != nil || s.Validate() != nil {
 		t.Fatalf("with init_from the section is %+v, %v; want none", s.LoRA, s.Validate())
 	}
-	adapter := Spec{LoRA: &LoRA{R: 3, LoraAlpha: 5, TargetModules: []string{"c_fc"}, Bias: "none"}}
+	adapter := Spec{Tuning: Tuning{LoRA: &LoRA{R: 3, LoraAlpha: 5, TargetModules: []string{"c_fc"}, Bias: "none"}}}
 	if got := s.WithSectionOf(adapter); got.LoRA.R != 3 || s.LoRA != nil {
 		t.Errorf("section %+v; before %+v", got.LoRA, s.LoRA)
 	}
@@ -54,11 +54,11 @@ func TestWithSectionOf(t *testing.T) {
 // The default learning rate depends on the adapter's section: it is lower for par_bn.
 func TestWithSectionOfSetsTheLearningRate(t *testing.T) {
 	s := parsed(t, strings.Replace(small, "method: lora", "method: adapter", 1)+"init_from: adapters/mine\n")
-	if got := s.WithSectionOf(Spec{Bottleneck: &Bottleneck{Architecture: "par_bn"}}).LearningRate; got != 3e-4 {
+	if got := s.WithSectionOf(Spec{Tuning: Tuning{Bottleneck: &Bottleneck{Architecture: "par_bn"}}}).LearningRate; got != 3e-4 {
 		t.Errorf("learning_rate %v, want %v", got, 3e-4)
 	}
 	s.LearningRate = 0.25
-	if got := s.WithSectionOf(Spec{Bottleneck: &Bottleneck{Architecture: "par_bn"}}).LearningRate; got != 0.25 {
+	if got := s.WithSectionOf(Spec{Tuning: Tuning{Bottleneck: &Bottleneck{Architecture: "par_bn"}}}).LearningRate; got != 0.25 {
 		t.Errorf("learning_rate %v, want the recipe's", got)
 	}
 }

@@ -11,8 +11,8 @@ import (
 )
 
 // sections maps the name of each group of keys to its keys; "" is the top level.
-var sections = func() map[string]map[string]int {
-	all := map[string]map[string]int{"": fieldIndexes(reflect.TypeFor[Spec]()), "datasets": fieldIndexes(reflect.TypeFor[Dataset]())}
+var sections = func() map[string]map[string][]int {
+	all := map[string]map[string][]int{"": fieldIndexes(reflect.TypeFor[Spec]()), "datasets": fieldIndexes(reflect.TypeFor[Dataset]())}
 	all["graders"] = fieldIndexes(reflect.TypeFor[Grader]())
 	for _, m := range configurable() {
 		all[m.section] = fieldIndexes(reflect.TypeOf(m.settings).Elem())
@@ -35,11 +35,11 @@ func Keys() (all []string) {
 }
 
 // fieldIndexes maps recipe keys to the indexes of a struct's fields.
-func fieldIndexes(t reflect.Type) map[string]int {
-	fields := map[string]int{}
-	for i := range t.NumField() {
-		if key := t.Field(i).Tag.Get("yaml"); key != "-" {
-			fields[key] = i
+func fieldIndexes(t reflect.Type) map[string][]int {
+	fields := map[string][]int{}
+	for _, f := range reflect.VisibleFields(t) {
+		if key := f.Tag.Get("yaml"); key != "-" && !f.Anonymous {
+			fields[key] = f.Index
 		}
 	}
 	return fields

@@ -157,7 +157,7 @@ func configurable() []Method {
 
 // settingsOf returns the field of s that points to the settings of m.
 func (s *Spec) settingsOf(m Method) reflect.Value {
-	return reflect.ValueOf(s).Elem().Field(sections[""][m.section])
+	return reflect.ValueOf(s).Elem().FieldByIndex(sections[""][m.section])
 }
 
 // newSettings returns a pointer to new settings of a type, with their defaults.

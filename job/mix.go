@@ -19,18 +19,18 @@ func (d Dataset) Fraction() float64 {
 }
 
 // HasWeights reports whether any dataset has a weight.
-func (s Spec) HasWeights() bool {
+func (s Data) HasWeights() bool {
 	return slices.ContainsFunc(s.Datasets, func(d Dataset) bool { return d.Fraction() > 0 })
 }
 
 // ReplayFraction returns the fraction of all replayed datasets.
-func (s Spec) ReplayFraction() float64 {
+func (s Data) ReplayFraction() float64 {
 	replayed, _, _ := s.sumWeights()
 	return replayed
 }
 
 // sumWeights adds the weights of the replayed datasets and those of the others, and reports whether one has none.
-func (s Spec) sumWeights() (replayed, others float64, open bool) {
+func (s Data) sumWeights() (replayed, others float64, open bool) {
 	for _, d := range s.Datasets {
 		open = open || d.Fraction() == 0
 		if d.Replay {
@@ -44,7 +44,7 @@ func (s Spec) sumWeights() (replayed, others float64, open bool) {
 
 // Fractions returns the fractions of the training examples, which add up to 1: first that of all datasets without a
 // weight, then one for each of Datasets, which is 0 without a weight.
-func (s Spec) Fractions() []float64 {
+func (s Data) Fractions() []float64 {
 	replayed, others, open := s.sumWeights()
 	fractions, scale := []float64{1 - replayed - others}, 1.0
 	if !open {

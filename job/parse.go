@@ -139,7 +139,7 @@ func field(v reflect.Value, key string) reflect.Value {
 		if v.Kind() == reflect.Pointer {
 			v = ensureSection(v)
 		}
-		v = v.Field(fieldIndexes(v.Type())[name])
+		v = v.FieldByIndex(fieldIndexes(v.Type())[name])
 	}
 	return v
 }

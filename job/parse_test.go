@@ -24,14 +24,33 @@ func TestParseFillsInDefaults(t *testing.T) {
 			Rate: true, HeadRate: true, Warmup: true, Epochs: true, Lengths: true, Batch: true,
 			Validation: true, EvalSteps: true, LossIncrease: true, Balance: true,
 		},
-		BaseModel: "demo/base", Datasets: []Dataset{{Path: "d.jsonl"}},
-		SequenceLen: 512, LengthBuckets: []int{512}, OnBadRow: "error", Balance: "none", LayerLRDecay: 1,
-		Method: "lora", LoRA: &LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{"all-linear"}, Bias: "none"},
-		Lanes: 8, MicroBatchSize: 1, NumEpochs: 1, Seed: 42,
-		Optimizer: "adamw", LearningRate: 7.5e-4, LRScheduler: "cosine",
-		AdamBeta1: 0.9, AdamBeta2: 0.999, AdamEpsilon: 1e-8, MaxGradNorm: 1,
-		Compression: "q8", Algorithm: "auto", SaveSteps: 100, SaveMinutes: 10, SaveTotalLimit: 3, SaveDtype: "float32",
-		OutputDir: "runs/mine", Nodes: 1, MinNodes: 1,
+		Model:        Model{BaseModel: "demo/base"},
+		Data:         Data{Datasets: []Dataset{{Path: "d.jsonl"}}, OnBadRow: "error", Balance: "none"},
+		Tokenization: Tokenization{SequenceLen: 512},
+		Tuning: Tuning{
+			LayerLRDecay: 1,
+			Method:       "lora",
+			LoRA:         &LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{"all-linear"}, Bias: "none"},
+		},
+		Batching: Batching{LengthBuckets: []int{512}, Lanes: 8, MicroBatchSize: 1, NumEpochs: 1, Seed: 42},
+		Optimization: Optimization{
+			Optimizer:    "adamw",
+			LearningRate: 7.5e-4,
+			LRScheduler:  "cosine",
+			AdamBeta1:    0.9,
+			AdamBeta2:    0.999,
+			AdamEpsilon:  1e-8,
+			MaxGradNorm:  1,
+		},
+		AllReduce: AllReduce{Compression: "q8", Algorithm: "auto"},
+		Saving: Saving{
+			SaveSteps:      100,
+			SaveMinutes:    10,
+			SaveTotalLimit: 3,
+			SaveDtype:      "float32",
+			OutputDir:      "runs/mine",
+		},
+		Placement: Placement{Nodes: 1, MinNodes: 1},
 	}
 	if !reflect.DeepEqual(s, want) {
 		t.Errorf("Parse = %+v\nwant    %+v", s, want)
@@ -48,35 +67,91 @@ func TestParseReadsEveryKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := Spec{
-		BaseModel: "models/gpt2", Datasets: []Dataset{
-			{Path: "d.jsonl", Type: "prompt_completion"},
-			{
-				Path: "more.csv", Type: "classification", DsType: "tsv", Columns: []string{"words", "kind"}, FieldText: "words",
-				FieldLabel: "kind",
+		Model: Model{
+			BaseModel:             "models/gpt2",
+			BF16:                  true,
+			FlashAttention:        true,
+			LoadIn4Bit:            true,
+			GradientCheckpointing: true,
+		},
+		Data: Data{
+			Datasets: []Dataset{
+				{Path: "d.jsonl", Type: "prompt_completion"},
+				{
+					Path: "more.csv", Type: "classification", DsType: "tsv", Columns: []string{"words", "kind"}, FieldText: "words",
+					FieldLabel: "kind",
+				},
+			},
+			TestDatasets:              []Dataset{{Path: "test.jsonl"}},
+			SplitBy:                   "author",
+			Baseline:                  "rule",
+			OnBadRow:                  "skip",
+			DatasetExactDeduplication: true,
+			RemoveOverlap:             true,
+			Balance:                   "weights",
+			ValSetSize:                0.05,
+		},
+		Tokenization: Tokenization{
+			ChatTemplateKwargs:   `{"enable_thinking":false}`,
+			ChatTemplate:         "chatml",
+			PackingStrategy:      "bfd",
+			MaskHistory:          true,
+			SourcePrefix:         "say: ",
+			SequenceLen:          256,
+			ExcessLengthStrategy: "truncate",
+		},
+		Objective: Objective{
+			TaskType:          tasks.SeqCls,
+			Labels:            []string{"bad", "good"},
+			ClassWeights:      []float64{1, 2.5},
+			TokenDropout:      0.1,
+			NeftuneNoiseAlpha: 5,
+			Threshold:         0.3,
+		},
+		Tuning: Tuning{
+			Method:       "lora",
+			LayerLRDecay: 1,
+			LoRA: &LoRA{
+				R: 4, LoraAlpha: 16, LoraDropout: 0.05, TargetModules: []string{"c_attn", "c_proj"}, ExcludeModules: []string{"h.0.mlp.c_proj"},
+				LayersToTransform: []int{0, 1}, RankPattern: map[string]int{"c_proj": 2}, AlphaPattern: map[string]float64{"c_proj": 3.5},
+				ModulesToSave: []string{"lm_head"}, Bias: "lora_only", UseRSLoRA: true, UseDoRA: true, LoraplusLRRatio: 16,
+				InitLoraWeights: "gaussian",
 			},
 		},
-		TestDatasets: []Dataset{{Path: "test.jsonl"}}, SplitBy: "author", Baseline: "rule", OnBadRow: "skip",
-		DatasetExactDeduplication: true, RemoveOverlap: true,
-		TaskType: tasks.SeqCls, Labels: []string{"bad", "good"}, Balance: "weights", ClassWeights: []float64{1, 2.5},
-		ChatTemplateKwargs: `{"enable_thinking":false}`,
-		ChatTemplate:       "chatml", PackingStrategy: "bfd", MaskHistory: true,
-		SourcePrefix: "say: ", TokenDropout: 0.1, NeftuneNoiseAlpha: 5,
-		BF16: true, FlashAttention: true, LoadIn4Bit: true, GradientCheckpointing: true,
-		ValSetSize: 0.05, SequenceLen: 256, LengthBuckets: []int{64, 256}, ExcessLengthStrategy: "truncate",
-		Method: "lora", LayerLRDecay: 1,
-		LoRA: &LoRA{
-			R: 4, LoraAlpha: 16, LoraDropout: 0.05, TargetModules: []string{"c_attn", "c_proj"}, ExcludeModules: []string{"h.0.mlp.c_proj"},
-			LayersToTransform: []int{0, 1}, RankPattern: map[string]int{"c_proj": 2}, AlphaPattern: map[string]float64{"c_proj": 3.5},
-			ModulesToSave: []string{"lm_head"}, Bias: "lora_only", UseRSLoRA: true, UseDoRA: true, LoraplusLRRatio: 16,
-			InitLoraWeights: "gaussian",
+		Batching: Batching{LengthBuckets: []int{64, 256}, Lanes: 16, MicroBatchSize: 2, MaxSteps: 200, Seed: 1 << 63},
+		Optimization: Optimization{
+			Optimizer:        "adamw",
+			LearningRate:     2e-4,
+			HeadLearningRate: 2e-3,
+			LRScheduler:      "linear",
+			WarmupRatio:      0.03,
+			WeightDecay:      0.01,
+			AdamBeta1:        0.8,
+			AdamBeta2:        0.95,
+			AdamEpsilon:      1e-6,
+			MaxGradNorm:      0.5,
 		},
-		Lanes: 16, MicroBatchSize: 2, MaxSteps: 200, Seed: 1 << 63,
-		Optimizer: "adamw", LearningRate: 2e-4, HeadLearningRate: 2e-3, LRScheduler: "linear", WarmupRatio: 0.03, WeightDecay: 0.01,
-		AdamBeta1: 0.8, AdamBeta2: 0.95, AdamEpsilon: 1e-6, MaxGradNorm: 0.5,
-		Compression: "q16", Algorithm: "ring", EvalSteps: 50, EvalExamples: 128, MetricForBestModel: "macro_f1",
-		MaxLossIncrease: 0.3, Threshold: 0.3, Watch: "old.csv", WatchPoints: 5, WatchTokens: 900, WatchLimit: 0.2,
-		SaveSteps: 25, SaveMinutes: 2.5, SaveTotalLimit: 2, SaveDtype: "float32", LoggingSteps: 10,
-		OutputDir: "out", Store: "store", Nodes: 3, MinNodes: 2, MaxNodes: 4, DeviceKind: "A10G", Mixed: true, CPUThreads: 2,
+		AllReduce: AllReduce{Compression: "q16", Algorithm: "ring"},
+		Evaluation: Evaluation{
+			EvalSteps:          50,
+			EvalExamples:       128,
+			MetricForBestModel: "macro_f1",
+			MaxLossIncrease:    0.3,
+			Watch:              "old.csv",
+			WatchPoints:        5,
+			WatchTokens:        900,
+			WatchLimit:         0.2,
+		},
+		Saving: Saving{
+			SaveSteps:      25,
+			SaveMinutes:    2.5,
+			SaveTotalLimit: 2,
+			SaveDtype:      "float32",
+			LoggingSteps:   10,
+			OutputDir:      "out",
+			Store:          "store",
+		},
+		Placement: Placement{Nodes: 3, MinNodes: 2, MaxNodes: 4, DeviceKind: "A10G", Mixed: true, CPUThreads: 2},
 	}
 	if !reflect.DeepEqual(s, want) {
 		t.Errorf("Parse = %+v\nwant    %+v", s, want)
@@ -98,20 +173,41 @@ func TestParseMethodSections(t *testing.T) {
 		text string
 		want Spec // only the method's section and learning rate
 	}{
-		{"method: adapter", Spec{Bottleneck: &Bottleneck{Architecture: "seq_bn"}, LearningRate: 1.5e-3}},
+		{"method: adapter", Spec{
+			Tuning:       Tuning{Bottleneck: &Bottleneck{Architecture: "seq_bn"}},
+			Optimization: Optimization{LearningRate: 1.5e-3},
+		}},
 		{"method: adapter\nbottleneck: {architecture: par_bn, reduction_factor: 4, original_ln_before: false}",
-			Spec{Bottleneck: &Bottleneck{Architecture: "par_bn", ReductionFactor: 4, OriginalLNBefore: new(bool)}, LearningRate: 3e-4}},
-		{"method: prompt", Spec{Prompt: &Prompt{NumVirtualTokens: 20, PromptTuningInit: "sample_vocab"}, LearningRate: 1e-2}},
-		{"method: prefix\nprefix: {num_virtual_tokens: 5}", Spec{Prefix: &Prefix{NumVirtualTokens: 5}, LearningRate: 1e-2}},
+			Spec{
+				Tuning:       Tuning{Bottleneck: &Bottleneck{Architecture: "par_bn", ReductionFactor: 4, OriginalLNBefore: new(bool)}},
+				Optimization: Optimization{LearningRate: 3e-4},
+			}},
+		{"method: prompt", Spec{
+			Tuning:       Tuning{Prompt: &Prompt{NumVirtualTokens: 20, PromptTuningInit: "sample_vocab"}},
+			Optimization: Optimization{LearningRate: 1e-2},
+		}},
+		{"method: prefix\nprefix: {num_virtual_tokens: 5}", Spec{
+			Tuning:       Tuning{Prefix: &Prefix{NumVirtualTokens: 5}},
+			Optimization: Optimization{LearningRate: 1e-2},
+		}},
 		{
 			"method: prefix\nprefix: {prefix_projection: true}",
-			Spec{Prefix: &Prefix{NumVirtualTokens: 20, PrefixProjection: true}, LearningRate: 5e-5},
+			Spec{
+				Tuning:       Tuning{Prefix: &Prefix{NumVirtualTokens: 20, PrefixProjection: true}},
+				Optimization: Optimization{LearningRate: 5e-5},
+			},
 		},
-		{"method: ia3", Spec{IA3: &IA3{}, LearningRate: 1e-3}},
-		{"method: bitfit", Spec{LearningRate: 5e-4}},
-		{"method: feature", Spec{Feature: &Feature{}, LearningRate: 3e-4}},
-		{"method: feature\ntask_type: seq_cls", Spec{Feature: &Feature{}, LearningRate: 1}},
-		{"method: feature\nfeature: {pooling: cls}", Spec{Feature: &Feature{Pooling: "cls"}, LearningRate: 3e-4}},
+		{"method: ia3", Spec{Tuning: Tuning{IA3: &IA3{}}, Optimization: Optimization{LearningRate: 1e-3}}},
+		{"method: bitfit", Spec{Optimization: Optimization{LearningRate: 5e-4}}},
+		{"method: feature", Spec{Tuning: Tuning{Feature: &Feature{}}, Optimization: Optimization{LearningRate: 3e-4}}},
+		{"method: feature\ntask_type: seq_cls", Spec{
+			Tuning:       Tuning{Feature: &Feature{}},
+			Optimization: Optimization{LearningRate: 1},
+		}},
+		{"method: feature\nfeature: {pooling: cls}", Spec{
+			Tuning:       Tuning{Feature: &Feature{Pooling: "cls"}},
+			Optimization: Optimization{LearningRate: 3e-4},
+		}},
 	} {
 		s, err := Parse("r.yaml", []byte("base_model: b\ndatasets: {path: x}\n"+tt.text+"\n"))
 		if err != nil {
@@ -119,7 +215,8 @@ func TestParseMethodSections(t *testing.T) {
 			continue
 		}
 		got := Spec{
-			Bottleneck: s.Bottleneck, Prompt: s.Prompt, Prefix: s.Prefix, IA3: s.IA3, Feature: s.Feature, LearningRate: s.LearningRate,
+			Tuning:       Tuning{Bottleneck: s.Bottleneck, Prompt: s.Prompt, Prefix: s.Prefix, IA3: s.IA3, Feature: s.Feature},
+			Optimization: Optimization{LearningRate: s.LearningRate},
 		}
 		if !reflect.DeepEqual(got, tt.want) {
 			t.Errorf("%s: %s, want %s", tt.text, got.Encode(), tt.want.Encode())
@@ -344,14 +441,32 @@ func TestParseRecipeOfTheDemoBase(t *testing.T) {
 	}
 	// The weights in demo/base were trained with these settings.
 	want := Spec{
-		Auto: Auto{HeadRate: true, Balance: true}, BaseModel: "demo/base", ReinitWeights: true,
-		Datasets: []Dataset{{Path: "out/go-source.jsonl", Type: "text"}}, ValSetSize: 0.02,
-		SamplePacking: true, PackingStrategy: Wrapped, SequenceLen: 256, LengthBuckets: []int{256}, OnBadRow: "error", Balance: "none",
-		LayerLRDecay: 1, Method: "full",
-		Lanes: 4, MicroBatchSize: 4, MaxSteps: 1000, Seed: 42, Optimizer: "adamw", LearningRate: 1.5e-3,
-		LRScheduler: "cosine", WarmupSteps: 100, WeightDecay: 0.1, AdamBeta1: 0.9, AdamBeta2: 0.95, AdamEpsilon: 1e-8,
-		MaxGradNorm: 1, Compression: "q16", Algorithm: "auto", SaveSteps: 100, SaveMinutes: 10, SaveTotalLimit: 3,
-		EvalExamples: 400, SaveDtype: "float16", OutputDir: "out/base", Nodes: 1, MinNodes: 1,
+		Auto:  Auto{HeadRate: true, Balance: true},
+		Model: Model{BaseModel: "demo/base", ReinitWeights: true},
+		Data: Data{
+			Datasets:   []Dataset{{Path: "out/go-source.jsonl", Type: "text"}},
+			ValSetSize: 0.02,
+			OnBadRow:   "error",
+			Balance:    "none",
+		},
+		Tokenization: Tokenization{SamplePacking: true, PackingStrategy: Wrapped, SequenceLen: 256},
+		Tuning:       Tuning{LayerLRDecay: 1, Method: "full"},
+		Batching:     Batching{LengthBuckets: []int{256}, Lanes: 4, MicroBatchSize: 4, MaxSteps: 1000, Seed: 42},
+		Optimization: Optimization{
+			Optimizer:    "adamw",
+			LearningRate: 1.5e-3,
+			LRScheduler:  "cosine",
+			WarmupSteps:  100,
+			WeightDecay:  0.1,
+			AdamBeta1:    0.9,
+			AdamBeta2:    0.95,
+			AdamEpsilon:  1e-8,
+			MaxGradNorm:  1,
+		},
+		AllReduce:  AllReduce{Compression: "q16", Algorithm: "auto"},
+		Evaluation: Evaluation{EvalExamples: 400},
+		Saving:     Saving{SaveSteps: 100, SaveMinutes: 10, SaveTotalLimit: 3, SaveDtype: "float16", OutputDir: "out/base"},
+		Placement:  Placement{Nodes: 1, MinNodes: 1},
 	}
 	if !reflect.DeepEqual(base, want) {
 		t.Errorf("base.yaml: %+v\nwant       %+v", base, want)

@@ -3,7 +3,7 @@ package job
 import "fmt"
 
 // BaseBits returns the bits to which the base model is quantized: 4, 8, or 0 if it is not.
-func (s Spec) BaseBits() int {
+func (s Model) BaseBits() int {
 	switch {
 	case s.LoadIn4Bit:
 		return 4

@@ -52,6 +52,12 @@ func keyTables(t *testing.T) map[string]string {
 	for _, m := range configurable() {
 		types = append(types, reflect.TypeOf(m.settings).Elem())
 	}
+	for _, f := range reflect.VisibleFields(types[0]) {
+		if f.Anonymous {
+			types = append(types, f.Type)
+		}
+	}
+	types = types[1:]
 	keys, tables := keysOf(types...), map[string]string{}
 	for _, name := range []string{"spec.go", "dataset.go", "settings.go", "graders.go"} {
 		file, err := goparser.ParseFile(token.NewFileSet(), name, nil, goparser.ParseComments)

@@ -8,11 +8,17 @@ import (
 )
 
 func TestWithResolvedTakesUnsetKeysFromTheSavedSpec(t *testing.T) {
-	saved := Spec{TaskType: tasks.SeqCls, ExcessLengthStrategy: "truncate", Labels: []string{"no", "yes"}, ClassWeights: []float64{1, 2}}
+	saved := Spec{
+		Tokenization: Tokenization{ExcessLengthStrategy: "truncate"},
+		Objective:    Objective{TaskType: tasks.SeqCls, Labels: []string{"no", "yes"}, ClassWeights: []float64{1, 2}},
+	}
 	if got := (Spec{}).WithResolved(saved); !reflect.DeepEqual(got, saved) {
 		t.Errorf("got %+v, want %+v", got, saved)
 	}
-	own := Spec{TaskType: tasks.CausalLM, ExcessLengthStrategy: "error", Labels: []string{"a"}, ClassWeights: []float64{3}}
+	own := Spec{
+		Tokenization: Tokenization{ExcessLengthStrategy: "error"},
+		Objective:    Objective{TaskType: tasks.CausalLM, Labels: []string{"a"}, ClassWeights: []float64{3}},
+	}
 	if got := own.WithResolved(saved); !reflect.DeepEqual(got, own) {
 		t.Errorf("got %+v, want the recipe's own values, %+v", got, own)
 	}

@@ -113,8 +113,11 @@ func TestSetMethodRemovesTheOldSection(t *testing.T) {
 }
 
 func TestWithMethodReplacesTheSection(t *testing.T) {
-	s := Spec{BaseModel: "m", Method: "lora", LoRA: &LoRA{R: 4}}
-	got := s.WithMethod(Spec{BaseModel: "other", Method: "prompt", Prompt: &Prompt{NumVirtualTokens: 5}})
+	s := Spec{Model: Model{BaseModel: "m"}, Tuning: Tuning{Method: "lora", LoRA: &LoRA{R: 4}}}
+	got := s.WithMethod(Spec{
+		Model:  Model{BaseModel: "other"},
+		Tuning: Tuning{Method: "prompt", Prompt: &Prompt{NumVirtualTokens: 5}},
+	})
 	if got.BaseModel != "m" || got.Method != "prompt" || got.LoRA != nil || got.Prompt.NumVirtualTokens != 5 || s.LoRA == nil {
 		t.Errorf("got %+v", got)
 	}

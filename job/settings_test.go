@@ -11,22 +11,22 @@ func TestBadSettingsAreRefused(t *testing.T) {
 	lora := func(change func(*LoRA)) Spec {
 		l := LoRA{R: 8, LoraAlpha: 16, LoraDropout: 0.05, TargetModules: []string{"c_attn"}}
 		change(&l)
-		return Spec{Method: "lora", LoRA: &l}
+		return Spec{Tuning: Tuning{Method: "lora", LoRA: &l}}
 	}
 	bottleneck := func(b Bottleneck) Spec {
 		b.Architecture = "seq_bn"
-		return Spec{Method: "adapter", Bottleneck: &b}
+		return Spec{Tuning: Tuning{Method: "adapter", Bottleneck: &b}}
 	}
-	prompt := func(p Prompt) Spec { return Spec{Method: "prompt", Prompt: &p} }
-	prefix := func(p Prefix) Spec { return Spec{Method: "prefix", Prefix: &p} }
+	prompt := func(p Prompt) Spec { return Spec{Tuning: Tuning{Method: "prompt", Prompt: &p}} }
+	prefix := func(p Prefix) Spec { return Spec{Tuning: Tuning{Method: "prefix", Prefix: &p}} }
 	packed := prompt(Prompt{NumVirtualTokens: 3})
 	packed.SamplePacking = true
 	for _, tt := range []struct {
 		spec Spec
 		want string // the beginning of the error; "" for none
 	}{
-		{Spec{Method: "full"}, ""},
-		{Spec{Method: "lora"}, "lora: missing"},
+		{Spec{Tuning: Tuning{Method: "full"}}, ""},
+		{Spec{Tuning: Tuning{Method: "lora"}}, "lora: missing"},
 		{lora(func(l *LoRA) {}), ""},
 		{lora(func(l *LoRA) { l.R = 0 }), "lora.r: 0"},
 		{lora(func(l *LoRA) { l.LoraAlpha = math.NaN() }), "lora.lora_alpha: NaN"},

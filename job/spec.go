@@ -1,31 +1,30 @@
 package job
 
-import (
-	"carillon/job/tasks"
-)
+import "carillon/job/tasks"
 
-// Spec is a Recipe with its defaults filled in. The tags are the
-// recipe's keys. You must set each key without a default, unless it configures another
-// method. Numbers must be positive unless the comment allows zero. docs/reference/recipe.md is made
-// from the comments below.
+// Spec is a job with all its settings. It is sent and stored as one flat JSON object.
+//
+// A package takes only the sections that it needs. The comments of the fields are the descriptions in
+// docs/reference/recipe.md.
 type Spec struct {
 	// Auto is not a recipe key: it marks the unset keys that are chosen from the data and the base model.
 	Auto Auto `json:"-" yaml:"-"`
-	// Input is not a recipe key either: it is derived from the data.
-	Input InputFormat `json:"input,omitzero" yaml:"-"`
-	// TargetScale is not a recipe key either: it is derived from the training targets of a regression.
-	TargetScale Scale `json:"target_scale,omitzero" yaml:"-"`
-	// NewHead is derived too: the regression head of BaseModel or InitFrom does not fit the targets' unit, and is replaced.
-	NewHead bool `json:"new_head,omitempty" yaml:"-"`
-	// HeadBias is derived from the training labels: the initial bias of a new classification head, one for each label. nil: 0.
-	HeadBias []float32 `json:"head_bias,omitempty" yaml:"-"`
-	// GroupRows is the most rows of an example in the data, for a task with groups.
-	GroupRows int `json:"group_rows,omitempty" yaml:"-"`
-	// StopTokens end a sampled answer.
-	StopTokens []int32 `json:"stop_tokens,omitempty" yaml:"-"`
-	// PauseAfter is no recipe key: it ends the job for now after this step. The job can be resumed. 0: no pause.
-	PauseAfter uint64 `json:"pause_after,omitempty" yaml:"-"`
 
+	Model        `yaml:",inline"`
+	Data         `yaml:",inline"`
+	Tokenization `yaml:",inline"`
+	Objective    `yaml:",inline"`
+	Tuning       `yaml:",inline"`
+	Batching     `yaml:",inline"`
+	Optimization `yaml:",inline"`
+	AllReduce    `yaml:",inline"`
+	Evaluation   `yaml:",inline"`
+	Saving       `yaml:",inline"`
+	Placement    `yaml:",inline"`
+}
+
+// Model is the base model, and how it computes.
+type Model struct {
 	// BaseModel is the model to start from: its name on the Hugging Face Hub (USER/NAME, or
 	// USER/NAME@REVISION), or a directory in Hugging Face's format (config.json, model.safetensors,
 	// tokenizer.json).
@@ -34,10 +33,30 @@ type Spec struct {
 	// BaseModel are used. Requires method full. Default: false.
 	ReinitWeights bool `json:"reinit_weights" yaml:"reinit_weights"`
 
+	// BF16 multiplies matrices in bfloat16. Sums, norms, softmax and the trained parameters
+	// stay in float32. Only for GPUs and TPUs. Default: false.
+	BF16 bool `json:"bf16" yaml:"bf16"`
+	// FlashAttention computes a decoder's attention with [cuDNN's flash attention](backends.md#flash-attention). It requires
+	// bf16 and an NVIDIA GPU, and cannot be combined with sample_packing or method prefix. It has never run on a real GPU,
+	// so the device test checks it first. Default: false.
+	FlashAttention bool `json:"flash_attention,omitempty" yaml:"flash_attention"`
+	// LoadIn4Bit quantizes the frozen matrices of the base model's blocks to [4 bits](../guides/memory.md#quantization)
+	// (NF4), as in QLoRA. It works with every method except full. Default: false.
+	LoadIn4Bit bool `json:"load_in_4bit,omitempty" yaml:"load_in_4bit"`
+	// LoadIn8Bit is the same with 8 bits, which is far more accurate. Default: false.
+	LoadIn8Bit bool `json:"load_in_8bit,omitempty" yaml:"load_in_8bit"`
+	// GradientCheckpointing saves memory by recomputing each layer's activations in the backward pass. A local job on the
+	// CPU enables it automatically if it would not fit otherwise. Default: false.
+	GradientCheckpointing bool `json:"gradient_checkpointing" yaml:"gradient_checkpointing"`
+}
+
+// Data says which records become examples, and which of them are held out for validation.
+type Data struct {
 	// Datasets are the training datasets, read in order.
 	Datasets []Dataset `json:"datasets" yaml:"datasets"`
 	// TestDatasets are extra datasets that are used only for evaluation. Default: none.
 	TestDatasets []Dataset `json:"test_datasets,omitempty" yaml:"test_datasets"`
+
 	// ValSetSize is the size of the validation set: a fraction of the examples if below 1, otherwise a number of examples. 0
 	// trains on all. Default: [derived](../guides/settings.md#defaults) from the dataset size, or 0 if you set TestDatasets.
 	ValSetSize float64 `json:"val_set_size" yaml:"val_set_size"`
@@ -56,13 +75,11 @@ type Spec struct {
 	// TrainShare is the fraction of the training set to train on, up to 1. The subset keeps groups together, is stratified
 	// by class, and is contained in every larger one. The flag `--shares` sets it. Default: 0, all.
 	TrainShare float64 `json:"train_share,omitempty" yaml:"train_share"`
+
 	// Baseline is a column with baseline predictions, such as those of your current system. It is scored next to the model,
 	// and is not trained on. If SplitBy contains dates, it can also be a lag such as "6 months earlier" (or days, weeks,
 	// years), which predicts the output at that time. Default: none.
 	Baseline string `json:"baseline,omitempty" yaml:"baseline"`
-	// Probes is a file with up to 100 unlabeled records that have the dataset's columns. They are stored and published with
-	// the result, and `carillon verify` checks the model's outputs for them. Default: eight short built-in texts.
-	Probes string `json:"probes,omitempty" yaml:"probes"`
 	// OnBadRow says what to do with an invalid record: error (stop) or skip (count it and continue). Records with a missing
 	// value are always counted and skipped. Default: error.
 	OnBadRow string `json:"on_bad_row" yaml:"on_bad_row"`
@@ -76,18 +93,6 @@ type Spec struct {
 	// if the value contains a newline. After the validation split, each training example with a listed word is copied with
 	// the alternatives. Default: none.
 	Swap string `json:"swap,omitempty" yaml:"swap"`
-
-	// TaskType is the task: causal_lm (text generation), masked_lm (masked language modeling, for encoders such as BERT),
-	// seq_cls (text classification), multi_label (multi-label classification), token_cls (token classification, as for named
-	// entities), regression, [embedding, similarity](../guides/embeddings.md), [reranker](../guides/rerankers.md),
-	// [dpo, simpo, orpo, reward](../guides/preferences.md), [grpo](../guides/reinforcement.md),
-	// or seq2seq_lm (text to text with an encoder-decoder such as T5). Default: inferred from the
-	// data, except masked_lm, similarity, simpo, orpo and a decoder's reward, which you must set.
-	TaskType tasks.Task `json:"task_type,omitempty" yaml:"task_type"`
-	// Labels are the class names, in the order of their ids. Default: the classes in the training data, sorted (numerically
-	// if all are numbers; columns of 0 and 1 keep their order); the labels of InitFrom or BaseModel if that is a classifier
-	// that has all of them, unless classes are balanced or weighted.
-	Labels []string `json:"labels,omitempty" yaml:"labels"`
 	// Balance says how to handle class imbalance: none, weights (weights the loss by examples / (classes x examples in the
 	// class)) or sampling (samples each class equally often, with replacement). Default: weights if a class is
 	// [rare](../guides/challenges/small-datasets.md#class-imbalance), otherwise none.
@@ -95,12 +100,10 @@ type Spec struct {
 	// BalanceBy is a column of groups, such as the region. Examples are [resampled](../guides/data.md#reweighting-by-group)
 	// so that group and class are independent. The model does not see the column. Only for seq_cls. Default: none.
 	BalanceBy string `json:"balance_by,omitempty" yaml:"balance_by"`
-	// ClassWeights are the weights of the classes in the loss, in the order of Labels.
-	// Default: none, or computed if Balance is weights.
-	ClassWeights []float64 `json:"class_weights,omitempty" yaml:"class_weights"`
-	// Threshold is the probability above which a multi-label model predicts a label, and a model with two classes the
-	// second of Labels. It changes no weight. Default: [chosen](../guides/thresholds.md) on the training set.
-	Threshold float64 `json:"threshold,omitempty" yaml:"threshold"`
+}
+
+// Tokenization says how an example becomes rows of tokens.
+type Tokenization struct {
 	// ChatTemplate is the chat template: a name (chatml, qwen2, llama3, llama2, gemma,
 	// mistral, alpaca or zephyr), a Jinja file whose name ends in .jinja, or the text of a
 	// template. Default: the base model's own.
@@ -111,15 +114,15 @@ type Spec struct {
 	// MaskHistory computes the loss only on the last answer of a conversation, not on every
 	// answer. Default: false.
 	MaskHistory bool `json:"mask_history" yaml:"mask_history"`
+	// TrainOnInputs computes the loss on prompts too, not only on completions. Default:
+	// false.
+	TrainOnInputs bool `json:"train_on_inputs" yaml:"train_on_inputs"`
 	// SourcePrefix is a text to prepend to each source of seq2seq data, such as T5's "summarize: ". Default: none.
 	SourcePrefix string `json:"source_prefix,omitempty" yaml:"source_prefix"`
+
 	// SequenceLen is the maximum length of an example, in tokens. If you set it, it also truncates inputs at inference.
 	// Default: the longest example's length, [rounded up](../guides/settings.md#defaults), at most 512.
 	SequenceLen int `json:"sequence_len" yaml:"sequence_len"`
-	// LengthBuckets are the lengths that batches are padded to, in tokens: up to four, ascending, and ending with
-	// SequenceLen. Each batch uses the shortest that fits, and each length is compiled separately. Default:
-	// [derived](../guides/settings.md#defaults) from the data, or only SequenceLen if you set that.
-	LengthBuckets []int `json:"length_buckets" yaml:"length_buckets"`
 	// MaxTargetLength is the maximum length of the target with seq2seq_lm, in tokens.
 	// All targets are padded to it. Default: 0, the longest target's length, [rounded up](../guides/settings.md#defaults), at most
 	// SequenceLen if you set that, else 512.
@@ -138,55 +141,30 @@ type Spec struct {
 	// PackingStrategy says how SamplePacking fills the rows: bfd (best-fit decreasing, with whole examples) or wrapped
 	// (plain texts only: they are concatenated and cut into rows, and attend to each other). Default: bfd.
 	PackingStrategy string `json:"packing_strategy,omitempty" yaml:"packing_strategy"`
-	// TrainOnInputs computes the loss on prompts too, not only on completions. Default:
-	// false.
-	TrainOnInputs bool `json:"train_on_inputs" yaml:"train_on_inputs"`
 
-	// Method is the training method: one of Methods.
-	Method string `json:"method" yaml:"method"`
-	// LoRA configures method lora. Omit it for other methods.
-	LoRA *LoRA `json:"lora,omitempty" yaml:"lora"`
-	// Bottleneck configures method adapter.
-	Bottleneck *Bottleneck `json:"bottleneck,omitempty" yaml:"bottleneck"`
-	// Prompt configures method prompt.
-	Prompt *Prompt `json:"prompt,omitempty" yaml:"prompt"`
-	// Prefix configures method prefix.
-	Prefix *Prefix `json:"prefix,omitempty" yaml:"prefix"`
-	// IA3 configures method ia3.
-	IA3 *IA3 `json:"ia3,omitempty" yaml:"ia3"`
-	// Feature configures method feature.
-	Feature *Feature `json:"feature,omitempty" yaml:"feature"`
-	// InitFrom is an adapter to continue training: a PEFT or AdapterHub directory, or a name on the Hugging Face Hub. It
-	// must have the same Method. Omit the method's section (such as `lora`) to use the adapter's configuration; otherwise
-	// the two must match. A head for different classes or a different target scale is reinitialized. Default: none.
-	InitFrom string `json:"init_from,omitempty" yaml:"init_from"`
-	// InitSHA256 is the expected SHA-256 of the adapter in InitFrom, as printed by `carillon inspect`. Any other adapter is
-	// rejected. Default: none, it is not checked.
-	InitSHA256 string `json:"init_sha256,omitempty" yaml:"init_sha256"`
-	// UnfrozenParameters are regular expressions. With method full, only parameters whose
-	// names match one of them are trained. Default: none, all are trained.
-	UnfrozenParameters []string `json:"unfrozen_parameters,omitempty" yaml:"unfrozen_parameters"`
-	// LayerLRDecay is the layer-wise learning rate decay of method full, in (0, 1]: each
-	// layer's learning rate is this factor times the rate of the layer above. Default: 1, the
-	// same rate for all.
-	LayerLRDecay float64 `json:"layer_lr_decay" yaml:"layer_lr_decay"`
+	// Input is not a recipe key either: it is derived from the data.
+	Input InputFormat `json:"input,omitzero" yaml:"-"`
+}
 
-	// Lanes is the number of lanes: fixed slots of the global batch. The batch size is
-	// Lanes x MicroBatchSize. It does not depend on the number of nodes. At most 4096.
-	// Default: [4 or 8](../guides/settings.md#defaults), by model and data.
-	Lanes int `json:"lanes" yaml:"lanes"`
-	// MicroBatchSize is the number of examples per lane. Default: [derived](../guides/settings.md#defaults) from the data,
-	// or 1 if you set Lanes or MaxSteps.
-	MicroBatchSize int `json:"micro_batch_size" yaml:"micro_batch_size"`
-	// MaxSteps is the total number of training steps. Set either this or NumEpochs.
-	// Default: 0, NumEpochs decides.
-	MaxSteps int `json:"max_steps" yaml:"max_steps"`
-	// NumEpochs is the number of epochs; fractions are allowed. Set either this or MaxSteps. Default: 3, or up to 10 for a
-	// small dataset, unless MaxSteps is set.
-	NumEpochs float64 `json:"num_epochs" yaml:"num_epochs"`
-	// Seed is the random seed: for the order of the data, dropout, initial values and
-	// everything else that is random. Default: 42.
-	Seed uint64 `json:"seed" yaml:"seed"`
+// Objective is the task and its loss.
+type Objective struct {
+	// TaskType is the task: causal_lm (text generation), masked_lm (masked language modeling, for encoders such as BERT),
+	// seq_cls (text classification), multi_label (multi-label classification), token_cls (token classification, as for named
+	// entities), regression, [embedding, similarity](../guides/embeddings.md), [reranker](../guides/rerankers.md),
+	// [dpo, simpo, orpo, reward](../guides/preferences.md), [grpo](../guides/reinforcement.md),
+	// or seq2seq_lm (text to text with an encoder-decoder such as T5). Default: inferred from the
+	// data, except masked_lm, similarity, simpo, orpo and a decoder's reward, which you must set.
+	TaskType tasks.Task `json:"task_type,omitempty" yaml:"task_type"`
+	// Labels are the class names, in the order of their ids. Default: the classes in the training data, sorted (numerically
+	// if all are numbers; columns of 0 and 1 keep their order); the labels of InitFrom or BaseModel if that is a classifier
+	// that has all of them, unless classes are balanced or weighted.
+	Labels []string `json:"labels,omitempty" yaml:"labels"`
+	// ClassWeights are the weights of the classes in the loss, in the order of Labels.
+	// Default: none, or computed if Balance is weights.
+	ClassWeights []float64 `json:"class_weights,omitempty" yaml:"class_weights"`
+	// Threshold is the probability above which a multi-label model predicts a label, and a model with two classes the
+	// second of Labels. It changes no weight. Default: [chosen](../guides/thresholds.md) on the training set.
+	Threshold float64 `json:"threshold,omitempty" yaml:"threshold"`
 
 	// TokenDropout is the fraction of input tokens that are replaced by a blank token during training, in [0, 1). It
 	// augments small datasets. The targets do not change. Default: 0.
@@ -230,22 +208,77 @@ type Spec struct {
 	// Graders give each answer of grpo its reward: the weighted sum of the scores of up to four [graders](#graders).
 	Graders []Grader `json:"graders,omitempty" yaml:"graders"`
 
-	// BF16 multiplies matrices in bfloat16. Sums, norms, softmax and the trained parameters
-	// stay in float32. Only for GPUs and TPUs. Default: false.
-	BF16 bool `json:"bf16" yaml:"bf16"`
-	// FlashAttention computes a decoder's attention with [cuDNN's flash attention](backends.md#flash-attention). It requires
-	// bf16 and an NVIDIA GPU, and cannot be combined with sample_packing or method prefix. It has never run on a real GPU,
-	// so the device test checks it first. Default: false.
-	FlashAttention bool `json:"flash_attention,omitempty" yaml:"flash_attention"`
-	// LoadIn4Bit quantizes the frozen matrices of the base model's blocks to [4 bits](../guides/memory.md#quantization)
-	// (NF4), as in QLoRA. It works with every method except full. Default: false.
-	LoadIn4Bit bool `json:"load_in_4bit,omitempty" yaml:"load_in_4bit"`
-	// LoadIn8Bit is the same with 8 bits, which is far more accurate. Default: false.
-	LoadIn8Bit bool `json:"load_in_8bit,omitempty" yaml:"load_in_8bit"`
-	// GradientCheckpointing saves memory by recomputing each layer's activations in the backward pass. A local job on the
-	// CPU enables it automatically if it would not fit otherwise. Default: false.
-	GradientCheckpointing bool `json:"gradient_checkpointing" yaml:"gradient_checkpointing"`
+	// TargetScale is not a recipe key either: it is derived from the training targets of a regression.
+	TargetScale Scale `json:"target_scale,omitzero" yaml:"-"`
+	// NewHead is derived too: the regression head of BaseModel or InitFrom does not fit the targets' unit, and is replaced.
+	NewHead bool `json:"new_head,omitempty" yaml:"-"`
+	// HeadBias is derived from the training labels: the initial bias of a new classification head, one for each label. nil: 0.
+	HeadBias []float32 `json:"head_bias,omitempty" yaml:"-"`
+	// GroupRows is the most rows of an example in the data, for a task with groups.
+	GroupRows int `json:"group_rows,omitempty" yaml:"-"`
+	// StopTokens end a sampled answer.
+	StopTokens []int32 `json:"stop_tokens,omitempty" yaml:"-"`
+}
 
+// Tuning is the fine-tuning method: which parameters are trained, and from which values.
+type Tuning struct {
+	// Method is the training method: one of Methods.
+	Method string `json:"method" yaml:"method"`
+	// LoRA configures method lora. Omit it for other methods.
+	LoRA *LoRA `json:"lora,omitempty" yaml:"lora"`
+	// Bottleneck configures method adapter.
+	Bottleneck *Bottleneck `json:"bottleneck,omitempty" yaml:"bottleneck"`
+	// Prompt configures method prompt.
+	Prompt *Prompt `json:"prompt,omitempty" yaml:"prompt"`
+	// Prefix configures method prefix.
+	Prefix *Prefix `json:"prefix,omitempty" yaml:"prefix"`
+	// IA3 configures method ia3.
+	IA3 *IA3 `json:"ia3,omitempty" yaml:"ia3"`
+	// Feature configures method feature.
+	Feature *Feature `json:"feature,omitempty" yaml:"feature"`
+
+	// InitFrom is an adapter to continue training: a PEFT or AdapterHub directory, or a name on the Hugging Face Hub. It
+	// must have the same Method. Omit the method's section (such as `lora`) to use the adapter's configuration; otherwise
+	// the two must match. A head for different classes or a different target scale is reinitialized. Default: none.
+	InitFrom string `json:"init_from,omitempty" yaml:"init_from"`
+	// InitSHA256 is the expected SHA-256 of the adapter in InitFrom, as printed by `carillon inspect`. Any other adapter is
+	// rejected. Default: none, it is not checked.
+	InitSHA256 string `json:"init_sha256,omitempty" yaml:"init_sha256"`
+	// UnfrozenParameters are regular expressions. With method full, only parameters whose
+	// names match one of them are trained. Default: none, all are trained.
+	UnfrozenParameters []string `json:"unfrozen_parameters,omitempty" yaml:"unfrozen_parameters"`
+	// LayerLRDecay is the layer-wise learning rate decay of method full, in (0, 1]: each
+	// layer's learning rate is this factor times the rate of the layer above. Default: 1, the
+	// same rate for all.
+	LayerLRDecay float64 `json:"layer_lr_decay" yaml:"layer_lr_decay"`
+}
+
+// Batching says which rows each step trains on, and how many steps there are.
+type Batching struct {
+	// Lanes is the number of lanes: fixed slots of the global batch. The batch size is
+	// Lanes x MicroBatchSize. It does not depend on the number of nodes. At most 4096.
+	// Default: [4 or 8](../guides/settings.md#defaults), by model and data.
+	Lanes int `json:"lanes" yaml:"lanes"`
+	// MicroBatchSize is the number of examples per lane. Default: [derived](../guides/settings.md#defaults) from the data,
+	// or 1 if you set Lanes or MaxSteps.
+	MicroBatchSize int `json:"micro_batch_size" yaml:"micro_batch_size"`
+	// LengthBuckets are the lengths that batches are padded to, in tokens: up to four, ascending, and ending with
+	// SequenceLen. Each batch uses the shortest that fits, and each length is compiled separately. Default:
+	// [derived](../guides/settings.md#defaults) from the data, or only SequenceLen if you set that.
+	LengthBuckets []int `json:"length_buckets" yaml:"length_buckets"`
+	// MaxSteps is the total number of training steps. Set either this or NumEpochs.
+	// Default: 0, NumEpochs decides.
+	MaxSteps int `json:"max_steps" yaml:"max_steps"`
+	// NumEpochs is the number of epochs; fractions are allowed. Set either this or MaxSteps. Default: 3, or up to 10 for a
+	// small dataset, unless MaxSteps is set.
+	NumEpochs float64 `json:"num_epochs" yaml:"num_epochs"`
+	// Seed is the random seed: for the order of the data, dropout, initial values and
+	// everything else that is random. Default: 42.
+	Seed uint64 `json:"seed" yaml:"seed"`
+}
+
+// Optimization configures AdamW and the schedule of its learning rate.
+type Optimization struct {
 	// Optimizer is the optimizer: adamw. No other is supported. Default: adamw.
 	Optimizer string `json:"optimizer" yaml:"optimizer"`
 	// LearningRate is the peak learning rate. The defaults of full, lora, adapter and feature are
@@ -263,6 +296,7 @@ type Spec struct {
 	// WarmupSteps is the number of steps for the linear warmup from 0. Set either this or
 	// WarmupRatio. Default: 0.
 	WarmupSteps int `json:"warmup_steps" yaml:"warmup_steps"`
+
 	// WeightDecay is AdamW's weight decay. Biases and norms do not decay. Default: 0, none.
 	WeightDecay float64 `json:"weight_decay" yaml:"weight_decay"`
 	// AdamBeta1 is AdamW's beta1, in [0, 1). Default: 0.9.
@@ -274,14 +308,20 @@ type Spec struct {
 	// MaxGradNorm is the maximum gradient norm, for gradient clipping; 0 turns clipping
 	// off. Default: 1.
 	MaxGradNorm float64 `json:"max_grad_norm" yaml:"max_grad_norm"`
+}
 
+// AllReduce says how the nodes sum their gradients.
+type AllReduce struct {
 	// Compression says how gradients are quantized before they are summed: q8 (8 bits, stochastic rounding), q16 or q32 (16
 	// or 32 bits, rounded to nearest). Default: q8.
 	Compression string `json:"compression" yaml:"compression"`
 	// Algorithm is the all-reduce algorithm: auto, ring, twoshot or fanout. It changes the
 	// speed, never the result. Default: auto, which is fanout for a tiny gradient, and else twoshot.
 	Algorithm string `json:"algorithm" yaml:"algorithm"`
+}
 
+// Evaluation says when the model is evaluated, on what, and which checkpoint becomes the result.
+type Evaluation struct {
 	// EvalSteps is the number of steps between evaluations. The validation loss is always computed after the last step, and
 	// with 0 only then. Default: about once per epoch, or 0 if you set MaxSteps.
 	EvalSteps int `json:"eval_steps" yaml:"eval_steps"`
@@ -318,7 +358,13 @@ type Spec struct {
 	// WatchLimit is the increase in loss on a watched file that triggers a warning, in nats per token or example; for
 	// regression, as a fraction of the initial squared error. Default: 0, which means 0.1.
 	WatchLimit float64 `json:"watch_limit,omitempty" yaml:"watch_limit"`
+	// Probes is a file with up to 100 unlabeled records that have the dataset's columns. They are stored and published with
+	// the result, and `carillon verify` checks the model's outputs for them. Default: eight short built-in texts.
+	Probes string `json:"probes,omitempty" yaml:"probes"`
+}
 
+// Saving says what a run writes, when and where.
+type Saving struct {
 	// SaveSteps is the number of steps between checkpoints; 0 saves only after the last
 	// step. Default: 100.
 	SaveSteps int `json:"save_steps" yaml:"save_steps"`
@@ -340,6 +386,12 @@ type Spec struct {
 	// store in OutputDir.
 	Store string `json:"store" yaml:"store"`
 
+	// PauseAfter is no recipe key: it ends the job for now after this step. The job can be resumed. 0: no pause.
+	PauseAfter uint64 `json:"pause_after,omitempty" yaml:"-"`
+}
+
+// Placement says on which machines the job runs.
+type Placement struct {
 	// Nodes is the number of nodes that training waits for before it starts. A cluster ignores it, and uses up to
 	// MaxNodes. Default: 1.
 	Nodes int `json:"nodes" yaml:"nodes"`

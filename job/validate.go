@@ -243,7 +243,7 @@ func (s Spec) checkTogether() *keyError {
 
 // CheckNodes returns an error if nodes is not between min_nodes and max_nodes. It is not part of Validate, because a
 // cluster ignores nodes.
-func (s Spec) CheckNodes() error {
+func (s Placement) CheckNodes() error {
 	switch {
 	case s.MinNodes > s.Nodes:
 		return &keyError{"min_nodes", fmt.Sprintf("%d is above nodes %d; expected at most as many", s.MinNodes, s.Nodes)}

@@ -9,7 +9,7 @@ import (
 
 // A run that an earlier version has begun is not continued with other bits.
 func TestRunsOfVersionsWithOtherBitsAreRefused(t *testing.T) {
-	spec, base, data := Spec{Method: "full", Seed: 3}, [32]byte{1}, [32]byte{2}
+	spec, base, data := Spec{Tuning: Tuning{Method: "full"}, Batching: Batching{Seed: 3}}, [32]byte{1}, [32]byte{2}
 	check := func(identity string) error {
 		return spec.CheckVersion(identity, fmt.Sprintf("%x", base), fmt.Sprintf("%x", data))
 	}

@@ -27,14 +27,19 @@ func TestDrillsThatCannotFireAreRefused(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		switch err := checkDrills(job.Spec{Nodes: 3, Lanes: 8, MaxNodes: 4, MaxSteps: 10}, drills); {
+		switch err := checkDrills(job.Spec{
+			Batching:  job.Batching{Lanes: 8, MaxSteps: 10},
+			Placement: job.Placement{Nodes: 3, MaxNodes: 4},
+		}, drills); {
 		case tt.want == "" && err != nil:
 			t.Errorf("%s: %v", tt.drills, err)
 		case tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)):
 			t.Errorf("%s: %v, want %q", tt.drills, err, tt.want)
 		}
 	}
-	if err := checkDrills(job.Spec{Nodes: 1}, []job.Drill{{Kind: job.DrillKill, Target: "n1", Step: 99}}); err != nil {
+	if err := checkDrills(job.Spec{
+		Placement: job.Placement{Nodes: 1},
+	}, []job.Drill{{Kind: job.DrillKill, Target: "n1", Step: 99}}); err != nil {
 		t.Errorf("before the number of steps is known: %v", err)
 	}
 }

@@ -21,8 +21,11 @@ const (
 func plan(trained int64) launch.MemoryPlan {
 	return launch.MemoryPlan{
 		Spec: job.Spec{
-			Nodes: 3, MinNodes: 1, Lanes: 9, MicroBatchSize: 2, SequenceLen: 64, Compression: "q8", MaxSteps: 100, SaveSteps: 10,
-			LengthBuckets: []int{64},
+			Tokenization: job.Tokenization{SequenceLen: 64},
+			Batching:     job.Batching{Lanes: 9, MicroBatchSize: 2, MaxSteps: 100, LengthBuckets: []int{64}},
+			AllReduce:    job.AllReduce{Compression: "q8"},
+			Saving:       job.Saving{SaveSteps: 10},
+			Placement:    job.Placement{Nodes: 3, MinNodes: 1},
 		},
 		Base: model.Facts{
 			TrainableSize: int(trained * mb / 4),

@@ -20,7 +20,13 @@ func TestActivationsAreComputedAgainIfTheJobFitsThen(t *testing.T) {
 	if err := infertest.Base(backendtest.Go(t), base); err != nil {
 		t.Fatal(err)
 	}
-	spec := job.Spec{BaseModel: base, Method: "full", Lanes: 1, MicroBatchSize: 512, SequenceLen: 64, Nodes: 1}
+	spec := job.Spec{
+		Model:        job.Model{BaseModel: base},
+		Tokenization: job.Tokenization{SequenceLen: 64},
+		Tuning:       job.Tuning{Method: "full"},
+		Batching:     job.Batching{Lanes: 1, MicroBatchSize: 512},
+		Placement:    job.Placement{Nodes: 1},
+	}
 	facts, err := model.Inspect(spec)
 	if err != nil {
 		t.Fatal(err)

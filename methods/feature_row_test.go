@@ -18,10 +18,13 @@ import (
 // the model, and a classifier is fitted to the model's outputs.
 func testFeature(t *testing.T, f family, be *backend.Backend) {
 	spec := job.Spec{
-		Method: "feature", Feature: &job.Feature{Pooling: "mean"}, BaseModel: f.dir(), TaskType: tasks.SeqCls, Labels: classes, Seed: 42,
+		Model:     job.Model{BaseModel: f.dir()},
+		Objective: job.Objective{TaskType: tasks.SeqCls, Labels: classes},
+		Tuning:    job.Tuning{Method: "feature", Feature: &job.Feature{Pooling: "mean"}},
+		Batching:  job.Batching{Seed: 42},
 	}
 	m := load(t, be, f.dir())
-	if _, err := m.NewSession(job.Spec{Method: "feature", Feature: spec.Feature}); err == nil ||
+	if _, err := m.NewSession(job.Spec{Tuning: job.Tuning{Method: "feature", Feature: spec.Feature}}); err == nil ||
 		!strings.Contains(err.Error(), "trains nothing") {
 		t.Errorf("error %v, want one that says that nothing is trained", err)
 	}

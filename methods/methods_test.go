@@ -29,21 +29,23 @@ func TestBadSpecsAreRefused(t *testing.T) {
 		if l.TargetModules == nil {
 			l.TargetModules = []string{"c_attn"}
 		}
-		return job.Spec{Method: "lora", LoRA: &l}
+		return job.Spec{Tuning: job.Tuning{Method: "lora", LoRA: &l}}
 	}
 	for _, tt := range []struct {
 		spec job.Spec
 		want string // in the error; "" for none
 	}{
-		{job.Spec{Method: "full"}, ""},
-		{job.Spec{Method: "lore"}, `"lore"`},
-		{job.Spec{Method: "lora"}, "lora: missing"},
+		{job.Spec{Tuning: job.Tuning{Method: "full"}}, ""},
+		{job.Spec{Tuning: job.Tuning{Method: "lore"}}, `"lore"`},
+		{job.Spec{Tuning: job.Tuning{Method: "lora"}}, "lora: missing"},
 		{lora(job.LoRA{}), ""},
 		{lora(job.LoRA{RankPattern: map[string]int{"c_(": 1}}), "lora.rank_pattern"},
 		{lora(job.LoRA{TargetModules: []string{"h.(0"}}), "lora.target_modules"},
 		{lora(job.LoRA{TargetModules: []string{"c_attn", "h.*"}}), `"h.*" is a regular expression in a list`},
 		{lora(job.LoRA{TargetModules: []string{"h.*"}, LayersToTransform: []int{1}}), "lora.layers_to_transform"},
-		{job.Spec{Method: "prompt", Prompt: &job.Prompt{NumVirtualTokens: 3, PromptTuningInit: "class_labels"}}, "no labels"},
+		{job.Spec{
+			Tuning: job.Tuning{Method: "prompt", Prompt: &job.Prompt{NumVirtualTokens: 3, PromptTuningInit: "class_labels"}},
+		}, "no labels"},
 	} {
 		_, err := New(tt.spec)
 		if tt.want == "" && err != nil || tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)) {

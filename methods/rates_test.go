@@ -15,7 +15,8 @@ func TestLoRAPlusRaisesTheRateOfB(t *testing.T) {
 	}
 	for ratio, want := range map[float64][]float64{0: {1, 1, 1, 1, 1, 1}, 16: {1, 16, 16, 0.01, 16, 1}} {
 		method, err := newLoRA(job.Spec{
-			LearningRate: 1e-4, LoRA: &job.LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{"q"}, LoraplusLRRatio: ratio},
+			Tuning:       job.Tuning{LoRA: &job.LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{"q"}, LoraplusLRRatio: ratio}},
+			Optimization: job.Optimization{LearningRate: 1e-4},
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -61,7 +61,7 @@ type variant struct {
 }
 
 var variants = []variant{
-	{name: "full", cases: []string{"base"}, rate: 0.01, trains: `.`, spec: anyModel(job.Spec{Method: "full"})},
+	{name: "full", cases: []string{"base"}, rate: 0.01, trains: `.`, spec: anyModel(job.Spec{Tuning: job.Tuning{Method: "full"}})},
 	{
 		name: "lora", cases: []string{"lora", "lora-all-linear"}, merges: true, rate: 0.02,
 		trains: `^base_model\.model\..*\.lora_[AB]\.weight$`,
@@ -76,9 +76,9 @@ var variants = []variant{
 		differs: `\.lora_magnitude_vector$`,
 	}, // for the others the gradient treats the norm as constant
 	{name: "ia3", cases: []string{"ia3"}, merges: true, rate: 0.02, trains: `^base_model\.model\..*\.ia3_l$`,
-		spec: anyModel(job.Spec{Method: "ia3", IA3: &job.IA3{}})},
+		spec: anyModel(job.Spec{Tuning: job.Tuning{Method: "ia3", IA3: &job.IA3{}}})},
 	{name: "bitfit", cases: []string{"bitfit"}, rate: 0.02, trains: `\.bias$`, refused: noBiases,
-		spec: anyModel(job.Spec{Method: "bitfit"})},
+		spec: anyModel(job.Spec{Tuning: job.Tuning{Method: "bitfit"}})},
 	{name: "seq_bn", cases: []string{"adapter-seq_bn"}, starts: near, rate: 0.02, trains: bottleneckKeys, spec: bottleneck("seq_bn")},
 	{
 		name: "double_seq_bn", cases: []string{"adapter-double_seq_bn"}, starts: near, rate: 0.02, trains: bottleneckKeys,
@@ -86,14 +86,21 @@ var variants = []variant{
 	},
 	{name: "par_bn", cases: []string{"adapter-par_bn"}, rate: 0.02, trains: bottleneckKeys, spec: bottleneck("par_bn")},
 	{name: "prompt", cases: []string{"prompt"}, starts: different, rate: 0.003, trains: `^prompt_embeddings$`,
-		spec: anyModel(job.Spec{Method: "prompt", Prompt: &job.Prompt{NumVirtualTokens: 5, PromptTuningInit: "random"}})},
+		spec: anyModel(job.Spec{
+			Tuning: job.Tuning{Method: "prompt", Prompt: &job.Prompt{NumVirtualTokens: 5, PromptTuningInit: "random"}},
+		})},
 	{name: "prefix", cases: []string{"prefix"}, starts: different, rate: 0.03, trains: `^prompt_embeddings$`,
-		spec: anyModel(job.Spec{Method: "prefix", Prefix: &job.Prefix{NumVirtualTokens: 4, PrefixInit: "random"}})},
+		spec: anyModel(job.Spec{
+			Tuning: job.Tuning{Method: "prefix", Prefix: &job.Prefix{NumVirtualTokens: 4, PrefixInit: "random"}},
+		})},
 	{
 		name: "prefix-projection", cases: []string{"prefix-projection"}, starts: different, rate: 0.02,
 		trains: `^prompt_encoder\.(embedding|transform\.[02])\.(weight|bias)$`,
 		spec: anyModel(job.Spec{
-			Method: "prefix", Prefix: &job.Prefix{NumVirtualTokens: 4, PrefixProjection: true, EncoderHiddenSize: 24},
+			Tuning: job.Tuning{
+				Method: "prefix",
+				Prefix: &job.Prefix{NumVirtualTokens: 4, PrefixProjection: true, EncoderHiddenSize: 24},
+			},
 		}),
 	},
 }
@@ -169,10 +176,12 @@ func anyModel(spec job.Spec) func(family) job.Spec { return func(family) job.Spe
 // lora returns a LoRA spec with the rank and alpha of the fixtures.
 func lora(l job.LoRA) job.Spec {
 	l.R, l.LoraAlpha = 4, 8
-	return job.Spec{Method: "lora", LoRA: &l}
+	return job.Spec{Tuning: job.Tuning{Method: "lora", LoRA: &l}}
 }
 
 // bottleneck returns a spec with an AdapterHub configuration and the fixtures' width.
 func bottleneck(architecture string) func(family) job.Spec {
-	return anyModel(job.Spec{Method: "adapter", Bottleneck: &job.Bottleneck{Architecture: architecture, ReductionFactor: 4}})
+	return anyModel(job.Spec{
+		Tuning: job.Tuning{Method: "adapter", Bottleneck: &job.Bottleneck{Architecture: architecture, ReductionFactor: 4}},
+	})
 }

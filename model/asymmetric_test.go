@@ -28,7 +28,9 @@ func TestPrefixOfAnAsymmetricT5(t *testing.T) {
 	if err := json.Unmarshal(text, &want); err != nil {
 		t.Fatal(err)
 	}
-	method, err := methods.New(job.Spec{Method: "prefix", Prefix: &job.Prefix{NumVirtualTokens: 3, PrefixInit: "zero"}})
+	method, err := methods.New(job.Spec{
+		Tuning: job.Tuning{Method: "prefix", Prefix: &job.Prefix{NumVirtualTokens: 3, PrefixInit: "zero"}},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -60,8 +60,12 @@ func TestInitialValuesFollowFromTheSeed(t *testing.T) {
 	for _, method := range []string{"prompt", "prefix"} {
 		first := func(seed uint64) string {
 			spec := job.Spec{
-				Method: method, Seed: seed, Prompt: &job.Prompt{NumVirtualTokens: 3, PromptTuningInit: "sample_vocab"},
-				Prefix: &job.Prefix{NumVirtualTokens: 3},
+				Tuning: job.Tuning{
+					Method: method,
+					Prompt: &job.Prompt{NumVirtualTokens: 3, PromptTuningInit: "sample_vocab"},
+					Prefix: &job.Prefix{NumVirtualTokens: 3},
+				},
+				Batching: job.Batching{Seed: seed},
 			}
 			s, err := m.NewSession(spec)
 			if err != nil {
@@ -79,7 +83,7 @@ func TestInitialValuesFollowFromTheSeed(t *testing.T) {
 func TestInitialValuesThatFail(t *testing.T) {
 	m := openModel(t, backendtest.Go(t), "gpt2")
 	text := &job.Prompt{NumVirtualTokens: 3, PromptTuningInit: "text", PromptTuningInitText: "Answer:"}
-	if _, err := m.NewSession(job.Spec{Method: "prompt", Prompt: text}); err == nil ||
+	if _, err := m.NewSession(job.Spec{Tuning: job.Tuning{Method: "prompt", Prompt: text}}); err == nil ||
 		!strings.Contains(err.Error(), "prompt_tuning_init_text") {
 		t.Errorf("a text without a tokenizer: %v", err)
 	}

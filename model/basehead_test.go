@@ -36,7 +36,7 @@ func withHead(t *testing.T, dir, class, keys, layer string, n int) string {
 }
 
 func TestAnyHeadCanBeLeftOut(t *testing.T) {
-	classes := job.Spec{TaskType: tasks.SeqCls, Labels: []string{"a", "b"}}
+	classes := job.Spec{Objective: job.Objective{TaskType: tasks.SeqCls, Labels: []string{"a", "b"}}}
 	for _, tt := range []struct {
 		dir, class, keys, layer string
 		spec                    job.Spec
@@ -54,15 +54,22 @@ func TestAnyHeadCanBeLeftOut(t *testing.T) {
 			"token_cls with 3 labels (negative, neutral, positive) is replaced",
 		},
 		{"gpt2-cls", "GPT2ForSequenceClassification", `, "problem_type": "multi_label_classification"`, "score", classes, "is replaced"},
-		{"gpt2-cls", "GPT2DoubleHeadsModel", "", "multiple_choice_head.summary", job.Spec{TaskType: tasks.CausalLM}, "is not used"},
-		{"t5", "T5ForSequenceClassification", "", "classification_head.out_proj", job.Spec{TaskType: tasks.Seq2SeqLM}, "is not used"},
+		{"gpt2-cls", "GPT2DoubleHeadsModel", "", "multiple_choice_head.summary", job.Spec{
+			Objective: job.Objective{TaskType: tasks.CausalLM},
+		}, "is not used"},
+		{"t5", "T5ForSequenceClassification", "", "classification_head.out_proj", job.Spec{
+			Objective: job.Objective{TaskType: tasks.Seq2SeqLM},
+		}, "is not used"},
 	} {
 		tt.spec.Method, tt.spec.BaseModel = "full", withHead(t, tt.dir, tt.class, tt.keys, tt.layer, 3)
 		if f, err := Inspect(tt.spec); err != nil || !strings.Contains(f.HeadNote, tt.note) || f.NewPooler != (tt.dir == "bert-cls") {
 			t.Errorf("%s: %q, new pooler %v, %v; want %q", tt.class, f.HeadNote, f.NewPooler, err, tt.note)
 		}
 	}
-	spec := job.Spec{Method: "full", BaseModel: withHead(t, "gpt2-cls", "GPT2ForQuestionAnswering", "", "qa_outputs", 2)}
+	spec := job.Spec{
+		Model:  job.Model{BaseModel: withHead(t, "gpt2-cls", "GPT2ForQuestionAnswering", "", "qa_outputs", 2)},
+		Tuning: job.Tuning{Method: "full"},
+	}
 	if _, err := Inspect(spec); err == nil || !strings.Contains(err.Error(), "(GPT2ForQuestionAnswering) is not supported") {
 		t.Errorf("as it is: %v", err)
 	}
@@ -90,7 +97,11 @@ func TestAHeadIsKeptOnlyForItsClasses(t *testing.T) {
 		{one, "0 1", []float32{0, 0.5}, "the logit of class 1"},
 		{one, "ham spam", nil, "is replaced"},
 	} {
-		spec := job.Spec{Method: "bitfit", BaseModel: tt.dir, TaskType: tasks.SeqCls, Labels: strings.Fields(tt.labels)}
+		spec := job.Spec{
+			Model:     job.Model{BaseModel: tt.dir},
+			Objective: job.Objective{TaskType: tasks.SeqCls, Labels: strings.Fields(tt.labels)},
+			Tuning:    job.Tuning{Method: "bitfit"},
+		}
 		if tt.labels == "" {
 			spec.TaskType = tasks.Regression
 		}
@@ -123,7 +134,11 @@ func TestOnlyANewHeadStartsAtTheJobsBias(t *testing.T) {
 		{"gpt2-cls", "classifier.bias", tasks.TokenCls, "x y z", true},
 	} {
 		dir := filepath.Join("testdata", tt.dir)
-		spec := job.Spec{Method: "bitfit", BaseModel: dir, TaskType: tt.task, Labels: strings.Fields(tt.labels), HeadBias: bias}
+		spec := job.Spec{
+			Model:     job.Model{BaseModel: dir},
+			Objective: job.Objective{TaskType: tt.task, Labels: strings.Fields(tt.labels), HeadBias: bias},
+			Tuning:    job.Tuning{Method: "bitfit"},
+		}
 		if got := initialValues(t, spec, tt.name); slices.Equal(got, bias) != tt.isNew || !HeadHasBias(dir, tt.task) {
 			t.Errorf("%+v: the bias starts as %v", tt, got)
 		}
@@ -139,7 +154,11 @@ func TestOnlyTheOutputLayerHasTheHeadLearningRate(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer m.Close()
-	s, err := m.NewSession(job.Spec{Method: "full", LayerLRDecay: 1, TaskType: tasks.SeqCls, LearningRate: 0.25, HeadLearningRate: 1})
+	s, err := m.NewSession(job.Spec{
+		Objective:    job.Objective{TaskType: tasks.SeqCls},
+		Tuning:       job.Tuning{Method: "full", LayerLRDecay: 1},
+		Optimization: job.Optimization{LearningRate: 0.25, HeadLearningRate: 1},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

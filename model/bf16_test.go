@@ -94,7 +94,10 @@ func TestFrozenMatricesAreStoredAsBF16(t *testing.T) {
 }
 
 func TestBF16IsForGPUs(t *testing.T) {
-	_, err := openModel(t, backendtest.Go(t), "gpt2").NewSession(job.Spec{Method: "full", BF16: true})
+	_, err := openModel(t, backendtest.Go(t), "gpt2").NewSession(job.Spec{
+		Model:  job.Model{BF16: true},
+		Tuning: job.Tuning{Method: "full"},
+	})
 	if err == nil || !strings.Contains(err.Error(), "bf16 is true, and the backend is go") {
 		t.Errorf("error %v, want one that names bf16 and the backend", err)
 	}

@@ -46,7 +46,7 @@ type refCase struct {
 
 // full returns a case of method full; name "base" has only the base model's outputs.
 func full(model, name string) refCase {
-	return refCase{model, name, job.Spec{Method: "full"}, false, ""}
+	return refCase{model, name, job.Spec{Tuning: job.Tuning{Method: "full"}}, false, ""}
 }
 
 // onXLA makes the case run on both backends.

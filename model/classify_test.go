@@ -18,7 +18,12 @@ import (
 
 // A new head has one output for each of the job's labels, and follows from seed and name.
 func TestLanguageModelGetsAClassifierHead(t *testing.T) {
-	spec := job.Spec{Method: "full", Seed: 5, TaskType: tasks.SeqCls, Labels: []string{"bad", "good"}, BaseModel: "testdata/gpt2"}
+	spec := job.Spec{
+		Model:     job.Model{BaseModel: "testdata/gpt2"},
+		Objective: job.Objective{TaskType: tasks.SeqCls, Labels: []string{"bad", "good"}},
+		Tuning:    job.Tuning{Method: "full"},
+		Batching:  job.Batching{Seed: 5},
+	}
 	m := openModel(t, backendtest.Go(t), "gpt2")
 	heads := map[string][]float32{}
 	for _, method := range []string{"full", "lora"} {
@@ -134,14 +139,18 @@ func TestTasksThatDoNotFitAreRefused(t *testing.T) {
 		want []string // in the error; none: it fits
 	}{
 		{"gpt2-cls", job.Spec{}, nil},
-		{"gpt2-cls", job.Spec{TaskType: tasks.SeqCls}, nil},
-		{"gpt2-cls", job.Spec{TaskType: tasks.SeqCls, Labels: labels}, nil},
-		{"gpt2-cls", job.Spec{TaskType: tasks.SeqCls, Labels: []string{"positive", "neutral", "negative"}}, []string{"another order"}},
-		{"bert-cls", job.Spec{TaskType: tasks.MaskedLM}, []string{"needs the head of a language model"}},
+		{"gpt2-cls", job.Spec{Objective: job.Objective{TaskType: tasks.SeqCls}}, nil},
+		{"gpt2-cls", job.Spec{Objective: job.Objective{TaskType: tasks.SeqCls, Labels: labels}}, nil},
+		{"gpt2-cls", job.Spec{
+			Objective: job.Objective{TaskType: tasks.SeqCls, Labels: []string{"positive", "neutral", "negative"}},
+		}, []string{"another order"}},
+		{"bert-cls", job.Spec{Objective: job.Objective{TaskType: tasks.MaskedLM}}, []string{"needs the head of a language model"}},
 		{"gpt2", job.Spec{}, nil},
-		{"gpt2", job.Spec{TaskType: tasks.SeqCls}, []string{"at least two labels"}},
-		{"gpt2", job.Spec{TaskType: tasks.SeqCls, Labels: labels, ClassWeights: []float64{1, 2}}, []string{"class_weights", "3 labels"}},
-		{"gpt2", job.Spec{TaskType: tasks.Seq2SeqLM}, []string{"seq2seq_lm", "encoder"}},
+		{"gpt2", job.Spec{Objective: job.Objective{TaskType: tasks.SeqCls}}, []string{"at least two labels"}},
+		{"gpt2", job.Spec{
+			Objective: job.Objective{TaskType: tasks.SeqCls, Labels: labels, ClassWeights: []float64{1, 2}},
+		}, []string{"class_weights", "3 labels"}},
+		{"gpt2", job.Spec{Objective: job.Objective{TaskType: tasks.Seq2SeqLM}}, []string{"seq2seq_lm", "encoder"}},
 	} {
 		tt.spec.Method, tt.spec.BaseModel = "full", "testdata/"+tt.dir
 		_, err := Inspect(tt.spec)

@@ -106,8 +106,8 @@ func newStepSession(b *testing.B, be *backend.Backend) *Session {
 		targets = []string{"c_attn"}
 	}
 	s, err := m.NewSession(job.Spec{
-		Method: *stepMethod, BF16: *stepBF16, GradientCheckpointing: *stepAgain,
-		LoRA: &job.LoRA{R: 8, LoraAlpha: 16, TargetModules: targets},
+		Model:  job.Model{BF16: *stepBF16, GradientCheckpointing: *stepAgain},
+		Tuning: job.Tuning{Method: *stepMethod, LoRA: &job.LoRA{R: 8, LoraAlpha: 16, TargetModules: targets}},
 	})
 	if err != nil {
 		b.Fatal(err)

@@ -116,8 +116,12 @@ func sumOnHost(t *testing.T, q allreduce.Quantizer, sum []int32, lanes []*Backwa
 func TestADeviceSumsItsLanesAsTheHostWould(t *testing.T) {
 	asIfLarge(t)
 	for name, spec := range map[string]job.Spec{
-		"float32":               {Method: "full"},
-		"bf16 with a loss term": {Method: "full", BF16: true, KLWeight: 1, KLTexts: 1},
+		"float32": {Tuning: job.Tuning{Method: "full"}},
+		"bf16 with a loss term": {
+			Model:     job.Model{BF16: true},
+			Objective: job.Objective{KLWeight: 1, KLTexts: 1},
+			Tuning:    job.Tuning{Method: "full"},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, err := modelOf(t, backendtest.StandInOnGo(t, 0), strings.Replace(deepLlama, `layers": 8`, `layers": 2`, 1)).NewSession(spec)
@@ -219,10 +223,17 @@ func TestFlashAttentionIsRefusedWhereItCannotApply(t *testing.T) {
 		model *Model
 		spec  job.Spec
 	}{
-		"only for decoder-only": {openModel(t, be, "bert-mlm"), job.Spec{Method: "full"}},
-		"sample_packing":        {modelOf(t, be, deepLlama), job.Spec{Method: "full", SamplePacking: true}},
-		"method prefix":         {modelOf(t, be, deepLlama), job.Spec{Method: "prefix", Prefix: &job.Prefix{NumVirtualTokens: 2}}},
-		"heads are 4 wide":      {modelOf(t, be, strings.Replace(deepLlama, `heads": 4`, `heads": 8`, 1)), job.Spec{Method: "full"}},
+		"only for decoder-only": {openModel(t, be, "bert-mlm"), job.Spec{Tuning: job.Tuning{Method: "full"}}},
+		"sample_packing": {modelOf(t, be, deepLlama), job.Spec{
+			Tokenization: job.Tokenization{SamplePacking: true},
+			Tuning:       job.Tuning{Method: "full"},
+		}},
+		"method prefix": {modelOf(t, be, deepLlama), job.Spec{
+			Tuning: job.Tuning{Method: "prefix", Prefix: &job.Prefix{NumVirtualTokens: 2}},
+		}},
+		"heads are 4 wide": {modelOf(t, be, strings.Replace(deepLlama, `heads": 4`, `heads": 8`, 1)), job.Spec{
+			Tuning: job.Tuning{Method: "full"},
+		}},
 	} {
 		tt.spec.BF16, tt.spec.FlashAttention = true, true
 		if _, err := tt.model.NewSession(tt.spec); err == nil || !strings.Contains(err.Error(), want) {
@@ -242,8 +253,8 @@ func TestTheLeastMemoryIsEnough(t *testing.T) {
 		"num_attention_heads": 2, "max_position_embeddings": 16, "type_vocab_size": 2}`
 	testtool.Long(t)
 	for config, spec := range map[string]job.Spec{
-		encoder: {TaskType: tasks.SeqCls, Labels: []string{"no", "yes"}},
-		strings.Replace(deepLlama, "257", "8000", 1): {BF16: true, LoadIn4Bit: true},
+		encoder: {Objective: job.Objective{TaskType: tasks.SeqCls, Labels: []string{"no", "yes"}}},
+		strings.Replace(deepLlama, "257", "8000", 1): {Model: job.Model{BF16: true, LoadIn4Bit: true}},
 	} {
 		spec.Method, spec.LoRA = "lora", &job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{methods.AllLinear}}
 		spec.BaseModel, spec.ReinitWeights, spec.MicroBatchSize, spec.SequenceLen = modelOf(t, backendtest.Go(t), config).dir, true, 2, 8
@@ -300,7 +311,10 @@ func TestGenerationUpdatesTheKVCacheInPlace(t *testing.T) {
 }
 
 func TestDevicesShareTheHostsWork(t *testing.T) {
-	spec := job.Spec{Method: "lora", BF16: true, LoRA: &job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{methods.AllLinear}}}
+	spec := job.Spec{
+		Model:  job.Model{BF16: true},
+		Tuning: job.Tuning{Method: "lora", LoRA: &job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{methods.AllLinear}}},
+	}
 	dir := t.TempDir()
 	check(t, os.CopyFS(dir, os.DirFS(openModel(t, backendtest.Go(t), "llama").dir)))
 	models, err := LoadOn([]*backend.Backend{backendtest.StandInOnGo(t, 0), backendtest.StandInOnGo(t, 0)}, dir, Options{})

@@ -25,7 +25,11 @@ func TestPackedLlamasEqualUnpacked(t *testing.T) {
 
 // A classifier's head reads the last token of a row, with padding on either side.
 func TestLlamaClassifiesByTheLastToken(t *testing.T) {
-	spec := job.Spec{Method: "full", Seed: 5, TaskType: tasks.SeqCls, Labels: []string{"bad", "good", "neither"}}
+	spec := job.Spec{
+		Objective: job.Objective{TaskType: tasks.SeqCls, Labels: []string{"bad", "good", "neither"}},
+		Tuning:    job.Tuning{Method: "full"},
+		Batching:  job.Batching{Seed: 5},
+	}
 	s, err := openModel(t, backendtest.Go(t), "qwen2").NewSession(spec)
 	if err != nil {
 		t.Fatal(err)

@@ -98,7 +98,12 @@ func TestMemoryFollowsTheRecipe(t *testing.T) {
 // the spec.
 func memoryOf(t *testing.T, dir string, change func(*job.Spec)) Memory {
 	t.Helper()
-	spec := job.Spec{BaseModel: filepath.Join("testdata", dir), Method: "lora", MicroBatchSize: 4, SequenceLen: 16, Seed: 1}
+	spec := job.Spec{
+		Model:        job.Model{BaseModel: filepath.Join("testdata", dir)},
+		Tokenization: job.Tokenization{SequenceLen: 16},
+		Tuning:       job.Tuning{Method: "lora"},
+		Batching:     job.Batching{MicroBatchSize: 4, Seed: 1},
+	}
 	spec.LoRA = &job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{"all-linear"}}
 	if change != nil {
 		change(&spec)

@@ -23,7 +23,7 @@ var (
 
 // loraOf returns method lora with valid settings.
 func loraOf(l job.LoRA) nn.Method {
-	m, err := methods.New(job.Spec{Method: "lora", LoRA: &l})
+	m, err := methods.New(job.Spec{Tuning: job.Tuning{Method: "lora", LoRA: &l}})
 	if err != nil {
 		panic(err)
 	}
@@ -131,7 +131,10 @@ func TestLayerLRDecay(t *testing.T) {
 		},
 		"families/models/lfm2": {"model.embed_tokens.weight": 0.0625, "model.embedding_norm.weight": 1}, // its final norm
 	} {
-		facts, err := Inspect(job.Spec{BaseModel: "testdata/" + dir, Method: "full", LayerLRDecay: 0.5})
+		facts, err := Inspect(job.Spec{
+			Model:  job.Model{BaseModel: "testdata/" + dir},
+			Tuning: job.Tuning{Method: "full", LayerLRDecay: 0.5},
+		})
 		check(t, err)
 		got := map[string]float64{}
 		for _, p := range facts.Trainables {

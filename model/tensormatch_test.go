@@ -95,7 +95,11 @@ func TestEmbeddingsAreFoundUnderTheirCopies(t *testing.T) {
 // A bare encoder can get a new classification head, but no masked-LM head: a random one
 // would predict noise. Heads of other tasks in its file are no error.
 func TestFilesWithOtherHeads(t *testing.T) {
-	spec := job.Spec{Method: "full", BaseModel: "testdata/bert-base", TaskType: tasks.SeqCls, Labels: []string{"a", "b"}}
+	spec := job.Spec{
+		Model:     job.Model{BaseModel: "testdata/bert-base"},
+		Objective: job.Objective{TaskType: tasks.SeqCls, Labels: []string{"a", "b"}},
+		Tuning:    job.Tuning{Method: "full"},
+	}
 	if _, err := Inspect(spec); err != nil {
 		t.Error(err)
 	}
@@ -123,7 +127,11 @@ func TestTasksMustFitTheArchitecture(t *testing.T) {
 		{"gpt2", tasks.MaskedLM, "masked_lm needs an encoder"},
 		{"llama", tasks.Seq2SeqLM, "needs an encoder-decoder model"},
 	} {
-		spec := job.Spec{Method: "full", BaseModel: "testdata/" + tt.dir, TaskType: tt.task}
+		spec := job.Spec{
+			Model:     job.Model{BaseModel: "testdata/" + tt.dir},
+			Objective: job.Objective{TaskType: tt.task},
+			Tuning:    job.Tuning{Method: "full"},
+		}
 		_, err := Inspect(spec)
 		if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s for %q: %v, want %q", tt.dir, tt.task, err, tt.want)
@@ -135,7 +143,7 @@ func TestTasksMustFitTheArchitecture(t *testing.T) {
 // length.
 func TestDecoderBatches(t *testing.T) {
 	m := openModel(t, backendtest.Go(t), "t5")
-	s, err := m.NewSession(job.Spec{Method: "full"})
+	s, err := m.NewSession(job.Spec{Tuning: job.Tuning{Method: "full"}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -45,12 +45,12 @@ func TestGroupLossesMatchFiniteDifferences(t *testing.T) {
 		rows, width int
 	}{
 		{specOf(tasks.Embedding, job.Spec{}), 2, 6},
-		{specOf(tasks.Embedding, job.Spec{MatryoshkaDims: []int{4, 2}}), 4, 6},
-		{specOf(tasks.Similarity, job.Spec{MatryoshkaDims: []int{3}}), 2, 6},
+		{specOf(tasks.Embedding, job.Spec{Objective: job.Objective{MatryoshkaDims: []int{4, 2}}}), 4, 6},
+		{specOf(tasks.Similarity, job.Spec{Objective: job.Objective{MatryoshkaDims: []int{3}}}), 2, 6},
 		{specOf(tasks.Reranker, job.Spec{}), 3, 1},
-		{specOf(tasks.Reranker, job.Spec{LossType: job.SoftmaxLoss}), 5, 1},
+		{specOf(tasks.Reranker, job.Spec{Objective: job.Objective{LossType: job.SoftmaxLoss}}), 5, 1},
 		{specOf(tasks.Reward, job.Spec{}), 2, 1},
-		{specOf(tasks.DPO, job.Spec{RPOAlpha: 0.5}), 2, 4},
+		{specOf(tasks.DPO, job.Spec{Objective: job.Objective{RPOAlpha: 0.5}}), 2, 4},
 		{specOf(tasks.SimPO, job.Spec{}), 2, 4},
 		{specOf(tasks.ORPO, job.Spec{}), 2, 4},
 	} {
@@ -104,7 +104,7 @@ func TestGRPOWeighsTokensByAdvantageAndRatio(t *testing.T) {
 			Ended: reward > 0}
 	}
 	g := Group{Rows: []Row{answer(1, []float64{-1, -2, -1}, []float64{-1, -1, -4}), answer(0, []float64{-1}, []float64{-1})}}
-	s := OfGroups(specOf(tasks.GRPO, job.Spec{Graders: make([]job.Grader, 1)}), []Group{g})
+	s := OfGroups(specOf(tasks.GRPO, job.Spec{Objective: job.Objective{Graders: make([]job.Grader, 1)}}), []Group{g})
 	a := 0.5 / (math.Sqrt(0.5) + 1e-4)
 	got := append(g.Rows[0].Gradient, g.Rows[1].Gradient...)
 	if want := []float64{-a, -a / math.E, -2 * a, a}; !floats.EqualApprox(got, want, 1e-12) {

@@ -73,11 +73,16 @@ func FeatureCache(spec job.Spec) string {
 }
 
 // IsFitted reports whether the run had no steps: see [job.Spec.IsFitted].
-func (r Record) IsFitted() bool { return job.Spec{Method: r.Method, TaskType: r.Task}.IsFitted() }
+func (r Record) IsFitted() bool {
+	return job.Spec{
+		Objective: job.Objective{TaskType: r.Task},
+		Tuning:    job.Tuning{Method: r.Method},
+	}.IsFitted()
+}
 
 // ExportsFullModel reports whether the run's result is a full model.
 func (r Record) ExportsFullModel() bool {
-	return job.Spec{Method: r.Method, TaskType: r.Task}.ExportsFullModel()
+	return job.Spec{Objective: job.Objective{TaskType: r.Task}, Tuning: job.Tuning{Method: r.Method}}.ExportsFullModel()
 }
 
 // Is reports whether dir is the directory of a run.

@@ -18,7 +18,10 @@ import (
 // adapterFor returns an adapter with initial values, which is named after its task.
 func adapterFor(t *testing.T, task tasks.Task, input string) carillon.Adapter {
 	base, dir := newBase(t).Path, t.TempDir()
-	must(0, infertest.Untrained(backendtest.Go(t), base, dir, job.Spec{TaskType: task, Method: "ia3", IA3: &job.IA3{}}))
+	must(0, infertest.Untrained(backendtest.Go(t), base, dir, job.Spec{
+		Objective: job.Objective{TaskType: task},
+		Tuning:    job.Tuning{Method: "ia3", IA3: &job.IA3{}},
+	}))
 	metadata := fmt.Sprintf(`{"version": 1, "base_sha256": "%x", "task_type": %q, %s}`,
 		must(model.HashDir(base, model.Options{})), task, input)
 	must(0, os.WriteFile(filepath.Join(dir, "carillon.json"), []byte(metadata), 0o644))

@@ -190,7 +190,11 @@ func TestCheckRefusesLongTargets(t *testing.T) {
 }
 
 func TestPlanOf(t *testing.T) {
-	spec := job.Spec{Seed: 4, Lanes: 8, MicroBatchSize: 2, NumEpochs: 1.5, SequenceLen: 64, EvalExamples: 128}
+	spec := job.Spec{
+		Tokenization: job.Tokenization{SequenceLen: 64},
+		Batching:     job.Batching{Seed: 4, Lanes: 8, MicroBatchSize: 2, NumEpochs: 1.5},
+		Evaluation:   job.Evaluation{EvalExamples: 128},
+	}
 	if p := SamplerOf(spec); p.Seed != 4 || p.Lanes != 8 || p.MicroBatch != 2 || p.Epochs != 1.5 || p.EvalExamples != 128 ||
 		!slices.Equal(p.Buckets, []int{64}) || p.TargetLen != 64 || p.Balanced || p.TokenDropout != 0 {
 		t.Errorf("sampler %+v", p)

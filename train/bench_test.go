@@ -21,8 +21,9 @@ func BenchmarkHost(b *testing.B) {
 
 func benchmarkHost(b *testing.B, size int) {
 	spec := job.Spec{
-		Lanes: 1, Compression: "q8", Algorithm: "ring", LRScheduler: "constant", AdamBeta1: 0.9, AdamBeta2: 0.999, AdamEpsilon: 1e-8,
-		MaxGradNorm: 1,
+		Batching:     job.Batching{Lanes: 1},
+		Optimization: job.Optimization{LRScheduler: "constant", AdamBeta1: 0.9, AdamBeta2: 0.999, AdamEpsilon: 1e-8, MaxGradNorm: 1},
+		AllReduce:    job.AllReduce{Compression: "q8", Algorithm: "ring"},
 	}
 	start := State{W: make([]float32, size), M: make([]float32, size), V: make([]float32, size)}
 	m := &member{Process: nettest.New(0).Start("n1", "n1")}

@@ -71,8 +71,18 @@ var params = []Param{
 func newSystem(t *testing.T) *system {
 	s := &system{t: t, steps: 12, net: nettest.New(0), shares: map[job.NodeID]uint64{}}
 	s.spec = job.Spec{
-		Lanes: 5, MicroBatchSize: 2, SequenceLen: 8, Seed: 42, MaxSteps: 12, LearningRate: 1e-2, LRScheduler: "linear",
-		AdamBeta1: 0.9, AdamBeta2: 0.999, AdamEpsilon: 1e-8, WeightDecay: 0.01, MaxGradNorm: 1, Compression: "q8", Algorithm: "auto",
+		Tokenization: job.Tokenization{SequenceLen: 8},
+		Batching:     job.Batching{Lanes: 5, MicroBatchSize: 2, Seed: 42, MaxSteps: 12},
+		Optimization: job.Optimization{
+			LearningRate: 1e-2,
+			LRScheduler:  "linear",
+			AdamBeta1:    0.9,
+			AdamBeta2:    0.999,
+			AdamEpsilon:  1e-8,
+			WeightDecay:  0.01,
+			MaxGradNorm:  1,
+		},
+		AllReduce: job.AllReduce{Compression: "q8", Algorithm: "auto"},
 	}
 	s.data = testData(t)
 	return s

@@ -22,7 +22,10 @@ type testJob struct {
 
 func newJob(store objstore.Store, id job.ID) testJob {
 	h := &Holder{Store: store, Job: id, Identity: hash(string(id)), Steps: 10, Note: func(string) {}}
-	return testJob{h, job.Spec{InitSHA256: h.Identity, EarlyStoppingPatience: 2, LoadBestModelAtEnd: true}}
+	return testJob{h, job.Spec{
+		Tuning:     job.Tuning{InitSHA256: h.Identity},
+		Evaluation: job.Evaluation{EarlyStoppingPatience: 2, LoadBestModelAtEnd: true},
+	}}
 }
 
 func (j testJob) data() []string { return DataKeys(hash(string(j.Job)), j.spec) }

@@ -24,7 +24,10 @@ type change = func(*view)
 func newView(changes ...change) *view {
 	number := job.RosterNumber{Incarnation: 1, Count: 1}
 	v := &view{
-		now: start, spec: job.Spec{Lanes: 8, Nodes: 2}, heartbeatTimeout: 2 * time.Second,
+		now: start, spec: job.Spec{
+			Batching:  job.Batching{Lanes: 8},
+			Placement: job.Placement{Nodes: 2},
+		}, heartbeatTimeout: 2 * time.Second,
 		memory: leaderMemory{storeOpened: true, savedStep: 4, jobSince: start.Add(-time.Hour), lastSave: start},
 		job: &ledger.Job{
 			ID: "j", Info: ledger.Submit{Steps: 20, Identity: "ee"}, Incarnation: 1,

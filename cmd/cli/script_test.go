@@ -109,7 +109,10 @@ func prefix(ts *testscript.TestScript, _ bool, args []string) {
 	be, err := backend.Open(context.Background(), backend.Options{Name: backend.Go})
 	ts.Check(err)
 	defer be.Close()
-	spec := job.Spec{Method: "prefix", Seed: 5, Prefix: &job.Prefix{NumVirtualTokens: 3}}
+	spec := job.Spec{
+		Tuning:   job.Tuning{Method: "prefix", Prefix: &job.Prefix{NumVirtualTokens: 3}},
+		Batching: job.Batching{Seed: 5},
+	}
 	ts.Check(infertest.Untrained(be, ts.MkAbs(args[0]), ts.MkAbs(args[1]), spec))
 }
 

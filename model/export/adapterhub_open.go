@@ -56,7 +56,11 @@ func parseHub(data []byte) (c hubConfig, info AdapterInfo, err error) {
 	if err != nil {
 		return c, info, fmt.Errorf("config: %w", err)
 	}
-	spec := job.Spec{BaseModel: c.ModelName, Method: "adapter", Bottleneck: b, TaskType: taskFromClass(c.ModelType, c.ModelClass)}
+	spec := job.Spec{
+		Model:     job.Model{BaseModel: c.ModelName},
+		Objective: job.Objective{TaskType: taskFromClass(c.ModelType, c.ModelClass)},
+		Tuning:    job.Tuning{Method: "adapter", Bottleneck: b},
+	}
 	return c, AdapterInfo{Base: c.ModelName, Spec: spec}, nil
 }
 

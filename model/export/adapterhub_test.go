@@ -205,8 +205,8 @@ func TestBottlenecksThatDoNotFitAreRefused(t *testing.T) {
 	}{
 		{hubOf(t, "seq_bn-gpt2"), other, "transformer.wte.weight"},
 		{hubOf(t, "seq_bn-bert-cls"), tensors, "has no tensor of its head"},
-		{AdapterInfo{Spec: job.Spec{Method: "adapter"}}, tensors, "section bottleneck"},
-		{AdapterInfo{Spec: job.Spec{Method: "adapter", Bottleneck: &job.Bottleneck{}}}, tensors, "model_type"},
+		{AdapterInfo{Spec: job.Spec{Tuning: job.Tuning{Method: "adapter"}}}, tensors, "section bottleneck"},
+		{AdapterInfo{Spec: job.Spec{Tuning: job.Tuning{Method: "adapter", Bottleneck: &job.Bottleneck{}}}}, tensors, "model_type"},
 	} {
 		if _, err := Adapter(filepath.Join(t.TempDir(), "adapter"), tt.info, tt.tensors); err == nil ||
 			!strings.Contains(err.Error(), tt.want) {

@@ -30,7 +30,7 @@ func classifierOf() AdapterInfo {
 func adapterOf(targets ...string) AdapterInfo {
 	return AdapterInfo{
 		Base: "models/gpt2", FanInFanOut: true,
-		Spec: job.Spec{Method: "lora", LoRA: &job.LoRA{R: 4, LoraAlpha: 8, TargetModules: targets, Bias: "none"}},
+		Spec: job.Spec{Tuning: job.Tuning{Method: "lora", LoRA: &job.LoRA{R: 4, LoraAlpha: 8, TargetModules: targets, Bias: "none"}}},
 	}
 }
 

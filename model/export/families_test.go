@@ -34,12 +34,17 @@ type result struct {
 
 // familyMethods are the methods that each family either exports or refuses with a reason.
 var familyMethods = []job.Spec{
-	{Method: "full"},
-	{Method: "lora", LoRA: &job.LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{methods.AllLinear}}},
-	{Method: "ia3", IA3: &job.IA3{}},
-	{Method: "adapter", Bottleneck: &job.Bottleneck{Architecture: "double_seq_bn", ReductionFactor: 4}},
-	{Method: "prompt", Prompt: &job.Prompt{NumVirtualTokens: 3, PromptTuningInit: "sample_vocab"}},
-	{Method: "prefix", Prefix: &job.Prefix{NumVirtualTokens: 3}},
+	{Tuning: job.Tuning{Method: "full"}},
+	{Tuning: job.Tuning{Method: "lora", LoRA: &job.LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{methods.AllLinear}}}},
+	{Tuning: job.Tuning{Method: "ia3", IA3: &job.IA3{}}},
+	{
+		Tuning: job.Tuning{
+			Method:     "adapter",
+			Bottleneck: &job.Bottleneck{Architecture: "double_seq_bn", ReductionFactor: 4},
+		},
+	},
+	{Tuning: job.Tuning{Method: "prompt", Prompt: &job.Prompt{NumVirtualTokens: 3, PromptTuningInit: "sample_vocab"}}},
+	{Tuning: job.Tuning{Method: "prefix", Prefix: &job.Prefix{NumVirtualTokens: 3}}},
 }
 
 // refusals matches the models in testdata that refuse a method.
@@ -123,7 +128,7 @@ func TestTheLibrariesGiveTheLogitsOfPublishedEncoders(t *testing.T) {
 		require(t, err, json.Unmarshal(output, &want))
 		m, err := model.Load(backendtest.CPU(t), want.Dir, model.Options{})
 		require(t, err)
-		s, err := m.NewSession(job.Spec{Method: "ia3", IA3: &job.IA3{}}) // it starts as the identity
+		s, err := m.NewSession(job.Spec{Tuning: job.Tuning{Method: "ia3", IA3: &job.IA3{}}}) // it starts as the identity
 		require(t, err)
 		require(t, s.Upload(s.Initial()))
 		got, err := s.Logits(shard.PadInputs([]shard.Example{{Tokens: want.Tokens}}, 1, len(want.Tokens)))
@@ -229,7 +234,7 @@ func (r result) check(t *testing.T) {
 	info, tensors, err := OpenOn(r.Dir, r.Base)
 	dir := r.Base
 	if errors.Is(err, fs.ErrNotExist) {
-		dir, info.Spec, err = r.Dir, job.Spec{Method: "full"}, nil
+		dir, info.Spec, err = r.Dir, job.Spec{Tuning: job.Tuning{Method: "full"}}, nil
 	}
 	require(t, err)
 	s, err := sessionOn(t, dir, info.Spec)

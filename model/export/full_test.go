@@ -48,7 +48,7 @@ func TestAFullModelIsADirectoryOfItsOwn(t *testing.T) {
 	tensors := weightsOf(t, dir)
 	out := filepath.Join(t.TempDir(), "model")
 	for dtype, stored := range dtypes { // one replaces the other
-		sum, err := FullModel(out, dir, job.Spec{SaveDtype: dtype}, tensors)
+		sum, err := FullModel(out, dir, job.Spec{Saving: job.Saving{SaveDtype: dtype}}, tensors)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -115,7 +115,9 @@ func TestAClassifierIsReadAsTransformersReadsIt(t *testing.T) {
 		}},
 	} {
 		dir, out := base(t), filepath.Join(t.TempDir(), "model")
-		if _, err := FullModel(out, dir, job.Spec{TaskType: tt.task, Labels: tt.labels}, weightsOf(t, dir)); err != nil {
+		if _, err := FullModel(out, dir, job.Spec{
+			Objective: job.Objective{TaskType: tt.task, Labels: tt.labels},
+		}, weightsOf(t, dir)); err != nil {
 			t.Fatal(err)
 		}
 		got := keysOf(t, filepath.Join(out, configFile))
@@ -133,7 +135,9 @@ func TestAnUnknownFamilyBecomesNoClassifier(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, configFile), []byte(config), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	_, err := FullModel(filepath.Join(t.TempDir(), "model"), dir, job.Spec{TaskType: tasks.Regression}, weightsOf(t, dir))
+	_, err := FullModel(filepath.Join(t.TempDir(), "model"), dir, job.Spec{
+		Objective: job.Objective{TaskType: tasks.Regression},
+	}, weightsOf(t, dir))
 	if err == nil || !strings.Contains(err.Error(), "gpt9") {
 		t.Errorf("%v, want an error that names gpt9", err)
 	}
@@ -156,7 +160,7 @@ func TestTheBaseIsNeverReplaced(t *testing.T) {
 		{out, dir, "float8", "save_dtype"},
 		{out, filepath.Join(dir, "none"), "", "config.json"},
 	} {
-		if _, err := FullModel(tt.out, tt.base, job.Spec{SaveDtype: tt.dtype}, tensors); err == nil ||
+		if _, err := FullModel(tt.out, tt.base, job.Spec{Saving: job.Saving{SaveDtype: tt.dtype}}, tensors); err == nil ||
 			!strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%+v: %v", tt, err)
 		}
@@ -167,7 +171,9 @@ func TestNumbersThatFloat16CannotHold(t *testing.T) {
 	dir, parent := base(t), t.TempDir()
 	tensors := weightsOf(t, dir)
 	tensors[0].Data[0] = 1e6
-	if _, err := FullModel(filepath.Join(parent, "model"), dir, job.Spec{SaveDtype: "float16"}, tensors); err == nil ||
+	if _, err := FullModel(filepath.Join(parent, "model"), dir, job.Spec{
+		Saving: job.Saving{SaveDtype: "float16"},
+	}, tensors); err == nil ||
 		!strings.Contains(err.Error(), "F16") {
 		t.Errorf("1e6 as float16: %v, want an error that names the type", err)
 	}
@@ -214,8 +220,12 @@ func TestWhatIsSavedIsExported(t *testing.T) {
 		{classifier, tensorsIn(t, "testdata/lora-gpt2-cls"), func(out string) (string, error) {
 			return Adapter(out, classifierOf(), tensorsIn(t, "testdata/lora-gpt2-cls"))
 		}},
-		{job.Spec{Method: "full", SaveDtype: "bfloat16", BaseModel: dir}, weightsOf(t, dir), func(out string) (string, error) {
-			return FullModel(out, dir, job.Spec{SaveDtype: "bfloat16"}, weightsOf(t, dir))
+		{job.Spec{
+			Model:  job.Model{BaseModel: dir},
+			Tuning: job.Tuning{Method: "full"},
+			Saving: job.Saving{SaveDtype: "bfloat16"},
+		}, weightsOf(t, dir), func(out string) (string, error) {
+			return FullModel(out, dir, job.Spec{Saving: job.Saving{SaveDtype: "bfloat16"}}, weightsOf(t, dir))
 		}},
 	} {
 		store := saved(t, tt.spec, tt.tensors)
@@ -259,7 +269,9 @@ func TestRowsArePaddedAsTheTokenizerDoes(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "tokenizer_config.json"), []byte(`{"pad_token": "<pad>"}`), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := FullModel(out, dir, job.Spec{TaskType: tasks.Regression}, weightsOf(t, dir)); err != nil {
+	if _, err := FullModel(out, dir, job.Spec{
+		Objective: job.Objective{TaskType: tasks.Regression},
+	}, weightsOf(t, dir)); err != nil {
 		t.Fatal(err)
 	}
 	want, _ := tok.ID("<pad>")

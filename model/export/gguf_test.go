@@ -78,7 +78,9 @@ func TestExportsKeepNamedChatTemplates(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, tt := range []struct{ learned, want string }{{"", "T"}, {"chatml", ""}} { // the second export replaces the first
-		_, err := publishModel(out, base, []byte(`{"exported_by": "carillon"}`), job.Spec{ChatTemplate: tt.learned},
+		_, err := publishModel(out, base, []byte(`{"exported_by": "carillon"}`), job.Spec{
+			Tokenization: job.Tokenization{ChatTemplate: tt.learned},
+		},
 			func(string) (string, error) { return "", nil })
 		if text, _ := os.ReadFile(filepath.Join(out, named)); err != nil || string(text) != tt.want {
 			t.Errorf("chat_template %q: %q, %v; want %q", tt.learned, text, err, tt.want)

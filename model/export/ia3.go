@@ -92,7 +92,11 @@ func parseIA3(data []byte) (info AdapterInfo, err error) {
 		return info, fmt.Errorf("exclude_modules is %q and modules_to_save %q, which are not supported for IA3", c.ExcludeModules, extra)
 	}
 	s := &job.IA3{TargetModules: c.TargetModules, FeedforwardModules: c.FeedForward}
-	info = AdapterInfo{Base: c.Base, Spec: job.Spec{Method: "ia3", BaseModel: c.Base, IA3: s, TaskType: task}, FanInFanOut: c.FanInFanOut}
+	info = AdapterInfo{Base: c.Base, Spec: job.Spec{
+		Model:     job.Model{BaseModel: c.Base},
+		Objective: job.Objective{TaskType: task},
+		Tuning:    job.Tuning{Method: "ia3", IA3: s},
+	}, FanInFanOut: c.FanInFanOut}
 	_, err = methods.New(info.Spec)
 	return info, err
 }

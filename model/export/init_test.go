@@ -65,14 +65,14 @@ func TestAJobStartsFromAnAdapter(t *testing.T) {
 
 // If a recipe leaves the method's section out, the adapter's is used.
 func TestASectionIsInherited(t *testing.T) {
-	got, err := InheritSection(job.Spec{Method: "lora", InitFrom: "testdata/lora-pattern-llama"})
+	got, err := InheritSection(job.Spec{Tuning: job.Tuning{Method: "lora", InitFrom: "testdata/lora-pattern-llama"}})
 	if err != nil || got.LoRA == nil || len(got.LoRA.RankPattern) == 0 {
 		t.Errorf("section %+v, %v", got.LoRA, err)
 	}
-	if got, err := InheritSection(job.Spec{Method: "lora"}); err != nil || got.LoRA != nil {
+	if got, err := InheritSection(job.Spec{Tuning: job.Tuning{Method: "lora"}}); err != nil || got.LoRA != nil {
 		t.Errorf("without an adapter: %+v, %v", got.LoRA, err)
 	}
-	if _, err := InheritSection(job.Spec{Method: "prefix", InitFrom: "testdata/prompt-gpt2"}); err == nil ||
+	if _, err := InheritSection(job.Spec{Tuning: job.Tuning{Method: "prefix", InitFrom: "testdata/prompt-gpt2"}}); err == nil ||
 		!strings.Contains(err.Error(), "is an adapter of method prompt; set method: prompt, not prefix") {
 		t.Error(err)
 	}

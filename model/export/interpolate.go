@@ -158,7 +158,10 @@ func copyDescription(dir, from string) error {
 	}
 	m, err := metadataIn(from)
 	if err == nil {
-		err = writeModules(dir, from, job.Spec{TaskType: m.Task, Input: m.InputFormat})
+		err = writeModules(dir, from, job.Spec{
+			Tokenization: job.Tokenization{Input: m.InputFormat},
+			Objective:    job.Objective{TaskType: m.Task},
+		})
 	}
 	if err != nil {
 		return err

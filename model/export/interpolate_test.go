@@ -62,7 +62,9 @@ func TestAFullModelIsScaledButNotItsNewHead(t *testing.T) {
 		x.Data[0]++
 		trained = append(trained, x)
 	}
-	if _, err := FullModel(dir+"/result", base, job.Spec{TaskType: tasks.SeqCls, Labels: []string{"a", "b"}}, trained); err != nil {
+	if _, err := FullModel(dir+"/result", base, job.Spec{
+		Objective: job.Objective{TaskType: tasks.SeqCls, Labels: []string{"a", "b"}},
+	}, trained); err != nil {
 		t.Fatal(err)
 	}
 	got, err := ScaleModel(dir+"/scaled", base, dir+"/result", 0.25)

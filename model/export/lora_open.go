@@ -63,7 +63,11 @@ func (c loraConfig) info() (AdapterInfo, error) {
 		ModulesToSave: extraModulesToSave(c.ModulesToSave, task.HasHead()),
 	}
 	return AdapterInfo{
-		Base: c.Base, Spec: job.Spec{Method: "lora", BaseModel: c.Base, LoRA: l, TaskType: task}, FanInFanOut: c.FanInFanOut,
+		Base: c.Base, Spec: job.Spec{
+			Model:     job.Model{BaseModel: c.Base},
+			Objective: job.Objective{TaskType: task},
+			Tuning:    job.Tuning{Method: "lora", LoRA: l},
+		}, FanInFanOut: c.FanInFanOut,
 	}, nil
 }
 

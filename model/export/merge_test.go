@@ -138,10 +138,15 @@ func TestWhatIsTrainedWholeReplacesTheBase(t *testing.T) {
 		trained []safetensors.Tensor
 		changed []string
 	}{
-		{job.Spec{Method: "bitfit"}, []safetensors.Tensor{trained}, []string{bias}},
-		{job.Spec{Method: "full", UnfrozenParameters: []string{bias}}, []safetensors.Tensor{trained}, []string{bias}},
+		{job.Spec{Tuning: job.Tuning{Method: "bitfit"}}, []safetensors.Tensor{trained}, []string{bias}},
+		{job.Spec{
+			Tuning: job.Tuning{Method: "full", UnfrozenParameters: []string{bias}},
+		}, []safetensors.Tensor{trained}, []string{bias}},
 		{
-			job.Spec{Method: "bitfit", TaskType: tasks.SeqCls, Labels: []string{"a", "b"}}, []safetensors.Tensor{trained, score},
+			job.Spec{
+				Objective: job.Objective{TaskType: tasks.SeqCls, Labels: []string{"a", "b"}},
+				Tuning:    job.Tuning{Method: "bitfit"},
+			}, []safetensors.Tensor{trained, score},
 			[]string{bias, head},
 		},
 	} {

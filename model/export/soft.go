@@ -232,7 +232,7 @@ func parseSoftPrompt(data []byte) (info AdapterInfo, err error) {
 	case len(extraModulesToSave(c.ModulesToSave, c.TaskType != nil && taskNamedInPEFT(*c.TaskType).HasHead())) > 0:
 		return info, fmt.Errorf("modules_to_save is %q; only a classifier's head is supported", c.ModulesToSave)
 	}
-	info = AdapterInfo{Base: c.Base, Spec: job.Spec{BaseModel: c.Base}}
+	info = AdapterInfo{Base: c.Base, Spec: job.Spec{Model: job.Model{BaseModel: c.Base}}}
 	if info.Spec.TaskType, err = taskFromPEFT(c.TaskType); err != nil {
 		return info, err
 	}

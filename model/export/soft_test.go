@@ -19,7 +19,7 @@ import (
 // modelOf is the configuration of one of the tests' models.
 func modelOf(t *testing.T, name string) AdapterInfo {
 	t.Helper()
-	info, err := NewAdapterInfo(job.Spec{BaseModel: "models/" + name}, "../testdata/"+name)
+	info, err := NewAdapterInfo(job.Spec{Model: job.Model{BaseModel: "models/" + name}}, "../testdata/"+name)
 	if err != nil {
 		t.Fatal(err)
 	}

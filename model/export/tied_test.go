@@ -72,7 +72,11 @@ func TestExportOfAnOutputLayer(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			base, out, back := filepath.Join("..", "testdata", name), filepath.Join(t.TempDir(), "out"), filepath.Join(t.TempDir(), "back")
-			spec := job.Spec{BaseModel: base, Method: "feature", Feature: &job.Feature{}, TaskType: task}
+			spec := job.Spec{
+				Model:     job.Model{BaseModel: base},
+				Objective: job.Objective{TaskType: task},
+				Tuning:    job.Tuning{Method: "feature", Feature: &job.Feature{}},
+			}
 			facts, err := model.Inspect(spec)
 			if err != nil || len(facts.Trainables) != 1 {
 				t.Fatalf("%v are trained, %v", facts.Trainables, err)

@@ -222,7 +222,7 @@ func TestLoadRefuses(t *testing.T) {
 }
 
 func TestATaskWithoutALinearModelIsRefused(t *testing.T) {
-	_, err := Train(t.Context(), nil, Job{Spec: job.Spec{TaskType: tasks.MaskedLM}})
+	_, err := Train(t.Context(), nil, Job{Spec: job.Spec{Objective: job.Objective{TaskType: tasks.MaskedLM}}})
 	if err == nil || !strings.Contains(err.Error(), "no linear model with the loss of task_type masked_lm") {
 		t.Error(err)
 	}

@@ -28,8 +28,12 @@ func must[T any](x T, err error) T {
 
 var (
 	training = rng.Key{1, 2}
-	lora     = job.Spec{Method: "lora", LoRA: &job.LoRA{R: 4, LoraAlpha: 8, TargetModules: []string{"all-linear"}}}
-	prompt   = job.Spec{Method: "prompt", Prompt: &job.Prompt{NumVirtualTokens: 3, PromptTuningInit: "sample_vocab"}}
+	lora     = job.Spec{
+		Tuning: job.Tuning{Method: "lora", LoRA: &job.LoRA{R: 4, LoraAlpha: 8, TargetModules: []string{"all-linear"}}},
+	}
+	prompt = job.Spec{
+		Tuning: job.Tuning{Method: "prompt", Prompt: &job.Prompt{NumVirtualTokens: 3, PromptTuningInit: "sample_vocab"}},
+	}
 )
 
 // fixture is a tiny model whose trainable parameters have moved from their initial values, as after init_from.
@@ -108,7 +112,9 @@ func TestGradientIsThatOfTheLoss(t *testing.T) {
 		spec job.Spec
 		rows int
 	}{
-		{"bert-base", tasks.Embedding, job.Spec{Method: "full"}, 3}, {"llama", tasks.Similarity, lora, 2}, {"bert-base", tasks.Reranker, lora, 3},
+		{"bert-base", tasks.Embedding, job.Spec{
+			Tuning: job.Tuning{Method: "full"},
+		}, 3}, {"llama", tasks.Similarity, lora, 2}, {"bert-base", tasks.Reranker, lora, 3},
 		{"llama", tasks.Reward, lora, 2}, {"llama", tasks.DPO, lora, 2}, {"gpt2", tasks.SimPO, prompt, 2}, {"gpt2", tasks.ORPO, lora, 2},
 	} {
 		t.Run(string(tt.task), func(t *testing.T) {

@@ -23,7 +23,9 @@ func (b *Base) WithAdapter(name, dir string) (*Model, error) {
 	if err := b.checkBase(info); err != nil {
 		return nil, err
 	}
-	spec := job.Spec{TaskType: info.Spec.TaskType, Labels: info.Spec.Labels, Pooling: info.Spec.Pooling}.WithMethod(info.Spec)
+	spec := job.Spec{
+		Objective: job.Objective{TaskType: info.Spec.TaskType, Labels: info.Spec.Labels, Pooling: info.Spec.Pooling},
+	}.WithMethod(info.Spec)
 	slot, err := b.slotFor(spec)
 	if err != nil {
 		return nil, err
@@ -40,7 +42,7 @@ func (b *Base) Alone(task tasks.Task, labels []string) (*Model, error) {
 	if err != nil {
 		return nil, err
 	}
-	slot, err := b.slotFor(job.Spec{TaskType: cmp.Or(task, recorded), Labels: labels})
+	slot, err := b.slotFor(job.Spec{Objective: job.Objective{TaskType: cmp.Or(task, recorded), Labels: labels}})
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +53,7 @@ func (b *Base) Alone(task tasks.Task, labels []string) (*Model, error) {
 // AtStart returns the model at step 0 of a job with this base: its init_from, or else its method's initial values. It samples at the
 // job's temperature.
 func (b *Base) AtStart(of job.Spec) (*Model, error) {
-	spec := job.Spec{TaskType: of.TaskType, Temperature: of.Temperature}
+	spec := job.Spec{Objective: job.Objective{TaskType: of.TaskType, Temperature: of.Temperature}}
 	of.BaseModel = b.dir
 	of, err := export.InheritSection(of)
 	if err != nil {

@@ -23,7 +23,10 @@ func twoAdapters(t *testing.T) (be *backend.Backend, base string, adapters []str
 	t.Helper()
 	be, base, first := tiny(t)
 	second, third := filepath.Join(t.TempDir(), "second"), filepath.Join(t.TempDir(), "prefix")
-	prefix := job.Spec{Method: "prefix", Seed: 5, Prefix: &job.Prefix{NumVirtualTokens: 3}}
+	prefix := job.Spec{
+		Tuning:   job.Tuning{Method: "prefix", Prefix: &job.Prefix{NumVirtualTokens: 3}},
+		Batching: job.Batching{Seed: 5},
+	}
 	if err := errors.Join(infertest.Adapter(be, base, second, -1), infertest.Untrained(be, base, third, prefix)); err != nil {
 		t.Fatal(err)
 	}

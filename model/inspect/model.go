@@ -40,7 +40,7 @@ func describeModel(r *Report) error {
 // readModel adds what package model finds in the configuration and the tensors. A
 // directory without weights is assumed to be for training from scratch.
 func (r *Report) readModel() {
-	spec := job.Spec{BaseModel: r.Dir, ReinitWeights: r.SHA256 == "" && r.Problem == "" && !r.pickled()}
+	spec := job.Spec{Model: job.Model{BaseModel: r.Dir, ReinitWeights: r.SHA256 == "" && r.Problem == "" && !r.pickled()}}
 	f, err := model.Inspect(spec)
 	if err != nil {
 		r.setProblem(err)

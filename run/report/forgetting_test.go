@@ -19,16 +19,26 @@ func TestForgettingWarning(t *testing.T) {
 		end  string // "": no warning
 	}{
 		{
-			job.Spec{TaskType: tasks.CausalLM, Method: "lora"},
+			job.Spec{Objective: job.Objective{TaskType: tasks.CausalLM}, Tuning: job.Tuning{Method: "lora"}},
 			"set kl_weight: 1, or replay such data during training, or merge with a scale of 0.5",
 		},
-		{job.Spec{TaskType: tasks.CausalLM, Method: "prefix", KLWeight: 1}, "skill, raise kl_weight, or replay such data during training"},
+		{job.Spec{
+			Objective: job.Objective{TaskType: tasks.CausalLM, KLWeight: 1},
+			Tuning:    job.Tuning{Method: "prefix"},
+		}, "skill, raise kl_weight, or replay such data during training"},
 		{
-			job.Spec{TaskType: tasks.SeqCls, Method: "lora"},
+			job.Spec{Objective: job.Objective{TaskType: tasks.SeqCls}, Tuning: job.Tuning{Method: "lora"}},
 			"on old.csv has grown by 0.3, above watch_limit 0.1; if it must keep that skill, replay such data during training",
 		},
-		{job.Spec{TaskType: tasks.CausalLM, Method: "lora", WatchLimit: 0.4}, ""},
-		{job.Spec{TaskType: tasks.Regression, Method: "lora"}, ""}, // 6 % of the error before
+		{job.Spec{
+			Objective:  job.Objective{TaskType: tasks.CausalLM},
+			Tuning:     job.Tuning{Method: "lora"},
+			Evaluation: job.Evaluation{WatchLimit: 0.4},
+		}, ""},
+		{job.Spec{
+			Objective: job.Objective{TaskType: tasks.Regression},
+			Tuning:    job.Tuning{Method: "lora"},
+		}, ""}, // 6 % of the error before
 	} {
 		if got := ForgettingWarning(tt.spec, f); !strings.HasSuffix(got, tt.end) || (got == "") != (tt.end == "") {
 			t.Errorf("%s with %s: the warning is %q, want the end %q", tt.spec.TaskType, tt.spec.Method, got, tt.end)

@@ -75,7 +75,10 @@ func (t Training) Advise() *run.Advice {
 		return nil
 	case t.Spec.IsFitted():
 		return try("Try a method that trains the model itself", "method=lora",
-			fmt.Sprintf("learning_rate=%g", job.Spec{Method: "lora", TaskType: t.Spec.TaskType}.DefaultLearningRate(t.Width)))
+			fmt.Sprintf("learning_rate=%g", job.Spec{
+				Objective: job.Objective{TaskType: t.Spec.TaskType},
+				Tuning:    job.Tuning{Method: "lora"},
+			}.DefaultLearningRate(t.Width)))
 	case t.wasTooShort():
 		return try("Try more steps", fmt.Sprint("max_steps=", job.MinSteps))
 	}

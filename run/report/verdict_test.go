@@ -15,7 +15,7 @@ import (
 )
 
 func TestOtherRate(t *testing.T) {
-	usual := job.Spec{Method: "lora"}.DefaultLearningRate(0)
+	usual := job.Spec{Tuning: job.Tuning{Method: "lora"}}.DefaultLearningRate(0)
 	for _, tt := range []struct {
 		name             string
 		rate, last, want float64
@@ -25,7 +25,10 @@ func TestOtherRate(t *testing.T) {
 		{"the default", usual, 1, usual / 3},
 		{"low, but the loss has risen", usual / 100, 2, usual / 300},
 	} {
-		v := Training{Spec: job.Spec{Method: "lora", LearningRate: tt.rate}, Curve: []train.Metrics{{Loss: 1}, {Loss: tt.last}}}
+		v := Training{Spec: job.Spec{
+			Tuning:       job.Tuning{Method: "lora"},
+			Optimization: job.Optimization{LearningRate: tt.rate},
+		}, Curve: []train.Metrics{{Loss: 1}, {Loss: tt.last}}}
 		if got := v.otherRate(); usual == 0 || got < 0.99*tt.want || got > 1.01*tt.want {
 			t.Errorf("%s: %g, want %g", tt.name, got, tt.want)
 		}

@@ -47,7 +47,7 @@ func (c *comparison) trialsOf(v variant) (all []trial.Trial) {
 
 // jobWith returns a spec that has only a method and the comparison's task.
 func (c *comparison) jobWith(method string) job.Spec {
-	return job.Spec{Method: method, TaskType: c.series.Plan.Spec.TaskType}
+	return job.Spec{Objective: job.Objective{TaskType: c.series.Plan.Spec.TaskType}, Tuning: job.Tuning{Method: method}}
 }
 
 // defaultsOf returns the changes of the recipe for a method: none for its own.

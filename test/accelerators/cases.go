@@ -116,7 +116,13 @@ func specOf(words []string) (job.Spec, error) {
 	if len(words) < 3 || configs[words[0]] == "" {
 		return job.Spec{}, fmt.Errorf("case %q: want a model, a method and a size, as in %q", words, sets["short"][0])
 	}
-	s := job.Spec{Method: words[1], Lanes: 1, Compression: "q8", ReinitWeights: true, Nodes: 1}
+	s := job.Spec{
+		Model:     job.Model{ReinitWeights: true},
+		Tuning:    job.Tuning{Method: words[1]},
+		Batching:  job.Batching{Lanes: 1},
+		AllReduce: job.AllReduce{Compression: "q8"},
+		Placement: job.Placement{Nodes: 1},
+	}
 	s.LoRA, s.Prefix = &job.LoRA{R: 8, LoraAlpha: 16, TargetModules: []string{"all-linear"}}, &job.Prefix{NumVirtualTokens: 20}
 	rows, length, _ := strings.Cut(words[2], "x")
 	s.MicroBatchSize, _ = strconv.Atoi(rows) // the model refuses a size of 0

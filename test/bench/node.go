@@ -80,8 +80,17 @@ func testGradient() []float32 {
 
 func (n *node) config(id job.NodeID, steps int, data *shard.Set, l train.Links, log *slog.Logger) train.Config {
 	spec := job.Spec{
-		Lanes: overheadLanes, MicroBatchSize: 1, SequenceLen: 128, MaxSteps: steps, Seed: 42, LearningRate: 1e-4, LRScheduler: "constant",
-		AdamBeta1: 0.9, AdamBeta2: 0.999, AdamEpsilon: 1e-8, MaxGradNorm: 1, Compression: "q8", Algorithm: "auto",
+		Tokenization: job.Tokenization{SequenceLen: 128},
+		Batching:     job.Batching{Lanes: overheadLanes, MicroBatchSize: 1, MaxSteps: steps, Seed: 42},
+		Optimization: job.Optimization{
+			LearningRate: 1e-4,
+			LRScheduler:  "constant",
+			AdamBeta1:    0.9,
+			AdamBeta2:    0.999,
+			AdamEpsilon:  1e-8,
+			MaxGradNorm:  1,
+		},
+		AllReduce: job.AllReduce{Compression: "q8", Algorithm: "auto"},
 	}
 	return train.Config{
 		Job: "bench", Self: id, Spec: spec, Steps: uint64(steps), Identity: "bench",

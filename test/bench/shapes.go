@@ -32,12 +32,15 @@ var methodNames = []string{"full", "lora", "adapter", "prompt", "prefix", "ia3",
 // spec returns the job for a method, with the same settings as in test/bench/methods.py.
 func (s shape) spec(method string) job.Spec {
 	return job.Spec{
-		Method: method, Seed: 1,
-		LoRA:       &job.LoRA{R: 8, LoraAlpha: 16, TargetModules: s.lora},
-		Bottleneck: &job.Bottleneck{Architecture: "seq_bn"},
-		Prompt:     &job.Prompt{NumVirtualTokens: 20, PromptTuningInit: "random"},
-		Prefix:     &job.Prefix{NumVirtualTokens: 20, PrefixInit: "random"},
-		IA3:        &job.IA3{},
+		Tuning: job.Tuning{
+			Method:     method,
+			LoRA:       &job.LoRA{R: 8, LoraAlpha: 16, TargetModules: s.lora},
+			Bottleneck: &job.Bottleneck{Architecture: "seq_bn"},
+			Prompt:     &job.Prompt{NumVirtualTokens: 20, PromptTuningInit: "random"},
+			Prefix:     &job.Prefix{NumVirtualTokens: 20, PrefixInit: "random"},
+			IA3:        &job.IA3{},
+		},
+		Batching: job.Batching{Seed: 1},
 	}
 }
 

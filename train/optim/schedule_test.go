@@ -42,7 +42,9 @@ func TestSchedulesAreThoseOfTransformers(t *testing.T) {
 			t.Errorf("no schedule for column %s", name)
 			continue
 		}
-		s, err := NewSchedule(job.Spec{LRScheduler: c.kind, WarmupSteps: c.warmup, LearningRate: 0.01})
+		s, err := NewSchedule(job.Spec{
+			Optimization: job.Optimization{LRScheduler: c.kind, WarmupSteps: c.warmup, LearningRate: 0.01},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -64,9 +66,9 @@ func TestWarmupRatioIsAShareOfAllSteps(t *testing.T) {
 		total uint64
 		top   uint64 // first step at the peak
 	}{
-		{job.Spec{WarmupRatio: 0.03}, 200, 6},
-		{job.Spec{WarmupRatio: 0.03}, 201, 7}, // rounded up, as transformers does
-		{job.Spec{WarmupRatio: 0.5, WarmupSteps: 4}, 200, 4},
+		{job.Spec{Optimization: job.Optimization{WarmupRatio: 0.03}}, 200, 6},
+		{job.Spec{Optimization: job.Optimization{WarmupRatio: 0.03}}, 201, 7}, // rounded up, as transformers does
+		{job.Spec{Optimization: job.Optimization{WarmupRatio: 0.5, WarmupSteps: 4}}, 200, 4},
 		{job.Spec{}, 200, 0},
 	} {
 		tt.spec.LRScheduler, tt.spec.LearningRate = "constant", 1
@@ -82,7 +84,7 @@ func TestWarmupRatioIsAShareOfAllSteps(t *testing.T) {
 }
 
 func TestNewScheduleRefusesAnUnknownName(t *testing.T) {
-	_, err := NewSchedule(job.Spec{LRScheduler: "exponential"})
+	_, err := NewSchedule(job.Spec{Optimization: job.Optimization{LRScheduler: "exponential"}})
 	if err == nil || !strings.Contains(err.Error(), `lr_scheduler "exponential": expected`) {
 		t.Errorf("error %v", err)
 	}

@@ -54,7 +54,10 @@ func Make(be *backend.Backend, dir, config string, vocab int, seed uint64) error
 
 // weights writes the random weights that a recipe with reinit_weights starts from.
 func weights(be *backend.Backend, dir string, seed uint64) error {
-	tensors, err := tensorsOf(be, dir, model.Options{ReinitWeights: true, Seed: seed}, job.Spec{Method: "full", Seed: seed})
+	tensors, err := tensorsOf(be, dir, model.Options{ReinitWeights: true, Seed: seed}, job.Spec{
+		Tuning:   job.Tuning{Method: "full"},
+		Batching: job.Batching{Seed: seed},
+	})
 	if err != nil {
 		return err
 	}
@@ -72,7 +75,13 @@ func weights(be *backend.Backend, dir string, seed uint64) error {
 
 // Adapter makes a LoRA adapter for the model in base, which changes its output, in dir. The change grows with times.
 func Adapter(be *backend.Backend, base, dir string, times float32) error {
-	spec := job.Spec{Method: "lora", Seed: 2, LoRA: &job.LoRA{R: 2, LoraAlpha: 64, TargetModules: []string{"c_attn", "c_fc"}, Bias: "none"}}
+	spec := job.Spec{
+		Tuning: job.Tuning{
+			Method: "lora",
+			LoRA:   &job.LoRA{R: 2, LoraAlpha: 64, TargetModules: []string{"c_attn", "c_fc"}, Bias: "none"},
+		},
+		Batching: job.Batching{Seed: 2},
+	}
 	tensors, err := tensorsOf(be, base, model.Options{}, spec)
 	if err != nil {
 		return err
