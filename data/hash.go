@@ -8,8 +8,8 @@ import (
 	"math"
 
 	"carillon/data/chat"
+	"carillon/data/ordered"
 	"carillon/data/schema"
-	"carillon/internal/jinja"
 )
 
 // Hash returns the hash of all examples in their order, including the validation split. The
@@ -69,7 +69,7 @@ func appendLists(b []byte, x *schema.Example) []byte {
 // chatDetails returns what a conversation has besides roles and texts, and a rejected answer, as JSON; nothing if there is no more.
 func chatDetails(x *schema.Example) []byte {
 	type details struct {
-		Fields jinja.Dict
+		Fields ordered.Object
 		Loss   chat.Loss
 		NoLoss []chat.TextRange
 	}

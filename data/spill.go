@@ -1,8 +1,8 @@
 package data
 
 import (
+	"carillon/data/ordered"
 	"carillon/data/schema"
-	"carillon/internal/jinja"
 	"carillon/internal/spill"
 	"carillon/shard"
 )
@@ -23,7 +23,7 @@ func spillValue(k *spill.Keeper, value any) any {
 		for i := range v {
 			v[i] = spillValue(k, v[i])
 		}
-	case jinja.Dict:
+	case ordered.Object:
 		for i := range v {
 			v[i].Value = spillValue(k, v[i].Value)
 		}

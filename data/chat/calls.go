@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/internal/jinja"
+	"carillon/data/ordered"
 )
 
 // ToolCall is a model's call of a tool.
@@ -36,9 +36,9 @@ func (c *Template) CallFormat(x Conversation) (CallFormat, error) {
 		return f, err
 	}
 	const name = "ring_bell"
-	function := jinja.Dict{{Key: "name", Value: name}, {Key: "arguments", Value: jinja.Dict{{Key: "bell", Value: "tenor"}}}}
-	call := jinja.Dict{{Key: "id", Value: "123456789"}, {Key: "type", Value: "function"}, {Key: "function", Value: function}}
-	probe := []Message{{Role: "user", Content: "ring"}, {Role: "assistant", Fields: jinja.Dict{{Key: CallsField, Value: []any{call}}}}}
+	function := ordered.Object{{Key: "name", Value: name}, {Key: "arguments", Value: ordered.Object{{Key: "bell", Value: "tenor"}}}}
+	call := ordered.Object{{Key: "id", Value: "123456789"}, {Key: "type", Value: "function"}, {Key: "function", Value: function}}
+	probe := []Message{{Role: "user", Content: "ring"}, {Role: "assistant", Fields: ordered.Object{{Key: CallsField, Value: []any{call}}}}}
 	text, err := c.render(probe, x.Tools, false)
 	if err != nil {
 		return f, err

@@ -5,16 +5,16 @@ import (
 	"fmt"
 	"maps"
 
-	"carillon/data/records"
+	"carillon/data/ordered"
 	"carillon/internal/jinja"
 	"carillon/job"
 )
 
-func variablesOf(kwargs job.Kwargs) jinja.Dict {
+func variablesOf(kwargs job.Kwargs) ordered.Object {
 	if !json.Valid([]byte(kwargs)) {
 		return nil
 	}
-	variables, _ := records.ParseOrdered([]byte(kwargs)).(jinja.Dict)
+	variables, _ := ordered.Parse([]byte(kwargs)).(ordered.Object)
 	return variables
 }
 
@@ -22,7 +22,9 @@ func variablesOf(kwargs job.Kwargs) jinja.Dict {
 func (c *Template) With(kwargs job.Kwargs) *Template {
 	with := *c
 	with.values = maps.Clone(c.values)
-	maps.Copy(with.values, variablesOf(kwargs).Map())
+	for _, v := range variablesOf(kwargs) {
+		with.values[v.Key] = templateValue(v.Value)
+	}
 	return &with
 }
 
@@ -47,7 +49,8 @@ var setDefault, _ = jinja.Parse(
 func (c *Template) TextWithDefaults(kwargs job.Kwargs) (text string) {
 	for _, v := range variablesOf(kwargs) {
 		if c.template.Reads(v.Key) {
-			tag, _ := setDefault.Render(map[string]any{"name": v.Key, "value": v.Value}) // training has accepted the value
+			values := map[string]any{"name": v.Key, "value": templateValue(v.Value)}
+			tag, _ := setDefault.Render(values) // training has accepted the value
 			text += tag
 		}
 	}

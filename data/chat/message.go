@@ -1,14 +1,16 @@
 package chat
 
-import "carillon/internal/jinja"
+import (
+	"carillon/data/ordered"
+)
 
 // Message is one turn of a conversation.
 type Message struct {
 	Role    string // system, user, assistant or tool
 	Content string
-	Fields  jinja.Dict  // others, such as tool_calls, for the chat template
-	Loss    Loss        // whether to train on it
-	NoLoss  []TextRange // parts of Content not to train on
+	Fields  ordered.Object // others, such as tool_calls, for the chat template
+	Loss    Loss           // whether to train on it
+	NoLoss  []TextRange    // parts of Content not to train on
 }
 
 // Loss says whether a message is trained on.
@@ -42,8 +44,8 @@ func (m Message) Calls() []string {
 // FunctionNames returns the names of tools, or of calls.
 func FunctionNames(tools []any) (names []string) {
 	for _, t := range tools {
-		tool, _ := t.(jinja.Dict)
-		function, ok := tool.Map()["function"].(jinja.Dict)
+		tool, _ := t.(ordered.Object)
+		function, ok := tool.Map()["function"].(ordered.Object)
 		if !ok {
 			function = tool
 		}
@@ -52,11 +54,6 @@ func FunctionNames(tools []any) (names []string) {
 		}
 	}
 	return names
-}
-
-// forTemplate returns a message as templates read it.
-func (m Message) forTemplate() jinja.Dict {
-	return append(jinja.Dict{{Key: "role", Value: m.Role}, {Key: "content", Value: m.Content}}, m.Fields...)
 }
 
 // WithSystem puts a system message before a conversation, unless it is "" or the conversation has its own.

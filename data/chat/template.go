@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/data/ordered"
 	"carillon/data/records"
 	"carillon/internal/bounded"
 	"carillon/internal/jinja"
@@ -81,7 +82,7 @@ func (c *Template) checkTools(x Conversation) error {
 	withoutCalls := slices.Clone(x.Messages)
 	for i, m := range x.Messages {
 		calls = append(calls, m.Calls()...)
-		withoutCalls[i].Fields = slices.DeleteFunc(slices.Clone(m.Fields), func(f jinja.Pair) bool { return f.Key == CallsField })
+		withoutCalls[i].Fields = slices.DeleteFunc(slices.Clone(m.Fields), func(f ordered.Field) bool { return f.Key == CallsField })
 	}
 	if err := c.checkWrites(x, Conversation{Messages: x.Messages}, FunctionNames(x.Tools)); err != nil {
 		return err
@@ -169,7 +170,7 @@ func (c *Template) render(messages []Message, tools []any, generationPrompt bool
 	}
 	values := map[string]any{"messages": turns, "add_generation_prompt": generationPrompt, "tools": nil, "documents": nil}
 	if len(tools) > 0 {
-		values["tools"] = tools
+		values["tools"] = templateValue(tools)
 	}
 	maps.Copy(values, c.values)
 	text, err := c.template.Render(values)

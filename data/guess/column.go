@@ -7,9 +7,9 @@ import (
 	"strings"
 	"unicode"
 
+	"carillon/data/ordered"
 	"carillon/data/records"
 	"carillon/data/schema"
-	"carillon/internal/jinja"
 )
 
 // Column is a column of a table, or a field of JSON records. The fields of an object are columns such as translation.en.
@@ -51,7 +51,7 @@ func profile(all []records.Record) (list columns) {
 	byName := map[string]*Column{}
 	var add func(name string, value any, row int)
 	add = func(name string, value any, row int) {
-		if object, ok := value.(jinja.Dict); ok && len(object) > 0 {
+		if object, ok := value.(ordered.Object); ok && len(object) > 0 {
 			for _, pair := range object {
 				add(name+"."+pair.Key, pair.Value, row)
 			}

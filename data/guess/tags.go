@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/data/ordered"
 	"carillon/data/records"
 	"carillon/data/schema"
-	"carillon/internal/jinja"
 	"carillon/job"
 	"carillon/job/tasks"
 )
@@ -106,7 +106,7 @@ func (c *Column) hasEntityTags() bool {
 
 // isSpan reports whether an item is a labeled part of a text: [0, 6, "PER"], or an object with these.
 func isSpan(item any) bool {
-	if object, ok := item.(jinja.Dict); ok {
+	if object, ok := item.(ordered.Object); ok {
 		fields := object.Map()
 		return fields["start"] != nil && fields["end"] != nil || fields["start_offset"] != nil
 	}

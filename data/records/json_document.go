@@ -7,7 +7,7 @@ import (
 	"regexp"
 	"slices"
 
-	"carillon/internal/jinja"
+	"carillon/data/ordered"
 	"carillon/job"
 )
 
@@ -111,13 +111,13 @@ func hasOnlyRows(fields map[string]any) bool {
 }
 
 // asObject returns an object, or a list as an object whose keys are those of a table without a header.
-func asObject(item any) (object jinja.Dict, ok bool) {
+func asObject(item any) (object ordered.Object, ok bool) {
 	cells, isList := item.([]any)
 	if !isList {
-		object, ok = item.(jinja.Dict)
+		object, ok = item.(ordered.Object)
 	}
 	for i, cell := range cells {
-		object = append(object, jinja.Pair{Key: fmt.Sprint("column", i+1), Value: cell})
+		object = append(object, ordered.Field{Key: fmt.Sprint("column", i+1), Value: cell})
 	}
 	return object, ok || isList
 }
@@ -133,7 +133,7 @@ func chooseField(err error, lists []string) error {
 
 // listsOfRecords returns the keys of an object's lists of objects, or if it has none those in the objects inside it, such as
 // result.items. The messages of a conversation are not records.
-func listsOfRecords(object jinja.Dict) []string {
+func listsOfRecords(object ordered.Object) []string {
 	var own, deeper []string
 	for _, pair := range object {
 		switch value := pair.Value.(type) {
@@ -141,7 +141,7 @@ func listsOfRecords(object jinja.Dict) []string {
 			if len(value) > 0 && isRecord(value[0]) {
 				own = append(own, pair.Key)
 			}
-		case jinja.Dict:
+		case ordered.Object:
 			for _, key := range listsOfRecords(value) {
 				deeper = append(deeper, pair.Key+"."+key)
 			}
@@ -154,21 +154,21 @@ func listsOfRecords(object jinja.Dict) []string {
 }
 
 func isRecord(value any) bool {
-	object, isObject := value.(jinja.Dict)
+	object, isObject := value.(ordered.Object)
 	fields := object.Map()
 	return isObject && (fields["role"] == nil || fields["content"] == nil) && (fields["from"] == nil || fields["value"] == nil)
 }
 
 // object returns the fields in their order.
-func (r Record) object() (object jinja.Dict) {
+func (r Record) object() (object ordered.Object) {
 	for _, name := range r.Names() {
-		object = append(object, jinja.Pair{Key: name, Value: r.Fields[name]})
+		object = append(object, ordered.Field{Key: name, Value: r.Fields[name]})
 	}
 	return object
 }
 
 // recordOf returns an object as a record. Of equal keys the last one counts.
-func recordOf(object jinja.Dict, from string) Record {
+func recordOf(object ordered.Object, from string) Record {
 	r := Record{Fields: make(map[string]any, len(object)), From: from}
 	for _, pair := range object {
 		if _, seen := r.Fields[pair.Key]; !seen {

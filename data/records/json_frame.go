@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"carillon/internal/jinja"
+	"carillon/data/ordered"
 )
 
 // pandasHint says how pandas writes JSON that has records.
@@ -37,7 +37,7 @@ func recordsByID(f *File, document Record) rowReader {
 	f.note(`the value of each key is a record, with the key in the column "id"`)
 	q := &queue{}
 	for _, pair := range document.object() {
-		object := slices.Concat(jinja.Dict{{Key: "id", Value: pair.Key}}, pair.Value.(jinja.Dict))
+		object := slices.Concat(ordered.Object{{Key: "id", Value: pair.Key}}, pair.Value.(ordered.Object))
 		q.waiting = append(q.waiting, queued{record: recordOf(object, fmt.Sprintf("%s, key %q", f.Name, pair.Key))})
 	}
 	return q
@@ -46,7 +46,7 @@ func recordsByID(f *File, document Record) rowReader {
 // commonKeys returns the keys of the values, or nil unless all are objects with the same keys.
 func commonKeys(fields map[string]any) (common []string) {
 	for _, value := range fields {
-		object, _ := value.(jinja.Dict)
+		object, _ := value.(ordered.Object)
 		keys := slices.Sorted(maps.Keys(object.Map()))
 		if len(keys) == 0 || common != nil && !slices.Equal(keys, common) {
 			return nil

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/internal/jinja"
+	"carillon/data/ordered"
 )
 
 // ParseObject parses one JSON object. Numbers stay json.Number. Objects inside it become
-// a jinja.Dict, because a chat template writes them in the order of their keys.
+// an ordered.Object, because a chat template writes them in the order of their keys.
 func ParseObject(data []byte) (map[string]any, error) {
 	v, err := ParseJSON(data)
 	if plain, found := withoutNaN(data); err != nil && found {
@@ -31,7 +31,7 @@ func ParseObject(data []byte) (map[string]any, error) {
 	}
 	for _, value := range fields {
 		if hasObject(value) {
-			return ParseOrdered(data).(jinja.Dict).Map(), nil
+			return ordered.Parse(data).(ordered.Object).Map(), nil
 		}
 	}
 	return fields, nil
@@ -49,7 +49,7 @@ func (o *keyOrder) of(fields map[string]any, data []byte) []string {
 	plain, _ := withoutNaN(data)
 	seen := map[string]bool{}
 	*o = nil
-	for _, pair := range ParseOrdered(plain).(jinja.Dict) {
+	for _, pair := range ordered.Parse(plain).(ordered.Object) {
 		if !seen[pair.Key] {
 			seen[pair.Key] = true
 			*o = append(*o, pair.Key)
@@ -79,35 +79,6 @@ func hasObject(value any) bool {
 		return slices.ContainsFunc(v, hasObject)
 	}
 	return false
-}
-
-// ParseOrdered parses a value that ParseJSON has accepted, with a jinja.Dict for each object.
-func ParseOrdered(data []byte) any {
-	d := json.NewDecoder(bytes.NewReader(data))
-	d.UseNumber()
-	return nextValue(d)
-}
-
-func nextValue(d *json.Decoder) any {
-	token, _ := d.Token() // there are no errors, because the text has been parsed before
-	switch token {
-	case json.Delim('['):
-		list := []any{}
-		for d.More() {
-			list = append(list, nextValue(d))
-		}
-		d.Token()
-		return list
-	case json.Delim('{'):
-		object := jinja.Dict{}
-		for d.More() {
-			key, _ := d.Token()
-			object = append(object, jinja.Pair{Key: key.(string), Value: nextValue(d)})
-		}
-		d.Token()
-		return object
-	}
-	return token
 }
 
 // withoutNaN replaces NaN, Infinity and -Infinity by null, which is how pandas reads them.
@@ -151,7 +122,7 @@ func lenNaN(data []byte) int {
 func ListOf(value any) (list []any, ok bool) {
 	if text, isText := value.(string); isText && strings.HasPrefix(strings.TrimSpace(text), "[") {
 		if _, err := ParseJSON([]byte(text)); err == nil {
-			value = ParseOrdered([]byte(text))
+			value = ordered.Parse([]byte(text))
 		}
 	}
 	list, ok = value.([]any)

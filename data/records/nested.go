@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"carillon/internal/jinja"
+	"carillon/data/ordered"
 )
 
 // nestings are the known layouts in which an object holds several examples. Other lists stay in their field, because they may be
@@ -63,14 +63,14 @@ func unnest(r Record) (all []Record) {
 
 // leaves returns the objects at the end of a path of lists, each after the other fields of the objects around it. ok is
 // false if the path leads through anything else.
-func leaves(object jinja.Dict, path []string) (all []jinja.Dict, ok bool) {
+func leaves(object ordered.Object, path []string) (all []ordered.Object, ok bool) {
 	if len(path) == 0 {
-		return []jinja.Dict{object}, true
+		return []ordered.Object{object}, true
 	}
 	items, isList := object.Map()[path[0]].([]any)
-	around := slices.DeleteFunc(slices.Clone(object), func(p jinja.Pair) bool { return p.Key == path[0] })
+	around := slices.DeleteFunc(slices.Clone(object), func(p ordered.Field) bool { return p.Key == path[0] })
 	for _, item := range items {
-		inner, isObject := item.(jinja.Dict)
+		inner, isObject := item.(ordered.Object)
 		below, ok := leaves(slices.Concat(around, inner), path[1:])
 		if !isObject || !ok {
 			return nil, false
@@ -85,7 +85,7 @@ const firstAnswerNote = `the column "answer" has the text of the first of the "a
 // withAnswerColumn is withFirstAnswer for SQuAD as Hugging Face's datasets writes it: answers: {text: [...], answer_start: [...]}.
 // The lists stay, because a template may name them.
 func withAnswerColumn(r Record) Record {
-	answers, _ := r.Fields["answers"].(jinja.Dict)
+	answers, _ := r.Fields["answers"].(ordered.Object)
 	if _, taken := r.Fields["answer"]; taken || answers == nil {
 		return r
 	}
@@ -101,18 +101,18 @@ func withAnswerColumn(r Record) Record {
 }
 
 // withFirstAnswer replaces SQuAD's answers, which are alternatives, by the text of the first. Without any it is null.
-func withFirstAnswer(f *File, example jinja.Dict) jinja.Dict {
+func withFirstAnswer(f *File, example ordered.Object) ordered.Object {
 	for i, pair := range example {
 		answers, isList := pair.Value.([]any)
 		if pair.Key != "answers" || !isList {
 			continue
 		}
 		f.note(firstAnswerNote)
-		example[i] = jinja.Pair{Key: "answer"}
+		example[i] = ordered.Field{Key: "answer"}
 		if len(answers) > 0 {
 			example[i].Value = answers[0]
 		}
-		if span, isObject := example[i].Value.(jinja.Dict); isObject {
+		if span, isObject := example[i].Value.(ordered.Object); isObject {
 			example[i].Value = span.Map()["text"]
 		}
 	}

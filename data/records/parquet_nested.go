@@ -7,7 +7,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/format"
 
-	"carillon/internal/jinja"
+	"carillon/data/ordered"
 )
 
 // rowAssembler builds a record from a row's values. Each value has two levels: the
@@ -97,20 +97,20 @@ func (a *rowAssembler) one(c *parquet.Column, wrapper bool) any {
 	return a.group(c)
 }
 
-func (a *rowAssembler) group(c *parquet.Column) jinja.Dict {
-	fields := make(jinja.Dict, len(c.Columns()))
+func (a *rowAssembler) group(c *parquet.Column) ordered.Object {
+	fields := make(ordered.Object, len(c.Columns()))
 	for i, child := range c.Columns() {
-		fields[i] = jinja.Pair{Key: child.Name(), Value: a.value(child, false)}
+		fields[i] = ordered.Field{Key: child.Name(), Value: a.value(child, false)}
 	}
 	return fields
 }
 
 // object makes one object of a map's pairs of key and value.
-func (a *rowAssembler) object(pairs *parquet.Column) jinja.Dict {
-	fields := jinja.Dict{}
+func (a *rowAssembler) object(pairs *parquet.Column) ordered.Object {
+	fields := ordered.Object{}
 	for _, p := range a.value(pairs, false).([]any) {
-		pair := p.(jinja.Dict) // key and value
-		fields = append(fields, jinja.Pair{Key: fmt.Sprint(pair[0].Value), Value: pair[1].Value})
+		pair := p.(ordered.Object) // key and value
+		fields = append(fields, ordered.Field{Key: fmt.Sprint(pair[0].Value), Value: pair[1].Value})
 	}
 	return fields
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/deprecated"
 
-	"carillon/internal/jinja"
+	"carillon/data/ordered"
 	"carillon/job"
 )
 
@@ -41,7 +41,7 @@ func allFields(list []Record) []map[string]any {
 // withMaps replaces the objects in a value by maps, which are easier to compare.
 func withMaps(value any) any {
 	switch v := value.(type) {
-	case jinja.Dict:
+	case ordered.Object:
 		fields := v.Map()
 		for name, inner := range fields {
 			fields[name] = withMaps(inner)

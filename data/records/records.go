@@ -29,7 +29,7 @@ const bufferSize = 1 << 16
 
 // Record is a record of a file.
 type Record struct {
-	Fields    map[string]any // nil, bool, string, json.Number, []any, jinja.Dict; []byte for Parquet's binary values
+	Fields    map[string]any // nil, bool, string, json.Number, []any, ordered.Object; []byte for Parquet's binary values
 	Columns   []string       // the field names, in the order of the file; nil for plain text
 	File      *File          // nil for a record that is from no file
 	From      string         // for errors: "data.jsonl:48213", "data.parquet, row 7"

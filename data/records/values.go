@@ -12,7 +12,7 @@ import (
 
 	"github.com/agnivade/levenshtein"
 
-	"carillon/internal/jinja"
+	"carillon/data/ordered"
 )
 
 // LookUp returns the value of a field. A name with a dot, such as translation.en, may be
@@ -22,7 +22,7 @@ func LookUp(fields map[string]any, name string) (any, bool) {
 		return v, true
 	}
 	outer, inner, _ := strings.Cut(name, ".")
-	object, ok := fields[outer].(jinja.Dict)
+	object, ok := fields[outer].(ordered.Object)
 	if !ok || inner == "" {
 		return nil, false
 	}

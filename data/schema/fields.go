@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/data/ordered"
 	"carillon/data/records"
-	"carillon/internal/jinja"
 	"carillon/job"
 )
 
@@ -72,7 +72,7 @@ func fieldNamesFor(key string, s Schema, first []records.Record) map[string]bool
 		value, _ := records.LookUp(r.Fields, s.fields[keyMessages])
 		messages, _ := records.ListOf(value)
 		for _, m := range messages {
-			object, _ := m.(jinja.Dict)
+			object, _ := m.(ordered.Object)
 			for _, pair := range object {
 				present[pair.Key] = true
 			}

@@ -11,8 +11,8 @@ import (
 	"unicode/utf8"
 
 	"carillon/data/chat"
+	"carillon/data/ordered"
 	"carillon/data/records"
-	"carillon/internal/jinja"
 )
 
 // The usual names of a message's field that says whether it has a loss: OpenAI's, ms-swift's,
@@ -106,7 +106,7 @@ func untrainedParts(text string, value any) ([]chat.TextRange, error) {
 	}
 	trained := make([]bool, utf8.RuneCountInString(text))
 	for i, item := range list {
-		object, _ := item.(jinja.Dict)
+		object, _ := item.(ordered.Object)
 		detail := object.Map()
 		from, okFrom := wholeNumber(detail["begin_offset"])
 		to, okTo := wholeNumber(detail["end_offset"])

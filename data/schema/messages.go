@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"carillon/data/chat"
+	"carillon/data/ordered"
 	"carillon/data/records"
-	"carillon/internal/jinja"
 	"carillon/job"
 )
 
@@ -90,7 +90,7 @@ func (p *rowParser) addSystem(messages []chat.Message) []chat.Message {
 
 // message parses one message.
 func (p *rowParser) message(turn any) (chat.Message, error) {
-	object, ok := turn.(jinja.Dict)
+	object, ok := turn.(ordered.Object)
 	if !ok {
 		return chat.Message{}, fmt.Errorf("%s, expected an object", records.Describe(turn))
 	}
@@ -124,8 +124,8 @@ func (p *rowParser) messageField(key string) string {
 }
 
 // otherFields returns what a chat template may read besides role and content.
-func (p *rowParser) otherFields(message jinja.Dict) jinja.Dict {
-	var others jinja.Dict
+func (p *rowParser) otherFields(message ordered.Object) ordered.Object {
+	var others ordered.Object
 	for _, f := range message {
 		isOwn := f.Key == p.messageField(keyRole) || f.Key == p.messageField(keyContent) || f.Key == "role" || f.Key == "content"
 		if !isOwn && !isEmpty(f.Value) && !p.marksLoss(f.Key) {
@@ -144,7 +144,7 @@ func isEmpty(value any) bool {
 		return v == "" || v == "[]"
 	case []any:
 		return len(v) == 0
-	case jinja.Dict:
+	case ordered.Object:
 		return len(v) == 0
 	}
 	return false
@@ -172,7 +172,7 @@ func (p *rowParser) content(fields map[string]any, isCall bool) (string, error) 
 func joinParts(name string, parts []any) (string, error) {
 	var b strings.Builder
 	for i, p := range parts {
-		object, _ := p.(jinja.Dict)
+		object, _ := p.(ordered.Object)
 		part := object.Map()
 		text, isString := part["text"].(string)
 		if whole, ok := p.(string); ok {

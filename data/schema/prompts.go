@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"carillon/data/chat"
+	"carillon/data/ordered"
 	"carillon/data/records"
-	"carillon/internal/jinja"
 	"carillon/job"
 	"carillon/objectives/grader"
 )
@@ -39,7 +39,7 @@ func HasInstructions(d job.Dataset) bool {
 // prompt reads a text, an instruction, or messages. asChat makes a conversation of any of them, as a chat type does.
 func (p *rowParser) prompt(x *Example, asChat bool) {
 	x.Messages, x.Tools = p.turns(keyPrompt), p.tools()
-	if object, ok := p.value(keyPrompt).(jinja.Dict); ok && x.Tools == nil { // OpenAI's input
+	if object, ok := p.value(keyPrompt).(ordered.Object); ok && x.Tools == nil { // OpenAI's input
 		inner := rowParser{row: records.Record{Fields: object.Map(), AllFields: p.row.AllFields}}
 		x.Tools = inner.tools()
 		p.err = cmp.Or(p.err, inner.err)
@@ -65,7 +65,7 @@ func (p *rowParser) prompt(x *Example, asChat bool) {
 func (p *rowParser) turns(key string) []chat.Message {
 	value := p.value(key)
 	list, _ := records.ListOf(value)
-	if object, ok := value.(jinja.Dict); ok {
+	if object, ok := value.(ordered.Object); ok {
 		if list, ok = records.ListOf(object.Map()["messages"]); !ok {
 			list = []any{object}
 		}
@@ -73,7 +73,7 @@ func (p *rowParser) turns(key string) []chat.Message {
 	if len(list) == 0 {
 		return nil
 	}
-	first, _ := list[0].(jinja.Dict)
+	first, _ := list[0].(ordered.Object)
 	own := *p
 	switch fields := first.Map(); {
 	case fields["from"] != nil && fields["value"] != nil:

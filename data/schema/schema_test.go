@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"carillon/data/chat"
+	"carillon/data/ordered"
 	"carillon/data/records"
-	"carillon/internal/jinja"
 )
 
 // rowsFrom makes rows of JSON objects.
@@ -26,14 +26,14 @@ func rowsFrom(t testing.TB, objects ...string) []records.Record {
 
 // In a Parquet file all objects of a column have the same fields, null if they lack them.
 func TestToolsInParquet(t *testing.T) {
-	object := func(city any) jinja.Dict {
-		return jinja.Dict{
-			{Key: "name", Value: "now"}, {Key: "arguments", Value: jinja.Dict{{Key: "city", Value: city}, {Key: "zone", Value: nil}}},
+	object := func(city any) ordered.Object {
+		return ordered.Object{
+			{Key: "name", Value: "now"}, {Key: "arguments", Value: ordered.Object{{Key: "city", Value: city}, {Key: "zone", Value: nil}}},
 		}
 	}
 	for _, allFields := range []bool{true, false} {
 		p := rowParser{row: records.Record{AllFields: allFields}}
-		m := chat.Message{Fields: jinja.Dict{{Key: chat.CallsField, Value: []any{jinja.Dict{{Key: "function", Value: object("Rome")}}}}}}
+		m := chat.Message{Fields: ordered.Object{{Key: chat.CallsField, Value: []any{ordered.Object{{Key: "function", Value: object("Rome")}}}}}}
 		if err := p.convertCalls(&m); err != nil {
 			t.Fatal(err)
 		}

@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"carillon/data/chat"
+	"carillon/data/ordered"
 	"carillon/data/records"
-	"carillon/internal/jinja"
 )
 
 // The fields of rows and messages about tools, as OpenAI and transformers name them. The
@@ -44,8 +44,8 @@ func (p *rowParser) tools() []any {
 }
 
 // asTool puts a function into the newer form.
-func asTool(function any) jinja.Dict {
-	return jinja.Dict{{Key: "type", Value: "function"}, {Key: "function", Value: function}}
+func asTool(function any) ordered.Object {
+	return ordered.Object{{Key: "type", Value: "function"}, {Key: "function", Value: function}}
 }
 
 // convertCalls puts the calls of a message into the form that chat templates expect: a list of
@@ -55,7 +55,7 @@ func (p *rowParser) convertCalls(m *chat.Message) error {
 	for i, f := range m.Fields {
 		switch f.Key {
 		case fieldCall:
-			m.Fields[i] = jinja.Pair{Key: chat.CallsField, Value: []any{asTool(parseArguments(p.withoutNulls(f.Value)))}}
+			m.Fields[i] = ordered.Field{Key: chat.CallsField, Value: []any{asTool(parseArguments(p.withoutNulls(f.Value)))}}
 		case chat.CallsField:
 			calls, ok := records.ListOf(f.Value)
 			if !ok {
@@ -63,7 +63,7 @@ func (p *rowParser) convertCalls(m *chat.Message) error {
 			}
 			for j, call := range calls {
 				call = p.withoutNulls(objectOf(call))
-				if dict, ok := call.(jinja.Dict); ok && dict.Map()["function"] == nil {
+				if dict, ok := call.(ordered.Object); ok && dict.Map()["function"] == nil {
 					call = asTool(call)
 				}
 				calls[j] = replaceValue(call, "function", parseArguments)
@@ -85,7 +85,7 @@ func objectOf(value any) any {
 	if _, err := records.ParseJSON([]byte(text)); err != nil || !strings.HasPrefix(strings.TrimSpace(text), "{") {
 		return value
 	}
-	return records.ParseOrdered([]byte(text))
+	return ordered.Parse([]byte(text))
 }
 
 // withoutNulls removes the fields that are null from a Parquet file's objects: all objects of a column have the fields of
@@ -95,11 +95,11 @@ func (p *rowParser) withoutNulls(value any) any {
 		return value
 	}
 	switch v := value.(type) {
-	case jinja.Dict:
-		kept := jinja.Dict{}
+	case ordered.Object:
+		kept := ordered.Object{}
 		for _, f := range v {
 			if f.Value != nil {
-				kept = append(kept, jinja.Pair{Key: f.Key, Value: p.withoutNulls(f.Value)})
+				kept = append(kept, ordered.Field{Key: f.Key, Value: p.withoutNulls(f.Value)})
 			}
 		}
 		return kept
@@ -113,7 +113,7 @@ func (p *rowParser) withoutNulls(value any) any {
 
 // replaceValue returns an object in which f has replaced the value of a key.
 func replaceValue(object any, key string, f func(any) any) any {
-	dict, _ := object.(jinja.Dict)
+	dict, _ := object.(ordered.Object)
 	for i := range dict {
 		if dict[i].Key == key {
 			dict[i].Value = f(dict[i].Value)

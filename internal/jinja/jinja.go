@@ -1,7 +1,6 @@
 package jinja
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -50,28 +49,6 @@ func (d Dict) Map() map[string]any {
 		m[p.Key] = p.Value
 	}
 	return m
-}
-
-// MarshalJSON writes an object with the keys in their order.
-func (d Dict) MarshalJSON() ([]byte, error) {
-	var b bytes.Buffer
-	b.WriteByte('{')
-	for i, p := range d {
-		if i > 0 {
-			b.WriteByte(',')
-		}
-		key, err := json.Marshal(p.Key)
-		if err != nil {
-			return nil, err
-		}
-		value, err := json.Marshal(p.Value)
-		if err != nil {
-			return nil, err
-		}
-		b.Write(append(append(key, ':'), value...))
-	}
-	b.WriteByte('}')
-	return b.Bytes(), nil
 }
 
 // Render returns the text of a template. The values may be nil, bool, int, json.Number,

@@ -29,10 +29,7 @@ var importers = []struct {
 	{"github.com/xuri/", "data/records", "one place knows what users' files look like"},
 	{"github.com/klauspost/compress", "data/records", "one place knows what users' files look like"},
 	{"github.com/google/renameio", "internal/durable", "it does not sync the folder after the renaming"},
-	{
-		"carillon/internal/jinja", "data data/chat data/guess data/records data/schema",
-		"a template is somebody else's program; data/chat runs it, the others only make its values",
-	},
+	{"carillon/internal/jinja", "data/chat", "a template is somebody else's program, and one package runs it; records use data/ordered"},
 }
 
 // Another node must be able to repeat a step with the same bits, so no package may carry
