@@ -7,6 +7,7 @@ import (
 
 	"carillon/data/records"
 	"carillon/data/schema"
+	"carillon/internal/english"
 )
 
 // CheckBaseline returns an error unless a column has predictions of the kind that the examples need: for the validation
@@ -33,7 +34,7 @@ func (c *Corpus) CheckBaseline(column string, all bool) error {
 	case !schema.HasField(scored, column) && earlierForm.MatchString(column):
 		return fmt.Errorf("baseline: %s; the data does not go back that far", column)
 	case !schema.HasField(scored, column):
-		return fmt.Errorf("baseline: no column %q; the columns are %s", column, records.ListNames(records.FieldNames(scored), column))
+		return fmt.Errorf("baseline: no column %q; the columns are %s", column, english.ListNames(records.FieldNames(scored), column))
 	case first.Type == schema.TypeText:
 		return fmt.Errorf("baseline: %s; plain texts have no output to compare it with", column)
 	}

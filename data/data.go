@@ -12,6 +12,7 @@ import (
 	"carillon/data/schema"
 	"carillon/internal/hub"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // Env is what reading and tokenizing need from the program around them. A nil Env is the default Hub, without progress.
@@ -35,7 +36,7 @@ func orQuiet(env Env) Env {
 
 // readAll reads the datasets of a recipe in order, first datasets, then test_datasets.
 // It follows on_bad_row and split_by. Test data is read like the first dataset.
-func readAll(ctx context.Context, spec job.Spec, base guess.Base, env Env) ([]schema.Example, Report, error) {
+func readAll(ctx context.Context, spec job.Spec, base tasks.Base, env Env) ([]schema.Example, Report, error) {
 	var report Report
 	if len(spec.Datasets) == 0 {
 		return nil, report, errors.New("datasets: missing; expected at least one")
@@ -57,7 +58,7 @@ func readAll(ctx context.Context, spec job.Spec, base guess.Base, env Env) ([]sc
 
 // read reads a dataset as its place in the recipe demands. before are the sources of the datasets before it.
 func (s recipeDataset) read(
-	ctx context.Context, spec job.Spec, base guess.Base, before []Source, env Env,
+	ctx context.Context, spec job.Spec, base tasks.Base, before []Source, env Env,
 ) ([]schema.Example, Source, error) {
 	o := guessOptions(spec.TaskType, spec, base)
 	o.SplitBy, o.Like = spec.SplitBy, spec.Input.Dataset

@@ -13,9 +13,9 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/data/guess"
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // file writes a file and returns its path.
@@ -30,7 +30,7 @@ func file(t *testing.T, name, text string) string {
 
 // read returns the examples of some datasets.
 func read(ctx context.Context, sets ...job.Dataset) ([]schema.Example, Report, error) {
-	return readAll(ctx, job.Spec{Data: job.Data{Datasets: sets}}, guess.Decoder, nil)
+	return readAll(ctx, job.Spec{Data: job.Data{Datasets: sets}}, tasks.Decoder, nil)
 }
 
 // equal compares examples without their records.

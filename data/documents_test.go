@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/data/guess"
 	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
@@ -17,7 +16,7 @@ import (
 func resolvedFor(t *testing.T, task tasks.Task, records string, validation float64) (*Corpus, job.Spec, error) {
 	d := job.Dataset{Path: file(t, "a.jsonl", records)}
 	spec := job.Spec{Data: job.Data{Datasets: []job.Dataset{d}, ValSetSize: validation}, Objective: job.Objective{TaskType: task}}
-	c, err := LoadFor(t.Context(), spec, guess.Encoder, nil)
+	c, err := LoadFor(t.Context(), spec, tasks.Encoder, nil)
 	if err == nil {
 		spec, err = c.Resolve(spec, false)
 	}

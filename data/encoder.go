@@ -75,7 +75,7 @@ func DefaultTask(recordType string, encoderDecoder bool) tasks.Task {
 }
 
 // guessOptions returns the options for reading the records of a task, which may be "".
-func guessOptions(task tasks.Task, spec job.Spec, base guess.Base) guess.Options {
+func guessOptions(task tasks.Task, spec job.Spec, base tasks.Base) guess.Options {
 	if task == "" && len(spec.Graders) > 0 {
 		task = DefaultTask(schema.TypePrompt, false)
 	}

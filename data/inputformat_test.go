@@ -66,7 +66,7 @@ func TestPromptIsThatOfTheTraining(t *testing.T) {
 				t.Fatal(err)
 			}
 			text, conversation := inputs[0].Prompt(format)
-			if got, want := schema.WithSourcePrefix(format.SourcePrefix, text), tt.prefix+x.Prompt; got != want {
+			if got, want := format.WithSourcePrefix(text), tt.prefix+x.Prompt; got != want {
 				t.Errorf("prompt %q, want %q", got, want)
 			}
 			if got, want := said(chat.WithSystem(format.System, conversation)),

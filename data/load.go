@@ -3,9 +3,9 @@ package data
 import (
 	"context"
 
-	"carillon/data/guess"
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // Corpus holds the examples of a recipe's datasets, after the validation split and the
@@ -40,12 +40,12 @@ func (c *Corpus) GroupBy(name string) {
 // Load is LoadFor a decoder. The base model does not matter if the datasets have their types, as those of a resolved
 // spec do.
 func Load(ctx context.Context, spec job.Spec, env Env) (*Corpus, error) {
-	return LoadFor(ctx, spec, guess.Decoder, env)
+	return LoadFor(ctx, spec, tasks.Decoder, env)
 }
 
 // LoadFor reads the data of a recipe. What the recipe does not say about the columns is guessed, for a kind of base
 // model; if the spec has an Input, they are read like that.
-func LoadFor(ctx context.Context, spec job.Spec, base guess.Base, env Env) (*Corpus, error) {
+func LoadFor(ctx context.Context, spec job.Spec, base tasks.Base, env Env) (*Corpus, error) {
 	examples, report, err := readAll(ctx, spec, base, env)
 	if err != nil {
 		return nil, err

@@ -10,7 +10,6 @@ import (
 	"math"
 	"slices"
 
-	"carillon/data/guess"
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
@@ -23,9 +22,9 @@ var errReplaySelf = errors.New("no such file, and the base model no longer gener
 
 // readReplayed reads a replayed dataset: as the task's first one if it has those columns, else as what it is.
 func readReplayed(
-	ctx context.Context, d recipeDataset, spec job.Spec, base guess.Base, first Source, env Env,
+	ctx context.Context, d recipeDataset, spec job.Spec, base tasks.Base, first Source, env Env,
 ) ([]schema.Example, Source, error) {
-	task := cmp.Or(spec.TaskType, DefaultTask(first.Type, base == guess.EncoderDecoder))
+	task := cmp.Or(spec.TaskType, DefaultTask(first.Type, base == tasks.EncoderDecoder))
 	o := guessOptions(task, spec, base)
 	o.Like = &first.Dataset
 	examples, source, err := readDataset(ctx, d, spec, o, env)

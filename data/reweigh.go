@@ -9,6 +9,7 @@ import (
 
 	"carillon/data/guess"
 	"carillon/data/records"
+	"carillon/internal/english"
 	"carillon/job"
 )
 
@@ -22,7 +23,7 @@ func checkBalanceBy(s Source, name string) error {
 	case name == "":
 		return nil
 	case c == nil:
-		return fmt.Errorf("balance_by: no column %q; the columns are %s", name, records.ListNames(present, name))
+		return fmt.Errorf("balance_by: no column %q; the columns are %s", name, english.ListNames(present, name))
 	case c.Role == guess.Output:
 		return fmt.Errorf("balance_by: %s; it is the output: expected a column of groups (the key balance evens out the classes)", name)
 	}

@@ -94,7 +94,7 @@ func probeOf(in schema.Input, format job.InputFormat) Probe {
 		return Probe{Text: in.Text, Text2: in.Text2}
 	}
 	if messages == nil {
-		return Probe{Text: schema.WithSourcePrefix(format.SourcePrefix, text), Text2: in.Text2, Words: in.Words}
+		return Probe{Text: format.WithSourcePrefix(text), Text2: in.Text2, Words: in.Words}
 	}
 	p := Probe{Kwargs: format.ChatTemplateKwargs}
 	for _, message := range chat.WithSystem(format.System, messages) {

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"carillon/data"
-	"carillon/data/guess"
 	"carillon/data/records"
 	"carillon/data/schema"
 	"carillon/job"
@@ -142,21 +141,21 @@ func (r reader) readAsTrained(ctx context.Context, spec job.Spec) (*data.Corpus,
 }
 
 // kind returns what the model can do, now that it has its task.
-func (r reader) kind() guess.Base {
+func (r reader) kind() tasks.Base {
 	if r.task.ScoresAnswers() && r.input.IsChat() {
-		return guess.ChatModel
+		return tasks.ChatModel
 	}
 	switch r.task.Output() {
 	case tasks.TargetTokens:
-		return guess.EncoderDecoder
+		return tasks.EncoderDecoder
 	case tasks.NextTokens:
 		if r.input.IsChat() || r.input.Dataset == nil && r.hasChatTemplate {
-			return guess.ChatModel
+			return tasks.ChatModel
 		}
-		return guess.Decoder
+		return tasks.Decoder
 	case tasks.MaskedTokens, tasks.OneClass, tasks.ClassSet, tasks.TokenClasses, tasks.Number, tasks.Vector:
 	}
-	return guess.Encoder
+	return tasks.Encoder
 }
 
 // taskOf returns the task of the data, and an error if that is not the model's.

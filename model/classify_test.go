@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/data/guess"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/job/tasks"
@@ -199,7 +198,7 @@ func TestClassifiersCannotGenerate(t *testing.T) {
 }
 
 func TestKindOf(t *testing.T) {
-	for dir, want := range map[string]guess.Base{"gpt2": guess.Decoder, "bert-cls": guess.Encoder, "t5": guess.EncoderDecoder} {
+	for dir, want := range map[string]tasks.Base{"gpt2": tasks.Decoder, "bert-cls": tasks.Encoder, "t5": tasks.EncoderDecoder} {
 		if got, err := KindOf("testdata/" + dir); err != nil || got != want {
 			t.Errorf("%s: %v, %v", dir, got, err)
 		}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"carillon/data/guess"
 	"carillon/families"
 	"carillon/internal/bounded"
 	"carillon/internal/hub"
@@ -35,21 +34,21 @@ type Facts struct {
 }
 
 // KindOf returns what the model in dir can do. How data is read depends on it. A model that is not supported is an error.
-func KindOf(dir string) (guess.Base, error) {
+func KindOf(dir string) (tasks.Base, error) {
 	arch, err := architectureIn(dir)
 	if err != nil {
 		return 0, fmt.Errorf("base model %s: %w", hub.Portable(dir), err)
 	}
 	if _, is := arch.(families.EncoderDecoder); is {
-		return guess.EncoderDecoder, nil
+		return tasks.EncoderDecoder, nil
 	}
 	if !arch.Describe().Causal {
-		return guess.Encoder, nil
+		return tasks.Encoder, nil
 	}
 	if tok, err := OpenTokenizer(dir); err == nil && tok.ChatTemplate() != "" { // whoever tokenizes reports an error
-		return guess.ChatModel, nil
+		return tasks.ChatModel, nil
 	}
-	return guess.Decoder, nil
+	return tasks.Decoder, nil
 }
 
 // CheckConfig returns an error if the model that a config.json describes is not supported.

@@ -13,8 +13,8 @@ import (
 	"strings"
 
 	"carillon/data/ordered"
-	"carillon/data/records"
 	"carillon/internal/bounded"
+	"carillon/internal/english"
 	"carillon/internal/jinja"
 	"carillon/internal/tokenizer"
 )
@@ -117,7 +117,7 @@ func (c *Template) source(tok *tokenizer.Tokenizer) (string, error) {
 		if source == "" {
 			return "", fmt.Errorf(
 				"the base model has no chat template: set chat_template to one of %s, or to a file that ends in .jinja",
-				records.ListNames(templateNames(), ""))
+				english.ListNames(templateNames(), ""))
 		}
 		return source, nil
 	}
@@ -143,7 +143,7 @@ func TemplateText(template string) (string, error) {
 	source, err := templates.ReadFile("templates/" + template + ".jinja")
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrInvalid) {
 		return "", fmt.Errorf("chat_template %q is unknown: expected one of %s, or a file that ends in .jinja",
-			template, records.ListNames(templateNames(), template))
+			template, english.ListNames(templateNames(), template))
 	}
 	return string(source), err
 }

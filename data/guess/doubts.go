@@ -9,6 +9,7 @@ import (
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // doubts returns warnings where another reading may be meant. given is the dataset as the recipe has it, and read as it
@@ -37,7 +38,7 @@ func (t *table) doubts(given, read job.Dataset) (warnings []string) {
 				fmt.Sprintf("%q in %q is treated as a class; if it means that a record has no label, make it empty", mark, c.Name))
 		}
 	}
-	if read.Type == schema.TypeAlpaca && t.Base == ChatModel {
+	if read.Type == schema.TypeAlpaca && t.Base == tasks.ChatModel {
 		warnings = append(warnings, fmt.Sprintf("type %s trains in Alpaca's prompt, but a chat with this model uses its chat template; "+
 			"to train in that, set type: %s", schema.TypeAlpaca, schema.TypeInstruction))
 	}

@@ -25,24 +25,14 @@ import (
 
 	"carillon/data/records"
 	"carillon/data/schema"
+	"carillon/internal/english"
 	"carillon/job"
 	"carillon/job/tasks"
 )
 
-// Base is what a base model can do.
-type Base int
-
-// The kinds of base models.
-const (
-	Decoder        Base = iota // generates text, or gets a head
-	ChatModel                  // a decoder with a chat template
-	Encoder                    // only gets a head
-	EncoderDecoder             // only generates text
-)
-
 // Options are what the recipe says beside the dataset.
 type Options struct {
-	Base              Base
+	Base              tasks.Base
 	Task              tasks.Task // task_type, or ""
 	RecordType        string     // the only type that Task accepts; "": it accepts several
 	Retrieves         bool       // Task also accepts the type retrieval
@@ -117,7 +107,7 @@ func (t *table) checkNames(d job.Dataset) error {
 	} {
 		for _, name := range key.columns {
 			if name != "" && !present[name] && !schema.HasField(t.records, name) {
-				return fmt.Errorf("%s: no column %q; the columns are %s", key.name, name, records.ListNames(present, name))
+				return fmt.Errorf("%s: no column %q; the columns are %s", key.name, name, english.ListNames(present, name))
 			}
 		}
 	}
@@ -170,7 +160,7 @@ func (t *table) usualType(d job.Dataset) (string, error) {
 	s, _ := schema.New(d, t.records) // it fits
 	output := t.column(s.Output())
 	if output != nil && output.isTarget() &&
-		(t.Base == Encoder || t.Task.HasHead() || typ == schema.TypeSeq2Seq && t.Base != EncoderDecoder) {
+		(t.Base == tasks.Encoder || t.Task.HasHead() || typ == schema.TypeSeq2Seq && t.Base != tasks.EncoderDecoder) {
 		return "", nil
 	}
 	return typ, t.checkNoLabel(d, s)
@@ -178,7 +168,7 @@ func (t *table) usualType(d job.Dataset) (string, error) {
 
 // forBase returns the variant of a type for the base model. A chat model will be asked through its chat template.
 func (t *table) forBase(typ string) string {
-	if t.Base == ChatModel {
+	if t.Base == tasks.ChatModel {
 		return schema.ForChatModel(typ)
 	}
 	return typ
@@ -224,8 +214,10 @@ var typeByKind = map[Kind]string{
 }
 
 // generativeType is the type with which a base model learns to generate an output.
-var generativeType = map[Base]string{
-	Decoder: schema.TypePromptCompletion, ChatModel: schema.TypeInstruction, EncoderDecoder: schema.TypeSeq2Seq,
+var generativeType = map[tasks.Base]string{
+	tasks.Decoder:        schema.TypePromptCompletion,
+	tasks.ChatModel:      schema.TypeInstruction,
+	tasks.EncoderDecoder: schema.TypeSeq2Seq,
 }
 
 var errNothingToPredict = fmt.Errorf("no column has classes, labels or numbers, and the base model is an encoder, "+
@@ -238,22 +230,22 @@ func (t *table) typeFor(d job.Dataset, output string) (string, error) {
 	switch typ := cmp.Or(d.Type, t.RecordType); {
 	case typ != "":
 		return typ, nil
-	case output == "" && t.Base == Encoder && t.SplitBy != "" && t.column(t.SplitBy) != nil && t.column(t.SplitBy).isTarget():
+	case output == "" && t.Base == tasks.Encoder && t.SplitBy != "" && t.column(t.SplitBy) != nil && t.column(t.SplitBy).isTarget():
 		return "", fmt.Errorf("split_by: %s; it is the only column to predict: expected a column of groups or dates", t.SplitBy)
-	case output == "" && t.Base == Encoder && len(t.columns) == 1:
+	case output == "" && t.Base == tasks.Encoder && len(t.columns) == 1:
 		return "", fmt.Errorf("%w; if the lines have labels, set delimiter or label_position", errNothingToPredict)
-	case output == "" && t.Base == Encoder:
+	case output == "" && t.Base == tasks.Encoder:
 		return "", errNothingToPredict
 	case output == "":
 		return schema.TypeText, nil
 	case c == nil: // a column for each label
 		return schema.TypeMultiLabel, nil
-	case t.Base != EncoderDecoder && t.Task.Output() != tasks.NextTokens && typeByKind[c.Kind] != "" &&
-		!(c.Kind == Number && c.says(answer) && t.Base != Encoder):
+	case t.Base != tasks.EncoderDecoder && t.Task.Output() != tasks.NextTokens && typeByKind[c.Kind] != "" &&
+		!(c.Kind == Number && c.says(answer) && t.Base != tasks.Encoder):
 		return typeByKind[c.Kind], nil
 	case d.FieldLabel != "":
 		return schema.TypeClassification, nil
-	case t.Base != Encoder:
+	case t.Base != tasks.Encoder:
 		return generativeType[t.Base], nil
 	case c.Kind == ID && c.numbers > 0:
 		return schema.TypeRegression, nil

@@ -81,22 +81,22 @@ func TestTheRecipeDecides(t *testing.T) {
 		template job.Template
 	}{
 		{job.Dataset{}, Options{}, "prompt_completion question,context -> answer", "question: {question}\ncontext: {context}\nanswer:"},
-		{job.Dataset{}, Options{Base: Encoder}, "ask", ""},
-		{job.Dataset{}, Options{Base: Encoder, Baseline: "price"}, "classification question,context -> topic", ""},
+		{job.Dataset{}, Options{Base: tasks.Encoder}, "ask", ""},
+		{job.Dataset{}, Options{Base: tasks.Encoder, Baseline: "price"}, "classification question,context -> topic", ""},
 		{job.Dataset{}, Options{Task: tasks.Regression, RecordType: schema.TypeRegression}, "regression question,context -> price", ""},
 		{job.Dataset{Type: "classification"}, Options{}, "classification question,context -> topic", ""},
 		{
-			job.Dataset{Output: "topic"}, Options{Base: EncoderDecoder}, "seq2seq question,context -> topic",
+			job.Dataset{Output: "topic"}, Options{Base: tasks.EncoderDecoder}, "seq2seq question,context -> topic",
 			"question: {question}\ncontext: {context}",
 		},
 		{
 			job.Dataset{Input: []string{"context", "price"}, Output: "topic"}, Options{}, "classification context,price -> topic",
 			"context: {context}\nprice: {price}",
 		},
-		{job.Dataset{Template: "Q: {question}\nA:"}, Options{Base: ChatModel}, "instruction question -> answer", "Q: {question}\nA:"},
+		{job.Dataset{Template: "Q: {question}\nA:"}, Options{Base: tasks.ChatModel}, "instruction question -> answer", "Q: {question}\nA:"},
 		{job.Dataset{FieldText: "answer", FieldLabel: "price"}, Options{}, "regression answer -> price", ""},
 		{
-			job.Dataset{Output: "answer"}, Options{Base: Encoder},
+			job.Dataset{Output: "answer"}, Options{Base: tasks.Encoder},
 			`output: "answer" is long text with 60 different values, and the base model is an encoder`, "",
 		},
 		{job.Dataset{Template: "{question} {answer}"}, Options{}, "template: it formats only the input; remove {answer}", ""},
@@ -146,7 +146,7 @@ func TestDoubts(t *testing.T) {
 		"text:long reason:long label:int2":                    `the texts in ["reason"] are not used`,
 		"anchor:class14 text:prompts score:float":             "have the same input as another, but a different output",
 	} {
-		r, err := Read(job.Dataset{}, madeUp(t, layout, 100, 1), Options{Base: Encoder})
+		r, err := Read(job.Dataset{}, madeUp(t, layout, 100, 1), Options{Base: tasks.Encoder})
 		if got := strings.Join(r.Warnings, "; "); err != nil || !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("%s: %v, warnings %q; want %q", layout, err, got, want)
 		}
@@ -166,7 +166,7 @@ func TestNearlyEmptyColumnIsNoOutput(t *testing.T) {
 	if got := summary(Read(job.Dataset{}, all, Options{})); !strings.Contains(got, `"label" has a value in only 8 of 200 records`) {
 		t.Errorf("%s, want an error about the label", got)
 	}
-	r, err := Read(job.Dataset{}, all, Options{Base: Encoder})
+	r, err := Read(job.Dataset{}, all, Options{Base: tasks.Encoder})
 	if got := strings.Join(r.Warnings, "; "); err != nil || !strings.Contains(got, "to train on these, set output: label") {
 		t.Errorf("%v, warnings %q; want one about the label", err, got)
 	}
@@ -187,7 +187,7 @@ func TestDashAsAClassIsDoubted(t *testing.T) {
 }
 
 func TestSystemPromptInTheUsersMessageIsDoubted(t *testing.T) {
-	all, o := madeUp(t, "system_prompt:prompts question:long response:long", 60, 1), Options{Base: ChatModel}
+	all, o := madeUp(t, "system_prompt:prompts question:long response:long", 60, 1), Options{Base: tasks.ChatModel}
 	r, err := Read(job.Dataset{}, all, o)
 	if err != nil || !strings.Contains(fmt.Sprint(r.Warnings), "set input: question and field_system: system_prompt") {
 		t.Errorf("%v, warnings %q; want the keys for a system message", err, r.Warnings)
@@ -203,7 +203,7 @@ func TestSystemPromptInTheUsersMessageIsDoubted(t *testing.T) {
 
 func TestAlpacaPromptForAChatModelIsDoubted(t *testing.T) {
 	all := madeUp(t, "instruction:long output:long", 20, 1)
-	for base, want := range map[Base]int{Decoder: 0, ChatModel: 1} {
+	for base, want := range map[tasks.Base]int{tasks.Decoder: 0, tasks.ChatModel: 1} {
 		if r, err := Read(job.Dataset{Type: schema.TypeAlpaca}, all, Options{Base: base}); err != nil || len(r.Warnings) != want {
 			t.Errorf("base %d: %v, warnings %q; want %d", base, err, r.Warnings, want)
 		}
@@ -223,7 +223,7 @@ func FuzzRead(f *testing.F) {
 			}
 			all = append(all, records.Record{Fields: fields})
 		}
-		r, err := Read(job.Dataset{}, all, Options{Base: Base(base % 4)})
+		r, err := Read(job.Dataset{}, all, Options{Base: tasks.Base(base % 4)})
 		if err != nil {
 			return
 		}

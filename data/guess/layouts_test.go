@@ -16,6 +16,7 @@ import (
 	"carillon/data/records"
 	"carillon/internal/hub"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // maker makes up the values of a record.
@@ -140,7 +141,7 @@ func summary(r Reading, err error) string {
 	return strings.TrimSpace(fmt.Sprintf("%s %s -> %s", r.Dataset.Type, with(Input), with(Output)))
 }
 
-var bases = map[string]Base{"encoder": Encoder, "decoder": Decoder, "chat": ChatModel, "t5": EncoderDecoder}
+var bases = map[string]tasks.Base{"encoder": tasks.Encoder, "decoder": tasks.Decoder, "chat": tasks.ChatModel, "t5": tasks.EncoderDecoder}
 
 func TestLayoutsOfPublicDataSets(t *testing.T) {
 	text, err := os.ReadFile("testdata/layouts.txt")
@@ -175,7 +176,7 @@ func TestEveryColumnIsAccountedFor(t *testing.T) {
 		for _, i := range random.Perm(len(names))[:1+random.IntN(5)] {
 			layout += names[i] + ":" + kinds[random.IntN(len(kinds))] + " "
 		}
-		all, o := madeUp(t, layout, 40, seed), Options{Base: Base(random.IntN(4))}
+		all, o := madeUp(t, layout, 40, seed), Options{Base: tasks.Base(random.IntN(4))}
 		r, err := Read(job.Dataset{}, all, o)
 		first := all[0]
 		slices.Reverse(all)

@@ -67,14 +67,14 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 		return "", err
 	}
 	switch flags := targets.where((*Column).isFlag); {
-	case len(flags) >= minFlags && t.Task.Output() != tasks.NextTokens && t.Base != EncoderDecoder && !generates(typ):
+	case len(flags) >= minFlags && t.Task.Output() != tasks.NextTokens && t.Base != tasks.EncoderDecoder && !generates(typ):
 		return t.chooseTarget(targets)
 	case len(answers.where(said(answer))) > 0:
 		return t.only(slices.Concat(targets.where(said(label|answer)), answers).prefer((*Column).hasPlainName))
 	case len(targets) == 0 || t.Task.Output() == tasks.NextTokens:
-	case typ == "" && t.Base != Encoder && !t.isClear(targets[0], answers):
+	case typ == "" && t.Base != tasks.Encoder && !t.isClear(targets[0], answers):
 		return "", t.askWhatToLearn(slices.Concat(answers, targets), free)
-	case typ == "" && t.Base == Encoder && !targets[0].says(label|target|answer|entities) && targets[0].Kind != Labels &&
+	case typ == "" && t.Base == tasks.Encoder && !targets[0].says(label|target|answer|entities) && targets[0].Kind != Labels &&
 		slices.ContainsFunc(free.texts(), said(answer)):
 		return "", t.undecided("the records seem to have a text to generate, which an encoder cannot do; "+
 			"use a generative model, or predict another column", outputs(targets)...)
@@ -92,7 +92,7 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 			outputs(free.where(func(c *Column) bool { return c.Kind != LongText && c.Kind != Empty }))...)
 	case typ != "":
 		return "", errNoOutput
-	case t.Base == EncoderDecoder:
+	case t.Base == tasks.EncoderDecoder:
 		return "", errors.New("the base model is an encoder-decoder: expected records with a source text and a target text")
 	}
 	return "", t.checkNoSparseLabel()
@@ -134,7 +134,7 @@ func (t *table) isClear(c *Column, answers columns) bool {
 // askWhatToLearn offers each candidate as the output, and to continue the longest text.
 func (t *table) askWhatToLearn(candidates, free columns) error {
 	readings := outputs(candidates)
-	if texts := free.texts(); t.Base != EncoderDecoder && len(texts) > 0 {
+	if texts := free.texts(); t.Base != tasks.EncoderDecoder && len(texts) > 0 {
 		longest := slices.MaxFunc(texts, func(a, b *Column) int { return a.words - b.words })
 		readings = append(readings, job.Dataset{Type: schema.TypeText, Input: []string{longest.Name}})
 	}
@@ -154,7 +154,7 @@ func (t *table) targets(free columns, typ string) columns {
 	if flags := all.where((*Column).isFlag); len(flags) >= minFlags && !slices.ContainsFunc(all, said(label)) {
 		return all.where(func(c *Column) bool { return c.isFlag() || c.says(target) })
 	}
-	if described := all.where(func(c *Column) bool { return !c.says(aside) }); len(described) > 0 || t.Base != Encoder && typ == "" {
+	if described := all.where(func(c *Column) bool { return !c.says(aside) }); len(described) > 0 || t.Base != tasks.Encoder && typ == "" {
 		all = described
 	}
 	all = all.prefer(said(label | target | answer))
@@ -169,7 +169,7 @@ func (t *table) chooseTarget(targets columns) (string, error) {
 	flags := targets.where((*Column).isFlag)
 	all := strings.Join(flags.names(), ",")
 	switch {
-	case len(flags) < 2 || t.Base == EncoderDecoder:
+	case len(flags) < 2 || t.Base == tasks.EncoderDecoder:
 		return t.only(targets)
 	case len(flags) == len(targets) && len(flags) >= minFlags:
 		return all, nil
@@ -182,13 +182,13 @@ func (t *table) chooseTarget(targets columns) (string, error) {
 func (t *table) answers(free columns, typ string, inputs []string) columns {
 	texts := free.where(func(c *Column) bool { return c.isText() && !c.says(aside) || c.Kind == List && c.says(answer) })
 	switch {
-	case t.Base == Encoder || typ != "" && !generates(typ) || len(texts)+len(inputs) < 2:
+	case t.Base == tasks.Encoder || typ != "" && !generates(typ) || len(texts)+len(inputs) < 2:
 		return nil
 	case slices.ContainsFunc(texts, said(answer)):
 		return texts.where(said(answer))
-	case t.Base != EncoderDecoder && typ == "" && inputs == nil && len(texts.where(said(heading))) == len(texts)-1:
+	case t.Base != tasks.EncoderDecoder && typ == "" && inputs == nil && len(texts.where(said(heading))) == len(texts)-1:
 		return nil // a document with its title
-	case t.Base == EncoderDecoder && len(texts) == 2:
+	case t.Base == tasks.EncoderDecoder && len(texts) == 2:
 		texts = texts.prefer(said(heading))
 	}
 	return texts

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 func TestFormsOfLabels(t *testing.T) {
@@ -27,7 +28,7 @@ func TestFormsOfLabels(t *testing.T) {
 		{"text,a,b,c", []string{sentence + "1,0,-1", sentence + "0,-1,1", sentence + "-1,1,0"}, "ask"},
 	} {
 		all := recordsOf(t, "t.csv", csvOf(tt.header, 30, func(i int) string { return fmt.Sprintf(tt.lines[i%len(tt.lines)], i) }))
-		if got := summary(Read(job.Dataset{}, all, Options{Base: Encoder})); !strings.HasPrefix(got, tt.want) {
+		if got := summary(Read(job.Dataset{}, all, Options{Base: tasks.Encoder})); !strings.HasPrefix(got, tt.want) {
 			t.Errorf("%q: %s, want %s", tt.lines, got, tt.want)
 		}
 	}

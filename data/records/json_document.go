@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"carillon/data/ordered"
+	"carillon/internal/english"
 	"carillon/job"
 )
 
@@ -128,7 +129,7 @@ func chooseField(err error, lists []string) error {
 	for _, key := range lists {
 		present[key] = true
 	}
-	return job.FixableInDataset(fmt.Errorf("%w; such keys are %s", err, ListNames(present, "")), "field", lists...)
+	return job.FixableInDataset(fmt.Errorf("%w; such keys are %s", err, english.ListNames(present, "")), "field", lists...)
 }
 
 // listsOfRecords returns the keys of an object's lists of objects, or if it has none those in the objects inside it, such as

@@ -1,16 +1,11 @@
 package records
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/agnivade/levenshtein"
 
 	"carillon/data/ordered"
 )
@@ -27,34 +22,6 @@ func LookUp(fields map[string]any, name string) (any, bool) {
 		return nil, false
 	}
 	return LookUp(object.Map(), inner)
-}
-
-// ListNames lists names for an error, those most similar to wanted first.
-func ListNames(present map[string]bool, wanted string) string {
-	const maxNames = 20
-	if len(present) == 0 {
-		return "none"
-	}
-	names := slices.SortedFunc(maps.Keys(present), func(a, b string) int {
-		return cmp.Or(distance(a, wanted)-distance(b, wanted), strings.Compare(a, b))
-	})
-	var quoted []string
-	for _, name := range names[:min(len(names), maxNames)] {
-		quoted = append(quoted, fmt.Sprintf("%q", name))
-	}
-	text := strings.Join(quoted, ", ")
-	if n := len(names) - maxNames; n > 0 {
-		text += fmt.Sprintf(" and %d more", n)
-	}
-	return text
-}
-
-// distance returns the edit distance of two names, and 100 if one is very long.
-func distance(a, b string) int {
-	if len(a) > 100 || len(b) > 100 || b == "" {
-		return 100
-	}
-	return levenshtein.ComputeDistance(a, b)
 }
 
 // Describe names a value's type, and the value itself if it is short.

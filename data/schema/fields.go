@@ -8,6 +8,7 @@ import (
 
 	"carillon/data/ordered"
 	"carillon/data/records"
+	"carillon/internal/english"
 	"carillon/job"
 )
 
@@ -42,7 +43,7 @@ func namedFields(d job.Dataset) (named []namedField) {
 func checkNamedFields(named []namedField, first []records.Record) error {
 	for _, n := range named {
 		if !isMessageKey(n.key) && !HasField(first, n.field) {
-			return fmt.Errorf("%s: no field %q; the fields are %s", n.key, n.field, records.ListNames(records.FieldNames(first), n.field))
+			return fmt.Errorf("%s: no field %q; the fields are %s", n.key, n.field, english.ListNames(records.FieldNames(first), n.field))
 		}
 	}
 	return nil
@@ -50,7 +51,7 @@ func checkNamedFields(named []namedField, first []records.Record) error {
 
 // listFields lists the names of fields for an error, those most similar to wanted first.
 func listFields(fields map[string]any, wanted string) string {
-	return records.ListNames(records.FieldNames([]records.Record{{Fields: fields}}), wanted)
+	return english.ListNames(records.FieldNames([]records.Record{{Fields: fields}}), wanted)
 }
 
 // isMessageKey reports whether a key names a field of messages, not of rows.

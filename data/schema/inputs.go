@@ -133,8 +133,3 @@ func (in Input) field(name string) string {
 	text, _ := in.Fields[name].(string)
 	return text
 }
-
-// WithSourcePrefix puts a recipe's source_prefix before a text, unless the text begins with it.
-func WithSourcePrefix(prefix, text string) string {
-	return prefix + strings.TrimPrefix(text, prefix)
-}

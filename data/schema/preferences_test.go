@@ -8,10 +8,11 @@ import (
 	"carillon/data/guess"
 	"carillon/data/records"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // describePair returns the prompt and both answers of a record, or its error.
-func describePair(row string, base guess.Base) string {
+func describePair(row string, base tasks.Base) string {
 	fields, err := records.ParseObject([]byte(row))
 	if err != nil {
 		return err.Error()
@@ -55,11 +56,11 @@ var pairFormats = map[string]string{
 
 func TestFormatsOfPreferences(t *testing.T) {
 	for row, want := range pairFormats {
-		if got := describePair(pairMessages.Replace(row), guess.ChatModel); !strings.HasPrefix(got, want) {
+		if got := describePair(pairMessages.Replace(row), tasks.ChatModel); !strings.HasPrefix(got, want) {
 			t.Errorf("%s: %q, want %q", row, got, want)
 		}
 	}
-	if got := describePair(`{"instruction":"q","chosen":"a","rejected":"b"}`, guess.Decoder); !strings.HasSuffix(got, "Response:\n|a|b") {
+	if got := describePair(`{"instruction":"q","chosen":"a","rejected":"b"}`, tasks.Decoder); !strings.HasSuffix(got, "Response:\n|a|b") {
 		t.Errorf("without a chat template: %q, want Alpaca's prompt", got)
 	}
 }
@@ -68,5 +69,5 @@ func FuzzPreferences(f *testing.F) {
 	for row := range pairFormats {
 		f.Add(pairMessages.Replace(row))
 	}
-	f.Fuzz(func(_ *testing.T, row string) { describePair(row, guess.ChatModel) })
+	f.Fuzz(func(_ *testing.T, row string) { describePair(row, tasks.ChatModel) })
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"carillon/data/records"
+	"carillon/internal/english"
 )
 
 // The recipe's keys for the fields of an example's parts.
@@ -186,7 +187,7 @@ func (t datasetType) match(named []namedField, first []records.Record) (Schema, 
 		present := fieldNamesFor(p.key, s, first)
 		if name := s.fields[p.key]; name != "" {
 			if isMessageKey(p.key) && !present[name] {
-				return s, fmt.Errorf("%s: no message has a field %q; the fields are %s", p.key, name, records.ListNames(present, name))
+				return s, fmt.Errorf("%s: no message has a field %q; the fields are %s", p.key, name, english.ListNames(present, name))
 			}
 			continue
 		}
@@ -196,7 +197,7 @@ func (t datasetType) match(named []namedField, first []records.Record) (Schema, 
 			s.fields[p.key] = p.names[i]
 		case !p.optional:
 			return s, fmt.Errorf("no field %q, which type %s needs; the fields are %s (%s sets another name)",
-				p.names[0], t.name, records.ListNames(present, p.names[0]), p.key)
+				p.names[0], t.name, english.ListNames(present, p.names[0]), p.key)
 		}
 	}
 	return s, nil

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"carillon/data/records"
+	"carillon/internal/english"
 	"carillon/job"
 )
 
@@ -63,7 +64,7 @@ func severalTypesError(fits []Schema, all []records.Record) error {
 		types = append(types, s.typ)
 	}
 	return fmt.Errorf("records with the fields %s may be of type %s: set the dataset's type",
-		records.ListNames(records.FieldNames(all), ""), strings.Join(types, " or "))
+		english.ListNames(records.FieldNames(all), ""), strings.Join(types, " or "))
 }
 
 // withoutType removes the schema of a type, if there are others.

@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"carillon/data"
-	"carillon/data/guess"
 	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
@@ -35,10 +34,10 @@ func (p *Plan) readData(ctx context.Context, env run.Env) error {
 	if p.Spec.TaskType == "" && p.corpus.Sources()[0].Type == schema.TypeRetrieval && model.IsRegression(p.Spec.BaseModel) {
 		p.Spec.TaskType = tasks.Find(tasks.Task.ScoresDocuments)
 	}
-	if base == guess.Encoder && p.corpus.Sources()[0].FieldRejected != "" { // it cannot generate the answers
+	if base == tasks.Encoder && p.corpus.Sources()[0].FieldRejected != "" { // it cannot generate the answers
 		p.Spec.TaskType = cmp.Or(p.Spec.TaskType, tasks.Find(tasks.Task.ScoresAnswers))
 	}
-	if p.Spec, err = resolveTask(p.corpus, p.Spec, base == guess.EncoderDecoder); err != nil {
+	if p.Spec, err = resolveTask(p.corpus, p.Spec, base == tasks.EncoderDecoder); err != nil {
 		return err
 	}
 	if p.Spec.TaskType.Output() == tasks.Vector {

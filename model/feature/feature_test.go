@@ -15,7 +15,6 @@ import (
 	"gonum.org/v1/gonum/floats"
 
 	"carillon/data"
-	"carillon/data/guess"
 	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/job/tasks"
@@ -62,7 +61,7 @@ func newJob(t *testing.T, base string, n int, record func(i int) string, keys st
 			base, path, keys)))
 	spec.Feature.Pooling = cmp.Or(spec.Feature.Pooling, "mean") // as package plan does
 	corpus := must(data.Load(t.Context(), spec, nil))
-	spec = must(corpus.Resolve(spec, must(model.KindOf(base)) == guess.EncoderDecoder))
+	spec = must(corpus.Resolve(spec, must(model.KindOf(base)) == tasks.EncoderDecoder))
 	tokenized := must(corpus.Tokenize(t.Context(), spec, data.Model{Tokenizer: must(tokenizer.Open(base, "")), VocabSize: infertest.Vocab},
 		nil))
 	must(tokenized.Write(path + ".shard"))

@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"carillon/data/chat"
-	"carillon/data/schema"
 )
 
 // Request is a prompt for a model to continue, or a conversation to answer.
@@ -141,7 +140,7 @@ func (r Request) prompt(number int, config GenerationConfig) (prompt, error) {
 		return prompt{tokens: r.PromptIDs, end: -1}, nil
 	}
 	if r.Messages == nil {
-		return a.prompt(schema.WithSourcePrefix(a.Input.SourcePrefix, r.Prompt)), nil
+		return a.prompt(a.Input.WithSourcePrefix(r.Prompt)), nil
 	}
 	t, err := a.openChat(cmp.Or(config.ChatTemplate, a.ChatTemplate))
 	if err != nil {

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"carillon"
-	"carillon/data/guess"
 	"carillon/internal/hub"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/run"
 )
@@ -88,7 +88,7 @@ func (c *Catalog) locate(ctx context.Context, a carillon.Adapter) (Entry, error)
 		return e, err
 	}
 	kind, err := model.KindOf(dir)
-	e.Encoder = err == nil && kind == guess.Encoder
+	e.Encoder = err == nil && kind == tasks.Encoder
 	info, err := os.Stat(a.Path)
 	if err != nil { // it is a name on the hub
 		name, _, _ := strings.Cut(a.Path, "@")

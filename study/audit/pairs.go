@@ -13,6 +13,7 @@ import (
 	"carillon/data"
 	"carillon/data/records"
 	"carillon/eval"
+	"carillon/internal/english"
 	"carillon/job"
 	"carillon/metrics"
 )
@@ -75,7 +76,7 @@ func checkColumn(d *carillon.Data, column string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("no record has a field %q; the fields are %s", column, records.ListNames(records.FieldNames(all), column))
+	return fmt.Errorf("no record has a field %q; the fields are %s", column, english.ListNames(records.FieldNames(all), column))
 }
 
 func (a auditor) textOf(o *eval.Outcome, variant string) Text {

@@ -91,6 +91,51 @@ func TestNoDetours(t *testing.T) {
 	}
 }
 
+// The packages that must not depend on others, not even through a third.
+var independent = []struct {
+	packages, except, of, why string
+}{
+	{
+		packages: "model/...",
+		except:   "model/feature/words", // It is the TF-IDF baseline, which is fitted to examples and runs no model.
+		of:       "data/records",
+		why:      "it would link the readers of Excel and Parquet into every program that runs a model",
+	},
+}
+
+func TestIndirectDependencies(t *testing.T) {
+	imports := importsOf(t)
+	for _, rule := range independent {
+		for pkg := range imports {
+			if !matches(rule.packages, pkg) || matches(rule.except, pkg) {
+				continue
+			}
+			if chain := importChain(imports, pkg, rule.of, map[string]bool{}); chain != nil {
+				t.Errorf("%s: %s", strings.Join(chain, " imports "), rule.why)
+			}
+		}
+	}
+}
+
+// importChain returns the packages through which pkg depends on target, including both, or nil if it does not.
+func importChain(imports map[string][]string, pkg, target string, visited map[string]bool) []string {
+	if pkg == target {
+		return []string{pkg}
+	}
+	visited[pkg] = true
+
+	for _, path := range imports[pkg] {
+		next, ours := strings.CutPrefix(path, "carillon/")
+		if !ours || visited[next] {
+			continue
+		}
+		if chain := importChain(imports, next, target, visited); chain != nil {
+			return append([]string{pkg}, chain...)
+		}
+	}
+	return nil
+}
+
 var (
 	flagInText = regexp.MustCompile(`"[^"]*[ (]--[a-z][^"]*"`)
 	terminal   = regexp.MustCompile(`os\.Std(out|err)|fmt\.Print|\blog\.(Print|Fatal)`)
