@@ -83,8 +83,7 @@ func countDocuments(r *Report, x schema.Example, _ tokenizedExample) {
 }
 
 func previewDocuments(t *Tokenized, _ int, p *PreviewRow) {
-	g, _ := p.Group() // tokenizeDocuments has made it
-	for _, row := range g.Rows {
+	for _, row := range p.Group.Rows {
 		name := map[float32]string{0: "negative", 1: "positive"}[row.Target]
 		p.Headings = append(p.Headings, cmp.Or(name, fmt.Sprintf("score %g", row.Target)))
 	}

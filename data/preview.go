@@ -76,7 +76,7 @@ func (r PreviewRow) TrainedTokens() int { return countTrained(r.Example) }
 // previewRow decodes row i.
 func (t *Tokenized) previewRow(i int) PreviewRow {
 	p := PreviewRow{Example: t.rows[i].Example, From: t.rows[i].from}
-	if t.spec.TaskType.HasGroups() {
+	if p.Group != nil {
 		for _, row := range p.Rows(t.spec.TaskType) {
 			p.Segments = append(p.Segments, spansOf(t.tok, row.Tokens, func(at int) bool { return row.Labels[at] != shard.Ignore }))
 		}

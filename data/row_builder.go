@@ -146,7 +146,7 @@ func (b *rowBuilder) addRow(x shard.Example, from string) {
 	for _, row := range rows {
 		tokens += len(row.Tokens)
 	}
-	if r.Task.HasGroups() {
+	if x.Group != nil {
 		r.GroupRows = max(r.GroupRows, len(rows))
 	}
 	if x.Validation {

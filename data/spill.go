@@ -1,6 +1,8 @@
 package data
 
 import (
+	"slices"
+
 	"carillon/data/ordered"
 	"carillon/data/schema"
 	"carillon/internal/spill"
@@ -41,6 +43,18 @@ func spillExample(k *spill.Keeper, x schema.Example) schema.Example {
 }
 
 func spillRow(k *spill.Keeper, x shard.Example) shard.Example {
-	x.Tokens, x.Labels = k.Ints(x.Tokens), k.Ints(x.Labels)
+	if x.Group == nil {
+		x.Tokens = k.Ints(x.Tokens)
+		x.Labels = k.Ints(x.Labels)
+		return x
+	}
+
+	g := *x.Group
+	g.Rows = slices.Clone(g.Rows)
+	for i, row := range g.Rows {
+		g.Rows[i].Tokens = k.Ints(row.Tokens)
+	}
+	x.Group = &g
+	x.Tokens = g.Example().Tokens
 	return x
 }

@@ -17,8 +17,7 @@ var _ = addEncoder(tasks.GRPO, encoder{
 	types:  []string{schema.TypePrompt},
 	encode: encodePrompt,
 	preview: func(_ *Tokenized, _ int, p *PreviewRow) {
-		g, _ := p.Group() // encodePrompt has made it
-		p.Headings = []string{"prompt; the graders read " + g.Record}
+		p.Headings = []string{"prompt; the graders read " + p.Group.Record}
 	},
 	describe: func(Report) description { return description{trained: "without the sampled answers"} },
 })

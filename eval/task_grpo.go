@@ -76,7 +76,7 @@ func (m *Model) sample(ctx context.Context, r *Result, spec job.Spec, greedy boo
 	}
 	prompts, length := make([]shard.Group, len(examples)), 0
 	for i, x := range examples {
-		prompts[i], _ = x.Group() // the encoder has made it
+		prompts[i] = *x.Group
 		prompts[i].Position = uint64(i)
 		length = max(length, min(job.PaddedLength(len(x.Tokens)), room))
 	}

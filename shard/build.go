@@ -80,7 +80,7 @@ func write(w io.Writer, h header, order []*Example) (Hash, error) {
 	b := bufio.NewWriterSize(io.MultiWriter(w, sum), 1<<20)
 	b.Write(appendIndex(h.encode(), order)) // the Flush below reports the first error of all writes
 	for _, x := range order {
-		for _, words := range [][]int32{x.Tokens, x.Labels, x.Starts} {
+		for _, words := range [][]int32{x.Tokens, x.storedLabels(), x.Starts} {
 			writeInts(b, words)
 		}
 	}
@@ -98,7 +98,7 @@ func appendIndex(b []byte, order []*Example) []byte {
 	b = slices.Grow(b, entrySize*len(order))
 	end := uint64(0)
 	for _, x := range order {
-		end += uint64(len(x.Tokens) + len(x.Labels) + len(x.Starts))
+		end += uint64(len(x.Tokens) + x.storedLabelsLen() + len(x.Starts))
 		b = x.appendRow(b, end)
 	}
 	return b
@@ -108,7 +108,7 @@ func appendIndex(b []byte, order []*Example) []byte {
 func (x *Example) appendRow(b []byte, end uint64) []byte {
 	b = binary.LittleEndian.AppendUint64(b, end)
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(x.Tokens)))
-	return binary.LittleEndian.AppendUint32(b, uint32(len(x.Labels)))
+	return binary.LittleEndian.AppendUint32(b, uint32(x.storedLabelsLen()))
 }
 
 func writeInts(b *bufio.Writer, values []int32) {

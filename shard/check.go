@@ -77,10 +77,17 @@ func (c *checker) example(i int) error {
 	e := c.set.entry(i)
 	x, c.words = c.set.read(e, c.words)
 	x.Validation = uint64(i) >= c.set.header.train
+	c.seen.add(&x)
+
+	if c.seen.info.Task.HasGroups() {
+		if err := x.unpack(); err != nil {
+			return err
+		}
+	}
 	if err := x.check(c.seen.info); err != nil {
 		return err
 	}
-	c.seen.add(&x)
+
 	if end := e.at + 4*len(c.words); end-c.hashed >= hashStep {
 		c.hash(end)
 	}

@@ -24,8 +24,11 @@ type Example struct {
 	//   - tasks.MaskedTokens: the tokens themselves; Ignore for tokens that are never masked.
 	//   - tasks.ClassSet: the text's classes, ascending; there may be none.
 	//   - tasks.TokenClasses: one for each token, its class; Ignore for tokens without loss.
-	//   - a task with groups: see Group.Example.
+	//   - a task with groups: nil.
 	Labels []int32
+	// Group has the rows of an example of a task with groups, and is nil for other tasks. Tokens are then those of its longest
+	// row, by which examples are sorted. Group.Example sets both.
+	Group *Group
 	// Starts are where the second and later segments start in Tokens, ascending: the
 	// examples of a pack (tasks.NextTokens), or the second text of a pair (tasks.OneClass,
 	// tasks.Number, tasks.ClassSet). nil: one segment.
@@ -50,6 +53,9 @@ func (x *Example) check(info Info) error {
 	}
 	if info.Task.HasGroups() {
 		return x.checkGroup(info)
+	}
+	if x.Group != nil {
+		return fmt.Errorf("a group of rows; an example of %v has one row", info.Task)
 	}
 	switch info.Task.Output() {
 	case tasks.NextTokens:

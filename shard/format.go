@@ -55,7 +55,7 @@ func (h *header) add(x *Example) {
 		h.train++
 	}
 	h.tokens += uint64(len(x.Tokens))
-	h.words += uint64(len(x.Tokens) + len(x.Labels) + len(x.Starts))
+	h.words += uint64(len(x.Tokens) + x.storedLabelsLen() + len(x.Starts))
 }
 
 // wordsAt, poolsAt and hashAt return the byte offsets of the words, the pools and the hash.

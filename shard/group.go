@@ -2,7 +2,6 @@ package shard
 
 import (
 	"fmt"
-	"math"
 	"slices"
 
 	"carillon/job/tasks"
@@ -31,52 +30,19 @@ type Row struct {
 // maxGroupRows limits the memory of a lane.
 const maxGroupRows = 1 << 10
 
-// Example returns the group, which needs a row, as a shard stores it (docs/reference/formats.md#shard-version-2). Tokens are
-// those of the longest row, by which examples are sorted, and Labels hold everything else.
+// Example returns the example that consists of the group, which must have a row.
 func (g Group) Example() Example {
-	x := Example{Labels: []int32{g.Class, int32(len(g.Rows))}}
-	x.Tokens = slices.MaxFunc(g.Rows, func(a, b Row) int { return len(a.Tokens) - len(b.Tokens) }).Tokens
-	for _, r := range g.Rows {
-		length := int32(len(r.Tokens))
-		if slices.Equal(r.Tokens, x.Tokens) {
-			length, r.Tokens = -1, nil
-		}
-		x.Labels = append(x.Labels, r.Start, int32(math.Float32bits(r.Target)), length)
-		x.Labels = append(x.Labels, r.Tokens...)
-	}
-	x.Labels = append(x.Labels, []rune(g.Record)...)
-	return x
-}
-
-// Group is the inverse of Group.Example. The rows refer to the example's memory.
-func (x Example) Group() (g Group, err error) {
-	words := x.Labels
-	if len(words) < 2 || words[1] < 1 || words[1] > maxGroupRows {
-		return g, fmt.Errorf("expected a group of 1 to %d rows", maxGroupRows)
-	}
-	g.Class, g.Rows, words = words[0], make([]Row, words[1]), words[2:]
-	for i := range g.Rows {
-		if len(words) < 3 || words[2] < -1 || int(words[2]) > min(len(words)-3, len(x.Tokens)) {
-			return g, fmt.Errorf("row %d is truncated, or longer than the longest", i)
-		}
-		r, length := Row{Tokens: x.Tokens, Start: words[0], Target: math.Float32frombits(uint32(words[1]))}, words[2]
-		words = words[3:]
-		if length >= 0 {
-			r.Tokens, words = words[:length:length], words[length:]
-		}
-		g.Rows[i] = r
-	}
-	g.Record = string(words)
-	return g, nil
+	longest := slices.MaxFunc(g.Rows, func(a, b Row) int { return len(a.Tokens) - len(b.Tokens) })
+	return Example{Tokens: longest.Tokens, Group: &g}
 }
 
 // Rows returns each row of a valid group as an example of its own. For a task without groups it returns the example itself.
 func (x Example) Rows(task tasks.Task) (rows []Example) {
-	if !task.HasGroups() {
+	if x.Group == nil {
 		return []Example{x}
 	}
-	g, _ := x.Group()
-	for _, r := range g.Rows {
+
+	for _, r := range x.Group.Rows {
 		row := Example{Tokens: r.Tokens, Labels: slices.Repeat([]int32{Ignore}, len(r.Tokens))}
 		if r.Start > 0 && task.Generates() {
 			copy(row.Labels[r.Start:], r.Tokens[r.Start:])
@@ -88,22 +54,29 @@ func (x Example) Rows(task tasks.Task) (rows []Example) {
 	return rows
 }
 
-// checkGroup checks what the losses rely on.
+// checkGroup checks what the losses and the file format rely on.
 func (x *Example) checkGroup(info Info) error {
-	g, err := x.Group()
-	if err != nil {
-		return err
+	g := x.Group
+	if g == nil || len(g.Rows) < 1 || len(g.Rows) > maxGroupRows {
+		return errGroupSize
 	}
-	sampled := info.Task.Groups().Sampled
-	hasAnswers := info.Task.Generates() && !sampled
-	if n := len(g.Rows); sampled && n != 1 || hasAnswers && n != 2 || info.Task.Output() == tasks.Vector && n < 2 {
-		return fmt.Errorf("a group of %d rows does not fit %v", n, info.Task)
+	if x.Labels != nil {
+		return fmt.Errorf("%d labels beside a group, expected none", len(x.Labels))
 	}
+	if !fitsTask(len(g.Rows), info.Task) {
+		return fmt.Errorf("a group of %d rows does not fit %v", len(g.Rows), info.Task)
+	}
+
+	hasAnswers := info.Task.Example() == tasks.Pair && info.Task.Generates()
 	for i, r := range g.Rows {
+		startIsOutside := r.Start < 0 || int(r.Start) >= len(r.Tokens)
+		lacksPrompt := hasAnswers && r.Start == 0
 		switch {
+		case len(r.Tokens) > len(x.Tokens):
+			return fmt.Errorf("row %d has %d tokens, more than the %d of its example", i, len(r.Tokens), len(x.Tokens))
 		case slices.ContainsFunc(r.Tokens, func(id int32) bool { return !info.has(id) }):
 			return fmt.Errorf("row %d has a token outside the vocabulary of %d", i, info.Vocab)
-		case r.Start < 0 || int(r.Start) >= len(r.Tokens) || hasAnswers && r.Start == 0:
+		case startIsOutside || lacksPrompt:
 			return fmt.Errorf("row %d has %d tokens, and its second part starts at %d", i, len(r.Tokens), r.Start)
 		case r.Target-r.Target != 0:
 			return fmt.Errorf("row %d has the target %v, expected a finite number", i, r.Target)
@@ -112,14 +85,28 @@ func (x *Example) checkGroup(info Info) error {
 	return nil
 }
 
+// fitsTask reports whether the task's loss can use a group of this many rows.
+func fitsTask(rows int, task tasks.Task) bool {
+	switch task.Example() {
+	case tasks.Single:
+	case tasks.Prompt:
+		return rows == 1
+	case tasks.Pair:
+		return rows == 2 || task == tasks.Reward // Its loss takes any number of candidates, as a reranker's does.
+	case tasks.Candidates:
+		return rows >= 2 || task == tasks.Reranker // It reads the query and a document in one row.
+	}
+	return false
+}
+
 // groups fills b with the groups that it has picked, in new memory.
 func (s *Set) groups(b *Batch, p Sampler) {
 	*b = Batch{Task: s.header.info.Task, Len: p.length(b.picks), Real: len(b.picks), picks: b.picks}
 	for _, picked := range b.picks {
 		x, _ := s.read(s.entry(picked.example), nil)
-		g, _ := x.Group() // Open has checked it
+		g, _ := unpackGroup(x.Tokens, x.Labels) // Open has checked it
 		g.Position = picked.position
-		b.Groups = append(b.Groups, g)
+		b.Groups = append(b.Groups, *g)
 		b.Rows += len(g.Rows)
 	}
 }

@@ -128,14 +128,18 @@ func (s *Set) Validation(i int) Example { return s.copyOf(s.Len()+i, true) }
 func (s *Set) copyOf(i int, validation bool) Example {
 	x, _ := s.read(s.entry(i), nil)
 	x.Validation = validation
-	if x.Labels == nil && s.header.info.Task.Output() == tasks.NextTokens {
+
+	switch task := s.header.info.Task; {
+	case task.HasGroups():
+		_ = x.unpack() // Open has checked it
+	case x.Labels == nil && task.Output() == tasks.NextTokens:
 		x.Labels = slices.Clone(x.Tokens)
 	}
 	return x
 }
 
-// read returns an example as it is in the file, and the words that it refers to. It uses the
-// memory of buf if that is large enough.
+// read returns an example as it is in the file, with a group still packed, and the words that it refers to.
+// It uses the memory of buf if that is large enough.
 func (s *Set) read(e entry, buf []int32) (x Example, words []int32) {
 	n := e.tokens + e.labels + e.starts
 	words = slices.Grow(buf[:0], n)[:n]

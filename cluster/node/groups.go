@@ -106,7 +106,7 @@ func (l *pausedLane) Close() error {
 func fingerprintWithGraders(fingerprint string, graders grader.Set, data *shard.Set) (string, error) {
 	var answers []grader.Answer
 	for i := range min(data.Len(), 4) {
-		g, _ := data.Example(i).Group() // the shard was checked
+		g := data.Example(i).Group
 		for _, text := range []string{"", "42", "Yes, it is.", g.Record} {
 			answers = append(answers, grader.Answer{Completion: text, Ended: i%2 == 0, Record: json.RawMessage(g.Record)})
 		}

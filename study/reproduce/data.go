@@ -116,6 +116,9 @@ func countRows(set *shard.Set) map[xxh3.Uint128]int {
 
 // keyOf hashes what the model gets of a row. Labels that repeat the tokens may be left out.
 func keyOf(row shard.Example) xxh3.Uint128 {
+	if row.Group != nil {
+		return xxh3.HashString128(fmt.Sprint(*row.Group))
+	}
 	if slices.Equal(row.Labels, row.Tokens) {
 		row.Labels = nil
 	}

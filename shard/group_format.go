@@ -1,0 +1,100 @@
+package shard
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"unicode/utf8"
+)
+
+// A file stores a group in the place of an example's labels (docs/reference/formats.md#shard-version-2):
+//
+//	class, number of rows
+//	for each row: start, bits of the target, length, tokens
+//	the code points of the record
+const (
+	groupHeaderWords = 2
+	rowHeaderWords   = 3
+	// sameAsExample is the length of a row that has the example's own tokens. They are not stored again.
+	sameAsExample = -1
+)
+
+var errGroupSize = fmt.Errorf("expected a group of 1 to %d rows", maxGroupRows)
+
+// storedLabels returns the words that a file has in the place of the example's labels.
+func (x *Example) storedLabels() []int32 {
+	g := x.Group
+	if g == nil {
+		return x.Labels
+	}
+
+	words := make([]int32, 0, x.storedLabelsLen())
+	words = append(words, g.Class, int32(len(g.Rows)))
+	for _, r := range g.Rows {
+		words = append(words, r.Start, int32(math.Float32bits(r.Target)))
+		if slices.Equal(r.Tokens, x.Tokens) {
+			words = append(words, sameAsExample)
+			continue
+		}
+		words = append(words, int32(len(r.Tokens)))
+		words = append(words, r.Tokens...)
+	}
+	return append(words, []rune(g.Record)...)
+}
+
+// storedLabelsLen returns the length of storedLabels, without allocating them.
+func (x *Example) storedLabelsLen() int {
+	g := x.Group
+	if g == nil {
+		return len(x.Labels)
+	}
+
+	n := groupHeaderWords + rowHeaderWords*len(g.Rows) + utf8.RuneCountInString(g.Record)
+	for _, r := range g.Rows {
+		if !slices.Equal(r.Tokens, x.Tokens) {
+			n += len(r.Tokens)
+		}
+	}
+	return n
+}
+
+// unpack replaces the labels of an example that was read from a file by the group that they store.
+func (x *Example) unpack() error {
+	g, err := unpackGroup(x.Tokens, x.Labels)
+	if err != nil {
+		return err
+	}
+	x.Group = g
+	x.Labels = nil
+	return nil
+}
+
+// unpackGroup is the inverse of storedLabels. tokens are those of the example. The rows refer to the memory of both arguments.
+func unpackGroup(tokens, words []int32) (*Group, error) {
+	if len(words) < groupHeaderWords || words[1] < 1 || words[1] > maxGroupRows {
+		return nil, errGroupSize
+	}
+	g := &Group{Class: words[0], Rows: make([]Row, words[1])}
+	words = words[groupHeaderWords:]
+
+	for i := range g.Rows {
+		if len(words) < rowHeaderWords {
+			return nil, fmt.Errorf("row %d is truncated", i)
+		}
+		row := Row{Tokens: tokens, Start: words[0], Target: math.Float32frombits(uint32(words[1]))}
+		length := int(words[2])
+		words = words[rowHeaderWords:]
+
+		if length != sameAsExample {
+			if length < 0 || length > min(len(words), len(tokens)) {
+				return nil, fmt.Errorf("row %d is truncated, or longer than the longest", i)
+			}
+			row.Tokens = words[:length:length]
+			words = words[length:]
+		}
+		g.Rows[i] = row
+	}
+
+	g.Record = string(words)
+	return g, nil
+}
