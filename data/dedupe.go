@@ -63,6 +63,7 @@ func (s exampleSet) validationInputs() map[contentHash]bool {
 
 // contentOf returns the hash of everything that an example trains on.
 func contentOf(x schema.Example) contentHash {
+	x = asHashed(x)
 	h := sha256.New()
 	hashTexts(h, x.Type, x.Text, x.Text2, x.Prompt, x.Completion, x.Label)
 	for _, m := range x.Messages {
@@ -76,6 +77,7 @@ func contentOf(x schema.Example) contentHash {
 // inputOf returns the hash of an example's input, normalized: NFKC, lower case, single
 // spaces. If the input is empty, it hashes the completion.
 func inputOf(x schema.Example) contentHash {
+	x = asHashed(x)
 	texts := []string{x.Text, x.Text2, x.Prompt}
 	if n := len(x.Messages); n > 0 {
 		for _, m := range x.Messages[:n-1] {

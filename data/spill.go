@@ -35,7 +35,9 @@ func spillValue(k *spill.Keeper, value any) any {
 
 // spillExample spills the texts that a template has made of a record's fields.
 func spillExample(k *spill.Keeper, x schema.Example) schema.Example {
-	x.Text, x.Prompt = k.String(x.Text), k.String(x.Prompt)
+	x.Text = k.String(x.Text)
+	x.Prompt = k.String(x.Prompt)
+	x.GraderColumns = k.String(x.GraderColumns)
 	for i, m := range x.Messages {
 		x.Messages[i].Content = k.String(m.Content)
 	}

@@ -23,7 +23,7 @@ var _ = addEncoder(tasks.GRPO, encoder{
 })
 
 func encodePrompt(t *exampleTokenizer, x schema.Example, _ bool) (_ tokenizedExample, err error) {
-	prompt, conversation, record, _ := x.Question()
+	prompt, conversation, _, _ := x.Question()
 	tokens := t.encodeStart(prompt)
 	if isChat(x) {
 		tokens, err = t.chat.Prompt(conversation)
@@ -34,7 +34,7 @@ func encodePrompt(t *exampleTokenizer, x schema.Example, _ bool) (_ tokenizedExa
 	if err != nil {
 		return t.skipOrFail(x, err)
 	}
-	return t.wholeOrDropped(shard.Group{Rows: []shard.Row{{Tokens: tokens}}, Record: record}), nil
+	return t.wholeOrDropped(shard.Group{Rows: []shard.Row{{Tokens: tokens}}, Record: x.GraderColumns}), nil
 }
 
 // StopTokens returns the tokens that end an answer to the examples: the end of text, and for conversations the end of a turn.

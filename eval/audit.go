@@ -27,6 +27,7 @@ func (r *Result) Classes(o *Outcome) (truth, predicted []string) {
 // Shown returns an outcome's example for display: its input, and a language model's expected answer.
 func (o *Outcome) Shown() string {
 	_, _, answer, _ := o.Example.Question()
+	answer = cmp.Or(answer, o.Example.GraderColumns)
 	return shorten(strings.TrimSpace(strings.Join([]string{o.Example.Text, o.Example.Text2, o.Example.Given(), answer}, "\n")))
 }
 

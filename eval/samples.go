@@ -30,7 +30,8 @@ func (r *Result) Samples(n int) (all []run.Sample) {
 	groups := r.Answered()
 	for _, group := range groups[:min(n, len(groups))] {
 		o := group[0]
-		_, _, reference, _ := o.Example.Question()
+		_, _, answer, _ := o.Example.Question()
+		reference := cmp.Or(answer, o.Example.GraderColumns)
 		all = append(all, run.Sample{
 			From: o.Example.From, Input: shorten(o.Example.Given()), Expected: shorten(reference), Output: o.Prediction.MarkedAnswer(),
 		})

@@ -121,5 +121,5 @@ func (p *rowParser) gradedPrompt(x *Example) {
 		_, err = grader.References(p.Graders[i], record)
 	}
 	p.err = cmp.Or(p.err, err)
-	*x = x.WithAnswer(chat.Message{Role: "assistant", Content: string(record)})
+	x.GraderColumns = string(record)
 }

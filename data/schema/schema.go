@@ -49,9 +49,11 @@ type Example struct {
 	// Positives and Negatives are the documents for the query in Text, for retrieval. An embedding model's text with a class gets
 	// another text of that class as its positive.
 	Positives, Negatives []string
-	// Rejected is the worse answer of a preference. The chosen one is Completion, or the last of Messages. An example of type prompt
-	// has a JSON object in that place, with the columns that its graders read.
+	// Rejected is the worse answer of a preference. The chosen one is Completion, or the last of Messages.
 	Rejected *chat.Message
+	// GraderColumns is a JSON object with the columns that the graders read. Only an example of type prompt has it, and such an
+	// example has no answer.
+	GraderColumns string
 
 	Continued  bool   // the next example continues this Text, without an end of text
 	Group      string // the validation split never divides a group; "": a group of equal examples
@@ -67,8 +69,11 @@ type Example struct {
 }
 
 // Question returns what a language model gets to answer: a prompt, or else a conversation up to its last answer. It
-// also returns that answer. ok is false for an example without one, such as a plain text.
+// also returns that answer. ok is false for an example without a question, such as a plain text.
 func (x Example) Question() (prompt string, conversation chat.Conversation, answer string, ok bool) {
+	if x.Type == TypePrompt && x.Messages != nil {
+		return "", chat.Conversation{Messages: x.Messages, Tools: x.Tools}, "", true
+	}
 	for i, m := range slices.Backward(x.Messages) {
 		if m.HasLoss() && m.Role == "assistant" {
 			return "", chat.Conversation{Messages: x.Messages[:i], Tools: x.Tools}, m.Content, i > 0

@@ -6,9 +6,10 @@ import (
 	"carillon/data/chat"
 )
 
-// WithTexts returns a copy of the example in which change has replaced each text, prompt, completion and message.
+// WithTexts returns a copy of the example in which change has replaced each text, prompt, completion and message, and the
+// columns of the graders.
 func (x Example) WithTexts(change func(string) string) Example {
-	for _, text := range []*string{&x.Text, &x.Text2, &x.Prompt, &x.Completion, &x.given} {
+	for _, text := range []*string{&x.Text, &x.Text2, &x.Prompt, &x.Completion, &x.GraderColumns, &x.given} {
 		*text = change(*text)
 	}
 	for _, list := range []*[]string{&x.Positives, &x.Negatives} {
