@@ -77,7 +77,7 @@ func DefaultTask(recordType string, encoderDecoder bool) tasks.Task {
 // guessOptions returns the options for reading the records of a task, which may be "".
 func guessOptions(task tasks.Task, spec job.Spec, base tasks.Base) guess.Options {
 	if task == "" && len(spec.Graders) > 0 {
-		task = DefaultTask(schema.TypePrompt, false)
+		task = tasks.GRPO
 	}
 	o := guess.Options{Base: base, Task: task, Baseline: spec.Baseline, BalanceBy: spec.BalanceBy, Graders: spec.Graders}
 	types := slices.DeleteFunc(slices.Clone(encoders[task].types), func(typ string) bool { return typ == schema.TypeRetrieval })

@@ -31,7 +31,7 @@ func pairEncoder(rowOf rowEncoder, resolve func(*Corpus, job.Spec) (job.Spec, er
 		resolve: resolve,
 		encode:  rowOf.encodePair,
 		count: func(r *Report, x schema.Example, tokenized tokenizedExample) {
-			if r.Task.Generates() {
+			if r.Task != tasks.Reward {
 				tokenized.rows = tokenized.rows[0].Rows(r.Task)[:1]
 				countCausal(r, x, tokenized)
 			}

@@ -60,5 +60,5 @@ func (t *exampleTokenizer) checkEOS() error {
 		return nil
 	}
 	return fmt.Errorf("the base model has no end-of-text token: add eos_token to its tokenizer_config.json; "+
-		"an encoder such as BERT cannot generate text, only learn classes, numbers or task_type: %s", tasks.MaskedTokens.DefaultTask())
+		"an encoder such as BERT cannot generate text, only learn classes, numbers or task_type: %s", tasks.MaskedLM)
 }

@@ -222,7 +222,7 @@ var generativeType = map[tasks.Base]string{
 
 var errNothingToPredict = fmt.Errorf("no column has classes, labels or numbers, and the base model is an encoder, "+
 	"which cannot generate text: name the output, use a generative model, or set task_type: %s (%s for queries and documents)",
-	tasks.MaskedTokens.DefaultTask(), tasks.Vector.DefaultTask())
+	tasks.MaskedLM, tasks.Embedding)
 
 // typeFor returns the type for an output, which may be "". A type that is given stays.
 func (t *table) typeFor(d job.Dataset, output string) (string, error) {

@@ -5,6 +5,7 @@ import (
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // findInputs returns the columns that the model reads.
@@ -17,7 +18,7 @@ func (t *table) findInputs(typ, output string) ([]string, error) {
 	if output == "" || hintsOf(output)&digest != 0 { // a title is a summary itself
 		texts = texts.prefer(func(c *Column) bool { return !c.says(heading) })
 	}
-	if isPair := t.Task.HasGroups() && typ == schema.TypeRegression && len(texts) == 2; !isPair {
+	if isPair := t.Task.Example() == tasks.Candidates && typ == schema.TypeRegression && len(texts) == 2; !isPair {
 		texts = likeliest(texts)
 	}
 	if typ == schema.TypeInstruction { // it becomes the system message

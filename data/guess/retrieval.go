@@ -29,9 +29,8 @@ func (t *table) asRetrieval(d job.Dataset) (_ job.Dataset, ok bool, err error) {
 		c = t.column(s.Output())
 		return d, c == nil || 2*c.numbers <= c.filled, t.checkNoLabel(d, s)
 	case isWanted && !isGiven && inputs == nil && t.RecordType != schema.TypeRegression && t.pairScore() != nil:
-		similarity := tasks.Find(func(task tasks.Task) bool { return task.Output() == tasks.Vector && !task.Groups().InBatch })
 		return d, true, fmt.Errorf("%q may score pairs of texts, which task_type %s would ignore: set task_type: %s, or set input "+
-			"and output to a query and its document, or to a text and its class", t.pairScore().Name, t.Task, similarity)
+			"and output to a query and its document, or to a text and its class", t.pairScore().Name, t.Task, tasks.Similarity)
 	case !isWanted || !isGiven && output == "" && len(t.targets(t.free(inputs...), t.RecordType)) > 0:
 		return d, false, nil
 	}

@@ -79,7 +79,7 @@ const expectedTaggedWords = `expected a record for each sentence, with its words
 // checkEntities returns an error for named entities in a form that would be taken for another task.
 func (t *table) checkEntities(d job.Dataset) error {
 	_, output := d.Named()
-	if d.Type != "" && d.Type != schema.TypeTokenCls || t.Task != "" && t.Task.Output() != tasks.TokenClasses {
+	if d.Type != "" && d.Type != schema.TypeTokenCls || t.Task != "" && t.Task != tasks.TokenCls {
 		return nil
 	}
 	hasOther := slices.ContainsFunc(t.columns, func(c *Column) bool {
