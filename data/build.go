@@ -45,7 +45,7 @@ func (c *Corpus) Tokenize(ctx context.Context, spec job.Spec, m Model, env Env) 
 		return nil, err
 	}
 	steps := spec.TotalSteps(t.Report.EpochRows())
-	t.Report.Padding, err = shard.CountPadding(t.info, examplesOf(t.rows), shard.SamplerOf(spec), steps, t.pools...)
+	t.Report.Padding, err = shard.CountPadding(t.info, examplesOf(t.rows), shard.Sampler(spec.SamplerConfig()), steps, t.pools...)
 	if err != nil {
 		return nil, fmt.Errorf("tokenized data: %w", err)
 	}

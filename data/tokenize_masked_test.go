@@ -176,9 +176,9 @@ func TestPreviewMasksLikeBatches(t *testing.T) {
 	for i, row := range rows {
 		var b shard.Batch // of one row, so that the step is the position
 		if row.Validation {
-			s.EvalBatch(&b, shard.SamplerOf(spec), 0)
+			s.EvalBatch(&b, shard.Sampler(spec.SamplerConfig()), 0)
 		} else {
-			s.Batch(&b, shard.SamplerOf(spec), shard.FirstPosition(5, uint64(i), 4), 0)
+			s.Batch(&b, shard.Sampler(spec.SamplerConfig()), shard.FirstPosition(5, uint64(i), 4), 0)
 		}
 		if n := len(row.Tokens); !slices.Equal(row.Tokens, b.Tokens[:n]) || !slices.Equal(row.Labels, b.Labels[:n]) {
 			t.Errorf("row %d: tokens %v, labels %v; the batch has %v, %v", i, row.Tokens, row.Labels, b.Tokens[:n], b.Labels[:n])

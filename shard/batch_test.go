@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/job"
 	"carillon/job/tasks"
 )
 
@@ -186,26 +185,6 @@ func TestCheckRefusesLongTargets(t *testing.T) {
 	err := s.Check(Sampler{Lanes: 1, MicroBatch: 1, Buckets: []int{7}, TargetLen: 3})
 	if err == nil || !strings.Contains(err.Error(), "max_target_length 3: the longest target has 4 tokens") {
 		t.Errorf("err = %v", err)
-	}
-}
-
-func TestPlanOf(t *testing.T) {
-	spec := job.Spec{
-		Tokenization: job.Tokenization{SequenceLen: 64},
-		Batching:     job.Batching{Seed: 4, Lanes: 8, MicroBatchSize: 2, NumEpochs: 1.5},
-		Evaluation:   job.Evaluation{EvalExamples: 128},
-	}
-	if p := SamplerOf(spec); p.Seed != 4 || p.Lanes != 8 || p.MicroBatch != 2 || p.Epochs != 1.5 || p.EvalExamples != 128 ||
-		!slices.Equal(p.Buckets, []int{64}) || p.TargetLen != 64 || p.Balanced || p.TokenDropout != 0 {
-		t.Errorf("sampler %+v", p)
-	}
-	spec.MaxSteps, spec.LengthBuckets = 10, []int{32, 64}
-	if p := SamplerOf(spec); p.Epochs != 0 || !slices.Equal(p.Buckets, []int{32, 64}) {
-		t.Errorf("with max_steps and length_buckets: sampler %+v", p)
-	}
-	spec.MaxTargetLength, spec.Balance, spec.TokenDropout, spec.MLMProbability = 16, "sampling", 0.25, 0.5
-	if p := SamplerOf(spec); p.TargetLen != 16 || !p.Balanced || p.TokenDropout != 0.25 || p.MLMProbability != 0.5 {
-		t.Errorf("with max_target_length, balance, token_dropout and mlm_probability: sampler %+v", p)
 	}
 }
 

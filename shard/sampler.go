@@ -1,7 +1,6 @@
 package shard
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -11,61 +10,11 @@ import (
 )
 
 // Sampler holds the settings of a recipe that decide the batches.
-type Sampler struct {
-	Seed       uint64
-	Lanes      int
-	MicroBatch int // rows of a lane
-	// Epochs is the number of epochs, each of Set.EpochLen positions. Rows after that are
-	// empty. 0: no end (max_steps ends the job).
-	Epochs float64
-	// Buckets are the possible lengths of a batch, ascending. A batch gets the
-	// smallest that fits the lane's examples.
-	Buckets []int
-	// EvalExamples limits the number of evaluated validation examples; 0: all.
-	EvalExamples int
-	// Balanced draws each training row with replacement: first a class, each with the
-	// same probability, then one of its examples. tasks.OneClass only. The pools of a shard
-	// that has some are balanced already.
-	Balanced bool
-	// TokenDropout is the fraction of a training row's tokens that are replaced by Blank,
-	// in [0, 1). The first token of a segment is never replaced.
-	TokenDropout float64
-	// MLMProbability is the fraction of a row's tokens that are masked and predicted, in
-	// (0, 1]. tasks.MaskedTokens only, else 0.
-	MLMProbability float64
-	// TargetLen is the padded length of targets. tasks.TargetTokens only.
-	TargetLen int
-	// Generations is the number of answers that are sampled for a training example, if any are.
-	Generations int
-}
+// Its fields are described in package job; convert the result of job.Spec.SamplerConfig to get one.
+type Sampler job.SamplerConfig
 
 // evalRows returns the examples of an evaluation batch. Each has one answer, so it has as many answers as a training batch.
 func (p Sampler) evalRows() int { return p.MicroBatch * max(1, p.Generations) }
-
-// SamplerOf returns the sampler of a recipe. sequence_len is the default for length_buckets and
-// max_target_length. With max_steps, num_epochs is ignored.
-func SamplerOf(spec job.Spec) Sampler {
-	p := Sampler{
-		Seed:           spec.Seed,
-		Lanes:          spec.Lanes,
-		MicroBatch:     spec.MicroBatchSize,
-		Epochs:         spec.NumEpochs,
-		Buckets:        spec.LengthBuckets,
-		EvalExamples:   spec.EvalExamples,
-		Balanced:       spec.Balance == "sampling",
-		TokenDropout:   spec.TokenDropout,
-		MLMProbability: spec.MLMProbability,
-		TargetLen:      cmp.Or(spec.MaxTargetLength, spec.SequenceLen),
-		Generations:    spec.NumGenerations,
-	}
-	if spec.MaxSteps > 0 {
-		p.Epochs = 0
-	}
-	if len(p.Buckets) == 0 {
-		p.Buckets = []int{spec.SequenceLen}
-	}
-	return p
-}
 
 // Check returns an error if the sampler does not fit this set. Batch and EvalBatch need a sampler
 // that has passed it.

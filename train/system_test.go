@@ -157,7 +157,7 @@ func (s *system) start(name string, change ...func(*Config)) *member {
 	cfg := Config{
 		Job: "j", Self: m.id, Spec: s.spec, Steps: s.steps, Identity: "same", Params: params, Start: s.newest(),
 		Limits: Limits{s.slice, s.kept},
-		Model:  &m.fakeModel, Data: s.data, Sampler: shard.SamplerOf(s.spec), Links: m, Reporter: m, Saver: m,
+		Model:  &m.fakeModel, Data: s.data, Sampler: shard.Sampler(s.spec.SamplerConfig()), Links: m, Reporter: m, Saver: m,
 		Test:      func() error { return nil },
 		Restore:   m.restore,
 		HoldAfter: s.holds,

@@ -21,7 +21,7 @@ func (s *sessions) fingerprint(ofJob string) ([32]byte, error) {
 		return [32]byte{}, err
 	}
 	working, all := s.working(), s.workingSessions()
-	sampler := shard.SamplerOf(s.spec)
+	sampler := shard.Sampler(s.spec.SamplerConfig())
 	rows, lengths := s.spec.PassShapes()
 	sums, errs := model.Fingerprints(all, rows, lengths, sampler.TargetLen, sampler.Seed, s.Concurrency()/len(all))
 	for i, d := range working {
@@ -38,7 +38,7 @@ func (s *sessions) fingerprint(ofJob string) ([32]byte, error) {
 // selfTest returns a device's result for the shortest test batch.
 func (s *sessions) selfTest(d *device) ([]byte, error) {
 	defer d.use()()
-	sampler := shard.SamplerOf(s.spec)
+	sampler := shard.Sampler(s.spec.SamplerConfig())
 	rows, lengths := s.spec.PassShapes()
 	return d.SelfTest(rows, slices.Min(lengths), sampler.TargetLen, sampler.Seed)
 }

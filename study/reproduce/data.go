@@ -132,7 +132,7 @@ func (x *reproduction) describeFirstBatch(then *shard.Set) string {
 		return ""
 	}
 	defer now.Close()
-	samplers := [2]shard.Sampler{shard.SamplerOf(x.recorded), shard.SamplerOf(x.plan.Spec)}
+	samplers := [2]shard.Sampler{shard.Sampler(x.recorded.SamplerConfig()), shard.Sampler(x.plan.Spec.SamplerConfig())}
 	if x.run.IsFitted() || samplers[0].Lanes != samplers[1].Lanes || then.Check(samplers[0]) != nil || now.Check(samplers[1]) != nil {
 		return ""
 	}

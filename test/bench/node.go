@@ -96,7 +96,7 @@ func (n *node) config(id job.NodeID, steps int, data *shard.Set, l train.Links, 
 		Job: "bench", Self: id, Spec: spec, Steps: uint64(steps), Identity: "bench",
 		Params: []train.Param{{Name: "all", Size: overheadSize}},
 		Start:  train.State{W: make([]float32, overheadSize), M: make([]float32, overheadSize), V: make([]float32, overheadSize)},
-		Model:  n, Data: data, Sampler: shard.SamplerOf(spec), Links: l, Reporter: n, Saver: n,
+		Model:  n, Data: data, Sampler: shard.Sampler(spec.SamplerConfig()), Links: l, Reporter: n, Saver: n,
 		Test: func() error { return nil },
 		Restore: func(context.Context, train.State, func()) (train.State, error) {
 			return train.State{}, fmt.Errorf("there is no checkpoint")

@@ -75,7 +75,7 @@ func trainerJobOf(dir string) (*trainerJob, error) {
 
 func (t *trainerJob) addExamples(set *shard.Set) {
 	var b shard.Batch
-	sampler, task := shard.SamplerOf(t.Spec), set.Info().Task
+	sampler, task := shard.Sampler(t.Spec.SamplerConfig()), set.Info().Task
 	t.Steps = make([][]example, t.Spec.TotalSteps(set.EpochLen()))
 	for step := range t.Steps {
 		for lane := range sampler.Lanes {
