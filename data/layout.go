@@ -15,7 +15,7 @@ var layouts = []struct{ name, text, instead string }{
 
 // layoutWarnings warns of white space in the targets that the model cannot learn to generate.
 func (t *exampleTokenizer) layoutWarnings(examples []schema.Example) []string {
-	if !t.spec.TaskType.Generates() {
+	if !t.settings.TaskType.Generates() {
 		return nil
 	}
 	var lost []string

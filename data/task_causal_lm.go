@@ -49,7 +49,7 @@ func encodeCausal(t *exampleTokenizer, x schema.Example, continues bool) (tokeni
 	case schema.TypeShareGPT, schema.TypeMessages:
 		return t.tokenizeChat(x)
 	case schema.TypeSeq2Seq:
-		return t.tokenizePair(x, t.spec.SourcePrefix+x.Prompt)
+		return t.tokenizePair(x, t.settings.SourcePrefix+x.Prompt)
 	}
 	return t.tokenizePair(x, x.Prompt)
 }
@@ -81,7 +81,7 @@ func (t *exampleTokenizer) tokenizePair(x schema.Example, prompt string) (tokeni
 	}
 	tokens = t.appendEOS(tokens)
 	labels := append([]int32(nil), tokens...)
-	if !t.spec.TrainOnInputs {
+	if !t.settings.TrainOnInputs {
 		for i := range from {
 			labels[i] = shard.Ignore
 		}
@@ -99,7 +99,7 @@ func (t *exampleTokenizer) encodeStart(text string) []int32 {
 // template writes all special tokens. Some conversations become several examples (see
 // chat.Template.Encode), of which those that are too long may be left out.
 func (t *exampleTokenizer) tokenizeChat(x schema.Example) (tokenizedExample, error) {
-	rows, err := t.chat.Encode(chat.Conversation{Messages: x.Messages, Tools: x.Tools}, t.spec.MaskHistory)
+	rows, err := t.chat.Encode(chat.Conversation{Messages: x.Messages, Tools: x.Tools}, t.settings.MaskHistory)
 	if err != nil {
 		return t.skipOrFail(x, err)
 	}
@@ -136,7 +136,7 @@ func (t *exampleTokenizer) tokenizeChat(x schema.Example) (tokenizedExample, err
 func (t *exampleTokenizer) chatLabels(row chat.Row) []int32 {
 	labels := slices.Clone(row.Tokens)
 	for i := range labels {
-		if !row.Trained[i] && (!t.spec.TrainOnInputs || row.Excluded[i]) {
+		if !row.Trained[i] && (!t.settings.TrainOnInputs || row.Excluded[i]) {
 			labels[i] = shard.Ignore
 		}
 	}
@@ -146,7 +146,7 @@ func (t *exampleTokenizer) chatLabels(row chat.Row) []int32 {
 // truncate truncates or drops an example that is too long, as the recipe says. It also drops
 // an example that has no token with a loss after truncation.
 func (t *exampleTokenizer) truncate(x schema.Example, tokens, labels []int32) (tokenizedExample, error) {
-	maxLen := t.spec.SequenceLen
+	maxLen := t.settings.SequenceLen
 	out := tokenizedExample{fullLen: len(tokens)}
 	var err error
 	out.outcome, err = t.checkLength(x, out.fullLen, maxLen, "sequence_len")

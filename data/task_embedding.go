@@ -66,7 +66,7 @@ func (s exampleSet) pairByClass() {
 }
 
 func checkNegatives(t *exampleTokenizer, _ map[string]bool) error {
-	if t.spec.Lanes*t.spec.MicroBatchSize == 1 {
+	if t.settings.batchSize == 1 {
 		return errors.New("lanes and micro_batch_size are 1, so a step has no in-batch negatives; expected a batch of 2 or more")
 	}
 	return nil
@@ -74,12 +74,12 @@ func checkNegatives(t *exampleTokenizer, _ map[string]bool) error {
 
 // encodeAnchor makes a row of the example's text, and one of each document.
 func encodeAnchor(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {
-	documents, targets := x.Documents(t.spec.Input.Unit)
+	documents, targets := x.Documents(t.settings.Input.Unit)
 	if len(documents) == 0 {
 		err := fmt.Errorf("%s: no other text on its side of the validation split has the class %q", x.From, x.Label)
 		return tokenizedExample{outcome: unusable, err: err}, nil
 	}
-	prompts := t.spec.Input.Prompts
+	prompts := t.settings.Input.Prompts
 	forQuery, forDocument := x.Prompts(prompts)
 	inputs := []schema.Input{{Text: prompts.Apply(forQuery, x.Text)}}
 	for _, text := range documents {

@@ -27,7 +27,7 @@ var _ = addEncoder(tasks.MaskedLM, encoder{
 func checkMaskToken(t *exampleTokenizer, _ map[string]bool) error {
 	if t.tok.SpecialText("mask_token") == "" {
 		return fmt.Errorf("a model with bidirectional attention (an encoder, or is_causal: false) learns from text by task_type %s, "+
-			"but the base model has no mask token: add mask_token to its tokenizer_config.json", t.spec.TaskType)
+			"but the base model has no mask token: add mask_token to its tokenizer_config.json", t.settings.TaskType)
 	}
 	return nil
 }
@@ -35,11 +35,11 @@ func checkMaskToken(t *exampleTokenizer, _ map[string]bool) error {
 // encodeMasked splits a text that is too long into several rows, unless excess_length_strategy says otherwise.
 func encodeMasked(t *exampleTokenizer, x schema.Example, continues bool) (tokenizedExample, error) {
 	tokens := t.tok.Encode(x.Text, nil)
-	room := t.spec.SequenceLen - t.single.len()
+	room := t.settings.SequenceLen - t.single.len()
 	out := tokenizedExample{fullLen: len(tokens) + t.single.len()}
-	if t.spec.ExcessLengthStrategy != "" {
+	if t.settings.ExcessLengthStrategy != "" {
 		var err error
-		out.outcome, err = t.checkLength(x, out.fullLen, t.spec.SequenceLen, "sequence_len")
+		out.outcome, err = t.checkLength(x, out.fullLen, t.settings.SequenceLen, "sequence_len")
 		if out.outcome == dropped {
 			return out, err
 		}
@@ -88,7 +88,7 @@ func setMaskToken(info *shard.Info, tok *tokenizer.Tokenizer) error {
 }
 
 func maskForEvaluation(t *exampleTokenizer, row shard.Example) shard.Example {
-	return masked(row, t.spec.MLMProbability, t.tok, shard.ValidationMaskKey(row.Tokens))
+	return masked(row, t.settings.MLMProbability, t.tok, shard.ValidationMaskKey(row.Tokens))
 }
 
 // previewMasked masks tokens as a batch does.

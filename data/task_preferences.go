@@ -71,7 +71,7 @@ func (rowOf rowEncoder) encodePair(t *exampleTokenizer, x schema.Example, _ bool
 
 func (t *exampleTokenizer) wholeOrDropped(g shard.Group) tokenizedExample {
 	x := g.Example()
-	if len(x.Tokens) > t.spec.SequenceLen {
+	if len(x.Tokens) > t.settings.SequenceLen {
 		return tokenizedExample{outcome: dropped, fullLen: len(x.Tokens)}
 	}
 	return tokenizedExample{rows: []shard.Example{x}}
@@ -112,7 +112,7 @@ func scoredRow(t *exampleTokenizer, x schema.Example, turn chat.Row) (shard.Row,
 	switch {
 	case isChat(x):
 		texts = encodedTexts{a: turn.Tokens, padding: paddingEOS(t.tok)}
-	case t.spec.Input.Text2 == "":
+	case t.settings.Input.Text2 == "":
 		texts = t.encodeTexts(x.Prompt+x.Completion, "")
 	default:
 		texts = t.encodeTexts(x.Prompt, x.Completion)

@@ -39,11 +39,11 @@ func resolveCandidates(c *Corpus, spec job.Spec) (job.Spec, error) {
 }
 
 func encodeCandidates(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {
-	if t.spec.LossType == job.SoftmaxLoss && x.Negatives == nil {
+	if t.settings.LossType == job.SoftmaxLoss && x.Negatives == nil {
 		return t.skipOrFail(x, fmt.Errorf("loss_type %s expects a positive and a negative in each record; %s takes single pairs",
 			job.SoftmaxLoss, job.LogisticLoss))
 	}
-	documents, targets := x.Documents(t.spec.Input.Unit)
+	documents, targets := x.Documents(t.settings.Input.Unit)
 	var inputs []schema.Input
 	for _, text := range documents {
 		inputs = append(inputs, schema.Input{Text: x.Text, Text2: text})

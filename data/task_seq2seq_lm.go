@@ -26,15 +26,15 @@ var _ = addEncoder(tasks.Seq2SeqLM, encoder{
 })
 
 func encodeSeq2Seq(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {
-	source := t.tok.Encode(t.spec.SourcePrefix+x.Prompt, nil)
+	source := t.tok.Encode(t.settings.SourcePrefix+x.Prompt, nil)
 	target := t.tok.Encode(x.Completion, nil)
 	out := tokenizedExample{fullLen: max(len(source)+t.single.len(), len(target)+t.targetTokens().len())}
-	tokens, sourceOutcome, err := t.truncateText(x, source, t.single, t.spec.SequenceLen, "sequence_len", t.spec.TruncationSide)
+	tokens, sourceOutcome, err := t.truncateText(x, source, t.single, t.settings.SequenceLen, "sequence_len", t.settings.TruncationSide)
 	if sourceOutcome == dropped {
 		out.outcome = dropped
 		return out, err
 	}
-	maxTarget := cmp.Or(t.spec.MaxTargetLength, t.spec.SequenceLen)
+	maxTarget := cmp.Or(t.settings.MaxTargetLength, t.settings.SequenceLen)
 	labels, targetOutcome, err := t.truncateText(x, target, t.targetTokens(), maxTarget, "max_target_length", job.TruncateRight)
 	out.onlyTarget = sourceOutcome == kept && targetOutcome != kept
 	out.outcome = max(sourceOutcome, targetOutcome)

@@ -26,7 +26,7 @@ func encodeWords(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExampl
 	if err != nil {
 		return tokenizedExample{}, err
 	}
-	return tokenizedExample{rows: t.wordRows(x.Words, classes, t.spec.SequenceLen)}, nil
+	return tokenizedExample{rows: t.wordRows(x.Words, classes, t.settings.SequenceLen)}, nil
 }
 
 // wordRows returns rows of at most limit tokens that have all the words, in order. The first token of a word has its

@@ -24,7 +24,7 @@ var ErrEmpty = errors.New("no training example is left")
 func (c *Corpus) tokenizeRows(
 	ctx context.Context, spec job.Spec, tok *tokenizer.Tokenizer, limit int, env Env,
 ) ([]shardRow, Report, error) {
-	m, err := newExampleTokenizer(spec, tok, limit, c.examples)
+	m, err := newExampleTokenizer(tokenSettingsOf(spec), tok, limit, c.examples)
 	if err != nil {
 		return nil, c.report, err
 	}
@@ -47,16 +47,33 @@ func (c *Corpus) tokenizeRows(
 	return rows, report, b.tokens.Err()
 }
 
+// tokenSettings are the settings that decide how an example is tokenized.
+type tokenSettings struct {
+	job.Tokenization
+	job.Objective
+	skipBadRows bool // on_bad_row is skip
+	batchSize   int  // examples in a training step; 0 in an evaluation
+}
+
+func tokenSettingsOf(spec job.Spec) tokenSettings {
+	return tokenSettings{
+		Tokenization: spec.Tokenization,
+		Objective:    spec.Objective,
+		skipBadRows:  spec.OnBadRow == "skip",
+		batchSize:    spec.Lanes * spec.MicroBatchSize,
+	}
+}
+
 // exampleTokenizer turns examples into tokens and labels. It is safe for concurrent use.
 type exampleTokenizer struct {
-	spec    job.Spec
-	encoder encoder
-	tok     *tokenizer.Tokenizer
-	single  specialTokens  // around one text
-	double  specialTokens  // around two texts
-	eos     int32          // -1: none
-	chat    *chat.Template // nil without conversations
-	classes map[string]int32
+	settings tokenSettings
+	encoder  encoder
+	tok      *tokenizer.Tokenizer
+	single   specialTokens  // around one text
+	double   specialTokens  // around two texts
+	eos      int32          // -1: none
+	chat     *chat.Template // nil without conversations
+	classes  map[string]int32
 }
 
 // tokenizedExample is the result for one example.
@@ -85,18 +102,18 @@ const (
 
 // newExampleTokenizer checks that model and settings fit the examples, so that errors
 // come before hours of tokenizing.
-func newExampleTokenizer(spec job.Spec, tok *tokenizer.Tokenizer, limit int, examples []schema.Example) (*exampleTokenizer, error) {
-	if err := spec.TaskType.Check(); err != nil {
+func newExampleTokenizer(s tokenSettings, tok *tokenizer.Tokenizer, limit int, examples []schema.Example) (*exampleTokenizer, error) {
+	if err := s.TaskType.Check(); err != nil {
 		return nil, err
 	}
 	t := &exampleTokenizer{
-		spec: spec, encoder: encoders[spec.TaskType], tok: tok, eos: -1, classes: map[string]int32{},
+		settings: s, encoder: encoders[s.TaskType], tok: tok, eos: -1, classes: map[string]int32{},
 		single: specialTokensOf(tok, false), double: specialTokensOf(tok, true),
 	}
 	if id, ok := tok.EOS(); ok {
 		t.eos = id
 	}
-	for i, name := range spec.Labels {
+	for i, name := range s.Labels {
 		t.classes[name] = int32(i)
 	}
 	types := map[string]bool{}
@@ -108,11 +125,11 @@ func newExampleTokenizer(spec job.Spec, tok *tokenizer.Tokenizer, limit int, exa
 	}
 	if slices.ContainsFunc(examples, isChat) {
 		var err error
-		if t.chat, err = chat.Open(spec.ChatTemplate, tok); err != nil {
+		if t.chat, err = chat.Open(s.ChatTemplate, tok); err != nil {
 			return nil, err
 		}
-		t.chat = t.chat.With(spec.ChatTemplateKwargs)
-		t.chat.TrainOnInputs = spec.TrainOnInputs
+		t.chat = t.chat.With(s.ChatTemplateKwargs)
+		t.chat.TrainOnInputs = s.TrainOnInputs
 	}
 	return t, nil
 }
@@ -128,7 +145,7 @@ func (t *exampleTokenizer) check(types map[string]bool, limit int) error {
 			return err
 		}
 	}
-	n, minLen := t.spec.SequenceLen, minSequenceLen(t.tok)
+	n, minLen := t.settings.SequenceLen, minSequenceLen(t.tok)
 	switch {
 	case n < minLen:
 		return fmt.Errorf("sequence_len %d: expected at least %d", n, minLen)
@@ -175,7 +192,7 @@ func batchSize(examples []schema.Example) (n int) {
 // previous example.
 func (t *exampleTokenizer) tokenize(x schema.Example, continues bool) (tokenizedExample, error) {
 	if !slices.Contains(t.encoder.types, x.Type) { // evaluation reads records without Resolve
-		return tokenizedExample{}, fmt.Errorf("%s: task_type %s cannot use a record of type %s", x.From, t.spec.TaskType, x.Type)
+		return tokenizedExample{}, fmt.Errorf("%s: task_type %s cannot use a record of type %s", x.From, t.settings.TaskType, x.Type)
 	}
 	out, err := t.encoder.encode(t, x, continues)
 	for i := range out.rows {
@@ -190,7 +207,7 @@ func (t *exampleTokenizer) checkLength(x schema.Example, n, maxLen int, key stri
 	if n <= maxLen {
 		return kept, nil
 	}
-	switch t.spec.ExcessLengthStrategy {
+	switch t.settings.ExcessLengthStrategy {
 	case "truncate":
 		return truncated, nil
 	case "drop":
@@ -198,13 +215,13 @@ func (t *exampleTokenizer) checkLength(x schema.Example, n, maxLen int, key stri
 	case "error":
 		return dropped, fmt.Errorf("%s: %d tokens, more than %s %d", x.From, n, key, maxLen)
 	}
-	return dropped, fmt.Errorf("excess_length_strategy %q: expected drop, truncate or error", t.spec.ExcessLengthStrategy)
+	return dropped, fmt.Errorf("excess_length_strategy %q: expected drop, truncate or error", t.settings.ExcessLengthStrategy)
 }
 
 // skipOrFail handles an unusable example as on_bad_row says: it is skipped, or an error.
 func (t *exampleTokenizer) skipOrFail(x schema.Example, why error) (tokenizedExample, error) {
 	err := fmt.Errorf("%s: %w", x.From, why)
-	if t.spec.OnBadRow != "skip" {
+	if !t.settings.skipBadRows {
 		return tokenizedExample{}, err
 	}
 	return tokenizedExample{outcome: unusable, err: err}, nil

@@ -9,6 +9,7 @@ import (
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/shard"
 )
 
@@ -22,34 +23,63 @@ type Tokens struct {
 // textRowLength is the length of the rows of a plain text, unless the user has set one.
 const textRowLength = 512
 
-// TokenizeEach tokenizes each example on its own, for the evaluation of a language model. spec has the task, the chat
-// template and the input format. Examples are truncated at the format's length, or else at limit tokens. Plain texts are
-// divided into rows instead.
-func TokenizeEach(ctx context.Context, examples []schema.Example, spec job.Spec, tok *tokenizer.Tokenizer, limit int) ([]Tokens, error) {
-	f := spec.Input
-	spec.SourcePrefix, spec.MaskHistory, spec.TrainOnInputs = f.SourcePrefix, f.MaskHistory, f.TrainOnInputs
-	spec.MaxTargetLength = min(f.MaxTargetLength, limit)
-	spec.SequenceLen = f.Limit(limit)
-	spec.ExcessLengthStrategy = "truncate"
-	spec.TruncationSide = f.TruncationSide
-	spec.ChatTemplateKwargs = f.ChatTemplateKwargs
-	spec.OnBadRow = "skip"
-	rowLength := min(limit, cmp.Or(f.MaxLength, textRowLength))
-	if spec.TaskType.SplitsLongTexts() {
-		spec.SequenceLen = rowLength
-		spec.ExcessLengthStrategy = ""
-		spec.MLMProbability = f.MLMProbability
-		spec.SetTask(spec.TaskType)
+// Evaluated says how a model that is evaluated reads its examples.
+type Evaluated struct {
+	Task          tasks.Task
+	ChatTemplate  string // as in a recipe
+	Input         job.InputFormat
+	Tokenizer     *tokenizer.Tokenizer
+	ContextLength int // the most tokens of a row
+}
+
+// rowLength returns the length of the rows into which a plain text is divided.
+func (m Evaluated) rowLength() int {
+	return min(m.ContextLength, cmp.Or(m.Input.MaxLength, textRowLength))
+}
+
+// settings returns the settings of the model's training, except that no example is dropped for its length or ends the evaluation.
+func (m Evaluated) settings() tokenSettings {
+	f := m.Input
+	s := tokenSettings{
+		Tokenization: job.Tokenization{
+			ChatTemplate:         m.ChatTemplate,
+			ChatTemplateKwargs:   f.ChatTemplateKwargs,
+			MaskHistory:          f.MaskHistory,
+			TrainOnInputs:        f.TrainOnInputs,
+			SourcePrefix:         f.SourcePrefix,
+			SequenceLen:          f.Limit(m.ContextLength),
+			MaxTargetLength:      min(f.MaxTargetLength, m.ContextLength),
+			ExcessLengthStrategy: "truncate",
+			TruncationSide:       f.TruncationSide,
+			Input:                f,
+		},
+		Objective:   job.Objective{TaskType: m.Task},
+		skipBadRows: true,
 	}
-	t, err := newExampleTokenizer(spec, tok, limit, examples)
+
+	if m.Task.SplitsLongTexts() {
+		s.SequenceLen = m.rowLength()
+		s.ExcessLengthStrategy = ""
+	}
+	if m.Task == tasks.MaskedLM {
+		s.MLMProbability = cmp.Or(f.MLMProbability, tasks.MLMProbability)
+	}
+	return s
+}
+
+// TokenizeEach tokenizes each example on its own, for the evaluation of a language model. Examples are truncated at the input
+// format's length, or else at the model's context. Plain texts are divided into rows instead.
+func TokenizeEach(ctx context.Context, examples []schema.Example, m Evaluated) ([]Tokens, error) {
+	settings := m.settings()
+	t, err := newExampleTokenizer(settings, m.Tokenizer, m.ContextLength, examples)
 	if err != nil {
 		return nil, err
 	}
 	all := make([]Tokens, 0, len(examples))
 	err = t.tokenizeAll(ctx, examples, nil, func(_ schema.Example, tokenized tokenizedExample) error {
-		x := tokenized.forEvaluation(rowLength, spec.SequenceLen)
-		if spec.TaskType.HasGroups() && tokenized.outcome == dropped {
-			x.LeftOut = fmt.Sprintf("longer than %d tokens", spec.SequenceLen)
+		x := tokenized.forEvaluation(m.rowLength(), settings.SequenceLen)
+		if m.Task.HasGroups() && tokenized.outcome == dropped {
+			x.LeftOut = fmt.Sprintf("longer than %d tokens", settings.SequenceLen)
 		}
 		if change := t.encoder.forEvaluation; change != nil {
 			for i, row := range x.Rows {

@@ -14,11 +14,8 @@ func TestTokenizeEachSplitsLongTexts(t *testing.T) {
 	tok := byteTokenizer(t, end)
 	examples := []schema.Example{text("abcdefghijklmnopqrs"), completion("ab", "cdefghijk"), completion("abcdefghij", "k")}
 	for _, tt := range []struct{ limit, maxLength int }{{8, 0}, {100, 8}} {
-		spec := job.Spec{
-			Tokenization: job.Tokenization{Input: job.InputFormat{MaxLength: tt.maxLength}},
-			Objective:    job.Objective{TaskType: tasks.CausalLM},
-		}
-		got, err := TokenizeEach(t.Context(), examples, spec, tok, tt.limit)
+		m := Evaluated{Task: tasks.CausalLM, Input: job.InputFormat{MaxLength: tt.maxLength}, Tokenizer: tok, ContextLength: tt.limit}
+		got, err := TokenizeEach(t.Context(), examples, m)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -39,9 +36,7 @@ func TestTokenizeEachSplitsLongTexts(t *testing.T) {
 }
 
 func TestTokenizeEachRefusesRecordsOfAnotherTask(t *testing.T) {
-	_, err := TokenizeEach(t.Context(), labeled("a"), job.Spec{
-		Objective: job.Objective{TaskType: tasks.CausalLM},
-	}, byteTokenizer(t, end), 8)
+	_, err := TokenizeEach(t.Context(), labeled("a"), Evaluated{Task: tasks.CausalLM, Tokenizer: byteTokenizer(t, end), ContextLength: 8})
 	if want := "x.csv:a: task_type causal_lm cannot use a record of type classification"; err == nil || err.Error() != want {
 		t.Errorf("err = %v; want %q", err, want)
 	}

@@ -15,14 +15,14 @@ func (t *exampleTokenizer) tokenizeLabeled(x schema.Example, labels []int32) (to
 	texts := t.encodeTexts(x.Text, x.Text2)
 	out := tokenizedExample{fullLen: texts.len()}
 	var err error
-	out.outcome, err = t.checkLength(x, out.fullLen, t.spec.SequenceLen, "sequence_len")
+	out.outcome, err = t.checkLength(x, out.fullLen, t.settings.SequenceLen, "sequence_len")
 	if out.outcome == dropped {
 		return out, err
 	}
 	if len(texts.a)+len(texts.b) == 0 { // like a blank text: the tokenizer removes all its characters
 		return tokenizedExample{outcome: unusable, err: fmt.Errorf("%s: the text has no token", x.From)}, nil
 	}
-	tokens, starts := texts.wrap(t.spec.SequenceLen, t.spec.TruncationSide)
+	tokens, starts := texts.wrap(t.settings.SequenceLen, t.settings.TruncationSide)
 	out.rows = []shard.Example{{Tokens: tokens, Starts: starts, Labels: labels}}
 	return out, nil
 }
@@ -35,7 +35,7 @@ type encodedTexts struct {
 }
 
 func (t *exampleTokenizer) encodeTexts(text, text2 string) encodedTexts {
-	if t.spec.TaskType.Output() == tasks.Vector { // a pooling reads all tokens
+	if t.settings.TaskType.Output() == tasks.Vector { // a pooling reads all tokens
 		return encodedTexts{t.single, t.tok.Encode(text, nil), nil, -1}
 	}
 	if text2 == "" {
@@ -77,7 +77,7 @@ func (t *exampleTokenizer) classIDs(from string, labels ...string) (ids []int32,
 	for _, label := range labels {
 		id, ok := t.classes[label]
 		if !ok {
-			return nil, fmt.Errorf("%s: label %q is not one of labels %s", from, label, quoteNames(t.spec.Labels))
+			return nil, fmt.Errorf("%s: label %q is not one of labels %s", from, label, quoteNames(t.settings.Labels))
 		}
 		ids = append(ids, id)
 	}
@@ -110,7 +110,7 @@ func TokenizeInputsFor(
 	task tasks.Task, tok *tokenizer.Tokenizer, limit int, side job.TruncationSide, inputs []schema.Input,
 ) (examples []shard.Example, cut []bool, err error) {
 	t := &exampleTokenizer{tok: tok, single: specialTokensOf(tok, false), double: specialTokensOf(tok, true)}
-	t.spec.TaskType = task
+	t.settings.TaskType = task
 	examples, cut = make([]shard.Example, len(inputs)), make([]bool, len(inputs))
 	for i, in := range inputs {
 		texts := t.encodeTexts(in.Text, in.Text2)

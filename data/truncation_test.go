@@ -25,7 +25,7 @@ func TestTruncationSide(t *testing.T) {
 		spec := job.Spec{Tokenization: job.Tokenization{SequenceLen: 8, TruncationSide: tt.side}}
 		x := schema.Example{Type: schema.TypeRegression, Text: "abcdefghijkl", Text2: tt.text2}
 		spec.SetTask(tasks.Regression)
-		m, err := newExampleTokenizer(spec, tok, 0, nil)
+		m, err := newExampleTokenizer(tokenSettingsOf(spec), tok, 0, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -42,12 +42,10 @@ func TestTruncationSide(t *testing.T) {
 
 func TestTruncationSideLeavesTargetsAlone(t *testing.T) {
 	tok := byteTokenizer(t, end)
-	spec := job.Spec{
-		Tokenization: job.Tokenization{Input: job.InputFormat{MaxLength: 4, TruncationSide: job.TruncateMiddle}},
-		Objective:    job.Objective{TaskType: tasks.Seq2SeqLM},
-	}
+	format := job.InputFormat{MaxLength: 4, TruncationSide: job.TruncateMiddle}
+	m := Evaluated{Task: tasks.Seq2SeqLM, Input: format, Tokenizer: tok, ContextLength: 64}
 	x := schema.Example{Type: schema.TypeSeq2Seq, Prompt: "abcdefgh", Completion: "ijklmnop"}
-	got, err := TokenizeEach(t.Context(), []schema.Example{x}, spec, tok, 64)
+	got, err := TokenizeEach(t.Context(), []schema.Example{x}, m)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -37,7 +37,7 @@ const (
 func (t *exampleTokenizer) newUnknownTokens() *unknownTokens {
 	id, ok := t.tok.UNK()
 	counts := ok && id != t.eos // GPT-2 names its end of text, and can encode any text
-	return &unknownTokens{tok: t.tok, id: id, task: t.spec.TaskType, counts: counts, tried: map[rune]bool{}}
+	return &unknownTokens{tok: t.tok, id: id, task: t.settings.TaskType, counts: counts, tried: map[rune]bool{}}
 }
 
 // add counts the rows of an example.

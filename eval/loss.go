@@ -58,11 +58,13 @@ func (l lossMeter) tokenize(ctx context.Context, examples []schema.Example) ([]d
 			examples[i].Messages = chat.WithSystem(l.network.Input.System, x.Messages)
 		}
 	}
-	spec := job.Spec{
-		Tokenization: job.Tokenization{ChatTemplate: l.network.ChatTemplate, Input: l.network.Input},
-		Objective:    job.Objective{TaskType: l.task},
-	}
-	return data.TokenizeEach(ctx, examples, spec, l.network.Tokenizer(), l.network.Context())
+	return data.TokenizeEach(ctx, examples, data.Evaluated{
+		Task:          l.task,
+		ChatTemplate:  l.network.ChatTemplate,
+		Input:         l.network.Input,
+		Tokenizer:     l.network.Tokenizer(),
+		ContextLength: l.network.Context(),
+	})
 }
 
 // addShots puts as many shots before each row as the model's context has room for, without a loss, and returns their

@@ -69,9 +69,6 @@ func (s Spec) checkTaskKeys() *keyError {
 	return nil
 }
 
-// defaultMLMProbability is BERT's (Devlin et al., 2019).
-const defaultMLMProbability = 0.15
-
 // SetTask sets the task, and the task's defaults for the keys that the recipe leaves unset.
 func (s *Spec) SetTask(task tasks.Task) {
 	s.TaskType = task
@@ -80,7 +77,7 @@ func (s *Spec) SetTask(task tasks.Task) {
 	}
 	s.ExcessLengthStrategy = cmp.Or(s.ExcessLengthStrategy, task.Defaults().ExcessLength)
 	if task.Accepts("mlm_probability") {
-		s.MLMProbability = cmp.Or(s.MLMProbability, defaultMLMProbability)
+		s.MLMProbability = cmp.Or(s.MLMProbability, tasks.MLMProbability)
 	}
 	s.setGroupDefaults()
 }

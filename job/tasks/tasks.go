@@ -71,6 +71,9 @@ const (
 // CosineTemperature is the default temperature of an embedding model, as in sentence-transformers.
 const CosineTemperature = 0.05
 
+// MLMProbability is the usual fraction of masked tokens, which is BERT's (Devlin et al., 2019).
+const MLMProbability = 0.15
+
 // Defaults are the defaults of a recipe that differ between tasks. Package recipe applies them.
 type Defaults struct {
 	// ExcessLength is excess_length_strategy. The start of a long text is enough to predict its class, but half an
