@@ -14,7 +14,7 @@ import (
 func (t *Tokenized) HeadBias() []float32 {
 	counts, rows := t.labelCounts()
 	var odds []float64
-	if t.spec.TaskType.Output() == tasks.ClassSet {
+	if t.spec.TaskType == tasks.MultiLabel {
 		for _, k := range counts {
 			odds = append(odds, (k+1)/(max(0, rows-k)+1))
 		}

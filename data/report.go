@@ -102,7 +102,7 @@ func (r Report) Overlapping() int {
 // RareClass returns the class with the fewest training examples, if each example has one class and this one is job.IsRare.
 func (r Report) RareClass() (name string, ok bool) {
 	few, many := r.extremes()
-	return few.Name, r.Task.Output() == tasks.OneClass && job.IsRare(few.Train, many.Train)
+	return few.Name, r.Task == tasks.SeqCls && job.IsRare(few.Train, many.Train)
 }
 
 // Source is one dataset of the recipe.

@@ -47,7 +47,7 @@ func (s *Set) Batch(b *Batch, p Sampler, step uint64, lane int) {
 	s.rows(b, p)
 	for i, x := range b.picks {
 		switch {
-		case b.Task.Output() == tasks.MaskedTokens:
+		case b.Task == tasks.MaskedLM:
 			s.maskRow(b, i, p, MaskKey(p.Seed, x.position))
 		case p.TokenDropout > 0:
 			s.dropTokens(b, i, p, x.position)
@@ -74,7 +74,7 @@ func (s *Set) EvalBatches(p Sampler) int {
 func (s *Set) EvalBatch(b *Batch, p Sampler, j int) {
 	b.picks = s.evalPicks(b.picks, p, j)
 	s.rows(b, p)
-	if b.Task.Output() != tasks.MaskedTokens {
+	if b.Task != tasks.MaskedLM {
 		return
 	}
 	for i, x := range b.picks {

@@ -36,7 +36,7 @@ func (in Info) check() error {
 		return fmt.Errorf("%d classes for %v, which does not use classes", in.Classes, in.Task)
 	case in.Blank != -1 && !in.has(in.Blank):
 		return fmt.Errorf("blank %d, expected -1 or an id of the vocabulary of %d", in.Blank, in.Vocab)
-	case in.Task.Output() == tasks.MaskedTokens && in.Blank == -1:
+	case in.Task == tasks.MaskedLM && in.Blank == -1:
 		return fmt.Errorf("blank -1 for %v, expected the id of the mask token", in.Task)
 	case in.Task.Output() == tasks.TargetTokens && !in.has(in.DecoderStart):
 		return fmt.Errorf("decoder start %d, outside the vocabulary of %d", in.DecoderStart, in.Vocab)

@@ -96,7 +96,7 @@ func (s *Set) maskRow(b *Batch, row int, p Sampler, key rng.Key) {
 
 // checkMasking checks the sampler's masking and token dropout against the task.
 func (info Info) checkMasking(p Sampler) error {
-	switch masked := info.Task.Output() == tasks.MaskedTokens; {
+	switch masked := info.Task == tasks.MaskedLM; {
 	case masked && !(p.MLMProbability > 0 && p.MLMProbability <= 1):
 		return fmt.Errorf("mlm_probability %v: expected more than 0, and 1 or less", p.MLMProbability)
 	case !masked && p.MLMProbability != 0:
