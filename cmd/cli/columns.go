@@ -2,7 +2,6 @@ package cli
 
 import (
 	"encoding/json"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -15,7 +14,6 @@ import (
 // columnFlags say what the columns of the data mean. Each stands for a key of the recipe.
 type columnFlags struct {
 	data              carillon.Dataset // without a path
-	text, text2       string
 	splitBy, baseline string
 	balanceBy         string
 }
@@ -26,8 +24,6 @@ func (f *columnFlags) addInputs(cmd *cobra.Command) {
 	flags.StringSliceVar(&f.data.Input, "input", nil, "the `columns` that the model reads, such as question,context (default: guessed)")
 	flags.StringVar((*string)(&f.data.Template), "template", "", "`text` that formats the input columns, such as 'Q: {question}\\nA:'")
 	flags.IntVar(&f.data.Limit, "limit", 0, "use only a random sample of this `number` of records, the same each time")
-	flags.StringVar(&f.text, "text", "", "the same as --input with one `column`")
-	flags.StringVar(&f.text2, "text2", "", "the second `column` of a pair, after --text")
 }
 
 // addOutputs adds those, and the flags that say what a model should answer.
@@ -35,7 +31,6 @@ func (f *columnFlags) addOutputs(cmd *cobra.Command) {
 	f.addInputs(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&f.data.Output, "output", "", "the `column` to predict or to generate (default: guessed)")
-	flags.StringVar(&f.data.Output, "label", "", "the same as --output `column`")
 	flags.StringVar(&f.data.Type, "type", "", "the `type` of the records, such as classification or regression (default: guessed)")
 	flags.StringVar(&f.baseline, "baseline", "",
 		"`column` with baseline predictions to score as well; with dates also a lag, such as '6 months earlier'")
@@ -50,21 +45,15 @@ func (f *columnFlags) addAll(cmd *cobra.Command) {
 }
 
 // columnFlagNames are the names of all these flags.
-var columnFlagNames = []string{
-	"input", "template", "limit", "text", "text2", "output", "label", "type", "baseline", "split-by", "balance-by",
-}
+var columnFlagNames = []string{"input", "template", "limit", "output", "type", "baseline", "split-by", "balance-by"}
 
 // dataset returns the dataset in a file, with the keys that the flags set.
 func (f columnFlags) dataset(cmd *cobra.Command, path string) (carillon.Dataset, error) {
 	d := f.data
-	switch {
-	case f.text2 != "" && f.text == "" || f.text != "" && d.Input != nil:
-		return d, usage(cmd, "expected --input A,B or else --text A --text2 B")
-	case d.Limit < 0:
+	if d.Limit < 0 {
 		return d, usage(cmd, "--limit %d: expected a number of records", d.Limit)
-	case f.text != "":
-		d.Input = slices.DeleteFunc([]string{f.text, f.text2}, func(name string) bool { return name == "" })
 	}
+
 	d.Path = path
 	d.Template = job.Template(strings.NewReplacer(`\\`, `\`, `\n`, "\n", `\t`, "\t").Replace(string(d.Template)))
 	return d, nil
