@@ -1,7 +1,6 @@
 package data
 
 import (
-	"cmp"
 	"slices"
 
 	"carillon/data/schema"
@@ -17,15 +16,20 @@ func (c *Corpus) inputFormat(spec job.Spec) job.InputFormat {
 	}
 	f := job.InputFormat{
 		Dataset:        &d,
-		Text:           cmp.Or(d.FieldInstruction, d.FieldText, d.FieldSource, d.FieldPrompt),
-		Text2:          d.FieldText2,
-		InputField:     d.FieldInput,
 		Template:       c.examples.template(d),
 		SourcePrefix:   spec.SourcePrefix,
 		TruncationSide: spec.TruncationSide,
 		MaskHistory:    spec.MaskHistory,
 		TrainOnInputs:  spec.TrainOnInputs,
 		MLMProbability: spec.MLMProbability,
+	}
+	if columns := d.InputColumns(); columns != nil {
+		f.Text = columns[0]
+	}
+	if len(d.Input) == 2 && schema.HasInstructions(d) {
+		f.InputField = d.Input[1]
+	} else if len(d.Input) == 2 {
+		f.Text2 = d.Input[1]
 	}
 	f.ChatTemplateKwargs = spec.ChatTemplateKwargs
 	f.LossType = spec.LossType

@@ -27,7 +27,7 @@ func TestPromptIsThatOfTheTraining(t *testing.T) {
 		{name: "Alpaca with a system message", trained: `{"instruction":"a","context":"c","system":"d","output":"b"}`},
 		{
 			name: "Alpaca with other names", trained: `{"q":"a","more":"c","output":"b"}`,
-			dataset: job.Dataset{FieldInstruction: "q", FieldInput: "more"},
+			dataset: job.Dataset{Type: schema.TypeAlpaca, Input: []string{"q", "more"}, Template: job.NoTemplate},
 		},
 		{name: "instructions", trained: `{"instruction":"a","input":"c","output":"b"}`, dataset: job.Dataset{Type: schema.TypeInstruction}},
 		{
@@ -37,14 +37,20 @@ func TestPromptIsThatOfTheTraining(t *testing.T) {
 		},
 		{
 			name: "Alpaca with an empty input", trained: `{"q":"a","more":"","output":"b"}`,
-			dataset: job.Dataset{FieldInstruction: "q", FieldInput: "more"},
+			dataset: job.Dataset{Type: schema.TypeAlpaca, Input: []string{"q", "more"}, Template: job.NoTemplate},
 		},
 		{
 			name: "Alpaca with the whole text", trained: `{"instruction":"a","output":"b","text":"a b"}`,
 			dataset: job.Dataset{Type: schema.TypeAlpaca},
 		},
-		{name: "prompts", trained: `{"q":"a","completion":"b"}`, dataset: job.Dataset{FieldPrompt: "q"}},
-		{name: "a prefix", trained: `{"contract":"a","target":"b"}`, dataset: job.Dataset{FieldSource: "contract"}, prefix: "sum: "},
+		{
+			name: "prompts", trained: `{"q":"a","completion":"b"}`,
+			dataset: job.Dataset{Type: schema.TypePromptCompletion, Input: []string{"q"}, Template: job.NoTemplate},
+		},
+		{
+			name: "a prefix", trained: `{"contract":"a","target":"b"}`, prefix: "sum: ",
+			dataset: job.Dataset{Type: schema.TypeSeq2Seq, Input: []string{"contract"}},
+		},
 		{name: "a prefix that is typed", trained: `{"source":"a","target":"b"}`, asked: `{"source":"sum: a"}`, prefix: "sum: "},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -53,7 +59,10 @@ func TestPromptIsThatOfTheTraining(t *testing.T) {
 				Data:         job.Data{Datasets: []job.Dataset{tt.dataset}},
 				Tokenization: job.Tokenization{SourcePrefix: tt.prefix},
 			})
-			asked := job.Dataset{Path: tt.dataset.Path, FieldText: format.Text, FieldText2: format.Text2}
+			asked := job.Dataset{Path: tt.dataset.Path}
+			if format.Text != "" {
+				asked.Input = format.Columns()
+			}
 			if tt.asked != "" {
 				asked.Path = file(t, "asked.jsonl", tt.asked)
 			}

@@ -91,7 +91,7 @@ func (c *collector) warnOfLostClasses(all []recordOrError, selected []int) {
 	}
 	inFile, kept := map[string]bool{}, map[string]bool{}
 	for i, r := range all {
-		label, _ := records.LookUp(r.Fields, c.source.FieldLabel)
+		label, _ := records.LookUp(r.Fields, c.schema.Label())
 		if records.Missing(label) {
 			continue
 		}
@@ -103,7 +103,7 @@ func (c *collector) warnOfLostClasses(all []recordOrError, selected []int) {
 	}
 	if len(kept) < len(inFile) {
 		c.source.Reading.Warnings = append(c.source.Reading.Warnings,
-			fmt.Sprintf("split or limit keeps only %d of the %d classes in %q", len(kept), len(inFile), c.source.FieldLabel))
+			fmt.Sprintf("split or limit keeps only %d of the %d classes in %q", len(kept), len(inFile), c.schema.Label()))
 	}
 }
 
@@ -119,7 +119,7 @@ func (c *collector) finish() error {
 	}
 	s.Notes = slices.DeleteFunc(append(records.Notes(c.files),
 		countedIfAny(len(s.Incomplete), "record", "with a missing value left out; the first: "+c.firstIncomplete),
-		countedIfAny(c.withoutLabels, "record", fmt.Sprintf("without the field %q read as having no labels", s.FieldLabel)),
+		countedIfAny(c.withoutLabels, "record", fmt.Sprintf("without the field %q read as having no labels", c.schema.Label())),
 		countedIfAny(c.otherForms, "number", form+"; the first: "+c.firstForm),
 	), func(note string) bool { return note == "" })
 	return nil

@@ -115,8 +115,8 @@ func (c *collector) findSchema(d job.Dataset, all []recordOrError, labels []stri
 	c.schema = reading.Schema
 	c.source.Reading = reading
 	c.source.Dataset = reading.Schema.Dataset(d)
-	c.source.Classes = good[0].Classes(c.source.FieldLabel)
-	if columns := schema.OutputColumns(c.source.FieldLabel, good); c.source.Type == schema.TypeMultiLabel && len(columns) > 1 {
+	c.source.Classes = good[0].Classes(c.schema.Label())
+	if columns := schema.OutputColumns(c.schema.Label(), good); c.source.Type == schema.TypeMultiLabel && len(columns) > 1 {
 		c.source.Classes = columns
 	}
 	c.schema.Classes = slices.Concat(labels, c.source.Classes)
@@ -139,8 +139,8 @@ func (c *collector) addExample(r records.Record) error {
 	if err != nil {
 		return err
 	}
-	c.seeNumber(x, c.source.FieldLabel)
-	c.seeLabels(x, c.source.FieldLabel)
+	c.seeNumber(x, c.schema.Label())
+	c.seeLabels(x, c.schema.Label())
 	c.examples = append(c.examples, spillExample(&c.texts, x))
 	return nil
 }

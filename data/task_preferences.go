@@ -82,7 +82,7 @@ func answerRow(t *exampleTokenizer, x schema.Example, row chat.Row) (shard.Row, 
 	if !isChat(x) {
 		prompt := t.encodeStart(x.Prompt)
 		if len(prompt) == 0 || x.Prompt == "" {
-			return shard.Row{}, errors.New("the answers have no common start; expected a field prompt (field_prompt sets another name)")
+			return shard.Row{}, errors.New("the answers have no common start; expected a field prompt (input sets another name)")
 		}
 		return shard.Row{Tokens: t.appendEOS(t.tok.EncodeAfter(x.Completion, prompt)), Start: int32(len(prompt))}, t.checkEOS()
 	}

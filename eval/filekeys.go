@@ -48,7 +48,7 @@ func (r reader) withFileKeys(ctx context.Context, d job.Dataset) job.Dataset {
 
 // usableFraction returns the fraction of a dataset's records that are like those of the training file.
 func (r reader) usableFraction(ctx context.Context, d job.Dataset) float64 {
-	inputs, _ := d.Named()
+	inputs := d.InputColumns()
 	if inputs == nil {
 		inputs = r.input.Columns()
 	}

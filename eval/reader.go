@@ -191,7 +191,7 @@ func (r reader) readInputs(ctx context.Context, d job.Dataset) ([]schema.Input, 
 		r.env.Note(fmt.Sprintf("%s: limit selects a random sample of the records, in the order of the file", d.Path))
 	}
 	inputs, err := r.inputs(rows, d)
-	if named, _ := d.Named(); errors.Is(err, schema.ErrNoText) && named == nil && len(r.input.Columns()) == 1 {
+	if errors.Is(err, schema.ErrNoText) && d.InputColumns() == nil && len(r.input.Columns()) == 1 {
 		d, _ = r.inputsOf(d) // it has not failed before
 		d.Input, d.Template = nil, ""
 		if usual, errUsual := schema.Inputs(rows, d); errUsual == nil {
@@ -207,7 +207,7 @@ func (m *Model) Inputs(rows []records.Record, d job.Dataset) ([]schema.Input, er
 }
 
 func (r reader) inputs(rows []records.Record, d job.Dataset) ([]schema.Input, error) {
-	d.Input, _ = d.Named()
+	d.Input = d.InputColumns()
 	asTrained, err := r.inputsOf(d)
 	if err != nil {
 		return nil, job.BadInput(err)

@@ -16,7 +16,7 @@ func (m *Model) ReadLabeledOrNot(ctx context.Context, d job.Dataset, changes ...
 	if err != nil {
 		return nil, err
 	}
-	if _, output := spec.Datasets[0].Named(); !m.Task.PerText() || !m.Task.HasLabels() || output != "" {
+	if !m.Task.PerText() || !m.Task.HasLabels() || spec.Datasets[0].Output != "" {
 		return m.ReadFile(ctx, d, changes...)
 	}
 	spec.Datasets[0] = m.reader().withFileKeys(ctx, spec.Datasets[0])
@@ -62,8 +62,7 @@ func (m *Model) readUnlabeled(ctx context.Context, spec job.Spec) (*Data, error)
 func (m *Model) hasNamedLabels(rows []records.Record) bool {
 	var columns []string
 	if m.Input.Dataset != nil {
-		_, output := m.Input.Dataset.Named()
-		columns = schema.OutputColumns(output, rows)
+		columns = schema.OutputColumns(m.Input.Dataset.Output, rows)
 	}
 	for name := range records.FieldNames(rows) {
 		if slices.Contains([]string{"label", "labels", "target", "score"}, strings.ToLower(name)) {

@@ -32,7 +32,9 @@ type Dataset struct {
 	// 0/1 columns. Default: inferred.
 	Output string `json:"output,omitempty" yaml:"output"`
 	// Template formats a record as the model's input: {question} is replaced by the column question, and {{ and }} are
-	// literal braces. It is saved with the result. Default: none, or one line per column if there are several.
+	// literal braces. It is saved with the result. The value none passes the input columns on unchanged: a second one is the
+	// second text of a pair, or an instruction's input. Default: one line per column if there are several or if they form a plain
+	// prompt, and otherwise none.
 	Template Template `json:"template,omitempty" yaml:"template"`
 	// Limit is the number of records to use: a random sample, which is the same for every seed. For the first records, use
 	// Split. Default: 0, all.
@@ -72,27 +74,9 @@ type Dataset struct {
 	Encoding string `json:"encoding,omitempty" yaml:"encoding"`
 	// Sheet is the name of the sheet of an Excel file. Default: the first.
 	Sheet string `json:"sheet,omitempty" yaml:"sheet"`
-	// FieldText is the field with the text to train on or to classify. Default: text; tokens for type token_cls; anchor or query
-	// for type retrieval.
-	FieldText string `json:"field_text,omitempty" yaml:"field_text"`
-	// FieldText2 is the field with the second text of a pair. Default: text2.
-	FieldText2 string `json:"field_text2,omitempty" yaml:"field_text2"`
-	// FieldPositive is the field with the document that answers the query in field_text, or a list of them, for type retrieval.
-	// Default: positive or pos.
-	FieldPositive string `json:"field_positive,omitempty" yaml:"field_positive"`
-	// FieldNegative is the field with a document that does not answer it, or a list of them. A name that ends in _1 stands for
-	// _2, _3 and so on, too. Default: negative, neg or negative_1.
+	// FieldNegative is the field with a document that does not answer the query, or a list of them, for type retrieval. A name
+	// that ends in _1 stands for _2, _3 and so on, too. Default: negative, neg or negative_1.
 	FieldNegative string `json:"field_negative,omitempty" yaml:"field_negative"`
-	// FieldPrompt is the field with the prompt. Default: prompt.
-	FieldPrompt string `json:"field_prompt,omitempty" yaml:"field_prompt"`
-	// FieldCompletion is the field with the completion. Default: completion.
-	FieldCompletion string `json:"field_completion,omitempty" yaml:"field_completion"`
-	// FieldInstruction is the field with Alpaca's instruction. Default: instruction.
-	FieldInstruction string `json:"field_instruction,omitempty" yaml:"field_instruction"`
-	// FieldInput is the field with Alpaca's input. Default: input.
-	FieldInput string `json:"field_input,omitempty" yaml:"field_input"`
-	// FieldOutput is the field with Alpaca's answer. Default: output.
-	FieldOutput string `json:"field_output,omitempty" yaml:"field_output"`
 	// FieldSystem is the field with the system message. Default: system.
 	FieldSystem string `json:"field_system,omitempty" yaml:"field_system"`
 	// FieldMessages is the field with the list of messages. Default: messages or
@@ -110,13 +94,6 @@ type Dataset struct {
 	FieldTrainingDetail string `json:"message_field_training_detail,omitempty" yaml:"message_field_training_detail"`
 	// RolesToTrain are the roles whose messages contribute to the loss. Default: assistant.
 	RolesToTrain []string `json:"roles_to_train,omitempty" yaml:"roles_to_train"`
-	// FieldLabel is the field with the class, the labels or the number to predict. For type multi_label it
-	// may be several fields, separated by commas, each with 0 or 1. Default: label; ner_tags for type token_cls.
-	FieldLabel string `json:"field_label,omitempty" yaml:"field_label"`
-	// FieldSource is the field with the source text of seq2seq. Default: source.
-	FieldSource string `json:"field_source,omitempty" yaml:"field_source"`
-	// FieldTarget is the field with the target text of seq2seq. Default: target.
-	FieldTarget string `json:"field_target,omitempty" yaml:"field_target"`
 	// FieldChosen is the field with the better answer of a preference. Default: chosen.
 	FieldChosen string `json:"field_chosen,omitempty" yaml:"field_chosen"`
 	// FieldRejected is the field with the worse answer. Default: rejected.
@@ -210,7 +187,7 @@ func (d Dataset) check() *keyError {
 }
 
 func (d Dataset) checkTemplate() *keyError {
-	if d.Template == "" {
+	if d.Template == "" || d.Template == NoTemplate {
 		return nil
 	}
 	if err := d.Template.check(); err != nil {
@@ -254,14 +231,10 @@ func (d Dataset) Lines() (lines []string) {
 	return lines
 }
 
-// Named returns the inputs and the output that a dataset names with any of its keys.
-func (d Dataset) Named() (inputs []string, output string) {
-	inputs = d.Template.Columns()
-	if inputs == nil {
-		inputs = d.Input
+// InputColumns returns the columns that the dataset's template or its input names, or nil if they are left to be inferred.
+func (d Dataset) InputColumns() []string {
+	if columns := d.Template.Columns(); columns != nil {
+		return columns
 	}
-	if first := cmp.Or(d.FieldText, d.FieldPrompt, d.FieldSource, d.FieldInstruction); inputs == nil && first != "" {
-		inputs = slices.DeleteFunc([]string{first, cmp.Or(d.FieldText2, d.FieldInput)}, func(name string) bool { return name == "" })
-	}
-	return inputs, cmp.Or(d.Output, d.FieldLabel, d.FieldCompletion, d.FieldTarget, d.FieldPositive, d.FieldOutput)
+	return d.Input
 }

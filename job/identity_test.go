@@ -28,7 +28,7 @@ func TestIdentityStaysTheSame(t *testing.T) {
 	s.TrainOnInputs = true
 	s.HeadLearningRate, s.MaxLossIncrease, s.ChatTemplateKwargs = 0, 0, "" // keys that are newer than the hash
 	id := s.Identity([32]byte{1}, [32]byte{2})
-	const want = "699984a9398c3091e40af922db8cc96dab32942674d5e8d8c70b015256ad6263"
+	const want = "dc366fc0abe4a3b80216a02de0e65e639971c6e8768b9bade251174a37db8ed4"
 	if got := hex.EncodeToString(id[:]); got != want {
 		t.Errorf("identity = %s\nwant       %s", got, want)
 	}
@@ -41,7 +41,7 @@ func TestIdentityIncludesWhatCanChangeTheWeights(t *testing.T) {
 		"metric_for_best_model": "accuracy", "save_minutes": "0", "cpu_threads": "4", "mixed": "false", "save_total_limit": "9",
 		"save_dtype": "float16", "logging_steps": "1", "output_dir": "x", "base_model": "elsewhere",
 		"datasets": "[{path: moved, type: prompt_completion}, {path: less, type: classification, ds_type: tsv, columns: " +
-			"[words, kind], field_text: words, field_label: kind}]",
+			"[words, kind], input: words, output: kind}]",
 		"test_datasets": "[{path: moved}]",
 	}
 	counts := map[string]string{

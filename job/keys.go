@@ -120,8 +120,14 @@ var suggestedKeys = map[string]map[string]string{
 		"rank": "r", "lora_r": "r", "alpha": "lora_alpha", "dropout": "lora_dropout",
 		"lora_target_modules": "target_modules", "lora_target": "target_modules",
 	},
-	"datasets": {"file": "path", "dataset": "path", "format": "type", "formatting": "type", "field_role": "message_field_role",
-		"field_content": "message_field_content", "text_column": "field_text", "target_column": "field_label"},
+	"datasets": {
+		"file": "path", "dataset": "path", "format": "type", "formatting": "type",
+		"field_role": "message_field_role", "field_content": "message_field_content",
+		"text_column": "input", "field_text": "input", "field_text2": "input", "field_prompt": "input",
+		"field_instruction": "input", "field_input": "input", "field_source": "input",
+		"target_column": "output", "field_label": "output", "field_completion": "output", "field_output": "output",
+		"field_target": "output", "field_positive": "output",
+	},
 }
 
 // resolveKey returns the full key for a name in a section. If skip is true, the key turns off

@@ -78,8 +78,8 @@ func TestParseReadsEveryKey(t *testing.T) {
 			Datasets: []Dataset{
 				{Path: "d.jsonl", Type: "prompt_completion"},
 				{
-					Path: "more.csv", Type: "classification", DsType: "tsv", Columns: []string{"words", "kind"}, FieldText: "words",
-					FieldLabel: "kind",
+					Path: "more.csv", Type: "classification", DsType: "tsv", Columns: []string{"words", "kind"},
+					Input: []string{"words"}, Output: "kind",
 				},
 			},
 			TestDatasets:              []Dataset{{Path: "test.jsonl"}},

@@ -11,6 +11,9 @@ import (
 // braces.
 type Template string
 
+// NoTemplate is the template of a dataset whose input columns must not get one: they reach the model unchanged.
+const NoTemplate Template = "none"
+
 // placeholder matches the parts of a template that are not plain text. Its capture group is a column's name.
 var placeholder = regexp.MustCompile(`\{\{|\}\}|\{([^{}]+)\}|[{}]`)
 

@@ -35,7 +35,7 @@ var shapes = []shapeOf{
 	{file: "messages.jsonl", guess: "messages", recipe: "chat_template: chatml"},
 	{file: "messages.parquet", guess: "messages", recipe: "chat_template: chatml"},
 	{file: "classes.csv", guess: "classification"},
-	{file: "classes.tsv", dataset: "field_text: sentence", guess: "classification"},
+	{file: "classes.tsv", dataset: "input: sentence", guess: "classification"},
 	{file: "nameless.tsv", dataset: "columns: [text, label]", guess: "classification"},
 	{file: "classpairs.jsonl", guess: "classification"},
 	{file: "numbers.csv", guess: "regression"},

@@ -26,7 +26,7 @@ func (t *table) doubts(given, read job.Dataset) (warnings []string) {
 			fmt.Sprintf("the numbers in %q are treated as classes, which have no order; to predict them as numbers, set type: %s",
 				c.Name, schema.TypeRegression))
 	}
-	if _, named := given.Named(); named == "" && !c.says(label|target|answer) {
+	if given.Output == "" && !c.says(label|target|answer) {
 		for _, sparse := range t.free().where((*Column).isSparseLabel) {
 			warnings = append(warnings, fmt.Sprintf("the output is %q, because %q has a value in only %d of %d records; "+
 				"to train on these, set output: %[2]s", c.Name, sparse.Name, sparse.filled, len(t.records)))
@@ -52,7 +52,7 @@ func (t *table) doubts(given, read job.Dataset) (warnings []string) {
 		warnings = append(warnings,
 			fmt.Sprintf("the nested lists in %q are not used; if they hold the examples, write a record for each item", lists.names()))
 	}
-	if named, _ := given.Named(); named == nil && (read.Input != nil || schema.ComparesAnswers(read.Type)) {
+	if given.InputColumns() == nil && (read.Input != nil || schema.ComparesAnswers(read.Type)) {
 		if texts := t.unusedTexts(inputs); len(texts) > 0 {
 			warnings = append(warnings,
 				fmt.Sprintf("the texts in %q are not used; if new records have them too, and the model should read them, "+

@@ -60,11 +60,18 @@ func Read(d job.Dataset, all []records.Record, o Options) (r Reading, err error)
 	if whole := strings.Join(d.Input, ","); len(d.Input) > 1 && t.column(whole) != nil { // a name with a comma
 		d.Input = []string{whole}
 	}
+	if d.Template == job.NoTemplate {
+		t.noTemplate = true
+		d.Template = ""
+	}
 	if err := cmp.Or(t.checkNames(d), t.checkEntities(d)); err != nil {
 		return r, err
 	}
 	if r.Dataset, r.Guessed, err = t.completeLike(d); err != nil {
 		return r, t.withWorkingReadings(d, err)
+	}
+	if t.noTemplate {
+		r.Dataset.Template = job.NoTemplate
 	}
 	if r.Schema, err = schema.New(r.Dataset, all); err != nil {
 		return r, err
@@ -82,6 +89,8 @@ type table struct {
 	Options
 	records []records.Record
 	columns columns
+
+	noTemplate bool // the dataset's template is job.NoTemplate, so none may be added
 }
 
 // column returns the column with a name, or nil.
@@ -118,7 +127,7 @@ func (t *table) checkNames(d job.Dataset) error {
 func (t *table) complete(d job.Dataset) (_ job.Dataset, guessed bool, err error) {
 	if typ := cmp.Or(d.Type, t.RecordType); schema.ComparesAnswers(typ) {
 		guessed, d.Type = d.Type == "", cmp.Or(d.Type, t.forBase(typ))
-		if len(d.Input) > 1 && d.Template == "" {
+		if len(d.Input) > 1 && d.Template == "" && !t.noTemplate {
 			d.Template = job.TemplateFor(d.Input)
 		}
 		return d, guessed, nil
@@ -187,7 +196,7 @@ func (t *table) checkNoLabel(d job.Dataset, s schema.Schema) error {
 
 // byContents completes a dataset from the kinds of its columns.
 func (t *table) byContents(d job.Dataset) (job.Dataset, error) {
-	inputs, output := d.Named()
+	inputs, output := d.InputColumns(), d.Output
 	if output == "" {
 		var err error
 		if output, err = t.findOutput(d, inputs); err != nil {
@@ -243,8 +252,6 @@ func (t *table) typeFor(d job.Dataset, output string) (string, error) {
 	case t.Base != tasks.EncoderDecoder && t.Task.Output() != tasks.NextTokens && typeByKind[c.Kind] != "" &&
 		!(c.Kind == Number && c.says(answer) && t.Base != tasks.Encoder):
 		return typeByKind[c.Kind], nil
-	case d.FieldLabel != "":
-		return schema.TypeClassification, nil
 	case t.Base != tasks.Encoder:
 		return generativeType[t.Base], nil
 	case c.Kind == ID && c.numbers > 0:
@@ -269,7 +276,7 @@ func generates(typ string) bool {
 
 // needsTemplate reports whether the columns in a dataset's input can only reach the model through a template.
 func (t *table) needsTemplate(d job.Dataset) bool {
-	if d.Template != "" || d.Input == nil || d.Type == schema.TypeTokenCls {
+	if d.Template != "" || t.noTemplate || d.Input == nil || d.Type == schema.TypeTokenCls {
 		return false
 	}
 	isPair := len(d.Input) == 2 && !generates(d.Type) && d.Type != schema.TypeText

@@ -94,7 +94,11 @@ func TestTheRecipeDecides(t *testing.T) {
 			"context: {context}\nprice: {price}",
 		},
 		{job.Dataset{Template: "Q: {question}\nA:"}, Options{Base: tasks.ChatModel}, "instruction question -> answer", "Q: {question}\nA:"},
-		{job.Dataset{FieldText: "answer", FieldLabel: "price"}, Options{}, "regression answer -> price", ""},
+		{job.Dataset{Input: []string{"answer"}, Output: "price"}, Options{}, "regression answer -> price", ""},
+		{
+			job.Dataset{Input: []string{"question"}, Output: "answer", Template: job.NoTemplate}, Options{},
+			"prompt_completion question -> answer", job.NoTemplate,
+		},
 		{
 			job.Dataset{Output: "answer"}, Options{Base: tasks.Encoder},
 			`output: "answer" is long text with 60 different values, and the base model is an encoder`, "",

@@ -60,9 +60,6 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 	free := t.free(inputs...).where(func(c *Column) bool { return !c.nearlyEmpty })
 	typ := cmp.Or(d.Type, t.RecordType)
 	targets, answers := t.targets(free, typ), t.answers(free, typ, inputs)
-	if d.FieldText != "" { // no type with an answer has this key
-		answers = nil
-	}
 	if err := t.checkTemplate(d); err != nil {
 		return "", err
 	}

@@ -12,8 +12,8 @@ import (
 // asRetrieval completes a dataset of queries and their documents. ok is false if it is something else. Two texts could also be a
 // prompt and its completion, so the columns need usual names, such as anchor and positive, unless the type or the task says more.
 func (t *table) asRetrieval(d job.Dataset) (_ job.Dataset, ok bool, err error) {
-	inputs, output := d.Named()
-	isGiven := d.Type == schema.TypeRetrieval || d.Type == "" && d.FieldPositive+d.FieldNegative != ""
+	inputs, output := d.InputColumns(), d.Output
+	isGiven := d.Type == schema.TypeRetrieval || d.Type == "" && d.FieldNegative != ""
 	isWanted := isGiven || d.Type == "" && t.Retrieves
 	if !isWanted && (t.Task != "" || !d.IsBare()) {
 		return d, false, nil

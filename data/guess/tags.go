@@ -78,7 +78,7 @@ const expectedTaggedWords = `expected a record for each sentence, with its words
 
 // checkEntities returns an error for named entities in a form that would be taken for another task.
 func (t *table) checkEntities(d job.Dataset) error {
-	_, output := d.Named()
+	output := d.Output
 	if d.Type != "" && d.Type != schema.TypeTokenCls || t.Task != "" && t.Task != tasks.TokenCls {
 		return nil
 	}

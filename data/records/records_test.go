@@ -211,7 +211,7 @@ func TestValuesOfRecords(t *testing.T) {
 		{"x.csv", `{"a":1}`, job.Dataset{DsType: "jsonl"}, map[string]any{"a": number("1")}},
 		{"x.jsonl", `[{"a":1}]`, job.Dataset{DsType: "json"}, map[string]any{"a": number("1")}},
 		{"x.md", "one\ntwo", job.Dataset{}, map[string]any{"text": "one\ntwo"}},
-		{"x", "one", job.Dataset{FieldText: "body"}, map[string]any{"body": "one"}},
+		{"x", "one", job.Dataset{}, map[string]any{"text": "one"}},
 		{"x.jsonl", "one", job.Dataset{DsType: "text"}, map[string]any{"text": "one"}},
 	} {
 		tt.d.Path = file(t, tt.name, tt.text)

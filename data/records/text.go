@@ -16,16 +16,19 @@ import (
 // line, so that part of a text can be used for validation.
 const minTextChunk = 16 << 10
 
+// textField is the only field of a plain text's records.
+const textField = "text"
+
 // textReader reads a plain text as a series of chunks. Each continues the previous one,
 // without an end of text between them.
 type textReader struct {
-	name, field string
-	r           *bufio.Reader
-	n           int    // chunks read
-	line        int    // lines read
-	text        []byte // read but not returned
-	seen        int    // bytes of text already searched for an empty line
-	end         bool
+	name string
+	r    *bufio.Reader
+	n    int    // chunks read
+	line int    // lines read
+	text []byte // read but not returned
+	seen int    // bytes of text already searched for an empty line
+	end  bool
 }
 
 // newTextOrTable reads a file whose name says little. It is a table if it looks like one or its lines have labels, unless the
@@ -45,7 +48,8 @@ func newTextOrTable(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) 
 	}
 	before := len(f.Notes)
 	t, err := readTable(f, withNewlines(text.String()), d)
-	if isPlain(d.Type) && (err != nil || !slices.Contains(t.columns, cmp.Or(d.FieldText, "text"))) {
+	isWanted := func(column string) bool { return column == textField || slices.Contains(d.Input, column) }
+	if isPlain(d.Type) && (err != nil || !slices.ContainsFunc(t.columns, isWanted)) {
 		f.Notes = f.Notes[:before]
 		return newText(f, bufio.NewReader(strings.NewReader(text.String())), d)
 	}
@@ -76,7 +80,7 @@ func newText(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 			"label_position for lines with labels, or a file in another format (ds_type)", f.Name, d.Type)
 	}
 	f.plainText = true
-	return &textReader{name: f.Name, field: cmp.Or(d.FieldText, "text"), r: r}, checkKeys(f.Name, "text", "encoding", d)
+	return &textReader{name: f.Name, r: r}, checkKeys(f.Name, "text", "encoding", d)
 }
 
 // Lines replaces the records of plain texts by one for each line, without the white space around it. Other records stay.
@@ -112,7 +116,7 @@ func (t *textReader) next() (Record, error) {
 	}
 	t.n++
 	t.line += bytes.Count(chunk, []byte("\n"))
-	r := Record{Fields: map[string]any{t.field: string(chunk)}, From: fmt.Sprintf("%s, chunk %d", t.name, t.n)}
+	r := Record{Fields: map[string]any{textField: string(chunk)}, From: fmt.Sprintf("%s, chunk %d", t.name, t.n)}
 	t.text = append(t.text[:0], t.text[n:]...)
 	t.seen = 0
 	r.Continued = len(t.text) > 0 || !t.atEnd()

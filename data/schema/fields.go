@@ -12,22 +12,25 @@ import (
 	"carillon/job"
 )
 
-// namedField is a field that the recipe names, and the recipe's key for it.
+// namedField is a field that the recipe names, and the key of its part.
 type namedField struct{ key, field string }
 
-// fieldsOf returns the keys of a dataset that name fields.
+// fieldsOf returns the keys of a dataset that name the field of one part. input and output are not among them.
 func fieldsOf(d *job.Dataset) map[string]*string {
 	return map[string]*string{
-		keyPositive: &d.FieldPositive, keyNegative: &d.FieldNegative,
-		keyText: &d.FieldText, keyText2: &d.FieldText2, keyPrompt: &d.FieldPrompt, keyCompletion: &d.FieldCompletion,
-		keyInstruction: &d.FieldInstruction, keyInput: &d.FieldInput, keyOutput: &d.FieldOutput, keySystem: &d.FieldSystem,
-		keyMessages: &d.FieldMessages, keyRole: &d.FieldRole, keyContent: &d.FieldContent, keyLabel: &d.FieldLabel,
-		keySource: &d.FieldSource, keyTarget: &d.FieldTarget, keyTraining: &d.FieldTraining, keyTrainingDetail: &d.FieldTrainingDetail,
-		keyChosen: &d.FieldChosen, keyRejected: &d.FieldRejected,
+		keyNegative:       &d.FieldNegative,
+		keySystem:         &d.FieldSystem,
+		keyMessages:       &d.FieldMessages,
+		keyRole:           &d.FieldRole,
+		keyContent:        &d.FieldContent,
+		keyTraining:       &d.FieldTraining,
+		keyTrainingDetail: &d.FieldTrainingDetail,
+		keyChosen:         &d.FieldChosen,
+		keyRejected:       &d.FieldRejected,
 	}
 }
 
-// namedFields returns all fields that the recipe names, sorted by key.
+// namedFields returns the fields that those keys name, sorted by key.
 func namedFields(d job.Dataset) (named []namedField) {
 	fields := fieldsOf(&d)
 	for _, key := range slices.Sorted(maps.Keys(fields)) {
@@ -43,7 +46,8 @@ func namedFields(d job.Dataset) (named []namedField) {
 func checkNamedFields(named []namedField, first []records.Record) error {
 	for _, n := range named {
 		if !isMessageKey(n.key) && !HasField(first, n.field) {
-			return fmt.Errorf("%s: no field %q; the fields are %s", n.key, n.field, english.ListNames(records.FieldNames(first), n.field))
+			return fmt.Errorf("%s: no field %q; the fields are %s", recipeKey(n.key), n.field,
+				english.ListNames(records.FieldNames(first), n.field))
 		}
 	}
 	return nil

@@ -66,7 +66,8 @@ func ReadRecords(ctx context.Context, client hub.Client, d job.Dataset) ([]recor
 // Inputs returns the input of each record. Of d's keys only input and template matter. Without these the texts are in fields
 // with a usual name, or in the only field. With type token_cls a text may be a list of words.
 func Inputs(rows []records.Record, d job.Dataset) ([]Input, error) {
-	d.Input, _ = d.Named()
+	d = withoutNoTemplate(d)
+	d.Input = d.InputColumns()
 	if present := records.FieldNames(rows); len(present) == 1 && d.Input == nil {
 		d.Input = slices.Collect(maps.Keys(present))
 	}
@@ -113,7 +114,7 @@ func (in Input) Prompt(f job.InputFormat) (text string, conversation []chat.Mess
 	if f.Dataset != nil && f.Dataset.FieldSystem != "" {
 		system = cmp.Or(in.field(f.Dataset.FieldSystem), system)
 	}
-	if f.Dataset != nil && f.InputField == "" && f.Dataset.FieldInstruction != "" { // it was trained without one
+	if f.Dataset != nil && f.InputField == "" && isInstructionType(f.Dataset.Type) { // it was trained without one
 		input = ""
 	}
 	text = in.Text

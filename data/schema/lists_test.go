@@ -54,7 +54,7 @@ func FuzzSplitLabels(f *testing.F) {
 }
 
 func TestRecordsWithListsOfLabels(t *testing.T) {
-	sets, columns, words := job.Dataset{Type: TypeMultiLabel}, job.Dataset{Type: TypeMultiLabel, FieldLabel: "b, a"},
+	sets, columns, words := job.Dataset{Type: TypeMultiLabel}, job.Dataset{Type: TypeMultiLabel, Output: "b, a"},
 		job.Dataset{Type: TypeTokenCls}
 	for _, tt := range []struct {
 		d    job.Dataset
@@ -78,7 +78,7 @@ func TestRecordsWithListsOfLabels(t *testing.T) {
 		{sets, `{"text":"x","labels":{"a":1}}`, `field "labels" is an object, expected a list of labels`},
 		{columns, `{"text":"x","a":"1","b":false}`, `[] ["a"] ["b"]`},
 		{columns, `{"text":"x","a":-1,"b":0}`, `x.jsonl:1: field "a": -1; expected true or false, or 1 or 0`},
-		{columns, `{"text":"x","aa":1,"b":0}`, `field_label: no field "a"`},
+		{columns, `{"text":"x","aa":1,"b":0}`, `output: no field "a"`},
 		{words, `{"tokens":["a",1.0],"ner_tags":[0,3]}`, `["a" "1.0"] ["0" "3"] []`},
 		{words, `{"tokens":"['a', \",\"]","tags":"B-X O"}`, `["a" ","] ["B-X" "O"] []`},
 		{words, `{"tokens":"[ a ]","tags":"O B-X O"}`, `["[" "a" "]"] ["O" "B-X" "O"] []`},

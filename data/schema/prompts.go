@@ -31,10 +31,17 @@ func ForChatModel(typ string) string {
 	return cmp.Or(map[string]string{TypeAlpaca: TypeInstruction, TypePreference: TypeChatPreference, TypePrompt: TypeChatPrompt}[typ], typ)
 }
 
-// HasInstructions reports whether the prompts of a dataset that ComparesAnswers are in Alpaca's format.
+// HasInstructions reports whether the prompts of a dataset from Schema.Dataset are in Alpaca's format: an instruction, and perhaps
+// its input.
 func HasInstructions(d job.Dataset) bool {
-	return d.FieldPrompt == "instruction" || d.FieldPrompt != "" && d.FieldInput != ""
+	if !ComparesAnswers(d.Type) {
+		return isInstructionType(d.Type)
+	}
+	columns := d.InputColumns()
+	return len(d.Input) == 2 || (len(columns) > 0 && columns[0] == "instruction")
 }
+
+func isInstructionType(typ string) bool { return typ == TypeAlpaca || typ == TypeInstruction }
 
 // prompt reads a text, an instruction, or messages. asChat makes a conversation of any of them, as a chat type does.
 func (p *rowParser) prompt(x *Example, asChat bool) {
@@ -51,7 +58,7 @@ func (p *rowParser) prompt(x *Example, asChat bool) {
 	switch {
 	case asChat || p.typ == TypeChatPreference || p.typ == TypeChatPrompt:
 		x.Messages = p.afterHistory(instructionMessage(text, input))
-	case HasInstructions(job.Dataset{FieldPrompt: p.fields[keyPrompt], FieldInput: p.fields[keyInput]}):
+	case p.fields[keyPrompt] == "instruction" || p.fields[keyInput] != "":
 		x.Prompt, x.given = alpacaPrompt(text, input, system), instructionMessage(text, input)
 	case system != "":
 		p.fail("field %q has a system message, which a plain text cannot hold: expected type %s", p.fields[keySystem], ForChatModel(p.typ))

@@ -123,19 +123,20 @@ func TestSchemaWithNamedFields(t *testing.T) {
 		want Example
 	}{
 		{
-			job.Dataset{FieldPrompt: "q", FieldCompletion: "a"}, `{"q":"x","a":"y"}`,
+			job.Dataset{Type: TypePromptCompletion, Input: []string{"q"}, Output: "a", Template: job.NoTemplate}, `{"q":"x","a":"y"}`,
 			Example{Type: TypePromptCompletion, Prompt: "x", Completion: "y"},
 		},
 		{
-			job.Dataset{FieldSource: "translation.en", FieldTarget: "translation.de"}, `{"translation":{"en":"x","de":"y"}}`,
+			job.Dataset{Type: TypeSeq2Seq, Input: []string{"translation.en"}, Output: "translation.de"},
+			`{"translation":{"en":"x","de":"y"}}`,
 			Example{Type: TypeSeq2Seq, Prompt: "x", Completion: "y"},
 		},
 		{
-			job.Dataset{FieldSource: "a.b", FieldTarget: "c"}, `{"a.b":"x","c":"y"}`,
+			job.Dataset{Type: TypeSeq2Seq, Input: []string{"a.b"}, Output: "c"}, `{"a.b":"x","c":"y"}`,
 			Example{Type: TypeSeq2Seq, Prompt: "x", Completion: "y"},
 		},
 		{
-			job.Dataset{Type: "seq2seq", FieldSource: "text"}, `{"text":"x","target":"y"}`,
+			job.Dataset{Type: "seq2seq", Input: []string{"text"}}, `{"text":"x","target":"y"}`,
 			Example{Type: TypeSeq2Seq, Prompt: "x", Completion: "y"},
 		},
 		{
@@ -144,20 +145,20 @@ func TestSchemaWithNamedFields(t *testing.T) {
 			Example{Type: TypeMessages, Messages: []chat.Message{{Role: "user", Content: "x"}, {Role: "assistant", Content: "y"}}},
 		},
 		{
-			job.Dataset{FieldText: "body", FieldLabel: "target"}, `{"body":"x","target":"good"}`,
+			job.Dataset{Type: TypeClassification, Input: []string{"body"}, Output: "target"}, `{"body":"x","target":"good"}`,
 			Example{Type: TypeClassification, Text: "x", Label: "good"},
 		},
 		{
-			job.Dataset{FieldText: "sentence1"}, `{"sentence1":"x","sentence2":"y","label":1}`,
+			job.Dataset{Input: []string{"sentence1"}}, `{"sentence1":"x","sentence2":"y","label":1}`,
 			Example{Type: TypeClassification, Text: "x", Label: "1"},
 		},
 		{
-			job.Dataset{FieldText2: "title"}, `{"text":"x","title":"y","label":0.5}`,
+			job.Dataset{Input: []string{"text", "title"}, Template: job.NoTemplate}, `{"text":"x","title":"y","label":0.5}`,
 			Example{Type: TypeRegression, Text: "x", Text2: "y", Value: 0.5},
 		},
-		{job.Dataset{FieldText: "body"}, `{"body":"x","label":null}`, Example{Type: TypeText, Text: "x"}},
+		{job.Dataset{Input: []string{"body"}}, `{"body":"x","label":null}`, Example{Type: TypeText, Text: "x"}},
 		{
-			job.Dataset{Type: "classification", FieldLabel: "v"}, `{"text":"x","v":"1.5"}`,
+			job.Dataset{Type: "classification", Output: "v"}, `{"text":"x","v":"1.5"}`,
 			Example{Type: TypeClassification, Text: "x", Label: "1.5"},
 		},
 	} {
@@ -206,21 +207,21 @@ func TestSchemaErrors(t *testing.T) {
 		},
 		{
 			job.Dataset{Type: "alpaca"}, []string{`{"text":"a"}`},
-			`no field "instruction", which type alpaca needs; the fields are "text" (field_instruction sets another name)`,
+			`no field "instruction", which type alpaca needs; the fields are "text" (input sets another name)`,
 		},
 		{
 			job.Dataset{Type: "sharegpt"}, []string{`{"conversations":[{"role":"user","content":"x"}]}`},
 			`no field "from", which type sharegpt needs; the fields are "role", "content" (message_field_role sets another name)`,
 		},
 		{
-			job.Dataset{Type: "text", FieldPrompt: "p"}, []string{`{"text":"a","p":"b"}`},
-			"field_prompt: type text does not use it, only field_text",
+			job.Dataset{Type: "text", FieldSystem: "p"}, []string{`{"text":"a","p":"b"}`},
+			"field_system: type text does not use it, only input",
 		},
 		{
-			job.Dataset{FieldPrompt: "promt"}, []string{`{"a":1,"zzzzzzzz":2,"prompt":"x"}`},
-			`field_prompt: no field "promt"; the fields are "prompt", "a", "zzzzzzzz"`,
+			job.Dataset{Input: []string{"promt"}}, []string{`{"a":1,"zzzzzzzz":2,"prompt":"x"}`},
+			`input: no column "promt"; the columns are "prompt", "a", "zzzzzzzz"`,
 		},
-		{job.Dataset{FieldSource: "t.en", FieldTarget: "t.fr"}, []string{`{"t":{"en":"x","de":"y"}}`}, `field_target: no field "t.fr"`},
+		{job.Dataset{Input: []string{"t.en"}, Output: "t.fr"}, []string{`{"t":{"en":"x","de":"y"}}`}, `output: no column "t.fr"`},
 	} {
 		_, err := read(tt.d, RowsFrom(t, tt.rows...))
 		if err == nil || !strings.Contains(err.Error(), tt.want) {
@@ -335,7 +336,12 @@ func FuzzSchema(f *testing.F) {
 			}
 			rows = append(rows, records.Record{Fields: fields, From: "x"})
 		}
-		s, err := read(job.Dataset{Type: kind, FieldText: field}, rows)
+		d := job.Dataset{Type: kind}
+		if field != "" {
+			d.Input = []string{field}
+			d.Template = job.NoTemplate
+		}
+		s, err := read(d, rows)
 		if err != nil {
 			return
 		}

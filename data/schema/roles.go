@@ -25,30 +25,65 @@ func (t datasetType) keyAmong(keys []string) string {
 	return ""
 }
 
-// withRoles returns d with its input and output in the field_ keys of the type.
-func (t datasetType) withRoles(d job.Dataset) (job.Dataset, error) {
-	fields, inputs := fieldsOf(&d), d.Input
+// allNamedFields returns all fields that d names. Its input and its output go to the parts that the type has for them.
+func (t datasetType) allNamedFields(d job.Dataset) ([]namedField, error) {
+	inputs := d.Input
 	if d.Template != "" { // it stands in for the first of its columns
 		inputs = d.Template.Columns()[:1]
 	}
-	keys := []string{t.fields[0].key, t.keyAmong(secondInputKeys)}
-	if len(inputs) > len(keys) || len(inputs) == 2 && keys[1] == "" {
-		return d, fmt.Errorf("input: %q; type %s needs a template to read this many columns", inputs, t.name)
+
+	inputKeys := []string{t.fields[0].key}
+	if second := t.keyAmong(secondInputKeys); second != "" {
+		inputKeys = append(inputKeys, second)
 	}
-	keys = append(keys[:len(inputs)], t.keyAmong(outputKeys))
-	columns := append(slices.Clip(inputs), d.Output)
-	for i, key := range keys {
-		switch {
-		case columns[i] == "":
-		case key == "":
-			return d, fmt.Errorf("output: %s; type %s has no separate output", d.Output, t.name)
-		case *fields[key] != "" && *fields[key] != columns[i] && (d.Template == "" || i > 0):
-			return d, fmt.Errorf("%s is %q, but input or output say %q; expected only one of these keys", key, *fields[key], columns[i])
-		default:
-			*fields[key] = columns[i]
+	if len(inputs) > len(inputKeys) {
+		return nil, fmt.Errorf("input: %q; type %s needs a template to read this many columns", inputs, t.name)
+	}
+
+	var named []namedField
+	for i, column := range inputs {
+		if column != "" {
+			named = append(named, namedField{key: inputKeys[i], field: column})
 		}
 	}
-	return d, nil
+	if d.Output != "" {
+		key := t.keyAmong(outputKeys)
+		if key == "" {
+			return nil, fmt.Errorf("output: %s; type %s has no separate output", d.Output, t.name)
+		}
+		named = append(named, namedField{key: key, field: d.Output})
+	}
+
+	for _, own := range namedFields(d) {
+		i := slices.IndexFunc(named, func(n namedField) bool { return n.key == own.key })
+		if i < 0 {
+			named = append(named, own)
+			continue
+		}
+		isTemplated := i == 0 && d.Template != ""
+		if named[i].field != own.field && !isTemplated {
+			return nil, fmt.Errorf("%s is %q, but input or output say %q; expected only one of these keys", own.key, own.field, named[i].field)
+		}
+	}
+	return named, nil
+}
+
+// WithUsualInput adds the column with an instruction's input to a dataset that names only the instruction, if the records have one
+// with a usual name. Alpaca's format may omit that column where no instruction has an input.
+func WithUsualInput(d job.Dataset, all []records.Record) job.Dataset {
+	if !HasInstructions(d) || len(d.Input) != 1 || d.Template != "" {
+		return d
+	}
+
+	t, _ := findType(d.Type) // types with instructions exist
+	part := t.fields[slices.IndexFunc(t.fields, func(f typeField) bool { return f.key == keyInput })]
+	for _, name := range part.names {
+		if name != d.Input[0] && name != d.Output && HasField(all, name) {
+			d.Input = []string{d.Input[0], name}
+			break
+		}
+	}
+	return d
 }
 
 // namedInputOnly returns the type without the usual names of a second input, and of what is among the named inputs.
@@ -67,6 +102,9 @@ func (s Schema) Output() string {
 	t, _ := findType(s.typ) // a schema's type exists
 	return s.fields[t.keyAmong(outputKeys)]
 }
+
+// Label returns the field with the class, the labels or the number to predict, or "" if the type has none.
+func (s Schema) Label() string { return s.fields[keyLabel] }
 
 // Inputs returns the other fields of a record that an example is made of.
 func (s Schema) Inputs() []string {

@@ -93,10 +93,10 @@ func (x Example) Given() string {
 // Schema says which fields of a row hold the parts of an example.
 type Schema struct {
 	typ    string            // one of the Type constants
-	fields map[string]string // from field_ keys of the recipe to fields of the rows
+	fields map[string]string // from the keys of parts to fields of the rows
 
 	template  job.Template // makes the text of the field templated
-	templated string       // a field_ key; "": none
+	templated string       // the key of a part; "": none
 
 	rolesToTrain []string   // roles of chat templates; none: the assistant
 	flags        labelFlags // multi_label
@@ -115,10 +115,20 @@ func New(d job.Dataset, all []records.Record) (s Schema, err error) {
 	if err != nil {
 		return s, err
 	}
+
+	d = withoutNoTemplate(d)
 	if d.Input != nil || d.Template != "" {
 		t = t.namedInputOnly(slices.Concat(d.Input, d.Template.Columns()))
 	}
 	return t.schema(d, all)
+}
+
+// withoutNoTemplate returns d with an empty template in place of job.NoTemplate. A schema never adds one, so both mean the same.
+func withoutNoTemplate(d job.Dataset) job.Dataset {
+	if d.Template == job.NoTemplate {
+		d.Template = ""
+	}
+	return d
 }
 
 func (t datasetType) schema(d job.Dataset, all []records.Record) (s Schema, err error) {
@@ -127,17 +137,18 @@ func (t datasetType) schema(d job.Dataset, all []records.Record) (s Schema, err 
 			return s, err
 		}
 	}
-	if d, err = t.withRoles(d); err != nil {
+	named, err := t.allNamedFields(d)
+	if err != nil {
 		return s, err
 	}
-	named := namedFields(d)
 	if err := checkNamedFields(withLabelColumns(named, t.name, all), all); err != nil {
 		return s, err
 	}
 	if s, err = t.match(named, all); err != nil {
 		return s, err
 	}
-	if ComparesAnswers(s.typ) && s.fields[keyPrompt] != "instruction" && d.FieldInput == "" { // only Alpaca's format has an input
+	namesInput := slices.ContainsFunc(named, func(n namedField) bool { return n.key == keyInput })
+	if ComparesAnswers(s.typ) && s.fields[keyPrompt] != "instruction" && !namesInput { // only Alpaca's format has an input
 		delete(s.fields, keyInput)
 	}
 	if d.Template != "" {
@@ -157,6 +168,18 @@ func (s Schema) Dataset(d job.Dataset) job.Dataset {
 	named := job.Dataset{Type: s.typ, Template: s.template, RolesToTrain: d.RolesToTrain}
 	for key, field := range fieldsOf(&named) {
 		*field = s.fields[key]
+	}
+
+	t, _ := findType(s.typ) // a schema's type exists
+	for _, part := range t.fields {
+		field := s.fields[part.key]
+		switch key := recipeKey(part.key); {
+		case field == "":
+		case key == "output":
+			named.Output = field
+		case key == "input" && s.template == "":
+			named.Input = append(named.Input, field)
+		}
 	}
 	return named
 }

@@ -9,29 +9,45 @@ import (
 	"carillon/internal/english"
 )
 
-// The recipe's keys for the fields of an example's parts.
+// These keys identify the parts of an example whose fields a recipe names with input and output.
 const (
-	keyText           = "field_text"
-	keyText2          = "field_text2"
-	keyPositive       = "field_positive"
+	keyText        = "text"
+	keyText2       = "text2"
+	keyPrompt      = "prompt"
+	keyInstruction = "instruction"
+	keyInput       = "input"
+	keySource      = "source"
+
+	keyCompletion = "completion"
+	keyOutput     = "output"
+	keyLabel      = "label"
+	keyPositive   = "positive"
+	keyTarget     = "target"
+)
+
+// The other parts have keys of their own in a recipe.
+const (
 	keyNegative       = "field_negative"
-	keyPrompt         = "field_prompt"
-	keyCompletion     = "field_completion"
-	keyInstruction    = "field_instruction"
-	keyInput          = "field_input"
-	keyOutput         = "field_output"
 	keySystem         = "field_system"
 	keyMessages       = "field_messages"
 	keyRole           = "message_field_role"
 	keyContent        = "message_field_content"
 	keyTraining       = "message_field_training"
 	keyTrainingDetail = "message_field_training_detail"
-	keyLabel          = "field_label"
-	keySource         = "field_source"
-	keyTarget         = "field_target"
 	keyChosen         = "field_chosen"
 	keyRejected       = "field_rejected"
 )
+
+// recipeKey returns the key with which a recipe names the field of a part.
+func recipeKey(key string) string {
+	switch key {
+	case keyText, keyText2, keyPrompt, keyInstruction, keyInput, keySource:
+		return "input"
+	case keyCompletion, keyOutput, keyLabel, keyPositive, keyTarget:
+		return "output"
+	}
+	return key
+}
 
 // datasetType describes the rows of one type.
 type datasetType struct {
@@ -42,7 +58,7 @@ type datasetType struct {
 
 // typeField is a part of an example.
 type typeField struct {
-	key      string   // the recipe's key for the field
+	key      string   // identifies the part
 	names    []string // default field names; the first that exists is used
 	optional bool
 }
@@ -197,7 +213,7 @@ func (t datasetType) match(named []namedField, first []records.Record) (Schema, 
 			s.fields[p.key] = p.names[i]
 		case !p.optional:
 			return s, fmt.Errorf("no field %q, which type %s needs; the fields are %s (%s sets another name)",
-				p.names[0], t.name, english.ListNames(present, p.names[0]), p.key)
+				p.names[0], t.name, english.ListNames(present, p.names[0]), recipeKey(p.key))
 		}
 	}
 	return s, nil
@@ -222,7 +238,7 @@ func (t datasetType) matchTextPair(s Schema, first []records.Record) {
 func (t datasetType) keys() string {
 	var keys []string
 	for _, p := range t.fields {
-		keys = append(keys, p.key)
+		keys = append(keys, recipeKey(p.key))
 	}
-	return strings.Join(keys, ", ")
+	return strings.Join(slices.Compact(keys), ", ")
 }

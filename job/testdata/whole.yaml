@@ -7,8 +7,8 @@ datasets:
     type: classification
     ds_type: tsv
     columns: [words, kind]
-    field_text: words
-    field_label: kind
+    input: words
+    output: kind
 test_datasets: [{path: test.jsonl}]
 val_set_size: 0.05
 split_by: author

@@ -1,7 +1,6 @@
 package report
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -63,7 +62,7 @@ func (t Training) Advise() *run.Advice {
 	text := t.doubt()
 	if text != "" {
 		text += ". "
-		if field := cmp.Or(t.Spec.Datasets[0].Output, t.Spec.Datasets[0].FieldLabel); field != "" {
+		if field := t.Spec.Datasets[0].Output; field != "" {
 			text += fmt.Sprintf("Make sure that %q is the field to predict. ", field)
 		}
 	}

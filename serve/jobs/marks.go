@@ -89,10 +89,8 @@ var marks = marksOf([]markedKeys{
 	{noPathIf(hasNoProgramFile), "", "graders"},
 	{allowed, "graders.", "type field pattern ignore_case weight name program"},
 	{allowed, "datasets.", `type input output limit weight replay ds_type split name columns header delimiter quotechar
-		label_position field encoding sheet field_text field_text2
-		field_positive field_negative field_prompt field_completion field_instruction field_input
-		field_output field_system field_messages message_field_role message_field_content message_field_training
-		message_field_training_detail roles_to_train field_label field_source field_target field_chosen field_rejected`},
+		label_position field encoding sheet field_negative field_system field_messages message_field_role message_field_content
+		message_field_training message_field_training_detail roles_to_train field_chosen field_rejected`},
 	{allowed, "lora.", `r lora_alpha lora_dropout target_modules exclude_modules layers_to_transform rank_pattern alpha_pattern
 		modules_to_save bias use_rslora use_dora loraplus_lr_ratio init_lora_weights`},
 	{allowed, "bottleneck.", `architecture reduction_factor bottleneck_size reduction_factors leave_out non_linearity scaling

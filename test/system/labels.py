@@ -59,7 +59,7 @@ def same_f1_of_several_labels(folder):
     recipe, run = os.path.join(folder, "topics.yaml"), os.path.join(folder, "run")
     with open(recipe, "w") as f:
         json.dump({"base_model": "sentence-transformers/all-MiniLM-L6-v2", "method": "feature", "output_dir": run,
-                   "datasets": [{"path": os.path.abspath(os.path.join(DATA, "reviews.csv")), "type": "multi_label", "field_label": "topics"}]}, f)
+                   "datasets": [{"path": os.path.abspath(os.path.join(DATA, "reviews.csv")), "type": "multi_label", "output": "topics"}]}, f)
     carillon("train", recipe)
     ours, records = evaluate(folder, run)
     sets = [[label for label in r["topics"].split(", ") if label] for r in records] + [r["prediction"] for r in records]
