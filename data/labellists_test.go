@@ -66,7 +66,9 @@ func TestWordsAreDividedIntoRows(t *testing.T) {
 
 func TestColumnsOfFlagsKeepTheirOrder(t *testing.T) {
 	spec := job.Spec{
-		Data: job.Data{Datasets: []job.Dataset{{Path: file(t, "a.csv", "text,z,a\nx,1,0\ny,0,1\n"), Type: schema.TypeMultiLabel, Output: "z,a"}}},
+		Data: job.Data{Datasets: []job.Dataset{
+			{Path: file(t, "a.csv", "text,z,a\nx,1,0\ny,0,1\n"), Type: schema.TypeMultiLabel, Output: "z,a"},
+		}},
 	}
 	c, err := Load(t.Context(), spec, nil)
 	if err != nil {

@@ -97,7 +97,8 @@ func (c *cluster) checkSame(t *testing.T, one *cluster) {
 func (m *member) config(spec job.Spec, data *shard.Set, start train.State) train.Config {
 	return train.Config{
 		Job: "j", Self: m.id, Spec: spec, Steps: uint64(spec.MaxSteps), Identity: "same", Params: paramsOf(m.session), Start: copyOf(start),
-		Model: m, Data: data, Sampler: shard.Sampler(spec.SamplerConfig()), Links: m, Reporter: m, Saver: m, Log: slog.New(slog.DiscardHandler),
+		Model: m, Data: data, Sampler: shard.Sampler(spec.SamplerConfig()), Links: m, Reporter: m, Saver: m,
+		Log:  slog.New(slog.DiscardHandler),
 		Test: func() error { return nil },
 		Restore: func(context.Context, train.State, func()) (train.State, error) {
 			return train.State{}, errors.New("nothing is restored here")

@@ -217,7 +217,8 @@ func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *M
 	t, err := train.New(train.Config{
 		Job: n.cfg.Job, Self: n.ID, Spec: spec, Steps: info.Steps, Identity: info.Identity,
 		Params: m.Params, Parts: m.Parts, Rounder: m.Rounder, Objective: m.Objective, Start: start, Limits: n.Limits,
-		Model: m, Test: m.Test, Compiling: m.Compiling, Data: data, Sampler: shard.Sampler(spec.SamplerConfig()), Links: n.Links, Reporter: n,
+		Model: m, Test: m.Test, Compiling: m.Compiling, Data: data,
+		Sampler: shard.Sampler(spec.SamplerConfig()), Links: n.Links, Reporter: n,
 		Saver: saver, Restore: states.restore,
 		KillAt: kill.Step, KillDuring: kill.During, Kill: n.Kill,
 		HoldAfter: holdAfter(n.cfg.Drills),

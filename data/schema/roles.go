@@ -62,7 +62,8 @@ func (t datasetType) allNamedFields(d job.Dataset) ([]namedField, error) {
 		}
 		isTemplated := i == 0 && d.Template != ""
 		if named[i].field != own.field && !isTemplated {
-			return nil, fmt.Errorf("%s is %q, but input or output say %q; expected only one of these keys", own.key, own.field, named[i].field)
+			return nil, fmt.Errorf("%s is %q, but input or output say %q; expected only one of these keys",
+				own.key, own.field, named[i].field)
 		}
 	}
 	return named, nil

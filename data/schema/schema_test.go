@@ -33,7 +33,8 @@ func TestToolsInParquet(t *testing.T) {
 	}
 	for _, allFields := range []bool{true, false} {
 		p := rowParser{row: records.Record{AllFields: allFields}}
-		m := chat.Message{Fields: ordered.Object{{Key: chat.CallsField, Value: []any{ordered.Object{{Key: "function", Value: object("Rome")}}}}}}
+		call := ordered.Object{{Key: "function", Value: object("Rome")}}
+		m := chat.Message{Fields: ordered.Object{{Key: chat.CallsField, Value: []any{call}}}}
 		if err := p.convertCalls(&m); err != nil {
 			t.Fatal(err)
 		}
