@@ -8,6 +8,7 @@ import (
 	"math"
 	"strings"
 
+	"carillon/data/chat"
 	"carillon/data/schema"
 
 	"golang.org/x/text/unicode/norm"
@@ -92,6 +93,15 @@ func inputOf(x schema.Example) contentHash {
 		hashTexts(h, strings.Join(strings.Fields(strings.ToLower(norm.NFKC.String(text))), " "))
 	}
 	return contentHash(h.Sum(nil))
+}
+
+// asHashed returns an example as contentOf and inputOf see it. The columns that grade a prompt count as its answer, because they say
+// which answers are right. These hashes decide the validation split, so this must not change.
+func asHashed(x schema.Example) schema.Example {
+	if x.GraderColumns == "" {
+		return x
+	}
+	return x.WithAnswer(chat.Message{Role: "assistant", Content: x.GraderColumns})
 }
 
 // hashTexts hashes each text with its length, so that ("ab", "c") and ("a", "bc") differ.

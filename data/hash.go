@@ -26,20 +26,10 @@ func (s exampleSet) hash() hash.Hash {
 	h := sha256.New()
 	var b []byte
 	for i := range s {
-		x := asHashed(s[i])
-		b = appendExample(b[:0], &x)
+		b = appendExample(b[:0], &s[i])
 		h.Write(b)
 	}
 	return h
-}
-
-// asHashed returns an example as all hashes see it. The columns that grade a prompt count as its answer, because they say
-// which answers are right. The hashes decide the validation split, so this must not change.
-func asHashed(x schema.Example) schema.Example {
-	if x.GraderColumns == "" {
-		return x
-	}
-	return x.WithAnswer(chat.Message{Role: "assistant", Content: x.GraderColumns})
 }
 
 // appendExample appends everything except From and Record. Different examples give different bytes.
@@ -48,6 +38,9 @@ func appendExample(b []byte, x *schema.Example) []byte {
 		b = appendText(b, s)
 	}
 	b = appendLists(b, x)
+	if x.GraderColumns != "" {
+		b = appendText(append(b, "\xffgraded"...), x.GraderColumns)
+	}
 	if x.Set != 0 || x.Stratum != "" {
 		b = appendText(binary.AppendUvarint(append(b, "\xffdrawn"...), uint64(x.Set)), x.Stratum)
 	}
