@@ -43,8 +43,10 @@ func TestResolve(t *testing.T) {
 			job.Spec{Tokenization: job.Tokenization{ExcessLengthStrategy: "error"}, Objective: job.Objective{TaskType: tasks.CausalLM}}},
 		{"sources and targets", seq2seq, job.Spec{Tokenization: job.Tokenization{MaxTargetLength: 3}}, true,
 			job.Spec{
-				Tokenization: job.Tokenization{MaxTargetLength: 3, ExcessLengthStrategy: "drop", Input: job.InputFormat{MaxTargetLength: 3}},
-				Objective:    job.Objective{TaskType: tasks.Seq2SeqLM},
+				Tokenization: job.Tokenization{
+					MaxTargetLength: 3, ExcessLengthStrategy: "drop", Input: job.InputFormat{MaxTargetLength: 3},
+				},
+				Objective: job.Objective{TaskType: tasks.Seq2SeqLM},
 			}},
 		{"a prompt is a source", []schema.Example{completion("a", "b")}, job.Spec{
 			Tokenization: job.Tokenization{SourcePrefix: "sum: "},

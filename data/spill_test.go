@@ -62,8 +62,8 @@ func TestSpilledDataGivesTheSameShard(t *testing.T) {
 			rows, _, err := rowsOf(t, c, resolved, tok, 0)
 			held[i] = heapSize() - before
 			if err == nil {
-				hashes[i], err = shard.Build(filepath.Join(t.TempDir(), "x.shard"), shard.Info{Task: tasks.CausalLM, Vocab: 1000, Blank: -1},
-					rows)
+				hashes[i], err = shard.Build(filepath.Join(t.TempDir(), "x.shard"),
+					shard.Info{Task: tasks.CausalLM, Vocab: 1000, Blank: -1}, rows)
 			}
 			runtime.KeepAlive(c)
 			if err != nil {

@@ -242,7 +242,10 @@ func TestBuildRefuses(t *testing.T) {
 			"pack for masked_lm", masked, []Example{{Tokens: ids(1, 2), Labels: ids(1, 2), Starts: ids(1)}},
 			"2 segments; an example of masked_lm has one",
 		},
-		{"no mask token", Info{Task: tasks.MaskedLM, Vocab: 10, Blank: -1}, nil, "blank -1 for masked_lm, expected the id of the mask token"},
+		{
+			"no mask token", Info{Task: tasks.MaskedLM, Vocab: 10, Blank: -1}, nil,
+			"blank -1 for masked_lm, expected the id of the mask token",
+		},
 		{"no such task", Info{Task: "ppo", Vocab: 1000, Blank: -1}, nil, `task_type: "ppo" is unknown`},
 		{"no vocabulary", Info{Task: tasks.CausalLM, Blank: -1}, nil, "vocabulary of 0"},
 		{"no classes", Info{Task: tasks.SeqCls, Vocab: 10, Blank: -1}, nil, "0 classes, expected 1"},
