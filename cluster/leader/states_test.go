@@ -85,7 +85,7 @@ func (g *generator) entry() ledger.Entry {
 	case 9:
 		e.Stop = &ledger.Stop{Reason: oneOf(g, ledger.AllLeave, "enough")}
 	case 10:
-		e.Suspend = &ledger.Suspend{Requeue: g.chance(2)}
+		e.Suspend = &ledger.Suspend{}
 	case 11:
 		e.End = &ledger.End{Error: oneOf(g, "", "failed")}
 	case 12:

@@ -16,12 +16,9 @@ import (
 // Version is the version of entries and of the state's snapshots. A coordinator stops at an
 // entry or a field that it does not know, so an addition needs no new version: give the new
 // field omitempty, and older coordinators keep working until it is used. Raise Version if Apply
-// treats an old entry differently, and keep the old rule for entries of older versions: all
-// coordinators must derive the same state from the same log.
+// treats an old entry differently: all coordinators must derive the same state from the same log,
+// so they refuse the entries of any other version.
 const Version = 3
-
-// oneJobVersion is the oldest version that is read. Its clusters ran one job at a time.
-const oneJobVersion = 2
 
 // Entry is one change that the coordinators agreed on. Exactly one of the pointers is
 // set.
@@ -153,9 +150,7 @@ type Stop struct {
 const AllLeave = "every node is leaving"
 
 // Suspend says that a job is saved and that it has no nodes. It continues when others come.
-type Suspend struct {
-	Requeue bool `json:"requeue,omitempty"` // only in oneJobVersion: the queued jobs run first
-}
+type Suspend struct{}
 
 // End says that a job is over. At most one of Paused, Stopped and Error is set.
 type End struct {
@@ -214,7 +209,7 @@ func decodeKnown(data []byte, to any) error {
 	if err := json.Unmarshal(data, &header); err != nil {
 		return err
 	}
-	if header.Version < oneJobVersion || header.Version > Version {
+	if header.Version != Version {
 		return fmt.Errorf("it has version %d, and this program reads %d: %w", header.Version, Version, ErrNewer)
 	}
 	d := json.NewDecoder(bytes.NewReader(data))

@@ -114,15 +114,14 @@ func TestStateOfAJob(t *testing.T) {
 	}
 }
 
-// A cluster of version 2 ended any job at once that was not the first.
-func TestOldEntriesKeepTheirRule(t *testing.T) {
-	for _, version := range []int{oneJobVersion, Version} {
-		var s State
-		mustApply(t, &s, "a", Entry{Submit: &Submit{}})
-		mustApply(t, &s, "b", Entry{Submit: &Submit{}}, Entry{Claim: &Claim{Incarnation: 1}}, Entry{Version: version, Stop: &Stop{}})
-		if ended := s.Jobs["b"].End != nil; ended != (version == oneJobVersion) {
-			t.Errorf("version %d: ended = %v", version, ended)
-		}
+// A job that has been claimed may have steps to save, wherever it is in the queue.
+func TestStopDoesNotEndAClaimedJob(t *testing.T) {
+	var s State
+	mustApply(t, &s, "a", Entry{Submit: &Submit{}})
+	mustApply(t, &s, "b", Entry{Submit: &Submit{}}, Entry{Claim: &Claim{Incarnation: 1}}, Entry{Stop: &Stop{}})
+
+	if end := s.Jobs["b"].End; end != nil {
+		t.Errorf("the job has ended: %+v", end)
 	}
 }
 

@@ -51,7 +51,6 @@ type Job struct {
 	LastCheckpoint *Checkpoint `json:"last_checkpoint"`
 	WentBack       string      `json:"went_back,omitempty"` // how many steps were lost with a damaged checkpoint or by a restore
 	Removed        []string    `json:"removed"`             // the last maxRemoved checkpoints that were pruned
-	Requeues       int         `json:"requeues,omitempty"`  // unused, but snapshots of oneJobVersion have it
 
 	Owner      string         `json:"owner,omitempty"` // who first submitted it
 	Scheduling job.Scheduling `json:"scheduling,omitzero"`
@@ -114,16 +113,13 @@ func (s *State) Apply(e Entry) error {
 		s.Jobs = map[job.ID]*Job{}
 	}
 	s.Jobs[e.Job] = next
-	if e.Version != oneJobVersion {
-		s.account(next, e.Time)
-		s.audit(e)
-	}
+	s.account(next, e.Time)
+	s.audit(e)
+
 	switch {
 	case e.Submit != nil:
 		s.ID = cmp.Or(s.ID, e.Submit.Ledger)
 		s.enqueue(next, old)
-	case e.Suspend != nil && e.Suspend.Requeue:
-		s.enqueue(next, nil)
 	case e.Forget != nil:
 		s.forget(e.Job)
 	case next.End != nil:
@@ -150,18 +146,15 @@ func (s *State) jobAfter(e Entry, old *Job) (*Job, error) {
 	default:
 		next = *old
 	}
-	if e.Stop != nil && s.endsAtOnce(e, &next) {
+	if e.Stop != nil && next.endsAtOnce(*e.Stop) {
 		e.Stop, e.End = nil, &End{Step: next.SavedStep(), Stopped: e.Stop.Reason}
 	}
 	return &next, next.apply(e)
 }
 
-// endsAtOnce reports whether a job that an entry stops has nothing to save.
-func (s *State) endsAtOnce(e Entry, j *Job) bool {
-	if e.Version == oneJobVersion {
-		return s.Oldest().ID != j.ID
-	}
-	return e.Stop.Reason != AllLeave && j.Incarnation == 0
+// endsAtOnce reports whether a job that is stopped has nothing to save.
+func (j *Job) endsAtOnce(stop Stop) bool {
+	return stop.Reason != AllLeave && j.Incarnation == 0
 }
 
 // apply changes j, a copy that nobody else sees yet. Slices are shared with older
@@ -211,9 +204,7 @@ func (j *Job) apply(e Entry) error {
 	case e.Stop != nil:
 		j.Stop = e.Stop
 	case e.Suspend != nil:
-		if e.Version != oneJobVersion { // lost members may return with unsaved steps
-			j.Former = formerMembers(j, roster.Roster{})
-		}
+		j.Former = formerMembers(j, roster.Roster{}) // lost members may return with unsaved steps
 		j.Stop, j.Roster = nil, j.Roster.Emptied()
 	case e.End != nil:
 		j.End = e.End
@@ -242,11 +233,12 @@ func (j *Job) IsCancelled() bool { return j.Stop != nil && j.Stop.Reason != AllL
 // beginSubmission notes that the entry creates or reopens the job.
 func (j *Job) beginSubmission(e Entry) {
 	j.Submission, j.History, j.Strikes = e.Submit.Ledger, nil, nil
-	if e.Version != oneJobVersion {
-		_, owner := j.ID.Split()
-		j.Owner = cmp.Or(j.Owner, owner, e.User)
-		j.Scheduling, j.Ran, j.Resized = e.Submit.Scheduling, 0, e.Time
-	}
+
+	_, owner := j.ID.Split()
+	j.Owner = cmp.Or(j.Owner, owner, e.User)
+	j.Scheduling = e.Submit.Scheduling
+	j.Ran = 0
+	j.Resized = e.Time
 }
 
 // submit adds what is new. A job's identity cannot change; its recipe can, in the keys

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -222,21 +221,6 @@ func TestReopenedJobForgetsAFingerprintOnlyWithoutACheckpoint(t *testing.T) {
 	unsaved := applyAll(t, append(all[:len(all)-1], again...)...)
 	if saved.Jobs["j"].Fingerprint.Hash != "p" || unsaved.Jobs["j"].Fingerprint.Hash != "" {
 		t.Errorf("with a checkpoint %+v, without one %+v", saved.Jobs["j"].Fingerprint, unsaved.Jobs["j"].Fingerprint)
-	}
-}
-
-func TestAnOldLogMayRequeueAJob(t *testing.T) {
-	s := applyAll(t, initialEntries()...)
-	for _, e := range []Entry{
-		{Version: Version, Job: "k", Submit: &Submit{}},
-		{Version: Version, Job: "j", Suspend: &Suspend{Requeue: true}},
-	} {
-		if err := s.Apply(e); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if !slices.Equal(s.Order, []job.ID{"k", "j"}) || s.Oldest().ID != "k" {
-		t.Errorf("the order is %v", s.Order)
 	}
 }
 

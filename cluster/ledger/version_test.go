@@ -13,11 +13,11 @@ import (
 
 // fromAnotherVersion are entries that another version of the program may write.
 var fromAnotherVersion = map[string]string{
-	"a new kind":    `{"version":2,"time":"2026-11-25T12:00:00Z","job":"j","pause":{}}`,
-	"a new field":   `{"version":2,"time":"2026-11-25T12:00:00Z","job":"j","stop":{"reason":"x","after":7}}`,
-	"earlier rules": `{"version":1,"time":"2026-11-25T12:00:00Z","job":"j","stop":{"reason":"x"}}`,
+	"a new kind":    `{"version":3,"time":"2026-11-25T12:00:00Z","job":"j","pause":{}}`,
+	"a new field":   `{"version":3,"time":"2026-11-25T12:00:00Z","job":"j","stop":{"reason":"x","after":7}}`,
+	"earlier rules": `{"version":2,"time":"2026-11-25T12:00:00Z","job":"j","stop":{"reason":"x"}}`,
 	"other rules":   `{"version":4,"time":"2026-11-25T12:00:00Z","job":"j","stop":{"reason":"x"}}`,
-	"cut by a disk": `{"version":2,`,
+	"cut by a disk": `{"version":3,`,
 }
 
 // A voter that skipped an entry would have another state than the others from then on. It stops
@@ -53,7 +53,7 @@ func TestUnknownEntryStopsAVoter(t *testing.T) {
 func TestUnknownSnapshotIsRefused(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{
-		`{"version":1,"jobs":{}}`, `{"version":4,"jobs":{"j":{}}}`, `{"version":2,"jobs":{"j":{"paused":true}}}`,
+		`{"version":2,"jobs":{}}`, `{"version":4,"jobs":{"j":{}}}`, `{"version":3,"jobs":{"j":{"paused":true}}}`,
 	} {
 		if _, err := decodeState([]byte(text)); !errors.Is(err, ErrNewer) {
 			t.Errorf("%s: %v", text, err)
