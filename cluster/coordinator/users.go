@@ -12,7 +12,6 @@ import (
 	"carillon/cluster/ledger"
 	"carillon/cluster/pki"
 	"carillon/cluster/wire"
-	"carillon/internal/version"
 	"carillon/job"
 )
 
@@ -64,9 +63,6 @@ func handleOrder[T any](c *Coordinator, verb string, needed pki.Role, do func(le
 		}
 		_, err := decoding(func(request T) ([]byte, error) { return nil, do(u, request) })(payload)
 		return err
-	})
-	c.hub.Handle(verb, func([]byte) ([]byte, error) { // older programs send orders without a name
-		return nil, c.asLeader(func() error { return fmt.Errorf("the cluster runs carillon %s; upgrade yours", version.Program()) })
 	})
 }
 

@@ -57,9 +57,6 @@ func TestWhoMayChangeWhat(t *testing.T) {
 			t.Errorf("%s: %s %.40s: error %v, want %q", tt.certificate, tt.verb, payload, err, tt.refusal)
 		}
 	}
-	if _, err := c.user.Request(testtool.Context(t), VerbStop, nil); !strings.Contains(fmt.Sprint(err), "upgrade yours") {
-		t.Errorf("an order without a name: %v", err)
-	}
 	var log []ledger.Action
 	err := c.request(VerbAudit, nil, &log)
 	got := ""
