@@ -10,14 +10,12 @@ import (
 
 	"github.com/dustin/go-humanize/english"
 
-	"carillon/checkpoint"
 	"carillon/checkpoint/inputs"
 	"carillon/cluster/client"
 	"carillon/cluster/leader"
 	"carillon/cluster/wire"
 	"carillon/job"
 	"carillon/model/backend"
-	"carillon/objstore"
 	"carillon/objstore/open"
 	"carillon/run"
 	"carillon/train/roster"
@@ -142,19 +140,18 @@ func (c Cluster) check(ctx context.Context, t *training) (err error) {
 	}
 	// This is the most that the job can use. The leader decides how many it gets.
 	s.Nodes = max(s.MinNodes, roster.MaxMembers(s.Lanes, s.MaxNodes))
-	if t.store, err = open.Interactive(ctx, s.Store); err == nil {
-		t.run.Job = c.jobID(ctx, t.store, t.run.Job, t.plan.Resume)
-	}
+	t.run.Job = c.jobID(t.run.Job)
+
+	t.store, err = open.Interactive(ctx, s.Store)
 	return err
 }
 
-// jobID adds the owner to a job's name, unless it resumes a job that the store has only without one.
-func (c Cluster) jobID(ctx context.Context, store objstore.Store, name job.ID, resumes bool) job.ID {
-	id := name.OwnedBy(c.Client.User())
-	if c.UniqueName || resumes && !checkpoint.MayExist(ctx, store, id) && checkpoint.MayExist(ctx, store, name) {
+// jobID adds the owner to a job's name, unless the name is unique.
+func (c Cluster) jobID(name job.ID) job.ID {
+	if c.UniqueName {
 		return name
 	}
-	return id
+	return name.OwnedBy(c.Client.User())
 }
 
 // attach is beginWithStore for a job that the cluster has.

@@ -55,7 +55,7 @@ func savedSpec(ctx context.Context, recipe job.Recipe, runner Runner) (job.Spec,
 	}
 	id := cmp.Or(recipe.Name, "job")
 	if c, ok := runner.(Cluster); ok {
-		id = c.jobID(ctx, store, id, true)
+		id = c.jobID(id)
 	}
 	m, err := newestManifest(ctx, store, id)
 	if err != nil {

@@ -373,16 +373,20 @@ func TestClusterTakesMinNodesWithoutNodes(t *testing.T) {
 	}
 }
 
-// Earlier versions gave ids no owner. Such a job resumes in its folder, and a new job of its name gets another.
-func TestJobWithoutAnOwnerInItsIDResumes(t *testing.T) {
+// A job with a unique name has no owner in its id. It resumes in its folder, and an ordinary job of its name gets another.
+func TestJobWithAUniqueNameResumes(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
 	c := startCluster(t)
 	c.machine("m1", "go")
-	old := testtool.Receive(t, c.submit("one", spec(t), func(r *trial) { r.runner = carillon.Cluster{Client: c.user, UniqueName: true} }))
-	if again := testtool.Receive(t, c.submit("one", spec(t), resume)); again.Job != "one" || again.AdapterSHA256 != old.AdapterSHA256 {
+	unique := func(r *trial) { r.runner = carillon.Cluster{Client: c.user, UniqueName: true} }
+
+	first := testtool.Receive(t, c.submit("one", spec(t), unique))
+	again := testtool.Receive(t, c.submit("one", spec(t), unique, resume))
+	if again.Job != "one" || again.AdapterSHA256 != first.AdapterSHA256 {
 		t.Errorf("the resumed job is %+v", again)
 	}
+
 	other := testtool.Receive(t, c.submit("one", spec(t, "seed=7")))
 	if name := must(other.Settings()).Name; other.Job != c.own("one") || name != other.Job {
 		t.Errorf("the new job is %s, and its directory resumes %s", other.Job, name)
