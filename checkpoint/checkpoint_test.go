@@ -477,16 +477,6 @@ func TestInvalidHeads(t *testing.T) {
 	}
 }
 
-func TestManifestWithOldKeysIsRejected(t *testing.T) {
-	for _, text := range []string{`{"version":1,"verdict":{"step":8}}`, `{"version":1,"eval":{"step":8,"tail":[4,5,6]}}`} {
-		b := []byte(text)
-		_, err := parseManifest(manifestKey(id, 0, 8, objstore.SHA256(b)), b)
-		if err == nil || errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "earlier version") {
-			t.Errorf("%s: %v, want an error about the version", text, err)
-		}
-	}
-}
-
 func FuzzParse(f *testing.F) {
 	m := newCheckpoint(0, 10).Manifest
 	m.Version, m.StateVersion = Version, stateVersion

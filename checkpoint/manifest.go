@@ -154,9 +154,6 @@ func parseManifest(key string, b []byte) (m Manifest, err error) {
 	if err := json.Unmarshal(b, &m); err != nil {
 		return m, fmt.Errorf("%s: %w", key, err)
 	}
-	if hasOldKeys(b) {
-		return m, fmt.Errorf("%s has the format of an earlier version of carillon; use that version to read it", key)
-	}
 	if err := m.Validate(); err != nil {
 		return m, fmt.Errorf("%s: %w", key, err)
 	}
@@ -165,14 +162,4 @@ func parseManifest(key string, b []byte) (m Manifest, err error) {
 	}
 	m.key = key
 	return m, nil
-}
-
-// hasOldKeys reports whether a manifest has the keys that best_so_far and counters had in development versions, which
-// wrote the same Version. Ignoring them would export the last checkpoint instead of the best one.
-func hasOldKeys(b []byte) bool {
-	var old struct {
-		Verdict any
-		Eval    struct{ Tail any }
-	}
-	return json.Unmarshal(b, &old) == nil && (old.Verdict != nil || old.Eval.Tail != nil)
 }
