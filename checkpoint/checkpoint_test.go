@@ -41,6 +41,11 @@ func largeCheckpoint(chunks int, generation, step uint64) testCheckpoint {
 	for i, r := range Ranges(m.Size) {
 		m.Chunks = append(m.Chunks, Chunk{i, objstore.SHA256(state[r.From:r.To]), r.To - r.From})
 	}
+
+	hasher := newStreamHasher(m.Size)
+	_, _ = hasher.Write(state) // never fails
+	m.Hashes = hasher.hashes()
+
 	return testCheckpoint{m, state}
 }
 

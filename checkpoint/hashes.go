@@ -42,10 +42,10 @@ func sumOfBlocks(hashes [][16]byte) [32]byte {
 }
 
 // checkHashes returns an ErrDamaged if the values that were read are not the manifest's. It compares the moments only if
-// they were read. A checkpoint of an earlier version has no hashes.
+// they were read.
 func (m Manifest) checkHashes(got Hashes, withMoments bool) error {
 	want := m.Hashes
-	if want == (Hashes{}) || got.Weights == want.Weights && (!withMoments || got.State == want.State) {
+	if got.Weights == want.Weights && (!withMoments || got.State == want.State) {
 		return nil
 	}
 	return damagef("checkpoint %s is damaged: its values do not have the hash of the state that was saved; "+

@@ -37,6 +37,7 @@ func TestAnotherLanguageReadsACheckpoint(t *testing.T) {
 		Params: []Param{{"a", []int{1 << 20}}, {"b", []int{2, 1 << 20}}},
 	}, EncodeState(nil, w, moments, moments, 6)}
 	p.Digest = objstore.SHA256(p.state)
+	p.Hashes = HashesOf(w, moments, moments)
 	for i, r := range Ranges(p.Size) {
 		p.Chunks = append(p.Chunks, Chunk{i, objstore.SHA256(p.state[r.From:r.To]), r.To - r.From})
 	}
@@ -73,6 +74,7 @@ func TestPartsOfAState(t *testing.T) {
 	p := testCheckpoint{
 		Manifest{Job: id, Identity: objstore.SHA256([]byte("i")), Step: 7, Digest: objstore.SHA256(whole), Size: int64(len(whole))}, nil,
 	}
+	p.Hashes = HashesOf(vectors[0], vectors[1], vectors[2])
 	for i, r := range Ranges(p.Size) {
 		part := EncodeRange(nil, r, vectors[0], vectors[1], vectors[2], 9)
 		if !slices.Equal(part, whole[r.From:r.To]) {

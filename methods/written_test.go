@@ -97,6 +97,7 @@ func (r row) store(t *testing.T, s *model.Session, end train.State) objstore.Sto
 		t.Fatal(err)
 	}
 	m := checkpoint.Manifest{Job: "j", Step: end.Step, Digest: hex.EncodeToString(end.Digest[:]), Updates: end.Updates, Spec: spec}
+	m.Hashes = checkpoint.HashesOf(end.W, end.M, end.V)
 	for _, p := range s.Params() {
 		m.Params = append(m.Params, checkpoint.Param{Name: p.Name, Shape: p.Shape})
 	}

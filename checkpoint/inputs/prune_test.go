@@ -52,7 +52,7 @@ func (j testJob) save(t *testing.T, step uint64, changes ...func(*checkpoint.Man
 	must(t, err)
 	m := checkpoint.Manifest{
 		Job: j.Job, Identity: j.Identity, DataHash: hash(string(j.Job)), Digest: hash(""), Incarnation: head.Incarnation, Step: step,
-		Spec: j.spec.Encode(),
+		Spec: j.spec.Encode(), Hashes: checkpoint.HashesOf(nil, nil, nil),
 	}
 	for _, change := range changes {
 		change(&m)

@@ -71,6 +71,7 @@ func TestCheckpointOfAnotherJobIsRefused(t *testing.T) {
 		size := int64(len(state))
 		_, err = checkpoint.Commit(t.Context(), store, checkpoint.Head{}, checkpoint.Manifest{
 			Job: "j", Identity: "ee", Step: 7, Digest: sum, Size: size, Chunks: []checkpoint.Chunk{{SHA256: sum, Size: size}},
+			Hashes: checkpoint.HashesOf([]float32{1}, []float32{2}, []float32{3}),
 		})
 	}
 	if err != nil {

@@ -165,6 +165,7 @@ func checkpointOf(id job.ID, adapter, base string) (checkpoint.Manifest, []byte,
 		w = append(w, t.Data...)
 	}
 	moments := make([]float32, len(w))
+	m.Hashes = checkpoint.HashesOf(w, moments, moments)
 	return m, checkpoint.EncodeState(nil, w, moments, moments, 7), nil
 }
 

@@ -192,7 +192,9 @@ func saved(t *testing.T, spec job.Spec, tensors []safetensors.Tensor) objstore.S
 		m.Params = append(m.Params, checkpoint.Param{Name: x.Name, Shape: x.Shape})
 		w = append(w, x.Data...)
 	}
-	state := checkpoint.EncodeState(nil, w, make([]float32, len(w)), make([]float32, len(w)), 7)
+	moments := make([]float32, len(w))
+	state := checkpoint.EncodeState(nil, w, moments, moments, 7)
+	m.Hashes = checkpoint.HashesOf(w, moments, moments)
 	m.Size = int64(len(state))
 	sum, err := checkpoint.PutChunk(t.Context(), store, m.Job, m.Generation, m.Step, state)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"unsafe"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
@@ -63,6 +64,9 @@ func took(do func()) float64 {
 	return time.Since(start).Seconds()
 }
 
+// parameters is the number of parameters in a state, after its header of 16 bytes.
+const parameters = (size - 16) / 12
+
 // state returns different bytes for each n.
 func state(n int) []byte {
 	s := bytes.Repeat([]byte("carillon"), size/8)
@@ -84,6 +88,9 @@ func save(b *testing.B, store objstore.Store, n int) {
 		Size:     size,
 		Chunks:   make([]checkpoint.Chunk, size/checkpoint.ChunkSize),
 	}
+	vectors := unsafe.Slice((*float32)(unsafe.Pointer(&data[16])), 3*parameters)
+	m.Hashes = checkpoint.HashesOf(vectors[:parameters], vectors[parameters:2*parameters], vectors[2*parameters:])
+
 	var g errgroup.Group
 	g.SetLimit(4)
 	for i, r := range checkpoint.Ranges(size) {
@@ -102,7 +109,6 @@ func save(b *testing.B, store objstore.Store, n int) {
 }
 
 func restore(b *testing.B, store objstore.Store) {
-	const parameters = (size - 16) / 12
 	w, m, v := make([]float32, parameters), make([]float32, parameters), make([]float32, parameters)
 	_, err := checkpoint.Load(b.Context(), store, "j", func(of checkpoint.Manifest) error {
 		_, err := checkpoint.ReadVectors(b.Context(), store, of, w, m, v)

@@ -181,7 +181,7 @@ var mutants = []mutant{
 		" Hashes: c.Hashes,", "",
 		[]string{"test/sim TestSlowStoreGetsOneStateOnly"}},
 	{"a-checkpoint-has-the-hash-of-its-state", "nobody compares them", "checkpoint/hashes.go",
-		"want == (Hashes{}) ||", "true ||",
+		"if got.Weights == want.Weights &&", "if true || got.Weights == want.Weights &&",
 		[]string{"checkpoint TestCheckpointWithoutItsHashIsDamaged"}},
 	{"a-node-checks-its-own-state", "not before an update", "train/sums.go",
 		"err == nil && old.Sum() != before", "false",
