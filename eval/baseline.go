@@ -33,7 +33,7 @@ func (r *Result) beside(b baseline) (ours, theirs *Result) {
 }
 
 func (r *Result) hasPrediction(o *Outcome) bool {
-	return o.Answered || !r.Task.PredictsTokens() || r.Task.HasGroups()
+	return o.Answered || !r.Task.PredictsTokens() || r.Task.ComparesAnswers()
 }
 
 // scoreBaselines scores the column Baseline, and the simple answers to the prompts that the model has answered.

@@ -78,7 +78,7 @@ func (m *Model) openEmbedder() error {
 	m.loader.closers = append(m.loader.closers, encoder.Close)
 	m.modules = modules
 	m.embedder = &tokenHead{
-		task:      tasks.Vector.DefaultTask(),
+		task:      tasks.Embedding,
 		tok:       m.weights.Tokenizer(),
 		context:   m.weights.Weights().Config().Context,
 		maxTokens: m.loader.maxPromptTokens,

@@ -9,6 +9,7 @@ import (
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/run"
 	"carillon/shard"
@@ -64,7 +65,7 @@ func (m *Model) EvaluateData(ctx context.Context, d *Data, o Options) (*Result, 
 	}
 	err = scorerOf(m.Task).measure(ctx, m, r, o)
 	d.dropTruncated(r)
-	if err == nil && o.Answers > 0 && m.Generates() && !m.Task.Groups().Sampled {
+	if err == nil && o.Answers > 0 && m.Generates() && m.Task != tasks.GRPO {
 		err = evaluateAnswers(ctx, m, r, o)
 	}
 	if err == nil && len(r.measured()) == 0 {
@@ -135,7 +136,7 @@ func (m *Model) forData(d *Data) (*Model, error) {
 	asked.Input.TruncationSide = cmp.Or(d.spec.Input.TruncationSide, m.Input.TruncationSide)
 	asked.Input.ChatTemplateKwargs = cmp.Or(d.spec.Input.ChatTemplateKwargs, m.Input.ChatTemplateKwargs)
 	asked.Input.AnswerLength = m.Input.AnswerLength
-	if !task.HasHead() || task.ScoresAnswers() {
+	if !task.HasHead() || task == tasks.Reward {
 		network := *asked.network
 		network.Input = asked.Input
 		network.ChatTemplate = cmp.Or(d.spec.ChatTemplate, network.ChatTemplate)

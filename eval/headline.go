@@ -65,7 +65,7 @@ func (r *Result) Headline(m metrics.Metric) (h metrics.Headline, ok bool) {
 	if groups < examples {
 		h.Groups = groups
 	}
-	if m.Key == metrics.Accuracy && r.Task.Output() == tasks.OneClass {
+	if m.Key == metrics.Accuracy && r.Task == tasks.SeqCls {
 		h.Right = new(int(math.Round(h.Value * float64(examples))))
 	}
 	if t, ok := r.trivial(); ok {

@@ -147,6 +147,11 @@ func (l lossMeter) batchOf(row shard.Example, target int) (in shard.Batch, predi
 
 // pad returns the batch of one row with its labels. target is the length of a decoder's row.
 func (l lossMeter) pad(row shard.Example, length, target int) shard.Batch {
+	task := l.task
+	if task.ComparesAnswers() { // the row is one answer, not a group
+		task = tasks.CausalLM
+	}
+
 	start, _ := l.network.Tokenizer().PAD() // as in training
-	return shard.Info{Task: l.task.Output().DefaultTask(), DecoderStart: start}.Pad([]shard.Example{row}, 1, length, target)
+	return shard.Info{Task: task, DecoderStart: start}.Pad([]shard.Example{row}, 1, length, target)
 }

@@ -218,7 +218,7 @@ func (l *loader) openFull(ctx context.Context, m *Model) error {
 	m.weights = b
 	alone, err := b.Alone(l.options.Task, nil)
 	if modules, _ := sentence.Read(m.Dir); err != nil && modules.Pooling != "" && !l.takesHeadless { // a published embedding model
-		alone, err = b.Alone(tasks.Vector.DefaultTask(), nil)
+		alone, err = b.Alone(tasks.Embedding, nil)
 	}
 	if err != nil && l.takesHeadless {
 		m.noHead = job.BadInput(fmt.Errorf("%s gives only embeddings until it is tuned: %w", m.Name, err))
@@ -351,7 +351,7 @@ func openWords(m *Model) error {
 	if err != nil {
 		return job.BadInput(err)
 	}
-	m.Task = tasks.OneClass.DefaultTask()
+	m.Task = tasks.SeqCls
 	m.Labels = c.Labels
 	m.Input = c.InputFormat
 	m.head = wordsHead{c}

@@ -17,7 +17,7 @@ type withRankings struct{}
 // HasOwnLoss reports whether a task's loss in an evaluation may differ from the validation loss of its training. It then depends on
 // neither batch size, temperature nor matryoshka_dims, and leaves out the queries that cannot be ranked.
 func HasOwnLoss(task tasks.Task) bool {
-	return task.Output() == tasks.Vector || task.ScoresDocuments()
+	return task.Output() == tasks.Vector || task == tasks.Reranker
 }
 
 // checkTexts returns an error if a record has the wrong number of texts.

@@ -119,11 +119,11 @@ func (r reader) readAsTrained(ctx context.Context, spec job.Spec) (*data.Corpus,
 		spec.TaskType, spec.Input.Dataset = asked, nil
 	}
 	if spec.Graders != nil && r.task.Generates() {
-		spec.TaskType = data.DefaultTask(schema.TypePrompt, false)
+		spec.TaskType = tasks.GRPO
 	}
 	c, err := data.LoadFor(ctx, spec, r.kind(), r.env)
 	if err != nil && r.task.ComparesAnswers() && !errors.As(err, new(*records.Error)) { // it is a language model, too
-		spec.TaskType, spec.Input.Dataset, spec.Graders = r.task.Output().DefaultTask(), nil, nil
+		spec.TaskType, spec.Input.Dataset, spec.Graders = tasks.CausalLM, nil, nil
 		if plain, errPlain := data.LoadFor(ctx, spec, r.kind(), r.env); errPlain == nil {
 			r.env.Note(fmt.Sprintf("the model is evaluated as a language model, not for %s: %v", r.task, err))
 			c, err = plain, nil
@@ -143,7 +143,7 @@ func (r reader) readAsTrained(ctx context.Context, spec job.Spec) (*data.Corpus,
 
 // kind returns what the model can do, now that it has its task.
 func (r reader) kind() guess.Base {
-	if r.task.ScoresAnswers() && r.input.IsChat() {
+	if r.task == tasks.Reward && r.input.IsChat() {
 		return guess.ChatModel
 	}
 	switch r.task.Output() {
@@ -162,7 +162,7 @@ func (r reader) kind() guess.Base {
 // taskOf returns the task of the data, and an error if that is not the model's.
 func (r reader) taskOf(d *Data) (tasks.Task, error) {
 	first := d.Examples[0]
-	encoderDecoder := r.task.Output() == tasks.TargetTokens
+	encoderDecoder := r.task == tasks.Seq2SeqLM
 	if d.spec.TaskType == r.task || d.spec.TaskType == "" && data.Accepts(r.task, first.Type, encoderDecoder) {
 		return r.task, nil
 	}
@@ -219,7 +219,7 @@ func (r reader) inputs(rows []records.Record, d job.Dataset) ([]schema.Input, er
 
 // inputsOf returns d with the input and the template of the training data, unless it has its own.
 func (r reader) inputsOf(d job.Dataset) (job.Dataset, error) {
-	if r.task.Output() == tasks.TokenClasses {
+	if r.task == tasks.TokenCls {
 		d.Type = schema.TypeTokenCls
 	}
 	trained := r.input.Columns()

@@ -78,7 +78,7 @@ func (r *Result) Scores() metrics.Scores {
 	}
 	loss := r.losses().Estimate()
 	s.Values.Set(metrics.Loss, loss.Value)
-	if r.Task.LossName() == tasks.AsLoss {
+	if r.Task != tasks.GRPO { // its loss is minus the reward
 		loss.Low = max(0, loss.Low)
 	}
 	s.SetInterval(metrics.Loss, loss)

@@ -146,7 +146,7 @@ func (classScorer) fields(p Prediction, labels []string) []newField {
 // It returns nil unless the task has one class for each text.
 func (r *Result) LikelyWrong() *Result {
 	const sure = 3 // times as likely
-	if r.Task.Output() != tasks.OneClass {
+	if r.Task != tasks.SeqCls {
 		return nil
 	}
 	doubted := &Result{Model: r.Model, Task: r.Task, Labels: r.Labels}

@@ -28,7 +28,7 @@ func ReadWatched(ctx context.Context, env run.Env, spec job.Spec, file string) (
 	}
 	r := reader{env: env, name: "the model", task: spec.TaskType, labels: spec.Labels, input: spec.Input}
 	if r.task.ComparesAnswers() {
-		r.task, r.hasChatTemplate, r.input.Dataset = r.task.Output().DefaultTask(), r.input.IsChat(), nil
+		r.task, r.hasChatTemplate, r.input.Dataset = tasks.CausalLM, r.input.IsChat(), nil
 	}
 	d, err := r.readFile(ctx, job.Dataset{Path: file}, "on_bad_row="+spec.OnBadRow)
 	if err != nil {
@@ -61,7 +61,7 @@ func generalSample(spec job.Spec) *Data {
 	for i, part := range strings.Split(strings.TrimSpace(general), "\n\n") {
 		question, answer, _ := strings.Cut(part, "\n")
 		x := schema.Example{Type: schema.TypeText, Text: answer}
-		if spec.TaskType.Output() == tasks.TargetTokens {
+		if spec.TaskType == tasks.Seq2SeqLM {
 			x = schema.Example{Type: schema.TypeSeq2Seq, Prompt: question, Completion: answer}
 		} else if spec.Input.IsChat() {
 			x = schema.Example{

@@ -9,6 +9,7 @@ import (
 
 	"carillon/eval"
 	"carillon/internal/durable"
+	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/run"
 	"carillon/run/report"
@@ -123,7 +124,7 @@ func (e *evaluator) evalOptions() eval.Options {
 		return eval.Options{FeatureCache: run.FeatureCache(e.spec)}
 	case e.plan.Metric().OfAnswers:
 		return eval.Options{}.For(e.plan.Metric(), e.Answers)
-	case e.OnResult != nil, e.spec.TaskType.Groups().Sampled:
+	case e.OnResult != nil, e.spec.TaskType == tasks.GRPO:
 		return eval.Options{}
 	case e.Answers == 0: // samples only: too few and too short to be scored
 		return eval.Options{Answers: 3, MaxNewTokens: min(64, e.spec.Input.AnswerLength)}

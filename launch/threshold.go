@@ -28,7 +28,7 @@ func (t *training) thresholdFor(ctx context.Context, m *eval.Model) (float64, er
 // withOwnThreshold gives a multi-label checkpoint the threshold that it would have as the result: at 0.5 it may predict
 // nothing. A binary classifier usually keeps 0.5, so it is spared a pass over the training examples for each checkpoint.
 func (t *training) withOwnThreshold(ctx context.Context, m *eval.Model) (*eval.Model, error) {
-	if t.spec.TaskType.Output() != tasks.ClassSet {
+	if t.spec.TaskType != tasks.MultiLabel {
 		return m, nil
 	}
 	threshold, err := t.thresholdFor(ctx, m)

@@ -9,6 +9,7 @@ import (
 
 	"carillon/internal/hostmemory"
 	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/groups"
 	"carillon/objectives/grader"
@@ -25,7 +26,7 @@ type objective struct {
 
 func newObjective(s *sessions, allowPrograms bool) (o objective, err error) {
 	o = objective{groups.Objective{Spec: s.spec, Graders: grader.Set{Graders: s.spec.Graders, AllowPrograms: allowPrograms}}, s}
-	if s.spec.TaskType.Groups().Sampled {
+	if s.spec.TaskType.Example() == tasks.Prompt { // the graders read the sampled answers as text
 		o.Tokenizer, err = model.OpenTokenizer(s.spec.BaseModel)
 	}
 	return o, err

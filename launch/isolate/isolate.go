@@ -66,7 +66,7 @@ func diskError(limit int64) error {
 }
 
 func (w Worker) checkClasses(s job.Spec) error {
-	if w.MaxClasses > 0 && s.TaskType.Output() == tasks.OneClass && len(s.Labels) > w.MaxClasses {
+	if w.MaxClasses > 0 && s.TaskType == tasks.SeqCls && len(s.Labels) > w.MaxClasses {
 		return job.BadInput(fmt.Errorf("there are %d classes, and the limit is %d: is the right column predicted?",
 			len(s.Labels), w.MaxClasses))
 	}

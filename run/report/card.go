@@ -119,7 +119,7 @@ func usage(library string, task tasks.Task, name, base string, r inspect.Report)
 		number = fmt.Sprintf(", num_labels=%d", classes)
 	case tasks.Number:
 		number = ", num_labels=1"
-		if task.ScoresDocuments() && (r.Kind != inspect.Adapter || job.MethodNamed(r.Method).Merges) {
+		if task == tasks.Reranker && (r.Kind != inspect.Adapter || job.MethodNamed(r.Method).Merges) {
 			return fmt.Sprintf("from sentence_transformers import CrossEncoder\n\nmodel = CrossEncoder(%q%s)\n", name, number)
 		}
 	}

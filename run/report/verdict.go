@@ -94,7 +94,7 @@ func (t Training) doubt() string {
 		return t.Scores.Main().Doubt()
 	}
 	if first, last := t.Curve.Ends(); len(t.Curve) >= fewSteps && last >= first {
-		if t.Task.LossName() == tasks.AsReward {
+		if t.Task == tasks.GRPO {
 			return "the model has learned nothing: its reward has not risen"
 		}
 		return "the model has learned nothing: its loss has not fallen"

@@ -27,7 +27,12 @@ type Section struct {
 	Grader          *json.RawMessage `json:"grader,omitempty"`
 }
 
-const supervised, reinforcement = "supervised", "reinforcement"
+// The types of a Method, as OpenAI spells them.
+const (
+	supervised    = "supervised"
+	preferences   = "dpo"
+	reinforcement = "reinforcement"
+)
 
 func (m *Method) section() Section {
 	m = cmp.Or(m, &Method{})
@@ -43,7 +48,6 @@ func (r Request) MethodWith(h Hyperparameters) map[string]any {
 // setMethod sets the task and its keys. For supervised training the data decides.
 func (r Request) setMethod(keys map[string]any) (err error) {
 	m, beta := cmp.Or(r.Method, &Method{Type: supervised}), r.Asked().Beta
-	preferences := string(tasks.Find(func(t tasks.Task) bool { return t.Groups().Reference })) // OpenAI has the same name
 	sections := map[string]Section{supervised: m.Supervised, preferences: m.Preferences, reinforcement: m.Reinforcement}
 	own, known := sections[m.Type]
 	delete(sections, m.Type)
@@ -56,10 +60,11 @@ func (r Request) setMethod(keys map[string]any) (err error) {
 		return httperr.Invalid("hyperparameters", `"beta" is only for method %s`, preferences)
 	case (own.Grader != nil) != (m.Type == reinforcement):
 		return httperr.Invalid("method", "expected a grader with type %s, and only with that", reinforcement)
-	case m.Type == preferences && beta == 0:
-		keys["task_type"] = preferences
 	case m.Type == preferences:
-		keys["task_type"], keys["beta"] = preferences, float64(beta)
+		keys["task_type"] = string(tasks.DPO)
+		if beta != 0 {
+			keys["beta"] = float64(beta)
+		}
 	case m.Type == reinforcement:
 		keys["graders"], err = gradersOf(*own.Grader, false)
 	}

@@ -117,7 +117,7 @@ func (p *Pages) preview(r *http.Request, form url.Values) (preview carillon.Prev
 		if err != nil && httperr.Of(err).Param != "" { // the table is still wanted
 			preview, _ = p.jobs.Preview(r.Context(), jobs.Request{Model: model, TrainingFile: request.TrainingFile})
 		}
-		if err = cmp.Or(mistake, err); err == nil && (preview.Task.Output() != tasks.MaskedTokens || len(candidates) == 1) {
+		if err = cmp.Or(mistake, err); err == nil && (preview.Task != tasks.MaskedLM || len(candidates) == 1) {
 			break
 		}
 	}

@@ -58,10 +58,10 @@ func (c *comparison) addConstant(context.Context) error {
 	best, _ := c.table.Best()
 	row := Row{Method: "constant answer", Baseline: true, Quality: best.Headline.BaselineValue, Use: best.Headline.Baseline}
 	task := c.series.Plan.Spec.TaskType
-	if task.Output() == tasks.OneClass {
+	if task == tasks.SeqCls {
 		row.Method = "majority class"
 	}
-	if task.HasHead() && task.HasGroups() {
+	if task == tasks.Reranker || task == tasks.Reward {
 		row.Method = "baseline"
 	}
 	if task.HasHead() {
@@ -121,7 +121,7 @@ func (c *comparison) addBase(ctx context.Context) error {
 		return c.series.Untuned(ctx, p)
 	})
 	c.table.Rows = append(c.table.Rows, row)
-	if err != nil || spec.TaskType.Output() != tasks.NextTokens || spec.TaskType.HasGroups() {
+	if err != nil || spec.TaskType != tasks.CausalLM {
 		return err
 	}
 	if c.Shots == 0 || spec.Input.AnswerLength == 0 || c.series.Metric.OfAnswers { // shots count only for the loss of an answer
