@@ -98,6 +98,14 @@ type HFNames struct {
 	Pipeline    string // pipeline_tag on the Hub
 }
 
+// Wording has the words in which the reports on tasks differ.
+type Wording struct {
+	Name     string // the task in words, such as "text classification"
+	LossPer  string // what the loss is a mean over; "" if it is not shown in nats
+	Label    string // what one of the labels is called
+	Accuracy string // the name of that metric, if the word alone would mislead
+}
+
 // LinearModel is a kind of linear model that can be fitted to a frozen model's embeddings.
 type LinearModel string
 
@@ -123,7 +131,8 @@ type taskRow struct {
 	// linear is the linear model that minimizes its loss, which method feature fits. "": there is none.
 	linear LinearModel
 	// groups is nil if an example is one row with a loss of its own.
-	groups *Groups
+	groups  *Groups
+	wording Wording
 }
 
 // Groups describes a task whose examples are groups of rows, such as a chosen and a rejected answer. Its loss is computed on the
@@ -150,6 +159,7 @@ var table = []taskRow{
 		defaults: Defaults{ExcessLength: "drop", MinSteps: 100},
 		metrics:  slices.Concat([]string{"loss", "perplexity", "bits_per_byte"}, textMetrics),
 		hf:       textGeneration,
+		wording:  Wording{Name: "text generation", LossPer: "token"},
 	},
 	{
 		name: MaskedLM, code: 4, aliases: []string{"MASKED_LM", "mlm", "fill-mask"},
@@ -159,6 +169,7 @@ var table = []taskRow{
 		defaults: Defaults{MinSteps: 100},
 		metrics:  []string{"loss", "perplexity"},
 		hf:       HFNames{Class: "ForMaskedLM", Pipeline: "fill-mask"},
+		wording:  Wording{Name: "masked language modeling", LossPer: "token"},
 	},
 	{
 		name: Seq2SeqLM, code: 3, aliases: []string{"SEQ_2_SEQ_LM", "seq_2_seq_lm", "seq2seq"},
@@ -168,6 +179,7 @@ var table = []taskRow{
 		defaults: Defaults{ExcessLength: "drop", MinSteps: 100},
 		metrics:  slices.Concat([]string{"loss", "perplexity"}, textMetrics),
 		hf:       HFNames{PEFT: "SEQ_2_SEQ_LM", Class: "ForSeq2SeqLM", Pipeline: "text2text-generation"},
+		wording:  Wording{Name: "text-to-text generation", LossPer: "token"},
 	},
 	{
 		name: SeqCls, code: 1, aliases: []string{"SEQ_CLS", "classification", "text-classification"},
@@ -180,6 +192,7 @@ var table = []taskRow{
 		metrics:  []string{"accuracy", "macro_f1", "matthews", "auc", "average_precision", "calibration_error", "loss"},
 		hf:       sequenceClassification("single_label_classification"),
 		linear:   Logistic,
+		wording:  Wording{Name: "text classification", LossPer: "example", Label: "class"},
 	},
 	{
 		name: MultiLabel, code: 5, aliases: []string{"multi_label_classification"},
@@ -190,6 +203,10 @@ var table = []taskRow{
 		metrics:  []string{"micro_f1", "macro_f1", "accuracy", "precision", "recall", "average_precision", "calibration_error", "loss"},
 		hf:       sequenceClassification("multi_label_classification"),
 		linear:   Logistic,
+		wording: Wording{
+			Name: "multi-label classification", LossPer: "label", Label: "label",
+			Accuracy: "fraction of texts with exactly the right labels",
+		},
 	},
 	{
 		name: TokenCls, code: 6, aliases: []string{"TOKEN_CLS", "token-classification", "ner"},
@@ -200,6 +217,7 @@ var table = []taskRow{
 		metrics:  []string{"entity_f1", "precision", "recall", "accuracy", "macro_f1", "loss"},
 		hf:       HFNames{PEFT: "TOKEN_CLS", Class: "ForTokenClassification", Pipeline: "token-classification"},
 		linear:   Logistic,
+		wording:  Wording{Name: "token classification", LossPer: "word", Label: "label", Accuracy: "word accuracy"},
 	},
 	{
 		name: Regression, code: 2,
@@ -210,6 +228,7 @@ var table = []taskRow{
 		metrics:  []string{"mean_squared_error", "mean_absolute_error", "r2", "pearson", "spearman", "loss"},
 		hf:       sequenceClassification("regression"),
 		linear:   Ridge,
+		wording:  Wording{Name: "text regression"},
 	},
 	{
 		name: Embedding, code: 7, aliases: []string{"FEATURE_EXTRACTION", "feature_extraction", "sentence-similarity"},
@@ -220,6 +239,7 @@ var table = []taskRow{
 		metrics:  rankingMetrics,
 		hf:       sentenceSimilarity,
 		groups:   &Groups{InBatch: true, Metrics: []string{"accuracy"}},
+		wording:  Wording{Name: "text embedding"},
 	},
 	{
 		name: Similarity, code: 8,
@@ -230,6 +250,7 @@ var table = []taskRow{
 		metrics:  []string{"spearman", "pearson", "loss"},
 		hf:       sentenceSimilarity,
 		groups:   &Groups{},
+		wording:  Wording{Name: "text embedding"},
 	},
 	{
 		name: Reranker, code: 9, aliases: []string{"text-ranking", "cross_encoder"},
@@ -240,6 +261,7 @@ var table = []taskRow{
 		metrics:  rankingMetrics,
 		hf:       HFNames{PEFT: "SEQ_CLS", Class: "ForSequenceClassification", Pipeline: "text-ranking"},
 		groups:   &Groups{Metrics: []string{"accuracy"}},
+		wording:  Wording{Name: "text ranking"},
 	},
 	preferences(DPO, 11, 0.1, Groups{Reference: true}, "rpo_alpha"),
 	preferences(SimPO, 12, 2.5, Groups{}, "simpo_gamma"),
@@ -252,6 +274,7 @@ var table = []taskRow{
 		metrics:  []string{"accuracy", "rewards/margins", "loss"},
 		hf:       sequenceClassification(""),
 		groups:   &Groups{Metrics: []string{"accuracy"}},
+		wording:  Wording{Name: "text ranking"},
 	},
 	{
 		name: GRPO, code: 14, aliases: []string{"reinforcement"},
@@ -264,6 +287,7 @@ var table = []taskRow{
 		groups: &Groups{Sampled: true, Metrics: []string{
 			"frac_reward_zero_std", "completions/mean_length", "completions/clipped_ratio", "sampling/sampling_logp_difference/mean",
 		}},
+		wording: Wording{Name: "text generation (grpo)"},
 	},
 }
 
@@ -286,6 +310,7 @@ func preferences(name Task, code uint32, beta float64, groups Groups, keys ...st
 		metrics:  slices.Concat(groups.Metrics, []string{"logps/accuracies", "loss"}),
 		hf:       textGeneration,
 		groups:   &groups,
+		wording:  Wording{Name: "text generation (" + string(name) + ")", LossPer: "pair"},
 	}
 }
 
@@ -371,6 +396,13 @@ func (t Task) Metrics() []string { return slices.Clone(t.row().metrics) }
 // HF returns the task's names in transformers, in PEFT and on the Hub.
 func (t Task) HF() HFNames { return t.row().hf }
 
+// Wording returns the task's words. The name of an unknown task is its task_type.
+func (t Task) Wording() Wording {
+	w := t.row().wording
+	w.Name = cmp.Or(w.Name, string(t))
+	return w
+}
+
 // LinearModel returns the linear model that has the task's loss, or "" if there is none.
 func (t Task) LinearModel() LinearModel { return t.row().linear }
 
@@ -448,7 +480,7 @@ type LossName string
 
 // LossName returns how the task's loss is shown.
 func (t Task) LossName() LossName {
-	if t.Groups().Sampled {
+	if t == GRPO {
 		return AsReward
 	}
 	return AsLoss

@@ -93,7 +93,7 @@ func page(r *run.Run, steps run.Curve, svg, forgetting []byte) ([]byte, error) {
 	facts := map[string]any{
 		"Run":             r,
 		"Title":           title(r),
-		"Task":            TaskName(r.Task),
+		"Task":            r.Task.Wording().Name,
 		"Settings":        settings(r.Record),
 		"Loss":            r.Task.LossName(),
 		"Objective":       objectiveLines(steps),

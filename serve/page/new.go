@@ -14,7 +14,6 @@ import (
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/run"
-	"carillon/run/report"
 	"carillon/serve/httperr"
 	"carillon/serve/jobs"
 	"carillon/serve/models"
@@ -97,7 +96,7 @@ func (p *Pages) showForm(w http.ResponseWriter, r *http.Request, form url.Values
 	f["Warnings"], f["Notes"] = p.allPlain(preview.Warnings), p.allPlain(preview.Notes)
 	if preview.Task != "" {
 		f["Figures"] = []figure{
-			{"task", report.TaskName(preview.Task)}, {"training examples", humanize.Comma(int64(preview.Train))},
+			{"task", preview.Task.Wording().Name}, {"training examples", humanize.Comma(int64(preview.Train))},
 			{"validation examples", humanize.Comma(int64(preview.Validation))}, {"memory needed", humanize.Bytes(uint64(preview.Memory))},
 		}
 	}

@@ -93,7 +93,7 @@ func (s shownRun) warnings() []string {
 }
 
 // Task is the run's task in words. The run must have a directory.
-func (s shownRun) Task() string { return report.TaskName(s.Run.Task) }
+func (s shownRun) Task() string { return s.Run.Task.Wording().Name }
 
 // Model is the id under which the run's result is served, or "".
 func (s shownRun) Model() string {
