@@ -74,15 +74,12 @@ func FeatureCache(spec job.Spec) string {
 
 // IsFitted reports whether the run had no steps: see [job.Spec.IsFitted].
 func (r Record) IsFitted() bool {
-	return job.Spec{
-		Objective: job.Objective{TaskType: r.Task},
-		Tuning:    job.Tuning{Method: r.Method},
-	}.IsFitted()
+	return job.IsFitted(r.Method, r.Task)
 }
 
 // ExportsFullModel reports whether the run's result is a full model.
 func (r Record) ExportsFullModel() bool {
-	return job.Spec{Objective: job.Objective{TaskType: r.Task}, Tuning: job.Tuning{Method: r.Method}}.ExportsFullModel()
+	return job.ExportsFullModel(r.Method, r.Task)
 }
 
 // Is reports whether dir is the directory of a run.

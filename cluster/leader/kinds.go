@@ -9,6 +9,7 @@ import (
 
 	"carillon/cluster/ledger"
 	"carillon/cluster/schedule"
+	"carillon/job"
 	"carillon/train/roster"
 )
 
@@ -79,7 +80,9 @@ func (v *view) workingMachines() []*nodeState {
 }
 
 // fitsRecipe reports whether a kind of machine, which may be unknown, may run the job.
-func (v *view) fitsRecipe(kind string) bool { return kind == "" || v.spec.AcceptsDeviceKind(kind) }
+func (v *view) fitsRecipe(kind string) bool {
+	return kind == "" || job.AcceptsDeviceKind(v.spec.DeviceKind, kind)
+}
 
 // setFingerprint records the backend fingerprint that all nodes of the job must match, unless the job's checkpoint has
 // one. In a cluster it does so only when the first roster can start, because more nodes may come until then.

@@ -42,9 +42,8 @@ type Needs struct {
 func (n *Needs) Fits(h Hardware) bool { return n.fitsKind(h) && n.lackingMemory(h) == "" }
 
 func (n *Needs) fitsKind(h Hardware) bool {
-	return (n.Pool == "" || n.Pool == Pool(h.Kind)) && (n.DeviceKind == "" || job.Spec{
-		Placement: job.Placement{DeviceKind: n.DeviceKind},
-	}.AcceptsDeviceKind(h.Kind))
+	fitsPool := n.Pool == "" || n.Pool == Pool(h.Kind)
+	return fitsPool && (n.DeviceKind == "" || job.AcceptsDeviceKind(n.DeviceKind, h.Kind))
 }
 
 func (n *Needs) lackingMemory(h Hardware) string {

@@ -16,8 +16,9 @@ import (
 func (c *comparison) train(ctx context.Context, v variant) (row Row, err error) {
 	about := job.MethodNamed(v.method)
 	row = Row{
-		Method: v.name, Use: about.Use, Merges: about.Merges || c.jobWith(v.method).ExportsFullModel(), Settings: v.settings,
-		changes: append(c.defaultsOf(v.method), v.settings...),
+		Method: v.name, Use: about.Use, Merges: about.Merges || job.ExportsFullModel(v.method, c.series.Plan.Spec.TaskType),
+		Settings: v.settings,
+		changes:  append(c.defaultsOf(v.method), v.settings...),
 	}
 	var scores []trial.Score
 	for _, t := range c.trialsOf(v) {
@@ -45,11 +46,6 @@ func (c *comparison) trialsOf(v variant) (all []trial.Trial) {
 	return all
 }
 
-// jobWith returns a spec that has only a method and the comparison's task.
-func (c *comparison) jobWith(method string) job.Spec {
-	return job.Spec{Objective: job.Objective{TaskType: c.series.Plan.Spec.TaskType}, Tuning: job.Tuning{Method: method}}
-}
-
 // defaultsOf returns the changes of the recipe for a method: none for its own.
 func (c *comparison) defaultsOf(method string) []string {
 	p := c.series.Plan
@@ -58,7 +54,7 @@ func (c *comparison) defaultsOf(method string) []string {
 	}
 	// that adapter fits the recipe's method only
 	changes := []string{"method=" + method, "init_from=", "init_sha256=", "save_dtype=float32"}
-	if c.jobWith(method).IsFitted() || p.Spec.Auto.Rate {
+	if job.IsFitted(method, p.Spec.TaskType) || p.Spec.Auto.Rate {
 		return changes
 	}
 	spec := p.Spec
