@@ -59,9 +59,9 @@ func (r Record) Unit() string {
 }
 
 // objectiveMetrics returns StepInfo.Objective.
-func objectiveMetrics(spec job.Spec, c allreduce.Counters) map[string]float64 {
-	means := c.Metrics(spec.StepMetrics())
-	if name := spec.TaskType.LossName(); means != nil && name != tasks.AsLoss {
+func objectiveMetrics(objective job.Objective, c allreduce.Counters) map[string]float64 {
+	means := c.Metrics(objective.StepMetrics())
+	if name := objective.TaskType.LossName(); means != nil && name != tasks.AsLoss {
 		means[string(name)] = name.Of(c.MeanLoss())
 	}
 	return means

@@ -56,6 +56,6 @@ type StepInfo struct {
 	BytesSent    uint64           `json:"bytes_sent"`  // by this node, in this step
 	Roster       job.RosterNumber `json:"roster"`
 	Nodes        int              `json:"nodes"`
-	// Objective has the job.Spec.StepMetrics of a task with groups, and the reward of sampled answers.
+	// Objective has the job.Objective.StepMetrics of a task with groups, and the reward of sampled answers.
 	Objective map[string]float64 `json:"objective,omitempty"`
 }

@@ -144,7 +144,7 @@ func (t *Trainer) optimizerStep(g *gradientSum) (Record, error) {
 		Step:         s.Step + 1,
 		Epoch:        t.epoch(s.Step + 1),
 		LearningRate: t.updater.schedule.At(s.Step, t.cfg.Steps),
-		Objective:    objectiveMetrics(t.cfg.Spec, g.counters),
+		Objective:    objectiveMetrics(t.cfg.Spec.Objective, g.counters),
 	}}
 	newDigest := checkpoint.NextDigest(s.Digest, g.canonical)  // hashes the sum during the update
 	stateHash, err := t.updater.updateState(s, t.stateHash, g) // this line changes the weights

@@ -54,7 +54,7 @@ func newUpdater(cfg Config) (_ *updater, err error) {
 	if u.quantizer, err = allreduce.NewQuantizer(allreduce.Codec(s.Compression), s.Lanes); err != nil {
 		return nil, err
 	}
-	u.schedule, err = optim.NewSchedule(s)
+	u.schedule, err = optim.NewSchedule(s.Optimization)
 	return u, err
 }
 

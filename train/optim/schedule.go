@@ -18,7 +18,7 @@ type Schedule struct {
 
 // NewSchedule returns the schedule of a recipe: constant, linear or cosine, each after a
 // linear warm-up.
-func NewSchedule(s job.Spec) (Schedule, error) {
+func NewSchedule(s job.Optimization) (Schedule, error) {
 	switch s.LRScheduler {
 	case "constant", "linear", "cosine":
 	default:

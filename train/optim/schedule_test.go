@@ -42,9 +42,7 @@ func TestSchedulesAreThoseOfTransformers(t *testing.T) {
 			t.Errorf("no schedule for column %s", name)
 			continue
 		}
-		s, err := NewSchedule(job.Spec{
-			Optimization: job.Optimization{LRScheduler: c.kind, WarmupSteps: c.warmup, LearningRate: 0.01},
-		})
+		s, err := NewSchedule(job.Optimization{LRScheduler: c.kind, WarmupSteps: c.warmup, LearningRate: 0.01})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -62,29 +60,29 @@ func TestSchedulesAreThoseOfTransformers(t *testing.T) {
 
 func TestWarmupRatioIsAShareOfAllSteps(t *testing.T) {
 	for _, tt := range []struct {
-		spec  job.Spec
+		keys  job.Optimization
 		total uint64
 		top   uint64 // first step at the peak
 	}{
-		{job.Spec{Optimization: job.Optimization{WarmupRatio: 0.03}}, 200, 6},
-		{job.Spec{Optimization: job.Optimization{WarmupRatio: 0.03}}, 201, 7}, // rounded up, as transformers does
-		{job.Spec{Optimization: job.Optimization{WarmupRatio: 0.5, WarmupSteps: 4}}, 200, 4},
-		{job.Spec{}, 200, 0},
+		{job.Optimization{WarmupRatio: 0.03}, 200, 6},
+		{job.Optimization{WarmupRatio: 0.03}, 201, 7}, // rounded up, as transformers does
+		{job.Optimization{WarmupRatio: 0.5, WarmupSteps: 4}, 200, 4},
+		{job.Optimization{}, 200, 0},
 	} {
-		tt.spec.LRScheduler, tt.spec.LearningRate = "constant", 1
-		s, err := NewSchedule(tt.spec)
+		tt.keys.LRScheduler, tt.keys.LearningRate = "constant", 1
+		s, err := NewSchedule(tt.keys)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if s.At(tt.top, tt.total) != 1 || tt.top > 0 && s.At(tt.top-1, tt.total) >= 1 {
 			t.Errorf("ratio %v, steps %d, of %d: %v at step %d; want the peak there first",
-				tt.spec.WarmupRatio, tt.spec.WarmupSteps, tt.total, s.At(tt.top, tt.total), tt.top)
+				tt.keys.WarmupRatio, tt.keys.WarmupSteps, tt.total, s.At(tt.top, tt.total), tt.top)
 		}
 	}
 }
 
 func TestNewScheduleRefusesAnUnknownName(t *testing.T) {
-	_, err := NewSchedule(job.Spec{Optimization: job.Optimization{LRScheduler: "exponential"}})
+	_, err := NewSchedule(job.Optimization{LRScheduler: "exponential"})
 	if err == nil || !strings.Contains(err.Error(), `lr_scheduler "exponential": expected`) {
 		t.Errorf("error %v", err)
 	}
