@@ -37,7 +37,8 @@ func (e Eval) better(than Eval) bool {
 }
 
 // ExportsBest reports whether the result of a job whose newest checkpoint is m is the checkpoint that m.BestSoFar names: always
-// with load_best_model_at_end, and otherwise if m itself is clearly worse.
+// with load_best_model_at_end, and otherwise if m itself is clearly worse. It is if its mean loss is higher by more than
+// max_loss_increase, unless it is of a classifier that has only grown more confident.
 func (m Manifest) ExportsBest() (bool, error) {
 	if m.BestSoFar == nil {
 		return false, nil
@@ -46,28 +47,32 @@ func (m Manifest) ExportsBest() (bool, error) {
 	if err := json.Unmarshal(m.Spec, &spec); err != nil {
 		return false, fmt.Errorf("manifest: spec: %w", err)
 	}
-	return spec.LoadBestModelAtEnd || m.Eval != nil && m.Eval.isClearlyWorse(m.BestSoFar.Best, spec), nil
-}
 
-// isClearlyWorse reports whether e's mean loss is higher than best's by more than max_loss_increase, unless e is of a classifier
-// that has only grown more confident.
-func (e Eval) isClearlyWorse(best Eval, spec job.Spec) bool {
-	if e.Counters[allreduce.BadLoss] > best.Counters[allreduce.BadLoss] {
-		return true
+	if spec.LoadBestModelAtEnd {
+		return true, nil
 	}
-	if spec.EvaluatesTrainingLoss() && e.isOnlyConfident(spec) {
-		return false
+	if m.Eval == nil {
+		return false, nil
 	}
-	return e.Counters.MeanLoss()-best.Counters.MeanLoss() > spec.MaxLossIncrease
+
+	last, best := *m.Eval, m.BestSoFar.Best
+	if last.Counters[allreduce.BadLoss] > best.Counters[allreduce.BadLoss] {
+		return true, nil
+	}
+	if spec.EvaluatesTrainingLoss() && last.isOnlyConfident(spec.Objective, spec.MaxLossIncrease) {
+		return false, nil
+	}
+
+	return last.Counters.MeanLoss()-best.Counters.MeanLoss() > spec.MaxLossIncrease, nil
 }
 
 // isOnlyConfident reports whether confidence explains a rise of a classifier's validation loss: it still fits its training set,
 // and its validation loss is at most twice that of guessing. Beyond that it has memorized the training set.
-func (e Eval) isOnlyConfident(spec job.Spec) bool {
-	classes := max(2, len(spec.Labels))
-	if spec.TaskType.HasLabelLists() { // the loss is per label
+func (e Eval) isOnlyConfident(objective job.Objective, maxLossIncrease float64) bool {
+	classes := max(2, len(objective.Labels))
+	if objective.TaskType.HasLabelLists() { // the loss is per label
 		classes = 2
 	}
 	guessing := strictmath.Log(float64(classes))
-	return e.Counters.MeanTrainingLoss() <= spec.MaxLossIncrease && e.Counters.MeanLoss() <= 2*guessing
+	return e.Counters.MeanTrainingLoss() <= maxLossIncrease && e.Counters.MeanLoss() <= 2*guessing
 }

@@ -69,7 +69,7 @@ func (t *training) putInputs(ctx context.Context) (info wire.JobInfo, err error)
 		Identity: r.Identity, DataHash: r.DataSHA256, BaseHash: r.BaseSHA256,
 	}
 	t.holder = inputs.Holder{Store: t.store, Job: r.Job, Identity: r.Identity, Steps: info.Steps, Note: t.env.Note}
-	if err := t.holder.Hold(ctx, inputs.DataKeys(info.DataHash, t.spec)...); err != nil {
+	if err := t.holder.Hold(ctx, inputs.DataKeys(info.DataHash, t.spec.InitSHA256)...); err != nil {
 		return info, err
 	}
 	info.Params, err = json.Marshal(t.plan.Trainables())

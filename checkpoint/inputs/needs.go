@@ -62,15 +62,15 @@ func (n *needs) addHold(hold record, ended bool) {
 // submission uploads.
 func (n *needs) addManifest(m checkpoint.Manifest) error {
 	spec, err := specOf(m)
-	addAll(n.inputs, DataKeys(m.DataHash, spec))
+	addAll(n.inputs, DataKeys(m.DataHash, spec.InitSHA256))
 	return err
 }
 
-// DataKeys returns the keys of a job's shard, by its hash in hex, and of its initial adapter if it has one.
-func DataKeys(dataHash string, spec job.Spec) []string {
+// DataKeys returns the keys of a job's shard and of its initial adapter, by their hashes in hex. initHash is "" without an adapter.
+func DataKeys(dataHash, initHash string) []string {
 	keys := []string{checkpoint.ShardKey(dataHash)}
-	if spec.InitSHA256 != "" {
-		keys = append(keys, checkpoint.InitKey(spec.InitSHA256))
+	if initHash != "" {
+		keys = append(keys, checkpoint.InitKey(initHash))
 	}
 	return keys
 }

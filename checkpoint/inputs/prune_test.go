@@ -28,7 +28,7 @@ func newJob(store objstore.Store, id job.ID) testJob {
 	}}
 }
 
-func (j testJob) data() []string { return DataKeys(hash(string(j.Job)), j.spec) }
+func (j testJob) data() []string { return DataKeys(hash(string(j.Job)), j.spec.InitSHA256) }
 
 func (j testJob) all() []string {
 	return append(j.data(), checkpoint.ModelKey(hash(string(j.Job))), checkpoint.ModelPieceKey(hash(string(j.Job))))
