@@ -15,6 +15,7 @@ import (
 	"carillon/cluster/leader"
 	"carillon/cluster/wire"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model/backend"
 	"carillon/objstore/open"
 	"carillon/run"
@@ -98,7 +99,7 @@ func (c Cluster) submit(ctx context.Context, t *training) error {
 	case !s.State.HasEnded():
 		return job.BadInput(fmt.Errorf("job %s %w (%s): choose another name, or cancel that job", s.Job, ErrJobExists, s.State))
 	}
-	t.env.Note(describeLanes(t.spec))
+	t.env.Note(describeLanes(t.spec.Batching, t.spec.Placement))
 	if err := t.beginWithStore(ctx); err != nil {
 		return err
 	}
@@ -127,7 +128,7 @@ func submit(ctx context.Context, c *client.Client, info wire.JobInfo) error {
 // check refuses a job that the cluster cannot take, and sets its store, its nodes and its id.
 func (c Cluster) check(ctx context.Context, t *training) (err error) {
 	s := &t.spec
-	if err := checkHasNodes(*s); err != nil {
+	if err := checkHasNodes(s.Method, s.TaskType); err != nil {
 		return err
 	}
 	if s.Store, err = c.store(ctx, *s); err != nil {
@@ -190,26 +191,26 @@ func (c Cluster) Follow(ctx context.Context, env run.Env, r *run.Run) error {
 // ErrNeedsNoNodes is in the chain of the error if only Local can train with a method.
 var ErrNeedsNoNodes = errors.New("runs on one machine")
 
-func checkHasNodes(s job.Spec) error {
-	if s.IsFitted() {
-		return job.BadInput(fmt.Errorf("method %s %w", s.Method, ErrNeedsNoNodes))
+func checkHasNodes(method string, task tasks.Task) error {
+	if job.IsFitted(method, task) {
+		return job.BadInput(fmt.Errorf("method %s %w", method, ErrNeedsNoNodes))
 	}
 	return nil
 }
 
 // describeLanes says how many nodes a job can keep busy. It only suggests a different number of lanes: that changes the
 // result, which must not depend on the number of machines.
-func describeLanes(s job.Spec) string {
+func describeLanes(batching job.Batching, placement job.Placement) string {
 	var even []string
-	for n := 1; n <= s.Lanes; n++ {
-		if s.Lanes%n == 0 {
+	for n := 1; n <= batching.Lanes; n++ {
+		if batching.Lanes%n == 0 {
 			even = append(even, strconv.Itoa(n))
 		}
 	}
-	text := fmt.Sprintf("the job has %d lanes, which %s nodes can share evenly", s.Lanes, english.WordSeries(even, "or"))
-	if s.MaxNodes > s.Lanes {
+	text := fmt.Sprintf("the job has %d lanes, which %s nodes can share evenly", batching.Lanes, english.WordSeries(even, "or"))
+	if placement.MaxNodes > batching.Lanes {
 		text += fmt.Sprintf("; to use %d nodes %s, which changes the result",
-			s.MaxNodes, s.LanesAdvice(roster.ChooseLanes(s.MinNodes, s.MaxNodes)))
+			placement.MaxNodes, batching.LanesAdvice(roster.ChooseLanes(placement.MinNodes, placement.MaxNodes)))
 	}
 	return text
 }

@@ -27,7 +27,7 @@ func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choi
 	if devices := len(c.Devices); j.Spec.Lanes < devices {
 		env.Note(fmt.Sprintf("%d lanes leave some of the %d devices idle; %s", j.Spec.Lanes, devices, j.Spec.LanesAdvice(devices)))
 	}
-	if advice := SpeedAdvice(c.Kind, j.Spec, j.Base); advice != "" && c.HasBF16() {
+	if advice := SpeedAdvice(c.Kind, j.Spec.Model, j.Base); advice != "" && c.HasBF16() {
 		env.Note(advice)
 	}
 	return c, nil
@@ -35,12 +35,12 @@ func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choi
 
 // SpeedAdvice says which key would make a job faster on a kind of device that has bfloat16, or returns "". The factors are those of
 // docs/reference/backends.md#performance-estimates.
-func SpeedAdvice(kind string, spec job.Spec, base model.Facts) string {
+func SpeedAdvice(kind string, keys job.Model, base model.Facts) string {
 	switch {
-	case !spec.BF16:
+	case !keys.BF16:
 		return "this job multiplies in float32. With bf16: true the device's kernels would take an estimated third of the time, " +
 			"and the weights half the memory; the result would not be bitwise identical"
-	case !spec.FlashAttention && base.CouldFlash && kind != backend.TPU:
+	case !keys.FlashAttention && base.CouldFlash && kind != backend.TPU:
 		return "this job could use flash_attention: true, which by estimate halves the kernels' time at 2,048 tokens. " +
 			"It has never run on a real GPU, so the device test would try it first"
 	}

@@ -10,9 +10,9 @@ import (
 )
 
 // nodeNames returns the names of a job's nodes: n1 to nN, and the joiners of drills.
-func nodeNames(spec job.Spec, drills []job.Drill) []string {
+func nodeNames(nodes int, drills []job.Drill) []string {
 	var names []string
-	for i := range spec.Nodes {
+	for i := range nodes {
 		names = append(names, fmt.Sprintf("n%d", i+1))
 	}
 	for _, d := range drills {
@@ -24,18 +24,18 @@ func nodeNames(spec job.Spec, drills []job.Drill) []string {
 }
 
 // checkDrills refuses drills that can never fire. The last step is known only if the recipe sets it.
-func checkDrills(spec job.Spec, drills []job.Drill) error {
-	all := nodeNames(spec, drills)
+func checkDrills(batching job.Batching, placement job.Placement, drills []job.Drill) error {
+	all := nodeNames(placement.Nodes, drills)
 	for i, d := range drills {
-		last := uint64(spec.MaxSteps)
+		last := uint64(batching.MaxSteps)
 		if d.Kind == job.DrillJoin && last > 0 {
 			last-- // a step must remain after the join
 		}
 		switch {
-		case spec.MaxSteps > 0 && d.Step > last:
-			return fmt.Errorf("drill %v: it would never fire: the job has %d steps; expected a step up to %d", d, spec.MaxSteps, last)
+		case batching.MaxSteps > 0 && d.Step > last:
+			return fmt.Errorf("drill %v: it would never fire: the job has %d steps; expected a step up to %d", d, batching.MaxSteps, last)
 		case d.Kind == job.DrillJoin:
-			if err := checkJoin(spec, d, slices.Concat(drills[:i], drills[i+1:])); err != nil {
+			if err := checkJoin(batching.Lanes, placement, d, slices.Concat(drills[:i], drills[i+1:])); err != nil {
 				return fmt.Errorf("drill %v: %w", d, err)
 			}
 		case d.Target != job.DrillCoordinator && !slices.Contains(all, d.Target):
@@ -46,12 +46,12 @@ func checkDrills(spec job.Spec, drills []job.Drill) error {
 }
 
 // checkJoin checks that a drill adds a new node, for which the other drills leave room.
-func checkJoin(spec job.Spec, join job.Drill, others []job.Drill) error {
-	if slices.Contains(nodeNames(spec, nil), join.Target) {
-		return fmt.Errorf("%s is in the job from the start; name a new node, such as n%d", join.Target, spec.Nodes+1)
+func checkJoin(lanes int, placement job.Placement, join job.Drill, others []job.Drill) error {
+	if slices.Contains(nodeNames(placement.Nodes, nil), join.Target) {
+		return fmt.Errorf("%s is in the job from the start; name a new node, such as n%d", join.Target, placement.Nodes+1)
 	}
 	firstStep := join.Step + 2 // the step between announces the new roster
-	nodes := spec.Nodes
+	nodes := placement.Nodes
 	for _, d := range others {
 		joins := d.Kind == job.DrillJoin
 		switch {
@@ -68,7 +68,7 @@ func checkJoin(spec job.Spec, join job.Drill, others []job.Drill) error {
 			nodes--
 		}
 	}
-	if most := roster.MaxMembers(spec.Lanes, spec.MaxNodes); nodes >= most {
+	if most := roster.MaxMembers(lanes, placement.MaxNodes); nodes >= most {
 		return fmt.Errorf("it would add node number %d, but lanes and max_nodes allow %d; raise them, or kill a node first", nodes+1, most)
 	}
 	return nil

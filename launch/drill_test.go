@@ -27,19 +27,16 @@ func TestDrillsThatCannotFireAreRefused(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		switch err := checkDrills(job.Spec{
-			Batching:  job.Batching{Lanes: 8, MaxSteps: 10},
-			Placement: job.Placement{Nodes: 3, MaxNodes: 4},
-		}, drills); {
+		switch err := checkDrills(job.Batching{Lanes: 8, MaxSteps: 10}, job.Placement{Nodes: 3, MaxNodes: 4}, drills); {
 		case tt.want == "" && err != nil:
 			t.Errorf("%s: %v", tt.drills, err)
 		case tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)):
 			t.Errorf("%s: %v, want %q", tt.drills, err, tt.want)
 		}
 	}
-	if err := checkDrills(job.Spec{
-		Placement: job.Placement{Nodes: 1},
-	}, []job.Drill{{Kind: job.DrillKill, Target: "n1", Step: 99}}); err != nil {
+
+	late := []job.Drill{{Kind: job.DrillKill, Target: "n1", Step: 99}}
+	if err := checkDrills(job.Batching{}, job.Placement{Nodes: 1}, late); err != nil {
 		t.Errorf("before the number of steps is known: %v", err)
 	}
 }

@@ -63,7 +63,7 @@ func (f *fleet) start() error {
 		}
 		f.coordinators = append(f.coordinators, p)
 	}
-	for _, name := range nodeNames(f.t.spec, f.local.Drills) {
+	for _, name := range nodeNames(f.t.spec.Nodes, f.local.Drills) {
 		p, err := f.startNode(name)
 		if err != nil {
 			return err

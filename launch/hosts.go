@@ -87,7 +87,7 @@ func trainWhileAlive(ctx context.Context, t *training, cluster *ssh.Cluster, c *
 }
 
 func (h Hosts) config(ctx context.Context, t *training) (cfg ssh.Config, err error) {
-	if err := checkHasNodes(t.spec); err != nil {
+	if err := checkHasNodes(t.spec.Method, t.spec.TaskType); err != nil {
 		return cfg, err
 	}
 	if t.spec.Store, err = h.store(ctx, t.spec); err != nil {

@@ -100,7 +100,7 @@ func (l Local) check(ctx context.Context, t *training) (flags []string, err erro
 	if err := t.spec.CheckNodes(); err != nil {
 		return nil, job.BadInput(err)
 	}
-	if err := checkDrills(t.spec, l.Drills); err != nil {
+	if err := checkDrills(t.spec.Batching, t.spec.Placement, l.Drills); err != nil {
 		return nil, job.BadInput(err)
 	}
 	if spare := t.spec.Nodes - t.spec.Lanes; spare > 0 {

@@ -29,10 +29,8 @@ func TestSleepIsNotSilenceOfTheCoordinators(t *testing.T) {
 
 func TestDescribeLanes(t *testing.T) {
 	for nodes, want := range map[int]string{3: "1, 2, 4 or 8 nodes", 12: "to use 12 nodes set lanes: "} {
-		if got := describeLanes(job.Spec{
-			Batching:  job.Batching{Lanes: 8},
-			Placement: job.Placement{MinNodes: 1, MaxNodes: nodes},
-		}); !strings.Contains(got, want) {
+		got := describeLanes(job.Batching{Lanes: 8}, job.Placement{MinNodes: 1, MaxNodes: nodes})
+		if !strings.Contains(got, want) {
 			t.Errorf("max_nodes %d: %q, want %q in it", nodes, got, want)
 		}
 	}

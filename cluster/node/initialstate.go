@@ -82,8 +82,7 @@ func (l stateLoader) initial(ctx context.Context, s train.State) (_ train.State,
 
 // loadInitialWeights copies the tensors of a job's init_from from the store to w. An adapter's head predicts in the
 // unit of its targets, and the job's head standardized ones.
-func loadInitialWeights(ctx context.Context, store objstore.Store, spec job.Spec, params []model.Param, w []float32) error {
-	hash := spec.InitSHA256
+func loadInitialWeights(ctx context.Context, store objstore.Store, hash string, scale job.Scale, params []model.Param, w []float32) error {
 	tensors, err := fetchInit(ctx, store, hash)
 	if err != nil {
 		return err
@@ -94,7 +93,7 @@ func loadInitialWeights(ctx context.Context, store objstore.Store, spec job.Spec
 			return fmt.Errorf("%s: tensor %s of shape %v is not a trainable parameter of this job",
 				checkpoint.InitKey(hash), t.Name, t.Shape)
 		}
-		methods.UnfoldScale(t.Name, t.Data, spec.TargetScale)
+		methods.UnfoldScale(t.Name, t.Data, scale)
 		copy(w[params[i].Offset:], t.Data)
 	}
 	return nil

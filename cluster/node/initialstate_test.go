@@ -47,7 +47,7 @@ func TestInitialWeightsComeFromTheStore(t *testing.T) {
 			int64(len(tt.stored))); err != nil {
 			t.Fatal(err)
 		}
-		err := loadInitialWeights(t.Context(), store, job.Spec{Tuning: job.Tuning{InitSHA256: hash}}, tt.params, w)
+		err := loadInitialWeights(t.Context(), store, hash, job.Scale{}, tt.params, w)
 		switch {
 		case tt.want == "" && (err != nil || !slices.Equal(w, []float32{1, 5, 6, 4})):
 			t.Errorf("%s: %v, %v", tt.name, w, err)
@@ -55,9 +55,7 @@ func TestInitialWeightsComeFromTheStore(t *testing.T) {
 			t.Errorf("%s: %v; want %s", tt.name, err, tt.want)
 		}
 	}
-	if err := loadInitialWeights(t.Context(), &objstore.Mem{}, job.Spec{
-		Tuning: job.Tuning{InitSHA256: hash},
-	}, params, make([]float32, 4)); err == nil ||
+	if err := loadInitialWeights(t.Context(), &objstore.Mem{}, hash, job.Scale{}, params, make([]float32, 4)); err == nil ||
 		!strings.Contains(err.Error(), hash) {
 		t.Errorf("not in the store: %v", err)
 	}

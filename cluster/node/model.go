@@ -110,7 +110,7 @@ func (s *sessions) Initial(ctx context.Context, store objstore.Store) ([]float32
 	if s.spec.InitFrom == "" {
 		return w, nil
 	}
-	if err := loadInitialWeights(ctx, store, s.spec, s.first.Params(), w); err != nil {
+	if err := loadInitialWeights(ctx, store, s.spec.InitSHA256, s.spec.TargetScale, s.first.Params(), w); err != nil {
 		return nil, fmt.Errorf("load the adapter of init_from: %w", err)
 	}
 	return w, nil

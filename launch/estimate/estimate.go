@@ -57,7 +57,7 @@ func Of(p *plan.Plan, m Machines) (e Estimate, err error) {
 		Traffic:    traffic,
 	}
 	e.BusyLanes, e.BusyMemory = j.busyLanes()
-	if advice := launch.SpeedAdvice(m.Device.Kind, spec, p.Base); advice != "" {
+	if advice := launch.SpeedAdvice(m.Device.Kind, spec.Model, p.Base); advice != "" {
 		e.Warnings = append(e.Warnings, advice)
 	}
 	if e.Busy < 0.5 {

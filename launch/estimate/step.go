@@ -142,7 +142,7 @@ func (j setup) sum() []Resource {
 
 // traffic returns what the machines send with the plan's current lanes.
 func (j setup) traffic() Traffic {
-	t, _ := newTraffic(j.plan.Spec, j.plan.Base.TrainableSize, j.Count) // Of has checked the spec
+	t, _ := newTraffic(j.plan.Spec.AllReduce, j.plan.Spec.Lanes, j.plan.Base.TrainableSize, j.Count) // Of has checked the spec
 	return t
 }
 

@@ -22,23 +22,23 @@ func TrafficOf(p *plan.Plan, nodes int) (t Traffic, err error) {
 	if p.Spec.IsFitted() || nodes < 2 {
 		return t, nil
 	}
-	t, err = newTraffic(p.Spec, p.Base.TrainableSize, nodes)
+	t, err = newTraffic(p.Spec.AllReduce, p.Spec.Lanes, p.Base.TrainableSize, nodes)
 	if p.HasData() {
 		t.Steps = p.Steps()
 	}
 	return t, err
 }
 
-func newTraffic(spec job.Spec, parameters, nodes int) (t Traffic, err error) {
-	q, err := allreduce.NewQuantizer(allreduce.Codec(spec.Compression), spec.Lanes)
+func newTraffic(keys job.AllReduce, lanes, parameters, nodes int) (t Traffic, err error) {
+	q, err := allreduce.NewQuantizer(allreduce.Codec(keys.Compression), lanes)
 	if err != nil {
 		return t, err
 	}
-	alg, err := allreduce.ParseAlgorithm(spec.Algorithm)
+	alg, err := allreduce.ParseAlgorithm(keys.Algorithm)
 	if err != nil {
 		return t, err
 	}
-	t.Nodes = min(nodes, spec.Lanes)
+	t.Nodes = min(nodes, lanes)
 	t.Bytes = allreduce.MaxBytesSent(alg, q, t.Nodes, parameters)
 	return t, nil
 }

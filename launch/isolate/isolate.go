@@ -65,10 +65,10 @@ func diskError(limit int64) error {
 	return job.BadInput(fmt.Errorf("this takes more than %s %w", humanize.Bytes(uint64(limit)), ErrDiskLimit))
 }
 
-func (w Worker) checkClasses(s job.Spec) error {
-	if w.MaxClasses > 0 && s.TaskType == tasks.SeqCls && len(s.Labels) > w.MaxClasses {
+func (w Worker) checkClasses(objective job.Objective) error {
+	if w.MaxClasses > 0 && objective.TaskType == tasks.SeqCls && len(objective.Labels) > w.MaxClasses {
 		return job.BadInput(fmt.Errorf("there are %d classes, and the limit is %d: is the right column predicted?",
-			len(s.Labels), w.MaxClasses))
+			len(objective.Labels), w.MaxClasses))
 	}
 	return nil
 }

@@ -58,7 +58,7 @@ func (v *Preview) fill(ctx context.Context, w Worker, recipe job.Recipe) error {
 	}
 	p, err := plan.Make(ctx, w.Env, recipe)
 	if err == nil {
-		err = w.checkClasses(p.Spec)
+		err = w.checkClasses(p.Spec.Objective)
 	}
 	if err != nil {
 		return err

@@ -50,7 +50,7 @@ func (j Job) train(ctx context.Context, w Worker, s *sender) error {
 	}
 	p, err := j.plan(ctx, w.Env, runner)
 	if err == nil {
-		err = w.checkClasses(p.Spec)
+		err = w.checkClasses(p.Spec.Objective)
 	}
 	if err != nil {
 		return err
