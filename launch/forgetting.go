@@ -108,7 +108,7 @@ func (e *evaluator) watchFile(ctx context.Context, m, start *eval.Model, i int) 
 	f.File, f.Step = file, cmp.Or(e.run.BestStep, e.run.Steps)
 	e.run.Forgetting = append(e.run.Forgetting, f)
 	e.warnOfTrained(ctx, file, e.watched[i])
-	if warning := report.ForgettingWarning(e.spec, f); warning != "" {
+	if warning := report.ForgettingWarning(e.spec.Objective, e.spec.Tuning, e.spec.ForgettingLimit(), f); warning != "" {
 		e.keepWarning(warning)
 	}
 	return w, nil

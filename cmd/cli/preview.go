@@ -66,7 +66,7 @@ func (f previewFlags) run(cmd *cobra.Command, file string) error {
 		return err
 	}
 	defer p.AnnounceSettings(env)
-	preview := report.Preview{Spec: p.Spec, Rows: p.Preview(f.n), Report: p.Report(), Sampled: sampled}
+	preview := report.Preview{Objective: p.Spec.Objective, Rows: p.Preview(f.n), Report: p.Report(), Sampled: sampled}
 	if f.json {
 		return preview.WriteJSON(cmd.OutOrStdout())
 	}

@@ -91,31 +91,33 @@ func notWatched(f run.Forgetting) (text string) {
 }
 
 // ForgettingWarning returns a warning with the remedies if the loss on a watched file has grown by more than the
-// spec's watch_limit, and otherwise "".
-func ForgettingWarning(spec job.Spec, f run.Forgetting) string {
-	limit := spec.ForgettingLimit()
-	if spec.TaskType.HasHead() && !spec.TaskType.HasClasses() { // its loss has the targets' unit
+// job's watch_limit, and otherwise "".
+func ForgettingWarning(objective job.Objective, tuning job.Tuning, watchLimit float64, f run.Forgetting) string {
+	limit := watchLimit
+	if objective.TaskType.HasHead() && !objective.TaskType.HasClasses() { // its loss has the targets' unit
 		limit *= f.Before[metrics.Loss]
 	}
 	if f.LossChange == nil || f.LossChange.Value <= limit {
 		return ""
 	}
 	return fmt.Sprintf("the model forgets: its loss on %s has grown by %.3g, above watch_limit %v; if it must keep that skill, %s",
-		watchedName(f), f.LossChange.Value, spec.ForgettingLimit(), strings.Join(remedies(spec), ", or "))
+		watchedName(f), f.LossChange.Value, watchLimit, strings.Join(remedies(objective, tuning), ", or "))
 }
 
-func remedies(spec job.Spec) (all []string) {
-	if spec.KLWeight > 0 {
+func remedies(objective job.Objective, tuning job.Tuning) (all []string) {
+	if objective.KLWeight > 0 {
 		all = append(all, "raise kl_weight")
-	} else if spec.TaskType.Accepts("kl_weight") {
+	} else if objective.TaskType.Accepts("kl_weight") {
 		all = append(all, "set kl_weight: 1")
 	}
-	if spec.TaskType.ComparesAnswers() { // it can only replay records like its own
+	if objective.TaskType.ComparesAnswers() { // it can only replay records like its own
 		all = append(all, "lower the learning rate")
 	} else {
 		all = append(all, "replay such data during training")
 	}
-	if spec.InitFrom == "" && !spec.TaskType.HasHead() && (job.MethodNamed(spec.Method).Merges || spec.ExportsFullModel()) {
+
+	merges := job.MethodNamed(tuning.Method).Merges || job.ExportsFullModel(tuning.Method, objective.TaskType)
+	if merges && tuning.InitFrom == "" && !objective.TaskType.HasHead() {
 		all = append(all, "merge with a scale of 0.5")
 	}
 	return all

@@ -16,10 +16,10 @@ import (
 
 // Preview is some training examples as the model will see them, and a report on all.
 type Preview struct {
-	Spec    job.Spec
-	Rows    []data.PreviewRow
-	Report  data.Report
-	Sampled []run.SampledGroup // for a task with graders
+	Objective job.Objective
+	Rows      []data.PreviewRow
+	Report    data.Report
+	Sampled   []run.SampledGroup // for a task with graders
 }
 
 // warnings adds one to the report's if no sampled answer is better than another to its prompt.
@@ -34,13 +34,13 @@ func (p Preview) warnings() []string {
 
 // WriteText writes the preview as text. Tokens with a loss are green with colours, else between ⟦ and ⟧.
 func (p Preview) WriteText(w io.Writer, colours bool) error {
-	paint, spec := bracketed, p.Spec
+	paint, task := bracketed, p.Objective.TaskType
 	if colours {
 		paint = coloured
 	}
 	var b strings.Builder
 	for i, row := range p.Rows {
-		fmt.Fprintf(&b, "%s\n%s\n", paint.head(fmt.Sprintf("%d. %s", i+1, rowHead(spec, row))), paint.row(spec, row))
+		fmt.Fprintf(&b, "%s\n%s\n", paint.head(fmt.Sprintf("%d. %s", i+1, rowHead(task, row))), paint.row(task, row))
 	}
 	for _, g := range p.Sampled {
 		fmt.Fprintln(&b, paint.head(fmt.Sprintf("rewards of sampled answers to %s: %.200q", g.From, g.Input)))
@@ -58,7 +58,7 @@ func (p Preview) WriteText(w io.Writer, colours bool) error {
 }
 
 // rowHead returns a row's heading: its source, its length and its label.
-func rowHead(spec job.Spec, row data.PreviewRow) string {
+func rowHead(task tasks.Task, row data.PreviewRow) string {
 	from := row.From[0]
 	if n := len(row.From); n > 1 {
 		from = fmt.Sprintf("pack of %d examples", n)
@@ -66,7 +66,7 @@ func rowHead(spec job.Spec, row data.PreviewRow) string {
 	if row.Validation {
 		from += " (validation)"
 	}
-	return fmt.Sprintf("%s: %d tokens", from, len(row.Tokens)) + labelsOf(spec.TaskType, row).summary
+	return fmt.Sprintf("%s: %d tokens", from, len(row.Tokens)) + labelsOf(task, row).summary
 }
 
 // rowLabels is what a preview shows of a row's labels.
@@ -107,19 +107,19 @@ func labelsOf(task tasks.Task, row data.PreviewRow) (l rowLabels) {
 
 // WriteJSON writes the preview as one object.
 func (p Preview) WriteJSON(w io.Writer) error {
-	spec, rows, report := p.Spec, p.Rows, p.Report
+	objective, rows, report := p.Objective, p.Rows, p.Report
 	examples := make([]map[string]any, len(rows))
 	for i, row := range rows {
 		x := map[string]any{"from": row.From, "validation": row.Validation, "tokens": row.Tokens, "parts": row.Segments}
-		maps.Copy(x, labelsOf(spec.TaskType, row).json)
+		maps.Copy(x, labelsOf(objective.TaskType, row).json)
 		examples[i] = x
 	}
 	e := json.NewEncoder(w)
 	e.SetEscapeHTML(false)
 	all := map[string]any{
-		"task_type":           spec.TaskType,
-		"labels":              spec.Labels,
-		"class_weights":       spec.ClassWeights,
+		"task_type":           objective.TaskType,
+		"labels":              objective.Labels,
+		"class_weights":       objective.ClassWeights,
 		"examples":            examples,
 		"warnings":            p.warnings(),
 		"training_examples":   report.Examples,
@@ -168,9 +168,9 @@ var bracketed = palette{trained: [2]string{"⟦", "⟧"}}
 func (p palette) head(text string) string { return p.heading[0] + text + p.heading[1] }
 
 // row returns the segments of a row as text, each with a heading if there are several.
-func (p palette) row(spec job.Spec, row data.PreviewRow) string {
+func (p palette) row(task tasks.Task, row data.PreviewRow) string {
 	var b strings.Builder
-	labels := labelsOf(spec.TaskType, row)
+	labels := labelsOf(task, row)
 	for i, segment := range row.Segments {
 		switch {
 		case row.Headings != nil:
