@@ -9,7 +9,6 @@ import (
 	"carillon"
 	"carillon/data/schema"
 	"carillon/eval"
-	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model/feature/words"
 	"carillon/run"
@@ -82,7 +81,7 @@ func (c *comparison) addWords(ctx context.Context) {
 // measureWords leaves the bag of words of the recipe's own training examples.
 func (c *comparison) measureWords(ctx context.Context, row *Row) error {
 	err := c.measure(ctx, row, func(p *carillon.Plan, examples []schema.Example) (*carillon.Result, error) {
-		if err := fitWords(p.Spec, examples, row); err != nil {
+		if err := fitWords(p, examples, row); err != nil {
 			return nil, err
 		}
 		return c.series.Evaluate(ctx, p, row.Saved, eval.Options{})
@@ -94,16 +93,16 @@ func (c *comparison) measureWords(ctx context.Context, row *Row) error {
 	if err != nil {
 		return err
 	}
-	return fitWords(c.series.Plan.Spec, examples, row)
+	return fitWords(c.series.Plan, examples, row)
 }
 
-func fitWords(spec job.Spec, examples []schema.Example, row *Row) error {
+func fitWords(p *carillon.Plan, examples []schema.Example, row *Row) error {
 	began := time.Now()
-	fitted, err := words.Fit(examples, spec.Labels, spec.Seed)
+	fitted, err := words.Fit(examples, p.Spec.Labels, p.Spec.Seed)
 	if err != nil {
 		return err
 	}
-	fitted.InputFormat = spec.Input
+	fitted.InputFormat = p.Spec.Input
 	row.Trainable = fitted.Size()
 	row.FileBytes = int64(8 * fitted.Size())
 	row.Seconds = time.Since(began).Seconds()

@@ -9,7 +9,7 @@ import (
 func TestShortRunsHaveTheBatchesOfTheFullJob(t *testing.T) {
 	recipe, facts := job.NewRecipe("base", job.Dataset{Path: "d.csv"}), job.Facts{Width: 384, Examples: 400, Lengths: []int{20}}
 	full := recipe.Spec().Choose(facts)
-	recipe, err := recipe.With(shortRun(full)...)
+	recipe, err := recipe.With(shortRun(full.Batching, full.WarmupSteps)...)
 	if err != nil {
 		t.Fatal(err)
 	}

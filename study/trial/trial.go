@@ -66,7 +66,7 @@ func (e planError) Unwrap() error { return e.error }
 // Run trains a trial, or continues it, and scores it.
 func (s *Series) Run(ctx context.Context, t Trial) (r Result, err error) {
 	r.Score, err = s.Measure(ctx, t, func(p *carillon.Plan) (*carillon.Result, error) {
-		s.Note(describe(t, p.Spec))
+		s.Note(describe(t, p.Spec.Data))
 		ended, outcomes, err := s.train(ctx, p, t.Until)
 		r.Plan = cmp.Or(r.Plan, p)
 		r.Steps += p.Steps()
@@ -79,10 +79,10 @@ func (s *Series) Run(ctx context.Context, t Trial) (r Result, err error) {
 	return r, err
 }
 
-func describe(t Trial, spec job.Spec) string {
+func describe(t Trial, split job.Data) string {
 	text := t.Name
-	if spec.NumFolds > 0 {
-		text += fmt.Sprintf(", fold %d of %d", spec.Fold, spec.NumFolds)
+	if split.NumFolds > 0 {
+		text += fmt.Sprintf(", fold %d of %d", split.Fold, split.NumFolds)
 	}
 	return strings.TrimPrefix(text, ", ")
 }
