@@ -32,9 +32,14 @@ func (o *Outcome) Shown() string {
 
 // Like returns other examples with the same input format as d. All of them are measured.
 func (d *Data) Like(examples []schema.Example) *Data {
-	other := &Data{Examples: examples, spec: d.spec, unlabeled: d.unlabeled, untrusted: d.untrusted}
-	other.spec.EvalExamples = 0
-	return other
+	return &Data{
+		Examples:  examples,
+		settings:  d.settings,
+		baseline:  d.baseline,
+		metric:    d.metric,
+		unlabeled: d.unlabeled,
+		untrusted: d.untrusted,
+	}
 }
 
 // Untuned returns the model that m's training started from: a run's init_from, or else the base. It is closed with

@@ -22,15 +22,33 @@ type Data struct {
 
 	Incomplete []records.Record // that lack their text or their answer
 
-	// spec says how the examples become an input: Input and ChatTemplate, which replace the model's, and EvalExamples.
-	// It has the task and the labels if the data is a recipe's.
-	spec job.Spec
+	// settings say how the examples become an input: Input and ChatTemplate replace the model's.
+	// They have the task and the labels if the data is a recipe's.
+	settings settings
+
+	baseline string // a column with other predictions; "": none
+	metric   string // the headline's; "": the model's
+	limit    int    // how many of the examples are measured; 0: all
 
 	unlabeled bool // see ReadLabeledOrNot
 	untrusted bool // see job.Recipe
 
 	atStart measuredAnswers // of the model at step 0, which is both the reference and the baseline
 }
+
+// newData returns examples that are evaluated as a job says.
+func newData(spec job.Spec, examples []schema.Example) *Data {
+	return &Data{
+		Examples: examples,
+		settings: settingsOf(spec),
+		baseline: spec.Baseline,
+		metric:   spec.MetricForBestModel,
+		limit:    spec.EvalExamples,
+	}
+}
+
+// hasRecipe reports whether the data has a task of its own, as a recipe's does. A file usually has none.
+func (d *Data) hasRecipe() bool { return d.settings.TaskType != "" }
 
 // ErrNoValidationSet is returned if a recipe has no examples to evaluate on.
 var ErrNoValidationSet = errors.New("there is no validation set: set val_set_size or test_datasets")
@@ -41,7 +59,7 @@ func Validation(c *data.Corpus, spec job.Spec) (*Data, error) {
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
-	d := &Data{spec: spec, Examples: slices.DeleteFunc(slices.Clone(examples), func(x schema.Example) bool { return !x.Validation })}
+	d := newData(spec, slices.DeleteFunc(slices.Clone(examples), func(x schema.Example) bool { return !x.Validation }))
 	for _, s := range c.Sources()[len(spec.Datasets):] {
 		d.Skipped = append(d.Skipped, s.Skipped...)
 		d.Incomplete = append(d.Incomplete, s.Incomplete...)

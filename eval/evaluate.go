@@ -60,8 +60,8 @@ func (m *Model) EvaluateData(ctx context.Context, d *Data, o Options) (*Result, 
 		m.head = m.cached(o.FeatureCache)
 	}
 	r := &Result{
-		Model: m.Name, Task: m.Task, Labels: m.Labels, Outcomes: newOutcomes(d), Baseline: d.spec.Baseline,
-		Metric: cmp.Or(d.spec.MetricForBestModel, m.metric), Threshold: m.Threshold(), Unlabeled: d.unlabeled,
+		Model: m.Name, Task: m.Task, Labels: m.Labels, Outcomes: newOutcomes(d), Baseline: d.baseline,
+		Metric: cmp.Or(d.metric, m.metric), Threshold: m.Threshold(), Unlabeled: d.unlabeled,
 	}
 	err = scorerOf(m.Task).measure(ctx, m, r, o)
 	d.dropTruncated(r)
@@ -84,8 +84,8 @@ func newOutcomes(d *Data) []Outcome {
 	for k := range all {
 		i := shard.EvalOrder(k, len(all))
 		all[i].Example = d.Examples[i]
-		if d.spec.EvalExamples > 0 && k >= d.spec.EvalExamples {
-			all[i].LeftOut = fmt.Sprint("beyond eval_examples ", d.spec.EvalExamples)
+		if d.limit > 0 && k >= d.limit {
+			all[i].LeftOut = fmt.Sprint("beyond eval_examples ", d.limit)
 		}
 	}
 	for _, r := range d.Skipped {
@@ -101,7 +101,7 @@ func newOutcomes(d *Data) []Outcome {
 // measured them either.
 func (d *Data) dropTruncated(r *Result) {
 	for _, o := range r.measured() {
-		if o.Prediction.TextTruncated && d.spec.ExcessLengthStrategy == "drop" && d.spec.TaskType != "" {
+		if o.Prediction.TextTruncated && d.settings.ExcessLengthStrategy == "drop" && d.hasRecipe() {
 			*o = Outcome{Example: o.Example, LeftOut: "too long, and excess_length_strategy is drop"}
 		}
 	}
@@ -119,8 +119,8 @@ func (m *Model) forData(d *Data) (*Model, error) {
 	switch {
 	case otherTask == nil:
 		asked.Task = task
-	case task != m.Task && m.IsFull && d.spec.TaskType != "": // a recipe's base model, before its training
-		untrained, err := m.network.Alone(task, d.spec.Labels)
+	case task != m.Task && m.IsFull && d.hasRecipe(): // a recipe's base model, before its training
+		untrained, err := m.network.Alone(task, d.settings.Labels)
 		if err != nil {
 			return nil, err
 		}
@@ -131,19 +131,19 @@ func (m *Model) forData(d *Data) (*Model, error) {
 	default:
 		return nil, otherTask
 	}
-	asked.Input = d.spec.Input
-	asked.Input.MaxLength = cmp.Or(d.spec.Input.MaxLength, m.Input.MaxLength)
-	asked.Input.TruncationSide = cmp.Or(d.spec.Input.TruncationSide, m.Input.TruncationSide)
-	asked.Input.ChatTemplateKwargs = cmp.Or(d.spec.Input.ChatTemplateKwargs, m.Input.ChatTemplateKwargs)
+	asked.Input = d.settings.Input
+	asked.Input.MaxLength = cmp.Or(d.settings.Input.MaxLength, m.Input.MaxLength)
+	asked.Input.TruncationSide = cmp.Or(d.settings.Input.TruncationSide, m.Input.TruncationSide)
+	asked.Input.ChatTemplateKwargs = cmp.Or(d.settings.Input.ChatTemplateKwargs, m.Input.ChatTemplateKwargs)
 	asked.Input.AnswerLength = m.Input.AnswerLength
 	if !task.HasHead() || task == tasks.Reward {
 		network := *asked.network
 		network.Input = asked.Input
-		network.ChatTemplate = cmp.Or(d.spec.ChatTemplate, network.ChatTemplate)
+		network.ChatTemplate = cmp.Or(d.settings.ChatTemplate, network.ChatTemplate)
 		asked.network = &network
 	}
-	if d.spec.Threshold > 0 && m.setThreshold == 0 {
-		return asked.WithThreshold(d.spec.Threshold)
+	if d.settings.Threshold > 0 && m.setThreshold == 0 {
+		return asked.WithThreshold(d.settings.Threshold)
 	}
 	return &asked, nil
 }

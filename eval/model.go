@@ -37,7 +37,7 @@ type Model struct {
 	metric   string      // of its run's headline
 	splitBy  string      // of its run
 	file     job.Dataset // its run's first dataset
-	settings job.Spec    // of its run; zero without one
+	settings settings    // of its run; zero without one
 	data     *Data       // that it is being evaluated on; see forData
 	isStart  bool        // it is the result of Start
 

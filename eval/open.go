@@ -150,7 +150,8 @@ func (m *Model) followRun(r *run.Run) {
 	}
 	recipe, _ := r.Settings() // one that cannot be read has no keys
 	spec := recipe.Spec()
-	m.splitBy, m.settings = spec.SplitBy, spec
+	m.splitBy = spec.SplitBy
+	m.settings = settingsOf(spec)
 	if len(spec.Datasets) > 0 {
 		m.file = spec.Datasets[0]
 	}

@@ -27,12 +27,22 @@ type reader struct {
 	hasChatTemplate bool        // the model's tokenizer has one
 	splitBy         string      // of the model's run
 	file            job.Dataset // that run's first dataset
-	settings        job.Spec    // of that run
+	settings        settings    // of that run
 }
 
 func (m *Model) reader() reader {
 	hasChatTemplate := m.network != nil && m.network.Tokenizer().ChatTemplate() != ""
-	return reader{m.loader.env, m.Name, m.Task, m.Labels, m.Input, hasChatTemplate, m.splitBy, m.file, m.settings}
+	return reader{
+		env:             m.loader.env,
+		name:            m.Name,
+		task:            m.Task,
+		labels:          m.Labels,
+		input:           m.Input,
+		hasChatTemplate: hasChatTemplate,
+		splitBy:         m.splitBy,
+		file:            m.file,
+		settings:        m.settings,
+	}
 }
 
 // ReadFile reads all records of a file. Unless d names a type or fields, they are as in the training data, or else
@@ -46,23 +56,30 @@ func (r reader) readFile(ctx context.Context, d job.Dataset, changes ...string) 
 	if err != nil {
 		return nil, err
 	}
-	spec.Datasets[0] = r.withFileKeys(ctx, spec.Datasets[0])
-	untrusted := spec.Graders == nil // else the user has named them
-	spec = withObjectiveOf(r.settings, spec)
-	c, err := r.readAsTrained(ctx, spec)
+
+	s := settingsOf(spec).inherit(r.settings)
+	s.Input = r.inputFor(spec)
+
+	c, err := r.readAsTrained(ctx, spec, s.Graders)
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
 	for _, note := range c.Notes() {
 		r.env.Note(note)
 	}
+
 	r.nameLabels(c, spec.Labels)
 	if spec.SplitBy == "" && r.splitBy != "" {
 		c.GroupBy(r.splitBy)
 	}
-	spec.Input = r.inputFor(spec)
-	source := c.Sources()[0]
-	return &Data{Examples: c.Examples(), Skipped: source.Skipped, Incomplete: source.Incomplete, spec: spec, untrusted: untrusted}, nil
+
+	read := newData(spec, c.Examples())
+	read.settings = s
+	read.Skipped = c.Sources()[0].Skipped
+	read.Incomplete = c.Sources()[0].Incomplete
+	read.untrusted = spec.Graders == nil // else the user has named them
+
+	return read, nil
 }
 
 // specOfFile returns the spec of a recipe with one dataset, and changes.
@@ -111,20 +128,43 @@ func numberedLabels(labels []string) string {
 	return strings.Join(all, ", ")
 }
 
+// reading is the form in which a file's records are read.
+type reading struct {
+	task    tasks.Task
+	input   job.InputFormat // its Dataset has the columns to look for; nil: they are guessed
+	graders []job.Grader
+}
+
+// load reads the only dataset of a file's spec. Package data reads the datasets of a job, so load describes the job that
+// would train the model on this file.
+func (r reader) load(ctx context.Context, spec job.Spec, as reading) (*data.Corpus, error) {
+	spec.Labels = r.labels
+	spec.TaskType = as.task
+	spec.Input = as.input
+	spec.Graders = as.graders
+
+	return data.LoadFor(ctx, spec, r.kind(), r.env)
+}
+
 // readAsTrained reads a spec's only dataset for the model's task, if possible with the columns of its training data.
-func (r reader) readAsTrained(ctx context.Context, spec job.Spec) (*data.Corpus, error) {
-	asked := spec.TaskType
-	spec.Labels, spec.TaskType, spec.Input = r.labels, r.task, r.input
-	if asked != r.task && asked.HasGroups() && asked.Output() == r.task.Output() { // it needs the same head
-		spec.TaskType, spec.Input.Dataset = asked, nil
+func (r reader) readAsTrained(ctx context.Context, spec job.Spec, graders []job.Grader) (*data.Corpus, error) {
+	spec.Datasets[0] = r.withFileKeys(ctx, spec.Datasets[0])
+
+	as := reading{task: r.task, input: r.input, graders: graders}
+	if asked := spec.TaskType; asked != r.task && asked.HasGroups() && asked.Output() == r.task.Output() { // it needs the same head
+		as.task = asked
+		as.input.Dataset = nil
 	}
-	if spec.Graders != nil && r.task.Generates() {
-		spec.TaskType = tasks.GRPO
+	if graders != nil && r.task.Generates() {
+		as.task = tasks.GRPO
 	}
-	c, err := data.LoadFor(ctx, spec, r.kind(), r.env)
+
+	c, err := r.load(ctx, spec, as)
 	if err != nil && r.task.ComparesAnswers() && !errors.As(err, new(*records.Error)) { // it is a language model, too
-		spec.TaskType, spec.Input.Dataset, spec.Graders = tasks.CausalLM, nil, nil
-		if plain, errPlain := data.LoadFor(ctx, spec, r.kind(), r.env); errPlain == nil {
+		as = reading{task: tasks.CausalLM, input: r.input}
+		as.input.Dataset = nil
+
+		if plain, errPlain := r.load(ctx, spec, as); errPlain == nil {
 			r.env.Note(fmt.Sprintf("the model is evaluated as a language model, not for %s: %v", r.task, err))
 			c, err = plain, nil
 		}
@@ -163,10 +203,10 @@ func (r reader) kind() guess.Base {
 func (r reader) taskOf(d *Data) (tasks.Task, error) {
 	first := d.Examples[0]
 	encoderDecoder := r.task == tasks.Seq2SeqLM
-	if d.spec.TaskType == r.task || d.spec.TaskType == "" && data.Accepts(r.task, first.Type, encoderDecoder) {
+	if d.settings.TaskType == r.task || d.settings.TaskType == "" && data.Accepts(r.task, first.Type, encoderDecoder) {
 		return r.task, nil
 	}
-	task := cmp.Or(d.spec.TaskType, data.DefaultTask(first.Type, encoderDecoder))
+	task := cmp.Or(d.settings.TaskType, data.DefaultTask(first.Type, encoderDecoder))
 	if (task.Generates() || task.HasGroups()) && task.Output() == r.task.Output() { // they have the same head
 		return task, nil
 	}

@@ -11,6 +11,7 @@ import (
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
+	"carillon/model/infer"
 	"carillon/run"
 	"carillon/shard"
 )
@@ -19,60 +20,50 @@ import (
 
 const startName = "the model at step 0"
 
-// withObjectiveOf returns the spec of a file with the keys of a run that decide its scores, unless it sets them.
-func withObjectiveOf(trained, s job.Spec) job.Spec {
-	s.Beta, s.RPOAlpha = cmp.Or(s.Beta, trained.Beta), cmp.Or(s.RPOAlpha, trained.RPOAlpha)
-	s.SimPOGamma = cmp.Or(s.SimPOGamma, trained.SimPOGamma)
-	s.MaxCompletionLength = cmp.Or(s.MaxCompletionLength, trained.MaxCompletionLength)
-	s.BaseModel = cmp.Or(s.BaseModel, trained.BaseModel)
-	if s.Graders == nil {
-		s.Graders = trained.Graders
-	}
-	if s.InitFrom == "" && trained.TaskType.ComparesAnswers() {
-		s = s.WithMethod(trained)
-		s.InitFrom, s.InitSHA256, s.Seed = trained.InitFrom, trained.InitSHA256, trained.Seed
-	}
-	return s
-}
-
-// objective returns the settings of the data that the model is being evaluated on, with the defaults of its task.
-func (m *Model) objective() job.Spec {
-	spec := m.data.spec
-	spec.SetTask(m.Task)
-	spec.ChatTemplate = m.network.ChatTemplate
-	return spec
-}
-
 // Start returns the language model that the data's recipe, or else the model's run, has at step 0. It is closed with m.
 func (m *Model) Start(ctx context.Context, d *Data) (*Model, error) {
 	start, err := m.forData(d)
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
-	spec, own := start.objective(), start.network
-	if spec.BaseModel == "" && spec.InitFrom == "" {
+
+	s := start.dataSettings()
+	if s.BaseModel == "" && s.InitFrom == "" {
 		m.loader.env.Emit(run.Warning{Text: m.Name + " is not in a run's directory, so its base model is the reference; " +
 			"if it was trained with init_from or another beta, set these keys"})
 	}
-	base := own.Base
-	if name := cmp.Or(spec.BaseModel, m.BaseName); m.IsFull && name != "" {
-		if d.spec.TaskType == "" { // a file has no such key
-			spec = spec.WithBaseBits(m.BaseBits)
-		}
-		base, err = m.loader.openBase(ctx, name, spec.BaseBits())
-	}
-	if err == nil {
-		err = m.loader.env.Locate(ctx, &spec.InitFrom)
-	}
-	if err == nil {
-		start.network, err = base.AtStart(spec)
-	}
-	if err != nil {
+
+	own := start.network
+	if start.network, err = m.networkAtStart(ctx, own.Base, s, d.hasRecipe()); err != nil {
 		return nil, job.BadInput(fmt.Errorf("%s: %w", startName, err))
 	}
-	start.network.Input, start.network.ChatTemplate = own.Input, cmp.Or(own.ChatTemplate, own.Tokenizer().ChatTemplate())
-	start.Name, start.isStart = startName, true
+
+	start.network.Input = own.Input
+	start.network.ChatTemplate = cmp.Or(own.ChatTemplate, own.Tokenizer().ChatTemplate())
+	start.Name = startName
+	start.isStart = true
+
 	return start, nil
+}
+
+// networkAtStart returns the network at step 0. An adapter shares its base with it, and a full model opens its base model.
+func (m *Model) networkAtStart(ctx context.Context, base *infer.Base, s settings, hasRecipe bool) (_ *infer.Model, err error) {
+	if name := cmp.Or(s.BaseModel, m.BaseName); m.IsFull && name != "" {
+		bits := m.BaseBits // a file has no such key
+		if hasRecipe {
+			bits = s.BaseBits()
+		}
+
+		if base, err = m.loader.openBase(ctx, name, bits); err != nil {
+			return nil, err
+		}
+	}
+
+	if err := m.loader.env.Locate(ctx, &s.InitFrom); err != nil {
+		return nil, err
+	}
+
+	return base.AtStart(s.forModel())
 }
 
 // besideUntuned returns the baseline of a result that has one. A lead in the task's usual metric shows learning.

@@ -3,6 +3,8 @@ package eval
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 
 	"carillon/data"
@@ -35,14 +37,15 @@ func (gradedScorer) score(r *Result, s *metrics.Scores) {
 }
 
 func (gradedScorer) measure(ctx context.Context, m *Model, r *Result, options Options) error {
-	spec := m.objective()
-	spec.MaxCompletionLength = cmp.Or(options.MaxNewTokens, spec.MaxCompletionLength)
-	spec.NumGenerations = 16 // the prompts of a batch
-	graded, err := m.sample(ctx, r, spec, true)
+	s := m.dataSettings()
+	s.MaxCompletionLength = cmp.Or(options.MaxNewTokens, s.MaxCompletionLength)
+	s.NumGenerations = 16 // the prompts of a batch
+
+	graded, err := m.sample(ctx, r, s, true)
 	if err != nil {
 		return err
 	}
-	names := spec.StepMetrics()[len(m.Task.Groups().Metrics):]
+	names := s.StepMetrics()[len(m.Task.Groups().Metrics):]
 	for i, o := range r.measured() {
 		a := graded[i].Rows[0]
 		o.Loss, o.Tokens, o.Answered = -float64(a.Target), 1, true
@@ -55,21 +58,39 @@ func (gradedScorer) measure(ctx context.Context, m *Model, r *Result, options Op
 	return nil
 }
 
+// newSampler returns what samples and grades the model's answers, for one prompt at a time.
+func (m *Model) newSampler(s settings) (o groups.Objective, err error) {
+	switch {
+	case s.RunsPrograms() && m.data.untrusted && !m.loader.env.AllowPrograms:
+		return o, grader.ErrNotAllowed
+	case m.data.baseline != "":
+		return o, fmt.Errorf("baseline: %s; task_type %s has no output to compare a column with", m.data.baseline, tasks.GRPO)
+	case len(s.Graders) == 0:
+		return o, errors.New("graders: missing; expected at least one, such as [{type: exact, field: answer}]")
+	}
+
+	graders, err := grader.WithPrograms(s.Graders)
+	if err != nil {
+		return o, err
+	}
+
+	tok := m.network.Tokenizer()
+	if s.StopTokens, err = data.StopTokens(m.data.Examples, s.forModel(), tok); err != nil {
+		return o, err
+	}
+	s.MicroBatchSize = 1
+
+	return groups.Objective{Spec: s.forModel(), Tokenizer: tok, Graders: grader.Set{Graders: graders, AllowPrograms: true}}, nil
+}
+
 // sample returns the graded answers to the prompts that it does not leave out: the most probable one, or num_generations of them.
-func (m *Model) sample(ctx context.Context, r *Result, spec job.Spec, greedy bool) (all []objectives.Group, err error) {
-	env, room := m.loader.env, m.network.Context()-spec.MaxCompletionLength
-	if spec.RunsPrograms() && m.data.untrusted && !env.AllowPrograms {
-		return nil, job.BadInput(grader.ErrNotAllowed)
-	}
-	spec.MicroBatchSize = 1
-	o := groups.Objective{Spec: spec, Tokenizer: m.network.Tokenizer(), Graders: grader.Set{AllowPrograms: true}}
-	o.Graders.Graders, err = grader.WithPrograms(spec.Graders)
-	if err == nil {
-		o.Spec.StopTokens, err = data.StopTokens(m.data.Examples, spec, o.Tokenizer)
-	}
-	if err = cmp.Or(spec.CheckTaskKeys(), err); err != nil {
+func (m *Model) sample(ctx context.Context, r *Result, s settings, greedy bool) (all []objectives.Group, err error) {
+	o, err := m.newSampler(s)
+	if err != nil {
 		return nil, job.BadInput(err)
 	}
+
+	env, room := m.loader.env, m.network.Context()-s.MaxCompletionLength
 	examples, err := m.tokenizeGroups(ctx, r, room)
 	if err != nil {
 		return nil, err
@@ -84,7 +105,7 @@ func (m *Model) sample(ctx context.Context, r *Result, spec job.Spec, greedy boo
 	if err != nil {
 		return nil, err
 	}
-	for some := range slices.Chunk(prompts, model.SamplingOf(spec, length, greedy).Prompts) {
+	for some := range slices.Chunk(prompts, model.SamplingOf(o.Spec, length, greedy).Prompts) {
 		env.Progress("answering", len(all), len(prompts))
 		graded, err := o.Sample(session, &shard.Batch{Groups: some, Len: length}, greedy, ctx.Err)
 		if err != nil {
@@ -97,9 +118,9 @@ func (m *Model) sample(ctx context.Context, r *Result, spec job.Spec, greedy boo
 
 // SampleAtStart samples and grades answers to n training prompts from all over the data, as the first step of a job would.
 func SampleAtStart(ctx context.Context, env run.Env, c *data.Corpus, spec job.Spec, n int) (all []run.SampledGroup, _ error) {
-	d := &Data{spec: spec}
-	d.spec.EvalExamples = n
-	d.Examples = slices.DeleteFunc(slices.Clone(c.Examples()), func(x schema.Example) bool { return x.Validation })
+	d := newData(spec, slices.DeleteFunc(slices.Clone(c.Examples()), func(x schema.Example) bool { return x.Validation }))
+	d.limit = n
+
 	models, err := OpenAll(ctx, env, OpenOptions{Base: spec.BaseModel, BaseBits: spec.BaseBits()}, nil)
 	if err != nil {
 		return nil, err
@@ -110,7 +131,7 @@ func SampleAtStart(ctx context.Context, env run.Env, c *data.Corpus, spec job.Sp
 		return nil, err
 	}
 	r := &Result{Outcomes: newOutcomes(d)}
-	graded, err := start.sample(ctx, r, spec, false)
+	graded, err := start.sample(ctx, r, d.settings, false)
 	for i, o := range r.measured()[:len(graded)] {
 		g := run.SampledGroup{From: o.Example.From, Input: shorten(o.Example.Given())}
 		for _, a := range graded[i].Rows {

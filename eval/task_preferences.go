@@ -48,15 +48,15 @@ func longerAnswer(o *Outcome) (Prediction, bool) {
 }
 
 // setPair computes the training's loss and metrics of a pair.
-func (o *Outcome) setPair(spec job.Spec, pair []objectives.Row) {
+func (o *Outcome) setPair(objective job.Objective, pair []objectives.Row) {
 	pair[0].Target = 1
-	sums := objectives.OfGroups(spec, []objectives.Group{{Rows: pair}})
+	sums := objectives.OfGroups(job.Spec{Objective: objective}, []objectives.Group{{Rows: pair}})
 	o.Loss, o.Tokens, o.means = sums.Loss, 1, metrics.Values{metrics.RewardMargin: pair[0].Outputs[0] - pair[1].Outputs[0]}
-	for i, name := range spec.TaskType.Groups().Metrics { // a language model has a margin of its own
+	for i, name := range objective.TaskType.Groups().Metrics { // a language model has a margin of its own
 		o.means[name] = sums.Metrics[i]
 	}
 	o.Prediction.Value = o.means[metrics.RewardMargin]
-	o.means[spec.TaskType.Metrics()[0]] = wins(o.Prediction.Value)
+	o.means[objective.TaskType.Metrics()[0]] = wins(o.Prediction.Value)
 }
 
 // preferenceScorer scores a language model by the log-probabilities of both answers.
@@ -94,24 +94,24 @@ func (preferenceScorer) measure(ctx context.Context, m *Model, r *Result, _ Opti
 	if err != nil {
 		return err
 	}
-	spec := m.objective()
+	objective := m.dataSettings().Objective
 	for i, o := range r.measured() {
 		o.atStart = &Outcome{Example: o.Example}
-		o.atStart.setAnswers(spec, reference[2*i:], reference[2*i:])
-		o.setAnswers(spec, own[2*i:], reference[2*i:])
+		o.atStart.setAnswers(objective, reference[2*i:], reference[2*i:])
+		o.setAnswers(objective, own[2*i:], reference[2*i:])
 	}
 	return nil
 }
 
 // setAnswers is setPair for the summed losses of the first two answers.
-func (o *Outcome) setAnswers(spec job.Spec, own, reference []*Outcome) {
+func (o *Outcome) setAnswers(objective job.Objective, own, reference []*Outcome) {
 	var pair []objectives.Row
 	for k := range 2 {
 		outputs := make([]float64, own[k].Tokens) // only their number and their sum matter
 		outputs[0] = -own[k].Loss
 		pair = append(pair, objectives.Row{Outputs: outputs, Reference: []float64{-reference[k].Loss}})
 	}
-	o.setPair(spec, pair)
+	o.setPair(objective, pair)
 	o.means[metrics.LikelierChosen] = wins(own[1].Loss - own[0].Loss)
 }
 
@@ -152,9 +152,7 @@ type rewardScorer struct {
 func (rewardScorer) trivial(r *Result) (trivial, bool) {
 	tied := r.clone()
 	for _, o := range tied.measured() {
-		o.setPair(job.Spec{
-			Objective: job.Objective{TaskType: r.Task},
-		}, []objectives.Row{{Outputs: []float64{0}}, {Outputs: []float64{0}}})
+		o.setPair(job.Objective{TaskType: tasks.Reward}, []objectives.Row{{Outputs: []float64{0}}, {Outputs: []float64{0}}})
 	}
 	return trivial{name: "guessing", result: tied, evidence: []string{metrics.Accuracy}}, true
 }
@@ -165,7 +163,7 @@ func (rewardScorer) measure(ctx context.Context, m *Model, r *Result, _ Options)
 		return err
 	}
 	for i, o := range r.measured() {
-		o.setPair(job.Spec{Objective: job.Objective{TaskType: m.Task}}, rows[2*i:][:2])
+		o.setPair(job.Objective{TaskType: tasks.Reward}, rows[2*i:][:2])
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"carillon/data"
+	"carillon/data/schema"
 	"carillon/internal/strictmath"
 	"carillon/job"
 	"carillon/metrics"
@@ -68,13 +69,17 @@ const thresholdExamples = 1000
 // ChooseThreshold returns the best threshold for a model that has one, on a sample of its training examples. So the
 // validation set stays independent of it. spec must be resolved.
 func (m *Model) ChooseThreshold(ctx context.Context, c *data.Corpus, spec job.Spec) (float64, error) {
-	d, examples := &Data{spec: spec}, c.Examples()
-	d.spec.EvalExamples = 0
-	for k := 0; k < len(examples) && len(d.Examples) < thresholdExamples; k++ {
+	var sample []schema.Example
+	examples := c.Examples()
+	for k := 0; k < len(examples) && len(sample) < thresholdExamples; k++ {
 		if x := examples[shard.EvalOrder(k, len(examples))]; !x.Validation {
-			d.Examples = append(d.Examples, x)
+			sample = append(sample, x)
 		}
 	}
+
+	d := newData(spec, sample)
+	d.limit = 0 // eval_examples is for the validation set
+
 	r, err := m.EvaluateData(ctx, d, Options{FeatureCache: run.FeatureCache(spec)})
 	if err != nil {
 		return 0, err

@@ -19,33 +19,33 @@ func (m *Model) ReadLabeledOrNot(ctx context.Context, d job.Dataset, changes ...
 	if _, output := spec.Datasets[0].Named(); !m.Task.PerText() || !m.Task.HasLabels() || output != "" {
 		return m.ReadFile(ctx, d, changes...)
 	}
-	spec.Datasets[0] = m.reader().withFileKeys(ctx, spec.Datasets[0])
-	d = d.InFileOf(spec.Datasets[0])
-	rows, err := schema.ReadRecords(ctx, m.loader.env.Hub(), spec.Datasets[0])
+	file := m.reader().withFileKeys(ctx, spec.Datasets[0])
+	d = d.InFileOf(file)
+	rows, err := schema.ReadRecords(ctx, m.loader.env.Hub(), file)
 	if err != nil || m.hasNamedLabels(rows) { // ReadFile reports the error, or skips the record
 		return m.ReadFile(ctx, d, changes...)
 	}
 	switch columns := m.columnsWithClasses(rows); len(columns) {
 	case 0:
-		return m.readUnlabeled(ctx, spec)
+		return m.readUnlabeled(ctx, file, m.reader().inputFor(spec))
 	case 1:
 		d.Output = columns[0]
 	}
 	return m.ReadFile(ctx, d, changes...)
 }
 
-// readUnlabeled reads the inputs of a spec's only dataset.
-func (m *Model) readUnlabeled(ctx context.Context, spec job.Spec) (*Data, error) {
-	d := spec.Datasets[0]
+// readUnlabeled reads the inputs of a file, which reach the model in the given format.
+func (m *Model) readUnlabeled(ctx context.Context, d job.Dataset, format job.InputFormat) (*Data, error) {
 	inputs, err := m.ReadInputs(ctx, d)
 	if err != nil {
 		return nil, err
 	}
 	m.loader.env.Note(d.Path + " has no labels, so only predictions are compared; if it has any, name their column as the output")
-	data := &Data{spec: job.Spec{
-		Tokenization: job.Tokenization{Input: m.reader().inputFor(spec)},
-		Objective:    job.Objective{TaskType: m.Task},
-	}, unlabeled: true}
+
+	data := &Data{unlabeled: true}
+	data.settings.TaskType = m.Task
+	data.settings.Input = format
+
 	for _, in := range inputs {
 		in = in.As(m.Input)
 		if m.problem(in, PredictOptions{}) != "" {

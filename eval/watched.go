@@ -24,11 +24,13 @@ var general string
 // records are for another task.
 func ReadWatched(ctx context.Context, env run.Env, spec job.Spec, file string) (*Data, error) {
 	if file == job.WatchGeneral {
-		return generalSample(spec), nil
+		return generalSample(spec.TaskType, spec.Input), nil
 	}
 	r := reader{env: env, name: "the model", task: spec.TaskType, labels: spec.Labels, input: spec.Input}
 	if r.task.ComparesAnswers() {
-		r.task, r.hasChatTemplate, r.input.Dataset = tasks.CausalLM, r.input.IsChat(), nil
+		r.task = tasks.CausalLM
+		r.hasChatTemplate = r.input.IsChat()
+		r.input.Dataset = nil
 	}
 	d, err := r.readFile(ctx, job.Dataset{Path: file}, "on_bad_row="+spec.OnBadRow)
 	if err != nil {
@@ -38,7 +40,8 @@ func ReadWatched(ctx context.Context, env run.Env, spec job.Spec, file string) (
 		return nil, job.BadInput(fmt.Errorf("%s has no complete record", file))
 	}
 	if r.task.PredictsTokens() { // the training's lengths are for other texts
-		d.spec.Input.MaxLength, d.spec.Input.MaxTargetLength = 0, 0
+		d.settings.Input.MaxLength = 0
+		d.settings.Input.MaxTargetLength = 0
 	}
 	task, err := r.taskOf(d)
 	if err == nil {
@@ -56,14 +59,14 @@ func checkWatchable(task tasks.Task, d *Data) error {
 }
 
 // generalSample returns the general sample in the form that a job trains on, but without its system message and prefix.
-func generalSample(spec job.Spec) *Data {
+func generalSample(task tasks.Task, input job.InputFormat) *Data {
 	d := &Data{}
 	for i, part := range strings.Split(strings.TrimSpace(general), "\n\n") {
 		question, answer, _ := strings.Cut(part, "\n")
 		x := schema.Example{Type: schema.TypeText, Text: answer}
-		if spec.TaskType == tasks.Seq2SeqLM {
+		if task == tasks.Seq2SeqLM {
 			x = schema.Example{Type: schema.TypeSeq2Seq, Prompt: question, Completion: answer}
-		} else if spec.Input.IsChat() {
+		} else if input.IsChat() {
 			x = schema.Example{
 				Type:     schema.TypeMessages,
 				Messages: []chat.Message{{Role: "user", Content: question}, {Role: "assistant", Content: answer}},

@@ -19,7 +19,7 @@ const (
 var neverZero = []string{"beta", "temperature", "num_generations", "max_completion_length"}
 
 // setGroupDefaults fills in the unset keys of a task with groups.
-func (s *Spec) setGroupDefaults() {
+func (s *Objective) setGroupDefaults() {
 	groups := s.TaskType.Groups()
 	s.Beta = cmp.Or(s.Beta, s.TaskType.Defaults().Beta)
 	if groups.InBatch {
