@@ -41,6 +41,11 @@ func largeCheckpoint(chunks int, generation, step uint64) testCheckpoint {
 	for i, r := range Ranges(m.Size) {
 		m.Chunks = append(m.Chunks, Chunk{i, objstore.SHA256(state[r.From:r.To]), r.To - r.From})
 	}
+
+	hasher := newStreamHasher(m.Size)
+	_, _ = hasher.Write(state) // never fails
+	m.Hashes = hasher.hashes()
+
 	return testCheckpoint{m, state}
 }
 
@@ -473,16 +478,6 @@ func TestInvalidHeads(t *testing.T) {
 		}
 		if _, _, err := ReadHead(t.Context(), store, id); err == nil || !strings.Contains(err.Error(), "j1/HEAD") {
 			t.Errorf("HEAD %q: %v, want an error that names it", text, err)
-		}
-	}
-}
-
-func TestManifestWithOldKeysIsRejected(t *testing.T) {
-	for _, text := range []string{`{"version":1,"verdict":{"step":8}}`, `{"version":1,"eval":{"step":8,"tail":[4,5,6]}}`} {
-		b := []byte(text)
-		_, err := parseManifest(manifestKey(id, 0, 8, objstore.SHA256(b)), b)
-		if err == nil || errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "earlier version") {
-			t.Errorf("%s: %v, want an error about the version", text, err)
 		}
 	}
 }

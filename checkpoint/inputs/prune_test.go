@@ -28,7 +28,7 @@ func newJob(store objstore.Store, id job.ID) testJob {
 	}}
 }
 
-func (j testJob) data() []string { return DataKeys(hash(string(j.Job)), j.spec) }
+func (j testJob) data() []string { return DataKeys(hash(string(j.Job)), j.spec.InitSHA256) }
 
 func (j testJob) all() []string {
 	return append(j.data(), checkpoint.ModelKey(hash(string(j.Job))), checkpoint.ModelPieceKey(hash(string(j.Job))))
@@ -52,7 +52,7 @@ func (j testJob) save(t *testing.T, step uint64, changes ...func(*checkpoint.Man
 	must(t, err)
 	m := checkpoint.Manifest{
 		Job: j.Job, Identity: j.Identity, DataHash: hash(string(j.Job)), Digest: hash(""), Incarnation: head.Incarnation, Step: step,
-		Spec: j.spec.Encode(),
+		Spec: j.spec.Encode(), Hashes: checkpoint.HashesOf(nil, nil, nil),
 	}
 	for _, change := range changes {
 		change(&m)

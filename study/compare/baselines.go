@@ -9,7 +9,6 @@ import (
 	"carillon"
 	"carillon/data/schema"
 	"carillon/eval"
-	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model/feature/words"
 	"carillon/run"
@@ -58,10 +57,10 @@ func (c *comparison) addConstant(context.Context) error {
 	best, _ := c.table.Best()
 	row := Row{Method: "constant answer", Baseline: true, Quality: best.Headline.BaselineValue, Use: best.Headline.Baseline}
 	task := c.series.Plan.Spec.TaskType
-	if task.Output() == tasks.OneClass {
+	if task == tasks.SeqCls {
 		row.Method = "majority class"
 	}
-	if task.HasHead() && task.HasGroups() {
+	if task == tasks.Reranker || task == tasks.Reward {
 		row.Method = "baseline"
 	}
 	if task.HasHead() {
@@ -82,7 +81,7 @@ func (c *comparison) addWords(ctx context.Context) {
 // measureWords leaves the bag of words of the recipe's own training examples.
 func (c *comparison) measureWords(ctx context.Context, row *Row) error {
 	err := c.measure(ctx, row, func(p *carillon.Plan, examples []schema.Example) (*carillon.Result, error) {
-		if err := fitWords(p.Spec, examples, row); err != nil {
+		if err := fitWords(p, examples, row); err != nil {
 			return nil, err
 		}
 		return c.series.Evaluate(ctx, p, row.Saved, eval.Options{})
@@ -94,16 +93,16 @@ func (c *comparison) measureWords(ctx context.Context, row *Row) error {
 	if err != nil {
 		return err
 	}
-	return fitWords(c.series.Plan.Spec, examples, row)
+	return fitWords(c.series.Plan, examples, row)
 }
 
-func fitWords(spec job.Spec, examples []schema.Example, row *Row) error {
+func fitWords(p *carillon.Plan, examples []schema.Example, row *Row) error {
 	began := time.Now()
-	fitted, err := words.Fit(examples, spec.Labels, spec.Seed)
+	fitted, err := words.Fit(examples, p.Spec.Labels, p.Spec.Seed)
 	if err != nil {
 		return err
 	}
-	fitted.InputFormat = spec.Input
+	fitted.InputFormat = p.Spec.Input
 	row.Trainable = fitted.Size()
 	row.FileBytes = int64(8 * fitted.Size())
 	row.Seconds = time.Since(began).Seconds()
@@ -121,7 +120,7 @@ func (c *comparison) addBase(ctx context.Context) error {
 		return c.series.Untuned(ctx, p)
 	})
 	c.table.Rows = append(c.table.Rows, row)
-	if err != nil || spec.TaskType.Output() != tasks.NextTokens || spec.TaskType.HasGroups() {
+	if err != nil || spec.TaskType != tasks.CausalLM {
 		return err
 	}
 	if c.Shots == 0 || spec.Input.AnswerLength == 0 || c.series.Metric.OfAnswers { // shots count only for the loss of an answer
