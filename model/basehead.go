@@ -35,7 +35,7 @@ func (t task) useOfHead(arch families.Architecture) headUse {
 		return noHead
 	case t.name.Output() == own.name.Output() && t.outputs == own.outputs && sameClasses(own.labels, t.labels) && !t.newHead:
 		return keptHead
-	case own.name.Output() == tasks.Number && t.name.Output() == tasks.OneClass && slices.Equal(t.labels, []string{"0", "1"}):
+	case own.name.Output() == tasks.Number && t.name == tasks.SeqCls && slices.Equal(t.labels, []string{"0", "1"}):
 		return widenedHead // a cross-encoder: the softmax of 0 and its score is the sigmoid that it was trained with
 	}
 	return replacedHead

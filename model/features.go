@@ -46,7 +46,7 @@ func (e *Encoder) Width() int { return e.session.task.modules.Width(e.session.mo
 
 // frozenSession returns a session for the hidden states of the unchanged model, or of its encoder.
 func (m *Model) frozenSession(modules sentence.Modules) (*Session, error) {
-	t := task{name: tasks.MaskedTokens.DefaultTask()}.forArchitecture(m.arch) // the task of a bare encoder
+	t := task{name: tasks.MaskedLM}.forArchitecture(m.arch) // the task of a bare encoder
 	t.hasDecoder, t.modules = false, modules
 	o, err := outlineOfGraph(m.compute, noMethod{}, t, func(p nn.Params, in inputs) { modules.Apply(p, m.hidden(p, in), in.mask) })
 	if err != nil {

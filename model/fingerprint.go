@@ -125,7 +125,7 @@ func (t testBatch) input(length int) shard.Batch {
 		if at >= length/2 {
 			in.Labels[i] = in.Tokens[i]
 		}
-		if at >= length/2 && t.session.task.name.Output() == tasks.TokenClasses {
+		if at >= length/2 && t.session.task.name == tasks.TokenCls {
 			in.Labels[i] %= int32(t.session.task.outputs)
 		}
 		if t.session.task.packed && at >= length/2 {
@@ -160,7 +160,7 @@ func (t task) fingerprintTargets(key rng.Key, rows int) []int32 {
 		return nil
 	}
 	n, values := rows, t.outputs
-	if t.name.Output() == tasks.ClassSet {
+	if t.name == tasks.MultiLabel {
 		n, values = rows*t.outputs, 2
 	}
 	targets := make([]int32, n)

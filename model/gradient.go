@@ -144,7 +144,7 @@ func (s *Session) startBatch(key programKey, in shard.Batch, extra []uint32) (*p
 	if err == nil {
 		err = r.upload(s.task.batch(in), shapes.Make(dtypes.Int32, 4, in.Rows, in.Len))
 	}
-	if err == nil && s.task.name.Output() == tasks.ClassSet {
+	if err == nil && s.task.name == tasks.MultiLabel {
 		n := s.task.outputs
 		err = r.upload(targetsOrNone(in, in.Rows*n), shapes.Make(dtypes.Int32, in.Rows, n))
 	}

@@ -207,7 +207,7 @@ func (t task) fillLabels(labels []int32, in shard.Batch) {
 		labels[i] = nn.IgnoreIndex
 	}
 	for r := range in.Targets {
-		if t.name.PerText() && t.name.Output() != tasks.ClassSet {
+		if t.name.PerText() && t.name != tasks.MultiLabel {
 			labels[r*in.Len] = t.standardized(in.Targets[r])
 		}
 	}

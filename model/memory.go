@@ -7,6 +7,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model/backend"
 	"carillon/model/cost"
 	"carillon/model/precision"
@@ -104,7 +105,7 @@ func (m *Memory) addGroups(s *Session, spec job.Spec) {
 	more := int64(spec.MaxPasses()-1) * m.Kept
 	m.Kept, m.Activations, m.Unfused = m.Kept+more, m.Activations+more, m.Unfused+more
 	stack := s.units.stacks[0]
-	if spec.TaskType.Groups().Sampled {
+	if spec.TaskType.Example() == tasks.Prompt {
 		tokens := spec.MicroBatchSize * spec.NumGenerations * (spec.SequenceLen + spec.MaxCompletionLength)
 		width := cmp.Or(stack.KVHeads*stack.HeadDim, s.model.config.Width)
 		m.Activations = max(m.Activations, 4*2*int64(tokens)*int64(stack.Count*width))

@@ -57,11 +57,11 @@ func ownTask(arch families.Architecture) task {
 func languageTask(arch families.Architecture) tasks.Task {
 	switch _, decodes := arch.(families.EncoderDecoder); {
 	case decodes:
-		return tasks.TargetTokens.DefaultTask()
+		return tasks.Seq2SeqLM
 	case arch.Describe().Causal:
-		return tasks.NextTokens.DefaultTask()
+		return tasks.CausalLM
 	}
-	return tasks.MaskedTokens.DefaultTask()
+	return tasks.MaskedLM
 }
 
 // forArchitecture sets the fields that depend on the architecture.
@@ -97,7 +97,7 @@ func taskOf(spec job.Spec, arch families.Architecture) (task, error) {
 	if spec.HeadLearningRate > 0 {
 		t.headRate = spec.HeadLearningRate / spec.LearningRate
 	}
-	if t.name.Groups().Sampled {
+	if t.name.Example() == tasks.Prompt {
 		t.temperature = spec.Temperature
 		for _, length := range spec.LengthBuckets {
 			t.samplings = append(t.samplings, SamplingOf(spec, length, false), SamplingOf(spec, length, true))
@@ -156,7 +156,7 @@ func (t task) checkArchitecture(arch families.Architecture) error {
 		return nil
 	case t.hasDecoder:
 		return fmt.Errorf("task_type %s: an encoder-decoder model supports only %s", t.name, own)
-	case t.name.Output() == tasks.TargetTokens:
+	case t.name == tasks.Seq2SeqLM:
 		return fmt.Errorf("task_type %s needs an encoder-decoder model such as T5", t.name)
 	case arch.Describe().Causal:
 		return fmt.Errorf("task_type %s needs an encoder such as BERT; this model is decoder-only, for %s or a task with labels",
@@ -208,7 +208,7 @@ func (t task) loss(arch families.Architecture, p nn.Params, in inputs) (loss, ou
 	case name.HasGroups() && !name.Generates(): // a row alone has no loss
 		return ScalarZero(outputs.Graph(), dtypes.Float32), outputs
 	case name.HasGroups(): // it is evaluated as any language model
-		name = name.Output().DefaultTask()
+		name = tasks.CausalLM
 	}
 	objective, err := objectives.Of(name)
 	if err != nil {

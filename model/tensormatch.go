@@ -38,7 +38,7 @@ func fileParamsOf(be compute.Backend, arch families.Architecture) (p fileParams,
 		}
 		return decls
 	}
-	mayLackHead := own.name.Output() == tasks.MaskedTokens // embedding models keep the class that they were tuned from
+	mayLackHead := own.name == tasks.MaskedLM // embedding models keep the class that they were tuned from
 	p.required = declared(own, mayLackHead || arch.Describe().Bare || arch.Describe().OtherHead != "")
 	p.optional = declared(task{name: languageTask(arch)}.forArchitecture(arch), false)
 	if _, ok := arch.(families.Classifier); ok {
@@ -52,7 +52,7 @@ func fileParamsOf(be compute.Backend, arch families.Architecture) (p fileParams,
 
 // classifierTask returns the task of a classifier with n classes.
 func classifierTask(n int, arch families.Architecture) task {
-	return task{name: tasks.OneClass.DefaultTask(), outputs: n}.forArchitecture(arch)
+	return task{name: tasks.SeqCls, outputs: n}.forArchitecture(arch)
 }
 
 // contains reports whether decls has a parameter with d's name and shape.

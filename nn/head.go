@@ -30,15 +30,15 @@ const (
 func (h Head) HeadTask() tasks.Task {
 	switch {
 	case h.is(ForTokens):
-		return tasks.TokenClasses.DefaultTask()
+		return tasks.TokenCls
 	case !h.is(ForSequences):
 		return ""
 	case h.count() == 1:
-		return tasks.Number.DefaultTask()
+		return tasks.Regression
 	case h.ProblemType == MultiLabelProblem:
-		return tasks.ClassSet.DefaultTask()
+		return tasks.MultiLabel
 	}
-	return tasks.OneClass.DefaultTask()
+	return tasks.SeqCls
 }
 
 // is reports whether the name of one of the model's classes has that end.
@@ -118,8 +118,8 @@ func (h Head) Bare() bool {
 
 // problemTypes are the values of problem_type in transformers.
 var problemTypes = []string{
-	tasks.Number.DefaultTask().HF().ProblemType,
-	tasks.OneClass.DefaultTask().HF().ProblemType,
+	tasks.Regression.HF().ProblemType,
+	tasks.SeqCls.HF().ProblemType,
 	MultiLabelProblem,
 }
 

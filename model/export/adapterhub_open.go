@@ -88,7 +88,14 @@ func taskFromClass(modelType, class string) tasks.Task {
 		generation = "ForSeq2SeqLM"
 	}
 	class = strings.NewReplacer("LMHeadModel", "ForCausalLM", "ForConditionalGeneration", generation).Replace(class)
-	return tasks.Find(func(t tasks.Task) bool { return !t.PerText() && strings.HasSuffix(class, t.HF().Class) })
+
+	for _, task := range []tasks.Task{tasks.CausalLM, tasks.MaskedLM, tasks.Seq2SeqLM, tasks.TokenCls} {
+		if strings.HasSuffix(class, task.HF().Class) {
+			return task
+		}
+	}
+
+	return ""
 }
 
 // renamed gives bottlenecks the names that we train. In AdapterHub's files the norm

@@ -37,20 +37,20 @@ func checkHead(task tasks.Task, head []safetensors.Tensor) error {
 // head with one output is a regression's, and labels without names are numbered. named is the
 // task that the adapter's configuration names.
 func headTask(named tasks.Task, head []safetensors.Tensor) (task tasks.Task, labels []string, err error) {
-	if err := checkHead(tasks.OneClass.DefaultTask(), head); err != nil {
+	if err := checkHead(tasks.SeqCls, head); err != nil {
 		return "", nil, err
 	}
 	n := lastLayer(head).Shape[0]
-	if n == 1 && named.Output() != tasks.TokenClasses {
-		return tasks.Number.DefaultTask(), nil, nil
+	if n == 1 && named != tasks.TokenCls {
+		return tasks.Regression, nil, nil
 	}
 	for i := range n {
 		labels = append(labels, fmt.Sprintf("LABEL_%d", i))
 	}
-	if named.Output() == tasks.TokenClasses {
+	if named == tasks.TokenCls {
 		return named, labels, nil
 	}
-	return tasks.OneClass.DefaultTask(), labels, nil
+	return tasks.SeqCls, labels, nil
 }
 
 // specOn returns the adapter's spec on the base model in dir. PEFT's format has no names of labels, and does not

@@ -173,7 +173,7 @@ func fullConfig(baseDir string, spec job.Spec, untied bool) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("base model: %w", err)
 	}
-	if !spec.TaskType.PredictsTokens() || spec.TaskType.Output() == tasks.MaskedTokens || spec.TaskType != "" && model.IsTuned(baseDir) {
+	if !spec.TaskType.PredictsTokens() || spec.TaskType == tasks.MaskedLM || spec.TaskType != "" && model.IsTuned(baseDir) {
 		if err := setTask(config, spec); err != nil {
 			return nil, err
 		}

@@ -54,11 +54,13 @@ func writeModelMetadata(dir, baseDir string, spec job.Spec) error {
 	return writeConfig(filepath.Join(dir, metadataFile), m)
 }
 
-// taskToRecord returns the spec's task, or "" if a reader would assume it anyway.
+// taskToRecord returns the spec's task, or "" if a reader would assume it anyway, from the head and the model's class.
 func taskToRecord(spec job.Spec) tasks.Task {
-	if spec.TaskType == spec.TaskType.Output().DefaultTask() && spec.TaskType.Output() != tasks.Vector { // no head tells of that
+	switch spec.TaskType {
+	case tasks.CausalLM, tasks.MaskedLM, tasks.Seq2SeqLM, tasks.SeqCls, tasks.MultiLabel, tasks.TokenCls, tasks.Regression:
 		return ""
 	}
+
 	return spec.TaskType
 }
 
@@ -124,7 +126,7 @@ func (a AdapterInfo) writeMetadata(dir string) error {
 	}
 	return writeConfig(filepath.Join(dir, metadataFile), metadata{
 		Version: metadataVersion, Base: a.BaseSHA256, BaseBits: a.Spec.BaseBits(),
-		Labels: a.Spec.Labels, MultiLabel: a.Spec.TaskType.Output() == tasks.ClassSet, Task: taskToRecord(a.Spec),
+		Labels: a.Spec.Labels, MultiLabel: a.Spec.TaskType == tasks.MultiLabel, Task: taskToRecord(a.Spec),
 		Threshold: a.Spec.Threshold, InputFormat: a.Spec.Input, Mixed: a.Spec.Mixed,
 	})
 }
@@ -153,8 +155,8 @@ func (a *AdapterInfo) readMetadata(dir string) error {
 	a.Spec = a.Spec.WithBaseBits(n.BaseBits)
 	a.Spec.Threshold = n.Threshold
 	a.BaseSHA256, a.Spec.Input, a.Spec.Mixed = n.Base, n.InputFormat, n.Mixed
-	if a.Spec.TaskType.Output() == tasks.OneClass && n.MultiLabel {
-		a.Spec.TaskType = tasks.ClassSet.DefaultTask()
+	if a.Spec.TaskType == tasks.SeqCls && n.MultiLabel {
+		a.Spec.TaskType = tasks.MultiLabel
 	}
 	a.Spec.TaskType = cmp.Or(n.Task, a.Spec.TaskType)
 	if a.Spec.TaskType.HasClasses() && len(n.Labels) > 0 {

@@ -30,7 +30,7 @@ var sentenceFiles = []string{hub.ModulesFile, hub.PromptsFile, hub.TransformerFi
 // in from, with the spec's pooling.
 func writeModules(dir, from string, spec job.Spec) error {
 	traits := model.Traits(from)
-	if spec.TaskType.ScoresDocuments() {
+	if spec.TaskType == tasks.Reranker {
 		return sentence.WriteCrossEncoder(dir, spec.Input.Limit(traits.Context))
 	}
 	if spec.TaskType.Output() != tasks.Vector {
@@ -45,7 +45,7 @@ func writeModules(dir, from string, spec job.Spec) error {
 
 // writeForSentences adds what sentence-transformers looks for beside the adapter of an embedding model or a reranker.
 func (a AdapterInfo) writeForSentences(dir string) error {
-	if !a.Spec.TaskType.ScoresDocuments() && a.Spec.TaskType.Output() != tasks.Vector {
+	if a.Spec.TaskType != tasks.Reranker && a.Spec.TaskType.Output() != tasks.Vector {
 		return nil
 	}
 	if err := copyFiles(dir, a.baseDir); err != nil {

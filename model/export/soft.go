@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"carillon/internal/safetensors"
@@ -130,7 +129,7 @@ func (a AdapterInfo) soft(t safetensors.Tensor) (c softConfig, err error) {
 
 // peftTask returns PEFT's name for a task, or nil if it has none.
 func peftTask(task tasks.Task) *string {
-	name := cmp.Or(task, tasks.NextTokens.DefaultTask()).HF().PEFT
+	name := cmp.Or(task, tasks.CausalLM).HF().PEFT
 	if name == "" {
 		return nil
 	}
@@ -253,15 +252,22 @@ func taskFromPEFT(name *string) (tasks.Task, error) {
 		return task, nil
 	}
 	var known []string
-	for _, t := range tasks.All() {
-		if peft := t.HF().PEFT; peft != "" && !slices.Contains(known, peft) {
-			known = append(known, peft)
-		}
+	for _, task := range peftTasks {
+		known = append(known, task.HF().PEFT)
 	}
 	return "", fmt.Errorf("task_type is %q; expected one of %s", *name, strings.Join(known, ", "))
 }
 
-// taskNamedInPEFT returns the first task that has this name in PEFT, or "".
+// peftTasks has the task that is assumed for each of PEFT's task types.
+var peftTasks = []tasks.Task{tasks.CausalLM, tasks.Seq2SeqLM, tasks.SeqCls, tasks.TokenCls, tasks.Embedding}
+
+// taskNamedInPEFT returns the task that is assumed for one of PEFT's task types, or "".
 func taskNamedInPEFT(name string) tasks.Task {
-	return tasks.Find(func(t tasks.Task) bool { return name != "" && t.HF().PEFT == name })
+	for _, task := range peftTasks {
+		if task.HF().PEFT == name {
+			return task
+		}
+	}
+
+	return ""
 }

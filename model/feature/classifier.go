@@ -132,7 +132,7 @@ func (c *Classifier) fitLabelSets(vectors Vectors, labels [][]int32, seed uint64
 
 // fit fits the weights, and says what cross-validation has found.
 func (c *Classifier) fit(vectors Vectors, labels [][]int32, spec job.Spec) (string, error) {
-	if c.Task.Output() == tasks.ClassSet {
+	if c.Task == tasks.MultiLabel {
 		return c.fitLabelSets(vectors, labels, spec.Seed)
 	}
 	targets := make([]float64, len(labels))
@@ -211,7 +211,7 @@ func (c *Classifier) Outputs(vector []float32) (outputs []float64) {
 func (c *Classifier) meanLoss(vectors Vectors, targets [][]int32) (sum float64) {
 	for i, labels := range targets {
 		vector := vectors[i]
-		if c.Task.Output() == tasks.ClassSet {
+		if c.Task == tasks.MultiLabel {
 			sum += metrics.LabelSetLoss(c.Outputs(vector), c.labelSet(labels))
 		} else {
 			sum += metrics.ExampleLoss(c.Outputs(vector), c.target(labels))

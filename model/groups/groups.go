@@ -16,6 +16,7 @@ import (
 	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/objectives"
 	"carillon/objectives/grader"
@@ -47,7 +48,7 @@ type Lane struct {
 func (o Objective) Forward(s *model.Session, b *shard.Batch, dropout rng.Key, yield func() error) (l *Lane, err error) {
 	task := o.Spec.TaskType.Groups()
 	l = &Lane{session: s, dropout: dropout, groups: groupsOf(b)}
-	if task.Sampled {
+	if o.Spec.TaskType.Example() == tasks.Prompt {
 		if l.groups, err = o.Sample(s, b, dropout == rng.Key{}, yield); err != nil {
 			return nil, err
 		}
@@ -131,7 +132,7 @@ func (o Objective) Sample(s *model.Session, b *shard.Batch, evaluation bool, yie
 // layOut puts the rows that can have a gradient into batches, the longest first.
 func (l *Lane) layOut(spec job.Spec) {
 	for _, g := range l.groups {
-		if !spec.TaskType.Groups().Sampled || g.HasSignal() {
+		if spec.TaskType.Example() != tasks.Prompt || g.HasSignal() {
 			l.rows = append(l.rows, rowsOf(g)...)
 		}
 	}

@@ -82,7 +82,7 @@ func (a *Model) prompt(text string) prompt {
 }
 
 // isSeq2Seq reports whether the model has a decoder that answers prompts.
-func (a *Model) isSeq2Seq() bool { return a.session().Task().Output() == tasks.TargetTokens }
+func (a *Model) isSeq2Seq() bool { return a.session().Task() == tasks.Seq2SeqLM }
 
 // generate answers prompts. They run in batches, all padded to one length, so that one program serves them.
 func (a *Model) generate(ctx context.Context, prompts []prompt, config GenerationConfig) ([]Answer, error) {
