@@ -50,7 +50,7 @@ func longerAnswer(o *Outcome) (Prediction, bool) {
 // setPair computes the training's loss and metrics of a pair.
 func (o *Outcome) setPair(spec job.Spec, pair []objectives.Row) {
 	pair[0].Target = 1
-	sums := objectives.OfGroups(spec, []objectives.Group{{Rows: pair}})
+	sums := objectives.OfGroups(spec.Objective, []objectives.Group{{Rows: pair}})
 	o.Loss, o.Tokens, o.means = sums.Loss, 1, metrics.Values{metrics.RewardMargin: pair[0].Outputs[0] - pair[1].Outputs[0]}
 	for i, name := range spec.TaskType.Groups().Metrics { // a language model has a margin of its own
 		o.means[name] = sums.Metrics[i]

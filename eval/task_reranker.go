@@ -67,9 +67,7 @@ func rankingLoss(lossType string, scores, targets []float64) float64 {
 	for i := range rows {
 		rows[i].Outputs, rows[i].Target = scores[i:i+1], float32(targets[i])
 	}
-	return objectives.OfGroups(job.Spec{
-		Objective: job.Objective{TaskType: tasks.Reranker, LossType: lossType},
-	}, []objectives.Group{{Rows: rows}}).Loss
+	return objectives.OfGroups(job.Objective{TaskType: tasks.Reranker, LossType: lossType}, []objectives.Group{{Rows: rows}}).Loss
 }
 
 // Rerank returns the score of each document for a query, as a logit in Prediction.Value. The model must be a reranker, or a

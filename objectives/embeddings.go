@@ -18,12 +18,12 @@ var (
 // onUnitVectors applies a loss to the embeddings with length 1, and adds it for their beginnings of matryoshka_dims numbers
 // (Kusupati et al., 2022, https://arxiv.org/abs/2205.13147, equation 1).
 func onUnitVectors(loss GroupLoss) GroupLoss {
-	return func(spec job.Spec, groups []Group) Sums {
+	return func(o job.Objective, groups []Group) Sums {
 		width := len(groups[0].Rows[0].Outputs)
-		s := normalized(loss, spec, groups, width)
-		for _, n := range spec.MatryoshkaDims {
+		s := normalized(loss, o, groups, width)
+		for _, n := range o.MatryoshkaDims {
 			if n < width {
-				s.Loss += normalized(loss, spec, groups, n).Loss
+				s.Loss += normalized(loss, o, groups, n).Loss
 			}
 		}
 		return s
@@ -31,7 +31,7 @@ func onUnitVectors(loss GroupLoss) GroupLoss {
 }
 
 // normalized applies a loss to the first n numbers of each embedding, divided by their length.
-func normalized(loss GroupLoss, spec job.Spec, groups []Group, n int) Sums {
+func normalized(loss GroupLoss, o job.Objective, groups []Group, n int) Sums {
 	scaleOf := func(r Row) float64 { return 1 / max(math.Sqrt(dot(r.Outputs[:n], r.Outputs)), 1e-12) }
 	units := make([]Group, len(groups))
 	for i, g := range groups {
@@ -42,7 +42,7 @@ func normalized(loss GroupLoss, spec job.Spec, groups []Group, n int) Sums {
 			units[i].Rows = append(units[i].Rows, unit)
 		}
 	}
-	s := loss(spec, units)
+	s := loss(o, units)
 	for i, g := range groups {
 		for k, r := range g.Rows {
 			unit := units[i].Rows[k]
@@ -55,7 +55,7 @@ func normalized(loss GroupLoss, spec job.Spec, groups []Group, n int) Sums {
 
 // inBatchNegatives lets each anchor find its positives among the documents of all groups (Henderson et al., 2017,
 // https://arxiv.org/abs/1705.00652, section 4.4; MultipleNegativesRankingLoss in sentence-transformers).
-func inBatchNegatives(spec job.Spec, groups []Group) (s Sums) {
+func inBatchNegatives(o job.Objective, groups []Group) (s Sums) {
 	var documents []Row
 	for _, g := range groups {
 		documents = append(documents, g.Rows[1:]...)
@@ -65,16 +65,16 @@ func inBatchNegatives(spec job.Spec, groups []Group) (s Sums) {
 	parallel.Chunks(len(groups), 1, func(i, _ int) {
 		anchor, logits := groups[i].Rows[0], make([]float64, len(documents))
 		for j, d := range documents {
-			logits[j] = dot(anchor.Outputs, d.Outputs) / spec.Temperature
+			logits[j] = dot(anchor.Outputs, d.Outputs) / o.Temperature
 		}
 		losses[i], slopes[i], hits[i] = softmaxLoss(logits, labels[i])
 		for j, d := range documents {
-			addScaled(anchor.Gradient, slopes[i][j]/spec.Temperature, d.Outputs)
+			addScaled(anchor.Gradient, slopes[i][j]/o.Temperature, d.Outputs)
 		}
 	})
 	parallel.Chunks(len(documents), 1, func(j, _ int) {
 		for i, g := range groups {
-			addScaled(documents[j].Gradient, slopes[i][j]/spec.Temperature, g.Rows[0].Outputs)
+			addScaled(documents[j].Gradient, slopes[i][j]/o.Temperature, g.Rows[0].Outputs)
 		}
 	})
 	for i := range groups {
@@ -120,7 +120,7 @@ func relevances(groups []Group) [][]relevance {
 
 // squaredCosineError is (cos(a, b) − b's target)² (Reimers and Gurevych, 2019, https://arxiv.org/abs/1908.10084, section 3;
 // CosineSimilarityLoss in sentence-transformers).
-func squaredCosineError(_ job.Spec, groups []Group) (s Sums) {
+func squaredCosineError(_ job.Objective, groups []Group) (s Sums) {
 	for _, g := range groups {
 		a, b := g.Rows[0], g.Rows[1]
 		off := dot(a.Outputs, b.Outputs) - float64(b.Target)

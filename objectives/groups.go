@@ -35,7 +35,7 @@ type Row struct {
 type Sums struct {
 	Loss    float64
 	Divisor int       // of the gradient: the groups, or the sampled tokens
-	Metrics []float64 // see job.Spec.StepMetrics
+	Metrics []float64 // see job.Objective.StepMetrics
 }
 
 // add adds a group.
@@ -52,7 +52,7 @@ func (s *Sums) add(loss float64, divisor int, metrics ...float64) {
 
 // GroupLoss returns the loss of a lane's groups, or of all lanes' if tasks.Groups says InBatch, and fills in their Gradient. It
 // gives the same bits on every processor: it uses package strictmath, and converts each product before it adds to it.
-type GroupLoss func(job.Spec, []Group) Sums
+type GroupLoss func(job.Objective, []Group) Sums
 
 var groupLosses = map[tasks.Task]GroupLoss{}
 
@@ -61,14 +61,14 @@ func registerGroups(task tasks.Task, loss GroupLoss) GroupLoss {
 	return loss
 }
 
-// OfGroups applies the GroupLoss of a spec's task, which must have groups. It gives the rows a new Gradient.
-func OfGroups(spec job.Spec, groups []Group) Sums {
+// OfGroups applies the GroupLoss of an objective's task, which must have groups. It gives the rows a new Gradient.
+func OfGroups(o job.Objective, groups []Group) Sums {
 	for _, g := range groups {
 		for i := range g.Rows {
 			g.Rows[i].Gradient = make([]float64, len(g.Rows[i].Outputs))
 		}
 	}
-	return groupLosses[spec.TaskType](spec, groups)
+	return groupLosses[o.TaskType](o, groups)
 }
 
 // logistic returns −ln σ(x), and its derivative.

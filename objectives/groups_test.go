@@ -33,41 +33,44 @@ func randomGroups(rows, width int) []Group {
 	return groups
 }
 
-func specOf(task tasks.Task, s job.Spec) job.Spec {
-	s.SetTask(task)
-	return s
+// objectiveOf returns o for a task, with the task's beta and temperature.
+func objectiveOf(task tasks.Task, o job.Objective) job.Objective {
+	o.TaskType = task
+	o.Beta = task.Defaults().Beta
+	o.Temperature = task.Defaults().Temperature
+	return o
 }
 
 func TestGroupLossesMatchFiniteDifferences(t *testing.T) {
 	tested := map[tasks.Task]bool{tasks.GRPO: true} // its gradient is not that of its reported loss
 	for _, tt := range []struct {
-		spec        job.Spec
+		objective   job.Objective
 		rows, width int
 	}{
-		{specOf(tasks.Embedding, job.Spec{}), 2, 6},
-		{specOf(tasks.Embedding, job.Spec{Objective: job.Objective{MatryoshkaDims: []int{4, 2}}}), 4, 6},
-		{specOf(tasks.Similarity, job.Spec{Objective: job.Objective{MatryoshkaDims: []int{3}}}), 2, 6},
-		{specOf(tasks.Reranker, job.Spec{}), 3, 1},
-		{specOf(tasks.Reranker, job.Spec{Objective: job.Objective{LossType: job.SoftmaxLoss}}), 5, 1},
-		{specOf(tasks.Reward, job.Spec{}), 2, 1},
-		{specOf(tasks.DPO, job.Spec{Objective: job.Objective{RPOAlpha: 0.5}}), 2, 4},
-		{specOf(tasks.SimPO, job.Spec{}), 2, 4},
-		{specOf(tasks.ORPO, job.Spec{}), 2, 4},
+		{objectiveOf(tasks.Embedding, job.Objective{}), 2, 6},
+		{objectiveOf(tasks.Embedding, job.Objective{MatryoshkaDims: []int{4, 2}}), 4, 6},
+		{objectiveOf(tasks.Similarity, job.Objective{MatryoshkaDims: []int{3}}), 2, 6},
+		{objectiveOf(tasks.Reranker, job.Objective{}), 3, 1},
+		{objectiveOf(tasks.Reranker, job.Objective{LossType: job.SoftmaxLoss}), 5, 1},
+		{objectiveOf(tasks.Reward, job.Objective{}), 2, 1},
+		{objectiveOf(tasks.DPO, job.Objective{RPOAlpha: 0.5}), 2, 4},
+		{objectiveOf(tasks.SimPO, job.Objective{}), 2, 4},
+		{objectiveOf(tasks.ORPO, job.Objective{}), 2, 4},
 	} {
-		tested[tt.spec.TaskType] = true
+		tested[tt.objective.TaskType] = true
 		groups := randomGroups(tt.rows, tt.width)
-		if s := OfGroups(tt.spec, groups); s.Divisor != 3 || !(s.Loss > 0) || len(s.Metrics) != len(tt.spec.StepMetrics()) {
-			t.Errorf("%s: %+v", tt.spec.TaskType, s)
+		if s := OfGroups(tt.objective, groups); s.Divisor != 3 || !(s.Loss > 0) || len(s.Metrics) != len(tt.objective.StepMetrics()) {
+			t.Errorf("%s: %+v", tt.objective.TaskType, s)
 		}
 		for i := range 3 * tt.rows * tt.width {
 			g, r, at := i%3, i/3%tt.rows, i/3/tt.rows
 			lossAt := func(by float64) float64 {
 				moved := randomGroups(tt.rows, tt.width)
 				moved[g].Rows[r].Outputs[at] += by
-				return OfGroups(tt.spec, moved).Loss
+				return OfGroups(tt.objective, moved).Loss
 			}
 			if got, want := groups[g].Rows[r].Gradient[at], (lossAt(1e-6)-lossAt(-1e-6))/2e-6; !(math.Abs(got-want) < 1e-6) {
-				t.Errorf("%s: group %d, row %d, output %d: gradient %v, want %v", tt.spec.TaskType, g, r, at, got, want)
+				t.Errorf("%s: group %d, row %d, output %d: gradient %v, want %v", tt.objective.TaskType, g, r, at, got, want)
 			}
 		}
 	}
@@ -104,7 +107,7 @@ func TestGRPOWeighsTokensByAdvantageAndRatio(t *testing.T) {
 			Ended: reward > 0}
 	}
 	g := Group{Rows: []Row{answer(1, []float64{-1, -2, -1}, []float64{-1, -1, -4}), answer(0, []float64{-1}, []float64{-1})}}
-	s := OfGroups(specOf(tasks.GRPO, job.Spec{Objective: job.Objective{Graders: make([]job.Grader, 1)}}), []Group{g})
+	s := OfGroups(objectiveOf(tasks.GRPO, job.Objective{Graders: make([]job.Grader, 1)}), []Group{g})
 	a := 0.5 / (math.Sqrt(0.5) + 1e-4)
 	got := append(g.Rows[0].Gradient, g.Rows[1].Gradient...)
 	if want := []float64{-a, -a / math.E, -2 * a, a}; !floats.EqualApprox(got, want, 1e-12) {

@@ -20,9 +20,9 @@ const maxRatio = 2
 // GPU, their ratio corrects the gradient.
 //
 // The policy loss itself is always near zero, so Sums.Loss is minus the mean reward. Rows without a signal need no Outputs.
-func grpo(spec job.Spec, groups []Group) (s Sums) {
+func grpo(o job.Objective, groups []Group) (s Sums) {
 	for _, g := range groups {
-		n, scores := float64(len(g.Rows)), make([]float64, len(spec.Graders))
+		n, scores := float64(len(g.Rows)), make([]float64, len(o.Graders))
 		var mean, squares, clipped, gap float64
 		tokens := 0
 		for _, r := range g.Rows {

@@ -6,8 +6,8 @@ import (
 )
 
 var (
-	_ = registerGroups(tasks.Reranker, func(spec job.Spec, groups []Group) Sums { return ranking(groups, spec.LossType) })
-	_ = registerGroups(tasks.Reward, func(_ job.Spec, groups []Group) Sums { return ranking(groups, job.SoftmaxLoss) })
+	_ = registerGroups(tasks.Reranker, func(o job.Objective, groups []Group) Sums { return ranking(groups, o.LossType) })
+	_ = registerGroups(tasks.Reward, func(_ job.Objective, groups []Group) Sums { return ranking(groups, job.SoftmaxLoss) })
 )
 
 // ranking is the loss of one score for each candidate. The softmax loss takes those with a target above 0 as right; of two

@@ -164,7 +164,7 @@ func (l *Lane) eachRow(values [][]float32, use func(r *objectives.Row, values []
 }
 
 func (o Objective) loss(groups []objectives.Group) (c allreduce.Counters) {
-	sums := objectives.OfGroups(o.Spec, groups)
+	sums := objectives.OfGroups(o.Spec.Objective, groups)
 	c[allreduce.Tokens], c[allreduce.Examples], c[allreduce.Groups] = int64(sums.Divisor), int64(len(groups)), int64(len(groups))
 	c.AddLoss(float32(sums.Loss))
 	for i, x := range sums.Metrics {
