@@ -266,7 +266,7 @@ func (l *loader) openAdapter(ctx context.Context, m *Model) error {
 	if err != nil {
 		return job.BadInput(fmt.Errorf("adapter %s: %w", m.Name, err))
 	}
-	b, err := l.baseOf(ctx, m, info.Base, info.Spec.BaseBits())
+	b, err := l.baseOf(ctx, m, info.Base, info.BaseBits)
 	if err != nil {
 		return err
 	}
@@ -275,7 +275,7 @@ func (l *loader) openAdapter(ctx context.Context, m *Model) error {
 		return job.BadInput(fmt.Errorf("adapter %s: %w", m.Name, err))
 	}
 	m.use(with)
-	m.storedThreshold = info.Spec.Threshold
+	m.storedThreshold = info.Threshold
 	return nil
 }
 

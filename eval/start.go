@@ -11,6 +11,7 @@ import (
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
+	"carillon/model"
 	"carillon/run"
 	"carillon/shard"
 )
@@ -65,7 +66,7 @@ func (m *Model) Start(ctx context.Context, d *Data) (*Model, error) {
 		err = m.loader.env.Locate(ctx, &spec.InitFrom)
 	}
 	if err == nil {
-		start.network, err = base.AtStart(spec)
+		start.network, err = base.AtStart(model.SettingsOf(spec))
 	}
 	if err != nil {
 		return nil, job.BadInput(fmt.Errorf("%s: %w", startName, err))

@@ -62,10 +62,10 @@ func (m *Model) sample(ctx context.Context, r *Result, spec job.Spec, greedy boo
 		return nil, job.BadInput(grader.ErrNotAllowed)
 	}
 	spec.MicroBatchSize = 1
-	o := groups.Objective{Spec: spec, Tokenizer: m.network.Tokenizer(), Graders: grader.Set{AllowPrograms: true}}
+	o := groups.Objective{Settings: model.SettingsOf(spec), Tokenizer: m.network.Tokenizer(), Graders: grader.Set{AllowPrograms: true}}
 	o.Graders.Graders, err = grader.WithPrograms(spec.Graders)
 	if err == nil {
-		o.Spec.StopTokens, err = data.StopTokens(m.data.Examples, spec, o.Tokenizer)
+		o.Settings.StopTokens, err = data.StopTokens(m.data.Examples, spec, o.Tokenizer)
 	}
 	if err = cmp.Or(spec.CheckTaskKeys(), err); err != nil {
 		return nil, job.BadInput(err)
@@ -84,7 +84,7 @@ func (m *Model) sample(ctx context.Context, r *Result, spec job.Spec, greedy boo
 	if err != nil {
 		return nil, err
 	}
-	for some := range slices.Chunk(prompts, model.SamplingOf(spec, length, greedy).Prompts) {
+	for some := range slices.Chunk(prompts, model.SettingsOf(spec).Sampling(length, greedy).Prompts) {
 		env.Progress("answering", len(all), len(prompts))
 		graded, err := o.Sample(session, &shard.Batch{Groups: some, Len: length}, greedy, ctx.Err)
 		if err != nil {

@@ -2,7 +2,6 @@ package job
 
 import (
 	"cmp"
-	"encoding/json"
 	"math"
 	"path/filepath"
 	"reflect"
@@ -55,15 +54,6 @@ func (s Spec) WithMethod(other Spec) Spec {
 		s.settingsOf(m).Set(other.settingsOf(m))
 	}
 	return s
-}
-
-// Section returns the section of the spec's method as JSON, or nil if it has none.
-func (s Spec) Section() (json.RawMessage, error) {
-	m := MethodNamed(s.Method)
-	if m.settings == nil || s.settingsOf(m).IsNil() {
-		return nil, nil
-	}
-	return json.Marshal(s.settingsOf(m).Interface())
 }
 
 // WithSectionOf returns s with the method's section from other, if s has none. Defaults

@@ -63,29 +63,14 @@ func (s Spec) checkGroups() *keyError {
 }
 
 // PassShapes returns the shapes of the batches that a job computes gradients for: the number of rows, and the ascending lengths.
-// A lane with groups sorts its rows by length, and runs them in as many such passes as it needs.
 func (s Spec) PassShapes() (rows int, lengths []int) {
-	lengths = s.LengthBuckets
-	if len(lengths) == 0 {
-		lengths = []int{s.SequenceLen}
-	}
-	switch {
-	case s.TaskType.Groups().Sampled:
-		var withAnswers []int
-		for _, prompt := range lengths {
-			withAnswers = append(withAnswers, prompt+s.MaxCompletionLength)
-		}
-		return s.NumGenerations, withAnswers
-	case s.TaskType.HasGroups() && s.TaskType.Output() != tasks.Vector && s.GroupRows != 1: // an example's rows are about equally long
-		return 2 * s.MicroBatchSize, lengths
-	}
-	return s.MicroBatchSize, lengths
+	p := s.Passes(s.Objective, s.SequenceLen)
+	return p.Rows, p.Lengths
 }
 
 // MaxPasses returns the most passes of a lane.
 func (s Spec) MaxPasses() int {
-	rows, _ := s.PassShapes()
-	return 1 + (s.MicroBatchSize*max(1, s.GroupRows, s.NumGenerations)-1)/max(1, rows)
+	return s.Passes(s.Objective, s.SequenceLen).Max
 }
 
 // StepMetrics names the means that each step reports besides its loss, in the order of their counters.

@@ -121,10 +121,10 @@ func MethodNamed(name string) Method {
 
 // IsFitted reports whether the job fits a linear model to convergence in one process, and so has no steps, nodes or
 // checkpoints. It is false until the task is known.
-func (s Spec) IsFitted() bool { return MethodNamed(s.Method).Fitted && s.TaskType.HasHead() }
+func (s Spec) IsFitted() bool { return s.IsFittedFor(s.TaskType) }
 
 // ExportsFullModel reports whether the job's result is a full model, not an adapter or a fitted classifier. The task must be known.
-func (s Spec) ExportsFullModel() bool { return MethodNamed(s.Method).fullModel && !s.IsFitted() }
+func (s Spec) ExportsFullModel() bool { return s.ExportsFullModelFor(s.TaskType) }
 
 // MethodNames returns the names of all methods.
 func MethodNames() []string { return namesOf(func(Method) bool { return true }) }

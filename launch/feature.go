@@ -7,6 +7,7 @@ import (
 
 	"carillon/job"
 	"carillon/launch/plan"
+	"carillon/model"
 	"carillon/model/backend"
 	"carillon/model/feature"
 	"carillon/model/feature/linear"
@@ -68,7 +69,8 @@ func (t *training) fitFeature(ctx context.Context, be *backend.Backend) error {
 	defer set.Close()
 	r, export := t.run, run.ExportDir(t.spec)
 	fit, err := feature.Train(ctx, be, feature.Job{
-		Spec: t.spec, Base: t.plan.Base, Data: set, Cache: run.FeatureCache(t.spec), Out: r.Path(export), Progress: t.env.Progress,
+		Settings: model.SettingsOf(t.spec), Base: t.plan.Base, Data: set,
+		Cache: run.FeatureCache(t.spec), Out: r.Path(export), Progress: t.env.Progress,
 	})
 	if err != nil {
 		return err
@@ -96,7 +98,7 @@ func predictFit(ctx context.Context, env run.Env, p *plan.Plan) (Prediction, err
 	}
 	env.Note("backend: " + choice.Why)
 	j := MemoryPlan{Spec: p.Spec, Base: p.Base, Kind: choice.Kind}
-	encoder := feature.Encoder{Config: p.Base.Config, Pooling: feature.PoolingOf(p.Spec), Backend: j.Kind}
+	encoder := feature.Encoder{Config: p.Base.Config, Pooling: feature.PoolingOf(model.SettingsOf(p.Spec)), Backend: j.Kind}
 	numbers := encoder.Numbers(p.Report().Train, int(p.Report().Tokens))
 	rows, length := encoder.BatchRows(p.Spec.SequenceLen), p.Spec.SequenceLen
 	// Only one block's are held at a time: about twelve hidden states for each token, and its attention scores before and after softmax.

@@ -99,7 +99,7 @@ func (t *training) putInitAdapter(ctx context.Context) error {
 
 // putModel uploads the base model, and returns its name in the store.
 func (t *training) putModel(ctx context.Context) (hash string, err error) {
-	names, err := model.Files(t.spec.BaseModel, model.OptionsOf(t.spec))
+	names, err := model.Files(t.spec.BaseModel, model.SettingsOf(t.spec).Options())
 	if err != nil {
 		return "", err
 	}

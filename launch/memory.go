@@ -286,7 +286,7 @@ func (p Prediction) nodeHostBytes(n NodeMemory) int64 {
 // OnBackend returns j with the memory of its kind of backend, and an error if that cannot train the job.
 func (j MemoryPlan) OnBackend() (_ MemoryPlan, err error) {
 	if backend.IsDevice(j.Kind) || j.Spec.BF16 {
-		j.Base.Memory, err = model.MemoryOn(j.Kind, j.Spec)
+		j.Base.Memory, err = model.MemoryOn(j.Kind, model.SettingsOf(j.Spec))
 	}
 	return j, job.BadInput(err)
 }

@@ -79,7 +79,7 @@ func (j MemoryPlan) Fit(host int64) (MemoryPlan, error) {
 	}
 	again := j
 	again.Spec.GradientCheckpointing = true
-	base, err := model.Inspect(again.Spec)
+	base, err := model.Inspect(model.SettingsOf(again.Spec))
 	if err != nil {
 		return j, err
 	}

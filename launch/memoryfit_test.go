@@ -27,7 +27,7 @@ func TestActivationsAreComputedAgainIfTheJobFitsThen(t *testing.T) {
 		Batching:     job.Batching{Lanes: 1, MicroBatchSize: 512},
 		Placement:    job.Placement{Nodes: 1},
 	}
-	facts, err := model.Inspect(spec)
+	facts, err := model.Inspect(model.SettingsOf(spec))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -54,7 +54,7 @@ var architectures = map[string]Adapter{
 	"par_bn":        {ReductionFactor: 2, NonLinearity: "relu", Scaling: 4, InitWeights: "mam_adapter"},
 }
 
-var _ = register("adapter", func(spec job.Spec) (nn.Method, error) { return NewAdapter(*spec.Bottleneck), nil })
+var _ = register("adapter", func(settings Settings) (nn.Method, error) { return NewAdapter(*settings.Bottleneck), nil })
 
 // NewAdapter reads the recipe's section bottleneck.
 func NewAdapter(b job.Bottleneck) Adapter {

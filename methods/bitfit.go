@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/job"
 	"carillon/nn"
 )
 
@@ -15,7 +14,7 @@ type BitFit struct{}
 
 var _ = register("bitfit", newBitFit)
 
-func newBitFit(job.Spec) (nn.Method, error) { return BitFit{}, nil }
+func newBitFit(Settings) (nn.Method, error) { return BitFit{}, nil }
 
 // Trains returns true for biases and the head.
 func (BitFit) Trains(name string) (string, bool) {

@@ -3,7 +3,6 @@ package methods
 import (
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/job"
 	"carillon/nn"
 )
 
@@ -14,8 +13,8 @@ type feature struct{ languageModel bool }
 
 var _ = register("feature", newFeature)
 
-func newFeature(spec job.Spec) (nn.Method, error) {
-	return feature{spec.TaskType.Generates()}, nil
+func newFeature(settings Settings) (nn.Method, error) {
+	return feature{settings.Task.Generates()}, nil
 }
 
 // outputLayer is the name of the output layer's weight in files.

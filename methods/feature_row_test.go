@@ -24,20 +24,20 @@ func testFeature(t *testing.T, f family, be *backend.Backend) {
 		Batching:  job.Batching{Seed: 42},
 	}
 	m := load(t, be, f.dir())
-	if _, err := m.NewSession(job.Spec{Tuning: job.Tuning{Method: "feature", Feature: spec.Feature}}); err == nil ||
+	if _, err := m.NewSession(model.Settings{Tuning: job.Tuning{Method: "feature", Feature: spec.Feature}}); err == nil ||
 		!strings.Contains(err.Error(), "trains nothing") {
 		t.Errorf("error %v, want one that says that nothing is trained", err)
 	}
 	f.task, f.labels = tasks.SeqCls, classes
 	data, dir := f.examples(t, m.Config().Vocab), t.TempDir()
-	base, err := model.Inspect(spec.WithMethod(job.Spec{}))
+	base, err := model.Inspect(model.Settings{Model: spec.Model, Batching: spec.Batching})
 	if err != nil {
 		t.Fatal(err)
 	}
 	fit := func(name string) (feature.Result, string) {
 		cache, out := filepath.Join(dir, name, "cache"), filepath.Join(dir, name, "out")
 		r, err := feature.Train(t.Context(), be, feature.Job{
-			Spec: spec, Base: base, Data: data, Cache: cache, Out: out, Progress: func(string, int, int) {},
+			Settings: model.SettingsOf(spec), Base: base, Data: data, Cache: cache, Out: out, Progress: func(string, int, int) {},
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"carillon/job"
 	"carillon/nn"
 )
 
@@ -25,9 +24,9 @@ type Full struct {
 var _ = register("full", newFull)
 
 // newFull reads unfrozen_parameters and layer_lr_decay.
-func newFull(spec job.Spec) (nn.Method, error) {
-	f, tooSlow := Full{decay: spec.LayerLRDecay}, new(atomic.Bool)
-	for _, text := range spec.UnfrozenParameters {
+func newFull(settings Settings) (nn.Method, error) {
+	f, tooSlow := Full{decay: settings.LayerLRDecay}, new(atomic.Bool)
+	for _, text := range settings.UnfrozenParameters {
 		e, err := compile("unfrozen_parameters", `^(?:`+text+`)`, tooSlow)
 		if err != nil {
 			return nil, err

@@ -6,7 +6,6 @@ import (
 
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/job"
 	"carillon/nn"
 )
 
@@ -26,8 +25,8 @@ type IA3 struct {
 var _ = register("ia3", newIA3)
 
 // newIA3 reads the recipe's section ia3.
-func newIA3(spec job.Spec) (nn.Method, error) {
-	c := *spec.IA3
+func newIA3(settings Settings) (nn.Method, error) {
+	c := *settings.IA3
 	defaults := len(c.TargetModules) == 0
 	if defaults {
 		c.TargetModules = c.FeedforwardModules

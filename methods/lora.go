@@ -35,8 +35,8 @@ type LoRA struct {
 var _ = register("lora", newLoRA)
 
 // newLoRA reads the recipe's section lora.
-func newLoRA(spec job.Spec) (nn.Method, error) {
-	l := LoRA{LoRA: *spec.LoRA, embeddingLR: embeddingRate / spec.LearningRate}
+func newLoRA(settings Settings) (nn.Method, error) {
+	l := LoRA{LoRA: *settings.LoRA, embeddingLR: embeddingRate / settings.LearningRate}
 	var err error
 	l.targets, err = newTargets("lora", l.TargetModules, l.ExcludeModules, l.ModulesToSave, l.LayersToTransform)
 	if err == nil {

@@ -1,7 +1,7 @@
 // Package methods holds the fine-tuning methods, one file each: which parameters a method
 // trains, its formula, and how it changes a model through the hooks of package nn.
 //
-// A method is a plain struct made from the job's spec. It has no state and knows no
+// A method is a plain struct made from its Settings. It has no state and knows no
 // model. A new method is a file here, which calls register, and a row in job.Methods. New
 // refuses invalid settings; the error names the key and the expected value. Whether a
 // method fits a model is checked when the model's graph has been built (nn.Checker).
@@ -13,26 +13,35 @@ import (
 	"slices"
 
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/nn"
 )
 
+// Settings are what a method is made from.
+type Settings struct {
+	job.Tuning
+	Task         tasks.Task
+	Labels       []string // the names of the classes, with which a prompt can be initialized
+	LearningRate float64  // the job's peak rate; only training needs it
+}
+
 // constructors has the constructor of each method. Each method's file adds its own.
-var constructors = map[string]func(job.Spec) (nn.Method, error){}
+var constructors = map[string]func(Settings) (nn.Method, error){}
 
 // register adds a method's constructor. It returns a value so that a variable can call it.
-func register(name string, new func(job.Spec) (nn.Method, error)) struct{} {
+func register(name string, new func(Settings) (nn.Method, error)) struct{} {
 	constructors[name] = new
 	return struct{}{}
 }
 
-// New returns the method that a spec names.
-func New(spec job.Spec) (nn.Method, error) {
-	construct, ok := constructors[spec.Method]
+// New returns the method that the settings name.
+func New(settings Settings) (nn.Method, error) {
+	construct, ok := constructors[settings.Method]
 	if !ok {
-		return nil, fmt.Errorf("method %q is unknown; expected one of %q", spec.Method, slices.Sorted(maps.Keys(constructors)))
+		return nil, fmt.Errorf("method %q is unknown; expected one of %q", settings.Method, slices.Sorted(maps.Keys(constructors)))
 	}
-	if err := spec.CheckSettings(); err != nil {
+	if err := settings.CheckSection(); err != nil {
 		return nil, err
 	}
-	return construct(spec)
+	return construct(settings)
 }

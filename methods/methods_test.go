@@ -24,26 +24,26 @@ func TestEveryMethodHasARow(t *testing.T) {
 
 // Package job checks single settings. These errors need the expressions or the data.
 func TestBadSpecsAreRefused(t *testing.T) {
-	lora := func(l job.LoRA) job.Spec {
+	lora := func(l job.LoRA) Settings {
 		l.R, l.LoraAlpha = 8, 16
 		if l.TargetModules == nil {
 			l.TargetModules = []string{"c_attn"}
 		}
-		return job.Spec{Tuning: job.Tuning{Method: "lora", LoRA: &l}}
+		return Settings{Tuning: job.Tuning{Method: "lora", LoRA: &l}}
 	}
 	for _, tt := range []struct {
-		spec job.Spec
+		spec Settings
 		want string // in the error; "" for none
 	}{
-		{job.Spec{Tuning: job.Tuning{Method: "full"}}, ""},
-		{job.Spec{Tuning: job.Tuning{Method: "lore"}}, `"lore"`},
-		{job.Spec{Tuning: job.Tuning{Method: "lora"}}, "lora: missing"},
+		{Settings{Tuning: job.Tuning{Method: "full"}}, ""},
+		{Settings{Tuning: job.Tuning{Method: "lore"}}, `"lore"`},
+		{Settings{Tuning: job.Tuning{Method: "lora"}}, "lora: missing"},
 		{lora(job.LoRA{}), ""},
 		{lora(job.LoRA{RankPattern: map[string]int{"c_(": 1}}), "lora.rank_pattern"},
 		{lora(job.LoRA{TargetModules: []string{"h.(0"}}), "lora.target_modules"},
 		{lora(job.LoRA{TargetModules: []string{"c_attn", "h.*"}}), `"h.*" is a regular expression in a list`},
 		{lora(job.LoRA{TargetModules: []string{"h.*"}, LayersToTransform: []int{1}}), "lora.layers_to_transform"},
-		{job.Spec{
+		{Settings{
 			Tuning: job.Tuning{Method: "prompt", Prompt: &job.Prompt{NumVirtualTokens: 3, PromptTuningInit: "class_labels"}},
 		}, "no labels"},
 	} {

@@ -7,7 +7,6 @@ import (
 
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/job"
 	"carillon/job/rng"
 	"carillon/nn"
 )
@@ -35,8 +34,8 @@ type Prefix struct {
 var _ = register("prefix", newPrefix)
 
 // newPrefix reads the recipe's section prefix.
-func newPrefix(spec job.Spec) (nn.Method, error) {
-	p := spec.Prefix
+func newPrefix(settings Settings) (nn.Method, error) {
+	p := settings.Prefix
 	return Prefix{p.NumVirtualTokens, p.PrefixProjection, p.EncoderHiddenSize, p.PrefixInit, p.PrefixInitText}, nil
 }
 

@@ -7,7 +7,6 @@ import (
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/job"
 	"carillon/job/rng"
 	"carillon/nn"
 )
@@ -35,12 +34,12 @@ type Prompt struct {
 var _ = register("prompt", newPrompt)
 
 // newPrompt reads the recipe's section prompt.
-func newPrompt(spec job.Spec) (nn.Method, error) {
-	p := spec.Prompt
-	if p.PromptTuningInit == "class_labels" && len(spec.Labels) == 0 {
+func newPrompt(settings Settings) (nn.Method, error) {
+	p := settings.Prompt
+	if p.PromptTuningInit == "class_labels" && len(settings.Labels) == 0 {
 		return nil, fmt.Errorf("prompt.prompt_tuning_init is class_labels, but the job has no labels; expected sample_vocab or text")
 	}
-	return Prompt{p.NumVirtualTokens, p.PromptTuningInit, p.PromptTuningInitText, spec.Labels}, nil
+	return Prompt{p.NumVirtualTokens, p.PromptTuningInit, p.PromptTuningInitText, settings.Labels}, nil
 }
 
 // Trains returns true for a classifier's head.

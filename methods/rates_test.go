@@ -14,9 +14,9 @@ func TestLoRAPlusRaisesTheRateOfB(t *testing.T) {
 		"base_model.model.wte.lora_embedding_A", "base_model.model.q.base_layer.bias", "base_model.model.score.weight",
 	}
 	for ratio, want := range map[float64][]float64{0: {1, 1, 1, 1, 1, 1}, 16: {1, 16, 16, 0.01, 16, 1}} {
-		method, err := newLoRA(job.Spec{
+		method, err := newLoRA(Settings{
 			Tuning:       job.Tuning{LoRA: &job.LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{"q"}, LoraplusLRRatio: ratio}},
-			Optimization: job.Optimization{LearningRate: 1e-4},
+			LearningRate: 1e-4,
 		})
 		if err != nil {
 			t.Fatal(err)

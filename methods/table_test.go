@@ -91,12 +91,12 @@ func (f family) runVariants(t *testing.T, be *backend.Backend, wanted func(varia
 
 func (r row) run(t *testing.T) {
 	if reason := r.refused[r.family.name]; reason != "" {
-		if _, err := r.model.NewSession(r.spec); err == nil || !strings.Contains(err.Error(), reason) {
+		if _, err := r.model.NewSession(model.SettingsOf(r.spec)); err == nil || !strings.Contains(err.Error(), reason) {
 			t.Errorf("error %v, want one that says %q", err, reason)
 		}
 		return
 	}
-	s := start(t, r.model, r.spec)
+	s := start(t, r.model, model.SettingsOf(r.spec))
 	first := r.outputs(t, s)
 	r.checkStart(t, first)
 	r.checkNames(t, s)
@@ -137,9 +137,9 @@ func hash(t *testing.T, m *model.Model) [32]byte {
 	return sum
 }
 
-func start(t *testing.T, m *model.Model, spec job.Spec) *model.Session {
+func start(t *testing.T, m *model.Model, settings model.Settings) *model.Session {
 	t.Helper()
-	s, err := m.NewSession(spec)
+	s, err := m.NewSession(settings)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -176,7 +176,7 @@ func (r row) baseOutputs(t *testing.T) []float32 {
 	if r.compiles() {
 		return readCase(t, r.family.name, "base").Losses
 	}
-	return r.outputs(t, start(t, r.model, job.Spec{Tuning: job.Tuning{Method: "full"}}))
+	return r.outputs(t, start(t, r.model, model.Settings{Tuning: job.Tuning{Method: "full"}}))
 }
 
 // compare checks that two outputs differ by at most within, as a fraction of the largest.
@@ -270,7 +270,7 @@ func (r row) nodes(t *testing.T, s *model.Session, n int) []*model.Session {
 	}
 	all := make([]*model.Session, n)
 	for i := range all {
-		all[i] = start(t, r.model, r.spec)
+		all[i] = start(t, r.model, model.SettingsOf(r.spec))
 	}
 	return all
 }

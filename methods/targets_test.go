@@ -119,7 +119,7 @@ func TestSlowExpressionsAreRefused(t *testing.T) {
 	} {
 		l := base
 		change(&l)
-		method, err := newLoRA(job.Spec{Tuning: job.Tuning{LoRA: &l}, Optimization: job.Optimization{LearningRate: 1}})
+		method, err := newLoRA(Settings{Tuning: job.Tuning{LoRA: &l}, LearningRate: 1})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -134,7 +134,7 @@ func TestSlowExpressionsAreRefused(t *testing.T) {
 }
 
 func TestUnfrozenParametersMustExist(t *testing.T) {
-	method, err := newFull(job.Spec{Tuning: job.Tuning{UnfrozenParameters: []string{`transformer\.h\.9`}}})
+	method, err := newFull(Settings{Tuning: job.Tuning{UnfrozenParameters: []string{`transformer\.h\.9`}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -183,7 +183,7 @@ func TestModulesTrainedWholeAreNamedAsInPEFT(t *testing.T) {
 		{[]string{"classifier", "score"}, nil, ""}, // PEFT names both, whatever the model has
 		{[]string{"lm_hed"}, nil, `no module "lm_hed" with parameters of its own; it has ["lm_head" `},
 	} {
-		method, err := newLoRA(job.Spec{
+		method, err := newLoRA(Settings{
 			Tuning: job.Tuning{LoRA: &job.LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{"q"}, ModulesToSave: tt.save}},
 		})
 		if err != nil {

@@ -40,14 +40,14 @@ func (r row) checkExport(t *testing.T, s *model.Session, end train.State) {
 	if r.variant.name == "prefix-projection" { // the export has the prefix, not its network
 		within = logitsTolerance
 	}
-	compare(t, "read back", r.outputs(t, r.withAdapter(t, info.Spec, tensors)), want, within)
+	compare(t, "read back", r.outputs(t, r.withAdapter(t, info.ForSession(), tensors)), want, within)
 	r.checkMerge(t, out, want)
 }
 
 // outputsOfDir returns the outputs of the model in a directory.
 func (r row) outputsOfDir(t *testing.T, dir string) []float32 {
 	t.Helper()
-	return r.outputs(t, start(t, load(t, r.backend, dir), job.Spec{Tuning: job.Tuning{Method: "full"}}))
+	return r.outputs(t, start(t, load(t, r.backend, dir), model.Settings{Tuning: job.Tuning{Method: "full"}}))
 }
 
 // checkMerge merges an adapter, or expects an error if the method cannot be merged.
@@ -69,7 +69,7 @@ func (r row) checkMerge(t *testing.T, adapter string, want []float32) {
 
 // withAdapter returns the base model with an adapter, whose tensors must be exactly the
 // trainable ones.
-func (r row) withAdapter(t *testing.T, spec job.Spec, tensors []safetensors.Tensor) *model.Session {
+func (r row) withAdapter(t *testing.T, spec model.Settings, tensors []safetensors.Tensor) *model.Session {
 	t.Helper()
 	s := start(t, r.model, spec)
 	flat := make([]float32, s.Size())

@@ -28,7 +28,7 @@ func TestPrefixOfAnAsymmetricT5(t *testing.T) {
 	if err := json.Unmarshal(text, &want); err != nil {
 		t.Fatal(err)
 	}
-	method, err := methods.New(job.Spec{
+	method, err := methods.New(methods.Settings{
 		Tuning: job.Tuning{Method: "prefix", Prefix: &job.Prefix{NumVirtualTokens: 3, PrefixInit: "zero"}},
 	})
 	if err != nil {

@@ -9,7 +9,6 @@ import (
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/job"
 	"carillon/job/rng"
 	"carillon/nn"
 	"carillon/objectives"
@@ -23,14 +22,14 @@ import (
 // Each batch of the task is followed by one general text (see general.go), in a pass of its own and
 // without dropout. The term adds to the gradient only: the loss that a session returns is the task's.
 type lossTerm struct {
-	weight func(job.Spec) float64 // 0: the term is off
+	weight func(Settings) float64 // 0: the term is off
 	// loss returns the loss [B, T] at each position, of the logits [B, T, V] of the model and of its base.
 	loss func(logits, base *Node) *Node
 }
 
 // lossTerms are all terms. Their gradients are added in this order.
 var lossTerms = []lossTerm{
-	{func(s job.Spec) float64 { return s.KLWeight }, objectives.KL},
+	{func(s Settings) float64 { return s.KLWeight }, objectives.KL},
 }
 
 // terms are the loss terms of a session, and what they need.
@@ -41,12 +40,12 @@ type terms struct {
 	texts   func() ([]shard.Batch, error) // the general texts; the first call moves base to the device, and generates them
 }
 
-// addTerms gives a session the terms that a spec asks for, if any. It moves nothing to the device.
-func (s *Session) addTerms(spec job.Spec) error {
+// addTerms gives a session the terms that the settings ask for, if any. It moves nothing to the device.
+func (s *Session) addTerms(settings Settings) error {
 	all, isOn := &terms{}, false
 	for _, term := range lossTerms {
-		all.weights = append(all.weights, term.weight(spec))
-		isOn = isOn || term.weight(spec) > 0
+		all.weights = append(all.weights, term.weight(settings))
+		isOn = isOn || term.weight(settings) > 0
 	}
 	if !isOn {
 		return nil
@@ -62,7 +61,7 @@ func (s *Session) addTerms(spec job.Spec) error {
 		if err := s.model.moveFrozen(o.decls, t.bf16); err != nil {
 			return nil, err
 		}
-		return all.generateTexts(spec.GeneralTexts(), spec.Seed)
+		return all.generateTexts(settings.GeneralTexts(), settings.Seed)
 	})
 	s.terms, s.frozenBytes = all, all.base.frozenBytes // what the method trains of the base has a frozen copy now
 	return nil

@@ -61,7 +61,7 @@ func (c klCase) start(t *testing.T, be *backend.Backend, change func(*task)) (s 
 	if err := s.Upload(flat); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.addTerms(job.Spec{Objective: job.Objective{KLWeight: c.Weight}}); err != nil {
+	if err := s.addTerms(Settings{Objective: job.Objective{KLWeight: c.Weight}}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := s.terms.texts(); err == nil { // it has moved the base to the device
@@ -128,7 +128,7 @@ func TestDriftEqualsPyTorch(t *testing.T) {
 func TestMemoryOfKLTermHasFrozenCopy(t *testing.T) {
 	var facts [2]Facts
 	for i := range facts {
-		spec := job.Spec{
+		spec := Settings{
 			Model:        job.Model{BaseModel: "testdata/gpt2"},
 			Tokenization: job.Tokenization{SequenceLen: 8},
 			Objective:    job.Objective{KLWeight: float64(i)},

@@ -59,7 +59,7 @@ func TestInitialValuesFollowFromTheSeed(t *testing.T) {
 	m := openModel(t, backendtest.Go(t), "gpt2")
 	for _, method := range []string{"prompt", "prefix"} {
 		first := func(seed uint64) string {
-			spec := job.Spec{
+			spec := Settings{
 				Tuning: job.Tuning{
 					Method: method,
 					Prompt: &job.Prompt{NumVirtualTokens: 3, PromptTuningInit: "sample_vocab"},
@@ -83,7 +83,7 @@ func TestInitialValuesFollowFromTheSeed(t *testing.T) {
 func TestInitialValuesThatFail(t *testing.T) {
 	m := openModel(t, backendtest.Go(t), "gpt2")
 	text := &job.Prompt{NumVirtualTokens: 3, PromptTuningInit: "text", PromptTuningInitText: "Answer:"}
-	if _, err := m.NewSession(job.Spec{Tuning: job.Tuning{Method: "prompt", Prompt: text}}); err == nil ||
+	if _, err := m.NewSession(Settings{Tuning: job.Tuning{Method: "prompt", Prompt: text}}); err == nil ||
 		!strings.Contains(err.Error(), "prompt_tuning_init_text") {
 		t.Errorf("a text without a tokenizer: %v", err)
 	}

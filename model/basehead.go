@@ -96,14 +96,14 @@ func (m *Model) missingPooler(decls []nn.Decl) (missing []nn.Decl) {
 	return missing
 }
 
-// NewPooler returns the parameters of the pooler that a spec's task needs, if the files of the model in dir lack them.
-func NewPooler(dir string, spec job.Spec) (all []safetensors.Tensor, err error) {
+// NewPooler returns the parameters of the pooler that a task needs, if the files of the model in dir lack them.
+func NewPooler(dir string, name tasks.Task, labels []string) (all []safetensors.Tensor, err error) {
 	m, err := openForGraphs(dir, Options{})
 	if err != nil {
 		return nil, err
 	}
 	defer m.compute.Finalize()
-	o, err := outlineOf(m.compute, m.arch, noMethod{}, task{name: spec.TaskType, outputs: max(1, len(spec.Labels))})
+	o, err := outlineOf(m.compute, m.arch, noMethod{}, task{name: name, outputs: max(1, len(labels))})
 	for _, d := range m.missingPooler(o.decls) {
 		all = append(all, neutralTensor(d))
 	}

@@ -36,10 +36,10 @@ func withHead(t *testing.T, dir, class, keys, layer string, n int) string {
 }
 
 func TestAnyHeadCanBeLeftOut(t *testing.T) {
-	classes := job.Spec{Objective: job.Objective{TaskType: tasks.SeqCls, Labels: []string{"a", "b"}}}
+	classes := Settings{Objective: job.Objective{TaskType: tasks.SeqCls, Labels: []string{"a", "b"}}}
 	for _, tt := range []struct {
 		dir, class, keys, layer string
-		spec                    job.Spec
+		spec                    Settings
 		note                    string
 	}{
 		{
@@ -54,10 +54,10 @@ func TestAnyHeadCanBeLeftOut(t *testing.T) {
 			"token_cls with 3 labels (negative, neutral, positive) is replaced",
 		},
 		{"gpt2-cls", "GPT2ForSequenceClassification", `, "problem_type": "multi_label_classification"`, "score", classes, "is replaced"},
-		{"gpt2-cls", "GPT2DoubleHeadsModel", "", "multiple_choice_head.summary", job.Spec{
+		{"gpt2-cls", "GPT2DoubleHeadsModel", "", "multiple_choice_head.summary", Settings{
 			Objective: job.Objective{TaskType: tasks.CausalLM},
 		}, "is not used"},
-		{"t5", "T5ForSequenceClassification", "", "classification_head.out_proj", job.Spec{
+		{"t5", "T5ForSequenceClassification", "", "classification_head.out_proj", Settings{
 			Objective: job.Objective{TaskType: tasks.Seq2SeqLM},
 		}, "is not used"},
 	} {
@@ -66,7 +66,7 @@ func TestAnyHeadCanBeLeftOut(t *testing.T) {
 			t.Errorf("%s: %q, new pooler %v, %v; want %q", tt.class, f.HeadNote, f.NewPooler, err, tt.note)
 		}
 	}
-	spec := job.Spec{
+	spec := Settings{
 		Model:  job.Model{BaseModel: withHead(t, "gpt2-cls", "GPT2ForQuestionAnswering", "", "qa_outputs", 2)},
 		Tuning: job.Tuning{Method: "full"},
 	}
@@ -97,7 +97,7 @@ func TestAHeadIsKeptOnlyForItsClasses(t *testing.T) {
 		{one, "0 1", []float32{0, 0.5}, "the logit of class 1"},
 		{one, "ham spam", nil, "is replaced"},
 	} {
-		spec := job.Spec{
+		spec := Settings{
 			Model:     job.Model{BaseModel: tt.dir},
 			Objective: job.Objective{TaskType: tasks.SeqCls, Labels: strings.Fields(tt.labels)},
 			Tuning:    job.Tuning{Method: "bitfit"},
@@ -134,7 +134,7 @@ func TestOnlyANewHeadStartsAtTheJobsBias(t *testing.T) {
 		{"gpt2-cls", "classifier.bias", tasks.TokenCls, "x y z", true},
 	} {
 		dir := filepath.Join("testdata", tt.dir)
-		spec := job.Spec{
+		spec := Settings{
 			Model:     job.Model{BaseModel: dir},
 			Objective: job.Objective{TaskType: tt.task, Labels: strings.Fields(tt.labels), HeadBias: bias},
 			Tuning:    job.Tuning{Method: "bitfit"},
@@ -154,10 +154,10 @@ func TestOnlyTheOutputLayerHasTheHeadLearningRate(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer m.Close()
-	s, err := m.NewSession(job.Spec{
+	s, err := m.NewSession(Settings{
 		Objective:    job.Objective{TaskType: tasks.SeqCls},
 		Tuning:       job.Tuning{Method: "full", LayerLRDecay: 1},
-		Optimization: job.Optimization{LearningRate: 0.25, HeadLearningRate: 1},
+		LearningRate: 0.25, HeadLearningRate: 1,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -175,7 +175,7 @@ func TestOnlyTheOutputLayerHasTheHeadLearningRate(t *testing.T) {
 }
 
 // initialValues returns the initial values of a trainable parameter.
-func initialValues(t *testing.T, spec job.Spec, name string) []float32 {
+func initialValues(t *testing.T, spec Settings, name string) []float32 {
 	t.Helper()
 	m, err := Load(backendtest.Go(t), spec.BaseModel, Options{})
 	if err != nil {

@@ -94,7 +94,7 @@ func TestFrozenMatricesAreStoredAsBF16(t *testing.T) {
 }
 
 func TestBF16IsForGPUs(t *testing.T) {
-	_, err := openModel(t, backendtest.Go(t), "gpt2").NewSession(job.Spec{
+	_, err := openModel(t, backendtest.Go(t), "gpt2").NewSession(Settings{
 		Model:  job.Model{BF16: true},
 		Tuning: job.Tuning{Method: "full"},
 	})

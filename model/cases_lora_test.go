@@ -10,20 +10,20 @@ import (
 func lora(model, name string, change job.LoRA) refCase {
 	l := change
 	l.R, l.LoraAlpha = 4, 8
-	return refCase{model, name, job.Spec{Tuning: job.Tuning{Method: "lora", LoRA: &l}}, false, ""}
+	return refCase{model, name, Settings{Tuning: job.Tuning{Method: "lora", LoRA: &l}}, false, ""}
 }
 
 // on returns LoRA settings with these target_modules.
 func on(modules ...string) job.LoRA { return job.LoRA{TargetModules: modules} }
 
 func ia3(model string, targets, feedForward []string) refCase {
-	return refCase{model, "ia3", job.Spec{
+	return refCase{model, "ia3", Settings{
 		Tuning: job.Tuning{Method: "ia3", IA3: &job.IA3{TargetModules: targets, FeedforwardModules: feedForward}},
 	}, false, ""}
 }
 
 func bitfit(model string) refCase {
-	return refCase{model, "bitfit", job.Spec{Tuning: job.Tuning{Method: "bitfit"}}, false, ""}
+	return refCase{model, "bitfit", Settings{Tuning: job.Tuning{Method: "bitfit"}}, false, ""}
 }
 
 var loraCases = slices.Concat([]refCase{

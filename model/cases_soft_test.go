@@ -11,21 +11,21 @@ import (
 // prompt returns a case with 5 virtual tokens, prefix and projection return cases with 4.
 func prompt(model string) refCase {
 	return refCase{
-		model, "prompt", job.Spec{
+		model, "prompt", Settings{
 			Tuning: job.Tuning{Method: "prompt", Prompt: &job.Prompt{NumVirtualTokens: 5, PromptTuningInit: "random"}},
 		}, false, "",
 	}
 }
 
 func prefix(model string) refCase {
-	return refCase{model, "prefix", job.Spec{
+	return refCase{model, "prefix", Settings{
 		Tuning: job.Tuning{Method: "prefix", Prefix: &job.Prefix{NumVirtualTokens: 4, PrefixInit: "random"}},
 	}, false, ""}
 }
 
 func projection(model string) refCase {
 	p := &job.Prefix{NumVirtualTokens: 4, PrefixProjection: true, EncoderHiddenSize: 24}
-	return refCase{model, "prefix-projection", job.Spec{Tuning: job.Tuning{Method: "prefix", Prefix: p}}, false, ""}
+	return refCase{model, "prefix-projection", Settings{Tuning: job.Tuning{Method: "prefix", Prefix: p}}, false, ""}
 }
 
 // bottleneck returns a case of AdapterHub's configuration for an architecture, with
@@ -39,7 +39,7 @@ func bottlenecks(model, name string, b job.Bottleneck) refCase {
 	if b.ReductionFactor == 0 {
 		b.ReductionFactor = 4
 	}
-	return refCase{model, name, job.Spec{Tuning: job.Tuning{Method: "adapter", Bottleneck: &b}}, false, ""}
+	return refCase{model, name, Settings{Tuning: job.Tuning{Method: "adapter", Bottleneck: &b}}, false, ""}
 }
 
 var softCases = []refCase{

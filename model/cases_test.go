@@ -39,14 +39,14 @@ const allOnXLA = "CARILLON_FIXTURES_XLA"
 // testdata/<model>.
 type refCase struct {
 	model, name string
-	spec        job.Spec // its method; without a task, so that the base model's own counts
+	spec        Settings // its method; without a task, so that the base model's own counts
 	xla         bool     // runs on XLA too
 	dir         string   // of the model; "": testdata/<model>
 }
 
 // full returns a case of method full; name "base" has only the base model's outputs.
 func full(model, name string) refCase {
-	return refCase{model, name, job.Spec{Tuning: job.Tuning{Method: "full"}}, false, ""}
+	return refCase{model, name, Settings{Tuning: job.Tuning{Method: "full"}}, false, ""}
 }
 
 // onXLA makes the case run on both backends.

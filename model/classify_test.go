@@ -18,7 +18,7 @@ import (
 
 // A new head has one output for each of the job's labels, and follows from seed and name.
 func TestLanguageModelGetsAClassifierHead(t *testing.T) {
-	spec := job.Spec{
+	spec := Settings{
 		Model:     job.Model{BaseModel: "testdata/gpt2"},
 		Objective: job.Objective{TaskType: tasks.SeqCls, Labels: []string{"bad", "good"}},
 		Tuning:    job.Tuning{Method: "full"},
@@ -135,22 +135,22 @@ func TestTasksThatDoNotFitAreRefused(t *testing.T) {
 	labels := []string{"negative", "neutral", "positive"}
 	for _, tt := range []struct {
 		dir  string
-		spec job.Spec
+		spec Settings
 		want []string // in the error; none: it fits
 	}{
-		{"gpt2-cls", job.Spec{}, nil},
-		{"gpt2-cls", job.Spec{Objective: job.Objective{TaskType: tasks.SeqCls}}, nil},
-		{"gpt2-cls", job.Spec{Objective: job.Objective{TaskType: tasks.SeqCls, Labels: labels}}, nil},
-		{"gpt2-cls", job.Spec{
+		{"gpt2-cls", Settings{}, nil},
+		{"gpt2-cls", Settings{Objective: job.Objective{TaskType: tasks.SeqCls}}, nil},
+		{"gpt2-cls", Settings{Objective: job.Objective{TaskType: tasks.SeqCls, Labels: labels}}, nil},
+		{"gpt2-cls", Settings{
 			Objective: job.Objective{TaskType: tasks.SeqCls, Labels: []string{"positive", "neutral", "negative"}},
 		}, []string{"another order"}},
-		{"bert-cls", job.Spec{Objective: job.Objective{TaskType: tasks.MaskedLM}}, []string{"needs the head of a language model"}},
-		{"gpt2", job.Spec{}, nil},
-		{"gpt2", job.Spec{Objective: job.Objective{TaskType: tasks.SeqCls}}, []string{"at least two labels"}},
-		{"gpt2", job.Spec{
+		{"bert-cls", Settings{Objective: job.Objective{TaskType: tasks.MaskedLM}}, []string{"needs the head of a language model"}},
+		{"gpt2", Settings{}, nil},
+		{"gpt2", Settings{Objective: job.Objective{TaskType: tasks.SeqCls}}, []string{"at least two labels"}},
+		{"gpt2", Settings{
 			Objective: job.Objective{TaskType: tasks.SeqCls, Labels: labels, ClassWeights: []float64{1, 2}},
 		}, []string{"class_weights", "3 labels"}},
-		{"gpt2", job.Spec{Objective: job.Objective{TaskType: tasks.Seq2SeqLM}}, []string{"seq2seq_lm", "encoder"}},
+		{"gpt2", Settings{Objective: job.Objective{TaskType: tasks.Seq2SeqLM}}, []string{"seq2seq_lm", "encoder"}},
 	} {
 		tt.spec.Method, tt.spec.BaseModel = "full", "testdata/"+tt.dir
 		_, err := Inspect(tt.spec)

@@ -8,7 +8,6 @@ import (
 
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/job"
 	"carillon/job/rng"
 	"carillon/model/backend"
 	"carillon/model/decoding"
@@ -33,11 +32,11 @@ type Sampling struct {
 	Yield           func() error // see decoding.Config
 }
 
-// SamplingOf returns a job's Sampling for a lane, or for an evaluation batch, whose prompts have a padded length.
-func SamplingOf(spec job.Spec, length int, evaluation bool) Sampling {
+// Sampling returns how to sample for a lane, or for an evaluation batch, whose prompts have a padded length.
+func (s Settings) Sampling(length int, evaluation bool) Sampling {
 	c := Sampling{
-		Prompts: spec.MicroBatchSize, Length: length, Answers: spec.NumGenerations, MaxTokens: spec.MaxCompletionLength,
-		Stop: spec.StopTokens,
+		Prompts: s.MicroBatchSize, Length: length, Answers: s.NumGenerations, MaxTokens: s.MaxCompletionLength,
+		Stop: s.StopTokens,
 	}
 	if evaluation {
 		c.Prompts, c.Answers = c.Prompts*c.Answers, 1

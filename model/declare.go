@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"carillon/families"
-	"carillon/job"
 	"carillon/nn"
 )
 
@@ -43,13 +42,13 @@ func checkVirtualTokens(method nn.Method, traits nn.Traits) error {
 }
 
 // checkClass rejects a job whose result no class of transformers could load.
-func (m *Model) checkClass(spec job.Spec) error {
-	if spec.TaskType == "" || spec.TaskType.Generates() || spec.IsFitted() {
+func (m *Model) checkClass(settings Settings) error {
+	if settings.TaskType == "" || settings.TaskType.Generates() || settings.IsFittedFor(settings.TaskType) {
 		return nil
 	}
-	if _, err := families.ByModelType[m.config.Type].ClassFor(spec.TaskType.HF().Class); err != nil {
+	if _, err := families.ByModelType[m.config.Type].ClassFor(settings.TaskType.HF().Class); err != nil {
 		return fmt.Errorf("task_type %s: %w, so no other program could load the result; use another base model, or method feature",
-			spec.TaskType, err)
+			settings.TaskType, err)
 	}
 	return nil
 }

@@ -105,7 +105,7 @@ func newStepSession(b *testing.B, be *backend.Backend) *Session {
 	if *stepShape == "gpt2" {
 		targets = []string{"c_attn"}
 	}
-	s, err := m.NewSession(job.Spec{
+	s, err := m.NewSession(Settings{
 		Model:  job.Model{BF16: *stepBF16, GradientCheckpointing: *stepAgain},
 		Tuning: job.Tuning{Method: *stepMethod, LoRA: &job.LoRA{R: 8, LoraAlpha: 16, TargetModules: targets}},
 	})

@@ -115,7 +115,7 @@ func sumOnHost(t *testing.T, q allreduce.Quantizer, sum []int32, lanes []*Backwa
 
 func TestADeviceSumsItsLanesAsTheHostWould(t *testing.T) {
 	asIfLarge(t)
-	for name, spec := range map[string]job.Spec{
+	for name, spec := range map[string]Settings{
 		"float32": {Tuning: job.Tuning{Method: "full"}},
 		"bf16 with a loss term": {
 			Model:     job.Model{BF16: true},
@@ -221,17 +221,17 @@ func TestFlashAttentionIsRefusedWhereItCannotApply(t *testing.T) {
 	be := backendtest.StandInOnGo(t, 0)
 	for want, tt := range map[string]struct {
 		model *Model
-		spec  job.Spec
+		spec  Settings
 	}{
-		"only for decoder-only": {openModel(t, be, "bert-mlm"), job.Spec{Tuning: job.Tuning{Method: "full"}}},
-		"sample_packing": {modelOf(t, be, deepLlama), job.Spec{
+		"only for decoder-only": {openModel(t, be, "bert-mlm"), Settings{Tuning: job.Tuning{Method: "full"}}},
+		"sample_packing": {modelOf(t, be, deepLlama), Settings{
 			Tokenization: job.Tokenization{SamplePacking: true},
 			Tuning:       job.Tuning{Method: "full"},
 		}},
-		"method prefix": {modelOf(t, be, deepLlama), job.Spec{
+		"method prefix": {modelOf(t, be, deepLlama), Settings{
 			Tuning: job.Tuning{Method: "prefix", Prefix: &job.Prefix{NumVirtualTokens: 2}},
 		}},
-		"heads are 4 wide": {modelOf(t, be, strings.Replace(deepLlama, `heads": 4`, `heads": 8`, 1)), job.Spec{
+		"heads are 4 wide": {modelOf(t, be, strings.Replace(deepLlama, `heads": 4`, `heads": 8`, 1)), Settings{
 			Tuning: job.Tuning{Method: "full"},
 		}},
 	} {
@@ -252,7 +252,7 @@ func TestTheLeastMemoryIsEnough(t *testing.T) {
 	const encoder = `{"model_type": "bert", "architectures": ["BertModel"], "vocab_size": 8000, "hidden_size": 32, "intermediate_size": 64, "num_hidden_layers": 1,
 		"num_attention_heads": 2, "max_position_embeddings": 16, "type_vocab_size": 2}`
 	testtool.Long(t)
-	for config, spec := range map[string]job.Spec{
+	for config, spec := range map[string]Settings{
 		encoder: {Objective: job.Objective{TaskType: tasks.SeqCls, Labels: []string{"no", "yes"}}},
 		strings.Replace(deepLlama, "257", "8000", 1): {Model: job.Model{BF16: true, LoadIn4Bit: true}},
 	} {
@@ -260,7 +260,7 @@ func TestTheLeastMemoryIsEnough(t *testing.T) {
 		spec.BaseModel, spec.ReinitWeights, spec.MicroBatchSize, spec.SequenceLen = modelOf(t, backendtest.Go(t), config).dir, true, 2, 8
 		memory, err := MemoryOn(backend.StandIn, spec)
 		check(t, err)
-		m, err := Load(backendtest.StandIn(t, memory.Least), spec.BaseModel, OptionsOf(spec))
+		m, err := Load(backendtest.StandIn(t, memory.Least), spec.BaseModel, spec.Options())
 		check(t, err)
 		s, err := m.NewSession(spec)
 		check(t, err)
@@ -311,7 +311,7 @@ func TestGenerationUpdatesTheKVCacheInPlace(t *testing.T) {
 }
 
 func TestDevicesShareTheHostsWork(t *testing.T) {
-	spec := job.Spec{
+	spec := Settings{
 		Model:  job.Model{BF16: true},
 		Tuning: job.Tuning{Method: "lora", LoRA: &job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{methods.AllLinear}}},
 	}

@@ -5,7 +5,6 @@ import (
 
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/job"
 	"carillon/model/cost"
 	"carillon/nn"
 )
@@ -83,12 +82,12 @@ func (d dryRun) build(key unitKey, v values[shapeOf], look func(*Graph, []*Node)
 	return shapes[:p.outputs:p.outputs], shapes[p.outputs+p.cached:]
 }
 
-// Kernels lists what a device of a kind computes for the gradient of one lane with the spec's longest batch. The list is
+// Kernels lists what a device of a kind computes for the gradient of one lane with the job's longest batch. The list is
 // read off the graphs; nothing is compiled, and the weights may be missing.
-func Kernels(kind string, spec job.Spec) (all []cost.Kernel, err error) {
-	_, err = inspectWith(spec, kind, func(s *Session) error {
+func Kernels(kind string, settings Settings) (all []cost.Kernel, err error) {
+	_, err = inspectWith(settings, kind, func(s *Session) error {
 		return try(func() error {
-			for _, key := range append([]programKey{s.longestBatch(spec)}, s.terms.keys()...) {
+			for _, key := range append([]programKey{s.longestBatch(settings)}, s.terms.keys()...) {
 				dryRun{s, key}.eachProgram(func(p builtProgram) {
 					all = append(all, slices.Repeat(cost.Kernels(p.outputs, p.gradient), p.runs)...)
 				})

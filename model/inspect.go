@@ -124,12 +124,12 @@ func IsTuned(dir string) bool {
 }
 
 // KeepsHead reports whether a job starts from the trained head of its base model.
-func KeepsHead(spec job.Spec) bool {
-	arch, _ := architectureIn(spec.BaseModel)
+func KeepsHead(settings Settings) bool {
+	arch, _ := architectureIn(settings.BaseModel)
 	if arch == nil {
 		return false
 	}
-	t, _ := taskOf(spec, arch) // Inspect reports the error
+	t, _ := taskOf(settings, arch) // Inspect reports the error
 	return t.baseHead == keptHead || t.baseHead == widenedHead
 }
 
@@ -140,48 +140,48 @@ func HeadHasBias(dir string, task tasks.Task) bool {
 	return arch != nil && (arch.Describe().ScoreBias || !task.PerText())
 }
 
-// Inspect reads the facts of a spec's base model and its method, if it has one, and checks that the
+// Inspect reads the facts of a job's base model and its method, if it has one, and checks that the
 // tensors fit the configuration. It hashes the weights, but does not check them for NaN: Load's
 // sessions do.
-func Inspect(spec job.Spec) (Facts, error) {
-	f, err := inspect(spec, "")
+func Inspect(settings Settings) (Facts, error) {
+	f, err := inspect(settings, "")
 	if err == nil {
-		f.Hash, err = HashDir(spec.BaseModel, OptionsOf(spec))
+		f.Hash, err = HashDir(settings.BaseModel, settings.Options())
 	}
 	if err != nil {
-		return f, fmt.Errorf("base model %s: %w", hub.Portable(spec.BaseModel), err)
+		return f, fmt.Errorf("base model %s: %w", hub.Portable(settings.BaseModel), err)
 	}
 	return f, nil
 }
 
-// MemoryOn returns Facts.Memory for a kind of backend, and an error if that cannot train the spec.
-func MemoryOn(kind string, spec job.Spec) (Memory, error) {
-	f, err := inspect(spec, kind)
+// MemoryOn returns Facts.Memory for a kind of backend, and an error if that cannot train the job.
+func MemoryOn(kind string, settings Settings) (Memory, error) {
+	f, err := inspect(settings, kind)
 	return f.Memory, err
 }
 
 // inspect is Inspect without the hash, for a kind of backend or, with "", any.
-func inspect(spec job.Spec, kind string) (f Facts, err error) {
+func inspect(settings Settings, kind string) (f Facts, err error) {
 	var memory Memory
-	f, err = inspectWith(spec, kind, func(s *Session) (err error) {
-		memory, err = s.GradientMemory(spec)
+	f, err = inspectWith(settings, kind, func(s *Session) (err error) {
+		memory, err = s.GradientMemory(settings)
 		return err
 	})
 	f.Memory = memory
 	return f, err
 }
 
-// inspectWith finds all facts but the hash and the memory. If the spec has a method, look gets its session, which builds
+// inspectWith finds all facts but the hash and the memory. If the job has a method, look gets its session, which builds
 // graphs and runs none.
-func inspectWith(spec job.Spec, kind string, look func(*Session) error) (f Facts, err error) {
-	m, err := openForGraphs(spec.BaseModel, OptionsOf(spec))
+func inspectWith(settings Settings, kind string, look func(*Session) error) (f Facts, err error) {
+	m, err := openForGraphs(settings.BaseModel, settings.Options())
 	if err != nil {
 		return f, err
 	}
 	defer m.compute.Finalize()
 	f.Config, m.backendKind = m.config, kind
-	if spec.Method != "" {
-		err = f.declare(m, spec, look)
+	if settings.Method != "" {
+		err = f.declare(m, settings, look)
 	}
 	return f, err
 }
@@ -199,17 +199,17 @@ func openForGraphs(dir string, opts Options) (*Model, error) {
 	return m, err
 }
 
-// declare finds the parameters that a spec's method trains.
-func (f *Facts) declare(m *Model, spec job.Spec, look func(*Session) error) error {
-	method, err := methods.New(spec)
+// declare finds the parameters that a job's method trains.
+func (f *Facts) declare(m *Model, settings Settings, look func(*Session) error) error {
+	method, err := methods.New(settings.ForMethod())
 	if err != nil {
 		return err
 	}
-	task, err := m.taskFor(spec)
+	task, err := m.taskFor(settings)
 	if err != nil {
 		return err
 	}
-	if err := m.checkClass(spec); err != nil {
+	if err := m.checkClass(settings); err != nil {
 		return err
 	}
 	f.VirtualTokens = task.virtualTokens(method)
@@ -217,11 +217,11 @@ func (f *Facts) declare(m *Model, spec job.Spec, look func(*Session) error) erro
 	if err != nil {
 		return err
 	}
-	f.HeadNote = task.headNote(m.arch, job.MethodNamed(spec.Method))
+	f.HeadNote = task.headNote(m.arch, job.MethodNamed(settings.Method))
 	f.NewPooler = m.missingPooler(o.decls) != nil
 	f.CouldFlash = o.params.FlashObstacle() == ""
 	s := m.newSession(method, task, o)
-	if err := s.addTerms(spec); err != nil {
+	if err := s.addTerms(settings); err != nil {
 		return err
 	}
 	f.Trainables, f.TrainableSize = s.trainables.params, s.trainables.size

@@ -25,7 +25,7 @@ func TestPackedLlamasEqualUnpacked(t *testing.T) {
 
 // A classifier's head reads the last token of a row, with padding on either side.
 func TestLlamaClassifiesByTheLastToken(t *testing.T) {
-	spec := job.Spec{
+	spec := Settings{
 		Objective: job.Objective{TaskType: tasks.SeqCls, Labels: []string{"bad", "good", "neither"}},
 		Tuning:    job.Tuning{Method: "full"},
 		Batching:  job.Batching{Seed: 5},

@@ -6,7 +6,6 @@ import (
 
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model/backend"
 	"carillon/model/cost"
@@ -30,10 +29,10 @@ type Memory struct {
 	Operations  int   // nodes of the gradient's graph
 }
 
-// GradientMemory estimates the memory for a gradient of a spec's longest batch from its graph,
+// GradientMemory estimates the memory for a gradient of a job's longest batch from its graph,
 // without compiling it. If the batch exceeds the model's context, Activations is 0:
 // another check reports that error.
-func (s *Session) GradientMemory(spec job.Spec) (m Memory, err error) {
+func (s *Session) GradientMemory(settings Settings) (m Memory, err error) {
 	m.Frozen, m.Parts, m.Rounds = s.frozenBytes, len(s.trainables.parts), s.RoundsOnDevice()
 	for _, p := range s.trainables.packs {
 		m.Trained += precision.Bytes(s.trainables.formatOf(p), p.shape.Dimensions)
@@ -42,24 +41,24 @@ func (s *Session) GradientMemory(spec job.Spec) (m Memory, err error) {
 	for _, p := range s.trainables.parts {
 		m.Part = max(m.Part, 4*int64(p.to-p.from))
 	}
-	key := s.longestBatch(spec)
+	key := s.longestBatch(settings)
 	if s.trainables.size == 0 || s.checkShape(key) != nil {
 		return m, nil
 	}
 	return m, try(func() error {
 		m.measure(s, key)
 		m.addTerms(s)
-		m.addGroups(s, spec)
+		m.addGroups(s, settings)
 		m.addRounding(s)
 		m.addDownloads(s)
 		return nil
 	})
 }
 
-func (s *Session) longestBatch(spec job.Spec) programKey {
-	rows, _ := spec.PassShapes()
+func (s *Session) longestBatch(settings Settings) programKey {
+	rows := settings.Passes().Rows
 	return s.task.key(programKey{kind: gradients}, shard.Batch{
-		Rows: rows, Len: spec.SequenceLen + spec.MaxCompletionLength, TargetLen: cmp.Or(spec.MaxTargetLength, spec.SequenceLen),
+		Rows: rows, Len: settings.SequenceLen + settings.MaxCompletionLength, TargetLen: cmp.Or(settings.MaxTargetLength, settings.SequenceLen),
 	})
 }
 
@@ -101,16 +100,16 @@ func (p builtProgram) workspace(backendKind string) int64 {
 }
 
 // addGroups adds the further passes of a lane, the KV cache that samples its rows, and the reference.
-func (m *Memory) addGroups(s *Session, spec job.Spec) {
-	more := int64(spec.MaxPasses()-1) * m.Kept
+func (m *Memory) addGroups(s *Session, settings Settings) {
+	more := int64(settings.Passes().Max-1) * m.Kept
 	m.Kept, m.Activations, m.Unfused = m.Kept+more, m.Activations+more, m.Unfused+more
 	stack := s.units.stacks[0]
-	if spec.TaskType.Example() == tasks.Prompt {
-		tokens := spec.MicroBatchSize * spec.NumGenerations * (spec.SequenceLen + spec.MaxCompletionLength)
+	if settings.TaskType.Example() == tasks.Prompt {
+		tokens := settings.MicroBatchSize * settings.NumGenerations * (settings.SequenceLen + settings.MaxCompletionLength)
 		width := cmp.Or(stack.KVHeads*stack.HeadDim, s.model.config.Width)
 		m.Activations = max(m.Activations, 4*2*int64(tokens)*int64(stack.Count*width))
 	}
-	if spec.TaskType.Groups().Reference {
+	if settings.TaskType.Groups().Reference {
 		m.Frozen += m.Trained
 	}
 }

@@ -71,11 +71,11 @@ func TestMemoryFollowsTheRecipe(t *testing.T) {
 	for _, dir := range []string{"gpt2", "llama", "t5", "bert-mlm"} {
 		t.Run(dir, func(t *testing.T) {
 			base := memoryOf(t, dir, nil)
-			rows := memoryOf(t, dir, func(s *job.Spec) { s.MicroBatchSize *= 2 })
-			again := memoryOf(t, dir, func(s *job.Spec) { s.GradientCheckpointing = true })
-			half := memoryOf(t, dir, func(s *job.Spec) { s.BF16 = true })
-			full := memoryOf(t, dir, func(s *job.Spec) { s.Method, s.LoRA = "full", nil })
-			long := memoryOf(t, dir, func(s *job.Spec) { s.SequenceLen = 1 << 12 })
+			rows := memoryOf(t, dir, func(s *Settings) { s.MicroBatchSize *= 2 })
+			again := memoryOf(t, dir, func(s *Settings) { s.GradientCheckpointing = true })
+			half := memoryOf(t, dir, func(s *Settings) { s.BF16 = true })
+			full := memoryOf(t, dir, func(s *Settings) { s.Method, s.LoRA = "full", nil })
+			long := memoryOf(t, dir, func(s *Settings) { s.SequenceLen = 1 << 12 })
 			switch {
 			case base.Activations == 0 || base.Unfused < base.Activations || base.Frozen == 0 || base.Operations == 0:
 				t.Errorf("%+v: something is nothing", base)
@@ -96,9 +96,9 @@ func TestMemoryFollowsTheRecipe(t *testing.T) {
 
 // memoryOf inspects a fixture's model with method lora and 4 x 16 tokens; change edits
 // the spec.
-func memoryOf(t *testing.T, dir string, change func(*job.Spec)) Memory {
+func memoryOf(t *testing.T, dir string, change func(*Settings)) Memory {
 	t.Helper()
-	spec := job.Spec{
+	spec := Settings{
 		Model:        job.Model{BaseModel: filepath.Join("testdata", dir)},
 		Tokenization: job.Tokenization{SequenceLen: 16},
 		Tuning:       job.Tuning{Method: "lora"},

@@ -44,7 +44,6 @@ import (
 	"carillon/families"
 	"carillon/internal/hub"
 	"carillon/internal/safetensors"
-	"carillon/job"
 	"carillon/model/backend"
 	"carillon/model/backend/offload"
 	"carillon/nn"
@@ -65,11 +64,6 @@ type Options struct {
 	Bits int
 	// NoValues leaves all parameters without values, for a device that has only shapes. It needs ReinitWeights.
 	NoValues bool
-}
-
-// OptionsOf returns how a recipe loads its base model.
-func OptionsOf(spec job.Spec) Options {
-	return Options{ReinitWeights: spec.ReinitWeights, Seed: spec.Seed, Bits: spec.BaseBits()}
 }
 
 // Config describes a model to other packages.

@@ -23,7 +23,7 @@ var (
 
 // loraOf returns method lora with valid settings.
 func loraOf(l job.LoRA) nn.Method {
-	m, err := methods.New(job.Spec{Tuning: job.Tuning{Method: "lora", LoRA: &l}})
+	m, err := methods.New(methods.Settings{Tuning: job.Tuning{Method: "lora", LoRA: &l}})
 	if err != nil {
 		panic(err)
 	}
@@ -131,7 +131,7 @@ func TestLayerLRDecay(t *testing.T) {
 		},
 		"families/models/lfm2": {"model.embed_tokens.weight": 0.0625, "model.embedding_norm.weight": 1}, // its final norm
 	} {
-		facts, err := Inspect(job.Spec{
+		facts, err := Inspect(Settings{
 			Model:  job.Model{BaseModel: "testdata/" + dir},
 			Tuning: job.Tuning{Method: "full", LayerLRDecay: 0.5},
 		})

@@ -45,7 +45,7 @@ func TestSameGradientWithoutSharedMemory(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer m.Close()
-		s, err := m.NewSession(job.Spec{Tuning: job.Tuning{Method: "full"}})
+		s, err := m.NewSession(Settings{Tuning: job.Tuning{Method: "full"}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -105,7 +105,7 @@ func TestGradientInParts(t *testing.T) {
 func TestForgottenSessionsKeepTheirMemory(t *testing.T) {
 	m := openModel(t, backendtest.CPU(t), "gpt2")
 	func() {
-		if _, err := m.NewSession(job.Spec{Tuning: job.Tuning{Method: "full"}}); err != nil {
+		if _, err := m.NewSession(Settings{Tuning: job.Tuning{Method: "full"}}); err != nil {
 			t.Fatal(err)
 		}
 	}()

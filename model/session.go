@@ -4,7 +4,6 @@ import (
 	"errors"
 	"sync"
 
-	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model/precision"
@@ -41,27 +40,28 @@ type Session struct {
 	programs *programCache
 }
 
-// NewSession puts the method of a spec into the model, for the spec's task, with the
-// initial trainable parameters. A spec without a task has the one that the base model was
-// made for.
-func (m *Model) NewSession(spec job.Spec) (*Session, error) { return m.NewSessionBeside(nil, spec) }
+// NewSession puts a method into the model, with the initial trainable parameters. If the settings name no task, the session
+// has the one that the base model was made for.
+func (m *Model) NewSession(settings Settings) (*Session, error) {
+	return m.NewSessionBeside(nil, settings)
+}
 
 // NewSessionBeside is NewSession for the same model on an additional device. It shares the Memory of the first device's
 // session, unless that is nil.
-func (m *Model) NewSessionBeside(first *Session, spec job.Spec) (*Session, error) {
-	method, err := methods.New(spec)
+func (m *Model) NewSessionBeside(first *Session, settings Settings) (*Session, error) {
+	method, err := methods.New(settings.ForMethod())
 	if err != nil {
 		return nil, err
 	}
-	task, err := m.taskFor(spec)
+	task, err := m.taskFor(settings)
 	if err != nil {
 		return nil, err
 	}
-	s, err := m.sessionFor(method, task, spec.Seed, first)
+	s, err := m.sessionFor(method, task, settings.Seed, first)
 	if err != nil {
 		return nil, err
 	}
-	return s, s.addTerms(spec)
+	return s, s.addTerms(settings)
 }
 
 // sessionFor puts a method into the model for a task, with the initial trainable

@@ -71,42 +71,41 @@ func (t task) forArchitecture(arch families.Architecture) task {
 	return t
 }
 
-// taskOf returns a spec's task. A spec without one has the task that the base model was
-// made for.
-func taskOf(spec job.Spec, arch families.Architecture) (task, error) {
+// taskOf returns the task that the settings name, or else the one that the base model was made for.
+func taskOf(settings Settings, arch families.Architecture) (task, error) {
 	own := ownTask(arch)
 	t := own
-	if other := arch.Describe().OtherHead; other != "" && spec.TaskType == "" {
+	if other := arch.Describe().OtherHead; other != "" && settings.TaskType == "" {
 		return t, fmt.Errorf("the model's head (%s) is not supported; it can still be fine-tuned", other)
 	}
-	if spec.TaskType != "" {
-		if err := spec.TaskType.Check(); err != nil {
+	if settings.TaskType != "" {
+		if err := settings.TaskType.Check(); err != nil {
 			return t, err
 		}
-		t = task{name: spec.TaskType, labels: spec.Labels, outputs: len(spec.Labels), bias: spec.HeadBias}
+		t = task{name: settings.TaskType, labels: settings.Labels, outputs: len(settings.Labels), bias: settings.HeadBias}
 	}
 	switch {
 	case t.name.Output() == tasks.Number:
-		t.labels, t.outputs, t.scale, t.newHead = nil, 1, spec.TargetScale, spec.NewHead
+		t.labels, t.outputs, t.scale, t.newHead = nil, 1, settings.TargetScale, settings.NewHead
 	case t.name.HasClasses() && t.outputs == 0:
 		t.labels, t.outputs = own.labels, len(own.labels)
 	}
-	for _, w := range spec.ClassWeights {
+	for _, w := range settings.ClassWeights {
 		t.weights = append(t.weights, float32(w))
 	}
-	if spec.HeadLearningRate > 0 {
-		t.headRate = spec.HeadLearningRate / spec.LearningRate
+	if settings.HeadLearningRate > 0 {
+		t.headRate = settings.HeadLearningRate / settings.LearningRate
 	}
 	if t.name.Example() == tasks.Prompt {
-		t.temperature = spec.Temperature
-		for _, length := range spec.LengthBuckets {
-			t.samplings = append(t.samplings, SamplingOf(spec, length, false), SamplingOf(spec, length, true))
+		t.temperature = settings.Temperature
+		for _, length := range settings.LengthBuckets {
+			t.samplings = append(t.samplings, settings.Sampling(length, false), settings.Sampling(length, true))
 		}
 	}
-	t.packed, t.noise = spec.SamplePacking, spec.NeftuneNoiseAlpha
-	t.bf16, t.flash, t.recompute = spec.BF16, spec.FlashAttention, spec.GradientCheckpointing
+	t.packed, t.noise = settings.SamplePacking, settings.NeftuneNoiseAlpha
+	t.bf16, t.flash, t.recompute = settings.BF16, settings.FlashAttention, settings.GradientCheckpointing
 	t = t.forArchitecture(arch)
-	if err := t.check(arch); err != nil || spec.ReinitWeights && t.outputs > 0 {
+	if err := t.check(arch); err != nil || settings.ReinitWeights && t.outputs > 0 {
 		return t, err
 	}
 	t.baseHead = t.useOfHead(arch)
@@ -114,19 +113,19 @@ func taskOf(spec job.Spec, arch families.Architecture) (task, error) {
 }
 
 // taskFor is taskOf, with the modules of an embedding model.
-func (m *Model) taskFor(spec job.Spec) (t task, err error) {
-	if t, err = taskOf(spec, m.arch); err != nil || t.name.Output() != tasks.Vector {
+func (m *Model) taskFor(settings Settings) (t task, err error) {
+	if t, err = taskOf(settings, m.arch); err != nil || t.name.Output() != tasks.Vector {
 		return t, err
 	}
-	if t.modules, err = sentence.ReadWith(m.dir, spec.Pooling); err != nil {
+	if t.modules, err = sentence.ReadWith(m.dir, settings.Pooling); err != nil {
 		return t, err
 	}
 	if err := t.modules.LoadDense(m.dir, m.config.Width); err != nil {
 		return t, err
 	}
 	t.outputs = t.modules.Width(m.config.Width)
-	if slices.ContainsFunc(spec.MatryoshkaDims, func(n int) bool { return n > t.outputs }) {
-		err = fmt.Errorf("matryoshka_dims: %v; the model's embeddings have only %d numbers", spec.MatryoshkaDims, t.outputs)
+	if slices.ContainsFunc(settings.MatryoshkaDims, func(n int) bool { return n > t.outputs }) {
+		err = fmt.Errorf("matryoshka_dims: %v; the model's embeddings have only %d numbers", settings.MatryoshkaDims, t.outputs)
 	}
 	return t, err
 }

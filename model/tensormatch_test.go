@@ -95,7 +95,7 @@ func TestEmbeddingsAreFoundUnderTheirCopies(t *testing.T) {
 // A bare encoder can get a new classification head, but no masked-LM head: a random one
 // would predict noise. Heads of other tasks in its file are no error.
 func TestFilesWithOtherHeads(t *testing.T) {
-	spec := job.Spec{
+	spec := Settings{
 		Model:     job.Model{BaseModel: "testdata/bert-base"},
 		Objective: job.Objective{TaskType: tasks.SeqCls, Labels: []string{"a", "b"}},
 		Tuning:    job.Tuning{Method: "full"},
@@ -127,7 +127,7 @@ func TestTasksMustFitTheArchitecture(t *testing.T) {
 		{"gpt2", tasks.MaskedLM, "masked_lm needs an encoder"},
 		{"llama", tasks.Seq2SeqLM, "needs an encoder-decoder model"},
 	} {
-		spec := job.Spec{
+		spec := Settings{
 			Model:     job.Model{BaseModel: "testdata/" + tt.dir},
 			Objective: job.Objective{TaskType: tt.task},
 			Tuning:    job.Tuning{Method: "full"},
@@ -143,7 +143,7 @@ func TestTasksMustFitTheArchitecture(t *testing.T) {
 // length.
 func TestDecoderBatches(t *testing.T) {
 	m := openModel(t, backendtest.Go(t), "t5")
-	s, err := m.NewSession(job.Spec{Tuning: job.Tuning{Method: "full"}})
+	s, err := m.NewSession(Settings{Tuning: job.Tuning{Method: "full"}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -115,7 +115,7 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, info wire.JobIn
 
 // load loads the base model onto each device, and applies the job's method to it. It returns the first device's model.
 func (c compiler) load(be *backend.Backend, spec job.Spec, leftOut []int) (*model.Model, *devices, error) {
-	options := model.OptionsOf(spec)
+	options := model.SettingsOf(spec).Options()
 	all := &devices{log: c.log}
 	options.ShareDir = c.Weights
 	if c.Recompute && be.Kind() == backend.CPU {
@@ -139,7 +139,7 @@ func (c compiler) load(be *backend.Backend, spec job.Spec, leftOut []int) (*mode
 	go func() { _, _ = first.Hash() }() // takes seconds for a large model; the caller waits for it
 	var session *model.Session
 	for i, m := range models {
-		if session, err = m.NewSessionBeside(session, spec); err != nil {
+		if session, err = m.NewSessionBeside(session, model.SettingsOf(spec)); err != nil {
 			return nil, nil, err
 		}
 		all.all = append(all.all, &device{Session: session, backend: used[i]})

@@ -24,7 +24,8 @@ type objective struct {
 }
 
 func newObjective(s *sessions, allowPrograms bool) (o objective, err error) {
-	o = objective{groups.Objective{Spec: s.spec, Graders: grader.Set{Graders: s.spec.Graders, AllowPrograms: allowPrograms}}, s}
+	graders := grader.Set{Graders: s.spec.Graders, AllowPrograms: allowPrograms}
+	o = objective{groups.Objective{Settings: model.SettingsOf(s.spec), Graders: graders}, s}
 	if s.spec.TaskType.Groups().Sampled {
 		o.Tokenizer, err = model.OpenTokenizer(s.spec.BaseModel)
 	}
@@ -40,7 +41,7 @@ func (o objective) keepReference(ctx context.Context, store objstore.Store) erro
 }
 
 func (o objective) Width() int {
-	if !o.Spec.TaskType.Groups().InBatch {
+	if !o.Settings.TaskType.Groups().InBatch {
 		return 0
 	}
 	return o.sessions.first.Outputs()

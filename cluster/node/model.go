@@ -83,7 +83,7 @@ func newSessions(be *backend.Backend, all *devices, spec job.Spec) (*sessions, e
 	if be.Threads() < 2 && !spec.TaskType.Groups().InBatch {
 		return s, nil
 	}
-	m, err := s.first.GradientMemory(spec)
+	m, err := s.first.GradientMemory(model.SettingsOf(spec))
 	s.activations = m.Activations
 	return s, err
 }

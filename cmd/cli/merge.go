@@ -105,7 +105,7 @@ func (f *mergeFlags) locate(cmd *cobra.Command) (mergeFunc, error) {
 		return nil, err
 	}
 	f.base = cmp.Or(f.base, info.Base)
-	if note := job.BaseNote(info.Spec.BaseBits(), f.unquantized); note != "" {
+	if note := job.BaseNote(info.BaseBits, f.unquantized); note != "" {
 		cmd.PrintErrln(note)
 	}
 	return func(dir, base, adapter string, scale float64) (export.Scaled, error) {

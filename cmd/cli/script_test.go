@@ -150,7 +150,7 @@ func checkpointOf(id job.ID, adapter, base string) (checkpoint.Manifest, []byte,
 	if err != nil {
 		return checkpoint.Manifest{}, nil, err
 	}
-	spec.LoRA = info.Spec.LoRA
+	spec.LoRA = info.LoRA
 	hash, err := model.HashDir(base, model.Options{})
 	if err != nil {
 		return checkpoint.Manifest{}, nil, err

@@ -102,7 +102,7 @@ func newSetup(p *plan.Plan, m Machines) (j setup, err error) {
 	if j.plan, err = j.plan.OnBackend(); err != nil {
 		return j, err
 	}
-	kernels, err := model.Kernels(m.Device.Kind, spec)
+	kernels, err := model.Kernels(m.Device.Kind, model.SettingsOf(spec))
 	j.addKernels(kernels, fill(p))
 	return j, err
 }

@@ -61,7 +61,7 @@ func checkNear(t *testing.T, what string, got, want, tolerance float64) {
 // Six FLOPs for a parameter and a token (Kaplan et al., 2020, section 2.1), and nine half products of flash attention.
 func TestFLOPsAreThoseOfTheLiterature(t *testing.T) {
 	p := llama1B(t, "reinit_weights=true")
-	kernels, err := model.Kernels(H100.Kind, p.Spec)
+	kernels, err := model.Kernels(H100.Kind, model.SettingsOf(p.Spec))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -23,12 +23,12 @@ type Lane struct {
 
 // MeasureLane measures a causal language model's job on a device, with a batch of its longest length.
 func MeasureLane(device *backend.Backend, spec job.Spec) (l Lane, err error) {
-	m, err := model.Load(device, spec.BaseModel, model.OptionsOf(spec))
+	m, err := model.Load(device, spec.BaseModel, model.SettingsOf(spec).Options())
 	if err != nil {
 		return l, err
 	}
 	defer func() { err = errors.Join(err, m.Close()) }()
-	s, err := m.NewSession(spec)
+	s, err := m.NewSession(model.SettingsOf(spec))
 	if err != nil {
 		return l, err
 	}
@@ -36,7 +36,7 @@ func MeasureLane(device *backend.Backend, spec job.Spec) (l Lane, err error) {
 	if err := l.run(device, s, spec); err != nil {
 		return l, err
 	}
-	memory, err := s.GradientMemory(spec)
+	memory, err := s.GradientMemory(model.SettingsOf(spec))
 	if err != nil {
 		return l, err
 	}
@@ -60,7 +60,7 @@ func (l *Lane) run(device *backend.Backend, s *model.Session, spec job.Spec) (er
 }
 
 func (l *Lane) addRoofline(c backend.Choice, spec job.Spec) error {
-	kernels, err := model.Kernels(c.Kind, spec)
+	kernels, err := model.Kernels(c.Kind, model.SettingsOf(spec))
 	device, isKnown := DeviceOf(c.Device, c.Memory)
 	for _, k := range kernels {
 		l.FLOPs += k.FLOPs

@@ -50,7 +50,7 @@ func (p *Plan) followModules() error {
 	}
 	if s.Pooling == "" && s.InitFrom != "" {
 		info, _, _ := export.Open(s.InitFrom) // whoever loads its weights reports an error
-		s.Pooling = info.Spec.Pooling
+		s.Pooling = info.Pooling
 	}
 	if s.Pooling == "" {
 		s.Pooling = cmp.Or(own.Pooling, "mean")
@@ -68,7 +68,7 @@ func (p *Plan) inspectBase(ctx context.Context) (err error) {
 	p.freezeHostTable()
 	s := p.Spec
 	s.ReinitWeights = s.ReinitWeights || p.noWeights != nil // config.json alone gives the shapes
-	p.Base, err = model.Inspect(s)
+	p.Base, err = model.Inspect(model.SettingsOf(s))
 	if err != nil || !p.Base.NewPooler || s.Method != "lora" || s.InitFrom != "" || p.savesPooler() {
 		return err
 	}

@@ -26,9 +26,11 @@ func (p *Plan) readData(ctx context.Context, env run.Env) error {
 	if err != nil {
 		return err
 	}
-	if p.Spec, err = export.InheritSection(p.Spec); err != nil {
+	tuning, err := export.InheritSection(p.Spec.Tuning, p.Spec.BaseModel)
+	if err != nil {
 		return err
 	}
+	p.Spec = p.Spec.WithSectionOf(job.Spec{Tuning: tuning})
 	if p.corpus, err = data.LoadFor(ctx, p.Spec, base, env); err != nil {
 		return err
 	}
@@ -66,14 +68,14 @@ func needsNewHead(spec job.Spec, env run.Env) (bool, error) {
 		return !spec.TargetScale.Near(from.Unit), err
 	}
 	info, _, err := export.Open(spec.InitFrom)
-	if err == nil && info.Spec.TaskType.Output() == tasks.Number && info.Spec.Input.Unit == (job.Scale{}) {
+	if err == nil && info.TaskType.Output() == tasks.Number && info.Input.Unit == (job.Scale{}) {
 		env.Emit(run.Warning{
 			Text: "init_from: the adapter does not say in which unit it predicts, and its head is kept; " +
 				"if your targets have another unit, omit init_from",
 		})
 		return false, nil
 	}
-	return !spec.TargetScale.Near(info.Spec.Input.Unit), err
+	return !spec.TargetScale.Near(info.Input.Unit), err
 }
 
 // resolveTask is data.Corpus.Resolve for a job that may start from a classifier. The job takes the labels of
@@ -100,7 +102,7 @@ func labelsAtStart(spec job.Spec) []string {
 		return model.Classes(spec.BaseModel)
 	}
 	info, _, _ := export.Open(spec.InitFrom) // whoever loads its weights reports an error
-	return info.Spec.Labels
+	return info.Labels
 }
 
 // hasNewClassifier reports whether a job starts with an untrained classification head.
@@ -111,7 +113,7 @@ func hasNewClassifier(spec job.Spec) bool {
 	if spec.InitFrom != "" {
 		return !slices.Equal(labelsAtStart(spec), spec.Labels)
 	}
-	return !model.KeepsHead(spec)
+	return !model.KeepsHead(model.SettingsOf(spec))
 }
 
 // choose chooses the automatic settings.

@@ -176,7 +176,7 @@ func (p *Plan) loadInit(_ context.Context, env run.Env) (err error) {
 	if p.noWeights != nil { // an adapter names its base model by the hash of the weights
 		return nil
 	}
-	p.Init, err = export.LoadInitWeights(p.Spec, p.Base.Hash, p.Trainables())
+	p.Init, err = export.LoadInitWeights(model.SettingsOf(p.Spec), p.Base.Hash, p.Trainables())
 	p.Spec.InitSHA256 = p.Init.SHA256
 	if p.Init.Note != "" {
 		p.notes = append(p.notes, "init_from: "+p.Init.Note)

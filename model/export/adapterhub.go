@@ -153,7 +153,7 @@ func (f *factors) UnmarshalJSON(b []byte) error {
 // files of its own. A head that was not trained is the base's, and is not written.
 func writeHub(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum string, err error) {
 	head, bottlenecks := splitHead(tensors)
-	if err := checkHead(a.Spec.TaskType, head); err != nil {
+	if err := checkHead(a.TaskType, head); err != nil {
 		return "", err
 	}
 	c, err := a.hub(bottlenecks)
@@ -197,7 +197,7 @@ func writeConfig(path string, config any) error {
 
 // hub returns the contents of adapter_config.json.
 func (a AdapterInfo) hub(tensors []safetensors.Tensor) (c hubConfig, err error) {
-	if a.Spec.Bottleneck == nil {
+	if a.Bottleneck == nil {
 		return c, fmt.Errorf("the job has no section bottleneck")
 	}
 	for _, t := range tensors {
@@ -211,27 +211,27 @@ func (a AdapterInfo) hub(tensors []safetensors.Tensor) (c hubConfig, err error) 
 	if c.ModelClass, err = className(c.ModelType, a.classSuffix(c.ModelType)); err != nil {
 		return c, err
 	}
-	c.Config = bottleneckOf(*a.Spec.Bottleneck, c.HiddenSize)
+	c.Config = bottleneckOf(*a.Bottleneck, c.HiddenSize)
 	return c, nil
 }
 
 // classSuffix returns the end of the name of the model's class.
 func (a AdapterInfo) classSuffix(modelType string) string {
-	if f, ok := families.ByModelType[modelType]; ok && !a.Spec.TaskType.HasHead() {
+	if f, ok := families.ByModelType[modelType]; ok && !a.TaskType.HasHead() {
 		return f.Heads[0]
 	}
-	return a.Spec.TaskType.HF().Class
+	return a.TaskType.HF().Class
 }
 
 // hubHead returns the contents of head_config.json for the model's own head, which has no
 // name.
 func (a AdapterInfo) hubHead(c hubConfig) hubHeadConfig {
-	h := hubHeadConfig{c, map[string]int{}, len(a.Spec.Labels)}
+	h := hubHeadConfig{c, map[string]int{}, len(a.Labels)}
 	h.Config, h.Name = nil, nil
-	for i, label := range a.Spec.Labels {
+	for i, label := range a.Labels {
 		h.Labels[label] = i
 	}
-	if a.Spec.TaskType.Output() == tasks.Number {
+	if a.TaskType.Output() == tasks.Number {
 		h.Labels, h.NumLabels = map[string]int{"LABEL_0": 0}, 1
 	}
 	return h

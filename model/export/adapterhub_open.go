@@ -33,7 +33,7 @@ func openHub(dir string, config []byte) (AdapterInfo, []safetensors.Tensor, erro
 	if tensors, err = renamed(tensors, c); err != nil {
 		return AdapterInfo{}, nil, fmt.Errorf("%s: %w", hubWeightsFile, err)
 	}
-	head, err := openHubHead(dir, &info.Spec)
+	head, err := openHubHead(dir, &info.Settings)
 	if err != nil {
 		return AdapterInfo{}, nil, err
 	}
@@ -56,12 +56,11 @@ func parseHub(data []byte) (c hubConfig, info AdapterInfo, err error) {
 	if err != nil {
 		return c, info, fmt.Errorf("config: %w", err)
 	}
-	spec := job.Spec{
-		Model:     job.Model{BaseModel: c.ModelName},
-		Objective: job.Objective{TaskType: taskFromClass(c.ModelType, c.ModelClass)},
-		Tuning:    job.Tuning{Method: "adapter", Bottleneck: b},
+	settings := Settings{
+		TaskType: taskFromClass(c.ModelType, c.ModelClass),
+		Tuning:   job.Tuning{Method: "adapter", Bottleneck: b},
 	}
-	return c, AdapterInfo{Base: c.ModelName, Spec: spec}, nil
+	return c, AdapterInfo{Settings: settings, Base: c.ModelName}, nil
 }
 
 // knownBottleneck returns an error for an unknown key, unless its value is empty.
@@ -123,8 +122,8 @@ func renamed(tensors []safetensors.Tensor, c hubConfig) (out []safetensors.Tenso
 	return out, nil
 }
 
-// openHubHead reads a classifier's head, and sets spec's task and labels.
-func openHubHead(dir string, spec *job.Spec) ([]safetensors.Tensor, error) {
+// openHubHead reads a classifier's head, and sets the task and the labels.
+func openHubHead(dir string, settings *Settings) ([]safetensors.Tensor, error) {
 	data, err := bounded.ReadFile(filepath.Join(dir, hubHeadConfigFile), bounded.Config)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
@@ -144,10 +143,10 @@ func openHubHead(dir string, spec *job.Spec) ([]safetensors.Tensor, error) {
 	if len(head) == 0 {
 		return nil, nil
 	}
-	if spec.TaskType, spec.Labels, err = headTask(spec.TaskType, head); err != nil {
+	if settings.TaskType, settings.Labels, err = headTask(settings.TaskType, head); err != nil {
 		return nil, fmt.Errorf("%s: %w", hubHeadFile, err)
 	}
-	nameLabels(spec.Labels, numbers)
+	nameLabels(settings.Labels, numbers)
 	return head, nil
 }
 

@@ -19,9 +19,9 @@ func hubOf(t *testing.T, dir string) AdapterInfo {
 	t.Helper()
 	kind, model, _ := strings.Cut(dir, "-")
 	info := modelOf(t, model)
-	info.Spec.Method, info.Spec.Bottleneck = "adapter", &job.Bottleneck{Architecture: kind, ReductionFactor: 4}
+	info.Method, info.Bottleneck = "adapter", &job.Bottleneck{Architecture: kind, ReductionFactor: 4}
 	if kind == "cross" {
-		info.Spec.Bottleneck.Architecture, info.Spec.Bottleneck.CrossAdapter = "double_seq_bn", true
+		info.Bottleneck.Architecture, info.Bottleneck.CrossAdapter = "double_seq_bn", true
 	}
 	return info
 }
@@ -49,9 +49,9 @@ func TestBottlenecksAreWhatAdapterHubWrites(t *testing.T) {
 			if err != nil || !reflect.DeepEqual(back, tensors) || !reflect.DeepEqual(again, read) {
 				t.Errorf("what is read back is not what was written (%v)", err)
 			}
-			if !reflect.DeepEqual(read.Spec.Labels, info.Spec.Labels) || read.Spec.TaskType != info.Spec.TaskType ||
+			if !reflect.DeepEqual(read.Labels, info.Labels) || read.TaskType != info.TaskType ||
 				read.Base != info.Base {
-				t.Errorf("read as %+v", read.Spec)
+				t.Errorf("read as %+v", read.Settings)
 			}
 			checkHub(t, out, theirs)
 		})
@@ -134,8 +134,8 @@ func TestBottlenecksAreReadAsTheyWereWritten(t *testing.T) {
 			t.Fatal(err)
 		}
 		text = []byte(strings.Replace(string(text), `"name": ""`, `"name": "x"`, 1))
-		if _, info, err := parseHub(text); err != nil || !reflect.DeepEqual(*info.Spec.Bottleneck, b) {
-			t.Errorf("read %+v (%v), want %+v", info.Spec.Bottleneck, err, b)
+		if _, info, err := parseHub(text); err != nil || !reflect.DeepEqual(*info.Bottleneck, b) {
+			t.Errorf("read %+v (%v), want %+v", info.Bottleneck, err, b)
 		}
 	}
 }
@@ -205,8 +205,8 @@ func TestBottlenecksThatDoNotFitAreRefused(t *testing.T) {
 	}{
 		{hubOf(t, "seq_bn-gpt2"), other, "transformer.wte.weight"},
 		{hubOf(t, "seq_bn-bert-cls"), tensors, "has no tensor of its head"},
-		{AdapterInfo{Spec: job.Spec{Tuning: job.Tuning{Method: "adapter"}}}, tensors, "section bottleneck"},
-		{AdapterInfo{Spec: job.Spec{Tuning: job.Tuning{Method: "adapter", Bottleneck: &job.Bottleneck{}}}}, tensors, "model_type"},
+		{AdapterInfo{Settings: Settings{Tuning: job.Tuning{Method: "adapter"}}}, tensors, "section bottleneck"},
+		{AdapterInfo{Settings: Settings{Tuning: job.Tuning{Method: "adapter", Bottleneck: &job.Bottleneck{}}}}, tensors, "model_type"},
 	} {
 		if _, err := Adapter(filepath.Join(t.TempDir(), "adapter"), tt.info, tt.tensors); err == nil ||
 			!strings.Contains(err.Error(), tt.want) {
@@ -223,8 +223,8 @@ func FuzzParseHub(f *testing.F) {
 	f.Add(data)
 	f.Add([]byte(`{"config":{"scaling":"channel","reduction_factor":{"1":2,"default":4},"output_adapter":true},"name":"x"}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if _, info, err := parseHub(b); err == nil && !(info.Spec.Bottleneck.ReductionFactor > 0) {
-			t.Errorf("%+v was taken", info.Spec.Bottleneck)
+		if _, info, err := parseHub(b); err == nil && !(info.Bottleneck.ReductionFactor > 0) {
+			t.Errorf("%+v was taken", info.Bottleneck)
 		}
 	})
 }

@@ -10,7 +10,6 @@ import (
 	"carillon/data/chat"
 	"carillon/internal/bounded"
 	"carillon/internal/hub"
-	"carillon/job"
 	"carillon/model"
 )
 
@@ -21,8 +20,8 @@ const (
 )
 
 // writeChatTemplate writes the recipe's chat template, if it has one, so that other tools prompt the model as in training.
-func writeChatTemplate(dir string, spec job.Spec) error {
-	text, err := chat.TemplateText(spec.ChatTemplate)
+func writeChatTemplate(dir string, settings Settings) error {
+	text, err := chat.TemplateText(settings.ChatTemplate)
 	if text == "" || err != nil {
 		return err
 	}
@@ -32,10 +31,10 @@ func writeChatTemplate(dir string, spec job.Spec) error {
 // writeModelTemplate is writeChatTemplate for a model, whose tokenizer files are in dir. chat_template_kwargs become the
 // template's defaults. A processor's chat_template.json is converted, because tokenizers and GGUF do not read it, and
 // processors prefer it to the trained template.
-func writeModelTemplate(dir string, spec job.Spec) error {
-	processorFile, kwargs := filepath.Join(dir, "chat_template.json"), spec.Input.ChatTemplateKwargs
+func writeModelTemplate(dir string, settings Settings) error {
+	processorFile, kwargs := filepath.Join(dir, "chat_template.json"), settings.Input.ChatTemplateKwargs
 	_, errProcessor := os.Stat(processorFile)
-	if err := writeChatTemplate(dir, spec); err != nil || kwargs == "" && errProcessor != nil {
+	if err := writeChatTemplate(dir, settings); err != nil || kwargs == "" && errProcessor != nil {
 		return err
 	}
 	tok, err := model.OpenTokenizer(dir)
@@ -50,10 +49,10 @@ func writeModelTemplate(dir string, spec job.Spec) error {
 }
 
 // copyNamedTemplates copies the base's other chat templates, such as that for tools, unless the model has learned the recipe's.
-func copyNamedTemplates(dir, baseDir string, spec job.Spec) error {
+func copyNamedTemplates(dir, baseDir string, settings Settings) error {
 	from, to := filepath.Join(baseDir, hub.TemplatesDir), filepath.Join(dir, hub.TemplatesDir)
 	entries, err := os.ReadDir(from)
-	if spec.ChatTemplate != "" || errors.Is(err, os.ErrNotExist) {
+	if settings.ChatTemplate != "" || errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
 	if err != nil {

@@ -10,7 +10,6 @@ import (
 	"carillon/families"
 	"carillon/internal/bounded"
 	"carillon/internal/safetensors"
-	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model"
@@ -53,20 +52,20 @@ func headTask(named tasks.Task, head []safetensors.Tensor) (task tasks.Task, lab
 	return tasks.SeqCls, labels, nil
 }
 
-// specOn returns the adapter's spec on the base model in dir. PEFT's format has no names of labels, and does not
+// settingsOn returns the adapter's settings on the base model in dir. PEFT's format has no names of labels, and does not
 // say whether a text has one label or several. So without our metadata a base with a head of the same kind and size
 // decides, as in transformers.
-func (a AdapterInfo) specOn(dir string) job.Spec {
+func (a AdapterInfo) settingsOn(dir string) Settings {
 	var base nn.Head
 	config, _ := bounded.ReadFile(filepath.Join(dir, configFile), bounded.Config) // whoever loads the model reports an error
-	if json.Unmarshal(config, &base) != nil || a.BaseSHA256 != "" || !a.Spec.TaskType.HasClasses() {
-		return a.Spec
+	if json.Unmarshal(config, &base) != nil || a.BaseSHA256 != "" || !a.TaskType.HasClasses() {
+		return a.Settings
 	}
-	if task := base.HeadTask(); task.HF().Class == a.Spec.TaskType.HF().Class && base.Outputs() == len(a.Spec.Labels) &&
-		sameLabels(a.Spec.Labels, base.Classes()) {
-		a.Spec.TaskType, a.Spec.Labels = task, base.Classes()
+	if task := base.HeadTask(); task.HF().Class == a.TaskType.HF().Class && base.Outputs() == len(a.Labels) &&
+		sameLabels(a.Labels, base.Classes()) {
+		a.TaskType, a.Labels = task, base.Classes()
 	}
-	return a.Spec
+	return a.Settings
 }
 
 // splitHead splits off the tensors of a classifier's head.
@@ -106,7 +105,7 @@ func className(modelType, purpose string) (string, error) {
 
 // setTask adapts a base model's configuration to a task, as transformers reads it: the class
 // and, for a classifier, labels by number, numbers by label, and the kind of loss.
-func setTask(config map[string]json.RawMessage, spec job.Spec) error {
+func setTask(config map[string]json.RawMessage, settings Settings) error {
 	var modelType string
 	_ = json.Unmarshal(config["model_type"], &modelType) // className returns the error
 	purpose, values := "ForMaskedLM", map[string]any{}
@@ -116,12 +115,12 @@ func setTask(config map[string]json.RawMessage, spec job.Spec) error {
 	for _, key := range []string{"id2label", "label2id", "num_labels", "_num_labels", "problem_type"} { // of the base model's head
 		delete(config, key)
 	}
-	if !spec.TaskType.PredictsTokens() {
-		purpose = spec.TaskType.HF().Class
+	if !settings.TaskType.PredictsTokens() {
+		purpose = settings.TaskType.HF().Class
 	}
-	if spec.TaskType.HasHead() {
-		labels := spec.Labels
-		if spec.TaskType.Output() == tasks.Number {
+	if settings.TaskType.HasHead() {
+		labels := settings.Labels
+		if settings.TaskType.Output() == tasks.Number {
 			labels = []string{"LABEL_0"}
 		}
 		names, numbers := map[string]string{}, map[string]int{}
@@ -129,7 +128,7 @@ func setTask(config map[string]json.RawMessage, spec job.Spec) error {
 			names[strconv.Itoa(i)], numbers[label] = label, i
 		}
 		values["id2label"], values["label2id"] = names, numbers
-		if problem := spec.TaskType.HF().ProblemType; problem != "" {
+		if problem := settings.TaskType.HF().ProblemType; problem != "" {
 			values["problem_type"] = problem
 		}
 	}

@@ -20,7 +20,7 @@ func (a *AdapterInfo) takeCopies(tensors []safetensors.Tensor) []safetensors.Ten
 		}
 		module := name[strings.LastIndex(name, ".")+1:]
 		isEmbedding := name+".weight" == strings.TrimPrefix(t.Name, peftPrefix) && slices.Contains(embeddingLayers, module)
-		isCopy := isLayer || isEmbedding && !slices.Contains(a.Spec.LoRA.ModulesToSave, module)
+		isCopy := isLayer || isEmbedding && !slices.Contains(a.LoRA.ModulesToSave, module)
 		if isCopy {
 			a.copies = append(a.copies, safetensors.Tensor{Name: name + ".weight", Shape: t.Shape, Data: t.Data})
 		}

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"carillon/internal/safetensors"
-	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/backend/backendtest"
@@ -43,7 +42,7 @@ func TestDirectoriesOfOtherLibrariesGiveTheSameLogits(t *testing.T) {
 				t.Fatal(err)
 			}
 			base, _, _ := strings.Cut(name, "/")
-			s := adapted(t, base, info.Spec, tensors)
+			s := adapted(t, base, info.Settings, tensors)
 			got, err := outputs(s, batchOf(t, base))
 			if err != nil {
 				t.Fatal(err)
@@ -55,14 +54,14 @@ func TestDirectoriesOfOtherLibrariesGiveTheSameLogits(t *testing.T) {
 
 // adapted returns a base of the model tests with an adapter's tensors, which must be all
 // that is trained.
-func adapted(t *testing.T, base string, spec job.Spec, tensors []safetensors.Tensor) *model.Session {
+func adapted(t *testing.T, base string, spec export.Settings, tensors []safetensors.Tensor) *model.Session {
 	t.Helper()
 	m, err := model.Load(backendtest.Go(t), "../testdata/"+base, model.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { m.Close() })
-	s, err := m.NewSession(spec)
+	s, err := m.NewSession(spec.ForSession())
 	if err != nil {
 		t.Fatal(err)
 	}

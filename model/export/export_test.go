@@ -22,7 +22,7 @@ import (
 // classifierOf is an adapter with the configuration of testdata/lora-gpt2-cls.
 func classifierOf() AdapterInfo {
 	a := adapterOf("c_attn")
-	a.Base, a.Spec.TaskType, a.Spec.Labels = "models/gpt2-cls", tasks.SeqCls, []string{"negative", "neutral", "positive"}
+	a.Base, a.TaskType, a.Labels = "models/gpt2-cls", tasks.SeqCls, []string{"negative", "neutral", "positive"}
 	return a
 }
 
@@ -30,7 +30,7 @@ func classifierOf() AdapterInfo {
 func adapterOf(targets ...string) AdapterInfo {
 	return AdapterInfo{
 		Base: "models/gpt2", FanInFanOut: true,
-		Spec: job.Spec{Tuning: job.Tuning{Method: "lora", LoRA: &job.LoRA{R: 4, LoraAlpha: 8, TargetModules: targets, Bias: "none"}}},
+		Settings: Settings{Tuning: job.Tuning{Method: "lora", LoRA: &job.LoRA{R: 4, LoraAlpha: 8, TargetModules: targets, Bias: "none"}}},
 	}
 }
 
@@ -124,8 +124,8 @@ func TestAllLinearNamesEachModule(t *testing.T) {
 	}
 	info, again, err := Open(out)
 	if want := []string{"transformer.h.0.attn.c_attn", "transformer.h.1.attn.c_attn"}; err != nil ||
-		!slices.Equal(info.Spec.LoRA.TargetModules, want) {
-		t.Errorf("target_modules is %q (%v), want %q", info.Spec.LoRA.TargetModules, err, want)
+		!slices.Equal(info.LoRA.TargetModules, want) {
+		t.Errorf("target_modules is %q (%v), want %q", info.LoRA.TargetModules, err, want)
 	}
 	if !reflect.DeepEqual(again, tensors) {
 		t.Error("what is read back is not what was written")
@@ -134,14 +134,13 @@ func TestAllLinearNamesEachModule(t *testing.T) {
 
 func TestAnAdaptersConfigurationIsReadBack(t *testing.T) {
 	language, classifier := adapterOf("c_attn"), classifierOf()
-	language.Spec.TaskType, classifier.Spec.Labels = tasks.CausalLM, []string{"LABEL_0", "LABEL_1", "LABEL_2"}
+	language.TaskType, classifier.Labels = tasks.CausalLM, []string{"LABEL_0", "LABEL_1", "LABEL_2"}
 	for _, tt := range []struct {
 		dir  string
 		want AdapterInfo
 		n    int
 	}{{"lora-gpt2", language, 4}, {"lora-gpt2-cls", classifier, 5}} {
-		tt.want.Spec.BaseModel = tt.want.Base
-		tt.want.Spec.LoRA.RankPattern, tt.want.Spec.LoRA.AlphaPattern = map[string]int{}, map[string]float64{}
+		tt.want.LoRA.RankPattern, tt.want.LoRA.AlphaPattern = map[string]int{}, map[string]float64{}
 		if info, tensors, err := Open("testdata/" + tt.dir); err != nil || len(tensors) != tt.n || !reflect.DeepEqual(info, tt.want) {
 			t.Errorf("%s: read %+v and %d tensors, want %+v and %d; %v", tt.dir, info, len(tensors), tt.want, tt.n, err)
 		}
@@ -197,8 +196,8 @@ func TestWhatPEFTWritesInSeveralWaysIsRead(t *testing.T) {
 	} {
 		info, err := parseLoRA([]byte(`{"peft_type": "LORA", ` + text + `}`))
 		want.R, want.LoraAlpha, want.Bias = 8, 8, "none"
-		if err != nil || !reflect.DeepEqual(*info.Spec.LoRA, want) {
-			t.Errorf("%s: %+v, %v; want %+v", text, info.Spec.LoRA, err, want)
+		if err != nil || !reflect.DeepEqual(*info.LoRA, want) {
+			t.Errorf("%s: %+v, %v; want %+v", text, info.LoRA, err, want)
 		}
 	}
 }
@@ -210,9 +209,9 @@ func TestWhatCannotBeExportedLeavesNothing(t *testing.T) {
 	other := fixture(t)
 	other[0].Name = "transformer.wte.weight"
 	rank := adapterOf("c_attn")
-	rank.Spec.LoRA.R = 8
+	rank.LoRA.R = 8
 	full := adapterOf("c_attn")
-	full.Spec.Method = "full"
+	full.Method = "full"
 	headed := tensorsIn(t, "testdata/lora-gpt2-cls")
 	for _, tt := range []struct {
 		name    string
@@ -288,8 +287,8 @@ func FuzzParseLoRA(f *testing.F) {
 	f.Add(data)
 	f.Add([]byte(`{"peft_type":"LORA","target_modules":"all-linear"}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if info, err := parseLoRA(b); err == nil && len(info.Spec.LoRA.TargetModules) == 0 {
-			t.Errorf("%+v was taken", info.Spec.LoRA)
+		if info, err := parseLoRA(b); err == nil && len(info.LoRA.TargetModules) == 0 {
+			t.Errorf("%+v was taken", info.LoRA)
 		}
 	})
 }

@@ -128,7 +128,7 @@ func TestTheLibrariesGiveTheLogitsOfPublishedEncoders(t *testing.T) {
 		require(t, err, json.Unmarshal(output, &want))
 		m, err := model.Load(backendtest.CPU(t), want.Dir, model.Options{})
 		require(t, err)
-		s, err := m.NewSession(job.Spec{Tuning: job.Tuning{Method: "ia3", IA3: &job.IA3{}}}) // it starts as the identity
+		s, err := m.NewSession(model.Settings{Tuning: job.Tuning{Method: "ia3", IA3: &job.IA3{}}}) // it starts as the identity
 		require(t, err)
 		require(t, s.Upload(s.Initial()))
 		got, err := s.Logits(shard.PadInputs([]shard.Example{{Tokens: want.Tokens}}, 1, len(want.Tokens)))
@@ -178,7 +178,7 @@ func exportAll(t *testing.T, family families.Family, base string, specs []job.Sp
 
 // export writes the result of a method whose parameters have changed a little, and merges it if it can.
 func (r result) export(t *testing.T, spec job.Spec) []result {
-	s, err := sessionOn(t, r.Base, spec)
+	s, err := sessionOn(t, r.Base, model.SettingsOf(spec))
 	if refusing := refusals[spec.Method]; refusing != nil && refusing.MatchString(filepath.Base(r.Base)) {
 		if err == nil {
 			t.Errorf("%s accepts method %s", r.Base, spec.Method)
@@ -207,7 +207,7 @@ func (r result) export(t *testing.T, spec job.Spec) []result {
 	return []result{r, merged}
 }
 
-func sessionOn(t *testing.T, dir string, spec job.Spec) (*model.Session, error) {
+func sessionOn(t *testing.T, dir string, spec model.Settings) (*model.Session, error) {
 	m, err := model.Load(backendtest.Go(t), dir, model.Options{})
 	require(t, err)
 	t.Cleanup(func() { m.Close() })
@@ -234,10 +234,10 @@ func (r result) check(t *testing.T) {
 	info, tensors, err := OpenOn(r.Dir, r.Base)
 	dir := r.Base
 	if errors.Is(err, fs.ErrNotExist) {
-		dir, info.Spec, err = r.Dir, job.Spec{Tuning: job.Tuning{Method: "full"}}, nil
+		dir, info.Settings, err = r.Dir, Settings{Tuning: job.Tuning{Method: "full"}}, nil
 	}
 	require(t, err)
-	s, err := sessionOn(t, dir, info.Spec)
+	s, err := sessionOn(t, dir, info.ForSession())
 	require(t, err)
 	flat := s.Initial()
 	for _, x := range tensors {
@@ -261,10 +261,10 @@ func TestMultimodalExports(t *testing.T) {
 		spec.TaskType = tasks.CausalLM
 		return result{Dir: filepath.Join(t.TempDir(), "result"), Base: base + name}.export(t, spec)
 	}
-	tuned := export("3-wrapped", adapterOf("q_proj").Spec)
+	tuned := export("3-wrapped", job.Spec{Tuning: adapterOf("q_proj").Tuning})
 	info, _, err := Open(tuned[0].Dir)
 	require(t, err)
-	if got := info.Spec.LoRA.TargetModules; len(got) != 3 || got[0] != "model.language_model.layers.0.self_attn.q_proj" {
+	if got := info.LoRA.TargetModules; len(got) != 3 || got[0] != "model.language_model.layers.0.self_attn.q_proj" {
 		t.Errorf("target_modules %q, want the three of the text model", got)
 	}
 	text := keysOf(t, filepath.Join(tuned[1].Dir, configFile))["text_config"].(map[string]any)
@@ -293,13 +293,13 @@ func TestForeignAdaptersOnAMultimodalModel(t *testing.T) {
 				safetensors.Tensor{Name: peftPrefix + module + ".lora_B.weight", Shape: []int{1, 1}, Data: []float32{b}})
 		}
 		dir, theirs := filepath.Join(t.TempDir(), "adapter"), adapterOf("q_proj")
-		theirs.Spec.LoRA.R, theirs.Spec.LoRA.AlphaPattern = 1, map[string]float64{text: 3}
+		theirs.LoRA.R, theirs.LoRA.AlphaPattern = 1, map[string]float64{text: 3}
 		_, err := Adapter(dir, theirs, tensors)
 		require(t, err)
 		info, _, err := OpenOn(dir, "../testdata/families/models/gemma3-wrapped")
 		const renamed = "model.language_model.layers.0.self_attn.q_proj"
-		if (err != nil) != (inTower != 0) || err == nil && info.Spec.LoRA.AlphaPattern[renamed] != 3 {
-			t.Errorf("with B = %v in the tower: %+v, %v", inTower, info.Spec.LoRA, err)
+		if (err != nil) != (inTower != 0) || err == nil && info.LoRA.AlphaPattern[renamed] != 3 {
+			t.Errorf("with B = %v in the tower: %+v, %v", inTower, info.LoRA, err)
 		}
 	}
 }

@@ -14,7 +14,6 @@ import (
 	"carillon/internal/bounded"
 	"carillon/internal/hub"
 	"carillon/internal/safetensors"
-	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/sentence"
@@ -23,10 +22,11 @@ import (
 
 // AdapterInfo describes an adapter.
 type AdapterInfo struct {
-	Base        string   // where the base model is: base_model_name_or_path
-	BaseSHA256  string   // its base hash in hex; "" if unknown
-	Spec        job.Spec // Method, its section, TaskType and Input; after reading also Labels, by number
-	FanInFanOut bool     // the targeted layers store W as [in, out], as GPT-2's do
+	Settings
+
+	Base        string // where the base model is: base_model_name_or_path
+	BaseSHA256  string // its base hash in hex; "" if unknown
+	FanInFanOut bool   // the targeted layers store W as [in, out], as GPT-2's do
 
 	modelType string // of the base model, like baseDir and traits; empty after reading
 	baseDir   string
@@ -64,11 +64,11 @@ func addFormat(method, peftType string, write writer, read reader) struct{} {
 // a classifier's head. It returns the SHA-256 of the weights file in hex. Adapters are
 // float32.
 func Adapter(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum string, err error) {
-	write, ok := writers[a.Spec.Method]
+	write, ok := writers[a.Method]
 	if !ok {
-		return "", fmt.Errorf("method %q has no adapter; %q have one", a.Spec.Method, slices.Sorted(maps.Keys(writers)))
+		return "", fmt.Errorf("method %q has no adapter; %q have one", a.Method, slices.Sorted(maps.Keys(writers)))
 	}
-	if a.Spec.TaskType.Output() == tasks.Vector {
+	if a.TaskType.Output() == tasks.Vector {
 		if a, tensors, err = a.withoutRoot(tensors); err != nil {
 			return "", fmt.Errorf("export adapter: %w", err)
 		}
@@ -79,14 +79,14 @@ func Adapter(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum strin
 	return sum, nil
 }
 
-// NewAdapterInfo describes a job's adapter. baseDir is the base model's directory.
-func NewAdapterInfo(spec job.Spec, baseDir string) (AdapterInfo, error) {
+// NewAdapterInfo describes a job's adapter. base is the job's base_model, and baseDir the directory where that is now.
+func NewAdapterInfo(settings Settings, base, baseDir string) (AdapterInfo, error) {
 	config, err := readConfig(baseDir)
 	if err != nil {
 		return AdapterInfo{}, fmt.Errorf("base model: %w", err)
 	}
 	traits, err := model.ReadTraits(baseDir)
-	info := AdapterInfo{Base: hub.Portable(spec.BaseModel), Spec: spec, FanInFanOut: traits.Conv1D, traits: traits, baseDir: baseDir}
+	info := AdapterInfo{Settings: settings, Base: hub.Portable(base), FanInFanOut: traits.Conv1D, traits: traits, baseDir: baseDir}
 	_ = json.Unmarshal(config["model_type"], &info.modelType) // ReadTraits has checked it
 	return info, err
 }
@@ -103,10 +103,10 @@ func Open(dir string) (AdapterInfo, []safetensors.Tensor, error) {
 	if err == nil {
 		err = info.readMetadata(dir)
 	}
-	if err == nil && info.Spec.TaskType.Output() == tasks.Vector {
+	if err == nil && info.TaskType.Output() == tasks.Vector {
 		var modules sentence.Modules
 		modules, err = sentence.Read(dir)
-		info.Spec.Pooling = modules.Pooling
+		info.Pooling = modules.Pooling
 	}
 	if err != nil {
 		return AdapterInfo{}, nil, fmt.Errorf("%s: %w", dir, err)
@@ -152,7 +152,6 @@ func (r reader) open(dir string, config []byte) (AdapterInfo, []safetensors.Tens
 	_ = json.Unmarshal(config, &base) // parse has checked the JSON
 	if base.Revision != "" && info.Base != "" {
 		info.Base += "@" + base.Revision
-		info.Spec.BaseModel = info.Base
 	}
 	tensors, err := readWeights(dir, adapterWeightsFile, "adapter_model.bin", "save_pretrained(dir, safe_serialization=True)")
 	if err != nil {
@@ -161,11 +160,11 @@ func (r reader) open(dir string, config []byte) (AdapterInfo, []safetensors.Tens
 	for i := range tensors { // state_dict() adds the adapter's name, save_pretrained does not
 		tensors[i].Name = strings.Replace(tensors[i].Name, ".default", "", 1)
 	}
-	if info.Spec.Method == "lora" {
+	if info.Method == "lora" {
 		tensors = info.takeCopies(tensors)
 	}
-	if head, _ := splitHead(tensors); len(head) > 0 && info.Spec.TaskType.HasHead() {
-		info.Spec.TaskType, info.Spec.Labels, err = headTask(info.Spec.TaskType, head)
+	if head, _ := splitHead(tensors); len(head) > 0 && info.TaskType.HasHead() {
+		info.TaskType, info.Labels, err = headTask(info.TaskType, head)
 	}
 	if err == nil {
 		err = r.check(info, tensors)

@@ -20,7 +20,6 @@ import (
 	"carillon/internal/bounded"
 	"carillon/internal/hub"
 	"carillon/internal/safetensors"
-	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/nn"
@@ -36,19 +35,19 @@ var copiedFiles = slices.Concat(model.TokenizerFiles, hub.ProcessorFiles, []stri
 const exportedBy, us = "exported_by", "carillon"
 
 // FullModel makes dir a Hugging Face model directory: the base's configuration and
-// tokenizer, changed for the spec's task, and the tensors, stored as the spec's SaveDtype
+// tokenizer, changed for the task, and the tensors, stored as SaveDtype
 // (float32, float16 or bfloat16; "" is float32) in files of at most 5 GB. It returns the
 // SHA-256 of the weights in hex.
-func FullModel(dir, baseDir string, spec job.Spec, tensors []safetensors.Tensor) (sum string, err error) {
-	return writeFullModel(dir, baseDir, spec, tensors, shardSize)
+func FullModel(dir, baseDir string, settings Settings, tensors []safetensors.Tensor) (sum string, err error) {
+	return writeFullModel(dir, baseDir, settings, tensors, shardSize)
 }
 
-func writeFullModel(dir, baseDir string, spec job.Spec, tensors []safetensors.Tensor, maxSize int64) (sum string, err error) {
-	stored, ok := dtypes[spec.SaveDtype]
+func writeFullModel(dir, baseDir string, settings Settings, tensors []safetensors.Tensor, maxSize int64) (sum string, err error) {
+	stored, ok := dtypes[settings.SaveDtype]
 	if !ok {
-		return "", fmt.Errorf("save_dtype is %q; expected float32, float16 or bfloat16", spec.SaveDtype)
+		return "", fmt.Errorf("save_dtype is %q; expected float32, float16 or bfloat16", settings.SaveDtype)
 	}
-	config, err := fullConfig(baseDir, spec, false)
+	config, err := fullConfig(baseDir, settings, false)
 	if err != nil {
 		return "", err
 	}
@@ -56,10 +55,10 @@ func writeFullModel(dir, baseDir string, spec job.Spec, tensors []safetensors.Te
 	var infos []safetensors.Info
 	for _, t := range tensors {
 		data[t.Name] = t.Data
-		infos = append(infos, safetensors.Info{Name: t.Name, Shape: t.Shape, DType: storedType(spec, t.Name, stored)})
+		infos = append(infos, safetensors.Info{Name: t.Name, Shape: t.Shape, DType: storedType(settings, t.Name, stored)})
 	}
 	slices.SortFunc(infos, func(a, b safetensors.Info) int { return cmp.Compare(a.Name, b.Name) })
-	return publishModel(dir, baseDir, config, spec, func(tmp string) (string, error) {
+	return publishModel(dir, baseDir, config, settings, func(tmp string) (string, error) {
 		return writeModel(tmp, infos, maxSize, func(t safetensors.Info, dst []float32) error {
 			if copy(dst, data[t.Name]) != len(data[t.Name]) || len(dst) != len(data[t.Name]) {
 				return fmt.Errorf("tensor %q has %d elements for shape %v", t.Name, len(data[t.Name]), t.Shape)
@@ -72,7 +71,7 @@ func writeFullModel(dir, baseDir string, spec job.Spec, tensors []safetensors.Te
 // publishModel makes a model directory: the weights, which write makes, its configuration, and the
 // base's other files.
 func publishModel(
-	dir, baseDir string, config []byte, spec job.Spec, write func(tmp string) (sum string, err error),
+	dir, baseDir string, config []byte, settings Settings, write func(tmp string) (sum string, err error),
 ) (sum string, err error) {
 	if sameDir(dir, baseDir) {
 		return "", fmt.Errorf("%s is the base model's directory; name another one for the export", dir)
@@ -90,16 +89,16 @@ func publishModel(
 		if err := writeInputNames(tmp, baseDir); err != nil {
 			return err
 		}
-		if err := copyNamedTemplates(tmp, baseDir, spec); err != nil {
+		if err := copyNamedTemplates(tmp, baseDir, settings); err != nil {
 			return err
 		}
-		if err := writeModules(tmp, baseDir, spec); err != nil {
+		if err := writeModules(tmp, baseDir, settings); err != nil {
 			return err
 		}
-		if err := writeModelTemplate(tmp, spec); err != nil {
+		if err := writeModelTemplate(tmp, settings); err != nil {
 			return err
 		}
-		if err := writeModelMetadata(tmp, baseDir, spec); err != nil || spec.TaskType.Output() != tasks.NextTokens {
+		if err := writeModelMetadata(tmp, baseDir, settings); err != nil || settings.TaskType.Output() != tasks.NextTokens {
 			return err
 		}
 		return writeStopTokens(tmp)
@@ -168,24 +167,24 @@ func readConfig(dir string) (map[string]json.RawMessage, error) {
 
 // fullConfig returns the base's configuration with the type of the weights, and with what the task's head needs.
 // untied: a language model's head has a weight of its own now.
-func fullConfig(baseDir string, spec job.Spec, untied bool) ([]byte, error) {
+func fullConfig(baseDir string, settings Settings, untied bool) ([]byte, error) {
 	config, err := readConfig(baseDir)
 	if err != nil {
 		return nil, fmt.Errorf("base model: %w", err)
 	}
-	if !spec.TaskType.PredictsTokens() || spec.TaskType == tasks.MaskedLM || spec.TaskType != "" && model.IsTuned(baseDir) {
-		if err := setTask(config, spec); err != nil {
+	if !settings.TaskType.PredictsTokens() || settings.TaskType == tasks.MaskedLM || settings.TaskType != "" && model.IsTuned(baseDir) {
+		if err := setTask(config, settings); err != nil {
 			return nil, err
 		}
 	}
 	traits := model.Traits(baseDir)
-	readsLastToken := spec.TaskType.HasHead() && traits.Causal // for RoBERTa, another pad token would shift the positions
+	readsLastToken := settings.TaskType.HasHead() && traits.Causal // for RoBERTa, another pad token would shift the positions
 	if readsLastToken {
 		setPadToken(config, baseDir)
 	}
-	setWeightKeys(config, spec, untied || traits.MayUntie && !traits.Tied && traits.HeadScale == 0)
+	setWeightKeys(config, settings, untied || traits.MayUntie && !traits.Tied && traits.HeadScale == 0)
 	if text := nn.FieldsOf(config["text_config"]); text != nil {
-		setWeightKeys(text, spec, untied || !traits.Tied)
+		setWeightKeys(text, settings, untied || !traits.Tied)
 		maps.Copy(text, traits.Version4)
 		if readsLastToken {
 			setPadToken(text, baseDir)
@@ -200,14 +199,14 @@ func fullConfig(baseDir string, spec job.Spec, untied bool) ([]byte, error) {
 }
 
 // setWeightKeys sets the keys that say how the weights are stored.
-func setWeightKeys(config nn.Fields, spec job.Spec, untied bool) {
+func setWeightKeys(config nn.Fields, settings Settings, untied bool) {
 	set := func(key, newerKey, value string) { // the newer key has precedence, if it is there
 		config[key] = json.RawMessage(value)
 		if config[newerKey] != nil {
 			config[newerKey] = config[key]
 		}
 	}
-	set("torch_dtype", "dtype", strconv.Quote(cmp.Or(spec.SaveDtype, "float32")))
+	set("torch_dtype", "dtype", strconv.Quote(cmp.Or(settings.SaveDtype, "float32")))
 	if untied {
 		set("tie_word_embeddings", "scale_decoder_outputs", "false") // the head's weight includes T5's scale
 		delete(config, "tie_embedding")                              // LFM2's name for it

@@ -48,7 +48,7 @@ func TestAFullModelIsADirectoryOfItsOwn(t *testing.T) {
 	tensors := weightsOf(t, dir)
 	out := filepath.Join(t.TempDir(), "model")
 	for dtype, stored := range dtypes { // one replaces the other
-		sum, err := FullModel(out, dir, job.Spec{Saving: job.Saving{SaveDtype: dtype}}, tensors)
+		sum, err := FullModel(out, dir, Settings{SaveDtype: dtype}, tensors)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -72,7 +72,7 @@ func TestAFullModelIsADirectoryOfItsOwn(t *testing.T) {
 		}
 		checkConfig(t, out, dir, dtype)
 	}
-	if _, err := FullModel(out, dir, job.Spec{}, tensors); err != nil {
+	if _, err := FullModel(out, dir, Settings{}, tensors); err != nil {
 		t.Fatal(err)
 	}
 	if got := weightsOf(t, out); !reflect.DeepEqual(got, tensors) {
@@ -115,8 +115,8 @@ func TestAClassifierIsReadAsTransformersReadsIt(t *testing.T) {
 		}},
 	} {
 		dir, out := base(t), filepath.Join(t.TempDir(), "model")
-		if _, err := FullModel(out, dir, job.Spec{
-			Objective: job.Objective{TaskType: tt.task, Labels: tt.labels},
+		if _, err := FullModel(out, dir, Settings{
+			TaskType: tt.task, Labels: tt.labels,
 		}, weightsOf(t, dir)); err != nil {
 			t.Fatal(err)
 		}
@@ -135,8 +135,8 @@ func TestAnUnknownFamilyBecomesNoClassifier(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, configFile), []byte(config), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	_, err := FullModel(filepath.Join(t.TempDir(), "model"), dir, job.Spec{
-		Objective: job.Objective{TaskType: tasks.Regression},
+	_, err := FullModel(filepath.Join(t.TempDir(), "model"), dir, Settings{
+		TaskType: tasks.Regression,
 	}, weightsOf(t, dir))
 	if err == nil || !strings.Contains(err.Error(), "gpt9") {
 		t.Errorf("%v, want an error that names gpt9", err)
@@ -147,7 +147,7 @@ func TestTheBaseIsNeverReplaced(t *testing.T) {
 	dir := base(t)
 	tensors := weightsOf(t, dir)
 	out := filepath.Join(t.TempDir(), "model")
-	if _, err := FullModel(out, dir, job.Spec{}, tensors); err != nil {
+	if _, err := FullModel(out, dir, Settings{}, tensors); err != nil {
 		t.Fatal(err)
 	}
 	theirs := filepath.Join(t.TempDir(), "theirs")
@@ -160,7 +160,7 @@ func TestTheBaseIsNeverReplaced(t *testing.T) {
 		{out, dir, "float8", "save_dtype"},
 		{out, filepath.Join(dir, "none"), "", "config.json"},
 	} {
-		if _, err := FullModel(tt.out, tt.base, job.Spec{Saving: job.Saving{SaveDtype: tt.dtype}}, tensors); err == nil ||
+		if _, err := FullModel(tt.out, tt.base, Settings{SaveDtype: tt.dtype}, tensors); err == nil ||
 			!strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%+v: %v", tt, err)
 		}
@@ -171,14 +171,23 @@ func TestNumbersThatFloat16CannotHold(t *testing.T) {
 	dir, parent := base(t), t.TempDir()
 	tensors := weightsOf(t, dir)
 	tensors[0].Data[0] = 1e6
-	if _, err := FullModel(filepath.Join(parent, "model"), dir, job.Spec{
-		Saving: job.Saving{SaveDtype: "float16"},
+	if _, err := FullModel(filepath.Join(parent, "model"), dir, Settings{
+		SaveDtype: "float16",
 	}, tensors); err == nil ||
 		!strings.Contains(err.Error(), "F16") {
 		t.Errorf("1e6 as float16: %v, want an error that names the type", err)
 	}
 	if left := testtool.NamesIn(t, parent); len(left) > 0 {
 		t.Errorf("%q is left", left)
+	}
+}
+
+// jobOf returns a job that trains an adapter.
+func jobOf(a AdapterInfo) job.Spec {
+	return job.Spec{
+		Model:     job.Model{BaseModel: a.Base},
+		Objective: job.Objective{TaskType: a.TaskType, Labels: a.Labels},
+		Tuning:    a.Tuning,
 	}
 }
 
@@ -207,17 +216,13 @@ func saved(t *testing.T, spec job.Spec, tensors []safetensors.Tensor) objstore.S
 
 func TestWhatIsSavedIsExported(t *testing.T) {
 	dir := base(t)
-	adapter := adapterOf("c_attn").Spec
-	adapter.BaseModel = "models/gpt2"
-	classifier := classifierOf().Spec
-	classifier.BaseModel = "models/gpt2-cls"
 	for _, tt := range []struct {
 		spec    job.Spec
 		tensors []safetensors.Tensor
 		direct  func(out string) (string, error)
 	}{
-		{adapter, fixture(t), func(out string) (string, error) { return Adapter(out, adapterOf("c_attn"), fixture(t)) }},
-		{classifier, tensorsIn(t, "testdata/lora-gpt2-cls"), func(out string) (string, error) {
+		{jobOf(adapterOf("c_attn")), fixture(t), func(out string) (string, error) { return Adapter(out, adapterOf("c_attn"), fixture(t)) }},
+		{jobOf(classifierOf()), tensorsIn(t, "testdata/lora-gpt2-cls"), func(out string) (string, error) {
 			return Adapter(out, classifierOf(), tensorsIn(t, "testdata/lora-gpt2-cls"))
 		}},
 		{job.Spec{
@@ -225,7 +230,7 @@ func TestWhatIsSavedIsExported(t *testing.T) {
 			Tuning: job.Tuning{Method: "full"},
 			Saving: job.Saving{SaveDtype: "bfloat16"},
 		}, weightsOf(t, dir), func(out string) (string, error) {
-			return FullModel(out, dir, job.Spec{Saving: job.Saving{SaveDtype: "bfloat16"}}, weightsOf(t, dir))
+			return FullModel(out, dir, Settings{SaveDtype: "bfloat16"}, weightsOf(t, dir))
 		}},
 	} {
 		store := saved(t, tt.spec, tt.tensors)
@@ -269,8 +274,8 @@ func TestRowsArePaddedAsTheTokenizerDoes(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "tokenizer_config.json"), []byte(`{"pad_token": "<pad>"}`), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := FullModel(out, dir, job.Spec{
-		Objective: job.Objective{TaskType: tasks.Regression},
+	if _, err := FullModel(out, dir, Settings{
+		TaskType: tasks.Regression,
 	}, weightsOf(t, dir)); err != nil {
 		t.Fatal(err)
 	}
@@ -285,15 +290,15 @@ func TestRowsArePaddedAsTheTokenizerDoes(t *testing.T) {
 func TestALargeModelIsInSeveralFiles(t *testing.T) {
 	dir, out, whole := modelDir("gpt2"), filepath.Join(t.TempDir(), "out"), filepath.Join(t.TempDir(), "whole")
 	tensors := weightsOf(t, dir)
-	sum, err := writeFullModel(out, dir, job.Spec{}, tensors, 40_000)
+	sum, err := writeFullModel(out, dir, Settings{}, tensors, 40_000)
 	if err != nil {
 		t.Fatal(err)
 	}
-	again, err := writeFullModel(out, dir, job.Spec{}, tensors, 40_000)
+	again, err := writeFullModel(out, dir, Settings{}, tensors, 40_000)
 	if err != nil || again != sum {
 		t.Errorf("written again: %s, %v; want %s", again, err, sum)
 	}
-	if _, err := FullModel(whole, dir, job.Spec{}, tensors); err != nil {
+	if _, err := FullModel(whole, dir, Settings{}, tensors); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := WeightsSHA256(out); err != nil || got != sum {
@@ -316,7 +321,7 @@ func TestALargeModelIsInSeveralFiles(t *testing.T) {
 
 // Names are used again, and HEAD can move. Only the wanted job's checkpoint is exported.
 func TestCheckpointOfAnotherJobIsNotExported(t *testing.T) {
-	store, out := saved(t, adapterOf("c_attn").Spec, fixture(t)), filepath.Join(t.TempDir(), "out")
+	store, out := saved(t, jobOf(adapterOf("c_attn")), fixture(t)), filepath.Join(t.TempDir(), "out")
 	for why, want := range map[string]Job{"another job": {ID: "j1", Identity: "ff"}, "has been restored": {ID: "j1", Step: 8}} {
 		if _, err := FromStore(t.Context(), store, want, out, ""); err == nil || !strings.Contains(err.Error(), why) {
 			t.Errorf("%+v: the error is %v, want %q", want, err, why)

@@ -17,8 +17,8 @@ func FuzzParseIA3(f *testing.F) {
 	f.Add([]byte(`{"peft_type":"IA3","target_modules":".*c_attn","feedforward_modules":[],"task_type":"SEQ_CLS",` +
 		`"modules_to_save":["score"]}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if info, err := parseIA3(b); err == nil && (info.Spec.Method != "ia3" || info.Spec.IA3 == nil) {
-			t.Errorf("%+v was taken", info.Spec)
+		if info, err := parseIA3(b); err == nil && (info.Method != "ia3" || info.IA3 == nil) {
+			t.Errorf("%+v was taken", info.Settings)
 		}
 	})
 }
@@ -68,8 +68,8 @@ func FuzzOpen(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if _, _, err := EncodeInitFile(tensors); err != nil || info.Spec.Method == "" {
-			t.Errorf("%+v was taken with %d tensors: %v", info.Spec, len(tensors), err)
+		if _, _, err := EncodeInitFile(tensors); err != nil || info.Method == "" {
+			t.Errorf("%+v was taken with %d tensors: %v", info.Settings, len(tensors), err)
 		}
 	})
 }

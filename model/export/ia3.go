@@ -44,9 +44,9 @@ func writeIA3(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum stri
 	}
 	c := ia3Config{
 		Base: a.Base, FanInFanOut: a.FanInFanOut, InferenceMode: true, Init: true, PEFTType: "IA3",
-		ModulesToSave: a.modulesToSave(nil, tensors), TaskType: peftTask(a.Spec.TaskType),
+		ModulesToSave: a.modulesToSave(nil, tensors), TaskType: peftTask(a.TaskType),
 	}
-	if s := a.Spec.IA3; s != nil && len(s.TargetModules) > 0 && !slices.Contains(s.TargetModules, methods.AllLinear) &&
+	if s := a.IA3; s != nil && len(s.TargetModules) > 0 && !slices.Contains(s.TargetModules, methods.AllLinear) &&
 		!a.traits.Multimodal {
 		c.TargetModules, c.FeedForward = s.TargetModules, s.FeedforwardModules
 	} else {
@@ -59,7 +59,7 @@ func writeIA3(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum stri
 // scale. Any other tensor is an error, except a head's tensors.
 func (a AdapterInfo) scaled(tensors []safetensors.Tensor) (outputs, inputs []string, err error) {
 	head, rest := splitHead(tensors)
-	if err := checkHead(a.Spec.TaskType, head); err != nil {
+	if err := checkHead(a.TaskType, head); err != nil {
 		return nil, nil, err
 	}
 	for _, t := range rest {
@@ -92,11 +92,11 @@ func parseIA3(data []byte) (info AdapterInfo, err error) {
 		return info, fmt.Errorf("exclude_modules is %q and modules_to_save %q, which are not supported for IA3", c.ExcludeModules, extra)
 	}
 	s := &job.IA3{TargetModules: c.TargetModules, FeedforwardModules: c.FeedForward}
-	info = AdapterInfo{Base: c.Base, Spec: job.Spec{
-		Model:     job.Model{BaseModel: c.Base},
-		Objective: job.Objective{TaskType: task},
-		Tuning:    job.Tuning{Method: "ia3", IA3: s},
-	}, FanInFanOut: c.FanInFanOut}
-	_, err = methods.New(info.Spec)
+	info = AdapterInfo{
+		Settings:    Settings{Tuning: job.Tuning{Method: "ia3", IA3: s}, TaskType: task},
+		Base:        c.Base,
+		FanInFanOut: c.FanInFanOut,
+	}
+	_, err = methods.New(info.forMethod())
 	return info, err
 }

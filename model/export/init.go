@@ -14,6 +14,7 @@ import (
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/methods"
+	"carillon/model"
 )
 
 // InitWeights are what a job with init_from starts from: an adapter's trainables in one
@@ -21,32 +22,34 @@ import (
 type InitWeights struct {
 	File     string // safetensors, float32, with the names that the job trains; "": the job starts from its method's initial values
 	SHA256   string // File's hash, in hex: init_sha256
-	BaseBits int    // of the run that trained the adapter, see job.Spec.BaseBits
+	BaseBits int    // of the run that trained the adapter, see job.Model.BaseBits
 	Note     string // for the user: what is newly initialized; "" if nothing does
 }
 
-// InheritSection returns spec with the section that configures its method. If the recipe
-// leaves it out, the section comes from the init_from adapter.
-func InheritSection(spec job.Spec) (job.Spec, error) {
-	if spec.InitFrom == "" {
-		return spec, nil
+// InheritSection returns tuning with the section that configures its method. If the recipe leaves it out, the section comes
+// from the init_from adapter. baseDir is the base model's directory.
+func InheritSection(tuning job.Tuning, baseDir string) (job.Tuning, error) {
+	if tuning.InitFrom == "" {
+		return tuning, nil
 	}
-	info, _, err := openInitFrom(spec)
+
+	info, _, err := openInitFrom(tuning, baseDir)
 	if err != nil {
-		return spec, err
+		return tuning, err
 	}
-	return spec.WithSectionOf(info.Spec), nil
+
+	return tuning.WithSectionsOf(info.Tuning), nil
 }
 
 // openInitFrom opens the init_from adapter, which must be of the job's method.
-func openInitFrom(spec job.Spec) (AdapterInfo, []safetensors.Tensor, error) {
-	info, tensors, err := openRenamed(spec.InitFrom, spec.BaseModel)
+func openInitFrom(tuning job.Tuning, baseDir string) (AdapterInfo, []safetensors.Tensor, error) {
+	info, tensors, err := openRenamed(tuning.InitFrom, baseDir)
 	if err != nil {
 		return info, nil, fmt.Errorf("init_from: %w", err)
 	}
-	if info.Spec.Method != spec.Method {
+	if info.Method != tuning.Method {
 		return info, nil, fmt.Errorf("init_from: %s is an adapter of method %s; set method: %[2]s, not %s",
-			spec.InitFrom, info.Spec.Method, spec.Method)
+			tuning.InitFrom, info.Method, tuning.Method)
 	}
 	return info, tensors, nil
 }
@@ -55,43 +58,43 @@ func openInitFrom(spec job.Spec) (AdapterInfo, []safetensors.Tensor, error) {
 // adapter must have all of the job's trainables, in their shapes, and compute what the
 // job's section says. base is the base hash of the job. If a classifier's head is
 // missing, or for other classes or another unit, the job starts with a new one.
-func LoadInitWeights(spec job.Spec, base [sha256.Size]byte, trainables []checkpoint.Param) (InitWeights, error) {
-	if spec.InitFrom == "" {
+func LoadInitWeights(settings model.Settings, base [sha256.Size]byte, trainables []checkpoint.Param) (InitWeights, error) {
+	if settings.InitFrom == "" {
 		return InitWeights{}, nil
 	}
-	info, tensors, err := openInitFrom(spec)
+	info, tensors, err := openInitFrom(settings.Tuning, settings.BaseModel)
 	if err != nil {
 		return InitWeights{}, err
 	}
 	var b InitWeights
-	if err = info.CheckBase(spec.BaseModel, base); err == nil {
-		b, err = newInitWeights(spec, info, tensors, trainables)
+	if err = info.CheckBase(settings.BaseModel, base); err == nil {
+		b, err = newInitWeights(settings, info, tensors, trainables)
 	}
 	if err != nil {
-		return InitWeights{}, fmt.Errorf("init_from: %s: %w", spec.InitFrom, err)
+		return InitWeights{}, fmt.Errorf("init_from: %s: %w", settings.InitFrom, err)
 	}
-	b.BaseBits = info.Spec.BaseBits()
+	b.BaseBits = info.BaseBits
 	return b, nil
 }
 
 func newInitWeights(
-	spec job.Spec, info AdapterInfo, tensors []safetensors.Tensor, trainables []checkpoint.Param,
+	settings model.Settings, info AdapterInfo, tensors []safetensors.Tensor, trainables []checkpoint.Param,
 ) (b InitWeights, err error) {
-	if spec.Prefix != nil && spec.Prefix.PrefixProjection {
+	if settings.Prefix != nil && settings.Prefix.PrefixProjection {
 		return b, fmt.Errorf("it holds a prefix without its projection network; remove prefix.prefix_projection")
 	}
-	tensors, trainables, b.Note = matchHead(spec, info.Spec, tensors, trainables)
+	tensors, trainables, b.Note = matchHead(settings, info.Settings, tensors, trainables)
 	if err := CheckFit(tensors, trainables); err != nil {
-		return b, fmt.Errorf("it does not fit base_model %s (it names %q as its base): %w", spec.BaseModel, info.Base, err)
+		return b, fmt.Errorf("it does not fit base_model %s (it names %q as its base): %w", settings.BaseModel, info.Base, err)
 	}
-	if err := checkSameSection(spec, info.Spec, tensors); err != nil {
+	if err := checkSameSection(settings.Tuning, info.Tuning, tensors); err != nil {
 		return b, err
 	}
 	if b.File, b.SHA256, err = EncodeInitFile(tensors); err != nil {
 		return b, err
 	}
-	if spec.InitSHA256 != "" && spec.InitSHA256 != b.SHA256 {
-		return b, fmt.Errorf("it has SHA-256 %s, and init_sha256 is %s; remove the key to use this adapter", b.SHA256, spec.InitSHA256)
+	if settings.InitSHA256 != "" && settings.InitSHA256 != b.SHA256 {
+		return b, fmt.Errorf("it has SHA-256 %s, and init_sha256 is %s; remove the key to use this adapter", b.SHA256, settings.InitSHA256)
 	}
 	return b, nil
 }
@@ -109,23 +112,23 @@ func EncodeInitFile(tensors []safetensors.Tensor) (file, sum string, err error) 
 
 // matchHead leaves both heads out if the adapter's does not fit the job.
 func matchHead(
-	spec, from job.Spec, tensors []safetensors.Tensor, trainables []checkpoint.Param,
+	settings model.Settings, from Settings, tensors []safetensors.Tensor, trainables []checkpoint.Param,
 ) ([]safetensors.Tensor, []checkpoint.Param, string) {
 	theirs, adapter := splitHead(tensors)
 	inHead := func(p checkpoint.Param) bool { return methods.InHead(p.Name) }
 	others := slices.DeleteFunc(slices.Clone(trainables), inHead)
 	ours := slices.DeleteFunc(slices.Clone(trainables), func(p checkpoint.Param) bool { return !inHead(p) })
-	if CheckFit(theirs, ours) == nil && sameLabels(from.Labels, spec.Labels) && !spec.NewHead {
+	if CheckFit(theirs, ours) == nil && sameLabels(from.Labels, settings.Labels) && !settings.NewHead {
 		return tensors, trainables, ""
 	}
-	note := fmt.Sprintf("the head of %s is not used: it is for labels %q, and the job's for %q", spec.InitFrom, from.Labels, spec.Labels)
+	note := fmt.Sprintf("the head of %s is not used: it is for labels %q, and the job's for %q", settings.InitFrom, from.Labels, settings.Labels)
 	switch {
 	case len(theirs) == 0:
-		note = fmt.Sprintf("%s has no head: the job starts with a new one", spec.InitFrom)
+		note = fmt.Sprintf("%s has no head: the job starts with a new one", settings.InitFrom)
 	case len(ours) == 0:
-		note = fmt.Sprintf("the head of %s is not used: the job has none", spec.InitFrom)
-	case spec.NewHead && from.TaskType.Output() == tasks.Number:
-		note = fmt.Sprintf("the head of %s is not used: its predictions are in a different unit than these targets", spec.InitFrom)
+		note = fmt.Sprintf("the head of %s is not used: the job has none", settings.InitFrom)
+	case settings.NewHead && from.TaskType.Output() == tasks.Number:
+		note = fmt.Sprintf("the head of %s is not used: its predictions are in a different unit than these targets", settings.InitFrom)
 	}
 	return adapter, others, note
 }
@@ -172,28 +175,28 @@ func CheckFit(tensors []safetensors.Tensor, trainables []checkpoint.Param) error
 
 // checkSameSection returns an error if the job's section computes something else with the
 // same tensors than the adapter's.
-func checkSameSection(spec, from job.Spec, tensors []safetensors.Tensor) error {
+func checkSameSection(ours, theirs job.Tuning, tensors []safetensors.Tensor) error {
 	switch {
-	case spec.LoRA != nil && from.LoRA != nil:
-		return checkSameScale(spec, from, tensors)
-	case spec.Bottleneck != nil && from.Bottleneck != nil:
-		return checkSameBottleneck(*spec.Bottleneck, *from.Bottleneck)
+	case ours.LoRA != nil && theirs.LoRA != nil:
+		return checkSameScale(ours, theirs, tensors)
+	case ours.Bottleneck != nil && theirs.Bottleneck != nil:
+		return checkSameBottleneck(*ours.Bottleneck, *theirs.Bottleneck)
 	}
 	return nil // the tensors determine everything
 }
 
-func checkSameScale(spec, from job.Spec, tensors []safetensors.Tensor) error {
-	ours, err := methods.New(spec)
+func checkSameScale(ours, theirs job.Tuning, tensors []safetensors.Tensor) error {
+	ourMethod, err := methods.New(methods.Settings{Tuning: ours})
 	if err != nil {
 		return err
 	}
-	theirs, err := methods.New(from)
+	theirMethod, err := methods.New(methods.Settings{Tuning: theirs})
 	if err != nil {
 		return err
 	}
 	for _, t := range tensors {
 		path, _, ok := splitLoRAKey(t.Name)
-		if a, b := ours.(methods.LoRA).Scale(path), theirs.(methods.LoRA).Scale(path); ok && a != b {
+		if a, b := ourMethod.(methods.LoRA).Scale(path), theirMethod.(methods.LoRA).Scale(path); ok && a != b {
 			return fmt.Errorf("it scales the update of %s by %v, and the recipe's section lora (lora_alpha, use_rslora, "+
 				"alpha_pattern) by %v; remove the section to use the adapter's", path, b, a)
 		}

@@ -13,11 +13,12 @@ import (
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/methods"
+	"carillon/model"
 )
 
 // initFrom returns a job that starts from another library's adapter, and the tensors that
 // it trains.
-func initFrom(t *testing.T, dir string) (spec job.Spec, trainables []checkpoint.Param) {
+func initFrom(t *testing.T, dir string) (spec model.Settings, trainables []checkpoint.Param) {
 	t.Helper()
 	info, tensors, err := Open("testdata/" + dir)
 	if err != nil {
@@ -26,7 +27,8 @@ func initFrom(t *testing.T, dir string) (spec job.Spec, trainables []checkpoint.
 	for _, x := range tensors {
 		trainables = append(trainables, checkpoint.Param{Name: x.Name, Shape: x.Shape})
 	}
-	spec = info.Spec
+	spec = info.ForSession()
+	spec.BaseModel = info.Base
 	spec.InitFrom = "testdata/" + dir
 	return spec, trainables
 }
@@ -65,14 +67,14 @@ func TestAJobStartsFromAnAdapter(t *testing.T) {
 
 // If a recipe leaves the method's section out, the adapter's is used.
 func TestASectionIsInherited(t *testing.T) {
-	got, err := InheritSection(job.Spec{Tuning: job.Tuning{Method: "lora", InitFrom: "testdata/lora-pattern-llama"}})
+	got, err := InheritSection(job.Tuning{Method: "lora", InitFrom: "testdata/lora-pattern-llama"}, "")
 	if err != nil || got.LoRA == nil || len(got.LoRA.RankPattern) == 0 {
 		t.Errorf("section %+v, %v", got.LoRA, err)
 	}
-	if got, err := InheritSection(job.Spec{Tuning: job.Tuning{Method: "lora"}}); err != nil || got.LoRA != nil {
+	if got, err := InheritSection(job.Tuning{Method: "lora"}, ""); err != nil || got.LoRA != nil {
 		t.Errorf("without an adapter: %+v, %v", got.LoRA, err)
 	}
-	if _, err := InheritSection(job.Spec{Tuning: job.Tuning{Method: "prefix", InitFrom: "testdata/prompt-gpt2"}}); err == nil ||
+	if _, err := InheritSection(job.Tuning{Method: "prefix", InitFrom: "testdata/prompt-gpt2"}, ""); err == nil ||
 		!strings.Contains(err.Error(), "is an adapter of method prompt; set method: prompt, not prefix") {
 		t.Error(err)
 	}
@@ -135,36 +137,36 @@ func TestAdaptersThatDoNotFitTheJob(t *testing.T) {
 	yes := true
 	for name, tt := range map[string]struct {
 		dir    string
-		change func(*job.Spec, []checkpoint.Param) []checkpoint.Param
+		change func(*model.Settings, []checkpoint.Param) []checkpoint.Param
 		want   string
 	}{
-		"another base": {"lora-gpt2", func(s *job.Spec, p []checkpoint.Param) []checkpoint.Param {
+		"another base": {"lora-gpt2", func(s *model.Settings, p []checkpoint.Param) []checkpoint.Param {
 			s.BaseModel, p[0].Shape = "other", []int{8, 64}
 			return p
 		}, "expected [8 64]"},
-		"fewer layers": {"seq_bn-llama", func(_ *job.Spec, p []checkpoint.Param) []checkpoint.Param { return p[1:] }, "is not trained"},
-		"more layers": {"prompt-gpt2", func(_ *job.Spec, p []checkpoint.Param) []checkpoint.Param {
+		"fewer layers": {"seq_bn-llama", func(_ *model.Settings, p []checkpoint.Param) []checkpoint.Param { return p[1:] }, "is not trained"},
+		"more layers": {"prompt-gpt2", func(_ *model.Settings, p []checkpoint.Param) []checkpoint.Param {
 			return append(p, checkpoint.Param{Name: "x", Shape: []int{1}})
 		}, "x is missing"},
-		"another scale": {"lora-gpt2", func(s *job.Spec, p []checkpoint.Param) []checkpoint.Param {
+		"another scale": {"lora-gpt2", func(s *model.Settings, p []checkpoint.Param) []checkpoint.Param {
 			l := *s.LoRA
 			l.LoraAlpha *= 2
 			s.LoRA = &l
 			return p
 		}, "remove the section to use the adapter's"},
-		"another formula": {"seq_bn-gpt2", func(s *job.Spec, p []checkpoint.Param) []checkpoint.Param {
+		"another formula": {"seq_bn-gpt2", func(s *model.Settings, p []checkpoint.Param) []checkpoint.Param {
 			s.Bottleneck.NonLinearity = "tanh"
 			return p
 		}, `non_linearity is "relu" in it, and "tanh" by`},
-		"a norm where there was none": {"double_seq_bn-gpt2", func(s *job.Spec, p []checkpoint.Param) []checkpoint.Param {
+		"a norm where there was none": {"double_seq_bn-gpt2", func(s *model.Settings, p []checkpoint.Param) []checkpoint.Param {
 			s.Bottleneck.OriginalLNBefore = &yes
 			return p
 		}, "original_ln_before is false in it, and true by"},
-		"a network": {"prefix-gpt2", func(s *job.Spec, p []checkpoint.Param) []checkpoint.Param {
+		"a network": {"prefix-gpt2", func(s *model.Settings, p []checkpoint.Param) []checkpoint.Param {
 			s.Prefix.PrefixProjection = true
 			return p
 		}, "remove prefix.prefix_projection"},
-		"another hash": {"ia3-gpt2", func(s *job.Spec, p []checkpoint.Param) []checkpoint.Param {
+		"another hash": {"ia3-gpt2", func(s *model.Settings, p []checkpoint.Param) []checkpoint.Param {
 			s.InitSHA256 = strings.Repeat("0", 64)
 			return p
 		}, "and init_sha256 is 000"},

@@ -153,15 +153,12 @@ func copyDescription(dir, from string) error {
 	if err := copyFiles(dir, from); err != nil {
 		return err
 	}
-	if err := copyNamedTemplates(dir, from, job.Spec{}); err != nil {
+	if err := copyNamedTemplates(dir, from, Settings{}); err != nil {
 		return err
 	}
 	m, err := metadataIn(from)
 	if err == nil {
-		err = writeModules(dir, from, job.Spec{
-			Tokenization: job.Tokenization{Input: m.InputFormat},
-			Objective:    job.Objective{TaskType: m.Task},
-		})
+		err = writeModules(dir, from, Settings{TaskType: m.Task, Input: m.InputFormat})
 	}
 	if err != nil {
 		return err

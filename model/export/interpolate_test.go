@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"carillon/internal/safetensors"
-	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/methods"
 )
@@ -62,8 +61,8 @@ func TestAFullModelIsScaledButNotItsNewHead(t *testing.T) {
 		x.Data[0]++
 		trained = append(trained, x)
 	}
-	if _, err := FullModel(dir+"/result", base, job.Spec{
-		Objective: job.Objective{TaskType: tasks.SeqCls, Labels: []string{"a", "b"}},
+	if _, err := FullModel(dir+"/result", base, Settings{
+		TaskType: tasks.SeqCls, Labels: []string{"a", "b"},
 	}, trained); err != nil {
 		t.Fatal(err)
 	}

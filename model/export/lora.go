@@ -117,20 +117,20 @@ func writeLoRA(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum str
 		return "", err
 	}
 	c := a.lora(slices.Sorted(maps.Keys(byModule)))
-	c.ModulesToSave = a.modulesToSave(a.Spec.LoRA.ModulesToSave, tensors)
+	c.ModulesToSave = a.modulesToSave(a.LoRA.ModulesToSave, tensors)
 	return a.writePEFT(dir, c, tensors)
 }
 
 // lora returns the configuration. Instead of all-linear it lists each linear layer, as
 // PEFT does, because another model has others.
 func (a AdapterInfo) lora(adapted []string) loraConfig {
-	l := a.Spec.LoRA
+	l := a.LoRA
 	c := loraConfig{
 		AlphaPattern: l.AlphaPattern, RankPattern: l.RankPattern,
 		Base: a.Base, Bias: cmp.Or(l.Bias, "none"), FanInFanOut: a.FanInFanOut, InferenceMode: true, InitLoRAWeights: true,
 		ExcludeModules: l.ExcludeModules, LayersToTransform: l.LayersToTransform,
 		LoRAAlpha: l.LoraAlpha, LoRADropout: l.LoraDropout, PEFTType: "LORA", R: l.R,
-		TargetModules: l.TargetModules, TaskType: peftTask(a.Spec.TaskType), UseDoRA: l.UseDoRA, UseRSLoRA: l.UseRSLoRA,
+		TargetModules: l.TargetModules, TaskType: peftTask(a.TaskType), UseDoRA: l.UseDoRA, UseRSLoRA: l.UseRSLoRA,
 	}
 	if slices.Contains(l.TargetModules, methods.AllLinear) || a.traits.Multimodal { // a tower has modules of the same names
 		c.TargetModules, c.ExcludeModules, c.LayersToTransform = adapted, nil, nil
@@ -150,7 +150,7 @@ func (a AdapterInfo) lora(adapted []string) loraConfig {
 // modulesToSave returns the modules that are saved in full. For a classifier, PEFT adds its
 // heads, and modules whose names end as theirs do.
 func (a AdapterInfo) modulesToSave(modules []string, tensors []safetensors.Tensor) []string {
-	if !a.Spec.TaskType.HasHead() {
+	if !a.TaskType.HasHead() {
 		return modules
 	}
 	list := slices.DeleteFunc(slices.Clone(modules), func(m string) bool { return slices.Contains(methods.HeadModules, m) })
@@ -168,16 +168,16 @@ func (a AdapterInfo) modulesToSave(modules []string, tensors []safetensors.Tenso
 // of the key. It is an error if one is missing or does not fit the others, or if there is
 // a tensor that method lora would not train.
 func (a AdapterInfo) loraTensors(tensors []safetensors.Tensor) (map[string]map[string]safetensors.Tensor, error) {
-	method, err := methods.New(a.Spec)
+	method, err := methods.New(a.forMethod())
 	if err != nil {
 		return nil, err
 	}
 	l, ok := method.(methods.LoRA)
 	if !ok {
-		return nil, fmt.Errorf("method %q has no LoRA adapter", a.Spec.Method)
+		return nil, fmt.Errorf("method %q has no LoRA adapter", a.Method)
 	}
 	head, _ := splitHead(tensors)
-	if err := checkHead(a.Spec.TaskType, head); err != nil {
+	if err := checkHead(a.TaskType, head); err != nil {
 		return nil, err
 	}
 	byModule := map[string]map[string]safetensors.Tensor{}

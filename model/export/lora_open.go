@@ -63,11 +63,9 @@ func (c loraConfig) info() (AdapterInfo, error) {
 		ModulesToSave: extraModulesToSave(c.ModulesToSave, task.HasHead()),
 	}
 	return AdapterInfo{
-		Base: c.Base, Spec: job.Spec{
-			Model:     job.Model{BaseModel: c.Base},
-			Objective: job.Objective{TaskType: task},
-			Tuning:    job.Tuning{Method: "lora", LoRA: l},
-		}, FanInFanOut: c.FanInFanOut,
+		Settings:    Settings{Tuning: job.Tuning{Method: "lora", LoRA: l}, TaskType: task},
+		Base:        c.Base,
+		FanInFanOut: c.FanInFanOut,
 	}, nil
 }
 

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"carillon/internal/safetensors"
-	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model"
@@ -31,11 +30,11 @@ func MergeScaled(dir, baseDir, adapterDir string, scale float64, unquantized boo
 	if err != nil {
 		return out, err
 	}
-	spec := info.Spec
+	settings := info.Settings
 	if unquantized {
-		spec = spec.WithBaseBits(0)
+		settings.BaseBits = 0
 	}
-	s, err := newScaler(scale, baseDir, spec.TaskType, spec.Labels, spec.Input.Unit)
+	s, err := newScaler(scale, baseDir, settings.TaskType, settings.Labels, settings.Input.Unit)
 	if err != nil {
 		return out, err
 	}
@@ -44,7 +43,7 @@ func MergeScaled(dir, baseDir, adapterDir string, scale float64, unquantized boo
 		err = info.CheckBase(baseDir, hash)
 	}
 	if err == nil {
-		out.SHA256, err = mergeWeights(dir, baseDir, spec, tensors, shardSize, s)
+		out.SHA256, err = mergeWeights(dir, baseDir, settings, tensors, shardSize, s)
 	}
 	if err != nil {
 		return out, fmt.Errorf("merge %s into %s: %w", adapterDir, baseDir, err)
@@ -70,28 +69,28 @@ type merger struct {
 }
 
 // mergeWeights merges what a job trained into its base model's weights: by the method's
-// formula, or in place of the base's own. If the spec has no SaveDtype, the weights are
+// formula, or in place of the base's own. If the settings have no SaveDtype, the weights are
 // stored as in the base. s may be nil.
-func mergeWeights(dir, baseDir string, spec job.Spec, trained []safetensors.Tensor, maxSize int64, s *scaler) (sum string, err error) {
+func mergeWeights(dir, baseDir string, settings Settings, trained []safetensors.Tensor, maxSize int64, s *scaler) (sum string, err error) {
 	base, err := safetensors.OpenDir(baseDir)
 	if err != nil {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, base.Close()) }()
-	m, infos, err := newMerging(base, baseDir, spec, trained)
+	m, infos, err := newMerging(base, baseDir, settings, trained)
 	if err != nil {
 		return "", err
 	}
 	m.scaler = s
-	spec.SaveDtype = dtypeName(infos)
+	settings.SaveDtype = dtypeName(infos)
 	if s != nil {
 		s.adjust = m.quantize
 	}
-	config, err := fullConfig(baseDir, spec, m.untied != "")
+	config, err := fullConfig(baseDir, settings, m.untied != "")
 	if err != nil {
 		return "", err
 	}
-	return publishModel(dir, baseDir, config, spec, func(tmp string) (string, error) {
+	return publishModel(dir, baseDir, config, settings, func(tmp string) (string, error) {
 		sum, err := writeModel(tmp, infos, maxSize, m.value)
 		if err != nil {
 			return "", err
@@ -102,42 +101,42 @@ func mergeWeights(dir, baseDir string, spec job.Spec, trained []safetensors.Tens
 
 // newMerging prepares a merge, and lists the tensors to write: the base's parameters, and
 // a head that it lacks.
-func newMerging(base *safetensors.Dir, baseDir string, spec job.Spec, trained []safetensors.Tensor) (*merger, []safetensors.Info, error) {
-	method, err := methods.New(spec)
+func newMerging(base *safetensors.Dir, baseDir string, settings Settings, trained []safetensors.Tensor) (*merger, []safetensors.Info, error) {
+	method, err := methods.New(settings.forMethod())
 	if err != nil {
 		return nil, nil, err
 	}
 	m := &merger{base: base, tensors: map[string]string{}, trained: map[string]safetensors.Tensor{}, used: map[string]bool{}}
 	var ok bool
-	if m.method, ok = method.(methods.Merger); !ok && !spec.ExportsFullModel() {
+	if m.method, ok = method.(methods.Merger); !ok && !settings.ExportsFullModelFor(settings.TaskType) {
 		return nil, nil, fmt.Errorf("method %s changes more than weights, so it cannot be merged; use the adapter with the base model",
-			spec.Method)
+			settings.Method)
 	}
-	if err := m.readBase(baseDir, spec); err != nil {
+	if err := m.readBase(baseDir, settings); err != nil {
 		return nil, nil, err
 	}
 	for _, t := range trained {
 		m.trained[t.Name] = t
 	}
-	infos, err := m.list(baseDir, spec)
+	infos, err := m.list(baseDir, settings)
 	for i, t := range infos {
-		if spec.SaveDtype != "" {
-			t.DType = dtypes[spec.SaveDtype]
+		if settings.SaveDtype != "" {
+			t.DType = dtypes[settings.SaveDtype]
 		}
-		infos[i].DType = storedType(spec, t.Name, t.DType)
+		infos[i].DType = storedType(settings, t.Name, t.DType)
 		if m.traits.Multimodal && t.Name != m.untied { // named in the same way as the towers beside it
 			infos[i].Name = cmp.Or(m.tensors[t.Name], t.Name)
 		}
 	}
-	if spec.TaskType.Output() == tasks.Vector {
+	if settings.TaskType.Output() == tasks.Vector {
 		infos = withoutHead(infos, m.traits.Root)
 	}
 	return m, append(infos, keptTensors(base, m.traits)...), err
 }
 
 // readBase reads the traits of the base model, and which of its parameters the job quantized.
-func (m *merger) readBase(baseDir string, spec job.Spec) (err error) {
-	m.task, m.format = spec.TaskType, precision.Quantized(spec.BaseBits())
+func (m *merger) readBase(baseDir string, settings Settings) (err error) {
+	m.task, m.format = settings.TaskType, precision.Quantized(settings.BaseBits)
 	if m.traits, err = model.ReadTraits(baseDir); err != nil || m.format == nil {
 		return err
 	}
@@ -161,7 +160,7 @@ func keptTensors(files *safetensors.Dir, traits nn.Traits) (kept []safetensors.I
 }
 
 // list returns the parameters to write, with the base's types.
-func (m *merger) list(baseDir string, spec job.Spec) (infos []safetensors.Info, err error) {
+func (m *merger) list(baseDir string, settings Settings) (infos []safetensors.Info, err error) {
 	names := m.traits
 	if names.OtherHead != "" && m.task == "" {
 		return nil, fmt.Errorf("the adapter names no task, and the base model's head (%s) is not supported", names.OtherHead)
@@ -190,7 +189,7 @@ func (m *merger) list(baseDir string, spec job.Spec) (infos []safetensors.Info, 
 		infos = append(infos, safetensors.Info{Name: m.untied, Shape: infos[i].Shape, DType: infos[i].DType})
 	}
 	if names.Pooler != "" && m.task.HasHead() {
-		if m.pooler, err = model.NewPooler(baseDir, spec); err != nil {
+		if m.pooler, err = model.NewPooler(baseDir, settings.TaskType, settings.Labels); err != nil {
 			return nil, err
 		}
 	}

@@ -81,7 +81,7 @@ func TestMergedWeightsAreThoseOfPEFT(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := mergeWeights(several, base, info.Spec, tensors, 40_000, nil); err != nil {
+		if _, err := mergeWeights(several, base, info.Settings, tensors, 40_000, nil); err != nil {
 			t.Fatal(err)
 		}
 		if names := testtool.NamesIn(t, several); !slices.Contains(names, safetensors.IndexFile) ||
@@ -134,18 +134,18 @@ func TestWhatIsTrainedWholeReplacesTheBase(t *testing.T) {
 	trained := safetensors.Tensor{Name: bias, Shape: []int{32}, Data: slices.Repeat([]float32{3}, 32)}
 	score := safetensors.Tensor{Name: head, Shape: []int{2, 32}, Data: slices.Repeat([]float32{5}, 64)}
 	for _, tt := range []struct {
-		spec    job.Spec
+		spec    Settings
 		trained []safetensors.Tensor
 		changed []string
 	}{
-		{job.Spec{Tuning: job.Tuning{Method: "bitfit"}}, []safetensors.Tensor{trained}, []string{bias}},
-		{job.Spec{
+		{Settings{Tuning: job.Tuning{Method: "bitfit"}}, []safetensors.Tensor{trained}, []string{bias}},
+		{Settings{
 			Tuning: job.Tuning{Method: "full", UnfrozenParameters: []string{bias}},
 		}, []safetensors.Tensor{trained}, []string{bias}},
 		{
-			job.Spec{
-				Objective: job.Objective{TaskType: tasks.SeqCls, Labels: []string{"a", "b"}},
-				Tuning:    job.Tuning{Method: "bitfit"},
+			Settings{
+				TaskType: tasks.SeqCls, Labels: []string{"a", "b"},
+				Tuning: job.Tuning{Method: "bitfit"},
 			}, []safetensors.Tensor{trained, score},
 			[]string{bias, head},
 		},
@@ -212,7 +212,7 @@ func TestABaseWithACopyOfItsEmbeddingsIsMerged(t *testing.T) {
 		t.Fatal(err)
 	}
 	for dir, from := range map[string]string{out: base, want: modelDir("t5")} {
-		if _, err := mergeWeights(dir, from, info.Spec, trained, shardSize, nil); err != nil {
+		if _, err := mergeWeights(dir, from, info.Settings, trained, shardSize, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -227,7 +227,8 @@ func TestMergeIntoAQuantizedBase(t *testing.T) {
 	}
 	merged := func(bits int) map[string]safetensors.Tensor {
 		dir := filepath.Join(t.TempDir(), "merged")
-		if _, err := mergeWeights(dir, modelDir("llama"), info.Spec.WithBaseBits(bits), trained, shardSize, nil); err != nil {
+		info.BaseBits = bits
+		if _, err := mergeWeights(dir, modelDir("llama"), info.Settings, trained, shardSize, nil); err != nil {
 			t.Fatal(err)
 		}
 		return tensorsOfDir(t, dir)

@@ -32,7 +32,7 @@ type metadata struct {
 	BaseBits   int      `json:"base_bits,omitempty"`   // the base model's quantization during training
 	Labels     []string `json:"labels,omitempty"`
 	MultiLabel bool     `json:"multi_label,omitempty"` // a text has any number of an adapter's labels
-	Threshold  float64  `json:"threshold,omitempty"`   // see job.Spec
+	Threshold  float64  `json:"threshold,omitempty"`   // see job.Objective
 	// Task is set only if the head and MultiLabel suggest another task with the same output.
 	Task tasks.Task `json:"task_type,omitempty"`
 	job.InputFormat
@@ -40,28 +40,28 @@ type metadata struct {
 }
 
 // writeModelMetadata writes the metadata of a full model, if there is anything to say.
-func writeModelMetadata(dir, baseDir string, spec job.Spec) error {
+func writeModelMetadata(dir, baseDir string, settings Settings) error {
 	m := metadata{
-		Version: metadataVersion, BaseBits: spec.BaseBits(), Task: taskToRecord(spec), Threshold: spec.Threshold,
-		InputFormat: spec.Input, Mixed: spec.Mixed,
+		Version: metadataVersion, BaseBits: settings.BaseBits, Task: taskToRecord(settings), Threshold: settings.Threshold,
+		InputFormat: settings.Input, Mixed: settings.Mixed,
 	}
-	if spec.Input == (job.InputFormat{}) && !spec.Mixed && m.BaseBits == 0 && m.Task == "" && m.Threshold == 0 {
+	if settings.Input == (job.InputFormat{}) && !settings.Mixed && m.BaseBits == 0 && m.Task == "" && m.Threshold == 0 {
 		return nil
 	}
-	if !spec.ReinitWeights {
+	if !settings.ReinitWeights {
 		m.BaseName = hub.Portable(baseDir)
 	}
 	return writeConfig(filepath.Join(dir, metadataFile), m)
 }
 
-// taskToRecord returns the spec's task, or "" if a reader would assume it anyway, from the head and the model's class.
-func taskToRecord(spec job.Spec) tasks.Task {
-	switch spec.TaskType {
+// taskToRecord returns the result's task, or "" if a reader would assume it anyway, from the head and the model's class.
+func taskToRecord(settings Settings) tasks.Task {
+	switch settings.TaskType {
 	case tasks.CausalLM, tasks.MaskedLM, tasks.Seq2SeqLM, tasks.SeqCls, tasks.MultiLabel, tasks.TokenCls, tasks.Regression:
 		return ""
 	}
 
-	return spec.TaskType
+	return settings.TaskType
 }
 
 // ReadTask returns the task that the full model in dir was trained for, or "" if its config.json says enough.
@@ -121,13 +121,13 @@ func metadataIn(dir string) (m metadata, err error) {
 
 // writeMetadata writes the metadata of an adapter if the hash of its base is known.
 func (a AdapterInfo) writeMetadata(dir string) error {
-	if err := writeChatTemplate(dir, a.Spec); err != nil || a.BaseSHA256 == "" {
+	if err := writeChatTemplate(dir, a.Settings); err != nil || a.BaseSHA256 == "" {
 		return err
 	}
 	return writeConfig(filepath.Join(dir, metadataFile), metadata{
-		Version: metadataVersion, Base: a.BaseSHA256, BaseBits: a.Spec.BaseBits(),
-		Labels: a.Spec.Labels, MultiLabel: a.Spec.TaskType == tasks.MultiLabel, Task: taskToRecord(a.Spec),
-		Threshold: a.Spec.Threshold, InputFormat: a.Spec.Input, Mixed: a.Spec.Mixed,
+		Version: metadataVersion, Base: a.BaseSHA256, BaseBits: a.BaseBits,
+		Labels: a.Labels, MultiLabel: a.TaskType == tasks.MultiLabel, Task: taskToRecord(a.Settings),
+		Threshold: a.Threshold, InputFormat: a.Input, Mixed: a.Mixed,
 	})
 }
 
@@ -137,7 +137,7 @@ func (a *AdapterInfo) readMetadata(dir string) error {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	a.Spec.ChatTemplate = string(template)
+	a.ChatTemplate = string(template)
 	data, err := bounded.ReadFile(filepath.Join(dir, metadataFile), bounded.Config)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -146,21 +146,21 @@ func (a *AdapterInfo) readMetadata(dir string) error {
 		return err
 	}
 	n, err := parseMetadata(data)
-	if err == nil && len(n.Labels) > 0 && a.Spec.TaskType.HasClasses() && len(n.Labels) != len(a.Spec.Labels) {
-		err = fmt.Errorf("%d labels for a head of %d", len(n.Labels), len(a.Spec.Labels))
+	if err == nil && len(n.Labels) > 0 && a.TaskType.HasClasses() && len(n.Labels) != len(a.Labels) {
+		err = fmt.Errorf("%d labels for a head of %d", len(n.Labels), len(a.Labels))
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", metadataFile, err)
 	}
-	a.Spec = a.Spec.WithBaseBits(n.BaseBits)
-	a.Spec.Threshold = n.Threshold
-	a.BaseSHA256, a.Spec.Input, a.Spec.Mixed = n.Base, n.InputFormat, n.Mixed
-	if a.Spec.TaskType == tasks.SeqCls && n.MultiLabel {
-		a.Spec.TaskType = tasks.MultiLabel
+	a.BaseBits = n.BaseBits
+	a.Threshold = n.Threshold
+	a.BaseSHA256, a.Input, a.Mixed = n.Base, n.InputFormat, n.Mixed
+	if a.TaskType == tasks.SeqCls && n.MultiLabel {
+		a.TaskType = tasks.MultiLabel
 	}
-	a.Spec.TaskType = cmp.Or(n.Task, a.Spec.TaskType)
-	if a.Spec.TaskType.HasClasses() && len(n.Labels) > 0 {
-		a.Spec.Labels = n.Labels
+	a.TaskType = cmp.Or(n.Task, a.TaskType)
+	if a.TaskType.HasClasses() && len(n.Labels) > 0 {
+		a.Labels = n.Labels
 	}
 	return nil
 }

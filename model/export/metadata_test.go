@@ -25,11 +25,11 @@ func TestAdaptersKnowTheirBaseAndLabels(t *testing.T) {
 			t.Fatal(err)
 		}
 		plain, noted := filepath.Join(t.TempDir(), "plain"), filepath.Join(t.TempDir(), "noted")
-		again, err := NewAdapterInfo(info.Spec, "../testdata/bert-cls")
+		again, err := NewAdapterInfo(info.Settings, info.Base, "../testdata/bert-cls")
 		if err != nil {
 			t.Fatal(err)
 		}
-		again.Spec.Labels = []string{"bad", "so so", "good"}
+		again.Labels = []string{"bad", "so so", "good"}
 		first, err := Adapter(plain, again, tensors)
 		if err != nil {
 			t.Fatal(err)
@@ -43,8 +43,8 @@ func TestAdaptersKnowTheirBaseAndLabels(t *testing.T) {
 			t.Errorf("%s: not written a second time: %v", dir, err)
 		}
 		back, _, err := Open(noted)
-		if err != nil || !slices.Equal(back.Spec.Labels, again.Spec.Labels) || back.CheckBase("there", base) != nil {
-			t.Errorf("%s: labels %q, %v, %v", dir, back.Spec.Labels, err, back.CheckBase("there", base))
+		if err != nil || !slices.Equal(back.Labels, again.Labels) || back.CheckBase("there", base) != nil {
+			t.Errorf("%s: labels %q, %v, %v", dir, back.Labels, err, back.CheckBase("there", base))
 		}
 		other := base
 		other[0]++
@@ -74,7 +74,8 @@ func TestAnotherBaseIsRefusedByItsHash(t *testing.T) {
 		!strings.Contains(err.Error(), want) {
 		t.Errorf("merge: %v", err)
 	}
-	spec := info.Spec
+	spec := info.ForSession()
+	spec.BaseModel = info.Base
 	spec.InitFrom = dir
 	if _, err := LoadInitWeights(spec, [32]byte{1}, []checkpoint.Param{}); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("init_from: %v", err)

@@ -37,7 +37,7 @@ func TestTheLibrariesOpenOurDirectories(t *testing.T) {
 			t.Error(err)
 			continue
 		}
-		again, err := NewAdapterInfo(info.Spec, export)
+		again, err := NewAdapterInfo(info.Settings, info.Base, export)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -14,7 +14,7 @@ import (
 // OpenOn is Open for the base model in baseDir: the names and the task are those that the adapter has on that model.
 func OpenOn(dir, baseDir string) (AdapterInfo, []safetensors.Tensor, error) {
 	info, tensors, err := openRenamed(dir, baseDir)
-	info.Spec = info.specOn(baseDir)
+	info.Settings = info.settingsOn(baseDir)
 	return info, tensors, err
 }
 
@@ -22,7 +22,7 @@ func OpenOn(dir, baseDir string) (AdapterInfo, []safetensors.Tensor, error) {
 // wrapped, which may be the model without its head, or only the text model of a multimodal checkpoint.
 func openRenamed(dir, baseDir string) (AdapterInfo, []safetensors.Tensor, error) {
 	info, tensors, err := Open(dir)
-	if err != nil || info.Spec.LoRA == nil && info.Spec.IA3 == nil {
+	if err != nil || info.LoRA == nil && info.IA3 == nil {
 		return info, tensors, err
 	}
 	if err := info.checkModules(dir, baseDir); err != nil {
@@ -53,7 +53,7 @@ func openRenamed(dir, baseDir string) (AdapterInfo, []safetensors.Tensor, error)
 
 // renamePatterns renames the modules that a LoRA's configuration names by their whole paths.
 func (a AdapterInfo) renamePatterns(traits nn.Traits) {
-	l := a.Spec.LoRA
+	l := a.LoRA
 	if l == nil {
 		return
 	}
@@ -88,12 +88,12 @@ func changesNothing(t safetensors.Tensor) bool {
 
 // targetOnly makes the modules that have tensors the adapter's targets.
 func (a AdapterInfo) targetOnly(tensors []safetensors.Tensor) error {
-	if l := a.Spec.LoRA; l != nil {
+	if l := a.LoRA; l != nil {
 		byModule, err := a.loraTensors(tensors)
 		l.TargetModules, l.ExcludeModules, l.LayersToTransform = slices.Sorted(maps.Keys(byModule)), nil, nil
 		return err
 	}
 	outputs, inputs, err := a.scaled(tensors)
-	a.Spec.IA3.TargetModules, a.Spec.IA3.FeedforwardModules = slices.Concat(outputs, inputs), inputs
+	a.IA3.TargetModules, a.IA3.FeedforwardModules = slices.Concat(outputs, inputs), inputs
 	return err
 }

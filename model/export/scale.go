@@ -9,16 +9,16 @@ import (
 
 // foldScale makes the trained tensors of a regression predict in the unit of its targets, so that whoever loads them
 // does not need to know the scale.
-func foldScale(spec job.Spec, tensors []safetensors.Tensor) {
+func foldScale(scale job.Scale, tensors []safetensors.Tensor) {
 	for _, t := range tensors {
-		methods.FoldScale(t.Name, t.Data, spec.TargetScale)
+		methods.FoldScale(t.Name, t.Data, scale)
 	}
 }
 
 // storedType returns the type in which a model stores a parameter, if the others have the type usual. A regression's
 // output layer is float32: it has the targets' unit, and float16 ends at 65,504.
-func storedType(spec job.Spec, name string, usual safetensors.DType) safetensors.DType {
-	if spec.TaskType.Output() == tasks.Number && methods.InOutputLayer(name) {
+func storedType(settings Settings, name string, usual safetensors.DType) safetensors.DType {
+	if settings.TaskType.Output() == tasks.Number && methods.InOutputLayer(name) {
 		return safetensors.F32
 	}
 	return usual

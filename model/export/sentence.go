@@ -27,31 +27,31 @@ import (
 var sentenceFiles = []string{hub.ModulesFile, hub.PromptsFile, hub.TransformerFile}
 
 // writeModules adds the files of sentence-transformers to a reranker or an embedding model. The latter has the modules of the model
-// in from, with the spec's pooling.
-func writeModules(dir, from string, spec job.Spec) error {
+// in from, with the pooling of the settings.
+func writeModules(dir, from string, settings Settings) error {
 	traits := model.Traits(from)
-	if spec.TaskType == tasks.Reranker {
-		return sentence.WriteCrossEncoder(dir, spec.Input.Limit(traits.Context))
+	if settings.TaskType == tasks.Reranker {
+		return sentence.WriteCrossEncoder(dir, settings.Input.Limit(traits.Context))
 	}
-	if spec.TaskType.Output() != tasks.Vector {
+	if settings.TaskType.Output() != tasks.Vector {
 		return nil
 	}
-	modules, err := sentence.ReadWith(from, spec.Pooling)
+	modules, err := sentence.ReadWith(from, settings.Pooling)
 	if err != nil {
 		return err
 	}
-	return modules.Write(dir, from, traits.Width, spec.Input.Limit(traits.Context))
+	return modules.Write(dir, from, traits.Width, settings.Input.Limit(traits.Context))
 }
 
 // writeForSentences adds what sentence-transformers looks for beside the adapter of an embedding model or a reranker.
 func (a AdapterInfo) writeForSentences(dir string) error {
-	if a.Spec.TaskType != tasks.Reranker && a.Spec.TaskType.Output() != tasks.Vector {
+	if a.TaskType != tasks.Reranker && a.TaskType.Output() != tasks.Vector {
 		return nil
 	}
 	if err := copyFiles(dir, a.baseDir); err != nil {
 		return err
 	}
-	return errors.Join(writeTokenizerClass(dir, a.modelType), writeInputNames(dir, a.baseDir), writeModules(dir, a.baseDir, a.Spec))
+	return errors.Join(writeTokenizerClass(dir, a.modelType), writeInputNames(dir, a.baseDir), writeModules(dir, a.baseDir, a.Settings))
 }
 
 // writeTokenizerClass names the class of the tokenizer in dir, unless its files do. An adapter has no config.json that would.
@@ -74,10 +74,10 @@ func (a AdapterInfo) withoutRoot(tensors []safetensors.Tensor) (AdapterInfo, []s
 	for i, t := range tensors {
 		tensors[i].Name = strings.Replace(t.Name, peftPrefix+a.traits.Root+".", peftPrefix, 1)
 	}
-	if a.Spec.LoRA != nil { // the caller keeps its section
-		a.Spec.LoRA = new(*a.Spec.LoRA)
+	if a.LoRA != nil { // the caller keeps its section
+		a.LoRA = new(*a.LoRA)
 	} else {
-		a.Spec.IA3 = &job.IA3{}
+		a.IA3 = &job.IA3{}
 	}
 	return a, tensors, a.targetOnly(tensors)
 }
@@ -96,7 +96,7 @@ func withoutHead(infos []safetensors.Info, root string) (bare []safetensors.Info
 // checkModules returns an error if an embedding model's adapter in dir has other Dense layers or prompts than its base model,
 // whose modules Carillon runs.
 func (a AdapterInfo) checkModules(dir, baseDir string) error {
-	if a.Spec.Pooling == "" { // it has no modules
+	if a.Pooling == "" { // it has no modules
 		return nil
 	}
 	var both [2][]any

@@ -50,7 +50,7 @@ func TestFilesAreAsLargeAsPEFTsForLlama3B(t *testing.T) {
 		}
 		dir := filepath.Join(t.TempDir(), "adapter")
 		l := &job.LoRA{R: tt.r, LoraAlpha: 64, TargetModules: tt.modules, UseDoRA: tt.dora}
-		if _, err := Adapter(dir, AdapterInfo{Spec: job.Spec{Tuning: job.Tuning{Method: "lora", LoRA: l}}}, tensors); err != nil {
+		if _, err := Adapter(dir, AdapterInfo{Settings: Settings{Tuning: job.Tuning{Method: "lora", LoRA: l}}}, tensors); err != nil {
 			t.Fatal(err)
 		}
 		info, err := os.Stat(filepath.Join(dir, adapterWeightsFile))

@@ -67,7 +67,7 @@ func writeSoftPrompt(dir string, a AdapterInfo, tensors []safetensors.Tensor) (s
 	if err != nil {
 		return "", err
 	}
-	if a.Spec.Method == "prefix" {
+	if a.Method == "prefix" {
 		return a.writePEFT(dir, a.prefix(c), append(head, soft))
 	}
 	return a.writePEFT(dir, a.prompt(c), append(head, soft))
@@ -76,10 +76,10 @@ func writeSoftPrompt(dir string, a AdapterInfo, tensors []safetensors.Tensor) (s
 // splitSoftPrompt returns the one tensor of a prompt or a prefix, and a classifier's head.
 func (a AdapterInfo) splitSoftPrompt(tensors []safetensors.Tensor) (soft safetensors.Tensor, head []safetensors.Tensor, err error) {
 	head, rest := splitHead(tensors)
-	if err := checkHead(a.Spec.TaskType, head); err != nil {
+	if err := checkHead(a.TaskType, head); err != nil {
 		return soft, nil, err
 	}
-	if p := a.Spec.Prefix; p != nil && p.PrefixProjection {
+	if p := a.Prefix; p != nil && p.PrefixProjection {
 		if rest, err = projectPrefix(rest); err != nil {
 			return soft, nil, err
 		}
@@ -100,8 +100,8 @@ func names(tensors []safetensors.Tensor) (names []string) {
 // soft returns the configuration common to prompts and prefixes. For a prefix, the heads are
 // the key and value heads.
 func (a AdapterInfo) soft(t safetensors.Tensor) (c softConfig, err error) {
-	c = softConfig{Base: a.Base, InferenceMode: true, Submodules: 1, TokenDim: t.Shape[1], TaskType: peftTask(a.Spec.TaskType)}
-	if a.Spec.TaskType.HasHead() {
+	c = softConfig{Base: a.Base, InferenceMode: true, Submodules: 1, TokenDim: t.Shape[1], TaskType: peftTask(a.TaskType)}
+	if a.TaskType.HasHead() {
 		c.ModulesToSave = methods.HeadModules
 	}
 	if a.traits.Depth == 0 {
@@ -112,15 +112,15 @@ func (a AdapterInfo) soft(t safetensors.Tensor) (c softConfig, err error) {
 		c.Layers, c.Submodules = a.traits.EncoderDepth, 2
 	}
 	rows := 0
-	if p := a.Spec.Prompt; a.Spec.Method == "prompt" && p != nil {
+	if p := a.Prompt; a.Method == "prompt" && p != nil {
 		c.PEFTType, c.Tokens, rows = "PROMPT_TUNING", p.NumVirtualTokens, p.NumVirtualTokens*c.Submodules
 	}
-	if p := a.Spec.Prefix; a.Spec.Method == "prefix" && p != nil {
+	if p := a.Prefix; a.Method == "prefix" && p != nil {
 		c.PEFTType, c.Tokens, rows = "PREFIX_TUNING", p.NumVirtualTokens, p.NumVirtualTokens
 		c.TokenDim = t.Shape[1] / (2 * c.Layers)
 		c.Heads = cmp.Or(a.traits.KVHeads, c.Heads)
 	}
-	if rows == 0 || t.Shape[0] != rows || a.Spec.Method == "prefix" && t.Shape[1]%(2*c.Layers*c.Heads) != 0 {
+	if rows == 0 || t.Shape[0] != rows || a.Method == "prefix" && t.Shape[1]%(2*c.Layers*c.Heads) != 0 {
 		err = fmt.Errorf("tensor %q has shape %v, which does not fit %d virtual tokens in %d layers of %d heads",
 			t.Name, t.Shape, c.Tokens, c.Layers, c.Heads)
 	}
@@ -140,18 +140,18 @@ func peftTask(task tasks.Task) *string {
 // become RANDOM.
 func (a AdapterInfo) prompt(c softConfig) promptConfig {
 	p := promptConfig{softConfig: c, Init: "RANDOM"}
-	switch a.Spec.Prompt.PromptTuningInit {
+	switch a.Prompt.PromptTuningInit {
 	case "sample_vocab":
 		p.Init = "SAMPLE_VOCAB"
 	case "text":
-		p.Init, p.InitText, p.Tokenizer = "TEXT", &a.Spec.Prompt.PromptTuningInitText, &a.Base
+		p.Init, p.InitText, p.Tokenizer = "TEXT", &a.Prompt.PromptTuningInitText, &a.Base
 	}
 	return p
 }
 
 // prefix returns a prefix's configuration.
 func (a AdapterInfo) prefix(c softConfig) prefixConfig {
-	s := a.Spec.Prefix
+	s := a.Prefix
 	p := prefixConfig{softConfig: c, Hidden: cmp.Or(s.EncoderHiddenSize, c.TokenDim), Projection: s.PrefixProjection}
 	if zero := "zero"; s.PrefixInit == zero {
 		p.InitWeights = &zero
@@ -201,10 +201,10 @@ func checkSoftPrompt(a AdapterInfo, tensors []safetensors.Tensor) error {
 		return err
 	}
 	rows, want := soft.Shape[0], 0
-	if p := a.Spec.Prefix; p != nil {
+	if p := a.Prefix; p != nil {
 		want = p.NumVirtualTokens
 	} else {
-		want = a.Spec.Prompt.NumVirtualTokens
+		want = a.Prompt.NumVirtualTokens
 		if rows == 2*want { // for a model with an encoder
 			return nil
 		}
@@ -231,15 +231,15 @@ func parseSoftPrompt(data []byte) (info AdapterInfo, err error) {
 	case len(extraModulesToSave(c.ModulesToSave, c.TaskType != nil && taskNamedInPEFT(*c.TaskType).HasHead())) > 0:
 		return info, fmt.Errorf("modules_to_save is %q; only a classifier's head is supported", c.ModulesToSave)
 	}
-	info = AdapterInfo{Base: c.Base, Spec: job.Spec{Model: job.Model{BaseModel: c.Base}}}
-	if info.Spec.TaskType, err = taskFromPEFT(c.TaskType); err != nil {
+	info = AdapterInfo{Base: c.Base}
+	if info.TaskType, err = taskFromPEFT(c.TaskType); err != nil {
 		return info, err
 	}
 	if c.PEFTType == "PREFIX_TUNING" {
-		info.Spec.Method, info.Spec.Prefix = "prefix", &job.Prefix{NumVirtualTokens: c.Tokens, PrefixInit: "zero"}
+		info.Method, info.Prefix = "prefix", &job.Prefix{NumVirtualTokens: c.Tokens, PrefixInit: "zero"}
 		return info, nil
 	}
-	info.Spec.Method, info.Spec.Prompt = "prompt", &job.Prompt{NumVirtualTokens: c.Tokens, PromptTuningInit: "random"}
+	info.Method, info.Prompt = "prompt", &job.Prompt{NumVirtualTokens: c.Tokens, PromptTuningInit: "random"}
 	return info, nil
 }
 

@@ -19,17 +19,17 @@ import (
 // modelOf is the configuration of one of the tests' models.
 func modelOf(t *testing.T, name string) AdapterInfo {
 	t.Helper()
-	info, err := NewAdapterInfo(job.Spec{Model: job.Model{BaseModel: "models/" + name}}, "../testdata/"+name)
+	info, err := NewAdapterInfo(Settings{}, "models/"+name, "../testdata/"+name)
 	if err != nil {
 		t.Fatal(err)
 	}
 	switch name {
 	case "bert-cls":
-		info.Spec.TaskType, info.Spec.Labels = tasks.SeqCls, []string{"negative", "neutral", "positive"}
+		info.TaskType, info.Labels = tasks.SeqCls, []string{"negative", "neutral", "positive"}
 	case "t5":
-		info.Spec.TaskType = tasks.Seq2SeqLM
+		info.TaskType = tasks.Seq2SeqLM
 	default:
-		info.Spec.TaskType = tasks.CausalLM
+		info.TaskType = tasks.CausalLM
 	}
 	return info
 }
@@ -39,14 +39,14 @@ func softOf(t *testing.T, dir string) AdapterInfo {
 	t.Helper()
 	kind, model, _ := strings.Cut(strings.Replace(dir, "prefix-projection", "projection", 1), "-")
 	info := modelOf(t, model)
-	info.Spec.Method = "prefix"
+	info.Method = "prefix"
 	switch kind {
 	case "prompt":
-		info.Spec.Method, info.Spec.Prompt = "prompt", &job.Prompt{NumVirtualTokens: 5, PromptTuningInit: "random"}
+		info.Method, info.Prompt = "prompt", &job.Prompt{NumVirtualTokens: 5, PromptTuningInit: "random"}
 	case "prefix":
-		info.Spec.Prefix = &job.Prefix{NumVirtualTokens: 4}
+		info.Prefix = &job.Prefix{NumVirtualTokens: 4}
 	case "projection":
-		info.Spec.Prefix = &job.Prefix{NumVirtualTokens: 4, PrefixProjection: true, EncoderHiddenSize: 24}
+		info.Prefix = &job.Prefix{NumVirtualTokens: 4, PrefixProjection: true, EncoderHiddenSize: 24}
 	}
 	return info
 }
@@ -72,9 +72,9 @@ func TestPromptsAndPrefixesAreWhatPEFTWrites(t *testing.T) {
 			if err != nil || !reflect.DeepEqual(back, tensors) || !reflect.DeepEqual(again, read) {
 				t.Errorf("what is read back is not what was written (%v)", err)
 			}
-			if read.Spec.TaskType != info.Spec.TaskType || read.Spec.Method != info.Spec.Method ||
-				len(read.Spec.Labels) != len(info.Spec.Labels) {
-				t.Errorf("read as %+v", read.Spec)
+			if read.TaskType != info.TaskType || read.Method != info.Method ||
+				len(read.Labels) != len(info.Labels) {
+				t.Errorf("read as %+v", read.Settings)
 			}
 		})
 	}
@@ -136,8 +136,8 @@ func TestANetworksPrefixIsExportedFlat(t *testing.T) {
 	}
 	checkSameConfig(t, out, theirs)
 	info, got, err := Open(out)
-	if err != nil || info.Spec.Prefix.PrefixProjection {
-		t.Fatalf("read as %+v (%v), want a prefix without its network", info.Spec.Prefix, err)
+	if err != nil || info.Prefix.PrefixProjection {
+		t.Fatalf("read as %+v (%v), want a prefix without its network", info.Prefix, err)
 	}
 	want := tensorsIn(t, theirs)
 	for i, x := range want[0].Data {
@@ -164,7 +164,7 @@ func TestPromptInitHasPEFTsNames(t *testing.T) {
 		},
 	} {
 		info, out := softOf(t, "prompt-gpt2"), filepath.Join(t.TempDir(), "adapter")
-		info.Spec.Prompt.PromptTuningInit, info.Spec.Prompt.PromptTuningInitText = tt.init, tt.text
+		info.Prompt.PromptTuningInit, info.Prompt.PromptTuningInitText = tt.init, tt.text
 		if _, err := Adapter(out, info, tensorsIn(t, "testdata/prompt-gpt2")); err != nil {
 			t.Fatal(err)
 		}
@@ -180,7 +180,7 @@ func TestPromptInitHasPEFTsNames(t *testing.T) {
 func TestSoftAdaptersThatDoNotFitAreRefused(t *testing.T) {
 	prompt, prefix := tensorsIn(t, "testdata/prompt-gpt2"), tensorsIn(t, "testdata/prefix-gpt2")
 	six := softOf(t, "prompt-gpt2")
-	six.Spec.Prompt.NumVirtualTokens = 6
+	six.Prompt.NumVirtualTokens = 6
 	bare := softOf(t, "prompt-gpt2")
 	bare.traits.Depth = 0
 	for _, tt := range []struct {
@@ -268,8 +268,8 @@ func FuzzParseSoftPrompt(f *testing.F) {
 		f.Add(data)
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if info, err := parseSoftPrompt(b); err == nil && info.Spec.Method == "" {
-			t.Errorf("%+v was taken", info.Spec)
+		if info, err := parseSoftPrompt(b); err == nil && info.Method == "" {
+			t.Errorf("%+v was taken", info.Settings)
 		}
 	})
 }

@@ -138,41 +138,48 @@ func fromWeights(m checkpoint.Manifest, weights []float32, out, baseDir string) 
 	if err := json.Unmarshal(m.Spec, &spec); err != nil {
 		return "", fmt.Errorf("manifest: spec: %w", err)
 	}
-	tensors := tensorsOf(m, weights)
-	foldScale(spec, tensors)
-	spec.Mixed = m.Mixed // what happened, not what was allowed
+
 	if _, err := os.Stat(spec.BaseModel); baseDir == "" && err != nil {
 		return "", fmt.Errorf("%w: it is no longer in %s", ErrBaseMoved, spec.BaseModel)
 	}
 	baseDir = cmp.Or(baseDir, spec.BaseModel)
-	if spec.Method != "full" {
-		spec.SaveDtype = "" // stored as the base is
+
+	tensors := tensorsOf(m, weights)
+	foldScale(spec.TargetScale, tensors)
+
+	settings := SettingsOf(spec)
+	settings.Mixed = m.Mixed
+	if settings.Method != "full" {
+		settings.SaveDtype = "" // stored as the base is
 	}
+
 	switch {
-	case spec.Method == "full" && spec.UnfrozenParameters == nil:
-		return fullyTrained(out, baseDir, spec, tensors)
-	case spec.ExportsFullModel():
-		return mergeWeights(out, baseDir, spec, tensors, shardSize, nil)
+	case settings.Method == "full" && settings.UnfrozenParameters == nil:
+		return fullyTrained(out, baseDir, settings, tensors)
+	case settings.ExportsFullModelFor(settings.TaskType):
+		return mergeWeights(out, baseDir, settings, tensors, shardSize, nil)
 	}
-	info, err := NewAdapterInfo(spec, baseDir)
+
+	info, err := NewAdapterInfo(settings, spec.BaseModel, baseDir)
 	if err != nil {
 		return "", err
 	}
 	info.BaseSHA256 = m.BaseHash
+
 	return Adapter(out, info, tensors)
 }
 
 // fullyTrained exports a model whose parameters were all trained. Buffers, towers and an unused pooler come from the base model.
-func fullyTrained(out, baseDir string, spec job.Spec, tensors []safetensors.Tensor) (sum string, err error) {
+func fullyTrained(out, baseDir string, settings Settings, tensors []safetensors.Tensor) (sum string, err error) {
 	buffers, err := model.NewBuffers(baseDir)
 	if err != nil {
 		return "", err
 	}
-	if !spec.ReinitWeights && (len(buffers) > 0 || hasKeptTensors(baseDir) || spec.TaskType.Output() == tasks.Vector) {
-		spec.SaveDtype = cmp.Or(spec.SaveDtype, "float32")
-		return mergeWeights(out, baseDir, spec, tensors, shardSize, nil)
+	if !settings.ReinitWeights && (len(buffers) > 0 || hasKeptTensors(baseDir) || settings.TaskType.Output() == tasks.Vector) {
+		settings.SaveDtype = cmp.Or(settings.SaveDtype, "float32")
+		return mergeWeights(out, baseDir, settings, tensors, shardSize, nil)
 	}
-	return FullModel(out, baseDir, spec, append(tensors, buffers...))
+	return FullModel(out, baseDir, settings, append(tensors, buffers...))
 }
 
 func hasKeptTensors(dir string) bool {

@@ -45,11 +45,11 @@ func TestAdaptersOfTiedEmbeddings(t *testing.T) {
 			if err := info.CheckBase(base, [32]byte{}); err != nil {
 				t.Fatal(err)
 			}
-			checkLogits(t, "with the adapter", base, info.Spec, tensors, want.Logits)
+			checkLogits(t, "with the adapter", base, info.Settings, tensors, want.Logits)
 
 			merged := filepath.Join(t.TempDir(), "merged")
 			_, err = mergeFully(merged, base, dir)
-			if want.Base == "t5" && info.Spec.LoRA.ModulesToSave != nil {
+			if want.Base == "t5" && info.LoRA.ModulesToSave != nil {
 				if err == nil ||
 					!strings.Contains(err.Error(), "encoder.embed_tokens.weight") &&
 						!strings.Contains(err.Error(), "decoder.embed_tokens.weight") {
@@ -59,7 +59,7 @@ func TestAdaptersOfTiedEmbeddings(t *testing.T) {
 			} else if err != nil {
 				t.Fatal(err)
 			}
-			checkLogits(t, "merged", merged, job.Spec{}, nil, want.Logits)
+			checkLogits(t, "merged", merged, Settings{}, nil, want.Logits)
 		})
 	}
 }
@@ -72,12 +72,13 @@ func TestExportOfAnOutputLayer(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			base, out, back := filepath.Join("..", "testdata", name), filepath.Join(t.TempDir(), "out"), filepath.Join(t.TempDir(), "back")
-			spec := job.Spec{
-				Model:     job.Model{BaseModel: base},
-				Objective: job.Objective{TaskType: task},
-				Tuning:    job.Tuning{Method: "feature", Feature: &job.Feature{}},
+			spec := Settings{
+				TaskType: task,
+				Tuning:   job.Tuning{Method: "feature", Feature: &job.Feature{}},
 			}
-			facts, err := model.Inspect(spec)
+			session := spec.ForSession()
+			session.BaseModel = base
+			facts, err := model.Inspect(session)
 			if err != nil || len(facts.Trainables) != 1 {
 				t.Fatalf("%v are trained, %v", facts.Trainables, err)
 			}
@@ -91,11 +92,11 @@ func TestExportOfAnOutputLayer(t *testing.T) {
 			if _, err := mergeWeights(out, base, spec, trained, shardSize, nil); err != nil {
 				t.Fatal(err)
 			}
-			checkLogits(t, "exported", out, job.Spec{}, nil, logitsOf(t, base, spec, trained))
+			checkLogits(t, "exported", out, Settings{}, nil, logitsOf(t, base, spec, trained))
 			if _, err := ScaleModel(back, base, out, 0); err != nil {
 				t.Fatal(err)
 			}
-			checkLogits(t, "scaled to 0", back, job.Spec{}, nil, logitsOf(t, base, job.Spec{}, nil))
+			checkLogits(t, "scaled to 0", back, Settings{}, nil, logitsOf(t, base, Settings{}, nil))
 		})
 	}
 }
@@ -129,7 +130,7 @@ func TestUntrainedWeightsInAnAdapter(t *testing.T) {
 }
 
 // checkLogits compares the logits of a model directory, with a method and its trained tensors.
-func checkLogits(t *testing.T, what, dir string, spec job.Spec, tensors []safetensors.Tensor, want [][]float64) {
+func checkLogits(t *testing.T, what, dir string, spec Settings, tensors []safetensors.Tensor, want [][]float64) {
 	t.Helper()
 	got, all := logitsOf(t, dir, spec, tensors)[0], slices.Concat(want...)
 	largest := 0.0
@@ -142,7 +143,7 @@ func checkLogits(t *testing.T, what, dir string, spec job.Spec, tensors []safete
 }
 
 // logitsOf returns the logits of a fixed batch, as one row.
-func logitsOf(t *testing.T, dir string, spec job.Spec, tensors []safetensors.Tensor) [][]float64 {
+func logitsOf(t *testing.T, dir string, spec Settings, tensors []safetensors.Tensor) [][]float64 {
 	t.Helper()
 	m, err := model.Load(backendtest.Go(t), dir, model.Options{})
 	if err != nil {
@@ -153,7 +154,7 @@ func logitsOf(t *testing.T, dir string, spec job.Spec, tensors []safetensors.Ten
 		// changes nothing
 		spec.Method, spec.LoRA = "lora", &job.LoRA{R: 1, LoraAlpha: 1, TargetModules: []string{"all-linear"}, Bias: "none"}
 	}
-	s, err := m.NewSession(spec)
+	s, err := m.NewSession(spec.ForSession())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -22,6 +22,7 @@ import (
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
+	"carillon/model"
 	"carillon/model/feature/linear"
 	"carillon/nn"
 	"carillon/shard"
@@ -34,12 +35,12 @@ type Classifier struct {
 	Task      tasks.Task        `json:"task_type"`
 	Base      string            `json:"base_model"`
 	BaseHash  string            `json:"base_sha256"`
-	BaseBits  int               `json:"base_bits,omitempty"` // see job.Spec.BaseBits
+	BaseBits  int               `json:"base_bits,omitempty"` // see job.Model.BaseBits
 	Pooling   string            `json:"pooling"`
 	Kind      tasks.LinearModel `json:"classifier"`
 	Labels    []string          `json:"labels"`
 	C         float64           `json:"c"`                   // inverse regularization strength
-	Threshold float64           `json:"threshold,omitempty"` // see job.Spec
+	Threshold float64           `json:"threshold,omitempty"` // see job.Objective
 	job.InputFormat
 
 	// The outputs are weights·x + bias, with weights [outputs, width]. Two classes that exclude each other have one
@@ -56,7 +57,7 @@ const (
 
 // trainClassifier fits a classifier or a regression, and writes it.
 func (t *training) trainClassifier(ctx context.Context) (r Result, err error) {
-	s, pooling := t.Spec, PoolingOf(t.Spec)
+	s, pooling := t.Settings, PoolingOf(t.Settings)
 	examples := make([]shard.Example, t.Data.Len())
 	for i := range examples {
 		examples[i] = t.Data.Example(i)
@@ -84,7 +85,7 @@ func (t *training) trainClassifier(ctx context.Context) (r Result, err error) {
 // labeled returns the vectors that have labels, and those labels: each text's only vector, or that of each word's first token.
 func (t *training) labeled(examples []shard.Example, texts [][]float32) (vectors Vectors, labels [][]int32) {
 	for i, x := range examples {
-		if t.Spec.TaskType.PerText() {
+		if t.Settings.TaskType.PerText() {
 			vectors = append(vectors, texts[i])
 			labels = append(labels, x.Labels)
 			continue
@@ -131,16 +132,16 @@ func (c *Classifier) fitLabelSets(vectors Vectors, labels [][]int32, seed uint64
 }
 
 // fit fits the weights, and says what cross-validation has found.
-func (c *Classifier) fit(vectors Vectors, labels [][]int32, spec job.Spec) (string, error) {
+func (c *Classifier) fit(vectors Vectors, labels [][]int32, settings model.Settings) (string, error) {
 	if c.Task == tasks.MultiLabel {
-		return c.fitLabelSets(vectors, labels, spec.Seed)
+		return c.fitLabelSets(vectors, labels, settings.Seed)
 	}
 	targets := make([]float64, len(labels))
 	for i := range targets {
 		targets[i] = c.target(labels[i])
 	}
 	if c.Task.LinearModel() == tasks.Ridge {
-		w, strength, squared, err := chooseRidge(vectors, targets, spec)
+		w, strength, squared, err := chooseRidge(vectors, targets, settings)
 		if err != nil {
 			return "", err
 		}
@@ -151,13 +152,13 @@ func (c *Classifier) fit(vectors Vectors, labels [][]int32, spec job.Spec) (stri
 	for i, target := range targets {
 		classes[i] = int(target)
 	}
-	m, strength, loss, err := linear.Choose(vectors, classes, len(c.Labels), spec.ClassWeights, spec.Seed)
+	m, strength, loss, err := linear.Choose(vectors, classes, len(c.Labels), settings.ClassWeights, settings.Seed)
 	if err != nil {
 		return "", err
 	}
 	c.set(strength, m.W)
 	measured := "loss"
-	if len(spec.ClassWeights) > 0 {
+	if len(settings.ClassWeights) > 0 {
 		measured = "class-weighted loss"
 	}
 	return fmt.Sprintf("logistic regression with C %g, %s %.4f in cross-validation", strength, measured, loss), nil
@@ -165,12 +166,12 @@ func (c *Classifier) fit(vectors Vectors, labels [][]int32, spec job.Spec) (stri
 
 // chooseRidge is linear.ChooseRidge on standardized targets, because the fit ends at a gradient of a fixed size. The
 // weights and the error have the targets' unit again.
-func chooseRidge(vectors Vectors, targets []float64, spec job.Spec) (w []float64, strength, squared float64, err error) {
-	scale, standardized := spec.TargetScale, make([]float64, len(targets))
+func chooseRidge(vectors Vectors, targets []float64, settings model.Settings) (w []float64, strength, squared float64, err error) {
+	scale, standardized := settings.TargetScale, make([]float64, len(targets))
 	for i, y := range targets {
 		standardized[i] = scale.Standardize(y)
 	}
-	if w, strength, squared, err = linear.ChooseRidge(vectors, standardized, spec.Seed); err != nil {
+	if w, strength, squared, err = linear.ChooseRidge(vectors, standardized, settings.Seed); err != nil {
 		return nil, 0, 0, err
 	}
 	intercept := len(w) - 1

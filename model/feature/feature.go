@@ -28,7 +28,6 @@ import (
 	"fmt"
 	"time"
 
-	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend"
 	"carillon/nn"
@@ -37,8 +36,8 @@ import (
 
 // Job is what Train needs.
 type Job struct {
-	Spec     job.Spec    // resolved
-	Base     model.Facts // with the spec's method
+	Settings model.Settings
+	Base     model.Facts // with the job's method
 	Data     *shard.Set
 	Cache    string // folder for the vectors
 	Out      string // directory for the result
@@ -56,10 +55,10 @@ type Result struct {
 
 // Train fits what the job's task needs, and writes it.
 func Train(ctx context.Context, be *backend.Backend, j Job) (Result, error) {
-	if j.Spec.TaskType.LinearModel() == "" {
-		return Result{}, fmt.Errorf("method feature has no linear model with the loss of task_type %s", j.Spec.TaskType)
+	if j.Settings.TaskType.LinearModel() == "" {
+		return Result{}, fmt.Errorf("method feature has no linear model with the loss of task_type %s", j.Settings.TaskType)
 	}
-	m, err := model.Load(be, j.Spec.BaseModel, model.OptionsOf(j.Spec))
+	m, err := model.Load(be, j.Settings.BaseModel, j.Settings.Options())
 	if err != nil {
 		return Result{}, err
 	}
@@ -76,23 +75,23 @@ type training struct {
 	speed   float64
 }
 
-// PoolingOf returns the pooling of a resolved spec's vectors.
-func PoolingOf(spec job.Spec) string {
-	if !spec.TaskType.PerText() {
+// PoolingOf returns the pooling of a job's vectors.
+func PoolingOf(settings model.Settings) string {
+	if !settings.TaskType.PerText() {
 		return nn.NoPooling
 	}
-	return spec.Feature.Pooling
+	return settings.Feature.Pooling
 }
 
 // encode returns the vectors of the examples.
 func (t *training) encode(ctx context.Context, examples []shard.Example) (*Encoded, error) {
-	encoder, err := t.model.Encoder(PoolingOf(t.Spec))
+	encoder, err := t.model.Encoder(PoolingOf(t.Settings))
 	if err != nil {
 		return nil, err
 	}
 	defer encoder.Close()
 	cache := Cache{Dir: t.Cache, Progress: t.Progress, Encoder: Encoder{
-		Config: t.Base.Config, BaseHash: hex.EncodeToString(t.Base.Hash[:]), BaseBits: t.Spec.BaseBits(), Pooling: PoolingOf(t.Spec),
+		Config: t.Base.Config, BaseHash: hex.EncodeToString(t.Base.Hash[:]), BaseBits: t.Settings.BaseBits(), Pooling: PoolingOf(t.Settings),
 		Backend: t.backend, Features: encoder.Features,
 	}}
 	cache.Encoder.Width = encoder.Width()

@@ -67,7 +67,7 @@ func newJob(t *testing.T, base string, n int, record func(i int) string, keys st
 		nil))
 	must(tokenized.Write(path + ".shard"))
 	return Job{
-		Spec: spec, Base: must(model.Inspect(spec)), Data: openSet(t, path+".shard"),
+		Settings: model.SettingsOf(spec), Base: must(model.Inspect(model.SettingsOf(spec))), Data: openSet(t, path+".shard"),
 		Cache: filepath.Join(dir, "cache"), Out: filepath.Join(dir, "out"), Progress: func(string, int, int) {},
 	}
 }
@@ -112,7 +112,7 @@ func examplesOf(set *shard.Set) (training, validation []shard.Example) {
 
 // score returns the mean loss and the accuracy of a job's saved classifier on some examples.
 func score(be *backend.Backend, j Job, examples []shard.Example) (loss, accuracy float64) {
-	c, m := must(Load(j.Out)), must(model.Load(be, j.Spec.BaseModel, model.Options{}))
+	c, m := must(Load(j.Out)), must(model.Load(be, j.Settings.BaseModel, model.Options{}))
 	defer m.Close()
 	encoder := must(m.Encoder(c.Pooling))
 	defer encoder.Close()
@@ -147,11 +147,11 @@ func TestASecondRunReadsNothing(t *testing.T) {
 	if again, batches := train(t, be, j); batches != 0 || again.Speed != 0 || again.SHA256 != first.SHA256 {
 		t.Errorf("again: %d batches, %+v; want none, and the same weights", batches, again)
 	}
-	j.Spec.Seed++
+	j.Settings.Seed++
 	if _, batches := train(t, be, j); batches != 0 {
 		t.Errorf("with another seed: %d batches; want none", batches)
 	}
-	j.Spec.Feature.Pooling = "last"
+	j.Settings.Feature.Pooling = "last"
 	if _, batches := train(t, be, j); batches == 0 {
 		t.Error("another pooling took the vectors of the first")
 	}
@@ -185,7 +185,7 @@ func TestOnlyTheTrainingExamplesDecideTheBits(t *testing.T) {
 		must(shard.Build(filepath.Join(dir, "shard"), j.Data.Info(), training))
 		j.Data, j.Cache, j.Out = openSet(t, filepath.Join(dir, "shard")), filepath.Join(dir, "cache"), filepath.Join(dir, "out")
 		if r, _ := train(t, be, j); len(validation) == 0 || r.SHA256 != first.SHA256 || r.Summary != first.Summary {
-			t.Errorf("%s: %+v with %d validation examples, %+v without", j.Spec.TaskType, first, len(validation), r)
+			t.Errorf("%s: %+v with %d validation examples, %+v without", j.Settings.TaskType, first, len(validation), r)
 		}
 	}
 }
@@ -222,7 +222,7 @@ func TestLoadRefuses(t *testing.T) {
 }
 
 func TestATaskWithoutALinearModelIsRefused(t *testing.T) {
-	_, err := Train(t.Context(), nil, Job{Spec: job.Spec{Objective: job.Objective{TaskType: tasks.MaskedLM}}})
+	_, err := Train(t.Context(), nil, Job{Settings: model.Settings{Objective: job.Objective{TaskType: tasks.MaskedLM}}})
 	if err == nil || !strings.Contains(err.Error(), "no linear model with the loss of task_type masked_lm") {
 		t.Error(err)
 	}

@@ -14,7 +14,6 @@ import (
 
 	"carillon/allreduce"
 	"carillon/internal/tokenizer"
-	"carillon/job"
 	"carillon/job/rng"
 	"carillon/job/tasks"
 	"carillon/model"
@@ -25,7 +24,7 @@ import (
 
 // Objective is what all lanes of a job share. It is safe for concurrent use.
 type Objective struct {
-	Spec job.Spec
+	Settings model.Settings
 	// Only a task that samples needs these.
 	Tokenizer *tokenizer.Tokenizer
 	Graders   grader.Set
@@ -46,14 +45,14 @@ type Lane struct {
 // Forward runs the forward half of a lane, and its loss, unless that needs the other lanes. The zero dropout key marks a validation
 // batch. yield is called before each block of the model; its error ends the lane.
 func (o Objective) Forward(s *model.Session, b *shard.Batch, dropout rng.Key, yield func() error) (l *Lane, err error) {
-	task := o.Spec.TaskType.Groups()
+	task := o.Settings.TaskType.Groups()
 	l = &Lane{session: s, dropout: dropout, groups: groupsOf(b)}
-	if o.Spec.TaskType.Example() == tasks.Prompt {
+	if o.Settings.TaskType.Example() == tasks.Prompt {
 		if l.groups, err = o.Sample(s, b, dropout == rng.Key{}, yield); err != nil {
 			return nil, err
 		}
 	}
-	l.layOut(o.Spec)
+	l.layOut(o.Settings)
 	var outputs [][]float32
 	if task.Reference {
 		if outputs, err = s.ReferenceOutputs(l.batches, yield); err != nil {
@@ -97,13 +96,13 @@ func rowsOf(groups ...objectives.Group) (rows []*objectives.Row) {
 // Sample returns the graded answers to each prompt of a batch: num_generations of them, or the most probable one for an
 // evaluation. The random numbers follow from the prompt's position.
 func (o Objective) Sample(s *model.Session, b *shard.Batch, evaluation bool, yield func() error) ([]objectives.Group, error) {
-	c := model.SamplingOf(o.Spec, b.Len, evaluation)
+	c := o.Settings.Sampling(b.Len, evaluation)
 	c.Yield = yield
 	var prompts [][]int32
 	for _, g := range b.Groups {
 		prompts = append(prompts, g.Rows[0].Tokens)
 		for i := 0; i < c.Answers && !evaluation; i++ {
-			c.Keys = append(c.Keys, rng.NewKey(o.Spec.Seed, rng.ForCompletions, g.Position, uint64(i)))
+			c.Keys = append(c.Keys, rng.NewKey(o.Settings.Seed, rng.ForCompletions, g.Position, uint64(i)))
 		}
 	}
 	completions, err := s.Sample(prompts, c)
@@ -130,9 +129,9 @@ func (o Objective) Sample(s *model.Session, b *shard.Batch, evaluation bool, yie
 }
 
 // layOut puts the rows that can have a gradient into batches, the longest first.
-func (l *Lane) layOut(spec job.Spec) {
+func (l *Lane) layOut(settings model.Settings) {
 	for _, g := range l.groups {
-		if spec.TaskType.Example() != tasks.Prompt || g.HasSignal() {
+		if settings.TaskType.Example() != tasks.Prompt || g.HasSignal() {
 			l.rows = append(l.rows, rowsOf(g)...)
 		}
 	}
@@ -140,13 +139,13 @@ func (l *Lane) layOut(spec job.Spec) {
 		l.rows = rowsOf(l.groups[0])
 	}
 	slices.SortStableFunc(l.rows, func(a, b *objectives.Row) int { return len(b.Tokens) - len(a.Tokens) })
-	n, lengths := spec.PassShapes()
-	for chunk := range slices.Chunk(l.rows, n) {
+	passes := settings.Passes()
+	for chunk := range slices.Chunk(l.rows, passes.Rows) {
 		var rows []shard.Row
 		for _, r := range chunk {
 			rows = append(rows, r.Row)
 		}
-		l.batches = append(l.batches, shard.PadRows(spec.TaskType, rows, n, lengths))
+		l.batches = append(l.batches, shard.PadRows(settings.TaskType, rows, passes.Rows, passes.Lengths))
 	}
 }
 
@@ -164,7 +163,7 @@ func (l *Lane) eachRow(values [][]float32, use func(r *objectives.Row, values []
 }
 
 func (o Objective) loss(groups []objectives.Group) (c allreduce.Counters) {
-	sums := objectives.OfGroups(o.Spec.Objective, groups)
+	sums := objectives.OfGroups(o.Settings.Objective, groups)
 	c[allreduce.Tokens], c[allreduce.Examples], c[allreduce.Groups] = int64(sums.Divisor), int64(len(groups)), int64(len(groups))
 	c.AddLoss(float32(sums.Loss))
 	for i, x := range sums.Metrics {

@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"cmp"
 	"errors"
 	"math"
 	"slices"
@@ -28,10 +29,10 @@ func must[T any](x T, err error) T {
 
 var (
 	training = rng.Key{1, 2}
-	lora     = job.Spec{
+	lora     = model.Settings{
 		Tuning: job.Tuning{Method: "lora", LoRA: &job.LoRA{R: 4, LoraAlpha: 8, TargetModules: []string{"all-linear"}}},
 	}
-	prompt = job.Spec{
+	prompt = model.Settings{
 		Tuning: job.Tuning{Method: "prompt", Prompt: &job.Prompt{NumVirtualTokens: 3, PromptTuningInit: "sample_vocab"}},
 	}
 )
@@ -43,11 +44,16 @@ type fixture struct {
 	start   []float32
 }
 
-func newFixture(t *testing.T, be *backend.Backend, dir string, task tasks.Task, spec job.Spec) fixture {
-	spec.SetTask(task)
+func newFixture(t *testing.T, be *backend.Backend, dir string, task tasks.Task, spec model.Settings) fixture {
+	spec.TaskType = task
+	spec.Beta = task.Defaults().Beta
+	spec.Temperature = cmp.Or(spec.Temperature, task.Defaults().Temperature)
+	if task == tasks.GRPO {
+		spec.NumGenerations = 8
+	}
 	spec.MicroBatchSize, spec.LengthBuckets, spec.Pooling = 2, []int{4, 8}, "mean"
-	m := must(model.Load(be, "../testdata/"+dir, model.OptionsOf(spec)))
-	f := fixture{Objective: Objective{Spec: spec}, session: must(m.NewSession(spec))}
+	m := must(model.Load(be, "../testdata/"+dir, spec.Options()))
+	f := fixture{Objective: Objective{Settings: spec}, session: must(m.NewSession(spec))}
 	t.Cleanup(func() { must(0, errors.Join(f.session.Close(), m.Close())) })
 	f.start = f.session.Initial()
 	for i := range f.start {
@@ -87,7 +93,7 @@ func (f fixture) step(batches []shard.Batch, free bool) (counters allreduce.Coun
 			must(0, l.Free())
 		}
 	}
-	if f.Spec.TaskType.Groups().InBatch {
+	if f.Settings.TaskType.Groups().InBatch {
 		weights, counters = f.BatchLoss(batches, outputs)
 	}
 	gradient = make([]float32, f.session.Size())
@@ -109,10 +115,10 @@ func TestGradientIsThatOfTheLoss(t *testing.T) {
 	for _, tt := range []struct {
 		dir  string
 		task tasks.Task
-		spec job.Spec
+		spec model.Settings
 		rows int
 	}{
-		{"bert-base", tasks.Embedding, job.Spec{
+		{"bert-base", tasks.Embedding, model.Settings{
 			Tuning: job.Tuning{Method: "full"},
 		}, 3}, {"llama", tasks.Similarity, lora, 2}, {"bert-base", tasks.Reranker, lora, 3},
 		{"llama", tasks.Reward, lora, 2}, {"llama", tasks.DPO, lora, 2}, {"gpt2", tasks.SimPO, prompt, 2}, {"gpt2", tasks.ORPO, lora, 2},
@@ -144,7 +150,7 @@ func TestDPOBeginsAtLn2(t *testing.T) {
 	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
 		f := newFixture(t, be, "llama", tasks.DPO, lora)
 		c, _ := f.step(batchesOf(2)[1:], false)
-		if m := c.Metrics(f.Spec.StepMetrics()); c[allreduce.Loss] != allreduce.FixedPointLoss(math.Ln2) || m["rewards/chosen"] != 0 {
+		if m := c.Metrics(f.Settings.StepMetrics()); c[allreduce.Loss] != allreduce.FixedPointLoss(math.Ln2) || m["rewards/chosen"] != 0 {
 			t.Errorf("loss %v, metrics %v; want ln 2, and no reward", c.MeanLoss(), m)
 		}
 	})
@@ -155,9 +161,9 @@ func TestSamplerAndTrainerHaveEqualLogProbabilities(t *testing.T) {
 	if be.Kind() != backend.CPU {
 		t.Skipf("only XLA on the CPU adds in a fixed order; the backend is %s", be.Why())
 	}
-	for dir, change := range map[string]func(*job.Spec){
-		"llama":   func(*job.Spec) {},
-		"mistral": func(s *job.Spec) { s.Temperature, s.LoadIn8Bit = 0.7, true },
+	for dir, change := range map[string]func(*model.Settings){
+		"llama":   func(*model.Settings) {},
+		"mistral": func(s *model.Settings) { s.Temperature, s.LoadIn8Bit = 0.7, true },
 	} {
 		t.Run(dir, func(t *testing.T) {
 			spec, words := lora, t.TempDir()

@@ -23,14 +23,11 @@ func (b *Base) WithAdapter(name, dir string) (*Model, error) {
 	if err := b.checkBase(info); err != nil {
 		return nil, err
 	}
-	spec := job.Spec{
-		Objective: job.Objective{TaskType: info.Spec.TaskType, Labels: info.Spec.Labels, Pooling: info.Spec.Pooling},
-	}.WithMethod(info.Spec)
-	slot, err := b.slotFor(spec)
+	slot, err := b.slotFor(info.ForSession())
 	if err != nil {
 		return nil, err
 	}
-	a := &Model{Base: b, name: name, slot: slot, Input: info.Spec.Input, ChatTemplate: info.Spec.ChatTemplate}
+	a := &Model{Base: b, name: name, slot: slot, Input: info.Input, ChatTemplate: info.ChatTemplate}
 	a.trainables, err = a.flatten(tensors)
 	return a, err
 }
@@ -42,7 +39,7 @@ func (b *Base) Alone(task tasks.Task, labels []string) (*Model, error) {
 	if err != nil {
 		return nil, err
 	}
-	slot, err := b.slotFor(job.Spec{Objective: job.Objective{TaskType: cmp.Or(task, recorded), Labels: labels}})
+	slot, err := b.slotFor(model.Settings{Objective: job.Objective{TaskType: cmp.Or(task, recorded), Labels: labels}})
 	if err != nil {
 		return nil, err
 	}
@@ -52,32 +49,41 @@ func (b *Base) Alone(task tasks.Task, labels []string) (*Model, error) {
 
 // AtStart returns the model at step 0 of a job with this base: its init_from, or else its method's initial values. It samples at the
 // job's temperature.
-func (b *Base) AtStart(of job.Spec) (*Model, error) {
-	spec := job.Spec{Objective: job.Objective{TaskType: of.TaskType, Temperature: of.Temperature}}
+func (b *Base) AtStart(of model.Settings) (_ *Model, err error) {
 	of.BaseModel = b.dir
-	of, err := export.InheritSection(of)
-	if err != nil {
+	if of.Tuning, err = export.InheritSection(of.Tuning, b.dir); err != nil {
 		return nil, err
 	}
+
+	settings := model.Settings{Objective: job.Objective{TaskType: of.TaskType, Temperature: of.Temperature}}
 	if of.InitFrom != "" || job.MethodNamed(of.Method).ChangesOutput {
-		spec = spec.WithMethod(of)
-		spec.Seed, spec.BaseModel = of.Seed, b.dir
+		settings.Tuning = of.Tuning
+		settings.Seed = of.Seed
+		settings.BaseModel = b.dir
 	}
+
 	a := &Model{Base: b, name: BaseName}
-	if a.slot, err = b.slotFor(spec); err != nil || of.InitFrom == "" {
-		return a, err
+	if a.slot, err = b.slotFor(settings); err != nil {
+		return nil, err
 	}
+	if of.InitFrom == "" {
+		return a, nil
+	}
+
 	hash, err := b.model.Hash()
-	if err == nil {
-		_, err = export.LoadInitWeights(of, hash, a.params()) // it must still be the same adapter
-	}
 	if err != nil {
 		return nil, err
 	}
-	_, tensors, err := export.OpenOn(of.InitFrom, b.dir)
-	if err == nil {
-		a.trainables, err = a.flatten(tensors)
+	if _, err := export.LoadInitWeights(of, hash, a.params()); err != nil { // it must still be the same adapter
+		return nil, err
 	}
+
+	_, tensors, err := export.OpenOn(of.InitFrom, b.dir)
+	if err != nil {
+		return nil, err
+	}
+	a.trainables, err = a.flatten(tensors)
+
 	return a, err
 }
 

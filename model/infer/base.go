@@ -1,6 +1,7 @@
 package infer
 
 import (
+	"encoding/json"
 	"errors"
 
 	"carillon/data/chat"
@@ -49,14 +50,20 @@ func (b *Base) Tokenizer() *tokenizer.Tokenizer { return b.tok }
 // Weights returns the model of package model.
 func (b *Base) Weights() *model.Model { return b.model }
 
-// slotFor returns the slot for what spec trains, and opens its session if needed.
-func (b *Base) slotFor(spec job.Spec) (*slot, error) {
-	spec = withDefaultMethod(spec)
-	key := string(spec.Encode())
+// slotFor returns the slot for a method and a task, and opens its session if needed.
+func (b *Base) slotFor(settings model.Settings) (*slot, error) {
+	settings = withDefaultMethod(settings)
+	encoded, err := json.Marshal(settings)
+	if err != nil {
+		return nil, err
+	}
+
+	key := string(encoded)
 	if s, ok := b.slots[key]; ok {
 		return s, nil
 	}
-	session, err := b.model.NewSession(spec)
+
+	session, err := b.model.NewSession(settings)
 	if err != nil {
 		return nil, err
 	}
@@ -64,14 +71,14 @@ func (b *Base) slotFor(spec job.Spec) (*slot, error) {
 	return b.slots[key], nil
 }
 
-// withDefaultMethod gives a spec without a method, which a session needs, the smallest one
+// withDefaultMethod gives settings without a method, which a session needs, the smallest one
 // that leaves the base as it is.
-func withDefaultMethod(spec job.Spec) job.Spec {
-	if spec.Method == "" {
-		spec.Method = "lora"
-		spec.LoRA = &job.LoRA{R: 1, LoraAlpha: 1, TargetModules: []string{"all-linear"}, Bias: "none"}
+func withDefaultMethod(settings model.Settings) model.Settings {
+	if settings.Method == "" {
+		settings.Method = "lora"
+		settings.LoRA = &job.LoRA{R: 1, LoraAlpha: 1, TargetModules: []string{"all-linear"}, Bias: "none"}
 	}
-	return spec
+	return settings
 }
 
 // Close frees the model on the device, with all sessions over it.

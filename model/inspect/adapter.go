@@ -37,14 +37,14 @@ func describeAdapter(r *Report) error {
 		r.setProblem(err)
 		return nil
 	}
-	r.Method, r.Task, r.Labels = info.Spec.Method, info.Spec.TaskType, info.Spec.Labels
-	r.Threshold = info.Spec.Threshold
+	r.Method, r.Task, r.Labels = info.Method, info.TaskType, info.Labels
+	r.Threshold = info.Threshold
 	r.Multimodal = slices.ContainsFunc(tensors, func(t safetensors.Tensor) bool { return strings.Contains(t.Name, decoder.TextRoot) })
-	r.BaseSHA256, r.BaseBits = info.BaseSHA256, info.Spec.BaseBits()
+	r.BaseSHA256, r.BaseBits = info.BaseSHA256, info.BaseBits
 	if _, r.InitSHA256, err = export.EncodeInitFile(tensors); err != nil {
 		return err
 	}
-	r.Section, err = info.Spec.Section()
+	r.Section, err = info.Section()
 	return err
 }
 

@@ -62,7 +62,7 @@ func TestAnAdaptersHashIsThatOfItsExport(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		info, _ = export.NewAdapterInfo(info.Spec, "../testdata/bert-cls") // writing the adapter fails without it
+		info, _ = export.NewAdapterInfo(info.Settings, info.Base, "../testdata/bert-cls") // writing the adapter fails without it
 		out := filepath.Join(t.TempDir(), "out")
 		sum, err := export.Adapter(out, info, tensors)
 		if err != nil {

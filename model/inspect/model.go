@@ -40,8 +40,8 @@ func describeModel(r *Report) error {
 // readModel adds what package model finds in the configuration and the tensors. A
 // directory without weights is assumed to be for training from scratch.
 func (r *Report) readModel() {
-	spec := job.Spec{Model: job.Model{BaseModel: r.Dir, ReinitWeights: r.SHA256 == "" && r.Problem == "" && !r.pickled()}}
-	f, err := model.Inspect(spec)
+	settings := model.Settings{Model: job.Model{BaseModel: r.Dir, ReinitWeights: r.SHA256 == "" && r.Problem == "" && !r.pickled()}}
+	f, err := model.Inspect(settings)
 	if err != nil {
 		r.setProblem(err)
 		return
@@ -54,7 +54,7 @@ func (r *Report) readModel() {
 	if task, _ := export.ReadTask(r.Dir); task != "" { // describeModel reports the error
 		r.Task = task
 	}
-	if !spec.ReinitWeights {
+	if !settings.ReinitWeights {
 		r.BaseSHA256 = hex.EncodeToString(f.Hash[:])
 	}
 }

@@ -53,7 +53,7 @@ func (x *reproduction) compareBaseAlone(ctx context.Context, spec job.Spec) {
 	if _, err := model.KindOf(dir); err != nil {
 		return
 	}
-	if hash, err := model.HashDir(dir, model.OptionsOf(spec)); err == nil {
+	if hash, err := model.HashDir(dir, model.SettingsOf(spec).Options()); err == nil {
 		x.compareBase(hash, spec.BaseModel)
 	}
 }

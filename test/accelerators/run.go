@@ -83,11 +83,11 @@ func (r *run) load(t *target, words []string) (err error) {
 		os.WriteFile(filepath.Join(r.spec.BaseModel, "config.json"), []byte(configs[words[0]]), 0o644)); err != nil {
 		return err
 	}
-	options := model.OptionsOf(r.spec)
+	options := model.SettingsOf(r.spec).Options()
 	options.NoValues = true
 	m, err := model.Load(r.backend, r.spec.BaseModel, options)
 	if err == nil {
-		r.session, err = m.NewSession(r.spec)
+		r.session, err = m.NewSession(model.SettingsOf(r.spec))
 	}
 	return err
 }
@@ -113,7 +113,7 @@ func (r *run) measureStep() (res result, err error) {
 	after := r.backend.Offload().Stats()
 	res = result{cost: r.device.cost, weights: after.Used, peak: after.Peak, downloads: after.Downloads - before.Downloads}
 	res.copiedParameter = float64(after.Up+after.Down-before.Up-before.Down) / float64(r.session.Size())
-	facts, err := model.Inspect(r.spec)
+	facts, err := model.Inspect(model.SettingsOf(r.spec))
 	if err != nil {
 		return res, err
 	}
@@ -125,7 +125,7 @@ func (r *run) measureStep() (res result, err error) {
 	if res.predicted < res.peak {
 		return res, fmt.Errorf("the memory table predicts %d bytes; want at least the compiler's %d", res.predicted, res.peak)
 	}
-	kernels, err := model.Kernels(backend.CUDA, r.spec)
+	kernels, err := model.Kernels(backend.CUDA, model.SettingsOf(r.spec))
 	for _, k := range kernels {
 		res.estimated += float64(r.spec.Lanes) * r.device.target.device.Roofline(k)
 	}

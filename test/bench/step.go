@@ -94,7 +94,7 @@ func stepOf(m *model.Model, s shape, method string) (func() (float64, error), st
 			return meanAbs(x), err
 		}, stepReport{}, err
 	}
-	session, err := m.NewSession(s.spec(method))
+	session, err := m.NewSession(model.SettingsOf(s.spec(method)))
 	if err != nil {
 		return nil, stepReport{}, err
 	}

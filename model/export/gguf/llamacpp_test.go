@@ -79,7 +79,7 @@ func lastLogits(t *testing.T, dir string, tokens []int32) (last []float32) {
 	defer be.Close()
 	m := must(model.Load(be, dir, model.Options{}))
 	defer m.Close()
-	s := must(m.NewSession(job.Spec{Tuning: job.Tuning{Method: "full"}}))
+	s := must(m.NewSession(model.Settings{Tuning: job.Tuning{Method: "full"}}))
 	defer s.Close()
 	must(0, s.EachLogits(append(tokens, 0), nil, func(position int, logits []float32) {
 		if position == len(tokens)-1 {

@@ -54,7 +54,7 @@ func Make(be *backend.Backend, dir, config string, vocab int, seed uint64) error
 
 // weights writes the random weights that a recipe with reinit_weights starts from.
 func weights(be *backend.Backend, dir string, seed uint64) error {
-	tensors, err := tensorsOf(be, dir, model.Options{ReinitWeights: true, Seed: seed}, job.Spec{
+	tensors, err := tensorsOf(be, dir, model.Options{ReinitWeights: true, Seed: seed}, model.Settings{
 		Tuning:   job.Tuning{Method: "full"},
 		Batching: job.Batching{Seed: seed},
 	})
@@ -75,14 +75,14 @@ func weights(be *backend.Backend, dir string, seed uint64) error {
 
 // Adapter makes a LoRA adapter for the model in base, which changes its output, in dir. The change grows with times.
 func Adapter(be *backend.Backend, base, dir string, times float32) error {
-	spec := job.Spec{
+	settings := model.Settings{
 		Tuning: job.Tuning{
 			Method: "lora",
 			LoRA:   &job.LoRA{R: 2, LoraAlpha: 64, TargetModules: []string{"c_attn", "c_fc"}, Bias: "none"},
 		},
 		Batching: job.Batching{Seed: 2},
 	}
-	tensors, err := tensorsOf(be, base, model.Options{}, spec)
+	tensors, err := tensorsOf(be, base, model.Options{}, settings)
 	if err != nil {
 		return err
 	}
@@ -93,17 +93,18 @@ func Adapter(be *backend.Backend, base, dir string, times float32) error {
 			}
 		}
 	}
-	_, err = export.Adapter(dir, export.AdapterInfo{Base: base, Spec: spec, FanInFanOut: true}, tensors)
+	info := export.AdapterInfo{Settings: export.Settings{Tuning: settings.Tuning}, Base: base, FanInFanOut: true}
+	_, err = export.Adapter(dir, info, tensors)
 	return err
 }
 
 // Untrained makes an adapter for the model in base, with spec's initial values, in dir.
 func Untrained(be *backend.Backend, base, dir string, spec job.Spec) error {
-	tensors, err := tensorsOf(be, base, model.Options{}, spec)
+	tensors, err := tensorsOf(be, base, model.Options{}, model.SettingsOf(spec))
 	if err != nil {
 		return err
 	}
-	info, err := export.NewAdapterInfo(spec, base)
+	info, err := export.NewAdapterInfo(export.SettingsOf(spec), base, base)
 	if err != nil {
 		return err
 	}
@@ -116,7 +117,7 @@ func Untrained(be *backend.Backend, base, dir string, spec job.Spec) error {
 // for its task, before the first step, with a head of zeros: it predicts class 0, or the
 // number 0, for every text.
 func Classifier(be *backend.Backend, base, dir string, spec job.Spec) error {
-	tensors, err := tensorsOf(be, base, model.Options{}, spec)
+	tensors, err := tensorsOf(be, base, model.Options{}, model.SettingsOf(spec))
 	if err != nil {
 		return err
 	}
@@ -126,21 +127,21 @@ func Classifier(be *backend.Backend, base, dir string, spec job.Spec) error {
 		}
 	}
 	if spec.Method == "full" {
-		_, err = export.FullModel(dir, base, spec, tensors)
+		_, err = export.FullModel(dir, base, export.SettingsOf(spec), tensors)
 	} else {
-		_, err = export.Adapter(dir, export.AdapterInfo{Base: base, Spec: spec, FanInFanOut: true}, tensors)
+		_, err = export.Adapter(dir, export.AdapterInfo{Settings: export.SettingsOf(spec), Base: base, FanInFanOut: true}, tensors)
 	}
 	return err
 }
 
 // tensorsOf returns the initial values of what a method trains in a model.
-func tensorsOf(be *backend.Backend, dir string, opts model.Options, spec job.Spec) ([]safetensors.Tensor, error) {
+func tensorsOf(be *backend.Backend, dir string, opts model.Options, settings model.Settings) ([]safetensors.Tensor, error) {
 	m, err := model.Load(be, dir, opts)
 	if err != nil {
 		return nil, err
 	}
 	defer m.Close()
-	s, err := m.NewSession(spec)
+	s, err := m.NewSession(settings)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", dir, err)
 	}

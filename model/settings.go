@@ -1,0 +1,47 @@
+package model
+
+import (
+	"carillon/job"
+	"carillon/methods"
+)
+
+// Settings are the parts of a job that decide what a session computes. Inference needs only a method and a task, and leaves
+// the rest zero.
+type Settings struct {
+	job.Model
+	job.Tokenization
+	job.Objective
+	job.Tuning
+	job.Batching
+
+	// A session runs no optimizer. These give the factors in Param.Rate.
+	LearningRate, HeadLearningRate float64
+}
+
+// SettingsOf returns the settings of a job.
+func SettingsOf(spec job.Spec) Settings {
+	return Settings{
+		Model:            spec.Model,
+		Tokenization:     spec.Tokenization,
+		Objective:        spec.Objective,
+		Tuning:           spec.Tuning,
+		Batching:         spec.Batching,
+		LearningRate:     spec.LearningRate,
+		HeadLearningRate: spec.HeadLearningRate,
+	}
+}
+
+// Options returns how the base model is loaded.
+func (s Settings) Options() Options {
+	return Options{ReinitWeights: s.ReinitWeights, Seed: s.Seed, Bits: s.BaseBits()}
+}
+
+// Passes returns the shapes of the batches that a lane computes gradients for.
+func (s Settings) Passes() job.Passes {
+	return s.Batching.Passes(s.Objective, s.SequenceLen)
+}
+
+// ForMethod returns what the method is made from.
+func (s Settings) ForMethod() methods.Settings {
+	return methods.Settings{Tuning: s.Tuning, Task: s.TaskType, Labels: s.Labels, LearningRate: s.LearningRate}
+}
