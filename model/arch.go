@@ -13,7 +13,6 @@ import (
 	"github.com/gomlx/gomlx/support/exceptions"
 
 	"carillon/families"
-	"carillon/job/tasks"
 	"carillon/nn"
 )
 
@@ -33,7 +32,7 @@ func (in inputs) targets() *Node { return Squeeze(Slice(in.labels, AxisRange(), 
 func (t task) batchNodes(g *Graph, key programKey) inputs {
 	batch := Parameter(g, "batch", shapes.Make(dtypes.Int32, 4, key.rows, key.len))
 	in := inputs{tokens: batchSlice(batch, 0), labels: batchSlice(batch, 1), mask: batchSlice(batch, 2), positions: batchSlice(batch, 3)}
-	if t.name == tasks.MultiLabel {
+	if t.head().labelSets {
 		in.labelSets = Parameter(g, "label_sets", shapes.Make(dtypes.Int32, key.rows, t.outputs))
 	}
 	if key.target > 0 {

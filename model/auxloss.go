@@ -138,7 +138,7 @@ func (b *unitGraph) termLoss(p nn.Params, in runNodes) *Node {
 	x, seq := s.task.hidden(s.model.arch, p, in.inputs)
 	text := AxisRange(x.Shape().Dim(1) - key.outputLen()) // without the method's virtual tokens
 	each := lossTerms[key.term-1].loss(s.model.arch.Logits(p, Slice(x, AxisRange(), text)), in.baseLogits)
-	return Mul(objectives.SumLabeled(each, Slice(s.task.predicted(seq, in.inputs), AxisRange(), text)), Reshape(in.factor))
+	return Mul(objectives.SumLabeled(each, Slice(s.task.head().predicted(seq, in.inputs), AxisRange(), text)), Reshape(in.factor))
 }
 
 // addTerms adds the memory of the terms' passes, which run beside that of the task.

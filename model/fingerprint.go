@@ -5,14 +5,12 @@ import (
 	"crypto/sha256"
 	"errors"
 	"hash"
-	"math"
 	"slices"
 	"sync"
 
 	"carillon/internal/floatbytes"
 	"carillon/internal/parallel"
 	"carillon/job/rng"
-	"carillon/job/tasks"
 	"carillon/nn"
 	"carillon/shard"
 )
@@ -125,9 +123,6 @@ func (t testBatch) input(length int) shard.Batch {
 		if at >= length/2 {
 			in.Labels[i] = in.Tokens[i]
 		}
-		if at >= length/2 && t.session.task.name == tasks.TokenCls {
-			in.Labels[i] %= int32(t.session.task.outputs)
-		}
 		if t.session.task.packed && at >= length/2 {
 			in.Mask[i] = 2
 		}
@@ -136,7 +131,10 @@ func (t testBatch) input(length int) shard.Batch {
 		t.addDecoder(&in)
 		return in
 	}
-	in.Targets = t.session.task.fingerprintTargets(key, rows)
+	if randomTargets := t.session.task.head().randomTargets; randomTargets != nil {
+		randomTargets(t.session.task, &in, key)
+	}
+
 	return in
 }
 
@@ -151,27 +149,6 @@ func (t testBatch) addDecoder(in *shard.Batch) {
 			in.Targets[i] = nn.IgnoreIndex
 		}
 	}
-}
-
-// fingerprintTargets returns random classes, for multi_label 0 or 1 for each, or for a regression numbers that are near
-// 1 once standardized.
-func (t task) fingerprintTargets(key rng.Key, rows int) []int32 {
-	if !t.name.PerText() {
-		return nil
-	}
-	n, values := rows, t.outputs
-	if t.name == tasks.MultiLabel {
-		n, values = rows*t.outputs, 2
-	}
-	targets := make([]int32, n)
-	for r := range targets {
-		targets[r] = int32(key.Uint32(2<<32|uint64(r)) % uint32(values))
-		if t.name.Output() == tasks.Number {
-			z := 0.5 + key.Uniform(2<<32|uint64(r))
-			targets[r] = int32(math.Float32bits(float32(t.scale.InUnit(float64(z)))))
-		}
-	}
-	return targets
 }
 
 // writeFloats hashes the bits of x, little-endian.

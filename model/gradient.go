@@ -10,7 +10,6 @@ import (
 	"github.com/gomlx/compute/shapes"
 
 	"carillon/job/rng"
-	"carillon/job/tasks"
 	"carillon/model/backend"
 	"carillon/shard"
 )
@@ -144,7 +143,7 @@ func (s *Session) startBatch(key programKey, in shard.Batch, extra []uint32) (*p
 	if err == nil {
 		err = r.upload(s.task.batch(in), shapes.Make(dtypes.Int32, 4, in.Rows, in.Len))
 	}
-	if err == nil && s.task.name == tasks.MultiLabel {
+	if err == nil && s.task.head().labelSets {
 		n := s.task.outputs
 		err = r.upload(targetsOrNone(in, in.Rows*n), shapes.Make(dtypes.Int32, in.Rows, n))
 	}

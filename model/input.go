@@ -2,12 +2,9 @@ package model
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
-	"math"
 	"slices"
 
-	"carillon/job/tasks"
 	"carillon/nn"
 	"carillon/shard"
 )
@@ -66,20 +63,8 @@ func (s *Session) checkInput(in shard.Batch) error {
 	if err := cmp.Or(checkIDs(in.Tokens, in.Len, vocab), s.task.checkPadding(in)); err != nil {
 		return err
 	}
-	switch s.task.name.Output() {
-	case tasks.NextTokens, tasks.MaskedTokens:
-		return errors.Join(checkLabels(in.Labels, in.Len, vocab), s.task.checkSegments(in))
-	case tasks.TargetTokens:
-		return checkDecoder(in, vocab)
-	case tasks.OneClass, tasks.Number:
-		return s.task.checkTargets(in)
-	case tasks.ClassSet:
-		return s.task.checkLabelSets(in)
-	case tasks.TokenClasses:
-		return s.task.checkTokenClasses(in)
-	case tasks.Vector:
-	}
-	return s.task.name.Check()
+
+	return s.task.head().check(s.task, in, vocab)
 }
 
 // checkIDs rejects tokens outside the vocabulary; length is the row length.
@@ -95,60 +80,6 @@ func checkIDs(tokens []int32, length, vocab int) error {
 func checkLabels(labels []int32, length, vocab int) error {
 	if i := indexOutside(labels, vocab); i >= 0 {
 		return fmt.Errorf("label %d in row %d is neither %d nor in the vocabulary of %d", labels[i], i/length, nn.IgnoreIndex, vocab)
-	}
-	return nil
-}
-
-// checkDecoder checks the decoder's inputs and targets.
-func checkDecoder(in shard.Batch, vocab int) error {
-	n := in.Rows * in.TargetLen
-	if len(in.DecoderTokens) != n || in.Targets != nil && len(in.Targets) != n {
-		return fmt.Errorf("a batch of %d x %d targets has %d decoder tokens and %d targets",
-			in.Rows, in.TargetLen, len(in.DecoderTokens), len(in.Targets))
-	}
-	return errors.Join(checkIDs(in.DecoderTokens, in.TargetLen, vocab), checkLabels(in.Targets, in.TargetLen, vocab))
-}
-
-// checkTargets rejects targets that have no loss.
-func (t task) checkTargets(in shard.Batch) error {
-	if in.Targets != nil && len(in.Targets) != in.Rows {
-		return fmt.Errorf("a batch of %d rows has %d targets", in.Rows, len(in.Targets))
-	}
-	for r, target := range in.Targets {
-		if target == nn.IgnoreIndex {
-			continue
-		}
-		switch t.name.Output() {
-		case tasks.Number:
-			value := math.Float32frombits(uint32(target))
-			if value-value != 0 {
-				return fmt.Errorf("the target of row %d is %v; expected a finite number", r, value)
-			}
-		case tasks.OneClass:
-			if target < 0 || int(target) >= t.outputs {
-				return fmt.Errorf("the target of row %d is class %d; there are %d classes", r, target, t.outputs)
-			}
-		case tasks.ClassSet, tasks.TokenClasses, tasks.NextTokens, tasks.MaskedTokens, tasks.TargetTokens, tasks.Vector: // no single target
-		}
-	}
-	return nil
-}
-
-// checkLabelSets rejects targets of multi_label that are not 0 or 1 for each label.
-func (t task) checkLabelSets(in shard.Batch) error {
-	if in.Targets != nil && len(in.Targets) != in.Rows*t.outputs {
-		return fmt.Errorf("a batch of %d rows has %d targets for %d labels", in.Rows, len(in.Targets), t.outputs)
-	}
-	if i := indexOutside(in.Targets, 2); i >= 0 {
-		return fmt.Errorf("target %d of row %d is %d; expected 0, 1 or %d", i%t.outputs, i/t.outputs, in.Targets[i], nn.IgnoreIndex)
-	}
-	return nil
-}
-
-// checkTokenClasses rejects labels of token_cls that are not valid classes.
-func (t task) checkTokenClasses(in shard.Batch) error {
-	if i := indexOutside(in.Labels, t.outputs); i >= 0 {
-		return fmt.Errorf("a label in row %d is class %d; there are %d classes", i/in.Len, in.Labels[i], t.outputs)
 	}
 	return nil
 }
@@ -203,23 +134,16 @@ func (t task) fillLabels(labels []int32, in shard.Batch) {
 	if !t.name.PerText() && copy(labels, in.Labels) > 0 {
 		return
 	}
+
 	for i := range labels {
 		labels[i] = nn.IgnoreIndex
 	}
-	for r := range in.Targets {
-		if t.name.PerText() && t.name != tasks.MultiLabel {
-			labels[r*in.Len] = t.standardized(in.Targets[r])
+
+	if rowTarget := t.head().rowTarget; rowTarget != nil {
+		for r, target := range in.Targets {
+			labels[r*in.Len] = rowTarget(t, target)
 		}
 	}
-}
-
-// standardized returns a row's target as the head is to predict it.
-func (t task) standardized(target int32) int32 {
-	if t.name.Output() != tasks.Number || target == nn.IgnoreIndex {
-		return target
-	}
-	y := float64(math.Float32frombits(uint32(target)))
-	return int32(math.Float32bits(float32(t.scale.Standardize(y))))
 }
 
 // fillPositions fills in the positions of a row's tokens: the number of tokens before

@@ -29,7 +29,7 @@ func (s *Session) rowOutputsShape(key programKey) shapeOf {
 // rowOutputs returns y or, for the gradient, the sum of w·y. Log-probabilities include virtual tokens, and come in parts.
 func (b *unitGraph) rowOutputs(p nn.Params, in runNodes) *Node {
 	t, w := b.session.task, in.weights
-	y, targets := t.head(b.session.model.arch, p, in.inputs)
+	y, targets := t.headOutputs(b.session.model.arch, p, in.inputs)
 	if t.name.Generates() {
 		y = objectives.LogLikelihood(t.tempered(y), targets)
 		w = nn.PadZeros(w, 1, b.session.promptTokens(), 0)

@@ -114,9 +114,13 @@ func taskOf(settings Settings, arch families.Architecture) (task, error) {
 
 // taskFor is taskOf, with the modules of an embedding model.
 func (m *Model) taskFor(settings Settings) (t task, err error) {
-	if t, err = taskOf(settings, m.arch); err != nil || t.name.Output() != tasks.Vector {
+	if t, err = taskOf(settings, m.arch); err != nil {
 		return t, err
 	}
+	if t.name.Output() != tasks.Vector {
+		return t, nil
+	}
+
 	if t.modules, err = sentence.ReadWith(m.dir, settings.Pooling); err != nil {
 		return t, err
 	}
@@ -148,10 +152,13 @@ func (t task) check(arch families.Architecture) error {
 func (t task) checkArchitecture(arch families.Architecture) error {
 	_, classifies := arch.(families.Classifier)
 	own := languageTask(arch)
+	embeds := t.name.Output() == tasks.Vector
+	supported := t.name.Output() == own.Output() || (classifies && t.name.HasHead()) || (embeds && !t.hasDecoder)
+
 	switch {
-	case t.name.Output() == tasks.Vector && arch.Describe().Multimodal:
+	case embeds && arch.Describe().Multimodal:
 		return fmt.Errorf("task_type %s needs a model for text alone; this one is multimodal", t.name)
-	case t.name.Output() == own.Output() || classifies && t.name.HasHead() || !t.hasDecoder && t.name.Output() == tasks.Vector:
+	case supported:
 		return nil
 	case t.hasDecoder:
 		return fmt.Errorf("task_type %s: an encoder-decoder model supports only %s", t.name, own)
@@ -201,7 +208,7 @@ func (t task) hidden(arch families.Architecture, p nn.Params, in inputs) (*Node,
 
 // loss returns the summed loss, and the outputs of the head that it was computed from (see objectives.Inputs).
 func (t task) loss(arch families.Architecture, p nn.Params, in inputs) (loss, outputs *Node) {
-	outputs, targets := t.head(arch, p, in)
+	outputs, targets := t.headOutputs(arch, p, in)
 	name := t.name
 	switch {
 	case name.HasGroups() && !name.Generates(): // a row alone has no loss
@@ -216,55 +223,8 @@ func (t task) loss(arch families.Architecture, p nn.Params, in inputs) (loss, ou
 	return objective(objectives.Inputs{Outputs: outputs, Targets: targets, ClassWeights: t.weights}), outputs
 }
 
-// head returns the outputs of the task's head, and their targets.
-func (t task) head(arch families.Architecture, p nn.Params, in inputs) (outputs, targets *Node) {
+// headOutputs returns the outputs of the task's head, and their targets.
+func (t task) headOutputs(arch families.Architecture, p nn.Params, in inputs) (outputs, targets *Node) {
 	x, s := t.hidden(arch, p, in)
-	switch t.name.Output() {
-	case tasks.NextTokens, tasks.MaskedTokens, tasks.TargetTokens:
-		targets = t.predicted(s, in)
-		if in.part != nil {
-			targets = in.part.labels(targets)
-		}
-		outputs = arch.Logits(p, x)
-	case tasks.TokenClasses:
-		outputs = t.scoreTokens(arch, p, x, in.tokens.Shape().Dim(1))
-		targets = in.labels
-	case tasks.OneClass, tasks.Number:
-		outputs = arch.(families.Classifier).Score(p, x, s, t.outputs)
-		targets = in.targets()
-	case tasks.ClassSet:
-		outputs = arch.(families.Classifier).Score(p, x, s, t.outputs)
-		targets = in.labelSets
-	case tasks.Vector:
-		outputs = t.modules.Apply(p, x, s.Mask)
-	}
-	return outputs, targets
-}
-
-// scoreTokens returns the logits [B, length, outputs] of the last hidden states of x. Those before them are a
-// method's virtual tokens.
-func (t task) scoreTokens(arch families.Architecture, p nn.Params, x *Node, length int) *Node {
-	if virtual := x.Shape().Dim(1) - length; virtual > 0 {
-		x = Slice(x, AxisRange(), AxisRange(virtual))
-	}
-	if head, ok := arch.(families.HeadTransform); ok {
-		x = head.Transform(p, x)
-	}
-	traits := arch.Describe()
-	return nn.LinearOf(p.In(traits.TokenHead), x, t.outputs, true, traits.Std)
-}
-
-// predicted returns the token that a language model must predict at each position of its last
-// hidden states, int32 [B, T].
-func (t task) predicted(s nn.Sequence, in inputs) *Node {
-	switch t.name.Output() {
-	case tasks.NextTokens:
-		return nn.NextTokens(s.Labels)
-	case tasks.MaskedTokens:
-		return s.Labels
-	case tasks.TargetTokens:
-		return in.decoderLabels
-	case tasks.OneClass, tasks.ClassSet, tasks.TokenClasses, tasks.Number, tasks.Vector:
-	}
-	panic(fmt.Errorf("task_type %s predicts no tokens", t.name))
+	return t.head().outputs(t, headInputs{arch: arch, params: p, batch: in, states: x, sequence: s})
 }
