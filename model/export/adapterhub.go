@@ -12,7 +12,6 @@ import (
 	"carillon/families"
 	"carillon/internal/safetensors"
 	"carillon/job"
-	"carillon/job/tasks"
 	"carillon/methods"
 )
 
@@ -224,16 +223,17 @@ func (a AdapterInfo) classSuffix(modelType string) string {
 }
 
 // hubHead returns the contents of head_config.json for the model's own head, which has no
-// name.
+// name. The task must have a head.
 func (a AdapterInfo) hubHead(c hubConfig) hubHeadConfig {
-	h := hubHeadConfig{c, map[string]int{}, len(a.Labels)}
-	h.Config, h.Name = nil, nil
-	for i, label := range a.Labels {
+	c.Config = nil
+	c.Name = nil
+
+	labels := writerFor(a.TaskType).labels(a.Settings)
+	h := hubHeadConfig{hubConfig: c, Labels: map[string]int{}, NumLabels: len(labels)}
+	for i, label := range labels {
 		h.Labels[label] = i
 	}
-	if a.TaskType.Output() == tasks.Number {
-		h.Labels, h.NumLabels = map[string]int{"LABEL_0": 0}, 1
-	}
+
 	return h
 }
 

@@ -118,13 +118,9 @@ func setTask(config map[string]json.RawMessage, settings Settings) error {
 	if !settings.TaskType.PredictsTokens() {
 		purpose = settings.TaskType.HF().Class
 	}
-	if settings.TaskType.HasHead() {
-		labels := settings.Labels
-		if settings.TaskType.Output() == tasks.Number {
-			labels = []string{"LABEL_0"}
-		}
+	if labels := writerFor(settings.TaskType).labels; labels != nil {
 		names, numbers := map[string]string{}, map[string]int{}
-		for i, label := range labels {
+		for i, label := range labels(settings) {
 			names[strconv.Itoa(i)], numbers[label] = label, i
 		}
 		values["id2label"], values["label2id"] = names, numbers

@@ -68,7 +68,7 @@ func Adapter(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum strin
 	if !ok {
 		return "", fmt.Errorf("method %q has no adapter; %q have one", a.Method, slices.Sorted(maps.Keys(writers)))
 	}
-	if a.TaskType.Output() == tasks.Vector {
+	if writerFor(a.TaskType).bare {
 		if a, tensors, err = a.withoutRoot(tensors); err != nil {
 			return "", fmt.Errorf("export adapter: %w", err)
 		}

@@ -20,7 +20,6 @@ import (
 	"carillon/internal/bounded"
 	"carillon/internal/hub"
 	"carillon/internal/safetensors"
-	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/nn"
 )
@@ -98,10 +97,14 @@ func publishModel(
 		if err := writeModelTemplate(tmp, settings); err != nil {
 			return err
 		}
-		if err := writeModelMetadata(tmp, baseDir, settings); err != nil || settings.TaskType.Output() != tasks.NextTokens {
+		if err := writeModelMetadata(tmp, baseDir, settings); err != nil {
 			return err
 		}
-		return writeStopTokens(tmp)
+		if write := writerFor(settings.TaskType).generation; write != nil {
+			return write(tmp)
+		}
+
+		return nil
 	})
 	return sum, err
 }
@@ -172,7 +175,9 @@ func fullConfig(baseDir string, settings Settings, untied bool) ([]byte, error) 
 	if err != nil {
 		return nil, fmt.Errorf("base model: %w", err)
 	}
-	if !settings.TaskType.PredictsTokens() || settings.TaskType == tasks.MaskedLM || settings.TaskType != "" && model.IsTuned(baseDir) {
+
+	replacesHead := settings.TaskType != "" && model.IsTuned(baseDir)
+	if writerFor(settings.TaskType).ownClass || replacesHead {
 		if err := setTask(config, settings); err != nil {
 			return nil, err
 		}

@@ -128,7 +128,7 @@ func newMerging(base *safetensors.Dir, baseDir string, settings Settings, traine
 			infos[i].Name = cmp.Or(m.tensors[t.Name], t.Name)
 		}
 	}
-	if settings.TaskType.Output() == tasks.Vector {
+	if writerFor(settings.TaskType).bare {
 		infos = withoutHead(infos, m.traits.Root)
 	}
 	return m, append(infos, keptTensors(base, m.traits)...), err

@@ -3,7 +3,6 @@ package export
 import (
 	"carillon/internal/safetensors"
 	"carillon/job"
-	"carillon/job/tasks"
 	"carillon/methods"
 )
 
@@ -15,10 +14,9 @@ func foldScale(scale job.Scale, tensors []safetensors.Tensor) {
 	}
 }
 
-// storedType returns the type in which a model stores a parameter, if the others have the type usual. A regression's
-// output layer is float32: it has the targets' unit, and float16 ends at 65,504.
+// storedType returns the type in which a model stores a parameter, if the others have the type usual.
 func storedType(settings Settings, name string, usual safetensors.DType) safetensors.DType {
-	if settings.TaskType.Output() == tasks.Number && methods.InOutputLayer(name) {
+	if writerFor(settings.TaskType).float32Output && methods.InOutputLayer(name) {
 		return safetensors.F32
 	}
 	return usual

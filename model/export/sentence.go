@@ -17,7 +17,6 @@ import (
 	"carillon/internal/hub"
 	"carillon/internal/safetensors"
 	"carillon/job"
-	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/sentence"
 	"carillon/nn"
@@ -26,26 +25,35 @@ import (
 // sentenceFiles are the files of sentence-transformers beside the folders of its modules.
 var sentenceFiles = []string{hub.ModulesFile, hub.PromptsFile, hub.TransformerFile}
 
-// writeModules adds the files of sentence-transformers to a reranker or an embedding model. The latter has the modules of the model
-// in from, with the pooling of the settings.
+// writeModules adds the files of sentence-transformers to a result of the model in from, if its task has any.
 func writeModules(dir, from string, settings Settings) error {
-	traits := model.Traits(from)
-	if settings.TaskType == tasks.Reranker {
-		return sentence.WriteCrossEncoder(dir, settings.Input.Limit(traits.Context))
-	}
-	if settings.TaskType.Output() != tasks.Vector {
+	write := writerFor(settings.TaskType).modules
+	if write == nil {
 		return nil
 	}
+
+	return write(dir, from, settings)
+}
+
+// writeCrossEncoder writes the files of a reranker.
+func writeCrossEncoder(dir, from string, settings Settings) error {
+	return sentence.WriteCrossEncoder(dir, settings.Input.Limit(model.Traits(from).Context))
+}
+
+// writeEmbeddingModules writes the modules of the model in from, with the pooling of the settings.
+func writeEmbeddingModules(dir, from string, settings Settings) error {
 	modules, err := sentence.ReadWith(from, settings.Pooling)
 	if err != nil {
 		return err
 	}
+
+	traits := model.Traits(from)
 	return modules.Write(dir, from, traits.Width, settings.Input.Limit(traits.Context))
 }
 
 // writeForSentences adds what sentence-transformers looks for beside the adapter of an embedding model or a reranker.
 func (a AdapterInfo) writeForSentences(dir string) error {
-	if a.TaskType != tasks.Reranker && a.TaskType.Output() != tasks.Vector {
+	if writerFor(a.TaskType).modules == nil {
 		return nil
 	}
 	if err := copyFiles(dir, a.baseDir); err != nil {

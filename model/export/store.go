@@ -14,7 +14,6 @@ import (
 	"carillon/checkpoint"
 	"carillon/internal/safetensors"
 	"carillon/job"
-	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/objstore"
 )
@@ -175,7 +174,9 @@ func fullyTrained(out, baseDir string, settings Settings, tensors []safetensors.
 	if err != nil {
 		return "", err
 	}
-	if !settings.ReinitWeights && (len(buffers) > 0 || hasKeptTensors(baseDir) || settings.TaskType.Output() == tasks.Vector) {
+
+	needsMerge := len(buffers) > 0 || hasKeptTensors(baseDir) || writerFor(settings.TaskType).bare
+	if needsMerge && !settings.ReinitWeights {
 		settings.SaveDtype = cmp.Or(settings.SaveDtype, "float32")
 		return mergeWeights(out, baseDir, settings, tensors, shardSize, nil)
 	}
