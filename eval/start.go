@@ -11,6 +11,7 @@ import (
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
+	"carillon/model"
 	"carillon/model/infer"
 	"carillon/run"
 	"carillon/shard"
@@ -63,7 +64,7 @@ func (m *Model) networkAtStart(ctx context.Context, base *infer.Base, s settings
 		return nil, err
 	}
 
-	return base.AtStart(s.forModel())
+	return base.AtStart(model.SettingsOf(s.forModel()))
 }
 
 // besideUntuned returns the baseline of a result that has one. A lead in the task's usual metric shows learning.

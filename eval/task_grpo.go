@@ -80,7 +80,7 @@ func (m *Model) newSampler(s settings) (o groups.Objective, err error) {
 	}
 	s.MicroBatchSize = 1
 
-	return groups.Objective{Spec: s.forModel(), Tokenizer: tok, Graders: grader.Set{Graders: graders, AllowPrograms: true}}, nil
+	return groups.Objective{Settings: model.SettingsOf(s.forModel()), Tokenizer: tok, Graders: grader.Set{Graders: graders, AllowPrograms: true}}, nil
 }
 
 // sample returns the graded answers to the prompts that it does not leave out: the most probable one, or num_generations of them.
@@ -105,7 +105,7 @@ func (m *Model) sample(ctx context.Context, r *Result, s settings, greedy bool) 
 	if err != nil {
 		return nil, err
 	}
-	for some := range slices.Chunk(prompts, model.SamplingOf(o.Spec, length, greedy).Prompts) {
+	for some := range slices.Chunk(prompts, o.Settings.Sampling(length, greedy).Prompts) {
 		env.Progress("answering", len(all), len(prompts))
 		graded, err := o.Sample(session, &shard.Batch{Groups: some, Len: length}, greedy, ctx.Err)
 		if err != nil {

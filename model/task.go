@@ -57,11 +57,11 @@ func ownTask(arch families.Architecture) task {
 func languageTask(arch families.Architecture) tasks.Task {
 	switch _, decodes := arch.(families.EncoderDecoder); {
 	case decodes:
-		return tasks.TargetTokens.DefaultTask()
+		return tasks.Seq2SeqLM
 	case arch.Describe().Causal:
-		return tasks.NextTokens.DefaultTask()
+		return tasks.CausalLM
 	}
-	return tasks.MaskedTokens.DefaultTask()
+	return tasks.MaskedLM
 }
 
 // forArchitecture sets the fields that depend on the architecture.
@@ -71,42 +71,41 @@ func (t task) forArchitecture(arch families.Architecture) task {
 	return t
 }
 
-// taskOf returns a spec's task. A spec without one has the task that the base model was
-// made for.
-func taskOf(spec job.Spec, arch families.Architecture) (task, error) {
+// taskOf returns the task that the settings name, or else the one that the base model was made for.
+func taskOf(settings Settings, arch families.Architecture) (task, error) {
 	own := ownTask(arch)
 	t := own
-	if other := arch.Describe().OtherHead; other != "" && spec.TaskType == "" {
+	if other := arch.Describe().OtherHead; other != "" && settings.TaskType == "" {
 		return t, fmt.Errorf("the model's head (%s) is not supported; it can still be fine-tuned", other)
 	}
-	if spec.TaskType != "" {
-		if err := spec.TaskType.Check(); err != nil {
+	if settings.TaskType != "" {
+		if err := settings.TaskType.Check(); err != nil {
 			return t, err
 		}
-		t = task{name: spec.TaskType, labels: spec.Labels, outputs: len(spec.Labels), bias: spec.HeadBias}
+		t = task{name: settings.TaskType, labels: settings.Labels, outputs: len(settings.Labels), bias: settings.HeadBias}
 	}
 	switch {
 	case t.name.Output() == tasks.Number:
-		t.labels, t.outputs, t.scale, t.newHead = nil, 1, spec.TargetScale, spec.NewHead
+		t.labels, t.outputs, t.scale, t.newHead = nil, 1, settings.TargetScale, settings.NewHead
 	case t.name.HasClasses() && t.outputs == 0:
 		t.labels, t.outputs = own.labels, len(own.labels)
 	}
-	for _, w := range spec.ClassWeights {
+	for _, w := range settings.ClassWeights {
 		t.weights = append(t.weights, float32(w))
 	}
-	if spec.HeadLearningRate > 0 {
-		t.headRate = spec.HeadLearningRate / spec.LearningRate
+	if settings.HeadLearningRate > 0 {
+		t.headRate = settings.HeadLearningRate / settings.LearningRate
 	}
-	if t.name.Groups().Sampled {
-		t.temperature = spec.Temperature
-		for _, length := range spec.LengthBuckets {
-			t.samplings = append(t.samplings, SamplingOf(spec, length, false), SamplingOf(spec, length, true))
+	if t.name.Example() == tasks.Prompt {
+		t.temperature = settings.Temperature
+		for _, length := range settings.LengthBuckets {
+			t.samplings = append(t.samplings, settings.Sampling(length, false), settings.Sampling(length, true))
 		}
 	}
-	t.packed, t.noise = spec.SamplePacking, spec.NeftuneNoiseAlpha
-	t.bf16, t.flash, t.recompute = spec.BF16, spec.FlashAttention, spec.GradientCheckpointing
+	t.packed, t.noise = settings.SamplePacking, settings.NeftuneNoiseAlpha
+	t.bf16, t.flash, t.recompute = settings.BF16, settings.FlashAttention, settings.GradientCheckpointing
 	t = t.forArchitecture(arch)
-	if err := t.check(arch); err != nil || spec.ReinitWeights && t.outputs > 0 {
+	if err := t.check(arch); err != nil || settings.ReinitWeights && t.outputs > 0 {
 		return t, err
 	}
 	t.baseHead = t.useOfHead(arch)
@@ -114,19 +113,23 @@ func taskOf(spec job.Spec, arch families.Architecture) (task, error) {
 }
 
 // taskFor is taskOf, with the modules of an embedding model.
-func (m *Model) taskFor(spec job.Spec) (t task, err error) {
-	if t, err = taskOf(spec, m.arch); err != nil || t.name.Output() != tasks.Vector {
+func (m *Model) taskFor(settings Settings) (t task, err error) {
+	if t, err = taskOf(settings, m.arch); err != nil {
 		return t, err
 	}
-	if t.modules, err = sentence.ReadWith(m.dir, spec.Pooling); err != nil {
+	if t.name.Output() != tasks.Vector {
+		return t, nil
+	}
+
+	if t.modules, err = sentence.ReadWith(m.dir, settings.Pooling); err != nil {
 		return t, err
 	}
 	if err := t.modules.LoadDense(m.dir, m.config.Width); err != nil {
 		return t, err
 	}
 	t.outputs = t.modules.Width(m.config.Width)
-	if slices.ContainsFunc(spec.MatryoshkaDims, func(n int) bool { return n > t.outputs }) {
-		err = fmt.Errorf("matryoshka_dims: %v; the model's embeddings have only %d numbers", spec.MatryoshkaDims, t.outputs)
+	if slices.ContainsFunc(settings.MatryoshkaDims, func(n int) bool { return n > t.outputs }) {
+		err = fmt.Errorf("matryoshka_dims: %v; the model's embeddings have only %d numbers", settings.MatryoshkaDims, t.outputs)
 	}
 	return t, err
 }
@@ -149,14 +152,17 @@ func (t task) check(arch families.Architecture) error {
 func (t task) checkArchitecture(arch families.Architecture) error {
 	_, classifies := arch.(families.Classifier)
 	own := languageTask(arch)
+	embeds := t.name.Output() == tasks.Vector
+	supported := t.name.Output() == own.Output() || (classifies && t.name.HasHead()) || (embeds && !t.hasDecoder)
+
 	switch {
-	case t.name.Output() == tasks.Vector && arch.Describe().Multimodal:
+	case embeds && arch.Describe().Multimodal:
 		return fmt.Errorf("task_type %s needs a model for text alone; this one is multimodal", t.name)
-	case t.name.Output() == own.Output() || classifies && t.name.HasHead() || !t.hasDecoder && t.name.Output() == tasks.Vector:
+	case supported:
 		return nil
 	case t.hasDecoder:
 		return fmt.Errorf("task_type %s: an encoder-decoder model supports only %s", t.name, own)
-	case t.name.Output() == tasks.TargetTokens:
+	case t.name == tasks.Seq2SeqLM:
 		return fmt.Errorf("task_type %s needs an encoder-decoder model such as T5", t.name)
 	case arch.Describe().Causal:
 		return fmt.Errorf("task_type %s needs an encoder such as BERT; this model is decoder-only, for %s or a task with labels",
@@ -202,13 +208,13 @@ func (t task) hidden(arch families.Architecture, p nn.Params, in inputs) (*Node,
 
 // loss returns the summed loss, and the outputs of the head that it was computed from (see objectives.Inputs).
 func (t task) loss(arch families.Architecture, p nn.Params, in inputs) (loss, outputs *Node) {
-	outputs, targets := t.head(arch, p, in)
+	outputs, targets := t.headOutputs(arch, p, in)
 	name := t.name
 	switch {
 	case name.HasGroups() && !name.Generates(): // a row alone has no loss
 		return ScalarZero(outputs.Graph(), dtypes.Float32), outputs
 	case name.HasGroups(): // it is evaluated as any language model
-		name = name.Output().DefaultTask()
+		name = tasks.CausalLM
 	}
 	objective, err := objectives.Of(name)
 	if err != nil {
@@ -217,55 +223,8 @@ func (t task) loss(arch families.Architecture, p nn.Params, in inputs) (loss, ou
 	return objective(objectives.Inputs{Outputs: outputs, Targets: targets, ClassWeights: t.weights}), outputs
 }
 
-// head returns the outputs of the task's head, and their targets.
-func (t task) head(arch families.Architecture, p nn.Params, in inputs) (outputs, targets *Node) {
+// headOutputs returns the outputs of the task's head, and their targets.
+func (t task) headOutputs(arch families.Architecture, p nn.Params, in inputs) (outputs, targets *Node) {
 	x, s := t.hidden(arch, p, in)
-	switch t.name.Output() {
-	case tasks.NextTokens, tasks.MaskedTokens, tasks.TargetTokens:
-		targets = t.predicted(s, in)
-		if in.part != nil {
-			targets = in.part.labels(targets)
-		}
-		outputs = arch.Logits(p, x)
-	case tasks.TokenClasses:
-		outputs = t.scoreTokens(arch, p, x, in.tokens.Shape().Dim(1))
-		targets = in.labels
-	case tasks.OneClass, tasks.Number:
-		outputs = arch.(families.Classifier).Score(p, x, s, t.outputs)
-		targets = in.targets()
-	case tasks.ClassSet:
-		outputs = arch.(families.Classifier).Score(p, x, s, t.outputs)
-		targets = in.labelSets
-	case tasks.Vector:
-		outputs = t.modules.Apply(p, x, s.Mask)
-	}
-	return outputs, targets
-}
-
-// scoreTokens returns the logits [B, length, outputs] of the last hidden states of x. Those before them are a
-// method's virtual tokens.
-func (t task) scoreTokens(arch families.Architecture, p nn.Params, x *Node, length int) *Node {
-	if virtual := x.Shape().Dim(1) - length; virtual > 0 {
-		x = Slice(x, AxisRange(), AxisRange(virtual))
-	}
-	if head, ok := arch.(families.HeadTransform); ok {
-		x = head.Transform(p, x)
-	}
-	traits := arch.Describe()
-	return nn.LinearOf(p.In(traits.TokenHead), x, t.outputs, true, traits.Std)
-}
-
-// predicted returns the token that a language model must predict at each position of its last
-// hidden states, int32 [B, T].
-func (t task) predicted(s nn.Sequence, in inputs) *Node {
-	switch t.name.Output() {
-	case tasks.NextTokens:
-		return nn.NextTokens(s.Labels)
-	case tasks.MaskedTokens:
-		return s.Labels
-	case tasks.TargetTokens:
-		return in.decoderLabels
-	case tasks.OneClass, tasks.ClassSet, tasks.TokenClasses, tasks.Number, tasks.Vector:
-	}
-	panic(fmt.Errorf("task_type %s predicts no tokens", t.name))
+	return t.head().outputs(t, headInputs{arch: arch, params: p, batch: in, states: x, sequence: s})
 }

@@ -25,8 +25,9 @@ type objective struct {
 }
 
 func newObjective(s *sessions, allowPrograms bool) (o objective, err error) {
-	o = objective{groups.Objective{Spec: s.spec, Graders: grader.Set{Graders: s.spec.Graders, AllowPrograms: allowPrograms}}, s}
-	if s.spec.TaskType.Example() == tasks.Prompt { // the graders read the sampled answers as text
+	graders := grader.Set{Graders: s.spec.Graders, AllowPrograms: allowPrograms}
+	o = objective{groups.Objective{Settings: model.SettingsOf(s.spec), Graders: graders}, s}
+	if s.spec.TaskType == tasks.GRPO { // the graders read the sampled answers as text
 		o.Tokenizer, err = model.OpenTokenizer(s.spec.BaseModel)
 	}
 	return o, err
@@ -41,7 +42,7 @@ func (o objective) keepReference(ctx context.Context, store objstore.Store) erro
 }
 
 func (o objective) Width() int {
-	if !o.Spec.TaskType.Groups().InBatch {
+	if !o.Settings.TaskType.Groups().InBatch {
 		return 0
 	}
 	return o.sessions.first.Outputs()
