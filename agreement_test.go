@@ -17,7 +17,7 @@ import (
 	"carillon"
 	"carillon/internal/testtool"
 	"carillon/internal/tokenizer/tokenizertest"
-	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model/backend"
@@ -116,7 +116,7 @@ func (k task) recipe(t *testing.T, test string, set ...string) carillon.Recipe {
 	text := fmt.Sprintf("base_model: %q\ndatasets: [{path: %q, type: %q}]\ntest_datasets: [{path: %q, type: %[3]q}]\nmethod: lora\n"+
 		"watch: none\nlanes: 2\nmax_steps: 4\nlearning_rate: 0.02\noutput_dir: %[5]q\n",
 		base, k.file(t, 0, 40, ""), map[bool]tasks.Task{true: k.name}[k.name.HasLabelLists()], test, filepath.Join(t.TempDir(), "run"))
-	return must(must(job.ParseRecipe("r.yaml", []byte(text))).With(append(set, k.set...)...))
+	return must(must(recipe.Parse("r.yaml", []byte(text))).With(append(set, k.set...)...))
 }
 
 func TestTrainEvalAndPredictAgree(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"carillon"
 	"carillon/internal/hub/hubtest"
 	"carillon/internal/testtool"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/launch/plan"
 	"carillon/metrics"
@@ -101,10 +102,10 @@ func TestFeaturePoolsAsTheBaseModelSays(t *testing.T) {
 	}
 	s.Add("me/embedder", files)
 	for set, want := range map[string]string{
-		"seed=1": "mean", "base_model=me/embedder": "last", "base_model=me/embedder feature.pooling=mean": "mean",
+		"seed=1": "mean", "base_model=me/embedder": "last", "base_model=me/embedder pooling=mean": "mean",
 	} {
 		p := must(carillon.NewPlan(t.Context(), carillon.Env{}, must(recipe.With(strings.Fields(set)...))))
-		if got := p.Spec.Feature.Pooling; got != want {
+		if got := p.Spec.Pooling; got != want {
 			t.Errorf("%s: %s; want %s", set, got, want)
 		}
 	}
@@ -115,13 +116,13 @@ func TestAChatTemplateWithoutItsTokenIsFixedAlikeOnResume(t *testing.T) {
 	k := task{tasks.CausalLM, gpt2, func(_ int, text string) map[string]any {
 		return map[string]any{"messages": []map[string]string{{"role": "user", "content": text[:1]}, {"role": "assistant", "content": "b"}}}
 	}, []string{"chat_template=chatml"}}
-	recipe := k.recipe(t, k.file(t, 100, 4, ""))
-	p, said := planAndNotes(t, recipe)
+	r := k.recipe(t, k.file(t, 100, 4, ""))
+	p, said := planAndNotes(t, r)
 	if !strings.Contains(said, "its EOS token, <|endoftext|>, is used instead") ||
 		!strings.Contains(p.Spec.ChatTemplate, "<|endoftext|>") {
 		t.Errorf("the template is %q, and the plan says:\n%s", p.Spec.ChatTemplate, said)
 	}
-	if diff := must(plan.Continue(t.Context(), env, recipe, p.Spec)).Spec.IdentityDiff(p.Spec); diff != nil {
+	if diff := recipe.Differences(must(plan.Continue(t.Context(), env, r, p.Spec)).Spec, p.Spec); diff != nil {
 		t.Error(diff)
 	}
 }

@@ -14,7 +14,8 @@ import (
 	"context"
 
 	"carillon/eval"
-	"carillon/job"
+	"carillon/job/recipe"
+	"carillon/job/tasks"
 	"carillon/launch"
 	"carillon/launch/estimate"
 	"carillon/launch/plan"
@@ -25,11 +26,11 @@ import (
 type Env = run.Env
 
 // LoadRecipe reads a recipe from a YAML or JSON file (docs/reference/recipe.md).
-func LoadRecipe(path string) (Recipe, error) { return job.LoadRecipe(path) }
+func LoadRecipe(path string) (Recipe, error) { return recipe.Load(path) }
 
 // NewRecipe returns a recipe that trains a base model on a data file, with LoRA. NewPlan chooses the task, the
 // columns that data leaves unset, and all other settings.
-func NewRecipe(base string, data Dataset) Recipe { return job.NewRecipe(base, data) }
+func NewRecipe(base string, data Dataset) Recipe { return recipe.New(base, data) }
 
 // NewPlan reads a recipe's data and base model, chooses the settings that the recipe leaves unset, and rejects a job that
 // cannot be trained.
@@ -47,7 +48,7 @@ func PreviewPlan(ctx context.Context, env Env, recipe Recipe) (*Plan, error) {
 // graders, or no weights.
 func SampleAnswers(ctx context.Context, env Env, p *Plan, n int) ([]run.SampledGroup, error) {
 	corpus, err := p.Corpus(ctx, env)
-	if err != nil || !p.Spec.TaskType.Groups().Sampled || p.CheckWeights() != nil {
+	if err != nil || p.Spec.TaskType != tasks.GRPO || p.CheckWeights() != nil {
 		return nil, err
 	}
 	return eval.SampleAtStart(ctx, env, corpus, p.Spec, n)

@@ -13,6 +13,7 @@ import (
 	"carillon"
 	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/launch/plan"
 )
@@ -91,15 +92,15 @@ func (c defaultsCase) settings(t *testing.T, base string) map[string]string {
 		changes = append(changes, files.Replace(change))
 	}
 
-	recipe := must(carillon.NewRecipe(base, carillon.Dataset{Path: data}).With(changes...))
-	p, err := carillon.NewPlan(t.Context(), env, recipe)
+	r := must(carillon.NewRecipe(base, carillon.Dataset{Path: data}).With(changes...))
+	p, err := carillon.NewPlan(t.Context(), env, r)
 	if err != nil {
 		return map[string]string{"refused": "true"}
 	}
 	settings := flatSettings(p.Spec)
 
-	saved := must(job.DecodeSpec(p.Spec.Encode()))
-	resumed := must(plan.Continue(t.Context(), env, recipe, saved))
+	saved := must(recipe.DecodeSpec(p.Spec.Encode()))
+	resumed := must(plan.Continue(t.Context(), env, r, saved))
 	if diff := changedSettings(settings, flatSettings(resumed.Spec)); diff != "" {
 		t.Errorf("the resumed job differs: %s", diff)
 	}
@@ -110,16 +111,6 @@ func (c defaultsCase) settings(t *testing.T, base string) map[string]string {
 func flatSettings(spec job.Spec) map[string]string {
 	var fields map[string]json.RawMessage
 	must(0, json.Unmarshal(spec.Encode(), &fields))
-
-	// These keys have their defaults in methods.
-	fields["watch_tokens"] = must(json.Marshal(spec.TokensToWatch()))
-	fields["watch_limit"] = must(json.Marshal(spec.ForgettingLimit()))
-	if spec.KLWeight > 0 {
-		fields["kl_texts"] = must(json.Marshal(spec.GeneralTexts()))
-	}
-	if spec.TaskType == tasks.SimPO {
-		fields["simpo_gamma"] = must(json.Marshal(spec.Margin()))
-	}
 
 	settings := map[string]string{}
 	for key, value := range fields {

@@ -14,6 +14,7 @@ import (
 	"carillon"
 	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
@@ -154,7 +155,7 @@ func TestPinnedPlans(t *testing.T) {
 			t.Parallel()
 			p, want := j.plan(t, env), pins[j.name]
 			shard := must(p.WriteShard(t.Context(), env, filepath.Join(t.TempDir(), "data.shard")))
-			got := pin{fmt.Sprintf("%x", p.Spec.Identity(p.Base.Hash, shard))[:16], shard.String()[:16], want.adapter}
+			got := pin{fmt.Sprintf("%x", recipe.Identity(p.Spec, p.Base.Hash, shard))[:16], shard.String()[:16], want.adapter}
 			if got != want {
 				t.Errorf("got %+v, want %+v", got, want)
 			}

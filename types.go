@@ -7,6 +7,7 @@ import (
 	"carillon/data/guess"
 	"carillon/eval"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/launch"
 	"carillon/launch/estimate"
 	"carillon/launch/isolate"
@@ -19,7 +20,7 @@ import (
 // What is trained.
 type (
 	// Recipe is a job's configuration as the user wrote it; omitted keys stay unset. Its method With overrides keys.
-	Recipe = job.Recipe
+	Recipe = recipe.Recipe
 	// Dataset names a file or a dataset on the hub, and the fields of its records.
 	Dataset = job.Dataset
 	// Plan is a job that is ready to train.

@@ -13,11 +13,9 @@ import (
 
 // Model is what tokenizing needs to know about the base model.
 type Model struct {
-	Tokenizer      *tokenizer.Tokenizer
-	VocabSize      int  // rows of the embedding
-	ContextLength  int  // maximum number of tokens; 0: unknown
-	Width          int  // size of the hidden states; 0: unknown
-	NewEncoderHead bool // see job.Facts
+	Tokenizer     *tokenizer.Tokenizer
+	VocabSize     int // rows of the embedding
+	ContextLength int // maximum number of tokens; 0: unknown
 }
 
 // Tokenized is the data of a job, ready to be written as a shard.

@@ -8,6 +8,7 @@ import (
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/rng"
 	"carillon/job/tasks"
 	"carillon/shard"
@@ -59,20 +60,20 @@ func CheckRankingBaseline(column string) error {
 	return fmt.Errorf("baseline: %s; a ranking is compared with TF-IDF and the untuned model, not with a column: remove the key", column)
 }
 
-// resolveScores checks the examples, and sets the unit in which the scores of pairs are at most 1. None may be below lowest.
-func resolveScores(c *Corpus, spec job.Spec, lowest float64) (job.Spec, error) {
+// prepareScores checks the examples, and sets the unit in which the scores of pairs are at most 1. None may be below lowest.
+func prepareScores(c *Corpus, spec job.Spec, facts *recipe.Data, lowest float64) error {
 	for _, x := range slices.Concat(c.examples, c.replayed) {
 		if err := CheckTexts(spec.TaskType, x); err != nil {
-			return spec, err
+			return err
 		}
 		if x.Value < lowest {
-			return spec, fmt.Errorf("%s: the score is %g; task_type %s expects at least %g", x.From, x.Value, spec.TaskType, lowest)
+			return fmt.Errorf("%s: the score is %g; task_type %s expects at least %g", x.From, x.Value, spec.TaskType, lowest)
 		}
 		if x.Value > 1 {
-			spec.Input.Unit.Std = max(spec.Input.Unit.Std, float32(x.Value))
+			facts.Format.Unit.Std = max(facts.Format.Unit.Std, float32(x.Value))
 		}
 	}
-	return spec, nil
+	return nil
 }
 
 func countDocuments(r *Report, x schema.Example, _ tokenizedExample) {

@@ -18,7 +18,7 @@ func resolvedFor(t *testing.T, task tasks.Task, records string, validation float
 	spec := job.Spec{Data: job.Data{Datasets: []job.Dataset{d}, ValSetSize: validation}, Objective: job.Objective{TaskType: task}}
 	c, err := LoadFor(t.Context(), spec, tasks.Encoder, nil)
 	if err == nil {
-		spec, err = c.Resolve(spec, false)
+		spec, err = resolve(c, spec, false)
 	}
 	return c, spec, err
 }

@@ -9,6 +9,7 @@ import (
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/shard"
 )
@@ -20,8 +21,8 @@ type encoder struct {
 	encoderDecoder bool     // the task is for encoder-decoder models, and only for those
 	byQuery        bool     // the examples with one Text stay on one side of the validation split
 
-	// resolve fills in the keys that follow from the data, such as labels. A second call must change nothing.
-	resolve func(c *Corpus, spec job.Spec) (job.Spec, error)
+	// prepare checks the examples, and adds the task's own facts, such as the labels. A second call must change nothing.
+	prepare func(c *Corpus, spec job.Spec, facts *recipe.Data) error
 	// check returns an error if the tokenizer lacks a token that examples of these types need.
 	check func(t *exampleTokenizer, types map[string]bool) error
 	// encode tokenizes an example. continues means that it is a text that continues the previous example.

@@ -56,7 +56,7 @@ func TestARecipeMayNameAnyTaskThatAcceptsItsRecords(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := c.Resolve(spec, false)
+	got, err := resolve(c, spec, false)
 	if err != nil || got.TaskType != task || got.Datasets[0].Type != schema.TypeRegression {
 		t.Errorf("task %s, datasets %+v, err %v", got.TaskType, got.Datasets, err)
 	}

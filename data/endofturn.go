@@ -1,7 +1,6 @@
 package data
 
 import (
-	"cmp"
 	"slices"
 
 	"carillon/data/chat"
@@ -9,15 +8,15 @@ import (
 	"carillon/job"
 )
 
-// endTurns gives a job on conversations a chat template whose answers end with a special token, and warns if it had
-// none, or if it ignores one of chat_template_kwargs.
-func (c *Corpus) endTurns(spec job.Spec, tok *tokenizer.Tokenizer) (job.Spec, error) {
+// endTurns returns the text of a chat template whose answers end with a special token, or "" if the job needs no other. It
+// warns if the template had none, or if it ignores one of chat_template_kwargs.
+func (c *Corpus) endTurns(spec job.Tokenization, tok *tokenizer.Tokenizer) (string, error) {
 	if !slices.ContainsFunc(c.examples, isChat) {
-		return spec, nil
+		return "", nil
 	}
 	template, err := chat.Open(spec.ChatTemplate, tok)
 	if err != nil {
-		return spec, err
+		return "", err
 	}
 	text, warning := template.With(spec.ChatTemplateKwargs).WithEnd()
 	if warning != "" {
@@ -26,6 +25,5 @@ func (c *Corpus) endTurns(spec job.Spec, tok *tokenizer.Tokenizer) (job.Spec, er
 	if err := template.CheckReads(spec.ChatTemplateKwargs); err != nil && !slices.Contains(c.report.ModelWarnings, err.Error()) {
 		c.report.ModelWarnings = append(c.report.ModelWarnings, err.Error())
 	}
-	spec.ChatTemplate = cmp.Or(text, spec.ChatTemplate)
-	return spec, nil
+	return text, nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/recipe"
 )
 
 // withRareClass returns n different examples, of which each tenth has the class rare.
@@ -158,8 +159,9 @@ func TestRareClassesAreWeightedUnlessTheRecipeDecides(t *testing.T) {
 		{100, "seed=1", "[0.5555555555555556 5]"}, {90, "seed=1", "[]"}, {100, "balance=none", "[]"}, {100, "balance_by=g", "[]"},
 		{100, "labels=common,rare,absent", "[]"},
 	} {
-		recipe, _ := job.Recipe{}.With("task_type=seq_cls", "labels=common,rare", tt.set)
-		spec, err := (&Corpus{examples: withRareClass(tt.examples, noGroup)}).WeighRare(recipe.Spec())
+		r, _ := recipe.New("b", job.Dataset{Path: "d"}).With("labels=common,rare", tt.set)
+		c := &Corpus{examples: withRareClass(tt.examples, noGroup)}
+		spec, err := c.Resolve(r, &recipe.Facts{}, false)
 		if got := fmt.Sprint(spec.ClassWeights); got != tt.want || err != nil || (spec.Balance == "weights") != (got != "[]") {
 			t.Errorf("%+v: balance %s with %s, %v", tt, spec.Balance, got, err)
 		}

@@ -1,28 +1,23 @@
 package data
 
 import (
-	"slices"
-
 	"carillon/data/schema"
 	"carillon/job"
 )
 
-// inputFormat returns how the examples become a model's input. The first dataset names the fields.
-func (c *Corpus) inputFormat(spec job.Spec) job.InputFormat {
+// inputFormat returns how the examples become a model's input. The first dataset names the fields. Package recipe adds
+// the keys that apply at inference, too.
+func (c *Corpus) inputFormat() job.InputFormat {
 	var d job.Dataset
 	if len(c.report.Sources) > 0 {
 		d = c.report.Sources[0].Dataset
 		d.Path = ""
 	}
 	f := job.InputFormat{
-		Dataset:        &d,
-		Template:       c.examples.template(d),
-		SourcePrefix:   spec.SourcePrefix,
-		TruncationSide: spec.TruncationSide,
-		MaskHistory:    spec.MaskHistory,
-		TrainOnInputs:  spec.TrainOnInputs,
-		MLMProbability: spec.MLMProbability,
+		Dataset:  &d,
+		Template: c.examples.template(d),
 	}
+
 	if columns := d.InputColumns(); columns != nil {
 		f.Text = columns[0]
 	}
@@ -31,17 +26,7 @@ func (c *Corpus) inputFormat(spec job.Spec) job.InputFormat {
 	} else if len(d.Input) == 2 {
 		f.Text2 = d.Input[1]
 	}
-	f.ChatTemplateKwargs = spec.ChatTemplateKwargs
-	f.LossType = spec.LossType
-	if len(spec.MatryoshkaDims) > 0 {
-		f.MinDimensions = slices.Min(spec.MatryoshkaDims)
-	}
-	if !spec.Auto.Lengths {
-		f.MaxLength = spec.SequenceLen
-	}
-	if !spec.Auto.Target { // a chosen length only pads: it must not truncate new targets
-		f.MaxTargetLength = spec.MaxTargetLength
-	}
+
 	if f.IsChat() && c.examples.all(func(x schema.Example) bool { return systemMessage(x) == systemMessage(c.examples[0]) }) {
 		f.System = systemMessage(c.examples[0])
 	}

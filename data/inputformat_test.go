@@ -92,7 +92,7 @@ func firstExample(t *testing.T, spec job.Spec) (schema.Example, job.InputFormat)
 	if err != nil {
 		t.Fatal(err)
 	}
-	resolved, err := c.Resolve(spec, false)
+	resolved, err := resolve(c, spec, false)
 	if err != nil {
 		t.Fatal(err)
 	}

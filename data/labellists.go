@@ -8,27 +8,30 @@ import (
 	"strconv"
 
 	"carillon/job"
+	"carillon/job/recipe"
 )
 
-// resolveLabelLists fills in the labels if each example has a list of them.
+// prepareLabelLists finds the labels if each example has a list of them.
 // Those that only validation examples have count too, because a split cannot keep every rare label in the training set.
-func resolveLabelLists(c *Corpus, spec job.Spec) (job.Spec, error) {
+func prepareLabelLists(c *Corpus, spec job.Spec, facts *recipe.Data) error {
 	c.NameLabelLists(spec.Labels)
 	c.replayed.nameLabelLists(spec.Labels)
 	found := c.replayed.listedLabels()
 	maps.Copy(found, c.examples.listedLabels())
-	if len(spec.Labels) == 0 {
-		spec.Labels = c.inFileOrder(sortedLabels(found))
+
+	facts.Labels = spec.Labels
+	if len(facts.Labels) == 0 {
+		facts.Labels = c.inFileOrder(sortedLabels(found))
 	}
 	for _, label := range sortedLabels(found) {
-		if !slices.Contains(spec.Labels, label) {
-			return spec, fmt.Errorf("labels: %s; expected %q too, a label of %s", quoteNames(spec.Labels), label, found[label])
+		if !slices.Contains(facts.Labels, label) {
+			return fmt.Errorf("labels: %s; expected %q too, a label of %s", quoteNames(facts.Labels), label, found[label])
 		}
 	}
-	if len(spec.Labels) < 2 {
-		return spec, errors.New("the examples have the labels " + quoteNames(spec.Labels) + ": expected two or more")
+	if len(facts.Labels) < 2 {
+		return errors.New("the examples have the labels " + quoteNames(facts.Labels) + ": expected two or more")
 	}
-	return spec, nil
+	return nil
 }
 
 // listedLabels returns the labels in the examples' lists, each with the file and line where it first occurs.

@@ -38,7 +38,7 @@ func TestALabelThatIsOnlyHeldOutGetsAWarning(t *testing.T) {
 	}
 	spec.Labels = []string{"a", "c"}
 	c, _ := Load(t.Context(), spec, nil)
-	if _, err := c.Resolve(spec, false); err == nil || !strings.Contains(err.Error(), `expected "b" too, a label of b.jsonl:1`) {
+	if _, err := resolve(c, spec, false); err == nil || !strings.Contains(err.Error(), `expected "b" too, a label of b.jsonl:1`) {
 		t.Errorf("labels without b: %v", err)
 	}
 }
@@ -74,7 +74,7 @@ func TestColumnsOfFlagsKeepTheirOrder(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if spec, err = c.Resolve(spec, false); err != nil || !slices.Equal(spec.Labels, []string{"z", "a"}) {
+	if spec, err = resolve(c, spec, false); err != nil || !slices.Equal(spec.Labels, []string{"z", "a"}) {
 		t.Errorf("labels %q, %v", spec.Labels, err)
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 )
 
@@ -43,29 +44,73 @@ func Load(ctx context.Context, spec job.Spec, env Env) (*Corpus, error) {
 	return LoadFor(ctx, spec, tasks.Decoder, env)
 }
 
-// LoadFor reads the data of a recipe. What the recipe does not say about the columns is guessed, for a kind of base
-// model; if the spec has an Input, they are read like that.
+// LoadFor reads the data of a spec, and splits it. What the spec does not say about the columns is inferred, for a kind of
+// base model; if the spec has an Input, they are read like that.
 func LoadFor(ctx context.Context, spec job.Spec, base tasks.Base, env Env) (*Corpus, error) {
+	c, err := readExamples(ctx, spec, base, env)
+	if err != nil {
+		return nil, err
+	}
+	return c, c.split(spec, env)
+}
+
+// Open is LoadFor with a recipe, which may leave the size of the validation set to its default. It adds what that depends
+// on to the facts.
+func Open(ctx context.Context, r recipe.Recipe, facts *recipe.Facts, base tasks.Base, env Env) (*Corpus, error) {
+	spec, _, err := recipe.Resolve(r, *facts)
+	if err != nil {
+		return nil, err
+	}
+
+	c, err := readExamples(ctx, spec, base, env)
+	if err != nil {
+		return nil, err
+	}
+
+	facts.Split.Examples = c.Len()
+	if !r.Has("val_set_size") {
+		facts.Split.Impossible = !c.report.Split.canHoldOut(c.examples, recipe.ValidationSize(c.Len()), spec)
+	}
+
+	spec, _, err = recipe.Resolve(r, *facts)
+	if err != nil {
+		return nil, err
+	}
+	return c, c.split(spec, env)
+}
+
+// readExamples reads the examples, and looks for duplicates.
+func readExamples(ctx context.Context, spec job.Spec, base tasks.Base, env Env) (*Corpus, error) {
 	examples, report, err := readAll(ctx, spec, base, env)
 	if err != nil {
 		return nil, err
 	}
+
 	c := &Corpus{examples: examples, report: report}
 	c.setReplayedAside(spec)
-	env = orQuiet(env)
-	env.Progress("looking for duplicates", 0, 0)
+	c.report.Split.byDate = hasDates(c.report.Sources, spec.SplitBy)
+
+	orQuiet(env).Progress("looking for duplicates", 0, 0)
 	c.report.Spellings = c.examples.mergeSpellings(spec.Labels)
 	c.report.Duplicates = c.examples.dropDuplicates(spec.DatasetExactDeduplication)
 	c.report.DuplicatesDropped = spec.DatasetExactDeduplication
 	c.tidyReplayed(spec)
+	return c, nil
+}
+
+// split holds out the validation set, and then makes the changes that are only for the training set.
+func (c *Corpus) split(spec job.Spec, env Env) error {
+	env = orQuiet(env)
+
 	env.Progress("splitting off the validation set", 0, 0)
-	c.report.Split.byDate = hasDates(c.report.Sources, spec.SplitBy)
 	if err := c.report.Split.holdOut(&c.examples, spec); err != nil {
-		return nil, err
+		return err
 	}
 	c.report.NotInSubset = c.examples.keepFraction(spec)
+
 	env.Progress("looking for overlap with the validation examples", 0, 0)
 	c.report.Overlap = c.examples.dropOverlap(spec.RemoveOverlap)
 	c.report.OverlapDropped = spec.RemoveOverlap
-	return c, c.report.Swapped.add(&c.examples, spec)
+
+	return c.report.Swapped.add(&c.examples, spec)
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/shard"
 )
 
@@ -20,31 +21,21 @@ func lines(header, format string, n int) string {
 }
 
 // mixed takes a recipe through all steps of a plan.
-func mixed(t *testing.T, recipe job.Recipe, changes ...string) (*Tokenized, error) {
+func mixed(t *testing.T, recipe recipe.Recipe, changes ...string) (*Tokenized, error) {
 	t.Helper()
 	recipe, err := recipe.With(changes...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := recipe.Validate(); err != nil {
-		return nil, err
-	}
-	c, err := Load(t.Context(), recipe.Spec(), nil)
-	if err != nil {
-		return nil, err
-	}
 	m := Model{Tokenizer: byteTokenizer(t, end), VocabSize: 1000, ContextLength: 512}
-	spec, err := c.Resolve(recipe.Spec(), false)
-	if err == nil {
-		spec, err = c.Choose(t.Context(), spec, m, nil)
-	}
+	c, spec, err := planned(t, recipe, m, false)
 	if err != nil {
 		return nil, err
 	}
 	return c.Tokenize(t.Context(), spec, m, nil)
 }
 
-func mustMix(t *testing.T, recipe job.Recipe, changes ...string) *Tokenized {
+func mustMix(t *testing.T, recipe recipe.Recipe, changes ...string) *Tokenized {
 	t.Helper()
 	out, err := mixed(t, recipe, changes...)
 	if err != nil {
@@ -53,8 +44,8 @@ func mustMix(t *testing.T, recipe job.Recipe, changes ...string) *Tokenized {
 	return out
 }
 
-func recipeFor(t *testing.T, name, text string) job.Recipe {
-	return job.NewRecipe("base", job.Dataset{Path: file(t, name, text)})
+func recipeFor(t *testing.T, name, text string) recipe.Recipe {
+	return recipe.New("base", job.Dataset{Path: file(t, name, text)})
 }
 
 func validationRows(t *Tokenized) []shardRow {
@@ -99,7 +90,7 @@ func TestARowBelongsToOneWeight(t *testing.T) {
 }
 
 // grouped returns a table with so many records of a/no, a/yes, b/no and b/yes, and without a group.
-func grouped(t *testing.T, counts ...int) job.Recipe {
+func grouped(t *testing.T, counts ...int) recipe.Recipe {
 	text := "text,group,label\n"
 	for i, cell := range []string{"a,no", "a,yes", "B,no", "b,yes", ",no"} {
 		text = lines(text, "some words of text "+strings.Repeat("x", i)+"%d,"+cell, counts[i])
@@ -140,7 +131,7 @@ func TestAClassifierKeepsItsEarlierClasses(t *testing.T) {
 func TestBadMixesAreRefused(t *testing.T) {
 	classes, texts := grouped(t, 10, 10, 10, 10, 0), file(t, "x.jsonl", lines("", `{"text":"a %d"}`, 3))
 	for _, tt := range []struct {
-		recipe       job.Recipe
+		recipe       recipe.Recipe
 		change, want string
 	}{
 		{classes, "balance_by=age", `no column "age"`},

@@ -102,7 +102,7 @@ func TestClassesKeepTheNumbersOfTheirFile(t *testing.T) {
 	} {
 		spec := job.Spec{Objective: job.Objective{Labels: strings.Fields(labels)}}
 		_, c := loaded(t, "x.parquet", b.String(), spec)
-		spec, err := c.Resolve(spec, false)
+		spec, err := resolve(c, spec, false)
 		if got := fmt.Sprint(targetsOf(c), " ", spec.Labels); err != nil || got != want {
 			t.Errorf("labels %q: %s, err = %v; want %s", labels, got, err, want)
 		}

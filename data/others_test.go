@@ -164,7 +164,7 @@ func TestLabelsOfOtherPrograms(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			spec, err = c.Resolve(spec, false)
+			spec, err = resolve(c, spec, false)
 			got := ""
 			if err != nil {
 				got = err.Error()
@@ -308,7 +308,7 @@ func previewed(t *testing.T, spec job.Spec, tokenizer string) string {
 	tok := fixture(t, tokenizer)
 	c, err := Load(t.Context(), spec, nil)
 	if err == nil {
-		spec, err = c.Resolve(spec, false)
+		spec, err = resolve(c, spec, false)
 	}
 	if err != nil {
 		return "error: " + err.Error()

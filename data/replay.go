@@ -3,9 +3,7 @@ package data
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"math"
 	"slices"
@@ -13,12 +11,9 @@ import (
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 )
-
-// errReplaySelf is for recipes of earlier versions, in which the base model generated the replayed dataset "self".
-var errReplaySelf = errors.New("no such file, and the base model no longer generates a dataset to replay; " +
-	"set kl_weight to keep the model close to its base, or replay a file")
 
 // readReplayed reads a replayed dataset: as the task's first one if it has those columns, else as what it is.
 func readReplayed(
@@ -31,9 +26,6 @@ func readReplayed(
 	if err != nil && !task.HasHead() {
 		o.Like = nil
 		examples, source, err = readDataset(ctx, d, spec, o, env)
-	}
-	if d.Path == "self" && errors.Is(err, fs.ErrNotExist) {
-		return nil, source, errReplaySelf
 	}
 	if by := source.Reading.Column(spec.SplitBy); by != nil {
 		for i, x := range examples {
@@ -145,22 +137,21 @@ func (c *Corpus) replayRows(ctx context.Context, spec job.Spec, set int, tok *to
 	return rows, report, nil
 }
 
-// fitReplayed adapts the chosen settings to the replayed examples: evaluations stay an epoch apart, and examples that cannot
-// be divided get room. open is the spec before the choice.
-func (c *Corpus) fitReplayed(ctx context.Context, spec, open job.Spec, tok *tokenizer.Tokenizer, env Env) (job.Spec, error) {
-	if spec.Auto.EvalSteps {
-		spec.EvalSteps = int(math.Ceil(float64(spec.EvalSteps) / (1 - spec.ReplayFraction())))
-	}
+// measureReplayed returns the longest example and target of each replayed dataset whose examples cannot be divided.
+func (c *Corpus) measureReplayed(ctx context.Context, spec job.Spec, tok *tokenizer.Tokenizer, env Env) ([]recipe.Longest, error) {
+	var all []recipe.Longest
+
 	for i, d := range spec.Datasets {
 		isWhole := func(x schema.Example) bool { return x.Set == i+1 && x.Type != schema.TypeText }
-		if !d.Replay || !spec.Auto.Lengths && !spec.Auto.Target || !slices.ContainsFunc(c.replayed, isWhole) {
+		if !d.Replay || !slices.ContainsFunc(c.replayed, isWhole) {
 			continue
 		}
-		_, report, err := c.replayRows(ctx, open, i+1, tok, env)
+
+		_, report, err := c.replayRows(ctx, spec, i+1, tok, env)
 		if err != nil {
-			return spec, err
+			return nil, err
 		}
-		spec = spec.WithRoomFor(report.Longest, report.LongestTarget, open.SequenceLen)
+		all = append(all, recipe.Longest{Example: report.Longest, Target: report.LongestTarget})
 	}
-	return spec, nil
+	return all, nil
 }

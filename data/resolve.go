@@ -10,39 +10,65 @@ import (
 	"carillon/data/chat"
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 )
 
-// Resolve fills in the guessed keys of the datasets, and val_set_size, task_type, labels, class_weights and
-// excess_length_strategy if the spec does not set them. It checks that the data fits the spec. Resolving the result
-// again changes nothing.
-func (c *Corpus) Resolve(spec job.Spec, encoderDecoder bool) (job.Spec, error) {
-	spec = c.withGuessed(spec)
-	spec.ValSetSize = cmp.Or(spec.ValSetSize, c.report.Split.chosenSize)
-	task, err := c.chooseTask(spec.TaskType, encoderDecoder)
+// Resolve adds what the examples say to the facts, such as the task and the labels, and returns the recipe's spec for
+// them. It checks that the data fits the recipe.
+func (c *Corpus) Resolve(r recipe.Recipe, facts *recipe.Facts, encoderDecoder bool) (job.Spec, error) {
+	var err error
+	if facts.Data.Task, err = c.chooseTask(cmp.Or(r.Spec().TaskType, facts.Data.Task), encoderDecoder); err != nil {
+		return job.Spec{}, err
+	}
+
+	// The task decides which keys are valid, and what there is to find out.
+	spec, _, err := recipe.Resolve(r, *facts)
 	if err != nil {
 		return spec, err
 	}
-	spec.SetTask(task)
-	if err := spec.CheckTaskKeys(); err != nil {
+	if facts.Data, err = c.Describe(spec, encoderDecoder); err != nil {
 		return spec, err
 	}
-	if err := c.checkUnusedKeys(spec, encoderDecoder); err != nil {
-		return spec, err
-	}
-	if err := c.checkReplayed(task, encoderDecoder); err != nil {
-		return spec, err
-	}
+
 	if strings.HasSuffix(spec.ChatTemplate, ".jinja") { // another machine may export the result
-		if spec.ChatTemplate, err = chat.TemplateText(spec.ChatTemplate); err != nil {
+		if facts.Files.ChatTemplate, err = chat.TemplateText(spec.ChatTemplate); err != nil {
 			return spec, err
 		}
 	}
-	spec.Input = c.inputFormat(spec)
-	if resolve := encoders[task].resolve; resolve != nil {
-		return resolve(c, spec)
+
+	spec, _, err = recipe.Resolve(r, *facts)
+	return spec, err
+}
+
+// Describe prepares the examples for the task of a spec, and returns the facts about them. It checks that they fit the spec.
+// A second call changes nothing.
+func (c *Corpus) Describe(spec job.Spec, encoderDecoder bool) (recipe.Data, error) {
+	if _, err := c.chooseTask(spec.TaskType, encoderDecoder); err != nil {
+		return recipe.Data{}, err
 	}
-	return spec, nil
+	if err := c.checkUnusedKeys(spec, encoderDecoder); err != nil {
+		return recipe.Data{}, err
+	}
+	if err := c.checkReplayed(spec.TaskType, encoderDecoder); err != nil {
+		return recipe.Data{}, err
+	}
+
+	facts := recipe.Data{Task: spec.TaskType, Format: c.inputFormat()}
+	for i, source := range c.report.Sources {
+		if i < len(spec.Datasets) {
+			facts.Datasets = append(facts.Datasets, source.Reading.Dataset)
+		} else {
+			facts.TestDatasets = append(facts.TestDatasets, source.Reading.Dataset)
+		}
+	}
+
+	if prepare := encoders[spec.TaskType].prepare; prepare != nil {
+		if err := prepare(c, spec, &facts); err != nil {
+			return recipe.Data{}, err
+		}
+	}
+	return facts, nil
 }
 
 // chooseTask returns the recipe's task, or if that is "" the one that the first example suggests.
@@ -68,19 +94,6 @@ func (c *Corpus) chooseTask(ofRecipe tasks.Task, encoderDecoder bool) (tasks.Tas
 			task, suggested, x.From, x.Type)
 	}
 	return "", fmt.Errorf("the data is for two tasks: %s at %s, %s at %s; a job has one", task, first.From, suggested, x.From)
-}
-
-// withGuessed returns the spec with its datasets as they were read.
-func (c *Corpus) withGuessed(spec job.Spec) job.Spec {
-	spec.Datasets, spec.TestDatasets = slices.Clone(spec.Datasets), slices.Clone(spec.TestDatasets)
-	for i, s := range c.report.Sources {
-		if n := len(spec.Datasets); i < n {
-			spec.Datasets[i] = s.Reading.Dataset
-		} else if i-n < len(spec.TestDatasets) {
-			spec.TestDatasets[i-n] = s.Reading.Dataset
-		}
-	}
-	return spec
 }
 
 // checkUnusedKeys returns an error for a key that would have no effect on this data.

@@ -1,6 +1,7 @@
 package data
 
 import (
+	"encoding/json"
 	"math"
 	"reflect"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 )
 
@@ -111,7 +113,7 @@ func TestResolve(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			r := &Corpus{examples: tt.examples}
-			got, err := r.Resolve(tt.spec, tt.encoderDecoder)
+			got, err := resolve(r, tt.spec, tt.encoderDecoder)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -119,7 +121,7 @@ func TestResolve(t *testing.T) {
 			if !reflect.DeepEqual(got, tt.want) {
 				t.Errorf("got %+v, want %+v", got, tt.want)
 			}
-			if second, err := r.Resolve(got, tt.encoderDecoder); err != nil || !reflect.DeepEqual(second, got) {
+			if second, err := resolve(r, got, tt.encoderDecoder); err != nil || !reflect.DeepEqual(second, got) {
 				t.Errorf("resolved again: %+v, %v; want the same", second, err)
 			}
 		})
@@ -200,9 +202,9 @@ func TestResolveRefuses(t *testing.T) {
 		}, false, `no training example has the label "c"`},
 		{labeled("a", "b"), job.Spec{
 			Objective: job.Objective{ClassWeights: []float64{1}},
-		}, false, `1 weights for the 2 labels ["a" "b"]`},
+		}, false, `1 weights for 2 labels; expected one for each of ["a" "b"]`},
 	} {
-		_, err := (&Corpus{examples: tt.examples}).Resolve(tt.spec, tt.encoderDecoder)
+		_, err := resolve(&Corpus{examples: tt.examples}, tt.spec, tt.encoderDecoder)
 		if err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("err = %v; want %q", err, tt.want)
 		}
@@ -216,7 +218,7 @@ func TestResolveOfAFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := r.Resolve(job.Spec{}, false); err != nil || got.TaskType != tasks.SeqCls ||
+	if got, err := resolve(r, job.Spec{}, false); err != nil || got.TaskType != tasks.SeqCls ||
 		!slices.Equal(got.Labels, []string{"no", "yes"}) {
 		t.Errorf("task %s, labels %q, err %v", got.TaskType, got.Labels, err)
 	}
@@ -302,4 +304,36 @@ func TestSourcesAndTargets(t *testing.T) {
 		report.Dropped != 2 {
 		t.Errorf("%d kept, %d dropped, err %v; want 1 and 2", len(out), report.Dropped, err)
 	}
+}
+
+// resolve is Corpus.Resolve for a spec in which a test has set only what matters to it. It returns that spec with the
+// settings that follow from the data.
+func resolve(c *Corpus, spec job.Spec, encoderDecoder bool) (job.Spec, error) {
+	var fields map[string]json.RawMessage
+	if err := json.Unmarshal(spec.Encode(), &fields); err != nil {
+		return spec, err
+	}
+
+	keys := map[string]any{"base_model": "b", "method": "lora", "datasets": []job.Dataset{{Path: "d"}}}
+	for key, value := range fields {
+		if slices.Contains(recipe.Keys(), key) && !slices.Contains([]string{"0", "false", `""`, "null"}, string(value)) {
+			keys[key] = value
+		}
+	}
+
+	r, err := recipe.Parse("r.json", job.Canonical(keys))
+	if err != nil {
+		return spec, err
+	}
+	resolved, err := c.Resolve(r, &recipe.Facts{}, encoderDecoder)
+
+	spec.Objective = resolved.Objective
+	spec.ExcessLengthStrategy = resolved.ExcessLengthStrategy
+	spec.ChatTemplate = resolved.ChatTemplate
+	spec.Input = resolved.Input
+	if spec.Datasets != nil {
+		spec.Datasets = resolved.Datasets
+		spec.TestDatasets = resolved.TestDatasets
+	}
+	return spec, err
 }

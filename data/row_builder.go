@@ -6,6 +6,7 @@ import (
 	"carillon/data/schema"
 	"carillon/internal/spill"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/shard"
 )
 
@@ -44,7 +45,7 @@ func newRowBuilder(spec job.Spec, report Report) *rowBuilder {
 	report.Scale = cmp.Or(spec.TargetScale, spec.Input.Unit)
 	report.SequenceLen = spec.SequenceLen
 	report.Truncates = spec.ExcessLengthStrategy == "truncate"
-	report.CanSetSide = spec.TruncationSide == "" && spec.TaskType.Accepts("truncation_side")
+	report.CanSetSide = spec.TruncationSide == "" && recipe.Accepts(spec.TaskType, "truncation_side")
 	report.MaxTargetLength = spec.MaxTargetLength
 	report.MLMProbability = spec.MLMProbability
 	for _, name := range spec.Labels {

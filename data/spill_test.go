@@ -55,7 +55,7 @@ func TestSpilledDataGivesTheSameShard(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			resolved, err := c.Resolve(spec, false)
+			resolved, err := resolve(c, spec, false)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -17,20 +17,6 @@ type Swapped struct {
 	Duplicates int // copies that dataset_exact_deduplication has dropped
 }
 
-// WithSwapLists returns the spec with the word lists in the place of their file. So they are a part of the job's
-// identity and of its saved recipe, and the path is not.
-func WithSwapLists(spec job.Spec) (job.Spec, error) {
-	if spec.Swap == "" {
-		return spec, nil
-	}
-	lists, err := swap.Open(spec.Swap)
-	if err != nil {
-		return spec, fmt.Errorf("swap: %w", err)
-	}
-	spec.Swap = lists.String()
-	return spec, nil
-}
-
 // add appends the swapped copies of the training examples. It must follow the split.
 func (s *Swapped) add(examples *exampleSet, spec job.Spec) error {
 	if spec.Swap == "" {

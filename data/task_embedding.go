@@ -8,13 +8,14 @@ import (
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 )
 
 // An anchor must find its positives among the documents of a step.
 var _ = addEncoder(tasks.Embedding, encoder{
 	types:    []string{schema.TypeRetrieval, schema.TypeClassification},
-	resolve:  resolveAnchors,
+	prepare:  prepareAnchors,
 	check:    checkNegatives,
 	encode:   encodeAnchor,
 	count:    countDocuments,
@@ -22,18 +23,18 @@ var _ = addEncoder(tasks.Embedding, encoder{
 	describe: describeDocuments,
 })
 
-func resolveAnchors(c *Corpus, spec job.Spec) (job.Spec, error) {
+func prepareAnchors(c *Corpus, spec job.Spec, facts *recipe.Data) error {
 	removed, _ := c.examples.dropUnlabeled(nil)
 	c.report.Unlabeled += removed
 	if c.examples.all(func(x schema.Example) bool { return x.Label != "" && x.Label == c.examples[0].Label }) {
-		return spec, fmt.Errorf("every example has the label %q: expected two classes or more%s", c.examples[0].Label, c.selectionHint())
+		return fmt.Errorf("every example has the label %q: expected two classes or more%s", c.examples[0].Label, c.selectionHint())
 	}
 	c.examples.pairByClass()
 	c.replayed.pairByClass()
 	if err := CheckRankingBaseline(spec.Baseline); err != nil {
-		return spec, err
+		return err
 	}
-	return resolveScores(c, spec, 0)
+	return prepareScores(c, spec, facts, 0)
 }
 
 // pairByClass gives each text with a class the next other text of its class and split as its positive, if there is one. The texts

@@ -38,18 +38,18 @@ func encodePrompt(t *exampleTokenizer, x schema.Example, _ bool) (_ tokenizedExa
 }
 
 // StopTokens returns the tokens that end an answer to the examples: the end of text, and for conversations the end of a turn.
-func StopTokens(examples []schema.Example, spec job.Spec, tok *tokenizer.Tokenizer) (stop []int32, err error) {
+func StopTokens(examples []schema.Example, chatTemplate string, kwargs job.Kwargs, tok *tokenizer.Tokenizer) (stop []int32, err error) {
 	if eos, ok := tok.EOS(); ok {
 		stop = append(stop, eos)
 	}
 	if !slices.ContainsFunc(examples, isChat) {
 		return stop, nil
 	}
-	template, err := chat.Open(spec.ChatTemplate, tok)
+	template, err := chat.Open(chatTemplate, tok)
 	if err != nil {
 		return nil, err
 	}
-	if end, ok := template.With(spec.Input.ChatTemplateKwargs).EndOfTurn(); ok {
+	if end, ok := template.With(kwargs).EndOfTurn(); ok {
 		stop = append(stop, end)
 	}
 	return slices.Compact(stop), nil

@@ -10,7 +10,7 @@ import (
 // Each label of the job has a loss, whether the text has it or not. A row stores the ascending ids of those that it has.
 var _ = addEncoder(tasks.MultiLabel, encoder{
 	types:    []string{schema.TypeMultiLabel},
-	resolve:  resolveLabelLists,
+	prepare:  prepareLabelLists,
 	encode:   encodeLabelSet,
 	count:    countClasses,
 	preview:  previewLabelSet,

@@ -9,6 +9,7 @@ import (
 	"carillon/data/chat"
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/shard"
 )
@@ -19,16 +20,16 @@ var (
 	_ = addEncoder(tasks.DPO, pairEncoder(answerRow, nil))
 	_ = addEncoder(tasks.SimPO, pairEncoder(answerRow, nil))
 	_ = addEncoder(tasks.ORPO, pairEncoder(answerRow, nil))
-	_ = addEncoder(tasks.Reward, pairEncoder(scoredRow, resolveReward))
+	_ = addEncoder(tasks.Reward, pairEncoder(scoredRow, prepareReward))
 )
 
 // rowEncoder returns the row of an example with one answer. turn has the tokens of a conversation.
 type rowEncoder func(t *exampleTokenizer, x schema.Example, turn chat.Row) (shard.Row, error)
 
-func pairEncoder(rowOf rowEncoder, resolve func(*Corpus, job.Spec) (job.Spec, error)) encoder {
+func pairEncoder(rowOf rowEncoder, prepare func(*Corpus, job.Spec, *recipe.Data) error) encoder {
 	return encoder{
 		types:   []string{schema.TypePreference},
-		resolve: resolve,
+		prepare: prepare,
 		encode:  rowOf.encodePair,
 		count: func(r *Report, x schema.Example, tokenized tokenizedExample) {
 			if r.Task != tasks.Reward {
@@ -124,18 +125,18 @@ func scoredRow(t *exampleTokenizer, x schema.Example, turn chat.Row) (shard.Row,
 	return shard.Row{Tokens: tokens, Start: append(starts, 0)[0]}, nil
 }
 
-// resolveReward names the columns of new records. A language model's predictions have the same.
-func resolveReward(c *Corpus, spec job.Spec) (job.Spec, error) {
-	f := &spec.Input
+// prepareReward names the columns of new records. A language model's predictions have the same.
+func prepareReward(c *Corpus, spec job.Spec, facts *recipe.Data) error {
+	f := &facts.Format
 	if f.ColumnTemplate() != "" {
-		return spec, fmt.Errorf("template: %q; task_type %s reads its prompt from one column", f.ColumnTemplate(), spec.TaskType)
+		return fmt.Errorf("template: %q; task_type %s reads its prompt from one column", f.ColumnTemplate(), spec.TaskType)
 	}
 	if f.Text == "" && !f.IsChat() { // the answers are whole texts
-		return spec, nil
+		return nil
 	}
 	if _, isText := c.examples[0].Record.Fields[f.Text].(string); !isText {
 		f.Text = "prompt"
 	}
 	f.Text2 = "answer"
-	return spec, nil
+	return nil
 }

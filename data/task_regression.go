@@ -78,9 +78,6 @@ func (s exampleSet) meanOfTargets(f func(y float64) float64) float64 {
 // needsBias reports whether the targets lie so close together, far from 0, that a head without a bias can hardly
 // tell them apart.
 func (r Report) needsBias() bool {
-	return r.Scale.Mean == 0 && !job.Spec{
-		Objective: job.Objective{TaskType: r.Task},
-		Tuning:    job.Tuning{Method: r.Method},
-	}.IsFitted() &&
+	return r.Scale.Mean == 0 && !job.IsFitted(r.Method, r.Task) &&
 		5*(r.Values.Max-r.Values.Min) < math.Abs(r.Values.Sum)/float64(r.Examples)
 }

@@ -6,6 +6,7 @@ import (
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 )
 
@@ -13,29 +14,29 @@ import (
 var _ = addEncoder(tasks.Reranker, encoder{
 	types:    []string{schema.TypeRetrieval, schema.TypeRegression},
 	byQuery:  true,
-	resolve:  resolveCandidates,
+	prepare:  prepareCandidates,
 	encode:   encodeCandidates,
 	count:    countDocuments,
 	preview:  previewDocuments,
 	describe: describeDocuments,
 })
 
-func resolveCandidates(c *Corpus, spec job.Spec) (job.Spec, error) {
+func prepareCandidates(c *Corpus, spec job.Spec, facts *recipe.Data) error {
 	if c.examples.all(func(x schema.Example) bool {
 		return x.Validation || x.Type == schema.TypeRetrieval && x.Negatives == nil
 	}) {
-		return spec, fmt.Errorf("task_type %s needs negatives, and no training record has one: add a column negative, or set "+
+		return fmt.Errorf("task_type %s needs negatives, and no training record has one: add a column negative, or set "+
 			"field_negative; task_type %s learns from pairs alone", tasks.Reranker, tasks.Embedding)
 	}
-	spec.Input.Text2 = cmp.Or(spec.Input.Text2, "document") // a new record has one, which is neither positive nor negative
+	facts.Format.Text2 = cmp.Or(facts.Format.Text2, "document") // a new record has one, which is neither positive nor negative
 	if err := CheckRankingBaseline(spec.Baseline); err != nil {
-		return spec, err
+		return err
 	}
-	spec, err := resolveScores(c, spec, 0)
-	if err == nil && spec.Input.ColumnTemplate() != "" {
+	err := prepareScores(c, spec, facts, 0)
+	if err == nil && facts.Format.ColumnTemplate() != "" {
 		err = fmt.Errorf("template: task_type %s reads a query and a document as they are; remove the key", tasks.Reranker)
 	}
-	return spec, err
+	return err
 }
 
 func encodeCandidates(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {

@@ -2,26 +2,26 @@ package data
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 )
 
 // The class of a text, or of two texts, has a loss.
 var _ = addEncoder(tasks.SeqCls, encoder{
 	types:    []string{schema.TypeClassification},
-	resolve:  resolveClasses,
+	prepare:  prepareClasses,
 	encode:   encodeClass,
 	count:    countClasses,
 	preview:  func(t *Tokenized, _ int, p *PreviewRow) { p.Label = t.spec.Labels[p.Labels[0]] },
 	describe: describeClasses,
 })
 
-// resolveClasses fills in labels and class_weights.
-func resolveClasses(c *Corpus, spec job.Spec) (job.Spec, error) {
+// prepareClasses finds the classes, and counts their examples.
+func prepareClasses(c *Corpus, spec job.Spec, facts *recipe.Data) error {
 	removed, inDoubt := c.examples.dropUnlabeled(spec.Labels)
 	removedReplayed, _ := c.replayed.dropUnlabeled(spec.Labels)
 	c.report.Unlabeled += removed + removedReplayed
@@ -41,68 +41,35 @@ func resolveClasses(c *Corpus, spec job.Spec) (job.Spec, error) {
 		if counts[label] == 0 && spec.NumFolds > 0 { // a fold may have all examples of a rare class, and the model then misses them
 			counts[label] = 0
 		} else if counts[label] == 0 {
-			return spec, fmt.Errorf("%s: label %q is only in the validation data; the training examples have %s",
+			return fmt.Errorf("%s: label %q is only in the validation data; the training examples have %s",
 				validation[label], label, quoteNames(sortedLabels(counts)))
 		}
 	}
-	if len(spec.Labels) == 0 {
-		spec.Labels = c.inFileOrder(sortedLabels(counts))
+
+	facts.Labels = spec.Labels
+	if len(facts.Labels) == 0 {
+		facts.Labels = c.inFileOrder(sortedLabels(counts))
 	}
 	for _, label := range sortedLabels(counts) {
-		if !slices.Contains(spec.Labels, label) {
-			return spec, fmt.Errorf("labels: %s; expected %q too, the label of %s",
-				quoteNames(spec.Labels), label, plural(counts[label], "training example"))
+		if !slices.Contains(facts.Labels, label) {
+			return fmt.Errorf("labels: %s; expected %q too, the label of %s",
+				quoteNames(facts.Labels), label, plural(counts[label], "training example"))
 		}
 	}
-	if len(spec.Labels) < 2 {
-		return spec, fmt.Errorf("every training example has the label %s: expected two classes or more%s",
+	if len(facts.Labels) < 2 {
+		return fmt.Errorf("every training example has the label %s: expected two classes or more%s",
 			quoteNames(sortedLabels(counts)), c.selectionHint())
 	}
-	return resolveClassWeights(spec, counts)
-}
 
-// minWeighted is the fewest examples of a class that get a weight by default. Fewer may be mistakes, and their weight would be huge.
-const minWeighted = 10
-
-// WeighRare returns a resolved spec with balance: weights if a class is rare, and the recipe says nothing on how often
-// examples count.
-func (c *Corpus) WeighRare(spec job.Spec) (job.Spec, error) {
-	if !spec.Auto.Balance || !spec.TaskType.Accepts("balance") || spec.BalanceBy != "" || spec.HasWeights() {
-		return spec, nil
-	}
-	counts, _ := c.examples.trainingGroups().sizes()
-	sizes := slices.Sorted(maps.Values(counts))
-	if len(sizes) < len(spec.Labels) || sizes[0] < minWeighted || !job.IsRare(sizes[0], sizes[len(sizes)-1]) {
-		return spec, nil
-	}
-	spec.Balance = "weights"
-	return resolveClassWeights(spec, counts)
-}
-
-// resolveClassWeights fills in the weights of balance: weights. A class with k of the n
-// examples gets n / (classes * k), so the weights of all examples add up to n.
-func resolveClassWeights(spec job.Spec, counts map[string]int) (job.Spec, error) {
-	if n := len(spec.ClassWeights); n > 0 {
-		if n != len(spec.Labels) {
-			return spec, fmt.Errorf("class_weights: %d weights for the %d labels %s; expected one for each",
-				n, len(spec.Labels), quoteNames(spec.Labels))
+	computesWeights := spec.Balance == "weights" && len(spec.ClassWeights) == 0
+	for _, label := range facts.Labels {
+		if computesWeights && counts[label] == 0 && spec.NumFolds == 0 {
+			return fmt.Errorf("balance: weights; no training example has the label %q of labels", label)
 		}
-		return spec, nil
 	}
-	if spec.Balance != "weights" {
-		return spec, nil
-	}
-	n := 0
-	for _, c := range counts {
-		n += c
-	}
-	for _, label := range spec.Labels {
-		if counts[label] == 0 && spec.NumFolds == 0 {
-			return spec, fmt.Errorf("balance: weights; no training example has the label %q of labels", label)
-		}
-		spec.ClassWeights = append(spec.ClassWeights, float64(n)/float64(len(spec.Labels)*max(1, counts[label])))
-	}
-	return spec, nil
+
+	facts.Classes = counts
+	return nil
 }
 
 // selectionHint mentions the records that split or limit have left out.

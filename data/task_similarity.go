@@ -3,13 +3,14 @@ package data
 import (
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 )
 
 // The cosine of two texts' embeddings must be their score.
 var _ = addEncoder(tasks.Similarity, encoder{
 	types:    []string{schema.TypeRegression},
-	resolve:  func(c *Corpus, spec job.Spec) (job.Spec, error) { return resolveScores(c, spec, -1) },
+	prepare:  func(c *Corpus, spec job.Spec, facts *recipe.Data) error { return prepareScores(c, spec, facts, -1) },
 	encode:   encodeAnchor,
 	preview:  previewDocuments,
 	describe: describeDocuments,

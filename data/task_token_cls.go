@@ -14,7 +14,7 @@ import (
 // The first token of each word has a loss. A long text is split between words into several rows.
 var _ = addEncoder(tasks.TokenCls, encoder{
 	types:    []string{schema.TypeTokenCls},
-	resolve:  resolveLabelLists,
+	prepare:  prepareLabelLists,
 	encode:   encodeWords,
 	count:    countWords,
 	preview:  func(t *Tokenized, _ int, p *PreviewRow) { p.Target = labeledWords(t.tok, p.Example, t.spec.Labels) },

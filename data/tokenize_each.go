@@ -9,6 +9,7 @@ import (
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/shard"
 )
@@ -62,7 +63,7 @@ func (m Evaluated) settings() tokenSettings {
 		s.ExcessLengthStrategy = ""
 	}
 	if m.Task == tasks.MaskedLM {
-		s.MLMProbability = cmp.Or(f.MLMProbability, tasks.MLMProbability)
+		s.MLMProbability = recipe.ForTask(job.Objective{MLMProbability: f.MLMProbability}, m.Task).MLMProbability
 	}
 	return s
 }

@@ -145,7 +145,7 @@ func TestPreviewMasksLikeBatches(t *testing.T) {
 		r.examples = append(r.examples, text(words))
 	}
 	r.examples[4].Validation = true
-	spec, err := r.Resolve(job.Spec{
+	spec, err := resolve(r, job.Spec{
 		Tokenization: job.Tokenization{SequenceLen: 8},
 		Objective:    job.Objective{TaskType: tasks.MaskedLM},
 		Batching:     job.Batching{Seed: 5, Lanes: 1, MicroBatchSize: 1, MaxSteps: 4},

@@ -65,7 +65,7 @@ func prepare(t *testing.T, tok *tokenizer.Tokenizer, spec job.Spec) ([]shard.Exa
 	if err != nil {
 		t.Fatal(err)
 	}
-	if spec, err = r.Resolve(spec, false); err != nil {
+	if spec, err = resolve(r, spec, false); err != nil {
 		t.Fatal(err)
 	}
 	return rowsOf(t, r, spec, tok, spec.SequenceLen)
@@ -76,7 +76,7 @@ func prepare(t *testing.T, tok *tokenizer.Tokenizer, spec job.Spec) ([]shard.Exa
 func tokenize(t *testing.T, tok *tokenizer.Tokenizer, spec job.Spec, examples ...schema.Example) ([]shard.Example, Report, error) {
 	t.Helper()
 	r := &Corpus{examples: examples}
-	spec, err := r.Resolve(spec, spec.TaskType == tasks.Seq2SeqLM)
+	spec, err := resolve(r, spec, spec.TaskType == tasks.Seq2SeqLM)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -236,7 +236,7 @@ func TestTokenizeRefuses(t *testing.T) {
 		}, 0, "1 unusable"},
 	} {
 		r := &Corpus{examples: []schema.Example{tt.x}}
-		spec, err := r.Resolve(tt.spec, false)
+		spec, err := resolve(r, tt.spec, false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -252,7 +252,7 @@ func TestTokenizeRefuses(t *testing.T) {
 		!strings.Contains(err.Error(), "1 example in the validation set, 3 removed by remove_overlap") {
 		t.Errorf("err = %v; want one that counts what was removed", err)
 	}
-	if _, err := new(Corpus).Resolve(job.Spec{}, false); !errors.Is(err, ErrEmpty) {
+	if _, err := resolve(new(Corpus), job.Spec{}, false); !errors.Is(err, ErrEmpty) {
 		t.Errorf("err = %v; want ErrEmpty", err)
 	}
 }

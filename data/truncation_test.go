@@ -24,7 +24,8 @@ func TestTruncationSide(t *testing.T) {
 		want := tok.Encode(tt.want, nil)
 		spec := job.Spec{Tokenization: job.Tokenization{SequenceLen: 8, TruncationSide: tt.side}}
 		x := schema.Example{Type: schema.TypeRegression, Text: "abcdefghijkl", Text2: tt.text2}
-		spec.SetTask(tasks.Regression)
+		spec.TaskType = tasks.Regression
+		spec.ExcessLengthStrategy = "truncate"
 		m, err := newExampleTokenizer(tokenSettingsOf(spec), tok, 0, nil)
 		if err != nil {
 			t.Fatal(err)

@@ -16,8 +16,7 @@ type ValidationSplit struct {
 	How      string // what split_by or num_folds has done
 	Later    int    // examples that are newer than the validation fold, and not used
 
-	byDate     bool    // split_by has dates
-	chosenSize float64 // the val_set_size that was chosen, if the recipe does not set it
+	byDate bool // split_by has dates
 }
 
 // hasDates reports whether a column, which may be "", has dates in all datasets that are not replayed.
@@ -31,12 +30,9 @@ func (v *ValidationSplit) holdOut(examples *exampleSet, spec job.Spec) (err erro
 	if spec.NumFolds > 0 {
 		return v.holdOutFold(examples, spec)
 	}
-	if spec.Auto.Validation && spec.ValSetSize == 0 {
-		v.chooseSize(examples, spec)
-	} else {
-		err = v.split(*examples, spec.ValSetSize, spec.SeedOfSplit())
-	}
-	if spec.ValSetSize > 0 || v.chosenSize > 0 {
+
+	err = v.split(*examples, spec.ValSetSize, spec.SeedOfSplit())
+	if spec.ValSetSize > 0 {
 		v.describe(*examples, spec.SplitBy)
 	}
 	return err
@@ -49,16 +45,14 @@ func (v *ValidationSplit) split(examples exampleSet, size float64, seed uint64) 
 	return Split(examples, size, seed)
 }
 
-// chooseSize holds out a fraction that suits the number of examples. It holds out nothing if the data cannot be
-// split. Unless the recipe asks for groups, it also holds out nothing if equal examples are so many that more than a
-// third would be missing from the training set.
-func (v *ValidationSplit) chooseSize(examples *exampleSet, spec job.Spec) {
-	size := job.ChooseValidation(len(*examples))
-	all := slices.Clone(*examples)
-	err := v.split(all, size, spec.SeedOfSplit())
-	if err == nil && (spec.SplitBy != "" || 3*countValidation(all) <= len(all)) {
-		*examples, v.chosenSize = all, size
+// canHoldOut reports whether the examples can be split with a default size. Unless the recipe asks for groups, they also
+// cannot if equal examples are so many that more than a third would be missing from the training set.
+func (v *ValidationSplit) canHoldOut(examples exampleSet, size float64, spec job.Spec) bool {
+	trial := slices.Clone(examples)
+	if v.split(trial, size, spec.SeedOfSplit()) != nil {
+		return false
 	}
+	return spec.SplitBy != "" || 3*countValidation(trial) <= len(trial)
 }
 
 func (v *ValidationSplit) describe(examples exampleSet, by string) {

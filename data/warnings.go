@@ -7,6 +7,7 @@ import (
 
 	"carillon/data/guess"
 	"carillon/job"
+	"carillon/job/recipe"
 )
 
 // Warnings returns what a user should know before training, one sentence each.
@@ -78,7 +79,7 @@ func (r Report) lessTooLong() string {
 	if r.SequenceLen == r.ContextLength {
 		return "that is the base model's limit, so shorten or split them, or use another model"
 	}
-	if r.Truncates || !r.Task.Accepts("excess_length_strategy") {
+	if r.Truncates || !recipe.Accepts(r.Task, "excess_length_strategy") {
 		return "raise it, or shorten them" + r.whyNotTruncated()
 	}
 	return "raise it, or set excess_length_strategy"

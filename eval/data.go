@@ -10,9 +10,9 @@ import (
 	"carillon/data/records"
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/model"
-	"carillon/run"
 )
 
 // Data is records with known answers.
@@ -24,14 +24,14 @@ type Data struct {
 
 	// settings say how the examples become an input: Input and ChatTemplate replace the model's.
 	// They have the task and the labels if the data is a recipe's.
-	settings settings
+	settings model.Settings
 
 	baseline string // a column with other predictions; "": none
 	metric   string // the headline's; "": the model's
 	limit    int    // how many of the examples are measured; 0: all
 
 	unlabeled bool // see ReadLabeledOrNot
-	untrusted bool // see job.Recipe
+	untrusted bool // see recipe.Recipe
 
 	atStart measuredAnswers // of the model at step 0, which is both the reference and the baseline
 }
@@ -40,7 +40,7 @@ type Data struct {
 func newData(spec job.Spec, examples []schema.Example) *Data {
 	return &Data{
 		Examples: examples,
-		settings: settingsOf(spec),
+		settings: model.SettingsOf(spec),
 		baseline: spec.Baseline,
 		metric:   spec.MetricForBestModel,
 		limit:    spec.EvalExamples,
@@ -72,38 +72,49 @@ func Validation(c *data.Corpus, spec job.Spec) (*Data, error) {
 
 // ReadValidation reads the validation examples of a recipe. If hash is not "", it is the examples_sha256 of a run, and other
 // examples are an error.
-func (m *Model) ReadValidation(ctx context.Context, recipe job.Recipe, hash string) (*Data, error) {
-	spec := recipe.Spec()
-	c, err := loadCorpus(ctx, m.loader.env, spec)
-	if err == nil {
-		spec, err = c.Resolve(spec, m.Task.Output() == tasks.TargetTokens)
-	}
-	if err == nil {
-		err = CheckUnchanged(c, hash)
-	}
+func (m *Model) ReadValidation(ctx context.Context, r recipe.Recipe, hash string) (*Data, error) {
+	c, spec, err := m.loadCorpus(ctx, r)
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
-	d, err := Validation(c, spec)
-	if err == nil {
-		d.untrusted = recipe.Untrusted
+	if err := CheckUnchanged(c, hash); err != nil {
+		return nil, job.BadInput(err)
 	}
-	return d, err
-}
 
-// loadCorpus reads a recipe's data as its training does. That needs the base model if the recipe leaves types to be guessed.
-func loadCorpus(ctx context.Context, env run.Env, spec job.Spec) (*data.Corpus, error) {
-	if !slices.ContainsFunc(spec.Datasets, func(d job.Dataset) bool { return d.Type == "" }) {
-		return data.Load(ctx, spec, env)
-	}
-	if err := env.Locate(ctx, &spec.BaseModel); err != nil {
-		return nil, err
-	}
-	base, err := model.KindOf(spec.BaseModel)
+	d, err := Validation(c, spec)
 	if err != nil {
 		return nil, err
 	}
-	return data.LoadFor(ctx, spec, base, env)
+
+	d.untrusted = r.Untrusted
+	return d, nil
+}
+
+// loadCorpus reads a recipe's data as its training does, and returns the recipe's spec for it.
+func (m *Model) loadCorpus(ctx context.Context, r recipe.Recipe) (*data.Corpus, job.Spec, error) {
+	env, spec := m.loader.env, r.Spec()
+
+	// The base model matters only if the recipe leaves types to be inferred.
+	base := tasks.Decoder
+	if slices.ContainsFunc(spec.Datasets, func(d job.Dataset) bool { return d.Type == "" }) {
+		dir := spec.BaseModel
+		err := env.Locate(ctx, &dir)
+		if err != nil {
+			return nil, spec, err
+		}
+		if base, err = model.KindOf(dir); err != nil {
+			return nil, spec, err
+		}
+	}
+
+	var facts recipe.Facts
+	c, err := data.Open(ctx, r, &facts, base, env)
+	if err != nil {
+		return nil, spec, err
+	}
+
+	spec, err = c.Resolve(r, &facts, m.Task == tasks.Seq2SeqLM)
+	return c, spec, err
 }
 
 // ErrDataChanged is in the chain of CheckUnchanged's error.

@@ -10,6 +10,7 @@ import (
 
 	"carillon/eval"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/metrics"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
@@ -34,7 +35,7 @@ func open(t *testing.T, labels ...string) *eval.Model {
 	must(0, infertest.Base(be, dir))
 	if labels != nil {
 		base := dir
-		spec := must(job.NewRecipe(base, job.Dataset{}).With("task_type=seq_cls", "labels="+strings.Join(labels, ","))).Spec()
+		spec := must(recipe.New(base, job.Dataset{}).With("task_type=seq_cls", "labels="+strings.Join(labels, ","))).Spec()
 		dir = filepath.Join(t.TempDir(), "adapter")
 		must(0, infertest.Classifier(be, base, dir, spec))
 	}
@@ -82,7 +83,7 @@ func TestRecordsWithOnePromptShareAnAnswer(t *testing.T) {
 
 func TestWhatCannotBeEvaluatedIsBadInput(t *testing.T) {
 	m := open(t)
-	recipe := must(job.NewRecipe(m.Dir, job.Dataset{Path: file(t, "x.csv", "prompt,completion\nbell,rings\n")}).With("val_set_size=0"))
+	recipe := must(recipe.New(m.Dir, job.Dataset{Path: file(t, "x.csv", "prompt,completion\nbell,rings\n")}).With("val_set_size=0"))
 	_, nothing := m.ReadValidation(t.Context(), recipe, "")
 	_, changed := m.ReadValidation(t.Context(), recipe, "0123")
 	_, otherTask := m.EvaluateData(t.Context(),

@@ -33,13 +33,13 @@ type Model struct {
 	Labels   []string        // the names of a classifier's classes
 	Input    job.InputFormat // how the training data became its input
 
-	initFrom string      // of a run
-	metric   string      // of its run's headline
-	splitBy  string      // of its run
-	file     job.Dataset // its run's first dataset
-	settings settings    // of its run; zero without one
-	data     *Data       // that it is being evaluated on; see forData
-	isStart  bool        // it is the result of Start
+	initFrom string         // of a run
+	metric   string         // of its run's headline
+	splitBy  string         // of its run
+	file     job.Dataset    // its run's first dataset
+	settings model.Settings // of its run; zero without one
+	data     *Data          // that it is being evaluated on; see forData
+	isStart  bool           // it is the result of Start
 
 	storedThreshold, setThreshold float64 // in its files, and by the user; 0: none
 

@@ -151,7 +151,7 @@ func (m *Model) followRun(r *run.Run) {
 	recipe, _ := r.Settings() // one that cannot be read has no keys
 	spec := recipe.Spec()
 	m.splitBy = spec.SplitBy
-	m.settings = settingsOf(spec)
+	m.settings = model.SettingsOf(spec)
 	if len(spec.Datasets) > 0 {
 		m.file = spec.Datasets[0]
 	}

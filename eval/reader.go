@@ -12,7 +12,9 @@ import (
 	"carillon/data/records"
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
+	"carillon/model"
 	"carillon/run"
 )
 
@@ -23,10 +25,10 @@ type reader struct {
 	task            tasks.Task
 	labels          []string
 	input           job.InputFormat
-	hasChatTemplate bool        // the model's tokenizer has one
-	splitBy         string      // of the model's run
-	file            job.Dataset // that run's first dataset
-	settings        settings    // of that run
+	hasChatTemplate bool           // the model's tokenizer has one
+	splitBy         string         // of the model's run
+	file            job.Dataset    // that run's first dataset
+	settings        model.Settings // of that run
 }
 
 func (m *Model) reader() reader {
@@ -51,13 +53,14 @@ func (m *Model) ReadFile(ctx context.Context, d job.Dataset, changes ...string) 
 }
 
 func (r reader) readFile(ctx context.Context, d job.Dataset, changes ...string) (*Data, error) {
-	spec, err := specOfFile(d, changes)
+	file, err := recipeOfFile(d, changes)
 	if err != nil {
 		return nil, err
 	}
 
-	s := settingsOf(spec).inherit(r.settings)
-	s.Input = r.inputFor(spec)
+	spec := file.Spec()
+	s := inherit(file, r.settings)
+	s.Input = r.inputFor(file)
 
 	c, err := r.readAsTrained(ctx, spec, s.Graders)
 	if err != nil {
@@ -81,18 +84,19 @@ func (r reader) readFile(ctx context.Context, d job.Dataset, changes ...string) 
 	return read, nil
 }
 
-// specOfFile returns the spec of a recipe with one dataset, and changes.
-func specOfFile(d job.Dataset, changes []string) (job.Spec, error) {
-	recipe, err := job.NewRecipe("", d).With(append(slices.Clone(changes), "val_set_size=0")...)
-	return recipe.Spec(), err
+// recipeOfFile returns a recipe with one dataset, and changes.
+func recipeOfFile(d job.Dataset, changes []string) (recipe.Recipe, error) {
+	return recipe.New("", d).With(append(slices.Clone(changes), "val_set_size=0")...)
 }
 
-// inputFor returns the model's input format, with what a file's spec changes.
-func (r reader) inputFor(spec job.Spec) job.InputFormat {
+// inputFor returns the model's input format, with what a file's recipe changes.
+func (r reader) inputFor(file recipe.Recipe) job.InputFormat {
+	spec := file.Spec()
+
 	input := r.input
 	input.TruncationSide = cmp.Or(spec.TruncationSide, input.TruncationSide)
 	input.ChatTemplateKwargs = cmp.Or(spec.ChatTemplateKwargs, input.ChatTemplateKwargs)
-	if !spec.Auto.Lengths {
+	if file.Has("sequence_len") {
 		input.MaxLength = spec.SequenceLen
 	}
 	return input

@@ -48,7 +48,7 @@ func (m *Model) Start(ctx context.Context, d *Data) (*Model, error) {
 }
 
 // networkAtStart returns the network at step 0. An adapter shares its base with it, and a full model opens its base model.
-func (m *Model) networkAtStart(ctx context.Context, base *infer.Base, s settings, hasRecipe bool) (_ *infer.Model, err error) {
+func (m *Model) networkAtStart(ctx context.Context, base *infer.Base, s model.Settings, hasRecipe bool) (_ *infer.Model, err error) {
 	if name := cmp.Or(s.BaseModel, m.BaseName); m.IsFull && name != "" {
 		bits := m.BaseBits // a file has no such key
 		if hasRecipe {
@@ -64,7 +64,7 @@ func (m *Model) networkAtStart(ctx context.Context, base *infer.Base, s settings
 		return nil, err
 	}
 
-	return base.AtStart(model.SettingsOf(s.forModel()))
+	return base.AtStart(s)
 }
 
 // besideUntuned returns the baseline of a result that has one. A lead in the task's usual metric shows learning.

@@ -59,7 +59,7 @@ func (gradedScorer) measure(ctx context.Context, m *Model, r *Result, options Op
 }
 
 // newSampler returns what samples and grades the model's answers, for one prompt at a time.
-func (m *Model) newSampler(s settings) (o groups.Objective, err error) {
+func (m *Model) newSampler(s model.Settings) (o groups.Objective, err error) {
 	switch {
 	case s.RunsPrograms() && m.data.untrusted && !m.loader.env.AllowPrograms:
 		return o, grader.ErrNotAllowed
@@ -75,16 +75,16 @@ func (m *Model) newSampler(s settings) (o groups.Objective, err error) {
 	}
 
 	tok := m.network.Tokenizer()
-	if s.StopTokens, err = data.StopTokens(m.data.Examples, s.forModel(), tok); err != nil {
+	if s.StopTokens, err = data.StopTokens(m.data.Examples, s.ChatTemplate, s.Input.ChatTemplateKwargs, tok); err != nil {
 		return o, err
 	}
 	s.MicroBatchSize = 1
 
-	return groups.Objective{Settings: model.SettingsOf(s.forModel()), Tokenizer: tok, Graders: grader.Set{Graders: graders, AllowPrograms: true}}, nil
+	return groups.Objective{Settings: s, Tokenizer: tok, Graders: grader.Set{Graders: graders, AllowPrograms: true}}, nil
 }
 
 // sample returns the graded answers to the prompts that it does not leave out: the most probable one, or num_generations of them.
-func (m *Model) sample(ctx context.Context, r *Result, s settings, greedy bool) (all []objectives.Group, err error) {
+func (m *Model) sample(ctx context.Context, r *Result, s model.Settings, greedy bool) (all []objectives.Group, err error) {
 	o, err := m.newSampler(s)
 	if err != nil {
 		return nil, job.BadInput(err)
@@ -105,7 +105,7 @@ func (m *Model) sample(ctx context.Context, r *Result, s settings, greedy bool) 
 	if err != nil {
 		return nil, err
 	}
-	for some := range slices.Chunk(prompts, o.Settings.Sampling(length, greedy).Prompts) {
+	for some := range slices.Chunk(prompts, s.Sampling(length, greedy).Prompts) {
 		env.Progress("answering", len(all), len(prompts))
 		graded, err := o.Sample(session, &shard.Batch{Groups: some, Len: length}, greedy, ctx.Err)
 		if err != nil {

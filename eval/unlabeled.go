@@ -12,10 +12,12 @@ import (
 
 // ReadLabeledOrNot is ReadFile, but a classifier or a regression also takes a file without labels. The result for such data is Unlabeled.
 func (m *Model) ReadLabeledOrNot(ctx context.Context, d job.Dataset, changes ...string) (*Data, error) {
-	spec, err := specOfFile(d, changes)
+	r, err := recipeOfFile(d, changes)
 	if err != nil {
 		return nil, err
 	}
+
+	spec := r.Spec()
 	if !m.Task.PerText() || !m.Task.HasLabels() || spec.Datasets[0].Output != "" {
 		return m.ReadFile(ctx, d, changes...)
 	}
@@ -27,7 +29,7 @@ func (m *Model) ReadLabeledOrNot(ctx context.Context, d job.Dataset, changes ...
 	}
 	switch columns := m.columnsWithClasses(rows); len(columns) {
 	case 0:
-		return m.readUnlabeled(ctx, file, m.reader().inputFor(spec))
+		return m.readUnlabeled(ctx, file, m.reader().inputFor(r))
 	case 1:
 		d.Output = columns[0]
 	}

@@ -4,32 +4,8 @@ import "cmp"
 
 // This file says which states of a training run matter besides the last one.
 
-// checkBest checks the keys that choose the best state.
-func (s Spec) checkBest() *keyError {
-	switch {
-	case s.EarlyStoppingPatience > 0 && !s.LoadBestModelAtEnd:
-		return &keyError{
-			"early_stopping_patience", "needs load_best_model_at_end: true; otherwise the last checkpoint is exported, not the best",
-		}
-	case s.LoadBestModelAtEnd && !s.hasValidation() && !s.Auto.Validation:
-		return &keyError{"load_best_model_at_end", "needs validation data; set val_set_size or test_datasets"}
-	case s.LoadBestModelAtEnd && s.EvalSteps == 0 && !s.Auto.EvalSteps:
-		return &keyError{"load_best_model_at_end", "needs eval_steps, the number of steps between two evaluations"}
-	}
-	return nil
-}
-
-// CheckChosen returns an error if a key depends on an unset key, and the data allowed no value for it.
-func (s Spec) CheckChosen() error {
-	s.Auto = Auto{}
-	if err := s.checkBest(); err != nil {
-		return err
-	}
-	return nil
-}
-
-// hasValidation reports whether the recipe asks for validation data.
-func (s Data) hasValidation() bool {
+// HasValidation reports whether the recipe asks for validation data.
+func (s Data) HasValidation() bool {
 	return s.ValSetSize > 0 || len(s.TestDatasets) > 0 || s.NumFolds > 0
 }
 
@@ -40,7 +16,7 @@ func (s Evaluation) StopsEarly(since int) bool {
 
 // TracksBest reports whether the job keeps the checkpoint with the lowest validation loss, which may become its result.
 func (s Spec) TracksBest() bool {
-	return s.LoadBestModelAtEnd || s.MaxLossIncrease > 0 && s.EvalSteps > 0 && s.hasValidation() && !s.IsFitted()
+	return s.LoadBestModelAtEnd || s.MaxLossIncrease > 0 && s.EvalSteps > 0 && s.HasValidation() && !s.IsFitted()
 }
 
 // EvaluatesTrainingLoss reports whether an evaluation also computes the loss of the first step's examples. The validation loss of a
@@ -70,3 +46,10 @@ func (s Spec) KeepsState(step, steps uint64) bool {
 
 // LastStep returns the step after which a job with this many steps ends for now.
 func (s Saving) LastStep(steps uint64) uint64 { return min(steps, cmp.Or(s.PauseAfter, steps)) }
+
+// CanContinue reports whether a run that has ended can continue with a larger max_steps, because the
+// steps that it has run would be the same: their learning rates do not follow from max_steps, as
+// with a constant lr_scheduler, and no state is chosen at the end.
+func (s Spec) CanContinue() bool {
+	return s.MaxSteps > 0 && s.LRScheduler == "constant" && s.WarmupRatio == 0 && !s.TracksBest() && !s.IsFitted()
+}

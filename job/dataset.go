@@ -2,16 +2,13 @@ package job
 
 import (
 	"cmp"
-	"fmt"
 	"math"
 	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
-	"carillon/internal/english"
 	"carillon/job/rng"
 )
 
@@ -19,86 +16,80 @@ import (
 type Dataset struct {
 	// Path is a file, a glob pattern with * and ?, a directory of files or of class folders, or the name of a dataset on the
 	// Hugging Face Hub (USER/NAME or USER/NAME@REVISION).
-	Path string `json:"path" yaml:"path"`
-	// Type is the type of the records: completion, prompt_completion, alpaca, preference, chat_preference, prompt, chat_prompt,
-	// instruction, sharegpt, messages, classification, multi_label, token_cls, retrieval, regression or seq2seq. Default:
-	// [inferred](../guides/data.md#columns)
-	// from the records and the base model.
-	Type string `json:"type,omitempty" yaml:"type"`
+	Path string `json:"path"`
+	// Type is the type of the records: completion, prompt_completion, alpaca, preference, chat_preference, prompt,
+	// chat_prompt, instruction, sharegpt, messages, classification, multi_label, token_cls, retrieval, regression or
+	// seq2seq.
+	Type string `json:"type,omitempty"`
 	// Input are the input columns, for any type. For classification, two texts form a pair; other columns are combined by
-	// Template. Default: inferred.
-	Input []string `json:"input,omitempty" yaml:"input"`
+	// Template.
+	Input []string `json:"input,omitempty"`
 	// Output is the column to predict or generate, for any type. For multi_label it can also be a comma-separated list of
-	// 0/1 columns. Default: inferred.
-	Output string `json:"output,omitempty" yaml:"output"`
+	// 0/1 columns.
+	Output string `json:"output,omitempty"`
 	// Template formats a record as the model's input: {question} is replaced by the column question, and {{ and }} are
 	// literal braces. It is saved with the result. The value none passes the input columns on unchanged: a second one is the
-	// second text of a pair, or an instruction's input. Default: one line per column if there are several or if they form a plain
-	// prompt, and otherwise none.
-	Template Template `json:"template,omitempty" yaml:"template"`
+	// second text of a pair, or an instruction's input.
+	Template Template `json:"template,omitempty"`
 	// Limit is the number of records to use: a random sample, which is the same for every seed. For the first records, use
-	// Split. Default: 0, all.
-	Limit int `json:"limit,omitempty" yaml:"limit"`
+	// Split.
+	Limit int `json:"limit,omitempty"`
 	// Weight is the [fraction of the training examples](../guides/data.md#mixing-datasets) that is drawn from this dataset,
-	// up to 1. Datasets without a weight fill the remainder, and an epoch is one pass over them. Default: none, or 0.1 with
-	// Replay.
-	Weight float64 `json:"weight,omitempty" yaml:"weight"`
+	// up to 1. Datasets without a weight fill the remainder, and an epoch is one pass over them.
+	Weight float64 `json:"weight,omitempty"`
 	// Replay marks a dataset that only serves to limit forgetting. It is never used for validation, and does not affect the
-	// input format. Default: false.
-	Replay bool `json:"replay,omitempty" yaml:"replay"`
-	// DsType is the file format: json, jsonl, csv, tsv, xlsx, parquet or text. Default: inferred from the extension; a .txt
-	// or unknown extension is text, unless the file looks like a table.
-	DsType string `json:"ds_type,omitempty" yaml:"ds_type"`
-	// Split is the split of a Hub dataset. Slices work for files too: `train[:500]`, `train[10%:20%]`. Default: train.
-	Split string `json:"split,omitempty" yaml:"split"`
-	// Name is the configuration of a Hub dataset that has several. Default: the dataset's default.
-	Name string `json:"name,omitempty" yaml:"name"`
-	// Columns are the column names of a table without a header line. Default:
-	// those of the header, or else column1, column2 and so on.
-	Columns []string `json:"columns,omitempty" yaml:"columns"`
-	// Header says whether the first line of a table contains the column names. Default: false if you set Columns, otherwise
-	// true unless the line looks like the records below it.
-	Header *bool `json:"header,omitempty" yaml:"header"`
-	// Delimiter is the column separator of a table, such as ";" or "\t". Default: detected.
-	Delimiter string `json:"delimiter,omitempty" yaml:"delimiter"`
+	// input format.
+	Replay bool `json:"replay,omitempty"`
+	// DsType is the file format: json, jsonl, csv, tsv, xlsx, parquet or text.
+	DsType string `json:"ds_type,omitempty"`
+	// Split is the split of a Hub dataset. Slices work for files too: `train[:500]`, `train[10%:20%]`.
+	Split string `json:"split,omitempty"`
+	// Name is the configuration of a Hub dataset that has several.
+	Name string `json:"name,omitempty"`
+	// Columns are the column names of a table without a header line.
+	Columns []string `json:"columns,omitempty"`
+	// Header says whether the first line of a table contains the column names.
+	Header *bool `json:"header,omitempty"`
+	// Delimiter is the column separator of a table, such as ";" or "\t".
+	Delimiter string `json:"delimiter,omitempty"`
 	// QuoteChar is the character around the cells of a table that contain the delimiter, or none if all quotes are text.
-	// Default: detected among the double and the single quote.
-	QuoteChar string `json:"quotechar,omitempty" yaml:"quotechar"`
-	// LabelPosition is the position of the label in each line of a text file: start or end. Delimiter or a space separates it
-	// from the text. The columns are called text and label. Default: detected.
-	LabelPosition string `json:"label_position,omitempty" yaml:"label_position"`
-	// Field is the key of the list of records, in a JSON file that is one object. Default: the only list of objects.
-	Field string `json:"field,omitempty" yaml:"field"`
-	// Encoding is the text encoding of the file, such as latin-1, windows-1251, gbk or shift_jis. Default: detected among UTF-8,
-	// UTF-16 and Windows-1252.
-	Encoding string `json:"encoding,omitempty" yaml:"encoding"`
-	// Sheet is the name of the sheet of an Excel file. Default: the first.
-	Sheet string `json:"sheet,omitempty" yaml:"sheet"`
-	// FieldNegative is the field with a document that does not answer the query, or a list of them, for type retrieval. A name
-	// that ends in _1 stands for _2, _3 and so on, too. Default: negative, neg or negative_1.
-	FieldNegative string `json:"field_negative,omitempty" yaml:"field_negative"`
-	// FieldSystem is the field with the system message. Default: system.
-	FieldSystem string `json:"field_system,omitempty" yaml:"field_system"`
-	// FieldMessages is the field with the list of messages. Default: messages or
-	// conversations.
-	FieldMessages string `json:"field_messages,omitempty" yaml:"field_messages"`
-	// FieldRole is the field of a message with the speaker's role. Default: role or from.
-	FieldRole string `json:"message_field_role,omitempty" yaml:"message_field_role"`
-	// FieldContent is the field of a message with its text. Default: content or value.
-	FieldContent string `json:"message_field_content,omitempty" yaml:"message_field_content"`
+	QuoteChar string `json:"quotechar,omitempty"`
+	// LabelPosition is the position of the label in each line of a text file: start or end. Delimiter or a space separates
+	// it from the text. The columns are called text and label.
+	LabelPosition string `json:"label_position,omitempty"`
+	// Field is the key of the list of records, in a JSON file that is one object.
+	Field string `json:"field,omitempty"`
+	// Encoding is the text encoding of the file, such as latin-1, windows-1251, gbk or shift_jis.
+	Encoding string `json:"encoding,omitempty"`
+	// Sheet is the name of the sheet of an Excel file.
+	Sheet string `json:"sheet,omitempty"`
+	// FieldNegative is the field with a document that does not answer the query, or a list of them, for type retrieval. A
+	// name that ends in _1 stands for _2, _3 and so on, too.
+	FieldNegative string `json:"field_negative,omitempty"`
+	// FieldSystem is the field with the system message.
+	FieldSystem string `json:"field_system,omitempty"`
+	// FieldMessages is the field with the list of messages.
+	FieldMessages string `json:"field_messages,omitempty"`
+	// FieldRole is the field of a message with the speaker's role.
+	FieldRole string `json:"message_field_role,omitempty"`
+	// FieldContent is the field of a message with its text.
+	FieldContent string `json:"message_field_content,omitempty"`
 	// FieldTraining is the boolean field of a message that includes it in the loss, regardless of its role. Without it, a
-	// field named weight, loss, train, training or learn can exclude an answer. Default: none.
-	FieldTraining string `json:"message_field_training,omitempty" yaml:"message_field_training"`
+	// field named weight, loss, train, training or learn can exclude an answer.
+	FieldTraining string `json:"message_field_training,omitempty"`
 	// FieldTrainingDetail is the field of a message that lists the spans to include in the loss, in Axolotl's format.
-	// Default: train_detail or training_detail.
-	FieldTrainingDetail string `json:"message_field_training_detail,omitempty" yaml:"message_field_training_detail"`
-	// RolesToTrain are the roles whose messages contribute to the loss. Default: assistant.
-	RolesToTrain []string `json:"roles_to_train,omitempty" yaml:"roles_to_train"`
-	// FieldChosen is the field with the better answer of a preference. Default: chosen.
-	FieldChosen string `json:"field_chosen,omitempty" yaml:"field_chosen"`
-	// FieldRejected is the field with the worse answer. Default: rejected.
-	FieldRejected string `json:"field_rejected,omitempty" yaml:"field_rejected"`
+	FieldTrainingDetail string `json:"message_field_training_detail,omitempty"`
+	// RolesToTrain are the roles whose messages contribute to the loss.
+	RolesToTrain []string `json:"roles_to_train,omitempty"`
+	// FieldChosen is the field with the better answer of a preference.
+	FieldChosen string `json:"field_chosen,omitempty"`
+	// FieldRejected is the field with the worse answer.
+	FieldRejected string `json:"field_rejected,omitempty"`
 }
+
+// FileTypes are the values of ds_type. Package records sets them from its table of formats; a
+// program without that package does not check ds_type.
+var FileTypes []string
 
 // NoQuotes is the quotechar of a table whose quotes are all text.
 const NoQuotes = "none"
@@ -119,6 +110,9 @@ func (d Dataset) splitParts() (name, from, to string) {
 	}
 	return d.Split, "", ""
 }
+
+// HasValidSplit reports whether Split is one name, with or without a slice.
+func (d Dataset) HasValidSplit() bool { return splitSyntax.MatchString(d.Split) }
 
 // SplitName returns the name of the split, without its slice.
 func (d Dataset) SplitName() string {
@@ -160,50 +154,8 @@ func sliceIndex(text string, unset, n int) int {
 	return min(n, max(0, i))
 }
 
-// check returns the first mistake in the keys of a dataset. Its key is relative to the dataset.
-func (d Dataset) check() *keyError {
-	switch {
-	case d.Path == "":
-		return &keyError{"", "path missing; expected a file, a folder or the name of a dataset"}
-	case d.DsType != "" && len(FileTypes) > 0 && !slices.Contains(FileTypes, d.DsType):
-		return &keyError{".ds_type", fmt.Sprintf("%q is unknown; expected %s", d.DsType, english.Or(FileTypes))}
-	case !splitSyntax.MatchString(d.Split):
-		return &keyError{
-			".split", fmt.Sprintf("%q; expected one name, with or without a slice, such as train, train[:500] or train[10%%:20%%]",
-				d.Split),
-		}
-	case d.QuoteChar != NoQuotes && (utf8.RuneCountInString(d.QuoteChar) > 1 || d.QuoteChar != strings.TrimSpace(d.QuoteChar)):
-		return &keyError{".quotechar", fmt.Sprintf("%q; expected one character, or %s", d.QuoteChar, NoQuotes)}
-	case !slices.Contains([]string{"", LabelAtStart, LabelAtEnd}, d.LabelPosition):
-		return &keyError{".label_position", fmt.Sprintf("%q; expected %s or %s", d.LabelPosition, LabelAtStart, LabelAtEnd)}
-	case d.Limit < 0:
-		return &keyError{".limit", fmt.Sprintf("%d; expected a number of records", d.Limit)}
-	case !(d.Weight >= 0 && d.Weight <= 1):
-		return &keyError{".weight", fmt.Sprintf("%v; expected a fraction of the training examples, up to 1, such as 0.1", d.Weight)}
-	case d.Output != "" && slices.Contains(slices.Concat(d.Input, d.Template.Columns()), d.Output):
-		return &keyError{".output", fmt.Sprintf("%q is an input, too; expected another column", d.Output)}
-	}
-	return d.checkTemplate()
-}
-
-func (d Dataset) checkTemplate() *keyError {
-	if d.Template == "" || d.Template == NoTemplate {
-		return nil
-	}
-	if err := d.Template.check(); err != nil {
-		return &keyError{".template", err.Error()}
-	}
-	columns := d.Template.Columns()
-	if d.Input != nil && !slices.Equal(slices.Sorted(slices.Values(columns)), slices.Sorted(slices.Values(d.Input))) {
-		return &keyError{
-			".template", fmt.Sprintf("it has the columns %q, and input has %q; expected the same, or no input", columns, d.Input),
-		}
-	}
-	return nil
-}
-
-// withGuessed fills in what a job's first run has guessed about its datasets.
-func withGuessed(datasets, saved []Dataset) []Dataset {
+// WithInferred fills in what a job's first run has inferred about its datasets.
+func WithInferred(datasets, saved []Dataset) []Dataset {
 	datasets = slices.Clone(datasets)
 	for i, s := range saved[:min(len(saved), len(datasets))] {
 		d := &datasets[i]
@@ -225,7 +177,8 @@ func (d Dataset) IsBare() bool { return reflect.DeepEqual(d, Dataset{}.InFileOf(
 func (d Dataset) Lines() (lines []string) {
 	for f, value := range reflect.ValueOf(d).Fields() {
 		if !value.IsZero() {
-			lines = append(lines, f.Tag.Get("yaml")+": "+string(canonical(value.Interface())))
+			key, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+			lines = append(lines, key+": "+string(Canonical(value.Interface())))
 		}
 	}
 	return lines

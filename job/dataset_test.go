@@ -2,7 +2,6 @@ package job
 
 import (
 	"slices"
-	"strings"
 	"testing"
 )
 
@@ -44,39 +43,11 @@ func TestLimitSamplesTheWholeSlice(t *testing.T) {
 	}
 }
 
-func TestSetReachesIntoDatasets(t *testing.T) {
-	before := with(t, NewRecipe("b", Dataset{}), "datasets=[{path: a.csv, limit: 3}, {path: b.csv}]")
-	got := with(t, before, "datasets.input=x,y", "datasets.1.output=z", "datasets[0].limit=").Spec().Datasets
-	if a, b := got[0], got[1]; !slices.Equal(a.Input, []string{"x", "y"}) || len(b.Input) != 2 || a.Output != "" || b.Output != "z" ||
-		a.Limit != 0 {
-		t.Errorf("got %q and %q", a.Lines(), b.Lines())
-	}
-	if old := before.Spec().Datasets[0]; old.Input != nil || old.Limit != 3 {
-		t.Errorf("the first recipe has changed: %q", old.Lines())
-	}
-	for change, want := range map[string]string{
-		"datasets.2.output=z":       "datasets has 2 datasets",
-		"test_datasets.output=z":    "test_datasets has 0 datasets",
-		"datasets.outpt=z":          "the nearest key is datasets.output",
-		"datasets.split=train+test": "expected one name",
-		"datasets.template=Q: {a":   "has a single {",
-		"datasets.template={{a}}":   "has no column",
-	} {
-		r, err := before.With(change)
-		if err == nil {
-			err = r.Validate()
-		}
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v; want %q", change, err, want)
-		}
-	}
-}
-
 func FuzzTemplate(f *testing.F) {
 	f.Add("Q: {question}\n{{A}}: {a.b}{question}", "train[-10%:7]")
 	f.Fuzz(func(t *testing.T, text, split string) {
 		d := Dataset{Path: "x", Template: Template(text), Split: split}
-		if d.check() != nil {
+		if !d.HasValidSplit() || d.Template.Check() != nil {
 			return
 		}
 		if got := d.Select(10); slices.ContainsFunc(got, func(i int) bool { return i < 0 || i >= 10 }) {

@@ -1,6 +1,7 @@
 package job
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"unicode"
@@ -15,4 +16,16 @@ func AcceptsDeviceKind(wanted, kind string) bool {
 
 func wordsOfKind(text string) []string {
 	return strings.FieldsFunc(strings.ToLower(text), func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
+}
+
+// CheckNodes returns an error if nodes is not between min_nodes and max_nodes. It is not a check of the recipe, because a
+// cluster ignores nodes.
+func (s Placement) CheckNodes() error {
+	switch {
+	case s.MinNodes > s.Nodes:
+		return fmt.Errorf("min_nodes: %d is above nodes %d; expected at most as many", s.MinNodes, s.Nodes)
+	case s.MaxNodes > 0 && s.MaxNodes < s.Nodes:
+		return fmt.Errorf("max_nodes: %d is below nodes %d; expected at least as many, or 0 for no limit", s.MaxNodes, s.Nodes)
+	}
+	return nil
 }

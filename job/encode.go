@@ -5,11 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 )
 
 // specVersion is the version of a Spec's JSON, which ledgers and manifests store.
-const specVersion = 2
+const specVersion = 3
 
 // plain is a Spec without its methods, so that json does not call MarshalJSON again.
 type plain Spec
@@ -44,8 +43,8 @@ func (s *Spec) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// Encode returns the spec as JSON. It panics if a number is NaN or infinite, which Validate
-// refuses.
+// Encode returns the spec as JSON. It panics if a number is NaN or infinite, which no recipe
+// can have.
 func (s Spec) Encode() json.RawMessage {
 	b, err := json.Marshal(s)
 	if err != nil {
@@ -54,18 +53,19 @@ func (s Spec) Encode() json.RawMessage {
 	return b
 }
 
-// DecodeSpec reads and validates the JSON of a spec.
-func DecodeSpec(b []byte) (Spec, error) {
-	d := json.NewDecoder(bytes.NewReader(b))
-	var s Spec
-	if err := d.Decode(&s); err != nil {
-		return Spec{}, err
+// Canonical returns JSON with sorted keys, no spaces and no needless escapes. It panics if v has no JSON.
+func Canonical(v any) []byte {
+	var b bytes.Buffer
+
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false)
+	if err := e.Encode(v); err != nil {
+		panic(fmt.Sprintf("job: canonical JSON: %v", err))
 	}
-	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return Spec{}, errors.New("spec: data after the JSON object; expected one object")
-	}
-	if err := s.Validate(); err != nil {
-		return Spec{}, fmt.Errorf("spec: %w", err)
-	}
-	return s, nil
+	return bytes.TrimSuffix(b.Bytes(), []byte("\n"))
 }
+
+// ErrOtherVersion is in the chain of an error if this program cannot continue a job, because it would compute other
+// bits than the version that started the job.
+var ErrOtherVersion = errors.New("this job was started by another version of carillon, which gives different results: " +
+	"finish it with that version")

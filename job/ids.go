@@ -1,7 +1,9 @@
 package job
 
 import (
+	"cmp"
 	"crypto/rand"
+	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -116,4 +118,20 @@ func (l Location) Wrap(op string, err error) error {
 		return err
 	}
 	return &locationError{l, op, err}
+}
+
+var notInID = regexp.MustCompile(`[^a-z0-9-]+`)
+
+// IDFor returns the valid job name that is nearest to a text.
+func IDFor(text string) ID {
+	const maxLength = 63
+
+	id := strings.Trim(notInID.ReplaceAllString(strings.ToLower(text), "-"), "-")
+	return ID(cmp.Or(strings.Trim(id[:min(len(id), maxLength)], "-"), "job"))
+}
+
+// IsSHA256 reports whether text is a SHA-256 in lower-case hex.
+func IsSHA256(text string) bool {
+	b, err := hex.DecodeString(text)
+	return err == nil && len(b) == sha256.Size && text == strings.ToLower(text)
 }

@@ -8,8 +8,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-
-	"go.yaml.in/yaml/v4"
 )
 
 // Kwargs are the extra variables of a chat template: a JSON object, or "" for none. Decoding sorts the keys, so that equal
@@ -25,7 +23,7 @@ func (k *Kwargs) UnmarshalJSON(text []byte) error {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber()
 	if d.Decode(&values) != nil {
-		return errNotKwargs
+		return ErrNotKwargs
 	}
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		switch _, isText := values[name].(string); {
@@ -37,34 +35,10 @@ func (k *Kwargs) UnmarshalJSON(text []byte) error {
 	}
 	*k = ""
 	if len(values) > 0 {
-		*k = Kwargs(canonical(values))
+		*k = Kwargs(Canonical(values))
 	}
 	return nil
 }
 
-var errNotKwargs = errors.New("expected names with values, such as {enable_thinking: false}")
-
-// MarshalYAML implements yaml.Marshaler.
-func (k Kwargs) MarshalYAML() (any, error) { return parseYAML([]byte(cmp.Or(k, "{}"))) }
-
-// set reads a recipe's value.
-func (k *Kwargs) set(n *yaml.Node) error {
-	if !plainValues(n) {
-		return errors.New("found an alias; expected the value itself")
-	}
-	var values map[string]any
-	errDecode := n.Decode(&values)
-	text, err := json.Marshal(values)
-	if errDecode != nil || err != nil {
-		return errNotKwargs
-	}
-	return k.UnmarshalJSON(text)
-}
-
-// plainValues makes the dates in a node text. It returns false for an alias, with which a small recipe could fill the memory.
-func plainValues(n *yaml.Node) bool {
-	if n.ShortTag() == "!!timestamp" {
-		n.Tag = "!!str"
-	}
-	return n.Kind != yaml.AliasNode && !slices.ContainsFunc(n.Content, func(child *yaml.Node) bool { return !plainValues(child) })
-}
+// ErrNotKwargs is the error for a value that is not an object.
+var ErrNotKwargs = errors.New("expected names with values, such as {enable_thinking: false}")

@@ -2,8 +2,6 @@ package job
 
 import (
 	"cmp"
-	"fmt"
-	"path/filepath"
 	"slices"
 )
 
@@ -25,12 +23,12 @@ func (s Data) HasWeights() bool {
 
 // ReplayFraction returns the fraction of all replayed datasets.
 func (s Data) ReplayFraction() float64 {
-	replayed, _, _ := s.sumWeights()
+	replayed, _, _ := s.SumWeights()
 	return replayed
 }
 
-// sumWeights adds the weights of the replayed datasets and those of the others, and reports whether one has none.
-func (s Data) sumWeights() (replayed, others float64, open bool) {
+// SumWeights adds the weights of the replayed datasets and those of the others, and reports whether one has none.
+func (s Data) SumWeights() (replayed, others float64, open bool) {
 	for _, d := range s.Datasets {
 		open = open || d.Fraction() == 0
 		if d.Replay {
@@ -45,7 +43,7 @@ func (s Data) sumWeights() (replayed, others float64, open bool) {
 // Fractions returns the fractions of the training examples, which add up to 1: first that of all datasets without a
 // weight, then one for each of Datasets, which is 0 without a weight.
 func (s Data) Fractions() []float64 {
-	replayed, others, open := s.sumWeights()
+	replayed, others, open := s.SumWeights()
 	fractions, scale := []float64{1 - replayed - others}, 1.0
 	if !open {
 		fractions[0], scale = 0, (1-replayed)/others
@@ -60,71 +58,8 @@ func (s Data) Fractions() []float64 {
 	return fractions
 }
 
-// maxWeights is the most that weights may take from other datasets. Beyond it an epoch would be impractically long.
-const maxWeights = 0.999
-
-// checkMix checks weight, replay and balance_by.
-func (s Spec) checkMix() *keyError {
-	replayed, others, open := s.sumWeights()
-	switch tested := slices.IndexFunc(s.TestDatasets, func(d Dataset) bool { return d.Fraction() > 0 }); {
-	case tested >= 0:
-		return &keyError{fmt.Sprintf("test_datasets[%d]", tested), "weight and replay are for training data; leave them out"}
-	case len(s.Datasets) > 0 && s.Datasets[0].Replay:
-		return &keyError{"datasets[0].replay", "true; expected the data of the task first, and what is replayed after it"}
-	case replayed > maxWeights:
-		return &keyError{
-			"datasets", fmt.Sprintf("the replayed weights add up to %.4g; expected less than 1, so that a fraction is left for the task",
-				replayed),
-		}
-	case open && replayed+others > maxWeights:
-		return &keyError{
-			"datasets", fmt.Sprintf(
-				"the weights add up to %.4g; expected less than 1, so that a fraction is left for the datasets without a weight",
-				replayed+others),
-		}
-	case s.IsFitted() && (s.BalanceBy != "" || s.HasWeights()):
-		return &keyError{
-			"method", s.Method +
-				" uses every example once in each step, so weight, replay and balance_by cannot draw some more often; " +
-				"use another method, such as lora",
-		}
-	}
-	return nil
-}
-
-// WithReplay returns the recipe with a dataset that is only replayed, with a weight. If it replays that file already,
-// only the weight changes.
-func (r Recipe) WithReplay(path string, weight float64) Recipe {
-	r = r.orEmpty()
-	all := slices.Clone(r.spec.Datasets)
-	i := slices.IndexFunc(all, func(d Dataset) bool { return d.Replay && samePath(d.Path, path) })
-	if i < 0 {
-		i = len(all)
-		all = append(all, Dataset{Path: path, Replay: true})
-	}
-	all[i].Weight = weight
-	r.spec.Datasets = all
-	return r
-}
-
-func samePath(a, b string) bool {
-	x, xerr := filepath.Abs(a)
-	y, yerr := filepath.Abs(b)
-	return xerr == nil && yerr == nil && x == y
-}
-
-// WithRoomFor returns chosen settings with room for replayed examples: a further length for the longest one, and a longer
-// target. Only the batches that have such an example are padded to that length. Neither exceeds limit.
-func (s Spec) WithRoomFor(longest, longestTarget, limit int) Spec {
-	if n := min(PaddedLength(longest), limit); s.Auto.Lengths && n > s.SequenceLen {
-		s.SequenceLen = n
-		s.LengthBuckets = append(slices.Clone(s.LengthBuckets[max(0, len(s.LengthBuckets)+1-maxBuckets):]), n)
-	}
-	if s.Auto.Target {
-		s.MaxTargetLength = max(s.MaxTargetLength, min(PaddedLength(longestTarget), limit))
-	}
-	return s
-}
-
 // SeedOfSplit returns the seed that decides the validation split.
 func (s Spec) SeedOfSplit() uint64 { return *cmp.Or(s.SplitSeed, &s.Seed) }
+
+// IsRare reports whether a class of n examples is rare compared with the most common class.
+func IsRare(n, mostCommon int) bool { return 4*n <= mostCommon }

@@ -27,21 +27,6 @@ func CheckBaseBits(bits int) error {
 	return nil
 }
 
-func (s Spec) checkPrecision() *keyError {
-	switch {
-	case s.LoadIn4Bit && s.LoadIn8Bit:
-		return &keyError{"load_in_8bit", "true, and so is load_in_4bit; expected one of them"}
-	case s.BaseBits() > 0 && s.Method == "full":
-		return &keyError{
-			fmt.Sprintf("load_in_%dbit", s.BaseBits()),
-			"true with method full; only frozen weights can be quantized: use another method, such as lora",
-		}
-	case s.FlashAttention && !s.BF16:
-		return &keyError{"flash_attention", "true without bf16; set bf16: true and use an NVIDIA GPU, or set flash_attention: false"}
-	}
-	return nil
-}
-
 // BaseNote tells the user which base model a result is used with, if it was trained on one quantized to this many bits. It is ""
 // for 0 bits.
 func BaseNote(bits int, unquantized bool) string {

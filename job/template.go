@@ -46,7 +46,8 @@ func (t Template) Fill(value func(column string) string) string {
 	})
 }
 
-func (t Template) check() error {
+// Check returns an error if the template has a single brace, or no column.
+func (t Template) Check() error {
 	for _, part := range placeholder.FindAllString(string(t), -1) {
 		if len(part) == 1 {
 			return fmt.Errorf("%q has a single %s; expected {column}, or %[2]s%[2]s for a brace", t, part)

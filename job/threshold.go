@@ -11,42 +11,26 @@ import (
 const DefaultThreshold = 0.5
 
 // CheckThreshold returns an error unless a model for the task and these labels can decide by a threshold.
-func CheckThreshold(t tasks.Task, threshold float64, labels []string) error {
-	if err := checkThreshold(t, threshold, labels); err != nil {
-		return err
+func CheckThreshold(task tasks.Task, threshold float64, labels []string) error {
+	const needs = "it requires two classes, or a multi-label task"
+
+	switch {
+	case task == tasks.SeqCls && !task.HasThreshold(labels):
+		return fmt.Errorf("threshold: %v is not supported with %d classes; %s", threshold, len(labels), needs)
+	case !task.HasThreshold(labels):
+		return fmt.Errorf("threshold: %v is not supported with task_type %s; %s", threshold, task, needs)
+	case !(threshold > 0 && threshold < 1):
+		return fmt.Errorf("threshold: %v; expected a number above 0 and below 1", threshold)
 	}
 	return nil
-}
-
-func checkThreshold(t tasks.Task, threshold float64, labels []string) *keyError {
-	const needs = "it requires two classes, or a multi-label task"
-	switch {
-	case !t.Accepts("threshold"):
-		return &keyError{"threshold", fmt.Sprintf("%v is not supported with task_type %s; %s", threshold, t, needs)}
-	case !t.HasThreshold(labels):
-		return &keyError{"threshold", fmt.Sprintf("%v is not supported with %d classes; %s", threshold, len(labels), needs)}
-	}
-	return inBounds(bound{"threshold", threshold, 0, 1, true, true})
 }
 
 // CheckStoredThreshold returns an error if a threshold in a file is out of range. 0 means that the file has none.
 func CheckStoredThreshold(threshold float64) error {
-	if err := inBounds(optionalThreshold(threshold)); err != nil {
-		return err
+	if !(threshold >= 0 && threshold < 1) {
+		return fmt.Errorf("threshold: %v; expected a number from 0 and below 1", threshold)
 	}
 	return nil
-}
-
-func optionalThreshold(threshold float64) bound {
-	return bound{"threshold", threshold, 0, 1, false, true}
-}
-
-// checkThresholdOfLabels checks the key threshold once the labels are known.
-func (s Spec) checkThresholdOfLabels() *keyError {
-	if s.Threshold <= 0 || s.Threshold >= 1 || !s.TaskType.Accepts("threshold") || len(s.Labels) == 0 { // others report these
-		return nil
-	}
-	return checkThreshold(s.TaskType, s.Threshold, s.Labels)
 }
 
 // ChoosesThreshold reports whether the threshold of a resolved spec's result is chosen from the data. Class weights that

@@ -31,3 +31,6 @@ func (side TruncationSide) Truncate(tokens []int32, n int) []int32 {
 	}
 	return slices.Concat(tokens[:head], tokens[len(tokens)-(n-head):])
 }
+
+// Wrapped is the packing_strategy that joins texts.
+const Wrapped = "wrapped"

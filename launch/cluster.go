@@ -15,6 +15,7 @@ import (
 	"carillon/cluster/leader"
 	"carillon/cluster/wire"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/model/backend"
 	"carillon/objstore/open"
@@ -176,7 +177,7 @@ func (t *training) attach(ctx context.Context, s leader.Status) error {
 
 // Follow emits the progress of a run that was submitted with NoWait, until its job has ended. It needs neither data nor model.
 func (c Cluster) Follow(ctx context.Context, env run.Env, r *run.Run) error {
-	spec, err := job.DecodeSpec(r.Origin.Spec)
+	spec, err := recipe.DecodeSpec(r.Origin.Spec)
 	if err != nil {
 		return err
 	}

@@ -97,7 +97,7 @@ func (e *evaluator) watchFile(ctx context.Context, m, start *eval.Model, i int) 
 	if file == job.WatchGeneral { // its answers are not the only right ones
 		o.Answers = 0
 	}
-	w, err := eval.NewWatch(ctx, m, start, e.watched[i], e.spec.TokensToWatch())
+	w, err := eval.NewWatch(ctx, m, start, e.watched[i], e.spec.WatchTokens)
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +108,7 @@ func (e *evaluator) watchFile(ctx context.Context, m, start *eval.Model, i int) 
 	f.File, f.Step = file, cmp.Or(e.run.BestStep, e.run.Steps)
 	e.run.Forgetting = append(e.run.Forgetting, f)
 	e.warnOfTrained(ctx, file, e.watched[i])
-	if warning := report.ForgettingWarning(e.spec.Objective, e.spec.Tuning, e.spec.ForgettingLimit(), f); warning != "" {
+	if warning := report.ForgettingWarning(e.spec.Objective, e.spec.Tuning, e.spec.WatchLimit, f); warning != "" {
 		e.keepWarning(warning)
 	}
 	return w, nil
@@ -132,7 +132,7 @@ func (e *evaluator) addUnquantized(ctx context.Context, m *eval.Model) error {
 		return err
 	}
 	for i, d := range e.watched {
-		w, err := eval.NewWatch(ctx, m, original, d, e.spec.TokensToWatch())
+		w, err := eval.NewWatch(ctx, m, original, d, e.spec.WatchTokens)
 		if err != nil {
 			return err
 		}

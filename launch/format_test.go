@@ -5,20 +5,27 @@ import (
 	"testing"
 
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 )
 
 // Otherwise the user is told to change lanes back, and not how to train longer.
 func TestMaxStepsIsTheOnlyDifferenceFromAJobWithAutomaticSettings(t *testing.T) {
-	recipe := job.NewRecipe("base", job.Dataset{Path: "d.csv"})
-	saved := recipe.Spec()
-	saved.SetTask(tasks.SeqCls)
-	saved = saved.Choose(job.Facts{Width: 384, Examples: 400, Lengths: []int{20}, Validation: 100})
-	longer, err := recipe.With("max_steps=500", "task_type=seq_cls")
-	if err != nil {
-		t.Fatal(err)
+	r := recipe.New("base", job.Dataset{Path: "d.csv"})
+	saved, _, _ := recipe.Resolve(r, recipe.Facts{
+		Base:   recipe.Base{Width: 384},
+		Split:  recipe.Split{Examples: 500},
+		Data:   recipe.Data{Task: tasks.SeqCls},
+		Tokens: recipe.Tokens{Examples: 400, Lengths: []int{20}, Validation: 100},
+	})
+
+	r, _ = r.With("max_steps=500")
+	longer, _, err := recipe.Resolve(r, recipe.Facts{Saved: &saved})
+	if err != nil || longer.MaxSteps != 500 {
+		t.Fatalf("max_steps %d, error %v", longer.MaxSteps, err)
 	}
-	for _, line := range differences(longer.Spec().WithResolved(saved), saved) {
+
+	for _, line := range differences(longer, saved) {
 		if !strings.HasPrefix(line, "max_steps ") && !strings.HasPrefix(line, "num_epochs ") {
 			t.Error(line)
 		}

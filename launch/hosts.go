@@ -90,9 +90,15 @@ func (h Hosts) config(ctx context.Context, t *training) (cfg ssh.Config, err err
 	if err := checkHasNodes(t.spec.Method, t.spec.TaskType); err != nil {
 		return cfg, err
 	}
-	if t.spec.Store, err = h.store(ctx, t.spec); err != nil {
+
+	store, err := h.store(ctx, t.spec)
+	if err != nil {
 		return cfg, err
 	}
+	if err := t.useStore(store); err != nil {
+		return cfg, err
+	}
+
 	cfg = ssh.Config{
 		Program: h.Program, OtherPrograms: h.OtherPrograms, Job: t.run.Job, Store: t.spec.Store,
 		Devices: cmp.Or(h.Devices, "all"), Port: cmp.Or(h.Port, wire.HubPort),

@@ -26,6 +26,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/gofrs/flock"
@@ -33,6 +34,7 @@ import (
 	"carillon/checkpoint/inputs"
 	"carillon/eval"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/launch/plan"
 	"carillon/objstore"
 	"carillon/run"
@@ -103,7 +105,7 @@ type training struct {
 	Options
 	env   run.Env
 	plan  *plan.Plan
-	spec  job.Spec // the plan's, with the runner's nodes and store
+	spec  job.Spec // the plan's, for this run and with the runner's store
 	run   *run.Run
 	began time.Time
 	begun bool // the directory has this run's record
@@ -125,21 +127,46 @@ func newTraining(env run.Env, p *plan.Plan, o Options) (*training, error) {
 	if err := p.CheckWeights(); err != nil {
 		return nil, err
 	}
-	t := &training{Options: o, env: env, plan: p, spec: p.Spec, began: time.Now()}
-	t.spec.Nodes = max(1, t.spec.Nodes)
-	t.spec.PauseAfter = o.PauseAfter
-	dir, err1 := filepath.Abs(p.Spec.OutputDir)
-	base, err2 := filepath.Abs(p.Spec.BaseModel) // so that the result finds it from any directory
-	if path, err := filepath.Abs(t.spec.Probes); t.spec.Probes != "" && err == nil {
-		t.spec.Probes = path
+
+	located, err := p.ForRun(o.PauseAfter)
+	if err != nil {
+		return nil, err
 	}
-	recipe, err3 := json.Marshal(p.Recipe)
-	t.spec.BaseModel = base
-	t.run = &run.Run{Dir: dir, Record: run.Record{
-		Job: p.Recipe.Name, State: job.Running, Task: p.Spec.TaskType, Method: p.Spec.Method, Recipe: recipe, Chosen: p.Chosen(),
-		BaseSHA256: fmt.Sprintf("%x", p.Base.Hash), Trainable: p.Base.TrainableSize, Parameters: p.Base.Total,
-	}}
-	return t, cmp.Or(err1, err2, err3)
+	dir, err := filepath.Abs(p.Spec.OutputDir)
+	if err != nil {
+		return nil, err
+	}
+	written, err := json.Marshal(p.Recipe)
+	if err != nil {
+		return nil, err
+	}
+
+	record := run.Record{
+		Job:        p.Recipe.Name,
+		State:      job.Running,
+		Task:       p.Spec.TaskType,
+		Method:     p.Spec.Method,
+		Recipe:     written,
+		Sources:    p.Settings,
+		BaseSHA256: fmt.Sprintf("%x", p.Base.Hash),
+		Trainable:  p.Base.TrainableSize,
+		Parameters: p.Base.Total,
+	}
+	return &training{Options: o, env: env, plan: p, spec: located.Spec, run: &run.Run{Dir: dir, Record: record}, began: time.Now()}, nil
+}
+
+// useStore makes a store the job's, in place of the recipe's.
+func (t *training) useStore(address string) error {
+	p, err := t.plan.With("store=" + address)
+	if err != nil {
+		return err
+	}
+	if p, err = p.ForRun(t.PauseAfter); err != nil {
+		return err
+	}
+
+	t.spec = p.Spec
+	return nil
 }
 
 // lockDir creates the run's directory, and locks it for this process.
@@ -169,9 +196,23 @@ func (t *training) checkDir(isSame func(earlier *run.Run) bool) error {
 		return job.BadInput(fmt.Errorf("%s %w, job %s with method %s; choose another output_dir, or remove it",
 			t.run.Dir, ErrDirInUse, earlier.Job, earlier.Method))
 	case t.plan.Resume: // the recipe beside it has all keys
-		t.run.Recipe, t.run.Chosen = earlier.Recipe, earlier.Chosen
+		t.run.Recipe = earlier.Recipe
+		t.run.Sources = withEarlierSources(t.run.Sources, earlier.Sources)
 	}
 	return nil
+}
+
+// withEarlierSources returns the settings of a resumed job. A value that has not changed keeps its first source.
+func withEarlierSources(settings, earlier []recipe.Setting) []recipe.Setting {
+	settings = slices.Clone(settings)
+
+	for i, s := range settings {
+		isSame := func(other recipe.Setting) bool { return other.Key == s.Key && other.Text() == s.Text() }
+		if j := slices.IndexFunc(earlier, isSame); j >= 0 {
+			settings[i] = earlier[j]
+		}
+	}
+	return settings
 }
 
 // ErrDirInUse is in the chain of Train's error if the output directory has another run.
@@ -185,13 +226,13 @@ func (t *training) begin(ctx context.Context) (err error) {
 		}
 	}
 	r := t.run
-	r.Identity = fmt.Sprintf("%x", t.spec.Identity(t.plan.Base.Hash, t.data.hash))
+	r.Identity = fmt.Sprintf("%x", recipe.Identity(t.spec, t.plan.Base.Hash, t.data.hash))
 	r.DataSHA256 = t.data.hash.String()
 	if t.plan.HasData() {
 		t.describeData(ctx)
 	}
 	t.recordOrigin()
-	if r.Files.Recipe, err = run.WriteRecipe(r.Dir, r.Job, t.spec); err != nil {
+	if r.Files.Recipe, err = run.WriteRecipe(r.Dir, r.Job, t.plan.Recipe, t.spec); err != nil {
 		return err
 	}
 	if err := r.Save(); err != nil {

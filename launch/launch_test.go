@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/launch"
 	planning "carillon/launch/plan"
 	"carillon/model/backend"
@@ -17,13 +18,13 @@ import (
 	"carillon/run"
 )
 
-// recipe returns a job on a tiny model. Its processes run a shell script, not Carillon.
-func recipe(t *testing.T, script string, changes ...string) job.Recipe {
+// tinyRecipe returns a job on a tiny model. Its processes run a shell script, not Carillon.
+func tinyRecipe(t *testing.T, script string, changes ...string) recipe.Recipe {
 	t.Helper()
 	t.Setenv(launch.ScriptVariable, script)
 	dir := t.TempDir()
 	base, data := filepath.Join(dir, "base"), filepath.Join(dir, "data.jsonl")
-	r, err := job.NewRecipe(base, job.Dataset{Path: data}).With(append([]string{
+	r, err := recipe.New(base, job.Dataset{Path: data}).With(append([]string{
 		"sequence_len=32", "max_steps=4", "output_dir=" + filepath.Join(dir, "out"),
 	}, changes...)...)
 	if err := errors.Join(err, infertest.Base(backendtest.Go(t), base),
@@ -34,7 +35,7 @@ func recipe(t *testing.T, script string, changes ...string) job.Recipe {
 }
 
 // train plans and trains on this machine, and returns the notes.
-func train(ctx context.Context, r job.Recipe) (notes string, err error) {
+func train(ctx context.Context, r recipe.Recipe) (notes string, err error) {
 	env := run.Env{Backend: backend.Go, OnEvent: func(e run.Event) {
 		if note, ok := e.(run.Note); ok {
 			notes += note.Text + "\n"
@@ -50,7 +51,7 @@ func train(ctx context.Context, r job.Recipe) (notes string, err error) {
 // If a coordinator cannot start, for instance because its port is taken, the run ends at
 // once with the coordinator's error, and its record has it.
 func TestCoordinatorStartErrorIsOneLine(t *testing.T) {
-	r := recipe(t, "echo started >&2; echo 'carillon: listen on 127.0.0.1:1: address already in use' >&2; exit 1")
+	r := tinyRecipe(t, "echo started >&2; echo 'carillon: listen on 127.0.0.1:1: address already in use' >&2; exit 1")
 	want := "submit the job: coordinator c1 has ended: listen on 127.0.0.1:1: address already in use"
 	if _, err := train(t.Context(), r); err == nil || err.Error() != want {
 		t.Errorf("%v, want %s", err, want)
@@ -70,7 +71,7 @@ func TestMistakesAreRefusedBeforeAnythingIsWritten(t *testing.T) {
 		{"", "tokenizer.json", "tokenizer.json"},
 		{"", "model.safetensors", "model.safetensors"},
 	} {
-		r := recipe(t, "exit 1", strings.Fields(tt.set)...)
+		r := tinyRecipe(t, "exit 1", strings.Fields(tt.set)...)
 		if tt.remove != "" {
 			os.Remove(filepath.Join(r.Spec().BaseModel, tt.remove))
 		}
@@ -84,7 +85,7 @@ func TestMistakesAreRefusedBeforeAnythingIsWritten(t *testing.T) {
 }
 
 func TestNothingToResume(t *testing.T) {
-	if _, err := launch.Resume(t.Context(), run.Env{}, recipe(t, "exit 1"), nil); !errors.Is(err, launch.ErrNoRun) {
+	if _, err := launch.Resume(t.Context(), run.Env{}, tinyRecipe(t, "exit 1"), nil); !errors.Is(err, launch.ErrNoRun) {
 		t.Errorf("%v, want %v", err, launch.ErrNoRun)
 	}
 }
@@ -93,13 +94,13 @@ func TestNothingToResume(t *testing.T) {
 func TestInterruptedBeforeTheStart(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := train(ctx, recipe(t, "cat")); !errors.Is(err, context.Canceled) {
+	if _, err := train(ctx, tinyRecipe(t, "cat")); !errors.Is(err, context.Canceled) {
 		t.Errorf("%v, want %v", err, context.Canceled)
 	}
 }
 
 func TestSurplusNodesAreAnnounced(t *testing.T) {
-	if notes, _ := train(t.Context(), recipe(t, "exit 1", "nodes=3", "lanes=2")); !strings.Contains(notes,
+	if notes, _ := train(t.Context(), tinyRecipe(t, "exit 1", "nodes=3", "lanes=2")); !strings.Contains(notes,
 		"3 nodes for 2 lanes: 1 will be warm spares") {
 		t.Errorf("notes:\n%s", notes)
 	}

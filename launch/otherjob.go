@@ -7,12 +7,13 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/run"
 )
 
 // checkSameJob returns an error if a checkpoint belongs to a different job than the one being resumed.
 func (t *training) checkSameJob(m checkpoint.Manifest) error {
-	saved, err := job.DecodeSpec(m.Spec)
+	saved, err := recipe.DecodeSpec(m.Spec)
 	if err != nil {
 		return err
 	}
@@ -24,7 +25,7 @@ func (t *training) checkSameJob(m checkpoint.Manifest) error {
 		return fmt.Errorf("%s was trained on a base model with hash %.16s, but %s now has %.16s",
 			t.location(), m.BaseHash, t.plan.Spec.BaseModel, want)
 	}
-	if err := t.spec.CheckVersion(m.Identity, m.BaseHash, m.DataHash); err != nil {
+	if err := recipe.CheckVersion(t.spec, m.Identity, m.BaseHash, m.DataHash); err != nil {
 		return fmt.Errorf("%s: %w; or choose another %s and train from scratch", t.location(), err, t.locationKey())
 	}
 	return nil
@@ -37,7 +38,7 @@ func differences(spec, saved job.Spec) []string {
 		spec.Lanes, spec.MicroBatchSize = saved.Lanes, saved.MicroBatchSize
 		spec.EvalSteps, spec.MaxLossIncrease = saved.EvalSteps, saved.MaxLossIncrease
 	}
-	return spec.IdentityDiff(saved)
+	return recipe.Differences(spec, saved)
 }
 
 // LongerError refuses to resume a job with another number of steps. The learning rate of each step follows from that

@@ -11,6 +11,7 @@ import (
 	"carillon/checkpoint"
 	"carillon/checkpoint/inputs"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/launch/plan"
 	"carillon/objstore"
 	"carillon/objstore/open"
@@ -23,15 +24,15 @@ var ErrNoRun = errors.New("there is no run to resume here")
 
 // Resume makes the plan of a job that continues from its newest checkpoint, or from the start if it has none. A nil
 // runner is Local.
-func Resume(ctx context.Context, env run.Env, recipe job.Recipe, runner Runner) (*plan.Plan, error) {
-	saved, err := savedSpec(ctx, recipe, Options{Runner: runner}.runner())
+func Resume(ctx context.Context, env run.Env, r recipe.Recipe, runner Runner) (*plan.Plan, error) {
+	saved, err := savedSpec(ctx, r, Options{Runner: runner}.runner())
 	if err == nil {
-		return plan.Continue(ctx, env, recipe, saved)
+		return plan.Continue(ctx, env, r, saved)
 	}
 	if !errors.Is(err, objstore.ErrNotExist) {
 		return nil, err
 	}
-	p, err := plan.Make(ctx, env, recipe)
+	p, err := plan.Make(ctx, env, r)
 	if err == nil {
 		p.Resume = true
 	}
@@ -39,8 +40,8 @@ func Resume(ctx context.Context, env run.Env, recipe job.Recipe, runner Runner) 
 }
 
 // savedSpec returns the spec of a job's newest checkpoint.
-func savedSpec(ctx context.Context, recipe job.Recipe, runner Runner) (job.Spec, error) {
-	spec := recipe.Spec()
+func savedSpec(ctx context.Context, r recipe.Recipe, runner Runner) (job.Spec, error) {
+	spec := r.Spec()
 	address, err := runner.store(ctx, spec)
 	if err != nil {
 		return spec, err
@@ -53,7 +54,7 @@ func savedSpec(ctx context.Context, recipe job.Recipe, runner Runner) (job.Spec,
 	if err != nil {
 		return spec, err
 	}
-	id := cmp.Or(recipe.Name, "job")
+	id := cmp.Or(r.Name, "job")
 	if c, ok := runner.(Cluster); ok {
 		id = c.jobID(id)
 	}
@@ -61,7 +62,7 @@ func savedSpec(ctx context.Context, recipe job.Recipe, runner Runner) (job.Spec,
 	if err != nil {
 		return spec, err
 	}
-	return job.DecodeSpec(m.Spec)
+	return recipe.DecodeSpec(m.Spec)
 }
 
 // newestManifest returns the newest manifest that can be read. All manifests of a job have the

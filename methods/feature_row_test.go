@@ -19,12 +19,12 @@ import (
 func testFeature(t *testing.T, f family, be *backend.Backend) {
 	spec := job.Spec{
 		Model:     job.Model{BaseModel: f.dir()},
-		Objective: job.Objective{TaskType: tasks.SeqCls, Labels: classes},
-		Tuning:    job.Tuning{Method: "feature", Feature: &job.Feature{Pooling: "mean"}},
+		Objective: job.Objective{TaskType: tasks.SeqCls, Labels: classes, Pooling: "mean"},
+		Tuning:    job.Tuning{Method: "feature"},
 		Batching:  job.Batching{Seed: 42},
 	}
 	m := load(t, be, f.dir())
-	if _, err := m.NewSession(model.Settings{Tuning: job.Tuning{Method: "feature", Feature: spec.Feature}}); err == nil ||
+	if _, err := m.NewSession(model.Settings{Tuning: job.Tuning{Method: "feature"}}); err == nil ||
 		!strings.Contains(err.Error(), "trains nothing") {
 		t.Errorf("error %v, want one that says that nothing is trained", err)
 	}

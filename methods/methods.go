@@ -13,6 +13,7 @@ import (
 	"slices"
 
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/nn"
 )
@@ -40,7 +41,7 @@ func New(settings Settings) (nn.Method, error) {
 	if !ok {
 		return nil, fmt.Errorf("method %q is unknown; expected one of %q", settings.Method, slices.Sorted(maps.Keys(constructors)))
 	}
-	if err := settings.CheckSection(); err != nil {
+	if err := recipe.CheckMethod(settings.Tuning); err != nil {
 		return nil, err
 	}
 	return construct(settings)

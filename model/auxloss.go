@@ -61,7 +61,7 @@ func (s *Session) addTerms(settings Settings) error {
 		if err := s.model.moveFrozen(o.decls, t.bf16); err != nil {
 			return nil, err
 		}
-		return all.generateTexts(settings.GeneralTexts(), settings.Seed)
+		return all.generateTexts(settings.KLTexts, settings.Seed)
 	})
 	s.terms, s.frozenBytes = all, all.base.frozenBytes // what the method trains of the base has a frozen copy now
 	return nil

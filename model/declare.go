@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"carillon/families"
+	"carillon/job"
 	"carillon/nn"
 )
 
@@ -43,7 +44,7 @@ func checkVirtualTokens(method nn.Method, traits nn.Traits) error {
 
 // checkClass rejects a job whose result no class of transformers could load.
 func (m *Model) checkClass(settings Settings) error {
-	if settings.TaskType == "" || settings.TaskType.Generates() || settings.IsFittedFor(settings.TaskType) {
+	if settings.TaskType == "" || settings.TaskType.Generates() || job.IsFitted(settings.Method, settings.TaskType) {
 		return nil
 	}
 	if _, err := families.ByModelType[m.config.Type].ClassFor(settings.TaskType.HF().Class); err != nil {

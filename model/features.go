@@ -18,7 +18,7 @@ import (
 type Encoder struct{ session *Session }
 
 // Encoder returns an encoder that reduces the hidden states of a text to one vector, as a
-// recipe's feature.pooling says. Of a model with a decoder it runs only the encoder. The Dense layers of an
+// recipe's pooling says. Of a model with a decoder it runs only the encoder. The Dense layers of an
 // embedding model follow, if the pooling is the model's own.
 func (m *Model) Encoder(pooling string) (*Encoder, error) {
 	modules, err := m.modulesWith(pooling)

@@ -59,7 +59,7 @@ func dpo(o job.Objective, c, r *answer) float64 {
 // simPO rewards the mean log-probability of an answer (Meng et al., 2024, https://arxiv.org/abs/2405.14734, equation 6).
 func simPO(o job.Objective, c, r *answer) float64 {
 	c.reward, r.reward = o.Beta*c.logP/c.tokens, o.Beta*r.logP/r.tokens
-	loss, slope := logistic(c.reward - r.reward - o.Margin())
+	loss, slope := logistic(c.reward - r.reward - *o.SimPOGamma)
 	c.slope, r.slope = o.Beta*slope/c.tokens, -o.Beta*slope/r.tokens
 	return loss
 }

@@ -3,6 +3,7 @@ package run
 import (
 	"fmt"
 
+	"carillon/job/recipe"
 	"carillon/metrics"
 )
 
@@ -40,7 +41,7 @@ func (r Record) ObjectiveWarnings(c Curve) []string {
 		return nil
 	}
 	advice := "lower the learning rate"
-	if r.Task.Accepts("rpo_alpha") {
+	if recipe.Accepts(r.Task, "rpo_alpha") {
 		advice += " or set rpo_alpha: 1"
 	}
 	return []string{fmt.Sprintf("the chosen answers have become less likely (%s from %.2f to %.2f): read some answers, and if they "+

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/metrics"
 )
@@ -19,8 +20,9 @@ type Record struct {
 	Error   string          `json:"error,omitempty"` // why it has failed
 	Task    tasks.Task      `json:"task_type"`
 	Method  string          `json:"method"`
-	Recipe  json.RawMessage `json:"recipe"`           // the keys that the user has set
-	Chosen  []job.Choice    `json:"chosen,omitempty"` // the automatic settings
+	Recipe  json.RawMessage `json:"recipe"` // the keys that the user has set
+	// Sources has each setting, and where its value came from.
+	Sources []recipe.Setting `json:"settings,omitempty"`
 
 	// All hashes are SHA-256, in hex.
 	Identity        string `json:"identity"`

@@ -28,6 +28,7 @@ import (
 	"carillon/internal/durable"
 	"carillon/internal/hub"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/train"
 )
 
@@ -185,15 +186,16 @@ func ResultIn(dir string) (string, error) {
 }
 
 // Settings returns the run's recipe with all settings. It trains into the run's directory, wherever that is now.
-func (r *Run) Settings() (job.Recipe, error) {
-	recipe, err := job.LoadRecipe(r.Path(r.Files.Recipe))
+func (r *Run) Settings() (recipe.Recipe, error) {
+	saved, err := recipe.Load(r.Path(r.Files.Recipe))
 	if err != nil {
-		return recipe, err
+		return saved, err
 	}
-	recipe.Untrusted = true
+
 	_, owner := r.Job.Split()
-	recipe.Name = recipe.Name.OwnedBy(owner)
-	return recipe.With(append(r.movedPaths(recipe.Spec()), "output_dir="+r.Dir)...)
+	saved.Name = saved.Name.OwnedBy(owner)
+	saved.Untrusted = true
+	return saved.With(append(r.movedPaths(saved.Spec()), "output_dir="+r.Dir)...)
 }
 
 // movedPaths returns changes that put the paths as the user wrote them in the place of those that are gone, as they
@@ -238,20 +240,34 @@ func RecipeFile(id job.ID) string {
 	return string(cmp.Or(name, id)) + ".yaml"
 }
 
-// WriteRecipe writes a recipe with all settings to dir, and returns the file's name. Its paths work from any
-// directory.
-func WriteRecipe(dir string, id job.ID, spec job.Spec) (name string, err error) {
-	spec.BaseModel = hub.Portable(spec.BaseModel)
-	spec.InitFrom = hub.Portable(spec.InitFrom)
-	spec.Datasets = withAbsolutePaths(spec.Datasets)
-	spec.TestDatasets = withAbsolutePaths(spec.TestDatasets)
-	spec.Watch = absoluteWatch(spec)
-	text, err := spec.YAML()
+// WriteRecipe writes a recipe with all settings to dir, and returns the file's name. spec was resolved from r. The paths
+// work from any directory.
+func WriteRecipe(dir string, id job.ID, r recipe.Recipe, spec job.Spec) (name string, err error) {
+	all, chosen := r.Complete(spec)
+
+	all, err = all.With(
+		"base_model="+hub.Portable(spec.BaseModel),
+		"init_from="+hub.Portable(spec.InitFrom),
+		"datasets="+string(job.Canonical(withAbsolutePaths(spec.Datasets))),
+		"test_datasets="+string(job.Canonical(withAbsolutePaths(spec.TestDatasets))),
+		"watch="+absoluteWatch(spec),
+	)
 	if err != nil {
 		return "", err
 	}
-	name, head := RecipeFile(id), fmt.Sprintf("# The recipe of job %s, with all settings.\n", id)
-	return name, durable.WriteFile(filepath.Join(dir, name), append([]byte(head), text...), 0o644)
+
+	keys, err := all.YAML()
+	if err != nil {
+		return "", err
+	}
+
+	text := fmt.Sprintf("# The recipe of job %s, with all settings.\n%s", id, keys)
+	for _, setting := range chosen {
+		text += fmt.Sprintf("# chosen: %s: %s\n", setting.Key, setting.Value)
+	}
+
+	name = RecipeFile(id)
+	return name, durable.WriteFile(filepath.Join(dir, name), []byte(text), 0o644)
 }
 
 func withAbsolutePaths(datasets []job.Dataset) []job.Dataset {

@@ -19,7 +19,7 @@ import (
 	"carillon"
 	"carillon/internal/spill"
 	"carillon/internal/testtool"
-	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
 	"carillon/model/infer/infertest"
@@ -73,7 +73,7 @@ func trainRun(t *testing.T, base carillon.Adapter, data string, set ...string) *
 	must(0, os.WriteFile(filepath.Join(dir, "data.jsonl"), []byte(data), 0o644))
 	text := fmt.Sprintf("base_model: %q\ndatasets: [{path: %q}]\nmethod: lora\nwatch: none\noutput_dir: %q\n",
 		base.Path, filepath.Join(dir, "data.jsonl"), filepath.Join(dir, "run"))
-	recipe := must(must(job.ParseRecipe("r.yaml", []byte(text))).With(set...))
+	recipe := must(must(recipe.Parse("r.yaml", []byte(text))).With(set...))
 	return must(carillon.Train(testtool.Context(t), env, must(carillon.NewPlan(t.Context(), env, recipe)), carillon.TrainOptions{}))
 }
 

@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 )
 
@@ -76,7 +77,7 @@ func (x *Example) check(info Info) error {
 }
 
 func (x *Example) checkStarts(task tasks.Task) error {
-	if len(x.Starts) > 0 && !task.PerText() && !task.Accepts("sample_packing") {
+	if len(x.Starts) > 0 && !task.PerText() && !recipe.Accepts(task, "sample_packing") {
 		return fmt.Errorf("%d segments; an example of %v has one", len(x.Starts)+1, task)
 	}
 	before := int32(0)

@@ -19,6 +19,7 @@ import (
 	"carillon/cluster/wire"
 	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/objstore"
 	"carillon/objstore/dir"
 	"carillon/train"
@@ -258,11 +259,12 @@ func (c *testCluster) waitForRoster(names string, nodes ...*fakeNode) {
 
 func testSpec(t *testing.T, change func(*job.Spec)) json.RawMessage {
 	t.Helper()
-	spec, err := job.Parse("r.yaml",
+	parsed, err := recipe.Parse("r.yaml",
 		[]byte("base_model: demo/base\ndatasets: [{path: \"go:std\"}]\nmethod: full\nmax_steps: 30\nnodes: 3\n"))
 	if err != nil {
 		t.Fatal(err)
 	}
+	spec := parsed.Spec()
 	if change != nil {
 		change(&spec)
 	}

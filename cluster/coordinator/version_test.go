@@ -10,6 +10,7 @@ import (
 	"carillon/cluster/wire"
 	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/job/recipe"
 )
 
 // jobOfThisVersion returns a submission with the identity that this program derives.
@@ -20,7 +21,7 @@ func jobOfThisVersion(t *testing.T, id job.ID) wire.JobInfo {
 	if err != nil {
 		t.Fatal(err)
 	}
-	info.Identity = fmt.Sprintf("%x", spec.Identity(base, data))
+	info.Identity = fmt.Sprintf("%x", recipe.Identity(spec, base, data))
 	return info
 }
 

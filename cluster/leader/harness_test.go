@@ -12,6 +12,7 @@ import (
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/objstore"
 	"carillon/train/roster"
 )
@@ -71,11 +72,12 @@ func runUntilCleanup(t *testing.T, l *Leader) {
 
 // submission returns a job of 20 steps for one node, with 10 parameters.
 func submission(t testing.TB, id job.ID, keys string) wire.JobInfo {
-	spec, err := job.Parse("r.yaml",
+	parsed, err := recipe.Parse("r.yaml",
 		[]byte("base_model: m\nmethod: lora\ndatasets: [{path: d.jsonl}]\nmax_steps: 20\nval_set_size: 5\neval_steps: 2\n"+keys))
 	if err != nil {
 		t.Fatal(err)
 	}
+	spec := parsed.Spec()
 	return wire.JobInfo{ID: id, Spec: spec.Encode(), Identity: "ee", Steps: 20, Params: json.RawMessage(`[{"name":"w","shape":[10]}]`)}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"carillon/cluster/ledger"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/objstore"
 	"carillon/train/roster"
 )
@@ -339,7 +340,7 @@ func (s *specCache) get(j *ledger.Job) job.Spec {
 	if spec := s.specs[string(j.Info.Spec)]; spec != nil {
 		return *spec
 	}
-	spec, err := job.DecodeSpec(j.Info.Spec)
+	spec, err := recipe.DecodeSpec(j.Info.Spec)
 	if err != nil {
 		return job.Spec{}
 	}

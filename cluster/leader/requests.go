@@ -17,6 +17,7 @@ import (
 	"carillon/cluster/wire"
 	"carillon/internal/errcode"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/train"
 )
 
@@ -125,7 +126,7 @@ func (l *Leader) checkSubmission(info wire.JobInfo) error {
 		}
 	}
 	if len(info.Spec) > 0 {
-		_, err := job.DecodeSpec(info.Spec)
+		_, err := recipe.DecodeSpec(info.Spec)
 		return err
 	}
 	return nil

@@ -8,18 +8,19 @@ import (
 
 	"carillon/cluster/wire"
 	"carillon/job"
+	"carillon/job/recipe"
 )
 
 func TestOtherIdentityNamesItsCause(t *testing.T) {
-	spec, base, data := job.NewRecipe("m", job.Dataset{Path: "d.jsonl"}).Spec(), [32]byte{1}, [32]byte{2}
-	identity := spec.Identity(base, data)
+	spec, base, data := recipe.New("m", job.Dataset{Path: "d.jsonl"}).Spec(), [32]byte{1}, [32]byte{2}
+	identity := recipe.Identity(spec, base, data)
 	info := wire.JobInfo{
 		Spec: spec.Encode(), Identity: fmt.Sprintf("%x", identity), BaseHash: fmt.Sprintf("%x", base), DataHash: fmt.Sprintf("%x", data),
 	}
 	if err := checkIdentity(info, spec, identity); err != nil {
 		t.Error(err)
 	}
-	if err := checkIdentity(info, spec, spec.Identity([32]byte{3}, data)); !strings.Contains(fmt.Sprint(err), "base_model m") {
+	if err := checkIdentity(info, spec, recipe.Identity(spec, [32]byte{3}, data)); !strings.Contains(fmt.Sprint(err), "base_model m") {
 		t.Errorf("with another base model: %v", err)
 	}
 	info.Identity = strings.Repeat("0", 64) // of an earlier identityFormat

@@ -35,6 +35,7 @@ import (
 	"carillon/internal/diskcache"
 	"carillon/internal/diskspace"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/model/backend"
 	"carillon/objectives/grader"
 	"carillon/objstore"
@@ -200,7 +201,7 @@ func (n *node) work(ctx context.Context) (err error) {
 
 // train runs a trainer. The replies to heartbeats bring it rosters and orders.
 func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *Model, store objstore.Store, data *shard.Set) error {
-	identity := spec.Identity(m.BaseHash, data.Hash())
+	identity := recipe.Identity(spec, m.BaseHash, data.Hash())
 	if err := checkIdentity(info, spec, identity); err != nil {
 		return err
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"carillon/cluster/wire"
-	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
 	"carillon/train"
@@ -16,11 +16,12 @@ import (
 // compileOn compiles a tiny job for a backend, without some of its devices.
 func compileOn(t *testing.T, name, method string, leftOut ...int) *Model {
 	backendtest.CPU(t)
-	spec, err := job.Parse("r.yaml", []byte("base_model: ../../demo/base\ndatasets: [{path: d.jsonl}]\ntask_type: causal_lm\n"+
+	parsed, err := recipe.Parse("r.yaml", []byte("base_model: ../../demo/base\ndatasets: [{path: d.jsonl}]\ntask_type: causal_lm\n"+
 		"sequence_len: 8\nlanes: 2\nmicro_batch_size: 1\nmethod: "+method))
 	if err != nil {
 		t.Fatal(err)
 	}
+	spec := parsed.Spec()
 	c := compiler{Config{Backend: backend.Options{Name: name, Offline: true}}, slog.New(slog.DiscardHandler)}
 	m, err := c.compileDir(t.Context(), spec, wire.JobInfo{LeftOut: leftOut}, func(string) {})
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"carillon/job"
+	"carillon/job/recipe"
 )
 
 // Processes of different Versions do not train together. But a leader still lists and drains a machine of any version, and
@@ -27,7 +28,7 @@ func decodeAnyVersion(data []byte, message any, version *int) error {
 
 // DecodeSpec returns the spec of a job that a leader has accepted. So if it is invalid here, the versions differ.
 func (i JobInfo) DecodeSpec() (job.Spec, error) {
-	spec, err := job.DecodeSpec(i.Spec)
+	spec, err := recipe.DecodeSpec(i.Spec)
 	if err != nil {
 		return spec, fmt.Errorf("%w (%v)", job.ErrOtherVersion, err)
 	}
@@ -44,5 +45,5 @@ func (i JobInfo) CheckVersion() error {
 	if err != nil {
 		return err
 	}
-	return spec.CheckVersion(i.Identity, i.BaseHash, i.DataHash)
+	return recipe.CheckVersion(spec, i.Identity, i.BaseHash, i.DataHash)
 }

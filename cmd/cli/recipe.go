@@ -38,8 +38,7 @@ func (f *recipeFlags) add(cmd *cobra.Command) {
 // recipe returns the recipe in a file, or with --base the one for a data file.
 func (f recipeFlags) recipe(cmd *cobra.Command, file string) (recipe carillon.Recipe, err error) {
 	if f.base != "" {
-		recipe, err = f.change(cmd, carillon.NewRecipe(f.base, carillon.Dataset{Path: file}))
-		return recipe.WithWarmup(), err
+		return f.change(cmd, carillon.NewRecipe(f.base, carillon.Dataset{Path: file}))
 	}
 	if recipe, err = loadRecipe(file); err != nil {
 		return recipe, err

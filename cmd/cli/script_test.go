@@ -24,6 +24,7 @@ import (
 	"carillon/internal/hub/hubtest"
 	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/model"
 	"carillon/model/backend"
 	"carillon/model/export"
@@ -146,10 +147,11 @@ func checkpointOf(id job.ID, adapter, base string) (checkpoint.Manifest, []byte,
 	if err != nil {
 		return checkpoint.Manifest{}, nil, err
 	}
-	spec, err := job.Parse("tiny.yaml", fmt.Appendf(nil, "base_model: %s\nmethod: lora\ndatasets: [{path: x}]\n", base))
+	parsed, err := recipe.Parse("tiny.yaml", fmt.Appendf(nil, "base_model: %s\nmethod: lora\ndatasets: [{path: x}]\n", base))
 	if err != nil {
 		return checkpoint.Manifest{}, nil, err
 	}
+	spec := parsed.Spec()
 	spec.LoRA = info.LoRA
 	hash, err := model.HashDir(base, model.Options{})
 	if err != nil {

@@ -84,7 +84,7 @@ to them. For a language model, "feature" is an ordinary job that trains only the
 			"the recipe's store, or the folder store in the output directory)")
 	spotFlag(cmd, &f.spot)
 	flags.StringVar(&f.drill, "drill", "", "failures to simulate, such as kill=n2@7,kill=coordinator@9,join=n4@12")
-	flags.BoolVar(&f.dryRun, "dry-run", false, "print the columns, the settings and the predicted memory use, and start nothing")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "print the columns, all settings with their sources, and the predicted memory use, and start nothing")
 	flags.BoolVar(&f.local.Force, "force", false, "start even if the job is predicted not to fit into memory")
 	flags.BoolVar(&f.findLR, "find-lr", false, "try several learning rates first, for 60 steps each, and train with the best")
 	return cmd
@@ -172,6 +172,8 @@ func (f trainFlags) watchSpotNotices(cmd *cobra.Command, env carillon.Env) (cont
 // printMemory prints a job's data, settings, predicted memory use and traffic. It returns an error if the job would be refused.
 func (f trainFlags) printMemory(cmd *cobra.Command, env carillon.Env, v *view, p *carillon.Plan) error {
 	p.Announce(env)
+	env.Note(p.DescribeSettings())
+
 	traffic, err := estimate.TrafficOf(p, p.Spec.Nodes)
 	if err != nil {
 		return err

@@ -8,7 +8,7 @@ import (
 
 	"carillon"
 	"carillon/internal/subprocess"
-	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/study/trial"
 )
 
@@ -28,8 +28,8 @@ func foldsFlag(cmd *cobra.Command, folds *int) {
 }
 
 func checkFolds(cmd *cobra.Command, folds int) error {
-	if cmd.Flags().Changed("folds") && (folds < 2 || folds > job.MaxFolds) {
-		return usage(cmd, "--folds %d: expected a number from 2 to %d", folds, job.MaxFolds)
+	if cmd.Flags().Changed("folds") && (folds < 2 || folds > recipe.MaxFolds) {
+		return usage(cmd, "--folds %d: expected a number from 2 to %d", folds, recipe.MaxFolds)
 	}
 	return nil
 }

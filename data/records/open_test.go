@@ -10,6 +10,7 @@ import (
 
 	"carillon/internal/hub/hubtest"
 	"carillon/job"
+	"carillon/job/recipe"
 )
 
 // folder writes files with one record each, the file's name, and returns their folder.
@@ -29,7 +30,7 @@ func folder(t *testing.T, names ...string) string {
 }
 
 func TestRecipesAreCheckedForFileTypes(t *testing.T) {
-	_, err := job.Parse("r.yaml", []byte("base_model: b\nmethod: full\ndatasets: [{path: x, ds_type: xml}]\n"))
+	_, err := recipe.Parse("r.yaml", []byte("base_model: b\nmethod: full\ndatasets: [{path: x, ds_type: xml}]\n"))
 	if want := `r.yaml:3: datasets[0].ds_type: "xml" is unknown; expected json, jsonl, csv, tsv, xlsx, parquet or text`; err == nil ||
 		err.Error() != want {
 		t.Errorf("err = %v; want %s", err, want)

@@ -71,9 +71,6 @@ const (
 // CosineTemperature is the default temperature of an embedding model, as in sentence-transformers.
 const CosineTemperature = 0.05
 
-// MLMProbability is the usual fraction of masked tokens, which is BERT's (Devlin et al., 2019).
-const MLMProbability = 0.15
-
 // Defaults are the defaults of a recipe that differ between tasks. Package recipe applies them.
 type Defaults struct {
 	// ExcessLength is excess_length_strategy. The start of a long text is enough to predict its class, but half an
@@ -120,12 +117,10 @@ const (
 
 // taskRow describes a task.
 type taskRow struct {
-	name    Task
-	code    uint32   // identifies it in a shard, so it never changes
-	aliases []string // its names in other trainers: an error then says how it is spelled here
-	output  Output
-	// keys are those of taskKeys that a recipe for the task may set.
-	keys     []string
+	name     Task
+	code     uint32   // identifies it in a shard, so it never changes
+	aliases  []string // its names in other trainers: an error then says how it is spelled here
+	output   Output
 	example  Example
 	defaults Defaults
 	// metrics are the keys of its scores in package metrics. Models are usually compared by the first.
@@ -143,7 +138,6 @@ type taskRow struct {
 type Groups struct {
 	InBatch   bool // the loss compares the rows of all lanes
 	Reference bool // it needs the log-probabilities of the model at step 0
-	Sampled   bool // the rows are answers that the model samples for a prompt, and the loss is minus their reward
 	// Metrics name the means over a step's groups that the loss reports, as TRL does.
 	Metrics []string
 }
@@ -152,12 +146,11 @@ var textMetrics = []string{"exact_match", "token_f1", "rouge1", "rouge2", "rouge
 
 var rankingMetrics = []string{"ndcg_at_10", "mrr_at_10", "accuracy_at_1", "accuracy_at_10", "recall_at_1", "recall_at_10", "loss"}
 
-// table is the only list of tasks. The first task with an output is the default for that output.
+// table is the only list of tasks. Of the tasks that accept some records, the first is inferred.
 var table = []taskRow{
 	{
 		name: CausalLM, code: 0, aliases: []string{"CAUSAL_LM", "text-generation"},
 		output:   NextTokens,
-		keys:     []string{"sample_packing", "train_on_inputs", "kl_weight", "token_dropout", "excess_length_strategy"},
 		example:  Single,
 		defaults: Defaults{ExcessLength: "drop", MinSteps: 100},
 		metrics:  slices.Concat([]string{"loss", "perplexity", "bits_per_byte"}, textMetrics),
@@ -167,7 +160,6 @@ var table = []taskRow{
 	{
 		name: MaskedLM, code: 4, aliases: []string{"MASKED_LM", "mlm", "fill-mask"},
 		output:   MaskedTokens,
-		keys:     []string{"mlm_probability", "excess_length_strategy"},
 		example:  Single,
 		defaults: Defaults{MinSteps: 100},
 		metrics:  []string{"loss", "perplexity"},
@@ -177,7 +169,6 @@ var table = []taskRow{
 	{
 		name: Seq2SeqLM, code: 3, aliases: []string{"SEQ_2_SEQ_LM", "seq_2_seq_lm", "seq2seq"},
 		output:   TargetTokens,
-		keys:     []string{"max_target_length", "kl_weight", "token_dropout", "excess_length_strategy", "truncation_side"},
 		example:  Single,
 		defaults: Defaults{ExcessLength: "drop", MinSteps: 100},
 		metrics:  slices.Concat([]string{"loss", "perplexity"}, textMetrics),
@@ -186,10 +177,7 @@ var table = []taskRow{
 	},
 	{
 		name: SeqCls, code: 1, aliases: []string{"SEQ_CLS", "classification", "text-classification"},
-		output: OneClass,
-		keys: []string{
-			"labels", "balance", "balance_by", "class_weights", "threshold", "token_dropout", "excess_length_strategy", "truncation_side",
-		},
+		output:   OneClass,
 		example:  Single,
 		defaults: Defaults{ExcessLength: "truncate", MinSteps: 100, MaxLossIncrease: 0.2},
 		metrics:  []string{"accuracy", "macro_f1", "matthews", "auc", "average_precision", "calibration_error", "loss"},
@@ -200,7 +188,6 @@ var table = []taskRow{
 	{
 		name: MultiLabel, code: 5, aliases: []string{"multi_label_classification"},
 		output:   ClassSet,
-		keys:     []string{"labels", "threshold", "token_dropout", "excess_length_strategy", "truncation_side"},
 		example:  Single,
 		defaults: Defaults{ExcessLength: "truncate", MinSteps: 200, MaxLossIncrease: 0.03},
 		metrics:  []string{"micro_f1", "macro_f1", "accuracy", "precision", "recall", "average_precision", "calibration_error", "loss"},
@@ -214,7 +201,6 @@ var table = []taskRow{
 	{
 		name: TokenCls, code: 6, aliases: []string{"TOKEN_CLS", "token-classification", "ner"},
 		output:   TokenClasses,
-		keys:     []string{"labels", "token_dropout"},
 		example:  Single,
 		defaults: Defaults{MinSteps: 200},
 		metrics:  []string{"entity_f1", "precision", "recall", "accuracy", "macro_f1", "loss"},
@@ -225,7 +211,6 @@ var table = []taskRow{
 	{
 		name: Regression, code: 2,
 		output:   Number,
-		keys:     []string{"token_dropout", "excess_length_strategy", "truncation_side"},
 		example:  Single,
 		defaults: Defaults{ExcessLength: "truncate", MinSteps: 200},
 		metrics:  []string{"mean_squared_error", "mean_absolute_error", "r2", "pearson", "spearman", "loss"},
@@ -236,7 +221,6 @@ var table = []taskRow{
 	{
 		name: Embedding, code: 7, aliases: []string{"FEATURE_EXTRACTION", "feature_extraction", "sentence-similarity"},
 		output:   Vector,
-		keys:     []string{"pooling", "temperature", "matryoshka_dims", "excess_length_strategy"},
 		example:  Candidates,
 		defaults: Defaults{ExcessLength: "truncate", MinSteps: 100, Temperature: CosineTemperature},
 		metrics:  rankingMetrics,
@@ -247,7 +231,6 @@ var table = []taskRow{
 	{
 		name: Similarity, code: 8,
 		output:   Vector,
-		keys:     []string{"pooling", "matryoshka_dims", "excess_length_strategy"},
 		example:  Candidates,
 		defaults: Defaults{ExcessLength: "truncate", MinSteps: 100},
 		metrics:  []string{"spearman", "pearson", "loss"},
@@ -258,7 +241,6 @@ var table = []taskRow{
 	{
 		name: Reranker, code: 9, aliases: []string{"text-ranking", "cross_encoder"},
 		output:   Number,
-		keys:     []string{"loss_type", "excess_length_strategy"},
 		example:  Candidates,
 		defaults: Defaults{ExcessLength: "truncate", MinSteps: 100},
 		metrics:  rankingMetrics,
@@ -266,8 +248,8 @@ var table = []taskRow{
 		groups:   &Groups{Metrics: []string{"accuracy"}},
 		wording:  Wording{Name: "text ranking"},
 	},
-	preferences(DPO, 11, 0.1, Groups{Reference: true}, "rpo_alpha"),
-	preferences(SimPO, 12, 2.5, Groups{}, "simpo_gamma"),
+	preferences(DPO, 11, 0.1, Groups{Reference: true}),
+	preferences(SimPO, 12, 2.5, Groups{}),
 	preferences(ORPO, 13, 0.1, Groups{}),
 	{
 		name: Reward, code: 10, aliases: []string{"rm", "reward_model"},
@@ -282,12 +264,11 @@ var table = []taskRow{
 	{
 		name: GRPO, code: 14, aliases: []string{"reinforcement"},
 		output:   NextTokens,
-		keys:     []string{"graders", "num_generations", "max_completion_length", "temperature"},
 		example:  Prompt,
 		defaults: Defaults{ExcessLength: "drop", MinSteps: 12, MinEpochs: 1, MaxEpochs: 3, Temperature: 1},
 		metrics:  []string{string(AsReward), "completions/mean_length", "loss"},
 		hf:       textGeneration,
-		groups: &Groups{Sampled: true, Metrics: []string{
+		groups: &Groups{Metrics: []string{
 			"frac_reward_zero_std", "completions/mean_length", "completions/clipped_ratio", "sampling/sampling_logp_difference/mean",
 		}},
 		wording: Wording{Name: "text generation (grpo)"},
@@ -300,13 +281,12 @@ var (
 )
 
 // preferences returns the row of a task that learns from a chosen and a rejected answer.
-func preferences(name Task, code uint32, beta float64, groups Groups, keys ...string) taskRow {
+func preferences(name Task, code uint32, beta float64, groups Groups) taskRow {
 	groups.Metrics = []string{"rewards/accuracies", "rewards/margins", "rewards/chosen", "rewards/rejected", "logps/chosen",
 		"logps/rejected"}
 	return taskRow{
 		name: name, code: code,
 		output:  NextTokens,
-		keys:    append(keys, "beta"),
 		example: Pair,
 		// At the full learning rate both answers of a pair soon become unlikely.
 		defaults: Defaults{ExcessLength: "drop", MinSteps: 12, MinEpochs: 1, MaxEpochs: 3, Beta: beta, RateFactor: 0.25},
@@ -340,11 +320,6 @@ func Find(wanted func(Task) bool) Task {
 		return found[0]
 	}
 	return ""
-}
-
-// DefaultTask returns the task that is assumed if only the output is known, as for a model that was trained elsewhere.
-func (o Output) DefaultTask() Task {
-	return Find(func(t Task) bool { return t.Output() == o })
 }
 
 // row returns the task's row, which is empty for an unknown task.
@@ -387,9 +362,6 @@ func (t Task) Defaults() Defaults {
 // Code returns the task's number in a shard (docs/reference/formats.md).
 func (t Task) Code() uint32 { return t.row().code }
 
-// Accepts reports whether a recipe for the task may set a key that only some tasks have, such as sample_packing.
-func (t Task) Accepts(key string) bool { return slices.Contains(t.row().keys, key) }
-
 // SplitsLongTexts reports whether a text above sequence_len becomes several examples by default.
 func (t Task) SplitsLongTexts() bool { return t.Output() != 0 && t.Defaults().ExcessLength == "" }
 
@@ -417,9 +389,6 @@ func (t Task) Groups() Groups { return *cmp.Or(t.row().groups, &Groups{}) }
 
 // ComparesAnswers reports whether a language model learns which of its answers to a prompt are better.
 func (t Task) ComparesAnswers() bool { return t.HasGroups() && t.Generates() }
-
-// ScoresAnswers reports whether a head learns that instead.
-func (t Task) ScoresAnswers() bool { return t == Reward }
 
 // traits are what several outputs have in common.
 type traits struct {
@@ -468,9 +437,6 @@ func (t Task) HasLabels() bool { return t.HasHead() && !t.HasGroups() }
 
 // PredictsTokens reports whether the task uses the language modeling head.
 func (t Task) PredictsTokens() bool { return !t.HasHead() && !t.PerText() }
-
-// ScoresDocuments reports whether a head reads a query together with a document, as a cross-encoder does.
-func (t Task) ScoresDocuments() bool { return t == Reranker }
 
 // HasThreshold reports whether a classifier with these labels decides by a threshold: for each label of a multi-label
 // task, or for the second of two classes.

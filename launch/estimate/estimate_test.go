@@ -11,6 +11,7 @@ import (
 	"carillon/internal/testtool"
 	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/launch"
 	"carillon/launch/plan"
 	"carillon/model"
@@ -28,7 +29,7 @@ func llama1B(t *testing.T, set ...string) *plan.Plan {
 	if err != nil {
 		t.Fatal(err)
 	}
-	recipe, err := job.NewRecipe(dir, job.Dataset{Path: text}).With(append([]string{
+	recipe, err := recipe.New(dir, job.Dataset{Path: text}).With(append([]string{
 		"method=full", "bf16=true", "flash_attention=true", "sequence_len=2048",
 		"lanes=8", "micro_batch_size=1", "max_steps=100", "val_set_size=0",
 	}, set...)...)

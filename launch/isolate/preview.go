@@ -12,6 +12,7 @@ import (
 	"carillon/data/guess"
 	"carillon/data/records"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/launch"
 	"carillon/launch/plan"
@@ -46,13 +47,13 @@ const (
 )
 
 // Preview plans a recipe. With an error, the preview has what was known until then.
-func (w Worker) Preview(ctx context.Context, recipe job.Recipe) (Preview, error) {
+func (w Worker) Preview(ctx context.Context, recipe recipe.Recipe) (Preview, error) {
 	r, err := w.run(ctx, request{Preview: &recipe}, "", nil)
 	r.Preview.OverLimit = r.Preview.OverLimit || errors.Is(err, errMemoryLimit)
 	return r.Preview, err
 }
 
-func (v *Preview) fill(ctx context.Context, w Worker, recipe job.Recipe) error {
+func (v *Preview) fill(ctx context.Context, w Worker, recipe recipe.Recipe) error {
 	if err := v.readRows(ctx, w.Env, recipe.Spec().Datasets[0]); err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"carillon/internal/diskspace"
 	"carillon/internal/errcode"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/launch"
 	"carillon/run"
 )
@@ -21,9 +22,9 @@ import (
 // request is the line that the child reads. One of its pointers is set.
 type request struct {
 	Worker  Worker
-	Preview *job.Recipe `json:",omitempty"`
-	Train   *Job        `json:",omitempty"`
-	Merge   *merge      `json:",omitempty"`
+	Preview *recipe.Recipe `json:",omitempty"`
+	Train   *Job           `json:",omitempty"`
+	Merge   *merge         `json:",omitempty"`
 }
 
 // message is a line that the child writes, after messageMark. Its libraries may write other lines.

@@ -7,6 +7,7 @@ import (
 
 	"carillon/cluster/client"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/launch"
 	"carillon/launch/plan"
 	"carillon/run"
@@ -15,7 +16,7 @@ import (
 // Job is a job for Worker.Train.
 type Job struct {
 	Name       job.ID
-	Recipe     job.Recipe
+	Recipe     recipe.Recipe
 	Resume     bool           // continue from a checkpoint, if there is one
 	Multiplier float64        // of the learning rate that would be chosen; 0 is 1
 	Cluster    *client.Target // nil: train on this machine. Else only submit the job, unless it is Planned.Fitted
@@ -25,7 +26,7 @@ type Job struct {
 
 // Planned is what was chosen for a job, before it trains.
 type Planned struct {
-	Recipe    job.Recipe // to resume with: it has the multiplied learning rate
+	Recipe    recipe.Recipe // to resume with: it has the multiplied learning rate
 	Epochs    float64
 	BatchSize int  // examples of a step
 	Fitted    bool // only this machine can train it
@@ -86,5 +87,5 @@ func (j Job) plan(ctx context.Context, env run.Env, runner launch.Runner) (*plan
 	if err != nil {
 		return nil, err
 	}
-	return plan.Make(ctx, env, recipe.WithWarmup())
+	return plan.Make(ctx, env, recipe)
 }

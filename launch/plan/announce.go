@@ -6,12 +6,14 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/run"
 )
 
-// Chosen lists the automatic settings.
-func (p *Plan) Chosen() []job.Choice { return slices.Concat(p.Spec.Chosen(), p.chosen) }
+// Chosen lists the settings that were chosen for this data and model.
+func (p *Plan) Chosen() []recipe.Setting {
+	return slices.DeleteFunc(slices.Clone(p.Settings), func(s recipe.Setting) bool { return !s.Chosen })
+}
 
 // Announce emits the data report, and then the settings. It emits nothing if the plan continues a checkpoint.
 func (p *Plan) Announce(env run.Env) {
@@ -30,19 +32,43 @@ func (p *Plan) AnnounceSettings(env run.Env) {
 	for _, text := range p.notes {
 		env.Note(text)
 	}
-	chosen := p.Chosen()
-	if len(chosen) == 0 {
-		return
+
+	var rows [][]string
+	for _, s := range p.Chosen() {
+		rows = append(rows, []string{s.Key, s.Text(), s.Reason})
 	}
-	var b strings.Builder
-	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	for _, c := range chosen {
-		fmt.Fprintf(w, "\n  %s\t%s\t%s", c.Key, c.Value, c.Reason)
+	if rows != nil {
+		env.Note("settings for this data and model:" + table(rows))
+	}
+}
+
+// DescribeSettings returns a table of all settings, with the source of each value and the reason for a default.
+func (p *Plan) DescribeSettings() string {
+	const maxWidth = 40
+
+	var rows [][]string
+	for _, s := range p.Settings {
+		value := []rune(strings.Join(strings.Fields(s.Text()), " "))
+		if len(value) > maxWidth {
+			value = append(value[:maxWidth-1], '…')
+		}
+		rows = append(rows, []string{s.Key, string(value), string(s.Source), s.Reason})
+	}
+	return "all settings, and where they came from:" + table(rows)
+}
+
+// table returns the rows in aligned columns. Each is indented, and begins a new line.
+func table(rows [][]string) string {
+	var aligned strings.Builder
+	w := tabwriter.NewWriter(&aligned, 0, 0, 2, ' ', 0)
+	for _, row := range rows {
+		fmt.Fprintf(w, "  %s\n", strings.Join(row, "\t"))
 	}
 	_ = w.Flush() // a Builder cannot fail
-	text := "settings for this data and model:"
-	for line := range strings.SplitSeq(b.String()[1:], "\n") {
-		text += "\n" + strings.TrimRight(line, " ")
+
+	var text strings.Builder
+	for line := range strings.Lines(aligned.String()) {
+		text.WriteString("\n" + strings.TrimRight(line, " \n"))
 	}
-	env.Note(text)
+	return text.String()
 }

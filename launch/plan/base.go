@@ -4,77 +4,73 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 
 	"carillon/data/chat"
 	"carillon/internal/hub"
-	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model"
-	"carillon/model/export"
 	"carillon/model/sentence"
 )
 
-// choosePooling fills in feature.pooling, if the recipe leaves it to the base model.
-func (p *Plan) choosePooling() (err error) {
-	if p.Spec.Feature == nil || p.Spec.Feature.Pooling != "" {
+// readPooling reads the base model's pooling for a classifier of method feature, unless the recipe has its own.
+func (p *Plan) readPooling() error {
+	isPooled := p.Spec.IsFitted() && p.Spec.TaskType != tasks.TokenCls
+	if !isPooled || p.Recipe.Has("pooling") {
 		return nil
 	}
-	var modules sentence.Modules
-	if p.Spec.TaskType.HasHead() && p.Spec.TaskType.Output() != tasks.TokenClasses { // the others have a vector for each token
-		if modules, err = sentence.Read(p.Spec.BaseModel); err != nil {
-			return fmt.Errorf("%w; set feature.pooling to use only its transformer", err)
-		}
+
+	modules, err := sentence.Read(p.Spec.BaseModel)
+	if err != nil {
+		return fmt.Errorf("%w; set pooling to use only its transformer", err)
 	}
+	p.facts.Base.Pooling = modules.Pooling
+
 	if prompt := modules.Prompts[modules.DefaultPrompt]; prompt != "" {
 		p.notes = append(p.notes, fmt.Sprintf("the classifier reads the texts without the base model's default prompt %q", prompt))
 	}
 	if modules.LowerCase {
 		p.notes = append(p.notes, "the classifier reads the texts without the base model's do_lower_case")
 	}
-	own := modules.Pooling
-	if own != "" {
-		p.chosen = append(p.chosen, job.Choice{Key: "feature.pooling", Value: own, Reason: "as in the base model's " + hub.PoolingFile})
-	}
-	p.Spec.Feature = &job.Feature{Pooling: cmp.Or(own, "mean")}
 	return nil
 }
 
-// followModules gives an embedding model the prompts of its base model, and the pooling that it starts from.
+// followModules reads the pooling and the prompts of an embedding model's base.
 func (p *Plan) followModules() error {
-	s := &p.Spec
-	own, err := sentence.Read(s.BaseModel)
+	modules, err := sentence.Read(p.Spec.BaseModel)
 	if err != nil {
 		return err
 	}
-	if s.Pooling == "" && s.InitFrom != "" {
-		info, _, _ := export.Open(s.InitFrom) // whoever loads its weights reports an error
-		s.Pooling = info.Pooling
-	}
-	if s.Pooling == "" {
-		s.Pooling = cmp.Or(own.Pooling, "mean")
-		p.chosen = append(p.chosen, job.Choice{Key: "pooling", Value: s.Pooling, Reason: "the base model's, or else the mean"})
-	}
-	if own.Dense != nil {
+	p.facts.Base.Pooling = modules.Pooling
+	p.facts.Base.Prompts = modules.Roles()
+
+	if modules.Dense != nil {
 		p.notes = append(p.notes, "the base model's Dense layers follow the pooling, and stay frozen")
 	}
-	s.Input.Prompts = own.Roles()
 	return nil
 }
 
-// inspectBase reads the facts of the base model. It lets LoRA train and save a pooler that the base model lacks.
+// inspectBase reads the shapes and the hash of the base model. It lets LoRA train and save a pooler that the base model lacks.
 func (p *Plan) inspectBase(ctx context.Context) (err error) {
-	p.freezeHostTable()
-	s := p.Spec
+	s := model.SettingsOf(p.Spec)
 	s.ReinitWeights = s.ReinitWeights || p.noWeights != nil // config.json alone gives the shapes
-	p.Base, err = model.Inspect(model.SettingsOf(s))
-	if err != nil || !p.Base.NewPooler || s.Method != "lora" || s.InitFrom != "" || p.savesPooler() {
+	if p.Base, err = model.Inspect(s); err != nil {
 		return err
 	}
-	lora := *s.LoRA // other plans may share the section
-	lora.ModulesToSave = append(slices.Clone(lora.ModulesToSave), p.pooler())
-	p.Spec.LoRA = &lora
+
+	if !p.Base.NewPooler || p.facts.Base.NewPooler != "" {
+		return nil
+	}
+
+	p.facts.Base.NewPooler = p.pooler()
+	if err := p.resolve(); err != nil {
+		return err
+	}
+	if reflect.DeepEqual(p.Spec.Tuning, s.Tuning) {
+		return nil
+	}
 	return p.inspectBase(ctx)
 }
 
@@ -82,16 +78,6 @@ func (p *Plan) inspectBase(ctx context.Context) (err error) {
 func (p *Plan) pooler() string {
 	path := model.Traits(p.Spec.BaseModel).Pooler
 	return path[strings.LastIndex(path, ".")+1:]
-}
-
-// freezeHostTable leaves per-layer embeddings out of full fine-tuning, unless the recipe chooses the parameters.
-func (p *Plan) freezeHostTable() {
-	table := model.Traits(p.Spec.BaseModel).HostTable
-	if table == "" || p.Spec.Method != "full" || p.Spec.UnfrozenParameters != nil || p.Spec.ReinitWeights {
-		return
-	}
-	p.Spec.UnfrozenParameters = []string{"(?!.*" + table + ")"}
-	p.notes = append(p.notes, table+" stays frozen, so that it needs no device memory; unfrozen_parameters: ['.*'] trains it, too")
 }
 
 func (p *Plan) savesPooler() bool {
@@ -137,7 +123,7 @@ func (p *Plan) noteBase() {
 // runsModules reports whether the job runs the base model's modules of sentence-transformers.
 func (p *Plan) runsModules() bool {
 	modules, err := sentence.Read(p.Spec.BaseModel)
-	return err == nil && (p.Spec.TaskType.Output() == tasks.Vector || p.Spec.Feature != nil && p.Spec.Feature.Pooling == modules.Pooling)
+	return err == nil && (p.Spec.TaskType.Output() == tasks.Vector || (p.Spec.IsFitted() && p.Spec.Pooling == modules.Pooling))
 }
 
 // warn adds a warning to the report of a plan that HasData.

@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,52 +18,52 @@ import (
 	"carillon/shard"
 )
 
-// readData reads the data, and fills in the task and the classes.
+// readData reads the data, and finds the task and the classes.
 func (p *Plan) readData(ctx context.Context, env run.Env) error {
 	base, err := model.KindOf(p.Spec.BaseModel) // a missing model is reported before the data is read
 	if err != nil {
 		return err
 	}
-	tuning, err := export.InheritSection(p.Spec.Tuning, p.Spec.BaseModel)
+	if p.corpus, err = data.Open(ctx, p.Recipe, &p.facts, base, env); err != nil {
+		return err
+	}
+
+	// For some records the base model decides the task.
+	switch first := p.corpus.Sources()[0]; {
+	case first.Type == schema.TypeRetrieval && model.IsRegression(p.Spec.BaseModel):
+		p.facts.Data.Task = tasks.Reranker
+	case first.FieldRejected != "" && base == tasks.Encoder: // it cannot generate the answers
+		p.facts.Data.Task = tasks.Reward
+	}
+
+	if p.Spec, err = p.corpus.Resolve(p.Recipe, &p.facts, base == tasks.EncoderDecoder); err != nil {
+		return err
+	}
+
+	switch task := p.Spec.TaskType; {
+	case task.Output() == tasks.Vector:
+		return p.followModules()
+	case task == tasks.Regression:
+		p.facts.Data.TargetScale = p.corpus.TargetScale(model.HeadHasBias(p.Spec.BaseModel, task))
+		p.facts.Base.OtherUnit, err = needsNewHead(p.Spec, p.facts.Data.TargetScale, env)
+	case task.HasClasses():
+		p.facts.Base.Labels = labelsAtStart(p.Spec)
+	}
 	if err != nil {
 		return err
 	}
-	p.Spec = p.Spec.WithSectionOf(job.Spec{Tuning: tuning})
-	if p.corpus, err = data.LoadFor(ctx, p.Spec, base, env); err != nil {
-		return err
-	}
-	if p.Spec.TaskType == "" && p.corpus.Sources()[0].Type == schema.TypeRetrieval && model.IsRegression(p.Spec.BaseModel) {
-		p.Spec.TaskType = tasks.Find(tasks.Task.ScoresDocuments)
-	}
-	if base == tasks.Encoder && p.corpus.Sources()[0].FieldRejected != "" { // it cannot generate the answers
-		p.Spec.TaskType = cmp.Or(p.Spec.TaskType, tasks.Find(tasks.Task.ScoresAnswers))
-	}
-	if p.Spec, err = resolveTask(p.corpus, p.Spec, base == tasks.EncoderDecoder); err != nil {
-		return err
-	}
-	if p.Spec.TaskType.Output() == tasks.Vector {
-		return p.followModules()
-	}
-	if p.Spec.TaskType.Output() == tasks.Number && p.Spec.TaskType.HasLabels() {
-		p.Spec.TargetScale = p.corpus.TargetScale(model.HeadHasBias(p.Spec.BaseModel, p.Spec.TaskType))
-		p.Spec.Input.Unit = p.Spec.TargetScale
-		if p.Spec.NewHead, err = needsNewHead(p.Spec, env); err != nil {
-			return err
-		}
-	}
-	p.Spec, err = p.corpus.WeighRare(p.Spec)
-	return err
+	return p.readPooling()
 }
 
 // needsNewHead reports whether a regression must not keep the head that it starts from: one in another unit takes
 // long to unlearn. If the unit is unknown, only an adapter's head is kept, because init_from asks to continue.
-func needsNewHead(spec job.Spec, env run.Env) (bool, error) {
+func needsNewHead(spec job.Spec, scale job.Scale, env run.Env) (bool, error) {
 	if spec.InitFrom == "" {
 		if spec.ReinitWeights || !model.IsRegression(spec.BaseModel) {
 			return false, nil
 		}
 		from, err := export.ReadInputFormat(spec.BaseModel)
-		return !spec.TargetScale.Near(from.Unit), err
+		return !scale.Near(from.Unit), err
 	}
 	info, _, err := export.Open(spec.InitFrom)
 	if err == nil && info.TaskType.Output() == tasks.Number && info.Input.Unit == (job.Scale{}) {
@@ -74,22 +73,7 @@ func needsNewHead(spec job.Spec, env run.Env) (bool, error) {
 		})
 		return false, nil
 	}
-	return !spec.TargetScale.Near(info.Input.Unit), err
-}
-
-// resolveTask is data.Corpus.Resolve for a job that may start from a classifier. The job takes the labels of
-// that classifier if they include all classes of the data. Otherwise data that lacks a class would need a new head.
-func resolveTask(r *data.Corpus, spec job.Spec, encoderDecoder bool) (job.Spec, error) {
-	resolved, err := r.Resolve(spec, encoderDecoder)
-	weighted := len(resolved.ClassWeights) > 0 || spec.Balance == "sampling" // both need examples of every class
-	if err != nil || !resolved.TaskType.HasClasses() || len(spec.Labels) > 0 || weighted {
-		return resolved, err
-	}
-	known := labelsAtStart(spec)
-	if !slices.ContainsFunc(resolved.Labels, func(label string) bool { return !slices.Contains(known, label) }) {
-		resolved.Labels = known
-	}
-	return resolved, nil
+	return !scale.Near(info.Input.Unit), err
 }
 
 // labelsAtStart returns the labels of the head that a job starts from, or nil.
@@ -115,18 +99,46 @@ func hasNewClassifier(spec job.Spec) bool {
 	return !model.KeepsHead(model.SettingsOf(spec))
 }
 
-// choose chooses the automatic settings.
-func (p *Plan) choose(ctx context.Context, env run.Env) (err error) {
+// measure finds the facts about the base model and the examples that the learning rate, the batch and the lengths depend on.
+func (p *Plan) measure(ctx context.Context, env run.Env) error {
 	traits := model.Traits(p.Spec.BaseModel)
-	m := data.Model{ContextLength: traits.Context, Width: traits.Width, NewEncoderHead: !traits.Causal && hasNewClassifier(p.Spec)}
-	if m.Tokenizer, err = model.OpenTokenizer(p.Spec.BaseModel); err != nil {
+	p.facts.Base.Width = traits.Width
+	p.facts.Base.Context = traits.Context
+	p.facts.Base.HostTable = traits.HostTable
+	p.facts.Base.NewEncoderHead = !traits.Causal && hasNewClassifier(p.Spec)
+
+	tok, err := model.OpenTokenizer(p.Spec.BaseModel)
+	if err != nil {
 		return err
 	}
-	p.Spec, err = p.corpus.Choose(ctx, p.Spec, m, env)
-	if err == nil && p.Spec.TaskType.Groups().Sampled {
-		p.Spec.StopTokens, err = data.StopTokens(p.corpus.Examples(), p.Spec, m.Tokenizer)
-	}
+
+	_, err = p.corpus.Measure(ctx, p.Recipe, &p.facts, tok, env)
 	return err
+}
+
+// describeRows finds the facts that are known only after tokenizing. None of them changes a row.
+func (p *Plan) describeRows(ctx context.Context, _ run.Env) error {
+	report := p.Report()
+	facts := &p.facts.Tokens
+
+	facts.LongestAnswer = report.LongestAnswer
+	facts.GroupRows = report.GroupRows
+	if rare, ok := report.RareClass(); ok {
+		facts.RareClass = rare
+	}
+	if p.Spec.TaskType.HasClasses() && !p.Spec.IsFitted() && model.HeadHasBias(p.Spec.BaseModel, p.Spec.TaskType) {
+		facts.HeadBias = p.tokenized.HeadBias()
+	}
+
+	if facts.GroupRows == 0 {
+		return nil
+	}
+
+	// The memory that the model needs depends on the rows of a group.
+	if err := p.resolve(); err != nil {
+		return err
+	}
+	return p.inspectBase(ctx)
 }
 
 func (p *Plan) tokenize(ctx context.Context, env run.Env) error {
@@ -174,7 +186,7 @@ func (p *Plan) Corpus(ctx context.Context, env run.Env) (*data.Corpus, error) {
 	}
 	corpus, err := data.Load(ctx, p.Spec, env)
 	if err == nil {
-		_, err = corpus.Resolve(p.Spec, p.Spec.TaskType.Output() == tasks.TargetTokens)
+		_, err = corpus.Describe(p.Spec, p.Spec.TaskType == tasks.Seq2SeqLM)
 	}
 	if err != nil {
 		return nil, job.BadInput(err)

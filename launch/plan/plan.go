@@ -12,7 +12,8 @@
 //
 // # Who decides
 //
-// The recipe, and for its unset keys job.Spec.Choose. The machines that will train play no part.
+// The recipe, and for its unset keys recipe.Resolve, with the facts that this package collects. The machines that will
+// train play no part.
 package plan
 
 import (
@@ -20,11 +21,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 
 	"carillon/checkpoint"
 	"carillon/data"
+	"carillon/data/swap"
 	"carillon/internal/hub"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/model"
 	"carillon/model/backend"
 	"carillon/model/export"
@@ -34,53 +38,50 @@ import (
 
 // Plan is a job that is ready to train.
 type Plan struct {
-	Recipe job.Recipe
-	Spec   job.Spec           // with every setting; its models are folders
-	Base   model.Facts        // with the method
-	Init   export.InitWeights // the adapter of init_from, unless the plan continues a checkpoint
-	Resume bool               // the job may have checkpoints, and continues from the newest one
+	Recipe   recipe.Recipe
+	Spec     job.Spec           // with every setting; its models are folders
+	Settings []recipe.Setting   // where each value of Spec came from
+	Base     model.Facts        // with the method
+	Init     export.InitWeights // the adapter of init_from, unless the plan continues a checkpoint
+	Resume   bool               // the job may have checkpoints, and continues from the newest one
 
+	facts           recipe.Facts // what Spec was resolved with
 	weightsOptional bool         // see MakePreview
 	noWeights       error        // see CheckWeights
 	corpus          *data.Corpus // nil: not read yet
 	tokenized       *data.Tokenized
-	chosen          []job.Choice // automatic settings beyond those of job.Spec.Chosen
-	notes           []string     // about the models
+	notes           []string // about the recipe and the models
 }
 
 // Make makes the plan of a new job.
-func Make(ctx context.Context, env run.Env, recipe job.Recipe) (*Plan, error) {
-	return makeNew(ctx, env, recipe, false)
+func Make(ctx context.Context, env run.Env, r recipe.Recipe) (*Plan, error) {
+	return makeNew(ctx, env, r, false)
 }
 
 // MakePreview is Make, but only warns if the base model has no weights. Such a plan shows the data and the settings, and
 // cannot be trained.
-func MakePreview(ctx context.Context, env run.Env, recipe job.Recipe) (*Plan, error) {
-	return makeNew(ctx, env, recipe, true)
+func MakePreview(ctx context.Context, env run.Env, r recipe.Recipe) (*Plan, error) {
+	return makeNew(ctx, env, r, true)
 }
 
-func makeNew(ctx context.Context, env run.Env, recipe job.Recipe, weightsOptional bool) (*Plan, error) {
-	p, err := locate(ctx, env, recipe)
-	if err != nil {
-		return nil, job.BadInput(err)
-	}
+func makeNew(ctx context.Context, env run.Env, r recipe.Recipe, weightsOptional bool) (*Plan, error) {
+	p := newPlan(r)
 	p.weightsOptional = weightsOptional
-	for _, step := range []func(context.Context, run.Env) error{p.readData, p.choose, p.inspectNew, p.loadInit, p.tokenize} {
-		if err := step(ctx, env); err != nil {
+
+	// Each stage learns facts that the next one needs.
+	stages := []func(context.Context, run.Env) error{
+		p.locate, p.readAdapter, p.readData, p.measure, p.inspectNew, p.loadInit, p.tokenize, p.describeRows,
+	}
+	for _, stage := range stages {
+		if err := stage(ctx, env); err != nil {
 			return nil, job.BadInput(err)
 		}
-	}
-	p.Spec.Input.AnswerLength = cmp.Or(p.Spec.MaxCompletionLength, p.Report().LongestAnswer)
-	p.Spec.GroupRows = p.Report().GroupRows
-	if p.Spec.GroupRows > 0 { // the memory depends on it
-		if err := p.inspectBase(ctx); err != nil {
-			return nil, job.BadInput(err)
+		if err := p.resolve(); err != nil {
+			return nil, err
 		}
 	}
-	if p.Spec.TaskType.HasClasses() && !p.Spec.IsFitted() && model.HeadHasBias(p.Spec.BaseModel, p.Spec.TaskType) {
-		p.Spec.HeadBias = p.tokenized.HeadBias()
-	}
-	if err := p.chooseMetric(); err != nil {
+
+	if err := p.checkMetric(); err != nil {
 		return nil, job.BadInput(err)
 	}
 	p.noteBase()
@@ -88,16 +89,24 @@ func makeNew(ctx context.Context, env run.Env, recipe job.Recipe, weightsOptiona
 }
 
 // Continue makes the plan of a job that has a checkpoint with the spec saved.
-func Continue(ctx context.Context, env run.Env, recipe job.Recipe, saved job.Spec) (*Plan, error) {
-	p, err := locate(ctx, env, recipe)
-	if err != nil {
+func Continue(ctx context.Context, env run.Env, r recipe.Recipe, saved job.Spec) (*Plan, error) {
+	p := newPlan(r)
+	p.Resume = true
+	if err := p.locate(ctx, env); err != nil {
 		return nil, job.BadInput(err)
 	}
-	p.Spec, p.Resume = p.Spec.WithResolved(saved), true
+
 	if p.Spec.ChatTemplate != saved.ChatTemplate {
-		if p.Spec.ChatTemplate, err = p.templateAsSaved(); err != nil {
+		template, err := p.templateAsSaved()
+		if err != nil {
 			return nil, job.BadInput(err)
 		}
+		p.facts.Files.ChatTemplate = template
+	}
+
+	p.facts.Saved = &saved
+	if err := p.resolve(); err != nil {
+		return nil, err
 	}
 	if err := p.inspect(ctx); err != nil {
 		return nil, job.BadInput(err)
@@ -105,29 +114,110 @@ func Continue(ctx context.Context, env run.Env, recipe job.Recipe, saved job.Spe
 	return p, job.BadInput(p.checkMetric())
 }
 
-// locate validates a recipe, and fetches the models that it names.
-func locate(ctx context.Context, env run.Env, recipe job.Recipe) (*Plan, error) {
-	p := &Plan{Recipe: recipe, Spec: recipe.Spec()}
-	p.Recipe.Name = cmp.Or(recipe.Name, "job")
-	if err := cmp.Or(recipe.Validate(), backend.CheckName(env.Backend)); err != nil {
-		return nil, err
-	}
+func newPlan(r recipe.Recipe) *Plan {
+	p := &Plan{Recipe: r, notes: r.Replaced()}
+	p.Recipe.Name = cmp.Or(r.Name, "job")
+	return p
+}
+
+// With returns a copy of the plan with changes to keys that are outside the job's identity, such as nodes or store.
+func (p *Plan) With(changes ...string) (*Plan, error) {
+	changed := *p
+
 	var err error
-	if p.Spec, err = data.WithSwapLists(p.Spec); err != nil {
+	if changed.Recipe, err = p.Recipe.With(changes...); err != nil {
 		return nil, err
 	}
-	if recipe.Untrusted && p.Spec.RunsPrograms() && !env.AllowPrograms {
-		return nil, grader.ErrNotAllowed
-	}
-	if p.Spec.Graders, err = grader.WithPrograms(p.Spec.Graders); err != nil {
+	if err := changed.resolve(); err != nil {
 		return nil, err
 	}
-	if _, isName := hub.ParseName(hub.Model, p.Spec.InitFrom); isName { // a resumed job does not need its folder
-		if err := env.Locate(ctx, &p.Spec.InitFrom); err != nil {
+
+	if diff := recipe.Differences(changed.Spec, p.Spec); diff != nil {
+		return nil, fmt.Errorf("a changed plan must be the same job: %s", diff[0])
+	}
+	return &changed, nil
+}
+
+// ForRun returns a copy of the plan for one run, which pauses after a step unless that is 0. Its base model and its probes
+// have absolute paths, so that the nodes and the result find them from any directory.
+func (p *Plan) ForRun(pauseAfter uint64) (*Plan, error) {
+	base, err := filepath.Abs(p.Spec.BaseModel)
+	if err != nil {
+		return nil, err
+	}
+
+	var changes []string
+	if p.Spec.Probes != "" {
+		probes, err := filepath.Abs(p.Spec.Probes)
+		if err != nil {
 			return nil, err
 		}
+		changes = append(changes, "probes="+probes)
 	}
-	return p, env.Locate(ctx, &p.Spec.BaseModel)
+
+	located := *p
+	located.facts.Base.Dir = base
+	located.facts.PauseAfter = pauseAfter
+	return located.With(changes...)
+}
+
+// resolve makes the spec for the facts that are known so far.
+func (p *Plan) resolve() (err error) {
+	p.Spec, p.Settings, err = recipe.Resolve(p.Recipe, p.facts)
+	return err
+}
+
+// locate checks the recipe, reads the small files that it names, and fetches its models.
+func (p *Plan) locate(ctx context.Context, env run.Env) (err error) {
+	if err := p.resolve(); err != nil {
+		return err
+	}
+	if err := backend.CheckName(env.Backend); err != nil {
+		return err
+	}
+
+	if p.Spec.Swap != "" {
+		lists, err := swap.Open(p.Spec.Swap)
+		if err != nil {
+			return fmt.Errorf("swap: %w", err)
+		}
+		p.facts.Files.Swap = lists.String()
+	}
+
+	if p.Recipe.Untrusted && p.Spec.RunsPrograms() && !env.AllowPrograms {
+		return grader.ErrNotAllowed
+	}
+	if p.facts.Files.Graders, err = grader.WithPrograms(p.Spec.Graders); err != nil {
+		return err
+	}
+
+	if _, isName := hub.ParseName(hub.Model, p.Spec.InitFrom); isName { // a resumed job does not need its folder
+		p.facts.Adapter.Dir = p.Spec.InitFrom
+		if err := env.Locate(ctx, &p.facts.Adapter.Dir); err != nil {
+			return err
+		}
+	}
+
+	p.facts.Base.Dir = p.Spec.BaseModel
+	if err := env.Locate(ctx, &p.facts.Base.Dir); err != nil {
+		return err
+	}
+	return p.resolve()
+}
+
+// readAdapter reads the configuration of the adapter that init_from names, if any.
+func (p *Plan) readAdapter(context.Context, run.Env) error {
+	if p.Spec.InitFrom == "" {
+		return nil
+	}
+	if _, err := model.KindOf(p.Spec.BaseModel); err != nil { // a missing model is reported first
+		return err
+	}
+
+	info, _, err := export.OpenInitFrom(p.Spec.Tuning, p.Spec.BaseModel)
+	p.facts.Adapter.Tuning = &info.Tuning
+	p.facts.Adapter.Pooling = info.Pooling
+	return err
 }
 
 // inspectNew is inspect for a new job, whose base model may lack its weights in a preview.
@@ -147,14 +237,9 @@ func (p *Plan) CheckWeights() error { return job.BadInput(p.noWeights) }
 
 // inspect checks the method and the lengths against the base model.
 func (p *Plan) inspect(ctx context.Context) (err error) {
-	if err := p.choosePooling(); err != nil {
-		return err
-	}
-	s := p.Spec
-	if err := s.Validate(); err != nil { // some keys depend on the task
-		return err
-	}
 	err = p.inspectBase(ctx)
+	s := p.Spec
+
 	switch {
 	case err != nil:
 		return err
@@ -177,7 +262,7 @@ func (p *Plan) loadInit(_ context.Context, env run.Env) (err error) {
 		return nil
 	}
 	p.Init, err = export.LoadInitWeights(model.SettingsOf(p.Spec), p.Base.Hash, p.Trainables())
-	p.Spec.InitSHA256 = p.Init.SHA256
+	p.facts.Adapter.SHA256 = p.Init.SHA256
 	if p.Init.Note != "" {
 		p.notes = append(p.notes, "init_from: "+p.Init.Note)
 	}

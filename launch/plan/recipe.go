@@ -12,10 +12,16 @@ import (
 
 // Commented returns a short recipe of a plan: its chosen settings, each with a comment.
 func (p *Plan) Commented() ([]byte, error) {
+	values := map[string]any{
+		"Spec":     p.Spec,
+		"Recipe":   p.Recipe,
+		"Base":     hub.Portable(p.Spec.BaseModel),
+		"Examples": p.corpus.Len(),
+		"Trains":   !p.Spec.IsFitted(),
+	}
+
 	var b bytes.Buffer
-	spec := p.Spec
-	spec.BaseModel, spec.Swap = hub.Portable(spec.BaseModel), p.Recipe.Spec().Swap
-	err := recipeTemplate.Execute(&b, map[string]any{"Spec": spec, "Examples": p.corpus.Len(), "Trains": !spec.IsFitted()})
+	err := recipeTemplate.Execute(&b, values)
 	return b.Bytes(), err
 }
 
@@ -24,7 +30,7 @@ var recipeTemplate = template.Must(template.New("recipe").Funcs(template.FuncMap
 	"short": func(x float64) string { return strconv.FormatFloat(x, 'g', 2, 64) },
 	"list":  func(all []int) string { return strings.ReplaceAll(fmt.Sprint(all), " ", ", ") },
 }).Parse(`# All keys: docs/reference/recipe.md
-base_model: {{quote .Spec.BaseModel}}
+base_model: {{quote .Base}}
 datasets:
 {{- range .Spec.Datasets}}
 {{- range $i, $line := .Lines}}
@@ -37,7 +43,7 @@ balance_by: {{quote .}}
 {{- with .Spec.SplitBy}}
 split_by: {{quote .}}
 {{- end}}
-{{- with .Spec.Swap}}
+{{- with .Recipe.Spec.Swap}}
 swap: {{quote .}}
 {{- end}}
 {{- with .Spec.Baseline}}
@@ -47,7 +53,7 @@ val_set_size: {{.Spec.ValSetSize}} # the fraction of the {{.Examples}} examples 
 method: {{.Spec.Method}}
 # sequence_len: {{.Spec.SequenceLen}} # in tokens, derived from the data; if you set it, it also truncates inputs at inference
 # length_buckets: {{list .Spec.LengthBuckets}} # each example is padded to the smallest length that fits
-{{- if .Spec.Auto.Target}}
+{{- if and .Spec.MaxTargetLength (not (.Recipe.Has "max_target_length"))}}
 # max_target_length: {{.Spec.MaxTargetLength}} # each target is padded to this length
 {{- end}}
 {{- if .Trains}}

@@ -33,7 +33,7 @@ func InheritSection(tuning job.Tuning, baseDir string) (job.Tuning, error) {
 		return tuning, nil
 	}
 
-	info, _, err := openInitFrom(tuning, baseDir)
+	info, _, err := OpenInitFrom(tuning, baseDir)
 	if err != nil {
 		return tuning, err
 	}
@@ -41,8 +41,8 @@ func InheritSection(tuning job.Tuning, baseDir string) (job.Tuning, error) {
 	return tuning.WithSectionsOf(info.Tuning), nil
 }
 
-// openInitFrom opens the init_from adapter, which must be of the job's method.
-func openInitFrom(tuning job.Tuning, baseDir string) (AdapterInfo, []safetensors.Tensor, error) {
+// OpenInitFrom opens the init_from adapter, which must be of the job's method.
+func OpenInitFrom(tuning job.Tuning, baseDir string) (AdapterInfo, []safetensors.Tensor, error) {
 	info, tensors, err := openRenamed(tuning.InitFrom, baseDir)
 	if err != nil {
 		return info, nil, fmt.Errorf("init_from: %w", err)
@@ -62,7 +62,7 @@ func LoadInitWeights(settings model.Settings, base [sha256.Size]byte, trainables
 	if settings.InitFrom == "" {
 		return InitWeights{}, nil
 	}
-	info, tensors, err := openInitFrom(settings.Tuning, settings.BaseModel)
+	info, tensors, err := OpenInitFrom(settings.Tuning, settings.BaseModel)
 	if err != nil {
 		return InitWeights{}, err
 	}

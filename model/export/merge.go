@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"carillon/internal/safetensors"
+	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model"
@@ -108,7 +109,7 @@ func newMerging(base *safetensors.Dir, baseDir string, settings Settings, traine
 	}
 	m := &merger{base: base, tensors: map[string]string{}, trained: map[string]safetensors.Tensor{}, used: map[string]bool{}}
 	var ok bool
-	if m.method, ok = method.(methods.Merger); !ok && !settings.ExportsFullModelFor(settings.TaskType) {
+	if m.method, ok = method.(methods.Merger); !ok && !job.ExportsFullModel(settings.Method, settings.TaskType) {
 		return nil, nil, fmt.Errorf("method %s changes more than weights, so it cannot be merged; use the adapter with the base model",
 			settings.Method)
 	}

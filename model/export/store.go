@@ -155,7 +155,7 @@ func fromWeights(m checkpoint.Manifest, weights []float32, out, baseDir string) 
 	switch {
 	case settings.Method == "full" && settings.UnfrozenParameters == nil:
 		return fullyTrained(out, baseDir, settings, tensors)
-	case settings.ExportsFullModelFor(settings.TaskType):
+	case job.ExportsFullModel(settings.Method, settings.TaskType):
 		return mergeWeights(out, baseDir, settings, tensors, shardSize, nil)
 	}
 

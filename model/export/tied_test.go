@@ -74,7 +74,7 @@ func TestExportOfAnOutputLayer(t *testing.T) {
 			base, out, back := filepath.Join("..", "testdata", name), filepath.Join(t.TempDir(), "out"), filepath.Join(t.TempDir(), "back")
 			spec := Settings{
 				TaskType: task,
-				Tuning:   job.Tuning{Method: "feature", Feature: &job.Feature{}},
+				Tuning:   job.Tuning{Method: "feature"},
 			}
 			session := spec.ForSession()
 			session.BaseModel = base

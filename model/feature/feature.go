@@ -80,7 +80,7 @@ func PoolingOf(settings model.Settings) string {
 	if !settings.TaskType.PerText() {
 		return nn.NoPooling
 	}
-	return settings.Feature.Pooling
+	return settings.Pooling
 }
 
 // encode returns the vectors of the examples.

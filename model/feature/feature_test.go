@@ -1,7 +1,6 @@
 package feature
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +16,7 @@ import (
 	"carillon/data"
 	"carillon/internal/tokenizer"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model"
@@ -56,12 +56,12 @@ func newJob(t *testing.T, base string, n int, record func(i int) string, keys st
 	if err := os.WriteFile(path, []byte(lines.String()), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	spec := must(job.Parse("tiny.yaml",
+	r := must(recipe.Parse("tiny.yaml",
 		fmt.Appendf(nil, "base_model: %s\nmethod: feature\ndatasets: [{path: %s}]\nval_set_size: 12\nsequence_len: 48\n%s\n",
 			base, path, keys)))
-	spec.Feature.Pooling = cmp.Or(spec.Feature.Pooling, "mean") // as package plan does
-	corpus := must(data.Load(t.Context(), spec, nil))
-	spec = must(corpus.Resolve(spec, must(model.KindOf(base)) == tasks.EncoderDecoder))
+	facts := &recipe.Facts{Base: recipe.Base{Dir: base}}
+	corpus := must(data.Open(t.Context(), r, facts, tasks.Decoder, nil))
+	spec := must(corpus.Resolve(r, facts, must(model.KindOf(base)) == tasks.EncoderDecoder))
 	tokenized := must(corpus.Tokenize(t.Context(), spec, data.Model{Tokenizer: must(tokenizer.Open(base, "")), VocabSize: infertest.Vocab},
 		nil))
 	must(tokenized.Write(path + ".shard"))
@@ -150,7 +150,7 @@ func TestASecondRunReadsNothing(t *testing.T) {
 	if _, batches := train(t, be, j); batches != 0 {
 		t.Errorf("with another seed: %d batches; want none", batches)
 	}
-	j.Settings.Feature.Pooling = "last"
+	j.Settings.Pooling = "last"
 	if _, batches := train(t, be, j); batches == 0 {
 		t.Error("another pooling took the vectors of the first")
 	}
@@ -192,7 +192,7 @@ func TestOnlyTheTrainingExamplesDecideTheBits(t *testing.T) {
 // A saved classifier has the loss that was reported.
 func TestAClassifierIsReadBack(t *testing.T) {
 	be := backendtest.Go(t)
-	j := newJob(t, tinyBase(t, be), 72, class, "feature: {pooling: cls}")
+	j := newJob(t, tinyBase(t, be), 72, class, "pooling: cls")
 	r, _ := train(t, be, j)
 	training, _ := examplesOf(j.Data)
 	if loss, _ := score(be, j, training); !(math.Abs(loss-r.Loss) < 1e-6) { // its batches have other shapes

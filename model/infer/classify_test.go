@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/model/infer"
 	"carillon/model/infer/infertest"
@@ -14,7 +15,7 @@ import (
 // A classifier refuses to generate text, whether it is an adapter or a full model.
 func TestAClassifierCompletesNothing(t *testing.T) {
 	be, base, _ := tiny(t)
-	spec := job.NewRecipe(base, job.Dataset{Path: "none.csv"}).Spec()
+	spec := recipe.New(base, job.Dataset{Path: "none.csv"}).Spec()
 	spec.TaskType, spec.Labels = tasks.SeqCls, []string{"dull", "clear", "loud"}
 	for _, method := range []string{"lora", "full"} {
 		dir := filepath.Join(t.TempDir(), method)

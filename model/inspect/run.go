@@ -9,6 +9,7 @@ import (
 	"carillon/checkpoint"
 	"carillon/internal/safetensors"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/objstore"
 	"carillon/objstore/dir"
 )
@@ -56,7 +57,7 @@ func latestJob(ctx context.Context, store objstore.Store, id job.ID) (Job, error
 	for _, p := range m.Params {
 		j.Parameters += safetensors.Info{Shape: p.Shape}.Size()
 	}
-	spec, err := job.DecodeSpec(m.Spec)
+	spec, err := recipe.DecodeSpec(m.Spec)
 	j.Method, j.Base = spec.Method, spec.BaseModel
 	return j, err
 }

@@ -12,6 +12,7 @@ import (
 
 	"carillon/internal/hub"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/model/export"
 	"carillon/model/inspect"
@@ -26,7 +27,8 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	spec, scores := ofRun(filepath.Dir(filepath.Clean(dir)))
+	saved, scores := ofRun(filepath.Dir(filepath.Clean(dir)))
+	spec := saved.Spec()
 	task := cmp.Or(r.Task, spec.TaskType)
 	base, revision := hub.SplitRevision(r.Base)
 	if base == "" {
@@ -87,7 +89,7 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 			input.ChatTemplateKwargs)
 	}
 	if spec.Method != "" {
-		settings, err := settingsOf(spec)
+		settings, err := settingsOf(saved)
 		if err != nil {
 			return "", err
 		}
@@ -134,51 +136,40 @@ func usage(library string, task tasks.Task, name, base string, r inspect.Report)
 	return fmt.Sprintf("from transformers import AutoModel%s\n\nmodel = AutoModel%[1]s.from_pretrained(%q)\n", loader, name)
 }
 
-// ofRun returns the settings of the run in dir, and its scores as text; nothing if dir is not a run.
-func ofRun(dir string) (spec job.Spec, scores string) {
+// ofRun returns the recipe of the run in dir, and its scores as text; nothing if dir is not a run.
+func ofRun(dir string) (saved recipe.Recipe, scores string) {
 	r, err := run.Open(dir)
 	if err != nil {
-		return spec, ""
+		return saved, ""
 	}
-	if recipe, err := r.Settings(); err == nil {
-		spec = recipe.Spec()
+
+	if settings, err := r.Settings(); err == nil {
+		saved = settings
 	}
-	if trained, err := job.DecodeSpec(r.Origin.Spec); err == nil { // the recipe has an automatic rate only as a comment
-		spec.HeadLearningRate, spec.Auto.HeadRate = trained.HeadLearningRate, false
+	if trained, err := recipe.DecodeSpec(r.Origin.Spec); err == nil && trained.HeadLearningRate > 0 {
+		// The recipe has a chosen rate only as a comment. A rate that was trained with is valid.
+		saved, _ = saved.With(fmt.Sprint("head_learning_rate=", trained.HeadLearningRate))
 	}
+
 	switch {
 	case r.Scores != nil:
-		return spec, r.Scores.Main().String()
+		return saved, r.Scores.Main().String()
 	case r.Loss != nil:
-		return spec, fmt.Sprintf("training %s after %d steps", r.Task.LossName().Format(*r.Loss), r.Steps)
+		return saved, fmt.Sprintf("training %s after %d steps", r.Task.LossName().Format(*r.Loss), r.Steps)
 	}
-	return spec, ""
+	return saved, ""
 }
 
-// settingsOf returns a recipe without names of files and machines.
-func settingsOf(spec job.Spec) (string, error) {
-	text, err := spec.YAML()
-	if err != nil {
-		return "", err
+// settingsOf returns a recipe's text without names of files and machines.
+func settingsOf(r recipe.Recipe) (string, error) {
+	if strings.HasSuffix(r.Spec().ChatTemplate, ".jinja") {
+		r = r.Without("chat_template")
 	}
-	var keys yaml.Node
-	if err := yaml.Unmarshal(text, &keys); err != nil {
-		return "", err
-	}
-	all := keys.Content[0]
-	private := map[string]bool{
-		"datasets": true, "test_datasets": true, "output_dir": true, "store": true, "init_from": true, "base_model": true, "nodes": true,
-		"min_nodes": true, "max_nodes": true, "watch": true, "probes": true,
-		"chat_template": strings.HasSuffix(spec.ChatTemplate, ".jinja"),
-	}
-	kept := all.Content[:0]
-	for i := 0; i+1 < len(all.Content); i += 2 {
-		if !private[all.Content[i].Value] {
-			kept = append(kept, all.Content[i], all.Content[i+1])
-		}
-	}
-	all.Content = kept
-	text, err = yaml.Marshal(&keys)
+
+	r = r.Without(
+		"base_model", "init_from", "datasets", "test_datasets", "watch", "probes", "output_dir", "store", "nodes", "min_nodes", "max_nodes",
+	)
+	text, err := r.YAML()
 	return string(text), err
 }
 

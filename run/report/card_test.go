@@ -5,17 +5,18 @@ import (
 	"testing"
 
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/model/inspect"
 )
 
 func TestACardNamesNoLocalFiles(t *testing.T) {
-	recipe, err := job.NewRecipe("/home/ann/base", job.Dataset{Path: "/home/ann/train.jsonl"}).
+	recipe, err := recipe.New("/home/ann/base", job.Dataset{Path: "/home/ann/train.jsonl"}).
 		With("watch=/home/ann/old.jsonl", "probes=/home/ann/probes.jsonl", "output_dir=/home/ann/out")
 	if err != nil {
 		t.Fatal(err)
 	}
-	settings, err := settingsOf(recipe.Spec())
+	settings, err := settingsOf(recipe)
 	if err != nil || strings.Contains(settings, "/home/ann") {
 		t.Errorf("error %v; the card has these settings:\n%s", err, settings)
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/metrics"
 	"carillon/run"
 )
@@ -107,7 +108,7 @@ func ForgettingWarning(objective job.Objective, tuning job.Tuning, watchLimit fl
 func remedies(objective job.Objective, tuning job.Tuning) (all []string) {
 	if objective.KLWeight > 0 {
 		all = append(all, "raise kl_weight")
-	} else if objective.TaskType.Accepts("kl_weight") {
+	} else if recipe.Accepts(objective.TaskType, "kl_weight") {
 		all = append(all, "set kl_weight: 1")
 	}
 	if objective.TaskType.ComparesAnswers() { // it can only replay records like its own

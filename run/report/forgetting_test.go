@@ -40,7 +40,7 @@ func TestForgettingWarning(t *testing.T) {
 			Tuning:    job.Tuning{Method: "lora"},
 		}, ""}, // 6 % of the error before
 	} {
-		got := ForgettingWarning(tt.spec.Objective, tt.spec.Tuning, tt.spec.ForgettingLimit(), f)
+		got := ForgettingWarning(tt.spec.Objective, tt.spec.Tuning, tt.spec.WatchLimit, f)
 		if !strings.HasSuffix(got, tt.end) || (got == "") != (tt.end == "") {
 			t.Errorf("%s with %s: the warning is %q, want the end %q", tt.spec.TaskType, tt.spec.Method, got, tt.end)
 		}

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/run"
@@ -40,7 +40,8 @@ func TestWrite(t *testing.T) {
 	scores := answered([2][2]int{{1, 0}, {1, 1}})
 	scores.Labels[1], scores.Records, scores.LeftOut = "<script>", 4, map[string]int{"no <class>": 1}
 	r := &run.Run{Dir: t.TempDir(), Export: "out/adapter", Record: run.Record{
-		Recipe: []byte(`{"method": "lora <&>"}`), Chosen: []job.Choice{{Key: "num_epochs", Value: "3", Reason: "as usual"}},
+		Recipe:          []byte(`{"method": "lora <&>"}`),
+		Sources:         []recipe.Setting{{Key: "num_epochs", Value: []byte("3"), Reason: "as usual", Chosen: true}},
 		CrossValidation: &metrics.Headline{Metric: metrics.Accuracy, Estimate: metrics.Estimate{Value: 0.757}, Examples: 700},
 		Job:             "train", Task: tasks.SeqCls, ValidationLoss: new(1.75), Scores: scores, Ended: time.Now(),
 		Files: run.Files{Recipe: "mails.yaml"}, NotReproducible: true,

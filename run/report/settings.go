@@ -35,8 +35,10 @@ func settings(r run.Record) *Table {
 		}
 		t.Rows = append(t.Rows, []string{key, value, "set by you"})
 	}
-	for _, c := range r.Chosen {
-		t.Rows = append(t.Rows, []string{c.Key, c.Value, c.Reason})
+	for _, s := range r.Sources {
+		if s.Chosen {
+			t.Rows = append(t.Rows, []string{s.Key, s.Text(), s.Reason})
+		}
 	}
 	return t
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/run"
@@ -73,13 +74,14 @@ func (t Training) Advise() *run.Advice {
 	case text == "":
 		return nil
 	case t.Spec.IsFitted():
-		return try("Try a method that trains the model itself", "method=lora",
-			fmt.Sprintf("learning_rate=%g", job.Spec{
-				Objective: job.Objective{TaskType: t.Spec.TaskType},
-				Tuning:    job.Tuning{Method: "lora"},
-			}.DefaultLearningRate(t.Width)))
+		rate := recipe.LearningRate(job.Tuning{Method: "lora"}, t.Spec.TaskType, t.Width)
+		set := []string{"method=lora", fmt.Sprintf("learning_rate=%g", rate)}
+		if slices.ContainsFunc(t.Sources, func(s recipe.Setting) bool { return s.Key == "pooling" && s.Source != recipe.FromDefault }) {
+			set = append(set, "pooling=")
+		}
+		return try("Try a method that trains the model itself", set...)
 	case t.wasTooShort():
-		return try("Try more steps", fmt.Sprint("max_steps=", job.MinSteps))
+		return try("Try more steps", fmt.Sprint("max_steps=", recipe.MinSteps))
 	}
 	return try("Try another learning rate", fmt.Sprintf("learning_rate=%.2g", t.otherRate()))
 }
@@ -110,7 +112,7 @@ func (t Training) hasDiverged() bool {
 func (t Training) missedClass() (label string, missed bool) {
 	const enough = 5 // examples
 	isBalanced := t.Spec.Balance != "none" || len(t.Spec.ClassWeights) > 0
-	if t.Scores == nil || !t.Scores.Task.Accepts("balance") || isBalanced || t.rateIsFarTooLow() {
+	if t.Scores == nil || !recipe.Accepts(t.Scores.Task, "balance") || isBalanced || t.rateIsFarTooLow() {
 		return "", false
 	}
 	c := t.Scores.Confusion
@@ -124,13 +126,15 @@ func (t Training) missedClass() (label string, missed bool) {
 }
 
 // wasTooShort reports whether the run had too few steps to judge its learning rate. A rate near the default needs
-// job.MinSteps.
+// recipe.MinSteps.
 func (t Training) wasTooShort() bool {
 	usual := t.Spec.LearningRate < 2.5*t.defaultRate() // with little data the default is doubled
-	return !t.rateIsFarTooLow() && !t.hasDiverged() && (t.Steps < fewSteps || usual && t.Steps < job.MinSteps)
+	return !t.rateIsFarTooLow() && !t.hasDiverged() && (t.Steps < fewSteps || usual && t.Steps < recipe.MinSteps)
 }
 
-func (t Training) defaultRate() float64 { return t.Spec.DefaultLearningRate(t.Width) }
+func (t Training) defaultRate() float64 {
+	return recipe.LearningRate(t.Spec.Tuning, t.Spec.TaskType, t.Width)
+}
 
 func (t Training) rateIsFarTooLow() bool { return t.Spec.LearningRate < t.defaultRate()/2 }
 

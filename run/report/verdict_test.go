@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/run"
@@ -15,7 +16,7 @@ import (
 )
 
 func TestOtherRate(t *testing.T) {
-	usual := job.Spec{Tuning: job.Tuning{Method: "lora"}}.DefaultLearningRate(0)
+	usual := recipe.LearningRate(job.Tuning{Method: "lora"}, "", 0)
 	for _, tt := range []struct {
 		name             string
 		rate, last, want float64
@@ -78,13 +79,12 @@ func TestAdvice(t *testing.T) {
 		{"not evaluated", "lora", run.Record{}, `\nsha256  <nil>$`},
 	} {
 		tt.record.Steps = cmp.Or(tt.record.Steps, 100)
-		recipe, err := job.NewRecipe("base", job.Dataset{}).With("method=" + tt.method)
-		spec := recipe.Spec()
+		r, err := recipe.New("base", job.Dataset{}).With("method=" + tt.method)
 		if tt.record.Scores != nil {
-			spec.TaskType = tt.record.Scores.Task
+			r, err = r.With("task_type=" + string(tt.record.Scores.Task))
 		}
 		summary := strings.Join(Summary(&run.Run{Record: tt.record}), "\n")
-		got := fmt.Sprint(summary, " ", Training{Record: tt.record, Spec: spec.Choose(job.Facts{}), Curve: steps()}.Advise())
+		got := fmt.Sprint(summary, " ", Training{Record: tt.record, Spec: r.Spec(), Curve: steps()}.Advise())
 		if !regexp.MustCompile(tt.want).MatchString(got) {
 			t.Errorf("%s: %q, %v; want %s", tt.name, got, err, tt.want)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"carillon"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/objectives/grader"
 	"carillon/run"
 	"carillon/serve/httperr"
@@ -102,7 +103,7 @@ func (r Request) check() error {
 }
 
 func parseRecipe(id string, text []byte) (carillon.Recipe, error) {
-	r, err := job.ParseRecipe("carillon", text) // errors begin with this name
+	r, err := recipe.Parse("carillon", text) // errors begin with this name
 	r.Name = job.ID(id)
 	return r, err
 }
@@ -130,14 +131,14 @@ func (q *Queue) recipeText(r Request, id string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	recipe, err := parseRecipe(id, text)
+	parsed, err := parseRecipe(id, text)
 	if err != nil {
 		return nil, httperr.Invalid("carillon", "%s", positions.ReplaceAllString(err.Error(), ""))
 	}
-	if recipe.Spec().RunsPrograms() && !q.Env.AllowPrograms {
+	if parsed.Spec().RunsPrograms() && !q.Env.AllowPrograms {
 		return nil, httperr.Invalid("carillon.graders", "%v; expected built-in graders", grader.ErrNotAllowed)
 	}
-	return text, r.checkMarks(recipe.Spec())
+	return text, r.checkRemoteKeys(parsed.Spec())
 }
 
 // positions matches the places in the errors of a recipe that the client has never seen.
@@ -218,22 +219,18 @@ func (r Request) setOwnKeys(keys map[string]any) error {
 	return nil
 }
 
-// checkMarks returns an error if the request sets a key that clients may not. spec is that of the whole recipe.
-func (r Request) checkMarks(spec job.Spec) error {
+// checkRemoteKeys returns an error if the request sets a key that clients may not. spec is that of the whole recipe.
+func (r Request) checkRemoteKeys(spec job.Spec) error {
 	var dataset map[string]any
 	_ = json.Unmarshal(r.Carillon["dataset"], &dataset) // setFiles has checked it
 	text, _ := json.Marshal(r.Carillon)                 // it was JSON before
-	own, _ := job.ParseRecipe("carillon", text)         // it lacks keys, but resolves the other spellings of those that it has
-	written := own.WrittenKeys()
+	own, _ := recipe.Parse("carillon", text)            // it lacks keys, but resolves the other spellings of those that it has
+	written := own.Written()
 	for key := range dataset {
 		written = append(written, "datasets."+key)
 	}
 	for _, key := range written {
-		reason := "a request cannot set this key"
-		if mark := marks[key]; mark != nil {
-			reason = mark(spec)
-		}
-		if reason != "" {
+		if reason := recipe.RemoteProblem(key, spec); reason != "" {
 			return httperr.Invalid("carillon."+key, "%s", reason)
 		}
 	}

@@ -10,6 +10,8 @@ import (
 	"carillon"
 	"carillon/data"
 	"carillon/eval"
+	"carillon/job/recipe"
+	"carillon/job/tasks"
 	"carillon/model/feature/words"
 	"carillon/study/audit"
 )
@@ -25,10 +27,11 @@ func must[T any](x T, err error) T {
 
 // trained returns a bag of words for the data with the planted bias, and its validation examples.
 func trained(t *testing.T, changes ...string) (*carillon.Model, *carillon.Data) {
-	spec := must(must(carillon.LoadRecipe("../../recipes/repairs.yaml")).With(append(changes,
-		"datasets.path=../../recipes/data/repairs.csv")...)).Spec()
-	corpus, dir := must(data.Load(t.Context(), spec, nil)), t.TempDir()
-	spec = must(corpus.Resolve(spec, false))
+	r := must(must(carillon.LoadRecipe("../../recipes/repairs.yaml")).With(append(changes,
+		"datasets.path=../../recipes/data/repairs.csv")...))
+	facts, dir := &recipe.Facts{}, t.TempDir()
+	corpus := must(data.Open(t.Context(), r, facts, tasks.Decoder, nil))
+	spec := must(corpus.Resolve(r, facts, false))
 	fitted := must(words.Fit(corpus.Examples(), spec.Labels, 1))
 	fitted.InputFormat = spec.Input
 	must(0, fitted.Save(dir))

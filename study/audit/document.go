@@ -10,6 +10,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 	"github.com/jedib0t/go-pretty/v6/text"
 
+	"carillon/job/recipe"
 	"carillon/metrics"
 	"carillon/run/report"
 )
@@ -289,7 +290,7 @@ func (r *Report) remedies() []report.Section {
 			"swap: FILE adds copies of the training examples in which the words of your lists are swapped. "+
 				"It helps if the text names the group.")
 	}
-	if r.Task.Accepts("balance_by") {
+	if recipe.Accepts(r.Task, "balance_by") {
 		column := r.By
 		if column == "" || strings.ContainsAny(column, ",:") { // the key takes one column
 			column = "COLUMN"

@@ -52,14 +52,13 @@ func (c *comparison) defaultsOf(method string) []string {
 	if method == p.Spec.Method {
 		return nil
 	}
-	// that adapter fits the recipe's method only
-	changes := []string{"method=" + method, "init_from=", "init_sha256=", "save_dtype=float32"}
-	if job.IsFitted(method, p.Spec.TaskType) || p.Spec.Auto.Rate {
-		return changes
+
+	// The recipe's adapter and learning rate suit only its own method.
+	changes := []string{"method=" + method, "init_from=", "init_sha256=", "save_dtype=float32", "learning_rate=null"}
+	if p.Spec.IsFitted() {
+		changes = append(changes, "pooling=")
 	}
-	spec := p.Spec
-	_ = spec.Set("method", method) // the trial reports an unknown one
-	return append(changes, fmt.Sprint("learning_rate=", spec.DefaultLearningRate(p.Base.Width)))
+	return changes
 }
 
 // add fills in what the record of a trial's last run says.

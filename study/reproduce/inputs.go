@@ -11,6 +11,7 @@ import (
 
 	"carillon/internal/version"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/model"
 	"carillon/run"
 )
@@ -29,7 +30,7 @@ func (x *reproduction) compareInputs(ctx context.Context) error {
 		return err
 	}
 	x.compareSettings()
-	if id := fmt.Sprintf("%x", x.plan.Spec.Identity(x.plan.Base.Hash, hash)); id != x.run.Identity && x.result.Causes == nil {
+	if id := fmt.Sprintf("%x", recipe.Identity(x.plan.Spec, x.plan.Base.Hash, hash)); id != x.run.Identity && x.result.Causes == nil {
 		x.explainIdentity(hash.String())
 	}
 	return nil
@@ -72,7 +73,7 @@ func (x *reproduction) compareSettings() {
 		x.result.differsAt(x.firstStep())
 		x.result.add(InitialAdapter, "init_from %q has the hash %.12q, and the run's had %.12q", x.plan.Spec.InitFrom, now, then.InitSHA256)
 	}
-	diff := slices.DeleteFunc(x.plan.Spec.IdentityDiff(then), func(line string) bool {
+	diff := slices.DeleteFunc(recipe.Differences(x.plan.Spec, then), func(line string) bool {
 		key, _, _ := strings.Cut(line, " ")
 		return key == "init_from" || explained && slices.Contains(derivedKeys, key)
 	})

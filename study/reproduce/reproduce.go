@@ -27,6 +27,7 @@ import (
 
 	"carillon"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/run"
 )
 
@@ -104,12 +105,12 @@ func newDir(runDir, out string) (string, error) {
 
 // readRun reads what the run has recorded, and chooses the steps to compare.
 func (x *reproduction) readRun(ctx context.Context) error {
-	recipe, err := x.run.Settings()
+	saved, err := x.run.Settings()
 	if err != nil {
 		return err
 	}
-	x.spec = recipe.Spec()
-	if x.recorded, err = job.DecodeSpec(x.run.Origin.Spec); err != nil {
+	x.spec = saved.Spec()
+	if x.recorded, err = recipe.DecodeSpec(x.run.Origin.Spec); err != nil {
 		return job.BadInput(fmt.Errorf("%s: origin.spec: %w", x.run.Path(run.RecordFile), err))
 	}
 	switch {

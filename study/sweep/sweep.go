@@ -31,6 +31,7 @@ import (
 
 	"carillon"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/run"
 	"carillon/study/trial"
 )
@@ -68,7 +69,7 @@ func (c Config) Validate() error {
 			return fmt.Errorf("%s is named twice; put all its values in one list", d.Key)
 		case slices.Contains(fixedKeys, key):
 			return fmt.Errorf("%s decides what is measured, so it must be the same in all trials", d.Key)
-		case !job.IsInIdentity(key):
+		case !recipe.IsInIdentity(key):
 			return fmt.Errorf("%s does not change what is trained, so all trials would be equal", d.Key)
 		}
 	}
@@ -102,7 +103,7 @@ func withoutTestSet(p *carillon.Plan) []string {
 	if p.Spec.TestDatasets == nil {
 		return nil
 	}
-	return []string{"test_datasets=[]", fmt.Sprint("val_set_size=", cmp.Or(job.ChooseValidation(p.Report().Examples), 0.2))}
+	return []string{"test_datasets=[]", fmt.Sprint("val_set_size=", cmp.Or(recipe.ValidationSize(p.Report().Examples), 0.2))}
 }
 
 func open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, common ...string) (_ *sweep, err error) {

@@ -12,6 +12,7 @@ import (
 	"carillon/internal/bounded"
 	"carillon/internal/durable"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/run/report"
 )
 
@@ -59,7 +60,7 @@ func (s *Series) claim(now record) error {
 }
 
 func (r record) differences(earlier record) []string {
-	diff := r.Spec.IdentityDiff(earlier.Spec)
+	diff := recipe.Differences(r.Spec, earlier.Spec)
 	if r.Question != earlier.Question {
 		diff = append(diff, fmt.Sprintf("the trials are %q here and %q there", r.Question, earlier.Question))
 	}

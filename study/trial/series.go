@@ -95,14 +95,10 @@ func (s *Series) choosingMetric() string {
 	return s.Metric.Key
 }
 
-// Vary returns a recipe with changes. It keeps the warm-up if the learning rate changes, and the validation examples if the
-// seed does.
+// Vary returns a recipe with changes. It keeps the validation examples if the seed changes.
 func Vary(recipe carillon.Recipe, changes ...string) (carillon.Recipe, error) {
 	before := recipe.Spec()
 	recipe, err := recipe.With(changes...)
-	if before.Auto.Warmup {
-		recipe = recipe.WithWarmup()
-	}
 	if err == nil && recipe.Spec().SeedOfSplit() != before.SeedOfSplit() {
 		return recipe.With(fmt.Sprint("split_seed=", before.SeedOfSplit()))
 	}
@@ -116,9 +112,9 @@ func (s *Series) recipe(folder string, changes []string) (carillon.Recipe, error
 		return recipe, err
 	}
 	dir, spec := "output_dir="+s.Path(folder), recipe.Spec()
-	spec.TaskType = cmp.Or(spec.TaskType, s.Plan.Spec.TaskType)
+	task := cmp.Or(spec.TaskType, s.Plan.Spec.TaskType)
 	switch _, isLocal := s.Runner.(carillon.Local); {
-	case spec.IsFitted(): // the first run encodes the texts for all
+	case job.IsFitted(spec.Method, task): // the first run encodes the texts for all
 		return recipe.With(dir, "store="+cmp.Or(s.featureStore, s.Path(run.StoreDir)), "min_nodes=1", "max_nodes=0", "nodes=1")
 	case isLocal || s.Runner == nil: // these checkpoints are not worth a bucket
 		return recipe.With(dir, "store=")

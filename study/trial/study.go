@@ -12,6 +12,7 @@ import (
 	"carillon"
 	"carillon/eval"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/metrics"
 	"carillon/run"
 	"carillon/run/report"
@@ -80,7 +81,7 @@ func FoldsOf(r *carillon.Run) (folds []string, err error) {
 			continue
 		}
 		folds = nil
-		for fold := range min(n, job.MaxFolds) {
+		for fold := range min(n, recipe.MaxFolds) {
 			folds = append(folds, s.Path(Folder("", fold+1)))
 		}
 	}

@@ -5,11 +5,12 @@ import (
 	"testing"
 
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/metrics"
 )
 
 func TestVaryKeepsWarmupAndSplit(t *testing.T) {
-	recipe, err := Vary(job.NewRecipe("base", job.Dataset{Path: "d.csv"}), "learning_rate=0.5", "seed=7")
+	recipe, err := Vary(recipe.New("base", job.Dataset{Path: "d.csv"}), "learning_rate=0.5", "seed=7")
 	if s := recipe.Spec(); err != nil || s.WarmupRatio != 0.1 || s.Seed != 7 || s.SeedOfSplit() != 42 {
 		t.Errorf("got %+v, %v", s, err)
 	}

@@ -22,8 +22,13 @@ func (s *Series) WriteBest(ctx context.Context, changes []string) (string, error
 	if err != nil {
 		return "", err
 	}
-	p.Spec.Store = ""
-	name, err := run.WriteRecipe(s.Dir, "best", p.Spec)
+
+	best, err := p.With("store=")
+	if err != nil {
+		return "", err
+	}
+
+	name, err := run.WriteRecipe(s.Dir, "best", best.Recipe, best.Spec)
 	return s.Path(name), err
 }
 

@@ -22,7 +22,8 @@ var layers = []struct {
 	{"families methods objectives", "a model, what is trained in it and its loss are independent of each other"},
 	{"checkpoint shard nn", "what is saved, the tokenized examples and the layers are the same for every method"},
 	{"allreduce objstore metrics", "integer sums, stored objects and scores do not know where their numbers come from"},
-	{"job internal", "recipe, ids, random numbers and general-purpose packages, which everything above may use"},
+	{"job", "settings, recipes, tasks, ids and random numbers, which everything above may use"},
+	{"internal", "general-purpose packages know nothing about jobs"},
 }
 
 func TestLayers(t *testing.T) {

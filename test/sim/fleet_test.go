@@ -235,7 +235,7 @@ func TestJobWaitsBelowMinNodes(t *testing.T) {
 
 // The member's keys for the store expire. A machine with good keys saves the last checkpoint, or the best one.
 func TestMachineWithGoodKeysSaves(t *testing.T) {
-	for _, r := range []*recipe{plain, best} {
+	for _, r := range []*toyJob{plain, best} {
 		for _, keys := range []string{"", "max_nodes: 1\n"} {
 			scenario(t, usual, func(w *world) {
 				w.train(r, 1, "save_steps: 0\n"+keys, 2)[0].expired.Store(true)

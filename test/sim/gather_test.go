@@ -74,7 +74,7 @@ max_steps: 2
 graders: [{type: program, program: "#!/bin/sh\nexit 1"}]
 `
 		w.judge.excuse("a", grader.ErrNotAllowed.Error())
-		w.mustSubmit("a", &recipe{keys: keys}, "")
+		w.mustSubmit("a", &toyJob{keys: keys}, "")
 		w.mustFail("a", grader.ErrNotAllowed.Error())
 	})
 }

@@ -111,7 +111,7 @@ type life struct {
 	random *rand.Rand
 	tally  *tally
 
-	submitted   map[job.ID]*recipe // the last of each name
+	submitted   map[job.ID]*toyJob // the last of each name
 	hung        map[*machine]bool  // once
 	faults      []func()           // end the faults so far; each may be called again
 	disturbedAt atomic.Int64       // when the last fault struck or ended, in Unix nanoseconds
@@ -122,7 +122,7 @@ type life struct {
 const eventsOfLife = 12
 
 func (l *life) run() {
-	l.submitted, l.hung = map[job.ID]*recipe{}, map[*machine]bool{}
+	l.submitted, l.hung = map[job.ID]*toyJob{}, map[*machine]bool{}
 	l.addMachines(l.random.IntN(4))
 	for i := uint64(1); i <= eventsOfLife && !l.t.Failed(); i++ {
 		l.random = rand.New(rand.NewPCG(l.seed, i))              // an event does not depend on how those before it went

@@ -7,6 +7,7 @@ import (
 
 	"carillon/cluster/ledger"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/train/roster"
 )
 
@@ -128,7 +129,7 @@ type specCache map[string]job.Spec
 func (c specCache) of(j *ledger.Job) job.Spec {
 	spec, known := c[string(j.Info.Spec)]
 	if !known {
-		spec, _ = job.DecodeSpec(j.Info.Spec) // the leader has checked it
+		spec, _ = recipe.DecodeSpec(j.Info.Spec) // the leader has checked it
 		c[string(j.Info.Spec)] = spec
 	}
 	return spec

@@ -18,13 +18,14 @@ import (
 	"carillon/checkpoint"
 	"carillon/cluster/wire"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/shard"
 	"carillon/train"
 )
 
-// recipe is a job, and what it gives on one undisturbed machine.
-type recipe struct {
+// toyJob is a job, and what it gives on one undisturbed machine.
+type toyJob struct {
 	name string
 	keys string // YAML, beyond commonKeys
 
@@ -43,17 +44,17 @@ learning_rate: 0.01
 // The recipes of all lives. The last step of plain is no evaluation step, so both kinds of
 // evaluation happen.
 var (
-	plain   = &recipe{name: "plain", keys: "method: lora\nmax_steps: 20\neval_steps: 7\n"}
-	inParts = &recipe{name: "in parts", keys: "method: full\nmax_steps: 24\neval_steps: 0\n"}
-	best    = &recipe{name: "the best state", keys: "method: lora\nmax_steps: 18\neval_steps: 4\nload_best_model_at_end: true\n"}
-	patient = &recipe{
+	plain   = &toyJob{name: "plain", keys: "method: lora\nmax_steps: 20\neval_steps: 7\n"}
+	inParts = &toyJob{name: "in parts", keys: "method: full\nmax_steps: 24\neval_steps: 0\n"}
+	best    = &toyJob{name: "the best state", keys: "method: lora\nmax_steps: 18\neval_steps: 4\nload_best_model_at_end: true\n"}
+	patient = &toyJob{
 		name: "early stopping",
 		keys: "method: full\nmax_steps: 40\neval_steps: 3\nload_best_model_at_end: true\nearly_stopping_patience: 3\n",
 	}
-	gathered = &recipe{name: "gathered", keys: "task_type: embedding\nmethod: lora\nmax_steps: 20\neval_steps: 7\n"}
-	long     = &recipe{name: "long", keys: "method: lora\nmax_steps: 200\neval_steps: 0\n"}
-	wide     = &recipe{name: "wide", keys: "method: lora\nmax_steps: 200\neval_steps: 0\nlanes: 12\n"}
-	shortest = []*recipe{plain, inParts, best, patient, gathered}
+	gathered = &toyJob{name: "gathered", keys: "task_type: embedding\nmethod: lora\nmax_steps: 20\neval_steps: 7\n"}
+	long     = &toyJob{name: "long", keys: "method: lora\nmax_steps: 200\neval_steps: 0\n"}
+	wide     = &toyJob{name: "wide", keys: "method: lora\nmax_steps: 200\neval_steps: 0\nlanes: 12\n"}
+	shortest = []*toyJob{plain, inParts, best, patient, gathered}
 	recipes  = append(slices.Clip(shortest), long, wide)
 )
 
@@ -103,18 +104,19 @@ func buildShard(task tasks.Task) error {
 }
 
 // submission returns what a user submits under a name. The other keys must not change the result.
-func (r *recipe) submission(name job.ID, otherKeys string) wire.JobInfo {
+func (r *toyJob) submission(name job.ID, otherKeys string) wire.JobInfo {
 	keys := commonKeys + r.keys + otherKeys
 	if !strings.Contains(keys, "lanes:") {
 		keys += "lanes: 4\n"
 	}
-	spec, err := job.Parse("toy.yaml", []byte(keys))
+	parsed, err := recipe.Parse("toy.yaml", []byte(keys))
 	if err != nil {
 		panic(err)
 	}
+	spec := parsed.Spec()
 	var base [32]byte
 	shardHash := shardHashes[spec.TaskType]
-	identity := spec.Identity(base, shardHash)
+	identity := recipe.Identity(spec, base, shardHash)
 	return wire.JobInfo{
 		ID: name, Spec: spec.Encode(), Identity: hex.EncodeToString(identity[:]), DataHash: shardHash.String(),
 		BaseHash: hex.EncodeToString(base[:]),
@@ -124,7 +126,7 @@ func (r *recipe) submission(name job.ID, otherKeys string) wire.JobInfo {
 
 // recipeOf has the recipes by identity, once their undisturbed runs are known.
 var (
-	recipeOf    = map[string]*recipe{}
+	recipeOf    = map[string]*toyJob{}
 	undisturbed sync.Once
 )
 

@@ -23,7 +23,7 @@ func scenario(t *testing.T, s setup, script func(*world)) {
 }
 
 // train starts job a on new machines, which are its members in this order, and waits for a step.
-func (w *world) train(r *recipe, machines int, otherKeys string, step uint64) []*machine {
+func (w *world) train(r *toyJob, machines int, otherKeys string, step uint64) []*machine {
 	w.t.Helper()
 	all := w.addMachines(machines)
 	w.mustSubmit("a", r, fmt.Sprintf("nodes: %d\n%s", machines, otherKeys))
@@ -81,7 +81,7 @@ func TestNodeDiesInTheLastEvaluation(t *testing.T) {
 // A stop drops the last evaluation. The job is then not complete, and a resumed run makes up for it:
 // with load_best_model_at_end it chooses the result.
 func TestStopInTheLastEvaluation(t *testing.T) {
-	for _, r := range []*recipe{plain, best, patient} {
+	for _, r := range []*toyJob{plain, best, patient} {
 		runUndisturbed(t)
 		scenario(t, withSpares, func(w *world) {
 			w.train(r, 2, "", r.last.Step)
@@ -209,7 +209,7 @@ func TestCancelWhileTheStoreIsDown(t *testing.T) {
 
 // A queued job finds another one's checkpoints under its name, with more steps or with fewer.
 func TestJobRefusesTheCheckpointOfAnother(t *testing.T) {
-	for _, other := range []*recipe{best, inParts} {
+	for _, other := range []*toyJob{best, inParts} {
 		scenario(t, usual, func(w *world) {
 			w.mustSubmit("first", plain, "")
 			w.mustSubmit("a", plain, "")

@@ -284,7 +284,7 @@ func (w *world) flipStoredBit(r *rand.Rand) {
 }
 
 // checkResult checks that a job that has ended has the values of the undisturbed run, and its metrics no other step.
-func (w *world) checkResult(name job.ID, r *recipe) {
+func (w *world) checkResult(name job.ID, r *toyJob) {
 	m := w.bucket.latest(name)
 	if _, err := checkpoint.ReadVectors(w.ctx, w.bucket.Mem, m, make([]float32, size), nil, nil); err != nil || m.Hashes != r.last.Hashes {
 		w.errorf("the result has %+v, expected %+v: %v", m.Hashes, r.last.Hashes, err)

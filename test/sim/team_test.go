@@ -27,7 +27,7 @@ func inTeam(t *testing.T, s setup, machines int, script func(*world)) {
 }
 
 // enqueue submits a job that takes from least to most machines, as carillon submit does.
-func (w *world) enqueue(owner string, name job.ID, r *recipe, least, most int, s job.Scheduling) {
+func (w *world) enqueue(owner string, name job.ID, r *toyJob, least, most int, s job.Scheduling) {
 	w.note("%s submits %s: %s on %d to %d machines, %+v", owner, name, r.name, least, most, s)
 	info := r.submission(name, fmt.Sprintf("min_nodes: %d\nmax_nodes: %d\nnodes: %d\nsave_steps: 0\n", least, most, most))
 	info.Scheduling = s

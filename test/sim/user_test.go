@@ -33,7 +33,7 @@ func (g *coordinators) submit(info wire.JobInfo) error {
 }
 
 // submit submits a job to the cluster, or resumes it.
-func (w *world) submit(name job.ID, r *recipe, otherKeys string) error {
+func (w *world) submit(name job.ID, r *toyJob, otherKeys string) error {
 	w.note("submit %s: %s %s", name, r.name, strings.Fields(otherKeys))
 	if m := w.bucket.latest(name); m.Identity != "" && recipeOf[m.Identity] != r {
 		w.judge.excuse(name, sharedName...)
@@ -41,7 +41,7 @@ func (w *world) submit(name job.ID, r *recipe, otherKeys string) error {
 	return w.cluster.submit(r.submission(name, otherKeys))
 }
 
-func (w *world) mustSubmit(name job.ID, r *recipe, otherKeys string) {
+func (w *world) mustSubmit(name job.ID, r *toyJob, otherKeys string) {
 	w.t.Helper()
 	if err := w.submit(name, r, otherKeys); err != nil {
 		w.t.Fatal(err)
@@ -128,7 +128,7 @@ func (w *world) awaitStep(step uint64) {
 
 // trainLocally runs a job as carillon train does, on the cluster's store, and returns its end: nil
 // if all its nodes have ended before.
-func (w *world) trainLocally(name job.ID, r *recipe, otherKeys string, changes ...func(*machine)) *ledger.End {
+func (w *world) trainLocally(name job.ID, r *toyJob, otherKeys string, changes ...func(*machine)) *ledger.End {
 	w.note("train %s on a laptop: %s", name, r.name)
 	laptop := w.newMachine(fmt.Sprintf("laptop%d", w.names.Add(1)), changes...)
 	g, info := w.startCoordinators(laptop.name, 1, false), r.submission(name, otherKeys)

@@ -8,6 +8,7 @@ import (
 
 	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/model/backend/backendtest"
 	"carillon/model/infer/infertest"
 )
@@ -30,10 +31,10 @@ func TestDefaultsLearn(t *testing.T) {
 	if err := infertest.Make(backendtest.Go(t), base, strings.Replace(tiny, `"n_layer": 1`, `"n_layer": 2`, 1), 280, 1); err != nil {
 		t.Fatal(err)
 	}
-	recipe := fmt.Sprintf("base_model: %q\ndatasets: [{path: %q}]\ntest_datasets: [{path: %q}]\nmethod: lora\n",
+	keys := fmt.Sprintf("base_model: %q\ndatasets: [{path: %q}]\ntest_datasets: [{path: %q}]\nmethod: lora\n",
 		base, filepath.Join(dir, "train.jsonl"), filepath.Join(dir, "test.jsonl"))
 	r := start(t, job.Spec{}, 2, "")
-	parsed, err := job.ParseRecipe("recipe.yaml", fmt.Appendf(nil, "%snodes: 2\noutput_dir: %q\n", recipe, r.Spec.OutputDir))
+	parsed, err := recipe.Parse("recipe.yaml", fmt.Appendf(nil, "%snodes: 2\noutput_dir: %q\n", keys, r.Spec.OutputDir))
 	if err != nil {
 		t.Fatal(err)
 	}

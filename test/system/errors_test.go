@@ -44,10 +44,7 @@ func TestOutputOfAnotherJobIsRefused(t *testing.T) {
 	} {
 		t.Run(tt.key, func(t *testing.T) {
 			other := r.resumed(t, 1)
-			key, value, _ := strings.Cut(tt.set, "=")
-			if err := other.Spec.Set(key, value); err != nil {
-				t.Fatal(err)
-			}
+			other.Spec = with(t, recipeOf(other.Spec), tt.set).Spec()
 			other.refused(t, "another job", tt.key)
 		})
 	}

@@ -15,13 +15,14 @@ import (
 	"carillon"
 	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/model/backend"
 	"carillon/run"
 	"carillon/train"
 )
 
-// recipe is the tests' recipe. It has five lanes, which only 1 or 5 nodes can share evenly.
-const recipe = `
+// bells is the tests' recipe. It has five lanes, which only 1 or 5 nodes can share evenly.
+const bells = `
 base_model: %q
 watch: none
 datasets: [{path: %q}]
@@ -48,18 +49,33 @@ func spec(t *testing.T, set ...string) job.Spec {
 	}
 	write(t, filepath.Join(dir, "data.jsonl"), data.String())
 	file := filepath.Join(dir, "recipe.yaml")
-	write(t, file, fmt.Sprintf(recipe, base(t), filepath.Join(dir, "data.jsonl")))
-	s, err := loadSpec(file)
+	write(t, file, fmt.Sprintf(bells, base(t), filepath.Join(dir, "data.jsonl")))
+	r, err := recipe.Load(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, kv := range set {
-		key, value, _ := strings.Cut(kv, "=")
-		if err := s.Set(key, value); err != nil {
+	return with(t, r, set...).Spec()
+}
+
+// with applies changes one after the other, so that each replaces what it excludes.
+func with(t *testing.T, r recipe.Recipe, changes ...string) recipe.Recipe {
+	t.Helper()
+	for _, change := range changes {
+		var err error
+		if r, err = r.With(change); err != nil {
 			t.Fatal(err)
 		}
 	}
-	return s
+	return r
+}
+
+// recipeOf returns a recipe that has all settings of a spec.
+func recipeOf(s job.Spec) recipe.Recipe {
+	// Complete leaves these keys out unless they were written. Their values here do not matter.
+	written, _ := recipe.Recipe{}.With("sequence_len=2", "max_target_length=2", "kl_texts=2")
+
+	all, _ := written.Complete(s)
+	return all
 }
 
 func write(t *testing.T, path, text string) {
@@ -122,18 +138,13 @@ func (r *trial) plan(ctx context.Context, env carillon.Env) (*carillon.Plan, err
 	if r.recipe != nil {
 		return carillon.NewPlan(ctx, env, *r.recipe)
 	}
-	text, err := r.Spec.YAML()
-	if err != nil {
-		return nil, err
+
+	all := recipeOf(r.Spec)
+	all.Name = r.Job
+	if r.Resume {
+		return carillon.Resume(ctx, env, all, r.runner)
 	}
-	recipe, err := job.ParseRecipe(string(r.Job)+".yaml", text)
-	switch {
-	case err != nil:
-		return nil, err
-	case r.Resume:
-		return carillon.Resume(ctx, env, recipe, r.runner)
-	}
-	return carillon.NewPlan(ctx, env, recipe)
+	return carillon.NewPlan(ctx, env, all)
 }
 
 func (r *trial) listener() func(run.Event) {
@@ -280,6 +291,6 @@ func (r *trial) cancelAt(t *testing.T, step uint64) context.Context {
 }
 
 func loadSpec(path string) (job.Spec, error) {
-	r, err := job.LoadRecipe(path)
+	r, err := recipe.Load(path)
 	return r.Spec(), err
 }

@@ -1,0 +1,97 @@
+package data
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"carillon/data/schema"
+	"carillon/internal/tokenizer"
+	"carillon/job"
+	"carillon/job/recipe"
+	"carillon/job/tasks"
+)
+
+// Measure adds the number and the lengths of the examples to the facts, which must have those of Resolve. It returns the
+// recipe's spec for them, with its learning rate, batch, steps and lengths. It also fixes a chat template whose answers
+// would not end (chat.Template.WithEnd).
+func (c *Corpus) Measure(ctx context.Context, r recipe.Recipe, facts *recipe.Facts, tok *tokenizer.Tokenizer, env Env) (job.Spec, error) {
+	spec, _, err := recipe.Resolve(r, *facts)
+	if err != nil {
+		return spec, err
+	}
+
+	template, err := c.endTurns(spec.Tokenization, tok)
+	if err != nil {
+		return spec, err
+	}
+	facts.Files.ChatTemplate = cmp.Or(template, facts.Files.ChatTemplate)
+	facts.Base.MinLength = minSequenceLen(tok)
+
+	// Without the lengths, the spec has their limits.
+	if spec, _, err = recipe.Resolve(r, *facts); err != nil {
+		return spec, err
+	}
+
+	facts.Tokens = c.count(spec)
+	needsTarget := spec.TaskType == tasks.Seq2SeqLM && !r.Has("max_target_length") //OLD
+	if !needsTarget && (r.Has("sequence_len") || r.Has("length_buckets")) {        //OLD
+		spec.SamplePacking = true //OLD
+	} //OLD
+	if !spec.SamplePacking {
+		if err := c.measureRows(ctx, spec, tok, env, &facts.Tokens); err != nil {
+			return spec, err
+		}
+	}
+
+	if spec.TaskType == tasks.GRPO {
+		if facts.Tokens.StopTokens, err = StopTokens(c.examples, spec.ChatTemplate, spec.ChatTemplateKwargs, tok); err != nil {
+			return spec, err
+		}
+	}
+
+	spec, _, err = recipe.Resolve(r, *facts)
+	return spec, err
+}
+
+// count returns the facts that need no tokenizer.
+func (c *Corpus) count(spec job.Spec) recipe.Tokens {
+	facts := recipe.Tokens{
+		Examples: c.taskExamples(spec),
+		Pairs:    slices.ContainsFunc(c.examples, func(x schema.Example) bool { return x.Text2 != "" }),
+	}
+
+	isPlainText := func(x schema.Example) bool { return x.Type == schema.TypeText }
+	if !spec.SamplePacking && !slices.ContainsFunc(c.examples, isPlainText) {
+		facts.Validation = countValidation(c.examples)
+	}
+	return facts
+}
+
+// measureRows fills in the length of each example and of the longest target, after the spec's limits have dropped or
+// truncated what is too long.
+func (c *Corpus) measureRows(ctx context.Context, spec job.Spec, tok *tokenizer.Tokenizer, env Env, facts *recipe.Tokens) error {
+	rows, report, err := c.tokenizeRows(ctx, spec, tok, 0, env) // a sequence_len beyond the model's context is refused later
+	if err != nil {
+		return err
+	}
+
+	for _, x := range rows {
+		facts.Lengths = append(facts.Lengths, len(x.Tokens))
+		if spec.TaskType.HasGroups() {
+			var group []int
+			for _, row := range x.Rows(spec.TaskType) {
+				group = append(group, len(row.Tokens))
+			}
+			facts.Groups = append(facts.Groups, group)
+		}
+	}
+
+	// Even the shortest texts need a valid sequence_len.
+	longest := slices.Index(facts.Lengths, slices.Max(facts.Lengths))
+	facts.Lengths[longest] = max(facts.Lengths[longest], minSequenceLen(tok))
+
+	facts.Target = report.LongestTarget
+	facts.Replayed, err = c.measureReplayed(ctx, spec, tok, env)
+	return err
+}

@@ -1,0 +1,269 @@
+package recipe
+
+import (
+	"fmt"
+	"math"
+	"reflect"
+	"slices"
+	"strings"
+
+	"carillon/internal/english"
+	"carillon/job"
+)
+
+// keyError is an error about the value of one key.
+type keyError struct{ key, problem string }
+
+func (e *keyError) Error() string { return e.key + ": " + e.problem }
+
+// Check returns the first mistake in a spec that has come from elsewhere: the key, its value and what would be right.
+func Check(s job.Spec) error {
+	r := &resolver{spec: s, facts: Facts{Saved: &s}}
+	if all := r.problems(); len(all) > 0 {
+		return all[0]
+	}
+	return nil
+}
+
+// CheckMethod returns the first mistake in the section that configures a method.
+func CheckMethod(t job.Tuning) error {
+	r := &resolver{spec: job.Spec{Tuning: t}}
+
+	section := job.MethodNamed(t.Method).Section
+	for _, k := range keys {
+		if section == "" || k.section != section {
+			continue
+		}
+		if err := r.problemOf(k); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// problems returns the first mistake of each key.
+func (r *resolver) problems() (all []*keyError) {
+	reported := map[string]bool{}
+	for _, k := range keys {
+		if isList(k.section) {
+			continue
+		}
+
+		if err := r.problemOf(k); err != nil && !reported[err.key] {
+			reported[err.key] = true
+			all = append(all, err)
+		}
+	}
+	return all
+}
+
+func (r *resolver) problemOf(k *key) *keyError {
+	v := k.in(&r.spec)
+
+	switch {
+	case k.section == "":
+	case !v.IsValid() && k.method == r.spec.Method && r.spec.InitFrom == "":
+		return &keyError{k.section, "missing; expected the section that configures method " + k.method}
+	case !v.IsValid(), job.MethodNamed(r.spec.Method).Name == "": // an unknown method has its own error
+		return nil
+	case k.method != r.spec.Method:
+		return &keyError{k.section, fmt.Sprintf("configures method %s, but method is %s; leave one of the two out", k.method, r.spec.Method)}
+	}
+
+	// A key that the task does not have may still be turned off.
+	if isZero(v) && !k.accepts(r.spec.TaskType) {
+		return nil
+	}
+
+	if err := k.checkValue(k.name, v, r.wrote(k.name)); err != nil {
+		return err
+	}
+	if problem := r.problemWithOthers(k, v); problem != "" {
+		return &keyError{k.name, problem}
+	}
+	return nil
+}
+
+// checkValue checks a value by itself. name is the key's name in errors.
+func (k *key) checkValue(name string, v reflect.Value, written bool) *keyError {
+	switch {
+	case v.Kind() == reflect.Slice:
+		for i := range v.Len() {
+			if err := k.checkValue(fmt.Sprintf("%s[%d]", name, i), v.Index(i), true); err != nil {
+				return err
+			}
+		}
+		return nil
+	case v.Kind() == reflect.Struct:
+		return checkEntry(entrySection(k.name), name, v)
+	case v.Kind() == reflect.Pointer && !v.IsNil():
+		return k.checkValue(name, v.Elem(), true)
+	case v.Kind() == reflect.Pointer, k.optional && isZero(v) && !written:
+		return nil
+	}
+
+	problem := ""
+	if k.choices != nil {
+		problem = k.choices.problem(v.String())
+	}
+	if k.bounds != nil {
+		problem = k.bounds.problem(v.Convert(reflect.TypeFor[float64]()).Float())
+	}
+
+	if problem == "" {
+		return nil
+	}
+	if k.optional && k.bounds != nil && isZero(v) {
+		problem += ", or leave the key out"
+	}
+	return &keyError{name, problem}
+}
+
+// checkEntry checks a dataset or a grader. name is its place, such as datasets[0].
+func checkEntry(section, name string, entry reflect.Value) *keyError {
+	for _, k := range keys {
+		if k.section != section {
+			continue
+		}
+
+		own := name + strings.TrimPrefix(k.name, section)
+		if err := k.checkValue(own, entry.FieldByIndex(k.field.Index), false); err != nil {
+			return err
+		}
+
+		if k.checkEntry == nil {
+			continue
+		}
+		if problem := k.checkEntry(entry.Interface()); problem != "" {
+			return &keyError{own, problem}
+		}
+	}
+	return nil
+}
+
+// problemWithOthers checks a key's value against the task and the other keys.
+func (r *resolver) problemWithOthers(k *key, v reflect.Value) string {
+	task := r.spec.TaskType
+	isFixed := k.fixed != nil && v.Interface() == k.fixed(task)
+
+	if task.Check() == nil && !k.accepts(task) && !isFixed {
+		advice := k.otherwise
+		if advice == "" {
+			advice = "it requires " + english.Or(k.tasks)
+		}
+		return fmt.Sprintf("%s is not supported with task_type %s; %s", describeValue(v), task, advice)
+	}
+
+	// Of two keys that exclude each other, the second in the table is reported.
+	if other := keysByName[k.excludes]; other != nil && slices.Index(keys, other) < slices.Index(keys, k) {
+		if theirs := other.in(&r.spec); !isZero(v) && !isZero(theirs) {
+			return fmt.Sprintf("%v together with %s %v; expected one of the two", v, other.name, theirs)
+		}
+	}
+
+	if k.check != nil {
+		return k.check(r)
+	}
+	return ""
+}
+
+// describeValue returns a value as errors show it.
+func describeValue(v reflect.Value) string {
+	if v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Struct {
+		return "a list"
+	}
+	return fmt.Sprint(reflect.Indirect(v))
+}
+
+// knowsData reports whether the facts that the defaults depend on are complete.
+func (r *resolver) knowsData() bool { return r.facts.Saved != nil || r.facts.Tokens.Examples > 0 }
+
+// isPending reports whether a key has no value yet, because that will be chosen from the data.
+func (r *resolver) isPending(name string) bool {
+	return !r.knowsData() && !r.wrote(name) && !r.isDecided(keysByName[name])
+}
+
+// when returns a problem if a condition holds, and "" otherwise.
+func when(isWrong bool, format string, args ...any) string {
+	if !isWrong {
+		return ""
+	}
+	return fmt.Sprintf(format, args...)
+}
+
+// ofEntry makes a key's checkEntry of a function for its type of entry.
+func ofEntry[T any](check func(T) string) func(any) string {
+	return func(entry any) string { return check(entry.(T)) }
+}
+
+// bounds are the range of a number.
+type bounds struct {
+	min, max                   float64
+	minExclusive, maxExclusive bool
+}
+
+const (
+	unbounded = math.MaxInt32
+	maxTokens = 1 << 20
+)
+
+// between returns the range [from, to].
+func between(from, to float64) *bounds { return &bounds{min: from, max: to} }
+
+// positive returns the range (0, to].
+func positive(to float64) *bounds { return &bounds{max: to, minExclusive: true} }
+
+var (
+	belowOne    = &bounds{max: 1, maxExclusive: true} // [0, 1)
+	nonNegative = between(0, unbounded)
+)
+
+// problem returns what is wrong with a number, or "". NaN is never in range.
+func (b *bounds) problem(x float64) string {
+	aboveMin := x > b.min || (x == b.min && !b.minExclusive)
+	belowMax := x < b.max || (x == b.max && !b.maxExclusive)
+	return when(!aboveMin || !belowMax, "%v; expected %s", x, b)
+}
+
+func (b *bounds) String() string {
+	from := "from"
+	if b.minExclusive {
+		from = "above"
+	}
+	if b.max == unbounded {
+		return fmt.Sprintf("a number %s %v", from, b.min)
+	}
+
+	to := "to"
+	if b.maxExclusive {
+		to = "and below"
+	}
+	return fmt.Sprintf("a number %s %v %s %.10g", from, b.min, to, b.max)
+}
+
+// choices are the values of a key that has one of a few.
+type choices struct {
+	supported   []string
+	rare        []string          // supported, too, but not suggested
+	unsupported []string          // known from other trainers
+	spellings   map[string]string // from other trainers' values to those here
+}
+
+func oneOf(supported ...string) *choices { return &choices{supported: supported} }
+
+// problem returns what is wrong with a value, or "".
+func (c *choices) problem(value string) string {
+	expected := "expected " + english.Or(c.supported)
+
+	switch {
+	case slices.Contains(c.supported, value), slices.Contains(c.rare, value):
+		return ""
+	case value == "":
+		return "missing; " + expected
+	case slices.Contains(c.unsupported, value):
+		return value + " is not supported yet; " + expected
+	case c.spellings[value] != "":
+		return fmt.Sprintf("%s is spelled %s here", value, c.spellings[value])
+	}
+	return fmt.Sprintf("%q is unknown; %s", value, expected)
+}

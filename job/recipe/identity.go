@@ -1,0 +1,148 @@
+package recipe
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"reflect"
+	"slices"
+
+	"carillon/job"
+)
+
+// identityFormat is the version of what Identity hashes, and of the numbers that a job computes.
+const identityFormat = 8
+
+// IsInIdentity reports whether a key of a recipe can change the trained weights.
+func IsInIdentity(name string) bool {
+	k := keysByName[name]
+	return k == nil || !k.outsideIdentity
+}
+
+// Identity returns the hash that names a job: two jobs with the same identity train the same weights. It is the SHA-256 of
+// the canonical JSON (sorted keys, shortest numbers) of all settings that can change the weights. The hashes of the base
+// model, the data and the initial adapter replace their paths.
+func Identity(s job.Spec, base, data [32]byte) [32]byte {
+	m := identityFields(s)
+	if s.CanContinue() {
+		delete(m, "max_steps")
+	}
+
+	m["format"] = identityFormat
+	m["base_model"] = hex.EncodeToString(base[:])
+	m["data"] = hex.EncodeToString(data[:])
+	return sha256.Sum256(job.Canonical(m))
+}
+
+// Differences returns why two specs are different jobs: a sentence for each key that differs, with both values, sorted
+// by key. It does not compare the files at their paths.
+func Differences(here, there job.Spec) []string {
+	a := identityFields(here)
+	b := identityFields(there)
+	if here.CanContinue() && there.CanContinue() {
+		delete(a, "max_steps")
+		delete(b, "max_steps")
+	}
+
+	all := maps.Clone(a)
+	maps.Copy(all, b)
+
+	var diff []string
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if !reflect.DeepEqual(a[name], b[name]) {
+			diff = append(diff, fmt.Sprintf("%s is %s here and %s there", name, formatValue(a[name]), formatValue(b[name])))
+		}
+	}
+	return diff
+}
+
+// formatValue writes a key's value for Differences.
+func formatValue(v any) string {
+	if v == nil {
+		return "not set"
+	}
+	return string(job.Canonical(v))
+}
+
+// identityFields returns the settings that can change the trained weights, without paths.
+func identityFields(s job.Spec) map[string]any {
+	m := specFields(s)
+	for _, k := range keys {
+		if k.outsideIdentity {
+			delete(m, k.name)
+		}
+	}
+
+	// These fields are not keys. The input format only describes the data.
+	delete(m, "version")
+	delete(m, "input")
+	delete(m, "pause_after")
+
+	// Contents count instead of paths.
+	delete(m, "base_model")
+	delete(m, "init_sha256")
+	if s.InitFrom != "" {
+		m["init_from"] = s.InitSHA256
+	}
+	for _, list := range []string{"datasets", "test_datasets"} {
+		datasets, _ := m[list].([]any)
+		for _, d := range datasets {
+			delete(d.(map[string]any), "path")
+		}
+	}
+
+	if s.PackingStrategy == "bfd" { // it is the same as none
+		delete(m, "packing_strategy")
+	}
+	return m
+}
+
+// specFields returns the spec's JSON as maps, lists and json.Number.
+func specFields(s job.Spec) map[string]any {
+	d := json.NewDecoder(bytes.NewReader(s.Encode()))
+	d.UseNumber()
+
+	var m map[string]any
+	if err := d.Decode(&m); err != nil {
+		panic(fmt.Sprintf("recipe: a spec's own JSON: %v", err))
+	}
+	return m
+}
+
+// CheckVersion returns job.ErrOtherVersion if identity is not what this program derives from the spec, and from the hashes
+// of base model and data. All three are in hex.
+func CheckVersion(s job.Spec, identity, baseHash, dataHash string) error {
+	if !job.IsSHA256(baseHash) || !job.IsSHA256(dataHash) {
+		return fmt.Errorf("the base model and the data have hashes %q and %q; expected 64 hex digits each", baseHash, dataHash)
+	}
+
+	base, _ := hex.DecodeString(baseHash)
+	data, _ := hex.DecodeString(dataHash)
+	if id := Identity(s, [32]byte(base), [32]byte(data)); hex.EncodeToString(id[:]) != identity {
+		return job.ErrOtherVersion
+	}
+	return nil
+}
+
+// DecodeSpec reads and checks the JSON of a spec.
+func DecodeSpec(text []byte) (job.Spec, error) {
+	d := json.NewDecoder(bytes.NewReader(text))
+
+	var s job.Spec
+	if err := d.Decode(&s); err != nil {
+		return job.Spec{}, err
+	}
+	if _, err := d.Token(); !errors.Is(err, io.EOF) {
+		return job.Spec{}, errors.New("spec: data after the JSON object; expected one object")
+	}
+
+	if err := Check(s); err != nil {
+		return job.Spec{}, fmt.Errorf("spec: %w", err)
+	}
+	return s, nil
+}

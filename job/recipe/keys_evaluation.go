@@ -1,0 +1,151 @@
+package recipe
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"carillon/job"
+)
+
+func evaluationKeys() []key {
+	return []key{
+		{
+			name:   "eval_steps",
+			doc:    "about once per epoch",
+			choose: chooseEvalSteps,
+			unless: []string{"max_steps"},
+			bounds: nonNegative,
+			remote: anyValue,
+		},
+		{name: "eval_examples", doc: "0, all", bounds: nonNegative, remote: anyValue},
+		{
+			name:   "early_stopping_patience",
+			doc:    "0, never",
+			bounds: nonNegative,
+			check: func(r *resolver) string {
+				return when(r.spec.EarlyStoppingPatience > 0 && !r.spec.LoadBestModelAtEnd,
+					"needs load_best_model_at_end: true; otherwise the last checkpoint is exported, not the best")
+			},
+			remote: anyValue,
+		},
+		{name: "load_best_model_at_end", check: checkLoadBest, remote: anyValue},
+		{
+			name:   "max_loss_increase",
+			doc:    "[chosen for the task](../guides/settings.md#defaults), or 0 with `load_best_model_at_end`",
+			choose: chooseMaxLossIncrease,
+			unless: []string{"load_best_model_at_end", "eval_steps", "max_steps"},
+			bounds: between(0, 1e6),
+			remote: anyValue,
+		},
+		{
+			name: "metric_for_best_model",
+			doc:  "macro_f1 if a class is rare; otherwise the loss for checkpoints, and the task's default metric for methods and trials",
+			choose: func(r *resolver) (any, string) {
+				// A model that never finds a rare class loses little accuracy.
+				if rare := r.facts.Tokens.RareClass; rare != "" {
+					return "macro_f1", fmt.Sprintf("the class %q is rare", rare)
+				}
+				return nil, ""
+			},
+			// transformers accepts the name with a prefix, too.
+			complete:        func(r *resolver) any { return strings.TrimPrefix(r.spec.MetricForBestModel, "eval_") },
+			outsideIdentity: true,
+			remote:          anyValue,
+		},
+		{
+			name:            "watch",
+			doc:             "general for a model that generates text, otherwise none",
+			check:           checkWatch,
+			outsideIdentity: true,
+			remote: func(s job.Spec) string {
+				return when(!slices.Contains([]string{"", job.WatchNone, job.WatchGeneral}, s.Watch), namesAPath)
+			},
+		},
+		{
+			name: "watch_points",
+			doc: "0, which means 4 for an adapter with at least 40 steps, otherwise 1; for a full model, the last three existing " +
+				"checkpoints are measured too",
+			bounds:          between(0, 1000),
+			outsideIdentity: true,
+			remote:          anyValue,
+		},
+		{
+			name:            "watch_tokens",
+			value:           4096,
+			why:             "a measurement should take little of the run's time",
+			bounds:          between(1, unbounded),
+			optional:        true,
+			outsideIdentity: true,
+			remote:          anyValue,
+		},
+		{
+			name:            "watch_limit",
+			value:           0.1,
+			why:             "a tenth more perplexity",
+			bounds:          positive(1e6),
+			optional:        true,
+			outsideIdentity: true,
+			remote:          anyValue,
+		},
+		{name: "probes", doc: "eight short built-in texts", outsideIdentity: true, remote: never},
+	}
+}
+
+// maxEvaluations are enough for a curve.
+const maxEvaluations = 20
+
+// chooseEvalSteps returns the steps of an epoch. It returns more if there are many epochs, or if the validation set is so
+// large that evaluations would take much of the time.
+func chooseEvalSteps(r *resolver) (any, string) {
+	s := r.spec
+	tokens := r.facts.Tokens
+	if tokens.Examples == 0 || tokens.Validation == 0 {
+		return nil, ""
+	}
+
+	between := max(tokens.Examples, 3*tokens.Validation, int(s.NumEpochs*float64(tokens.Examples))/maxEvaluations)
+	steps := (between + r.batchSize() - 1) / r.batchSize()
+
+	// Replayed examples make an epoch longer.
+	steps = int(math.Ceil(float64(steps) / (1 - s.ReplayFraction())))
+	return steps, r.ifTrained("to notice overfitting")
+}
+
+func chooseMaxLossIncrease(r *resolver) (any, string) {
+	s := r.spec
+	if s.EvalSteps == 0 {
+		return nil, ""
+	}
+	return s.TaskType.Defaults().MaxLossIncrease, r.ifTrained("the best checkpoint is exported if the last is clearly worse")
+}
+
+func checkLoadBest(r *resolver) string {
+	s := r.spec
+
+	switch {
+	case !s.LoadBestModelAtEnd:
+		return ""
+	case !s.HasValidation() && !r.isPending("val_set_size"):
+		return "needs validation data; set val_set_size or test_datasets"
+	case s.EvalSteps == 0 && !r.isPending("eval_steps"):
+		return "needs eval_steps, the number of steps between two evaluations"
+	}
+	return ""
+}
+
+func checkWatch(r *resolver) string {
+	s := r.spec
+
+	switch files := s.Watched(); {
+	case slices.Contains(files, "") || slices.Contains(files, job.WatchNone):
+		return fmt.Sprintf("%q; expected files or %s, joined by commas, or only %s", s.Watch, job.WatchGeneral, job.WatchNone)
+	case len(files) > 0 && s.ReinitWeights:
+		return s.Watch + " with reinit_weights; random weights have nothing to forget"
+	case slices.Contains(files, job.WatchGeneral) && !s.TaskType.PredictsTokens():
+		return fmt.Sprintf("%s with task_type %s; the general sample has no labels, expected a file with labels",
+			job.WatchGeneral, s.TaskType)
+	}
+	return ""
+}

@@ -1,0 +1,55 @@
+package recipe
+
+import "cmp"
+
+func modelKeys() []key {
+	return []key{
+		{
+			name:     "base_model",
+			doc:      "required",
+			complete: func(r *resolver) any { return cmp.Or(r.facts.Base.Dir, r.spec.BaseModel) },
+			check: func(r *resolver) string {
+				return when(r.spec.BaseModel == "", "missing; expected the name or the directory of a model")
+			},
+			remote: never,
+		},
+		{
+			name: "reinit_weights",
+			check: func(r *resolver) string {
+				s := r.spec
+				if s.ReinitWeights && s.TaskType.ComparesAnswers() {
+					return "true; task_type " + string(s.TaskType) + " improves the answers of a trained model"
+				}
+				return when(s.ReinitWeights && r.isNotFull(), "most weights would stay random with method %s; expected method full", s.Method)
+			},
+			remote: anyValue,
+		},
+		{name: "bf16", remote: anyValue},
+		{
+			name: "flash_attention",
+			check: func(r *resolver) string {
+				return when(r.spec.FlashAttention && !r.spec.BF16,
+					"true without bf16; set bf16: true and use an NVIDIA GPU, or set flash_attention: false")
+			},
+			remote: anyValue,
+		},
+		{
+			name:   "load_in_4bit",
+			check:  func(r *resolver) string { return when(r.spec.LoadIn4Bit && r.spec.Method == "full", onlyFrozenWeights) },
+			remote: anyValue,
+		},
+		{
+			name: "load_in_8bit",
+			check: func(r *resolver) string {
+				if r.spec.LoadIn4Bit && r.spec.LoadIn8Bit {
+					return "true, and so is load_in_4bit; expected one of them"
+				}
+				return when(r.spec.LoadIn8Bit && r.spec.Method == "full", onlyFrozenWeights)
+			},
+			remote: anyValue,
+		},
+		{name: "gradient_checkpointing", remote: anyValue},
+	}
+}
+
+const onlyFrozenWeights = "true with method full; only frozen weights can be quantized: use another method, such as lora"

@@ -1,0 +1,396 @@
+package recipe
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+
+	"carillon/job"
+	"carillon/job/tasks"
+)
+
+// taskKey comes before all keys that only some tasks have.
+func taskKey() key {
+	return key{
+		name: "task_type",
+		doc:  "inferred from the data, except masked_lm, similarity, simpo, orpo and a decoder's reward, which you must set",
+		why:  "inferred from the data",
+		choose: func(r *resolver) (any, string) {
+			return r.facts.Data.Task, ""
+		},
+		choices:  taskChoices(),
+		optional: true,
+		remote:   anyValue,
+	}
+}
+
+func objectiveKeys() []key {
+	return slices.Concat([]key{taskKey()}, classKeys(), regularizationKeys(), groupKeys())
+}
+
+func taskChoices() *choices {
+	c := &choices{unsupported: []string{"question_ans"}, spellings: map[string]string{}}
+	for _, task := range tasks.All() {
+		c.supported = append(c.supported, string(task))
+		for _, alias := range task.Aliases() {
+			c.spellings[alias] = string(task)
+		}
+	}
+	return c
+}
+
+func classKeys() []key {
+	return []key{
+		{
+			name: "labels",
+			doc: "the classes in the training data, sorted (numerically if all are numbers; columns of 0 and 1 keep their order); " +
+				"the labels of `init_from` or `base_model` if that is a classifier that has all of them, unless classes are balanced " +
+				"or weighted",
+			why:    "the classes of the data, or of the head that the job starts with",
+			choose: chooseLabels,
+			check: func(r *resolver) string {
+				listed := map[string]bool{}
+				for _, name := range r.spec.Labels {
+					if listed[name] {
+						return fmt.Sprintf("%q is listed twice; expected each class once", name)
+					}
+					listed[name] = true
+				}
+				return ""
+			},
+			tasks:  []tasks.Task{tasks.SeqCls, tasks.MultiLabel, tasks.TokenCls},
+			remote: anyValue,
+		},
+		{name: "balance_by", tasks: []tasks.Task{tasks.SeqCls}, remote: anyValue},
+		{
+			name:   "balance",
+			value:  "none",
+			doc:    "weights if a class is [rare](../guides/challenges/small-datasets.md#class-imbalance), otherwise none",
+			choose: chooseBalance,
+			unless: []string{"class_weights", "balance_by"},
+			choices: &choices{
+				supported: []string{"none", "weights", "sampling"},
+				spellings: map[string]string{"auto": "weights", "balanced": "weights", "oversample": "sampling"},
+			},
+			check: func(r *resolver) string {
+				return when(r.spec.Balance == "sampling" && r.spec.Method == "feature",
+					"sampling; method feature uses all examples in each step: use balance: weights")
+			},
+			tasks:  []tasks.Task{tasks.SeqCls},
+			fixed:  func(tasks.Task) any { return "none" },
+			remote: anyValue,
+		},
+		{
+			name:   "class_weights",
+			doc:    "none, or computed if `balance` is weights",
+			why:    "for balance: weights",
+			choose: chooseClassWeights,
+			bounds: positive(1e6),
+			check:  checkClassWeights,
+			tasks:  []tasks.Task{tasks.SeqCls},
+			remote: anyValue,
+		},
+		{
+			name:   "threshold",
+			doc:    "[chosen](../guides/thresholds.md) on the training set",
+			bounds: belowOne,
+			check: func(r *resolver) string {
+				s := r.spec
+				return when(s.Threshold > 0 && len(s.Labels) > 0 && s.TaskType.HasClasses() && !s.TaskType.HasThreshold(s.Labels),
+					"%v is not supported with %d classes; it requires two classes, or a multi-label task", s.Threshold, len(s.Labels))
+			},
+			tasks:           []tasks.Task{tasks.SeqCls, tasks.MultiLabel},
+			outsideIdentity: true,
+			remote:          anyValue,
+		},
+	}
+}
+
+// chooseLabels takes the labels of the head that the job starts with, if they include all classes of the data. Otherwise
+// data that lacks a class would need a new head.
+func chooseLabels(r *resolver) (any, string) {
+	found := r.facts.Data.Labels
+	known := r.facts.Base.Labels
+
+	needsEveryClass := len(r.spec.ClassWeights) > 0 || r.spec.Balance == "weights" || r.spec.Balance == "sampling"
+	isNew := func(label string) bool { return !slices.Contains(known, label) }
+	if len(found) == 0 || needsEveryClass || slices.ContainsFunc(found, isNew) {
+		return found, ""
+	}
+	return known, ""
+}
+
+// chooseBalance weights the classes if one is rare, and the recipe says nothing on how often examples count.
+func chooseBalance(r *resolver) (any, string) {
+	// Fewer examples of a class may be mistakes, and their weight would be huge.
+	const minWeighted = 10
+
+	sizes := slices.Sorted(maps.Values(r.facts.Data.Classes))
+	hasEveryClass := len(sizes) > 0 && len(sizes) >= len(r.spec.Labels)
+	if !hasEveryClass || r.spec.HasWeights() || sizes[0] < minWeighted || !job.IsRare(sizes[0], slices.Max(sizes)) {
+		return nil, ""
+	}
+	return "weights", "a class is rare; none turns it off"
+}
+
+// chooseClassWeights gives a class with k of the n examples the weight n / (classes * k), so that the weights of all
+// examples add up to n. This is scikit-learn's class_weight="balanced".
+func chooseClassWeights(r *resolver) (any, string) {
+	counts := r.facts.Data.Classes
+	if r.spec.Balance != "weights" || counts == nil {
+		return nil, ""
+	}
+
+	n := 0
+	for _, count := range counts {
+		n += count
+	}
+
+	var weights []float64
+	for _, label := range r.spec.Labels {
+		weights = append(weights, float64(n)/float64(len(r.spec.Labels)*max(1, counts[label])))
+	}
+	return weights, ""
+}
+
+func checkClassWeights(r *resolver) string {
+	s := r.spec
+
+	switch {
+	case len(s.ClassWeights) == 0:
+		return ""
+	case len(s.Labels) > 0 && len(s.ClassWeights) != len(s.Labels):
+		return fmt.Sprintf("%d weights for %d labels; expected one for each of %.40q", len(s.ClassWeights), len(s.Labels),
+			s.Labels[:min(len(s.Labels), 12)])
+	case s.Balance == "sampling":
+		return "set with balance: sampling; expected one of the two"
+	}
+	return ""
+}
+
+func regularizationKeys() []key {
+	return []key{
+		{
+			name:   "token_dropout",
+			bounds: belowOne,
+			tasks:  []tasks.Task{tasks.CausalLM, tasks.Seq2SeqLM, tasks.SeqCls, tasks.MultiLabel, tasks.TokenCls, tasks.Regression},
+			remote: anyValue,
+		},
+		{
+			name:     "mlm_probability",
+			value:    0.15,
+			why:      "as in BERT (Devlin et al., 2019)",
+			bounds:   positive(1),
+			optional: true,
+			tasks:    []tasks.Task{tasks.MaskedLM},
+			remote:   anyValue,
+		},
+		{
+			name:   "neftune_noise_alpha",
+			doc:    "0, no noise",
+			bounds: between(0, 1e6),
+			check:  func(r *resolver) string { return r.checkNoise(r.spec.NeftuneNoiseAlpha) },
+			remote: anyValue,
+		},
+		{
+			name:   "kl_weight",
+			doc:    "0, no penalty",
+			bounds: between(0, 1e6),
+			check: func(r *resolver) string {
+				return when(r.spec.KLWeight > 0 && r.spec.ReinitWeights,
+					"%v with reinit_weights; random weights have nothing to forget", r.spec.KLWeight)
+			},
+			tasks:     []tasks.Task{tasks.CausalLM, tasks.Seq2SeqLM},
+			otherwise: "mix the earlier data into datasets instead",
+			remote:    anyValue,
+		},
+		{
+			name: "kl_texts",
+			doc:  "64, with `kl_weight`",
+			why:  "every node must generate them at startup",
+			derive: func(r *resolver) any {
+				if r.spec.KLWeight == 0 {
+					return nil
+				}
+				return 64
+			},
+			unsaved:  true,
+			bounds:   between(1, 1<<16),
+			optional: true,
+			check: func(r *resolver) string {
+				return when(r.spec.KLTexts > 0 && r.spec.KLWeight == 0, "%d without the KL term; set kl_weight too", r.spec.KLTexts)
+			},
+			remote: anyValue,
+		},
+	}
+}
+
+// pools reports whether the job makes one vector of a text, if its task has the key pooling.
+func (r *resolver) pools() bool { return r.spec.TaskType.Output() == tasks.Vector || r.spec.IsFitted() }
+
+func choosePooling(r *resolver) (any, string) {
+	switch base := r.facts.Base; {
+	case !r.pools():
+		return nil, ""
+	case base.Pooling != "":
+		return base.Pooling, "as in the base model's 1_Pooling/config.json"
+	case base.Dir != "":
+		return "mean", ""
+	}
+	return nil, ""
+}
+
+// groupKeys are the keys of the tasks whose examples have several rows.
+func groupKeys() []key {
+	const asInTRL = "as in TRL"
+
+	return []key{
+		{
+			name:     "pooling",
+			doc:      "that of `init_from` or `base_model`, or else mean",
+			why:      "the base model has no pooling of its own",
+			choose:   choosePooling,
+			unsaved:  true, // a classifier's recipe may be run with another method
+			choices:  oneOf("mean", "max", "cls", "last", "weightedmean", "mean_sqrt_len"),
+			optional: true,
+			check: func(r *resolver) string {
+				s := r.spec
+				return when(s.Pooling != "" && s.TaskType.HasHead() && !r.pools(),
+					"%s with method %s; only a classifier of method feature pools, and this one has the model's own head", s.Pooling, s.Method)
+			},
+			tasks:  []tasks.Task{tasks.Embedding, tasks.Similarity, tasks.SeqCls, tasks.MultiLabel, tasks.Regression},
+			remote: anyValue,
+		},
+		{
+			name:   "matryoshka_dims",
+			bounds: between(1, unbounded),
+			check: func(r *resolver) string {
+				return when(len(r.spec.MatryoshkaDims) > 16, "%v; expected up to 16 lengths", r.spec.MatryoshkaDims)
+			},
+			tasks:  []tasks.Task{tasks.Embedding, tasks.Similarity},
+			remote: anyValue,
+		},
+		{
+			name:     "loss_type",
+			doc:      job.LogisticLoss,
+			choices:  oneOf(job.LogisticLoss, job.SoftmaxLoss),
+			optional: true,
+			tasks:    []tasks.Task{tasks.Reranker},
+			remote:   anyValue,
+		},
+		{
+			name:     "beta",
+			doc:      "0.1; for simpo 2.5",
+			why:      "usual for the task",
+			derive:   func(r *resolver) any { return r.spec.TaskType.Defaults().Beta },
+			bounds:   positive(1e3),
+			optional: true,
+			tasks:    []tasks.Task{tasks.DPO, tasks.SimPO, tasks.ORPO},
+			remote:   anyValue,
+		},
+		{name: "rpo_alpha", doc: "0, none", bounds: between(0, 1e3), tasks: []tasks.Task{tasks.DPO}, remote: anyValue},
+		{
+			name:   "simpo_gamma",
+			value:  new(0.5),
+			why:    asInTRL,
+			bounds: between(0, 1e3),
+			tasks:  []tasks.Task{tasks.SimPO},
+			remote: anyValue,
+		},
+		{
+			name:     "temperature",
+			doc:      "1; for embeddings 0.05",
+			why:      "usual for the task",
+			derive:   func(r *resolver) any { return r.spec.TaskType.Defaults().Temperature },
+			bounds:   positive(1e3),
+			optional: true,
+			tasks:    []tasks.Task{tasks.Embedding, tasks.GRPO},
+			remote:   anyValue,
+		},
+		{
+			name:     "num_generations",
+			value:    8,
+			why:      asInTRL,
+			bounds:   between(2, 1<<10),
+			optional: true,
+			tasks:    []tasks.Task{tasks.GRPO},
+			remote:   anyValue,
+		},
+		{
+			name:     "max_completion_length",
+			value:    32,
+			why:      "sampling takes most of a step",
+			bounds:   between(1, maxTokens),
+			optional: true,
+			tasks:    []tasks.Task{tasks.GRPO},
+			remote:   anyValue,
+		},
+		{
+			name: "graders",
+			doc:  "required",
+			complete: func(r *resolver) any {
+				if withPrograms := r.facts.Files.Graders; withPrograms != nil {
+					return withPrograms
+				}
+				return r.spec.Graders
+			},
+			check:  checkGraders,
+			tasks:  []tasks.Task{tasks.GRPO},
+			remote: onlyProgramTexts,
+		},
+	}
+}
+
+func checkGraders(r *resolver) string {
+	graders := r.spec.Graders
+
+	switch {
+	case len(graders) == 0:
+		return "missing; expected at least one, such as [{type: exact, field: answer}]"
+	case len(graders) > job.MaxGraders:
+		return fmt.Sprintf("there are %d; expected at most %d", len(graders), job.MaxGraders)
+	}
+
+	for i, g := range graders {
+		if slices.ContainsFunc(graders[:i], func(other job.Grader) bool { return other.Label() == g.Label() }) {
+			return fmt.Sprintf("two are named %s; give each a name of its own", g.Label())
+		}
+	}
+	return ""
+}
+
+func graderKeys() []key {
+	return []key{
+		{name: "graders.type", doc: "required", choices: oneOf(job.GraderTypes...), remote: anyValue},
+		{
+			name: "graders.field",
+			doc:  "answer",
+			checkEntry: ofEntry(func(g job.Grader) string {
+				readsNone := slices.Contains([]string{"regex", "json", "ended", job.ProgramGrader}, g.Type)
+				return when(g.Field != "" && readsNone, "%s; type %s reads no reference, so remove the key", g.Field, g.Type)
+			}),
+			remote: anyValue,
+		},
+		{
+			name: "graders.pattern",
+			checkEntry: ofEntry(func(g job.Grader) string {
+				if _, err := regexp.Compile(g.Pattern); err != nil {
+					return err.Error()
+				}
+				return when(g.Type == "regex" && g.Pattern == "", "missing; expected a regular expression")
+			}),
+			remote: anyValue,
+		},
+		{name: "graders.ignore_case", remote: anyValue},
+		{name: "graders.weight", doc: "1", bounds: between(-1e3, 1e3), remote: anyValue},
+		{name: "graders.name", doc: "the type", remote: anyValue},
+		{
+			name: "graders.program",
+			checkEntry: ofEntry(func(g job.Grader) string {
+				return when((g.Type == job.ProgramGrader) != (g.Program != ""), "expected a script with type program, and only with that")
+			}),
+			remote: onlyProgramTexts,
+		},
+	}
+}

@@ -1,0 +1,171 @@
+package recipe
+
+import (
+	"cmp"
+	"strconv"
+
+	"carillon/job"
+	"carillon/job/tasks"
+)
+
+func optimizerKeys() []key {
+	const asInTransformers = "as in transformers"
+
+	return []key{
+		{name: "learning_rate", choose: chooseLearningRate, bounds: positive(1e6), remote: anyValue},
+		{
+			name: "head_learning_rate",
+			doc: "[up to ten times](../guides/settings.md#defaults) `learning_rate` for a new classification head on an encoder, " +
+				"otherwise 0",
+			choose:  chooseHeadLearningRate,
+			unsaved: true, // it must follow a change of learning_rate
+			bounds:  between(0, 1),
+			remote:  anyValue,
+		},
+		{
+			name:  "lr_scheduler",
+			value: "cosine",
+			why:   "as in Axolotl",
+			choices: &choices{
+				supported: []string{"linear", "cosine", "constant"},
+				unsupported: []string{
+					"cosine_with_restarts", "cosine_with_min_lr", "polynomial", "inverse_sqrt", "warmup_stable_decay", "one_cycle", "rex",
+				},
+				spellings: map[string]string{"constant_with_warmup": "constant"},
+			},
+			remote: anyValue,
+		},
+		{
+			name:     "warmup_steps",
+			doc:      "0, `warmup_ratio` decides",
+			bounds:   nonNegative,
+			excludes: "warmup_ratio",
+			check: func(r *resolver) string {
+				s := r.spec
+				return when(s.MaxSteps > 0 && s.WarmupSteps >= s.MaxSteps,
+					"%d with max_steps %d; the warmup must end before the last step", s.WarmupSteps, s.MaxSteps)
+			},
+			remote: anyValue,
+		},
+		{
+			name: "warmup_ratio",
+			doc:  "0.1; 0 with `lr_scheduler` constant, as in transformers",
+			choose: func(r *resolver) (any, string) {
+				if r.wrote("warmup_steps") || r.spec.LRScheduler == "constant" {
+					return nil, ""
+				}
+				return 0.1, r.ifTrained("so that the first steps do no harm")
+			},
+			unless:   []string{"learning_rate"},
+			bounds:   belowOne,
+			excludes: "warmup_steps",
+			remote:   anyValue,
+		},
+		{name: "weight_decay", doc: "0, none", bounds: between(0, 1e6), remote: anyValue},
+		{name: "adam_beta1", value: 0.9, why: asInTransformers, bounds: belowOne, remote: anyValue},
+		{name: "adam_beta2", value: 0.999, why: asInTransformers, bounds: belowOne, remote: anyValue},
+		{name: "adam_epsilon", value: 1e-8, why: asInTransformers, bounds: positive(1), remote: anyValue},
+		{name: "max_grad_norm", value: 1.0, why: asInTransformers, bounds: between(0, 1e30), remote: anyValue},
+		{
+			name:  "compression",
+			value: "q8",
+			why:   "a quarter of the bytes of float32",
+			choices: &choices{
+				supported:   []string{"q8", "q16", "q32"},
+				unsupported: []string{"q4", "topk"},
+				spellings:   map[string]string{"none": "q32"},
+			},
+			remote: anyValue,
+		},
+		{
+			name:  "algorithm",
+			value: "auto",
+			why:   "fanout for a tiny gradient, and else twoshot",
+			choices: &choices{
+				supported: []string{"auto", "ring", "twoshot", "fanout"},
+				spellings: map[string]string{"two-shot": "twoshot", "two_shot": "twoshot", "fan-out": "fanout", "fan_out": "fanout"},
+			},
+			outsideIdentity: true,
+			remote:          anyValue,
+		},
+	}
+}
+
+// usualWidth is the hidden size of BERT base and GPT-2 small, which the rates in job.Methods are for.
+const usualWidth = 768
+
+// MinSteps is how many steps a model needs to learn a task at the default learning rate.
+const MinSteps = 100
+
+// LearningRate returns the default learning rate of a method for a task, and for a base model with a hidden size
+// (0: not known). It is 0 for an unknown method.
+func LearningRate(t job.Tuning, task tasks.Task, width int) float64 {
+	m := job.MethodNamed(t.Method)
+
+	switch {
+	case m.Fitted && task.HasHead():
+		return 1 // it is not used
+	case m.OtherRate != nil && m.OtherRate.Applies(t):
+		return m.OtherRate.Rate
+	}
+
+	rate := m.LearningRate
+	if m.RateWithHead > 0 && !task.PredictsTokens() {
+		rate = m.RateWithHead
+	}
+	rate = cmp.Or(m.RateByOutput[task.Output()], rate) * task.Defaults().RateFactor
+
+	if m.MaxRate > 0 && width > 0 {
+		return twoDigits(min(m.MaxRate, rate*usualWidth/float64(width)))
+	}
+	return rate
+}
+
+// twoDigits rounds a rate as it is printed, so that a recipe with the printed rate is the same job.
+func twoDigits(rate float64) float64 {
+	rounded, _ := strconv.ParseFloat(strconv.FormatFloat(rate, 'g', 2, 64), 64)
+	return rounded
+}
+
+func chooseLearningRate(r *resolver) (any, string) {
+	s := r.spec
+	reason := r.ifTrained("for method " + s.Method + " and this size of model and data")
+
+	rate := LearningRate(s.Tuning, s.TaskType, r.facts.Base.Width)
+	if rate == 0 {
+		return 1, "" // the error is that of the method
+	}
+
+	if r.wrote("num_epochs", "max_steps") { //OLD
+		return rate, reason //OLD
+	} //OLD
+	examples := r.facts.Tokens.Examples
+	if s.Method != "lora" || s.TaskType == tasks.GRPO || examples == 0 {
+		return rate, reason
+	}
+
+	// LoRA's update starts at zero. If the data is too small for MinSteps, it gets far enough only at a higher rate.
+	steps := job.Batching{Lanes: r.batchSize(), MicroBatchSize: 1, NumEpochs: r.epochsForData()}.TotalSteps(examples)
+	if steps < MinSteps {
+		rate = twoDigits(min(job.MethodNamed(s.Method).MaxRate, rate*min(2, MinSteps/float64(steps))))
+	}
+	return rate, reason
+}
+
+// chooseHeadLearningRate gives a new head a higher rate. It starts at random, so it has further to go than the pretrained
+// weights; while it is poor, its gradient distorts their features (Kumar et al., 2022, https://arxiv.org/abs/2202.10054).
+// A decoder's hidden states are larger, so this rate would be too high for its head.
+func chooseHeadLearningRate(r *resolver) (any, string) {
+	const times, limit = 10, 5e-3 // the limit is for usualWidth
+
+	base := r.facts.Base
+	if !base.NewEncoderHead || base.Width == 0 || r.spec.IsFitted() {
+		return nil, ""
+	}
+
+	rate := twoDigits(min(times*r.spec.LearningRate, limit*usualWidth/float64(max(base.Width, usualWidth/2))))
+	if rate <= r.spec.LearningRate {
+		return nil, ""
+	}
+	return rate, "for the new head"
+}

@@ -1,0 +1,178 @@
+package recipe
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"carillon/job"
+	"carillon/job/tasks"
+)
+
+func tokenizationKeys() []key {
+	return []key{
+		{
+			name:     "chat_template",
+			doc:      "the base model's own",
+			why:      "the base model's own, with an end for each answer",
+			complete: func(r *resolver) any { return cmp.Or(r.facts.Files.ChatTemplate, r.spec.ChatTemplate) },
+			remote:   onlyNamedTemplates,
+		},
+		{name: "chat_template_kwargs", remote: anyValue},
+		{name: "mask_history", remote: anyValue},
+		{name: "train_on_inputs", tasks: []tasks.Task{tasks.CausalLM}, remote: anyValue},
+		{name: "source_prefix", remote: anyValue},
+		{
+			name: "sample_packing",
+			check: func(r *resolver) string {
+				return when(r.spec.SamplePacking && r.spec.Method == "prompt",
+					"true with method prompt; expected false: only the first example of a row would see the prompt")
+			},
+			tasks:  []tasks.Task{tasks.CausalLM},
+			remote: anyValue,
+		},
+		{
+			name:     "packing_strategy",
+			doc:      "bfd",
+			choices:  &choices{supported: []string{"bfd", job.Wrapped}, unsupported: []string{"bfd_split"}},
+			optional: true,
+			check: func(r *resolver) string {
+				return when(r.spec.PackingStrategy == job.Wrapped && !r.spec.SamplePacking,
+					"%s without packing; set sample_packing: true", job.Wrapped)
+			},
+			remote: anyValue,
+		},
+		{
+			name:     "truncation_side",
+			doc:      string(job.TruncateRight),
+			choices:  &choices{supported: job.TruncationSides, spellings: map[string]string{"head_tail": "middle"}},
+			optional: true,
+			tasks:    []tasks.Task{tasks.Seq2SeqLM, tasks.SeqCls, tasks.MultiLabel, tasks.Regression},
+			remote:   anyValue,
+		},
+		{
+			name: "excess_length_strategy",
+			doc: "drop for causal_lm and seq2seq_lm, otherwise truncate, as also with `truncation_side`; masked_lm splits them into " +
+				"several examples, and token_cls always does",
+			why: "usual for the task",
+			derive: func(r *resolver) any {
+				if r.spec.TruncationSide != "" {
+					return "truncate"
+				}
+				return r.spec.TaskType.Defaults().ExcessLength
+			},
+			choices:   &choices{supported: []string{"drop", "truncate", "error"}, spellings: map[string]string{"raise": "error"}},
+			optional:  true,
+			tasks:     allTasksBut(tasks.TokenCls, tasks.DPO, tasks.SimPO, tasks.ORPO, tasks.Reward, tasks.GRPO),
+			fixed:     func(task tasks.Task) any { return task.Defaults().ExcessLength },
+			otherwise: "this task never truncates an example, so remove the key",
+			remote:    anyValue,
+		},
+		{
+			name:    "sequence_len",
+			value:   512,                        //OLD
+			unless:  []string{"length_buckets"}, //OLD
+			doc:     "the longest example's length, [rounded up](../guides/settings.md#defaults), at most 512",
+			why:     "for the longest example",
+			choose:  chooseSequenceLen,
+			unsaved: true,
+			bounds:  between(2, maxTokens),
+			check:   checkRoom,
+			remote:  anyValue,
+		},
+		{
+			name: "max_target_length",
+			doc: "the longest target's length, [rounded up](../guides/settings.md#defaults), at most `sequence_len` if you set that, " +
+				"else 512",
+			choose:   chooseTargetLength,
+			unsaved:  true,
+			bounds:   between(1, maxTokens),
+			optional: true,
+			tasks:    []tasks.Task{tasks.Seq2SeqLM},
+			remote:   anyValue,
+		},
+	}
+}
+
+// lengthLimit returns the most tokens that an example or a target may have.
+func (r *resolver) lengthLimit() int {
+	// Attention takes memory in the square of the length.
+	const usualLimit = 512
+
+	switch {
+	case r.wrote("sequence_len"):
+		return r.spec.SequenceLen
+	case r.wrote("length_buckets"):
+		return usualLimit //OLD
+	case r.facts.Base.Context > 0:
+		return max(2, min(usualLimit, r.room()-r.spec.MaxCompletionLength))
+	}
+	return usualLimit
+}
+
+// room returns the tokens of the base model's context that the method leaves for a text.
+func (r *resolver) room() int { return r.facts.Base.Context - r.spec.VirtualTokens() }
+
+// padded returns the length that n tokens are padded to.
+func (r *resolver) padded(n int) int { return min(job.PaddedLength(n), r.lengthLimit()) }
+
+// exampleLength returns the padded length of the longest example that is not replayed.
+func (r *resolver) exampleLength() int {
+	if r.wrote("sequence_len", "length_buckets") { //OLD
+		return r.lengthLimit() //OLD
+	} //OLD
+	if len(r.facts.Tokens.Lengths) == 0 {
+		return r.lengthLimit()
+	}
+	return r.padded(slices.Max(r.facts.Tokens.Lengths))
+}
+
+// targetLength returns the padded length of the targets that are not replayed, or 0 if there are none.
+func (r *resolver) targetLength() int {
+	switch {
+	case r.wrote("max_target_length"):
+		return r.spec.MaxTargetLength
+	case r.facts.Tokens.Target > 0:
+		return r.padded(r.facts.Tokens.Target)
+	}
+	return 0
+}
+
+func chooseSequenceLen(r *resolver) (any, string) {
+	length := r.exampleLength()
+	for _, longest := range r.facts.Tokens.Replayed {
+		length = max(length, r.padded(longest.Example))
+	}
+	return length, ""
+}
+
+func chooseTargetLength(r *resolver) (any, string) {
+	length := r.targetLength()
+	if length == 0 {
+		return nil, ""
+	}
+
+	for _, longest := range r.facts.Tokens.Replayed {
+		length = max(length, r.padded(longest.Target))
+	}
+	return length, "for the longest target"
+}
+
+// checkRoom checks that the base model's context has room for an example.
+func checkRoom(r *resolver) string {
+	s := r.spec
+	base := r.facts.Base
+	if base.Context == 0 {
+		return ""
+	}
+
+	switch {
+	case s.VirtualTokens() > 0 && r.room() < base.MinLength:
+		return fmt.Sprintf("num_virtual_tokens %d leaves no room for a text in the base model's context of %d tokens; use fewer",
+			s.VirtualTokens(), base.Context)
+	case s.MaxCompletionLength > 0 && r.room()-s.MaxCompletionLength < base.MinLength:
+		return fmt.Sprintf("max_completion_length %d leaves no room for a prompt in the base model's %d tokens; use fewer",
+			s.MaxCompletionLength, r.room())
+	}
+	return ""
+}

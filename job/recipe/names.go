@@ -1,0 +1,154 @@
+package recipe
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/agnivade/levenshtein"
+)
+
+// aliases maps other spellings, such as Axolotl's flat ones, to the keys here. They are accepted.
+var aliases = map[string]string{
+	"adapter":             "method",
+	"lora_r":              "lora.r",
+	"lora_alpha":          "lora.lora_alpha",
+	"lora_dropout":        "lora.lora_dropout",
+	"lora_target_modules": "lora.target_modules",
+	"lora_model_dir":      "init_from",
+	"group_by":            "split_by",
+
+	"lora_modules_to_save": "lora.modules_to_save",
+	"peft_use_dora":        "lora.use_dora",
+	"peft_use_rslora":      "lora.use_rslora",
+	"loraplus_lr_ratio":    "lora.loraplus_lr_ratio",
+}
+
+// suggestedKeys maps other trainers' keys to those here, for errors. They are not accepted.
+var suggestedKeys = map[string]map[string]string{
+	"": {
+		"batch_size":                  "micro_batch_size",
+		"per_gpu_train_batch_size":    "micro_batch_size",
+		"per_device_train_batch_size": "micro_batch_size",
+		"train_batch_size":            "micro_batch_size",
+		"num_train_epochs":            "num_epochs",
+		"epochs":                      "num_epochs",
+		"iters":                       "max_steps",
+		"num_steps":                   "max_steps",
+		"max_seq_length":              "sequence_len",
+		"max_seq_len":                 "sequence_len",
+		"max_sequence_length":         "sequence_len",
+		"sequence_length":             "sequence_len",
+		"seq_len":                     "sequence_len",
+		"seq_length":                  "sequence_len",
+		"block_size":                  "sequence_len",
+		"max_length":                  "sequence_len",
+		"cutoff_len":                  "sequence_len",
+		"model_max_length":            "sequence_len",
+		"lr":                          "learning_rate",
+		"learning_rate_scheduler":     "lr_scheduler",
+		"lr_scheduler_type":           "lr_scheduler",
+		"scheduler":                   "lr_scheduler",
+		"warmup":                      "warmup_steps",
+		"num_warmup_steps":            "warmup_steps",
+		"adam_eps":                    "adam_epsilon",
+		"max_norm":                    "max_grad_norm",
+		"gradient_clipping":           "max_grad_norm",
+		"model_name_or_path":          "base_model",
+		"base_model_name_or_path":     "base_model",
+		"model":                       "base_model",
+		"dataset":                     "datasets",
+		"val_size":                    "val_set_size",
+		"train_on_prompt":             "train_on_inputs",
+		"packing":                     "sample_packing",
+		"neat_packing":                "sample_packing",
+		"template":                    "chat_template",
+		"task":                        "task_type",
+		"label_names":                 "labels",
+		"val_dataset":                 "test_datasets",
+		"eval_dataset":                "test_datasets",
+		"neftune_alpha":               "neftune_noise_alpha",
+		"masked_lm_prob":              "mlm_probability",
+		"max_source_length":           "sequence_len",
+		"finetuning_type":             "method",
+		"peft_type":                   "method",
+		"lora_rank":                   "lora.r",
+		"lora_target":                 "lora.target_modules",
+		"additional_target":           "lora.modules_to_save",
+		"use_dora":                    "lora.use_dora",
+		"use_rslora":                  "lora.use_rslora",
+		"peft_layers_to_transform":    "lora.layers_to_transform",
+		"adapter_name_or_path":        "init_from",
+		"data_seed":                   "seed",
+		"num_nodes":                   "nodes",
+		"nnodes":                      "nodes",
+	},
+	"lora": {
+		"rank": "r", "lora_r": "r", "alpha": "lora_alpha", "dropout": "lora_dropout",
+		"lora_target_modules": "target_modules", "lora_target": "target_modules",
+	},
+	"datasets": {
+		"file": "path", "dataset": "path", "format": "type", "formatting": "type",
+		"field_role": "message_field_role", "field_content": "message_field_content",
+		"text_column": "input", "field_text": "input", "field_text2": "input", "field_prompt": "input",
+		"field_instruction": "input", "field_input": "input", "field_source": "input",
+		"target_column": "output", "field_label": "output", "field_completion": "output", "field_output": "output",
+		"field_target": "output", "field_positive": "output",
+	},
+}
+
+// lookUp returns the full name of a key or a section that is written as name in a section. It returns "" if the key only
+// turns off a feature that does not exist here. value is for errors.
+func lookUp(section, name, value string) (string, error) {
+	if outer, inner := splitName(name); section == "" && methodOf(outer) != "" { // such as lora.r
+		return lookUp(outer, inner, value)
+	}
+
+	full := joinName(section, name)
+	isOwn := keysByName[full] != nil && keysByName[full].section == section
+
+	switch {
+	case isOwn, methodOf(full) != "":
+		return full, nil
+	case aliases[full] != "":
+		return aliases[full], nil
+	case suggestedKeys[section][name] != "":
+		here := suggestedKeys[section][name]
+		return "", fmt.Errorf("%s is spelled %s here: write %s: %s", full, joinName(section, here), here, value)
+	}
+
+	if f, ok := findForeignKey(full); ok {
+		return "", f.check(full, value)
+	}
+	return "", unknownKeyError(section, name)
+}
+
+// unknownKeyError names the section that the key belongs to, or the most similar key.
+func unknownKeyError(section, name string) error {
+	full := joinName(section, name)
+
+	var known []string
+	for _, other := range Keys() {
+		switch otherSection, otherName := splitName(other); {
+		case otherName == name && otherSection == "":
+			return fmt.Errorf("unknown key %q; it belongs at the top level", full)
+		case otherName == name:
+			return fmt.Errorf("unknown key %q; it belongs under %s", full, otherSection)
+		case otherSection == section:
+			known = append(known, otherName)
+		case section == "":
+			known = append(known, otherSection)
+		}
+	}
+	if section == "" {
+		known = append(known, slices.Sorted(maps.Keys(aliases))...)
+	}
+
+	nearest := slices.MinFunc(known, func(a, b string) int {
+		return levenshtein.ComputeDistance(name, a) - levenshtein.ComputeDistance(name, b)
+	})
+	if levenshtein.ComputeDistance(name, nearest) > 1+len(name)/6 {
+		return fmt.Errorf("unknown key %q; leave it out, or look for its feature in docs/reference/recipe.md", full)
+	}
+	return fmt.Errorf("unknown key %q; the nearest key is %s", full, joinName(section, nearest))
+}

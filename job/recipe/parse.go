@@ -1,0 +1,227 @@
+package recipe
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v4"
+)
+
+var errEmpty = errors.New("empty; expected keys such as base_model, datasets and method")
+
+// parseYAML returns the one YAML document in text.
+func parseYAML(text []byte) (*yaml.Node, error) {
+	d := yaml.NewDecoder(bytes.NewReader(jsonAsYAML(text)))
+	var doc, more yaml.Node
+	switch err := d.Decode(&doc); {
+	case errors.Is(err, io.EOF) || (err == nil && len(doc.Content) == 0):
+		return nil, errEmpty
+	case err != nil:
+		return nil, fmt.Errorf("not YAML: %w", err)
+	}
+	if err := d.Decode(&more); !errors.Is(err, io.EOF) {
+		return nil, errors.New("more than one YAML document; expected one")
+	}
+	return followAlias(doc.Content[0]), nil
+}
+
+// notYAML matches what a string of JSON may have, but YAML rejects or changes: a character that is escaped as a UTF-16
+// surrogate pair (RFC 8259, section 7), as Python writes emoji, and some control characters. It also matches an escaped
+// backslash, so that what follows is not taken for an escape.
+var notYAML = regexp.MustCompile(`\\\\|\\u[dD][89abAB]..\\u[dD][c-fC-F]..|[\x{7f}-\x{9f}\x{2028}\x{2029}\x{feff}\x{fffe}\x{ffff}]`)
+
+// jsonAsYAML rewrites a JSON text so that YAML reads the same strings. It leaves other texts alone.
+func jsonAsYAML(text []byte) []byte {
+	if !json.Valid(text) {
+		return text
+	}
+
+	return notYAML.ReplaceAllFunc(text, func(match []byte) []byte {
+		var character string
+		_ = json.Unmarshal([]byte(`"`+string(match)+`"`), &character) // the text is valid
+		return fmt.Appendf(nil, `\U%08x`, []rune(character)[0])
+	})
+}
+
+// parser reads the values of keys from YAML nodes, and remembers their lines. It continues after an error, so that a user
+// sees all of them at once.
+type parser struct {
+	values map[*key]any   // nil for a key without a value
+	lines  map[string]int // by names such as lanes, lora, lora.r and datasets[0].path
+	errs   []lineError
+}
+
+func newParser() *parser { return &parser{values: map[*key]any{}, lines: map[string]int{}} }
+
+func (p *parser) fail(line int, name string, err error) {
+	p.errs = append(p.errs, lineError{line: line, key: name, err: err})
+}
+
+// hasError reports whether a key, or a part of its value, could not be read.
+func (p *parser) hasError(name string) bool {
+	return slices.ContainsFunc(p.errs, func(e lineError) bool { return e.key == name || strings.HasPrefix(e.key, name+"[") })
+}
+
+// mentions reports whether an error names a key, as its advice may.
+func (p *parser) mentions(name string) bool {
+	return slices.ContainsFunc(p.errs, func(e lineError) bool { return strings.Contains(e.err.Error(), name) })
+}
+
+// firstError is the error of a single change, which has no line.
+func (p *parser) firstError() error {
+	if len(p.errs) == 0 {
+		return nil
+	}
+	return p.errs[0].err
+}
+
+// eachKey calls read with the full name and the value of each known key in a mapping. place is the mapping's name in
+// errors: "", lora or datasets[0]. section says which keys it may have.
+func (p *parser) eachKey(place, section string, n *yaml.Node, read func(full string, value *yaml.Node)) {
+	if n.Kind != yaml.MappingNode {
+		p.fail(n.Line, place, fmt.Errorf("%s%s; expected keys with values", keyPrefix(place), describeNode(n)))
+		return
+	}
+
+	for pair := range slices.Chunk(n.Content, 2) {
+		name, value := pair[0], followAlias(pair[1])
+
+		full, err := lookUp(section, name.Value, nodeText(value))
+		if err != nil {
+			p.fail(name.Line, "", err)
+			continue
+		}
+		if full == "" {
+			continue
+		}
+
+		// A key may not be set twice, not even once by another name.
+		placed := place + strings.TrimPrefix(full, section)
+		if line, ok := p.lines[placed]; ok {
+			p.fail(name.Line, placed, fmt.Errorf("%s is already set on line %d", placed, line))
+			continue
+		}
+
+		p.lines[placed] = name.Line
+		read(full, value)
+	}
+}
+
+// readKeys reads the top level of a recipe, or the section of a method.
+func (p *parser) readKeys(section string, n *yaml.Node) { p.eachKey(section, section, n, p.readKey) }
+
+// readKey reads the value of a key, or the keys of a section.
+func (p *parser) readKey(name string, n *yaml.Node) {
+	k := keysByName[name]
+
+	switch {
+	case k == nil && isNull(n):
+	case k == nil:
+		p.readKeys(name, n)
+	case isNull(n):
+		p.values[k] = nil
+	default:
+		value := reflect.New(k.typ()).Elem()
+		p.readValue(value, name, n)
+		p.values[k] = value.Interface()
+	}
+}
+
+// readValue stores a node in v: a scalar, a list, an entry of a list, or a map. name is its name in errors.
+func (p *parser) readValue(v reflect.Value, name string, n *yaml.Node) {
+	n = followAlias(n)
+
+	switch v.Kind() {
+	case reflect.Pointer:
+		v.Set(reflect.New(v.Type().Elem()))
+		p.readValue(v.Elem(), name, n)
+	case reflect.Slice:
+		p.readList(v, name, n)
+	case reflect.Struct:
+		p.readEntry(v, name, n)
+	case reflect.Map:
+		p.readMap(v, name, n)
+	default:
+		if err := setScalar(v, n); err != nil {
+			p.fail(n.Line, name, fmt.Errorf("%s%w", keyPrefix(name), err))
+		}
+	}
+}
+
+// readList reads a list. A single value is a list of one.
+func (p *parser) readList(v reflect.Value, name string, n *yaml.Node) {
+	items := []*yaml.Node{n}
+	if n.Kind == yaml.SequenceNode {
+		items = n.Content
+	}
+	if len(items) == 0 {
+		return
+	}
+
+	v.Set(reflect.MakeSlice(v.Type(), len(items), len(items)))
+	for i, item := range items {
+		own := fmt.Sprintf("%s[%d]", name, i)
+		p.lines[own] = item.Line
+		p.readValue(v.Index(i), own, item)
+	}
+}
+
+// readEntry reads a dataset or a grader.
+func (p *parser) readEntry(v reflect.Value, name string, n *yaml.Node) {
+	list, _, _ := strings.Cut(name, "[")
+	section := entrySection(list)
+
+	p.eachKey(name, section, n, func(full string, value *yaml.Node) {
+		if !isNull(value) {
+			field := v.FieldByIndex(keysByName[full].field.Index)
+			p.readValue(field, name+strings.TrimPrefix(full, section), value)
+		}
+	})
+}
+
+// readMap reads a map from names to numbers.
+func (p *parser) readMap(v reflect.Value, name string, n *yaml.Node) {
+	if n.Kind != yaml.MappingNode {
+		p.fail(n.Line, name, fmt.Errorf("%s%s; expected names with numbers, such as {q_proj: 16}", keyPrefix(name), describeNode(n)))
+		return
+	}
+	if len(n.Content) == 0 {
+		return
+	}
+
+	v.Set(reflect.MakeMap(v.Type()))
+	for pair := range slices.Chunk(n.Content, 2) {
+		value := reflect.New(v.Type().Elem()).Elem()
+		p.readValue(value, name+"."+pair[0].Value, pair[1])
+		v.SetMapIndex(reflect.ValueOf(pair[0].Value), value)
+	}
+}
+
+// nodeText returns a value as errors show it.
+func nodeText(n *yaml.Node) string {
+	const maxLength = 80
+
+	switch {
+	case n.Kind == yaml.ScalarNode && len(n.Value) <= maxLength:
+		return n.Value
+	case n.Kind == yaml.ScalarNode:
+	case len(n.Content) == 0:
+		return "[]"
+	}
+	return "..."
+}
+
+// keyPrefix returns the beginning of an error about a key; "" for the whole recipe.
+func keyPrefix(key string) string {
+	if key == "" {
+		return ""
+	}
+	return key + ": "
+}

@@ -1,0 +1,151 @@
+package recipe
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"carillon/job"
+)
+
+// Recipe is what a user has written. Keys that were left out stay unset, also in its JSON. Its methods return changed
+// copies. The zero value is an empty recipe.
+type Recipe struct {
+	// Name is the job's name: by default, the name of the recipe's file.
+	Name job.ID
+	// Untrusted says that the user may not have written it: it comes from a run, a server's client or JSON.
+	// Its grader programs need consent.
+	Untrusted bool
+
+	file     string // for errors
+	stem     string // for the default of output_dir
+	values   map[*key]written
+	lines    map[string]int // the line of each key, section and entry in the file
+	replaced []string
+}
+
+// written is the value of a key in a recipe. It has the type of the key's field, and nothing may change it.
+type written struct {
+	value  any
+	source Source
+}
+
+// Load reads a recipe from a YAML or JSON file. The error is a *job.InputError.
+func Load(path string) (Recipe, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return Recipe{}, job.BadInput(fmt.Errorf("recipe: %w", err))
+	}
+
+	r, err := Parse(path, text)
+	r.Untrusted = !slices.Contains([]string{".yaml", ".yml"}, filepath.Ext(path)) // the user may take it for a dataset
+	return r, err
+}
+
+// Parse reads and checks a recipe in YAML or JSON. file is the recipe's name, for errors and for the defaults of Name and
+// output_dir. The error is a *job.InputError with a line for each mistake.
+func Parse(file string, text []byte) (Recipe, error) {
+	root, err := parseYAML(text)
+	if err != nil {
+		return Recipe{}, job.BadInput(fmt.Errorf("%s: %w", file, err))
+	}
+
+	r := named(file, strings.TrimSuffix(filepath.Base(file), filepath.Ext(file)))
+	p := newParser()
+	p.readKeys("", root)
+	r.lines = p.lines
+	for k, value := range p.values {
+		r.store(k, value, FromFile)
+	}
+
+	for _, problem := range resolve(r, Facts{}).problems() {
+		line := r.lineOf(problem.key)
+
+		// A key may seem wrong only because it could not be read, or missing only because it is spelled differently.
+		if !p.hasError(problem.key) && (line > 0 || !p.mentions(problem.key)) {
+			p.fail(line, problem.key, problem)
+		}
+	}
+	return r, r.join(p.errs)
+}
+
+// New returns a recipe that trains a base model on one dataset, with LoRA. It is named after the data.
+func New(base string, data job.Dataset) Recipe {
+	stem, _, _ := strings.Cut(filepath.Base(data.Path), ".")
+
+	r := named(data.Path, stem)
+	r.store(keysByName["base_model"], base, FromFlag)
+	r.store(keysByName["datasets"], []job.Dataset{data}, FromFlag)
+	r.store(keysByName["method"], "lora", FromDefault)
+	return r
+}
+
+func named(file, stem string) Recipe {
+	return Recipe{Name: job.IDFor(stem), file: file, stem: stem, values: map[*key]written{}}
+}
+
+// Has reports whether the recipe sets a key, such as lanes or lora.r.
+func (r Recipe) Has(name string) bool {
+	_, ok := r.values[keysByName[name]]
+	return ok
+}
+
+// Written returns the keys that the recipe sets, sorted, without those inside of datasets and graders.
+func (r Recipe) Written() []string {
+	return slices.DeleteFunc(Keys(), func(name string) bool { return !r.Has(name) })
+}
+
+// Replaced has a sentence for each change that has removed other keys, as max_steps does with num_epochs.
+func (r Recipe) Replaced() []string { return slices.Clone(r.replaced) }
+
+// Spec is Resolve without any facts, and without its error. Use it to read what needs no data, such as base_model.
+func (r Recipe) Spec() job.Spec { return resolve(r, Facts{}).spec }
+
+// Validate returns the mistakes that the recipe has with any data.
+func (r Recipe) Validate() error { return r.errorOf(resolve(r, Facts{}).problems()) }
+
+// lineOf returns the first line of a key or a section in the file, or 0 if it is not from there.
+func (r Recipe) lineOf(name string) (first int) {
+	for other, line := range r.lines {
+		isPart := other == name || strings.HasPrefix(other, name+".")
+		if isPart && (first == 0 || line < first) {
+			first = line
+		}
+	}
+	return first
+}
+
+// lineError is an error with its line in the recipe, 0 if it has none.
+type lineError struct {
+	line int
+	key  string
+	err  error
+}
+
+// errorOf returns a *job.InputError with a line for each problem, or nil.
+func (r Recipe) errorOf(problems []*keyError) error {
+	var all []lineError
+	for _, problem := range problems {
+		all = append(all, lineError{line: r.lineOf(problem.key), err: problem})
+	}
+	return r.join(all)
+}
+
+// join returns the errors in the order of the recipe, each with its place.
+func (r Recipe) join(errs []lineError) error {
+	slices.SortStableFunc(errs, func(a, b lineError) int { return a.line - b.line })
+
+	var all []error
+	for _, e := range errs {
+		place := cmp.Or(r.file, string(r.Name), "recipe")
+		if e.line > 0 {
+			place = fmt.Sprintf("%s:%d", place, e.line)
+		}
+		all = append(all, fmt.Errorf("%s: %w", place, e.err))
+	}
+	return job.BadInput(errors.Join(all...))
+}

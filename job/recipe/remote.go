@@ -1,0 +1,65 @@
+package recipe
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+
+	"carillon/job"
+)
+
+// RemoteProblem returns why a server's client may not set a key to the value that it has in a spec, or "".
+func RemoteProblem(name string, s job.Spec) string {
+	k := keysByName[name]
+	if k == nil || k.remote == nil {
+		return "a request cannot set this key"
+	}
+	return k.remote(s)
+}
+
+// anyValue is for keys of which no value reaches beyond the job: to a path, an address, another model or more processes.
+func anyValue(job.Spec) string { return "" }
+
+const namesAPath = "a request cannot name a path of the server"
+
+// never is for keys that name paths.
+func never(job.Spec) string { return namesAPath }
+
+func atMost(limit, value int) string {
+	return when(value > limit, "%d; expected at most %d", value, limit)
+}
+
+// onlyNamedTemplates refuses Jinja, which the server itself would run for each chat.
+func onlyNamedTemplates(s job.Spec) string {
+	switch {
+	case filepath.Ext(s.ChatTemplate) == ".jinja":
+		return namesAPath
+	case strings.Contains(s.ChatTemplate, "{"):
+		return "a request cannot bring its own Jinja; expected the name of a template, such as chatml"
+	}
+	return ""
+}
+
+// onlyProgramTexts refuses a grader whose program is a file.
+func onlyProgramTexts(s job.Spec) string {
+	for _, g := range s.Graders {
+		if g.Program != "" && !strings.HasPrefix(g.Program, "#!") {
+			return namesAPath
+		}
+	}
+	return ""
+}
+
+// fewRepeats limits how often a template has the same column, because the server itself fills it for each prediction.
+func fewRepeats(s job.Spec) string {
+	const maxRepeats = 4
+
+	for _, d := range s.Datasets {
+		for _, name := range d.Template.Columns() {
+			if strings.Count(string(d.Template), "{"+name+"}") > maxRepeats {
+				return fmt.Sprintf("it has {%.40s} more than %d times, which is the limit", name, maxRepeats)
+			}
+		}
+	}
+	return ""
+}

@@ -1,0 +1,273 @@
+package recipe
+
+import (
+	"cmp"
+	"encoding/json"
+	"reflect"
+	"slices"
+
+	"carillon/job"
+	"carillon/job/tasks"
+)
+
+// Source says where a value came from.
+type Source string
+
+// The sources of a value.
+const (
+	FromFile       Source = "file"       // the recipe's text
+	FromFlag       Source = "flag"       // a change of the recipe, as by Recipe.With
+	FromAdapter    Source = "init_from"  // the adapter that the job continues
+	FromCheckpoint Source = "checkpoint" // it was chosen when the resumed job began
+	FromDefault    Source = "default"
+)
+
+// Setting is a key with its resolved value.
+type Setting struct {
+	Key    string          `json:"key"`
+	Value  json.RawMessage `json:"value"`
+	Source Source          `json:"source"`
+	Reason string          `json:"reason,omitempty"` // for a default
+	Chosen bool            `json:"chosen,omitempty"` // the default was chosen for this data and model
+}
+
+// Text returns the value as a change of the recipe would have it.
+func (s Setting) Text() string {
+	var text string
+	if json.Unmarshal(s.Value, &text) == nil {
+		return text
+	}
+	return string(job.Canonical(s.Value))
+}
+
+// Resolve returns the spec of a recipe, and the source of each of its values, in the order of the spec's fields. The same
+// arguments give the same result.
+//
+// The error is a *job.InputError with a line for each mistake. Even then the spec has all values that could be resolved.
+func Resolve(recipe Recipe, facts Facts) (job.Spec, []Setting, error) {
+	r := resolve(recipe, facts)
+	return r.spec, r.settings(), recipe.errorOf(r.problems())
+}
+
+// resolver has what a key's default and its check may look at.
+type resolver struct {
+	recipe  Recipe
+	facts   Facts
+	spec    job.Spec // has all written values, and the defaults of the earlier keys
+	origins map[*key]Setting
+}
+
+func resolve(recipe Recipe, facts Facts) *resolver {
+	r := &resolver{recipe: recipe, facts: facts, origins: map[*key]Setting{}}
+
+	for k, w := range recipe.values {
+		k.set(&r.spec, w.value)
+		r.origins[k] = Setting{Source: w.source}
+	}
+
+	for _, k := range keys {
+		if !r.applies(k) {
+			if k.fixed != nil && !r.wrote(k.name) {
+				k.set(&r.spec, k.fixed(r.spec.TaskType))
+			}
+			continue
+		}
+
+		if !r.wrote(k.name) {
+			r.setDefault(k)
+		}
+		if k.complete != nil {
+			k.set(&r.spec, k.complete(r))
+		}
+	}
+
+	r.setDerivedFields()
+	return r
+}
+
+// wrote reports whether the recipe has one of the keys.
+func (r *resolver) wrote(names ...string) bool { return slices.ContainsFunc(names, r.recipe.Has) }
+
+// applies reports whether the job's task and method have the key.
+func (r *resolver) applies(k *key) bool {
+	if k.section != "" {
+		return k.method != "" && k.method == r.spec.Method && !r.awaitsAdapter(k)
+	}
+	return k.accepts(r.spec.TaskType)
+}
+
+// awaitsAdapter reports whether the section of a key is left to the adapter of init_from, which has not been read yet.
+func (r *resolver) awaitsAdapter(k *key) bool {
+	isKnown := r.facts.Adapter.Tuning != nil || r.facts.Saved != nil || k.in(&r.spec).IsValid()
+	return r.spec.InitFrom != "" && !isKnown
+}
+
+// setDefault stores the default of a key that the recipe does not have.
+func (r *resolver) setDefault(k *key) {
+	value, origin := r.defaultOf(k)
+	if value == nil {
+		value = reflect.Zero(k.typ()).Interface()
+	}
+
+	k.set(&r.spec, value)
+	r.origins[k] = origin
+}
+
+func (r *resolver) defaultOf(k *key) (any, Setting) {
+	if value, source := r.inherited(k); value.IsValid() {
+		return value.Interface(), Setting{Source: source}
+	}
+
+	if k.choose != nil && !r.isDecided(k) {
+		if saved := r.saved(k); saved.IsValid() {
+			return saved.Interface(), Setting{Source: FromCheckpoint}
+		}
+		if value, reason := k.choose(r); value != nil {
+			return value, Setting{Source: FromDefault, Reason: cmp.Or(reason, k.why), Chosen: reason != ""}
+		}
+	}
+
+	if k.derive != nil {
+		if value := k.derive(r); value != nil {
+			return value, Setting{Source: FromDefault, Reason: k.why}
+		}
+	}
+
+	if k.value == nil {
+		return nil, Setting{Source: FromDefault}
+	}
+	return k.value, Setting{Source: FromDefault, Reason: k.why}
+}
+
+// isDecided reports whether the recipe has another key that decides what this one would.
+func (r *resolver) isDecided(k *key) bool {
+	isSet := func(name string) bool { return r.wrote(name) && !isZero(keysByName[name].in(&r.spec)) }
+	return isSet(k.excludes) || slices.ContainsFunc(k.unless, isSet)
+}
+
+// saved returns the key's value in the checkpoint of a resumed job. It is not valid if there is none.
+func (r *resolver) saved(k *key) reflect.Value {
+	if r.facts.Saved == nil {
+		return reflect.Value{}
+	}
+	return k.in(r.facts.Saved)
+}
+
+// inherited returns the key's value in the adapter of init_from. It is not valid if the key does not describe that adapter.
+func (r *resolver) inherited(k *key) (reflect.Value, Source) {
+	adapter := r.facts.Adapter
+	if r.spec.InitFrom == "" {
+		return reflect.Value{}, ""
+	}
+
+	if k.name == "pooling" && adapter.Pooling != "" && r.pools() {
+		return reflect.ValueOf(adapter.Pooling), FromAdapter
+	}
+
+	for written := range r.recipe.values { //OLD
+		if written.section == k.section { //OLD
+			return reflect.Value{}, "" //OLD
+		} //OLD
+	} //OLD
+	switch {
+	case k.section == "":
+		return reflect.Value{}, ""
+	case adapter.Tuning != nil:
+		return k.in(&job.Spec{Tuning: *adapter.Tuning}), FromAdapter
+	}
+	return r.saved(k), FromCheckpoint // a resumed job does not need the adapter's files
+}
+
+// ifTrained returns the reason for a choice that matters only if the job runs steps.
+func (r *resolver) ifTrained(reason string) string {
+	if r.spec.IsFitted() {
+		return ""
+	}
+	return reason
+}
+
+// setDerivedFields fills in the fields of the spec that are not keys.
+func (r *resolver) setDerivedFields() {
+	s := &r.spec
+	s.PauseAfter = r.facts.PauseAfter
+
+	if saved := r.facts.Saved; saved != nil {
+		s.Input = saved.Input
+		s.TargetScale = saved.TargetScale
+		s.NewHead = saved.NewHead
+		s.HeadBias = saved.HeadBias
+		s.GroupRows = saved.GroupRows
+		s.StopTokens = saved.StopTokens
+		return
+	}
+
+	s.TargetScale = r.facts.Data.TargetScale
+	s.NewHead = r.facts.Base.OtherUnit
+	s.HeadBias = r.facts.Tokens.HeadBias
+	s.GroupRows = r.facts.Tokens.GroupRows
+	s.StopTokens = r.facts.Tokens.StopTokens
+
+	if r.facts.Data.Task != "" {
+		s.Input = r.inputFormat()
+	}
+}
+
+// inputFormat adds the keys that also apply at inference to the format of the records.
+func (r *resolver) inputFormat() job.InputFormat {
+	s := r.spec
+
+	f := r.facts.Data.Format
+	f.SourcePrefix = s.SourcePrefix
+	f.TruncationSide = s.TruncationSide
+	f.ChatTemplateKwargs = s.ChatTemplateKwargs
+	f.MaskHistory = s.MaskHistory
+	f.TrainOnInputs = s.TrainOnInputs
+	f.MLMProbability = s.MLMProbability
+	f.LossType = s.LossType
+	f.Prompts = r.facts.Base.Prompts
+	f.Unit = cmp.Or(s.TargetScale, f.Unit)
+	f.AnswerLength = cmp.Or(s.MaxCompletionLength, r.facts.Tokens.LongestAnswer)
+
+	if len(s.MatryoshkaDims) > 0 {
+		f.MinDimensions = slices.Min(s.MatryoshkaDims)
+	}
+
+	// A chosen length only pads the training data. It must not truncate new texts.
+	if r.wrote("sequence_len", "length_buckets") {
+		f.MaxLength = s.SequenceLen
+	}
+	if r.wrote("max_target_length") {
+		f.MaxTargetLength = s.MaxTargetLength
+	}
+	return f
+}
+
+// settings lists the values with their sources. It leaves out empty defaults.
+func (r *resolver) settings() []Setting {
+	var all []Setting
+	for _, k := range keysInFieldOrder {
+		setting, ok := r.origins[k]
+		if !ok || (isEmpty(k.in(&r.spec)) && !r.wrote(k.name)) {
+			continue
+		}
+
+		setting.Key = k.name
+		setting.Value = job.Canonical(k.in(&r.spec).Interface())
+		all = append(all, setting)
+	}
+	return all
+}
+
+// ForTask returns an objective for a task. Each key that is zero gets the task's default. It serves to evaluate a model
+// that has no recipe.
+func ForTask(objective job.Objective, task tasks.Task) job.Objective {
+	r := &resolver{spec: job.Spec{Objective: objective}, origins: map[*key]Setting{}}
+	r.spec.TaskType = task
+
+	for _, k := range keys {
+		if k.tasks != nil && k.choose == nil && r.applies(k) && isZero(k.in(&r.spec)) {
+			r.setDefault(k)
+		}
+	}
+	return r.spec.Objective
+}

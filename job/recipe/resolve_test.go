@@ -1,0 +1,236 @@
+package recipe
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"carillon/job"
+	"carillon/job/tasks"
+)
+
+func facts(width, examples int, lengths []int, validation int) Facts {
+	return Facts{
+		Base:   Base{Width: width},
+		Split:  Split{Examples: examples + validation, Impossible: validation == 0},
+		Data:   Data{Task: tasks.CausalLM},
+		Tokens: Tokens{Examples: examples, Lengths: lengths, Validation: validation},
+	}
+}
+
+func TestChoose(t *testing.T) {
+	const recipe = "base_model: b\ndatasets: [{path: d.csv}]\nmethod: "
+	short := slices.Repeat([]int{20}, 300)
+	var mails []int
+	for n := range 20 {
+		mails = append(mails, slices.Repeat([]int{20 + n}, 20-n)...)
+	}
+	type settings struct {
+		rate, warmup, epochs float64
+		batch, evalSteps     int
+		lengths              []int
+	}
+	for _, tt := range []struct {
+		recipe string
+		facts  Facts
+		want   settings
+	}{
+		{"lora", facts(384, 240, mails, 60), settings{1.5e-3, 0.1, 4, 8, 30, []int{32, 40}}},
+		{"lora", facts(64, 240, short, 0), settings{3e-3, 0.1, 4, 8, 0, []int{24}}},
+		{"lora", facts(384, 16, short, 0), settings{3e-3, 0.1, 10, 8, 0, []int{24}}},
+		{"full\nsample_packing: true\nsequence_len: 64", facts(768, 5000, nil, 0), settings{5e-5, 0.1, 3, 8, 0, []int{64}}},
+		{"full", facts(384, 240, short, 500), settings{1e-4, 0.1, 4, 8, 188, []int{24}}},
+		{"full", facts(768, 2000, short, 100), settings{5e-5, 0.1, 3, 16, 125, []int{24}}},
+		{"full", facts(768, 5000, short, 0), settings{5e-5, 0.1, 3, 32, 0, []int{24}}},
+		{"full", facts(768, 5000, []int{510}, 0), settings{5e-5, 0.1, 3, 8, 0, []int{512}}},
+		{"full\nlanes: 2\neval_steps: 0", facts(768, 5000, short, 500), settings{5e-5, 0.1, 3, 2, 0, []int{24}}},
+		{"full\nnum_epochs: 100", facts(768, 80, short, 20), settings{5e-5, 0.1, 100, 8, 50, []int{24}}},
+		{"lora", facts(4096, 60, append(short, 500), 0), settings{1.9e-4, 0.1, 10, 8, 0, []int{24, 512}}},
+		{"lora\nlearning_rate: 1e-5", facts(384, 500, append(short, 25), 0), settings{1e-5, 0, 3, 8, 0, []int{24, 32}}},
+		{"full\nwarmup_steps: 3\nmax_steps: 9\nsequence_len: 64", facts(384, 5000, short, 60), settings{1e-4, 0, 0, 8, 0, []int{64}}},
+	} {
+		for _, machines := range []string{"", "\nnodes: 2\nmax_nodes: 16"} {
+			s := resolved(t, recipeOf(t, recipe+tt.recipe+machines), tt.facts)
+			if got := (settings{
+				s.LearningRate, s.WarmupRatio, s.NumEpochs, s.Lanes * s.MicroBatchSize, s.EvalSteps, s.LengthBuckets,
+			}); !reflect.DeepEqual(got, tt.want) {
+				t.Errorf("%q, %d examples, width %d: %+v, want %+v", tt.recipe+machines, tt.facts.Tokens.Examples,
+					tt.facts.Base.Width, got, tt.want)
+			}
+			if err := Check(s); err != nil {
+				t.Errorf("%s: %v", tt.recipe, err)
+			}
+		}
+	}
+}
+
+func TestChooseLanes(t *testing.T) {
+	for _, tt := range []struct {
+		name, task                     string
+		width, examples, mean, longest int
+		lanes, rows                    int
+	}{
+		{"short texts", "seq_cls", 384, 320, 26, 140, 4, 4},
+		{"few examples", "seq_cls", 384, 100, 26, 140, 4, 2},
+		{"many examples", "seq_cls", 768, 50000, 26, 64, 4, 8},
+		{"long texts keep 8 lanes busy", "seq_cls", 384, 320, 200, 256, 8, 2},
+		{"one long text limits a lane", "seq_cls", 768, 320, 26, 512, 8, 2},
+		{"short chats", "causal_lm", 576, 300, 60, 128, 4, 2},
+		{"long chats", "causal_lm", 576, 300, 60, 512, 8, 1},
+		{"a large model", "causal_lm", 4096, 300, 60, 128, 8, 1},
+	} {
+		f := facts(tt.width, tt.examples, append(slices.Repeat([]int{tt.mean}, 999), tt.longest), 0)
+		for _, machines := range []string{"", "\nnodes: 8\nmax_nodes: 16"} {
+			recipe := recipeOf(t, small+"\ntask_type: "+tt.task+machines)
+			for _, s := range []job.Spec{resolved(t, recipe, f), resumed(t, recipe, f)} {
+				if s.Lanes != tt.lanes || s.MicroBatchSize != tt.rows {
+					t.Errorf("%s%s: %d lanes of %d, want %d of %d", tt.name, machines, s.Lanes, s.MicroBatchSize, tt.lanes, tt.rows)
+				}
+			}
+		}
+	}
+}
+
+func TestChooseForAHead(t *testing.T) {
+	type settings struct{ rate, headRate, epochs, lossIncrease float64 }
+	for _, tt := range []struct {
+		keys           string
+		newHead, pairs bool
+		want           settings
+	}{
+		{"lora", true, false, settings{1e-3, 1e-2, 4, 0.2}},
+		{"lora", true, true, settings{1e-3, 1e-2, 8, 0.2}},
+		{"lora\nlabels: [a, b, c, d]", true, false, settings{1e-3, 1e-2, 6, 0.2}},
+		{"lora", false, false, settings{1e-3, 0, 4, 0.2}},
+		{"full", true, false, settings{1e-4, 1e-3, 4, 0.2}},
+		{"prompt", true, false, settings{1e-2, 0, 4, 0.2}},
+		{"lora\nlearning_rate: 1e-4\neval_steps: 5", true, false, settings{1e-4, 1e-3, 4, 0}},
+		{"lora\nhead_learning_rate: 0\nload_best_model_at_end: true", true, false, settings{1e-3, 0, 4, 0}},
+		{"feature", true, false, settings{1, 0, 4, 0.2}}, // its saved recipe can be run with another method
+	} {
+		f := facts(384, 400, []int{20}, 100)
+		f.Base.NewEncoderHead = tt.newHead
+		f.Tokens.Pairs = tt.pairs
+		recipe := recipeOf(t, strings.Replace(small, "lora", tt.keys+"\ntask_type: seq_cls", 1))
+		for _, s := range []job.Spec{resolved(t, recipe, f), resumed(t, recipe, f)} {
+			if got := (settings{s.LearningRate, s.HeadLearningRate, s.NumEpochs, s.MaxLossIncrease}); got != tt.want {
+				t.Errorf("%q, new head %v, pairs %v: %+v, want %+v", tt.keys, tt.newHead, tt.pairs, got, tt.want)
+			}
+		}
+	}
+}
+
+func TestSettingsSayWhereTheyCameFrom(t *testing.T) {
+	r := with(t, recipeOf(t, small+"init_from: a\nseed: 7\ntask_type: causal_lm"), "weight_decay=0.1")
+
+	f := facts(384, 240, []int{20}, 60)
+	f.Adapter.Tuning = &job.Tuning{LoRA: &job.LoRA{R: 3, LoraAlpha: 5, TargetModules: []string{"c_fc"}}}
+	spec, settings, err := Resolve(r, f)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, onResuming, _ := Resolve(r, Facts{Saved: &spec})
+
+	for _, tt := range []struct {
+		settings  []Setting
+		key, want string
+	}{
+		{settings, "seed", "7 file false "},
+		{settings, "weight_decay", "0.1 flag false "},
+		{settings, "lora.r", "3 init_from false "},
+		{settings, "adam_beta1", "0.9 default false as in transformers"},
+		{settings, "num_epochs", "4 default true for enough steps"},
+		{settings, "length_buckets", "[24] default true the lengths of the data, in tokens"},
+		{onResuming, "num_epochs", "4 checkpoint false "},
+	} {
+		s := tt.settings[slices.IndexFunc(tt.settings, func(s Setting) bool { return s.Key == tt.key })]
+		if got := fmt.Sprintf("%s %s %t %s", s.Text(), s.Source, s.Chosen, s.Reason); got != tt.want {
+			t.Errorf("%s: %q, want %q", tt.key, got, tt.want)
+		}
+	}
+}
+
+func TestOnlyChoicesThatMatterAreShown(t *testing.T) {
+	for keys, want := range map[string]string{
+		"feature\ntask_type: seq_cls": "val_set_size length_buckets",
+		"full\ntask_type: causal_lm": "val_set_size lanes micro_batch_size length_buckets num_epochs learning_rate warmup_ratio " +
+			"eval_steps max_loss_increase",
+	} {
+		_, settings, _ := Resolve(recipeOf(t, strings.Replace(small, "lora", keys, 1)), facts(384, 240, []int{20}, 60))
+
+		var chosen []string
+		for _, s := range settings {
+			if s.Chosen {
+				chosen = append(chosen, s.Key)
+			}
+		}
+		if got := strings.Join(chosen, " "); got != want {
+			t.Errorf("%s\nwant %s", got, want)
+		}
+	}
+}
+
+func TestBestModelNeedsAChosenSplit(t *testing.T) {
+	r := recipeOf(t, small+"load_best_model_at_end: true")
+	if _, _, err := Resolve(r, facts(384, 10, nil, 0)); err == nil {
+		t.Error("there is no validation set, and no error")
+	}
+	if _, _, err := Resolve(r, facts(384, 80, nil, 20)); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestDefaultsOfTasks(t *testing.T) {
+	for task, want := range map[tasks.Task]string{
+		tasks.CausalLM: "drop", tasks.Seq2SeqLM: "drop", tasks.SeqCls: "truncate", tasks.Regression: "truncate", tasks.MaskedLM: "",
+	} {
+		r := recipeOf(t, small+"task_type: "+string(task))
+		if got := r.Spec().ExcessLengthStrategy; got != want {
+			t.Errorf("%s has excess_length_strategy %q, want %q", task, got, want)
+		}
+	}
+
+	if got := ForTask(job.Objective{}, tasks.MaskedLM).MLMProbability; got != 0.15 {
+		t.Errorf("mlm_probability is %v, want 0.15", got)
+	}
+	if got := ForTask(job.Objective{Temperature: 2}, tasks.GRPO); got.Temperature != 2 || got.NumGenerations != 8 || got.Beta != 0 {
+		t.Errorf("%+v", got)
+	}
+}
+
+// A lane is as long as its longest example, so a length for the average example would hardly be used.
+func TestLengthsSuitTheMicroBatches(t *testing.T) {
+	lengths := slices.Concat(slices.Repeat([]int{8}, 300), slices.Repeat([]int{16}, 100))
+	for keys, want := range map[string][]int{"lanes: 8": {8, 16}, "lanes: 1\nmicro_batch_size: 32": {16}} {
+		if got := resolved(t, recipeOf(t, small+keys), facts(384, 400, lengths, 0)).LengthBuckets; !slices.Equal(got, want) {
+			t.Errorf("%q: %v, want %v", keys, got, want)
+		}
+	}
+}
+
+func TestPaddedLengthsComeFromOneList(t *testing.T) {
+	list := []int{8, 16, 24, 32, 40, 48, 56, 64, 80, 96, 112, 128, 160, 192, 224, 256, 320, 384, 448, 512, 640}
+	for n := range 641 {
+		if i, _ := slices.BinarySearch(list, n); job.PaddedLength(n) != list[i] {
+			t.Errorf("%d tokens are padded to %d, want %d", n, job.PaddedLength(n), list[i])
+		}
+	}
+	if got := chooseLengths([]int{7, 490}, 492); !slices.Equal(got, []int{8, 492}) {
+		t.Errorf("lengths %v for a model that has room for 492 tokens", got)
+	}
+}
+
+// A chosen max_target_length comes back on resuming, and is no key of the saved recipe.
+func TestChosenTargetLengthIsKept(t *testing.T) {
+	r, f := recipeOf(t, small), factsFor(tasks.Seq2SeqLM)
+
+	for _, s := range []job.Spec{resolved(t, r, f), resumed(t, r, f)} {
+		all, leftOut := r.Complete(s)
+		isListed := slices.ContainsFunc(leftOut, func(s Setting) bool { return s.Key == "max_target_length" && s.Text() == "16" })
+		if all.Has("max_target_length") || !isListed {
+			t.Errorf("the saved recipe has %q, and leaves out %v", all.Written(), leftOut)
+		}
+	}
+}

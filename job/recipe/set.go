@@ -1,0 +1,259 @@
+package recipe
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"go.yaml.in/yaml/v4"
+
+	"carillon/job"
+)
+
+// With returns the recipe with other values for some keys. A change is key=value, such as lora.r=16, with the value as in
+// a file. A list may be written with commas alone: a,b. The value null removes a key, and so does an empty text.
+// datasets.output changes all datasets that are not replayed, and datasets.0.output the first.
+//
+// A change replaces the keys of the recipe that it excludes, as max_steps does with num_epochs, and a method with the
+// sections of others; Replaced lists them. If the changes of one call exclude each other, Resolve refuses them. So their
+// order matters only if they set the same key. The error is a *job.InputError.
+func (r Recipe) With(changes ...string) (Recipe, error) {
+	next := r.clone()
+	changed := map[*key]bool{}
+
+	for _, change := range changes {
+		name, text, ok := strings.Cut(change, "=")
+		if !ok {
+			return r, job.BadInput(fmt.Errorf("%s: expected key=value", change))
+		}
+
+		values, err := next.parseChange(name, text)
+		if err != nil {
+			return r, job.BadInput(fmt.Errorf("%s: %w", change, err))
+		}
+
+		for k, value := range values {
+			next.store(k, value, FromFlag)
+			next.forgetLines(k)
+			changed[k] = true
+		}
+	}
+
+	for _, k := range keys {
+		if changed[k] {
+			next.removeExcluded(k, changed)
+		}
+	}
+	return next, nil
+}
+
+// Without returns the recipe without some keys, so that they have their defaults.
+func (r Recipe) Without(names ...string) Recipe {
+	r = r.clone()
+	for _, name := range names {
+		r.remove(keysByName[name])
+	}
+	return r
+}
+
+// WithReplay returns the recipe with a dataset that is only replayed, with a weight. If it replays that file already,
+// only the weight changes.
+func (r Recipe) WithReplay(path string, weight float64) Recipe {
+	k := keysByName["datasets"]
+	datasets := r.datasets(k)
+
+	i := slices.IndexFunc(datasets, func(d job.Dataset) bool { return d.Replay && samePath(d.Path, path) })
+	if i < 0 {
+		i = len(datasets)
+		datasets = append(datasets, job.Dataset{Path: path, Replay: true})
+	}
+	datasets[i].Weight = weight
+
+	r = r.clone()
+	r.store(k, datasets, FromFlag)
+	return r
+}
+
+func samePath(a, b string) bool {
+	x, errX := filepath.Abs(a)
+	y, errY := filepath.Abs(b)
+	return errX == nil && errY == nil && x == y
+}
+
+// clone returns a copy whose maps may be changed.
+func (r Recipe) clone() Recipe {
+	values := map[*key]written{}
+	maps.Copy(values, r.values)
+
+	r.values = values
+	r.lines = maps.Clone(r.lines)
+	r.replaced = slices.Clip(r.replaced)
+	return r
+}
+
+// store sets a key. nil removes it, and so does an empty value that only says that the key is unset.
+func (r Recipe) store(k *key, value any, source Source) {
+	meansUnset := k.optional || k.choose != nil
+	if value == nil || (meansUnset && isEmpty(reflect.ValueOf(value))) {
+		r.remove(k)
+		return
+	}
+	r.values[k] = written{value: value, source: source}
+}
+
+func (r Recipe) remove(k *key) {
+	delete(r.values, k)
+	r.forgetLines(k)
+}
+
+// forgetLines keeps errors from pointing to a value in the file that no longer counts.
+func (r Recipe) forgetLines(k *key) {
+	maps.DeleteFunc(r.lines, func(name string, _ int) bool {
+		return k != nil && (name == k.name || strings.HasPrefix(name, k.name+"["))
+	})
+}
+
+// removeExcluded removes the keys that a changed key excludes, unless they were changed along with it.
+func (r *Recipe) removeExcluded(k *key, changed map[*key]bool) {
+	w, ok := r.values[k]
+	if !ok || isZero(reflect.ValueOf(w.value)) {
+		return
+	}
+
+	var removed []string
+	for _, other := range keys {
+		ofOtherMethod := k.name == "method" && other.method != "" && other.method != w.value
+
+		theirs, isSet := r.values[other]
+		if !isSet || changed[other] || (other.name != k.excludes && !ofOtherMethod) {
+			continue
+		}
+
+		r.remove(other)
+		if !isZero(reflect.ValueOf(theirs.value)) {
+			removed = append(removed, fmt.Sprintf("%s: %s", other.name, job.Canonical(theirs.value)))
+		}
+	}
+
+	if removed != nil {
+		r.replaced = append(r.replaced, fmt.Sprintf("%s: %v replaces the recipe's %s", k.name, w.value, strings.Join(removed, ", ")))
+	}
+}
+
+// datasetKey matches datasets.KEY, datasets.0.KEY and datasets[0].KEY, and the same for test_datasets.
+var datasetKey = regexp.MustCompile(`^((?:test_)?datasets)(?:\.(\d+)|\[(\d+)\])?\.(.+)$`)
+
+// parseChange returns the values that a change sets. They are several if it sets a whole section.
+func (r Recipe) parseChange(name, text string) (map[*key]any, error) {
+	if m := datasetKey.FindStringSubmatch(name); m != nil {
+		list := keysByName[m[1]]
+		datasets, err := r.changeDatasets(list, m[2]+m[3], m[4], text)
+		return map[*key]any{list: datasets}, err
+	}
+	if variable, ok := strings.CutPrefix(name, "chat_template_kwargs."); ok {
+		return nil, fmt.Errorf("%s: set all of them at once, as in chat_template_kwargs={%s: %s}", name, variable, text)
+	}
+
+	full, err := lookUp("", name, text)
+	if err != nil {
+		return nil, err
+	}
+	if full == "" {
+		return nil, nil
+	}
+
+	typ := reflect.TypeFor[struct{}]() // of a section
+	if k := keysByName[full]; k != nil {
+		typ = k.typ()
+	}
+	n, err := valueNode(typ, text)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", full, err)
+	}
+
+	p := newParser()
+	p.readKey(full, n)
+	return p.values, p.firstError()
+}
+
+// datasets returns a copy of the recipe's datasets or test_datasets.
+func (r Recipe) datasets(list *key) []job.Dataset {
+	datasets, _ := r.values[list].value.([]job.Dataset)
+	return slices.Clone(datasets)
+}
+
+// changeDatasets changes a key of the dataset with an index, or without an index of all in the list. An empty text unsets it.
+func (r Recipe) changeDatasets(list *key, index, name, text string) ([]job.Dataset, error) {
+	datasets := r.datasets(list)
+
+	full, err := lookUp("datasets", name, text)
+	if err != nil {
+		return nil, err
+	}
+	if full == "" {
+		return datasets, nil
+	}
+
+	first, _ := strconv.Atoi(index) // 0 for ""
+	if first >= len(datasets) {
+		return nil, fmt.Errorf("%s has %d datasets, which count from 0", list.name, len(datasets))
+	}
+
+	k := keysByName[full]
+	value := reflect.New(k.typ()).Elem()
+	if text != "" {
+		n, err := valueNode(k.typ(), text)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", full, err)
+		}
+
+		p := newParser()
+		p.readValue(value, full, n)
+		if err := p.firstError(); err != nil {
+			return nil, err
+		}
+	}
+
+	for i := range datasets {
+		if (index == "" && !datasets[i].Replay) || (index != "" && i == first) {
+			reflect.ValueOf(&datasets[i]).Elem().FieldByIndex(k.field.Index).Set(value)
+		}
+	}
+	return datasets, nil
+}
+
+// valueNode parses a value from the command line, where text needs no quotes.
+func valueNode(typ reflect.Type, text string) (*yaml.Node, error) {
+	isText := typ.Kind() == reflect.String && typ != reflect.TypeFor[job.Kwargs]()
+	isEmpty := strings.TrimSpace(text) == ""
+	isList := typ.Kind() == reflect.Slice
+
+	switch {
+	case isList && isEmpty:
+		return &yaml.Node{Kind: yaml.SequenceNode}, nil
+	case isText, isEmpty:
+		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: text}, nil
+	case !isList, typ.Elem().Kind() == reflect.Struct, strings.HasPrefix(text, "["), text == "null":
+		n, err := parseYAML([]byte(text))
+		if errors.Is(err, errEmpty) {
+			return nil, fmt.Errorf("found %q; expected a value", text)
+		}
+		return n, err
+	}
+
+	list := &yaml.Node{Kind: yaml.SequenceNode}
+	for item := range strings.SplitSeq(text, ",") {
+		n, err := valueNode(typ.Elem(), strings.TrimSpace(item))
+		if err != nil {
+			return nil, err
+		}
+		list.Content = append(list.Content, n)
+	}
+	return list, nil
+}

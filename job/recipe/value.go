@@ -1,0 +1,121 @@
+package recipe
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+
+	"carillon/job"
+
+	"go.yaml.in/yaml/v4"
+)
+
+// setScalar stores a YAML scalar in a string, bool, integer or float. It converts nothing: a
+// number in quotes is text, and text where a number belongs is an error.
+func setScalar(v reflect.Value, n *yaml.Node) error {
+	if k, ok := v.Addr().Interface().(*job.Kwargs); ok { // a mapping that is stored as a string
+		return setKwargs(k, n)
+	}
+	if n.Kind != yaml.ScalarNode {
+		return fmt.Errorf("%s; expected %s", describeNode(n), describeKind(v.Kind()))
+	}
+	const quoted = yaml.SingleQuotedStyle | yaml.DoubleQuotedStyle | yaml.LiteralStyle | yaml.FoldedStyle
+	isText := n.ShortTag() == "!!str"
+	plain := !isText || n.Style&quoted == 0
+	ok := false
+	switch v.Kind() {
+	case reflect.String:
+		v.SetString(n.Value)
+		ok = isText
+	case reflect.Bool:
+		low := strings.ToLower(n.Value)
+		v.SetBool(low == "true")
+		ok = plain && (low == "true" || low == "false")
+	case reflect.Int:
+		x, err := strconv.ParseInt(n.Value, 10, 32)
+		v.SetInt(x)
+		ok = plain && err == nil
+	case reflect.Uint64:
+		x, err := strconv.ParseUint(n.Value, 10, 64)
+		v.SetUint(x)
+		ok = plain && err == nil
+	case reflect.Float64:
+		x, err := strconv.ParseFloat(n.Value, 64)
+		v.SetFloat(x)
+		ok = plain && err == nil && !math.IsNaN(x) && !math.IsInf(x, 0)
+	}
+	if !ok {
+		return fmt.Errorf("%s; expected %s", describeNode(n), describeKind(v.Kind()))
+	}
+	return nil
+}
+
+// describeKind describes the values of a kind, for errors.
+func describeKind(k reflect.Kind) string {
+	switch k {
+	case reflect.Bool:
+		return "true or false"
+	case reflect.Int:
+		return "an integer below 2147483648, such as 8"
+	case reflect.Uint64:
+		return "a non-negative integer, such as 42"
+	case reflect.Float64:
+		return "a number, such as 0.5 or 2e-4"
+	case reflect.Struct, reflect.Pointer:
+		return "keys with values"
+	}
+	return "text (numbers, true, false and null are text in quotes)"
+}
+
+// describeNode describes a value for errors.
+func describeNode(n *yaml.Node) string {
+	switch n.Kind {
+	case yaml.MappingNode:
+		return "found keys with values"
+	case yaml.SequenceNode:
+		return "found a list"
+	}
+	value := n.Value
+	if len(value) > 60 {
+		value = value[:60] + "..."
+	}
+	return fmt.Sprintf("found %q", value)
+}
+
+// isNull reports whether a key has no value. Such a key is unset.
+func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
+
+// followAlias follows YAML's own aliases (*name).
+func followAlias(n *yaml.Node) *yaml.Node {
+	for n.Kind == yaml.AliasNode && n.Alias != nil {
+		n = n.Alias
+	}
+	return n
+}
+
+// setKwargs reads the variables of a chat template.
+func setKwargs(k *job.Kwargs, n *yaml.Node) error {
+	if !plainValues(n) {
+		return errors.New("found an alias; expected the value itself")
+	}
+	var values map[string]any
+	errDecode := n.Decode(&values)
+	text, err := json.Marshal(values)
+	if errDecode != nil || err != nil {
+		return job.ErrNotKwargs
+	}
+	return k.UnmarshalJSON(text)
+}
+
+// plainValues makes the dates in a node text. It returns false for an alias, with which a small recipe could fill the memory.
+func plainValues(n *yaml.Node) bool {
+	if n.ShortTag() == "!!timestamp" {
+		n.Tag = "!!str"
+	}
+	return n.Kind != yaml.AliasNode && !slices.ContainsFunc(n.Content, func(child *yaml.Node) bool { return !plainValues(child) })
+}

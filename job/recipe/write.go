@@ -1,0 +1,108 @@
+package recipe
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"slices"
+
+	"go.yaml.in/yaml/v4"
+
+	"carillon/job"
+)
+
+// MarshalJSON writes the keys that the user has set.
+func (r Recipe) MarshalJSON() ([]byte, error) {
+	all := map[string]any{}
+
+	for k, w := range r.values {
+		section, name := splitName(k.name)
+		if section == "" {
+			all[name] = w.value
+			continue
+		}
+
+		if all[section] == nil {
+			all[section] = map[string]any{}
+		}
+		all[section].(map[string]any)[name] = w.value
+	}
+	return json.Marshal(all)
+}
+
+// UnmarshalJSON is Parse. It keeps the recipe's Name.
+func (r *Recipe) UnmarshalJSON(text []byte) (err error) {
+	*r, err = Parse(string(cmp.Or(r.Name, "job"))+".json", text)
+	r.Untrusted = true
+	return err
+}
+
+// Complete returns a recipe that has all settings of a spec which was resolved from r. With the same facts it resolves to
+// that spec, even if a default changes. It leaves a few chosen values out, and lists them instead: a written sequence_len,
+// for example, would also truncate the texts that the result gets later.
+func (r Recipe) Complete(s job.Spec) (all Recipe, leftOut []Setting) {
+	all = Recipe{Name: r.Name, Untrusted: r.Untrusted, file: r.file, stem: r.stem, values: map[*key]written{}}
+
+	for _, k := range keysInFieldOrder {
+		v := k.in(&s)
+
+		switch {
+		case !v.IsValid(), !k.accepts(s.TaskType), k.optional && isZero(v):
+		case !k.unsaved || r.Has(k.name):
+			all.store(k, v.Interface(), FromFile)
+		case !isZero(v):
+			leftOut = append(leftOut, Setting{Key: k.name, Value: job.Canonical(v.Interface()), Source: FromDefault, Chosen: true})
+		}
+	}
+	return all, leftOut
+}
+
+// YAML writes the keys that the recipe sets, in the order of the reference.
+func (r Recipe) YAML() ([]byte, error) {
+	root := &yaml.Node{Kind: yaml.MappingNode}
+
+	for _, k := range keysInFieldOrder {
+		w, ok := r.values[k]
+		if !ok || isEmpty(reflect.ValueOf(w.value)) {
+			continue
+		}
+
+		value, err := parseYAML(job.Canonical(w.value))
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", k.name, err)
+		}
+		useBlockStyle(value)
+
+		_, name := splitName(k.name)
+		parent := sectionNode(root, k.section)
+		parent.Content = append(parent.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: name}, value)
+	}
+
+	return yaml.Marshal(root)
+}
+
+// sectionNode returns the mapping of a section, and adds it to root if it is new. For "" that is root.
+func sectionNode(root *yaml.Node, section string) *yaml.Node {
+	if section == "" {
+		return root
+	}
+
+	for pair := range slices.Chunk(root.Content, 2) {
+		if pair[0].Value == section {
+			return pair[1]
+		}
+	}
+
+	n := &yaml.Node{Kind: yaml.MappingNode}
+	root.Content = append(root.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: section}, n)
+	return n
+}
+
+// useBlockStyle makes a node that was read from JSON look like ordinary YAML.
+func useBlockStyle(n *yaml.Node) {
+	n.Style = 0
+	for _, child := range n.Content {
+		useBlockStyle(child)
+	}
+}
