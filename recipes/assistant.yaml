@@ -17,6 +17,7 @@ lanes: 8 # the batch size is lanes x micro_batch_size, on any number of nodes
 micro_batch_size: 1
 max_steps: 20
 learning_rate: 2e-3
+warmup_ratio: 0 # there are only 20 steps
 lr_scheduler: linear
 compression: q8 # gradients are sent in 8 bits
 save_steps: 8

@@ -56,7 +56,6 @@ func optimizerKeys() []key {
 				}
 				return 0.1, r.ifTrained("so that the first steps do no harm")
 			},
-			unless:   []string{"learning_rate"},
 			bounds:   belowOne,
 			excludes: "warmup_steps",
 			remote:   anyValue,
