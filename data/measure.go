@@ -34,10 +34,6 @@ func (c *Corpus) Measure(ctx context.Context, r recipe.Recipe, facts *recipe.Fac
 	}
 
 	facts.Tokens = c.count(spec)
-	needsTarget := spec.TaskType == tasks.Seq2SeqLM && !r.Has("max_target_length") //OLD
-	if !needsTarget && (r.Has("sequence_len") || r.Has("length_buckets")) {        //OLD
-		spec.SamplePacking = true //OLD
-	} //OLD
 	if !spec.SamplePacking {
 		if err := c.measureRows(ctx, spec, tok, env, &facts.Tokens); err != nil {
 			return spec, err

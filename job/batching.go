@@ -3,6 +3,7 @@ package job
 import (
 	"fmt"
 	"math"
+	"slices"
 )
 
 // MaxLanes is the most lanes of a job: a sum of 2^12 lanes of q16 fits an int32.
@@ -35,3 +36,6 @@ func PaddedLength(n int) int {
 	}
 	return max(1, (n+step-1)/step) * step
 }
+
+// LongestBucket returns the length that the longest batches are padded to, in tokens. It is at most sequence_len.
+func (s Batching) LongestBucket() int { return slices.Max(s.LengthBuckets) }

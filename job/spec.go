@@ -237,8 +237,8 @@ type Batching struct {
 	Lanes int `json:"lanes"`
 	// MicroBatchSize is the number of examples per lane.
 	MicroBatchSize int `json:"micro_batch_size"`
-	// LengthBuckets are the lengths that batches are padded to, in tokens: up to four, ascending, and ending with
-	// SequenceLen. Each batch uses the shortest that fits, and each length is compiled separately.
+	// LengthBuckets are the lengths that batches are padded to, in tokens: up to four, ascending. If you set
+	// them, the last one is SequenceLen. Each batch uses the shortest that fits, and each length is compiled separately.
 	LengthBuckets []int `json:"length_buckets"`
 	// MaxSteps is the total number of training steps. Set either this or NumEpochs.
 	MaxSteps int `json:"max_steps"`

@@ -86,7 +86,7 @@ func (j MemoryPlan) nodeMemory(nodes int) NodeMemory {
 		{Name: "gradient sums", Host: j.sumBytes(flat, m.Part, nodes), Hint: smaller},
 		{Name: "copies for checkpoints", Host: int64(node.CheckpointCopies(s, j.Base.TrainableSize)) * 3 * flat, Hint: smaller},
 		{
-			Name:   fmt.Sprintf("activations of %d x %d tokens", rows*s.MaxPasses(), s.SequenceLen+s.MaxCompletionLength),
+			Name:   fmt.Sprintf("activations of %d x %d tokens", rows*s.MaxPasses(), s.LongestBucket()+s.MaxCompletionLength),
 			Device: j.activationBytes(each), Hint: j.activationsHint(),
 		},
 	}

@@ -56,9 +56,9 @@ func (s *Session) GradientMemory(settings Settings) (m Memory, err error) {
 }
 
 func (s *Session) longestBatch(settings Settings) programKey {
-	rows := settings.Passes().Rows
+	passes := settings.Passes()
 	return s.task.key(programKey{kind: gradients}, shard.Batch{
-		Rows: rows, Len: settings.SequenceLen + settings.MaxCompletionLength, TargetLen: cmp.Or(settings.MaxTargetLength, settings.SequenceLen),
+		Rows: passes.Rows, Len: slices.Max(passes.Lengths), TargetLen: cmp.Or(settings.MaxTargetLength, settings.SequenceLen),
 	})
 }
 
@@ -105,7 +105,7 @@ func (m *Memory) addGroups(s *Session, settings Settings) {
 	m.Kept, m.Activations, m.Unfused = m.Kept+more, m.Activations+more, m.Unfused+more
 	stack := s.units.stacks[0]
 	if settings.TaskType.Example() == tasks.Prompt {
-		tokens := settings.MicroBatchSize * settings.NumGenerations * (settings.SequenceLen + settings.MaxCompletionLength)
+		tokens := settings.MicroBatchSize * settings.NumGenerations * slices.Max(settings.Passes().Lengths)
 		width := cmp.Or(stack.KVHeads*stack.HeadDim, s.model.config.Width)
 		m.Activations = max(m.Activations, 4*2*int64(tokens)*int64(stack.Count*width))
 	}

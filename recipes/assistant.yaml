@@ -7,6 +7,7 @@ datasets:
 val_set_size: 0 # all examples are for training
 chat_template: chatml # without the system message with which SmolLM2 introduces itself
 sequence_len: 40 # maximum tokens per example; all are shorter
+length_buckets: [40] # one length, so that XLA compiles one program
 method: lora
 lora:
   r: 16

@@ -33,9 +33,7 @@ func batchKeys() []key {
 		{
 			name:    "length_buckets",
 			doc:     "[chosen](../guides/settings.md#defaults) from the data",
-			derive:  func(r *resolver) any { return []int{r.spec.SequenceLen} },
 			choose:  chooseBuckets,
-			unless:  []string{"sequence_len"},
 			unsaved: true,
 			check:   checkBuckets,
 			remote:  anyValue,
@@ -206,11 +204,18 @@ func chooseBuckets(r *resolver) (any, string) {
 	buckets := chooseLengths(batchLengths(s, r.facts.Tokens), s.SequenceLen)
 
 	// Only the batches that have a long replayed example are padded to its length.
-	for _, longest := range r.facts.Tokens.Replayed {
-		if length := r.padded(longest.Example); length > slices.Max(buckets) {
+	extend := func(length int) {
+		if length > slices.Max(buckets) {
 			buckets = append(buckets[max(0, len(buckets)+1-maxBuckets):], length)
 		}
 	}
+	for _, longest := range r.facts.Tokens.Replayed {
+		extend(r.padded(longest.Example))
+	}
+	if s.ReplayFraction() > 0 { // replayed plain text is cut into rows of sequence_len
+		extend(r.spec.SequenceLen)
+	}
+
 	return buckets, reason
 }
 
@@ -222,6 +227,9 @@ func checkBuckets(r *resolver) string {
 		isValid = isValid && buckets[i-1] < buckets[i]
 	}
 
-	return when(!isValid || slices.Max(buckets) != r.spec.SequenceLen,
-		"%v; expected one to %d lengths from 2, ascending, the last one sequence_len (%d)", buckets, maxBuckets, r.spec.SequenceLen)
+	// Chosen buckets end at the longest example, which may be far below the limit. Written ones must cover the limit.
+	limit := r.spec.SequenceLen
+	isValid = isValid && slices.Max(buckets) <= limit && (slices.Max(buckets) == limit || !r.wrote("length_buckets"))
+
+	return when(!isValid, "%v; expected one to %d lengths from 2, ascending, the last one sequence_len (%d)", buckets, maxBuckets, limit)
 }

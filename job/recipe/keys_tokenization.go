@@ -69,10 +69,9 @@ func tokenizationKeys() []key {
 			remote:    anyValue,
 		},
 		{
-			name:    "sequence_len",
-			value:   512,                        //OLD
-			unless:  []string{"length_buckets"}, //OLD
-			doc:     "the longest example's length, [rounded up](../guides/settings.md#defaults), at most 512",
+			name: "sequence_len",
+			doc: "the longest example's length, [rounded up](../guides/settings.md#defaults), at most 512; " +
+				"the last of `length_buckets` if you set those",
 			why:     "for the longest example",
 			choose:  chooseSequenceLen,
 			unsaved: true,
@@ -103,7 +102,7 @@ func (r *resolver) lengthLimit() int {
 	case r.wrote("sequence_len"):
 		return r.spec.SequenceLen
 	case r.wrote("length_buckets"):
-		return usualLimit //OLD
+		return slices.Max(r.spec.LengthBuckets)
 	case r.facts.Base.Context > 0:
 		return max(2, min(usualLimit, r.room()-r.spec.MaxCompletionLength))
 	}
@@ -118,9 +117,6 @@ func (r *resolver) padded(n int) int { return min(job.PaddedLength(n), r.lengthL
 
 // exampleLength returns the padded length of the longest example that is not replayed.
 func (r *resolver) exampleLength() int {
-	if r.wrote("sequence_len", "length_buckets") { //OLD
-		return r.lengthLimit() //OLD
-	} //OLD
 	if len(r.facts.Tokens.Lengths) == 0 {
 		return r.lengthLimit()
 	}
@@ -139,6 +135,10 @@ func (r *resolver) targetLength() int {
 }
 
 func chooseSequenceLen(r *resolver) (any, string) {
+	if r.wrote("length_buckets") {
+		return r.lengthLimit(), ""
+	}
+
 	length := r.exampleLength()
 	for _, longest := range r.facts.Tokens.Replayed {
 		length = max(length, r.padded(longest.Example))

@@ -397,7 +397,7 @@ func TestParseRefuses(t *testing.T) {
 		{small + "warmup_steps: 10\nmax_steps: 10\n", "warmup_steps: 10 with max_steps 10"},
 		{small + "val_set_size: 1.5\n", "val_set_size: 1.5; expected a fraction below 1 or an integer"},
 		{small + "length_buckets: [64, 32]\nsequence_len: 64\n", "r.yaml:4: length_buckets: [64 32]; expected one to 4 lengths"},
-		{small + "length_buckets: [32, 64]\n", "the last one sequence_len (512)"},
+		{small + "length_buckets: [32, 64]\nsequence_len: 512", "the last one sequence_len (512)"},
 		{small + "reinit_weights: true\n", "r.yaml:4: reinit_weights: most weights would stay random with method lora"},
 		{small + "save_dtype: float16\n", "save_dtype: float16; adapters are always saved as float32"},
 		{"base_model: b\ndatasets: {path: x}\nmethod: full\nlora: {r: 4}\n", "r.yaml:4: lora: configures method lora, but method is full"},

@@ -49,7 +49,7 @@ func TestChoose(t *testing.T) {
 		{"full\nnum_epochs: 100", facts(768, 80, short, 20), settings{5e-5, 0.1, 100, 8, 50, []int{24}}},
 		{"lora", facts(4096, 60, append(short, 500), 0), settings{1.9e-4, 0.1, 10, 8, 0, []int{24, 512}}},
 		{"lora\nlearning_rate: 1e-5", facts(384, 500, append(short, 25), 0), settings{1e-5, 0.1, 3, 8, 0, []int{24, 32}}},
-		{"full\nwarmup_steps: 3\nmax_steps: 9\nsequence_len: 64", facts(384, 5000, short, 60), settings{1e-4, 0, 0, 8, 0, []int{64}}},
+		{"full\nwarmup_steps: 3\nmax_steps: 9\nsequence_len: 64", facts(384, 5000, short, 60), settings{1e-4, 0, 0, 8, 0, []int{24}}},
 	} {
 		for _, machines := range []string{"", "\nnodes: 2\nmax_nodes: 16"} {
 			s := resolved(t, recipeOf(t, recipe+tt.recipe+machines), tt.facts)
@@ -232,5 +232,20 @@ func TestChosenTargetLengthIsKept(t *testing.T) {
 		if all.Has("max_target_length") || !isListed {
 			t.Errorf("the saved recipe has %q, and leaves out %v", all.Written(), leftOut)
 		}
+	}
+}
+
+// Raising the limit, as the warning about long examples says, must not pad every row to it.
+func TestSequenceLenIsOnlyALimit(t *testing.T) {
+	f := facts(384, 400, slices.Concat(slices.Repeat([]int{8}, 300), slices.Repeat([]int{100}, 100)), 0)
+
+	want := resolved(t, recipeOf(t, small), f)
+	got := resolved(t, recipeOf(t, small+"sequence_len: 4096"), f)
+	if !reflect.DeepEqual(got.Batching, want.Batching) || got.SequenceLen != 4096 {
+		t.Errorf("sequence_len %d with %+v, want 4096 with %+v", got.SequenceLen, got.Batching, want.Batching)
+	}
+
+	if got := resolved(t, recipeOf(t, small+"length_buckets: [32, 64]"), f).SequenceLen; got != 64 {
+		t.Errorf("sequence_len is %d, want the last of length_buckets", got)
 	}
 }

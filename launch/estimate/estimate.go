@@ -52,7 +52,7 @@ func Of(p *plan.Plan, m Machines) (e Estimate, err error) {
 	spec := p.Spec
 	e = Estimate{
 		Machines: j.Machines, Memory: j.plan.Predict(), Step: j.step(), Steps: p.Steps(), Busy: j.busy(),
-		Tokens:     int(fill(p)*float64(spec.SequenceLen)) * spec.MicroBatchSize * spec.Lanes,
+		Tokens:     int(fill(p)*float64(spec.LongestBucket())) * spec.MicroBatchSize * spec.Lanes,
 		Checkpoint: checkpoint.StateSize(p.Base.TrainableSize),
 		Traffic:    traffic,
 	}
@@ -111,7 +111,7 @@ func newSetup(p *plan.Plan, m Machines) (j setup, err error) {
 func fill(p *plan.Plan) float64 {
 	r := p.Report()
 	length := float64(r.Tokens) / float64(r.Train) * float64(r.Padding.Computed) / float64(r.Padding.Text)
-	return min(1, length/float64(p.Spec.SequenceLen))
+	return min(1, length/float64(p.Spec.LongestBucket()))
 }
 
 // busyLanes returns Estimate's BusyLanes and BusyMemory. It tries multiples of the number of devices.

@@ -45,8 +45,8 @@ func MeasureLane(device *backend.Backend, spec job.Spec) (l Lane, err error) {
 }
 
 func (l *Lane) run(device *backend.Backend, s *model.Session, spec job.Spec) (err error) {
-	ones := slices.Repeat([]int32{1}, spec.MicroBatchSize*spec.SequenceLen)
-	batch := shard.Batch{Rows: spec.MicroBatchSize, Len: spec.SequenceLen, Tokens: ones, Labels: ones, Mask: ones}
+	ones := slices.Repeat([]int32{1}, spec.MicroBatchSize*spec.LongestBucket())
+	batch := shard.Batch{Rows: spec.MicroBatchSize, Len: spec.LongestBucket(), Tokens: ones, Labels: ones, Mask: ones}
 	l.Gradient = make([]float32, s.Size())
 	l.Time, err = backend.MedianTime(9, func() error {
 		device.Offload().ResetPeak()
