@@ -25,7 +25,7 @@ func TestMaxStepsIsTheOnlyDifferenceFromAJobWithAutomaticSettings(t *testing.T) 
 		t.Fatalf("max_steps %d, error %v", longer.MaxSteps, err)
 	}
 
-	for _, line := range differences(longer, saved) {
+	for _, line := range recipe.Differences(longer, saved) {
 		if !strings.HasPrefix(line, "max_steps ") && !strings.HasPrefix(line, "num_epochs ") {
 			t.Error(line)
 		}

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"carillon/checkpoint"
-	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/run"
 )
@@ -17,7 +16,7 @@ func (t *training) checkSameJob(m checkpoint.Manifest) error {
 	if err != nil {
 		return err
 	}
-	if diff := differences(t.spec, saved); len(diff) > 0 {
+	if diff := recipe.Differences(t.spec, saved); len(diff) > 0 {
 		return t.withLongerAdvice(diff,
 			fmt.Errorf("%s holds another job: %s; change the recipe back, or choose another %s", t.location(), diff[0], t.locationKey()))
 	}
@@ -29,16 +28,6 @@ func (t *training) checkSameJob(m checkpoint.Manifest) error {
 		return fmt.Errorf("%s: %w; or choose another %s and train from scratch", t.location(), err, t.locationKey())
 	}
 	return nil
-}
-
-// differences returns why two specs are different jobs, without what only follows from setting max_steps:
-// batch and evaluations are not chosen then.
-func differences(spec, saved job.Spec) []string {
-	if spec.MaxSteps > 0 && saved.MaxSteps == 0 {
-		spec.Lanes, spec.MicroBatchSize = saved.Lanes, saved.MicroBatchSize
-		spec.EvalSteps, spec.MaxLossIncrease = saved.EvalSteps, saved.MaxLossIncrease
-	}
-	return recipe.Differences(spec, saved)
 }
 
 // LongerError refuses to resume a job with another number of steps. The learning rate of each step follows from that

@@ -15,7 +15,6 @@ func evaluationKeys() []key {
 			name:   "eval_steps",
 			doc:    "about once per epoch",
 			choose: chooseEvalSteps,
-			unless: []string{"max_steps"},
 			bounds: nonNegative,
 			remote: anyValue,
 		},
@@ -33,9 +32,9 @@ func evaluationKeys() []key {
 		{name: "load_best_model_at_end", check: checkLoadBest, remote: anyValue},
 		{
 			name:   "max_loss_increase",
-			doc:    "[chosen for the task](../guides/settings.md#defaults), or 0 with `load_best_model_at_end`",
+			doc:    "[chosen for the task](../guides/settings.md#defaults), or 0 with `load_best_model_at_end` or over 40 evaluations",
 			choose: chooseMaxLossIncrease,
-			unless: []string{"load_best_model_at_end", "eval_steps", "max_steps"},
+			unless: []string{"load_best_model_at_end"},
 			bounds: between(0, 1e6),
 			remote: anyValue,
 		},
@@ -105,19 +104,37 @@ func chooseEvalSteps(r *resolver) (any, string) {
 		return nil, ""
 	}
 
-	between := max(tokens.Examples, 3*tokens.Validation, int(s.NumEpochs*float64(tokens.Examples))/maxEvaluations)
+	trained := max(int(s.NumEpochs*float64(tokens.Examples)), s.MaxSteps*r.batchSize())
+	between := max(tokens.Examples, 3*tokens.Validation, trained/maxEvaluations)
 	steps := (between + r.batchSize() - 1) / r.batchSize()
 
 	// Replayed examples make an epoch longer.
 	steps = int(math.Ceil(float64(steps) / (1 - s.ReplayFraction())))
+
+	if s.MaxSteps > 0 && steps >= s.MaxSteps { // the last step is evaluated anyway
+		return nil, ""
+	}
 	return steps, r.ifTrained("to notice overfitting")
 }
 
 func chooseMaxLossIncrease(r *resolver) (any, string) {
 	s := r.spec
-	if s.EvalSteps == 0 {
+	tokens := r.facts.Tokens
+	if s.EvalSteps <= 0 || tokens.Examples == 0 || tokens.Validation == 0 {
 		return nil, ""
 	}
+
+	// Each evaluation would save a checkpoint, and so many would take much of the time.
+	steps := job.Batching{Lanes: r.batchSize(), MicroBatchSize: 1, MaxSteps: s.MaxSteps, NumEpochs: s.NumEpochs}.TotalSteps(tokens.Examples)
+	if steps > 2*maxEvaluations*uint64(s.EvalSteps) {
+		return nil, ""
+	}
+
+	// A run that chooses a checkpoint at its end could not be extended.
+	if s.CanContinue() {
+		return nil, ""
+	}
+
 	return s.TaskType.Defaults().MaxLossIncrease, r.ifTrained("the best checkpoint is exported if the last is clearly worse")
 }
 

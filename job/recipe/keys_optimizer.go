@@ -135,15 +135,13 @@ func chooseLearningRate(r *resolver) (any, string) {
 		return 1, "" // the error is that of the method
 	}
 
-	if r.wrote("num_epochs", "max_steps") { //OLD
-		return rate, reason //OLD
-	} //OLD
 	examples := r.facts.Tokens.Examples
 	if s.Method != "lora" || s.TaskType == tasks.GRPO || examples == 0 {
 		return rate, reason
 	}
 
 	// LoRA's update starts at zero. If the data is too small for MinSteps, it gets far enough only at a higher rate.
+	// These are the steps of the default epochs, so that neither num_epochs nor max_steps changes the rate.
 	steps := job.Batching{Lanes: r.batchSize(), MicroBatchSize: 1, NumEpochs: r.epochsForData()}.TotalSteps(examples)
 	if steps < MinSteps {
 		rate = twoDigits(min(job.MethodNamed(s.Method).MaxRate, rate*min(2, MinSteps/float64(steps))))

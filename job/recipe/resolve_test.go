@@ -49,7 +49,7 @@ func TestChoose(t *testing.T) {
 		{"full\nnum_epochs: 100", facts(768, 80, short, 20), settings{5e-5, 0.1, 100, 8, 50, []int{24}}},
 		{"lora", facts(4096, 60, append(short, 500), 0), settings{1.9e-4, 0.1, 10, 8, 0, []int{24, 512}}},
 		{"lora\nlearning_rate: 1e-5", facts(384, 500, append(short, 25), 0), settings{1e-5, 0.1, 3, 8, 0, []int{24, 32}}},
-		{"full\nwarmup_steps: 3\nmax_steps: 9\nsequence_len: 64", facts(384, 5000, short, 60), settings{1e-4, 0, 0, 8, 0, []int{24}}},
+		{"full\nwarmup_steps: 3\nmax_steps: 9\nsequence_len: 64", facts(384, 5000, short, 60), settings{1e-4, 0, 0, 32, 0, []int{24}}},
 	} {
 		for _, machines := range []string{"", "\nnodes: 2\nmax_nodes: 16"} {
 			s := resolved(t, recipeOf(t, recipe+tt.recipe+machines), tt.facts)
@@ -106,7 +106,8 @@ func TestChooseForAHead(t *testing.T) {
 		{"lora", false, false, settings{1e-3, 0, 4, 0.2}},
 		{"full", true, false, settings{1e-4, 1e-3, 4, 0.2}},
 		{"prompt", true, false, settings{1e-2, 0, 4, 0.2}},
-		{"lora\nlearning_rate: 1e-4\neval_steps: 5", true, false, settings{1e-4, 1e-3, 4, 0}},
+		{"lora\nlearning_rate: 1e-4\neval_steps: 5", true, false, settings{1e-4, 1e-3, 4, 0.2}},
+		{"lora\neval_steps: 2", true, false, settings{1e-3, 1e-2, 4, 0}},
 		{"lora\nhead_learning_rate: 0\nload_best_model_at_end: true", true, false, settings{1e-3, 0, 4, 0}},
 		{"feature", true, false, settings{1, 0, 4, 0.2}}, // its saved recipe can be run with another method
 	} {
