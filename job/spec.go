@@ -216,8 +216,8 @@ type Tuning struct {
 	IA3 *IA3 `json:"ia3,omitempty"`
 
 	// InitFrom is an adapter to continue training: a PEFT or AdapterHub directory, or a name on the Hugging Face Hub. It
-	// must have the same Method. Omit the method's section (such as `lora`) to use the adapter's configuration; otherwise
-	// the two must match. A head for different classes or a different target scale is reinitialized.
+	// must have the same Method. The keys of the method's section (such as `lora`) that you do not set are the adapter's,
+	// and those that you set must fit its weights. A head for different classes or a different target scale is reinitialized.
 	InitFrom string `json:"init_from,omitempty"`
 	// InitSHA256 is the expected SHA-256 of the adapter in InitFrom, as printed by `carillon inspect`. Any other adapter is
 	// rejected.

@@ -44,8 +44,14 @@ func TestTheSectionComesFromTheAdapter(t *testing.T) {
 		}
 	}
 
-	if got := resolved(t, with(t, r, "lora.r=4"), f).LoRA; got.R != 4 || section.R != 3 {
-		t.Errorf("with its own rank, the recipe has %+v, and the adapter %+v", got, section)
+	// One key of the section leaves the others to the adapter.
+	want := *section
+	want.LoraDropout = 0.1
+	r = with(t, r, "lora.lora_dropout=0.1")
+	for _, s := range []job.Spec{resolved(t, r, f), resumed(t, r, f)} {
+		if !reflect.DeepEqual(*s.LoRA, want) || section.LoraDropout != 0 {
+			t.Errorf("with dropout, the recipe has %+v, and the adapter %+v", s.LoRA, section)
+		}
 	}
 }
 

@@ -164,11 +164,6 @@ func (r *resolver) inherited(k *key) (reflect.Value, Source) {
 		return reflect.ValueOf(adapter.Pooling), FromAdapter
 	}
 
-	for written := range r.recipe.values { //OLD
-		if written.section == k.section { //OLD
-			return reflect.Value{}, "" //OLD
-		} //OLD
-	} //OLD
 	switch {
 	case k.section == "":
 		return reflect.Value{}, ""
