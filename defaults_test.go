@@ -55,7 +55,8 @@ func defaultsCases() (cases []defaultsCase) {
 	// A single key must change only what depends on it.
 	singleKeys := []string{
 		"learning_rate=1e-3", "lr_scheduler=constant", "warmup_steps=5", "num_epochs=2", "max_steps=7", "max_steps=700",
-		"lanes=2", "lanes=16", "micro_batch_size=1", "sequence_len=48", "eval_steps=10", "val_set_size=0", "val_set_size=50",
+		"batch_size=24", "lanes=2", "lanes=16", "micro_batch_size=1",
+		"sequence_len=48", "eval_steps=10", "val_set_size=0", "val_set_size=50",
 		"load_best_model_at_end=true", "seed=1", "lora.r=16", `datasets=[{"path":"$DATA"},{"path":"$MORE","replay":true}]`,
 	}
 	for _, set := range singleKeys {

@@ -232,8 +232,11 @@ type Tuning struct {
 
 // Batching says which rows each step trains on, and how many steps there are.
 type Batching struct {
-	// Lanes is the number of lanes: fixed slots of the global batch. The batch size is Lanes x MicroBatchSize. It does not
-	// depend on the number of nodes. At most 4096.
+	// BatchSize is the global batch size: the number of examples in a step, on all nodes together. It is Lanes x
+	// MicroBatchSize, so any two of the three keys give the third.
+	BatchSize int `json:"batch_size,omitempty"`
+	// Lanes is the number of micro-batches in a step, at most 4096. It does not depend on the number of nodes, and limits
+	// how many devices can share the work.
 	Lanes int `json:"lanes"`
 	// MicroBatchSize is the number of examples per lane.
 	MicroBatchSize int `json:"micro_batch_size"`

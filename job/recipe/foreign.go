@@ -108,10 +108,9 @@ var foreignKeys = []foreignKey{
 	// Batches and the optimizer
 	{
 		different, "gradient_accumulation_steps",
-		"the batch size is lanes x micro_batch_size on any number of nodes; write lanes: %s times your number of devices",
+		"write batch_size, the global batch on any number of nodes: %s x micro_batch_size x your number of devices",
 	},
-	{different, "global_batch_size effective_batch_size", "write lanes: %s and micro_batch_size: 1"},
-	{different, "auto_find_batch_size", "the batch size changes the result; write micro_batch_size yourself"},
+	{different, "auto_find_batch_size", "the batch size changes the result; write batch_size yourself"},
 	{alwaysOn, "optimizer optim", "the optimizer is always AdamW, in float32"},
 	{
 		unsupported, "use_galore use_apollo use_badam use_adam_mini use_muon galore_* apollo_* badam_* optim_* torchdistx_path",

@@ -14,21 +14,28 @@ func batchKeys() []key {
 	return []key{
 		{
 			name:   "lanes",
-			value:  usualLanes,
-			doc:    "[4 or 8](../guides/settings.md#defaults), by model and data",
+			doc:    "[4 or 8](../guides/settings.md#defaults) by model and data, or what `batch_size` needs",
 			choose: chooseLanes,
-			unless: []string{"micro_batch_size"},
 			bounds: between(1, job.MaxLanes),
 			remote: anyValue,
 		},
 		{
 			name:   "micro_batch_size",
-			value:  1,
-			doc:    "[chosen](../guides/settings.md#defaults) from the data",
+			doc:    "`batch_size` / `lanes`",
+			why:    "batch_size / lanes",
 			choose: chooseMicroBatchSize,
-			unless: []string{"lanes"},
 			bounds: between(1, 1<<16),
 			remote: anyValue,
+		},
+		{
+			name:     "batch_size",
+			doc:      "[8 to 32](../guides/settings.md#defaults), chosen from the data",
+			why:      "lanes x micro_batch_size",
+			choose:   chooseBatchSize,
+			bounds:   between(1, unbounded),
+			optional: true,
+			check:    checkBatchSize,
+			remote:   anyValue,
 		},
 		{
 			name:    "length_buckets",
@@ -77,25 +84,45 @@ const (
 	minLaneTokens, smallWidth = 256, 1024
 )
 
-// batchForData returns the lanes, and the examples in each, that suit the data and the model.
-func (r *resolver) batchForData() (lanes, rows int) {
-	task := r.spec.TaskType
-
+// batchSizeForData returns the batch size that suits the data and the model.
+func (r *resolver) batchSizeForData() int {
 	switch {
 	case r.facts.Tokens.Examples == 0, r.spec.SamplePacking: // a packed row has several examples already
-		return usualLanes, 1
-	case task == tasks.GRPO: // the answers to one prompt fill a lane
-		return usualLanes / 2, 1
+		return usualLanes
+	case r.spec.TaskType == tasks.GRPO: // a prompt has many answers
+		return usualLanes / 2
+	}
+	return usualLanes * max(1, min(r.wantedBatchSize()/usualLanes, r.examplesThatFit()))
+}
+
+// targetBatchSize returns the batch size that unset lanes and micro_batch_size should give.
+func (r *resolver) targetBatchSize() int {
+	if r.wrote("batch_size") {
+		return max(1, r.spec.BatchSize)
+	}
+	return r.batchSizeForData()
+}
+
+// lanesFor returns the divisor of a batch size that is nearest to the usual number of lanes, among those that leave each
+// lane no more examples than it has memory for.
+func (r *resolver) lanesFor(batch int) int {
+	fit := max(1, r.examplesThatFit())
+
+	preferred := usualLanes
+	hasLittleWork := batch*r.meanTokens() < usualLanes*minLaneTokens && r.facts.Base.Width <= smallWidth
+	if hasLittleWork && 2*batch <= usualLanes*fit {
+		preferred = usualLanes / 2
 	}
 
-	fit := r.examplesThatFit()
-	rows = max(1, min(r.wantedBatchSize()/usualLanes, fit))
+	distance := func(lanes int) float64 { return float64(max(lanes, preferred)) / float64(min(lanes, preferred)) }
 
-	hasLittleWork := rows*r.meanTokens() < minLaneTokens && r.facts.Base.Width <= smallWidth
-	if hasLittleWork && 2*rows <= fit {
-		return usualLanes / 2, 2 * rows
+	best := 1
+	for lanes := 2; lanes <= min(batch, job.MaxLanes); lanes++ {
+		if batch%lanes == 0 && (batch/best > fit || distance(lanes) < distance(best)) {
+			best = lanes
+		}
 	}
-	return usualLanes, rows
+	return best
 }
 
 // wantedBatchSize returns the batch size for the number of examples, whatever their lengths.
@@ -117,6 +144,9 @@ func (r *resolver) wantedBatchSize() int {
 // examplesThatFit returns how many of the longest examples a lane has memory for. It may be 0.
 func (r *resolver) examplesThatFit() int {
 	task := r.spec.TaskType
+	if r.facts.Tokens.Examples == 0 || r.spec.SamplePacking || task == tasks.GRPO { // the answers to one prompt fill a lane
+		return 1
+	}
 
 	tokens := laneTokens
 	if !task.PredictsTokens() {
@@ -144,16 +174,53 @@ func (r *resolver) meanTokens() int {
 	return sum/len(lengths) + r.targetLength()
 }
 
-func chooseLanes(r *resolver) (any, string) {
-	lanes, rows := r.batchForData()
+// nearestQuotient returns a / b, rounded, but at least 1.
+func nearestQuotient(a, b int) int { return max(1, (a+b/2)/max(1, b)) }
 
-	advice := job.Batching{Lanes: lanes, MicroBatchSize: rows}.LanesAdvice(2 * lanes)
-	return lanes, r.ifTrained(fmt.Sprintf("up to %d machines can share the job; for %d, %s", lanes, 2*lanes, advice))
+func chooseLanes(r *resolver) (any, string) {
+	batch := r.targetBatchSize()
+
+	var lanes int
+	if r.wrote("micro_batch_size") {
+		lanes = nearestQuotient(batch, r.spec.MicroBatchSize)
+	} else {
+		lanes = r.lanesFor(batch)
+	}
+	return lanes, r.ifTrained(fmt.Sprintf("up to %d machines can share the job; for more, raise lanes", lanes))
 }
 
 func chooseMicroBatchSize(r *resolver) (any, string) {
-	lanes, rows := r.batchForData()
-	return rows, r.ifTrained(fmt.Sprintf("in each lane: batches of %d suit this much data", lanes*rows))
+	return nearestQuotient(r.targetBatchSize(), r.spec.Lanes), ""
+}
+
+func chooseBatchSize(r *resolver) (any, string) {
+	s := r.spec
+
+	switch {
+	case r.wrote("lanes") && r.wrote("micro_batch_size"):
+		return r.batchSize(), ""
+	case r.batchSize() != r.batchSizeForData():
+		return r.batchSize(), r.ifTrained(fmt.Sprintf("%d lanes of %d: the nearest to the %d that suit this much data",
+			s.Lanes, s.MicroBatchSize, r.batchSizeForData()))
+	}
+	return r.batchSize(), r.ifTrained(fmt.Sprintf("it suits this much data; %d in each lane", s.MicroBatchSize))
+}
+
+func checkBatchSize(r *resolver) string {
+	s := r.spec
+
+	switch {
+	case !r.wrote("batch_size") || s.BatchSize == s.Lanes*s.MicroBatchSize:
+		return ""
+	case r.wrote("lanes") && r.wrote("micro_batch_size"):
+		return fmt.Sprintf("%d, but lanes %d x micro_batch_size %d is %d; leave one of the three out",
+			s.BatchSize, s.Lanes, s.MicroBatchSize, s.Lanes*s.MicroBatchSize)
+	case r.facts.Saved != nil: // the checkpoint is another job's, which resuming reports
+		return ""
+	case r.wrote("lanes"):
+		return fmt.Sprintf("%d cannot be divided among %d lanes; expected a multiple of lanes, such as %d", s.BatchSize, s.Lanes, r.batchSize())
+	}
+	return fmt.Sprintf("%d is not a multiple of micro_batch_size %d; expected one, such as %d", s.BatchSize, s.MicroBatchSize, r.batchSize())
 }
 
 // batchSize returns the examples of a step. It is at least 1, so that a wrong value gets its error, and no panic.

@@ -27,10 +27,11 @@ var aliases = map[string]string{
 // suggestedKeys maps other trainers' keys to those here, for errors. They are not accepted.
 var suggestedKeys = map[string]map[string]string{
 	"": {
-		"batch_size":                  "micro_batch_size",
+		"global_batch_size":           "batch_size",
+		"effective_batch_size":        "batch_size",
 		"per_gpu_train_batch_size":    "micro_batch_size",
 		"per_device_train_batch_size": "micro_batch_size",
-		"train_batch_size":            "micro_batch_size",
+		"train_batch_size":            "batch_size",
 		"num_train_epochs":            "num_epochs",
 		"epochs":                      "num_epochs",
 		"iters":                       "max_steps",

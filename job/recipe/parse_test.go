@@ -44,7 +44,7 @@ func TestParseFillsInDefaults(t *testing.T) {
 			Method:       "lora",
 			LoRA:         &job.LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{"all-linear"}, Bias: "none"},
 		},
-		Batching: job.Batching{LengthBuckets: []int{512}, Lanes: 8, MicroBatchSize: 1, NumEpochs: 1, Seed: 42},
+		Batching: job.Batching{LengthBuckets: []int{512}, BatchSize: 8, Lanes: 8, MicroBatchSize: 1, NumEpochs: 1, Seed: 42},
 		Optimization: job.Optimization{
 			LearningRate: 7.5e-4,
 			WarmupRatio:  0.1,
@@ -131,7 +131,7 @@ func TestParseReadsEveryKey(t *testing.T) {
 				InitLoraWeights: "gaussian",
 			},
 		},
-		Batching: job.Batching{LengthBuckets: []int{64, 256}, Lanes: 16, MicroBatchSize: 2, MaxSteps: 200, Seed: 1 << 63},
+		Batching: job.Batching{LengthBuckets: []int{64, 256}, BatchSize: 32, Lanes: 16, MicroBatchSize: 2, MaxSteps: 200, Seed: 1 << 63},
 		Optimization: job.Optimization{
 			LearningRate:     2e-4,
 			HeadLearningRate: 2e-3,
@@ -269,8 +269,8 @@ func TestParseRefuses(t *testing.T) {
 		{small + "num_train_epochs: 3\n", "r.yaml:4: num_train_epochs is spelled num_epochs here: write num_epochs: 3"},
 		{
 			small + "gradient_accumulation_steps: 4\n",
-			"r.yaml:4: gradient_accumulation_steps is not a key here: the batch size is lanes x micro_batch_size on any number of " +
-				"nodes; write lanes: 4 times",
+			"r.yaml:4: gradient_accumulation_steps is not a key here: write batch_size, the global batch on any number of " +
+				"nodes: 4 x micro_batch_size",
 		},
 		{
 			small + "per_device_train_batch_size: 2\n",
@@ -498,7 +498,7 @@ func TestParseRecipeOfTheDemoBase(t *testing.T) {
 		},
 		Tokenization: job.Tokenization{SamplePacking: true, PackingStrategy: job.Wrapped, SequenceLen: 256},
 		Tuning:       job.Tuning{LayerLRDecay: 1, Method: "full"},
-		Batching:     job.Batching{LengthBuckets: []int{256}, Lanes: 4, MicroBatchSize: 4, MaxSteps: 1000, Seed: 42},
+		Batching:     job.Batching{LengthBuckets: []int{256}, BatchSize: 16, Lanes: 4, MicroBatchSize: 4, MaxSteps: 1000, Seed: 42},
 		Optimization: job.Optimization{
 			LearningRate: 1.5e-3,
 			LRScheduler:  "cosine",

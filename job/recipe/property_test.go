@@ -336,3 +336,27 @@ func TestTheIdentityFollowsTheRows(t *testing.T) {
 		}
 	})
 }
+
+// No default depends on whether another key is written, only on its value. So writing a default down changes nothing.
+func TestWritingADefaultChangesNothing(t *testing.T) {
+	for _, s := range scenarios() {
+		want, settings, err := Resolve(s.recipe, s.facts)
+		if err != nil {
+			t.Fatalf("%v: %v", s, err)
+		}
+
+		for _, own := range settings {
+			k := keysByName[own.Key]
+
+			// warmup_steps: 0 asks for no warmup, and 0 is not a value of an optional key.
+			if s.recipe.Has(k.name) || k.name == "warmup_steps" || (k.optional && isZero(k.in(&want))) {
+				continue
+			}
+
+			_, got, ok := s.resolveWith(setting{key: k, value: string(own.Value)})
+			if diff := Differences(got, want); !ok || diff != nil {
+				t.Errorf("%v with %s=%s: accepted %t, %q", s, k.name, own.Text(), ok, diff)
+			}
+		}
+	}
+}

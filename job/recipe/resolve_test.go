@@ -45,7 +45,7 @@ func TestChoose(t *testing.T) {
 		{"full", facts(768, 2000, short, 100), settings{5e-5, 0.1, 3, 16, 125, []int{24}}},
 		{"full", facts(768, 5000, short, 0), settings{5e-5, 0.1, 3, 32, 0, []int{24}}},
 		{"full", facts(768, 5000, []int{510}, 0), settings{5e-5, 0.1, 3, 8, 0, []int{512}}},
-		{"full\nlanes: 2\neval_steps: 0", facts(768, 5000, short, 500), settings{5e-5, 0.1, 3, 2, 0, []int{24}}},
+		{"full\nlanes: 2\neval_steps: 0", facts(768, 5000, short, 500), settings{5e-5, 0.1, 3, 32, 0, []int{24}}},
 		{"full\nnum_epochs: 100", facts(768, 80, short, 20), settings{5e-5, 0.1, 100, 8, 50, []int{24}}},
 		{"lora", facts(4096, 60, append(short, 500), 0), settings{1.9e-4, 0.1, 10, 8, 0, []int{24, 512}}},
 		{"lora\nlearning_rate: 1e-5", facts(384, 500, append(short, 25), 0), settings{1e-5, 0.1, 3, 8, 0, []int{24, 32}}},
@@ -156,7 +156,7 @@ func TestSettingsSayWhereTheyCameFrom(t *testing.T) {
 func TestOnlyChoicesThatMatterAreShown(t *testing.T) {
 	for keys, want := range map[string]string{
 		"feature\ntask_type: seq_cls": "val_set_size length_buckets",
-		"full\ntask_type: causal_lm": "val_set_size lanes micro_batch_size length_buckets num_epochs learning_rate warmup_ratio " +
+		"full\ntask_type: causal_lm": "val_set_size batch_size lanes length_buckets num_epochs learning_rate warmup_ratio " +
 			"eval_steps max_loss_increase",
 	} {
 		_, settings, _ := Resolve(recipeOf(t, strings.Replace(small, "lora", keys, 1)), facts(384, 240, []int{20}, 60))
@@ -248,5 +248,60 @@ func TestSequenceLenIsOnlyALimit(t *testing.T) {
 
 	if got := resolved(t, recipeOf(t, small+"length_buckets: [32, 64]"), f).SequenceLen; got != 64 {
 		t.Errorf("sequence_len is %d, want the last of length_buckets", got)
+	}
+}
+
+func TestTheBatchFollowsFromAnyOfItsKeys(t *testing.T) {
+	short, long := facts(384, 2000, []int{20}, 0), facts(4096, 2000, []int{500}, 0)
+
+	for _, tt := range []struct {
+		keys  string
+		facts Facts
+		want  string // lanes x micro_batch_size, or a part of the error
+	}{
+		{"", short, "4 x 4"},
+		{"batch_size: 8", short, "4 x 2"},
+		{"batch_size: 128", short, "8 x 16"},
+		{"batch_size: 1", short, "1 x 1"},
+		{"batch_size: 6", short, "3 x 2"},
+		{"batch_size: 128", long, "128 x 1"},
+		{"batch_size: 17", long, "17 x 1"},
+		{"batch_size: 16384", long, "4096 x 4"},
+		{"batch_size: 64\nlanes: 16", short, "16 x 4"},
+		{"batch_size: 64\nmicro_batch_size: 32", short, "2 x 32"},
+		{"lanes: 8", short, "8 x 2"},
+		{"lanes: 64", short, "64 x 1"},
+		{"micro_batch_size: 1", short, "16 x 1"},
+		{"lanes: 3\nmicro_batch_size: 7", short, "3 x 7"},
+		{"batch_size: 16\nlanes: 3", short, "r.yaml:4: batch_size: 16 cannot be divided among 3 lanes; expected a multiple of lanes, such as 15"},
+		{"batch_size: 16\nmicro_batch_size: 3", short, "16 is not a multiple of micro_batch_size 3"},
+		{"batch_size: 16\nlanes: 2\nmicro_batch_size: 2", short, "16, but lanes 2 x micro_batch_size 2 is 4; leave one of the three out"},
+		{"batch_size: 0", short, "batch_size: 0; expected a number from 1"},
+	} {
+		r, _ := Parse("r.yaml", []byte(small+tt.keys))
+		s, _, err := Resolve(r, tt.facts)
+
+		isRight := fmt.Sprintf("%d x %d", s.Lanes, s.MicroBatchSize) == tt.want && s.BatchSize == s.Lanes*s.MicroBatchSize
+		if err != nil {
+			isRight = strings.Contains(err.Error(), tt.want)
+		}
+		if !isRight {
+			t.Errorf("%q: %d = %d x %d, error %v; want %s", tt.keys, s.BatchSize, s.Lanes, s.MicroBatchSize, err, tt.want)
+		}
+	}
+}
+
+// The recipe that a run saves has all three keys.
+func TestAChangeOfTheBatchReplacesOneOtherKey(t *testing.T) {
+	saved := recipeOf(t, small+"batch_size: 16\nlanes: 4\nmicro_batch_size: 4")
+
+	for changes, want := range map[string]string{
+		"batch_size=32": "4 x 8", "lanes=8": "8 x 2", "micro_batch_size=1": "16 x 1", "lanes=3 micro_batch_size=1": "3 x 1",
+	} {
+		r := with(t, saved, strings.Fields(changes)...)
+		s := resolved(t, r, Facts{})
+		if got := fmt.Sprintf("%d x %d", s.Lanes, s.MicroBatchSize); got != want || len(r.Replaced()) != 1 {
+			t.Errorf("%s: %s after %q, want %s", changes, got, r.Replaced(), want)
+		}
 	}
 }

@@ -50,6 +50,7 @@ func (r Recipe) With(changes ...string) (Recipe, error) {
 			next.removeExcluded(k, changed)
 		}
 	}
+	next.makeRoomInBatch(changed)
 	return next, nil
 }
 
@@ -143,6 +144,30 @@ func (r *Recipe) removeExcluded(k *key, changed map[*key]bool) {
 
 	if removed != nil {
 		r.replaced = append(r.replaced, fmt.Sprintf("%s: %v replaces the recipe's %s", k.name, w.value, strings.Join(removed, ", ")))
+	}
+}
+
+// makeRoomInBatch removes a key that was not changed, if the changes have left batch_size, lanes and micro_batch_size at
+// odds. It keeps batch_size if it can, because that matters most to the result.
+func (r *Recipe) makeRoomInBatch(changed map[*key]bool) {
+	micro, lanes, batch := keysByName["micro_batch_size"], keysByName["lanes"], keysByName["batch_size"]
+	value := func(k *key) int {
+		n, _ := r.values[k].value.(int)
+		return n
+	}
+
+	product := value(lanes) * value(micro)
+	if product == 0 || value(batch) == 0 || value(batch) == product {
+		return
+	}
+
+	for _, k := range []*key{micro, lanes, batch} {
+		if !changed[k] {
+			r.replaced = append(r.replaced, fmt.Sprintf("the recipe's %s: %d is replaced, so that batch_size is lanes x micro_batch_size",
+				k.name, value(k)))
+			r.remove(k)
+			return
+		}
 	}
 }
 

@@ -71,7 +71,6 @@ func (r Request) Asked() Hyperparameters {
 // The limits of a request.
 const (
 	maxBatchSize = 1 << 16
-	maxLanes     = 8        // for a batch_size: the most that a recipe gets by default
 	MaxKeysSize  = 64 << 10 // bytes of the object carillon, or of a form's YAML
 
 	maxMetadata, maxMetadataKey, maxMetadataValue = 16, 64, 512 // as at OpenAI
@@ -199,10 +198,8 @@ func (r Request) setHyperparameters(keys map[string]any) {
 	if h.Epochs > 0 {
 		keys["num_epochs"] = h.Epochs
 	}
-	for batch, lanes := int(h.BatchSize), 1; lanes <= min(batch, maxLanes); lanes++ {
-		if batch%lanes == 0 {
-			keys["lanes"], keys["micro_batch_size"] = lanes, batch/lanes
-		}
+	if h.BatchSize > 0 {
+		keys["batch_size"] = int(h.BatchSize)
 	}
 }
 

@@ -75,7 +75,7 @@ func recipeOf(s job.Spec) recipe.Recipe {
 	written, _ := recipe.Recipe{}.With("sequence_len=2", "max_target_length=2", "kl_texts=2")
 
 	all, _ := written.Complete(s)
-	return all
+	return all.Without("batch_size") // a test may have changed the lanes
 }
 
 func write(t *testing.T, path, text string) {

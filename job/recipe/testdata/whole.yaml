@@ -56,6 +56,7 @@ lora:
   loraplus_lr_ratio: 16
   init_lora_weights: gaussian
 layer_lr_decay: 1
+batch_size: 32
 lanes: 16
 micro_batch_size: 2
 max_steps: 200
