@@ -58,7 +58,9 @@ func (s *Session) GradientMemory(settings Settings) (m Memory, err error) {
 func (s *Session) longestBatch(settings Settings) programKey {
 	passes := settings.Passes()
 	return s.task.key(programKey{kind: gradients}, shard.Batch{
-		Rows: passes.Rows, Len: slices.Max(passes.Lengths), TargetLen: cmp.Or(settings.MaxTargetLength, settings.SequenceLen),
+		Rows:      passes.Rows,
+		Len:       slices.Max(passes.Lengths),
+		TargetLen: cmp.Or(settings.MaxTargetLength, settings.SequenceLen),
 	})
 }
 

@@ -41,13 +41,16 @@ func TestAJobGivesTheAdapterOfTrain(t *testing.T) {
 		"carillon": {"chat_template": "chatml", "learning_rate": 0.05, "watch": "none",
 			"val_set_size": 4, "save_steps": 2, "eval_steps": 2, "max_loss_increase": 1000},
 		"method": {"type": "supervised", "supervised": {"hyperparameters": {"n_epochs": 1, "batch_size": 4, "learning_rate_multiplier": "auto"}}}`)
-	want := trainRun(t, base, chats, "seed=3", "chat_template=chatml", "learning_rate=0.05", "num_epochs=1", "lanes=4",
-		"micro_batch_size=1", "val_set_size=4")
+	want := trainRun(t, base, chats, "seed=3", "chat_template=chatml", "learning_rate=0.05", "num_epochs=1", "batch_size=4",
+		"val_set_size=4", "eval_steps=2", "max_loss_increase=1000")
 	j := s.until(path, "succeeded")
 	model := j.string("fine_tuned_model")
 	if j.at("carillon.adapter_sha256") != want.AdapterSHA256 || !strings.HasPrefix(model, "ft:tiny:carillon:mine:") ||
 		j.at("trained_tokens") == nil {
 		t.Errorf("%s, want the hash %s", j.text, want.AdapterSHA256)
+	}
+	if got := must(carillon.OpenRun(s.jobs.RunDir(j.string("id")))).Identity; got != want.Identity {
+		t.Errorf("the job's identity is %s, and that of the same settings through the API %s", got, want.Identity)
 	}
 	events := s.ok("GET "+path+"/events?limit=100", "")
 	if n := len(events.at("data").([]any)); n < 8 || len(s.ids(path+"/events")) != n ||

@@ -30,6 +30,7 @@ import (
 	"carillon/model/export"
 	"carillon/model/infer/infertest"
 	"carillon/objstore/dir"
+	"carillon/run"
 )
 
 func TestMain(m *testing.M) {
@@ -85,9 +86,24 @@ func TestScripts(t *testing.T) {
 			"python": python,
 
 			"probabilities": probabilities,
+			"samejob":       sameJob,
 		},
 		Condition: holds,
 	})
+}
+
+// samejob RUN RUN checks that two runs have one identity.
+func sameJob(ts *testscript.TestScript, _ bool, args []string) {
+	var identities []string
+	for _, dir := range args {
+		r, err := run.Open(ts.MkAbs(dir))
+		ts.Check(err)
+		identities = append(identities, r.Identity)
+	}
+
+	if identities[0] != identities[1] {
+		ts.Fatalf("the runs have the identities %q", identities)
+	}
 }
 
 // tiny BASE ADAPTER [SEED] makes a small model and an adapter for it.

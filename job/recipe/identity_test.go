@@ -27,7 +27,7 @@ func whole(t *testing.T) job.Spec {
 func TestIdentityStaysTheSame(t *testing.T) {
 	s := whole(t)
 	id := Identity(s, [32]byte{1}, [32]byte{2})
-	const want = "dc366fc0abe4a3b80216a02de0e65e639971c6e8768b9bade251174a37db8ed4"
+	const want = "4c253faa51ef1e117a26879dd43c7d77e32beac62211af312442e376aa5eab2f"
 	if got := hex.EncodeToString(id[:]); got != want {
 		t.Errorf("identity = %s\nwant       %s", got, want)
 	}

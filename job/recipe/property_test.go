@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/job/tasks"
@@ -153,6 +154,9 @@ func eachCombination(t *testing.T, test func(t *testing.T, s scenario, settings 
 
 	for i, s := range scenarios() {
 		t.Run(s.String(), func(t *testing.T) {
+			if i%4 != 0 {
+				testtool.Long(t)
+			}
 			t.Parallel()
 
 			method := s.recipe.Spec().Method
@@ -348,8 +352,9 @@ func TestWritingADefaultChangesNothing(t *testing.T) {
 		for _, own := range settings {
 			k := keysByName[own.Key]
 
-			// warmup_steps: 0 asks for no warmup, and 0 is not a value of an optional key.
-			if s.recipe.Has(k.name) || k.name == "warmup_steps" || (k.optional && isZero(k.in(&want))) {
+			// These two take the place of a default: warmup_steps: 0 asks for no warmup, and class_weights for no balance.
+			isAlternative := k.name == "warmup_steps" || k.name == "class_weights"
+			if s.recipe.Has(k.name) || isAlternative || (k.optional && isZero(k.in(&want))) {
 				continue
 			}
 

@@ -19,7 +19,8 @@ func TestLabelsAreCountedByTheLastLayer(t *testing.T) {
 		n    int
 	}{
 		{[]safetensors.Tensor{{Name: "score.weight", Shape: []int{3, 32}}}, tasks.SeqCls, 3},
-		{[]safetensors.Tensor{{Name: "classifier.bias", Shape: []int{3}}, {Name: "classifier.weight", Shape: []int{3, 32}}}, tasks.SeqCls, 3},
+		{[]safetensors.Tensor{{Name: "classifier.bias", Shape: []int{3}}, {Name: "classifier.weight", Shape: []int{3, 32}}},
+			tasks.SeqCls, 3},
 		{
 			[]safetensors.Tensor{{Name: "classifier.dense.bias", Shape: []int{32}}, {Name: "classifier.out_proj.bias", Shape: []int{3}}},
 			tasks.SeqCls, 3,
@@ -28,7 +29,8 @@ func TestLabelsAreCountedByTheLastLayer(t *testing.T) {
 			[]safetensors.Tensor{{Name: "classifier.dense.bias", Shape: []int{32}}, {Name: "classifier.out_proj.bias", Shape: []int{1}}},
 			tasks.Regression, 0,
 		},
-		{[]safetensors.Tensor{{Name: "pre_classifier.bias", Shape: []int{32}}, {Name: "classifier.bias", Shape: []int{3}}}, tasks.SeqCls, 3},
+		{[]safetensors.Tensor{{Name: "pre_classifier.bias", Shape: []int{32}}, {Name: "classifier.bias", Shape: []int{3}}},
+			tasks.SeqCls, 3},
 	} {
 		for i := range tt.head {
 			tt.head[i].Name = peftPrefix + tt.head[i].Name

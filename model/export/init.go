@@ -121,7 +121,8 @@ func matchHead(
 	if CheckFit(theirs, ours) == nil && sameLabels(from.Labels, settings.Labels) && !settings.NewHead {
 		return tensors, trainables, ""
 	}
-	note := fmt.Sprintf("the head of %s is not used: it is for labels %q, and the job's for %q", settings.InitFrom, from.Labels, settings.Labels)
+	note := fmt.Sprintf("the head of %s is not used: it is for labels %q, and the job's for %q",
+		settings.InitFrom, from.Labels, settings.Labels)
 	switch {
 	case len(theirs) == 0:
 		note = fmt.Sprintf("%s has no head: the job starts with a new one", settings.InitFrom)

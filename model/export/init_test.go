@@ -144,7 +144,9 @@ func TestAdaptersThatDoNotFitTheJob(t *testing.T) {
 			s.BaseModel, p[0].Shape = "other", []int{8, 64}
 			return p
 		}, "expected [8 64]"},
-		"fewer layers": {"seq_bn-llama", func(_ *model.Settings, p []checkpoint.Param) []checkpoint.Param { return p[1:] }, "is not trained"},
+		"fewer layers": {"seq_bn-llama", func(_ *model.Settings, p []checkpoint.Param) []checkpoint.Param {
+			return p[1:]
+		}, "is not trained"},
 		"more layers": {"prompt-gpt2", func(_ *model.Settings, p []checkpoint.Param) []checkpoint.Param {
 			return append(p, checkpoint.Param{Name: "x", Shape: []int{1}})
 		}, "x is missing"},

@@ -102,7 +102,9 @@ func mergeWeights(dir, baseDir string, settings Settings, trained []safetensors.
 
 // newMerging prepares a merge, and lists the tensors to write: the base's parameters, and
 // a head that it lacks.
-func newMerging(base *safetensors.Dir, baseDir string, settings Settings, trained []safetensors.Tensor) (*merger, []safetensors.Info, error) {
+func newMerging(
+	base *safetensors.Dir, baseDir string, settings Settings, trained []safetensors.Tensor,
+) (*merger, []safetensors.Info, error) {
 	method, err := methods.New(settings.forMethod())
 	if err != nil {
 		return nil, nil, err

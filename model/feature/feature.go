@@ -91,7 +91,8 @@ func (t *training) encode(ctx context.Context, examples []shard.Example) (*Encod
 	}
 	defer encoder.Close()
 	cache := Cache{Dir: t.Cache, Progress: t.Progress, Encoder: Encoder{
-		Config: t.Base.Config, BaseHash: hex.EncodeToString(t.Base.Hash[:]), BaseBits: t.Settings.BaseBits(), Pooling: PoolingOf(t.Settings),
+		Config: t.Base.Config, BaseHash: hex.EncodeToString(t.Base.Hash[:]), BaseBits: t.Settings.BaseBits(),
+		Pooling: PoolingOf(t.Settings),
 		Backend: t.backend, Features: encoder.Features,
 	}}
 	cache.Encoder.Width = encoder.Width()
