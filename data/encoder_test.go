@@ -56,8 +56,8 @@ func TestARecipeMayNameAnyTaskThatAcceptsItsRecords(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := resolve(c, spec, false)
-	if err != nil || got.TaskType != task || got.Datasets[0].Type != schema.TypeRegression {
-		t.Errorf("task %s, datasets %+v, err %v", got.TaskType, got.Datasets, err)
+	got, err := c.Describe(spec, false)
+	if err != nil || got.Task != task || got.Datasets[0].Type != schema.TypeRegression {
+		t.Errorf("task %s, datasets %+v, err %v", got.Task, got.Datasets, err)
 	}
 }

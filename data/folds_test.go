@@ -15,6 +15,7 @@ import (
 func withRareClass(n int, group func(i int) string) (all []schema.Example) {
 	for i := range n {
 		all = append(all, schema.Example{
+			Type: schema.TypeClassification,
 			Text: fmt.Sprint(i), Label: map[bool]string{true: "rare", false: "common"}[i%10 == 0], Group: group(i),
 		})
 	}

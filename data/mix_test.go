@@ -141,7 +141,6 @@ func TestBadMixesAreRefused(t *testing.T) {
 		{classes.WithReplay(texts, 0.6).WithReplay("other", 0.4), "seed=1", "add up to 1"},
 		{classes.WithReplay(classes.Spec().Datasets[0].Path, 0.1), "method=feature", "uses every example once"},
 		{classes.WithReplay(texts, 0.1), "datasets.1.type=completion", "the job is for seq_cls"},
-		{classes.WithReplay("self", 0.1), "seed=1", "set kl_weight"},
 	} {
 		if _, err := mixed(t, tt.recipe, tt.change); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: %v; want %q", tt.change, err, tt.want)

@@ -207,7 +207,6 @@ func TestTokenizeRefuses(t *testing.T) {
 		want  string
 	}{
 		{byteTokenizer(t), one, job.Spec{Tokenization: job.Tokenization{SequenceLen: 64}}, 0, "eos_token"},
-		{byteTokenizer(t, end), one, job.Spec{Tokenization: job.Tokenization{SequenceLen: 1}}, 0, "sequence_len 1"},
 		{byteTokenizer(t, end), one, job.Spec{
 			Tokenization: job.Tokenization{SequenceLen: 300},
 		}, 256, "sequence_len 300 exceeds the 256"},

@@ -61,7 +61,7 @@ func (c klCase) start(t *testing.T, be *backend.Backend, change func(*task)) (s 
 	if err := s.Upload(flat); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.addTerms(Settings{Objective: job.Objective{KLWeight: c.Weight}}); err != nil {
+	if err := s.addTerms(Settings{Objective: job.Objective{KLWeight: c.Weight, KLTexts: 64}}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := s.terms.texts(); err == nil { // it has moved the base to the device
@@ -131,7 +131,7 @@ func TestMemoryOfKLTermHasFrozenCopy(t *testing.T) {
 		spec := Settings{
 			Model:        job.Model{BaseModel: "testdata/gpt2"},
 			Tokenization: job.Tokenization{SequenceLen: 8},
-			Objective:    job.Objective{KLWeight: float64(i)},
+			Objective:    job.Objective{KLWeight: float64(i), KLTexts: 64},
 			Tuning:       job.Tuning{Method: "full"},
 			Batching:     job.Batching{MicroBatchSize: 1},
 		}

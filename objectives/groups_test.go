@@ -9,6 +9,7 @@ import (
 	"gonum.org/v1/gonum/floats"
 
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/rng"
 	"carillon/job/tasks"
 	"carillon/shard"
@@ -33,29 +34,21 @@ func randomGroups(rows, width int) []Group {
 	return groups
 }
 
-// objectiveOf returns o for a task, with the task's beta and temperature.
-func objectiveOf(task tasks.Task, o job.Objective) job.Objective {
-	o.TaskType = task
-	o.Beta = task.Defaults().Beta
-	o.Temperature = task.Defaults().Temperature
-	return o
-}
-
 func TestGroupLossesMatchFiniteDifferences(t *testing.T) {
 	tested := map[tasks.Task]bool{tasks.GRPO: true} // its gradient is not that of its reported loss
 	for _, tt := range []struct {
 		objective   job.Objective
 		rows, width int
 	}{
-		{objectiveOf(tasks.Embedding, job.Objective{}), 2, 6},
-		{objectiveOf(tasks.Embedding, job.Objective{MatryoshkaDims: []int{4, 2}}), 4, 6},
-		{objectiveOf(tasks.Similarity, job.Objective{MatryoshkaDims: []int{3}}), 2, 6},
-		{objectiveOf(tasks.Reranker, job.Objective{}), 3, 1},
-		{objectiveOf(tasks.Reranker, job.Objective{LossType: job.SoftmaxLoss}), 5, 1},
-		{objectiveOf(tasks.Reward, job.Objective{}), 2, 1},
-		{objectiveOf(tasks.DPO, job.Objective{RPOAlpha: 0.5}), 2, 4},
-		{objectiveOf(tasks.SimPO, job.Objective{}), 2, 4},
-		{objectiveOf(tasks.ORPO, job.Objective{}), 2, 4},
+		{recipe.ForTask(job.Objective{}, tasks.Embedding), 2, 6},
+		{recipe.ForTask(job.Objective{MatryoshkaDims: []int{4, 2}}, tasks.Embedding), 4, 6},
+		{recipe.ForTask(job.Objective{MatryoshkaDims: []int{3}}, tasks.Similarity), 2, 6},
+		{recipe.ForTask(job.Objective{}, tasks.Reranker), 3, 1},
+		{recipe.ForTask(job.Objective{LossType: job.SoftmaxLoss}, tasks.Reranker), 5, 1},
+		{recipe.ForTask(job.Objective{}, tasks.Reward), 2, 1},
+		{recipe.ForTask(job.Objective{RPOAlpha: 0.5}, tasks.DPO), 2, 4},
+		{recipe.ForTask(job.Objective{}, tasks.SimPO), 2, 4},
+		{recipe.ForTask(job.Objective{}, tasks.ORPO), 2, 4},
 	} {
 		tested[tt.objective.TaskType] = true
 		groups := randomGroups(tt.rows, tt.width)
@@ -107,7 +100,7 @@ func TestGRPOWeighsTokensByAdvantageAndRatio(t *testing.T) {
 			Ended: reward > 0}
 	}
 	g := Group{Rows: []Row{answer(1, []float64{-1, -2, -1}, []float64{-1, -1, -4}), answer(0, []float64{-1}, []float64{-1})}}
-	s := OfGroups(objectiveOf(tasks.GRPO, job.Objective{Graders: make([]job.Grader, 1)}), []Group{g})
+	s := OfGroups(recipe.ForTask(job.Objective{Graders: make([]job.Grader, 1)}, tasks.GRPO), []Group{g})
 	a := 0.5 / (math.Sqrt(0.5) + 1e-4)
 	got := append(g.Rows[0].Gradient, g.Rows[1].Gradient...)
 	if want := []float64{-a, -a / math.E, -2 * a, a}; !floats.EqualApprox(got, want, 1e-12) {

@@ -118,8 +118,7 @@ func TestAMultiplierMultipliesTheRateThatWouldBeChosen(t *testing.T) {
 	s := start(t, base)
 	path := s.create("tiny", answers, `"hyperparameters": {"learning_rate_multiplier": 2}, "carillon": {"max_steps": 3, "watch": "none"}`)
 	usual := must(trainRun(t, base, answers, short).Settings()).Spec()
-	want := trainRun(t, base, answers, short, fmt.Sprint("learning_rate=", 2*usual.LearningRate),
-		fmt.Sprint("warmup_ratio=", usual.WarmupRatio))
+	want := trainRun(t, base, answers, short, fmt.Sprint("learning_rate=", 2*usual.LearningRate))
 	if j := s.until(path, "succeeded"); j.at("carillon.adapter_sha256") != want.AdapterSHA256 {
 		t.Errorf("%s, want the hash %s", j.text, want.AdapterSHA256)
 	}

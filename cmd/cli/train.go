@@ -84,7 +84,8 @@ to them. For a language model, "feature" is an ordinary job that trains only the
 			"the recipe's store, or the folder store in the output directory)")
 	spotFlag(cmd, &f.spot)
 	flags.StringVar(&f.drill, "drill", "", "failures to simulate, such as kill=n2@7,kill=coordinator@9,join=n4@12")
-	flags.BoolVar(&f.dryRun, "dry-run", false, "print the columns, all settings with their sources, and the predicted memory use, and start nothing")
+	flags.BoolVar(&f.dryRun, "dry-run", false,
+		"print the columns, all settings with their sources, and the predicted memory use, and start nothing")
 	flags.BoolVar(&f.local.Force, "force", false, "start even if the job is predicted not to fit into memory")
 	flags.BoolVar(&f.findLR, "find-lr", false, "try several learning rates first, for 60 steps each, and train with the best")
 	return cmd

@@ -67,7 +67,8 @@ func (r *resolver) problemOf(k *key) *keyError {
 	case !v.IsValid(), job.MethodNamed(r.spec.Method).Name == "": // an unknown method has its own error
 		return nil
 	case k.method != r.spec.Method:
-		return &keyError{k.section, fmt.Sprintf("configures method %s, but method is %s; leave one of the two out", k.method, r.spec.Method)}
+		problem := fmt.Sprintf("configures method %s, but method is %s; leave one of the two out", k.method, r.spec.Method)
+		return &keyError{k.section, problem}
 	}
 
 	// A key that the task does not have may still be turned off.

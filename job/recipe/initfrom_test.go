@@ -77,7 +77,8 @@ func TestParseRefusesInitFrom(t *testing.T) {
 	}
 	for _, method := range []string{"full", "bitfit", "feature"} {
 		text := strings.Replace(small, "method: lora", "method: "+method, 1) + "init_from: a\n"
-		if _, err := parseSpec("r.yaml", []byte(text)); err == nil || !strings.Contains(err.Error(), "init_from: method "+method+" cannot") {
+		if _, err := parseSpec("r.yaml", []byte(text)); err == nil || !strings.Contains(err.Error(),
+			"init_from: method "+method+" cannot") {
 			t.Errorf("method %s: %v", method, err)
 		}
 	}

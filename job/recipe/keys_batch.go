@@ -218,9 +218,11 @@ func checkBatchSize(r *resolver) string {
 	case r.facts.Saved != nil: // the checkpoint is another job's, which resuming reports
 		return ""
 	case r.wrote("lanes"):
-		return fmt.Sprintf("%d cannot be divided among %d lanes; expected a multiple of lanes, such as %d", s.BatchSize, s.Lanes, r.batchSize())
+		return fmt.Sprintf("%d cannot be divided among %d lanes; expected a multiple of lanes, such as %d", s.BatchSize, s.Lanes,
+			r.batchSize())
 	}
-	return fmt.Sprintf("%d is not a multiple of micro_batch_size %d; expected one, such as %d", s.BatchSize, s.MicroBatchSize, r.batchSize())
+	return fmt.Sprintf("%d is not a multiple of micro_batch_size %d; expected one, such as %d", s.BatchSize, s.MicroBatchSize,
+		r.batchSize())
 }
 
 // batchSize returns the examples of a step. It is at least 1, so that a wrong value gets its error, and no panic.
@@ -288,6 +290,9 @@ func chooseBuckets(r *resolver) (any, string) {
 
 func checkBuckets(r *resolver) string {
 	buckets := r.spec.LengthBuckets
+	if r.spec.SequenceLen < 2 && !r.wrote("length_buckets") { // the error is that of sequence_len
+		return ""
+	}
 
 	isValid := len(buckets) >= 1 && len(buckets) <= maxBuckets && buckets[0] >= 2
 	for i := 1; i < len(buckets); i++ {

@@ -213,7 +213,13 @@ func bottleneckKeys() []key {
 			choices: oneOf("seq_bn", "double_seq_bn", "par_bn"),
 			remote:  anyValue,
 		},
-		{name: "bottleneck.reduction_factor", doc: "16; 2 for par_bn", bounds: between(0, 1<<16), excludes: "bottleneck.bottleneck_size", remote: anyValue},
+		{
+			name:     "bottleneck.reduction_factor",
+			doc:      "16; 2 for par_bn",
+			bounds:   between(0, 1<<16),
+			excludes: "bottleneck.bottleneck_size",
+			remote:   anyValue,
+		},
 		{
 			name:     "bottleneck.bottleneck_size",
 			doc:      "0, `reduction_factor` decides",
@@ -251,7 +257,13 @@ func bottleneckKeys() []key {
 			excludes: "bottleneck.scaling",
 			remote:   anyValue,
 		},
-		{name: "bottleneck.scaling", doc: "1; 4 for par_bn", bounds: between(0, 1e6), excludes: "bottleneck.learn_scaling", remote: anyValue},
+		{
+			name:     "bottleneck.scaling",
+			doc:      "1; 4 for par_bn",
+			bounds:   between(0, 1e6),
+			excludes: "bottleneck.learn_scaling",
+			remote:   anyValue,
+		},
 		{name: "bottleneck.ln_before", remote: anyValue},
 		{name: "bottleneck.ln_after", remote: anyValue},
 		{name: "bottleneck.original_ln_before", doc: "true for seq_bn, else false", remote: anyValue},
@@ -303,7 +315,8 @@ func prefixKeys() []key {
 			bounds: between(0, 1<<16),
 			check: func(r *resolver) string {
 				p := r.spec.Prefix
-				return when(p.EncoderHiddenSize > 0 && !p.PrefixProjection, "set without prefix_projection: true; only then is there a network")
+				return when(p.EncoderHiddenSize > 0 &&
+					!p.PrefixProjection, "set without prefix_projection: true; only then is there a network")
 			},
 			remote: anyValue,
 		},
@@ -326,7 +339,8 @@ func prefixKeys() []key {
 				if p.PrefixInit == "text" {
 					return when(p.PrefixInitText == "", "missing; expected the text to initialize the prefix with")
 				}
-				return when(p.PrefixInit != "" && p.PrefixInitText != "", "set with prefix_init: %s; expected prefix_init: text", p.PrefixInit)
+				return when(p.PrefixInit != "" &&
+					p.PrefixInitText != "", "set with prefix_init: %s; expected prefix_init: text", p.PrefixInit)
 			},
 			remote: anyValue,
 		},

@@ -20,7 +20,8 @@ func modelKeys() []key {
 				if s.ReinitWeights && s.TaskType.ComparesAnswers() {
 					return "true; task_type " + string(s.TaskType) + " improves the answers of a trained model"
 				}
-				return when(s.ReinitWeights && r.isNotFull(), "most weights would stay random with method %s; expected method full", s.Method)
+				return when(s.ReinitWeights &&
+					r.isNotFull(), "most weights would stay random with method %s; expected method full", s.Method)
 			},
 			remote: anyValue,
 		},

@@ -257,7 +257,8 @@ func groupKeys() []key {
 			check: func(r *resolver) string {
 				s := r.spec
 				return when(s.Pooling != "" && s.TaskType.HasHead() && !r.pools(),
-					"%s with method %s; only a classifier of method feature pools, and this one has the model's own head", s.Pooling, s.Method)
+					"%s with method %s; only a classifier of method feature pools, and this one has the model's own head",
+					s.Pooling, s.Method)
 			},
 			tasks:  []tasks.Task{tasks.Embedding, tasks.Similarity, tasks.SeqCls, tasks.MultiLabel, tasks.Regression},
 			remote: anyValue,

@@ -12,8 +12,20 @@ func runKeys() []key {
 
 	all := []key{
 		{name: "save_steps", value: 100, why: "a failure loses little work", bounds: nonNegative, remote: anyValue},
-		{name: "save_minutes", value: 10.0, why: "a failure loses little work, also with slow steps", bounds: between(0, 1e6), remote: anyValue},
-		{name: "save_total_limit", value: 3, why: "a damaged checkpoint has older ones to go back to", bounds: nonNegative, remote: anyValue},
+		{
+			name:   "save_minutes",
+			value:  10.0,
+			why:    "a failure loses little work, also with slow steps",
+			bounds: between(0, 1e6),
+			remote: anyValue,
+		},
+		{
+			name:   "save_total_limit",
+			value:  3,
+			why:    "a damaged checkpoint has older ones to go back to",
+			bounds: nonNegative,
+			remote: anyValue,
+		},
 		{
 			name:  "save_dtype",
 			value: "float32",

@@ -125,7 +125,8 @@ func TestParseReadsEveryKey(t *testing.T) {
 			Method:       "lora",
 			LayerLRDecay: 1,
 			LoRA: &job.LoRA{
-				R: 4, LoraAlpha: 16, LoraDropout: 0.05, TargetModules: []string{"c_attn", "c_proj"}, ExcludeModules: []string{"h.0.mlp.c_proj"},
+				R: 4, LoraAlpha: 16, LoraDropout: 0.05, TargetModules: []string{"c_attn", "c_proj"},
+				ExcludeModules:    []string{"h.0.mlp.c_proj"},
 				LayersToTransform: []int{0, 1}, RankPattern: map[string]int{"c_proj": 2}, AlphaPattern: map[string]float64{"c_proj": 3.5},
 				ModulesToSave: []string{"lm_head"}, Bias: "lora_only", UseRSLoRA: true, UseDoRA: true, LoraplusLRRatio: 16,
 				InitLoraWeights: "gaussian",
@@ -191,7 +192,8 @@ func TestParseMethodSections(t *testing.T) {
 		}},
 		{"method: adapter\nbottleneck: {architecture: par_bn, reduction_factor: 4, original_ln_before: false}",
 			job.Spec{
-				Tuning:       job.Tuning{Bottleneck: &job.Bottleneck{Architecture: "par_bn", ReductionFactor: 4, OriginalLNBefore: new(bool)}},
+				Tuning: job.Tuning{Bottleneck: &job.Bottleneck{Architecture: "par_bn", ReductionFactor: 4,
+					OriginalLNBefore: new(bool)}},
 				Optimization: job.Optimization{LearningRate: 3e-4},
 			}},
 		{"method: prompt", job.Spec{
@@ -365,6 +367,7 @@ func TestParseRefuses(t *testing.T) {
 		{small + "task_type: seq_cls\nwatch: general", "watch: general with task_type seq_cls"},
 		{small + "watch_tokens: 0", "watch_tokens: 0; expected a number from 1, or leave the key out"},
 		{small + "task_type: seq_cls\npooling: cls", "r.yaml:5: pooling: cls with method lora; only a classifier of method feature pools"},
+		{small + "sequence_len: 1", "r.yaml:4: sequence_len: 1; expected a number from 2"},
 		{small + "layer_lr_decay: 0.9\n", "r.yaml:4: layer_lr_decay: 0.9 with method lora"},
 		{small + "unfrozen_parameters: [h.1]\n", "r.yaml:4: unfrozen_parameters: set with method lora"},
 		{small + "prompt: {num_virtual_tokens: 3}\n", "r.yaml:4: prompt: configures method prompt, but method is lora"},

@@ -134,7 +134,8 @@ func (k *key) description() string {
 	text = goName.ReplaceAllStringFunc(text, func(word string) string {
 		for _, other := range keys {
 			isVisible := other.section == "" || other.section == k.section
-			if _, name := splitName(other.name); other.field.Name == word && isVisible {
+			if other.field.Name == word && isVisible {
+				_, name := splitName(other.name)
 				return "`" + name + "`"
 			}
 		}

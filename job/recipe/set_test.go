@@ -134,7 +134,8 @@ func TestBadChanges(t *testing.T) {
 // An error must not point to a line whose value was changed.
 func TestErrorsOfChangedKeysHaveNoLine(t *testing.T) {
 	err := with(t, recipeOf(t, small+"lanes: 2\nmin_nodes: 3\nmax_nodes: 3"), "lanes=0", "min_nodes=4").Validate()
-	if text := fmt.Sprint(err); !strings.HasPrefix(text, "r.yaml: lanes: 0;") || !strings.Contains(text, "\nr.yaml:6: max_nodes: 3 is below") {
+	if text := fmt.Sprint(err); !strings.HasPrefix(text, "r.yaml: lanes: 0;") || !strings.Contains(text,
+		"\nr.yaml:6: max_nodes: 3 is below") {
 		t.Error(err)
 	}
 }

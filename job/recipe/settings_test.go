@@ -49,7 +49,8 @@ func TestBadSettingsAreRefused(t *testing.T) {
 		{bottleneck(job.Bottleneck{Scaling: -1}), "bottleneck.scaling: -1"},
 		{bottleneck(job.Bottleneck{LearnScaling: "gate"}), "bottleneck.learn_scaling: "},
 		{bottleneck(job.Bottleneck{NonLinearity: "gelu_new"}), ""}, // AdapterHub's
-		{bottleneck(job.Bottleneck{NonLinearity: "swash"}), `bottleneck.non_linearity: "swash" is unknown; expected relu, swish, gelu or tanh`},
+		{bottleneck(job.Bottleneck{NonLinearity: "swash"}),
+			`bottleneck.non_linearity: "swash" is unknown; expected relu, swish, gelu or tanh`},
 		{bottleneck(job.Bottleneck{InitWeights: "zero"}), "bottleneck.init_weights: "},
 	} {
 		err := CheckMethod(tt.spec.Tuning)

@@ -24,7 +24,8 @@ func TestHeadLearningRateOfASavedRecipeFollowsTheLearningRate(t *testing.T) {
 
 // Labels and templates may look like numbers or like YAML.
 func TestTextSurvivesInASavedRecipe(t *testing.T) {
-	texts := []string{"0", "1e3", "true", "null", "no", "~", " a ", "a: b", "#", "- x\n\n", "\t{{ x }}\r\n", "2024-07-26", "🔔\u2028\x7f\u0085"}
+	texts := []string{"0", "1e3", "true", "null", "no", "~", " a ", "a: b", "#", "- x\n\n", "\t{{ x }}\r\n", "2024-07-26",
+		"🔔\u2028\x7f\u0085"}
 
 	r := recipeOf(t, small)
 	f := factsFor(tasks.MultiLabel)

@@ -1,7 +1,6 @@
 package groups
 
 import (
-	"cmp"
 	"errors"
 	"math"
 	"slices"
@@ -12,6 +11,7 @@ import (
 	"carillon/allreduce"
 	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/rng"
 	"carillon/job/tasks"
 	"carillon/model"
@@ -45,9 +45,7 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T, be *backend.Backend, dir string, task tasks.Task, spec model.Settings) fixture {
-	spec.TaskType = task
-	spec.Beta = task.Defaults().Beta
-	spec.Temperature = cmp.Or(spec.Temperature, task.Defaults().Temperature)
+	spec.Objective = recipe.ForTask(spec.Objective, task)
 	if task == tasks.GRPO {
 		spec.NumGenerations = 8
 	}

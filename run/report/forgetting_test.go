@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"strings"
 	"testing"
 
@@ -40,7 +41,7 @@ func TestForgettingWarning(t *testing.T) {
 			Tuning:    job.Tuning{Method: "lora"},
 		}, ""}, // 6 % of the error before
 	} {
-		got := ForgettingWarning(tt.spec.Objective, tt.spec.Tuning, tt.spec.WatchLimit, f)
+		got := ForgettingWarning(tt.spec.Objective, tt.spec.Tuning, cmp.Or(tt.spec.WatchLimit, 0.1), f)
 		if !strings.HasSuffix(got, tt.end) || (got == "") != (tt.end == "") {
 			t.Errorf("%s with %s: the warning is %q, want the end %q", tt.spec.TaskType, tt.spec.Method, got, tt.end)
 		}
