@@ -20,22 +20,23 @@ type Model struct {
 
 // Tokenized is the data of a job, ready to be written as a shard.
 type Tokenized struct {
-	Report Report
-	spec   job.Spec
-	tok    *tokenizer.Tokenizer
-	info   shard.Info
-	rows   []shardRow
-	pools  []shard.Pool // nil: an epoch has each row once
+	Report   Report
+	settings rowSettings
+	seed     uint64 // of the job, for the masks that a preview shows
+	tok      *tokenizer.Tokenizer
+	info     shard.Info
+	rows     []shardRow
+	pools    []shard.Pool // nil: an epoch has each row once
 }
 
 // Tokenize tokenizes the data for a resolved spec. Rows keep the order of the data, except that concatenated texts
 // come last, and then replayed rows.
 func (c *Corpus) Tokenize(ctx context.Context, spec job.Spec, m Model, env Env) (t *Tokenized, err error) {
-	t = &Tokenized{spec: spec, tok: m.Tokenizer}
-	if t.rows, t.Report, err = c.tokenizeRows(ctx, spec, m.Tokenizer, m.ContextLength, env); err != nil {
+	t = &Tokenized{settings: rowSettingsOf(spec), seed: spec.Seed, tok: m.Tokenizer}
+	if t.rows, t.Report, err = c.tokenizeRows(ctx, t.settings, m.Tokenizer, m.ContextLength, env); err != nil {
 		return nil, err
 	}
-	t.info, err = shardInfo(spec, m)
+	t.info, err = shardInfo(spec.Objective, m)
 	if err != nil || spec.IsFitted() {
 		return t, err
 	}
@@ -69,14 +70,14 @@ func examplesOf(rows []shardRow) []shard.Example {
 }
 
 // shardInfo returns what all examples of the shard have in common.
-func shardInfo(spec job.Spec, m Model) (info shard.Info, err error) {
-	info = shard.Info{Task: spec.TaskType, Vocab: m.VocabSize, Classes: len(spec.Labels), Blank: -1}
-	if spec.TokenDropout > 0 {
+func shardInfo(objective job.Objective, m Model) (info shard.Info, err error) {
+	info = shard.Info{Task: objective.TaskType, Vocab: m.VocabSize, Classes: len(objective.Labels), Blank: -1}
+	if objective.TokenDropout > 0 {
 		if info.Blank, err = blankToken(m.Tokenizer); err != nil {
 			return info, err
 		}
 	}
-	if complete := encoders[spec.TaskType].completeInfo; complete != nil {
+	if complete := encoders[objective.TaskType].completeInfo; complete != nil {
 		err = complete(&info, m.Tokenizer)
 	}
 	return info, err

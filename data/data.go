@@ -36,14 +36,14 @@ func orQuiet(env Env) Env {
 
 // readAll reads the datasets of a recipe in order, first datasets, then test_datasets.
 // It follows on_bad_row and split_by. Test data is read like the first dataset.
-func readAll(ctx context.Context, spec job.Spec, base tasks.Base, env Env) ([]schema.Example, Report, error) {
+func readAll(ctx context.Context, settings ReadSettings, base tasks.Base, env Env) ([]schema.Example, Report, error) {
 	var report Report
-	if len(spec.Datasets) == 0 {
+	if len(settings.Datasets) == 0 {
 		return nil, report, errors.New("datasets: missing; expected at least one")
 	}
 	var all []schema.Example
-	for _, set := range recipeDatasets(spec) {
-		examples, source, err := set.read(ctx, spec, base, report.Sources, env)
+	for _, set := range recipeDatasets(settings.Data) {
+		examples, source, err := set.read(ctx, settings, base, report.Sources, env)
 		if err != nil {
 			return nil, report, set.wrap(err)
 		}
@@ -58,22 +58,22 @@ func readAll(ctx context.Context, spec job.Spec, base tasks.Base, env Env) ([]sc
 
 // read reads a dataset as its place in the recipe demands. before are the sources of the datasets before it.
 func (s recipeDataset) read(
-	ctx context.Context, spec job.Spec, base tasks.Base, before []Source, env Env,
+	ctx context.Context, settings ReadSettings, base tasks.Base, before []Source, env Env,
 ) ([]schema.Example, Source, error) {
-	o := guessOptions(spec.TaskType, spec, base)
-	o.SplitBy, o.Like = spec.SplitBy, spec.Input.Dataset
+	o := guessOptions(settings.TaskType, settings, base)
+	o.SplitBy, o.Like = settings.SplitBy, settings.Like
 	switch {
 	case s.Replay && len(before) > 0:
-		return readReplayed(ctx, s, spec, base, before[0], env)
+		return readReplayed(ctx, s, settings, base, before[0], env)
 	case s.validation:
 		o.Like = &before[0].Dataset
-		return readDataset(ctx, s, spec, o, env)
+		return readDataset(ctx, s, settings, o, env)
 	}
-	examples, source, err := readDataset(ctx, s, spec, o, env)
+	examples, source, err := readDataset(ctx, s, settings, o, env)
 	if err != nil {
 		return nil, source, err
 	}
-	return examples, source, checkBalanceBy(source, spec.BalanceBy)
+	return examples, source, checkBalanceBy(source, settings.BalanceBy)
 }
 
 // recipeDataset is a dataset of a recipe, with its place there.
@@ -85,14 +85,14 @@ type recipeDataset struct {
 }
 
 // recipeDatasets returns datasets, then test_datasets.
-func recipeDatasets(spec job.Spec) (sets []recipeDataset) {
-	for i, d := range spec.Datasets {
+func recipeDatasets(keys job.Data) (sets []recipeDataset) {
+	for i, d := range keys.Datasets {
 		sets = append(sets, recipeDataset{Dataset: d, key: fmt.Sprintf("datasets[%d]", i)})
 		if d.Fraction() > 0 {
 			sets[i].set = i + 1
 		}
 	}
-	for i, d := range spec.TestDatasets {
+	for i, d := range keys.TestDatasets {
 		sets = append(sets, recipeDataset{Dataset: d, key: fmt.Sprintf("test_datasets[%d]", i), validation: true})
 	}
 	return sets
@@ -114,8 +114,10 @@ func (e *DatasetError) Error() string { return e.Key + " " + e.Err.Error() }
 func (e *DatasetError) Unwrap() error { return e.Err }
 
 // readDataset reads one dataset. It is an error if it has no examples.
-func readDataset(ctx context.Context, d recipeDataset, spec job.Spec, o guess.Options, env Env) ([]schema.Example, Source, error) {
-	examples, source, err := readFiles(ctx, d.Dataset, spec, o, orQuiet(env))
+func readDataset(
+	ctx context.Context, d recipeDataset, settings ReadSettings, o guess.Options, env Env,
+) ([]schema.Example, Source, error) {
+	examples, source, err := readFiles(ctx, d.Dataset, settings, o, orQuiet(env))
 	switch {
 	case err != nil:
 		return nil, source, err
@@ -129,10 +131,10 @@ func readDataset(ctx context.Context, d recipeDataset, spec job.Spec, o guess.Op
 	for i := range examples {
 		examples[i].Validation = examples[i].Validation || d.validation
 		examples[i].Set = d.set
-		if encoders[spec.TaskType].byQuery {
+		if encoders[settings.TaskType].byQuery {
 			examples[i].Group = cmp.Or(examples[i].Group, examples[i].Text)
 		}
-		examples[i].Stratum = stratumOf(examples[i].Record, spec.BalanceBy)
+		examples[i].Stratum = stratumOf(examples[i].Record, settings.BalanceBy)
 	}
 	source.Path, source.Replay = d.Path, d.Replay
 	source.Examples, source.Validation = len(examples), countValidation(examples)

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"carillon/data/schema"
-	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/rng"
 	"carillon/job/tasks"
@@ -61,13 +60,13 @@ func CheckRankingBaseline(column string) error {
 }
 
 // prepareScores checks the examples, and sets the unit in which the scores of pairs are at most 1. None may be below lowest.
-func prepareScores(c *Corpus, spec job.Spec, facts *recipe.Data, lowest float64) error {
+func prepareScores(c *Corpus, settings taskSettings, facts *recipe.Data, lowest float64) error {
 	for _, x := range slices.Concat(c.examples, c.replayed) {
-		if err := CheckTexts(spec.TaskType, x); err != nil {
+		if err := CheckTexts(settings.TaskType, x); err != nil {
 			return err
 		}
 		if x.Value < lowest {
-			return fmt.Errorf("%s: the score is %g; task_type %s expects at least %g", x.From, x.Value, spec.TaskType, lowest)
+			return fmt.Errorf("%s: the score is %g; task_type %s expects at least %g", x.From, x.Value, settings.TaskType, lowest)
 		}
 		if x.Value > 1 {
 			facts.Format.Unit.Std = max(facts.Format.Unit.Std, float32(x.Value))
@@ -88,7 +87,7 @@ func previewDocuments(t *Tokenized, _ int, p *PreviewRow) {
 		name := map[float32]string{0: "negative", 1: "positive"}[row.Target]
 		p.Headings = append(p.Headings, cmp.Or(name, fmt.Sprintf("score %g", row.Target)))
 	}
-	if t.spec.TaskType.Output() == tasks.Vector {
+	if t.settings.TaskType.Output() == tasks.Vector {
 		p.Headings[0] = "anchor"
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"carillon/data/guess"
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
-	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/shard"
@@ -22,7 +21,7 @@ type encoder struct {
 	byQuery        bool     // the examples with one Text stay on one side of the validation split
 
 	// prepare checks the examples, and adds the task's own facts, such as the labels. A second call must change nothing.
-	prepare func(c *Corpus, spec job.Spec, facts *recipe.Data) error
+	prepare func(c *Corpus, settings taskSettings, facts *recipe.Data) error
 	// check returns an error if the tokenizer lacks a token that examples of these types need.
 	check func(t *exampleTokenizer, types map[string]bool) error
 	// encode tokenizes an example. continues means that it is a text that continues the previous example.
@@ -76,11 +75,11 @@ func DefaultTask(recordType string, encoderDecoder bool) tasks.Task {
 }
 
 // guessOptions returns the options for reading the records of a task, which may be "".
-func guessOptions(task tasks.Task, spec job.Spec, base tasks.Base) guess.Options {
-	if task == "" && len(spec.Graders) > 0 {
+func guessOptions(task tasks.Task, settings ReadSettings, base tasks.Base) guess.Options {
+	if task == "" && len(settings.Graders) > 0 {
 		task = tasks.GRPO
 	}
-	o := guess.Options{Base: base, Task: task, Baseline: spec.Baseline, BalanceBy: spec.BalanceBy, Graders: spec.Graders}
+	o := guess.Options{Base: base, Task: task, Baseline: settings.Baseline, BalanceBy: settings.BalanceBy, Graders: settings.Graders}
 	types := slices.DeleteFunc(slices.Clone(encoders[task].types), func(typ string) bool { return typ == schema.TypeRetrieval })
 	o.Retrieves = len(types) < len(encoders[task].types)
 	if len(types) == 1 {

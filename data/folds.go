@@ -9,30 +9,35 @@ import (
 	"strings"
 
 	"carillon/data/schema"
-	"carillon/job"
 )
 
 // holdOutFold holds out one of num_folds folds. No group is divided. With dates, the folds follow each other in time,
 // after a first part that is only trained on, and the examples after the fold are removed: a model must not learn from
 // the future.
-func (v *ValidationSplit) holdOutFold(examples *exampleSet, spec job.Spec) error {
+func (v *ValidationSplit) holdOutFold(examples *exampleSet, settings ReadSettings) error {
 	groups := examples.trainingGroups()
-	divide := stratifiedFolds
-	parts := spec.NumFolds
+	parts := settings.NumFolds
 	if v.byDate {
-		divide, parts = foldsInTime, parts+1
+		parts++
 	}
 	if len(groups.members) < parts {
 		return fmt.Errorf("num_folds: %d; the examples are in %s, but %d are needed: use fewer folds",
-			spec.NumFolds, plural(len(groups.members), "group"), parts)
+			settings.NumFolds, plural(len(groups.members), "group"), parts)
 	}
-	foldOf := divide(groups, spec)
+
+	var foldOf map[string]int
+	if v.byDate {
+		foldOf = foldsInTime(groups, settings.NumFolds)
+	} else {
+		foldOf = stratifiedFolds(groups, settings.NumFolds, settings.Seed)
+	}
+
 	for i, x := range *examples {
-		(*examples)[i].Validation = foldOf[foldGroup(x)] == spec.Fold
+		(*examples)[i].Validation = foldOf[foldGroup(x)] == settings.Fold
 	}
-	v.Later = examples.countAndDrop(true, func(x schema.Example) bool { return v.byDate && foldOf[foldGroup(x)] > spec.Fold })
-	v.describe(*examples, spec.SplitBy)
-	v.How = strings.TrimSuffix(fmt.Sprintf("fold %d of %d, %s", spec.Fold, spec.NumFolds, v.How), ", ")
+	v.Later = examples.countAndDrop(true, func(x schema.Example) bool { return v.byDate && foldOf[foldGroup(x)] > settings.Fold })
+	v.describe(*examples, settings.SplitBy)
+	v.How = strings.TrimSuffix(fmt.Sprintf("fold %d of %d, %s", settings.Fold, settings.NumFolds, v.How), ", ")
 	return nil
 }
 
@@ -78,12 +83,12 @@ func (g grouping) sizes() (byClass map[string]int, all int) {
 
 // stratifiedFolds returns the fold of each group, from 1. Each group, the largest first, joins the fold that has the
 // smallest fraction of its classes so far, as in scikit-learn's StratifiedGroupKFold.
-func stratifiedFolds(g grouping, spec job.Spec) map[string]int {
-	order := shuffledGroups(g.members, spec.SeedOfSplit())
+func stratifiedFolds(g grouping, numFolds int, seed uint64) map[string]int {
+	order := shuffledGroups(g.members, seed)
 	foldOf := map[string]int{}
 	slices.SortStableFunc(order, func(a, b string) int { return len(g.members[b]) - len(g.members[a]) })
 	sizes, _ := g.sizes()
-	folds := make([]*foldSize, spec.NumFolds)
+	folds := make([]*foldSize, numFolds)
 	for i := range folds {
 		folds[i] = &foldSize{number: i + 1, classes: map[string]int{}}
 	}
@@ -122,14 +127,14 @@ func (f *foldSize) crowding(group, sizes map[string]int) (sum float64) {
 
 // foldsInTime returns the fold of each date. The oldest have 0. All folds have about as many examples, and at least one
 // date (scikit-learn's TimeSeriesSplit, for whole dates).
-func foldsInTime(g grouping, spec job.Spec) map[string]int {
+func foldsInTime(g grouping, numFolds int) map[string]int {
 	dates := slices.Sorted(maps.Keys(g.members))
 	foldOf := map[string]int{}
 	_, all := g.sizes()
 	fold, before := 0, 0
 	for i, date := range dates {
-		isDue := before*(spec.NumFolds+1) >= (fold+1)*all
-		isNeeded := len(dates)-i == spec.NumFolds-fold
+		isDue := before*(numFolds+1) >= (fold+1)*all
+		isNeeded := len(dates)-i == numFolds-fold
 		if isDue || isNeeded {
 			fold++
 		}
@@ -141,17 +146,17 @@ func foldsInTime(g grouping, spec job.Spec) map[string]int {
 
 // keepFraction removes the training examples beyond train_share. It takes groups in a random order, for as long as one of
 // their classes lacks its fraction, so a smaller subset is part of each larger one, and no class is lost.
-func (s *exampleSet) keepFraction(spec job.Spec) (removed int) {
-	if spec.TrainShare == 0 || spec.TrainShare == 1 {
+func (s *exampleSet) keepFraction(share float64, seed uint64) (removed int) {
+	if share == 0 || share == 1 {
 		return 0
 	}
 	g := s.trainingGroups()
 	kept := map[string]bool{}
 	earlier := map[string]int{}
 	sizes, _ := g.sizes()
-	for _, name := range shuffledGroups(g.members, ^spec.SeedOfSplit()) { // another order than that of the split
+	for _, name := range shuffledGroups(g.members, ^seed) { // another order than that of the split
 		for class, n := range g.classes(name) {
-			kept[name] = kept[name] || float64(earlier[class]) < math.Ceil(spec.TrainShare*float64(sizes[class]))
+			kept[name] = kept[name] || float64(earlier[class]) < math.Ceil(share*float64(sizes[class]))
 			earlier[class] += n
 		}
 	}

@@ -27,10 +27,7 @@ func foldOf(t *testing.T, all []schema.Example, fold, folds int, byDate bool) (t
 	t.Helper()
 	c := &Corpus{examples: slices.Clone(all)}
 	v := ValidationSplit{byDate: byDate}
-	if err := v.holdOutFold(&c.examples, job.Spec{
-		Data:     job.Data{NumFolds: folds, Fold: fold},
-		Batching: job.Batching{Seed: 1},
-	}); err != nil {
+	if err := v.holdOutFold(&c.examples, ReadSettings{Data: job.Data{NumFolds: folds, Fold: fold}, Seed: 1}); err != nil {
 		t.Fatal(err)
 	}
 	for _, x := range c.examples {
@@ -96,7 +93,7 @@ func TestFoldsInTimeNeverTrainOnTheFuture(t *testing.T) {
 func TestFoldsNeedGroups(t *testing.T) {
 	c := &Corpus{examples: withRareClass(30, func(i int) string { return fmt.Sprint(i % 3) })}
 	v := ValidationSplit{byDate: true}
-	if err := v.holdOutFold(&c.examples, job.Spec{Data: job.Data{NumFolds: 3, Fold: 1}}); err == nil ||
+	if err := v.holdOutFold(&c.examples, ReadSettings{Data: job.Data{NumFolds: 3, Fold: 1}}); err == nil ||
 		!strings.Contains(err.Error(), "in 3 groups, but 4 are needed") {
 		t.Errorf("got %v", err)
 	}
@@ -109,7 +106,7 @@ func TestSharesAreNestedAndKeepEachClass(t *testing.T) {
 		train, rare int
 	}{{0.01, 3, 1}, {0.25, 50, 5}, {0.5, 100, 10}, {1, 200, 20}} {
 		c := &Corpus{examples: append(withRareClass(200, noGroup), schema.Example{Text: "held out", Validation: true})}
-		removed := c.examples.keepFraction(job.Spec{Data: job.Data{TrainShare: tt.share}, Batching: job.Batching{Seed: 1}})
+		removed := c.examples.keepFraction(tt.share, 1)
 		if got := c.Len() - 1; got != tt.train || countRare(c.examples) != tt.rare || countValidation(c.examples) != 1 ||
 			removed != 200-got {
 			t.Errorf("share %v: %d examples, %d of them rare; want %d and %d", tt.share, got, countRare(c.examples), tt.train, tt.rare)

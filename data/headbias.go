@@ -14,12 +14,12 @@ import (
 func (t *Tokenized) HeadBias() []float32 {
 	counts, rows := t.labelCounts()
 	var odds []float64
-	if t.spec.TaskType == tasks.MultiLabel {
+	if t.settings.TaskType == tasks.MultiLabel {
 		for _, k := range counts {
 			odds = append(odds, (k+1)/(max(0, rows-k)+1))
 		}
 	} else {
-		odds = relativeFrequencies(counts, t.spec.ClassWeights)
+		odds = relativeFrequencies(counts, t.settings.ClassWeights)
 	}
 	bias := make([]float32, len(odds))
 	for i, x := range odds {
@@ -33,7 +33,7 @@ func (t *Tokenized) HeadBias() []float32 {
 
 // labelCounts returns how often an epoch has each label, and how many rows it has.
 func (t *Tokenized) labelCounts() (counts []float64, rows float64) {
-	counts = make([]float64, len(t.spec.Labels))
+	counts = make([]float64, len(t.settings.Labels))
 	for _, row := range t.rows {
 		if row.Validation {
 			continue

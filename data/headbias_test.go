@@ -27,9 +27,9 @@ func TestHeadBias(t *testing.T) {
 		{name: "words", task: tasks.TokenCls, labels: [][]int32{{shard.Ignore, 0, 0, 1}, {0, 0, 0}}, want: []float32{0.405, -0.693}},
 		{name: "label sets", task: tasks.MultiLabel, labels: [][]int32{{0}, {0}, {}}, want: []float32{0.405, -1.386}}, // ln 3/2, ln 1/4
 	} {
-		data := Tokenized{spec: job.Spec{
+		data := Tokenized{settings: rowSettingsOf(job.Spec{
 			Objective: job.Objective{TaskType: tt.task, Labels: []string{"a", "b"}, ClassWeights: tt.weights},
-		}, pools: tt.pools}
+		}), pools: tt.pools}
 		data.rows = []shardRow{{Example: shard.Example{Labels: []int32{1}, Validation: true}}}
 		for _, labels := range tt.labels {
 			row := shard.Example{Labels: labels}

@@ -7,19 +7,18 @@ import (
 	"slices"
 	"strconv"
 
-	"carillon/job"
 	"carillon/job/recipe"
 )
 
 // prepareLabelLists finds the labels if each example has a list of them.
 // Those that only validation examples have count too, because a split cannot keep every rare label in the training set.
-func prepareLabelLists(c *Corpus, spec job.Spec, facts *recipe.Data) error {
-	c.NameLabelLists(spec.Labels)
-	c.replayed.nameLabelLists(spec.Labels)
+func prepareLabelLists(c *Corpus, settings taskSettings, facts *recipe.Data) error {
+	c.NameLabelLists(settings.Labels)
+	c.replayed.nameLabelLists(settings.Labels)
 	found := c.replayed.listedLabels()
 	maps.Copy(found, c.examples.listedLabels())
 
-	facts.Labels = spec.Labels
+	facts.Labels = settings.Labels
 	if len(facts.Labels) == 0 {
 		facts.Labels = c.inFileOrder(sortedLabels(found))
 	}

@@ -47,11 +47,16 @@ func Load(ctx context.Context, spec job.Spec, env Env) (*Corpus, error) {
 // LoadFor reads the data of a spec, and splits it. What the spec does not say about the columns is inferred, for a kind of
 // base model; if the spec has an Input, they are read like that.
 func LoadFor(ctx context.Context, spec job.Spec, base tasks.Base, env Env) (*Corpus, error) {
-	c, err := readExamples(ctx, spec, base, env)
+	return Read(ctx, ReadSettingsOf(spec), base, env)
+}
+
+// Read is LoadFor for data that belongs to no job, such as a file to evaluate on.
+func Read(ctx context.Context, settings ReadSettings, base tasks.Base, env Env) (*Corpus, error) {
+	c, err := readExamples(ctx, settings, base, env)
 	if err != nil {
 		return nil, err
 	}
-	return c, c.split(spec, env)
+	return c, c.split(settings, env)
 }
 
 // Open is LoadFor with a recipe, which may leave the size of the validation set to its default. It adds what that depends
@@ -62,55 +67,56 @@ func Open(ctx context.Context, r recipe.Recipe, facts *recipe.Facts, base tasks.
 		return nil, err
 	}
 
-	c, err := readExamples(ctx, spec, base, env)
+	settings := ReadSettingsOf(spec)
+	c, err := readExamples(ctx, settings, base, env)
 	if err != nil {
 		return nil, err
 	}
 
 	facts.Split.Examples = c.Len()
 	if !r.Has("val_set_size") {
-		facts.Split.Impossible = !c.report.Split.canHoldOut(c.examples, recipe.ValidationSize(c.Len()), spec)
+		facts.Split.Impossible = !c.report.Split.canHoldOut(c.examples, recipe.ValidationSize(c.Len()), settings)
 	}
 
 	spec, _, err = recipe.Resolve(r, *facts)
 	if err != nil {
 		return nil, err
 	}
-	return c, c.split(spec, env)
+	return c, c.split(ReadSettingsOf(spec), env)
 }
 
 // readExamples reads the examples, and looks for duplicates.
-func readExamples(ctx context.Context, spec job.Spec, base tasks.Base, env Env) (*Corpus, error) {
-	examples, report, err := readAll(ctx, spec, base, env)
+func readExamples(ctx context.Context, settings ReadSettings, base tasks.Base, env Env) (*Corpus, error) {
+	examples, report, err := readAll(ctx, settings, base, env)
 	if err != nil {
 		return nil, err
 	}
 
 	c := &Corpus{examples: examples, report: report}
-	c.setReplayedAside(spec)
-	c.report.Split.byDate = hasDates(c.report.Sources, spec.SplitBy)
+	c.setReplayedAside(settings.Data)
+	c.report.Split.byDate = hasDates(c.report.Sources, settings.SplitBy)
 
 	orQuiet(env).Progress("looking for duplicates", 0, 0)
-	c.report.Spellings = c.examples.mergeSpellings(spec.Labels)
-	c.report.Duplicates = c.examples.dropDuplicates(spec.DatasetExactDeduplication)
-	c.report.DuplicatesDropped = spec.DatasetExactDeduplication
-	c.tidyReplayed(spec)
+	c.report.Spellings = c.examples.mergeSpellings(settings.Labels)
+	c.report.Duplicates = c.examples.dropDuplicates(settings.DatasetExactDeduplication)
+	c.report.DuplicatesDropped = settings.DatasetExactDeduplication
+	c.tidyReplayed(settings)
 	return c, nil
 }
 
 // split holds out the validation set, and then makes the changes that are only for the training set.
-func (c *Corpus) split(spec job.Spec, env Env) error {
+func (c *Corpus) split(settings ReadSettings, env Env) error {
 	env = orQuiet(env)
 
 	env.Progress("splitting off the validation set", 0, 0)
-	if err := c.report.Split.holdOut(&c.examples, spec); err != nil {
+	if err := c.report.Split.holdOut(&c.examples, settings); err != nil {
 		return err
 	}
-	c.report.NotInSubset = c.examples.keepFraction(spec)
+	c.report.NotInSubset = c.examples.keepFraction(settings.TrainShare, settings.Seed)
 
 	env.Progress("looking for overlap with the validation examples", 0, 0)
-	c.report.Overlap = c.examples.dropOverlap(spec.RemoveOverlap)
-	c.report.OverlapDropped = spec.RemoveOverlap
+	c.report.Overlap = c.examples.dropOverlap(settings.RemoveOverlap)
+	c.report.OverlapDropped = settings.RemoveOverlap
 
-	return c.report.Swapped.add(&c.examples, spec)
+	return c.report.Swapped.add(&c.examples, settings.Data)
 }

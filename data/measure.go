@@ -33,9 +33,9 @@ func (c *Corpus) Measure(ctx context.Context, r recipe.Recipe, facts *recipe.Fac
 		return spec, err
 	}
 
-	facts.Tokens = c.count(spec)
+	facts.Tokens = c.count(spec.Data, spec.SamplePacking)
 	if !spec.SamplePacking {
-		if err := c.measureRows(ctx, spec, tok, env, &facts.Tokens); err != nil {
+		if err := c.measureRows(ctx, rowSettingsOf(spec), tok, env, &facts.Tokens); err != nil {
 			return spec, err
 		}
 	}
@@ -51,32 +51,32 @@ func (c *Corpus) Measure(ctx context.Context, r recipe.Recipe, facts *recipe.Fac
 }
 
 // count returns the facts that need no tokenizer.
-func (c *Corpus) count(spec job.Spec) recipe.Tokens {
+func (c *Corpus) count(keys job.Data, packed bool) recipe.Tokens {
 	facts := recipe.Tokens{
-		Examples: c.taskExamples(spec),
+		Examples: c.taskExamples(keys),
 		Pairs:    slices.ContainsFunc(c.examples, func(x schema.Example) bool { return x.Text2 != "" }),
 	}
 
 	isPlainText := func(x schema.Example) bool { return x.Type == schema.TypeText }
-	if !spec.SamplePacking && !slices.ContainsFunc(c.examples, isPlainText) {
+	if !packed && !slices.ContainsFunc(c.examples, isPlainText) {
 		facts.Validation = countValidation(c.examples)
 	}
 	return facts
 }
 
-// measureRows fills in the length of each example and of the longest target, after the spec's limits have dropped or
+// measureRows fills in the length of each example and of the longest target, after the limits have dropped or
 // truncated what is too long.
-func (c *Corpus) measureRows(ctx context.Context, spec job.Spec, tok *tokenizer.Tokenizer, env Env, facts *recipe.Tokens) error {
-	rows, report, err := c.tokenizeRows(ctx, spec, tok, 0, env) // a sequence_len beyond the model's context is refused later
+func (c *Corpus) measureRows(ctx context.Context, settings rowSettings, tok *tokenizer.Tokenizer, env Env, facts *recipe.Tokens) error {
+	rows, report, err := c.tokenizeRows(ctx, settings, tok, 0, env) // a sequence_len beyond the model's context is refused later
 	if err != nil {
 		return err
 	}
 
 	for _, x := range rows {
 		facts.Lengths = append(facts.Lengths, len(x.Tokens))
-		if spec.TaskType.HasGroups() {
+		if settings.TaskType.HasGroups() {
 			var group []int
-			for _, row := range x.Rows(spec.TaskType) {
+			for _, row := range x.Rows(settings.TaskType) {
 				group = append(group, len(row.Tokens))
 			}
 			facts.Groups = append(facts.Groups, group)
@@ -88,6 +88,6 @@ func (c *Corpus) measureRows(ctx context.Context, spec job.Spec, tok *tokenizer.
 	facts.Lengths[longest] = max(facts.Lengths[longest], minSequenceLen(tok))
 
 	facts.Target = report.LongestTarget
-	facts.Replayed, err = c.measureReplayed(ctx, spec, tok, env)
+	facts.Replayed, err = c.measureReplayed(ctx, settings, tok, env)
 	return err
 }

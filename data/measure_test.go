@@ -73,7 +73,7 @@ func TestLargeGroupsAreNotHeldOutUnasked(t *testing.T) {
 			c.examples = append(c.examples, schema.Example{Group: fmt.Sprint(i % groups)})
 		}
 		var v ValidationSplit
-		if v.canHoldOut(c.examples, 0.2, job.Spec{Batching: job.Batching{Seed: 42}}) || countValidation(c.examples) > 0 {
+		if v.canHoldOut(c.examples, 0.2, ReadSettings{Seed: 42}) || countValidation(c.examples) > 0 {
 			t.Errorf("%d groups: a fifth of the examples may be held out", groups)
 		}
 	}

@@ -38,8 +38,8 @@ func (a cell) compare(b cell) int {
 }
 
 // setSizes counts the training examples by their Set.
-func setSizes(spec job.Spec, examples []schema.Example) []int {
-	sizes := make([]int, len(spec.Datasets)+1)
+func setSizes(keys job.Data, examples []schema.Example) []int {
+	sizes := make([]int, len(keys.Datasets)+1)
 	for _, x := range examples {
 		if !x.Validation {
 			sizes[x.Set]++
@@ -50,10 +50,10 @@ func setSizes(spec job.Spec, examples []schema.Example) []int {
 
 // drawsOfSets returns how many rows an epoch takes from sets of these sizes. An epoch is one pass over the datasets without a
 // weight. If there are none, the datasets that are not replayed give as many rows as they have together.
-func drawsOfSets(spec job.Spec, sizes []int) []float64 {
-	draws := spec.Fractions()
+func drawsOfSets(keys job.Data, sizes []int) []float64 {
+	draws := keys.Fractions()
 	rows, fraction := sizes[0], draws[0]
-	for i, d := range spec.Datasets {
+	for i, d := range keys.Datasets {
 		if draws[0] == 0 && !d.Replay {
 			rows += sizes[i+1]
 			fraction += draws[i+1]
@@ -66,10 +66,10 @@ func drawsOfSets(spec job.Spec, sizes []int) []float64 {
 }
 
 // taskExamples returns how many examples an epoch has besides the replayed ones.
-func (c *Corpus) taskExamples(spec job.Spec) int {
+func (c *Corpus) taskExamples(keys job.Data) int {
 	sum := 0.0
-	for set, draws := range drawsOfSets(spec, setSizes(spec, c.examples)) {
-		if set == 0 || !spec.Datasets[set-1].Replay {
+	for set, draws := range drawsOfSets(keys, setSizes(keys, c.examples)) {
+		if set == 0 || !keys.Datasets[set-1].Replay {
 			sum += draws
 		}
 	}
@@ -78,15 +78,15 @@ func (c *Corpus) taskExamples(spec job.Spec) int {
 
 // mix adds the replayed rows, and divides all training rows into pools, if the recipe draws some more often than others.
 func (t *Tokenized) mix(ctx context.Context, c *Corpus, env Env) error {
-	if !t.spec.HasWeights() && t.spec.BalanceBy == "" {
+	if !t.settings.HasWeights() && t.settings.BalanceBy == "" {
 		return nil
 	}
-	parts := newParts(t.spec)
-	for i, d := range t.spec.Datasets {
+	parts := newParts(t.settings.Data)
+	for i, d := range t.settings.Datasets {
 		if !d.Replay {
 			continue
 		}
-		rows, r, err := c.replayRows(ctx, t.spec, i+1, t.tok, env)
+		rows, r, err := c.replayRows(ctx, t.settings, i+1, t.tok, env)
 		if err != nil {
 			return err
 		}
@@ -97,10 +97,10 @@ func (t *Tokenized) mix(ctx context.Context, c *Corpus, env Env) error {
 }
 
 // newParts returns a part for each set.
-func newParts(spec job.Spec) []Part {
+func newParts(keys job.Data) []Part {
 	parts := make([]Part, 1)
 	var open []string
-	for _, d := range spec.Datasets {
+	for _, d := range keys.Datasets {
 		parts = append(parts, Part{Name: d.Path, Replayed: d.Replay})
 		if d.Fraction() == 0 {
 			open = append(open, d.Path)
@@ -125,7 +125,7 @@ func (t *Tokenized) makePools(parts []Part) error {
 	for c, rows := range members {
 		sizes[c.set] += len(rows)
 	}
-	for set, fraction := range t.spec.Fractions() {
+	for set, fraction := range t.settings.Fractions() {
 		if fraction > 0 && sizes[set] == 0 {
 			return fmt.Errorf("%s: %w to fill its fraction of %.4g: all are dropped or in the validation set",
 				parts[set].Name, ErrEmpty, fraction)
@@ -135,7 +135,7 @@ func (t *Tokenized) makePools(parts []Part) error {
 	if err != nil {
 		return err
 	}
-	draws := drawsOfSets(t.spec, sizes)
+	draws := drawsOfSets(t.settings.Data, sizes)
 	for _, c := range slices.SortedFunc(maps.Keys(members), cell.compare) {
 		t.addPool(members[c], max(1, int(math.Round(draws[c.set]*weights[c]))), &parts[c.set])
 	}
@@ -152,7 +152,7 @@ func (t *Tokenized) cells() map[cell][]*shardRow {
 			continue
 		}
 		c := cell{set: row.set, group: row.group}
-		if t.spec.Balance == "sampling" || t.spec.BalanceBy != "" {
+		if t.settings.Balance == "sampling" || t.settings.BalanceBy != "" {
 			c.class = row.Labels[0]
 		}
 		members[c] = append(members[c], row)
@@ -164,7 +164,7 @@ func (t *Tokenized) addPool(rows []*shardRow, draws int, part *Part) {
 	trained := 0
 	for _, row := range rows {
 		row.Pool = len(t.pools)
-		trained += countTrained(row.Rows(t.spec.TaskType)...)
+		trained += countTrained(row.Rows(t.settings.TaskType)...)
 	}
 	t.pools = append(t.pools, shard.Pool{Examples: len(rows), Draws: draws})
 	part.Rows += len(rows)

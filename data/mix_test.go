@@ -20,8 +20,14 @@ func lines(header, format string, n int) string {
 	return header
 }
 
+// tokenizedJob is the data of a job, with the spec that was resolved for it.
+type tokenizedJob struct {
+	*Tokenized
+	spec job.Spec
+}
+
 // mixed takes a recipe through all steps of a plan.
-func mixed(t *testing.T, recipe recipe.Recipe, changes ...string) (*Tokenized, error) {
+func mixed(t *testing.T, recipe recipe.Recipe, changes ...string) (*tokenizedJob, error) {
 	t.Helper()
 	recipe, err := recipe.With(changes...)
 	if err != nil {
@@ -32,10 +38,11 @@ func mixed(t *testing.T, recipe recipe.Recipe, changes ...string) (*Tokenized, e
 	if err != nil {
 		return nil, err
 	}
-	return c.Tokenize(t.Context(), spec, m, nil)
+	tokenized, err := c.Tokenize(t.Context(), spec, m, nil)
+	return &tokenizedJob{Tokenized: tokenized, spec: spec}, err
 }
 
-func mustMix(t *testing.T, recipe recipe.Recipe, changes ...string) *Tokenized {
+func mustMix(t *testing.T, recipe recipe.Recipe, changes ...string) *tokenizedJob {
 	t.Helper()
 	out, err := mixed(t, recipe, changes...)
 	if err != nil {
@@ -48,7 +55,7 @@ func recipeFor(t *testing.T, name, text string) recipe.Recipe {
 	return recipe.New("base", job.Dataset{Path: file(t, name, text)})
 }
 
-func validationRows(t *Tokenized) []shardRow {
+func validationRows(t *tokenizedJob) []shardRow {
 	return slices.DeleteFunc(slices.Clone(t.rows), func(r shardRow) bool { return !r.Validation })
 }
 

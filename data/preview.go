@@ -77,13 +77,13 @@ func (r PreviewRow) TrainedTokens() int { return countTrained(r.Example) }
 func (t *Tokenized) previewRow(i int) PreviewRow {
 	p := PreviewRow{Example: t.rows[i].Example, From: t.rows[i].from}
 	if p.Group != nil {
-		for _, row := range p.Rows(t.spec.TaskType) {
+		for _, row := range p.Rows(t.settings.TaskType) {
 			p.Segments = append(p.Segments, spansOf(t.tok, row.Tokens, func(at int) bool { return row.Labels[at] != shard.Ignore }))
 		}
 	} else {
 		p.Segments = segmentsOf(t.tok, p.Example, func(int) bool { return false })
 	}
-	encoders[t.spec.TaskType].preview(t, i, &p)
+	encoders[t.settings.TaskType].preview(t, i, &p)
 	return p
 }
 

@@ -22,12 +22,12 @@ const maxBadRowErrors = 3
 
 // readFiles reads the files of a dataset. What their columns mean follows from all records, also from those beyond the
 // limit.
-func readFiles(ctx context.Context, d job.Dataset, spec job.Spec, o guess.Options, env Env) ([]schema.Example, Source, error) {
-	c := &collector{skipBadRows: spec.OnBadRow == "skip"}
+func readFiles(ctx context.Context, d job.Dataset, settings ReadSettings, o guess.Options, env Env) ([]schema.Example, Source, error) {
+	c := &collector{skipBadRows: settings.OnBadRow == "skip"}
 	all, err := c.read(ctx, d, env)
 	if err == nil {
 		env.Progress("looking at the columns of "+d.Path, 0, 0)
-		err = c.findSchema(d, all, spec.Labels, o)
+		err = c.findSchema(d, all, settings.Labels, o)
 	}
 	selected := d.Select(len(all))
 	c.source.NotSelected = len(all) - len(selected)

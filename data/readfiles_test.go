@@ -28,7 +28,7 @@ func TestOnBadRow(t *testing.T) {
 			OnBadRow: "skip",
 		},
 	}
-	examples, report, err := readAll(t.Context(), spec, tasks.Decoder, nil)
+	examples, report, err := readAll(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +45,7 @@ func TestOnBadRow(t *testing.T) {
 	}
 	for _, strategy := range []string{"", "error"} {
 		spec.OnBadRow = strategy
-		if _, _, err := readAll(t.Context(), spec, tasks.Decoder, nil); err == nil ||
+		if _, _, err := readAll(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil); err == nil ||
 			!strings.Contains(err.Error(), "x.jsonl:2: broken JSON") {
 			t.Errorf("on_bad_row %q: err = %v; want that of line 2", strategy, err)
 		}
@@ -70,7 +70,8 @@ func TestOnBadRowSkipsOnlyBadRows(t *testing.T) {
 		if strings.Contains(tt.want, "columns has") {
 			spec.Datasets[0].Columns = []string{"text"}
 		}
-		if _, _, err := readAll(t.Context(), spec, tasks.Decoder, nil); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if _, _, err := readAll(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil); err == nil ||
+			!strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s %q: err = %v; want %q", tt.name, tt.text, err, tt.want)
 		}
 	}
@@ -79,7 +80,7 @@ func TestOnBadRowSkipsOnlyBadRows(t *testing.T) {
 func TestTestDatasetsAreHeldOut(t *testing.T) {
 	train, test := file(t, "train.csv", "text\na\nb\n"), file(t, "test.csv", "text\nc\n")
 	spec := job.Spec{Data: job.Data{Datasets: []job.Dataset{{Path: train}}, TestDatasets: []job.Dataset{{Path: test}}}}
-	examples, report, err := readAll(t.Context(), spec, tasks.Decoder, nil)
+	examples, report, err := readAll(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +94,7 @@ func TestTestDatasetsAreHeldOut(t *testing.T) {
 	}
 	spec.TestDatasets = []job.Dataset{{Path: "none.csv"}}
 	const want = "test_datasets[0] none.csv: no such file or directory"
-	if _, _, err := readAll(t.Context(), spec, tasks.Decoder, nil); err == nil || !strings.Contains(err.Error(), want) {
+	if _, _, err := readAll(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("err = %v; want %q", err, want)
 	}
 }
@@ -112,7 +113,7 @@ func TestSplitBy(t *testing.T) {
 		spec := job.Spec{
 			Data: job.Data{Datasets: []job.Dataset{{Path: file(t, "x.jsonl", tt.text)}}, SplitBy: "who", OnBadRow: tt.skip},
 		}
-		examples, _, err := readAll(t.Context(), spec, tasks.Decoder, nil)
+		examples, _, err := readAll(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil)
 		var groups []string
 		for _, x := range examples {
 			groups = append(groups, x.Group)
@@ -158,7 +159,7 @@ func TestLimitOfASortedFile(t *testing.T) {
 		"": {Path: path, Limit: 40},
 		`split or limit keeps only 2 of the 4 classes in "label"`: {Path: path, Limit: 40, Split: "train[:200]"},
 	} {
-		examples, report, err := readAll(t.Context(), job.Spec{Data: job.Data{Datasets: []job.Dataset{d}}}, tasks.Encoder, nil)
+		examples, report, err := readAll(t.Context(), ReadSettings{Data: job.Data{Datasets: []job.Dataset{d}}}, tasks.Encoder, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -176,7 +177,7 @@ func TestAdviceNamesItsDataset(t *testing.T) {
 			TestDatasets: []job.Dataset{{Path: path}},
 		},
 	}
-	_, _, err := readAll(t.Context(), spec, tasks.Decoder, nil)
+	_, _, err := readAll(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil)
 	want := []string{"test_datasets.0.field=train", "test_datasets.0.field=test"}
 	if fixable, ok := errors.AsType[*job.Fixable](err); !ok || !slices.Equal(fixable.Changes, want) {
 		t.Errorf("err = %#v; want the changes %q", fixable, want)

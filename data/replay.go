@@ -17,17 +17,17 @@ import (
 
 // readReplayed reads a replayed dataset: as the task's first one if it has those columns, else as what it is.
 func readReplayed(
-	ctx context.Context, d recipeDataset, spec job.Spec, base tasks.Base, first Source, env Env,
+	ctx context.Context, d recipeDataset, settings ReadSettings, base tasks.Base, first Source, env Env,
 ) ([]schema.Example, Source, error) {
-	task := cmp.Or(spec.TaskType, DefaultTask(first.Type, base == tasks.EncoderDecoder))
-	o := guessOptions(task, spec, base)
+	task := cmp.Or(settings.TaskType, DefaultTask(first.Type, base == tasks.EncoderDecoder))
+	o := guessOptions(task, settings, base)
 	o.Like = &first.Dataset
-	examples, source, err := readDataset(ctx, d, spec, o, env)
+	examples, source, err := readDataset(ctx, d, settings, o, env)
 	if err != nil && !task.HasHead() {
 		o.Like = nil
-		examples, source, err = readDataset(ctx, d, spec, o, env)
+		examples, source, err = readDataset(ctx, d, settings, o, env)
 	}
-	if by := source.Reading.Column(spec.SplitBy); by != nil {
+	if by := source.Reading.Column(settings.SplitBy); by != nil {
 		for i, x := range examples {
 			examples[i].Group, _ = groupOf(x.Record, by) // replayed records need none
 		}
@@ -68,9 +68,9 @@ func (c *Corpus) CountTrained(examples []schema.Example) (n int) {
 
 // setReplayedAside moves the replayed examples to a set of their own, so that they do not affect the split, the input
 // format and the automatic settings.
-func (c *Corpus) setReplayedAside(spec job.Spec) {
-	isReplayed := func(x schema.Example) bool { return x.Set > 0 && spec.Datasets[x.Set-1].Replay }
-	if spec.ReplayFraction() == 0 {
+func (c *Corpus) setReplayedAside(keys job.Data) {
+	isReplayed := func(x schema.Example) bool { return x.Set > 0 && keys.Datasets[x.Set-1].Replay }
+	if keys.ReplayFraction() == 0 {
 		return
 	}
 	c.replayed = c.examples.where(isReplayed)
@@ -78,7 +78,7 @@ func (c *Corpus) setReplayedAside(spec job.Spec) {
 }
 
 // tidyReplayed spells the replayed classes as the task does, and treats duplicates as the recipe says.
-func (c *Corpus) tidyReplayed(spec job.Spec) {
+func (c *Corpus) tidyReplayed(settings ReadSettings) {
 	if c.replayed == nil {
 		return
 	}
@@ -86,9 +86,9 @@ func (c *Corpus) tidyReplayed(spec job.Spec) {
 	for _, x := range c.examples {
 		known[x.Label] = x.From
 	}
-	merged := c.replayed.mergeSpellings(slices.Concat(spec.Labels, slices.Sorted(maps.Keys(known))))
+	merged := c.replayed.mergeSpellings(slices.Concat(settings.Labels, slices.Sorted(maps.Keys(known))))
 	c.report.Spellings = append(c.report.Spellings, merged...)
-	c.report.Duplicates += c.replayed.dropDuplicates(spec.DatasetExactDeduplication)
+	c.report.Duplicates += c.replayed.dropDuplicates(settings.DatasetExactDeduplication)
 }
 
 // checkReplayed returns an error unless the replayed examples are for the task.
@@ -104,13 +104,13 @@ func (c *Corpus) checkReplayed(task tasks.Task, encoderDecoder bool) error {
 }
 
 // replayedClasses returns how many replayed examples of each class an epoch has, at least 1.
-func (c *Corpus) replayedClasses(spec job.Spec) map[string]int {
+func (c *Corpus) replayedClasses(keys job.Data) map[string]int {
 	counts, drawn := map[string]int{}, map[string]float64{}
 	if c.replayed == nil {
 		return counts
 	}
-	sizes := setSizes(spec, slices.Concat(c.examples, c.replayed))
-	draws := drawsOfSets(spec, sizes)
+	sizes := setSizes(keys, slices.Concat(c.examples, c.replayed))
+	draws := drawsOfSets(keys, sizes)
 	for _, x := range c.replayed {
 		drawn[x.Label] += draws[x.Set] / float64(sizes[x.Set])
 	}
@@ -122,32 +122,34 @@ func (c *Corpus) replayedClasses(spec job.Spec) map[string]int {
 
 // replayRows returns the rows of a replayed dataset, and a report on it alone. It leaves out what is in the task's
 // validation set, because that would inflate the score. Nothing is dropped for its length if it can be truncated.
-func (c *Corpus) replayRows(ctx context.Context, spec job.Spec, set int, tok *tokenizer.Tokenizer, env Env) ([]shardRow, Report, error) {
-	spec.ExcessLengthStrategy = "truncate"
-	if spec.TaskType.SplitsLongTexts() {
-		spec.ExcessLengthStrategy = ""
+func (c *Corpus) replayRows(
+	ctx context.Context, settings rowSettings, set int, tok *tokenizer.Tokenizer, env Env,
+) ([]shardRow, Report, error) {
+	settings.ExcessLengthStrategy = "truncate"
+	if settings.TaskType.SplitsLongTexts() {
+		settings.ExcessLengthStrategy = ""
 	}
 	own := &Corpus{examples: c.replayed.where(func(x schema.Example) bool { return x.Set == set })}
 	own.report.Overlap = own.examples.countAndDrop(true, c.givesAway())
 	own.report.OverlapDropped = true
-	rows, report, err := own.tokenizeRows(ctx, spec, tok, 0, env)
+	rows, report, err := own.tokenizeRows(ctx, settings, tok, 0, env)
 	if err != nil {
-		return nil, report, fmt.Errorf("datasets[%d] %s: %w", set-1, spec.Datasets[set-1].Path, err)
+		return nil, report, fmt.Errorf("datasets[%d] %s: %w", set-1, settings.Datasets[set-1].Path, err)
 	}
 	return rows, report, nil
 }
 
 // measureReplayed returns the longest example and target of each replayed dataset whose examples cannot be divided.
-func (c *Corpus) measureReplayed(ctx context.Context, spec job.Spec, tok *tokenizer.Tokenizer, env Env) ([]recipe.Longest, error) {
+func (c *Corpus) measureReplayed(ctx context.Context, settings rowSettings, tok *tokenizer.Tokenizer, env Env) ([]recipe.Longest, error) {
 	var all []recipe.Longest
 
-	for i, d := range spec.Datasets {
+	for i, d := range settings.Datasets {
 		isWhole := func(x schema.Example) bool { return x.Set == i+1 && x.Type != schema.TypeText }
 		if !d.Replay || !slices.ContainsFunc(c.replayed, isWhole) {
 			continue
 		}
 
-		_, report, err := c.replayRows(ctx, spec, i+1, tok, env)
+		_, report, err := c.replayRows(ctx, settings, i+1, tok, env)
 		if err != nil {
 			return nil, err
 		}

@@ -47,7 +47,13 @@ func (c *Corpus) Describe(spec job.Spec, encoderDecoder bool) (recipe.Data, erro
 	if _, err := c.chooseTask(spec.TaskType, encoderDecoder); err != nil {
 		return recipe.Data{}, err
 	}
-	if err := c.checkUnusedKeys(spec, encoderDecoder); err != nil {
+	if err := c.checkUnusedKeys(spec.Tokenization, encoderDecoder); err != nil {
+		return recipe.Data{}, err
+	}
+	if err := checkUnusedSplitKeys(spec.Data); err != nil {
+		return recipe.Data{}, err
+	}
+	if err := c.CheckBaseline(spec.Baseline, false); err != nil {
 		return recipe.Data{}, err
 	}
 	if err := c.checkReplayed(spec.TaskType, encoderDecoder); err != nil {
@@ -64,7 +70,7 @@ func (c *Corpus) Describe(spec job.Spec, encoderDecoder bool) (recipe.Data, erro
 	}
 
 	if prepare := encoders[spec.TaskType].prepare; prepare != nil {
-		if err := prepare(c, spec, &facts); err != nil {
+		if err := prepare(c, taskSettings{Data: spec.Data, Objective: spec.Objective}, &facts); err != nil {
 			return recipe.Data{}, err
 		}
 	}
@@ -96,8 +102,8 @@ func (c *Corpus) chooseTask(ofRecipe tasks.Task, encoderDecoder bool) (tasks.Tas
 	return "", fmt.Errorf("the data is for two tasks: %s at %s, %s at %s; a job has one", task, first.From, suggested, x.From)
 }
 
-// checkUnusedKeys returns an error for a key that would have no effect on this data.
-func (c *Corpus) checkUnusedKeys(spec job.Spec, encoderDecoder bool) error {
+// checkUnusedKeys returns an error for a key of the tokenization that would have no effect on this data.
+func (c *Corpus) checkUnusedKeys(keys job.Tokenization, encoderDecoder bool) error {
 	has := func(types ...string) bool {
 		hasType := func(x schema.Example) bool { return slices.Contains(types, x.Type) }
 		return slices.ContainsFunc(c.examples, hasType) || slices.ContainsFunc(c.replayed, hasType)
@@ -105,33 +111,30 @@ func (c *Corpus) checkUnusedKeys(spec job.Spec, encoderDecoder bool) error {
 	hasChats := slices.ContainsFunc(c.examples, isChat) || slices.ContainsFunc(c.replayed, isChat)
 	hasSources := encoderDecoder || has(schema.TypeSeq2Seq)
 	switch {
-	case spec.ChatTemplate != "" && !hasChats:
+	case keys.ChatTemplate != "" && !hasChats:
 		return fmt.Errorf("chat_template: %s; only conversations (type messages or sharegpt) use it, and the data has none",
-			spec.ChatTemplate)
-	case spec.ChatTemplateKwargs != "" && !hasChats:
+			keys.ChatTemplate)
+	case keys.ChatTemplateKwargs != "" && !hasChats:
 		return errors.New("chat_template_kwargs: only conversations (type messages or sharegpt) use them, and the data has none")
-	case spec.PackingStrategy == job.Wrapped &&
+	case keys.PackingStrategy == job.Wrapped &&
 		slices.ContainsFunc(c.examples, func(x schema.Example) bool { return x.Type != schema.TypeText }):
 		return fmt.Errorf("packing_strategy: %s; only texts (type completion) can be concatenated and split anywhere", job.Wrapped)
-	case spec.MaskHistory && !hasChats:
+	case keys.MaskHistory && !hasChats:
 		return errors.New("mask_history: true; only conversations (type messages or sharegpt) have a history, and the data has none")
-	case spec.SourcePrefix != "" && !hasSources:
-		return fmt.Errorf("source_prefix: %q; only sources (type seq2seq) use it, and the data has none", spec.SourcePrefix)
+	case keys.SourcePrefix != "" && !hasSources:
+		return fmt.Errorf("source_prefix: %q; only sources (type seq2seq) use it, and the data has none", keys.SourcePrefix)
 	}
-	if err := checkUnusedSplitKeys(spec); err != nil {
-		return err
-	}
-	return c.CheckBaseline(spec.Baseline, false)
+	return nil
 }
 
 // checkUnusedSplitKeys is checkUnusedKeys for keys about the validation split.
-func checkUnusedSplitKeys(spec job.Spec) error {
+func checkUnusedSplitKeys(keys job.Data) error {
 	switch {
-	case spec.ValSetSize > 0 || spec.NumFolds > 0:
+	case keys.ValSetSize > 0 || keys.NumFolds > 0:
 		return nil
-	case spec.SplitBy != "":
-		return fmt.Errorf("split_by: %s; it only matters for val_set_size, which is 0: set that, or leave split_by out", spec.SplitBy)
-	case spec.RemoveOverlap && len(spec.TestDatasets) == 0:
+	case keys.SplitBy != "":
+		return fmt.Errorf("split_by: %s; it only matters for val_set_size, which is 0: set that, or leave split_by out", keys.SplitBy)
+	case keys.RemoveOverlap && len(keys.TestDatasets) == 0:
 		return errors.New("remove_overlap: true; there is no validation set: set val_set_size or test_datasets, or leave it out")
 	}
 	return nil

@@ -10,7 +10,6 @@ import (
 	"carillon/data/guess"
 	"carillon/data/records"
 	"carillon/internal/english"
-	"carillon/job"
 )
 
 // checkBalanceBy returns an error unless the training records of a source have the column of balance_by.
@@ -52,19 +51,19 @@ func stratumOf(r records.Record, column string) string {
 // weigh returns each cell's fraction of the draws from its set, and tells the report what balance_by has done.
 func (t *Tokenized) weigh(members map[cell][]*shardRow) (map[cell]float64, error) {
 	fractions, done := map[cell]float64{}, reweighed{groups: map[string]bool{}}
-	for set := range len(t.spec.Datasets) + 1 {
+	for set := range len(t.settings.Datasets) + 1 {
 		table := newCrossTable(members, set)
-		maps.Copy(fractions, table.fractions(t.spec, &done))
-		done.noteEmpty(table, t.spec.Labels)
+		maps.Copy(fractions, table.fractions(t.settings, &done))
+		done.noteEmpty(table, t.settings.Labels)
 	}
-	if t.spec.BalanceBy == "" {
+	if t.settings.BalanceBy == "" {
 		return fractions, nil
 	}
 	if n := len(done.groups); n < 2 || 2*n > done.grouped {
 		return nil, fmt.Errorf("balance_by: %s; it has %s in %s: expected two groups or more, with several examples each",
-			t.spec.BalanceBy, plural(n, "value"), plural(done.grouped, "training example"))
+			t.settings.BalanceBy, plural(n, "value"), plural(done.grouped, "training example"))
 	}
-	t.Report.Reweighed = done.line(t.spec.BalanceBy)
+	t.Report.Reweighed = done.line(t.settings.BalanceBy)
 	t.Report.ModelWarnings = append(t.Report.ModelWarnings, done.warnings()...)
 	return fractions, nil
 }
@@ -98,13 +97,13 @@ func newCrossTable(members map[cell][]*shardRow, set int) crossTable {
 // fractions returns each cell's fraction of the set. A cell gets the rows that it would have if group and class were independent,
 // rows of the group x rows of the class / all rows (Kamiran and Calders 2012, "Data preprocessing techniques for
 // classification without discrimination", algorithm 3). Then balance: sampling gives each class the same fraction.
-func (t crossTable) fractions(spec job.Spec, done *reweighed) map[cell]float64 {
+func (t crossTable) fractions(settings rowSettings, done *reweighed) map[cell]float64 {
 	fractions, ofClass, all := map[cell]float64{}, map[int32]float64{}, 0.0
 	for _, c := range slices.SortedFunc(maps.Keys(t.cells), cell.compare) {
 		n := t.cells[c]
 		if c.group != "" {
-			n = done.limit(c, spec.Labels[c.class], n, t.groups[c.group]*t.classes[c.class]/t.grouped)
-		} else if c.set == 0 || !spec.Datasets[c.set-1].Replay {
+			n = done.limit(c, settings.Labels[c.class], n, t.groups[c.group]*t.classes[c.class]/t.grouped)
+		} else if c.set == 0 || !settings.Datasets[c.set-1].Replay {
 			done.missing += int(n)
 		}
 		fractions[c] = n
@@ -112,7 +111,7 @@ func (t crossTable) fractions(spec job.Spec, done *reweighed) map[cell]float64 {
 		all += n
 	}
 	for c := range fractions {
-		if spec.Balance == "sampling" {
+		if settings.Balance == "sampling" {
 			all = ofClass[c.class] * float64(len(ofClass))
 		}
 		fractions[c] /= all

@@ -21,15 +21,15 @@ type shardRow struct {
 // rowBuilder makes the rows from the tokenized examples, in the order of the data, and
 // counts them.
 type rowBuilder struct {
-	spec    job.Spec
-	report  Report
-	rows    []shardRow
-	streams [2]stream // concatenated training texts, and validation texts
-	packer  *packer   // nil: a row has one example
-	tokens  spill.Keeper
-	lengths []int // the training examples' lengths
-	set     int   // Set and Stratum of the current example
-	group   string
+	settings tokenSettings
+	report   Report
+	rows     []shardRow
+	streams  [2]stream // concatenated training texts, and validation texts
+	packer   *packer   // nil: a row has one example
+	tokens   spill.Keeper
+	lengths  []int // the training examples' lengths
+	set      int   // Set and Stratum of the current example
+	group    string
 }
 
 // stream is texts that follow each other, cut into rows.
@@ -38,22 +38,22 @@ type stream struct {
 	rest []int32
 }
 
-func newRowBuilder(spec job.Spec, report Report) *rowBuilder {
-	report.Task = spec.TaskType
-	report.Method = spec.Method
-	report.Balance = spec.Balance
-	report.Scale = cmp.Or(spec.TargetScale, spec.Input.Unit)
-	report.SequenceLen = spec.SequenceLen
-	report.Truncates = spec.ExcessLengthStrategy == "truncate"
-	report.CanSetSide = spec.TruncationSide == "" && recipe.Accepts(spec.TaskType, "truncation_side")
-	report.MaxTargetLength = spec.MaxTargetLength
-	report.MLMProbability = spec.MLMProbability
-	for _, name := range spec.Labels {
+func newRowBuilder(settings rowSettings, report Report) *rowBuilder {
+	report.Task = settings.TaskType
+	report.Method = settings.method
+	report.Balance = settings.Balance
+	report.Scale = cmp.Or(settings.TargetScale, settings.Input.Unit)
+	report.SequenceLen = settings.SequenceLen
+	report.Truncates = settings.ExcessLengthStrategy == "truncate"
+	report.CanSetSide = settings.TruncationSide == "" && recipe.Accepts(settings.TaskType, "truncation_side")
+	report.MaxTargetLength = settings.MaxTargetLength
+	report.MLMProbability = settings.MLMProbability
+	for _, name := range settings.Labels {
 		report.Labels = append(report.Labels, LabelCount{Name: name})
 	}
-	b := &rowBuilder{spec: spec, report: report}
-	if spec.SamplePacking && spec.PackingStrategy != job.Wrapped {
-		b.packer = newPacker(spec.SequenceLen, &b.tokens)
+	b := &rowBuilder{settings: settings.tokenSettings, report: report}
+	if settings.SamplePacking && settings.PackingStrategy != job.Wrapped {
+		b.packer = newPacker(settings.SequenceLen, &b.tokens)
 	}
 	return b
 }
@@ -86,7 +86,7 @@ func (b *rowBuilder) add(x schema.Example, tokenized tokenizedExample) {
 	}
 	r.Dropped += tokenized.rowsDropped
 	r.Truncated += tokenized.rowsTruncated
-	if count := encoders[b.spec.TaskType].count; count != nil {
+	if count := encoders[b.settings.TaskType].count; count != nil {
 		count(r, x, tokenized)
 	}
 	for _, row := range tokenized.rows {
@@ -105,16 +105,16 @@ func (b *rowBuilder) addText(x schema.Example, tokens []int32) {
 	if x.Validation {
 		split = 1
 	}
-	if b.spec.PackingStrategy != job.Wrapped {
+	if b.settings.PackingStrategy != job.Wrapped {
 		b.flush(1-split, x.From)
 	}
-	s, n := &b.streams[split], b.spec.SequenceLen
+	s, n := &b.streams[split], b.settings.SequenceLen
 	s.rest = append(s.rest, tokens...)
 	for len(s.rest) >= n {
 		s.full = append(s.full, b.tokens.Ints(s.rest[:n:n]))
 		s.rest = s.rest[n:]
 	}
-	if b.spec.PackingStrategy != job.Wrapped && !x.Continued {
+	if b.settings.PackingStrategy != job.Wrapped && !x.Continued {
 		b.flush(split, x.From)
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 // The pieces of a long text may belong to both splits. What does not follow in the text is never joined.
 func TestTextsThatAreHeldOutInPart(t *testing.T) {
-	b := newRowBuilder(job.Spec{Tokenization: job.Tokenization{SequenceLen: 8}}, Report{})
+	b := newRowBuilder(rowSettingsOf(job.Spec{Tokenization: job.Tokenization{SequenceLen: 8}}), Report{})
 	for i, x := range []schema.Example{
 		{Continued: true}, {Continued: true}, {Continued: true, Validation: true}, {}, {Continued: true}, {Validation: true}, {},
 	} {
@@ -31,7 +31,7 @@ func TestTextsThatAreHeldOutInPart(t *testing.T) {
 
 // A conversation that becomes several rows may lose some of them, which is counted.
 func TestLostRowsOfAConversation(t *testing.T) {
-	b := newRowBuilder(job.Spec{Tokenization: job.Tokenization{SequenceLen: 8}}, Report{})
+	b := newRowBuilder(rowSettingsOf(job.Spec{Tokenization: job.Tokenization{SequenceLen: 8}}), Report{})
 	x := schema.Example{Type: schema.TypeMessages, Messages: []chat.Message{{Role: "assistant", Content: "a"}}}
 	b.add(x, tokenizedExample{
 		splitChat: true, rows: []shard.Example{{Tokens: []int32{1, 2}}}, rowsDropped: 2, rowsTruncated: 1, fullLen: 20,

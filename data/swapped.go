@@ -18,18 +18,18 @@ type Swapped struct {
 }
 
 // add appends the swapped copies of the training examples. It must follow the split.
-func (s *Swapped) add(examples *exampleSet, spec job.Spec) error {
-	if spec.Swap == "" {
+func (s *Swapped) add(examples *exampleSet, keys job.Data) error {
+	if keys.Swap == "" {
 		return nil
 	}
-	lists, err := swap.Open(spec.Swap)
+	lists, err := swap.Open(keys.Swap)
 	if err == nil {
 		err = swap.Check((*examples)[0])
 	}
 	if err != nil {
 		return fmt.Errorf("swap: %w", err)
 	}
-	s.addCopies(examples, s.copies(*examples, lists), spec.DatasetExactDeduplication)
+	s.addCopies(examples, s.copies(*examples, lists), keys.DatasetExactDeduplication)
 	if s.Originals == 0 {
 		return errors.New("swap: no training example has a listed word; expected whole words of the texts")
 	}

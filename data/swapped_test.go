@@ -17,7 +17,7 @@ func TestOnlyTrainingExamplesAreSwappedAndNoneIsGivenAway(t *testing.T) {
 			completion("who is he", "he is"), text("he runs"), text("she runs"), text("it runs"), text("he sings"),
 			asValidation(text("She sings")), asValidation(text("he reads")),
 		}}
-		err := c.report.Swapped.add(&c.examples, job.Spec{Data: job.Data{Swap: "he, she\n", DatasetExactDeduplication: once}})
+		err := c.report.Swapped.add(&c.examples, job.Data{Swap: "he, she\n", DatasetExactDeduplication: once})
 		if err != nil || c.report.Swapped != want || c.Len() != 7+want.Copies || c.examples[7].Completion != "she is" {
 			t.Errorf("%+v, %d examples, %v; want %+v", c.report.Swapped, c.Len(), err, want)
 		}

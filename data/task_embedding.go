@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"carillon/data/schema"
-	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 )
@@ -23,7 +22,7 @@ var _ = addEncoder(tasks.Embedding, encoder{
 	describe: describeDocuments,
 })
 
-func prepareAnchors(c *Corpus, spec job.Spec, facts *recipe.Data) error {
+func prepareAnchors(c *Corpus, settings taskSettings, facts *recipe.Data) error {
 	removed, _ := c.examples.dropUnlabeled(nil)
 	c.report.Unlabeled += removed
 	if c.examples.all(func(x schema.Example) bool { return x.Label != "" && x.Label == c.examples[0].Label }) {
@@ -31,10 +30,10 @@ func prepareAnchors(c *Corpus, spec job.Spec, facts *recipe.Data) error {
 	}
 	c.examples.pairByClass()
 	c.replayed.pairByClass()
-	if err := CheckRankingBaseline(spec.Baseline); err != nil {
+	if err := CheckRankingBaseline(settings.Baseline); err != nil {
 		return err
 	}
-	return prepareScores(c, spec, facts, 0)
+	return prepareScores(c, settings, facts, 0)
 }
 
 // pairByClass gives each text with a class the next other text of its class and split as its positive, if there is one. The texts

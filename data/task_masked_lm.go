@@ -94,7 +94,7 @@ func maskForEvaluation(t *exampleTokenizer, row shard.Example) shard.Example {
 // previewMasked masks tokens as a batch does.
 func previewMasked(t *Tokenized, i int, p *PreviewRow) {
 	original := p.Tokens
-	p.Example = masked(p.Example, t.spec.MLMProbability, t.tok, t.maskKey(i))
+	p.Example = masked(p.Example, t.settings.MLMProbability, t.tok, t.maskKey(i))
 	isMasked := func(at int) bool { return p.Labels[at] != shard.Ignore }
 	p.Segments = segmentsOf(t.tok, p.Example, isMasked)
 	p.Target = spansOf(t.tok, original, isMasked)
@@ -102,7 +102,7 @@ func previewMasked(t *Tokenized, i int, p *PreviewRow) {
 
 // maskKey returns the key for the masks of a row. For a training row it is the key of its first use.
 func (t *Tokenized) maskKey(i int) rng.Key {
-	row, seed, before := t.rows[i], t.spec.Seed, 0
+	row, seed, before := t.rows[i], t.seed, 0
 	if row.Validation {
 		return shard.ValidationMaskKey(row.Tokens)
 	}

@@ -28,7 +28,7 @@ func encodeLabelSet(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExa
 
 func previewLabelSet(t *Tokenized, _ int, p *PreviewRow) {
 	for _, class := range p.Labels {
-		p.Names = append(p.Names, t.spec.Labels[class])
+		p.Names = append(p.Names, t.settings.Labels[class])
 	}
 }
 

@@ -8,7 +8,6 @@ import (
 
 	"carillon/data/chat"
 	"carillon/data/schema"
-	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/shard"
@@ -26,7 +25,7 @@ var (
 // rowEncoder returns the row of an example with one answer. turn has the tokens of a conversation.
 type rowEncoder func(t *exampleTokenizer, x schema.Example, turn chat.Row) (shard.Row, error)
 
-func pairEncoder(rowOf rowEncoder, prepare func(*Corpus, job.Spec, *recipe.Data) error) encoder {
+func pairEncoder(rowOf rowEncoder, prepare func(*Corpus, taskSettings, *recipe.Data) error) encoder {
 	return encoder{
 		types:   []string{schema.TypePreference},
 		prepare: prepare,
@@ -126,10 +125,10 @@ func scoredRow(t *exampleTokenizer, x schema.Example, turn chat.Row) (shard.Row,
 }
 
 // prepareReward names the columns of new records. A language model's predictions have the same.
-func prepareReward(c *Corpus, spec job.Spec, facts *recipe.Data) error {
+func prepareReward(c *Corpus, settings taskSettings, facts *recipe.Data) error {
 	f := &facts.Format
 	if f.ColumnTemplate() != "" {
-		return fmt.Errorf("template: %q; task_type %s reads its prompt from one column", f.ColumnTemplate(), spec.TaskType)
+		return fmt.Errorf("template: %q; task_type %s reads its prompt from one column", f.ColumnTemplate(), settings.TaskType)
 	}
 	if f.Text == "" && !f.IsChat() { // the answers are whole texts
 		return nil

@@ -21,7 +21,7 @@ var _ = addEncoder(tasks.Reranker, encoder{
 	describe: describeDocuments,
 })
 
-func prepareCandidates(c *Corpus, spec job.Spec, facts *recipe.Data) error {
+func prepareCandidates(c *Corpus, settings taskSettings, facts *recipe.Data) error {
 	if c.examples.all(func(x schema.Example) bool {
 		return x.Validation || x.Type == schema.TypeRetrieval && x.Negatives == nil
 	}) {
@@ -29,10 +29,10 @@ func prepareCandidates(c *Corpus, spec job.Spec, facts *recipe.Data) error {
 			"field_negative; task_type %s learns from pairs alone", tasks.Reranker, tasks.Embedding)
 	}
 	facts.Format.Text2 = cmp.Or(facts.Format.Text2, "document") // a new record has one, which is neither positive nor negative
-	if err := CheckRankingBaseline(spec.Baseline); err != nil {
+	if err := CheckRankingBaseline(settings.Baseline); err != nil {
 		return err
 	}
-	err := prepareScores(c, spec, facts, 0)
+	err := prepareScores(c, settings, facts, 0)
 	if err == nil && facts.Format.ColumnTemplate() != "" {
 		err = fmt.Errorf("template: task_type %s reads a query and a document as they are; remove the key", tasks.Reranker)
 	}

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"carillon/data/schema"
-	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 )
@@ -16,19 +15,19 @@ var _ = addEncoder(tasks.SeqCls, encoder{
 	prepare:  prepareClasses,
 	encode:   encodeClass,
 	count:    countClasses,
-	preview:  func(t *Tokenized, _ int, p *PreviewRow) { p.Label = t.spec.Labels[p.Labels[0]] },
+	preview:  func(t *Tokenized, _ int, p *PreviewRow) { p.Label = t.settings.Labels[p.Labels[0]] },
 	describe: describeClasses,
 })
 
 // prepareClasses finds the classes, and counts their examples.
-func prepareClasses(c *Corpus, spec job.Spec, facts *recipe.Data) error {
-	removed, inDoubt := c.examples.dropUnlabeled(spec.Labels)
-	removedReplayed, _ := c.replayed.dropUnlabeled(spec.Labels)
+func prepareClasses(c *Corpus, settings taskSettings, facts *recipe.Data) error {
+	removed, inDoubt := c.examples.dropUnlabeled(settings.Labels)
+	removedReplayed, _ := c.replayed.dropUnlabeled(settings.Labels)
 	c.report.Unlabeled += removed + removedReplayed
 	c.report.MaybeUnlabeled = c.report.MaybeUnlabeled || inDoubt
-	c.NameClasses(spec.Labels)
-	c.replayed.nameClasses(spec.Labels)
-	counts := c.replayedClasses(spec)
+	c.NameClasses(settings.Labels)
+	c.replayed.nameClasses(settings.Labels)
+	counts := c.replayedClasses(settings.Data)
 	validation := map[string]string{}
 	for _, x := range c.examples {
 		if !x.Validation {
@@ -38,7 +37,7 @@ func prepareClasses(c *Corpus, spec job.Spec, facts *recipe.Data) error {
 		}
 	}
 	for _, label := range sortedLabels(validation) {
-		if counts[label] == 0 && spec.NumFolds > 0 { // a fold may have all examples of a rare class, and the model then misses them
+		if counts[label] == 0 && settings.NumFolds > 0 { // a fold may have all examples of a rare class, and the model then misses them
 			counts[label] = 0
 		} else if counts[label] == 0 {
 			return fmt.Errorf("%s: label %q is only in the validation data; the training examples have %s",
@@ -46,7 +45,7 @@ func prepareClasses(c *Corpus, spec job.Spec, facts *recipe.Data) error {
 		}
 	}
 
-	facts.Labels = spec.Labels
+	facts.Labels = settings.Labels
 	if len(facts.Labels) == 0 {
 		facts.Labels = c.inFileOrder(sortedLabels(counts))
 	}
@@ -61,9 +60,9 @@ func prepareClasses(c *Corpus, spec job.Spec, facts *recipe.Data) error {
 			quoteNames(sortedLabels(counts)), c.selectionHint())
 	}
 
-	computesWeights := spec.Balance == "weights" && len(spec.ClassWeights) == 0
+	computesWeights := settings.Balance == "weights" && len(settings.ClassWeights) == 0
 	for _, label := range facts.Labels {
-		if computesWeights && counts[label] == 0 && spec.NumFolds == 0 {
+		if computesWeights && counts[label] == 0 && settings.NumFolds == 0 {
 			return fmt.Errorf("balance: weights; no training example has the label %q of labels", label)
 		}
 	}

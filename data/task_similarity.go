@@ -2,7 +2,6 @@ package data
 
 import (
 	"carillon/data/schema"
-	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 )
@@ -10,7 +9,7 @@ import (
 // The cosine of two texts' embeddings must be their score.
 var _ = addEncoder(tasks.Similarity, encoder{
 	types:    []string{schema.TypeRegression},
-	prepare:  func(c *Corpus, spec job.Spec, facts *recipe.Data) error { return prepareScores(c, spec, facts, -1) },
+	prepare:  func(c *Corpus, s taskSettings, facts *recipe.Data) error { return prepareScores(c, s, facts, -1) },
 	encode:   encodeAnchor,
 	preview:  previewDocuments,
 	describe: describeDocuments,

@@ -17,7 +17,7 @@ var _ = addEncoder(tasks.TokenCls, encoder{
 	prepare:  prepareLabelLists,
 	encode:   encodeWords,
 	count:    countWords,
-	preview:  func(t *Tokenized, _ int, p *PreviewRow) { p.Target = labeledWords(t.tok, p.Example, t.spec.Labels) },
+	preview:  func(t *Tokenized, _ int, p *PreviewRow) { p.Target = labeledWords(t.tok, p.Example, t.settings.Labels) },
 	describe: describeWords,
 })
 

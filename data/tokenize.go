@@ -12,7 +12,6 @@ import (
 	"carillon/data/schema"
 	"carillon/internal/parallel"
 	"carillon/internal/tokenizer"
-	"carillon/job"
 	"carillon/shard"
 )
 
@@ -22,13 +21,13 @@ var ErrEmpty = errors.New("no training example is left")
 // tokenizeRows returns the rows of the shard and the completed report. limit is the base model's maximum number of
 // tokens, or 0 if unknown.
 func (c *Corpus) tokenizeRows(
-	ctx context.Context, spec job.Spec, tok *tokenizer.Tokenizer, limit int, env Env,
+	ctx context.Context, settings rowSettings, tok *tokenizer.Tokenizer, limit int, env Env,
 ) ([]shardRow, Report, error) {
-	m, err := newExampleTokenizer(tokenSettingsOf(spec), tok, limit, c.examples)
+	m, err := newExampleTokenizer(settings.tokenSettings, tok, limit, c.examples)
 	if err != nil {
 		return nil, c.report, err
 	}
-	b := newRowBuilder(spec, c.report)
+	b := newRowBuilder(settings, c.report)
 	unknown := m.newUnknownTokens()
 	err = m.tokenizeAll(ctx, c.examples, env, func(x schema.Example, tokenized tokenizedExample) error {
 		b.add(x, tokenized)
@@ -45,23 +44,6 @@ func (c *Corpus) tokenizeRows(
 		return nil, report, fmt.Errorf("%w: %s", ErrEmpty, report.whyEmpty())
 	}
 	return rows, report, b.tokens.Err()
-}
-
-// tokenSettings are the settings that decide how an example is tokenized.
-type tokenSettings struct {
-	job.Tokenization
-	job.Objective
-	skipBadRows bool // on_bad_row is skip
-	batchSize   int  // examples in a training step; 0 in an evaluation
-}
-
-func tokenSettingsOf(spec job.Spec) tokenSettings {
-	return tokenSettings{
-		Tokenization: spec.Tokenization,
-		Objective:    spec.Objective,
-		skipBadRows:  spec.OnBadRow == "skip",
-		batchSize:    spec.Lanes * spec.MicroBatchSize,
-	}
 }
 
 // exampleTokenizer turns examples into tokens and labels. It is safe for concurrent use.

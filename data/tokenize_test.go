@@ -54,7 +54,7 @@ func show(tok *tokenizer.Tokenizer, x shard.Example) string {
 
 // rowsOf returns the rows and the report of a corpus, for a model of limit tokens.
 func rowsOf(t *testing.T, c *Corpus, spec job.Spec, tok *tokenizer.Tokenizer, limit int) ([]shard.Example, Report, error) {
-	rows, report, err := c.tokenizeRows(t.Context(), spec, tok, limit, nil)
+	rows, report, err := c.tokenizeRows(t.Context(), rowSettingsOf(spec), tok, limit, nil)
 	return examplesOf(rows), report, err
 }
 

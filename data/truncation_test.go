@@ -26,7 +26,7 @@ func TestTruncationSide(t *testing.T) {
 		x := schema.Example{Type: schema.TypeRegression, Text: "abcdefghijkl", Text2: tt.text2}
 		spec.TaskType = tasks.Regression
 		spec.ExcessLengthStrategy = "truncate"
-		m, err := newExampleTokenizer(tokenSettingsOf(spec), tok, 0, nil)
+		m, err := newExampleTokenizer(rowSettingsOf(spec).tokenSettings, tok, 0, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -53,7 +53,7 @@ func TestUnknownTokensGetAWarning(t *testing.T) {
 			Tokenization: job.Tokenization{SequenceLen: 128},
 			Objective:    job.Objective{TaskType: tt.task, Labels: []string{"a"}},
 		}
-		_, r, err := c.tokenizeRows(t.Context(), spec, tok, 0, nil)
+		_, r, err := c.tokenizeRows(t.Context(), rowSettingsOf(spec), tok, 0, nil)
 		if got := strings.Join(r.ModelWarnings, "\n"); err != nil || (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) {
 			t.Errorf("%s, %+v: %q, %v; want %q", tt.tokenizer, tt.odd, got, err, tt.want)
 		}

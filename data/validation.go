@@ -7,7 +7,6 @@ import (
 
 	"carillon/data/guess"
 	"carillon/data/schema"
-	"carillon/job"
 )
 
 // ValidationSplit holds out the validation examples, and records how.
@@ -26,14 +25,14 @@ func hasDates(sources []Source, column string) bool {
 }
 
 // holdOut marks the validation examples.
-func (v *ValidationSplit) holdOut(examples *exampleSet, spec job.Spec) (err error) {
-	if spec.NumFolds > 0 {
-		return v.holdOutFold(examples, spec)
+func (v *ValidationSplit) holdOut(examples *exampleSet, settings ReadSettings) (err error) {
+	if settings.NumFolds > 0 {
+		return v.holdOutFold(examples, settings)
 	}
 
-	err = v.split(*examples, spec.ValSetSize, spec.SeedOfSplit())
-	if spec.ValSetSize > 0 {
-		v.describe(*examples, spec.SplitBy)
+	err = v.split(*examples, settings.ValSetSize, settings.Seed)
+	if settings.ValSetSize > 0 {
+		v.describe(*examples, settings.SplitBy)
 	}
 	return err
 }
@@ -47,12 +46,12 @@ func (v *ValidationSplit) split(examples exampleSet, size float64, seed uint64) 
 
 // canHoldOut reports whether the examples can be split with a default size. Unless the recipe asks for groups, they also
 // cannot if equal examples are so many that more than a third would be missing from the training set.
-func (v *ValidationSplit) canHoldOut(examples exampleSet, size float64, spec job.Spec) bool {
+func (v *ValidationSplit) canHoldOut(examples exampleSet, size float64, settings ReadSettings) bool {
 	trial := slices.Clone(examples)
-	if v.split(trial, size, spec.SeedOfSplit()) != nil {
+	if v.split(trial, size, settings.Seed) != nil {
 		return false
 	}
-	return spec.SplitBy != "" || 3*countValidation(trial) <= len(trial)
+	return settings.SplitBy != "" || 3*countValidation(trial) <= len(trial)
 }
 
 func (v *ValidationSplit) describe(examples exampleSet, by string) {

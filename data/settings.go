@@ -1,0 +1,63 @@
+package data
+
+import (
+	"carillon/job"
+	"carillon/job/tasks"
+)
+
+// ReadSettings say which records are read, how they become examples, and how these are split.
+type ReadSettings struct {
+	job.Data
+	Seed uint64 // of the split; it takes the place of SplitSeed
+
+	TaskType tasks.Task   // "": any that fits the records
+	Labels   []string     // the classes, if they are known
+	Graders  []job.Grader // they may read further columns
+	Like     *job.Dataset // the columns to look for; nil: they are guessed
+}
+
+// ReadSettingsOf returns how a job reads its data.
+func ReadSettingsOf(spec job.Spec) ReadSettings {
+	return ReadSettings{
+		Data:     spec.Data,
+		Seed:     spec.SeedOfSplit(),
+		TaskType: spec.TaskType,
+		Labels:   spec.Labels,
+		Graders:  spec.Graders,
+		Like:     spec.Input.Dataset,
+	}
+}
+
+// taskSettings are the settings with which a task checks and prepares its examples.
+type taskSettings struct {
+	job.Data
+	job.Objective
+}
+
+// tokenSettings are the settings that decide how an example is tokenized.
+type tokenSettings struct {
+	job.Tokenization
+	job.Objective
+	skipBadRows bool // on_bad_row is skip
+	batchSize   int  // examples in a training step; 0 in an evaluation
+}
+
+// rowSettings are the settings that decide how all examples become the rows of a shard, and how often each row is drawn.
+type rowSettings struct {
+	tokenSettings
+	job.Data
+	method string // for the advice in the report
+}
+
+func rowSettingsOf(spec job.Spec) rowSettings {
+	return rowSettings{
+		tokenSettings: tokenSettings{
+			Tokenization: spec.Tokenization,
+			Objective:    spec.Objective,
+			skipBadRows:  spec.OnBadRow == "skip",
+			batchSize:    spec.Lanes * spec.MicroBatchSize,
+		},
+		Data:   spec.Data,
+		method: spec.Method,
+	}
+}
