@@ -62,7 +62,7 @@ func (r reader) readFile(ctx context.Context, d job.Dataset, changes ...string) 
 	s := inherit(file, r.settings)
 	s.Input = r.inputFor(file)
 
-	c, err := r.readAsTrained(ctx, spec, s.Graders)
+	c, err := r.readAsTrained(ctx, data.ReadSettingsOf(spec), s.Graders)
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
@@ -131,43 +131,31 @@ func numberedLabels(labels []string) string {
 	return strings.Join(all, ", ")
 }
 
-// reading is the form in which a file's records are read.
-type reading struct {
-	task    tasks.Task
-	input   job.InputFormat // its Dataset has the columns to look for; nil: they are guessed
-	graders []job.Grader
-}
+// readAsTrained reads the only dataset of a file's settings for the model's task, if possible with the columns of its
+// training data.
+func (r reader) readAsTrained(ctx context.Context, file data.ReadSettings, graders []job.Grader) (*data.Corpus, error) {
+	as := file
+	as.Datasets = []job.Dataset{r.withFileKeys(ctx, file.Datasets[0])}
+	as.TaskType = r.task
+	as.Labels = r.labels
+	as.Graders = graders
+	as.Like = r.input.Dataset
 
-// load reads the only dataset of a file's spec. Package data reads the datasets of a job, so load describes the job that
-// would train the model on this file.
-func (r reader) load(ctx context.Context, spec job.Spec, as reading) (*data.Corpus, error) {
-	spec.Labels = r.labels
-	spec.TaskType = as.task
-	spec.Input = as.input
-	spec.Graders = as.graders
-
-	return data.LoadFor(ctx, spec, r.kind(), r.env)
-}
-
-// readAsTrained reads a spec's only dataset for the model's task, if possible with the columns of its training data.
-func (r reader) readAsTrained(ctx context.Context, spec job.Spec, graders []job.Grader) (*data.Corpus, error) {
-	spec.Datasets[0] = r.withFileKeys(ctx, spec.Datasets[0])
-
-	as := reading{task: r.task, input: r.input, graders: graders}
-	if asked := spec.TaskType; asked != r.task && asked.HasGroups() && asked.Output() == r.task.Output() { // it needs the same head
-		as.task = asked
-		as.input.Dataset = nil
+	if asked := file.TaskType; asked != r.task && asked.HasGroups() && asked.Output() == r.task.Output() { // it needs the same head
+		as.TaskType = asked
+		as.Like = nil
 	}
 	if graders != nil && r.task.Generates() {
-		as.task = tasks.GRPO
+		as.TaskType = tasks.GRPO
 	}
 
-	c, err := r.load(ctx, spec, as)
+	c, err := data.Read(ctx, as, r.kind(), r.env)
 	if err != nil && r.task.ComparesAnswers() && !errors.As(err, new(*records.Error)) { // it is a language model, too
-		as = reading{task: tasks.CausalLM, input: r.input}
-		as.input.Dataset = nil
+		as.TaskType = tasks.CausalLM
+		as.Graders = nil
+		as.Like = nil
 
-		if plain, errPlain := r.load(ctx, spec, as); errPlain == nil {
+		if plain, errPlain := data.Read(ctx, as, r.kind(), r.env); errPlain == nil {
 			r.env.Note(fmt.Sprintf("the model is evaluated as a language model, not for %s: %v", r.task, err))
 			c, err = plain, nil
 		}
@@ -181,7 +169,7 @@ func (r reader) readAsTrained(ctx context.Context, spec job.Spec, graders []job.
 	if s := c.Sources()[0]; s.Reading.Guessed && len(s.Reading.Columns) > 1 || s.NotSelected > 0 {
 		r.env.Note(s.String())
 	}
-	return c, c.CheckBaseline(spec.Baseline, true)
+	return c, c.CheckBaseline(file.Baseline, true)
 }
 
 // kind returns what the model can do, now that it has its task.
