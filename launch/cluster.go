@@ -113,7 +113,7 @@ func (c Cluster) submit(ctx context.Context, t *training) error {
 	}
 	info.Scheduling = c.Scheduling
 	if c.lost == nil { // Hosts has no other machines to wait for
-		info.Scheduling.Memory = MemoryPlan{Spec: t.spec, Base: t.plan.Base}.lowerBound()
+		info.Scheduling.Memory = NewMemoryPlan(t.spec, t.plan.Base).lowerBound()
 	}
 	t.inCluster = true // also if the reply is lost
 	return submit(ctx, c.Client, info)

@@ -13,7 +13,7 @@ import (
 // chooseBackend chooses and tests the backend of a job's nodes on this machine. They share a GPU's memory in equal parts.
 func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choice, error) {
 	o := env.TrainingOptions(j.Threads)
-	o.FlashAttention = j.Spec.FlashAttention
+	o.FlashAttention = j.FlashAttention
 	o.Preallocate = !env.SharesDevices
 	c, err := backend.Choose(ctx, o)
 	if err != nil {
@@ -24,10 +24,10 @@ func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choi
 		return c, job.BadInput(fmt.Errorf("%d nodes on this machine; expected 1, because only one process can open its TPU", n))
 	}
 	c = c.SharedBy(j.processes())
-	if devices := len(c.Devices); j.Spec.Lanes < devices {
-		env.Note(fmt.Sprintf("%d lanes leave some of the %d devices idle; %s", j.Spec.Lanes, devices, j.Spec.LanesAdvice(devices)))
+	if devices := len(c.Devices); j.Lanes < devices {
+		env.Note(fmt.Sprintf("%d lanes leave some of the %d devices idle; %s", j.Lanes, devices, j.LanesAdvice(devices)))
 	}
-	if advice := SpeedAdvice(c.Kind, j.Spec.Model, j.Base); advice != "" && c.HasBF16() {
+	if advice := SpeedAdvice(c.Kind, j.Model, j.Base); advice != "" && c.HasBF16() {
 		env.Note(advice)
 	}
 	return c, nil

@@ -97,8 +97,9 @@ func predictFit(ctx context.Context, env run.Env, p *plan.Plan) (Prediction, err
 		return Prediction{}, err
 	}
 	env.Note("backend: " + choice.Why)
-	j := MemoryPlan{Spec: p.Spec, Base: p.Base, Kind: choice.Kind}
-	encoder := feature.Encoder{Config: p.Base.Config, Pooling: feature.PoolingOf(model.SettingsOf(p.Spec)), Backend: j.Kind}
+	j := NewMemoryPlan(p.Spec, p.Base)
+	j.Kind = choice.Kind
+	encoder := feature.Encoder{Config: p.Base.Config, Pooling: feature.PoolingOf(j.Settings), Backend: j.Kind}
 	numbers := encoder.Numbers(p.Report().Train, int(p.Report().Tokens))
 	rows, length := encoder.BatchRows(p.Spec.SequenceLen), p.Spec.SequenceLen
 	// Only one block's are held at a time: about twelve hidden states for each token, and its attention scores before and after softmax.

@@ -33,7 +33,7 @@ func (l Local) coordinators() int {
 }
 
 func (Local) store(_ context.Context, spec job.Spec) (string, error) {
-	address, err := open.Absolute(run.StoreOf(spec))
+	address, err := open.Absolute(run.StoreOf(spec.Saving))
 	return address, job.BadInput(err)
 }
 
@@ -133,10 +133,11 @@ func (l Local) PredictMemory(ctx context.Context, env run.Env, p *plan.Plan) (Pr
 // predict chooses the backend once, for all nodes, and predicts their memory. If the job fits only when nodes recompute
 // activations, the flags say so.
 func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ Prediction, flags []string, err error) {
-	j := MemoryPlan{
-		Spec: p.Spec, Base: p.Base, Coordinators: l.coordinators(), Drills: l.Drills,
-		Threads: cmp.Or(p.Spec.CPUThreads, backend.ShareOfCores(p.Spec.Nodes)),
-	}
+	j := NewMemoryPlan(p.Spec, p.Base)
+	j.Coordinators = l.coordinators()
+	j.Drills = l.Drills
+	j.Threads = cmp.Or(p.Spec.CPUThreads, backend.ShareOfCores(p.Spec.Nodes))
+
 	choice, err := chooseBackend(ctx, env, j)
 	if err != nil {
 		return Prediction{}, nil, err
@@ -153,7 +154,7 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ Predic
 	prediction := fitted.Predict()
 	prediction.platform = choice.Platform()
 	env.Note(prediction.String())
-	if fitted.Spec.GradientCheckpointing && !p.Spec.GradientCheckpointing {
+	if fitted.GradientCheckpointing && !p.Spec.GradientCheckpointing {
 		env.Note("this machine has too little memory to keep all activations for the backward pass: " +
 			"nodes recompute them, which is slower and gives the same result")
 		flags = append(flags, "--"+node.RecomputeFlag)

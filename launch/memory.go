@@ -65,15 +65,16 @@ const fragmentation = 1.15
 
 // nodeMemory predicts the memory of each node, if there are that many.
 func (j MemoryPlan) nodeMemory(nodes int) NodeMemory {
-	s, m := j.Spec, j.Base.Memory
+	m := j.Base.Memory
 	flat := 4 * int64(j.Base.TrainableSize)
-	lanes := (s.Lanes + nodes - 1) / nodes
+	lanes := (j.Lanes + nodes - 1) / nodes
 	const smaller = "method lora, or a smaller base_model"
 	devices := max(1, j.Devices)
 	each := (lanes + devices - 1) / devices // the column for the device is for one of them
 	onHost, _ := j.gradientBytes(int64(lanes))
 	_, onDevice := j.gradientBytes(int64(each))
-	rows, _ := s.PassShapes()
+	passes := j.Passes()
+	copies := node.CheckpointCopies(j.SaveSteps, j.MaxSteps, j.Base.TrainableSize)
 	n := NodeMemory{
 		{Name: "program", Host: j.programBytes()},
 		{Name: "frozen base weights", Device: m.Frozen, Hint: j.frozenHint()},
@@ -84,9 +85,9 @@ func (j MemoryPlan) nodeMemory(nodes int) NodeMemory {
 			Hint: "fewer lanes with a larger micro_batch_size, or method lora",
 		},
 		{Name: "gradient sums", Host: j.sumBytes(flat, m.Part, nodes), Hint: smaller},
-		{Name: "copies for checkpoints", Host: int64(node.CheckpointCopies(s, j.Base.TrainableSize)) * 3 * flat, Hint: smaller},
+		{Name: "copies for checkpoints", Host: int64(copies) * 3 * flat, Hint: smaller},
 		{
-			Name:   fmt.Sprintf("activations of %d x %d tokens", rows*s.MaxPasses(), s.LongestBucket()+s.MaxCompletionLength),
+			Name:   fmt.Sprintf("activations of %d x %d tokens", passes.Rows*passes.Max, j.LongestBucket()+j.MaxCompletionLength),
 			Device: j.activationBytes(each), Hint: j.activationsHint(),
 		},
 	}
@@ -103,7 +104,7 @@ func (j MemoryPlan) nodeMemory(nodes int) NodeMemory {
 }
 
 func (j MemoryPlan) frozenHint() string {
-	if j.Spec.LoadIn4Bit || j.Spec.Method == "full" {
+	if j.LoadIn4Bit || j.Method == "full" {
 		return "a smaller base_model"
 	}
 	return "load_in_4bit: true, or a smaller base_model"
@@ -121,7 +122,7 @@ func (j MemoryPlan) gradientBytes(lanes int64) (host, device int64) {
 		return (lanes + int64(max(1, j.Devices))) * m.Part, device // and what each device downloads into
 	case !m.Rounds:
 		return lanes * m.Part, device
-	case j.Spec.BF16:
+	case j.BF16:
 		return int64(max(1, j.Devices)) * m.Part, device + lanes*m.Part/2
 	}
 	return int64(max(1, j.Devices)) * m.Part, device + lanes*m.Part
@@ -141,12 +142,12 @@ func (j MemoryPlan) programBytes() int64 {
 	if j.Kind == backend.Go {
 		return goBytes
 	}
-	return nodeBytes + operationBytes*int64(j.Base.Memory.Operations)*int64(max(1, len(j.Spec.LengthBuckets)))
+	return nodeBytes + operationBytes*int64(j.Base.Memory.Operations)*int64(max(1, len(j.LengthBuckets)))
 }
 
 // bf16Weights is the memory of the host's bfloat16 copy of the trained weights.
 func (j MemoryPlan) bf16Weights() int64 {
-	if j.Spec.BF16 {
+	if j.BF16 {
 		return 2 * int64(j.Base.TrainableSize)
 	}
 	return 0
@@ -169,7 +170,7 @@ func (j MemoryPlan) activationBytes(lanes int) int64 {
 	if j.Kind == backend.CPU {
 		running = int64(max(1, min(lanes, j.Threads)))
 	}
-	if m.Parts > 1 || j.Spec.TaskType.Groups().InBatch && backend.IsDevice(j.Kind) { // a CPU frees them if it must
+	if m.Parts > 1 || j.TaskType.Groups().InBatch && backend.IsDevice(j.Kind) { // a CPU frees them if it must
 		others = (int64(lanes) - running) * m.Kept
 	}
 	switch {
@@ -185,7 +186,7 @@ func (j MemoryPlan) activationBytes(lanes int) int64 {
 // floats in place; those of the last steps, packed, for nodes that missed them; and messages.
 func (j MemoryPlan) sumBytes(flat, part int64, nodes int) int64 {
 	partial, finished := j.sumBits()
-	joining := j.processes() > max(1, j.Spec.Nodes)
+	joining := j.processes() > max(1, j.Nodes)
 	sum := part + int64(train.SumsInMemory(j.Base.TrainableSize, nodes, joining))*flat*finished/32
 	if nodes > 1 || joining {
 		sum += 2 * part * partial / 32 // one message sent, one received
@@ -195,7 +196,7 @@ func (j MemoryPlan) sumBytes(flat, part int64, nodes int) int64 {
 
 // sumBits returns the maximum bits per value in the job's partial gradient sums, and in its final ones.
 func (j MemoryPlan) sumBits() (partial, finished int64) {
-	q, err := allreduce.NewQuantizer(allreduce.Codec(j.Spec.Compression), j.Spec.Lanes)
+	q, err := allreduce.NewQuantizer(allreduce.Codec(j.Compression), j.Lanes)
 	if err != nil {
 		return 32, 32
 	}
@@ -205,7 +206,7 @@ func (j MemoryPlan) sumBits() (partial, finished int64) {
 
 func (j MemoryPlan) activationsHint() string {
 	hint := "a smaller micro_batch_size or sequence_len"
-	if !j.Spec.GradientCheckpointing {
+	if !j.GradientCheckpointing {
 		hint += ", or gradient_checkpointing: true"
 	}
 	return hint
@@ -215,9 +216,14 @@ func (j MemoryPlan) activationsHint() string {
 // that bound, and more garbage is made while it runs.
 const garbageFactor = 1.5
 
-// MemoryPlan holds the facts of a job that decide how much memory it needs.
+// MemoryPlan holds the facts of a job that decide how much memory it needs. They are its own copy, so
+// changing one shows what the job would need with another value.
 type MemoryPlan struct {
-	Spec         job.Spec // resolved
+	model.Settings
+	job.AllReduce
+	SaveSteps       int
+	Nodes, MinNodes int
+
 	Base         model.Facts
 	Coordinators int // on this machine; with 0, each node has a machine of its own
 	Drills       []job.Drill
@@ -225,6 +231,18 @@ type MemoryPlan struct {
 	Devices      int    // of each node; 0 means 1
 	DeviceMemory int64  // the bytes of each device that a node may use; 0: not known
 	Threads      int    // of each node on the CPU: as many lanes run at the same time; 0 means 1
+}
+
+// NewMemoryPlan returns the memory plan of a job. The caller adds what it knows about the machine.
+func NewMemoryPlan(spec job.Spec, base model.Facts) MemoryPlan {
+	return MemoryPlan{
+		Settings:  model.SettingsOf(spec),
+		AllReduce: spec.AllReduce,
+		SaveSteps: spec.SaveSteps,
+		Nodes:     spec.Nodes,
+		MinNodes:  spec.MinNodes,
+		Base:      base,
+	}
 }
 
 // Prediction is the predicted memory of a job on one machine.
@@ -243,7 +261,7 @@ type Prediction struct {
 
 // processes returns the number of nodes, with the joiners of drills.
 func (j MemoryPlan) processes() int {
-	n := max(1, j.Spec.Nodes)
+	n := max(1, j.Nodes)
 	for _, d := range j.Drills {
 		if d.Kind == job.DrillJoin {
 			n++
@@ -254,8 +272,8 @@ func (j MemoryPlan) processes() int {
 
 // Predict predicts the job's memory from the plan alone.
 func (j MemoryPlan) Predict() Prediction {
-	nodes := max(1, j.Spec.Nodes)
-	left := max(1, nodes-2, min(j.Spec.MinNodes, nodes))
+	nodes := max(1, j.Nodes)
+	left := max(1, nodes-2, min(j.MinNodes, nodes))
 	return Prediction{
 		Nodes: j.processes(), Coordinators: j.Coordinators, NodesLeft: left,
 		SeparateDevice: backend.IsDevice(j.Kind), DeviceMemory: j.DeviceMemory, DeviceLeast: j.least(),
@@ -285,8 +303,8 @@ func (p Prediction) nodeHostBytes(n NodeMemory) int64 {
 
 // OnBackend returns j with the memory of its kind of backend, and an error if that cannot train the job.
 func (j MemoryPlan) OnBackend() (_ MemoryPlan, err error) {
-	if backend.IsDevice(j.Kind) || j.Spec.BF16 {
-		j.Base.Memory, err = model.MemoryOn(j.Kind, model.SettingsOf(j.Spec))
+	if backend.IsDevice(j.Kind) || j.BF16 {
+		j.Base.Memory, err = model.MemoryOn(j.Kind, j.Settings)
 	}
 	return j, job.BadInput(err)
 }

@@ -20,13 +20,14 @@ const (
 // are trained.
 func plan(trained int64) launch.MemoryPlan {
 	return launch.MemoryPlan{
-		Spec: job.Spec{
+		Settings: model.Settings{
 			Tokenization: job.Tokenization{SequenceLen: 64},
 			Batching:     job.Batching{Lanes: 9, MicroBatchSize: 2, MaxSteps: 100, LengthBuckets: []int{64}},
-			AllReduce:    job.AllReduce{Compression: "q8"},
-			Saving:       job.Saving{SaveSteps: 10},
-			Placement:    job.Placement{Nodes: 3, MinNodes: 1},
 		},
+		AllReduce: job.AllReduce{Compression: "q8"},
+		SaveSteps: 10,
+		Nodes:     3,
+		MinNodes:  1,
 		Base: model.Facts{
 			TrainableSize: int(trained * mb / 4),
 			Memory: model.Memory{
@@ -52,7 +53,7 @@ func memoryItem(t *testing.T, n launch.NodeMemory, name string) (host, device in
 
 func TestPredictedMemoryOfANode(t *testing.T) {
 	full, tenth := plan(100).Predict(), plan(10)
-	tenth.Spec.Nodes, tenth.Spec.SaveSteps, tenth.Base.Memory.Activations = 1, 0, 0
+	tenth.Nodes, tenth.SaveSteps, tenth.Base.Memory.Activations = 1, 0, 0
 	few := tenth.Predict()
 	for _, tt := range []struct {
 		what         string
@@ -120,12 +121,12 @@ func TestTooLargeJobIsRefusedWithAHint(t *testing.T) {
 			func(*launch.MemoryPlan) {}, 6 * gb, []string{"the machine's memory, which has 6.4 GB", "use fewer nodes (nodes: 2)"},
 		},
 		"no number fits": {func(*launch.MemoryPlan) {}, 2 * gb, []string{"copies for checkpoints", "method lora"}},
-		"many lanes": {func(p *launch.MemoryPlan) { p.Spec.Lanes = 900 }, 20 * gb,
+		"many lanes": {func(p *launch.MemoryPlan) { p.Lanes = 900 }, 20 * gb,
 			[]string{"gradients of 300 lanes", "fewer lanes with a larger micro_batch_size"}},
 		"long rows": {func(p *launch.MemoryPlan) { p.Base.Memory.Activations = 40 * gb }, 20 * gb,
 			[]string{"activations of 2 x 64 tokens, 49 GB", "micro_batch_size or sequence_len, or gradient_checkpointing: true"}},
 		"long rows, checkpointed": {
-			func(p *launch.MemoryPlan) { p.Base.Memory.Activations, p.Spec.GradientCheckpointing = 40*gb, true }, 20 * gb,
+			func(p *launch.MemoryPlan) { p.Base.Memory.Activations, p.GradientCheckpointing = 40*gb, true }, 20 * gb,
 			[]string{"use a smaller micro_batch_size or sequence_len"},
 		},
 		"a large base": {
@@ -140,7 +141,7 @@ func TestTooLargeJobIsRefusedWithAHint(t *testing.T) {
 		},
 		"a device of unknown size": {func(p *launch.MemoryPlan) { p.Kind, p.Base.Memory.Frozen = backend.CUDA, 400*gb }, 20 * gb, nil},
 		"a tiny machine": {
-			func(p *launch.MemoryPlan) { p.Spec.Nodes, p.Base.TrainableSize, p.Base.Memory.Part = 1, 1, 4 }, 100 * mb,
+			func(p *launch.MemoryPlan) { p.Nodes, p.Base.TrainableSize, p.Base.Memory.Part = 1, 1, 4 }, 100 * mb,
 			[]string{"program", "use a larger machine"},
 		},
 	} {
@@ -170,7 +171,7 @@ func TestTableHasALineForEachItem(t *testing.T) {
 		t.Errorf("table:\n%s", p.Table())
 	}
 	j := plan(100)
-	j.Spec.Nodes, j.Kind = 1, backend.CUDA
+	j.Nodes, j.Kind = 1, backend.CUDA
 	p = j.Predict()
 	if table := p.Table(); strings.Contains(table, "two lost") ||
 		!regexp.MustCompile(`host +device\n(.*\n)*trained weights +105 MB +105 MB\n`).MatchString(table) {
@@ -191,7 +192,7 @@ func TestEachLaneHoldsItsTiedGradient(t *testing.T) {
 
 func TestADrillsJoinerMakesANodeKeepMoreSums(t *testing.T) {
 	p := plan(100)
-	p.Spec.Nodes, p.Drills = 1, []job.Drill{{Kind: job.DrillJoin}}
+	p.Nodes, p.Drills = 1, []job.Drill{{Kind: job.DrillJoin}}
 	if got, _ := memoryItem(t, p.Predict().Node, "gradient sums"); got != 100+(4*100*9+2*100*13)/32 {
 		t.Errorf("%d MB, want the sum, four packed ones and two messages", got)
 	}

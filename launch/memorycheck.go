@@ -43,8 +43,8 @@ func (j MemoryPlan) Check(host int64) error {
 	if e == nil {
 		return nil
 	}
-	for fewer := j.Spec.Nodes - 1; fewer > 0; fewer-- {
-		j.Spec.Nodes = fewer
+	for fewer := j.Nodes - 1; fewer > 0; fewer-- {
+		j.Nodes = fewer
 		if j.Predict().exceeds(host) == nil {
 			e.Hint = fmt.Sprintf("use fewer nodes (nodes: %d)", fewer)
 			break
@@ -74,12 +74,12 @@ func (j MemoryPlan) Fit(host int64) (MemoryPlan, error) {
 		j.Threads = 1
 	}
 	tooLarge := j.Check(host)
-	if tooLarge == nil || j.Kind != backend.CPU || j.Spec.GradientCheckpointing {
+	if tooLarge == nil || j.Kind != backend.CPU || j.GradientCheckpointing {
 		return j, tooLarge
 	}
 	again := j
-	again.Spec.GradientCheckpointing = true
-	base, err := model.Inspect(model.SettingsOf(again.Spec))
+	again.GradientCheckpointing = true
+	base, err := model.Inspect(again.Settings)
 	if err != nil {
 		return j, err
 	}
@@ -108,11 +108,11 @@ func (p Prediction) exceeds(have int64) *TooLargeError {
 // a time. Predictions have been up to 22 % too high (docs/guides/memory.md).
 func (j MemoryPlan) lowerBound() (m job.NodeMemory) {
 	j.Kind = backend.CPU
-	n := j.nodeMemory(max(1, j.Spec.MinNodes))
+	n := j.nodeMemory(max(1, j.MinNodes))
 	m.CPU = (n.Host() + n.Device()) * 2 / 3
 	j.Kind = backend.CUDA
 	if j, err := j.OnBackend(); err == nil { // else its nodes report why
-		m.Host, m.Device = j.nodeMemory(max(1, j.Spec.MinNodes)).Host()*2/3, j.least()*2/3
+		m.Host, m.Device = j.nodeMemory(max(1, j.MinNodes)).Host()*2/3, j.least()*2/3
 	}
 	return m
 }

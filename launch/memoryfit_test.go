@@ -31,7 +31,9 @@ func TestActivationsAreComputedAgainIfTheJobFitsThen(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	plan := launch.MemoryPlan{Spec: spec, Base: facts, Coordinators: 1, Kind: backend.CPU}
+	plan := launch.NewMemoryPlan(spec, facts)
+	plan.Coordinators = 1
+	plan.Kind = backend.CPU
 	all, _ := plan.Predict().Host()
 	for name, tt := range map[string]struct {
 		kind     string
@@ -47,8 +49,8 @@ func TestActivationsAreComputedAgainIfTheJobFitsThen(t *testing.T) {
 		plan.Kind = tt.kind
 		got, err := plan.Fit(tt.have)
 		var tooLarge *launch.TooLargeError
-		if got.Spec.GradientCheckpointing != tt.again || errors.As(err, &tooLarge) != tt.tooLarge {
-			t.Errorf("%s: computed again: %v, %v", name, got.Spec.GradientCheckpointing, err)
+		if got.GradientCheckpointing != tt.again || errors.As(err, &tooLarge) != tt.tooLarge {
+			t.Errorf("%s: computed again: %v, %v", name, got.GradientCheckpointing, err)
 		}
 	}
 }

@@ -61,8 +61,8 @@ func ExportDir(spec job.Spec) string {
 }
 
 // StoreOf returns the store of a job on this machine.
-func StoreOf(spec job.Spec) string {
-	return cmp.Or(spec.Store, filepath.Join(spec.OutputDir, StoreDir))
+func StoreOf(saving job.Saving) string {
+	return cmp.Or(saving.Store, filepath.Join(saving.OutputDir, StoreDir))
 }
 
 // FeatureCache returns the folder for the vectors of a classifier of method feature, and "" for other jobs.
@@ -70,7 +70,7 @@ func FeatureCache(spec job.Spec) string {
 	if !spec.IsFitted() {
 		return ""
 	}
-	return filepath.Join(StoreOf(spec), "features")
+	return filepath.Join(StoreOf(spec.Saving), "features")
 }
 
 // IsFitted reports whether the run had no steps: see [job.Spec.IsFitted].

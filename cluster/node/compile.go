@@ -34,7 +34,7 @@ type compiler struct {
 // on this machine, else in the store.
 func (c compiler) compile(ctx context.Context, spec job.Spec, info wire.JobInfo, setState func(string)) (*Model, error) {
 	if info.Model == "" {
-		return c.compileDir(ctx, spec, info, setState)
+		return c.compileDir(ctx, spec, spec.BaseModel, info, setState)
 	}
 	setState("fetching")
 	store, err := open.Store(ctx, info.Store)
@@ -42,13 +42,14 @@ func (c compiler) compile(ctx context.Context, spec job.Spec, info wire.JobInfo,
 		return nil, err
 	}
 	cache := filepath.Join(c.Cache, "models")
-	if spec.BaseModel, err = upload.Get(ctx, store, info.Model, cache, func(int64, int64) {}); err != nil {
+	dir, err := upload.Get(ctx, store, info.Model, cache, func(int64, int64) {})
+	if err != nil {
 		return nil, err
 	}
-	m, err := c.compileDir(ctx, spec, info, setState)
+	m, err := c.compileDir(ctx, spec, dir, info, setState)
 	if err == nil && hex.EncodeToString(m.BaseHash[:]) != info.BaseHash {
 		m.Close()
-		err = fmt.Errorf("%s has hash %.8x, but the job's base model has %.16s", spec.BaseModel, m.BaseHash, info.BaseHash)
+		err = fmt.Errorf("%s has hash %.8x, but the job's base model has %.16s", dir, m.BaseHash, info.BaseHash)
 	}
 	if err != nil && ctx.Err() == nil { // a damaged copy is removed: the next start fetches it again
 		return nil, errors.Join(err, upload.Recheck(ctx, store, info.Model, cache))
@@ -56,8 +57,11 @@ func (c compiler) compile(ctx context.Context, spec job.Spec, info wire.JobInfo,
 	return m, err
 }
 
-// compileDir opens the backend, loads the model and compiles the job's programs.
-func (c compiler) compileDir(ctx context.Context, spec job.Spec, info wire.JobInfo, setState func(string)) (*Model, error) {
+// compileDir opens the backend, loads the base model from dir and compiles the job's programs.
+func (c compiler) compileDir(ctx context.Context, spec job.Spec, dir string, info wire.JobInfo, setState func(string)) (*Model, error) {
+	settings := model.SettingsOf(spec)
+	settings.BaseModel = dir
+
 	setState("opening backend")
 	opts := c.Backend
 	opts.Threads = cmp.Or(spec.CPUThreads, opts.Threads)
@@ -68,12 +72,12 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, info wire.JobIn
 	}
 	c.log.Info("backend", "kind", be.Kind(), "why", be.Why())
 	setState("loading")
-	base, all, err := c.load(be, spec, info.LeftOut)
+	base, all, err := c.load(be, settings, info.LeftOut)
 	if err != nil {
 		return nil, err
 	}
 	setState("compiling")
-	s, err := newSessions(be, all, spec)
+	s, err := newSessions(be, all, spec, settings)
 	if err != nil {
 		return nil, err
 	}
@@ -96,13 +100,13 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, info wire.JobIn
 	if s.first.RoundsOnDevice() {
 		m.Rounder = s
 	}
-	if spec.TaskType.HasGroups() {
+	if settings.TaskType.HasGroups() {
 		o, err := newObjective(s, c.AllowPrograms)
 		if err != nil {
 			return nil, err
 		}
 		m.Objective = o
-		if spec.TaskType.Groups().Reference {
+		if settings.TaskType.Groups().Reference {
 			m.KeepReference = o.keepReference
 		}
 	}
@@ -114,12 +118,12 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, info wire.JobIn
 }
 
 // load loads the base model onto each device, and applies the job's method to it. It returns the first device's model.
-func (c compiler) load(be *backend.Backend, spec job.Spec, leftOut []int) (*model.Model, *devices, error) {
-	options := model.SettingsOf(spec).Options()
+func (c compiler) load(be *backend.Backend, settings model.Settings, leftOut []int) (*model.Model, *devices, error) {
+	options := settings.Options()
 	all := &devices{log: c.log}
 	options.ShareDir = c.Weights
 	if c.Recompute && be.Kind() == backend.CPU {
-		spec.GradientCheckpointing = true
+		settings.GradientCheckpointing = true
 	}
 	used := slices.DeleteFunc(slices.Clone(be.Devices()), func(on *backend.Backend) bool {
 		isLeftOut := slices.Contains(leftOut, on.Number())
@@ -131,7 +135,7 @@ func (c compiler) load(be *backend.Backend, spec job.Spec, leftOut []int) (*mode
 	if len(used) == 0 {
 		return nil, nil, errors.New("all devices are left out of this job, because they have hung or computed wrongly")
 	}
-	models, err := model.LoadOn(used, spec.BaseModel, options)
+	models, err := model.LoadOn(used, settings.BaseModel, options)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -139,7 +143,7 @@ func (c compiler) load(be *backend.Backend, spec job.Spec, leftOut []int) (*mode
 	go func() { _, _ = first.Hash() }() // takes seconds for a large model; the caller waits for it
 	var session *model.Session
 	for i, m := range models {
-		if session, err = m.NewSessionBeside(session, model.SettingsOf(spec)); err != nil {
+		if session, err = m.NewSessionBeside(session, settings); err != nil {
 			return nil, nil, err
 		}
 		all.all = append(all.all, &device{Session: session, backend: used[i]})

@@ -25,10 +25,10 @@ type objective struct {
 }
 
 func newObjective(s *sessions, allowPrograms bool) (o objective, err error) {
-	graders := grader.Set{Graders: s.spec.Graders, AllowPrograms: allowPrograms}
-	o = objective{groups.Objective{Settings: model.SettingsOf(s.spec), Graders: graders}, s}
-	if s.spec.TaskType == tasks.GRPO { // the graders read the sampled answers as text
-		o.Tokenizer, err = model.OpenTokenizer(s.spec.BaseModel)
+	graders := grader.Set{Graders: s.settings.Graders, AllowPrograms: allowPrograms}
+	o = objective{groups.Objective{Settings: s.settings, Graders: graders}, s}
+	if s.settings.TaskType == tasks.GRPO { // the graders read the sampled answers as text
+		o.Tokenizer, err = model.OpenTokenizer(s.settings.BaseModel)
 	}
 	return o, err
 }

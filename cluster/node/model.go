@@ -63,7 +63,8 @@ type sessions struct {
 	first       *model.Session // for what all have in common; its device may have failed
 	backend     *backend.Backend
 	spec        job.Spec
-	activations int64 // bytes that a running lane takes; 0 if only one is open at a time
+	settings    model.Settings // with the base model's directory on this machine
+	activations int64          // bytes that a running lane takes; 0 if only one is open at a time
 	uploaded    sync.Once
 	allocations allocations
 }
@@ -78,12 +79,12 @@ func (a *allocations) mark() {
 	a.last.Store(now - a.total.Swap(now))
 }
 
-func newSessions(be *backend.Backend, all *devices, spec job.Spec) (*sessions, error) {
-	s := &sessions{devices: all, first: all.working()[0].Session, backend: be, spec: spec}
-	if be.Threads() < 2 && !spec.TaskType.Groups().InBatch {
+func newSessions(be *backend.Backend, all *devices, spec job.Spec, settings model.Settings) (*sessions, error) {
+	s := &sessions{devices: all, first: all.working()[0].Session, backend: be, spec: spec, settings: settings}
+	if be.Threads() < 2 && !settings.TaskType.Groups().InBatch {
 		return s, nil
 	}
-	m, err := s.first.GradientMemory(model.SettingsOf(spec))
+	m, err := s.first.GradientMemory(settings)
 	s.activations = m.Activations
 	return s, err
 }
@@ -107,10 +108,10 @@ func (s *sessions) Initial(ctx context.Context, store objstore.Store) ([]float32
 	if err := s.first.Reset(); err != nil { // a damaged checkpoint may have overwritten it
 		return nil, err
 	}
-	if s.spec.InitFrom == "" {
+	if s.settings.InitFrom == "" {
 		return w, nil
 	}
-	if err := loadInitialWeights(ctx, store, s.spec.InitSHA256, s.spec.TargetScale, s.first.Params(), w); err != nil {
+	if err := loadInitialWeights(ctx, store, s.settings.InitSHA256, s.settings.TargetScale, s.first.Params(), w); err != nil {
 		return nil, fmt.Errorf("load the adapter of init_from: %w", err)
 	}
 	return w, nil

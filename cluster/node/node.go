@@ -211,7 +211,7 @@ func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *M
 		return err
 	}
 	size := len(start.W)
-	copies := copiesOf(spec, size, cmp.Or(n.MaxCopied, checkpoint.LargeState))
+	copies := copiesOf(spec.SaveSteps, spec.MaxSteps, size, cmp.Or(n.MaxCopied, checkpoint.LargeState))
 	saver := newSaver(n.cfg.Job, store, info.Generation, size, copies, n.log, n.Changed, n.fail)
 	defer saver.wait()
 	kill := drillOf(n.cfg.Drills, job.DrillKill, n.cfg.Name)

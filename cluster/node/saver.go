@@ -73,15 +73,15 @@ func prefault(n int64) []byte {
 // CheckpointCopies returns how many copies of the state a node keeps for checkpoints, for the given number
 // of trainable parameters: none if it is large, one if the job saves only by the clock and at
 // its end, else two, because one may still be on its way to the store.
-func CheckpointCopies(s job.Spec, trainable int) int {
-	return copiesOf(s, trainable, checkpoint.LargeState)
+func CheckpointCopies(saveSteps, maxSteps, trainable int) int {
+	return copiesOf(saveSteps, maxSteps, trainable, checkpoint.LargeState)
 }
 
-func copiesOf(s job.Spec, trainable int, maxCopied int64) int {
+func copiesOf(saveSteps, maxSteps, trainable int, maxCopied int64) int {
 	if checkpoint.StateSize(trainable) > maxCopied {
 		return 0
 	}
-	if s.SaveSteps == 0 || s.MaxSteps > 0 && s.SaveSteps >= s.MaxSteps {
+	if saveSteps == 0 || maxSteps > 0 && saveSteps >= maxSteps {
 		return 1
 	}
 	return 2

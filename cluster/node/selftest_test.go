@@ -23,7 +23,7 @@ func compileOn(t *testing.T, name, method string, leftOut ...int) *Model {
 	}
 	spec := parsed.Spec()
 	c := compiler{Config{Backend: backend.Options{Name: name, Offline: true}}, slog.New(slog.DiscardHandler)}
-	m, err := c.compileDir(t.Context(), spec, wire.JobInfo{LeftOut: leftOut}, func(string) {})
+	m, err := c.compileDir(t.Context(), spec, spec.BaseModel, wire.JobInfo{LeftOut: leftOut}, func(string) {})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -88,21 +88,19 @@ func newSetup(p *plan.Plan, m Machines) (j setup, err error) {
 	if err := m.check(); err != nil {
 		return j, err
 	}
-	spec := p.Spec
-	spec.Nodes = m.Count
-	spec.ReinitWeights = true // config.json alone gives the shapes
 	m.Cores = cmp.Or(m.Cores, 12*m.Devices)
-	j = setup{
-		Machines: m,
-		plan: launch.MemoryPlan{
-			Spec: spec, Base: p.Base, Kind: m.Device.Kind, Devices: m.Devices,
-			DeviceMemory: int64(backend.UsableMemory(m.Device.Memory)),
-		},
-	}
+
+	j = setup{Machines: m, plan: launch.NewMemoryPlan(p.Spec, p.Base)}
+	j.plan.Nodes = m.Count
+	j.plan.ReinitWeights = true // config.json alone gives the shapes
+	j.plan.Kind = m.Device.Kind
+	j.plan.Devices = m.Devices
+	j.plan.DeviceMemory = int64(backend.UsableMemory(m.Device.Memory))
+
 	if j.plan, err = j.plan.OnBackend(); err != nil {
 		return j, err
 	}
-	kernels, err := model.Kernels(m.Device.Kind, model.SettingsOf(spec))
+	kernels, err := model.Kernels(m.Device.Kind, j.plan.Settings)
 	j.addKernels(kernels, fill(p))
 	return j, err
 }
@@ -118,7 +116,7 @@ func fill(p *plan.Plan) float64 {
 func (j setup) busyLanes() (lanes int, memory int64) {
 	all := j.Count * j.Devices
 	for lanes := all; lanes <= job.MaxLanes; lanes += all {
-		j.plan.Spec.Lanes = lanes
+		j.plan.Lanes = lanes
 		if j.busy() >= busyEnough && j.plan.CheckMachine(j.Memory) == nil {
 			return lanes, j.plan.Predict().Lost.Host()
 		}
@@ -136,10 +134,10 @@ var whatToRent = map[string]string{
 // remedy names the setting that gives idle devices more to do.
 func (j setup) remedy(busyLanes int) string {
 	rent := cmp.Or(whatToRent[j.step().Limit()], "rent fewer devices")
-	switch lanes, all := j.plan.Spec.Lanes, j.Count*j.Devices; {
+	switch lanes, all := j.plan.Lanes, j.Count*j.Devices; {
 	case busyLanes == 0 && lanes < all:
 		return fmt.Sprintf("%d of the %d devices have no lane: set lanes: %[2]d or a multiple, or rent fewer devices", all-lanes, all)
-	case j.plan.Predict().Offloaded() > 0 && !j.plan.Spec.GradientCheckpointing:
+	case j.plan.Predict().Offloaded() > 0 && !j.plan.GradientCheckpointing:
 		return "set gradient_checkpointing: true, so that less is offloaded to the host"
 	case busyLanes > 0:
 		return fmt.Sprintf("set lanes: %d, if the job can learn from so large a batch, or %s", busyLanes, rent)

@@ -22,31 +22,31 @@ type Lane struct {
 }
 
 // MeasureLane measures a causal language model's job on a device, with a batch of its longest length.
-func MeasureLane(device *backend.Backend, spec job.Spec) (l Lane, err error) {
-	m, err := model.Load(device, spec.BaseModel, model.SettingsOf(spec).Options())
+func MeasureLane(device *backend.Backend, settings model.Settings) (l Lane, err error) {
+	m, err := model.Load(device, settings.BaseModel, settings.Options())
 	if err != nil {
 		return l, err
 	}
 	defer func() { err = errors.Join(err, m.Close()) }()
-	s, err := m.NewSession(model.SettingsOf(spec))
+	s, err := m.NewSession(settings)
 	if err != nil {
 		return l, err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
-	if err := l.run(device, s, spec); err != nil {
+	if err := l.run(device, s, settings.Batching); err != nil {
 		return l, err
 	}
-	memory, err := s.GradientMemory(model.SettingsOf(spec))
+	memory, err := s.GradientMemory(settings)
 	if err != nil {
 		return l, err
 	}
 	l.Predicted = memory.Activations
-	return l, l.addRoofline(device.Choice(), spec)
+	return l, l.addRoofline(device.Choice(), settings)
 }
 
-func (l *Lane) run(device *backend.Backend, s *model.Session, spec job.Spec) (err error) {
-	ones := slices.Repeat([]int32{1}, spec.MicroBatchSize*spec.LongestBucket())
-	batch := shard.Batch{Rows: spec.MicroBatchSize, Len: spec.LongestBucket(), Tokens: ones, Labels: ones, Mask: ones}
+func (l *Lane) run(device *backend.Backend, s *model.Session, batching job.Batching) (err error) {
+	ones := slices.Repeat([]int32{1}, batching.MicroBatchSize*batching.LongestBucket())
+	batch := shard.Batch{Rows: batching.MicroBatchSize, Len: batching.LongestBucket(), Tokens: ones, Labels: ones, Mask: ones}
 	l.Gradient = make([]float32, s.Size())
 	l.Time, err = backend.MedianTime(9, func() error {
 		device.Offload().ResetPeak()
@@ -59,8 +59,8 @@ func (l *Lane) run(device *backend.Backend, s *model.Session, spec job.Spec) (er
 	return err
 }
 
-func (l *Lane) addRoofline(c backend.Choice, spec job.Spec) error {
-	kernels, err := model.Kernels(c.Kind, model.SettingsOf(spec))
+func (l *Lane) addRoofline(c backend.Choice, settings model.Settings) error {
+	kernels, err := model.Kernels(c.Kind, settings)
 	device, isKnown := DeviceOf(c.Device, c.Memory)
 	for _, k := range kernels {
 		l.FLOPs += k.FLOPs

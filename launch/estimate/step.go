@@ -92,12 +92,12 @@ func (j *setup) addKernels(all []cost.Kernel, fill float64) {
 
 // busy returns the fraction of a step in which an average device computes.
 func (j setup) busy() float64 {
-	return float64(j.plan.Spec.Lanes) * (j.forward + j.backward) / float64(j.Count*j.Devices) / j.step().Seconds()
+	return float64(j.plan.Lanes) * (j.forward + j.backward) / float64(j.Count*j.Devices) / j.step().Seconds()
 }
 
 // step estimates a step of the machine, and of the device, with the most lanes.
 func (j setup) step() Step {
-	lanes := float64(ceilDiv(j.plan.Spec.Lanes, j.Count*j.Devices))
+	lanes := float64(ceilDiv(j.plan.Lanes, j.Count*j.Devices))
 	m := j.plan.Base.Memory
 	waiting := float64(j.plan.Predict().Offloaded())
 	s := Step{
@@ -120,7 +120,7 @@ func (j setup) gradientBytes(lanes float64) float64 {
 	switch {
 	case !j.plan.Base.Memory.Rounds:
 		return j.parameters() * 4 * lanes
-	case j.plan.Spec.Compression == string(allreduce.Q8): // their sum is in int16
+	case j.plan.Compression == string(allreduce.Q8): // their sum is in int16
 		return j.parameters() * 2
 	}
 	return j.parameters() * 4
@@ -128,7 +128,7 @@ func (j setup) gradientBytes(lanes float64) float64 {
 
 // sum returns the cost of the gradient all-reduce.
 func (j setup) sum() []Resource {
-	addends := ceilDiv(j.plan.Spec.Lanes, j.Count)
+	addends := ceilDiv(j.plan.Lanes, j.Count)
 	if j.plan.Base.Memory.Rounds {
 		addends = min(addends, j.Devices)
 	}
@@ -142,14 +142,14 @@ func (j setup) sum() []Resource {
 
 // traffic returns what the machines send with the plan's current lanes.
 func (j setup) traffic() Traffic {
-	t, _ := newTraffic(j.plan.Spec.AllReduce, j.plan.Spec.Lanes, j.plan.Base.TrainableSize, j.Count) // Of has checked the spec
+	t, _ := newTraffic(j.plan.AllReduce, j.plan.Lanes, j.plan.Base.TrainableSize, j.Count) // Of has checked the spec
 	return t
 }
 
 // update returns the seconds of the update, which the cores or the memory limit.
 func (j setup) update() float64 {
 	seconds, bytes, cores := updateSeconds, float64(updateBytes), float64(j.Cores)
-	if j.plan.Spec.BF16 {
+	if j.plan.BF16 {
 		seconds, bytes = seconds+halfSeconds, bytes+halfBytes
 	}
 	return j.parameters() * max(seconds/cores, bytes/(memoryRate*max(25, cores)))

@@ -39,7 +39,7 @@ func OpenStudy(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Conf
 		return nil, job.BadInput(fmt.Errorf("train_share: %v; a learning curve sets it: leave it out", p.Spec.TrainShare))
 	}
 	cfg.Dir, cfg.Resume = filepath.Join(p.Spec.OutputDir, StudyDir), true
-	cfg.featureStore = run.StoreOf(p.Spec) // the run itself has encoded the texts
+	cfg.featureStore = run.StoreOf(p.Spec.Saving) // the run itself has encoded the texts
 	if cfg.Folds > 0 {
 		cfg.Dir += fmt.Sprintf(foldsSuffix, cfg.Folds)
 	}

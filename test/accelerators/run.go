@@ -117,7 +117,9 @@ func (r *run) measureStep() (res result, err error) {
 	if err != nil {
 		return res, err
 	}
-	plan, err := launch.MemoryPlan{Spec: r.spec, Base: facts, Kind: r.backend.Kind()}.OnBackend()
+	plan := launch.NewMemoryPlan(r.spec, facts)
+	plan.Kind = r.backend.Kind()
+	plan, err = plan.OnBackend()
 	res.predicted = plan.Predict().Node.Device()
 	if err != nil || r.backend.Kind() != backend.CUDA {
 		return res, err

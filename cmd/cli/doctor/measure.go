@@ -15,6 +15,7 @@ import (
 	"carillon/job"
 	"carillon/launch/estimate"
 	"carillon/methods"
+	"carillon/model"
 	"carillon/model/backend"
 )
 
@@ -78,9 +79,11 @@ func (m *meter) measureLane(ctx context.Context, flash bool) (estimate.Lane, err
 	if err != nil {
 		return estimate.Lane{}, err
 	}
-	spec := p.Spec // a plan refuses LoRA on random weights
-	spec.Method, spec.LoRA = "lora", &job.LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{methods.AllLinear}}
-	return estimate.MeasureLane(m.device, spec)
+
+	settings := model.SettingsOf(p.Spec) // a plan refuses LoRA on random weights
+	settings.Method = "lora"
+	settings.LoRA = &job.LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{methods.AllLinear}}
+	return estimate.MeasureLane(m.device, settings)
 }
 
 // lane describes a lane of the test job's model, which is nearly all blocks.
