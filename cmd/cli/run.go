@@ -121,7 +121,7 @@ func (f runFlags) recipeOf(cmd *cobra.Command, arg string) (recipe carillon.Reci
 // train trains a plan, and prints the result.
 func (f runFlags) train(cmd *cobra.Command, env carillon.Env, v *view, p *carillon.Plan, runner carillon.Runner) error {
 	r, err := f.trainOnly(cmd, env, v, p, runner)
-	return f.printRun(cmd, r, p.Spec, err)
+	return f.printRun(cmd, r, p.Spec.Store, err)
 }
 
 func (f runFlags) trainOnly(
@@ -139,20 +139,20 @@ func (f runFlags) trainOnly(
 }
 
 // printRun prints what Train has returned, and returns its error.
-func (f runFlags) printRun(cmd *cobra.Command, r *carillon.Run, spec job.Spec, err error) error {
+func (f runFlags) printRun(cmd *cobra.Command, r *carillon.Run, store string, err error) error {
 	if longer, ok := errors.AsType[*carillon.LongerError](err); ok {
-		return fmt.Errorf("%w: %s", err, againCommand(cmd, longer.Run, spec, "-longer", longer.Set))
+		return fmt.Errorf("%w: %s", err, againCommand(cmd, longer.Run, store, "-longer", longer.Set))
 	}
 	if r == nil || err != nil && r.State != job.Finished && (r.State != job.Stopped || errors.Is(err, context.Canceled)) {
 		return err
 	}
-	if printErr := f.print(cmd, r, spec); printErr != nil {
+	if printErr := f.print(cmd, r, store); printErr != nil {
 		return printErr
 	}
 	return err
 }
 
-func (f runFlags) print(cmd *cobra.Command, r *carillon.Run, spec job.Spec) (err error) {
+func (f runFlags) print(cmd *cobra.Command, r *carillon.Run, store string) (err error) {
 	w := cmd.OutOrStdout()
 	if r.NotEvaluated != "" {
 		defer cmd.PrintErrf("the result is not evaluated: %s\nevaluate it with: carillon eval %s\n",
@@ -167,17 +167,17 @@ func (f runFlags) print(cmd *cobra.Command, r *carillon.Run, spec job.Spec) (err
 		_, err = fmt.Fprintf(w, "stopped after step %d; continue with: %s %s --resume\n",
 			r.Steps, sameCommand(cmd), shellescape.Quote(r.Dir))
 	default:
-		_, err = io.WriteString(w, describeResult(cmd, r, spec))
+		_, err = io.WriteString(w, describeResult(cmd, r, store))
 		cmd.PrintErrf("use it: %s\nmore about the run: %s\n", useCommand(r), r.Path(cmp.Or(r.Files.Report, run.RecordFile)))
 	}
 	return err
 }
 
 // describeResult summarizes a finished run's result and scores, and suggests what to try if they are poor.
-func describeResult(cmd *cobra.Command, r *carillon.Run, spec job.Spec) string {
+func describeResult(cmd *cobra.Command, r *carillon.Run, store string) string {
 	lines := report.Summary(r)
 	if a := r.Advice; a != nil {
-		lines = append(lines, a.Text+":", "  "+againCommand(cmd, r, spec, "-2", a.Set))
+		lines = append(lines, a.Text+":", "  "+againCommand(cmd, r, store, "-2", a.Set))
 	}
 	return strings.Join(lines, "\n") + "\n"
 }
@@ -201,12 +201,12 @@ func useCommand(r *carillon.Run) string {
 }
 
 // againCommand returns a command that trains a run's recipe with other settings, under a name with a suffix.
-func againCommand(cmd *cobra.Command, r *carillon.Run, spec job.Spec, suffix string, set []string) string {
+func againCommand(cmd *cobra.Command, r *carillon.Run, store, suffix string, set []string) string {
 	args := []string{r.Path(r.Files.Recipe)}
 	if cmd.Flags().Lookup("name") != nil {
 		name, _ := r.Job.Split()
 		args = append(args, "--name", string(name)+suffix)
-	} else if spec.Store != "" { // it holds this job
+	} else if store != "" { // it holds this job
 		set = append(slices.Clip(set), "store=")
 	}
 	for _, change := range set {

@@ -45,7 +45,7 @@ func (f runFlags) trainAndStudy(cmd *cobra.Command, env carillon.Env, v *view, p
 	}
 	r, err := f.trainOnly(cmd, env, v, p, runner)
 	if err != nil {
-		return f.printRun(cmd, r, p.Spec, err)
+		return f.printRun(cmd, r, p.Spec.Store, err)
 	}
 	study, err := series.Study(cmd.Context(), r, f.study.shares)
 	v.end()
@@ -55,7 +55,7 @@ func (f runFlags) trainAndStudy(cmd *cobra.Command, env carillon.Env, v *view, p
 			Study *trial.Study `json:"study"`
 		}{r, study})
 	}
-	if printErr := f.print(cmd, r, p.Spec); err != nil || printErr != nil {
+	if printErr := f.print(cmd, r, p.Spec.Store); err != nil || printErr != nil {
 		return sayHowToContinue(cmd, cmp.Or(err, printErr))
 	}
 	_, err = fmt.Fprint(cmd.OutOrStdout(), "\n", study.Document())
