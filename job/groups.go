@@ -16,11 +16,6 @@ func (s Spec) PassShapes() (rows int, lengths []int) {
 	return p.Rows, p.Lengths
 }
 
-// MaxPasses returns the most passes of a lane.
-func (s Spec) MaxPasses() int {
-	return s.Passes(s.Objective, s.SequenceLen).Max
-}
-
 // StepMetrics names the means that each step reports besides its loss, in the order of their counters.
 func (s Objective) StepMetrics() []string {
 	names := slices.Clone(s.TaskType.Groups().Metrics)

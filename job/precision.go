@@ -13,15 +13,9 @@ func (s Model) BaseBits() int {
 	return 0
 }
 
-// WithBaseBits returns s with that value of BaseBits.
-func (s Spec) WithBaseBits(bits int) Spec {
-	s.LoadIn4Bit, s.LoadIn8Bit = bits == 4, bits == 8
-	return s
-}
-
 // CheckBaseBits returns an error unless a file's base_bits is a value of BaseBits.
 func CheckBaseBits(bits int) error {
-	if (Spec{}).WithBaseBits(bits).BaseBits() != bits {
+	if bits != 0 && bits != 4 && bits != 8 {
 		return fmt.Errorf("base_bits is %d; expected 4, 8, or none", bits)
 	}
 	return nil
