@@ -28,9 +28,7 @@ func TestSwapWithoutEffectIsRefused(t *testing.T) {
 	for want, x := range map[string]schema.Example{
 		"no training example has": text("it"), "token_cls": {Type: schema.TypeTokenCls, Text: "he"},
 	} {
-		if err := new(Swapped).add(&exampleSet{x}, job.Spec{
-			Data: job.Data{Swap: "he, she\n"},
-		}); err == nil || !strings.Contains(err.Error(), want) {
+		if err := new(Swapped).add(&exampleSet{x}, job.Data{Swap: "he, she\n"}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v; want %s", err, want)
 		}
 	}
