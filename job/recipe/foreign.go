@@ -199,6 +199,7 @@ var foreignKeys = []foreignKey{
 	},
 
 	// Kernels, memory and machines
+	{different, "flash_attn", "write flash_attention: true, which needs bf16 and an NVIDIA GPU, or leave it out"},
 	{different, "num_processes", "write nodes: %s"},
 	{
 		noEffect,

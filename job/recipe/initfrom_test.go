@@ -83,3 +83,15 @@ func TestParseRefusesInitFrom(t *testing.T) {
 		}
 	}
 }
+
+func TestAWrittenKeyTakesThePlaceOfTheAdapters(t *testing.T) {
+	r := with(t, recipeOf(t, small), "method=adapter", "init_from=a", "bottleneck.bottleneck_size=8", "bottleneck.leave_out=[]")
+	section := &job.Bottleneck{Architecture: "seq_bn", ReductionFactor: 2, LeaveOut: []int{1}}
+	f := Facts{Adapter: Adapter{Tuning: &job.Tuning{Bottleneck: section}}}
+
+	for _, text := range []string{jsonOf(t, r), string(savedText(r, resolved(t, r, f)))} {
+		if got := resolved(t, recipeOf(t, text), f).Bottleneck; got.BottleneckSize != 8 || got.ReductionFactor != 0 || len(got.LeaveOut) > 0 {
+			t.Errorf("%s gives %+v", text, got)
+		}
+	}
+}

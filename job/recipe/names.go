@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/agnivade/levenshtein"
 )
@@ -118,7 +119,10 @@ func lookUp(section, name, value string) (string, error) {
 		return "", fmt.Errorf("%s is spelled %s here: write %s: %s", full, joinName(section, here), here, value)
 	}
 
-	if f, ok := findForeignKey(full); ok {
+	// A pattern of foreign keys may match a typo.
+	f, isForeign := findForeignKey(full)
+	_, distance := nearestKey(section, name)
+	if isForeign && (distance > 1 || slices.Contains(strings.Fields(f.keys), full)) {
 		return "", f.check(full, value)
 	}
 	return "", unknownKeyError(section, name)
@@ -128,16 +132,30 @@ func lookUp(section, name, value string) (string, error) {
 func unknownKeyError(section, name string) error {
 	full := joinName(section, name)
 
-	var known []string
 	for _, other := range Keys() {
 		switch otherSection, otherName := splitName(other); {
-		case otherName == name && otherSection == "":
+		case otherName != name:
+		case otherSection == "":
 			return fmt.Errorf("unknown key %q; it belongs at the top level", full)
-		case otherName == name:
+		default:
 			return fmt.Errorf("unknown key %q; it belongs under %s", full, otherSection)
-		case otherSection == section:
+		}
+	}
+
+	nearest, distance := nearestKey(section, name)
+	if distance > 1+len(name)/6 {
+		return fmt.Errorf("unknown key %q; leave it out, or look for its feature in docs/reference/recipe.md", full)
+	}
+	return fmt.Errorf("unknown key %q; the nearest key is %s", full, joinName(section, nearest))
+}
+
+// nearestKey returns the name in a section that is most similar to another, and their edit distance.
+func nearestKey(section, name string) (nearest string, distance int) {
+	var known []string
+	for _, other := range Keys() {
+		if otherSection, otherName := splitName(other); otherSection == section {
 			known = append(known, otherName)
-		case section == "":
+		} else if section == "" {
 			known = append(known, otherSection)
 		}
 	}
@@ -145,11 +163,8 @@ func unknownKeyError(section, name string) error {
 		known = append(known, slices.Sorted(maps.Keys(aliases))...)
 	}
 
-	nearest := slices.MinFunc(known, func(a, b string) int {
+	nearest = slices.MinFunc(known, func(a, b string) int {
 		return levenshtein.ComputeDistance(name, a) - levenshtein.ComputeDistance(name, b)
 	})
-	if levenshtein.ComputeDistance(name, nearest) > 1+len(name)/6 {
-		return fmt.Errorf("unknown key %q; leave it out, or look for its feature in docs/reference/recipe.md", full)
-	}
-	return fmt.Errorf("unknown key %q; the nearest key is %s", full, joinName(section, nearest))
+	return nearest, levenshtein.ComputeDistance(name, nearest)
 }

@@ -161,9 +161,6 @@ func (p *parser) readList(v reflect.Value, name string, n *yaml.Node) {
 	if n.Kind == yaml.SequenceNode {
 		items = n.Content
 	}
-	if len(items) == 0 {
-		return
-	}
 
 	v.Set(reflect.MakeSlice(v.Type(), len(items), len(items)))
 	for i, item := range items {
@@ -190,9 +187,6 @@ func (p *parser) readEntry(v reflect.Value, name string, n *yaml.Node) {
 func (p *parser) readMap(v reflect.Value, name string, n *yaml.Node) {
 	if n.Kind != yaml.MappingNode {
 		p.fail(n.Line, name, fmt.Errorf("%s%s; expected names with numbers, such as {q_proj: 16}", keyPrefix(name), describeNode(n)))
-		return
-	}
-	if len(n.Content) == 0 {
 		return
 	}
 

@@ -368,6 +368,7 @@ func TestParseRefuses(t *testing.T) {
 		{small + "watch_tokens: 0", "watch_tokens: 0; expected a number from 1, or leave the key out"},
 		{small + "task_type: seq_cls\npooling: cls", "r.yaml:5: pooling: cls with method lora; only a classifier of method feature pools"},
 		{small + "sequence_len: 1", "r.yaml:4: sequence_len: 1; expected a number from 2"},
+		{small + "logging_step: 10", "the nearest key is logging_steps"},
 		{small + "layer_lr_decay: 0.9\n", "r.yaml:4: layer_lr_decay: 0.9 with method lora"},
 		{small + "unfrozen_parameters: [h.1]\n", "r.yaml:4: unfrozen_parameters: set with method lora"},
 		{small + "prompt: {num_virtual_tokens: 3}\n", "r.yaml:4: prompt: configures method prompt, but method is lora"},

@@ -77,12 +77,22 @@ func resolve(recipe Recipe, facts Facts) *resolver {
 			r.setDefault(k)
 		}
 		if k.complete != nil {
-			k.set(&r.spec, k.complete(r))
+			r.complete(k)
 		}
 	}
 
 	r.setDerivedFields()
 	return r
+}
+
+// complete replaces the value of a key by what the job needs in its place.
+func (r *resolver) complete(k *key) {
+	wasEmpty := isEmpty(k.in(&r.spec))
+	k.set(&r.spec, k.complete(r))
+
+	if wasEmpty && r.origins[k].Source == FromDefault {
+		r.origins[k] = Setting{Source: FromDefault, Reason: k.why}
+	}
 }
 
 // wrote reports whether the recipe has one of the keys.
@@ -156,7 +166,7 @@ func (r *resolver) saved(k *key) reflect.Value {
 // inherited returns the key's value in the adapter of init_from. It is not valid if the key does not describe that adapter.
 func (r *resolver) inherited(k *key) (reflect.Value, Source) {
 	adapter := r.facts.Adapter
-	if r.spec.InitFrom == "" {
+	if r.spec.InitFrom == "" || r.isDecided(k) {
 		return reflect.Value{}, ""
 	}
 

@@ -17,7 +17,8 @@ import (
 )
 
 // With returns the recipe with other values for some keys. A change is key=value, such as lora.r=16, with the value as in
-// a file. A list may be written with commas alone: a,b. The value null removes a key, and so does an empty text.
+// a file. A list may be written with commas alone: a,b. The value null removes a key or a section, and so does an empty
+// text or list, unless the default is not empty.
 // datasets.output changes all datasets that are not replayed, and datasets.0.output the first.
 //
 // A change replaces the keys of the recipe that it excludes, as max_steps does with num_epochs, and a method with the
@@ -98,10 +99,14 @@ func (r Recipe) clone() Recipe {
 	return r
 }
 
-// store sets a key. nil removes it, and so does an empty value that only says that the key is unset.
+// store sets a key. nil removes it, and so does an empty value that only says that the key is unset. An empty list in a
+// method's section stays, because it may take the place of the adapter's.
 func (r Recipe) store(k *key, value any, source Source) {
-	meansUnset := k.optional || k.choose != nil
-	if value == nil || (meansUnset && isEmpty(reflect.ValueOf(value))) {
+	hasDefault := k.value != nil || k.derive != nil
+	isSectionList := k.section != "" && k.typ().Kind() != reflect.String
+	emptyMeansUnset := k.optional || k.choose != nil || (!hasDefault && !isSectionList)
+
+	if value == nil || (emptyMeansUnset && isEmpty(reflect.ValueOf(value))) {
 		r.remove(k)
 		return
 	}
@@ -156,8 +161,9 @@ func (r *Recipe) makeRoomInBatch(changed map[*key]bool) {
 		return n
 	}
 
+	isChanged := changed[micro] || changed[lanes] || changed[batch]
 	product := value(lanes) * value(micro)
-	if product == 0 || value(batch) == 0 || value(batch) == product {
+	if !isChanged || product == 0 || value(batch) == 0 || value(batch) == product {
 		return
 	}
 
@@ -193,6 +199,16 @@ func (r Recipe) parseChange(name, text string) (map[*key]any, error) {
 		return nil, nil
 	}
 
+	if text == "null" {
+		removed := map[*key]any{}
+		for _, k := range keysInFieldOrder {
+			if k.name == full || k.section == full {
+				removed[k] = nil
+			}
+		}
+		return removed, nil
+	}
+
 	typ := reflect.TypeFor[struct{}]() // of a section
 	if k := keysByName[full]; k != nil {
 		typ = k.typ()
@@ -213,7 +229,7 @@ func (r Recipe) datasets(list *key) []job.Dataset {
 	return slices.Clone(datasets)
 }
 
-// changeDatasets changes a key of the dataset with an index, or without an index of all in the list. An empty text unsets it.
+// changeDatasets changes a key of the dataset with an index, or without an index of all in the list. null or "" unsets it.
 func (r Recipe) changeDatasets(list *key, index, name, text string) ([]job.Dataset, error) {
 	datasets := r.datasets(list)
 
@@ -232,7 +248,7 @@ func (r Recipe) changeDatasets(list *key, index, name, text string) ([]job.Datas
 
 	k := keysByName[full]
 	value := reflect.New(k.typ()).Elem()
-	if text != "" {
+	if text != "" && text != "null" {
 		n, err := valueNode(k.typ(), text)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", full, err)
@@ -264,7 +280,7 @@ func valueNode(typ reflect.Type, text string) (*yaml.Node, error) {
 		return &yaml.Node{Kind: yaml.SequenceNode}, nil
 	case isText, isEmpty:
 		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: text}, nil
-	case !isList, typ.Elem().Kind() == reflect.Struct, strings.HasPrefix(text, "["), text == "null":
+	case !isList, typ.Elem().Kind() == reflect.Struct, strings.HasPrefix(text, "["):
 		n, err := parseYAML([]byte(text))
 		if errors.Is(err, errEmpty) {
 			return nil, fmt.Errorf("found %q; expected a value", text)

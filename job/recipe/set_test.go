@@ -167,3 +167,18 @@ func TestAChangeReachesIntoDatasets(t *testing.T) {
 		}
 	}
 }
+
+// The command line applies its other flags in a second call.
+func TestALaterChangeDoesNotSettleAConflict(t *testing.T) {
+	r := with(t, with(t, recipeOf(t, small), "batch_size=16", "lanes=2", "micro_batch_size=2"), "output_dir=out")
+	if err := r.Validate(); err == nil {
+		t.Errorf("it is accepted, after %q", r.Replaced())
+	}
+}
+
+func TestNullRemovesAKeyOrASection(t *testing.T) {
+	r := recipeOf(t, small+"source_prefix: a\nlr_scheduler: linear\nlora: {r: 4, use_dora: true}")
+	if got := with(t, r, "source_prefix=null", "lr_scheduler=null", "lora=null"); jsonOf(t, got) != jsonOf(t, recipeOf(t, small)) {
+		t.Error(jsonOf(t, got))
+	}
+}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"reflect"
 	"slices"
 
 	"go.yaml.in/yaml/v4"
@@ -48,7 +47,7 @@ func (r Recipe) Complete(s job.Spec) (all Recipe, leftOut []Setting) {
 		v := k.in(&s)
 
 		switch {
-		case !v.IsValid(), !k.accepts(s.TaskType), k.optional && isZero(v):
+		case !v.IsValid(), !k.accepts(s.TaskType), k.optional && isZero(v), isEmpty(v) && !r.Has(k.name):
 		case !k.unsaved || r.Has(k.name):
 			all.store(k, v.Interface(), FromFile)
 		case !isZero(v):
@@ -64,7 +63,7 @@ func (r Recipe) YAML() ([]byte, error) {
 
 	for _, k := range keysInFieldOrder {
 		w, ok := r.values[k]
-		if !ok || isEmpty(reflect.ValueOf(w.value)) {
+		if !ok {
 			continue
 		}
 
