@@ -34,7 +34,7 @@ func (c *Corpus) Measure(ctx context.Context, r recipe.Recipe, facts *recipe.Fac
 	}
 
 	facts.Tokens = c.count(spec.Data, spec.SamplePacking)
-	if !spec.SamplePacking {
+	if recipe.NeedsLengths(r, spec) {
 		if err := c.measureRows(ctx, rowSettingsOf(spec), tok, env, &facts.Tokens); err != nil {
 			return spec, err
 		}

@@ -106,7 +106,7 @@ func (r Report) lessPadding() string {
 	case r.Train != r.Examples:
 		return "sequence_len is longer than the data needs"
 	case 2*r.Longest < r.SequenceLen && r.SequenceLen > job.PaddedLength(r.Longest):
-		return fmt.Sprintf("the longest example has %d tokens, so lower sequence_len, or leave it out", r.Longest)
+		return fmt.Sprintf("the longest example has %d tokens, so lower length_buckets, or leave that key out", r.Longest)
 	}
 	return cmp.Or(r.describeTask().lessPadding, "consider length_buckets")
 }

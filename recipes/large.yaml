@@ -7,7 +7,7 @@ method: full
 bf16: true
 flash_attention: true
 gradient_checkpointing: true # the lanes of a device keep their activations at the same time
-sequence_len: 2048 # every row is padded to that; omit it for short examples
+length_buckets: [2048] # every row is padded to that, as in the estimate; with your own dataset, set sequence_len instead
 micro_batch_size: 4
 lanes: 128 # eight for each GPU; with fewer, the GPUs wait for the host and the network
 num_epochs: 1

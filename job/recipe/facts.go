@@ -84,10 +84,12 @@ type Tokens struct {
 	Pairs      bool // an example has two texts
 
 	// All lengths are in tokens, and within the limit that the recipe had when they were measured.
-	Lengths  []int     // of each example; nil if examples are packed
-	Groups   [][]int   // of the rows of each example, for a task with groups
-	Target   int       // of the longest target, for seq2seq_lm
-	Replayed []Longest // for each replayed dataset whose examples cannot be divided
+	Lengths []int   // of each example; nil if examples are packed
+	Groups  [][]int // of the rows of each example, for a task with groups
+	Target  int     // of the longest target, for seq2seq_lm
+	// ReplaysText means that plain text is replayed, which is cut into rows of sequence_len.
+	ReplaysText bool
+	Replayed    []Longest // for each replayed dataset whose examples cannot be divided
 
 	StopTokens []int32 // end a sampled answer
 
@@ -100,3 +102,11 @@ type Tokens struct {
 
 // Longest is the length of a dataset's longest example and of its longest target, in tokens.
 type Longest struct{ Example, Target int }
+
+// NeedsLengths reports whether a default of the recipe depends on the lengths in Tokens. Measuring them takes a pass of the
+// tokenizer over all examples. s is the recipe's spec so far.
+func NeedsLengths(r Recipe, s job.Spec) bool {
+	hasBatch := r.Has("lanes") && r.Has("micro_batch_size")
+	hasLengths := r.Has("length_buckets") && (r.Has("max_target_length") || s.TaskType != tasks.Seq2SeqLM)
+	return !s.SamplePacking && !(hasBatch && hasLengths)
+}

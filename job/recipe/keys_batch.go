@@ -281,7 +281,7 @@ func chooseBuckets(r *resolver) (any, string) {
 	for _, longest := range r.facts.Tokens.Replayed {
 		extend(r.padded(longest.Example))
 	}
-	if s.ReplayFraction() > 0 { // replayed plain text is cut into rows of sequence_len
+	if r.facts.Tokens.ReplaysText {
 		extend(r.spec.SequenceLen)
 	}
 

@@ -114,7 +114,7 @@ func (c commands) answer(ctx context.Context, cache string) (float64, error) {
 // recipe has the batch of llama.
 const recipe = `base_model: %s
 datasets: [{path: recipes/data/comments.jsonl}]
-sequence_len: 128
+length_buckets: [128]
 excess_length_strategy: drop
 method: lora
 lora: {r: 8, target_modules: [q_proj, v_proj]}

@@ -126,7 +126,7 @@ func resultOf(r *carillon.Run) (result, error) {
 // plan plans a run of the job with a name, and with changes to its settings.
 func (j *testJob) plan(ctx context.Context, env carillon.Env, name string, changes ...string) (*carillon.Plan, error) {
 	settings := strings.Fields(fmt.Sprintf(
-		"method=full reinit_weights=true val_set_size=0 watch=none lanes=%d micro_batch_size=%d sequence_len=%d max_steps=%d bf16=%t",
+		"method=full reinit_weights=true val_set_size=0 watch=none lanes=%d micro_batch_size=%d length_buckets=%d max_steps=%d bf16=%t",
 		lanes, j.rows, j.tokens, j.steps, j.choice.HasBF16()))
 	settings = append(settings, "output_dir="+filepath.Join(j.dir, strings.ReplaceAll(name, " ", "-")))
 	recipe, err := carillon.NewRecipe(j.dir, carillon.Dataset{Path: filepath.Join(j.dir, dataFile)}).With(append(settings, changes...)...)
