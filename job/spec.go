@@ -41,8 +41,7 @@ type Model struct {
 	LoadIn4Bit bool `json:"load_in_4bit,omitempty"`
 	// LoadIn8Bit is the same with 8 bits, which is far more accurate.
 	LoadIn8Bit bool `json:"load_in_8bit,omitempty"`
-	// GradientCheckpointing saves memory by recomputing each layer's activations in the backward pass. A local job on the
-	// CPU enables it automatically if it would not fit otherwise.
+	// GradientCheckpointing saves memory by recomputing each layer's activations in the backward pass.
 	GradientCheckpointing bool `json:"gradient_checkpointing"`
 }
 

@@ -128,11 +128,13 @@ func submit(ctx context.Context, c *client.Client, info wire.JobInfo) error {
 
 // check refuses a job that the cluster cannot take, and sets its store, its nodes and its id.
 func (c Cluster) check(ctx context.Context, t *training) (err error) {
-	s := &t.spec
+	s := t.spec
 	if err := checkHasNodes(s.Method, s.TaskType); err != nil {
 		return err
 	}
-	if s.Store, err = c.store(ctx, *s); err != nil {
+
+	store, err := c.store(ctx, s)
+	if err != nil {
 		return err
 	}
 	if !c.NoWait { // this machine chooses the result's checkpoint and threshold
@@ -140,11 +142,15 @@ func (c Cluster) check(ctx context.Context, t *training) (err error) {
 			return err
 		}
 	}
+
 	// This is the most that the job can use. The leader decides how many it gets.
-	s.Nodes = max(s.MinNodes, roster.MaxMembers(s.Lanes, s.MaxNodes))
+	nodes := max(s.MinNodes, roster.MaxMembers(s.Lanes, s.MaxNodes))
+	if err := t.place("store="+store, fmt.Sprint("nodes=", nodes)); err != nil {
+		return err
+	}
 	t.run.Job = c.jobID(t.run.Job)
 
-	t.store, err = open.Interactive(ctx, s.Store)
+	t.store, err = open.Interactive(ctx, store)
 	return err
 }
 

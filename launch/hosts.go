@@ -95,7 +95,7 @@ func (h Hosts) config(ctx context.Context, t *training) (cfg ssh.Config, err err
 	if err != nil {
 		return cfg, err
 	}
-	if err := t.useStore(store); err != nil {
+	if err := t.place("store=" + store); err != nil {
 		return cfg, err
 	}
 

@@ -155,9 +155,9 @@ func newTraining(env run.Env, p *plan.Plan, o Options) (*training, error) {
 	return &training{Options: o, env: env, plan: p, spec: located.Spec, run: &run.Run{Dir: dir, Record: record}, began: time.Now()}, nil
 }
 
-// useStore makes a store the job's, in place of the recipe's.
-func (t *training) useStore(address string) error {
-	p, err := t.plan.With("store=" + address)
+// place changes the keys that the runner decides, such as the store.
+func (t *training) place(changes ...string) error {
+	p, err := t.plan.With(changes...)
 	if err != nil {
 		return err
 	}

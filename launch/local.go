@@ -150,6 +150,8 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ Predic
 	if j, err = j.OnBackend(); err != nil {
 		return Prediction{}, nil, err
 	}
+
+	j.KeepsActivations = p.Recipe.Has("gradient_checkpointing") && !p.Spec.GradientCheckpointing
 	fitted, err := j.Fit(hostmemory.Total())
 	prediction := fitted.Predict()
 	prediction.platform = choice.Platform()

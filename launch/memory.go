@@ -94,7 +94,7 @@ func (j MemoryPlan) nodeMemory(nodes int) NodeMemory {
 	if backend.IsDevice(j.Kind) {
 		n = append(n, MemoryItem{
 			Name: "offloaded from the device", Host: int64(devices) * offloaded(n.Device(), j.DeviceMemory, j.least()),
-			Hint: "fewer lanes, " + j.activationsHint() + ", or " + j.frozenHint(),
+			Hint: "a smaller batch_size, " + j.activationsHint() + ", or " + j.frozenHint(),
 		})
 	}
 	return append(n, MemoryItem{
@@ -231,6 +231,9 @@ type MemoryPlan struct {
 	Devices      int    // of each node; 0 means 1
 	DeviceMemory int64  // the bytes of each device that a node may use; 0: not known
 	Threads      int    // of each node on the CPU: as many lanes run at the same time; 0 means 1
+
+	// KeepsActivations means that Fit may not turn on gradient checkpointing, because the recipe turns it off.
+	KeepsActivations bool
 }
 
 // NewMemoryPlan returns the memory plan of a job. The caller adds what it knows about the machine.

@@ -74,7 +74,7 @@ func (j MemoryPlan) Fit(host int64) (MemoryPlan, error) {
 		j.Threads = 1
 	}
 	tooLarge := j.Check(host)
-	if tooLarge == nil || j.Kind != backend.CPU || j.GradientCheckpointing {
+	if tooLarge == nil || j.Kind != backend.CPU || j.GradientCheckpointing || j.KeepsActivations {
 		return j, tooLarge
 	}
 	again := j

@@ -78,7 +78,7 @@ func (v *Preview) fill(ctx context.Context, w Worker, recipe recipe.Recipe) erro
 	v.Notes, v.Warnings = report.Notes(), report.Warnings()
 	if !p.Spec.IsFitted() {
 		v.Epochs, v.LearningRate = p.Spec.NumEpochs, p.Spec.LearningRate
-		v.BatchSize = p.Spec.Lanes * p.Spec.MicroBatchSize
+		v.BatchSize = p.Spec.BatchSize
 	}
 	memory, err := launch.Local{}.PredictMemory(ctx, w.Env, p)
 	v.Memory, _ = memory.Host()
