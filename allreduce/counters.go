@@ -22,7 +22,7 @@ const (
 	TrainingLoss   = 5
 	// Only a task with groups has the following. Its Loss and its metrics are sums over that many groups.
 	Groups      = 6
-	FirstMetric = 8 // the first of job.Spec.StepMetrics, in the units of Loss
+	FirstMetric = 8 // the first of job.Objective.StepMetrics, in the units of Loss
 )
 
 // countersSize is the size of encoded Counters in bytes.

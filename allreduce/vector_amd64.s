@@ -2,7 +2,7 @@
 #include "textflag.h"
 
 // Y0 indices of eight values, Y1 k0, Y2 high, Y3 k1, Y4 and Y5 the mixer's
-// factors, Y10 eights; the hash comes out in Y11. The same as job.RandomKey.Uint32.
+// factors, Y10 eights; the hash comes out in Y11. The same as rng.Key.Uint32.
 
 #define SCRAMBLE \
 	VPSRLD  $16, Y11, Y12  \

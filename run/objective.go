@@ -3,7 +3,7 @@ package run
 import (
 	"fmt"
 
-	"carillon/job/recipe"
+	"carillon/job/tasks"
 	"carillon/metrics"
 )
 
@@ -41,7 +41,7 @@ func (r Record) ObjectiveWarnings(c Curve) []string {
 		return nil
 	}
 	advice := "lower the learning rate"
-	if recipe.Accepts(r.Task, "rpo_alpha") {
+	if r.Task == tasks.DPO {
 		advice += " or set rpo_alpha: 1"
 	}
 	return []string{fmt.Sprintf("the chosen answers have become less likely (%s from %.2f to %.2f): read some answers, and if they "+

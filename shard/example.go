@@ -5,7 +5,6 @@ import (
 	"math"
 	"slices"
 
-	"carillon/job/recipe"
 	"carillon/job/tasks"
 )
 
@@ -77,7 +76,7 @@ func (x *Example) check(info Info) error {
 }
 
 func (x *Example) checkStarts(task tasks.Task) error {
-	if len(x.Starts) > 0 && !task.PerText() && !recipe.Accepts(task, "sample_packing") {
+	if len(x.Starts) > 0 && !task.PerText() && task != tasks.CausalLM {
 		return fmt.Errorf("%d segments; an example of %v has one", len(x.Starts)+1, task)
 	}
 	before := int32(0)

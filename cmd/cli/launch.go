@@ -43,7 +43,7 @@ The store is a bucket, or a folder that all machines share. Ctrl-C and SIGTERM e
 with a checkpoint; --resume continues from it, also on other machines.
 
 The result has the same hash as with carillon train. A job uses at most as many nodes as
-it has lanes, by default 4 or 8: set lanes and micro_batch_size to use more.`,
+it has lanes, by default 4 or 8: raise lanes to use more.`,
 		Example: `  carillon launch recipe.yaml --hosts hosts --store s3://bucket/team
   sbatch deploy/slurm/carillon.sbatch recipe.yaml`,
 		Args: arguments(1, 1, "RECIPE"),

@@ -35,7 +35,7 @@ with its scores and report to the output directory. Ctrl-C then only stops watch
 "carillon cancel" ends the job. Both give exit status 3: the job is not finished.
 
 The result has the same hash as with carillon train. A job uses at most as many nodes as
-it has lanes, by default 4 or 8: set lanes and micro_batch_size to use more.`,
+it has lanes, by default 4 or 8: raise lanes to use more.`,
 		Example: `  carillon submit recipe.yaml --coordinators c1,c2,c3 --tls alice --wait`,
 		Args:    arguments(1, 1, "RECIPE"),
 		RunE:    func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },

@@ -63,8 +63,8 @@ learning_rate: {{short .Spec.LearningRate}} # the most important setting; chosen
 {{- end}}
 warmup_ratio: {{.Spec.WarmupRatio}}
 num_epochs: {{.Spec.NumEpochs}} # higher for small datasets
-lanes: {{.Spec.Lanes}} # at most this many machines or devices can share the work
-micro_batch_size: {{.Spec.MicroBatchSize}} # the batch size is lanes times this
+batch_size: {{.Spec.BatchSize}} # the examples of a step, on all machines together
+# lanes: {{.Spec.Lanes}} # at most this many machines or devices can share a step
 eval_steps: {{.Spec.EvalSteps}} # steps between evaluations
 {{- with .Spec.MaxLossIncrease}}
 max_loss_increase: {{.}} # the best checkpoint is exported if the last is clearly worse

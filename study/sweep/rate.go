@@ -29,7 +29,7 @@ func BestRate(ctx context.Context, env carillon.Env, p *carillon.Plan, runner ca
 		Space:  Space{rates},
 		Search: Grid,
 	}
-	s, err := open(ctx, env, p, cfg, shortRun(p.Spec.Batching, p.Spec.WarmupSteps)...)
+	s, err := open(ctx, env, p, cfg, shortRun(p.Spec.WarmupSteps)...)
 	if err == nil {
 		err = s.search(ctx)
 	}
@@ -48,12 +48,9 @@ func BestRate(ctx context.Context, env carillon.Env, p *carillon.Plan, runner ca
 	return carillon.NewPlan(ctx, env, recipe)
 }
 
-// shortRun returns the changes for a job of rateSteps, with the batches of the full job.
-func shortRun(full job.Batching, warmupSteps int) []string {
-	changes := []string{
-		fmt.Sprint("max_steps=", rateSteps), fmt.Sprint("lanes=", full.Lanes), fmt.Sprint("micro_batch_size=", full.MicroBatchSize),
-		"eval_steps=0", "load_best_model_at_end=false", "early_stopping_patience=0",
-	}
+// shortRun returns the changes for a job of rateSteps.
+func shortRun(warmupSteps int) []string {
+	changes := []string{fmt.Sprint("max_steps=", rateSteps), "eval_steps=0", "load_best_model_at_end=false", "early_stopping_patience=0"}
 	if warmupSteps > 0 {
 		changes = append(changes, fmt.Sprint("warmup_steps=", min(warmupSteps, rateSteps/10)))
 	}

@@ -12,7 +12,7 @@ func TestShortRunsHaveTheBatchesOfTheFullJob(t *testing.T) {
 	facts := recipe.Facts{Base: recipe.Base{Width: 384}, Tokens: recipe.Tokens{Examples: 400, Lengths: []int{20}}}
 	full, _, _ := recipe.Resolve(r, facts)
 
-	r, err := r.With(shortRun(full.Batching, full.WarmupSteps)...)
+	r, err := r.With(shortRun(full.WarmupSteps)...)
 	if err != nil {
 		t.Fatal(err)
 	}
