@@ -74,7 +74,7 @@ func Open(ctx context.Context, r recipe.Recipe, facts *recipe.Facts, base tasks.
 	}
 
 	facts.Split.Examples = c.Len()
-	if !r.Has("val_set_size") {
+	if !r.Has("val_set_size") && !spec.HasValidation() {
 		facts.Split.Impossible = !c.report.Split.canHoldOut(c.examples, recipe.ValidationSize(c.Len()), settings)
 	}
 

@@ -58,6 +58,7 @@ func (c *Corpus) count(keys job.Data, packed bool) recipe.Tokens {
 	}
 
 	isPlainText := func(x schema.Example) bool { return x.Type == schema.TypeText }
+	facts.ReplaysText = slices.ContainsFunc(c.replayed, isPlainText)
 	if !packed && !slices.ContainsFunc(c.examples, isPlainText) {
 		facts.Validation = countValidation(c.examples)
 	}

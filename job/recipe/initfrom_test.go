@@ -90,7 +90,8 @@ func TestAWrittenKeyTakesThePlaceOfTheAdapters(t *testing.T) {
 	f := Facts{Adapter: Adapter{Tuning: &job.Tuning{Bottleneck: section}}}
 
 	for _, text := range []string{jsonOf(t, r), string(savedText(r, resolved(t, r, f)))} {
-		if got := resolved(t, recipeOf(t, text), f).Bottleneck; got.BottleneckSize != 8 || got.ReductionFactor != 0 || len(got.LeaveOut) > 0 {
+		if got := resolved(t, recipeOf(t, text), f).Bottleneck; got.BottleneckSize != 8 || got.ReductionFactor != 0 ||
+			len(got.LeaveOut) > 0 {
 			t.Errorf("%s gives %+v", text, got)
 		}
 	}
