@@ -205,6 +205,8 @@ func (r *Run) movedPaths(saved job.Spec) (changes []string) {
 		Base  string          `json:"base_model"`
 		Train json.RawMessage `json:"datasets"`
 		Test  json.RawMessage `json:"test_datasets"`
+		Init  string          `json:"init_from"`
+		Store string          `json:"store"`
 		Watch string          `json:"watch"`
 	}
 	_ = json.Unmarshal(r.Recipe, &written) // without it nothing changes
@@ -214,6 +216,8 @@ func (r *Run) movedPaths(saved job.Spec) (changes []string) {
 		}
 	}
 	add("base_model", written.Base, job.Dataset{Path: saved.BaseModel})
+	add("init_from", written.Init, job.Dataset{Path: saved.InitFrom})
+	add("store", written.Store, job.Dataset{Path: saved.Store})
 	add("datasets", string(written.Train), saved.Datasets...)
 	add("test_datasets", string(written.Test), saved.TestDatasets...)
 	add("watch", written.Watch, watchedFiles(saved)...)
@@ -247,7 +251,8 @@ func WriteRecipe(dir string, id job.ID, r recipe.Recipe, spec job.Spec) (name st
 
 	all, err = all.With(
 		"base_model="+hub.Portable(spec.BaseModel),
-		"init_from="+hub.Portable(spec.InitFrom),
+		"init_from="+hub.Portable(absoluteDir(spec.InitFrom)),
+		"store="+absoluteDir(spec.Store),
 		"datasets="+string(job.Canonical(withAbsolutePaths(spec.Datasets))),
 		"test_datasets="+string(job.Canonical(withAbsolutePaths(spec.TestDatasets))),
 		"watch="+absoluteWatch(spec),
@@ -268,6 +273,15 @@ func WriteRecipe(dir string, id job.ID, r recipe.Recipe, spec job.Spec) (name st
 
 	name = RecipeFile(id)
 	return name, durable.WriteFile(filepath.Join(dir, name), []byte(text), 0o644)
+}
+
+// absoluteDir returns the absolute path of a directory that exists, and any other name or address unchanged.
+func absoluteDir(name string) string {
+	path, err := filepath.Abs(name)
+	if _, missing := os.Stat(name); err != nil || missing != nil {
+		return name
+	}
+	return path
 }
 
 func withAbsolutePaths(datasets []job.Dataset) []job.Dataset {

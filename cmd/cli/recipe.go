@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -49,8 +50,12 @@ func (f recipeFlags) recipe(cmd *cobra.Command, file string) (recipe carillon.Re
 // change applies the flags about columns, then --replay, and then --set.
 func (f recipeFlags) change(cmd *cobra.Command, recipe carillon.Recipe) (carillon.Recipe, error) {
 	changes, err := f.columns.changes(cmd)
+	changes = append(changes, keysOf("swap", f.swap)...)
 	if err == nil {
-		recipe, err = recipe.With(append(changes, keysOf("swap", f.swap)...)...)
+		err = checkSetOnce(cmd, f.set, changes)
+	}
+	if err == nil {
+		recipe, err = recipe.With(changes...)
 	}
 	if err == nil {
 		recipe, err = f.replay.apply(cmd, recipe)
@@ -97,4 +102,17 @@ func keysOf(pairs ...string) (changes []string) {
 		}
 	}
 	return changes
+}
+
+// checkSetOnce refuses a --set for a key to which another flag gives another value. named are the changes of those flags.
+func checkSetOnce(cmd *cobra.Command, set, named []string) error {
+	for _, change := range set {
+		key, _, _ := strings.Cut(change, "=")
+
+		conflicts := func(other string) bool { return strings.HasPrefix(other, key+"=") && other != change }
+		if slices.ContainsFunc(named, conflicts) {
+			return usage(cmd, "--set %s and another flag both set %s: omit one", change, key)
+		}
+	}
+	return nil
 }

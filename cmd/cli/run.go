@@ -59,13 +59,18 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 	if f.name != "" && job.IDFor(f.name) != job.ID(f.name) {
 		return nil, fmt.Errorf("--name %q: expected lowercase letters, digits and -", f.name)
 	}
-	recipe, err := f.recipeOf(cmd, arg)
-	if err == nil {
-		watch := strings.Join(f.watch, ",")
-		recipe, err = recipe.With(keysOf(
-			"output_dir", f.out, "store", f.store, "metric_for_best_model", f.metric, "watch", watch, "threshold", f.threshold)...)
+
+	watch := strings.Join(f.watch, ",")
+	named := keysOf("output_dir", f.out, "store", f.store, "metric_for_best_model", f.metric, "watch", watch, "threshold", f.threshold)
+	if err := checkSetOnce(cmd, f.set, named); err != nil {
+		return nil, err
 	}
+
+	recipe, err := f.recipeOf(cmd, arg)
 	if err != nil {
+		return nil, err
+	}
+	if recipe, err = recipe.With(named...); err != nil {
 		return nil, err
 	}
 	recipe.Name = cmp.Or(job.ID(f.name), recipe.Name)

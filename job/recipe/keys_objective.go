@@ -82,14 +82,15 @@ func classKeys() []key {
 			remote: anyValue,
 		},
 		{
-			name:   "class_weights",
-			doc:    "none, or computed if `balance` is weights",
-			why:    "for balance: weights",
-			choose: chooseClassWeights,
-			bounds: positive(1e6),
-			check:  checkClassWeights,
-			tasks:  []tasks.Task{tasks.SeqCls},
-			remote: anyValue,
+			name:    "class_weights",
+			doc:     "none, or computed if `balance` is weights",
+			why:     "for balance: weights",
+			choose:  chooseClassWeights,
+			unsaved: true, // they must follow a change of balance or labels
+			bounds:  positive(1e6),
+			check:   checkClassWeights,
+			tasks:   []tasks.Task{tasks.SeqCls},
+			remote:  anyValue,
 		},
 		{
 			name:   "threshold",

@@ -20,6 +20,7 @@ func optimizerKeys() []key {
 			choose:  chooseHeadLearningRate,
 			unsaved: true, // it must follow a change of learning_rate
 			bounds:  between(0, 1),
+			tasks:   tasks.Where(tasks.Task.HasHead),
 			remote:  anyValue,
 		},
 		{

@@ -243,8 +243,8 @@ func TestALaterChangeKeepsOtherValues(t *testing.T) {
 			isOff := slices.Contains([]string{"0", "false"}, one.value)
 			if changed.Has(one.key.name) {
 				checkSurvives(t, spec, []setting{one})
-			} else if !isOff && !strings.Contains(fmt.Sprint(changed.Replaced()), one.key.name) {
-				t.Errorf("%s has removed %s, and says only %q", change, one.change(), changed.Replaced())
+			} else if !isOff && !strings.Contains(fmt.Sprint(changed.Notes()), one.key.name) {
+				t.Errorf("%s has removed %s, and says only %q", change, one.change(), changed.Notes())
 			}
 		}
 	}

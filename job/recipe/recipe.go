@@ -21,11 +21,11 @@ type Recipe struct {
 	// Its grader programs need consent.
 	Untrusted bool
 
-	file     string // for errors
-	stem     string // for the default of output_dir
-	values   map[*key]written
-	lines    map[string]int // the line of each key, section and entry in the file
-	replaced []string
+	file   string // for errors
+	stem   string // for the default of output_dir
+	values map[*key]written
+	lines  map[string]int // the line of each key, section and entry in the file
+	notes  []string
 }
 
 // written is the value of a key in a recipe. It has the type of the key's field, and nothing may change it.
@@ -99,8 +99,8 @@ func (r Recipe) Written() []string {
 	return slices.DeleteFunc(Keys(), func(name string) bool { return !r.Has(name) })
 }
 
-// Replaced has a sentence for each change that has removed other keys, as max_steps does with num_epochs.
-func (r Recipe) Replaced() []string { return slices.Clone(r.replaced) }
+// Notes says what changes have done to other keys, as when max_steps removes num_epochs.
+func (r Recipe) Notes() []string { return slices.Clone(r.notes) }
 
 // Spec is Resolve without any facts, and without its error. Use it to read what needs no data, such as base_model.
 func (r Recipe) Spec() job.Spec { return resolve(r, Facts{}).spec }

@@ -252,7 +252,10 @@ func (r *resolver) settings() []Setting {
 	var all []Setting
 	for _, k := range keysInFieldOrder {
 		setting, ok := r.origins[k]
-		if !ok || (isEmpty(k.in(&r.spec)) && !r.wrote(k.name)) {
+		if !ok {
+			continue
+		}
+		if v := k.in(&r.spec); !r.wrote(k.name) && (isEmpty(v) || (k.optional && isZero(v))) {
 			continue
 		}
 

@@ -301,8 +301,8 @@ func TestAChangeOfTheBatchReplacesOneOtherKey(t *testing.T) {
 	} {
 		r := with(t, saved, strings.Fields(changes)...)
 		s := resolved(t, r, Facts{})
-		if got := fmt.Sprintf("%d x %d", s.Lanes, s.MicroBatchSize); got != want || len(r.Replaced()) != 1 {
-			t.Errorf("%s: %s after %q, want %s", changes, got, r.Replaced(), want)
+		if got := fmt.Sprintf("%d x %d", s.Lanes, s.MicroBatchSize); got != want || len(r.Notes()) != 1 {
+			t.Errorf("%s: %s after %q, want %s", changes, got, r.Notes(), want)
 		}
 	}
 }

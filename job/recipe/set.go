@@ -22,7 +22,7 @@ import (
 // datasets.output changes all datasets that are not replayed, and datasets.0.output the first.
 //
 // A change replaces the keys of the recipe that it excludes, as max_steps does with num_epochs, and a method with the
-// sections of others; Replaced lists them. If the changes of one call exclude each other, Resolve refuses them. So their
+// sections of others; Notes lists them. If the changes of one call exclude each other, Resolve refuses them. So their
 // order matters only if they set the same key. The error is a *job.InputError.
 func (r Recipe) With(changes ...string) (Recipe, error) {
 	next := r.clone()
@@ -52,6 +52,7 @@ func (r Recipe) With(changes ...string) (Recipe, error) {
 		}
 	}
 	next.makeRoomInBatch(changed)
+	next.noteKeptRate(r, changed)
 	return next, nil
 }
 
@@ -95,7 +96,7 @@ func (r Recipe) clone() Recipe {
 
 	r.values = values
 	r.lines = maps.Clone(r.lines)
-	r.replaced = slices.Clip(r.replaced)
+	r.notes = slices.Clip(r.notes)
 	return r
 }
 
@@ -148,7 +149,19 @@ func (r *Recipe) removeExcluded(k *key, changed map[*key]bool) {
 	}
 
 	if removed != nil {
-		r.replaced = append(r.replaced, fmt.Sprintf("%s: %v replaces the recipe's %s", k.name, w.value, strings.Join(removed, ", ")))
+		r.notes = append(r.notes, fmt.Sprintf("%s: %v replaces the recipe's %s", k.name, w.value, strings.Join(removed, ", ")))
+	}
+}
+
+// noteKeptRate points out a learning rate that was written for another method. The usual rates differ thirtyfold, and
+// the recipe that a run saves always has one.
+func (r *Recipe) noteKeptRate(before Recipe, changed map[*key]bool) {
+	method, rate := keysByName["method"], keysByName["learning_rate"]
+
+	old := before.values[method].value
+	if old != nil && old != r.values[method].value && r.Has(rate.name) && !changed[rate] {
+		r.notes = append(r.notes, fmt.Sprintf("learning_rate: %v stays, although the recipe has it for method %v; "+
+			"learning_rate=null gives the new method's default", r.values[rate].value, old))
 	}
 }
 
@@ -169,7 +182,7 @@ func (r *Recipe) makeRoomInBatch(changed map[*key]bool) {
 
 	for _, k := range []*key{micro, lanes, batch} {
 		if !changed[k] {
-			r.replaced = append(r.replaced, fmt.Sprintf("the recipe's %s: %d is replaced, so that batch_size is lanes x micro_batch_size",
+			r.notes = append(r.notes, fmt.Sprintf("the recipe's %s: %d is replaced, so that batch_size is lanes x micro_batch_size",
 				k.name, value(k)))
 			r.remove(k)
 			return

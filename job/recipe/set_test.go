@@ -78,7 +78,7 @@ func TestAChangeReplacesTheKeysThatItExcludes(t *testing.T) {
 		"max_steps: 30 replaces the recipe's num_epochs: 3",
 		"warmup_steps: 3 replaces the recipe's warmup_ratio: 0.1",
 	}
-	if got := r.Replaced(); !slices.Equal(got, want) {
+	if got := r.Notes(); !slices.Equal(got, want) {
 		t.Errorf("got  %q\nwant %q", got, want)
 	}
 }
@@ -172,7 +172,7 @@ func TestAChangeReachesIntoDatasets(t *testing.T) {
 func TestALaterChangeDoesNotSettleAConflict(t *testing.T) {
 	r := with(t, with(t, recipeOf(t, small), "batch_size=16", "lanes=2", "micro_batch_size=2"), "output_dir=out")
 	if err := r.Validate(); err == nil {
-		t.Errorf("it is accepted, after %q", r.Replaced())
+		t.Errorf("it is accepted, after %q", r.Notes())
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 
 	"go.yaml.in/yaml/v4"
 
@@ -48,6 +49,7 @@ func (r Recipe) Complete(s job.Spec) (all Recipe, leftOut []Setting) {
 
 		switch {
 		case !v.IsValid(), !k.accepts(s.TaskType), k.optional && isZero(v), isEmpty(v) && !r.Has(k.name):
+		case k.choose != nil && isZero(v) && !r.Has(k.name): // nothing was chosen, but with other keys something may be
 		case !k.unsaved || r.Has(k.name):
 			all.store(k, v.Interface(), FromFile)
 		case !isZero(v):
@@ -101,6 +103,12 @@ func sectionNode(root *yaml.Node, section string) *yaml.Node {
 // useBlockStyle makes a node that was read from JSON look like ordinary YAML.
 func useBlockStyle(n *yaml.Node) {
 	n.Style = 0
+
+	// Readers of YAML 1.1, such as PyYAML, take 1e-8 for text.
+	if n.ShortTag() == "!!float" && !strings.Contains(n.Value, ".") {
+		n.Value = strings.Replace(n.Value, "e", ".0e", 1)
+	}
+
 	for _, child := range n.Content {
 		useBlockStyle(child)
 	}

@@ -1,7 +1,9 @@
 package recipe
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"carillon/job"
@@ -40,4 +42,23 @@ func TestTextSurvivesInASavedRecipe(t *testing.T) {
 func savedText(r Recipe, s job.Spec) []byte {
 	all, _ := r.Complete(s)
 	return must(all.YAML())
+}
+
+// What was chosen for one job must not be mistaken for the user's wish in the next.
+func TestASavedRecipeFollowsChanges(t *testing.T) {
+	f := factsFor(tasks.SeqCls)
+	r := recipeOf(t, small+"max_steps: 2")
+	saved := recipeOf(t, string(savedText(r, resolved(t, r, f))))
+
+	for _, change := range []string{"balance=none", "labels=rare,common", "max_steps=100"} {
+		got, want := resolved(t, with(t, saved, change), f), resolved(t, with(t, r, change), f)
+		if diff := Differences(got, want); diff != nil {
+			t.Errorf("%s: %q", change, diff)
+		}
+	}
+
+	if notes := fmt.Sprint(with(t, saved, "method=full").Notes()); !strings.Contains(notes,
+		"stays, although the recipe has it for method lora") {
+		t.Errorf("another method keeps the learning rate, with the notes %s", notes)
+	}
 }

@@ -115,7 +115,7 @@ func Continue(ctx context.Context, env run.Env, r recipe.Recipe, saved job.Spec)
 }
 
 func newPlan(r recipe.Recipe) *Plan {
-	p := &Plan{Recipe: r, notes: r.Replaced()}
+	p := &Plan{Recipe: r, notes: r.Notes()}
 	p.Recipe.Name = cmp.Or(r.Name, "job")
 	return p
 }

@@ -72,7 +72,14 @@ func with(t *testing.T, r recipe.Recipe, changes ...string) recipe.Recipe {
 // recipeOf returns a recipe that has all settings of a spec.
 func recipeOf(s job.Spec) recipe.Recipe {
 	// Complete leaves these keys out unless they were written. Their values here do not matter.
-	written, _ := recipe.Recipe{}.With("sequence_len=2", "max_target_length=2", "kl_texts=2")
+	keys := []string{
+		"sequence_len=2", "max_target_length=2", "kl_texts=2", "class_weights=1", "val_set_size=0", "eval_steps=0", "max_loss_increase=0",
+		"warmup_ratio=0",
+	}
+	if s.GradientCheckpointing {
+		keys = append(keys, "gradient_checkpointing=true")
+	}
+	written, _ := recipe.Recipe{}.With(keys...)
 
 	all, _ := written.Complete(s)
 	return all.Without("batch_size") // a test may have changed the lanes
