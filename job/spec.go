@@ -61,8 +61,8 @@ type Data struct {
 	// SplitSeed is the random seed for the split, the folds and TrainShare. Set it to keep the same validation set while you
 	// vary Seed.
 	SplitSeed *uint64 `json:"split_seed,omitempty"`
-	// NumFolds is the number of [cross-validation](../guides/challenges/small-datasets.md#cross-validation) folds. It
-	// replaces ValSetSize, and respects SplitBy. The flag `--folds` sets it, and trains one job per Fold.
+	// NumFolds is the number of [cross-validation](../guides/challenges/small-datasets.md#cross-validation) folds. Use
+	// it instead of ValSetSize. It respects SplitBy. The flag `--folds` sets it, and trains one job per Fold.
 	NumFolds int `json:"num_folds,omitempty"`
 	// Fold is the fold to validate on, from 1 to NumFolds.
 	Fold int `json:"fold,omitempty"`

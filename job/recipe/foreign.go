@@ -17,10 +17,11 @@ type foreignKey struct {
 
 type foreignKind int
 
-// The kinds of other trainers' keys. The first two are accepted if they only turn their feature off.
+// The kinds of other trainers' keys. The first three are accepted if they only turn their feature off.
 const (
 	noEffect    foreignKind = iota // the result is the same without it
 	unsupported                    // its feature is missing
+	switchedOn                     // another key turns its feature on
 	different                      // another key does its work
 	alwaysOn                       // Carillon has one behavior, which the value false does not describe
 )
@@ -32,16 +33,16 @@ var foreignKeys = []foreignKey{
 	{different, "rl pref_loss", "write task_type: dpo, simpo, orpo or grpo; other preference losses are not supported"},
 	{different, "rl_beta dpo_beta pref_beta orpo_alpha", "write beta: %s"},
 	{different, "pref_ftx", "write rpo_alpha: %s"},
-	{different, "reward_model", "write task_type: reward"},
+	{switchedOn, "reward_model", "write task_type: reward"},
 	{different, "trl", "write num_generations, max_completion_length, temperature and graders at the top level"},
 	{different, "reward_funcs", "write graders"},
-	{different, "mlm", "write task_type: masked_lm"},
+	{switchedOn, "mlm", "write task_type: masked_lm"},
 	{different, "num_labels", "the labels follow from the data; to choose their order, write labels"},
 	{different, "assistant_only_loss completion_only_loss", "only answers have a loss, unless you write train_on_inputs: true"},
 	{
 		unsupported,
 		"kto_* ppo_* dpo_* ebft diffusion process_reward_model center_rewards_coefficient use_*_loss use_eaft eaft_* asft_* " +
-			"label_smoothing label_smoothing_factor whole_word_mask ref_model*",
+			"label_smoothing label_smoothing_factor whole_word_mask ref_model* num_iterations",
 		"Carillon lacks this objective",
 	},
 	{noEffect, "vllm vllm_* use_vllm", "the nodes sample their own answers"},
@@ -53,7 +54,7 @@ var foreignKeys = []foreignKey{
 		different, "torch_dtype dtype",
 		"training uses float32, or bf16: true on a GPU; write save_dtype for the weights that method full exports",
 	},
-	{different, "pure_bf16 bfloat16 mixed_precision", "write bf16: true; the trained parameters stay in float32"},
+	{switchedOn, "pure_bf16 bfloat16 mixed_precision", "write bf16: true; the trained parameters stay in float32"},
 	{different, "disable_gradient_checkpointing", "write gradient_checkpointing: true or false"},
 	{unsupported, "fp16 float16 fp8 fp8_*", "training is in float32; bf16: true is for GPUs"},
 	{
@@ -91,9 +92,10 @@ var foreignKeys = []foreignKey{
 	{noEffect, "trust_remote_code datasets.trust_remote_code", "a model's own code is never run"},
 
 	// The method
+	{different, "lora_target", "write lora.target_modules, with module names; all is all-linear, the default"},
 	{different, "use_peft", "write method: lora, or method: full"},
-	{different, "full_finetune", "write method: full"},
-	{different, "lora_target_linear", "write lora_target_modules: all-linear, which is the default"},
+	{switchedOn, "full_finetune", "write method: full"},
+	{switchedOn, "lora_target_linear", "write lora_target_modules: all-linear, which is the default"},
 	{
 		different, "freeze_trainable_* freeze_extra_modules",
 		"write method: full, and the patterns of the trained names in unfrozen_parameters",
@@ -110,7 +112,7 @@ var foreignKeys = []foreignKey{
 		different, "gradient_accumulation_steps",
 		"write batch_size, the global batch on any number of nodes: %s x micro_batch_size x your number of devices",
 	},
-	{different, "auto_find_batch_size", "the batch size changes the result; write batch_size yourself"},
+	{switchedOn, "auto_find_batch_size", "the batch size changes the result; write batch_size yourself"},
 	{alwaysOn, "optimizer optim", "the optimizer is always AdamW, in float32"},
 	{
 		unsupported, "use_galore use_apollo use_badam use_adam_mini use_muon galore_* apollo_* badam_* optim_* torchdistx_path",
@@ -127,6 +129,9 @@ var foreignKeys = []foreignKey{
 	// The data
 	{different, "dataset_name pretraining_dataset", "write datasets: [{path: %s}]"},
 	{different, "dataset_mixture dataset_mixer", "write datasets: a list with a path for each, and a weight if you like"},
+	{different, "dataset", "write datasets: [{path: FILE}], with a file or a name on the Hub for each of %s"},
+	{different, "eval_dataset val_dataset", "write test_datasets: [{path: FILE}], with a file or a name on the Hub for each of %s"},
+	{different, "template", "leave it out to use the base model's own chat template, or write chat_template"},
 	{different, "dataset_dir", "write each file's path under datasets"},
 	{different, "dataset_config", "write name: %s under datasets"},
 	{different, "dataset_train_split dataset_splits", "write split under datasets"},
@@ -199,11 +204,12 @@ var foreignKeys = []foreignKey{
 	},
 
 	// Kernels, memory and machines
-	{different, "flash_attn", "write flash_attention: true, which needs bf16 and an NVIDIA GPU, or leave it out"},
+	{switchedOn, "flash_attn", "write flash_attention: true, which needs bf16 and an NVIDIA GPU, or leave it out"},
+	{noEffect, "attn_implementation", "XLA chooses how to compute, unless you write flash_attention: true"},
 	{different, "num_processes", "write nodes: %s"},
 	{
 		noEffect,
-		"tf32 torch_compile* flash_attn* flash_optimum *_attention attn_implementation flex_attn_* *_attn_impl *liger* *_kernel " +
+		"tf32 torch_compile* flash_attn* flash_optimum *_attention flex_attn_* *_attn_impl *liger* *_kernel " +
 			"*kernels *_fusion cut_cross_entropy chunked_cross_entropy tiled_mlp use_unsloth* plugins use_kt kt_*",
 		"XLA chooses how to compute",
 	},
@@ -223,6 +229,7 @@ var foreignKeys = []foreignKey{
 		noEffect, "hf_use_auth_token hf_hub_token base_model_ignore_patterns",
 		"only the needed files are downloaded, with HF_TOKEN if it is set",
 	},
+	{noEffect, "lora_task_type greater_is_better", "it follows from the task, or from the metric"},
 	{noEffect, "strict", "unknown keys are always errors"},
 	{noEffect, "full_determinism", "every job is deterministic"},
 }
@@ -244,15 +251,15 @@ func findForeignKey(name string) (foreignKey, bool) {
 
 // check returns the error for the key in a recipe, or nil if the key only turns off a feature.
 func (f foreignKey) check(name, value string) error {
+	isOff := slices.Contains([]string{"false", "no", "none", "0"}, strings.ToLower(value))
+
 	switch {
-	case isBlank(value):
+	case isBlank(value), isOff && f.kind != different && f.kind != alwaysOn:
 		return nil
-	case f.kind == different:
+	case f.kind == different, f.kind == switchedOn:
 		return fmt.Errorf("%s is not a key here: %s", name, strings.ReplaceAll(f.advice, "%s", value))
 	case f.kind == alwaysOn:
 		return fmt.Errorf("%s is not a key here: %s; leave it out", name, f.advice)
-	case slices.Contains([]string{"false", "no", "none", "0"}, strings.ToLower(value)):
-		return nil
 	case f.kind == noEffect:
 		return fmt.Errorf("%s has no effect here: %s; leave it out", name, f.advice)
 	}
@@ -261,3 +268,11 @@ func (f foreignKey) check(name, value string) error {
 
 // isBlank reports whether a key was written without a value.
 func isBlank(value string) bool { return slices.Contains([]string{"", "~", "null", "[]", "{}"}, value) }
+
+// foreignValues says what to do about values that other trainers allow for one of the keys here.
+var foreignValues = map[string]map[string]string{
+	"bf16":          {"auto": "write true for a GPU, or leave it out"},
+	"max_steps":     {"-1": "leave it out, so that num_epochs decides"},
+	"chat_template": {"tokenizer_default": "that is the default, so leave it out"},
+	"loss_type":     {"sigmoid": "that is the only loss of dpo, so leave it out"},
+}

@@ -1,6 +1,7 @@
 package recipe
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -59,23 +60,18 @@ var suggestedKeys = map[string]map[string]string{
 		"model_name_or_path":          "base_model",
 		"base_model_name_or_path":     "base_model",
 		"model":                       "base_model",
-		"dataset":                     "datasets",
 		"val_size":                    "val_set_size",
 		"train_on_prompt":             "train_on_inputs",
 		"packing":                     "sample_packing",
 		"neat_packing":                "sample_packing",
-		"template":                    "chat_template",
 		"task":                        "task_type",
 		"label_names":                 "labels",
-		"val_dataset":                 "test_datasets",
-		"eval_dataset":                "test_datasets",
 		"neftune_alpha":               "neftune_noise_alpha",
 		"masked_lm_prob":              "mlm_probability",
 		"max_source_length":           "sequence_len",
 		"finetuning_type":             "method",
 		"peft_type":                   "method",
 		"lora_rank":                   "lora.r",
-		"lora_target":                 "lora.target_modules",
 		"additional_target":           "lora.modules_to_save",
 		"use_dora":                    "lora.use_dora",
 		"use_rslora":                  "lora.use_rslora",
@@ -115,8 +111,7 @@ func lookUp(section, name, value string) (string, error) {
 	case aliases[full] != "":
 		return aliases[full], nil
 	case suggestedKeys[section][name] != "":
-		here := suggestedKeys[section][name]
-		return "", fmt.Errorf("%s is spelled %s here: write %s: %s", full, joinName(section, here), here, value)
+		return "", spellingError(section, name, value)
 	}
 
 	// A pattern of foreign keys may match a typo.
@@ -126,6 +121,20 @@ func lookUp(section, name, value string) (string, error) {
 		return "", f.check(full, value)
 	}
 	return "", unknownKeyError(section, name)
+}
+
+// spellingError says how one of suggestedKeys is written here, and if its value is not one of that key.
+func spellingError(section, name, value string) error {
+	here := suggestedKeys[section][name]
+	text := fmt.Sprintf("%s is spelled %s here", joinName(section, name), joinName(section, here))
+
+	if c := keysByName[joinName(section, here)].choices; c != nil && c.problem(value) != "" {
+		return fmt.Errorf("%s, and %s", text, c.problem(value))
+	}
+	if value == elided {
+		return errors.New(text)
+	}
+	return fmt.Errorf("%s: write %s: %s", text, here, value)
 }
 
 // unknownKeyError names the section that the key belongs to, or the most similar key.

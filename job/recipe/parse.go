@@ -69,9 +69,10 @@ func (p *parser) hasError(name string) bool {
 	return slices.ContainsFunc(p.errs, func(e lineError) bool { return e.key == name || strings.HasPrefix(e.key, name+"[") })
 }
 
-// mentions reports whether an error names a key, as its advice may.
-func (p *parser) mentions(name string) bool {
-	return slices.ContainsFunc(p.errs, func(e lineError) bool { return strings.Contains(e.err.Error(), name) })
+// suggests reports whether an error says to write a key.
+func (p *parser) suggests(name string) bool {
+	advice := regexp.MustCompile(`(spelled|nearest key is|write) ` + regexp.QuoteMeta(name) + `\b`)
+	return slices.ContainsFunc(p.errs, func(e lineError) bool { return advice.MatchString(e.err.Error()) })
 }
 
 // firstError is the error of a single change, which has no line.
@@ -127,6 +128,8 @@ func (p *parser) readKey(name string, n *yaml.Node) {
 		p.readKeys(name, n)
 	case isNull(n):
 		p.values[k] = nil
+	case foreignValues[name][n.Value] != "":
+		p.fail(n.Line, name, fmt.Errorf("%s: %s; %s", name, n.Value, foreignValues[name][n.Value]))
 	default:
 		value := reflect.New(k.typ()).Elem()
 		p.readValue(value, name, n)
@@ -198,6 +201,9 @@ func (p *parser) readMap(v reflect.Value, name string, n *yaml.Node) {
 	}
 }
 
+// elided stands for a value that is too long for an error.
+const elided = "..."
+
 // nodeText returns a value as errors show it.
 func nodeText(n *yaml.Node) string {
 	const maxLength = 80
@@ -209,7 +215,7 @@ func nodeText(n *yaml.Node) string {
 	case len(n.Content) == 0:
 		return "[]"
 	}
-	return "..."
+	return elided
 }
 
 // keyPrefix returns the beginning of an error about a key; "" for the whole recipe.

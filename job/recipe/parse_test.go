@@ -448,28 +448,30 @@ func TestHintsNameKnownKeys(t *testing.T) {
 func TestParseListsEveryForeignKey(t *testing.T) {
 	for text, want := range map[string][]string{
 		"base_model: b\nadapter: qlora\ndatasets:\n- path: x\n  field_instruction: q\noptimizer: paged_adamw_8bit\nwandb_project:\n" +
-			"liger_rope: true\nspecial_tokens: {pad_token: x}\nrl: dpo\nbf16: auto\nfp16: false": {
+			"liger_rope: true\nspecial_tokens: {pad_token: x}\nrl: dpo\nbf16: auto\nfp16: false\nreward_model: false": {
 			"r.yaml:2: method: qlora is spelled lora with load_in_4bit: true here",
 			"r.yaml:5: datasets.field_instruction is spelled datasets.input here",
 			"r.yaml:6: optimizer is not a key here: the optimizer is always AdamW",
 			"r.yaml:8: liger_rope has no effect here",
 			"r.yaml:9: special_tokens is not supported",
 			"r.yaml:10: rl is not a key here: write task_type: dpo",
-			`r.yaml:11: bf16: found "auto"; expected true or false`,
+			"r.yaml:11: bf16: auto; write true for a GPU, or leave it out",
 		},
 		"model_name_or_path: b\nstage: sft\nfinetuning_type: lora\nlora_rank: 8\ndataset: x\nuse_galore: true": {
 			"r.yaml:1: model_name_or_path is spelled base_model here: write base_model: b",
 			"r.yaml:2: stage is not a key here",
 			"r.yaml:3: finetuning_type is spelled method here: write method: lora",
 			"r.yaml:4: lora_rank is spelled lora.r here: write lora.r: 8",
-			"r.yaml:5: dataset is spelled datasets here",
+			"r.yaml:5: dataset is not a key here: write datasets: [{path: FILE}]",
 			"r.yaml:6: use_galore is not supported",
 		},
-		"model_name_or_path: b\ndataset_name: u/d\neval_strategy: 'no'": {
+		"model_name_or_path: b\ndataset_name: u/d\neval_strategy: 'no'\ntorch_dtype: bfloat16\nlr_scheduler_type: inverse_sqrt": {
 			"r.yaml: method: missing",
 			"r.yaml:1: model_name_or_path is spelled base_model here",
 			"r.yaml:2: dataset_name is not a key here: write datasets: [{path: u/d}]",
 			"r.yaml:3: eval_strategy is not a key here: write eval_steps",
+			"r.yaml:4: torch_dtype is not a key here",
+			"r.yaml:5: lr_scheduler_type is spelled lr_scheduler here, and inverse_sqrt is not supported yet",
 		},
 	} {
 		_, err := Parse("r.yaml", []byte(text))

@@ -66,7 +66,7 @@ func Parse(file string, text []byte) (Recipe, error) {
 		line := r.lineOf(problem.key)
 
 		// A key may seem wrong only because it could not be read, or missing only because it is spelled differently.
-		if !p.hasError(problem.key) && (line > 0 || !p.mentions(problem.key)) {
+		if !p.hasError(problem.key) && (line > 0 || !p.suggests(problem.key)) {
 			p.fail(line, problem.key, problem)
 		}
 	}

@@ -216,12 +216,18 @@ func TestReferenceSchema(t *testing.T) {
 	root["$schema"] = "http://json-schema.org/draft-07/schema#"
 	root["title"] = "Carillon recipe"
 	root["required"] = []string{"base_model", "datasets"}
+	root["anyOf"] = []schema{{"required": []string{"method"}}, {"required": []string{"adapter"}}}
 	root["definitions"] = schema{"datasets": sectionSchema("datasets"), "graders": sectionSchema("graders")}
 
 	properties := root["properties"].(schema)
 	for _, m := range job.Methods {
 		if m.Section != "" {
 			properties[m.Section] = sectionSchema(m.Section)
+		}
+	}
+	for _, k := range keys {
+		if k.method != "" { // such as lora.r
+			properties[k.name] = schema{"$ref": "#/properties/" + strings.Replace(k.name, ".", "/properties/", 1)}
 		}
 	}
 	for alias, name := range aliases {
