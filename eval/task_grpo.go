@@ -105,7 +105,7 @@ func (m *Model) sample(ctx context.Context, r *Result, s model.Settings, greedy 
 	if err != nil {
 		return nil, err
 	}
-	for some := range slices.Chunk(prompts, s.Sampling(length, greedy).Prompts) {
+	for some := range slices.Chunk(prompts, o.Settings.Sampling(length, greedy).Prompts) {
 		env.Progress("answering", len(all), len(prompts))
 		graded, err := o.Sample(session, &shard.Batch{Groups: some, Len: length}, greedy, ctx.Err)
 		if err != nil {
