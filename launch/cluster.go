@@ -148,14 +148,14 @@ func (c Cluster) check(ctx context.Context, t *training) (err error) {
 	if err := t.place("store="+store, fmt.Sprint("nodes=", nodes)); err != nil {
 		return err
 	}
-	t.run.Job = c.jobID(t.run.Job)
+	t.run.Job = c.JobID(t.run.Job)
 
 	t.store, err = open.Interactive(ctx, store)
 	return err
 }
 
-// jobID adds the owner to a job's name, unless the name is unique.
-func (c Cluster) jobID(name job.ID) job.ID {
+// JobID returns the id that a job of the given name has in the cluster: with its owner, unless the name is unique.
+func (c Cluster) JobID(name job.ID) job.ID {
 	if c.UniqueName {
 		return name
 	}

@@ -56,7 +56,7 @@ func savedSpec(ctx context.Context, r recipe.Recipe, runner Runner) (job.Spec, e
 	}
 	id := cmp.Or(r.Name, "job")
 	if c, ok := runner.(Cluster); ok {
-		id = c.jobID(id)
+		id = c.JobID(id)
 	}
 	m, err := newestManifest(ctx, store, id)
 	if err != nil {

@@ -153,8 +153,8 @@ func (x *reproduction) recipe() (carillon.Recipe, error) {
 	changes = append(changes, "output_dir="+x.Out, "store=", "probes=", "watch=none", "init_sha256=", "cpu_threads=0", "min_nodes=1",
 		"max_nodes=0", fmt.Sprint("nodes=", max(1, x.Nodes)))
 	recipe.Name = x.run.Job
-	if _, inCluster := x.Runner.(carillon.Cluster); inCluster { // its store may have the run's own job
-		recipe.Name = job.IDFor(fmt.Sprintf("again-%x-%s", time.Now().UnixMilli(), x.run.Job))
+	if cluster, inCluster := x.Runner.(carillon.Cluster); inCluster { // its store may have the run's own job
+		recipe.Name = cluster.JobID(job.IDFor(fmt.Sprintf("again-%x-%s", time.Now().UnixMilli(), x.run.Job)))
 		changes = append(changes, fmt.Sprint("max_nodes=", x.Nodes))
 	}
 	return recipe.With(changes...)
