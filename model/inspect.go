@@ -113,6 +113,21 @@ func OwnTask(dir string) tasks.Task {
 	return ""
 }
 
+// CheckTask returns an error if no model with the architecture of the one in dir can do the task. It reads only config.json,
+// and leaves it to Inspect to report a model that is not supported.
+func CheckTask(dir string, name tasks.Task) error {
+	arch, _ := architectureIn(dir)
+	if arch == nil || name == "" {
+		return nil
+	}
+
+	t := task{name: name}.forArchitecture(arch)
+	if err := t.checkArchitecture(arch); err != nil {
+		return fmt.Errorf("base model %s: %w", hub.Portable(dir), err)
+	}
+	return nil
+}
+
 // IsRegression reports whether the model in dir predicts one number.
 func IsRegression(dir string) bool { return OwnTask(dir).Output() == tasks.Number }
 

@@ -101,6 +101,10 @@ func hasNewClassifier(spec job.Spec) bool {
 
 // measure finds the facts about the base model and the examples that the learning rate, the batch and the lengths depend on.
 func (p *Plan) measure(ctx context.Context, env run.Env) error {
+	if err := model.CheckTask(p.Spec.BaseModel, p.Spec.TaskType); err != nil {
+		return err
+	}
+
 	traits := model.Traits(p.Spec.BaseModel)
 	p.facts.Base.Width = traits.Width
 	p.facts.Base.Context = traits.Context
