@@ -7,6 +7,7 @@ import (
 
 	"carillon/job"
 	"carillon/job/rng"
+	"carillon/methods"
 	"carillon/model"
 	"carillon/model/backend"
 	"carillon/shard"
@@ -21,8 +22,13 @@ type Lane struct {
 	Gradient               []float32
 }
 
-// MeasureLane measures a causal language model's job on a device, with a batch of its longest length.
-func MeasureLane(device *backend.Backend, settings model.Settings) (l Lane, err error) {
+// MeasureLoRALane measures a causal language model's job on a device, with a batch of its longest length. It trains LoRA
+// of rank 8 in place of the job's method, because a recipe refuses LoRA on random weights.
+func MeasureLoRALane(device *backend.Backend, spec job.Spec) (l Lane, err error) {
+	settings := model.SettingsOf(spec)
+	settings.Method = "lora"
+	settings.LoRA = &job.LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{methods.AllLinear}}
+
 	m, err := model.Load(device, settings.BaseModel, settings.Options())
 	if err != nil {
 		return l, err

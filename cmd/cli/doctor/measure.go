@@ -12,10 +12,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"carillon"
-	"carillon/job"
 	"carillon/launch/estimate"
-	"carillon/methods"
-	"carillon/model"
 	"carillon/model/backend"
 )
 
@@ -79,11 +76,7 @@ func (m *meter) measureLane(ctx context.Context, flash bool) (estimate.Lane, err
 	if err != nil {
 		return estimate.Lane{}, err
 	}
-
-	settings := model.SettingsOf(p.Spec) // a plan refuses LoRA on random weights
-	settings.Method = "lora"
-	settings.LoRA = &job.LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{methods.AllLinear}}
-	return estimate.MeasureLane(m.device, settings)
+	return estimate.MeasureLoRALane(m.device, p.Spec)
 }
 
 // lane describes a lane of the test job's model, which is nearly all blocks.
