@@ -87,13 +87,13 @@ func TestWhatEmbeddersAndRerankersRefuse(t *testing.T) {
 	}{
 		{triplets, "method=prompt", "expected full, lora, ia3 or bitfit"},
 		{triplets, "matryoshka_dims=[17]", "only 16 numbers"},
-		{triplets, "lanes=1", "no in-batch negatives"},
+		{triplets, "lanes=1 micro_batch_size=1", "no in-batch negatives"},
 		{triplets, "watch=general", "expected a file"},
 		{triplets, "baseline=id", "compared with TF-IDF"},
 		{numbers, "task_type=similarity", "expects two texts"},
 		{labeledPairs, "loss_type=softmax", "data.jsonl:1: loss_type softmax expects a positive and a negative"},
 	} {
-		_, err := carillon.NewPlan(t.Context(), env, tt.recipe(t, tt.file(t, 100, 4, ""), tt.set))
+		_, err := carillon.NewPlan(t.Context(), env, tt.recipe(t, tt.file(t, 100, 4, ""), strings.Fields(tt.set)...))
 		if !isInputError(err) || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: %v, want %q", tt.set, err, tt.want)
 		}

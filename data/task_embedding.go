@@ -67,7 +67,7 @@ func (s exampleSet) pairByClass() {
 
 func checkNegatives(t *exampleTokenizer, _ map[string]bool) error {
 	if t.settings.batchSize == 1 {
-		return errors.New("lanes and micro_batch_size are 1, so a step has no in-batch negatives; expected a batch of 2 or more")
+		return errors.New("the batch size is 1, so a step has no in-batch negatives; expected a batch_size of 2 or more")
 	}
 	return nil
 }

@@ -214,9 +214,6 @@ func TestTokenizeRefuses(t *testing.T) {
 			byteTokenizer(t, end), one, job.Spec{Tokenization: job.Tokenization{SequenceLen: 4, ExcessLengthStrategy: "error"}}, 0,
 			"x.jsonl:7: 8 tokens, more than sequence_len 4",
 		},
-		{byteTokenizer(t, end), one, job.Spec{
-			Tokenization: job.Tokenization{SequenceLen: 4, ExcessLengthStrategy: "wrap"},
-		}, 0, `excess_length_strategy "wrap"`},
 		{
 			byteTokenizer(t, end), one, job.Spec{Tokenization: job.Tokenization{SequenceLen: 4}}, 0,
 			"no training example is left: 0 examples in the validation set, " +

@@ -24,7 +24,7 @@ func TestActivationsAreComputedAgainIfTheJobFitsThen(t *testing.T) {
 		Model:        job.Model{BaseModel: base},
 		Tokenization: job.Tokenization{SequenceLen: 64},
 		Tuning:       job.Tuning{Method: "full"},
-		Batching:     job.Batching{Lanes: 1, MicroBatchSize: 512},
+		Batching:     job.Batching{Lanes: 1, MicroBatchSize: 512, LengthBuckets: []int{64}},
 		Placement:    job.Placement{Nodes: 1},
 	}
 	facts, err := model.Inspect(model.SettingsOf(spec))
