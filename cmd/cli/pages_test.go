@@ -95,6 +95,9 @@ func typeLine(ts *testscript.TestScript, fails bool, line string) {
 	verb := strings.Fields(line)[1]
 	if !*realModels {
 		flags := shortFlags[verb]
+		if strings.Contains(line, "max_steps=") { // the two keys exclude each other
+			flags = strings.Replace(flags, " --set num_epochs=0.02", "", 1)
+		}
 		// a token of a stand-in is one byte
 		if (verb == "train" || verb == "compare" || verb == "sweep") && strings.Contains(line, "mails") {
 			flags += " --set sequence_len=16"
