@@ -140,7 +140,8 @@ func (j setup) remedy(busyLanes int) string {
 	case j.plan.Predict().Offloaded() > 0 && !j.plan.GradientCheckpointing:
 		return "set gradient_checkpointing: true, so that less is offloaded to the host"
 	case busyLanes > 0:
-		return fmt.Sprintf("set lanes: %d with the same micro_batch_size, if the job can learn from so large a batch, or %s", busyLanes, rent)
+		return fmt.Sprintf("set lanes: %d with the same micro_batch_size, if the job can learn from so large a batch, or %s",
+			busyLanes, rent)
 	}
 	return "raise micro_batch_size, or " + rent
 }
