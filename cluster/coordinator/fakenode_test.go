@@ -108,7 +108,8 @@ func (p *fakeNode) save(step uint64, store bool) {
 	state, generation := fmt.Appendf(nil, "state of step %d", step), p.now().Generation
 	whole := wire.StoredChunk{
 		Generation: generation, Step: step, Digest: digestAt(step),
-		Chunk: checkpoint.Chunk{Index: wire.FullState, Size: int64(len(state))},
+		Chunk:  checkpoint.Chunk{Index: wire.FullState, Size: int64(len(state))},
+		Hashes: checkpoint.HashesOf(nil, nil, nil), // the state is no longer than a header, so it has no parameters
 	}
 	all := []wire.StoredChunk{whole}
 	if store {
