@@ -127,6 +127,7 @@ func specOf(words []string) (job.Spec, error) {
 	rows, length, _ := strings.Cut(words[2], "x")
 	s.MicroBatchSize, _ = strconv.Atoi(rows) // the model refuses a size of 0
 	s.SequenceLen, _ = strconv.Atoi(length)
+	s.LengthBuckets = []int{s.SequenceLen}
 	for _, word := range words[3:] {
 		if options[word] == nil {
 			return s, fmt.Errorf("case %q: %s is unknown", words, word)

@@ -81,7 +81,7 @@ func testGradient() []float32 {
 func (n *node) config(id job.NodeID, steps int, data *shard.Set, l train.Links, log *slog.Logger) train.Config {
 	spec := job.Spec{
 		Tokenization: job.Tokenization{SequenceLen: 128},
-		Batching:     job.Batching{Lanes: overheadLanes, MicroBatchSize: 1, MaxSteps: steps, Seed: 42},
+		Batching:     job.Batching{Lanes: overheadLanes, MicroBatchSize: 1, LengthBuckets: []int{128}, MaxSteps: steps, Seed: 42},
 		Optimization: job.Optimization{
 			LearningRate: 1e-4,
 			LRScheduler:  "constant",

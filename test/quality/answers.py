@@ -14,7 +14,7 @@ from quality import Results
 
 TOLERANCE = 0.07
 COMMON = dict(base_model="HuggingFaceTB/SmolLM2-135M-Instruct", chat_template="chatml", method="lora", val_set_size=0, watch="none")
-AS_TRL = dict(lora=dict(r=8, lora_alpha=16), learning_rate=5e-4, max_steps=12, lanes=4)
+AS_TRL = dict(lora=dict(r=8, lora_alpha=16), learning_rate=5e-4, warmup_ratio=0, max_steps=12, lanes=4)
 TASKS = {
     "dpo": dict(data="polite-pairs", tested=60, metric="rewards/accuracies", trl=0.90, keys={},
                 as_trl=dict(micro_batch_size=2, lr_scheduler="linear"),
