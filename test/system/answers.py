@@ -64,7 +64,7 @@ def close(what, ours, theirs):
 def train(name, records, kind=None, **keys):
     recipe = dict(base_model=os.path.abspath("llama"), datasets=[dict(path=write(name + ".jsonl", records), type=kind or "")], method="full",
                   lanes=3, micro_batch_size=2, max_steps=1, learning_rate=1, adam_epsilon=1, adam_beta1=0, adam_beta2=0, watch="none",
-                  lr_scheduler="constant", max_grad_norm=0, compression="q32", sequence_len=24, output_dir=name) | keys
+                  lr_scheduler="constant", warmup_ratio=0, max_grad_norm=0, compression="q32", sequence_len=24, output_dir=name) | keys
     carillon("train", write(name + ".yaml", [recipe]))
 
 

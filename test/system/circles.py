@@ -144,7 +144,7 @@ class Circle:
 
     def train_here(self, keys):
         recipe = {"base_model": self.base, "datasets": [{"path": self.data, "type": self.task}], "method": self.method, "max_steps": 4, "learning_rate": 0.01,
-                  "val_set_size": 0, "lanes": 2, "sequence_len": 48} | ({self.method: keys} if keys else {})
+                  "warmup_ratio": 0, "val_set_size": 0, "lanes": 2, "micro_batch_size": 1, "sequence_len": 48} | ({self.method: keys} if keys else {})
         write(self.folder, "recipe.yaml", recipe)
         out = os.path.join(self.folder, "here")
         return json.loads(carillon("train", os.path.join(self.folder, "recipe.yaml"), "--backend", "go", "--coordinators", "1", "--json", "--out", out))["export"]

@@ -65,7 +65,7 @@ def close(what, ours, theirs):
 def train(name, base, data, method="full", **keys):
     recipe = dict(base_model=os.path.abspath(base), datasets=[{"path": data}], method=method, lanes=2,
                   micro_batch_size=3, max_steps=1, learning_rate=1, adam_epsilon=1, lr_scheduler="constant", max_grad_norm=0,
-                  compression="q32", sequence_len=24, output_dir=name, **keys)
+                  warmup_ratio=0, compression="q32", sequence_len=24, output_dir=name, **keys)
     pathlib.Path(name + ".yaml").write_text(json.dumps(recipe))
     carillon("train", name + ".yaml")
     return name + ("/model" if method == "full" else "/adapter")

@@ -31,7 +31,7 @@ func randomLlama(t *testing.T, width, hidden, layers int, set ...string) job.Spe
 		width, hidden, layers, width/64))
 	return spec(t,
 		append([]string{"base_model=" + dir, "method=full", "reinit_weights=true", "bf16=true", "flash_attention=true", "sequence_len=64",
-			"lanes=3", "max_steps=3", "warmup_steps=0", "val_set_size=0", "learning_rate=1e-4"}, set...)...)
+			"length_buckets=64", "lanes=3", "max_steps=3", "warmup_steps=0", "val_set_size=0", "learning_rate=1e-4"}, set...)...)
 }
 
 // traffic is what node n1 has logged of its device, in bytes.
@@ -60,7 +60,7 @@ func TestOffloadingChangesNoBit(t *testing.T) {
 	base := checkSmallDevices(t, randomLlama(t, 1024, 1536, 8), all, 80e6, block)
 	if *standIn {
 		lora := spec(t, "base_model="+base, "bf16=true", "flash_attention=true", "sequence_len=64", "lanes=3", "max_steps=3",
-			"val_set_size=0", "lora.target_modules=all-linear")
+			"length_buckets=64", "val_set_size=0", "lora.target_modules=all-linear")
 		checkSmallDevices(t, lora, all, 40e6, block)
 	}
 }
