@@ -344,7 +344,7 @@ type Saving struct {
 	// Store is where checkpoints and tokenized data are saved: a directory, or s3://BUCKET/PREFIX.
 	Store string `json:"store"`
 
-	// PauseAfter is no recipe key: it ends the job for now after this step. The job can be resumed. 0: no pause.
+	// PauseAfter is the step after which the job pauses until it is resumed; 0 means no pause. It is not a recipe key.
 	PauseAfter uint64 `json:"pause_after,omitempty"`
 }
 
