@@ -1,6 +1,7 @@
 package methods
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -30,13 +31,14 @@ type LoRA struct {
 	ranks       patterns[int]
 	alphas      patterns[float64]
 	embeddingLR float64 // with LoRA+: factor of the learning rate for embeddings
+	strict      bool    // see Settings
 }
 
 var _ = register("lora", newLoRA)
 
 // newLoRA reads the recipe's section lora.
 func newLoRA(settings Settings) (nn.Method, error) {
-	l := LoRA{LoRA: *settings.LoRA, embeddingLR: embeddingRate / settings.LearningRate}
+	l := LoRA{LoRA: *settings.LoRA, embeddingLR: embeddingRate / settings.LearningRate, strict: settings.Strict}
 	var err error
 	l.targets, err = newTargets("lora", l.TargetModules, l.ExcludeModules, l.ModulesToSave, l.LayersToTransform)
 	if err == nil {
@@ -92,7 +94,15 @@ func (l LoRA) Check(modules, parameters []string) error {
 	if err := l.targets.check(modules); err != nil {
 		return err
 	}
-	return l.checkSaved(modules, parameters)
+	if err := l.checkSaved(modules, parameters); err != nil {
+		return err
+	}
+	if !l.strict {
+		return nil
+	}
+
+	changed := slices.DeleteFunc(slices.Clone(modules), func(path string) bool { return !l.targets.changesLinear(path, false) })
+	return cmp.Or(l.targets.checkExclusions(modules), l.targets.checkLayers(changed), l.ranks.check(changed), l.alphas.check(changed))
 }
 
 // checkSaved refuses modules_to_save without parameters.

@@ -24,6 +24,10 @@ type Settings struct {
 	Task         tasks.Task
 	Labels       []string // the names of the classes, with which a prompt can be initialized
 	LearningRate float64  // the job's peak rate; only training needs it
+
+	// Strict refuses a pattern, an exclusion or a layer that matches no module. It is for a recipe's own settings: PEFT
+	// saves adapters with such entries, and those must load.
+	Strict bool
 }
 
 // constructors has the constructor of each method. Each method's file adds its own.

@@ -186,6 +186,37 @@ func (t targets) checkNames(modules []string) error {
 	return nil
 }
 
+// checkExclusions returns an error if an entry of exclude_modules matches no module.
+func (t targets) checkExclusions(modules []string) error {
+	for _, name := range t.exclude.names {
+		entry := selection{names: []string{name}, expression: t.exclude.expression}
+		if slices.ContainsFunc(modules, entry.has) {
+			continue
+		}
+
+		example, _ := layersOf(modules)
+		return fmt.Errorf("%s.exclude_modules: %q matches no module path such as %q; the paths end in %q",
+			t.key, name, example, byDistance(name, lastParts(modules)))
+	}
+	return nil
+}
+
+// checkLayers returns an error if one of the selected layers has none of the changed modules.
+func (t targets) checkLayers(changed []string) error {
+	for _, layer := range t.layers {
+		isInLayer := func(path string) bool {
+			n, ok := layerIn(path)
+			return ok && n == layer
+		}
+
+		if !slices.ContainsFunc(changed, isInLayer) {
+			return fmt.Errorf("%s.layers_to_transform: layer %d has no module of target_modules %q; layers are numbered from 0",
+				t.key, layer, t.include.names)
+		}
+	}
+	return nil
+}
+
 // noTargetError explains why no module is a target.
 func (t targets) noTargetError(modules []string) error {
 	named := slices.DeleteFunc(slices.Clone(modules), func(path string) bool { return !t.include.isAllLinear() && !t.include.has(path) })
@@ -238,6 +269,7 @@ func byDistance(name string, names []string) []string {
 type patterns[T any] []pattern[T]
 
 type pattern[T any] struct {
+	name       string // as the recipe has it
 	expression *expression
 	value      T
 }
@@ -252,7 +284,7 @@ func newPatterns[T any](key string, table map[string]T) (patterns[T], error) {
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, pattern[T]{e, table[name]})
+		all = append(all, pattern[T]{name: name, expression: e, value: table[name]})
 	}
 	return all, nil
 }
@@ -265,6 +297,21 @@ func (p patterns[T]) valueFor(path string, otherwise T) T {
 		}
 	}
 	return otherwise
+}
+
+// check returns an error if a pattern matches none of the changed modules.
+func (p patterns[T]) check(changed []string) error {
+	for _, q := range p {
+		if slices.ContainsFunc(changed, q.expression.matches) {
+			continue
+		}
+
+		example, _ := layersOf(changed)
+		noMatch := fmt.Errorf("%s: %q matches no target module such as %q; their paths end in %q",
+			q.expression.key, q.name, example, byDistance(q.name, lastParts(changed)))
+		return cmp.Or(p.err(), noMatch)
+	}
+	return nil
 }
 
 func (p patterns[T]) err() error {

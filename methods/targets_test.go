@@ -105,6 +105,36 @@ func TestTargetsThatLeaveNoModuleAreRefused(t *testing.T) {
 	}
 }
 
+// An entry that matches nothing is a mistake in a recipe, but an adapter that PEFT has saved may have one.
+func TestEntriesThatMatchNothingAreRefusedInARecipe(t *testing.T) {
+	for _, tt := range []struct {
+		lora job.LoRA
+		want string // "": no error
+	}{
+		{job.LoRA{RankPattern: map[string]int{"c_attn": 2, "c_atn": 4}}, `lora.rank_pattern: "c_atn" matches no target module`},
+		{job.LoRA{AlphaPattern: map[string]float64{"c_fc": 4}}, `lora.alpha_pattern: "c_fc" matches no target module`},
+		{job.LoRA{ExcludeModules: []string{"c_fc", "proj"}}, `lora.exclude_modules: "proj" matches no module`},
+		{job.LoRA{ExcludeModules: []string{`h\.0.*`}}, `lora.exclude_modules: "h\\.0.*" matches no module`},
+		{job.LoRA{LayersToTransform: []int{1, 12}}, "lora.layers_to_transform: layer 12 has no module"},
+		{job.LoRA{RankPattern: map[string]int{`h\.1\..*`: 2}, ExcludeModules: []string{`.*h\.0.*`}, LayersToTransform: []int{1}}, ""},
+	} {
+		tt.lora.TargetModules = []string{"c_attn"}
+
+		for _, strict := range []bool{false, true} {
+			method, err := newLoRA(Settings{Tuning: job.Tuning{LoRA: &tt.lora}, Strict: strict})
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			err = method.(LoRA).Check(someModules, nil)
+			wantsError := strict && tt.want != ""
+			if wantsError != (err != nil) || (wantsError && !strings.Contains(err.Error(), tt.want)) {
+				t.Errorf("%+v, strict %t: %v; want %q", tt.lora, strict, err, tt.want)
+			}
+		}
+	}
+}
+
 // An expression from an adapter may need years for one name.
 func TestSlowExpressionsAreRefused(t *testing.T) {
 	full := matchTimeout

@@ -16,6 +16,8 @@ type Settings struct {
 
 	// A session runs no optimizer. These give the factors in Param.Rate.
 	LearningRate, HeadLearningRate float64
+
+	Strict bool // see methods.Settings
 }
 
 // SettingsOf returns the settings of a job.
@@ -28,6 +30,7 @@ func SettingsOf(spec job.Spec) Settings {
 		Batching:         spec.Batching,
 		LearningRate:     spec.LearningRate,
 		HeadLearningRate: spec.HeadLearningRate,
+		Strict:           spec.InitFrom == "",
 	}
 }
 
@@ -43,5 +46,5 @@ func (s Settings) Passes() job.Passes {
 
 // ForMethod returns what the method is made from.
 func (s Settings) ForMethod() methods.Settings {
-	return methods.Settings{Tuning: s.Tuning, Task: s.TaskType, Labels: s.Labels, LearningRate: s.LearningRate}
+	return methods.Settings{Tuning: s.Tuning, Task: s.TaskType, Labels: s.Labels, LearningRate: s.LearningRate, Strict: s.Strict}
 }
