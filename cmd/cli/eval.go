@@ -135,6 +135,8 @@ type reader func(*carillon.Model) (*carillon.Data, error)
 
 // source returns the reader of eval's argument, and fills in the model if no flag names one.
 func (f *evalFlags) source(cmd *cobra.Command, arg string) (reader, error) {
+	warnOfTrainingKeys(cmd, f.recipe.set)
+
 	info, err := os.Stat(arg)
 	isRun := err == nil && info.IsDir() && (run.Is(arg) || f.isEmpty())
 	recipe, err := carillon.LoadRecipe(arg)

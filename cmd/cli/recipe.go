@@ -9,12 +9,22 @@ import (
 
 	"carillon"
 	"carillon/data/records"
+	"carillon/job/recipe"
 )
 
 // setFlag adds --set to a command that reads a recipe.
 func setFlag(cmd *cobra.Command, set *[]string) {
 	cmd.Flags().StringArrayVar(set, "set", nil,
 		"change a key of the recipe: `key=value`, or as in lora.r=16 and datasets.0.split=train[:10%]; may be repeated")
+}
+
+// warnOfTrainingKeys names the changes of --set that an evaluation does not use.
+func warnOfTrainingKeys(cmd *cobra.Command, set []string) {
+	for _, change := range set {
+		if key, _, _ := strings.Cut(change, "="); recipe.IsForTraining(key) {
+			cmd.PrintErrf("warning: --set %s does not change the model that is evaluated, because %s is a key for training\n", change, key)
+		}
+	}
 }
 
 // recipeFlags name a recipe, or create one for a data file.

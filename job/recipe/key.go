@@ -53,6 +53,8 @@ type key struct {
 
 	// outsideIdentity means that the key cannot change the trained weights, so it may change when a job is resumed.
 	outsideIdentity bool
+	// trainingOnly means that the key says how weights are trained, and nothing about the data or its scores.
+	trainingOnly bool
 	// remote returns why a server's client may not set the key to its value, or "". nil forbids every value.
 	remote func(s job.Spec) string
 
@@ -73,8 +75,8 @@ var (
 
 func init() { // some rows look up others, so they cannot be the initializer of keys
 	rows := slices.Concat(
-		modelKeys(), methodKeys(), dataKeys(), objectiveKeys(), tokenizationKeys(), batchKeys(), optimizerKeys(),
-		evaluationKeys(), runKeys(), datasetKeys(), graderKeys(),
+		modelKeys(), methodKeys(), dataKeys(), objectiveKeys(), tokenizationKeys(), batchKeys(), forTraining(optimizerKeys()),
+		evaluationKeys(), forTraining(runKeys()), datasetKeys(), graderKeys(),
 	)
 
 	for _, k := range rows {
@@ -89,6 +91,14 @@ func init() { // some rows look up others, so they cannot be the initializer of 
 
 	position := func(k *key) []int { return slices.Concat(k.sectionField.Index, k.field.Index) }
 	slices.SortFunc(keysInFieldOrder, func(a, b *key) int { return slices.Compare(position(a), position(b)) })
+}
+
+// forTraining marks all rows as trainingOnly.
+func forTraining(rows []key) []key {
+	for i := range rows {
+		rows[i].trainingOnly = true
+	}
+	return rows
 }
 
 // findField fills in the part of a row that follows from its name.
@@ -120,6 +130,13 @@ func Keys() []string {
 func Accepts(task tasks.Task, name string) bool { return keysByName[name].accepts(task) }
 
 func (k *key) accepts(task tasks.Task) bool { return k.tasks == nil || slices.Contains(k.tasks, task) }
+
+// IsForTraining reports whether a key, or a method's section, cannot change the evaluation of a trained model.
+func IsForTraining(name string) bool {
+	section, _, _ := strings.Cut(name, ".")
+	k := keysByName[name]
+	return methodOf(section) != "" || (k != nil && k.trainingOnly)
+}
 
 // allTasksBut returns the tasks that are not listed.
 func allTasksBut(others ...tasks.Task) []tasks.Task {

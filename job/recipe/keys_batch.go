@@ -13,11 +13,12 @@ import (
 func batchKeys() []key {
 	return []key{
 		{
-			name:   "lanes",
-			doc:    "[4 or 8](../guides/settings.md#defaults) by model and data, or what `batch_size` needs",
-			choose: chooseLanes,
-			bounds: between(1, job.MaxLanes),
-			remote: anyValue,
+			name:         "lanes",
+			doc:          "[4 or 8](../guides/settings.md#defaults) by model and data, or what `batch_size` needs",
+			choose:       chooseLanes,
+			bounds:       between(1, job.MaxLanes),
+			remote:       anyValue,
+			trainingOnly: true,
 		},
 		{
 			name:   "micro_batch_size",
@@ -28,14 +29,15 @@ func batchKeys() []key {
 			remote: anyValue,
 		},
 		{
-			name:     "batch_size",
-			doc:      "[8 to 32](../guides/settings.md#defaults), chosen from the data",
-			why:      "lanes x micro_batch_size",
-			choose:   chooseBatchSize,
-			bounds:   between(1, unbounded),
-			optional: true,
-			check:    checkBatchSize,
-			remote:   anyValue,
+			name:         "batch_size",
+			doc:          "[8 to 32](../guides/settings.md#defaults), chosen from the data",
+			why:          "lanes x micro_batch_size",
+			choose:       chooseBatchSize,
+			bounds:       between(1, unbounded),
+			optional:     true,
+			check:        checkBatchSize,
+			remote:       anyValue,
+			trainingOnly: true,
 		},
 		{
 			name:    "length_buckets",
@@ -46,11 +48,12 @@ func batchKeys() []key {
 			remote:  anyValue,
 		},
 		{
-			name:     "max_steps",
-			doc:      "0, `num_epochs` decides",
-			bounds:   nonNegative,
-			excludes: "num_epochs",
-			remote:   anyValue,
+			name:         "max_steps",
+			doc:          "0, `num_epochs` decides",
+			bounds:       nonNegative,
+			excludes:     "num_epochs",
+			remote:       anyValue,
+			trainingOnly: true,
 		},
 		{
 			name:     "num_epochs",
@@ -61,7 +64,8 @@ func batchKeys() []key {
 			check: func(r *resolver) string {
 				return when(r.spec.NumEpochs == 0 && r.spec.MaxSteps == 0, "0, and max_steps is 0 too; expected one of the two above 0")
 			},
-			remote: anyValue,
+			remote:       anyValue,
+			trainingOnly: true,
 		},
 		{name: "seed", value: 42, why: "as in transformers", remote: anyValue},
 	}

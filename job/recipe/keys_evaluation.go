@@ -12,11 +12,12 @@ import (
 func evaluationKeys() []key {
 	return []key{
 		{
-			name:   "eval_steps",
-			doc:    "about once per epoch",
-			choose: chooseEvalSteps,
-			bounds: nonNegative,
-			remote: anyValue,
+			name:         "eval_steps",
+			doc:          "about once per epoch",
+			choose:       chooseEvalSteps,
+			bounds:       nonNegative,
+			remote:       anyValue,
+			trainingOnly: true,
 		},
 		{name: "eval_examples", doc: "0, all", bounds: nonNegative, remote: anyValue},
 		{
@@ -27,16 +28,18 @@ func evaluationKeys() []key {
 				return when(r.spec.EarlyStoppingPatience > 0 && !r.spec.LoadBestModelAtEnd,
 					"needs load_best_model_at_end: true; otherwise the last checkpoint is exported, not the best")
 			},
-			remote: anyValue,
+			remote:       anyValue,
+			trainingOnly: true,
 		},
-		{name: "load_best_model_at_end", check: checkLoadBest, remote: anyValue},
+		{name: "load_best_model_at_end", check: checkLoadBest, remote: anyValue, trainingOnly: true},
 		{
-			name:   "max_loss_increase",
-			doc:    "[chosen for the task](../guides/settings.md#defaults), or 0 with `load_best_model_at_end` or over 40 evaluations",
-			choose: chooseMaxLossIncrease,
-			unless: []string{"load_best_model_at_end"},
-			bounds: between(0, 1e6),
-			remote: anyValue,
+			name:         "max_loss_increase",
+			doc:          "[chosen for the task](../guides/settings.md#defaults), or 0 with `load_best_model_at_end` or over 40 evaluations",
+			choose:       chooseMaxLossIncrease,
+			unless:       []string{"load_best_model_at_end"},
+			bounds:       between(0, 1e6),
+			remote:       anyValue,
+			trainingOnly: true,
 		},
 		{
 			name: "metric_for_best_model",
@@ -61,6 +64,7 @@ func evaluationKeys() []key {
 			remote: func(s job.Spec) string {
 				return when(!slices.Contains([]string{"", job.WatchNone, job.WatchGeneral}, s.Watch), namesAPath)
 			},
+			trainingOnly: true,
 		},
 		{
 			name: "watch_points",
@@ -69,6 +73,7 @@ func evaluationKeys() []key {
 			bounds:          between(0, 1000),
 			outsideIdentity: true,
 			remote:          anyValue,
+			trainingOnly:    true,
 		},
 		{
 			name:            "watch_tokens",
@@ -78,6 +83,7 @@ func evaluationKeys() []key {
 			optional:        true,
 			outsideIdentity: true,
 			remote:          anyValue,
+			trainingOnly:    true,
 		},
 		{
 			name:            "watch_limit",
@@ -87,8 +93,9 @@ func evaluationKeys() []key {
 			optional:        true,
 			outsideIdentity: true,
 			remote:          anyValue,
+			trainingOnly:    true,
 		},
-		{name: "probes", doc: "eight short built-in texts", outsideIdentity: true, remote: never},
+		{name: "probes", doc: "eight short built-in texts", outsideIdentity: true, remote: never, trainingOnly: true},
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 
 func methodKeys() []key {
 	own := []key{
-		{name: "method", doc: "required", choices: methodChoices(), check: checkMethodForTask, remote: anyValue},
+		{name: "method", doc: "required", choices: methodChoices(), check: checkMethodForTask, remote: anyValue, trainingOnly: true},
 		{
 			name:     "init_from",
 			complete: func(r *resolver) any { return cmp.Or(r.facts.Adapter.Dir, r.spec.InitFrom) },
@@ -60,7 +60,8 @@ func methodKeys() []key {
 				return when(len(r.spec.UnfrozenParameters) > 0 && r.isNotFull(),
 					"set with method %s; only method full trains the model's own parameters", r.spec.Method)
 			},
-			remote: anyValue,
+			remote:       anyValue,
+			trainingOnly: true,
 		},
 		{
 			name:   "layer_lr_decay",
@@ -71,7 +72,8 @@ func methodKeys() []key {
 				return when(r.spec.LayerLRDecay != 1 && r.isNotFull(),
 					"%v with method %s; only method full trains the model's own layers", r.spec.LayerLRDecay, r.spec.Method)
 			},
-			remote: anyValue,
+			remote:       anyValue,
+			trainingOnly: true,
 		},
 	}
 	return slices.Concat(own, loraKeys(), bottleneckKeys(), promptKeys(), prefixKeys(), ia3Keys())

@@ -50,10 +50,11 @@ func modelKeys() []key {
 			remote: anyValue,
 		},
 		{
-			name:    "gradient_checkpointing",
-			doc:     "false; a local job on the CPU turns it on if it would not fit otherwise",
-			unsaved: true, // a written false forbids that
-			remote:  anyValue,
+			name:         "gradient_checkpointing",
+			doc:          "false; a local job on the CPU turns it on if it would not fit otherwise",
+			unsaved:      true, // a written false forbids that
+			remote:       anyValue,
+			trainingOnly: true,
 		},
 	}
 }

@@ -173,10 +173,11 @@ func checkClassWeights(r *resolver) string {
 func regularizationKeys() []key {
 	return []key{
 		{
-			name:   "token_dropout",
-			bounds: belowOne,
-			tasks:  []tasks.Task{tasks.CausalLM, tasks.Seq2SeqLM, tasks.SeqCls, tasks.MultiLabel, tasks.TokenCls, tasks.Regression},
-			remote: anyValue,
+			name:         "token_dropout",
+			bounds:       belowOne,
+			tasks:        []tasks.Task{tasks.CausalLM, tasks.Seq2SeqLM, tasks.SeqCls, tasks.MultiLabel, tasks.TokenCls, tasks.Regression},
+			remote:       anyValue,
+			trainingOnly: true,
 		},
 		{
 			name:     "mlm_probability",
@@ -188,11 +189,12 @@ func regularizationKeys() []key {
 			remote:   anyValue,
 		},
 		{
-			name:   "neftune_noise_alpha",
-			doc:    "0, no noise",
-			bounds: between(0, 1e6),
-			check:  func(r *resolver) string { return r.checkNoise(r.spec.NeftuneNoiseAlpha) },
-			remote: anyValue,
+			name:         "neftune_noise_alpha",
+			doc:          "0, no noise",
+			bounds:       between(0, 1e6),
+			check:        func(r *resolver) string { return r.checkNoise(r.spec.NeftuneNoiseAlpha) },
+			remote:       anyValue,
+			trainingOnly: true,
 		},
 		{
 			name:   "kl_weight",
@@ -202,9 +204,10 @@ func regularizationKeys() []key {
 				return when(r.spec.KLWeight > 0 && r.spec.ReinitWeights,
 					"%v with reinit_weights; random weights have nothing to forget", r.spec.KLWeight)
 			},
-			tasks:     []tasks.Task{tasks.CausalLM, tasks.Seq2SeqLM},
-			otherwise: "mix the earlier data into datasets instead",
-			remote:    anyValue,
+			tasks:        []tasks.Task{tasks.CausalLM, tasks.Seq2SeqLM},
+			otherwise:    "mix the earlier data into datasets instead",
+			remote:       anyValue,
+			trainingOnly: true,
 		},
 		{
 			name: "kl_texts",
@@ -222,7 +225,8 @@ func regularizationKeys() []key {
 			check: func(r *resolver) string {
 				return when(r.spec.KLTexts > 0 && r.spec.KLWeight == 0, "%d without the KL term; set kl_weight too", r.spec.KLTexts)
 			},
-			remote: anyValue,
+			remote:       anyValue,
+			trainingOnly: true,
 		},
 	}
 }
