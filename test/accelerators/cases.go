@@ -4,11 +4,10 @@ package main
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 
 	"carillon/job"
-	"carillon/job/tasks"
+	"carillon/job/recipe"
 )
 
 // configs are the config.json of the models.
@@ -94,45 +93,55 @@ var sets = map[string][]string{
 	},
 }
 
-// options are the words of a case that change its recipe.
-var options = map[string]func(*job.Spec){
-	"bf16":          func(s *job.Spec) { s.BF16 = true },
-	"flash":         func(s *job.Spec) { s.FlashAttention = true },
-	"4bit":          func(s *job.Spec) { s.LoadIn4Bit = true },
-	"8bit":          func(s *job.Spec) { s.LoadIn8Bit = true },
-	"checkpointing": func(s *job.Spec) { s.GradientCheckpointing = true },
-	"packing":       func(s *job.Spec) { s.SamplePacking = true },
-	"dropout":       func(s *job.Spec) { s.LoRA.LoraDropout, s.NeftuneNoiseAlpha = 0.1, 5 },
-	"kl":            func(s *job.Spec) { s.KLWeight, s.KLTexts = 1, 1 },
-	"classes":       func(s *job.Spec) { s.TaskType, s.Labels = tasks.SeqCls, []string{"no", "yes"} },
-	"q32":           func(s *job.Spec) { s.Compression = "q32" },
-	"8lanes":        func(s *job.Spec) { s.Lanes = 8 },
-	"eval":          func(*job.Spec) {},
-	"generate":      func(*job.Spec) {},
+// options are the words of a case, with the keys that they set in its recipe.
+var options = map[string][]string{
+	"bf16":          {"bf16=true"},
+	"flash":         {"flash_attention=true"},
+	"4bit":          {"load_in_4bit=true"},
+	"8bit":          {"load_in_8bit=true"},
+	"checkpointing": {"gradient_checkpointing=true"},
+	"packing":       {"sample_packing=true"},
+	"dropout":       {"lora.lora_dropout=0.1", "neftune_noise_alpha=5"},
+	"kl":            {"kl_weight=1", "kl_texts=1"},
+	"classes":       {"task_type=seq_cls", "labels=[no, yes]"},
+	"q32":           {"compression=q32"},
+	"8lanes":        {"lanes=8"},
+	"eval":          {},
+	"generate":      {},
 }
 
-// specOf returns a case's recipe, without its base model.
-func specOf(words []string) (job.Spec, error) {
+// methodKeys are the keys that the recipe of a case has for its method.
+var methodKeys = map[string][]string{
+	"lora":   {"lora.r=8", "lora.lora_alpha=16", "lora.lora_dropout=0", "lora.target_modules=all-linear"},
+	"prefix": {"prefix.num_virtual_tokens=20", "prefix.prefix_init=random"},
+}
+
+// specOf returns the job of a case, whose base model is in the directory base.
+func specOf(words []string, base string) (job.Spec, error) {
 	if len(words) < 3 || configs[words[0]] == "" {
 		return job.Spec{}, fmt.Errorf("case %q: want a model, a method and a size, as in %q", words, sets["short"][0])
 	}
-	s := job.Spec{
-		Model:     job.Model{ReinitWeights: true},
-		Tuning:    job.Tuning{Method: words[1]},
-		Batching:  job.Batching{Lanes: 1},
-		AllReduce: job.AllReduce{Compression: "q8"},
-		Placement: job.Placement{Nodes: 1},
-	}
-	s.LoRA, s.Prefix = &job.LoRA{R: 8, LoraAlpha: 16, TargetModules: []string{"all-linear"}}, &job.Prefix{NumVirtualTokens: 20}
+
+	method := words[1]
 	rows, length, _ := strings.Cut(words[2], "x")
-	s.MicroBatchSize, _ = strconv.Atoi(rows) // the model refuses a size of 0
-	s.SequenceLen, _ = strconv.Atoi(length)
-	s.LengthBuckets = []int{s.SequenceLen}
-	for _, word := range words[3:] {
-		if options[word] == nil {
-			return s, fmt.Errorf("case %q: %s is unknown", words, word)
-		}
-		options[word](&s)
+	changes := []string{
+		"reinit_weights=true", "method=" + method, "lanes=1", "micro_batch_size=" + rows, "sequence_len=" + length, "compression=q8",
 	}
-	return s, nil
+	changes = append(changes, methodKeys[method]...)
+
+	for _, word := range words[3:] {
+		keys, ok := options[word]
+		if !ok {
+			return job.Spec{}, fmt.Errorf("case %q: %s is unknown", words, word)
+		}
+		changes = append(changes, keys...)
+	}
+
+	r, err := recipe.New(base, job.Dataset{Path: "unread.jsonl"}).With(changes...)
+	if err != nil {
+		return job.Spec{}, err
+	}
+
+	spec, _, err := recipe.Resolve(r, recipe.Facts{})
+	return spec, err
 }

@@ -75,10 +75,9 @@ func (r *run) generate() (aliased int64, err error) {
 }
 
 func (r *run) load(t *target, words []string) (err error) {
-	if r.spec, err = specOf(words); err != nil {
+	if r.spec, err = specOf(words, t.path(words[0])); err != nil {
 		return err
 	}
-	r.spec.BaseModel = t.path(words[0])
 	if err := errors.Join(tokenizertest.Write(r.spec.BaseModel, "", 257, "</s>"),
 		os.WriteFile(filepath.Join(r.spec.BaseModel, "config.json"), []byte(configs[words[0]]), 0o644)); err != nil {
 		return err
