@@ -14,7 +14,6 @@ import (
 func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choice, error) {
 	o := env.TrainingOptions(j.Threads)
 	o.FlashAttention = j.FlashAttention
-	o.Preallocate = !env.SharesDevices
 	c, err := backend.Choose(ctx, o)
 	if err != nil {
 		return c, err
@@ -22,6 +21,9 @@ func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choi
 	env.Note("backend: " + c.Why)
 	if n := j.processes(); c.Kind == backend.TPU && n > 1 {
 		return c, job.BadInput(fmt.Errorf("%d nodes on this machine; expected 1, because only one process can open its TPU", n))
+	}
+	if n := j.processes(); c.Exclusive && n > 1 {
+		return c, job.BadInput(fmt.Errorf("%d nodes on this machine; expected 1, because the compute mode of its GPU allows one process", n))
 	}
 	c = c.SharedBy(j.processes())
 	if devices := len(c.Devices); j.Lanes < devices {
@@ -31,6 +33,13 @@ func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choi
 		env.Note(advice)
 	}
 	return c, nil
+}
+
+// poolFor returns how many of the usable bytes of a GPU a node preallocates: all, unless its job needs far fewer. The rest is for
+// other programs, such as the server that has started the job.
+func poolFor(p Prediction, usable int64) int64 {
+	const margin = 2_000_000_000
+	return min(usable, 2*max(p.Node.Device(), p.Lost.Device())+margin)
 }
 
 // SpeedAdvice says which key would make a job faster on a kind of device that has bfloat16, or returns "". The factors are those of

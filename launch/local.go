@@ -143,10 +143,6 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ Predic
 		return Prediction{}, nil, err
 	}
 	j.Kind, j.Devices, j.DeviceMemory = choice.Kind, len(choice.Devices), choice.Memory
-	flags = choice.Flags()
-	if p.Spec.RunsPrograms() { // the user's own, on the user's machine
-		flags = append(flags, "--"+node.AllowProgramsFlag)
-	}
 	if j, err = j.OnBackend(); err != nil {
 		return Prediction{}, nil, err
 	}
@@ -156,6 +152,14 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ Predic
 	prediction := fitted.Predict()
 	prediction.platform = choice.Platform()
 	env.Note(prediction.String())
+
+	if choice.Kind == backend.CUDA {
+		choice.Memory = poolFor(prediction, choice.Memory)
+	}
+	flags = choice.Flags()
+	if p.Spec.RunsPrograms() { // the user's own, on the user's machine
+		flags = append(flags, "--"+node.AllowProgramsFlag)
+	}
 	if fitted.GradientCheckpointing && !p.Spec.GradientCheckpointing {
 		env.Note("this machine has too little memory to keep all activations for the backward pass: " +
 			"nodes recompute them, which is slower and gives the same result")

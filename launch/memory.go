@@ -10,6 +10,7 @@ import (
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend"
+	"carillon/model/backend/offload"
 	"carillon/train"
 )
 
@@ -42,9 +43,10 @@ func (n NodeMemory) Device() (sum int64) {
 
 // The memory of a process before it loads a model, measured (docs/guides/memory.md).
 const (
-	nodeBytes        = 330 << 20 // a node with XLA that has compiled its programs
-	goBytes          = 60 << 20  // a node without XLA
-	operationBytes   = 40 << 10  // for each operation of a graph that XLA compiles
+	nodeBytes        = 330 << 20  // a node with XLA that has compiled its programs
+	cudaBytes        = 1000 << 20 // in addition, for CUDA's libraries and XLA's compiler for GPUs
+	goBytes          = 60 << 20   // a node without XLA
+	operationBytes   = 40 << 10   // for each operation of a graph that XLA compiles
 	coordinatorBytes = 60 << 20
 )
 
@@ -57,7 +59,13 @@ func (j MemoryPlan) workspace() int64 {
 }
 
 // least is what a device must hold if all else is offloaded.
-func (j MemoryPlan) least() int64 { return j.Base.Memory.Least + j.workspace() }
+func (j MemoryPlan) least() int64 {
+	least := j.Base.Memory.Least + j.workspace()
+	if j.Kind == backend.CUDA {
+		least += offload.Waste(least)
+	}
+	return least
+}
 
 // fragmentation is the ratio of the memory that XLA allocates to the most that is in use
 // at once. The rest is gaps, and copies in another layout.
@@ -142,7 +150,12 @@ func (j MemoryPlan) programBytes() int64 {
 	if j.Kind == backend.Go {
 		return goBytes
 	}
-	return nodeBytes + operationBytes*int64(j.Base.Memory.Operations)*int64(max(1, len(j.LengthBuckets)))
+
+	bytes := nodeBytes + operationBytes*int64(j.Base.Memory.Operations)*int64(max(1, len(j.LengthBuckets)))
+	if j.Kind == backend.CUDA {
+		bytes += cudaBytes
+	}
+	return bytes
 }
 
 // bf16Weights is the memory of the host's bfloat16 copy of the trained weights.

@@ -16,8 +16,6 @@ type Env struct {
 	Backend string
 	// Devices are the numbers of the GPUs or TPU chips to use; nil: all that pass the device test.
 	Devices []int `json:",omitempty"`
-	// SharesDevices says that another process uses the GPUs, too. A job then takes their memory only as it needs it.
-	SharesDevices bool `json:",omitempty"`
 	// Offline uses only the models, datasets and XLA plugins that are on this machine.
 	Offline bool
 	// AllowPrograms runs the grader programs that a run or a server's client names. Those of the user's own recipe always run.

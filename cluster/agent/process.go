@@ -64,7 +64,7 @@ func (a *Agent) startNode(s NodeStart) (*subprocess.Process, error) {
 func (a *Agent) backendOptions(d Device) backend.Options {
 	opts := a.cfg.Backend
 	opts.Name, opts.ProberEnv, opts.Threads = d.Backend, d.Env, backend.ShareOfCores(len(a.cfg.Devices))
-	opts.RequireXLA, opts.Preallocate = true, true
+	opts.RequireXLA = true
 	return opts
 }
 

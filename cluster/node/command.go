@@ -52,7 +52,6 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 	flags.IntVar(&cfg.Backend.Threads, "threads", 0, "cores for XLA on the CPU, unless the recipe has cpu_threads (default: all)")
 	flags.Var((*backend.DeviceList)(&cfg.Backend.Devices), "use-devices", "the numbers of the devices to use (default: all)")
 	flags.Int64Var(&cfg.Backend.Memory, "device-memory", 0, "bytes of the device's memory to use (default: all)")
-	flags.BoolVar(&cfg.Backend.Preallocate, "preallocate", false, "take the GPUs' memory at the start")
 	flags.StringVar(&cfg.Backend.CacheDir, "plugins", "", "directory for the backend's plugins")
 	flags.BoolVar(&cfg.Backend.Offline, "offline", false, "never download a plugin")
 	flags.BoolVar(&cfg.Backend.Tried, "tried", false, "the parent process has tested the device already")
@@ -76,7 +75,9 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 		id.AddRevoked(strings.FieldsFunc(*revoked, func(r rune) bool { return r == ',' }))
 		cfg.Identity = id
 	}
-	cfg.Backend.Log, cfg.Backend.RequireXLA = cfg.Log, true
+	cfg.Backend.Log = cfg.Log
+	cfg.Backend.RequireXLA = true
+	cfg.Backend.Preallocate = true
 	cfg.Backend.Threads = cmp.Or(cfg.Backend.Threads, backend.ShareOfCores(1))
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 1) // lanes hold one for each core while they are in XLA; heartbeats need one, too
 	if exe, err := os.Executable(); err == nil {

@@ -175,7 +175,8 @@ func (s *sessions) Close() {
 	for _, d := range s.backend.Devices() {
 		if cache := d.Offload(); cache != nil {
 			bytes := cache.Stats()
-			s.log.Info("device memory in bytes", "device", d.Number(), "peak", bytes.Peak, "up", bytes.Up, "down", bytes.Down)
+			s.log.Info("device memory in bytes", "device", d.Number(), "peak", bytes.Peak, "up", bytes.Up, "down", bytes.Down,
+				"compactions", bytes.Compactions)
 			s.log.Info("waits for the device", "device", d.Number(), "programs", bytes.Programs, "downloads", bytes.Downloads)
 		}
 	}

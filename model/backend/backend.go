@@ -46,9 +46,9 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
-	"sync/atomic"
 
 	"carillon/internal/xlaplugin"
+	"carillon/model/backend/nvidia"
 
 	"github.com/gomlx/compute"
 )
@@ -91,7 +91,8 @@ type Options struct {
 	// RequireXLA makes it an error for Auto if this build has XLA and its CPU plugin cannot be installed or opened, or if a
 	// device with a plugin fails its test: an accident must not choose a job's bits.
 	RequireXLA bool
-	// Preallocate takes all usable memory of a GPU at once, unless Memory limits it. It is for a process that has its GPUs alone.
+	// Preallocate takes the usable memory of each GPU at once, as one pool. Otherwise the pool grows in regions that never merge, so
+	// an allocation can fail although much is free (jax-ml/jax#788).
 	Preallocate bool
 
 	Source     xlaplugin.Source // where plugins come from; its Offline is ignored
@@ -132,7 +133,9 @@ type Choice struct {
 	Threads  int    // the cores that XLA uses, if it computes on the host
 	Fallback bool   // Auto would have preferred another: XLA, or a device that the machine has
 
-	preallocate bool // see Options
+	Exclusive bool     // only one process at a time can open the devices
+	Unused    []string // what is wrong with each of the other devices
+	Notes     []string // what the user should know about the devices, such as the memory that other programs hold
 }
 
 // Platform names the kind of backend and of processor, such as "cpu/amd64".
@@ -150,9 +153,20 @@ func (c Choice) DeviceKind() string {
 // SharedBy returns the choice for each of several processes. On a GPU, each needs its own reserve for CUDA's libraries.
 func (c Choice) SharedBy(processes int) Choice {
 	if n := int64(processes); c.Kind == CUDA && n > 1 {
-		c.Memory, c.preallocate = max(c.Memory-(n-1)*gpuReserve, c.Memory/2)/n, false
+		c.Memory = max(c.Memory-(n-1)*nvidia.ProcessBytes, c.Memory/2) / n
 	}
 	return c
+}
+
+// UsableMemory returns how many bytes XLA may use of a GPU's or TPU chip's memory, if no other program uses it.
+func UsableMemory(total float64) float64 { return max(total-nvidia.ProcessBytes, total/2) }
+
+// Driver returns the version of the kernel's driver for a kind of backend, or "" if it has none or does not tell.
+func Driver(kind string) string {
+	if kind != CUDA {
+		return ""
+	}
+	return nvidia.DriverVersion("/")
 }
 
 // Flags returns the flags with which a child process opens exactly this backend.
@@ -164,9 +178,7 @@ func (c Choice) Flags() []string {
 	if c.Threads > 0 {
 		flags = append(flags, "--threads", strconv.Itoa(c.Threads))
 	}
-	if c.preallocate {
-		flags = append(flags, "--preallocate")
-	} else if c.Memory > 0 {
+	if c.Memory > 0 {
 		flags = append(flags, "--device-memory", strconv.FormatInt(c.Memory, 10))
 	}
 	if len(c.Devices) > 0 {
@@ -215,19 +227,15 @@ func Open(ctx context.Context, o Options) (*Backend, error) {
 	if c.Kind == "" {
 		return openHost(ctx, o, reasons)
 	}
-	be, err := openDevice(ctx, o, c)
+	be, err := openDevice(o, c)
 	switch {
 	case err == nil:
-		hasOpenedDevice.Store(true)
 		return be, nil
 	case o.Name != Auto || o.RequireXLA:
 		return nil, fmt.Errorf("open the %s backend: %w", c.Kind, err)
 	}
 	return openHost(ctx, o, append(reasons, notUsed(c.Kind, err)))
 }
-
-// hasOpenedDevice says that this process may hold memory of a GPU, so that its children do not have it alone.
-var hasOpenedDevice atomic.Bool
 
 // Choose returns what Open would open, without opening a device in this process. Other
 // processes on this machine open the same with Choice.Name as their Options.Name, and may

@@ -2,7 +2,8 @@
 
 package backend
 
-import "C" // for export; cgo wants the exported function in a file without C functions
+// #include <sys/types.h>
+import "C" // cgo wants exported functions in a file without C functions
 
 import "unsafe"
 
@@ -22,3 +23,18 @@ func carillonCompile(args unsafe.Pointer) unsafe.Pointer {
 //
 //export carillonDestroy
 func carillonDestroy(args unsafe.Pointer) unsafe.Pointer { return kept.free(args) }
+
+// carillonExecute takes the place of its PJRT_LoadedExecutable_Execute.
+//
+//export carillonExecute
+func carillonExecute(args unsafe.Pointer) unsafe.Pointer {
+	return kept.execute((*executeRequest)(args))
+}
+
+// carillonLog takes what C and C++ code writes to stderr.
+//
+//export carillonLog
+func carillonLog(text *C.char, size C.size_t) C.ssize_t {
+	_, _ = pluginLog.Write(view(text, size)) // nobody could report the error
+	return C.ssize_t(size)
+}

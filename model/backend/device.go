@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"carillon/internal/xlaplugin"
+	"carillon/model/backend/nvidia"
 )
 
 // A device is a kind of accelerator that an XLA plugin drives.
@@ -36,6 +37,7 @@ var cuda = device{
 	env: []setting{
 		{"NVIDIA_TF32_OVERRIDE", "0"},          // no TF32 (10-bit) products in cuBLAS and cuDNN
 		{"CUBLAS_WORKSPACE_CONFIG", ":4096:8"}, // one workspace per stream: cuBLAS needs it for reproducible bits
+		{"PJRT_GPU_ENABLE_ASYNC_DISPATCH", ""}, // a program must have its memory when it is launched: see offload.Allocator
 		{"GOPJRT_CUDA_CHECKS", "0"},            // no search for libraries by go-xla, which would add to XLA_FLAGS
 	},
 	bundle: xlaplugin.CUDA,
@@ -53,7 +55,7 @@ var tpu = device{
 // check returns an error if the machine has such a device, and the pinned plugin cannot run on it.
 func (d device) check(ctx context.Context, o Options) error {
 	if d.kind == CUDA && d.present(o.root) {
-		return o.checkGPUs(ctx)
+		return nvidia.Check(ctx, o.root)
 	}
 	return nil
 }
@@ -112,18 +114,21 @@ func (o Options) prepare(ctx context.Context, d device) (Choice, error) {
 		return Choice{}, err
 	}
 	c := Choice{Kind: d.kind, Name: d.kind + ":" + path, Why: fmt.Sprintf("%s: XLA's plugin %s", d.kind, path)}
-	c.preallocate = d.kind == CUDA && o.Preallocate && o.Memory == 0 && !hasOpenedDevice.Load()
 	if o.Tried {
 		return c, nil
 	}
 	v, err := o.Test(ctx, c.Name)
 	if err != nil {
-		return Choice{}, fmt.Errorf("%w: %w (plugin %s)", ErrDeviceTest, err, path)
+		return Choice{}, fmt.Errorf("%w: %w", ErrDeviceTest, err)
 	}
-	c.Device, c.Devices, c.Memory = v.Device, v.Passed, lesserLimit(v.Memory, o.Memory)
+
+	c.Device = v.Device
+	c.Devices = v.Passed
+	c.Memory = lesserLimit(v.Memory, o.Memory)
+	c.Exclusive = v.Exclusive
 	c.Why = fmt.Sprintf("%s: %d x %s, XLA's plugin %s, tried: within %.0e of the Go backend",
 		d.kind, len(v.Passed), v.Device, path, v.Worst)
-	c.Why = strings.Join(append([]string{c.Why}, v.Failed...), "; ")
+	c.Why = strings.Join(slices.Concat([]string{c.Why}, v.Notes, v.Unused, v.Failed), "; ")
 	return c, nil
 }
 

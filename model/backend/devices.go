@@ -19,16 +19,19 @@ import (
 // c.Memory bytes. log may not be nil.
 func OnDevice(device compute.Backend, c Choice, log *slog.Logger) *Backend {
 	c.Devices = []int{0}
-	return onDevices(c, log, func(int) compute.Backend { return device })
+	return onDevices(c, log, func(int, *offload.Options) compute.Backend { return device })
 }
 
-// onDevices returns the Backend for c.Devices, each with a cache of c.Memory bytes.
-func onDevices(c Choice, log *slog.Logger, backendOf func(number int) compute.Backend) *Backend {
+// onDevices returns the Backend for c.Devices, each with a cache of c.Memory bytes. backendOf returns the backend that has a device,
+// and may change the options of its cache.
+func onDevices(c Choice, log *slog.Logger, backendOf func(number int, o *offload.Options) compute.Backend) *Backend {
 	var all []*Backend
 	for _, number := range c.Devices {
-		cache := offload.New(backendOf(number), number, c.Memory, temporaryBytes, log.With("device", number))
-		all = append(all, &Backend{compute: cache, choice: c, number: number})
+		o := offload.Options{Number: compute.DeviceNum(number), Limit: c.Memory, Log: log.With("device", number), Temporary: temporaryBytes}
+		be := backendOf(number, &o)
+		all = append(all, &Backend{compute: offload.New(be, o), choice: c, number: number})
 	}
+
 	return &Backend{compute: all[0].compute, choice: c, number: all[0].number, devices: all}
 }
 
@@ -113,7 +116,7 @@ func (b *Backend) standIn(o Options) (_ *Backend, err error) {
 	if c.Devices, err = o.usable(o.standIns); err != nil {
 		return nil, err
 	}
-	return onDevices(c, o.Log, func(number int) compute.Backend {
+	return onDevices(c, o.Log, func(number int, _ *offload.Options) compute.Backend {
 		return standin.New(b.compute, o.Memory, temporaryBytes, fault.Of(number))
 	}), nil
 }

@@ -158,7 +158,11 @@ var cudaFlags = []xlaFlag{
 func text(flags []xlaFlag) string {
 	var args []string
 	for _, f := range flags {
-		args = append(args, "--"+f.name+"="+f.value)
+		value := f.value
+		if strings.ContainsAny(value, " \t") { // as in the path of a home directory
+			value = strconv.Quote(value)
+		}
+		args = append(args, "--"+f.name+"="+value)
 	}
 	return strings.Join(args, " ")
 }

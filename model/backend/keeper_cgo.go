@@ -22,11 +22,12 @@ type keeper struct {
 	compiling        atomic.Int64 // number of programs that are being compiled or loaded
 	opening          *client      // the one that go-xla is creating; guarded by openMu
 
-	mu      sync.Mutex // guards the fields below
-	clients map[unsafe.Pointer]*client
-	shared  map[programID]unsafe.Pointer
-	users   map[unsafe.Pointer][]*client // an element for each reference to a shared program
-	foreign []string                     // see MachineDependent
+	mu         sync.Mutex // guards the fields below
+	clients    map[unsafe.Pointer]*client
+	shared     map[programID]unsafe.Pointer
+	users      map[unsafe.Pointer][]*client  // an element for each reference to a shared program
+	allocators map[unsafe.Pointer]*allocator // by device
+	foreign    []string                      // see MachineDependent
 }
 
 // client is a client of a plugin.
@@ -45,7 +46,12 @@ type programID struct {
 }
 
 // kept is the keeper of this process.
-var kept = &keeper{clients: map[unsafe.Pointer]*client{}, shared: map[programID]unsafe.Pointer{}, users: map[unsafe.Pointer][]*client{}}
+var kept = &keeper{
+	clients:    map[unsafe.Pointer]*client{},
+	shared:     map[programID]unsafe.Pointer{},
+	users:      map[unsafe.Pointer][]*client{},
+	allocators: map[unsafe.Pointer]*allocator{},
+}
 
 // Compilations returns how many programs XLA has compiled in this process, and how many it has loaded from the cache.
 func Compilations() (compiled, loaded int) { return int(kept.compiled.Load()), int(kept.loaded.Load()) }
@@ -55,7 +61,7 @@ func IsCompiling() bool { return kept.compiling.Load() > 0 }
 
 // open opens the plugin in a file for c, with go-xla's options and the plugin's. openMu is held.
 func (c *client) open(path, goXLAOptions string, options pjrt.NamedValuesMap) (be *xla.Backend, err error) {
-	if c.plugin, err = openPlugin(path); err == nil && c.onCPU {
+	if c.plugin, err = openPlugin(path, !c.onCPU); err == nil && c.onCPU {
 		err = c.registerKernels()
 	}
 	kept.opening = c
@@ -134,6 +140,33 @@ func (k *keeper) share(id programID, loaded unsafe.Pointer) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.shared[id], k.users[loaded] = loaded, []*client{id.client}
+}
+
+// allocatorOf returns the allocator of one of the client's devices.
+func (c *client) allocatorOf(device *pjrt.Device) *allocator {
+	a := &allocator{plugin: c.plugin, device: handleOf(device), launched: make(chan struct{}, 1)}
+
+	kept.mu.Lock()
+	defer kept.mu.Unlock()
+	kept.allocators[a.device] = a
+	return a
+}
+
+// execute launches a program, and tells its device's allocator. It returns PJRT's error, or nil.
+func (k *keeper) execute(r *executeRequest) unsafe.Pointer {
+	k.mu.Lock()
+	c := k.users[r.loaded][0]
+	a := k.allocators[r.device]
+	k.mu.Unlock()
+
+	failure := c.launch(r)
+	if a != nil {
+		select {
+		case a.launched <- struct{}{}:
+		default:
+		}
+	}
+	return failure
 }
 
 // free frees a program when nobody uses it any more.

@@ -27,7 +27,10 @@ package backend
 // typedef struct { size_t size; void *extensions, *device, *description; } description_args;
 // typedef struct { size_t size; void *extensions, *description; char *kind; size_t kind_size; } kind_args;
 // typedef struct { int64_t value; bool is_set; } statistic;
-// typedef struct { size_t size; void *extensions, *device; int64_t in_use; statistic before[3], limit, after[6]; } memory_args;
+// typedef struct { size_t size; void *extensions, *device; int64_t in_use; statistic before[3], limit, reserved[3],
+// largest_free_block, pool, peak_pool; } memory_args;
+// typedef struct { size_t size; void *extensions, *loaded, *options, *arguments; size_t devices, argument_count; void *outputs,
+// *events, *device; } execute_args;
 //
 // static api *api_of(void *get) { return ((api *(*)(void))get)(); }
 // static void *call(api *a, int function, void *args) { return ((void *(*)(void *))a->functions[function])(args); }
@@ -36,15 +39,19 @@ package backend
 // extern void *carillonCreate(void *args);
 // extern void *carillonCompile(void *args);
 // extern void *carillonDestroy(void *args);
+// extern void *carillonExecute(void *args);
 //
-// // changed returns a copy of an API with Carillon's functions to create a client, to compile, and
-// // to free programs.
-// static api *changed(api *a, int create, int compile, int destroy) {
+// // changed returns a copy of an API with Carillon's functions to create a client, and to compile,
+// // free and run programs.
+// static api *changed(api *a, int create, int compile, int destroy, int execute) {
 //	api *copy = malloc(a->size);
 //	memcpy(copy, a, a->size);
 //	copy->functions[create] = carillonCreate;
 //	copy->functions[compile] = carillonCompile;
 //	copy->functions[destroy] = carillonDestroy;
+//	if (execute >= 0) {
+//		copy->functions[execute] = carillonExecute;
+//	}
 //	return copy;
 // }
 //
@@ -61,6 +68,8 @@ import (
 
 	"github.com/gomlx/go-xla/pjrt"
 
+	"math"
+
 	"carillon/model/backend/kernels"
 )
 
@@ -76,6 +85,7 @@ const (
 	executableSerialize  = 49
 	loadedDestroy        = 50
 	loadedGetExecutable  = 51
+	loadedExecute        = 55
 	deserializeAndLoad   = 56
 )
 
@@ -89,8 +99,8 @@ type plugin struct {
 var plugins = map[string]*plugin{}
 
 // openPlugin makes go-xla use a plugin with the keeper's functions, because go-xla itself cannot keep what it has
-// compiled.
-func openPlugin(path string) (*plugin, error) {
+// compiled. The programs of a device also run through the keeper.
+func openPlugin(path string, forDevice bool) (*plugin, error) {
 	if p, ok := plugins[path]; ok {
 		return p, nil
 	}
@@ -106,7 +116,11 @@ func openPlugin(path string) (*plugin, error) {
 		return nil, fmt.Errorf("it has no %s", pjrt.GetPJRTApiFunctionName)
 	}
 	api := C.api_of(get)
-	hooked := C.changed(api, clientCreate, clientCompile, loadedDestroy)
+	execute := C.int(-1)
+	if forDevice {
+		execute = loadedExecute
+	}
+	hooked := C.changed(api, clientCreate, clientCompile, loadedDestroy, execute)
 	if err := pjrt.RegisterPreloadedPlugin(path, uintptr(unsafe.Pointer(hooked))); err != nil {
 		return nil, err
 	}
@@ -144,6 +158,14 @@ func loadedIn(args unsafe.Pointer) unsafe.Pointer { return (*C.destroy_args)(arg
 
 func (p *plugin) free(args unsafe.Pointer) unsafe.Pointer { return C.call(p.api, loadedDestroy, args) }
 
+// executeRequest holds the arguments of PJRT_LoadedExecutable_Execute.
+type executeRequest C.execute_args
+
+// launch allocates a program's memory and starts it. go-xla then waits for its end.
+func (p *plugin) launch(r *executeRequest) unsafe.Pointer {
+	return C.call(p.api, loadedExecute, unsafe.Pointer(r))
+}
+
 // load answers a request with a serialized program, and reports whether it could.
 func (p *plugin) load(r *compileRequest, data []byte) bool {
 	var pinned runtime.Pinner
@@ -171,7 +193,7 @@ func (p *plugin) serialize(loaded unsafe.Pointer, use func([]byte)) {
 // describe returns a device's model, such as "NVIDIA H100 80GB HBM3", and the bytes that XLA may allocate on it. They
 // are "" and 0 if the plugin does not tell.
 func (p *plugin) describe(device *pjrt.Device) (model string, memory int64) {
-	handle := *field[unsafe.Pointer](device, "cDevice")
+	handle := handleOf(device)
 	if d := (C.description_args{device: handle}); call(p, deviceGetDescription, &d) {
 		if k := (C.kind_args{description: d.description}); call(p, descriptionKind, &k) {
 			model = string(view(k.kind, k.kind_size))
@@ -181,6 +203,26 @@ func (p *plugin) describe(device *pjrt.Device) (model string, memory int64) {
 		memory = int64(m.limit.value)
 	}
 	return model, memory
+}
+
+func handleOf(device *pjrt.Device) unsafe.Pointer { return *field[unsafe.Pointer](device, "cDevice") }
+
+// allocator is XLA's allocator for a GPU. It implements offload.Allocator.
+type allocator struct {
+	plugin   *plugin
+	device   unsafe.Pointer
+	launched chan struct{}
+}
+
+func (a *allocator) Launched() <-chan struct{} { return a.launched }
+
+// Free also counts the memory that the allocator has not taken from the driver yet.
+func (a *allocator) Free() (bytes, largestBlock int64) {
+	m := C.memory_args{device: a.device}
+	if !call(a.plugin, deviceMemoryStats, &m) || !bool(m.largest_free_block.is_set && m.limit.is_set && m.pool.is_set) {
+		return math.MaxInt64, math.MaxInt64
+	}
+	return int64(m.limit.value - m.in_use), int64(max(m.largest_free_block.value, m.limit.value-m.pool.value))
 }
 
 // call calls a function whose arguments begin with their size, and reports whether it has returned no error.

@@ -2,71 +2,95 @@
 
 package backend
 
-// #cgo LDFLAGS: -ldl
-// #include <dlfcn.h>
-// #include <stdlib.h>
-import "C"
-
 import (
 	"cmp"
-	"context"
+	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
-	"unsafe"
 
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/shapes"
 	"github.com/gomlx/go-xla/compute/xla"
 	"github.com/gomlx/go-xla/pjrt"
 	"github.com/gomlx/go-xla/stablehlo"
+
+	"carillon/model/backend/nvidia"
+	"carillon/model/backend/offload"
 )
 
 // noXLA returns nil: this build has XLA.
 func noXLA() error { return nil }
 
 // openDevice opens the plugin in this process.
-func openDevice(ctx context.Context, o Options, c Choice) (*Backend, error) {
+func openDevice(o Options, c Choice) (*Backend, error) {
 	d, _ := deviceOf(c.Kind)
 	path := strings.TrimPrefix(c.Name, c.Kind+":")
+	if c.Devices != nil { // those that have passed the test
+		o.Devices = c.Devices
+	}
+
 	openMu.Lock()
 	defer openMu.Unlock()
+
 	environment := d.settings(o.Threads, path, os.Environ())
 	if err := setEnvironment(environment, o.Log); err != nil {
 		return nil, err
 	}
-	preload(path)
-	var client client
-	options := deviceOptions
+	defer captureXLAErrors()()
+
+	// The user's own plugin may need no libcuda, so its absence counts only if the plugin fails.
+	var gpuOptions string
+	var noDriver error
 	if d.kind == CUDA {
-		gpus, _ := o.visibleGPUs(ctx) // without them the reserve is generous
-		options += cudaOptions(gpus, c.preallocate)
+		c, gpuOptions, noDriver = o.selectGPUs(c, path)
+		if noDriver != nil && !errors.Is(noDriver, nvidia.ErrNoDriver) {
+			return nil, noDriver
+		}
 	}
-	be, err := client.open(path, options, nil)
+
+	var client client
+	be, err := client.open(path, deviceOptions+gpuOptions, nil)
 	if err != nil {
-		return nil, err
+		return nil, cmp.Or(noDriver, pluginLog.explain(err))
 	}
+	pluginLog.take() // XLA has recovered from these
+
 	if be.NumDevices() == 0 {
 		return nil, fmt.Errorf("open %s: it finds no device", path)
 	}
 	multiplyAsOnCUDA(be)
+
+	// The client has the selected GPUs, or else all devices.
+	inClient := c.Devices
+	if gpuOptions == "" {
+		inClient = sequence(be.NumDevices())
+		if c.Devices, err = o.usable(be.NumDevices()); err != nil {
+			return nil, fmt.Errorf("open %s: %w", path, err)
+		}
+	}
+
 	own := *field[*pjrt.Client](be, "client")
-	if c.Devices != nil { // those that have passed the test
-		o.Devices = c.Devices
-	}
-	if c.Devices, err = o.usable(be.NumDevices()); err != nil {
-		return nil, fmt.Errorf("open %s: %w", path, err)
-	}
-	c.Device, c.Memory = be.DeviceDescription(0), o.Memory
+	c.Device = be.DeviceDescription(0)
+	c.Memory = o.Memory
 	for _, number := range slices.Backward(c.Devices) { // the first names them all
-		model, memory := client.describe(own.AddressableDevices()[number])
+		model, memory := client.describe(own.AddressableDevices()[slices.Index(inClient, number)])
 		c.Device = cmp.Or(model, c.Device)
 		c.Memory = lesserLimit(memory, c.Memory)
 	}
 	client.cache = o.programCache(path, fileVersion(path), environment, c.Device, own.PlatformVersion(), Driver(c.Kind), processor())
-	return onDevices(c, o.Log, func(int) compute.Backend { return be }), nil
+
+	return onDevices(c, o.Log, func(number int, cache *offload.Options) compute.Backend {
+		index := slices.Index(inClient, number)
+		cache.Number = compute.DeviceNum(index)
+		cache.Explain = pluginLog.explain
+
+		if gpuOptions != "" && c.Memory > 0 {
+			cache.Allocator = client.allocatorOf(own.AddressableDevices()[index])
+		}
+		return be
+	}), nil
 }
 
 // deviceOptions follow the plugin's path when go-xla opens it: float32 products in full
@@ -106,30 +130,4 @@ func fileVersion(path string) string {
 		return ""
 	}
 	return fmt.Sprint(info.Size(), info.ModTime().UnixNano())
-}
-
-// preloaded are NVIDIA's libraries that others load by name. The dynamic linker does not
-// search the wheels' folders, but it finds libraries that are loaded already.
-var preloaded = []string{
-	"cu13/lib/libcudart.so.13", "cu13/lib/libnvrtc.so.13", "cu13/lib/libcublasLt.so.13", "cu13/lib/libcublas.so.13",
-	"cu13/lib/libnvJitLink.so.13", "cu13/lib/libcusparse.so.12", "cu13/lib/libcusolver.so.12", "cu13/lib/libcufft.so.12",
-	"nccl/lib/libnccl.so.2", "cudnn/lib/libcudnn.so.9",
-}
-
-// preload loads the libraries beside the plugin. It ignores those that are missing or do
-// not load: the plugin searches too.
-func preload(plugin string) {
-	dir := nvidiaDir(plugin)
-	if dir == "" {
-		return
-	}
-	for _, file := range preloaded {
-		path := filepath.Join(dir, file)
-		if _, err := os.Stat(path); err != nil {
-			continue
-		}
-		name := C.CString(path)
-		C.dlopen(name, C.RTLD_NOW|C.RTLD_LOCAL)
-		C.free(unsafe.Pointer(name))
-	}
 }

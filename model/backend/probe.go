@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -52,9 +53,11 @@ func probeWith(ctx context.Context, args []string, stdin io.Reader, stdout, stde
 func probe(ctx context.Context, o Options, runReference trialFunc) (TestResult, error) {
 	be, err := Open(ctx, o)
 	if err != nil {
-		return TestResult{}, err
+		return TestResult{}, cmp.Or(errors.Unwrap(err), err) // the parent names the backend
 	}
-	result := TestResult{Device: cmp.Or(be.choice.Device, be.Kind()), Memory: be.choice.Memory}
+	c := be.choice
+	result := TestResult{Device: cmp.Or(c.Device, c.Kind), Memory: c.Memory, Exclusive: c.Exclusive, Unused: c.Unused, Notes: c.Notes}
+
 	if o.FlashAttention {
 		for _, device := range be.Devices() {
 			if err := tryFlashAttention(device.Compute()); err != nil {

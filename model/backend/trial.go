@@ -27,6 +27,11 @@ type TestResult struct {
 	Passed []int    `json:"passed"`           // the numbers of the devices that may be used
 	Failed []string `json:"failed,omitempty"` // what is wrong with each of the others
 	Worst  float64  `json:"worst"`            // the largest difference from the Go backend, relative to the largest value of its tensor
+
+	// These are as in Choice.
+	Exclusive bool     `json:"exclusive,omitempty"`
+	Unused    []string `json:"unused,omitempty"`
+	Notes     []string `json:"notes,omitempty"`
 }
 
 // Test checks the backend with a Choice.Name in a separate process, which may crash or hang. It

@@ -18,7 +18,7 @@ import (
 func openCPU(context.Context, Options) (*Backend, error) { return nil, noXLA() }
 
 // openDevice returns the same.
-func openDevice(context.Context, Options, Choice) (*Backend, error) { return nil, noXLA() }
+func openDevice(Options, Choice) (*Backend, error) { return nil, noXLA() }
 
 func temporaryBytes(compute.Executable) int64 { return 0 }
 

@@ -25,7 +25,7 @@ func (q *Queue) scratchDir() string { return filepath.Join(q.Dir, "tmp") }
 // newWorker returns a worker for a job or a file. The caller removes its TempDir.
 func (q *Queue) newWorker(id string, r Request, memory int64) (w carillon.Worker, err error) {
 	w = carillon.Worker{Env: q.Env, MaxMemory: memory, MaxDisk: q.JobDisk, MaxSpill: minSpill, MaxClasses: maxClasses}
-	w.Env.OnEvent, w.Env.SharesDevices = nil, true
+	w.Env.OnEvent = nil
 	for _, f := range q.Files() {
 		if f.ID == r.TrainingFile || f.ID == r.ValidationFile {
 			w.MaxSpill += spillFactor * f.Bytes

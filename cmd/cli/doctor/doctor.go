@@ -27,6 +27,7 @@ import (
 	"carillon/internal/hostmemory"
 	"carillon/job"
 	"carillon/model/backend"
+	"carillon/model/backend/nvidia"
 )
 
 // Line is a line of the report: a fact, or the result of a check.
@@ -133,7 +134,7 @@ func passed(r backend.TestResult) string {
 
 // describeGPUs shows each GPU that nvidia-smi knows.
 func (d *doctor) describeGPUs(ctx context.Context) {
-	gpus, err := backend.GPUs(ctx)
+	gpus, err := nvidia.List(ctx)
 	if err != nil {
 		d.say("GPU", err.Error())
 	}

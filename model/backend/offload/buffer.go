@@ -75,7 +75,11 @@ func (b *buffer) ToFlatData(flat any) error {
 
 // In the methods below, d.mu is held.
 
-func (d *Device) fits(bytes int64) bool { return d.budget.bytes == 0 || d.used+bytes <= d.budget.bytes }
+// hasRoom reports whether that many more bytes are within the budget, and a contiguous block is free.
+func (d *Device) hasRoom(bytes, block int64) bool {
+	withinBudget := d.budget.bytes == 0 || d.used+bytes <= d.budget.bytes
+	return withinBudget && d.hasBlock(block)
+}
 
 func (d *Device) reserve(bytes int64) {
 	d.used += bytes
@@ -90,15 +94,21 @@ func (d *Device) load(b *buffer, upTo role) error {
 	if b.host == nil {
 		return errFinalized
 	}
-	if err := d.makeRoom(b.size(), upTo); err != nil {
+	if err := d.makeRoom(b.size(), b.size(), upTo); err != nil {
 		return err
 	}
-	onDevice, err := d.Backend.BufferFromFlatData(d.number, b.host(), b.shape)
-	if err == nil {
-		d.stats.Up += b.size()
-		d.admit(b, onDevice)
+	if err := d.checkFree(b.size(), b.size()); err != nil {
+		return err
 	}
-	return err
+
+	onDevice, err := d.Backend.BufferFromFlatData(d.options.Number, b.host(), b.shape)
+	if err != nil {
+		return d.explain(err)
+	}
+
+	d.stats.Up += b.size()
+	d.admit(b, onDevice)
+	return nil
 }
 
 // admit notes that a buffer is on the device.
@@ -109,9 +119,9 @@ func (d *Device) admit(b *buffer, onDevice compute.Buffer) {
 	d.reserve(b.size())
 }
 
-// makeRoom evicts buffers up to a role, until that many more bytes fit or no such buffer is left.
-func (d *Device) makeRoom(bytes int64, upTo role) error {
-	for !d.fits(bytes) {
+// makeRoom evicts buffers up to a role, until hasRoom is true or no such buffer is left.
+func (d *Device) makeRoom(bytes, block int64, upTo role) error {
+	for !d.hasRoom(bytes, block) {
 		b := d.victim(upTo)
 		if b == nil {
 			break
@@ -159,7 +169,7 @@ func (d *Device) evict(b *buffer) error {
 func (d *Device) download(b *buffer, flat any) error {
 	d.stats.Down += b.size()
 	d.stats.Downloads++
-	return b.onDevice.ToFlatData(flat)
+	return d.explain(b.onDevice.ToFlatData(flat))
 }
 
 // release frees the device's copy, if there is one.

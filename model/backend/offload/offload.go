@@ -11,11 +11,12 @@
 //     this keeps the same blocks on the device, and streams the others.
 //  3. Other results, the oldest first.
 //
-// While a program runs, the inputs of the next one are uploaded (Prefetch).
+// Eviction goes on until the room is contiguous. If the program's own inputs are in the way, they are evicted too, and uploaded
+// again side by side. While a program runs, the inputs of the next one are uploaded (Prefetch).
 //
 // # Failure
 //
-// If the device is out of memory although the buffers should fit, because of fragmentation or another process, the
+// If the device is out of memory although the buffers should fit, for example because of another process, the
 // Device uses less for a while, and tries again. It returns the error only when nothing is left to evict. A program
 // with donated inputs is never repeated here: see ErrDonationLost.
 //
@@ -41,9 +42,7 @@ import (
 // program at a time.
 type Device struct {
 	compute.Backend
-	number    compute.DeviceNum // in Backend; callers call it 0
-	temporary func(compute.Executable) int64
-	log       *slog.Logger
+	options Options
 
 	running sync.Mutex // held while a program runs
 
@@ -54,6 +53,8 @@ type Device struct {
 	next     []*buffer // see Prefetch
 	clock    uint64    // counts the uses of buffers
 	stats    Stats
+
+	largestBlock int64 // of the empty device, in bytes; 0 until a larger one was wanted
 
 	users   atomic.Int64 // see Use
 	staging staging      // see Read
@@ -78,19 +79,38 @@ type Stats struct {
 	Peak                int64 // the maximum of Used, including the temporary memory of programs
 	Budget              int64 // bytes that may be in use now; 0: any
 	Programs, Downloads int64
+	Compactions         int64 // how often all buffers were evicted because of fragmentation
 }
 
 // headroom is the part of a device's memory, 1/32, that is left for alignment and the programs' code.
 const headroom = 32
 
-// New returns a device of be with a limit on its memory, in bytes; 0 means that it is not known. temporary returns the bytes that a
-// program of be needs besides its inputs and outputs. log gets a warning if less memory is usable.
-func New(be compute.Backend, number int, limit int64, temporary func(compute.Executable) int64, log *slog.Logger) *Device {
-	limit -= limit / headroom
-	return &Device{
-		Backend: be, number: compute.DeviceNum(number), temporary: temporary, log: log, budget: budget{bytes: limit, limit: limit},
-		resident: map[*buffer]bool{},
+// Options describe a device of a backend.
+type Options struct {
+	Number compute.DeviceNum // in the backend; the Device's callers call it 0
+	Limit  int64             // bytes of memory; 0 means that it is not known
+	Log    *slog.Logger      // gets a warning if less memory is usable
+
+	// Temporary returns the bytes that a program of the backend needs besides its inputs and outputs.
+	Temporary func(compute.Executable) int64
+	// Allocator is nil if all free memory can be used for any allocation.
+	Allocator Allocator
+	// Explain adds the cause and the fix to an error of the backend. It may be nil.
+	Explain func(error) error
+}
+
+// New returns a device of be.
+func New(be compute.Backend, o Options) *Device {
+	limit := o.Limit - o.Limit/headroom
+	return &Device{Backend: be, options: o, budget: budget{bytes: limit, limit: limit}, resident: map[*buffer]bool{}}
+}
+
+// explain returns an error of the backend with its cause, or nil for nil.
+func (d *Device) explain(err error) error {
+	if err == nil || d.options.Explain == nil {
+		return err
 	}
+	return d.options.Explain(err)
 }
 
 // Stats returns the counters.
@@ -121,11 +141,34 @@ func (d *Device) NewSharedBuffer(compute.DeviceNum, shapes.Shape) (compute.Buffe
 
 // BufferFromFlatData implements compute.Backend. It does not keep flat.
 func (d *Device) BufferFromFlatData(_ compute.DeviceNum, flat any, shape shapes.Shape) (compute.Buffer, error) {
+	b := &buffer{device: d, shape: shape, role: working, host: func() any { return flat }}
+	return b, d.upload(b, func() { b.host = nil })
+}
+
+// upload brings a buffer to the device, and calls done before the buffer can be evicted again.
+func (d *Device) upload(b *buffer, done func()) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	b := &buffer{device: d, shape: shape, role: working, host: func() any { return flat }}
-	defer func() { b.host = nil }()
-	return b, d.retry(b.size(), func() error { return d.load(b, working) })
+	defer done()
+
+	if b.onDevice != nil {
+		return nil
+	}
+	if err := d.makeRoom(b.size(), b.size(), working); err != nil {
+		return err
+	}
+
+	if !d.hasBlock(b.size()) { // a running program is in the way, or XLA has not freed the evicted buffers yet
+		d.mu.Unlock()
+		d.running.Lock()
+		defer d.running.Unlock()
+		d.mu.Lock()
+
+		if err := d.compact(b.size()); err != nil {
+			return err
+		}
+	}
+	return d.retry(b.size(), func() error { return d.load(b, working) })
 }
 
 // Weights returns a buffer for weights that the host keeps. They are uploaded whenever a program needs them and the device
@@ -139,7 +182,7 @@ func (d *Device) Move(flat any, shape shapes.Shape) compute.Buffer {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	b := &buffer{device: d, shape: shape, role: weights, host: func() any { return flat }}
-	if d.fits(b.size()) && d.load(b, none) == nil { // after an error they are uploaded for their first program, or fail there
+	if d.hasRoom(b.size(), b.size()) && d.load(b, none) == nil { // after an error they are uploaded for their first program, or fail there
 		b.host = nil
 	}
 	return b
@@ -162,11 +205,7 @@ func (d *Device) Prefetch(all []compute.Buffer) {
 }
 
 // Load brings a buffer to the device now.
-func (d *Device) Load(b compute.Buffer) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.retry(b.(*buffer).size(), func() error { return d.load(b.(*buffer), working) })
-}
+func (d *Device) Load(b compute.Buffer) error { return d.upload(b.(*buffer), func() {}) }
 
 // Holds reports whether a buffer is on the device now.
 func (d *Device) Holds(b compute.Buffer) bool {
@@ -187,7 +226,7 @@ func (d *Device) retry(need int64, attempt func() error) error {
 				"use fewer or shorter texts in a batch, or a device with more memory: %w", humanize.Bytes(uint64(need)), err)
 		}
 		d.budget.lower(d.used)
-		d.log.Warn("the device ran out of memory earlier than expected; offloading more buffers to the host", "usable",
+		d.options.Log.Warn("the device ran out of memory earlier than expected; offloading more buffers to the host", "usable",
 			humanize.Bytes(uint64(d.budget.bytes)))
 		if _, ok := err.(afterDonation); ok {
 			return fmt.Errorf("%w: %w", ErrDonationLost, err)

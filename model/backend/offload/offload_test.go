@@ -39,8 +39,11 @@ type chain struct {
 func newChain(t *testing.T, has, believed int64) *chain {
 	c, none := &chain{}, func(compute.Executable) int64 { return 0 }
 	device := standin.New(backendtest.Go(t).Compute(), has*unit+unit/2, none, standin.Fault{})
-	c.Device = offload.New(device, 0, believed*unit+believed*unit/30, none,
-		slog.New(slog.NewTextHandler(&c.log, nil)))
+	c.Device = offload.New(device, offload.Options{
+		Limit:     believed*unit + believed*unit/30,
+		Log:       slog.New(slog.NewTextHandler(&c.log, nil)),
+		Temporary: none,
+	})
 	c.programs = backend.NewPrograms(c.Device)
 	for i := range 10 {
 		c.weights = append(c.weights, c.Move(filled(float32(i)), vector))
@@ -164,11 +167,12 @@ func TestTheBudgetRecoversFromAFailedAllocation(t *testing.T) {
 
 func TestFailedAllocationsOfLibrariesAreRecognized(t *testing.T) {
 	for text, want := range map[string]bool{
-		"PJRT error (code=8): Failed to allocate 1GiB":         true,
-		"cublas error: CUBLAS_STATUS_ALLOC_FAILED":             true,
-		"CUDNN_STATUS_INTERNAL_ERROR_DEVICE_ALLOCATION_FAILED": true,
-		"CUDA_ERROR_OUT_OF_MEMORY":                             true,
-		"CUBLAS_STATUS_EXECUTION_FAILED":                       false,
+		"PJRT error (code=8): Failed to allocate 1GiB":                         true,
+		"PJRT error (code=8): Out of memory while trying to allocate 54.00MiB": true,
+		"cublas error: CUBLAS_STATUS_ALLOC_FAILED":                             true,
+		"CUDNN_STATUS_INTERNAL_ERROR_DEVICE_ALLOCATION_FAILED":                 true,
+		"CUDA_ERROR_OUT_OF_MEMORY":                                             true,
+		"CUBLAS_STATUS_EXECUTION_FAILED":                                       false,
 	} {
 		if offload.IsOutOfMemory(errors.New(text)) != want {
 			t.Errorf("%s: want %t", text, want)

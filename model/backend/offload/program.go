@@ -19,11 +19,12 @@ type builder struct {
 func (b builder) Compile() (compute.Executable, error) {
 	x, err := b.Builder.Compile()
 	if err != nil {
-		return nil, err
+		return nil, b.device.explain(err)
 	}
-	p := &program{Executable: x, device: b.device, bytes: b.device.temporary(x)}
+
+	p := &program{Executable: x, device: b.device, allocations: []int64{b.device.options.Temporary(x)}}
 	for _, shape := range x.Outputs() {
-		p.bytes += int64(shape.ByteSize())
+		p.allocations = append(p.allocations, int64(shape.ByteSize()))
 	}
 	return p, nil
 }
@@ -31,8 +32,8 @@ func (b builder) Compile() (compute.Executable, error) {
 // program is an executable that makes room for itself.
 type program struct {
 	compute.Executable
-	device *Device
-	bytes  int64 // of its outputs and its temporary memory
+	device      *Device
+	allocations []int64 // the bytes of its temporary memory, and of each output
 }
 
 // Unwrap returns the backend's own executable.
@@ -47,14 +48,22 @@ func (p *program) Execute(inputs []compute.Buffer, donate []bool, _ compute.Devi
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	defer d.pin(in)()
-	c := call{program: p, in: in, donate: donate, bytes: p.bytes}
+
+	c := call{program: p, in: in, donate: donate, allocations: slices.Clone(p.allocations)}
 	var inputBytes int64
 	for i, b := range in {
 		inputBytes += b.size()
-		if donate != nil && donate[i] {
-			c.bytes -= b.size()
+
+		if donate != nil && donate[i] { // an output of its size takes its memory
+			if j := slices.Index(c.allocations[1:], b.size()); j >= 0 {
+				c.allocations[1+j] = 0
+			}
 		}
 	}
+	for _, size := range c.allocations {
+		c.bytes += size
+	}
+
 	err = d.retry(inputBytes+c.bytes, func() error {
 		outputs, err = c.attempt()
 		return err
@@ -74,7 +83,9 @@ type call struct {
 	program *program
 	in      []*buffer
 	donate  []bool
-	bytes   int64 // that it needs besides its inputs
+
+	allocations []int64 // that it makes, in bytes
+	bytes       int64   // their sum
 }
 
 // pin keeps buffers from being evicted, until unpin is called.
@@ -91,18 +102,69 @@ func (d *Device) pin(all []*buffer) (unpin func()) {
 	}
 }
 
-// attempt brings the inputs to the device, and runs the program.
-func (c call) attempt() ([]compute.Buffer, error) {
-	d, onDevice := c.program.device, make([]compute.Buffer, len(c.in))
-	for i, b := range c.in {
-		if err := d.load(b, working); err != nil {
-			return nil, err
-		}
-		onDevice[i] = b.onDevice
+// prepare brings the inputs to the device, and makes room for the rest.
+func (c call) prepare() error {
+	d := c.program.device
+
+	placed, err := c.place()
+	if err != nil || placed {
+		return err
 	}
-	if err := d.makeRoom(c.bytes, working); err != nil {
+
+	all := slices.Clone(c.allocations)
+	for _, b := range c.in {
+		all = append(all, b.size())
+	}
+	if err := d.compact(blockFor(all...)); err != nil {
+		return err
+	}
+
+	for _, b := range c.in {
+		if err := d.load(b, none); err != nil {
+			return err
+		}
+	}
+	return d.checkFree(c.bytes, slices.Max(c.allocations))
+}
+
+// place is prepare without moving the inputs that are on the device. It returns false if they are in the way.
+func (c call) place() (bool, error) {
+	d := c.program.device
+
+	for _, b := range c.in {
+		if b.onDevice != nil {
+			continue
+		}
+		if err := d.makeRoom(b.size(), b.size(), working); err != nil {
+			return false, err
+		}
+		if !d.hasBlock(b.size()) {
+			return false, nil
+		}
+		if err := d.load(b, none); err != nil {
+			return false, err
+		}
+	}
+
+	block := blockFor(c.allocations...)
+	if err := d.makeRoom(c.bytes, block, working); err != nil {
+		return false, err
+	}
+	return d.hasBlock(block), nil
+}
+
+// attempt runs the program once.
+func (c call) attempt() ([]compute.Buffer, error) {
+	d := c.program.device
+	if err := c.prepare(); err != nil {
 		return nil, err
 	}
+
+	onDevice := make([]compute.Buffer, len(c.in))
+	for i, b := range c.in {
+		onDevice[i] = b.onDevice
+	}
+
 	outputs, err := c.run(onDevice)
 	if err != nil && slices.Contains(c.donate, true) {
 		return nil, afterDonation{err}
@@ -126,29 +188,62 @@ func (c call) attempt() ([]compute.Buffer, error) {
 	return outputs, nil
 }
 
-// run runs the program, and prefetches meanwhile. It gives up d.mu for that time.
+// run runs the program, and prefetches meanwhile. It gives up d.mu from when the program has its memory, which an upload could
+// otherwise take.
 func (c call) run(inputs []compute.Buffer) ([]compute.Buffer, error) {
 	d := c.program.device
 	d.reserve(c.bytes)
 	defer d.reserve(-c.bytes)
-	d.mu.Unlock()
-	defer d.mu.Lock()
+
+	ended := make(chan struct{})
 	var prefetching sync.WaitGroup
-	prefetching.Go(d.prefetch)
-	defer prefetching.Wait()
-	return c.program.Executable.Execute(inputs, c.donate, d.number)
+	prefetching.Go(func() {
+		d.awaitLaunch(ended)
+		d.prefetch()
+		d.mu.Unlock()
+	})
+
+	defer func() {
+		close(ended)
+		prefetching.Wait()
+		d.mu.Lock()
+	}()
+
+	outputs, err := c.program.Executable.Execute(inputs, c.donate, d.options.Number)
+	return outputs, d.explain(err)
+}
+
+// awaitLaunch waits until the running program has allocated its memory, or has ended.
+func (d *Device) awaitLaunch(ended <-chan struct{}) {
+	if d.options.Allocator == nil {
+		return
+	}
+
+	launched := d.options.Allocator.Launched()
+	select {
+	case <-launched:
+	case <-ended:
+		select {
+		case <-launched: // so that the next program does not receive it
+		default:
+		}
+	}
 }
 
 // prefetch loads the next buffers, as far as parked results and weights can make room. It stops at an error, which
-// the program that needs the buffer will get again.
+// the program that needs the buffer will get again. d.mu is held.
 func (d *Device) prefetch() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
 	next := d.next
 	d.next = nil
 	defer d.pin(next)()
+
 	for _, b := range next {
-		if b.onDevice == nil && (d.makeRoom(b.size(), weights) != nil || !d.fits(b.size()) || d.load(b, none) != nil) {
+		if b.onDevice != nil {
+			continue
+		}
+
+		size := b.size()
+		if d.makeRoom(size, size, weights) != nil || !d.hasRoom(size, size) || d.load(b, none) != nil {
 			return
 		}
 	}

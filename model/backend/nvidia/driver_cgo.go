@@ -1,0 +1,171 @@
+//go:build cgo && linux
+
+package nvidia
+
+// #include <dlfcn.h>
+// #include <stddef.h>
+//
+// // These call the functions of the CUDA Driver API, by their signatures: https://docs.nvidia.com/cuda/cuda-driver-api/
+// static int call_i(void *f, int a) { return ((int (*)(int))f)(a); }
+// static int call_p(void *f, void *a) { return ((int (*)(void *))f)(a); }
+// static int call_ip(void *f, int a, void *b) { return ((int (*)(int, void *))f)(a, b); }
+// static int call_pi(void *f, void *a, int b) { return ((int (*)(void *, int))f)(a, b); }
+// static int call_pp(void *f, void *a, void *b) { return ((int (*)(void *, void *))f)(a, b); }
+// static int call_pii(void *f, void *a, int b, int c) { return ((int (*)(void *, int, int))f)(a, b, c); }
+import "C"
+
+import (
+	"errors"
+	"fmt"
+	"runtime"
+	"slices"
+	"unsafe"
+)
+
+// Values of CUdevice_attribute and CUcomputemode.
+const (
+	attributeKernelExecTimeout = 17
+	attributeComputeMode       = 20
+	attributeCapabilityMajor   = 75
+	attributeCapabilityMinor   = 76
+
+	computeModeExclusiveProcess = 3
+)
+
+// ErrNoDriver is in the chain of the error of Survey if libcuda cannot be loaded.
+var ErrNoDriver = errors.New("cannot load NVIDIA's driver")
+
+// driver is libcuda.
+type driver struct{ library }
+
+// Survey asks the driver about the GPUs with some numbers; nil means all that this process sees. It creates a CUDA context on each
+// for a moment, because the driver reports the free memory only to a context.
+func Survey(numbers []int) (Machine, error) {
+	libcuda, err := open("libcuda.so.1", C.RTLD_NOW)
+	if err != nil {
+		return Machine{}, WithFix(fmt.Errorf("%w: %w", ErrNoDriver, err))
+	}
+	d := driver{libcuda}
+
+	var version, count C.int
+	if err := d.call("cuInit", func(f unsafe.Pointer) C.int { return C.call_i(f, 0) }); err != nil {
+		return Machine{}, err
+	}
+	if err := d.get("cuDriverGetVersion", &version); err != nil {
+		return Machine{}, err
+	}
+	if err := d.get("cuDeviceGetCount", &count); err != nil {
+		return Machine{}, err
+	}
+
+	if len(numbers) > 0 && slices.Max(numbers) >= int(count) {
+		return Machine{}, fmt.Errorf("device %d does not exist; CUDA finds %d", slices.Max(numbers), count)
+	}
+
+	m := Machine{CUDAVersion: int(version)}
+	for number := range int(count) {
+		if len(numbers) == 0 || slices.Contains(numbers, number) {
+			g := GPU{Number: number}
+			g.Err = d.describe(&g)
+			m.GPUs = append(m.GPUs, g)
+		}
+	}
+	return m, nil
+}
+
+// describe fills in the GPU with g's number.
+func (d driver) describe(g *GPU) error {
+	var device C.int
+	err := d.call("cuDeviceGet", func(f unsafe.Pointer) C.int { return C.call_pi(f, unsafe.Pointer(&device), C.int(g.Number)) })
+	if err != nil {
+		return err
+	}
+
+	var name [256]C.char
+	err = d.call("cuDeviceGetName", func(f unsafe.Pointer) C.int { return C.call_pii(f, unsafe.Pointer(&name), C.int(len(name)), device) })
+	if err != nil {
+		return err
+	}
+	g.Name = C.GoString(&name[0])
+
+	values := map[C.int]int{}
+	for _, attribute := range []C.int{attributeKernelExecTimeout, attributeComputeMode, attributeCapabilityMajor, attributeCapabilityMinor} {
+		var value C.int
+		err := d.call("cuDeviceGetAttribute", func(f unsafe.Pointer) C.int { return C.call_pii(f, unsafe.Pointer(&value), attribute, device) })
+		if err != nil {
+			return err
+		}
+		values[attribute] = int(value)
+	}
+	g.Capability = float64(10*values[attributeCapabilityMajor]+values[attributeCapabilityMinor]) / 10
+	g.Exclusive = values[attributeComputeMode] == computeModeExclusiveProcess
+	g.Watchdog = values[attributeKernelExecTimeout] != 0
+
+	g.Free, g.Total, err = d.memory(device)
+	return err
+}
+
+// memory returns the free and the total bytes of a device.
+func (d driver) memory(device C.int) (free, total int64, err error) {
+	runtime.LockOSThread() // a context is current for a thread
+	defer runtime.UnlockOSThread()
+
+	var context unsafe.Pointer
+	err = d.call("cuDevicePrimaryCtxRetain", func(f unsafe.Pointer) C.int { return C.call_pi(f, unsafe.Pointer(&context), device) })
+	if err != nil {
+		return 0, 0, err
+	}
+	defer d.call("cuDevicePrimaryCtxRelease_v2", func(f unsafe.Pointer) C.int { return C.call_i(f, device) })
+
+	// XLA remembers which context it has made current for a thread, so the thread must get that one back.
+	var previous unsafe.Pointer
+	if err := d.call("cuCtxGetCurrent", func(f unsafe.Pointer) C.int { return C.call_p(f, unsafe.Pointer(&previous)) }); err != nil {
+		return 0, 0, err
+	}
+	if err := d.setCurrent(context); err != nil {
+		return 0, 0, err
+	}
+	defer d.setCurrent(previous)
+
+	var freeBytes, totalBytes C.size_t
+	err = d.call("cuMemGetInfo_v2", func(f unsafe.Pointer) C.int {
+		return C.call_pp(f, unsafe.Pointer(&freeBytes), unsafe.Pointer(&totalBytes))
+	})
+	return int64(freeBytes), int64(totalBytes), err
+}
+
+func (d driver) setCurrent(context unsafe.Pointer) error {
+	return d.call("cuCtxSetCurrent", func(f unsafe.Pointer) C.int { return C.call_p(f, context) })
+}
+
+// get calls a function whose only argument is its result.
+func (d driver) get(name string, result *C.int) error {
+	return d.call(name, func(f unsafe.Pointer) C.int { return C.call_p(f, unsafe.Pointer(result)) })
+}
+
+// call passes the driver's function with a name to with, and turns the CUresult into an error with its fix.
+func (d driver) call(name string, with func(function unsafe.Pointer) C.int) error {
+	function := d.symbol(name)
+	if function == nil {
+		return fmt.Errorf("NVIDIA's driver has no function %s; upgrade it", name)
+	}
+
+	if result := with(function); result != 0 {
+		return WithFix(fmt.Errorf("%s has failed with %s", name, d.errorName(result)))
+	}
+	return nil
+}
+
+// errorName returns the name of a CUresult, such as CUDA_ERROR_OUT_OF_MEMORY.
+func (d driver) errorName(result C.int) string {
+	const stubLibrary = 34 // every function of the stub fails, also the one that names errors
+	if result == stubLibrary {
+		return "CUDA_ERROR_STUB_LIBRARY"
+	}
+
+	var name *C.char
+	if f := d.symbol("cuGetErrorName"); f == nil || C.call_ip(f, result, unsafe.Pointer(&name)) != 0 {
+		return fmt.Sprint("error ", result)
+	}
+	return C.GoString(name)
+}

@@ -1,0 +1,91 @@
+//go:build cgo && linux
+
+package nvidia
+
+// #cgo LDFLAGS: -ldl
+// #include <dlfcn.h>
+// #include <stdlib.h>
+import "C"
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"runtime"
+	"unsafe"
+)
+
+// libraries are those of NVIDIA's wheels that XLA, or another of them, loads by name. Each comes after those that it links to.
+// Carillon's programs need none of cuFFT, cuSOLVER and cuSPARSE.
+var libraries = []string{
+	"cu13/lib/libcudart.so.13",
+	"cu13/lib/libnvrtc-builtins.so.13.*", // NVRTC loads it for each compilation, and has no search path of its own
+	"cu13/lib/libnvrtc.so.13",
+	"cu13/lib/libnvJitLink.so.13",
+	"cu13/lib/libcublasLt.so.13",
+	"cu13/lib/libcublas.so.13",
+	"nccl/lib/libnccl.so.2",
+	"cudnn/lib/libcudnn_graph.so.9",
+	"cudnn/lib/libcudnn_ops.so.9",
+	"cudnn/lib/libcudnn_*.so.9",
+	"cudnn/lib/libcudnn.so.9",
+}
+
+// Preload loads the libraries in dir, the directory "nvidia" of the wheels. The dynamic loader searches LD_LIBRARY_PATH before
+// a library's own search path, but before both it takes a library that is loaded already. So another CUDA on the machine
+// cannot be mixed with this one.
+//
+// It returns the libraries that dir lacks, for which the loader searches as usual. The error has the loader's message.
+func Preload(dir string) (missing []string, err error) {
+	for _, pattern := range libraries {
+		files, _ := fs.Glob(os.DirFS(dir), pattern) // the patterns are valid
+		if len(files) == 0 {
+			missing = append(missing, filepath.Join(dir, pattern))
+		}
+
+		for _, file := range files {
+			if isLoaded(filepath.Base(file)) { // by LD_PRELOAD, or by an earlier call
+				continue
+			}
+
+			path := filepath.Join(dir, file)
+			if _, err := open(path, C.RTLD_NOW); err != nil {
+				return nil, WithFix(fmt.Errorf("cannot load %s: %w", path, err))
+			}
+		}
+	}
+	return missing, nil
+}
+
+// library is a shared library that stays loaded.
+type library struct{ handle unsafe.Pointer }
+
+// open loads a library by its path or its name. The error is the dynamic loader's.
+func open(name string, mode C.int) (library, error) {
+	runtime.LockOSThread() // each thread has its own dlerror
+	defer runtime.UnlockOSThread()
+
+	text := C.CString(name)
+	defer C.free(unsafe.Pointer(text))
+
+	handle := C.dlopen(text, mode|C.RTLD_LOCAL)
+	if handle == nil {
+		return library{}, errors.New(C.GoString(C.dlerror()))
+	}
+	return library{handle: handle}, nil
+}
+
+// isLoaded reports whether this process has a library with a name, such as libcublas.so.13.
+func isLoaded(name string) bool {
+	_, err := open(name, C.RTLD_LAZY|C.RTLD_NOLOAD)
+	return err == nil
+}
+
+// symbol returns the address of a function, or nil.
+func (l library) symbol(name string) unsafe.Pointer {
+	text := C.CString(name)
+	defer C.free(unsafe.Pointer(text))
+	return C.dlsym(l.handle, text)
+}

@@ -1,0 +1,136 @@
+package nvidia
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+)
+
+// GPU is a GPU, or a MIG instance, as the driver describes it to this process.
+type GPU struct {
+	Number      int // among those that the process sees
+	Name        string
+	Capability  float64 // the compute capability, such as 8.9
+	Total, Free int64   // bytes; Free is what remains beside this process's CUDA context
+	Exclusive   bool    // its compute mode allows one process at a time
+	Watchdog    bool    // it drives a display, so the driver ends kernels that take seconds
+	Err         error   // why this process cannot use it
+}
+
+// Machine is what the driver reports.
+type Machine struct {
+	CUDAVersion int // the latest that the driver supports, such as 13000 for 13.0
+	GPUs        []GPU
+}
+
+// The memory of a GPU that is not for tensors, in bytes.
+const (
+	contextBytes = 500_000_000   // a CUDA context, on the largest GPUs
+	libraryBytes = 1_000_000_000 // the code and the handles of cuBLAS and cuDNN, and compiled programs
+	minFree      = 400_000_000   // with less, cuBLAS and cuDNN may not even start
+
+	// ProcessBytes is what each process needs on a GPU besides its tensors.
+	ProcessBytes = contextBytes + libraryBytes
+)
+
+// Usable returns how many bytes of the free memory may hold tensors.
+func (g GPU) Usable() int64 { return max(g.Free-libraryBytes, g.Free*2/3) }
+
+// memory says how much of the memory is free, and who has the rest.
+func (g GPU) memory() string {
+	return fmt.Sprintf("%s of its %s are free; other programs and CUDA's context hold %s",
+		humanize.Bytes(uint64(g.Free)), humanize.Bytes(uint64(g.Total)), humanize.Bytes(uint64(g.Total-g.Free)))
+}
+
+// Selection is the GPUs that a process uses. They are of one model, because a compiled program runs only on the model that
+// it was compiled for, and models differ in their bits.
+type Selection struct {
+	GPUs   []GPU
+	Unused []string // a sentence for each other GPU, with the reason
+}
+
+// Fullest returns the selected GPU with the least free memory. It limits all, because XLA takes the same amount of each.
+func (s Selection) Fullest() GPU {
+	fullest := s.GPUs[0]
+	for _, g := range s.GPUs {
+		if g.Free < fullest.Free {
+			fullest = g
+		}
+	}
+	return fullest
+}
+
+// Notes returns what the user should know about the selected GPUs.
+func (s Selection) Notes() []string {
+	fullest := s.Fullest()
+	notes := []string{fmt.Sprintf("device %d: %s", fullest.Number, fullest.memory())}
+
+	for _, g := range s.GPUs {
+		if g.Watchdog {
+			notes = append(notes, fmt.Sprintf("device %d drives a display, whose watchdog ends kernels that take seconds", g.Number))
+		}
+	}
+	return notes
+}
+
+// Select chooses among the GPUs that work those of the model with the most free memory in all. It leaves out a GPU with less than
+// half the free memory of another, which is somebody else's at the moment. With cuda13, the driver and the GPUs must support
+// CUDA 13. The error says what is wrong with each GPU if none is left.
+func (m Machine) Select(cuda13 bool) (Selection, error) {
+	if cuda13 && m.CUDAVersion < 13000 {
+		return Selection{}, oldDriverError(fmt.Sprintf("supports CUDA %d.%d", m.CUDAVersion/1000, m.CUDAVersion%1000/10))
+	}
+
+	freeOfModel := map[string]int64{}
+	for _, g := range m.GPUs {
+		if g.problem(cuda13) == nil {
+			freeOfModel[g.Name] += g.Free
+		}
+	}
+
+	var best GPU // of the best model, with the most free memory
+	for _, g := range m.GPUs {
+		isBetterModel := freeOfModel[g.Name] > freeOfModel[best.Name]
+		isEmptier := g.Name == best.Name && g.Free > best.Free
+		if g.problem(cuda13) == nil && (isBetterModel || isEmptier) {
+			best = g
+		}
+	}
+
+	var s Selection
+	for _, g := range m.GPUs {
+		err := g.problem(cuda13)
+		switch {
+		case err != nil:
+		case g.Name != best.Name:
+			err = fmt.Errorf("its model is %s, and all GPUs of a node must be of one model; CUDA_VISIBLE_DEVICES selects others", g.Name)
+		case g.Free < best.Free/2:
+			err = errors.New("only " + g.memory())
+		default:
+			s.GPUs = append(s.GPUs, g)
+			continue
+		}
+		s.Unused = append(s.Unused, fmt.Sprintf("device %d is not used: %v", g.Number, err))
+	}
+
+	if len(s.GPUs) == 0 {
+		return s, errors.New(strings.Join(s.Unused, "; "))
+	}
+	return s, nil
+}
+
+// problem returns why the GPU cannot be used even alone.
+func (g GPU) problem(cuda13 bool) error {
+	if err := checkCapability(g.Name, g.Capability); err != nil && cuda13 {
+		return err
+	}
+	if g.Err != nil {
+		return g.Err
+	}
+	if g.Free < minFree {
+		return fmt.Errorf("only %s; %s", g.memory(), freeMemory)
+	}
+	return nil
+}

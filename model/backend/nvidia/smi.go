@@ -1,0 +1,121 @@
+package nvidia
+
+import (
+	"context"
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"carillon/internal/xlaplugin"
+)
+
+// Listed is a GPU as nvidia-smi describes it.
+type Listed struct {
+	Name       string
+	Capability float64 // the compute capability, such as 8.9; 0: not known
+	Memory     int64   // in bytes; 0: not known
+	Driver     string
+}
+
+// smiTimeout limits nvidia-smi, which hangs if a GPU does.
+const smiTimeout = 20 * time.Second
+
+// List returns all GPUs of this machine, also those that CUDA_VISIBLE_DEVICES hides. It returns none if nvidia-smi is
+// missing, and an error with its message if it fails.
+func List(ctx context.Context) ([]Listed, error) {
+	ctx, cancel := context.WithTimeout(ctx, smiTimeout)
+	defer cancel()
+
+	const query = "--query-gpu=name,compute_cap,memory.total,driver_version"
+	for _, program := range []string{"nvidia-smi", "/usr/local/nvidia/bin/nvidia-smi", "/usr/lib/wsl/lib/nvidia-smi"} { // GKE, WSL 2
+		cmd := exec.CommandContext(ctx, program, query, "--format=csv,noheader,nounits")
+		cmd.WaitDelay = time.Second
+
+		text, err := cmd.Output()
+		if err == nil {
+			return parseList(string(text)), nil
+		}
+		if failure, ok := errors.AsType[*exec.ExitError](err); ok {
+			return nil, fmt.Errorf("nvidia-smi: %w: %s", err, strings.Join(strings.Fields(string(text)+string(failure.Stderr)), " "))
+		}
+	}
+	return nil, nil
+}
+
+func parseList(text string) (all []Listed) {
+	r := csv.NewReader(strings.NewReader(text))
+	r.FieldsPerRecord = 4
+	r.TrimLeadingSpace = true
+	rows, _ := r.ReadAll() // none for an unknown format
+
+	for _, row := range rows {
+		capability, _ := strconv.ParseFloat(row[1], 64) // 0 for [N/A]
+		mebibytes, _ := strconv.ParseUint(row[2], 10, 32)
+		all = append(all, Listed{Name: row[0], Capability: capability, Memory: int64(mebibytes) << 20, Driver: row[3]})
+	}
+	return all
+}
+
+var driverVersion = regexp.MustCompile(`\b\d{3}\.\d+(\.\d+)?`)
+
+// DriverVersion returns the version of the kernel's driver in the system under root, or "" if it has none or does not tell.
+func DriverVersion(root string) string {
+	for _, file := range []string{"sys/module/nvidia/version", "proc/driver/nvidia/version"} { // gVisor has only the second
+		text, _ := os.ReadFile(filepath.Join(root, file))
+		if version := driverVersion.Find(text); version != nil {
+			return string(version)
+		}
+	}
+	return ""
+}
+
+// brokenDriver matches the errors of nvidia-smi that CUDA would get, too.
+var brokenDriver = regexp.MustCompile(`version mismatch|couldn't communicate with the NVIDIA driver`)
+
+// Check returns an error if the pinned CUDA plugin is known not to work with the driver of the system under root, or with
+// any of its GPUs. It saves the user a download of 2 GB.
+func Check(ctx context.Context, root string) error {
+	gpus, err := List(ctx)
+	if err != nil && brokenDriver.MatchString(err.Error()) {
+		return fmt.Errorf("NVIDIA's driver does not work: %w; after an upgrade of the driver, reboot", err)
+	}
+
+	driver := DriverVersion(root)
+	if len(gpus) > 0 {
+		driver = gpus[0].Driver
+
+		mayWork := func(g Listed) bool { return checkCapability(g.Name, g.Capability) == nil }
+		if !slices.ContainsFunc(gpus, mayWork) {
+			return checkCapability(gpus[0].Name, gpus[0].Capability)
+		}
+	}
+
+	major, _, _ := strings.Cut(driver, ".")
+	if n, err := strconv.Atoi(major); err == nil && n < xlaplugin.MinCUDADriver {
+		return oldDriverError("is " + driver)
+	}
+	return nil
+}
+
+// checkCapability returns an error if a GPU is too old for the pinned plugin. A capability of 0 is not known.
+func checkCapability(name string, capability float64) error {
+	if capability == 0 || capability >= xlaplugin.MinComputeCapability {
+		return nil
+	}
+	return fmt.Errorf("the %s has compute capability %.1f; CUDA 13 needs %.1f or later, such as a T4, L4, A100 or H100",
+		name, capability, xlaplugin.MinComputeCapability)
+}
+
+// oldDriverError is the error for a driver that is too old for the pinned plugin. fact continues "NVIDIA's driver".
+func oldDriverError(fact string) error {
+	return fmt.Errorf("NVIDIA's driver %s; CUDA 13 needs driver %d or later. Upgrade it, or name your own plugin as cuda:FILE",
+		fact, xlaplugin.MinCUDADriver)
+}

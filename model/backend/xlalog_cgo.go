@@ -1,0 +1,48 @@
+//go:build cgo && linux && (amd64 || arm64)
+
+package backend
+
+// #define _GNU_SOURCE
+// #include <stdio.h>
+//
+// extern ssize_t carillonLog(char *text, size_t size);
+//
+// static ssize_t write_log(void *cookie, const char *text, size_t size) { return carillonLog((char *)text, size); }
+//
+// // capture_stderr replaces the C library's stream stderr, as glibc allows. File descriptor 2, which Go writes to, stays.
+// static void capture_stderr(void) {
+//	FILE *stream = fopencookie(NULL, "w", (cookie_io_functions_t){.write = write_log});
+//	if (stream != NULL) {
+//		setvbuf(stream, NULL, _IONBF, 0);
+//		stderr = stream;
+//	}
+// }
+import "C"
+
+import (
+	"os"
+	"sync"
+)
+
+// logLevelEnv is the environment variable with the lowest severity that XLA logs. go-xla sets it to 3, fatal, if it is not set.
+const logLevelEnv = "TF_CPP_MIN_LOG_LEVEL"
+
+// pluginLog receives what the plugins of this process write to stderr.
+var pluginLog = &xlaLog{out: os.Stderr}
+
+var captureStderr = sync.OnceFunc(func() { C.capture_stderr() })
+
+// captureXLAErrors makes a plugin that is opened before restore is called log its errors to pluginLog. If the user has asked for XLA's
+// log, it is printed as well.
+func captureXLAErrors() (restore func()) {
+	captureStderr()
+
+	level := os.Getenv(logLevelEnv)
+	if level != "3" {
+		pluginLog.printsErrors.Store(true)
+		return func() {}
+	}
+
+	_ = os.Setenv(logLevelEnv, "2") // it fails only for an invalid name
+	return func() { _ = os.Setenv(logLevelEnv, level) }
+}
