@@ -4,6 +4,7 @@
 #include <cstring>
 
 #include "driver.h"
+#include "skipping.h"
 
 namespace {
 
@@ -44,15 +45,16 @@ Work fillWork(u64 to, u32 value, size_t elementSize, size_t count) {
 }
 
 API int cuMemcpyHtoDAsync_v2(u64 to, const void *from, size_t size, Stream *stream) {
-  return enqueueHostCopy(stream, from, [=] { memcpy(deviceBytes(to, size), from, size); });
+  return enqueueHostCopy(stream, from, [=] {
+    memcpy(deviceBytes(to, size), from, size);
+    noteUpload(to);
+  });
 }
 
 API int cuMemcpyDtoHAsync_v2(void *to, u64 from, size_t size, Stream *stream) {
   return enqueueHostCopy(stream, to, [=] {
     const u8 *bytes = deviceBytes(from, size);
-
-    // Skipped work leaves stale bytes, which differ between two runs of a program. A node would take that for a faulty device.
-    if (hasSkippedWork()) {
+    if (mayBeStale(from)) {
       memset(to, 0, size);
     } else {
       memcpy(to, bytes, size);

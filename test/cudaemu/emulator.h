@@ -61,9 +61,6 @@ bool tracing();
 // skipsWork reports whether a kernel or product of so many operations exceeds CUDAEMU_MAX_WORK. It logs the first that does.
 bool skipsWork(double operations);
 
-// hasSkippedWork reports whether skipsWork has returned true in this process.
-bool hasSkippedWork();
-
 // The addresses of all devices lie in the kSpan bytes from deviceBase, which the host cannot touch. Their bytes are kSpan higher.
 constexpr u64 kSpan = u64(1) << 42;
 constexpr u64 kPage = u64(1) << 16;

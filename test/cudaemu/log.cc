@@ -2,7 +2,6 @@
 #include <fcntl.h>
 #include <unistd.h>
 
-#include <atomic>
 #include <cstdarg>
 #include <cstdio>
 #include <cstdlib>
@@ -57,22 +56,4 @@ int notEmulated(const char *format, ...) {
 bool tracing() {
   static const bool enabled = setting("CUDAEMU_TRACE", 0) != 0;
   return enabled;
-}
-
-static std::atomic<bool> skipped;
-
-bool hasSkippedWork() {
-  return skipped;
-}
-
-bool skipsWork(double operations) {
-  static const double limit = setting("CUDAEMU_MAX_WORK", 0);
-  if (limit == 0 || operations <= limit) {
-    return false;
-  }
-
-  if (!skipped.exchange(true)) {
-    note("skipped: work of %.3g operations, which exceeds CUDAEMU_MAX_WORK; the numbers of this process are wrong", operations);
-  }
-  return true;
 }
