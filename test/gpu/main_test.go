@@ -1,0 +1,164 @@
+package gpu
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+
+	"carillon/model/backend"
+)
+
+var (
+	enabled = flag.Bool("gpu", false, "run the tests on NVIDIA GPUs, or on emulated ones (make test-gpu)")
+	program = flag.String("carillon", "", "the `path` of the carillon program to test (default: build it)")
+)
+
+var (
+	emulated bool      // this machine has no NVIDIA GPU
+	emulator string    // the script that runs a command on emulated GPUs
+	realGPUs []realGPU // none if they are emulated
+)
+
+// realGPU is one of this machine's GPUs.
+type realGPU struct {
+	name       string
+	uuid       string
+	capability float64
+}
+
+func TestMain(m *testing.M) {
+	flag.Parse()
+	if !*enabled {
+		m.Run()
+		return
+	}
+
+	dir, err := os.MkdirTemp("", "carillon-gpu-")
+	if err == nil {
+		defer os.RemoveAll(dir)
+		err = setUp(dir)
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		_ = os.RemoveAll(dir) // Exit runs no deferred call
+		os.Exit(1)
+	}
+
+	fmt.Println(whichGPUs())
+	m.Run()
+	fmt.Println(whichGPUs())
+}
+
+// setUp builds the program in dir unless there is one, installs the plugin, and finds the GPUs or builds the emulator.
+func setUp(dir string) (err error) {
+	if *program == "" {
+		*program = filepath.Join(dir, "carillon")
+		if err := runAloud("go", "build", "-o", *program, "carillon/cmd/carillon"); err != nil {
+			return err
+		}
+	}
+	if *program, err = filepath.Abs(*program); err != nil {
+		return err
+	}
+	if err := runAloud(*program, "backend", "install", backend.CUDA); err != nil {
+		return err
+	}
+
+	emulated = backend.Accelerator("/") != backend.CUDA
+	if !emulated {
+		realGPUs, err = findGPUs()
+		return err
+	}
+
+	if emulator, err = filepath.Abs("../cudaemu/run"); err != nil {
+		return err
+	}
+	return runAloud(emulator, "true")
+}
+
+func runAloud(name string, args ...string) error {
+	cmd := exec.Command(name, args...)
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
+	if err := cmd.Run(); err != nil {
+		return fmt.Errorf("%s: %w", cmd, err)
+	}
+	return nil
+}
+
+// findGPUs returns the GPUs that CUDA_VISIBLE_DEVICES names, or all.
+func findGPUs() ([]realGPU, error) {
+	cmd := exec.Command("nvidia-smi", "--query-gpu=name,uuid,compute_cap", "--format=csv,noheader")
+	if visible := os.Getenv("CUDA_VISIBLE_DEVICES"); visible != "" {
+		cmd.Args = append(cmd.Args, "--id="+visible)
+	}
+	text, err := cmd.CombinedOutput()
+	if err != nil {
+		return nil, fmt.Errorf("this machine has an NVIDIA GPU, but %s has failed: %w\n%s", cmd, err, text)
+	}
+
+	var found []realGPU
+	for line := range strings.Lines(string(text)) {
+		fields := strings.Split(strings.TrimSpace(line), ", ")
+		if len(fields) != 3 {
+			return nil, fmt.Errorf("%s prints %q; expected three fields", cmd, line)
+		}
+		capability, err := strconv.ParseFloat(fields[2], 64)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", cmd, err)
+		}
+		found = append(found, realGPU{name: fields[0], uuid: fields[1], capability: capability})
+	}
+	return found, nil
+}
+
+func whichGPUs() string {
+	if emulated {
+		return "EMULATED GPUs: this machine has no NVIDIA GPU, so the tests use test/cudaemu"
+	}
+	var names []string
+	for _, g := range realGPUs {
+		names = append(names, g.name)
+	}
+	return "REAL GPUs: " + strings.Join(names, ", ")
+}
+
+// begin is the first call of a test or subtest that uses a GPU. Tests on the emulator run in parallel, because each has its
+// own GPUs.
+func begin(t *testing.T) {
+	t.Helper()
+	if !*enabled {
+		t.Skip("it needs -gpu (make test-gpu)")
+	}
+	if emulated {
+		t.Parallel()
+	}
+}
+
+// needEmulator skips a test on a real GPU.
+func needEmulator(t *testing.T) {
+	t.Helper()
+	if !emulated {
+		t.Skip("it needs the emulator's faults, and this machine has a real GPU")
+	}
+}
+
+// notInShort leaves a test out of make test-gpu SHORT=1.
+func notInShort(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("it is not part of the short form")
+	}
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
