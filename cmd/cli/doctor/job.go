@@ -23,11 +23,24 @@ type size struct {
 	copyBytes int // of a copy whose rate is measured
 }
 
-// A job for a real device keeps it busy. The others finish in seconds.
+// The large job keeps a real device busy. The small one finishes in seconds anywhere.
 var (
-	deviceSize = size{width: 1024, layers: 8, rows: 4, tokens: 512, steps: 12, copyBytes: 256e6}
-	hostSize   = size{width: 64, layers: 2, rows: 2, tokens: 32, steps: 6, copyBytes: 1e6}
+	largeSize = size{width: 1024, layers: 8, rows: 4, tokens: 512, steps: 12, copyBytes: 256e6}
+	smallSize = size{width: 64, layers: 2, rows: 2, tokens: 32, steps: 6, copyBytes: 1e6}
 )
+
+// largeJobMemory is the device memory below which the large job would mostly be offloaded, or would not fit, in bytes.
+const largeJobMemory = 1e9
+
+// sizeFor returns the size of the test job for a backend.
+func sizeFor(c backend.Choice) size {
+	isReal := c.Kind == backend.CUDA || c.Kind == backend.TPU
+	hasRoom := c.Memory == 0 || c.Memory >= largeJobMemory // 0: it is not known
+	if isReal && hasRoom {
+		return largeSize
+	}
+	return smallSize
+}
 
 const lanes = 4
 
@@ -41,10 +54,7 @@ type testJob struct {
 }
 
 func (d *doctor) testTraining(ctx context.Context, c backend.Choice, full bool) {
-	j := &testJob{size: hostSize, choice: c}
-	if c.Kind == backend.CUDA || c.Kind == backend.TPU {
-		j.size = deviceSize
-	}
+	j := &testJob{size: sizeFor(c), choice: c}
 	var err error
 	if j.dir, err = os.MkdirTemp("", "carillon-doctor-"); err == nil {
 		err = j.writeInputs(j.dir)
