@@ -45,7 +45,7 @@ var records = map[tasks.Task]string{
 	tasks.Regression: `{"text": "# is ?", "label": ?.#}`,
 	tasks.Embedding:  triplet,
 	tasks.Reranker:   triplet,
-	tasks.Similarity: `{"sentence1": "# is", "sentence2": "it is ?", "score": ?.#}`,
+	tasks.Similarity: `{"sentence1": "# is", "sentence2": "it is #", "score": ?.#}`,
 	tasks.Reward:     preference,
 	tasks.DPO:        preference,
 	tasks.SimPO:      preference,
@@ -84,8 +84,9 @@ func newJob(t *testing.T, config string, task tasks.Task, set ...string) tinyJob
 	t.Helper()
 	base := writeBase(t, config)
 	if task == tasks.MaskedLM {
+		const special = `{"mask_token": "[MASK]", "pad_token": "[PAD]"}`
 		check(t, tokenizertest.Write(base, "the bell", infertest.Vocab, "[MASK]", "[PAD]"))
-		check(t, os.WriteFile(filepath.Join(base, "tokenizer_config.json"), []byte(`{"mask_token": "[MASK]", "pad_token": "[PAD]"}`), 0o644))
+		check(t, os.WriteFile(filepath.Join(base, "tokenizer_config.json"), []byte(special), 0o644))
 	}
 
 	recordType := ""
@@ -94,7 +95,6 @@ func newJob(t *testing.T, config string, task tasks.Task, set ...string) tinyJob
 	}
 	text := fmt.Sprintf(`base_model: %q
 datasets: [{path: %q, type: %q}]
-task_type: %s
 method: lora
 val_set_size: 0
 watch: none
@@ -104,11 +104,11 @@ micro_batch_size: 2
 max_steps: 2
 learning_rate: 0.01
 lr_scheduler: constant
-`, base, writeRecords(t, task), recordType, task)
+`, base, writeRecords(t, task), recordType)
 
 	path := filepath.Join(t.TempDir(), "recipe.yaml")
 	check(t, os.WriteFile(path, []byte(text), 0o644))
-	return tinyJob{recipe: path, set: set}
+	return tinyJob{recipe: path}.with("task_type=" + string(task)).with(set...)
 }
 
 // with returns the job with further changes.
