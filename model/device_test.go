@@ -124,7 +124,11 @@ func TestADeviceSumsItsLanesAsTheHostWould(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, err := modelOf(t, backendtest.StandInOnGo(t, 0), strings.Replace(deepLlama, `layers": 8`, `layers": 2`, 1)).NewSession(spec)
+			be := backendtest.StandInOnGo(t, 0)
+			if os.Getenv(backendtest.DeviceEnv) != "" {
+				be = backendtest.Device(t)
+			}
+			s, err := modelOf(t, be, strings.Replace(deepLlama, `layers": 8`, `layers": 2`, 1)).NewSession(spec)
 			check(t, err)
 			check(t, s.Upload(disturbed(s, rng.Key{7})))
 			if !slices.Equal(laneSums(t, s, false), laneSums(t, s, true)) {

@@ -1,0 +1,58 @@
+package gpu
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"carillon/internal/testtool"
+	"carillon/model/backend"
+	"carillon/model/backend/backendtest"
+)
+
+// A job rounds on the device only with more than 33 million trainable parameters. The tests of the packages that do it need no
+// such model, so these run on the GPU.
+
+// The test has q8, q16 and q32, from float32 and from bfloat16, with numbers of every size.
+func TestIntegersAreThoseOfTheHost(t *testing.T) {
+	begin(t)
+	binary := buildTests(t, "model/rounding")
+
+	kinds := []string{"l4", "rtx5090"}
+	if testing.Short() || !emulated {
+		kinds = kinds[:1]
+	}
+	for _, kind := range kinds {
+		newMachine(t, kind).runTest(binary, "TestIntegersAreThoseOfTheHost/xla")
+	}
+}
+
+// The test rounds a model's gradient, part by part.
+func TestADeviceSumsItsLanesAsTheHostWould(t *testing.T) {
+	notInShort(t)
+	begin(t)
+	needBF16(t)
+	newMachine(t, "h100").runTest(buildTests(t, "model"), "TestADeviceSumsItsLanesAsTheHostWould")
+}
+
+// buildTests compiles the tests of a package, and returns the program's path.
+func buildTests(t *testing.T, pkg string) string {
+	t.Helper()
+	binary := filepath.Join(t.TempDir(), "tests")
+	if output, err := testtool.Command(t, "go", "test", "-c", "-vet=off", "-o", binary, "carillon/"+pkg).CombinedOutput(); err != nil {
+		t.Fatalf("compile the tests of %s: %v\n%s", pkg, err, output)
+	}
+	return binary
+}
+
+// runTest runs a test of another package on the machine's GPU.
+func (m machine) runTest(binary, name string) {
+	m.t.Helper()
+	text, err := m.with(backendtest.DeviceEnv+"="+backend.CUDA).command(binary, "-test.v", "-test.run", name).CombinedOutput()
+
+	output := string(text)
+	hasRunOnGPU := strings.Contains(output, "--- PASS: "+name) && strings.Contains(output, "backend "+backend.CUDA)
+	if err != nil || !hasRunOnGPU {
+		m.t.Errorf("%s has not passed on the GPU: %v\n%s", name, err, output)
+	}
+}
