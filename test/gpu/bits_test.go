@@ -1,7 +1,6 @@
 package gpu
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -9,18 +8,17 @@ import (
 
 	"carillon/internal/diskcache"
 	"carillon/job/tasks"
-	"carillon/model/backend"
 )
 
 // These patterns match numbers in a node's log.
 const (
 	compiledPrograms = `programs.* compiled=(\d+)`
 	cachedPrograms   = `"from the cache"=(\d+)`
-	peakBytes        = `device memory in bytes.* peak=(\d+)`
 	uploadedBytes    = `device memory in bytes.* up=(\d+)`
 )
 
 // Each subtest trains the same job in another way, and compares it with a run on one device from newly compiled programs.
+// The tests of offloading are in memory_test.go.
 func TestOneHash(t *testing.T) {
 	begin(t)
 	j := newJob(t, tiny("llama", oneKeyHead, wide, `"num_hidden_layers": 6`), tasks.CausalLM, "method=full", "max_steps=4")
@@ -44,15 +42,6 @@ func TestOneHash(t *testing.T) {
 		checkSameBits(t, got, want)
 		if n := strings.Count(got.log, "device memory in bytes"); n != 2 {
 			t.Errorf("the node has used %d devices:\n%s", n, got.log)
-		}
-	})
-
-	t.Run("offloading", func(t *testing.T) {
-		limit := fmt.Sprint(backend.MemoryEnv, "=", want.logged(t, peakBytes)*3/4)
-		got := newMachine(t, "l4", cache, limit).train(j, "--force")
-		checkSameBits(t, got, want)
-		if up, roomy := got.logged(t, uploadedBytes), want.logged(t, uploadedBytes); up <= roomy {
-			t.Errorf("nothing was offloaded: %d bytes went to the device, and %d without a limit", up, roomy)
 		}
 	})
 

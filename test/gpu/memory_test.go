@@ -1,0 +1,150 @@
+package gpu
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"carillon"
+	"carillon/job/tasks"
+	"carillon/launch"
+	"carillon/model/backend"
+)
+
+// failedAllocation is in a node's log if XLA has refused an allocation, which it does only after ten seconds.
+const failedAllocation = "ran out of memory earlier than expected"
+
+// skipLargeKernels makes the emulator fast. The sizes stay real, and the numbers do not.
+const skipLargeKernels = "CUDAEMU_MAX_WORK=1e6"
+
+// offloadedJob returns a job with one step whose activations are several times what one of its programs needs.
+func offloadedJob(t *testing.T, set ...string) tinyJob {
+	config := tiny("llama", `"hidden_size": 128, "intermediate_size": 512, "num_hidden_layers": 32, "num_attention_heads": 8`,
+		`"max_position_embeddings": 512, "initializer_range": 0.02`)
+	return newJob(t, config, tasks.CausalLM, "length_buckets=512", "max_steps=1", "lanes=1", "micro_batch_size=1").with(set...)
+}
+
+// predict returns the least memory that a GPU must have for a job, and that with which nothing is offloaded, in bytes.
+func predict(t *testing.T, j tinyJob) (least, all int64) {
+	t.Helper()
+	recipe, err := carillon.LoadRecipe(j.recipe)
+	check(t, err)
+	recipe, err = recipe.With(j.set...)
+	check(t, err)
+	p, err := carillon.NewPlan(t.Context(), carillon.Env{Offline: true}, recipe)
+	check(t, err)
+
+	plan := launch.NewMemoryPlan(p.Spec, p.Base)
+	plan.Kind = backend.CUDA
+	plan, err = plan.OnBackend()
+	check(t, err)
+
+	prediction := plan.Predict()
+	return prediction.DeviceLeast, prediction.Node.Device()
+}
+
+// Whatever the prediction accepts runs on XLA's allocator without a failed allocation, and gives the same bits.
+func TestEveryAcceptedPoolSizeIsEnough(t *testing.T) {
+	begin(t)
+
+	for name, set := range map[string][]string{
+		"full":   {"method=full"},
+		"lora":   {"method=lora"},
+		"4 bits": {"load_in_4bit=true"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if name != "full" {
+				notInShort(t)
+			}
+			begin(t)
+			testPoolSizes(t, offloadedJob(t, set...))
+		})
+	}
+}
+
+func testPoolSizes(t *testing.T, j tinyJob) {
+	least, all := predict(t, j)
+	if all < least*5/4 {
+		t.Fatalf("the job needs %d to %d bytes; want a job that can offload more", least, all)
+	}
+
+	sizes := 20
+	if testing.Short() {
+		sizes = 2
+	}
+
+	var first outcome
+	for i := range sizes {
+		pool := least + (all-least)*int64(i)/int64(sizes-1)
+		m := newMachine(t, "l4", fmt.Sprint(backend.MemoryEnv, "=", pool))
+
+		// Real numbers take long on the emulator, so it computes them for the smallest and the largest pool.
+		computes := !emulated || (!testing.Short() && (i == 0 || i == sizes-1))
+		if !computes {
+			m = newMachine(t, "l4", fmt.Sprint(backend.MemoryEnv, "=", pool), skipLargeKernels)
+		}
+
+		got := m.train(j)
+		t.Logf("%d bytes: %d uploaded, %d compactions", pool, got.logged(t, uploadedBytes), got.logged(t, `compactions=(\d+)`))
+		if strings.Contains(got.log, failedAllocation) {
+			t.Errorf("an allocation has failed in a pool of %d bytes:\n%s", pool, got.log)
+		}
+
+		if i == 0 {
+			first = got
+		} else if computes {
+			checkSameBits(t, got, first)
+		}
+
+		if i == sizes-1 && got.logged(t, uploadedBytes) >= first.logged(t, uploadedBytes) {
+			t.Error("the smallest pool has offloaded no more than the largest")
+		}
+	}
+}
+
+// The prediction has margins. Below it, the pool is so tight that a program's inputs leave no block for the rest.
+func TestAFragmentedPoolIsCompacted(t *testing.T) {
+	begin(t)
+	config := tiny("llama", `"hidden_size": 256, "intermediate_size": 1024, "num_hidden_layers": 3, "initializer_range": 0.02`)
+	j := newJob(t, config, tasks.CausalLM, "method=full", "max_steps=1")
+	want := newMachine(t, "l4").train(j)
+
+	var compactions int64
+	for _, mebibytes := range []int{16, 20} {
+		got := newMachine(t, "l4", fmt.Sprint(backend.MemoryEnv, "=", mebibytes, "MiB")).train(j, "--force")
+		checkSameBits(t, got, want)
+		if strings.Contains(got.log, failedAllocation) {
+			t.Errorf("an allocation has failed in a pool of %d MiB:\n%s", mebibytes, got.log)
+		}
+		compactions += got.logged(t, `compactions=(\d+)`)
+	}
+
+	if compactions == 0 {
+		t.Error("no pool was compacted, so this test needs smaller ones")
+	}
+}
+
+// The result is evaluated by another process than the node, with other programs.
+func TestAJobThatBarelyFitsIsEvaluated(t *testing.T) {
+	notInShort(t)
+	begin(t)
+	needEmulator(t)
+
+	j := offloadedJob(t, "val_set_size=4")
+	least, _ := predict(t, j)
+
+	// Of a GPU this small, Carillon uses two thirds of what a context leaves.
+	const contextMiB = 190
+	size := fmt.Sprint("CUDAEMU_MIB=", least*3/2>>20+contextMiB+1)
+
+	got := newMachine(t, "l4", size, skipLargeKernels).train(j)
+	if got.ValidationLoss == nil || strings.Contains(got.output+got.log, failedAllocation) {
+		t.Errorf("want a validation loss, and no failed allocation:\n%s\n%s", got.output, got.log)
+	}
+}
+
+func TestAFailedProgramKeepsNoMemory(t *testing.T) {
+	notInShort(t)
+	begin(t)
+	newMachine(t, "l4").runTest(buildTests(t, "model/backend"), "TestAFailedProgramKeepsNoMemory")
+}
