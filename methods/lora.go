@@ -1,7 +1,7 @@
 package methods
 
 import (
-	"cmp"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -27,18 +27,18 @@ import (
 // (LoRA+: Hayou et al., 2024, https://arxiv.org/abs/2402.12354).
 type LoRA struct {
 	job.LoRA
-	targets     targets
-	ranks       patterns[int]
-	alphas      patterns[float64]
-	embeddingLR float64 // with LoRA+: factor of the learning rate for embeddings
-	strict      bool    // see Settings
+	targets         targets
+	ranks           patterns[int]
+	alphas          patterns[float64]
+	embeddingLR     float64 // with LoRA+: factor of the learning rate for embeddings
+	refuseUnmatched bool    // see Settings
 }
 
 var _ = register("lora", newLoRA)
 
 // newLoRA reads the recipe's section lora.
 func newLoRA(settings Settings) (nn.Method, error) {
-	l := LoRA{LoRA: *settings.LoRA, embeddingLR: embeddingRate / settings.LearningRate, strict: settings.Strict}
+	l := LoRA{LoRA: *settings.LoRA, embeddingLR: embeddingRate / settings.LearningRate, refuseUnmatched: settings.RefuseUnmatched}
 	var err error
 	l.targets, err = newTargets("lora", l.TargetModules, l.ExcludeModules, l.ModulesToSave, l.LayersToTransform)
 	if err == nil {
@@ -97,12 +97,12 @@ func (l LoRA) Check(modules, parameters []string) error {
 	if err := l.checkSaved(modules, parameters); err != nil {
 		return err
 	}
-	if !l.strict {
+	if !l.refuseUnmatched {
 		return nil
 	}
 
 	changed := slices.DeleteFunc(slices.Clone(modules), func(path string) bool { return !l.targets.changesLinear(path, false) })
-	return cmp.Or(l.targets.checkExclusions(modules), l.targets.checkLayers(changed), l.ranks.check(changed), l.alphas.check(changed))
+	return errors.Join(l.targets.checkExclusions(modules), l.targets.checkLayers(changed), l.ranks.check(changed), l.alphas.check(changed))
 }
 
 // checkSaved refuses modules_to_save without parameters.

@@ -25,9 +25,9 @@ type Settings struct {
 	Labels       []string // the names of the classes, with which a prompt can be initialized
 	LearningRate float64  // the job's peak rate; only training needs it
 
-	// Strict refuses a pattern, an exclusion or a layer that matches no module. It is for a recipe's own settings: PEFT
+	// RefuseUnmatched refuses a pattern, an exclusion or a layer that matches no module. It is for a recipe's own settings: PEFT
 	// saves adapters with such entries, and those must load.
-	Strict bool
+	RefuseUnmatched bool
 }
 
 // constructors has the constructor of each method. Each method's file adds its own.

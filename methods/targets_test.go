@@ -120,16 +120,16 @@ func TestEntriesThatMatchNothingAreRefusedInARecipe(t *testing.T) {
 	} {
 		tt.lora.TargetModules = []string{"c_attn"}
 
-		for _, strict := range []bool{false, true} {
-			method, err := newLoRA(Settings{Tuning: job.Tuning{LoRA: &tt.lora}, Strict: strict})
+		for _, refuseUnmatched := range []bool{false, true} {
+			method, err := newLoRA(Settings{Tuning: job.Tuning{LoRA: &tt.lora}, RefuseUnmatched: refuseUnmatched})
 			if err != nil {
 				t.Fatal(err)
 			}
 
 			err = method.(LoRA).Check(someModules, nil)
-			wantsError := strict && tt.want != ""
+			wantsError := refuseUnmatched && tt.want != ""
 			if wantsError != (err != nil) || (wantsError && !strings.Contains(err.Error(), tt.want)) {
-				t.Errorf("%+v, strict %t: %v; want %q", tt.lora, strict, err, tt.want)
+				t.Errorf("%+v, refuseUnmatched %t: %v; want %q", tt.lora, refuseUnmatched, err, tt.want)
 			}
 		}
 	}

@@ -17,7 +17,7 @@ type Settings struct {
 	// A session runs no optimizer. These give the factors in Param.Rate.
 	LearningRate, HeadLearningRate float64
 
-	Strict bool // see methods.Settings
+	RefuseUnmatched bool // see methods.Settings
 }
 
 // SettingsOf returns the settings of a job.
@@ -30,7 +30,7 @@ func SettingsOf(spec job.Spec) Settings {
 		Batching:         spec.Batching,
 		LearningRate:     spec.LearningRate,
 		HeadLearningRate: spec.HeadLearningRate,
-		Strict:           spec.InitFrom == "",
+		RefuseUnmatched:  spec.InitFrom == "",
 	}
 }
 
@@ -46,5 +46,11 @@ func (s Settings) Passes() job.Passes {
 
 // ForMethod returns what the method is made from.
 func (s Settings) ForMethod() methods.Settings {
-	return methods.Settings{Tuning: s.Tuning, Task: s.TaskType, Labels: s.Labels, LearningRate: s.LearningRate, Strict: s.Strict}
+	return methods.Settings{
+		Tuning:          s.Tuning,
+		Task:            s.TaskType,
+		Labels:          s.Labels,
+		LearningRate:    s.LearningRate,
+		RefuseUnmatched: s.RefuseUnmatched,
+	}
 }

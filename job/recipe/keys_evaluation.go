@@ -33,8 +33,9 @@ func evaluationKeys() []key {
 		},
 		{name: "load_best_model_at_end", check: checkLoadBest, remote: anyValue, trainingOnly: true},
 		{
-			name:         "max_loss_increase",
-			doc:          "[chosen for the task](../guides/settings.md#defaults), or 0 with `load_best_model_at_end` or over 40 evaluations",
+			name: "max_loss_increase",
+			doc: "[chosen for the task](../guides/settings.md#defaults), " +
+				"or 0 with `load_best_model_at_end` or over 40 evaluations",
 			choose:       chooseMaxLossIncrease,
 			unless:       []string{"load_best_model_at_end"},
 			bounds:       between(0, 1e6),
@@ -95,7 +96,13 @@ func evaluationKeys() []key {
 			remote:          anyValue,
 			trainingOnly:    true,
 		},
-		{name: "probes", doc: "eight short built-in texts", outsideIdentity: true, remote: never, trainingOnly: true},
+		{
+			name:            "probes",
+			doc:             "eight short built-in texts",
+			outsideIdentity: true,
+			remote:          never,
+			trainingOnly:    true,
+		},
 	}
 }
 
