@@ -23,7 +23,7 @@ func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choi
 		return c, job.BadInput(fmt.Errorf("%d nodes on this machine; expected 1, because only one process can open its TPU", n))
 	}
 	if n := j.processes(); c.Exclusive && n > 1 {
-		return c, job.BadInput(fmt.Errorf("%d nodes on this machine; expected 1, because the compute mode of its GPU allows one process", n))
+		return c, job.BadInput(fmt.Errorf("%d nodes on this machine; expected 1, because its GPU's compute mode allows one process", n))
 	}
 	c = c.SharedBy(j.processes())
 	if devices := len(c.Devices); j.Lanes < devices {
@@ -36,7 +36,7 @@ func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choi
 }
 
 // poolFor returns how many of the usable bytes of a GPU a node preallocates: all, unless its job needs far fewer. The rest is for
-// other programs, such as the server that has started the job.
+// other programs.
 func poolFor(p Prediction, usable int64) int64 {
 	const margin = 2_000_000_000
 	return min(usable, 2*max(p.Node.Device(), p.Lost.Device())+margin)

@@ -62,7 +62,7 @@ func (j MemoryPlan) workspace() int64 {
 func (j MemoryPlan) least() int64 {
 	least := j.Base.Memory.Least + j.workspace()
 	if j.Kind == backend.CUDA {
-		least += offload.Waste(least)
+		least += offload.InternalFragmentation(least)
 	}
 	return least
 }
@@ -101,7 +101,7 @@ func (j MemoryPlan) nodeMemory(nodes int) NodeMemory {
 	}
 	if backend.IsDevice(j.Kind) {
 		n = append(n, MemoryItem{
-			Name: "offloaded from the device", Host: int64(devices) * offloaded(n.Device(), j.DeviceMemory, j.least()),
+			Name: "offloaded from the device", Host: int64(devices) * j.offloadedAtMost(n.Device()),
 			Hint: "a smaller batch_size, " + j.activationsHint() + ", or " + j.frozenHint(),
 		})
 	}
@@ -143,6 +143,16 @@ func offloaded(wanted, have, least int64) int64 {
 		return 0
 	}
 	return min(wanted, wanted-have+least)
+}
+
+// offloadedAtMost is offloaded at its peak. If one program needs much of a GPU, everything else may have to make way for its block.
+func (j MemoryPlan) offloadedAtMost(wanted int64) int64 {
+	bytes := offloaded(wanted, j.DeviceMemory, j.least())
+	mayCompact := j.Kind == backend.CUDA && j.DeviceMemory < 4*j.least()
+	if bytes > 0 && mayCompact {
+		return wanted
+	}
+	return bytes
 }
 
 // programBytes is the memory of a node without its model.

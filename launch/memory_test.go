@@ -132,9 +132,9 @@ func TestTooLargeJobIsRefusedWithAHint(t *testing.T) {
 		"a large base": {
 			func(p *launch.MemoryPlan) { p.Base.Memory.Frozen = 40 * gb }, 20 * gb, []string{"frozen base weights", "a smaller base_model"},
 		},
-		"a small device": {func(p *launch.MemoryPlan) { p.Kind, p.DeviceMemory = backend.CUDA, 90*mb }, 20 * gb, nil},
+		"a small device": {func(p *launch.MemoryPlan) { p.Kind, p.DeviceMemory = backend.CUDA, 180*mb }, 20 * gb, nil},
 		"a device for no block": {func(p *launch.MemoryPlan) { p.Kind, p.DeviceMemory = backend.CUDA, 40*mb }, 20 * gb,
-			[]string{"90 MB of the device's memory, which has 42 MB", "smaller micro_batch_size"}},
+			[]string{"180 MB of the device's memory, which has 42 MB", "smaller micro_batch_size"}},
 		"no room for offloading": {
 			func(p *launch.MemoryPlan) { p.Kind, p.DeviceMemory, p.Base.Memory.Frozen = backend.CUDA, 16*gb, 40*gb }, 20 * gb,
 			[]string{"machine's memory", "offloaded from the device, 26 GB", "load_in_4bit"},

@@ -161,7 +161,7 @@ func (c Choice) SharedBy(processes int) Choice {
 // UsableMemory returns how many bytes XLA may use of a GPU's or TPU chip's memory, if no other program uses it.
 func UsableMemory(total float64) float64 { return max(total-nvidia.ProcessBytes, total/2) }
 
-// Driver returns the version of the kernel's driver for a kind of backend, or "" if it has none or does not tell.
+// Driver returns the version of the kernel module for a kind of backend, or "" if it has none or does not tell.
 func Driver(kind string) string {
 	if kind != CUDA {
 		return ""

@@ -2,10 +2,14 @@
 
 package backend
 
-// #include <sys/types.h>
+// #include <stdbool.h>
+// #include <stddef.h>
 import "C" // cgo wants exported functions in a file without C functions
 
-import "unsafe"
+import (
+	"time"
+	"unsafe"
+)
 
 // carillonCreate takes the place of the plugin's PJRT_Client_Create.
 //
@@ -31,10 +35,10 @@ func carillonExecute(args unsafe.Pointer) unsafe.Pointer {
 	return kept.execute((*executeRequest)(args))
 }
 
-// carillonLog takes what C and C++ code writes to stderr.
+// carillonLog takes a message that C or C++ code writes to stderr, and reports whether to hide it.
 //
 //export carillonLog
-func carillonLog(text *C.char, size C.size_t) C.ssize_t {
-	_, _ = pluginLog.Write(view(text, size)) // nobody could report the error
-	return C.ssize_t(size)
+func carillonLog(text *C.char, size C.size_t) C.bool {
+	isError := pluginLog.record(view(text, size), time.Now())
+	return C.bool(isError && !pluginLog.printsErrors.Load())
 }

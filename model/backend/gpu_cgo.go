@@ -12,38 +12,45 @@ import (
 	"carillon/model/backend/nvidia"
 )
 
-// selectGPUs loads NVIDIA's libraries for a plugin, and chooses the GPUs to open. It returns c with their numbers and with what the
-// user should know about them, and go-xla's options for them.
-func (o Options) selectGPUs(c Choice, plugin string) (_ Choice, options string, err error) {
-	machine, err := nvidia.Survey(o.Devices)
+// selectGPUs chooses the GPUs to open, loads NVIDIA's libraries for a plugin, and notes in c what the user should know.
+func (o Options) selectGPUs(c *Choice, plugin string) (nvidia.Selection, error) {
+	machine, err := nvidia.QueryDevices(o.Devices)
 	if err != nil {
-		return c, "", err
+		return nvidia.Selection{}, err
 	}
 
 	dir := nvidiaDir(plugin)
 	cuda13 := dir != "" && anyFile(dir, "cu13/lib")
-	selection, err := machine.Select(cuda13)
+	selection, err := machine.Select(nvidia.Criteria{CUDA13: cuda13, Occupied: len(o.Devices) > 0})
 	if err != nil {
-		return c, "", err
-	}
-	c.Unused = selection.Unused
-	c.Notes = selection.Notes()
-
-	if cuda13 {
-		missing, err := nvidia.Preload(dir)
-		if err != nil {
-			return c, "", err
-		}
-		for _, path := range missing {
-			c.Notes = append(c.Notes, path+" is missing, so the system's library is used if there is one")
-		}
+		return selection, err
 	}
 
-	var numbers []string
 	c.Devices = nil
 	for _, g := range selection.GPUs {
 		c.Devices = append(c.Devices, g.Number)
 		c.Exclusive = c.Exclusive || g.Exclusive
+	}
+	c.Notes = selection.Notes()
+	c.Unused = selection.Unused
+	for _, why := range c.Unused {
+		o.Log.Warn(why)
+	}
+
+	if !cuda13 {
+		return selection, nil
+	}
+	missing, err := nvidia.Preload(dir)
+	for _, path := range missing {
+		c.Notes = append(c.Notes, path+" is missing, so the system's library is used if there is one")
+	}
+	return selection, err
+}
+
+// gpuOptions returns go-xla's options for a client that has the selected GPUs.
+func (o Options) gpuOptions(selection nvidia.Selection) string {
+	var numbers []string
+	for _, g := range selection.GPUs {
 		numbers = append(numbers, strconv.Itoa(g.Number))
 	}
 
@@ -57,7 +64,6 @@ func (o Options) selectGPUs(c Choice, plugin string) (_ Choice, options string, 
 			"expected", humanize.Bytes(uint64(o.Memory)))
 	}
 
-	options = fmt.Sprintf(",visible_devices=%s,preallocate=%t,memory_fraction=%.9f",
+	return fmt.Sprintf(",visible_devices=%s,preallocate=%t,memory_fraction=%.9f",
 		strings.Join(numbers, ";"), o.Preallocate, float64(pool)/float64(fullest.Total))
-	return c, options, nil
 }

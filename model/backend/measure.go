@@ -62,10 +62,10 @@ func MeasureWaits(device *Backend) (program, download time.Duration, err error) 
 	return program, download, errors.Join(err, Free(zero...))
 }
 
-// ExhaustMemory asks a device for twice its known memory, and returns the text of its refusal, or "" if there is none. It
+// ExhaustMemory asks a backend's first device for twice its known memory, and returns the text of its refusal, or "" if there is none. It
 // returns an error if package offload would not recognize the refusal, or the device does not work afterwards.
 func ExhaustMemory(device *Backend) (refusal string, err error) {
-	programs := NewPrograms(device.compute)
+	programs := NewPrograms(device.Offload().Backend) // package offload would not even ask
 	defer programs.Close()
 	outputs, err := programs.Run("too large", nil, zeros(int(device.choice.Memory/2048), 1024))
 	switch {

@@ -68,9 +68,8 @@ import (
 
 	"github.com/gomlx/go-xla/pjrt"
 
-	"math"
-
 	"carillon/model/backend/kernels"
+	"carillon/model/backend/offload"
 )
 
 // Places of functions in PJRT's API.
@@ -216,13 +215,18 @@ type allocator struct {
 
 func (a *allocator) Launched() <-chan struct{} { return a.launched }
 
-// Free also counts the memory that the allocator has not taken from the driver yet.
-func (a *allocator) Free() (bytes, largestBlock int64) {
+// Stats also counts as free what the allocator has not taken from the driver yet.
+func (a *allocator) Stats() offload.AllocatorStats {
 	m := C.memory_args{device: a.device}
 	if !call(a.plugin, deviceMemoryStats, &m) || !bool(m.largest_free_block.is_set && m.limit.is_set && m.pool.is_set) {
-		return math.MaxInt64, math.MaxInt64
+		return offload.Unlimited
 	}
-	return int64(m.limit.value - m.in_use), int64(max(m.largest_free_block.value, m.limit.value-m.pool.value))
+
+	return offload.AllocatorStats{
+		InUse:        int64(m.in_use),
+		Free:         int64(m.limit.value - m.in_use),
+		LargestBlock: int64(max(m.largest_free_block.value, m.limit.value-m.pool.value)),
+	}
 }
 
 // call calls a function whose arguments begin with their size, and reports whether it has returned no error.

@@ -40,18 +40,25 @@ func openDevice(o Options, c Choice) (*Backend, error) {
 	}
 	defer captureXLAErrors()()
 
-	// The user's own plugin may need no libcuda, so its absence counts only if the plugin fails.
-	var gpuOptions string
-	var noDriver error
+	options := deviceOptions
+	hasGPUs := false
+	var noDriver error // the user's own plugin may need no libcuda, so this counts only if the plugin fails
+
 	if d.kind == CUDA {
-		c, gpuOptions, noDriver = o.selectGPUs(c, path)
-		if noDriver != nil && !errors.Is(noDriver, nvidia.ErrNoDriver) {
-			return nil, noDriver
+		selection, err := o.selectGPUs(&c, path)
+		switch {
+		case errors.Is(err, nvidia.ErrNoDriver):
+			noDriver = err
+		case err != nil:
+			return nil, err
+		default:
+			hasGPUs = true
+			options += o.gpuOptions(selection)
 		}
 	}
 
 	var client client
-	be, err := client.open(path, deviceOptions+gpuOptions, nil)
+	be, err := client.open(path, options, nil)
 	if err != nil {
 		return nil, cmp.Or(noDriver, pluginLog.explain(err))
 	}
@@ -64,7 +71,7 @@ func openDevice(o Options, c Choice) (*Backend, error) {
 
 	// The client has the selected GPUs, or else all devices.
 	inClient := c.Devices
-	if gpuOptions == "" {
+	if !hasGPUs {
 		inClient = sequence(be.NumDevices())
 		if c.Devices, err = o.usable(be.NumDevices()); err != nil {
 			return nil, fmt.Errorf("open %s: %w", path, err)
@@ -86,7 +93,7 @@ func openDevice(o Options, c Choice) (*Backend, error) {
 		cache.Number = compute.DeviceNum(index)
 		cache.Explain = pluginLog.explain
 
-		if gpuOptions != "" && c.Memory > 0 {
+		if hasGPUs && c.Memory > 0 {
 			cache.Allocator = client.allocatorOf(own.AddressableDevices()[index])
 		}
 		return be

@@ -1,13 +1,15 @@
+//go:build cgo && linux && (amd64 || arm64)
+
 package backend
 
 import (
 	"fmt"
-	"io"
 	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"carillon/model/backend/nvidia"
 )
@@ -15,49 +17,53 @@ import (
 // xlaLog keeps the errors that XLA logs. Often only the log has the cause: if cuBLAS finds no memory, XLA returns
 // "Failed to initialize BLASLT support". XLA also logs errors that it recovers from, so they are shown only with a failure.
 type xlaLog struct {
-	out          io.Writer // gets everything else
-	printsErrors atomic.Bool
+	printsErrors atomic.Bool // the user has asked for XLA's log
 
 	mu     sync.Mutex
-	errors []string // the latest messages, each once
+	errors []loggedError // the latest, each message once
 }
 
-// maxLoggedErrors is how many messages an xlaLog keeps.
-const maxLoggedErrors = 3
+type loggedError struct {
+	message string
+	time    time.Time
+}
 
-// loggedError matches an error in the format of Abseil's logging, and captures the first line of its message.
-var loggedError = regexp.MustCompile(`^E\d{4} [^\]\n]*\] (.*)`)
+// An error comes with the last few messages, unless they are too old to be its cause.
+const (
+	maxLoggedErrors = 3
+	maxLogAge       = 30 * time.Second
+)
 
-// Write takes a whole message, which may have several lines.
-func (l *xlaLog) Write(text []byte) (int, error) {
-	match := loggedError.FindSubmatch(text)
+// errorLine matches an error in the format of Abseil's logging, and captures the first line of its message.
+var errorLine = regexp.MustCompile(`^E\d{4} [^\]\n]*\] (.*)`)
+
+// record takes a whole message, which may have several lines, and reports whether it is an error.
+func (l *xlaLog) record(text []byte, now time.Time) bool {
+	match := errorLine.FindSubmatch(text)
 	if match == nil {
-		return l.out.Write(text)
+		return false
 	}
-	l.keep(string(match[1]))
+	message := string(match[1])
 
-	if l.printsErrors.Load() {
-		return l.out.Write(text)
-	}
-	return len(text), nil
-}
-
-func (l *xlaLog) keep(message string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if !slices.Contains(l.errors, message) {
-		l.errors = append(l.errors, message)
-	}
+	l.errors = slices.DeleteFunc(l.errors, func(e loggedError) bool { return e.message == message })
+	l.errors = append(l.errors, loggedError{message: message, time: now})
 	l.errors = l.errors[max(0, len(l.errors)-maxLoggedErrors):]
+	return true
 }
 
-// take returns the kept messages, and forgets them.
-func (l *xlaLog) take() []string {
+// take returns the recent messages, and forgets all.
+func (l *xlaLog) take() (messages []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	messages := l.errors
+	for _, e := range l.errors {
+		if time.Since(e.time) < maxLogAge {
+			messages = append(messages, e.message)
+		}
+	}
 	l.errors = nil
 	return messages
 }

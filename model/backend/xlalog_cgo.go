@@ -3,19 +3,27 @@
 package backend
 
 // #define _GNU_SOURCE
+// #include <stdbool.h>
 // #include <stdio.h>
+// #include <unistd.h>
 //
-// extern ssize_t carillonLog(char *text, size_t size);
+// extern bool carillonLog(char *text, size_t size);
 //
-// static ssize_t write_log(void *cookie, const char *text, size_t size) { return carillonLog((char *)text, size); }
+// // Only what may be an error of XLA's log goes through Go, which cannot be called while its runtime crashes.
+// static ssize_t write_log(void *cookie, const char *text, size_t size) {
+//	bool is_hidden = size > 0 && text[0] == 'E' && carillonLog((char *)text, size);
+//	return is_hidden ? size : write(STDERR_FILENO, text, size);
+// }
 //
 // // capture_stderr replaces the C library's stream stderr, as glibc allows. File descriptor 2, which Go writes to, stays.
 // static void capture_stderr(void) {
+// #ifdef __GLIBC__
 //	FILE *stream = fopencookie(NULL, "w", (cookie_io_functions_t){.write = write_log});
 //	if (stream != NULL) {
 //		setvbuf(stream, NULL, _IONBF, 0);
 //		stderr = stream;
 //	}
+// #endif
 // }
 import "C"
 
@@ -27,8 +35,8 @@ import (
 // logLevelEnv is the environment variable with the lowest severity that XLA logs. go-xla sets it to 3, fatal, if it is not set.
 const logLevelEnv = "TF_CPP_MIN_LOG_LEVEL"
 
-// pluginLog receives what the plugins of this process write to stderr.
-var pluginLog = &xlaLog{out: os.Stderr}
+// pluginLog receives the errors that the plugins of this process log.
+var pluginLog = &xlaLog{}
 
 var captureStderr = sync.OnceFunc(func() { C.capture_stderr() })
 

@@ -4,9 +4,9 @@ package backend
 
 import (
 	"errors"
-	"fmt"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestAnErrorComesWithWhatXLAHasLogged(t *testing.T) {
@@ -15,13 +15,12 @@ func TestAnErrorComesWithWhatXLAHasLogged(t *testing.T) {
 		fatal = "F1231 00:54:13.876227   29578 check.cc:1] Check failed\n"
 	)
 
-	var printed strings.Builder
-	log := &xlaLog{out: &printed}
-	fmt.Fprint(log, cause)
-	fmt.Fprint(log, cause)
-	fmt.Fprint(log, fatal)
-	if printed.String() != fatal {
-		t.Errorf("it has printed %q, want only the fatal message", &printed)
+	log := &xlaLog{}
+	log.record([]byte("E1231 00:01:02.000000   29578 cuda_executor.cc:1] an old error\n"), time.Now().Add(-time.Hour))
+	for range 2 {
+		if !log.record([]byte(cause), time.Now()) || log.record([]byte(fatal), time.Now()) {
+			t.Error("want that only the error is taken, so that the fatal message is printed")
+		}
 	}
 
 	symptom := errors.New("failed to initialize BLASLT support")

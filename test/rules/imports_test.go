@@ -139,8 +139,9 @@ func importChain(imports map[string][]string, pkg, target string, visited map[st
 var (
 	flagInText = regexp.MustCompile(`"[^"]*[ (]--[a-z][^"]*"`)
 	terminal   = regexp.MustCompile(`os\.Std(out|err)|fmt\.Print|\blog\.(Print|Fatal)`)
-	// Commands are not libraries. The other files name flags of zstd and llama.cpp, and a model card shows a command.
-	mayNameFlags = regexp.MustCompile(`^cmd/|^child.go|/command.go$|/decompress.go$|^run/report/card.go$`)
+	// Commands are not libraries. The other files name flags of zstd, llama.cpp, Docker and nvidia-smi, and a
+	// model card shows a command.
+	mayNameFlags = regexp.MustCompile(`^cmd/|^child.go|/command.go$|/decompress.go$|/nvidia/advice.go$|^run/report/card.go$`)
 )
 
 // A program that uses a library has neither its terminal nor its flags. cmd/cli/hints.go adds flags to errors.

@@ -25,7 +25,7 @@ var fixes = []struct {
 	},
 	{
 		regexp.MustCompile(`CUDA_ERROR_(SYSTEM_DRIVER_MISMATCH|COMPAT_NOT_SUPPORTED_ON_DEVICE)`),
-		"libcuda and the kernel's driver have different versions; after an upgrade of the driver, reboot, " +
+		"libcuda and the kernel module have different versions; after an upgrade of the driver, reboot, " +
 			"and in a container remove /usr/local/cuda/compat from LD_LIBRARY_PATH",
 	},
 	{

@@ -4,7 +4,7 @@
 // # How
 //
 // Before the plugin is downloaded, Check asks nvidia-smi and the kernel's files, which need no library. The process that
-// opens the GPUs asks the driver itself (Survey), because only the driver knows what that process sees: the order of the GPUs,
+// opens the GPUs asks the driver itself (QueryDevices), because only the driver knows what that process sees: the order of the GPUs,
 // a MIG instance, the free memory. Select then chooses the GPUs that can train together.
 //
 // # Failure

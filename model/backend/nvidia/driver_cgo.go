@@ -32,15 +32,15 @@ const (
 	computeModeExclusiveProcess = 3
 )
 
-// ErrNoDriver is in the chain of the error of Survey if libcuda cannot be loaded.
+// ErrNoDriver is in the chain of the error of QueryDevices if libcuda cannot be loaded.
 var ErrNoDriver = errors.New("cannot load NVIDIA's driver")
 
 // driver is libcuda.
 type driver struct{ library }
 
-// Survey asks the driver about the GPUs with some numbers; nil means all that this process sees. It creates a CUDA context on each
+// QueryDevices asks the driver about the GPUs with some numbers; nil means all that this process sees. It creates a CUDA context on each
 // for a moment, because the driver reports the free memory only to a context.
-func Survey(numbers []int) (Machine, error) {
+func QueryDevices(numbers []int) (Machine, error) {
 	libcuda, err := open("libcuda.so.1", C.RTLD_NOW)
 	if err != nil {
 		return Machine{}, WithFix(fmt.Errorf("%w: %w", ErrNoDriver, err))
@@ -82,20 +82,20 @@ func (d driver) describe(g *GPU) error {
 	}
 
 	var name [256]C.char
-	err = d.call("cuDeviceGetName", func(f unsafe.Pointer) C.int { return C.call_pii(f, unsafe.Pointer(&name), C.int(len(name)), device) })
+	err = d.call("cuDeviceGetName", func(f unsafe.Pointer) C.int {
+		return C.call_pii(f, unsafe.Pointer(&name), C.int(len(name)), device)
+	})
 	if err != nil {
 		return err
 	}
 	g.Name = C.GoString(&name[0])
 
 	values := map[C.int]int{}
-	for _, attribute := range []C.int{attributeKernelExecTimeout, attributeComputeMode, attributeCapabilityMajor, attributeCapabilityMinor} {
-		var value C.int
-		err := d.call("cuDeviceGetAttribute", func(f unsafe.Pointer) C.int { return C.call_pii(f, unsafe.Pointer(&value), attribute, device) })
-		if err != nil {
+	attributes := []C.int{attributeKernelExecTimeout, attributeComputeMode, attributeCapabilityMajor, attributeCapabilityMinor}
+	for _, attribute := range attributes {
+		if values[attribute], err = d.attribute(device, attribute); err != nil {
 			return err
 		}
-		values[attribute] = int(value)
 	}
 	g.Capability = float64(10*values[attributeCapabilityMajor]+values[attributeCapabilityMinor]) / 10
 	g.Exclusive = values[attributeComputeMode] == computeModeExclusiveProcess
@@ -103,6 +103,14 @@ func (d driver) describe(g *GPU) error {
 
 	g.Free, g.Total, err = d.memory(device)
 	return err
+}
+
+func (d driver) attribute(device, attribute C.int) (int, error) {
+	var value C.int
+	err := d.call("cuDeviceGetAttribute", func(f unsafe.Pointer) C.int {
+		return C.call_pii(f, unsafe.Pointer(&value), attribute, device)
+	})
+	return int(value), err
 }
 
 // memory returns the free and the total bytes of a device.

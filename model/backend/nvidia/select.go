@@ -75,17 +75,23 @@ func (s Selection) Notes() []string {
 	return notes
 }
 
-// Select chooses among the GPUs that work those of the model with the most free memory in all. It leaves out a GPU with less than
-// half the free memory of another, which is somebody else's at the moment. With cuda13, the driver and the GPUs must support
-// CUDA 13. The error says what is wrong with each GPU if none is left.
-func (m Machine) Select(cuda13 bool) (Selection, error) {
-	if cuda13 && m.CUDAVersion < 13000 {
+// Criteria say which GPUs may be selected.
+type Criteria struct {
+	CUDA13 bool // the driver and the GPUs must support CUDA 13
+	// Occupied accepts a GPU with less than half the free memory of another. Otherwise that is taken to be somebody else's.
+	Occupied bool
+}
+
+// Select chooses among the GPUs that work those of the model with the most free memory in total. The error says what is wrong with
+// each GPU if none is left.
+func (m Machine) Select(c Criteria) (Selection, error) {
+	if c.CUDA13 && m.CUDAVersion < 13000 {
 		return Selection{}, oldDriverError(fmt.Sprintf("supports CUDA %d.%d", m.CUDAVersion/1000, m.CUDAVersion%1000/10))
 	}
 
 	freeOfModel := map[string]int64{}
 	for _, g := range m.GPUs {
-		if g.problem(cuda13) == nil {
+		if g.problem(c.CUDA13) == nil {
 			freeOfModel[g.Name] += g.Free
 		}
 	}
@@ -94,19 +100,19 @@ func (m Machine) Select(cuda13 bool) (Selection, error) {
 	for _, g := range m.GPUs {
 		isBetterModel := freeOfModel[g.Name] > freeOfModel[best.Name]
 		isEmptier := g.Name == best.Name && g.Free > best.Free
-		if g.problem(cuda13) == nil && (isBetterModel || isEmptier) {
+		if g.problem(c.CUDA13) == nil && (isBetterModel || isEmptier) {
 			best = g
 		}
 	}
 
 	var s Selection
 	for _, g := range m.GPUs {
-		err := g.problem(cuda13)
+		err := g.problem(c.CUDA13)
 		switch {
 		case err != nil:
 		case g.Name != best.Name:
 			err = fmt.Errorf("its model is %s, and all GPUs of a node must be of one model; CUDA_VISIBLE_DEVICES selects others", g.Name)
-		case g.Free < best.Free/2:
+		case g.Free < best.Free/2 && !c.Occupied:
 			err = errors.New("only " + g.memory())
 		default:
 			s.GPUs = append(s.GPUs, g)

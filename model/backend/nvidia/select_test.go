@@ -36,7 +36,7 @@ func TestSelect(t *testing.T) {
 		for i := range tt.gpus {
 			tt.gpus[i].Number = i
 		}
-		s, err := Machine{CUDAVersion: 13000, GPUs: tt.gpus}.Select(true)
+		s, err := Machine{CUDAVersion: 13000, GPUs: tt.gpus}.Select(Criteria{CUDA13: true})
 
 		var numbers []int
 		for _, g := range s.GPUs {
@@ -58,10 +58,10 @@ func TestSelect(t *testing.T) {
 func TestOnlyCUDA13NeedsANewDriverAndGPU(t *testing.T) {
 	m := Machine{CUDAVersion: 12020, GPUs: []GPU{{Name: "V100", Capability: 7.0, Total: 16e9, Free: 15e9}}}
 
-	if _, err := m.Select(true); !matches(err, "NVIDIA's driver supports CUDA 12.2; CUDA 13 needs driver 580") {
+	if _, err := m.Select(Criteria{CUDA13: true}); !matches(err, "NVIDIA's driver supports CUDA 12.2; CUDA 13 needs driver 580") {
 		t.Errorf("error %v", err)
 	}
-	if _, err := m.Select(false); err != nil {
+	if _, err := m.Select(Criteria{}); err != nil {
 		t.Errorf("with the user's own plugin: %v", err)
 	}
 }

@@ -17,8 +17,8 @@ import (
 	"carillon/internal/xlaplugin"
 )
 
-// Listed is a GPU as nvidia-smi describes it.
-type Listed struct {
+// SMIDevice is a GPU as nvidia-smi describes it.
+type SMIDevice struct {
 	Name       string
 	Capability float64 // the compute capability, such as 8.9; 0: not known
 	Memory     int64   // in bytes; 0: not known
@@ -30,7 +30,7 @@ const smiTimeout = 20 * time.Second
 
 // List returns all GPUs of this machine, also those that CUDA_VISIBLE_DEVICES hides. It returns none if nvidia-smi is
 // missing, and an error with its message if it fails.
-func List(ctx context.Context) ([]Listed, error) {
+func List(ctx context.Context) ([]SMIDevice, error) {
 	ctx, cancel := context.WithTimeout(ctx, smiTimeout)
 	defer cancel()
 
@@ -50,7 +50,7 @@ func List(ctx context.Context) ([]Listed, error) {
 	return nil, nil
 }
 
-func parseList(text string) (all []Listed) {
+func parseList(text string) (all []SMIDevice) {
 	r := csv.NewReader(strings.NewReader(text))
 	r.FieldsPerRecord = 4
 	r.TrimLeadingSpace = true
@@ -59,14 +59,14 @@ func parseList(text string) (all []Listed) {
 	for _, row := range rows {
 		capability, _ := strconv.ParseFloat(row[1], 64) // 0 for [N/A]
 		mebibytes, _ := strconv.ParseUint(row[2], 10, 32)
-		all = append(all, Listed{Name: row[0], Capability: capability, Memory: int64(mebibytes) << 20, Driver: row[3]})
+		all = append(all, SMIDevice{Name: row[0], Capability: capability, Memory: int64(mebibytes) << 20, Driver: row[3]})
 	}
 	return all
 }
 
 var driverVersion = regexp.MustCompile(`\b\d{3}\.\d+(\.\d+)?`)
 
-// DriverVersion returns the version of the kernel's driver in the system under root, or "" if it has none or does not tell.
+// DriverVersion returns the version of the kernel module in the system under root, or "" if it has none or does not tell.
 func DriverVersion(root string) string {
 	for _, file := range []string{"sys/module/nvidia/version", "proc/driver/nvidia/version"} { // gVisor has only the second
 		text, _ := os.ReadFile(filepath.Join(root, file))
@@ -81,7 +81,7 @@ func DriverVersion(root string) string {
 var brokenDriver = regexp.MustCompile(`version mismatch|couldn't communicate with the NVIDIA driver`)
 
 // Check returns an error if the pinned CUDA plugin is known not to work with the driver of the system under root, or with
-// any of its GPUs. It saves the user a download of 2 GB.
+// all of its GPUs. It saves the user a download of 2 GB.
 func Check(ctx context.Context, root string) error {
 	gpus, err := List(ctx)
 	if err != nil && brokenDriver.MatchString(err.Error()) {
@@ -92,7 +92,7 @@ func Check(ctx context.Context, root string) error {
 	if len(gpus) > 0 {
 		driver = gpus[0].Driver
 
-		mayWork := func(g Listed) bool { return checkCapability(g.Name, g.Capability) == nil }
+		mayWork := func(g SMIDevice) bool { return checkCapability(g.Name, g.Capability) == nil }
 		if !slices.ContainsFunc(gpus, mayWork) {
 			return checkCapability(gpus[0].Name, gpus[0].Capability)
 		}

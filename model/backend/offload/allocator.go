@@ -11,21 +11,29 @@ import (
 // Allocator is XLA's BFC allocator for a GPU. A Device asks it only for what it has, because a failed allocation is costly: the
 // allocator waits for ten seconds before it refuses, and XLA never frees what it had allocated for that program so far.
 type Allocator interface {
-	// Free returns the free bytes, and the largest allocation that would succeed now.
-	Free() (bytes, largestBlock int64)
+	Stats() AllocatorStats
 	// Launched returns a channel with a buffer of one, which receives a value when a program has allocated its memory.
 	Launched() <-chan struct{}
 }
 
+// AllocatorStats are the state of an allocator, in bytes.
+type AllocatorStats struct {
+	InUse, Free  int64
+	LargestBlock int64 // the largest allocation that would succeed now
+}
+
+// Unlimited are the stats of an allocator that refuses nothing, or does not tell.
+var Unlimited = AllocatorStats{Free: math.MaxInt64, LargestBlock: math.MaxInt64}
+
 // The BFC allocator rounds an allocation up to the alignment. It hands out a whole free block if what would remain is smaller than
-// both the allocation and maxWaste (tsl::BFCAllocator::FindChunkPtr). Both are in bytes.
+// both the allocation and maxInternalFragmentation (tsl::BFCAllocator::FindChunkPtr). Both are in bytes.
 const (
-	alignment = 256
-	maxWaste  = 128 << 20
+	alignment                = 256
+	maxInternalFragmentation = 128 << 20
 )
 
-// Waste returns the most bytes that the allocator may add to an allocation, beyond its alignment.
-func Waste(allocation int64) int64 { return min(allocation, maxWaste) }
+// InternalFragmentation returns the most bytes that the allocator may add to an allocation, beyond its alignment.
+func InternalFragmentation(allocation int64) int64 { return min(allocation, maxInternalFragmentation) }
 
 // blockFor returns the size of a free block in which some allocations succeed in any order.
 func blockFor(allocations ...int64) (bytes int64) {
@@ -42,38 +50,37 @@ func blockFor(allocations ...int64) (bytes int64) {
 	}
 
 	if count > 1 {
-		bytes += Waste(largest)
+		bytes += InternalFragmentation(largest)
 	}
 	return bytes
 }
 
 // In the methods below, d.mu is held.
 
-// hasBlock reports whether that many contiguous bytes are free.
-func (d *Device) hasBlock(bytes int64) bool {
-	_, largestBlock := d.free()
-	return largestBlock >= bytes
+func (d *Device) allocatorStats() AllocatorStats {
+	if d.options.Allocator == nil {
+		return Unlimited
+	}
+	return d.options.Allocator.Stats()
 }
 
-func (d *Device) free() (bytes, largestBlock int64) {
-	if d.options.Allocator == nil {
-		return math.MaxInt64, math.MaxInt64
-	}
-	return d.options.Allocator.Free()
-}
+// hasBlock reports whether that many contiguous bytes are free.
+func (d *Device) hasBlock(bytes int64) bool { return d.allocatorStats().LargestBlock >= bytes }
 
 // checkFree returns an error if allocations with a sum and a largest one, in bytes, are certain to fail.
 func (d *Device) checkFree(sum, largest int64) error {
-	bytes, largestBlock := d.free()
-	if sum <= bytes && largest <= largestBlock {
+	s := d.allocatorStats()
+	if sum <= s.Free && largest <= s.LargestBlock {
 		return nil
 	}
+
+	format := func(bytes int64) string { return humanize.Bytes(uint64(bytes)) }
 	return fmt.Errorf("out of memory: %s more are needed, %s of them in one block; %s are free, and the largest free block has %s",
-		humanize.Bytes(uint64(sum)), humanize.Bytes(uint64(largest)), humanize.Bytes(uint64(bytes)), humanize.Bytes(uint64(largestBlock)))
+		format(sum), format(largest), format(s.Free), format(s.LargestBlock))
 }
 
 // compact evicts all buffers, also a program's inputs, which may lie anywhere. It then waits until a block of that many bytes is free,
-// or the largest that the device has. d.running is held, too.
+// or the device is empty. d.running is held, too.
 func (d *Device) compact(bytes int64) error {
 	for b := range d.resident {
 		if err := d.evict(b); err != nil {
@@ -83,15 +90,9 @@ func (d *Device) compact(bytes int64) error {
 	d.stats.Compactions++
 
 	// XLA frees a buffer only when another thread has seen the end of the last copy or program that used it.
-	const patience = time.Second
-	if d.largestBlock > 0 {
-		bytes = min(bytes, d.largestBlock)
-	}
-	for deadline := time.Now().Add(patience); !d.hasBlock(bytes); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			_, d.largestBlock = d.free()
-			break
-		}
+	deadline := time.Now().Add(5 * time.Second)
+	for !d.hasBlock(bytes) && d.allocatorStats().InUse > 0 && time.Now().Before(deadline) {
+		time.Sleep(time.Millisecond)
 	}
 	return nil
 }

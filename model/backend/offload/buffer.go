@@ -65,7 +65,7 @@ func (b *buffer) ToFlatData(flat any) error {
 	defer b.device.mu.Unlock()
 	switch {
 	case b.onDevice != nil:
-		return b.device.download(b, flat)
+		return b.device.explain(b.device.download(b, flat))
 	case b.host == nil:
 		return errFinalized
 	}
@@ -103,7 +103,7 @@ func (d *Device) load(b *buffer, upTo role) error {
 
 	onDevice, err := d.Backend.BufferFromFlatData(d.options.Number, b.host(), b.shape)
 	if err != nil {
-		return d.explain(err)
+		return err
 	}
 
 	d.stats.Up += b.size()
@@ -169,7 +169,7 @@ func (d *Device) evict(b *buffer) error {
 func (d *Device) download(b *buffer, flat any) error {
 	d.stats.Down += b.size()
 	d.stats.Downloads++
-	return d.explain(b.onDevice.ToFlatData(flat))
+	return b.onDevice.ToFlatData(flat)
 }
 
 // release frees the device's copy, if there is one.

@@ -54,8 +54,6 @@ type Device struct {
 	clock    uint64    // counts the uses of buffers
 	stats    Stats
 
-	largestBlock int64 // of the empty device, in bytes; 0 until a larger one was wanted
-
 	users   atomic.Int64 // see Use
 	staging staging      // see Read
 }
@@ -155,7 +153,7 @@ func (d *Device) upload(b *buffer, done func()) error {
 		return nil
 	}
 	if err := d.makeRoom(b.size(), b.size(), working); err != nil {
-		return err
+		return d.explain(err)
 	}
 
 	if !d.hasBlock(b.size()) { // a running program is in the way, or XLA has not freed the evicted buffers yet
@@ -164,11 +162,14 @@ func (d *Device) upload(b *buffer, done func()) error {
 		defer d.running.Unlock()
 		d.mu.Lock()
 
-		if err := d.compact(b.size()); err != nil {
-			return err
+		if b.onDevice == nil && !d.hasBlock(b.size()) {
+			if err := d.compact(b.size()); err != nil {
+				return d.explain(err)
+			}
 		}
 	}
-	return d.retry(b.size(), func() error { return d.load(b, working) })
+
+	return d.explain(d.retry(b.size(), func() error { return d.load(b, working) }))
 }
 
 // Weights returns a buffer for weights that the host keeps. They are uploaded whenever a program needs them and the device

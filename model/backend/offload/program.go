@@ -68,7 +68,7 @@ func (p *program) Execute(inputs []compute.Buffer, donate []bool, _ compute.Devi
 		outputs, err = c.attempt()
 		return err
 	})
-	return outputs, err
+	return outputs, d.explain(err)
 }
 
 // ErrDonationLost is in the chain of the error of a program with donated inputs that has run out of memory. The Device
@@ -209,8 +209,7 @@ func (c call) run(inputs []compute.Buffer) ([]compute.Buffer, error) {
 		d.mu.Lock()
 	}()
 
-	outputs, err := c.program.Executable.Execute(inputs, c.donate, d.options.Number)
-	return outputs, d.explain(err)
+	return c.program.Executable.Execute(inputs, c.donate, d.options.Number)
 }
 
 // awaitLaunch waits until the running program has allocated its memory, or has ended.
