@@ -19,13 +19,11 @@ func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choi
 		return c, err
 	}
 	env.Note("backend: " + c.Why)
-	if n := j.processes(); c.Kind == backend.TPU && n > 1 {
-		return c, job.BadInput(fmt.Errorf("%d nodes on this machine; expected 1, because only one process can open its TPU", n))
+
+	if c, err = c.SharedBy(j.processes()); err != nil {
+		return c, job.BadInput(fmt.Errorf("%d nodes on this machine; use fewer, because %w", j.processes(), err))
 	}
-	if n := j.processes(); c.Exclusive && n > 1 {
-		return c, job.BadInput(fmt.Errorf("%d nodes on this machine; expected 1, because its GPU's compute mode allows one process", n))
-	}
-	c = c.SharedBy(j.processes())
+
 	if devices := len(c.Devices); j.Lanes < devices {
 		env.Note(fmt.Sprintf("%d lanes leave some of the %d devices idle; %s", j.Lanes, devices, j.LanesAdvice(devices)))
 	}

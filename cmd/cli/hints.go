@@ -51,7 +51,7 @@ var hints = []struct {
 	{is(hub.ErrPublic), "add --public if everybody may see the files"},
 	{is(inputs.ErrPruning), "carillon store prune ADDRESS --unlock does that"},
 	{is(backend.ErrNoXLA), installHint + "; --backend go trains without XLA, which is about 20 times slower and gives other bits"},
-	{is(backend.ErrDeviceTest), "--backend cpu trains on the CPU instead"},
+	{is(backend.ErrDeviceTest), "--backend cpu uses the CPU instead"},
 	{is(xlaplugin.ErrDownload), installHint},
 	{is(xlaplugin.ErrOffline), "omit --offline"},
 	{is(wire.ErrOwnAddress), "set it with --advertise"},

@@ -50,6 +50,7 @@ import (
 	"carillon/internal/xlaplugin"
 	"carillon/model/backend/nvidia"
 
+	"github.com/dustin/go-humanize"
 	"github.com/gomlx/compute"
 )
 
@@ -150,12 +151,27 @@ func (c Choice) DeviceKind() string {
 	return c.Kind + " " + cmp.Or(c.Device, runtime.GOARCH)
 }
 
-// SharedBy returns the choice for each of several processes. On a GPU, each needs its own reserve for CUDA's libraries.
-func (c Choice) SharedBy(processes int) Choice {
-	if n := int64(processes); c.Kind == CUDA && n > 1 {
-		c.Memory = max(c.Memory-(n-1)*nvidia.ProcessBytes, c.Memory/2) / n
+// SharedBy returns the choice for each of several processes, or an error if its devices cannot have that many.
+func (c Choice) SharedBy(processes int) (Choice, error) {
+	n := int64(processes)
+	reserve := (n - 1) * nvidia.ProcessBytes
+
+	switch {
+	case n <= 1:
+		return c, nil
+	case c.Kind == TPU:
+		return c, errors.New("only one process can open its TPU")
+	case c.Exclusive:
+		return c, errors.New("its GPU's compute mode allows one process")
+	case c.Kind != CUDA || c.Memory == 0:
+		return c, nil
+	case c.Memory <= reserve:
+		return c, fmt.Errorf("each further process needs %s of its GPU for CUDA's context and libraries, and %s are usable",
+			humanize.Bytes(nvidia.ProcessBytes), humanize.Bytes(uint64(c.Memory)))
 	}
-	return c
+
+	c.Memory = (c.Memory - reserve) / n
+	return c, nil
 }
 
 // UsableMemory returns how many bytes XLA may use of a GPU's or TPU chip's memory, if no other program uses it.

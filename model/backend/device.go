@@ -38,7 +38,9 @@ var cuda = device{
 		{"NVIDIA_TF32_OVERRIDE", "0"},          // no TF32 (10-bit) products in cuBLAS and cuDNN
 		{"CUBLAS_WORKSPACE_CONFIG", ":4096:8"}, // one workspace per stream: cuBLAS needs it for reproducible bits
 		{"PJRT_GPU_ENABLE_ASYNC_DISPATCH", ""}, // a program must have its memory when it is launched: see offload.Allocator
-		{"GOPJRT_CUDA_CHECKS", "0"},            // no search for libraries by go-xla, which would add to XLA_FLAGS
+		{"TF_FORCE_UNIFIED_MEMORY", ""},        // Carillon offloads by itself, and sizes the pool
+		{"TF_PER_DEVICE_MEMORY_LIMIT_MB", ""},
+		{"GOPJRT_CUDA_CHECKS", "0"}, // no search for libraries by go-xla, which would add to XLA_FLAGS
 	},
 	bundle: xlaplugin.CUDA,
 }

@@ -66,7 +66,20 @@ func withGPU(t *testing.T, file string) backend.Options {
 		t.Fatal(err)
 	}
 	t.Setenv("PJRT_PLUGIN_LIBRARY_PATH", plugins)
-	return backend.OnSystem(root, backend.Options{Prober: []string{os.Args[0]}, Offline: true})
+	return backend.OnSystem(root, backend.Options{Prober: []string{os.Args[0]}, Offline: true, CacheDir: cacheWithoutCUDA(t)})
+}
+
+// cacheWithoutCUDA returns a cache with only the CPU's plugin. The user's may have the CUDA plugin, which would be preferred.
+func cacheWithoutCUDA(t *testing.T) string {
+	t.Helper()
+	cache := t.TempDir()
+	installed := filepath.Dir(standIn(t))
+
+	link := filepath.Join(cache, "xla", filepath.Base(installed))
+	if err := errors.Join(os.Mkdir(filepath.Dir(link), 0o755), os.Symlink(installed, link)); err != nil {
+		t.Fatal(err)
+	}
+	return cache
 }
 
 func TestADeviceIsTriedAndOpened(t *testing.T) {
@@ -184,7 +197,6 @@ func TestADeviceThatCannotBeTriedIsNotOpened(t *testing.T) {
 func TestADeviceWithoutPluginIsNamed(t *testing.T) {
 	backendtest.CPU(t)
 	o := withGPU(t, "")
-	o.CacheDir = t.TempDir()
 	c, err := backend.Choose(t.Context(), o)
 	if want := "cuda is not used: its plugin is not installed; carillon backend install cuda fetches it once (2.0 GB), " +
 		"and cuda:FILE uses yours"; err != nil || !strings.Contains(c.Why, want) {

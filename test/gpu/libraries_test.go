@@ -1,6 +1,7 @@
 package gpu
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -69,16 +70,24 @@ func TestTheRealLibrariesFindEachOther(t *testing.T) {
 		})
 	}
 
-	t.Run("a library that does not load", func(t *testing.T) {
-		dir := t.TempDir()
-		check(t, os.MkdirAll(filepath.Join(dir, "cu13/lib"), 0o755))
-		check(t, os.WriteFile(filepath.Join(dir, "cu13/lib/libnvrtc.so.13"), []byte("cut"), 0o644))
+	library, err := os.ReadFile(filepath.Join(nvidiaDir(t), "cu13/lib/libcudart.so.13"))
+	check(t, err)
 
-		output, err := runLoader(t, loader, dir, nil)
-		if err == nil || !regexp.MustCompile(`cannot load .*libnvrtc.so.13: file too short`).MatchString(output) {
-			t.Errorf("error %v, want the loader's message:\n%s", err, output)
-		}
-	})
+	for want, content := range map[string][]byte{
+		"invalid ELF header": bytes.Repeat([]byte("text"), 100),
+		"is truncated":       library[:len(library)/2],
+	} {
+		t.Run(want, func(t *testing.T) {
+			dir := t.TempDir()
+			check(t, os.MkdirAll(filepath.Join(dir, "cu13/lib"), 0o755))
+			check(t, os.WriteFile(filepath.Join(dir, "cu13/lib/libcudart.so.13"), content, 0o644))
+
+			output, err := runLoader(t, loader, dir, nil)
+			if err == nil || !regexp.MustCompile(`libcudart.so.13:? `+want).MatchString(output) {
+				t.Errorf("error %v, want %q:\n%s", err, want, output)
+			}
+		})
+	}
 }
 
 // The cache is in a directory with a space in its name, and has no programs, so that XLA must find its own ptxas.

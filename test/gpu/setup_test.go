@@ -47,6 +47,16 @@ var setups = []struct {
 		want: `1 x NVIDIA L4.*device 0 is not used: only`,
 	},
 	{
+		name: "three nodes, and memory for one",
+		env:  []string{"CUDAEMU_TAKEN_MIB=21500"}, flags: []string{"--nodes=3"},
+		want: `3 nodes on this machine; use fewer, because each further process needs 1.5 GB`,
+	},
+	{
+		name: "JAX's variable for unified memory",
+		env:  []string{"TF_FORCE_UNIFIED_MEMORY=1"}, trains: true,
+		want: `1 x NVIDIA L4`,
+	},
+	{
 		name: "an old driver", // jax-ml/jax#5723
 		env:  []string{"CUDAEMU_DRIVER=535.104.05"}, short: true,
 		want: `NVIDIA's driver is 535.104.05; CUDA 13 needs driver 580 or later. Upgrade it`,
@@ -109,7 +119,7 @@ var setups = []struct {
 	{
 		name: "exclusive mode, and two nodes",
 		env:  []string{"CUDAEMU_EXCLUSIVE=1"}, flags: []string{"--nodes=2"},
-		want: `2 nodes on this machine; expected 1, because its GPU's compute mode allows one process`,
+		want: `2 nodes on this machine; use fewer, because its GPU's compute mode allows one process`,
 	},
 	{
 		name: "a display's watchdog",

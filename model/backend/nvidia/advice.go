@@ -42,7 +42,8 @@ var fixes = []struct {
 	},
 	{
 		regexp.MustCompile(`CUDA_ERROR_DEVICE_UNAVAILABLE`),
-		"the GPU's compute mode allows one process, and another has it; end that one, or run sudo nvidia-smi --compute-mode=DEFAULT",
+		"the GPU's compute mode allows one process, and another has it. That may be Carillon's own, if it serves a model or has " +
+			"evaluated an earlier run; run sudo nvidia-smi --compute-mode=DEFAULT, or one job per command",
 	},
 	{
 		regexp.MustCompile(`CUDA_ERROR_LAUNCH_TIMEOUT`),

@@ -8,8 +8,10 @@ package nvidia
 import "C"
 
 import (
+	"debug/elf"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -39,6 +41,10 @@ var libraries = []string{
 //
 // It returns the libraries that dir lacks, for which the loader searches as usual. The error has the loader's message.
 func Preload(dir string) (missing []string, err error) {
+	if err := checkComplete(filepath.Join(dir, "cu13/bin/ptxas")); err != nil {
+		return nil, err
+	}
+
 	for _, pattern := range libraries {
 		files, _ := fs.Glob(os.DirFS(dir), pattern) // the patterns are valid
 		if len(files) == 0 {
@@ -51,12 +57,27 @@ func Preload(dir string) (missing []string, err error) {
 			}
 
 			path := filepath.Join(dir, file)
+			if err := checkComplete(path); err != nil {
+				return nil, err
+			}
 			if _, err := open(path, C.RTLD_NOW); err != nil {
 				return nil, WithFix(fmt.Errorf("cannot load %s: %w", path, err))
 			}
 		}
 	}
 	return missing, nil
+}
+
+// checkComplete returns an error if a program or a library is truncated. It would crash the process that loads it.
+func checkComplete(path string) error {
+	f, err := elf.Open(path) // the section headers are at the end
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		return fmt.Errorf("%s is truncated; delete the plugin's directory, and install it again", path)
+	}
+	if err != nil { // the loader's message says more
+		return nil
+	}
+	return f.Close()
 }
 
 // library is a shared library that stays loaded.

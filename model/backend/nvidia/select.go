@@ -82,23 +82,24 @@ type Criteria struct {
 	Occupied bool
 }
 
-// Select chooses among the GPUs that work those of the model with the most free memory in total. The error says what is wrong with
-// each GPU if none is left.
+// Select chooses among the GPUs that work those of the model with the most memory in total. The model must not depend
+// on what is free at the moment, because a resumed job needs the one that it began on. The error says what is wrong
+// with each GPU if none is left.
 func (m Machine) Select(c Criteria) (Selection, error) {
 	if c.CUDA13 && m.CUDAVersion < 13000 {
 		return Selection{}, oldDriverError(fmt.Sprintf("supports CUDA %d.%d", m.CUDAVersion/1000, m.CUDAVersion%1000/10))
 	}
 
-	freeOfModel := map[string]int64{}
+	memoryOfModel := map[string]int64{}
 	for _, g := range m.GPUs {
 		if g.problem(c.CUDA13) == nil {
-			freeOfModel[g.Name] += g.Free
+			memoryOfModel[g.Name] += g.Total
 		}
 	}
 
 	var best GPU // of the best model, with the most free memory
 	for _, g := range m.GPUs {
-		isBetterModel := freeOfModel[g.Name] > freeOfModel[best.Name]
+		isBetterModel := memoryOfModel[g.Name] > memoryOfModel[best.Name]
 		isEmptier := g.Name == best.Name && g.Free > best.Free
 		if g.problem(c.CUDA13) == nil && (isBetterModel || isEmptier) {
 			best = g

@@ -26,6 +26,7 @@ func TestSelect(t *testing.T) {
 	}{
 		{[]GPU{l4, withFree(l4, 21e9)}, "[0 1]", 20e9, ""},
 		{[]GPU{l4, a100}, "[1]", 38e9, "device 0 is not used: its model is L4, and all GPUs of a node must be of one model"},
+		{[]GPU{l4, withFree(a100, 4e9)}, "[1]", 3e9, "device 0 is not used: its model is L4"},
 		{[]GPU{a100, l4, l4}, "[1 2]", 22e9, "device 0 is not used: its model is A100"},
 		{[]GPU{withFree(l4, 5e9), l4}, "[1]", 22e9, "only 5.0 GB of its 24 GB are free; other programs and CUDA's context hold 19 GB"},
 		{[]GPU{withFree(l4, 9e8)}, "[0]", 6e8, ""},
