@@ -66,6 +66,7 @@ import (
 	"sync"
 	"unsafe"
 
+	"github.com/gomlx/compute"
 	"github.com/gomlx/go-xla/pjrt"
 
 	"carillon/model/backend/kernels"
@@ -214,6 +215,12 @@ type allocator struct {
 }
 
 func (a *allocator) Launched() <-chan struct{} { return a.launched }
+
+// Address returns 0 if the plugin does not tell.
+func (a *allocator) Address(b compute.Buffer) int64 {
+	pointer, _ := (*field[*pjrt.Buffer](b, "pjrtBuffer")).UnsafePointer()
+	return int64(uintptr(pointer))
+}
 
 // Stats also counts as free what the allocator has not taken from the driver yet.
 func (a *allocator) Stats() offload.AllocatorStats {

@@ -130,7 +130,7 @@ func TestAJobThatBarelyFitsIsEvaluated(t *testing.T) {
 	begin(t)
 	needEmulator(t)
 
-	j := offloadedJob(t, "val_set_size=4")
+	j := offloadedJob(t, "val_set_size=4", "micro_batch_size=4")
 	least, _ := predict(t, j)
 
 	// Of a GPU this small, Carillon uses two thirds of what a context leaves.

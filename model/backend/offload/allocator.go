@@ -6,12 +6,15 @@ import (
 	"time"
 
 	"github.com/dustin/go-humanize"
+	"github.com/gomlx/compute"
 )
 
 // Allocator is XLA's BFC allocator for a GPU. A Device asks it only for what it has, because a failed allocation is costly: the
 // allocator waits for ten seconds before it refuses, and XLA never frees what it had allocated for that program so far.
 type Allocator interface {
 	Stats() AllocatorStats
+	// Address returns where a buffer of the backend starts.
+	Address(compute.Buffer) int64
 	// Launched returns a channel with a buffer of one, which receives a value when a program has allocated its memory.
 	Launched() <-chan struct{}
 }
@@ -89,10 +92,21 @@ func (d *Device) compact(bytes int64) error {
 	}
 	d.stats.Compactions++
 
-	// XLA frees a buffer only when another thread has seen the end of the last copy or program that used it.
-	deadline := time.Now().Add(5 * time.Second)
-	for !d.hasBlock(bytes) && d.allocatorStats().InUse > 0 && time.Now().Before(deadline) {
-		time.Sleep(time.Millisecond)
-	}
+	d.awaitBlock(bytes, longWait)
 	return nil
+}
+
+// The longest waits for XLA to free evicted buffers: if more can be evicted instead, and if not.
+const (
+	shortWait = 20 * time.Millisecond
+	longWait  = 5 * time.Second
+)
+
+// awaitBlock waits until a block of that many bytes is free, or the device is empty. XLA frees a buffer only when another thread
+// has seen the end of the last copy or program that used it.
+func (d *Device) awaitBlock(bytes int64, timeout time.Duration) {
+	deadline := time.Now().Add(timeout)
+	for !d.hasBlock(bytes) && d.allocatorStats().InUse > 0 && time.Now().Before(deadline) {
+		time.Sleep(100 * time.Microsecond)
+	}
 }

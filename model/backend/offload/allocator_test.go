@@ -48,6 +48,8 @@ func (p *pool) holes() (all [][2]int64) {
 
 func (p *pool) Launched() <-chan struct{} { return p.launched }
 
+func (p *pool) Address(b compute.Buffer) int64 { return b.(*placed).address }
+
 func (p *pool) Stats() (s offload.AllocatorStats) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -165,6 +167,23 @@ func TestAnInputInTheMiddleIsMoved(t *testing.T) {
 	values, err := c.repeat(2, 4)
 	if err != nil || values[len(values)-1] != 2 || c.Stats().Compactions != 1 {
 		t.Errorf("error %v after %d compactions; want the block's values after one", err, c.Stats().Compactions)
+	}
+}
+
+// The weights lie in the order of the blocks, and the even ones were used last. Evicting by use would free every other unit first.
+func TestOnlyNeighborsAreEvictedForABlock(t *testing.T) {
+	c := newPooledChain(t, 11)
+	for block := 0; block < 10; block += 2 {
+		if _, err := c.repeat(block, 1); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	if _, err := c.repeat(0, 3); err != nil {
+		t.Fatal(err)
+	}
+	if held := c.Stats().Used / unit; held < 6 {
+		t.Errorf("%d of 10 weights remain; want that at most 4 make way for 3 units", held)
 	}
 }
 

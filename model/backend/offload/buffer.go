@@ -29,6 +29,7 @@ type buffer struct {
 	host     func() any     // returns the values as a slice; nil if the host lacks them
 	pins     int            // it stays on the device while this is positive
 	lastUse  uint64
+	address  int64 // of onDevice, if the device has an Allocator
 }
 
 func own(all []compute.Buffer) []*buffer {
@@ -75,11 +76,11 @@ func (b *buffer) ToFlatData(flat any) error {
 
 // In the methods below, d.mu is held.
 
-// hasRoom reports whether that many more bytes are within the budget, and a contiguous block is free.
-func (d *Device) hasRoom(bytes, block int64) bool {
-	withinBudget := d.budget.bytes == 0 || d.used+bytes <= d.budget.bytes
-	return withinBudget && d.hasBlock(block)
-}
+// fits reports whether that many more bytes are within the budget.
+func (d *Device) fits(bytes int64) bool { return d.budget.bytes == 0 || d.used+bytes <= d.budget.bytes }
+
+// hasRoom reports whether that many more bytes fit, and a contiguous block is free.
+func (d *Device) hasRoom(bytes, block int64) bool { return d.fits(bytes) && d.hasBlock(block) }
 
 func (d *Device) reserve(bytes int64) {
 	d.used += bytes
@@ -117,10 +118,21 @@ func (d *Device) admit(b *buffer, onDevice compute.Buffer) {
 	b.onDevice, b.lastUse = onDevice, d.clock
 	d.resident[b] = true
 	d.reserve(b.size())
+
+	if d.options.Allocator != nil {
+		b.address = d.options.Allocator.Address(onDevice)
+		d.firstAddress = min(d.firstAddress, b.address)
+	}
 }
 
 // makeRoom evicts buffers up to a role, until hasRoom is true or no such buffer is left.
 func (d *Device) makeRoom(bytes, block int64, upTo role) error {
+	if len(d.resident) > 0 && !d.hasBlock(block) {
+		if err := d.evictWindow(block, upTo); err != nil {
+			return err
+		}
+	}
+
 	for !d.hasRoom(bytes, block) {
 		b := d.victim(upTo)
 		if b == nil {

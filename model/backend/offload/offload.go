@@ -11,8 +11,10 @@
 //     this keeps the same blocks on the device, and streams the others.
 //  3. Other results, the oldest first.
 //
-// Eviction goes on until the room is contiguous. If the program's own inputs are in the way, they are evicted too, and uploaded
-// again side by side. While a program runs, the inputs of the next one are uploaded (Prefetch).
+// If the free memory is fragmented, the cheapest run of neighboring buffers is evicted instead. If the program's own inputs are in the
+// way, all buffers are, and the inputs are uploaded again side by side.
+//
+// While a program runs, the inputs of the next one are uploaded (Prefetch).
 //
 // # Failure
 //
@@ -29,6 +31,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"regexp"
 	"sync"
 	"sync/atomic"
@@ -53,6 +56,8 @@ type Device struct {
 	next     []*buffer // see Prefetch
 	clock    uint64    // counts the uses of buffers
 	stats    Stats
+
+	firstAddress int64 // the lowest that a buffer has had
 
 	users   atomic.Int64 // see Use
 	staging staging      // see Read
@@ -100,7 +105,13 @@ type Options struct {
 // New returns a device of be.
 func New(be compute.Backend, o Options) *Device {
 	limit := o.Limit - o.Limit/headroom
-	return &Device{Backend: be, options: o, budget: budget{bytes: limit, limit: limit}, resident: map[*buffer]bool{}}
+	return &Device{
+		Backend:      be,
+		options:      o,
+		budget:       budget{bytes: limit, limit: limit},
+		resident:     map[*buffer]bool{},
+		firstAddress: math.MaxInt64,
+	}
 }
 
 // explain returns an error of the backend with its cause, or nil for nil.
