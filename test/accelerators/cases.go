@@ -124,9 +124,7 @@ func specOf(words []string, base string) (job.Spec, error) {
 
 	method := words[1]
 	rows, length, _ := strings.Cut(words[2], "x")
-	changes := []string{
-		"reinit_weights=true", "method=" + method, "lanes=1", "micro_batch_size=" + rows, "sequence_len=" + length, "compression=q8",
-	}
+	changes := []string{"method=" + method, "lanes=1", "micro_batch_size=" + rows, "sequence_len=" + length, "compression=q8"}
 	changes = append(changes, methodKeys[method]...)
 
 	for _, word := range words[3:] {
@@ -143,5 +141,6 @@ func specOf(words []string, base string) (job.Spec, error) {
 	}
 
 	spec, _, err := recipe.Resolve(r, recipe.Facts{})
+	spec.ReinitWeights = true // the models have no files of weights; a recipe may say that only with method full
 	return spec, err
 }
