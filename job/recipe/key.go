@@ -133,9 +133,11 @@ func (k *key) accepts(task tasks.Task) bool { return k.tasks == nil || slices.Co
 
 // IsForTraining reports whether a key, or a method's section, cannot change the evaluation of a trained model.
 func IsForTraining(name string) bool {
-	section, _, _ := strings.Cut(name, ".")
 	k := keysByName[name]
-	return methodOf(section) != "" || (k != nil && k.trainingOnly)
+	if k == nil {
+		return methodOf(name) != ""
+	}
+	return k.trainingOnly || k.method != ""
 }
 
 // allTasksBut returns the tasks that are not listed.
