@@ -11,8 +11,8 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"carillon/checkpoint/inputs"
+	"carillon/cluster/api"
 	"carillon/cluster/client"
-	"carillon/cluster/leader"
 	"carillon/cluster/wire"
 	"carillon/job"
 	"carillon/job/recipe"
@@ -79,7 +79,7 @@ func (c Cluster) train(ctx context.Context, t *training) error {
 	return w.export(ctx)
 }
 
-func (c Cluster) supervise(leader.Status) error {
+func (c Cluster) supervise(api.Status) error {
 	if c.lost == nil {
 		return nil
 	}
@@ -92,7 +92,7 @@ func (c Cluster) submit(ctx context.Context, t *training) error {
 		return err
 	}
 	switch s, err := c.Client.Status(ctx, t.run.Job); {
-	case errors.Is(err, leader.ErrNoJob):
+	case errors.Is(err, api.ErrNoJob):
 	case err != nil:
 		return err
 	case c.Attach:
@@ -163,7 +163,7 @@ func (c Cluster) JobID(name job.ID) job.ID {
 }
 
 // attach is beginWithStore for a job that the cluster has.
-func (t *training) attach(ctx context.Context, s leader.Status) error {
+func (t *training) attach(ctx context.Context, s api.Status) error {
 	if err := t.lockDir(); err != nil {
 		return err
 	}
@@ -189,7 +189,7 @@ func (c Cluster) Follow(ctx context.Context, env run.Env, r *run.Run) error {
 	}
 	t := &training{env: env, spec: spec, run: r, resumedStep: r.Steps}
 	w := &watcher{training: t, client: c.Client, interval: remoteInterval, keepRunning: true, patient: true, supervise: c.supervise}
-	if err := w.watch(ctx); w.status.State != job.Stopped && !errors.Is(err, leader.ErrNoJob) {
+	if err := w.watch(ctx); w.status.State != job.Stopped && !errors.Is(err, api.ErrNoJob) {
 		return err
 	}
 	return ErrStopped

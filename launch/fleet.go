@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 	"carillon/cluster/node"
 	"carillon/internal/subprocess"
 	"carillon/job"
@@ -137,7 +137,7 @@ const (
 
 // supervise reports nodes that have ended, unless the job's status has their errors. It starts
 // coordinators again, and nodes that ask for it. It returns an error if the job cannot continue.
-func (f *fleet) supervise(s leader.Status) error {
+func (f *fleet) supervise(s api.Status) error {
 	if err := f.superviseNodes(s); err != nil {
 		return err
 	}
@@ -159,7 +159,7 @@ func (f *fleet) supervise(s leader.Status) error {
 	return nil
 }
 
-func (f *fleet) superviseNodes(s leader.Status) error {
+func (f *fleet) superviseNodes(s api.Status) error {
 	running := 0
 	for i, p := range f.nodes {
 		if p.Running() {
@@ -179,7 +179,7 @@ func (f *fleet) superviseNodes(s leader.Status) error {
 			continue
 		}
 		p.missing++ // reported the second time: the status may be older than its end
-		reported := slices.ContainsFunc(s.Nodes, func(n leader.NodeStatus) bool { return n.Name == p.Name && n.Error != "" })
+		reported := slices.ContainsFunc(s.Nodes, func(n api.NodeStatus) bool { return n.Name == p.Name && n.Error != "" })
 		if p.missing == 2 && p.Err() != nil && !reported {
 			f.t.env.Note(fmt.Sprintf("%s has ended: %v (log: %s)", p.Name, p.Err(), p.log))
 		}

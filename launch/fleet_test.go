@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 	"carillon/cluster/node"
 	"carillon/internal/subprocess"
 	"carillon/internal/testtool"
@@ -63,7 +63,7 @@ func TestANodeThatAsksForItIsStartedAgain(t *testing.T) {
 	f.nodes = []*process{p}
 	defer f.stop()
 	testtool.Receive(t, p.Done())
-	if err := f.supervise(leader.Status{}); err != nil {
+	if err := f.supervise(api.Status{}); err != nil {
 		t.Fatal(err)
 	}
 	if !f.nodes[0].Running() || !slices.Equal(notes, []string{"n1: no other node can be reached"}) {

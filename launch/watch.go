@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"carillon/cluster/api"
 	"carillon/cluster/client"
-	"carillon/cluster/leader"
 	"carillon/job"
 	"carillon/run"
 	"carillon/train"
@@ -20,11 +20,11 @@ type watcher struct {
 	*training
 	client      *client.Client
 	interval    time.Duration
-	keepRunning bool                      // the end of the context ends only the watching
-	patient     bool                      // it waits for a leader without a time limit
-	supervise   func(leader.Status) error // monitors the job's processes; an error means that the job cannot continue
+	keepRunning bool                   // the end of the context ends only the watching
+	patient     bool                   // it waits for a leader without a time limit
+	supervise   func(api.Status) error // monitors the job's processes; an error means that the job cannot continue
 
-	status     leader.Status // the last one
+	status     api.Status // the last one
 	since      time.Time
 	unanswered time.Duration   // since the last answer, without the time that this machine slept
 	told       map[string]bool // notes that were emitted
@@ -76,7 +76,7 @@ func (w *watcher) poll(ctx context.Context) (ended bool, err error) {
 	began := time.Now()
 	s, err := w.client.Status(ctx, w.run.Job)
 	w.noteAnswer(err == nil, w.interval+time.Since(began))
-	if errors.Is(err, leader.ErrNoJob) {
+	if errors.Is(err, api.ErrNoJob) {
 		return false, err
 	}
 	if w.unanswered > leaderTimeout && !w.patient {
@@ -127,7 +127,7 @@ func (w *watcher) stopWithContext(ctx context.Context) (end func()) {
 func (w *watcher) requestStop(ctx context.Context, reason string) bool {
 	for tick := time.Tick(localInterval); ctx.Err() == nil; <-tick {
 		limited, cancel := context.WithTimeout(ctx, statusTimeout)
-		err := w.client.Stop(limited, leader.StopRequest{Job: w.run.Job, Reason: reason})
+		err := w.client.Stop(limited, api.StopRequest{Job: w.run.Job, Reason: reason})
 		cancel()
 		if err == nil {
 			return true
@@ -140,7 +140,7 @@ func (w *watcher) requestStop(ctx context.Context, reason string) bool {
 const patience = 30 * time.Second
 
 // update emits what is new in a status.
-func (w *watcher) update(s leader.Status) {
+func (w *watcher) update(s api.Status) {
 	if w.run.FirstStep == 0 && s.Step > 0 {
 		w.run.FirstStep = time.Since(w.began).Seconds()
 	}
@@ -171,7 +171,7 @@ func (w *watcher) update(s leader.Status) {
 }
 
 // noteWaiting tells the user why a job has no machines, once two statuses agree, and why it was stopped.
-func (w *watcher) noteWaiting(s leader.Status) {
+func (w *watcher) noteWaiting(s api.Status) {
 	switch why := s.Waiting; {
 	case s.State == job.Stopped && w.keepRunning:
 		w.tellOnce("the job was stopped: " + s.End.Stopped)
@@ -190,7 +190,7 @@ func (w *watcher) tellOnce(text string) {
 	}
 }
 
-func (w *watcher) warnOfDevices(nodes []leader.NodeStatus) {
+func (w *watcher) warnOfDevices(nodes []api.NodeStatus) {
 	for _, n := range nodes {
 		text := fmt.Sprintf("%s continues with %d of its %d devices; its log says why the rest failed",
 			n.Name, n.Devices, n.Devices+n.FailedDevices)
@@ -201,7 +201,7 @@ func (w *watcher) warnOfDevices(nodes []leader.NodeStatus) {
 	}
 }
 
-func (w *watcher) updateRosters(s leader.Status) {
+func (w *watcher) updateRosters(s api.Status) {
 	for _, c := range s.Rosters {
 		if line := fmt.Sprintf("roster %v: %s", c.Number, c.Reason); !slices.Contains(w.run.Rosters, line) {
 			w.run.Rosters = append(w.run.Rosters, line)
@@ -211,7 +211,7 @@ func (w *watcher) updateRosters(s leader.Status) {
 }
 
 // noteLostSteps tells the user if a new roster begins more than a step back. For a damaged checkpoint the leader does that.
-func (w *watcher) noteLostSteps(s leader.Status) {
+func (w *watcher) noteLostSteps(s api.Status) {
 	hasMember := len(s.Nodes) > 0 && s.Nodes[0].Rank >= 0 // else a new leader may not know the step yet
 	switch {
 	case s.Generation != w.status.Generation:
@@ -228,7 +228,7 @@ func (w *watcher) noteLostSteps(s leader.Status) {
 }
 
 // statusEvent converts a status, and warns if training goes wrong.
-func (w *watcher) statusEvent(s leader.Status) run.Status {
+func (w *watcher) statusEvent(s api.Status) run.Status {
 	e := run.Status{Steps: s.Steps, State: s.State, Waiting: s.Waiting}
 	for _, m := range s.Roster.Members {
 		e.Members = append(e.Members, m.Name)

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 	"carillon/job"
 	"carillon/run"
 	"carillon/train/roster"
@@ -39,11 +39,11 @@ func TestDescribeLanes(t *testing.T) {
 func TestLostStepsAreReportedOnce(t *testing.T) {
 	var notes []string
 	w := watcher{training: &training{env: run.Env{OnEvent: func(e run.Event) { notes = append(notes, e.(run.Note).Text) }}}}
-	member := []leader.NodeStatus{{Rank: 0}}
+	member := []api.NodeStatus{{Rank: 0}}
 	for _, s := range []struct {
 		roster uint32
 		step   uint64
-		nodes  []leader.NodeStatus
+		nodes  []api.NodeStatus
 	}{
 		{1, 9, member},
 		{2, 8, member}, // only the step that was under way
@@ -52,7 +52,7 @@ func TestLostStepsAreReportedOnce(t *testing.T) {
 		{4, 5, member},
 		{5, 6, member},
 	} {
-		status := leader.Status{Roster: roster.Roster{Number: job.RosterNumber{Count: s.roster}}, Step: s.step, Nodes: s.nodes}
+		status := api.Status{Roster: roster.Roster{Number: job.RosterNumber{Count: s.roster}}, Step: s.step, Nodes: s.nodes}
 		w.noteLostSteps(status)
 		w.status = status
 	}

@@ -234,7 +234,7 @@ func (a *Agent) deviceNames() (names []string) {
 }
 
 // sendHeartbeat implements SupervisorConfig.SendHeartbeat, and applies certificate revocations.
-func (a *Agent) sendHeartbeat(ctx context.Context, hb wire.Heartbeat) (wire.HeartbeatReply, error) {
+func (a *Agent) sendHeartbeat(ctx context.Context, hb wire.NodeHeartbeat) (wire.NodeReply, error) {
 	hb.Host, _ = os.Hostname()
 	hb.PID = os.Getpid()
 	hb.Log = a.out.lastLines(hb.Submission == "")

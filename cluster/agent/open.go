@@ -74,7 +74,7 @@ func (o *opening) set(offer Offer, err error) {
 }
 
 // report fills in the offer, or why there is none.
-func (o *opening) report(hb *wire.Heartbeat) {
+func (o *opening) report(hb *wire.NodeHeartbeat) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	hb.Kind, hb.DeviceCount, hb.Cores = o.offer.Kind, uint8(o.offer.Devices), o.offer.Cores

@@ -19,7 +19,7 @@ type SupervisorConfig struct {
 	ID      job.NodeID // the machine's
 	Devices []string   // their names
 	// SendHeartbeat is (*wire.Control).SendHeartbeat.
-	SendHeartbeat func(context.Context, wire.Heartbeat) (wire.HeartbeatReply, error)
+	SendHeartbeat func(context.Context, wire.NodeHeartbeat) (wire.NodeReply, error)
 	// OpenDevices tests the devices, and returns what they are.
 	OpenDevices func(context.Context) (Offer, error)
 	// MaxFailing is how long the machine stays while its devices do not open, or the leader finds it at fault.
@@ -130,7 +130,7 @@ func (s *Supervisor) Run(ctx context.Context) error {
 
 // failsAgain reports whether the leader finds the machine at fault, and its nodes have kept failing since. After one crash, the
 // next node may only need long to prepare.
-func (s *Supervisor) failsAgain(reply wire.HeartbeatReply) bool {
+func (s *Supervisor) failsAgain(reply wire.NodeReply) bool {
 	if s.run == nil {
 		return false
 	}
@@ -142,7 +142,7 @@ func (s *Supervisor) failsAgain(reply wire.HeartbeatReply) bool {
 }
 
 // noteFailing lets a machine leave that has been failing for MaxFailing: it is paid for, and only another one can help.
-func (s *Supervisor) noteFailing(hb wire.Heartbeat, isFailing bool) {
+func (s *Supervisor) noteFailing(hb wire.NodeHeartbeat, isFailing bool) {
 	switch {
 	case !isFailing || s.cfg.MaxFailing == 0:
 		s.failingSince = time.Time{}
@@ -159,8 +159,8 @@ func (s *Supervisor) giveUp(why error) {
 	s.Leave(s.failure.Error())
 }
 
-func (s *Supervisor) newHeartbeat() wire.Heartbeat {
-	hb := wire.Heartbeat{
+func (s *Supervisor) newHeartbeat() wire.NodeHeartbeat {
+	hb := wire.NodeHeartbeat{
 		ID:      s.cfg.ID,
 		Name:    s.cfg.ID.Name(),
 		Devices: s.cfg.Devices,
@@ -182,7 +182,7 @@ func (s *Supervisor) newHeartbeat() wire.Heartbeat {
 }
 
 // sendHeartbeat returns the leader's reply, if there is one.
-func (s *Supervisor) sendHeartbeat(ctx context.Context, hb wire.Heartbeat) (wire.HeartbeatReply, bool) {
+func (s *Supervisor) sendHeartbeat(ctx context.Context, hb wire.NodeHeartbeat) (wire.NodeReply, bool) {
 	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
 	reply, err := s.cfg.SendHeartbeat(ctx, hb)
@@ -204,7 +204,7 @@ func (s *Supervisor) noteRefusal(why string) {
 }
 
 // follow starts the assigned job, after the nodes of the previous one have left.
-func (s *Supervisor) follow(ctx context.Context, reply wire.HeartbeatReply) {
+func (s *Supervisor) follow(ctx context.Context, reply wire.NodeReply) {
 	switch current := reply.Job; {
 	case s.run == nil:
 		if current != nil && s.leaving.Err() == nil {

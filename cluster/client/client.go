@@ -27,8 +27,7 @@ import (
 	"strings"
 	"time"
 
-	"carillon/cluster/coordinator"
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 	"carillon/cluster/ledger"
 	"carillon/cluster/pki"
 	"carillon/cluster/wire"
@@ -104,22 +103,22 @@ var ErrNoAnswer = errors.New("is a majority of the coordinators running?")
 
 // Submit adds a job to the queue. Its data and base model must be in the store.
 func (c *Client) Submit(ctx context.Context, info wire.JobInfo) error {
-	return c.order(ctx, startTimeout, coordinator.VerbSubmit, info)
+	return c.order(ctx, startTimeout, api.VerbSubmit, info)
 }
 
 // Status describes a job; with "", the oldest open one, or else the last.
-func (c *Client) Status(ctx context.Context, id job.ID) (leader.Status, error) {
-	return ask[leader.Status](ctx, c, answerTimeout, coordinator.VerbStatus, id)
+func (c *Client) Status(ctx context.Context, id job.ID) (api.Status, error) {
+	return ask[api.Status](ctx, c, answerTimeout, api.VerbStatus, id)
 }
 
 // Stop ends a job, after its last finished step is saved.
-func (c *Client) Stop(ctx context.Context, r leader.StopRequest) error {
-	return c.order(ctx, answerTimeout, coordinator.VerbStop, r)
+func (c *Client) Stop(ctx context.Context, r api.StopRequest) error {
+	return c.order(ctx, answerTimeout, api.VerbStop, r)
 }
 
 // Jobs lists the jobs, the oldest first.
-func (c *Client) Jobs(ctx context.Context) ([]leader.JobSummary, error) {
-	return ask[[]leader.JobSummary](ctx, c, answerTimeout, coordinator.VerbJobs, nil)
+func (c *Client) Jobs(ctx context.Context) ([]api.JobSummary, error) {
+	return ask[[]api.JobSummary](ctx, c, answerTimeout, api.VerbJobs, nil)
 }
 
 // Forget takes a job that has ended off the list.
@@ -127,17 +126,17 @@ func (c *Client) Forget(ctx context.Context, id job.ID) error {
 	if _, err := c.Status(ctx, id); err != nil { // there is no such job
 		return err
 	}
-	return c.order(ctx, answerTimeout, coordinator.VerbForget, string(id))
+	return c.order(ctx, answerTimeout, api.VerbForget, string(id))
 }
 
 // Cluster describes the coordinators, and names the store.
-func (c *Client) Cluster(ctx context.Context) (coordinator.ClusterStatus, error) {
-	return ask[coordinator.ClusterStatus](ctx, c, answerTimeout, coordinator.VerbCluster, nil)
+func (c *Client) Cluster(ctx context.Context) (api.ClusterStatus, error) {
+	return ask[api.ClusterStatus](ctx, c, answerTimeout, api.VerbCluster, nil)
 }
 
 // Await is Cluster for coordinators that may just have been started.
-func (c *Client) Await(ctx context.Context) (coordinator.ClusterStatus, error) {
-	return ask[coordinator.ClusterStatus](ctx, c, startTimeout, coordinator.VerbCluster, nil)
+func (c *Client) Await(ctx context.Context) (api.ClusterStatus, error) {
+	return ask[api.ClusterStatus](ctx, c, startTimeout, api.VerbCluster, nil)
 }
 
 // RemoveCoordinator removes a coordinator forever.
@@ -150,12 +149,12 @@ func (c *Client) RemoveCoordinator(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	return c.order(ctx, answerTimeout, coordinator.VerbRemove, id)
+	return c.order(ctx, answerTimeout, api.VerbRemove, id)
 }
 
 // Revoke ends the access of ROLE/NAME forever.
 func (c *Client) Revoke(ctx context.Context, name string) error {
-	return c.order(ctx, answerTimeout, coordinator.VerbRevoke, name)
+	return c.order(ctx, answerTimeout, api.VerbRevoke, name)
 }
 
 // RevokeToken stops further machines from joining with a token.
@@ -164,7 +163,7 @@ func (c *Client) RevokeToken(ctx context.Context, token string) error {
 	if err != nil {
 		return err
 	}
-	return c.Revoke(ctx, coordinator.TokenPrefix+t.ID)
+	return c.Revoke(ctx, api.TokenPrefix+t.ID)
 }
 
 // order sends a request that changes something, in the user's name.
@@ -260,29 +259,29 @@ func (c *Client) Resolve(ctx context.Context, name job.ID) (job.ID, error) {
 
 // Update changes a job's priority or time limit, or holds or releases it.
 func (c *Client) Update(ctx context.Context, id job.ID, u ledger.Update) error {
-	return c.order(ctx, answerTimeout, coordinator.VerbUpdate, leader.UpdateRequest{Job: id, Update: u})
+	return c.order(ctx, answerTimeout, api.VerbUpdate, api.UpdateRequest{Job: id, Update: u})
 }
 
 // AnnounceRestore returns an error unless the user may roll a job back, and records that they do.
 func (c *Client) AnnounceRestore(ctx context.Context, id job.ID) error {
-	return c.order(ctx, answerTimeout, coordinator.VerbRestore, id)
+	return c.order(ctx, answerTimeout, api.VerbRestore, id)
 }
 
 // Audit returns what users have done, the oldest first.
 func (c *Client) Audit(ctx context.Context) ([]ledger.Action, error) {
-	return ask[[]ledger.Action](ctx, c, answerTimeout, coordinator.VerbAudit, nil)
+	return ask[[]ledger.Action](ctx, c, answerTimeout, api.VerbAudit, nil)
 }
 
 // StopAll stops those of the jobs that are open, and waits until they have ended. It outlasts elections.
 func (c *Client) StopAll(ctx context.Context, reason string, ids ...job.ID) error {
 	for tick := time.Tick(500 * time.Millisecond); ctx.Err() == nil; <-tick {
 		all, err := c.Jobs(ctx)
-		all = slices.DeleteFunc(all, func(j leader.JobSummary) bool { return j.State.HasEnded() || !slices.Contains(ids, j.ID) })
+		all = slices.DeleteFunc(all, func(j api.JobSummary) bool { return j.State.HasEnded() || !slices.Contains(ids, j.ID) })
 		if err == nil && len(all) == 0 {
 			return nil
 		}
 		for _, j := range slices.Backward(all) { // so that no queued one starts
-			if err := c.Stop(ctx, leader.StopRequest{Job: j.ID, Reason: reason}); wire.IsRemote(err) {
+			if err := c.Stop(ctx, api.StopRequest{Job: j.ID, Reason: reason}); wire.IsRemote(err) {
 				return err
 			}
 		}

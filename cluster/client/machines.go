@@ -5,15 +5,15 @@ import (
 	"slices"
 	"time"
 
-	"carillon/cluster/coordinator"
+	"carillon/cluster/api"
 	"carillon/cluster/leader"
 )
 
 // Machines lists the machines, by name.
-func (c *Client) Machines(ctx context.Context) ([]leader.Machine, error) {
-	all := []leader.Machine{}
+func (c *Client) Machines(ctx context.Context) ([]api.Machine, error) {
+	all := []api.Machine{}
 	for after := ""; ; after = all[len(all)-1].Name {
-		page, err := ask[[]leader.Machine](ctx, c, answerTimeout, coordinator.VerbMachines, leader.MachinesRequest{After: after})
+		page, err := ask[[]api.Machine](ctx, c, answerTimeout, api.VerbMachines, api.MachinesRequest{After: after})
 		if err != nil || len(page) == 0 {
 			return all, err
 		}
@@ -23,12 +23,12 @@ func (c *Client) Machines(ctx context.Context) ([]leader.Machine, error) {
 
 // Drain tells a machine to leave, and returns when it has. Saving a large state takes minutes, so it has no time limit.
 func (c *Client) Drain(ctx context.Context, name string) error {
-	if err := c.order(ctx, answerTimeout, coordinator.VerbDrain, name); err != nil {
+	if err := c.order(ctx, answerTimeout, api.VerbDrain, name); err != nil {
 		return err
 	}
 	for lastListed := time.Now(); ; {
 		all, err := c.Machines(ctx)
-		listed := slices.DeleteFunc(all, func(m leader.Machine) bool { return m.Name != name })
+		listed := slices.DeleteFunc(all, func(m api.Machine) bool { return m.Name != name })
 		switch {
 		case err != nil:
 			return err
@@ -37,7 +37,7 @@ func (c *Client) Drain(ctx context.Context, name string) error {
 		case len(listed) > 0 || time.Since(lastListed) > 2*leader.DefaultHeartbeatTimeout: // a new leader's list is empty at first
 			return nil
 		}
-		_ = c.order(ctx, answerTimeout, coordinator.VerbDrain, name) // again, for a new leader; an error may mean that it has just left
+		_ = c.order(ctx, answerTimeout, api.VerbDrain, name) // again, for a new leader; an error may mean that it has just left
 		select {
 		case <-time.After(200 * time.Millisecond):
 		case <-ctx.Done():
@@ -46,6 +46,6 @@ func (c *Client) Drain(ctx context.Context, name string) error {
 	}
 }
 
-func isPresent(m leader.Machine) bool {
-	return m.State != leader.StateLeft && m.State != leader.StateLost
+func isPresent(m api.Machine) bool {
+	return m.State != api.StateLeft && m.State != api.StateLost
 }

@@ -10,8 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/cluster/coordinator"
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 	"carillon/cluster/wire"
 	"carillon/job"
 	"carillon/train"
@@ -22,11 +21,11 @@ func (c *Client) Metrics(ctx context.Context, id job.ID, after uint64) ([]train.
 	lines := map[uint64]train.Metrics{}
 	var partial error
 	for more := true; more; {
-		payload, err := json.Marshal(leader.MetricsRequest{Job: id, After: after})
+		payload, err := json.Marshal(api.MetricsRequest{Job: id, After: after})
 		if err != nil {
 			return nil, err
 		}
-		answers, err := c.control.RequestAll(ctx, wire.Users, coordinator.VerbMetrics, payload)
+		answers, err := c.control.RequestAll(ctx, wire.Users, api.VerbMetrics, payload)
 		if err != nil && len(answers) == 0 {
 			return nil, err
 		}
@@ -70,10 +69,10 @@ func mergeMetrics(lines map[uint64]train.Metrics, answers [][]byte, after *uint6
 }
 
 // LostLogs returns the last lines of a job's lost machines, from the coordinators that answer.
-func (c *Client) LostLogs(ctx context.Context, id job.ID) (all []leader.LostLog) {
-	answers, _ := c.control.RequestAll(ctx, wire.Users, coordinator.VerbLostLogs, fmt.Appendf(nil, "%q", id)) // Metrics names the others
+func (c *Client) LostLogs(ctx context.Context, id job.ID) (all []api.LostLog) {
+	answers, _ := c.control.RequestAll(ctx, wire.Users, api.VerbLostLogs, fmt.Appendf(nil, "%q", id)) // Metrics names the others
 	for _, a := range answers {
-		var logs []leader.LostLog
+		var logs []api.LostLog
 		if json.Unmarshal(a, &logs) == nil {
 			all = append(all, logs...)
 		}

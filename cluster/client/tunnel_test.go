@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"carillon/cluster/coordinator"
+	"carillon/cluster/api"
 	"carillon/cluster/pki/pkitest"
 	"carillon/cluster/wire"
 	"carillon/internal/testtool"
@@ -60,7 +60,7 @@ func TestThroughASlowTunnel(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer hub.Close()
-	hub.Handle(coordinator.VerbCluster, func([]byte) ([]byte, error) { return []byte(`{"leader": "c1"}`), nil })
+	hub.Handle(api.VerbCluster, func([]byte) ([]byte, error) { return []byte(`{"leader": "c1"}`), nil })
 
 	c, err := Dial(tunnel(t, strings.TrimPrefix(hub.Addr(), "nats://"), 700*time.Millisecond), ca.Identity(t, "user/alice"))
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/cluster/api"
 	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
 	"carillon/cluster/pki"
@@ -55,12 +56,9 @@ func (c *Coordinator) join(payload []byte) ([]byte, error) {
 	return answer, nil
 }
 
-// TokenPrefix and a token's ID are the name under which VerbRevoke knows it.
-const TokenPrefix = "token/"
-
 func (c *Coordinator) checkToken(text string) (pki.Token, error) {
 	t, err := c.cfg.Issuer.Check(text)
-	if err == nil && slices.Contains(c.ledger.State().Revoked, TokenPrefix+t.ID) {
+	if err == nil && slices.Contains(c.ledger.State().Revoked, api.TokenPrefix+t.ID) {
 		err = fmt.Errorf("%w: it is revoked; create another with carillon ca token", pki.ErrToken)
 	}
 	return t, err
@@ -106,7 +104,7 @@ func (c *Coordinator) checkMachineName(machine string) error {
 
 // revoke answers VerbRevoke: the certificates of a name, or a token, are refused from now on.
 func (c *Coordinator) revoke(u leader.User, name string) error {
-	if !strings.HasPrefix(name, TokenPrefix) {
+	if !strings.HasPrefix(name, api.TokenPrefix) {
 		if _, err := pki.ParseName(name); err != nil {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"carillon/cluster/api"
 	"carillon/cluster/ledger"
 	"carillon/cluster/pki"
 	"carillon/cluster/pki/pkitest"
@@ -61,7 +62,7 @@ func TestPermanentTokenLetsMachinesInUntilItIsRevoked(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := c.request(VerbRevoke, TokenPrefix+token.ID, nil); err != nil {
+	if err := c.request(api.VerbRevoke, api.TokenPrefix+token.ID, nil); err != nil {
 		t.Fatal(err)
 	}
 	if err := m.join(JoinRequest{Token: text, Machine: "m4"}); err == nil || !strings.Contains(err.Error(), "revoked") {
@@ -84,7 +85,7 @@ func TestMachineJoinsAgainWithItsLastCertificate(t *testing.T) {
 	if err := m.join(JoinRequest{Cert: last, Machine: "m1"}); err != nil {
 		t.Error(err)
 	}
-	if err := c.request(VerbRevoke, "node/m1", nil); err != nil {
+	if err := c.request(api.VerbRevoke, "node/m1", nil); err != nil {
 		t.Fatal(err)
 	}
 	if err := m.join(JoinRequest{Cert: last, Machine: "m1"}); err == nil || !strings.Contains(err.Error(), "revoked") {

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 	"carillon/cluster/ledger"
 	"carillon/cluster/pki"
 	"carillon/cluster/pki/pkitest"
@@ -26,9 +26,9 @@ import (
 )
 
 // cluster returns the leader's answer to VerbCluster.
-func (c *testCluster) cluster() (status ClusterStatus) {
+func (c *testCluster) cluster() (status api.ClusterStatus) {
 	c.t.Helper()
-	if err := c.request(VerbCluster, nil, &status); err != nil {
+	if err := c.request(api.VerbCluster, nil, &status); err != nil {
 		c.t.Fatal(err)
 	}
 	return status
@@ -112,8 +112,8 @@ func TestALostDiskIsReplaced(t *testing.T) {
 		return true
 	})
 	c.members["c2"].stop() // now the new c1 is needed for a majority
-	var jobs []leader.JobSummary
-	if err := c.request(VerbJobs, nil, &jobs); err != nil || len(jobs) != 1 || jobs[0].ID != "kept" {
+	var jobs []api.JobSummary
+	if err := c.request(api.VerbJobs, nil, &jobs); err != nil || len(jobs) != 1 || jobs[0].ID != "kept" {
 		t.Errorf("%+v, %v; want the job that was there before", jobs, err)
 	}
 }
@@ -134,7 +134,7 @@ func TestARemovedCoordinatorEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 2 { // the second time as if the first answer had been lost
-		if err := c.request(VerbRemove, id, nil); err != nil {
+		if err := c.request(api.VerbRemove, id, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -159,16 +159,16 @@ func TestAMinorityDecidesNothing(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 	defer cancel()
-	err := c.user.Order(ctx, admin, VerbSubmit, []byte(`{"id":"j"}`))
+	err := c.user.Order(ctx, admin, api.VerbSubmit, []byte(`{"id":"j"}`))
 	if !errors.Is(err, wire.ErrNoLeader) {
 		t.Errorf("a minority answers %v, want ErrNoLeader", err)
 	}
 }
 
 // sendHeartbeat sends until the cluster answers.
-func (c *testCluster) sendHeartbeat(ctl *wire.Control, b wire.Heartbeat) wire.HeartbeatReply {
+func (c *testCluster) sendHeartbeat(ctl *wire.Control, b wire.NodeHeartbeat) wire.NodeReply {
 	c.t.Helper()
-	var a wire.HeartbeatReply
+	var a wire.NodeReply
 	testtool.Until(c.t, "an answer of the leader", func() bool {
 		var err error
 		a, err = ctl.SendHeartbeat(c.t.Context(), b)
@@ -181,7 +181,7 @@ func TestJobsQueueForMachines(t *testing.T) {
 	t.Parallel()
 	c := newChangedCluster(t, noHeartbeatTimeout, pkitest.New(t), "c1")
 	m := c.control("m1-1")
-	idle := wire.Heartbeat{ID: "m1-1", Name: "m1", Host: "h", Devices: []string{"cpu:0"}, State: "idle", Kind: "cpu amd64"}
+	idle := wire.NodeHeartbeat{ID: "m1-1", Name: "m1", Host: "h", Devices: []string{"cpu:0"}, State: "idle", Kind: "cpu amd64"}
 	if a := c.sendHeartbeat(m, idle); a.Job != nil {
 		t.Errorf("got job %+v before one was submitted", a.Job)
 	}
@@ -192,20 +192,20 @@ func TestJobsQueueForMachines(t *testing.T) {
 	testtool.Until(t, "job a's turn", func() bool { a := c.sendHeartbeat(m, idle); return a.Job != nil && a.Job.ID == "a" })
 	testtool.Until(t, "the reason why b waits", func() bool {
 		c.sendHeartbeat(m, idle)
-		var s leader.Status
-		return c.request(VerbStatus, `"b"`, &s) == nil && s.Job == "b" && strings.Contains(s.Waiting, "older jobs")
+		var s api.Status
+		return c.request(api.VerbStatus, `"b"`, &s) == nil && s.Job == "b" && strings.Contains(s.Waiting, "older jobs")
 	})
 	for _, id := range []job.ID{"d", "a"} { // a queued job, and the current one
-		if err := c.request(VerbStop, leader.StopRequest{Job: id, Reason: "enough"}, nil); err != nil {
+		if err := c.request(api.VerbStop, api.StopRequest{Job: id, Reason: "enough"}, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
 	testtool.Until(t, "job b's turn", func() bool { a := c.sendHeartbeat(m, idle); return a.Job != nil && a.Job.ID == "b" })
-	if a := c.sendHeartbeat(c.control("m1-2"), wire.Heartbeat{ID: "m1-2", Job: "a"}); !a.Over {
+	if a := c.sendHeartbeat(c.control("m1-2"), wire.NodeHeartbeat{ID: "m1-2", Job: "a"}); !a.Over {
 		t.Errorf("a node of a job that has ended got %+v, want that it ends", a)
 	}
-	var jobs []leader.JobSummary
-	if err := c.request(VerbJobs, nil, &jobs); err != nil {
+	var jobs []api.JobSummary
+	if err := c.request(api.VerbJobs, nil, &jobs); err != nil {
 		t.Fatal(err)
 	}
 	var got []string
@@ -222,35 +222,35 @@ func TestEndedJobIsForgotten(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, nil, "c1")
 	c.submit(wire.JobInfo{ID: "a", Spec: testSpec(t, nil), Identity: "old"})
-	if err := c.request(VerbForget, "a", nil); err == nil || !strings.Contains(err.Error(), "has not ended") {
+	if err := c.request(api.VerbForget, "a", nil); err == nil || !strings.Contains(err.Error(), "has not ended") {
 		t.Errorf("forget a job that is waiting: %v", err)
 	}
 	c.submit(wire.JobInfo{ID: "b", Spec: testSpec(t, nil)})
 	for _, id := range []job.ID{"b", "a"} {
-		if err := c.request(VerbStop, leader.StopRequest{Job: id, Reason: "enough"}, nil); err != nil {
+		if err := c.request(api.VerbStop, api.StopRequest{Job: id, Reason: "enough"}, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
-	var s leader.Status
-	testtool.Until(t, "the end of a", func() bool { return c.request(VerbStatus, "\"a\"", &s) == nil && s.End != nil })
+	var s api.Status
+	testtool.Until(t, "the end of a", func() bool { return c.request(api.VerbStatus, "\"a\"", &s) == nil && s.End != nil })
 	for range 2 { // the second time as if the first answer had been lost
-		if err := c.request(VerbForget, "a", nil); err != nil {
+		if err := c.request(api.VerbForget, "a", nil); err != nil {
 			t.Fatal(err)
 		}
 	}
-	var jobs []leader.JobSummary
-	if err := c.request(VerbJobs, nil, &jobs); err != nil || len(jobs) != 1 || jobs[0].ID != "b" {
+	var jobs []api.JobSummary
+	if err := c.request(api.VerbJobs, nil, &jobs); err != nil || len(jobs) != 1 || jobs[0].ID != "b" {
 		t.Errorf("jobs %+v, %v; want b", jobs, err)
 	}
-	if err := c.request(VerbStatus, "\"a\"", nil); err == nil || !strings.Contains(err.Error(), "no job a") {
+	if err := c.request(api.VerbStatus, "\"a\"", nil); err == nil || !strings.Contains(err.Error(), "no job a") {
 		t.Errorf("status of a forgotten job: %v", err)
 	}
-	if err := c.request(VerbStatus, nil, &s); err != nil || s.Job != "b" {
+	if err := c.request(api.VerbStatus, nil, &s); err != nil || s.Job != "b" {
 		t.Errorf("the last job is %s, %v; want b", s.Job, err)
 	}
 	c.submit(wire.JobInfo{ID: "a", Spec: testSpec(t, nil), Identity: "new"})
-	s = leader.Status{}
-	if err := c.request(VerbStatus, "\"a\"", &s); err != nil || s.End != nil {
+	s = api.Status{}
+	if err := c.request(api.VerbStatus, "\"a\"", &s); err != nil || s.End != nil {
 		t.Errorf("status of the new job: %+v, %v", s.End, err)
 	}
 }
@@ -259,34 +259,34 @@ func TestMachinesAreListedAndDrained(t *testing.T) {
 	t.Parallel()
 	c := newChangedCluster(t, noHeartbeatTimeout, pkitest.New(t), "c1")
 	m := c.control("m1-1")
-	idle := wire.Heartbeat{ID: "m1-1", Name: "m1", Host: "h", Devices: []string{"cpu:0"}, State: "idle"}
+	idle := wire.NodeHeartbeat{ID: "m1-1", Name: "m1", Host: "h", Devices: []string{"cpu:0"}, State: "idle"}
 	c.sendHeartbeat(m, idle)
-	if err := c.request(VerbDrain, "m2", nil); err == nil || !strings.Contains(err.Error(), "available: m1") {
+	if err := c.request(api.VerbDrain, "m2", nil); err == nil || !strings.Contains(err.Error(), "available: m1") {
 		t.Errorf("drain a machine that does not exist: %v", err)
 	}
 	if a := c.sendHeartbeat(m, idle); a.Drain {
 		t.Error("the machine must leave before it is drained")
 	}
-	if err := c.request(VerbDrain, "m1", nil); err != nil {
+	if err := c.request(api.VerbDrain, "m1", nil); err != nil {
 		t.Fatal(err)
 	}
 	if a := c.sendHeartbeat(m, idle); !a.Drain {
 		t.Error("the machine is not told to leave")
 	}
 	state := func() string {
-		var all []leader.Machine
-		if err := c.request(VerbMachines, nil, &all); err != nil || len(all) != 1 {
+		var all []api.Machine
+		if err := c.request(api.VerbMachines, nil, &all); err != nil || len(all) != 1 {
 			t.Fatalf("%+v, %v", all, err)
 		}
 		return all[0].State
 	}
-	if s := state(); s != leader.StateDraining {
+	if s := state(); s != api.StateDraining {
 		t.Errorf("the machine's state is %s", s)
 	}
 	idle.Leaving = true
 	c.sendHeartbeat(m, idle)
 	m.Close()
-	testtool.Until(t, "the machine has left", func() bool { return state() == leader.StateLeft })
+	testtool.Until(t, "the machine has left", func() bool { return state() == api.StateLeft })
 }
 
 func TestTokensThroughCoordinators(t *testing.T) {
@@ -301,7 +301,7 @@ func TestTokensThroughCoordinators(t *testing.T) {
 	}
 	withToken := c.dial("", token.ClientTLS())
 	folders := []string{filepath.Join(c.dir, "m1"), filepath.Join(c.dir, "m2"), filepath.Join(c.dir, "m3")}
-	if err := c.request(VerbRevoke, "node/bad", nil); err != nil {
+	if err := c.request(api.VerbRevoke, "node/bad", nil); err != nil {
 		t.Fatal(err)
 	}
 	for _, tt := range []struct{ text, machine, folder, want string }{
@@ -325,7 +325,7 @@ func TestTokensThroughCoordinators(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := c.dial("m1-1", id.ClientTLS(pki.Coordinator))
-	c.sendHeartbeat(m, wire.Heartbeat{ID: "m1-1", Name: "m1"})
+	c.sendHeartbeat(m, wire.NodeHeartbeat{ID: "m1-1", Name: "m1"})
 	request, _ := pki.CreateCertificateRequest(folders[0])
 	if _, err := m.Renew(testtool.Context(t), "m1", request); err != nil {
 		t.Errorf("renew: %v", err)
@@ -334,11 +334,11 @@ func TestTokensThroughCoordinators(t *testing.T) {
 		t.Errorf("the ledger has %d uses, want 2", uses)
 	}
 	// A revoked machine is cut off for good.
-	if err := c.request(VerbRevoke, "node/m1", nil); err != nil {
+	if err := c.request(api.VerbRevoke, "node/m1", nil); err != nil {
 		t.Fatal(err)
 	}
 	testtool.Until(t, "m1 is cut off", func() bool {
-		_, err := m.SendHeartbeat(t.Context(), wire.Heartbeat{ID: "m1-1", Name: "m1"})
+		_, err := m.SendHeartbeat(t.Context(), wire.NodeHeartbeat{ID: "m1-1", Name: "m1"})
 		return strings.Count(fmt.Sprint(err), "not connected") == len(c.hubs)
 	})
 }
@@ -349,7 +349,7 @@ func TestARestartRefusesNobody(t *testing.T) {
 	c := newTestCluster(t, nil, "c1")
 	c.submit(wire.JobInfo{ID: "a", Spec: testSpec(t, nil), Steps: 30})
 	n := c.control("n1-1")
-	heartbeat := wire.Heartbeat{ID: "n1-1", Name: "n1", Job: "a", State: "compiling"}
+	heartbeat := wire.NodeHeartbeat{ID: "n1-1", Name: "n1", Job: "a", State: "compiling"}
 	c.sendHeartbeat(n, heartbeat)
 	c.members["c1"].stop()
 	c.members["c1"].start()
@@ -366,11 +366,11 @@ func TestARestartRefusesNobody(t *testing.T) {
 func TestADrainedMachineMayComeBack(t *testing.T) {
 	t.Parallel()
 	c := newChangedCluster(t, noHeartbeatTimeout, nil, "c1")
-	c.sendHeartbeat(c.control("m1-1"), wire.Heartbeat{ID: "m1-1", Name: "m1"})
-	if err := c.request(VerbDrain, "m1", nil); err != nil {
+	c.sendHeartbeat(c.control("m1-1"), wire.NodeHeartbeat{ID: "m1-1", Name: "m1"})
+	if err := c.request(api.VerbDrain, "m1", nil); err != nil {
 		t.Fatal(err)
 	}
-	if a := c.sendHeartbeat(c.control("m1-2"), wire.Heartbeat{ID: "m1-2", Name: "m1"}); a.Drain {
+	if a := c.sendHeartbeat(c.control("m1-2"), wire.NodeHeartbeat{ID: "m1-2", Name: "m1"}); a.Drain {
 		t.Error("the restarted machine is told to leave")
 	}
 }
@@ -382,7 +382,7 @@ func TestInvalidSubmissions(t *testing.T) {
 		"lowercase letters": {ID: "../../x"},
 		"base model":        {ID: "a", DataHash: "d", Store: "/etc"},
 	} {
-		if err := c.request(VerbSubmit, info, nil); err == nil || !strings.Contains(err.Error(), want) {
+		if err := c.request(api.VerbSubmit, info, nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, want %q", info, err, want)
 		}
 	}
@@ -436,23 +436,23 @@ func TestAMachineAtRiskHasTheJobSaved(t *testing.T) {
 	c := newChangedCluster(t, noHeartbeatTimeout, nil, "c1")
 	c.submit(wire.JobInfo{ID: "a", Spec: testSpec(t, func(s *job.Spec) { s.Nodes = 1 }), Steps: 30})
 	n, m, other := c.control("n1-1"), c.control("n1-2"), c.control("m1-1")
-	ready := wire.Heartbeat{ID: "n1-1", Job: "a", Addr: "nats://127.0.0.1:1", Ready: true, Fingerprint: "aa", State: "ready"}
+	ready := wire.NodeHeartbeat{ID: "n1-1", Job: "a", Addr: "nats://127.0.0.1:1", Ready: true, Fingerprint: "aa", State: "ready"}
 	testtool.Until(t, "a roster", func() bool { a := c.sendHeartbeat(n, ready); return a.Roster != nil })
 	if a := c.sendHeartbeat(n, ready); a.SaveFrom > 0 {
 		t.Error("rank 0 must save before any machine is at risk")
 	}
 	submission := c.leader().coordinator().ledger.State().Jobs["a"].Submission
-	c.sendHeartbeat(other, wire.Heartbeat{ID: "m1-1", Submission: submission, AtRisk: true})
+	c.sendHeartbeat(other, wire.NodeHeartbeat{ID: "m1-1", Submission: submission, AtRisk: true})
 	if a := c.sendHeartbeat(n, ready); a.SaveFrom > 0 {
 		t.Error("rank 0 must save although no member's machine is at risk")
 	}
-	c.sendHeartbeat(m, wire.Heartbeat{ID: "n1-2", Submission: submission, AtRisk: true})
+	c.sendHeartbeat(m, wire.NodeHeartbeat{ID: "n1-2", Submission: submission, AtRisk: true})
 	if a := c.sendHeartbeat(n, ready); a.SaveFrom != 1 {
 		t.Error("rank 0 is not told to save")
 	}
 	ready.Step = 5
 	c.sendHeartbeat(n, ready)
-	c.sendHeartbeat(m, wire.Heartbeat{ID: "n1-2", Submission: submission, AtRisk: true})
+	c.sendHeartbeat(m, wire.NodeHeartbeat{ID: "n1-2", Submission: submission, AtRisk: true})
 	if a := c.sendHeartbeat(n, ready); a.SaveFrom != 1 {
 		t.Error("rank 0 must save twice for one risk")
 	}

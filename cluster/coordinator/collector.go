@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"carillon/cluster/api"
 	"carillon/cluster/leader"
 	"carillon/job"
 )
@@ -19,8 +20,8 @@ type jobGauge struct {
 
 // scrape is what the leader reports about a job.
 type scrape struct {
-	leader.Status
-	summary  leader.JobSummary
+	api.Status
+	summary  api.JobSummary
 	overview leader.Overview
 }
 
@@ -75,7 +76,7 @@ var (
 	noJobs = map[job.State]int{
 		job.Queued: 0, job.Held: 0, job.Waiting: 0, job.Running: 0, job.Stopping: 0, job.Finished: 0, job.Failed: 0,
 	}
-	noMachines = map[string]int{"idle": 0, "working": 0, leader.StateDraining: 0, leader.StateFailing: 0, leader.StateLost: 0}
+	noMachines = map[string]int{"idle": 0, "working": 0, api.StateDraining: 0, api.StateFailing: 0, api.StateLost: 0}
 )
 
 // leaderCollector is a prometheus.Collector of what the leader knows.
@@ -108,7 +109,7 @@ func (l leaderCollector) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(usageDesc, prometheus.CounterValue, u.Seconds, owner)
 	}
 	errs := first.Errors
-	for _, j := range slices.DeleteFunc(jobs, func(j leader.JobSummary) bool { return j.State.HasEnded() }) {
+	for _, j := range slices.DeleteFunc(jobs, func(j api.JobSummary) bool { return j.State.HasEnded() }) {
 		s, err := l.c.leader.Status(j.ID)
 		errs = append(errs, s.Errors...)
 		for _, g := range jobGauges {

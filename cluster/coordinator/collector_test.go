@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 	"carillon/cluster/wire"
 	"carillon/internal/testtool"
 	"carillon/job"
@@ -53,10 +53,10 @@ func (c *testCluster) awaitSamples(want map[string]float64, before func()) (got 
 func TestMetricsOfQueueAndMachines(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, nil, "c1")
-	machines := map[*wire.Control]wire.Heartbeat{}
+	machines := map[*wire.Control]wire.NodeHeartbeat{}
 	for name, state := range map[string]string{"m1": "idle", "m2": "idle", "m3": "working"} {
 		id := job.NewNodeID(name)
-		machines[c.control(id)] = wire.Heartbeat{ID: id, Name: name, Devices: []string{"cpu:0"}, State: state, Kind: "cuda A10G"}
+		machines[c.control(id)] = wire.NodeHeartbeat{ID: id, Name: name, Devices: []string{"cpu:0"}, State: state, Kind: "cuda A10G"}
 	}
 	beat := func() {
 		for ctl, hb := range machines {
@@ -74,7 +74,7 @@ func TestMetricsOfQueueAndMachines(t *testing.T) {
 	}, beat)
 
 	for _, id := range ids {
-		if err := c.request(VerbStop, leader.StopRequest{Job: id, Discard: true}, nil); err != nil {
+		if err := c.request(api.VerbStop, api.StopRequest{Job: id, Discard: true}, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -98,7 +98,7 @@ func TestMetricsOfARunningJob(t *testing.T) {
 	first := record(1)
 	first.Seconds = 2.5
 	each(nodes, func(p *fakeNode) {
-		p.set(func(hb *wire.Heartbeat) { hb.Step, hb.Digest, hb.Records = 1, first.Digest, []train.Record{first} })
+		p.set(func(hb *wire.NodeHeartbeat) { hb.Step, hb.Digest, hb.Records = 1, first.Digest, []train.Record{first} })
 	})
 	c.awaitSamples(map[string]float64{
 		"carillon_step{job_id=j}{owner=u}": 1, "carillon_step_seconds{job_id=j}{owner=u}": 2.5,

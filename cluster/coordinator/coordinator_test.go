@@ -13,7 +13,7 @@ import (
 	"go.uber.org/goleak"
 
 	"carillon/checkpoint"
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 	"carillon/cluster/wire"
 	"carillon/internal/testtool"
 	"carillon/job"
@@ -35,7 +35,7 @@ func TestJobOutlivesANodeAndTheLeader(t *testing.T) {
 	t.Parallel()
 	c := newLocalCluster(t)
 	n1, n2, n3 := c.node("n1"), c.node("n2"), c.node("n3")
-	n4 := c.node("n4", func(hb *wire.Heartbeat) { hb.JoinAfter = 12 })
+	n4 := c.node("n4", func(hb *wire.NodeHeartbeat) { hb.JoinAfter = 12 })
 	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, nil)})
 	c.submit(wire.JobInfo{ID: "j", Identity: "ee", DataHash: "dd", BaseHash: "bb", Steps: 20, Store: c.dir})
 	c.waitForRoster("n1 n2 n3", n1, n2, n3)
@@ -56,7 +56,7 @@ func TestJobOutlivesANodeAndTheLeader(t *testing.T) {
 	each(all, func(p *fakeNode) { p.step(12) })
 	c.waitForRoster("n1 n3 n4", n1, n3, n4)
 	all = append(all, n4)
-	each(all, func(p *fakeNode) { p.step(20); p.set(func(hb *wire.Heartbeat) { hb.Finished = true }) })
+	each(all, func(p *fakeNode) { p.step(20); p.set(func(hb *wire.NodeHeartbeat) { hb.Finished = true }) })
 	n3.save(20, true)
 	testtool.Until(t, "the end", func() bool { return c.status().State == job.Finished })
 
@@ -116,9 +116,9 @@ func TestDrillHoldsRankZeroAndKillsTheLeader(t *testing.T) {
 		}
 	})
 	n1.step(4)
-	n1.set(func(hb *wire.Heartbeat) { hb.Holding = 4 })
+	n1.set(func(hb *wire.NodeHeartbeat) { hb.Holding = 4 })
 	testtool.Until(t, "rank 0 is held", func() bool { a := n1.last(); return a.HoldAfter == 4 && a.Hold })
-	n2 := c.node("n2", func(hb *wire.Heartbeat) { hb.JoinAfter = 4 })
+	n2 := c.node("n2", func(hb *wire.NodeHeartbeat) { hb.JoinAfter = 4 })
 	testtool.Until(t, "rank 0 may go on", func() bool { a := n1.last(); return a.HoldAfter == 4 && !a.Hold })
 	c.waitForRoster("n1 n2", n1, n2)
 	if st := c.status(); !slices.Equal(st.Fired, drills) || st.Leader.ID == old.cfg.ID {
@@ -134,17 +134,17 @@ func TestStopEndsTheJobAndASubmissionReopensIt(t *testing.T) {
 	c.submit(info)
 	c.waitForRoster("n1", n1)
 	n1.step(3)
-	if err := c.request(VerbStop, leader.StopRequest{Reason: "Ctrl-C"}, nil); err != nil {
+	if err := c.request(api.VerbStop, api.StopRequest{Reason: "Ctrl-C"}, nil); err != nil {
 		t.Fatal(err)
 	}
 	testtool.Until(t, "rank 0 is told", func() bool { return n1.last().Stop })
 	n1.step(4)
-	n1.set(func(hb *wire.Heartbeat) { hb.Finished = true })
+	n1.set(func(hb *wire.NodeHeartbeat) { hb.Finished = true })
 	n1.save(4, true)
 	testtool.Until(t, "the end", func() bool { return c.status().State == job.Stopped })
 	n1.kill()
 	c.submit(info)
-	n1 = c.node("n1", func(hb *wire.Heartbeat) { hb.Step, hb.Digest = 4, digestAt(4) })
+	n1 = c.node("n1", func(hb *wire.NodeHeartbeat) { hb.Step, hb.Digest = 4, digestAt(4) })
 	c.waitForRoster("n1", n1)
 	if st := c.status(); st.State != job.Running || st.SavedStep != 4 || st.Roster.Number.Count != 2 {
 		t.Errorf("status %+v", st)
@@ -157,24 +157,24 @@ func TestUnfitNodesAreRefused(t *testing.T) {
 	n1, n2 := c.node("n1"), c.node("n2")
 	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, func(s *job.Spec) { s.Nodes = 2 }), Identity: "ee", Steps: 20})
 	c.waitForRoster("n1 n2", n1, n2)
-	for want, change := range map[string]func(*wire.Heartbeat){
-		"give different bits":              func(hb *wire.Heartbeat) { hb.Fingerprint, hb.Host = "bb", "there" },
-		"job's recipe, base model or data": func(hb *wire.Heartbeat) { hb.Identity = "ff" },
-		"cluster trains job j,":            func(hb *wire.Heartbeat) { hb.Job = "k" },
+	for want, change := range map[string]func(*wire.NodeHeartbeat){
+		"give different bits":              func(hb *wire.NodeHeartbeat) { hb.Fingerprint, hb.Host = "bb", "there" },
+		"job's recipe, base model or data": func(hb *wire.NodeHeartbeat) { hb.Identity = "ff" },
+		"cluster trains job j,":            func(hb *wire.NodeHeartbeat) { hb.Job = "k" },
 	} {
 		p := c.node("odd", change)
 		testtool.Until(t, want, func() bool { return strings.Contains(p.last().Refused, want) })
-		p.set(func(hb *wire.Heartbeat) { hb.Error = "refused" })
+		p.set(func(hb *wire.NodeHeartbeat) { hb.Error = "refused" })
 		p.kill()
 	}
 	if st := c.status(); st.State != job.Running || len(st.Roster.Members) != 2 {
 		t.Errorf("status %+v", st)
 	}
-	if err := c.request(VerbSubmit, wire.JobInfo{ID: "j", Identity: "other"}, nil); err == nil ||
+	if err := c.request(api.VerbSubmit, wire.JobInfo{ID: "j", Identity: "other"}, nil); err == nil ||
 		!strings.Contains(err.Error(), "a different identity") {
 		t.Errorf("another identity: err = %v", err)
 	}
-	if err := c.request(VerbSubmit, wire.JobInfo{ID: "k"}, nil); err == nil || !strings.Contains(err.Error(), "start others") {
+	if err := c.request(api.VerbSubmit, wire.JobInfo{ID: "k"}, nil); err == nil || !strings.Contains(err.Error(), "start others") {
 		t.Errorf("another job: err = %v", err)
 	}
 }
@@ -186,7 +186,7 @@ func TestJobFailsOnTwoDigests(t *testing.T) {
 	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, func(s *job.Spec) { s.Nodes = 2 }), Identity: "ee", Steps: 20})
 	c.waitForRoster("n1 n2", n1, n2)
 	n1.step(1)
-	n2.set(func(hb *wire.Heartbeat) { hb.Step, hb.Digest = 1, digestAt(9) })
+	n2.set(func(hb *wire.NodeHeartbeat) { hb.Step, hb.Digest = 1, digestAt(9) })
 	testtool.Until(t, "the job fails", func() bool { return c.status().State == job.Failed })
 	if st := c.status(); !strings.Contains(st.End.Error, "has digest") {
 		t.Errorf("the job ended with %q", st.End.Error)
@@ -225,7 +225,7 @@ func TestNodeKeptOutIsToldWhy(t *testing.T) {
 	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, func(s *job.Spec) { s.Nodes = 2 }), Steps: 20})
 	c.waitForRoster("n1 n2", n1, n2)
 	for range 2 {
-		n1.set(func(hb *wire.Heartbeat) { hb.Failed, hb.Suspects = true, []job.NodeID{n2.now().ID} })
+		n1.set(func(hb *wire.NodeHeartbeat) { hb.Failed, hb.Suspects = true, []job.NodeID{n2.now().ID} })
 		testtool.Until(t, "another roster", func() bool { return !n1.now().Failed })
 	}
 	c.waitForRoster("n1", n1)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"carillon/cluster/api"
 	"carillon/cluster/pki"
 	"carillon/cluster/pki/pkitest"
 	"carillon/internal/testtool"
@@ -32,7 +33,7 @@ func TestEveryCoordinatorsCertificateIsReported(t *testing.T) {
 		text := strings.Join(c.status().Errors, "\n")
 		return strings.Contains(text, "coordinator c1 expires") && strings.Contains(text, "coordinator c3 expires")
 	})
-	var all ClusterStatus
+	var all api.ClusterStatus
 	testtool.Until(t, "the details of all", func() bool {
 		all = c.cluster()
 		return len(all.Details) == 3

@@ -23,14 +23,14 @@ type fakeNode struct {
 	done    chan struct{}
 
 	mu        sync.Mutex // guards the fields below
-	heartbeat wire.Heartbeat
-	answer    wire.HeartbeatReply // the last reply
+	heartbeat wire.NodeHeartbeat
+	answer    wire.NodeReply // the last reply
 }
 
-func (c *testCluster) node(name string, change ...func(*wire.Heartbeat)) *fakeNode {
+func (c *testCluster) node(name string, change ...func(*wire.NodeHeartbeat)) *fakeNode {
 	id := job.NewNodeID(name)
 	p := &fakeNode{cluster: c, ctl: c.control(id), done: make(chan struct{})}
-	p.heartbeat = wire.Heartbeat{
+	p.heartbeat = wire.NodeHeartbeat{
 		Job: "j", ID: id, Name: name, Addr: "nats://127.0.0.1:1", Host: "here", PID: 7, Ready: true, Fingerprint: "aa",
 		Identity: "ee", State: "ready",
 	}
@@ -73,19 +73,19 @@ func (p *fakeNode) run(ctx context.Context) {
 	}
 }
 
-func (p *fakeNode) now() wire.Heartbeat {
+func (p *fakeNode) now() wire.NodeHeartbeat {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.heartbeat
 }
 
-func (p *fakeNode) last() wire.HeartbeatReply {
+func (p *fakeNode) last() wire.NodeReply {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.answer
 }
 
-func (p *fakeNode) set(change func(*wire.Heartbeat)) {
+func (p *fakeNode) set(change func(*wire.NodeHeartbeat)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	change(&p.heartbeat)
@@ -93,7 +93,7 @@ func (p *fakeNode) set(change func(*wire.Heartbeat)) {
 
 // step reports all steps up to s as done.
 func (p *fakeNode) step(s uint64) {
-	p.set(func(hb *wire.Heartbeat) {
+	p.set(func(hb *wire.NodeHeartbeat) {
 		hb.Records = slices.Clone(hb.Records)
 		for n := hb.Step + 1; n <= s; n++ {
 			hb.Records = append(hb.Records, record(n))
@@ -120,7 +120,7 @@ func (p *fakeNode) save(step uint64, store bool) {
 		whole.Index, whole.SHA256 = 0, sum
 		all = append(all, whole)
 	}
-	p.set(func(hb *wire.Heartbeat) { hb.Chunks = all })
+	p.set(func(hb *wire.NodeHeartbeat) { hb.Chunks = all })
 }
 
 // kill ends the node without a last heartbeat.

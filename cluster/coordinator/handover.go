@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"carillon/cluster/api"
 	"carillon/cluster/wire"
 )
 
@@ -22,7 +23,7 @@ type report struct {
 	Fault   string   `json:"fault,omitempty"`   // why it cannot lead, or why it stepped down
 	Heard   []string `json:"heard,omitempty"`   // machines that have sent it heartbeats lately
 	Reached []string `json:"reached,omitempty"` // these, and the machines that are connected to it
-	Details
+	api.Details
 }
 
 // successor returns the coordinator that should lead instead of me, and why. It returns nil if

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 	"carillon/cluster/pki/pkitest"
 	"carillon/cluster/wire"
 	"carillon/internal/testtool"
@@ -92,7 +92,7 @@ func oneNode(t *testing.T) wire.JobInfo {
 // statusSays waits until the status has an error with these texts, and returns the leader's id.
 func (c *testCluster) statusSays(text, more string) string {
 	c.t.Helper()
-	var s leader.Status
+	var s api.Status
 	testtool.Until(c.t, "the status says "+text+" "+more, func() bool {
 		s = c.status()
 		return slices.ContainsFunc(s.Errors, func(e string) bool { return strings.Contains(e, text) && strings.Contains(e, more) })
@@ -269,7 +269,7 @@ func TestRevokedCoordinatorIsNotHeard(t *testing.T) {
 		})
 	}
 	testtool.Until(t, "the leader hears "+revoked.cfg.ID, isHeard)
-	if err := c.request(VerbRevoke, "coordinator/"+revoked.cfg.ID, nil); err != nil {
+	if err := c.request(api.VerbRevoke, "coordinator/"+revoked.cfg.ID, nil); err != nil {
 		t.Fatal(err)
 	}
 	testtool.Until(t, "the leader hears no more of it", func() bool { return !isHeard() })
@@ -281,7 +281,7 @@ func TestRevokedLeaderIsReplaced(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, pkitest.New(t), "c1", "c2", "c3")
 	revoked := c.cluster().Leader
-	if err := c.request(VerbRevoke, "coordinator/"+revoked, nil); err != nil {
+	if err := c.request(api.VerbRevoke, "coordinator/"+revoked, nil); err != nil {
 		t.Fatal(err)
 	}
 	testtool.Until(t, "another one leads", func() bool {

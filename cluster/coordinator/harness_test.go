@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 	"carillon/cluster/pki"
 	"carillon/cluster/pki/pkitest"
 	"carillon/cluster/wire"
@@ -203,7 +203,7 @@ func (c *testCluster) dial(self job.NodeID, tlsConfig *tls.Config) *wire.Control
 func (c *testCluster) request(verb string, payload, into any) error {
 	c.t.Helper()
 	var b []byte
-	isOrder := slices.Contains([]string{VerbSubmit, VerbStop, VerbUpdate, VerbForget, VerbDrain, VerbRemove, VerbRevoke}, verb)
+	isOrder := slices.Contains([]string{api.VerbSubmit, api.VerbStop, api.VerbUpdate, api.VerbForget, api.VerbDrain, api.VerbRemove, api.VerbRevoke}, verb)
 	if s, ok := payload.(string); ok && !isOrder {
 		b = []byte(s)
 	} else if payload != nil {
@@ -226,15 +226,15 @@ func (c *testCluster) request(verb string, payload, into any) error {
 func (c *testCluster) submit(info wire.JobInfo) {
 	c.t.Helper()
 	info.Identity = cmp.Or(info.Identity, "ee")
-	if err := c.request(VerbSubmit, info, nil); err != nil {
+	if err := c.request(api.VerbSubmit, info, nil); err != nil {
 		c.t.Fatal(err)
 	}
 }
 
 // status returns the status of the current job.
-func (c *testCluster) status() (s leader.Status) {
+func (c *testCluster) status() (s api.Status) {
 	c.t.Helper()
-	if err := c.request(VerbStatus, nil, &s); err != nil {
+	if err := c.request(api.VerbStatus, nil, &s); err != nil {
 		c.t.Fatal(err)
 	}
 	return s

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"carillon/checkpoint"
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 	"carillon/cluster/wire"
 	"carillon/internal/testtool"
 	"carillon/job"
@@ -18,7 +18,7 @@ import (
 func (p *fakeNode) loseChunk(step uint64) {
 	p.save(step, false)
 	state := fmt.Appendf(nil, "state of step %d", step)
-	p.set(func(hb *wire.Heartbeat) {
+	p.set(func(hb *wire.NodeHeartbeat) {
 		chunk := hb.Chunks[0]
 		chunk.Index, chunk.SHA256 = 0, objstore.SHA256(state)
 		hb.Chunks = append(slices.Clone(hb.Chunks), chunk)
@@ -50,7 +50,7 @@ func TestMissingChunkDoesNotStopSaving(t *testing.T) {
 	each(all, func(p *fakeNode) {
 		p.step(20)
 		p.loseChunk(20)
-		p.set(func(hb *wire.Heartbeat) { hb.Finished = true })
+		p.set(func(hb *wire.NodeHeartbeat) { hb.Finished = true })
 	})
 	var holder *fakeNode
 	testtool.Until(t, "a holder is asked", func() bool {
@@ -83,7 +83,7 @@ func TestCheckpointThatNobodyHasIsGivenUp(t *testing.T) {
 	testtool.Until(t, "the checkpoint is in the ledger", func() bool { return c.savedInLedger() == 15 })
 	n1.kill()
 	testtool.Until(t, "it is given up", func() bool { return c.savedInLedger() == 5 })
-	n2 := c.node("n2", func(hb *wire.Heartbeat) { hb.Step, hb.Digest = 5, digestAt(5) })
+	n2 := c.node("n2", func(hb *wire.NodeHeartbeat) { hb.Step, hb.Digest = 5, digestAt(5) })
 	c.waitForRoster("n2", n2)
 	n2.step(8)
 	n2.save(8, true)
@@ -93,8 +93,8 @@ func TestCheckpointThatNobodyHasIsGivenUp(t *testing.T) {
 // savedInLedger returns the step of the job's newest complete checkpoint.
 func (c *testCluster) savedInLedger() uint64 {
 	c.t.Helper()
-	var jobs []leader.JobSummary
-	if err := c.request(VerbJobs, nil, &jobs); err != nil {
+	var jobs []api.JobSummary
+	if err := c.request(api.VerbJobs, nil, &jobs); err != nil {
 		c.t.Fatal(err)
 	}
 	return jobs[0].SavedStep
@@ -130,7 +130,7 @@ func (c *testCluster) restore(step uint64) {
 func (c *testCluster) checkGoesOnFrom4() {
 	c.t.Helper()
 	c.untilSaved(4)
-	n2 := c.node("n2", func(hb *wire.Heartbeat) { hb.Step, hb.Digest, hb.Generation = 4, digestAt(4), 1 })
+	n2 := c.node("n2", func(hb *wire.NodeHeartbeat) { hb.Step, hb.Digest, hb.Generation = 4, digestAt(4), 1 })
 	c.waitForRoster("n2", n2)
 	if s := c.status(); !strings.Contains(fmt.Sprint(s.Errors), "4 STEPS ARE LOST") || s.Generation != 1 || s.Step != 4 {
 		c.t.Errorf("status %+v", s)
@@ -147,8 +147,8 @@ func TestClusterGoesOnFromARestoredCheckpoint(t *testing.T) {
 	t.Parallel()
 	t.Run("ended", func(t *testing.T) {
 		c, n1, info := savedTwice(t)
-		n1.set(func(hb *wire.Heartbeat) { hb.Finished = true })
-		if err := c.request(VerbStop, leader.StopRequest{Reason: "enough"}, nil); err != nil {
+		n1.set(func(hb *wire.NodeHeartbeat) { hb.Finished = true })
+		if err := c.request(api.VerbStop, api.StopRequest{Reason: "enough"}, nil); err != nil {
 			t.Fatal(err)
 		}
 		testtool.Until(t, "the end", func() bool { return c.status().State == job.Stopped })
@@ -189,7 +189,7 @@ func TestClusterGoesBackFromADamagedCheckpoint(t *testing.T) {
 	if err := c.store.PutIfAbsent(t.Context(), chunk, strings.NewReader("rust"), 4); err != nil {
 		t.Fatal(err)
 	}
-	n2 := c.node("n2", func(hb *wire.Heartbeat) { hb.DamagedStep = 8 })
+	n2 := c.node("n2", func(hb *wire.NodeHeartbeat) { hb.DamagedStep = 8 })
 	testtool.Until(t, "the node is told to start again", func() bool { return n2.last().Over })
 	n2.kill()
 	c.checkGoesOnFrom4()
@@ -210,7 +210,7 @@ func TestJobComesBackFromAnotherRun(t *testing.T) {
 	}
 	n1.kill()
 	c.submit(info)
-	n2 := c.node("n2", func(hb *wire.Heartbeat) { hb.Step, hb.Digest = 8, digestAt(8) })
+	n2 := c.node("n2", func(hb *wire.NodeHeartbeat) { hb.Step, hb.Digest = 8, digestAt(8) })
 	c.waitForRoster("n2", n2)
 	if s := c.status(); uint64(s.Roster.Number.Incarnation) <= other.Incarnation || s.SavedStep != 8 {
 		t.Errorf("roster %v, saved step %d; the other run had incarnation %d", s.Roster.Number, s.SavedStep, other.Incarnation)

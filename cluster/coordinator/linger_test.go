@@ -17,7 +17,7 @@ func TestCoordinatorLingersUntilItsNodesHaveSaved(t *testing.T) {
 	c.waitForRoster("n1", n1)
 	n1.step(3)
 	c.members["c1"].kill()
-	n1.set(func(hb *wire.Heartbeat) { hb.Leaving = true })
+	n1.set(func(hb *wire.NodeHeartbeat) { hb.Leaving = true })
 	testtool.Until(t, "the order to stop", func() bool { return n1.now().Stopped })
 	n1.save(3, true)
 	testtool.Until(t, "step 3 is saved", func() bool { return c.status().SavedStep == 3 })

@@ -18,7 +18,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 	"carillon/cluster/pki/pkitest"
 	"carillon/cluster/wire"
 	"carillon/internal/testtool"
@@ -72,11 +72,11 @@ func TestPrometheusScrapesACoordinator(t *testing.T) {
 	id := job.NewNodeID("n1")
 	machine := c.control(id)
 	beat := func() {
-		c.sendHeartbeat(machine, wire.Heartbeat{ID: id, Devices: []string{"cuda"}, State: "working", Kind: "cuda NVIDIA A10G"})
+		c.sendHeartbeat(machine, wire.NodeHeartbeat{ID: id, Devices: []string{"cuda"}, State: "working", Kind: "cuda NVIDIA A10G"})
 	}
 	beat()
 	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, func(s *job.Spec) { s.Lanes, s.Nodes = 2, 1 }), Steps: 20})
-	n1 := c.node("n1", func(hb *wire.Heartbeat) { hb.Kind = "cuda NVIDIA A10G" })
+	n1 := c.node("n1", func(hb *wire.NodeHeartbeat) { hb.Kind = "cuda NVIDIA A10G" })
 	c.awaitSamples(map[string]float64{"carillon_jobs{state=running}": 1}, beat)
 	c.waitForRoster("n1", n1)
 	n1.step(1)
@@ -101,7 +101,7 @@ func TestPrometheusScrapesACoordinator(t *testing.T) {
 	}
 	wanted := regexp.MustCompile(`query: (.*)`).FindStringSubmatch(readText(t, monitoringDir+"../kubernetes/keda.yaml"))[1]
 	await(wanted, `,"2"]`)
-	if err := c.request(VerbStop, leader.StopRequest{Job: "j", Discard: true}, nil); err != nil {
+	if err := c.request(api.VerbStop, api.StopRequest{Job: "j", Discard: true}, nil); err != nil {
 		t.Fatal(err)
 	}
 	await(wanted, `,"0"]`)

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"carillon/cluster/api"
 	"carillon/cluster/wire"
 	"carillon/internal/version"
 	"carillon/job"
@@ -102,14 +103,8 @@ func (c *Coordinator) coordinatorFaults(now time.Time) (out []string) {
 	return out
 }
 
-// Details are the part of a coordinator's report that is only for users.
-type Details struct {
-	Program string    `json:"program"`                      // the version of its program
-	Expires time.Time `json:"certificate_expires,omitzero"` // zero: it has no certificate
-}
-
-func (c *Coordinator) ownDetails() Details {
-	d := Details{Program: version.Program()}
+func (c *Coordinator) ownDetails() api.Details {
+	d := api.Details{Program: version.Program()}
 	if c.cfg.Identity != nil {
 		d.Expires = c.cfg.Identity.Expires()
 	}
@@ -118,8 +113,8 @@ func (c *Coordinator) ownDetails() Details {
 
 // details returns what the ledger's coordinators have reported last, by id. Old reports count too: an expired certificate may be
 // why no newer one has come.
-func (c *Coordinator) details() map[string]Details {
-	all := map[string]Details{c.voterID(): c.ownDetails()}
+func (c *Coordinator) details() map[string]api.Details {
+	all := map[string]api.Details{c.voterID(): c.ownDetails()}
 	servers := c.ledger.Servers()
 	c.reportsMu.Lock()
 	defer c.reportsMu.Unlock()

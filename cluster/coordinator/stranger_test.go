@@ -19,9 +19,9 @@ func TestAStrangerCannotEndOrReplaceTheJob(t *testing.T) {
 	c.waitForRoster("n1", n1)
 	n1.step(3)
 	testtool.Until(t, "step 3", func() bool { return c.status().RecordedStep == 3 })
-	stranger := c.node("odd", func(hb *wire.Heartbeat) { hb.Step, hb.Digest = 3, digestAt(99) })
+	stranger := c.node("odd", func(hb *wire.NodeHeartbeat) { hb.Step, hb.Digest = 3, digestAt(99) })
 	stranger.save(20, true)
-	stranger.set(func(hb *wire.Heartbeat) {
+	stranger.set(func(hb *wire.NodeHeartbeat) {
 		hb.Step, hb.Finished, hb.Error = 20, true, "the end"
 		hb.Records, hb.Eval = append(hb.Records, record(4), record(20)), &checkpoint.Eval{Step: 20}
 	})
@@ -46,7 +46,7 @@ func TestTheLastChunksOfALeaverCount(t *testing.T) {
 	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, func(s *job.Spec) { s.Nodes = 2 }), Identity: "ee", Steps: 20})
 	c.waitForRoster("n1 n2", n1, n2)
 	each([]*fakeNode{n1, n2}, func(p *fakeNode) { p.step(5) })
-	n2.set(func(hb *wire.Heartbeat) { hb.Leaving = true })
+	n2.set(func(hb *wire.NodeHeartbeat) { hb.Leaving = true })
 	c.waitForRoster("n1", n1)
 	c.leader().stop() // the next one has only the ledger
 	n2.save(5, true)
@@ -63,6 +63,6 @@ func TestTheLeaderKnowsItsRosters(t *testing.T) {
 	if n1.last().Foreign {
 		t.Error("the leader does not know its own roster")
 	}
-	n1.set(func(hb *wire.Heartbeat) { hb.Roster = job.RosterNumber{Incarnation: 9, Count: 9} })
+	n1.set(func(hb *wire.NodeHeartbeat) { hb.Roster = job.RosterNumber{Incarnation: 9, Count: 9} })
 	testtool.Until(t, "the leader says that it is foreign", func() bool { return n1.last().Foreign })
 }

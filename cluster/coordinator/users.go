@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
+	"carillon/cluster/api"
 	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
 	"carillon/cluster/pki"
@@ -15,38 +15,15 @@ import (
 	"carillon/job"
 )
 
-// The queries of users. The leader answers them, and every coordinator the last two.
-const (
-	VerbStatus   = "status"   // a job's id as JSON, or nothing for the oldest open job -> leader.Status
-	VerbJobs     = "jobs"     // -> []leader.JobSummary
-	VerbMachines = "machines" // leader.MachinesRequest -> []leader.Machine
-	VerbCluster  = "cluster"  // -> ClusterStatus
-	VerbAudit    = "audit"    // -> []ledger.Action
-	VerbMetrics  = "metrics"  // leader.MetricsRequest -> lines that this coordinator wrote as leader
-	VerbLostLogs = "lost"     // a job's id as JSON -> []leader.LostLog
-)
-
-// The orders of users, with their payloads as JSON. The leader answers them, and each can be repeated.
-const (
-	VerbSubmit  = "submit"  // wire.JobInfo
-	VerbStop    = "stop"    // leader.StopRequest
-	VerbUpdate  = "update"  // leader.UpdateRequest
-	VerbForget  = "forget"  // the id of a job that has ended
-	VerbRestore = "restore" // the id of a job that the sender is about to roll back in the store
-	VerbDrain   = "drain"   // a machine's name
-	VerbRemove  = "remove"  // a coordinator's id (ClusterStatus.CoordinatorID)
-	VerbRevoke  = "revoke"  // role/name
-)
-
 func (c *Coordinator) handleOrders() {
-	handleOrder(c, VerbSubmit, pki.User, c.submit)
-	handleOrder(c, VerbStop, pki.User, c.leader.Stop)
-	handleOrder(c, VerbUpdate, pki.User, c.leader.Update)
-	handleOrder(c, VerbForget, pki.User, c.leader.Forget)
-	handleOrder(c, VerbRestore, pki.User, func(u leader.User, id job.ID) error { return c.leader.Record(u, id, "restore") })
-	handleOrder(c, VerbDrain, pki.Admin, c.leader.Drain)
-	handleOrder(c, VerbRemove, pki.Admin, c.remove)
-	handleOrder(c, VerbRevoke, pki.Admin, c.revoke)
+	handleOrder(c, api.VerbSubmit, pki.User, c.submit)
+	handleOrder(c, api.VerbStop, pki.User, c.leader.Stop)
+	handleOrder(c, api.VerbUpdate, pki.User, c.leader.Update)
+	handleOrder(c, api.VerbForget, pki.User, c.leader.Forget)
+	handleOrder(c, api.VerbRestore, pki.User, func(u leader.User, id job.ID) error { return c.leader.Record(u, id, "restore") })
+	handleOrder(c, api.VerbDrain, pki.Admin, c.leader.Drain)
+	handleOrder(c, api.VerbRemove, pki.Admin, c.remove)
+	handleOrder(c, api.VerbRevoke, pki.Admin, c.revoke)
 }
 
 // handleOrder answers a verb for all users, or only for those with the role pki.Admin.
@@ -73,13 +50,13 @@ type handler = func(payload []byte) ([]byte, error)
 func (c *Coordinator) userHandlers() map[string]handler {
 	l := c.leader
 	return map[string]handler{
-		VerbStatus:   decoding(func(id job.ID) ([]byte, error) { return encode(c.status(id)) }),
-		VerbMetrics:  decoding(l.Metrics),
-		VerbJobs:     func([]byte) ([]byte, error) { return encode(l.Jobs()) },
-		VerbMachines: decoding(func(r leader.MachinesRequest) ([]byte, error) { return encode(l.Machines(r)) }),
-		VerbCluster:  c.cluster,
-		VerbAudit:    func([]byte) ([]byte, error) { return encode(l.Audit()) },
-		VerbLostLogs: decoding(func(id job.ID) ([]byte, error) { return json.Marshal(l.LostLogs(id)) }),
+		api.VerbStatus:   decoding(func(id job.ID) ([]byte, error) { return encode(c.status(id)) }),
+		api.VerbMetrics:  decoding(l.Metrics),
+		api.VerbJobs:     func([]byte) ([]byte, error) { return encode(l.Jobs()) },
+		api.VerbMachines: decoding(func(r api.MachinesRequest) ([]byte, error) { return encode(l.Machines(r)) }),
+		api.VerbCluster:  c.cluster,
+		api.VerbAudit:    func([]byte) ([]byte, error) { return encode(l.Audit()) },
+		api.VerbLostLogs: decoding(func(id job.ID) ([]byte, error) { return json.Marshal(l.LostLogs(id)) }),
 	}
 }
 
@@ -103,7 +80,7 @@ func encode[T any](answer T, err error) ([]byte, error) {
 }
 
 // status returns a job's status, with what is wrong with the coordinators.
-func (c *Coordinator) status(id job.ID) (leader.Status, error) {
+func (c *Coordinator) status(id job.ID) (api.Status, error) {
 	s, err := c.leader.Status(id)
 	s.Errors = append(s.Errors, c.expiryWarnings(time.Now())...)
 	s.Errors = append(s.Errors, c.coordinatorFaults(time.Now())...)
@@ -123,23 +100,10 @@ func (c *Coordinator) asLeader(change func() error) error {
 	return err
 }
 
-// ClusterStatus describes the cluster, apart from its jobs.
-type ClusterStatus struct {
-	Store        string         `json:"store"` // address of the object store
-	Leader       string         `json:"leader"`
-	Coordinators []ledger.Peer  `json:"coordinators"`
-	Nonvoters    []ledger.Peer  `json:"learners,omitempty"` // the coordinators that do not vote yet
-	Refused      uint64         `json:"refused"`            // connections and messages that the leader refused
-	Revoked      []string       `json:"revoked"`
-	Tokens       map[string]int `json:"tokens"` // number of uses, by token id
-
-	Details map[string]Details `json:"details"` // by coordinator id; one that the leader has not heard from is missing
-}
-
 // cluster answers VerbCluster.
 func (c *Coordinator) cluster([]byte) ([]byte, error) {
 	s := c.ledger.State()
-	out := ClusterStatus{
+	out := api.ClusterStatus{
 		Store: c.cfg.StoreAddr, Leader: c.cfg.ID, Coordinators: c.ledger.Servers(), Nonvoters: c.ledger.Nonvoters(),
 		Refused: c.hub.Refused(), Revoked: s.Revoked, Tokens: map[string]int{}, Details: c.details(),
 	}
@@ -147,18 +111,6 @@ func (c *Coordinator) cluster([]byte) ([]byte, error) {
 		out.Tokens[id] = len(t.Machines)
 	}
 	return encode(out, c.asLeader(func() error { return nil }))
-}
-
-// CoordinatorID returns the id of the coordinator with this name or id.
-func (s ClusterStatus) CoordinatorID(want string) (string, error) {
-	var ids []string
-	for _, p := range s.Coordinators {
-		if p.ID == want || job.NodeID(p.ID).Name() == want {
-			return p.ID, nil
-		}
-		ids = append(ids, p.ID)
-	}
-	return "", fmt.Errorf("there is no coordinator %s; available: %s", want, strings.Join(ids, ", "))
 }
 
 // remove answers VerbRemove: a coordinator loses its vote permanently. An unknown id is not

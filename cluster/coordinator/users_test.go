@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 	"carillon/cluster/ledger"
 	"carillon/cluster/pki"
 	"carillon/cluster/pki/pkitest"
@@ -20,8 +20,8 @@ func TestWhoMayChangeWhat(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, pkitest.New(t), "c1")
 	submission := func(id job.ID) wire.JobInfo { return wire.JobInfo{ID: id, Spec: testSpec(t, nil), Identity: "ee"} }
-	hold := func(id job.ID) leader.UpdateRequest {
-		return leader.UpdateRequest{Job: id, Update: ledger.Update{Held: new(true)}}
+	hold := func(id job.ID) api.UpdateRequest {
+		return api.UpdateRequest{Job: id, Update: ledger.Update{Held: new(true)}}
 	}
 	const notBobs, noAdmin = "belongs to alice", "role admin"
 	for _, tt := range []struct {
@@ -29,24 +29,24 @@ func TestWhoMayChangeWhat(t *testing.T) {
 		request                 any
 		refusal                 string
 	}{
-		{"user/bob", "bob", VerbSubmit, submission("j@alice"), notBobs},
-		{"user/alice", "alice", VerbSubmit, submission("j@alice"), ""},
-		{"user/bob", "bob", VerbSubmit, submission("j@bob"), ""},
-		{"server/web", "alice", VerbSubmit, submission("ftjob"), ""},
-		{"user/bob", "bob", VerbSubmit, submission("ftjob"), notBobs},
-		{"user/bob", "bob", VerbUpdate, hold("j@alice"), notBobs},
-		{"user/alice", "alice", VerbUpdate, hold("ftjob"), ""},
-		{"user/bob", "bob", VerbStop, leader.StopRequest{Job: "j@alice"}, notBobs},
-		{"user/bob", "bob", VerbStop, leader.StopRequest{}, notBobs},
-		{"admin/ops", "ops", VerbStop, leader.StopRequest{Job: "j@alice", Discard: true}, ""},
-		{"user/bob", "bob", VerbForget, "j@alice", notBobs},
-		{"user/alice", "alice", VerbForget, "j@alice", ""},
-		{"user/bob", "bob", VerbRestore, "j@alice", notBobs},
-		{"user/alice", "alice", VerbRestore, "j@alice", ""},
-		{"user/bob", "bob", VerbDrain, "m1", noAdmin},
-		{"user/bob", "bob", VerbRemove, "c1", noAdmin},
-		{"server/web", "ops", VerbRevoke, "user/alice", noAdmin},
-		{"admin/ops", "ops", VerbRevoke, "user/bob", ""},
+		{"user/bob", "bob", api.VerbSubmit, submission("j@alice"), notBobs},
+		{"user/alice", "alice", api.VerbSubmit, submission("j@alice"), ""},
+		{"user/bob", "bob", api.VerbSubmit, submission("j@bob"), ""},
+		{"server/web", "alice", api.VerbSubmit, submission("ftjob"), ""},
+		{"user/bob", "bob", api.VerbSubmit, submission("ftjob"), notBobs},
+		{"user/bob", "bob", api.VerbUpdate, hold("j@alice"), notBobs},
+		{"user/alice", "alice", api.VerbUpdate, hold("ftjob"), ""},
+		{"user/bob", "bob", api.VerbStop, api.StopRequest{Job: "j@alice"}, notBobs},
+		{"user/bob", "bob", api.VerbStop, api.StopRequest{}, notBobs},
+		{"admin/ops", "ops", api.VerbStop, api.StopRequest{Job: "j@alice", Discard: true}, ""},
+		{"user/bob", "bob", api.VerbForget, "j@alice", notBobs},
+		{"user/alice", "alice", api.VerbForget, "j@alice", ""},
+		{"user/bob", "bob", api.VerbRestore, "j@alice", notBobs},
+		{"user/alice", "alice", api.VerbRestore, "j@alice", ""},
+		{"user/bob", "bob", api.VerbDrain, "m1", noAdmin},
+		{"user/bob", "bob", api.VerbRemove, "c1", noAdmin},
+		{"server/web", "ops", api.VerbRevoke, "user/alice", noAdmin},
+		{"admin/ops", "ops", api.VerbRevoke, "user/bob", ""},
 	} {
 		id := c.authority.Identity(t, tt.certificate)
 		control := c.dial("", id.ClientTLS(pki.Coordinator))
@@ -58,7 +58,7 @@ func TestWhoMayChangeWhat(t *testing.T) {
 		}
 	}
 	var log []ledger.Action
-	err := c.request(VerbAudit, nil, &log)
+	err := c.request(api.VerbAudit, nil, &log)
 	got := ""
 	for _, a := range log {
 		got += fmt.Sprintf("%s %s %s; ", a.User, a.Job, a.What)

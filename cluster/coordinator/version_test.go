@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/cluster/api"
 	"carillon/cluster/leader"
 	"carillon/cluster/wire"
 	"carillon/internal/testtool"
@@ -32,7 +33,7 @@ func TestCoordinatorsNameTheJobsThatTheyCannotContinue(t *testing.T) {
 	c.submit(jobOfThisVersion(t, "new"))
 	old := jobOfThisVersion(t, "old")
 	old.Identity = strings.Repeat("0", 64)
-	if err := c.request(VerbSubmit, old, nil); !strings.Contains(fmt.Sprint(err), "cannot train the jobs of your version") {
+	if err := c.request(api.VerbSubmit, old, nil); !strings.Contains(fmt.Sprint(err), "cannot train the jobs of your version") {
 		t.Errorf("a submission of another version: %v", err)
 	}
 	testtool.Until(t, "an earlier leader has accepted it", func() bool {
@@ -42,7 +43,7 @@ func TestCoordinatorsNameTheJobsThatTheyCannotContinue(t *testing.T) {
 	for name := range c.members {
 		c.statusSays("coordinator "+name+": ", "cannot continue these jobs of another version: old;")
 	}
-	if err := c.request(VerbStop, leader.StopRequest{Job: "old"}, nil); err != nil {
+	if err := c.request(api.VerbStop, api.StopRequest{Job: "old"}, nil); err != nil {
 		t.Fatal(err)
 	}
 	testtool.Until(t, "the errors have gone with the job", func() bool {

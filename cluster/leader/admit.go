@@ -10,26 +10,26 @@ import (
 // This file decides which nodes may take part in a job. Its rules are pure, like the rules in decide.go.
 
 // mayTrain reports whether a node may be in a roster.
-func (v *view) mayTrain(hb wire.Heartbeat) bool { return !v.isOver(hb) && v.refusal(hb) == nil }
+func (v *view) mayTrain(hb wire.NodeHeartbeat) bool { return !v.isOver(hb) && v.refusal(hb) == nil }
 
 // speaksForJob reports whether a node's steps, evaluations and chunks count
 // (docs/internals/protocol.md#v11-only-members-speak-for-the-job).
-func (v *view) speaksForJob(hb wire.Heartbeat) bool {
+func (v *view) speaksForJob(hb wire.NodeHeartbeat) bool {
 	return v.job.HasTrained(hb.ID) && !v.isOutdated(hb) && v.refusal(hb) == nil
 }
 
 // isOver reports whether a node has to end, although nothing is wrong with it. A new one may follow.
-func (v *view) isOver(hb wire.Heartbeat) bool {
+func (v *view) isOver(hb wire.NodeHeartbeat) bool {
 	return v.isOutdated(hb) || hb.Stopped && v.job.Stop == nil || hb.IsOtherVersion() && !v.job.HasTrained(hb.ID)
 }
 
 // isOutdated reports whether the job has gone back since a node loaded its state.
-func (v *view) isOutdated(hb wire.Heartbeat) bool {
+func (v *view) isOutdated(hb wire.NodeHeartbeat) bool {
 	return hb.Ready && hb.Generation != v.job.Generation
 }
 
 // refusal returns why a node can never take part in the job, or nil.
-func (v *view) refusal(hb wire.Heartbeat) error {
+func (v *view) refusal(hb wire.NodeHeartbeat) error {
 	if err := v.leftOutError(hb); err != nil {
 		return err
 	}

@@ -6,25 +6,20 @@ import (
 	"slices"
 	"time"
 
+	"carillon/cluster/api"
 	"carillon/cluster/ledger"
 	"carillon/cluster/schedule"
 	"carillon/cluster/wire"
 	"carillon/job"
 )
 
-// Assignment says that a machine works for a job from some time on.
-type Assignment struct {
-	Job   job.ID    `json:"job"` // "": it is idle
-	Since time.Time `json:"since"`
-}
-
 // scheduler is a leader's memory of which machine works for which job. Leader.mu guards it.
 type scheduler struct {
 	at       time.Time
-	cluster  schedule.Cluster            // as it was last scheduled
-	history  map[job.NodeID][]Assignment // the last maxAssignments of each machine
-	assigned map[job.NodeID]Assignment   // of the live machines; replaced, never modified, so that a view can refer to it
-	hardware []schedule.Hardware         // of all machines of this term, the newest first
+	cluster  schedule.Cluster                // as it was last scheduled
+	history  map[job.NodeID][]api.Assignment // the last maxAssignments of each machine
+	assigned map[job.NodeID]api.Assignment   // of the live machines; replaced, never modified, so that a view can refer to it
+	hardware []schedule.Hardware             // of all machines of this term, the newest first
 }
 
 const (
@@ -69,11 +64,11 @@ func (l *Leader) assignMachines(now time.Time, state *ledger.State) {
 		}
 	}
 	t.scheduler.record(now, c)
-	maps.DeleteFunc(t.scheduler.history, func(id job.NodeID, _ []Assignment) bool { return l.nodes.byID[id] == nil })
+	maps.DeleteFunc(t.scheduler.history, func(id job.NodeID, _ []api.Assignment) bool { return l.nodes.byID[id] == nil })
 }
 
 // jobOf returns the job that a machine should work for, or nil. One that has not been scheduled yet keeps its own.
-func (s *scheduler) jobOf(state *ledger.State, hb *wire.Heartbeat) *ledger.Job {
+func (s *scheduler) jobOf(state *ledger.State, hb *wire.NodeHeartbeat) *ledger.Job {
 	a, isKnown := s.assigned[hb.ID]
 	if !isKnown {
 		return state.BySubmission(hb.Submission)
@@ -103,11 +98,11 @@ func (n *nodeState) hardware() schedule.Hardware {
 }
 
 func (s *scheduler) record(now time.Time, c schedule.Cluster) {
-	s.at, s.cluster, s.assigned = now, c, map[job.NodeID]Assignment{}
+	s.at, s.cluster, s.assigned = now, c, map[job.NodeID]api.Assignment{}
 	for _, m := range c.Machines {
 		history := s.history[m.ID]
 		if len(history) == 0 || history[len(history)-1].Job != m.Job {
-			history = append(history[max(0, len(history)+1-maxAssignments):], Assignment{m.Job, now})
+			history = append(history[max(0, len(history)+1-maxAssignments):], api.Assignment{Job: m.Job, Since: now})
 		}
 		s.history[m.ID], s.assigned[m.ID] = history, history[len(history)-1]
 		if !slices.Contains(s.hardware, m.Hardware) {

@@ -15,7 +15,7 @@ import (
 )
 
 // trainingOn returns a leader whose job has n members, and the heartbeats of these and of their machines.
-func trainingOn(b *testing.B, n int) (l *Leader, nodes, machines []wire.Heartbeat) {
+func trainingOn(b *testing.B, n int) (l *Leader, nodes, machines []wire.NodeHeartbeat) {
 	ctx, cancel := context.WithCancel(b.Context())
 	l = newLeader(&alone{}, b.TempDir())
 	b.Cleanup(func() {
@@ -30,8 +30,8 @@ func trainingOn(b *testing.B, n int) (l *Leader, nodes, machines []wire.Heartbea
 	for i := range n {
 		name := fmt.Sprintf("gpu-%03d", i)
 		pace := roster.Pace{Lane: 1 + float64(i)/1e4, Token: 0.001}
-		nodes = append(nodes, wire.Heartbeat{Job: "j", ID: job.NewNodeID(name), Ready: true, Fingerprint: "aa", Kind: "cuda", Pace: pace})
-		machines = append(machines, wire.Heartbeat{ID: job.NewNodeID(name), Kind: "cuda", DeviceCount: 1})
+		nodes = append(nodes, wire.NodeHeartbeat{Job: "j", ID: job.NewNodeID(name), Ready: true, Fingerprint: "aa", Kind: "cuda", Pace: pace})
+		machines = append(machines, wire.NodeHeartbeat{ID: job.NewNodeID(name), Kind: "cuda", DeviceCount: 1})
 	}
 	for len(l.oldestJob().Roster.Members) == 0 {
 		send(l, slices.Concat(nodes, machines))
@@ -43,7 +43,7 @@ func trainingOn(b *testing.B, n int) (l *Leader, nodes, machines []wire.Heartbea
 	return l, nodes, machines
 }
 
-func send(l *Leader, all []wire.Heartbeat) {
+func send(l *Leader, all []wire.NodeHeartbeat) {
 	for _, hb := range all {
 		l.Heartbeat(hb)
 	}

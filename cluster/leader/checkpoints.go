@@ -49,7 +49,7 @@ type pendingCheckpoints map[checkpointKey]*pendingCheckpoint
 
 // addHeartbeat adds the chunks that a heartbeat reports, if they belong to this generation
 // and above the saved step. It reports whether anything is new.
-func (ps pendingCheckpoints) addHeartbeat(now time.Time, hb wire.Heartbeat, generation, saved uint64) (isNew bool) {
+func (ps pendingCheckpoints) addHeartbeat(now time.Time, hb wire.NodeHeartbeat, generation, saved uint64) (isNew bool) {
 	for _, chunk := range hb.Chunks {
 		chunk.Storing = chunk.Storing && hb.StoreError == "" // else it only retries
 		if chunk.Generation == generation && chunk.Step > saved {

@@ -31,12 +31,12 @@ func storedChunks(step uint64, digest string, indices ...int) (out []wire.Stored
 
 func TestCheckpointIsCompleteWithAllChunksOfOneState(t *testing.T) {
 	ps := pendingCheckpoints{}
-	ps.addHeartbeat(start, wire.Heartbeat{ID: "a", Chunks: storedChunks(5, "d", wire.FullState, 0)}, 0, 0)
-	ps.addHeartbeat(start, wire.Heartbeat{ID: "b", Chunks: storedChunks(5, "other", wire.FullState, 1)}, 0, 0)
+	ps.addHeartbeat(start, wire.NodeHeartbeat{ID: "a", Chunks: storedChunks(5, "d", wire.FullState, 0)}, 0, 0)
+	ps.addHeartbeat(start, wire.NodeHeartbeat{ID: "b", Chunks: storedChunks(5, "other", wire.FullState, 1)}, 0, 0)
 	if p := ps.newest((*pendingCheckpoint).isComplete); p != nil {
 		t.Fatalf("chunks of two states were combined: %+v", p)
 	}
-	if !ps.addHeartbeat(start, wire.Heartbeat{ID: "c", Chunks: storedChunks(5, "d", 1)}, 0, 0) {
+	if !ps.addHeartbeat(start, wire.NodeHeartbeat{ID: "c", Chunks: storedChunks(5, "d", 1)}, 0, 0) {
 		t.Error("a new chunk does not count as new")
 	}
 	p := ps.newest((*pendingCheckpoint).isComplete)
@@ -48,8 +48,8 @@ func TestCheckpointIsCompleteWithAllChunksOfOneState(t *testing.T) {
 		e.Name != checkpoint.Name(0, 5) {
 		t.Errorf("entry %+v", e)
 	}
-	if ps.addHeartbeat(start, wire.Heartbeat{ID: "c", Chunks: storedChunks(5, "d", 0, 1)}, 0, 5) ||
-		ps.addHeartbeat(start, wire.Heartbeat{ID: "c", Chunks: storedChunks(6, "d", 0)}, 1, 5) {
+	if ps.addHeartbeat(start, wire.NodeHeartbeat{ID: "c", Chunks: storedChunks(5, "d", 0, 1)}, 0, 5) ||
+		ps.addHeartbeat(start, wire.NodeHeartbeat{ID: "c", Chunks: storedChunks(6, "d", 0)}, 1, 5) {
 		t.Error("a chunk of a saved step or of another generation counts as new")
 	}
 	ps.removeThrough(5)
@@ -62,9 +62,9 @@ func TestCheckpointIsCompleteWithAllChunksOfOneState(t *testing.T) {
 func TestLivingHoldersTakeTurnsWithMissingChunks(t *testing.T) {
 	ps := pendingCheckpoints{}
 	for _, id := range []job.NodeID{"a", "b", "c"} {
-		ps.addHeartbeat(start, wire.Heartbeat{ID: id, Chunks: storedChunks(5, "d", wire.FullState)}, 0, 0)
+		ps.addHeartbeat(start, wire.NodeHeartbeat{ID: id, Chunks: storedChunks(5, "d", wire.FullState)}, 0, 0)
 	}
-	ps.addHeartbeat(start, wire.Heartbeat{ID: "a", Chunks: storedChunks(5, "d", 0)}, 0, 0)
+	ps.addHeartbeat(start, wire.NodeHeartbeat{ID: "a", Chunks: storedChunks(5, "d", 0)}, 0, 0)
 	living := func(checkpointKey) []job.NodeID { return []job.NodeID{"a", "c"} }
 	for _, tt := range []struct {
 		after time.Duration
@@ -88,7 +88,7 @@ func TestNobodyStoresWhatAnotherNodeIsStoring(t *testing.T) {
 	storing[0].Storing = true
 	isAskedWithin := func(d time.Duration) bool {
 		for end := now.Add(d); now.Before(end); now = now.Add(time.Second) {
-			ps.addHeartbeat(now, wire.Heartbeat{ID: "b", Chunks: storing}, 0, 0)
+			ps.addHeartbeat(now, wire.NodeHeartbeat{ID: "b", Chunks: storing}, 0, 0)
 			if _, chunks := ps.wanted(now, "a", living); len(chunks) > 0 {
 				return true
 			}
@@ -111,7 +111,7 @@ func TestNobodyStoresWhatAnotherNodeIsStoring(t *testing.T) {
 // still missing later. Another chunk that is reported in its place counts.
 func TestLostChunkIsRequestedAgain(t *testing.T) {
 	ps := pendingCheckpoints{}
-	ps.addHeartbeat(start, wire.Heartbeat{ID: "a", Chunks: storedChunks(5, "d", wire.FullState, 0, 1)}, 0, 0)
+	ps.addHeartbeat(start, wire.NodeHeartbeat{ID: "a", Chunks: storedChunks(5, "d", wire.FullState, 0, 1)}, 0, 0)
 	p := ps.newest((*pendingCheckpoint).isComplete)
 	living := func(checkpointKey) []job.NodeID { return []job.NodeID{"a"} }
 	for range 2 {
@@ -124,7 +124,7 @@ func TestLostChunkIsRequestedAgain(t *testing.T) {
 	}
 	other := storedChunks(5, "d", 1)
 	other[0].SHA256 = "other"
-	if !ps.addHeartbeat(start, wire.Heartbeat{ID: "b", Chunks: other}, 0, 0) || p.entry().Chunks[1].SHA256 != "other" {
+	if !ps.addHeartbeat(start, wire.NodeHeartbeat{ID: "b", Chunks: other}, 0, 0) || p.entry().Chunks[1].SHA256 != "other" {
 		t.Error("the other chunk does not count")
 	}
 }
@@ -133,7 +133,7 @@ func TestLostChunkIsRequestedAgain(t *testing.T) {
 func TestHoldersShareTheMissingChunks(t *testing.T) {
 	ps := pendingCheckpoints{}
 	header := storedChunks(5, "d", wire.FullState)
-	ps.addHeartbeat(start, wire.Heartbeat{ID: "a", Chunks: header}, 0, 0)
+	ps.addHeartbeat(start, wire.NodeHeartbeat{ID: "a", Chunks: header}, 0, 0)
 
 	now := start.Add(holderTimeout)
 	holders := []job.NodeID{"a", "b"}
@@ -143,6 +143,6 @@ func TestHoldersShareTheMissingChunks(t *testing.T) {
 		if _, chunks := ps.wanted(now, id, func(checkpointKey) []job.NodeID { return holders }); !slices.Equal(chunks, []int{i}) {
 			t.Errorf("%s is asked for %d, want chunk %d", id, chunks, i)
 		}
-		ps.addHeartbeat(now, wire.Heartbeat{ID: id, Chunks: header}, 0, 0)
+		ps.addHeartbeat(now, wire.NodeHeartbeat{ID: id, Chunks: header}, 0, 0)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"carillon/cluster/api"
 	"carillon/cluster/ledger"
 	"carillon/internal/errcode"
 	"carillon/job"
@@ -21,11 +22,11 @@ type view struct {
 	job              *ledger.Job
 	spec             job.Spec // zero: the recipe is not known yet
 	memory           leaderMemory
-	nodes            []*nodeState              // the job's, by id
-	machines         []*nodeState              // by id
-	inCluster        bool                      // as opposed to carillon train
-	dedicated        bool                      // see Config
-	assigned         map[job.NodeID]Assignment // by machine
+	nodes            []*nodeState                  // the job's, by id
+	machines         []*nodeState                  // by id
+	inCluster        bool                          // as opposed to carillon train
+	dedicated        bool                          // see Config
+	assigned         map[job.NodeID]api.Assignment // by machine
 	heartbeatTimeout time.Duration
 }
 

@@ -36,7 +36,7 @@ func newView(changes ...change) *view {
 		},
 	}
 	for _, name := range []string{"n1", "n2"} {
-		v.nodes = append(v.nodes, newNode(name, func(hb *wire.Heartbeat) { hb.Roster, hb.Step = number, 5 }))
+		v.nodes = append(v.nodes, newNode(name, func(hb *wire.NodeHeartbeat) { hb.Roster, hb.Step = number, 5 }))
 	}
 	for _, c := range changes {
 		c(v)
@@ -45,10 +45,10 @@ func newView(changes ...change) *view {
 }
 
 // newNode returns a node that is ready. Its machine is the part of the name before ":".
-func newNode(name string, report func(*wire.Heartbeat)) *nodeState {
+func newNode(name string, report func(*wire.NodeHeartbeat)) *nodeState {
 	n := &nodeState{
 		lastSeen: start, readySince: start,
-		heartbeat: wire.Heartbeat{Job: "j", ID: job.NodeID(name), Name: name, Ready: true, Fingerprint: "aa", Kind: "cpu"},
+		heartbeat: wire.NodeHeartbeat{Job: "j", ID: job.NodeID(name), Name: name, Ready: true, Fingerprint: "aa", Kind: "cpu"},
 	}
 	if report != nil {
 		report(&n.heartbeat)
@@ -57,7 +57,7 @@ func newNode(name string, report func(*wire.Heartbeat)) *nodeState {
 }
 
 // node changes the report of a node, or adds the node.
-func node(name string, report func(*wire.Heartbeat)) change {
+func node(name string, report func(*wire.NodeHeartbeat)) change {
 	return func(v *view) {
 		i := slices.IndexFunc(v.nodes, func(n *nodeState) bool { return n.heartbeat.Name == name })
 		if i < 0 {
@@ -69,24 +69,24 @@ func node(name string, report func(*wire.Heartbeat)) change {
 	}
 }
 
-func both(report func(*wire.Heartbeat)) change {
+func both(report func(*wire.NodeHeartbeat)) change {
 	return func(v *view) { node("n1", report)(v); node("n2", report)(v) }
 }
 
-func failed(hb *wire.Heartbeat)    { hb.Error, hb.Ready = "no driver", false }
-func leaving(hb *wire.Heartbeat)   { hb.Leaving = true }
-func givesUp(hb *wire.Heartbeat)   { hb.Leaving, hb.GaveUp = true, true }
-func finished(hb *wire.Heartbeat)  { hb.Finished = true }
-func compiling(hb *wire.Heartbeat) { hb.Ready = false }
+func failed(hb *wire.NodeHeartbeat)    { hb.Error, hb.Ready = "no driver", false }
+func leaving(hb *wire.NodeHeartbeat)   { hb.Leaving = true }
+func givesUp(hb *wire.NodeHeartbeat)   { hb.Leaving, hb.GaveUp = true, true }
+func finished(hb *wire.NodeHeartbeat)  { hb.Finished = true }
+func compiling(hb *wire.NodeHeartbeat) { hb.Ready = false }
 
-func otherBits(hb *wire.Heartbeat) { hb.Fingerprint = "bb" }
+func otherBits(hb *wire.NodeHeartbeat) { hb.Fingerprint = "bb" }
 
-func hasStopped(hb *wire.Heartbeat) { hb.Stopped = true }
+func hasStopped(hb *wire.NodeHeartbeat) { hb.Stopped = true }
 
 // machine adds a machine whose nodes have failed so often.
-func machine(name string, failures int, reports ...func(*wire.Heartbeat)) change {
+func machine(name string, failures int, reports ...func(*wire.NodeHeartbeat)) change {
 	return func(v *view) {
-		m := &nodeState{lastSeen: start, heartbeat: wire.Heartbeat{ID: job.NodeID(name), Name: name, Kind: "cpu", FailedStarts: failures}}
+		m := &nodeState{lastSeen: start, heartbeat: wire.NodeHeartbeat{ID: job.NodeID(name), Name: name, Kind: "cpu", FailedStarts: failures}}
 		if failures > 0 {
 			m.heartbeat.Error = "no driver"
 		}
@@ -111,8 +111,8 @@ func evalDue(v *view) {
 }
 
 // faulty is the report of a node whose device has worked on step 5, and then had a fault.
-func faulty(code errcode.Code) func(*wire.Heartbeat) {
-	return func(hb *wire.Heartbeat) { hb.ErrorCode, hb.Error, hb.Untested = code, string(code), 5 }
+func faulty(code errcode.Code) func(*wire.NodeHeartbeat) {
+	return func(hb *wire.NodeHeartbeat) { hb.ErrorCode, hb.Error, hb.Untested = code, string(code), 5 }
 }
 
 func struck(v *view) { v.job.Strikes = []ledger.Strike{{Node: "n2"}} }
@@ -122,20 +122,20 @@ func rollbackIsLate(v *view) { v.memory.rollback.since = start.Add(-time.Hour) }
 func mixed(v *view) { v.spec.Mixed = true }
 
 // cannotRead is the report of a node that found the newest checkpoint damaged.
-func cannotRead(hb *wire.Heartbeat) { hb.Step, hb.DamagedStep = 0, 4 }
+func cannotRead(hb *wire.NodeHeartbeat) { hb.Step, hb.DamagedStep = 0, 4 }
 
 // stranger is the report of a node that cannot join, and says that it has done many steps.
-func stranger(hb *wire.Heartbeat) { hb.Ready, hb.Step = false, 1000 }
+func stranger(hb *wire.NodeHeartbeat) { hb.Ready, hb.Step = false, 1000 }
 
 func formerMember(name string) change {
 	return func(v *view) {
 		v.job.Former = append(v.job.Former, job.NodeID(name))
-		node(name, func(hb *wire.Heartbeat) { hb.Leaving = true })(v)
+		node(name, func(hb *wire.NodeHeartbeat) { hb.Leaving = true })(v)
 	}
 }
 
-func evaluated(step uint64) func(*wire.Heartbeat) {
-	return func(hb *wire.Heartbeat) { hb.Eval = &checkpoint.Eval{Step: step} }
+func evaluated(step uint64) func(*wire.NodeHeartbeat) {
+	return func(hb *wire.NodeHeartbeat) { hb.Eval = &checkpoint.Eval{Step: step} }
 }
 
 // n2Joins plans a roster with n2, which n1 has not switched to yet.
@@ -148,7 +148,7 @@ func n2Joins(v *view) {
 // withoutN2 makes n1 the only member; n2 is ready to join.
 func withoutN2(v *view) {
 	v.job.Roster.Members = v.job.Roster.Members[:1]
-	node("n2", func(hb *wire.Heartbeat) { hb.Following = v.job.Roster.Number })(v)
+	node("n2", func(hb *wire.NodeHeartbeat) { hb.Following = v.job.Roster.Number })(v)
 }
 
 func inCluster(v *view) { v.inCluster = true }
@@ -293,7 +293,7 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 		{"a refused node is not ready", []change{inCluster, notStarted, machine("a", 3), node("a:0", otherBits)}, "fail", "a: no driver"},
 		{
 			"failures of an earlier submission do not count",
-			[]change{inCluster, notStarted, machine("a", 3, func(hb *wire.Heartbeat) { hb.Submission = "old" })}, "",
+			[]change{inCluster, notStarted, machine("a", 3, func(hb *wire.NodeHeartbeat) { hb.Submission = "old" })}, "",
 			"0 of 2 nodes are ready",
 		},
 		{
@@ -380,7 +380,7 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 		},
 		{
 			"but not that of a node that is refused",
-			[]change{noFingerprint, node("n1", func(hb *wire.Heartbeat) { hb.Identity, hb.Fingerprint = "ff", "bb" })}, "fingerprint aa",
+			[]change{noFingerprint, node("n1", func(hb *wire.NodeHeartbeat) { hb.Identity, hb.Fingerprint = "ff", "bb" })}, "fingerprint aa",
 			"the job takes nodes like n2, with backend fingerprint aa",
 		},
 		{"a missing kind is recorded", []change{func(v *view) { v.job.Fingerprint.Kind = "" }}, "fingerprint aa", "the job trains on cpu"},
@@ -401,7 +401,7 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 		{"but not before", []change{drillAt(7)}, "", ""},
 		{"nor twice", []change{drillAt(6), drillFired(6)}, "", ""},
 		{"nor because of a node that never trained", []change{drillAt(7), node("n3", stranger)}, "", ""},
-		{"nor before the first step is done", []change{drillAt(1), both(func(hb *wire.Heartbeat) { hb.Step = 0 })}, "", ""},
+		{"nor before the first step is done", []change{drillAt(1), both(func(hb *wire.NodeHeartbeat) { hb.Step = 0 })}, "", ""},
 		{
 			"no better evaluation for too long makes its step the last one", []change{bestIsOld(2)}, "end 4",
 			"the validation loss has not improved since step 2",
@@ -427,22 +427,22 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 		{"even if a spare is ready", []change{both(leaving), node("n3", nil)}, "stop", "every node is leaving"},
 		{"only once", []change{both(leaving), stopped(ledger.AllLeave)}, "", "n1 has not stopped yet"},
 		{
-			"also in the last evaluation", []change{both(leaving), both(func(hb *wire.Heartbeat) { hb.Step = 20 })}, "stop",
+			"also in the last evaluation", []change{both(leaving), both(func(hb *wire.NodeHeartbeat) { hb.Step = 20 })}, "stop",
 			"every node is leaving",
 		},
 		{"or if the others give up", []change{both(leaving), node("n2", givesUp)}, "stop", "every node is leaving"},
 		{"or are only planned to join", []change{n2Joins, node("n1", leaving)}, "stop", "every node is leaving"},
 		{
 			"or if the last node with unsaved steps is no member",
-			[]change{disconnected, formerMember("n0"), node("n0", func(hb *wire.Heartbeat) { hb.Step = 5 })}, "stop",
+			[]change{disconnected, formerMember("n0"), node("n0", func(hb *wire.NodeHeartbeat) { hb.Step = 5 })}, "stop",
 			"every node is leaving",
 		},
 		{"not because the only one gives up: another follows when it has ended", []change{withoutN2, node("n1", givesUp)}, "", ""},
 		{"if one stays it trains on", []change{node("n2", leaving)}, "roster n1", "2 -> 1 nodes: n2 leaves"},
 
 		{"the roster follows roster.Next", []change{node("n3", nil)}, "roster n1 n2 n3", "2 -> 3 nodes: n3 joins"},
-		{"nobody joins who trains another job", []change{node("n3", func(hb *wire.Heartbeat) { hb.Identity = "ff" })}, "", ""},
-		{"nor whose backend gives other bits", []change{node("n3", func(hb *wire.Heartbeat) { hb.Fingerprint = "bb" })}, "", ""},
+		{"nobody joins who trains another job", []change{node("n3", func(hb *wire.NodeHeartbeat) { hb.Identity = "ff" })}, "", ""},
+		{"nor whose backend gives other bits", []change{node("n3", func(hb *wire.NodeHeartbeat) { hb.Fingerprint = "bb" })}, "", ""},
 		{"if the recipe allows it, that is recorded first", []change{mixed, node("n3", otherBits)}, "mix", "n3 computes different bits"},
 		{
 			"and then it joins", []change{mixed, func(v *view) { v.job.Mixed = true }, node("n3", otherBits)}, "roster n1 n2 n3",
@@ -462,7 +462,7 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 		{"or another node has a newer state", []change{node("n3", cannotRead)}, "roster n1 n2 n3", "2 -> 3 nodes: n3 joins"},
 		{
 			"a node from before the job went back takes no part",
-			[]change{func(v *view) { v.job.Generation = 1 }, node("n1", func(hb *wire.Heartbeat) { hb.Generation = 1 })}, "roster n1",
+			[]change{func(v *view) { v.job.Generation = 1 }, node("n1", func(hb *wire.NodeHeartbeat) { hb.Generation = 1 })}, "roster n1",
 			"n2 is lost",
 		},
 		{"there is no roster before the store is claimed", []change{notClaimed, notStarted, node("n1", nil), node("n2", nil)}, "", ""},
@@ -520,7 +520,7 @@ func TestRankZeroSavesWhenItIsDue(t *testing.T) {
 func TestDrillHoldsRankZeroForAJoiner(t *testing.T) {
 	joinAt5 := func(v *view) { v.job.Info.Drills = []job.Drill{{Kind: job.DrillJoin, Target: "n3", Step: 5}} }
 	joiner := func(ready bool) change {
-		return node("n3", func(hb *wire.Heartbeat) { hb.JoinAfter, hb.Ready = 5, ready })
+		return node("n3", func(hb *wire.NodeHeartbeat) { hb.JoinAfter, hb.Ready = 5, ready })
 	}
 	full := func(v *view) { v.spec.Lanes = 2 }
 	former := func(v *view) { v.job.Former = []job.NodeID{job.NewNodeID("n3")} }

@@ -23,7 +23,7 @@ type machineHistory struct {
 type problem struct {
 	kind   schedule.Problem
 	at     time.Time
-	starts int   // see wire.Heartbeat.FailedStarts
+	starts int   // see wire.NodeHeartbeat.FailedStarts
 	err    error // of the last start
 }
 

@@ -25,7 +25,7 @@ func (v *view) wrongNode() (first *nodeState) {
 }
 
 // mayHaveCorrupted reports whether a node has computed for the job's present state, and has then turned out to compute wrongly.
-func (v *view) mayHaveCorrupted(hb *wire.Heartbeat) bool {
+func (v *view) mayHaveCorrupted(hb *wire.NodeHeartbeat) bool {
 	return hb.ErrorCode == errcode.WrongResults && hb.Untested > 0 && v.speaksForJob(*hb)
 }
 

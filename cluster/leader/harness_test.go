@@ -82,11 +82,11 @@ func submission(t testing.TB, id job.ID, keys string) wire.JobInfo {
 }
 
 // startJob submits job j, and returns the heartbeat of its only member.
-func startJob(t *testing.T, l *Leader) wire.Heartbeat {
+func startJob(t *testing.T, l *Leader) wire.NodeHeartbeat {
 	if err := l.Submit(User{}, submission(t, "j", "")); err != nil {
 		t.Fatal(err)
 	}
-	hb := wire.Heartbeat{Job: "j", ID: job.NewNodeID("n1"), Ready: true, Fingerprint: "aa"}
+	hb := wire.NodeHeartbeat{Job: "j", ID: job.NewNodeID("n1"), Ready: true, Fingerprint: "aa"}
 	for range 10 {
 		if r := l.Heartbeat(hb).Roster; r != nil {
 			hb.Roster = r.Number

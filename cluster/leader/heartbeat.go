@@ -32,7 +32,7 @@ func (l *Leader) Disconnected(id job.NodeID) {
 
 // Heartbeat answers a heartbeat at once, from memory. The caller has checked that hb.ID is the
 // sender's.
-func (l *Leader) Heartbeat(hb wire.Heartbeat) (reply wire.HeartbeatReply) {
+func (l *Leader) Heartbeat(hb wire.NodeHeartbeat) (reply wire.NodeReply) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
@@ -79,12 +79,12 @@ type news struct {
 	failure                                   string
 }
 
-func newsOf(hb *wire.Heartbeat) news {
+func newsOf(hb *wire.NodeHeartbeat) news {
 	return news{hb.Roster, hb.Following, hb.Step, hb.Failed, hb.Ready, hb.Leaving, hb.Finished, hb.Stopped, len(hb.Records) > 0, hb.Error}
 }
 
 // isOfJob reports whether a node works on the present submission of a job.
-func isOfJob(hb *wire.Heartbeat, j *ledger.Job) bool {
+func isOfJob(hb *wire.NodeHeartbeat, j *ledger.Job) bool {
 	return hb.Job == j.ID && (hb.Submission == "" || hb.Submission == j.Submission)
 }
 
@@ -94,7 +94,7 @@ func (l *Leader) isElected() bool { return l.term != nil && l.term.number == l.c
 // mayHaveMissedJob reports whether a heartbeat is about a job that another leader may have begun or assigned
 // while this one was stalled. Until raft has had the time to depose this leader, it must not say
 // that such a job is over: the nodes would exit with unsaved steps. l.mu is held.
-func (l *Leader) mayHaveMissedJob(now time.Time, hb wire.Heartbeat, state *ledger.State) bool {
+func (l *Leader) mayHaveMissedJob(now time.Time, hb wire.NodeHeartbeat, state *ledger.State) bool {
 	if hb.Submission == "" || !l.hasStalled(now) && now.Sub(l.wokeAt) >= deposeTime {
 		return false
 	}
@@ -109,7 +109,7 @@ func hasMemberOn(j *ledger.Job, machine string) bool {
 
 // replyToMachine names a machine's job, and returns it, or nil. Machines begin a job only when the
 // store has answered, so that the queue waits for a store that is down. l.mu is held.
-func (l *Leader) replyToMachine(now time.Time, state *ledger.State, before, hb wire.Heartbeat, reply *wire.HeartbeatReply) *ledger.Job {
+func (l *Leader) replyToMachine(now time.Time, state *ledger.State, before, hb wire.NodeHeartbeat, reply *wire.NodeReply) *ledger.Job {
 	reply.Drain = l.nodes.byID[hb.ID].draining
 	if present := state.BySubmission(hb.Submission); present != nil {
 		s := l.term.stateOf(present)
@@ -135,7 +135,7 @@ func (l *Leader) replyToMachine(now time.Time, state *ledger.State, before, hb w
 
 // addReport adds the records and stored chunks of a heartbeat, if the node speaks for the job.
 // l.mu is held.
-func (l *Leader) addReport(v *view, s *jobState, before, hb wire.Heartbeat, reply *wire.HeartbeatReply) {
+func (l *Leader) addReport(v *view, s *jobState, before, hb wire.NodeHeartbeat, reply *wire.NodeReply) {
 	if !v.speaksForJob(hb) {
 		if len(hb.Records)+len(hb.Chunks) > 0 && !v.job.HasTrained(hb.ID) && !hb.Stopped { // a suspension forgets the members
 			l.cfg.Hub.Refuse("steps and checkpoints of nodes that never trained the job", hb.ID)
@@ -168,7 +168,7 @@ func (l *Leader) addReport(v *view, s *jobState, before, hb wire.Heartbeat, repl
 }
 
 // fillOrders fills in what a node of the job has to do. l.mu is held.
-func (l *Leader) fillOrders(v *view, s *jobState, hb wire.Heartbeat, reply *wire.HeartbeatReply) {
+func (l *Leader) fillOrders(v *view, s *jobState, hb wire.NodeHeartbeat, reply *wire.NodeReply) {
 	j := v.job
 	reply.RefusedCode, reply.Refused = errcode.Split(v.refusal(hb))
 	reply.Over = v.isOver(hb)
@@ -233,7 +233,7 @@ func (v *view) saveDue() bool {
 
 // stepOf returns the last step that a node has done. One that never trained can have no newer
 // state than the last checkpoint.
-func (v *view) stepOf(hb *wire.Heartbeat) uint64 {
+func (v *view) stepOf(hb *wire.NodeHeartbeat) uint64 {
 	if hb.Step <= v.memory.savedStep || v.job.HasTrained(hb.ID) {
 		return hb.Step
 	}

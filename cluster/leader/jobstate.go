@@ -36,7 +36,7 @@ type jobState struct {
 	noStore     lasting // the leader has not read HEAD yet
 	memory      leaderMemory
 	checkpoints pendingCheckpoints
-	chunkEpoch  uint64 // when checkpoints was made; see wire.HeartbeatReply
+	chunkEpoch  uint64 // when checkpoints was made; see wire.NodeReply
 	records     records
 	limits      reportLimits
 	errors      map[string]currentError // by topic

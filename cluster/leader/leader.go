@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"carillon/cluster/api"
 	"carillon/cluster/ledger"
 	"carillon/job"
 	"carillon/job/recipe"
@@ -82,7 +83,7 @@ type Leader struct {
 	nodes      nodeTable
 	term       *term                    // nil: this coordinator is not elected
 	storeTurns map[job.ID]chan struct{} // closed when the job's newest storeWorker has ended
-	lostLogs   []LostLog
+	lostLogs   []api.LostLog
 	wokeAt     time.Time // when the loop last resumed after a stall
 }
 
@@ -97,7 +98,7 @@ type term struct {
 
 func newTerm(number uint64, log *slog.Logger) *term {
 	t := &term{number: number, since: time.Now(), jobs: map[job.ID]*jobState{}, log: log}
-	t.scheduler.history = map[job.NodeID][]Assignment{}
+	t.scheduler.history = map[job.NodeID][]api.Assignment{}
 	return t
 }
 

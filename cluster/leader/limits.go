@@ -26,7 +26,7 @@ type reportLimits struct {
 const maxStateSize = 1 << 40
 
 // check returns which kind of report in a heartbeat is invalid, or "".
-func (l *reportLimits) check(j *ledger.Job, hb wire.Heartbeat) string {
+func (l *reportLimits) check(j *ledger.Job, hb wire.NodeHeartbeat) string {
 	if hb.Step > j.Info.Steps || slices.ContainsFunc(hb.Records, func(r train.Record) bool { return r.Step > j.Info.Steps }) {
 		return "steps beyond the job's last one"
 	}

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 
 	"carillon/checkpoint"
+	"carillon/cluster/api"
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
 	"carillon/internal/testtool"
@@ -36,7 +37,7 @@ func TestAnswersAboutNodesFitIntoAMessage(t *testing.T) {
 		member := startJob(t, l)
 		const machines = 150
 		for i := range machines * 3 {
-			hb := wire.Heartbeat{ID: job.NewNodeID(fmt.Sprint("m", i/3)), Error: hostile(8000), Host: hostile(8000), State: hostile(8000)}
+			hb := wire.NodeHeartbeat{ID: job.NewNodeID(fmt.Sprint("m", i/3)), Error: hostile(8000), Host: hostile(8000), State: hostile(8000)}
 			hb.Job = "j"
 			if i%3 == 0 {
 				hb.Job, hb.Submission, hb.Devices = "", a.State().Jobs["j"].Submission, []string{hostile(8000)}
@@ -51,7 +52,7 @@ func TestAnswersAboutNodesFitIntoAMessage(t *testing.T) {
 				len(s.Nodes), s.Nodes[0].ID, s.MoreNodes, s.Errors[len(s.Errors)-1])
 		}
 		listed := 0
-		for page, err := l.Machines(MachinesRequest{}); len(page) > 0; page, err = l.Machines(MachinesRequest{
+		for page, err := l.Machines(api.MachinesRequest{}); len(page) > 0; page, err = l.Machines(api.MachinesRequest{
 			After: page[len(page)-1].Name,
 		}) {
 			checkSize(t, "a page of machines", page, err)
@@ -88,12 +89,12 @@ func TestReportsOfAMemberHaveBounds(t *testing.T) {
 			{Step: step, Digest: digestAt(step), Chunk: checkpoint.Chunk{Index: index, Size: size, SHA256: digestAt(0)}},
 		}
 	}
-	for name, report := range map[string]func(*wire.Heartbeat){
-		"a huge state":         func(hb *wire.Heartbeat) { hb.Chunks = chunk(1, wire.FullState, 1<<62) },
-		"a smaller state":      func(hb *wire.Heartbeat) { hb.Chunks = chunk(1, wire.FullState, 1) },
-		"a chunk beyond it":    func(hb *wire.Heartbeat) { hb.Chunks = chunk(1, 1<<40, 1) },
-		"a later checkpoint":   func(hb *wire.Heartbeat) { hb.Chunks = chunk(21, wire.FullState, checkpoint.StateSize(10)) },
-		"a step after the end": func(hb *wire.Heartbeat) { hb.Records = []train.Record{record(21)} },
+	for name, report := range map[string]func(*wire.NodeHeartbeat){
+		"a huge state":         func(hb *wire.NodeHeartbeat) { hb.Chunks = chunk(1, wire.FullState, 1<<62) },
+		"a smaller state":      func(hb *wire.NodeHeartbeat) { hb.Chunks = chunk(1, wire.FullState, 1) },
+		"a chunk beyond it":    func(hb *wire.NodeHeartbeat) { hb.Chunks = chunk(1, 1<<40, 1) },
+		"a later checkpoint":   func(hb *wire.NodeHeartbeat) { hb.Chunks = chunk(21, wire.FullState, checkpoint.StateSize(10)) },
+		"a step after the end": func(hb *wire.NodeHeartbeat) { hb.Records = []train.Record{record(21)} },
 	} {
 		testtool.Bubble(t, func(t *testing.T) {
 			l, a := runLeader(t)
@@ -112,7 +113,7 @@ func TestReportsOfAMemberHaveBounds(t *testing.T) {
 func TestPendingCheckpointsHaveABound(t *testing.T) {
 	ps := pendingCheckpoints{}
 	for step := range uint64(100) {
-		ps.addHeartbeat(start, wire.Heartbeat{Chunks: storedChunks(step+1, "d", 0)}, 0, 0)
+		ps.addHeartbeat(start, wire.NodeHeartbeat{Chunks: storedChunks(step+1, "d", 0)}, 0, 0)
 	}
 	if newest := ps.newest(func(*pendingCheckpoint) bool { return true }); len(ps) != maxPending || newest.step != 100 {
 		t.Errorf("%d checkpoints are kept, up to step %d", len(ps), newest.step)
@@ -126,7 +127,7 @@ func TestMetricsLeaveWithTheirJob(t *testing.T) {
 		for _, id := range []job.ID{"kept", "a", "b", "a"} {
 			for _, request := range []func() error{
 				func() error { return l.Submit(User{}, submission(t, id, "")) },
-				func() error { return l.Stop(User{}, StopRequest{Job: id}) },
+				func() error { return l.Stop(User{}, api.StopRequest{Job: id}) },
 				func() error { return l.Forget(User{}, id[:1]) }, // no job is named k
 			} {
 				if err := request(); err != nil {

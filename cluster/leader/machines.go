@@ -7,47 +7,16 @@ import (
 	"strings"
 	"time"
 
+	"carillon/cluster/api"
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
 	"carillon/job"
 )
 
-// Machine is a machine that offers its devices to the cluster.
-type Machine struct {
-	Name    string       `json:"name"`
-	Host    string       `json:"host"`
-	State   string       `json:"state"`
-	Kind    string       `json:"kind"` // of its devices, for a recipe's device_kind; "": not open yet
-	Devices []string     `json:"devices"`
-	Silent  float64      `json:"silent_seconds"`
-	Error   string       `json:"error,omitempty"` // why it cannot run its job
-	Nodes   []NodeStatus `json:"nodes"`           // its job's nodes on this machine
-
-	Job     job.ID       `json:"job,omitempty"`
-	History []Assignment `json:"history"` // its last jobs under this leader, oldest first
-
-	Program string    `json:"program"`                      // the version of its program
-	Expires time.Time `json:"certificate_expires,omitzero"` // zero: it has no certificate, or renews it by itself
-}
-
-// States of machines, besides those that they report themselves.
-const (
-	StateLeft     = "left"
-	StateLost     = "lost"
-	StateDraining = "draining"
-	StateRefused  = "refused" // it runs another version
-	StateFailing  = "failing" // Error says why
-)
-
-// MachinesRequest asks for the machines whose names come after one.
-type MachinesRequest struct {
-	After string `json:"after"`
-}
-
 // Machines lists machines by name, as many as fit into an answer. The last answer is empty. For a
 // restarted machine it lists the newest start.
-func (l *Leader) Machines(r MachinesRequest) ([]Machine, error) {
-	out := []Machine{}
+func (l *Leader) Machines(r api.MachinesRequest) ([]api.Machine, error) {
+	out := []api.Machine{}
 	err := l.asLeader(func(now time.Time) error {
 		state := l.cfg.Ledger.State()
 		_, machines := l.nodes.of(nil)
@@ -60,30 +29,30 @@ func (l *Leader) Machines(r MachinesRequest) ([]Machine, error) {
 		}
 		return nil
 	})
-	slices.SortFunc(out, func(a, b Machine) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(out, func(a, b api.Machine) int { return cmp.Compare(a.Name, b.Name) })
 	kept, _ := fit(out)
 	return out[:max(len(kept), min(1, len(out)))], err
 }
 
 // describeMachine describes a machine with the job that it reports. l.mu is held.
-func (l *Leader) describeMachine(now time.Time, state *ledger.State, n *nodeState) Machine {
+func (l *Leader) describeMachine(now time.Time, state *ledger.State, n *nodeState) api.Machine {
 	hb := n.heartbeat
 	v := l.view(now, &jobState{}, cmp.Or(state.BySubmission(hb.Submission), &ledger.Job{}))
-	m := Machine{Name: hb.Name, Host: hb.Host, State: hb.State, Devices: hb.Devices, Silent: v.now.Sub(n.lastSeen).Seconds()}
+	m := api.Machine{Name: hb.Name, Host: hb.Host, State: hb.State, Devices: hb.Devices, Silent: v.now.Sub(n.lastSeen).Seconds()}
 	m.Kind, m.Program, m.Expires = hb.Kind, programOf(hb), hb.Expires
 	m.Job, m.History = v.job.ID, slices.Clone(l.term.scheduler.history[hb.ID])
 	m.Error = wire.Shorten(v.machineError(n), maxErrorSize)
 	switch {
 	case hb.Leaving && !v.alive(n):
-		m.State = StateLeft
+		m.State = api.StateLeft
 	case !v.alive(n):
-		m.State = StateLost
+		m.State = api.StateLost
 	case n.draining:
-		m.State = StateDraining
+		m.State = api.StateDraining
 	case hb.IsOtherVersion():
-		m.State = StateRefused
+		m.State = api.StateRefused
 	case m.Error != "":
-		m.State = StateFailing
+		m.State = api.StateFailing
 	}
 	v.nodes = slices.DeleteFunc(v.nodes, func(n *nodeState) bool { return n.machine() != m.Name })
 	m.Nodes, _ = fit(v.nodeStatuses())
@@ -115,14 +84,6 @@ func (l *Leader) Drain(u User, name string) error {
 	return l.Record(u, "", "drain "+name)
 }
 
-// LostLog is the end of the nodes' log on a machine that was lost during a job.
-type LostLog struct {
-	Job     job.ID     `json:"job"`
-	Machine job.NodeID `json:"machine"`
-	Time    time.Time  `json:"time"` // of its last heartbeat
-	Text    string     `json:"text"`
-}
-
 // keepLostLogs takes the logs from the last heartbeats of lost machines, which the table of nodes soon forgets. l.mu is held.
 func (l *Leader) keepLostLogs(now time.Time, state *ledger.State) {
 	const maxLostLogs = 256
@@ -132,17 +93,19 @@ func (l *Leader) keepLostLogs(now time.Time, state *ledger.State) {
 			continue
 		}
 		if j := state.BySubmission(hb.Submission); j != nil && (n.disconnected || l.isElected()) { // a follower expects no heartbeats
-			kept := slices.DeleteFunc(l.lostLogs, func(old LostLog) bool { return old.Machine == hb.ID && old.Job == j.ID })
-			l.lostLogs = append(kept[max(0, len(kept)+1-maxLostLogs):], LostLog{j.ID, hb.ID, n.lastSeen, hb.Log})
+			kept := slices.DeleteFunc(l.lostLogs, func(old api.LostLog) bool { return old.Machine == hb.ID && old.Job == j.ID })
+			l.lostLogs = append(kept[max(0, len(kept)+1-maxLostLogs):], api.LostLog{
+				Job: j.ID, Machine: hb.ID, Time: n.lastSeen, Text: hb.Log,
+			})
 		}
 		l.nodes.change(nil, hb.ID, func(n *nodeState) { n.heartbeat.Log = "" })
 	}
 }
 
 // LostLogs returns what this coordinator has kept of a job, the newest first.
-func (l *Leader) LostLogs(id job.ID) (logs []LostLog) {
+func (l *Leader) LostLogs(id job.ID) (logs []api.LostLog) {
 	l.locked(func() { logs = slices.Clone(l.lostLogs) })
 	slices.Reverse(logs)
-	logs, _ = fit(slices.DeleteFunc(logs, func(log LostLog) bool { return log.Job != id }))
+	logs, _ = fit(slices.DeleteFunc(logs, func(log api.LostLog) bool { return log.Job != id }))
 	return logs
 }

@@ -14,10 +14,10 @@ import (
 func TestAFollowerKeepsTheLogOfALostMachine(t *testing.T) {
 	l, now := New(Config{}), time.Now()
 	state := &ledger.State{Jobs: map[job.ID]*ledger.Job{"j": {ID: "j", Submission: "s"}}}
-	l.nodes.record(now, nil, wire.Heartbeat{ID: "alive-1", Submission: "s", Log: "well"})
+	l.nodes.record(now, nil, wire.NodeHeartbeat{ID: "alive-1", Submission: "s", Log: "well"})
 	for i := range 300 {
 		id := job.NodeID(fmt.Sprintf("m-%03d", i))
-		l.nodes.record(now, nil, wire.Heartbeat{ID: id, Submission: "s", Log: "last"})
+		l.nodes.record(now, nil, wire.NodeHeartbeat{ID: id, Submission: "s", Log: "last"})
 		l.nodes.change(nil, id, func(n *nodeState) { n.disconnected = true })
 	}
 	l.keepLostLogs(now, state)

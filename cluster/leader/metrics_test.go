@@ -148,7 +148,7 @@ func TestMetricsAreBehindWhileANodeHasMore(t *testing.T) {
 			t.Error("want the file behind after the first of two records, and not after the second")
 		}
 		var r records
-		r.addHeartbeat(wire.Heartbeat{Eval: &checkpoint.Eval{Step: 2}})
+		r.addHeartbeat(wire.NodeHeartbeat{Eval: &checkpoint.Eval{Step: 2}})
 		if !r.isBehind(&view{}) {
 			t.Error("nothing waits for the evaluation")
 		}

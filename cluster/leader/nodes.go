@@ -14,8 +14,8 @@ import (
 // nodeState is what a coordinator knows of a node or a machine. It is never modified, only
 // replaced, so that a view can refer to it.
 type nodeState struct {
-	heartbeat    wire.Heartbeat // the newest
-	lastSeen     time.Time      // when it came
+	heartbeat    wire.NodeHeartbeat // the newest
+	lastSeen     time.Time          // when it came
 	readySince   time.Time
 	failedSince  time.Time
 	disconnected bool // its connection broke after lastSeen
@@ -48,7 +48,7 @@ func newNodeTable(timeout time.Duration) nodeTable {
 }
 
 // record stores a node's newest heartbeat, and returns the node's state before it. j may be nil.
-func (t *nodeTable) record(now time.Time, j *ledger.Job, hb wire.Heartbeat) (before nodeState) {
+func (t *nodeTable) record(now time.Time, j *ledger.Job, hb wire.NodeHeartbeat) (before nodeState) {
 	hb.Records = slices.Clone(hb.Records[:min(1, len(hb.Records))]) // the job's state keeps them; one shows that there are some
 	hasTrained := j != nil && j.HasTrained(hb.ID)
 	if !hasTrained {
@@ -117,7 +117,7 @@ func (t *nodeTable) lookup(j *ledger.Job, id job.NodeID) (n nodeState, known boo
 		return n, false
 	}
 	m := j.Roster.Members[j.Roster.Rank(id)]
-	return nodeState{heartbeat: wire.Heartbeat{Job: j.ID, Submission: j.Submission, ID: m.ID, Name: m.Name, Addr: m.Addr}}, true
+	return nodeState{heartbeat: wire.NodeHeartbeat{Job: j.ID, Submission: j.Submission, ID: m.ID, Name: m.Name, Addr: m.Addr}}, true
 }
 
 // change replaces the state of a node, if lookup knows it.

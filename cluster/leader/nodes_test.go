@@ -12,7 +12,7 @@ import (
 // A coordinator keeps the last heartbeat of each node. Any node may say whom it does not reach.
 func TestListsOfAStrangerTakeNoRoom(t *testing.T) {
 	table := newNodeTable(time.Second)
-	hb := wire.Heartbeat{Job: "j", ID: "odd", Unreachable: slices.Repeat([]job.NodeID{"odd"}, 5_000)}
+	hb := wire.NodeHeartbeat{Job: "j", ID: "odd", Unreachable: slices.Repeat([]job.NodeID{"odd"}, 5_000)}
 	hb.Unreachable[0] = "n1"
 	table.record(start, newView().job, hb)
 	if kept := table.byID["odd"].heartbeat.Unreachable; !slices.Equal(kept, []job.NodeID{"n1"}) {

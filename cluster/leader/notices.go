@@ -23,7 +23,7 @@ func (m *leaderMemory) noteNotice(now time.Time, step uint64) {
 	}
 }
 
-// urgentStep returns HeartbeatReply.SaveNow. The order may reach some members after their next update. Then all must save that step.
+// urgentStep returns NodeReply.SaveNow. The order may reach some members after their next update. Then all must save that step.
 func (m leaderMemory) urgentStep(now time.Time, pending pendingCheckpoints) uint64 {
 	if m.saveNow <= m.savedStep || now.Sub(m.lastNotice) >= noticeWindow {
 		return 0

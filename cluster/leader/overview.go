@@ -3,6 +3,7 @@ package leader
 import (
 	"time"
 
+	"carillon/cluster/api"
 	"carillon/cluster/ledger"
 	"carillon/cluster/schedule"
 	"carillon/job"
@@ -30,7 +31,7 @@ func (l *Leader) Overview() (Overview, error) {
 	for _, j := range jobs {
 		o.Jobs[j.State]++
 	}
-	for r := (MachinesRequest{}); ; {
+	for r := (api.MachinesRequest{}); ; {
 		page, err := l.Machines(r)
 		if err != nil {
 			return o, err

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"carillon/cluster/api"
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
 	"carillon/job"
@@ -54,14 +55,8 @@ func (l *Leader) Record(u User, id job.ID, action string) error {
 	return l.ProposeFor(u, action, ledger.Entry{Job: id, Note: &struct{}{}})
 }
 
-// UpdateRequest changes the scheduling of a job.
-type UpdateRequest struct {
-	Job job.ID `json:"job"`
-	ledger.Update
-}
-
 // Update changes a job's priority or time limit, or holds or releases it. A running job that is held saves, and gives up its machines.
-func (l *Leader) Update(u User, r UpdateRequest) error {
+func (l *Leader) Update(u User, r api.UpdateRequest) error {
 	if err := l.checkElected(); err != nil {
 		return err
 	}

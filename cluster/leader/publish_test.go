@@ -42,7 +42,7 @@ func TestRejectedRosterIsNotPublished(t *testing.T) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		l.Heartbeat(wire.Heartbeat{Job: "j", ID: job.NewNodeID("n1"), Ready: true, Fingerprint: "aa"})
+		l.Heartbeat(wire.NodeHeartbeat{Job: "j", ID: job.NewNodeID("n1"), Ready: true, Fingerprint: "aa"})
 		synctest.Wait()
 		if d.proposed.Load() == 0 || d.published.Load() > 0 {
 			t.Errorf("%d rosters were proposed, and %d published", d.proposed.Load(), d.published.Load())

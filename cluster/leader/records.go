@@ -54,7 +54,7 @@ func newRecords() records {
 
 // addHeartbeat adds what a heartbeat reports. It returns the fault if two nodes have
 // different digests for the same step.
-func (r *records) addHeartbeat(hb wire.Heartbeat) (fault error) {
+func (r *records) addHeartbeat(hb wire.NodeHeartbeat) (fault error) {
 	for _, rec := range hb.Records {
 		if _, known := r.pending[rec.Step]; rec.Step > r.written && !known && len(r.pending) < maxPendingRecords {
 			r.pending[rec.Step] = rec

@@ -32,7 +32,7 @@ func steps(rs []train.Record) (out []uint64) {
 
 func TestRecordsComeOutOnceAndInOrder(t *testing.T) {
 	r := newRecords()
-	for _, hb := range []wire.Heartbeat{
+	for _, hb := range []wire.NodeHeartbeat{
 		{ID: "a", Records: []train.Record{record(2), record(3)}},
 		{ID: "b", Records: []train.Record{record(1), record(2)}},
 	} {
@@ -44,7 +44,7 @@ func TestRecordsComeOutOnceAndInOrder(t *testing.T) {
 		t.Fatalf("steps %d came out, want 1 2 3", got)
 	}
 	r.markWritten(3)
-	r.addHeartbeat(wire.Heartbeat{ID: "c", Records: []train.Record{record(3)}})
+	r.addHeartbeat(wire.NodeHeartbeat{ID: "c", Records: []train.Record{record(3)}})
 	if got := r.next(start); len(got) > 0 {
 		t.Errorf("steps %d came out again", steps(got))
 	}
@@ -53,7 +53,7 @@ func TestRecordsComeOutOnceAndInOrder(t *testing.T) {
 // The only node that had done step 2 died before it reported its record.
 func TestLostRecordIsSkipped(t *testing.T) {
 	r := newRecords()
-	r.addHeartbeat(wire.Heartbeat{ID: "a", Records: []train.Record{record(3), record(4)}})
+	r.addHeartbeat(wire.NodeHeartbeat{ID: "a", Records: []train.Record{record(3), record(4)}})
 	for _, tt := range []struct {
 		after time.Duration
 		want  []uint64
@@ -66,8 +66,8 @@ func TestLostRecordIsSkipped(t *testing.T) {
 
 func TestTwoDigestsAtOneStepAreAnAlarm(t *testing.T) {
 	r := newRecords()
-	r.addHeartbeat(wire.Heartbeat{ID: "a-1", Records: []train.Record{record(1)}})
-	fault := fmt.Sprint(r.addHeartbeat(wire.Heartbeat{ID: "b-1", Ready: true, Step: 1, Digest: digestAt(7)}))
+	r.addHeartbeat(wire.NodeHeartbeat{ID: "a-1", Records: []train.Record{record(1)}})
+	fault := fmt.Sprint(r.addHeartbeat(wire.NodeHeartbeat{ID: "b-1", Ready: true, Step: 1, Digest: digestAt(7)}))
 	if !strings.Contains(fault, "a-1") || !strings.Contains(fault, "b-1") || !strings.Contains(fault, "step 1") {
 		t.Errorf("fault = %q", fault)
 	}

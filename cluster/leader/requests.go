@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"carillon/checkpoint"
+	"carillon/cluster/api"
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
-	"carillon/internal/errcode"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/train"
@@ -64,11 +64,8 @@ func (l *Leader) listedJob(id job.ID) *ledger.Job {
 	return l.jobByID(id)
 }
 
-// ErrNoJob is in the chain of the error of a request about a job that is not listed.
-var ErrNoJob = errcode.New(errcode.NoJob, "there is no job")
-
 func noJobError(id job.ID) error {
-	return fmt.Errorf("%w %s; carillon jobs lists all jobs", ErrNoJob, id)
+	return fmt.Errorf("%w %s; carillon jobs lists all jobs", api.ErrNoJob, id)
 }
 
 // Submit creates a job, or adds to what is known of it. A job that has ended is resumed.
@@ -132,15 +129,8 @@ func (l *Leader) checkSubmission(info wire.JobInfo) error {
 	return nil
 }
 
-// StopRequest asks to end a job.
-type StopRequest struct {
-	Job     job.ID `json:"job"` // "": the oldest open job
-	Reason  string `json:"reason"`
-	Discard bool   `json:"discard,omitempty"` // end it at once, without the steps since its last checkpoint
-}
-
 // Stop ends a job as soon as its last finished step is saved. One that has not begun ends at once.
-func (l *Leader) Stop(u User, r StopRequest) error {
+func (l *Leader) Stop(u User, r api.StopRequest) error {
 	if err := l.checkElected(); err != nil {
 		return err
 	}
@@ -177,28 +167,9 @@ func (l *Leader) Forget(u User, id job.ID) error {
 	return l.ProposeFor(u, "remove", ledger.Entry{Job: id, Forget: &ledger.Forget{}})
 }
 
-// JobSummary is a job in the list of jobs.
-type JobSummary struct {
-	ID        job.ID    `json:"id"`
-	State     job.State `json:"state"`
-	Submitted time.Time `json:"submitted"`
-	SavedStep uint64    `json:"saved_step"`
-	Steps     uint64    `json:"steps"`
-	Nodes     int       `json:"nodes"`
-	Stopped   string    `json:"stopped,omitempty"` // why it has ended before it was complete
-	Error     string    `json:"error,omitempty"`   // its beginning and end; Status has all of it
-
-	Owner     string  `json:"owner,omitempty"`
-	Priority  int     `json:"priority"`
-	Waiting   string  `json:"waiting,omitempty"` // why it does not run, or that it is about to be held
-	Waited    float64 `json:"waited_seconds"`    // since it last ran, or was submitted; 0 if it runs or has ended
-	RunTime   float64 `json:"run_seconds"`
-	TimeLimit float64 `json:"time_limit_seconds,omitempty"`
-}
-
 // Jobs lists the jobs in the order of their submission. The ledger bounds their number.
-func (l *Leader) Jobs() ([]JobSummary, error) {
-	out := []JobSummary{}
+func (l *Leader) Jobs() ([]api.JobSummary, error) {
+	out := []api.JobSummary{}
 	err := l.asLeader(func(now time.Time) error {
 		s := l.cfg.Ledger.State()
 		for _, id := range s.Order {
@@ -209,8 +180,8 @@ func (l *Leader) Jobs() ([]JobSummary, error) {
 	return out, err
 }
 
-func (l *Leader) summarize(now time.Time, j *ledger.Job) JobSummary {
-	s := JobSummary{
+func (l *Leader) summarize(now time.Time, j *ledger.Job) api.JobSummary {
+	s := api.JobSummary{
 		ID: j.ID, Submitted: j.Submitted, Steps: j.Info.Steps, Nodes: len(j.Roster.Members),
 		SavedStep: j.SavedStep(), Owner: j.Owner, Priority: j.Scheduling.Priority, RunTime: j.RunTime(now).Seconds(),
 		TimeLimit: j.Scheduling.TimeLimit.Seconds(),
@@ -229,18 +200,12 @@ func (l *Leader) summarize(now time.Time, j *ledger.Job) JobSummary {
 	return s
 }
 
-// MetricsRequest asks for the lines of a job's metrics after a step.
-type MetricsRequest struct {
-	Job   job.ID `json:"job"`
-	After uint64 `json:"after"`
-}
-
 // maxMetricsBytes limits one answer.
 const maxMetricsBytes = 512 << 10
 
 // Metrics returns the lines that this coordinator has written while it was elected. It need not
 // be elected now.
-func (l *Leader) Metrics(r MetricsRequest) ([]byte, error) {
+func (l *Leader) Metrics(r api.MetricsRequest) ([]byte, error) {
 	j := l.listedJob(r.Job)
 	if j == nil {
 		return nil, noJobError(r.Job)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"carillon/checkpoint"
+	"carillon/cluster/api"
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
 	"carillon/internal/testtool"
@@ -105,8 +106,8 @@ func (g *generator) roster(j *ledger.Job) *roster.Roster {
 	return r
 }
 
-func (g *generator) heartbeat(j *ledger.Job, id job.NodeID) wire.Heartbeat {
-	hb := wire.Heartbeat{
+func (g *generator) heartbeat(j *ledger.Job, id job.NodeID) wire.NodeHeartbeat {
+	hb := wire.NodeHeartbeat{
 		Job: j.ID, ID: id, Roster: oneOf(g, j.Roster.Number, j.Roster.Number, j.Roster.Base, job.RosterNumber{}), Step: g.Uint64N(22),
 		Ready: !g.chance(5), Failed: g.chance(4), Leaving: g.chance(4), Finished: g.chance(6), Stopped: g.chance(6),
 		Generation: j.Generation,
@@ -133,7 +134,7 @@ func (g *generator) decide(t *testing.T) *ledger.Entry {
 	l.term = newTerm(1, l.log)
 	l.term.jobs[j.ID] = s
 	l.nodes.expectMembers(time.Now(), j)
-	l.Heartbeat(wire.Heartbeat{ID: "m-1", Submission: j.Submission, FailedStarts: g.IntN(4), Error: "no driver", AtRisk: true})
+	l.Heartbeat(wire.NodeHeartbeat{ID: "m-1", Submission: j.Submission, FailedStarts: g.IntN(4), Error: "no driver", AtRisk: true})
 	for _, id := range someNodes[:g.IntN(5)] {
 		l.Heartbeat(g.heartbeat(j, id))
 		if g.chance(5) {
@@ -143,7 +144,7 @@ func (g *generator) decide(t *testing.T) *ledger.Entry {
 	l.assignMachines(time.Now().Add(l.cfg.HeartbeatTimeout), &g.state)
 	_, err1 := l.Status("")
 	_, err2 := l.Jobs()
-	_, err3 := l.Machines(MachinesRequest{})
+	_, err3 := l.Machines(api.MachinesRequest{})
 	if err := errors.Join(err1, err2, err3); err != nil {
 		t.Fatal(err)
 	}

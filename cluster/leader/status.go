@@ -8,82 +8,15 @@ import (
 	"slices"
 	"time"
 
+	"carillon/cluster/api"
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
 	"carillon/job"
-	"carillon/train"
 	"carillon/train/roster"
 )
 
-// Status describes a job to its users.
-type Status struct {
-	Version      int                   `json:"version"`
-	Job          job.ID                `json:"job"`
-	Owner        string                `json:"owner,omitempty"`
-	Identity     string                `json:"identity,omitempty"`  // the job's identity, in hex
-	State        job.State             `json:"state,omitempty"`     // "": no job was submitted
-	Step         uint64                `json:"step"`                // the highest that a node has finished
-	Steps        uint64                `json:"steps"`               // the job's number of steps
-	Record       *train.Record         `json:"record,omitempty"`    // the newest
-	Evaluated    *train.Record         `json:"evaluated,omitempty"` // the newest with an evaluation
-	RecordedStep uint64                `json:"recorded_step"`       // metrics.jsonl ends with this step
-	Roster       roster.Roster         `json:"roster"`
-	Waiting      string                `json:"waiting,omitempty"` // why there is no new roster
-	Ending       bool                  `json:"ending,omitempty"`  // it will end without further steps
-	Advice       string                `json:"advice,omitempty"`
-	Slowest      string                `json:"slowest,omitempty"`    // the member that sets the pace, of several: see NodeStatus.Compute
-	Rosters      []ledger.RosterChange `json:"rosters"`              // the last rosters, oldest first
-	Nodes        []NodeStatus          `json:"nodes"`                // members of the roster first, by rank
-	MoreNodes    int                   `json:"more_nodes,omitempty"` // how many nodes do not fit into the list
-	Leader       Info                  `json:"leader"`
-	SavedStep    uint64                `json:"saved_step"` // step of the checkpoint that HEAD names
-	Generation   uint64                `json:"generation"`
-	Mixed        bool                  `json:"mixed,omitempty"` // backends with different bits have trained: the result is not reproducible
-	Fired        []job.Drill           `json:"fired"`           // drills that killed a coordinator or put a node into a roster
-	Errors       []string              `json:"errors"`
-	RunTime      float64               `json:"run_seconds"`
-	OutOfTime    bool                  `json:"out_of_time,omitempty"` // its time limit has passed
-	// the one of Errors that says why steps are missing in the metrics file
-	MetricsError string      `json:"metrics_error,omitempty"`
-	End          *ledger.End `json:"end,omitempty"`
-}
-
-// NodeStatus is a node in a Status.
-type NodeStatus struct {
-	ID       job.NodeID       `json:"id"`
-	Name     string           `json:"name"`
-	Host     string           `json:"host"`
-	PID      int              `json:"pid"`
-	State    string           `json:"state"`              // one word
-	Activity string           `json:"activity,omitempty"` // such as "saving step 100: 40 %"
-	Rank     int              `json:"rank"`               // -1: not in the roster
-	Lanes    []int            `json:"lanes"`
-	Roster   job.RosterNumber `json:"roster"` // the one the node is on
-	Step     uint64           `json:"step"`
-	Silent   float64          `json:"silent_seconds"`
-	Compute  float64          `json:"compute_seconds,omitempty"` // measured: for its lanes of a step
-	Error    string           `json:"error,omitempty"`
-
-	KeptOut string `json:"kept_out,omitempty"` // which members it cannot reach, or cannot be reached by
-
-	Devices       int   `json:"devices,omitempty"` // GPUs or TPU chips that work
-	FailedDevices int   `json:"failed_devices,omitempty"`
-	Working       []int `json:"working_devices,omitempty"` // with FailedDevices: the numbers of the others
-
-	XLAFlags string `json:"xla_flags,omitempty"` // see backend.FlagsEnv
-}
-
-// Info describes the coordinator that answered.
-type Info struct {
-	ID    string  `json:"id"`
-	PID   int     `json:"pid"`
-	NATS  string  `json:"nats"`
-	Term  uint64  `json:"term"`
-	Since float64 `json:"since_seconds"`
-}
-
 // Status returns the status of a job; "" means the oldest open one, or else the last.
-func (l *Leader) Status(id job.ID) (s Status, err error) {
+func (l *Leader) Status(id job.ID) (s api.Status, err error) {
 	err = l.asLeader(func(now time.Time) error {
 		j := l.listedJob(id)
 		if id != "" && j == nil {
@@ -96,11 +29,11 @@ func (l *Leader) Status(id job.ID) (s Status, err error) {
 }
 
 // newStatus returns a job's status; j may be nil. l.mu is held.
-func (l *Leader) newStatus(now time.Time, j *ledger.Job) Status {
+func (l *Leader) newStatus(now time.Time, j *ledger.Job) api.Status {
 	t := l.term
-	s := Status{
+	s := api.Status{
 		Version: wire.Version,
-		Leader:  Info{ID: l.cfg.ID, PID: os.Getpid(), NATS: l.cfg.Hub.Addr(), Term: t.number, Since: now.Sub(t.since).Seconds()},
+		Leader:  api.Leader{ID: l.cfg.ID, PID: os.Getpid(), NATS: l.cfg.Hub.Addr(), Term: t.number, Since: now.Sub(t.since).Seconds()},
 	}
 	s.Errors = append(s.Errors, l.expiringMachines(now)...)
 	if j == nil {
@@ -151,12 +84,12 @@ func (l *Leader) stateAndReason(j *ledger.Job) (job.State, string) {
 }
 
 // slowest returns the name of the member that computes longest in a step, or "" unless several have been measured.
-func slowest(nodes []NodeStatus) string {
-	measured := slices.DeleteFunc(slices.Clone(nodes), func(n NodeStatus) bool { return n.Compute == 0 || n.State == StateLost })
+func slowest(nodes []api.NodeStatus) string {
+	measured := slices.DeleteFunc(slices.Clone(nodes), func(n api.NodeStatus) bool { return n.Compute == 0 || n.State == api.StateLost })
 	if len(measured) < 2 {
 		return ""
 	}
-	return slices.MaxFunc(measured, func(a, b NodeStatus) int { return cmp.Compare(a.Compute, b.Compute) }).Name
+	return slices.MaxFunc(measured, func(a, b api.NodeStatus) int { return cmp.Compare(a.Compute, b.Compute) }).Name
 }
 
 // maxErrors is how many errors a status lists.
@@ -225,7 +158,7 @@ func (v *view) skipsCheckpoints() bool {
 
 // nodeStatuses describes the job's nodes: the roster's by rank, then the others. For a node that
 // was restarted repeatedly it lists only the members and the last maxEnded that have ended.
-func (v *view) nodeStatuses() (out []NodeStatus) {
+func (v *view) nodeStatuses() (out []api.NodeStatus) {
 	const maxEnded = 4
 	ended := map[string]int{}
 	for _, n := range slices.SortedStableFunc(slices.Values(v.nodes), newestFirst) {
@@ -237,15 +170,15 @@ func (v *view) nodeStatuses() (out []NodeStatus) {
 		}
 		out = append(out, v.nodeStatus(n))
 	}
-	slices.SortStableFunc(out, func(a, b NodeStatus) int {
+	slices.SortStableFunc(out, func(a, b api.NodeStatus) int {
 		return cmp.Or(cmp.Compare(uint(a.Rank), uint(b.Rank)), cmp.Compare(a.ID, b.ID))
 	})
 	return out
 }
 
-func (v *view) nodeStatus(n *nodeState) NodeStatus {
+func (v *view) nodeStatus(n *nodeState) api.NodeStatus {
 	hb, r := n.heartbeat, v.job.Roster
-	s := NodeStatus{
+	s := api.NodeStatus{
 		ID:            hb.ID,
 		Name:          hb.Name,
 		Host:          hb.Host,
@@ -268,9 +201,9 @@ func (v *view) nodeStatus(n *nodeState) NodeStatus {
 	}
 	switch {
 	case hb.Leaving && (s.Rank < 0 || v.job.End != nil && hb.Error == ""):
-		s.State = StateLeft
+		s.State = api.StateLeft
 	case !v.alive(n):
-		s.State = StateLost
+		s.State = api.StateLost
 	default:
 		s.Activity = wire.Shorten(hb.Activity, maxErrorSize)
 	}

@@ -57,7 +57,7 @@ func (v *view) allLeave() (asked bool) {
 }
 
 // mustStop reports whether a node has to stop and save. Spares continue if only the others leave.
-func (v *view) mustStop(hb wire.Heartbeat) bool {
+func (v *view) mustStop(hb wire.NodeHeartbeat) bool {
 	return v.job.Stop != nil && v.speaksForJob(hb) && (hb.Leaving || v.job.IsCancelled())
 }
 

@@ -66,7 +66,7 @@ func (v *view) leftOut(name string) (devices []int, why string) {
 }
 
 // leftOutError returns why a new node must not take part, or nil. The node that has reported the fault may still have to save.
-func (v *view) leftOutError(hb wire.Heartbeat) error {
+func (v *view) leftOutError(hb wire.NodeHeartbeat) error {
 	if hb.Ready {
 		return nil
 	}

@@ -14,14 +14,14 @@ import (
 
 // leavingIfOtherVersion makes a node of another version one that wants to leave. All members of a roster have the same
 // version, so they all leave, and the job is saved and suspended.
-func leavingIfOtherVersion(hb wire.Heartbeat) wire.Heartbeat {
+func leavingIfOtherVersion(hb wire.NodeHeartbeat) wire.NodeHeartbeat {
 	hb.Leaving = hb.Leaving || hb.Job != "" && hb.IsOtherVersion()
 	return hb
 }
 
 // limitReply takes from the reply to another version all that would start work. A machine still gets the job while it has a
 // member, because it would otherwise kill the node before that has saved. j may be nil.
-func limitReply(j *ledger.Job, hb wire.Heartbeat, reply *wire.HeartbeatReply) {
+func limitReply(j *ledger.Job, hb wire.NodeHeartbeat, reply *wire.NodeReply) {
 	switch {
 	case !hb.IsOtherVersion():
 	case hb.Job != "":
@@ -32,10 +32,10 @@ func limitReply(j *ledger.Job, hb wire.Heartbeat, reply *wire.HeartbeatReply) {
 }
 
 // otherVersion says why a machine of another version cannot train.
-func otherVersion(hb wire.Heartbeat) string {
+func otherVersion(hb wire.NodeHeartbeat) string {
 	return fmt.Sprintf("it runs carillon %s with message version %d, and the leader %s with %d; install the leader's version",
 		cmp.Or(programOf(hb), "(unknown)"), hb.Version, version.Program(), wire.Version)
 }
 
 // programOf returns the version of a machine's program; "" if it has not reported one.
-func programOf(hb wire.Heartbeat) string { return wire.Shorten(hb.Program, maxNameSize) }
+func programOf(hb wire.NodeHeartbeat) string { return wire.Shorten(hb.Program, maxNameSize) }

@@ -9,18 +9,19 @@ import (
 	"time"
 
 	"carillon/checkpoint"
+	"carillon/cluster/api"
 	"carillon/cluster/wire"
 	"carillon/internal/testtool"
 	"carillon/job"
 )
 
 // The messages of this file are text, because other versions send and read these names. Do not adapt them to a change
-// of wire.Heartbeat or wire.HeartbeatReply: every leader must be able to save from them.
+// of wire.NodeHeartbeat or wire.NodeReply: every leader must be able to save from them.
 
 // sendAsOtherVersion sends a heartbeat with the given fields, and checks that the reply has want and lacks unwanted.
 func sendAsOtherVersion(t *testing.T, l *Leader, fields, want, unwanted string) {
 	t.Helper()
-	var hb wire.Heartbeat
+	var hb wire.NodeHeartbeat
 	if err := json.Unmarshal(fmt.Appendf(nil, `{"version": %d, %s}`, wire.Version-1, fields), &hb); err != nil {
 		t.Fatal(err)
 	}
@@ -71,8 +72,8 @@ func TestMachineOfAnotherVersionIsListedAndDrained(t *testing.T) {
 		}
 		sendAsOtherVersion(t, l, `"job": "j", "id": "n1-spare", "ready": true, "fingerprint": "aa"`, `"over":true`, `"job"`)
 		sendAsOtherVersion(t, l, oldMachine, `"refused"`, `"job"`)
-		all, err := l.Machines(MachinesRequest{})
-		if err != nil || len(all) != 1 || all[0].State != StateRefused || all[0].Program != "v0.1.0" ||
+		all, err := l.Machines(api.MachinesRequest{})
+		if err != nil || len(all) != 1 || all[0].State != api.StateRefused || all[0].Program != "v0.1.0" ||
 			!strings.Contains(all[0].Error, "install the leader's version") {
 			t.Errorf("%+v, %v", all, err)
 		}
@@ -86,9 +87,9 @@ func TestMachineOfAnotherVersionIsListedAndDrained(t *testing.T) {
 func TestStatusNamesTheMachineWhoseCertificateExpiresFirst(t *testing.T) {
 	testtool.Bubble(t, func(t *testing.T) {
 		l, _ := runLeader(t)
-		l.Heartbeat(wire.Heartbeat{ID: "renews-1"})
+		l.Heartbeat(wire.NodeHeartbeat{ID: "renews-1"})
 		for name, days := range map[string]int{"m1": 20, "m2": 10, "m3": 40} {
-			l.Heartbeat(wire.Heartbeat{ID: job.NewNodeID(name), Expires: time.Now().AddDate(0, 0, days)})
+			l.Heartbeat(wire.NodeHeartbeat{ID: job.NewNodeID(name), Expires: time.Now().AddDate(0, 0, days)})
 		}
 		s, err := l.Status("")
 		if err != nil || len(s.Errors) != 1 || !strings.Contains(s.Errors[0], "node m2 expires") ||

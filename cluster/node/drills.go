@@ -29,7 +29,7 @@ func holdAfter(drills []job.Drill) (steps []uint64) {
 }
 
 // continueAfter returns the step after which a drill's joiner joins, once the leader no longer waits for it.
-func continueAfter(reply wire.HeartbeatReply) uint64 {
+func continueAfter(reply wire.NodeReply) uint64 {
 	if reply.Hold {
 		return 0
 	}

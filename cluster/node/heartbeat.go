@@ -41,7 +41,7 @@ type report struct {
 	othersTrain  bool      // the leader's last reply had a roster
 	savedStep    uint64    // as the leader has said last
 	lastReply    time.Time // when a leader last replied
-	keptOut      string    // the leader's last HeartbeatReply.KeptOut
+	keptOut      string    // the leader's last NodeReply.KeptOut
 	reachability reachability
 	foreignSince time.Time     // since when the leader does not know this node's roster
 	began        time.Time     // of its first heartbeat
@@ -149,11 +149,11 @@ func (n *node) sendLastHeartbeat(ctx context.Context, err error) {
 }
 
 // newHeartbeat returns a heartbeat with all that this node has to report.
-func (n *node) newHeartbeat() wire.Heartbeat {
+func (n *node) newHeartbeat() wire.NodeHeartbeat {
 	n.report.mu.Lock()
 	defer n.report.mu.Unlock()
 	n.report.began = cmp.Or(n.report.began, time.Now())
-	b := wire.Heartbeat{
+	b := wire.NodeHeartbeat{
 		Version:      wire.Version,
 		Job:          n.cfg.Job,
 		Submission:   n.report.jobInfo.Submission,
@@ -205,7 +205,7 @@ func (n *node) newHeartbeat() wire.Heartbeat {
 const maxRecords = 200
 
 // applyReply passes on what the leader has answered to a heartbeat.
-func (n *node) applyReply(hb wire.Heartbeat, reply wire.HeartbeatReply) {
+func (n *node) applyReply(hb wire.NodeHeartbeat, reply wire.NodeReply) {
 	n.applyRevocations(reply.Revoked)
 	if reply.Refused != "" {
 		n.cancelWork(errcode.New(reply.RefusedCode, reply.Refused))
@@ -237,7 +237,7 @@ func (n *node) applyReply(hb wire.Heartbeat, reply wire.HeartbeatReply) {
 }
 
 // noteReply updates the report, and returns its trainer and saver, which may be nil.
-func (n *node) noteReply(reply wire.HeartbeatReply) (*train.Trainer, *saver) {
+func (n *node) noteReply(reply wire.NodeReply) (*train.Trainer, *saver) {
 	r := &n.report
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -90,7 +90,7 @@ type Links interface {
 
 // Control connects this node with the coordinators. *wire.Control documents the methods.
 type Control interface {
-	SendHeartbeat(context.Context, wire.Heartbeat) (wire.HeartbeatReply, error)
+	SendHeartbeat(context.Context, wire.NodeHeartbeat) (wire.NodeReply, error)
 	Rosters() <-chan roster.Roster
 	CloseRevoked(revoked func(pki.Name) bool)
 }

@@ -33,8 +33,8 @@ type saver struct {
 	mu         sync.Mutex    // guards the fields below, and the copies' fields
 	changed    chan struct{} // closed and replaced when a chunk is stored or fails, or an upload ends
 	copies     []*stateCopy  // the first one is the oldest, and is overwritten next
-	chunkEpoch uint64        // the last wire.HeartbeatReply.ChunkEpoch
-	urgent     uint64        // the last wire.HeartbeatReply.SaveNow
+	chunkEpoch uint64        // the last wire.NodeReply.ChunkEpoch
+	urgent     uint64        // the last wire.NodeReply.SaveNow
 	skipped    uint64        // the last step whose checkpoint was skipped
 	storeError string        // why the last chunk was not stored
 }
@@ -235,7 +235,7 @@ func (s *saver) signal() {
 
 // report fills in for a heartbeat what this node has stored of the copies that are newer than
 // HEAD, and what it could not store.
-func (s *saver) report(hb *wire.Heartbeat) {
+func (s *saver) report(hb *wire.NodeHeartbeat) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range s.copies {

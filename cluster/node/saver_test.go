@@ -279,7 +279,7 @@ func TestReleasedStateIsNotStored(t *testing.T) {
 }
 
 // heartbeat returns what the saver reports.
-func (s *saver) heartbeat() (hb wire.Heartbeat) {
+func (s *saver) heartbeat() (hb wire.NodeHeartbeat) {
 	s.report(&hb)
 	return hb
 }

@@ -185,17 +185,17 @@ func TestRequestsOfAStrangerDelayOnlyItself(t *testing.T) {
 func TestARevokedCoordinatorIsNotObeyed(t *testing.T) {
 	t.Parallel()
 	a := pkitest.New(t)
-	serve := func(name string, answer HeartbeatReply) *Hub {
+	serve := func(name string, answer NodeReply) *Hub {
 		h, err := Serve(HubConfig{Listen: "0.0.0.0:0", Advertise: "127.0.0.1", Identity: a.Identity(t, "coordinator/"+name), Log: quiet})
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(h.Close)
-		h.HandleHeartbeat(func(Heartbeat) HeartbeatReply { return answer })
+		h.HandleHeartbeat(func(NodeHeartbeat) NodeReply { return answer })
 		return h
 	}
-	good := serve("c1", HeartbeatReply{Leader: true, Revoked: []string{"coordinator/c2"}})
-	bad := serve("c2", HeartbeatReply{Leader: true, Refused: "end"})
+	good := serve("c1", NodeReply{Leader: true, Revoked: []string{"coordinator/c2"}})
+	bad := serve("c2", NodeReply{Leader: true, Refused: "end"})
 	id := a.Identity(t, "node/n1")
 	c, err := Dial(ControlConfig{
 		Coordinators: []string{good.Addr(), bad.Addr()}, Job: testJob, Self: "n1-x", TLS: id.ClientTLS(pki.Coordinator), Log: quiet,
@@ -205,7 +205,7 @@ func TestARevokedCoordinatorIsNotObeyed(t *testing.T) {
 	}
 	t.Cleanup(c.Close)
 	testtool.Until(t, "both are connected", func() bool { return c.hubs[0].nc.IsConnected() && c.hubs[1].nc.IsConnected() })
-	if answer := sendUntilAnswered(t, c, Heartbeat{ID: "n1-x"}); !id.AddRevoked(answer.Revoked) {
+	if answer := sendUntilAnswered(t, c, NodeHeartbeat{ID: "n1-x"}); !id.AddRevoked(answer.Revoked) {
 		t.Fatal(answer)
 	}
 	c.CloseRevoked(id.Revoked)
@@ -221,7 +221,7 @@ func TestARevokedCoordinatorIsNotObeyed(t *testing.T) {
 		t.Errorf("a roster of the revoked coordinator is heard: %v", r.Number)
 	}
 	good.Close()
-	if answer, err := c.SendHeartbeat(within(t, time.Second), Heartbeat{ID: "n1-x"}); err == nil || answer.Refused != "" {
+	if answer, err := c.SendHeartbeat(within(t, time.Second), NodeHeartbeat{ID: "n1-x"}); err == nil || answer.Refused != "" {
 		t.Errorf("the revoked coordinator is obeyed: %+v, %v", answer, err)
 	}
 }
@@ -230,18 +230,18 @@ func TestTextsInHeartbeatsHaveBounds(t *testing.T) {
 	t.Parallel()
 	h := serve(t)
 	var got atomic.Pointer[string]
-	h.HandleHeartbeat(func(hb Heartbeat) HeartbeatReply {
+	h.HandleHeartbeat(func(hb NodeHeartbeat) NodeReply {
 		got.Store(&hb.Error)
-		return HeartbeatReply{Leader: true}
+		return NodeReply{Leader: true}
 	})
 	c := dial(t, "n0", h.Addr())
 	long := "it began here " + strings.Repeat("ü", maxPayload) + " and ended here"
-	sendUntilAnswered(t, c, Heartbeat{ID: "n0", Error: long})
+	sendUntilAnswered(t, c, NodeHeartbeat{ID: "n0", Error: long})
 	if text := *got.Load(); len(text) > maxErrorSize || !strings.HasPrefix(text, "it began here") ||
 		!strings.HasSuffix(text, "and ended here") {
 		t.Errorf("the coordinator got %d bytes: %.20q", len(text), text)
 	}
-	answer := sendUntilAnswered(t, c, Heartbeat{ID: "n0", Host: strings.Repeat("x", maxTextSize)})
+	answer := sendUntilAnswered(t, c, NodeHeartbeat{ID: "n0", Host: strings.Repeat("x", maxTextSize)})
 	if !strings.Contains(answer.Refused, "strings have") {
 		t.Errorf("a long host name: %+v", answer)
 	}

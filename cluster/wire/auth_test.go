@@ -169,7 +169,7 @@ func serveTLS(t *testing.T, a *pkitest.Authority, allowJoin bool) *Hub {
 		t.Fatal(err)
 	}
 	t.Cleanup(h.Close)
-	h.HandleHeartbeat(func(b Heartbeat) HeartbeatReply { return HeartbeatReply{Leader: true, Recorded: b.Step} })
+	h.HandleHeartbeat(func(b NodeHeartbeat) NodeReply { return NodeReply{Leader: true, Recorded: b.Step} })
 	h.Handle("status", func([]byte) ([]byte, error) { return []byte("well"), nil })
 	h.HandleFrom(Voters, "who", func([]byte) ([]byte, error) { return []byte("me"), nil })
 	h.HandleJoin(func(p []byte) ([]byte, error) { return append([]byte("joined "), p...), nil })
@@ -215,11 +215,11 @@ func TestWhatEachRoleMayRequest(t *testing.T) {
 		send    func(context.Context, *Control) error
 	}{
 		{"send a heartbeat", []string{"node"}, func(ctx context.Context, c *Control) error {
-			_, err := c.SendHeartbeat(ctx, Heartbeat{ID: "n1-x"})
+			_, err := c.SendHeartbeat(ctx, NodeHeartbeat{ID: "n1-x"})
 			return err
 		}},
 		{"send a heartbeat as another node", nil, func(ctx context.Context, c *Control) error {
-			_, err := c.SendHeartbeat(ctx, Heartbeat{ID: "n2-x"})
+			_, err := c.SendHeartbeat(ctx, NodeHeartbeat{ID: "n2-x"})
 			return err
 		}},
 		{
@@ -278,7 +278,7 @@ func TestRevokedNamesAreCutOff(t *testing.T) {
 	c := dialTLS(t, h, a.Identity(t, "node/n1"), "n1-x")
 	stays := dialTLS(t, h, a.Identity(t, "node/n2"), "n2-x")
 	sendsHeartbeat := func(c *Control, id job.NodeID) bool {
-		_, err := c.SendHeartbeat(within(t, time.Second), Heartbeat{ID: id})
+		_, err := c.SendHeartbeat(within(t, time.Second), NodeHeartbeat{ID: id})
 		return err == nil
 	}
 	testtool.Until(t, "both nodes are connected", func() bool { return sendsHeartbeat(c, "n1-x") && sendsHeartbeat(stays, "n2-x") })
@@ -472,7 +472,7 @@ func TestAnonymousClientsAreLimited(t *testing.T) {
 	}
 	c := dialTLS(t, h, a.Identity(t, "node/n1"), "n1-x")
 	testtool.Until(t, "a heartbeat is answered", func() bool {
-		_, err := c.SendHeartbeat(within(t, time.Second), Heartbeat{ID: "n1-x"})
+		_, err := c.SendHeartbeat(within(t, time.Second), NodeHeartbeat{ID: "n1-x"})
 		return err == nil
 	})
 }

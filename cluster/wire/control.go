@@ -125,17 +125,17 @@ func (c *Control) receiveRoster(m *nats.Msg) {
 // SendHeartbeat sends a heartbeat to the leader and returns its reply. If no leader is
 // found, the error is ErrNoLeader. The reply then comes from another coordinator, whose
 // roster counts too, or has Version 0 if none replied.
-func (c *Control) SendHeartbeat(ctx context.Context, hb Heartbeat) (HeartbeatReply, error) {
+func (c *Control) SendHeartbeat(ctx context.Context, hb NodeHeartbeat) (NodeReply, error) {
 	hb.Version = Version
 	hb.Error = Shorten(hb.Error, maxErrorSize)
 	hb.StoreError = Shorten(hb.StoreError, maxErrorSize)
 	data, err := json.Marshal(hb)
 	if err != nil {
-		return HeartbeatReply{}, fmt.Errorf("encode heartbeat: %w", err)
+		return NodeReply{}, fmt.Errorf("encode heartbeat: %w", err)
 	}
-	var answer HeartbeatReply
+	var answer NodeReply
 	err = c.sendToLeader(ctx, heartbeatTimeout, heartbeatSubject(hb.ID), data, func(reply []byte) error {
-		var a HeartbeatReply
+		var a NodeReply
 		if err := decodeAnyVersion(reply, &a, &a.Version); err != nil {
 			return fmt.Errorf("parse the reply: %w", err)
 		}

@@ -38,8 +38,8 @@ func newTestHubs(t *testing.T, n int) *testHubs {
 	for i := range n {
 		h := serve(t)
 		c.hubs = append(c.hubs, h)
-		h.HandleHeartbeat(func(b Heartbeat) HeartbeatReply {
-			return HeartbeatReply{Leader: c.leads(i), LeaderAddr: c.leaderAddr(), Recorded: b.Step, SavedStep: uint64(i)}
+		h.HandleHeartbeat(func(b NodeHeartbeat) NodeReply {
+			return NodeReply{Leader: c.leads(i), LeaderAddr: c.leaderAddr(), Recorded: b.Step, SavedStep: uint64(i)}
 		})
 		h.Handle("submit", func(p []byte) ([]byte, error) {
 			if !c.leads(i) {
@@ -81,7 +81,7 @@ func dial(t *testing.T, self job.NodeID, coordinators ...string) *Control {
 }
 
 // sendUntilAnswered repeats a heartbeat as a node does, because a busy machine may exceed heartbeatTimeout.
-func sendUntilAnswered(t *testing.T, c *Control, hb Heartbeat) (reply HeartbeatReply) {
+func sendUntilAnswered(t *testing.T, c *Control, hb NodeHeartbeat) (reply NodeReply) {
 	t.Helper()
 	testtool.Until(t, "the leader's reply", func() bool {
 		var err error
@@ -97,13 +97,13 @@ func TestHeartbeatsFindTheLeader(t *testing.T) {
 	for _, leader := range []int{0, 2, 1, 0} {
 		cluster.leader.Store(int32(leader))
 		testtool.Until(t, "the leader answers", func() bool { // it may not be connected at first
-			a, err := c.SendHeartbeat(within(t, time.Second), Heartbeat{Job: testJob, ID: "n0", Step: 7})
+			a, err := c.SendHeartbeat(within(t, time.Second), NodeHeartbeat{Job: testJob, ID: "n0", Step: 7})
 			return err == nil && a.Leader && a.SavedStep == uint64(leader) && a.Recorded == 7
 		})
 	}
 	cluster.leader.Store(-1)
 	testtool.Until(t, "a follower's answer", func() bool {
-		a, err := c.SendHeartbeat(t.Context(), Heartbeat{ID: "n0"})
+		a, err := c.SendHeartbeat(t.Context(), NodeHeartbeat{ID: "n0"})
 		if !errors.Is(err, ErrNoLeader) {
 			t.Fatalf("without a leader: %+v, %v; want %v", a, err, ErrNoLeader)
 		}
@@ -111,7 +111,7 @@ func TestHeartbeatsFindTheLeader(t *testing.T) {
 	})
 	cluster.hubs[0].Close()
 	cluster.leader.Store(1)
-	sendUntilAnswered(t, c, Heartbeat{ID: "n0"})
+	sendUntilAnswered(t, c, NodeHeartbeat{ID: "n0"})
 }
 
 func TestRequestsGoToTheLeader(t *testing.T) {
@@ -165,11 +165,11 @@ func TestALostControlConnectionIsReportedAtOnce(t *testing.T) {
 	h := serve(t)
 	disconnected := make(chan job.NodeID, 10)
 	h.HandleDisconnect(func(id job.NodeID) { disconnected <- id })
-	h.HandleHeartbeat(func(Heartbeat) HeartbeatReply { return HeartbeatReply{Leader: true} })
+	h.HandleHeartbeat(func(NodeHeartbeat) NodeReply { return NodeReply{Leader: true} })
 	for _, id := range []job.NodeID{"", "n0"} {
 		c := dial(t, id, h.Addr())
 		testtool.Until(t, "a heartbeat is answered", func() bool {
-			_, err := c.SendHeartbeat(within(t, time.Second), Heartbeat{ID: job.NodeID(c.name)})
+			_, err := c.SendHeartbeat(within(t, time.Second), NodeHeartbeat{ID: job.NodeID(c.name)})
 			return err == nil
 		})
 		c.hubs[0].dialer.abort() // as the kernel does when the process is killed
@@ -185,10 +185,13 @@ func TestALostControlConnectionIsReportedAtOnce(t *testing.T) {
 func TestControlReconnects(t *testing.T) {
 	h := serve(t)
 	addr := strings.TrimPrefix(h.Addr(), "nats://")
-	leads := func(Heartbeat) HeartbeatReply { return HeartbeatReply{Leader: true} }
+	leads := func(NodeHeartbeat) NodeReply { return NodeReply{Leader: true} }
 	h.HandleHeartbeat(leads)
 	c := dial(t, "n0", "127.0.0.1:1", h.Addr()) // nobody answers at the first address
-	sendsHeartbeat := func() bool { _, err := c.SendHeartbeat(within(t, time.Second), Heartbeat{ID: "n0"}); return err == nil }
+	sendsHeartbeat := func() bool {
+		_, err := c.SendHeartbeat(within(t, time.Second), NodeHeartbeat{ID: "n0"})
+		return err == nil
+	}
 	testtool.Until(t, "a heartbeat is answered", sendsHeartbeat)
 	h.Close()
 	if sendsHeartbeat() {
@@ -244,7 +247,7 @@ func TestAStoppedCoordinatorIsSkipped(t *testing.T) {
 	testtool.Until(t, "a connection", func() bool { return c.hubs[1].nc.IsConnected() })
 	testtool.Until(t, "an answer to a heartbeat that went to the stopped one first", func() bool {
 		c.setLeader(0)
-		_, err := c.SendHeartbeat(within(t, 5*time.Second), Heartbeat{ID: "n0"})
+		_, err := c.SendHeartbeat(within(t, 5*time.Second), NodeHeartbeat{ID: "n0"})
 		return err == nil
 	})
 }
@@ -295,13 +298,13 @@ func TestASilentLeaderIsAskedOnce(t *testing.T) {
 // Another version may have other fields, and other types. The leader gets what both versions have.
 func TestHeartbeatOfAnotherVersionIsDelivered(t *testing.T) {
 	h := serve(t)
-	h.HandleHeartbeat(func(hb Heartbeat) HeartbeatReply { return HeartbeatReply{Leader: true, SavedStep: hb.Step} })
+	h.HandleHeartbeat(func(hb NodeHeartbeat) NodeReply { return NodeReply{Leader: true, SavedStep: hb.Step} })
 	c := dial(t, "n0", h.Addr())
 	testtool.Until(t, "a connection", func() bool { return c.hubs[0].nc.IsConnected() })
 	for version, isDelivered := range map[int]bool{Version + 1: true, Version - 1: true, Version: false, 0: false} {
 		hb := fmt.Appendf(nil, `{"version": %d, "id": "n0", "suspects": "other type", "unknown": 1, "step": 7}`, version)
 		reply, err := c.hubs[0].request(t.Context(), testtool.Limit(t), heartbeatSubject("n0"), hb)
-		var a HeartbeatReply
+		var a NodeReply
 		if err != nil || json.Unmarshal(reply, &a) != nil || (a.SavedStep == 7) != isDelivered || (a.Refused == "") != isDelivered {
 			t.Errorf("version %d: got %s, %v", version, reply, err)
 		}

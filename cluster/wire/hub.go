@@ -37,7 +37,7 @@ type Hub struct {
 	handlers handlers
 
 	mu           sync.Mutex // guards the fields below
-	onHeartbeat  func(Heartbeat) HeartbeatReply
+	onHeartbeat  func(NodeHeartbeat) NodeReply
 	onDisconnect func(job.NodeID)
 }
 
@@ -124,7 +124,7 @@ func (h *Hub) Refuse(what string, from job.NodeID) { h.auth.refusals.add(what, f
 func (h *Hub) Addr() string { return advertisedURL(h.srv, h.cfg.Advertise) }
 
 // HandleHeartbeat sets the function that answers heartbeats, one at a time.
-func (h *Hub) HandleHeartbeat(fn func(Heartbeat) HeartbeatReply) {
+func (h *Hub) HandleHeartbeat(fn func(NodeHeartbeat) NodeReply) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.onHeartbeat = fn
@@ -232,8 +232,8 @@ func (h *Hub) answerHeartbeat(m *nats.Msg) {
 	h.mu.Lock()
 	fn := h.onHeartbeat
 	h.mu.Unlock()
-	var hb Heartbeat
-	reply := HeartbeatReply{Version: Version}
+	var hb NodeHeartbeat
+	reply := NodeReply{Version: Version}
 	switch err := decodeAnyVersion(m.Data, &hb, &hb.Version); {
 	case err != nil:
 		reply.Refused = fmt.Sprintf("cannot parse the heartbeat: %v", err)

@@ -34,9 +34,9 @@ type StoredChunk struct {
 	EvalDue bool              `json:"evaluation_due,omitempty"` // the sender was stopped before this state's evaluation had finished
 }
 
-// Heartbeat is a node's report to the coordinators. Each is complete but for acknowledged chunks, so a lost one
+// NodeHeartbeat is a node's report to the coordinators. Each is complete but for acknowledged chunks, so a lost one
 // does no harm, and a new leader needs only the next ones.
-type Heartbeat struct {
+type NodeHeartbeat struct {
 	Version    int              `json:"version"`              // Version
 	Job        job.ID           `json:"job"`                  // "": from a machine, whose nodes report for themselves
 	Submission string           `json:"submission,omitempty"` // the job submission that the sender works on; "": not known yet
@@ -58,7 +58,7 @@ type Heartbeat struct {
 	AwaitsSave  bool             `json:"awaits_save,omitempty"` // the job cannot continue until the checkpoint of Step is stored
 	Untested    uint64           `json:"untested,omitempty"`    // the first step that it has computed for since its test batch passed
 	Pace        roster.Pace      `json:"pace,omitzero"`
-	Stopped     bool             `json:"stopped,omitempty"`      // it has obeyed HeartbeatReply.Stop: Step is its last one
+	Stopped     bool             `json:"stopped,omitempty"`      // it has obeyed NodeReply.Stop: Step is its last one
 	Holding     uint64           `json:"holding,omitempty"`      // drill: rank 0 waits after this step for a joiner
 	JoinAfter   uint64           `json:"join_after,omitempty"`   // drill: this node joins after this step
 	Suspects    []job.NodeID     `json:"suspects,omitempty"`     // with Failed: the nodes that it suspects
@@ -68,7 +68,7 @@ type Heartbeat struct {
 	Fingerprint string           `json:"fingerprint,omitempty"`  // the compute backend's fingerprint, in hex
 	XLAFlags    string           `json:"xla_flags,omitempty"`    // the user's, which are part of the fingerprint
 	Identity    string           `json:"identity,omitempty"`     // the job's identity, in hex
-	Records     []train.Record   `json:"records,omitempty"`      // the records after HeartbeatReply.Recorded
+	Records     []train.Record   `json:"records,omitempty"`      // the records after NodeReply.Recorded
 	Eval        *checkpoint.Eval `json:"eval,omitempty"`         // the last finished one
 	Chunks      []StoredChunk    `json:"chunks,omitempty"`       // the states that it has, and stored chunks until they are acknowledged
 	Generation  uint64           `json:"generation,omitempty"`   // the job's generation when this node loaded its state
@@ -119,7 +119,7 @@ func Shorten(text string, size int) string {
 }
 
 // textSize returns the size of the strings that a coordinator keeps, in bytes.
-func (hb *Heartbeat) textSize() int {
+func (hb *NodeHeartbeat) textSize() int {
 	n := len(hb.Devices) + len(hb.ErrorCode) + len(hb.Program) + 8*(len(hb.BadDevices)+len(hb.Working))
 	texts := []string{
 		string(hb.Job), string(hb.ID), hb.Submission, hb.Name, hb.Addr, hb.Host, hb.Digest, hb.Fingerprint, hb.Identity,
@@ -131,9 +131,9 @@ func (hb *Heartbeat) textSize() int {
 	return n
 }
 
-// HeartbeatReply is a coordinator's reply to a heartbeat. If it is not the leader, it
+// NodeReply is a coordinator's reply to a heartbeat. If it is not the leader, it
 // names the leader and the newest roster that it knows.
-type HeartbeatReply struct {
+type NodeReply struct {
 	Version    int            `json:"version"`
 	Leader     bool           `json:"leader"`
 	LeaderAddr string         `json:"leader_addr,omitempty"` // "" if it is not known

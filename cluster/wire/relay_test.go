@@ -178,7 +178,7 @@ func TestOnlyTheControlReportsADisconnect(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Cleanup(h.Close)
-			h.HandleHeartbeat(func(Heartbeat) HeartbeatReply { return HeartbeatReply{Leader: true} })
+			h.HandleHeartbeat(func(NodeHeartbeat) NodeReply { return NodeReply{Leader: true} })
 			return h, func(string) *pki.Identity { return nil }
 		}},
 	} {
@@ -191,7 +191,7 @@ func TestOnlyTheControlReportsADisconnect(t *testing.T) {
 			_, other := openRelayed(t, "n2-b", identity("node/n2"), nil, h.Addr())
 			_, _ = l.Request(within(t, 5*time.Second), other, "nothing", nil) // connects
 			control := dialTLS(t, h, n1, "n1-a")
-			sendUntilAnswered(t, control, Heartbeat{ID: "n1-a"})
+			sendUntilAnswered(t, control, NodeHeartbeat{ID: "n1-a"})
 			l.Close()
 			control.Close()
 			if id := testtool.Receive(t, disconnected); id != "n1-a" {

@@ -10,11 +10,11 @@ import (
 )
 
 // Processes of different Versions do not train together. But a leader still lists and drains a machine of any version, and
-// saves what its nodes have trained (docs/internals/protocol.md#every-version-can-save). So in Heartbeat and
-// HeartbeatReply, a name in JSON keeps its meaning forever: give a field that means something else a new name.
+// saves what its nodes have trained (docs/internals/protocol.md#every-version-can-save). So in NodeHeartbeat and
+// NodeReply, a name in JSON keeps its meaning forever: give a field that means something else a new name.
 
 // IsOtherVersion reports whether the sender has another Version. A heartbeat that was not sent by a Control has none.
-func (hb *Heartbeat) IsOtherVersion() bool { return hb.Version != 0 && hb.Version != Version }
+func (hb *NodeHeartbeat) IsOtherVersion() bool { return hb.Version != 0 && hb.Version != Version }
 
 // decodeAnyVersion decodes a heartbeat or a reply, whose field Version is version. Of another version's
 // message it skips the fields that have a different type here.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"carillon/cluster/api"
 	"carillon/cluster/client"
-	"carillon/cluster/leader"
 	"carillon/job"
 )
 
@@ -30,7 +30,7 @@ without that checkpoint.`,
 			if before.End != nil {
 				return fmt.Errorf("job %s has already ended; carillon jobs remove %s removes it from the list", id, id)
 			}
-			return c.Stop(cmd.Context(), leader.StopRequest{Job: id, Discard: discard})
+			return c.Stop(cmd.Context(), api.StopRequest{Job: id, Discard: discard})
 		})
 	cmd.Flags().BoolVar(&discard, "discard", false, "end the job at once, and lose the steps since its last checkpoint")
 	return cmd

@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"carillon/cluster/api"
 	"carillon/cluster/client"
-	"carillon/cluster/coordinator"
 	"carillon/job"
 )
 
@@ -30,7 +30,7 @@ func coordinatorsCommand() *cobra.Command {
 	return cmd
 }
 
-func printCluster(w io.Writer, all coordinator.ClusterStatus) {
+func printCluster(w io.Writer, all api.ClusterStatus) {
 	fmt.Fprintf(w, "store\t%s\n", all.Store)
 	for _, p := range all.Coordinators {
 		mark := ""

@@ -9,8 +9,8 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
+	"carillon/cluster/api"
 	"carillon/cluster/client"
-	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
 	"carillon/job"
 )
@@ -24,7 +24,7 @@ func jobsCommand() *cobra.Command {
 	return cmd
 }
 
-func printJobs(w io.Writer, all []leader.JobSummary) {
+func printJobs(w io.Writer, all []api.JobSummary) {
 	for _, j := range all {
 		fmt.Fprintf(w, "%s\t%s\tpriority %d\t%s\tsaved %d of %d steps\t%d nodes\tsubmitted %s\t%s\n",
 			j.ID, cmp.Or(j.Owner, "-"), j.Priority, j.State, j.SavedStep, j.Steps, j.Nodes, humanize.Time(j.Submitted),

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"carillon/cluster/api"
 	"carillon/cluster/client"
-	"carillon/cluster/leader"
 )
 
 func nodesCommand() *cobra.Command {
@@ -18,7 +18,7 @@ func nodesCommand() *cobra.Command {
 		(*client.Client).Machines, printMachines)
 }
 
-func printMachines(w io.Writer, all []leader.Machine) {
+func printMachines(w io.Writer, all []api.Machine) {
 	for _, m := range all {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\tlast heartbeat %.1f s ago\t%s\n",
 			m.Name, m.Host, m.State, cmp.Or(m.Job, "-"), strings.Join(m.Devices, " "), cmp.Or(m.Kind, "-"), m.Silent,

@@ -12,8 +12,8 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
+	"carillon/cluster/api"
 	"carillon/cluster/client"
-	"carillon/cluster/leader"
 	"carillon/job"
 	"carillon/run/report"
 	"carillon/train"
@@ -37,7 +37,7 @@ the cluster's oldest open job.`,
 
 // jobStatus is the leader's answer, and what other coordinators and the store know.
 type jobStatus struct {
-	leader.Status
+	api.Status
 	Metrics *train.Metrics `json:"metrics,omitempty"` // of the newest step
 	Export  string         `json:"export,omitempty"`  // the command that fetches the result
 }
@@ -87,7 +87,7 @@ func printStatus(w io.Writer, s jobStatus) {
 	}
 	fmt.Fprintf(w, "leader\t%s, term %d\n", s.Leader.ID, s.Leader.Term)
 	for _, m := range s.Nodes {
-		if m.State != leader.StateLeft && m.State != leader.StateLost {
+		if m.State != api.StateLeft && m.State != api.StateLost {
 			fmt.Fprintf(w, "node\t%s\t%s\tstep %d\tlanes %s\t%s\n",
 				m.Name, m.State, m.Step, formatLanes(m.Lanes), cmp.Or(m.KeptOut, m.Activity))
 		}
@@ -108,8 +108,8 @@ func printStatus(w io.Writer, s jobStatus) {
 }
 
 // describePace names the node that the others wait for, or returns "".
-func describePace(s leader.Status) string {
-	i := slices.IndexFunc(s.Nodes, func(n leader.NodeStatus) bool { return n.Name == s.Slowest })
+func describePace(s api.Status) string {
+	i := slices.IndexFunc(s.Nodes, func(n api.NodeStatus) bool { return n.Name == s.Slowest })
 	if i < 0 {
 		return ""
 	}

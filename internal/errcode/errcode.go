@@ -25,7 +25,7 @@ const (
 	NotFinite         Code = "not_finite"         // allreduce.ErrNotFinite
 	OtherJob          Code = "other_job"          // checkpoint.ErrOtherJob
 	DamagedCheckpoint Code = "damaged_checkpoint" // leader.ErrDamagedCheckpoint
-	NoJob             Code = "no_job"             // leader.ErrNoJob
+	NoJob             Code = "no_job"             // api.ErrNoJob
 	OtherBackend      Code = "other_backend"      // leader.ErrOtherBackend
 	DeviceFailed      Code = "device_failed"      // engine.ErrDeviceFailed
 	DeviceHung        Code = "device_hung"        // watchdog.ErrHung

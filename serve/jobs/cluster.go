@@ -11,8 +11,8 @@ import (
 	"carillon"
 
 	"carillon/checkpoint/inputs"
+	"carillon/cluster/api"
 	"carillon/cluster/client"
-	"carillon/cluster/leader"
 	"carillon/job"
 	"carillon/objstore/open"
 	"carillon/run"
@@ -100,7 +100,7 @@ func (q *Queue) removeFromCluster(ctx context.Context, id string) error {
 	if err := q.stopInCluster(stopping, id, "it is being deleted"); err != nil {
 		return httperr.New(http.StatusServiceUnavailable, "cluster_unavailable", "the cluster has not stopped job %s; try again later", id)
 	}
-	if err := q.clientFor(id).Forget(ctx, job.ID(id)); err != nil && !errors.Is(err, leader.ErrNoJob) {
+	if err := q.clientFor(id).Forget(ctx, job.ID(id)); err != nil && !errors.Is(err, api.ErrNoJob) {
 		return err
 	}
 	cluster, err := q.Cluster.Cluster(ctx)

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 	"carillon/job"
 	"carillon/model/backend"
 	"carillon/run/report"
@@ -58,7 +58,7 @@ func (p *Pages) addCluster(ctx context.Context, t *report.Table, f facts) error 
 	for _, m := range machines {
 		var nodes []string
 		for _, n := range m.Nodes {
-			if n.State != leader.StateLost { // the machine's state says if that matters
+			if n.State != api.StateLost { // the machine's state says if that matters
 				nodes = append(nodes, fmt.Sprintf("%s at step %d", cmp.Or(n.Error, n.KeptOut, n.Activity, n.State), n.Step))
 			}
 		}
@@ -67,11 +67,11 @@ func (p *Pages) addCluster(ctx context.Context, t *report.Table, f facts) error 
 	all, jobsErr := p.jobs.Cluster.Jobs(ctx)
 	label := func(id job.ID) span {
 		j, _ := p.jobs.Job(string(id)) // it may not be this server's
-		i := slices.IndexFunc(all, func(j leader.JobSummary) bool { return j.ID == id })
+		i := slices.IndexFunc(all, func(j api.JobSummary) bool { return j.ID == id })
 		return span{Job: cmp.Or(j.Name(), string(id)), Hue: 137 * i} // the golden angle keeps neighbors apart
 	}
 	queue := &report.Table{Head: []string{"job", "owner", "priority", "state", "nodes", "why it waits"}, Texts: 6}
-	for _, j := range slices.DeleteFunc(slices.Clone(all), func(j leader.JobSummary) bool { return j.State.HasEnded() }) {
+	for _, j := range slices.DeleteFunc(slices.Clone(all), func(j api.JobSummary) bool { return j.State.HasEnded() }) {
 		queue.Rows = append(queue.Rows,
 			[]string{label(j.ID).Job, j.Owner, fmt.Sprint(j.Priority), string(j.State), fmt.Sprint(j.Nodes), j.Waiting})
 	}
@@ -88,7 +88,7 @@ type span struct {
 }
 
 // timeline returns the spans of at most the last day by machine, and when the first begins.
-func timeline(now time.Time, machines []leader.Machine, label func(job.ID) span) (map[string][]span, time.Time) {
+func timeline(now time.Time, machines []api.Machine, label func(job.ID) span) (map[string][]span, time.Time) {
 	length, spans := time.Second, map[string][]span{}
 	for _, m := range machines {
 		if len(m.History) > 0 {

@@ -14,8 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"carillon/cluster/coordinator"
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 	"carillon/internal/testtool"
 	"carillon/objstore/storetest/s3test"
 	"carillon/run"
@@ -202,11 +201,11 @@ type failure struct {
 // brings the failed one back.
 func (c *cluster) injectFailure(f failure) {
 	c.t.Helper()
-	var before leader.Status
+	var before api.Status
 	c.await("a leader", func() bool { before = c.status(); return before.Leader.ID != "" })
 	name, old := before.Leader.ID, c.voters()
 	f.begin(name)
-	var s leader.Status
+	var s api.Status
 	c.await("another leader than "+name, func() bool { s = c.status(); return s.Leader.ID != "" && s.Leader.ID != name })
 	c.t.Logf("step %d on %d nodes: the leader %s %s; step %d: %s leads",
 		before.Step, len(before.Roster.Members), name, f.what, s.Step, s.Leader.ID)
@@ -218,7 +217,7 @@ func (c *cluster) injectFailure(f failure) {
 	})
 }
 
-func (c *cluster) voters() (all coordinator.ClusterStatus) {
+func (c *cluster) voters() (all api.ClusterStatus) {
 	cmd := testtool.Command(c.t, c.bin, "coordinators", "list", "--json")
 	cmd.Env = append(os.Environ(), c.env...)
 	if out, err := cmd.Output(); err == nil {
@@ -245,7 +244,7 @@ func (c *cluster) awaitEvery(interval time.Duration, what string, ok func() bool
 }
 
 // status returns the status of alice's job.
-func (c *cluster) status() (s leader.Status) {
+func (c *cluster) status() (s api.Status) {
 	cmd := testtool.Command(c.t, c.bin, "status", "--json")
 	cmd.Env = append(os.Environ(), c.env...)
 	if out, err := cmd.Output(); err == nil {
@@ -255,8 +254,8 @@ func (c *cluster) status() (s leader.Status) {
 }
 
 // awaitStep waits for a step.
-func (c *cluster) awaitStep(step uint64) leader.Status {
-	var s leader.Status
+func (c *cluster) awaitStep(step uint64) api.Status {
+	var s api.Status
 	c.await(fmt.Sprintf("step %d", step), func() bool { s = c.status(); return s.Step >= step })
 	return s
 }

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 	"carillon/model/backend"
 )
 
@@ -35,7 +35,7 @@ func (c *chaos) awaitsDeviceFaults() bool {
 }
 
 // awaitReaction waits for a status, or for the end of the job.
-func (c *chaos) awaitReaction(fault string, has func(leader.Status) bool) {
+func (c *chaos) awaitReaction(fault string, has func(api.Status) bool) {
 	for began := time.Now(); !has(c.last()); {
 		if c.job.ended(pollInterval) {
 			c.t.Logf("the job has ended before this had an effect: %s", fault)
@@ -55,7 +55,7 @@ func hangDevice(c *chaos, machines []string) func() {
 	name, h := machines[0], c.hosts[machines[0]]
 	c.running[name].kill()
 	c.startNodeWith(name, []string{backend.FailureEnv + "=0@150:hang"}, append(h.listen(7402), "--advertise", h.ip)...)
-	c.awaitReaction(hangsName, func(s leader.Status) bool {
+	c.awaitReaction(hangsName, func(s api.Status) bool {
 		return !c.trains(name) && slices.ContainsFunc(s.Errors, func(text string) bool { return strings.Contains(text, "a device hangs") })
 	})
 	took, _ := c.standsStill()
@@ -77,7 +77,7 @@ func slowDown(c *chaos, machines []string) func() {
 	}
 	before := c.last().Roster.Number
 	change(nodeShare / 5)
-	c.awaitReaction(slowName, func(s leader.Status) bool {
+	c.awaitReaction(slowName, func(s api.Status) bool {
 		return before.Less(s.Roster.Number) && strings.Contains(s.Roster.Reason, "measured speed")
 	})
 	return func() { change(nodeShare) }

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 )
 
 var (
@@ -68,8 +68,8 @@ func TestJoining(t *testing.T) {
 func (c *chaos) join(name string) (took time.Duration, steps []time.Duration) {
 	c.startNode(name)
 	var ready time.Time
-	steps = c.watchSteps(name+" trains", func(s leader.Status, _ []time.Duration) bool {
-		if ready.IsZero() && slices.ContainsFunc(s.Nodes, func(n leader.NodeStatus) bool { return n.Name == name && n.State == "ready" }) {
+	steps = c.watchSteps(name+" trains", func(s api.Status, _ []time.Duration) bool {
+		if ready.IsZero() && slices.ContainsFunc(s.Nodes, func(n api.NodeStatus) bool { return n.Name == name && n.State == "ready" }) {
 			ready = time.Now()
 		}
 		if took == 0 && len(s.Roster.Members) == 4 {
@@ -83,7 +83,7 @@ func (c *chaos) join(name string) (took time.Duration, steps []time.Duration) {
 // steadySteps waits until a number of machines has made n steps in a row, and returns their times.
 func (c *chaos) steadySteps(machines, n int) []time.Duration {
 	first := 0
-	all := c.watchSteps(fmt.Sprintf("%d steps of %d machines", n, machines), func(s leader.Status, steps []time.Duration) bool {
+	all := c.watchSteps(fmt.Sprintf("%d steps of %d machines", n, machines), func(s api.Status, steps []time.Duration) bool {
 		if s.Record.Nodes != machines {
 			first = len(steps) + 1 // the step that they begin with takes longer
 		}
@@ -93,10 +93,10 @@ func (c *chaos) steadySteps(machines, n int) []time.Duration {
 }
 
 // watchSteps measures the time between steps until done accepts a status.
-func (c *chaos) watchSteps(what string, done func(leader.Status, []time.Duration) bool) (steps []time.Duration) {
+func (c *chaos) watchSteps(what string, done func(api.Status, []time.Duration) bool) (steps []time.Duration) {
 	var last uint64
 	var since time.Time
-	c.poll(what, func(s leader.Status) bool {
+	c.poll(what, func(s api.Status) bool {
 		if s.Record == nil {
 			return false
 		}

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"carillon/cluster/api"
 	"carillon/cluster/client"
-	"carillon/cluster/leader"
 	"carillon/cluster/pki"
 	"carillon/internal/testtool"
 	"carillon/job"
@@ -18,12 +18,12 @@ import (
 // progress watches alice's job, and measures the times without a step.
 type progress struct {
 	mu           sync.Mutex
-	status       leader.Status // the last one
-	id           job.ID        // of the job that is watched
-	step         uint64        // it falls when the job goes back to a checkpoint
-	since        time.Time     // of the last step that was made
-	recent       string        // the faults since then
-	excused      bool          // no node can make a step
+	status       api.Status // the last one
+	id           job.ID     // of the job that is watched
+	step         uint64     // it falls when the job goes back to a checkpoint
+	since        time.Time  // of the last step that was made
+	recent       string     // the faults since then
+	excused      bool       // no node can make a step
 	longest      time.Duration
 	longestAfter string
 }
@@ -52,7 +52,7 @@ func (p *progress) watch(ctx context.Context, user *client.Client) {
 	defer tick.Stop()
 	for ctx.Err() == nil {
 		limited, cancel := context.WithTimeout(ctx, time.Second)
-		var s leader.Status
+		var s api.Status
 		id, err := user.Resolve(limited, "")
 		if err == nil {
 			s, err = user.Status(limited, id)
@@ -69,7 +69,7 @@ func (p *progress) watch(ctx context.Context, user *client.Client) {
 }
 
 // see records a status.
-func (p *progress) see(s leader.Status) {
+func (p *progress) see(s api.Status) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
@@ -86,7 +86,7 @@ func (p *progress) see(s leader.Status) {
 	p.step = s.Step
 }
 
-func (p *progress) last() leader.Status {
+func (p *progress) last() api.Status {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.status

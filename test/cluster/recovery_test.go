@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 )
 
 var trials = flag.Int("trials", 0, "measure so many times how long a cluster needs to recover (make resilience)")
@@ -45,7 +45,7 @@ func report(t *testing.T, what string, all []time.Duration) {
 }
 
 // awaitHealthy waits until all machines train or vote, and returns the status.
-func (c *chaos) awaitHealthy() leader.Status {
+func (c *chaos) awaitHealthy() api.Status {
 	c.await("all machines", func() bool {
 		return !slices.ContainsFunc(names(nodeNames), func(name string) bool { return !c.trains(name) }) && leaderOf(c) != nil
 	})
@@ -53,7 +53,7 @@ func (c *chaos) awaitHealthy() leader.Status {
 }
 
 // poll waits until ok accepts a status, and looks at each.
-func (c *chaos) poll(what string, ok func(leader.Status) bool) {
+func (c *chaos) poll(what string, ok func(api.Status) bool) {
 	c.awaitEvery(pollInterval, what, func() bool { return ok(c.last()) })
 }
 
@@ -63,8 +63,8 @@ func (c *chaos) killedNode() time.Duration {
 	name := names(nodeNames)[c.random.IntN(5)]
 	began := time.Now()
 	end := kill(c, []string{name})
-	var after leader.Status
-	c.poll(fmt.Sprintf("a step without %s", name), func(s leader.Status) bool {
+	var after api.Status
+	c.poll(fmt.Sprintf("a step without %s", name), func(s api.Status) bool {
 		after = s
 		return s.Record != nil && before.Roster.Number.Less(s.Record.Roster)
 	})
@@ -78,7 +78,7 @@ func (c *chaos) killedLeader() time.Duration {
 	old := c.awaitHealthy().Leader.ID
 	began := time.Now()
 	end := kill(c, []string{old})
-	c.poll("another leader", func(s leader.Status) bool { return s.Leader.ID != old })
+	c.poll("another leader", func(s api.Status) bool { return s.Leader.ID != old })
 	defer end()
 	return time.Since(began)
 }
@@ -110,7 +110,7 @@ func TestRandomKills(t *testing.T) {
 	began, made, last := time.Now(), time.Duration(0), c.last().Record.Step
 	for n := range *trials {
 		kill(c, names(nodeNames)[c.random.IntN(4):][:1])()
-		c.poll("the next kill", func(s leader.Status) bool {
+		c.poll("the next kill", func(s api.Status) bool {
 			made += time.Duration(s.Record.Step-last) * usual[s.Record.Nodes]
 			last = s.Record.Step
 			return time.Since(began) > time.Duration(n+1)*killInterval

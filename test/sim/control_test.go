@@ -21,8 +21,8 @@ type control struct {
 	from    *nettest.Process
 	job     job.ID
 	rosters chan roster.Roster
-	leader  atomic.Int64                   // index of the coordinator that is asked first
-	last    atomic.Pointer[wire.Heartbeat] // that was sent
+	leader  atomic.Int64                       // index of the coordinator that is asked first
+	last    atomic.Pointer[wire.NodeHeartbeat] // that was sent
 
 	mu     sync.Mutex // guards newest
 	newest job.RosterNumber
@@ -31,7 +31,7 @@ type control struct {
 // dial connects a node of a job, or a machine if that is "".
 func (g *coordinators) dial(from *nettest.Process, id job.ID) *control {
 	c := &control{group: g, from: from, job: id, rosters: make(chan roster.Roster, 1)}
-	c.last.Store(&wire.Heartbeat{ID: from.ID, Job: id})
+	c.last.Store(&wire.NodeHeartbeat{ID: from.ID, Job: id})
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.controls = append(g.controls, c)
@@ -51,9 +51,9 @@ func (c *control) close() {
 	g.controls = slices.DeleteFunc(g.controls, func(other *control) bool { return other == c })
 }
 
-func (c *control) lastHeartbeat() *wire.Heartbeat   { return c.last.Load() }
-func (c *control) Rosters() <-chan roster.Roster    { return c.rosters }
-func (c *control) CloseRevoked(func(pki.Name) bool) {}
+func (c *control) lastHeartbeat() *wire.NodeHeartbeat { return c.last.Load() }
+func (c *control) Rosters() <-chan roster.Roster      { return c.rosters }
+func (c *control) CloseRevoked(func(pki.Name) bool)   {}
 
 func (c *control) receiveRoster(r roster.Roster) {
 	c.mu.Lock()
@@ -70,9 +70,9 @@ func (c *control) receiveRoster(r roster.Roster) {
 }
 
 // SendHeartbeat tries one coordinator after another, until one says that it leads.
-func (c *control) SendHeartbeat(ctx context.Context, hb wire.Heartbeat) (wire.HeartbeatReply, error) {
+func (c *control) SendHeartbeat(ctx context.Context, hb wire.NodeHeartbeat) (wire.NodeReply, error) {
 	if err := c.from.Run(ctx); err != nil {
-		return wire.HeartbeatReply{}, err
+		return wire.NodeReply{}, err
 	}
 	c.group.w.judge.sawHeartbeat(c.last.Swap(&hb), &hb)
 	all := c.group.list()
@@ -82,10 +82,10 @@ func (c *control) SendHeartbeat(ctx context.Context, hb wire.Heartbeat) (wire.He
 		}
 		c.leader.Add(1)
 	}
-	return wire.HeartbeatReply{}, wire.ErrNoLeader
+	return wire.NodeReply{}, wire.ErrNoLeader
 }
 
-func (c *control) sendTo(ctx context.Context, to *coordinator, hb wire.Heartbeat) (reply wire.HeartbeatReply, err error) {
+func (c *control) sendTo(ctx context.Context, to *coordinator, hb wire.NodeHeartbeat) (reply wire.NodeReply, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
 	defer cancel()
 	err = c.from.Call(ctx, to.Process, 0, func() int {

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"carillon/cluster/api"
 	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
@@ -189,11 +190,11 @@ func (g *coordinators) ask(request func(*leader.Leader) error) error {
 }
 
 // status asks once for a job's status.
-func (g *coordinators) status(id job.ID) (leader.Status, error) {
+func (g *coordinators) status(id job.ID) (api.Status, error) {
 	if c := g.leading(); c != nil {
 		return c.Status(id)
 	}
-	return leader.Status{}, wire.ErrNoLeader
+	return api.Status{}, wire.ErrNoLeader
 }
 
 // coordinator is a process that runs a real Leader.

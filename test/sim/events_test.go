@@ -30,7 +30,9 @@ var moments = []moment{
 	}},
 	{
 		"while a checkpoint is stored",
-		func(w *world) bool { return w.anyMember(func(hb *wire.Heartbeat) bool { return len(hb.Chunks) > 0 }) },
+		func(w *world) bool {
+			return w.anyMember(func(hb *wire.NodeHeartbeat) bool { return len(hb.Chunks) > 0 })
+		},
 	},
 	{afterJoin, func(w *world) bool { j := w.cluster.current(); return j != nil && j.Roster.Joiners > 0 }},
 }
@@ -39,7 +41,7 @@ func (w *world) isEvaluating() bool {
 	return slices.ContainsFunc(w.members(), func(n *nodeProcess) bool { return n.evaluating.Load() })
 }
 
-func (w *world) anyMember(is func(*wire.Heartbeat) bool) bool {
+func (w *world) anyMember(is func(*wire.NodeHeartbeat) bool) bool {
 	return slices.ContainsFunc(w.members(), func(n *nodeProcess) bool { return is(n.lastHeartbeat()) })
 }
 

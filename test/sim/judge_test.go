@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"carillon/checkpoint"
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
 	"carillon/job"
@@ -83,7 +83,7 @@ func (j *judge) records() (all map[uint64]train.Record) {
 }
 
 // sawHeartbeat compares the steps that a node reports with those of the undisturbed run.
-func (j *judge) sawHeartbeat(before, hb *wire.Heartbeat) {
+func (j *judge) sawHeartbeat(before, hb *wire.NodeHeartbeat) {
 	if hb.Step == before.Step && len(hb.Records) == 0 {
 		return
 	}
@@ -212,7 +212,7 @@ func (j *judge) checkCommit(key string) {
 // checkMetrics compares the lines that the coordinators have of a job with the undisturbed run.
 func (j *judge) checkMetrics(of *ledger.Job) {
 	for _, c := range j.w.cluster.list() {
-		lines, err := c.Metrics(leader.MetricsRequest{Job: of.ID})
+		lines, err := c.Metrics(api.MetricsRequest{Job: of.ID})
 		if err != nil {
 			j.w.errorf("metrics of job %s: %v", of.ID, err)
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"carillon/checkpoint"
+	"carillon/cluster/api"
 	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
 	"carillon/internal/testtool"
@@ -99,7 +100,7 @@ func TestStopInTheLastEvaluation(t *testing.T) {
 
 func (w *world) checkLastLineIsEvaluated(name job.ID) {
 	sleep(w.ctx, time.Second)
-	lines, err := w.cluster.leading().Metrics(leader.MetricsRequest{Job: name, After: w.cluster.end(name).Step - 1})
+	lines, err := w.cluster.leading().Metrics(api.MetricsRequest{Job: name, After: w.cluster.end(name).Step - 1})
 	if !strings.Contains(string(lines), "eval_loss") {
 		w.errorf("the last line of the metrics is %s, %v", lines, err)
 	}
@@ -201,7 +202,7 @@ func TestCancelWhileTheStoreIsDown(t *testing.T) {
 			w.errorf("it has ended without its steps")
 		}
 		w.statusSays("cannot be stored", 0)
-		_ = w.cluster.leading().Stop(admin, leader.StopRequest{Job: "a", Reason: cancelled, Discard: true})
+		_ = w.cluster.leading().Stop(admin, api.StopRequest{Job: "a", Reason: cancelled, Discard: true})
 		w.awaitEnd("a", 0)
 		w.until("the nodes have ended", 2*time.Second, func() bool { return len(w.liveNodes()) == 0 })
 	})
@@ -265,9 +266,9 @@ func TestMachineThatCannotStartSaysWhy(t *testing.T) {
 		m := w.train(long, 1, "", 1)[0]
 		w.addMachine(func(m *machine) { m.noDriver.Store(true) })
 		w.statusSays("m2 cannot run the job: "+errNoDriver.Error(), 5*time.Second)
-		all, _ := w.cluster.leading().Machines(leader.MachinesRequest{})
-		if !slices.ContainsFunc(all, func(m leader.Machine) bool {
-			return m.State == leader.StateFailing && m.Error == errNoDriver.Error()
+		all, _ := w.cluster.leading().Machines(api.MachinesRequest{})
+		if !slices.ContainsFunc(all, func(m api.Machine) bool {
+			return m.State == api.StateFailing && m.Error == errNoDriver.Error()
 		}) {
 			w.errorf("the machines are %+v", all)
 		}

@@ -12,7 +12,7 @@ import (
 
 	"carillon/allreduce"
 	"carillon/checkpoint"
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 	"carillon/engine"
 	"carillon/internal/testtool"
 	"carillon/job"
@@ -39,9 +39,9 @@ func (w *world) longestPause() (longest time.Duration) {
 }
 
 // machineStatus returns what carillon nodes says of a machine.
-func (w *world) machineStatus(m *machine) leader.Machine {
-	all, _ := w.cluster.leading().Machines(leader.MachinesRequest{})
-	return all[slices.IndexFunc(all, func(o leader.Machine) bool { return o.Name == m.name })]
+func (w *world) machineStatus(m *machine) api.Machine {
+	all, _ := w.cluster.leading().Machines(api.MachinesRequest{})
+	return all[slices.IndexFunc(all, func(o api.Machine) bool { return o.Name == m.name })]
 }
 
 // The hung node saves and restarts, no step is repeated, and the others are never suspected.

@@ -60,7 +60,7 @@ func (w *world) checkSaved(stop func()) {
 	w.t.Helper()
 	cannotSave := func(n *nodeProcess) bool { return n.lastHeartbeat().Error != "" && n.lastHeartbeat().StoreError != "" }
 	before, step := w.cluster.current(), highestStep(slices.DeleteFunc(w.members(), cannotSave))
-	isDoomed := w.anyMember(func(hb *wire.Heartbeat) bool { return hb.Leaving || hb.Ready && hb.Generation != before.Generation })
+	isDoomed := w.anyMember(func(hb *wire.NodeHeartbeat) bool { return hb.Leaving || hb.Ready && hb.Generation != before.Generation })
 	stop()
 	if step == 0 || isDoomed {
 		return

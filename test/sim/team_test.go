@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"carillon/cluster/api"
 	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
 	"carillon/internal/testtool"
@@ -47,7 +48,7 @@ func (w *world) awaitAllEnds(limit time.Duration) {
 	w.until("the end of all jobs", limit, func() bool { return w.cluster.current() == nil })
 }
 
-func (w *world) awaitWaiting(name job.ID, state job.State, why string) (s leader.Status) {
+func (w *world) awaitWaiting(name job.ID, state job.State, why string) (s api.Status) {
 	w.t.Helper()
 	w.until(fmt.Sprintf("%s is %s: %s", name, state, why), time.Minute, func() bool {
 		s, _ = w.cluster.status(name)

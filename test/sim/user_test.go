@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"carillon/checkpoint"
+	"carillon/cluster/api"
 	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
 	"carillon/cluster/node"
@@ -25,7 +26,7 @@ var (
 
 // update changes a job's scheduling, unless it has ended.
 func (w *world) update(name job.ID, u ledger.Update) {
-	_ = w.cluster.ask(func(l *leader.Leader) error { return l.Update(admin, leader.UpdateRequest{Job: name, Update: u}) })
+	_ = w.cluster.ask(func(l *leader.Leader) error { return l.Update(admin, api.UpdateRequest{Job: name, Update: u}) })
 }
 
 func (g *coordinators) submit(info wire.JobInfo) error {
@@ -53,7 +54,7 @@ func (w *world) cancel(name job.ID) {
 	w.note("cancel %s", name)
 	w.judge.excuse(name, cancelled)
 	_ = w.cluster.ask(func(l *leader.Leader) error {
-		return l.Stop(admin, leader.StopRequest{Job: name, Reason: cancelled})
+		return l.Stop(admin, api.StopRequest{Job: name, Reason: cancelled})
 	}) // it may be gone
 }
 

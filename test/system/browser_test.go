@@ -18,7 +18,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 	"carillon/internal/testtool"
 	"carillon/model/export"
 )
@@ -106,7 +106,7 @@ func TestADayInTheBrowser(t *testing.T) {
 	c.machine("m1", "go:2")
 	url, _ := startServer(t, serverConfig{Dir: t.TempDir(), Base: base(t), Hub: c.hubs[0]})
 	b.startJob(url, "long", "{max_steps: 100000, lanes: 2, micro_batch_size: 1, eval_steps: 100, watch: none}")
-	s := c.until("two nodes train", func(s leader.Status) bool { return len(s.Roster.Members) == 2 && s.Step > 20 })
+	s := c.until("two nodes train", func(s api.Status) bool { return len(s.Roster.Members) == 2 && s.Step > 20 })
 	b.sees("#curve", "tokens per second")
 	killed := time.Now()
 	killNode(t, s, "m1:1")

@@ -8,7 +8,7 @@ import (
 	"testing/fstest"
 
 	"carillon/cluster/agent"
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 	"carillon/internal/diskcache"
 	"carillon/internal/testtool"
 )
@@ -30,14 +30,14 @@ func TestAMachineTrimsItsCache(t *testing.T) {
 	}
 	c.machine("m1", "go", func(cfg *agent.Config) { cfg.Dir, cfg.CacheSize = dir, 0 })
 	done := c.submit("one", spec(t, "max_nodes=1", "max_steps=100000"))
-	c.until("the job trains", func(s leader.Status) bool { return s.Step > 0 })
+	c.until("the job trains", func(s api.Status) bool { return s.Step > 0 })
 	if slices.Contains(cached(), old) {
 		t.Error("the old shard is still there")
 	}
 	if err := (diskcache.Cache{Dir: filepath.Dir(old)}).Trim(diskcache.Limit{}); err != nil || len(cached()) == 0 {
 		t.Errorf("another process has removed what the node uses: %v", err)
 	}
-	if err := c.user.Stop(t.Context(), leader.StopRequest{Job: c.own("one"), Reason: "enough"}); err != nil {
+	if err := c.user.Stop(t.Context(), api.StopRequest{Job: c.own("one"), Reason: "enough"}); err != nil {
 		t.Fatal(err)
 	}
 	testtool.Receive(t, done)

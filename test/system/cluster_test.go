@@ -17,9 +17,9 @@ import (
 	"carillon"
 	"carillon/checkpoint"
 	"carillon/cluster/agent"
+	"carillon/cluster/api"
 	"carillon/cluster/client"
 	"carillon/cluster/coordinator"
-	"carillon/cluster/leader"
 	"carillon/cluster/spot"
 	"carillon/internal/testtool"
 	"carillon/internal/version"
@@ -74,7 +74,7 @@ func startClusterWith(t *testing.T, dedicated bool) *cluster {
 	return c
 }
 
-func (c *cluster) status() (s leader.Status) {
+func (c *cluster) status() (s api.Status) {
 	c.t.Helper()
 	s, err := c.user.Status(c.t.Context(), "")
 	if err != nil {
@@ -87,7 +87,7 @@ func (c *cluster) status() (s leader.Status) {
 func (c *cluster) own(name job.ID) job.ID { return name.OwnedBy(c.user.User()) }
 
 // until waits until ok accepts the status, and returns it.
-func (c *cluster) until(what string, ok func(leader.Status) bool) (s leader.Status) {
+func (c *cluster) until(what string, ok func(api.Status) bool) (s api.Status) {
 	c.t.Helper()
 	testtool.Until(c.t, what, func() bool { s = c.status(); return ok(s) })
 	return s
@@ -170,9 +170,9 @@ func (c *cluster) submit(id job.ID, s job.Spec, options ...func(*trial)) <-chan 
 func resume(r *trial) { r.Resume = true }
 
 // killNode kills the process of a node that trains.
-func killNode(t *testing.T, s leader.Status, name string) leader.NodeStatus {
+func killNode(t *testing.T, s api.Status, name string) api.NodeStatus {
 	t.Helper()
-	victim := s.Nodes[slices.IndexFunc(s.Nodes, func(m leader.NodeStatus) bool { return m.Name == name && m.Rank >= 0 })]
+	victim := s.Nodes[slices.IndexFunc(s.Nodes, func(m api.NodeStatus) bool { return m.Name == name && m.Rank >= 0 })]
 	kill(t, victim.PID)
 	return victim
 }
@@ -188,12 +188,12 @@ func TestClusterRunsJobAfterJob(t *testing.T) {
 	c := startCluster(t)
 	c.machine("m1", "go:3")
 	first := c.submit("one", spec(t, threeNodes...))
-	s := c.until("three nodes train", func(s leader.Status) bool { return len(s.Roster.Members) == 3 && s.Step > 1 })
+	s := c.until("three nodes train", func(s api.Status) bool { return len(s.Roster.Members) == 3 && s.Step > 1 })
 	second := c.submit("two", spec(t, threeNodes...))
 	victim := killNode(t, s, "m1:1")
 	want.check(t, testtool.Receive(t, first))
 	want.check(t, testtool.Receive(t, second))
-	if !slices.ContainsFunc(c.status().Nodes, func(m leader.NodeStatus) bool { return m.Name == victim.Name && m.ID != victim.ID }) {
+	if !slices.ContainsFunc(c.status().Nodes, func(m api.NodeStatus) bool { return m.Name == victim.Name && m.ID != victim.ID }) {
 		t.Error("the killed node did not come back with a new id")
 	}
 	if all, err := c.user.Machines(t.Context()); err != nil || len(all) != 1 || all[0].Program != version.Program() {
@@ -210,7 +210,7 @@ func TestMachinesBehindTheHub(t *testing.T) {
 	c.machine("away", "go:2", func(cfg *agent.Config) { cfg.ViaHub = true })
 	c.machine("m1", "go")
 	got := c.submit("one", spec(t, threeNodes...))
-	s := c.until("three nodes train", func(s leader.Status) bool { return len(s.Roster.Members) == 3 && s.Step > 1 })
+	s := c.until("three nodes train", func(s api.Status) bool { return len(s.Roster.Members) == 3 && s.Step > 1 })
 	for _, m := range s.Roster.Members {
 		if strings.HasPrefix(m.Addr, "hub://") != strings.HasPrefix(m.Name, "away") {
 			t.Errorf("%s has the address %s", m.Name, m.Addr)
@@ -232,10 +232,10 @@ func TestJobGoesBackFromADamagedCheckpoint(t *testing.T) {
 	c := startCluster(t)
 	c.machine("m1", "go")
 	got := c.submit("one", spec(t, oneNode...))
-	s := c.until("two checkpoints", func(s leader.Status) bool { return s.SavedStep >= 10 })
+	s := c.until("two checkpoints", func(s api.Status) bool { return s.SavedStep >= 10 })
 	next := c.submit("next", spec(t, oneNode...))
 	killNode(t, s, "m1")
-	c.until("the job has gone back", func(s leader.Status) bool {
+	c.until("the job has gone back", func(s api.Status) bool {
 		c.damageNewest("one")
 		return strings.Contains(strings.Join(s.Errors, " "), "STEPS ARE LOST")
 	})
@@ -251,8 +251,8 @@ func TestCancelledJobResumesFromAnOlderCheckpoint(t *testing.T) {
 	c := startCluster(t)
 	c.machine("m1", "go")
 	got := c.submit("one", spec(t, oneNode...))
-	c.until("two checkpoints", func(s leader.Status) bool { return s.SavedStep >= 10 })
-	if err := c.user.Stop(t.Context(), leader.StopRequest{Job: c.own("one"), Reason: "a test"}); err != nil {
+	c.until("two checkpoints", func(s api.Status) bool { return s.SavedStep >= 10 })
+	if err := c.user.Stop(t.Context(), api.StopRequest{Job: c.own("one"), Reason: "a test"}); err != nil {
 		t.Fatal(err)
 	}
 	if res := testtool.Receive(t, got); res.State != job.Stopped || res.Steps >= longSteps {
@@ -331,15 +331,15 @@ func TestJobContinuesAfterMachinesLeave(t *testing.T) {
 	c := startCluster(t)
 	machines := []*machine{c.machine("m1", "go:2"), c.machine("m2", "go")}
 	got := c.submit("one", spec(t, slices.Concat(threeNodes, longer)...))
-	c.until("three nodes train", func(s leader.Status) bool { return len(s.Roster.Members) == 3 && s.Step > 0 })
+	c.until("three nodes train", func(s api.Status) bool { return len(s.Roster.Members) == 3 && s.Step > 0 })
 	machines[0].leave <- "a test"
 	testtool.Receive(t, machines[0].done)
-	s := c.until("one node is left", func(s leader.Status) bool { return len(s.Roster.Members) == 1 })
+	s := c.until("one node is left", func(s api.Status) bool { return len(s.Roster.Members) == 1 })
 	if err := c.user.Drain(t.Context(), "m2"); err != nil {
 		t.Fatal(err)
 	}
 	testtool.Receive(t, machines[1].done)
-	s = c.until("nobody is left", func(s leader.Status) bool { return s.State == job.Queued })
+	s = c.until("nobody is left", func(s api.Status) bool { return s.State == job.Queued })
 	if s.SavedStep == 0 || s.SavedStep >= steps {
 		t.Errorf("the saved step is %d after all have left, want one between 0 and the last", s.SavedStep)
 	}

@@ -10,7 +10,7 @@ import (
 
 	"carillon"
 
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/objstore/dir"
@@ -123,7 +123,7 @@ func TestErrorsCrossTheCluster(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
 	c := startCluster(t)
-	if _, err := c.user.Status(t.Context(), "none"); !errors.Is(err, leader.ErrNoJob) {
+	if _, err := c.user.Status(t.Context(), "none"); !errors.Is(err, api.ErrNoJob) {
 		t.Errorf("the status of no job: %v, want ErrNoJob", err)
 	}
 	c.machine("m1", "go")

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 	"carillon/cluster/wire"
 	"carillon/internal/testtool"
 	"carillon/model/backend"
@@ -30,10 +30,10 @@ func TestLeavingAtAnyMoment(t *testing.T) {
 		c := startCluster(t)
 		c.machine("stays", "go:2")
 		got := c.submit("one", spec(t, set...))
-		c.until("it trains", func(s leader.Status) bool { return s.Step > 0 })
+		c.until("it trains", func(s api.Status) bool { return s.Step > 0 })
 		m := c.machine("leaves", "go:2")
 		seen := map[string]bool{} // different states of the machine's nodes
-		s := c.until("the moment to leave", func(s leader.Status) bool {
+		s := c.until("the moment to leave", func(s api.Status) bool {
 			for _, m := range s.Nodes {
 				if strings.HasPrefix(m.Name, "leaves") {
 					seen[fmt.Sprint(m.Name, " ", m.State, " rank ", m.Rank, " step ", m.Step)] = true
@@ -76,8 +76,8 @@ func TestLeavingBeforeItTrains(t *testing.T) {
 			}
 			cmd, waitFor := trainer(t, c.hubs[0])
 			if state == "" {
-				c.until("the node is listed", func(s leader.Status) bool {
-					return slices.ContainsFunc(s.Nodes, func(m leader.NodeStatus) bool { return m.Name == "n1" })
+				c.until("the node is listed", func(s api.Status) bool {
+					return slices.ContainsFunc(s.Nodes, func(m api.NodeStatus) bool { return m.Name == "n1" })
 				})
 			} else {
 				waitFor(state)

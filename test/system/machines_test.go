@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/model/backend"
@@ -75,8 +75,8 @@ func TestAMachineIsOneNode(t *testing.T) {
 	c.machine("m2", "standin:1")
 	s.Nodes = 2
 	got := c.submit("one", s)
-	c.until("four of five lanes are on the machine with three devices", func(s leader.Status) bool {
-		return slices.ContainsFunc(s.Nodes, func(n leader.NodeStatus) bool { return n.Name == "m1" && len(n.Lanes) == 4 })
+	c.until("four of five lanes are on the machine with three devices", func(s api.Status) bool {
+		return slices.ContainsFunc(s.Nodes, func(n api.NodeStatus) bool { return n.Name == "m1" && len(n.Lanes) == 4 })
 	})
 	want.check(t, testtool.Receive(t, got))
 }

@@ -8,7 +8,7 @@ import (
 
 	"carillon"
 	"carillon/checkpoint/inputs"
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/objstore/dir"
@@ -50,7 +50,7 @@ func TestPruneFollowsAClustersJob(t *testing.T) {
 		}
 	}
 	c.machine("m1", "go")
-	c.until("the job has ended", func(s leader.Status) bool { return s.State == job.Finished })
+	c.until("the job has ended", func(s api.Status) bool { return s.State == job.Finished })
 	onlyTheModelGoes("after the job")
 	testtool.Receive(t, c.submit("bells", s, resume))
 	onlyTheModelGoes("after a submitter has waited")

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"carillon"
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 	"carillon/internal/testtool"
 	"carillon/model/backend"
 	"carillon/study/compare"
@@ -43,8 +43,8 @@ func TestSweepInACluster(t *testing.T) {
 	}
 }
 
-func (c *cluster) openJobs() []leader.JobSummary {
-	return slices.DeleteFunc(must(c.user.Jobs(c.t.Context())), func(j leader.JobSummary) bool { return j.State.HasEnded() })
+func (c *cluster) openJobs() []api.JobSummary {
+	return slices.DeleteFunc(must(c.user.Jobs(c.t.Context())), func(j api.JobSummary) bool { return j.State.HasEnded() })
 }
 
 // withWholeQueue calls train. In a cluster, it starts two machines only when that has submitted so many jobs.
@@ -118,7 +118,7 @@ func TestASweepThatEndsEarlyLeavesNoJob(t *testing.T) {
 		if isInterrupted {
 			interrupt()
 		} else {
-			must(0, c.user.Stop(ctx, leader.StopRequest{Job: c.openJobs()[0].ID}))
+			must(0, c.user.Stop(ctx, api.StopRequest{Job: c.openJobs()[0].ID}))
 		}
 		if err := testtool.Receive(t, ended); err == nil || len(c.openJobs()) > 0 {
 			t.Errorf("the sweep has ended with %v, and left %+v", err, c.openJobs())

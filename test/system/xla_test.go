@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/cluster/leader"
+	"carillon/cluster/api"
 	"carillon/internal/testtool"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
@@ -30,7 +30,7 @@ func TestSameBitsOnXLA(t *testing.T) {
 	c.machine("m1", "cpu:4")
 	got := c.submit("one", spec(t, set...)) // long enough to inspect the processes
 	var files []string
-	s := c.until("four nodes map one file of weights", func(s leader.Status) bool {
+	s := c.until("four nodes map one file of weights", func(s api.Status) bool {
 		files = files[:0]
 		for _, m := range s.Nodes {
 			if m.Rank >= 0 {

@@ -1,0 +1,29 @@
+// Package api defines the requests that users send to a cluster, and the answers. Package client sends them, and the coordinators
+// answer them. All payloads are JSON.
+package api
+
+// The queries of users. The leader answers them, and every coordinator the last two.
+const (
+	VerbStatus   = "status"   // a job's id as JSON, or nothing for the oldest open job -> Status
+	VerbJobs     = "jobs"     // -> []JobSummary
+	VerbMachines = "machines" // MachinesRequest -> []Machine
+	VerbCluster  = "cluster"  // -> ClusterStatus
+	VerbAudit    = "audit"    // -> []ledger.Action
+	VerbMetrics  = "metrics"  // MetricsRequest -> lines that this coordinator wrote as leader
+	VerbLostLogs = "lost"     // a job's id as JSON -> []LostLog
+)
+
+// The orders of users, with their payloads as JSON. The leader answers them, and each can be repeated.
+const (
+	VerbSubmit  = "submit"  // wire.JobInfo
+	VerbStop    = "stop"    // StopRequest
+	VerbUpdate  = "update"  // UpdateRequest
+	VerbForget  = "forget"  // the id of a job that has ended
+	VerbRestore = "restore" // the id of a job that the sender is about to roll back in the store
+	VerbDrain   = "drain"   // a machine's name
+	VerbRemove  = "remove"  // a coordinator's id (ClusterStatus.CoordinatorID)
+	VerbRevoke  = "revoke"  // role/name
+)
+
+// TokenPrefix and a token's ID are the name under which VerbRevoke knows it.
+const TokenPrefix = "token/"

@@ -1,0 +1,41 @@
+package api
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"carillon/cluster/ledger"
+	"carillon/job"
+)
+
+// ClusterStatus describes the cluster, apart from its jobs.
+type ClusterStatus struct {
+	Store        string         `json:"store"` // address of the object store
+	Leader       string         `json:"leader"`
+	Coordinators []ledger.Peer  `json:"coordinators"`
+	Nonvoters    []ledger.Peer  `json:"learners,omitempty"` // the coordinators that do not vote yet
+	Refused      uint64         `json:"refused"`            // connections and messages that the leader refused
+	Revoked      []string       `json:"revoked"`
+	Tokens       map[string]int `json:"tokens"` // number of uses, by token id
+
+	Details map[string]Details `json:"details"` // by coordinator id; one that the leader has not heard from is missing
+}
+
+// CoordinatorID returns the id of the coordinator with this name or id.
+func (s ClusterStatus) CoordinatorID(want string) (string, error) {
+	var ids []string
+	for _, p := range s.Coordinators {
+		if p.ID == want || job.NodeID(p.ID).Name() == want {
+			return p.ID, nil
+		}
+		ids = append(ids, p.ID)
+	}
+	return "", fmt.Errorf("there is no coordinator %s; available: %s", want, strings.Join(ids, ", "))
+}
+
+// Details are the part of a coordinator's report that is only for users.
+type Details struct {
+	Program string    `json:"program"`                      // the version of its program
+	Expires time.Time `json:"certificate_expires,omitzero"` // zero: it has no certificate
+}

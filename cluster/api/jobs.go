@@ -1,0 +1,50 @@
+package api
+
+import (
+	"time"
+
+	"carillon/cluster/ledger"
+	"carillon/internal/errcode"
+	"carillon/job"
+)
+
+// ErrNoJob is in the chain of the error of a request about a job that is not listed.
+var ErrNoJob = errcode.New(errcode.NoJob, "there is no job")
+
+// JobSummary is a job in the list of jobs.
+type JobSummary struct {
+	ID        job.ID    `json:"id"`
+	State     job.State `json:"state"`
+	Submitted time.Time `json:"submitted"`
+	SavedStep uint64    `json:"saved_step"`
+	Steps     uint64    `json:"steps"`
+	Nodes     int       `json:"nodes"`
+	Stopped   string    `json:"stopped,omitempty"` // why it has ended before it was complete
+	Error     string    `json:"error,omitempty"`   // its beginning and end; Status has all of it
+
+	Owner     string  `json:"owner,omitempty"`
+	Priority  int     `json:"priority"`
+	Waiting   string  `json:"waiting,omitempty"` // why it does not run, or that it is about to be held
+	Waited    float64 `json:"waited_seconds"`    // since it last ran, or was submitted; 0 if it runs or has ended
+	RunTime   float64 `json:"run_seconds"`
+	TimeLimit float64 `json:"time_limit_seconds,omitempty"`
+}
+
+// StopRequest asks to end a job.
+type StopRequest struct {
+	Job     job.ID `json:"job"` // "": the oldest open job
+	Reason  string `json:"reason"`
+	Discard bool   `json:"discard,omitempty"` // end it at once, without the steps since its last checkpoint
+}
+
+// MetricsRequest asks for the lines of a job's metrics after a step.
+type MetricsRequest struct {
+	Job   job.ID `json:"job"`
+	After uint64 `json:"after"`
+}
+
+// UpdateRequest changes the scheduling of a job.
+type UpdateRequest struct {
+	Job job.ID `json:"job"`
+	ledger.Update
+}

@@ -1,0 +1,75 @@
+package api
+
+import (
+	"carillon/cluster/ledger"
+	"carillon/job"
+	"carillon/train"
+	"carillon/train/roster"
+)
+
+// Status describes a job to its users.
+type Status struct {
+	Version      int                   `json:"version"`
+	Job          job.ID                `json:"job"`
+	Owner        string                `json:"owner,omitempty"`
+	Identity     string                `json:"identity,omitempty"`  // the job's identity, in hex
+	State        job.State             `json:"state,omitempty"`     // "": no job was submitted
+	Step         uint64                `json:"step"`                // the highest that a node has finished
+	Steps        uint64                `json:"steps"`               // the job's number of steps
+	Record       *train.Record         `json:"record,omitempty"`    // the newest
+	Evaluated    *train.Record         `json:"evaluated,omitempty"` // the newest with an evaluation
+	RecordedStep uint64                `json:"recorded_step"`       // metrics.jsonl ends with this step
+	Roster       roster.Roster         `json:"roster"`
+	Waiting      string                `json:"waiting,omitempty"` // why there is no new roster
+	Ending       bool                  `json:"ending,omitempty"`  // it will end without further steps
+	Advice       string                `json:"advice,omitempty"`
+	Slowest      string                `json:"slowest,omitempty"`    // the member that sets the pace, of several: see NodeStatus.Compute
+	Rosters      []ledger.RosterChange `json:"rosters"`              // the last rosters, oldest first
+	Nodes        []NodeStatus          `json:"nodes"`                // members of the roster first, by rank
+	MoreNodes    int                   `json:"more_nodes,omitempty"` // how many nodes do not fit into the list
+	Leader       Leader                `json:"leader"`
+	SavedStep    uint64                `json:"saved_step"` // step of the checkpoint that HEAD names
+	Generation   uint64                `json:"generation"`
+	Mixed        bool                  `json:"mixed,omitempty"` // backends with different bits have trained: the result is not reproducible
+	Fired        []job.Drill           `json:"fired"`           // drills that killed a coordinator or put a node into a roster
+	Errors       []string              `json:"errors"`
+	RunTime      float64               `json:"run_seconds"`
+	OutOfTime    bool                  `json:"out_of_time,omitempty"` // its time limit has passed
+	// the one of Errors that says why steps are missing in the metrics file
+	MetricsError string      `json:"metrics_error,omitempty"`
+	End          *ledger.End `json:"end,omitempty"`
+}
+
+// NodeStatus is a node in a Status.
+type NodeStatus struct {
+	ID       job.NodeID       `json:"id"`
+	Name     string           `json:"name"`
+	Host     string           `json:"host"`
+	PID      int              `json:"pid"`
+	State    string           `json:"state"`              // one word
+	Activity string           `json:"activity,omitempty"` // such as "saving step 100: 40 %"
+	Rank     int              `json:"rank"`               // -1: not in the roster
+	Lanes    []int            `json:"lanes"`
+	Roster   job.RosterNumber `json:"roster"` // the one the node is on
+	Step     uint64           `json:"step"`
+	Silent   float64          `json:"silent_seconds"`
+	Compute  float64          `json:"compute_seconds,omitempty"` // measured: for its lanes of a step
+	Error    string           `json:"error,omitempty"`
+
+	KeptOut string `json:"kept_out,omitempty"` // which members it cannot reach, or cannot be reached by
+
+	Devices       int   `json:"devices,omitempty"` // GPUs or TPU chips that work
+	FailedDevices int   `json:"failed_devices,omitempty"`
+	Working       []int `json:"working_devices,omitempty"` // with FailedDevices: the numbers of the others
+
+	XLAFlags string `json:"xla_flags,omitempty"` // see backend.FlagsEnv
+}
+
+// Leader describes the coordinator that answered.
+type Leader struct {
+	ID    string  `json:"id"`
+	PID   int     `json:"pid"`
+	NATS  string  `json:"nats"`
+	Term  uint64  `json:"term"`
+	Since float64 `json:"since_seconds"`
+}
