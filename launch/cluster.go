@@ -31,7 +31,8 @@ type Cluster struct {
 	NoWait bool
 	// KeepRunning lets the job continue if the context ends. Train then returns ErrStillRunning.
 	KeepRunning bool
-	// Attach makes Train wait for the result of the job that an earlier call with NoWait has submitted.
+	// Attach makes Train wait for the result of the job that an earlier call with NoWait has submitted. A plan of Resume
+	// attaches to its job without this, if the job is open.
 	Attach bool
 	// UniqueName makes the recipe's name the job's id. Otherwise that is NAME@OWNER.
 	UniqueName bool
@@ -73,7 +74,7 @@ func (c Cluster) train(ctx context.Context, t *training) error {
 	if err := w.saveMetrics(context.WithoutCancel(ctx), collected); err != nil {
 		return err
 	}
-	if c.Attach {
+	if t.attached {
 		t.began, t.run.FirstStep = time.Now().Add(-time.Duration(w.status.RunTime*float64(time.Second))), 0
 	}
 	return w.export(ctx)
@@ -95,7 +96,7 @@ func (c Cluster) submit(ctx context.Context, t *training) error {
 	case errors.Is(err, api.ErrNoJob):
 	case err != nil:
 		return err
-	case c.Attach:
+	case c.Attach, t.plan.Resume && !c.NoWait && !s.State.HasEnded():
 		return t.attach(ctx, s)
 	case !s.State.HasEnded():
 		return job.BadInput(fmt.Errorf("job %s %w (%s): choose another name, or cancel that job", s.Job, ErrJobExists, s.State))
@@ -177,6 +178,7 @@ func (t *training) attach(ctx context.Context, s api.Status) error {
 		return job.BadInput(fmt.Errorf("the recipe, the base model or the data of job %s has changed since it was submitted", s.Job))
 	}
 	t.inCluster, t.resumedStep = true, s.SavedStep
+	t.attached = true
 	t.holder = inputs.Holder{Store: t.store, Job: s.Job}
 	return t.holder.Adopt(ctx)
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"time"
 
 	"carillon/cluster/client"
 	"carillon/cluster/ssh"
@@ -64,11 +65,14 @@ func (h Hosts) train(ctx context.Context, t *training) error {
 		return err
 	}
 	defer c.Close()
-	return trainWhileAlive(ctx, t, cluster, c)
+	return trainWhileAlive(ctx, t, cluster, c, len(cfg.Hosts))
 }
 
+// joinTimeout is how long a job waits for all hosts, before it begins with some.
+const joinTimeout = 30 * time.Second
+
 // trainWhileAlive trains until the job has ended, or the coordinators have lost their majority.
-func trainWhileAlive(ctx context.Context, t *training, cluster *ssh.Cluster, c *client.Client) error {
+func trainWhileAlive(ctx context.Context, t *training, cluster *ssh.Cluster, c *client.Client, hosts int) error {
 	alive, lose := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer lose(nil)
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -79,6 +83,11 @@ func trainWhileAlive(ctx context.Context, t *training, cluster *ssh.Cluster, c *
 			cancel(context.Cause(alive))
 		}
 	}()
+
+	joining, stopWaiting := context.WithTimeout(ctx, joinTimeout)
+	defer stopWaiting()
+	c.AwaitMachines(joining, hosts) // The job's device kind must not depend on which host is first.
+
 	err := Cluster{Client: c, UniqueName: true, lost: func() error { return context.Cause(alive) }}.train(ctx, t)
 	if err != nil {
 		return cmp.Or(context.Cause(alive), err)

@@ -113,6 +113,7 @@ type training struct {
 	begun bool // the directory has this run's record
 	lock  *flock.Flock
 
+	attached    bool   // it waits for a job that an earlier process has submitted
 	resumedStep uint64 // of the checkpoint that it continues from
 
 	watched []*eval.Data  // one for each of spec.Watched

@@ -19,7 +19,7 @@ import (
 var loraWithDropout = loraOf(job.LoRA{R: 4, LoraAlpha: 8, LoraDropout: 0.1, TargetModules: []string{"all-linear"}})
 
 // These hashes hold on every x86-64 processor with AVX2 and FMA, and on arm64; make processors checks them on emulated ones.
-// If you must change them, raise identityFormat in package job.
+// If you must change them, raise IdentityFormat in package job.
 var committedHashes = []struct {
 	model  string
 	method nn.Method

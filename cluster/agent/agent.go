@@ -9,7 +9,7 @@
 //
 // # Failure
 //
-// A child that dies is restarted as a new node, after a growing delay. The heartbeats
+// A child that dies or freezes is restarted as a new node, after a growing delay. The heartbeats
 // say how often that has happened, and why. The children end with the agent, even if that is
 // killed. Without coordinators the agent waits.
 //
@@ -234,15 +234,14 @@ func (a *Agent) deviceNames() (names []string) {
 }
 
 // sendHeartbeat implements SupervisorConfig.SendHeartbeat, and applies certificate revocations.
-func (a *Agent) sendHeartbeat(ctx context.Context, hb wire.NodeHeartbeat) (wire.NodeReply, error) {
+func (a *Agent) sendHeartbeat(ctx context.Context, hb wire.MachineHeartbeat) (wire.MachineReply, error) {
 	hb.Host, _ = os.Hostname()
-	hb.PID = os.Getpid()
 	hb.Log = a.out.lastLines(hb.Submission == "")
 	hb.Program = version.Program()
 	if a.hasExternalCert() {
 		hb.Expires = a.identity.Expires()
 	}
-	reply, err := a.control.SendHeartbeat(ctx, hb)
+	reply, err := a.control.SendMachineHeartbeat(ctx, hb)
 	if err != nil {
 		a.warnNoAnswer(err)
 		return reply, err

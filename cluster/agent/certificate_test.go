@@ -99,8 +99,8 @@ func TestMachineReportsTheExpiryOfAnExternalCertificate(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer hub.Close()
-	hub.HandleHeartbeat(func(hb wire.NodeHeartbeat) wire.NodeReply {
-		return wire.NodeReply{Leader: true, Drain: pki.ExpiresSoon(hb.Expires, time.Now())}
+	hub.HandleMachineHeartbeat(func(hb wire.MachineHeartbeat) wire.MachineReply {
+		return wire.MachineReply{Leader: true, Drain: pki.ExpiresSoon(hb.Expires, time.Now())}
 	})
 	files := pki.FilesIn(pkitest.New(t).Issue(t, "node/m1")) // for a day
 	a := &Agent{log: quiet, out: &lineWriter{}}
@@ -112,9 +112,9 @@ func TestMachineReportsTheExpiryOfAnExternalCertificate(t *testing.T) {
 	}
 	defer a.control.Close()
 	for _, a.cfg.TLS = range []pki.Files{{}, files} {
-		var reply wire.NodeReply
+		var reply wire.MachineReply
 		testtool.Until(t, "a reply", func() bool {
-			reply, err = a.sendHeartbeat(t.Context(), wire.NodeHeartbeat{ID: "m1-1"})
+			reply, err = a.sendHeartbeat(t.Context(), wire.MachineHeartbeat{ID: "m1-1"})
 			return err == nil
 		})
 		if reply.Drain != a.hasExternalCert() {

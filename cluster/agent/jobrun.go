@@ -21,6 +21,7 @@ type jobRun struct {
 	deadline *time.Timer   // calls kill; nil: the nodes have no time limit. Used only by Run
 	done     chan struct{} // closed when all nodes have ended
 	failures failures
+	liveness liveness
 	hadError atomic.Bool // a node has ended with an error; unlike failures, this includes the restart after a hang
 	forgiven int         // failures.count when the leader last found no fault; used only by Run
 }
@@ -84,7 +85,7 @@ const (
 func (s *Supervisor) superviseNode(ctx context.Context, run *jobRun, start NodeStart) {
 	for delay := minRestartDelay; start.Leave.Err() == nil; delay = min(2*delay, maxRestartDelay) {
 		began := time.Now()
-		err := s.cfg.RunNode(ctx, start)
+		err := s.runNode(ctx, run, start)
 		start.Attempt++
 		if err != nil && !errors.Is(err, context.Canceled) {
 			run.hadError.Store(true)
@@ -104,6 +105,19 @@ func (s *Supervisor) superviseNode(ctx context.Context, run *jobRun, start NodeS
 		case <-start.Leave.Done():
 		}
 	}
+}
+
+// runNode runs a node once, and kills it if it freezes.
+func (s *Supervisor) runNode(ctx context.Context, run *jobRun, start NodeStart) error {
+	ctx, kill := context.WithCancelCause(ctx)
+	defer kill(nil)
+
+	start.Started = func() { run.liveness.watch(start.Name, kill) }
+	err := s.cfg.RunNode(ctx, start)
+	if errors.Is(context.Cause(ctx), errFrozen) {
+		return errFrozen
+	}
+	return err
 }
 
 // nodeName returns the machine's name, with the device's number if there are several.

@@ -7,41 +7,33 @@ import (
 	"sync"
 	"time"
 
+	"carillon/cluster/schedule"
 	"carillon/cluster/wire"
 	"carillon/internal/errcode"
 	"carillon/internal/hostmemory"
 	"carillon/model/backend"
 )
 
-// Offer is what a machine has to train with.
-type Offer struct {
-	Kind    string // backend.Choice.DeviceKind
-	Devices int    // GPUs or TPU chips
-	Cores   int    // that XLA computes on, if it has no such devices
-
-	Memory, DeviceMemory int64 // in bytes; 0: not known
-}
-
 // openDevices implements SupervisorConfig.OpenDevices. It downloads the backend's plugin, if that is missing.
-func (a *Agent) openDevices(ctx context.Context) (Offer, error) {
+func (a *Agent) openDevices(ctx context.Context) (schedule.Offer, error) {
 	c, err := backend.Choose(ctx, a.backendOptions(a.cfg.Devices[0]))
 	switch kind := a.cfg.Devices[0].Backend; {
 	case err != nil && (kind == backend.CUDA || kind == backend.TPU):
-		return Offer{}, fmt.Errorf("%w; check its driver, or set the devices to cpu", err)
+		return schedule.Offer{}, fmt.Errorf("%w; check its driver, or set the devices to cpu", err)
 	case errors.Is(err, backend.ErrNoXLA):
-		return Offer{}, fmt.Errorf("%w; or set the devices to go, which is 20 times slower and gives other bits", err)
+		return schedule.Offer{}, fmt.Errorf("%w; or set the devices to go, which is 20 times slower and gives other bits", err)
 	case err != nil:
-		return Offer{}, err
+		return schedule.Offer{}, err
 	case backend.IsDevice(c.Kind):
-		return Offer{Kind: c.DeviceKind(), Devices: len(c.Devices), Memory: hostmemory.Total(), DeviceMemory: c.Memory}, nil
+		return schedule.Offer{Kind: c.DeviceKind(), Accelerators: len(c.Devices), Memory: hostmemory.Total(), DeviceMemory: c.Memory}, nil
 	}
-	return Offer{Kind: c.DeviceKind(), Cores: max(1, c.Threads*len(a.cfg.Devices)), Memory: hostmemory.Total()}, nil
+	return schedule.Offer{Kind: c.DeviceKind(), Cores: max(1, c.Threads*len(a.cfg.Devices)), Memory: hostmemory.Total()}, nil
 }
 
 // opening is a machine's attempts to open its devices. It takes no job until one has succeeded.
 type opening struct {
-	mu       sync.Mutex // guards the fields below
-	offer    Offer      // zero: not open yet
+	mu       sync.Mutex     // guards the fields below
+	offer    schedule.Offer // zero: not open yet
 	failures int
 	err      error
 }
@@ -66,7 +58,7 @@ func (s *Supervisor) open(ctx context.Context) {
 	}
 }
 
-func (o *opening) set(offer Offer, err error) {
+func (o *opening) set(offer schedule.Offer, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.offer, o.err = offer, err
@@ -74,12 +66,12 @@ func (o *opening) set(offer Offer, err error) {
 }
 
 // report fills in the offer, or why there is none.
-func (o *opening) report(hb *wire.NodeHeartbeat) {
+func (o *opening) report(hb *wire.MachineHeartbeat) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	hb.Kind, hb.DeviceCount, hb.Cores = o.offer.Kind, uint8(o.offer.Devices), o.offer.Cores
-	hb.Memory, hb.DeviceMemory = o.offer.Memory, o.offer.DeviceMemory
-	if hb.Kind == "" {
+	hb.Offer = o.offer
+	hb.Offer.Nodes = len(hb.Devices)
+	if hb.Offer.Kind == "" {
 		hb.State, hb.FailedStarts = "opening", o.failures
 		hb.ErrorCode, hb.Error = errcode.Split(o.err)
 	}

@@ -3,6 +3,7 @@ package agent
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -11,16 +12,28 @@ import (
 
 	"carillon/cluster/node"
 	"carillon/cluster/wire"
+	"carillon/internal/errcode"
 	"carillon/internal/subprocess"
+	"carillon/job"
 	"carillon/model/backend"
 )
 
 // runNode implements SupervisorConfig.RunNode with a child process.
 func (a *Agent) runNode(ctx context.Context, s NodeStart) error {
-	p, err := a.startNode(s)
+	spec, err := s.Job.DecodeSpec()
 	if err != nil {
 		return err
 	}
+
+	p, err := a.startNode(s, spec)
+	if errors.Is(err, backend.ErrFlashAttention) { // The device works for other jobs.
+		return err
+	}
+	if err != nil {
+		return errcode.Wrap(errcode.MachineFault, err)
+	}
+	s.Started()
+
 	defer context.AfterFunc(s.Leave, func() { p.Signal(syscall.SIGTERM) })()
 	defer context.AfterFunc(ctx, func() { _ = p.Kill() })()
 	<-p.Done()
@@ -28,7 +41,9 @@ func (a *Agent) runNode(ctx context.Context, s NodeStart) error {
 	case p.ExitStatus() == node.RestartStatus:
 		return fmt.Errorf("%w (%w)", node.ErrRestart, p.ExitError())
 	case p.Killed():
-		return fmt.Errorf("its node was killed (%v); the usual cause is running out of memory", p.Err())
+		return errcode.New(errcode.Crashed, fmt.Sprintf("its node was killed (%v); the usual cause is running out of memory", p.Err()))
+	case errors.Is(p.ExitError(), p.Err()): // It has printed no error of its own.
+		return errcode.Wrap(errcode.Crashed, p.Err())
 	case p.Err() != nil:
 		return p.ExitError()
 	}
@@ -36,11 +51,7 @@ func (a *Agent) runNode(ctx context.Context, s NodeStart) error {
 }
 
 // startNode chooses a device's backend, and starts its node.
-func (a *Agent) startNode(s NodeStart) (*subprocess.Process, error) {
-	spec, err := s.Job.DecodeSpec()
-	if err != nil {
-		return nil, err
-	}
+func (a *Agent) startNode(s NodeStart, spec job.Spec) (*subprocess.Process, error) {
 	d := a.cfg.Devices[s.Device]
 	opts := a.backendOptions(d)
 	opts.Threads = cmp.Or(spec.CPUThreads, opts.Threads)

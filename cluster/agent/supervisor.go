@@ -3,12 +3,14 @@ package agent
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"carillon/cluster/schedule"
 	"carillon/cluster/wire"
 	"carillon/internal/errcode"
 	"carillon/job"
@@ -18,10 +20,10 @@ import (
 type SupervisorConfig struct {
 	ID      job.NodeID // the machine's
 	Devices []string   // their names
-	// SendHeartbeat is (*wire.Control).SendHeartbeat.
-	SendHeartbeat func(context.Context, wire.NodeHeartbeat) (wire.NodeReply, error)
+	// SendHeartbeat is (*wire.Control).SendMachineHeartbeat.
+	SendHeartbeat func(context.Context, wire.MachineHeartbeat) (wire.MachineReply, error)
 	// OpenDevices tests the devices, and returns what they are.
-	OpenDevices func(context.Context) (Offer, error)
+	OpenDevices func(context.Context) (schedule.Offer, error)
 	// MaxFailing is how long the machine stays while its devices do not open, or the leader finds it at fault.
 	// 0: no limit.
 	MaxFailing time.Duration
@@ -40,6 +42,7 @@ type NodeStart struct {
 	Device  int             // index in SupervisorConfig.Devices
 	Attempt int             // number of earlier starts for this job and device
 	Leave   context.Context // ends when the node must be told to leave
+	Started func()          // RunNode calls it when the process has started, and should send heartbeats
 }
 
 // Supervisor runs a machine's nodes for one job after another. It knows neither processes nor
@@ -53,12 +56,13 @@ type Supervisor struct {
 	opening opening
 
 	// Only Run uses the fields below.
-	run          *jobRun   // nil between jobs
-	refusal      string    // from the leader's last reply
-	failingSince time.Time // zero: it is not failing
-	failure      error     // why it leaves, after MaxFailing
-	health       healthCheck
-	openers      sync.WaitGroup // the goroutines that call OpenDevices
+	run           *jobRun   // nil between jobs
+	refusal       string    // from the leader's last reply
+	failingSince  time.Time // zero: it is not failing
+	failure       error     // why it leaves, after MaxFailing
+	nameConflicts int       // consecutive replies that another machine has this name
+	health        healthCheck
+	openers       sync.WaitGroup // the goroutines that call OpenDevices
 }
 
 // NewSupervisor returns a Supervisor without a job.
@@ -110,13 +114,13 @@ func (s *Supervisor) Run(ctx context.Context) error {
 		left := s.run == nil && s.leaving.Err() != nil
 		hb := s.newHeartbeat()
 		reply, ok := s.sendHeartbeat(ctx, hb)
-		if ok && hb.Kind != "" && !s.health.isRunning() {
+		if ok && hb.Offer.Kind != "" && !s.health.isRunning() {
 			s.follow(ctx, reply)
 		}
 		if left {
 			return s.failure
 		}
-		s.noteFailing(hb, s.failsAgain(reply) || reply.Refused != "" || hb.Kind == "" && hb.Error != "")
+		s.noteFailing(hb, s.failsAgain(reply) || reply.Refused != "" || hb.Offer.Kind == "" && hb.Error != "")
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -130,7 +134,7 @@ func (s *Supervisor) Run(ctx context.Context) error {
 
 // failsAgain reports whether the leader finds the machine at fault, and its nodes have kept failing since. After one crash, the
 // next node may only need long to prepare.
-func (s *Supervisor) failsAgain(reply wire.NodeReply) bool {
+func (s *Supervisor) failsAgain(reply wire.MachineReply) bool {
 	if s.run == nil {
 		return false
 	}
@@ -142,7 +146,7 @@ func (s *Supervisor) failsAgain(reply wire.NodeReply) bool {
 }
 
 // noteFailing lets a machine leave that has been failing for MaxFailing: it is paid for, and only another one can help.
-func (s *Supervisor) noteFailing(hb wire.NodeHeartbeat, isFailing bool) {
+func (s *Supervisor) noteFailing(hb wire.MachineHeartbeat, isFailing bool) {
 	switch {
 	case !isFailing || s.cfg.MaxFailing == 0:
 		s.failingSince = time.Time{}
@@ -159,10 +163,9 @@ func (s *Supervisor) giveUp(why error) {
 	s.Leave(s.failure.Error())
 }
 
-func (s *Supervisor) newHeartbeat() wire.NodeHeartbeat {
-	hb := wire.NodeHeartbeat{
+func (s *Supervisor) newHeartbeat() wire.MachineHeartbeat {
+	hb := wire.MachineHeartbeat{
 		ID:      s.cfg.ID,
-		Name:    s.cfg.ID.Name(),
 		Devices: s.cfg.Devices,
 		State:   "idle",
 		AtRisk:  s.atRisk.Load(),
@@ -173,6 +176,7 @@ func (s *Supervisor) newHeartbeat() wire.NodeHeartbeat {
 		hb.State, hb.Submission = "working", s.run.job.Submission
 		count, last := s.run.failures.report()
 		hb.FailedStarts = count
+		hb.Failures = uint(s.run.failures.count())
 		hb.ErrorCode, hb.Error = errcode.Split(last)
 	}
 	if hb.Leaving {
@@ -182,7 +186,7 @@ func (s *Supervisor) newHeartbeat() wire.NodeHeartbeat {
 }
 
 // sendHeartbeat returns the leader's reply, if there is one.
-func (s *Supervisor) sendHeartbeat(ctx context.Context, hb wire.NodeHeartbeat) (wire.NodeReply, bool) {
+func (s *Supervisor) sendHeartbeat(ctx context.Context, hb wire.MachineHeartbeat) (wire.MachineReply, bool) {
 	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
 	reply, err := s.cfg.SendHeartbeat(ctx, hb)
@@ -191,6 +195,7 @@ func (s *Supervisor) sendHeartbeat(ctx context.Context, hb wire.NodeHeartbeat) (
 	}
 	if err == nil {
 		s.noteRefusal(reply.Refused)
+		s.noteNameConflict(reply)
 	}
 	return reply, err == nil
 }
@@ -203,8 +208,27 @@ func (s *Supervisor) noteRefusal(why string) {
 	s.refusal = why
 }
 
+// ErrNameTaken is in the chain of Run's error if another machine of the cluster has this one's name.
+var ErrNameTaken = errors.New("this machine cannot join")
+
+// nameTimeout is how long a machine waits for its name. After a restart, the leader must first notice that the old process is gone.
+const nameTimeout = 5 * time.Second
+
+func (s *Supervisor) noteNameConflict(reply wire.MachineReply) {
+	if !reply.NameTaken {
+		s.nameConflicts = 0
+		return
+	}
+
+	s.nameConflicts++
+	if s.nameConflicts > int(nameTimeout/heartbeatInterval) {
+		s.failure = fmt.Errorf("%w: %s", ErrNameTaken, reply.Refused)
+		s.Leave(reply.Refused)
+	}
+}
+
 // follow starts the assigned job, after the nodes of the previous one have left.
-func (s *Supervisor) follow(ctx context.Context, reply wire.NodeReply) {
+func (s *Supervisor) follow(ctx context.Context, reply wire.MachineReply) {
 	switch current := reply.Job; {
 	case s.run == nil:
 		if current != nil && s.leaving.Err() == nil {
@@ -216,5 +240,6 @@ func (s *Supervisor) follow(ctx context.Context, reply wire.NodeReply) {
 	default:
 		s.run.limit(!reply.HandOver && s.run.deadline != nil)
 		s.run.failures.noteStep(reply.Step)
+		s.run.liveness.observe(reply.Alive)
 	}
 }

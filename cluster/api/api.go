@@ -18,9 +18,12 @@ const (
 	VerbSubmit  = "submit"  // wire.JobInfo
 	VerbStop    = "stop"    // StopRequest
 	VerbUpdate  = "update"  // UpdateRequest
+	VerbRetry   = "retry"   // the id of a job that has failed or was stopped
 	VerbForget  = "forget"  // the id of a job that has ended
 	VerbRestore = "restore" // the id of a job that the sender is about to roll back in the store
 	VerbDrain   = "drain"   // a machine's name
+	VerbClear   = "clear"   // a machine's name
+	VerbLimit   = "limit"   // ledger.LimitsUpdate
 	VerbRemove  = "remove"  // a coordinator's id (ClusterStatus.CoordinatorID)
 	VerbRevoke  = "revoke"  // role/name
 )

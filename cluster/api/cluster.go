@@ -18,6 +18,7 @@ type ClusterStatus struct {
 	Refused      uint64         `json:"refused"`            // connections and messages that the leader refused
 	Revoked      []string       `json:"revoked"`
 	Tokens       map[string]int `json:"tokens"` // number of uses, by token id
+	Limits       ledger.Limits  `json:"limits"`
 
 	Details map[string]Details `json:"details"` // by coordinator id; one that the leader has not heard from is missing
 }

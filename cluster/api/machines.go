@@ -14,8 +14,9 @@ type Machine struct {
 	Kind    string       `json:"kind"` // of its devices, for a recipe's device_kind; "": not open yet
 	Devices []string     `json:"devices"`
 	Silent  float64      `json:"silent_seconds"`
-	Error   string       `json:"error,omitempty"` // why it cannot run its job
-	Nodes   []NodeStatus `json:"nodes"`           // its job's nodes on this machine
+	Error   string       `json:"error,omitempty"`  // why it cannot run its job
+	Health  string       `json:"health,omitempty"` // its quarantine, or its repeated failures in any jobs
+	Nodes   []NodeStatus `json:"nodes"`            // its job's nodes on this machine
 
 	Job     job.ID       `json:"job,omitempty"`
 	History []Assignment `json:"history"` // its last jobs under this leader, oldest first
@@ -26,11 +27,11 @@ type Machine struct {
 
 // States of machines, besides those that they report themselves.
 const (
-	StateLeft     = "left"
-	StateLost     = "lost"
-	StateDraining = "draining"
-	StateRefused  = "refused" // it runs another version
-	StateFailing  = "failing" // Error says why
+	StateLeft        = "left"
+	StateLost        = "lost"
+	StateDraining    = "draining"
+	StateQuarantined = "quarantined" // all its devices are; Health says why
+	StateFailing     = "failing"     // Error says why
 )
 
 // MachinesRequest asks for the machines whose names come after one.

@@ -262,6 +262,42 @@ func (c *Client) Update(ctx context.Context, id job.ID, u ledger.Update) error {
 	return c.order(ctx, answerTimeout, api.VerbUpdate, api.UpdateRequest{Job: id, Update: u})
 }
 
+// Retry returns a job that has failed or was stopped to the queue.
+func (c *Client) Retry(ctx context.Context, id job.ID) error {
+	s, err := c.Status(ctx, id)
+	if err != nil {
+		return err
+	}
+	if s.End == nil {
+		return fmt.Errorf("job %s is %s; only a failed or stopped job can be retried", id, s.State)
+	}
+	return c.order(ctx, answerTimeout, api.VerbRetry, id)
+}
+
+// SetLimits changes the limits of users.
+func (c *Client) SetLimits(ctx context.Context, u ledger.LimitsUpdate) error {
+	return c.order(ctx, answerTimeout, api.VerbLimit, u)
+}
+
+// StopOwned stops all open jobs of an owner, and returns their ids.
+func (c *Client) StopOwned(ctx context.Context, owner string, discard bool) (stopped []job.ID, err error) {
+	all, err := c.Jobs(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, j := range slices.Backward(all) { // so that no queued one starts
+		if j.Owner != owner || j.State.HasEnded() {
+			continue
+		}
+		if err := c.Stop(ctx, api.StopRequest{Job: j.ID, Discard: discard}); err != nil {
+			return stopped, err
+		}
+		stopped = append(stopped, j.ID)
+	}
+	return stopped, nil
+}
+
 // AnnounceRestore returns an error unless the user may roll a job back, and records that they do.
 func (c *Client) AnnounceRestore(ctx context.Context, id job.ID) error {
 	return c.order(ctx, answerTimeout, api.VerbRestore, id)

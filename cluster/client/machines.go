@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"carillon/cluster/api"
-	"carillon/cluster/leader"
 )
 
 // Machines lists the machines, by name.
@@ -21,6 +20,25 @@ func (c *Client) Machines(ctx context.Context) ([]api.Machine, error) {
 	}
 }
 
+// Clear ends a machine's quarantine, and forgets its failures.
+func (c *Client) Clear(ctx context.Context, name string) error {
+	return c.order(ctx, answerTimeout, api.VerbClear, name)
+}
+
+// AwaitMachines waits until n machines have opened their devices, or have failed to, or until ctx ends.
+func (c *Client) AwaitMachines(ctx context.Context, n int) {
+	isOpening := func(m api.Machine) bool { return m.Kind == "" && m.Error == "" }
+	for tick := time.Tick(200 * time.Millisecond); ctx.Err() == nil; <-tick {
+		all, _ := c.Machines(ctx) // There may be no leader yet.
+		if len(slices.DeleteFunc(all, isOpening)) >= n {
+			return
+		}
+	}
+}
+
+// listTimeout is how long a new leader may take to hear from all machines.
+const listTimeout = 4 * time.Second
+
 // Drain tells a machine to leave, and returns when it has. Saving a large state takes minutes, so it has no time limit.
 func (c *Client) Drain(ctx context.Context, name string) error {
 	if err := c.order(ctx, answerTimeout, api.VerbDrain, name); err != nil {
@@ -34,7 +52,7 @@ func (c *Client) Drain(ctx context.Context, name string) error {
 			return err
 		case slices.ContainsFunc(listed, isPresent):
 			lastListed = time.Now()
-		case len(listed) > 0 || time.Since(lastListed) > 2*leader.DefaultHeartbeatTimeout: // a new leader's list is empty at first
+		case len(listed) > 0 || time.Since(lastListed) > listTimeout: // a new leader's list is empty at first
 			return nil
 		}
 		_ = c.order(ctx, answerTimeout, api.VerbDrain, name) // again, for a new leader; an error may mean that it has just left

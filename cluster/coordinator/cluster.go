@@ -25,8 +25,6 @@ import (
 // keeps its id: the name and some random characters. A coordinator that lost its directory
 // is therefore a new voter, which replaces the old one of that name.
 type ClusterConfig struct {
-	Dedicated bool // see leader.Config
-
 	Name      string
 	Listen    string   // host:port of the hub; raft listens on the next port
 	Advertise string   // host at which the others reach this one
@@ -64,6 +62,7 @@ const (
 // peerInfo is what a coordinator tells others about itself.
 type peerInfo struct {
 	ledger.Peer
+	Protocol  string   `json:"protocol"`
 	HasLedger bool     `json:"formed"`
 	Voters    []string `json:"voters,omitempty"`
 }
@@ -84,11 +83,27 @@ func (c *Coordinator) ledgerConfig(ctx context.Context) (ledger.Config, error) {
 		}
 		return lc, nil
 	}
+
+	var recovered *ledger.State
+	if isRecovering(c.cfg.Dir) {
+		var err error
+		if recovered, err = c.beginRecovery(ctx); err != nil {
+			return ledger.Config{}, err
+		}
+	}
+
 	lc, err := c.ownLedgerConfig()
-	if err != nil || ledger.HasState(lc.Dir) {
+	if err != nil {
 		return lc, err
 	}
-	lc.Peers, err = c.waitForPeers(ctx, ledger.Peer{ID: lc.ID, Addr: lc.Addr})
+
+	switch {
+	case recovered != nil:
+		lc.Recovered = recovered
+		lc.Peers = []ledger.Peer{c.self}
+	case !ledger.HasState(lc.Dir):
+		lc.Peers, err = c.waitForPeers(ctx)
+	}
 	return lc, err
 }
 
@@ -107,9 +122,9 @@ func (c *Coordinator) ownLedgerConfig() (lc ledger.Config, err error) {
 		return lc, err
 	}
 	c.self = ledger.Peer{ID: lc.ID, Addr: lc.Addr}
-	hasLedger := ledger.HasState(lc.Dir)
+	hadLedger := hasLedger(c.cfg.Dir)
 	c.hub.HandleFrom(wire.Voters, verbPeerInfo, func([]byte) ([]byte, error) {
-		info := peerInfo{Peer: c.self, HasLedger: hasLedger}
+		info := peerInfo{Peer: c.self, Protocol: c.cfg.protocol, HasLedger: hadLedger}
 		if l := c.openedLedger.Load(); l != nil {
 			info.HasLedger = true
 			for _, v := range l.Voters() {
@@ -121,12 +136,15 @@ func (c *Coordinator) ownLedgerConfig() (lc ledger.Config, err error) {
 	return lc, nil
 }
 
+// idFile has the coordinator's id, in its directory.
+const idFile = "id"
+
 func ledgerDir(dir string) string { return filepath.Join(dir, "ledger") }
 
 // loadOrCreateID returns the id in the coordinator's directory, and creates it if it is
 // missing.
 func loadOrCreateID(dir, name string) (string, error) {
-	path := filepath.Join(dir, "id")
+	path := filepath.Join(dir, idFile)
 	text, err := os.ReadFile(path)
 	id := cmp.Or(strings.TrimSpace(string(text)), ledger.VoterID(ledgerDir(dir))) // a power failure can empty a new file
 	switch {
@@ -151,34 +169,66 @@ func loadOrCreateID(dir, name string) (string, error) {
 
 // waitForPeers waits until all coordinators are there, and returns them as the first
 // voters. If they have a ledger already, it returns none: they add this one as a voter.
-func (c *Coordinator) waitForPeers(ctx context.Context, me ledger.Peer) ([]ledger.Peer, error) {
+func (c *Coordinator) waitForPeers(ctx context.Context) ([]ledger.Peer, error) {
 	others, err := c.dialCoordinators(c.cfg.Cluster.Join...)
 	if err != nil {
 		return nil, err
 	}
 	defer others.Close()
-	for logged := ""; ; {
-		found, existing := c.discoverPeers(ctx, others)
-		if existing != nil && slices.Contains(existing.Voters, me.ID) {
-			return nil, nil // it was added before, but died before it knew
+
+	for logged := ""; !isRecovering(c.cfg.Dir); {
+		peers := c.discoverPeers(ctx, others)
+		if err := c.checkProtocol(peers); err != nil {
+			return nil, err
 		}
-		if existing != nil {
-			if _, err := c.requestPeer(ctx, others, verbAddNonvoter, me); err == nil {
-				return nil, nil
-			}
-		} else if len(found) == len(c.cfg.Cluster.Join) {
-			return found, nil
+
+		voters, err := c.tryToJoin(ctx, others, peers)
+		if err == nil {
+			return voters, nil
 		}
-		if now := fmt.Sprintf("%d of %d coordinators found", len(found), len(c.cfg.Cluster.Join)); now != logged {
-			c.log.Info(now)
-			logged = now
+		if err.Error() != logged {
+			logged = err.Error()
+			c.log.Warn("waiting", "why", logged)
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		case <-time.After(discoverInterval):
 		}
 	}
+	return nil, errRecovering
+}
+
+// tryToJoin is one attempt of waitForPeers. The error says what it waits for.
+func (c *Coordinator) tryToJoin(ctx context.Context, others *wire.Control, peers []peerInfo) ([]ledger.Peer, error) {
+	var voters []ledger.Peer
+	var withLedger []string
+	for _, p := range peers {
+		if p.Protocol != c.cfg.protocol {
+			return nil, fmt.Errorf("coordinator %s has the formats %q, and this one has %q", p.ID, p.Protocol, c.cfg.protocol)
+		}
+		if slices.Contains(p.Voters, c.self.ID) { // It was added before, but died before it knew.
+			return nil, nil
+		}
+
+		voters = append(voters, p.Peer)
+		if p.HasLedger {
+			withLedger = append(withLedger, job.NodeID(p.ID).Name())
+		}
+	}
+
+	switch {
+	case len(withLedger) > 0:
+		if _, err := c.requestPeer(ctx, others, verbAddNonvoter, c.self); err != nil {
+			return nil, fmt.Errorf("no leader admits this coordinator; if a majority has lost its directories, "+
+				"run carillon coordinators recover on the machine of %s", strings.Join(withLedger, " or "))
+		}
+		return nil, nil
+	case len(voters) != len(c.cfg.Cluster.Join):
+		return nil, fmt.Errorf("%d of %d coordinators found", len(voters), len(c.cfg.Cluster.Join))
+	}
+	return voters, c.checkNoBackup(ctx)
 }
 
 func (c *Coordinator) dialCoordinators(hubs ...string) (*wire.Control, error) {
@@ -196,24 +246,21 @@ func (c *Coordinator) closeRevoked(others *wire.Control) {
 	}
 }
 
-// discoverPeers returns the coordinators that answer, sorted by id, and one that has a
-// ledger, or nil.
-func (c *Coordinator) discoverPeers(ctx context.Context, others *wire.Control) (found []ledger.Peer, existing *peerInfo) {
+// discoverPeers returns the coordinators that answer, sorted by id.
+func (c *Coordinator) discoverPeers(ctx context.Context, others *wire.Control) (found []peerInfo) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
+
 	answers, _ := others.RequestAll(ctx, wire.Voters, verbPeerInfo, nil)
 	for _, a := range answers {
 		var info peerInfo
-		if json.Unmarshal(a, &info) != nil || slices.Contains(found, info.Peer) {
-			continue
-		}
-		found = append(found, info.Peer)
-		if info.HasLedger {
-			existing = &info
+		if json.Unmarshal(a, &info) == nil {
+			found = append(found, info)
 		}
 	}
-	slices.SortFunc(found, func(a, b ledger.Peer) int { return strings.Compare(a.ID, b.ID) })
-	return found, existing
+
+	slices.SortFunc(found, func(a, b peerInfo) int { return strings.Compare(a.ID, b.ID) })
+	return slices.CompactFunc(found, func(a, b peerInfo) bool { return a.Peer == b.Peer })
 }
 
 func (c *Coordinator) requestPeer(ctx context.Context, others *wire.Control, verb string, me ledger.Peer) ([]byte, error) {
@@ -227,7 +274,7 @@ func (c *Coordinator) requestPeer(ctx context.Context, others *wire.Control, ver
 }
 
 // ensureVoter keeps this coordinator a voter, under its present address, until ctx ends.
-// It returns an error if this coordinator was removed from the cluster.
+// It returns an error if this coordinator was removed from the cluster, has another protocol, or must restart.
 func (c *Coordinator) ensureVoter(ctx context.Context) error {
 	others, err := c.dialCoordinators(c.cfg.Cluster.Join...)
 	if err != nil {
@@ -243,13 +290,25 @@ func (c *Coordinator) ensureVoter(ctx context.Context) error {
 		case <-tick.C:
 		}
 		c.closeRevoked(others)
-		if slices.Contains(c.ledger.Voters(), c.self) && c.ledger.Leader() != "" {
+		if isRecovering(c.cfg.Dir) {
+			return errRecovering
+		}
+		if c.votes() {
 			continue
+		}
+
+		if err := c.checkProtocol(c.discoverPeers(ctx, others)); err != nil {
+			return err
 		}
 		if answer, err := c.requestPeer(ctx, others, verbAddVoter, c.self); err == nil && string(answer) == removedAnswer {
 			return fmt.Errorf("coordinator %s was removed from the cluster; to join again, start it with an empty directory", c.self.ID)
 		}
 	}
+}
+
+// votes reports whether this coordinator is a voter, and knows the leader.
+func (c *Coordinator) votes() bool {
+	return slices.Contains(c.ledger.Voters(), c.self) && c.ledger.Leader() != ""
 }
 
 // removedAnswer is the answer to a coordinator that was removed.

@@ -19,6 +19,7 @@ import (
 	"carillon/cluster/ledger"
 	"carillon/cluster/pki"
 	"carillon/cluster/pki/pkitest"
+	"carillon/cluster/schedule"
 	"carillon/cluster/wire"
 	"carillon/internal/testtool"
 	"carillon/job"
@@ -177,21 +178,32 @@ func (c *testCluster) sendHeartbeat(ctl *wire.Control, b wire.NodeHeartbeat) wir
 	return a
 }
 
+// sendMachineHeartbeat repeats a heartbeat until the leader accepts it.
+func (c *testCluster) sendMachineHeartbeat(ctl *wire.Control, hb wire.MachineHeartbeat) (reply wire.MachineReply) {
+	c.t.Helper()
+	testtool.Until(c.t, "the leader's reply", func() bool {
+		var err error
+		reply, err = ctl.SendMachineHeartbeat(c.t.Context(), hb)
+		return err == nil && !reply.NameTaken
+	})
+	return reply
+}
+
 func TestJobsQueueForMachines(t *testing.T) {
 	t.Parallel()
 	c := newChangedCluster(t, noHeartbeatTimeout, pkitest.New(t), "c1")
 	m := c.control("m1-1")
-	idle := wire.NodeHeartbeat{ID: "m1-1", Name: "m1", Host: "h", Devices: []string{"cpu:0"}, State: "idle", Kind: "cpu amd64"}
-	if a := c.sendHeartbeat(m, idle); a.Job != nil {
+	idle := wire.MachineHeartbeat{ID: "m1-1", Host: "h", State: "idle", Offer: schedule.Offer{Kind: "cpu amd64"}}
+	if a := c.sendMachineHeartbeat(m, idle); a.Job != nil {
 		t.Errorf("got job %+v before one was submitted", a.Job)
 	}
 	spec := testSpec(t, nil)
 	for _, id := range []job.ID{"a", "b", "d"} {
 		c.submit(wire.JobInfo{ID: id, Spec: spec, Steps: 30})
 	}
-	testtool.Until(t, "job a's turn", func() bool { a := c.sendHeartbeat(m, idle); return a.Job != nil && a.Job.ID == "a" })
+	testtool.Until(t, "job a's turn", func() bool { a := c.sendMachineHeartbeat(m, idle); return a.Job != nil && a.Job.ID == "a" })
 	testtool.Until(t, "the reason why b waits", func() bool {
-		c.sendHeartbeat(m, idle)
+		c.sendMachineHeartbeat(m, idle)
 		var s api.Status
 		return c.request(api.VerbStatus, `"b"`, &s) == nil && s.Job == "b" && strings.Contains(s.Waiting, "older jobs")
 	})
@@ -200,7 +212,7 @@ func TestJobsQueueForMachines(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	testtool.Until(t, "job b's turn", func() bool { a := c.sendHeartbeat(m, idle); return a.Job != nil && a.Job.ID == "b" })
+	testtool.Until(t, "job b's turn", func() bool { a := c.sendMachineHeartbeat(m, idle); return a.Job != nil && a.Job.ID == "b" })
 	if a := c.sendHeartbeat(c.control("m1-2"), wire.NodeHeartbeat{ID: "m1-2", Job: "a"}); !a.Over {
 		t.Errorf("a node of a job that has ended got %+v, want that it ends", a)
 	}
@@ -221,7 +233,7 @@ func TestJobsQueueForMachines(t *testing.T) {
 func TestEndedJobIsForgotten(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, nil, "c1")
-	c.submit(wire.JobInfo{ID: "a", Spec: testSpec(t, nil), Identity: "old"})
+	c.submit(wire.JobInfo{ID: "a", Spec: testSpec(t, nil), Identity: "01"})
 	if err := c.request(api.VerbForget, "a", nil); err == nil || !strings.Contains(err.Error(), "has not ended") {
 		t.Errorf("forget a job that is waiting: %v", err)
 	}
@@ -248,7 +260,7 @@ func TestEndedJobIsForgotten(t *testing.T) {
 	if err := c.request(api.VerbStatus, nil, &s); err != nil || s.Job != "b" {
 		t.Errorf("the last job is %s, %v; want b", s.Job, err)
 	}
-	c.submit(wire.JobInfo{ID: "a", Spec: testSpec(t, nil), Identity: "new"})
+	c.submit(wire.JobInfo{ID: "a", Spec: testSpec(t, nil), Identity: "02"})
 	s = api.Status{}
 	if err := c.request(api.VerbStatus, "\"a\"", &s); err != nil || s.End != nil {
 		t.Errorf("status of the new job: %+v, %v", s.End, err)
@@ -259,18 +271,18 @@ func TestMachinesAreListedAndDrained(t *testing.T) {
 	t.Parallel()
 	c := newChangedCluster(t, noHeartbeatTimeout, pkitest.New(t), "c1")
 	m := c.control("m1-1")
-	idle := wire.NodeHeartbeat{ID: "m1-1", Name: "m1", Host: "h", Devices: []string{"cpu:0"}, State: "idle"}
-	c.sendHeartbeat(m, idle)
+	idle := wire.MachineHeartbeat{ID: "m1-1", Host: "h", State: "idle"}
+	c.sendMachineHeartbeat(m, idle)
 	if err := c.request(api.VerbDrain, "m2", nil); err == nil || !strings.Contains(err.Error(), "available: m1") {
 		t.Errorf("drain a machine that does not exist: %v", err)
 	}
-	if a := c.sendHeartbeat(m, idle); a.Drain {
+	if a := c.sendMachineHeartbeat(m, idle); a.Drain {
 		t.Error("the machine must leave before it is drained")
 	}
 	if err := c.request(api.VerbDrain, "m1", nil); err != nil {
 		t.Fatal(err)
 	}
-	if a := c.sendHeartbeat(m, idle); !a.Drain {
+	if a := c.sendMachineHeartbeat(m, idle); !a.Drain {
 		t.Error("the machine is not told to leave")
 	}
 	state := func() string {
@@ -284,7 +296,7 @@ func TestMachinesAreListedAndDrained(t *testing.T) {
 		t.Errorf("the machine's state is %s", s)
 	}
 	idle.Leaving = true
-	c.sendHeartbeat(m, idle)
+	c.sendMachineHeartbeat(m, idle)
 	m.Close()
 	testtool.Until(t, "the machine has left", func() bool { return state() == api.StateLeft })
 }
@@ -325,7 +337,7 @@ func TestTokensThroughCoordinators(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := c.dial("m1-1", id.ClientTLS(pki.Coordinator))
-	c.sendHeartbeat(m, wire.NodeHeartbeat{ID: "m1-1", Name: "m1"})
+	c.sendMachineHeartbeat(m, wire.MachineHeartbeat{ID: "m1-1"})
 	request, _ := pki.CreateCertificateRequest(folders[0])
 	if _, err := m.Renew(testtool.Context(t), "m1", request); err != nil {
 		t.Errorf("renew: %v", err)
@@ -338,7 +350,7 @@ func TestTokensThroughCoordinators(t *testing.T) {
 		t.Fatal(err)
 	}
 	testtool.Until(t, "m1 is cut off", func() bool {
-		_, err := m.SendHeartbeat(t.Context(), wire.NodeHeartbeat{ID: "m1-1", Name: "m1"})
+		_, err := m.SendMachineHeartbeat(t.Context(), wire.MachineHeartbeat{ID: "m1-1"})
 		return strings.Count(fmt.Sprint(err), "not connected") == len(c.hubs)
 	})
 }
@@ -366,11 +378,11 @@ func TestARestartRefusesNobody(t *testing.T) {
 func TestADrainedMachineMayComeBack(t *testing.T) {
 	t.Parallel()
 	c := newChangedCluster(t, noHeartbeatTimeout, nil, "c1")
-	c.sendHeartbeat(c.control("m1-1"), wire.NodeHeartbeat{ID: "m1-1", Name: "m1"})
+	c.sendMachineHeartbeat(c.control("m1-1"), wire.MachineHeartbeat{ID: "m1-1"})
 	if err := c.request(api.VerbDrain, "m1", nil); err != nil {
 		t.Fatal(err)
 	}
-	if a := c.sendHeartbeat(c.control("m1-2"), wire.NodeHeartbeat{ID: "m1-2", Name: "m1"}); a.Drain {
+	if a := c.sendMachineHeartbeat(c.control("m1-2"), wire.MachineHeartbeat{ID: "m1-2"}); a.Drain {
 		t.Error("the restarted machine is told to leave")
 	}
 }
@@ -379,8 +391,11 @@ func TestInvalidSubmissions(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, nil, "c1")
 	for want, info := range map[string]wire.JobInfo{
-		"lowercase letters": {ID: "../../x"},
-		"base model":        {ID: "a", DataHash: "d", Store: "/etc"},
+		"lowercase letters":      {ID: "../../x"},
+		"takes no drills":        {ID: "a", Drills: []job.Drill{{Kind: job.DrillKill, Target: job.DrillCoordinator, Step: 1}}},
+		"hexadecimal":            {ID: "a", Model: "../../etc"},
+		"expected -1000 to 1000": {ID: "a", Scheduling: job.Scheduling{Priority: 1 << 62}},
+		"base model":             {ID: "a", DataHash: "d", Store: "/etc"},
 	} {
 		if err := c.request(api.VerbSubmit, info, nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, want %q", info, err, want)
@@ -442,17 +457,17 @@ func TestAMachineAtRiskHasTheJobSaved(t *testing.T) {
 		t.Error("rank 0 must save before any machine is at risk")
 	}
 	submission := c.leader().coordinator().ledger.State().Jobs["a"].Submission
-	c.sendHeartbeat(other, wire.NodeHeartbeat{ID: "m1-1", Submission: submission, AtRisk: true})
+	c.sendMachineHeartbeat(other, wire.MachineHeartbeat{ID: "m1-1", Submission: submission, AtRisk: true})
 	if a := c.sendHeartbeat(n, ready); a.SaveFrom > 0 {
 		t.Error("rank 0 must save although no member's machine is at risk")
 	}
-	c.sendHeartbeat(m, wire.NodeHeartbeat{ID: "n1-2", Submission: submission, AtRisk: true})
+	c.sendMachineHeartbeat(m, wire.MachineHeartbeat{ID: "n1-2", Submission: submission, AtRisk: true})
 	if a := c.sendHeartbeat(n, ready); a.SaveFrom != 1 {
 		t.Error("rank 0 is not told to save")
 	}
 	ready.Step = 5
 	c.sendHeartbeat(n, ready)
-	c.sendHeartbeat(m, wire.NodeHeartbeat{ID: "n1-2", Submission: submission, AtRisk: true})
+	c.sendMachineHeartbeat(m, wire.MachineHeartbeat{ID: "n1-2", Submission: submission, AtRisk: true})
 	if a := c.sendHeartbeat(n, ready); a.SaveFrom != 1 {
 		t.Error("rank 0 must save twice for one risk")
 	}

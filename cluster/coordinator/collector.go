@@ -76,7 +76,9 @@ var (
 	noJobs = map[job.State]int{
 		job.Queued: 0, job.Held: 0, job.Waiting: 0, job.Running: 0, job.Stopping: 0, job.Finished: 0, job.Failed: 0,
 	}
-	noMachines = map[string]int{"idle": 0, "working": 0, api.StateDraining: 0, api.StateFailing: 0, api.StateLost: 0}
+	noMachines = map[string]int{
+		"idle": 0, "working": 0, api.StateDraining: 0, api.StateFailing: 0, api.StateQuarantined: 0, api.StateLost: 0,
+	}
 )
 
 // leaderCollector is a prometheus.Collector of what the leader knows.
@@ -94,10 +96,9 @@ func (leaderCollector) Describe(out chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (l leaderCollector) Collect(out chan<- prometheus.Metric) {
-	first, err1 := l.c.status("")
-	overview, err2 := l.c.leader.Overview()
-	jobs, err3 := l.c.leader.Jobs()
-	if cmp.Or(err1, err2, err3) != nil { // it is not the leader
+	overview, overviewErr := l.c.leader.Overview()
+	jobs, jobsErr := l.c.leader.Jobs()
+	if cmp.Or(overviewErr, jobsErr) != nil { // it is not the leader
 		out <- sample(leadsDesc, 0)
 		return
 	}
@@ -108,7 +109,7 @@ func (l leaderCollector) Collect(out chan<- prometheus.Metric) {
 	for owner, u := range overview.Usage {
 		out <- prometheus.MustNewConstMetric(usageDesc, prometheus.CounterValue, u.Seconds, owner)
 	}
-	errs := first.Errors
+	errs := slices.Concat(overview.Warnings, l.c.warnings())
 	for _, j := range slices.DeleteFunc(jobs, func(j api.JobSummary) bool { return j.State.HasEnded() }) {
 		s, err := l.c.leader.Status(j.ID)
 		errs = append(errs, s.Errors...)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"carillon/cluster/api"
+	"carillon/cluster/schedule"
 	"carillon/cluster/wire"
 	"carillon/internal/testtool"
 	"carillon/job"
@@ -53,14 +54,14 @@ func (c *testCluster) awaitSamples(want map[string]float64, before func()) (got 
 func TestMetricsOfQueueAndMachines(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, nil, "c1")
-	machines := map[*wire.Control]wire.NodeHeartbeat{}
+	machines := map[*wire.Control]wire.MachineHeartbeat{}
 	for name, state := range map[string]string{"m1": "idle", "m2": "idle", "m3": "working"} {
 		id := job.NewNodeID(name)
-		machines[c.control(id)] = wire.NodeHeartbeat{ID: id, Name: name, Devices: []string{"cpu:0"}, State: state, Kind: "cuda A10G"}
+		machines[c.control(id)] = wire.MachineHeartbeat{ID: id, State: state, Offer: schedule.Offer{Kind: "cuda A10G"}}
 	}
 	beat := func() {
 		for ctl, hb := range machines {
-			c.sendHeartbeat(ctl, hb)
+			c.sendMachineHeartbeat(ctl, hb)
 		}
 	}
 	ids := []job.ID{"a", "b", "d"}

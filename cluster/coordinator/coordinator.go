@@ -34,6 +34,8 @@ type Config struct {
 	Identity *pki.Identity // nil: only on loopback, and nothing is encrypted
 	Issuer   *pki.Issuer   // nil: it issues no certificates
 
+	Permanent bool // see leader.Config; a permanent cluster also keeps a backup of its ledger in the store
+
 	Dir              string // the ledger's directory
 	Store            objstore.Store
 	StoreAddr        string        // the store's address, which users ask for
@@ -45,6 +47,7 @@ type Config struct {
 	Log              *slog.Logger
 
 	beforeLedgerWrite func() error // for tests: see ledger.Config
+	protocol          string       // for tests: replaces the variable of this name
 }
 
 // DefaultPatience is longer than healthy disks and busy machines need.
@@ -60,10 +63,10 @@ type Coordinator struct {
 	openedLedger atomic.Pointer[ledger.Ledger] // the same as ledger; safe for handlers that start before Open has set it
 	self         ledger.Peer                   // only with Config.Cluster
 
-	gaveUp    atomic.Pointer[resignation] // nil: it has not, or has led again since
-	otherJobs atomic.Value                // a string: see versionFault
-	reportsMu sync.Mutex                  // guards reports
-	reports   map[string]receivedReport   // the coordinators' reports, by id
+	gaveUp      atomic.Pointer[resignation] // nil: it has not, or has led again since
+	backupError atomic.Pointer[string]      // nil: the last backup was written
+	reportsMu   sync.Mutex                  // guards reports
+	reports     map[string]receivedReport   // the coordinators' reports, by id
 }
 
 // Open starts listening and joins the other voters. With Config.Cluster it waits for
@@ -79,6 +82,7 @@ func Open(ctx context.Context, cfg Config) (*Coordinator, error) {
 	c.log = cfg.Log.With("coordinator", c.cfg.ID)
 	hubConfig.Log = c.log
 	c.cfg.Patience = cmp.Or(cfg.Patience, DefaultPatience)
+	c.cfg.protocol = cmp.Or(cfg.protocol, protocol)
 	if c.cfg.Kill == nil {
 		c.cfg.Kill = killSelf
 	}
@@ -86,29 +90,53 @@ func Open(ctx context.Context, cfg Config) (*Coordinator, error) {
 	if c.hub, err = wire.Serve(hubConfig); err != nil {
 		return nil, err
 	}
-	ledgerConfig, err := c.ledgerConfig(ctx)
-	ledgerConfig.BeforeWrite = cfg.beforeLedgerWrite
-	if err == nil {
-		c.ledger, err = ledger.Open(ledgerConfig)
-	}
-	if err != nil {
+	if err := c.openLedger(ctx); err != nil {
 		c.hub.Close()
 		return nil, err
 	}
 	c.openedLedger.Store(c.ledger)
 	c.leader = c.newLeader()
+	c.applyRevocations()
 	c.registerHandlers()
 	return c, nil
 }
 
+func (c *Coordinator) openLedger(ctx context.Context) error {
+	cfg, err := c.ledgerConfig(ctx)
+	if err != nil {
+		return err
+	}
+	cfg.Protocol = c.cfg.protocol
+	cfg.BeforeWrite = c.cfg.beforeLedgerWrite
+	if c.cfg.Cluster == nil || len(c.cfg.Cluster.Join) == 1 {
+		cfg.ElectionTimeout = ledger.LocalElectionTimeout
+	}
+
+	c.ledger, err = ledger.Open(cfg)
+	if err != nil {
+		return err
+	}
+	if cfg.Recovered != nil {
+		if err := c.endRecovery(); err != nil {
+			return errors.Join(err, c.ledger.Close())
+		}
+	}
+	return nil
+}
+
 func (c *Coordinator) newLeader() *leader.Leader {
+	metricsFile := ""
+	if c.cfg.Cluster == nil {
+		metricsFile = "metrics.jsonl"
+	}
+
 	return leader.New(leader.Config{
 		ID:               c.cfg.ID,
 		Ledger:           c.ledger,
 		Hub:              c.hub,
 		Store:            c.cfg.Store,
-		Cluster:          c.cfg.Cluster != nil,
-		Dedicated:        c.cfg.Cluster != nil && c.cfg.Cluster.Dedicated,
+		Permanent:        c.cfg.Permanent,
+		MetricsFile:      metricsFile,
 		StoreAddr:        c.cfg.StoreAddr,
 		OutputDir:        c.cfg.OutputDir,
 		LeaderAddr:       c.leaderAddr,
@@ -122,6 +150,7 @@ func (c *Coordinator) newLeader() *leader.Leader {
 // registerHandlers starts answering nodes, users and other coordinators.
 func (c *Coordinator) registerHandlers() {
 	c.hub.HandleHeartbeat(c.leader.Heartbeat)
+	c.hub.HandleMachineHeartbeat(c.leader.MachineHeartbeat)
 	c.hub.HandleDisconnect(c.leader.Disconnected)
 	for verb, fn := range c.userHandlers() {
 		c.hub.Handle(verb, fn)
@@ -175,6 +204,9 @@ func (c *Coordinator) Run(ctx context.Context) error {
 			}
 		})
 	}
+	if c.cfg.Permanent {
+		background.Go(func() { c.keepBackup(ctx) })
+	}
 	background.Go(func() { c.supervise(ctx) })
 	for _, hub := range c.hubs() {
 		background.Go(func() { c.exchangeReports(ctx, hub) })
@@ -191,18 +223,16 @@ func (c *Coordinator) Run(ctx context.Context) error {
 	return err
 }
 
-// ledgerInterval is how often a coordinator looks for revocations and new jobs in the ledger.
+// ledgerInterval is how often a coordinator looks for revocations in the ledger.
 const ledgerInterval = 50 * time.Millisecond
 
-// watchLedger applies the ledger's revocations and checks its jobs until ctx ends, or the ledger has an entry
+// watchLedger applies the ledger's revocations until ctx ends, or the ledger has an entry
 // that this program cannot read.
 func (c *Coordinator) watchLedger(ctx context.Context) error {
 	tick := time.NewTicker(ledgerInterval)
 	defer tick.Stop()
-	var jobs jobChecker
 	for ctx.Err() == nil && c.ledger.Err() == nil {
 		c.applyRevocations()
-		c.setVersionFault(jobs.check(c.ledger.State()))
 		select {
 		case <-ctx.Done():
 		case <-tick.C:

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -19,6 +20,8 @@ type Gauges struct {
 	registry *prometheus.Registry
 	calls    *prometheus.HistogramVec
 	bytes    *prometheus.CounterVec
+
+	coordinator atomic.Pointer[Coordinator] // nil while it looks for the others
 }
 
 // NewGauges returns the metrics of the object store. Register adds the coordinator's
@@ -49,6 +52,7 @@ func (g *Gauges) Count(call, outcome string, took time.Duration, bytes int64) {
 
 // Register adds the metrics of a coordinator.
 func (g *Gauges) Register(c *Coordinator) {
+	g.coordinator.Store(c)
 	g.registry.MustRegister(leaderCollector{c})
 	g.registerExpiry(c)
 	counter := func(name, help string, value func() uint64) {
@@ -62,10 +66,12 @@ func (g *Gauges) Register(c *Coordinator) {
 		c.leader.RefusedByNodes)
 }
 
-// Serve answers GET /metrics until ctx ends.
+// Serve answers GET /metrics, /healthz and /readyz until ctx ends.
 func (g *Gauges) Serve(ctx context.Context, l net.Listener) error {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(g.registry, promhttp.HandlerOpts{}))
+	mux.Handle("GET /healthz", probe(g.whyUnhealthy))
+	mux.Handle("GET /readyz", probe(g.whyUnready))
 	srv := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 	stop := context.AfterFunc(ctx, func() { srv.Close() })
 	defer stop()

@@ -111,9 +111,7 @@ func (c *Coordinator) supervise(ctx context.Context) {
 			continue
 		}
 		c.log.Warn("this coordinator is stepping down", "to", to.ID, "why", why)
-		if why != c.versionFault() { // a follower knows when that one ends
-			c.gaveUp.Store(&resignation{now, term, why})
-		}
+		c.gaveUp.Store(&resignation{now, term, why})
 		c.ledger.Resign(to.ID)
 	}
 }
@@ -135,7 +133,7 @@ func (c *Coordinator) ownReport(now time.Time) report {
 		return report{ID: c.voterID(), Fault: fault, Details: c.ownDetails()}
 	}
 	h := c.leader.Health()
-	r := report{ID: c.voterID(), Fault: cmp.Or(h.Fault, c.versionFault()), Heard: h.Heard, Reached: slices.Clone(h.Heard)}
+	r := report{ID: c.voterID(), Fault: h.Fault, Heard: h.Heard, Reached: slices.Clone(h.Heard)}
 	r.Details = c.ownDetails()
 	if g := c.gaveUp.Load(); g != nil && now.Sub(g.at) < resignationMemory && !c.ledger.Elected() {
 		r.Fault = fmt.Sprintf("stepped down at %s: %s", g.at.Format(time.TimeOnly), g.why)

@@ -97,7 +97,7 @@ func newChangedCluster(t *testing.T, change func(*Config), a *pkitest.Authority,
 		folder := filepath.Join(c.dir, name)
 		cfg := Config{
 			Cluster: &ClusterConfig{Name: name, Listen: free[2*i], Advertise: "127.0.0.1", Join: c.hubs},
-			ID:      name, Dir: folder, StoreAddr: "there", OutputDir: filepath.Join(folder, "jobs"),
+			ID:      name, Dir: folder, StoreAddr: "there", OutputDir: filepath.Join(folder, "jobs"), Permanent: true,
 		}
 		if a != nil {
 			certs := a.Issue(t, "coordinator/"+name)
@@ -203,7 +203,8 @@ func (c *testCluster) dial(self job.NodeID, tlsConfig *tls.Config) *wire.Control
 func (c *testCluster) request(verb string, payload, into any) error {
 	c.t.Helper()
 	var b []byte
-	isOrder := slices.Contains([]string{api.VerbSubmit, api.VerbStop, api.VerbUpdate, api.VerbForget, api.VerbDrain, api.VerbRemove, api.VerbRevoke}, verb)
+	orders := []string{api.VerbSubmit, api.VerbStop, api.VerbUpdate, api.VerbForget, api.VerbDrain, api.VerbRemove, api.VerbRevoke}
+	isOrder := slices.Contains(orders, verb)
 	if s, ok := payload.(string); ok && !isOrder {
 		b = []byte(s)
 	} else if payload != nil {

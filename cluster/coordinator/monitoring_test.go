@@ -20,6 +20,7 @@ import (
 
 	"carillon/cluster/api"
 	"carillon/cluster/pki/pkitest"
+	"carillon/cluster/schedule"
 	"carillon/cluster/wire"
 	"carillon/internal/testtool"
 	"carillon/job"
@@ -72,7 +73,7 @@ func TestPrometheusScrapesACoordinator(t *testing.T) {
 	id := job.NewNodeID("n1")
 	machine := c.control(id)
 	beat := func() {
-		c.sendHeartbeat(machine, wire.NodeHeartbeat{ID: id, Devices: []string{"cuda"}, State: "working", Kind: "cuda NVIDIA A10G"})
+		c.sendMachineHeartbeat(machine, wire.MachineHeartbeat{ID: id, State: "working", Offer: schedule.Offer{Kind: "cuda NVIDIA A10G"}})
 	}
 	beat()
 	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, func(s *job.Spec) { s.Lanes, s.Nodes = 2, 1 }), Steps: 20})

@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -86,7 +85,7 @@ func (c *Coordinator) sendReport(ctx context.Context, other *wire.Control) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Patience)
 	defer cancel()
-	answers, _ := other.RequestAll(ctx, wire.Voters, verbReport, data) // it may be down, or older
+	answers, _ := other.RequestAll(ctx, wire.Voters, verbReport, data) // it may be down
 	for _, a := range answers {
 		_ = c.receiveReport(a)
 	}
@@ -94,7 +93,7 @@ func (c *Coordinator) sendReport(ctx context.Context, other *wire.Control) {
 
 // coordinatorFaults lists what is wrong with the coordinators, for the job's status.
 func (c *Coordinator) coordinatorFaults(now time.Time) (out []string) {
-	all := append(c.otherReports(now), report{ID: c.voterID(), Fault: cmp.Or(c.stallReason(now), c.versionFault())})
+	all := append(c.otherReports(now), report{ID: c.voterID(), Fault: c.stallReason(now)})
 	for _, r := range all {
 		if r.Fault != "" {
 			out = append(out, fmt.Sprintf("coordinator %s: %s", job.NodeID(r.ID).Name(), r.Fault))

@@ -19,9 +19,12 @@ func (c *Coordinator) handleOrders() {
 	handleOrder(c, api.VerbSubmit, pki.User, c.submit)
 	handleOrder(c, api.VerbStop, pki.User, c.leader.Stop)
 	handleOrder(c, api.VerbUpdate, pki.User, c.leader.Update)
+	handleOrder(c, api.VerbRetry, pki.User, c.leader.Retry)
 	handleOrder(c, api.VerbForget, pki.User, c.leader.Forget)
 	handleOrder(c, api.VerbRestore, pki.User, func(u leader.User, id job.ID) error { return c.leader.Record(u, id, "restore") })
 	handleOrder(c, api.VerbDrain, pki.Admin, c.leader.Drain)
+	handleOrder(c, api.VerbClear, pki.Admin, c.leader.Clear)
+	handleOrder(c, api.VerbLimit, pki.Admin, c.leader.SetLimits)
 	handleOrder(c, api.VerbRemove, pki.Admin, c.remove)
 	handleOrder(c, api.VerbRevoke, pki.Admin, c.revoke)
 }
@@ -60,12 +63,12 @@ func (c *Coordinator) userHandlers() map[string]handler {
 	}
 }
 
-// decoding returns a handler whose payload is JSON. An empty payload is the zero value.
+// decoding returns a handler that decodes and checks its payload.
 func decoding[T any](answer func(T) ([]byte, error)) handler {
 	return func(payload []byte) ([]byte, error) {
-		var request T
-		if err := json.Unmarshal(payload, &request); err != nil && len(payload) > 0 {
-			return nil, fmt.Errorf("the request is not valid JSON: %w", err)
+		request, err := api.Decode[T](payload)
+		if err != nil {
+			return nil, err
 		}
 		return answer(request)
 	}
@@ -82,9 +85,18 @@ func encode[T any](answer T, err error) ([]byte, error) {
 // status returns a job's status, with what is wrong with the coordinators.
 func (c *Coordinator) status(id job.ID) (api.Status, error) {
 	s, err := c.leader.Status(id)
-	s.Errors = append(s.Errors, c.expiryWarnings(time.Now())...)
-	s.Errors = append(s.Errors, c.coordinatorFaults(time.Now())...)
+	s.Errors = append(s.Errors, c.warnings()...)
 	return s, err
+}
+
+// warnings lists what is wrong with the coordinators.
+func (c *Coordinator) warnings() []string {
+	now := time.Now()
+	all := slices.Concat(c.expiryWarnings(now), c.coordinatorFaults(now))
+	if text := c.backupError.Load(); text != nil {
+		all = append(all, *text)
+	}
+	return all
 }
 
 // asLeader makes a change to the ledger. If this coordinator is not the leader, the error
@@ -105,7 +117,7 @@ func (c *Coordinator) cluster([]byte) ([]byte, error) {
 	s := c.ledger.State()
 	out := api.ClusterStatus{
 		Store: c.cfg.StoreAddr, Leader: c.cfg.ID, Coordinators: c.ledger.Servers(), Nonvoters: c.ledger.Nonvoters(),
-		Refused: c.hub.Refused(), Revoked: s.Revoked, Tokens: map[string]int{}, Details: c.details(),
+		Refused: c.hub.Refused(), Revoked: s.Revoked, Tokens: map[string]int{}, Details: c.details(), Limits: s.Limits(),
 	}
 	for id, t := range s.Tokens {
 		out.Tokens[id] = len(t.Machines)

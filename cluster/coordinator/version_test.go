@@ -2,14 +2,11 @@ package coordinator
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
 	"carillon/cluster/api"
-	"carillon/cluster/leader"
 	"carillon/cluster/wire"
-	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/job/recipe"
 )
@@ -17,7 +14,7 @@ import (
 // jobOfThisVersion returns a submission with the identity that this program derives.
 func jobOfThisVersion(t *testing.T, id job.ID) wire.JobInfo {
 	base, data := [32]byte{1}, [32]byte{2}
-	info := wire.JobInfo{ID: id, Spec: testSpec(t, nil), Model: "m", BaseHash: fmt.Sprintf("%x", base), DataHash: fmt.Sprintf("%x", data)}
+	info := wire.JobInfo{ID: id, Spec: testSpec(t, nil), Model: "aa", BaseHash: fmt.Sprintf("%x", base), DataHash: fmt.Sprintf("%x", data)}
 	spec, err := info.DecodeSpec()
 	if err != nil {
 		t.Fatal(err)
@@ -26,27 +23,31 @@ func jobOfThisVersion(t *testing.T, id job.ID) wire.JobInfo {
 	return info
 }
 
-// Followers say it too, so the first coordinator that is upgraded does, while an old one leads.
-func TestCoordinatorsNameTheJobsThatTheyCannotContinue(t *testing.T) {
+func TestSubmissionOfAnotherVersionIsRefused(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, nil, "c1", "c2", "c3")
+	c := newTestCluster(t, nil, "c1")
 	c.submit(jobOfThisVersion(t, "new"))
+
 	old := jobOfThisVersion(t, "old")
 	old.Identity = strings.Repeat("0", 64)
 	if err := c.request(api.VerbSubmit, old, nil); !strings.Contains(fmt.Sprint(err), "cannot train the jobs of your version") {
 		t.Errorf("a submission of another version: %v", err)
 	}
-	testtool.Until(t, "an earlier leader has accepted it", func() bool {
-		return c.leader().coordinator().leader.Submit(leader.User{},
-			old) == nil
-	})
-	for name := range c.members {
-		c.statusSays("coordinator "+name+": ", "cannot continue these jobs of another version: old;")
+}
+
+// It exits with its old directory and with an empty one. Raft does not reach it, or it would find a leader and stay.
+func TestCoordinatorOfAnotherVersionRefusesToJoin(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, nil, "c1", "c2", "c3")
+	c.awaitThreeVoters()
+
+	m := c.members["c1"]
+	m.stop()
+	m.cfg.protocol = "another"
+	for range 2 {
+		m.start()
+		m.awaitExit("upgrade all")
+		m.loseDisk()
 	}
-	if err := c.request(api.VerbStop, api.StopRequest{Job: "old"}, nil); err != nil {
-		t.Fatal(err)
-	}
-	testtool.Until(t, "the errors have gone with the job", func() bool {
-		return !slices.ContainsFunc(c.status().Errors, func(e string) bool { return strings.Contains(e, "another version") })
-	})
+	c.submit(jobOfThisVersion(t, "a"))
 }

@@ -20,7 +20,7 @@ func (v *view) speaksForJob(hb wire.NodeHeartbeat) bool {
 
 // isOver reports whether a node has to end, although nothing is wrong with it. A new one may follow.
 func (v *view) isOver(hb wire.NodeHeartbeat) bool {
-	return v.isOutdated(hb) || hb.Stopped && v.job.Stop == nil || hb.IsOtherVersion() && !v.job.HasTrained(hb.ID)
+	return v.isOutdated(hb) || hb.Stopped && v.job.Stop == nil
 }
 
 // isOutdated reports whether the job has gone back since a node loaded its state.

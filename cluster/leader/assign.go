@@ -38,9 +38,9 @@ func (l *Leader) assignMachines(now time.Time, state *ledger.State) {
 		slices.ContainsFunc(open, hasRoster) || now.Sub(l.wokeAt) < deposeTime {
 		return
 	}
-	c := schedule.Cluster{Usage: map[string]float64{}, Dedicated: l.cfg.Dedicated}
+	c := schedule.Cluster{Usage: map[string]float64{}}
 	for owner, u := range state.Usage {
-		c.Usage[owner] = u.At(now).Recent
+		c.Usage[owner] = u.At(l.clock(now)).Recent
 	}
 	for _, j := range open {
 		s := t.stateOf(j)
@@ -51,9 +51,8 @@ func (l *Leader) assignMachines(now time.Time, state *ledger.State) {
 			c.Jobs = append(c.Jobs, v.forScheduler(s.records.stepSeconds))
 		}
 	}
-	_, machines := l.nodes.of(nil)
-	for _, m := range machines {
-		if m.isAvailable(now, l.cfg.HeartbeatTimeout) && !m.isOpening() {
+	for _, m := range l.liveMachines(now) {
+		if m.isPresent(now) && !m.isOpening() && !healthOf(state.Strikes, m).isQuarantined {
 			c.Machines = append(c.Machines, t.scheduler.describe(now, state, m))
 		}
 	}
@@ -64,11 +63,11 @@ func (l *Leader) assignMachines(now time.Time, state *ledger.State) {
 		}
 	}
 	t.scheduler.record(now, c)
-	maps.DeleteFunc(t.scheduler.history, func(id job.NodeID, _ []api.Assignment) bool { return l.nodes.byID[id] == nil })
+	maps.DeleteFunc(t.scheduler.history, func(id job.NodeID, _ []api.Assignment) bool { return l.machines.byID(id) == nil })
 }
 
 // jobOf returns the job that a machine should work for, or nil. One that has not been scheduled yet keeps its own.
-func (s *scheduler) jobOf(state *ledger.State, hb *wire.NodeHeartbeat) *ledger.Job {
+func (s *scheduler) jobOf(state *ledger.State, hb *wire.MachineHeartbeat) *ledger.Job {
 	a, isKnown := s.assigned[hb.ID]
 	if !isKnown {
 		return state.BySubmission(hb.Submission)
@@ -79,22 +78,14 @@ func (s *scheduler) jobOf(state *ledger.State, hb *wire.NodeHeartbeat) *ledger.J
 	return nil
 }
 
-func (s *scheduler) describe(now time.Time, state *ledger.State, n *nodeState) schedule.Machine {
-	m := schedule.Machine{ID: n.heartbeat.ID, Hardware: n.hardware()}
+func (s *scheduler) describe(now time.Time, state *ledger.State, n *machineState) schedule.Machine {
+	health := healthOf(state.Strikes, n)
+	m := schedule.Machine{ID: n.heartbeat.ID, Hardware: n.heartbeat.Offer.Hardware(len(health.devices)), Unreliable: health.failures != ""}
 	if j := s.jobOf(state, &n.heartbeat); j != nil {
-		m.Job, m.Trains = j.ID, hasMemberOn(j, n.heartbeat.Name)
+		m.Job, m.Trains = j.ID, hasMemberOn(j, n.name)
 		m.For = now.Sub(cmp.Or(s.assigned[m.ID].Since, now))
 	}
 	return m
-}
-
-func (n *nodeState) hardware() schedule.Hardware {
-	hb := &n.heartbeat
-	nodes := max(1, len(hb.Devices))
-	return schedule.Hardware{
-		Kind: hb.Kind, Nodes: nodes, Devices: max(nodes, int(hb.DeviceCount)), Cores: hb.Cores,
-		Memory: hb.Memory, DeviceMemory: hb.DeviceMemory,
-	}
 }
 
 func (s *scheduler) record(now time.Time, c schedule.Cluster) {

@@ -4,18 +4,18 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 
 	"carillon/cluster/ledger"
+	"carillon/cluster/schedule"
 	"carillon/cluster/wire"
 	"carillon/job"
 	"carillon/train/roster"
 )
 
 // trainingOn returns a leader whose job has n members, and the heartbeats of these and of their machines.
-func trainingOn(b *testing.B, n int) (l *Leader, nodes, machines []wire.NodeHeartbeat) {
+func trainingOn(b *testing.B, n int) (l *Leader, nodes []wire.NodeHeartbeat, machines []wire.MachineHeartbeat) {
 	ctx, cancel := context.WithCancel(b.Context())
 	l = newLeader(&alone{}, b.TempDir())
 	b.Cleanup(func() {
@@ -30,11 +30,14 @@ func trainingOn(b *testing.B, n int) (l *Leader, nodes, machines []wire.NodeHear
 	for i := range n {
 		name := fmt.Sprintf("gpu-%03d", i)
 		pace := roster.Pace{Lane: 1 + float64(i)/1e4, Token: 0.001}
-		nodes = append(nodes, wire.NodeHeartbeat{Job: "j", ID: job.NewNodeID(name), Ready: true, Fingerprint: "aa", Kind: "cuda", Pace: pace})
-		machines = append(machines, wire.NodeHeartbeat{ID: job.NewNodeID(name), Kind: "cuda", DeviceCount: 1})
+		nodes = append(nodes, wire.NodeHeartbeat{
+			Job: "j", ID: job.NewNodeID(name), Ready: true, Fingerprint: "aa", Kind: "cuda", Pace: pace,
+		})
+		machines = append(machines, wire.MachineHeartbeat{ID: job.NewNodeID(name), Offer: schedule.Offer{Kind: "cuda", Accelerators: 1}})
 	}
 	for len(l.oldestJob().Roster.Members) == 0 {
-		send(l, slices.Concat(nodes, machines))
+		send(l.Heartbeat, nodes)
+		send(l.MachineHeartbeat, machines)
 		l.lead(ctx)
 	}
 	for i := range nodes {
@@ -43,9 +46,9 @@ func trainingOn(b *testing.B, n int) (l *Leader, nodes, machines []wire.NodeHear
 	return l, nodes, machines
 }
 
-func send(l *Leader, all []wire.NodeHeartbeat) {
+func send[Heartbeat, Reply any](to func(Heartbeat) Reply, all []Heartbeat) {
 	for _, hb := range all {
-		l.Heartbeat(hb)
+		to(hb)
 	}
 }
 
@@ -58,10 +61,10 @@ func BenchmarkLeader(b *testing.B) {
 			for b.Loop() {
 				for turn := range int(time.Second / tickInterval) {
 					if turn%2 == 0 {
-						send(l, nodes)
+						send(l.Heartbeat, nodes)
 					}
 					if turn%10 == 0 {
-						send(l, machines)
+						send(l.MachineHeartbeat, machines)
 					}
 					l.tidy(time.Now())
 					l.lead(b.Context())

@@ -22,10 +22,12 @@ type view struct {
 	job              *ledger.Job
 	spec             job.Spec // zero: the recipe is not known yet
 	memory           leaderMemory
-	nodes            []*nodeState                  // the job's, by id
-	machines         []*nodeState                  // by id
-	inCluster        bool                          // as opposed to carillon train
-	dedicated        bool                          // see Config
+	nodes            []*nodeState // the job's, by id
+	machines         machineTable
+	strikes          map[string][]ledger.Strike    // by machine
+	clock            time.Time                     // now, on the ledger's clock
+	permanent        bool                          // see Config
+	canGetNodes      bool                          // a machine could start another node, now or later
 	assigned         map[job.NodeID]api.Assignment // by machine
 	heartbeatTimeout time.Duration
 }
@@ -50,7 +52,8 @@ type leaderMemory struct {
 	stopping      lasting      // the job is being stopped
 	unwritten     lasting      // there are steps that metrics.jsonl lacks
 	machines      machineHistory
-	fault         error // why the job must end; nil: it can continue
+	struck        []job.NodeID // the last strikes that this leader has recorded, which may have been cleared since
+	fault         error        // why the job must end; nil: it can continue
 }
 
 // settledStep returns the newest step that is saved with all that belongs to it. Nodes are told
@@ -74,6 +77,8 @@ var rules = []func(*view) decision{
 	recordStrike,
 	awaitRollback,
 	failOnFault,
+	failOnFullStore,
+	failOnRepeatedFault,
 	failOnMemberError,
 	endWhenComplete,
 	countEvaluation,
@@ -82,6 +87,7 @@ var rules = []func(*view) decision{
 	endWhenStopped,
 	suspendWhenAllLost,
 	failOnStartErrors,
+	failWithoutMachines,
 	setFingerprint,
 	recordKind,
 	fireDrill,
@@ -119,7 +125,7 @@ func (v *view) afterMetrics(d decision) decision {
 }
 
 // failOnFault ends the job if only a person can help: two nodes have different digests,
-// the store is full, or another ledger has claimed it.
+// or another ledger has claimed its checkpoints.
 func failOnFault(v *view) decision { return v.fail(v.memory.fault) }
 
 // fail ends the job with an error, unless that is nil.
@@ -251,7 +257,7 @@ func (v *view) policy() roster.Policy {
 		HeartbeatTimeout: v.heartbeatTimeout, SuspectTimeout: min(suspectTimeout, v.heartbeatTimeout), JoinWait: joinWait,
 		Saved: v.memory.settledStep(),
 	}
-	if n := v.assignedNodes(); n > 0 && !v.dedicated {
+	if n := v.assignedNodes(); n > 0 {
 		p.Nodes = max(s.MinNodes, min(s.Nodes, n))
 	}
 	if !s.Mixed {
@@ -262,7 +268,7 @@ func (v *view) policy() roster.Policy {
 
 func (v *view) alive(n *nodeState) bool { return n.alive(v.now, v.heartbeatTimeout) }
 
-// errorOf returns the error in the heartbeat of a node or a machine, prefixed with its sender's name.
+// errorOf returns the error in the heartbeat of a node, prefixed with its sender's name.
 func (n *nodeState) errorOf(name string) error {
 	return errcode.New(n.heartbeat.ErrorCode, name+": "+n.heartbeat.Error)
 }

@@ -9,6 +9,7 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/cluster/ledger"
+	"carillon/cluster/schedule"
 	"carillon/cluster/wire"
 	"carillon/internal/errcode"
 	"carillon/job"
@@ -84,9 +85,11 @@ func otherBits(hb *wire.NodeHeartbeat) { hb.Fingerprint = "bb" }
 func hasStopped(hb *wire.NodeHeartbeat) { hb.Stopped = true }
 
 // machine adds a machine whose nodes have failed so often.
-func machine(name string, failures int, reports ...func(*wire.NodeHeartbeat)) change {
+func machine(name string, failures int, reports ...func(*wire.MachineHeartbeat)) change {
 	return func(v *view) {
-		m := &nodeState{lastSeen: start, heartbeat: wire.NodeHeartbeat{ID: job.NodeID(name), Name: name, Kind: "cpu", FailedStarts: failures}}
+		m := newMachineState(start, wire.MachineHeartbeat{
+			ID: job.NewNodeID(name), Offer: schedule.Offer{Kind: "cpu"}, FailedStarts: failures,
+		})
 		if failures > 0 {
 			m.heartbeat.Error = "no driver"
 		}
@@ -94,6 +97,17 @@ func machine(name string, failures int, reports ...func(*wire.NodeHeartbeat)) ch
 			report(&m.heartbeat)
 		}
 		v.machines = append(v.machines, m)
+	}
+}
+
+func departs(hb *wire.MachineHeartbeat) { hb.Leaving = true }
+
+// failsWith adds machines that have failed to start the job three times.
+func failsWith(code errcode.Code, names ...string) change {
+	return func(v *view) {
+		for _, name := range names {
+			machine(name, maxFailedStarts, func(hb *wire.MachineHeartbeat) { hb.ErrorCode = code })(v)
+		}
 	}
 }
 
@@ -115,7 +129,7 @@ func faulty(code errcode.Code) func(*wire.NodeHeartbeat) {
 	return func(hb *wire.NodeHeartbeat) { hb.ErrorCode, hb.Error, hb.Untested = code, string(code), 5 }
 }
 
-func struck(v *view) { v.job.Strikes = []ledger.Strike{{Node: "n2"}} }
+func struck(v *view) { v.memory.struck = []job.NodeID{"n2"} }
 
 func rollbackIsLate(v *view) { v.memory.rollback.since = start.Add(-time.Hour) }
 
@@ -151,8 +165,13 @@ func withoutN2(v *view) {
 	node("n2", func(hb *wire.NodeHeartbeat) { hb.Following = v.job.Roster.Number })(v)
 }
 
-func inCluster(v *view) { v.inCluster = true }
-func fault(v *view)     { v.memory.fault = objstore.ErrFull }
+func inCluster(v *view) {
+	v.permanent = true
+	v.canGetNodes = true
+}
+
+func launched(v *view) { v.canGetNodes = true }
+func fault(v *view)    { v.memory.fault = objstore.ErrFull }
 func disconnected(v *view) {
 	for _, n := range v.nodes {
 		n.disconnected = true
@@ -210,7 +229,7 @@ func describe(e *ledger.Entry) string {
 	case e.End != nil && e.End.Paused:
 		return fmt.Sprint("paused ", e.End.Step)
 	case e.Strike != nil:
-		return "strike " + string(e.Strike.Node)
+		return "strike " + string(e.Strike.ID)
 	case e.Mix != nil:
 		return "mix"
 	case e.End != nil:
@@ -279,13 +298,17 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 		},
 		{"so does a node that is refused", []change{notStarted, node("n1", otherBits)}, "fail", "mixed: true"},
 		{"two failed starts do not end a cluster's job", []change{inCluster, notStarted, machine("a", 2)}, "", "0 of 2 nodes are ready"},
-		{"three do", []change{inCluster, notStarted, machine("a", 3)}, "fail", "a: no driver"},
+		{"the store's fault does not", []change{inCluster, notStarted, failsWith(errcode.StoreUnavailable, "a", "b", "c")}, "", "0 of 2"},
+		{"unless the cluster is temporary", []change{launched, notStarted, failsWith(errcode.StoreUnavailable, "a")}, "fail", "a: "},
+		{"crashes on two machines prove nothing", []change{inCluster, notStarted, failsWith(errcode.Crashed, "a", "b")}, "", "0 of 2"},
+		{"on three the job is at fault", []change{inCluster, notStarted, failsWith(errcode.Crashed, "a", "b", "c")}, "fail", "a: "},
+		{"three failed starts end it", []change{inCluster, notStarted, machine("a", 3)}, "fail", "a: no driver"},
 		{
 			"but not while another machine has failed less often", []change{inCluster, notStarted, machine("a", 3), machine("b", 1)}, "",
 			"0 of 2 nodes are ready",
 		},
 		{"or has not failed", []change{inCluster, notStarted, machine("a", 3), machine("b", 0)}, "", "0 of 2 nodes are ready"},
-		{"unless that one leaves", []change{inCluster, notStarted, machine("a", 3), machine("b", 0, leaving)}, "fail", "a: no driver"},
+		{"unless that one leaves", []change{inCluster, notStarted, machine("a", 3), machine("b", 0, departs)}, "fail", "a: no driver"},
 		{
 			"nor if a node of the machine is ready now", []change{inCluster, notStarted, machine("a", 3), node("a:0", nil)}, "",
 			"1 of 2 nodes are ready",
@@ -293,7 +316,7 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 		{"a refused node is not ready", []change{inCluster, notStarted, machine("a", 3), node("a:0", otherBits)}, "fail", "a: no driver"},
 		{
 			"failures of an earlier submission do not count",
-			[]change{inCluster, notStarted, machine("a", 3, func(hb *wire.NodeHeartbeat) { hb.Submission = "old" })}, "",
+			[]change{inCluster, notStarted, machine("a", 3, func(hb *wire.MachineHeartbeat) { hb.Submission = "old" })}, "",
 			"0 of 2 nodes are ready",
 		},
 		{
@@ -380,7 +403,8 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 		},
 		{
 			"but not that of a node that is refused",
-			[]change{noFingerprint, node("n1", func(hb *wire.NodeHeartbeat) { hb.Identity, hb.Fingerprint = "ff", "bb" })}, "fingerprint aa",
+			[]change{noFingerprint, node("n1",
+				func(hb *wire.NodeHeartbeat) { hb.Identity, hb.Fingerprint = "ff", "bb" })}, "fingerprint aa",
 			"the job takes nodes like n2, with backend fingerprint aa",
 		},
 		{"a missing kind is recorded", []change{func(v *view) { v.job.Fingerprint.Kind = "" }}, "fingerprint aa", "the job trains on cpu"},

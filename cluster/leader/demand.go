@@ -2,10 +2,12 @@ package leader
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
 	"carillon/cluster/schedule"
+	"carillon/cluster/wire"
 	"carillon/job"
 	"carillon/train/roster"
 )
@@ -16,14 +18,24 @@ import (
 type machineHistory struct {
 	problems map[job.NodeID]problem // also of machines that have moved on
 	startup  time.Duration          // the longest that one of its nodes took to become ready; 0: not measured
-	lastHad  time.Time              // when it last had min_nodes
+	lastHad  time.Time              // when it last had min_nodes, on the ledger's clock
+}
+
+// startError says why a machine has failed to start the job, or returns "".
+func (h machineHistory) startError() string {
+	for _, id := range slices.Sorted(maps.Keys(h.problems)) {
+		if p := h.problems[id]; p.kind == schedule.Failing && p.err != nil {
+			return wire.Shorten(p.err.Error(), maxErrorSize)
+		}
+	}
+	return ""
 }
 
 // problem is the last one that a machine had with a job.
 type problem struct {
 	kind   schedule.Problem
 	at     time.Time
-	starts int   // see wire.NodeHeartbeat.FailedStarts
+	starts int   // see wire.MachineHeartbeat.FailedStarts
 	err    error // of the last start
 }
 
@@ -36,7 +48,7 @@ const (
 )
 
 // isAssigned reports whether a machine works for the job, or is on its way there.
-func (v *view) isAssigned(m *nodeState) bool { return v.assigned[m.heartbeat.ID].Job == v.job.ID }
+func (v *view) isAssigned(m *machineState) bool { return v.assigned[m.heartbeat.ID].Job == v.job.ID }
 
 // assignedNodes returns how many nodes the job can expect from its machines.
 func (v *view) assignedNodes() (n int) {
@@ -74,18 +86,20 @@ func (v *view) observeMachines() machineHistory {
 		}
 	}
 	if v.assignedNodes() >= v.needs().MinNodes {
-		seen.lastHad = v.now
+		seen.lastHad = v.clock
 	}
 	return seen
 }
 
 // problemOf says whether an assigned machine helps the job.
-func (v *view) problemOf(m *nodeState) (_ schedule.Problem, isReady bool) {
-	if v.isFailing(m) || v.machineError(m) != "" && m.heartbeat.FailedStarts >= maxFailedStarts {
+func (v *view) problemOf(m *machineState) (_ schedule.Problem, isReady bool) {
+	failsAgain := v.isFailing(m) && m.heartbeat.Failures >= maxFailures // One crash must not give the machine to another job.
+	neverStarts := v.machineError(m) != "" && m.heartbeat.FailedStarts >= maxFailedStarts
+	if failsAgain || neverStarts {
 		return schedule.Failing, false
 	}
 	i := slices.IndexFunc(v.nodes, func(n *nodeState) bool {
-		return n.machine() == m.heartbeat.Name && n.heartbeat.Ready && v.trains(n) && v.mayTrain(n.heartbeat)
+		return n.machine() == m.name && n.heartbeat.Ready && v.trains(n) && v.mayTrain(n.heartbeat)
 	})
 	if i < 0 {
 		if v.now.Sub(v.lastSignOf(m)) > max(time.Minute, 3*cmp.Or(v.memory.machines.startup, unknownStartup)) {
@@ -105,10 +119,10 @@ func (v *view) problemOf(m *nodeState) (_ schedule.Problem, isReady bool) {
 }
 
 // lastSignOf returns when a machine was assigned, or last had a node that was ready.
-func (v *view) lastSignOf(m *nodeState) time.Time {
+func (v *view) lastSignOf(m *machineState) time.Time {
 	last := v.assigned[m.heartbeat.ID].Since
 	for _, n := range v.nodes {
-		if n.machine() == m.heartbeat.Name && n.heartbeat.Ready && n.lastSeen.After(last) {
+		if n.machine() == m.name && n.heartbeat.Ready && n.lastSeen.After(last) {
 			last = n.lastSeen
 		}
 	}
@@ -124,15 +138,15 @@ func (v *view) needs() schedule.Needs {
 	}
 }
 
-// pool returns the pool that has trained the job, or else the best one. That does not depend on which machines are idle,
+// pool returns the pool that has trained the job, or else the best one. That does not depend on which machines are idle or silent,
 // because the job's bits depend on it.
 func (v *view) pool() string {
-	if v.spec.Mixed || v.dedicated {
+	if v.spec.Mixed {
 		return ""
 	}
 	kind := v.job.Fingerprint.Kind
 	if kind == "" && len(v.job.Roster.Members) == 0 {
-		kind = bestOf(slices.DeleteFunc(v.workingMachines(), (*nodeState).isOpening), kindOf)
+		kind = bestKind(slices.DeleteFunc(v.workingMachines(), (*machineState).isOpening))
 	}
 	return schedule.Pool(kind)
 }
@@ -143,7 +157,7 @@ func (v *view) forScheduler(stepSeconds float64) schedule.Job {
 		ID: v.job.ID, Owner: v.job.Owner, Priority: v.job.Scheduling.Priority, Needs: v.needs(),
 		Startup:   cmp.Or(seen.startup, unknownStartup),
 		Remaining: time.Duration(stepSeconds * max(1, float64(v.lastStep())-float64(v.step())) * float64(time.Second)),
-		Waited:    v.now.Sub(cmp.Or(seen.lastHad, v.job.Resized, v.job.Submitted)),
+		Waited:    v.clock.Sub(cmp.Or(seen.lastHad, v.job.Resized)),
 		Problems:  map[job.NodeID]schedule.Problem{},
 	}
 	j.Pool = v.pool()

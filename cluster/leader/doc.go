@@ -23,7 +23,6 @@
 //
 // # Who decides
 //
-// The elected leader alone, and only through the ledger. The coordinators that carillon train
-// starts serve one job. A cluster's coordinators (Config.Cluster) share the machines among any number of jobs:
-// see package schedule.
+// The elected leader alone, and only through the ledger. carillon train, carillon launch and a permanent cluster run
+// the same rules; Config.Permanent only says whether a job waits for repairs. Package schedule shares the machines among the jobs.
 package leader

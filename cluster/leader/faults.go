@@ -88,16 +88,18 @@ func failOnMemberError(v *view) decision {
 	return decision{}
 }
 
-// canContinueAfter reports whether the error of a member may not come again. In a cluster its machine may be at fault, so
+// canContinueAfter reports whether the error of a member may not come again. Its machine may be at fault, so
 // members on other machines first repeat the step without it. If the job is at fault, they soon fail, too.
 func (v *view) canContinueAfter(failed *nodeState) bool {
 	continues := func(n *nodeState) bool { return v.trains(n) && n.machine() != failed.machine() }
 	switch code := failed.heartbeat.ErrorCode; {
 	case code == errcode.DeviceHung:
 		return true
-	case !v.inCluster:
+	case !v.canGetNodes:
 		return false
 	case code == errcode.WrongResults || slices.ContainsFunc(v.members(), continues):
+		return true
+	case v.permanent && causeOf(code) != causeJob:
 		return true
 	default:
 		return code == errcode.DeviceFailed && v.hasUntriedMachine(failed.heartbeat.Step)
@@ -112,7 +114,7 @@ func (v *view) hasUntriedMachine(step uint64) bool {
 			tried[n.machine()] = true
 		}
 	}
-	return slices.ContainsFunc(v.eligibleMachines(), func(m *nodeState) bool { return !tried[m.heartbeat.Name] && v.machineError(m) == "" })
+	return slices.ContainsFunc(v.eligibleMachines(), func(m *machineState) bool { return !tried[m.name] && v.machineError(m) == "" })
 }
 
 // holdsUnsavedState reports whether a node whose device has failed offers a state that neither HEAD nor a healthy node has.

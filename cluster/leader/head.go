@@ -141,14 +141,14 @@ func (w storeWorker) followHead(ctx context.Context, j *ledger.Job, reason strin
 	return nil
 }
 
-// ErrDamagedCheckpoint ends a job of carillon train that has lost its state. A cluster goes back by itself.
+// ErrDamagedCheckpoint ends a job that has lost its state, if no machine can restart its nodes from an older checkpoint.
 var ErrDamagedCheckpoint = errcode.New(errcode.DamagedCheckpoint,
 	"the newest checkpoint is damaged, and no node has its state; resume the job, which goes back to the newest intact one")
 
 // goBack verifies the newest checkpoint. If it is damaged, HEAD goes back to the newest
 // intact one, and the ledger follows.
 func (w storeWorker) goBack(ctx context.Context, j *ledger.Job) error {
-	if !w.l.cfg.Cluster && len(j.Roster.Members) > 0 {
+	if !w.view(j).canGetNodes && len(j.Roster.Members) > 0 {
 		w.fail(ErrDamagedCheckpoint)
 		return nil
 	}

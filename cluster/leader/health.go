@@ -3,6 +3,7 @@ package leader
 import (
 	"cmp"
 	"errors"
+	"slices"
 	"time"
 )
 
@@ -34,7 +35,7 @@ func (l *Leader) fault(now time.Time) string {
 		faults = append(faults, l.faultWith(now, s))
 		e, failed := s.errors[topicStore]
 		storeWorks = storeWorks || !failed && j.Devices > 0
-		if failed && l.cfg.Cluster && now.Sub(e.since) > storePatience {
+		if failed && now.Sub(e.since) > storePatience {
 			storeFaults = append(storeFaults, e.text)
 		}
 	}
@@ -50,7 +51,7 @@ func (l *Leader) faultWith(now time.Time, s *jobState) string {
 	if e, failed := s.errors[topicLedger]; failed {
 		return e.text
 	}
-	if !l.cfg.Cluster { // the coordinators share the machine, the store and metrics.jsonl
+	if l.cfg.MetricsFile != "" { // Another coordinator would write to the same file.
 		return ""
 	}
 	if e, failed := s.errors[topicMetrics]; failed && now.Sub(e.since) > l.cfg.Patience {
@@ -91,4 +92,21 @@ func (l lasting) duration(now time.Time) time.Duration {
 		return 0
 	}
 	return now.Sub(l.since)
+}
+
+// heardMachines returns the names of the machines from which heartbeats have come lately, sorted. l.mu is held.
+func (l *Leader) heardMachines(now time.Time) (names []string) {
+	for _, n := range l.nodes.sorted {
+		if n.alive(now, l.cfg.HeartbeatTimeout) {
+			names = append(names, n.machine())
+		}
+	}
+	for _, m := range l.machines {
+		if m.alive(now, l.cfg.HeartbeatTimeout) {
+			names = append(names, m.name)
+		}
+	}
+
+	slices.Sort(names)
+	return slices.Compact(names)
 }

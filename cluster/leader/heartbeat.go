@@ -13,7 +13,7 @@ import (
 	"carillon/train/roster"
 )
 
-// Disconnected records that a node's connection to this coordinator broke.
+// Disconnected records that a node's or a machine's connection to this coordinator broke.
 func (l *Leader) Disconnected(id job.NodeID) {
 	state := l.cfg.Ledger.State()
 	var of *ledger.Job
@@ -25,6 +25,7 @@ func (l *Leader) Disconnected(id job.NodeID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.nodes.change(of, id, func(n *nodeState) { n.disconnected = true })
+	l.machines.change(id, func(m *machineState) { m.disconnected = true })
 	if of != nil && l.term != nil && l.term.jobs[of.ID] != nil {
 		l.wakeFor(l.term.jobs[of.ID])
 	}
@@ -38,23 +39,23 @@ func (l *Leader) Heartbeat(hb wire.NodeHeartbeat) (reply wire.NodeReply) {
 	now := time.Now()
 	state := l.cfg.Ledger.State()
 	j := state.Jobs[hb.Job]
-	if j == nil && len(state.Jobs) > 0 && !l.cfg.Cluster {
+	if j == nil && len(state.Jobs) > 0 && l.cfg.MetricsFile != "" {
 		reply.Refused = fmt.Sprintf("this cluster trains job %s, not %s", state.Oldest().ID, hb.Job)
 		return reply
 	}
+
 	hb.Name = hb.ID.Name()
-	hb = leavingIfOtherVersion(hb)
 	before := l.nodes.record(now, j, hb)
 	reply.Revoked = state.Revoked
-	reply.Leader = l.isElected() && !l.mayHaveMissedJob(now, hb, &state)
+
+	mayHaveMissedJob := hb.Submission != "" && l.mayBeDeposed(now) && state.BySubmission(hb.Submission) == nil
+	reply.Leader = l.isElected() && !mayHaveMissedJob
 	if !reply.Leader { // its ledger may be behind
 		reply.LeaderAddr = l.cfg.LeaderAddr()
 		return reply
 	}
 	switch {
-	case hb.Job == "":
-		j = l.replyToMachine(now, &state, before.heartbeat, hb, &reply)
-	case j == nil && !l.cfg.Cluster: // carillon train starts the nodes before it submits the job
+	case len(state.Jobs) == 0 && hb.Submission == "": // The node was started before its job was submitted.
 	case j == nil || j.End != nil || !isOfJob(&hb, j):
 		reply.Over, reply.Recorded = true, math.MaxUint64
 	case l.term.stateOf(j).isActive:
@@ -66,7 +67,6 @@ func (l *Leader) Heartbeat(hb wire.NodeHeartbeat) (reply wire.NodeReply) {
 			l.wakeFor(s)
 		}
 	}
-	limitReply(j, hb, &reply)
 	return reply
 }
 
@@ -91,46 +91,15 @@ func isOfJob(hb *wire.NodeHeartbeat, j *ledger.Job) bool {
 // isElected reports whether this coordinator leads, as far as it knows. l.mu is held.
 func (l *Leader) isElected() bool { return l.term != nil && l.term.number == l.cfg.Ledger.Term() }
 
-// mayHaveMissedJob reports whether a heartbeat is about a job that another leader may have begun or assigned
-// while this one was stalled. Until raft has had the time to depose this leader, it must not say
-// that such a job is over: the nodes would exit with unsaved steps. l.mu is held.
-func (l *Leader) mayHaveMissedJob(now time.Time, hb wire.NodeHeartbeat, state *ledger.State) bool {
-	if hb.Submission == "" || !l.hasStalled(now) && now.Sub(l.wokeAt) >= deposeTime {
-		return false
-	}
-	j := state.BySubmission(hb.Submission)
-	return j == nil || hb.Job == "" && j != l.term.scheduler.jobOf(state, &hb)
+// mayBeDeposed reports whether another leader may have begun or assigned jobs while this one was stalled. Until raft has had the
+// time to depose this leader, it must not say that such a job is over: the nodes would exit with unsaved steps. l.mu is held.
+func (l *Leader) mayBeDeposed(now time.Time) bool {
+	return l.hasStalled(now) || now.Sub(l.wokeAt) < deposeTime
 }
 
 // hasMemberOn reports whether a machine has a member of the job's roster.
 func hasMemberOn(j *ledger.Job, machine string) bool {
 	return slices.ContainsFunc(j.Roster.Members, func(m roster.Member) bool { return wire.MachineOf(m.Name) == machine })
-}
-
-// replyToMachine names a machine's job, and returns it, or nil. Machines begin a job only when the
-// store has answered, so that the queue waits for a store that is down. l.mu is held.
-func (l *Leader) replyToMachine(now time.Time, state *ledger.State, before, hb wire.NodeHeartbeat, reply *wire.NodeReply) *ledger.Job {
-	reply.Drain = l.nodes.byID[hb.ID].draining
-	if present := state.BySubmission(hb.Submission); present != nil {
-		s := l.term.stateOf(present)
-		v := l.view(now, s, present)
-		reply.Step = v.step()
-		reply.Failing = v.isFailing(l.nodes.byID[hb.ID])
-		reply.HandOver = slices.ContainsFunc(v.nodes, func(n *nodeState) bool {
-			return n.machine() == hb.Name && now.Sub(n.lastSeen) < returnTimeout
-		})
-		if hb.AtRisk && !before.AtRisk && hasMemberOn(present, hb.Name) {
-			s.memory.saveFrom, s.memory.emergencyFrom = reply.Step+1, reply.Step+1
-		}
-	}
-	j := l.term.scheduler.jobOf(state, &hb)
-	if hb.IsOtherVersion() && j == nil { // an older one does not report its job while it leaves
-		j = state.Oldest()
-	}
-	if j != nil && j.End == nil && j.Incarnation > 0 {
-		reply.Job = newJobInfo(j)
-	}
-	return j
 }
 
 // addReport adds the records and stored chunks of a heartbeat, if the node speaks for the job.
@@ -276,7 +245,7 @@ func (v *view) rosterHeartbeat(n *nodeState) roster.Heartbeat {
 		Stalled:      hb.Stalled,
 		CannotStore:  hb.AwaitsSave && hb.StoreError != "",
 	}
-	if v.inCluster { // the nodes of carillon train share one machine
+	if v.canGetNodes { // Otherwise the nodes share one host, and moving lanes does not help.
 		b.Pace = hb.Pace
 	}
 	return b

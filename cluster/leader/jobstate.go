@@ -83,9 +83,7 @@ func (l *Leader) activeJobs(ctx context.Context) map[*jobState]*ledger.Job {
 		}
 	}
 	maps.DeleteFunc(t.jobs, func(id job.ID, _ *jobState) bool { return state.Jobs[id] == nil })
-	if l.cfg.Cluster {
-		l.assignMachines(time.Now(), &state)
-	}
+	l.assignMachines(time.Now(), &state)
 	active := map[*jobState]*ledger.Job{}
 	for i, j := range state.OpenJobs() {
 		s := t.stateOf(j)

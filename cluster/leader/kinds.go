@@ -22,18 +22,34 @@ const kindWait = 5 * time.Minute
 // offer is what some machines or nodes have together.
 type offer struct{ devices, cores, count int }
 
-// bestOf groups nodes or machines by a key, and returns the key of the group that has most to offer: the most GPUs or TPU
-// chips, or else the most cores.
-func bestOf(all []*nodeState, key func(*nodeState) string) (best string) {
+func (o offer) plus(devices, cores int) offer {
+	return offer{devices: o.devices + devices, cores: o.cores + cores, count: o.count + 1}
+}
+
+// bestKind returns the kind of the machines that have most to offer.
+func bestKind(machines machineTable) string {
 	offers := map[string]offer{}
-	for _, n := range all {
-		hb, o := &n.heartbeat, offers[key(n)]
-		devices := int(hb.DeviceCount)
-		if n.isOpening() { // it may have a GPU
-			devices = 1
+	for _, m := range machines {
+		o := m.heartbeat.Offer
+		if m.isOpening() { // It may have a GPU.
+			o.Accelerators = 1
 		}
-		offers[key(n)] = offer{o.devices + devices, o.cores + hb.Cores, o.count + 1}
+		offers[o.Kind] = offers[o.Kind].plus(o.Accelerators, o.Cores)
 	}
+	return largest(offers)
+}
+
+// bestOf groups nodes by a key, and returns the key of the group that has most to offer.
+func bestOf(nodes []*nodeState, key func(*nodeState) string) string {
+	offers := map[string]offer{}
+	for _, n := range nodes {
+		offers[key(n)] = offers[key(n)].plus(int(n.heartbeat.DeviceCount), 0)
+	}
+	return largest(offers)
+}
+
+// largest returns the key of the offer with the most GPUs or TPU chips, or else the most cores.
+func largest(offers map[string]offer) (best string) {
 	for i, name := range slices.Sorted(maps.Keys(offers)) {
 		a, b := offers[name], offers[best]
 		if i == 0 || cmp.Or(cmp.Compare(a.devices, b.devices), cmp.Compare(a.cores, b.cores), cmp.Compare(a.count, b.count)) > 0 {
@@ -47,33 +63,42 @@ func kindOf(n *nodeState) string        { return n.heartbeat.Kind }
 func poolOf(n *nodeState) string        { return schedule.Pool(n.heartbeat.Kind) }
 func fingerprintOf(n *nodeState) string { return n.heartbeat.Fingerprint }
 
-// isOpening reports whether a machine does not know its kind yet.
-func (n *nodeState) isOpening() bool { return n.heartbeat.Job == "" && n.heartbeat.Kind == "" }
-
-// eligibleMachines returns the live machines of this version that stay, and that the job fits, as far as that is known.
-func (v *view) eligibleMachines() []*nodeState {
+// fittingMachines returns the machines that are not quarantined, and that the job fits, as far as that is known.
+func (v *view) fittingMachines() machineTable {
 	needs := v.needs()
-	if !v.spec.Mixed && !v.dedicated {
+	if !v.spec.Mixed {
 		needs.Pool = schedule.Pool(v.job.Fingerprint.Kind)
 	}
-	return slices.DeleteFunc(slices.Clone(v.machines), func(m *nodeState) bool {
-		return !m.isAvailable(v.now, v.heartbeatTimeout) || !m.isOpening() && !needs.Fits(m.hardware())
+
+	return v.machines.where(func(m *machineState) bool {
+		fits := m.isOpening() || needs.Fits(m.hardware())
+		return fits && !healthOf(v.strikes, m).isQuarantined
 	})
 }
 
-// workingMachines returns the eligible machines that have not failed to start the job. If some pools have min_nodes, it returns
-// only theirs.
-func (v *view) workingMachines() []*nodeState {
-	working := slices.DeleteFunc(v.eligibleMachines(), func(m *nodeState) bool {
+// eligibleMachines returns the fitting machines that are alive, and stay.
+func (v *view) eligibleMachines() machineTable {
+	return v.fittingMachines().where(func(m *machineState) bool { return m.isPresent(v.now) && m.alive(v.now, v.heartbeatTimeout) })
+}
+
+// workingMachines returns the fitting machines that have not failed to start the job, also if they are silent at the moment. If
+// some pools have min_nodes, it returns only theirs.
+func (v *view) workingMachines() machineTable {
+	working := v.fittingMachines().where(func(m *machineState) bool {
 		count, _ := v.failedStartsOf(m)
-		return count >= maxFailedStarts || count > 0 && (v.dedicated || m.isOpening())
+		hasFailed := count >= maxFailedStarts || (count > 0 && m.isOpening())
+		return !hasFailed && m.isPresent(v.now)
 	})
+
 	nodes := map[string]int{}
 	for _, m := range working {
-		nodes[poolOf(m)] += m.hardware().Nodes
+		nodes[schedule.Pool(m.heartbeat.Offer.Kind)] += m.hardware().Nodes
 	}
-	isTooFew := func(m *nodeState) bool { return !m.isOpening() && nodes[poolOf(m)] < v.spec.MinNodes }
-	if enough := slices.DeleteFunc(slices.Clone(working), isTooFew); len(enough) > 0 {
+
+	enough := working.where(func(m *machineState) bool {
+		return m.isOpening() || nodes[schedule.Pool(m.heartbeat.Offer.Kind)] >= v.spec.MinNodes
+	})
+	if len(enough) > 0 {
 		return enough
 	}
 	return working
@@ -85,7 +110,7 @@ func (v *view) fitsRecipe(kind string) bool {
 }
 
 // setFingerprint records the backend fingerprint that all nodes of the job must match, unless the job's checkpoint has
-// one. In a cluster it does so only when the first roster can start, because more nodes may come until then.
+// one. If more nodes may come, it does so only when the first roster can start.
 func setFingerprint(v *view) decision {
 	if v.job.Fingerprint.Hash != "" || v.job.Incarnation == 0 || v.spec.Lanes == 0 {
 		return decision{}
@@ -96,7 +121,7 @@ func setFingerprint(v *view) decision {
 	}
 	p := v.policy()
 	p.Fingerprint = bestOf(ready, fingerprintOf)
-	if v.inCluster && !v.spec.Mixed {
+	if v.canGetNodes && !v.spec.Mixed {
 		if next, why := roster.Next(v.now, v.job.Roster, v.rosterHeartbeats(v.accepted()), p); next.Number == v.job.Roster.Number {
 			return decision{nil, why}
 		}
@@ -132,7 +157,7 @@ func (v *view) readyOfBestKind() (ready []*nodeState, waiting string) {
 		return nil, ""
 	}
 	working := v.workingMachines()
-	best := bestOf(working, kindOf)
+	best := bestKind(working)
 	isBest := func(n *nodeState) bool { return poolOf(n) == schedule.Pool(best) }
 	if !slices.ContainsFunc(ready, isBest) {
 		if len(working) > 0 && !v.spec.Mixed && v.now.Sub(slices.MinFunc(ready, readyFirst).readySince) < kindWait {

@@ -40,10 +40,13 @@ type Config struct {
 	Hub    Hub
 	Store  objstore.Store
 
-	Cluster   bool   // it runs a queue of jobs; false: one job, for carillon train
-	Dedicated bool   // with Cluster: a job gets all idle machines, and waits joinWait for those that are still starting
-	StoreAddr string // with Cluster: the store's address, for nodes and users
-	OutputDir string // for metrics.jsonl; with Cluster, each job has its own file
+	// Permanent says that machines come and get repaired, and that the users are not trusted. Jobs then wait out every fault of a
+	// machine or the store. Otherwise they end with the cause once no machine can continue.
+	Permanent bool
+
+	StoreAddr   string // the store's address for the nodes; "": the one in the submission
+	OutputDir   string // for the jobs' metrics
+	MetricsFile string // the name of the metrics file, if there is only one job; "": each job has its own
 
 	LeaderAddr       func() string // returns the URL of the elected coordinator's hub, or ""
 	Kill             func()        // how a drill kills this coordinator
@@ -77,10 +80,12 @@ type Leader struct {
 	published map[string]job.RosterNumber // by submission; used only by Run
 	specs     specCache
 	health    atomic.Pointer[Health]
+	epoch     atomic.Pointer[epoch] // nil before the first term
 	workers   sync.WaitGroup
 
 	mu         sync.Mutex // guards the fields below, and all that they point to
 	nodes      nodeTable
+	machines   machineTable
 	term       *term                    // nil: this coordinator is not elected
 	storeTurns map[job.ID]chan struct{} // closed when the job's newest storeWorker has ended
 	lostLogs   []api.LostLog
@@ -91,13 +96,14 @@ type Leader struct {
 type term struct {
 	number    uint64
 	since     time.Time
+	notedAt   time.Time            // when the clock was last recorded
 	jobs      map[job.ID]*jobState // see stateOf
 	scheduler scheduler
 	log       *slog.Logger
 }
 
 func newTerm(number uint64, log *slog.Logger) *term {
-	t := &term{number: number, since: time.Now(), jobs: map[job.ID]*jobState{}, log: log}
+	t := &term{number: number, since: time.Now(), notedAt: time.Now(), jobs: map[job.ID]*jobState{}, log: log}
 	t.scheduler.history = map[job.NodeID][]api.Assignment{}
 	return t
 }
@@ -171,12 +177,16 @@ func (l *Leader) tidy(now time.Time) {
 			l.nodes.expectMembers(now, j)
 		}
 	}
+	if now.Sub(l.Health().At) > returnTimeout {
+		l.machines.expect(now, state.Machines)
+	}
 	if l.hasStalled(now) {
 		l.wokeAt = now
 	}
-	l.health.Store(&Health{At: now, Fault: l.fault(now), Heard: l.nodes.heardMachines(now)})
+	l.health.Store(&Health{At: now, Fault: l.fault(now), Heard: l.heardMachines(now)})
 	l.keepLostLogs(now, &state)
 	l.nodes.removeStale(now, state.Jobs)
+	l.machines = l.machines.where(func(m *machineState) bool { return now.Sub(m.lastSeen) <= staleNodeTimeout })
 }
 
 // hasStalled reports whether the loop has missed an iteration.
@@ -209,11 +219,14 @@ func (l *Leader) lead(ctx context.Context) (busy bool) {
 		return false
 	}
 	if l.term == nil {
-		l.locked(func() { l.term = newTerm(number, l.log) })
-		l.log.Info("this coordinator is the leader", "term", number)
+		l.beginTerm(number)
 	}
 	var proposals sync.WaitGroup
 	defer proposals.Wait()
+	if e := l.upkeep(); e != nil {
+		proposals.Go(func() { _ = l.commit(ctx, *e) }) // After an error, the next iteration tries again.
+	}
+
 	for s, j := range l.activeJobs(ctx) {
 		busy = true
 		if !s.hasNews.Swap(false) && s.decidedOn == j && time.Now().Before(s.nextTick) {
@@ -225,6 +238,50 @@ func (l *Leader) lead(ctx context.Context) (busy bool) {
 		}
 	}
 	return busy
+}
+
+func (l *Leader) beginTerm(number uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := time.Now()
+	state := l.cfg.Ledger.State()
+
+	l.term = newTerm(number, l.log)
+	l.epoch.Store(&epoch{began: now, clock: cmp.Or(state.Clock, now.UTC())})
+	l.machines.expect(now, state.Machines)
+	l.log.Info("this coordinator is the leader", "term", number)
+}
+
+// epoch ties the ledger's clock to this process's monotonic clock, at the start of a term.
+type epoch struct{ began, clock time.Time }
+
+// clock converts a time to the ledger's clock (see ledger.State.Clock).
+func (l *Leader) clock(now time.Time) time.Time {
+	e := l.epoch.Load()
+	if e == nil {
+		return time.Time{}
+	}
+	return e.clock.Add(now.Sub(e.began))
+}
+
+// clockInterval is how often the leader records the ledger's clock. An election loses at most this much of a job's run time.
+const clockInterval = 30 * time.Second
+
+// upkeep returns the next entry that is about no job, or nil.
+func (l *Leader) upkeep() *ledger.Entry {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := time.Now()
+	state := l.cfg.Ledger.State()
+
+	if now.Sub(l.term.notedAt) >= clockInterval {
+		l.term.notedAt = now
+		return &ledger.Entry{Note: &struct{}{}}
+	}
+	if change := l.machines.changesTo(now, state.Machines); change != nil {
+		return &ledger.Entry{Inventory: change}
+	}
+	return nil
 }
 
 // stepDown ends the leader's work, if this coordinator was elected.
@@ -253,14 +310,28 @@ func (l *Leader) jobByID(id job.ID) *ledger.Job { return l.cfg.Ledger.State().Jo
 // view returns the inputs of the leader's rules. l.mu is held.
 func (l *Leader) view(now time.Time, s *jobState, j *ledger.Job) *view {
 	v := &view{
-		now: now, job: j, spec: l.specs.get(j), memory: s.memory,
-		inCluster: l.cfg.Cluster, dedicated: l.cfg.Dedicated, heartbeatTimeout: l.cfg.HeartbeatTimeout,
+		now:              now,
+		clock:            l.clock(now),
+		job:              j,
+		spec:             l.specs.get(j),
+		memory:           s.memory,
+		nodes:            l.nodes.of(j),
+		machines:         l.machines,
+		strikes:          l.cfg.Ledger.State().Strikes,
+		permanent:        l.cfg.Permanent,
+		canGetNodes:      l.canGetNodes(now),
+		heartbeatTimeout: l.cfg.HeartbeatTimeout,
 	}
 	if l.term != nil {
 		v.assigned = l.term.scheduler.assigned
 	}
-	v.nodes, v.machines = l.nodes.of(j)
 	return v
+}
+
+// canGetNodes reports whether a machine could start nodes, now or later. carillon train starts its own, and has no machines.
+// l.mu is held.
+func (l *Leader) canGetNodes(now time.Time) bool {
+	return l.cfg.Permanent || slices.ContainsFunc(l.machines, func(m *machineState) bool { return m.isPresent(now) })
 }
 
 // decideNext calls decide, and updates the leader's memory of the job.
@@ -306,6 +377,12 @@ func (l *Leader) followUp(s *jobState, e *ledger.Entry) {
 	switch {
 	case e.Eval != nil:
 		wake(s.storeCh) // a checkpoint may have waited for this entry
+	case e.Strike != nil:
+		l.locked(func() {
+			kept := s.memory.struck[max(0, len(s.memory.struck)+1-maxStruck):]
+			s.memory.struck = append(slices.Clip(kept), e.Strike.ID)
+		})
+		l.wakeFor(s)
 	case e.Drill != nil:
 		l.cfg.Kill()
 	}
@@ -315,10 +392,9 @@ func (l *Leader) followUp(s *jobState, e *ledger.Entry) {
 // entry that is void or comes too late is harmless: the leader then decides again on
 // the newer state.
 func (l *Leader) propose(ctx context.Context, s *jobState, e ledger.Entry) bool {
-	e.Job, e.Submission, e.Time = s.id, s.submission, time.Now().UTC()
-	limited, cancel := context.WithTimeout(ctx, l.cfg.Patience)
-	defer cancel()
-	err := l.cfg.Ledger.Propose(limited, e)
+	e.Job = s.id
+	e.Submission = s.submission
+	err := l.commit(ctx, e)
 	if err != nil && (errors.Is(err, ledger.ErrVoid) || errors.Is(err, ledger.ErrNotLeader) || ctx.Err() != nil) {
 		l.log.Debug("proposal", "error", err)
 		return false
@@ -326,6 +402,21 @@ func (l *Leader) propose(ctx context.Context, s *jobState, e ledger.Entry) bool 
 	l.locked(func() { s.setError(topicLedger, err) })
 	l.wake()
 	return err == nil
+}
+
+// commit adds one of the leader's own entries to the ledger.
+func (l *Leader) commit(ctx context.Context, e ledger.Entry) error {
+	ctx, cancel := context.WithTimeout(ctx, l.cfg.Patience)
+	defer cancel()
+	return l.cfg.Ledger.Propose(ctx, l.stamped(e))
+}
+
+// stamped returns an entry with the present time.
+func (l *Leader) stamped(e ledger.Entry) ledger.Entry {
+	now := time.Now()
+	e.Time = now.UTC()
+	e.Clock = l.clock(now)
+	return e
 }
 
 // specCache keeps decoded recipes.

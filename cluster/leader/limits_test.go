@@ -37,10 +37,16 @@ func TestAnswersAboutNodesFitIntoAMessage(t *testing.T) {
 		member := startJob(t, l)
 		const machines = 150
 		for i := range machines * 3 {
-			hb := wire.NodeHeartbeat{ID: job.NewNodeID(fmt.Sprint("m", i/3)), Error: hostile(8000), Host: hostile(8000), State: hostile(8000)}
+			hb := wire.NodeHeartbeat{
+				ID: job.NewNodeID(fmt.Sprint("m", i/3)), Error: hostile(8000), Host: hostile(8000), State: hostile(8000),
+			}
 			hb.Job = "j"
 			if i%3 == 0 {
-				hb.Job, hb.Submission, hb.Devices = "", a.State().Jobs["j"].Submission, []string{hostile(8000)}
+				l.MachineHeartbeat(wire.MachineHeartbeat{
+					ID: hb.ID, Error: hb.Error, Host: hb.Host, State: hb.State, Devices: []string{hostile(8000)},
+					Submission: a.State().Jobs["j"].Submission,
+				})
+				continue
 			}
 			l.Heartbeat(hb)
 		}
@@ -68,7 +74,7 @@ func TestTheListOfJobsFitsIntoAMessage(t *testing.T) {
 	a := &alone{}
 	for i := range 3 * ledger.MaxEndedJobs {
 		id := job.ID(fmt.Sprintf("%063d", i))
-		_ = a.state.Apply(ledger.Entry{Job: id, Submit: &ledger.Submit{Steps: 1 << 60}})
+		_ = a.state.Apply(ledger.Entry{Job: id, Admin: true, Submit: &ledger.Submit{Steps: 1 << 60}})
 		if i < 2*ledger.MaxEndedJobs {
 			_ = a.state.Apply(ledger.Entry{Job: id, End: &ledger.End{Error: hostile(8000)}})
 		}

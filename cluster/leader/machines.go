@@ -13,69 +13,183 @@ import (
 	"carillon/job"
 )
 
-// Machines lists machines by name, as many as fit into an answer. The last answer is empty. For a
-// restarted machine it lists the newest start.
+// MachineHeartbeat answers a machine's heartbeat at once, from memory. The caller has checked that hb.ID is the sender's.
+func (l *Leader) MachineHeartbeat(hb wire.MachineHeartbeat) wire.MachineReply {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := time.Now()
+	state := l.cfg.Ledger.State()
+
+	before := l.machines.byID(hb.ID)
+	m, nameErr := l.recordMachine(now, &state, hb)
+	reply := wire.MachineReply{Revoked: state.Revoked, Leader: l.isElected()}
+
+	present := state.BySubmission(hb.Submission)
+	if reply.Leader && hb.Submission != "" && l.mayBeDeposed(now) {
+		reply.Leader = present != nil && present == l.term.scheduler.jobOf(&state, &hb)
+	}
+	if !reply.Leader {
+		reply.LeaderAddr = l.cfg.LeaderAddr()
+		return reply
+	}
+
+	if present != nil {
+		s := l.term.stateOf(present)
+		l.view(now, s, present).describeWork(m, &reply)
+
+		isNewlyAtRisk := hb.AtRisk && (before == nil || !before.heartbeat.AtRisk)
+		if isNewlyAtRisk && hasMemberOn(present, m.name) {
+			s.memory.saveFrom = reply.Step + 1
+			s.memory.emergencyFrom = reply.Step + 1
+		}
+	}
+
+	reply.Drain = m.draining
+	health := healthOf(state.Strikes, m)
+	switch j := l.term.scheduler.jobOf(&state, &hb); {
+	case nameErr != nil:
+		reply.Refused = nameErr.Error()
+		reply.NameTaken = true
+	case health.isQuarantined:
+		reply.Refused = health.quarantine
+	case j != nil && j.Incarnation > 0: // The store has answered, so the queue waits for a store that is down.
+		reply.Job = newJobInfo(j)
+	}
+	return reply
+}
+
+// recordMachine stores a heartbeat, unless another machine has the sender's name. l.mu is held.
+func (l *Leader) recordMachine(now time.Time, state *ledger.State, hb wire.MachineHeartbeat) (*machineState, error) {
+	for _, text := range []*string{&hb.Host, &hb.State, &hb.Program, &hb.Offer.Kind} {
+		*text = wire.Shorten(*text, maxNameSize)
+	}
+	m := newMachineState(now, hb)
+
+	switch old := l.machines.named(m.name); {
+	case old == nil:
+	case old.heartbeat.ID == hb.ID:
+		m.draining = old.draining
+	case !old.disconnected && now.Sub(old.lastSeen) <= DefaultHeartbeatTimeout:
+		return m, fmt.Errorf("another machine has the name %s; give each machine its own name", m.name)
+	default:
+		l.keepLog(state, old)
+	}
+
+	l.machines.put(m)
+	return m, nil
+}
+
+// describeWork tells a machine how its work for the job is going.
+func (v *view) describeWork(m *machineState, reply *wire.MachineReply) {
+	reply.Step = v.step()
+	reply.Failing = v.isFailing(m)
+
+	for _, n := range v.nodes {
+		if n.machine() != m.name {
+			continue
+		}
+		if v.alive(n) {
+			reply.Alive = append(reply.Alive, n.heartbeat.Name)
+		}
+		if v.now.Sub(n.lastSeen) < returnTimeout {
+			reply.HandOver = true
+		}
+	}
+}
+
+// Machines lists machines by name, as many as fit into an answer. The last answer is empty.
 func (l *Leader) Machines(r api.MachinesRequest) ([]api.Machine, error) {
 	out := []api.Machine{}
 	err := l.asLeader(func(now time.Time) error {
 		state := l.cfg.Ledger.State()
-		_, machines := l.nodes.of(nil)
-		listed := map[string]bool{}
-		for _, m := range slices.SortedFunc(slices.Values(machines), newestFirst) {
-			if name := m.heartbeat.Name; name > r.After && !listed[name] {
+		for _, m := range l.machines {
+			if m.name > r.After && !m.unheard {
 				out = append(out, l.describeMachine(now, &state, m))
-				listed[name] = true
 			}
 		}
 		return nil
 	})
-	slices.SortFunc(out, func(a, b api.Machine) int { return cmp.Compare(a.Name, b.Name) })
+
 	kept, _ := fit(out)
 	return out[:max(len(kept), min(1, len(out)))], err
 }
 
 // describeMachine describes a machine with the job that it reports. l.mu is held.
-func (l *Leader) describeMachine(now time.Time, state *ledger.State, n *nodeState) api.Machine {
-	hb := n.heartbeat
+func (l *Leader) describeMachine(now time.Time, state *ledger.State, m *machineState) api.Machine {
+	hb := m.heartbeat
 	v := l.view(now, &jobState{}, cmp.Or(state.BySubmission(hb.Submission), &ledger.Job{}))
-	m := api.Machine{Name: hb.Name, Host: hb.Host, State: hb.State, Devices: hb.Devices, Silent: v.now.Sub(n.lastSeen).Seconds()}
-	m.Kind, m.Program, m.Expires = hb.Kind, programOf(hb), hb.Expires
-	m.Job, m.History = v.job.ID, slices.Clone(l.term.scheduler.history[hb.ID])
-	m.Error = wire.Shorten(v.machineError(n), maxErrorSize)
-	switch {
-	case hb.Leaving && !v.alive(n):
-		m.State = api.StateLeft
-	case !v.alive(n):
-		m.State = api.StateLost
-	case n.draining:
-		m.State = api.StateDraining
-	case hb.IsOtherVersion():
-		m.State = api.StateRefused
-	case m.Error != "":
-		m.State = api.StateFailing
+	health := healthOf(state.Strikes, m)
+
+	out := api.Machine{
+		Name:    m.name,
+		Host:    hb.Host,
+		State:   hb.State,
+		Kind:    hb.Offer.Kind,
+		Devices: hb.Devices,
+		Silent:  now.Sub(m.lastSeen).Seconds(),
+		Error:   wire.Shorten(v.machineError(m), maxErrorSize),
+		Health:  cmp.Or(health.quarantine, health.failures),
+		Job:     v.job.ID,
+		History: slices.Clone(l.term.scheduler.history[hb.ID]),
+		Program: hb.Program,
+		Expires: hb.Expires,
 	}
-	v.nodes = slices.DeleteFunc(v.nodes, func(n *nodeState) bool { return n.machine() != m.Name })
-	m.Nodes, _ = fit(v.nodeStatuses())
-	return m
+
+	switch isAlive := m.alive(now, l.cfg.HeartbeatTimeout); {
+	case hb.Leaving && !isAlive:
+		out.State = api.StateLeft
+	case !isAlive:
+		out.State = api.StateLost
+	case m.draining:
+		out.State = api.StateDraining
+	case health.isQuarantined:
+		out.State = api.StateQuarantined
+	case out.Error != "":
+		out.State = api.StateFailing
+	}
+
+	v.nodes = slices.DeleteFunc(v.nodes, func(n *nodeState) bool { return n.machine() != m.name })
+	out.Nodes, _ = fit(v.nodeStatuses())
+	return out
+}
+
+// liveMachines returns the machines that send heartbeats. l.mu is held.
+func (l *Leader) liveMachines(now time.Time) machineTable {
+	return l.machines.where(func(m *machineState) bool { return m.alive(now, l.cfg.HeartbeatTimeout) })
+}
+
+// machineWarnings lists what is wrong with the machines, whatever their jobs are. l.mu is held.
+func (l *Leader) machineWarnings(now time.Time) []string {
+	warnings := l.expiringMachines(now)
+	strikes := l.cfg.Ledger.State().Strikes
+	for _, m := range l.liveMachines(now) {
+		if why := healthOf(strikes, m).quarantine; why != "" {
+			warnings = append(warnings, why)
+		}
+	}
+	return warnings
+}
+
+func noMachineError(name string, known machineTable) error {
+	var names []string
+	for _, m := range known {
+		names = append(names, m.name)
+	}
+	return fmt.Errorf("there is no machine %s; available: %s", name, cmp.Or(wire.Shorten(strings.Join(names, ", "), maxErrorSize), "none"))
 }
 
 // Drain tells a machine to leave, with the reply to its next heartbeat.
 func (l *Leader) Drain(u User, name string) error {
 	isNew := false // clients repeat the request
 	err := l.asLeader(func(now time.Time) error {
-		var known []string
-		_, machines := l.nodes.of(nil)
-		for _, m := range machines {
-			if m.alive(now, l.cfg.HeartbeatTimeout) {
-				isNew = isNew || m.heartbeat.Name == name && !m.draining
-				known = append(known, m.heartbeat.Name)
-				l.nodes.change(nil, m.heartbeat.ID, func(n *nodeState) { n.draining = n.draining || n.heartbeat.Name == name })
-			}
+		live := l.liveMachines(now)
+		m := live.named(name)
+		if m == nil {
+			return noMachineError(name, live)
 		}
-		if !slices.Contains(known, name) {
-			return fmt.Errorf("there is no machine %s; available: %s",
-				name, cmp.Or(wire.Shorten(strings.Join(known, ", "), maxErrorSize), "none"))
-		}
+
+		isNew = !m.draining
+		l.machines.change(m.heartbeat.ID, func(m *machineState) { m.draining = true })
 		return nil
 	})
 	if !isNew {
@@ -84,22 +198,43 @@ func (l *Leader) Drain(u User, name string) error {
 	return l.Record(u, "", "drain "+name)
 }
 
-// keepLostLogs takes the logs from the last heartbeats of lost machines, which the table of nodes soon forgets. l.mu is held.
-func (l *Leader) keepLostLogs(now time.Time, state *ledger.State) {
-	const maxLostLogs = 256
-	for _, n := range l.nodes.sorted {
-		hb := &n.heartbeat
-		if hb.Log == "" || n.alive(now, l.cfg.HeartbeatTimeout) {
-			continue
+// Clear ends a machine's quarantine, and forgets its failures. The machine need not be running.
+func (l *Leader) Clear(u User, name string) error {
+	err := l.asLeader(func(time.Time) error {
+		if l.machines.named(name) == nil && len(l.cfg.Ledger.State().Strikes[name]) == 0 {
+			return noMachineError(name, l.machines)
 		}
-		if j := state.BySubmission(hb.Submission); j != nil && (n.disconnected || l.isElected()) { // a follower expects no heartbeats
-			kept := slices.DeleteFunc(l.lostLogs, func(old api.LostLog) bool { return old.Machine == hb.ID && old.Job == j.ID })
-			l.lostLogs = append(kept[max(0, len(kept)+1-maxLostLogs):], api.LostLog{
-				Job: j.ID, Machine: hb.ID, Time: n.lastSeen, Text: hb.Log,
-			})
-		}
-		l.nodes.change(nil, hb.ID, func(n *nodeState) { n.heartbeat.Log = "" })
+		return nil
+	})
+	if err != nil {
+		return err
 	}
+	return l.ProposeFor(u, "clear "+name, ledger.Entry{Clear: &ledger.Clear{Machine: name}})
+}
+
+// keepLostLogs takes the logs from the last heartbeats of lost machines, which the table soon forgets. l.mu is held.
+func (l *Leader) keepLostLogs(now time.Time, state *ledger.State) {
+	for _, m := range l.machines {
+		if m.heartbeat.Log != "" && !m.alive(now, l.cfg.HeartbeatTimeout) {
+			l.keepLog(state, m)
+			l.machines.change(m.heartbeat.ID, func(m *machineState) { m.heartbeat.Log = "" })
+		}
+	}
+}
+
+// maxLostLogs is how many logs of lost machines a coordinator keeps.
+const maxLostLogs = 256
+
+func (l *Leader) keepLog(state *ledger.State, m *machineState) {
+	hb := &m.heartbeat
+	j := state.BySubmission(hb.Submission)
+	isLost := m.disconnected || l.isElected() // A follower expects no heartbeats.
+	if j == nil || hb.Log == "" || !isLost {
+		return
+	}
+
+	kept := slices.DeleteFunc(l.lostLogs, func(old api.LostLog) bool { return old.Machine == hb.ID && old.Job == j.ID })
+	l.lostLogs = append(kept[max(0, len(kept)+1-maxLostLogs):], api.LostLog{Job: j.ID, Machine: hb.ID, Time: m.lastSeen, Text: hb.Log})
 }
 
 // LostLogs returns what this coordinator has kept of a job, the newest first.

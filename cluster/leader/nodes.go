@@ -11,7 +11,7 @@ import (
 	"carillon/job"
 )
 
-// nodeState is what a coordinator knows of a node or a machine. It is never modified, only
+// nodeState is what a coordinator knows of a node. It is never modified, only
 // replaced, so that a view can refer to it.
 type nodeState struct {
 	heartbeat    wire.NodeHeartbeat // the newest
@@ -19,7 +19,6 @@ type nodeState struct {
 	readySince   time.Time
 	failedSince  time.Time
 	disconnected bool // its connection broke after lastSeen
-	draining     bool // a machine that a user has told to leave
 }
 
 // alive reports whether a node is connected and has sent a heartbeat lately.
@@ -27,15 +26,10 @@ func (n *nodeState) alive(now time.Time, timeout time.Duration) bool {
 	return !n.disconnected && now.Sub(n.lastSeen) <= timeout
 }
 
-// isAvailable reports whether a machine is alive, stays, and has this version.
-func (n *nodeState) isAvailable(now time.Time, timeout time.Duration) bool {
-	return n.alive(now, timeout) && !n.heartbeat.Leaving && !n.draining && !n.heartbeat.IsOtherVersion()
-}
-
 // machine returns the name of a node's machine.
 func (n *nodeState) machine() string { return wire.MachineOf(n.heartbeat.Name) }
 
-// nodeTable has the nodes and machines that have sent heartbeats to this coordinator.
+// nodeTable has the nodes that have sent heartbeats to this coordinator.
 type nodeTable struct {
 	byID    map[job.NodeID]*nodeState
 	sorted  []*nodeState  // the same, by id
@@ -145,29 +139,15 @@ func (t *nodeTable) expectMembers(now time.Time, j *ledger.Job) {
 	}
 }
 
-// of returns the nodes of a job, and all machines, both sorted by id. j may be nil.
-func (t *nodeTable) of(j *ledger.Job) (nodes, machines []*nodeState) {
-	nodes, machines = make([]*nodeState, 0, len(t.sorted)), make([]*nodeState, 0, len(t.sorted))
+// of returns the nodes of a job, sorted by id.
+func (t *nodeTable) of(j *ledger.Job) []*nodeState {
+	nodes := make([]*nodeState, 0, len(t.sorted))
 	for _, n := range t.sorted {
-		switch {
-		case n.heartbeat.Job == "":
-			machines = append(machines, n)
-		case j != nil && isOfJob(&n.heartbeat, j):
+		if isOfJob(&n.heartbeat, j) {
 			nodes = append(nodes, n)
 		}
 	}
-	return nodes, machines
-}
-
-// heardMachines returns the names of the machines from which heartbeats have come lately, sorted.
-func (t *nodeTable) heardMachines(now time.Time) (names []string) {
-	for _, n := range t.byID {
-		if n.alive(now, t.timeout) {
-			names = append(names, n.machine())
-		}
-	}
-	slices.Sort(names)
-	return slices.Compact(names)
+	return nodes
 }
 
 const (

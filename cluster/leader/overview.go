@@ -15,6 +15,7 @@ type Overview struct {
 	Machines map[string]int          // the listed machines, by state
 	Wanted   map[string]int          // see schedule.Wanted; nil until this leader has heard from the machines
 	Usage    map[string]ledger.Usage // by owner
+	Warnings []string                // about machines
 
 	// CheckpointAge is how long each running job's newest checkpoint has been the newest, but at most since
 	// this coordinator has led the job.
@@ -46,9 +47,10 @@ func (l *Leader) Overview() (Overview, error) {
 	}
 	err = l.asLeader(func(now time.Time) error {
 		state := l.cfg.Ledger.State()
+		o.Warnings = l.machineWarnings(now)
 		o.Usage, o.CheckpointAge = map[string]ledger.Usage{}, map[job.ID]time.Duration{}
 		for owner, u := range state.Usage {
-			o.Usage[owner] = u.At(now)
+			o.Usage[owner] = u.At(l.clock(now))
 		}
 		for _, j := range state.OpenJobs() {
 			if s := l.term.stateOf(j); s.isActive && j.Devices > 0 {

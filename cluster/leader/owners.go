@@ -40,6 +40,7 @@ func (l *Leader) ProposeFor(u User, action string, e ledger.Entry) error {
 		return err
 	}
 	e.User, e.Action = u.Name, wire.Shorten(action, maxNameSize)
+	e.Admin = u.Admin && u.Via == "" // The users of a server have the limits of all users.
 	if u.Via != "" {
 		e.Action += ", through " + u.Via
 	}
@@ -77,6 +78,18 @@ func (l *Leader) Update(u User, r api.UpdateRequest) error {
 		actions = append(actions, map[bool]string{true: "hold", false: "release"}[*r.Held])
 	}
 	return l.ProposeFor(u, strings.Join(actions, ", "), ledger.Entry{Job: r.Job, Update: &r.Update})
+}
+
+// SetLimits changes the limits of users. Jobs that are open keep their places and priorities.
+func (l *Leader) SetLimits(u User, update ledger.LimitsUpdate) error {
+	action := "limits"
+	if update.Priority != nil {
+		action += fmt.Sprint(", priority ", *update.Priority)
+	}
+	if update.OpenJobs != nil {
+		action += fmt.Sprint(", open jobs ", *update.OpenJobs)
+	}
+	return l.ProposeFor(u, action, ledger.Entry{Limits: &update})
 }
 
 // Audit returns what users have done, oldest first.

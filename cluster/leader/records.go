@@ -177,11 +177,11 @@ func (w metricsWorker) note(written uint64, err error) {
 	w.l.wakeFor(w.jobState)
 }
 
-// metricsPath returns the path of a job's metrics file. In a cluster it has the job's first
+// metricsPath returns the path of a job's metrics file. By default it has the job's first
 // submission, because names are used again.
 func (l *Leader) metricsPath(j *ledger.Job) string {
-	if !l.cfg.Cluster {
-		return filepath.Join(l.cfg.OutputDir, "metrics.jsonl")
+	if l.cfg.MetricsFile != "" {
+		return filepath.Join(l.cfg.OutputDir, l.cfg.MetricsFile)
 	}
 	return filepath.Join(l.cfg.OutputDir, fmt.Sprintf("%s.%s.jsonl", j.ID, j.FirstSubmission))
 }
@@ -189,11 +189,15 @@ func (l *Leader) metricsPath(j *ledger.Job) string {
 // removeOldMetrics removes the files of the jobs that have left a cluster's list. Only an elected
 // coordinator writes such files, and only it knows the whole list.
 func (l *Leader) removeOldMetrics() {
+	if l.cfg.MetricsFile != "" { // The directory is a user's.
+		return
+	}
+
 	files, _ := fs.Glob(os.DirFS(l.cfg.OutputDir), "*.*.jsonl") // the pattern is valid
 	for _, name := range files {
 		id, _, _ := strings.Cut(name, ".")
 		path := filepath.Join(l.cfg.OutputDir, name)
-		if j := l.jobByID(job.ID(id)); l.cfg.Cluster && (j == nil || l.metricsPath(j) != path) {
+		if j := l.jobByID(job.ID(id)); j == nil || l.metricsPath(j) != path {
 			_ = os.Remove(path) // the next job tries again
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"strings"
 	"time"
 
 	"carillon/checkpoint"
@@ -48,8 +49,7 @@ func (l *Leader) Propose(e ledger.Entry) error {
 	ctx, cancel := context.WithTimeout(context.Background(), proposeTimeout)
 	defer cancel()
 	defer l.wake()
-	e.Time = time.Now().UTC()
-	err := l.cfg.Ledger.Propose(ctx, e)
+	err := l.cfg.Ledger.Propose(ctx, l.stamped(e))
 	if errors.Is(err, ledger.ErrNotLeader) {
 		return &wire.NotLeaderError{} // the new leader is not known yet
 	}
@@ -73,9 +73,7 @@ func (l *Leader) Submit(u User, info wire.JobInfo) error {
 	if err := l.checkSubmission(info); err != nil {
 		return err
 	}
-	if l.cfg.Cluster {
-		info.Store = l.cfg.StoreAddr
-	}
+	info.Store = cmp.Or(l.cfg.StoreAddr, info.Store)
 	before := l.jobByID(info.ID)
 	s := &ledger.Submit{
 		NewSteps: before != nil && before.End != nil && info.Steps > 0 && info.Steps != before.Info.Steps,
@@ -88,19 +86,26 @@ func (l *Leader) Submit(u User, info wire.JobInfo) error {
 		Store:    info.Store,
 		Model:    info.Model,
 		Drills:   info.Drills,
-		Ledger:   rand.Text(),
 
 		Scheduling: info.Scheduling,
 	}
-	if err := l.ProposeFor(u, "submit", ledger.Entry{Job: info.ID, Submit: s}); err != nil {
+	return l.open(u, "submit", info.ID, s)
+}
+
+// open adds a submission to the ledger.
+func (l *Leader) open(u User, action string, id job.ID, s *ledger.Submit) error {
+	before := l.jobByID(id)
+	s.Ledger = rand.Text()
+	if err := l.ProposeFor(u, action, ledger.Entry{Job: id, Submit: s}); err != nil {
 		return err
 	}
+
 	l.locked(func() {
-		if l.term != nil && l.term.jobs[info.ID] != nil {
-			wake(l.term.jobs[info.ID].storeCh) // the job may have its identity now
+		if l.term != nil && l.term.jobs[id] != nil {
+			wake(l.term.jobs[id].storeCh) // the job may have its identity now
 		}
 		if before != nil && before.End != nil { // these nodes are from an earlier time, and have not learned which
-			l.nodes.forgetIf(func(n *nodeState) bool { return n.heartbeat.Job == info.ID && n.heartbeat.Submission == "" })
+			l.nodes.forgetIf(func(n *nodeState) bool { return n.heartbeat.Job == id && n.heartbeat.Submission == "" })
 		}
 	})
 	return nil
@@ -111,11 +116,19 @@ func (l *Leader) checkSubmission(info wire.JobInfo) error {
 	switch cur := l.oldestJob(); {
 	case name == "":
 		return fmt.Errorf("job id %q: expected at most 63 lowercase letters, digits and -, not starting with -", info.ID)
-	case l.cfg.Cluster && info.DataHash != "" && info.Model == "":
+	case l.cfg.Permanent && len(info.Drills) > 0:
+		return errors.New("a permanent cluster takes no drills; use carillon train")
+	case l.cfg.Permanent && info.DataHash != "" && info.Model == "":
 		return errors.New("the submission names no base model in the store; use carillon submit, which uploads it")
-	case !l.cfg.Cluster && cur != nil && cur.ID != info.ID:
+	case l.cfg.MetricsFile != "" && cur != nil && cur.ID != info.ID:
 		return fmt.Errorf("these coordinators run only job %s, with its metrics in %s; start others for job %s",
 			cur.ID, l.cfg.OutputDir, info.ID)
+	}
+
+	for _, hash := range []string{info.Identity, info.DataHash, info.BaseHash, info.Model} { // Machines use them in paths.
+		if strings.Trim(hash, "0123456789abcdef") != "" {
+			return fmt.Errorf("submission: hash %q: expected lowercase hexadecimal digits", hash)
+		}
 	}
 	if len(info.Params) > 0 {
 		if err := json.Unmarshal(info.Params, new([]checkpoint.Param)); err != nil {
@@ -137,6 +150,8 @@ func (l *Leader) Stop(u User, r api.StopRequest) error {
 	j := l.listedJob(r.Job)
 	reason := wire.Shorten(cmp.Or(r.Reason, "cancelled by "+cmp.Or(u.Name, "a user")), maxDetailSize)
 	switch {
+	case reason == ledger.AllLeave: // It would only suspend the job.
+		return fmt.Errorf("the reason %q is reserved", reason)
 	case r.Job != "" && j == nil:
 		return noJobError(r.Job)
 	case j == nil || j.End != nil || j.IsCancelled() && !r.Discard:
@@ -150,6 +165,25 @@ func (l *Leader) Stop(u User, r api.StopRequest) error {
 		return err
 	}
 	return nil
+}
+
+// Retry returns a job that has failed or was stopped to the queue. It continues from its last checkpoint. An open job is not an
+// error, because the request may be a repeated one.
+func (l *Leader) Retry(u User, id job.ID) error {
+	if err := l.checkElected(); err != nil {
+		return err
+	}
+
+	j := l.jobByID(id)
+	switch {
+	case j == nil:
+		return noJobError(id)
+	case j.End == nil:
+		return nil
+	case j.End.Error == "" && j.End.Stopped == "":
+		return fmt.Errorf("job %s is %s; only a failed or stopped job can be retried", id, j.End.State())
+	}
+	return l.open(u, "retry", id, &ledger.Submit{Scheduling: j.Scheduling})
 }
 
 // Forget takes a job that has ended off the list. A job that is not listed is not an error, because the
@@ -183,13 +217,13 @@ func (l *Leader) Jobs() ([]api.JobSummary, error) {
 func (l *Leader) summarize(now time.Time, j *ledger.Job) api.JobSummary {
 	s := api.JobSummary{
 		ID: j.ID, Submitted: j.Submitted, Steps: j.Info.Steps, Nodes: len(j.Roster.Members),
-		SavedStep: j.SavedStep(), Owner: j.Owner, Priority: j.Scheduling.Priority, RunTime: j.RunTime(now).Seconds(),
+		SavedStep: j.SavedStep(), Owner: j.Owner, Priority: j.Scheduling.Priority, RunTime: j.RunTime(l.clock(now)).Seconds(),
 		TimeLimit: j.Scheduling.TimeLimit.Seconds(),
 	}
 	state, why := l.stateAndReason(j)
 	s.State = state
 	if j.End == nil && j.Devices == 0 {
-		s.Waiting, s.Waited = wire.Shorten(why, maxDetailSize), now.Sub(cmp.Or(j.Resized, j.Submitted)).Seconds()
+		s.Waiting, s.Waited = wire.Shorten(why, maxDetailSize), l.clock(now).Sub(j.Resized).Seconds()
 	}
 	if state == job.Running && j.Scheduling.Held {
 		s.Waiting = "it will be held when its nodes have saved and left"

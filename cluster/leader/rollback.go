@@ -17,10 +17,11 @@ func (w storeWorker) rollBack(ctx context.Context, j *ledger.Job, head checkpoin
 	if err != nil {
 		return fmt.Errorf("go back before step %d: %w", hb.Untested, err)
 	}
+	canGetNodes := w.view(j).canGetNodes
 	why := wrong.errorOf(hb.Name)
 	w.l.locked(func() {
 		w.records.discardAfter = &step
-		if !w.l.cfg.Cluster {
+		if !canGetNodes {
 			w.memory.fault = fmt.Errorf("%w; the job has gone back to step %d: resume it without that device", why, step)
 		}
 	})

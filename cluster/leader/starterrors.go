@@ -19,10 +19,10 @@ const (
 	driverWait = time.Minute
 )
 
-// failOnStartErrors ends the job if its nodes fail or are refused while none trains. Under carillon
-// train, one failed node is enough. In a cluster a machine may be at fault, so all must have failed.
+// failOnStartErrors ends the job if its nodes fail or are refused while none trains. If no other
+// nodes can come, one failed node is enough. Otherwise a machine may be at fault, so all must have failed.
 func failOnStartErrors(v *view) decision {
-	if !v.inCluster {
+	if !v.canGetNodes {
 		return v.fail(v.firstStartError())
 	}
 	count, why := v.failedStarts()
@@ -53,7 +53,11 @@ func (v *view) firstStartError() error {
 // of the errors. It returns 0 if a node is ready, or there is no machine.
 func (v *view) failedStarts() (count int, why error) {
 	machines := v.eligibleMachines()
-	givenUp := slices.DeleteFunc(slices.Clone(machines), func(m *nodeState) bool {
+	if v.permanent {
+		machines = v.witnesses(machines)
+	}
+
+	givenUp := slices.DeleteFunc(slices.Clone(machines), func(m *machineState) bool {
 		failed, err := v.failedStartsOf(m)
 		return failed < maxFailedStarts || m.isOpening() || errors.Is(err, ErrOtherBackend)
 	})
@@ -72,23 +76,20 @@ func (v *view) failedStarts() (count int, why error) {
 }
 
 // failedStartsOf returns how often a machine has failed to start the job, also if it has moved on since, and why.
-func (v *view) failedStartsOf(m *nodeState) (count int, why error) {
+func (v *view) failedStartsOf(m *machineState) (count int, why error) {
 	p := v.memory.machines.problems[m.heartbeat.ID]
 	if v.machineError(m) != "" && m.heartbeat.FailedStarts >= p.starts {
-		return m.heartbeat.FailedStarts, m.errorOf(m.heartbeat.Name)
+		return m.heartbeat.FailedStarts, m.err()
 	}
 	return p.starts, p.err
 }
 
-// machineError returns why a machine is refused, why its devices do not open, or why its nodes of this job have failed,
+// machineError returns why a machine's devices do not open, or why its nodes of this job have failed,
 // unless one is ready now.
-func (v *view) machineError(m *nodeState) string {
-	if m.heartbeat.IsOtherVersion() {
-		return otherVersion(m.heartbeat)
-	}
+func (v *view) machineError(m *machineState) string {
 	works := func(n *nodeState) bool {
 		hb := n.heartbeat
-		return n.machine() == m.heartbeat.Name && v.alive(n) && hb.Ready && hb.Error == "" && v.mayTrain(hb)
+		return n.machine() == m.name && v.alive(n) && hb.Ready && hb.Error == "" && v.mayTrain(hb)
 	}
 	if m.heartbeat.Error == "" || m.isOpening() {
 		return m.heartbeat.Error

@@ -127,14 +127,16 @@ func (g *generator) decide(t *testing.T) *ledger.Entry {
 		return nil
 	}
 	l := newLeader(&g.alone, "")
-	l.cfg.Cluster = !g.chance(4)
+	l.cfg.Permanent = !g.chance(4)
 	s := &jobState{id: j.ID, submission: j.Submission, log: l.log, checkpoints: pendingCheckpoints{}, records: newRecords()}
 	s.memory = leaderMemory{storeOpened: !g.chance(5), savedStep: oneOf(g, j.SavedStep(), j.SavedStep(), 0)}
 	s.isActive = true
 	l.term = newTerm(1, l.log)
 	l.term.jobs[j.ID] = s
 	l.nodes.expectMembers(time.Now(), j)
-	l.Heartbeat(wire.NodeHeartbeat{ID: "m-1", Submission: j.Submission, FailedStarts: g.IntN(4), Error: "no driver", AtRisk: true})
+	l.MachineHeartbeat(wire.MachineHeartbeat{
+		ID: "m-1", Submission: j.Submission, FailedStarts: g.IntN(4), Error: "no driver", AtRisk: true,
+	})
 	for _, id := range someNodes[:g.IntN(5)] {
 		l.Heartbeat(g.heartbeat(j, id))
 		if g.chance(5) {

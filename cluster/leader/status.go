@@ -35,8 +35,9 @@ func (l *Leader) newStatus(now time.Time, j *ledger.Job) api.Status {
 		Version: wire.Version,
 		Leader:  api.Leader{ID: l.cfg.ID, PID: os.Getpid(), NATS: l.cfg.Hub.Addr(), Term: t.number, Since: now.Sub(t.since).Seconds()},
 	}
-	s.Errors = append(s.Errors, l.expiringMachines(now)...)
+	s.Errors = l.machineWarnings(now)
 	if j == nil {
+		s.Errors = fitErrors(s.Errors)
 		return s
 	}
 	state := t.stateOf(j)
@@ -44,8 +45,8 @@ func (l *Leader) newStatus(now time.Time, j *ledger.Job) api.Status {
 		s.Errors = append(s.Errors, e.text)
 	}
 	s.Job, s.Owner = j.ID, j.Owner
-	s.RunTime = j.RunTime(now).Seconds()
-	s.OutOfTime = j.Scheduling.TimeLimit > 0 && j.RunTime(now) >= j.Scheduling.TimeLimit
+	s.RunTime = j.RunTime(l.clock(now)).Seconds()
+	s.OutOfTime = j.Scheduling.TimeLimit > 0 && j.RunTime(l.clock(now)) >= j.Scheduling.TimeLimit
 	s.Identity = j.Info.Identity
 	s.State, s.Waiting = l.stateAndReason(j)
 	s.Steps = j.Info.Steps
@@ -73,11 +74,22 @@ func (l *Leader) newStatus(now time.Time, j *ledger.Job) api.Status {
 
 // stateAndReason returns a job's state, and what it waits for. l.mu is held.
 func (l *Leader) stateAndReason(j *ledger.Job) (job.State, string) {
-	switch state := j.State(!l.cfg.Cluster || l.term.scheduler.hasMachines(j.ID)); state {
+	switch state := j.State(!l.canGetNodes(time.Now()) || l.term.scheduler.hasMachines(j.ID)); state {
 	case job.Queued:
-		return state, l.term.scheduler.whyQueued(j.ID)
+		why := l.term.scheduler.whyQueued(j.ID)
+		if err := l.term.stateOf(j).memory.machines.startError(); err != "" {
+			why += " (" + err + ")"
+		}
+		return state, why
 	case job.Held:
+		if j.IsHeldByAdmin() {
+			return state, "it is held until it is released by an administrator"
+		}
 		return state, "it is held until it is released"
+	case job.Waiting:
+		s := l.term.stateOf(j)
+		failedStart := s.memory.machines.startError()
+		return state, cmp.Or(s.errors[topicStore].text, failedStart, s.waiting)
 	default:
 		return state, l.term.stateOf(j).waiting
 	}
@@ -141,8 +153,8 @@ func (v *view) errors() (all []string) {
 		}
 	}
 	for _, m := range v.machines {
-		if text := v.machineError(m); text != "" && v.alive(m) {
-			byMachine[m.heartbeat.Name] = m.heartbeat.Name + " cannot run the job: " + text
+		if text := v.machineError(m); text != "" && m.alive(v.now, v.heartbeatTimeout) {
+			byMachine[m.name] = m.name + " cannot run the job: " + text
 		}
 	}
 	return append(all, slices.Sorted(maps.Values(byMachine))...)

@@ -15,7 +15,7 @@ import (
 // stopAtTimeLimit stops a job that has run for as long as it may.
 func stopAtTimeLimit(v *view) decision {
 	limit := v.job.Scheduling.TimeLimit
-	if limit <= 0 || v.job.IsCancelled() || v.job.RunTime(v.now) < limit {
+	if limit <= 0 || v.job.IsCancelled() || v.job.RunTime(v.clock) < limit {
 		return decision{}
 	}
 	why := fmt.Sprintf("its time limit of %v has passed", limit)
@@ -26,7 +26,7 @@ func stopAtTimeLimit(v *view) decision {
 // then no longer charged.
 func suspendWhenAllLost(v *view) decision {
 	mayReturn := func(n *nodeState) bool { return v.now.Sub(n.lastSeen) < returnTimeout }
-	if !v.inCluster || len(v.job.Roster.Members) == 0 || slices.ContainsFunc(v.nodes, mayReturn) {
+	if !v.canGetNodes || len(v.job.Roster.Members) == 0 || slices.ContainsFunc(v.nodes, mayReturn) {
 		return decision{}
 	}
 	return decision{&ledger.Entry{Suspend: &ledger.Suspend{}}, "all nodes are lost"}
@@ -61,8 +61,8 @@ func (v *view) mustStop(hb wire.NodeHeartbeat) bool {
 	return v.job.Stop != nil && v.speaksForJob(hb) && (hb.Leaving || v.job.IsCancelled())
 }
 
-// endWhenStopped ends a stopped job when its last finished step is saved. A cluster's job that
-// stopped only because all its nodes left is suspended: it continues when other nodes come.
+// endWhenStopped ends a stopped job when its last finished step is saved. A job that
+// stopped only because all its nodes left is suspended instead, if other nodes can come.
 func endWhenStopped(v *view) decision {
 	if v.job.Stop == nil {
 		return decision{}
@@ -71,7 +71,7 @@ func endWhenStopped(v *view) decision {
 		return decision{nil, why}
 	}
 	saved := v.job.SavedStep()
-	if v.inCluster && !v.job.IsCancelled() {
+	if v.canGetNodes && !v.job.IsCancelled() {
 		return decision{&ledger.Entry{Suspend: &ledger.Suspend{}}, fmt.Sprintf("all nodes have left, step %d is saved", saved)}
 	}
 	why := v.job.Stop.Reason

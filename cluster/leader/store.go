@@ -56,10 +56,10 @@ func (w storeWorker) view(j *ledger.Job) (v *view) {
 }
 
 // noteError stores an error of the store; nil clears it. The work is tried again,
-// but a full store ends the job: a person must make room.
+// but only a permanent cluster waits until a person has made room in a full store.
 func (w storeWorker) noteError(err error) {
 	w.l.locked(func() { w.setError(topicStore, err) })
-	if errors.Is(err, objstore.ErrFull) {
+	if errors.Is(err, objstore.ErrFull) && !w.l.cfg.Permanent {
 		w.fail(err)
 	}
 }

@@ -11,54 +11,128 @@ import (
 	"carillon/job"
 )
 
-// This file leaves out devices that hang or compute wrongly. Its rules are pure, like those in decide.go.
+// This file records the failures of machines, and derives their health (docs/internals/protocol.md#health-belongs-to-the-machine).
+// Its rules are pure, like those in decide.go.
 
-// wholeNode stands for all devices of a node, or for its host.
-const wholeNode = -1
+const (
+	// wholeNode stands for all devices of a node, or for its host.
+	wholeNode = -1
+	// maxFailures is how many strikes make a machine unreliable, and after how many hangs a job leaves out a device.
+	maxFailures = 2
+	// maxStruck is the length of leaderMemory.struck. It exceeds what the table of nodes can repeat.
+	maxStruck = 4096
+)
 
-// A device is left out of the job when the weights of its strikes reach maxWeight: it has hung twice, or computed wrongly once.
-const maxWeight = 2
-
-var strikeWeights = map[errcode.Code]int{errcode.DeviceHung: 1, errcode.WrongResults: maxWeight}
-
-// recordStrike records a node's report that its devices hang or compute wrongly.
+// recordStrike records that a node's devices have failed, or that a machine cannot run a node.
 func recordStrike(v *view) decision {
-	for _, n := range v.nodes {
-		hb := &n.heartbeat
-		if hb.Error == "" || strikeWeights[hb.ErrorCode] == 0 || !v.job.TakesStrikeOf(hb.ID) {
+	for _, s := range v.reportedStrikes() {
+		if ledger.HasStrike(v.strikes[s.Machine], s.ID) || slices.Contains(v.memory.struck, s.ID) {
 			continue
 		}
-		s := &ledger.Strike{Node: hb.ID, Devices: hb.BadDevices, Code: hb.ErrorCode, Error: wire.Shorten(hb.Error, 2*maxDetailSize)}
-		s.Machine = v.machineID(n.machine())
-		return decision{&ledger.Entry{Strike: s}, n.errorOf(hb.Name).Error()}
+
+		reason := cmp.Or(s.Node, s.Machine) + ": " + s.Error
+		s.Error = wire.Shorten(s.Error, 2*maxDetailSize)
+		s.Agent = v.agentOf(s.Machine)
+		s.Step = max(s.Step, v.step())
+		return decision{entry: &ledger.Entry{Strike: &s}, reason: reason}
 	}
 	return decision{}
 }
 
-// machineID returns the id of the newest start of a machine, or "".
-func (v *view) machineID(name string) job.NodeID {
-	starts := slices.DeleteFunc(slices.Clone(v.machines), func(m *nodeState) bool { return m.heartbeat.Name != name })
-	if len(starts) == 0 {
-		return ""
+// reportedStrikes returns the failures in the last heartbeats.
+func (v *view) reportedStrikes() (strikes []ledger.Strike) {
+	for _, n := range v.nodes {
+		if hb := &n.heartbeat; hb.Error != "" && causeOf(hb.ErrorCode) == causeUnclear {
+			strikes = append(strikes, ledger.Strike{
+				ID: hb.ID, Machine: n.machine(), Node: hb.Name, Devices: hb.BadDevices, Step: hb.Step, Code: hb.ErrorCode, Error: hb.Error,
+			})
+		}
 	}
-	return slices.MinFunc(starts, newestFirst).heartbeat.ID
+
+	for _, m := range v.machines {
+		hb := &m.heartbeat
+		if hb.ErrorCode == errcode.MachineFault && hb.Submission == v.job.Submission && v.machineError(m) != "" {
+			id := job.NodeID(fmt.Sprintf("%s/%s/%d", hb.ID, hb.Submission, min(hb.Failures, maxFailures)))
+			strikes = append(strikes, ledger.Strike{ID: id, Machine: m.name, Code: hb.ErrorCode, Error: hb.Error})
+		}
+	}
+	return strikes
 }
 
-// leftOut returns the devices that the nodes of a name must not use any more, and the last reason. The strikes from before a
-// machine's restart do not count: it may have been repaired or replaced.
-func (v *view) leftOut(name string) (devices []int, why string) {
-	weights := map[int]int{}
-	for _, s := range v.job.Strikes {
-		if s.Node.Name() != name || s.Machine != "" && s.Machine != cmp.Or(v.machineID(wire.MachineOf(name)), s.Machine) {
+// agentOf returns the present id of a machine, or "".
+func (v *view) agentOf(name string) job.NodeID {
+	if m := v.machines.named(name); m != nil {
+		return m.heartbeat.ID
+	}
+	return ""
+}
+
+// devicesOf returns the devices that a strike is about.
+func devicesOf(s ledger.Strike) []int {
+	if len(s.Devices) == 0 {
+		return []int{wholeNode}
+	}
+	return s.Devices
+}
+
+// machineHealth is what a machine's strikes mean for all jobs.
+type machineHealth struct {
+	devices       []int  // the quarantined ones
+	isQuarantined bool   // no device is left
+	quarantine    string // describes the quarantine, if there is one
+	failures      string // describes its other strikes, if they make it unreliable
+}
+
+func healthOf(strikes map[string][]ledger.Strike, m *machineState) (h machineHealth) {
+	var why string
+	failures := 0
+	for _, s := range strikes[m.name] {
+		if s.Quarantines() {
+			h.devices = append(h.devices, devicesOf(s)...)
+			why = s.Error
 			continue
 		}
-		if len(s.Devices) == 0 {
-			s.Devices = []int{wholeNode}
+
+		failures++
+		if failures >= maxFailures {
+			h.failures = fmt.Sprintf("it has failed %d times within a day, so jobs prefer other machines: %s", failures, s.Error)
 		}
-		for _, d := range s.Devices {
-			weights[d] += strikeWeights[s.Code]
-			if weights[d] >= maxWeight && !slices.Contains(devices, d) {
-				devices, why = append(devices, d), s.Error
+	}
+	if len(h.devices) == 0 {
+		return h
+	}
+
+	slices.Sort(h.devices)
+	h.devices = slices.Compact(h.devices)
+	hasNoneLeft := !m.isOpening() && len(h.devices) >= m.heartbeat.Offer.Accelerators
+	h.isQuarantined = hasNoneLeft || slices.Contains(h.devices, wholeNode)
+
+	subject := m.name + " is"
+	if !h.isQuarantined {
+		subject = fmt.Sprintf("the devices %.100s of %s are", fmt.Sprint(h.devices), m.name)
+	}
+	h.quarantine = fmt.Sprintf("%s quarantined until an administrator runs carillon nodes clear %s: %s", subject, m.name, why)
+	return h
+}
+
+// leftOut returns the devices that the job's nodes of a name must not use, and the last reason: the quarantined ones, and those that
+// have hung repeatedly in this job since the machine was last restarted.
+func (v *view) leftOut(name string) (devices []int, why string) {
+	machine := wire.MachineOf(name)
+	agent := v.agentOf(machine)
+
+	hangs := map[int]int{}
+	for _, s := range v.strikes[machine] {
+		hasRestarted := s.Agent != "" && agent != "" && s.Agent != agent
+		isHang := s.Code == errcode.DeviceHung && s.Node == name && s.Submission == v.job.Submission && !hasRestarted
+
+		for _, d := range devicesOf(s) {
+			if isHang {
+				hangs[d]++
+			}
+			if (s.Quarantines() || hangs[d] >= maxFailures) && !slices.Contains(devices, d) {
+				devices = append(devices, d)
+				why = s.Error
 			}
 		}
 	}
@@ -70,18 +144,18 @@ func (v *view) leftOutError(hb wire.NodeHeartbeat) error {
 	if hb.Ready {
 		return nil
 	}
+
 	devices, why := v.leftOut(hb.Name)
 	if !slices.Contains(devices, wholeNode) {
 		return nil
 	}
-	return fmt.Errorf("%s is left out of this job until its machine is restarted: %s", hb.Name, why)
+	return errcode.New(errcode.MachineFault, fmt.Sprintf("%s is left out of this job: %s", hb.Name, why))
 }
 
-// isFailing reports whether a machine cannot run the job, and is itself at fault: it is left out, or others train.
-func (v *view) isFailing(m *nodeState) bool {
+// isFailing reports whether a machine cannot run the job, and is itself at fault: its error says so, or others train.
+func (v *view) isFailing(m *machineState) bool {
 	if v.machineError(m) == "" {
 		return false
 	}
-	devices, _ := v.leftOut(m.heartbeat.Name)
-	return slices.Contains(devices, wholeNode) || slices.ContainsFunc(v.members(), v.trains)
+	return m.heartbeat.ErrorCode == errcode.MachineFault || slices.ContainsFunc(v.members(), v.trains)
 }

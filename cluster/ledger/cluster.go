@@ -2,7 +2,6 @@ package ledger
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 )
 
@@ -34,16 +33,26 @@ func (s *State) applyCluster(e Entry) (is bool, err error) {
 	case e.Redeem != nil:
 		return true, s.redeem(*e.Redeem)
 	case e.Note != nil:
-		s.audit(e)
-		return true, nil
+		s.expireStrikes()
 	case e.Revoke != nil:
-		if !slices.Contains(s.Revoked, e.Revoke.Name) {
-			s.Revoked = append(slices.Clip(s.Revoked), e.Revoke.Name)
-			s.audit(e)
+		if slices.Contains(s.Revoked, e.Revoke.Name) {
+			return true, nil
 		}
-		return true, nil
+		s.revoke(*e.Revoke)
+	case e.Inventory != nil:
+		s.changeInventory(*e.Inventory)
+	case e.Strike != nil:
+		s.addStrike(e)
+	case e.Clear != nil:
+		s.removeStrikes(func(strike Strike) bool { return strike.Machine == e.Clear.Machine })
+	case e.Limits != nil:
+		s.changeLimits(*e.Limits)
+	default:
+		return false, nil
 	}
-	return false, nil
+
+	s.audit(e)
+	return true, nil
 }
 
 // redeem counts a use of a token.
@@ -55,10 +64,7 @@ func (s *State) redeem(r Redeem) error {
 	if len(used.Machines) >= r.Uses {
 		return fmt.Errorf("the token was used by %d machines (%v), its maximum: %w", len(used.Machines), used.Machines, ErrVoid)
 	}
-	tokens := maps.Clone(s.Tokens)
-	if tokens == nil {
-		tokens = map[string]UsedToken{}
-	}
+	tokens := copyOf(s.Tokens)
 	tokens[r.Token] = UsedToken{append(slices.Clip(used.Machines), r.Machine), append(slices.Clip(used.Requests), r.Request)}
 	s.Tokens = tokens
 	return nil

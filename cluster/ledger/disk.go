@@ -25,9 +25,12 @@ var (
 	_ raft.StableStore = (*disk)(nil)
 )
 
-// checkLog reads the whole log, because raft panics if it cannot read an entry. The log is
-// short: snapshots replace its beginning.
-func checkLog(log raft.LogStore) error {
+// checkLog reads the whole log before its voter can vote: raft panics if it cannot read an entry, and another version may have
+// written them. The log is short, because snapshots replace its beginning.
+func checkLog(log raft.LogStore) error { return readLog(log, 0, func(Entry) {}) }
+
+// readLog calls visit with the entries after an index.
+func readLog(log raft.LogStore, after uint64, visit func(Entry)) error {
 	first, err := log.FirstIndex()
 	if err != nil {
 		return err
@@ -36,10 +39,21 @@ func checkLog(log raft.LogStore) error {
 	if err != nil {
 		return err
 	}
-	for i := max(first, 1); i <= last; i++ {
-		if err := log.GetLog(i, new(raft.Log)); err != nil {
+
+	for i := max(first, after+1); i <= last; i++ {
+		var record raft.Log
+		if err := log.GetLog(i, &record); err != nil {
 			return fmt.Errorf("entry %d: %w", i, err)
 		}
+		if record.Type != raft.LogCommand {
+			continue
+		}
+
+		e, err := Decode(record.Data)
+		if err != nil {
+			return fmt.Errorf("entry %d: %w", i, err)
+		}
+		visit(e)
 	}
 	return nil
 }

@@ -15,8 +15,8 @@
 // can be proposed again: the second time it changes nothing. An entry that no longer fits,
 // because it was decided on an older state, is void: it stays in the log and changes
 // nothing. A voter that lost its directory also lost its votes, so it must come back under
-// another id. If the whole ledger is lost, the next one claims a higher incarnation from
-// the object store.
+// another id. If a majority is lost, a new ledger begins with the state of a survivor or a backup (recover.go),
+// and claims a higher incarnation from the object store.
 //
 // # Who decides
 //

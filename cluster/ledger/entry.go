@@ -13,18 +13,16 @@ import (
 	"carillon/train/roster"
 )
 
-// Version is the version of entries and of the state's snapshots. A coordinator stops at an
-// entry or a field that it does not know, so an addition needs no new version: give the new
-// field omitempty, and older coordinators keep working until it is used. Raise Version if Apply
-// treats an old entry differently: all coordinators must derive the same state from the same log,
-// so they refuse the entries of any other version.
-const Version = 3
+// Version is the version of entries and of the state's snapshots. Increment it with every change to either, or to Apply: all
+// coordinators must derive the same state from the same log, so they refuse any other version.
+const Version = 4
 
 // Entry is one change that the coordinators agreed on. Exactly one of the pointers is
 // set.
 type Entry struct {
 	Version int       `json:"version"`
-	Time    time.Time `json:"time"` // by the proposer's clock
+	Time    time.Time `json:"time"`           // by the proposer's wall clock, only for display
+	Clock   time.Time `json:"clock,omitzero"` // see State.Clock
 	Job     job.ID    `json:"job"`
 	// Submission is the job's submission when the leader decided; the entry is void for a later one.
 	// It is "" in a user's entries.
@@ -34,6 +32,8 @@ type Entry struct {
 	// User has asked for the entry, and Action describes it in the audit log.
 	User   string `json:"user,omitempty"`
 	Action string `json:"action,omitempty"`
+	// Admin says that User is an administrator, whom no limit binds.
+	Admin bool `json:"admin,omitempty"`
 
 	Submit      *Submit          `json:"submit,omitempty"`
 	Update      *Update          `json:"update,omitempty"`
@@ -51,9 +51,16 @@ type Entry struct {
 	End         *End             `json:"end,omitempty"`
 	Forget      *Forget          `json:"forget,omitempty"`
 
-	Note   *struct{} `json:"note,omitempty"`   // only adds Action to the audit log
-	Redeem *Redeem   `json:"redeem,omitempty"` // Job is ""
-	Revoke *Revoke   `json:"revoke,omitempty"` // Job is ""
+	// Withdrawn, with End, has the ids of the strikes that were the fault of the job, and not of their machines.
+	Withdrawn []job.NodeID `json:"withdrawn,omitempty"`
+
+	// These are about the cluster, and need no Job.
+	Note      *struct{}     `json:"note,omitempty"` // only advances the clock, and adds Action to the audit log
+	Redeem    *Redeem       `json:"redeem,omitempty"`
+	Revoke    *Revoke       `json:"revoke,omitempty"`
+	Inventory *Inventory    `json:"inventory,omitempty"`
+	Clear     *Clear        `json:"clear,omitempty"`
+	Limits    *LimitsUpdate `json:"limits,omitempty"`
 }
 
 // Submit creates a job or adds to it: empty fields leave the old values. Fields that
@@ -107,15 +114,6 @@ type Fingerprint struct {
 // Mix says that a node with another fingerprint is about to train, as the recipe's mixed allows.
 type Mix struct{}
 
-// Strike says that a node's devices have hung or computed wrongly.
-type Strike struct {
-	Node    job.NodeID   `json:"node"`
-	Machine job.NodeID   `json:"machine,omitempty"` // the id of its machine's agent, which a restart changes; "": not known
-	Devices []int        `json:"devices,omitempty"` // none: the whole node
-	Code    errcode.Code `json:"code"`
-	Error   string       `json:"error"`
-}
-
 // Checkpoint says that all chunks of a state are stored. It has all that the manifest
 // needs, so that any later leader can write it.
 type Checkpoint struct {
@@ -159,6 +157,7 @@ type End struct {
 	Stopped   string       `json:"stopped,omitempty"`    // why it was stopped before it was complete
 	Error     string       `json:"error,omitempty"`      // why it has failed
 	ErrorCode errcode.Code `json:"error_code,omitempty"` // of Error
+
 }
 
 // State returns the state in which the job has ended.
@@ -199,9 +198,9 @@ func Decode(data []byte) (e Entry, err error) {
 	return e, nil
 }
 
-// ErrNewer is in the chain of the errors about data that another version of this program wrote.
-var ErrNewer = errors.New("another version of carillon wrote this; install the version that the other coordinators run, " +
-	"and restart this one with the same directory")
+// ErrOtherVersion is in the chain of the errors about data that another version of this program wrote.
+var ErrOtherVersion = errors.New("another version of carillon wrote this; install the version that the other coordinators run, " +
+	"or upgrade them all as docs/cluster/setup.md#upgrading says")
 
 // decodeKnown decodes JSON of this version, all of whose fields are known.
 func decodeKnown(data []byte, to any) error {
@@ -210,12 +209,12 @@ func decodeKnown(data []byte, to any) error {
 		return err
 	}
 	if header.Version != Version {
-		return fmt.Errorf("it has version %d, and this program reads %d: %w", header.Version, Version, ErrNewer)
+		return fmt.Errorf("it has version %d, and this program reads %d: %w", header.Version, Version, ErrOtherVersion)
 	}
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.DisallowUnknownFields()
 	if err := d.Decode(to); err != nil {
-		return fmt.Errorf("%w: %w", err, ErrNewer)
+		return fmt.Errorf("%w: %w", err, ErrOtherVersion)
 	}
 	return nil
 }

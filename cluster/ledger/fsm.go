@@ -66,7 +66,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	if err != nil {
 		return err
 	}
-	s, err := decodeState(data)
+	s, err := DecodeState(data)
 	if err != nil {
 		return f.stop(err)
 	}
@@ -80,7 +80,7 @@ type snapshot struct{ state State }
 
 // Persist writes the state.
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
-	data, err := s.state.encode()
+	data, err := s.state.Encode()
 	if err == nil {
 		_, err = sink.Write(data)
 	}

@@ -3,6 +3,7 @@ package ledger
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -23,16 +24,17 @@ import (
 	"carillon/internal/durable"
 )
 
-// Raft's timeouts. On loopback, with 200 ms, a new leader is elected 350 to 520 ms after
-// a kill. But all voters and the training nodes may share two busy cores, which delays
-// heartbeats by a good part of that. A needless election only stops membership changes
-// for a moment; a needed one should take well under a second. So followers miss the
-// leader after 250 to 500 ms, and vote within milliseconds.
+// The values of Config.ElectionTimeout. Followers miss the leader after one to two times that. Training does not wait for an
+// election; only joins and checkpoints do.
 const (
-	heartbeatTimeout = 250 * time.Millisecond // also the election timeout
-	leaseTimeout     = 200 * time.Millisecond // after it, a leader without a majority steps down
-	commitTimeout    = 10 * time.Millisecond  // followers apply at most this much later
+	// DefaultElectionTimeout is etcd's. A vote takes six syncs, so it allows disks that need 100 ms for each.
+	DefaultElectionTimeout = time.Second
+	// LocalElectionTimeout is for voters on one machine, whose first election delays the start of a job.
+	LocalElectionTimeout = 250 * time.Millisecond
 )
+
+// commitTimeout is how much later followers apply an entry, at most.
+const commitTimeout = 10 * time.Millisecond
 
 const (
 	// segmentSize is how much disk space the log allocates at a time.
@@ -42,7 +44,7 @@ const (
 	// maxPool is how many idle connections to each other voter are kept.
 	maxPool = 3
 	// dialTimeout limits raft's connection attempts, TLS handshakes and requests.
-	dialTimeout = time.Second
+	dialTimeout = 2 * time.Second
 	// proposeTimeout is how long a proposal waits for room in the leader's queue.
 	proposeTimeout = time.Second
 )
@@ -67,6 +69,10 @@ type Config struct {
 	Identity *pki.Identity // nil: only on loopback, and nothing is encrypted
 	Dir      string        // used by this voter only, also after a restart
 	Log      *slog.Logger
+
+	ElectionTimeout time.Duration // 0: DefaultElectionTimeout
+	Protocol        string        // voters with different values, or different Versions, do not talk to each other
+	Recovered       *State        // with Peers, which is only this voter: the state that a new ledger begins with; nil: an empty one
 
 	BeforeWrite func() error // called before entries are written to the log; nil: nothing. In tests it is a disk that hangs or is full
 }
@@ -99,6 +105,7 @@ func Open(cfg Config) (*Ledger, error) {
 		return nil, err
 	}
 	l := &Ledger{notify: make(chan bool, 16), done: make(chan struct{}), changed: make(chan struct{}, 1)}
+	cfg.ElectionTimeout = cmp.Or(cfg.ElectionTimeout, DefaultElectionTimeout)
 	l.fsm = newFSM(l.signal)
 	if err := l.open(cfg, addr); err != nil {
 		if l.raft != nil {
@@ -156,7 +163,11 @@ func (l *Ledger) open(cfg Config, addr string) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := checkLog(l.log); err != nil {
+	err = checkLog(l.log)
+	if errors.Is(err, ErrOtherVersion) {
+		return err
+	}
+	if err != nil {
 		return fmt.Errorf("the log is damaged: %w; if a majority of the coordinators runs, start this one with an empty directory: "+
 			"it joins them as a new one", err)
 	}
@@ -171,6 +182,7 @@ func (l *Ledger) open(cfg Config, addr string) (err error) {
 	if l.stream, err = listen(cmp.Or(cfg.Listen, addr), addr, cfg.Identity); err != nil {
 		return fmt.Errorf("listen on %s: %w", cmp.Or(cfg.Listen, addr), err)
 	}
+	l.stream.preamble = sha256.Sum256(fmt.Appendf(nil, "%d %s", Version, cfg.Protocol))
 	tc.Stream = l.stream
 	l.transport = &transport{NetworkTransport: raft.NewNetworkTransportWithConfig(tc)}
 	rc := cfg.raft(out, l.notify)
@@ -178,11 +190,17 @@ func (l *Ledger) open(cfg Config, addr string) (err error) {
 	if err != nil {
 		return err
 	}
-	if !hasState && len(cfg.Peers) > 0 {
-		if err := raft.BootstrapCluster(rc, l.log, l.log, snapshots, l.transport, cfg.voters()); err != nil {
-			return err
-		}
+	switch {
+	case hasState || len(cfg.Peers) == 0:
+	case cfg.Recovered != nil:
+		err = l.seed(*cfg.Recovered, cfg.voters(), snapshots)
+	default:
+		err = raft.BootstrapCluster(rc, l.log, l.log, snapshots, l.transport, cfg.voters())
 	}
+	if err != nil {
+		return err
+	}
+
 	if l.raft, err = raft.NewRaft(rc, l.fsm, l.disk, l.disk, snapshots, l.transport); err != nil {
 		return err
 	}
@@ -210,8 +228,10 @@ func (c Config) logDir() string { return filepath.Join(c.Dir, "log") }
 func (c Config) raft(out io.Writer, notify chan<- bool) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(c.ID)
-	rc.HeartbeatTimeout, rc.ElectionTimeout = heartbeatTimeout, heartbeatTimeout
-	rc.LeaderLeaseTimeout, rc.CommitTimeout = leaseTimeout, commitTimeout
+	rc.HeartbeatTimeout = c.ElectionTimeout
+	rc.ElectionTimeout = c.ElectionTimeout
+	rc.LeaderLeaseTimeout = c.ElectionTimeout * 4 / 5 // After it, a leader without a majority steps down.
+	rc.CommitTimeout = commitTimeout
 	rc.SnapshotThreshold, rc.TrailingLogs = snapshotThreshold, snapshotThreshold
 	rc.NotifyCh = notify
 	rc.LogOutput, rc.LogLevel = out, "INFO"
@@ -273,6 +293,11 @@ func (l *Ledger) Term() uint64 {
 		return 0
 	}
 	return term
+}
+
+// VerifyLeader reports whether a majority confirms that this voter still leads in a term.
+func (l *Ledger) VerifyLeader(ctx context.Context, term uint64) bool {
+	return awaitUntil(ctx, "verify the leadership", l.raft.VerifyLeader()) == nil && l.Term() == term
 }
 
 // Propose adds e to the ledger, and returns when it is applied here. The error is

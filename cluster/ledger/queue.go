@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"cmp"
 	"slices"
 
 	"carillon/job"
@@ -80,14 +81,19 @@ func (s *State) forget(id job.ID) {
 	s.Order = slices.DeleteFunc(slices.Clone(s.Order), func(other job.ID) bool { return other == id })
 }
 
-// forgetOldest takes the first ended jobs beyond MaxEndedJobs off the list, but not the one that
-// has just ended.
+// forgetOldest keeps the list at MaxEndedJobs. It drops the oldest ended job of the owner who has most, so that nobody can flush
+// those of others, but never the one that has just ended.
 func (s *State) forgetOldest(justEnded job.ID) {
-	excess := len(s.Jobs) - len(s.OpenJobs()) - MaxEndedJobs
+	var others []*Job
+	counts := map[string]int{}
 	for _, id := range s.Order {
-		if excess > 0 && id != justEnded && s.Jobs[id].End != nil {
-			s.forget(id)
-			excess--
+		if j := s.Jobs[id]; j.End != nil && id != justEnded {
+			others = append(others, j)
+			counts[j.Owner]++
 		}
+	}
+
+	if len(others) >= MaxEndedJobs {
+		s.forget(slices.MaxFunc(others, func(a, b *Job) int { return cmp.Compare(counts[a.Owner], counts[b.Owner]) }).ID)
 	}
 }

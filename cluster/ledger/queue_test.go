@@ -29,11 +29,11 @@ func TestEndedJobsLeaveTheLedger(t *testing.T) {
 	for i := range 4 * MaxEndedJobs {
 		mustApply(t, &s, job.ID(fmt.Sprintf("job-%06d", i)), Entry{Submit: &Submit{Ledger: "l"}}, Entry{End: &End{}})
 		if (i+1)%MaxEndedJobs == 0 {
-			snapshot, _ := s.encode()
+			snapshot, _ := s.Encode()
 			sizes = append(sizes, len(snapshot))
 		}
 	}
-	if sizes[3] != sizes[0] || len(s.Order) != MaxEndedJobs || s.Oldest().ID != "job-001999" {
+	if sizes[3] != sizes[1] || len(s.Order) != MaxEndedJobs || s.Oldest().ID != "job-001999" {
 		t.Errorf("its snapshots have %d bytes; it lists %d jobs, up to %s", sizes, len(s.Order), s.Oldest().ID)
 	}
 }
@@ -41,9 +41,9 @@ func TestEndedJobsLeaveTheLedger(t *testing.T) {
 func TestTheQueueHasABound(t *testing.T) {
 	var s State
 	for i := range MaxOpenJobs {
-		mustApply(t, &s, job.ID(fmt.Sprint(i)), Entry{Submit: &Submit{}})
+		mustApply(t, &s, job.ID(fmt.Sprint(i)), Entry{Admin: true, Submit: &Submit{}})
 	}
-	if err := s.Apply(Entry{Job: "more", Submit: &Submit{}}); !errors.Is(err, ErrVoid) {
+	if err := s.Apply(Entry{Job: "more", Admin: true, Submit: &Submit{}}); !errors.Is(err, ErrVoid) {
 		t.Errorf("one more job: %v", err)
 	}
 	mustApply(t, &s, "7", Entry{Submit: &Submit{Steps: 5}}) // a listed job may be added to

@@ -10,8 +10,8 @@ import (
 const (
 	// transferTimeout is how long Resign waits for raft to hand over.
 	transferTimeout = time.Second
-	// silenceTimeout is long enough for the other voters to elect a leader.
-	silenceTimeout = 2 * time.Second
+	// silentElections is how many election timeouts are enough for the other voters to elect a leader.
+	silentElections = 8
 )
 
 // Elected reports whether this voter won the last election that it knows of. Unlike a
@@ -27,7 +27,7 @@ func (l *Ledger) Resign(to string) {
 		return
 	}
 	l.term.Store(0)
-	l.stream.silence(silenceTimeout)
+	l.stream.silence(silentElections * l.raft.ReloadableConfig().ElectionTimeout)
 }
 
 // transfer hands over to a voter, or to any if to is "".

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"carillon/checkpoint"
+	"carillon/cluster/schedule"
 	"carillon/job"
 	"carillon/train/roster"
 )
@@ -30,6 +31,17 @@ type State struct {
 
 	Tokens  map[string]UsedToken `json:"tokens,omitempty"`
 	Revoked []string             `json:"revoked,omitempty"` // as role/name
+
+	ChangedLimits *Limits `json:"limits,omitempty"` // nil: the defaults; see Limits
+
+	Machines map[job.NodeID]schedule.Offer `json:"machines,omitempty"` // also those that have been silent for some minutes
+	Strikes  map[string][]Strike           `json:"strikes,omitempty"`  // by the machine's name, oldest first
+
+	// Clock is the ledger's own time, at its last entry. Each leader continues it with its monotonic clock, so durations do not
+	// depend on the coordinators' wall clocks. It stands still while there is no leader.
+	Clock time.Time `json:"clock,omitzero"`
+	// Revision counts the entries that a recovery could not derive from the checkpoints and heartbeats.
+	Revision uint64 `json:"revision,omitempty"`
 }
 
 // Job is what the coordinators agreed on about a job. A Job that is part of a State is
@@ -54,14 +66,13 @@ type Job struct {
 
 	Owner      string         `json:"owner,omitempty"` // who first submitted it
 	Scheduling job.Scheduling `json:"scheduling,omitzero"`
+	Imposed    Update         `json:"imposed,omitzero"`  // the part of Scheduling that an administrator has set
 	Devices    int            `json:"devices,omitempty"` // that its owner is charged for
-	Resized    time.Time      `json:"resized,omitzero"`  // when Devices last changed, or it was submitted
+	Resized    time.Time      `json:"resized,omitzero"`  // State.Clock when Devices last changed, or it was submitted
 	Ran        time.Duration  `json:"ran,omitempty"`     // RunTime at that time
 
 	// BestSoFar is zero unless the job tracks its best checkpoint (job.Spec.TracksBest).
 	BestSoFar checkpoint.BestSoFar `json:"best_so_far,omitzero"`
-
-	Strikes []Strike `json:"strikes,omitempty"` // of this submission, at most MaxStrikes
 
 	Fired []job.Drill `json:"fired"`
 	Stop  *Stop       `json:"stop"`
@@ -85,9 +96,6 @@ const (
 	maxRemoved = 64
 )
 
-// MaxStrikes is the maximal length of Job.Strikes.
-const MaxStrikes = 512
-
 // HasTrained reports whether a node is or was a member of a roster. What others report about the
 // training does not count (docs/internals/protocol.md#v11-only-members-speak-for-the-job).
 func (j *Job) HasTrained(id job.NodeID) bool {
@@ -98,22 +106,46 @@ func (j *Job) HasTrained(id job.NodeID) bool {
 // entries in the same order give the same State on every coordinator. It never modifies
 // what an earlier copy of s refers to, so a copy of the struct is a snapshot.
 func (s *State) Apply(e Entry) error {
-	if is, err := s.applyCluster(e); is {
-		s.Version = Version
+	next := *s
+	next.Version = Version
+	if e.Clock.After(next.Clock) {
+		next.Clock = e.Clock
+	}
+	e.Clock = next.Clock
+
+	if e.Action != "" || e.Redeem != nil || e.Strike != nil || e.End != nil {
+		next.Revision++
+	}
+
+	isAboutCluster, err := next.applyCluster(e)
+	if !isAboutCluster {
+		err = next.applyToJob(e)
+	}
+	if err != nil {
 		return err
 	}
+
+	*s = next
+	return nil
+}
+
+// copyOf returns a copy of a map, which may be nil, to which keys can be added.
+func copyOf[K comparable, V any](m map[K]V) map[K]V {
+	out := make(map[K]V, len(m)+1)
+	maps.Copy(out, m)
+	return out
+}
+
+func (s *State) applyToJob(e Entry) error {
 	old := s.Jobs[e.Job]
 	next, err := s.jobAfter(e, old)
 	if err != nil {
 		return fmt.Errorf("job %q: %w", e.Job, err)
 	}
-	s.Version = Version
-	s.Jobs = maps.Clone(s.Jobs)
-	if s.Jobs == nil {
-		s.Jobs = map[job.ID]*Job{}
-	}
+
+	s.Jobs = copyOf(s.Jobs)
 	s.Jobs[e.Job] = next
-	s.account(next, e.Time)
+	s.account(next, s.Clock)
 	s.audit(e)
 
 	switch {
@@ -123,6 +155,7 @@ func (s *State) Apply(e Entry) error {
 	case e.Forget != nil:
 		s.forget(e.Job)
 	case next.End != nil:
+		s.removeStrikes(func(strike Strike) bool { return slices.Contains(e.Withdrawn, strike.ID) })
 		s.forgetOldest(e.Job)
 	}
 	return nil
@@ -134,8 +167,6 @@ func (s *State) jobAfter(e Entry, old *Job) (*Job, error) {
 	switch {
 	case e.Job == "" || old == nil && e.Submit == nil:
 		return nil, fmt.Errorf("it was never submitted: %w", ErrVoid)
-	case e.Submit != nil && (old == nil || old.End != nil) && len(s.OpenJobs()) >= MaxOpenJobs:
-		return nil, fmt.Errorf("the queue is full (%d jobs); submit again when one has ended: %w", MaxOpenJobs, ErrVoid)
 	case old == nil:
 		next.beginSubmission(e)
 		next.FirstSubmission = next.Submission
@@ -149,7 +180,17 @@ func (s *State) jobAfter(e Entry, old *Job) (*Job, error) {
 	if e.Stop != nil && next.endsAtOnce(*e.Stop) {
 		e.Stop, e.End = nil, &End{Step: next.SavedStep(), Stopped: e.Stop.Reason}
 	}
-	return &next, next.apply(e)
+	if err := next.apply(e); err != nil {
+		return nil, err
+	}
+
+	switch {
+	case e.Submit != nil && (old == nil || old.End != nil):
+		return &next, s.checkAdmission(e, &next)
+	case e.Update != nil && !e.Admin:
+		return &next, s.checkUpdate(*e.Update, old)
+	}
+	return &next, nil
 }
 
 // endsAtOnce reports whether a job that is stopped has nothing to save.
@@ -167,13 +208,13 @@ func (j *Job) apply(e Entry) error {
 		if j.End == nil {
 			return fmt.Errorf("it has not ended: %w", ErrVoid)
 		}
+		if j.IsHeldByAdmin() && !e.Admin { // Its owner could resume it as a new job.
+			return fmt.Errorf("an administrator has held it, so only an administrator may remove it: %w", ErrVoid)
+		}
 	case j.End != nil && e.Remove == nil && (e.Claim == nil || !e.Claim.Moved): // checkpoints may be removed or restored after the end
 		return fmt.Errorf("it has ended: %w", ErrVoid)
 	case e.Update != nil:
-		s := &j.Scheduling
-		s.Priority = *cmp.Or(e.Update.Priority, &s.Priority)
-		s.Held = *cmp.Or(e.Update.Held, &s.Held)
-		s.TimeLimit = *cmp.Or(e.Update.TimeLimit, &s.TimeLimit)
+		j.update(*e.Update, e.Admin)
 	case e.Claim != nil:
 		return j.claim(*e.Claim)
 	case e.Fingerprint != nil:
@@ -184,8 +225,6 @@ func (j *Job) apply(e Entry) error {
 		j.Fingerprint = *e.Fingerprint
 	case e.Mix != nil:
 		j.Mixed = true
-	case e.Strike != nil:
-		return j.addStrike(*e.Strike)
 	case e.Roster != nil:
 		return j.setRoster(*e.Roster, e.Time)
 	case e.Eval != nil:
@@ -214,31 +253,24 @@ func (j *Job) apply(e Entry) error {
 	return nil
 }
 
-// TakesStrikeOf reports whether a strike of a node would be recorded: each has at most one.
-func (j *Job) TakesStrikeOf(id job.NodeID) bool {
-	return len(j.Strikes) < MaxStrikes && !slices.ContainsFunc(j.Strikes, func(s Strike) bool { return s.Node == id })
-}
-
-func (j *Job) addStrike(s Strike) error {
-	if !j.TakesStrikeOf(s.Node) {
-		return fmt.Errorf("%s has a strike, or the job has too many: %w", s.Node, ErrVoid)
-	}
-	j.Strikes = append(slices.Clip(j.Strikes), s)
-	return nil
-}
-
 // IsCancelled reports whether the job is being stopped permanently, and not only until other nodes come.
 func (j *Job) IsCancelled() bool { return j.Stop != nil && j.Stop.Reason != AllLeave }
 
 // beginSubmission notes that the entry creates or reopens the job.
 func (j *Job) beginSubmission(e Entry) {
-	j.Submission, j.History, j.Strikes = e.Submit.Ledger, nil, nil
+	j.Submission = e.Submit.Ledger
+	j.History = nil
 
 	_, owner := j.ID.Split()
 	j.Owner = cmp.Or(j.Owner, owner, e.User)
 	j.Scheduling = e.Submit.Scheduling
+	if e.Admin {
+		j.Imposed = Update{}
+	}
+	j.keepImposed()
+
 	j.Ran = 0
-	j.Resized = e.Time
+	j.Resized = e.Clock
 }
 
 // submit adds what is new. A job's identity cannot change; its recipe can, in the keys
@@ -317,11 +349,11 @@ func formerMembers(j *Job, r roster.Roster) []job.NodeID {
 	return former[max(0, len(former)-maxFormer):]
 }
 
-// encode returns the snapshot's bytes.
-func (s *State) encode() ([]byte, error) { return json.Marshal(s) }
+// Encode returns the snapshot's bytes.
+func (s *State) Encode() ([]byte, error) { return json.Marshal(s) }
 
-// decodeState is the inverse of encode.
-func decodeState(data []byte) (State, error) {
+// DecodeState is the inverse of Encode.
+func DecodeState(data []byte) (State, error) {
 	var s State
 	if err := decodeKnown(data, &s); err != nil {
 		return State{}, fmt.Errorf("ledger snapshot: %w", err)

@@ -163,12 +163,12 @@ func TestEntryThatFitsIsAppliedAndAnotherIsVoid(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			s := applyAll(t, append(initialEntries(), tt.before...)...)
-			was, err := s.encode()
+			was, err := s.Encode()
 			if err != nil {
 				t.Fatal(err)
 			}
 			err = s.Apply(complete(tt.entry))
-			is, _ := s.encode()
+			is, _ := s.Encode()
 			if errors.Is(err, ErrVoid) != tt.void || (err != nil && !tt.void) {
 				t.Fatalf("err = %v, want void: %v", err, tt.void)
 			}
@@ -245,7 +245,7 @@ func TestFormerMembersHaveTrained(t *testing.T) {
 func TestCopyOfStateIsASnapshot(t *testing.T) {
 	s := applyAll(t, initialEntries()...)
 	copied := s
-	was, err := copied.encode()
+	was, err := copied.Encode()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -254,7 +254,7 @@ func TestCopyOfStateIsASnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if is, _ := copied.encode(); string(is) != string(was) {
+	if is, _ := copied.Encode(); string(is) != string(was) {
 		t.Errorf("the copy became\n%s\nfrom\n%s", is, was)
 	}
 	if h := s.Jobs["j"].History; len(h) != maxHistory || h[len(h)-1].Number != number(99) {
@@ -277,11 +277,11 @@ func TestSnapshotAndEntryRoundTrip(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	data, err := s.encode()
+	data, err := s.Encode()
 	if err != nil {
 		t.Fatal(err)
 	}
-	back, err := decodeState(data)
+	back, err := DecodeState(data)
 	if err != nil || !reflect.DeepEqual(back, s) {
 		t.Errorf("state came back as %+v, %v", back, err)
 	}
@@ -306,11 +306,11 @@ func FuzzDecodeAndApply(f *testing.F) {
 		if s.Apply(e) != nil {
 			return
 		}
-		written, err := s.encode()
+		written, err := s.Encode()
 		if err != nil {
 			t.Skip("a raw spec that is no JSON cannot come from Decode")
 		}
-		if _, err := decodeState(written); err != nil {
+		if _, err := DecodeState(written); err != nil {
 			t.Fatalf("%s: %v", written, err)
 		}
 	})

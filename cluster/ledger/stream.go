@@ -1,9 +1,10 @@
 package ledger
 
 import (
-	"context"
+	"crypto/sha256"
 	"crypto/tls"
 	"errors"
+	"io"
 	"maps"
 	"net"
 	"slices"
@@ -19,8 +20,9 @@ import (
 // identity.
 type stream struct {
 	net.Listener
-	identity *pki.Identity // nil: not encrypted
-	addr     address       // at which the others reach it
+	identity *pki.Identity     // nil: not encrypted
+	addr     address           // at which the others reach it
+	preamble [sha256.Size]byte // begins each connection, and differs between versions
 
 	mu          sync.Mutex // guards the fields below
 	conns       map[*handshakeConn]bool
@@ -56,7 +58,7 @@ func (s *stream) Accept() (net.Conn, error) {
 		if s.identity != nil {
 			c = tls.Server(c, s.identity.ServerTLS(false, pki.Coordinator))
 		}
-		if conn, err := s.track(c); err == nil {
+		if conn, err := s.track(c, false); err == nil {
 			return conn, nil
 		}
 	}
@@ -71,14 +73,14 @@ func (s *stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, e
 	if s.identity != nil {
 		c = tls.Client(c, s.identity.ClientTLS(pki.Coordinator))
 	}
-	return s.track(c)
+	return s.track(c, true)
 }
 
 var errSilent = errors.New("this coordinator has stepped down and briefly refuses connections")
 
 // track remembers a connection until it is closed. During a silence it closes it at once.
-func (s *stream) track(c net.Conn) (net.Conn, error) {
-	conn := &handshakeConn{Conn: c, stream: s}
+func (s *stream) track(c net.Conn, dialed bool) (net.Conn, error) {
+	conn := &handshakeConn{Conn: c, stream: s, dialed: dialed}
 	s.mu.Lock()
 	silent := time.Now().Before(s.silentUntil)
 	if !silent {
@@ -115,11 +117,12 @@ func (s *stream) closeRevoked() {
 	}
 }
 
-// handshakeConn does its TLS handshake, if it has one, at the first Read or Write, within
-// dialTimeout.
+// handshakeConn does its TLS handshake, if it has one, and compares the versions. That happens at the first Read or Write,
+// within dialTimeout.
 type handshakeConn struct {
 	net.Conn
 	stream *stream
+	dialed bool // by this side
 	once   sync.Once
 	err    error
 }
@@ -162,16 +165,31 @@ func (c *handshakeConn) Write(p []byte) (int, error) {
 }
 
 func (c *handshakeConn) handshake() error {
-	t, encrypted := c.Conn.(*tls.Conn)
-	if !encrypted {
-		return nil
-	}
 	c.once.Do(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)
-		defer cancel()
-		if c.err = t.HandshakeContext(ctx); c.err != nil {
+		timeout := time.AfterFunc(dialTimeout, func() { c.Close() })
+		defer timeout.Stop()
+
+		c.err = c.exchangePreamble()
+		if c.err != nil {
 			c.Close()
 		}
 	})
 	return c.err
+}
+
+// exchangePreamble also does the TLS handshake, as any first read or write does.
+func (c *handshakeConn) exchangePreamble() error {
+	if c.dialed {
+		_, err := c.Conn.Write(c.stream.preamble[:])
+		return err
+	}
+
+	var preamble [sha256.Size]byte
+	if _, err := io.ReadFull(c.Conn, preamble[:]); err != nil {
+		return err
+	}
+	if preamble != c.stream.preamble {
+		return ErrOtherVersion
+	}
+	return nil
 }

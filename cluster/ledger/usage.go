@@ -2,7 +2,6 @@ package ledger
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"time"
 
@@ -10,7 +9,7 @@ import (
 	"carillon/job"
 )
 
-// This file records who has used the cluster, and who has done what. Times are those of the entries, so Apply stays pure.
+// This file records who has used the cluster, and who has done what. Durations are measured on State.Clock.
 
 // Usage is an owner's use of devices until Time. A node on a CPU counts as one device.
 type Usage struct {
@@ -51,10 +50,8 @@ func (s *State) account(j *Job, now time.Time) {
 	}
 	u := s.Usage[j.Owner].At(now)
 	u.Devices += devices - j.Devices
-	all := map[string]Usage{}
-	maps.Copy(all, s.Usage)
-	all[j.Owner] = u
-	s.Usage = all
+	s.Usage = copyOf(s.Usage)
+	s.Usage[j.Owner] = u
 	j.Ran = j.RunTime(now)
 	j.Devices, j.Resized = devices, now
 }

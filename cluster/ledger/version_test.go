@@ -3,21 +3,23 @@ package ledger
 import (
 	"encoding/json"
 	"errors"
+	"log/slog"
+	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/hashicorp/raft"
-
 	"carillon/internal/testtool"
+
+	"github.com/hashicorp/raft"
 )
 
 // fromAnotherVersion are entries that another version of the program may write.
 var fromAnotherVersion = map[string]string{
-	"a new kind":    `{"version":3,"time":"2026-11-25T12:00:00Z","job":"j","pause":{}}`,
-	"a new field":   `{"version":3,"time":"2026-11-25T12:00:00Z","job":"j","stop":{"reason":"x","after":7}}`,
+	"a new kind":    `{"version":4,"time":"2026-11-25T12:00:00Z","job":"j","pause":{}}`,
+	"a new field":   `{"version":4,"time":"2026-11-25T12:00:00Z","job":"j","stop":{"reason":"x","after":7}}`,
 	"earlier rules": `{"version":2,"time":"2026-11-25T12:00:00Z","job":"j","stop":{"reason":"x"}}`,
-	"other rules":   `{"version":4,"time":"2026-11-25T12:00:00Z","job":"j","stop":{"reason":"x"}}`,
-	"cut by a disk": `{"version":3,`,
+	"other rules":   `{"version":5,"time":"2026-11-25T12:00:00Z","job":"j","stop":{"reason":"x"}}`,
+	"cut by a disk": `{"version":4,`,
 }
 
 // A voter that skipped an entry would have another state than the others from then on. It stops
@@ -33,7 +35,7 @@ func TestUnknownEntryStopsAVoter(t *testing.T) {
 				t.Fatal(err)
 			}
 			if err := apply([]byte(entry)); err == nil ||
-				name != "cut by a disk" && (!errors.Is(err, ErrNewer) || !strings.Contains(err.Error(), "install the version")) {
+				name != "cut by a disk" && (!errors.Is(err, ErrOtherVersion) || !strings.Contains(err.Error(), "install the version")) {
 				t.Errorf("the entry got %v", err)
 			}
 			before, _ := json.Marshal(f.state.Load())
@@ -53,15 +55,15 @@ func TestUnknownEntryStopsAVoter(t *testing.T) {
 func TestUnknownSnapshotIsRefused(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{
-		`{"version":2,"jobs":{}}`, `{"version":4,"jobs":{"j":{}}}`, `{"version":3,"jobs":{"j":{"paused":true}}}`,
+		`{"version":2,"jobs":{}}`, `{"version":5,"jobs":{"j":{}}}`, `{"version":4,"jobs":{"j":{"paused":true}}}`,
 	} {
-		if _, err := decodeState([]byte(text)); !errors.Is(err, ErrNewer) {
+		if _, err := DecodeState([]byte(text)); !errors.Is(err, ErrOtherVersion) {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
 }
 
-// A leader that has stopped does not lead, and finds the entry again after a restart.
+// A leader that has stopped does not lead, and finds the entry again after a restart, before it can vote.
 func TestVoterThatStoppedDoesNotLead(t *testing.T) {
 	t.Parallel()
 	ps, dir := peers(t, 1), t.TempDir()
@@ -71,10 +73,36 @@ func TestVoterThatStoppedDoesNotLead(t *testing.T) {
 	if err := l.raft.Apply([]byte(fromAnotherVersion["a new kind"]), 0).Error(); err != nil {
 		t.Fatal(err)
 	}
-	if !errors.Is(l.Err(), ErrNewer) || l.Term() != 0 {
+	if !errors.Is(l.Err(), ErrOtherVersion) || l.Term() != 0 {
 		t.Errorf("err = %v, term %d", l.Err(), l.Term())
 	}
 	l.Close()
-	l = voters(t, ps, dir)[0]
-	testtool.Until(t, "it stops again", func() bool { return errors.Is(l.Err(), ErrNewer) })
+
+	_, err := Open(Config{ID: ps[0].ID, Peers: ps, Dir: filepath.Join(dir, ps[0].ID), Log: slog.New(slog.DiscardHandler)})
+	if !errors.Is(err, ErrOtherVersion) {
+		t.Errorf("after a restart: %v", err)
+	}
+}
+
+func TestVoterOfAnotherProtocolIsNotHeard(t *testing.T) {
+	t.Parallel()
+	ps := peers(t, 3)
+	var all []*Ledger
+	for i, protocol := range []string{"old", "old", "new"} {
+		l, err := Open(Config{ID: ps[i].ID, Addr: ps[i].Addr, Protocol: protocol, Dir: t.TempDir(), Log: slog.New(slog.DiscardHandler)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close()
+		all = append(all, l)
+	}
+
+	askForVote := func(from *Ledger) error {
+		request := &raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
+		return from.transport.RequestVote(raft.ServerID(ps[0].ID), raft.ServerAddress(ps[0].Addr), request, &raft.RequestVoteResponse{})
+	}
+	testtool.Until(t, "an answer to the same protocol", func() bool { return askForVote(all[1]) == nil })
+	if askForVote(all[2]) == nil {
+		t.Error("another protocol gets an answer")
+	}
 }

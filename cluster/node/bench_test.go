@@ -17,7 +17,7 @@ func BenchmarkSave(b *testing.B) {
 	for _, size := range []int{300_000, 83_000_000} {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {
 			st := &train.State{W: make([]float32, size), M: make([]float32, size), V: make([]float32, size)}
-			s := newSaver("j", &objstore.Mem{}, 0, size, 2, slog.New(slog.DiscardHandler), func() {}, func(error) {})
+			s := newSaver("j", &objstore.Mem{}, 0, size, 2, slog.New(slog.DiscardHandler), func() {})
 			b.SetBytes(12 * int64(size))
 			s.prefaulted.Wait() // in a job, the memory is ready long before the first step ends
 			began := time.Now()

@@ -16,13 +16,13 @@ import (
 	"carillon/allreduce"
 	"carillon/cluster/wire"
 	"carillon/engine/watchdog"
+	"carillon/internal/errcode"
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend"
 	"carillon/model/devices"
 	"carillon/model/upload"
-	"carillon/objstore/open"
 	"carillon/train"
 )
 
@@ -39,7 +39,7 @@ func (c compiler) compile(ctx context.Context, spec job.Spec, info wire.JobInfo,
 		return c.compileDir(ctx, spec, spec.BaseModel, info, setState)
 	}
 	setState("fetching")
-	store, err := open.Store(ctx, info.Store)
+	store, err := openStore(ctx, info.Store)
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +70,7 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, dir string, inf
 	opts.Batches = spec.Lanes / max(1, spec.Nodes, spec.MinNodes)
 	be, err := backend.Open(ctx, opts)
 	if err != nil {
-		return nil, err
+		return nil, errcode.Wrap(errcode.MachineFault, err)
 	}
 	c.log.Info("backend", "kind", be.Kind(), "why", be.Why())
 	setState("loading")
@@ -156,7 +156,8 @@ func (c compiler) load(be *backend.Backend, settings model.Settings, leftOut []i
 		return isLeftOut
 	})
 	if len(used) == 0 {
-		return nil, nil, errors.New("all devices are left out of this job, because they have hung or computed wrongly")
+		return nil, nil, errcode.New(errcode.MachineFault,
+			"all devices are left out of this job, because they have hung or computed wrongly")
 	}
 	models, err := model.LoadOn(used, settings.BaseModel, options)
 	if err != nil {

@@ -7,8 +7,8 @@ import (
 
 	"carillon/cluster/pki"
 	"carillon/cluster/wire"
+	"carillon/internal/errcode"
 	"carillon/job"
-	"carillon/objstore/open"
 )
 
 // Run connects with other nodes and the coordinators, and calls Serve.
@@ -34,7 +34,7 @@ func Run(ctx context.Context, cfg Config) error {
 	defer conns.close()
 	return Serve(ctx, cfg, Env{
 		ID: id, Links: wire.TrainLinks{Links: conns.links}, Control: conns.control,
-		OpenStore: open.Store, Compile: compiler{cfg, log}.compile, Kill: killSelf,
+		OpenStore: openStore, Compile: compiler{cfg, log}.compile, Kill: killSelf,
 	})
 }
 
@@ -60,7 +60,7 @@ func connect(ctx context.Context, lc wire.Config, cc wire.ControlConfig, leave <
 	}
 	select {
 	case <-done:
-		return c, err
+		return c, errcode.Wrap(errcode.MachineFault, err)
 	case <-ctx.Done():
 		go closeLater()
 		return nil, context.Cause(ctx)

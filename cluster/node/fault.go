@@ -4,10 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"slices"
+	"syscall"
 
 	"carillon/engine/watchdog"
+	"carillon/internal/diskspace"
 	"carillon/internal/errcode"
 	"carillon/model/backend"
+	"carillon/objstore"
+	"carillon/objstore/open"
 )
 
 // isDeviceFault reports whether an error is about this machine's hardware.
@@ -29,4 +35,27 @@ func (n *node) reportFault(ctx context.Context, err error, devices []int) {
 	n.report.mu.Unlock()
 	n.Changed()
 	<-ctx.Done()
+}
+
+// machineErrors are the errors that a repair of the machine ends, and no change of the job.
+var machineErrors = []error{
+	diskspace.ErrNoRoom, fs.ErrPermission,
+	syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.EIO, syscall.ESTALE, syscall.ENOTDIR, syscall.EMFILE, syscall.ENFILE,
+}
+
+// withCause gives an error of the machine or the store its code, so that the leader does not blame the job.
+func withCause(err error) error {
+	switch {
+	case errors.Is(err, objstore.ErrTemporary):
+		return errcode.Wrap(errcode.StoreUnavailable, err)
+	case slices.ContainsFunc(machineErrors, func(target error) bool { return errors.Is(err, target) }):
+		return errcode.Wrap(errcode.MachineFault, err)
+	}
+	return err
+}
+
+// openStore opens the job's store. The address is the cluster's, so the job is not at fault if that fails.
+func openStore(ctx context.Context, address string) (objstore.Store, error) {
+	store, err := open.Store(ctx, address)
+	return store, errcode.Wrap(errcode.StoreUnavailable, err)
 }

@@ -171,7 +171,7 @@ func (n *node) newHeartbeat() wire.NodeHeartbeat {
 		RefusedCount: n.Links.Refused(),
 		Startup:      n.report.startup,
 	}
-	b.ErrorCode, b.Error = errcode.Split(n.report.failure)
+	b.ErrorCode, b.Error = errcode.Split(withCause(n.report.failure))
 	b.BadDevices = n.report.badDevices
 	if m := n.report.model; m != nil {
 		working, failed := m.Devices()

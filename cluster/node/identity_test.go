@@ -23,7 +23,7 @@ func TestOtherIdentityNamesItsCause(t *testing.T) {
 	if err := checkIdentity(info, spec, recipe.Identity(spec, [32]byte{3}, data)); !strings.Contains(fmt.Sprint(err), "base_model m") {
 		t.Errorf("with another base model: %v", err)
 	}
-	info.Identity = strings.Repeat("0", 64) // of an earlier identityFormat
+	info.Identity = strings.Repeat("0", 64) // of an earlier IdentityFormat
 	if err := checkIdentity(info, spec, identity); !errors.Is(err, job.ErrOtherVersion) || strings.Contains(err.Error(), "base_model") {
 		t.Errorf("with another version: %v", err)
 	}

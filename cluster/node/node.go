@@ -126,7 +126,7 @@ func Serve(ctx context.Context, cfg Config, env Env) error {
 	if err != nil && n.report.restart {
 		return fmt.Errorf("%w: %w", ErrRestart, err)
 	}
-	return err
+	return withCause(err)
 }
 
 // node is a running node.
@@ -213,7 +213,7 @@ func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *M
 	}
 	size := len(start.W)
 	copies := copiesOf(spec.SaveSteps, spec.MaxSteps, size, cmp.Or(n.MaxCopied, checkpoint.LargeState))
-	saver := newSaver(n.cfg.Job, store, info.Generation, size, copies, n.log, n.Changed, n.fail)
+	saver := newSaver(n.cfg.Job, store, info.Generation, size, copies, n.log, n.Changed)
 	defer saver.wait()
 	kill := drillOf(n.cfg.Drills, job.DrillKill, n.cfg.Name)
 	t, err := train.New(train.Config{

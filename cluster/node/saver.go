@@ -2,6 +2,7 @@ package node
 
 import (
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -25,8 +26,7 @@ type saver struct {
 	generation uint64
 	store      objstore.Store
 	log        *slog.Logger
-	onStored   func()      // called when an upload has ended
-	onFailure  func(error) // called, without mu, when the store is full
+	onStored   func() // called when an upload has ended
 	prefaulted sync.WaitGroup
 	uploads    sync.WaitGroup
 
@@ -36,7 +36,7 @@ type saver struct {
 	chunkEpoch uint64        // the last wire.NodeReply.ChunkEpoch
 	urgent     uint64        // the last wire.NodeReply.SaveNow
 	skipped    uint64        // the last step whose checkpoint was skipped
-	storeError string        // why the last chunk was not stored
+	storeError error         // why the last chunk was not stored
 }
 
 var _ train.Saver = (*saver)(nil)
@@ -45,10 +45,10 @@ var _ train.Saver = (*saver)(nil)
 // copies in the background. Otherwise the first checkpoints of a job take many times
 // longer than the others, because the system has to provide new pages.
 func newSaver(
-	id job.ID, store objstore.Store, generation uint64, size, copies int, log *slog.Logger, onStored func(), onFailure func(error),
+	id job.ID, store objstore.Store, generation uint64, size, copies int, log *slog.Logger, onStored func(),
 ) *saver {
 	s := &saver{
-		copying: copies > 0, job: id, store: store, generation: generation, log: log, onStored: onStored, onFailure: onFailure,
+		copying: copies > 0, job: id, store: store, generation: generation, log: log, onStored: onStored,
 		changed: make(chan struct{}),
 	}
 	for range max(1, copies) {
@@ -244,7 +244,12 @@ func (s *saver) report(hb *wire.NodeHeartbeat) {
 			hb.Activity = train.ActivityText(fmt.Sprintf("saving step %d", c.header.Step), int64(len(c.chunks)), int64(len(c.started)))
 		}
 	}
-	hb.SkippedCheckpoint, hb.StoreError = s.skipped, s.storeError
+	hb.SkippedCheckpoint = s.skipped
+	if s.storeError != nil {
+		hb.StoreError = s.storeError.Error()
+		hb.StoreFull = errors.Is(s.storeError, objstore.ErrFull)
+	}
+
 	hb.LargeState = !s.copying
 }
 
@@ -276,6 +281,6 @@ func (s *saver) setCommitted(saved uint64) {
 		}
 	}
 	if s.copies[len(s.copies)-1].committed { // by other nodes, if this one has failed
-		s.storeError = ""
+		s.storeError = nil
 	}
 }

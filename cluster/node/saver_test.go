@@ -38,7 +38,7 @@ func stateAt(step uint64, w float32) *train.State {
 
 // The leader believes the first report that has no evaluation due, and that may come before Save returns.
 func TestCopyHasItsEvaluationFromTheStart(t *testing.T) {
-	s := newSaver("j", &objstore.Mem{}, 0, 1, 2, slog.New(slog.DiscardHandler), func() {}, func(err error) { t.Error(err) })
+	s := newSaver("j", &objstore.Mem{}, 0, 1, 2, slog.New(slog.DiscardHandler), func() {})
 	s.prefaulted.Wait()
 	evaluated, due := stateAt(3, 1), stateAt(4, 1)
 	evaluated.Eval, due.EvalDue = &checkpoint.Eval{Step: 3}, true
@@ -49,29 +49,19 @@ func TestCopyHasItsEvaluationFromTheStart(t *testing.T) {
 	}
 }
 
-func TestFullStoreEndsTheJob(t *testing.T) {
-	for _, tt := range []struct {
-		err  error
-		want int // calls of onFailure
-	}{{objstore.ErrFull, 1}, {errors.New("the network is down"), 0}} {
-		store, failures := &fullStore{Store: &objstore.Mem{}, err: tt.err}, 0
-		var s *saver
-		s = newSaver("j", store, 0, 1, 2, slog.New(slog.DiscardHandler), func() {}, func(err error) {
-			s.chunks() // as the heartbeat that reports the error does
-			if !errors.Is(err, objstore.ErrFull) {
-				t.Errorf("onFailure got %v", err)
-			}
-			failures++
-		})
+func TestFullStoreIsReported(t *testing.T) {
+	for err, isFull := range map[error]bool{objstore.ErrFull: true, errors.New("the network is down"): false} {
+		store := &fullStore{Store: &objstore.Mem{}, err: err}
+		s := newSaver("j", store, 0, 1, 2, slog.New(slog.DiscardHandler), func() {})
 		if err := s.Save(stateAt(3, 1), 0, 1, true); err != nil {
 			t.Fatal(err)
 		}
 		s.wait()
 		s.storeChunks(3, []int{0}) // as each reply to a heartbeat asks
 		s.wait()
-		if failures != tt.want || store.puts.Load() != 1 {
-			t.Errorf("%v: %d calls of onFailure, want %d; %d attempts within a second, want 1",
-				tt.err, failures, tt.want, store.puts.Load())
+
+		if got := s.heartbeat().StoreFull; got != isFull || store.puts.Load() != 1 {
+			t.Errorf("%v: StoreFull is %v; %d attempts within a second, want 1", err, got, store.puts.Load())
 		}
 	}
 }
@@ -80,7 +70,7 @@ func TestFullStoreEndsTheJob(t *testing.T) {
 // right step, even if the copy's memory is just about to be used again.
 func TestStoredChunksAreOfTheirStep(t *testing.T) {
 	store := &objstore.Mem{}
-	s := newSaver("j", store, 0, 1, 2, slog.New(slog.DiscardHandler), func() {}, func(err error) { t.Error(err) })
+	s := newSaver("j", store, 0, 1, 2, slog.New(slog.DiscardHandler), func() {})
 	var asking sync.WaitGroup
 	for step := uint64(1); step <= 50; step++ {
 		if err := s.Save(stateAt(step, float32(step)), 1, 2, true); err != nil { // the one chunk is rank 0's
@@ -105,7 +95,7 @@ func TestStoredChunksAreOfTheirStep(t *testing.T) {
 // The leader asks for a chunk that this node has reported, because the store has lost it.
 func TestLostChunkIsStoredAgain(t *testing.T) {
 	store := &objstore.Mem{}
-	s := newSaver("j", store, 0, 1, 2, slog.New(slog.DiscardHandler), func() {}, func(err error) { t.Error(err) })
+	s := newSaver("j", store, 0, 1, 2, slog.New(slog.DiscardHandler), func() {})
 	if err := s.Save(stateAt(3, 1), 0, 1, true); err != nil {
 		t.Fatal(err)
 	}
@@ -187,7 +177,7 @@ func TestASlowStoreDoesNotHoldTraining(t *testing.T) {
 
 func slowStoreDoesNotHoldTraining(t *testing.T) {
 	slow := slowStore{&objstore.Mem{}, make(chan struct{})}
-	s := newSaver("j", slow, 0, 1, 2, slog.New(slog.DiscardHandler), func() {}, func(err error) { t.Error(err) })
+	s := newSaver("j", slow, 0, 1, 2, slog.New(slog.DiscardHandler), func() {})
 	save := func(step uint64, needed bool) {
 		t.Helper()
 		if err := s.Save(stateAt(step, float32(step)), 0, 1, needed); err != nil {
@@ -228,9 +218,7 @@ func (s distantStore) PutIfAbsent(ctx context.Context, key string, r io.Reader, 
 
 func TestStoringMayTakeLong(t *testing.T) {
 	testtool.Bubble(t, func(t *testing.T) {
-		s := newSaver("j", distantStore{&objstore.Mem{}}, 0, 1, 2, slog.New(slog.DiscardHandler), func() {}, func(err error) {
-			t.Error(err)
-		})
+		s := newSaver("j", distantStore{&objstore.Mem{}}, 0, 1, 2, slog.New(slog.DiscardHandler), func() {})
 		if err := s.Save(stateAt(3, 1), 0, 1, true); err != nil {
 			t.Fatal(err)
 		}
@@ -245,7 +233,7 @@ func TestStoringMayTakeLong(t *testing.T) {
 // the leader must not expect other chunks from this node.
 func TestStateThatIsNotCopied(t *testing.T) {
 	store := &objstore.Mem{}
-	s := newSaver("j", store, 0, 1, 0, slog.New(slog.DiscardHandler), func() {}, func(err error) { t.Error(err) })
+	s := newSaver("j", store, 0, 1, 0, slog.New(slog.DiscardHandler), func() {})
 	state := stateAt(3, 1)
 	if err := s.Save(state, 0, 1, true); err != nil {
 		t.Fatal(err)
@@ -266,7 +254,7 @@ func TestStateThatIsNotCopied(t *testing.T) {
 
 // The leader asks for a chunk of a state that is not copied, and may be changing.
 func TestReleasedStateIsNotStored(t *testing.T) {
-	s := newSaver("j", &objstore.Mem{}, 0, 1, 0, slog.New(slog.DiscardHandler), func() {}, func(err error) { t.Error(err) })
+	s := newSaver("j", &objstore.Mem{}, 0, 1, 0, slog.New(slog.DiscardHandler), func() {})
 	if err := s.Save(stateAt(3, 1), 1, 2, true); err != nil { // the one chunk is rank 0's
 		t.Fatal(err)
 	}
@@ -300,8 +288,7 @@ func TestTrainingGoesOnWhileTheStoreIsDown(t *testing.T) {
 	for copies := range 3 {
 		for _, needed := range []bool{false, true} {
 			testtool.Bubble(t, func(t *testing.T) {
-				s := newSaver("j", objstore.Retry(downStore{}, time.Minute), 0, len(v), copies, slog.New(slog.DiscardHandler), func() {},
-					func(err error) { t.Error(err) })
+				s := newSaver("j", objstore.Retry(downStore{}, time.Minute), 0, len(v), copies, slog.New(slog.DiscardHandler), func() {})
 				defer s.wait()
 				for step := range uint64(3) {
 					began := time.Now()
@@ -323,7 +310,7 @@ func TestTrainingGoesOnWhileTheStoreIsDown(t *testing.T) {
 // A node that is stopped saves the state that it may have saved before. No chunk is stored twice.
 func TestSavingAStateAgainOnlyAddsItsEvaluation(t *testing.T) {
 	store := &fullStore{}
-	s := newSaver("j", store, 0, 1, 1, slog.New(slog.DiscardHandler), func() {}, func(err error) { t.Error(err) })
+	s := newSaver("j", store, 0, 1, 1, slog.New(slog.DiscardHandler), func() {})
 	state := stateAt(3, 1)
 	for _, due := range []bool{true, false} {
 		state.EvalDue = due

@@ -63,7 +63,7 @@ func (s *saver) storeChunk(ctx context.Context, c *stateCopy, i int) error {
 	if err == nil {
 		c.chunks = append(c.chunks, chunk)
 		c.failingSince = time.Time{}
-		s.storeError = ""
+		s.storeError = nil
 		s.signal()
 	}
 	return err
@@ -77,17 +77,14 @@ func (s *saver) noteFailure(c *stateCopy, err error) {
 		c.failingSince = time.Now()
 		s.log.Error("cannot store a chunk of a checkpoint", "step", c.header.Step, "error", err)
 	}
-	s.storeError = fmt.Sprintf("the checkpoint of step %d cannot be stored: %v", c.header.Step, err)
+	s.storeError = fmt.Errorf("the checkpoint of step %d cannot be stored: %w", c.header.Step, err)
 }
 
-// endUpload ends an upload of c. Only a full store ends the job, because a person has to make room.
+// endUpload ends an upload of c.
 func (s *saver) endUpload(c *stateCopy, err error) {
 	failed := err != nil && !errors.Is(err, context.Canceled)
 	if failed {
 		s.noteFailure(c, err)
-	}
-	if errors.Is(err, objstore.ErrFull) {
-		s.onFailure(fmt.Errorf("save step %d: %w", c.header.Step, err))
 	}
 	s.locked(func() {
 		c.uploads--

@@ -12,7 +12,33 @@ import (
 	"carillon/job"
 )
 
-// Hardware describes a machine.
+// Offer is what a machine has to train with, as it reports it.
+type Offer struct {
+	Kind         string `json:"kind"`          // backend.Choice.DeviceKind
+	Nodes        int    `json:"nodes"`         // its processes
+	Accelerators int    `json:"accelerators"`  // its GPUs or TPU chips
+	Cores        int    `json:"cores"`         // that XLA computes on, if it has no accelerators
+	Memory       int64  `json:"memory"`        // in bytes; 0: not known
+	DeviceMemory int64  `json:"device_memory"` // of each accelerator, in bytes; 0: not known
+}
+
+// maxDevices bounds the counts that a machine reports.
+const maxDevices = 255
+
+// Hardware returns the offer without some accelerators that must not be used.
+func (o Offer) Hardware(unusable int) Hardware {
+	nodes := min(max(1, o.Nodes), maxDevices)
+	return Hardware{
+		Kind:         o.Kind,
+		Nodes:        nodes,
+		Devices:      max(nodes, min(o.Accelerators, maxDevices)-unusable),
+		Cores:        o.Cores,
+		Memory:       o.Memory,
+		DeviceMemory: o.DeviceMemory,
+	}
+}
+
+// Hardware describes a machine to the scheduler.
 type Hardware struct {
 	Kind         string // backend.Choice.DeviceKind
 	Nodes        int    // its processes, at least 1
@@ -80,7 +106,7 @@ func (n *Needs) rounds(c capacity) int {
 func (c Cluster) WhyQueued(j Job) string {
 	var kinds []string
 	var lacking string
-	nodes, outranking := 0, 0
+	var nodes, failing, outranking int
 	for _, m := range c.Machines {
 		kinds = append(kinds, m.Kind)
 		if !j.fitsKind(m.Hardware) {
@@ -91,6 +117,9 @@ func (c Cluster) WhyQueued(j Job) string {
 			continue
 		}
 		nodes += m.Nodes
+		if j.Problems[m.ID] == Failing {
+			failing += m.Nodes
+		}
 		if slices.ContainsFunc(c.Jobs, func(other Job) bool { return other.ID == m.Job && other.Priority > j.Priority }) {
 			outranking += m.Nodes
 		}
@@ -106,6 +135,8 @@ func (c Cluster) WhyQueued(j Job) string {
 			cmp.Or(j.Pool, j.DeviceKind), strings.Join(slices.Compact(kinds), ", "))
 	case nodes < j.MinNodes:
 		return fmt.Sprintf("min_nodes is %d, and the cluster has %d that fit", j.MinNodes, nodes)
+	case nodes-failing < j.MinNodes:
+		return "the machines that fit have failed to run it; it waits for a repair or for another machine"
 	case nodes-outranking < j.MinNodes:
 		return "jobs of a higher priority have the machines"
 	}

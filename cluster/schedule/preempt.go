@@ -37,9 +37,9 @@ func (m *slot) harm() harm {
 	if j == nil {
 		return idle
 	}
-	sameWithout := func(c capacity) bool { return j.rounds(c) == j.rounds(c.add(-1, m.Hardware)) }
+	isAsFastWithout := func(c capacity) bool { return j.rounds(c) >= j.rounds(c.add(-1, m.Hardware)) }
 	switch problem := j.Problems[m.ID]; {
-	case problem == Failing, !j.hasStarted(), problem == 0 && sameWithout(j.healthy) && sameWithout(j.working):
+	case problem == Failing, !j.hasStarted(), problem == 0 && isAsFastWithout(j.healthy) && isAsFastWithout(j.working):
 		return none
 	case j.working.nodes-m.Nodes >= j.MinNodes:
 		return slowed
@@ -59,13 +59,26 @@ func (r request) cheapest() (best *slot) {
 }
 
 func (r request) compareCost(a, b *slot) int {
-	order := cmp.Compare(min(a.harm(), slowed), min(b.harm(), slowed))
-	if order == 0 && a.holder != nil {
+	order := cmp.Compare(a.price(), b.price())
+	if order == 0 && a.holder != nil && b.holder != nil {
 		order = cmp.Or(r.compareTurns(b.holder, a.holder), cmp.Compare(a.sunkTime(), b.sunkTime()))
 	}
 	lanes := r.job.Lanes
 	return cmp.Or(order, cmp.Compare(min(b.Devices, lanes), min(a.Devices, lanes)), cmp.Compare(a.Devices, b.Devices),
 		cmp.Compare(b.Cores, a.Cores), cmp.Compare(a.Memory, b.Memory))
+}
+
+// price ranks the machines that a job may take.
+func (m *slot) price() int {
+	switch harm := m.harm(); {
+	case harm >= slowed:
+		return 3
+	case m.Unreliable:
+		return 2
+	case harm == none:
+		return 1
+	}
+	return 0
 }
 
 // sunkTime makes a job lose its spares first, and then its newest members.

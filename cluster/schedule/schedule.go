@@ -5,6 +5,7 @@
 // Next is a pure function of the jobs, the machines with their present jobs, and the owners' recent usage. Jobs take turns by
 // priority, then by their owner's load, then by age. In its turn a job takes the fewest machines that start it, or that shorten
 // its step: idle ones first, and else those of other jobs, by the rules in preempt.go. If it cannot get that many, it takes none.
+// The machines that are left become warm spares, which any other job may take at once.
 //
 // # Failure
 //
@@ -31,6 +32,8 @@ type Machine struct {
 	Job    job.ID        // "": it is idle
 	For    time.Duration // how long it has had that job
 	Trains bool          // it has a member of that job's roster
+
+	Unreliable bool // it has failed repeatedly, in any jobs
 }
 
 // Job is a job that wants machines.
@@ -56,10 +59,9 @@ const (
 
 // Cluster is the input of Next.
 type Cluster struct {
-	Jobs      []Job // oldest first
-	Machines  []Machine
-	Usage     map[string]float64 // by owner: a moving average of the number of devices
-	Dedicated bool               // machines that no job needs are spares of the first job that they fit
+	Jobs     []Job // oldest first
+	Machines []Machine
+	Usage    map[string]float64 // by owner: a moving average of the number of devices
 }
 
 // Next returns the job of each of c.Machines, or "". A machine keeps its job until another job takes it.
@@ -72,9 +74,19 @@ func Next(c Cluster) []job.ID {
 			turns = turns[1:]
 		}
 	}
-	for _, j := range slices.SortedFunc(slices.Values(p.jobs), p.compareTurns) {
-		p.addIdle(j)
+
+	for _, m := range p.machines {
+		p.replaceIfUnreliable(m)
 	}
+
+	turns := slices.SortedFunc(slices.Values(p.jobs), p.compareTurns)
+	for _, j := range turns {
+		p.retryIdle(j)
+	}
+	for len(turns) > 0 {
+		turns = slices.DeleteFunc(turns, func(j *allocation) bool { return !p.addSpare(j) })
+	}
+
 	out := make([]job.ID, len(p.machines))
 	for i, m := range p.machines {
 		if m.holder != nil {
@@ -183,15 +195,67 @@ func (p *plan) grow(j *allocation) bool {
 			return true
 		}
 	}
-	for m, holder := range taken {
+	p.undo(taken)
+	return false
+}
+
+// replaceIfUnreliable takes an unreliable machine from its job, if reliable ones that no other job needs can do its work.
+func (p *plan) replaceIfUnreliable(m *slot) {
+	j := m.holder
+	if !m.Unreliable || j == nil || j.Problems[m.ID] != 0 || j.healthy.nodes < j.MinNodes {
+		return
+	}
+
+	before := j.rounds(j.healthy)
+	moved := map[*slot]*allocation{m: j}
+	p.move(m, nil)
+
+	for j.rounds(j.healthy) > before && j.healthy.nodes < j.MaxNodes {
+		other := request{plan: p, job: j}.cheapest()
+		if other == nil || other.Unreliable || other.harm() > none {
+			p.undo(moved)
+			return
+		}
+		moved[other] = other.holder
+		p.move(other, j)
+	}
+
+	// Only a job on one machine accepts a slower one. Others would take the unreliable machine again.
+	if j.rounds(j.healthy) > before && j.MaxNodes > m.Nodes {
+		p.undo(moved)
+	}
+}
+
+// undo gives machines back to their holders.
+func (p *plan) undo(moved map[*slot]*allocation) {
+	for m, holder := range moved {
 		p.move(m, holder)
+	}
+}
+
+// addSpare gives an idle machine to a job that has started, and reports whether there was one. A job gets one machine beyond
+// MaxNodes, but only once the others train: the spare may be a smaller machine, and must not take their place.
+func (p *plan) addSpare(j *allocation) bool {
+	if !j.hasStarted() || j.healthy.nodes > j.MaxNodes {
+		return false
+	}
+
+	isStarting := func(m *slot) bool { return m.holder == j && j.Problems[m.ID] == 0 && (m.Job != j.ID || !m.Trains) }
+	if j.healthy.nodes == j.MaxNodes && slices.ContainsFunc(p.machines, isStarting) {
+		return false
+	}
+
+	for _, m := range p.machines {
+		if m.holder == nil && !m.Unreliable && j.Problems[m.ID] == 0 && j.Fits(m.Hardware) {
+			p.move(m, j)
+			return true
+		}
 	}
 	return false
 }
 
-// addIdle lets a job that could be faster try idle machines again with which it has had problems. In a dedicated cluster
-// it takes all that fit.
-func (p *plan) addIdle(j *allocation) {
+// retryIdle lets a job that could be faster try idle machines again with which it has had problems.
+func (p *plan) retryIdle(j *allocation) {
 	var idle []*slot
 	all := capacity{}
 	for _, m := range p.machines {
@@ -202,7 +266,7 @@ func (p *plan) addIdle(j *allocation) {
 		}
 		all = all.add(1, m.Hardware)
 	}
-	if p.Dedicated || j.healthy.nodes < j.MaxNodes && j.rounds(all) < j.rounds(j.healthy) {
+	if j.healthy.nodes < j.MaxNodes && j.rounds(all) < j.rounds(j.healthy) {
 		for _, m := range idle {
 			p.move(m, j)
 		}

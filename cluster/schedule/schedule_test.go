@@ -25,8 +25,9 @@ func cluster(jobs, machines string) Cluster {
 		c.Jobs = append(c.Jobs, j)
 	}
 	for i, id := range machines {
-		c.Machines = append(c.Machines, Machine{job.NodeID(fmt.Sprint(i)), a10, job.ID(strings.Trim(string(id), ".")), time.Hour,
-			id != '.'})
+		c.Machines = append(c.Machines, Machine{
+			ID: job.NodeID(fmt.Sprint(i)), Hardware: a10, Job: job.ID(strings.Trim(string(id), ".")), For: time.Hour, Trains: id != '.',
+		})
 	}
 	return c
 }
@@ -42,6 +43,8 @@ func TestNext(t *testing.T) {
 	urgent := func(c *Cluster) { c.Jobs[1].Priority = 1 }
 	heavyAnn := func(c *Cluster) { c.Usage["ann"] = 4 }
 	needsFour := func(c *Cluster) { c.Jobs[1].MinNodes = 4 }
+	atMost := func(nodes int) change { return func(c *Cluster) { c.Jobs[0].MaxNodes = nodes } }
+	unreliable := func(i int) change { return func(c *Cluster) { c.Machines[i].Unreliable = true } }
 	problem := func(p Problem) change {
 		return func(c *Cluster) { c.Jobs[0].Problems = map[job.NodeID]Problem{"0": p} }
 	}
@@ -49,9 +52,21 @@ func TestNext(t *testing.T) {
 		name, jobs, before, want string
 		changes                  []change
 	}{
-		{"only machines that shorten the step", "a", ".......", "aaaa...", nil},
-		{"all in a dedicated cluster", "a", ".....", "aaaaa", []change{func(c *Cluster) { c.Dedicated = true }}},
-		{"the machine with most devices", "a", "...", ".a.", []change{func(c *Cluster) { c.Machines[1].Devices = 8 }}},
+		{"machines that do not shorten the step are spares", "a", ".......", "aaaaaaa", nil},
+		{"which another job gets first", "ax", "......", "xxxxaa", []change{urgent}},
+		{"one spare beyond max_nodes", "a", "a..", "aa.", []change{atMost(1)}},
+		{"the machine with most devices", "a", "...", ".a.", []change{atMost(1), func(c *Cluster) { c.Machines[1].Devices = 8 }}},
+		{"an unreliable machine gives way", "a", "a.", ".a", []change{atMost(1), unreliable(0)}},
+		{"but not to another one", "a", ".a", ".a", []change{atMost(1), unreliable(0), unreliable(1)}},
+		{"nor if the job can use both", "a", "a.", "aa", []change{unreliable(0)}},
+		{"it is no spare", "a", "a.", "a.", []change{atMost(1), unreliable(1)}},
+		{"a priority counts on it, too", "ax", "a", "x", []change{urgent, unreliable(0)}},
+		{"the memory of two GPUs does not add up", "a", ".", ".", []change{func(c *Cluster) {
+			c.Machines[0].Devices = 2
+			c.Jobs[0].Memory.Device = 30e9
+		}}},
+		{"a job that would be suspended loses all its machines", "ax", "aaaa", "aaaa",
+			[]change{func(c *Cluster) { c.Jobs[0].MinNodes = 4 }}},
 		{"only its kind", "a", "..", "..", []change{func(c *Cluster) { c.Jobs[0].Pool = "cpu" }}},
 		{"only with its memory", "a", "..", "..", []change{func(c *Cluster) { c.Jobs[0].Memory.Device = 30e9 }}},
 		{"owners take turns", "abcx", "....", "axbx", nil},
@@ -73,7 +88,7 @@ func TestNext(t *testing.T) {
 		{"but not forever", "ax", "aaaa", "xxxx", []change{needsFour, justMoved, func(c *Cluster) { c.Jobs[1].Waited = MaxWait }}},
 		{"a failing machine goes to another job", "ax", "a", "x", []change{problem(Failing)}},
 		{"or is tried again", "a", ".", "a", []change{problem(Failing)}},
-		{"a degraded one gets help", "a", "aaaa..", "aaaaa.", []change{problem(Degraded)}},
+		{"a degraded one gets help", "a", "aaaa..", "aaaaa.", []change{atMost(4), problem(Degraded)}},
 	} {
 		c := cluster(tt.jobs, tt.before)
 		for _, change := range tt.changes {
@@ -103,10 +118,11 @@ func TestSchedulesSettle(t *testing.T) {
 		}
 		for i := range c.Machines {
 			c.Machines[i].Job, c.Machines[i].Devices = c.Jobs[r.IntN(len(c.Jobs))].ID, 1+r.IntN(4)/3
+			c.Machines[i].Unreliable = r.IntN(6) == 0
 		}
 		for round := 0; follow(&c); round++ {
 			if round > 4 {
-				t.Fatalf("seed %d: machines still move, to %v, for %+v", seed, Next(c), c.Jobs)
+				t.Fatalf("seed %d: machines still move, from %v to %q, for %+v", seed, c.Machines, Next(c), c.Jobs)
 			}
 		}
 	}

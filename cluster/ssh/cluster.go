@@ -185,7 +185,6 @@ func (c *Cluster) startAll() error {
 		args := []string{
 			"coordinator", "--name", coordinatorName(i), "--advertise", h.Addr(), "--listen", c.listen(h, 0), "--join", c.Coordinators(),
 			"--dir", c.hostDir(i) + "/coordinator", "--store", c.cfg.Store, "--tls", c.hostDir(i) + "/tls", "--until-stdin-ends",
-			"--dedicated",
 		}
 		if err := c.start(i, coordinatorName(i), args); err != nil {
 			return err

@@ -129,26 +129,53 @@ func (c *Control) SendHeartbeat(ctx context.Context, hb NodeHeartbeat) (NodeRepl
 	hb.Version = Version
 	hb.Error = Shorten(hb.Error, maxErrorSize)
 	hb.StoreError = Shorten(hb.StoreError, maxErrorSize)
+	return sendHeartbeat[NodeReply](ctx, c, heartbeatSubject(hb.ID), hb)
+}
+
+// SendMachineHeartbeat is SendHeartbeat for a machine.
+func (c *Control) SendMachineHeartbeat(ctx context.Context, hb MachineHeartbeat) (MachineReply, error) {
+	hb.Version = Version
+	hb.Error = Shorten(hb.Error, maxErrorSize)
+	return sendHeartbeat[MachineReply](ctx, c, machineSubject(hb.ID), hb)
+}
+
+// heartbeatReply is a NodeReply or a MachineReply.
+type heartbeatReply interface {
+	header() (isLeader bool, leaderAddr, refused string)
+}
+
+func (r NodeReply) header() (bool, string, string)    { return r.Leader, r.LeaderAddr, r.Refused }
+func (r MachineReply) header() (bool, string, string) { return r.Leader, r.LeaderAddr, r.Refused }
+
+// sendHeartbeat returns the leader's reply, or the refusal of a majority. One coordinator of another version must not end a node.
+func sendHeartbeat[Reply heartbeatReply](ctx context.Context, c *Control, subject string, hb any) (Reply, error) {
+	var last Reply
 	data, err := json.Marshal(hb)
 	if err != nil {
-		return NodeReply{}, fmt.Errorf("encode heartbeat: %w", err)
+		return last, fmt.Errorf("encode heartbeat: %w", err)
 	}
-	var answer NodeReply
-	err = c.sendToLeader(ctx, heartbeatTimeout, heartbeatSubject(hb.ID), data, func(reply []byte) error {
-		var a NodeReply
-		if err := decodeAnyVersion(reply, &a, &a.Version); err != nil {
+
+	refusals := 0
+	err = c.sendToLeader(ctx, heartbeatTimeout, subject, data, func(text []byte) error {
+		var reply Reply
+		if err := json.Unmarshal(text, &reply); err != nil {
 			return fmt.Errorf("parse the reply: %w", err)
 		}
-		answer = a
-		if !a.Leader && a.Refused == "" {
-			return &NotLeaderError{Addr: a.LeaderAddr}
+
+		last = reply
+		isLeader, addr, refused := reply.header()
+		if refused != "" {
+			refusals++
+		}
+		if !isLeader && 2*refusals <= len(c.hubs) {
+			return &NotLeaderError{Addr: addr}
 		}
 		return nil
 	})
 	if err != nil {
-		return answer, fmt.Errorf("heartbeat: %w", err)
+		return last, fmt.Errorf("heartbeat: %w", err)
 	}
-	return answer, nil
+	return last, nil
 }
 
 // Request sends a user's request to the leader's handler of verb, and waits for a leader

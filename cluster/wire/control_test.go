@@ -295,17 +295,17 @@ func TestASilentLeaderIsAskedOnce(t *testing.T) {
 	}
 }
 
-// Another version may have other fields, and other types. The leader gets what both versions have.
-func TestHeartbeatOfAnotherVersionIsDelivered(t *testing.T) {
+// Another version may have other fields, and other types.
+func TestHeartbeatOfAnotherVersionIsRefused(t *testing.T) {
 	h := serve(t)
 	h.HandleHeartbeat(func(hb NodeHeartbeat) NodeReply { return NodeReply{Leader: true, SavedStep: hb.Step} })
 	c := dial(t, "n0", h.Addr())
 	testtool.Until(t, "a connection", func() bool { return c.hubs[0].nc.IsConnected() })
-	for version, isDelivered := range map[int]bool{Version + 1: true, Version - 1: true, Version: false, 0: false} {
+	for version, want := range map[int]string{Version + 1: "install", Version - 1: "install", Version: "cannot parse"} {
 		hb := fmt.Appendf(nil, `{"version": %d, "id": "n0", "suspects": "other type", "unknown": 1, "step": 7}`, version)
 		reply, err := c.hubs[0].request(t.Context(), testtool.Limit(t), heartbeatSubject("n0"), hb)
 		var a NodeReply
-		if err != nil || json.Unmarshal(reply, &a) != nil || (a.SavedStep == 7) != isDelivered || (a.Refused == "") != isDelivered {
+		if err != nil || json.Unmarshal(reply, &a) != nil || a.SavedStep == 7 || !strings.Contains(a.Refused, want) {
 			t.Errorf("version %d: got %s, %v", version, reply, err)
 		}
 	}

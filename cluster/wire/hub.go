@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"carillon/cluster/pki"
+	"carillon/internal/version"
 	"carillon/job"
 	"carillon/train/roster"
 )
@@ -38,6 +39,7 @@ type Hub struct {
 
 	mu           sync.Mutex // guards the fields below
 	onHeartbeat  func(NodeHeartbeat) NodeReply
+	onMachine    func(MachineHeartbeat) MachineReply
 	onDisconnect func(job.NodeID)
 }
 
@@ -62,7 +64,8 @@ func Serve(cfg HubConfig) (*Hub, error) {
 		h.Close()
 		return nil, fmt.Errorf("connect to this process's server: %w", err)
 	}
-	h.handlers.answer(h.nc, heartbeatSubject("*"), machineOf, h.answerHeartbeat)
+	h.handlers.answer(h.nc, heartbeatSubject("*"), machineOf, h.answerNode)
+	h.handlers.answer(h.nc, machineSubject("*"), machineOf, h.answerMachine)
 	h.handlers.subscribe(h.events, "$SYS.ACCOUNT.*.DISCONNECT", h.receiveDisconnect)
 	return h, nil
 }
@@ -88,7 +91,8 @@ func (c HubConfig) permissionsFor(client pki.Name, self string) *server.Permissi
 			return relayPermissions(job.NodeID(name))
 		}
 		if canActAs(client, job.NodeID(self)) {
-			return permissions(self, []string{heartbeatSubject(job.NodeID(self)), renewSubject(client.Name)}, []string{rosterSubject("*")})
+			publish := []string{heartbeatSubject(job.NodeID(self)), machineSubject(job.NodeID(self)), renewSubject(client.Name)}
+			return permissions(self, publish, []string{rosterSubject("*")})
 		}
 	case pki.User, pki.Server, pki.Admin:
 		if isNonNode {
@@ -128,6 +132,13 @@ func (h *Hub) HandleHeartbeat(fn func(NodeHeartbeat) NodeReply) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.onHeartbeat = fn
+}
+
+// HandleMachineHeartbeat is HandleHeartbeat for machines.
+func (h *Hub) HandleMachineHeartbeat(fn func(MachineHeartbeat) MachineReply) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.onMachine = fn
 }
 
 // HandleDisconnect sets the function that is called when a node's Control disconnects, a
@@ -227,33 +238,67 @@ func (h *Hub) Close() {
 	stopServer(h.srv)
 }
 
-// answerHeartbeat calls the heartbeat handler and sends its reply.
-func (h *Hub) answerHeartbeat(m *nats.Msg) {
+// answerNode calls the handler of the nodes' heartbeats, and sends its reply.
+func (h *Hub) answerNode(m *nats.Msg) {
 	h.mu.Lock()
-	fn := h.onHeartbeat
+	handle := h.onHeartbeat
 	h.mu.Unlock()
+
 	var hb NodeHeartbeat
-	reply := NodeReply{Version: Version}
-	switch err := decodeAnyVersion(m.Data, &hb, &hb.Version); {
-	case err != nil:
-		reply.Refused = fmt.Sprintf("cannot parse the heartbeat: %v", err)
-	case m.Subject != heartbeatSubject(hb.ID):
-		reply.Refused = fmt.Sprintf("the heartbeat of %s was sent on the subject of %s",
-			hb.ID, strings.TrimPrefix(m.Subject, heartbeatSubject("")))
-	case hb.Version == 0:
-		reply.Refused = fmt.Sprintf("the heartbeat of %s has no version", hb.ID)
-	case hb.textSize() > maxTextSize:
-		reply.Refused = fmt.Sprintf("the heartbeat's strings have %d bytes, more than %d", hb.textSize(), maxTextSize)
-	case fn != nil:
-		reply = fn(hb)
-		reply.Version = Version
+	var reply NodeReply
+	err := json.Unmarshal(m.Data, &hb)
+	reply.Refused = checkHeartbeat(m, err, hb.Version, hb.ID, hb.textSize())
+	if reply.Refused == "" && handle != nil {
+		reply = handle(hb)
 	}
+
+	reply.Version = Version
+	h.replyToHeartbeat(m, reply)
+}
+
+// answerMachine is answerNode for machines.
+func (h *Hub) answerMachine(m *nats.Msg) {
+	h.mu.Lock()
+	handle := h.onMachine
+	h.mu.Unlock()
+
+	var hb MachineHeartbeat
+	var reply MachineReply
+	err := json.Unmarshal(m.Data, &hb)
+	reply.Refused = checkHeartbeat(m, err, hb.Version, hb.ID, hb.textSize())
+	if reply.Refused == "" && handle != nil {
+		reply = handle(hb)
+	}
+
+	h.replyToHeartbeat(m, reply)
+}
+
+// checkHeartbeat returns why a heartbeat is refused, or "".
+func checkHeartbeat(m *nats.Msg, parseErr error, protocol int, id job.NodeID, textSize int) string {
+	switch {
+	case protocol != 0 && protocol != Version:
+		return fmt.Sprintf("it has protocol version %d, and the coordinator has %d; install carillon %s",
+			protocol, Version, version.Program())
+	case parseErr != nil:
+		return fmt.Sprintf("cannot parse the heartbeat: %v", parseErr)
+	case id != senderOf(m.Subject):
+		return fmt.Sprintf("the heartbeat of %s was sent on the subject of %s", id, senderOf(m.Subject))
+	case protocol == 0:
+		return fmt.Sprintf("the heartbeat of %s has no version", id)
+	case textSize > maxTextSize:
+		return fmt.Sprintf("the heartbeat's strings have %d bytes, more than %d", textSize, maxTextSize)
+	}
+	return ""
+}
+
+func (h *Hub) replyToHeartbeat(m *nats.Msg, reply any) {
+	sender := senderOf(m.Subject)
 	data, err := json.Marshal(reply)
 	if err != nil {
-		h.cfg.Log.Error("encode a heartbeat's reply", job.LogNode, hb.ID, "error", err)
+		h.cfg.Log.Error("encode a heartbeat's reply", job.LogNode, sender, "error", err)
 		return
 	}
-	h.auth.respond(m, strings.TrimPrefix(m.Subject, heartbeatSubject(""))+".", data)
+	h.auth.respond(m, string(sender)+".", data)
 }
 
 // isNode reports whether a disconnected client was a node. A client that was refused may

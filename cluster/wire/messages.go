@@ -13,8 +13,8 @@ import (
 )
 
 // Version is the version of all messages between nodes and coordinators, and of frames.
-// Processes with different versions do not train together: see version.go.
-const Version = 8
+// Processes with different versions refuse each other.
+const Version = 9
 
 // FullState is the Index of a StoredChunk that is not a chunk. It says that the sender
 // has a copy of the full state, of Size bytes, and can store any chunk of it.
@@ -37,8 +37,8 @@ type StoredChunk struct {
 // NodeHeartbeat is a node's report to the coordinators. Each is complete but for acknowledged chunks, so a lost one
 // does no harm, and a new leader needs only the next ones.
 type NodeHeartbeat struct {
-	Version    int              `json:"version"`              // Version
-	Job        job.ID           `json:"job"`                  // "": from a machine, whose nodes report for themselves
+	Version    int              `json:"version"` // Version
+	Job        job.ID           `json:"job"`
 	Submission string           `json:"submission,omitempty"` // the job submission that the sender works on; "": not known yet
 	ID         job.NodeID       `json:"id"`
 	Name       string           `json:"name"`
@@ -74,32 +74,21 @@ type NodeHeartbeat struct {
 	Generation  uint64           `json:"generation,omitempty"`   // the job's generation when this node loaded its state
 	DamagedStep uint64           `json:"damaged_step,omitempty"` // step of the newest checkpoint, if this node cannot read it
 	// last step whose checkpoint was skipped, because earlier ones were still being stored
-	SkippedCheckpoint uint64 `json:"skipped_checkpoint,omitempty"`
-	StoreError        string `json:"store_error,omitempty"` // why it cannot store its checkpoint
-	LargeState        bool   `json:"large_state,omitempty"` // its state is too large for a copy
-	// machines only: how often each device's node has failed since the job's last new step
-	FailedStarts  int           `json:"failed_starts,omitempty"`
-	DeviceCount   uint8         `json:"device_count,omitempty"`   // the GPUs or TPU chips that work
-	FailedDevices uint8         `json:"failed_devices,omitempty"` // nodes only: those that it continues without
-	Working       []int         `json:"working,omitempty"`        // with FailedDevices: the numbers of the others
-	BadDevices    []int         `json:"bad_devices,omitempty"`    // nodes only: the devices that Error is about; nil: all
-	Kind          string        `json:"kind,omitempty"`           // backend.Choice.DeviceKind; "": not known yet
-	Cores         int           `json:"cores,omitempty"`          // machines only: the cores that XLA computes on
-	Devices       []string      `json:"devices,omitempty"`        // machines only
-	AtRisk        bool          `json:"at_risk,omitempty"`        // the cloud may soon take this machine away
-	State         string        `json:"state,omitempty"`          // one word for display: installing, compiling, ready, …
-	Activity      string        `json:"activity,omitempty"`       // for display: what it does besides steps, and its progress
-	Error         string        `json:"error,omitempty"`          // the error that ended this node, or a machine's last node
-	ErrorCode     errcode.Code  `json:"error_code,omitempty"`     // of Error
-	RefusedCount  uint64        `json:"refused_count,omitempty"`  // connections and messages that this node has refused
-	Startup       time.Duration `json:"startup,omitempty"`        // how long the node took to become ready
-
-	// Machines only:
-	Log          string    `json:"log,omitempty"`                // the last lines of the job's nodes
-	Memory       int64     `json:"memory,omitempty"`             // in bytes
-	DeviceMemory int64     `json:"device_memory,omitempty"`      // of each GPU or TPU chip
-	Program      string    `json:"program,omitempty"`            // version.Program
-	Expires      time.Time `json:"certificate_expires,omitzero"` // zero: it has no certificate, or renews it by itself
+	SkippedCheckpoint uint64        `json:"skipped_checkpoint,omitempty"`
+	StoreError        string        `json:"store_error,omitempty"`    // why it cannot store its checkpoint
+	StoreFull         bool          `json:"store_full,omitempty"`     // with StoreError: the store is full
+	LargeState        bool          `json:"large_state,omitempty"`    // its state is too large for a copy
+	DeviceCount       uint8         `json:"device_count,omitempty"`   // the GPUs or TPU chips that work
+	FailedDevices     uint8         `json:"failed_devices,omitempty"` // those that it continues without
+	Working           []int         `json:"working,omitempty"`        // with FailedDevices: the numbers of the others
+	BadDevices        []int         `json:"bad_devices,omitempty"`    // the devices that Error is about; nil: all
+	Kind              string        `json:"kind,omitempty"`           // backend.Choice.DeviceKind; "": not known yet
+	State             string        `json:"state,omitempty"`          // one word for display: installing, compiling, ready, …
+	Activity          string        `json:"activity,omitempty"`       // for display: what it does besides steps, and its progress
+	Error             string        `json:"error,omitempty"`          // the error that ended this node
+	ErrorCode         errcode.Code  `json:"error_code,omitempty"`     // of Error
+	RefusedCount      uint64        `json:"refused_count,omitempty"`  // connections and messages that this node has refused
+	Startup           time.Duration `json:"startup,omitempty"`        // how long the node took to become ready
 }
 
 // A coordinator keeps the strings of a node's last heartbeat, and sends them to users.
@@ -119,13 +108,13 @@ func Shorten(text string, size int) string {
 }
 
 // textSize returns the size of the strings that a coordinator keeps, in bytes.
-func (hb *NodeHeartbeat) textSize() int {
-	n := len(hb.Devices) + len(hb.ErrorCode) + len(hb.Program) + 8*(len(hb.BadDevices)+len(hb.Working))
+func (hb NodeHeartbeat) textSize() int {
+	n := len(hb.ErrorCode) + 8*(len(hb.BadDevices)+len(hb.Working))
 	texts := []string{
 		string(hb.Job), string(hb.ID), hb.Submission, hb.Name, hb.Addr, hb.Host, hb.Digest, hb.Fingerprint, hb.Identity,
-		hb.State, hb.Activity, hb.Error, hb.StoreError, hb.Kind, hb.XLAFlags, hb.Log,
+		hb.State, hb.Activity, hb.Error, hb.StoreError, hb.Kind, hb.XLAFlags,
 	}
-	for _, s := range append(texts, hb.Devices...) {
+	for _, s := range texts {
 		n += len(s)
 	}
 	return n
@@ -146,7 +135,6 @@ type NodeReply struct {
 	Follow     bool           `json:"follow,omitempty"`    // keep up with the members' steps, to join them
 	SavedStep  uint64         `json:"saved_step"`          // step of the newest checkpoint that lacks no evaluation
 	LastStep   uint64         `json:"last_step,omitempty"` // the job is complete after this step; early stopping lowers it
-	Step       uint64         `json:"step,omitempty"`      // for a machine: the highest step that a node has finished
 	WantStep   uint64         `json:"want_step,omitempty"` // the step of WantChunks
 	// chunks of a checkpoint that the node must store now, also if it has reported them
 	WantChunks []int `json:"want_chunks,omitempty"`
@@ -165,9 +153,6 @@ type NodeReply struct {
 	Refused     string       `json:"refused,omitempty"`      // why this node can never take part
 	RefusedCode errcode.Code `json:"refused_code,omitempty"` // of Refused
 	KeptOut     string       `json:"kept_out,omitempty"`     // which members this node cannot reach, or cannot be reached by
-	Drain       bool         `json:"drain,omitempty"`        // the machine must leave
-	HandOver    bool         `json:"hand_over,omitempty"`    // the machine's nodes may have to save before they leave their job
-	Failing     bool         `json:"failing,omitempty"`      // the machine cannot run the job, and is itself at fault
 	Revoked     []string     `json:"revoked,omitempty"`      // revoked certificates, as role/name
 }
 

@@ -90,6 +90,10 @@ func (q *queue) close() {
 // machineOf returns the machine of the node that a subject ends with. With certificates, the
 // server has checked that it is the sender's.
 func machineOf(subject string) string {
-	id := job.NodeID(subject[strings.LastIndexByte(subject, '.')+1:])
-	return MachineOf(id.Name())
+	return MachineOf(senderOf(subject).Name())
+}
+
+// senderOf returns the last token of a subject.
+func senderOf(subject string) job.NodeID {
+	return job.NodeID(subject[strings.LastIndexByte(subject, '.')+1:])
 }

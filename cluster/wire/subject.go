@@ -17,7 +17,8 @@ import (
 //	carillon.<job>.<node>.greet.<from>      version handshake
 //	carillon.<job>.<node>.frame.<channel>.<from> frames of a peer
 //	carillon.<job>.<node>.ask.<verb>.<from> requests between nodes
-//	carillon.control.beat.<node>            heartbeats, to a coordinator
+//	carillon.control.beat.<node>            heartbeats of nodes, to a coordinator
+//	carillon.control.machine.<machine>      heartbeats of machines
 //	carillon.control.ask.<verb>             queries of users, to a coordinator
 //	carillon.control.order.<verb>.<certificate>.<user> their requests that change something
 //	carillon.control.voter.<verb>           requests of other coordinators
@@ -43,6 +44,8 @@ func requestSubject(j job.ID, n job.NodeID, verb string, from job.NodeID) string
 }
 
 func heartbeatSubject(n job.NodeID) string { return controlPrefix + "beat." + string(n) }
+
+func machineSubject(m job.NodeID) string { return controlPrefix + "machine." + string(m) }
 
 func renewSubject(machine string) string { return controlPrefix + "renew." + machine }
 

@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -13,13 +14,25 @@ import (
 
 func cancelCommand() *cobra.Command {
 	var discard bool
-	cmd := jobVerb("cancel [JOB]", "Ends a job", `Ends a job. A running job drops its current step or evaluation, and saves the last finished
+	var owner string
+	cmd := clusterVerb("cancel [JOB]", "Ends a job", `Ends a job. A running job drops its current step or evaluation, and saves the last finished
 step, from which "carillon submit --resume" can continue. A queued job ends at once. Without JOB it
 is your only open job. Only an administrator may cancel the jobs of others, as NAME@OWNER.
 
 While the store is down the job waits for it, and "carillon status" says so. --discard ends it
-without that checkpoint.`,
-		func(cmd *cobra.Command, c *client.Client, id job.ID) error {
+without that checkpoint.`, arguments(0, 1, "JOB"),
+		func(cmd *cobra.Command, c *client.Client, args []string) error {
+			if cmd.Flags().Changed("owner") {
+				if len(args) > 0 {
+					return usage(cmd, "expected JOB or --owner, not both")
+				}
+				return cancelOwned(cmd, c, owner, discard)
+			}
+
+			id, err := c.Resolve(cmd.Context(), job.ID(strings.Join(args, "")))
+			if err != nil {
+				return err
+			}
 			if id == "" {
 				return errors.New("you have no job; carillon jobs lists all jobs")
 			}
@@ -33,5 +46,17 @@ without that checkpoint.`,
 			return c.Stop(cmd.Context(), api.StopRequest{Job: id, Discard: discard})
 		})
 	cmd.Flags().BoolVar(&discard, "discard", false, "end the job at once, and lose the steps since its last checkpoint")
+	cmd.Flags().StringVar(&owner, "owner", "", "end all open jobs of this `user`")
 	return cmd
+}
+
+func cancelOwned(cmd *cobra.Command, c *client.Client, owner string, discard bool) error {
+	stopped, err := c.StopOwned(cmd.Context(), owner, discard)
+	for _, id := range stopped {
+		fmt.Fprintln(cmd.OutOrStdout(), "cancelled", id)
+	}
+	if err == nil && len(stopped) == 0 {
+		return fmt.Errorf("%q has no open job; carillon jobs lists the owners", owner)
+	}
+	return err
 }

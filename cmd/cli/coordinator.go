@@ -22,7 +22,7 @@ type coordinatorFlags struct {
 	cert                                      certFlags
 	name, listen, advertise, join, dir, store string
 	metrics                                   string
-	untilStdinEnds, dedicated                 bool
+	untilStdinEnds                            bool
 }
 
 // Coordinator returns the command coordinator, which is also a standalone program.
@@ -37,7 +37,8 @@ three of them on non-spot machines, each with the same --join; they begin once a
 
 If one of three fails, the others continue. If two fail, the running job continues, but no
 node can join and no checkpoint is saved until one is back. Restart a coordinator with the
-same --dir. With an empty --dir it joins as a replacement for the old one of that name.
+same --dir. With an empty --dir it joins as a replacement for the old one of that name. If a
+majority has lost its --dir, see carillon coordinators recover.
 
 Nodes, users and other coordinators connect to the port of --listen; the next port is for
 coordinators only. Except on loopback a certificate is needed (carillon ca issue).`,
@@ -53,11 +54,10 @@ coordinators only. Except on loopback a certificate is needed (carillon ca issue
 	flags.StringVar(&f.join, "join", "", "the first coordinators, this one included: `host` or host:port, separated by commas")
 	flags.StringVar(&f.dir, "dir", "", "`directory` for the ledger and the metrics of this coordinator; do not share it")
 	flags.StringVar(&f.store, "store", "", "`address` of the object store: s3://BUCKET/PREFIX, or a folder that all machines share")
-	flags.BoolVar(&f.dedicated, "dedicated", false, "give all idle machines to a running job, as spares (for a cluster that runs one job)")
-	flags.StringVar(&f.metrics, "metrics", "", "`host:port` for Prometheus, which reads /metrics over plain HTTP (default: none)")
+	flags.StringVar(&f.metrics, "metrics", "", "`host:port` for /metrics, /healthz and /readyz, over plain HTTP (default: none)")
 	f.cert.add(cmd)
 	untilStdinEndsFlag(cmd, &f.untilStdinEnds)
-	flags.Lookup("until-stdin-ends").Usage += ", and not on a signal"
+	flags.Lookup("until-stdin-ends").Usage += ", and not on a signal; such a cluster is not permanent"
 	return cmd
 }
 
@@ -99,22 +99,23 @@ func (f coordinatorFlags) awaitLeave(ctx context.Context, leave <-chan string, l
 
 // serve opens the store and runs the coordinator.
 func (f coordinatorFlags) serve(ctx context.Context, cfg coordinator.Config) (err error) {
-	if cfg.Store, err = open.Store(ctx, cfg.StoreAddr); err != nil {
+	gauges := coordinator.NewGauges()
+	if err := f.serveMetrics(ctx, gauges); err != nil {
 		return err
 	}
-	gauges := coordinator.NewGauges()
-	cfg.Store = objstore.Instrument(cfg.Store, gauges.Count)
-	if err := objstore.Broken(objstore.Probe(ctx, cfg.Store)); err != nil && ctx.Err() == nil {
-		return fmt.Errorf("the store %s cannot hold checkpoints (see carillon store check): %w", cfg.StoreAddr, err)
+
+	store, err := coordinator.OpenStore(ctx, cfg)
+	if err != nil {
+		return err
 	}
+	cfg.Store = objstore.Instrument(store, gauges.Count)
+
 	c, err := coordinator.Open(ctx, cfg)
 	if err != nil {
 		return err
 	}
 	gauges.Register(c)
-	if err := f.serveMetrics(ctx, gauges); err != nil {
-		return err
-	}
+
 	err = c.Run(ctx)
 	if errors.Is(err, context.Canceled) {
 		return nil
@@ -122,7 +123,7 @@ func (f coordinatorFlags) serve(ctx context.Context, cfg coordinator.Config) (er
 	return err
 }
 
-// serveMetrics serves Prometheus metrics if --metrics is set.
+// serveMetrics serves the metrics and the probes if --metrics is set.
 func (f coordinatorFlags) serveMetrics(ctx context.Context, g *coordinator.Gauges) error {
 	if f.metrics == "" {
 		return nil
@@ -136,7 +137,7 @@ func (f coordinatorFlags) serveMetrics(ctx context.Context, g *coordinator.Gauge
 }
 
 func (f coordinatorFlags) config(cmd *cobra.Command) (cfg coordinator.Config, err error) {
-	k := &coordinator.ClusterConfig{Name: f.name, Listen: f.listen, Advertise: f.advertise, Dedicated: f.dedicated}
+	k := &coordinator.ClusterConfig{Name: f.name, Listen: f.listen, Advertise: f.advertise}
 	if k.Name == "" {
 		if k.Name, err = hostName(); err != nil {
 			return cfg, err
@@ -154,6 +155,7 @@ func (f coordinatorFlags) config(cmd *cobra.Command) (cfg coordinator.Config, er
 	cfg = coordinator.Config{
 		Cluster: k, Dir: f.dir, OutputDir: filepath.Join(f.dir, "jobs"), Log: slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)),
 	}
+	cfg.Permanent = !f.untilStdinEnds
 	if f.untilStdinEnds {
 		cfg.Linger = orphanTimeout
 	}

@@ -15,8 +15,8 @@ import (
 )
 
 func coordinatorsCommand() *cobra.Command {
-	cmd := group("coordinators", "Lists or removes a cluster's coordinators")
-	cmd.Long = `Lists or removes a cluster's coordinators. To add one, start it with --join and an empty --dir.`
+	cmd := group("coordinators", "Lists, removes or recovers a cluster's coordinators")
+	cmd.Long = `Lists, removes or recovers a cluster's coordinators. To add one, start it with --join and an empty --dir.`
 	list := clusterQuery("list", "Lists the coordinators",
 		"Lists the coordinators with their versions and the expiry of their certificates, the store, the\n"+
 			"number of refused connections, and revoked names.", (*client.Client).Cluster, printCluster)
@@ -26,7 +26,7 @@ func coordinatorsCommand() *cobra.Command {
 		func(cmd *cobra.Command, c *client.Client, args []string) error {
 			return c.RemoveCoordinator(cmd.Context(), args[0])
 		})
-	cmd.AddCommand(list, remove)
+	cmd.AddCommand(list, remove, recoverCommand())
 	return cmd
 }
 

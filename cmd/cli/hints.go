@@ -6,6 +6,7 @@ import (
 	"carillon"
 	"carillon/checkpoint/inputs"
 	"carillon/cluster/agent"
+	"carillon/cluster/client"
 	"carillon/cluster/ssh"
 	"carillon/cluster/wire"
 	"carillon/data/schema"
@@ -31,7 +32,7 @@ var hints = []struct {
 	{is(carillon.ErrDirInUse), "--out names another"},
 	{is(carillon.ErrNoRun), "start one without --resume, or name its output directory with --out"},
 	{is(carillon.ErrStillRunning), "carillon status shows its progress, and carillon cancel ends it"},
-	{is(carillon.ErrJobExists), "--name gives another name, and carillon cancel ends a job"},
+	{is(carillon.ErrJobExists), "--wait --resume attaches to it, --name gives another name, and carillon cancel ends a job"},
 	{is(carillon.ErrNeedsNoNodes), "use carillon train"},
 	{is(carillon.ErrNoStore), "name it with --store"},
 	{is(carillon.ErrBadStore), "carillon store check says more"},
@@ -56,6 +57,8 @@ var hints = []struct {
 	{is(xlaplugin.ErrOffline), "omit --offline"},
 	{is(wire.ErrOwnAddress), "set it with --advertise"},
 	{is(agent.ErrFolderInUse), "start each with its own --dir"},
+	{is(agent.ErrNameTaken), "--name sets it"},
+	{is(client.ErrNoAnswer), "if a majority has lost its disks, see carillon coordinators recover"},
 	{is(agent.ErrNoCoordinators), "set --coordinators or --token-file"},
 	{is(ssh.ErrNoProgram), "pass the program for that platform with --program"},
 	{is(ssh.ErrNoSlurm), "name the hosts with --hosts"},

@@ -19,6 +19,7 @@ func jobsCommand() *cobra.Command {
 	long := fmt.Sprintf("Lists a cluster's jobs, and why each waits. Only the last %d ended jobs are kept.", ledger.MaxEndedJobs)
 	cmd := clusterQuery("jobs", "Lists a cluster's jobs", long, (*client.Client).Jobs, printJobs)
 	cmd.AddCommand(holdCommand("hold", "Saves a job, and takes its machines away"), holdCommand("release", "Lets a held job run"))
+	cmd.AddCommand(retryJobCommand(), limitsCommand())
 	cmd.AddCommand(updateJobCommand(), removeJobCommand(), clusterQuery("history", "Prints the audit log",
 		"Prints the audit log: who has submitted or changed which job, drained, revoked or removed.", (*client.Client).Audit, printAudit))
 	return cmd
@@ -79,4 +80,45 @@ func holdCommand(verb, short string) *cobra.Command {
 	return jobVerb(verb+" JOB", short, "", func(cmd *cobra.Command, c *client.Client, id job.ID) error {
 		return c.Update(cmd.Context(), id, ledger.Update{Held: new(verb == "hold")})
 	})
+}
+
+func retryJobCommand() *cobra.Command {
+	return jobVerb("retry JOB", "Returns a failed or stopped job to the queue",
+		`Returns a failed or stopped job to the queue. It continues from its last checkpoint, with the same
+recipe, priority and time limit. To follow it and fetch its result, repeat its submit command with
+--wait --resume.`,
+		func(cmd *cobra.Command, c *client.Client, id job.ID) error {
+			return c.Retry(cmd.Context(), id)
+		})
+}
+
+func limitsCommand() *cobra.Command {
+	var wanted ledger.Limits
+	cmd := clusterVerb("limits", "Shows or changes the limits of users",
+		"Shows or changes the limits of users. Only an administrator may change them, and they bind no administrator.", arguments(0, 0, ""),
+		func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			var u ledger.LimitsUpdate
+			if cmd.Flags().Changed("max-priority") {
+				u.Priority = &wanted.Priority
+			}
+			if cmd.Flags().Changed("max-jobs") {
+				u.OpenJobs = &wanted.OpenJobs
+			}
+			if u != (ledger.LimitsUpdate{}) {
+				if err := c.SetLimits(cmd.Context(), u); err != nil {
+					return err
+				}
+			}
+
+			s, err := c.Cluster(cmd.Context())
+			if err != nil {
+				return err
+			}
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "each user may have %d open jobs, with a priority of at most %d\n",
+				s.Limits.OpenJobs, s.Limits.Priority)
+			return err
+		})
+	cmd.Flags().IntVar(&wanted.Priority, "max-priority", 0, "the highest `priority` that a user may choose")
+	cmd.Flags().IntVar(&wanted.OpenJobs, "max-jobs", 0, "the `number` of open jobs that each owner may have")
+	return cmd
 }

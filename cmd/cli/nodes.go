@@ -13,9 +13,17 @@ import (
 )
 
 func nodesCommand() *cobra.Command {
-	return clusterQuery("nodes", "Lists a cluster's machines",
+	cmd := clusterQuery("nodes", "Lists a cluster's machines",
 		"Lists a cluster's machines, with the job, the devices and the version of each, and the state of its nodes.",
 		(*client.Client).Machines, printMachines)
+	cmd.AddCommand(clusterVerb("clear MACHINE", "Ends a machine's quarantine",
+		`Ends a machine's quarantine, and forgets its failures. Repair or replace the device first: a job
+that trains on this machine alone cannot notice a device that is wrong from the start. It needs an
+administrator's certificate.`, arguments(1, 1, "MACHINE"),
+		func(cmd *cobra.Command, c *client.Client, args []string) error {
+			return c.Clear(cmd.Context(), args[0])
+		}))
+	return cmd
 }
 
 func printMachines(w io.Writer, all []api.Machine) {
@@ -25,6 +33,9 @@ func printMachines(w io.Writer, all []api.Machine) {
 			formatDetails(m.Program, m.Expires))
 		if m.Error != "" {
 			fmt.Fprintf(w, "  error: %s\n", m.Error)
+		}
+		if m.Health != "" {
+			fmt.Fprintf(w, "  health: %s\n", m.Health)
 		}
 		for _, n := range m.Nodes {
 			fmt.Fprintf(w, "  %s\t%s\tstep %d\tlanes %s\t%s\n",

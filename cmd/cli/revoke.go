@@ -12,7 +12,7 @@ func revokeCommand() *cobra.Command {
 	var tokenFile string
 	cmd := clusterVerb("revoke ROLE/NAME", "Revokes access to a cluster", `Revokes a coordinator's, a node's or a user's access to the cluster, permanently. Its connections
 are closed, and no certificate with that name is accepted any more. To admit the machine
-again, give it another name. It needs an administrator's certificate.
+again, give it another name. A user's open jobs are held. It needs an administrator's certificate.
 
 With --token-file, no machine can join with that token any more. Those that have joined stay.`, nil,
 		func(cmd *cobra.Command, c *client.Client, args []string) error {

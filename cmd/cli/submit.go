@@ -32,7 +32,8 @@ after the recipe's own, and Ctrl-C stops them.
 
 With --wait the command shows the progress, and at the end writes the adapter (or the model)
 with its scores and report to the output directory. Ctrl-C then only stops watching;
-"carillon cancel" ends the job. Both give exit status 3: the job is not finished.
+"carillon cancel" ends the job. Both give exit status 3: the job is not finished. The same
+command with --wait --resume attaches to the job again.
 
 The result has the same hash as with carillon train. A job uses at most as many nodes as
 it has lanes, by default 4 or 8: raise lanes to use more.`,

@@ -18,7 +18,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "The job has had no machines for two hours. `carillon jobs` says why."}
       - alert: CarillonMachinesFailing
-        expr: max(carillon_machines{state=~"failing|refused"}) > 0
+        expr: max(carillon_machines{state=~"failing|quarantined"}) > 0
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "Machines cannot train. `carillon nodes` says why."}

@@ -36,6 +36,7 @@ func TestLimitFollowsTheJobsTimes(t *testing.T) {
 				var w Watchdog
 				if tt.usual > 0 {
 					_ = w.Run(100, taking(tt.usual))
+					_ = w.Run(100, taking(0)) // The slowest call counts, not the last.
 					w.Calibrate()
 				}
 				began, never := time.Now(), make(chan error)

@@ -20,7 +20,7 @@ import "errors"
 // Code names a kind of error; "" is any other error. The ledger stores codes, so they never change.
 type Code string
 
-// The codes, each with its sentinel.
+// The codes, each with its sentinel or its meaning.
 const (
 	NotFinite         Code = "not_finite"         // allreduce.ErrNotFinite
 	OtherJob          Code = "other_job"          // checkpoint.ErrOtherJob
@@ -32,16 +32,21 @@ const (
 	WrongResults      Code = "wrong_results"      // engine.ErrWrongResults
 	GraderFailed      Code = "grader_failed"      // grader.ErrFailed
 	StoreFull         Code = "store_full"         // objstore.ErrFull
+	StoreUnavailable  Code = "store_unavailable"  // a node cannot open or read the store
+	MachineFault      Code = "machine_fault"      // a machine's disk, driver or ports do not work, or its node is frozen
+	Crashed           Code = "crashed"            // a node has ended without a message
 	OwnAddress        Code = "own_address"        // wire.ErrOwnAddress
 	Offline           Code = "offline"            // xlaplugin.ErrOffline
 )
 
 type codedError struct {
 	code Code
-	text string
+	err  error
 }
 
-func (e *codedError) Error() string { return e.text }
+func (e *codedError) Error() string { return e.err.Error() }
+
+func (e *codedError) Unwrap() error { return e.err }
 
 func (e *codedError) Is(target error) bool {
 	other, ok := target.(*codedError)
@@ -53,7 +58,15 @@ func New(code Code, text string) error {
 	if code == "" {
 		return errors.New(text)
 	}
-	return &codedError{code, text}
+	return &codedError{code: code, err: errors.New(text)}
+}
+
+// Wrap gives an error a code, unless the error is nil or has one.
+func Wrap(code Code, err error) error {
+	if err == nil || Of(err) != "" {
+		return err
+	}
+	return &codedError{code: code, err: err}
 }
 
 // Of returns the first code in an error's chain, or "".

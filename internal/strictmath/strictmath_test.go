@@ -15,7 +15,7 @@ var functions = []struct {
 	reference func(float64) float64
 	low, high float64 // the range of the arguments
 	floor     float64 // the error is relative to the result, or to this if it is larger
-	hash      string  // holds on every processor; if you must change it, raise identityFormat in package job
+	hash      string  // holds on every processor; if you must change it, raise IdentityFormat in package job
 }{
 	{"Exp", Exp, math.Exp, -700, 700, 0, "104a4aa79fc8a83e"},
 	{"Log", Log, math.Log, 0, 1e6, 0, "04151012f059225c"},

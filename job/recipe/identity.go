@@ -15,8 +15,8 @@ import (
 	"carillon/job"
 )
 
-// identityFormat is the version of what Identity hashes, and of the numbers that a job computes.
-const identityFormat = 8
+// IdentityFormat is the version of what Identity hashes, and of the numbers that a job computes.
+const IdentityFormat = 8
 
 // IsInIdentity reports whether a key of a recipe can change the trained weights.
 func IsInIdentity(name string) bool {
@@ -38,7 +38,7 @@ func Identity(s job.Spec, base, data [32]byte) [32]byte {
 		m["attention"] = "blockwise"
 	}
 
-	m["format"] = identityFormat
+	m["format"] = IdentityFormat
 	m["base_model"] = hex.EncodeToString(base[:])
 	m["data"] = hex.EncodeToString(data[:])
 	return sha256.Sum256(job.Canonical(m))

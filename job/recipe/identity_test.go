@@ -23,7 +23,7 @@ func whole(t *testing.T) job.Spec {
 }
 
 // If this fails, saved jobs can no longer be resumed. A new key must have omitempty and keep the old behavior at its zero
-// value, or be outside the identity. If an old key has changed its meaning, raise identityFormat and say so in the changelog.
+// value, or be outside the identity. If an old key has changed its meaning, raise IdentityFormat and say so in the changelog.
 func TestIdentityStaysTheSame(t *testing.T) {
 	s := whole(t)
 	id := Identity(s, [32]byte{1}, [32]byte{2})

@@ -18,7 +18,7 @@ func TestRunsOfVersionsWithOtherBitsAreRefused(t *testing.T) {
 	if err := check(fmt.Sprintf("%x", Identity(spec, base, data))); err != nil {
 		t.Error(err)
 	}
-	if err := check(strings.Repeat("0", 64)); !errors.Is(err, job.ErrOtherVersion) { // of an earlier identityFormat
+	if err := check(strings.Repeat("0", 64)); !errors.Is(err, job.ErrOtherVersion) { // of an earlier IdentityFormat
 		t.Errorf("%v; want a refusal", err)
 	}
 }

@@ -139,6 +139,7 @@ func createChaos(t *testing.T, config string, share float64) *chaos {
 		c.mountSmallDisk(name)
 	}
 	c.startCoordinators()
+	c.awaitOutput("at most 1", "jobs", "limits", "--max-priority=1", "--tls="+c.path("ops")) // for shareWithBob
 	c.makeRecipe(config)
 	c.progress = watchProgress(c.cluster)
 	for _, name := range names(nodeNames) {

@@ -15,7 +15,7 @@ import (
 
 var (
 	run    = flag.Bool("mutants", false, "compile each mutant, and run its tests (make mutants)")
-	update = flag.Bool("update", false, "write the table of docs/cluster/fault-tolerance.md")
+	update = flag.Bool("update", false, "write the table of docs/internals/mutants.md")
 )
 
 // root is the module's root.
@@ -103,23 +103,23 @@ func TestEveryRuleHasAMutant(t *testing.T) {
 
 const tableHead = "| rule | the mutant | caught by |\n|---|---|---|\n"
 
-func TestFaultTolerancePageListsTheMutants(t *testing.T) {
+func TestThePageListsTheMutants(t *testing.T) {
 	table := tableHead
 	for _, m := range mutants {
 		var tests []string
 		for _, test := range m.caughtBy {
-			tests = append(tests, "`"+filepath.Base(strings.Replace(test, " Test", ".", 1))+"`")
+			tests = append(tests, filepath.Base(strings.Replace(test, " ", ".", 1)))
 		}
 		table += fmt.Sprintf("| [%s](%s#%s) | %s | %s |\n",
-			strings.ReplaceAll(m.rule, "-", " "), "../internals/protocol.md", m.rule, m.change, strings.Join(tests, ", "))
+			strings.ReplaceAll(m.rule, "-", " "), "protocol.md", m.rule, m.change, strings.Join(tests, ", "))
 	}
-	path := filepath.Join(root, "docs", "cluster", "fault-tolerance.md")
+	path := filepath.Join(root, "docs", "internals", "mutants.md")
 	page, err := os.ReadFile(path)
 	before, _, _ := strings.Cut(string(page), tableHead) // the table ends the page
 	if err == nil && *update {
 		err = os.WriteFile(path, []byte(before+table), 0o644)
 	} else if string(page) != before+table {
-		t.Error("docs/cluster/fault-tolerance.md is out of date; run: go test ./test/mutants -update")
+		t.Error("docs/internals/mutants.md is out of date; run: go test ./test/mutants -update")
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -21,6 +21,7 @@ type bucket struct {
 	delay         atomic.Int64 // nanoseconds of each call, beyond the network's latency
 	down          atomic.Int64 // faults because of which each call fails with 503
 	flaky         atomic.Int64 // faults because of which each third call takes effect, and then fails
+	full          atomic.Int64 // faults because of which each write fails
 	calls         atomic.Int64
 }
 
@@ -36,7 +37,7 @@ func newBucket(w *world) *bucket {
 
 // isWell reports whether the bucket has no fault.
 func (b *bucket) isWell() bool {
-	return b.delay.Load() == 0 && b.down.Load() == 0 && b.flaky.Load() == 0
+	return b.delay.Load() == 0 && b.down.Load() == 0 && b.flaky.Load() == 0 && b.full.Load() == 0
 }
 
 // latest returns the manifest that a job's HEAD names; the zero one if there is none.
@@ -87,8 +88,18 @@ func (c connection) call(ctx context.Context, do func() error) error {
 	return err
 }
 
+// write is call for a call that needs room.
+func (c connection) write(ctx context.Context, do func() error) error {
+	return c.call(ctx, func() error {
+		if c.b.full.Load() > 0 {
+			return objstore.ErrFull
+		}
+		return do()
+	})
+}
+
 func (c connection) PutIfAbsent(ctx context.Context, key string, r io.Reader, size int64) error {
-	return c.call(ctx, func() error { return c.b.PutIfAbsent(ctx, key, r, size) })
+	return c.write(ctx, func() error { return c.b.PutIfAbsent(ctx, key, r, size) })
 }
 
 func (c connection) Get(ctx context.Context, key string, off, n int64) (r io.ReadCloser, info objstore.Info, err error) {
@@ -100,7 +111,7 @@ func (c connection) Get(ctx context.Context, key string, off, n int64) (r io.Rea
 }
 
 func (c connection) CompareAndSwap(ctx context.Context, key, old string, value []byte) (tag string, err error) {
-	err = c.call(ctx, func() (err error) {
+	err = c.write(ctx, func() (err error) {
 		before, _, _ := objstore.ReadAll(ctx, c.b.Mem, key)
 		if tag, err = c.b.CompareAndSwap(ctx, key, old, value); err == nil {
 			c.b.w.judge.sawHead(before, value)

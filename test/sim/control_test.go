@@ -17,12 +17,13 @@ import (
 
 // control connects a process with the coordinators, as wire.Control does.
 type control struct {
-	group   *coordinators
-	from    *nettest.Process
-	job     job.ID
-	rosters chan roster.Roster
-	leader  atomic.Int64                       // index of the coordinator that is asked first
-	last    atomic.Pointer[wire.NodeHeartbeat] // that was sent
+	group         *coordinators
+	from          *nettest.Process
+	job           job.ID
+	rosters       chan roster.Roster
+	leader        atomic.Int64                       // index of the coordinator that is asked first
+	last          atomic.Pointer[wire.NodeHeartbeat] // that was sent
+	lastOfMachine atomic.Pointer[wire.MachineHeartbeat]
 
 	mu     sync.Mutex // guards newest
 	newest job.RosterNumber
@@ -32,6 +33,7 @@ type control struct {
 func (g *coordinators) dial(from *nettest.Process, id job.ID) *control {
 	c := &control{group: g, from: from, job: id, rosters: make(chan roster.Roster, 1)}
 	c.last.Store(&wire.NodeHeartbeat{ID: from.ID, Job: id})
+	c.lastOfMachine.Store(&wire.MachineHeartbeat{ID: from.ID})
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.controls = append(g.controls, c)
@@ -69,31 +71,51 @@ func (c *control) receiveRoster(r roster.Roster) {
 	c.rosters <- r
 }
 
-// SendHeartbeat tries one coordinator after another, until one says that it leads.
 func (c *control) SendHeartbeat(ctx context.Context, hb wire.NodeHeartbeat) (wire.NodeReply, error) {
 	if err := c.from.Run(ctx); err != nil {
 		return wire.NodeReply{}, err
 	}
 	c.group.w.judge.sawHeartbeat(c.last.Swap(&hb), &hb)
+	return sendToLeader(ctx, c, func(to *coordinator) (wire.NodeReply, bool) {
+		reply := to.Heartbeat(hb)
+		return reply, reply.Leader
+	})
+}
+
+func (c *control) SendMachineHeartbeat(ctx context.Context, hb wire.MachineHeartbeat) (wire.MachineReply, error) {
+	if err := c.from.Run(ctx); err != nil {
+		return wire.MachineReply{}, err
+	}
+	c.lastOfMachine.Store(&hb)
+	return sendToLeader(ctx, c, func(to *coordinator) (wire.MachineReply, bool) {
+		reply := to.MachineHeartbeat(hb)
+		return reply, reply.Leader
+	})
+}
+
+// sendToLeader tries one coordinator after another, until one says that it leads.
+func sendToLeader[Reply any](ctx context.Context, c *control, send func(*coordinator) (Reply, bool)) (Reply, error) {
 	all := c.group.list()
 	for range all {
-		if reply, err := c.sendTo(ctx, all[int(c.leader.Load())%len(all)], hb); err == nil && (reply.Leader || reply.Refused != "") {
+		var reply Reply
+		var leads bool
+		to := all[int(c.leader.Load())%len(all)]
+
+		limited, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
+		err := c.from.Call(limited, to.Process, 0, func() int {
+			defer c.group.w.catchPanic()
+			reply, leads = send(to)
+			return 0
+		})
+		cancel()
+		if err == nil && leads {
 			return reply, nil
 		}
 		c.leader.Add(1)
 	}
-	return wire.NodeReply{}, wire.ErrNoLeader
-}
 
-func (c *control) sendTo(ctx context.Context, to *coordinator, hb wire.NodeHeartbeat) (reply wire.NodeReply, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
-	defer cancel()
-	err = c.from.Call(ctx, to.Process, 0, func() int {
-		defer c.group.w.catchPanic()
-		reply = to.Heartbeat(hb)
-		return 0
-	})
-	return reply, err
+	var none Reply
+	return none, wire.ErrNoLeader
 }
 
 // links is a node's node.Links.

@@ -24,7 +24,7 @@ import (
 type coordinators struct {
 	w         *world
 	machine   string // the name of their end of the network
-	isCluster bool   // false: those of a carillon train
+	permanent bool   // see leader.Config
 
 	mu       sync.Mutex // guards the fields below
 	dir      string
@@ -38,8 +38,8 @@ type coordinators struct {
 // electionTimeout is how often the coordinators notice who is missing.
 const electionTimeout = 300 * time.Millisecond
 
-func (w *world) startCoordinators(machine string, n int, isCluster bool) *coordinators {
-	g := &coordinators{w: w, machine: machine, isCluster: isCluster, dir: w.t.TempDir(), all: make([]*coordinator, n)}
+func (w *world) startCoordinators(machine string, n int, permanent bool) *coordinators {
+	g := &coordinators{w: w, machine: machine, permanent: permanent, dir: w.t.TempDir(), all: make([]*coordinator, n)}
 	for i := range n {
 		g.start(i)
 	}
@@ -63,7 +63,7 @@ func (g *coordinators) start(i int) {
 	defer g.mu.Unlock()
 	c.Leader = leader.New(leader.Config{
 		ID: name, Ledger: replica{c}, Hub: replica{c}, Store: g.w.bucket.open(c.Process, new(atomic.Bool)),
-		Cluster: g.isCluster, Dedicated: g.w.dedicated, StoreAddr: "bucket",
+		Permanent: g.permanent, StoreAddr: "bucket",
 		OutputDir: filepath.Join(g.dir, name), LeaderAddr: func() string { return "" }, Kill: c.kill, Patience: 2 * time.Second,
 		Log: g.w.log.With("coordinator", name),
 	})
@@ -74,14 +74,15 @@ func (g *coordinators) start(i int) {
 	g.w.spawn(func() { c.Leader.Run(ctx); c.Wait() })
 }
 
-// loseLedger starts all coordinators again, with empty disks.
-func (g *coordinators) loseLedger() {
+// loseLedger starts all coordinators again, with empty disks and a recovered state.
+func (g *coordinators) loseLedger(recovered ledger.State) {
 	for _, c := range g.list() {
 		c.kill()
 	}
 	g.mu.Lock()
-	g.state, g.term, g.elected, g.dir = ledger.State{}, 0, nil, g.w.t.TempDir()
+	g.state, g.term, g.elected, g.dir = recovered, 0, nil, g.w.t.TempDir()
 	g.mu.Unlock()
+	g.w.judge.forgetQuarantines()
 	for i := range g.list() {
 		g.start(i)
 	}
@@ -156,10 +157,12 @@ func (g *coordinators) ledger() *ledger.State {
 	return &state
 }
 
-// current returns the oldest open job, or nil.
+// current returns the script's oldest open job, or nil.
 func (g *coordinators) current() *ledger.Job {
-	if j := g.ledger().Oldest(); j != nil && j.End == nil {
-		return j
+	for _, j := range g.ledger().OpenJobs() {
+		if j.ID != neighbour {
+			return j
+		}
 	}
 	return nil
 }

@@ -137,11 +137,22 @@ var machineEvents = []event{
 		})
 	}},
 	{"a device fails", false, func(l *life, m *machine) {
-		l.judge.excuse("", errToyFails.Error())
 		l.withNode(m, func(n *nodeProcess) { n.fault.CompareAndSwap(nil, fails) })
 	}},
+	{"a device fails its test", false, func(l *life, m *machine) {
+		if l.wrongDevices < 2 { // A third could make the leader blame the job.
+			l.wrongDevices++
+			l.withNode(m, func(n *nodeProcess) { n.fault.CompareAndSwap(nil, failsItsTest) })
+		}
+	}},
+	{"a node freezes", false, func(l *life, m *machine) {
+		l.withNode(m, func(n *nodeProcess) { l.lastsFor(5*time.Minute, n.Pause()) })
+	}},
+	{"a disk is full", false, func(l *life, m *machine) {
+		m.diskFull.Store(true)
+		l.lasts(func() { m.diskFull.Store(false) })
+	}},
 	{"no machine can start a node", false, func(l *life, _ *machine) {
-		l.judge.excuse("", errNoDriver.Error())
 		for _, m := range l.liveMachines() {
 			m.noDriver.Store(true)
 			l.lasts(func() { m.noDriver.Store(false) })
@@ -205,12 +216,23 @@ var serverEvents = []event{
 	{"the ledger is lost, and users submit their jobs again", false, func(l *life, _ *machine) {
 		before := l.cluster.ledger()
 		l.disturb()
-		l.cluster.loseLedger()
+		l.cluster.loseLedger(ledger.State{})
 		for _, name := range before.Order {
 			if j := before.Jobs[name]; j.End == nil {
 				_ = l.submit(name, recipeOf[j.Info.Identity], l.otherKeys())
 			}
 		}
+	}},
+	{"the ledger is recovered from an older backup", true, func(l *life, _ *machine) {
+		sleep(l.ctx, 2*time.Second) // The requests that end the faults must not be lost.
+		backup := l.cluster.ledger()
+		sleep(l.ctx, l.between(0, 10*time.Second))
+		l.disturb()
+		l.cluster.loseLedger(backup.Recovered())
+	}},
+	{"the store is full", false, func(l *life, _ *machine) {
+		l.bucket.full.Add(1)
+		l.lasts(func() { l.bucket.full.Add(-1) })
 	}},
 	{"the store answers 503", false, func(l *life, _ *machine) {
 		l.bucket.down.Add(1)
@@ -254,7 +276,6 @@ func (l *life) breaks(f nettest.Fault, ways ...nettest.Way) { l.lasts(l.net.Brea
 func (l *life) withNode(m *machine, strike func(*nodeProcess)) {
 	l.world.withNode(m, func(n *nodeProcess) {
 		l.disturb()
-		l.judge.excuse("", errKilled.Error())
 		strike(n)
 	})
 }

@@ -75,7 +75,7 @@ func TestStatusNamesTheMachineThatSetsThePace(t *testing.T) {
 // A spare that was too slow measures itself, and joins when it has recovered.
 func TestSlowSpareReturnsWhenItIsFaster(t *testing.T) {
 	testtool.Long(t)
-	scenario(t, usual, func(w *world) {
+	scenario(t, withSpares, func(w *world) {
 		w.addMachine(oneDevice)
 		slow := w.addMachine(oneDevice, slower(20))
 		w.mustSubmit("a", wide, "nodes: 2\n")
@@ -128,7 +128,7 @@ func onCPU(m *machine) {
 }
 
 func TestJobTakesTheKindWithMostToOffer(t *testing.T) {
-	for _, s := range []setup{usual, withSpares} {
+	for _, s := range []setup{usual, launched} {
 		s.prepare = 2 * time.Minute
 		scenario(t, s, func(w *world) {
 			w.addMachines(3, onCPU)
@@ -143,7 +143,7 @@ func TestJobTakesTheKindWithMostToOffer(t *testing.T) {
 }
 
 func TestRecipeNamesTheKind(t *testing.T) {
-	scenario(t, usual, func(w *world) {
+	scenario(t, withSpares, func(w *world) {
 		gpu := w.addMachine(oneDevice)
 		w.mustSubmit("a", plain, "device_kind: CPU\n")
 		sleep(w.ctx, time.Minute)
@@ -194,7 +194,7 @@ func TestRosterThatLosesHalfSaves(t *testing.T) {
 // A halved roster begins with a checkpoint that the job waits for, of a state that is stored in place. No leader hears of it
 // until the upload has ended.
 func TestHalvedRosterKeepsOfferingANeededCheckpoint(t *testing.T) {
-	s := withSpares
+	s := usual
 	s.large = true
 	scenario(t, s, func(w *world) {
 		m := w.train(best, 2, "", 8)
@@ -214,7 +214,7 @@ func TestJobWaitsBelowMinNodes(t *testing.T) {
 		"notice": func(m *machine) { m.notice(30 * time.Second) }, "power": (*machine).losePower,
 	} {
 		t.Run(name, func(t *testing.T) {
-			scenario(t, withSpares, func(w *world) {
+			scenario(t, usual, func(w *world) {
 				m := w.train(long, 4, "min_nodes: 3\nsave_steps: 0\n", 10)
 				for _, m := range m[1:] {
 					lose(m)

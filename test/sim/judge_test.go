@@ -15,6 +15,7 @@ import (
 	"carillon/cluster/api"
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
+	"carillon/internal/errcode"
 	"carillon/job"
 	"carillon/objstore"
 	"carillon/train"
@@ -31,7 +32,8 @@ type judge struct {
 	damaged                     map[job.ID]bool     // a user has removed objects
 	complete                    map[state]bool      // a ledger has this checkpoint
 	committed                   map[state]checkpoint.Manifest
-	wrongSteps, wrongCheckpoint bool // a machine may compute wrongly, and an emergency checkpoint may have its steps
+	wrongSteps, wrongCheckpoint bool            // a machine may compute wrongly, and an emergency checkpoint may have its steps
+	quarantined                 map[string]bool // by machine
 	shares                      shares
 	progressAt                  map[job.ID]time.Time // of the last step, or the last change of a job's phase
 	ends                        map[string]int
@@ -53,7 +55,8 @@ func newJudge(w *world) *judge {
 	return &judge{
 		w: w, reported: map[uint64]train.Record{}, excuses: map[job.ID][]string{}, damaged: map[job.ID]bool{},
 		complete: map[state]bool{}, committed: map[state]checkpoint.Manifest{}, ends: map[string]int{},
-		specs: specCache{}, progressAt: map[job.ID]time.Time{}, shares: shares{devices: map[string]int{}},
+		quarantined: map[string]bool{},
+		specs:       specCache{}, progressAt: map[job.ID]time.Time{}, shares: shares{devices: map[string]int{}},
 	}
 }
 
@@ -112,6 +115,7 @@ func isSameStep(a, b train.Record) bool {
 func (j *judge) sawEntry(e ledger.Entry, before, after *ledger.Job) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	j.checkHealth(e, before)
 	if e.Submit != nil || e.Suspend != nil || e.End != nil || e.Claim != nil {
 		j.progressAt[e.Job] = time.Now()
 	}
@@ -123,12 +127,36 @@ func (j *judge) sawEntry(e ledger.Entry, before, after *ledger.Job) {
 	}
 }
 
+// checkHealth fails the test if a machine that has computed wrongly joins any job before an administrator has cleared it.
+// j.mu is held.
+func (j *judge) checkHealth(e ledger.Entry, before *ledger.Job) {
+	switch {
+	case e.Strike != nil && e.Strike.Code == errcode.WrongResults:
+		if _, isBadJob := j.w.badJobs.Load(e.Job); !isBadJob && !strings.HasPrefix(e.Strike.Machine, "n") { // n1 is a laptop's node.
+			j.quarantined[e.Strike.Machine] = true
+		}
+	case e.Clear != nil:
+		delete(j.quarantined, e.Clear.Machine)
+	case e.Roster != nil:
+		for _, m := range e.Roster.Members {
+			if j.quarantined[m.Name] && !before.Roster.Has(m.ID) {
+				j.w.errorf("%s joins job %s, although it is quarantined", m.Name, e.Job)
+			}
+		}
+	}
+}
+
+func (j *judge) forgetQuarantines() { j.locked(func() { clear(j.quarantined) }) }
+
 // checkEnd checks that a job has ended with the result of the undisturbed run, or for a reason
 // that the script has given. j.mu is held.
 func (j *judge) checkEnd(ended *ledger.Job) {
 	end, r := ended.End, recipeOf[ended.Info.Identity]
 	if why := cmp.Or(end.Error, end.Stopped); why != "" {
 		excuses := slices.Concat(j.excuses[ended.ID], j.excuses[""])
+		if isOnLaptop := ended.Info.Model == ""; isOnLaptop {
+			excuses = append(excuses, objstore.ErrFull.Error(), errSlowDown.Error())
+		}
 		if i := slices.IndexFunc(excuses, func(e string) bool { return strings.Contains(why, e) }); i < 0 {
 			j.w.errorf("job %s has ended early without cause: %s", ended.ID, why)
 		} else {

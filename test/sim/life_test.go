@@ -94,7 +94,7 @@ func randomSetup(r *rand.Rand) setup {
 	return setup{
 		latency: between(r, 0, 30*time.Millisecond), // so that faults strike in the middle of a sum
 		pace:    between(r, 50*time.Millisecond, 500*time.Millisecond), prepare: between(r, 0, 5*time.Second), large: r.IntN(3) == 0,
-		dedicated: r.IntN(3) == 0, lossy: r.IntN(10) == 0,
+		lossy: r.IntN(10) == 0,
 	}
 }
 
@@ -111,11 +111,12 @@ type life struct {
 	random *rand.Rand
 	tally  *tally
 
-	submitted   map[job.ID]*toyJob // the last of each name
-	hung        map[*machine]bool  // once
-	faults      []func()           // end the faults so far; each may be called again
-	disturbedAt atomic.Int64       // when the last fault struck or ended, in Unix nanoseconds
-	laptops     sync.WaitGroup
+	submitted    map[job.ID]*toyJob // the last of each name
+	hung         map[*machine]bool  // once
+	wrongDevices int
+	faults       []func()     // end the faults so far; each may be called again
+	disturbedAt  atomic.Int64 // when the last fault struck or ended, in Unix nanoseconds
+	laptops      sync.WaitGroup
 }
 
 // eventsOfLife is how many events a life has before the faults stop.
@@ -124,6 +125,7 @@ const eventsOfLife = 12
 func (l *life) run() {
 	l.submitted, l.hung = map[job.ID]*toyJob{}, map[*machine]bool{}
 	l.addMachines(l.random.IntN(4))
+	l.spawn(l.clearQuarantines)
 	for i := uint64(1); i <= eventsOfLife && !l.t.Failed(); i++ {
 		l.random = rand.New(rand.NewPCG(l.seed, i))              // an event does not depend on how those before it went
 		if len(l.cluster.ledger().OpenJobs()) <= int(l.seed%2) { // in half of the lives, jobs compete
@@ -134,6 +136,17 @@ func (l *life) run() {
 	l.settle()
 	for how, n := range l.judge.ends {
 		l.tally.add("a job ends: "+how, n)
+	}
+}
+
+// clearQuarantines is an administrator who looks at the machines once a minute.
+func (w *world) clearQuarantines() {
+	for sleep(w.ctx, time.Minute) {
+		for name := range w.cluster.ledger().Strikes {
+			if w.isQuarantined(name) {
+				w.clear(name)
+			}
+		}
 	}
 }
 
@@ -159,11 +172,13 @@ func (l *life) strike(e event, m moment) {
 }
 
 // lasts records a fault, and ends it after a random time.
-func (l *life) lasts(end func()) {
+func (l *life) lasts(end func()) { l.lastsFor(l.between(100*time.Millisecond, 40*time.Second), end) }
+
+func (l *life) lastsFor(d time.Duration, end func()) {
 	l.disturb()
 	once := sync.OnceFunc(func() { end(); l.disturb(); l.note("a fault is over") })
 	l.faults = append(l.faults, once)
-	l.after(l.between(100*time.Millisecond, 40*time.Second), once)
+	l.after(d, once)
 }
 
 func (l *life) disturb() { l.disturbedAt.Store(time.Now().UnixNano()) }

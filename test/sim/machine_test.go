@@ -11,7 +11,10 @@ import (
 	"carillon/allreduce"
 	"carillon/cluster/agent"
 	"carillon/cluster/node"
+	"carillon/cluster/schedule"
 	"carillon/cluster/wire"
+	"carillon/internal/diskspace"
+	"carillon/internal/errcode"
 	"carillon/job"
 	"carillon/objstore"
 	"carillon/train/nettest"
@@ -37,13 +40,14 @@ type machine struct {
 	testTime   atomic.Int64 // nanoseconds that its test batch takes beyond the usual
 	slowness   atomic.Int64 // how many more batches' time it needs for each batch
 	noDriver   atomic.Bool  // its nodes cannot start
+	diskFull   atomic.Bool  // its nodes cannot fetch a base model
 	leaving    atomic.Bool
 }
 
 // The errors of nodes that send no heartbeat about them.
 var (
-	errNoDriver = errors.New("the GPU's driver is missing")
-	errKilled   = errors.New("signal: killed")
+	errNoDriver = errcode.New(errcode.MachineFault, "the GPU's driver is missing")
+	errKilled   = errcode.New(errcode.Crashed, "signal: killed")
 )
 
 // addMachine starts a machine with a new name.
@@ -78,7 +82,7 @@ func (m *machine) fingerprint() string {
 }
 
 // openDevices implements agent.SupervisorConfig.OpenDevices.
-func (m *machine) openDevices(ctx context.Context) (agent.Offer, error) {
+func (m *machine) openDevices(ctx context.Context) (schedule.Offer, error) {
 	if m.deviceTest > 0 {
 		sleep(ctx, m.deviceTest)
 		if m.node() != nil {
@@ -86,9 +90,9 @@ func (m *machine) openDevices(ctx context.Context) (agent.Offer, error) {
 		}
 	}
 	if m.noDriver.Load() {
-		return agent.Offer{}, errNoDriver
+		return schedule.Offer{}, errNoDriver
 	}
-	return agent.Offer{Kind: m.kind, Devices: m.devices}, nil
+	return schedule.Offer{Kind: m.kind, Accelerators: m.devices}, nil
 }
 
 func (w *world) startMachine(name string, changes ...func(*machine)) *machine {
@@ -97,7 +101,7 @@ func (w *world) startMachine(name string, changes ...func(*machine)) *machine {
 	m.ctx, m.off = context.WithCancel(w.ctx)
 	m.control = w.cluster.dial(m.process, "")
 	m.Supervisor = agent.NewSupervisor(agent.SupervisorConfig{
-		ID: m.process.ID, Devices: []string{"toy"}, SendHeartbeat: m.control.SendHeartbeat, RunNode: m.runNode,
+		ID: m.process.ID, Devices: []string{"toy"}, SendHeartbeat: m.control.SendMachineHeartbeat, RunNode: m.runNode,
 		TrimCache: func(wire.JobInfo) {}, Log: w.log.With("machine", name), OpenDevices: m.openDevices, MaxFailing: m.maxFailing,
 	})
 	w.mu.Lock()
@@ -152,6 +156,7 @@ func (m *machine) runNode(ctx context.Context, s agent.NodeStart) error {
 	m.w.mu.Lock()
 	m.w.nodes = append(m.w.nodes, n)
 	m.w.mu.Unlock()
+	s.Started()
 	return n.run(leave)
 }
 
@@ -177,6 +182,9 @@ func (m *machine) newNode(ctx context.Context, g *coordinators, id job.ID, name 
 	var cancel context.CancelFunc
 	n.ctx, cancel = context.WithCancel(context.Background())
 	n.kill = sync.OnceFunc(func() { n.close(); cancel() })
+	if f, ok := m.w.badJobs.Load(id); ok {
+		n.fault.Store(f)
+	}
 	context.AfterFunc(ctx, n.kill)
 	n.BeforeExchange = func(_ context.Context, step uint64, hop allreduce.Hop, out [][]byte) error {
 		if f := n.onExchange.Load(); f != nil {
@@ -217,6 +225,9 @@ func (n *nodeProcess) run(leave <-chan string) error {
 
 // compile implements node.Env.Compile.
 func (n *nodeProcess) compile(_ context.Context, spec job.Spec, _ wire.JobInfo, setState func(string)) (*node.Model, error) {
+	if n.machine.diskFull.Load() {
+		return nil, diskspace.ErrNoRoom
+	}
 	setState("compiling")
 	n.compute(n.machine.prepare)
 	return newModel(n, spec), nil

@@ -30,6 +30,7 @@ const (
 	hostHangs     fault = "the host hangs"
 	fails         fault = "the device fails"
 	failsToUpload fault = "the device fails after an update"
+	failsItsTest  fault = "the device gets its test batch wrong"
 	flipsABit     fault = "a bit of the weights flips" // once
 )
 
@@ -102,7 +103,7 @@ func (m *toy) before(call enginetest.Call) error {
 
 	case enginetest.SelfTest:
 		n.compute(n.machine.batchTime()/4 + time.Duration(n.machine.testTime.Load()))
-		if n.machine.wrong.Load() {
+		if n.machine.wrong.Load() || n.fault.Load() == failsItsTest {
 			return engine.ErrWrongResults
 		}
 

@@ -133,7 +133,7 @@ func (r *toyJob) submission(name job.ID, otherKeys string) wire.JobInfo {
 	return wire.JobInfo{
 		ID: name, Spec: spec.Encode(), Identity: hex.EncodeToString(identity[:]), DataHash: shardHash.String(),
 		BaseHash: hex.EncodeToString(base[:]),
-		Steps:    uint64(spec.MaxSteps), Model: "toy", Params: json.RawMessage(fmt.Sprintf(`[{"name":"w","shape":[%d]}]`, size)),
+		Steps:    uint64(spec.MaxSteps), Model: "aa", Params: json.RawMessage(fmt.Sprintf(`[{"name":"w","shape":[%d]}]`, size)),
 	}
 }
 

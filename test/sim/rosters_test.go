@@ -43,7 +43,7 @@ func (w *world) isMember(m *machine) bool {
 // A machine leaves between two steps, and its last message to one member is slow. No sum fails
 // (docs/internals/protocol.md#v6-a-leaver-stays-until-released).
 func TestLeaverGoesWithoutLosingAStep(t *testing.T) {
-	scenario(t, usual, func(w *world) {
+	scenario(t, withSpares, func(w *world) {
 		m := w.train(plain, 3, "", 3)
 		w.net.Break(nettest.Fault{Delay: 300 * time.Millisecond}, nettest.Way{From: m[1].name, To: m[2].name})
 		w.drain(m[1])
@@ -67,7 +67,7 @@ func TestSumFailsOnlyOnTheLeaver(t *testing.T) {
 
 // The member that was to take over is dead. The leaver has nothing to save, so it does not wait for another one.
 func TestLeaverIsReleasedWhenNoMemberIsLeft(t *testing.T) {
-	scenario(t, withSpares, func(w *world) {
+	scenario(t, usual, func(w *world) {
 		m := w.train(long, 2, "save_steps: 1\n", 3)
 		w.slowDown()
 		m[0].losePower()
@@ -103,7 +103,7 @@ func TestJoinerDiesAtAnyMoment(t *testing.T) {
 // A node is silent while a forced roster without it follows, and then hears only of the planned
 // one after that. It joins again (docs/internals/protocol.md#v7-a-planned-roster-names-its-base).
 func TestMemberThatMissedAForcedRosterJoinsAgain(t *testing.T) {
-	s := usual
+	s := withSpares
 	s.pace = 5 * time.Second
 	scenario(t, s, func(w *world) {
 		m := w.train(inParts, 3, "", 2)

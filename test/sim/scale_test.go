@@ -61,7 +61,7 @@ func (j scaledJob) simulate(t *testing.T, script func(*world)) {
 	defer func(before int64) { checkpoint.ChunkSize = before }(checkpoint.ChunkSize)
 	checkpoint.ChunkSize = 32 // 226 chunks
 
-	s := setup{latency: time.Millisecond, pace: j.laneTime, prepare: j.startup, dedicated: true, scale: &j.scale}
+	s := setup{latency: time.Millisecond, pace: j.laneTime, prepare: j.startup, scale: &j.scale}
 	simulate(t, s, func(w *world) {
 		endless := &toyJob{keys: fmt.Sprintf("method: full\nmax_steps: 1000000\neval_steps: 0\nlanes: %d\n", j.lanes), data: largeShard}
 		w.mustSubmit("a", endless,

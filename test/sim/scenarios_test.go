@@ -16,21 +16,30 @@ import (
 	"carillon/job"
 )
 
-// scenario runs a fixed script. The judge checks each job's end, as in a life.
+// scenario runs a fixed script alone, and as a long test also beside another job. The judge checks each job's end, as in a life.
 func scenario(t *testing.T, s setup, script func(*world)) {
 	t.Helper()
 	runUndisturbed(t)
 	simulate(t, s, script)
+
+	if testtool.WithLongTests() && !s.temporary && !t.Failed() {
+		s.shared = true
+		t.Run("shared", func(t *testing.T) { simulate(t, s, script) })
+	}
 }
 
 // train starts job a on new machines, which are its members in this order, and waits for a step.
 func (w *world) train(r *toyJob, machines int, otherKeys string, step uint64) []*machine {
 	w.t.Helper()
-	all := w.addMachines(machines)
+	all := w.addMachines(machines, func(m *machine) {
+		if w.shared { // Each must shorten the step, or the neighbour would get it.
+			m.devices = 1
+		}
+	})
 	w.mustSubmit("a", r, fmt.Sprintf("nodes: %d\n%s", machines, otherKeys))
 	w.awaitStep(step)
 	if n := len(w.liveNodes()); step > 0 && n < machines {
-		w.t.Fatalf("only %d machines shorten the step: use withSpares", n)
+		w.t.Fatalf("only %d machines have a node", n)
 	}
 	return all
 }
@@ -57,7 +66,7 @@ func (w *world) mustFail(name job.ID, text string) {
 func TestAllMachinesLeaveAfterAJoin(t *testing.T) {
 	testtool.Long(t)
 	for _, large := range []bool{false, true} {
-		s := usual
+		s := withSpares
 		s.large = large
 		scenario(t, s, func(w *world) {
 			w.train(long, 1, "", 3)
@@ -72,7 +81,7 @@ func TestAllMachinesLeaveAfterAJoin(t *testing.T) {
 }
 
 func TestNodeDiesInTheLastEvaluation(t *testing.T) {
-	scenario(t, withSpares, func(w *world) {
+	scenario(t, usual, func(w *world) {
 		m := w.train(plain, 2, "", 20)
 		m[1].losePower()
 		w.awaitEnd("a", time.Minute)
@@ -84,7 +93,7 @@ func TestNodeDiesInTheLastEvaluation(t *testing.T) {
 func TestStopInTheLastEvaluation(t *testing.T) {
 	for _, r := range []*toyJob{plain, best, patient} {
 		runUndisturbed(t)
-		scenario(t, withSpares, func(w *world) {
+		scenario(t, usual, func(w *world) {
 			w.train(r, 2, "", r.last.Step)
 			w.checkSaved(func() { w.cancel("a"); w.awaitEnd("a", time.Second) })
 			if end, m := w.cluster.end("a"), w.bucket.latest("a"); end.Stopped == "" || !m.EvalDue {
@@ -107,7 +116,7 @@ func (w *world) checkLastLineIsEvaluated(name job.ID) {
 }
 
 func TestCancelEndsAJobThatWaitsForMachines(t *testing.T) {
-	scenario(t, withSpares, func(w *world) {
+	scenario(t, usual, func(w *world) {
 		w.addMachine()
 		w.addMachine(func(m *machine) { m.prepare = time.Minute })
 		w.mustSubmit("a", plain, "min_nodes: 2\nnodes: 2\n")
@@ -178,7 +187,7 @@ func TestPausedLeaderDoesNotEndALaterJob(t *testing.T) {
 
 func TestTrainingGoesOnWhileTheStoreIsDown(t *testing.T) {
 	for _, large := range []bool{false, true} {
-		s := withSpares
+		s := usual
 		s.large = large
 		scenario(t, s, func(w *world) {
 			w.train(long, 2, "save_steps: 50\nsave_minutes: 1\n", 3)
@@ -193,7 +202,7 @@ func TestTrainingGoesOnWhileTheStoreIsDown(t *testing.T) {
 
 // While the store is down, a cancelled job waits for it, unless the user gives up the last steps.
 func TestCancelWhileTheStoreIsDown(t *testing.T) {
-	scenario(t, withSpares, func(w *world) {
+	scenario(t, usual, func(w *world) {
 		w.train(long, 2, "", 3)
 		w.bucket.down.Store(1)
 		w.cancel("a")
@@ -240,7 +249,7 @@ func otherBackend(m *machine) { m.backend = "bb" }
 
 // The fingerprint is in the checkpoint, so it also binds a new ledger.
 func TestResumingOnAnotherBackend(t *testing.T) {
-	scenario(t, usual, func(w *world) {
+	scenario(t, withSpares, func(w *world) {
 		m := w.train(plain, 1, "", 3)[0]
 		w.cancel("a")
 		w.awaitEnd("a", stopTime)
@@ -251,7 +260,9 @@ func TestResumingOnAnotherBackend(t *testing.T) {
 		}
 		w.addMachine(otherBackend)
 		w.mustSubmit("a", plain, "")
-		w.mustFail("a", "mixed: true")
+		w.awaitWaiting("a", job.Waiting, "mixed: true")
+		w.cancel("a")
+		w.awaitEnd("a", stopTime)
 		w.mustSubmit("a", plain, "mixed: true\n")
 		if end := w.awaitEnd("a", time.Minute); *end != (ledger.End{Step: 20}) || !w.bucket.latest("a").Mixed {
 			w.errorf("with mixed it ends with %+v; its checkpoint says so: %v", end, w.bucket.latest("a").Mixed)
@@ -259,10 +270,9 @@ func TestResumingOnAnotherBackend(t *testing.T) {
 	})
 }
 
-// A machine says why it cannot start a node. If no machine can, the job ends with that error, and
-// the queue moves.
+// A machine says why it cannot start a node. If no machine of a temporary cluster can, the job ends with that error.
 func TestMachineThatCannotStartSaysWhy(t *testing.T) {
-	scenario(t, usual, func(w *world) {
+	scenario(t, launched, func(w *world) {
 		m := w.train(long, 1, "", 1)[0]
 		w.addMachine(func(m *machine) { m.noDriver.Store(true) })
 		w.statusSays("m2 cannot run the job: "+errNoDriver.Error(), 5*time.Second)
@@ -287,7 +297,7 @@ func TestMachineThatCannotStartSaysWhy(t *testing.T) {
 
 // A node that the system kills in the same step each time, for lack of memory, cannot say so itself.
 func TestJobWhoseNodeIsAlwaysKilledEnds(t *testing.T) {
-	scenario(t, usual, func(w *world) {
+	scenario(t, launched, func(w *world) {
 		m := w.train(plain, 1, "save_steps: 2\n", 1)[0]
 		w.judge.excuse("a", errKilled.Error())
 		w.until("the end", 2*time.Hour, func() bool {

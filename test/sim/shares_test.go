@@ -81,7 +81,8 @@ func (j *judge) addShares(machines, idle int, devices map[string]int) {
 func (w *world) machinesBySubmission() (working map[string][]*machine, all int) {
 	working, c := map[string][]*machine{}, w.cluster.leading()
 	for _, m := range w.liveMachines() {
-		if hb := m.control.lastHeartbeat(); c != nil && hb.Kind == usualKind && w.net.Reach(m.process, c.Process) {
+		hb := m.control.lastOfMachine.Load()
+		if c != nil && hb.Offer.Kind == usualKind && !w.isQuarantined(m.name) && w.net.Reach(m.process, c.Process) {
 			working[hb.Submission] = append(working[hb.Submission], m)
 			all++
 		}

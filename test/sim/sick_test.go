@@ -75,7 +75,7 @@ func TestHungDevice(t *testing.T) {
 // A machine that hangs twice is left out, also by the next leader. It exits so that it is replaced. After a restart it may
 // train again.
 func TestMachineThatHangsAgainIsLeftOut(t *testing.T) {
-	scenario(t, usual, func(w *world) {
+	scenario(t, withSpares, func(w *world) {
 		m := w.addMachine(func(m *machine) { m.maxFailing = time.Minute })
 		w.mustSubmit("a", long, "")
 		for _, step := range []uint64{5, 10} {
@@ -156,7 +156,7 @@ func TestJoinerHangsInItsFirstStep(t *testing.T) {
 
 // A device fails in a step that only its node has finished. The other member cannot test that step.
 func TestFailedNodeIsAStepAhead(t *testing.T) {
-	scenario(t, withSpares, func(w *world) {
+	scenario(t, usual, func(w *world) {
 		m := w.train(inParts, 2, "save_steps: 0\nalgorithm: fanout\n", 3)
 		ahead, parts := m[0].node(), 0
 		cut := exchange(func(step uint64, hop allreduce.Hop, _ [][]byte) {
@@ -213,13 +213,16 @@ func (b *bucket) hasNo(name string, step uint64) bool {
 
 // A step that fails on every machine ends the job, with the steps before it saved.
 func TestStepThatNoMachineCanRunEndsTheJob(t *testing.T) {
-	for _, machines := range []int{1, 3} {
-		scenario(t, withSpares, func(w *world) {
+	for machines, s := range map[int]setup{1: launched, 3: usual} {
+		scenario(t, s, func(w *world) {
 			w.addMachines(machines)
 			w.mustSubmit("a", inParts, "max_nodes: 1\nsave_steps: 0\n")
 			w.awaitStep(10)
+			w.badJobs.Store(job.ID("a"), fails)
 			for _, n := range w.liveNodes() {
-				n.fault.Store(fails)
+				if n.job == "a" {
+					n.fault.Store(fails)
+				}
 			}
 			w.mustFail("a", errToyFails.Error())
 			if saved := w.bucket.latest("a").Step; saved != 10 {
@@ -294,7 +297,7 @@ func (w *world) checkResult(name job.ID, r *toyJob) {
 
 // An emergency checkpoint waits for no test, so it may be wrong. It is discarded when the test fails.
 func TestEmergencyCheckpointOfAWrongDeviceIsDiscarded(t *testing.T) {
-	scenario(t, withSpares, func(w *world) {
+	scenario(t, usual, func(w *world) {
 		w.judge.expectWrongSteps()
 		m := w.train(long, 2, "save_steps: 10\nsave_total_limit: 1\n", 12)
 		m[1].wrong.Store(true)
@@ -308,7 +311,7 @@ func TestEmergencyCheckpointOfAWrongDeviceIsDiscarded(t *testing.T) {
 		if saved := w.bucket.latest("a").Step; saved != 10 || !w.bucket.hasNo("a", wrong) {
 			w.errorf("HEAD is at step %d, and the store has %q", saved, w.bucket.keys("a/"))
 		}
-		w.statusSays(m[1].name+" is left out", time.Minute)
+		w.statusSays(m[1].name+" is quarantined", time.Minute)
 		w.awaitEnd("a", time.Hour)
 		w.checkResult("a", long)
 	})
@@ -317,7 +320,7 @@ func TestEmergencyCheckpointOfAWrongDeviceIsDiscarded(t *testing.T) {
 // A device goes wrong, and the job is stopped before the next checkpoint.
 func TestStoppedJobIsTestedBeforeItIsResumed(t *testing.T) {
 	for _, stop := range []func(*world){func(w *world) { w.cancel("a"); w.awaitEnd("a", time.Minute) }, (*world).noticeAll} {
-		scenario(t, withSpares, func(w *world) {
+		scenario(t, usual, func(w *world) {
 			w.judge.expectWrongSteps()
 			w.judge.expectWrongCheckpoint()
 			w.train(inParts, 2, "save_steps: 10\n", 12)[1].wrong.Store(true)

@@ -32,7 +32,8 @@ func (w *world) enqueue(owner string, name job.ID, r *toyJob, least, most int, s
 	w.note("%s submits %s: %s on %d to %d machines, %+v", owner, name, r.name, least, most, s)
 	info := r.submission(name, fmt.Sprintf("min_nodes: %d\nmax_nodes: %d\nnodes: %d\nsave_steps: 0\n", least, most, most))
 	info.Scheduling = s
-	if err := w.cluster.ask(func(l *leader.Leader) error { return l.Submit(leader.User{Name: owner}, info) }); err != nil {
+	user := leader.User{Name: owner, Admin: s.Priority > 0}
+	if err := w.cluster.ask(func(l *leader.Leader) error { return l.Submit(user, info) }); err != nil {
 		w.t.Fatal(err)
 	}
 }
@@ -226,7 +227,7 @@ func TestOwnersTakeTurnsOnOneMachine(t *testing.T) {
 func TestHoldAndTimeLimit(t *testing.T) {
 	inTeam(t, team, 3, func(w *world) {
 		w.enqueue("ann", "a", long, 1, 4, job.Scheduling{TimeLimit: time.Minute})
-		w.until("the start, without waiting for a fourth machine", w.prepare+3*time.Second, func() bool { return w.sizeOf("a") == 2 })
+		w.until("the start, without waiting for a fourth machine", w.prepare+3*time.Second, func() bool { return w.sizeOf("a") >= 2 })
 		w.awaitStep(10)
 		w.update("a", ledger.Update{Held: new(true)})
 		if s := w.awaitWaiting("a", job.Held, "released"); s.SavedStep < 10 {

@@ -33,7 +33,7 @@ func TestAForwardPassBesideTheUpdateChangesNoBit(t *testing.T) {
 }
 
 func TestNoGradientLeavesAfterAFailedHashCheck(t *testing.T) {
-	scenario(t, withSpares, func(w *world) {
+	scenario(t, usual, func(w *world) {
 		w.judge.expectWrongSteps()
 		n := w.train(streamed, 2, "save_steps: 0\n", 3)[0].node()
 
@@ -75,7 +75,7 @@ func TestNoCheckpointHasHalfAnUpdate(t *testing.T) {
 }
 
 func TestNoJoinerGetsHalfAnUpdate(t *testing.T) {
-	scenario(t, withSpares, func(w *world) {
+	scenario(t, usual, func(w *world) {
 		machines := w.train(streamed, 2, "", 3)
 		n, other := machines[0].node(), machines[1].node()
 

@@ -47,6 +47,24 @@ func (w *world) mustSubmit(name job.ID, r *toyJob, otherKeys string) {
 	if err := w.submit(name, r, otherKeys); err != nil {
 		w.t.Fatal(err)
 	}
+
+	if w.shared && w.cluster.ledger().Jobs[neighbour] == nil {
+		endless := &toyJob{name: "endless", keys: "method: lora\nmax_steps: 1000000\neval_steps: 0\nlanes: 12\n"}
+		if w.apart {
+			endless.keys += "device_kind: other\n"
+			w.startMachine("z0", func(m *machine) { m.kind = "other" })
+		}
+		w.enqueue("zoe", neighbour, endless, 1, 12, job.Scheduling{Priority: -1})
+	}
+}
+
+// neighbour is the job of another user; see setup.shared.
+const neighbour job.ID = "neighbour"
+
+// clear ends a machine's quarantine.
+func (w *world) clear(machine string) {
+	w.note("clear %s", machine)
+	_ = w.cluster.ask(func(l *leader.Leader) error { return l.Clear(admin, machine) }) // The ledger may be a new one.
 }
 
 // cancel stops a job.
@@ -73,7 +91,7 @@ func (w *world) drain(m *machine) {
 	}
 	m.leaving.Store(true)
 	w.spawn(func() {
-		for sleep(m.ctx, time.Second) && !m.control.lastHeartbeat().Leaving {
+		for sleep(m.ctx, time.Second) && !m.control.lastOfMachine.Load().Leaving {
 			if c := w.cluster.leading(); c != nil {
 				_ = request(c.Leader) // it may not have heard of the machine yet
 			}

@@ -24,7 +24,9 @@ type setup struct {
 	pace      time.Duration // a node's time for one batch
 	prepare   time.Duration // a node's time to load and compile
 	large     bool          // the state is handled like a large one: not copied, fetched in slices, one sum kept
-	dedicated bool          // see leader.Config
+	temporary bool          // the cluster is one of carillon launch
+	shared    bool          // the job neighbour takes all machines that the script's jobs do not need
+	apart     bool          // with shared: the neighbour has a machine of its own instead
 	lossy     bool          // published rosters are lost, so nodes learn them only from replies
 	scale     *scale        // the toy takes the times of a real model; nil: its bytes take no time
 }
@@ -32,8 +34,11 @@ type setup struct {
 // usual is the setup of most scenarios.
 var usual = setup{latency: time.Millisecond, pace: 200 * time.Millisecond, prepare: time.Second}
 
-// withSpares is for scenarios in which a job needs machines that do not shorten its step.
-var withSpares = setup{latency: usual.latency, pace: usual.pace, prepare: usual.prepare, dedicated: true}
+// withSpares is for scripts that count on a machine which does not shorten the step, and which a neighbour would rightly take.
+var withSpares = setup{latency: usual.latency, pace: usual.pace, prepare: usual.prepare, apart: true}
+
+// launched is the setup of carillon launch.
+var launched = setup{latency: usual.latency, pace: usual.pace, prepare: usual.prepare, temporary: true}
 
 func (s setup) limits() (limits train.Limits, maxCopied int64) {
 	if s.scale != nil {
@@ -57,6 +62,7 @@ type world struct {
 	log     *slog.Logger
 	running sync.WaitGroup
 	names   atomic.Int64 // numbers the machines
+	badJobs sync.Map     // by job.ID: the fault of each of its nodes
 
 	mu       sync.Mutex // guards the fields below
 	machines []*machine
@@ -72,7 +78,7 @@ func simulate(t *testing.T, s setup, script func(*world)) {
 		w := &world{setup: s, t: t, ctx: ctx, net: nettest.New(s.latency), log: newLog(&text)}
 		w.judge = newJudge(w)
 		w.bucket = newBucket(w)
-		w.cluster = w.startCoordinators("c", 3, true)
+		w.cluster = w.startCoordinators("c", 3, !s.temporary)
 		defer func() {
 			cancel()
 			w.running.Wait()

@@ -37,10 +37,7 @@ type cluster struct {
 	user     *client.Client
 }
 
-func startCluster(t *testing.T) *cluster { return startClusterWith(t, false) }
-
-// startClusterWith starts a cluster that, if dedicated, also gives a job machines that do not shorten its step.
-func startClusterWith(t *testing.T, dedicated bool) *cluster {
+func startCluster(t *testing.T) *cluster {
 	t.Helper()
 	folder := t.TempDir()
 	storeDir := filepath.Join(folder, "store")
@@ -52,8 +49,9 @@ func startClusterWith(t *testing.T, dedicated bool) *cluster {
 	c := &cluster{t: t, hubs: []string{"nats://" + hub}, storeDir: storeDir}
 	ctx, cancel := context.WithCancel(context.Background())
 	co, err := coordinator.Open(ctx, coordinator.Config{
-		Cluster: &coordinator.ClusterConfig{Name: "c1", Listen: hub, Join: c.hubs, Dedicated: dedicated},
-		Dir:     folder, Store: store, StoreAddr: storeDir,
+		Cluster:   &coordinator.ClusterConfig{Name: "c1", Listen: hub, Join: c.hubs},
+		Permanent: true,
+		Dir:       folder, Store: store, StoreAddr: storeDir,
 		OutputDir: filepath.Join(folder, "jobs"), Log: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
@@ -391,4 +389,31 @@ func TestJobWithAUniqueNameResumes(t *testing.T) {
 	if name := must(other.Settings()).Name; other.Job != c.own("one") || name != other.Job {
 		t.Errorf("the new job is %s, and its directory resumes %s", other.Job, name)
 	}
+}
+
+// A user submits without waiting, cancels and retries the job, and attaches to it while it is open.
+func TestRetriedJobCanBeAttachedTo(t *testing.T) {
+	testtool.Long(t)
+	t.Parallel()
+	want := undisturbedOutcome(t, spec(t, long...))
+	c := startCluster(t)
+	m := c.machine("m1", "go")
+
+	testtool.Receive(t, c.submit("one", spec(t, oneNode...), func(r *trial) { r.runner = carillon.Cluster{Client: c.user, NoWait: true} }))
+	c.until("a step", func(s api.Status) bool { return s.Step > 0 })
+	m.leave <- "a test"
+	testtool.Receive(t, m.done)
+	if _, err := c.user.StopOwned(t.Context(), c.user.User(), false); err != nil {
+		t.Fatal(err)
+	}
+	c.until("the end", func(s api.Status) bool { return s.End != nil })
+	if err := c.user.Retry(t.Context(), c.own("one")); err != nil {
+		t.Fatal(err)
+	}
+
+	var notes syncBuffer
+	got := c.submit("one", spec(t, oneNode...), resume, func(r *trial) { r.note = func(text string) { fmt.Fprintln(&notes, text) } })
+	testtool.Until(t, "it has attached", func() bool { return t.Failed() || strings.Contains(notes.String(), "the job is waiting") })
+	c.machine("m2", "go")
+	want.check(t, testtool.Receive(t, got))
 }

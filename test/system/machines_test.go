@@ -70,7 +70,7 @@ func TestAMachineIsOneNode(t *testing.T) {
 	backendtest.CPU(t)
 	s := spec(t, append([]string{"bf16=true"}, long...)...)
 	want := checkLayouts(t, s, layout{1, "standin:4", "", "1@40"}, layout{2, "standin:2", "kill=n2@5,join=n3@7", ""})
-	c := startClusterWith(t, true)
+	c := startCluster(t)
 	c.machine("m1", "standin:3")
 	c.machine("m2", "standin:1")
 	s.Nodes = 2

@@ -1,0 +1,77 @@
+package coordinator
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"carillon/cluster/backup"
+	"carillon/cluster/ledger"
+)
+
+const (
+	// backupInterval is how soon a new ledger.State.Revision is backed up, at best.
+	backupInterval = 500 * time.Millisecond
+	// maxBackupAge is how often the ledger is backed up without one.
+	maxBackupAge = 10 * time.Minute
+	// backupRetryDelay is the time after a backup that has failed.
+	backupRetryDelay = 5 * time.Second
+)
+
+// keepBackup backs up the ledger while this coordinator leads, until ctx ends.
+func (c *Coordinator) keepBackup(ctx context.Context) {
+	var revision uint64
+	var writtenAt time.Time
+
+	for delay := backupInterval; ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(delay):
+		}
+
+		delay = backupInterval
+		term := c.ledger.Term()
+		state := c.ledger.State()
+		isCurrent := state.Revision == revision && time.Since(writtenAt) < maxBackupAge
+		if term == 0 || state.Revision == 0 || isCurrent {
+			continue
+		}
+
+		began := time.Now()
+		if err := c.writeBackup(ctx, term, state); err != nil {
+			text := fmt.Sprintf("the ledger cannot be backed up: %v", err)
+			if c.backupError.Swap(&text) == nil && ctx.Err() == nil {
+				c.log.Error(text)
+			}
+			delay = backupRetryDelay
+			continue
+		}
+
+		c.backupError.Store(nil)
+		revision = state.Revision
+		writtenAt = time.Now()
+		delay += min(time.Since(began), backupRetryDelay) // A large ledger must not keep the store busy.
+	}
+}
+
+// writeBackup replaces the store's backups. A leader that was deposed meanwhile removes none, because they may be newer.
+func (c *Coordinator) writeBackup(ctx context.Context, term uint64, state ledger.State) error {
+	older, err := backup.List(ctx, c.cfg.Store)
+	if err != nil {
+		return err
+	}
+	if err := backup.Write(ctx, c.cfg.Store, c.cfg.Identity, state); err != nil {
+		return err
+	}
+	if !c.ledger.VerifyLeader(ctx, term) {
+		return nil
+	}
+
+	for _, key := range older {
+		if err := c.cfg.Store.Remove(ctx, key); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,39 @@
+package coordinator
+
+import (
+	"fmt"
+	"net/http"
+	"time"
+)
+
+// This file has the probes for Kubernetes. Neither depends on the object store.
+
+// probe answers with status 200, or with 503 and the problem.
+func probe(problem func() string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		if why := problem(); why != "" {
+			http.Error(w, why, http.StatusServiceUnavailable)
+			return
+		}
+		fmt.Fprintln(w, "ok")
+	}
+}
+
+// whyUnhealthy says why the coordinator should be restarted, or returns "". A restart does not help one that lacks a majority.
+func (g *Gauges) whyUnhealthy() string {
+	if c := g.coordinator.Load(); c != nil {
+		return c.stallReason(time.Now())
+	}
+	return ""
+}
+
+// whyUnready says why the coordinator does not count for a majority, or returns "".
+func (g *Gauges) whyUnready() string {
+	switch c := g.coordinator.Load(); {
+	case c == nil:
+		return "it has not joined the other coordinators yet"
+	case !c.votes():
+		return "it does not vote yet, or there is no leader"
+	}
+	return g.whyUnhealthy()
+}

@@ -1,0 +1,166 @@
+package coordinator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"carillon/cluster/backup"
+	"carillon/cluster/ledger"
+	"carillon/cluster/pki"
+	"carillon/internal/durable"
+	"carillon/job"
+	"carillon/objstore"
+)
+
+// This file recovers a ledger that has lost its majority (docs/cluster/recovery.md). An administrator leaves the state in one
+// coordinator's directory. At its next start that coordinator becomes the only voter of a new ledger, which the others join.
+
+// Source is a copy of the ledger from which it can be recovered.
+type Source struct {
+	backup.Backup // A Time of zero means the coordinator's own directory.
+	Where         string
+}
+
+// FindSources returns the copies of the ledger in a coordinator's directory and in the store, the newest first, and why it has
+// refused others. store may be nil; id is nil in a cluster without certificates.
+func FindSources(ctx context.Context, dir string, store objstore.Store, id *pki.Identity) (found []Source, refused []error) {
+	if own := ledgerDir(dir); ledger.HasState(own) {
+		state, err := ledger.ReadState(own)
+		if err != nil {
+			refused = append(refused, fmt.Errorf("%s: %w", own, err))
+		} else {
+			found = append(found, Source{Backup: backup.Backup{State: state}, Where: own})
+		}
+	}
+	if store == nil {
+		return found, refused
+	}
+
+	keys, err := backup.List(ctx, store)
+	if err != nil {
+		refused = append(refused, err)
+	}
+	for _, key := range keys {
+		b, err := backup.Read(ctx, store, id, key)
+		if err != nil {
+			refused = append(refused, err)
+			continue
+		}
+		found = append(found, Source{Backup: b, Where: key})
+	}
+
+	var revoked []string
+	for _, s := range found {
+		revoked = append(revoked, s.State.Revoked...)
+	}
+	found = slices.DeleteFunc(found, func(s Source) bool {
+		isRevoked := slices.Contains(revoked, s.Signer.String())
+		if isRevoked {
+			refused = append(refused, fmt.Errorf("%s: its signer, %s, is revoked", s.Where, s.Signer))
+		}
+		return isRevoked
+	})
+
+	slices.SortStableFunc(found, func(a, b Source) int { return b.State.Clock.Compare(a.State.Clock) })
+	return found, refused
+}
+
+// Recover makes the coordinator of a directory begin a new ledger with a state at its next start. If it is running, it exits.
+func Recover(dir string, state ledger.State) error {
+	if _, err := os.Stat(filepath.Join(dir, idFile)); err != nil {
+		return fmt.Errorf("no coordinator has been started with the directory %s: %w", dir, err)
+	}
+
+	state = state.Recovered()
+	if err := state.Apply(ledger.Entry{Time: time.Now().UTC(), Action: "recover the ledger", Note: &struct{}{}}); err != nil {
+		return err
+	}
+	data, err := state.Encode()
+	if err != nil {
+		return err
+	}
+	return durable.WriteFile(recoveryPath(dir), data, 0o644) // The administrator may have another account than the coordinator.
+}
+
+func recoveryPath(dir string) string { return filepath.Join(dir, "recovered.json") }
+
+// errRecovering ends a coordinator, so that its supervisor starts it again.
+var errRecovering = errors.New("an administrator has recovered the ledger; start this coordinator again")
+
+func isRecovering(dir string) bool {
+	_, err := os.Stat(recoveryPath(dir))
+	return err == nil
+}
+
+// hasLedger reports whether the coordinator of a directory has been a part of a cluster.
+func hasLedger(dir string) bool { return ledger.HasState(ledgerDir(dir)) || isRecovering(dir) }
+
+// beginRecovery returns the state that an administrator has left, and moves the old voter's files aside.
+func (c *Coordinator) beginRecovery(ctx context.Context) (*ledger.State, error) {
+	path := recoveryPath(c.cfg.Dir)
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	state, err := ledger.DecodeState(data)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+
+	others, err := c.dialCoordinators(c.cfg.Cluster.Join...)
+	if err != nil {
+		return nil, err
+	}
+	defer others.Close()
+	for _, p := range c.discoverPeers(ctx, others) {
+		if p.HasLedger {
+			err := fmt.Errorf("the recovery is cancelled, because coordinator %s still has a ledger, and there must not be two; "+
+				"empty its directory, and recover again", job.NodeID(p.ID).Name())
+			return nil, errors.Join(err, os.Remove(path))
+		}
+	}
+
+	aside := filepath.Join(c.cfg.Dir, "before-"+time.Now().UTC().Format("20060102T150405.000"))
+	if err := durable.MkdirAll(aside, 0o700); err != nil {
+		return nil, err
+	}
+	for _, old := range []string{ledgerDir(c.cfg.Dir), filepath.Join(c.cfg.Dir, idFile)} {
+		if err := durable.Rename(old, filepath.Join(aside, filepath.Base(old))); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+	}
+
+	c.log.Warn("recovering the ledger", "jobs", len(state.Jobs), "revoked", len(state.Revoked), "old files", aside)
+	return &state, nil
+}
+
+// endRecovery removes the administrator's file once the new ledger has its state.
+func (c *Coordinator) endRecovery() error {
+	if err := os.Remove(recoveryPath(c.cfg.Dir)); err != nil {
+		return err
+	}
+	return durable.Sync(c.cfg.Dir)
+}
+
+// checkNoBackup returns an error if a new, empty ledger would forget an earlier one.
+func (c *Coordinator) checkNoBackup(ctx context.Context) error {
+	if !c.cfg.Permanent {
+		return nil
+	}
+
+	keys, err := backup.List(ctx, c.cfg.Store)
+	if err != nil {
+		return fmt.Errorf("look for a backup of the ledger: %w", err)
+	}
+	if len(keys) > 0 {
+		return errors.New("no coordinator has a ledger, but the store has a backup of one; " +
+			"run carillon coordinators recover on one coordinator's machine")
+	}
+	return nil
+}

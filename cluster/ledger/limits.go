@@ -1,0 +1,144 @@
+package ledger
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"carillon/cluster/pki"
+)
+
+// This file has the limits that bind users (docs/internals/protocol.md#an-administrator-binds-the-user).
+
+// Limits apply to everybody but administrators.
+type Limits struct {
+	Priority int `json:"priority"`  // the highest that a user may give a job
+	OpenJobs int `json:"open_jobs"` // of each owner
+}
+
+// LimitsUpdate changes the Limits. Fields that are nil keep their values.
+type LimitsUpdate struct {
+	Priority *int `json:"priority,omitempty"`
+	OpenJobs *int `json:"open_jobs,omitempty"`
+}
+
+var defaultLimits = Limits{Priority: 0, OpenJobs: 200}
+
+// The last reservedJobs places of the queue are for owners with fewer than fewJobs, so that some large sweeps cannot lock them out.
+const (
+	reservedJobs = 100
+	fewJobs      = 5
+)
+
+// Limits returns the cluster's limits.
+func (s *State) Limits() Limits { return *cmp.Or(s.ChangedLimits, &defaultLimits) }
+
+func (s *State) changeLimits(u LimitsUpdate) {
+	old := s.Limits()
+	s.ChangedLimits = &Limits{Priority: *cmp.Or(u.Priority, &old.Priority), OpenJobs: *cmp.Or(u.OpenJobs, &old.OpenJobs)}
+}
+
+// checkAdmission returns an error if a job that an entry creates or reopens may not enter the queue.
+func (s *State) checkAdmission(e Entry, j *Job) error {
+	open := s.OpenJobs()
+	own := 0
+	for _, other := range open {
+		if other.Owner == j.Owner {
+			own++
+		}
+	}
+
+	switch {
+	case len(open) >= MaxOpenJobs:
+		return fmt.Errorf("the queue is full (%d jobs); submit again when one has ended: %w", MaxOpenJobs, ErrVoid)
+	case e.Admin:
+		return nil
+	case slices.Contains(s.Revoked, pki.Name{Role: pki.User, Name: j.Owner}.String()): // A server may still speak for them.
+		return fmt.Errorf("its owner, %s, is revoked: %w", j.Owner, ErrVoid)
+	case own >= s.Limits().OpenJobs:
+		return fmt.Errorf("%s has %d open jobs, and the limit for an owner is %d; submit again when one has ended: %w",
+			j.Owner, own, s.Limits().OpenJobs, ErrVoid)
+	case own >= fewJobs && len(open) >= MaxOpenJobs-reservedJobs:
+		return fmt.Errorf("the queue is nearly full, and its last %d places are for owners with fewer than %d open jobs: %w",
+			reservedJobs, fewJobs, ErrVoid)
+	}
+	return s.checkPriority(j.Scheduling.Priority, j)
+}
+
+// checkPriority returns an error if a job's owner may not give it a priority.
+func (s *State) checkPriority(priority int, j *Job) error {
+	limit := *cmp.Or(j.Imposed.Priority, new(s.Limits().Priority))
+	if priority > limit {
+		return fmt.Errorf("priority %d: expected at most %d; an administrator can raise it with carillon jobs update or jobs limits: %w",
+			priority, limit, ErrVoid)
+	}
+	return nil
+}
+
+// checkUpdate returns an error if a job's owner may not make an update.
+func (s *State) checkUpdate(u Update, j *Job) error {
+	if u.Held != nil && !*u.Held && j.IsHeldByAdmin() {
+		return fmt.Errorf("an administrator has held it, so only an administrator may release it: %w", ErrVoid)
+	}
+	if u.TimeLimit != nil && j.exceedsTimeLimit(*u.TimeLimit) {
+		return fmt.Errorf("an administrator has limited it to %v, so only an administrator may extend it: %w",
+			*j.Imposed.TimeLimit, ErrVoid)
+	}
+	if u.Priority != nil {
+		return s.checkPriority(*u.Priority, j)
+	}
+	return nil
+}
+
+// IsHeldByAdmin reports whether the job's owner may not release it.
+func (j *Job) IsHeldByAdmin() bool { return j.Imposed.Held != nil && *j.Imposed.Held }
+
+// exceedsTimeLimit reports whether a time limit is longer than an administrator's.
+func (j *Job) exceedsTimeLimit(limit time.Duration) bool {
+	imposed := j.Imposed.TimeLimit
+	return imposed != nil && *imposed > 0 && (limit == 0 || limit > *imposed)
+}
+
+func (j *Job) update(u Update, byAdmin bool) {
+	s := &j.Scheduling
+	s.Priority = *cmp.Or(u.Priority, &s.Priority)
+	s.Held = *cmp.Or(u.Held, &s.Held)
+	s.TimeLimit = *cmp.Or(u.TimeLimit, &s.TimeLimit)
+
+	if byAdmin {
+		j.Imposed.Priority = cmp.Or(u.Priority, j.Imposed.Priority)
+		j.Imposed.Held = cmp.Or(u.Held, j.Imposed.Held)
+		j.Imposed.TimeLimit = cmp.Or(u.TimeLimit, j.Imposed.TimeLimit)
+	}
+}
+
+// keepImposed applies an administrator's settings to a job that its owner has reopened.
+func (j *Job) keepImposed() {
+	s := &j.Scheduling
+	s.Held = s.Held || j.IsHeldByAdmin()
+	s.Priority = min(s.Priority, *cmp.Or(j.Imposed.Priority, &s.Priority))
+	if j.exceedsTimeLimit(s.TimeLimit) {
+		s.TimeLimit = *j.Imposed.TimeLimit
+	}
+}
+
+// revoke refuses the certificates of a name. If they are a person's, it also holds their jobs.
+func (s *State) revoke(r Revoke) {
+	s.Revoked = append(slices.Clip(s.Revoked), r.Name)
+
+	name, err := pki.ParseName(r.Name)
+	isUser := err == nil && slices.Contains(pki.UserRoles, name.Role)
+	if !isUser {
+		return
+	}
+
+	s.Jobs = copyOf(s.Jobs)
+	for _, j := range s.OpenJobs() {
+		if j.Owner == name.Name {
+			held := *j
+			held.update(Update{Held: new(true)}, true)
+			s.Jobs[j.ID] = &held
+		}
+	}
+}

@@ -1,0 +1,106 @@
+package ledger
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"carillon/cluster/schedule"
+	"carillon/internal/errcode"
+	"carillon/job"
+)
+
+// This file records which machines the cluster has, and which of them have failed.
+
+// Inventory changes State.Machines.
+type Inventory struct {
+	Joined map[job.NodeID]schedule.Offer `json:"joined,omitempty"`
+	Gone   []job.NodeID                  `json:"gone,omitempty"`
+}
+
+func (s *State) changeInventory(change Inventory) {
+	s.Machines = copyOf(s.Machines)
+	maps.Copy(s.Machines, change.Joined)
+	for _, id := range change.Gone {
+		delete(s.Machines, id)
+	}
+}
+
+// Strike says that a machine has failed while it worked for a job.
+type Strike struct {
+	ID      job.NodeID   `json:"id"`                // of the node that has failed; for a failed start, another unique id
+	Machine string       `json:"machine"`           // the machine's name
+	Node    string       `json:"node,omitempty"`    // the node's name
+	Agent   job.NodeID   `json:"agent,omitempty"`   // the machine's id, which a restart changes; "": not known
+	Devices []int        `json:"devices,omitempty"` // none: the whole node
+	Step    uint64       `json:"step"`              // the job's last finished one
+	Code    errcode.Code `json:"code"`
+	Error   string       `json:"error"`
+
+	// Apply takes these from the entry.
+	Submission string    `json:"submission,omitempty"`
+	Clock      time.Time `json:"clock,omitzero"`
+}
+
+// Quarantines reports whether no job may use the strike's devices until an administrator clears them.
+func (s Strike) Quarantines() bool { return s.Code == errcode.WrongResults }
+
+// Clear removes the strikes of a machine.
+type Clear struct {
+	Machine string `json:"machine"`
+}
+
+const (
+	// strikeLifetime is how long a strike counts, unless it quarantines.
+	strikeLifetime = 24 * time.Hour
+	// maxStrikes is how many strikes of one machine are kept.
+	maxStrikes = 32
+)
+
+// HasStrike reports whether a list has the strike with an id.
+func HasStrike(strikes []Strike, id job.NodeID) bool {
+	return slices.ContainsFunc(strikes, func(s Strike) bool { return s.ID == id })
+}
+
+// addStrike records a strike, also if its job has ended meanwhile.
+func (s *State) addStrike(e Entry) {
+	strike := *e.Strike
+	strike.Submission = e.Submission
+	strike.Clock = s.Clock
+
+	strikes := slices.Clone(s.Strikes[strike.Machine])
+	if HasStrike(strikes, strike.ID) {
+		return
+	}
+
+	strikes = append(strikes, strike)
+	if len(strikes) > maxStrikes {
+		oldest := slices.IndexFunc(strikes, func(old Strike) bool { return !old.Quarantines() })
+		if oldest < 0 { // No quarantine may be lost, so the newest covers the whole machine.
+			oldest = 0
+			strikes[maxStrikes].Devices = nil
+		}
+		strikes = slices.Delete(strikes, oldest, oldest+1)
+	}
+
+	s.Strikes = copyOf(s.Strikes)
+	s.Strikes[strike.Machine] = strikes
+}
+
+func (s *State) expireStrikes() {
+	s.removeStrikes(func(strike Strike) bool { return !strike.Quarantines() && s.Clock.Sub(strike.Clock) > strikeLifetime })
+}
+
+func (s *State) removeStrikes(remove func(Strike) bool) {
+	for machine, strikes := range s.Strikes {
+		if !slices.ContainsFunc(strikes, remove) {
+			continue
+		}
+
+		s.Strikes = copyOf(s.Strikes)
+		s.Strikes[machine] = slices.DeleteFunc(slices.Clone(strikes), remove)
+		if len(s.Strikes[machine]) == 0 {
+			delete(s.Strikes, machine)
+		}
+	}
+}

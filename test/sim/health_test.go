@@ -1,0 +1,202 @@
+package sim
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"carillon/cluster/api"
+	"carillon/cluster/leader"
+	"carillon/cluster/ledger"
+	"carillon/job"
+	"carillon/objstore"
+)
+
+// This file has scenarios in which the fault of a machine or the store meets a queue of jobs.
+
+func (w *world) isQuarantined(machine string) bool {
+	return slices.ContainsFunc(w.cluster.ledger().Strikes[machine], ledger.Strike.Quarantines)
+}
+
+// A quarantine outlasts the job, the leader and a restart of the machine. The judge sees if the machine joins a roster.
+func TestWrongDeviceGetsNoOtherJob(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		w.judge.expectWrongSteps()
+		m := w.train(plain, 2, "save_steps: 5\n", 3)
+		m[0].wrong.Store(true)
+		w.awaitEnd("a", 2*time.Minute)
+
+		m[0].losePower()
+		m[1].losePower()
+		w.cluster.leading().kill()
+		again := w.startMachine(m[0].name)
+		w.mustSubmit("b", plain, "")
+		sleep(w.ctx, time.Minute)
+		w.statusSays("carillon nodes clear "+again.name, 0)
+		if got := w.machineStatus(again); got.State != api.StateQuarantined || got.Job != "" {
+			w.errorf("the machine is %+v", got)
+		}
+
+		w.clear(again.name)
+		w.awaitEnd("b", time.Minute)
+	})
+}
+
+// The leader still has the failed node's last heartbeat.
+func TestClearedMachineContinuesItsJob(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		m := w.train(plain, 1, "save_steps: 5\n", 3)[0]
+		m.node().fault.Store(failsItsTest)
+		w.statusSays("is quarantined", time.Minute)
+		w.clear(m.name)
+		w.awaitEnd("a", 2*time.Minute)
+	})
+}
+
+func TestBadJobQuarantinesNoMachine(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		w.addMachines(5)
+		w.badJobs.Store(job.ID("a"), failsItsTest)
+		w.mustSubmit("a", plain, "max_nodes: 1\nsave_steps: 5\n")
+		w.mustFail("a", "fails in the same way")
+		if strikes := w.cluster.ledger().Strikes; len(strikes) > 0 {
+			w.errorf("the strikes are %+v", strikes)
+		}
+
+		w.badJobs.Clear()
+		w.judge.forgetExcuses()
+		if err := w.cluster.ask(func(l *leader.Leader) error { return l.Retry(admin, "a") }); err != nil {
+			w.t.Fatal(err)
+		}
+		if end := w.awaitEnd("a", time.Minute); end.State() != job.Finished {
+			w.errorf("after a retry it has ended with %+v", end)
+		}
+	})
+}
+
+// The job gets further between the faults, so it is not their cause.
+func TestThreeWrongDevicesInALongJobStayQuarantined(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		w.addMachines(4)
+		w.mustSubmit("a", long, "max_nodes: 1\nsave_steps: 5\n")
+		for _, step := range []uint64{3, 23, 43} {
+			w.awaitStep(step)
+			w.members()[0].fault.Store(failsItsTest)
+		}
+
+		w.awaitStep(60)
+		if n := len(w.cluster.ledger().Strikes); n != 3 {
+			w.errorf("%d machines are quarantined", n)
+		}
+	})
+}
+
+func TestMachineThatKeepsFailingGivesWay(t *testing.T) {
+	inTeam(t, usual, 1, func(w *world) {
+		w.mustSubmit("a", long, "max_nodes: 1\n")
+		for _, step := range []uint64{5, 10} {
+			w.awaitStep(step)
+			w.members()[0].fault.Store(fails)
+		}
+		w.awaitStep(15)
+
+		healthy := w.addMachine(oneDevice)
+		w.until("the healthy machine trains", 15*time.Second, func() bool { return w.isMember(healthy) })
+		w.awaitEnd("a", time.Hour)
+		w.mustSubmit("b", plain, "max_nodes: 1\n")
+		w.until("it also gets the next job", 15*time.Second, func() bool { return w.isMember(healthy) })
+	})
+}
+
+func TestFrozenNodeIsReplaced(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		n := w.train(plain, 1, "", 3)[0].node()
+		n.Pause()
+		if w.within(100*time.Second, func() bool { return n.ctx.Err() != nil }) {
+			w.errorf("it was killed too early")
+		}
+		w.awaitEnd("a", time.Minute)
+	})
+}
+
+// The GPU machines are silent while the job is submitted, and the new leader has never heard from them.
+func TestSilentMachinesKeepTheirKind(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		w.addMachine(onCPU)
+		gpu := w.addMachine(oneDevice)
+		sleep(w.ctx, 11*time.Minute) // The followers forget its first heartbeats.
+
+		w.after(time.Minute, gpu.process.Pause())
+		w.cluster.leading().kill()
+		w.mustSubmit("a", plain, "")
+		w.awaitStep(1)
+		if !w.isMember(gpu) {
+			w.errorf("the members are %+v", w.cluster.current().Roster.Members)
+		}
+	})
+}
+
+func TestQueueWaitsForAGoodMachine(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		w.mustSubmit("a", plain, "")
+		w.mustSubmit("b", plain, "")
+		full := w.addMachine(func(m *machine) {
+			m.diskFull.Store(true)
+			m.maxFailing = 2 * time.Minute
+		})
+
+		w.awaitWaiting("a", job.Queued, "waits for a repair")
+		w.until("it has exited", 3*time.Minute, full.hasLeft)
+		w.addMachine()
+		w.awaitAllEnds(2 * time.Minute)
+	})
+}
+
+func TestQueueWaitsForRoomInTheStore(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		n := w.train(plain, 1, "save_steps: 5\n", 3)[0].node()
+		w.bucket.full.Store(1)
+		w.addMachine()
+		w.mustSubmit("b", plain, "")
+
+		sleep(w.ctx, 5*time.Minute)
+		w.statusSays(objstore.ErrFull.Error(), 0)
+		if n.ctx.Err() != nil {
+			w.errorf("the node has ended with unsaved steps")
+		}
+
+		w.bucket.full.Store(0)
+		w.awaitAllEnds(2 * time.Minute)
+	})
+}
+
+func TestTemporaryClusterEndsWithTheCause(t *testing.T) {
+	for cause, strike := range map[string]func(w *world, m *machine){
+		"the store is full":         func(w *world, _ *machine) { w.bucket.full.Store(1) },
+		"m1 is lost":                func(_ *world, m *machine) { m.losePower() },
+		"m1 has left":               func(_ *world, m *machine) { m.notice(time.Minute) },
+		"m1 computes wrong results": func(_ *world, m *machine) { m.node().fault.Store(failsItsTest) },
+	} {
+		t.Run(cause, func(t *testing.T) {
+			scenario(t, launched, func(w *world) {
+				w.judge.excuse("a", cause)
+				strike(w, w.train(long, 2, "min_nodes: 2\nsave_steps: 5\n", 8)[0])
+
+				if end := w.awaitEnd("a", 6*time.Minute); !strings.Contains(end.Error, cause) || end.Step < 5 {
+					w.errorf("it has ended with %+v", end)
+				}
+			})
+		})
+	}
+}
+
+func TestSecondMachineOfANameIsRefused(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		first := w.train(long, 1, "", 1)[0]
+		w.until("the clone has exited", 10*time.Second, w.startMachine(first.name).hasLeft)
+		if !w.isMember(first) || len(w.rosters()) != 1 {
+			w.errorf("the rosters are %+v", w.rosters())
+		}
+	})
+}
