@@ -113,17 +113,8 @@ func (c *Coordinator) beginRecovery(ctx context.Context) (*ledger.State, error) 
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 
-	others, err := c.dialCoordinators(c.cfg.Cluster.Join...)
-	if err != nil {
+	if err := c.awaitEmptyMajority(ctx); err != nil {
 		return nil, err
-	}
-	defer others.Close()
-	for _, p := range c.discoverPeers(ctx, others) {
-		if p.HasLedger {
-			err := fmt.Errorf("the recovery is cancelled, because coordinator %s still has a ledger, and there must not be two; "+
-				"empty its directory, and recover again", job.NodeID(p.ID).Name())
-			return nil, errors.Join(err, os.Remove(path))
-		}
 	}
 
 	aside := filepath.Join(c.cfg.Dir, "before-"+time.Now().UTC().Format("20060102T150405.000"))
@@ -138,6 +129,39 @@ func (c *Coordinator) beginRecovery(ctx context.Context) (*ledger.State, error) 
 
 	c.log.Warn("recovering the ledger", "jobs", len(state.Jobs), "revoked", len(state.Revoked), "old files", aside)
 	return &state, nil
+}
+
+// awaitEmptyMajority waits until this coordinator and those without a ledger are a majority. The old ledger can then elect no
+// leader, even if the silent coordinators still have it.
+func (c *Coordinator) awaitEmptyMajority(ctx context.Context) error {
+	others, err := c.dialCoordinators(c.cfg.Cluster.Join...)
+	if err != nil {
+		return err
+	}
+	defer others.Close()
+
+	for attempt := 0; ; attempt++ {
+		peers := c.discoverPeers(ctx, others) // This one does not answer yet.
+		for _, p := range peers {
+			if p.HasLedger {
+				err := fmt.Errorf("the recovery is cancelled, because coordinator %s still has a ledger, and there must not be two; "+
+					"empty its directory, and recover again", job.NodeID(p.ID).Name())
+				return errors.Join(err, os.Remove(recoveryPath(c.cfg.Dir)))
+			}
+		}
+		if 2*(len(peers)+1) > len(c.cfg.Cluster.Join) {
+			return nil
+		}
+
+		if attempt == 0 {
+			c.log.Warn("the recovery waits for the other coordinators; start them with empty directories")
+		}
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(discoverInterval):
+		}
+	}
 }
 
 // endRecovery removes the administrator's file once the new ledger has its state.

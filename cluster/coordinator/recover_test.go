@@ -141,12 +141,21 @@ func TestLedgerIsRecoveredFromTheStore(t *testing.T) {
 	c.checkHistory()
 }
 
-func TestRecoveryDoesNotSplitAWorkingCluster(t *testing.T) {
+func TestRecoveryDoesNotSplitAPartitionedCluster(t *testing.T) {
 	t.Parallel()
 	c := clusterWithHistory(t)
 
 	m := c.members["c1"]
+	waits := &textWatcher{text: "the recovery waits"}
+	m.coordinator() // It has read its configuration.
+	m.cfg.Log = slog.New(slog.NewTextHandler(waits, nil))
+	c.members["c2"].stop()
+	c.members["c3"].stop()
 	m.recoverFrom(nil)
+	testtool.Until(t, "it waits for the silent ones", waits.seen.Load)
+
+	c.members["c2"].start()
+	c.members["c3"].start()
 	m.awaitExit("still has a ledger")
 	m.start()
 	c.checkHistory()

@@ -53,7 +53,7 @@ func TestCheckLog(t *testing.T) {
 	if err := checkLog(log); err != nil {
 		t.Errorf("an empty log: %v", err)
 	}
-	if err := log.StoreLogs([]*raft.Log{{Type: raft.LogNoop, Index: 3}, {Index: 4}, {Index: 6}}); err != nil {
+	if err := log.StoreLogs([]*raft.Log{{Type: raft.LogNoop, Index: 3}, {Type: raft.LogNoop, Index: 4}, {Index: 6}}); err != nil {
 		t.Fatal(err)
 	}
 	if err := checkLog(log); !errors.Is(err, raft.ErrLogNotFound) || !strings.HasPrefix(err.Error(), "entry 5: ") {

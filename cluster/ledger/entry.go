@@ -157,7 +157,6 @@ type End struct {
 	Stopped   string       `json:"stopped,omitempty"`    // why it was stopped before it was complete
 	Error     string       `json:"error,omitempty"`      // why it has failed
 	ErrorCode errcode.Code `json:"error_code,omitempty"` // of Error
-
 }
 
 // State returns the state in which the job has ended.
