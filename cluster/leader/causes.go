@@ -21,25 +21,25 @@ type cause int
 const (
 	causeJob            cause = iota // the recipe, the data or the base model
 	causeInfrastructure              // the machine or the store
-	causeUnclear                     // either; it is the job if minWitnesses machines fail
+	causeUnclear                     // either; it is the job if machinesToBlameJob machines fail
 )
 
-// minWitnesses is how many machines must fail before an unclear error counts as the job's.
-const minWitnesses = 3
+// machinesToBlameJob is how many machines must fail before an unclear error counts as the job's.
+const machinesToBlameJob = 3
 
 func causeOf(code errcode.Code) cause {
 	switch code {
 	case errcode.MachineFault, errcode.OwnAddress, errcode.Offline, errcode.OtherBackend, errcode.StoreFull, errcode.StoreUnavailable:
 		return causeInfrastructure
-	case errcode.Crashed, errcode.DeviceFailed, errcode.DeviceHung, errcode.WrongResults:
+	case errcode.Crashed, errcode.DeviceSetup, errcode.DeviceFailed, errcode.DeviceHung, errcode.WrongResults:
 		return causeUnclear
 	default:
 		return causeJob
 	}
 }
 
-// witnesses returns the machines whose failures, if they all fail, show that the job is at fault.
-func (v *view) witnesses(machines machineTable) machineTable {
+// evidenceAgainstJob returns the machines whose failures, if they all fail, show that the job is at fault.
+func (v *view) evidenceAgainstJob(machines machineTable) machineTable {
 	causeOn := func(m *machineState) cause {
 		_, err := v.failedStartsOf(m)
 		if err != nil && m.isOpening() {
@@ -49,16 +49,16 @@ func (v *view) witnesses(machines machineTable) machineTable {
 	}
 
 	machines = machines.where(func(m *machineState) bool { return causeOn(m) != causeInfrastructure })
-	if len(machines) >= minWitnesses {
+	if len(machines) >= machinesToBlameJob {
 		return machines
 	}
 	return machines.where(func(m *machineState) bool { return causeOn(m) == causeJob })
 }
 
-// failOnRepeatedFault ends a job on which the devices of minWitnesses machines have failed in the same way, while none got further.
+// failOnRepeatedFault ends a job on which the devices of machinesToBlameJob machines have failed in the same way, while none got further.
 // It withdraws these strikes, so that a bad job does not quarantine one machine after another.
 func failOnRepeatedFault(v *view) decision {
-	if len(v.strikes) < minWitnesses || !v.isClaimed() || slices.ContainsFunc(v.members(), v.trains) || v.savingFailedNode() != "" {
+	if len(v.strikes) < machinesToBlameJob || !v.isClaimed() || slices.ContainsFunc(v.members(), v.trains) || v.savingFailedNode() != "" {
 		return decision{}
 	}
 
@@ -84,7 +84,7 @@ func failOnRepeatedFault(v *view) decision {
 		}
 
 		machines = slices.Compact(machines)
-		if len(machines) >= minWitnesses {
+		if len(machines) >= machinesToBlameJob {
 			d := v.fail(fmt.Errorf("the job fails in the same way on %s, so these machines stay in use: %w",
 				wire.Shorten(strings.Join(machines, ", "), maxDetailSize), errcode.New(first.Code, first.Error)))
 			d.entry.Withdrawn = ids
@@ -117,7 +117,9 @@ func failWithoutMachines(v *view) decision {
 
 	nodes := 0
 	for _, m := range v.fittingMachines() {
-		if m.isPresent(v.now) || v.now.Sub(m.lastSeen) < returnTimeout { // The signal that ends a machine may also stop the job.
+		failed, _ := v.failedStartsOf(m)
+		isThere := m.isPresent(v.now) || v.now.Sub(m.lastSeen) < returnTimeout // The signal that ends it may also stop the job.
+		if isThere && failed < maxFailedStarts {
 			nodes += max(m.hardware().Nodes, len(m.heartbeat.Devices))
 		}
 	}
@@ -130,9 +132,12 @@ func failWithoutMachines(v *view) decision {
 
 	var reasons []string
 	for _, m := range v.machines {
+		_, startErr := v.failedStartsOf(m)
 		switch health := healthOf(v.strikes, m); {
 		case health.isQuarantined:
 			reasons = append(reasons, m.name+" computes wrong results")
+		case startErr != nil:
+			reasons = append(reasons, startErr.Error())
 		case m.heartbeat.Leaving:
 			reasons = append(reasons, m.name+" has left")
 		case !m.isPresent(v.now):

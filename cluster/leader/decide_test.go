@@ -108,6 +108,9 @@ func failsWith(code errcode.Code, names ...string) change {
 		for _, name := range names {
 			machine(name, maxFailedStarts, func(hb *wire.MachineHeartbeat) { hb.ErrorCode = code })(v)
 		}
+		for _, s := range v.reportedStrikes() {
+			v.memory.struck = append(v.memory.struck, s.ID)
+		}
 	}
 }
 

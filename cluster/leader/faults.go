@@ -29,7 +29,7 @@ func (v *view) mayHaveCorrupted(hb *wire.NodeHeartbeat) bool {
 	return hb.ErrorCode == errcode.WrongResults && hb.Untested > 0 && v.speaksForJob(*hb)
 }
 
-// rollbackTimeout is how long a rollback may take. The leader reads the checkpoint to which it goes back.
+// rollbackTimeout is how long a rollback may take, unless the cluster is permanent. The leader reads the checkpoint to which it goes back.
 const rollbackTimeout = 15 * time.Minute
 
 // awaitRollback decides nothing while the storeWorker moves HEAD back before a step that may be wrong.
@@ -38,7 +38,7 @@ func awaitRollback(v *view) decision {
 	switch {
 	case n == nil:
 		return decision{}
-	case v.memory.rollback.duration(v.now) > rollbackTimeout:
+	case v.memory.rollback.duration(v.now) > rollbackTimeout && !v.permanent:
 		return v.fail(fmt.Errorf("%w; the job could not go back in the store: restore a checkpoint before step %d, and resume it",
 			n.errorOf(n.heartbeat.Name), n.heartbeat.Untested))
 	}

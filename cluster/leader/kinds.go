@@ -9,6 +9,7 @@ import (
 
 	"carillon/cluster/ledger"
 	"carillon/cluster/schedule"
+	"carillon/internal/errcode"
 	"carillon/job"
 	"carillon/train/roster"
 )
@@ -85,8 +86,9 @@ func (v *view) eligibleMachines() machineTable {
 // some pools have min_nodes, it returns only theirs.
 func (v *view) workingMachines() machineTable {
 	working := v.fittingMachines().where(func(m *machineState) bool {
-		count, _ := v.failedStartsOf(m)
-		hasFailed := count >= maxFailedStarts || (count > 0 && m.isOpening())
+		count, err := v.failedStartsOf(m)
+		awaitsRepair := v.permanent && causeOf(errcode.Of(err)) != causeJob // A full disk must not change the job's bits.
+		hasFailed := (count >= maxFailedStarts && !awaitsRepair) || (count > 0 && m.isOpening())
 		return !hasFailed && m.isPresent(v.now)
 	})
 

@@ -30,7 +30,16 @@ func failOnStartErrors(v *view) decision {
 	if count < maxFailedStarts || hasTrained && count < maxFailedRestarts {
 		return decision{}
 	}
-	return v.fail(why)
+
+	d := v.fail(why)
+	for _, strikes := range v.strikes {
+		for _, s := range strikes {
+			if s.Submission == v.job.Submission && causeOf(s.Code) == causeUnclear && !s.Quarantines() {
+				d.entry.Withdrawn = append(d.entry.Withdrawn, s.ID)
+			}
+		}
+	}
+	return d
 }
 
 // firstStartError returns why a node cannot train a job that has no roster yet, or nil.
@@ -54,7 +63,7 @@ func (v *view) firstStartError() error {
 func (v *view) failedStarts() (count int, why error) {
 	machines := v.eligibleMachines()
 	if v.permanent {
-		machines = v.witnesses(machines)
+		machines = v.evidenceAgainstJob(machines)
 	}
 
 	givenUp := slices.DeleteFunc(slices.Clone(machines), func(m *machineState) bool {

@@ -51,7 +51,8 @@ func (v *view) reportedStrikes() (strikes []ledger.Strike) {
 
 	for _, m := range v.machines {
 		hb := &m.heartbeat
-		if hb.ErrorCode == errcode.MachineFault && hb.Submission == v.job.Submission && v.machineError(m) != "" {
+		isUnreported := hb.ErrorCode == errcode.MachineFault || hb.ErrorCode == errcode.Crashed // by the node itself
+		if isUnreported && hb.Submission == v.job.Submission && v.machineError(m) != "" {
 			id := job.NodeID(fmt.Sprintf("%s/%s/%d", hb.ID, hb.Submission, min(hb.Failures, maxFailures)))
 			strikes = append(strikes, ledger.Strike{ID: id, Machine: m.name, Code: hb.ErrorCode, Error: hb.Error})
 		}
@@ -149,13 +150,16 @@ func (v *view) leftOutError(hb wire.NodeHeartbeat) error {
 	if !slices.Contains(devices, wholeNode) {
 		return nil
 	}
-	return errcode.New(errcode.MachineFault, fmt.Sprintf("%s is left out of this job: %s", hb.Name, why))
+	return errcode.New(errcode.DeviceSetup, fmt.Sprintf("%s is left out of this job: %s", hb.Name, why))
 }
 
-// isFailing reports whether a machine cannot run the job, and is itself at fault: its error says so, or others train.
+// isFailing reports whether a machine cannot run the job, and is itself at fault: its error says so, it is left out, or others train.
 func (v *view) isFailing(m *machineState) bool {
 	if v.machineError(m) == "" {
 		return false
 	}
-	return m.heartbeat.ErrorCode == errcode.MachineFault || slices.ContainsFunc(v.members(), v.trains)
+
+	devices, _ := v.leftOut(m.name)
+	isLeftOut := slices.Contains(devices, wholeNode)
+	return m.heartbeat.ErrorCode == errcode.MachineFault || isLeftOut || slices.ContainsFunc(v.members(), v.trains)
 }

@@ -73,10 +73,19 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, dir string, inf
 		return nil, errcode.Wrap(errcode.MachineFault, err)
 	}
 	c.log.Info("backend", "kind", be.Kind(), "why", be.Why())
+
+	// An accelerator may be broken, or another program may hold its memory.
+	onDevice := func(err error) error {
+		if backend.IsDevice(be.Kind()) {
+			return errcode.Wrap(errcode.DeviceSetup, err)
+		}
+		return err
+	}
+
 	setState("loading")
 	base, all, err := c.load(be, settings, info.LeftOut)
 	if err != nil {
-		return nil, err
+		return nil, onDevice(err)
 	}
 	setState("compiling")
 	set, err := devices.NewSet(all, devices.Options{Settings: settings, AllowPrograms: c.AllowPrograms, Log: c.log})
@@ -85,7 +94,7 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, dir string, inf
 	}
 	fingerprint, err := fingerprintOf(set, spec, info.Fingerprint)
 	if err != nil {
-		return nil, err
+		return nil, onDevice(err)
 	}
 
 	flags := be.Choice().XLAFlags()
@@ -156,8 +165,7 @@ func (c compiler) load(be *backend.Backend, settings model.Settings, leftOut []i
 		return isLeftOut
 	})
 	if len(used) == 0 {
-		return nil, nil, errcode.New(errcode.MachineFault,
-			"all devices are left out of this job, because they have hung or computed wrongly")
+		return nil, nil, errors.New("all devices are left out of this job, because they have hung or computed wrongly")
 	}
 	models, err := model.LoadOn(used, settings.BaseModel, options)
 	if err != nil {

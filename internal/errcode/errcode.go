@@ -34,6 +34,7 @@ const (
 	StoreFull         Code = "store_full"         // objstore.ErrFull
 	StoreUnavailable  Code = "store_unavailable"  // a node cannot open or read the store
 	MachineFault      Code = "machine_fault"      // a machine's disk, driver or ports do not work, or its node is frozen
+	DeviceSetup       Code = "device_setup"       // a job cannot be loaded or compiled on an accelerator
 	Crashed           Code = "crashed"            // a node has ended without a message
 	OwnAddress        Code = "own_address"        // wire.ErrOwnAddress
 	Offline           Code = "offline"            // xlaplugin.ErrOffline

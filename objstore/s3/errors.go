@@ -12,6 +12,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"carillon/internal/errcode"
 	"carillon/objstore"
 )
 
@@ -56,9 +57,9 @@ func (s *Store) explain(ctx context.Context, op string, err error) error {
 		}
 		return fmt.Errorf("%s: %w: %s", op, objstore.ErrTemporary, describe(r))
 	case r.StatusCode == http.StatusForbidden || r.StatusCode == http.StatusUnauthorized:
-		return fmt.Errorf("%s: %s refuses these credentials: %s", op, s, describe(r))
+		return errcode.Wrap(errcode.StoreUnavailable, fmt.Errorf("%s: %s refuses these credentials: %s", op, s, describe(r)))
 	}
-	return fmt.Errorf("%s: %s answers: %s", op, s, describe(r))
+	return errcode.Wrap(errcode.StoreUnavailable, fmt.Errorf("%s: %s answers: %s", op, s, describe(r)))
 }
 
 // explainConnection is explain for a request without a response.

@@ -268,7 +268,7 @@ var mutants = []mutant{
 		"p.replaceIfUnreliable(m)", "_ = m",
 		[]string{"cluster/schedule TestNext"}},
 	{"a-permanent-cluster-waits", "a machine's fault counts as the job's", "cluster/leader/starterrors.go",
-		"machines = v.witnesses(machines)", "",
+		"machines = v.evidenceAgainstJob(machines)", "",
 		[]string{"test/sim TestQueueWaitsForAGoodMachine"}},
 	{"a-permanent-cluster-waits", "a full store ends the job", "cluster/leader/causes.go",
 		"if v.permanent {", "if false {",

@@ -95,10 +95,10 @@ func TestThreeWrongDevicesInALongJobStayQuarantined(t *testing.T) {
 func TestMachineThatKeepsFailingGivesWay(t *testing.T) {
 	inTeam(t, usual, 1, func(w *world) {
 		w.mustSubmit("a", long, "max_nodes: 1\n")
-		for _, step := range []uint64{5, 10} {
-			w.awaitStep(step)
-			w.members()[0].fault.Store(fails)
-		}
+		w.awaitStep(5)
+		w.members()[0].fault.Store(fails)
+		w.awaitStep(10)
+		w.members()[0].kill()
 		w.awaitStep(15)
 
 		healthy := w.addMachine(oneDevice)
@@ -173,8 +173,12 @@ func TestQueueWaitsForRoomInTheStore(t *testing.T) {
 
 func TestTemporaryClusterEndsWithTheCause(t *testing.T) {
 	for cause, strike := range map[string]func(w *world, m *machine){
-		"the store is full":         func(w *world, _ *machine) { w.bucket.full.Store(1) },
-		"m1 is lost":                func(_ *world, m *machine) { m.losePower() },
+		"the store is full": func(w *world, _ *machine) { w.bucket.full.Store(1) },
+		"m1 is lost":        func(_ *world, m *machine) { m.losePower() },
+		"m1: not enough disk space": func(_ *world, m *machine) {
+			m.diskFull.Store(true)
+			m.node().kill()
+		},
 		"m1 has left":               func(_ *world, m *machine) { m.notice(time.Minute) },
 		"m1 computes wrong results": func(_ *world, m *machine) { m.node().fault.Store(failsItsTest) },
 	} {
@@ -198,5 +202,30 @@ func TestSecondMachineOfANameIsRefused(t *testing.T) {
 		if !w.isMember(first) || len(w.rosters()) != 1 {
 			w.errorf("the rosters are %+v", w.rosters())
 		}
+	})
+}
+
+func TestFullDiskDoesNotChooseTheKind(t *testing.T) {
+	inTeam(t, usual, 0, func(w *world) {
+		w.addMachine(onCPU)
+		gpu := w.addMachine(oneDevice, func(m *machine) { m.diskFull.Store(true) })
+		w.mustSubmit("a", plain, "")
+		sleep(w.ctx, 10*time.Minute)
+
+		gpu.diskFull.Store(false)
+		w.until("the GPU trains", time.Minute, func() bool { return w.isMember(gpu) })
+	})
+}
+
+func TestRollbackWaitsForTheStore(t *testing.T) {
+	inTeam(t, usual, 2, func(w *world) {
+		w.mustSubmit("a", plain, "save_steps: 5\n")
+		w.awaitStep(7)
+		w.bucket.down.Store(1)
+		w.members()[0].fault.Store(failsItsTest)
+		sleep(w.ctx, 20*time.Minute)
+
+		w.bucket.down.Store(0)
+		w.awaitEnd("a", 3*time.Minute)
 	})
 }
