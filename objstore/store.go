@@ -124,8 +124,8 @@ func PutOnce(ctx context.Context, s Store, key string, data []byte) error {
 	return err
 }
 
-// maxReadAll limits what ReadAll keeps in memory. It is for HEAD and manifests, which are small.
-const maxReadAll = 256 << 20
+// MaxReadAll limits what ReadAll keeps in memory. It is for HEAD and manifests, which are small.
+const MaxReadAll = 256 << 20
 
 // ReadAll returns a whole object and its tag. If the object is swapped during the read, it
 // reads it again, up to ten times.
@@ -143,8 +143,8 @@ func readAll(ctx context.Context, s Store, key string) ([]byte, string, error) {
 		return nil, "", err
 	}
 	defer r.Close()
-	if info.Size > maxReadAll {
-		return nil, "", fmt.Errorf("get %s: it has %d bytes; the limit for such an object is %d", key, info.Size, maxReadAll)
+	if info.Size > MaxReadAll {
+		return nil, "", fmt.Errorf("get %s: it has %d bytes; the limit for such an object is %d", key, info.Size, MaxReadAll)
 	}
 	b, err := io.ReadAll(r)
 	if err == nil && int64(len(b)) != info.Size {

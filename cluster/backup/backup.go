@@ -65,6 +65,9 @@ func Write(ctx context.Context, store objstore.Store, id *pki.Identity, state le
 	if err != nil {
 		return err
 	}
+	if len(data) > objstore.MaxReadAll {
+		return fmt.Errorf("it has %d bytes, and a recovery reads at most %d; remove jobs that have ended", len(data), objstore.MaxReadAll)
+	}
 	return objstore.PutOnce(ctx, store, prefix+rand.Text()+".json", data)
 }
 

@@ -66,6 +66,25 @@ func (s *State) checkAdmission(e Entry, j *Job) error {
 	return s.checkPriority(j.Scheduling.Priority, j)
 }
 
+// maxOwnerBytes bounds the recipes and parameter lists of one owner's listed jobs, which every snapshot and backup repeats.
+const maxOwnerBytes = 64 << 20
+
+// checkSize returns an error if a job would take its owner beyond maxOwnerBytes.
+func (s *State) checkSize(j *Job) error {
+	size := len(j.Info.Spec) + len(j.Info.Params)
+	for _, other := range s.Jobs {
+		if other.Owner == j.Owner && other.ID != j.ID {
+			size += len(other.Info.Spec) + len(other.Info.Params)
+		}
+	}
+
+	if size > maxOwnerBytes {
+		return fmt.Errorf("the jobs of %s would take more than %d MiB of the ledger; remove some that have ended: %w",
+			j.Owner, maxOwnerBytes>>20, ErrVoid)
+	}
+	return nil
+}
+
 // checkPriority returns an error if a job's owner may not give it a priority.
 func (s *State) checkPriority(priority int, j *Job) error {
 	limit := *cmp.Or(j.Imposed.Priority, new(s.Limits().Priority))
@@ -96,8 +115,17 @@ func (j *Job) IsHeldByAdmin() bool { return j.Imposed.Held != nil && *j.Imposed.
 
 // exceedsTimeLimit reports whether a time limit is longer than an administrator's.
 func (j *Job) exceedsTimeLimit(limit time.Duration) bool {
-	imposed := j.Imposed.TimeLimit
-	return imposed != nil && *imposed > 0 && (limit == 0 || limit > *imposed)
+	return j.hasImposedTimeLimit() && (limit == 0 || limit > *j.Imposed.TimeLimit)
+}
+
+func (j *Job) hasImposedTimeLimit() bool {
+	return j.Imposed.TimeLimit != nil && *j.Imposed.TimeLimit > 0
+}
+func (j *Job) isDemoted() bool { return j.Imposed.Priority != nil && *j.Imposed.Priority <= 0 }
+
+// isRestricted reports whether the owner would gain something by submitting the job as a new one.
+func (j *Job) isRestricted() bool {
+	return j.IsHeldByAdmin() || j.hasImposedTimeLimit() || j.isDemoted()
 }
 
 func (j *Job) update(u Update, byAdmin bool) {
@@ -117,7 +145,9 @@ func (j *Job) update(u Update, byAdmin bool) {
 func (j *Job) keepImposed() {
 	s := &j.Scheduling
 	s.Held = s.Held || j.IsHeldByAdmin()
-	s.Priority = min(s.Priority, *cmp.Or(j.Imposed.Priority, &s.Priority))
+	if j.isDemoted() {
+		s.Priority = min(s.Priority, *j.Imposed.Priority)
+	}
 	if j.exceedsTimeLimit(s.TimeLimit) {
 		s.TimeLimit = *j.Imposed.TimeLimit
 	}

@@ -79,3 +79,26 @@ func TestNobodyFlushesTheJobsOfOthers(t *testing.T) {
 		t.Error("Ann's job is gone")
 	}
 }
+
+func TestResumingDoesNotRenewAnAdministratorsTimeLimit(t *testing.T) {
+	spent := &Job{ID: "j", End: &End{}, Ran: time.Hour, Imposed: Update{TimeLimit: new(time.Hour)}}
+	s := State{Jobs: map[job.ID]*Job{"j": spent}}
+	mustApply(t, &s, "j", Entry{Submit: &Submit{}})
+
+	if ran := s.Jobs["j"].Ran; ran != time.Hour {
+		t.Errorf("it has run for %v", ran)
+	}
+}
+
+func TestNobodyInflatesTheLedger(t *testing.T) {
+	var s State
+	large := &Submit{Params: make([]byte, 1<<20)}
+	for i := range 100 {
+		_ = s.Apply(Entry{Job: job.ID(fmt.Sprintf("%d@bob", i)), Submit: large})
+	}
+	mustApply(t, &s, "j@ann", Entry{Submit: large})
+
+	if len(s.Jobs) != 65 {
+		t.Errorf("%d jobs are listed, want 64 and Ann's", len(s.Jobs))
+	}
+}

@@ -184,6 +184,12 @@ func (s *State) jobAfter(e Entry, old *Job) (*Job, error) {
 		return nil, err
 	}
 
+	if e.Submit != nil {
+		if err := s.checkSize(&next); err != nil {
+			return nil, err
+		}
+	}
+
 	switch {
 	case e.Submit != nil && (old == nil || old.End != nil):
 		return &next, s.checkAdmission(e, &next)
@@ -208,13 +214,13 @@ func (j *Job) apply(e Entry) error {
 		if j.End == nil {
 			return fmt.Errorf("it has not ended: %w", ErrVoid)
 		}
-		if j.IsHeldByAdmin() && !e.Admin { // Its owner could resume it as a new job.
-			return fmt.Errorf("an administrator has held it, so only an administrator may remove it: %w", ErrVoid)
+		if j.isRestricted() && !e.Admin { // Its owner could resume it as a new job.
+			return fmt.Errorf("an administrator has restricted it, so only an administrator may remove it: %w", ErrVoid)
 		}
 	case j.End != nil && e.Remove == nil && (e.Claim == nil || !e.Claim.Moved): // checkpoints may be removed or restored after the end
 		return fmt.Errorf("it has ended: %w", ErrVoid)
 	case e.Update != nil:
-		j.update(*e.Update, e.Admin)
+		j.update(*e.Update, e.Admin && e.User != j.Owner)
 	case e.Claim != nil:
 		return j.claim(*e.Claim)
 	case e.Fingerprint != nil:
@@ -264,12 +270,11 @@ func (j *Job) beginSubmission(e Entry) {
 	_, owner := j.ID.Split()
 	j.Owner = cmp.Or(j.Owner, owner, e.User)
 	j.Scheduling = e.Submit.Scheduling
-	if e.Admin {
-		j.Imposed = Update{}
-	}
 	j.keepImposed()
 
-	j.Ran = 0
+	if !j.hasImposedTimeLimit() { // That one covers all submissions together.
+		j.Ran = 0
+	}
 	j.Resized = e.Clock
 }
 
