@@ -206,7 +206,7 @@ func (c *Coordinator) tryToJoin(ctx context.Context, others *wire.Control, peers
 	var withLedger []string
 	for _, p := range peers {
 		if p.Protocol != c.cfg.protocol {
-			return nil, fmt.Errorf("coordinator %s has the formats %q, and this one has %q", p.ID, p.Protocol, c.cfg.protocol)
+			return nil, fmt.Errorf("coordinator %s has the protocol version %q, and this one has %q", p.ID, p.Protocol, c.cfg.protocol)
 		}
 		if slices.Contains(p.Voters, c.self.ID) { // It was added before, but died before it knew.
 			return nil, nil

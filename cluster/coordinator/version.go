@@ -22,7 +22,7 @@ func (c *Coordinator) checkProtocol(peers []peerInfo) error {
 	if 2*len(others) <= len(c.cfg.Cluster.Join) {
 		return nil
 	}
-	return fmt.Errorf("this coordinator cannot join: it has the formats %q, and the others have %q; "+
+	return fmt.Errorf("this coordinator cannot join: it has the protocol version %q, and the others have %q; "+
 		"install their version, or upgrade all as docs/cluster/setup.md#upgrading says", c.cfg.protocol, others[0].Protocol)
 }
 

@@ -24,5 +24,6 @@
 // # Who decides
 //
 // The elected leader alone, and only through the ledger. carillon train, carillon launch and a permanent cluster run
-// the same rules; Config.Permanent only says whether a job waits for repairs. Package schedule shares the machines among the jobs.
+// the same rules; Config.Permanent says whether jobs wait for repairs, and drills are refused. Package schedule shares the
+// machines among the jobs.
 package leader

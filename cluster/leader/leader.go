@@ -80,7 +80,7 @@ type Leader struct {
 	published map[string]job.RosterNumber // by submission; used only by Run
 	specs     specCache
 	health    atomic.Pointer[Health]
-	epoch     atomic.Pointer[epoch] // nil before the first term
+	clockBase atomic.Pointer[clockBase] // nil before the first term
 	workers   sync.WaitGroup
 
 	mu         sync.Mutex // guards the fields below, and all that they point to
@@ -247,17 +247,17 @@ func (l *Leader) beginTerm(number uint64) {
 	state := l.cfg.Ledger.State()
 
 	l.term = newTerm(number, l.log)
-	l.epoch.Store(&epoch{began: now, clock: cmp.Or(state.Clock, now.UTC())})
+	l.clockBase.Store(&clockBase{began: now, clock: cmp.Or(state.Clock, now.UTC())})
 	l.machines.expect(now, state.Machines)
 	l.log.Info("this coordinator is the leader", "term", number)
 }
 
-// epoch ties the ledger's clock to this process's monotonic clock, at the start of a term.
-type epoch struct{ began, clock time.Time }
+// clockBase ties the ledger's clock to this process's monotonic clock, at the start of a term.
+type clockBase struct{ began, clock time.Time }
 
 // clock converts a time to the ledger's clock (see ledger.State.Clock).
 func (l *Leader) clock(now time.Time) time.Time {
-	e := l.epoch.Load()
+	e := l.clockBase.Load()
 	if e == nil {
 		return time.Time{}
 	}

@@ -59,7 +59,7 @@ func (r request) cheapest() (best *slot) {
 }
 
 func (r request) compareCost(a, b *slot) int {
-	order := cmp.Compare(a.price(), b.price())
+	order := cmp.Compare(a.rank(), b.rank())
 	if order == 0 && a.holder != nil && b.holder != nil {
 		order = cmp.Or(r.compareTurns(b.holder, a.holder), cmp.Compare(a.sunkTime(), b.sunkTime()))
 	}
@@ -68,8 +68,8 @@ func (r request) compareCost(a, b *slot) int {
 		cmp.Compare(b.Cores, a.Cores), cmp.Compare(a.Memory, b.Memory))
 }
 
-// price ranks the machines that a job may take.
-func (m *slot) price() int {
+// rank orders the machines that a job may take.
+func (m *slot) rank() int {
 	switch harm := m.harm(); {
 	case harm >= slowed:
 		return 3
