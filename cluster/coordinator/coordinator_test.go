@@ -170,7 +170,7 @@ func TestUnfitNodesAreRefused(t *testing.T) {
 	if st := c.status(); st.State != job.Running || len(st.Roster.Members) != 2 {
 		t.Errorf("status %+v", st)
 	}
-	if err := c.request(api.VerbSubmit, wire.JobInfo{ID: "j", Identity: "other"}, nil); err == nil ||
+	if err := c.request(api.VerbSubmit, wire.JobInfo{ID: "j", Identity: "ff"}, nil); err == nil ||
 		!strings.Contains(err.Error(), "a different identity") {
 		t.Errorf("another identity: err = %v", err)
 	}

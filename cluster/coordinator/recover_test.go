@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"carillon/cluster/api"
 	"carillon/cluster/backup"
@@ -221,4 +222,18 @@ func TestCoordinatorLeadsWhileTheStoreDoesNotOpen(t *testing.T) {
 		t.Fatal(err)
 	}
 	testtool.Until(t, "the errors have gone", func() bool { return len(c.status().Errors) == 0 })
+}
+
+// A user may put older backups back.
+func TestTheNewestBackupIsChosen(t *testing.T) {
+	store := &objstore.Mem{}
+	for _, seconds := range []int64{2, 3, 1} {
+		if err := backup.Write(t.Context(), store, nil, ledger.State{Version: ledger.Version, Clock: time.Unix(seconds, 0)}); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	if found, refused := FindSources(t.Context(), t.TempDir(), store, nil); len(found) != 3 || found[0].State.Clock.Unix() != 3 {
+		t.Errorf("found %+v, and refused %v", found, refused)
+	}
 }

@@ -34,10 +34,12 @@ func TestAFollowerKeepsTheLogOfALostMachine(t *testing.T) {
 func TestQuarantineIsPerDevice(t *testing.T) {
 	m := newMachineState(start, wire.MachineHeartbeat{ID: "m-1", Offer: schedule.Offer{Kind: "cuda", Accelerators: 2}})
 	v := newView()
+	v.machines.put(m)
 	v.strikes = map[string][]ledger.Strike{}
 
 	for i, device := range []int{1, 1, 0} {
-		v.strikes["m"] = append(v.strikes["m"], ledger.Strike{Code: errcode.WrongResults, Devices: []int{device}, Submission: "other"})
+		strike := ledger.Strike{Code: errcode.WrongResults, Devices: []int{device}, Submission: "other", Agent: "m-earlier"}
+		v.strikes["m"] = append(v.strikes["m"], strike)
 		leftOut, _ := v.leftOut("m")
 
 		if h := healthOf(v.strikes, m); h.isQuarantined != (i == 2) || h.quarantine == "" || !slices.Contains(leftOut, device) {

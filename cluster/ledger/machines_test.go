@@ -12,6 +12,9 @@ import (
 func TestOnlyAnAdministratorEndsAQuarantine(t *testing.T) {
 	s := State{Clock: noon}
 	mustApply(t, &s, "", Entry{Strike: &Strike{ID: "wrong", Machine: "m", Code: errcode.WrongResults}})
+	if s.Revision == 0 {
+		t.Error("a quarantine is not backed up")
+	}
 	for i := range 2 * maxStrikes {
 		mustApply(t, &s, "", Entry{Strike: &Strike{ID: job.NodeID(fmt.Sprint(i)), Machine: "m", Code: errcode.DeviceHung}})
 	}

@@ -86,6 +86,9 @@ func TestThreeWrongDevicesInALongJobStayQuarantined(t *testing.T) {
 		}
 
 		w.awaitStep(60)
+		w.cancel("a")
+		w.mustSubmit("b", plain, "") // Nor is a job that has not got as far.
+		w.awaitEnd("b", time.Minute)
 		if n := len(w.cluster.ledger().Strikes); n != 3 {
 			w.errorf("%d machines are quarantined", n)
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"carillon/cluster/ledger"
+	"carillon/internal/errcode"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/train/roster"
@@ -93,6 +94,10 @@ func (w *world) healthyNodes(j *ledger.Job) (nodes []*nodeProcess, spec job.Spec
 // canTrain reports whether enough of the nodes reach each other, and need not wait for the store.
 func (w *world) canTrain(j *ledger.Job, spec job.Spec, nodes []*nodeProcess) bool {
 	members := w.membersOf(j)
+	isWrong := func(n *nodeProcess) bool { return n.job == j.ID && n.lastHeartbeat().ErrorCode == errcode.WrongResults }
+	if !w.bucket.isWell() && slices.ContainsFunc(w.liveNodes(), isWrong) { // The job must first go back in the store.
+		return false
+	}
 	if !w.bucket.isWell() &&
 		(len(members) == 0 || spec.LoadBestModelAtEnd || highestStep(members) == j.Info.Steps || w.large && w.bucket.down.Load() == 0) {
 		return false

@@ -263,7 +263,7 @@ func TestResumingOnAnotherBackend(t *testing.T) {
 		w.awaitWaiting("a", job.Waiting, "mixed: true")
 		w.cancel("a")
 		w.awaitEnd("a", stopTime)
-		w.mustSubmit("a", plain, "mixed: true\n")
+		w.mustSubmit("a", plain, "mixed: true\ndevice_kind: toy\n")
 		if end := w.awaitEnd("a", time.Minute); *end != (ledger.End{Step: 20}) || !w.bucket.latest("a").Mixed {
 			w.errorf("with mixed it ends with %+v; its checkpoint says so: %v", end, w.bucket.latest("a").Mixed)
 		}
