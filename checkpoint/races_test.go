@@ -111,6 +111,28 @@ func TestAPausedLeaderIsDeposed(t *testing.T) {
 	})
 }
 
+// HEAD is removed at any call of a commit. Some stores then refuse the swap, and others create the object. The result is the same.
+func TestHeadIsRemovedDuringACommit(t *testing.T) {
+	onEveryStore(t, func(t *testing.T, empty func() objstore.Store) {
+		for call := 1; ; call++ {
+			store := empty()
+			mustSave(t, store, term(1), newCheckpoint(0, 10))
+
+			s := &stopping{Store: store, left: call, meanwhile: func() {
+				if err := store.Remove(t.Context(), HeadKey(id)); err != nil {
+					t.Error(err)
+				}
+			}}
+			mustSave(t, s, term(1), newCheckpoint(0, 20))
+			wantLatest(t, store, 20)
+
+			if s.left > 0 {
+				return // every call was tested
+			}
+		}
+	})
+}
+
 // 200 checkpoints are saved while others prune and read. A reader always gets a complete
 // one, which is not older than the one before.
 func TestSavingPruningAndReadingAtOnce(t *testing.T) {

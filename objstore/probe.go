@@ -139,10 +139,6 @@ func (p prober) raceCreate(ctx context.Context) error {
 
 func (p prober) swap(ctx context.Context) error {
 	key := p.prefix + "head"
-	_, err := p.CompareAndSwap(ctx, key, "nonsense", []byte("0"))
-	if err := wantError(err, ErrStale); err != nil {
-		return fmt.Errorf("swap of a missing object with a tag: %w", err)
-	}
 	first, err := p.CompareAndSwap(ctx, key, "", []byte("1"))
 	if err != nil {
 		return err

@@ -66,6 +66,7 @@ type Store interface {
 	Get(ctx context.Context, key string, off, n int64) (io.ReadCloser, Info, error)
 	// CompareAndSwap replaces the object if its tag is still old ("": there is no
 	// object), and returns the new tag. Otherwise it changes nothing and returns ErrStale.
+	// If the object with the tag old was removed, a store may create it instead, as MinIO does.
 	CompareAndSwap(ctx context.Context, key, old string, value []byte) (tag string, err error)
 	// List calls fn for each key that starts with prefix, in order. If fn returns an
 	// error, List stops and returns it.

@@ -19,7 +19,6 @@ package s3
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/base64"
@@ -27,6 +26,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -222,31 +222,36 @@ func (s *Store) stat(ctx context.Context, key string) (info objstore.Info, err e
 	return info, err
 }
 
-// List implements objstore.Store.
+// List implements objstore.Store. It sorts the keys itself, because SeaweedFS lists a/b before a-b.
 func (s *Store) List(ctx context.Context, prefix string, fn func(key string) error) error {
 	top := s.key("")
-	var fnErr error
+	var keys []string
 	err := s.try(ctx, "list "+prefix, func(ctx context.Context, w *watchdog) error {
 		for o := range s.core.ListObjectsIter(ctx, s.address.Bucket, minio.ListObjectsOptions{Prefix: top + prefix, Recursive: true}) {
 			if o.Err != nil {
 				return o.Err
 			}
-			key := strings.TrimPrefix(o.Key, top)
-			if objstore.CheckKey(key) != nil {
-				continue // not an object of this package
-			}
-			if err := ctx.Err(); err != nil {
-				return err
-			}
-			w.stop()
-			if fnErr = fn(key); fnErr != nil {
-				return nil
+			if key := strings.TrimPrefix(o.Key, top); objstore.CheckKey(key) == nil { // other objects are not this package's
+				keys = append(keys, key)
 			}
 			w.reset()
 		}
 		return ctx.Err()
 	})
-	return cmp.Or(fnErr, err)
+	if err != nil {
+		return err
+	}
+
+	slices.Sort(keys)
+	for _, key := range keys {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if err := fn(key); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Remove implements objstore.Store.

@@ -141,9 +141,6 @@ func raceCreate(t *testing.T, s objstore.Store) {
 
 func swap(t *testing.T, s objstore.Store) {
 	ctx := t.Context()
-	if _, err := s.CompareAndSwap(ctx, "j/HEAD", "nonsense", []byte("a")); !errors.Is(err, objstore.ErrStale) {
-		t.Errorf("swap a missing object with a tag: %v, want ErrStale", err)
-	}
 	first, err := s.CompareAndSwap(ctx, "j/HEAD", "", []byte("a"))
 	if err != nil {
 		t.Fatal(err)

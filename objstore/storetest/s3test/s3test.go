@@ -32,12 +32,18 @@ type Server struct {
 	Endpoint string // http://127.0.0.1:PORT or https://
 	Bucket   string
 	CA       string // file of its certificate; "" without TLS
-	Dir      string // folder with the buckets
+	Dir      string // folder with the buckets; "" with EndpointEnv
+
+	folder string // begins every prefix, if other tests use the same bucket
 }
+
+// EndpointEnv names the variable with the URL of a running server, which Start then uses for tests without TLS. The server must
+// have the credentials above, and a bucket named "bucket". make infrastructure sets it for MinIO and SeaweedFS.
+const EndpointEnv = "CARILLON_TEST_S3"
 
 // Address returns the address of a prefix in the server's bucket.
 func (s *Server) Address(prefix string) string {
-	return "s3://" + s.Bucket + "/" + prefix + "?endpoint=" + s.Endpoint
+	return "s3://" + s.Bucket + "/" + s.folder + prefix + "?endpoint=" + s.Endpoint
 }
 
 // Objects returns the local folder with the objects under a prefix.
@@ -58,12 +64,18 @@ func (s *Server) Env() []string {
 // Start starts a server that stops when the test ends, and sets Env in the test's process.
 func Start(t testing.TB, secure bool) *Server {
 	t.Helper()
-	program := testtool.Build(t, "github.com/versity/versitygw", "cmd/versitygw")
-	s := &Server{Bucket: "bucket", Dir: t.TempDir()}
-	if err := os.Mkdir(filepath.Join(s.Dir, s.Bucket), 0o755); err != nil {
-		t.Fatal(err)
+	s := &Server{Bucket: "bucket"}
+	if endpoint := os.Getenv(EndpointEnv); endpoint != "" && !secure {
+		s.Endpoint = endpoint
+		s.folder = rand.Text() + "/"
+	} else {
+		s.Dir = t.TempDir()
+		if err := os.Mkdir(filepath.Join(s.Dir, s.Bucket), 0o755); err != nil {
+			t.Fatal(err)
+		}
+		s.run(t, testtool.Build(t, "github.com/versity/versitygw", "cmd/versitygw"), secure)
 	}
-	s.run(t, program, secure)
+
 	for _, kv := range s.Env() {
 		key, value, _ := strings.Cut(kv, "=")
 		t.Setenv(key, value)
