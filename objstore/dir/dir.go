@@ -53,13 +53,14 @@ func Open(path string) (*Store, error) {
 		return nil, fmt.Errorf("open store: %w", err)
 	}
 	s := &Store{root}
-	if err := durable.MkdirAll(s.tmp(), 0o755); err != nil {
+	if err := mkdirAll(s.tmp()); err != nil {
 		return nil, s.explain("open store", err)
 	}
 	return s, s.sweep()
 }
 
 func (s *Store) tmp() string            { return filepath.Join(s.root, ".tmp") }
+func (s *Store) lockFile() string       { return filepath.Join(s.root, ".lock") }
 func (s *Store) path(key string) string { return filepath.Join(s.root, filepath.FromSlash(key)) }
 
 // sweep removes temporary files of killed processes.
@@ -164,7 +165,10 @@ func (s *Store) CompareAndSwap(ctx context.Context, key, old string, value []byt
 	if err := objstore.CheckSwap(ctx, key, value); err != nil {
 		return "", err
 	}
-	lock := flock.New(filepath.Join(s.root, ".lock"))
+	if err := s.createLockFile(ctx); err != nil {
+		return "", s.explain("swap "+key, err)
+	}
+	lock := flock.New(s.lockFile())
 	if _, err := lock.TryLockContext(ctx, lockRetryInterval); err != nil {
 		return "", s.explain("swap "+key+": wait for the lock "+lock.Path(), err)
 	}

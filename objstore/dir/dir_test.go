@@ -33,6 +33,16 @@ func wantClean(t *testing.T, s *Store) {
 	}
 }
 
+func TestAFolderIsNoObject(t *testing.T) {
+	s := openBelow(t, 0o700)
+	if err := objstore.PutOnce(t.Context(), s, "a/b", nil); err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := s.Get(t.Context(), "a", 0, -1); !errors.Is(err, objstore.ErrNotExist) {
+		t.Errorf("%v, want ErrNotExist", err)
+	}
+}
+
 func TestRemoveDeletesEmptyFolders(t *testing.T) {
 	s, err := Open(t.TempDir())
 	if err != nil {

@@ -2,6 +2,7 @@ package dir
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"io"
 	"io/fs"
@@ -14,7 +15,7 @@ import (
 // write creates a file under .tmp, lets fill write it, and syncs it to disk. On an error it
 // removes the file.
 func (s *Store) write(ctx context.Context, fill func(io.Writer) error) (path string, err error) {
-	f, err := os.CreateTemp(s.tmp(), "put-*")
+	f, err := os.OpenFile(filepath.Join(s.tmp(), "put-"+rand.Text()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
 	if err != nil {
 		return "", err
 	}
@@ -28,7 +29,7 @@ func fillAndSync(ctx context.Context, f *os.File, fill func(io.Writer) error) er
 	if err := fill(f); err != nil {
 		return err
 	}
-	if err := f.Chmod(0o644); err != nil {
+	if err := shareWithGroup(f.Name(), 0o060); err != nil {
 		return err
 	}
 	if err := f.Sync(); err != nil {
@@ -46,7 +47,7 @@ func (s *Store) publish(key string, link func(path string) error) error {
 	path := s.path(key)
 	var err error
 	for range maxPublishAttempts {
-		if err = durable.MkdirAll(filepath.Dir(path), 0o755); err == nil {
+		if err = mkdirAll(filepath.Dir(path)); err == nil {
 			err = link(path)
 		}
 		if !errors.Is(err, fs.ErrNotExist) {

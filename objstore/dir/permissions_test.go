@@ -1,0 +1,62 @@
+package dir
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"carillon/objstore"
+	"carillon/objstore/storetest"
+)
+
+// openBelow opens a new store in a folder with the given mode.
+func openBelow(t *testing.T, mode fs.FileMode) *Store {
+	parent := t.TempDir()
+	if err := os.Chmod(parent, mode); err != nil {
+		t.Fatal(err)
+	}
+
+	s, err := Open(filepath.Join(parent, "store"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+func TestGroupFolder(t *testing.T) {
+	storetest.Run(t, func(t *testing.T) objstore.Store { return openBelow(t, fs.ModeSetgid|0o770) })
+}
+
+func TestPermissions(t *testing.T) {
+	for _, tt := range []struct {
+		name                 string
+		umask                int
+		parent, folder, file fs.FileMode
+	}{
+		{name: "a private umask", umask: 0o077, parent: 0o777, folder: 0o700, file: 0o600},
+		{name: "a group's umask", umask: 0o002, parent: 0o755, folder: 0o775, file: 0o664},
+		{name: "a group's folder", umask: 0o077, parent: fs.ModeSetgid | 0o775, folder: 0o770, file: 0o660},
+		{name: "a folder that the group only reads", umask: 0o022, parent: fs.ModeSetgid | 0o755, folder: 0o755, file: 0o644},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			defer syscall.Umask(syscall.Umask(tt.umask))
+
+			s := openBelow(t, tt.parent)
+			if _, err := s.CompareAndSwap(t.Context(), "a/b/HEAD", "", nil); err != nil {
+				t.Fatal(err)
+			}
+
+			for name, want := range map[string]fs.FileMode{".tmp": tt.folder, "a/b": tt.folder, ".lock": tt.file, "a/b/HEAD": tt.file} {
+				info, err := os.Stat(s.path(name))
+				if err != nil {
+					t.Fatal(err)
+				}
+				if got := info.Mode().Perm(); got != want {
+					t.Errorf("%s has the permissions %v, want %v", name, got, want)
+				}
+			}
+		})
+	}
+}
