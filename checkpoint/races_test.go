@@ -123,7 +123,9 @@ func TestHeadIsRemovedDuringACommit(t *testing.T) {
 					t.Error(err)
 				}
 			}}
-			mustSave(t, s, term(1), newCheckpoint(0, 20))
+			if _, err := save(t.Context(), s, term(1), newCheckpoint(0, 20)); err != nil {
+				t.Fatalf("removed before call %d: %v", call, err)
+			}
 			wantLatest(t, store, 20)
 
 			if s.left > 0 {

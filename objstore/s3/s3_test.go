@@ -1,7 +1,9 @@
 package s3
 
 import (
+	"os"
 	"testing"
+	"time"
 
 	"carillon/objstore"
 	"carillon/objstore/storetest"
@@ -26,7 +28,12 @@ func TestS3(t *testing.T) {
 	for name, secure := range map[string]bool{"http": false, "https": true} {
 		t.Run(name, func(t *testing.T) {
 			server := s3test.Start(t, secure)
-			storetest.Run(t, func(t *testing.T) objstore.Store { return open(t, server) })
+			storetest.Run(t, func(t *testing.T) objstore.Store {
+				if os.Getenv(s3test.EndpointEnv) != "" { // MinIO closes the connection of a refused write, under the next request
+					return objstore.Retry(open(t, server), time.Minute)
+				}
+				return open(t, server)
+			})
 		})
 	}
 }

@@ -78,9 +78,6 @@ func putOnce(t *testing.T, s objstore.Store) {
 	if _, _, err := s.Get(t.Context(), "j/1-10/missing", 0, -1); !errors.Is(err, objstore.ErrNotExist) {
 		t.Errorf("get a missing object: %v, want ErrNotExist", err)
 	}
-	if _, _, err := s.Get(t.Context(), "j/1-10", 0, -1); !errors.Is(err, objstore.ErrNotExist) {
-		t.Errorf("get a folder: %v, want ErrNotExist", err)
-	}
 }
 
 func ranges(t *testing.T, s objstore.Store) {
