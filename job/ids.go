@@ -16,7 +16,7 @@ import (
 type ID string
 
 // idPattern restricts ids, which are part of NATS subjects, store keys and paths.
-var idPattern = regexp.MustCompile(`^([a-z0-9][a-z0-9-]{0,62})(?:@([A-Za-z0-9][A-Za-z0-9_-]{0,62}))?$`)
+var idPattern = regexp.MustCompile(`^([a-z0-9][a-z0-9-]{0,62})(?:@([A-Za-z0-9][A-Za-z0-9_.-]{0,62}))?$`)
 
 // Split returns the id's name and its owner, which may be "". Both are "" if the id is not valid.
 func (id ID) Split() (name ID, owner string) {

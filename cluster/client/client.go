@@ -218,7 +218,7 @@ func SenderOf(id *pki.Identity) wire.Sender {
 
 // plainName returns a name that a certificate could have. Different names stay different.
 func plainName(name string) string {
-	if pki.CheckName(name) == nil {
+	if pki.CheckUserName(name) == nil {
 		return name
 	}
 	return fmt.Sprintf("%.50s-%08x", job.IDFor(name), uint32(rng.HashName(name)))

@@ -191,7 +191,8 @@ func (l *Leader) metricsPath(j *ledger.Job) string {
 func (l *Leader) removeOldMetrics() {
 	files, _ := fs.Glob(os.DirFS(l.cfg.OutputDir), "*.*.jsonl") // the pattern is valid
 	for _, name := range files {
-		id, _, _ := strings.Cut(name, ".")
+		stem := strings.TrimSuffix(name, ".jsonl")
+		id := strings.TrimSuffix(stem, filepath.Ext(stem)) // the owner's name may have dots
 		path := filepath.Join(l.cfg.OutputDir, name)
 		if j := l.jobByID(job.ID(id)); l.cfg.Cluster && (j == nil || l.metricsPath(j) != path) {
 			_ = os.Remove(path) // the next job tries again

@@ -80,7 +80,7 @@ func OpenAuthority(dir string) (*Authority, error) {
 // Issue writes the files of one process to dir: CA certificate, own certificate and key.
 // For a coordinator it adds the files of its Issuer.
 func (a *Authority) Issue(n Name, validity time.Duration, dir string) error {
-	if err := CheckName(n.Name); err != nil {
+	if err := n.check(); err != nil {
 		return err
 	}
 	if err := durable.MkdirAll(dir, 0o700); err != nil {

@@ -45,12 +45,31 @@ func (n Name) uri() *url.URL {
 // plainName matches names that can be used in NATS subjects, ids and paths.
 var plainName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_-]{0,62}$`)
 
-// CheckName returns an error if name cannot be the name of a machine or a user.
+// CheckName returns an error if name cannot be the name of a machine.
 func CheckName(name string) error {
 	if !plainName.MatchString(name) {
 		return fmt.Errorf("name %q: expected up to 63 letters, digits, - and _, beginning with a letter or digit", name)
 	}
 	return nil
+}
+
+// userName also allows dots, as in john.doe. Package wire escapes them in subjects.
+var userName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$`)
+
+// CheckUserName returns an error if name cannot be the name of a user.
+func CheckUserName(name string) error {
+	if !userName.MatchString(name) {
+		return fmt.Errorf("name %q: expected up to 63 letters, digits, dots, - and _, beginning with a letter or digit", name)
+	}
+	return nil
+}
+
+// check returns an error if the name is not valid for its role.
+func (n Name) check() error {
+	if slices.Contains(UserRoles, n.Role) {
+		return CheckUserName(n.Name)
+	}
+	return CheckName(n.Name)
 }
 
 // ParseName parses a name such as "node/n1".
@@ -60,7 +79,7 @@ func ParseName(s string) (Name, error) {
 	if !ok || n.Role != Coordinator && n.Role != Node && !slices.Contains(UserRoles, n.Role) {
 		return Name{}, fmt.Errorf("%q: expected coordinator/NAME, node/NAME, user/NAME, server/NAME or admin/NAME", s)
 	}
-	return n, CheckName(name)
+	return n, n.check()
 }
 
 // NameOf returns the name in a certificate's URI.
@@ -73,7 +92,8 @@ func NameOf(cert *x509.Certificate) (Name, error) {
 		}
 		switch r := Role(role); r {
 		case Coordinator, Node, User, Server, Admin, issuer:
-			return Name{r, name}, CheckName(name)
+			n := Name{Role: r, Name: name}
+			return n, n.check()
 		}
 		return Name{}, fmt.Errorf("certificate: unknown role in its URI %s; expected coordinator, node, user, server or admin", u)
 	}

@@ -206,7 +206,7 @@ func TestNamesOfCertificates(t *testing.T) {
 			t.Errorf("%q is accepted as a name", name)
 		}
 	}
-	for _, text := range []string{"n1", "nodes/n1", "issuer/c1", "node/", "node/a/b"} {
+	for _, text := range []string{"n1", "nodes/n1", "issuer/c1", "node/", "node/a/b", "node/a.b", "user/..", "user/a~b"} {
 		if n, err := ParseName(text); err == nil {
 			t.Errorf("%q parses as %v", text, n)
 		}

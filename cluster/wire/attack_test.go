@@ -277,6 +277,34 @@ func TestOneMachineCannotTakeAllConnections(t *testing.T) {
 	}
 }
 
+// A dot in a name does not begin another token of the subject, and similar names stay different.
+func TestUserNameWithADot(t *testing.T) {
+	t.Parallel()
+	a := pkitest.New(t)
+	h := serveTLS(t, a, false)
+	got := make(chan Sender, 100)
+	h.HandleOrder("stop", func(from Sender, _ []byte) error {
+		got <- from
+		return nil
+	})
+
+	names := []string{"john", "john-doe", "john_doe", "john.doe"}
+	for _, name := range names {
+		id := a.Identity(t, "user/"+name)
+		nc, err := rogue(t, id, h.Addr(), "~j")
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		for _, claimed := range names {
+			nc.Publish(orderSubject("stop", "user/"+claimed, claimed), nil)
+		}
+		if from := testtool.Receive(t, got); from.Certificate != id.Name() || from.User != name {
+			t.Fatalf("%s has sent an order as %+v", name, from)
+		}
+	}
+}
+
 // Each attacker sends forged orders, and then one that is allowed. A connection keeps their order, so a forged one would come first.
 func TestNobodyOrdersInAnotherName(t *testing.T) {
 	t.Parallel()

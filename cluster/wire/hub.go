@@ -168,10 +168,11 @@ func (h *Hub) HandleFrom(callers Callers, verb string, fn func(payload []byte) (
 func (h *Hub) HandleOrder(verb string, fn func(from Sender, payload []byte) error) {
 	h.handlers.subscribe(h.nc, orderSubject(verb, "*", "*"), func(m *nats.Msg) {
 		tokens := strings.Split(m.Subject, ".")
-		certificate, err := pki.ParseName(tokens[4])
-		nameErr := pki.CheckName(tokens[5])
+		certificate, err := pki.ParseName(unescapeDots(tokens[4]))
+		user := unescapeDots(tokens[5])
+		nameErr := pki.CheckUserName(user)
 		if err = cmp.Or(err, nameErr); err == nil {
-			err = fn(Sender{certificate, tokens[5]}, m.Data)
+			err = fn(Sender{Certificate: certificate, User: user}, m.Data)
 		}
 		h.auth.respond(m, clientPrefix, wrapReply(nil, err))
 	})

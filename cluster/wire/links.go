@@ -70,7 +70,8 @@ type Links struct {
 // Open starts the node's server, or connects to a coordinator's, and receives messages
 // there.
 func Open(cfg Config) (*Links, error) {
-	if err := errors.Join(checkSubjectToken("job id", string(cfg.Job)), checkSubjectToken("node id", string(cfg.Self))); err != nil {
+	jobToken := escapeDots(string(cfg.Job))
+	if err := errors.Join(checkSubjectToken("job id", jobToken), checkSubjectToken("node id", string(cfg.Self))); err != nil {
 		return nil, err
 	}
 	auth := &authenticator{

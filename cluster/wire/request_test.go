@@ -97,7 +97,7 @@ func TestOpenRefuses(t *testing.T) {
 		{"127.0.0.1", "j", "n", "expected host:port"},
 		{"127.0.0.1:http2", "j", "n", "is not a number"},
 		{taken, "j", "n", "address already in use"},
-		{"127.0.0.1:0", "j.1", "n", `job id "j.1"`},
+		{"127.0.0.1:0", "j*1", "n", `job id "j*1"`},
 		{"127.0.0.1:0", "j", "n 1", `node id "n 1"`},
 		{"127.0.0.1:0", "j", "", `node id ""`},
 	} {

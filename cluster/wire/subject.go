@@ -27,7 +27,7 @@ import (
 const controlPrefix = "carillon.control."
 
 func nodeSubject(j job.ID, n job.NodeID, rest string) string {
-	return "carillon." + string(j) + "." + string(n) + "." + rest
+	return "carillon." + escapeDots(string(j)) + "." + string(n) + "." + rest
 }
 
 func handshakeSubject(j job.ID, n, from job.NodeID) string {
@@ -48,7 +48,13 @@ func renewSubject(machine string) string { return controlPrefix + "renew." + mac
 
 const joinSubject = controlPrefix + "join"
 
-func rosterSubject(j job.ID) string { return controlPrefix + "roster." + string(j) }
+func rosterSubject(j job.ID) string { return controlPrefix + "roster." + escapeDots(string(j)) }
+
+// escapeDots makes one token of a user's name, or of a job id with an owner. Neither can contain a tilde, so different names
+// stay different.
+func escapeDots(name string) string { return strings.ReplaceAll(name, ".", "~") }
+
+func unescapeDots(token string) string { return strings.ReplaceAll(token, "~", ".") }
 
 // checkSubjectToken returns an error if s cannot be one token of a subject.
 func checkSubjectToken(what, s string) error {
@@ -68,7 +74,7 @@ type Sender struct {
 
 // The verb must stay the fourth token: at any other position, relayPermissions would let nodes send orders.
 func orderSubject(verb, certificate, user string) string {
-	return controlPrefix + "order." + verb + "." + certificate + "." + user
+	return controlPrefix + "order." + verb + "." + escapeDots(certificate) + "." + escapeDots(user)
 }
 
 func allowedOrders(client pki.Name) string {
