@@ -112,13 +112,14 @@ func (v *view) rebalance() (Roster, string) {
 	if v.planned || !v.typical.isKnown() {
 		return v.cur, ""
 	}
-	helping, slow := v.splitOffSlow()
+	helping, slow, replacements := v.splitOffSlow()
 	before, after := v.stepTime(v.cur.Members), v.stepTime(v.withLanes(helping))
-	isBetter := before >= smallGain*after || len(slow) > 0
+	afterJoins := v.stepTime(v.withLanes(slices.Concat(helping, replacements)))
+	isBetter := before >= smallGain*after || len(slow) > 0 && afterJoins <= before
 	if before < largeGain*after && (!isBetter || v.cur.Balance.isPaused(v.now)) {
 		return v.cur, ""
 	}
-	why := fmt.Sprintf("lanes follow the measured speed, %.3g s a step for %.3g s", after, before)
+	why := fmt.Sprintf("lanes follow the measured speed, %.3g s a step for %.3g s", min(after, afterJoins), before)
 	if len(slow) > 0 {
 		why += "; too slow to help: " + strings.Join(namesOf(slow), ", ")
 	}
@@ -132,25 +133,26 @@ func (v *view) rebalance() (Roster, string) {
 }
 
 // splitOffSlow divides the living members into those that stay and those that become spares. A member becomes one if it
-// would get no lane, or if it is slow and takes the place of a spare that may be faster.
-func (v *view) splitOffSlow() (helping, slow []Heartbeat) {
-	spares := 0
+// would get no lane, or if it is slow and takes the place of a spare that may be faster. Those spares are the replacements.
+func (v *view) splitOffSlow() (helping, slow, replacements []Heartbeat) {
+	var spares []Heartbeat
 	if len(v.alive) == v.maxMembers() {
-		spares = len(slices.DeleteFunc(v.candidates(), func(b Heartbeat) bool { return v.cur.IsStraggler(b.Name) || !v.fits(b, v.alive) }))
+		spares = slices.DeleteFunc(v.candidates(), func(b Heartbeat) bool { return v.cur.IsStraggler(b.Name) || !v.fits(b, v.alive) })
+		slices.SortFunc(spares, func(a, b Heartbeat) int {
+			return cmp.Compare(a.Pace.relativeTo(v.typical), b.Pace.relativeTo(v.typical))
+		})
 	}
 	for i, m := range v.withLanes(v.alive) {
 		b := v.alive[i]
-		switch mayGo := len(v.alive)-len(slow) > v.minMembers(); {
-		case mayGo && len(m.Lanes) == 0:
+		mayGo := len(v.alive)-len(slow) > v.minMembers()
+		isReplaceable := len(slow) < len(spares) && b.Pace.IsMuchSlowerThan(v.typical)
+		if mayGo && (len(m.Lanes) == 0 || isReplaceable) {
 			slow = append(slow, b)
-		case mayGo && spares > 0 && b.Pace.IsMuchSlowerThan(v.typical):
-			slow = append(slow, b)
-			spares--
-		default:
+		} else {
 			helping = append(helping, b)
 		}
 	}
-	return helping, slow
+	return helping, slow, spares[:min(len(slow), len(spares))]
 }
 
 // helps reports whether a node may join the living members, as far as its speed goes.

@@ -54,6 +54,39 @@ func TestOnlyWhatBothMeasuresShowCounts(t *testing.T) {
 	}
 }
 
+func TestNoMemberLeavesForALongerStep(t *testing.T) {
+	for _, tt := range []struct {
+		name    string
+		seconds []float64 // for a lane on the members n1 and n2, and on a spare
+		leaves  bool
+	}{
+		{name: "it helps a little", seconds: []float64{1, 1.85}},
+		{name: "it does not help", seconds: []float64{1, 2.1}, leaves: true},
+		{name: "the spare is faster", seconds: []float64{1, 1.85, 1}, leaves: true},
+		{name: "the spare is slower", seconds: []float64{1, 1.6, 3}},
+	} {
+		var heartbeats []Heartbeat
+		for i, seconds := range tt.seconds {
+			b := heartbeat(fmt.Sprint("n", i+1), 1, 5)
+			b.Pace = Pace{Lane: seconds, Token: seconds}
+			heartbeats = append(heartbeats, b)
+		}
+
+		p := policy()
+		p.Lanes = 2
+		p.MinNodes = 1
+		p.MaxNodes = 2
+		cur := rosterOf(1, 0, "n1", "n2")
+		for i := range cur.Members {
+			cur.Members[i].Lanes = []int{i}
+		}
+
+		if next, why := newView(start, cur, heartbeats, p).rebalance(); next.IsStraggler("n2") != tt.leaves {
+			t.Errorf("%s: the members are %s (%s)", tt.name, names(next), why)
+		}
+	}
+}
+
 // A third of 256 nodes does not reach the rest. The roster must fit into a message of 2 MiB with room to spare.
 func TestFailuresOfASplitNetworkAreShort(t *testing.T) {
 	var all, back Failures
