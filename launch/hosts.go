@@ -33,7 +33,10 @@ type Hosts struct {
 // ErrNoStore is in the chain of the error if Hosts has no store.
 var ErrNoStore = errors.New("store is missing: s3://BUCKET/PREFIX, or a folder that all machines see")
 
-func (Hosts) store(_ context.Context, spec job.Spec) (string, error) {
+func (h Hosts) store(_ context.Context, spec job.Spec) (string, error) {
+	if spec.Store == "" && h.File == "" && ssh.InAllocation() { // Slurm's machines share the current directory
+		spec.Store = "carillon-store"
+	}
 	if spec.Store == "" {
 		return "", job.BadInput(ErrNoStore)
 	}
@@ -106,19 +109,19 @@ func (h Hosts) config(ctx context.Context, t *training) (cfg ssh.Config, err err
 		LogDir: t.run.Path(run.LogDir), Note: t.env.Note,
 		AllowPrograms: t.spec.RunsPrograms(), // the user's own, on the user's machines
 	}
-	if cfg.Hosts, cfg.Runner, err = h.machines(); err != nil {
+	if cfg.Hosts, cfg.Runner, err = h.machines(ctx); err != nil {
 		return cfg, err
 	}
 	return cfg, os.MkdirAll(cfg.LogDir, 0o755)
 }
 
 // machines returns the hosts, and what starts commands on them.
-func (h Hosts) machines() ([]ssh.Host, ssh.Runner, error) {
+func (h Hosts) machines(ctx context.Context) ([]ssh.Host, ssh.Runner, error) {
 	if h.File != "" {
 		hosts, err := ssh.ReadHosts(h.File)
 		return hosts, ssh.SSH{Program: orCommand(h.SSH, "ssh")}, err
 	}
-	hosts, err := ssh.SlurmHosts()
+	hosts, err := ssh.SlurmHosts(ctx)
 	return hosts, ssh.Srun{Program: orCommand(h.Srun, "srun")}, err
 }
 

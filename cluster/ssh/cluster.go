@@ -1,7 +1,6 @@
 package ssh
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -38,11 +37,12 @@ type Config struct {
 // Cluster is a running cluster.
 type Cluster struct {
 	cfg          Config
-	localDir     string   // on this machine: the certificate authority
-	remoteDir    string   // on each host
+	localDir     string   // on this machine: the certificates and the token
+	remoteDir    string   // on each host, in its $TMPDIR
 	programs     []string // the path on each host
 	coordinators []Host
 	processes    []*subprocess.Process
+	hostOf       map[*subprocess.Process]int
 }
 
 const (
@@ -59,11 +59,11 @@ func Start(ctx context.Context, cfg Config) (*Cluster, error) {
 			return nil, err
 		}
 	}
-	c := &Cluster{cfg: cfg, coordinators: cfg.Hosts[:1]}
+	c := &Cluster{cfg: cfg, coordinators: cfg.Hosts[:1], hostOf: map[*subprocess.Process]int{}}
 	if len(cfg.Hosts) >= 3 {
 		c.coordinators = cfg.Hosts[:3]
 	}
-	c.remoteDir = fmt.Sprintf("/tmp/carillon-%s-%d", cfg.Job, time.Now().UnixNano())
+	c.remoteDir = fmt.Sprintf("carillon-%s-%d", cfg.Job, time.Now().UnixNano())
 	err := c.makeCertificates()
 	if err == nil {
 		err = c.install(ctx)
@@ -103,6 +103,9 @@ func (c *Cluster) makeCertificates() (err error) {
 	if err != nil {
 		return err
 	}
+	if err := os.RemoveAll(c.path("ca")); err != nil { // nothing more is signed
+		return err
+	}
 	return durable.WriteFile(c.path("token"), []byte(token), 0o600)
 }
 
@@ -129,7 +132,7 @@ func (c *Cluster) Coordinators() string { return strings.Join(c.addresses(), ","
 // Identity returns the user's certificate and key.
 func (c *Cluster) Identity() (*pki.Identity, error) { return pki.Load(pki.FilesIn(c.path("user"))) }
 
-// install copies the program and the secrets to all hosts, in parallel.
+// install copies the program to all hosts, in parallel.
 func (c *Cluster) install(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, installTimeout, fmt.Errorf("not reached within %v", installTimeout))
 	defer cancel()
@@ -141,53 +144,25 @@ func (c *Cluster) install(ctx context.Context) error {
 	errs := make([]error, len(c.cfg.Hosts))
 	var all sync.WaitGroup
 	for i, h := range c.cfg.Hosts {
-		all.Go(func() {
-			if c.programs[i], errs[i] = c.cfg.installProgram(ctx, h, programs); errs[i] == nil {
-				errs[i] = c.copyFiles(ctx, i, h)
-			}
-		})
+		all.Go(func() { c.programs[i], errs[i] = c.cfg.installProgram(ctx, h, programs) })
 	}
 	all.Wait()
 	return errors.Join(errs...)
 }
-
-// copyFiles copies a host's secrets to files that only the user can read.
-func (c *Cluster) copyFiles(ctx context.Context, i int, h Host) error {
-	files := map[string]string{"token": c.path("token")}
-	if i < len(c.coordinators) {
-		for _, name := range []string{pki.CAFile, pki.CertFile, pki.KeyFile, pki.IssuerFile, pki.IssuerKeyFile, pki.TokenKeyFile} {
-			files["tls/"+name] = c.path(coordinatorName(i), name)
-		}
-	}
-	if _, err := runScript(ctx, c.cfg.Runner, h, fmt.Sprintf("umask 077; mkdir -p %s/tls", c.hostDir(i)), nil); err != nil {
-		return err
-	}
-	for name, path := range files {
-		text, err := os.ReadFile(path)
-		if err != nil {
-			return err
-		}
-		script := fmt.Sprintf("umask 077; cat > %s/%s", c.hostDir(i), name)
-		if _, err := runScript(ctx, c.cfg.Runner, h, script, bytes.NewReader(text)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// hostDir returns the remote directory of host i. It has a number because several hosts may be
-// one machine.
-func (c *Cluster) hostDir(i int) string { return fmt.Sprintf("%s/%d", c.remoteDir, i+1) }
 
 // startAll starts the coordinators, then the nodes.
 func (c *Cluster) startAll() error {
 	for i, h := range c.coordinators {
 		args := []string{
 			"coordinator", "--name", coordinatorName(i), "--advertise", h.Addr(), "--listen", c.listen(h, 0), "--join", c.Coordinators(),
-			"--dir", c.hostDir(i) + "/coordinator", "--store", c.cfg.Store, "--tls", c.hostDir(i) + "/tls", "--until-stdin-ends",
+			"--dir", ownDir, "--store", c.cfg.Store, "--tls", ownDir + "/secrets", "--until-stdin-ends",
 			"--dedicated",
 		}
-		if err := c.start(i, coordinatorName(i), args); err != nil {
+		var secrets []string
+		for _, file := range []string{pki.CAFile, pki.CertFile, pki.KeyFile, pki.IssuerFile, pki.IssuerKeyFile, pki.TokenKeyFile} {
+			secrets = append(secrets, c.path(coordinatorName(i), file))
+		}
+		if err := c.start(i, coordinatorName(i), args, secrets...); err != nil {
 			return err
 		}
 	}
@@ -198,13 +173,13 @@ func (c *Cluster) startAll() error {
 		}
 		name := fmt.Sprintf("n%d", i+1)
 		args := []string{
-			"node", "--name", name, "--advertise", h.Addr(), "--listen", c.listen(h, 2), "--token-file", c.hostDir(i) + "/token",
-			"--dir", c.hostDir(i) + "/node", "--devices", devices, "--until-stdin-ends",
+			"node", "--name", name, "--advertise", h.Addr(), "--listen", c.listen(h, 2), "--token-file", ownDir + "/secrets/token",
+			"--dir", ownDir, "--devices", devices, "--until-stdin-ends",
 		}
 		if c.cfg.AllowPrograms {
 			args = append(args, "--allow-grader-programs")
 		}
-		if err := c.start(i, name, args); err != nil {
+		if err := c.start(i, name, args, c.path("token")); err != nil {
 			return err
 		}
 	}
@@ -248,29 +223,6 @@ func (c *Cluster) listen(h Host, portOffset int) string {
 	return net.JoinHostPort(host, strconv.Itoa(c.cfg.Port+portOffset))
 }
 
-// start starts the program on host i. The environment variables are the first lines of its
-// standard input, so that no credential is on a command line.
-func (c *Cluster) start(i int, name string, args []string) error {
-	var quoted []string
-	for _, a := range args {
-		quoted = append(quoted, shellQuote(a))
-	}
-	script := fmt.Sprintf(`while IFS= read -r v && [ -n "$v" ]; do export "$v"; done; exec "%s" %s`,
-		c.programs[i], strings.Join(quoted, " "))
-	p, err := startScript(c.cfg.Runner, c.cfg.Hosts[i], name, script, filepath.Join(c.cfg.LogDir, name+".log"))
-	if err != nil {
-		return err
-	}
-	c.processes = append(c.processes, p)
-	var env strings.Builder
-	for _, key := range c.cfg.Env {
-		if v, ok := os.LookupEnv(key); ok && !strings.Contains(v, "\n") {
-			fmt.Fprintf(&env, "%s=%s\n", key, v)
-		}
-	}
-	return p.WriteStdin(env.String() + "\n")
-}
-
 // Watch reports processes that end, until ctx ends. It returns an error if no majority of the
 // coordinators is left.
 func (c *Cluster) Watch(ctx context.Context) error {
@@ -306,18 +258,11 @@ func (c *Cluster) Watch(ctx context.Context) error {
 
 // Stop ends all processes and removes the cluster's files from the hosts.
 func (c *Cluster) Stop() {
-	c.stop(func(p *subprocess.Process) bool { return !isCoordinator(p) }) // first: coordinators release them
+	os.RemoveAll(c.localDir) // first, because Slurm may kill this process while it waits
+
+	c.stop(func(p *subprocess.Process) bool { return !isCoordinator(p) }) // before the coordinators, which release them
 	c.stop(isCoordinator)
-	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
-	defer cancel()
-	var all sync.WaitGroup
-	for i, h := range c.cfg.Hosts {
-		all.Go(func() {
-			_, _ = runScript(ctx, c.cfg.Runner, h, fmt.Sprintf("rm -rf %s; rmdir %s 2>/dev/null; true", c.hostDir(i), c.remoteDir), nil)
-		})
-	}
-	all.Wait()
-	os.RemoveAll(c.localDir)
+	c.removeLeftovers()
 }
 
 // isCoordinator reports whether a process is a coordinator.

@@ -6,7 +6,8 @@
 // The program copies itself to each machine (once for each version), creates a certificate
 // authority for this cluster, and starts a node on each machine and coordinators on the
 // first three (on the first, if there are fewer than three). The caller then submits the job.
-// Each remote process ends when its ssh or srun connection does.
+// Each remote process ends when its ssh or srun connection does, and its shell then removes
+// its keys and data from $TMPDIR.
 //
 // # Failure
 //

@@ -2,6 +2,7 @@ package ssh
 
 import (
 	"bufio"
+	"cmp"
 	"fmt"
 	"io"
 	"net"
@@ -12,12 +13,13 @@ import (
 
 // Host is one line of a host file.
 type Host struct {
-	Name  string // as for ssh: host, user@host, or an alias from ssh's configuration
-	Slots int    // number of GPUs, or of node processes on the CPU; 0: as --devices says
+	Name    string // as for ssh: host, user@host, or an alias from ssh's configuration
+	Slots   int    // number of GPUs, or of node processes on the CPU; 0: as --devices says
+	Address string // at which the other hosts reach it; "": its name
 }
 
-// Addr is the host's name without a user.
-func (h Host) Addr() string { return h.Name[strings.LastIndexByte(h.Name, '@')+1:] }
+// Addr returns the host's Address, or else its name without a user.
+func (h Host) Addr() string { return cmp.Or(h.Address, h.Name[strings.LastIndexByte(h.Name, '@')+1:]) }
 
 // ReadHosts reads a host file in the form of DeepSpeed and MPI: one host per line, with an
 // optional slots=N or :N after it. # starts a comment.

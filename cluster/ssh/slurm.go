@@ -1,9 +1,11 @@
 package ssh
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"strconv"
 	"strings"
 )
@@ -11,8 +13,11 @@ import (
 // ErrNoSlurm is SlurmHosts' error outside an allocation.
 var ErrNoSlurm = errors.New("there is no host file, and this is not a Slurm allocation (SLURM_JOB_NODELIST is not set)")
 
+// InAllocation reports whether this process runs in a Slurm allocation.
+func InAllocation() bool { return os.Getenv("SLURM_JOB_NODELIST") != "" }
+
 // SlurmHosts returns the hosts of the Slurm allocation that this process runs in.
-func SlurmHosts() ([]Host, error) {
+func SlurmHosts(ctx context.Context) ([]Host, error) {
 	list := os.Getenv("SLURM_JOB_NODELIST")
 	if list == "" {
 		return nil, ErrNoSlurm
@@ -21,11 +26,30 @@ func SlurmHosts() ([]Host, error) {
 	if err != nil {
 		return nil, fmt.Errorf("SLURM_JOB_NODELIST=%s: %w", list, err)
 	}
+
+	addresses := nodeAddresses(ctx, list)
 	var hosts []Host
 	for _, n := range names {
-		hosts = append(hosts, Host{Name: n})
+		hosts = append(hosts, Host{Name: n, Address: addresses[n]})
 	}
 	return hosts, nil
+}
+
+// nodeAddresses returns the NodeAddr of each NodeName in a list, because a NodeName need not be a host name. A site may hide its
+// nodes from users. The result is then empty, and the names are used.
+func nodeAddresses(ctx context.Context, list string) map[string]string {
+	out, err := exec.CommandContext(ctx, "sinfo", "--all", "--noheader", "--Node", "--nodes="+list, "--format=%N %o").Output()
+	if err != nil {
+		return nil
+	}
+
+	addresses := map[string]string{}
+	for line := range strings.Lines(string(out)) {
+		if fields := strings.Fields(line); len(fields) == 2 {
+			addresses[fields[0]] = fields[1]
+		}
+	}
+	return addresses
 }
 
 // Requeued reports whether Slurm has started this job before.

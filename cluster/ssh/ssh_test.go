@@ -13,9 +13,12 @@ func TestHostFiles(t *testing.T) {
 		text, want string
 		hosts      []Host
 	}{
-		{"a\nb slots=4\n", "", []Host{{"a", 0}, {"b", 4}}},
-		{"# all\n\nalice@a.example slots=2 max_slots=2 # DeepSpeed, Open MPI\nb:3\n", "", []Host{{"alice@a.example", 2}, {"b", 3}}},
-		{"10.0.0.1\n::1\n", "", []Host{{"10.0.0.1", 0}, {"::1", 0}}},
+		{"a\nb slots=4\n", "", []Host{{Name: "a"}, {Name: "b", Slots: 4}}},
+		{
+			"# all\n\nalice@a.example slots=2 max_slots=2 # DeepSpeed, Open MPI\nb:3\n", "",
+			[]Host{{Name: "alice@a.example", Slots: 2}, {Name: "b", Slots: 3}},
+		},
+		{"10.0.0.1\n::1\n", "", []Host{{Name: "10.0.0.1"}, {Name: "::1"}}},
 		{"", "1: no hosts", nil},
 		{"# nothing\n", "no hosts", nil},
 		{"a\na slots=2\n", "2: host a is already on line 1", nil},
@@ -56,7 +59,7 @@ func TestAllocations(t *testing.T) {
 		"x[0-9999][0-9999]":    "",
 	} {
 		t.Setenv("SLURM_JOB_NODELIST", list)
-		hosts, err := SlurmHosts()
+		hosts, err := SlurmHosts(t.Context())
 		var names []string
 		for _, h := range hosts {
 			names = append(names, h.Name)
@@ -66,12 +69,26 @@ func TestAllocations(t *testing.T) {
 		}
 	}
 	t.Setenv("SLURM_JOB_NODELIST", "")
-	if _, err := SlurmHosts(); err == nil || !strings.Contains(err.Error(), "no host file") {
+	if _, err := SlurmHosts(t.Context()); err == nil || !strings.Contains(err.Error(), "no host file") {
 		t.Errorf("outside an allocation: %v", err)
 	}
 	t.Setenv("SLURM_RESTART_COUNT", "2")
 	if !Requeued() {
 		t.Error("Requeued is false on the third start")
+	}
+}
+
+func TestSlurmHostsHaveTheirNodeAddr(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "sinfo"), []byte("#!/bin/sh\necho g1 10.0.0.1\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir)
+	t.Setenv("SLURM_JOB_NODELIST", "g[1-2]")
+
+	hosts, err := SlurmHosts(t.Context())
+	if err != nil || hosts[0].Name != "g1" || hosts[0].Addr() != "10.0.0.1" || hosts[1].Addr() != "g2" {
+		t.Errorf("%v, %v; want g1 at 10.0.0.1, and g2 at its name", hosts, err)
 	}
 }
 

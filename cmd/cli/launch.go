@@ -52,7 +52,7 @@ it has lanes, by default 4 or 8: raise lanes to use more.`,
 	f.add(cmd, true)
 	flags := cmd.Flags()
 	flags.StringVar(&f.hosts.File, "hosts", "", "the host `file` (default: the hosts of the Slurm allocation)")
-	flags.StringVar(&f.store, "store", "", "`address` of the object store (default: the recipe's store)")
+	flags.StringVar(&f.store, "store", "", "`address` of the object store (default: the recipe's store, or on Slurm ./carillon-store)")
 	flags.StringVar(&f.hosts.Devices, "devices", "all", "devices to train on, on each machine, as for carillon node")
 	flags.IntVar(&f.hosts.Port, "port", wire.HubPort,
 		"first `port` to use; coordinators take it and the next one, and each device one more")

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Trains a recipe on the machines of an allocation:
 #   sbatch --nodes=8 --gpus-per-node=4 deploy/slurm/carillon.sbatch recipe.yaml [flags of carillon launch]
-# All machines must see the store. Without --store it is the folder carillon-store in the current directory.
+# All machines must see the store. Unless the recipe or --store names one, it is the folder carillon-store in the current directory.
 # Each machine gets the cores and the memory below. A dry run of the recipe prints what it needs; pass --cpus-per-task and --mem to sbatch.
 #SBATCH --job-name=carillon
 #SBATCH --nodes=4
@@ -11,6 +11,7 @@
 #SBATCH --time=04:00:00
 #SBATCH --signal=B:TERM@120
 #SBATCH --requeue
+#SBATCH --no-kill
 #SBATCH --open-mode=append
 
 set -u
@@ -18,7 +19,6 @@ recipe=${1:?usage: sbatch carillon.sbatch RECIPE [flags]}
 shift
 export SRUN_CPUS_PER_TASK=${SLURM_CPUS_PER_TASK:-1} # since Slurm 22.05, srun may not inherit it
 set -- --port $((20000 + ${SLURM_JOB_ID:-0} % 600 * 20)) "$@" # other jobs may share the machines
-case " $* " in *" --store"*) ;; *) set -- --store "$PWD/carillon-store" "$@" ;; esac
 
 # Slurm sends SIGTERM two minutes before the time limit. The job is then saved, and continues when Slurm runs this script again.
 carillon launch "$recipe" --json "$@" &

@@ -1,0 +1,111 @@
+package ssh
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+)
+
+// ownDir begins an argument that is a path in the process's own directory. Only the host knows where that is.
+const ownDir = "$dir"
+
+// processScript runs the command in "$@", and removes its directory afterwards. Nothing else can remove it reliably: Slurm starts
+// no new step in a job that is ending, and a broken ssh connection may not come back.
+//
+// The shell outlives signals, which the program receives too. It reads the secrets and the environment from its standard input,
+// so that they are on no command line; read and printf are built into it.
+const processScript = `trap : HUP INT TERM PIPE
+umask=$(umask)
+umask 077
+fail() { echo "carillon: cannot write to $dir; set TMPDIR to another directory" >&2; exit 1; }
+mkdir -p "$top" && [ -O "$top" ] || fail
+[ -h "$top" ] && fail
+trap 'trap "" HUP INT TERM; rm -rf "$dir"; rmdir "$host" "$top" 2>/dev/null' EXIT
+mkdir -p "$dir/secrets" || fail
+while read -r name bytes && [ -n "$name" ]; do printf "$bytes" >"$dir/secrets/$name" || fail; done
+while IFS= read -r v && [ -n "$v" ]; do export "$v"; done
+umask "$umask"
+"$@"`
+
+// directories returns a script that sets $top to the cluster's directory, and $host to that of host i. Several hosts may be one
+// machine.
+func (c *Cluster) directories(i int) string {
+	return fmt.Sprintf(`top="${TMPDIR:-/tmp}"/%s; host="$top/%d"`, shellQuote(c.remoteDir), i+1)
+}
+
+// start starts the program on host i. It copies the files in secrets to the folder "secrets" in ownDir.
+func (c *Cluster) start(i int, name string, args []string, secrets ...string) error {
+	input, err := c.scriptInput(secrets)
+	if err != nil {
+		return err
+	}
+
+	words := []string{`"` + c.programs[i] + `"`}
+	for _, arg := range args {
+		if strings.HasPrefix(arg, ownDir) {
+			words = append(words, `"`+arg+`"`)
+		} else {
+			words = append(words, shellQuote(arg))
+		}
+	}
+	script := fmt.Sprintf(`%s; dir="$host/%s"; set -- %s; %s`, c.directories(i), args[0], strings.Join(words, " "), processScript)
+	script = strings.ReplaceAll(script, "\n", "; ") // a login shell such as csh refuses a quoted newline
+
+	p, err := startScript(c.cfg.Runner, c.cfg.Hosts[i], name, script, filepath.Join(c.cfg.LogDir, name+".log"))
+	if err != nil {
+		return err
+	}
+	c.processes = append(c.processes, p)
+	c.hostOf[p] = i
+
+	return p.WriteStdin(input)
+}
+
+// scriptInput returns what processScript reads: a line for each file with its bytes in octal, and a line for each environment
+// variable. An empty line ends each list.
+func (c *Cluster) scriptInput(secrets []string) (string, error) {
+	var input strings.Builder
+	for _, path := range secrets {
+		content, err := os.ReadFile(path)
+		if err != nil {
+			return "", err
+		}
+
+		input.WriteString(filepath.Base(path) + " ")
+		for _, b := range content {
+			fmt.Fprintf(&input, `\%03o`, b)
+		}
+		input.WriteString("\n")
+	}
+	input.WriteString("\n")
+
+	for _, key := range c.cfg.Env {
+		if v, ok := os.LookupEnv(key); ok && !strings.Contains(v, "\n") {
+			fmt.Fprintf(&input, "%s=%s\n", key, v)
+		}
+	}
+	return input.String() + "\n", nil
+}
+
+// removeLeftovers tries to clean the hosts on which a process has failed, because its shell may have been killed with it.
+func (c *Cluster) removeLeftovers() {
+	failed := map[int]bool{}
+	for p, i := range c.hostOf {
+		if p.Err() != nil {
+			failed[i] = true
+		}
+	}
+
+	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
+	defer cancel()
+
+	var all sync.WaitGroup
+	for i := range failed {
+		script := c.directories(i) + `; [ -h "$top" ] || { [ -O "$top" ] && rm -rf "$host" && rmdir "$top"; }`
+		all.Go(func() { _, _ = runScript(ctx, c.cfg.Runner, c.cfg.Hosts[i], script, nil) }) // the host may be gone
+	}
+	all.Wait()
+}
