@@ -95,9 +95,14 @@ spec:
             - {name: raft, containerPort: 7401}
             - {name: metrics, containerPort: 9464}
           livenessProbe:
-            tcpSocket: {port: hub}
+            httpGet: {path: /healthz, port: metrics}
             periodSeconds: 10
+            timeoutSeconds: 5
             failureThreshold: 6
+          readinessProbe: # a rollout and the disruption budget count a pod only if it votes and knows a leader
+            httpGet: {path: /readyz, port: metrics}
+            periodSeconds: 5
+            timeoutSeconds: 3
           resources:
             requests: {cpu: 250m, memory: 256Mi}
             limits: {memory: 1Gi}
