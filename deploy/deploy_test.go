@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -54,28 +53,6 @@ func TestKubernetesManifests(t *testing.T) {
 	}
 	if out, err := run(wrong); err == nil || !strings.Contains(out, "preStopp") {
 		t.Errorf("an unknown key is accepted: %v\n%s", err, out)
-	}
-}
-
-func TestSystemdUnits(t *testing.T) {
-	program, err := exec.LookPath("systemd-analyze")
-	if err != nil {
-		t.Skip("systemd-analyze is not installed")
-	}
-	for _, name := range []string{"carillon-coordinator.service", "carillon-node.service"} {
-		text, err := os.ReadFile(filepath.Join("systemd", name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		path := filepath.Join(t.TempDir(), name)
-		installed := strings.ReplaceAll(string(text), "/usr/local/bin/carillon", "/bin/echo") // verify wants the program to exist
-		if err := os.WriteFile(path, []byte(installed), 0o644); err != nil {
-			t.Fatal(err)
-		}
-		if out, err := testtool.Command(t, program, "verify", "--man=no", path).CombinedOutput(); err != nil ||
-			strings.Contains(string(out), path) {
-			t.Errorf("%s: %v\n%s", name, err, out)
-		}
 	}
 }
 

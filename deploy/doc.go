@@ -1,3 +1,3 @@
-// Package deploy holds files that start Carillon on other machines: systemd units, an
+// Package deploy holds files that start Carillon on other machines: a Slurm script, an
 // image, Kubernetes manifests and Terraform modules. Its tests check them without a cloud.
 package deploy

@@ -237,6 +237,9 @@ For a cluster's job, the coordinators first check that you may change it, and re
 
 // announceRestore asks the cluster, if the job may be one of its jobs.
 func (f *storeFlags) announceRestore(cmd *cobra.Command, m checkpoint.Manifest) error {
+	if err := f.cluster.readBundle(); err != nil {
+		return err
+	}
 	if _, owner := m.Job.Split(); owner == "" && (f.store == "" || f.cluster.coordinators == "") {
 		return nil
 	}

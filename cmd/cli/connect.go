@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon"
+	"carillon/cluster/bundle"
 	"carillon/cluster/client"
 	"carillon/cluster/pki"
 	"carillon/job"
@@ -80,14 +81,25 @@ type clusterFlags struct {
 
 func (f *clusterFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.coordinators, "coordinators", os.Getenv("CARILLON_COORDINATORS"),
-		"the coordinators: `host` or host:port, separated by commas ($CARILLON_COORDINATORS)")
+		"the coordinators: `host` or host:port, separated by commas ($CARILLON_COORDINATORS, or those in the bundle of --tls)")
 	f.cert.add(cmd)
+}
+
+// readBundle takes the coordinators from the user's bundle, unless they are given.
+func (f *clusterFlags) readBundle() (err error) {
+	if f.coordinators == "" && f.cert.dir != "" {
+		f.coordinators, err = bundle.Coordinators(f.cert.dir)
+	}
+	return err
 }
 
 // dial starts connecting to the coordinators.
 func (f *clusterFlags) dial(cmd *cobra.Command) (*client.Client, error) {
-	if err := required(cmd, "coordinators"); err != nil {
+	if err := f.readBundle(); err != nil {
 		return nil, err
+	}
+	if f.coordinators == "" {
+		return nil, required(cmd, "coordinators")
 	}
 	id, err := f.cert.identity(cmd, pki.UserRoles...)
 	if err != nil {

@@ -79,7 +79,8 @@ func Carillon() *cobra.Command {
 	add("Share a model:", pushCommand(), pullCommand(), mergeCommand(), exportCommand(), inspectCommand())
 	add("Check a result:", auditCommand(), verifyCommand(), reproduceCommand())
 	add("Train on several machines:", launchCommand(), submitCommand(), statusCommand(), jobsCommand(), logsCommand(), cancelCommand())
-	add("Run a cluster:", Coordinator(), Node(), nodesCommand(), drainCommand(), coordinatorsCommand(), caCommand(), revokeCommand())
+	add("Run a cluster:",
+		clusterCommand(), Coordinator(), Node(), nodesCommand(), drainCommand(), coordinatorsCommand(), caCommand(), revokeCommand())
 	add("Manage checkpoints:", checkpointsCommand(), storeCommand())
 	cmd.AddCommand(backendCommand(), doctorCommand(), versionCommand())
 	return cmd

@@ -22,6 +22,7 @@ var fileRules = []struct {
 			"internal/durable/":      "it is the rule",
 			"objstore/dir/":          "syncs the file before, and the folder after",
 			"model/export/":          "syncs all files of an export before it gets its name",
+			"cluster/bundle/host.go": "syncs all files of a bundle before it gets its name",
 			"objectives/grader/":     "a temporary file that ends with the process",
 			"model/shared.go":        "checks a hash whenever it opens the file, and writes it again if that is wrong",
 			"model/feature/cache.go": "checks a hash whenever it opens the file, and computes again what is wrong",

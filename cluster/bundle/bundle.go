@@ -1,0 +1,145 @@
+// Package bundle writes what the hosts and the users of a permanent cluster need, in one directory for each.
+//
+// # How
+//
+// Init creates this directory on the operator's machine, and Add extends it:
+//
+//	ca/           the certificate authority, and the cluster's settings; it is never copied
+//	hosts/HOST/   the program, systemd units, secrets, and the script that installs them
+//	users/NAME/   a certificate, and the coordinators' addresses
+//	admins/NAME/  the same for an administrator
+//
+// # Failure
+//
+// Names and addresses are checked before anything is written. A bundle is replaced atomically, and Add can write any bundle again.
+package bundle
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"carillon/cluster/pki"
+	"carillon/internal/durable"
+)
+
+// Members names the hosts and the people that get a bundle. A host is a name or an IP address, and may have both roles.
+type Members struct {
+	Coordinators []string
+	Nodes        []string
+	Users        []string
+	Admins       []string
+}
+
+// Settings are the same for all hosts of a cluster.
+type Settings struct {
+	Store          string `json:"store"`           // a bucket's address, or the absolute path of a group's folder
+	CoordinatorEnv string `json:"coordinator_env"` // lines of NAME=VALUE, as in systemd's EnvironmentFile
+	NodeEnv        string `json:"node_env"`
+}
+
+// cluster is what Add must know of the earlier calls. It is stored in clusterFile.
+type cluster struct {
+	Settings
+	Coordinators []string `json:"coordinators"`
+	Nodes        []string `json:"nodes"`
+}
+
+// The paths in the operator's directory.
+const (
+	CADir       = "ca" // the certificate authority
+	clusterFile = CADir + "/cluster.json"
+)
+
+// Init creates a cluster's certificate authority in dir, and the bundles of its members. program is the executable that the hosts
+// get. It returns the bundles' directories.
+func Init(dir string, settings Settings, members Members, program string) ([]string, error) {
+	c := cluster{Settings: settings, Coordinators: members.Coordinators, Nodes: members.Nodes}
+	if err := c.check(members, program); err != nil {
+		return nil, err
+	}
+
+	if err := pki.Init(filepath.Join(dir, CADir)); err != nil {
+		return nil, err
+	}
+	return c.write(dir, members, program)
+}
+
+// Add is Init for further members of the cluster in dir. A member that has a bundle gets a new one, with new secrets. The set of
+// coordinators cannot change, because every bundle has their addresses.
+func Add(dir string, members Members, program string) ([]string, error) {
+	path := filepath.Join(dir, clusterFile)
+	text, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%s holds no cluster; create one with carillon cluster init: %w", dir, err)
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	var c cluster
+	if err := json.Unmarshal(text, &c); err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+
+	c.Nodes = union(c.Nodes, members.Nodes)
+	if err := c.check(members, program); err != nil {
+		return nil, err
+	}
+	return c.write(dir, members, program)
+}
+
+// write stores the cluster, and writes the bundles of some members.
+func (c cluster) write(dir string, members Members, program string) (bundles []string, err error) {
+	authority, err := pki.OpenAuthority(filepath.Join(dir, CADir))
+	if err != nil {
+		return nil, err
+	}
+	if err := durable.WriteJSON(filepath.Join(dir, clusterFile), c, 0o600); err != nil {
+		return nil, err
+	}
+
+	for _, host := range union(members.Coordinators, members.Nodes) {
+		bundle := filepath.Join(dir, "hosts", host)
+		err := replacePrivateDir(bundle, func(tmp string) error {
+			if err := addProgram(tmp, program, bundles); err != nil {
+				return err
+			}
+			return c.writeHost(tmp, authority, host)
+		})
+		if err != nil {
+			return nil, fmt.Errorf("write %s: %w", bundle, err)
+		}
+		bundles = append(bundles, bundle)
+	}
+
+	for _, person := range members.people() {
+		bundle := filepath.Join(dir, string(person.Role)+"s", person.Name)
+		if err := replacePrivateDir(bundle, func(tmp string) error { return c.writeUser(tmp, authority, person) }); err != nil {
+			return nil, fmt.Errorf("write %s: %w", bundle, err)
+		}
+		bundles = append(bundles, bundle)
+	}
+	return bundles, nil
+}
+
+// replacePrivateDir is durable.ReplaceDir for a directory that only its owner can read.
+func replacePrivateDir(path string, fill func(tmp string) error) error {
+	return durable.ReplaceDir(path, func(tmp string) error {
+		if err := os.Chmod(tmp, 0o700); err != nil {
+			return err
+		}
+		return fill(tmp)
+	})
+}
+
+// union returns the hosts of some lists, sorted, and each once.
+func union(lists ...[]string) []string {
+	all := slices.Concat(lists...)
+	slices.Sort(all)
+	return slices.Compact(all)
+}

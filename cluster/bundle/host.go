@@ -1,0 +1,119 @@
+package bundle
+
+import (
+	"bytes"
+	"embed"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"text/template"
+	"time"
+
+	"carillon/cluster/pki"
+	"carillon/internal/durable"
+	"carillon/objstore/open"
+)
+
+// tokenValidity is the time in which a node's bundle must be installed. The node then renews its certificate by itself.
+const tokenValidity = 7 * 24 * time.Hour
+
+//go:embed templates
+var templates embed.FS
+
+// hostValues fill the templates.
+type hostValues struct {
+	Host   string
+	Name   string
+	Roles  []pki.Role
+	Join   string
+	Store  string
+	Folder string // the store, if it is a folder
+}
+
+// machineName returns a host's name in the cluster: gpu1 for gpu1.example.com, and 10-0-0-1 for 10.0.0.1.
+func machineName(host string) string {
+	if net.ParseIP(host) != nil {
+		return strings.NewReplacer(".", "-", ":", "-").Replace(host)
+	}
+
+	name, _, _ := strings.Cut(host, ".")
+	return name
+}
+
+// writeHost writes the secrets, the environment and the unit for each role of a host, and the script that installs them.
+func (c cluster) writeHost(dir string, authority *pki.Authority, host string) error {
+	values := hostValues{Host: host, Name: machineName(host), Join: strings.Join(c.Coordinators, ","), Store: c.Store}
+	if open.IsLocal(c.Store) {
+		values.Folder = c.Store
+	}
+
+	if slices.Contains(c.Coordinators, host) {
+		name := pki.Name{Role: pki.Coordinator, Name: values.Name}
+		if err := authority.Issue(name, pki.DefaultValidity, filepath.Join(dir, string(pki.Coordinator))); err != nil {
+			return err
+		}
+		values.Roles = append(values.Roles, pki.Coordinator)
+	}
+
+	if slices.Contains(c.Nodes, host) {
+		if err := c.writeToken(filepath.Join(dir, string(pki.Node)), authority); err != nil {
+			return err
+		}
+		values.Roles = append(values.Roles, pki.Node)
+	}
+
+	env := map[pki.Role]string{pki.Coordinator: c.CoordinatorEnv, pki.Node: c.NodeEnv}
+	for _, role := range values.Roles {
+		if err := durable.WriteFile(filepath.Join(dir, string(role)+".env"), []byte(env[role]), 0o600); err != nil {
+			return err
+		}
+		if err := values.render(dir, "carillon-"+string(role)+".service", 0o644); err != nil {
+			return err
+		}
+	}
+	return values.render(dir, "install", 0o755)
+}
+
+// writeToken writes a join token for one machine.
+func (c cluster) writeToken(dir string, authority *pki.Authority) error {
+	token, err := authority.IssueToken(c.Coordinators, tokenValidity, 1)
+	if err != nil {
+		return err
+	}
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return err
+	}
+	return durable.WriteFile(filepath.Join(dir, "token"), []byte(token+"\n"), 0o600)
+}
+
+// render writes the template of a name to the file of that name in dir.
+func (v hostValues) render(dir, name string, mode os.FileMode) error {
+	escape := strings.NewReplacer("%", "%%").Replace // in a unit, % begins a specifier
+	t, err := template.New(name).Funcs(template.FuncMap{"escape": escape}).ParseFS(templates, "templates/"+name, "templates/common")
+	if err != nil {
+		return err
+	}
+
+	var text bytes.Buffer
+	if err := t.Execute(&text, v); err != nil {
+		return err
+	}
+	return durable.WriteFile(filepath.Join(dir, name), text.Bytes(), mode)
+}
+
+// addProgram copies the program to dir. It shares the copy of the earlier bundles, if the file system has hard links.
+func addProgram(dir, program string, earlier []string) error {
+	const name = "carillon"
+
+	if len(earlier) > 0 && os.Link(filepath.Join(earlier[0], name), filepath.Join(dir, name)) == nil {
+		return nil
+	}
+
+	content, err := os.ReadFile(program)
+	if err != nil {
+		return err
+	}
+	return durable.WriteFile(filepath.Join(dir, name), content, 0o755)
+}
