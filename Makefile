@@ -12,6 +12,7 @@
 # make demo              runs the demo
 # make fuzz              runs every fuzz target for FUZZTIME (20000x means 20,000 inputs)
 # make hostile           hostile clients attack a server for MINUTES, beside an honest one (Linux)
+# make infrastructure    tests with real servers (as root; needs micromamba); PARTS chooses among minio seaweedfs slurm systemd kubernetes opentofu
 # make interop           round-trip tests against transformers 4 (CARILLON_PYTHON), 5 (CARILLON_PYTHON5) and llama.cpp (docs/internals/testing.md has the details)
 # make lives             simulates LIVES lives of a cluster, in virtual time
 # make monitoring        promtool tests the alert rules, and Prometheus scrapes a coordinator; on Debian it fetches both if they are missing
@@ -131,6 +132,9 @@ chaos:
 	go test -count=1 -v -timeout=60m -run=LeavingAtAnyMoment ./test/system -leaves 24
 	go test -count=1 -v -run=TwoLeaders ./checkpoint -rounds 1000
 
+infrastructure:
+	test/infrastructure/run $(PARTS)
+
 monitoring:
 	sh .ci/monitoring
 
@@ -196,4 +200,4 @@ newcomer:
 cluster-test:
 	go test -count=1 -v -timeout=40m ./test/cluster -cluster
 
-.PHONY: accelerators standin test-gpu check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu bench-jobs bench-serve bench-sum browser hostile chaos goodput lives monitoring mutants release release-check resilience interop pins processors published quality newcomer uses cluster-test
+.PHONY: accelerators standin test-gpu check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu bench-jobs bench-serve bench-sum browser hostile chaos goodput infrastructure lives monitoring mutants release release-check resilience interop pins processors published quality newcomer uses cluster-test
