@@ -43,9 +43,9 @@ var (
 	ErrTemporary = errors.New("the store is temporarily unavailable")
 )
 
-// MaxSwap is the largest value that CompareAndSwap stores, in bytes. (S3 clients and servers
-// may drop the condition of large writes.)
-const MaxSwap = 64 << 10
+// MaxSwap is the largest value that CompareAndSwap stores, in bytes. S3 clients and servers may drop the condition of large
+// writes, and Probe tests it at 8 MiB. A folder hashes every object up to this size when it is read, so it is below a full chunk.
+const MaxSwap = 4 << 20
 
 // Info describes an object.
 type Info struct {
@@ -66,6 +66,7 @@ type Store interface {
 	Get(ctx context.Context, key string, off, n int64) (io.ReadCloser, Info, error)
 	// CompareAndSwap replaces the object if its tag is still old ("": there is no
 	// object), and returns the new tag. Otherwise it changes nothing and returns ErrStale.
+	// If the object with the tag old was removed, a store may create it instead, as MinIO does.
 	CompareAndSwap(ctx context.Context, key, old string, value []byte) (tag string, err error)
 	// List calls fn for each key that starts with prefix, in order. If fn returns an
 	// error, List stops and returns it.

@@ -19,7 +19,6 @@ package s3
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/base64"
@@ -27,6 +26,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -120,7 +120,7 @@ func (s *Store) PutIfAbsent(ctx context.Context, key string, r io.Reader, size i
 	return err
 }
 
-// statFirstSize is the size above which PutIfAbsent checks first whether the object exists.
+// statFirstSize is the size above which a write first checks its condition itself.
 // That avoids sending the bytes for nothing, and a server that refuses them halfway closes
 // the connection, so that its response is lost.
 const statFirstSize = 64 << 10
@@ -140,6 +140,16 @@ func (s *Store) CompareAndSwap(ctx context.Context, key, old string, value []byt
 	if err := objstore.CheckSwap(ctx, key, value); err != nil {
 		return "", err
 	}
+	if len(value) > statFirstSize {
+		info, err := s.stat(ctx, key)
+		if err != nil && !errors.Is(err, objstore.ErrNotExist) {
+			return "", err
+		}
+		if info.ETag != old {
+			return "", fmt.Errorf("swap %s: %w", key, objstore.ErrStale)
+		}
+	}
+
 	sum := sha256.Sum256(value)
 	tag, err := s.put(ctx, "swap "+key, key, bytes.NewReader(value), int64(len(value)), sum[:], old)
 	if errors.Is(err, errConflict) || errors.Is(err, objstore.ErrNotExist) {
@@ -222,31 +232,36 @@ func (s *Store) stat(ctx context.Context, key string) (info objstore.Info, err e
 	return info, err
 }
 
-// List implements objstore.Store.
+// List implements objstore.Store. It sorts the keys itself, because SeaweedFS lists a/b before a-b.
 func (s *Store) List(ctx context.Context, prefix string, fn func(key string) error) error {
 	top := s.key("")
-	var fnErr error
+	var keys []string
 	err := s.try(ctx, "list "+prefix, func(ctx context.Context, w *watchdog) error {
 		for o := range s.core.ListObjectsIter(ctx, s.address.Bucket, minio.ListObjectsOptions{Prefix: top + prefix, Recursive: true}) {
 			if o.Err != nil {
 				return o.Err
 			}
-			key := strings.TrimPrefix(o.Key, top)
-			if objstore.CheckKey(key) != nil {
-				continue // not an object of this package
-			}
-			if err := ctx.Err(); err != nil {
-				return err
-			}
-			w.stop()
-			if fnErr = fn(key); fnErr != nil {
-				return nil
+			if key := strings.TrimPrefix(o.Key, top); objstore.CheckKey(key) == nil { // other objects are not this package's
+				keys = append(keys, key)
 			}
 			w.reset()
 		}
 		return ctx.Err()
 	})
-	return cmp.Or(fnErr, err)
+	if err != nil {
+		return err
+	}
+
+	slices.Sort(keys)
+	for _, key := range keys {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if err := fn(key); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Remove implements objstore.Store.
