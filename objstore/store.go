@@ -43,9 +43,9 @@ var (
 	ErrTemporary = errors.New("the store is temporarily unavailable")
 )
 
-// MaxSwap is the largest value that CompareAndSwap stores, in bytes. S3 clients and servers may drop the condition of large
-// writes, and Probe tests it at 8 MiB. A folder hashes every object up to this size when it is read, so it is below a full chunk.
-const MaxSwap = 4 << 20
+// MaxSwap is the largest value that CompareAndSwap stores, in bytes. (S3 clients and servers
+// may drop the condition of large writes.)
+const MaxSwap = 64 << 10
 
 // Info describes an object.
 type Info struct {

@@ -120,7 +120,7 @@ func (s *Store) PutIfAbsent(ctx context.Context, key string, r io.Reader, size i
 	return err
 }
 
-// statFirstSize is the size above which a write first checks its condition itself.
+// statFirstSize is the size above which PutIfAbsent checks first whether the object exists.
 // That avoids sending the bytes for nothing, and a server that refuses them halfway closes
 // the connection, so that its response is lost.
 const statFirstSize = 64 << 10
@@ -140,16 +140,6 @@ func (s *Store) CompareAndSwap(ctx context.Context, key, old string, value []byt
 	if err := objstore.CheckSwap(ctx, key, value); err != nil {
 		return "", err
 	}
-	if len(value) > statFirstSize {
-		info, err := s.stat(ctx, key)
-		if err != nil && !errors.Is(err, objstore.ErrNotExist) {
-			return "", err
-		}
-		if info.ETag != old {
-			return "", fmt.Errorf("swap %s: %w", key, objstore.ErrStale)
-		}
-	}
-
 	sum := sha256.Sum256(value)
 	tag, err := s.put(ctx, "swap "+key, key, bytes.NewReader(value), int64(len(value)), sum[:], old)
 	if errors.Is(err, errConflict) || errors.Is(err, objstore.ErrNotExist) {

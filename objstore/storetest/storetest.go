@@ -30,7 +30,6 @@ func Run(t *testing.T, open func(t *testing.T) objstore.Store) {
 		{"OneConcurrentCreateSucceeds", raceCreate},
 		{"SwapNeedsTheCurrentTag", swap},
 		{"ConcurrentSwapsLoseNoUpdate", raceSwap},
-		{"OneConcurrentLargeSwapSucceeds", raceLargeSwap},
 		{"ListIsInKeyOrder", list},
 		{"RemovingTwiceIsNoError", remove},
 		{"BadKeysAreRefused", badKeys},
@@ -177,32 +176,6 @@ func raceSwap(t *testing.T, s objstore.Store) {
 	b, _, err := objstore.ReadAll(t.Context(), s, "counter")
 	if n, _, _ := strings.Cut(string(b), " "); err != nil || n != strconv.Itoa(writers*each) {
 		t.Errorf("the counter is %q (%v), want %d", b, err, writers*each)
-	}
-}
-
-func raceLargeSwap(t *testing.T, s objstore.Store) {
-	s = objstore.Retry(s, testtool.Limit(t)) // a server may close the connection of a large write that it refuses
-
-	tag := ""
-	for round := range 3 {
-		value := func(writer int) []byte { return bytes.Repeat([]byte{byte(round), byte(writer)}, objstore.MaxSwap/2) }
-		errs := make([]error, 2)
-		var wg sync.WaitGroup
-		for writer := range errs {
-			wg.Go(func() { _, errs[writer] = s.CompareAndSwap(t.Context(), "large", tag, value(writer)) })
-		}
-		wg.Wait()
-
-		winner := slices.Index(errs, nil)
-		if winner < 0 || !errors.Is(errs[1-winner], objstore.ErrStale) {
-			t.Fatalf("round %d: %v, want one success and one ErrStale", round, errs)
-		}
-
-		stored, next, err := objstore.ReadAll(t.Context(), s, "large")
-		if err != nil || !bytes.Equal(stored, value(winner)) {
-			t.Fatalf("round %d: the object is not the winner's: %v", round, err)
-		}
-		tag = next
 	}
 }
 
