@@ -16,7 +16,7 @@
 # make interop           round-trip tests against transformers 4 (CARILLON_PYTHON), 5 (CARILLON_PYTHON5) and llama.cpp (docs/internals/testing.md has the details)
 # make lives             simulates LIVES lives of a cluster, in virtual time
 # make monitoring        promtool tests the alert rules, and Prometheus scrapes a coordinator; on Debian it fetches both if they are missing
-# make mutants           switches off one rule of docs/internals/protocol.md at a time, and checks that a test notices it (a quarter of an hour)
+# make mutants           switches off one rule of docs/internals/protocol.md at a time, and checks that a test notices it (about an hour)
 # make newcomer          a first day, and the commands of the docs, with real models; CARILLON_PYTHON needs torch and peft
 # make pins              trains a tiny job of each task and method, and compares its hashes and the defaults with test/*.tsv; UPDATE=1 rewrites them
 # make processors        checks the committed hashes on emulated Intel, AMD and Arm processors; .ci/processors names the packages that it needs
@@ -148,7 +148,7 @@ goodput:
 	go test -count=1 -v -timeout=0 -run=Goodput ./test/sim -traces '$(abspath $(TRACES))/preemption/4-node/*/*.json'
 
 mutants:
-	go test -count=1 -v -timeout=60m ./test/mutants -mutants
+	go test -count=1 -v -timeout=3h ./test/mutants -mutants
 
 # A test whose server cannot be built fails here, instead of being skipped.
 chaos resilience cluster-test: export CARILLON_REQUIRE_TOOLS = 1
