@@ -103,3 +103,43 @@ check_hash john/result
 carillon submit tiny.yaml --tls team/admins/ops --wait --out second >second.log 2>&1
 [ "$(as_john carillon logs tiny | grep -c '"loss"')" -ge 20 ] || fail "the next job has removed john.doe's metrics"
 ok "another account uses the same folder"
+
+# Both recoveries, as in docs/cluster/recovery.md.
+lose_disks() {
+	for host; do
+		on "$host" systemctl stop carillon-coordinator
+	done
+	for host; do
+		on "$host" rm -r /var/lib/carillon/coordinator
+		on "$host" systemctl start carillon-coordinator
+	done
+}
+
+recover() {
+	on host1 /usr/local/bin/carillon coordinators recover --dir /var/lib/carillon/coordinator --tls /etc/carillon/coordinator "$@"
+}
+
+has_recovered() {
+	carillon coordinators list --tls team/admins/ops >list.log &&
+		[ "$(grep '^coordinator' list.log | grep -vc 'catching up')" = 3 ] && grep -q 'revoked *user/john.doe' list.log
+}
+
+carillon submit tiny.yaml --tls team/admins/ops --name queued --hold --out queued >queued.log 2>&1
+carillon revoke user/john.doe --tls team/admins/ops
+await grep -rq user/john.doe store/_ledger
+
+lose_disks host2 host3
+await grep -q 'coordinators recover on the machine of host1' host2.log
+recover --yes
+await has_recovered
+ok "the ledger is recovered from one coordinator"
+
+lose_disks host1 host2 host3
+await grep -q 'the store has a backup' host1.log
+recover --store "$PWD/store" --yes
+await has_recovered
+ok "the ledger is recovered from the store"
+
+carillon jobs release queued --tls team/admins/ops
+timeout 240 carillon submit tiny.yaml --tls team/admins/ops --name queued --wait --resume --out queued >>queued.log 2>&1
+check_hash queued
