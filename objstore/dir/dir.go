@@ -7,9 +7,11 @@
 // name with link(2), which fails if the name is taken. CompareAndSwap holds a file lock,
 // compares the hash of the content, and renames. Both then sync the folder.
 //
+// Other accounts may write to the folder, so each call works in an os.Root, and follows no symbolic link out of it.
+//
 // # Failure
 //
-// A process that is killed leaves at most a file under .tmp; Open removes such files when
+// A process that is killed leaves at most an empty hidden folder, or a file under .tmp; Open removes such files when
 // they are a day old. If the disk is full, the call returns objstore.ErrFull and leaves
 // nothing of the object.
 package dir
@@ -53,28 +55,39 @@ func Open(path string) (*Store, error) {
 		return nil, fmt.Errorf("open store: %w", err)
 	}
 	s := &Store{root}
-	if err := mkdirAll(s.tmp()); err != nil {
+	if err := createRoot(root); err != nil {
 		return nil, s.explain("open store", err)
 	}
-	return s, s.sweep()
+	return s, s.explain("open store", s.sweep())
 }
 
-func (s *Store) tmp() string            { return filepath.Join(s.root, ".tmp") }
-func (s *Store) lockFile() string       { return filepath.Join(s.root, ".lock") }
+// The store's own names.
+const (
+	tmpDir    = ".tmp"
+	tmpPrefix = "put-"
+	lockFile  = ".lock"
+)
+
 func (s *Store) path(key string) string { return filepath.Join(s.root, filepath.FromSlash(key)) }
 
-// sweep removes temporary files of killed processes.
+// sweep creates the folder for temporary files, and removes those of killed processes.
 func (s *Store) sweep() error {
-	entries, err := os.ReadDir(s.tmp())
+	root, err := os.OpenRoot(s.root)
 	if err != nil {
-		return fmt.Errorf("open store: %w", err)
+		return err
 	}
-	for _, e := range entries {
-		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > staleAfter {
-			_ = os.Remove(filepath.Join(s.tmp(), e.Name())) // another process may remove it first
+	defer root.Close()
+
+	if err := mkdirAll(root, tmpDir); err != nil {
+		return err
+	}
+	names, err := fs.Glob(root.FS(), tmpDir+"/"+tmpPrefix+"*")
+	for _, name := range names {
+		if info, err := root.Lstat(name); err == nil && time.Since(info.ModTime()) > staleAfter {
+			_ = root.Remove(name) // another process may remove it first
 		}
 	}
-	return nil
+	return err
 }
 
 // PutIfAbsent implements objstore.Store.
@@ -82,15 +95,21 @@ func (s *Store) PutIfAbsent(ctx context.Context, key string, r io.Reader, size i
 	if err := objstore.CheckCall(ctx, key); err != nil {
 		return err
 	}
-	if _, err := os.Lstat(s.path(key)); err == nil {
-		return s.alreadyExists(key)
-	}
-	tmp, err := s.write(ctx, func(w io.Writer) error { return objstore.CopyExactly(w, r, key, size) })
+	root, err := os.OpenRoot(s.root)
 	if err != nil {
 		return s.explain("put "+key, err)
 	}
-	defer os.Remove(tmp)
-	err = s.publish(key, func(path string) error { return os.Link(tmp, path) })
+	defer root.Close()
+
+	if _, err := root.Lstat(key); err == nil {
+		return s.alreadyExists(key)
+	}
+	tmp, err := write(ctx, root, func(w io.Writer) error { return objstore.CopyExactly(w, r, key, size) })
+	if err != nil {
+		return s.explain("put "+key, err)
+	}
+	defer root.Remove(tmp)
+	err = publish(root, tmp, key, root.Link)
 	if errors.Is(err, fs.ErrExist) {
 		return s.alreadyExists(key)
 	}
@@ -111,7 +130,7 @@ func (s *Store) Get(ctx context.Context, key string, off, n int64) (io.ReadClose
 	if err := objstore.CheckCall(ctx, key); err != nil {
 		return nil, objstore.Info{}, err
 	}
-	f, err := os.Open(s.path(key))
+	f, err := os.OpenInRoot(s.root, key)
 	if isNotExist(err) {
 		return nil, objstore.Info{}, fmt.Errorf("get %s: %w", key, objstore.ErrNotExist)
 	}
@@ -165,31 +184,37 @@ func (s *Store) CompareAndSwap(ctx context.Context, key, old string, value []byt
 	if err := objstore.CheckSwap(ctx, key, value); err != nil {
 		return "", err
 	}
-	if err := s.createLockFile(ctx); err != nil {
+	root, err := os.OpenRoot(s.root)
+	if err != nil {
 		return "", s.explain("swap "+key, err)
 	}
-	lock := flock.New(s.lockFile())
+	defer root.Close()
+
+	if err := createLockFile(ctx, root); err != nil {
+		return "", s.explain("swap "+key, err)
+	}
+	lock := flock.New(s.path(lockFile))
 	if _, err := lock.TryLockContext(ctx, lockRetryInterval); err != nil {
 		return "", s.explain("swap "+key+": wait for the lock "+lock.Path(), err)
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
-	if tag, err := s.etag(key); err != nil || tag != old {
+	if tag, err := etag(root, key); err != nil || tag != old {
 		return "", cmp.Or(err, fmt.Errorf("swap %s: %w", key, objstore.ErrStale))
 	}
-	tmp, err := s.write(ctx, func(w io.Writer) error { _, err := w.Write(value); return err })
+	tmp, err := write(ctx, root, func(w io.Writer) error { _, err := w.Write(value); return err })
 	if err != nil {
 		return "", s.explain("swap "+key, err)
 	}
-	defer os.Remove(tmp)
-	if err := s.publish(key, func(path string) error { return os.Rename(tmp, path) }); err != nil {
+	defer root.Remove(tmp)
+	if err := publish(root, tmp, key, root.Rename); err != nil {
 		return "", s.explain("swap "+key, err)
 	}
 	return objstore.SHA256(value), nil
 }
 
 // etag returns the object's tag, "" if there is no object.
-func (s *Store) etag(key string) (string, error) {
-	b, err := os.ReadFile(s.path(key))
+func etag(root *os.Root, key string) (string, error) {
+	b, err := root.ReadFile(key)
 	if isNotExist(err) {
 		return "", nil
 	}
@@ -252,14 +277,19 @@ func (s *Store) Remove(ctx context.Context, key string) error {
 	if err := objstore.CheckCall(ctx, key); err != nil {
 		return err
 	}
-	path := s.path(key)
-	if err := os.Remove(path); isNotExist(err) {
+	root, err := os.OpenRoot(s.root)
+	if err != nil {
+		return s.explain("remove "+key, err)
+	}
+	defer root.Close()
+
+	if err := root.Remove(key); isNotExist(err) {
 		return nil
 	} else if err != nil {
 		return fmt.Errorf("remove %s: %w", key, err)
 	}
-	for parent := filepath.Dir(path); parent != s.root; parent = filepath.Dir(parent) {
-		if os.Remove(parent) != nil { // not empty, or already removed
+	for parent := filepath.Dir(key); parent != "."; parent = filepath.Dir(parent) {
+		if root.Remove(parent) != nil { // not empty, or already removed
 			break
 		}
 	}

@@ -27,7 +27,7 @@ func TestDir(t *testing.T) {
 // wantClean checks that there are no temporary files left.
 func wantClean(t *testing.T, s *Store) {
 	t.Helper()
-	left, err := os.ReadDir(s.tmp())
+	left, err := os.ReadDir(s.path(tmpDir))
 	if err != nil || len(left) > 0 {
 		t.Errorf("temporary files are left: %v (%v)", left, err)
 	}
@@ -63,7 +63,7 @@ func TestOpenRemovesOldTemporaryFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	old, young := filepath.Join(s.tmp(), "put-1"), filepath.Join(s.tmp(), "put-2")
+	old, young := filepath.Join(s.path(tmpDir), "put-1"), filepath.Join(s.path(tmpDir), "put-2")
 	for path, age := range map[string]time.Duration{old: 2 * staleAfter, young: time.Minute} {
 		then := time.Now().Add(-age)
 		if err := errors.Join(os.WriteFile(path, []byte("x"), 0o600), os.Chtimes(path, then, then)); err != nil {

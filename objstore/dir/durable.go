@@ -14,22 +14,23 @@ import (
 
 // write creates a file under .tmp, lets fill write it, and syncs it to disk. On an error it
 // removes the file.
-func (s *Store) write(ctx context.Context, fill func(io.Writer) error) (path string, err error) {
-	f, err := os.OpenFile(filepath.Join(s.tmp(), "put-"+rand.Text()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
+func write(ctx context.Context, root *os.Root, fill func(io.Writer) error) (name string, err error) {
+	name = filepath.Join(tmpDir, tmpPrefix+rand.Text())
+	f, err := root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
 	if err != nil {
 		return "", err
 	}
 	if err := errors.Join(fillAndSync(ctx, f, fill), f.Close()); err != nil {
-		return "", errors.Join(err, os.Remove(f.Name()))
+		return "", errors.Join(err, root.Remove(name))
 	}
-	return f.Name(), nil
+	return name, nil
 }
 
 func fillAndSync(ctx context.Context, f *os.File, fill func(io.Writer) error) error {
 	if err := fill(f); err != nil {
 		return err
 	}
-	if err := shareWithGroup(f.Name(), 0o060); err != nil {
+	if err := shareWithGroup(f, 0o060); err != nil {
 		return err
 	}
 	if err := f.Sync(); err != nil {
@@ -41,14 +42,13 @@ func fillAndSync(ctx context.Context, f *os.File, fill func(io.Writer) error) er
 // maxPublishAttempts limits how often publish creates a folder that a Remove deletes again.
 const maxPublishAttempts = 16
 
-// publish calls link with the object's path, to give a file its name, and syncs the folder.
+// publish calls link to give a temporary file the object's name, and syncs the folder.
 // It creates the folder first, and again if a concurrent Remove deleted it.
-func (s *Store) publish(key string, link func(path string) error) error {
-	path := s.path(key)
+func publish(root *os.Root, tmp, key string, link func(from, to string) error) error {
 	var err error
 	for range maxPublishAttempts {
-		if err = mkdirAll(filepath.Dir(path)); err == nil {
-			err = link(path)
+		if err = mkdirAll(root, filepath.Dir(key)); err == nil {
+			err = link(tmp, key)
 		}
 		if !errors.Is(err, fs.ErrNotExist) {
 			break
@@ -57,5 +57,5 @@ func (s *Store) publish(key string, link func(path string) error) error {
 	if err != nil {
 		return err
 	}
-	return durable.Sync(filepath.Dir(path))
+	return durable.Sync(filepath.Join(root.Name(), filepath.Dir(key)))
 }

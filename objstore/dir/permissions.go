@@ -24,65 +24,92 @@ func isGroupFolder(path string) bool {
 }
 
 // shareWithGroup adds permissions to a new file or folder, if it is in a group's folder.
-func shareWithGroup(path string, bits fs.FileMode) error {
-	if !isGroupFolder(filepath.Dir(path)) {
+func shareWithGroup(f *os.File, bits fs.FileMode) error {
+	if !isGroupFolder(filepath.Dir(f.Name())) {
 		return nil
 	}
 
-	info, err := os.Stat(path)
+	info, err := f.Stat()
 	if err != nil {
 		return err
 	}
 	if info.Mode()&bits == bits { // systemd's RestrictSUIDSGID would refuse even a chmod that changes nothing
 		return nil
 	}
-	return os.Chmod(path, info.Mode()|bits)
+	return f.Chmod(info.Mode() | bits)
 }
 
-// mkdirAll creates a folder and its parents durably. A folder gets its name only when it has its permissions.
-func mkdirAll(path string) error {
-	parent := filepath.Dir(path)
-	if info, err := os.Stat(path); err == nil && info.IsDir() || parent == path {
-		return nil
-	}
-	if err := mkdirAll(parent); err != nil {
+// createRoot creates the store's own folder and its parents.
+func createRoot(path string) error {
+	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if !isGroupFolder(parent) {
-		if err := os.Mkdir(path, 0o777); err != nil && !errors.Is(err, fs.ErrExist) {
-			return err
-		}
-		return durable.Sync(parent)
+	if err := createRoot(filepath.Dir(path)); err != nil {
+		return err
 	}
 
-	hidden := filepath.Join(parent, ".new-"+rand.Text())
-	if err := os.Mkdir(hidden, 0o777); err != nil {
+	parent, err := os.OpenRoot(filepath.Dir(path))
+	if err != nil {
 		return err
 	}
-	defer os.Remove(hidden)
+	defer parent.Close()
+	return mkdirAll(parent, filepath.Base(path))
+}
 
-	if err := shareWithGroup(hidden, fs.ModeSetgid|0o070); err != nil {
+// mkdirAll creates a folder and its parents durably.
+func mkdirAll(root *os.Root, name string) error {
+	if _, err := root.Stat(name); !errors.Is(err, fs.ErrNotExist) || name == "." {
 		return err
 	}
-	if err := os.Rename(hidden, path); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := mkdirAll(root, filepath.Dir(name)); err != nil {
+		return err
+	}
+
+	var err error
+	parent := filepath.Join(root.Name(), filepath.Dir(name))
+	if isGroupFolder(parent) {
+		err = mkdirShared(root, name)
+	} else {
+		err = root.Mkdir(name, 0o777)
+	}
+	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	return durable.Sync(parent)
 }
 
-// createLockFile creates the lock file with the permissions of an object, unless it exists.
-func (s *Store) createLockFile(ctx context.Context) error {
-	if _, err := os.Stat(s.lockFile()); !errors.Is(err, fs.ErrNotExist) {
+// mkdirShared creates a folder that gets its name only when it has its permissions.
+func mkdirShared(root *os.Root, name string) error {
+	hidden := filepath.Join(filepath.Dir(name), ".new-"+rand.Text())
+	if err := root.Mkdir(hidden, 0o777); err != nil {
 		return err
 	}
+	defer root.Remove(hidden)
 
-	tmp, err := s.write(ctx, func(io.Writer) error { return nil })
+	f, err := root.Open(hidden)
 	if err != nil {
 		return err
 	}
-	defer os.Remove(tmp)
+	defer f.Close()
+	if err := shareWithGroup(f, fs.ModeSetgid|0o070); err != nil {
+		return err
+	}
+	return root.Rename(hidden, name)
+}
 
-	if err := os.Link(tmp, s.lockFile()); !errors.Is(err, fs.ErrExist) {
+// createLockFile creates the lock file with the permissions of an object, unless it exists.
+func createLockFile(ctx context.Context, root *os.Root) error {
+	if _, err := root.Stat(lockFile); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+
+	tmp, err := write(ctx, root, func(io.Writer) error { return nil })
+	if err != nil {
+		return err
+	}
+	defer root.Remove(tmp)
+
+	if err := root.Link(tmp, lockFile); !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	return nil

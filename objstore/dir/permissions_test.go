@@ -1,9 +1,11 @@
 package dir
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -58,5 +60,31 @@ func TestPermissions(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// Another member of the group must not make this process read, write or remove its own files.
+func TestLinksDoNotLeaveTheStore(t *testing.T) {
+	ctx, home := t.Context(), t.TempDir()
+	s, err := Open(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(os.WriteFile(home+"/key", nil, 0o600), os.Symlink(home, s.path("j"))); err != nil {
+		t.Fatal(err)
+	}
+
+	_, _, getErr := s.Get(ctx, "j/key", 0, -1)
+	_, swapErr := s.CompareAndSwap(ctx, "j/HEAD", "", nil)
+	putErr := objstore.PutOnce(ctx, s, "j/new", nil)
+	removeErr := s.Remove(ctx, "j/key")
+
+	if err := errors.Join(os.Remove(s.path(tmpDir)), os.Symlink(home, s.path(tmpDir))); err != nil {
+		t.Fatal(err)
+	}
+	_, openErr := Open(s.root)
+
+	if errs := []error{getErr, swapErr, putErr, removeErr, openErr}; slices.Contains(errs, nil) {
+		t.Errorf("a call has followed a link: %v", errs)
 	}
 }
