@@ -51,7 +51,7 @@ func (f bundleFlags) write(cmd *cobra.Command, dir string, writeBundles func(pro
 	if len(f.Users)+len(f.Admins) > 0 {
 		cmd.PrintErrln("give each person their bundle, which they use with: export CARILLON_TLS=BUNDLE")
 	}
-	cmd.PrintErrf("keep %s secret, and on this machine\n", filepath.Join(dir, bundle.CADir))
+	cmd.PrintErrf("all of %s is secret; keep %s on this machine\n", dir, filepath.Join(dir, bundle.CADir))
 
 	_, err = fmt.Fprintln(cmd.OutOrStdout(), strings.Join(bundles, "\n"))
 	return err
@@ -73,7 +73,7 @@ week. A person's bundle has a certificate, and the coordinators' addresses. No b
 key of the certificate authority.`,
 		Example: `  carillon cluster init team --coordinators c1,c2,c3 --nodes gpu1,gpu2 --admins ops --store s3://bucket/team
   scp -r team/hosts/c1 c1:bundle
-  ssh -t c1 'sudo bundle/install && rm -r bundle'`,
+  ssh -t c1 'sudo bundle/install; rm -r bundle'`,
 		Args: arguments(1, 1, "DIRECTORY"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if err := required(cmd, "store"); err != nil {

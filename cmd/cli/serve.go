@@ -61,6 +61,7 @@ On loopback no setup is needed. Any other address needs --https-cert, --https-ke
 	f.envFlags.add(cmd)
 	allowProgramsFlag(cmd, &f.allowPrograms, "clients' jobs")
 	f.cluster.add(cmd)
+	cmd.Flags().Lookup("coordinators").Usage = "train in the cluster with these `hosts`, separated by commas ($CARILLON_COORDINATORS)"
 	return cmd
 }
 

@@ -27,6 +27,10 @@ func code(line string) bool { return strings.HasPrefix(line, "    ") }
 
 // commandsOf lists the commands of a file.
 func commandsOf(path, text string) (all []string) {
+	if strings.HasSuffix(path, ".service") {
+		text = strings.ReplaceAll(text, "\\\n", "")
+	}
+
 	inside := ""
 	for line := range strings.Lines(text) {
 		line = strings.TrimRight(line, "\n")
@@ -95,7 +99,7 @@ func known(cmd *cobra.Command, flag string) bool {
 func TestDocumentedCommandsExist(t *testing.T) {
 	const top = "../.."
 	found := 0
-	for _, where := range []string{"README.md", "docs", "deploy"} {
+	for _, where := range []string{"README.md", "docs", "deploy", "cluster/bundle/templates"} {
 		err := filepath.WalkDir(filepath.Join(top, where), func(path string, d fs.DirEntry, err error) error {
 			if err != nil || d.IsDir() || strings.HasSuffix(path, ".go") || strings.HasSuffix(path, ".json") ||
 				strings.HasSuffix(path, ".py") {
