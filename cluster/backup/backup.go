@@ -2,7 +2,7 @@
 //
 // # How
 //
-// The leader writes a backup after each request of a user, and removes the older ones. It signs each with the key of its
+// The leader writes a backup after each request of a user, and removes its older ones. It signs each with the key of its
 // certificate. docs/reference/formats.md#backups-of-the-ledger specifies the object.
 //
 // # Failure
@@ -21,6 +21,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"carillon/cluster/ledger"
@@ -59,6 +61,11 @@ func List(ctx context.Context, store objstore.Store) (keys []string, err error) 
 	return keys, err
 }
 
+// Replaces reports whether a new backup of a state makes the one under a key unnecessary.
+func Replaces(state ledger.State, key string) bool {
+	return strings.HasPrefix(key, prefix+state.ID+"-") || slices.Contains(state.Superseded, key)
+}
+
 // Write stores a new backup. id is nil in a cluster without certificates.
 func Write(ctx context.Context, store objstore.Store, id *pki.Identity, state ledger.State) error {
 	data, err := encode(id, state)
@@ -68,7 +75,7 @@ func Write(ctx context.Context, store objstore.Store, id *pki.Identity, state le
 	if len(data) > objstore.MaxReadAll {
 		return fmt.Errorf("it has %d bytes, and a recovery reads at most %d; remove jobs that have ended", len(data), objstore.MaxReadAll)
 	}
-	return objstore.PutOnce(ctx, store, prefix+rand.Text()+".json", data)
+	return objstore.PutOnce(ctx, store, prefix+state.ID+"-"+rand.Text()+".json", data)
 }
 
 func encode(id *pki.Identity, state ledger.State) ([]byte, error) {

@@ -55,7 +55,7 @@ func (c *Coordinator) keepBackup(ctx context.Context) {
 	}
 }
 
-// writeBackup replaces the store's backups. A leader that was deposed meanwhile removes none, because they may be newer.
+// writeBackup replaces this ledger's backups. A leader that was deposed meanwhile removes none, because they may be newer.
 func (c *Coordinator) writeBackup(ctx context.Context, term uint64, state ledger.State) error {
 	older, err := backup.List(ctx, c.cfg.Store)
 	if err != nil {
@@ -68,10 +68,19 @@ func (c *Coordinator) writeBackup(ctx context.Context, term uint64, state ledger
 		return nil
 	}
 
+	var warning *string
 	for _, key := range older {
+		if !backup.Replaces(state, key) { // The store may not have been mounted when this ledger began.
+			warning = new(fmt.Sprintf("the store has a backup of another ledger, %s; recover that one, or delete it", key))
+			continue
+		}
 		if err := c.cfg.Store.Remove(ctx, key); err != nil {
 			return err
 		}
+	}
+
+	if c.foreignBackup.Swap(warning) == nil && warning != nil {
+		c.log.Error(*warning)
 	}
 	return nil
 }

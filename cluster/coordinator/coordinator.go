@@ -63,10 +63,11 @@ type Coordinator struct {
 	openedLedger atomic.Pointer[ledger.Ledger] // the same as ledger; safe for handlers that start before Open has set it
 	self         ledger.Peer                   // only with Config.Cluster
 
-	gaveUp      atomic.Pointer[resignation] // nil: it has not, or has led again since
-	backupError atomic.Pointer[string]      // nil: the last backup was written
-	reportsMu   sync.Mutex                  // guards reports
-	reports     map[string]receivedReport   // the coordinators' reports, by id
+	gaveUp        atomic.Pointer[resignation] // nil: it has not, or has led again since
+	backupError   atomic.Pointer[string]      // nil: the last backup was written
+	foreignBackup atomic.Pointer[string]      // a warning; nil: the store has only backups of this ledger
+	reportsMu     sync.Mutex                  // guards reports
+	reports       map[string]receivedReport   // the coordinators' reports, by id
 }
 
 // Open starts listening and joins the other voters. With Config.Cluster it waits for

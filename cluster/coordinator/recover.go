@@ -72,12 +72,18 @@ func FindSources(ctx context.Context, dir string, store objstore.Store, id *pki.
 }
 
 // Recover makes the coordinator of a directory begin a new ledger with a state at its next start. If it is running, it exits.
-func Recover(dir string, state ledger.State) error {
+// The new ledger replaces the copies in seen.
+func Recover(dir string, state ledger.State, seen []Source) error {
 	if _, err := os.Stat(filepath.Join(dir, idFile)); err != nil {
 		return fmt.Errorf("no coordinator has been started with the directory %s: %w", dir, err)
 	}
 
 	state = state.Recovered()
+	state.Superseded = nil
+	for _, s := range seen {
+		state.Superseded = append(state.Superseded, s.Where)
+	}
+
 	if err := state.Apply(ledger.Entry{Time: time.Now().UTC(), Action: "recover the ledger", Note: &struct{}{}}); err != nil {
 		return err
 	}

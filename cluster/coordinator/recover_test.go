@@ -54,7 +54,7 @@ func (m *member) recoverFrom(store objstore.Store) {
 
 	testtool.Until(t, "the recovery", func() bool {
 		found, _ := FindSources(t.Context(), m.cfg.Dir, store, m.cfg.Identity)
-		return len(found) > 0 && Recover(m.cfg.Dir, found[0].State) == nil
+		return len(found) > 0 && Recover(m.cfg.Dir, found[0].State, found) == nil
 	})
 	m.awaitExit(errRecovering.Error())
 	m.start()
@@ -139,6 +139,10 @@ func TestLedgerIsRecoveredFromTheStore(t *testing.T) {
 	})
 
 	c.members["c1"].recoverFrom(c.store)
+	testtool.Until(t, "the old backup is replaced", func() bool {
+		found, _ := FindSources(t.Context(), "nowhere", c.store, c.members["c1"].cfg.Identity)
+		return len(found) == 1 && len(found[0].State.Superseded) > 0
+	})
 	c.checkHistory()
 }
 
@@ -235,5 +239,21 @@ func TestTheNewestBackupIsChosen(t *testing.T) {
 
 	if found, refused := FindSources(t.Context(), t.TempDir(), store, nil); len(found) != 3 || found[0].State.Clock.Unix() != 3 {
 		t.Errorf("found %+v, and refused %v", found, refused)
+	}
+}
+
+// The store was not mounted when the coordinator began a new ledger.
+func TestBackupOfAnotherLedgerIsKept(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, nil, "c1")
+	c.cluster()
+	if err := backup.Write(t.Context(), c.store, nil, ledger.State{Version: ledger.Version, ID: "earlier"}); err != nil {
+		t.Fatal(err)
+	}
+
+	c.submit(wire.JobInfo{ID: "a"})
+	c.statusSays("the store has a backup of another ledger", "earlier")
+	if keys, err := backup.List(t.Context(), c.store); len(keys) != 2 {
+		t.Errorf("the store has %v, %v", keys, err)
 	}
 }

@@ -93,8 +93,10 @@ func (c *Coordinator) status(id job.ID) (api.Status, error) {
 func (c *Coordinator) warnings() []string {
 	now := time.Now()
 	all := slices.Concat(c.expiryWarnings(now), c.coordinatorFaults(now))
-	if text := c.backupError.Load(); text != nil {
-		all = append(all, *text)
+	for _, text := range []*string{c.backupError.Load(), c.foreignBackup.Load()} {
+		if text != nil {
+			all = append(all, *text)
+		}
 	}
 	return all
 }

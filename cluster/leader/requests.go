@@ -49,6 +49,7 @@ func (l *Leader) Propose(e ledger.Entry) error {
 	ctx, cancel := context.WithTimeout(context.Background(), proposeTimeout)
 	defer cancel()
 	defer l.wake()
+	e.Ledger = rand.Text()
 	err := l.cfg.Ledger.Propose(ctx, l.stamped(e))
 	if errors.Is(err, ledger.ErrNotLeader) {
 		return &wire.NotLeaderError{} // the new leader is not known yet

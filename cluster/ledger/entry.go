@@ -32,6 +32,8 @@ type Entry struct {
 	// User has asked for the entry, and Action describes it in the audit log.
 	User   string `json:"user,omitempty"`
 	Action string `json:"action,omitempty"`
+	// Ledger is a random id. The first one becomes State.ID.
+	Ledger string `json:"ledger,omitempty"`
 	// Admin says that User is an administrator, whom no limit binds.
 	Admin bool `json:"admin,omitempty"`
 
@@ -75,7 +77,7 @@ type Submit struct {
 	Store    string          `json:"store,omitempty"`
 	Model    string          `json:"model,omitempty"` // hash of the base model in the store
 	Drills   []job.Drill     `json:"drills,omitempty"`
-	Ledger   string          `json:"ledger,omitempty"`    // a random id: Job.Submission, and the first one becomes State.ID
+	Ledger   string          `json:"ledger,omitempty"`    // a random id: Job.Submission
 	NewSteps bool            `json:"new_steps,omitempty"` // the job has ended, and Steps replaces its number of steps
 
 	Scheduling job.Scheduling `json:"scheduling,omitzero"` // of a new or reopened job

@@ -40,6 +40,8 @@ type State struct {
 	// Clock is the ledger's own time, at its last entry. Each leader continues it with its monotonic clock, so durations do not
 	// depend on the coordinators' wall clocks. It stands still while there is no leader.
 	Clock time.Time `json:"clock,omitzero"`
+	// Superseded has the keys of the backups that the administrator saw when this ledger was recovered.
+	Superseded []string `json:"superseded,omitempty"`
 	// Revision counts the entries that a recovery could not derive from the checkpoints and heartbeats.
 	Revision uint64 `json:"revision,omitempty"`
 }
@@ -108,6 +110,7 @@ func (j *Job) HasTrained(id job.NodeID) bool {
 func (s *State) Apply(e Entry) error {
 	next := *s
 	next.Version = Version
+	next.ID = cmp.Or(next.ID, e.Ledger)
 	if e.Clock.After(next.Clock) {
 		next.Clock = e.Clock
 	}
@@ -150,7 +153,6 @@ func (s *State) applyToJob(e Entry) error {
 
 	switch {
 	case e.Submit != nil:
-		s.ID = cmp.Or(s.ID, e.Submit.Ledger)
 		s.enqueue(next, old)
 	case e.Forget != nil:
 		s.forget(e.Job)

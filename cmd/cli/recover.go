@@ -85,7 +85,7 @@ func (f recoverFlags) run(cmd *cobra.Command) error {
 		return err
 	}
 
-	if err := coordinator.Recover(f.dir, chosen.State); err != nil {
+	if err := coordinator.Recover(f.dir, chosen.State, found); err != nil {
 		return err
 	}
 	_, err = fmt.Fprintf(out, "the cluster continues with %s when this coordinator has restarted\n", chosen.Where)
