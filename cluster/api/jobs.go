@@ -24,7 +24,7 @@ type JobSummary struct {
 
 	Owner     string  `json:"owner,omitempty"`
 	Priority  int     `json:"priority"`
-	Waiting   string  `json:"waiting,omitempty"` // why it does not run, or that it is about to be held
+	Waiting   string  `json:"waiting,omitempty"` // why it does not run or save, or that it is about to be held
 	Waited    float64 `json:"waited_seconds"`    // since it last ran, or was submitted; 0 if it runs or has ended
 	RunTime   float64 `json:"run_seconds"`
 	TimeLimit float64 `json:"time_limit_seconds,omitempty"`

@@ -47,7 +47,7 @@ func (l *Leader) assignMachines(now time.Time, state *ledger.State) {
 		v := l.view(now, s, j)
 		s.memory.machines = v.observeMachines()
 		v.memory = s.memory
-		if !j.Scheduling.Held && !j.IsCancelled() && v.spec.Lanes > 0 {
+		if !j.Scheduling.Held && !j.IsCancelled() && s.whyUnclaimed(j) == "" && v.spec.Lanes > 0 {
 			c.Jobs = append(c.Jobs, v.forScheduler(s.records.stepSeconds))
 		}
 	}

@@ -2,6 +2,7 @@ package leader
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -11,6 +12,7 @@ import (
 
 	"carillon/cluster/ledger"
 	"carillon/job"
+	"carillon/objstore"
 )
 
 // jobState is what a leader remembers of a job. Another submission, or another term, has a new
@@ -152,8 +154,9 @@ func (s *jobState) awaitWork(ch <-chan struct{}, tick <-chan time.Time) bool {
 
 // currentError is an error of work that the leader keeps retrying.
 type currentError struct {
-	text  string
-	since time.Time
+	text     string
+	since    time.Time
+	isOutage bool // the store is down or full, for all jobs
 }
 
 // The topics of a leader's errors.
@@ -174,7 +177,19 @@ func (s *jobState) setError(topic string, err error) {
 		return // messages are not compared: they may name temporary files
 	}
 	s.log.Error(topic, "error", err)
-	s.errors[topic] = currentError{fmt.Sprintf("%s: %v", topic, err), time.Now()}
+	s.errors[topic] = currentError{
+		text:     fmt.Sprintf("%s: %v", topic, err),
+		since:    time.Now(),
+		isOutage: errors.Is(err, objstore.ErrTemporary) || errors.Is(err, objstore.ErrFull),
+	}
+}
+
+// whyUnclaimed says what is wrong with a job's own objects in the store, if it cannot start because of that. Leader.mu is held.
+func (s *jobState) whyUnclaimed(j *ledger.Job) string {
+	if e := s.errors[topicStore]; j.Incarnation == 0 && !e.isOutage {
+		return e.text
+	}
+	return ""
 }
 
 // setFault makes the leader end the job, unless it has another reason already. Leader.mu is held.

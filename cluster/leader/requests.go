@@ -226,6 +226,13 @@ func (l *Leader) summarize(now time.Time, j *ledger.Job) api.JobSummary {
 	if j.End == nil && j.Devices == 0 {
 		s.Waiting, s.Waited = wire.Shorten(why, maxDetailSize), l.clock(now).Sub(j.Resized).Seconds()
 	}
+	if state == job.Running || state == job.Stopping {
+		for _, n := range l.nodes.of(j) {
+			if n.heartbeat.StoreError != "" && n.alive(now, l.cfg.HeartbeatTimeout) {
+				s.Waiting = wire.Shorten(n.heartbeat.StoreError, maxDetailSize)
+			}
+		}
+	}
 	if state == job.Running && j.Scheduling.Held {
 		s.Waiting = "it will be held when its nodes have saved and left"
 	}

@@ -76,6 +76,9 @@ func (l *Leader) newStatus(now time.Time, j *ledger.Job) api.Status {
 func (l *Leader) stateAndReason(j *ledger.Job) (job.State, string) {
 	switch state := j.State(!l.canGetNodes(time.Now()) || l.term.scheduler.hasMachines(j.ID)); state {
 	case job.Queued:
+		if why := l.term.stateOf(j).whyUnclaimed(j); why != "" {
+			return state, why
+		}
 		why := l.term.scheduler.whyQueued(j.ID)
 		if err := l.term.stateOf(j).memory.machines.startError(); err != "" {
 			why += " (" + err + ")"

@@ -46,7 +46,7 @@ var machineErrors = []error{
 // withCause gives an error of the machine or the store its code, so that the leader does not blame the job.
 func withCause(err error) error {
 	switch {
-	case errors.Is(err, objstore.ErrTemporary):
+	case errors.Is(err, objstore.ErrTemporary), errors.Is(err, objstore.ErrNotExist): // This machine may lack the store's mount.
 		return errcode.Wrap(errcode.StoreUnavailable, err)
 	case slices.ContainsFunc(machineErrors, func(target error) bool { return errors.Is(err, target) }):
 		return errcode.Wrap(errcode.MachineFault, err)

@@ -165,6 +165,9 @@ func TestQueueWaitsForRoomInTheStore(t *testing.T) {
 
 		sleep(w.ctx, 5*time.Minute)
 		w.statusSays(objstore.ErrFull.Error(), 0)
+		if jobs, _ := w.cluster.leading().Jobs(); !strings.Contains(jobs[0].Waiting, objstore.ErrFull.Error()) {
+			w.errorf("the list of jobs has %+v", jobs[0])
+		}
 		if n.ctx.Err() != nil {
 			w.errorf("the node has ended with unsaved steps")
 		}
@@ -230,5 +233,18 @@ func TestRollbackWaitsForTheStore(t *testing.T) {
 
 		w.bucket.down.Store(0)
 		w.awaitEnd("a", 3*time.Minute)
+	})
+}
+
+func TestJobWithADamagedHeadBlocksNobody(t *testing.T) {
+	inTeam(t, usual, 1, func(w *world) {
+		if err := objstore.PutOnce(w.ctx, w.bucket.Mem, "a/HEAD", []byte("junk")); err != nil {
+			w.t.Fatal(err)
+		}
+		w.mustSubmit("a", plain, "")
+		w.mustSubmit("c", plain, "")
+
+		w.awaitWaiting("a", job.Queued, "a/HEAD")
+		w.awaitEnd("c", time.Minute)
 	})
 }
