@@ -104,6 +104,9 @@ func (c *Coordinator) checkMachineName(machine string) error {
 
 // revoke answers VerbRevoke: the certificates of a name, or a token, are refused from now on.
 func (c *Coordinator) revoke(u leader.User, name string) error {
+	if name == (pki.Name{Role: pki.Admin, Name: u.Name}).String() {
+		return fmt.Errorf("%s is your own certificate; revoke it with that of another administrator", name)
+	}
 	if !strings.HasPrefix(name, api.TokenPrefix) {
 		if _, err := pki.ParseName(name); err != nil {
 			return err

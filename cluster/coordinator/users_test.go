@@ -50,6 +50,7 @@ func TestWhoMayChangeWhat(t *testing.T) {
 		{"user/bob", "bob", api.VerbDrain, "m1", noAdmin},
 		{"user/bob", "bob", api.VerbRemove, "c1", noAdmin},
 		{"server/web", "ops", api.VerbRevoke, "user/alice", noAdmin},
+		{"admin/ops", "ops", api.VerbRevoke, "admin/ops", "your own"},
 		{"admin/ops", "ops", api.VerbRevoke, "user/bob", ""},
 	} {
 		id := c.authority.Identity(t, tt.certificate)

@@ -97,7 +97,8 @@ func (s *State) checkPriority(priority int, j *Job) error {
 
 // checkUpdate returns an error if a job's owner may not make an update.
 func (s *State) checkUpdate(u Update, j *Job) error {
-	if u.Held != nil && !*u.Held && j.IsHeldByAdmin() {
+	releases := u.Held != nil && !*u.Held
+	if releases && j.IsHeldByAdmin() {
 		return fmt.Errorf("an administrator has held it, so only an administrator may release it: %w", ErrVoid)
 	}
 	if u.TimeLimit != nil && j.exceedsTimeLimit(*u.TimeLimit) {
@@ -106,6 +107,9 @@ func (s *State) checkUpdate(u Update, j *Job) error {
 	}
 	if u.Priority != nil {
 		return s.checkPriority(*u.Priority, j)
+	}
+	if releases { // The limit may have been lowered since.
+		return s.checkPriority(j.Scheduling.Priority, j)
 	}
 	return nil
 }

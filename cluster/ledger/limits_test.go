@@ -37,6 +37,7 @@ func TestAnAdministratorBindsTheUser(t *testing.T) {
 		{"the priority limit", nil, priority(1), true, job.Scheduling{}},
 		{"it binds a submission", []Entry{end}, Entry{Submit: &Submit{Scheduling: job.Scheduling{Priority: 1}}}, true, job.Scheduling{}},
 		{"a higher limit", []Entry{{Limits: &LimitsUpdate{Priority: new(5)}}}, priority(5), false, job.Scheduling{Priority: 5}},
+		{"a lowered limit", []Entry{{Limits: &LimitsUpdate{Priority: new(-1)}}}, release, true, job.Scheduling{}},
 		{"a lowered job", []Entry{byAdmin(Update{Priority: new(-2)}), end, resume}, priority(0), true, job.Scheduling{Priority: -2}},
 		{"a time limit stays", []Entry{anHour, end, resume}, timeLimit(0), true, job.Scheduling{TimeLimit: time.Hour}},
 		{"but may be shortened", []Entry{anHour}, timeLimit(time.Minute), false, job.Scheduling{TimeLimit: time.Minute}},
