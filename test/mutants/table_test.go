@@ -254,7 +254,7 @@ var mutants = []mutant{
 		[]string{"test/sim TestJobsShareAndANewLeaderMovesNothing"}},
 	{"a-job-that-cannot-start-blocks-nobody", "a sick machine counts", "cluster/leader/demand.go",
 		"j.Problems[id] = p.kind", "_ = id",
-		[]string{"test/sim TestAnIdleMachineReplacesASickOne"}},
+		[]string{"test/sim TestAnotherMachineReplacesASickOne"}},
 	{"recent-usage-counts", "a job is never suspended for another owner", "cluster/schedule/preempt.go",
 		"return !holder.endsWithin(holder.Startup) &&", "return m.harm() != suspended &&",
 		[]string{"cluster/schedule TestNext", "test/sim TestOwnersTakeTurnsOnOneMachine"}},

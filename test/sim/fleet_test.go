@@ -128,11 +128,12 @@ func onCPU(m *machine) {
 }
 
 func TestJobTakesTheKindWithMostToOffer(t *testing.T) {
-	for _, s := range []setup{usual, launched} {
+	for _, deviceTest := range []time.Duration{0, time.Minute} { // During the test, its kind is not known.
+		s := usual
 		s.prepare = 2 * time.Minute
 		scenario(t, s, func(w *world) {
 			w.addMachines(3, onCPU)
-			gpu := w.addMachine(oneDevice)
+			gpu := w.addMachine(oneDevice, func(m *machine) { m.deviceTest = deviceTest })
 			w.mustSubmit("a", plain, "")
 			w.awaitStep(1)
 			if !w.isMember(gpu) {

@@ -242,8 +242,8 @@ func TestHoldAndTimeLimit(t *testing.T) {
 	})
 }
 
-// The job has no spares, so the scheduler must notice the fault.
-func TestAnIdleMachineReplacesASickOne(t *testing.T) {
+// Another job has the third machine, so the scheduler must notice the fault.
+func TestAnotherMachineReplacesASickOne(t *testing.T) {
 	for name, strike := range map[string]func(w *world, sick *machine){
 		"slow": func(_ *world, m *machine) { m.slowness.Store(3) },
 		"no driver": func(_ *world, m *machine) {
@@ -263,6 +263,7 @@ func TestAnIdleMachineReplacesASickOne(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inTeam(t, team, 3, func(w *world) {
 				w.enqueue("ann", "a", wide, 1, 2, job.Scheduling{})
+				w.enqueue("zoe", neighbour, wide, 1, 1, job.Scheduling{Priority: -1})
 				w.awaitStep(3)
 				sick := w.members()[1].machine
 				strike(w, sick)
