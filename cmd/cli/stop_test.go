@@ -211,7 +211,7 @@ func TestSignalToAllProcessesSavesALaunch(t *testing.T) {
 		text, _ := os.ReadFile(log.Name())
 		return bytes.Contains(text, []byte("/1000000  loss"))
 	})
-	r.signalAll(syscall.SIGTERM, 3) // coordinator, machine and node
+	r.signalAll(syscall.SIGTERM, 5) // coordinator and machine, their shells, and the node
 	if r.savedStep() == 0 {
 		t.Errorf("no step is saved:\n%s", &r.output)
 	}
