@@ -239,7 +239,7 @@ func TestEveryCallSurvivesFaults(t *testing.T) {
 	t.Run("refused halfway", func(t *testing.T) {
 		run(t, http.MethodPut, []fault{refusesHalfway, refusesHalfway}, func(s objstore.Store) error {
 			large := bytes.Repeat([]byte("0123456789abcdef"), 1<<19) // 8 MiB: more than the connection's buffers hold
-			err := s.PutIfAbsent(ctx, "large", bytes.NewReader(large), int64(len(large)))
+			err := objstore.PutOnce(ctx, s, "large", large) // On a busy machine, an attempt may time out and still succeed.
 			b, _, gerr := objstore.ReadAll(ctx, s, "large")
 			if gerr == nil && !bytes.Equal(b, large) {
 				gerr = errors.New("other bytes were stored")
