@@ -142,4 +142,5 @@ ok "the ledger is recovered from the store"
 
 carillon jobs release queued --tls team/admins/ops
 timeout 240 carillon submit tiny.yaml --tls team/admins/ops --name queued --wait --resume --out queued >>queued.log 2>&1
-check_hash queued
+cmp {john/result,queued}/adapter/adapter_model.safetensors
+ok "the job that was in the queue ends with the same hash"
