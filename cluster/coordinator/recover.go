@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -67,7 +68,9 @@ func FindSources(ctx context.Context, dir string, store objstore.Store, id *pki.
 		return isRevoked
 	})
 
-	slices.SortStableFunc(found, func(a, b Source) int { return b.State.Clock.Compare(a.State.Clock) })
+	slices.SortStableFunc(found, func(a, b Source) int {
+		return cmp.Or(b.State.Clock.Compare(a.State.Clock), cmp.Compare(b.State.Revision, a.State.Revision))
+	})
 	return found, refused
 }
 
