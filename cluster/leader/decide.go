@@ -53,6 +53,7 @@ type leaderMemory struct {
 	unwritten     lasting      // there are steps that metrics.jsonl lacks
 	machines      machineHistory
 	struck        []job.NodeID // the last strikes that this leader has recorded, which may have been cleared since
+	hasLostHead   bool         // with fault: the checkpoints are another run's, so this job cannot go back in them
 	fault         error        // why the job must end; nil: it can continue
 }
 

@@ -36,7 +36,7 @@ const rollbackTimeout = 15 * time.Minute
 func awaitRollback(v *view) decision {
 	n := v.wrongNode()
 	switch {
-	case n == nil:
+	case n == nil || v.memory.hasLostHead:
 		return decision{}
 	case v.memory.rollback.duration(v.now) > rollbackTimeout && !v.permanent:
 		return v.fail(fmt.Errorf("%w; the job could not go back in the store: restore a checkpoint before step %d, and resume it",

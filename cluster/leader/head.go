@@ -69,9 +69,15 @@ func (w storeWorker) headMoved(ctx context.Context, j *ledger.Job, head checkpoi
 	if !head.IsClaimedByOther(w.writer(j).Ledger) {
 		return w.followHead(ctx, j, "")
 	}
-	w.fail(fmt.Errorf("another run has claimed this job's checkpoints (HEAD has incarnation %d, this run %d); "+
+	w.loseHead(fmt.Errorf("another run has claimed this job's checkpoints (HEAD has incarnation %d, this run %d); "+
 		"to continue here, end that run, then resume the job", head.Incarnation, j.Incarnation))
 	return nil
+}
+
+// loseHead ends a job whose HEAD belongs to another run.
+func (w storeWorker) loseHead(why error) {
+	w.fail(why)
+	w.l.locked(func() { w.memory.hasLostHead = true })
 }
 
 // writer returns the fields of HEAD that say who writes it.
@@ -100,7 +106,7 @@ func (w storeWorker) claimHead(ctx context.Context, j *ledger.Job) error {
 func (w storeWorker) isOtherJob(j *ledger.Job, m checkpoint.Manifest) bool {
 	err := m.CheckIdentity(j.Info.Identity)
 	if err != nil {
-		w.fail(err)
+		w.loseHead(err)
 	}
 	return err != nil
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"carillon/checkpoint"
 	"carillon/cluster/api"
 	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
@@ -246,5 +247,21 @@ func TestJobWithADamagedHeadBlocksNobody(t *testing.T) {
 
 		w.awaitWaiting("a", job.Queued, "a/HEAD")
 		w.awaitEnd("c", time.Minute)
+	})
+}
+
+func TestRollbackEndsIfAnotherRunHasTheCheckpoints(t *testing.T) {
+	inTeam(t, usual, 1, func(w *world) {
+		w.mustSubmit("a", plain, "save_steps: 5\n")
+		w.awaitStep(7)
+		w.bucket.down.Store(1)
+		w.members()[0].fault.Store(failsItsTest)
+		w.statusSays("is quarantined", time.Minute)
+
+		if _, err := checkpoint.Claim(w.ctx, w.bucket.Mem, "a", checkpoint.Head{Ledger: "other", Term: 1}); err != nil {
+			w.t.Fatal(err)
+		}
+		w.bucket.down.Store(0)
+		w.mustFail("a", "another run has claimed")
 	})
 }
