@@ -64,7 +64,7 @@ func (l *Leader) Update(u User, r api.UpdateRequest) error {
 	switch j := l.jobByID(r.Job); {
 	case j == nil:
 		return noJobError(r.Job)
-	case j.End != nil:
+	case j.End != nil && !j.IsRestricted():
 		return fmt.Errorf("job %s has ended; only an open job can be changed", r.Job)
 	}
 	var actions []string

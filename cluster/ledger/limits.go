@@ -127,8 +127,8 @@ func (j *Job) hasImposedTimeLimit() bool {
 }
 func (j *Job) isDemoted() bool { return j.Imposed.Priority != nil && *j.Imposed.Priority <= 0 }
 
-// isRestricted reports whether the owner would gain something by submitting the job as a new one.
-func (j *Job) isRestricted() bool {
+// IsRestricted reports whether the owner would gain something by submitting the job as a new one.
+func (j *Job) IsRestricted() bool {
 	return j.IsHeldByAdmin() || j.hasImposedTimeLimit() || j.isDemoted()
 }
 

@@ -31,6 +31,7 @@ func TestAnAdministratorBindsTheUser(t *testing.T) {
 		{"his own hold", []Entry{{Update: &Update{Held: new(true)}}}, release, false, job.Scheduling{}},
 		{"the administrator's hold", []Entry{hold}, release, true, job.Scheduling{Held: true}},
 		{"it outlasts a cancel", []Entry{hold, end}, resume, false, job.Scheduling{Held: true}},
+		{"unless it is lifted", []Entry{hold, end, byAdmin(Update{Held: new(false)})}, resume, false, job.Scheduling{}},
 		{"and a removal", []Entry{hold, end}, Entry{Forget: &Forget{}}, true, job.Scheduling{Held: true}},
 		{"a revocation holds", []Entry{revoke}, release, true, job.Scheduling{Held: true}},
 		{"and admits no job", []Entry{end, revoke}, resume, true, job.Scheduling{}},

@@ -216,9 +216,11 @@ func (j *Job) apply(e Entry) error {
 		if j.End == nil {
 			return fmt.Errorf("it has not ended: %w", ErrVoid)
 		}
-		if j.isRestricted() && !e.Admin { // Its owner could resume it as a new job.
+		if j.IsRestricted() && !e.Admin { // Its owner could resume it as a new job.
 			return fmt.Errorf("an administrator has restricted it, so only an administrator may remove it: %w", ErrVoid)
 		}
+	case e.Update != nil && e.Admin && j.IsRestricted(): // A restriction outlasts the end, and so does the right to lift it.
+		j.update(*e.Update, true)
 	case j.End != nil && e.Remove == nil && (e.Claim == nil || !e.Claim.Moved): // checkpoints may be removed or restored after the end
 		return fmt.Errorf("it has ended: %w", ErrVoid)
 	case e.Update != nil:
