@@ -136,7 +136,7 @@ func (m *toy) convert(int, int) {
 	if f := m.node.onUpdate.Load(); f != nil {
 		(*f)()
 	}
-	m.node.compute(m.node.machine.batchTime() / 4)
+	m.node.compute(m.node.machine.w.pace / 4) // The host does this, so a slow device does not delay it.
 }
 
 func (m *toy) maybeFlipABit() {
