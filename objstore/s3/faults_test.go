@@ -239,7 +239,8 @@ func TestEveryCallSurvivesFaults(t *testing.T) {
 	t.Run("refused halfway", func(t *testing.T) {
 		run(t, http.MethodPut, []fault{refusesHalfway, refusesHalfway}, func(s objstore.Store) error {
 			large := bytes.Repeat([]byte("0123456789abcdef"), 1<<19) // 8 MiB: more than the connection's buffers hold
-			err := objstore.PutOnce(ctx, s, "large", large) // On a busy machine, an attempt may time out and still succeed.
+			// On a busy machine, an attempt may time out and still succeed.
+			err := objstore.PutOnce(ctx, s, "large", large)
 			b, _, gerr := objstore.ReadAll(ctx, s, "large")
 			if gerr == nil && !bytes.Equal(b, large) {
 				gerr = errors.New("other bytes were stored")
