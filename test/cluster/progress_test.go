@@ -23,7 +23,7 @@ type progress struct {
 	step         uint64     // it falls when the job goes back to a checkpoint
 	since        time.Time  // of the last step that was made
 	recent       string     // the faults since then
-	excused      bool       // no node can make a step
+	excused      bool       // no node can run a step
 	longest      time.Duration
 	longestAfter string
 }
