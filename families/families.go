@@ -64,6 +64,7 @@ var ByModelType = map[string]Family{
 	"smollm3":             text("SmolLM3", "", decoders...),
 	"olmo3":               text("Olmo3", "", "Model", nn.ForSequences),
 	"granite":             text("Granite", "", "Model"),
+	"granitemoehybrid":    text("GraniteMoeHybrid", "", "Model"),
 	"lfm2":                text("Lfm2", "", "Model"),
 
 	"mistral3":       multimodal("Mistral3", "", decoder.Multimodal{Text: "mistral", Tied: true}),
@@ -143,7 +144,7 @@ var unsupportedKinds = []struct {
 	name              string
 	modelType, config *regexp.Regexp
 }{
-	{"a Mamba model", regexp.MustCompile(`[mjbz]amba|falcon_h1|nemotron_h`), regexp.MustCompile(`"mamba_d_state"`)},
+	{"a Mamba model", regexp.MustCompile(`[mjbz]amba|falcon_h1|nemotron_h`), regexp.MustCompile(`"mamba"`)},
 	{
 		"a mixture of experts", regexp.MustCompile(`moe|mixtral|gpt_oss`),
 		regexp.MustCompile(`"(num_(local_)?experts|n_routed_experts)"\s*:\s*[1-9]|"enable_moe_block"\s*:\s*true`),
@@ -151,9 +152,14 @@ var unsupportedKinds = []struct {
 	{"a DeBERTa", regexp.MustCompile(`^deberta`), regexp.MustCompile(`"pos_att_type"`)},
 }
 
+// unsupportedKind returns the name of the model's kind in unsupportedKinds, or "". The name of a supported family proves
+// nothing: a dense Granite 4 has the model_type granitemoehybrid.
 func unsupportedKind(modelType string, config []byte) string {
+	_, isFamily := ByModelType[modelType]
+
 	for _, kind := range unsupportedKinds {
-		if kind.modelType.MatchString(modelType) || kind.config.Match(config) {
+		isNamed := !isFamily && kind.modelType.MatchString(modelType)
+		if isNamed || kind.config.Match(config) {
 			return kind.name
 		}
 	}

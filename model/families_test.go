@@ -73,6 +73,7 @@ func TestUnsupportedKindsAreRefusedByName(t *testing.T) {
 		`{"model_type": "qwen3_5_moe"}`:                                       "a mixture of experts",
 		`{"model_type": "deepseek_v3", "n_routed_experts": 256}`:              "a mixture of experts",
 		`{"model_type": "gemma4", "text_config": {"enable_moe_block": true}}`: "a mixture of experts",
+		`{"model_type": "granitemoehybrid", "layer_types": ["mamba"]}`:        "a Mamba model",
 		`{"model_type": "falcon_h1"}`:                                         "a Mamba model",
 		`{"model_type": "deberta-v2"}`:                                        "a DeBERTa",
 	} {

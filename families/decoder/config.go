@@ -62,6 +62,7 @@ type Config struct {
 	LogitsScaling         float64 `json:"logits_scaling"` // a divisor
 
 	gemma4Config
+	granite4Config
 	hybridConfig
 }
 
@@ -90,6 +91,9 @@ func parseFields(fields nn.Fields, root string) (m Model, err error) {
 	var wrong nn.ConfigCheck
 	if err := m.variant.read(fields, &wrong).Decode(&m.Config); err != nil {
 		return m, err
+	}
+	if m.normalize != nil {
+		m.normalize(&m.Config, &wrong)
 	}
 	m.Config.check(&wrong)
 	m.checkHybrid(&wrong)

@@ -55,6 +55,13 @@ func TestUnsupportedConfigsAreRefused(t *testing.T) {
 		{fields{"model_type": "gemma4_text", "per_layer_config": fields{"1": fields{"sliding_window": 4}}}, "sliding_window is 4"},
 		{fields{"model_type": "gemma4_text", "num_kv_shared_layers": 2}, "no earlier layer"},
 		{fields{"model_type": "granite", "residual_multiplier": 0}, "residual_multiplier is 0"},
+		{fields{"model_type": "granitemoehybrid"}, "Mamba layers"},
+		{fields{"model_type": "granitemoehybrid", "layer_types": slices.Repeat([]string{"linear_attention"}, 4)}, "Mamba layers"},
+		{fields{"model_type": "granitemoehybrid", "layer_types": slices.Repeat([]string{"attention"}, 4)}, "num_local_experts is 8"},
+		{
+			fields{"model_type": "granitemoehybrid", "layer_types": slices.Repeat([]string{"attention"}, 4), "num_local_experts": 0},
+			"position_embedding_type",
+		},
 		{fields{"model_type": "lfm2", "is_causal": false}, "is_causal is false"},
 		{fields{"rope_theta": 0}, "rope_theta is 0"},
 		{fields{"rope_scaling": fields{"type": "dynamic", "factor": 2}}, `rope_type "dynamic"`},

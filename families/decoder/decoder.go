@@ -117,7 +117,7 @@ func (b *block) projections(x *Node) (q, k, v, gate *Node) {
 	m := b.m
 	qWidth, kvWidth := m.NumAttentionHeads*b.HeadDim, b.NumKeyValueHeads*b.HeadDim
 	switch {
-	case m.fused:
+	case m.fusedQKV:
 		qkv := nn.SplitLast(b.project(nn.Query|nn.Key|nn.Value, x, qWidth+2*kvWidth), qWidth, kvWidth, kvWidth)
 		return qkv[0], qkv[1], qkv[2], nil
 	case m.gatedAttention: // each head has its query, then its gate
@@ -183,7 +183,7 @@ func (b *block) queryScale() *Node {
 // feedForward is down(act(gate(x))·up(x)) (Shazeer, 2020, https://arxiv.org/abs/2002.05202).
 func (b *block) feedForward(x *Node) *Node {
 	var gateUp []*Node
-	if b.m.fused {
+	if b.m.fusedGateUp {
 		gateUp = nn.SplitLast(b.project(nn.Gate|nn.Up, x, 2*b.mlpWidth), b.mlpWidth, b.mlpWidth)
 	} else {
 		gateUp = []*Node{b.project(nn.Gate, x, b.mlpWidth), b.project(nn.Up, x, b.mlpWidth)}

@@ -16,11 +16,14 @@ type variant struct {
 	// layerType returns the type of a layer, if config.json has no layer_types. nil: sliding attention, if there is a window.
 	layerType func(c Config, layer int) string
 	recurrent string // the type of its layers without attention; "": it has none
+	// normalize refuses what only this variant can get wrong, and rewrites its own names for values. It may be nil.
+	normalize func(c *Config, wrong *nn.ConfigCheck)
 
 	offsetNorm       bool // a norm's gain is 1 + weight
 	scaledEmbeddings bool // by √hidden_size
 	qkvBias          bool // q, k and v always have biases
-	fused            bool // one projection for q, k and v, and one for gate and up
+	fusedQKV         bool // one projection for q, k and v
+	fusedGateUp      bool // one projection for gate and up
 	qkNorm           qkNorm
 	valueNorm        bool // each head's values have a norm without a gain
 	unscaledScores   bool
@@ -94,7 +97,7 @@ var variants = map[string]variant{
 	"phi3": {
 		defaults: `{"rms_norm_eps": 1e-5, "sliding_window": null, "original_max_position_embeddings": 4096}`,
 		others:   nn.Keys{Neutral: "full_attn_mod=1 interpolate_factor=1 lm_head_bias=false"},
-		fused:    true, uniform: true, partialRotary: true,
+		fusedQKV: true, fusedGateUp: true, uniform: true, partialRotary: true,
 	},
 	"smollm3": {
 		defaults: `{"num_key_value_heads": 4, "tie_word_embeddings": true, "rope_theta": 2e6, "no_rope_layers": null,
@@ -106,10 +109,8 @@ var variants = map[string]variant{
 		layerType: func(_ Config, i int) string { return fullEvery(4, i, nn.SlidingAttention) },
 		modules:   olmoModules, qkNorm: allHeads, scalesFullOnly: true,
 	},
-	"granite": {
-		defaults: `{"attention_bias": false, "mlp_bias": false, "embedding_multiplier": 1, "residual_multiplier": 1,
-			"attention_multiplier": 1, "logits_scaling": 1}`,
-	},
+	"granite":          {defaults: `{` + graniteDefaults + `, "mlp_bias": false}`},
+	"granitemoehybrid": granite4,
 	"lfm2": {
 		defaults: `{"num_key_value_heads": 8, "rms_norm_eps": 1e-5, "tie_word_embeddings": true, "rope_theta": 1e6, "full_attn_idxs": null,
 			"linear_conv_kernel_dim": 3, "block_auto_adjust_ff_dim": true, "block_ffn_dim_multiplier": 1, "block_multiple_of": 256}`,

@@ -109,7 +109,8 @@ func TestWhatLlamaCppWouldIgnoreIsRefused(t *testing.T) {
 }
 
 func TestOtherFamiliesAreRefused(t *testing.T) {
-	for name := range strings.FieldsSeq("gemma2 gemma4 granite lfm2 ministral3 mistral3-wrapped modernbert-cls olmo3 qwen3_5 smollm3") {
+	const others = "gemma2 gemma4 granite granite4 lfm2 ministral3 mistral3-wrapped modernbert-cls olmo3 qwen3_5 smollm3"
+	for name := range strings.FieldsSeq(others) {
 		if err := Check("../../testdata/" + newer + name); err == nil || !strings.Contains(err.Error(), "does not support model_type") {
 			t.Errorf("%s: %v", name, err)
 		}

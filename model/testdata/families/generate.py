@@ -93,6 +93,10 @@ SPECS = {
                   dict(rope_parameters=None, rope_theta=500000.0, rope_scaling=dict(rope_type="yarn", **YARN))),
     "granite": spec("GraniteForCausalLM", dict(SMALL, embedding_multiplier=3.0, residual_multiplier=0.4, attention_multiplier=0.6, logits_scaling=1.5, tie_word_embeddings=True),
                     dict(embedding_multiplier=1.0, residual_multiplier=1.0, attention_multiplier=8 ** -0.5, logits_scaling=1.0)),
+    "granite4": spec("GraniteMoeHybridForCausalLM", dict(SMALL, embedding_multiplier=3.0, residual_multiplier=0.4, attention_multiplier=0.6, logits_scaling=1.5,
+                     tie_word_embeddings=True, shared_intermediate_size=48, num_local_experts=0, num_experts_per_tok=0, mamba_n_heads=8, time_step_limit=None, layer_types=[F, F],
+                     position_embedding_type="rope", rope_parameters=rope(1000)), dict(position_embedding_type=None),
+                     dict(rope_parameters=None, rope_theta=1000.0, layer_types=["attention"] * 2, init_method="mup", normalization_function="rmsnorm", time_step_limit=None)),
     # hybrids
     "lfm2": spec("Lfm2ForCausalLM", dict(SMALL, num_hidden_layers=3, layer_types=[C, F, C], intermediate_size=100, block_multiple_of=8, rope_parameters=rope(1000))),
     "qwen3_5": spec("Qwen3_5ForCausalLM", QWEN35, dict(rope_parameters=dict(QWEN35["rope_parameters"], partial_rotary_factor=1.0)), lengths=LONG),

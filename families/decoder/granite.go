@@ -1,0 +1,49 @@
+package decoder
+
+import "carillon/nn"
+
+const graniteDefaults = `"attention_bias": false, "embedding_multiplier": 1, "residual_multiplier": 1, "attention_multiplier": 1,
+	"logits_scaling": 1`
+
+// granite4 is a dense Granite 4. It shares its model_type with models that have Mamba layers and experts, and so it has their
+// keys, and its feed-forward sublayer is named as their shared expert.
+var granite4 = variant{
+	defaults: `{` + graniteDefaults + `, "shared_intermediate_size": 1024, "num_local_experts": 8, "position_embedding_type": null}`,
+	others: nn.Keys{
+		Harmless: "mamba_* time_step_* num_experts_per_tok output_router_logits router_aux_loss_coef init_method",
+		Neutral:  `normalization_function="rmsnorm"`,
+	},
+	modules: modules{
+		nn.Gate | nn.Up: "shared_mlp.input_linear",
+		nn.Down:         "shared_mlp.output_linear",
+	},
+	normalize:   normalizeGranite4,
+	fusedGateUp: true,
+}
+
+// granite4Config holds the keys that only Granite 4 has.
+type granite4Config struct {
+	SharedIntermediateSize int    `json:"shared_intermediate_size"`
+	NumLocalExperts        int    `json:"num_local_experts"`
+	PositionEmbeddingType  string `json:"position_embedding_type"`
+}
+
+// normalizeGranite4 refuses a model that is not dense, and gives its width and its layers the names that other decoders use.
+func normalizeGranite4(c *Config, wrong *nn.ConfigCheck) {
+	hasMamba := c.LayerTypes == nil // transformers then makes every layer a Mamba layer
+	for i, layerType := range c.LayerTypes {
+		switch layerType {
+		case "attention": // the name in transformers 4
+			c.LayerTypes[i] = nn.FullAttention
+		case linearAttention:
+			hasMamba = true
+		}
+	}
+
+	wrong.Refuse(hasMamba, "layer_types gives the model Mamba layers, which are not supported; expected attention in every layer")
+	wrong.Refuse(c.NumLocalExperts != 0, "num_local_experts is %d, but experts are not supported; expected 0", c.NumLocalExperts)
+	wrong.Refuse(c.PositionEmbeddingType != "rope", "position_embedding_type is %q; expected rope", c.PositionEmbeddingType)
+	wrong.Size("shared_intermediate_size", c.SharedIntermediateSize, 1, nn.MaxSize)
+
+	c.IntermediateSize = c.SharedIntermediateSize // intermediate_size is the width of the experts
+}
