@@ -168,7 +168,7 @@ func formsOf(t *testing.T, r *carillon.Run) []string {
 	must(0, os.CopyFS(forms[1], os.DirFS(r.Export)))
 	if r.Method == "lora" {
 		forms = append(forms, filepath.Join(t.TempDir(), "merged"))
-		must(export.MergeScaled(forms[2], must(r.Settings()).Spec().BaseModel, r.Export, 1, false))
+		must(export.MergeScaled(forms[2], must(r.Settings()).Spec().BaseModel, r.Export, 1, export.MergeOptions{}))
 	}
 	return forms
 }

@@ -61,7 +61,7 @@ func TestResultsOfBasesWithOtherHeadsAgree(t *testing.T) {
 			r := must(carillon.Train(testtool.Context(t), env, p, carillon.TrainOptions{Answers: -1}))
 			checkNodesAgree(t, r)
 			merged := filepath.Join(t.TempDir(), "merged")
-			must(export.MergeScaled(merged, p.Spec.BaseModel, r.Export, 1, false))
+			must(export.MergeScaled(merged, p.Spec.BaseModel, r.Export, 1, export.MergeOptions{}))
 			m := must(carillon.Open(t.Context(), env, merged))
 			defer m.Close()
 			if got := must(m.Evaluate(t.Context(), test)).Scores().Values[metrics.Loss]; m.Task != tt.name ||

@@ -57,7 +57,7 @@ func (r row) checkMerge(t *testing.T, adapter string, want []float32) {
 		t.Errorf("job.Methods has Merges: %t for %s", m.Merges, m.Name)
 	}
 	out := filepath.Join(t.TempDir(), "merged")
-	switch _, err := export.MergeScaled(out, r.dir(), adapter, 1, false); {
+	switch _, err := export.MergeScaled(out, r.dir(), adapter, 1, export.MergeOptions{}); {
 	case r.merges && err != nil:
 		t.Error(err)
 	case r.merges:

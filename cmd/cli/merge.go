@@ -20,6 +20,7 @@ import (
 // mergeFlags are the flags of merge.
 type mergeFlags struct {
 	base, adapter, out, gguf string
+	dtype                    string
 	scale                    float64
 	unquantized              bool
 }
@@ -32,6 +33,9 @@ func mergeCommand() *cobra.Command {
 		Long: `Merges a LoRA (or DoRA) or IA3 adapter into its base model and writes the result as a
 Hugging Face model, with configuration and tokenizer. The weights keep the base model's data
 type, and are split into files of at most 5 GB. Prints the SHA-256 of the weights.
+
+Rounding to bfloat16 can undo much of a short training run; --dtype float32 keeps all of it.
+That is the default with --gguf, so that the GGUF file is made from unrounded weights.
 
 A Carillon adapter can only be merged into the exact base model it was trained on, which it
 identifies by its hash. With --gguf the result also has a file for llama.cpp and Ollama.
@@ -50,6 +54,8 @@ head has no counterpart in the base model, and stays as it was trained.`,
 	cmd.Flags().StringVar(&f.out, "out", "", "`directory` to create")
 	cmd.Flags().Float64Var(&f.scale, "scale", 1,
 		"the `fraction` of the weight update to keep: base + scale x (result - base), from 0 to 1")
+	cmd.Flags().StringVar(&f.dtype, "dtype", "",
+		"the `type` of the weights: float32, float16 or bfloat16 (default: the base model's, or float32 with --gguf)")
 	unquantizedFlag(cmd, &f.unquantized)
 	ggufFlag(cmd, &f.gguf)
 	return cmd
@@ -96,6 +102,9 @@ func (f *mergeFlags) locate(cmd *cobra.Command) (mergeFunc, error) {
 	_, noModel := os.Stat(filepath.Join(f.adapter, "config.json"))
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && noModel == nil && f.scale < 1:
+		if f.dtype != "" {
+			return nil, usage(cmd, "--dtype is for adapters; %s is a full model, which keeps the type of its save_dtype", f.adapter)
+		}
 		return export.ScaleModel, f.locateBaseOfModel(cmd)
 	case errors.Is(err, fs.ErrNotExist) && noModel == nil:
 		return nil, fmt.Errorf("%s is not an adapter but a full model, which needs no merging without --scale", f.adapter)
@@ -108,8 +117,14 @@ func (f *mergeFlags) locate(cmd *cobra.Command) (mergeFunc, error) {
 	if note := job.BaseNote(info.BaseBits, f.unquantized); note != "" {
 		cmd.PrintErrln(note)
 	}
+
+	options := export.MergeOptions{Unquantized: f.unquantized, Dtype: f.dtype}
+	if f.gguf != "" {
+		options.Dtype = cmp.Or(f.dtype, "float32")
+	}
+
 	return func(dir, base, adapter string, scale float64) (export.Scaled, error) {
-		return export.MergeScaled(dir, base, adapter, scale, f.unquantized)
+		return export.MergeScaled(dir, base, adapter, scale, options)
 	}, locateResult(cmd, &f.base)
 }
 

@@ -55,7 +55,7 @@ func (m merge) write(ctx context.Context, env run.Env) error {
 	if r.ExportsFullModel() {
 		err = os.CopyFS(m.Out, os.DirFS(r.Export))
 	} else {
-		_, err = export.MergeScaled(m.Out, base, r.Export, 1, false)
+		_, err = export.MergeScaled(m.Out, base, r.Export, 1, export.MergeOptions{})
 	}
 	if err != nil || m.GGUF == "" {
 		return err

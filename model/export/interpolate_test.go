@@ -24,7 +24,7 @@ func TestScaledIsBetweenBaseAndResult(t *testing.T) {
 			continue // it is for another base, or cannot be merged
 		}
 		tried++
-		if _, err := MergeScaled(dir+"/scaled", base, adapter, 0.25, false); err != nil {
+		if _, err := MergeScaled(dir+"/scaled", base, adapter, 0.25, MergeOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		checkBetween(t, name, tensorsOfDir(t, base), tensorsOfDir(t, dir+"/result"), tensorsOfDir(t, dir+"/scaled"))

@@ -20,19 +20,31 @@ import (
 // shardSize is the maximum size of a weights file in bytes, as Hugging Face splits them.
 const shardSize = 5_000_000_000
 
-// MergeScaled makes dir a Hugging Face model directory that computes the same as the base
-// model in baseDir with the adapter in adapterDir. The adapter becomes part of the weights,
-// which are stored in the base's type, rounded once.
-// Adapters that change more than weights (prompts, prefixes, bottlenecks)
-// cannot be merged. An adapter that was trained on a quantized base is merged into the quantized values.
-// scale is in [0, 1]: see Scaled. With unquantized the adapter is merged into the base's own values in any case.
-func MergeScaled(dir, baseDir, adapterDir string, scale float64, unquantized bool) (out Scaled, err error) {
+// MergeOptions change what MergeScaled writes. The zero value is the usual merge.
+type MergeOptions struct {
+	// Unquantized merges into the base model's own values, even if the adapter was trained on quantized ones.
+	Unquantized bool
+	// Dtype is the type of the weights: float32, float16 or bfloat16. If it is "", each weight has its type in the base model.
+	Dtype string
+}
+
+// MergeScaled makes dir a Hugging Face model directory that computes the same as the base model in baseDir with the adapter in
+// adapterDir. The adapter becomes part of the weights, which are rounded once. scale is in [0, 1]: see Scaled.
+//
+// Adapters that change more than weights (prompts, prefixes, bottlenecks) cannot be merged. An adapter that was trained on a
+// quantized base is merged into the quantized values.
+func MergeScaled(dir, baseDir, adapterDir string, scale float64, o MergeOptions) (out Scaled, err error) {
+	if _, known := dtypes[o.Dtype]; !known {
+		return out, fmt.Errorf("dtype is %q; expected float32, float16 or bfloat16", o.Dtype)
+	}
+
 	info, tensors, err := OpenOn(adapterDir, baseDir)
 	if err != nil {
 		return out, err
 	}
 	settings := info.Settings
-	if unquantized {
+	settings.SaveDtype = o.Dtype
+	if o.Unquantized {
 		settings.BaseBits = 0
 	}
 	s, err := newScaler(scale, baseDir, settings.TaskType, settings.Labels, settings.Input.Unit)

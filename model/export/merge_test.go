@@ -248,6 +248,6 @@ func TestMergeIntoAQuantizedBase(t *testing.T) {
 
 // mergeFully merges at the scale 1, and returns the SHA-256 of the weights.
 func mergeFully(dir, baseDir, adapterDir string) (sum string, err error) {
-	out, err := MergeScaled(dir, baseDir, adapterDir, 1, false)
+	out, err := MergeScaled(dir, baseDir, adapterDir, 1, MergeOptions{})
 	return out.SHA256, err
 }
