@@ -5,6 +5,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -15,6 +16,7 @@ import (
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model/export"
+	"carillon/model/sentence"
 )
 
 var (
@@ -40,6 +42,7 @@ func TestEmbeddersAndRerankersAgree(t *testing.T) {
 		set, baseline string
 	}{
 		{triplets, "method=lora pooling=max", untuned}, {scoredPairs, "method=full", untuned},
+		{triplets, `method=lora prompts={"query":"ask","document":""} default_prompt_name=query`, untuned},
 		{candidates, "method=lora loss_type=softmax", random}, {labeledPairs, "method=full", random},
 	} {
 		t.Run(string(tt.name)+" "+tt.set, func(t *testing.T) {
@@ -69,6 +72,9 @@ func TestEmbeddersAndRerankersAgree(t *testing.T) {
 				if got := must(m.Evaluate(t.Context(), test)).Scores().Values[metrics.Loss]; math.Abs(got-*r.ValidationLoss) > 1e-4 {
 					t.Errorf("%s has a loss of %v, and the nodes %v", form, got, *r.ValidationLoss)
 				}
+				if recipe.Has("prompts") {
+					checkCustomPrompts(t, m)
+				}
 				if tt.name == triplets.name {
 					pairs := job.Dataset{Path: scoredPairs.file(t, 100, 4, "")}
 					if x := must(m.ReadFile(t.Context(), pairs, "task_type=similarity")).Examples[0]; x.Text2 == "" {
@@ -80,6 +86,23 @@ func TestEmbeddersAndRerankersAgree(t *testing.T) {
 	}
 }
 
+// checkCustomPrompts expects the prompt "ask" for queries and by default, and none for documents, in a model and in its files.
+func checkCustomPrompts(t *testing.T, m *carillon.Model) {
+	t.Helper()
+
+	if got := must(sentence.Read(m.Dir)).Roles(); got != (job.Prompts{Query: "ask", Default: "ask"}) {
+		t.Errorf("%s has the prompts %+v", m.Dir, got)
+	}
+
+	got, _, err := m.Embed(t.Context(), " why")
+	must(0, err)
+	want, _, err := m.EmbedWithPrompt(t.Context(), "document", "ask why")
+	must(0, err)
+	if !slices.Equal(got[0], want[0]) {
+		t.Errorf("%s does not embed a text after the recipe's default prompt", m.Dir)
+	}
+}
+
 func TestWhatEmbeddersAndRerankersRefuse(t *testing.T) {
 	for _, tt := range []struct {
 		task
@@ -88,6 +111,8 @@ func TestWhatEmbeddersAndRerankersRefuse(t *testing.T) {
 		{triplets, "method=prompt", "expected full, lora, ia3 or bitfit"},
 		{triplets, "matryoshka_dims=[17]", "only 16 numbers"},
 		{triplets, "lanes=1 micro_batch_size=1", "no in-batch negatives"},
+		{triplets, `prompts={"passage":"p"}`, "expected query or document"},
+		{triplets, "default_prompt_name=query", "a name that the key prompts sets"},
 		{triplets, "watch=general", "expected a file"},
 		{triplets, "baseline=id", "compared with TF-IDF"},
 		{numbers, "task_type=similarity", "expects two texts"},

@@ -29,6 +29,8 @@ type encoder struct {
 	encode func(t *exampleTokenizer, x schema.Example, continues bool) (tokenizedExample, error)
 	// count adds an example that is kept to the task's own counts. The report does not include its rows yet.
 	count func(r *Report, x schema.Example, tokenized tokenizedExample)
+	// warnings returns what is doubtful about the examples with these settings and this tokenizer.
+	warnings func(t *exampleTokenizer, examples []schema.Example) []string
 	// completeInfo sets the task's own fields of the shard's header.
 	completeInfo func(info *shard.Info, tok *tokenizer.Tokenizer) error
 	// forEvaluation changes a row as a validation batch would.

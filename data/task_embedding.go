@@ -18,6 +18,7 @@ var _ = addEncoder(tasks.Embedding, encoder{
 	check:    checkNegatives,
 	encode:   encodeAnchor,
 	count:    countDocuments,
+	warnings: promptWarnings,
 	preview:  previewDocuments,
 	describe: describeDocuments,
 })
@@ -86,4 +87,16 @@ func encodeAnchor(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExamp
 		inputs = append(inputs, schema.Input{Text: prompts.Apply(forDocument, text)})
 	}
 	return t.tokenizeDocuments(x, inputs, slices.Insert(targets, 0, 0))
+}
+
+// promptWarnings warns if no example gets the prompts that the recipe sets.
+func promptWarnings(t *exampleTokenizer, examples []schema.Example) []string {
+	prompts := t.settings.CustomPrompts()
+	onlyForRetrieval := prompts.Default == "" && prompts.Query+prompts.Document != ""
+	hasQueries := slices.ContainsFunc(examples, func(x schema.Example) bool { return x.Type == schema.TypeRetrieval })
+	if !onlyForRetrieval || hasQueries {
+		return nil
+	}
+
+	return []string{"the records have no queries or documents, so they are trained without prompts; set default_prompt_name to use one"}
 }

@@ -11,6 +11,7 @@ var _ = addEncoder(tasks.Similarity, encoder{
 	types:    []string{schema.TypeRegression},
 	prepare:  func(c *Corpus, s taskSettings, facts *recipe.Data) error { return prepareScores(c, s, facts, -1) },
 	encode:   encodeAnchor,
+	warnings: promptWarnings,
 	preview:  previewDocuments,
 	describe: describeDocuments,
 })

@@ -40,6 +40,9 @@ func (c *Corpus) tokenizeRows(
 	rows, report := b.finish()
 	report.ContextLength = limit
 	report.ModelWarnings = slices.Concat(report.ModelWarnings, unknown.warnings(), m.layoutWarnings(c.examples), mismatchWarnings(report))
+	if m.encoder.warnings != nil {
+		report.ModelWarnings = append(report.ModelWarnings, m.encoder.warnings(m, c.examples)...)
+	}
 	if report.Train == 0 {
 		return nil, report, fmt.Errorf("%w: %s", ErrEmpty, report.whyEmpty())
 	}

@@ -28,9 +28,10 @@ func (m *Model) EmbedWithPrompt(ctx context.Context, promptName string, texts ..
 	if err := m.openEmbedder(); err != nil {
 		return nil, 0, err
 	}
+	modules := m.modules.WithPrompts(m.Input.Prompts)
 	prompted := make([]string, len(texts))
 	for i, text := range texts {
-		if prompted[i], err = m.modules.Prepare(promptName, text); err != nil {
+		if prompted[i], err = modules.Prepare(promptName, text); err != nil {
 			return nil, 0, job.BadInput(err)
 		}
 	}
@@ -137,4 +138,4 @@ func (t *textSet) embed(ctx context.Context, m *Model) ([][]float64, []bool, err
 	return m.finiteOutputs(ctx, inputs)
 }
 
-func (m *Model) prompts() job.Prompts { return m.modules.Roles() }
+func (m *Model) prompts() job.Prompts { return m.modules.WithPrompts(m.Input.Prompts).Roles() }

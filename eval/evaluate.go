@@ -135,6 +135,7 @@ func (m *Model) forData(d *Data) (*Model, error) {
 	asked.Input.MaxLength = cmp.Or(d.settings.Input.MaxLength, m.Input.MaxLength)
 	asked.Input.TruncationSide = cmp.Or(d.settings.Input.TruncationSide, m.Input.TruncationSide)
 	asked.Input.ChatTemplateKwargs = cmp.Or(d.settings.Input.ChatTemplateKwargs, m.Input.ChatTemplateKwargs)
+	asked.Input.Prompts = cmp.Or(d.settings.Input.Prompts, m.Input.Prompts)
 	asked.Input.AnswerLength = m.Input.AnswerLength
 	if !task.HasHead() || task == tasks.Reward {
 		network := *asked.network

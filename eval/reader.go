@@ -96,6 +96,7 @@ func (r reader) inputFor(file recipe.Recipe) job.InputFormat {
 	input := r.input
 	input.TruncationSide = cmp.Or(spec.TruncationSide, input.TruncationSide)
 	input.ChatTemplateKwargs = cmp.Or(spec.ChatTemplateKwargs, input.ChatTemplateKwargs)
+	input.Prompts = cmp.Or(spec.CustomPrompts(), input.Prompts)
 	if file.Has("sequence_len") {
 		input.MaxLength = spec.SequenceLen
 	}

@@ -44,6 +44,18 @@ type Prompts struct {
 	Document  string `json:"document,omitempty"`
 	Default   string `json:"default,omitempty"` // for texts that are compared with their like
 	LowerCase bool   `json:"do_lower_case,omitempty"`
+	// Custom means that a recipe has set the prompts, so that they replace all of the base model's.
+	Custom bool `json:"custom,omitempty"`
+}
+
+// CustomPrompts returns the prompts that the recipe sets, or the zero value if it sets none.
+func (s Tokenization) CustomPrompts() Prompts {
+	return Prompts{
+		Query:    s.Prompts["query"],
+		Document: s.Prompts["document"],
+		Default:  s.Prompts[s.DefaultPromptName],
+		Custom:   len(s.Prompts) > 0,
+	}
 }
 
 // Apply returns a text as the model reads it after a prompt.

@@ -108,6 +108,11 @@ type Tokenization struct {
 	TrainOnInputs bool `json:"train_on_inputs"`
 	// SourcePrefix is a text to prepend to each source of seq2seq data, such as T5's "summarize: ".
 	SourcePrefix string `json:"source_prefix,omitempty"`
+	// Prompts are the texts that an embedding model reads before a query and before a document, such as {query: "query: ",
+	// document: "passage: "}. They replace all prompts of the base model, and are saved with the result.
+	Prompts map[string]string `json:"prompts,omitempty"`
+	// DefaultPromptName names the entry of prompts for all other texts: those with a class, scored pairs, and those of predict.
+	DefaultPromptName string `json:"default_prompt_name,omitempty"`
 
 	// SequenceLen is the maximum length of an example, in tokens. If you set it, it also truncates inputs at inference.
 	SequenceLen int `json:"sequence_len"`

@@ -56,6 +56,7 @@ type Adapter struct {
 	Dir     string      // its directory on this machine
 	Tuning  *job.Tuning // its method, with that section
 	Pooling string      // if it is that of an embedding model
+	Prompts job.Prompts // if its recipe has set any
 	SHA256  string      // of the weights that the job starts from
 }
 

@@ -3,6 +3,7 @@ package recipe
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
 	"carillon/job"
@@ -22,6 +23,23 @@ func tokenizationKeys() []key {
 		{name: "mask_history", remote: anyValue},
 		{name: "train_on_inputs", tasks: []tasks.Task{tasks.CausalLM}, remote: anyValue},
 		{name: "source_prefix", remote: anyValue},
+		{
+			name:   "prompts",
+			doc:    "those of `init_from` or `base_model`",
+			check:  checkPrompts,
+			tasks:  []tasks.Task{tasks.Embedding, tasks.Similarity},
+			remote: anyValue,
+		},
+		{
+			name: "default_prompt_name",
+			check: func(r *resolver) string {
+				name := r.spec.DefaultPromptName
+				_, exists := r.spec.Prompts[name]
+				return when(name != "" && !exists, "%s; expected a name that the key prompts sets", name)
+			},
+			tasks:  []tasks.Task{tasks.Embedding, tasks.Similarity},
+			remote: anyValue,
+		},
 		{
 			name: "sample_packing",
 			check: func(r *resolver) string {
@@ -204,6 +222,15 @@ func checkRoom(r *resolver) string {
 	case s.MaxCompletionLength > 0 && r.room()-s.MaxCompletionLength < base.MinLength:
 		return fmt.Sprintf("max_completion_length %d leaves no room for a prompt in the base model's %d tokens; use fewer",
 			s.MaxCompletionLength, r.room())
+	}
+	return ""
+}
+
+func checkPrompts(r *resolver) string {
+	for _, name := range slices.Sorted(maps.Keys(r.spec.Prompts)) {
+		if name != "query" && name != "document" {
+			return fmt.Sprintf("the name %.40q is unknown; expected query or document", name)
+		}
 	}
 	return ""
 }

@@ -175,6 +175,7 @@ func TestParseReadsEveryKey(t *testing.T) {
 				"split_seed", "num_epochs", "warmup_steps", "reinit_weights", "unfrozen_parameters", "bottleneck", "prompt", "prefix",
 				"ia3", "feature", "init_from", "init_sha256", "temperature", "loss_type", "rpo_alpha", "max_completion_length",
 				"kl_texts", "num_generations", "simpo_gamma", "graders", "pooling", "matryoshka_dims", "beta",
+				"prompts", "default_prompt_name",
 			}, key) {
 			t.Errorf("testdata/whole.yaml does not set %s", key)
 		}

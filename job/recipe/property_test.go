@@ -35,6 +35,8 @@ func sampleValues(k *key) (values []string) {
 		return []string{`[{"type":"regex","pattern":"a+","weight":2}]`}
 	case "chat_template_kwargs":
 		return []string{`{"enable_thinking":false}`}
+	case "prompts":
+		return []string{`{"query":"query: "}`}
 	case "length_buckets":
 		return []string{`[16,64]`, `[512]`}
 	case "learning_rate", "head_learning_rate":

@@ -229,7 +229,7 @@ func (r *resolver) inputFormat() job.InputFormat {
 	f.TrainOnInputs = s.TrainOnInputs
 	f.MLMProbability = s.MLMProbability
 	f.LossType = s.LossType
-	f.Prompts = r.facts.Base.Prompts
+	f.Prompts = r.prompts()
 	f.Unit = cmp.Or(s.TargetScale, f.Unit)
 	f.AnswerLength = cmp.Or(s.MaxCompletionLength, r.facts.Tokens.LongestAnswer)
 
@@ -245,6 +245,18 @@ func (r *resolver) inputFormat() job.InputFormat {
 		f.MaxTargetLength = s.MaxTargetLength
 	}
 	return f
+}
+
+// prompts returns an embedding model's prompts: those of the recipe, or else of init_from, or else of the base model.
+func (r *resolver) prompts() job.Prompts {
+	base := r.facts.Base.Prompts
+	if r.spec.TaskType.Output() != tasks.Vector {
+		return base
+	}
+
+	prompts := cmp.Or(r.spec.CustomPrompts(), r.facts.Adapter.Prompts, base)
+	prompts.LowerCase = base.LowerCase
+	return prompts
 }
 
 // settings lists the values with their sources. It leaves out empty defaults.

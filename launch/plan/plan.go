@@ -235,6 +235,9 @@ func (p *Plan) readAdapter(context.Context, run.Env) error {
 	info, _, err := export.OpenInitFrom(p.Spec.Tuning, p.Spec.BaseModel)
 	p.facts.Adapter.Tuning = &info.Tuning
 	p.facts.Adapter.Pooling = info.Pooling
+	if info.Input.Prompts.Custom {
+		p.facts.Adapter.Prompts = info.Input.Prompts
+	}
 	return err
 }
 

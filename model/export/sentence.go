@@ -40,7 +40,7 @@ func writeCrossEncoder(dir, from string, settings Settings) error {
 	return sentence.WriteCrossEncoder(dir, settings.Input.Limit(model.Traits(from).Context))
 }
 
-// writeEmbeddingModules writes the modules of the model in from, with the pooling of the settings.
+// writeEmbeddingModules writes the modules of the model in from, with the pooling and the prompts of the settings.
 func writeEmbeddingModules(dir, from string, settings Settings) error {
 	modules, err := sentence.ReadWith(from, settings.Pooling)
 	if err != nil {
@@ -48,7 +48,7 @@ func writeEmbeddingModules(dir, from string, settings Settings) error {
 	}
 
 	traits := model.Traits(from)
-	return modules.Write(dir, from, traits.Width, settings.Input.Limit(traits.Context))
+	return modules.WithPrompts(settings.Input.Prompts).Write(dir, from, traits.Width, settings.Input.Limit(traits.Context))
 }
 
 // writeForSentences adds what sentence-transformers looks for beside the adapter of an embedding model or a reranker.
@@ -112,6 +112,9 @@ func (a AdapterInfo) checkModules(dir, baseDir string) error {
 		m, err := sentence.Read(from)
 		if err := errors.Join(err, m.LoadDense(from, model.Traits(baseDir).Width)); err != nil {
 			return err
+		}
+		if from == baseDir {
+			m = m.WithPrompts(a.Input.Prompts)
 		}
 		both[i] = []any{m.Roles(), m.Dense}
 	}

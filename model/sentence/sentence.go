@@ -208,3 +208,21 @@ func (m Modules) Roles() job.Prompts {
 		Query: p["query"], Document: cmp.Or(p["document"], p["passage"], p["corpus"]), Default: p[m.DefaultPrompt], LowerCase: m.LowerCase,
 	}
 }
+
+// WithPrompts returns the modules with a recipe's prompts in place of their own. Prompts that are not Custom change nothing.
+func (m Modules) WithPrompts(p job.Prompts) Modules {
+	if !p.Custom {
+		return m
+	}
+
+	m.Prompts = map[string]string{"query": p.Query, "document": p.Document}
+	switch p.Default {
+	case "":
+		m.DefaultPrompt = ""
+	case p.Query:
+		m.DefaultPrompt = "query"
+	default:
+		m.DefaultPrompt = "document"
+	}
+	return m
+}
