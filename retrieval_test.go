@@ -124,3 +124,20 @@ func TestWhatEmbeddersAndRerankersRefuse(t *testing.T) {
 		}
 	}
 }
+
+func TestARerankerKeepsItsFormatOrIsRefused(t *testing.T) {
+	const crossEncoder = `{"model_type": "CrossEncoder", `
+	for _, tt := range []struct{ file, text, want string }{
+		{hub.ModulesFile, `[{"type": "sentence_transformers.Transformer"}, {"type": "sentence_transformers.LogitScore"}]`, "LogitScore"},
+		{hub.PromptsFile, crossEncoder + `"prompts": {"query": "Judge"}, "default_prompt_name": "query"}`, "default prompt"},
+		{hub.TransformerFile, crossEncoder + `"modality_config": {"message": {}}}`, "chat template"},
+	} {
+		recipe := candidates.recipe(t, candidates.file(t, 100, 4, ""))
+		must(0, os.WriteFile(filepath.Join(recipe.Spec().BaseModel, tt.file), []byte(tt.text), 0o644))
+
+		_, err := carillon.NewPlan(t.Context(), env, recipe)
+		if !isInputError(err) || !strings.Contains(err.Error(), tt.want) {
+			t.Errorf("%s: %v, want %q", tt.file, err, tt.want)
+		}
+	}
+}

@@ -117,6 +117,9 @@ func (m *Model) taskFor(settings Settings) (t task, err error) {
 	if t, err = taskOf(settings, m.arch); err != nil {
 		return t, err
 	}
+	if t.name == tasks.Reranker {
+		return t, sentence.CheckReranker(m.dir)
+	}
 	if t.name.Output() != tasks.Vector {
 		return t, nil
 	}

@@ -114,6 +114,9 @@ func (p *Plan) noteBase() {
 	if sentence.HasHead(p.Spec.BaseModel) && !p.runsModules() {
 		p.warn("the job uses only the base model's transformer: the Dense layers in its " + hub.ModulesFile + " are not run or exported")
 	}
+	if err := sentence.CheckClasses(p.Spec.BaseModel); err != nil { // a task that reads the modules has refused them
+		p.warn("the job uses only the base model's transformer: " + err.Error())
+	}
 	if p.Base.NewPooler && !p.Spec.ExportsFullModel() && !p.Spec.IsFitted() && !p.savesPooler() {
 		p.warn("the base model has no pooler, and the adapter cannot hold one: only Carillon can run this adapter correctly; " +
 			"for other programs use method lora or full")

@@ -1,0 +1,66 @@
+package sentence
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+
+	"carillon/internal/hub"
+	"carillon/nn"
+)
+
+// knownClasses are the modules that this package can run.
+var knownClasses = []string{"Transformer", "Pooling", "Dense", "Normalize"}
+
+// CheckClasses returns an error if the model in dir lists an unknown module, such as the LogitScore of a reranker that answers
+// yes or no. A model without the files of sentence-transformers has none.
+func CheckClasses(dir string) error {
+	var list []module
+	if err := readJSON(dir, hub.ModulesFile, &list); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+
+	for _, entry := range list {
+		if !slices.Contains(knownClasses, entry.class()) {
+			return fmt.Errorf("%s lists the module %.80s, which is not supported", hub.ModulesFile, entry.class())
+		}
+	}
+	return nil
+}
+
+// CheckReranker returns an error if a reranker on the model in dir would lose the model's own way to read or score a pair.
+func CheckReranker(dir string) error {
+	err := CheckClasses(dir)
+	if err == nil {
+		err = checkPlainPairs(dir)
+	}
+	if err != nil {
+		return fmt.Errorf("reranker %s: %w; use another base model", hub.Portable(dir), err)
+	}
+	return nil
+}
+
+// checkPlainPairs returns an error if the model in dir is a cross-encoder that reads a pair with a prompt or a chat template.
+func checkPlainPairs(dir string) error {
+	var options struct {
+		Modules
+		ModelType  string    `json:"model_type"`
+		Modalities nn.Fields `json:"modality_config"`
+	}
+	for _, file := range []string{hub.PromptsFile, hub.TransformerFile} {
+		if err := readJSON(dir, file, &options); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+
+	switch {
+	case options.ModelType != "CrossEncoder":
+		return nil
+	case options.Roles().Default != "":
+		return fmt.Errorf("%s has the default prompt %.40q, which is not supported", hub.PromptsFile, options.Roles().Default)
+	case options.Modalities["message"] != nil:
+		return fmt.Errorf("%s puts each pair in the chat template, which is not supported", hub.TransformerFile)
+	}
+	return nil
+}
