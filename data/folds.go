@@ -32,10 +32,10 @@ func (v *ValidationSplit) holdOutFold(examples *exampleSet, settings ReadSetting
 		foldOf = stratifiedFolds(groups, settings.NumFolds, settings.Seed)
 	}
 
-	for i, x := range *examples {
-		(*examples)[i].Validation = foldOf[foldGroup(x)] == settings.Fold
+	for i, name := range groups.names {
+		(*examples)[i].Validation = foldOf[name] == settings.Fold
 	}
-	v.Later = examples.countAndDrop(true, func(x schema.Example) bool { return v.byDate && foldOf[foldGroup(x)] > settings.Fold })
+	v.Later = examples.countAndDrop(true, func(x schema.Example) bool { return v.byDate && foldOf[x.Group] > settings.Fold })
 	v.describe(*examples, settings.SplitBy)
 	v.How = strings.TrimSuffix(fmt.Sprintf("fold %d of %d, %s", settings.Fold, settings.NumFolds, v.How), ", ")
 	return nil
@@ -44,17 +44,15 @@ func (v *ValidationSplit) holdOutFold(examples *exampleSet, settings ReadSetting
 // grouping says which examples stay together.
 type grouping struct {
 	examples []schema.Example
-	members  map[string][]int // indexes of examples, by foldGroup
+	names    []string         // of each example's group
+	members  map[string][]int // indexes of the training examples, by the name of their group
 }
 
-// foldGroup returns an example's group. Without one, all examples with the same input are a group, whatever its case and spaces.
-func foldGroup(x schema.Example) string { return cmp.Or(x.Group, inputOf(x).String()) }
-
 func (s exampleSet) trainingGroups() grouping {
-	g := grouping{s, map[string][]int{}}
+	g := grouping{examples: s, names: groupNames(s, inputOf), members: map[string][]int{}}
 	for i, x := range s {
 		if !x.Validation {
-			g.members[foldGroup(x)] = append(g.members[foldGroup(x)], i)
+			g.members[g.names[i]] = append(g.members[g.names[i]], i)
 		}
 	}
 	return g
@@ -160,5 +158,15 @@ func (s *exampleSet) keepFraction(share float64, seed uint64) (removed int) {
 			earlier[class] += n
 		}
 	}
-	return s.countAndDrop(true, func(x schema.Example) bool { return !x.Validation && !kept[foldGroup(x)] })
+
+	subset := (*s)[:0]
+	for i, x := range *s {
+		if x.Validation || kept[g.names[i]] {
+			subset = append(subset, x)
+		}
+	}
+
+	removed = len(*s) - len(subset)
+	*s = subset
+	return removed
 }

@@ -1,6 +1,7 @@
 package data
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -57,7 +58,8 @@ func TestFoldsAreStratifiedAndHoldOutEachExampleOnce(t *testing.T) {
 			}
 			for _, x := range validation {
 				seen[x.Text]++
-				if slices.ContainsFunc(train, func(y schema.Example) bool { return groupName(x) == groupName(y) }) {
+				sameGroup := func(y schema.Example) bool { return cmp.Or(x.Group, x.Text) == cmp.Or(y.Group, y.Text) }
+				if slices.ContainsFunc(train, sameGroup) {
 					t.Errorf("%s: fold %d divides the group of example %s", name, fold, x.Text)
 				}
 			}

@@ -80,14 +80,15 @@ func newSplitter(examples []schema.Example, size float64) (*splitter, error) {
 		return nil, fmt.Errorf("val_set_size %v of %s: expected a fraction below 1 or a number of examples, with some left to train on",
 			size, plural(len(examples), "example"))
 	}
+	names := groupNames(examples, contentOf)
 	for i, x := range examples {
-		group := groupName(x)
+		group := names[i]
 		s.members[group] = append(s.members[group], i)
 		s.remaining[x.Label]++
 	}
 	if len(s.members) == 1 {
 		return nil, fmt.Errorf("val_set_size %v: all %d examples are in one group, %s, which cannot be split",
-			size, len(examples), groupName(examples[0]))
+			size, len(examples), cmp.Or(examples[0].Group, "that of their common input"))
 	}
 	return s, nil
 }
@@ -130,15 +131,6 @@ func (s *splitter) takesLastOfClass(members []int) bool {
 		}
 	}
 	return false
-}
-
-// groupName returns the example's group. Without one, all equal examples are a group,
-// wherever they come from.
-func groupName(x schema.Example) string {
-	if x.Group != "" {
-		return x.Group
-	}
-	return contentOf(x).String()
 }
 
 // shuffledGroups returns the groups in random order.

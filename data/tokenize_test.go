@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -258,7 +259,7 @@ func TestTokenizeRefuses(t *testing.T) {
 func TestBuildAndReadAShard(t *testing.T) {
 	var lines strings.Builder
 	for i := range 40 {
-		lines.WriteString(`{"prompt":"` + strings.Repeat("p", i%5) + `","completion":"` + string(rune('A'+i%26)) + `"}` + "\n")
+		lines.WriteString(`{"prompt":"` + strconv.Itoa(i) + `","completion":"` + string(rune('A'+i%26)) + `"}` + "\n")
 	}
 	spec := job.Spec{
 		Data:         job.Data{Datasets: []job.Dataset{{Path: file(t, "x.jsonl", lines.String())}}, ValSetSize: 0.25},

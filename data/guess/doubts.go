@@ -63,7 +63,9 @@ func (t *table) doubts(given, read job.Dataset) (warnings []string) {
 		warnings = append(warnings, fmt.Sprintf("the texts in %q are not used; if they are negatives, set field_negative", texts.names()))
 	}
 	n := t.countConflicts(inputs, outputs)
-	if !generates(read.Type) && 5*n > len(t.records) || 2*n > len(t.records) && len(t.columns.where(hasRole(NotUsed))) > 0 {
+	hasOneAnswer := !generates(read.Type) && !schema.ComparesAnswers(read.Type)
+	hasUnused := len(t.columns.where(hasRole(NotUsed))) > 0
+	if hasOneAnswer && 5*n > len(t.records) || hasUnused && 2*n > len(t.records) {
 		warnings = append(warnings,
 			fmt.Sprintf("%d of %d records have the same input as another, but a different output; the input %q may lack a column",
 				n, len(t.records), inputs.names()))

@@ -56,7 +56,7 @@ type Example struct {
 	GraderColumns string
 
 	Continued  bool   // the next example continues this Text, without an end of text
-	Group      string // the validation split never divides a group; "": a group of equal examples
+	Group      string // the validation split never divides a group; "": the examples with its prompt
 	From       string // file and line, for errors
 	Validation bool
 	Copied     bool   // it is a swapped copy of another example

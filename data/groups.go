@@ -1,0 +1,97 @@
+package data
+
+import (
+	"slices"
+
+	"carillon/data/chat"
+	"carillon/data/schema"
+)
+
+// A prompt is generic if more than a tenth of the examples have it, and more than this many. Such a prompt, as "Write a poem."
+// or a greeting, names the task rather than a question. If its examples stayed together, they could fill the validation set.
+const genericPromptExamples = 20
+
+// groupNames returns the name of each example's group, which no split may divide.
+//
+// An example with a Group is in that one. The others are in one group if they share one of their links, directly or through
+// further examples, or if hash gives the same for them. Such a group is named by its smallest hash, so the name does not depend
+// on the order of the records.
+func groupNames(examples []schema.Example, hash func(schema.Example) contentHash) []string {
+	names := make([]string, len(examples))
+	linked := map[contentHash][]int{}
+
+	for i, x := range examples {
+		if x.Group != "" {
+			names[i] = x.Group
+			continue
+		}
+
+		names[i] = hash(x).String()
+		for _, link := range linksOf(x) {
+			linked[link] = append(linked[link], i)
+		}
+	}
+
+	groups := disjointSets{}
+	for _, members := range linked {
+		isGeneric := len(members) > max(genericPromptExamples, len(examples)/10)
+		if isGeneric {
+			continue
+		}
+
+		for _, i := range members[1:] {
+			groups.join(names[members[0]], names[i])
+		}
+	}
+
+	for i, name := range names {
+		names[i] = groups.smallest(name)
+	}
+	return names
+}
+
+// linksOf returns the hashes of the parts of an example that would give away the answer to another example with the same part.
+func linksOf(x schema.Example) []contentHash {
+	// A plain text has no prompt. A text with another class gives nothing away, and its group would upset the stratification.
+	if x.Type == schema.TypeText || x.Label != "" {
+		return nil
+	}
+
+	links := []contentHash{inputOf(x)}
+
+	// A conversation may continue another one, and then contains its answer.
+	first := slices.IndexFunc(x.Messages, func(m chat.Message) bool { return m.Role == "assistant" })
+	if first > 0 && first < len(x.Messages)-1 {
+		links = append(links, inputOf(schema.Example{Messages: x.Messages[:first+1]}))
+	}
+
+	// Pairs from one ranking share answers. Their prompts differ if each is only the common start of two whole texts.
+	if x.Rejected != nil {
+		for _, answer := range x.Answers() {
+			links = append(links, contentOf(schema.Example{Text: answer.Prompt + answer.Completion, Messages: answer.Messages}))
+		}
+	}
+	return links
+}
+
+// disjointSets is a union-find structure. It maps a name to a smaller one in the same set, if there is one.
+type disjointSets map[string]string
+
+// smallest returns the smallest name in the set of a name, and shortens the path to it.
+func (d disjointSets) smallest(name string) string {
+	parent, ok := d[name]
+	if !ok {
+		return name
+	}
+
+	d[name] = d.smallest(parent)
+	return d[name]
+}
+
+func (d disjointSets) join(a, b string) {
+	a = d.smallest(a)
+	b = d.smallest(b)
+	if a != b {
+		d[max(a, b)] = min(a, b)
+	}
+}

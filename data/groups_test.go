@@ -1,0 +1,63 @@
+package data
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+
+	"carillon/data/schema"
+	"carillon/job"
+)
+
+func TestRecordsWithOnePromptStayTogether(t *testing.T) {
+	const (
+		prompts  = 30
+		each     = 4
+		question = `{"role": "user", "content": "Why $Q?"}`
+		answer   = `{"role": "assistant", "content": "So $A."}`
+	)
+
+	for name, layout := range map[string]string{
+		"preferences":      `{"prompt": "Why $Q?", "chosen": "So $A.", "rejected": "No $A."}`,
+		"implicit prompts": `{"chosen": "Why $Q? So 0 it is.", "rejected": "Why $Q? So $A or not."}`,
+		"chat preferences": `{"prompt": [` + question + `], "chosen": [` + answer + `], "rejected": "No $A."}`,
+		"completions":      `{"prompt": "Why $Q?", "completion": "So $A."}`,
+		"instructions":     `{"instruction": "Why $Q?", "output": "So $A."}`,
+		"conversations":    `{"messages": [` + strings.Join([]string{question, answer, question, answer}, ",") + `]}`,
+		"ratings":          `{"text": "Why does the bell number $Q ring?", "score": $Q.$A}`,
+	} {
+		var lines strings.Builder
+		for i := range prompts * each {
+			fmt.Fprintln(&lines, strings.NewReplacer("$Q", strconv.Itoa(i/each), "$A", strconv.Itoa(i%each)).Replace(layout))
+		}
+
+		for _, keys := range []job.Data{{ValSetSize: 0.2}, {NumFolds: 5, Fold: 1}} {
+			keys.Datasets = []job.Dataset{{Path: file(t, "data.jsonl", lines.String())}}
+			c, err := Load(t.Context(), job.Spec{Data: keys}, nil)
+			if err != nil {
+				t.Fatalf("%s: %v", name, err)
+			}
+
+			for i, x := range c.examples {
+				if x.Validation != c.examples[i-i%each].Validation {
+					t.Fatalf("%s, %d folds: prompt %d is on both sides", name, keys.NumFolds, i/each)
+				}
+			}
+			if warnings := c.Sources()[0].Reading.Warnings; name == "preferences" && warnings != nil {
+				t.Errorf("several pairs for a prompt give the warnings %q", warnings)
+			}
+		}
+	}
+}
+
+func TestAGenericPromptIsDivided(t *testing.T) {
+	var examples []schema.Example
+	for i := range 100 {
+		examples = append(examples, schema.Example{Prompt: "Write a poem.", Completion: strconv.Itoa(i)})
+	}
+
+	if err := Split(examples, 0.1, 1); err != nil || countValidation(examples) != 10 {
+		t.Errorf("%d validation examples, want 10; %v", countValidation(examples), err)
+	}
+}
