@@ -12,13 +12,15 @@ import (
 // https://aclanthology.org/P02-1040), as sacreBLEU computes it by default: with the tokenizer of
 // mteval-v13a, and exponential smoothing.
 func corpusBLEU(answers []string, references [][]string) float64 {
+	tokenize := bleuTokenizer(references)
+
 	const longest = 4
 	var same, all [longest]int
 	length, referenceLength := 0, 0
 	for i, answer := range answers {
-		a, refs := tokens13a(answer), make([][]string, len(references[i]))
+		a, refs := tokenize(answer), make([][]string, len(references[i]))
 		for k, reference := range references[i] {
-			refs[k] = tokens13a(reference)
+			refs[k] = tokenize(reference)
 		}
 		length += len(a)
 		referenceLength += closestLength(len(a), refs)
@@ -41,6 +43,22 @@ func corpusBLEU(answers []string, references [][]string) float64 {
 	}
 	brevity := min(0, 1-float64(referenceLength)/float64(length))
 	return 100 * math.Exp(brevity+logs/longest)
+}
+
+// bleuTokenizer returns tokens13a. If most references are in a script without spaces, it also separates the characters of such
+// scripts, much as sacreBLEU does if the target language is Chinese.
+func bleuTokenizer(references [][]string) func(string) []string {
+	unspaced := 0
+	for _, texts := range references {
+		if strings.ContainsFunc(texts[0], isUnspaced) {
+			unspaced++
+		}
+	}
+
+	if 2*unspaced <= len(references) {
+		return tokens13a
+	}
+	return func(text string) []string { return tokens13a(addSpaces(text)) }
 }
 
 // closestLength returns the length of the reference that is closest to n; the shorter of two.

@@ -120,13 +120,44 @@ func TestTextsAreThoseOfRougeScoreAndSacreBLEU(t *testing.T) {
 			"ROUGE-L":     {got[RougeL], p.Rouge.RougeL.F1},
 			"exact match": {got[ExactMatch], p.Exact}, "token F1": {got[TokenF1], p.F1},
 		} {
-			near(t, what+" of "+p.Candidate, x[0], x[1])
+			if !strings.ContainsFunc(p.Reference, isUnspaced) { // those programs cannot read it: see the next test
+				near(t, what+" of "+p.Candidate, x[0], x[1])
+			}
 		}
 		if tokens := strings.Join(tokens13a(p.Candidate), " "); tokens != p.Tokens.Candidate {
 			t.Errorf("tokens %q, want %q", tokens, p.Tokens.Candidate)
 		}
 	}
 	near(t, "BLEU", OfTexts(answers, references)[BLEU], file.Corpus.BLEU.Score)
+}
+
+func TestTextScoresReadAllScriptsAndNumbers(t *testing.T) {
+	for _, tt := range []struct {
+		answer, reference string
+		exact, f1, rouge  float64
+	}{
+		{"你好 世界", "你好 美丽 世界", 0, 0.8, 0.8},
+		{"你好世界。", "你好世界", 1, 1, 1},
+		{"«Καλή μέρα»", "καλή μέρα", 1, 1, 1},
+		{"2024", "В 2024 году", 0, 0.5, 0.5},
+		{"किताब", "कातिब", 0, 0, 0},
+		{"A", "A", 1, 1, 1},
+		{"", "A", 0, 0, 0},
+		{"-", "+", 0, 0, 0},
+		{"-$5", "5", 0, 0, 0},
+		{"−٥", "-5", 1, 1, 1},
+		{".5", "0.5", 1, 1, 1},
+		{"1/2", "12", 0, 0, 0},
+		{"1.5", "15", 0, 0, 0},
+		{"1,500.", "1500", 1, 1, 0},
+	} {
+		got := OfPair(tt.answer, tt.reference)
+		near(t, "exact match of "+tt.answer, got[ExactMatch], tt.exact)
+		near(t, "token F1 of "+tt.answer, got[TokenF1], tt.f1)
+		near(t, "ROUGE-L of "+tt.answer, got[RougeL], tt.rouge)
+	}
+
+	near(t, "BLEU", OfTexts([]string{"你好美丽世界"}, [][]string{{"你好美丽世界"}})[BLEU], 100)
 }
 
 func TestAnAnswerCountsWithItsBestReference(t *testing.T) {

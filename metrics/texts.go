@@ -1,10 +1,8 @@
 package metrics
 
 import (
-	"regexp"
 	"slices"
 	"strings"
-	"unicode"
 )
 
 // OfTexts compares answers with their references, of which each has one or more. All but BLEU are means over the
@@ -13,6 +11,9 @@ import (
 // ExactMatch and TokenF1 ignore case, punctuation and articles (SQuAD: Rajpurkar et al., 2016,
 // https://arxiv.org/abs/1606.05250). ROUGE is the F1 of common words, of pairs of words, and of the longest common
 // subsequence (Lin, 2004, https://aclanthology.org/W04-1013).
+//
+// Unlike the original programs, these scores read all scripts, and keep the sign of a number. ExactMatch and TokenF1 also keep
+// the punctuation inside a number, so that 1/2 is not 12.
 func OfTexts(answers []string, references [][]string) Values {
 	sums, v := Values{}, Values{BLEU: corpusBLEU(answers, references)}
 	for i, answer := range answers {
@@ -34,7 +35,7 @@ func OfTexts(answers []string, references [][]string) Values {
 
 // OfPair is OfTexts for one answer and one reference, without BLEU.
 func OfPair(answer, reference string) Values {
-	a, b := plainWords(answer), plainWords(reference)
+	a, b := squadWords(answer, reference)
 	v := Values{ExactMatch: 0, TokenF1: f1(common(a, b, 1))}
 	if slices.Equal(a, b) {
 		v[ExactMatch] = 1
@@ -48,24 +49,6 @@ func OfPair(answer, reference string) Values {
 
 // f1 returns the F1 for the number of common items among a and b; 0 if there are none.
 func f1(same, a, b int) float64 { return fraction(2*same, max(1, a+b)) }
-
-// plainWords returns the words of an answer without case, punctuation and articles.
-func plainWords(text string) []string {
-	text = strings.Map(func(r rune) rune {
-		if r < 128 && (unicode.IsPunct(r) || unicode.IsSymbol(r)) {
-			return -1
-		}
-		return unicode.ToLower(r)
-	}, text)
-	return slices.DeleteFunc(strings.Fields(text), func(w string) bool { return w == "a" || w == "an" || w == "the" })
-}
-
-var notRouge = regexp.MustCompile(`[^a-z0-9]+`)
-
-// rougeWords returns the words that ROUGE counts.
-func rougeWords(text string) []string {
-	return strings.Fields(notRouge.ReplaceAllString(strings.ToLower(text), " "))
-}
 
 // ngrams counts the sequences of n words.
 func ngrams(words []string, n int) (counts map[string]int, all int) {

@@ -1,0 +1,101 @@
+package metrics
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+
+	"golang.org/x/text/unicode/norm"
+)
+
+// FoldNumerals replaces the digits of all scripts, their separators and the variants of the minus sign with those of ASCII.
+func FoldNumerals(text string) string {
+	return strings.Map(func(r rune) rune {
+		switch r {
+		case '−', '–', '－':
+			return '-'
+		case '⁄', '／':
+			return '/'
+		case '٫', '．':
+			return '.'
+		case '٬':
+			return ','
+		}
+
+		if !unicode.IsDigit(r) {
+			return r
+		}
+
+		zero := r // Unicode has its decimal digits in runs from 0 to 9
+		for unicode.IsDigit(zero - 1) {
+			zero--
+		}
+		return '0' + (r-zero)%10
+	}, text)
+}
+
+// isUnspaced reports whether a character is of a script without spaces between words. Each such character counts as a word.
+func isUnspaced(r rune) bool {
+	return unicode.In(r, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Thai, unicode.Lao, unicode.Khmer, unicode.Myanmar)
+}
+
+// addSpaces puts spaces around each character that isUnspaced.
+func addSpaces(text string) string {
+	var spaced strings.Builder
+	for _, r := range text {
+		if isUnspaced(r) {
+			spaced.WriteString(" " + string(r) + " ")
+		} else {
+			spaced.WriteRune(r)
+		}
+	}
+	return spaced.String()
+}
+
+var (
+	// A hyphen is a sign if it comes before a number or its currency, and not after a word.
+	signedNumber = regexp.MustCompile(`(^|[^\pL\pN-])-\p{Sc}?(\d)`)
+	barePoint    = regexp.MustCompile(`(^|[\s(=\p{Sc}-])\.(\d)`)
+	thousands    = regexp.MustCompile(`\b[1-9]\d{0,2}(,\d{3})+\b`)
+
+	// These match a text from normalize, in which only signs are written as −.
+	rougeWord = regexp.MustCompile(`−?[\pL\pM\pN]+`)
+	squadPart = regexp.MustCompile(`−?\d+([.,/:]\d+)*|[^\d\pP[:punct:]]+`)
+)
+
+// normalize returns a text in lower case, with spaces between its words, ASCII digits, 0.5 for .5, and − for each sign.
+func normalize(text string) string {
+	text = addSpaces(FoldNumerals(strings.ToLower(norm.NFC.String(text))))
+	text = barePoint.ReplaceAllString(text, "${1}0.${2}")
+	return signedNumber.ReplaceAllString(text, "${1}−${2}")
+}
+
+// rougeWords returns the words that ROUGE counts.
+func rougeWords(text string) []string {
+	return rougeWord.FindAllString(normalize(text), -1)
+}
+
+// squadWords returns the words of an answer and its reference without case, punctuation and articles. If the reference has
+// nothing else, as "A" or "+" has, both keep their articles or their punctuation.
+func squadWords(answer, reference string) (ofAnswer, ofReference []string) {
+	ofAnswer = withoutPunctuation(answer)
+	ofReference = withoutPunctuation(reference)
+	if len(ofReference) == 0 {
+		return strings.Fields(answer), strings.Fields(reference)
+	}
+
+	hasOtherWords := slices.ContainsFunc(ofReference, func(word string) bool { return !isArticle(word) })
+	if !hasOtherWords {
+		return ofAnswer, ofReference
+	}
+	return slices.DeleteFunc(ofAnswer, isArticle), slices.DeleteFunc(ofReference, isArticle)
+}
+
+func isArticle(word string) bool { return word == "a" || word == "an" || word == "the" }
+
+// withoutPunctuation returns the words of a text with only the punctuation that changes the value of a number.
+func withoutPunctuation(text string) []string {
+	text = thousands.ReplaceAllStringFunc(normalize(text), func(number string) string { return strings.ReplaceAll(number, ",", "") })
+	return strings.Fields(strings.Join(squadPart.FindAllString(text, -1), ""))
+}
