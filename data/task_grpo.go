@@ -9,18 +9,34 @@ import (
 	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/job/tasks"
+	"carillon/objectives/grader"
 	"carillon/shard"
 )
 
 // An example is a prompt as generation gets it, and the columns that its graders read.
 var _ = addEncoder(tasks.GRPO, encoder{
-	types:  []string{schema.TypePrompt},
-	encode: encodePrompt,
+	types:    []string{schema.TypePrompt},
+	encode:   encodePrompt,
+	warnings: graderWarnings,
 	preview: func(_ *Tokenized, _ int, p *PreviewRow) {
 		p.Headings = []string{"prompt; the graders read " + p.Group.Record}
 	},
 	describe: func(Report) description { return description{trained: "without the sampled answers"} },
 })
+
+// graderWarnings grades each reference against itself.
+func graderWarnings(t *exampleTokenizer, examples []schema.Example) (all []string) {
+	graded := make([]grader.Record, len(examples))
+	for i, x := range examples {
+		graded[i] = grader.Record{From: x.From, Columns: []byte(x.GraderColumns)}
+	}
+
+	for _, g := range t.settings.Graders {
+		warnings, _ := grader.SelfTest(g, graded) // the patterns and the references were checked when they were read
+		all = append(all, warnings...)
+	}
+	return all
+}
 
 func encodePrompt(t *exampleTokenizer, x schema.Example, _ bool) (_ tokenizedExample, err error) {
 	prompt, conversation, _, _ := x.Question()

@@ -15,7 +15,7 @@ type Grader struct {
 	// Field is the column with the reference, or with a list of references.
 	Field string `json:"field,omitempty"`
 	// Pattern is a regular expression (RE2). With a type other than regex, it selects the part of the answer that is graded:
-	// its first group, or else its match. An answer without a match scores 0.
+	// its last match, or the first group of that. An answer without a match scores 0.
 	Pattern string `json:"pattern,omitempty"`
 	// IgnoreCase ignores case in the pattern and the reference.
 	IgnoreCase bool `json:"ignore_case,omitempty"`

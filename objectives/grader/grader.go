@@ -9,7 +9,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math/big"
 	"regexp"
 	"slices"
 	"strings"
@@ -90,18 +89,13 @@ func (s Set) scores(g job.Grader, answers []Answer, yield func() error) (scores 
 	if g.Type == job.ProgramGrader && !s.AllowPrograms {
 		return nil, ErrNotAllowed
 	}
-	if g.IgnoreCase && g.Pattern != "" {
-		g.Pattern = "(?i)" + g.Pattern
-	}
-	pattern, err := regexp.Compile(cmp.Or(g.Pattern, "(?s).*"))
+	pattern, err := patternOf(g)
 	if err != nil {
 		return nil, err
 	}
 	parts, matched := slices.Clone(answers), make([]bool, len(answers))
 	for i, a := range answers {
-		if match := pattern.FindStringSubmatch(a.Completion); match != nil {
-			parts[i].Completion, matched[i] = match[min(1, len(match)-1)], true
-		}
+		parts[i].Completion, matched[i] = gradedPart(pattern, a.Completion)
 	}
 	if g.Type == job.ProgramGrader {
 		scores, err = runTwice(g.Program, parts, yield)
@@ -116,6 +110,39 @@ func (s Set) scores(g job.Grader, answers []Answer, yield func() error) (scores 
 	return scores, err
 }
 
+// patternOf returns a grader's pattern, or else one that matches a whole answer.
+func patternOf(g job.Grader) (*regexp.Regexp, error) {
+	if g.IgnoreCase && g.Pattern != "" {
+		g.Pattern = "(?i)" + g.Pattern
+	}
+	return regexp.Compile(cmp.Or(g.Pattern, "(?s).*"))
+}
+
+// gradedPart returns the pattern's last match in an answer that is not empty, or the first group of that match. The last one
+// counts because a model may take back what it has said. Without a match, gradedPart returns the whole answer and false.
+func gradedPart(pattern *regexp.Regexp, answer string) (part string, matched bool) {
+	matches := pattern.FindAllStringSubmatch(answer, -1)
+	if matches == nil {
+		return answer, false
+	}
+
+	for _, match := range slices.Backward(matches) {
+		if match[0] != "" {
+			return match[min(1, len(match)-1)], true
+		}
+	}
+	return "", true
+}
+
+// compare returns the score of the graded part of an answer for one reference.
+func compare(g job.Grader, part, reference string) float64 {
+	if g.IgnoreCase {
+		part = strings.ToLower(part)
+		reference = strings.ToLower(reference)
+	}
+	return comparisons[g.Type](part, reference)
+}
+
 // builtIn returns the score of each answer, for the best of its references.
 func builtIn(g job.Grader, answers []Answer) ([]float64, error) {
 	scores := make([]float64, len(answers))
@@ -128,10 +155,7 @@ func builtIn(g job.Grader, answers []Answer) ([]float64, error) {
 			return nil, err
 		}
 		for _, reference := range references {
-			if g.IgnoreCase {
-				a.Completion, reference = strings.ToLower(a.Completion), strings.ToLower(reference)
-			}
-			scores[i] = max(scores[i], comparisons[g.Type](a.Completion, reference))
+			scores[i] = max(scores[i], compare(g, a.Completion, reference))
 		}
 	}
 	return scores, nil
@@ -155,35 +179,16 @@ func References(g job.Grader, record json.RawMessage) (references []string, err 
 		if json.Unmarshal(value, &text) != nil && string(value) != "[]" {
 			text = string(value) // such as a number
 		}
-		if text == "" || g.Type == "last_number" && lastNumber(text) == "" {
+		if text == "" {
 			return nil, fmt.Errorf("field %q is %.60s; expected a reference for %s", Field(g), cmp.Or(string(value), "missing"), g.Type)
 		}
-		if g.Type == "last_number" && endsInExpression.MatchString(text) {
-			return nil, fmt.Errorf("field %q is %.60s; %s expects a decimal number at its end: use exact, with a pattern",
-				Field(g), value, g.Type)
+		if g.Type == "last_number" && lastNumber(text) == "" {
+			return nil, fmt.Errorf("field %q is %.60s; expected a reference for %s, which ends in a number or a fraction: "+
+				"for other answers use exact, with a pattern", Field(g), value, g.Type)
 		}
 		references = append(references, text)
 	}
 	return references, nil
-}
-
-// number matches 42, -0.5 and 1,000.50. A minus after a word or a digit is not a sign.
-var number = regexp.MustCompile(`(?:\B-)?(?:\d{1,3}(?:,\d{3})+\b|\d+)(?:\.\d+)?`)
-
-// endsInExpression matches a text whose last number is only a part of its value, as in 1/2, \frac{1}{2}, \sqrt{2}, 3^2 and 1e-2.
-var endsInExpression = regexp.MustCompile(`(?:\d ?/ ?|\}\{|sqrt[{(]?|\^\{?|\d[eE])[-+]?[\d.]*\d\D*$`)
-
-// lastNumber returns the last number in a text, in one form for each value, or "".
-func lastNumber(text string) string {
-	all := number.FindAllString(text, -1)
-	if all == nil {
-		return ""
-	}
-	value, ok := new(big.Rat).SetString(strings.ReplaceAll(all[len(all)-1], ",", ""))
-	if !ok {
-		return ""
-	}
-	return value.String()
 }
 
 func score(right bool) float64 {

@@ -38,6 +38,7 @@ func TestGraders(t *testing.T) {
 		{job.Grader{Type: "exact"}, `"Paris"`, " Paris\n", "paris"},
 		{job.Grader{Type: "exact", IgnoreCase: true}, `["Rome", "Paris"]`, "paris", "Paris."},
 		{job.Grader{Type: "exact", Pattern: "<a>(.*)</a>"}, `true`, "so <a>true</a>", "true"},
+		{job.Grader{Type: "exact", Pattern: `\d*`}, `2`, "1, no: 2.", "2, no: 1."},
 		{job.Grader{Type: "contains"}, `"bell"`, "a bell rings", "a ball"},
 		{job.Grader{Type: "last_number"}, `1200`, "3 x 400 = 1,200.00.", "1200 or 3"},
 		{job.Grader{Type: "last_number"}, `"so #### -3"`, "it is -3", "5-3"},
@@ -107,10 +108,56 @@ func TestAProgramEndsWithItsCaller(t *testing.T) {
 
 func TestLastNumberRefusesAnExpression(t *testing.T) {
 	for text, ok := range map[string]bool{
-		`1/2`: false, `\frac{1}{2}`: false, `\sqrt{2}`: false, `3^2`: false, `1e-2`: false, `\boxed{2}`: true, `4/2 = 2.`: true,
+		`x/2`: false, `\frac{x}{2}`: false, `\sqrt{2}`: false, `3^2`: false, `1e-2`: false, `\boxed{2}`: true, `4/2 = 2.`: true,
 	} {
 		if _, err := grade(job.Grader{Type: "last_number"}, fmt.Sprintf(`{"answer": %q}`, text), "2"); (err == nil) != ok {
 			t.Errorf("%s: error %v", text, err)
+		}
+	}
+}
+
+func TestLastNumberReadsTheWholeValue(t *testing.T) {
+	for want, texts := range map[string][]string{
+		"1/2":   {"It is 1/2.", ".5", "$.50", "0,5", `\boxed{\dfrac{1}{2}}`, `\frac12`, "½", "1 / 2"},
+		"-3/2":  {"-1 1/2", `-1\frac{1}{2}`, `\frac{-3}{2}`, "−1½"},
+		"-5":    {"-$5", "$-5", `-\$5`, "−5", "是-５"},
+		"5":     {"so...5", "No.5", "3-5", "٥", "5 m²", "$5/hour", `5^\circ`, "4, 5"},
+		"70000": {`\boxed{70{,}000}`, `70\,000`, `70,\!000`, "70.000,00"},
+		"9:30":  {"at 9:30"},
+		"4/2":   {"4/2"},
+		"1/0":   {"1/0"},
+		"":      {"five", "3^2", "3²", "√2", `2\pi`, `\frac{2}{x}`, "1e-2"},
+	} {
+		for _, text := range texts {
+			if got := lastNumber(text); got != want {
+				t.Errorf("%s: %q, want %q", text, got, want)
+			}
+		}
+	}
+}
+
+func TestSelfTest(t *testing.T) {
+	for _, tt := range []struct {
+		grader           job.Grader
+		references, want string
+	}{
+		{job.Grader{Type: "rouge"}, "да|+", `1 of 2 references as their own answers (line 2: "+" gets 0)`},
+		{job.Grader{Type: "exact", Pattern: `\d+`}, "5|-5", `"-5" gets 0`},
+		{job.Grader{Type: "exact", Pattern: "<a>(.*)</a>"}, "5|-5", ""},
+		{job.Grader{Type: "f1"}, "A|B", ""},
+		{job.Grader{Type: "contains"}, "spam|not spam", `the answer "not spam" for the reference "spam"`},
+		{job.Grader{Type: "contains"}, "good|bad|good|bad", "a list of all 2"},
+		{job.Grader{Type: "contains"}, "Rome|Paris", ""},
+	} {
+		var records []Record
+		for i, reference := range strings.Split(tt.references, "|") {
+			records = append(records, Record{From: fmt.Sprint("line ", i+1), Columns: fmt.Appendf(nil, `{"answer": %q}`, reference)})
+		}
+
+		warnings, err := SelfTest(tt.grader, records)
+		got := strings.Join(warnings, "\n")
+		if err != nil || !strings.Contains(got, tt.want) || (got == "") != (tt.want == "") {
+			t.Errorf("%+v: %q, %v", tt, got, err)
 		}
 	}
 }

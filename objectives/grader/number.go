@@ -1,0 +1,107 @@
+package grader
+
+import (
+	"math/big"
+	"regexp"
+	"strings"
+	"unicode/utf8"
+
+	"golang.org/x/text/unicode/norm"
+
+	"carillon/metrics"
+)
+
+// notations rewrite other ways to write a number, in this order.
+var notations = []struct {
+	pattern *regexp.Regexp
+	plain   string
+}{
+	{regexp.MustCompile(`\\?\p{Sc}|\\!`), ""},                                              // -$5
+	{regexp.MustCompile(`\{,\}`), ","},                                                     // 70{,}000
+	{regexp.MustCompile(`(?:\\,|[\x{a0}\x{2009}\x{202f}])(\d{3})\b`), ",$1"},               // 70\,000
+	{regexp.MustCompile(`(\d)(\\[dt]?frac)`), "$1 $2"},                                     // 1\frac{1}{2}
+	{regexp.MustCompile(`\\[dt]?frac(?:\{(-?\d+)\}|(\d))(?:\{(\d+)\}|(\d))`), "$1$2/$3$4"}, // \frac{1}{2}, \frac12
+	{regexp.MustCompile(`(\d) ?/ ?(\d)`), "$1/$2"},                                         // 1 / 2
+	{regexp.MustCompile(`(^|[^\w.)])\.(\d)`), "${1}0.$2"},                                  // .5
+}
+
+var (
+	vulgarFraction = regexp.MustCompile(`\d?[¼-¾⅐-⅞]`)
+
+	// numeral matches digits with all that joins them. A minus after a word or a digit is not a sign.
+	numeral = regexp.MustCompile(`(?:\B-)?(?:\d+ \d+/)?\d+(?:[.,:/]\d+)*`)
+
+	// These match the texts around a numeral that is only a part of a value, as in x/2, \frac{x}{2}, \sqrt{2}, 3^2, 1e-2 and 3².
+	beforeOperand = regexp.MustCompile(`(?:/ ?|\}\{|(?:sqrt|√|\^)[{(]?|\d[eE])[-+]?$`)
+	afterOperand  = regexp.MustCompile(`^(?:[\^¹²³⁰⁴-⁹⁻]|\}\{| ?(?:\\pi|π))`)
+	degrees       = regexp.MustCompile(`^\^\{?\\circ`)
+
+	decimalPoint = regexp.MustCompile(`^(?:[1-9]\d{0,2}(?:,\d{2,3})*,\d{3}|\d+)(?:\.\d+)?$`) // 1,000.5
+	decimalComma = regexp.MustCompile(`^(?:[1-9]\d{0,2}(?:\.\d{3})+|\d+),\d+$`)              // 1.000,5
+	fraction     = regexp.MustCompile(`^(?:(\d+) )?(\d+/\d+)$`)                              // 1 1/2
+)
+
+// lastNumber returns the last number in a text, in one form for each value. A numeral without a value, such as 9:30, is returned
+// as it is. The result is "" if there is no number, or if the last one is a part of an expression.
+func lastNumber(text string) string {
+	text = metrics.FoldNumerals(vulgarFraction.ReplaceAllStringFunc(text, spellFraction))
+	for _, n := range notations {
+		text = n.pattern.ReplaceAllString(text, n.plain)
+	}
+
+	all := numeral.FindAllStringIndex(text, -1)
+	if all == nil {
+		return ""
+	}
+	start := all[len(all)-1][0]
+	end := all[len(all)-1][1]
+
+	continues := afterOperand.MatchString(text[end:]) && !degrees.MatchString(text[end:])
+	if continues || beforeOperand.MatchString(text[:start]) {
+		return ""
+	}
+
+	digits, isNegative := strings.CutPrefix(text[start:end], "-")
+	value, ok := valueOf(digits)
+	if !ok {
+		return text[start:end]
+	}
+
+	if isNegative {
+		value.Neg(value)
+	}
+	return value.RatString()
+}
+
+// spellFraction turns ½ into 1⁄2, and 1½ into 1 1⁄2.
+func spellFraction(text string) string {
+	_, size := utf8.DecodeLastRuneInString(text)
+	whole := text[:len(text)-size]
+	return strings.TrimSpace(whole + " " + norm.NFKC.String(text[len(whole):]))
+}
+
+// valueOf returns the value of a numeral without a sign. A fraction has one only in its lowest terms, because otherwise a model
+// could answer a division by repeating it.
+func valueOf(digits string) (value *big.Rat, ok bool) {
+	switch {
+	case decimalPoint.MatchString(digits):
+		return new(big.Rat).SetString(strings.ReplaceAll(digits, ",", ""))
+	case decimalComma.MatchString(digits):
+		return new(big.Rat).SetString(strings.NewReplacer(".", "", ",", ".").Replace(digits))
+	}
+
+	parts := fraction.FindStringSubmatch(digits)
+	if parts == nil {
+		return nil, false
+	}
+
+	value, ok = new(big.Rat).SetString(parts[2])
+	if !ok || value.RatString() != parts[2] {
+		return nil, false
+	}
+
+	if whole, isMixed := new(big.Rat).SetString(parts[1]); isMixed {
+		value.Add(value, whole)
+	}
+	return value, true
+}

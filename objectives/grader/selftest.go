@@ -1,0 +1,84 @@
+package grader
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"carillon/job"
+)
+
+// Record holds the columns that the graders read for one prompt.
+type Record struct {
+	From    string          // its file and line
+	Columns json.RawMessage // as in Answer
+}
+
+// maxCompared bounds the different references that are compared with each other.
+const maxCompared = 300
+
+// SelfTest grades the references of the records as if they were answers. It returns warnings if a reference does not get the
+// full score, or if a wrong answer would. It runs no program, and returns an error only if Grade would.
+func SelfTest(g job.Grader, records []Record) (warnings []string, err error) {
+	pattern, err := patternOf(g)
+	if err != nil {
+		return nil, err
+	}
+
+	var (
+		total, failed int
+		firstFailure  string
+		different     []string // of each record only the first reference, because its others are right, too
+	)
+	for _, record := range records {
+		references, err := References(g, record.Columns)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", record.From, err)
+		}
+
+		for i, reference := range references {
+			total++
+			if i == 0 && len(different) < maxCompared && !slices.Contains(different, reference) {
+				different = append(different, reference)
+			}
+
+			part, _ := gradedPart(pattern, reference) // a reference need not have the tags that the pattern looks for
+			if got := compare(g, part, reference); got < 1 {
+				failed++
+				firstFailure = cmp.Or(firstFailure, fmt.Sprintf("%s: %.40q gets %.2g", record.From, reference, got))
+			}
+		}
+	}
+
+	if failed > 0 {
+		warnings = append(warnings, fmt.Sprintf("grader %s does not give the full score to %d of %d references as their own answers (%s): "+
+			"change its type or its pattern, or the field %q", g.Label(), failed, total, firstFailure, Field(g)))
+	}
+	if g.Type == "contains" {
+		if wrong := wrongAnswer(g, different, len(records)); wrong != "" {
+			warnings = append(warnings, fmt.Sprintf("grader %s accepts %s: use last_number, or exact with a pattern", g.Label(), wrong))
+		}
+	}
+	return warnings, nil
+}
+
+// wrongAnswer describes a wrong answer that a grader of type contains accepts, or returns "". The references are the different
+// ones of a number of records.
+func wrongAnswer(g job.Grader, references []string, records int) string {
+	for _, long := range references {
+		for _, short := range references {
+			if len(long) > len(short) && compare(g, long, short) == 1 {
+				return fmt.Sprintf("the answer %.40q for the reference %.40q", long, short)
+			}
+		}
+	}
+
+	const maxLabels = 20
+	n := len(references)
+	areLabels := n > 1 && n <= min(maxLabels, records/2)
+	if areLabels && g.Pattern == "" {
+		return fmt.Sprintf("a list of all %d references as the answer to every prompt", n)
+	}
+	return ""
+}
