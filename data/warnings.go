@@ -45,10 +45,10 @@ func (r Report) Warnings() []string {
 	return out
 }
 
-// dateColumn returns the name of the first column of dates, or "".
+// dateColumn returns the name of the first column of dates that split_by could use, or "".
 func (r Report) dateColumn() string {
 	for _, s := range r.Sources {
-		if i := slices.IndexFunc(s.Reading.Columns, func(c *guess.Column) bool { return c.Kind == guess.Date }); i >= 0 && !s.Replay {
+		if i := slices.IndexFunc(s.Reading.Columns, (*guess.Column).DatesEveryRecord); i >= 0 && !s.Replay {
 			return s.Reading.Columns[i].Name
 		}
 	}

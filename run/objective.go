@@ -21,14 +21,18 @@ func (c Curve) ObjectiveMeans(name string) (first, last float64) {
 	return first, last
 }
 
+// LacksSignal returns the fraction of the prompts whose sampled answers all had the same reward, and whether that is nearly all.
+func (c Curve) LacksSignal() (fraction float64, lacks bool) {
+	for _, m := range c {
+		fraction += m.Objective["frac_reward_zero_std"] / float64(len(c))
+	}
+	return fraction, fraction > 0.95
+}
+
 // ObjectiveWarnings warns if sampled answers gave hardly any signal, or if the chosen answers have become less likely. For that it
 // compares the validation scores, or else the steps, whose examples differ.
 func (r Record) ObjectiveWarnings(c Curve) []string {
-	withoutSignal := 0.0
-	for _, m := range c {
-		withoutSignal += m.Objective["frac_reward_zero_std"] / float64(len(c))
-	}
-	if withoutSignal > 0.95 {
+	if withoutSignal, lacks := c.LacksSignal(); lacks {
 		return []string{fmt.Sprintf("for %.0f %% of the prompts, %s", 100*withoutSignal, NoSignal)}
 	}
 	before, after := c.ObjectiveMeans(metrics.ChosenLogP)

@@ -122,7 +122,7 @@ var publishedFiles = []publishedFile{
 				`"[['age'], [], ['{age|gender}']]",a{1|2|3|4|5},"['a{N}', 'a2']"`),
 	},
 	{
-		name: "KTO", path: "kto.jsonl", base: "chat", asks: []string{"120 prompt_completion prompt -> completion"},
+		name: "KTO", path: "kto.jsonl", base: "chat", refuses: "if it marks bad answers",
 		text: repeated(`{"prompt": [{"role": "user", "content": "{S}"}], "completion": [{"role": "assistant", "content": "{S}"}], ` +
 			`"label": {true|false}}`),
 	},

@@ -21,6 +21,7 @@ type Column struct {
 
 	hints       hint
 	nearlyEmpty bool // it has values, but too few to be chosen or offered as the output
+	complete    bool // every record has a value
 
 	present int            // records with the field
 	filled  int            // records with a value
@@ -80,6 +81,7 @@ func profile(all []records.Record) (list columns) {
 	list.findTagsOfTexts(all)
 	list.findFlags(len(all))
 	for _, c := range list {
+		c.complete = c.filled == len(all)
 		if c.nearlyEmpty = c.filled > 0 && float64(c.filled) < (1-mostly)*float64(len(all)); c.nearlyEmpty {
 			c.Note = "nearly empty"
 		}

@@ -99,3 +99,17 @@ func timeOfNumber(x float64) (time.Time, bool) {
 	t, err := time.Parse("20060102", strconv.FormatFloat(x, 'f', -1, 64))
 	return t, err == nil
 }
+
+// DatesEveryRecord reports whether the column has a date in each record.
+func (c *Column) DatesEveryRecord() bool {
+	if c.Kind != Date || !c.complete {
+		return false
+	}
+
+	for cell := range c.counts {
+		if _, ok := c.Time(cell); !ok {
+			return false
+		}
+	}
+	return true
+}

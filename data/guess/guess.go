@@ -188,6 +188,11 @@ func (t *table) checkNoLabel(d job.Dataset, s schema.Schema) error {
 	for _, c := range t.columns {
 		if c.isTarget() && c.says(label) && !c.nearlyEmpty && !t.isReserved(c) && c.Name != s.Output() {
 			why := fmt.Sprintf("the records are of type %s, which would ignore the column %q", d.Type, c.Name)
+			if c.isFlag() {
+				why += "; if it marks bad answers, as for KTO, remove those records, or pair them with good ones as chosen and rejected; " +
+					"if all answers are good, set the dataset's type"
+				return t.undecided(why, job.Dataset{Output: c.Name})
+			}
 			return t.undecided(why, job.Dataset{Type: d.Type}, job.Dataset{Output: c.Name})
 		}
 	}

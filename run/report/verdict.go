@@ -60,6 +60,10 @@ type Training struct {
 // Advise says what to try if the model is no better than the trivial baseline, or misses a rare class. Otherwise it
 // returns nil.
 func (t Training) Advise() *run.Advice {
+	if _, lacks := t.Curve.LacksSignal(); lacks { // neither steps nor rates help, and run.NoSignal says what does
+		return nil
+	}
+
 	text := t.doubt()
 	if text != "" {
 		text += ". "

@@ -56,6 +56,18 @@ func judged(s *metrics.Scores, standing metrics.Standing) *metrics.Scores {
 	return s
 }
 
+func TestARunWithoutSignalIsNotToldToGoOn(t *testing.T) {
+	training := Training{Record: run.Record{Task: tasks.GRPO}, Curve: make(run.Curve, fewSteps)}
+	training.Spec.Datasets = []job.Dataset{{}}
+	for i := range training.Curve {
+		training.Curve[i].Objective = map[string]float64{"frac_reward_zero_std": 1}
+	}
+
+	if advice := training.Advise(); advice != nil {
+		t.Errorf("advice %+v, want only the warning", advice)
+	}
+}
+
 func TestAdvice(t *testing.T) {
 	constant := func(standing metrics.Standing) *metrics.Scores {
 		return judged(answered([2][2]int{{30, 0}, {30, 0}}), standing)
