@@ -48,7 +48,7 @@ func (t *exampleTokenizer) encodeTexts(text, text2 string) encodedTexts {
 // last token that is not padding, so such a token at the end of a text must not count here either.
 func paddingEOS(tok *tokenizer.Tokenizer) int32 {
 	eos, ok := tok.EOS()
-	if pad, hasPad := tok.PAD(); !ok || hasPad && pad != eos {
+	if pad, _ := tok.Padding(); !ok || pad != eos {
 		return -1
 	}
 	return eos

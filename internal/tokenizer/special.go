@@ -3,6 +3,8 @@ package tokenizer
 import (
 	"encoding/json"
 	"fmt"
+	"path/filepath"
+	"slices"
 )
 
 // EOS returns the id of the end-of-text token, if there is one.
@@ -10,6 +12,18 @@ func (t *Tokenizer) EOS() (int32, bool) { return t.role("eos_token") }
 
 // PAD returns the id of the padding token, if there is one.
 func (t *Tokenizer) PAD() (int32, bool) { return t.role("pad_token") }
+
+// Padding returns the token that pads a classifier's rows in transformers: the padding token, or else the end of text.
+func (t *Tokenizer) Padding() (int32, bool) {
+	if id, ok := t.PAD(); ok {
+		return id, true
+	}
+	return t.EOS()
+}
+
+// StopTokens returns the tokens that end a generated text: the end of text, and then each other eos_token_id of
+// generation_config.json, or else of config.json.
+func (t *Tokenizer) StopTokens() []int32 { return slices.Clone(t.stopTokens) }
 
 // UNK returns the id of the unknown token, if there is one.
 func (t *Tokenizer) UNK() (int32, bool) { return t.role("unk_token") }
@@ -47,12 +61,62 @@ func (c *config) name(t *Tokenizer) error {
 			t.special[role] = id
 		}
 	}
+
+	if err := c.setStopTokens(t); err != nil {
+		return err
+	}
+
 	// transformers 5 saves add_bos_token and add_eos_token only as the post-processor of tokenizer.json.
 	inFile := c.tokens.Backend == "tokenizers" && c.model == nil && c.tokens.AddBOS == nil && c.tokens.AddEOS == nil
 	if family := families[c.class]; family.template && !inFile {
 		return c.setTemplate(t, family)
 	}
 	return nil
+}
+
+// setStopTokens finds the result of StopTokens. An id outside the vocabulary, such as -1, stands for no token.
+func (c *config) setStopTokens(t *Tokenizer) error {
+	const key = "eos_token_id"
+
+	path := filepath.Join(filepath.Dir(c.idsPath), "generation_config.json")
+	var fields map[string]json.RawMessage
+	if err := readJSON(path, &fields); err != nil {
+		return err
+	}
+	if fields[key] == nil {
+		path = c.idsPath
+		fields = c.ids
+	}
+
+	ids, ok := parseIDs(fields[key])
+	if !ok {
+		return fmt.Errorf("%s: %s %.80s: expected an id or a list of ids", path, key, fields[key])
+	}
+
+	eos, hasEOS := t.EOS()
+	if hasEOS {
+		t.stopTokens = []int32{eos}
+	}
+
+	slices.Sort(ids)
+	for _, id := range slices.Compact(ids) {
+		isEOS := hasEOS && id == int(eos)
+		if id >= 0 && id < t.VocabSize() && !isEOS {
+			t.stopTokens = append(t.stopTokens, int32(id))
+		}
+	}
+	return nil
+}
+
+// parseIDs parses an id or a list of ids. A missing value and null have none.
+func parseIDs(raw json.RawMessage) (ids []int, ok bool) {
+	if len(raw) == 0 || json.Unmarshal(raw, &ids) == nil {
+		return ids, true
+	}
+
+	var id int
+	err := json.Unmarshal(raw, &id)
+	return []int{id}, err == nil
 }
 
 // role returns the id of a special token. It returns an error if a file names a token that is
@@ -86,11 +150,8 @@ func roleID(field string, raw json.RawMessage, vocab int) (int32, bool, error) {
 	if len(raw) == 0 || string(raw) == "null" {
 		return 0, false, nil
 	}
-	var ids []int
-	var id int
-	if json.Unmarshal(raw, &id) == nil {
-		ids = []int{id}
-	} else if json.Unmarshal(raw, &ids) != nil || len(ids) == 0 {
+	ids, ok := parseIDs(raw)
+	if !ok || len(ids) == 0 {
 		return 0, false, fmt.Errorf("%s %s: expected an id or a list of ids", field, raw)
 	}
 	if ids[0] == -1 {

@@ -22,6 +22,7 @@ type Tokenizer struct {
 	startDecoder    startDecoder
 
 	special      map[string]int32 // by role: "eos_token"
+	stopTokens   []int32
 	chatTemplate string
 	source       []byte // the tokenizer.json
 

@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"carillon/internal/tokenizer/tokenizertest"
 )
 
 // A model that learned to end its answers with <|im_end|> stops there in other programs, too.
@@ -45,5 +47,23 @@ func TestStopTokens(t *testing.T) {
 		if err != nil || json.Compact(&got, text) != nil || got.String() != tt.want {
 			t.Errorf("%s: %s, want %s (%v)", tt.name, text, tt.want, err)
 		}
+	}
+}
+
+// Llama 3.1 has no padding token, and several ends of text.
+func TestThePadTokenIsOneToken(t *testing.T) {
+	dir := t.TempDir()
+	if err := tokenizertest.Write(dir, "", 258, "<a>", "<b>"); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(dir, "tokenizer_config.json"), []byte(`{"eos_token": "<b>"}`), 0o644); err != nil {
+		t.Fatal(err)
+	}
+
+	config := map[string]json.RawMessage{"eos_token_id": json.RawMessage("[256, 257]")}
+	setPadToken(config, dir)
+
+	if got := string(config["pad_token_id"]); got != "257" {
+		t.Errorf("pad_token_id is %s, want the tokenizer's end of text, 257", got)
 	}
 }

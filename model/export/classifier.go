@@ -147,12 +147,12 @@ func setPadToken(config map[string]json.RawMessage, baseDir string) {
 		return
 	}
 	if tok, err := model.OpenTokenizer(baseDir); err == nil { // the base may have no tokenizer
-		if id, ok := tok.PAD(); ok {
+		if id, ok := tok.Padding(); ok {
 			config["pad_token_id"] = json.RawMessage(strconv.Itoa(int(id)))
 			return
 		}
 	}
-	if eos, ok := config["eos_token_id"]; ok {
+	if eos, ok := config["eos_token_id"]; ok && eos[0] != '[' { // transformers refuses a list
 		config["pad_token_id"] = eos
 	}
 }
