@@ -9,8 +9,8 @@ import (
 )
 
 // endTurns returns the text of a chat template whose answers end with a special token, or "" if the job needs no other. It
-// warns if the template had none, or if it ignores one of chat_template_kwargs.
-func (c *Corpus) endTurns(spec job.Tokenization, tok *tokenizer.Tokenizer) (string, error) {
+// warns if the template had none, or if it ignores one of chat_template_kwargs. For untrainedEnd, see recipe.Base.
+func (c *Corpus) endTurns(spec job.Tokenization, tok *tokenizer.Tokenizer, untrainedEnd bool) (string, error) {
 	if !slices.ContainsFunc(c.examples, isChat) {
 		return "", nil
 	}
@@ -18,7 +18,13 @@ func (c *Corpus) endTurns(spec job.Tokenization, tok *tokenizer.Tokenizer) (stri
 	if err != nil {
 		return "", err
 	}
-	text, warning := template.With(spec.ChatTemplateKwargs).WithEnd()
+
+	configured := template.With(spec.ChatTemplateKwargs)
+	text, warning := configured.WithEnd()
+	if untrainedEnd && text == "" {
+		text, warning = configured.WithoutUntrainedEnd()
+	}
+
 	if warning != "" {
 		c.report.ModelWarnings = []string{warning}
 	}

@@ -22,7 +22,7 @@ func (c *Corpus) Measure(ctx context.Context, r recipe.Recipe, facts *recipe.Fac
 		return spec, err
 	}
 
-	template, err := c.endTurns(spec.Tokenization, tok)
+	template, err := c.endTurns(spec.Tokenization, tok, facts.Base.UntrainedEnd)
 	if err != nil {
 		return spec, err
 	}
@@ -40,7 +40,8 @@ func (c *Corpus) Measure(ctx context.Context, r recipe.Recipe, facts *recipe.Fac
 	}
 
 	if spec.TaskType == tasks.GRPO {
-		if facts.Tokens.StopTokens, err = StopTokens(c.examples, spec.ChatTemplate, spec.ChatTemplateKwargs, tok); err != nil {
+		facts.Tokens.StopTokens, facts.Tokens.ReasoningTags, err = AnswerDelimiters(c.examples, spec.Input, tok)
+		if err != nil {
 			return spec, err
 		}
 	}

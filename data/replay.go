@@ -125,6 +125,7 @@ func (c *Corpus) replayedClasses(keys job.Data) map[string]int {
 func (c *Corpus) replayRows(
 	ctx context.Context, settings rowSettings, set int, tok *tokenizer.Tokenizer, env Env,
 ) ([]shardRow, Report, error) {
+	settings.Input.System = "" // It belongs to the task.
 	settings.ExcessLengthStrategy = "truncate"
 	if settings.TaskType.SplitsLongTexts() {
 		settings.ExcessLengthStrategy = ""

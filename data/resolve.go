@@ -47,7 +47,13 @@ func (c *Corpus) Describe(spec job.Spec, encoderDecoder bool) (recipe.Data, erro
 	if _, err := c.chooseTask(spec.TaskType, encoderDecoder); err != nil {
 		return recipe.Data{}, err
 	}
-	if err := c.checkUnusedKeys(spec.Tokenization, encoderDecoder); err != nil {
+
+	keys := spec.Tokenization
+	if spec.InitFrom != "" { // An adapter keeps its chat template through a job without conversations.
+		keys.ChatTemplate = ""
+		keys.ChatTemplateKwargs = ""
+	}
+	if err := c.checkUnusedKeys(keys, encoderDecoder); err != nil {
 		return recipe.Data{}, err
 	}
 	if err := checkUnusedSplitKeys(spec.Data); err != nil {

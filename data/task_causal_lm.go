@@ -110,6 +110,7 @@ func (t *exampleTokenizer) tokenizeChat(x schema.Example) (tokenizedExample, err
 	for _, row := range rows {
 		one, err := t.truncate(x, row.Tokens, t.chatLabels(row))
 		one.mismatch = row.Mismatch
+		one.emptyThought = row.EmptyThought
 		if err != nil || len(rows) == 1 {
 			return one, err
 		}
@@ -129,6 +130,7 @@ func (t *exampleTokenizer) tokenizeChat(x schema.Example) (tokenizedExample, err
 		all.rows = append(all.rows, one.rows...)
 		all.outcome = kept
 		all.mismatch = cmp.Or(all.mismatch, one.mismatch)
+		all.emptyThought = all.emptyThought || one.emptyThought
 	}
 	return all, nil
 }
@@ -179,6 +181,9 @@ func countCausal(r *Report, x schema.Example, tokenized tokenizedExample) {
 		r.Mismatched++
 		r.FirstMismatch = cmp.Or(r.FirstMismatch, fmt.Sprintf("%s: %s", x.From, tokenized.mismatch))
 	}
+	if tokenized.emptyThought {
+		r.EmptyThoughts++
+	}
 	if !tokenized.plainText {
 		countAnswer(r, x, tokenized)
 	}
@@ -196,12 +201,21 @@ func describeCausal(r Report) description {
 	}
 }
 
-// mismatchWarnings warns of answers that do not follow their generation prompt.
-func mismatchWarnings(r Report) []string {
-	if r.Mismatched == 0 {
-		return nil
+// templateWarnings warns of answers that do not fit the mode of the chat template.
+func templateWarnings(r Report) (warnings []string) {
+	if r.Mismatched > 0 {
+		warnings = append(warnings, fmt.Sprintf(
+			"in %s, an answer is trained after a different prompt than the model gets at inference (%s): "+
+				"set chat_template_kwargs, such as enable_thinking, to match the data, or use another chat_template",
+			plural(r.Mismatched, "conversation"), r.FirstMismatch))
 	}
-	return []string{fmt.Sprintf("in %s, an answer is trained after a different prompt than the model gets at inference (%s): "+
-		"set chat_template_kwargs, such as enable_thinking, to match the data, or use another chat_template",
-		plural(r.Mismatched, "conversation"), r.FirstMismatch)}
+
+	if r.EmptyThoughts > 0 {
+		warnings = append(warnings, fmt.Sprintf(
+			"in %s, an answer has no reasoning although thinking is on, so the model learns to leave its thought empty: "+
+				"set chat_template_kwargs: {enable_thinking: false} if the template reads it, or add reasoning_content to the answers",
+			plural(r.EmptyThoughts, "conversation")))
+	}
+
+	return warnings
 }

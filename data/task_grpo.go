@@ -42,6 +42,9 @@ func encodePrompt(t *exampleTokenizer, x schema.Example, _ bool) (_ tokenizedExa
 	prompt, conversation, _, _ := x.Question()
 	tokens := t.encodeStart(prompt)
 	if isChat(x) {
+		if err := t.chat.CheckFormattedOnce(conversation); err != nil {
+			return t.skipOrFail(x, err)
+		}
 		tokens, err = t.chat.Prompt(conversation)
 	}
 	if err == nil && len(tokens) == 0 {
@@ -53,20 +56,15 @@ func encodePrompt(t *exampleTokenizer, x schema.Example, _ bool) (_ tokenizedExa
 	return t.wholeOrDropped(shard.Group{Rows: []shard.Row{{Tokens: tokens}}, Record: x.GraderColumns}), nil
 }
 
-// StopTokens returns the tokens that end an answer to the examples: the end of text, and for conversations the end of a turn.
-func StopTokens(examples []schema.Example, chatTemplate string, kwargs job.Kwargs, tok *tokenizer.Tokenizer) (stop []int32, err error) {
-	if eos, ok := tok.EOS(); ok {
-		stop = append(stop, eos)
-	}
+// AnswerDelimiters returns the tokens that end an answer to the examples, and the tags around its reasoning.
+func AnswerDelimiters(examples []schema.Example, format job.InputFormat, tok *tokenizer.Tokenizer) ([]int32, job.ReasoningTags, error) {
 	if !slices.ContainsFunc(examples, isChat) {
-		return stop, nil
+		return tok.StopTokens(), job.ReasoningTags{}, nil
 	}
-	template, err := chat.Open(chatTemplate, tok)
+
+	template, err := chat.OpenFormat(format, tok)
 	if err != nil {
-		return nil, err
+		return nil, job.ReasoningTags{}, err
 	}
-	if end, ok := template.With(kwargs).EndOfTurn(); ok {
-		stop = append(stop, end)
-	}
-	return slices.Compact(stop), nil
+	return template.StopTokens(), template.ReasoningTags(), nil
 }

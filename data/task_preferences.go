@@ -48,12 +48,16 @@ var errEqualAnswers = errors.New("the chosen and the rejected answer are equal")
 func (rowOf rowEncoder) encodePair(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {
 	var g shard.Group
 	mismatch := ""
-	for _, one := range x.Answers() {
+	emptyThought := false
+	for i, one := range x.Answers() {
 		turn, err := t.lastTurn(one)
 		if err != nil {
 			return t.skipOrFail(x, err)
 		}
 		mismatch = cmp.Or(mismatch, turn.Mismatch)
+		if i == 0 { // The model learns to avoid the other answer.
+			emptyThought = turn.EmptyThought
+		}
 		row, err := rowOf(t, one, turn)
 		if err != nil {
 			return t.skipOrFail(x, err)
@@ -66,6 +70,7 @@ func (rowOf rowEncoder) encodePair(t *exampleTokenizer, x schema.Example, _ bool
 	g.Rows[0].Target = 1
 	out := t.wholeOrDropped(g)
 	out.mismatch = mismatch
+	out.emptyThought = emptyThought
 	return out, nil
 }
 

@@ -39,7 +39,7 @@ func (c *Corpus) tokenizeRows(
 	}
 	rows, report := b.finish()
 	report.ContextLength = limit
-	report.ModelWarnings = slices.Concat(report.ModelWarnings, unknown.warnings(), m.layoutWarnings(c.examples), mismatchWarnings(report))
+	report.ModelWarnings = slices.Concat(report.ModelWarnings, unknown.warnings(), m.layoutWarnings(c.examples), templateWarnings(report))
 	if m.encoder.warnings != nil {
 		report.ModelWarnings = append(report.ModelWarnings, m.encoder.warnings(m, c.examples)...)
 	}
@@ -63,12 +63,13 @@ type exampleTokenizer struct {
 
 // tokenizedExample is the result for one example.
 type tokenizedExample struct {
-	rows      []shard.Example // none if it is dropped or unusable
-	plainText bool            // the only row has a whole text without labels, which is still to be cut into rows
-	outcome   outcome
-	err       error  // for unusable
-	fullLen   int    // length before truncation
-	mismatch  string // see chat.Row
+	rows         []shard.Example // none if it is dropped or unusable
+	plainText    bool            // the only row has a whole text without labels, which is still to be cut into rows
+	outcome      outcome
+	err          error  // for unusable
+	fullLen      int    // length before truncation
+	mismatch     string // see chat.Row
+	emptyThought bool   // likewise
 
 	onlyTarget                 bool // the target is too long, and the source is not
 	splitChat                  bool // the chat template has made several rows of a conversation
@@ -119,11 +120,9 @@ func newExampleTokenizer(s tokenSettings, tok *tokenizer.Tokenizer, limit int, e
 	}
 	if slices.ContainsFunc(examples, isChat) {
 		var err error
-		if t.chat, err = chat.Open(s.ChatTemplate, tok); err != nil {
+		if t.chat, err = chat.OpenFormat(s.Format(), tok); err != nil {
 			return nil, err
 		}
-		t.chat = t.chat.With(s.ChatTemplateKwargs)
-		t.chat.TrainOnInputs = s.TrainOnInputs
 	}
 	return t, nil
 }

@@ -27,7 +27,6 @@ const textRowLength = 512
 // Evaluated says how a model that is evaluated reads its examples.
 type Evaluated struct {
 	Task          tasks.Task
-	ChatTemplate  string // as in a recipe
 	Input         job.InputFormat
 	Tokenizer     *tokenizer.Tokenizer
 	ContextLength int // the most tokens of a row
@@ -43,7 +42,7 @@ func (m Evaluated) settings() tokenSettings {
 	f := m.Input
 	s := tokenSettings{
 		Tokenization: job.Tokenization{
-			ChatTemplate:         m.ChatTemplate,
+			ChatTemplate:         f.ChatTemplate,
 			ChatTemplateKwargs:   f.ChatTemplateKwargs,
 			MaskHistory:          f.MaskHistory,
 			TrainOnInputs:        f.TrainOnInputs,

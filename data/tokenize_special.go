@@ -3,6 +3,7 @@ package data
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"carillon/internal/tokenizer"
 	"carillon/job/tasks"
@@ -45,8 +46,17 @@ func (s specialTokens) wrap(a, b []int32) (tokens []int32, second int) {
 }
 
 // appendEOS appends the tokenizer's closing special tokens, and an end of text unless
-// there is one.
+// there is one. It removes white space after an end of text, which chat templates write.
 func (t *exampleTokenizer) appendEOS(tokens []int32) []int32 {
+	for i, token := range slices.Backward(tokens) {
+		if token == t.eos {
+			return tokens[:i+1]
+		}
+		if strings.TrimSpace(t.tok.Decode(tokens[i:i+1])) != "" {
+			break
+		}
+	}
+
 	tokens = append(tokens, t.single.after...)
 	if n := len(tokens); n == 0 || tokens[n-1] != t.eos {
 		tokens = append(tokens, t.eos)

@@ -9,10 +9,13 @@ import (
 	"carillon/data"
 	"carillon/data/records"
 	"carillon/data/schema"
+	"carillon/internal/hub"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/model"
+	"carillon/model/export"
+	"carillon/run"
 )
 
 // Data is records with known answers.
@@ -22,7 +25,7 @@ type Data struct {
 
 	Incomplete []records.Record // that lack their text or their answer
 
-	// settings say how the examples become an input: Input and ChatTemplate replace the model's.
+	// settings say how the examples become an input: Input replaces the model's.
 	// They have the task and the labels if the data is a recipe's.
 	settings model.Settings
 
@@ -104,12 +107,8 @@ func (m *Model) loadCorpus(ctx context.Context, r recipe.Recipe) (*data.Corpus, 
 	// The base model matters only if the recipe leaves types to be inferred.
 	base := tasks.Decoder
 	if slices.ContainsFunc(spec.Datasets, func(d job.Dataset) bool { return d.Type == "" }) {
-		dir := spec.BaseModel
-		err := env.Locate(ctx, &dir)
-		if err != nil {
-			return nil, spec, err
-		}
-		if base, err = model.KindOf(dir); err != nil {
+		var err error
+		if base, err = kindAtStart(ctx, env, r); err != nil {
 			return nil, spec, err
 		}
 	}
@@ -122,6 +121,28 @@ func (m *Model) loadCorpus(ctx context.Context, r recipe.Recipe) (*data.Corpus, 
 
 	spec, err = c.Resolve(r, &facts, m.Task == tasks.Seq2SeqLM)
 	return c, spec, err
+}
+
+// kindAtStart returns the kind of model that the training of a recipe reads its records for.
+func kindAtStart(ctx context.Context, env run.Env, r recipe.Recipe) (tasks.Base, error) {
+	spec := r.Spec()
+	if err := env.Locate(ctx, &spec.BaseModel); err != nil {
+		return 0, err
+	}
+
+	base, err := model.KindOf(spec.BaseModel)
+	if err != nil {
+		return 0, err
+	}
+
+	if _, isName := hub.ParseName(hub.Model, spec.InitFrom); isName {
+		if err := env.Locate(ctx, &spec.InitFrom); err != nil {
+			return 0, err
+		}
+	}
+
+	learned, err := export.ReadLearnedFormat(spec.BaseModel, spec.InitFrom)
+	return data.KindAtStart(base, r, learned), err
 }
 
 // ErrDataChanged is in the chain of CheckUnchanged's error.

@@ -131,16 +131,11 @@ func (m *Model) forData(d *Data) (*Model, error) {
 	default:
 		return nil, otherTask
 	}
-	asked.Input = d.settings.Input
-	asked.Input.MaxLength = cmp.Or(d.settings.Input.MaxLength, m.Input.MaxLength)
-	asked.Input.TruncationSide = cmp.Or(d.settings.Input.TruncationSide, m.Input.TruncationSide)
-	asked.Input.ChatTemplateKwargs = cmp.Or(d.settings.Input.ChatTemplateKwargs, m.Input.ChatTemplateKwargs)
-	asked.Input.Prompts = cmp.Or(d.settings.Input.Prompts, m.Input.Prompts)
+	asked.Input = d.settings.Input.Or(m.Input)
 	asked.Input.AnswerLength = m.Input.AnswerLength
 	if !task.HasHead() || task == tasks.Reward {
 		network := *asked.network
 		network.Input = asked.Input
-		network.ChatTemplate = cmp.Or(d.settings.ChatTemplate, network.ChatTemplate)
 		asked.network = &network
 	}
 	if d.settings.Threshold > 0 && m.setThreshold == 0 {

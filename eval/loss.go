@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"carillon/data"
-	"carillon/data/chat"
 	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
@@ -52,15 +51,8 @@ func (l lossMeter) evaluate(ctx context.Context, r *Result, shots []schema.Examp
 }
 
 func (l lossMeter) tokenize(ctx context.Context, examples []schema.Example) ([]data.Tokens, error) {
-	examples = slices.Clone(examples)
-	for i, x := range examples {
-		if x.Messages != nil {
-			examples[i].Messages = chat.WithSystem(l.network.Input.System, x.Messages)
-		}
-	}
 	return data.TokenizeEach(ctx, examples, data.Evaluated{
 		Task:          l.task,
-		ChatTemplate:  l.network.ChatTemplate,
 		Input:         l.network.Input,
 		Tokenizer:     l.network.Tokenizer(),
 		ContextLength: l.network.Context(),

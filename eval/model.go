@@ -1,7 +1,6 @@
 package eval
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -102,9 +101,9 @@ func (m *Model) checkOpen() error {
 func (m *Model) Base(ctx context.Context) (*Model, error) {
 	base, err := m.PlainBase(ctx)
 	if err == nil {
-		base.Input, base.network.Input = m.Input, m.Input
+		base.Input = m.Input.Or(m.network.PortableInput())
+		base.network.Input = base.Input
 		base.splitBy, base.file, base.settings = m.splitBy, m.file, m.settings
-		base.network.ChatTemplate = cmp.Or(m.network.ChatTemplate, m.network.Tokenizer().ChatTemplate())
 	}
 	return base, err
 }

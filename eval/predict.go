@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/data/chat"
 	"carillon/data/schema"
 	"carillon/job"
 	"carillon/metrics"
@@ -24,6 +25,7 @@ type Prediction struct {
 	Value         float64   // a regression's number, a score, or a cosine
 	Vector        []float64 // an embedding, of length 1
 	Answer        string    // a language model's text
+	Reasoning     string    // what it wrote before that
 
 	LeftOut         string // why there is no prediction: the text is empty, for instance; the other fields are empty then
 	TextTruncated   bool   // the text was too long, and was truncated
@@ -143,7 +145,12 @@ func (m *Model) answer(ctx context.Context, requests []infer.Request, config inf
 	answers, err := infer.Generate(ctx, requests, config)
 	all := make([]Prediction, len(answers))
 	for i, a := range answers {
-		all[i] = Prediction{Answer: m.trimAnswer(a.Text), TextTruncated: a.PromptCut, AnswerTruncated: a.Cut}
+		all[i] = Prediction{
+			Answer:          chat.TextWithCalls(m.trimAnswer(a.Text), a.Calls),
+			Reasoning:       a.Reasoning,
+			TextTruncated:   a.PromptCut,
+			AnswerTruncated: a.Cut,
+		}
 	}
 	return all, err
 }

@@ -195,7 +195,7 @@ func (p Prober) Answers(ctx context.Context, n int) (texts []string, err error) 
 	}
 	answers, err := infer.Generate(ctx, p.requests(), infer.GenerationConfig{MaxNewTokens: n})
 	for _, a := range answers {
-		texts = append(texts, a.Text)
+		texts = append(texts, a.Reasoning+a.Text)
 	}
 	return texts, err
 }

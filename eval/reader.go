@@ -32,7 +32,7 @@ type reader struct {
 }
 
 func (m *Model) reader() reader {
-	hasChatTemplate := m.network != nil && m.network.Tokenizer().ChatTemplate() != ""
+	hasChatTemplate := m.network != nil && m.network.PortableInput().ChatTemplate != ""
 	return reader{
 		env:             m.loader.env,
 		name:            m.Name,
@@ -95,6 +95,7 @@ func (r reader) inputFor(file recipe.Recipe) job.InputFormat {
 
 	input := r.input
 	input.TruncationSide = cmp.Or(spec.TruncationSide, input.TruncationSide)
+	input.ChatTemplate = cmp.Or(spec.ChatTemplate, input.ChatTemplate)
 	input.ChatTemplateKwargs = cmp.Or(spec.ChatTemplateKwargs, input.ChatTemplateKwargs)
 	input.Prompts = cmp.Or(spec.CustomPrompts(), input.Prompts)
 	if file.Has("sequence_len") {

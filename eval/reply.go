@@ -30,7 +30,7 @@ func (m *Model) Complete(ctx context.Context, text string, config infer.Generati
 // Chats reports whether the model was tuned on conversations, or was not tuned here and has a chat template.
 func (m *Model) Chats() bool {
 	return m.Input.IsChat() ||
-		m.CheckGenerates() == nil && m.Input.Dataset == nil && m.Input.Template == "" && m.network.Tokenizer().ChatTemplate() != ""
+		m.CheckGenerates() == nil && m.Input.Dataset == nil && m.Input.Template == "" && m.network.PortableInput().ChatTemplate != ""
 }
 
 // Prompt is a text or its token ids.

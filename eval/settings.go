@@ -38,7 +38,6 @@ func inherit(file recipe.Recipe, trained model.Settings) model.Settings {
 func (m *Model) dataSettings() model.Settings {
 	s := m.data.settings
 	s.Objective = recipe.ForTask(s.Objective, m.Task)
-	s.ChatTemplate = m.network.ChatTemplate
 
 	return s
 }

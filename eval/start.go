@@ -39,8 +39,8 @@ func (m *Model) Start(ctx context.Context, d *Data) (*Model, error) {
 		return nil, job.BadInput(fmt.Errorf("%s: %w", startName, err))
 	}
 
-	start.network.Input = own.Input
-	start.network.ChatTemplate = cmp.Or(own.ChatTemplate, own.Tokenizer().ChatTemplate())
+	start.network.Input = own.PortableInput()
+	start.Input = start.network.Input
 	start.Name = startName
 	start.isStart = true
 

@@ -75,7 +75,7 @@ func (m *Model) newSampler(s model.Settings) (o groups.Objective, err error) {
 	}
 
 	tok := m.network.Tokenizer()
-	if s.StopTokens, err = data.StopTokens(m.data.Examples, s.ChatTemplate, s.Input.ChatTemplateKwargs, tok); err != nil {
+	if s.StopTokens, s.ReasoningTags, err = data.AnswerDelimiters(m.data.Examples, m.network.Input, tok); err != nil {
 		return o, err
 	}
 	s.MicroBatchSize = 1

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"math"
 
+	"carillon/data/chat"
 	"carillon/data/schema"
 	"carillon/job"
 	"carillon/metrics"
@@ -34,11 +35,11 @@ func (tokenScorer) scorePredictions(r *Result, s *metrics.Scores) {
 	var references [][]string
 	for i, group := range r.Answered() {
 		first := group[0]
-		answers = append(answers, first.Prediction.Answer)
+		answers = append(answers, chat.WithoutReasoning(first.Prediction.Answer))
 		references = append(references, nil)
 		for _, o := range group {
 			_, _, reference, _ := o.Example.Question()
-			references[i] = append(references[i], reference)
+			references[i] = append(references[i], chat.WithoutReasoning(reference))
 		}
 		if first.Prediction.AnswerTruncated {
 			s.CutAnswers++
@@ -61,14 +62,18 @@ func (tokenScorer) predict(ctx context.Context, m *Model, inputs []schema.Input,
 func (tokenScorer) describe(p Prediction, _ []string) string { return p.MarkedAnswer() }
 
 func (tokenScorer) fields(p Prediction, _ []string) []newField {
-	return []newField{{"answer", p.Answer}}
+	fields := []newField{{"answer", p.Answer}}
+	if p.Reasoning != "" {
+		fields = append(fields, newField{"reasoning", p.Reasoning})
+	}
+	return fields
 }
 
 // evaluateAnswers answers the first prompts.
 func evaluateAnswers(ctx context.Context, m *Model, r *Result, o Options) error {
 	var requests []infer.Request
 	var askers [][]*Outcome // by request
-	config, numbers := infer.GenerationConfig{}, map[string]int{}
+	config, numbers := infer.GenerationConfig{KeepUnreadableCalls: true}, map[string]int{}
 	m.network.Input.AnswerLength = cmp.Or(o.MaxNewTokens, m.Input.AnswerLength) // of forData's copy; the context may leave less room
 	for _, out := range r.measured() {
 		prompt, conversation, reference, ok := out.Example.Question()
@@ -93,6 +98,7 @@ func evaluateAnswers(ctx context.Context, m *Model, r *Result, o Options) error 
 	for i, p := range predictions {
 		for _, out := range askers[i] {
 			out.Answered, out.Prediction.Answer, out.Prediction.AnswerTruncated = true, p.Answer, p.AnswerTruncated
+			out.Prediction.Reasoning = p.Reasoning
 		}
 	}
 	return err

@@ -7,7 +7,8 @@ import (
 )
 
 // InputFormat says how the training data became a model's input. It is saved with the result, so that new texts
-// reach the model in the same form.
+// reach the model in the same form: in evaluation, in serving, and in a job that continues from the result.
+// chat.OpenFormat applies it to conversations.
 type InputFormat struct {
 	Dataset *Dataset `json:"dataset,omitempty"` // the type and the fields of the records; nil: unknown
 
@@ -17,6 +18,9 @@ type InputFormat struct {
 	Template     string `json:"template,omitempty"`      // one of the constants below; "": the text is the prompt
 	System       string `json:"system,omitempty"`        // the system message that all conversations have
 	SourcePrefix string `json:"source_prefix,omitempty"` // as in the recipe
+
+	// ChatTemplate is as in the recipe; "" stands for the template of the model's tokenizer.
+	ChatTemplate string `json:"chat_template,omitempty"`
 
 	MaxLength    int `json:"max_length,omitempty"`    // sequence_len if the user has set it; 0: only the model limits a text
 	AnswerLength int `json:"answer_length,omitempty"` // tokens of the longest answer in the data; 0: unknown
@@ -36,6 +40,35 @@ type InputFormat struct {
 	MaskHistory     bool    `json:"mask_history,omitempty"`
 	TrainOnInputs   bool    `json:"train_on_inputs,omitempty"`
 	MLMProbability  float64 `json:"mlm_probability,omitempty"`
+}
+
+// Format returns Input with the keys that also apply at inference.
+func (t Tokenization) Format() InputFormat {
+	f := t.Input
+	f.ChatTemplate = t.ChatTemplate
+	f.ChatTemplateKwargs = t.ChatTemplateKwargs
+	f.SourcePrefix = t.SourcePrefix
+	f.TruncationSide = t.TruncationSide
+	f.MaskHistory = t.MaskHistory
+	f.TrainOnInputs = t.TrainOnInputs
+	return f
+}
+
+// Or returns the format of some data, completed with what a model has learned wherever the data says nothing.
+func (f InputFormat) Or(learned InputFormat) InputFormat {
+	f.ChatTemplate = cmp.Or(f.ChatTemplate, learned.ChatTemplate)
+	f.ChatTemplateKwargs = cmp.Or(f.ChatTemplateKwargs, learned.ChatTemplateKwargs)
+	f.System = cmp.Or(f.System, learned.System)
+	f.Prompts = cmp.Or(f.Prompts, learned.Prompts)
+	f.MaxLength = cmp.Or(f.MaxLength, learned.MaxLength)
+	f.TruncationSide = cmp.Or(f.TruncationSide, learned.TruncationSide)
+	return f
+}
+
+// ReasoningTags enclose the reasoning that a model writes before its answer. The zero value means that it writes none.
+type ReasoningTags struct {
+	Open  string `json:"open"`
+	Close string `json:"close"`
 }
 
 // Prompts say how an embedding model reads a text: after the prompt for its role, and perhaps in lower case.

@@ -202,6 +202,8 @@ type Objective struct {
 	GroupRows int `json:"group_rows,omitempty"`
 	// StopTokens end a sampled answer.
 	StopTokens []int32 `json:"stop_tokens,omitempty"`
+	// ReasoningTags enclose the part of a sampled answer that is not graded.
+	ReasoningTags ReasoningTags `json:"reasoning_tags,omitzero"`
 }
 
 // Tuning is the fine-tuning method: which parameters are trained, and from which values.

@@ -139,6 +139,7 @@ func (e *evaluator) score(ctx context.Context, m *eval.Model, d *eval.Data) erro
 	r := e.run
 	r.Mistakes = result.Mistakes(keptMistakes)
 	r.Samples = result.Samples(keptSamples)
+	e.checkEndings(ctx, m, result)
 	if r.ValidationLoss == nil || !eval.HasOwnLoss(m.Task) {
 		r.ValidationLoss = new(result.StandardizedLoss(e.spec.TargetScale))
 	}
@@ -157,6 +158,20 @@ func (e *evaluator) score(ctx context.Context, m *eval.Model, d *eval.Data) erro
 		return e.OnResult(m, result)
 	}
 	return nil
+}
+
+// checkEndings warns if a chat model does not end its answers. The trials of a study generate none, and are not checked.
+func (e *evaluator) checkEndings(ctx context.Context, m *eval.Model, result *eval.Result) {
+	if e.OnResult != nil {
+		return
+	}
+
+	switch warning, err := m.EndingWarning(ctx, result); {
+	case err != nil:
+		e.keepWarning("it is not checked that the answers end: " + err.Error())
+	case warning != "":
+		e.keepWarning(warning)
+	}
 }
 
 func (e *evaluator) savePredictions(result *eval.Result) error {

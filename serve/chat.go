@@ -30,11 +30,12 @@ type chatRequest struct {
 
 // message is a message of a request, with the fields that a chat template gets.
 type message struct {
-	Role    string  `json:"role"`
-	Content content `json:"content"`
-	Name    string  `json:"name,omitempty"`
-	CallID  string  `json:"tool_call_id,omitempty"`
-	Calls   []struct {
+	Role      string  `json:"role"`
+	Content   content `json:"content"`
+	Reasoning string  `json:"reasoning_content,omitempty"`
+	Name      string  `json:"name,omitempty"`
+	CallID    string  `json:"tool_call_id,omitempty"`
+	Calls     []struct {
 		ID       string `json:"id"`
 		Type     string `json:"type"`
 		Function struct {

@@ -8,6 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/model/backend/backendtest"
+	"carillon/model/infer/infertest"
+
 	"carillon"
 )
 
@@ -146,4 +149,28 @@ func TestARequestOverridesTheTrainedKwargs(t *testing.T) {
 	s.refuses(ask("chat", `{"c": 1}`), 400, "never reads it")
 	s.refuses(ask("chat", `{"messages": []}`), 400, "comes from the conversation")
 	s.refuses(ask("tiny", `{"a": 1}`), 400, "has no chat template")
+}
+
+func TestReasoningHasItsOwnField(t *testing.T) {
+	t.Parallel()
+
+	dir := t.TempDir()
+	must(0, infertest.Scripted(backendtest.Go(t), dir, "q<think>r</think>a", "<think>", "</think>"))
+	must(0, os.WriteFile(filepath.Join(dir, "chat_template.jinja"), []byte("{{ messages[-1].content.split('</think>')[-1] }}"), 0o644))
+	s := start(t, carillon.Adapter{Name: "thinker", Path: dir})
+
+	r := s.ok("POST /v1/chat/completions", `{"model": "thinker", %s}`, question)
+	if r.at("choices.0.message.reasoning_content") != "r" || r.at("choices.0.message.content") != "a" {
+		t.Error(r.text)
+	}
+
+	r = s.ok("POST /v1/chat/completions", `{"model": "thinker", "stream": true, %s}`, question)
+	if _, rest, _ := strings.Cut(r.text, `"reasoning_content":"r"`); !strings.Contains(rest, `"content":"a"`) {
+		t.Error(r.text)
+	}
+
+	r = s.ok("POST /v1/responses", `{"model": "thinker", "input": "q"}`)
+	if r.at("output.0.content.0.text") != "a" || r.at("output.1.content.0.text") != "r" {
+		t.Error(r.text)
+	}
 }

@@ -140,6 +140,9 @@ func (s *Server) writeCompletion(out *stream, r *http.Request, c completion, g g
 	if c.Stream {
 		head["object"] = c.chunkKind
 		g.onText = func(i int, text string) []object { return []object{withHead(c.choiceAt(i, text, nil))} }
+		g.onReasoning = func(i int, text string) []object {
+			return []object{withHead(withReasoning(c.choiceAt(i, "", nil), text))}
+		}
 		g.onEnd = func(i int, reply carillon.Reply) []object {
 			if reply.PromptCut {
 				head["text_cut"] = true
@@ -161,7 +164,7 @@ func (s *Server) writeCompletion(out *stream, r *http.Request, c completion, g g
 	}
 	var choices []object
 	for i, reply := range replies {
-		choices = append(choices, c.choiceAt(i, reply.Text, &reply))
+		choices = append(choices, withReasoning(c.choiceAt(i, reply.Text, &reply), reply.Reasoning))
 		if reply.PromptCut {
 			head["text_cut"] = true // as in /v1/predict
 		}
@@ -181,6 +184,23 @@ func (c completion) choiceAt(index int, text string, r *carillon.Reply) object {
 	default:
 		choice["finish_reason"] = "stop"
 	}
+	return choice
+}
+
+// withReasoning puts reasoning beside the text of a choice, in the field that llama.cpp and DeepSeek use.
+func withReasoning(choice object, reasoning string) object {
+	if reasoning == "" {
+		return choice
+	}
+
+	holder := choice
+	for _, key := range []string{"message", "delta"} {
+		if message, ok := choice[key].(object); ok {
+			holder = message
+		}
+	}
+
+	holder["reasoning_content"] = reasoning
 	return choice
 }
 

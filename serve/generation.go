@@ -94,8 +94,9 @@ type generation struct {
 	answer  answerFunc
 
 	// These return the events of a stream. Without onEnd nothing is streamed.
-	onText func(choice int, text string) []object
-	onEnd  func(choice int, r carillon.Reply) []object
+	onText      func(choice int, text string) []object
+	onReasoning func(choice int, text string) []object // may be nil
+	onEnd       func(choice int, r carillon.Reply) []object
 }
 
 func (g generation) check() error {
@@ -120,6 +121,9 @@ func (s *Server) generate(r *http.Request, out *stream, g generation) (replies [
 			config.Seed += uint64(i)
 			if g.onEnd != nil {
 				config.OnText = func(_ int, text string) { out.send(ctx, g.onText(i, text)...) }
+			}
+			if g.onReasoning != nil {
+				config.OnReasoning = func(_ int, text string) { out.send(ctx, g.onReasoning(i, text)...) }
 			}
 			reply, err := g.answer(ctx, m, i, config)
 			if err == nil {

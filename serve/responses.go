@@ -96,7 +96,14 @@ func (f *responseForm) response(r *carillon.Reply) object {
 	if r == nil {
 		return o
 	}
-	o["output"] = []object{f.item(r)}
+
+	output := []object{f.item(r)}
+	if r.Reasoning != "" { // It comes last, because a stream has announced the message as the first item.
+		content := []object{{"type": "reasoning_text", "text": r.Reasoning}}
+		output = append(output, object{"id": "rs_" + f.id, "type": "reasoning", "summary": []object{}, "content": content})
+	}
+
+	o["output"] = output
 	o["usage"] = object{
 		"input_tokens": r.PromptTokens, "output_tokens": r.Tokens, "total_tokens": r.PromptTokens + r.Tokens,
 		"input_tokens_details": object{"cached_tokens": 0, "cache_write_tokens": 0}, "output_tokens_details": object{"reasoning_tokens": 0},

@@ -59,7 +59,7 @@ func (f chatFlags) run(cmd *cobra.Command) error {
 		}
 		models = append(models, base)
 	}
-	c := conversation{flags: f, models: models, out: cmd.OutOrStdout()}
+	c := conversation{flags: f, models: models, out: cmd.OutOrStdout(), errOut: cmd.ErrOrStderr()}
 	return c.run(cmd.Context(), cmd.InOrStdin())
 }
 
@@ -69,6 +69,7 @@ type conversation struct {
 	models []*carillon.Model
 	said   [][]carillon.Message // by model: the conversation so far
 	out    io.Writer
+	errOut io.Writer // gets the reasoning
 }
 
 // run answers each line, until the input or ctx ends.
@@ -137,7 +138,7 @@ func (c *conversation) answer(ctx context.Context, line string) (err error) {
 // answerWith lets model i answer a conversation.
 func (c *conversation) answerWith(ctx context.Context, i int, said []carillon.Message) error {
 	config := c.flags.GenerationConfig
-	config.OnText = func(_ int, text string) { io.WriteString(c.out, text) }
+	streamTo(&config, c.out, c.errOut)
 	answers, err := carillon.Generate(ctx, []carillon.Request{{Model: c.models[i], Messages: said}}, config)
 	if bad, ok := errors.AsType[*carillon.PromptError](err); ok {
 		_, err = fmt.Fprintf(c.out, "(this message %s; /new starts another conversation)\n", bad.Reason)

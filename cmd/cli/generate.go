@@ -167,7 +167,7 @@ func (f generateFlags) answer(cmd *cobra.Command, models *namedModels, lines []r
 	}
 	out := cmd.OutOrStdout()
 	if stream {
-		f.OnText = func(_ int, text string) { io.WriteString(out, text) } // an error shows when the newline is written
+		streamTo(&f.GenerationConfig, out, cmd.ErrOrStderr())
 	}
 	answers, err := carillon.Generate(cmd.Context(), requests, f.GenerationConfig)
 	if bad, ok := errors.AsType[*carillon.PromptError](err); ok && lines[bad.Prompt].from != "" {
@@ -181,6 +181,8 @@ func (f generateFlags) answer(cmd *cobra.Command, models *namedModels, lines []r
 		counts.count(carillon.Prediction{TextTruncated: a.PromptCut, AnswerTruncated: a.Cut && f.MaxNewTokens == 0})
 		if stream {
 			a.Text = ""
+		} else if a.Reasoning != "" && !f.json {
+			fmt.Fprintf(cmd.ErrOrStderr(), "%s\n\n", a.Reasoning)
 		}
 		if err := f.printAnswer(out, lines[i], a); err != nil {
 			return err
@@ -188,4 +190,23 @@ func (f generateFlags) answer(cmd *cobra.Command, models *namedModels, lines []r
 	}
 	counts.reportCuts(cmd)
 	return nil
+}
+
+// streamTo prints an answer to out while it is generated, and the reasoning before it to errOut. An error of out shows when
+// the caller writes the final newline.
+func streamTo(config *carillon.GenerationConfig, out, errOut io.Writer) {
+	isReasoning := false
+
+	config.OnReasoning = func(_ int, text string) {
+		isReasoning = true
+		io.WriteString(errOut, text)
+	}
+
+	config.OnText = func(_ int, text string) {
+		if isReasoning {
+			isReasoning = false
+			io.WriteString(errOut, "\n\n")
+		}
+		io.WriteString(out, text)
+	}
 }

@@ -175,10 +175,11 @@ func (f generateFlags) printAnswer(w io.Writer, r requestLine, a carillon.Answer
 		e.SetEscapeHTML(false)
 		return e.Encode(struct {
 			requestLine
-			Text   string `json:"text"`
-			Tokens int    `json:"tokens"`
-			Cut    bool   `json:"cut,omitempty"`
-		}{r, a.Text, a.Tokens, a.Cut})
+			Text      string `json:"text"`
+			Reasoning string `json:"reasoning,omitempty"`
+			Tokens    int    `json:"tokens"`
+			Cut       bool   `json:"cut,omitempty"`
+		}{r, a.Text, a.Reasoning, a.Tokens, a.Cut})
 	}
 	if r.from == "" && len(f.adapters) > 1 {
 		a.Text = cmp.Or(r.Adapter, "adapter") + ": " + a.Text

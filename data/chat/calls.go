@@ -2,12 +2,14 @@ package chat
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 
 	"carillon/data/ordered"
+	"carillon/job"
 )
 
 // ToolCall is a model's call of a tool.
@@ -15,6 +17,27 @@ type ToolCall struct {
 	Name      string
 	Arguments string // a JSON object
 }
+
+// TextWithCalls returns a text, and a line for each call, such as ring({"bell":"tenor"}). Equal calls give equal lines, so an
+// evaluation can compare an answer with its reference.
+func TextWithCalls(text string, calls []ToolCall) string {
+	for _, call := range calls {
+		decoder := json.NewDecoder(strings.NewReader(call.Arguments))
+		decoder.UseNumber()
+
+		var arguments any
+		if decoder.Decode(&arguments) == nil {
+			call.Arguments = string(job.Canonical(arguments))
+		}
+
+		text = strings.TrimSpace(fmt.Sprintf("%s\n%s(%s)", text, call.Name, call.Arguments))
+	}
+
+	return text
+}
+
+// ErrCallsNotJSON is in the chain of CallFormat's error if the template has a syntax of its own for calls.
+var ErrCallsNotJSON = errors.New("it does not write tool calls as JSON, so they cannot be read from an answer")
 
 // CallFormat reads the tool calls of a template that writes each as a JSON object with a name and arguments, as those of
 // Qwen, Llama 3 and Mistral do.
@@ -32,20 +55,17 @@ var (
 // conversation's tools or calls, or writes calls in another form than JSON.
 func (c *Template) CallFormat(x Conversation) (CallFormat, error) {
 	f := CallFormat{names: FunctionNames(x.Tools)}
-	if err := c.checkTools(x); err != nil || f.names == nil {
+	if err := c.checkTools(c.complete(x)); err != nil || f.names == nil {
 		return f, err
 	}
-	const name = "ring_bell"
-	function := ordered.Object{{Key: "name", Value: name}, {Key: "arguments", Value: ordered.Object{{Key: "bell", Value: "tenor"}}}}
-	call := ordered.Object{{Key: "id", Value: "123456789"}, {Key: "type", Value: "function"}, {Key: "function", Value: function}}
-	probe := []Message{{Role: "user", Content: "ring"}, {Role: "assistant", Fields: ordered.Object{{Key: CallsField, Value: []any{call}}}}}
-	text, err := c.render(probe, x.Tools, false)
+
+	text, err := c.render(withCallIDs(probeCall()), x.Tools, false)
 	if err != nil {
 		return f, err
 	}
-	before, _, after, found := CallFormat{names: []string{name}}.cut(text)
+	before, _, after, found := CallFormat{names: []string{probeTool}}.cut(text)
 	if !found {
-		return f, fmt.Errorf("chat template %s: it does not write tool calls as JSON, so they cannot be read from an answer", c.name)
+		return f, fmt.Errorf("chat template %s: %w", c.name, ErrCallsNotJSON)
 	}
 	if tag := lastTag.FindStringSubmatch(before); tag != nil {
 		f.open = tag[1]
@@ -100,4 +120,48 @@ func (f CallFormat) cut(text string) (before string, call ToolCall, after string
 		}
 	}
 	return text, ToolCall{}, "", false
+}
+
+const probeTool = "ring_bell"
+
+// probeCall returns a conversation that shows how a template writes a call.
+func probeCall() []Message {
+	function := ordered.Object{{Key: "name", Value: probeTool}, {Key: "arguments", Value: ordered.Object{{Key: "bell", Value: "tenor"}}}}
+	call := ordered.Object{{Key: "type", Value: "function"}, {Key: "function", Value: function}}
+
+	return []Message{{Role: "user", Content: "ring"}, Message{Role: "assistant"}.WithCalls([]any{call})}
+}
+
+// withCallIDs numbers the calls that have no id, and gives the same ids to the results that follow them, in order. Mistral's
+// templates demand ids of nine characters, and ShareGPT has none.
+func withCallIDs(messages []Message) []Message {
+	messages = slices.Clone(messages)
+
+	count := 0
+	var unanswered []string
+
+	for i, m := range messages {
+		if m.Role == "tool" && len(unanswered) > 0 {
+			messages[i].Fields = withField(m.Fields, "tool_call_id", unanswered[0])
+			unanswered = unanswered[1:]
+			continue
+		}
+
+		unanswered = nil
+		calls := slices.Clone(m.ToolCalls())
+		for j, call := range calls {
+			if object, ok := call.(ordered.Object); ok && object.Map()["id"] == nil {
+				count++
+				id := fmt.Sprintf("call%05d", count)
+				calls[j] = withField(object, "id", id)
+				unanswered = append(unanswered, id)
+			}
+		}
+
+		if unanswered != nil {
+			messages[i] = m.WithCalls(calls)
+		}
+	}
+
+	return messages
 }

@@ -41,3 +41,20 @@ func FuzzParseCalls(f *testing.F) {
 		}
 	})
 }
+
+func TestCallsGetIDsIfTheTemplateNeedsThem(t *testing.T) {
+	c := templateOf(t, "{% for m in messages %}{{ m.tool_call_id }}"+
+		"{% for c in m.tool_calls or [] %}{{ c.id or raise_exception('no id') }}>{% endfor %}{% endfor %}")
+
+	tokens, err := c.Prompt(Conversation{Messages: append(probeCall(), Message{Role: "tool"})})
+	if got := c.tok.Decode(tokens); err != nil || got != "call00001>call00001" {
+		t.Errorf("%q, %v", got, err)
+	}
+}
+
+func TestAnAnswerWithTheSameCallEqualsItsReference(t *testing.T) {
+	answer := TextWithCalls("", []ToolCall{{Name: probeTool, Arguments: `{ "bell": "tenor" }`}})
+	if reference := probeCall()[1].Text(); answer != reference || answer == "" {
+		t.Errorf("the answer is %q, and the reference %q", answer, reference)
+	}
+}

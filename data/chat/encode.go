@@ -13,6 +13,9 @@ type Row struct {
 	Trained  []bool
 	Excluded []bool // what the data excludes from the loss, also with train_on_inputs
 	Mismatch string // how the text before an answer differs from its generation prompt; "": it does not
+
+	// EmptyThought means that the template has put an empty thought before an answer, and that it has a loss.
+	EmptyThought bool
 }
 
 // Encode returns a conversation's tokens, and which of them have a loss: what the
@@ -27,8 +30,16 @@ type Row struct {
 // learned in a row of its own that ends with it, as the model will generate it. So is a turn whose generation
 // prompt has more than the template writes in the history, such as Gemma 4's empty thought.
 func (c *Template) Encode(x Conversation, maskHistory bool) ([]Row, error) {
-	x.Messages = c.mergeSystem(x.Messages)
-	e := &chatEncoder{c, x}
+	if err := c.CheckFormattedOnce(x); err != nil {
+		return nil, err
+	}
+
+	formatted := c.isFormatted(x)
+	if !formatted {
+		x = c.complete(x)
+	}
+
+	e := &chatEncoder{Template: c, Conversation: x, formatted: formatted}
 	var rows []*chatText
 	for i, m := range slices.Backward(e.Messages) {
 		if !m.HasLoss() {
@@ -113,6 +124,7 @@ func rowsToLearn(texts []*chatText) (rows []Row) {
 type chatEncoder struct {
 	*Template
 	Conversation
+	formatted bool // see isFormatted
 }
 
 // chatText is the text of a row: the first n messages.
@@ -151,6 +163,11 @@ func (t *chatText) learn(i int) error {
 	for j := from; j < to; j++ {
 		t.Trained[j] = true
 	}
+
+	if t.insertsEmptyThought(t.Messages[i], t.Tokens[from:to]) {
+		t.EmptyThought = true
+	}
+
 	return t.leaveOut(i, end)
 }
 
@@ -231,6 +248,9 @@ func (t *chatText) startOfText(n int, generationPrompt bool) (string, error) {
 }
 
 func (e *chatEncoder) renderStart(n int, generationPrompt bool) (string, error) {
+	if e.formatted {
+		return e.renderFormatted(e.Messages[:n]), nil
+	}
 	return e.render(e.Messages[:n], e.Tools, generationPrompt)
 }
 

@@ -43,6 +43,25 @@ func (c *Template) WithEnd() (text, warning string) {
 		c.name, eos)
 }
 
+// WithoutUntrainedEnd is WithEnd for a model that cannot learn to generate the template's EndOfTurn.
+func (c *Template) WithoutUntrainedEnd() (text, warning string) {
+	id, ends := c.EndOfTurn()
+	eos := c.tok.SpecialText("eos_token")
+	if !ends || eos == "" {
+		return c.WithEnd()
+	}
+
+	end := c.tok.Token(id)
+	warning = fmt.Sprintf("chat template %s ends a turn with %s, which the base model never learned, and this method cannot teach: "+
+		"its EOS token, %s, ends the answers instead, also in the saved template; to train %[2]s, set lora.modules_to_save: [lm_head]",
+		c.name, end, eos)
+
+	if strings.Contains(c.text, end) {
+		return strings.ReplaceAll(c.text, end, eos), warning
+	}
+	return endAnswers + c.text, warning
+}
+
 // isSpecial reports whether the tokenizer makes a special token of text.
 func (c *Template) isSpecial(text string) bool {
 	id, ok := c.tok.ID(text)

@@ -15,6 +15,11 @@ func (t *chatText) followPrompt(answer string) {
 	if errBefore != nil || err != nil {
 		return
 	}
+
+	if !strings.HasPrefix(t.text, prompt) && t.continueTurn(before, prompt) {
+		return
+	}
+
 	from := 0
 	switch tag := t.openTag(prompt); {
 	case strings.HasPrefix(t.text, prompt):
@@ -30,6 +35,30 @@ func (t *chatText) followPrompt(answer string) {
 	if from > 0 {
 		t.text, t.prompt = prompt+t.text[from:], prompt
 	}
+}
+
+// continueTurn is followPrompt for a template that removes the end of the previous turn once the assistant goes on, as
+// Gemma 4's does after a text with a tool call. before is the text of the earlier messages. It reports whether that is the case.
+func (t *chatText) continueTurn(before, prompt string) bool {
+	opening, extends := strings.CutPrefix(prompt, before)
+	if !extends || strings.HasPrefix(t.text, before) {
+		return false
+	}
+
+	ending, _ := t.afterAnswer()
+	answer, continues := strings.CutPrefix(t.text, strings.TrimSuffix(before, ending))
+	if !continues {
+		return false
+	}
+
+	answer, hasOpening := strings.CutPrefix(answer, opening)
+	if !hasOpening && opensReasoning(t.ReasoningTags(), opening) {
+		prompt = before // The answer would never close the block. The row reports the mismatch.
+	}
+
+	t.text = prompt + answer
+	t.prompt = prompt
+	return true
 }
 
 var anyTag = regexp.MustCompile(`<[^<>\s]+>|\[/?[A-Z_]+\]`)

@@ -68,3 +68,17 @@ func TestAnOpenBlockKeepsTheTokensOfThePrompt(t *testing.T) {
 		}
 	}
 }
+
+func TestATurnThatGoesOnAfterACall(t *testing.T) {
+	// Like Gemma 4's template, this one ends a turn after a tool's result only while no answer follows.
+	c := templateOf(t, "{% for m in messages %}{{ m.content }}{% if m.role == 'user' %}<a>"+
+		"{% elif m.tool_calls %}({{ m.tool_calls[0].function.name }})<wait>{% elif loop.last %}</s>{% endif %}{% endfor %}", "<wait>")
+
+	call := probeCall()[1]
+	x := Conversation{Messages: []Message{{Role: "user", Content: "q"}, call, {Role: "tool", Content: "r"}, call}}
+
+	const want = "q<a>【(ring_bell)<wait>】r</s>【(ring_bell)<wait>】"
+	if got := encodeChat(t, c, c.tok, x, false); got != want {
+		t.Errorf("got  %q\nwant %q", got, want)
+	}
+}

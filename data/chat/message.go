@@ -1,6 +1,9 @@
 package chat
 
 import (
+	"encoding/json"
+	"slices"
+
 	"carillon/data/ordered"
 )
 
@@ -36,9 +39,39 @@ type TextRange struct{ From, To int }
 func (m Message) IsEmpty() bool { return m.Content == "" && len(m.Calls()) == 0 }
 
 // Calls returns the names of the functions that a message calls.
-func (m Message) Calls() []string {
+func (m Message) Calls() []string { return FunctionNames(m.ToolCalls()) }
+
+// ToolCalls returns the calls of a message, as a template gets them.
+func (m Message) ToolCalls() []any {
 	calls, _ := m.Fields.Map()[CallsField].([]any)
-	return FunctionNames(calls)
+	return calls
+}
+
+// WithCalls returns the message with other calls.
+func (m Message) WithCalls(calls []any) Message {
+	m.Fields = withField(m.Fields, CallsField, calls)
+	return m
+}
+
+// withField returns a copy of an object in which a key has a value.
+func withField(object ordered.Object, key string, value any) ordered.Object {
+	others := slices.DeleteFunc(slices.Clone(object), func(f ordered.Field) bool { return f.Key == key })
+	return append(others, ordered.Field{Key: key, Value: value})
+}
+
+// Text returns the content of a message and its calls, as TextWithCalls writes them.
+func (m Message) Text() string {
+	var calls []ToolCall
+	for _, call := range m.ToolCalls() {
+		wrapper, _ := call.(ordered.Object)
+		function, _ := wrapper.Map()["function"].(ordered.Object)
+		name, _ := function.Map()["name"].(string)
+		arguments, _ := json.Marshal(function.Map()["arguments"]) // Arguments without JSON, such as NaN, equal no answer's.
+
+		calls = append(calls, ToolCall{Name: name, Arguments: string(arguments)})
+	}
+
+	return TextWithCalls(m.Content, calls)
 }
 
 // FunctionNames returns the names of tools, or of calls.

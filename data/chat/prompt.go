@@ -2,17 +2,32 @@ package chat
 
 import (
 	"errors"
+	"slices"
 	"strings"
 )
 
 // Prompt returns the tokens of a conversation and the generation prompt: the model's
-// answer follows.
+// answer follows. A single message that is a formatted prompt already stays as it is.
 func (c *Template) Prompt(x Conversation) ([]int32, error) {
 	if len(x.Messages) == 0 {
 		return nil, errors.New("there are no messages")
 	}
-	text, err := c.render(c.mergeSystem(x.Messages), x.Tools, true)
+
+	if len(x.Messages) == 1 && c.isFormatted(x) {
+		return c.tok.Encode(c.renderFormatted(x.Messages), nil), nil
+	}
+
+	text, err := c.render(c.complete(x).Messages, x.Tools, true)
 	return c.tok.Encode(text, nil), err
+}
+
+// StopTokens returns the tokens that end an answer: the model's own, and the end of a turn.
+func (c *Template) StopTokens() []int32 {
+	stops := c.tok.StopTokens()
+	if end, ok := c.EndOfTurn(); ok && !slices.Contains(stops, end) {
+		stops = append(stops, end)
+	}
+	return stops
 }
 
 // EndOfTurn returns the special token that the template writes after an answer of the

@@ -1,5 +1,7 @@
 // Package chat renders conversations with a model's chat template, as transformers' apply_chat_template does, and
-// finds the tokens that have a loss.
+// finds the tokens that have a loss. It also reads a model's answers: where they end, their reasoning, and their tool calls.
+//
+// Training, evaluation and serving all get their Template from the model's job.InputFormat, so they give the model the same tokens.
 package chat
 
 import (
@@ -17,6 +19,7 @@ import (
 	"carillon/internal/english"
 	"carillon/internal/jinja"
 	"carillon/internal/tokenizer"
+	"carillon/job"
 )
 
 //go:embed templates/*.jinja
@@ -31,6 +34,10 @@ type Template struct {
 	template *jinja.Template
 	values   map[string]any // the tokenizer's special tokens, such as bos_token, and the variables of With
 
+	system string // the message for conversations that have no system message
+	frame  frame  // what the template writes around a question
+
+	needsCallIDs  bool // the template accepts no tool call without an id
 	refusesSystem bool // the template accepts no system message
 	TrainOnInputs bool // the recipe's train_on_inputs; set it before Encode
 }
@@ -56,7 +63,36 @@ func Open(template string, tok *tokenizer.Tokenizer) (*Template, error) {
 	_, errSystem := c.render(talk, nil, false)
 	_, err = c.render(talk[1:], nil, false)
 	c.refusesSystem = errSystem != nil && err == nil
+
+	_, errWithoutIDs := c.render(probeCall(), nil, false)
+	_, err = c.render(withCallIDs(probeCall()), nil, false)
+	c.needsCallIDs = errWithoutIDs != nil && err == nil
+
+	c.frame = c.findFrame()
 	return c, nil
+}
+
+// OpenFormat returns the template of an input format, with its variables and its system message.
+func OpenFormat(format job.InputFormat, tok *tokenizer.Tokenizer) (*Template, error) {
+	c, err := Open(format.ChatTemplate, tok)
+	if err != nil {
+		return nil, err
+	}
+
+	c = c.With(format.ChatTemplateKwargs)
+	c.frame = c.findFrame() // The variables may change it.
+	c.system = format.System
+	c.TrainOnInputs = format.TrainOnInputs
+	return c, nil
+}
+
+// complete returns a conversation as the template gets it.
+func (c *Template) complete(x Conversation) Conversation {
+	x.Messages = c.mergeSystem(WithSystem(c.system, x.Messages))
+	if c.needsCallIDs {
+		x.Messages = withCallIDs(x.Messages)
+	}
+	return x
 }
 
 // mergeSystem puts a system message before the text of the first user message if the template refuses it,

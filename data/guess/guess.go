@@ -139,6 +139,8 @@ func (t *table) complete(d job.Dataset) (_ job.Dataset, guessed bool, err error)
 		d.Type, err = t.usualType(d)
 		if err == nil && d.Type == "" {
 			d, err = t.byContents(d)
+		} else if err == nil {
+			d = t.completionsForBase(d)
 		}
 		return d, true, err
 	}
@@ -181,6 +183,25 @@ func (t *table) forBase(typ string) string {
 		return schema.ForChatModel(typ)
 	}
 	return typ
+}
+
+// completionsForBase is forBase for prompts and completions that are texts: a chat model gets them as a question and its answer,
+// like the prompts of preferences. It returns any other dataset unchanged.
+func (t *table) completionsForBase(d job.Dataset) job.Dataset {
+	if d.Type != schema.TypePromptCompletion || t.Base != tasks.ChatModel {
+		return d
+	}
+
+	s, _ := schema.New(d, t.records) // It fits.
+	named := s.Dataset(d)
+	if prompts := t.column(named.Input[0]); prompts == nil || prompts.strings == 0 || prompts.strings < prompts.filled {
+		return d
+	}
+
+	d.Type = schema.TypeInstruction
+	d.Input = named.Input
+	d.Output = named.Output
+	return d
 }
 
 // checkNoLabel returns an error if a known format leaves out a label. That may mark the answers that are bad.

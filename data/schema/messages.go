@@ -58,7 +58,8 @@ func (p *rowParser) finishConversation(x *Example) {
 	}
 }
 
-// messages parses the messages in the field of a part.
+// messages parses the messages in the field of a part. A call that has a message of its own joins the assistant's message
+// before it, because templates write a text and its parallel calls in one turn.
 func (p *rowParser) messages(key string, turns []any) []chat.Message {
 	name := p.fields[key]
 	if len(turns) == 0 {
@@ -71,6 +72,14 @@ func (p *rowParser) messages(key string, turns []any) []chat.Message {
 			p.fail("field %q, message %d: %w", name, i+1, err)
 			break
 		}
+
+		last := len(messages) - 1
+		followsAnswer := last >= 0 && messages[last].Role == "assistant" && messages[last].Loss == m.Loss
+		if followsAnswer && p.hasCallRole(turn) && m.Content == "" {
+			messages[last] = messages[last].WithCalls(slices.Concat(messages[last].ToolCalls(), m.ToolCalls()))
+			continue
+		}
+
 		messages = append(messages, m)
 	}
 	return messages
@@ -111,10 +120,17 @@ func (p *rowParser) message(turn any) (chat.Message, error) {
 	if err := p.convertCalls(&m); err != nil {
 		return m, err
 	}
+
 	var err error
-	if m.Content, err = p.content(fields, len(m.Calls()) > 0); err != nil {
+	if job.IsCallRole(name) && len(m.Calls()) == 0 {
+		m, err = p.withCallsOfContent(m, fields)
+	} else {
+		m.Content, err = p.content(fields, len(m.Calls()) > 0)
+	}
+	if err != nil {
 		return m, err
 	}
+
 	return m, p.markLoss(&m, fields)
 }
 

@@ -51,7 +51,7 @@ var pairFormats = map[string]string{
 	`{"chosen":[$Q,$A,$Q,$A],"rejected":[$Q,$B,$Q,$A]}`:                                            `f:1: fields "chosen" and`,
 	`{"messages":[$Q],"rejected_response":"b"}`:                                                    `f:1: no field "chosen"`,
 	`{"prompt":"q","chosen":"","rejected":"b"}`:                                                    `f:1: field "chosen" is empty`,
-	`{"prompt":"q","response":"a","rejected":true}`:                                                "prompt_completion",
+	`{"prompt":"q","response":"a","rejected":true}`:                                                "messages",
 }
 
 func TestFormatsOfPreferences(t *testing.T) {

@@ -51,7 +51,7 @@ func TestSchemas(t *testing.T) {
 			Example{Type: TypeShareGPT, Messages: hi},
 		},
 		{
-			"sharegpt", `{"system":"s","conversations":[{"from":"user","value":"hi"},{"from":"function_call","value":"f()"},` +
+			"sharegpt", `{"system":"s","conversations":[{"from":"user","value":"hi"},{"from":"gpt","value":"f()"},` +
 				`{"from":"observation","value":"3"}]}`,
 			Example{
 				Type: TypeShareGPT,

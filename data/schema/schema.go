@@ -76,7 +76,7 @@ func (x Example) Question() (prompt string, conversation chat.Conversation, answ
 	}
 	for i, m := range slices.Backward(x.Messages) {
 		if m.HasLoss() && m.Role == "assistant" {
-			return "", chat.Conversation{Messages: x.Messages[:i], Tools: x.Tools}, m.Content, i > 0
+			return "", chat.Conversation{Messages: x.Messages[:i], Tools: x.Tools}, m.Text(), i > 0
 		}
 	}
 	return x.Prompt, conversation, x.Completion, x.Prompt != ""

@@ -2,11 +2,13 @@ package schema
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"carillon/data/chat"
 	"carillon/data/ordered"
 	"carillon/data/records"
+	"carillon/job"
 )
 
 // The fields of rows and messages about tools, as OpenAI and transformers name them. The
@@ -32,20 +34,79 @@ func (p *rowParser) tools() []any {
 			p.fail("field %q is %s, expected a list of tools", name, records.Describe(value))
 		}
 		for i, tool := range list {
-			tool = p.withoutNulls(objectOf(tool))
-			if name == fieldFunctions {
-				tool = asTool(tool)
-			}
-			list[i] = tool
+			list[i] = asTool(p.withoutNulls(objectOf(tool)))
 		}
 		return list
 	}
 	return nil
 }
 
-// asTool puts a function into the newer form.
-func asTool(function any) ordered.Object {
-	return ordered.Object{{Key: "type", Value: "function"}, {Key: "function", Value: function}}
+// asTool puts a bare function, or a bare call of one, into the wrapper {type, function} that templates expect. It returns any
+// other value unchanged.
+func asTool(value any) any {
+	object, _ := value.(ordered.Object)
+	fields := object.Map()
+	if fields["name"] == nil || fields["function"] != nil {
+		return value
+	}
+
+	tool := ordered.Object{{Key: "type", Value: "function"}}
+	var function ordered.Object
+	for _, f := range object {
+		switch f.Key {
+		case "type": // The wrapper has it.
+		case "id":
+			tool = append(tool, f)
+		default:
+			function = append(function, f)
+		}
+	}
+
+	return append(tool, ordered.Field{Key: "function", Value: function})
+}
+
+// asCall returns a call in its wrapper, with the arguments as an object.
+func (p *rowParser) asCall(value any) any {
+	return replaceValue(asTool(p.withoutNulls(objectOf(value))), "function", parseArguments)
+}
+
+// hasCallRole reports whether a valid message has a role that makes its content a tool call.
+func (p *rowParser) hasCallRole(turn any) bool {
+	object, _ := turn.(ordered.Object)
+	role, _ := records.LookUp(object.Map(), p.messageField(keyRole))
+	return job.IsCallRole(records.Text(role))
+}
+
+// withCallsOfContent reads the content of a message with a call's role: a call or a list of calls, usually as JSON text.
+// Reasoning before the calls stays the message's content.
+func (p *rowParser) withCallsOfContent(m chat.Message, fields map[string]any) (chat.Message, error) {
+	name := p.messageField(keyContent)
+	content, _ := records.LookUp(fields, name)
+
+	value := content
+	if text, ok := content.(string); ok {
+		rest := chat.WithoutReasoning(text)
+		m.Content = strings.TrimSuffix(text, rest)
+
+		rest = strings.TrimPrefix(strings.TrimSpace(rest), "<tool_call>")
+		value = strings.TrimSpace(strings.TrimSuffix(rest, "</tool_call>"))
+	}
+
+	list, isList := records.ListOf(value)
+	if !isList {
+		list = []any{value}
+	}
+
+	var calls []any
+	for _, call := range list {
+		calls = append(calls, p.asCall(call))
+	}
+
+	if len(calls) == 0 || len(chat.FunctionNames(calls)) < len(calls) {
+		return m, fmt.Errorf(`field %q is %s, expected a tool call such as {"name": "f", "arguments": {}}, or a list of calls; `+
+			"to train on the text as it is, give the message the role assistant", name, quoteValue(content))
+	}
+	return m.WithCalls(calls), nil
 }
 
 // convertCalls puts the calls of a message into the form that chat templates expect: a list of
@@ -55,18 +116,14 @@ func (p *rowParser) convertCalls(m *chat.Message) error {
 	for i, f := range m.Fields {
 		switch f.Key {
 		case fieldCall:
-			m.Fields[i] = ordered.Field{Key: chat.CallsField, Value: []any{asTool(parseArguments(p.withoutNulls(f.Value)))}}
+			m.Fields[i] = ordered.Field{Key: chat.CallsField, Value: []any{p.asCall(f.Value)}}
 		case chat.CallsField:
 			calls, ok := records.ListOf(f.Value)
 			if !ok {
 				return fmt.Errorf("field %q is %s, expected a list of calls", f.Key, records.Describe(f.Value))
 			}
 			for j, call := range calls {
-				call = p.withoutNulls(objectOf(call))
-				if dict, ok := call.(ordered.Object); ok && dict.Map()["function"] == nil {
-					call = asTool(call)
-				}
-				calls[j] = replaceValue(call, "function", parseArguments)
+				calls[j] = p.asCall(call)
 			}
 			m.Fields[i].Value = calls
 		}
@@ -74,9 +131,22 @@ func (p *rowParser) convertCalls(m *chat.Message) error {
 	return nil
 }
 
-// parseArguments returns a function call whose arguments are parsed, if they were JSON text.
+// parseArguments returns a function call whose arguments are parsed, if they were JSON text. Llama 3 names them parameters,
+// and a call may have none.
 func parseArguments(function any) any {
-	return replaceValue(function, "arguments", objectOf)
+	object, ok := function.(ordered.Object)
+	if !ok {
+		return function
+	}
+
+	for _, key := range []string{"arguments", "parameters"} {
+		if i := slices.IndexFunc(object, func(f ordered.Field) bool { return f.Key == key }); i >= 0 {
+			object[i] = ordered.Field{Key: "arguments", Value: objectOf(object[i].Value)}
+			return object
+		}
+	}
+
+	return append(object, ordered.Field{Key: "arguments", Value: ordered.Object{}})
 }
 
 // objectOf returns the object that a JSON text has, and other values unchanged.

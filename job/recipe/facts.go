@@ -17,6 +17,9 @@ type Facts struct {
 	Data    Data
 	Tokens  Tokens
 
+	// Learned is the input format of the model that the job starts from: that of init_from, or else of the base model.
+	Learned job.InputFormat
+
 	// PauseAfter is the step after which this run of the job ends; 0: the last one.
 	PauseAfter uint64
 
@@ -45,6 +48,9 @@ type Base struct {
 	HostTable string      // the name of per-layer embeddings that are too large for a device
 	NewPooler string      // the name of a pooler that the task needs and its weights lack
 
+	// UntrainedEnd means that the model never learned the token with which the chat template ends a turn, and the method cannot teach it.
+	UntrainedEnd bool
+
 	// These describe the head that the job starts with, which may be that of the adapter.
 	Labels         []string // the classes of a trained head
 	NewEncoderHead bool     // the model is an encoder, and its classification head is untrained
@@ -56,7 +62,6 @@ type Adapter struct {
 	Dir     string      // its directory on this machine
 	Tuning  *job.Tuning // its method, with that section
 	Pooling string      // if it is that of an embedding model
-	Prompts job.Prompts // if its recipe has set any
 	SHA256  string      // of the weights that the job starts from
 }
 
@@ -97,7 +102,8 @@ type Tokens struct {
 	ReplaysText bool
 	Replayed    []Longest // for each replayed dataset whose examples cannot be divided
 
-	StopTokens []int32 // end a sampled answer
+	StopTokens    []int32           // end a sampled answer
+	ReasoningTags job.ReasoningTags // enclose its reasoning
 
 	// These are known only after tokenizing with the final lengths.
 	LongestAnswer int

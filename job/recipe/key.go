@@ -26,6 +26,8 @@ type key struct {
 	choose func(r *resolver) (value any, reason string)
 	// unless lists keys that decide the same thing. If one of them is set and not zero, choose is not called.
 	unless []string
+	// learned returns the key's value in Facts.Learned, or nil if the task has no use for it. With init_from it is the default.
+	learned func(r *resolver) any
 	// doc describes the default in the reference, unless value says it all.
 	doc string
 

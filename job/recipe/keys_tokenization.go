@@ -14,15 +14,31 @@ func tokenizationKeys() []key {
 	return []key{
 		{
 			name:     "chat_template",
-			doc:      "the base model's own",
+			doc:      "that of `init_from`, or else the base model's own",
+			learned:  func(r *resolver) any { return r.ifChats(r.facts.Learned.ChatTemplate) },
 			why:      "the base model's own, with an end for each answer",
 			complete: func(r *resolver) any { return cmp.Or(r.facts.Files.ChatTemplate, r.spec.ChatTemplate) },
 			remote:   onlyNamedTemplates,
 		},
-		{name: "chat_template_kwargs", remote: anyValue},
+		{
+			name:    "chat_template_kwargs",
+			doc:     "those of `init_from`, or else none",
+			learned: func(r *resolver) any { return r.ifChats(r.facts.Learned.ChatTemplateKwargs) },
+			remote:  anyValue,
+		},
 		{name: "mask_history", remote: anyValue},
 		{name: "train_on_inputs", tasks: []tasks.Task{tasks.CausalLM}, remote: anyValue},
-		{name: "source_prefix", remote: anyValue},
+		{
+			name: "source_prefix",
+			doc:  "that of `init_from` with seq2seq_lm, or else none",
+			learned: func(r *resolver) any {
+				if r.spec.TaskType != tasks.Seq2SeqLM {
+					return nil
+				}
+				return r.facts.Learned.SourcePrefix
+			},
+			remote: anyValue,
+		},
 		{
 			name:   "prompts",
 			doc:    "those of `init_from` or `base_model`",
@@ -62,7 +78,8 @@ func tokenizationKeys() []key {
 		},
 		{
 			name:     "truncation_side",
-			doc:      string(job.TruncateRight),
+			doc:      "that of `init_from`, or else " + string(job.TruncateRight),
+			learned:  func(r *resolver) any { return r.facts.Learned.TruncationSide },
 			choices:  &choices{supported: job.TruncationSides, spellings: map[string]string{"head_tail": "middle"}},
 			optional: true,
 			tasks:    []tasks.Task{tasks.Seq2SeqLM, tasks.SeqCls, tasks.MultiLabel, tasks.Regression},
@@ -110,6 +127,14 @@ func tokenizationKeys() []key {
 			remote:   anyValue,
 		},
 	}
+}
+
+// ifChats returns the value if the task can read conversations, and otherwise nil.
+func (r *resolver) ifChats(value any) any {
+	if task := r.spec.TaskType; task.Output() != tasks.NextTokens && task != tasks.Reward {
+		return nil
+	}
+	return value
 }
 
 // The limit of an example's length, unless the recipe sets one.

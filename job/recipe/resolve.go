@@ -81,6 +81,7 @@ func resolve(recipe Recipe, facts Facts) *resolver {
 		}
 	}
 
+	r.turnOffInheritedDropout()
 	r.setDerivedFields()
 	return r
 }
@@ -175,12 +176,31 @@ func (r *resolver) inherited(k *key) (reflect.Value, Source) {
 	}
 
 	switch {
+	case k.learned != nil && r.facts.Saved != nil:
+		return r.saved(k), FromCheckpoint
+	case k.learned != nil:
+		if value := reflect.ValueOf(k.learned(r)); value.IsValid() && !value.IsZero() {
+			return value, FromAdapter
+		}
+		return reflect.Value{}, ""
 	case k.section == "":
 		return reflect.Value{}, ""
 	case adapter.Tuning != nil:
 		return k.in(&job.Spec{Tuning: *adapter.Tuning}), FromAdapter
 	}
 	return r.saved(k), FromCheckpoint // a resumed job does not need the adapter's files
+}
+
+// turnOffInheritedDropout lets a task that refuses dropout continue an adapter that was trained with it. The key's own row
+// cannot do that, because the task is resolved after the method.
+func (r *resolver) turnOffInheritedDropout() {
+	k := keysByName["lora.lora_dropout"]
+	if r.origins[k].Source != FromAdapter || r.checkNoise(r.spec.LoRA.LoraDropout) == "" {
+		return
+	}
+
+	k.set(&r.spec, 0.0)
+	r.origins[k] = Setting{Source: FromDefault, Reason: "unlike in init_from, because the task needs exact log-probabilities", Chosen: true}
 }
 
 // ifTrained returns the reason for a choice that matters only if the job runs steps.
@@ -203,6 +223,7 @@ func (r *resolver) setDerivedFields() {
 		s.HeadBias = saved.HeadBias
 		s.GroupRows = saved.GroupRows
 		s.StopTokens = saved.StopTokens
+		s.ReasoningTags = saved.ReasoningTags
 		return
 	}
 
@@ -211,6 +232,7 @@ func (r *resolver) setDerivedFields() {
 	s.HeadBias = r.facts.Tokens.HeadBias
 	s.GroupRows = r.facts.Tokens.GroupRows
 	s.StopTokens = r.facts.Tokens.StopTokens
+	s.ReasoningTags = r.facts.Tokens.ReasoningTags
 
 	if r.facts.Data.Task != "" {
 		s.Input = r.inputFormat()
@@ -220,18 +242,18 @@ func (r *resolver) setDerivedFields() {
 // inputFormat adds the keys that also apply at inference to the format of the records.
 func (r *resolver) inputFormat() job.InputFormat {
 	s := r.spec
+	s.Input = r.facts.Data.Format
 
-	f := r.facts.Data.Format
-	f.SourcePrefix = s.SourcePrefix
-	f.TruncationSide = s.TruncationSide
-	f.ChatTemplateKwargs = s.ChatTemplateKwargs
-	f.MaskHistory = s.MaskHistory
-	f.TrainOnInputs = s.TrainOnInputs
+	f := s.Format()
 	f.MLMProbability = s.MLMProbability
 	f.LossType = s.LossType
 	f.Prompts = r.prompts()
 	f.Unit = cmp.Or(s.TargetScale, f.Unit)
 	f.AnswerLength = cmp.Or(s.MaxCompletionLength, r.facts.Tokens.LongestAnswer)
+
+	if f.IsChat() {
+		f.System = cmp.Or(f.System, r.facts.Learned.System)
+	}
 
 	if len(s.MatryoshkaDims) > 0 {
 		f.MinDimensions = slices.Min(s.MatryoshkaDims)
@@ -254,7 +276,12 @@ func (r *resolver) prompts() job.Prompts {
 		return base
 	}
 
-	prompts := cmp.Or(r.spec.CustomPrompts(), r.facts.Adapter.Prompts, base)
+	inherited := base
+	if learned := r.facts.Learned.Prompts; learned.Custom && r.spec.InitFrom != "" {
+		inherited = learned
+	}
+
+	prompts := cmp.Or(r.spec.CustomPrompts(), inherited)
 	prompts.LowerCase = base.LowerCase
 	return prompts
 }

@@ -1,14 +1,12 @@
 package plan
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"reflect"
 	"slices"
 	"strings"
 
-	"carillon/data/chat"
 	"carillon/internal/hub"
 	"carillon/job/tasks"
 	"carillon/model"
@@ -82,27 +80,6 @@ func (p *Plan) pooler() string {
 
 func (p *Plan) savesPooler() bool {
 	return p.Spec.LoRA != nil && slices.Contains(p.Spec.LoRA.ModulesToSave, p.pooler())
-}
-
-// templateAsSaved returns the recipe's chat_template as a new job would save it: the text of a file, or of a template
-// that had to be fixed.
-func (p *Plan) templateAsSaved() (template string, err error) {
-	template = p.Spec.ChatTemplate
-	if strings.HasSuffix(template, ".jinja") {
-		if template, err = chat.TemplateText(template); err != nil {
-			return "", err
-		}
-	}
-	tok, err := model.OpenTokenizer(p.Spec.BaseModel)
-	if err != nil || template == "" && tok.ChatTemplate() == "" {
-		return template, err
-	}
-	t, err := chat.Open(template, tok)
-	if err != nil {
-		return "", err
-	}
-	fixed, _ := t.With(p.Spec.ChatTemplateKwargs).WithEnd()
-	return cmp.Or(fixed, template), nil
 }
 
 // noteBase notes what the job leaves out of the base model, and what it adds.

@@ -24,6 +24,8 @@ func (p *Plan) readData(ctx context.Context, env run.Env) error {
 	if err != nil {
 		return err
 	}
+
+	base = data.KindAtStart(base, p.Recipe, p.facts.Learned)
 	if p.corpus, err = data.Open(ctx, p.Recipe, &p.facts, base, env); err != nil {
 		return err
 	}
@@ -116,6 +118,9 @@ func (p *Plan) measure(ctx context.Context, env run.Env) error {
 	if err != nil {
 		return err
 	}
+
+	p.baseTemplate = tok.ChatTemplate()
+	p.facts.Base.UntrainedEnd = p.hasUntrainedEnd(tok)
 
 	_, err = p.corpus.Measure(ctx, p.Recipe, &p.facts, tok, env)
 	return err

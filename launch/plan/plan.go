@@ -50,6 +50,7 @@ type Plan struct {
 	ReadingBytes int64
 
 	facts           recipe.Facts // what Spec was resolved with
+	baseTemplate    string       // the base model's own chat template
 	weightsOptional bool         // see MakePreview
 	noWeights       error        // see CheckWeights
 	corpus          *data.Corpus // nil: not read yet
@@ -74,7 +75,8 @@ func makeNew(ctx context.Context, env run.Env, r recipe.Recipe, weightsOptional 
 
 	// Each stage learns facts that the next one needs.
 	stages := []func(context.Context, run.Env) error{
-		p.locate, p.readAdapter, p.readData, p.measure, p.inspectNew, p.loadInit, p.tokenize, p.checkDropped, p.describeRows,
+		p.locate, p.readAdapter, p.readFormat, p.readData, p.measure, p.inspectNew, p.loadInit,
+		p.tokenize, p.checkDropped, p.describeRows,
 	}
 	heldBefore := hostmemory.HeldByGo()
 	for _, stage := range stages {
@@ -91,6 +93,7 @@ func makeNew(ctx context.Context, env run.Env, r recipe.Recipe, weightsOptional 
 		return nil, job.BadInput(err)
 	}
 	p.noteBase()
+	p.noteFormat()
 	return p, nil
 }
 
@@ -102,15 +105,19 @@ func Continue(ctx context.Context, env run.Env, r recipe.Recipe, saved job.Spec)
 		return nil, job.BadInput(err)
 	}
 
+	p.facts.Saved = &saved
+	if err := p.resolve(); err != nil {
+		return nil, err
+	}
+
 	if p.Spec.ChatTemplate != saved.ChatTemplate {
-		template, err := p.templateAsSaved()
+		template, err := p.templateAsSaved(saved.ChatTemplate)
 		if err != nil {
 			return nil, job.BadInput(err)
 		}
 		p.facts.Files.ChatTemplate = template
 	}
 
-	p.facts.Saved = &saved
 	if err := p.resolve(); err != nil {
 		return nil, err
 	}
@@ -235,9 +242,6 @@ func (p *Plan) readAdapter(context.Context, run.Env) error {
 	info, _, err := export.OpenInitFrom(p.Spec.Tuning, p.Spec.BaseModel)
 	p.facts.Adapter.Tuning = &info.Tuning
 	p.facts.Adapter.Pooling = info.Pooling
-	if info.Input.Prompts.Custom {
-		p.facts.Adapter.Prompts = info.Input.Prompts
-	}
 	return err
 }
 

@@ -10,6 +10,7 @@ import (
 	"carillon/data/chat"
 	"carillon/internal/bounded"
 	"carillon/internal/hub"
+	"carillon/job"
 	"carillon/model"
 )
 
@@ -21,11 +22,26 @@ const (
 
 // writeChatTemplate writes the recipe's chat template, if it has one, so that other tools prompt the model as in training.
 func writeChatTemplate(dir string, settings Settings) error {
-	text, err := chat.TemplateText(settings.ChatTemplate)
+	text, err := chat.TemplateText(settings.Input.ChatTemplate)
 	if text == "" || err != nil {
 		return err
 	}
 	return os.WriteFile(filepath.Join(dir, chatTemplateFile), []byte(text), 0o644)
+}
+
+// readChatTemplate returns the chat template of the adapter in dir, or "" if it uses that of its base model.
+func readChatTemplate(dir string) (string, error) {
+	text, err := bounded.ReadFile(filepath.Join(dir, chatTemplateFile), bounded.Config)
+	if errors.Is(err, os.ErrNotExist) {
+		return "", nil
+	}
+	return string(text), err
+}
+
+// withoutChatTemplate returns the part of a format that metadataFile holds. The template has its own file, where transformers finds it.
+func withoutChatTemplate(format job.InputFormat) job.InputFormat {
+	format.ChatTemplate = ""
+	return format
 }
 
 // writeModelTemplate is writeChatTemplate for a model, whose tokenizer files are in dir. chat_template_kwargs become the
@@ -52,7 +68,7 @@ func writeModelTemplate(dir string, settings Settings) error {
 func copyNamedTemplates(dir, baseDir string, settings Settings) error {
 	from, to := filepath.Join(baseDir, hub.TemplatesDir), filepath.Join(dir, hub.TemplatesDir)
 	entries, err := os.ReadDir(from)
-	if settings.ChatTemplate != "" || errors.Is(err, os.ErrNotExist) {
+	if settings.Input.ChatTemplate != "" || errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
 	if err != nil {

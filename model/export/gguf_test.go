@@ -10,6 +10,7 @@ import (
 
 	"carillon/data/chat"
 	"carillon/internal/tokenizer"
+	"carillon/job"
 )
 
 // Ollama runs a Modelfile's template with these fields, and llama.cpp adds the first token. The model must read what its
@@ -78,7 +79,7 @@ func TestExportsKeepNamedChatTemplates(t *testing.T) {
 	}
 	for _, tt := range []struct{ learned, want string }{{"", "T"}, {"chatml", ""}} { // the second export replaces the first
 		_, err := publishModel(out, base, []byte(`{"exported_by": "carillon"}`), Settings{
-			ChatTemplate: tt.learned,
+			Input: job.InputFormat{ChatTemplate: tt.learned},
 		},
 			func(string) (string, error) { return "", nil })
 		if text, _ := os.ReadFile(filepath.Join(out, named)); err != nil || string(text) != tt.want {

@@ -43,9 +43,9 @@ type metadata struct {
 func writeModelMetadata(dir, baseDir string, settings Settings) error {
 	m := metadata{
 		Version: metadataVersion, BaseBits: settings.BaseBits, Task: taskToRecord(settings), Threshold: settings.Threshold,
-		InputFormat: settings.Input, Mixed: settings.Mixed,
+		InputFormat: withoutChatTemplate(settings.Input), Mixed: settings.Mixed,
 	}
-	if settings.Input == (job.InputFormat{}) && !settings.Mixed && m.BaseBits == 0 && m.Task == "" && m.Threshold == 0 {
+	if m.InputFormat == (job.InputFormat{}) && !settings.Mixed && m.BaseBits == 0 && m.Task == "" && m.Threshold == 0 {
 		return nil
 	}
 	if !settings.ReinitWeights {
@@ -75,6 +75,23 @@ func ReadTask(dir string) (tasks.Task, error) {
 func ReadInputFormat(dir string) (job.InputFormat, error) {
 	m, err := metadataIn(dir)
 	return m.InputFormat, err
+}
+
+// ReadLearnedFormat returns the input format that a base model has learned, together with the adapter in adapterDir unless that is "".
+func ReadLearnedFormat(baseDir, adapterDir string) (job.InputFormat, error) {
+	if adapterDir == "" {
+		format, err := ReadInputFormat(baseDir)
+		format.ChatTemplateKwargs = "" // They have become the defaults of the model's own template.
+		return format, err
+	}
+
+	format, err := ReadInputFormat(adapterDir)
+	if err != nil {
+		return format, err
+	}
+
+	format.ChatTemplate, err = readChatTemplate(adapterDir)
+	return format, err
 }
 
 // ReadBase returns the model that the full model in dir was trained from, or "" if that is unknown, and the bits to which
@@ -127,17 +144,18 @@ func (a AdapterInfo) writeMetadata(dir string) error {
 	return writeConfig(filepath.Join(dir, metadataFile), metadata{
 		Version: metadataVersion, Base: a.BaseSHA256, BaseBits: a.BaseBits,
 		Labels: a.Labels, MultiLabel: a.TaskType == tasks.MultiLabel, Task: taskToRecord(a.Settings),
-		Threshold: a.Threshold, InputFormat: a.Input, Mixed: a.Mixed,
+		Threshold: a.Threshold, InputFormat: withoutChatTemplate(a.Input), Mixed: a.Mixed,
 	})
 }
 
 // readMetadata adds the metadata of an adapter, if it has any.
 func (a *AdapterInfo) readMetadata(dir string) error {
-	template, err := bounded.ReadFile(filepath.Join(dir, chatTemplateFile), bounded.Config)
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
+	template, err := readChatTemplate(dir)
+	if err != nil {
 		return err
 	}
-	a.ChatTemplate = string(template)
+	a.Input.ChatTemplate = template
+
 	data, err := bounded.ReadFile(filepath.Join(dir, metadataFile), bounded.Config)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -155,6 +173,7 @@ func (a *AdapterInfo) readMetadata(dir string) error {
 	a.BaseBits = n.BaseBits
 	a.Threshold = n.Threshold
 	a.BaseSHA256, a.Input, a.Mixed = n.Base, n.InputFormat, n.Mixed
+	a.Input.ChatTemplate = template
 	if a.TaskType == tasks.SeqCls && n.MultiLabel {
 		a.TaskType = tasks.MultiLabel
 	}

@@ -16,8 +16,7 @@ type Settings struct {
 	Threshold float64    // see job.Objective
 	Pooling   string     // only for an embedding model; "": that of the base model
 
-	Input        job.InputFormat
-	ChatTemplate string // see job.Tokenization; "": that of the base model
+	Input job.InputFormat
 
 	BaseBits      int    // the base model's quantization during training, see job.Model.BaseBits
 	ReinitWeights bool   // the training started from random weights
@@ -34,7 +33,6 @@ func SettingsOf(spec job.Spec) Settings {
 		Threshold:     spec.Threshold,
 		Pooling:       spec.Pooling,
 		Input:         spec.Input,
-		ChatTemplate:  spec.ChatTemplate,
 		BaseBits:      spec.BaseBits(),
 		ReinitWeights: spec.ReinitWeights,
 		SaveDtype:     spec.SaveDtype,

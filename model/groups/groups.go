@@ -13,6 +13,7 @@ import (
 	"slices"
 
 	"carillon/allreduce"
+	"carillon/data/chat"
 	"carillon/internal/tokenizer"
 	"carillon/job/rng"
 	"carillon/job/tasks"
@@ -114,8 +115,16 @@ func (o Objective) Sample(s *model.Session, b *shard.Batch, evaluation bool, yie
 		if a.Ended {
 			a.Tokens = a.Tokens[:len(a.Tokens)-1]
 		}
-		answers[i] = grader.Answer{Completion: o.Tokenizer.DecodeText(a.Tokens), Ended: a.Ended,
-			Record: json.RawMessage(b.Groups[i/c.Answers].Record)}
+
+		decoder := chat.NewDecoder(o.Tokenizer, o.Settings.ReasoningTags, prompts[i/c.Answers])
+		reasoning, text := decoder.Decode(a.Tokens)
+
+		answers[i] = grader.Answer{
+			Completion: text,
+			Reasoning:  reasoning,
+			Ended:      a.Ended,
+			Record:     json.RawMessage(b.Groups[i/c.Answers].Record),
+		}
 	}
 	grades, err := o.Graders.Grade(answers, yield)
 	groups := make([]objectives.Group, len(prompts))

@@ -27,7 +27,7 @@ func (b *Base) WithAdapter(name, dir string) (*Model, error) {
 	if err != nil {
 		return nil, err
 	}
-	a := &Model{Base: b, name: name, slot: slot, Input: info.Input, ChatTemplate: info.ChatTemplate}
+	a := &Model{Base: b, name: name, slot: slot, Input: info.Input}
 	a.trainables, err = a.flatten(tensors)
 	return a, err
 }

@@ -17,7 +17,7 @@ type Base struct {
 	dir   string
 	model *model.Model
 	tok   *tokenizer.Tokenizer
-	chats map[string]*chat.Template // by the value of a recipe's chat_template
+	chats map[job.InputFormat]*chat.Template
 	slots map[string]*slot
 }
 
@@ -34,7 +34,7 @@ const BaseName = "base"
 
 // OpenBase loads the model in dir. For bits, see model.Options.
 func OpenBase(be *backend.Backend, dir string, bits int) (b *Base, err error) {
-	b = &Base{dir: dir, slots: map[string]*slot{}, chats: map[string]*chat.Template{}}
+	b = &Base{dir: dir, slots: map[string]*slot{}, chats: map[job.InputFormat]*chat.Template{}}
 	if b.model, err = model.Load(be, dir, model.Options{Bits: bits}); err != nil {
 		return nil, err
 	}

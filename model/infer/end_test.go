@@ -49,12 +49,12 @@ func TestAPromptsOwnEndEndsItsAnswer(t *testing.T) {
 	for drawn[0][first] != end {
 		first++
 	}
-	answers, err := a.generate(t.Context(), []prompt{{tokens: p.tokens, end: end}, p}, GenerationConfig{MaxNewTokens: 6})
+	answers, err := a.generate(t.Context(), []prompt{{tokens: p.tokens, stops: []int32{end}}, p}, GenerationConfig{MaxNewTokens: 6})
 	if err != nil || answers[0].Tokens != first+1 || answers[1].Tokens != 6 {
 		t.Errorf("%+v, %v; want %d tokens, and 6", answers, err, first+1)
 	}
 	// An answer that ends with its last allowed token is whole.
-	answers, err = a.generate(t.Context(), []prompt{{tokens: p.tokens, end: end}, p}, GenerationConfig{MaxNewTokens: first + 1})
+	answers, err = a.generate(t.Context(), []prompt{{tokens: p.tokens, stops: []int32{end}}, p}, GenerationConfig{MaxNewTokens: first + 1})
 	if err != nil || answers[0].Cut || !answers[1].Cut {
 		t.Errorf("%+v, %v; want only the second answer cut", answers, err)
 	}

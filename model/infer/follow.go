@@ -32,7 +32,7 @@ func (a *Model) Follow(ctx context.Context, requests []Request, texts []string, 
 		if prompts[i], err = r.prompt(i, GenerationConfig{}); err != nil {
 			return nil, err
 		}
-		all[i] = follower{Fit: Fit{Fits: true}, model: a, text: valid(texts[i]), end: prompts[i].end, margin: margin}
+		all[i] = follower{Fit: Fit{Fits: true}, model: a, text: valid(texts[i]), stops: prompts[i].stops, margin: margin}
 	}
 	choose := func(i int, logits []float32) int32 { return all[i].next(logits) }
 	_, err = a.generate(ctx, prompts, GenerationConfig{MaxNewTokens: n, choose: choose})
@@ -47,7 +47,7 @@ type follower struct {
 	Fit
 	model  *Model
 	text   string
-	end    int32 // as in prompt
+	stops  []int32 // as in prompt
 	margin float64
 	chosen []int32
 }
@@ -85,9 +85,8 @@ func (f *follower) choose(logits []float32, top float32) (token int32, ok bool) 
 // match is 0 if a token does not continue the text. It is higher for one that spells more of it, and spells it exactly.
 func (f *follower) match(token int32) int {
 	spelled := f.with(token)
-	eos, hasEOS := f.model.tok.EOS()
 	switch whole := strings.TrimRight(spelled, "\uFFFD"); { // a token may end within a character
-	case token == f.end || hasEOS && token == eos:
+	case slices.Contains(f.stops, token):
 		if visible(f.model.tok.DecodeText(f.chosen)) != visible(f.text) {
 			return 0
 		}

@@ -33,6 +33,12 @@ type GenerationConfig struct {
 	// OnText, unless it is nil, gets a prompt's number and each piece of its answer as
 	// soon as that is final: with several beams, when the answer is complete.
 	OnText func(prompt int, text string)
+	// OnReasoning is OnText for the reasoning before an answer.
+	OnReasoning func(prompt int, text string)
+
+	// KeepUnreadableCalls leaves tool calls in the text if the chat template does not write them as JSON. Otherwise tools are an
+	// error with such a template.
+	KeepUnreadableCalls bool
 
 	choose func(prompt int, logits []float32) int32 // decoding.Config.Choose
 }
@@ -40,7 +46,8 @@ type GenerationConfig struct {
 // Answer is a generated text.
 type Answer struct {
 	Text         string
-	Tokens       int // generated for it
+	Reasoning    string // what the model wrote before Text, between the chat template's tags for reasoning
+	Tokens       int    // generated for it
 	PromptTokens int
 	Cut          bool // it reached the length limit
 	PromptCut    bool // the source was too long for a model with a decoder, and was truncated
@@ -57,11 +64,15 @@ var ErrTooLong = model.ErrTooLong
 
 // prompt is the tokens that an answer follows.
 type prompt struct {
-	tokens []int32
-	end    int32 // a token that ends the answer and is left out, besides the end of text; negative: none
-	cut    bool
-	calls  chat.CallFormat
+	tokens    []int32
+	stops     []int32 // each ends the answer, and is left out of its text
+	cut       bool
+	calls     chat.CallFormat
+	reasoning job.ReasoningTags
 }
+
+// isEndedBy reports whether the last of the added tokens ends the answer.
+func (p prompt) isEndedBy(added []int32) bool { return slices.Contains(p.stops, added[len(added)-1]) }
 
 // prompt tokenizes a text, with the special tokens that examples have in training. A text
 // to be continued gets only those in front of it.
@@ -71,14 +82,14 @@ func (a *Model) prompt(text string) prompt {
 	if a.isSeq2Seq() {
 		excess := min(len(tokens), max(0, len(around)-a.Input.Limit(a.Context())))
 		kept := a.Input.TruncationSide.Truncate(tokens, len(tokens)-excess)
-		return prompt{tokens: a.tok.AddSpecialTokens(kept, nil), end: -1, cut: excess > 0}
+		return prompt{tokens: a.tok.AddSpecialTokens(kept, nil), stops: a.stopTokens(), cut: excess > 0}
 	}
 	const marker = -1 // not a token
 	front := slices.Index(a.tok.AddSpecialTokens([]int32{marker}, nil), marker)
 	if front <= len(tokens) && slices.Equal(tokens[:front], around[:front]) {
-		return prompt{tokens: tokens, end: -1} // a chat template has written the text
+		return prompt{tokens: tokens, stops: a.stopTokens()} // a chat template has written the text
 	}
-	return prompt{tokens: around[:front+len(tokens)], end: -1}
+	return prompt{tokens: around[:front+len(tokens)], stops: a.stopTokens()}
 }
 
 // isSeq2Seq reports whether the model has a decoder that answers prompts.
@@ -96,7 +107,7 @@ func (a *Model) generate(ctx context.Context, prompts []prompt, config Generatio
 	for i, p := range prompts {
 		tokens[i] = p.tokens
 	}
-	streamers := a.newStreamers(len(prompts), config)
+	streamers := a.newStreamers(prompts, config)
 	settings, answers := a.streamConfig(ctx, prompts, streamers, config), make([]Answer, len(prompts))
 	if config.Logprobs {
 		settings.OnLogits = func(i int, token int32, logits []float32) {
@@ -110,8 +121,9 @@ func (a *Model) generate(ctx context.Context, prompts []prompt, config Generatio
 	for i, s := range streamers {
 		answer := &answers[i]
 		answer.Text, answer.Calls = prompts[i].calls.Parse(s.finish())
+		answer.Reasoning = s.reasoning.String()
 		answer.Tokens, answer.PromptTokens, answer.PromptCut = s.tokens, len(tokens[i]), prompts[i].cut
-		answer.Cut = !s.stopped && len(added[i]) == config.MaxNewTokens && added[i][len(added[i])-1] != prompts[i].end
+		answer.Cut = !s.stopped && len(added[i]) == config.MaxNewTokens && !prompts[i].isEndedBy(added[i])
 	}
 	return answers, cmp.Or(ctx.Err(), a.tok.Err())
 }
@@ -139,11 +151,14 @@ func (a *Model) yield(ctx context.Context) func() error {
 	}
 }
 
-// newStreamers returns a streamer for each of n answers.
-func (a *Model) newStreamers(n int, config GenerationConfig) []*textStreamer {
-	streamers := make([]*textStreamer, n)
-	for i := range streamers {
-		streamers[i] = &textStreamer{stream: a.tok.Stream(), stops: config.StopStrings}
+// newStreamers returns a streamer for the answer to each prompt.
+func (a *Model) newStreamers(prompts []prompt, config GenerationConfig) []*textStreamer {
+	streamers := make([]*textStreamer, len(prompts))
+	for i, p := range prompts {
+		streamers[i] = &textStreamer{decoder: chat.NewDecoder(a.tok, p.reasoning, p.tokens), stopTokens: p.stops, stops: config.StopStrings}
+		if config.OnReasoning != nil {
+			streamers[i].onReasoning = func(text string) { config.OnReasoning(i, text) }
+		}
 		if config.OnText != nil {
 			streamers[i].onText = func(text string) { config.OnText(i, text) }
 		}
@@ -160,11 +175,12 @@ func (a *Model) streamConfig(ctx context.Context, prompts []prompt, streamers []
 	m.Yield = a.yield(ctx)
 	m.OnToken = func(i int, token int32) { streamers[i].push(token) }
 	m.IsComplete = func(i int, added []int32) bool {
-		if ctx.Err() != nil || added[len(added)-1] == prompts[i].end {
+		if ctx.Err() != nil || prompts[i].isEndedBy(added) {
 			return true
 		}
 		if config.NumBeams > 1 { // added is one of several candidates, unknown to the streamer
-			_, found := cutAtStop(a.tok.DecodeText(added), config.StopStrings)
+			_, text := chat.NewDecoder(a.tok, prompts[i].reasoning, prompts[i].tokens).Decode(added)
+			_, found := cutAtStop(text, config.StopStrings)
 			return found
 		}
 		return streamers[i].stopped

@@ -18,8 +18,11 @@ type Model struct {
 	trainables []float32 // the adapter's, in the session's order; nil: the method's initial ones
 
 	Input job.InputFormat // format of the data that the adapter, or else the full model, was trained on
+}
 
-	ChatTemplate string // the adapter's template; "": the base model's
+// PortableInput returns Input for another model that is to get the same tokens, although its own chat template may differ.
+func (a *Model) PortableInput() job.InputFormat {
+	return a.Input.Or(job.InputFormat{ChatTemplate: a.tok.ChatTemplate()})
 }
 
 // Name returns the adapter's name, or BaseName for the base

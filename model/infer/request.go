@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"carillon/data/chat"
+	"carillon/job"
 )
 
 // Request is a prompt for a model to continue, or a conversation to answer.
@@ -118,6 +119,9 @@ func (g group) generate(ctx context.Context, prompts []prompt, config Generation
 	if onText := config.OnText; onText != nil {
 		config.OnText = func(k int, text string) { onText(g.numbers[k], text) }
 	}
+	if onReasoning := config.OnReasoning; onReasoning != nil {
+		config.OnReasoning = func(k int, text string) { onReasoning(g.numbers[k], text) }
+	}
 	config.MaxNewTokens = g.maxNewTokens
 	all, err := g.model.generate(ctx, ours, config)
 	if bad, ok := errors.AsType[*PromptError](err); ok {
@@ -137,41 +141,56 @@ func (r Request) prompt(number int, config GenerationConfig) (prompt, error) {
 			reason := fmt.Sprintf("has the token %d; expected 0 to %d", r.PromptIDs[i], a.tok.VocabSize()-1)
 			return prompt{}, &PromptError{Prompt: number, Reason: reason}
 		}
-		return prompt{tokens: r.PromptIDs, end: -1}, nil
+		return prompt{tokens: r.PromptIDs, stops: a.stopTokens()}, nil
 	}
 	if r.Messages == nil {
 		return a.prompt(a.Input.WithSourcePrefix(r.Prompt)), nil
 	}
-	t, err := a.openChat(cmp.Or(config.ChatTemplate, a.ChatTemplate))
+
+	format := a.Input
+	format.ChatTemplate = cmp.Or(config.ChatTemplate, format.ChatTemplate)
+
+	t, err := a.openChat(format)
 	if err != nil {
 		return prompt{}, err
 	}
-	t = t.With(a.Input.ChatTemplateKwargs)
 	if err := t.CheckReads(config.ChatTemplateKwargs); err != nil {
 		return prompt{}, &PromptError{Prompt: number, Reason: "has invalid " + err.Error()}
 	}
 	t = t.With(config.ChatTemplateKwargs)
-	r.Messages = chat.WithSystem(a.Input.System, r.Messages)
-	p := prompt{end: -1}
+
+	p := prompt{stops: t.StopTokens(), reasoning: t.ReasoningTags()}
 	if p.tokens, err = t.Prompt(r.Conversation); err == nil {
 		p.calls, err = t.CallFormat(r.Conversation)
 	}
-	if err != nil {
+
+	staysText := config.KeepUnreadableCalls && errors.Is(err, chat.ErrCallsNotJSON)
+	if err != nil && !staysText {
 		return p, &PromptError{Prompt: number, Reason: "does not fit the chat template: " + err.Error()}
-	}
-	if end, ok := t.EndOfTurn(); ok {
-		p.end = end
 	}
 	return p, nil
 }
 
-// openChat opens a chat template, once.
-func (b *Base) openChat(template string) (t *chat.Template, err error) {
-	if template == "" && b.tok.ChatTemplate() == "" {
+// stopTokens returns the tokens that end the continuation of a text. A model that was tuned on conversations also stops at the end of
+// a turn, as its export does.
+func (a *Model) stopTokens() []int32 {
+	if a.Input.IsChat() {
+		if t, err := a.openChat(a.Input); err == nil { // A text needs no template.
+			return t.StopTokens()
+		}
+	}
+	return a.tok.StopTokens()
+}
+
+// openChat opens the chat template of a format, once.
+func (b *Base) openChat(format job.InputFormat) (t *chat.Template, err error) {
+	if format.ChatTemplate == "" && b.tok.ChatTemplate() == "" {
 		return nil, fmt.Errorf("%s has no chat template: specify one, such as chatml or a file that ends in .jinja", b.dir)
 	}
-	if b.chats[template] == nil {
-		b.chats[template], err = chat.Open(template, b.tok)
+
+	format.Dataset = nil // An adapter that is loaded again has another pointer.
+	if b.chats[format] == nil {
+		b.chats[format], err = chat.OpenFormat(format, b.tok)
 	}
-	return b.chats[template], err
+	return b.chats[format], err
 }

@@ -1,28 +1,45 @@
 package infer
 
 import (
+	"slices"
 	"strings"
 
-	"carillon/internal/tokenizer"
+	"carillon/data/chat"
 )
 
 // textStreamer streams a text while its tokens are generated, up to the first stop
 // string. It never emits part of a character, or what may turn out to be the start of a
 // stop string.
 type textStreamer struct {
-	stream  *tokenizer.Stream
-	stops   []string
-	onText  func(text string) // gets what is emitted; may be nil
-	pending string            // decoded, not yet emitted
-	text    strings.Builder   // emitted
-	tokens  int               // pushed
-	stopped bool              // by a stop string
+	decoder    *chat.Decoder
+	stopTokens []int32 // they have no text
+	stops      []string
+	onText     func(text string) // gets what is emitted; may be nil
+	pending    string            // decoded, not yet emitted
+	text       strings.Builder   // emitted
+	tokens     int               // pushed
+	stopped    bool              // by a stop string
+
+	reasoning   strings.Builder   // stop strings do not apply to it
+	onReasoning func(text string) // may be nil
 }
 
 // push adds the next token.
 func (s *textStreamer) push(token int32) {
 	s.tokens++
-	s.addText(s.stream.Push(token))
+	if !slices.Contains(s.stopTokens, token) {
+		s.add(s.decoder.Push(token))
+	}
+}
+
+// add adds a piece of the reasoning, and then one of the text.
+func (s *textStreamer) add(reasoning, text string) {
+	s.reasoning.WriteString(reasoning)
+	if reasoning != "" && s.onReasoning != nil {
+		s.onReasoning(reasoning)
+	}
+
+	s.addText(text)
 }
 
 // addText adds text, and emits what is final.
@@ -63,7 +80,7 @@ func (s *textStreamer) emit(text string) {
 
 // finish emits the rest, and returns the full text.
 func (s *textStreamer) finish() string {
-	s.addText(s.stream.Flush())
+	s.add(s.decoder.Flush())
 	if !s.stopped {
 		s.emit(s.pending)
 	}

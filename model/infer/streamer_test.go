@@ -5,8 +5,10 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/data/chat"
 	"carillon/internal/tokenizer"
 	"carillon/internal/tokenizer/tokenizertest"
+	"carillon/job"
 )
 
 // bytewise has a token for each byte.
@@ -42,7 +44,11 @@ func TestTextStreamer(t *testing.T) {
 		{"è", []string{"é"}, []string{"è"}},
 	} {
 		var emitted []string
-		f := &textStreamer{stream: tok.Stream(), stops: tt.stops, onText: func(text string) { emitted = append(emitted, text) }}
+		f := &textStreamer{
+			decoder: chat.NewDecoder(tok, job.ReasoningTags{}, nil),
+			stops:   tt.stops,
+			onText:  func(text string) { emitted = append(emitted, text) },
+		}
 		for _, id := range tok.Encode(tt.text, nil) {
 			f.push(id)
 		}
@@ -69,7 +75,7 @@ func TestStreamedTextEndsBeforeTheFirstStop(t *testing.T) {
 	}
 	for range 2000 {
 		text, stops := random(12), []string{random(1 + draw.IntN(4)), random(1 + draw.IntN(4))}
-		f := &textStreamer{stream: tok.Stream(), stops: stops}
+		f := &textStreamer{decoder: chat.NewDecoder(tok, job.ReasoningTags{}, nil), stops: stops}
 		want, found := text, false
 		for n := range len(text) {
 			if rest, ok := cutAtStop(text[:n+1], stops); ok && !found {

@@ -26,9 +26,10 @@ var ErrNotAllowed = errors.New("a grader is a program, and the operator of this 
 
 // Answer is what is graded. A program gets it as a line of JSON.
 type Answer struct {
-	Completion string          `json:"completion"` // without special tokens
-	Ended      bool            `json:"ended"`      // by a stop token
-	Record     json.RawMessage `json:"record"`     // an object with the columns of its prompt
+	Completion string          `json:"completion"`          // without special tokens
+	Reasoning  string          `json:"reasoning,omitempty"` // what the model wrote before Completion; only a program reads it
+	Ended      bool            `json:"ended"`               // by a stop token
+	Record     json.RawMessage `json:"record"`              // an object with the columns of its prompt
 }
 
 // Grade is an answer's reward: the weighted sum of the scores.

@@ -65,7 +65,7 @@ func (x *reproduction) firstStep() uint64 { return min(1, x.result.Last) }
 // derivedKeys follow from the data and the base model, and are not in a saved recipe.
 var derivedKeys = []string{
 	"sequence_len", "length_buckets", "max_target_length", "target_scale", "new_head", "head_bias", "head_learning_rate",
-	"pooling", "group_rows", "stop_tokens",
+	"pooling", "group_rows", "stop_tokens", "reasoning_tags",
 }
 
 func (x *reproduction) compareSettings() {

@@ -13,7 +13,7 @@ import (
 func (s *Series) Untuned(ctx context.Context, p *carillon.Plan) (*carillon.Result, error) {
 	spec := p.Spec
 	key, err := json.Marshal([]any{
-		spec.BaseModel, spec.BaseBits(), spec.Fold, spec.Input, spec.ChatTemplate, p.Report().ValidationTokens,
+		spec.BaseModel, spec.BaseBits(), spec.Fold, spec.Input, p.Report().ValidationTokens,
 		spec.TaskType, spec.Beta, spec.RPOAlpha, spec.SimPOGamma, spec.Graders,
 	})
 	if known := s.untuned[string(key)]; known != nil || err != nil {

@@ -1,0 +1,89 @@
+package chat
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"unicode"
+)
+
+// This file is about prompts that are in the template's format already. TRL applies no template to texts, so its users
+// format them beforehand.
+
+// frame is what a template writes around a question.
+type frame struct {
+	bos           string   // the BOS token, if a prompt starts with it
+	before, after []string // the tags, such as <|im_start|> or [INST]
+}
+
+func (c *Template) findFrame() frame {
+	const question = "CONTENT OF THE MESSAGE"
+	messages := []Message{{Role: "system", Content: "a"}, {Role: "user", Content: question}}
+
+	text, _ := c.render(c.mergeSystem(messages), nil, true) // A template that fails has no frame.
+
+	var f frame
+	if bos := c.tok.SpecialText("bos_token"); strings.HasPrefix(text, bos) {
+		f.bos = bos
+	}
+
+	before, after, _ := strings.Cut(text, question)
+	f.before = anyTag.FindAllString(before, -1)
+	f.after = anyTag.FindAllString(after, -1)
+	return f
+}
+
+// encloses reports whether a message of the user starts with a tag from before a question, and goes on to one from after it.
+// A question that only mentions a tag does not.
+func (f frame) encloses(m Message) bool {
+	if m.Role != "user" {
+		return false
+	}
+
+	for _, opening := range f.before {
+		rest, ok := strings.CutPrefix(strings.TrimSpace(m.Content), opening)
+		if ok && slices.ContainsFunc(f.after, func(tag string) bool { return strings.Contains(rest, tag) }) {
+			return true
+		}
+	}
+	return false
+}
+
+// isFormatted reports whether a conversation is only a formatted prompt, and perhaps the text that answers it.
+func (c *Template) isFormatted(x Conversation) bool {
+	hasPlainAnswer := len(x.Messages) == 2 && x.Messages[1].Role == "assistant" && len(x.Messages[1].Calls()) == 0
+	return (len(x.Messages) == 1 || hasPlainAnswer) && len(x.Tools) == 0 && c.frame.encloses(x.Messages[0])
+}
+
+// CheckFormattedOnce returns an error if the template would be applied to a message that has its format already.
+func (c *Template) CheckFormattedOnce(x Conversation) error {
+	i := slices.IndexFunc(x.Messages, c.frame.encloses)
+	if i < 0 || c.isFormatted(x) {
+		return nil
+	}
+
+	return fmt.Errorf("message %d, %.40q, is in the format of chat template %s already, but the record has further messages or tools: "+
+		"remove the format from the text, or remove those", i+1, x.Messages[i].Content, c.name)
+}
+
+// renderFormatted is render for the start of a conversation that isFormatted. The text gets the BOS token and the end of the turn
+// once, whether or not the messages have them.
+func (c *Template) renderFormatted(messages []Message) string {
+	prompt := c.frame.bos + strings.TrimPrefix(strings.TrimLeftFunc(messages[0].Content, unicode.IsSpace), c.frame.bos)
+	if len(messages) == 1 {
+		return prompt
+	}
+
+	answer := messages[1].Content
+	ending, _ := c.afterAnswer()
+
+	// The answer may have the ending up to any of its tags.
+	trimmed := strings.TrimRightFunc(answer, unicode.IsSpace)
+	for _, tag := range slices.Backward(anyTag.FindAllStringIndex(ending, -1)) {
+		if strings.HasSuffix(trimmed, ending[tag[0]:tag[1]]) {
+			return prompt + trimmed + ending[tag[1]:]
+		}
+	}
+
+	return prompt + answer + ending
+}

@@ -1,0 +1,189 @@
+package chat
+
+import (
+	"strings"
+	"unicode"
+
+	"carillon/internal/tokenizer"
+	"carillon/job"
+)
+
+// reasoningTags are the known ways to enclose reasoning. They cannot be found by rendering a message, because many templates
+// only ever remove it.
+var reasoningTags = []job.ReasoningTags{
+	{Open: "<think>", Close: "</think>"},             // Qwen, DeepSeek, SmolLM3, OLMo
+	{Open: "<|channel>thought", Close: "<channel|>"}, // Gemma 4
+	{Open: "[THINK]", Close: "[/THINK]"},             // Mistral
+}
+
+// ReasoningTags returns the tags of the reasoning that the template knows, or the zero value.
+func (c *Template) ReasoningTags() job.ReasoningTags {
+	for _, tags := range reasoningTags {
+		if strings.Contains(c.text, tags.Open) || strings.Contains(c.text, tags.Close) {
+			return tags
+		}
+	}
+	return job.ReasoningTags{}
+}
+
+// WithoutReasoning returns what follows the reasoning that a text starts with, in any of the known tags.
+func WithoutReasoning(text string) string {
+	for _, tags := range reasoningTags {
+		if thought, answer, ok := strings.Cut(text, tags.Close); ok && strings.HasPrefix(trimStart(thought), tags.Open) {
+			return trimStart(answer)
+		}
+	}
+	return text
+}
+
+func trimStart(text string) string { return strings.TrimLeftFunc(text, unicode.IsSpace) }
+
+// opensReasoning reports whether a prompt ends with the opening tag, so that the model starts with its reasoning.
+func opensReasoning(tags job.ReasoningTags, prompt string) bool {
+	return tags.Open != "" && strings.HasSuffix(strings.TrimSpace(prompt), tags.Open)
+}
+
+// insertsEmptyThought reports whether the tokens of a message start with an empty thought that the data does not have.
+func (c *Template) insertsEmptyThought(m Message, tokens []int32) bool {
+	tags := c.ReasoningTags()
+	if tags.Close == "" || strings.Contains(m.Content, tags.Close) {
+		return false
+	}
+
+	inside := strings.TrimPrefix(trimStart(c.tok.Decode(tokens)), tags.Open)
+	return strings.HasPrefix(trimStart(inside), tags.Close)
+}
+
+// Decoder turns generated tokens into the model's reasoning and its answer. It needs the tokens, because the tags may be special
+// tokens, which a decoded text lacks. Reasoning that is never closed leaves the answer empty.
+type Decoder struct {
+	tok    *tokenizer.Tokenizer
+	stream *tokenizer.Stream
+	tags   job.ReasoningTags
+
+	part    part
+	pending string // decoded, but it may still turn out to be a tag, or white space beside one
+}
+
+// part is where a Decoder is in the text.
+type part int
+
+const (
+	atStart         part = iota
+	beforeReasoning      // after the opening tag
+	inReasoning
+	beforeAnswer // after the closing tag
+	inAnswer
+)
+
+// NewDecoder returns a decoder for the tokens that follow a prompt. Without tags, all text is the answer.
+func NewDecoder(tok *tokenizer.Tokenizer, tags job.ReasoningTags, prompt []int32) *Decoder {
+	const enoughForATag = 32 // tokens
+
+	d := &Decoder{tok: tok, stream: tok.Stream(), tags: tags}
+
+	switch {
+	case tags.Open == "":
+		d.part = inAnswer
+	case opensReasoning(tags, tok.Decode(prompt[max(0, len(prompt)-enoughForATag):])):
+		d.part = beforeReasoning
+	}
+	return d
+}
+
+// Decode returns the texts of all tokens at once.
+func (d *Decoder) Decode(tokens []int32) (reasoning, answer string) {
+	var text strings.Builder
+	for _, token := range tokens {
+		text.WriteString(d.textOf(token))
+	}
+
+	d.pending += text.String()
+	return d.Flush()
+}
+
+// Push adds the next token, and returns the pieces of both texts that are final now.
+func (d *Decoder) Push(token int32) (reasoning, answer string) {
+	d.pending += d.textOf(token)
+	return d.advance()
+}
+
+// Flush ends the text, and returns the remaining pieces.
+func (d *Decoder) Flush() (reasoning, answer string) {
+	d.pending += d.stream.Flush()
+	reasoning, answer = d.advance()
+
+	rest := d.take(len(d.pending))
+	if d.part == inReasoning {
+		return reasoning + strings.TrimRightFunc(rest, unicode.IsSpace), ""
+	}
+	return reasoning, answer + rest
+}
+
+// textOf decodes the next token. It omits special tokens, except those of the tags.
+func (d *Decoder) textOf(token int32) string {
+	name := d.tok.Token(token)
+	isTag := name == d.tags.Close || strings.HasPrefix(d.tags.Open, name)
+
+	if isTag && d.tok.IsSpecial(token) {
+		return d.stream.Flush() + name
+	}
+	return d.stream.Push(token)
+}
+
+// advance takes from the pending text all that no later token can change.
+func (d *Decoder) advance() (reasoning, answer string) {
+	for {
+		switch d.part {
+		case atStart:
+			rest, opens := strings.CutPrefix(trimStart(d.pending), d.tags.Open)
+			switch {
+			case opens:
+				d.pending = rest
+				d.part = beforeReasoning
+			case strings.HasPrefix(d.tags.Open, rest):
+				return "", ""
+			default:
+				d.part = inAnswer
+			}
+
+		case beforeReasoning, beforeAnswer:
+			d.pending = trimStart(d.pending)
+			if d.pending == "" {
+				return reasoning, ""
+			}
+			d.part++
+
+		case inReasoning:
+			thought, rest, closes := strings.Cut(d.pending, d.tags.Close)
+			if !closes {
+				certain := strings.TrimRightFunc(withoutPartialTag(thought, d.tags.Close), unicode.IsSpace)
+				return d.take(len(certain)), ""
+			}
+
+			reasoning = strings.TrimRightFunc(thought, unicode.IsSpace)
+			d.pending = rest
+			d.part = beforeAnswer
+
+		case inAnswer:
+			return reasoning, d.take(len(d.pending))
+		}
+	}
+}
+
+// take removes and returns the first n pending bytes.
+func (d *Decoder) take(n int) string {
+	text := d.pending[:n]
+	d.pending = d.pending[n:]
+	return text
+}
+
+// withoutPartialTag removes the start of a tag from the end of a text.
+func withoutPartialTag(text, tag string) string {
+	for n := len(tag); n > 0; n-- {
+		if rest, ok := strings.CutSuffix(text, tag[:n]); ok {
+			return rest
+		}
+	}
+	return text
+}

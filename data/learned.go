@@ -1,0 +1,90 @@
+package data
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"carillon/data/chat"
+	"carillon/data/schema"
+	"carillon/job"
+	"carillon/job/recipe"
+	"carillon/job/tasks"
+)
+
+// This file is about jobs that start from a fine-tuned model, which has learned an input format.
+
+// KindAtStart returns the kind of model that a job reads its records for. Whether a decoder gets its prompts in a chat template
+// follows from the recipe's chat_template, or else from the format that it has learned, or else from the base model's kind.
+func KindAtStart(base tasks.Base, r recipe.Recipe, learned job.InputFormat) tasks.Base {
+	switch {
+	case base != tasks.Decoder && base != tasks.ChatModel:
+		return base
+	case r.Spec().ChatTemplate != "", learned.IsChat():
+		return tasks.ChatModel
+	case hasTextPrompts(learned):
+		return tasks.Decoder
+	case learned.ChatTemplate != "":
+		return tasks.ChatModel
+	}
+	return base
+}
+
+// hasTextPrompts reports whether a format has prompts that no chat template has written. Plain texts have no prompts.
+func hasTextPrompts(f job.InputFormat) bool {
+	types := []string{schema.TypePromptCompletion, schema.TypeAlpaca, schema.TypeSeq2Seq, schema.TypePreference, schema.TypePrompt}
+	return !f.IsChat() && f.Dataset != nil && slices.Contains(types, f.Dataset.Type)
+}
+
+// FormatChanges returns a phrase for each way in which a job prompts a model differently than it has learned. baseTemplate is the
+// chat template of the base model.
+func FormatChanges(learned, now job.InputFormat, baseTemplate string) (changes []string) {
+	compare := func(name, was, is string) {
+		if was != is {
+			changes = append(changes, fmt.Sprintf("%s was %.60q, and is %.60q now", name, was, is))
+		}
+	}
+
+	was := describePrompts(learned)
+	is := describePrompts(now)
+
+	switch {
+	case was == "" || is == "":
+		return nil
+	case was != is:
+		return []string{fmt.Sprintf("its prompts were %s, and the dataset's type %s makes them %s", was, now.Dataset.Type, is)}
+	}
+
+	if now.IsChat() {
+		text, _ := chat.TemplateText(now.ChatTemplate) // Tokenizing has accepted the name.
+		if cmp.Or(text, baseTemplate) != cmp.Or(learned.ChatTemplate, baseTemplate) {
+			changes = append(changes, "chat_template is another one")
+		}
+
+		compare("chat_template_kwargs", string(learned.ChatTemplateKwargs), string(now.ChatTemplateKwargs))
+		compare("the system message", learned.System, now.System)
+	}
+
+	compare("the dataset's template", withoutColumnNames(learned.ColumnTemplate()), withoutColumnNames(now.ColumnTemplate()))
+	compare("source_prefix", learned.SourcePrefix, now.SourcePrefix)
+	return changes
+}
+
+// describePrompts returns "" for a format that is unknown, or has no prompts.
+func describePrompts(f job.InputFormat) string {
+	switch {
+	case f.IsChat():
+		return "messages in a chat template"
+	case f.Template == job.AlpacaPrompt:
+		return "instructions in Alpaca's template"
+	case hasTextPrompts(f):
+		return "texts without a chat template"
+	}
+	return ""
+}
+
+// withoutColumnNames returns the part of a template that the model sees.
+func withoutColumnNames(t job.Template) string {
+	const gap = "{…}"
+	return cmp.Or(t.Fill(func(string) string { return gap }), gap)
+}

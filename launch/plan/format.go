@@ -1,0 +1,94 @@
+package plan
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"carillon/data"
+	"carillon/data/chat"
+	"carillon/internal/tokenizer"
+	"carillon/job/tasks"
+	"carillon/model"
+	"carillon/model/export"
+	"carillon/run"
+)
+
+// readFormat reads the input format of the model that the job starts from.
+func (p *Plan) readFormat(context.Context, run.Env) (err error) {
+	if _, err := model.KindOf(p.Spec.BaseModel); err != nil { // A missing model is reported first.
+		return err
+	}
+	if p.Spec.ReinitWeights {
+		return nil
+	}
+
+	p.facts.Learned, err = export.ReadLearnedFormat(p.Spec.BaseModel, p.Spec.InitFrom)
+	return err
+}
+
+// noteFormat warns if the job prompts its model differently than that has learned. It needs HasData.
+func (p *Plan) noteFormat() {
+	start := "the base model"
+	if p.Spec.InitFrom != "" {
+		start = "init_from"
+	}
+
+	learned := p.facts.Learned
+	if changes := data.FormatChanges(learned, p.Spec.Input, p.baseTemplate); changes != nil {
+		p.warn(fmt.Sprintf("%s was trained with another input format, so what it has learned may not carry over: %s",
+			start, strings.Join(changes, "; ")))
+	}
+
+	if system := p.Spec.Input.System; system != p.facts.Data.Format.System {
+		p.notes = append(p.notes, fmt.Sprintf("conversations without a system message get that of %s: %.60q", start, system))
+	}
+}
+
+// hasUntrainedEnd returns recipe.Base.UntrainedEnd. The model's own stop tokens count as trained.
+func (p *Plan) hasUntrainedEnd(tok *tokenizer.Tokenizer) bool {
+	if p.Spec.TaskType.Output() != tasks.NextTokens {
+		return false
+	}
+
+	template, err := chat.OpenFormat(p.Spec.Input, tok)
+	if err != nil {
+		return false // Tokenizing reports the error if the data has conversations.
+	}
+
+	end, ok := template.EndOfTurn()
+	return ok && !slices.Contains(tok.StopTokens(), end) && model.CannotLearnToken(model.SettingsOf(p.Spec), end)
+}
+
+// templateAsSaved returns the recipe's chat_template as a new job would save it: the text of a file, or of a template
+// that had to be fixed. saved is the template in the job's checkpoint, which shows whether an untrained end was replaced.
+func (p *Plan) templateAsSaved(saved string) (template string, err error) {
+	template = p.Spec.ChatTemplate
+	if strings.HasSuffix(template, ".jinja") {
+		if template, err = chat.TemplateText(template); err != nil {
+			return "", err
+		}
+	}
+
+	tok, err := model.OpenTokenizer(p.Spec.BaseModel)
+	if err != nil {
+		return "", err
+	}
+	if template == "" && tok.ChatTemplate() == "" {
+		return "", nil
+	}
+
+	t, err := chat.OpenFormat(p.Spec.Format(), tok)
+	if err != nil {
+		return "", err
+	}
+
+	if replaced, _ := t.WithoutUntrainedEnd(); replaced != "" && replaced == saved {
+		return saved, nil
+	}
+
+	fixed, _ := t.WithEnd()
+	return cmp.Or(fixed, template), nil
+}

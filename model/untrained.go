@@ -1,0 +1,87 @@
+package model
+
+import (
+	"slices"
+
+	"carillon/internal/safetensors"
+)
+
+const (
+	// twinDistance is how far apart two rows of untrained tokens may be, relative to their length. In Granite 4 and SmolLM2,
+	// unused tokens are within 0.001, and those that only instruction tuning has taught are more than 0.1 from any other.
+	twinDistance = 0.05
+	// twinWindow is how many rows are compared on each side of a token, and at the end of the vocabulary. Reserved tokens are there.
+	twinWindow = 256
+)
+
+// CannotLearnToken reports whether a job's language model will be unable to generate a token, because the base model never
+// learned it, and the method leaves the head frozen.
+//
+// Tokens that pretraining never saw get the same gradients, so their rows in the head end up nearly equal (Land and Bartolo, 2024,
+// https://arxiv.org/abs/2405.05417). No hidden state can then prefer one of them to the others.
+//
+// The result is false if the weights cannot be read. Inspect reports that.
+func CannotLearnToken(settings Settings, token int32) bool {
+	traits := Traits(settings.BaseModel)
+	if settings.ReinitWeights || settings.trainsModule(traits.LMHead) {
+		return false
+	}
+
+	files, err := safetensors.OpenDir(settings.BaseModel)
+	if err != nil {
+		return false
+	}
+	defer files.Close()
+
+	head := traits.LMHead
+	if traits.Tied {
+		head = traits.Table
+	}
+
+	for _, tensor := range files.Tensors() {
+		if traits.ParamName(tensor.Name) == head+".weight" && len(tensor.Shape) == 2 {
+			return hasTwinRow(files, tensor, int(token))
+		}
+	}
+	return false
+}
+
+// trainsModule reports whether the method is sure to change a top-level module.
+func (s Settings) trainsModule(name string) bool {
+	if s.LoRA != nil {
+		return slices.Contains(s.LoRA.ModulesToSave, name) || slices.Contains(s.LoRA.TargetModules, name)
+	}
+	return s.Method == "full" && len(s.UnfrozenParameters) == 0
+}
+
+// hasTwinRow reports whether a row of a matrix [vocabulary, width] is nearly equal to another one.
+func hasTwinRow(files *safetensors.Dir, matrix safetensors.Info, row int) bool {
+	rows := matrix.Shape[0]
+	own := make([]float32, matrix.Shape[1])
+	other := make([]float32, matrix.Shape[1])
+
+	if row >= rows || files.Row(matrix.Name, row, own) != nil {
+		return false
+	}
+	limit := twinDistance * twinDistance * squaredDistance(own, other) // other is still zero.
+
+	for i := range rows {
+		inWindow := max(i-row, row-i) <= twinWindow || i >= rows-twinWindow
+		if i == row || !inWindow {
+			continue
+		}
+
+		if files.Row(matrix.Name, i, other) == nil && squaredDistance(own, other) <= limit {
+			return true
+		}
+	}
+	return false
+}
+
+func squaredDistance(a, b []float32) (sum float64) {
+	for i := range a {
+		d := float64(a[i] - b[i])
+		sum += float64(d * d)
+	}
+	return sum
+}
