@@ -15,6 +15,7 @@ import (
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
+	"carillon/model"
 	"carillon/model/export"
 	"carillon/model/sentence"
 )
@@ -43,6 +44,7 @@ func TestEmbeddersAndRerankersAgree(t *testing.T) {
 	}{
 		{triplets, "method=lora pooling=max", untuned}, {scoredPairs, "method=full", untuned},
 		{triplets, `method=lora prompts={"query":"ask","document":""} default_prompt_name=query`, untuned},
+		{candidates.on(gpt2), "method=lora", random},
 		{candidates, "method=lora loss_type=softmax", random}, {labeledPairs, "method=full", random},
 	} {
 		t.Run(string(tt.name)+" "+tt.set, func(t *testing.T) {
@@ -71,6 +73,9 @@ func TestEmbeddersAndRerankersAgree(t *testing.T) {
 				defer m.Close()
 				if got := must(m.Evaluate(t.Context(), test)).Scores().Values[metrics.Loss]; math.Abs(got-*r.ValidationLoss) > 1e-4 {
 					t.Errorf("%s has a loss of %v, and the nodes %v", form, got, *r.ValidationLoss)
+				}
+				if tt.name == tasks.Reranker && tt.config == gpt2 && must(model.OpenTokenizer(m.Dir)).JoinsPairs() {
+					t.Errorf("the tokenizer of %s puts nothing between a query and a document", form)
 				}
 				if recipe.Has("prompts") {
 					checkCustomPrompts(t, m)
@@ -138,6 +143,26 @@ func TestARerankerKeepsItsFormatOrIsRefused(t *testing.T) {
 		_, err := carillon.NewPlan(t.Context(), env, recipe)
 		if !isInputError(err) || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: %v, want %q", tt.file, err, tt.want)
+		}
+	}
+}
+
+func TestWarningsAboutPromptsPairsAndGraders(t *testing.T) {
+	signs := graded
+	signs.record = func(_ int, text string) map[string]any { return map[string]any{"prompt": text, "answer": "+"} }
+
+	for _, tt := range []struct {
+		task
+		set, want string
+	}{
+		{scoredPairs, `prompts={"query":"q"}`, "set default_prompt_name"},
+		{labeledPairs.on(gpt2), "task_type=seq_cls", "no token between the two texts"},
+		{signs, `graders=[{"type":"rouge"}]`, "references as their own answers"},
+	} {
+		recipe := must(tt.recipe(t, tt.file(t, 100, 4, "")).With(tt.set))
+		p := must(carillon.NewPlan(t.Context(), env, recipe))
+		if got := strings.Join(p.Report().Warnings(), "\n"); !strings.Contains(got, tt.want) {
+			t.Errorf("%s: the warnings lack %q:\n%s", tt.set, tt.want, got)
 		}
 	}
 }

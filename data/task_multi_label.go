@@ -13,6 +13,7 @@ var _ = addEncoder(tasks.MultiLabel, encoder{
 	prepare:  prepareLabelLists,
 	encode:   encodeLabelSet,
 	count:    countClasses,
+	warnings: pairWarnings,
 	preview:  previewLabelSet,
 	describe: describeLabelSets,
 })

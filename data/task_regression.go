@@ -17,6 +17,7 @@ var numberEncoder = encoder{
 	types:    []string{schema.TypeRegression},
 	encode:   encodeNumber,
 	count:    countNumber,
+	warnings: pairWarnings,
 	preview:  func(_ *Tokenized, _ int, p *PreviewRow) { p.Value = float64(math.Float32frombits(uint32(p.Labels[0]))) },
 	describe: describeNumbers,
 }

@@ -15,6 +15,7 @@ var _ = addEncoder(tasks.SeqCls, encoder{
 	prepare:  prepareClasses,
 	encode:   encodeClass,
 	count:    countClasses,
+	warnings: pairWarnings,
 	preview:  func(t *Tokenized, _ int, p *PreviewRow) { p.Label = t.settings.Labels[p.Labels[0]] },
 	describe: describeClasses,
 })

@@ -41,7 +41,7 @@ func (t *exampleTokenizer) encodeTexts(text, text2 string) encodedTexts {
 	if text2 == "" {
 		return encodedTexts{t.single, t.tok.Encode(text, nil), nil, paddingEOS(t.tok)}
 	}
-	return encodedTexts{t.double, t.tok.Encode(text, nil), t.tok.Encode(text2, nil), paddingEOS(t.tok)}
+	return encodedTexts{t.aroundPair(), t.tok.Encode(text, nil), t.tok.Encode(text2, nil), paddingEOS(t.tok)}
 }
 
 // paddingEOS returns the end of text if it is also the padding, else -1. Classifiers in transformers read the
@@ -102,19 +102,20 @@ func longestFirst(a, b, sum int) (int, int) {
 func TokenizeInputs(
 	tok *tokenizer.Tokenizer, limit int, side job.TruncationSide, inputs []schema.Input,
 ) (examples []shard.Example, cut []bool, err error) {
-	return TokenizeInputsFor("", tok, limit, side, inputs)
+	return TokenizeInputsFor("", tok, limit, job.InputFormat{TruncationSide: side}, inputs)
 }
 
 // TokenizeInputsFor is TokenizeInputs for any task with an output for each text.
 func TokenizeInputsFor(
-	task tasks.Task, tok *tokenizer.Tokenizer, limit int, side job.TruncationSide, inputs []schema.Input,
+	task tasks.Task, tok *tokenizer.Tokenizer, limit int, format job.InputFormat, inputs []schema.Input,
 ) (examples []shard.Example, cut []bool, err error) {
 	t := &exampleTokenizer{tok: tok, single: specialTokensOf(tok, false), double: specialTokensOf(tok, true)}
 	t.settings.TaskType = task
+	t.settings.Input = format
 	examples, cut = make([]shard.Example, len(inputs)), make([]bool, len(inputs))
 	for i, in := range inputs {
 		texts := t.encodeTexts(in.Text, in.Text2)
-		examples[i].Tokens, examples[i].Starts = texts.wrap(limit, side)
+		examples[i].Tokens, examples[i].Starts = texts.wrap(limit, format.TruncationSide)
 		cut[i] = texts.len() > limit
 	}
 	return examples, cut, tok.Err()

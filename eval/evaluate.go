@@ -133,6 +133,7 @@ func (m *Model) forData(d *Data) (*Model, error) {
 	}
 	asked.Input = d.settings.Input.Or(m.Input)
 	asked.Input.AnswerLength = m.Input.AnswerLength
+	asked.Input.EOSBetweenTexts = m.Input.EOSBetweenTexts
 	if !task.HasHead() || task == tasks.Reward {
 		network := *asked.network
 		network.Input = asked.Input

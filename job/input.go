@@ -35,6 +35,9 @@ type InputFormat struct {
 	MinDimensions int     `json:"min_dimensions,omitempty"` // the smallest of matryoshka_dims; 0: there are none
 	LossType      string  `json:"loss_type,omitempty"`      // as in the recipe
 
+	// EOSBetweenTexts means that the EOS token separates a reranker's query from its document, if the tokenizer puts nothing there.
+	EOSBetweenTexts bool `json:"eos_between_texts,omitempty"`
+
 	// These are the recipe's keys. They say which tokens have a loss.
 	MaxTargetLength int     `json:"max_target_length,omitempty"`
 	MaskHistory     bool    `json:"mask_history,omitempty"`

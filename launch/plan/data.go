@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 
 	"carillon/data"
 	"carillon/data/schema"
+	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model"
@@ -122,8 +124,27 @@ func (p *Plan) measure(ctx context.Context, env run.Env) error {
 	p.baseTemplate = tok.ChatTemplate()
 	p.facts.Base.UntrainedEnd = p.hasUntrainedEnd(tok)
 
+	if p.facts.Data.Format.EOSBetweenTexts, err = needsSeparator(p.Spec, tok); err != nil {
+		return err
+	}
+
 	_, err = p.corpus.Measure(ctx, p.Recipe, &p.facts, tok, env)
 	return err
+}
+
+// needsSeparator returns job.InputFormat.EOSBetweenTexts. A head that is already trained keeps the format that it has learned.
+func needsSeparator(spec job.Spec, tok *tokenizer.Tokenizer) (bool, error) {
+	if spec.TaskType != tasks.Reranker {
+		return false, nil
+	}
+
+	if spec.InitFrom != "" || model.IsRegression(spec.BaseModel) {
+		learned, err := export.ReadInputFormat(cmp.Or(spec.InitFrom, spec.BaseModel))
+		return learned.EOSBetweenTexts, err
+	}
+
+	_, hasEOS := tok.EOS()
+	return model.Traits(spec.BaseModel).Causal && hasEOS && tok.JoinsPairs(), nil
 }
 
 // describeRows finds the facts that are known only after tokenizing. None of them changes a row.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"path/filepath"
 	"reflect"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"carillon/internal/bounded"
 	"carillon/internal/hub"
 	"carillon/internal/safetensors"
+	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/sentence"
@@ -35,8 +37,28 @@ func writeModules(dir, from string, settings Settings) error {
 	return write(dir, from, settings)
 }
 
+// writePairSeparator gives dir the tokenizer.json of the model in from, with the EOS token between the texts of a pair.
+func writePairSeparator(dir, from string) error {
+	tok, err := model.OpenTokenizer(from)
+	if err != nil {
+		return err
+	}
+
+	text, err := tok.FileWithSeparatedPairs()
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(dir, tokenizer.FileName), text, 0o644)
+}
+
 // writeCrossEncoder writes the files of a reranker.
 func writeCrossEncoder(dir, from string, settings Settings) error {
+	if settings.Input.EOSBetweenTexts {
+		if err := writePairSeparator(dir, from); err != nil {
+			return err
+		}
+	}
+
 	return sentence.WriteCrossEncoder(dir, settings.Input.Limit(model.Traits(from).Context))
 }
 

@@ -1,0 +1,64 @@
+package tokenizer
+
+import (
+	"encoding/json"
+	"errors"
+	"slices"
+)
+
+// JoinsPairs reports whether no token comes between the two texts of a pair, as with the tokenizers of many decoders.
+func (t *Tokenizer) JoinsPairs() bool {
+	const first, second = -1, -2 // no vocabulary has these
+	ids := t.AddSpecialTokensToPair([]int32{first}, []int32{second})
+	return slices.Index(ids, second) == slices.Index(ids, first)+1
+}
+
+// FileWithSeparatedPairs returns a tokenizer.json that puts the EOS token between the texts of a pair if the tokenizer
+// JoinsPairs, and otherwise gives the same tokens. It is an error if the EOS token is needed and missing.
+func (t *Tokenizer) FileWithSeparatedPairs() ([]byte, error) {
+	if !t.JoinsPairs() {
+		return t.source, nil
+	}
+
+	eos, ok := t.EOS()
+	if !ok {
+		return nil, errors.New("the tokenizer has no eos_token to put between two texts")
+	}
+
+	second := slices.IndexFunc(t.template.pair, func(s slot) bool { return s.text == 1 })
+	pair := slices.Insert(slices.Clone(t.template.pair), second, specialSlot(eos))
+
+	tokens := object{}
+	processor, err := json.Marshal(object{
+		"type":           "TemplateProcessing",
+		"single":         t.templateItems(t.template.single, tokens),
+		"pair":           t.templateItems(pair, tokens),
+		"special_tokens": tokens,
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	var fields map[string]json.RawMessage
+	if err := json.Unmarshal(t.source, &fields); err != nil {
+		return nil, err
+	}
+	fields["post_processor"] = processor
+	return json.Marshal(fields)
+}
+
+// templateItems returns slots as a file has them, and adds their special tokens to tokens.
+func (t *Tokenizer) templateItems(slots []slot, tokens object) (items []object) {
+	for _, s := range slots {
+		if s.text != specialIDs {
+			items = append(items, object{"Sequence": templatePlace{ID: string('A' + s.text)}})
+		}
+
+		for _, id := range s.ids {
+			name := t.tokens[id].name
+			items = append(items, object{"SpecialToken": templatePlace{ID: name}})
+			tokens[name] = object{"id": name, "ids": []int32{id}, "tokens": []string{name}}
+		}
+	}
+	return items
+}
