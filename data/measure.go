@@ -52,10 +52,7 @@ func (c *Corpus) Measure(ctx context.Context, r recipe.Recipe, facts *recipe.Fac
 
 // count returns the facts that need no tokenizer.
 func (c *Corpus) count(keys job.Data, packed bool) recipe.Tokens {
-	facts := recipe.Tokens{
-		Examples: c.taskExamples(keys),
-		Pairs:    slices.ContainsFunc(c.examples, func(x schema.Example) bool { return x.Text2 != "" }),
-	}
+	facts := recipe.Tokens{Examples: c.taskExamples(keys)}
 
 	isPlainText := func(x schema.Example) bool { return x.Type == schema.TypeText }
 	facts.ReplaysText = slices.ContainsFunc(c.replayed, isPlainText)

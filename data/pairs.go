@@ -22,7 +22,7 @@ func (t *exampleTokenizer) aroundPair() specialTokens {
 // pairWarnings warns if a classifier cannot see where the first text of a pair ends. Unlike a reranker's, its adapter has no
 // tokenizer that could tell other programs about a separator.
 func pairWarnings(t *exampleTokenizer, examples []schema.Example) []string {
-	isJoined := t.settings.Pooling == "" && t.tok.JoinsPairs()
+	isJoined := t.settings.Input.Embeddings == 0 && t.tok.JoinsPairs()
 	if !isJoined || !slices.ContainsFunc(examples, func(x schema.Example) bool { return x.Text2 != "" }) {
 		return nil
 	}

@@ -66,7 +66,7 @@ func (c *Corpus) Describe(spec job.Spec, encoderDecoder bool) (recipe.Data, erro
 		return recipe.Data{}, err
 	}
 
-	facts := recipe.Data{Task: spec.TaskType, Format: c.inputFormat()}
+	facts := recipe.Data{Task: spec.TaskType, Format: c.inputFormat(), Pairs: c.HasPairs()}
 	for i, source := range c.report.Sources {
 		if i < len(spec.Datasets) {
 			facts.Datasets = append(facts.Datasets, source.Reading.Dataset)
@@ -81,6 +81,11 @@ func (c *Corpus) Describe(spec job.Spec, encoderDecoder bool) (recipe.Data, erro
 		}
 	}
 	return facts, nil
+}
+
+// HasPairs reports whether an example has two texts.
+func (c *Corpus) HasPairs() bool {
+	return slices.ContainsFunc(c.examples, func(x schema.Example) bool { return x.Text2 != "" })
 }
 
 // chooseTask returns the recipe's task, or if that is "" the one that the first example suggests.

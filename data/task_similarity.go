@@ -8,10 +8,23 @@ import (
 
 // The cosine of two texts' embeddings must be their score.
 var _ = addEncoder(tasks.Similarity, encoder{
-	types:    []string{schema.TypeRegression},
-	prepare:  func(c *Corpus, s taskSettings, facts *recipe.Data) error { return prepareScores(c, s, facts, -1) },
+	types: []string{schema.TypeRegression},
+	prepare: func(c *Corpus, s taskSettings, facts *recipe.Data) error {
+		return prepareScores(c, s, facts, lowestCosine)
+	},
 	encode:   encodeAnchor,
 	warnings: promptWarnings,
 	preview:  previewDocuments,
 	describe: describeDocuments,
 })
+
+const lowestCosine = -1
+
+// HasScoredPairs reports whether each example has two texts, and a number that could be their similarity.
+func (c *Corpus) HasScoredPairs() bool {
+	const highestScore = 100 // a percentage; larger numbers are amounts, such as prices
+
+	return c.examples.all(func(x schema.Example) bool {
+		return x.Type == schema.TypeRegression && x.Text2 != "" && x.Value >= lowestCosine && x.Value <= highestScore
+	})
+}

@@ -1,6 +1,7 @@
 package data
 
 import (
+	"cmp"
 	"fmt"
 
 	"carillon/data/schema"
@@ -12,19 +13,65 @@ import (
 
 // tokenizeLabeled tokenizes one or two texts that have labels as a whole. Of two long texts the longer one is truncated first.
 func (t *exampleTokenizer) tokenizeLabeled(x schema.Example, labels []int32) (tokenizedExample, error) {
-	texts := t.encodeTexts(x.Text, x.Text2)
-	out := tokenizedExample{fullLen: texts.len()}
+	input := t.encodeInput(x.Text, x.Text2, t.settings.SequenceLen, t.settings.TruncationSide)
+	out := tokenizedExample{fullLen: input.fullLen}
+
 	var err error
 	out.outcome, err = t.checkLength(x, out.fullLen, t.settings.SequenceLen, "sequence_len")
 	if out.outcome == dropped {
 		return out, err
 	}
-	if len(texts.a)+len(texts.b) == 0 { // like a blank text: the tokenizer removes all its characters
+	if input.isBlank {
 		return tokenizedExample{outcome: unusable, err: fmt.Errorf("%s: the text has no token", x.From)}, nil
 	}
-	tokens, starts := texts.wrap(t.settings.SequenceLen, t.settings.TruncationSide)
-	out.rows = []shard.Example{{Tokens: tokens, Starts: starts, Labels: labels}}
+
+	out.rows = []shard.Example{{Tokens: input.tokens, Starts: input.starts, Labels: labels}}
 	return out, nil
+}
+
+// encodedInput is the row of one text or two.
+type encodedInput struct {
+	tokens, starts []int32
+	fullLen        int  // its length, or if it was truncated the limit that it would have needed
+	isBlank        bool // the tokenizer has removed all characters
+}
+
+// encodeInput returns the row that a classifier reads, with at most limit tokens.
+func (t *exampleTokenizer) encodeInput(text, text2 string, limit int, side job.TruncationSide) encodedInput {
+	if n := t.settings.Input.Embeddings; n > 0 {
+		return t.encodeSeparately([]string{text, text2}[:n], limit, side)
+	}
+
+	texts := t.encodeTexts(text, text2)
+	input := encodedInput{fullLen: texts.len(), isBlank: len(texts.a)+len(texts.b) == 0}
+	input.tokens, input.starts = texts.wrap(limit, side)
+	return input
+}
+
+// encodeSeparately packs texts into one row, each as sentence-transformers would encode it alone.
+func (t *exampleTokenizer) encodeSeparately(texts []string, limit int, side job.TruncationSide) encodedInput {
+	format := t.settings.Input
+	input := encodedInput{isBlank: true}
+
+	longest := 0
+	for _, text := range texts {
+		text = format.Prompts.Apply(format.Prompts.Default, text)
+		encoded := encodedTexts{specialTokens: t.single, a: t.tok.Encode(text, nil), padding: -1}
+		tokens, _ := encoded.wrap(max(format.TextLimit(limit), t.single.len()), side)
+
+		if len(input.tokens) > 0 && len(tokens) > 0 {
+			input.starts = append(input.starts, int32(len(input.tokens)))
+		}
+		input.tokens = append(input.tokens, tokens...)
+		input.isBlank = input.isBlank && len(encoded.a) == 0
+		longest = max(longest, encoded.len())
+	}
+
+	input.fullLen = len(input.tokens)
+	if longest > format.TextLimit(limit) {
+		input.fullLen = longest * len(texts)
+	}
+	return input
 }
 
 // encodedTexts are the tokens of one text or two, and the special tokens around them.
@@ -98,25 +145,24 @@ func longestFirst(a, b, sum int) (int, int) {
 	return shorter, longer
 }
 
-// TokenizeInputs tokenizes texts as a classifier's examples are tokenized in training. It truncates them to limit tokens.
+// TokenizeInputs tokenizes texts as in the training of a task with an output for each text. The model takes context tokens.
+// cut says which texts were truncated.
 func TokenizeInputs(
-	tok *tokenizer.Tokenizer, limit int, side job.TruncationSide, inputs []schema.Input,
-) (examples []shard.Example, cut []bool, err error) {
-	return TokenizeInputsFor("", tok, limit, job.InputFormat{TruncationSide: side}, inputs)
-}
-
-// TokenizeInputsFor is TokenizeInputs for any task with an output for each text.
-func TokenizeInputsFor(
-	task tasks.Task, tok *tokenizer.Tokenizer, limit int, format job.InputFormat, inputs []schema.Input,
+	task tasks.Task, tok *tokenizer.Tokenizer, context int, format job.InputFormat, inputs []schema.Input,
 ) (examples []shard.Example, cut []bool, err error) {
 	t := &exampleTokenizer{tok: tok, single: specialTokensOf(tok, false), double: specialTokensOf(tok, true)}
 	t.settings.TaskType = task
 	t.settings.Input = format
-	examples, cut = make([]shard.Example, len(inputs)), make([]bool, len(inputs))
-	for i, in := range inputs {
-		texts := t.encodeTexts(in.Text, in.Text2)
-		examples[i].Tokens, examples[i].Starts = texts.wrap(limit, format.TruncationSide)
-		cut[i] = texts.len() > limit
+	limit := format.Limit(context)
+
+	for _, in := range inputs {
+		if format.Embeddings == 1 && in.Text2 != "" {
+			return nil, nil, job.BadInput(fmt.Errorf("%s has two texts; the classifier was trained on one", cmp.Or(in.From, "the input")))
+		}
+
+		input := t.encodeInput(in.Text, in.Text2, limit, format.TruncationSide)
+		examples = append(examples, shard.Example{Tokens: input.tokens, Starts: input.starts})
+		cut = append(cut, input.fullLen > limit)
 	}
 	return examples, cut, tok.Err()
 }

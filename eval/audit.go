@@ -9,6 +9,7 @@ import (
 
 	"carillon/data/schema"
 	"carillon/model"
+	"carillon/model/sentence"
 )
 
 // Classes returns the true and the predicted classes of a measured outcome's text, as the model spells them. They are nil
@@ -57,7 +58,7 @@ func Untuned(ctx context.Context, m *Model) (*Model, error) {
 	if err != nil {
 		return nil, err
 	}
-	if m.initFrom == "" && model.Classes(dir) == nil && !model.IsRegression(dir) {
+	if m.initFrom == "" && model.Classes(dir) == nil && !model.IsRegression(dir) && !sentence.HasClassifier(dir) {
 		return nil, fmt.Errorf("the base model has no head for task_type %s", m.Task)
 	}
 	start, err := m.loader.open(ctx, Adapter{Path: name})

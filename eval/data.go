@@ -119,6 +119,9 @@ func (m *Model) loadCorpus(ctx context.Context, r recipe.Recipe) (*data.Corpus, 
 		return nil, spec, err
 	}
 
+	if m.Task == tasks.Similarity && c.HasScoredPairs() {
+		facts.Data.Task = m.Task
+	}
 	spec, err = c.Resolve(r, &facts, m.Task == tasks.Seq2SeqLM)
 	return c, spec, err
 }

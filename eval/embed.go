@@ -40,7 +40,7 @@ func (m *Model) EmbedWithPrompt(ctx context.Context, promptName string, texts ..
 	if m.Task.Output() == tasks.Vector { // beyond this, sentence-transformers would give other vectors
 		limit = m.Input.Limit(limit)
 	}
-	examples, cut, err := data.TokenizeInputsFor(m.embedder.task, m.embedder.tok, limit, job.InputFormat{}, inputs)
+	examples, cut, err := data.TokenizeInputs(m.embedder.task, m.embedder.tok, limit, job.InputFormat{}, inputs)
 	if err != nil {
 		return nil, 0, err
 	}

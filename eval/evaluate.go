@@ -131,9 +131,14 @@ func (m *Model) forData(d *Data) (*Model, error) {
 	default:
 		return nil, otherTask
 	}
+	embeddings := asked.Input.Embeddings // They belong to the head, not to the data.
 	asked.Input = d.settings.Input.Or(m.Input)
 	asked.Input.AnswerLength = m.Input.AnswerLength
 	asked.Input.EOSBetweenTexts = m.Input.EOSBetweenTexts
+	asked.Input.Embeddings = embeddings
+	if embeddings > 0 {
+		asked.Input.Prompts = m.Input.Prompts
+	}
 	if !task.HasHead() || task == tasks.Reward {
 		network := *asked.network
 		network.Input = asked.Input

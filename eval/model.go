@@ -207,7 +207,7 @@ type tokenHead struct {
 }
 
 func (h *tokenHead) outputs(ctx context.Context, env run.Env, inputs []schema.Input, format job.InputFormat) ([][]float64, []bool, error) {
-	examples, cut, err := data.TokenizeInputsFor(h.task, h.tok, format.Limit(h.context), format, inputs)
+	examples, cut, err := data.TokenizeInputs(h.task, h.tok, h.context, format, inputs)
 	if err != nil {
 		return nil, nil, err
 	}

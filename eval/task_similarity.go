@@ -15,7 +15,7 @@ import (
 
 var _ = addScorer(tasks.Similarity, cosineScorer{})
 
-// cosineScorer compares the cosine of two texts' embeddings with their score.
+// cosineScorer compares the cosine of two texts' embeddings with their score. It predicts on the scale of the training scores.
 type cosineScorer struct{ withScore }
 
 func (cosineScorer) predict(ctx context.Context, m *Model, inputs []schema.Input, _ PredictOptions) (all []Prediction, _ error) {
@@ -29,7 +29,8 @@ func (cosineScorer) predict(ctx context.Context, m *Model, inputs []schema.Input
 		return nil, err
 	}
 	for _, p := range pairs {
-		all = append(all, Prediction{Value: floats.Dot(vectors[p[0]], vectors[p[1]]), TextTruncated: cut[p[0]] || cut[p[1]]})
+		cosine := floats.Dot(vectors[p[0]], vectors[p[1]])
+		all = append(all, Prediction{Value: m.Input.Unit.InUnit(cosine), TextTruncated: cut[p[0]] || cut[p[1]]})
 	}
 	return all, nil
 }
@@ -50,12 +51,16 @@ func (s cosineScorer) measure(ctx context.Context, m *Model, r *Result, _ Option
 	}
 	index := words.NewIndex(both)
 	for i, o := range r.measured() {
-		o.Prediction, o.target = predictions[i], m.Input.Unit.Standardize(o.Example.Value)
-		o.Loss, o.Tokens = squaredError(o.Prediction.Value, o.target), 1
+		o.Prediction = predictions[i]
+		o.target = o.Example.Value
+		o.Loss = m.Input.Unit.Loss(squaredError(o.Prediction.Value, o.target))
+		o.Tokens = 1
 		o.byWords = &Prediction{Value: index.Cosines(o.Example.Text, []int{2*i + 1})[0]}
 	}
 	return nil
 }
+
+func (cosineScorer) fields(p Prediction, _ []string) []newField { return numberScorer{}.fields(p, nil) }
 
 func (c cosineScorer) score(r *Result, s *metrics.Scores) { c.scorePredictions(r, s) }
 

@@ -2,6 +2,7 @@ package job
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -30,6 +31,10 @@ type InputFormat struct {
 
 	// Unit is the scale of a regression's targets. The result predicts in it already; a later job can tell whether it has the same.
 	Unit Scale `json:"unit,omitzero"`
+
+	// Embeddings is the number of texts that a classifier on an embedding model encodes separately: 1, or 2 for a pair.
+	// It is 0 for all other models.
+	Embeddings int `json:"embeddings,omitempty"`
 
 	Prompts       Prompts `json:"prompts,omitzero"`         // of an embedding model
 	MinDimensions int     `json:"min_dimensions,omitempty"` // the smallest of matryoshka_dims; 0: there are none
@@ -104,6 +109,20 @@ func (p Prompts) Apply(prompt, text string) string {
 
 // Limit returns the length at which texts are truncated, for a model that takes context tokens.
 func (f InputFormat) Limit(context int) int { return min(context, cmp.Or(f.MaxLength, context)) }
+
+// TextLimit returns the length at which each separately encoded text is truncated, if all of them may have limit tokens.
+func (f InputFormat) TextLimit(limit int) int { return limit / max(1, f.Embeddings) }
+
+// CheckEmbeddings returns an error if Embeddings is out of range in a format that was read from a file.
+func (f InputFormat) CheckEmbeddings() error {
+	if f.Embeddings < 0 || f.Embeddings > 2 {
+		return fmt.Errorf("embeddings is %d; expected 0, 1 or 2", f.Embeddings)
+	}
+	return nil
+}
+
+// NoPooling is the value of the key pooling that gives a classifier the head of transformers' ForSequenceClassification.
+const NoPooling = "none"
 
 // InFileOf returns d with the keys of another dataset that say where the records are, how their file is read, and how
 // often they are drawn.

@@ -38,6 +38,9 @@ type Method struct {
 	Section string // the recipe's key for its settings; "": it has none
 }
 
+// KeepsArchitecture reports whether the method changes only weights, so that sentence-transformers can run its result.
+func (m Method) KeepsArchitecture() bool { return m.Merges || (m.FullModel && !m.Fitted) }
+
 // OtherRate is the default learning rate for some settings of a method.
 type OtherRate struct {
 	Rate    float64

@@ -149,6 +149,9 @@ type Objective struct {
 	// of Labels. It changes no weight.
 	Threshold float64 `json:"threshold,omitempty"`
 
+	// LabelSmoothingFactor is the share of each target's probability that is spread evenly over all classes, in [0, 1). It
+	// limits overconfidence, and the harm of wrong labels. The validation loss is computed without it.
+	LabelSmoothingFactor float64 `json:"label_smoothing_factor,omitempty"`
 	// TokenDropout is the fraction of input tokens that are replaced by a blank token during training, in [0, 1). It
 	// augments small datasets. The targets do not change.
 	TokenDropout float64 `json:"token_dropout"`
@@ -165,9 +168,10 @@ type Objective struct {
 	// per step.
 	KLTexts int `json:"kl_texts,omitempty"`
 
-	// Pooling says how an embedding model, or a classifier of method feature, makes one vector of a text: mean or max (of
-	// all its tokens), cls (its first token), last (its last token), weightedmean (later tokens count more) or
-	// mean_sqrt_len (the sum divided by the root of the length).
+	// Pooling says how an embedding model, or a [classifier on its embeddings](../guides/embeddings.md#classifiers), makes one
+	// vector of a text: mean or max (of all its tokens), cls (its first token), last (its last token), weightedmean (later
+	// tokens count more) or mean_sqrt_len (the sum divided by the root of the length). With none, a classifier has the head
+	// of transformers' ForSequenceClassification, which `pipeline` needs.
 	Pooling string `json:"pooling,omitempty"`
 	// MatryoshkaDims are shorter lengths at which the embeddings should work, too, such as [256, 64]. The loss is the sum
 	// over these and the full length.
@@ -193,7 +197,8 @@ type Objective struct {
 
 	// TargetScale and the following fields are not recipe keys. It is derived from the training targets of a regression.
 	TargetScale Scale `json:"target_scale,omitzero"`
-	// NewHead is derived too: the regression head of BaseModel or InitFrom does not fit the targets' unit, and is replaced.
+	// NewHead is derived too: the head of BaseModel or InitFrom has the right shape for another task, such as for targets in
+	// another unit, and is replaced.
 	NewHead bool `json:"new_head,omitempty"`
 	// HeadBias is derived from the training labels: the initial bias of a new classification head, one for each label. nil:
 	// 0.

@@ -11,6 +11,7 @@ import (
 	"carillon/job"
 	"carillon/metrics"
 	"carillon/model"
+	"carillon/model/sentence"
 	"carillon/run"
 	"carillon/run/report"
 )
@@ -82,7 +83,7 @@ func (e *evaluator) openStart(ctx context.Context, m *eval.Model) (start *eval.M
 		start, err = m.OpenBeside(ctx, e.spec.InitFrom)
 	case eval.StartsTrained(m.Task, e.spec.BaseModel):
 		start, err = m.Base(ctx)
-	case model.IsTuned(e.spec.BaseModel):
+	case model.IsTuned(e.spec.BaseModel), sentence.HasClassifier(e.spec.BaseModel):
 		start, err = m.OpenBeside(ctx, e.spec.BaseModel)
 	}
 	if start == nil || err != nil || m.Task.HasHead() && start.Task != m.Task {

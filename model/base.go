@@ -81,7 +81,7 @@ func (b baseValues) KeysValues(ids []int32) (all []float32, err error) {
 
 // run lets use run the unchanged model on ids, in one row.
 func (b baseValues) run(kind programKind, ids []int32, use func(*pass) error) error {
-	s, err := b.model.frozenSession(sentence.Modules{Pooling: nn.NoPooling})
+	s, err := b.model.frozenSession(sentence.Modules{Pooling: nn.NoPooling}, false)
 	if err != nil {
 		return err
 	}

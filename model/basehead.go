@@ -12,6 +12,7 @@ import (
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/job/tasks"
+	"carillon/model/sentence"
 	"carillon/nn"
 )
 
@@ -33,12 +34,52 @@ func (t task) useOfHead(arch families.Architecture) headUse {
 		return replacedHead
 	case own.outputs == 0:
 		return noHead
+	case t.pooledHead:
+		return replacedHead
 	case t.name.Output() == own.name.Output() && t.outputs == own.outputs && sameClasses(own.labels, t.labels) && !t.newHead:
 		return keptHead
 	case own.name.Output() == tasks.Number && t.name == tasks.SeqCls && slices.Equal(t.labels, []string{"0", "1"}):
 		return widenedHead // a cross-encoder: the softmax of 0 and its score is the sigmoid that it was trained with
 	}
 	return replacedHead
+}
+
+// classifierFor returns the base model's pooled head, or nil if a task with a pooled head starts with a new one.
+func (m *Model) classifierFor(t task, settings Settings) (*sentence.Classifier, error) {
+	if !t.modules.HasClassifier || settings.NewHead || settings.ReinitWeights {
+		return nil, nil
+	}
+
+	c, err := sentence.ReadClassifier(m.dir)
+	if err != nil {
+		return nil, err
+	}
+	if len(c.Bias) != t.outputs || c.Inputs() != t.vectorWidth(m.config.Width) {
+		return nil, nil
+	}
+	return c, nil
+}
+
+// vectorWidth returns the length of the vector that the task's modules make of a row, for a transformer of a width.
+func (t task) vectorWidth(transformer int) int {
+	if t.packed {
+		return sentence.PairWidth(t.modules.Width(transformer))
+	}
+	return t.modules.Width(transformer)
+}
+
+// fromBaseClassifier returns the initial values of a parameter, or nil unless it belongs to the base model's pooled head.
+func (t task) fromBaseClassifier(name string) []float32 {
+	if t.baseClassifier == nil {
+		return nil
+	}
+
+	for _, tensor := range t.baseClassifier.Tensors(sentence.HeadModule) {
+		if tensor.Name == name {
+			return tensor.Data
+		}
+	}
+	return nil
 }
 
 // sameClasses reports whether two lists of one length can name the same classes: the names are equal apart from
@@ -72,6 +113,10 @@ func (t task) checkOrder(own task) error {
 func (t task) headNote(arch families.Architecture, method job.Method) string {
 	head := "the base model's head for " + cmp.Or(arch.Describe().OtherHead, ownTask(arch).String())
 	switch {
+	case t.baseClassifier != nil:
+		return fmt.Sprintf("the base model's classifier is kept, and trained further for %v", t)
+	case t.modules.HasClassifier:
+		return fmt.Sprintf("the base model's classifier is not used: it does not fit %v", t)
 	case t.baseHead == noHead:
 		return ""
 	case !t.name.HasHead() || method.Fitted:

@@ -47,6 +47,9 @@ func (m *Model) checkClass(settings Settings) error {
 	if settings.TaskType == "" || settings.TaskType.Generates() || job.IsFitted(settings.Method, settings.TaskType) {
 		return nil
 	}
+	if settings.Input.Embeddings > 0 { // The result has the class of a model without a head.
+		return nil
+	}
 	if _, err := families.ByModelType[m.config.Type].ClassFor(settings.TaskType.HF().Class); err != nil {
 		return fmt.Errorf("task_type %s: %w, so no other program could load the result; use another base model, or method feature",
 			settings.TaskType, err)

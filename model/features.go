@@ -7,6 +7,8 @@ import (
 
 	. "github.com/gomlx/gomlx/core/graph"
 
+	"carillon/families"
+	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model/sentence"
 	"carillon/nn"
@@ -21,11 +23,16 @@ type Encoder struct{ session *Session }
 // recipe's pooling says. Of a model with a decoder it runs only the encoder. The Dense layers of an
 // embedding model follow, if the pooling is the model's own.
 func (m *Model) Encoder(pooling string) (*Encoder, error) {
+	return m.EncoderFor(pooling, job.InputFormat{})
+}
+
+// EncoderFor is Encoder for the rows of a classifier with an input format, which may be separately encoded pairs.
+func (m *Model) EncoderFor(pooling string, format job.InputFormat) (*Encoder, error) {
 	modules, err := m.modulesWith(pooling)
 	if err != nil {
 		return nil, err
 	}
-	s, err := m.frozenSession(modules)
+	s, err := m.frozenSession(modules, format.Embeddings == 2)
 	return &Encoder{s}, err
 }
 
@@ -42,22 +49,26 @@ func (m *Model) modulesWith(pooling string) (sentence.Modules, error) {
 }
 
 // Width returns the length of a vector.
-func (e *Encoder) Width() int { return e.session.task.modules.Width(e.session.model.config.Width) }
+func (e *Encoder) Width() int { return e.session.task.vectorWidth(e.session.model.config.Width) }
 
 // frozenSession returns a session for the hidden states of the unchanged model, or of its encoder.
-func (m *Model) frozenSession(modules sentence.Modules) (*Session, error) {
+func (m *Model) frozenSession(modules sentence.Modules, pairs bool) (*Session, error) {
 	t := task{name: tasks.MaskedLM}.forArchitecture(m.arch) // the task of a bare encoder
-	t.hasDecoder, t.modules = false, modules
-	o, err := outlineOfGraph(m.compute, noMethod{}, t, func(p nn.Params, in inputs) { modules.Apply(p, m.hidden(p, in), in.mask) })
+	t.hasDecoder = false
+	t.modules = modules
+	t.packed = pairs
+
+	o, err := outlineOfGraph(m.compute, noMethod{}, t, func(p nn.Params, in inputs) { t.vectors(m.arch, p, in) })
 	if err != nil {
 		return nil, err
 	}
 	return m.newSession(noMethod{}, t, o), m.moveFrozen(o.decls, false)
 }
 
-// hidden returns the hidden states [B, T, d] of the unchanged model, or of its encoder.
-func (m *Model) hidden(p nn.Params, in inputs) *Node {
-	return m.arch.Hidden(p, nn.Sequence{X: m.arch.Embed(p, in.tokens), Tokens: in.tokens, Positions: in.positions, Mask: in.mask})
+// vectors returns what the task's modules make of the last hidden states.
+func (t task) vectors(arch families.Architecture, p nn.Params, in inputs) *Node {
+	x, s := t.hidden(arch, p, in)
+	return t.modules.Apply(p, x, s)
 }
 
 // Features returns the vectors [Rows, Width] of a batch's texts. It reads only Tokens and

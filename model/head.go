@@ -10,6 +10,7 @@ import (
 	"carillon/families"
 	"carillon/job/rng"
 	"carillon/job/tasks"
+	"carillon/model/sentence"
 	"carillon/nn"
 	"carillon/shard"
 )
@@ -151,8 +152,18 @@ func (t task) checkClasses(in shard.Batch, _ int) error {
 
 // rowScores returns the scores [B, outputs] of each row, and its target.
 func (t task) rowScores(h headInputs) (outputs, targets *Node) {
-	outputs = h.arch.(families.Classifier).Score(h.params, h.states, h.sequence, t.outputs)
+	outputs = t.textScores(h)
 	return outputs, h.batch.targets()
+}
+
+// textScores returns the scores [B, outputs] of each row.
+func (t task) textScores(h headInputs) *Node {
+	if !t.pooledHead {
+		return h.arch.(families.Classifier).Score(h.params, h.states, h.sequence, t.outputs)
+	}
+
+	vectors := t.modules.Apply(h.params, h.states, h.sequence)
+	return nn.LinearOf(h.params.In(sentence.HeadModule), vectors, t.outputs, true, h.arch.Describe().Std)
 }
 
 func (t task) randomClasses(in *shard.Batch, key rng.Key) {
@@ -217,7 +228,7 @@ func (t task) checkLabelSets(in shard.Batch, _ int) error {
 
 // labelScores returns the logits [B, labels] of each row, and which labels it has.
 func (t task) labelScores(h headInputs) (outputs, targets *Node) {
-	outputs = h.arch.(families.Classifier).Score(h.params, h.states, h.sequence, t.outputs)
+	outputs = t.textScores(h)
 	return outputs, h.batch.labelSets
 }
 
@@ -258,5 +269,5 @@ func (t task) randomTokenClasses(in *shard.Batch, _ rng.Key) {
 
 // embedding returns the vector [B, outputs] of each row. It has no target, because its loss compares rows.
 func (t task) embedding(h headInputs) (outputs, targets *Node) {
-	return t.modules.Apply(h.params, h.states, h.sequence.Mask), nil
+	return t.modules.Apply(h.params, h.states, h.sequence), nil
 }

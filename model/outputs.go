@@ -81,10 +81,8 @@ func (b *unitGraph) outputs(p nn.Params, in runNodes) []*Node {
 	case stepLogits:
 		x := s.task.stepHidden(arch, p, in)
 		return []*Node{b.nextLogits(p, Squeeze(x, 1))}
-	case pooled:
-		return []*Node{s.task.modules.Apply(p, s.model.hidden(p, in.inputs), in.mask)}
-	case keysValues: // only the KV cache is read
-		return []*Node{s.model.hidden(p, in.inputs)}
+	case pooled, keysValues: // The second reads only the KV cache.
+		return []*Node{s.task.vectors(arch, p, in.inputs)}
 	}
 	x, seq := s.task.hidden(arch, p, in.inputs)
 	if key.kind == lastStates {

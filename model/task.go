@@ -18,25 +18,28 @@ import (
 
 // task holds a session's task type, and the settings that change the graph.
 type task struct {
-	name        tasks.Task
-	labels      []string         // a classifier's classes, by number
-	outputs     int              // the head's outputs: one for each class, 1 for a regression, 0 for a language model
-	weights     []float32        // factor of each class's loss; nil: 1
-	scale       job.Scale        // the head of a regression predicts standardized targets
-	newHead     bool             // the base model's head is not known to have the targets' unit
-	bias        []float32        // the initial bias of a new head; nil: 0
-	headRate    float64          // factor of the output layer's learning rate; 0: the method decides
-	packed      bool             // rows hold several examples that do not attend to each other
-	noise       float64          // NEFTune's alpha; 0: none
-	bf16        bool             // matrix products have bfloat16 factors
-	flash       bool             // causal attention is cuDNN's, where that applies
-	recompute   bool             // gradient checkpointing: each block is recomputed in the backward pass
-	hasDecoder  bool             // the model has an encoder and a decoder
-	segmentIDs  bool             // the mask holds segment numbers even without packing (token types)
-	modules     sentence.Modules // what turns hidden states into a vector
-	temperature float64          // divides the logits of sampled answers; 0: there are none
-	samplings   []Sampling       // all that the job runs
-	baseHead    headUse          // what happens to the base model's head
+	name           tasks.Task
+	labels         []string             // a classifier's classes, by number
+	outputs        int                  // the head's outputs: one for each class, 1 for a regression, 0 for a language model
+	weights        []float32            // factor of each class's loss; nil: 1
+	scale          job.Scale            // the head of a regression predicts standardized targets
+	newHead        bool                 // the base model's head is not known to have the targets' unit
+	bias           []float32            // the initial bias of a new head; nil: 0
+	headRate       float64              // factor of the output layer's learning rate; 0: the method decides
+	packed         bool                 // rows hold several examples that do not attend to each other
+	noise          float64              // NEFTune's alpha; 0: none
+	bf16           bool                 // matrix products have bfloat16 factors
+	flash          bool                 // causal attention is cuDNN's, where that applies
+	recompute      bool                 // gradient checkpointing: each block is recomputed in the backward pass
+	hasDecoder     bool                 // the model has an encoder and a decoder
+	segmentIDs     bool                 // the mask holds segment numbers even without packing (token types)
+	modules        sentence.Modules     // what turns hidden states into a vector
+	pooledHead     bool                 // the classifier reads that vector, instead of being the family's own head
+	baseClassifier *sentence.Classifier // the base model's pooled head, if the task starts from it
+	smoothing      float64              // label_smoothing_factor
+	temperature    float64              // divides the logits of sampled answers; 0: there are none
+	samplings      []Sampling           // all that the job runs
+	baseHead       headUse              // what happens to the base model's head
 }
 
 // ownTask returns the task that a base model was made for, by its configuration.
@@ -102,7 +105,10 @@ func taskOf(settings Settings, arch families.Architecture) (task, error) {
 			t.samplings = append(t.samplings, settings.Sampling(length, false), settings.Sampling(length, true))
 		}
 	}
-	t.packed, t.noise = settings.SamplePacking, settings.NeftuneNoiseAlpha
+	t.pooledHead = settings.Input.Embeddings > 0 && !job.IsFitted(settings.Method, t.name)
+	t.packed = settings.SamplePacking || (t.pooledHead && settings.Input.Embeddings == 2)
+	t.noise = settings.NeftuneNoiseAlpha
+	t.smoothing = settings.LabelSmoothingFactor
 	t.bf16, t.flash, t.recompute = settings.BF16, settings.FlashAttention, settings.GradientCheckpointing
 	t = t.forArchitecture(arch)
 	if err := t.check(arch); err != nil || settings.ReinitWeights && t.outputs > 0 {
@@ -120,7 +126,7 @@ func (m *Model) taskFor(settings Settings) (t task, err error) {
 	if t.name == tasks.Reranker {
 		return t, sentence.CheckReranker(m.dir)
 	}
-	if t.name.Output() != tasks.Vector {
+	if t.name.Output() != tasks.Vector && !t.pooledHead {
 		return t, nil
 	}
 
@@ -130,6 +136,11 @@ func (m *Model) taskFor(settings Settings) (t task, err error) {
 	if err := t.modules.LoadDense(m.dir, m.config.Width); err != nil {
 		return t, err
 	}
+	if t.pooledHead {
+		t.baseClassifier, err = m.classifierFor(t, settings)
+		return t, err
+	}
+
 	t.outputs = t.modules.Width(m.config.Width)
 	if slices.ContainsFunc(settings.MatryoshkaDims, func(n int) bool { return n > t.outputs }) {
 		err = fmt.Errorf("matryoshka_dims: %v; the model's embeddings have only %d numbers", settings.MatryoshkaDims, t.outputs)
@@ -155,7 +166,7 @@ func (t task) check(arch families.Architecture) error {
 func (t task) checkArchitecture(arch families.Architecture) error {
 	_, classifies := arch.(families.Classifier)
 	own := languageTask(arch)
-	embeds := t.name.Output() == tasks.Vector
+	embeds := t.name.Output() == tasks.Vector || t.pooledHead
 	supported := t.name.Output() == own.Output() || (classifies && t.name.HasHead()) || (embeds && !t.hasDecoder)
 
 	switch {
@@ -193,7 +204,7 @@ func (t task) String() string {
 func (t task) hidden(arch families.Architecture, p nn.Params, in inputs) (*Node, nn.Sequence) {
 	s := nn.Sequence{
 		X: arch.Embed(p, in.tokens), Tokens: in.tokens, Positions: in.positions, Mask: in.mask,
-		Packed: t.packed, Encoder: t.hasDecoder, Classify: t.name.PerText() && t.name.HasHead(),
+		Packed: t.packed, Encoder: t.hasDecoder, Classify: t.name.PerText() && t.name.HasHead() && !t.pooledHead,
 	}
 	if !s.Classify {
 		s.Labels = in.labels
@@ -223,7 +234,12 @@ func (t task) loss(arch families.Architecture, p nn.Params, in inputs) (loss, ou
 	if err != nil {
 		panic(err) // as GoMLX does while it builds a graph; try returns it
 	}
-	return objective(objectives.Inputs{Outputs: outputs, Targets: targets, ClassWeights: t.weights}), outputs
+	return objective(objectives.Inputs{
+		Outputs:        outputs,
+		Targets:        targets,
+		ClassWeights:   t.weights,
+		LabelSmoothing: p.WhileTraining(t.smoothing),
+	}), outputs
 }
 
 // headOutputs returns the outputs of the task's head, and their targets.

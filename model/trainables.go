@@ -112,6 +112,9 @@ func (t *trainables) readInitial(flat []float32) error {
 				if err := d.InitFromBase(baseValues{t.model}, key, dst); err != nil {
 					return fmt.Errorf("initial values of %s: %w", d.Key, err)
 				}
+			case t.task.fromBaseClassifier(d.Name) != nil:
+				copy(dst, t.task.fromBaseClassifier(d.Name))
+				methods.UnfoldScale(d.Name, dst, t.task.scale)
 			case kept == nil && methods.IsOutputBias(d.Name):
 				copy(dst, t.task.bias)
 			case kept == nil:

@@ -78,18 +78,19 @@ func hideUnless(seen *Node, lead int) *Node {
 // are a method's prefix.
 func CausalMask(p Params, s Sequence, t, n, window int) *Node {
 	later := HideLater(Distances(p, t, n), window)
-	switch {
-	case s.Mask == nil: // a generation step
+	if s.Mask == nil { // a generation step
 		return later
-	case s.Packed:
-		return Add(later, hideUnless(Equal(ExpandDims(s.Mask, -1), ExpandDims(s.Mask, 1)), n-t))
 	}
 	return Add(later, PaddingMask(s, n-t))
 }
 
 // PaddingMask returns the bias [B, 1, 1, lead+T] for attention to all tokens: 0 for the
-// first lead keys and for tokens, a large negative number for padding.
+// first lead keys and for tokens, a large negative number for padding. For packed rows it is
+// [B, 1, T, lead+T], and hides the other segments too.
 func PaddingMask(s Sequence, lead int) *Node {
+	if s.Packed {
+		return hideUnless(Equal(ExpandDims(s.Mask, -1), ExpandDims(s.Mask, 1)), lead)
+	}
 	return hideUnless(ExpandDims(GreaterThan(s.Mask, ZerosLike(s.Mask)), 1), lead)
 }
 

@@ -11,7 +11,7 @@ import (
 func BidirectionalAttention(p Params, s Sequence, q, k, v *Node, sc Scores) *Node {
 	t, bias := q.Shape().Dim(2), PaddingMask(s, 0)
 	switch {
-	case sc.Window > 1 && t > 6*sc.Window:
+	case sc.Window > 1 && t > 6*sc.Window && !s.Packed:
 		return sc.banded(s, q, k, v)
 	case s.isLong():
 		return newBlockwise(s, k, sc, false).apply(q, k, v)

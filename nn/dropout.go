@@ -30,6 +30,14 @@ func (p Params) Dropout(x *Node, rate float64) *Node {
 	return Where(kept, Mul(x, scale), ZerosLike(x))
 }
 
+// WhileTraining returns a float32 scalar that is x if the program's dropout is on, and otherwise 0. It is nil if that is always 0.
+func (p Params) WhileTraining(x float64) *Node {
+	if x == 0 || p.b.dropout == nil {
+		return nil
+	}
+	return MulScalar(ConvertDType(element(p.b.dropout, 2), dtypes.Float32), x)
+}
+
 // Dropouts returns the number of dropouts in the graph so far.
 func (p Params) Dropouts() uint32 { return p.b.dropouts }
 

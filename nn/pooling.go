@@ -25,6 +25,20 @@ var Poolings = map[string]func(x, mask *Node) *Node{
 	NoPooling: func(x, _ *Node) *Node { return x },
 }
 
+// PoolSegment applies one of Poolings to one text of each packed row, as if that text were alone. Segments count from 1.
+func PoolSegment(pooling string, x *Node, s Sequence, segment int32) *Node {
+	mask := ConvertDType(Equal(s.Mask, Const(x.Graph(), segment)), dtypes.Int32)
+
+	// These two count from the text's first token, which need not be the row's.
+	switch pooling {
+	case "cls":
+		return Div(weightedSum(x, Mul(isToken(mask), OneMinus(isToken(s.Positions)))))
+	case "weightedmean":
+		return Div(weightedSum(x, Mul(isToken(mask), OnePlus(ConvertDType(s.Positions, dtypes.Float32)))))
+	}
+	return Poolings[pooling](x, mask)
+}
+
 // NoPooling is the pooling that keeps a vector for each token.
 const NoPooling = "none"
 

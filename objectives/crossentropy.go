@@ -16,16 +16,34 @@ var (
 	_ = register(tasks.TokenCls, classLoss)
 )
 
-func classLoss(in Inputs) *Node { return CrossEntropy(in.Outputs, in.Targets, in.ClassWeights) }
+// classLoss is the cross-entropy. With label smoothing ε, its target is (1-ε)·onehot + ε/C (Szegedy et al., 2016,
+// https://arxiv.org/abs/1512.00567, section 7). An example has the weight of its own class in both terms.
+func classLoss(in Inputs) *Node {
+	loss := CrossEntropy(in.Outputs, in.Targets, in.ClassWeights)
+	if in.LabelSmoothing == nil {
+		return loss
+	}
+
+	uniform := sumByClass(Neg(ReduceMean(LogProbabilities(in.Outputs), -1)), in.Targets, in.ClassWeights)
+	return Add(Mul(OneMinus(in.LabelSmoothing), loss), Mul(in.LabelSmoothing, uniform))
+}
 
 // CrossEntropy returns the summed cross-entropy, each term times the weight of its class:
 // logits [..., C], target int32 [...], weights [C] or nil for none.
 func CrossEntropy(logits, target *Node, weights []float32) *Node {
-	nll, labeled := negativeLogLikelihood(logits, target)
+	nll, _ := negativeLogLikelihood(logits, target)
+	return sumByClass(nll, target, weights)
+}
+
+// sumByClass adds up the losses [...] that have a target, each times the weight of its class.
+func sumByClass(losses, target *Node, weights []float32) *Node {
+	g := losses.Graph()
 	if weights != nil {
-		nll = Mul(nll, Gather(Const(logits.Graph(), weights), ExpandDims(Max(target, ZerosLike(target)), -1)))
+		losses = Mul(losses, Gather(Const(g, weights), ExpandDims(Max(target, ZerosLike(target)), -1)))
 	}
-	return ReduceAllSum(Where(labeled, nll, ZerosLike(nll)))
+
+	labeled := GreaterOrEqual(target, ScalarZero(g, dtypes.Int32))
+	return ReduceAllSum(Where(labeled, losses, ZerosLike(losses)))
 }
 
 // negativeLogLikelihood returns the negative log-likelihood [...] of each class under logits [...,

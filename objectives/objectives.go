@@ -24,9 +24,10 @@ import (
 //
 // With a large vocabulary the loss is computed in chunks: B is then 1, and T a range of the batch's tokens.
 type Inputs struct {
-	Outputs      *Node     // float32: logits, or the predicted number
-	Targets      *Node     // int32, aligned with Outputs; nn.IgnoreIndex: no loss
-	ClassWeights []float32 // [classes]: the recipe's class_weights, or nil
+	Outputs        *Node     // float32: logits, or the predicted number
+	Targets        *Node     // int32, aligned with Outputs; nn.IgnoreIndex: no loss
+	ClassWeights   []float32 // [classes]: the recipe's class_weights, or nil
+	LabelSmoothing *Node     // a float32 scalar: the recipe's label_smoothing_factor, or nil
 }
 
 // Loss returns the summed loss of a batch, a float32 scalar.

@@ -103,6 +103,9 @@ func (f exportFlags) export(cmd *cobra.Command) error {
 	if _, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: step %d, sha256 %s\n", out, r.Step, r.SHA256); err != nil {
 		return err
 	}
+	if note := export.PooledNote(out); note != "" {
+		cmd.PrintErrln(note)
+	}
 	if r.Newest.Mixed {
 		cmd.PrintErrln(report.NotReproducible)
 	}

@@ -95,8 +95,12 @@ func (m Model) positionBias(p nn.Params, x, seen *Node) *Node {
 	return bias.Of(table, SliceAxis(nn.Distances(p, t, t), 1, AxisRange(0, x.Shape().Dim(1))))
 }
 
-// tokenTypes returns the type of each token, int32 [B, T]; padding has type 0.
+// tokenTypes returns the type of each token, int32 [B, T]; padding has type 0, and so has each text of a packed row.
 func (m Model) tokenTypes(s nn.Sequence) *Node {
+	if s.Packed {
+		return ZerosLike(s.Mask)
+	}
+
 	last := int32(m.TypeVocabSize - 1)
 	return MinScalar(MaxScalar(AddScalar(s.Mask, int32(-1)), int32(0)), last)
 }

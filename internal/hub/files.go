@@ -64,6 +64,8 @@ const (
 	ModulesFile     = "modules.json"
 	PromptsFile     = "config_sentence_transformers.json"
 	TransformerFile = "sentence_bert_config.json"
+	// ClassifierDir has the Dense layer of a classifier on an embedding model.
+	ClassifierDir = "classifier"
 	// ReferenceFile has the hashes and the probes that a result is verified against.
 	ReferenceFile = "verify.json"
 	// TemplatesDir is the folder of a model in which transformers keeps chat templates other than the default, as NAME.jinja.
@@ -78,7 +80,7 @@ func IsModelFile(file string) bool {
 	return limits[file] > 0 || isNamedTemplate(file) || IsModuleFile(file) || !strings.Contains(file, "/") && path.Ext(file) == weightsExt
 }
 
-var moduleFile = regexp.MustCompile(`^\d+_(Pooling|Dense)/(config\.json|model\.safetensors)$`)
+var moduleFile = regexp.MustCompile(`^(\d+_Pooling|\d+_Dense|` + ClassifierDir + `)/(config\.json|model\.safetensors)$`)
 
 // IsModuleFile reports whether a file belongs to a module of sentence-transformers that follows the transformer.
 func IsModuleFile(file string) bool { return moduleFile.MatchString(file) }

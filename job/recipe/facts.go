@@ -41,6 +41,7 @@ type Base struct {
 	Width     int    // its hidden size
 	Context   int    // its maximum number of tokens
 	MinLength int    // the shortest sequence_len with room for its special tokens
+	HasHead   bool   // it has a trained classification head of transformers
 	Decoder   bool   // it is a decoder-only model
 
 	Pooling   string      // the pooling in its sentence-transformers modules
@@ -54,7 +55,7 @@ type Base struct {
 	// These describe the head that the job starts with, which may be that of the adapter.
 	Labels         []string // the classes of a trained head
 	NewEncoderHead bool     // the model is an encoder, and its classification head is untrained
-	OtherUnit      bool     // a regression head predicts in another unit than the targets have
+	OtherHead      bool     // see job.Objective.NewHead
 }
 
 // Adapter describes the adapter that init_from names.
@@ -62,6 +63,7 @@ type Adapter struct {
 	Dir     string      // its directory on this machine
 	Tuning  *job.Tuning // its method, with that section
 	Pooling string      // if it is that of an embedding model
+	HasHead bool        // it has a classification head
 	SHA256  string      // of the weights that the job starts from
 }
 
@@ -81,6 +83,7 @@ type Data struct {
 	Labels  []string       // the classes that the examples have, in the order of their ids
 	Classes map[string]int // the training examples of each class, if an example has one
 
+	Pairs       bool      // an example has two texts
 	TargetScale job.Scale // of a regression
 }
 
@@ -88,7 +91,6 @@ type Data struct {
 type Tokens struct {
 	Examples   int  // in an epoch, without the replayed ones
 	Validation int  // examples that are evaluated; 0 also if examples are not rows
-	Pairs      bool // an example has two texts
 	OnlyText   bool // all examples are plain text
 
 	// Records has the lengths of the records before any limit, except for plain text. It is known if LimitFollowsData.

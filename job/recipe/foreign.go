@@ -42,7 +42,7 @@ var foreignKeys = []foreignKey{
 	{
 		unsupported,
 		"kto_* ppo_* dpo_* ebft diffusion process_reward_model center_rewards_coefficient use_*_loss use_eaft eaft_* asft_* " +
-			"label_smoothing label_smoothing_factor whole_word_mask ref_model* num_iterations",
+			"label_smoothing whole_word_mask ref_model* num_iterations",
 		"Carillon lacks this objective",
 	},
 	{noEffect, "vllm vllm_* use_vllm", "the nodes sample their own answers"},

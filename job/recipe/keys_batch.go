@@ -256,7 +256,7 @@ func (r *resolver) epochsForData() float64 {
 	if r.spec.TaskType == tasks.SeqCls {
 		const stepsPerClass = 25
 		steps = min(steps+stepsPerClass*max(0, len(r.spec.Labels)-2), 3*defaults.MinSteps)
-		if r.facts.Tokens.Pairs {
+		if r.facts.Data.Pairs {
 			steps = max(steps, 2*defaults.MinSteps)
 		}
 	}

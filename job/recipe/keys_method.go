@@ -111,7 +111,7 @@ func (r *resolver) isNotFull() bool {
 func checkMethodForTask(r *resolver) string {
 	s := r.spec
 	task := s.TaskType
-	forVectors := methodsWhere(func(m job.Method) bool { return m.Merges || (m.FullModel && !m.Fitted) })
+	forVectors := methodsWhere(job.Method.KeepsArchitecture)
 
 	switch {
 	case task.Check() != nil:

@@ -14,7 +14,7 @@ import (
 func taskKey() key {
 	return key{
 		name: "task_type",
-		doc:  "inferred from the data, except masked_lm, similarity, simpo, orpo and a decoder's reward, which you must set",
+		doc:  "inferred from the data, except masked_lm, simpo, orpo and a decoder's reward, which you must set",
 		why:  "inferred from the data",
 		choose: func(r *resolver) (any, string) {
 			return r.facts.Data.Task, ""
@@ -173,6 +173,18 @@ func checkClassWeights(r *resolver) string {
 func regularizationKeys() []key {
 	return []key{
 		{
+			name:   "label_smoothing_factor",
+			doc:    "0, none",
+			bounds: belowOne,
+			check: func(r *resolver) string {
+				return when(r.spec.LabelSmoothingFactor > 0 && r.spec.IsFitted(),
+					"%v with method feature, whose regularization is chosen by cross-validation; remove the key", r.spec.LabelSmoothingFactor)
+			},
+			tasks:        []tasks.Task{tasks.SeqCls, tasks.TokenCls},
+			remote:       anyValue,
+			trainingOnly: true,
+		},
+		{
 			name:         "token_dropout",
 			bounds:       belowOne,
 			tasks:        []tasks.Task{tasks.CausalLM, tasks.Seq2SeqLM, tasks.SeqCls, tasks.MultiLabel, tasks.TokenCls, tasks.Regression},
@@ -231,19 +243,61 @@ func regularizationKeys() []key {
 	}
 }
 
-// pools reports whether the job makes one vector of a text, if its task has the key pooling.
-func (r *resolver) pools() bool { return r.spec.TaskType.Output() == tasks.Vector || r.spec.IsFitted() }
+// poolingTasks may make one vector of a text.
+var poolingTasks = []tasks.Task{tasks.Embedding, tasks.Similarity, tasks.SeqCls, tasks.MultiLabel, tasks.Regression}
 
+// mustPool reports whether the job cannot do without a pooling, if its task has that key.
+func (r *resolver) mustPool() bool {
+	return r.spec.TaskType.Output() == tasks.Vector || r.spec.IsFitted()
+}
+
+// choosePooling uses an embedding model as it was trained. Its first token, which transformers' classification head reads,
+// says little about a text.
 func choosePooling(r *resolver) (any, string) {
-	switch base := r.facts.Base; {
-	case !r.pools():
-		return nil, ""
-	case base.Pooling != "":
+	s := r.spec
+	base := r.facts.Base
+
+	keepsOtherHead := r.facts.Adapter.HasHead || (base.HasHead && s.InitFrom == "")
+	mayPool := job.MethodNamed(s.Method).KeepsArchitecture() && !keepsOtherHead && !s.ReinitWeights
+
+	switch {
+	case base.Pooling != "" && (r.mustPool() || mayPool):
 		return base.Pooling, "as in the base model's 1_Pooling/config.json"
-	case base.Dir != "":
+	case base.Dir != "" && r.mustPool():
 		return "mean", ""
 	}
 	return nil, ""
+}
+
+func checkPooling(r *resolver) string {
+	s := r.spec
+
+	switch {
+	case s.Pooling == job.NoPooling:
+		return when(r.mustPool(), "none, but method %s with task_type %s needs one vector for each text; remove the key",
+			s.Method, s.TaskType)
+	case s.Pooling == "" || r.mustPool() || s.TaskType == "":
+		return ""
+	}
+
+	return when(!job.MethodNamed(s.Method).KeepsArchitecture(),
+		"%s with method %s gives no model that sentence-transformers can run; remove the key, or use method lora", s.Pooling, s.Method)
+}
+
+// embeddings returns job.InputFormat.Embeddings.
+func (r *resolver) embeddings() int {
+	s := r.spec
+	pools := s.TaskType.LabelsTexts() && s.Pooling != "" && s.Pooling != job.NoPooling
+
+	switch {
+	case !pools:
+		return 0
+	case s.IsFitted() && r.facts.Base.Pooling == "": // A frozen language model compares two texts only if it sees both.
+		return 0
+	case r.facts.Data.Pairs:
+		return 2
+	}
+	return 1
 }
 
 // groupKeys are the keys of the tasks whose examples have several rows.
@@ -253,20 +307,15 @@ func groupKeys() []key {
 	return []key{
 		{
 			name:     "pooling",
-			doc:      "that of `init_from` or `base_model`, or else mean",
+			doc:      "that of `init_from` or `base_model`; without one, mean for embeddings and method feature, and otherwise none",
 			why:      "the base model has no pooling of its own",
 			choose:   choosePooling,
 			unsaved:  true, // a classifier's recipe may be run with another method
-			choices:  oneOf("mean", "max", "cls", "last", "weightedmean", "mean_sqrt_len"),
+			choices:  oneOf("mean", "max", "cls", "last", "weightedmean", "mean_sqrt_len", job.NoPooling),
 			optional: true,
-			check: func(r *resolver) string {
-				s := r.spec
-				return when(s.Pooling != "" && s.TaskType.HasHead() && !r.pools(),
-					"%s with method %s; only a classifier of method feature pools, and this one has the model's own head",
-					s.Pooling, s.Method)
-			},
-			tasks:  []tasks.Task{tasks.Embedding, tasks.Similarity, tasks.SeqCls, tasks.MultiLabel, tasks.Regression},
-			remote: anyValue,
+			check:    checkPooling,
+			tasks:    poolingTasks,
+			remote:   anyValue,
 		},
 		{
 			name:   "matryoshka_dims",

@@ -43,7 +43,7 @@ func tokenizationKeys() []key {
 			name:   "prompts",
 			doc:    "those of `init_from` or `base_model`",
 			check:  checkPrompts,
-			tasks:  []tasks.Task{tasks.Embedding, tasks.Similarity},
+			tasks:  poolingTasks,
 			remote: anyValue,
 		},
 		{
@@ -53,7 +53,7 @@ func tokenizationKeys() []key {
 				_, exists := r.spec.Prompts[name]
 				return when(name != "" && !exists, "%s; expected a name that the key prompts sets", name)
 			},
-			tasks:  []tasks.Task{tasks.Embedding, tasks.Similarity},
+			tasks:  poolingTasks,
 			remote: anyValue,
 		},
 		{
@@ -256,6 +256,19 @@ func checkPrompts(r *resolver) string {
 		if name != "query" && name != "document" {
 			return fmt.Sprintf("the name %.40q is unknown; expected query or document", name)
 		}
+	}
+
+	s := r.spec
+	if len(s.Prompts) == 0 || !s.TaskType.LabelsTexts() {
+		return ""
+	}
+
+	isPlanned := r.facts.Base.Width > 0
+	switch {
+	case isPlanned && s.Input.Embeddings == 0:
+		return "only a classifier on an embedding model reads a prompt; remove the key, or give the dataset a template"
+	case s.DefaultPromptName == "":
+		return "a classifier reads only the default prompt; set default_prompt_name too"
 	}
 	return ""
 }

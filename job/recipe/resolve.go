@@ -171,7 +171,7 @@ func (r *resolver) inherited(k *key) (reflect.Value, Source) {
 		return reflect.Value{}, ""
 	}
 
-	if k.name == "pooling" && adapter.Pooling != "" && r.pools() {
+	if k.name == "pooling" && adapter.Pooling != "" {
 		return reflect.ValueOf(adapter.Pooling), FromAdapter
 	}
 
@@ -228,7 +228,7 @@ func (r *resolver) setDerivedFields() {
 	}
 
 	s.TargetScale = r.facts.Data.TargetScale
-	s.NewHead = r.facts.Base.OtherUnit
+	s.NewHead = r.facts.Base.OtherHead
 	s.HeadBias = r.facts.Tokens.HeadBias
 	s.GroupRows = r.facts.Tokens.GroupRows
 	s.StopTokens = r.facts.Tokens.StopTokens
@@ -248,6 +248,7 @@ func (r *resolver) inputFormat() job.InputFormat {
 	f.MLMProbability = s.MLMProbability
 	f.LossType = s.LossType
 	f.Prompts = r.prompts()
+	f.Embeddings = r.embeddings()
 	f.Unit = cmp.Or(s.TargetScale, f.Unit)
 	f.AnswerLength = cmp.Or(s.MaxCompletionLength, r.facts.Tokens.LongestAnswer)
 
@@ -272,7 +273,7 @@ func (r *resolver) inputFormat() job.InputFormat {
 // prompts returns an embedding model's prompts: those of the recipe, or else of init_from, or else of the base model.
 func (r *resolver) prompts() job.Prompts {
 	base := r.facts.Base.Prompts
-	if r.spec.TaskType.Output() != tasks.Vector {
+	if r.spec.TaskType.Output() != tasks.Vector && r.embeddings() == 0 {
 		return base
 	}
 

@@ -435,6 +435,9 @@ func (t Task) PerText() bool { return t.Output().traits().perText }
 // orders the rows of a group.
 func (t Task) HasLabels() bool { return t.HasHead() && !t.HasGroups() }
 
+// LabelsTexts reports whether a head predicts the classes or the number of a whole text, which it can do from an embedding.
+func (t Task) LabelsTexts() bool { return t.HasLabels() && t.PerText() }
+
 // PredictsTokens reports whether the task uses the language modeling head.
 func (t Task) PredictsTokens() bool { return !t.HasHead() && !t.PerText() }
 

@@ -8,31 +8,55 @@ import (
 	"strings"
 
 	"carillon/internal/hub"
-	"carillon/job/tasks"
+	"carillon/job"
 	"carillon/model"
 	"carillon/model/sentence"
 )
 
-// readPooling reads the base model's pooling for a classifier of method feature, unless the recipe has its own.
+// readPooling reads the modules of the base model for a classifier of whole texts, unless the recipe does without them.
 func (p *Plan) readPooling() error {
-	isPooled := p.Spec.IsFitted() && p.Spec.TaskType != tasks.TokenCls
-	if !isPooled || p.Recipe.Has("pooling") {
+	if !p.Spec.TaskType.LabelsTexts() || p.Spec.Pooling == job.NoPooling {
 		return nil
 	}
 
+	p.facts.Base.HasHead = model.IsTuned(p.Spec.BaseModel)
 	modules, err := sentence.Read(p.Spec.BaseModel)
-	if err != nil {
+	switch {
+	case err == nil:
+	case p.Spec.IsFitted() && p.Recipe.Has("pooling"):
+		return nil
+	case p.Spec.IsFitted():
 		return fmt.Errorf("%w; set pooling to use only its transformer", err)
+	case p.facts.Base.HasHead: // The modules are those of a cross-encoder.
+		return nil
+	default:
+		return fmt.Errorf("%w; set pooling: none to use only its transformer", err)
 	}
-	p.facts.Base.Pooling = modules.Pooling
 
-	if prompt := modules.Prompts[modules.DefaultPrompt]; prompt != "" {
-		p.notes = append(p.notes, fmt.Sprintf("the classifier reads the texts without the base model's default prompt %q", prompt))
+	p.facts.Base.Pooling = modules.Pooling
+	if err := p.resolve(); err != nil {
+		return err
 	}
-	if modules.LowerCase {
-		p.notes = append(p.notes, "the classifier reads the texts without the base model's do_lower_case")
+
+	if p.Spec.Input.Embeddings > 0 {
+		return p.followModules()
+	}
+	if modules.Pooling != "" && !job.MethodNamed(p.Spec.Method).KeepsArchitecture() {
+		p.notes = append(p.notes, fmt.Sprintf("with method %s the classifier has transformers' head, not the base model's %s pooling; "+
+			"with few examples, method lora is usually better", p.Spec.Method, modules.Pooling))
 	}
 	return nil
+}
+
+// comparesEmbeddings reports whether scored pairs should train the cosine of the base model's embeddings. A new head would have to
+// learn from a few examples what that model knows already.
+func (p *Plan) comparesEmbeddings() bool {
+	modules, _ := sentence.Read(p.Spec.BaseModel) // readPooling reports an error
+	isEmbeddingModel := modules.Pooling != "" && !p.Spec.ReinitWeights
+	hasHead := modules.HasClassifier || p.facts.Adapter.HasHead || model.IsTuned(p.Spec.BaseModel)
+	mayPool := job.MethodNamed(p.Spec.Method).KeepsArchitecture() && p.Spec.Pooling != job.NoPooling
+
+	return isEmbeddingModel && !hasHead && mayPool
 }
 
 // followModules reads the pooling and the prompts of an embedding model's base.
@@ -103,7 +127,7 @@ func (p *Plan) noteBase() {
 // runsModules reports whether the job runs the base model's modules of sentence-transformers.
 func (p *Plan) runsModules() bool {
 	modules, err := sentence.Read(p.Spec.BaseModel)
-	return err == nil && (p.Spec.TaskType.Output() == tasks.Vector || (p.Spec.IsFitted() && p.Spec.Pooling == modules.Pooling))
+	return err == nil && p.Spec.Pooling == modules.Pooling
 }
 
 // warn adds a warning to the report of a plan that HasData.

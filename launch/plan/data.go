@@ -16,6 +16,7 @@ import (
 	"carillon/model"
 	"carillon/model/export"
 	"carillon/model/feature/linear"
+	"carillon/model/sentence"
 	"carillon/run"
 	"carillon/shard"
 )
@@ -38,25 +39,61 @@ func (p *Plan) readData(ctx context.Context, env run.Env) error {
 		p.facts.Data.Task = tasks.Reranker
 	case first.FieldRejected != "" && base == tasks.Encoder: // it cannot generate the answers
 		p.facts.Data.Task = tasks.Reward
+	case !p.Recipe.Has("task_type") && p.corpus.HasScoredPairs() && p.comparesEmbeddings():
+		p.facts.Data.Task = tasks.Similarity
+		p.notes = append(p.notes, "the numbers are taken for the similarity of the two texts; if they are not, set task_type: regression")
 	}
 
 	if p.Spec, err = p.corpus.Resolve(p.Recipe, &p.facts, base == tasks.EncoderDecoder); err != nil {
 		return err
 	}
 
-	switch task := p.Spec.TaskType; {
-	case task.Output() == tasks.Vector:
+	if p.Spec.TaskType.Output() == tasks.Vector {
 		return p.followModules()
+	}
+	if err := p.readPooling(); err != nil {
+		return err
+	}
+
+	switch task := p.Spec.TaskType; {
 	case task == tasks.Regression:
-		p.facts.Data.TargetScale = p.corpus.TargetScale(model.HeadHasBias(p.Spec.BaseModel, task))
-		p.facts.Base.OtherUnit, err = needsNewHead(p.Spec, p.facts.Data.TargetScale, env)
+		p.facts.Data.TargetScale = p.corpus.TargetScale(headHasBias(p.Spec))
+		p.facts.Base.OtherHead, err = needsNewHead(p.Spec, p.facts.Data.TargetScale, env)
 	case task.HasClasses():
 		p.facts.Base.Labels = labelsAtStart(p.Spec)
 	}
 	if err != nil {
 		return err
 	}
-	return p.readPooling()
+	return p.matchPooledHead()
+}
+
+func headHasBias(spec job.Spec) bool {
+	return spec.Input.Embeddings > 0 || model.HeadHasBias(spec.BaseModel, spec.TaskType)
+}
+
+// startsFromPooledHead reports whether a job could train its base model's classifier on embeddings further.
+func startsFromPooledHead(spec job.Spec) bool {
+	return spec.Input.Embeddings > 0 && spec.InitFrom == "" && !spec.ReinitWeights && sentence.HasClassifier(spec.BaseModel)
+}
+
+// matchPooledHead replaces the base model's classifier on embeddings, unless it predicts the same from the same input.
+func (p *Plan) matchPooledHead() error {
+	if !startsFromPooledHead(p.Spec) {
+		return nil
+	}
+	if err := p.resolve(); err != nil {
+		return err
+	}
+
+	s := p.Spec
+	base, err := export.ReadPooledClassifier(s.BaseModel)
+	sameInput := base.Pooling == s.Pooling && base.Input.Embeddings == s.Input.Embeddings
+	sameOutput := base.TaskType == s.TaskType && slices.Equal(base.Labels, s.Labels)
+	sameUnit := s.TaskType != tasks.Regression || s.TargetScale.Near(base.Input.Unit)
+
+	p.facts.Base.OtherHead = !sameInput || !sameOutput || !sameUnit
+	return err
 }
 
 // needsNewHead reports whether a regression must not keep the head that it starts from: one in another unit takes
@@ -86,7 +123,7 @@ func labelsAtStart(spec job.Spec) []string {
 		return nil
 	}
 	if spec.InitFrom == "" {
-		return model.Classes(spec.BaseModel)
+		return export.Labels(spec.BaseModel)
 	}
 	info, _, _ := export.Open(spec.InitFrom) // whoever loads its weights reports an error
 	return info.Labels
@@ -99,6 +136,9 @@ func hasNewClassifier(spec job.Spec) bool {
 	}
 	if spec.InitFrom != "" {
 		return !slices.Equal(labelsAtStart(spec), spec.Labels)
+	}
+	if startsFromPooledHead(spec) {
+		return spec.NewHead
 	}
 	return !model.KeepsHead(model.SettingsOf(spec))
 }
@@ -157,7 +197,7 @@ func (p *Plan) describeRows(ctx context.Context, _ run.Env) error {
 	if rare, ok := report.RareClass(); ok {
 		facts.RareClass = rare
 	}
-	if p.Spec.TaskType.HasClasses() && !p.Spec.IsFitted() && model.HeadHasBias(p.Spec.BaseModel, p.Spec.TaskType) {
+	if p.Spec.TaskType.HasClasses() && !p.Spec.IsFitted() && headHasBias(p.Spec) {
 		facts.HeadBias = p.tokenized.HeadBias()
 	}
 

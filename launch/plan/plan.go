@@ -242,6 +242,7 @@ func (p *Plan) readAdapter(context.Context, run.Env) error {
 	info, _, err := export.OpenInitFrom(p.Spec.Tuning, p.Spec.BaseModel)
 	p.facts.Adapter.Tuning = &info.Tuning
 	p.facts.Adapter.Pooling = info.Pooling
+	p.facts.Adapter.HasHead = info.TaskType.HasHead()
 	return err
 }
 

@@ -76,7 +76,7 @@ func Adapter(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum strin
 	if sum, err = write(dir, a, tensors); err != nil {
 		return "", fmt.Errorf("export adapter: %w", err)
 	}
-	return sum, nil
+	return hashWithHead(dir, sum)
 }
 
 // NewAdapterInfo describes a job's adapter. base is the job's base_model, and baseDir the directory where that is now.
@@ -103,15 +103,33 @@ func Open(dir string) (AdapterInfo, []safetensors.Tensor, error) {
 	if err == nil {
 		err = info.readMetadata(dir)
 	}
-	if err == nil && info.TaskType.Output() == tasks.Vector {
-		var modules sentence.Modules
-		modules, err = sentence.Read(dir)
-		info.Pooling = modules.Pooling
+	if err == nil {
+		tensors, err = info.readModules(dir, tensors)
 	}
 	if err != nil {
 		return AdapterInfo{}, nil, fmt.Errorf("%s: %w", dir, err)
 	}
 	return info, tensors, nil
+}
+
+// readModules reads the pooling of an embedding model's adapter. If that is a classifier, it adds the head to its tensors.
+func (a *AdapterInfo) readModules(dir string, tensors []safetensors.Tensor) ([]safetensors.Tensor, error) {
+	switch {
+	case a.Input.Embeddings > 0:
+		head, err := readPooledHead(dir, a.TaskType, a.Labels)
+		if err != nil {
+			return nil, err
+		}
+		tensors = append(tensors, head.layer.Tensors(peftPrefix+sentence.HeadModule)...)
+	case sentence.HasClassifier(dir):
+		return nil, errNoMetadata
+	case a.TaskType.Output() != tasks.Vector:
+		return tensors, nil
+	}
+
+	modules, err := sentence.Read(dir)
+	a.Pooling = modules.Pooling
+	return tensors, err
 }
 
 // maxEntries limits the values in an adapter's configuration. Each name of a module is compared

@@ -106,7 +106,10 @@ func publishModel(
 
 		return nil
 	})
-	return sum, err
+	if err != nil {
+		return "", err
+	}
+	return hashWithHead(dir, sum)
 }
 
 // writeModel writes the weights of a model: one file, or several of at most maxSize bytes each and an

@@ -118,7 +118,8 @@ func matchHead(
 	inHead := func(p checkpoint.Param) bool { return methods.InHead(p.Name) }
 	others := slices.DeleteFunc(slices.Clone(trainables), inHead)
 	ours := slices.DeleteFunc(slices.Clone(trainables), func(p checkpoint.Param) bool { return !inHead(p) })
-	if CheckFit(theirs, ours) == nil && sameLabels(from.Labels, settings.Labels) && !settings.NewHead {
+	sameInput := from.Input.Embeddings == settings.Input.Embeddings && (from.Input.Embeddings == 0 || from.Pooling == settings.Pooling)
+	if CheckFit(theirs, ours) == nil && sameLabels(from.Labels, settings.Labels) && sameInput && !settings.NewHead {
 		return tensors, trainables, ""
 	}
 	note := fmt.Sprintf("the head of %s is not used: it is for labels %q, and the job's for %q",
@@ -128,6 +129,8 @@ func matchHead(
 		note = fmt.Sprintf("%s has no head: the job starts with a new one", settings.InitFrom)
 	case len(ours) == 0:
 		note = fmt.Sprintf("the head of %s is not used: the job has none", settings.InitFrom)
+	case !sameInput:
+		note = fmt.Sprintf("the head of %s is not used: it is for another pooling, or another number of texts", settings.InitFrom)
 	case settings.NewHead && from.TaskType.Output() == tasks.Number:
 		note = fmt.Sprintf("the head of %s is not used: its predictions are in a different unit than these targets", settings.InitFrom)
 	}

@@ -14,6 +14,7 @@ import (
 	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model"
+	"carillon/model/sentence"
 	"carillon/nn"
 )
 
@@ -88,8 +89,21 @@ func ScaleModel(dir, baseDir, resultDir string, scale float64) (out Scaled, err 
 		}
 		return copyDescription(tmp, resultDir)
 	})
-	out.Unscaled = s.unscaled
+	if err != nil {
+		return out, err
+	}
+
+	out.Unscaled = s.unscaledIn(dir)
+	out.SHA256, err = hashWithHead(dir, out.SHA256)
 	return out, err
+}
+
+// unscaledIn returns Scaled.Unscaled for the model that was written to dir.
+func (s *scaler) unscaledIn(dir string) []string {
+	if s.scale < 1 && sentence.HasClassifier(dir) {
+		return append(s.unscaled, sentence.HeadModule+".bias", sentence.HeadModule+".weight")
+	}
+	return s.unscaled
 }
 
 // writeBetween writes the scaled weights of a full model, and returns their hash.
@@ -156,11 +170,7 @@ func copyDescription(dir, from string) error {
 	if err := copyNamedTemplates(dir, from, Settings{}); err != nil {
 		return err
 	}
-	m, err := metadataIn(from)
-	if err == nil {
-		err = writeModules(dir, from, Settings{TaskType: m.Task, Input: m.InputFormat})
-	}
-	if err != nil {
+	if err := copyModules(dir, from); err != nil {
 		return err
 	}
 	for _, name := range []string{configFile, metadataFile} {
@@ -176,4 +186,21 @@ func copyDescription(dir, from string) error {
 		}
 	}
 	return nil
+}
+
+// copyModules copies the modules of sentence-transformers that a full model has.
+func copyModules(dir, from string) error {
+	classifier, err := ReadPooledClassifier(from)
+	if err != nil {
+		return err
+	}
+	if classifier.TaskType != "" {
+		return writeEmbeddingModules(dir, from, classifier)
+	}
+
+	m, err := metadataIn(from)
+	if err != nil {
+		return err
+	}
+	return writeModules(dir, from, Settings{TaskType: m.Task, Input: m.InputFormat})
 }

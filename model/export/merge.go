@@ -42,7 +42,7 @@ func MergeScaled(dir, baseDir, adapterDir string, scale float64, o MergeOptions)
 	if err != nil {
 		return out, err
 	}
-	settings := info.Settings
+	settings, tensors := info.withoutPooledHead(tensors)
 	settings.SaveDtype = o.Dtype
 	if o.Unquantized {
 		settings.BaseBits = 0
@@ -61,7 +61,7 @@ func MergeScaled(dir, baseDir, adapterDir string, scale float64, o MergeOptions)
 	if err != nil {
 		return out, fmt.Errorf("merge %s into %s: %w", adapterDir, baseDir, err)
 	}
-	out.Unscaled = s.unscaled
+	out.Unscaled = s.unscaledIn(dir)
 	return out, nil
 }
 

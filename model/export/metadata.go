@@ -16,6 +16,7 @@ import (
 	"carillon/internal/hub"
 	"carillon/job"
 	"carillon/job/tasks"
+	"carillon/model"
 )
 
 // metadataFile has what the format of an adapter or a model has no place for. Other libraries
@@ -48,6 +49,9 @@ func writeModelMetadata(dir, baseDir string, settings Settings) error {
 	if m.InputFormat == (job.InputFormat{}) && !settings.Mixed && m.BaseBits == 0 && m.Task == "" && m.Threshold == 0 {
 		return nil
 	}
+	if settings.head.layer != nil { // Other classifiers have their labels in config.json.
+		m.Labels = settings.Labels
+	}
 	if !settings.ReinitWeights {
 		m.BaseName = hub.Portable(baseDir)
 	}
@@ -61,13 +65,21 @@ func taskToRecord(settings Settings) tasks.Task {
 		return ""
 	}
 
-	return settings.TaskType
+	return cmp.Or(settings.head.task, settings.TaskType)
 }
 
 // ReadTask returns the task that the full model in dir was trained for, or "" if its config.json says enough.
 func ReadTask(dir string) (tasks.Task, error) {
 	m, err := metadataIn(dir)
 	return m.Task, err
+}
+
+// Labels returns the names of the classes of the full model in dir, by number, or nil if it is not a classifier.
+func Labels(dir string) []string {
+	if m, _ := metadataIn(dir); m.Embeddings > 0 { // Whoever loads the model reports an error.
+		return m.Labels
+	}
+	return model.Classes(dir)
 }
 
 // ReadInputFormat returns how the model or adapter in dir got its input in training. It is empty for the results of
@@ -200,6 +212,12 @@ func decodeMetadata(data []byte) (n metadata, err error) {
 	}
 	if n.Task != "" && n.Task.Check() != nil {
 		return n, n.Task.Check()
+	}
+	if n.Embeddings != 0 && !n.Task.LabelsTexts() {
+		return n, fmt.Errorf("embeddings is %d with task_type %q; expected the task of a classifier", n.Embeddings, n.Task)
+	}
+	if err := n.CheckEmbeddings(); err != nil {
+		return n, err
 	}
 	return n, cmp.Or(job.CheckBaseBits(n.BaseBits), job.CheckStoredThreshold(n.Threshold))
 }

@@ -70,7 +70,8 @@ func writeEmbeddingModules(dir, from string, settings Settings) error {
 	}
 
 	traits := model.Traits(from)
-	return modules.WithPrompts(settings.Input.Prompts).Write(dir, from, traits.Width, settings.Input.Limit(traits.Context))
+	maxLength := settings.Input.TextLimit(settings.Input.Limit(traits.Context))
+	return modules.WithPrompts(settings.Input.Prompts).Write(dir, from, traits.Width, maxLength, settings.head.layer)
 }
 
 // writeForSentences adds what sentence-transformers looks for beside the adapter of an embedding model or a reranker.

@@ -14,7 +14,7 @@ type Settings struct {
 	TaskType  tasks.Task // "": unknown
 	Labels    []string   // the names of the classes, by number
 	Threshold float64    // see job.Objective
-	Pooling   string     // only for an embedding model; "": that of the base model
+	Pooling   string     // of an embedding model or its classifier; "": that of the base model
 
 	Input job.InputFormat
 
@@ -22,6 +22,8 @@ type Settings struct {
 	ReinitWeights bool   // the training started from random weights
 	SaveDtype     string // the type of a full model's weights
 	Mixed         bool   // different hardware has trained it, so it is not reproducible
+
+	head pooledHead // see withoutPooledHead
 }
 
 // SettingsOf returns the settings of a job's result. Mixed is false: only a checkpoint's manifest knows what happened.
@@ -42,8 +44,9 @@ func SettingsOf(spec job.Spec) Settings {
 // ForSession returns the settings of a session that runs the result.
 func (s Settings) ForSession() model.Settings {
 	return model.Settings{
-		Objective: job.Objective{TaskType: s.TaskType, Labels: s.Labels, Pooling: s.Pooling},
-		Tuning:    s.Tuning,
+		Objective:    job.Objective{TaskType: s.TaskType, Labels: s.Labels, Pooling: s.Pooling},
+		Tuning:       s.Tuning,
+		Tokenization: job.Tokenization{Input: job.InputFormat{Embeddings: s.Input.Embeddings}},
 	}
 }
 

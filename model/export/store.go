@@ -146,7 +146,7 @@ func fromWeights(m checkpoint.Manifest, weights []float32, out, baseDir string) 
 	tensors := tensorsOf(m, weights)
 	foldScale(spec.TargetScale, tensors)
 
-	settings := SettingsOf(spec)
+	settings, tensors := SettingsOf(spec).withoutPooledHead(tensors)
 	settings.Mixed = m.Mixed
 	if settings.Method != "full" {
 		settings.SaveDtype = "" // stored as the base is

@@ -13,6 +13,7 @@ import (
 	"slices"
 
 	"carillon/internal/safetensors"
+	"carillon/model/sentence"
 )
 
 // dtypes are the values of save_dtype; none is float32.
@@ -48,18 +49,28 @@ func writeFile(path string, h hash.Hash, write func(io.Writer) error) error {
 	return nil
 }
 
+// WeightsFiles returns the paths of the trained weights of an export, in the order of their names. A pooled head comes last.
+func WeightsFiles(dir string) ([]string, error) {
+	files, err := filepath.Glob(filepath.Join(dir, "*.safetensors"))
+	slices.Sort(files)
+
+	if sentence.HasClassifier(dir) {
+		files = append(files, filepath.Join(dir, filepath.FromSlash(sentence.ClassifierWeights)))
+	}
+	return files, err
+}
+
 // WeightsSHA256 returns the hash that identifies an export, adapter_sha256: the SHA-256
 // in hex of its weights file, or of all of them one after the other, in the order of
-// their names.
+// WeightsFiles.
 func WeightsSHA256(dir string) (string, error) {
-	files, err := filepath.Glob(filepath.Join(dir, "*.safetensors"))
+	files, err := WeightsFiles(dir)
 	if err == nil && len(files) == 0 {
 		err = fmt.Errorf("%s: there is no weights file", dir)
 	}
 	if err != nil {
 		return "", err
 	}
-	slices.Sort(files)
 	h := sha256.New()
 	for _, path := range files {
 		if err := copyFileTo(h, path); err != nil {

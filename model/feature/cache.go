@@ -97,8 +97,8 @@ func (c Cache) Encode(ctx context.Context, examples []shard.Example) (*Encoded, 
 // folder returns the folder with the files of the encoder.
 func (c Cache) folder() string {
 	e := c.Encoder
-	key := sha256.Sum256(fmt.Appendf(nil, "carillon features 5\nbase %s\npooling %s\nbackend %s\nflags %s\nbits %d\n",
-		e.BaseHash, e.Pooling, e.Backend, backend.UserFlags(), e.BaseBits))
+	key := sha256.Sum256(fmt.Appendf(nil, "carillon features 5\nbase %s\npooling %s\nbackend %s\nflags %s\nbits %d\nwidth %d\n",
+		e.BaseHash, e.Pooling, e.Backend, backend.UserFlags(), e.BaseBits, e.Width))
 	return filepath.Join(c.Dir, fmt.Sprintf("%x", key[:16]))
 }
 

@@ -2,7 +2,6 @@ package feature
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -266,7 +265,7 @@ func Load(dir string) (*Classifier, error) {
 	c := &Classifier{}
 	err = json.Unmarshal(text, c)
 	if err == nil {
-		err = cmp.Or(job.CheckBaseBits(c.BaseBits), job.CheckStoredThreshold(c.Threshold))
+		err = errors.Join(job.CheckBaseBits(c.BaseBits), job.CheckStoredThreshold(c.Threshold), c.CheckEmbeddings())
 	}
 	switch {
 	case err != nil:

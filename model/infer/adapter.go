@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"carillon/checkpoint"
 	"carillon/internal/safetensors"
@@ -39,11 +40,24 @@ func (b *Base) Alone(task tasks.Task, labels []string) (*Model, error) {
 	if err != nil {
 		return nil, err
 	}
-	slot, err := b.slotFor(model.Settings{Objective: job.Objective{TaskType: cmp.Or(task, recorded), Labels: labels}})
+	classifier, err := export.ReadPooledClassifier(b.dir)
 	if err != nil {
 		return nil, err
 	}
+
+	settings := model.Settings{Objective: job.Objective{TaskType: cmp.Or(task, recorded), Labels: labels}}
+	hasOwnLabels := labels == nil || slices.Equal(labels, classifier.Labels)
+	if classifier.TaskType != "" && settings.TaskType == classifier.TaskType && hasOwnLabels {
+		settings = classifier.ForSession()
+	}
+
+	slot, err := b.slotFor(settings)
+	if err != nil {
+		return nil, err
+	}
+
 	input, err := export.ReadInputFormat(b.dir)
+	input.Embeddings = settings.Input.Embeddings
 	return &Model{Base: b, name: BaseName, slot: slot, Input: input}, err
 }
 

@@ -144,7 +144,7 @@ func Open(ctx context.Context, dir string) (Report, error) {
 
 // readWeights adds the tensors in the directory's weights files, and their hash.
 func (r *Report) readWeights() error {
-	files, err := filepath.Glob(filepath.Join(r.Dir, "*.safetensors"))
+	files, err := export.WeightsFiles(r.Dir)
 	if err != nil {
 		return err
 	}

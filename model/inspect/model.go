@@ -48,7 +48,7 @@ func (r *Report) readModel() {
 	}
 	r.Width, r.Depth, r.Heads, r.Context, r.Vocab = f.Width, f.Depth, f.Heads, f.Context, f.Vocab
 	r.Parameters, r.Multimodal = f.Parameters, model.Traits(r.Dir).Multimodal
-	if r.Labels = model.Classes(r.Dir); r.Labels != nil {
+	if r.Labels = export.Labels(r.Dir); r.Labels != nil {
 		r.Task = model.OwnTask(r.Dir)
 	}
 	if task, _ := export.ReadTask(r.Dir); task != "" { // describeModel reports the error

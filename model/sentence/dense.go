@@ -93,9 +93,20 @@ func (m Modules) Width(transformer int) int {
 	return m.Dense[len(m.Dense)-1].Out
 }
 
-// Apply returns the vectors [B, Width] for hidden states x [B, T, d] and their mask, without normalizing them. It needs LoadDense.
-func (m Modules) Apply(p nn.Params, x, mask *Node) *Node {
-	x = nn.Poolings[m.Pooling](x, mask)
+// Apply returns the vectors [B, Width] for the hidden states x [B, T, d] of a sequence, without normalizing them. If its rows
+// are packed pairs, it returns their pairFeatures. It needs LoadDense.
+func (m Modules) Apply(p nn.Params, x *Node, s nn.Sequence) *Node {
+	if !s.Packed {
+		return m.project(p, nn.Poolings[m.Pooling](x, s.Mask))
+	}
+
+	u := m.project(p, nn.PoolSegment(m.Pooling, x, s, 1))
+	v := m.project(p, nn.PoolSegment(m.Pooling, x, s, 2))
+	return pairFeatures(u, v)
+}
+
+// project runs the Dense layers on pooled vectors x [B, d].
+func (m Modules) project(p nn.Params, x *Node) *Node {
 	for _, d := range m.Dense {
 		tensor := func(name string, shape ...int) *Node {
 			return p.In(d.folder).Buffer(name, func(_ rng.Key, dst []float32) { copy(dst, d.tensors[name]) }, shape...)
@@ -119,6 +130,9 @@ func (d Dense) files() []string {
 func (m Modules) DenseFiles() (files []string) {
 	for _, d := range m.Dense {
 		files = append(files, d.files()...)
+	}
+	if m.HasClassifier {
+		files = append(files, Dense{folder: hub.ClassifierDir}.files()...)
 	}
 	if files == nil {
 		return nil

@@ -27,6 +27,7 @@ import (
 type Modules struct {
 	Pooling       string            `json:"-"` // a key of nn.Poolings
 	Dense         []Dense           `json:"-"`
+	HasClassifier bool              `json:"-"`       // a Classifier follows; it is not part of the embedding
 	Prompts       map[string]string `json:"prompts"` // texts that go before an input, by name
 	DefaultPrompt string            `json:"default_prompt_name"`
 	LowerCase     bool              `json:"do_lower_case"`
@@ -82,6 +83,7 @@ func (m *Modules) read(dir string) error {
 			return err
 		}
 	}
+	m.HasClassifier = HasClassifier(dir)
 	if list == nil {
 		if err := m.readPooling(dir, hub.PoolingFile); !errors.Is(err, fs.ErrNotExist) {
 			return err
@@ -133,7 +135,7 @@ func HasHead(dir string) bool {
 func (m *Modules) readModule(dir string, entry module) error {
 	file := entry.Path + "/config.json"
 	switch {
-	case entry.class() == "Normalize":
+	case entry.class() == "Normalize", entry.Path == hub.ClassifierDir:
 		return nil
 	case !hub.IsModuleFile(file):
 		return fmt.Errorf("%s has the path %.80q; expected one such as 2_Dense", hub.ModulesFile, entry.Path)

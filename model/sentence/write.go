@@ -21,8 +21,9 @@ var modeKeys = map[string]string{
 }
 
 // Write describes the modules in dir, followed by Normalize, for a transformer of a width that reads up to maxLength tokens. It
-// copies the Dense layers of the model in from.
-func (m Modules) Write(dir, from string, width, maxLength int) (err error) {
+// copies the Dense layers of the model in from. A classifier, which may be nil, takes the place of Normalize; that of pairs is
+// stored without being a module.
+func (m Modules) Write(dir, from string, width, maxLength int, classifier *Classifier) (err error) {
 	roles := m.Roles()
 	prompts := map[string]string{}
 	maps.Copy(prompts, m.Prompts)
@@ -47,7 +48,16 @@ func (m Modules) Write(dir, from string, width, maxLength int) (err error) {
 		}
 		width = d.Out
 	}
-	add("Normalize", fmt.Sprint(len(list), "_Normalize"))
+
+	if classifier != nil {
+		err = errors.Join(err, classifier.write(dir))
+	}
+	if classifier != nil && classifier.Inputs() == width {
+		add("Dense", hub.ClassifierDir)
+	} else {
+		add("Normalize", fmt.Sprint(len(list), "_Normalize"))
+	}
+
 	return errors.Join(err, writeJSON(dir, map[string]any{
 		hub.ModulesFile: list, hub.PromptsFile: settings, hub.PoolingFile: pooling,
 		hub.TransformerFile: map[string]any{"max_seq_length": maxLength, "do_lower_case": m.LowerCase},

@@ -37,6 +37,7 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 	if _, ok := hub.ParseName(hub.Model, base); !ok {
 		base = "" // a folder of this machine
 	}
+	input, _ := export.ReadInputFormat(dir) // inspect has read the file
 	library, what := "transformers", "A model"
 	if r.Kind == inspect.Adapter {
 		library, what = "peft", "An adapter of method "+r.Method
@@ -46,7 +47,7 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 		library, what = "carillon", "A classifier"
 	case r.Method == "adapter":
 		library = "adapters"
-	case task.Output() == tasks.Vector:
+	case task.Output() == tasks.Vector, input.Embeddings > 0:
 		library = "sentence-transformers"
 	}
 	facts := map[string]any{"library_name": library, "tags": []string{"carillon", "fine-tuned"}}
@@ -80,11 +81,13 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 	row("SHA-256 of the weights", "`"+r.SHA256+"`")
 	if r.Kind == inspect.Classifier {
 		fmt.Fprintf(&b, "\n## Use it\n\n    carillon predict --adapter %s 'Some text'\n", name)
+	} else if input.Embeddings > 0 {
+		fmt.Fprintf(&b, "\n## Use it\n\n```python\n%s```\n", pooledUsage(name, r, input))
 	} else if task.HF().Class != "" {
 		fmt.Fprintf(&b, "\n## Use it\n\n```python\n%s```\n", usage(library, task, name, base, r))
-		b.WriteString(thresholdUsage(r, task, name, base))
+		b.WriteString(thresholdUsage(r, name, base))
 	}
-	if input, _ := export.ReadInputFormat(dir); input.ChatTemplateKwargs != "" { // inspect has read the file
+	if input.ChatTemplateKwargs != "" {
 		fmt.Fprintf(&b, "\nPass these variables to `apply_chat_template`, or as `chat_template_kwargs` to a server:\n\n    %s\n",
 			input.ChatTemplateKwargs)
 	}

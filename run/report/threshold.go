@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"carillon/job"
-	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model/inspect"
 )
@@ -25,7 +24,7 @@ func thresholdLines(s metrics.Scores) []string {
 }
 
 // thresholdUsage returns the text that applies a result's threshold to the model of usage; "" if it stores none.
-func thresholdUsage(r inspect.Report, task tasks.Task, name, base string) string {
+func thresholdUsage(r inspect.Report, name, base string) string {
 	if r.Threshold == 0 {
 		return ""
 	}
@@ -33,24 +32,14 @@ func thresholdUsage(r inspect.Report, task tasks.Task, name, base string) string
 	if r.Kind == inspect.Adapter {
 		tokenizer = cmp.Or(base, "BASE MODEL")
 	}
-	decision := fmt.Sprintf("labels[1] if logits.softmax(-1)[1] > %g else labels[0]", r.Threshold)
-	if task.HasLabelLists() {
-		decision = fmt.Sprintf("[label for label, p in zip(labels, logits.sigmoid()) if p > %g]", r.Threshold)
-	}
-	var labels []string
-	for _, label := range r.Labels {
-		labels = append(labels, strconv.Quote(label))
-	}
 	lines := []string{
 		"", "The threshold is in `carillon.json`. transformers does not read it, so apply it to the probabilities:", "",
 		"```python",
 		"from transformers import AutoTokenizer", "",
 		fmt.Sprintf("tokenizer = AutoTokenizer.from_pretrained(%q)", tokenizer),
-		fmt.Sprintf("labels = [%s]", strings.Join(labels, ", ")),
 		`inputs = tokenizer("Some text", return_tensors="pt", return_token_type_ids=False)`,
 		"logits = model.eval()(**inputs).logits[0]",
-		"print(" + decision + ")",
-		"```", "",
+		decisionInPython(r) + "```", "",
 	}
 	return strings.Join(lines, "\n")
 }

@@ -8,6 +8,7 @@ import (
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/metrics"
+	"carillon/model/export"
 	"carillon/run"
 )
 
@@ -17,6 +18,9 @@ const NotReproducible = "backends that compute different bits have trained this 
 // Summary returns lines about a finished run: what it has made, its headline, and the Details.
 func Summary(r *run.Run) []string {
 	lines := []string{effort(r.Record), r.Export, "sha256 " + r.AdapterSHA256}
+	if note := export.PooledNote(r.Export); note != "" {
+		lines = append(lines, note)
+	}
 	if r.NotReproducible {
 		lines = append(lines, NotReproducible)
 	}

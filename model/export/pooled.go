@@ -1,0 +1,95 @@
+package export
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"carillon/internal/safetensors"
+	"carillon/job/tasks"
+	"carillon/model/sentence"
+)
+
+// A classifier on an embedding model is stored as an embedding model, with its head as a sentence.Classifier beside it. No class
+// of transformers pools in its way, so neither config.json nor adapter_config.json may call it a classifier.
+
+// pooledHead is the head of such a classifier.
+type pooledHead struct {
+	task  tasks.Task
+	layer *sentence.Classifier
+}
+
+// withoutPooledHead returns the settings and the trained tensors of the embedding model below a classifier. The settings keep
+// the head. Other results are returned as they are.
+func (s Settings) withoutPooledHead(trained []safetensors.Tensor) (Settings, []safetensors.Tensor) {
+	if s.Input.Embeddings == 0 {
+		return s, trained
+	}
+
+	head, rest := splitHead(trained)
+	s.head = pooledHead{task: s.TaskType, layer: &sentence.Classifier{}}
+	s.TaskType = tasks.Embedding
+
+	for _, t := range head {
+		if strings.HasSuffix(t.Name, ".bias") {
+			s.head.layer.Bias = t.Data
+		} else {
+			s.head.layer.Weight = t.Data
+		}
+	}
+	return s, rest
+}
+
+// readPooledHead reads the head of the classifier in dir, which its metadata describes.
+func readPooledHead(dir string, task tasks.Task, labels []string) (pooledHead, error) {
+	layer, err := sentence.ReadClassifier(dir)
+	if err != nil {
+		return pooledHead{}, err
+	}
+	if outputs := max(1, len(labels)); len(layer.Bias) != outputs {
+		return pooledHead{}, fmt.Errorf("%s has %d outputs; %s expects %d", sentence.ClassifierWeights, len(layer.Bias), metadataFile, outputs)
+	}
+
+	return pooledHead{task: task, layer: layer}, nil
+}
+
+// errNoMetadata keeps a classifier from being taken for an embedding model.
+var errNoMetadata = errors.New("it has " + sentence.ClassifierWeights + ", but no " + metadataFile + " that describes the classifier")
+
+// ReadPooledClassifier returns the settings of the full model in dir, if it is a classifier on an embedding model. Otherwise they
+// are zero.
+func ReadPooledClassifier(dir string) (Settings, error) {
+	m, err := metadataIn(dir)
+	switch {
+	case err != nil:
+		return Settings{}, err
+	case m.Embeddings == 0 && sentence.HasClassifier(dir):
+		return Settings{}, fmt.Errorf("%s: %w", dir, errNoMetadata)
+	case m.Embeddings == 0:
+		return Settings{}, nil
+	}
+
+	head, err := readPooledHead(dir, m.Task, m.Labels)
+	if err != nil {
+		return Settings{}, fmt.Errorf("%s: %w", dir, err)
+	}
+
+	modules, err := sentence.Read(dir)
+	return Settings{TaskType: m.Task, Labels: m.Labels, Pooling: modules.Pooling, Input: m.InputFormat, head: head}, err
+}
+
+// hashWithHead returns the hash that identifies the export in dir. sum is that of its transformer's weights.
+func hashWithHead(dir, sum string) (string, error) {
+	if !sentence.HasClassifier(dir) {
+		return sum, nil
+	}
+	return WeightsSHA256(dir)
+}
+
+// PooledNote tells the users of transformers' pipeline what the export in dir is. It is "" unless that has a pooled head.
+func PooledNote(dir string) string {
+	if !sentence.HasClassifier(dir) {
+		return ""
+	}
+	return "in Python, the classifier opens with sentence-transformers; for transformers' pipeline, train with --set pooling=none"
+}

@@ -1,0 +1,96 @@
+package sentence
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	. "github.com/gomlx/gomlx/core/graph"
+
+	"carillon/internal/hub"
+	"carillon/internal/safetensors"
+)
+
+// HeadModule is the name of a Classifier among a model's parameters.
+const HeadModule = "classifier"
+
+// ClassifierWeights is the path of a Classifier's weights in a model's directory, with slashes.
+const ClassifierWeights = hub.ClassifierDir + "/" + safetensors.SingleFile
+
+// Classifier is a trained linear layer that turns an embedding, or the features of a pair, into logits or a number. It is stored
+// as a Dense module (docs/reference/formats.md#a-classifier-on-an-embedding-model).
+type Classifier struct {
+	Weight []float32 // [outputs, inputs]
+	Bias   []float32 // [outputs]
+}
+
+// HasClassifier reports whether the model or adapter in dir has a Classifier.
+func HasClassifier(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, filepath.FromSlash(ClassifierWeights)))
+	return err == nil
+}
+
+// ReadClassifier reads the Classifier of the model or adapter in dir.
+func ReadClassifier(dir string) (*Classifier, error) {
+	d, err := readDense(dir, hub.ClassifierDir)
+	if err != nil {
+		return nil, err
+	}
+	if !d.Bias || d.Activation != identity {
+		return nil, fmt.Errorf("%s/config.json: expected a bias, and the activation_function %s", d.folder, identity)
+	}
+	if err := d.load(filepath.Join(dir, d.folder), d.In); err != nil {
+		return nil, fmt.Errorf("%s: %w", ClassifierWeights, err)
+	}
+
+	return &Classifier{Weight: d.tensors["linear.weight"], Bias: d.tensors["linear.bias"]}, nil
+}
+
+const identity = "torch.nn.modules.linear.Identity"
+
+// Inputs returns the length of the vectors that the layer takes.
+func (c *Classifier) Inputs() int { return len(c.Weight) / len(c.Bias) }
+
+// Tensors returns the weight and the bias as the parameters of a module.
+func (c *Classifier) Tensors(module string) []safetensors.Tensor {
+	return []safetensors.Tensor{
+		{Name: module + ".weight", Shape: []int{len(c.Bias), c.Inputs()}, Data: c.Weight},
+		{Name: module + ".bias", Shape: []int{len(c.Bias)}, Data: c.Bias},
+	}
+}
+
+func (c *Classifier) write(dir string) error {
+	var weights bytes.Buffer
+	if err := safetensors.Write(&weights, safetensors.F32, c.Tensors("linear")); err != nil {
+		return err
+	}
+	if err := writeFile(dir, ClassifierWeights, weights.Bytes()); err != nil {
+		return err
+	}
+
+	config := Dense{In: c.Inputs(), Out: len(c.Bias), Bias: true, Activation: identity}
+	return writeJSON(dir, map[string]any{hub.ClassifierDir + "/config.json": config})
+}
+
+// PairWidth returns the length of the features of two embeddings of a width.
+func PairWidth(width int) int { return 3*width + 1 }
+
+// PairFeaturesInPython is pairFeatures in PyTorch, for normalized embeddings u and v.
+const PairFeaturesInPython = "torch.cat([u, v, (u - v).abs(), 20 * (u * v).sum(-1, keepdim=True) - 15], -1)"
+
+// pairFeatures returns what a classifier reads of two embeddings [B, d], as [B, PairWidth(d)]. After normalizing, they are u, v and
+// |u - v| (Reimers and Gurevych, 2019, https://arxiv.org/abs/1908.10084, section 3), and the cosine. That is what the model was
+// trained for, so it is scaled as in that training, and centered on the cosine of related texts: a head learns it first.
+func pairFeatures(u, v *Node) *Node {
+	u = normalize(u)
+	v = normalize(v)
+
+	cosine := ReduceAndKeep(Mul(u, v), ReduceSum, -1)
+	return Concatenate([]*Node{u, v, Abs(Sub(u, v)), AddScalar(MulScalar(cosine, 20.0), -15.0)}, -1)
+}
+
+func normalize(x *Node) *Node {
+	const epsilon = 1e-12 // A row of padding has no tokens.
+	return Div(x, Sqrt(AddScalar(ReduceAndKeep(Square(x), ReduceSum, -1), epsilon)))
+}

@@ -1,0 +1,60 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"carillon/internal/hub"
+	"carillon/job"
+	"carillon/job/tasks"
+	"carillon/model/inspect"
+	"carillon/model/sentence"
+)
+
+const textUsage = `from sentence_transformers import SentenceTransformer
+
+model = SentenceTransformer(%q)
+logits = model.encode("Some text", convert_to_tensor=True)
+`
+
+const pairUsage = `import torch
+from sentence_transformers import SentenceTransformer, models
+
+model = SentenceTransformer(%q)
+head = models.Dense.load(%[1]q, subfolder="` + hub.ClassifierDir + `").linear.requires_grad_(False)
+u, v = model.encode(["Some text", "Another text"], convert_to_tensor=True).cpu()
+logits = head(` + sentence.PairFeaturesInPython + `)
+`
+
+// pooledUsage returns the lines of Python that predict with a classifier on an embedding model.
+func pooledUsage(name string, r inspect.Report, input job.InputFormat) string {
+	code := fmt.Sprintf(textUsage, name)
+	if input.Embeddings == 2 {
+		code = fmt.Sprintf(pairUsage, name)
+	}
+
+	if r.Task == tasks.Regression {
+		return code + "print(logits.item())\n"
+	}
+	return code + decisionInPython(r)
+}
+
+// decisionInPython returns the lines of Python that print a classifier's prediction for its logits.
+func decisionInPython(r inspect.Report) string {
+	var labels []string
+	for _, label := range r.Labels {
+		labels = append(labels, strconv.Quote(label))
+	}
+
+	decision := "labels[logits.argmax()]"
+	switch threshold := cmp.Or(r.Threshold, job.DefaultThreshold); {
+	case r.Task == tasks.MultiLabel:
+		decision = fmt.Sprintf("[label for label, p in zip(labels, logits.sigmoid()) if p > %g]", threshold)
+	case len(labels) == 2:
+		decision = fmt.Sprintf("labels[1] if logits.softmax(-1)[1] > %g else labels[0]", threshold)
+	}
+
+	return fmt.Sprintf("labels = [%s]\nprint(%s)\n", strings.Join(labels, ", "), decision)
+}
