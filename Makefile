@@ -21,7 +21,7 @@
 # make pins              trains a tiny job of each task and method, and compares its hashes and the defaults with test/*.tsv; UPDATE=1 rewrites them
 # make processors        checks the committed hashes on emulated Intel, AMD and Arm processors; .ci/processors names the packages that it needs
 # make published         fetches a published BERT from the Hugging Face Hub (90 MB), and compares its outputs with the reference
-# make quality           trains the default job on eleven real tasks in the folder DATA, beside Trainer and TF-IDF; QUICK=1 runs five of them
+# make quality           trains the default job on fourteen real tasks in the folder DATA, beside Trainer, SetFit, the frozen model and TF-IDF; QUICK=1 runs five of them
 # make release           builds this commit into out/release: programs, wheels, notices, SBOMs and checksums; needs micromamba
 # make release-check     installs that wheel, and trains with it as nobody, with a read-only home and no network (as root)
 # make resilience        measures how a cluster recovers and grows, for docs/cluster/fault-tolerance.md (as root; needs an idle machine for an hour)

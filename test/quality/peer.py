@@ -1,4 +1,4 @@
-"""What Carillon is compared with: Trainer with PEFT's LoRA, TF-IDF with logistic regression, and a constant prediction.
+"""What Carillon is compared with: Trainer with PEFT's LoRA, SetFit, the frozen base model, TF-IDF, and a constant prediction.
 Each function takes a task and its training and test records, and returns a prediction for each test record."""
 import collections
 import statistics
@@ -51,12 +51,67 @@ def tfidf(task, train, test):
     return model.fit(features(train), labels).predict(features(test)).tolist()
 
 
-def trainer(task, train, test, learning_rate):
+def without_validation(train):
     """Leaves out as many records as Carillon does for validation."""
+    return train[:round(len(train) * (0.8 if len(train) < 1000 else 0.9))]
+
+
+def frozen(task, train, test):
+    """Logistic regression on the base model's embeddings, or for scored pairs their cosine. Returns None for other tasks."""
+    if task.kind in ("seq2seq", "token_cls"):
+        return None
+    from sklearn.linear_model import LogisticRegression
+    from sklearn.model_selection import GridSearchCV
+    from sklearn.multiclass import OneVsRestClassifier
+    from sklearn.preprocessing import MultiLabelBinarizer
+
+    def features(records):
+        u, *pair = (embed(task.base, [r[key] for r in records]) for key in train[0] if key != "label")
+        return np.hstack([20 * (u * pair[0]).sum(1, keepdims=True), abs(u - pair[0])]) if pair else u
+
+    train = without_validation(train)
+    labels = [r["label"] for r in train]
+    if task.kind == "regression":
+        return features(test)[:, 0].tolist()
+    if task.kind == "multi_label":
+        binarizer = MultiLabelBinarizer()
+        model = OneVsRestClassifier(LogisticRegression(C=10, max_iter=1000)).fit(features(train), binarizer.fit_transform(labels))
+        return [binarizer.classes_[p > 0.15].tolist() for p in model.predict_proba(features(test))]
+    model = GridSearchCV(LogisticRegression(max_iter=1000), {"C": [100, 10, 1, 0.1]}, cv=3)
+    return model.fit(features(train), labels).predict(features(test)).tolist()
+
+
+EMBEDDINGS = collections.defaultdict(dict)  # by model and text, because the samples of a task share most test records
+
+
+def embed(base, texts):
+    from sentence_transformers import SentenceTransformer
+
+    known = EMBEDDINGS[base]
+    if new := sorted(set(texts) - set(known)):
+        known.update(zip(new, SentenceTransformer(base, device="cpu").encode(new, normalize_embeddings=True)))
+    return np.array([known[text] for text in texts])
+
+
+def setfit(task, train, test):
+    """SetFit with the 20 iterations of its paper (Tunstall et al., 2022). Returns None unless the task has few shots."""
+    if not task.shots:
+        return None
+    import datasets
+    import setfit
+
+    model = setfit.SetFitModel.from_pretrained(task.base)
+    with tempfile.TemporaryDirectory() as out:
+        args = setfit.TrainingArguments(out, num_iterations=20, save_strategy="no", report_to="none", show_progress_bar=False)
+        setfit.Trainer(model, args, train_dataset=datasets.Dataset.from_list(without_validation(train))).train()
+    return list(model.predict([r["text"] for r in test]))
+
+
+def trainer(task, train, test, learning_rate):
     import peft
     import transformers
 
-    train = train[:round(len(train) * (0.8 if len(train) < 1000 else 0.9))]
+    train = without_validation(train)
     transformers.set_seed(42)
     head = HEADS[task.kind](transformers, task.base, train)
     config = peft.LoraConfig(task_type=head.task_type, r=8, lora_alpha=16, target_modules="all-linear",

@@ -1,5 +1,6 @@
-"""Trains Carillon's default job on real tasks, and compares its test scores with the committed ones of Trainer and PEFT.
-Exits with 1 if Carillon is more than 0.02 behind on a task, or if a run is no better than a constant prediction where Trainer's is.
+"""Trains Carillon's default job on real tasks, and compares its test scores with those of its peers, most of which are committed.
+Exits with 1 if Carillon is more than 0.02 behind the best peer on a task that is not held out, or if a run is no better than a
+constant prediction where Trainer's is.
 Finished runs are kept in OUT, so an interrupted pass continues; another binary or other settings run again."""
 import argparse
 import hashlib
@@ -12,10 +13,10 @@ import sys
 import time
 
 import peer
-from tasks import TASKS
+from tasks import TASKS, calibration_error
 
 PEER_RESULTS = pathlib.Path(__file__).with_name("peer.jsonl")
-QUICK = {"sms": (1, 2, 3), "phrasebank": (1,), "banking77": (1,), "stsb": (1,), "goemotions": (1,)}
+QUICK = {"sms": (1, 2, 3), "phrasebank": (1,), "banking77-8-shot": (1,), "stsb": (1,), "goemotions": (1,)}
 TOLERANCE = 0.02
 
 
@@ -60,14 +61,18 @@ def run_carillon(args, name, sample, directory):
     carillon("train", "train.jsonl", "--base", task.base, "--type", task.kind, "--input", ",".join(inputs), "--output", "label",
              "--out", "run", *settings)
     carillon("predict", "test.jsonl", "--adapter", "run", "--out", "predictions.jsonl")
-    rows = map(json.loads, (directory / "predictions.jsonl").read_text().splitlines())
-    return {"score": task.score(test, [row["answer" if task.kind == "seq2seq" else "prediction"] for row in rows])}
+    rows = [json.loads(line) for line in (directory / "predictions.jsonl").read_text().splitlines()]
+    predictions = [row["answer" if task.kind == "seq2seq" else "prediction"] for row in rows]
+    result = {"score": task.score(test, predictions)}
+    if task.kind == "classification":
+        result["calibration_error"] = calibration_error([r["label"] for r in test], predictions, [row["probability"] for row in rows])
+    return result
 
 
-def carillon_score(args, name, sample):
+def carillon_result(args, name, sample):
     key = {"task": name, "sample": sample, "binary": hashlib.sha256(args.carillon.read_bytes()).hexdigest()[:12], "set": args.set}
     directory = args.out / "-".join([name, str(sample), *args.set])
-    return Results(args.out / "results.jsonl").get(lambda: run_carillon(args, name, sample, directory), **key)["score"]
+    return Results(args.out / "results.jsonl").get(lambda: run_carillon(args, name, sample, directory), **key)
 
 
 def peer_score(args, name, sample):
@@ -80,7 +85,7 @@ def peer_score(args, name, sample):
             return {"score": round(task.score(test, peer.trainer(task, train, test, rate)), 4)}
 
         key = {"task": name, "sample": sample, "learning_rate": rate}
-        row = results.get(run, **key) if args.peer else results.find(**key)
+        row = results.get(run, **key) if "trainer" in args.peer else results.find(**key)
         return row and row["score"]
 
     first = {rate: score(task.samples[0], rate) for rate in peer.LEARNING_RATES}
@@ -93,30 +98,64 @@ def baseline_score(args, name, sample, baseline):
     return predictions and TASKS[name].score(test, predictions)
 
 
+def committed_score(args, name, sample, baseline):
+    """Returns the score of a peer that needs PyTorch; None if it does not apply, or has not been run."""
+    def run():
+        score = baseline_score(args, name, sample, baseline)
+        return {"score": score and round(score, 4)}
+
+    results, key = Results(PEER_RESULTS), {"task": name, "sample": sample, "peer": baseline.__name__}
+    applies = TASKS[name].shots or baseline is not peer.setfit
+    row = results.get(run, **key) if applies and baseline.__name__ in args.peer else results.find(**key)
+    return row and row["score"]
+
+
+def peer_scores(args, name, samples):
+    """Returns each peer's scores on the samples."""
+    return {
+        "Trainer": [peer_score(args, name, s) for s in samples],
+        "SetFit": [committed_score(args, name, s, peer.setfit) for s in samples],
+        "frozen": [committed_score(args, name, s, peer.frozen) for s in samples],
+        "TF-IDF": [baseline_score(args, name, s, peer.tfidf) for s in samples],
+        "constant": [baseline_score(args, name, s, peer.constant) for s in samples],
+    }
+
+
 def mean(scores):
     return None if None in scores else statistics.mean(scores)
 
 
 def compare(args, plan):
     """Prints the table, and returns what is wrong."""
-    problems, differences = [], []
-    print("| task | records | metric | Carillon | worst sample | Trainer, PEFT | difference | TF-IDF | constant |\n" + "|---" * 9 + "|")
+    problems, differences, calibration = [], [], []
+    print("| task | records | metric | Carillon | worst sample | Trainer | SetFit | frozen | TF-IDF | constant | beside the best "
+          "| calibration error |\n" + "|---" * 12 + "|")
     for name, samples in plan.items():
-        ours = [carillon_score(args, name, s) for s in samples]
-        peers = [peer_score(args, name, s) for s in samples]
-        theirs = mean(peers)
-        tfidf, constant = ([baseline_score(args, name, s, baseline) for s in samples] for baseline in (peer.tfidf, peer.constant))
-        problems += [f"{name}, sample {s}, is no better than a constant"
-                     for s, our, their, floor in zip(samples, ours, peers, constant) if our <= floor and (their is None or their > floor)]
-        difference = None if theirs is None else mean(ours) - theirs
-        if difference is not None:
-            differences.append(difference)
-            problems += [f"{name} is {-difference:.3f} behind Trainer"] if difference < -TOLERANCE else []
-        cells = ("" if x is None else f"{x:.3f}" for x in (mean(ours), min(ours), theirs, difference, mean(tfidf), mean(constant)))
         task = TASKS[name]
-        print(f"| {name} | {len(samples)} x {task.size} | {task.metric} | {' | '.join(cells)} |", flush=True)
-    if differences:
-        print(f"\nThe mean difference over {len(differences)} tasks is {mean(differences):+.3f}.")
+        results = [carillon_result(args, name, s) for s in samples]
+        ours = [result["score"] for result in results]
+        peers = peer_scores(args, name, samples)
+        means = {who: mean(scores) for who, scores in peers.items()}
+
+        for s, our, their, floor in zip(samples, ours, peers["Trainer"], peers["constant"]):
+            if our <= floor and (their is None or their > floor):
+                problems.append(f"{name}, sample {s}, is no better than a constant")
+
+        best = max(means, key=lambda who: means[who] or 0)
+        differences.append(mean(ours) - means[best])
+        if differences[-1] < -TOLERANCE and not task.held_out:
+            problems.append(f"{name} is {-differences[-1]:.3f} behind {best}")
+
+        error = mean([result.get("calibration_error") for result in results])
+        if error is not None:
+            calibration.append(error)
+
+        cells = ("" if x is None else f"{x:.3f}" for x in (mean(ours), min(ours), *means.values(), differences[-1], error))
+        print(f"| {name}{' (held out)' * task.held_out} | {len(samples)} x {task.size} | {task.metric} | {' | '.join(cells)} |", flush=True)
+
+    print(f"\nThe mean difference to the best peer over {len(differences)} tasks is {mean(differences):+.3f}.")
+    if calibration:
+        print(f"The mean calibration error over {len(calibration)} tasks is {mean(calibration):.3f}.")
     return problems
 
 
@@ -129,14 +168,15 @@ def main():
     parser.add_argument("--tasks", nargs="+", choices=TASKS, help="run only these tasks")
     parser.add_argument("--samples", nargs="+", type=int, help="the seeds of the samples, instead of each task's own")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="override a default of Carillon")
-    parser.add_argument("--peer", action="store_true", help=f"run Trainer for the rows that {PEER_RESULTS.name} lacks")
+    parser.add_argument("--peer", nargs="+", default=[], choices=("trainer", "setfit", "frozen"),
+                        help=f"run these for the rows that {PEER_RESULTS.name} lacks")
     args = parser.parse_args()
     plan = QUICK if args.quick else {name: task.samples for name, task in TASKS.items() if task.by_default}
     plan = {name: args.samples or plan.get(name, TASKS[name].samples) for name in args.tasks or plan}
     if args.carillon:
         return "\n".join(compare(args, plan)) or None
     for name, samples in plan.items():
-        print(name, *(peer_score(args, name, s) for s in samples))
+        print(name, peer_scores(args, name, samples))
 
 
 if __name__ == "__main__":

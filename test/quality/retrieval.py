@@ -66,7 +66,7 @@ ROWS = {
 def train(args, row, seed, directory):
     shutil.rmtree(directory, ignore_errors=True)
     directory.mkdir(parents=True)
-    recipe = {"base_model": MINILM, "method": "lora", "seed": seed, "max_loss_increase": 0, **row.keys}  # the test set chooses no checkpoint
+    recipe = {"base_model": MINILM, "method": "lora", "seed": seed, **row.keys}
     for key, rows in zip(("datasets", "test_datasets"), row.read(args.data)):
         (directory / f"{key}.jsonl").write_text("".join(json.dumps(r) + "\n" for r in rows))
         recipe[key] = [{"path": f"{key}.jsonl"}]

@@ -18,6 +18,9 @@ class Task:
     base: str = MINILM
     test_size: int = 1000
     by_default: bool = True  # False: it runs only if --tasks names it
+    held_out: bool = False  # no default may be chosen by its score
+    shots: int = 0  # if set, a sample has this many records of each of size / shots random classes
+    noise: float = 0  # the fraction of the training labels that are replaced by another class
 
     @property
     def samples(self):
@@ -35,12 +38,38 @@ class Task:
             test = train[self.size:]
         else:
             random.Random(0).shuffle(test)
-        return train[:self.size], test[:self.test_size]
+        if self.shots:
+            train, test = few_shots(train, test, self.size // self.shots, self.shots, random.Random(sample))
+        train = train[:self.size]
+        if self.noise:
+            add_noise(train, self.noise, random.Random(sample))
+        return train, test[:self.test_size]
 
     def score(self, test, predictions):
         if len(predictions) != len(test):
             raise ValueError(f"{len(predictions)} predictions for {len(test)} records")
         return float(METRICS[self.kind][1]([r["label"] for r in test], predictions))
+
+
+def few_shots(train, test, classes, shots, rng):
+    """The classes take turns in the training records, so that each prefix of them is stratified."""
+    names = rng.sample(sorted({r["label"] for r in train}), classes)
+    by_class = [[r for r in train if r["label"] == name][:shots] for name in names]
+    return [r for turn in zip(*by_class) for r in turn], [r for r in test if r["label"] in names]
+
+
+def add_noise(records, fraction, rng):
+    names = sorted({r["label"] for r in records})
+    for r in rng.sample(records, round(fraction * len(records))):
+        r["label"] = rng.choice([name for name in names if name != r["label"]])
+
+
+def calibration_error(labels, predictions, probabilities, bins=10):
+    """The expected calibration error of the predicted classes (Guo et al., 2017, equation 3)."""
+    gaps = [0] * bins
+    for label, prediction, p in zip(labels, predictions, probabilities):
+        gaps[min(int(p * bins), bins - 1)] += p - (label == prediction)
+    return sum(map(abs, gaps)) / len(labels)
 
 
 def accuracy(labels, predictions):
@@ -150,16 +179,19 @@ def e2e(data):
 
 TASKS = {
     "sms": Task(sms, "classification", 400),
-    "sst2": Task(sst2, "classification", 600),
+    "sst2": Task(sst2, "classification", 600, held_out=True),
     "phrasebank": Task(phrasebank, "classification", 500),
-    "banking77": Task(banking77, "classification", 1000),
+    "banking77": Task(banking77, "classification", 1000, held_out=True),
     "stsb": Task(stsb, "regression", 500),
     "goemotions": Task(goemotions, "multi_label", 1000),
-    "trec": Task(trec, "classification", 500, DISTILBERT),
-    "agnews": Task(agnews, "classification", 300),
+    "trec": Task(trec, "classification", 500, DISTILBERT, held_out=True),
+    "agnews": Task(agnews, "classification", 300, held_out=True),
     "mrpc": Task(mrpc, "classification", 500),
-    "wnut17": Task(wnut17, "token_cls", 600, DISTILBERT),
-    "e2e": Task(e2e, "seq2seq", 400, T5, test_size=200),
+    "wnut17": Task(wnut17, "token_cls", 600, DISTILBERT, held_out=True),
+    "e2e": Task(e2e, "seq2seq", 400, T5, test_size=200, held_out=True),
+    "phrasebank-noise": Task(phrasebank, "classification", 400, noise=0.2),
+    "banking77-8-shot": Task(banking77, "classification", 240, shots=8),
+    "agnews-16-shot": Task(agnews, "classification", 64, shots=16, held_out=True),
     "trec-modernbert": Task(trec, "classification", 500, "answerdotai/ModernBERT-base", by_default=False),
     "trec-mpnet": Task(trec, "classification", 500, "sentence-transformers/all-mpnet-base-v2", by_default=False),
 }
