@@ -11,15 +11,12 @@ import (
 // are never rounded.
 type Counters [16]int64
 
-// The indices of Counters. 7 is reserved and zero.
+// The indices of Counters. 4, 5 and 7 are reserved and zero.
 const (
 	Tokens   = 0 // tokens with loss, or what else the gradient is divided by
 	Examples = 1
 	Loss     = 2 // summed loss in units of 2^-20 (FixedPointLoss)
 	BadLoss  = 3 // lanes whose loss is not finite; they add 0 to Loss
-	// An evaluation may also have Tokens and Loss of some training examples (job.Spec.EvaluatesTrainingLoss).
-	TrainingTokens = 4
-	TrainingLoss   = 5
 	// Only a task with groups has the following. Its Loss and its metrics are sums over that many groups.
 	Groups      = 6
 	FirstMetric = 8 // the first of job.Objective.StepMetrics, in the units of Loss
@@ -75,9 +72,6 @@ func (c Counters) MarshalJSON() ([]byte, error) {
 	}
 	return json.Marshal(c[:])
 }
-
-// MeanTrainingLoss is MeanLoss for the training examples of an evaluation.
-func (c Counters) MeanTrainingLoss() float64 { return meanLoss(c[TrainingLoss], c[TrainingTokens]) }
 
 func meanLoss(sum, tokens int64) float64 {
 	if tokens == 0 {

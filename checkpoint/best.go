@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"carillon/allreduce"
-	"carillon/internal/strictmath"
 	"carillon/job"
 )
 
@@ -38,7 +37,7 @@ func (e Eval) better(than Eval) bool {
 
 // ExportsBest reports whether the result of a job whose newest checkpoint is m is the checkpoint that m.BestSoFar names: always
 // with load_best_model_at_end, and otherwise if m itself is clearly worse. It is if its mean loss is higher by more than
-// max_loss_increase, unless it is of a classifier that has only grown more confident.
+// max_loss_increase, unless the job is judged by another metric, which may have improved.
 func (m Manifest) ExportsBest() (bool, error) {
 	if m.BestSoFar == nil {
 		return false, nil
@@ -59,20 +58,9 @@ func (m Manifest) ExportsBest() (bool, error) {
 	if last.Counters[allreduce.BadLoss] > best.Counters[allreduce.BadLoss] {
 		return true, nil
 	}
-	if spec.EvaluatesTrainingLoss() && last.isOnlyConfident(spec.Objective, spec.MaxLossIncrease) {
+	if !spec.IsJudgedByLoss() {
 		return false, nil
 	}
 
 	return last.Counters.MeanLoss()-best.Counters.MeanLoss() > spec.MaxLossIncrease, nil
-}
-
-// isOnlyConfident reports whether confidence explains a rise of a classifier's validation loss: it still fits its training set,
-// and its validation loss is at most twice that of guessing. Beyond that it has memorized the training set.
-func (e Eval) isOnlyConfident(objective job.Objective, maxLossIncrease float64) bool {
-	classes := max(2, len(objective.Labels))
-	if objective.TaskType.HasLabelLists() { // the loss is per label
-		classes = 2
-	}
-	guessing := strictmath.Log(float64(classes))
-	return e.Counters.MeanTrainingLoss() <= maxLossIncrease && e.Counters.MeanLoss() <= 2*guessing
 }

@@ -38,31 +38,27 @@ func TestTheBestIsExportedOnlyIfTheLastIsClearlyWorse(t *testing.T) {
 	const unit, examples = 1 << 20, 10
 	best := evalOf(10, 4*unit, 0) // a mean of 0.4
 	best.Counters[allreduce.Tokens] = examples
-	classifier := job.Spec{
+	byBLEU := job.Spec{
 		Data:       job.Data{ValSetSize: 0.2},
-		Objective:  job.Objective{TaskType: tasks.SeqCls},
-		Evaluation: job.Evaluation{MaxLossIncrease: 0.2, EvalSteps: 10},
+		Objective:  job.Objective{TaskType: tasks.Seq2SeqLM},
+		Evaluation: job.Evaluation{MaxLossIncrease: 0.2, EvalSteps: 10, MetricForBestModel: "bleu"},
 	}
 	for _, tt := range []struct {
-		spec               job.Spec
-		sum, bad, training int64
-		want               bool
+		spec     job.Spec
+		sum, bad int64
+		want     bool
 	}{
-		{job.Spec{Evaluation: job.Evaluation{MaxLossIncrease: 0.2}}, 5 * unit, 0, 0, false},
-		{job.Spec{Evaluation: job.Evaluation{MaxLossIncrease: 0.2}}, 7 * unit, 0, 0, true},
-		{job.Spec{Evaluation: job.Evaluation{LoadBestModelAtEnd: true}}, 5 * unit, 0, 0, true},
-		{classifier, 7 * unit, 0, unit, false}, // it has only grown confident
-		{classifier, 7 * unit, 0, 7 * unit, true},
-		{classifier, 14 * unit, 0, unit, true}, // it has memorized: more than twice the loss of guessing
-		{classifier, 5 * unit, 0, 7 * unit, false},
-		{classifier, 0, 1, 0, true},
+		{job.Spec{Evaluation: job.Evaluation{MaxLossIncrease: 0.2}}, 5 * unit, 0, false},
+		{job.Spec{Evaluation: job.Evaluation{MaxLossIncrease: 0.2}}, 7 * unit, 0, true},
+		{job.Spec{Evaluation: job.Evaluation{LoadBestModelAtEnd: true}}, 5 * unit, 0, true},
+		{byBLEU, 14 * unit, 0, false}, // its BLEU may be the best
+		{byBLEU, 0, 1, true},
 	} {
 		last := evalOf(20, tt.sum, tt.bad)
 		last.Counters[allreduce.Tokens] = examples
-		last.Counters[allreduce.TrainingTokens], last.Counters[allreduce.TrainingLoss] = examples, tt.training
 		m := Manifest{Spec: tt.spec.Encode(), Eval: &last, BestSoFar: new(BestSoFar{}.After(best).After(last))}
 		if got, err := m.ExportsBest(); got != tt.want || err != nil {
-			t.Errorf("summed losses %d and %d, %d not finite: %v, %v; want %v", tt.sum, tt.training, tt.bad, got, err, tt.want)
+			t.Errorf("summed loss %d, %d not finite: %v, %v; want %v", tt.sum, tt.bad, got, err, tt.want)
 		}
 	}
 }

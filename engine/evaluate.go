@@ -15,8 +15,7 @@ type Evaluation struct {
 }
 
 // Evaluation returns the share of some lanes. With V lanes in the job, lane l has the validation batches l, l+V, l+2V, and so on.
-// With trainingLoss, each lane also evaluates its batch of the first step.
-func (e *Engine) Evaluation(lanes []int, trainingLoss bool) Evaluation {
+func (e *Engine) Evaluation(lanes []int) Evaluation {
 	ev := Evaluation{engine: e}
 	total := e.cfg.Data.EvalBatches(e.cfg.Sampler)
 
@@ -30,12 +29,6 @@ func (e *Engine) Evaluation(lanes []int, trainingLoss bool) Evaluation {
 		for first := lane * together; first < total; first += e.cfg.Sampler.Lanes * together {
 			ev.tasks = append(ev.tasks, func(ctx context.Context, d *device) (allreduce.Counters, error) {
 				return ev.validationLoss(ctx, d, first, min(together, total-first))
-			})
-		}
-
-		if trainingLoss {
-			ev.tasks = append(ev.tasks, func(ctx context.Context, d *device) (allreduce.Counters, error) {
-				return ev.trainingLoss(ctx, d, lane)
 			})
 		}
 	}
@@ -83,24 +76,6 @@ func (ev Evaluation) validationLoss(ctx context.Context, d *device, first, n int
 	if e.model.BatchLoss != nil {
 		_, counters = e.model.BatchLoss.Compute(batches, outputs)
 	}
-	return counters, nil
-}
-
-// trainingLoss evaluates a lane's batch of the first step.
-func (ev Evaluation) trainingLoss(ctx context.Context, d *device, lane int) (counters allreduce.Counters, err error) {
-	var b shard.Batch
-	ev.engine.cfg.Data.Batch(&b, ev.engine.cfg.Sampler, 0, lane)
-	if b.Real == 0 {
-		return counters, nil
-	}
-
-	result, err := ev.batch(ctx, d, &b)
-	if err != nil {
-		return counters, fmt.Errorf("training loss of lane %d: %w", lane, err)
-	}
-
-	counters[allreduce.TrainingTokens] = result.Counters[allreduce.Tokens]
-	counters[allreduce.TrainingLoss] = result.Counters[allreduce.Loss]
 	return counters, nil
 }
 

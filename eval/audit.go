@@ -59,14 +59,17 @@ func Untuned(ctx context.Context, m *Model) (*Model, error) {
 		return nil, err
 	}
 	if m.initFrom == "" && model.Classes(dir) == nil && !model.IsRegression(dir) && !sentence.HasClassifier(dir) {
-		return nil, fmt.Errorf("the base model has no head for task_type %s", m.Task)
+		return nil, otherTaskError{fmt.Errorf("the base model has no head for task_type %s", m.Task)}
 	}
 	start, err := m.loader.open(ctx, Adapter{Path: name})
 	if err == nil && !predictAlike(m, start) {
-		err = fmt.Errorf("%s does not predict the same classes or numbers", name)
+		err = otherTaskError{fmt.Errorf("%s does not predict the same classes or numbers", name)}
 	}
 	return start, err
 }
+
+// otherTaskError says that the model which a training started from cannot do its task.
+type otherTaskError struct{ error }
 
 func predictAlike(m, other *Model) bool {
 	if m.Task.HasHead() && !m.Task.HasClasses() {

@@ -17,6 +17,14 @@ func column(name string) baseline {
 	}
 }
 
+// alternative returns the baseline whose predictions are kept with the outcomes.
+func alternative(kind metrics.Alternative) baseline {
+	return func(o *Outcome) (Prediction, bool) {
+		p, ok := o.alternatives[kind]
+		return p, ok
+	}
+}
+
 // beside returns the measured outcomes for which a baseline has a prediction: with the model's, and with that one.
 func (r *Result) beside(b baseline) (ours, theirs *Result) {
 	ours = &Result{Task: r.Task, Labels: r.Labels, predictionsOnly: true}
@@ -46,8 +54,8 @@ func (r *Result) scoreBaselines(s *metrics.Scores) {
 		of := scoresOf(column(r.Baseline))
 		s.Baseline = &metrics.Baseline{Column: r.Baseline, Examples: of.Examples, Values: of.Values}
 	}
-	if r.measured()[0].byWords != nil {
-		s.TFIDF = scoresOf(byWords).Values
+	if _, ok := r.measured()[0].alternatives[metrics.TFIDF]; ok && r.Task.HasGroups() {
+		s.TFIDF = scoresOf(alternative(metrics.TFIDF)).Values
 	}
 	if s.Answers > 0 {
 		s.CopyInput = scoresOf(copyInput).Values

@@ -25,6 +25,8 @@ type Options struct {
 	Shots []schema.Example
 	// FeatureCache is the folder in which a classifier of method feature finds and stores its texts' vectors; "": none.
 	FeatureCache string
+	// FitThreshold chooses the threshold on a validation set, if its recipe leaves that open. It is in Result.Threshold.
+	FitThreshold bool
 }
 
 // For returns the options with answers if a metric needs them: to the given number of prompts, or to all if that is 0 or less.
@@ -75,7 +77,10 @@ func (m *Model) EvaluateData(ctx context.Context, d *Data, o Options) (*Result, 
 	if err == nil {
 		err = job.BadInput(r.checkAnyKnown())
 	}
-	return r, err
+	if err != nil {
+		return r, err
+	}
+	return m.withFittedThreshold(r, d, o), nil
 }
 
 // newOutcomes returns an outcome for each example. With eval_examples, the same ones are measured as in training.

@@ -17,7 +17,7 @@ type trivial struct {
 	ceiling  float64 // a model with a higher loss is far worse
 }
 
-const untunedName = "the untuned base model"
+var untunedName = metrics.Untuned.Name()
 
 // withTrivial is a scorer that chooses its own trivial baseline.
 type withTrivial interface {

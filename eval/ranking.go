@@ -54,7 +54,8 @@ func rank(query []*Outcome, scores, tfidf, gains []float64) {
 		case slices.Min(gains) == slices.Max(gains):
 			*o = Outcome{Example: o.Example, LeftOut: "all documents are equally relevant to its query"}
 		default:
-			o.Prediction.ranking, o.byWords = ours, &Prediction{ranking: theirs}
+			o.Prediction.ranking = ours
+			o.setAlternative(metrics.TFIDF, Prediction{ranking: theirs})
 			o.atRandom, o.documents, o.Tokens = random, len(gains), 1
 		}
 	}

@@ -23,9 +23,17 @@ type Outcome struct {
 	target    float64        // the number of the class, -1 for an unknown one; or the number to predict
 	documents int            // that its query ranks
 	atRandom  metrics.Values // the expected metrics of a random order of them
-	byWords   *Prediction    // of TF-IDF, for a task that compares texts
 	unknown   []string       // its labels that the model lacks
 	labels    []string       // Example.Labels as the model spells them; for multi_label in its order
+
+	alternatives map[metrics.Alternative]Prediction // of the baselines that had to be computed
+}
+
+func (o *Outcome) setAlternative(kind metrics.Alternative, p Prediction) {
+	if o.alternatives == nil {
+		o.alternatives = map[metrics.Alternative]Prediction{}
+	}
+	o.alternatives[kind] = p
 }
 
 // question identifies what a language model is asked.
@@ -45,10 +53,12 @@ type Result struct {
 	Metric   string  // of the headline, and decides whether the model beats a baseline; "": the task's usual one
 	Untuned  *Result // a language model's base on the same records, which is the headline's baseline; may be nil
 
-	Threshold float64 // as Model.Threshold; 0 also if pooled folds have different ones
-	Unlabeled bool    // the records have no answers: outcomes have only predictions, and Scores only counts
+	Threshold   float64 // as Model.Threshold; 0 also if pooled folds have different ones
+	CrossFitted bool    // some records were decided by another threshold, see fitThreshold
+	Unlabeled   bool    // the records have no answers: outcomes have only predictions, and Scores only counts
 
-	predictionsOnly bool // the outcomes' losses and probabilities are not scored
+	baselineExamples int  // the training examples of the fitted baselines
+	predictionsOnly  bool // the outcomes' losses and probabilities are not scored
 }
 
 // measured returns the outcomes that are not left out.
@@ -67,6 +77,7 @@ func (r *Result) Scores() metrics.Scores {
 		Task: r.Task, Records: len(r.Outcomes), LeftOut: map[string]int{}, Values: metrics.Values{}, Intervals: map[string][2]float64{},
 	}
 	s.Threshold = r.Threshold
+	s.CrossFitted = r.CrossFitted
 	s.Unknown = r.unknown()
 	r.count(&s)
 	if s.Examples == 0 || r.Unlabeled {

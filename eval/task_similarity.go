@@ -55,7 +55,7 @@ func (s cosineScorer) measure(ctx context.Context, m *Model, r *Result, _ Option
 		o.target = o.Example.Value
 		o.Loss = m.Input.Unit.Loss(squaredError(o.Prediction.Value, o.target))
 		o.Tokens = 1
-		o.byWords = &Prediction{Value: index.Cosines(o.Example.Text, []int{2*i + 1})[0]}
+		o.setAlternative(metrics.TFIDF, Prediction{Value: index.Cosines(o.Example.Text, []int{2*i + 1})[0]})
 	}
 	return nil
 }

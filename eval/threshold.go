@@ -2,12 +2,9 @@ package eval
 
 import (
 	"cmp"
-	"context"
 	"math"
 	"slices"
 
-	"carillon/data"
-	"carillon/data/schema"
 	"carillon/internal/strictmath"
 	"carillon/job"
 	"carillon/metrics"
@@ -62,32 +59,71 @@ func (m *Model) StoreThreshold(threshold float64) error {
 	return nil
 }
 
-// thresholdExamples is the largest number of training examples on which a threshold is chosen.
-const thresholdExamples = 1000
+// thresholdExamples is the largest number of examples on which a threshold is chosen, and thresholdFolds the number of parts
+// into which they are divided for cross-fitting.
+const (
+	thresholdExamples = 2000
+	thresholdFolds    = 5
+)
 
-// ThresholdSample returns the examples on which a threshold is chosen. They are training examples, so that the validation set
-// stays independent of it. spec must be resolved.
-func ThresholdSample(c *data.Corpus, spec job.Spec) *Data {
-	var sample []schema.Example
-	examples := c.Examples()
-	for k := 0; k < len(examples) && len(sample) < thresholdExamples; k++ {
-		if x := examples[shard.EvalOrder(k, len(examples))]; !x.Validation {
-			sample = append(sample, x)
+// fitThreshold sets the threshold that is best for the result's records. Its score on them would be optimistic, so each record
+// is decided by the threshold that is best for the other folds (cross-fitting).
+func (r *Result) fitThreshold() {
+	measured := r.measured()
+	sample := spread(measured, thresholdExamples)
+	blocks := blocksOf(r)
+	foldOf := func(o *Outcome) int { return blocks[o.cluster()] % thresholdFolds }
+
+	bestWithout := func(fold int) float64 {
+		others := Result{Task: r.Task, Labels: r.Labels, Metric: r.Metric}
+		for _, o := range sample {
+			if foldOf(o) != fold {
+				others.Outcomes = append(others.Outcomes, *o)
+			}
 		}
+		return others.bestThreshold()
 	}
 
-	d := newData(spec, sample)
-	d.limit = 0 // eval_examples is for the validation set
-	return d
+	const noFold = -1
+	r.Threshold = bestWithout(noFold)
+
+	var thresholds [thresholdFolds]float64
+	for fold := range thresholds {
+		thresholds[fold] = bestWithout(fold)
+		r.CrossFitted = r.CrossFitted || thresholds[fold] != r.Threshold
+	}
+	for _, o := range measured {
+		scorerOf(r.Task).(decider).decide(&o.Prediction, r.Labels, logit(thresholds[foldOf(o)]))
+	}
 }
 
-// ChooseThreshold returns the best threshold on a ThresholdSample, for a model that has a threshold.
-func (m *Model) ChooseThreshold(ctx context.Context, sample *Data, o Options) (float64, error) {
-	r, err := m.EvaluateData(ctx, sample, o)
-	if err != nil {
-		return 0, err
+// withFittedThreshold returns the result with fitThreshold applied, if the model's threshold comes from this data: now, because
+// the options ask for that, or when the model was trained.
+func (m *Model) withFittedThreshold(r *Result, d *Data, o Options) *Result {
+	isSet := m.setThreshold > 0 || !m.Task.HasThreshold(m.Labels)
+	if !d.choosesThreshold || isSet {
+		return r
 	}
-	return r.bestThreshold(), nil
+
+	fitted := r.clone()
+	fitted.fitThreshold()
+	if o.FitThreshold || fitted.Threshold == m.storedThreshold {
+		return fitted
+	}
+	return r
+}
+
+// spread returns at most limit elements, from all over a list.
+func spread[T any](all []T, limit int) []T {
+	if len(all) <= limit {
+		return all
+	}
+
+	some := make([]T, limit)
+	for k := range some {
+		some[k] = all[shard.EvalOrder(k, len(all))]
+	}
+	return some
 }
 
 // thresholdMetrics are those that a threshold can be chosen by. Precision or recall alone would choose an extreme one.

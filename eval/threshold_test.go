@@ -1,6 +1,7 @@
 package eval
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -65,5 +66,18 @@ func TestScoresOfProbabilities(t *testing.T) {
 		if a, b := got["average_precision"]-precision, got["calibration_error"]-calibration; a*a+b*b > 1e-12 {
 			t.Errorf("%s: %v; expected an average precision of %v and a calibration error of %v", task, got, precision, calibration)
 		}
+	}
+}
+
+// Only the records of one fold gain from a low threshold, so a score that they have not chosen shows no gain.
+func TestAThresholdIsNotScoredOnTheRecordsThatChoseIt(t *testing.T) {
+	r := resultOf(tasks.SeqCls, "", texts{0.255, 20, 0}, texts{0.95, 40, 0}, texts{0.015, 0, 40})
+	for i, o := range r.measured() {
+		o.Example.Group = fmt.Sprint(i / 20)
+	}
+
+	r.fitThreshold()
+	if s := r.Scores(); s.Threshold != 0.25 || !s.CrossFitted || s.Values["accuracy"] != 0.8 {
+		t.Errorf("%+v; expected the threshold 0.25, and the accuracy 0.8 of 0.5", s)
 	}
 }

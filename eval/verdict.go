@@ -1,14 +1,15 @@
 package eval
 
 import (
+	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"carillon/metrics"
 )
 
-// Judged returns the Scores with their Headline and their Verdict: how the model compares with the column Baseline and, if
-// it has generated answers, with the simple ones. This takes much longer than Scores.
+// Judged returns the Scores with their Headline and their Comparisons. This takes much longer than Scores.
 func (r *Result) Judged() metrics.Scores {
 	s := r.Scores()
 	if h, ok := r.Headline(metrics.Named(s.Values.FirstOf(r.Metric, metrics.Usual(r.Task, r.Labels).Key, metrics.Loss))); ok {
@@ -19,48 +20,106 @@ func (r *Result) Judged() metrics.Scores {
 		e, _ := r.Estimate(metrics.Named(metrics.Accuracy))
 		s.SetInterval(metrics.Accuracy, e)
 	}
-	add := func(m metrics.Match, b baseline) {
-		if m, ok := r.match(m, b); ok {
-			s.Verdict = append(s.Verdict, m)
-		}
-	}
-	if r.Baseline != "" {
-		add(metrics.Match{Column: r.Baseline}, column(r.Baseline))
-	}
-	if _, ok := s.Values[metrics.RewardMargin]; ok {
-		add(metrics.Match{Simple: metrics.LongerAnswer}, longerAnswer)
-	}
-	if s.Answers > 0 {
-		add(metrics.Match{Simple: metrics.CopyInput}, copyInput)
-	}
-	if s.TFIDF != nil {
-		add(metrics.Match{Simple: metrics.TFIDF}, byWords)
-	}
-	if s.FirstSentence != nil {
-		add(metrics.Match{Simple: metrics.FirstSentence}, firstSentence)
+
+	if s.Headline != nil {
+		s.Comparisons = r.comparisons(s)
+		s.BaselineExamples = r.baselineExamples
 	}
 	return s
 }
 
-// match fills in a Match. ok is false if no record has a prediction of both sides.
-func (r *Result) match(m metrics.Match, b baseline) (_ metrics.Match, ok bool) {
-	ours, theirs := r.beside(func(o *Outcome) (Prediction, bool) {
-		p, ok := b(o)
-		return p, ok && r.hasPrediction(o)
-	})
-	a, z := ours.Scores().Values, theirs.Scores().Values
-	for _, key := range []string{r.Metric, metrics.Usual(r.Task, r.Labels).Key, metrics.RougeL} { // a baseline has no loss
-		_, inOurs := a[key]
-		if _, inTheirs := z[key]; inOurs && inTheirs {
-			m.Metric, m.Model, m.Baseline = key, a[key], z[key]
-			m.Groups, m.Margin = len(blocksOf(ours)), ours.Margin(theirs, metrics.Named(key))
-			return m.Decided(), true
+// comparisons compares the result, which has the scores s, with each alternative. The strongest comes first.
+func (r *Result) comparisons(s metrics.Scores) (all []metrics.Comparison) {
+	add := func(kind metrics.Alternative, name string, ours, theirs *Result) {
+		if c, ok := compare(ours, theirs, r.Metric); ok {
+			c.Alternative = kind
+			c.Name = name
+			all = append(all, c)
 		}
 	}
-	return m, false
+	addBaseline := func(kind metrics.Alternative, name string, b baseline) {
+		ours, theirs := r.beside(func(o *Outcome) (Prediction, bool) {
+			p, ok := b(o)
+			return p, ok && r.hasPrediction(o)
+		})
+		add(kind, name, ours, theirs)
+	}
+
+	if r.Baseline != "" {
+		addBaseline(metrics.Column, fmt.Sprintf("the column %q", r.Baseline), column(r.Baseline))
+	}
+
+	if t, ok := r.trivial(); ok {
+		kind := metrics.Trivial
+		if t.name == untunedName {
+			kind = metrics.Untuned
+		}
+		add(kind, t.name, r, t.result)
+	}
+	for _, kind := range []metrics.Alternative{metrics.Untuned, metrics.TFIDF, metrics.Frozen} {
+		addBaseline(kind, kind.Name(), alternative(kind))
+	}
+
+	if _, ok := s.Values[metrics.RewardMargin]; ok {
+		addBaseline(metrics.LongerAnswer, metrics.LongerAnswer.Name(), longerAnswer)
+	}
+	if s.Answers > 0 {
+		addBaseline(metrics.CopyInput, metrics.CopyInput.Name(), copyInput)
+	}
+	if s.FirstSentence != nil {
+		addBaseline(metrics.FirstSentence, metrics.FirstSentence.Name(), firstSentence)
+	}
+
+	slices.SortStableFunc(all, metrics.StrongestFirst)
+	return all
 }
 
-func byWords(o *Outcome) (Prediction, bool) { return *o.byWords, true }
+// compare runs a paired test on two results for the same records, by the wanted metric if both have it. ok is false if they
+// have no metric in common, as without any record.
+func compare(ours, theirs *Result, wanted string) (c metrics.Comparison, ok bool) {
+	ourScores := ours.Scores().Values
+	theirScores := theirs.Scores().Values
+
+	for _, key := range []string{wanted, metrics.Usual(ours.Task, ours.Labels).Key, metrics.RougeL} { // A baseline may have no loss.
+		_, inOurs := ourScores[key]
+		_, inTheirs := theirScores[key]
+		if !inOurs || !inTheirs {
+			continue
+		}
+
+		metric := metrics.Named(key)
+		c = metrics.Comparison{
+			Metric:   key,
+			Model:    ourScores[key],
+			Baseline: theirScores[key],
+			Groups:   differingGroups(ours, theirs, metric),
+			Margin:   ours.Margin(theirs, metric),
+		}
+		return c.Decided(), true
+	}
+	return c, false
+}
+
+// differingGroups returns metrics.Comparison.Groups. As in McNemar's test, a record to which two classifiers give the same
+// answer is no evidence for either.
+func differingGroups(ours, theirs *Result, metric metrics.Metric) int {
+	a := ours.measured()
+	b := theirs.measured()
+
+	isOfDecisions := metric.Key == metrics.EntityF1 || slices.Contains(thresholdMetrics, metric.Key)
+	if !ours.Task.HasClasses() || !isOfDecisions {
+		_, groups := ours.sampleFor(metric)
+		return groups
+	}
+
+	groups := map[string]bool{}
+	for i, o := range a {
+		if o.Prediction.Class != b[i].Prediction.Class || !slices.Equal(o.Prediction.Labels, b[i].Prediction.Labels) {
+			groups[o.cluster()] = true
+		}
+	}
+	return len(groups)
+}
 
 func copyInput(o *Outcome) (Prediction, bool) {
 	return Prediction{Answer: o.Example.Given()}, o.Answered

@@ -3,6 +3,7 @@ package eval
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"testing"
 
@@ -41,6 +42,7 @@ func TestVerdictOnAColumn(t *testing.T) {
 		{"worse", n("udu ", 10) + n("ddd ", 30), "", 1, "accuracy 0.75 1.00 worse"},
 		{"ahead by chance", n("uud ", 10) + n("udu ", 7) + n("ddd ", 23), "", 1, "accuracy 0.82 0.75 unclear"},
 		{"equal", n("uuu ddd ", 20), "", 1, "accuracy 1.00 1.00 unclear"},
+		{"four of four differences (sign test: p = 0.125)", n("uud ", 4) + n("ddd ", 6), "", 1, "accuracy 1.00 0.60 unclear"},
 		{"too few", n("uud ", 5), "", 1, "accuracy 1.00 0.00 unclear"},
 		{"ahead in two groups of eight", n("uud ", 10) + n("ddd ", 30), "", 5, "accuracy 1.00 0.75 unclear"},
 		{"only where both predict", n("uud ", 10) + n("ud- ", 30), "", 1, "accuracy 1.00 0.00 better"},
@@ -49,7 +51,7 @@ func TestVerdictOnAColumn(t *testing.T) {
 	} {
 		r := forecasts(tt.rows, tt.perGroup)
 		r.Metric = tt.metric
-		m := r.Judged().Verdict[0]
+		m := withColumn(r)
 		if got := fmt.Sprintf("%s %.2f %.2f %s", m.Metric, m.Model, m.Baseline, m.Standing); got != tt.want {
 			t.Errorf("%s: %s (%+v), want %s", tt.name, got, m, tt.want)
 		}
@@ -59,7 +61,7 @@ func TestVerdictOnAColumn(t *testing.T) {
 // For independent records the margin is that of the paired t-test: scipy.stats.ttest_1samp([1]*10 + [-1]*7 + [0]*23, 0).
 func TestMarginOfAMatchIsPaired(t *testing.T) {
 	n := strings.Repeat
-	if m := forecasts(n("uud ", 10)+n("udu ", 7)+n("ddd ", 23), 1).Judged().Verdict[0]; math.Abs(m.Margin-0.209749) > 1e-5 {
+	if m := withColumn(forecasts(n("uud ", 10)+n("udu ", 7)+n("ddd ", 23), 1)); math.Abs(m.Margin-0.209749) > 1e-5 {
 		t.Errorf("%+v", m)
 	}
 }
@@ -74,10 +76,32 @@ func TestVerdictOnAnswers(t *testing.T) {
 		r.Outcomes = append(r.Outcomes, Outcome{Example: x, Tokens: 1, Answered: i < 8, Prediction: Prediction{Answer: "the rent is"}})
 	}
 	var got []string
-	for _, m := range r.Judged().Verdict {
-		got = append(got, fmt.Sprintf("%s %s %.2f %.2f %d %s", m.Simple, m.Metric, m.Model, m.Baseline, m.Groups, m.Standing))
+	for _, m := range r.Judged().Comparisons {
+		got = append(got, fmt.Sprintf("%s %s %.2f %.2f %d %s", m.Alternative, m.Metric, m.Model, m.Baseline, m.Groups, m.Standing))
 	}
-	if want := "copy_input rougeL 0.67 0.55 8 better, first_sentence rougeL 0.67 0.83 8 worse"; strings.Join(got, ", ") != want {
+	if want := "first_sentence rougeL 0.67 0.83 8 worse, copy_input rougeL 0.67 0.55 8 better"; strings.Join(got, ", ") != want {
 		t.Errorf("%q, want %s", got, want)
+	}
+}
+
+// withColumn returns a result's comparison with its baseline column.
+func withColumn(r *Result) metrics.Comparison {
+	all := r.Judged().Comparisons
+	return all[slices.IndexFunc(all, func(c metrics.Comparison) bool { return c.Alternative == metrics.Column })]
+}
+
+func TestTheVerdictIsAgainstTheStrongestAlternative(t *testing.T) {
+	r := forecasts(strings.Repeat("uud ddu ", 15)+strings.Repeat("udd ", 10), 1)
+	if got := r.Judged().Strongest().Alternative; got != metrics.Trivial {
+		t.Errorf("the strongest alternative is %s; expected the constant, because the column is always wrong", got)
+	}
+
+	for _, o := range r.measured() {
+		o.setAlternative(metrics.Frozen, Prediction{Class: o.Example.Label})
+	}
+
+	const want = "the model is worse than a linear model on the frozen embeddings (accuracy 0.7500 against 1.0000; chance explains up to 0.1402)"
+	if got := r.Judged().Verdict(); got != want {
+		t.Errorf("%s\nwant %s", got, want)
 	}
 }

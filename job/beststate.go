@@ -19,11 +19,12 @@ func (s Spec) TracksBest() bool {
 	return s.LoadBestModelAtEnd || s.MaxLossIncrease > 0 && s.EvalSteps > 0 && s.HasValidation() && !s.IsFitted()
 }
 
-// EvaluatesTrainingLoss reports whether an evaluation also computes the loss of the first step's examples. The validation loss of a
-// classifier rises when it grows confident, although its accuracy does not fall (Guo et al., 2017, https://arxiv.org/abs/1706.04599,
-// section 3). A low training loss shows that this is the cause.
-func (s Spec) EvaluatesTrainingLoss() bool {
-	return s.TracksBest() && !s.LoadBestModelAtEnd && s.TaskType.HasClasses()
+// IsJudgedByLoss reports whether the checkpoint with the lower validation loss always has the better headline metric.
+func (s Spec) IsJudgedByLoss() bool {
+	if s.MetricForBestModel == "" {
+		return s.TaskType.IsJudgedByLoss()
+	}
+	return s.MetricForBestModel == "loss"
 }
 
 // CountsForBest reports whether the evaluation after a step takes part in the choice of the
@@ -34,9 +35,7 @@ func (s Spec) CountsForBest(step, steps uint64) bool {
 
 // ChoosesByScore reports whether the best state is chosen by a metric other than the loss. The nodes measure only the
 // loss, so all evaluated states are kept, and scored after training.
-func (s Evaluation) ChoosesByScore() bool {
-	return s.LoadBestModelAtEnd && cmp.Or(s.MetricForBestModel, "loss") != "loss"
-}
+func (s Spec) ChoosesByScore() bool { return s.LoadBestModelAtEnd && !s.IsJudgedByLoss() }
 
 // KeepsState reports whether the state after a step is saved, and kept beyond save_total_limit, because it is looked at
 // after the last of all steps.

@@ -312,7 +312,7 @@ type Evaluation struct {
 	// evaluation then saves a checkpoint. Requires `eval_steps`.
 	LoadBestModelAtEnd bool `json:"load_best_model_at_end"`
 	// MaxLossIncrease is how far the last validation loss may be above the lowest, without `load_best_model_at_end`. If it
-	// is higher, the checkpoint with the lowest is exported, unless a classifier has only grown more confident. Each
+	// is higher, the checkpoint with the lowest is exported, unless `metric_for_best_model` is another metric. Each
 	// evaluation then saves a checkpoint. 0 always exports the last one, as does a job without evaluations.
 	MaxLossIncrease float64 `json:"max_loss_increase,omitempty"`
 	// MetricForBestModel is the [metric](../guides/challenges/small-datasets.md#choosing-a-metric) that selects the best

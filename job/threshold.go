@@ -35,7 +35,7 @@ func CheckStoredThreshold(threshold float64) error {
 
 // ChoosesThreshold reports whether the threshold of a resolved spec's result is chosen from the data. Class weights that
 // the user has set say what each mistake costs, and a threshold would undo them. For the accuracy of two unweighted classes,
-// 0.5 is the best threshold already (the Bayes classifier), and another would only fit the training set.
+// 0.5 is the best threshold already (the Bayes classifier), and another would only fit the validation set.
 func (s Spec) ChoosesThreshold() bool {
 	switch {
 	case !s.TaskType.HasThreshold(s.Labels) || s.Threshold != 0:

@@ -4,16 +4,17 @@ import (
 	"context"
 	"runtime/debug"
 
+	"carillon/data/schema"
 	"carillon/eval"
 )
 
 // keptExamples is all that a run needs of its records once the shard is written. Keeping it spares the evaluation a second
 // reading of the files, which may have changed during training.
 type keptExamples struct {
-	validation      *eval.Data
-	validationErr   error      // why there is no validation
-	thresholdSample *eval.Data // nil unless the job chooses its threshold
-	trainedOn       []int      // for each watched file, how many of its records are training examples
+	validation     *eval.Data
+	validationErr  error            // why there is no validation
+	trainingSample []schema.Example // what the baselines are fitted to
+	trainedOn      []int            // for each watched file, how many of its records are training examples
 }
 
 // examples returns the examples for evaluating the job. A resumed job reads its data at the first call.
@@ -32,9 +33,7 @@ func (t *training) examples(ctx context.Context) (*keptExamples, error) {
 
 	kept := &keptExamples{}
 	kept.validation, kept.validationErr = eval.Validation(corpus, t.spec)
-	if t.spec.ChoosesThreshold() {
-		kept.thresholdSample = eval.ThresholdSample(corpus, t.spec)
-	}
+	kept.trainingSample = eval.TrainingSample(corpus, t.spec)
 	for _, d := range t.watched {
 		kept.trainedOn = append(kept.trainedOn, corpus.CountTrained(d.Examples))
 	}

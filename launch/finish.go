@@ -54,7 +54,13 @@ func (e *evaluator) finish(ctx context.Context) error {
 	for _, text := range r.ObjectiveWarnings(curve) {
 		e.keepWarning(text)
 	}
-	r.Advice = report.Training{Record: r.Record, Spec: e.spec, Width: e.plan.Base.Width, Curve: curve}.Advise()
+	r.Advice = report.Training{
+		Record:     r.Record,
+		Spec:       e.spec,
+		Width:      e.plan.Base.Width,
+		Curve:      curve,
+		RecipePath: r.Path(r.Files.Recipe),
+	}.Advise()
 	if err := report.Write(r, curve); err != nil {
 		return fmt.Errorf("the result is in %s, but its report cannot be written: %w", r.Export, err)
 	}
@@ -82,11 +88,18 @@ func (e *evaluator) evaluate(ctx context.Context) error {
 		return err
 	}
 	defer m.Close()
-	if err := e.storeThreshold(ctx, m); err != nil {
+
+	options := e.evalOptions()
+	options.FitThreshold = true
+	result, err := m.EvaluateData(ctx, d, options)
+	if err != nil {
+		return err
+	}
+	if err := e.storeThreshold(m, result.Threshold); err != nil {
 		return err
 	}
 	e.probed = eval.Prober{Model: m, Probes: e.probes}.WriteReference(ctx) == nil // if not, ensureReference reports why
-	if err := e.score(ctx, m, d); err != nil {
+	if err := e.score(ctx, m, d, result); err != nil {
 		return err
 	}
 	e.warnUnwatched(e.watchForgetting(ctx, m))
@@ -131,11 +144,8 @@ func (e *evaluator) evalOptions() eval.Options {
 	return eval.Options{Answers: e.Answers}
 }
 
-func (e *evaluator) score(ctx context.Context, m *eval.Model, d *eval.Data) error {
-	result, err := m.EvaluateData(ctx, d, e.evalOptions())
-	if err != nil {
-		return err
-	}
+// score records the result of the model m on the validation set d, beside its baselines.
+func (e *evaluator) score(ctx context.Context, m *eval.Model, d *eval.Data, result *eval.Result) (err error) {
 	r := e.run
 	r.Mistakes = result.Mistakes(keptMistakes)
 	r.Samples = result.Samples(keptSamples)
@@ -147,6 +157,9 @@ func (e *evaluator) score(ctx context.Context, m *eval.Model, d *eval.Data) erro
 		if result.Untuned, err = e.scoreBase(ctx, m, d); err != nil {
 			e.keepWarning("the base model is not evaluated: " + err.Error())
 		}
+	}
+	if e.OnResult == nil && m.Task.HasLabels() { // A study has baselines of its own.
+		e.addBaselines(ctx, m, d, result)
 	}
 	r.Scores = e.scoresOf(result)
 	if e.SavePredictions {
@@ -171,6 +184,25 @@ func (e *evaluator) checkEndings(ctx context.Context, m *eval.Model, result *eva
 		e.keepWarning("it is not checked that the answers end: " + err.Error())
 	case warning != "":
 		e.keepWarning(warning)
+	}
+}
+
+// addBaselines adds what a user could have had without fine-tuning to the result of a classifier or a regression.
+func (e *evaluator) addBaselines(ctx context.Context, m *eval.Model, d *eval.Data, result *eval.Result) {
+	e.env.Progress("fitting the baselines", 0, 0)
+	baselines := eval.Baselines{Model: m, Training: e.kept.trainingSample, Validation: d, Result: result}
+
+	err := baselines.AddTFIDF(ctx)
+	switch {
+	case e.spec.ReinitWeights:
+	case m.IsFull && e.checkRoom(2) != nil:
+		err = errors.Join(err, errors.New("this machine has no memory for the base model beside the result"))
+	default:
+		err = errors.Join(err, baselines.AddFrozen(ctx), baselines.AddUntuned(ctx))
+	}
+
+	if err != nil {
+		e.keepWarning("the model is not compared with all baselines: " + err.Error())
 	}
 }
 

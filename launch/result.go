@@ -33,7 +33,7 @@ func (w *watcher) export(ctx context.Context) error {
 	name := run.ExportDir(w.spec)
 	best, err := w.chooseState(afterStop(ctx))
 	if err != nil {
-		return fmt.Errorf("choose the best state by %s: %w", w.spec.MetricForBestModel, err)
+		return fmt.Errorf("choose the best state by %s: %w", w.plan.Metric().Key, err)
 	}
 	e, err := w.exportState(afterStop(ctx), best, r.Path(name))
 	if err != nil {
@@ -109,4 +109,6 @@ func (t *training) keepWarning(text string) {
 	t.env.Emit(run.Warning{Text: text})
 }
 
-func (t *training) newHealth() run.Health { return run.Health{Weighted: t.spec.ClassWeights != nil} }
+func (t *training) newHealth() run.Health {
+	return run.Health{Weighted: t.spec.ClassWeights != nil, Classifies: t.spec.TaskType.HasClasses()}
+}

@@ -68,15 +68,11 @@ func (t *training) chooseState(ctx context.Context) (name string, err error) {
 	if err != nil {
 		return "", err
 	}
-	metric, choice := t.plan.Metric(), &run.Choice{Metric: t.spec.MetricForBestModel}
+	metric, choice := t.plan.Metric(), &run.Choice{Metric: t.plan.Metric().Key}
 	for i, state := range states {
 		t.env.Progress("scoring the evaluated states", i, len(states))
 		err := t.withState(ctx, state, nil, func(m *eval.Model) error {
-			m, err := t.withOwnThreshold(ctx, m)
-			if err != nil {
-				return err
-			}
-			result, err := m.EvaluateData(ctx, d, eval.Options{}.For(metric, t.Answers))
+			result, err := m.EvaluateData(ctx, d, eval.Options{FitThreshold: true}.For(metric, t.Answers))
 			if err == nil {
 				choice.States = append(choice.States, run.ScoredState{
 					Step: state.Step, Checkpoint: state.Name(), Values: result.Scores().Values.Only(metric),

@@ -79,8 +79,9 @@ type Scores struct {
 	Intervals map[string][2]float64 `json:"intervals,omitempty"` // 95 % confidence, by metric
 	Headline  *Headline             `json:"headline,omitempty"`  // see Main
 
-	Baseline *Baseline `json:"baseline,omitempty"`
-	Verdict  []Match   `json:"verdict,omitempty"` // the model beside each baseline
+	Baseline         *Baseline    `json:"baseline,omitempty"`
+	Comparisons      []Comparison `json:"comparisons,omitempty"`       // with each alternative, the strongest first
+	BaselineExamples int          `json:"baseline_examples,omitempty"` // the training examples of the alternatives that were fitted
 
 	// An embedding model and a reranker have these.
 	TFIDF     Values  `json:"tfidf,omitempty"`     // the metrics of the cosines of TF-IDF vectors
@@ -90,6 +91,8 @@ type Scores struct {
 	Labels    []string  `json:"labels,omitempty"`
 	Confusion Confusion `json:"confusion,omitempty"`
 	Threshold float64   `json:"threshold,omitempty"` // by which it has decided, if it has two classes or is multi-label
+	// CrossFitted means that Threshold was chosen on these records, so each was decided by a threshold that others have chosen.
+	CrossFitted bool `json:"cross_fitted,omitempty"`
 	// With several labels for a text, or labels for words, it has no Confusion but a tally for each of Labels. For
 	// named entities these are their types.
 	Tallies Tallies `json:"tallies,omitempty"`

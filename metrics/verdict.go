@@ -1,12 +1,37 @@
 package metrics
 
-// The simple answers that a model is compared with, by their names in a Match.
-const (
-	CopyInput     = "copy_input"
-	FirstSentence = "first_sentence"
-	TFIDF         = "tfidf"
-	LongerAnswer  = "longer_answer" // of a pair is taken for the better one
+import (
+	"cmp"
+	"fmt"
+	"slices"
 )
+
+// Alternative is a way to get answers without fine-tuning.
+type Alternative string
+
+// The alternatives that a model is compared with.
+const (
+	Column        Alternative = "column"  // predictions that the user has already
+	Trivial       Alternative = "trivial" // Headline.Baseline, unless that is the untuned model
+	Untuned       Alternative = "untuned"
+	Frozen        Alternative = "frozen"
+	TFIDF         Alternative = "tfidf"
+	CopyInput     Alternative = "copy_input"
+	FirstSentence Alternative = "first_sentence"
+	LongerAnswer  Alternative = "longer_answer"
+)
+
+var alternativeNames = map[Alternative]string{
+	Untuned:       "the untuned base model",
+	Frozen:        "a linear model on the frozen embeddings",
+	TFIDF:         "TF-IDF",
+	CopyInput:     "copying the input",
+	FirstSentence: "the first sentence",
+	LongerAnswer:  "choosing the longer answer",
+}
+
+// Name returns the alternative in words. It is "" for Column and Trivial, whose names depend on the data.
+func (a Alternative) Name() string { return alternativeNames[a] }
 
 // Standing says how a model compares with a baseline.
 type Standing string
@@ -21,31 +46,78 @@ const (
 	FarWorse Standing = "far_worse" // only in a Headline: its loss is many times as high
 )
 
-// Match compares a model with a baseline by one metric, on the records for which both have a prediction.
-type Match struct {
-	Column   string   `json:"column,omitempty"` // the baseline is a column of the data,
-	Simple   string   `json:"simple,omitempty"` // or a simple answer
-	Metric   string   `json:"metric"`
-	Model    float64  `json:"model"`
-	Baseline float64  `json:"baseline"`
-	Groups   int      `json:"groups"` // independent records, or groups of records
-	Margin   float64  `json:"margin"` // the smallest difference that is significant at p = 0.05
-	Standing Standing `json:"standing"`
+// Comparison is a paired test of a model and an alternative by one metric, on the records for which both have a prediction.
+type Comparison struct {
+	Alternative Alternative `json:"alternative"`
+	Name        string      `json:"name"` // the alternative in words
+	Metric      string      `json:"metric"`
+	Model       float64     `json:"model"`
+	Baseline    float64     `json:"baseline"`
+	Groups      int         `json:"groups"` // independent records, or groups of records, on which the two differ
+	Margin      float64     `json:"margin"` // the smallest difference that is significant at p = 0.05
+	Standing    Standing    `json:"standing"`
 }
 
 // MinGroups is the smallest number of groups that can show a difference. With five, chance alone puts one side ahead in
 // all of them in one case in sixteen.
 const MinGroups = 6
 
-// Decided returns the match with its Standing.
-func (m Match) Decided() Match {
-	switch gain := Named(m.Metric).Gain(m.Model, m.Baseline); {
-	case m.Groups < MinGroups || max(gain, -gain) <= m.Margin:
-		m.Standing = Unclear
+// Decided returns the comparison with its Standing.
+func (c Comparison) Decided() Comparison {
+	switch gain := c.Gain(); {
+	case c.Groups < MinGroups || max(gain, -gain) <= c.Margin:
+		c.Standing = Unclear
 	case gain > 0:
-		m.Standing = Better
+		c.Standing = Better
 	default:
-		m.Standing = Worse
+		c.Standing = Worse
 	}
-	return m
+	return c
+}
+
+// Gain returns by how much the model is ahead. It is negative if the alternative is.
+func (c Comparison) Gain() float64 { return Named(c.Metric).Gain(c.Model, c.Baseline) }
+
+// StrongestFirst orders comparisons by their standing, and then by the model's lead. So a model that beats the first alternative
+// beats all of them, which needs no correction for multiple tests (Berger, 1982, intersection-union test).
+func StrongestFirst(a, b Comparison) int {
+	order := []Standing{Worse, Unclear, Better}
+
+	return cmp.Or(
+		cmp.Compare(slices.Index(order, a.Standing), slices.Index(order, b.Standing)),
+		cmp.Compare(a.Metric, b.Metric),
+		cmp.Compare(a.Gain(), b.Gain()),
+	)
+}
+
+var claims = map[Standing]string{Worse: "is worse than", Unclear: "is not clearly better than", Better: "beats"}
+
+// String returns the comparison as one sentence.
+func (c Comparison) String() string {
+	metric := Named(c.Metric)
+
+	chance := "chance explains up to " + metric.Format(c.Margin)
+	if c.Groups < MinGroups {
+		chance = fmt.Sprintf("a comparison needs %d independent examples on which they differ, not %d", MinGroups, c.Groups)
+	}
+
+	return fmt.Sprintf("the model %s %s (%s %s against %s; %s)",
+		claims[c.Standing], c.Name, metric.Name, metric.Format(c.Model), metric.Format(c.Baseline), chance)
+}
+
+// Strongest returns the comparison with the strongest alternative. It is zero if there is none.
+func (s Scores) Strongest() Comparison {
+	if len(s.Comparisons) == 0 {
+		return Comparison{}
+	}
+	return s.Comparisons[0]
+}
+
+// Verdict says whether the model beats the strongest alternative, in the same sentence for every command and page. It is "" if
+// there is no alternative.
+func (s Scores) Verdict() string {
+	if len(s.Comparisons) == 0 {
+		return ""
+	}
+	return s.Strongest().String()
 }

@@ -68,6 +68,8 @@ func (h Health) Of(c Curve, steps uint64) (all []string) {
 // Health notices when a training run goes wrong. Each warning comes once.
 type Health struct {
 	Weighted bool // classes have weights, so a step's loss depends much on how many rare examples it has
+	// Classifies means that a rising validation loss shows no overfitting: see tasks.Task.IsJudgedByLoss.
+	Classifies bool
 
 	step                uint64    // the last one seen
 	firstUntil          uint64    // the last step in the mean that is first
@@ -148,7 +150,7 @@ func (h *Health) judge(mean float64, steps uint64) string {
 
 // SeeValidation is SeeStep for a step with an evaluation.
 func (h *Health) SeeValidation(m train.Metrics) string {
-	if m.Step <= h.evaluated || h.rising == risingTooLong {
+	if h.Classifies || m.Step <= h.evaluated || h.rising == risingTooLong {
 		return ""
 	}
 	h.evaluated = m.Step

@@ -128,6 +128,8 @@ type SampledGroup struct {
 type Advice struct {
 	Text string   `json:"text"`
 	Set  []string `json:"set"` // changes of the recipe: key=value
+	// Command has the arguments of another command, if the advice is not to train again.
+	Command []string `json:"command,omitempty"`
 }
 
 // Files names a run's files, relative to its directory.

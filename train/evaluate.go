@@ -16,7 +16,7 @@ func (t *Trainer) evaluate(ctx context.Context, mesh Mesh, lanes []int) error {
 	}
 
 	t.health.noteWork(step)
-	evaluation := t.engine.Evaluation(lanes, t.cfg.Spec.EvaluatesTrainingLoss())
+	evaluation := t.engine.Evaluation(lanes)
 	end := t.activity.Begin("evaluating", 0, int64(evaluation.Len()))
 	counters, err := evaluation.Run(ctx, func() { t.activity.Add(1) })
 	end()

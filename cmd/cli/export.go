@@ -82,7 +82,7 @@ func (f exportFlags) export(cmd *cobra.Command) error {
 		return err
 	}
 	env, v := envFlags{}.env(cmd)
-	j := export.Job{ID: m.Job, Identity: m.Identity, State: f.chosenState(cmd, m.Step, spec.Evaluation), Progress: env.Progress}
+	j := export.Job{ID: m.Job, Identity: m.Identity, State: f.chosenState(cmd, m.Step, spec), Progress: env.Progress}
 	r, err := export.FromStore(cmd.Context(), store, j, out, f.base)
 	v.end()
 	if errors.Is(err, export.ErrBaseMoved) && f.findBase(cmd) {
@@ -135,13 +135,13 @@ func (f exportFlags) writeReference(cmd *cobra.Command, out string, spec job.Spe
 }
 
 // chosenState returns the checkpoint that the run has chosen by its score, or "".
-func (f exportFlags) chosenState(cmd *cobra.Command, newestStep uint64, evaluation job.Evaluation) string {
+func (f exportFlags) chosenState(cmd *cobra.Command, newestStep uint64, spec job.Spec) string {
 	if r := f.record; r != nil && r.Choice != nil && r.Steps == newestStep {
 		return r.Choice.Best().Checkpoint
 	}
-	if evaluation.ChoosesByScore() {
+	if spec.ChoosesByScore() {
 		cmd.PrintErrf("warning: this is the state with the lowest validation loss; "+
-			"the job's states are scored by %s when it is resumed to its end\n", evaluation.MetricForBestModel)
+			"the job's states are scored by %s when it is resumed to its end\n", cmp.Or(spec.MetricForBestModel, "the task's metric"))
 	}
 	return ""
 }

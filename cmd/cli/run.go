@@ -182,7 +182,11 @@ func (f runFlags) print(cmd *cobra.Command, r *carillon.Run, store string) (err 
 func describeResult(cmd *cobra.Command, r *carillon.Run, store string) string {
 	lines := report.Summary(r)
 	if a := r.Advice; a != nil {
-		lines = append(lines, a.Text+":", "  "+againCommand(cmd, r, store, "-2", a.Set))
+		command := againCommand(cmd, r, store, "-2", a.Set)
+		if a.Command != nil {
+			command = cmd.Root().Name() + " " + shellescape.QuoteCommand(a.Command)
+		}
+		lines = append(lines, a.Text+":", "  "+command)
 	}
 	return strings.Join(lines, "\n") + "\n"
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 func evaluationKeys() []key {
@@ -33,9 +34,10 @@ func evaluationKeys() []key {
 		},
 		{name: "load_best_model_at_end", check: checkLoadBest, remote: anyValue, trainingOnly: true},
 		{
-			name: "max_loss_increase",
-			doc: "[chosen for the task](../guides/settings.md#defaults), " +
-				"or 0 with `load_best_model_at_end` or over 40 evaluations",
+			name:         "max_loss_increase",
+			doc:          "0.1, or 0 with `load_best_model_at_end` or over 40 evaluations",
+			tasks:        tasks.Where(tasks.Task.IsJudgedByLoss),
+			otherwise:    "load_best_model_at_end chooses a checkpoint by the task's metric",
 			choose:       chooseMaxLossIncrease,
 			unless:       []string{"load_best_model_at_end"},
 			bounds:       between(0, 1e6),
@@ -44,7 +46,7 @@ func evaluationKeys() []key {
 		},
 		{
 			name: "metric_for_best_model",
-			doc:  "macro_f1 if a class is rare; otherwise the loss for checkpoints, and the task's default metric for methods and trials",
+			doc:  "macro_f1 if a class is rare; otherwise the task's default metric",
 			choose: func(r *resolver) (any, string) {
 				// A model that never finds a rare class loses little accuracy.
 				if rare := r.facts.Tokens.RareClass; rare != "" {
@@ -149,7 +151,7 @@ func chooseMaxLossIncrease(r *resolver) (any, string) {
 		return nil, ""
 	}
 
-	return s.TaskType.Defaults().MaxLossIncrease, r.ifTrained("the best checkpoint is exported if the last is clearly worse")
+	return 0.1, r.ifTrained("the best checkpoint is exported if the last is clearly worse")
 }
 
 func checkLoadBest(r *resolver) string {

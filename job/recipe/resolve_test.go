@@ -113,7 +113,7 @@ func TestChooseForAHead(t *testing.T) {
 	} {
 		f := facts(384, 400, []int{20}, 100)
 		f.Base.NewEncoderHead = tt.newHead
-		f.Tokens.Pairs = tt.pairs
+		f.Data.Pairs = tt.pairs
 		recipe := recipeOf(t, strings.Replace(small, "lora", tt.keys+"\ntask_type: seq_cls", 1))
 		for _, s := range []job.Spec{resolved(t, recipe, f), resumed(t, recipe, f)} {
 			if got := (settings{s.LearningRate, s.HeadLearningRate, s.NumEpochs, s.MaxLossIncrease}); got != tt.want {

@@ -84,8 +84,6 @@ type Defaults struct {
 	MinEpochs, MaxEpochs float64
 	// RateFactor multiplies the method's learning rate. It is usually 1.
 	RateFactor float64
-	// MaxLossIncrease is max_loss_increase, usually 0.1. A loss that is a mean over mostly absent labels is small.
-	MaxLossIncrease float64
 	// Beta and Temperature are the keys of these names.
 	Beta, Temperature float64
 }
@@ -179,7 +177,7 @@ var table = []taskRow{
 		name: SeqCls, code: 1, aliases: []string{"SEQ_CLS", "classification", "text-classification"},
 		output:   OneClass,
 		example:  Single,
-		defaults: Defaults{ExcessLength: "truncate", MinSteps: 100, MaxLossIncrease: 0.2},
+		defaults: Defaults{ExcessLength: "truncate", MinSteps: 100},
 		metrics:  []string{"accuracy", "macro_f1", "matthews", "auc", "average_precision", "calibration_error", "loss"},
 		hf:       sequenceClassification("single_label_classification"),
 		linear:   Logistic,
@@ -189,7 +187,7 @@ var table = []taskRow{
 		name: MultiLabel, code: 5, aliases: []string{"multi_label_classification"},
 		output:   ClassSet,
 		example:  Single,
-		defaults: Defaults{ExcessLength: "truncate", MinSteps: 200, MaxLossIncrease: 0.03},
+		defaults: Defaults{ExcessLength: "truncate", MinSteps: 200},
 		metrics:  []string{"micro_f1", "macro_f1", "accuracy", "precision", "recall", "average_precision", "calibration_error", "loss"},
 		hf:       sequenceClassification("multi_label_classification"),
 		linear:   Logistic,
@@ -355,7 +353,6 @@ func (t Task) Defaults() Defaults {
 	d.MinEpochs = cmp.Or(d.MinEpochs, 3)
 	d.MaxEpochs = cmp.Or(d.MaxEpochs, 10)
 	d.RateFactor = cmp.Or(d.RateFactor, 1)
-	d.MaxLossIncrease = cmp.Or(d.MaxLossIncrease, 0.1)
 	return d
 }
 
@@ -367,6 +364,13 @@ func (t Task) SplitsLongTexts() bool { return t.Output() != 0 && t.Defaults().Ex
 
 // Metrics returns the keys of the scores that the task can have, the usual one first.
 func (t Task) Metrics() []string { return slices.Clone(t.row().metrics) }
+
+// IsJudgedByLoss reports whether the task's usual metric is its loss, perhaps on another scale. A classifier's is not: its validation
+// loss rises as it grows confident, while its accuracy still improves (Guo et al., 2017, https://arxiv.org/abs/1706.04599, section 3).
+func (t Task) IsJudgedByLoss() bool {
+	metrics := t.row().metrics
+	return len(metrics) == 0 || slices.Contains([]string{"loss", "mean_squared_error", string(AsReward)}, metrics[0])
+}
 
 // HF returns the task's names in transformers, in PEFT and on the Hub.
 func (t Task) HF() HFNames { return t.row().hf }

@@ -117,7 +117,7 @@ func (c *Classifier) labelSet(labels []int32) []bool {
 }
 
 // fitLabelSets is fit for texts with any number of labels.
-func (c *Classifier) fitLabelSets(vectors Vectors, labels [][]int32, seed uint64) (string, error) {
+func (c *Classifier) fitLabelSets(vectors linear.Rows, labels [][]int32, seed uint64) (string, error) {
 	sets := make([][]bool, len(labels))
 	for i := range sets {
 		sets[i] = c.labelSet(labels[i])
@@ -131,7 +131,7 @@ func (c *Classifier) fitLabelSets(vectors Vectors, labels [][]int32, seed uint64
 }
 
 // fit fits the weights, and says what cross-validation has found.
-func (c *Classifier) fit(vectors Vectors, labels [][]int32, settings model.Settings) (string, error) {
+func (c *Classifier) fit(vectors linear.Rows, labels [][]int32, settings model.Settings) (string, error) {
 	if c.Task == tasks.MultiLabel {
 		return c.fitLabelSets(vectors, labels, settings.Seed)
 	}
@@ -165,7 +165,7 @@ func (c *Classifier) fit(vectors Vectors, labels [][]int32, settings model.Setti
 
 // chooseRidge is linear.ChooseRidge on standardized targets, because the fit ends at a gradient of a fixed size. The
 // weights and the error have the targets' unit again.
-func chooseRidge(vectors Vectors, targets []float64, settings model.Settings) (w []float64, strength, squared float64, err error) {
+func chooseRidge(vectors linear.Rows, targets []float64, settings model.Settings) (w []float64, strength, squared float64, err error) {
 	scale, standardized := settings.TargetScale, make([]float64, len(targets))
 	for i, y := range targets {
 		standardized[i] = scale.Standardize(y)
@@ -309,4 +309,30 @@ func (c *Classifier) read(files *safetensors.Dir) error {
 	}
 	c.weights, c.bias = make([]float32, shape[0]*shape[1]), make([]float32, shape[0])
 	return errors.Join(files.Float32("output.weight", c.weights), files.Float32("output.bias", c.bias))
+}
+
+// Fit fits the linear model of a task to any rows, as method feature does to a model's vectors. labels are those of each row
+// in a shard. The result only has Scores.
+func Fit(rows linear.Rows, labels [][]int32, settings model.Settings) (*Classifier, error) {
+	c := &Classifier{Task: settings.TaskType, Labels: settings.Labels}
+	_, err := c.fit(rows, labels, settings)
+	return c, err
+}
+
+// Scores returns the Outputs of each row.
+func (c *Classifier) Scores(rows linear.Rows) [][]float64 {
+	m := linear.Model{Classes: max(1, len(c.Labels))}
+	for o, bias := range c.bias {
+		var row []float64
+		for _, w := range c.weights[o*c.Width():][:c.Width()] {
+			row = append(row, float64(w))
+		}
+		m.W = append(m.W, append(row, float64(bias)))
+	}
+
+	scores := make([][]float64, rows.Len())
+	for i := range scores {
+		scores[i] = m.Scores(rows, i)
+	}
+	return scores
 }

@@ -4,25 +4,44 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
 )
 
-func TestVerdictNamesTheWorstFirst(t *testing.T) {
-	s := metrics.Scores{Verdict: []metrics.Match{
-		{Simple: metrics.CopyInput, Metric: metrics.RougeL, Model: 0.5, Baseline: 0.1, Margin: 0.2, Groups: 9, Standing: metrics.Better},
-		{Column: "rule", Metric: metrics.RougeL, Model: 0.5, Baseline: 0.9, Margin: 0.1, Groups: 9, Standing: metrics.Worse},
-	}}
-	want := `the model is worse than the column "rule" (ROUGE-L 0.5000 against 0.9000; chance explains up to 0.1000); ` +
-		`it beats copying the input (ROUGE-L 0.5000 against 0.1000; chance explains up to 0.2000)`
-	if got := Verdict(s); got != want || beatsAll(s) {
-		t.Errorf("%s\nwant %s", got, want)
+func TestAdviceLeadsToAnAlternativeThatIsAhead(t *testing.T) {
+	for _, tt := range []struct {
+		alternative metrics.Alternative
+		score       float64
+		want        string
+	}{
+		{metrics.Frozen, 0.9, "method=feature"},
+		{metrics.Frozen, 0.7, ""},
+		{metrics.TFIDF, 0.9, "compare run/recipe.yaml --methods feature"},
+		{metrics.Untuned, 0.9, "predict mails.csv --base some/model"},
+		{metrics.Column, 0.9, ""},
+	} {
+		training := Training{RecipePath: "run/recipe.yaml"}
+		training.Task = tasks.SeqCls
+		training.Spec.BaseModel = "some/model"
+		training.Spec.Datasets = []job.Dataset{{Path: "mails.csv"}}
+		training.Scores = &metrics.Scores{Comparisons: []metrics.Comparison{
+			{Alternative: tt.alternative, Metric: metrics.Accuracy, Model: 0.8, Baseline: tt.score},
+		}}
+
+		got := ""
+		if advice := training.Advise(); advice != nil {
+			got = strings.Join(append(advice.Set, advice.Command...), " ")
+		}
+		if got != tt.want {
+			t.Errorf("%s with %v: %q, want %q", tt.alternative, tt.score, got, tt.want)
+		}
 	}
 }
 
 func TestOnlyALanguageModelCanLackAnswers(t *testing.T) {
 	for task, want := range map[tasks.Task]bool{tasks.CausalLM: true, tasks.SeqCls: false} {
-		got := Verdict(metrics.Scores{Task: task, Baseline: &metrics.Baseline{Column: "rule", Examples: 3}})
+		got := strings.Join(Remarks(metrics.Scores{Task: task, Baseline: &metrics.Baseline{Column: "rule", Examples: 3}}), "\n")
 		if strings.Contains(got, "is not compared") != want {
 			t.Errorf("%s: %q", task, got)
 		}

@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"carillon/internal/durable"
+	"carillon/metrics"
 	"carillon/run"
 )
 
@@ -107,7 +108,8 @@ func page(r *run.Run, steps run.Curve, svg, forgetting []byte) ([]byte, error) {
 	if s := r.Scores; s != nil {
 		facts["Classes"], facts["Scores"] = classes(*s, maxPageColumns), slices.Concat(otherScores(*s), answerLines(*s), Remarks(*s))
 		facts["Headline"] = s.Main()
-		facts["Verdict"], facts["BeatsAll"] = Verdict(*s), beatsAll(*s)
+		facts["Verdict"] = s.Verdict()
+		facts["BeatsAll"] = s.Strongest().Standing == metrics.Better
 	}
 	if s := r.BaseScores; s != nil {
 		facts["Base"] = append([]string{s.Main().String()}, answerLines(*s)...)

@@ -42,10 +42,10 @@ func answerLines(s metrics.Scores) []string {
 	}
 	lines := []string{
 		english.Plural(s.Answers, "answer", "") + ": " + list(answerMetrics, s.Values),
-		simpleNames[metrics.CopyInput] + ": " + list(answerMetrics, s.CopyInput),
+		metrics.CopyInput.Name() + ": " + list(answerMetrics, s.CopyInput),
 	}
 	if s.FirstSentence != nil {
-		lines = append(lines, simpleNames[metrics.FirstSentence]+": "+list(answerMetrics, s.FirstSentence))
+		lines = append(lines, metrics.FirstSentence.Name()+": "+list(answerMetrics, s.FirstSentence))
 	}
 	return lines
 }
@@ -72,8 +72,9 @@ func Remarks(s metrics.Scores) (lines []string) {
 		lines = append(lines, baselineLine(s))
 	}
 	if len(s.TFIDF) > 0 {
-		lines = append(lines, simpleNames[metrics.TFIDF]+": "+list(s.Task.Metrics(), s.TFIDF))
+		lines = append(lines, metrics.TFIDF.Name()+": "+list(s.Task.Metrics(), s.TFIDF))
 	}
+	lines = append(lines, alternativeLines(s)...)
 	lines = append(lines, thresholdLines(s)...)
 	for _, why := range slices.Sorted(maps.Keys(s.LeftOut)) {
 		lines = append(lines, fmt.Sprintf("%d of %d records left out: %s", s.LeftOut[why], s.Records, why))

@@ -13,14 +13,20 @@ import (
 
 // thresholdLines says by which threshold the model has decided, unless that is the usual one.
 func thresholdLines(s metrics.Scores) []string {
-	if s.Threshold == 0 || s.Threshold == job.DefaultThreshold || len(s.Labels) < 2 {
+	isUsual := s.Threshold == job.DefaultThreshold && !s.CrossFitted
+	if s.Threshold == 0 || isUsual || len(s.Labels) < 2 {
 		return nil
 	}
 	what := "a label"
 	if !s.Task.HasLabelLists() {
 		what = strconv.Quote(s.Labels[1])
 	}
-	return []string{fmt.Sprintf("%s is predicted if its probability is above the threshold %g", what, s.Threshold)}
+
+	line := fmt.Sprintf("%s is predicted if its probability is above the threshold %g", what, s.Threshold)
+	if s.CrossFitted {
+		line += "; the validation set chose it, so the scores are cross-fitted"
+	}
+	return []string{line}
 }
 
 // thresholdUsage returns the text that applies a result's threshold to the model of usage; "" if it stores none.

@@ -56,13 +56,14 @@ func effort(r run.Record) string {
 // Training is a finished run, with what is needed to judge it.
 type Training struct {
 	run.Record
-	Spec  job.Spec
-	Width int // of the base model
-	Curve run.Curve
+	Spec       job.Spec
+	Width      int // of the base model
+	Curve      run.Curve
+	RecipePath string // of the recipe in the run's directory
 }
 
-// Advise says what to try if the model is no better than the trivial baseline, or misses a rare class. Otherwise it
-// returns nil.
+// Advise says what to try if the model is no better than the trivial baseline, is behind a cheap alternative, or misses a rare class.
+// Otherwise it returns nil.
 func (t Training) Advise() *run.Advice {
 	if _, lacks := t.Curve.LacksSignal(); lacks { // neither steps nor rates help, and run.NoSignal says what does
 		return nil
@@ -80,7 +81,11 @@ func (t Training) Advise() *run.Advice {
 	case missed:
 		return try(fmt.Sprintf("The model misses most examples of the rare class %q. Give it more weight", class), "balance=weights")
 	case text == "":
-		return nil
+		return t.adviseAlternative()
+	case t.adviseAlternative() != nil && !t.wasTooShort() && !t.hasDiverged() && !t.rateIsFarTooLow():
+		advice := t.adviseAlternative()
+		advice.Text = text + advice.Text
+		return advice
 	case t.Spec.IsFitted():
 		rate := recipe.LearningRate(job.Tuning{Method: "lora"}, t.Spec.TaskType, t.Width)
 		set := []string{"method=lora", fmt.Sprintf("learning_rate=%g", rate)}

@@ -30,6 +30,7 @@ type Result struct {
 	Method      string            `json:"method"`
 	IsFullModel bool              `json:"full_model,omitempty"`
 	Headline    *metrics.Headline `json:"headline,omitempty"` // nil: it was not evaluated
+	Verdict     string            `json:"verdict,omitempty"`  // see metrics.Scores.Verdict
 	Scores      metrics.Values    `json:"scores,omitempty"`
 	Warnings    []string          `json:"warnings,omitempty"`
 	Downloads   []string          `json:"downloads,omitempty"` // kinds of Downloads
@@ -44,6 +45,7 @@ func (q *Queue) ResultOf(r *carillon.Run, events []Event) Result {
 	var warnings []string
 	if r.Scores != nil {
 		result.Headline, result.Scores = new(r.Scores.Main()), r.Scores.Values
+		result.Verdict = r.Scores.Verdict()
 		warnings = append(warnings, result.Headline.Doubt())
 	}
 	if r.NotEvaluated != "" {

@@ -73,10 +73,8 @@ func (s shownRun) verdict() string {
 		return ""
 	case h == nil:
 		return "The model is trained, but has no score."
-	case h.Mark() != "":
-		return fmt.Sprintf("The model %s: %s.", h.Mark(), s.Score())
-	case h.Standing == metrics.Better:
-		return fmt.Sprintf("The model does better than %s: %s.", h.Baseline, s.Score())
+	case s.Result.Verdict != "":
+		return "Verdict: " + s.Result.Verdict + "."
 	}
 	return fmt.Sprintf("The model is trained: %s.", s.Score())
 }

@@ -33,7 +33,7 @@ type Classifier struct {
 	Format int      `json:"format"`
 	Labels []string `json:"labels"` // the names of the classes
 	job.InputFormat
-	*vocabulary
+	Features
 	// Weights are linear.Model's weights: for each class (or only the second of two), one per word and an
 	// intercept.
 	Weights [][]float64 `json:"weights"`
@@ -44,32 +44,32 @@ const format = 1
 
 // Fit trains a classifier on the examples outside the validation set.
 func Fit(examples []schema.Example, labels []string, seed uint64) (*Classifier, error) {
-	var texts []string
+	var inputs []schema.Input
 	var classes []int
 	for _, x := range examples {
 		if !x.Validation {
-			texts, classes = append(texts, x.Text+"\n"+x.Text2), append(classes, slices.Index(labels, x.Label))
+			inputs = append(inputs, schema.Input{Text: x.Text, Text2: x.Text2})
+			classes = append(classes, slices.Index(labels, x.Label))
 		}
 	}
-	v := fitVocabulary(texts)
-	m, _, _, err := linear.Choose(v.rows(texts), classes, len(labels), nil, seed)
+	features := NewFeatures(inputs)
+	m, _, _, err := linear.Choose(features.Rows(inputs), classes, len(labels), nil, seed)
 	if err != nil {
 		return nil, err
 	}
-	return &Classifier{Format: format, Labels: labels, vocabulary: v, Weights: m.W}, nil
+	return &Classifier{Format: format, Labels: labels, Features: features, Weights: m.W}, nil
 }
 
 // Size returns the number of weights.
-func (c *Classifier) Size() int { return len(c.Weights) * (len(c.Words) + 1) }
+func (c *Classifier) Size() int { return len(c.Weights) * (c.width() + 1) }
 
 // Scores returns the scores of the classes [len(inputs), len(Labels)]; the softmax of a row has the
 // probabilities.
 func (c *Classifier) Scores(inputs []schema.Input) [][]float64 {
-	texts, all := make([]string, len(inputs)), make([][]float64, len(inputs))
-	for i, in := range inputs {
-		texts[i] = in.Text + "\n" + in.Text2
-	}
-	m, rows := linear.Model{Classes: len(c.Labels), W: c.Weights}, c.rows(texts)
+	m := linear.Model{Classes: len(c.Labels), W: c.Weights}
+	rows := c.Rows(inputs)
+
+	all := make([][]float64, len(inputs))
 	for i := range all {
 		all[i] = m.Scores(rows, i)
 	}
@@ -106,7 +106,7 @@ func Open(dir string) (*Classifier, error) {
 }
 
 func parse(text []byte) (*Classifier, error) {
-	c := &Classifier{vocabulary: &vocabulary{}}
+	c := &Classifier{Features: Features{vocabulary: &vocabulary{}}}
 	if err := json.Unmarshal(text, c); err != nil {
 		return nil, err
 	}
@@ -116,7 +116,7 @@ func parse(text []byte) (*Classifier, error) {
 	case len(c.Labels) < 2 || len(c.Weights) != linear.Outputs(len(c.Labels)) || len(c.IDF) != n:
 		return nil, fmt.Errorf("%d labels, %d rows of weights, %d words and %d frequencies do not fit together",
 			len(c.Labels), len(c.Weights), n, len(c.IDF))
-	case slices.ContainsFunc(c.Weights, func(w []float64) bool { return len(w) != n+1 }):
+	case slices.ContainsFunc(c.Weights, func(w []float64) bool { return len(w) != c.width()+1 }):
 		return nil, fmt.Errorf("a row of weights has the wrong length; expected %d words and an intercept", n)
 	}
 	c.number()

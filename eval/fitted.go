@@ -1,0 +1,272 @@
+package eval
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"carillon/data"
+	"carillon/data/schema"
+	"carillon/job"
+	"carillon/job/tasks"
+	"carillon/metrics"
+	"carillon/model/feature"
+	"carillon/model/feature/linear"
+	"carillon/model/feature/words"
+	"carillon/model/sentence"
+	"carillon/run"
+	"carillon/shard"
+)
+
+// These bound the cost of the baselines. A linear model is fitted to a sample of the training set, which has a row for each
+// text or for each word, and compared with the model on a sample of the validation set.
+const (
+	baselineTexts      = 2000
+	baselineWords      = 5000
+	baselineValidation = 2000
+)
+
+// TrainingSample returns the training examples to which the Baselines of a job are fitted, or nil if its task has none.
+func TrainingSample(c *data.Corpus, spec job.Spec) []schema.Example {
+	if !spec.TaskType.HasLabels() {
+		return nil
+	}
+
+	examples := c.Examples()
+	var training []int
+	for i, x := range examples {
+		if !x.Validation {
+			training = append(training, i)
+		}
+	}
+
+	// A short trial must not wait longer for its baselines than for its steps.
+	limit := baselineTexts
+	if spec.MaxSteps > 0 && !spec.IsFitted() {
+		limit = min(limit, spec.MaxSteps*spec.BatchSize)
+	}
+
+	var sample []schema.Example
+	words := 0
+	for k := 0; k < min(limit, len(training)) && words < baselineWords; k++ {
+		x := examples[training[shard.EvalOrder(k, len(training))]]
+		sample = append(sample, x)
+		words += len(x.Words)
+	}
+	return sample
+}
+
+// Baselines adds the cheap alternatives to fine-tuning to the result of a classifier or a regression, for its verdict. An
+// alternative that does not apply to the model is left out.
+type Baselines struct {
+	Model      *Model
+	Training   []schema.Example // see TrainingSample
+	Validation *Data            // of the model's recipe
+	Result     *Result          // of Model on Validation
+}
+
+// AddTFIDF adds a linear model on the words of the texts.
+func (b Baselines) AddTFIDF(ctx context.Context) error {
+	if !b.Model.Task.PerText() {
+		return nil
+	}
+
+	features := words.NewFeatures(inputsOf(b.Training))
+	return b.addLinear(ctx, metrics.TFIDF, func(inputs []schema.Input) (linear.Rows, error) { return features.Rows(inputs), nil })
+}
+
+// AddFrozen adds a linear model on the embeddings of the base model, as method feature would fit it.
+func (b Baselines) AddFrozen(ctx context.Context) error {
+	m := b.Model
+	settings := b.Validation.settings
+	if job.IsFitted(settings.Method, m.Task) {
+		return nil
+	}
+
+	base, err := m.loader.openBase(ctx, settings.BaseModel, m.BaseBits)
+	if err != nil {
+		return err
+	}
+
+	modules, _ := sentence.Read(settings.BaseModel) // The job has refused unknown modules, or does without them.
+	settings.Pooling = cmp.Or(modules.Pooling, "mean")
+	format := b.frozenFormat(modules)
+
+	encoder, err := base.Weights().EncoderFor(feature.PoolingOf(settings), format)
+	if err != nil {
+		return err
+	}
+	defer encoder.Close()
+
+	embedder := headFor(m.Task, &tokenHead{
+		tok:     base.Tokenizer(),
+		context: base.Weights().Config().Context,
+		compute: encoder.FeaturesYielding,
+		finish:  toFloat64,
+	})
+
+	return b.addLinear(ctx, metrics.Frozen, func(inputs []schema.Input) (linear.Rows, error) {
+		embeddings, _, err := embedder.outputs(ctx, m.env(), inputs, format)
+
+		var flat []float32
+		for _, embedding := range embeddings {
+			for _, x := range embedding {
+				flat = append(flat, float32(x))
+			}
+		}
+		return feature.Vectors(slices.Collect(slices.Chunk(flat, encoder.Width()))), err
+	})
+}
+
+// frozenFormat returns how a frozen base model with these modules reads the texts. It truncates them as the training did.
+func (b Baselines) frozenFormat(modules sentence.Modules) job.InputFormat {
+	format := b.Model.Input
+	format.MaxLength = b.Validation.settings.SequenceLen
+
+	switch {
+	case modules.Pooling == "" || !b.Model.Task.PerText():
+		format.Embeddings = 0
+	case format.Embeddings == 0:
+		format.Prompts = modules.Roles()
+		format.Embeddings = 1
+		if slices.ContainsFunc(b.Training, func(x schema.Example) bool { return x.Text2 != "" }) {
+			format.Embeddings = 2
+		}
+	}
+	return format
+}
+
+// AddUntuned adds the model that the job has started from, if that has a head for the same task.
+func (b Baselines) AddUntuned(ctx context.Context) error {
+	settings := b.Validation.settings
+	if settings.NewHead {
+		return nil
+	}
+
+	m := *b.Model
+	m.BaseName = settings.BaseModel
+	m.initFrom = settings.InitFrom
+
+	untuned, err := Untuned(ctx, &m)
+	if _, isOtherTask := errors.AsType[otherTaskError](err); isOtherTask {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+
+	return b.add(ctx, metrics.Untuned, untuned)
+}
+
+// addLinear fits a linear model to the features of the training sample, and adds its predictions.
+func (b Baselines) addLinear(ctx context.Context, kind metrics.Alternative, features featureFunc) error {
+	if len(b.Training) < linear.Folds {
+		return nil
+	}
+
+	rows, err := features(inputsOf(b.Training))
+	if err != nil {
+		return fmt.Errorf("%s: %w", kind.Name(), err)
+	}
+	if rows.Len() == 0 || rows.Width() == 0 { // The texts have no words.
+		return nil
+	}
+
+	m := b.Model
+	classifier, err := feature.Fit(rows, b.trainingLabels(), b.Validation.settings)
+	if err != nil {
+		return fmt.Errorf("%s: %w", kind.Name(), err)
+	}
+
+	b.Result.baselineExamples = len(b.Training)
+	head := linearHead{features: features, classifier: classifier}
+	return b.add(ctx, kind, &Model{Name: kind.Name(), Task: m.Task, Labels: m.Labels, loader: m.loader, head: head})
+}
+
+// trainingLabels returns the labels of each text or each word of the training sample, as a shard has them.
+func (b Baselines) trainingLabels() (rows [][]int32) {
+	classes := func(names ...string) (ids []int32) {
+		for _, name := range names {
+			ids = append(ids, int32(classOf(name, b.Model.Labels)))
+		}
+		return ids
+	}
+
+	for _, x := range b.Training {
+		switch b.Model.Task.Output() {
+		case tasks.OneClass:
+			rows = append(rows, classes(x.Label))
+		case tasks.ClassSet:
+			rows = append(rows, classes(x.Labels...))
+		case tasks.TokenClasses:
+			rows = slices.AppendSeq(rows, slices.Chunk(classes(x.Labels...), 1))
+		case tasks.Number:
+			rows = append(rows, []int32{int32(math.Float32bits(float32(x.Value)))})
+		case tasks.NextTokens, tasks.MaskedTokens, tasks.TargetTokens, tasks.Vector: // These have no sample.
+		}
+	}
+	return rows
+}
+
+// add evaluates another model on a sample of the result's records, and keeps its predictions with their outcomes.
+func (b Baselines) add(ctx context.Context, kind metrics.Alternative, other *Model) error {
+	outcomes := spread(b.Result.measured(), baselineValidation)
+
+	sample := *b.Validation
+	sample.limit = 0
+	sample.Examples = nil
+	for _, o := range outcomes {
+		sample.Examples = append(sample.Examples, o.Example)
+	}
+
+	theirs, err := other.EvaluateData(ctx, &sample, Options{FitThreshold: true})
+	if err != nil {
+		return fmt.Errorf("%s: %w", kind.Name(), err)
+	}
+
+	for i, o := range outcomes {
+		if their := theirs.Outcomes[i]; their.LeftOut == "" {
+			o.setAlternative(kind, their.Prediction)
+		}
+	}
+	return nil
+}
+
+// featureFunc returns a row for each input, or for each of their words.
+type featureFunc func(inputs []schema.Input) (linear.Rows, error)
+
+// linearHead is a linear model on any features.
+type linearHead struct {
+	features   featureFunc
+	classifier *feature.Classifier
+}
+
+func (h linearHead) outputs(_ context.Context, _ run.Env, inputs []schema.Input, _ job.InputFormat) ([][]float64, []bool, error) {
+	rows, err := h.features(inputs)
+	if err != nil {
+		return nil, nil, err
+	}
+	scores := h.classifier.Scores(rows)
+
+	all := make([][]float64, len(inputs))
+	for i, in := range inputs {
+		n := 1
+		if !h.classifier.Task.PerText() {
+			n = len(in.WordsOrSplit())
+		}
+
+		all[i] = slices.Concat(scores[:n]...)
+		scores = scores[n:]
+	}
+	return all, make([]bool, len(inputs)), nil
+}
+
+func inputsOf(examples []schema.Example) (inputs []schema.Input) {
+	for _, x := range examples {
+		inputs = append(inputs, schema.Input{Text: x.Text, Text2: x.Text2, Words: x.Words, Record: x.Record})
+	}
+	return inputs
+}
