@@ -74,6 +74,7 @@ var pinnedJobs = []pinnedJob{
 	{"seq_cls class weights", classes.on(bert), "method=adapter class_weights=[1,3]"},
 	{"seq_cls sampling", classes, "method=ia3 balance=sampling"},
 	{"seq_cls feature", classes, "method=feature"},
+	{"seq_cls pooled pairs", classifiedPairs, forThreeNodes + " pooling=mean label_smoothing_factor=0.1"},
 	{"regression lora", numbers, ""},
 	{"regression feature", numbers, "method=feature"},
 	{"multi_label lora", labelSets, ""},

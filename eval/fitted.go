@@ -49,12 +49,20 @@ func TrainingSample(c *data.Corpus, spec job.Spec) []schema.Example {
 		limit = min(limit, spec.MaxSteps*spec.BatchSize)
 	}
 
-	var sample []schema.Example
+	var chosen []int
 	words := 0
 	for k := 0; k < min(limit, len(training)) && words < baselineWords; k++ {
-		x := examples[training[shard.EvalOrder(k, len(training))]]
-		sample = append(sample, x)
-		words += len(x.Words)
+		i := training[shard.EvalOrder(k, len(training))]
+		chosen = append(chosen, i)
+		words += len(examples[i].Words)
+	}
+
+	// In the order of the data, the folds of the linear model are those of method feature.
+	slices.Sort(chosen)
+
+	var sample []schema.Example
+	for _, i := range chosen {
+		sample = append(sample, examples[i])
 	}
 	return sample
 }

@@ -6,6 +6,7 @@ import (
 
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
+	"gonum.org/v1/gonum/floats"
 
 	"carillon/job/tasks"
 	"carillon/model/backend"
@@ -33,6 +34,32 @@ func TestLossesOfRows(t *testing.T) {
 		values := []int32{int32(math.Float32bits(0.25)), nn.IgnoreIndex, int32(math.Float32bits(-3))}
 		squared := func(x, target *Node) *Node { return squaredError(Inputs{Outputs: x, Targets: target}) }
 		checkRows(t, be, [][]float32{{1}, {9}, {-2}}, values, squared, []float64{1, 0, 1}, square)
+	})
+}
+
+func TestLabelSmoothing(t *testing.T) {
+	const epsilon = 0.3
+	smoothed := func(x, target *Node) *Node {
+		return classLoss(Inputs{Outputs: x, Targets: target, LabelSmoothing: Const(x.Graph(), float32(epsilon))})
+	}
+
+	// The loss is linear in the target's probabilities.
+	mixture := func(x []float32, target int32) (float64, []float64) {
+		sum, gradient := nll(x, target)
+		sum *= 1 - epsilon
+		floats.Scale(1-epsilon, gradient)
+
+		for class := range x {
+			loss, derivatives := nll(x, int32(class))
+			sum += epsilon / 3 * loss
+			floats.AddScaled(gradient, epsilon/3, derivatives)
+		}
+		return sum, gradient
+	}
+
+	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
+		logits := [][]float32{{1, 2, 3}, {0, 1, 0}, {5, -1, 0.5}}
+		checkRows(t, be, logits, []int32{2, nn.IgnoreIndex, 1}, smoothed, []float64{1, 0, 1}, mixture)
 	})
 }
 

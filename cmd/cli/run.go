@@ -47,7 +47,7 @@ func (f *runFlags) add(cmd *cobra.Command, inCluster bool) {
 	watchFlag(cmd, &f.watch)
 	flags.BoolVar(&f.json, "json", false, "print the run's record at the end, and nothing else on standard output")
 	metricFlag(cmd, &f.metric, "selects the best evaluated checkpoint as the result")
-	flags.StringVar(&f.threshold, "threshold", "", thresholdUsage+" (default: chosen on the training set)")
+	flags.StringVar(&f.threshold, "threshold", "", thresholdUsage+" (default: chosen on the validation set)")
 	if inCluster {
 		flags.StringVar(&f.name, "name", "", "name of the job (default: the recipe's file name)")
 		flags.Lookup("backend").Usage = "compute backend of this machine, which evaluates the result: auto, cuda, tpu, cpu or go"

@@ -25,7 +25,8 @@ func TestACardNamesNoLocalFiles(t *testing.T) {
 func TestACardAppliesTheThreshold(t *testing.T) {
 	r := inspect.Report{Kind: inspect.Adapter, Labels: []string{"ham", "spam"}, Threshold: 0.21}
 	for task, want := range map[tasks.Task]string{tasks.SeqCls: "softmax(-1)[1] > 0.21", tasks.MultiLabel: "sigmoid()) if p > 0.21"} {
-		got := thresholdUsage(r, task, "ann/tuned", "ann/base")
+		r.Task = task
+		got := thresholdUsage(r, "ann/tuned", "ann/base")
 		if !strings.Contains(got, want) || !strings.Contains(got, `("ann/base")`) || !strings.Contains(got, `["ham", "spam"]`) {
 			t.Errorf("%s: the card has\n%s", task, got)
 		}

@@ -109,7 +109,7 @@ def beside_flask():
         print(f"{what}, {name}: {statistics.median(values)} of {values}")
 
 
-make("mails", "train", "recipes/data/mails.csv", "--base", "sentence-transformers/all-MiniLM-L6-v2")
+make("mails", "train", "recipes/data/mails.csv", "--base", "sentence-transformers/all-MiniLM-L6-v2", "--set", "pooling=none")
 make("merged", "merge", "--adapter", FOLDER / "mails")
 make("chats", "train", "recipes/data/chats.jsonl", "--base", "HuggingFaceTB/SmolLM2-135M-Instruct", "--set", "max_steps=2", "--watch", "none")
 for measure in (adapters, fifty_clients, beside_flask):

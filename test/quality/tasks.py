@@ -64,7 +64,7 @@ def add_noise(records, fraction, rng):
         r["label"] = rng.choice([name for name in names if name != r["label"]])
 
 
-def calibration_error(labels, predictions, probabilities, bins=10):
+def calibration_error(labels, predictions, probabilities, bins=15):
     """The expected calibration error of the predicted classes (Guo et al., 2017, equation 3)."""
     gaps = [0] * bins
     for label, prediction, p in zip(labels, predictions, probabilities):

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"carillon/internal/testtool"
+	"carillon/run/report"
 )
 
 // Environment variables of the tests beside other programs. docs/internals/testing.md says how to get these programs.
@@ -32,7 +33,24 @@ func TestPythonHasTheSameTokens(t *testing.T) { runPython(t, "tokens.py", os.Arg
 // Embedding models and rerankers have the losses and gradients of sentence-transformers, which loads them and gives their outputs.
 func TestPythonHasTheSameEmbeddingsAndScores(t *testing.T) {
 	needModules(t, "sentence_transformers")
-	runPython(t, "sentences.py", t.TempDir())
+	dir := t.TempDir()
+	runPython(t, "sentences.py", dir)
+
+	// The script has also trained classifiers on embeddings. The code in their model cards gives their probabilities.
+	var runs []string
+	for _, name := range []string{"texts-lora/adapter", "texts-full/model", "pairs-lora/adapter", "pairs-full/model"} {
+		result := filepath.Join(dir, "classifier-"+name)
+		card, err := report.Card(t.Context(), result, result)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		runs = append(runs, filepath.Dir(result))
+		if err := os.WriteFile(filepath.Join(filepath.Dir(result), "card.md"), []byte(card), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	runPython(t, "cards.py", runs...)
 }
 
 // needModules skips a test if Python lacks one of the modules.

@@ -105,7 +105,7 @@ def check_embeddings():
     model, result = SentenceTransformer("dense").eval(), train("cosine", "dense", "scored.jsonl", task_type="similarity")
     tuned = SentenceTransformer(result)
     check_step("cosine", model[0], tuned[0], losses.CosineSimilarityLoss(model)(features(("other", A), ("other", B)), SCORES))
-    close("cosines", predicted(result, "scored.jsonl", "model_score"), tuned.similarity_pairwise(tuned.encode(A), tuned.encode(B)))
+    close("cosines", predicted(result, "scored.jsonl", "prediction"), tuned.similarity_pairwise(tuned.encode(A), tuned.encode(B)))
 
     check_vectors(train("lora", "dense", "triplets.jsonl", "lora"))
     check_vectors(train("ia3", "bert", "triplets.jsonl", "ia3", pooling="max"))
@@ -127,6 +127,20 @@ def check_rerankers():
     check_scores(train("new-head", "bert", "triplets.jsonl", "lora", task_type="reranker"))
 
 
+def train_classifiers():
+    """Leaves results whose predictions cards.py repeats."""
+    write("texts.jsonl", sentence1=A, label=["x", "y", "z"] * 2)
+    write("pairs.jsonl", sentence1=A, sentence2=[b + " " + c for b, c in zip(B[::-1], C)][:5] + [" ".join(B)], label=["x", "y"] * 3)
+    for name, base, data, method, keys in [
+        ("texts-lora", "dense", "texts.jsonl", "lora", {}),
+        ("texts-full", "bert", "texts.jsonl", "full", dict(pooling="mean")),
+        ("pairs-lora", "dense", "pairs.jsonl", "lora", {}),
+        ("pairs-full", "llama", "pairs.jsonl", "full", dict(pooling="weightedmean")),
+    ]:
+        result = train("classifier-" + name, base, data, method, head_learning_rate=0.05, **keys)
+        carillon("predict", data, "--adapter", result, "--out", f"classifier-{name}/expected.jsonl")
+
+
 os.chdir(sys.argv[2])
 random.seed(1)
 torch.manual_seed(1)
@@ -137,4 +151,5 @@ write("scored.jsonl", query=A, document=B, score=SCORES.tolist())
 make_bases()
 check_embeddings()
 check_rerankers()
+train_classifiers()
 sys.exit("\n".join(failures) or None)
