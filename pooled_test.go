@@ -69,6 +69,13 @@ func TestAnEmbeddingModelIsUsedAsItWasTrained(t *testing.T) {
 	}
 }
 
+func TestTheDefaultLengthFitsTheLongerTextOfAPair(t *testing.T) {
+	p := must(classifiedPairs.planOnEmbeddings(t, classifiedPairs.file(t, 100, 4, "zq xj vk wz qx kq "), ""))
+	if n := p.Report().Truncated; n > 0 {
+		t.Errorf("sequence_len %d truncates %d pairs", p.Spec.SequenceLen, n)
+	}
+}
+
 // The nodes, each form of the result, and a job that continues it compute the same loss.
 func TestPooledClassifiersAgree(t *testing.T) {
 	for i, tt := range []struct {
@@ -96,7 +103,9 @@ func TestPooledClassifiersAgree(t *testing.T) {
 
 			forms := formsOf(t, r)[1:]
 			start := "init_from=" + r.Export
+			baseline := metrics.InitFrom
 			if r.ExportsFullModel() {
+				baseline = metrics.Untuned
 				start = "base_model=" + r.Export
 				forms = append(forms, t.TempDir())
 				must(export.ScaleModel(forms[1], p.Spec.BaseModel, r.Export, 1))
@@ -111,7 +120,7 @@ func TestPooledClassifiersAgree(t *testing.T) {
 			next := must(carillon.Train(testtool.Context(t), env, must(carillon.NewPlan(t.Context(), env, recipe)), carillon.TrainOptions{}))
 			checkLoss(t, next.Dir, test, r.Scores.Values[metrics.Loss])
 
-			if c := comparisonWith(t, next, metrics.Untuned); math.Abs(c.Gain()) > 1e-4 {
+			if c := comparisonWith(t, next, baseline); math.Abs(c.Gain()) > 1e-4 {
 				t.Errorf("the continued model differs from its start: %v", c)
 			}
 		})

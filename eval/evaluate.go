@@ -27,6 +27,8 @@ type Options struct {
 	FeatureCache string
 	// FitThreshold chooses the threshold on a validation set, if its recipe leaves that open. It is in Result.Threshold.
 	FitThreshold bool
+	// CrossFit gives the scores of FitThreshold if the validation set has chosen the model's threshold before.
+	CrossFit bool
 }
 
 // For returns the options with answers if a metric needs them: to the given number of prompts, or to all if that is 0 or less.

@@ -166,6 +166,9 @@ func (b Baselines) AddUntuned(ctx context.Context) error {
 		return err
 	}
 
+	if settings.InitFrom != "" {
+		return b.add(ctx, metrics.InitFrom, untuned)
+	}
 	return b.add(ctx, metrics.Untuned, untuned)
 }
 

@@ -2,9 +2,11 @@ package eval
 
 import (
 	"cmp"
+	"context"
 	"math"
 	"slices"
 
+	"carillon/data/schema"
 	"carillon/internal/strictmath"
 	"carillon/job"
 	"carillon/metrics"
@@ -101,7 +103,8 @@ func (r *Result) fitThreshold() {
 // the options ask for that, or when the model was trained.
 func (m *Model) withFittedThreshold(r *Result, d *Data, o Options) *Result {
 	isSet := m.setThreshold > 0 || !m.Task.HasThreshold(m.Labels)
-	if !d.choosesThreshold || isSet {
+	isWanted := o.FitThreshold || o.CrossFit
+	if !d.choosesThreshold || isSet || !isWanted {
 		return r
 	}
 
@@ -111,6 +114,18 @@ func (m *Model) withFittedThreshold(r *Result, d *Data, o Options) *Result {
 		return fitted
 	}
 	return r
+}
+
+// ChooseThreshold returns the best threshold for a job's TrainingSample. It serves only without a validation set, because a model
+// is more confident on the examples that it was trained on.
+func (m *Model) ChooseThreshold(ctx context.Context, spec job.Spec, sample []schema.Example) (float64, error) {
+	spec.EvalExamples = 0
+
+	r, err := m.EvaluateData(ctx, newData(spec, sample), Options{})
+	if err != nil {
+		return 0, err
+	}
+	return r.bestThreshold(), nil
 }
 
 // spread returns at most limit elements, from all over a list.

@@ -56,7 +56,7 @@ func (r *Result) comparisons(s metrics.Scores) (all []metrics.Comparison) {
 		}
 		add(kind, t.name, r, t.result)
 	}
-	for _, kind := range []metrics.Alternative{metrics.Untuned, metrics.TFIDF, metrics.Frozen} {
+	for _, kind := range []metrics.Alternative{metrics.Untuned, metrics.InitFrom, metrics.TFIDF, metrics.Frozen} {
 		addBaseline(kind, kind.Name(), alternative(kind))
 	}
 

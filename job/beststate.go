@@ -1,6 +1,10 @@
 package job
 
-import "cmp"
+import (
+	"cmp"
+
+	"carillon/job/tasks"
+)
 
 // This file says which states of a training run matter besides the last one.
 
@@ -24,7 +28,7 @@ func (s Spec) IsJudgedByLoss() bool {
 	if s.MetricForBestModel == "" {
 		return s.TaskType.IsJudgedByLoss()
 	}
-	return s.MetricForBestModel == "loss"
+	return tasks.IsLoss(s.MetricForBestModel)
 }
 
 // CountsForBest reports whether the evaluation after a step takes part in the choice of the

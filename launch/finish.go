@@ -95,7 +95,7 @@ func (e *evaluator) evaluate(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := e.storeThreshold(m, result.Threshold); err != nil {
+	if err := e.storeThreshold(m, result.Threshold, "the validation set"); err != nil {
 		return err
 	}
 	e.probed = eval.Prober{Model: m, Probes: e.probes}.WriteReference(ctx) == nil // if not, ensureReference reports why

@@ -15,7 +15,7 @@ func (e *evaluator) lacksThreshold() bool {
 }
 
 // storeThreshold writes a threshold into the result m. It must precede the reference, which has the hashes of the files.
-func (e *evaluator) storeThreshold(m *eval.Model, threshold float64) error {
+func (e *evaluator) storeThreshold(m *eval.Model, threshold float64, chosenOn string) error {
 	if !e.lacksThreshold() {
 		return nil
 	}
@@ -25,7 +25,7 @@ func (e *evaluator) storeThreshold(m *eval.Model, threshold float64) error {
 
 	e.run.Threshold = threshold
 	if e.spec.ChoosesThreshold() && threshold != job.DefaultThreshold {
-		e.env.Note(fmt.Sprintf("the threshold %g was chosen on the validation set, and is stored with the model", threshold))
+		e.env.Note(fmt.Sprintf("the threshold %g was chosen on %s, and is stored with the model", threshold, chosenOn))
 	}
 	return nil
 }
@@ -36,14 +36,22 @@ func (e *evaluator) ensureThreshold(ctx context.Context) {
 		return
 	}
 
-	threshold := cmp.Or(e.spec.Threshold, job.DefaultThreshold)
-	err := e.withResult(ctx, func(_ context.Context, m *eval.Model) error { return e.storeThreshold(m, threshold) })
+	err := e.withResult(ctx, func(ctx context.Context, m *eval.Model) error {
+		if !e.spec.ChoosesThreshold() {
+			return e.storeThreshold(m, cmp.Or(e.spec.Threshold, job.DefaultThreshold), "")
+		}
 
-	switch {
-	case err != nil:
+		kept, err := e.examples(ctx)
+		if err != nil {
+			return err
+		}
+		threshold, err := m.ChooseThreshold(ctx, e.spec, kept.trainingSample)
+		if err != nil {
+			return err
+		}
+		return e.storeThreshold(m, threshold, "training examples, for lack of validation scores")
+	})
+	if err != nil {
 		e.keepWarning("the model's threshold is not set: " + err.Error())
-	case e.spec.ChoosesThreshold():
-		e.keepWarning("the model's threshold is 0.5, because only a validation set can choose one; " +
-			"set threshold to that of a run with a validation set")
 	}
 }

@@ -3,6 +3,7 @@ package metrics
 import (
 	"cmp"
 	"fmt"
+	"reflect"
 	"slices"
 )
 
@@ -14,6 +15,7 @@ const (
 	Column        Alternative = "column"  // predictions that the user has already
 	Trivial       Alternative = "trivial" // Headline.Baseline, unless that is the untuned model
 	Untuned       Alternative = "untuned"
+	InitFrom      Alternative = "init_from"
 	Frozen        Alternative = "frozen"
 	TFIDF         Alternative = "tfidf"
 	CopyInput     Alternative = "copy_input"
@@ -23,6 +25,7 @@ const (
 
 var alternativeNames = map[Alternative]string{
 	Untuned:       "the untuned base model",
+	InitFrom:      "the adapter of init_from",
 	Frozen:        "a linear model on the frozen embeddings",
 	TFIDF:         "TF-IDF",
 	CopyInput:     "copying the input",
@@ -120,4 +123,18 @@ func (s Scores) Verdict() string {
 		return ""
 	}
 	return s.Strongest().String()
+}
+
+// KeepFittedBaselines takes the comparisons of a run's recorded scores, if s repeats that evaluation. Only training fits the
+// linear baselines. recorded may be nil.
+func (s *Scores) KeepFittedBaselines(recorded *Scores) {
+	if recorded == nil || recorded.BaselineExamples == 0 {
+		return
+	}
+
+	isRepeated := s.Main().String() == recorded.Main().String() && s.Threshold == recorded.Threshold
+	if isRepeated && reflect.DeepEqual(s.Baseline, recorded.Baseline) {
+		s.Comparisons = recorded.Comparisons
+		s.BaselineExamples = recorded.BaselineExamples
+	}
 }

@@ -46,7 +46,7 @@ func (t task) useOfHead(arch families.Architecture) headUse {
 
 // classifierFor returns the base model's pooled head, or nil if a task with a pooled head starts with a new one.
 func (m *Model) classifierFor(t task, settings Settings) (*sentence.Classifier, error) {
-	if !t.modules.HasClassifier || settings.NewHead || settings.ReinitWeights {
+	if !t.modules.HasClassifier || settings.NewHead || settings.ReinitWeights || settings.InitFrom != "" {
 		return nil, nil
 	}
 

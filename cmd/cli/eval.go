@@ -21,6 +21,8 @@ import (
 
 // evalFlags are the flags of eval.
 type evalFlags struct {
+	recorded *metrics.Scores // of the run whose result is evaluated on its validation set, or nil
+
 	modelFlags
 	options            carillon.EvalOptions
 	recipe             recipeFlags
@@ -194,6 +196,7 @@ func (f *evalFlags) sourceOfRun(cmd *cobra.Command, dir string) (reader, error) 
 	}
 	if f.isEmpty() {
 		f.adapters = []string{dir}
+		f.recorded = r.Scores
 	}
 	changes, _ := f.recipe.columns.changes(cmd) // change has returned its error
 	return func(m *carillon.Model) (*carillon.Data, error) {
@@ -246,6 +249,7 @@ func (f evalFlags) evaluateModel(cmd *cobra.Command, m *carillon.Model, read rea
 	if err != nil {
 		return nil, err
 	}
+	f.options.CrossFit = true
 	return m.EvaluateData(cmd.Context(), d, f.options)
 }
 
@@ -263,6 +267,8 @@ const shownAnswers = 10
 // print prints one of all results.
 func (f evalFlags) print(w io.Writer, r *carillon.Result, all []*carillon.Result) error {
 	e := evalJSON{Model: r.Model, Scores: r.Judged(), By: map[string]metrics.Scores{}, Samples: r.Samples(shownAnswers)}
+	e.KeepFittedBaselines(f.recorded)
+
 	var values []string
 	if f.by != "" {
 		groups, _ := r.By(f.by) // the field was checked

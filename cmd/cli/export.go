@@ -103,7 +103,7 @@ func (f exportFlags) export(cmd *cobra.Command) error {
 	if _, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: step %d, sha256 %s\n", out, r.Step, r.SHA256); err != nil {
 		return err
 	}
-	if note := export.PooledNote(out); note != "" {
+	if note := report.PooledNote(out); note != "" {
 		cmd.PrintErrln(note)
 	}
 	if r.Newest.Mixed {

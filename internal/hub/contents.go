@@ -2,6 +2,7 @@ package hub
 
 import (
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -28,7 +29,7 @@ var extras = []string{
 
 // filesToPush returns the files of the model, adapter or classifier in a folder, and the names of its other entries.
 func filesToPush(dir string) (files []*upload, leftOut []string, err error) {
-	entries, err := os.ReadDir(dir)
+	names, err := entriesOf(dir)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -37,18 +38,43 @@ func filesToPush(dir string) (files []*upload, leftOut []string, err error) {
 		return nil, nil, err
 	}
 	known := slices.Concat(weights, adapterWeights, extras)
-	for _, e := range entries {
-		if e.IsDir() || limits[e.Name()] == 0 && !slices.Contains(known, e.Name()) {
-			leftOut = append(leftOut, e.Name())
+	for _, name := range names {
+		isKnown := limits[name] > 0 || slices.Contains(known, name) || isInSubfolder(name)
+		if !isKnown {
+			leftOut = append(leftOut, strings.TrimSuffix(name, "/"))
 			continue
 		}
-		f, err := uploadOf(filepath.Join(dir, e.Name()))
+
+		f, err := uploadOf(filepath.Join(dir, filepath.FromSlash(name)))
 		if err != nil {
 			return nil, nil, err
 		}
+		f.name = name
 		files = append(files, f)
 	}
 	return files, leftOut, checkEssentials(dir, files)
+}
+
+// isInSubfolder reports whether a file is one that a model keeps in a folder.
+func isInSubfolder(file string) bool { return IsModuleFile(file) || isNamedTemplate(file) }
+
+// entriesOf lists a model's directory. A folder with files of the model is replaced by its entries; others end in a slash.
+func entriesOf(dir string) (names []string, err error) {
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		if !e.IsDir() {
+			names = append(names, e.Name())
+			continue
+		}
+
+		inside, _ := fs.Glob(os.DirFS(dir), e.Name()+"/*") // The name of a model's folder is a valid pattern.
+		if slices.ContainsFunc(inside, isInSubfolder) {
+			names = append(names, inside...)
+		} else {
+			names = append(names, e.Name()+"/")
+		}
+	}
+	return names, err
 }
 
 // uploadOf describes a file. It follows links, of which the cache's snapshots consist.

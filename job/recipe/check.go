@@ -22,7 +22,7 @@ func Check(s job.Spec) error {
 	if all := r.problems(); len(all) > 0 {
 		return all[0]
 	}
-	return nil
+	return s.Input.CheckEmbeddings()
 }
 
 // CheckMethod returns the first mistake in the section that configures a method.

@@ -37,12 +37,13 @@ var foreignKeys = []foreignKey{
 	{different, "trl", "write num_generations, max_completion_length, temperature and graders at the top level"},
 	{different, "reward_funcs", "write graders"},
 	{switchedOn, "mlm", "write task_type: masked_lm"},
+	{different, "label_smoothing", "for a classifier, write label_smoothing_factor: %s"},
 	{different, "num_labels", "the labels follow from the data; to choose their order, write labels"},
 	{different, "assistant_only_loss completion_only_loss", "only answers have a loss, unless you write train_on_inputs: true"},
 	{
 		unsupported,
 		"kto_* ppo_* dpo_* ebft diffusion process_reward_model center_rewards_coefficient use_*_loss use_eaft eaft_* asft_* " +
-			"label_smoothing whole_word_mask ref_model* num_iterations",
+			"whole_word_mask ref_model* num_iterations",
 		"Carillon lacks this objective",
 	},
 	{noEffect, "vllm vllm_* use_vllm", "the nodes sample their own answers"},

@@ -213,6 +213,11 @@ func chooseSequenceLen(r *resolver) (any, string) {
 		length = max(length, r.padded(longest.Example))
 	}
 
+	// Each text of a separately encoded pair may have half of the length, and one of them may be nearly all of an example.
+	if r.embeddings() == 2 {
+		return min(2*length, r.lengthLimit()), ""
+	}
+
 	records := r.facts.Tokens.Records
 	if tooLong := records.Above(job.PaddedLength(length)); tooLong > 0 && length > usualLimit {
 		return length, fmt.Sprintf("for %d %% of the records", 100*(records.Total()-tooLong)/records.Total())

@@ -114,12 +114,13 @@ func TestParseReadsEveryKey(t *testing.T) {
 			ExcessLengthStrategy: "truncate",
 		},
 		Objective: job.Objective{
-			TaskType:          tasks.SeqCls,
-			Labels:            []string{"bad", "good"},
-			ClassWeights:      []float64{1, 2.5},
-			TokenDropout:      0.1,
-			NeftuneNoiseAlpha: 5,
-			Threshold:         0.3,
+			TaskType:             tasks.SeqCls,
+			Labels:               []string{"bad", "good"},
+			ClassWeights:         []float64{1, 2.5},
+			LabelSmoothingFactor: 0.3,
+			TokenDropout:         0.1,
+			NeftuneNoiseAlpha:    5,
+			Threshold:            0.3,
 		},
 		Tuning: job.Tuning{
 			Method:       "lora",
@@ -149,7 +150,6 @@ func TestParseReadsEveryKey(t *testing.T) {
 			EvalSteps:          50,
 			EvalExamples:       128,
 			MetricForBestModel: "macro_f1",
-			MaxLossIncrease:    0.3,
 			Watch:              "old.csv",
 			WatchPoints:        5,
 			WatchTokens:        900,
@@ -176,6 +176,7 @@ func TestParseReadsEveryKey(t *testing.T) {
 				"ia3", "feature", "init_from", "init_sha256", "temperature", "loss_type", "rpo_alpha", "max_completion_length",
 				"kl_texts", "num_generations", "simpo_gamma", "graders", "pooling", "matryoshka_dims", "beta",
 				"prompts", "default_prompt_name",
+				"max_loss_increase",
 			}, key) {
 			t.Errorf("testdata/whole.yaml does not set %s", key)
 		}
@@ -367,7 +368,6 @@ func TestParseRefuses(t *testing.T) {
 		{small + "reinit_weights: true\nwatch: a.txt", "watch: a.txt with reinit_weights"},
 		{small + "task_type: seq_cls\nwatch: general", "watch: general with task_type seq_cls"},
 		{small + "watch_tokens: 0", "watch_tokens: 0; expected a number from 1, or leave the key out"},
-		{small + "task_type: seq_cls\npooling: cls", "r.yaml:5: pooling: cls with method lora; only a classifier of method feature pools"},
 		{small + "sequence_len: 1", "r.yaml:4: sequence_len: 1; expected a number from 2"},
 		{small + "logging_step: 10", "the nearest key is logging_steps"},
 		{small + "layer_lr_decay: 0.9\n", "r.yaml:4: layer_lr_decay: 0.9 with method lora"},

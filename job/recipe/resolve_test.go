@@ -100,16 +100,16 @@ func TestChooseForAHead(t *testing.T) {
 		newHead, pairs bool
 		want           settings
 	}{
-		{"lora", true, false, settings{1e-3, 1e-2, 4, 0.2}},
-		{"lora", true, true, settings{1e-3, 1e-2, 8, 0.2}},
-		{"lora\nlabels: [a, b, c, d]", true, false, settings{1e-3, 1e-2, 6, 0.2}},
-		{"lora", false, false, settings{1e-3, 0, 4, 0.2}},
-		{"full", true, false, settings{1e-4, 1e-3, 4, 0.2}},
-		{"prompt", true, false, settings{1e-2, 0, 4, 0.2}},
-		{"lora\nlearning_rate: 1e-4\neval_steps: 5", true, false, settings{1e-4, 1e-3, 4, 0.2}},
+		{"lora", true, false, settings{1e-3, 1e-2, 4, 0}},
+		{"lora", true, true, settings{1e-3, 1e-2, 8, 0}},
+		{"lora\nlabels: [a, b, c, d]", true, false, settings{1e-3, 1e-2, 6, 0}},
+		{"lora", false, false, settings{1e-3, 0, 4, 0}},
+		{"full", true, false, settings{1e-4, 1e-3, 4, 0}},
+		{"prompt", true, false, settings{1e-2, 0, 4, 0}},
+		{"lora\nlearning_rate: 1e-4\neval_steps: 5", true, false, settings{1e-4, 1e-3, 4, 0}},
 		{"lora\neval_steps: 2", true, false, settings{1e-3, 1e-2, 4, 0}},
 		{"lora\nhead_learning_rate: 0\nload_best_model_at_end: true", true, false, settings{1e-3, 0, 4, 0}},
-		{"feature", true, false, settings{1, 0, 4, 0.2}}, // its saved recipe can be run with another method
+		{"feature", true, false, settings{1, 0, 4, 0}}, // its saved recipe can be run with another method
 	} {
 		f := facts(384, 400, []int{20}, 100)
 		f.Base.NewEncoderHead = tt.newHead

@@ -369,7 +369,12 @@ func (t Task) Metrics() []string { return slices.Clone(t.row().metrics) }
 // loss rises as it grows confident, while its accuracy still improves (Guo et al., 2017, https://arxiv.org/abs/1706.04599, section 3).
 func (t Task) IsJudgedByLoss() bool {
 	metrics := t.row().metrics
-	return len(metrics) == 0 || slices.Contains([]string{"loss", "mean_squared_error", string(AsReward)}, metrics[0])
+	return len(metrics) == 0 || IsLoss(metrics[0])
+}
+
+// IsLoss reports whether a metric orders a job's checkpoints as its loss does.
+func IsLoss(metric string) bool {
+	return slices.Contains([]string{"loss", "mean_squared_error", string(AsReward)}, metric)
 }
 
 // HF returns the task's names in transformers, in PEFT and on the Hub.

@@ -30,7 +30,7 @@ func GGUF(dir, weights string) (path string, notes []string, err error) {
 	if err != nil {
 		return "", nil, err
 	}
-	if input.Task.Output() == tasks.Vector {
+	if input.Task.Output() == tasks.Vector || input.Embeddings > 0 {
 		return "", nil, fmt.Errorf("%s is an embedding model, whose pooling the file would lack; GGUF export supports text generation", dir)
 	}
 	if _, err := os.Stat(filepath.Join(dir, tokenizer.FileName)); errors.Is(err, fs.ErrNotExist) {

@@ -85,11 +85,3 @@ func hashWithHead(dir, sum string) (string, error) {
 	}
 	return WeightsSHA256(dir)
 }
-
-// PooledNote tells the users of transformers' pipeline what the export in dir is. It is "" unless that has a pooled head.
-func PooledNote(dir string) string {
-	if !sentence.HasClassifier(dir) {
-		return ""
-	}
-	return "in Python, the classifier opens with sentence-transformers; for transformers' pipeline, train with --set pooling=none"
-}

@@ -71,7 +71,7 @@ func (t *training) trainClassifier(ctx context.Context) (r Result, err error) {
 		Format: format, Task: s.TaskType, Base: hub.Portable(s.BaseModel), BaseHash: hex.EncodeToString(t.Base.Hash[:]),
 		BaseBits: s.BaseBits(), Pooling: pooling, Labels: s.Labels, InputFormat: s.Input,
 	}
-	if r.Summary, err = c.fit(vectors, targets, s); err != nil {
+	if r.Summary, err = c.fit(vectors, targets, s, linear.Search{Seed: s.Seed}); err != nil {
 		return r, fmt.Errorf("fit a classifier: %w", err)
 	}
 	r.Trainable = len(c.weights) + len(c.bias)
@@ -117,12 +117,12 @@ func (c *Classifier) labelSet(labels []int32) []bool {
 }
 
 // fitLabelSets is fit for texts with any number of labels.
-func (c *Classifier) fitLabelSets(vectors linear.Rows, labels [][]int32, seed uint64) (string, error) {
+func (c *Classifier) fitLabelSets(vectors linear.Rows, labels [][]int32, search linear.Search) (string, error) {
 	sets := make([][]bool, len(labels))
 	for i := range sets {
 		sets[i] = c.labelSet(labels[i])
 	}
-	w, strength, loss, err := linear.ChooseEach(vectors, sets, seed)
+	w, strength, loss, err := linear.ChooseEach(vectors, sets, search)
 	if err != nil {
 		return "", err
 	}
@@ -131,16 +131,16 @@ func (c *Classifier) fitLabelSets(vectors linear.Rows, labels [][]int32, seed ui
 }
 
 // fit fits the weights, and says what cross-validation has found.
-func (c *Classifier) fit(vectors linear.Rows, labels [][]int32, settings model.Settings) (string, error) {
+func (c *Classifier) fit(vectors linear.Rows, labels [][]int32, settings model.Settings, search linear.Search) (string, error) {
 	if c.Task == tasks.MultiLabel {
-		return c.fitLabelSets(vectors, labels, settings.Seed)
+		return c.fitLabelSets(vectors, labels, search)
 	}
 	targets := make([]float64, len(labels))
 	for i := range targets {
 		targets[i] = c.target(labels[i])
 	}
 	if c.Task.LinearModel() == tasks.Ridge {
-		w, strength, squared, err := chooseRidge(vectors, targets, settings)
+		w, strength, squared, err := chooseRidge(vectors, targets, settings.TargetScale, search)
 		if err != nil {
 			return "", err
 		}
@@ -151,7 +151,7 @@ func (c *Classifier) fit(vectors linear.Rows, labels [][]int32, settings model.S
 	for i, target := range targets {
 		classes[i] = int(target)
 	}
-	m, strength, loss, err := linear.Choose(vectors, classes, len(c.Labels), settings.ClassWeights, settings.Seed)
+	m, strength, loss, err := linear.Choose(vectors, classes, len(c.Labels), settings.ClassWeights, search)
 	if err != nil {
 		return "", err
 	}
@@ -165,12 +165,14 @@ func (c *Classifier) fit(vectors linear.Rows, labels [][]int32, settings model.S
 
 // chooseRidge is linear.ChooseRidge on standardized targets, because the fit ends at a gradient of a fixed size. The
 // weights and the error have the targets' unit again.
-func chooseRidge(vectors linear.Rows, targets []float64, settings model.Settings) (w []float64, strength, squared float64, err error) {
-	scale, standardized := settings.TargetScale, make([]float64, len(targets))
+func chooseRidge(
+	vectors linear.Rows, targets []float64, scale job.Scale, search linear.Search,
+) (w []float64, strength, squared float64, err error) {
+	standardized := make([]float64, len(targets))
 	for i, y := range targets {
 		standardized[i] = scale.Standardize(y)
 	}
-	if w, strength, squared, err = linear.ChooseRidge(vectors, standardized, settings.Seed); err != nil {
+	if w, strength, squared, err = linear.ChooseRidge(vectors, standardized, search); err != nil {
 		return nil, 0, 0, err
 	}
 	intercept := len(w) - 1
@@ -311,11 +313,11 @@ func (c *Classifier) read(files *safetensors.Dir) error {
 	return errors.Join(files.Float32("output.weight", c.weights), files.Float32("output.bias", c.bias))
 }
 
-// Fit fits the linear model of a task to any rows, as method feature does to a model's vectors. labels are those of each row
-// in a shard. The result only has Scores.
+// Fit fits the linear model of a task to any rows, as method feature does to a model's vectors, but with a quick search.
+// labels are those of each row in a shard. The result only has Scores.
 func Fit(rows linear.Rows, labels [][]int32, settings model.Settings) (*Classifier, error) {
 	c := &Classifier{Task: settings.TaskType, Labels: settings.Labels}
-	_, err := c.fit(rows, labels, settings)
+	_, err := c.fit(rows, labels, settings, linear.Search{Seed: settings.Seed, Quick: true})
 	return c, err
 }
 

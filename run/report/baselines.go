@@ -49,32 +49,20 @@ func (t Training) adviseAlternative() *run.Advice {
 	}
 
 	strongest := t.Scores.Strongest().Alternative
-	switch {
-	case strongest == metrics.Frozen:
-		return &run.Advice{Text: "The linear model on the frozen embeddings scores better. To get it", Set: t.asFeatureJob()}
+	canBeFitted := t.Spec.BalanceBy == "" && !t.Spec.HasWeights()
 
-	case strongest == metrics.TFIDF && t.Task == tasks.SeqCls:
+	switch {
+	case strongest == metrics.Frozen && canBeFitted:
+		changes := recipe.ChangesForMethod(t.Spec, "feature")
+		return &run.Advice{Text: "The linear model on the frozen embeddings scores better. To get it", Set: changes}
+
+	case strongest == metrics.TFIDF && t.Task == tasks.SeqCls && canBeFitted:
 		command := []string{"compare", t.RecipePath, "--methods", "feature"}
 		return &run.Advice{Text: "TF-IDF scores better. To save it as a model", Command: command}
 
 	case strongest == metrics.Untuned && t.Spec.InitFrom == "" && !t.Task.PredictsTokens():
-		command := []string{"predict", t.Spec.Datasets[0].Path, "--base", hub.Portable(t.Spec.BaseModel)}
-		if t.Task.Output() == tasks.Vector { // A published embedding model names no task, so it needs the recipe.
-			command = []string{"eval", t.RecipePath}
-		}
-		return &run.Advice{Text: "The base model scores better without fine-tuning. To run it as it is", Command: command}
+		text := "The base model scores better without fine-tuning. To serve it as it is"
+		return &run.Advice{Text: text, Command: []string{"serve", hub.Portable(t.Spec.BaseModel)}}
 	}
 	return nil
-}
-
-// asFeatureJob returns the changes that turn the run's recipe into one of method feature.
-func (t Training) asFeatureJob() []string {
-	changes := []string{"method=feature"}
-	for _, s := range t.Sources {
-		isRefused := slices.Contains([]string{"pooling", "init_from", "label_smoothing_factor"}, s.Key)
-		if isRefused && (s.Source == recipe.FromFile || s.Source == recipe.FromFlag) {
-			changes = append(changes, s.Key+"=")
-		}
-	}
-	return changes
 }

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
 )
@@ -18,13 +17,12 @@ func TestAdviceLeadsToAnAlternativeThatIsAhead(t *testing.T) {
 		{metrics.Frozen, 0.9, "method=feature"},
 		{metrics.Frozen, 0.7, ""},
 		{metrics.TFIDF, 0.9, "compare run/recipe.yaml --methods feature"},
-		{metrics.Untuned, 0.9, "predict mails.csv --base some/model"},
+		{metrics.Untuned, 0.9, "serve some/model"},
 		{metrics.Column, 0.9, ""},
 	} {
 		training := Training{RecipePath: "run/recipe.yaml"}
 		training.Task = tasks.SeqCls
 		training.Spec.BaseModel = "some/model"
-		training.Spec.Datasets = []job.Dataset{{Path: "mails.csv"}}
 		training.Scores = &metrics.Scores{Comparisons: []metrics.Comparison{
 			{Alternative: tt.alternative, Metric: metrics.Accuracy, Model: 0.8, Baseline: tt.score},
 		}}

@@ -58,3 +58,11 @@ func decisionInPython(r inspect.Report) string {
 
 	return fmt.Sprintf("labels = [%s]\nprint(%s)\n", strings.Join(labels, ", "), decision)
 }
+
+// PooledNote tells the users of transformers' pipeline what the export in dir is. It is "" unless that has a pooled head.
+func PooledNote(dir string) string {
+	if !sentence.HasClassifier(dir) {
+		return ""
+	}
+	return "in Python, the classifier opens with sentence-transformers; for transformers' pipeline, train with --set pooling=none"
+}

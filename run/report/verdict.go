@@ -8,7 +8,6 @@ import (
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/metrics"
-	"carillon/model/export"
 	"carillon/run"
 )
 
@@ -18,7 +17,7 @@ const NotReproducible = "backends that compute different bits have trained this 
 // Summary returns lines about a finished run: what it has made, its headline, and the Details.
 func Summary(r *run.Run) []string {
 	lines := []string{effort(r.Record), r.Export, "sha256 " + r.AdapterSHA256}
-	if note := export.PooledNote(r.Export); note != "" {
+	if note := PooledNote(r.Export); note != "" {
 		lines = append(lines, note)
 	}
 	if r.NotReproducible {
@@ -77,15 +76,16 @@ func (t Training) Advise() *run.Advice {
 		}
 	}
 	try := func(what string, set ...string) *run.Advice { return &run.Advice{Text: text + what, Set: set} }
+	alternative := t.adviseAlternative()
+
 	switch class, missed := t.missedClass(); {
 	case missed:
 		return try(fmt.Sprintf("The model misses most examples of the rare class %q. Give it more weight", class), "balance=weights")
 	case text == "":
-		return t.adviseAlternative()
-	case t.adviseAlternative() != nil && !t.wasTooShort() && !t.hasDiverged() && !t.rateIsFarTooLow():
-		advice := t.adviseAlternative()
-		advice.Text = text + advice.Text
-		return advice
+		return alternative
+	case alternative != nil && !t.wasTooShort() && !t.hasDiverged() && !t.rateIsFarTooLow():
+		alternative.Text = text + alternative.Text
+		return alternative
 	case t.Spec.IsFitted():
 		rate := recipe.LearningRate(job.Tuning{Method: "lora"}, t.Spec.TaskType, t.Width)
 		set := []string{"method=lora", fmt.Sprintf("learning_rate=%g", rate)}

@@ -5,10 +5,11 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 
 	"carillon/job"
+	"carillon/job/recipe"
+	"carillon/model/export"
 	"carillon/study/trial"
 )
 
@@ -53,12 +54,7 @@ func (c *comparison) defaultsOf(method string) []string {
 		return nil
 	}
 
-	// The recipe's adapter and learning rate suit only its own method.
-	changes := []string{"method=" + method, "init_from=", "init_sha256=", "save_dtype=float32", "learning_rate=null"}
-	if p.Spec.IsFitted() {
-		changes = append(changes, "pooling=")
-	}
-	return changes
+	return append(recipe.ChangesForMethod(p.Spec, method), "learning_rate=null")
 }
 
 // add fills in what the record of a trial's last run says.
@@ -88,7 +84,7 @@ func (row *Row) add(t trial.Result) error {
 
 // weightBytes returns the size of the weights in a directory.
 func weightBytes(dir string) (n int64, err error) {
-	files, err := filepath.Glob(filepath.Join(dir, "*.safetensors"))
+	files, err := export.WeightsFiles(dir)
 	for _, file := range files {
 		info, err := os.Stat(file)
 		if err != nil {

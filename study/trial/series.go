@@ -75,7 +75,7 @@ func Open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, q
 
 // validationChanges returns the changes that give all trials the same metric and validation examples, and all folds the same labels.
 func (s *Series) validationChanges() []string {
-	changes := []string{"metric_for_best_model=" + cmp.Or(s.Plan.Spec.MetricForBestModel, s.choosingMetric())}
+	changes := []string{"metric_for_best_model=" + s.Metric.Key}
 	if s.Folds == 0 {
 		return changes
 	}
@@ -85,14 +85,6 @@ func (s *Series) validationChanges() []string {
 		changes = append(changes, "labels="+string(text))
 	}
 	return changes
-}
-
-// choosingMetric returns the metric_for_best_model that changes nothing in a plan without one.
-func (s *Series) choosingMetric() string {
-	if s.Plan.Spec.LoadBestModelAtEnd {
-		return metrics.Loss
-	}
-	return s.Metric.Key
 }
 
 // Vary returns a recipe with changes. It keeps the validation examples if the seed changes.

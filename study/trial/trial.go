@@ -217,5 +217,6 @@ func (s *Series) Evaluate(ctx context.Context, p *carillon.Plan, model string, o
 	m := models[0]
 	defer m.Close()
 	o.FeatureCache = run.FeatureCache(p.Spec)
+	o.CrossFit = true
 	return m.EvaluateData(ctx, validation, o.For(s.Metric, s.Answers))
 }

@@ -52,6 +52,9 @@ def train(job, out, whole, dropout):
     for layer in model.modules():
         if isinstance(layer, torch.nn.Dropout) and not dropout:
             layer.p = 0
+    if spec.get("input", {}).get("embeddings"):  # Carillon's head does not read BERT's pooler, which is a tiny part of the work
+        for name, parameter in model.named_parameters():
+            parameter.requires_grad &= ".pooler." not in name
     trainable = model.num_parameters(only_trainable=True)
     if trainable != job["trainable"]:
         sys.exit(f"Trainer would train {trainable} parameters, and Carillon {job['trainable']}")

@@ -89,7 +89,8 @@ eval_steps: 50
 eval_examples: 128
 early_stopping_patience: 0
 load_best_model_at_end: false
-max_loss_increase: 0.3
+# max_loss_increase: only for tasks that are judged by their loss
+label_smoothing_factor: 0.3
 metric_for_best_model: macro_f1
 save_steps: 25
 save_minutes: 2.5

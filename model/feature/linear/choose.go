@@ -5,18 +5,25 @@ import "fmt"
 // Strengths are the values of C that are tried: penalties from strong to weak.
 var Strengths = []float64{0.001, 0.01, 0.1, 1, 10, 100, 1000}
 
+// Search says how C is chosen.
+type Search struct {
+	Seed uint64 // draws the folds
+	// Quick bounds the work for a large model, which then only approximates the best one: see chooseQuickly.
+	Quick bool
+}
+
 // Choose fits a model to all rows. It minimises C times the negative log-likelihood of the
 // labels, summed, plus half the squared weights without the intercepts: the loss and the C
 // of scikit-learn's LogisticRegression. labels has a class in [0, n) for each row.
 //
 // C is the one among Strengths that has the smallest loss in five-fold cross-validation; the accuracy
 // would not penalize underconfident probabilities. That loss is returned too: the weighted mean, in nats per
-// row. Choose stops after two strengths in a row that are worse than the best. seed draws the folds.
-func Choose(rows Rows, labels []int, n int, weights Weights, seed uint64) (m *Model, c, loss float64, err error) {
+// row. Choose stops after two strengths in a row that are worse than the best.
+func Choose(rows Rows, labels []int, n int, weights Weights, search Search) (m *Model, c, loss float64, err error) {
 	if err := check(rows, labels, n); err != nil {
 		return nil, 0, 0, err
 	}
-	w, c, sum, err := choose(rows, classes{labels, n, weights}, seed)
+	w, c, sum, err := choose(rows, classes{labels, n, weights}, search)
 	if err != nil {
 		return nil, 0, 0, err
 	}
@@ -27,13 +34,13 @@ func Choose(rows Rows, labels []int, n int, weights Weights, seed uint64) (m *Mo
 // [rows][labels] says which labels a row has. All get the C among Strengths that has the smallest loss in
 // five-fold cross-validation; that loss is returned too, in nats per row and label. w has for each label
 // the weights of a row's numbers, then the intercept.
-func ChooseEach(rows Rows, sets [][]bool, seed uint64) (w [][]float64, c, loss float64, err error) {
+func ChooseEach(rows Rows, sets [][]bool, search Search) (w [][]float64, c, loss float64, err error) {
 	if rows.Len() != len(sets) || len(sets) == 0 {
 		return nil, 0, 0, fmt.Errorf("%d rows with %d sets of labels; expected one for each row, and at least one row",
 			rows.Len(), len(sets))
 	}
 	n := len(sets[0])
-	flat, c, sum, err := choose(rows, labelSets{sets, n}, seed)
+	flat, c, sum, err := choose(rows, labelSets{sets, n}, search)
 	return modelOf(flat, rows.Width(), n).W, c, sum / float64(n*len(sets)), err
 }
 
@@ -41,7 +48,7 @@ func ChooseEach(rows Rows, sets [][]bool, seed uint64) (w [][]float64, c, loss f
 // among Strengths that has the smallest mean squared error in five-fold cross-validation,
 // and returns that error too. w has the weights of a row's numbers, then the intercept.
 // They minimise C times the squared errors, summed, plus half the squared weights.
-func ChooseRidge(rows Rows, targets []float64, seed uint64) (w []float64, c, squared float64, err error) {
+func ChooseRidge(rows Rows, targets []float64, search Search) (w []float64, c, squared float64, err error) {
 	if rows.Len() != len(targets) {
 		return nil, 0, 0, fmt.Errorf("%d rows with %d targets; expected one for each row", rows.Len(), len(targets))
 	}
@@ -50,16 +57,20 @@ func ChooseRidge(rows Rows, targets []float64, seed uint64) (w []float64, c, squ
 			return nil, 0, 0, fmt.Errorf("target %d is %v; expected a finite number", i, y)
 		}
 	}
-	w, c, sum, err := choose(rows, numbers(targets), seed)
+	w, c, sum, err := choose(rows, numbers(targets), search)
 	return w, c, sum / float64(len(targets)), err
 }
 
 // choose returns the weights for all rows with the C that has the least loss.
-func choose(rows Rows, y targets, seed uint64) (w []float64, c, least float64, err error) {
+func choose(rows Rows, y targets, search Search) (w []float64, c, least float64, err error) {
 	if rows.Len() < Folds {
 		return nil, 0, 0, fmt.Errorf("%d rows; expected at least %d for cross-validation", rows.Len(), Folds)
 	}
-	v := newValidation(rows, y, seed)
+	if search.Quick && y.outputs()*rows.Width() > fewWeights {
+		return chooseQuickly(rows, y, search.Seed)
+	}
+
+	v := newValidation(rows, y, search.Seed)
 	best, worse := 0, 0
 	for k, strength := range Strengths {
 		sum, err := v.totalLoss(strength)

@@ -21,8 +21,8 @@ func (r rowByRow) Add(i int, x float64, w []float64) { r.denseRows.Add(i, x, w[:
 func TestRowsNeedNotBeAMatrix(t *testing.T) {
 	for _, n := range []int{2, 3} {
 		rows, labels := cloud(100, 6, n, 1.5)
-		want, c, a, err := Choose(rows, labels, n, nil, 3)
-		got, c2, a2, err2 := Choose(rowByRow{rows}, labels, n, nil, 3)
+		want, c, a, err := Choose(rows, labels, n, nil, Search{Seed: 3})
+		got, c2, a2, err2 := Choose(rowByRow{rows}, labels, n, nil, Search{Seed: 3})
 		if err != nil || err2 != nil || c != c2 || math.Abs(a-a2) > 0.02 {
 			t.Fatalf("%d classes: C %v with %v (%v), and row by row %v with %v (%v)", n, c, a, err, c2, a2, err2)
 		}
@@ -41,7 +41,7 @@ func TestThreadsDoNotChangeBits(t *testing.T) {
 	var first *Model
 	for _, threads := range []int{1, 3} {
 		before := runtime.GOMAXPROCS(threads)
-		m, _, _, err := Choose(rows, labels, 3, nil, 5)
+		m, _, _, err := Choose(rows, labels, 3, nil, Search{Seed: 5})
 		runtime.GOMAXPROCS(before)
 		if err != nil {
 			t.Fatal(err)
@@ -67,7 +67,7 @@ func line(n int, noise float64) (denseRows, []float64) {
 
 func TestRidgeFindsThePlane(t *testing.T) {
 	rows, y := line(80, 0)
-	w, c, squared, err := ChooseRidge(rows, y, 1)
+	w, c, squared, err := ChooseRidge(rows, y, Search{Seed: 1})
 	if err != nil || c != 1000 || squared > 1e-4 {
 		t.Fatalf("C %v, squared error %v (%v), want the weakest penalty and none", c, squared, err)
 	}
@@ -81,7 +81,7 @@ func TestRidgeFindsThePlane(t *testing.T) {
 // Few rows with much noise need a strong penalty. At the minimum the gradient is zero.
 func TestRidgeStopsAtTheMinimum(t *testing.T) {
 	rows, y := line(12, 40)
-	w, c, _, err := ChooseRidge(rows, y, 1)
+	w, c, _, err := ChooseRidge(rows, y, Search{Seed: 1})
 	if err != nil || c >= 1 {
 		t.Fatalf("C %v (%v), want a strong penalty", c, err)
 	}
@@ -92,7 +92,7 @@ func TestRidgeStopsAtTheMinimum(t *testing.T) {
 			t.Errorf("gradient %d is %v", i, g)
 		}
 	}
-	if _, _, _, err := ChooseRidge(rows, append(slices.Clone(y[:11]), math.NaN()), 1); err == nil {
+	if _, _, _, err := ChooseRidge(rows, append(slices.Clone(y[:11]), math.NaN()), Search{Seed: 1}); err == nil {
 		t.Error("NaN: no error")
 	}
 }

@@ -28,11 +28,13 @@ func newFit(x design, y targets, width int) *fit {
 type tolerance struct {
 	fraction float64
 	steps    int
+	maxSteps int
+	history  int // the steps that L-BFGS remembers; 0: gonum's default
 }
 
 var (
-	converged = tolerance{1e-9, 5}
-	loose     = tolerance{1e-4, 2} // enough to compare
+	converged = tolerance{fraction: 1e-9, steps: 5, maxSteps: 1000}
+	loose     = tolerance{fraction: 1e-4, steps: 2, maxSteps: 1000} // enough to compare
 )
 
 // solve minimises the loss for c, starting from the current weights.
@@ -48,10 +50,10 @@ func (f *fit) solve(c float64, white whitening, end tolerance) error {
 		return sum
 	}
 	settings := &optimize.Settings{
-		GradientThreshold: 1e-6, MajorIterations: 1000,
+		GradientThreshold: 1e-6, MajorIterations: end.maxSteps,
 		Converger: &optimize.FunctionConverge{Relative: end.fraction, Iterations: end.steps},
 	}
-	result, err := optimize.Minimize(Problem(loss), f.w, settings, &optimize.LBFGS{})
+	result, err := optimize.Minimize(Problem(loss), f.w, settings, &optimize.LBFGS{Store: end.history})
 	if result == nil {
 		return fmt.Errorf("fit a linear model: %w", err)
 	}

@@ -56,14 +56,14 @@ func cloud(n, width, classes int, spread float64) (denseRows, []int) {
 func TestChooseTellsCloudsApart(t *testing.T) {
 	for _, classes := range []int{2, 3, 5} {
 		rows, labels := cloud(200, 10, classes, 0.8)
-		m, _, _, err := Choose(rows, labels, classes, nil, 1)
+		m, _, _, err := Choose(rows, labels, classes, nil, Search{Seed: 1})
 		if err != nil {
 			t.Fatal(err)
 		}
 		if a := m.Accuracy(rows, labels); a < 0.95 {
 			t.Errorf("%d classes: accuracy %v", classes, a)
 		}
-		again, _, _, err := Choose(rows, labels, classes, nil, 1)
+		again, _, _, err := Choose(rows, labels, classes, nil, Search{Seed: 1})
 		if err != nil || !slices.EqualFunc(m.W, again.W, slices.Equal[[]float64]) {
 			t.Errorf("%d classes: the same rows give other weights (%v)", classes, err)
 		}
@@ -91,7 +91,7 @@ func fitOf(rows Rows, y targets, c float64) *fit {
 func TestChooseStopsAtTheMinimum(t *testing.T) {
 	for _, n := range []int{2, 4} {
 		rows, labels := cloud(120, 8, n, 1.5)
-		m, c, _, err := Choose(rows, labels, n, nil, 1)
+		m, c, _, err := Choose(rows, labels, n, nil, Search{Seed: 1})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -130,7 +130,7 @@ func TestGradientIsThatOfTheLoss(t *testing.T) {
 
 func TestChooseTakesTheStrengthThatGeneralises(t *testing.T) {
 	rows, labels := cloud(200, 40, 2, 4) // few rows, much noise: a weak penalty overfits
-	_, c, loss, err := Choose(rows, labels, 2, nil, 7)
+	_, c, loss, err := Choose(rows, labels, 2, nil, Search{Seed: 7})
 	if err != nil || c >= 1 || loss > 0.4 {
 		t.Errorf("C %v with loss %v (%v), want a strong penalty", c, loss, err)
 	}
@@ -138,7 +138,7 @@ func TestChooseTakesTheStrengthThatGeneralises(t *testing.T) {
 
 func TestEasyClassesGetSureProbabilities(t *testing.T) {
 	rows, labels := cloud(120, 8, 4, 0.05) // every strength tells them apart
-	_, c, loss, err := Choose(rows, labels, 4, nil, 7)
+	_, c, loss, err := Choose(rows, labels, 4, nil, Search{Seed: 7})
 	if err != nil || c < 100 || loss > 0.01 {
 		t.Errorf("C %v with loss %v (%v), want a weak penalty", c, loss, err)
 	}
@@ -156,7 +156,7 @@ func TestChooseRefuses(t *testing.T) {
 		"label":     {rows, append(slices.Clone(labels[:9]), 2), 2},
 		"few rows":  {newDense(make([]float32, 8), 4), []int{0, 1}, 2},
 	} {
-		if _, _, _, err := Choose(tt.rows, tt.labels, tt.classes, nil, 1); err == nil {
+		if _, _, _, err := Choose(tt.rows, tt.labels, tt.classes, nil, Search{Seed: 1}); err == nil {
 			t.Errorf("%s: no error", name)
 		}
 	}

@@ -53,7 +53,7 @@ func Fit(examples []schema.Example, labels []string, seed uint64) (*Classifier, 
 		}
 	}
 	features := NewFeatures(inputs)
-	m, _, _, err := linear.Choose(features.Rows(inputs), classes, len(labels), nil, seed)
+	m, _, _, err := linear.Choose(features.Rows(inputs), classes, len(labels), nil, linear.Search{Seed: seed})
 	if err != nil {
 		return nil, err
 	}

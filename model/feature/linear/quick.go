@@ -1,0 +1,52 @@
+package linear
+
+import (
+	"math"
+	"slices"
+)
+
+// fewWeights are fitted to convergence in about a second.
+const fewWeights = 256
+
+// rough is enough for a model's predictions to settle, because each fit starts from the one before.
+var rough = tolerance{fraction: 1e-3, steps: 2, maxSteps: 20, history: 5}
+
+// chooseQuickly is choose with one validation fold instead of five, and a few steps for each strength.
+func chooseQuickly(rows Rows, y targets, seed uint64) (w []float64, c, least float64, err error) {
+	folds := foldsOf(rows.Len(), FoldKey(seed))
+
+	// With fewer rows than columns, whitening takes longer than the steps that it saves.
+	t := &table{rows: rows, folds: folds}
+	if rows.Len() > rows.Width() {
+		t = newTable(rows, folds)
+	}
+	gram := t.gram()
+
+	x, at := t.without(0)
+	trial := newFit(x, y.subset(at), rows.Width())
+
+	x, at = t.without(noFold)
+	final := newFit(x, y.subset(at), rows.Width())
+
+	least = math.Inf(1)
+	for _, strength := range Strengths {
+		if err := trial.solve(strength, whiten(gram, strength*y.curvature()), rough); err != nil {
+			return nil, 0, 0, err
+		}
+
+		loss := totalLoss(trial.w, t.fold(0), y.subset(folds[0]))
+		if loss < least {
+			least = loss
+			c = strength
+			final.w = slices.Clone(trial.w)
+		}
+
+		const clearlyWorse = 1.05
+		if loss > clearlyWorse*least {
+			break
+		}
+	}
+
+	err = final.solve(c, whiten(gram, c*y.curvature()), rough)
+	return final.w, c, least * float64(rows.Len()) / float64(len(folds[0])), err
+}
