@@ -27,7 +27,7 @@ func whole(t *testing.T) job.Spec {
 func TestIdentityStaysTheSame(t *testing.T) {
 	s := whole(t)
 	id := Identity(s, [32]byte{1}, [32]byte{2})
-	const want = "4c253faa51ef1e117a26879dd43c7d77e32beac62211af312442e376aa5eab2f"
+	const want = "b6600ad36f8d22dc774e5a012f453cad3e8c103dbbea671676f70f11a666f565"
 	if got := hex.EncodeToString(id[:]); got != want {
 		t.Errorf("identity = %s\nwant       %s", got, want)
 	}

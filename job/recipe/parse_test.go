@@ -383,7 +383,7 @@ func TestParseRefuses(t *testing.T) {
 		},
 		{
 			"base_model: b\ndatasets: {path: x}\nmethod: feature\npooling: min\n",
-			"pooling: \"min\" is unknown; expected mean, max, cls, last, weightedmean or mean_sqrt_len",
+			"pooling: \"min\" is unknown; expected mean, max, cls, last, weightedmean, mean_sqrt_len or none",
 		},
 		{"base_model: b\ndatasets: {path: x}\nmethod: feature\ntask_type: masked_lm\n", "feature does not support task_type masked_lm"},
 		{
