@@ -22,6 +22,6 @@ for run in map(pathlib.Path, sys.argv[2:]):
         assert printed.getvalue().split()[-1] == record["prediction"], (run, record)
 
     if (run / "adapter").exists():
-        model = peft.AutoPeftModel.from_pretrained(run / "adapter")
+        model = peft.AutoPeftModelForFeatureExtraction.from_pretrained(run / "adapter")
         assert all(p.any() for name, p in model.named_parameters() if "value.lora_B" in name), f"PEFT has not loaded {run}"
     print(run.name, "agrees:", expected.tolist())

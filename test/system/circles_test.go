@@ -33,10 +33,15 @@ func TestPythonHasTheSameTokens(t *testing.T) { runPython(t, "tokens.py", os.Arg
 // Embedding models and rerankers have the losses and gradients of sentence-transformers, which loads them and gives their outputs.
 func TestPythonHasTheSameEmbeddingsAndScores(t *testing.T) {
 	needModules(t, "sentence_transformers")
-	dir := t.TempDir()
-	runPython(t, "sentences.py", dir)
+	runPython(t, "sentences.py", t.TempDir())
+}
 
-	// The script has also trained classifiers on embeddings. The code in their model cards gives their probabilities.
+// The code in the model card of a classifier on embeddings gives Carillon's probabilities.
+func TestPythonRunsTheCardsOfClassifiers(t *testing.T) {
+	needModules(t, "sentence_transformers")
+	dir := t.TempDir()
+	runPython(t, "sentences.py", dir, "classifiers")
+
 	var runs []string
 	for _, name := range []string{"texts-lora/adapter", "texts-full/model", "pairs-lora/adapter", "pairs-full/model"} {
 		result := filepath.Join(dir, "classifier-"+name)

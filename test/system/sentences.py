@@ -1,4 +1,4 @@
-"""sentences.py CARILLON DIR: compares embedding models and rerankers with sentence-transformers, on tiny random models.
+"""sentences.py CARILLON DIR [classifiers]: compares embedding models and rerankers with sentence-transformers, on tiny random models.
 
 Each job takes one step on all records, in two lanes. With a rate and an epsilon of 1, Adam's first update is u = g / (|g| + 1), so the
 result of full fine-tuning gives the gradient g away. The library must also load each result, and compute Carillon's outputs.
@@ -149,7 +149,9 @@ SCORES, failures = torch.tensor([1, 0, 0.75, 0.25, 0.5, 0.125]), []
 write("triplets.jsonl", query=A, positive=B, negative=C)
 write("scored.jsonl", query=A, document=B, score=SCORES.tolist())
 make_bases()
-check_embeddings()
-check_rerankers()
-train_classifiers()
+if sys.argv[3:] == ["classifiers"]:
+    train_classifiers()
+else:
+    check_embeddings()
+    check_rerankers()
 sys.exit("\n".join(failures) or None)
