@@ -251,9 +251,9 @@ func chooseEpochs(r *resolver) (any, string) {
 func (r *resolver) epochsForData() float64 {
 	defaults := r.spec.TaskType.Defaults()
 
-	// A classifier needs more steps for each further class, and to compare two texts.
+	// A classifier needs more steps for each further class, and to compare two texts, unless it starts from embeddings.
 	steps := defaults.MinSteps
-	if r.spec.TaskType == tasks.SeqCls {
+	if r.spec.TaskType == tasks.SeqCls && r.embeddings() == 0 {
 		const stepsPerClass = 25
 		steps = min(steps+stepsPerClass*max(0, len(r.spec.Labels)-2), 3*defaults.MinSteps)
 		if r.facts.Data.Pairs {
