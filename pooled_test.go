@@ -117,7 +117,8 @@ func TestPooledClassifiersAgree(t *testing.T) {
 			}
 
 			recipe := must(p.Recipe.With(start, "learning_rate=1e-9", "max_steps=1", "output_dir="+t.TempDir()))
-			next := must(carillon.Train(testtool.Context(t), env, must(carillon.NewPlan(t.Context(), env, recipe)), carillon.TrainOptions{}))
+			next := must(carillon.Train(testtool.Context(t), env, must(carillon.NewPlan(t.Context(), env, recipe)),
+				carillon.TrainOptions{}))
 			checkLoss(t, next.Dir, test, r.Scores.Values[metrics.Loss])
 
 			if c := comparisonWith(t, next, baseline); math.Abs(c.Gain()) > 1e-4 {

@@ -44,6 +44,9 @@ func (c *Corpus) Measure(ctx context.Context, r recipe.Recipe, facts *recipe.Fac
 		if err != nil {
 			return spec, err
 		}
+		if err := checkPatterns(spec.Graders, facts.Tokens.ReasoningTags); err != nil {
+			return spec, err
+		}
 	}
 
 	spec, _, err = recipe.Resolve(r, *facts)

@@ -53,7 +53,7 @@ type Report struct {
 	SplitChats         int    // conversations that became several examples
 	Mismatched         int    // conversations with an answer that does not follow its generation prompt
 	FirstMismatch      string // where the first one is, and how it differs
-	EmptyThoughts      int    // conversations in which an empty thought of the chat template has a loss
+	EmptyReasonings    int    // conversations in which an empty thought of the chat template has a loss
 	Divided            int    // lists of words longer than sequence_len, which became several examples
 	WithoutLabels      int    // training examples that have none of the labels
 	Unlabeled          int    // examples with the label -1, dropped

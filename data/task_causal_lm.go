@@ -64,7 +64,7 @@ func (t *exampleTokenizer) tokenizeText(x schema.Example, continues bool) tokeni
 		tokens = t.encodeStart(x.Text)
 	}
 	if !x.Continued {
-		tokens = t.appendEOS(tokens)
+		tokens = t.appendEOS(tokens, 0)
 	}
 	return tokenizedExample{rows: []shard.Example{{Tokens: tokens}}, plainText: true}
 }
@@ -79,7 +79,7 @@ func (t *exampleTokenizer) tokenizePair(x schema.Example, prompt string) (tokeni
 	} else {
 		tokens = t.tok.EncodeAfter(x.Completion, tokens)
 	}
-	tokens = t.appendEOS(tokens)
+	tokens = t.appendEOS(tokens, from)
 	labels := append([]int32(nil), tokens...)
 	if !t.settings.TrainOnInputs {
 		for i := range from {
@@ -110,7 +110,7 @@ func (t *exampleTokenizer) tokenizeChat(x schema.Example) (tokenizedExample, err
 	for _, row := range rows {
 		one, err := t.truncate(x, row.Tokens, t.chatLabels(row))
 		one.mismatch = row.Mismatch
-		one.emptyThought = row.EmptyThought
+		one.emptyThought = row.EmptyReasoning
 		if err != nil || len(rows) == 1 {
 			return one, err
 		}
@@ -182,7 +182,7 @@ func countCausal(r *Report, x schema.Example, tokenized tokenizedExample) {
 		r.FirstMismatch = cmp.Or(r.FirstMismatch, fmt.Sprintf("%s: %s", x.From, tokenized.mismatch))
 	}
 	if tokenized.emptyThought {
-		r.EmptyThoughts++
+		r.EmptyReasonings++
 	}
 	if !tokenized.plainText {
 		countAnswer(r, x, tokenized)
@@ -210,11 +210,11 @@ func templateWarnings(r Report) (warnings []string) {
 			plural(r.Mismatched, "conversation"), r.FirstMismatch))
 	}
 
-	if r.EmptyThoughts > 0 {
+	if r.EmptyReasonings > 0 {
 		warnings = append(warnings, fmt.Sprintf(
 			"in %s, an answer has no reasoning although thinking is on, so the model learns to leave its thought empty: "+
 				"set chat_template_kwargs: {enable_thinking: false} if the template reads it, or add reasoning_content to the answers",
-			plural(r.EmptyThoughts, "conversation")))
+			plural(r.EmptyReasonings, "conversation")))
 	}
 
 	return warnings

@@ -2,7 +2,9 @@ package data
 
 import (
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 
 	"carillon/data/chat"
 	"carillon/data/schema"
@@ -67,4 +69,20 @@ func AnswerDelimiters(examples []schema.Example, format job.InputFormat, tok *to
 		return nil, job.ReasoningTags{}, err
 	}
 	return template.StopTokens(), template.ReasoningTags(), nil
+}
+
+// checkPatterns refuses a pattern that looks for the tags of the model's reasoning, because it would never match.
+func checkPatterns(graders []job.Grader, tags job.ReasoningTags) error {
+	if tags.Open == "" {
+		return nil
+	}
+
+	for _, g := range graders {
+		literal := strings.ReplaceAll(g.Pattern, `\`, "")
+		if strings.Contains(literal, tags.Open) || strings.Contains(literal, tags.Close) {
+			return fmt.Errorf("grader %s: pattern %q; a pattern sees only the answer after %s: remove the tags, "+
+				"or use type program, which gets the reasoning too", g.Label(), g.Pattern, tags.Close)
+		}
+	}
+	return nil
 }

@@ -56,7 +56,7 @@ func (rowOf rowEncoder) encodePair(t *exampleTokenizer, x schema.Example, _ bool
 		}
 		mismatch = cmp.Or(mismatch, turn.Mismatch)
 		if i == 0 { // The model learns to avoid the other answer.
-			emptyThought = turn.EmptyThought
+			emptyThought = turn.EmptyReasoning
 		}
 		row, err := rowOf(t, one, turn)
 		if err != nil {
@@ -89,7 +89,8 @@ func answerRow(t *exampleTokenizer, x schema.Example, row chat.Row) (shard.Row, 
 		if len(prompt) == 0 || x.Prompt == "" {
 			return shard.Row{}, errors.New("the answers have no common start; expected a field prompt (input sets another name)")
 		}
-		return shard.Row{Tokens: t.appendEOS(t.tok.EncodeAfter(x.Completion, prompt)), Start: int32(len(prompt))}, t.checkEOS()
+		tokens := t.appendEOS(t.tok.EncodeAfter(x.Completion, prompt), len(prompt))
+		return shard.Row{Tokens: tokens, Start: int32(len(prompt))}, t.checkEOS()
 	}
 	start := slices.Index(row.Trained, true)
 	end := start + slices.Index(append(row.Trained[start:], false), false)

@@ -47,7 +47,7 @@ func encodeSeq2Seq(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExam
 // targetTokens returns the special tokens around a target. The last one is an end of
 // text.
 func (t *exampleTokenizer) targetTokens() specialTokens {
-	return specialTokens{before: t.single.before, after: t.appendEOS(nil)}
+	return specialTokens{before: t.single.before, after: t.appendEOS(nil, 0)}
 }
 
 // truncateText adds special tokens to ids, and truncates or drops them if there are more

@@ -46,10 +46,11 @@ func (s specialTokens) wrap(a, b []int32) (tokens []int32, second int) {
 }
 
 // appendEOS appends the tokenizer's closing special tokens, and an end of text unless
-// there is one. It removes white space after an end of text, which chat templates write.
-func (t *exampleTokenizer) appendEOS(tokens []int32) []int32 {
-	for i, token := range slices.Backward(tokens) {
-		if token == t.eos {
+// there is one. It removes white space after an end of text, which chat templates write. The answer begins at
+// tokens[from], and the prompt before it stays whole.
+func (t *exampleTokenizer) appendEOS(tokens []int32, from int) []int32 {
+	for i := len(tokens) - 1; i >= from; i-- {
+		if tokens[i] == t.eos {
 			return tokens[:i+1]
 		}
 		if strings.TrimSpace(t.tok.Decode(tokens[i:i+1])) != "" {

@@ -34,7 +34,8 @@ func TestTruncationSide(t *testing.T) {
 		if err != nil || !slices.Equal(trained.rows[0].Tokens, want) {
 			t.Errorf("%q in training: %+v, %v; want %q", tt.side, trained.rows, err, tt.want)
 		}
-		asked, cut, err := TokenizeInputs("", tok, 8, job.InputFormat{TruncationSide: tt.side}, []schema.Input{{Text: x.Text, Text2: x.Text2}})
+		asked, cut, err := TokenizeInputs("",
+			tok, 8, job.InputFormat{TruncationSide: tt.side}, []schema.Input{{Text: x.Text, Text2: x.Text2}})
 		if err != nil || !cut[0] || !slices.Equal(asked[0].Tokens, want) {
 			t.Errorf("%q at inference: %+v, %v; want %q", tt.side, asked, err, tt.want)
 		}

@@ -73,7 +73,7 @@ func (tokenScorer) fields(p Prediction, _ []string) []newField {
 func evaluateAnswers(ctx context.Context, m *Model, r *Result, o Options) error {
 	var requests []infer.Request
 	var askers [][]*Outcome // by request
-	config, numbers := infer.GenerationConfig{KeepUnreadableCalls: true}, map[string]int{}
+	config, numbers := infer.GenerationConfig{KeepUnparsedCalls: true}, map[string]int{}
 	m.network.Input.AnswerLength = cmp.Or(o.MaxNewTokens, m.Input.AnswerLength) // of forData's copy; the context may leave less room
 	for _, out := range r.measured() {
 		prompt, conversation, reference, ok := out.Example.Question()

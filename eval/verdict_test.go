@@ -100,7 +100,8 @@ func TestTheVerdictIsAgainstTheStrongestAlternative(t *testing.T) {
 		o.setAlternative(metrics.Frozen, Prediction{Class: o.Example.Label})
 	}
 
-	const want = "the model is worse than a linear model on the frozen embeddings (accuracy 0.7500 against 1.0000; chance explains up to 0.1402)"
+	const want = "the model is worse than a linear model on the frozen embeddings " +
+		"(accuracy 0.7500 against 1.0000; chance explains up to 0.1402)"
 	if got := r.Judged().Verdict(); got != want {
 		t.Errorf("%s\nwant %s", got, want)
 	}

@@ -1,17 +1,18 @@
 package model
 
 import (
+	"regexp"
 	"slices"
 
 	"carillon/internal/safetensors"
 )
 
 const (
-	// twinDistance is how far apart two rows of untrained tokens may be, relative to their length. In Granite 4 and SmolLM2,
+	// duplicateDistance is how far apart two rows of untrained tokens may be, relative to their length. In Granite 4 and SmolLM2,
 	// unused tokens are within 0.001, and those that only instruction tuning has taught are more than 0.1 from any other.
-	twinDistance = 0.05
-	// twinWindow is how many rows are compared on each side of a token, and at the end of the vocabulary. Reserved tokens are there.
-	twinWindow = 256
+	duplicateDistance = 0.05
+	// duplicateWindow is how many rows are compared on each side of a token, and at the end of the vocabulary. Reserved tokens are there.
+	duplicateWindow = 256
 )
 
 // CannotLearnToken reports whether a job's language model will be unable to generate a token, because the base model never
@@ -23,7 +24,7 @@ const (
 // The result is false if the weights cannot be read. Inspect reports that.
 func CannotLearnToken(settings Settings, token int32) bool {
 	traits := Traits(settings.BaseModel)
-	if settings.ReinitWeights || settings.trainsModule(traits.LMHead) {
+	if settings.ReinitWeights || settings.trainsHead(traits.LMHead) {
 		return false
 	}
 
@@ -40,22 +41,29 @@ func CannotLearnToken(settings Settings, token int32) bool {
 
 	for _, tensor := range files.Tensors() {
 		if traits.ParamName(tensor.Name) == head+".weight" && len(tensor.Shape) == 2 {
-			return hasTwinRow(files, tensor, int(token))
+			return hasNearDuplicate(files, tensor, int(token))
 		}
 	}
 	return false
 }
 
-// trainsModule reports whether the method is sure to change a top-level module.
-func (s Settings) trainsModule(name string) bool {
+// trainsHead reports whether the method is sure to change the language model's head, which has this name.
+func (s Settings) trainsHead(name string) bool {
 	if s.LoRA != nil {
 		return slices.Contains(s.LoRA.ModulesToSave, name) || slices.Contains(s.LoRA.TargetModules, name)
 	}
-	return s.Method == "full" && len(s.UnfrozenParameters) == 0
+	if s.Method != "full" {
+		return s.Method == "feature"
+	}
+
+	return len(s.UnfrozenParameters) == 0 || slices.ContainsFunc(s.UnfrozenParameters, func(pattern string) bool {
+		matches, _ := regexp.MatchString(pattern, name+".weight") // The recipe has checked the pattern.
+		return matches
+	})
 }
 
-// hasTwinRow reports whether a row of a matrix [vocabulary, width] is nearly equal to another one.
-func hasTwinRow(files *safetensors.Dir, matrix safetensors.Info, row int) bool {
+// hasNearDuplicate reports whether a row of a matrix [vocabulary, width] is nearly equal to another one.
+func hasNearDuplicate(files *safetensors.Dir, matrix safetensors.Info, row int) bool {
 	rows := matrix.Shape[0]
 	own := make([]float32, matrix.Shape[1])
 	other := make([]float32, matrix.Shape[1])
@@ -63,10 +71,10 @@ func hasTwinRow(files *safetensors.Dir, matrix safetensors.Info, row int) bool {
 	if row >= rows || files.Row(matrix.Name, row, own) != nil {
 		return false
 	}
-	limit := twinDistance * twinDistance * squaredDistance(own, other) // other is still zero.
+	limit := duplicateDistance * duplicateDistance * squaredDistance(own, other) // other is still zero.
 
 	for i := range rows {
-		inWindow := max(i-row, row-i) <= twinWindow || i >= rows-twinWindow
+		inWindow := max(i-row, row-i) <= duplicateWindow || i >= rows-duplicateWindow
 		if i == row || !inWindow {
 			continue
 		}

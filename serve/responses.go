@@ -24,11 +24,30 @@ type responseInput []message
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (in *responseInput) UnmarshalJSON(text []byte) error {
-	if text[0] != '"' {
-		return json.Unmarshal(text, (*[]message)(in))
+	if text[0] == '"' {
+		*in = responseInput{{Role: "user"}}
+		return json.Unmarshal(text, &(*in)[0].Content)
 	}
-	*in = responseInput{{Role: "user"}}
-	return json.Unmarshal(text, &(*in)[0].Content)
+
+	var items []json.RawMessage
+	if err := json.Unmarshal(text, &items); err != nil {
+		return err
+	}
+
+	for _, item := range items {
+		// Clients send a whole earlier output back. As with OpenAI, the model does not read the reasoning of earlier turns.
+		var typed struct{ Type string }
+		if json.Unmarshal(item, &typed) == nil && typed.Type == "reasoning" {
+			continue
+		}
+
+		var m message
+		if err := json.Unmarshal(item, &m); err != nil {
+			return err
+		}
+		*in = append(*in, m)
+	}
+	return nil
 }
 
 func (s *Server) respond(out *stream, r *http.Request) error {

@@ -14,8 +14,8 @@ type Row struct {
 	Excluded []bool // what the data excludes from the loss, also with train_on_inputs
 	Mismatch string // how the text before an answer differs from its generation prompt; "": it does not
 
-	// EmptyThought means that the template has put an empty thought before an answer, and that it has a loss.
-	EmptyThought bool
+	// EmptyReasoning means that the template has put an empty thought before an answer, and that it has a loss.
+	EmptyReasoning bool
 }
 
 // Encode returns a conversation's tokens, and which of them have a loss: what the
@@ -164,8 +164,8 @@ func (t *chatText) learn(i int) error {
 		t.Trained[j] = true
 	}
 
-	if t.insertsEmptyThought(t.Messages[i], t.Tokens[from:to]) {
-		t.EmptyThought = true
+	if t.insertsEmptyReasoning(t.Messages[i], t.Tokens[from:to]) {
+		t.EmptyReasoning = true
 	}
 
 	return t.leaveOut(i, end)

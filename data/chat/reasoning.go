@@ -36,6 +36,9 @@ func WithoutReasoning(text string) string {
 	return text
 }
 
+// enoughForATag is a number of tokens that hold any tag, or an empty pair of them.
+const enoughForATag = 32
+
 func trimStart(text string) string { return strings.TrimLeftFunc(text, unicode.IsSpace) }
 
 // opensReasoning reports whether a prompt ends with the opening tag, so that the model starts with its reasoning.
@@ -43,20 +46,20 @@ func opensReasoning(tags job.ReasoningTags, prompt string) bool {
 	return tags.Open != "" && strings.HasSuffix(strings.TrimSpace(prompt), tags.Open)
 }
 
-// insertsEmptyThought reports whether the tokens of a message start with an empty thought that the data does not have.
-func (c *Template) insertsEmptyThought(m Message, tokens []int32) bool {
+// insertsEmptyReasoning reports whether the tokens of a message start with an empty thought that the data does not have.
+func (c *Template) insertsEmptyReasoning(m Message, tokens []int32) bool {
 	tags := c.ReasoningTags()
 	if tags.Close == "" || strings.Contains(m.Content, tags.Close) {
 		return false
 	}
 
-	inside := strings.TrimPrefix(trimStart(c.tok.Decode(tokens)), tags.Open)
+	inside := strings.TrimPrefix(trimStart(c.tok.Decode(tokens[:min(len(tokens), enoughForATag)])), tags.Open)
 	return strings.HasPrefix(trimStart(inside), tags.Close)
 }
 
-// Decoder turns generated tokens into the model's reasoning and its answer. It needs the tokens, because the tags may be special
+// ReasoningParser turns generated tokens into the model's reasoning and its answer. It needs the tokens, because the tags may be special
 // tokens, which a decoded text lacks. Reasoning that is never closed leaves the answer empty.
-type Decoder struct {
+type ReasoningParser struct {
 	tok    *tokenizer.Tokenizer
 	stream *tokenizer.Stream
 	tags   job.ReasoningTags
@@ -65,7 +68,7 @@ type Decoder struct {
 	pending string // decoded, but it may still turn out to be a tag, or white space beside one
 }
 
-// part is where a Decoder is in the text.
+// part is where a ReasoningParser is in the text.
 type part int
 
 const (
@@ -76,11 +79,9 @@ const (
 	inAnswer
 )
 
-// NewDecoder returns a decoder for the tokens that follow a prompt. Without tags, all text is the answer.
-func NewDecoder(tok *tokenizer.Tokenizer, tags job.ReasoningTags, prompt []int32) *Decoder {
-	const enoughForATag = 32 // tokens
-
-	d := &Decoder{tok: tok, stream: tok.Stream(), tags: tags}
+// NewReasoningParser returns a parser for the tokens that follow a prompt. Without tags, all text is the answer.
+func NewReasoningParser(tok *tokenizer.Tokenizer, tags job.ReasoningTags, prompt []int32) *ReasoningParser {
+	d := &ReasoningParser{tok: tok, stream: tok.Stream(), tags: tags}
 
 	switch {
 	case tags.Open == "":
@@ -92,7 +93,7 @@ func NewDecoder(tok *tokenizer.Tokenizer, tags job.ReasoningTags, prompt []int32
 }
 
 // Decode returns the texts of all tokens at once.
-func (d *Decoder) Decode(tokens []int32) (reasoning, answer string) {
+func (d *ReasoningParser) Decode(tokens []int32) (reasoning, answer string) {
 	var text strings.Builder
 	for _, token := range tokens {
 		text.WriteString(d.textOf(token))
@@ -103,13 +104,13 @@ func (d *Decoder) Decode(tokens []int32) (reasoning, answer string) {
 }
 
 // Push adds the next token, and returns the pieces of both texts that are final now.
-func (d *Decoder) Push(token int32) (reasoning, answer string) {
+func (d *ReasoningParser) Push(token int32) (reasoning, answer string) {
 	d.pending += d.textOf(token)
 	return d.advance()
 }
 
 // Flush ends the text, and returns the remaining pieces.
-func (d *Decoder) Flush() (reasoning, answer string) {
+func (d *ReasoningParser) Flush() (reasoning, answer string) {
 	d.pending += d.stream.Flush()
 	reasoning, answer = d.advance()
 
@@ -121,7 +122,7 @@ func (d *Decoder) Flush() (reasoning, answer string) {
 }
 
 // textOf decodes the next token. It omits special tokens, except those of the tags.
-func (d *Decoder) textOf(token int32) string {
+func (d *ReasoningParser) textOf(token int32) string {
 	name := d.tok.Token(token)
 	isTag := name == d.tags.Close || strings.HasPrefix(d.tags.Open, name)
 
@@ -132,7 +133,7 @@ func (d *Decoder) textOf(token int32) string {
 }
 
 // advance takes from the pending text all that no later token can change.
-func (d *Decoder) advance() (reasoning, answer string) {
+func (d *ReasoningParser) advance() (reasoning, answer string) {
 	for {
 		switch d.part {
 		case atStart:
@@ -172,7 +173,7 @@ func (d *Decoder) advance() (reasoning, answer string) {
 }
 
 // take removes and returns the first n pending bytes.
-func (d *Decoder) take(n int) string {
+func (d *ReasoningParser) take(n int) string {
 	text := d.pending[:n]
 	d.pending = d.pending[n:]
 	return text

@@ -6,8 +6,8 @@ import (
 	"carillon/job"
 )
 
-// streamed is Decoder.Decode with one token at a time.
-func streamed(d *Decoder, tokens []int32) (reasoning, answer string) {
+// streamed is ReasoningParser.Decode with one token at a time.
+func streamed(d *ReasoningParser, tokens []int32) (reasoning, answer string) {
 	for _, token := range tokens {
 		r, a := d.Push(token)
 		reasoning += r
@@ -36,8 +36,8 @@ func TestReasoningIsSeparatedFromTheAnswer(t *testing.T) {
 		{think, "", "write <think>a</think>", "", "write <think>a</think>"},
 		{job.ReasoningTags{}, "", "<think>a</think>b", "", "<think>a</think>b"},
 	} {
-		for _, decode := range []func(*Decoder, []int32) (string, string){(*Decoder).Decode, streamed} {
-			reasoning, answer := decode(NewDecoder(tok, tt.tags, tok.Encode(tt.prompt, nil)), tok.Encode(tt.text, nil))
+		for _, decode := range []func(*ReasoningParser, []int32) (string, string){(*ReasoningParser).Decode, streamed} {
+			reasoning, answer := decode(NewReasoningParser(tok, tt.tags, tok.Encode(tt.prompt, nil)), tok.Encode(tt.text, nil))
 			if reasoning != tt.reasoning || answer != tt.answer {
 				t.Errorf("%q after %q: %q and %q, want %q and %q", tt.text, tt.prompt, reasoning, answer, tt.reasoning, tt.answer)
 			}
@@ -45,7 +45,7 @@ func TestReasoningIsSeparatedFromTheAnswer(t *testing.T) {
 	}
 }
 
-func TestAnEmptyThoughtWithALossIsReported(t *testing.T) {
+func TestAnEmptyReasoningWithALossIsReported(t *testing.T) {
 	const empty = "<think>\n\n</think>"
 
 	for _, tt := range []struct {
@@ -58,7 +58,7 @@ func TestAnEmptyThoughtWithALossIsReported(t *testing.T) {
 		{"the data asks for it", "", "<think>", empty + "b", false},
 	} {
 		rows, err := templateOf(t, asking(tt.written, tt.asked)).Encode(turns("q", tt.answer), false)
-		if err != nil || rows[0].EmptyThought != tt.want {
+		if err != nil || rows[0].EmptyReasoning != tt.want {
 			t.Errorf("%s: %+v, %v", tt.name, rows, err)
 		}
 	}

@@ -27,7 +27,7 @@ func whole(t *testing.T) job.Spec {
 func TestIdentityStaysTheSame(t *testing.T) {
 	s := whole(t)
 	id := Identity(s, [32]byte{1}, [32]byte{2})
-	const want = "b6600ad36f8d22dc774e5a012f453cad3e8c103dbbea671676f70f11a666f565"
+	const want = "2c53e6a0153720bfc98a97aac5278f2162651943f433030b4ab4b8c67de85810"
 	if got := hex.EncodeToString(id[:]); got != want {
 		t.Errorf("identity = %s\nwant       %s", got, want)
 	}

@@ -178,7 +178,8 @@ func regularizationKeys() []key {
 			bounds: belowOne,
 			check: func(r *resolver) string {
 				return when(r.spec.LabelSmoothingFactor > 0 && r.spec.IsFitted(),
-					"%v with method feature, whose regularization is chosen by cross-validation; remove the key", r.spec.LabelSmoothingFactor)
+					"%v with method feature, whose regularization is chosen by cross-validation; remove the key",
+					r.spec.LabelSmoothingFactor)
 			},
 			tasks:        []tasks.Task{tasks.SeqCls, tasks.TokenCls},
 			remote:       anyValue,

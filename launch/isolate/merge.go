@@ -15,7 +15,7 @@ import (
 )
 
 // mergeFactor bounds a merged model and its GGUF file, as a multiple of the base model's size.
-const mergeFactor = 3
+const mergeFactor = 4
 
 // merge is the request of Worker.Merge.
 type merge struct{ Run, Out, GGUF string }
@@ -44,7 +44,10 @@ func (m merge) write(ctx context.Context, env run.Env) error {
 	if err := env.Locate(ctx, &base); err != nil {
 		return err
 	}
+
+	var options export.MergeOptions
 	if m.GGUF != "" {
+		options.Dtype = "float32" // The GGUF file is made from unrounded weights.
 		if err := gguf.Check(base); err != nil {
 			return job.BadInput(err)
 		}
@@ -55,7 +58,7 @@ func (m merge) write(ctx context.Context, env run.Env) error {
 	if r.ExportsFullModel() {
 		err = os.CopyFS(m.Out, os.DirFS(r.Export))
 	} else {
-		_, err = export.MergeScaled(m.Out, base, r.Export, 1, export.MergeOptions{})
+		_, err = export.MergeScaled(m.Out, base, r.Export, 1, options)
 	}
 	if err != nil || m.GGUF == "" {
 		return err

@@ -12,6 +12,7 @@ import (
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/export"
@@ -164,7 +165,7 @@ func (p *Plan) measure(ctx context.Context, env run.Env) error {
 	p.baseTemplate = tok.ChatTemplate()
 	p.facts.Base.UntrainedEnd = p.hasUntrainedEnd(tok)
 
-	if p.facts.Data.Format.EOSBetweenTexts, err = needsSeparator(p.Spec, tok); err != nil {
+	if p.facts.Data.Format.EOSBetweenTexts, err = needsSeparator(p.Spec, p.facts.Adapter, tok); err != nil {
 		return err
 	}
 
@@ -173,12 +174,12 @@ func (p *Plan) measure(ctx context.Context, env run.Env) error {
 }
 
 // needsSeparator returns job.InputFormat.EOSBetweenTexts. A head that is already trained keeps the format that it has learned.
-func needsSeparator(spec job.Spec, tok *tokenizer.Tokenizer) (bool, error) {
+func needsSeparator(spec job.Spec, adapter recipe.Adapter, tok *tokenizer.Tokenizer) (bool, error) {
 	if spec.TaskType != tasks.Reranker {
 		return false, nil
 	}
 
-	if spec.InitFrom != "" || model.IsRegression(spec.BaseModel) {
+	if adapter.HasHead || model.IsRegression(spec.BaseModel) {
 		learned, err := export.ReadInputFormat(cmp.Or(spec.InitFrom, spec.BaseModel))
 		return learned.EOSBetweenTexts, err
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"carillon/data"
@@ -47,7 +46,8 @@ func (p *Plan) noteFormat() {
 	}
 }
 
-// hasUntrainedEnd returns recipe.Base.UntrainedEnd. The model's own stop tokens count as trained.
+// hasUntrainedEnd returns recipe.Base.UntrainedEnd. Only the EOS token is sure to be trained: an export lists the end of
+// turn among its stop tokens in any case.
 func (p *Plan) hasUntrainedEnd(tok *tokenizer.Tokenizer) bool {
 	if p.Spec.TaskType.Output() != tasks.NextTokens {
 		return false
@@ -59,7 +59,8 @@ func (p *Plan) hasUntrainedEnd(tok *tokenizer.Tokenizer) bool {
 	}
 
 	end, ok := template.EndOfTurn()
-	return ok && !slices.Contains(tok.StopTokens(), end) && model.CannotLearnToken(model.SettingsOf(p.Spec), end)
+	eos, _ := tok.EOS()
+	return ok && end != eos && model.CannotLearnToken(model.SettingsOf(p.Spec), end)
 }
 
 // templateAsSaved returns the recipe's chat_template as a new job would save it: the text of a file, or of a template

@@ -3,9 +3,11 @@ package export
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"carillon/data/chat"
 	"carillon/internal/bounded"
@@ -34,6 +36,9 @@ func readChatTemplate(dir string) (string, error) {
 	text, err := bounded.ReadFile(filepath.Join(dir, chatTemplateFile), bounded.Config)
 	if errors.Is(err, os.ErrNotExist) {
 		return "", nil
+	}
+	if strings.HasSuffix(string(text), ".jinja") {
+		return "", fmt.Errorf("%s has the name of a file; expected the text of a template", chatTemplateFile)
 	}
 	return string(text), err
 }

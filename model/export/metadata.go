@@ -201,6 +201,7 @@ func decodeMetadata(data []byte) (n metadata, err error) {
 	if err := json.Unmarshal(data, &n); err != nil {
 		return n, err
 	}
+	n.InputFormat = withoutChatTemplate(n.InputFormat) // A downloaded model must not name a file of this machine.
 	if n.Version != metadataVersion {
 		return n, fmt.Errorf("version %d; this program reads %d", n.Version, metadataVersion)
 	}

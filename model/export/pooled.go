@@ -47,7 +47,8 @@ func readPooledHead(dir string, task tasks.Task, labels []string) (pooledHead, e
 		return pooledHead{}, err
 	}
 	if outputs := max(1, len(labels)); len(layer.Bias) != outputs {
-		return pooledHead{}, fmt.Errorf("%s has %d outputs; %s expects %d", sentence.ClassifierWeights, len(layer.Bias), metadataFile, outputs)
+		return pooledHead{}, fmt.Errorf("%s has %d outputs; %s expects %d",
+			sentence.ClassifierWeights, len(layer.Bias), metadataFile, outputs)
 	}
 
 	return pooledHead{task: task, layer: layer}, nil

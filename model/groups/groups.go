@@ -116,7 +116,7 @@ func (o Objective) Sample(s *model.Session, b *shard.Batch, evaluation bool, yie
 			a.Tokens = a.Tokens[:len(a.Tokens)-1]
 		}
 
-		decoder := chat.NewDecoder(o.Tokenizer, o.Settings.ReasoningTags, prompts[i/c.Answers])
+		decoder := chat.NewReasoningParser(o.Tokenizer, o.Settings.ReasoningTags, prompts[i/c.Answers])
 		reasoning, text := decoder.Decode(a.Tokens)
 
 		answers[i] = grader.Answer{

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/job"
 	"carillon/model/decoding"
 )
 
@@ -33,6 +34,7 @@ func (a *Model) Follow(ctx context.Context, requests []Request, texts []string, 
 			return nil, err
 		}
 		all[i] = follower{Fit: Fit{Fits: true}, model: a, text: valid(texts[i]), stops: prompts[i].stops, margin: margin}
+		all[i].reasoning = prompts[i].reasoning
 	}
 	choose := func(i int, logits []float32) int32 { return all[i].next(logits) }
 	_, err = a.generate(ctx, prompts, GenerationConfig{MaxNewTokens: n, choose: choose})
@@ -50,6 +52,8 @@ type follower struct {
 	stops  []int32 // as in prompt
 	margin float64
 	chosen []int32
+
+	reasoning job.ReasoningTags // as in prompt
 }
 
 func (f *follower) next(logits []float32) int32 {
@@ -87,7 +91,7 @@ func (f *follower) match(token int32) int {
 	spelled := f.with(token)
 	switch whole := strings.TrimRight(spelled, "\uFFFD"); { // a token may end within a character
 	case slices.Contains(f.stops, token):
-		if visible(f.model.tok.DecodeText(f.chosen)) != visible(f.text) {
+		if visible(f.spell(f.chosen)) != visible(f.text) {
 			return 0
 		}
 		return 2 + len(f.text)
@@ -101,7 +105,21 @@ func (f *follower) match(token int32) int {
 
 // with returns the text of the chosen tokens and one more.
 func (f *follower) with(token int32) string {
-	return valid(f.model.tok.DecodeText(append(slices.Clip(f.chosen), token)))
+	return valid(f.spell(append(slices.Clip(f.chosen), token)))
+}
+
+// spell decodes tokens. If the opening tag of the reasoning is a special token and a word, it leaves out that word too.
+func (f *follower) spell(tokens []int32) string {
+	tok := f.model.tok
+	text := tok.DecodeText(tokens)
+	if len(tokens) == 0 || !tok.IsSpecial(tokens[0]) {
+		return text
+	}
+
+	if word, opens := strings.CutPrefix(f.reasoning.Open, tok.Token(tokens[0])); opens {
+		return strings.TrimPrefix(text, word)
+	}
+	return text
 }
 
 // valid replaces each byte that is not part of a character by U+FFFD, as JSON does.

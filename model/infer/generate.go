@@ -36,9 +36,9 @@ type GenerationConfig struct {
 	// OnReasoning is OnText for the reasoning before an answer.
 	OnReasoning func(prompt int, text string)
 
-	// KeepUnreadableCalls leaves tool calls in the text if the chat template does not write them as JSON. Otherwise tools are an
+	// KeepUnparsedCalls leaves tool calls in the text if the chat template does not write them as JSON. Otherwise tools are an
 	// error with such a template.
-	KeepUnreadableCalls bool
+	KeepUnparsedCalls bool
 
 	choose func(prompt int, logits []float32) int32 // decoding.Config.Choose
 }
@@ -155,7 +155,8 @@ func (a *Model) yield(ctx context.Context) func() error {
 func (a *Model) newStreamers(prompts []prompt, config GenerationConfig) []*textStreamer {
 	streamers := make([]*textStreamer, len(prompts))
 	for i, p := range prompts {
-		streamers[i] = &textStreamer{decoder: chat.NewDecoder(a.tok, p.reasoning, p.tokens), stopTokens: p.stops, stops: config.StopStrings}
+		streamers[i] = &textStreamer{decoder: chat.NewReasoningParser(a.tok, p.reasoning, p.tokens), stopTokens: p.stops,
+			stops: config.StopStrings}
 		if config.OnReasoning != nil {
 			streamers[i].onReasoning = func(text string) { config.OnReasoning(i, text) }
 		}
@@ -179,7 +180,7 @@ func (a *Model) streamConfig(ctx context.Context, prompts []prompt, streamers []
 			return true
 		}
 		if config.NumBeams > 1 { // added is one of several candidates, unknown to the streamer
-			_, text := chat.NewDecoder(a.tok, prompts[i].reasoning, prompts[i].tokens).Decode(added)
+			_, text := chat.NewReasoningParser(a.tok, prompts[i].reasoning, prompts[i].tokens).Decode(added)
 			_, found := cutAtStop(text, config.StopStrings)
 			return found
 		}

@@ -164,7 +164,7 @@ func (r Request) prompt(number int, config GenerationConfig) (prompt, error) {
 		p.calls, err = t.CallFormat(r.Conversation)
 	}
 
-	staysText := config.KeepUnreadableCalls && errors.Is(err, chat.ErrCallsNotJSON)
+	staysText := config.KeepUnparsedCalls && errors.Is(err, chat.ErrCallsNotJSON)
 	if err != nil && !staysText {
 		return p, &PromptError{Prompt: number, Reason: "does not fit the chat template: " + err.Error()}
 	}

@@ -11,7 +11,7 @@ import (
 // string. It never emits part of a character, or what may turn out to be the start of a
 // stop string.
 type textStreamer struct {
-	decoder    *chat.Decoder
+	decoder    *chat.ReasoningParser
 	stopTokens []int32 // they have no text
 	stops      []string
 	onText     func(text string) // gets what is emitted; may be nil

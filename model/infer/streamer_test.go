@@ -45,7 +45,7 @@ func TestTextStreamer(t *testing.T) {
 	} {
 		var emitted []string
 		f := &textStreamer{
-			decoder: chat.NewDecoder(tok, job.ReasoningTags{}, nil),
+			decoder: chat.NewReasoningParser(tok, job.ReasoningTags{}, nil),
 			stops:   tt.stops,
 			onText:  func(text string) { emitted = append(emitted, text) },
 		}
@@ -75,7 +75,7 @@ func TestStreamedTextEndsBeforeTheFirstStop(t *testing.T) {
 	}
 	for range 2000 {
 		text, stops := random(12), []string{random(1 + draw.IntN(4)), random(1 + draw.IntN(4))}
-		f := &textStreamer{decoder: chat.NewDecoder(tok, job.ReasoningTags{}, nil), stops: stops}
+		f := &textStreamer{decoder: chat.NewReasoningParser(tok, job.ReasoningTags{}, nil), stops: stops}
 		want, found := text, false
 		for n := range len(text) {
 			if rest, ok := cutAtStop(text[:n+1], stops); ok && !found {

@@ -18,7 +18,8 @@ func alternativeLines(s metrics.Scores) []string {
 	hasColumn := s.Baseline != nil && s.Baseline.Examples > 0
 	isColumn := func(c metrics.Comparison) bool { return c.Alternative == metrics.Column }
 	if hasColumn && !s.Task.HasHead() && !slices.ContainsFunc(s.Comparisons, isColumn) {
-		return []string{fmt.Sprintf("the model is not compared with the column %q: it was not asked to answer these records", s.Baseline.Column)}
+		return []string{fmt.Sprintf("the model is not compared with the column %q: it was not asked to answer these records",
+			s.Baseline.Column)}
 	}
 	if s.BaselineExamples == 0 {
 		return nil

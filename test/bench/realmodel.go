@@ -113,7 +113,7 @@ func (c commands) answer(ctx context.Context, cache string) (float64, error) {
 
 // recipe has the batch of llama.
 const recipe = `base_model: %s
-datasets: [{path: recipes/data/comments.jsonl}]
+datasets: [{path: recipes/data/comments.jsonl, type: prompt_completion}]
 length_buckets: [128]
 excess_length_strategy: drop
 method: lora
