@@ -49,7 +49,9 @@ func decisionInPython(r inspect.Report) string {
 	}
 
 	decision := "labels[logits.argmax()]"
-	switch threshold := cmp.Or(r.Threshold, job.DefaultThreshold); {
+	threshold := cmp.Or(r.Threshold, job.DefaultThreshold)
+
+	switch {
 	case r.Task == tasks.MultiLabel:
 		decision = fmt.Sprintf("[label for label, p in zip(labels, logits.sigmoid()) if p > %g]", threshold)
 	case len(labels) == 2:
@@ -64,5 +66,5 @@ func PooledNote(dir string) string {
 	if !sentence.HasClassifier(dir) {
 		return ""
 	}
-	return "in Python, the classifier opens with sentence-transformers; for transformers' pipeline, train with --set pooling=none"
+	return "in Python, the classifier opens with sentence-transformers; for transformers' pipeline, train with pooling: none"
 }
