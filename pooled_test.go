@@ -176,3 +176,19 @@ func TestTheFrozenBaselineIsMethodFeature(t *testing.T) {
 		})
 	}
 }
+
+func TestAContinuedJobKeepsItsScaleAndIsComparedWithItsStart(t *testing.T) {
+	testtool.Long(t)
+	t.Parallel()
+
+	p := must(ratedPairs.planOnEmbeddings(t, ratedPairs.file(t, 98, 5, ""), "max_steps=1"))
+	first := must(carillon.Train(testtool.Context(t), env, p, carillon.TrainOptions{}))
+
+	lowScores := fmt.Sprintf(`datasets=[{"path":%q,"type":"regression"}]`, ratedPairs.file(t, 0, 5, ""))
+	next := must(carillon.NewPlan(t.Context(), env, must(p.Recipe.With(lowScores, "init_from="+first.Export, "output_dir="+t.TempDir()))))
+	if next.Spec.Input.Unit != p.Spec.Input.Unit {
+		t.Errorf("the scale %v has become %v", p.Spec.Input.Unit, next.Spec.Input.Unit)
+	}
+
+	comparisonWith(t, must(carillon.Train(testtool.Context(t), env, next, carillon.TrainOptions{})), metrics.InitFrom)
+}

@@ -1,6 +1,7 @@
 package data
 
 import (
+	"regexp"
 	"slices"
 
 	"carillon/data/chat"
@@ -28,7 +29,9 @@ func groupNames(examples []schema.Example, hash func(schema.Example) contentHash
 
 		names[i] = hash(x).String()
 		for _, link := range linksOf(x) {
-			linked[link] = append(linked[link], i)
+			if members := linked[link]; len(members) == 0 || members[len(members)-1] != i {
+				linked[link] = append(members, i)
+			}
 		}
 	}
 
@@ -50,8 +53,16 @@ func groupNames(examples []schema.Example, hash func(schema.Example) contentHash
 	return names
 }
 
+// upToLastSpeaker matches a dialogue in plain text, as in HH-RLHF, up to the start of its last answer.
+var upToLastSpeaker = regexp.MustCompile(`(?is)^.*\b(?:assistant|answer|response):`)
+
 // linksOf returns the hashes of the parts of an example that would give away the answer to another example with the same part.
 func linksOf(x schema.Example) []contentHash {
+	// The first text of a pair is a prompt, a question or a premise.
+	if x.Text2 != "" {
+		return []contentHash{inputOf(schema.Example{Text: x.Text})}
+	}
+
 	// A plain text has no prompt. A text with another class gives nothing away, and its group would upset the stratification.
 	if x.Type == schema.TypeText || x.Label != "" {
 		return nil
@@ -63,6 +74,18 @@ func linksOf(x schema.Example) []contentHash {
 	first := slices.IndexFunc(x.Messages, func(m chat.Message) bool { return m.Role == "assistant" })
 	if first > 0 && first < len(x.Messages)-1 {
 		links = append(links, inputOf(schema.Example{Messages: x.Messages[:first+1]}))
+	}
+
+	// A question and its answer may be repeated under several system messages.
+	if first > 1 && x.Messages[0].Role == "system" {
+		links = append(links, contentOf(schema.Example{Messages: x.Messages[1 : first+1]}))
+	}
+
+	// The common start of two whole dialogues goes on into the answers, as far as they agree.
+	if x.Rejected != nil {
+		if turns := upToLastSpeaker.FindString(x.Prompt); turns != "" {
+			links = append(links, inputOf(schema.Example{Prompt: turns}))
+		}
 	}
 
 	// Pairs from one ranking share answers. Their prompts differ if each is only the common start of two whole texts.

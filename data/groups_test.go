@@ -25,6 +25,9 @@ func TestRecordsWithOnePromptStayTogether(t *testing.T) {
 		"completions":      `{"prompt": "Why $Q?", "completion": "So $A."}`,
 		"instructions":     `{"instruction": "Why $Q?", "output": "So $A."}`,
 		"conversations":    `{"messages": [` + strings.Join([]string{question, answer, question, answer}, ",") + `]}`,
+		"dialogues":        `{"chosen": "Human: Why $Q? Assistant: So $A it is.", "rejected": "Human: Why $Q? Assistant: So $A or not."}`,
+		"rated answers":    `{"sentence1": "Why does bell $Q ring?", "sentence2": "So $A it is.", "score": $Q.$A}`,
+		"personas":         `{"messages": [{"role": "system", "content": "Be $A."}, ` + question + `, {"role": "assistant", "content": "So."}]}`,
 		"ratings":          `{"text": "Why does the bell number $Q ring?", "score": $Q.$A}`,
 	} {
 		var lines strings.Builder

@@ -38,5 +38,5 @@ func (m *Model) EndingWarning(ctx context.Context, r *Result) (string, error) {
 	}
 
 	return fmt.Sprintf("the model does not end its answers: it would go on after each reference answer that was tried (%d); "+
-		"train for more steps, start from an instruction-tuned model, or set lora.modules_to_save: [lm_head]", read), nil
+		"train for more steps, start from an instruction-tuned model, or give a new adapter lora.modules_to_save: [lm_head]", read), nil
 }

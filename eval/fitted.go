@@ -67,7 +67,7 @@ func TrainingSample(c *data.Corpus, spec job.Spec) []schema.Example {
 	return sample
 }
 
-// Baselines adds the cheap alternatives to fine-tuning to the result of a classifier or a regression, for its verdict. An
+// Baselines adds the cheap alternatives to fine-tuning to a result, for its verdict. An
 // alternative that does not apply to the model is left out.
 type Baselines struct {
 	Model      *Model
@@ -78,7 +78,7 @@ type Baselines struct {
 
 // AddTFIDF adds a linear model on the words of the texts.
 func (b Baselines) AddTFIDF(ctx context.Context) error {
-	if !b.Model.Task.PerText() {
+	if !b.Model.Task.LabelsTexts() {
 		return nil
 	}
 
@@ -90,7 +90,7 @@ func (b Baselines) AddTFIDF(ctx context.Context) error {
 func (b Baselines) AddFrozen(ctx context.Context) error {
 	m := b.Model
 	settings := b.Validation.settings
-	if job.IsFitted(settings.Method, m.Task) {
+	if !m.Task.HasLabels() || job.IsFitted(settings.Method, m.Task) {
 		return nil
 	}
 
@@ -147,10 +147,14 @@ func (b Baselines) frozenFormat(modules sentence.Modules) job.InputFormat {
 	return format
 }
 
-// AddUntuned adds the model that the job has started from, if that has a head for the same task.
+// AddUntuned adds the model that the job has started from, if that can do the same task.
 func (b Baselines) AddUntuned(ctx context.Context) error {
 	settings := b.Validation.settings
-	if settings.NewHead {
+
+	// The other tasks have their base model, or their model at step 0, as Result.Untuned.
+	continues := settings.InitFrom != "" && !b.Model.Task.ComparesAnswers()
+	isWanted := b.Model.Task.HasLabels() || continues
+	if !isWanted || settings.NewHead {
 		return nil
 	}
 
@@ -166,7 +170,11 @@ func (b Baselines) AddUntuned(ctx context.Context) error {
 		return err
 	}
 
-	if settings.InitFrom != "" {
+	if !m.Task.HasLabels() {
+		b.Result.start, err = untuned.EvaluateData(ctx, b.Validation, Options{})
+		return err
+	}
+	if continues {
 		return b.add(ctx, metrics.InitFrom, untuned)
 	}
 	return b.add(ctx, metrics.Untuned, untuned)

@@ -56,6 +56,9 @@ func (r *Result) comparisons(s metrics.Scores) (all []metrics.Comparison) {
 		}
 		add(kind, t.name, r, t.result)
 	}
+	if r.start != nil {
+		add(metrics.InitFrom, metrics.InitFrom.Name(), r, r.start)
+	}
 	for _, kind := range []metrics.Alternative{metrics.Untuned, metrics.InitFrom, metrics.TFIDF, metrics.Frozen} {
 		addBaseline(kind, kind.Name(), alternative(kind))
 	}

@@ -54,13 +54,16 @@ func (e *evaluator) finish(ctx context.Context) error {
 	for _, text := range r.ObjectiveWarnings(curve) {
 		e.keepWarning(text)
 	}
-	r.Advice = report.Training{
+	training := report.Training{
 		Record:     r.Record,
 		Spec:       e.spec,
 		Width:      e.plan.Base.Width,
 		Curve:      curve,
 		RecipePath: r.Path(r.Files.Recipe),
-	}.Advise()
+	}
+	r.Advice = training.Advise()
+	r.Alternative = training.AdviseAlternative()
+
 	if err := report.Write(r, curve); err != nil {
 		return fmt.Errorf("the result is in %s, but its report cannot be written: %w", r.Export, err)
 	}
@@ -158,7 +161,7 @@ func (e *evaluator) score(ctx context.Context, m *eval.Model, d *eval.Data, resu
 			e.keepWarning("the base model is not evaluated: " + err.Error())
 		}
 	}
-	if e.OnResult == nil && m.Task.HasLabels() { // A study has baselines of its own.
+	if e.OnResult == nil && (m.Task.HasLabels() || e.spec.InitFrom != "") { // A study has baselines of its own.
 		e.addBaselines(ctx, m, d, result)
 	}
 	r.Scores = e.scoresOf(result)
@@ -187,7 +190,7 @@ func (e *evaluator) checkEndings(ctx context.Context, m *eval.Model, result *eva
 	}
 }
 
-// addBaselines adds what a user could have had without fine-tuning to the result of a classifier or a regression.
+// addBaselines adds what a user could have had without fine-tuning to a result.
 func (e *evaluator) addBaselines(ctx context.Context, m *eval.Model, d *eval.Data, result *eval.Result) {
 	e.env.Progress("fitting the baselines", 0, 0)
 	baselines := eval.Baselines{Model: m, Training: e.kept.trainingSample, Validation: d, Result: result}

@@ -54,6 +54,7 @@ type Record struct {
 	Samples      []Sample        `json:"samples,omitempty"`       // a language model's answers
 	Mistakes     []Sample        `json:"mistakes,omitempty"`      // the worst predictions of a classifier or a regression
 	Advice       *Advice         `json:"advice,omitempty"`        // if the model has not learned
+	Alternative  *Advice         `json:"alternative,omitempty"`   // how to get a baseline that scores better
 	Warnings     []string        `json:"warnings,omitempty"`
 
 	// CrossValidation is the score of the recipe on all records, if its folds were trained too.
@@ -130,6 +131,11 @@ type Advice struct {
 	Set  []string `json:"set"` // changes of the recipe: key=value
 	// Command has the arguments of another command, if the advice is not to train again.
 	Command []string `json:"command,omitempty"`
+}
+
+// AllAdvice returns the run's Advice and its Alternative, as far as it has them.
+func (r Record) AllAdvice() []*Advice {
+	return slices.DeleteFunc([]*Advice{r.Advice, r.Alternative}, func(a *Advice) bool { return a == nil })
 }
 
 // Files names a run's files, relative to its directory.

@@ -181,8 +181,8 @@ func (f runFlags) print(cmd *cobra.Command, r *carillon.Run, store string) (err 
 // describeResult summarizes a finished run's result and scores, and suggests what to try if they are poor.
 func describeResult(cmd *cobra.Command, r *carillon.Run, store string) string {
 	lines := report.Summary(r)
-	if a := r.Advice; a != nil {
-		command := againCommand(cmd, r, store, "-2", a.Set)
+	for i, a := range r.AllAdvice() {
+		command := againCommand(cmd, r, store, fmt.Sprint("-", 2+i), a.Set)
 		if a.Command != nil {
 			command = cmd.Root().Name() + " " + shellescape.QuoteCommand(a.Command)
 		}

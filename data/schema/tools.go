@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -67,7 +68,27 @@ func asTool(value any) any {
 
 // asCall returns a call in its wrapper, with the arguments as an object.
 func (p *rowParser) asCall(value any) any {
-	return replaceValue(asTool(p.withoutNulls(objectOf(value))), "function", parseArguments)
+	call := replaceValue(asTool(p.withoutNulls(objectOf(value))), "function", parseArguments)
+	p.checkIntegers(call)
+	return call
+}
+
+// checkIntegers refuses an integer that a chat template would round.
+func (p *rowParser) checkIntegers(value any) {
+	switch v := value.(type) {
+	case json.Number:
+		if _, err := v.Int64(); err != nil && !strings.ContainsAny(string(v), ".eE") {
+			p.fail("a tool call has the integer %.40s, which does not fit into 64 bits; write it as a string", v)
+		}
+	case ordered.Object:
+		for _, f := range v {
+			p.checkIntegers(f.Value)
+		}
+	case []any:
+		for _, element := range v {
+			p.checkIntegers(element)
+		}
+	}
 }
 
 // hasCallRole reports whether a valid message has a role that makes its content a tool call.
@@ -117,6 +138,11 @@ func (p *rowParser) convertCalls(m *chat.Message) error {
 		switch f.Key {
 		case fieldCall:
 			m.Fields[i] = ordered.Field{Key: chat.CallsField, Value: []any{p.asCall(f.Value)}}
+		case "function_calls":
+			if !isEmpty(f.Value) {
+				return fmt.Errorf("field %q is not supported, because most templates would drop it; expected a list in %q",
+ f.Key, chat.CallsField)
+			}
 		case chat.CallsField:
 			calls, ok := records.ListOf(f.Value)
 			if !ok {
@@ -132,16 +158,21 @@ func (p *rowParser) convertCalls(m *chat.Message) error {
 }
 
 // parseArguments returns a function call whose arguments are parsed, if they were JSON text. Llama 3 names them parameters,
-// and a call may have none.
+// LangChain args and Anthropic input, and a call may have none.
 func parseArguments(function any) any {
 	object, ok := function.(ordered.Object)
 	if !ok {
 		return function
 	}
 
-	for _, key := range []string{"arguments", "parameters"} {
+	for _, key := range []string{"arguments", "parameters", "args", "input"} {
 		if i := slices.IndexFunc(object, func(f ordered.Field) bool { return f.Key == key }); i >= 0 {
-			object[i] = ordered.Field{Key: "arguments", Value: objectOf(object[i].Value)}
+			arguments := objectOf(object[i].Value)
+			if arguments == nil || arguments == "" {
+				arguments = ordered.Object{}
+			}
+
+			object[i] = ordered.Field{Key: "arguments", Value: arguments}
 			return object
 		}
 	}

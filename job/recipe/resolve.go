@@ -252,6 +252,13 @@ func (r *resolver) inputFormat() job.InputFormat {
 	f.Unit = cmp.Or(s.TargetScale, f.Unit)
 	f.AnswerLength = cmp.Or(s.MaxCompletionLength, r.facts.Tokens.LongestAnswer)
 
+	// Further pairs may lack the highest score, which does not change what a score means.
+	learned := r.facts.Learned.Unit
+	isSameScale := learned.Mean == 0 && learned.Std > f.Unit.Std && learned.Near(f.Unit)
+	if s.TaskType == tasks.Similarity && isSameScale {
+		f.Unit = learned
+	}
+
 	if f.IsChat() {
 		f.System = cmp.Or(f.System, r.facts.Learned.System)
 	}

@@ -33,7 +33,7 @@ var (
 
 	// These match the texts around a numeral that is only a part of a value, as in x/2, \frac{x}{2}, \sqrt{2}, 3^2, 1e-2 and 3².
 	beforeOperand = regexp.MustCompile(`(?:/ ?|\}\{|(?:sqrt|√|\^)[{(]?|\d[eE])[-+]?$`)
-	afterOperand  = regexp.MustCompile(`^(?:[\^¹²³⁰⁴-⁹⁻]|\}\{| ?(?:\\pi|π))`)
+	afterOperand  = regexp.MustCompile(`^(?:[\^¹²³⁰⁴-⁹⁻万萬亿億千百]|\}\{| ?(?:\\pi|π))`)
 	degrees       = regexp.MustCompile(`^\^\{?\\circ`)
 
 	decimalPoint = regexp.MustCompile(`^(?:[1-9]\d{0,2}(?:,\d{2,3})*,\d{3}|\d+)(?:\.\d+)?$`) // 1,000.5

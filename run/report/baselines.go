@@ -43,8 +43,8 @@ func verdictLines(s metrics.Scores) []string {
 	return []string{s.Verdict()}
 }
 
-// adviseAlternative says how to get the strongest alternative, if it has a better score than the model. Otherwise it returns nil.
-func (t Training) adviseAlternative() *run.Advice {
+// AdviseAlternative says how to get the strongest alternative, if it has a better score than the model. Otherwise it returns nil.
+func (t Training) AdviseAlternative() *run.Advice {
 	if t.Scores == nil || t.Scores.Strongest().Gain() >= 0 {
 		return nil
 	}

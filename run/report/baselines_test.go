@@ -28,7 +28,7 @@ func TestAdviceLeadsToAnAlternativeThatIsAhead(t *testing.T) {
 		}}
 
 		got := ""
-		if advice := training.Advise(); advice != nil {
+		if advice := training.AdviseAlternative(); advice != nil {
 			got = strings.Join(append(advice.Set, advice.Command...), " ")
 		}
 		if got != tt.want {

@@ -61,7 +61,7 @@ type Training struct {
 	RecipePath string // of the recipe in the run's directory
 }
 
-// Advise says what to try if the model is no better than the trivial baseline, is behind a cheap alternative, or misses a rare class.
+// Advise says what to try if the model is no better than the trivial baseline, or misses a rare class.
 // Otherwise it returns nil.
 func (t Training) Advise() *run.Advice {
 	if _, lacks := t.Curve.LacksSignal(); lacks { // neither steps nor rates help, and run.NoSignal says what does
@@ -76,16 +76,11 @@ func (t Training) Advise() *run.Advice {
 		}
 	}
 	try := func(what string, set ...string) *run.Advice { return &run.Advice{Text: text + what, Set: set} }
-	alternative := t.adviseAlternative()
-
 	switch class, missed := t.missedClass(); {
 	case missed:
 		return try(fmt.Sprintf("The model misses most examples of the rare class %q. Give it more weight", class), "balance=weights")
 	case text == "":
-		return alternative
-	case alternative != nil && !t.wasTooShort() && !t.hasDiverged() && !t.rateIsFarTooLow():
-		alternative.Text = text + alternative.Text
-		return alternative
+		return nil
 	case t.Spec.IsFitted():
 		rate := recipe.LearningRate(job.Tuning{Method: "lora"}, t.Spec.TaskType, t.Width)
 		set := []string{"method=lora", fmt.Sprintf("learning_rate=%g", rate)}
