@@ -27,7 +27,7 @@
 # make resilience        measures how a cluster recovers and grows, for docs/cluster/fault-tolerance.md (as root; needs an idle machine for an hour)
 # make standin           trains on the stand-in for a GPU, with less and less device memory, up to 0.5 B parameters (ten minutes, 12 GB)
 # make test-gpu          tests the cuda backend on this machine's NVIDIA GPUs, or else on emulated ones (downloads 2 GB); SHORT=1 runs what CI does
-# make uses              measures the tables of docs/guides/use-cases beside Trainer, on the files in the folder DATA; needs the same as bench, and rouge-score
+# make uses              measures the tables of docs/guides/use-cases, on the repositories that are cloned into the folder DATA; needs scikit-learn
 
 # checkptr is off for GoMLX, whose Go backend does pointer arithmetic that it rejects.
 RACE = -race -gcflags=github.com/gomlx/compute/...=-d=checkptr=0
@@ -82,9 +82,9 @@ PAIRS = 5
 bench-jobs:
 	go run ./test/bench -jobs '$(ROWS)' -pairs $(PAIRS) -sms '$(SMS)' -out docs/reference/benchmarks.md
 
-# USES chooses among legal, medquad, beige and fomc. What is in out/uses already is not trained again.
+# USES chooses among medical, legal and financial. What is in out/uses already is not trained again.
 uses:
-	@test -d "$(DATA)" || { echo "set DATA to the folder with the files that docs/guides/use-cases names"; exit 1; }
+	@test -d "$(DATA)" || { echo "set DATA to the folder with the repositories that docs/guides/use-cases names"; exit 1; }
 	mkdir -p out/uses
 	go build -o out/uses/carillon ./cmd/carillon
 	PATH="$$PWD/out/uses:$$PATH" $(or $(CARILLON_PYTHON),python3) -B test/bench/uses.py '$(DATA)' out/uses $(USES)

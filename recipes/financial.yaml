@@ -1,14 +1,12 @@
-# Forecasts from a report whether a region's sales go up or down: docs/guides/use-cases/financial.md
-# The data is SYNTHETIC. Its regions do not exist, and nothing in it is financial advice.
+# Tells whether a headline is good or bad news for a company: docs/guides/use-cases/financial.md
+# The data is SYNTHETIC. Its companies do not exist, and nothing in it is financial advice.
 base_model: "sentence-transformers/all-MiniLM-L6-v2"
 datasets:
-  - path: "recipes/data/made-up-reports.csv"
+  - path: "recipes/data/made-up-headlines.csv"
     type: classification
-    input: [report]
-    output: next_quarter
-split_by: date # trains on the past, and validates on the newest reports
-val_set_size: 0.3
-baseline: last_quarter # the naive forecast: the same as in the past months
+    input: [headline]
+    output: sentiment
+split_by: date # trains on the past, and validates on the newest headlines
+baseline: word_list # the answers of a simple rule, for which all that rises is good
 method: lora
-balance: none
 output_dir: "runs/financial"

@@ -1,169 +1,210 @@
 #!/usr/bin/env python3
-"""Measures the tables of docs/guides/use-cases: Carillon, transformers' Trainer with PEFT, and the baselines, on real data.
+"""Measures the tables of docs/guides/use-cases: the default job and its cheap alternatives, on a test set of real data.
 
-    pip install torch transformers==4.57.6 peft rouge-score pyyaml
+    pip install scikit-learn
     python3 test/bench/uses.py DATA OUT [USE...]
 
-DATA is a folder with the files in USES; the pages say where they are from. carillon must be in PATH. Trainer gets the
-split and the settings that Carillon has chosen, but reads, tokenizes and shuffles by itself. The code below scores all
-sides. A side whose predictions are in OUT already is not run again.
+DATA is a folder with clones of the repositories that the pages name. carillon must be in PATH. No training sees the test set:
+each job takes its validation set from the training records. Runs and predictions that are in OUT already are not repeated.
 """
 import csv
+import dataclasses
 import json
-import os
+import pathlib
+import random
 import re
-import shlex
 import subprocess
 import sys
+from typing import Callable
+from xml.etree import ElementTree
 
 import numpy as np
-import yaml
+from sklearn.feature_extraction.text import TfidfVectorizer
+from sklearn.linear_model import LogisticRegression
+from sklearn.model_selection import GridSearchCV, GroupKFold
+from sklearn.pipeline import Pipeline
 
-MINILM = "sentence-transformers/all-MiniLM-L6-v2"
-NEW_TOKENS = 96
-MAX_LENGTH = 512  # Carillon's default
+BASE = "sentence-transformers/all-MiniLM-L6-v2"
+PASSAGE_WORDS = 60
+RESAMPLES = 5000
 
-# For each use: its file, the flags of carillon train, and the baselines as functions of a record.
+
+def medquad(data):
+    """Yields the questions of Genetics Home Reference, each with the beginning of its answer. A group is a disease."""
+    for file in sorted((data / "MedQuAD/3_GHR_QA").iterdir()):
+        document = ElementTree.parse(file)
+        for pair in document.iter("QAPair"):
+            passage = " ".join(pair.findtext("Answer").split()[:PASSAGE_WORDS])
+            yield {"group": document.findtext("Focus"), "text": pair.findtext("Question"), "target": passage}
+
+
+def vetclaims(data):
+    """Yields the sentences of the 50 curated decisions, each with its rhetorical role. A group is a decision."""
+    for file in sorted((data / "VetClaims-JSON/BVA Decisions JSON Format").iterdir()):
+        for sentence in json.loads(file.read_bytes())["sentences"]:
+            [role] = sentence["rhetRole"]
+            yield {"group": file.stem, "text": sentence["text"], "target": role}
+
+
+def sentfin(data):
+    """Yields the headlines that name one entity, such as a company, each with its sentiment. A group is an entity's name."""
+    with open(data / "SEntFiN/SEntFiN.csv", newline="", encoding="utf-8") as file:
+        for row in csv.DictReader(file):
+            # The column looks like a dict of Python, but the apostrophes in its names are not escaped.
+            decisions = re.findall(r"""['"](.+?)['"]: '(positive|neutral|negative)'""", row["Decisions"])
+            if len(decisions) == 1:
+                [(entity, sentiment)] = decisions
+                yield {"group": entity.lower(), "text": row["Title"], "target": sentiment}
+
+
+@dataclasses.dataclass
+class Use:
+    read: Callable  # DATA -> records with a group, a text and a target
+    task: str
+    training: int  # the number of records, including those of the validation set
+    test: int
+
+
 USES = {
-    "legal": ("legal-summaries.jsonl",
-              "--base google-t5/t5-small --input original_text --output reference_summary --split-by doc --set 'source_prefix=summarize: ' --set num_epochs=2 "
-              "--set learning_rate=0.0011 --set warmup_ratio=0.1",
-              {"the first sentence": lambda r: re.split(r"(?<=[.!?])\s", r["original_text"])[0], "copying the clause": lambda r: r["original_text"]}),
-    "medquad": ("medquad-ninds.jsonl",
-                r"--base distilbert/distilgpt2 --template 'Q: {question}\nA:' --output answer --split-by focus --set 'datasets.split=train[:400]' --set num_epochs=1",
-                {"repeating the question": lambda r: r["question"]}),
-    "beige": ("beige-book.csv",
-              f"--base {MINILM} --input text --output direction --split-by date --baseline '6 months earlier' --set val_set_size=1372 --set balance=none --set num_epochs=1",
-              {"the direction of the past six months": lambda r: "up" if float(r["change_past_6m"]) > 0 else "not_up", "always not_up": lambda r: "not_up"}),
-    "fomc": ("fomc-statements.jsonl",
-             f"--base {MINILM} --input text --output yield_change_next_3m --split-by date --baseline '3 months earlier' --set val_set_size=55 --set method=feature",
-             {"no change": lambda r: 0}),
+    "medical": Use(medquad, "embedding", training=400, test=500),
+    "legal": Use(vetclaims, "seq_cls", training=1000, test=1500),
+    "financial": Use(sentfin, "seq_cls", training=1000, test=2000),
 }
 
 
 def main(data, out, *names):
     for name in names or USES:
-        file, flags, baselines = USES[name]
-        file, run = os.path.join(data, file), os.path.join(out, name)
-        validation = carillon(file, flags, run)
-        spec = settings(run)
-        measured = [r for r in validation if "left_out" not in r]
-        answer = next(key for key in ("prediction", "model_answer", "answer") if key in measured[0])
-        sides = {"Carillon": [r[answer] for r in measured]}
-        if spec["method"] == "lora":
-            sides["Trainer with PEFT"] = kept(run + ".trainer.json", lambda: trainer(spec, run, others(file, spec, validation), measured))
-        sides |= {title: [predict(r) for r in measured] for title, predict in baselines.items()}
-        print(f"\n{name}: {len(measured)} validation records\n\n{table(spec, measured, sides)}", flush=True)
+        use = USES[name]
+        directory = pathlib.Path(out, name)
+
+        training, test = split(use, pathlib.Path(data))
+        write(directory / "training.jsonl", training)
+        write(directory / "test.jsonl", test)
+
+        sides = {"the default job": evaluate(use, directory, "default", "--adapter", train(use, directory, "default"))}
+        if use.task == "embedding":
+            sides["the untuned model"] = evaluate(use, directory, "untuned", "--base", BASE, *columns(use))
+            sides["TF-IDF"] = search_by_words(test)
+        else:
+            frozen = train(use, directory, "frozen", "--set", "method=feature")
+            sides["a linear model on the frozen embeddings"] = evaluate(use, directory, "frozen", "--adapter", frozen)
+            sides["TF-IDF"] = classify_by_words(training, test)
+
+        groups = set(column(test, "group"))
+        print(f"\n{name}: {len(test)} test records in {len(groups)} groups\n\n{table(use, test, sides)}", flush=True)
 
 
-def carillon(file, flags, run):
-    """Returns the validation records with their predictions."""
-    if not os.path.exists(run + ".jsonl"):
-        subprocess.run(["carillon", "train", file, *shlex.split(flags), "--out", run], check=True, stdout=sys.stderr)
-        subprocess.run(["carillon", "eval", run, "--predictions", run + ".jsonl", "--max-new-tokens", str(NEW_TOKENS)], check=True, stdout=sys.stderr)
-    return read(run + ".jsonl")
+def split(use, data):
+    """Returns the training and the test records, which share neither a group nor a text."""
+    groups = {}
+    for record in {r["text"].lower(): r for r in use.read(data)}.values():
+        groups.setdefault(record["group"], []).append(record)
+
+    shuffled = random.Random(1).sample(list(groups.values()), len(groups))
+    training = [record for group in shuffled[0::2] for record in group]
+    test = [record for group in shuffled[1::2] for record in group]
+
+    if use.task == "embedding":  # The other passages of a group are the hardest to tell from the answer, so groups stay whole.
+        return training[:use.training], test[:use.test]
+    return random.Random(1).sample(training, use.training), random.Random(1).sample(test, use.test)
 
 
-def settings(run):
-    record = json.load(open(os.path.join(run, "run.json")))
-    return yaml.safe_load(open(os.path.join(run, record["files"]["recipe"]))) | {"record": record}
+def write(file, records):
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_text("".join(json.dumps(record) + "\n" for record in records))
 
 
-def read(file):
-    with open(file, newline="") as f:
-        return list(csv.DictReader(f)) if file.endswith(".csv") else [json.loads(line) for line in f]
+def column(records, name):
+    return [record[name] for record in records]
 
 
-def others(file, spec, validation):
-    """Returns the training records: those of the other groups or dates."""
-    groups = {r[spec["split_by"]] for r in validation}
-    return [r for r in read(file)[:spec["datasets"][0]["limit"] or None] if r[spec["split_by"]] not in groups]
+def columns(use):
+    """Returns the flags that tell carillon how to read the records."""
+    return ["--input", "text", "--output", "target", "--set", f"task_type={use.task}"]
 
 
-def kept(file, compute):
-    if not os.path.exists(file):
-        text = json.dumps(compute())
-        with open(file, "w") as f:
-            f.write(text)
-    return json.load(open(file))
+def carillon(*args):
+    subprocess.run(["carillon", *args], check=True, stdout=sys.stderr)
 
 
-def trainer(spec, run, training, validation):
-    """Trains with Trainer, and returns its prediction for each validation record."""
-    from jobs import load, t, torch
-    t.set_seed(spec["seed"])
-    model, tokenizer = load(spec)
-    tokenizer.pad_token = tokenizer.pad_token or tokenizer.eos_token
-    rows = [row for r in training if len((row := encode(spec, tokenizer, r))["input_ids"]) <= MAX_LENGTH]
-    ours, theirs = (spec["record"]["examples"]["train"], spec["record"]["trainable_parameters"]), (len(rows), model.num_parameters(only_trainable=True))
-    if ours != theirs:
-        sys.exit(f"examples and trained parameters: Carillon has {ours}, and Trainer would have {theirs}")
-    args = t.TrainingArguments(run + ".trainer", per_device_train_batch_size=spec["lanes"] * spec["micro_batch_size"], num_train_epochs=spec["num_epochs"],
-                               lr_scheduler_type=spec["lr_scheduler"], save_strategy="no", report_to=[], use_cpu=True, group_by_length=True,
-                               **{key: spec[key] for key in ("learning_rate", "warmup_ratio", "seed")})
-    collator = t.DataCollatorWithPadding if spec["task_type"] == "seq_cls" else t.DataCollatorForSeq2Seq
-    t.Trainer(model, args, train_dataset=rows, data_collator=collator(tokenizer)).train()
-    model = model.merge_and_unload().eval()
-    texts = sorted({prompt(spec, r) for r in validation}, key=lambda text: (len(text), text))
-    with torch.no_grad():
-        answers = [a for i in range(0, len(texts), 16) for a in predict(spec, model, tokenizer, texts[i:i + 16])]
-    return [answers[texts.index(prompt(spec, r))] for r in validation]
+def train(use, directory, name, *flags):
+    """Returns the directory of the finished run."""
+    run = directory / name
+    if not (run / "report.html").exists():
+        carillon("train", directory / "training.jsonl", "--base", BASE, *columns(use), "--split-by", "group", "--out", run, *flags)
+    return run
 
 
-def prompt(spec, record):
-    data = spec["datasets"][0]
-    return spec.get("source_prefix", "") + (data["template"].format(**record) if "template" in data else record[data["input"][0]])
+def evaluate(use, directory, name, *model):
+    """Returns the predicted class of each test record, or for a search whether the first passage is the right one."""
+    file = directory / f"{name}.jsonl"
+    if not file.exists():
+        carillon("eval", directory / "test.jsonl", *model, "--predictions", file)
+
+    records = [json.loads(line) for line in file.read_bytes().splitlines()]
+    return column(records, "accuracy_at_1" if use.task == "embedding" else "prediction")
 
 
-def encode(spec, tokenizer, record):
-    ids, output = tokenizer(prompt(spec, record)).input_ids, record[spec["datasets"][0]["output"]]
-    if spec["task_type"] == "seq_cls":
-        return {"input_ids": ids, "label": spec["labels"].index(output)}
-    if spec["task_type"] == "seq2seq_lm":
-        return {"input_ids": ids, "labels": tokenizer(output).input_ids}
-    answer = tokenizer(" " + output).input_ids + [tokenizer.eos_token_id]
-    return {"input_ids": ids + answer, "labels": [-100] * len(ids) + answer}
+def search_by_words(test):
+    """Returns for each question whether its passage is the nearest, by the cosine of TF-IDF vectors."""
+    passages = np.unique(column(test, "target"))
+    vectorizer = TfidfVectorizer(sublinear_tf=True).fit(passages)
+
+    cosines = vectorizer.transform(column(test, "text")) @ vectorizer.transform(passages).T
+    return passages[cosines.toarray().argmax(axis=1)] == column(test, "target")
 
 
-def predict(spec, model, tokenizer, texts):
-    continues = spec["task_type"] == "causal_lm"
-    batch = tokenizer(texts, padding=True, padding_side="left" if continues else "right", return_tensors="pt")
-    if spec["task_type"] == "seq_cls":
-        return [spec["labels"][i] for i in model(**batch).logits.argmax(-1)]
-    ids = model.generate(**batch, do_sample=False, max_new_tokens=NEW_TOKENS, pad_token_id=tokenizer.pad_token_id)
-    return tokenizer.batch_decode(ids[:, batch.input_ids.shape[1] if continues else 0:], skip_special_tokens=True)
+def classify_by_words(training, test):
+    """Returns the classes that logistic regression on TF-IDF predicts. Cross-validation chooses its settings."""
+    pipeline = Pipeline([("words", TfidfVectorizer(sublinear_tf=True)), ("linear", LogisticRegression(max_iter=1000))])
+    grid = {"words__ngram_range": [(1, 1), (1, 2)], "linear__C": [3, 30], "linear__class_weight": [None, "balanced"]}
+
+    search = GridSearchCV(pipeline, grid, scoring="f1_macro", cv=GroupKFold(3))
+    search.fit(column(training, "text"), column(training, "target"), groups=column(training, "group"))
+    return search.predict(column(test, "text"))
 
 
-def scores(task, truth, predicted):
-    """Returns the scores of each record, by their names. The last one decides."""
-    if task == "seq_cls":
-        return {"accuracy": [a == b for a, b in zip(truth, predicted)]}
-    if task == "regression":
-        return {"mean absolute error": [abs(a - b) for a, b in zip(truth, predicted)]}
-    from rouge_score.rouge_scorer import RougeScorer
-    scorer = RougeScorer(["rouge1", "rouge2", "rougeL"])
-    each = [scorer.score(a, b) for a, b in zip(truth, predicted)]
-    return {"ROUGE-" + n: [s["rouge" + n].fmeasure for s in each] for n in "12L"}
+def table(use, test, sides):
+    """Returns as Markdown the scores of each side, and the lead of the first side with its paired 95 % interval."""
+    weights = bootstrap(column(test, "group"))
+    scored = {title: scores(use, test, predictions, weights) for title, predictions in sides.items()}
+    ours = next(iter(scored.values()))
+
+    rows = ["| |" + "".join(f" {metric} | the job's lead |" for metric in ours), "|---|" + "---|---|" * len(ours)]
+    for title, theirs in scored.items():
+        row = f"| {title} |"
+        for metric, values in theirs.items():
+            lead = ours[metric] - values
+            low, high = np.percentile(lead[1:], [2.5, 97.5])
+
+            row += f" {values[0]:.3f} |"
+            row += " |" if theirs is ours else f" {lead[0]:.3f} ({low:.3f} to {high:.3f}) |"
+        rows.append(row)
+    return "\n".join(rows)
 
 
-def table(spec, records, sides):
-    truth = [r[spec["datasets"][0]["output"]] for r in records]
-    groups = np.array([r[spec["split_by"]][:4 if spec["split_by"] == "date" else None] for r in records])  # dates by year: neighbours share their future
-    scored = {title: scores(spec["task_type"], truth, predicted) for title, predicted in sides.items()}
-    *_, last = names = list(scored["Carillon"])
-    rows = [[f"{len(set(groups))} groups", *names, f"Carillon's {last} minus this"], ["---"] * (len(names) + 2)]
-    for title, s in scored.items():
-        difference = "" if title == "Carillon" else estimate(np.array(scored["Carillon"][last], float) - s[last], groups)
-        rows.append([title, *(estimate(np.array(s[name], float), groups) for name in names), difference])
-    return "\n".join("| " + " | ".join(row) + " |" for row in rows)
+def bootstrap(groups):
+    """Returns how often each record occurs in each resample of whole groups, as [1 + RESAMPLES, records]. Row 0 is the test set."""
+    names, index = np.unique(groups, return_inverse=True)
+    once = np.ones(len(names))
+
+    drawn = np.random.default_rng(0).multinomial(len(names), once / len(names), size=RESAMPLES)
+    return np.vstack([once, drawn])[:, index]
 
 
-def estimate(values, groups):
-    """Returns the mean with its 95 % interval, from a bootstrap of whole groups."""
-    sums, sizes = np.array([(values[groups == g].sum(), (groups == g).sum()) for g in sorted(set(groups))]).T
-    drawn = np.random.default_rng(0).integers(len(sums), size=(10000, len(sums)))
-    low, high = np.percentile(sums[drawn].sum(1) / sizes[drawn].sum(1), [2.5, 97.5])
-    return f"{values.mean():.3f} ({low:.3f} to {high:.3f})"
+def scores(use, test, predictions, weights):
+    """Returns the value of each metric for each row of the weights."""
+    if use.task == "embedding":
+        return {"accuracy@1": weights @ predictions / weights.sum(axis=1)}
+
+    targets = np.array(column(test, "target"))
+    classes = np.unique(targets)
+    actual = targets[:, None] == classes  # [records, classes]
+    predicted = np.array(predictions)[:, None] == classes
+
+    right = weights @ (actual & predicted)
+    f1 = 2 * right / (weights @ actual + weights @ predicted)
+    return {"accuracy": right.sum(axis=1) / weights.sum(axis=1), "macro F1": f1.mean(axis=1)}
 
 
 if __name__ == "__main__":
