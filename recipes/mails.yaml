@@ -13,7 +13,7 @@ method: lora
 learning_rate: 0.001 # the most important setting; chosen for the method and the model size
 # head_learning_rate: 0.01 # for the new head; it follows learning_rate unless you set it
 warmup_ratio: 0.1
-num_epochs: 10 # higher for small datasets
+num_epochs: 7 # higher for small datasets
 lanes: 4 # at most this many machines or devices can share the work
 micro_batch_size: 4 # the batch size is lanes times this
 eval_steps: 15 # steps between evaluations

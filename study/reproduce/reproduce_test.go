@@ -110,7 +110,8 @@ func TestFirstStepOfAChangedRecord(t *testing.T) {
 func TestChangedRecordsOfTheRun(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
-	r := train(t, newRecipe(t, "eval_steps=2", "max_loss_increase=1000"), carillon.TrainOptions{}) // so that no checkpoint is skipped
+	// With load_best_model_at_end, no checkpoint is skipped.
+	r := train(t, newRecipe(t, "eval_steps=2", "load_best_model_at_end=true"), carillon.TrainOptions{})
 	curve, other, metrics := must(r.Curve()), strings.Repeat("0", 64), r.Path(run.MetricsFile)
 	undo := replace(t, metrics, curve[3].Digest, other)
 	expect(t, r, Options{From: 4}, false, "record: the checkpoint of step 4")
