@@ -82,6 +82,9 @@ func recipeOf(s job.Spec) recipe.Recipe {
 	written, _ := recipe.Recipe{}.With(keys...)
 
 	all, _ := written.Complete(s)
+	if s.TaskType == "" { // Complete writes this key only for a task that has it.
+		all, _ = all.With(fmt.Sprint("max_loss_increase=", s.MaxLossIncrease))
+	}
 	return all.Without("batch_size") // a test may have changed the lanes
 }
 
