@@ -28,6 +28,7 @@ func chooseQuickly(rows Rows, y targets, seed uint64) (w []float64, c, least flo
 	x, at = t.without(noFold)
 	final := newFit(x, y.subset(at), rows.Width())
 
+	// All strengths are tried. On one fold the loss may rise before it falls, while only the intercepts are learned.
 	least = math.Inf(1)
 	for _, strength := range Strengths {
 		if err := trial.solve(strength, whiten(gram, strength*y.curvature()), rough); err != nil {
@@ -39,11 +40,6 @@ func chooseQuickly(rows Rows, y targets, seed uint64) (w []float64, c, least flo
 			least = loss
 			c = strength
 			final.w = slices.Clone(trial.w)
-		}
-
-		const clearlyWorse = 1.05
-		if loss > clearlyWorse*least {
-			break
 		}
 	}
 
