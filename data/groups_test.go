@@ -27,8 +27,9 @@ func TestRecordsWithOnePromptStayTogether(t *testing.T) {
 		"conversations":    `{"messages": [` + strings.Join([]string{question, answer, question, answer}, ",") + `]}`,
 		"dialogues":        `{"chosen": "Human: Why $Q? Assistant: So $A it is.", "rejected": "Human: Why $Q? Assistant: So $A or not."}`,
 		"rated answers":    `{"sentence1": "Why does bell $Q ring?", "sentence2": "So $A it is.", "score": $Q.$A}`,
-		"personas":         `{"messages": [{"role": "system", "content": "Be $A."}, ` + question + `, {"role": "assistant", "content": "So."}]}`,
-		"ratings":          `{"text": "Why does the bell number $Q ring?", "score": $Q.$A}`,
+		"personas": `{"messages": [{"role": "system", "content": "Be $A."}, ` + question +
+			`, {"role": "assistant", "content": "So."}]}`,
+		"ratings": `{"text": "Why does the bell number $Q ring?", "score": $Q.$A}`,
 	} {
 		var lines strings.Builder
 		for i := range prompts * each {

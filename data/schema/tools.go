@@ -141,7 +141,7 @@ func (p *rowParser) convertCalls(m *chat.Message) error {
 		case "function_calls":
 			if !isEmpty(f.Value) {
 				return fmt.Errorf("field %q is not supported, because most templates would drop it; expected a list in %q",
- f.Key, chat.CallsField)
+					f.Key, chat.CallsField)
 			}
 		case chat.CallsField:
 			calls, ok := records.ListOf(f.Value)
