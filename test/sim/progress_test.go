@@ -98,6 +98,9 @@ func (w *world) canTrain(j *ledger.Job, spec job.Spec, nodes []*nodeProcess) boo
 	if !w.bucket.isWell() && slices.ContainsFunc(w.liveNodes(), isWrong) { // The job must first go back in the store.
 		return false
 	}
+	if !w.bucket.isWell() && highestStep(members) < j.SavedStep() { // Only the store has the state.
+		return false
+	}
 	if !w.bucket.isWell() &&
 		(len(members) == 0 || spec.LoadBestModelAtEnd || highestStep(members) == j.Info.Steps || w.large && w.bucket.down.Load() == 0) {
 		return false
