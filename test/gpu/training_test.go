@@ -106,6 +106,9 @@ var trainingCases = []trainingCase{
 	{gpu: "h100", config: multimodal("gemma4", gemma4), task: tasks.CausalLM, method: "full", set: "gradient_checkpointing=true"},
 	{gpu: "a100", config: multimodal("qwen3_5", qwen35), task: tasks.CausalLM, method: "lora", generate: greedy},
 
+	{gpu: "h100", task: tasks.CausalLM, method: "lora", config: tiny("granitemoehybrid", oneKeyHead,
+		`"layer_types": ["attention"], "num_local_experts": 0`,
+		`"position_embedding_type": "rope", "shared_intermediate_size": 32`)},
 	{gpu: "h100", config: tiny("granite", oneKeyHead, wide), task: tasks.CausalLM, method: "lora",
 		set: "bf16=true flash_attention=true load_in_4bit=true", short: true},
 	{gpu: "rtx5090", config: tiny("ministral", oneKeyHead), task: tasks.CausalLM, method: "full", set: "bf16=true flash_attention=true"},
