@@ -33,6 +33,7 @@ import (
 
 	"carillon/checkpoint/inputs"
 	"carillon/eval"
+	"carillon/internal/filesystem"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/launch/plan"
@@ -182,6 +183,8 @@ func (t *training) lockDir() error {
 	}
 	t.lock = flock.New(t.run.Path("lock"))
 	switch ok, err := t.lock.TryLock(); {
+	case filesystem.LacksLocks(err):
+		return fmt.Errorf("the file system of %s has no file locks (%w); choose an output_dir on another one", t.run.Dir, err)
 	case err != nil:
 		return fmt.Errorf("lock the output directory: %w", err)
 	case !ok:

@@ -61,11 +61,12 @@ func probe(ctx context.Context, s Store, withLarge bool) []Promise {
 }
 
 // Broken returns an error that names the broken promises, or nil. If a test ended with
-// ErrTemporary, it returns that error: the store's behaviour is then unknown.
+// ErrTemporary, it returns that error: the store's behaviour is then unknown. It also returns
+// errors.ErrUnsupported alone, because the other failures follow from it.
 func Broken(all []Promise) error {
 	var errs []error
 	for _, p := range all {
-		if errors.Is(p.Err, ErrTemporary) || errors.Is(p.Err, context.Canceled) {
+		if errors.Is(p.Err, ErrTemporary) || errors.Is(p.Err, context.Canceled) || errors.Is(p.Err, errors.ErrUnsupported) {
 			return p.Err
 		}
 		if p.Err != nil {

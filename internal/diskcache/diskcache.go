@@ -24,6 +24,8 @@ import (
 	"slices"
 	"time"
 
+	"carillon/internal/filesystem"
+
 	"github.com/gofrs/flock"
 )
 
@@ -47,7 +49,11 @@ func (c Cache) Use(ctx context.Context) (release func(), err error) {
 		return nil, err
 	}
 	lock := c.lock()
-	if _, err := lock.TryRLockContext(ctx, lockRetryInterval); err != nil {
+	_, err = lock.TryRLockContext(ctx, lockRetryInterval)
+	if filesystem.LacksLocks(err) {
+		return nil, fmt.Errorf("the file system of %s has no file locks (%w); put the cache on another one", c.Dir, err)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("lock the cache %s: %w", c.Dir, err)
 	}
 	return func() { _ = lock.Close() }, nil

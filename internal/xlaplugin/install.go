@@ -23,6 +23,7 @@ import (
 	"carillon/internal/download"
 	"carillon/internal/durable"
 	"carillon/internal/errcode"
+	"carillon/internal/filesystem"
 )
 
 // Source says where wheels come from. The zero value is the index of IndexEnv, or else the public one.
@@ -166,6 +167,9 @@ func (in Installer) lock(ctx context.Context) (unlock func(), err error) {
 	if err == nil && !ok {
 		fmt.Fprintln(in.progress, "waiting for another process that installs", in.what)
 		_, err = l.TryLockContext(ctx, 50*time.Millisecond)
+	}
+	if filesystem.LacksLocks(err) {
+		return nil, fmt.Errorf("the file system of %s has no file locks (%w); set XDG_CACHE_HOME to a folder on another one", in.dir, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("lock %s: %w", l.Path(), err)

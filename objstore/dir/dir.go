@@ -13,7 +13,7 @@
 //
 // A process that is killed leaves at most an empty hidden folder, or a file under .tmp; Open removes such files when
 // they are a day old. If the disk is full, the call returns objstore.ErrFull and leaves
-// nothing of the object.
+// nothing of the object. A call that needs links or locks returns errors.ErrUnsupported if the file system has none.
 package dir
 
 import (
@@ -34,6 +34,7 @@ import (
 	"github.com/gofrs/flock"
 
 	"carillon/internal/durable"
+	"carillon/internal/filesystem"
 	"carillon/objstore"
 )
 
@@ -194,7 +195,11 @@ func (s *Store) CompareAndSwap(ctx context.Context, key, old string, value []byt
 		return "", s.explain("swap "+key, err)
 	}
 	lock := flock.New(s.path(lockFile))
-	if _, err := lock.TryLockContext(ctx, lockRetryInterval); err != nil {
+	_, err = lock.TryLockContext(ctx, lockRetryInterval)
+	if filesystem.LacksLocks(err) {
+		return "", unsupported("file locks", err)
+	}
+	if err != nil {
 		return "", s.explain("swap "+key+": wait for the lock "+lock.Path(), err)
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
@@ -303,13 +308,24 @@ func isNotExist(err error) bool {
 
 // explain adds the operation to an error and, if a person must act, what to do.
 func (s *Store) explain(op string, err error) error {
+	link, ok := errors.AsType[*os.LinkError](err)
+	isLink := ok && link.Op == "linkat" // renaming returns a LinkError too
+
 	switch {
 	case err == nil:
 		return nil
+	case isLink && filesystem.LacksLinks(err):
+		return unsupported("hard links", link.Err)
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
 		return fmt.Errorf("%s: %w: free space on the disk of %s or choose another store: %w", op, objstore.ErrFull, s.root, err)
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
 		return fmt.Errorf("%s: the store %s is not writable: %w", op, s.root, err)
 	}
 	return fmt.Errorf("%s: %w", op, err)
+}
+
+// unsupported returns the error for a feature that the store's file system lacks.
+func unsupported(feature string, cause error) error {
+	return fmt.Errorf("%w: the file system has no %s (%v); set store to a folder on another file system, or to a bucket",
+		errors.ErrUnsupported, feature, cause)
 }
