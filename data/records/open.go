@@ -36,11 +36,15 @@ var schemeHints = map[string]string{
 // findFiles returns the file, the files of the folder, or the files that match the
 // pattern. An existing file is never taken for a pattern.
 func findFiles(ctx context.Context, client hub.Client, d job.Dataset) ([]dataFile, error) {
+	info, err := os.Stat(d.Path)
+	if name, ok := client.NameInURL(d.Path); ok && err != nil && !IsFileName(d.Path) {
+		return nil, fmt.Errorf("this is a URL; give the dataset's name, %s", name)
+	}
 	if scheme, _, found := strings.Cut(d.Path, "://"); found {
 		return nil, fmt.Errorf("%s:// is not supported: %s",
 			scheme, cmp.Or(schemeHints[scheme], "expected a file, a folder or a pattern such as data/*.jsonl"))
 	}
-	info, err := os.Stat(d.Path)
+
 	isLocal := err == nil || strings.ContainsAny(d.Path, "*?[")
 	switch {
 	case isLocal && d.SplitName() != "train":

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"path"
 	"path/filepath"
 	"slices"
@@ -27,6 +28,11 @@ func hubFiles(ctx context.Context, client hub.Client, d job.Dataset) ([]dataFile
 	if !ok {
 		return nil, fmt.Errorf("no such file, and not a dataset name such as USER/NAME")
 	}
+	if hub.IsPath(d.Path) {
+		return nil, fmt.Errorf("%w in the directory %s; for the Hub's dataset of that name, write %s@main",
+			fs.ErrNotExist, path.Dir(d.Path), d.Path)
+	}
+
 	names, dir, err := selectFiles(ctx, client, repo, d)
 	if err == nil && len(names) == 0 {
 		repo.Revision = converted
@@ -58,24 +64,23 @@ func selectFiles(ctx context.Context, client hub.Client, repo hub.Repo, d job.Da
 		return slices.Contains(extensions(d.DsType), Extension(name)) && !strings.HasPrefix(path.Base(name), ".") &&
 			Extension(name) != ".md" && path.Base(name) != "dataset_infos.json"
 	}
-	var all []string
-	hasCard := false
-	dir, err = client.Snapshot(ctx, repo, func(name string) bool {
-		if isData(name) {
-			all = append(all, name)
-		}
-		hasCard = hasCard || name == "README.md"
-		return name == "README.md"
-	})
-	if len(all) == 0 || hasCard && err != nil {
-		return nil, "", err // perhaps a README alone, or nothing at all
+
+	snapshot, err := client.Resolve(ctx, repo)
+	if err != nil {
+		return nil, "", err
 	}
+	if err := snapshot.Fetch(ctx, func(name string) bool { return name == hub.CardFile }); err != nil {
+		return nil, "", err
+	}
+
 	var card []byte
-	if hasCard {
-		if card, err = bounded.ReadFile(filepath.Join(dir, "README.md"), bounded.Config); err != nil {
+	if slices.Contains(snapshot.Names(), hub.CardFile) {
+		if card, err = bounded.ReadFile(filepath.Join(snapshot.Dir, hub.CardFile), bounded.Config); err != nil {
 			return nil, "", err
 		}
 	}
+
+	all := slices.DeleteFunc(snapshot.Names(), func(name string) bool { return !isData(name) })
 	names = splitOf(all, card, d)
 	if len(names) == 0 {
 		return nil, "", nil
@@ -94,8 +99,9 @@ func selectFiles(ctx context.Context, client hub.Client, repo hub.Repo, d job.Da
 	if repo.Revision == converted && strings.Contains(names[0], "/partial-") {
 		fmt.Fprintf(client.Progress, "%s: the Hub has converted only the first part of this dataset, which is used\n", repo.ID)
 	}
-	dir, err = client.Snapshot(ctx, repo, func(name string) bool { return slices.Contains(names, name) })
-	return names, dir, err
+
+	err = snapshot.Fetch(ctx, func(name string) bool { return slices.Contains(names, name) })
+	return names, snapshot.Dir, err
 }
 
 // splitOf returns the files of a split, sorted: as the dataset's card lists them, else by the words in their paths.

@@ -2,6 +2,8 @@ package records
 
 import (
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -38,6 +40,7 @@ configs:
 	})
 	s.AnswerFiles(func(w http.ResponseWriter, r *http.Request) {
 		if strings.Contains(r.URL.Path, "me/busy") && strings.HasSuffix(r.URL.Path, "README.md") {
+			w.Header().Set("Retry-After", "0")
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 	})
@@ -72,5 +75,31 @@ configs:
 	t.Setenv("HF_HUB_OFFLINE", "1")
 	if rows, errs := readRecords(t, job.Dataset{Path: "me/card", Name: "small"}); len(rows) != 1 || len(errs) > 0 {
 		t.Errorf("without a network: %d records, %v", len(rows), errs)
+	}
+}
+
+func TestAPartOfADatasetIsAnError(t *testing.T) {
+	s := hubtest.Start(t)
+	s.Add("datasets/me/notes", map[string][]byte{"a.jsonl": []byte(`{"text":"a"}`), "b.jsonl": []byte(`{"text":"b"}`)})
+	dataset := job.Dataset{Path: "me/notes"}
+	readRecords(t, dataset)
+
+	t.Setenv("HF_DATASETS_OFFLINE", "1")
+	if rows, errs := readRecords(t, dataset); len(rows) != 2 {
+		t.Fatalf("the complete dataset has %d records, %v", len(rows), errs)
+	}
+
+	for _, tt := range []struct{ remove, want string }{
+		{remove: "snapshots/" + s.Commit("datasets/me/notes") + "/b.jsonl", want: "the cache lacks b.jsonl"},
+		{remove: "trees", want: "the cache may have only a part of it"},
+	} {
+		if err := os.RemoveAll(filepath.Join(os.Getenv("HF_HOME"), "hub/datasets--me--notes", tt.remove)); err != nil {
+			t.Fatal(err)
+		}
+
+		rows, errs := readRecords(t, dataset)
+		if len(rows) > 0 || len(errs) != 1 || !strings.Contains(errs[0].Error(), tt.want) {
+			t.Errorf("without %s: %d records, %v; want %q", tt.remove, len(rows), errs, tt.want)
+		}
 	}
 }

@@ -101,7 +101,10 @@ func TestPathErrors(t *testing.T) {
 		missing    bool
 	}{
 		{"s3://bucket/x.jsonl", "s3:// is not supported: copy the files here and give their path", false},
-		{"hf://datasets/user/name", "hf:// is not supported: for a dataset of the Hugging Face Hub give its name, USER/NAME", false},
+		{"hf://datasets/user/name", "this is a URL; give the dataset's name, user/name", false},
+		{"https://huggingface.co/datasets/user/name/viewer/en", "this is a URL; give the dataset's name, user/name", false},
+		{"testdata/name", "file does not exist in the directory testdata; for the Hub's dataset", true},
+		{"hf://datasets/u/n/x.csv", "hf:// is not supported: for a dataset of the Hugging Face Hub give its name, USER/NAME", false},
 		{"https://example.com/x.jsonl", "https:// is not supported: download the file and give its path", false},
 		{"file:///x.jsonl", "file:// is not supported: give only the path", false},
 		{"ftp://x/y", "ftp:// is not supported: expected a file, a folder or a pattern such as data/*.jsonl", false},

@@ -39,7 +39,12 @@ func TestMiniLMMatchesTheReference(t *testing.T) {
 	}
 	want := readMiniTexts(t)
 	repo, _ := hub.ParseName(hub.Model, "sentence-transformers/all-MiniLM-L6-v2")
-	dir, err := hub.New(t.Output()).Snapshot(t.Context(), repo, func(path string) bool {
+	snapshot, err := hub.New(t.Output()).Resolve(t.Context(), repo)
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := snapshot.Dir
+	err = snapshot.Fetch(t.Context(), func(path string) bool {
 		return slices.Contains([]string{"config.json", "model.safetensors", "tokenizer.json", "tokenizer_config.json"}, path)
 	})
 	if err != nil {

@@ -4,6 +4,7 @@
 package download
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -27,11 +28,16 @@ import (
 type File struct {
 	URL    string
 	Header http.Header // request headers; may be nil
-	Path   string      // destination; until the file is complete, it is at Path + Partial
+	Path   string      // destination
 	Size   int64       // in bytes
 	Hash   hash.Hash
 	Sum    string // what Hash must give, in hex
+
+	PartialPath string      // where the file is until it is complete; by default Path + Partial
+	Mode        fs.FileMode // permissions before the umask; by default 0o644
 }
+
+func (f File) partial() string { return cmp.Or(f.PartialPath, f.Path+Partial) }
 
 // Partial is the suffix of an incomplete file.
 const Partial = ".incomplete"
@@ -39,7 +45,8 @@ const Partial = ".incomplete"
 // Silence is how long a server may send nothing.
 const Silence = 20 * time.Second
 
-var errSilent = errors.New("the download stalled")
+// ErrStalled is the error if a server sends nothing for too long.
+var ErrStalled = errors.New("the download stalled")
 
 // errDamaged is wrapped by the error for a file with the wrong hash.
 var errDamaged = errors.New("the download differs from the published file")
@@ -49,7 +56,7 @@ type StatusError struct {
 	Code   int
 	Status string
 	Header http.Header
-	Body   string // its beginning
+	Body   string // its beginning, on one line
 }
 
 func (e *StatusError) Error() string {
@@ -77,7 +84,7 @@ func checkSpace(files []File) (err error) {
 	missing := map[string][]int64{} // by folder
 	for _, f := range files {
 		size := f.Size
-		if info, err := os.Stat(f.Path + Partial); err == nil {
+		if info, err := os.Stat(f.partial()); err == nil {
 			size -= info.Size()
 		}
 		missing[filepath.Dir(f.Path)] = append(missing[filepath.Dir(f.Path)], size)
@@ -105,7 +112,7 @@ func (f File) fetch(ctx context.Context, silence time.Duration, progress func(in
 			continue
 		}
 		var refused *StatusError
-		info, statErr := os.Stat(f.Path + Partial)
+		info, statErr := os.Stat(f.partial())
 		if err == nil || ctx.Err() != nil || errors.As(err, &refused) || statErr != nil || info.Size() <= before || info.Size() == 0 {
 			return err
 		}
@@ -122,7 +129,7 @@ func (f File) transfer(ctx context.Context, silence time.Duration, show func(hav
 	defer out.Close()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stall := time.AfterFunc(silence, func() { cancel(errSilent) })
+	stall := time.AfterFunc(silence, func() { cancel(ErrStalled) })
 	defer stall.Stop()
 	defer func() { err = causeOf(ctx, err) }()
 
@@ -161,7 +168,7 @@ func (f File) verify(rest io.Reader) error {
 
 // openPartial opens the partial file, and hashes it.
 func (f File) openPartial() (out *os.File, have int64, err error) {
-	out, err = os.OpenFile(f.Path+Partial, os.O_RDWR|os.O_CREATE, 0o644)
+	out, err = os.OpenFile(f.partial(), os.O_RDWR|os.O_CREATE, cmp.Or(f.Mode, 0o644))
 	if err != nil {
 		return nil, 0, err
 	}
@@ -205,7 +212,7 @@ func (f File) request(ctx context.Context, have int64, alive func(int)) (io.Read
 func Refusal(resp *http.Response) error {
 	defer resp.Body.Close()
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, 300))
-	return &StatusError{resp.StatusCode, resp.Status, resp.Header, strings.TrimSpace(string(text))}
+	return &StatusError{resp.StatusCode, resp.Status, resp.Header, strings.Join(strings.Fields(string(text)), " ")}
 }
 
 // watched tells onRead how much each Read has read.

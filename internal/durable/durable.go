@@ -45,6 +45,16 @@ func Create(path string, mode os.FileMode) (*File, error) {
 	return &File{f, path}, nil
 }
 
+// CreateShared is Create for a folder of several users. As with os.Create, the umask and the folder decide the file's
+// permissions and group.
+func CreateShared(path string) (*File, error) {
+	f, err := renameio.NewPendingFile(path, renameio.WithPermissions(0o666), renameio.WithTempDir(filepath.Dir(path)))
+	if err != nil {
+		return nil, err
+	}
+	return &File{PendingFile: f, path: path}, nil
+}
+
 // Replace gives the file its name.
 func (f *File) Replace() error {
 	if err := f.CloseAtomicallyReplace(); err != nil {

@@ -24,7 +24,7 @@ var essentials = [][]string{
 // extras are published too, although Carillon does not read them: they are for people, transformers, llama.cpp
 // and Ollama.
 var extras = []string{
-	cardFile, "LICENSE", "LICENSE.md", "LICENSE.txt", "sentencepiece.bpe.model", "model-f16.gguf", "model-q8_0.gguf", "Modelfile",
+	CardFile, "LICENSE", "LICENSE.md", "LICENSE.txt", "sentencepiece.bpe.model", "model-f16.gguf", "model-q8_0.gguf", "Modelfile",
 }
 
 // filesToPush returns the files of the model, adapter or classifier in a folder, and the names of its other entries.

@@ -1,7 +1,9 @@
 package hub
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -11,11 +13,9 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
-	"strings"
-	"time"
+	"syscall"
 
 	"github.com/dustin/go-humanize"
-	"github.com/gofrs/flock"
 
 	"carillon/internal/bounded"
 	"carillon/internal/diskspace"
@@ -23,109 +23,201 @@ import (
 	"carillon/internal/safetensors"
 )
 
-// checkConfig fetches the config.json of a full model, and passes it to CheckConfig.
-func (c Client) checkConfig(ctx context.Context, r Repo, commit string, files []file) error {
-	i := slices.IndexFunc(files, func(f file) bool { return f.Path == "config.json" })
-	if c.CheckConfig == nil || i < 0 || slices.ContainsFunc(files, func(f file) bool { return slices.Contains(adapterWeights, f.Path) }) {
-		return nil
+// Fetch puts all files that want accepts into Dir, or returns an error. It refuses a file that is longer than the limit
+// for its kind, and files that do not fit on the disk. Of a model's weights it takes only those that are read.
+func (s *Snapshot) Fetch(ctx context.Context, want func(path string) bool) error {
+	files := slices.DeleteFunc(slices.Clone(s.files), func(f file) bool { return !want(f.Path) })
+	if err := s.fetchUsed(ctx, files); err != nil {
+		return fmt.Errorf("fetch %s: %w", s.repo.ID, err)
 	}
-	c.Progress = io.Discard // the other files follow at once
-	if err := c.fetch(ctx, r, commit, files[i:i+1]); err != nil {
+
+	// The ref is written last, so that an interrupted update leaves it at the older snapshot.
+	if err := s.saveRef(); err != nil {
+		fmt.Fprintf(s.client.Progress, "the cache cannot record that %s of %s is now %s: %v\n", s.repo.Revision, s.repo.ID, s.commit, err)
+	}
+	return nil
+}
+
+// fetchUsed checks the sizes of files, and fetches those that are read.
+func (s *Snapshot) fetchUsed(ctx context.Context, files []file) (err error) {
+	if err := checkSizes(s.repo.Kind, files); err != nil {
 		return err
 	}
-	config, err := bounded.ReadFile(filepath.Join(c.folder(r), "blobs", files[i].sum()), bounded.Config)
+
+	// The listing is written first, because it reveals an interrupted download. A read-only cache works without it.
+	_ = s.saveListing()
+
+	if s.repo.Kind == Model {
+		if err := s.checkConfig(ctx, files); err != nil {
+			return err
+		}
+		if files, err = s.dropUnusedWeights(ctx, files); err != nil {
+			return err
+		}
+	}
+	return s.fetch(ctx, files, s.client.Progress)
+}
+
+// checkConfig fetches the config.json of a full model, and passes it to CheckConfig.
+func (s *Snapshot) checkConfig(ctx context.Context, files []file) error {
+	config, hasConfig := find(files, "config.json")
+	isAdapter := slices.ContainsFunc(files, func(f file) bool { return slices.Contains(adapterWeights, f.Path) })
+	if s.client.CheckConfig == nil || !hasConfig || isAdapter {
+		return nil
+	}
+
+	if err := s.fetch(ctx, []file{config}, io.Discard); err != nil {
+		return err
+	}
+	text, err := bounded.ReadFile(s.path(config), bounded.Config)
 	if err != nil {
 		return err
 	}
-	return c.CheckConfig(config)
+	return s.client.CheckConfig(text)
 }
 
 // dropUnusedWeights returns a model's files without the weights that nothing reads, such as copies in another
 // precision. If the weights have an index, it fetches the index for that.
-func (c Client) dropUnusedWeights(ctx context.Context, r Repo, commit string, files []file) (_ []file, err error) {
+func (s *Snapshot) dropUnusedWeights(ctx context.Context, files []file) (_ []file, err error) {
 	used := []string{safetensors.SingleFile}
-	if i := slices.IndexFunc(files, func(f file) bool { return f.Path == safetensors.IndexFile }); i >= 0 {
-		if used, err = c.indexedFiles(ctx, r, commit, files[i]); err != nil {
+
+	if index, ok := find(files, safetensors.IndexFile); ok {
+		if err := s.fetch(ctx, []file{index}, io.Discard); err != nil {
 			return nil, err
 		}
+		if used, err = safetensors.Files(s.path(index)); err != nil {
+			return nil, err
+		}
+
+		// Without a listing, only the index reveals a missing shard.
+		for _, name := range used {
+			if _, found := find(files, name); !found && s.unlisted != nil {
+				files = append(files, file{Path: name})
+			}
+		}
 	}
+
 	return slices.DeleteFunc(files, func(f file) bool {
-		return path.Ext(f.Path) == weightsExt && !slices.Contains(used, f.Path) && !slices.Contains(adapterWeights, f.Path) &&
-			!IsModuleFile(f.Path)
+		isUsed := slices.Contains(used, f.Path) || slices.Contains(adapterWeights, f.Path) || IsModuleFile(f.Path)
+		return path.Ext(f.Path) == weightsExt && !isUsed
 	}), nil
 }
 
-// indexedFiles fetches the index of a model's weights, and returns the names of their files.
-func (c Client) indexedFiles(ctx context.Context, r Repo, commit string, index file) ([]string, error) {
-	if err := c.fetch(ctx, r, commit, []file{index}); err != nil {
-		return nil, err
-	}
-	return safetensors.Files(filepath.Join(c.folder(r), "blobs", index.sum()))
-}
-
-// fetch puts the files that the cache lacks into it.
-func (c Client) fetch(ctx context.Context, r Repo, commit string, files []file) error {
-	blobs := filepath.Join(c.folder(r), "blobs")
-	if err := os.MkdirAll(blobs, 0o755); err != nil {
-		return err
-	}
-	missing := c.missing(blobs, files)
+// fetch adds the files that Dir lacks. It writes nothing if Dir has them all.
+func (s *Snapshot) fetch(ctx context.Context, files []file, progress io.Writer) error {
+	missing := s.missing(files)
 	if len(missing) == 0 {
 		return nil
 	}
-	unlock, err := c.lock(ctx, r, missing)
+
+	lack := "the cache lacks " + missing[0].Path
+	if len(missing) > 1 {
+		lack += fmt.Sprintf(" and %d more of %d files", len(missing)-1, len(files))
+	}
+
+	if why := cmp.Or(s.unlisted, s.client.checkOnline(s.repo)); why != nil {
+		return fmt.Errorf("%s, and %w; use it once with network access", lack, why)
+	}
+
+	switch err := s.add(ctx, missing, progress); {
+	case err == nil:
+		return nil
+	case isRequestError(err):
+		return fmt.Errorf("%s, and %w", lack, s.repo.explain(s.client.Endpoint, err))
+	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
+		return fmt.Errorf("%s, and is not writable (%w); set HF_HUB_CACHE to a writable folder, "+
+			"or HF_HUB_OFFLINE=1 if the cache has an older version", lack, err)
+	default:
+		return err
+	}
+}
+
+// missing returns the files that Dir lacks.
+func (s *Snapshot) missing(files []file) []file {
+	return slices.DeleteFunc(slices.Clone(files), func(f file) bool { return exists(s.path(f)) })
+}
+
+// missingBlobs returns one file for each content that the cache lacks.
+func (s *Snapshot) missingBlobs(files []file) []file {
+	return slices.DeleteFunc(distinct(files), func(f file) bool { return exists(s.blob(f)) })
+}
+
+// add downloads the blobs of files, and links them into Dir.
+func (s *Snapshot) add(ctx context.Context, files []file, progress io.Writer) error {
+	if err := os.MkdirAll(filepath.Dir(s.blob(files[0])), dirMode); err != nil {
+		return err
+	}
+
+	// Locks only prevent duplicate downloads, so a cache works without them.
+	unlock, err := s.lock(ctx, files)
+	isLocked := err == nil
+	if isLocked {
+		defer unlock()
+	}
+
+	files = s.missing(files) // another process may have added some
+	blobs := s.missingBlobs(files)
+	err = s.client.retry(ctx, func() error { return s.download(ctx, s.missingBlobs(blobs), isLocked, progress) })
 	if err != nil {
 		return err
 	}
-	defer unlock()
-	missing = c.missing(blobs, missing) // another process may have fetched some
+
+	// A blob may be moved if no other snapshot links to it, and no other file still needs it.
+	isNew := map[string]bool{}
+	for _, f := range blobs {
+		isNew[f.sum()] = true
+	}
+	lastUse := map[string]int{}
+	for i, f := range files {
+		lastUse[f.sum()] = i
+	}
+
+	for i, f := range files {
+		err := s.link(f, isNew[f.sum()] && lastUse[f.sum()] == i)
+		if err != nil && !exists(s.path(f)) {
+			return err
+		}
+	}
+	return nil
+}
+
+// download fetches the blobs of distinct files.
+//
+// Two processes must never write the same partial file. Some network file systems enforce a lock only within a machine, so
+// a download is resumed only by the same user on the same machine. Without a lock, no other process resumes it.
+func (s *Snapshot) download(ctx context.Context, files []file, isLocked bool, progress io.Writer) error {
+	if len(files) == 0 {
+		return nil
+	}
+
+	host, _ := os.Hostname()
+	writer := fmt.Sprintf("%s-%d", host, os.Getuid())
+	if !isLocked {
+		writer = rand.Text()
+	}
+
 	var size int64
 	var all []download.File
-	for _, f := range missing {
-		address := c.Endpoint + "/" + strings.TrimPrefix(string(r.Kind)+"/", string(Model)+"/") + r.ID + "/resolve/" + commit + "/" +
-			(&url.URL{Path: f.Path}).EscapedPath()
+	for _, f := range files {
+		address := s.repo.page(s.client.Endpoint) + "/resolve/" + s.commit + "/" + (&url.URL{Path: f.Path}).EscapedPath()
+		partial := s.blob(f) + "." + writer + download.Partial
+		if !isLocked {
+			defer os.Remove(partial)
+		}
+
 		all = append(all, download.File{
-			URL: address, Header: c.header(address), Path: filepath.Join(blobs, f.sum()), Size: f.Size, Hash: f.newHash(), Sum: f.sum(),
+			URL:         address,
+			Header:      s.client.header(address),
+			Path:        s.blob(f),
+			PartialPath: partial,
+			Mode:        fileMode,
+			Size:        f.Size,
+			Hash:        f.newHash(),
+			Sum:         f.sum(),
 		})
 		size = diskspace.Sum(size, f.Size)
 	}
-	if len(all) == 0 {
-		return nil
-	}
-	fmt.Fprintf(c.Progress, "fetching %s, once: %d files, %s\n", r.ID, len(all), humanize.Bytes(uint64(size)))
-	return download.Files(ctx, all, download.Silence, download.Bar(c.Progress, size))
-}
 
-// missing returns the files whose content is not in the cache, each content once, sorted by hash.
-func (c Client) missing(blobs string, files []file) (missing []file) {
-	for _, f := range files {
-		if _, err := os.Stat(filepath.Join(blobs, f.sum())); errors.Is(err, fs.ErrNotExist) {
-			missing = append(missing, f)
-		}
-	}
-	slices.SortFunc(missing, func(a, b file) int { return strings.Compare(a.sum(), b.sum()) })
-	return slices.CompactFunc(missing, func(a, b file) bool { return a.sum() == b.sum() })
-}
-
-// lock holds the locks under which Python's huggingface_hub, too, fetches these files.
-func (c Client) lock(ctx context.Context, r Repo, files []file) (unlock func(), err error) {
-	dir := filepath.Join(c.Cache, ".locks", filepath.Base(c.folder(r)))
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return nil, err
-	}
-	var held []*flock.Flock
-	unlock = func() {
-		for _, l := range held {
-			_ = l.Close()
-		}
-	}
-	for _, f := range files {
-		l := flock.New(filepath.Join(dir, f.sum()+".lock"))
-		if _, err := l.TryLockContext(ctx, 100*time.Millisecond); err != nil {
-			unlock()
-			return nil, err
-		}
-		held = append(held, l)
-	}
-	return unlock, nil
+	fmt.Fprintf(progress, "fetching %s, once: %d files, %s\n", s.repo.ID, len(all), humanize.Bytes(uint64(size)))
+	return download.Files(ctx, all, s.client.downloadTimeout, download.Bar(progress, size))
 }

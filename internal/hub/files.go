@@ -70,8 +70,8 @@ const (
 	ReferenceFile = "verify.json"
 	// TemplatesDir is the folder of a model in which transformers keeps chat templates other than the default, as NAME.jinja.
 	TemplatesDir = "additional_chat_templates"
-	// cardFile describes a repository. A dataset's card is read, because it lists the splits.
-	cardFile = "README.md"
+	// CardFile describes a repository. A dataset's card is read, because it lists the splits.
+	CardFile = "README.md"
 )
 
 // IsModelFile reports whether a file of a repository may belong to a model, an adapter or a classifier.
@@ -93,7 +93,7 @@ func isNamedTemplate(file string) bool {
 // limitOf returns how many bytes a file may have. It is 0 for weights and data, which only the disk limits.
 func limitOf(kind Kind, file string) int64 {
 	switch {
-	case file == cardFile || isNamedTemplate(file) || IsModuleFile(file) && path.Ext(file) != weightsExt:
+	case file == CardFile || isNamedTemplate(file) || IsModuleFile(file) && path.Ext(file) != weightsExt:
 		return bounded.Config
 	case kind == Model:
 		return limits[file]

@@ -3,11 +3,14 @@
 //
 // Files go to the cache that Python's libraries use, in the same layout
 // (https://huggingface.co/docs/hub/local-cache), so that nothing is fetched twice: blobs/ has the files by
-// their hash, snapshots/COMMIT/ links to them by name, and refs/ says which commit a branch was. Each file
-// is checked by its hash. If the hub cannot be reached, what the cache has is used.
+// their hash, snapshots/COMMIT/ links to them by name, trees/ lists the files of each commit, and refs/ says which commit
+// a branch was. Each download is checked by its hash. The cache may be shared or read-only, and needs neither file locks
+// nor links.
 //
-// The environment variables are the same as in Python's huggingface_hub: HF_ENDPOINT, HF_TOKEN, HF_HOME, HF_HUB_CACHE
-// and HF_HUB_OFFLINE. The token goes only to the scheme, host and port of the endpoint.
+// If the hub fails or refuses, the cached snapshot is used. A file that it is known to lack is an error.
+//
+// The environment variables are those of Python's huggingface_hub. The token goes only to the scheme, host and port of
+// the endpoint.
 package hub
 
 import (
@@ -19,16 +22,13 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
+	"time"
 
 	"carillon/internal/download"
 )
 
-// defaultEndpoint is the public hub.
-const defaultEndpoint = "https://huggingface.co"
-
-// Client is a hub and a cache.
+// Client is a hub and a cache. Create it with New.
 type Client struct {
 	Endpoint string // address of the hub
 	Token    string // an account's access token; "": none
@@ -38,20 +38,11 @@ type Client struct {
 
 	// CheckConfig, unless it is nil, gets a model's config.json before the other files are fetched. Its error ends the fetch.
 	CheckConfig func(config []byte) error
-}
 
-// New returns the client that the environment describes. progress receives messages for the user.
-func New(progress io.Writer) Client {
-	user, _ := os.UserHomeDir()
-	home := cmp.Or(os.Getenv("HF_HOME"), filepath.Join(cmp.Or(os.Getenv("XDG_CACHE_HOME"), filepath.Join(user, ".cache")), "huggingface"))
-	stored, _ := os.ReadFile(cmp.Or(os.Getenv("HF_TOKEN_PATH"), filepath.Join(home, "token"))) // written by hf auth login
-	return Client{
-		Endpoint: strings.TrimSuffix(cmp.Or(os.Getenv("HF_ENDPOINT"), defaultEndpoint), "/"),
-		Token:    cmp.Or(strings.TrimSpace(os.Getenv("HF_TOKEN")), strings.TrimSpace(string(stored))),
-		Cache:    cmp.Or(os.Getenv("HF_HUB_CACHE"), filepath.Join(home, "hub")),
-		Offline:  slices.Contains([]string{"1", "ON", "YES", "TRUE"}, strings.ToUpper(os.Getenv("HF_HUB_OFFLINE"))),
-		Progress: progress,
-	}
+	datasetsOffline bool          // Offline, for datasets alone
+	noSymlinks      bool          // snapshots hold the files themselves
+	resolveTimeout  time.Duration // for the first request, after which the cache is used
+	downloadTimeout time.Duration // how long the hub may send nothing later on
 }
 
 // Kind is a kind of repository, as the hub's addresses name it.

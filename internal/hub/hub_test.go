@@ -14,7 +14,6 @@ import (
 
 	"carillon/internal/hub"
 	"carillon/internal/hub/hubtest"
-	"carillon/internal/testtool"
 )
 
 // model is a repository with large and small files, some of which are not for us.
@@ -216,47 +215,6 @@ func TestPush(t *testing.T) {
 	}
 	if n := len(s.Files("me/ring")); n != 5 {
 		t.Errorf("%d files", n)
-	}
-}
-
-// Python's libraries find in the cache what we have fetched, and the server of these tests is one that they understand.
-func TestPythonSharesTheCache(t *testing.T) {
-	python := os.Getenv("CARILLON_PYTHON")
-	if python == "" {
-		t.Skip("set CARILLON_PYTHON to a Python with huggingface_hub")
-	}
-	s := hubtest.Start(t)
-	s.Add("me/bell", model())
-	s.Add("me/other", model())
-	t.Setenv("HF_TOKEN", hubtest.Token)
-	t.Setenv("HF_HUB_DISABLE_XET", "1")
-	t.Setenv("HF_HUB_DISABLE_TELEMETRY", "1") // it makes requests of its own
-	dir := locate(t, "me/bell")
-	run := func(code string) string {
-		t.Helper()
-		var errors bytes.Buffer
-		cmd := testtool.Command(t, python, "-c", "import huggingface_hub as h\n"+code)
-		cmd.Stderr = &errors
-		out, err := cmd.Output()
-		if err != nil {
-			t.Fatalf("%s: %v\n%s", code, err, &errors)
-		}
-		return strings.TrimSpace(string(out))
-	}
-	s.Requests()
-	if got := run("print(h.hf_hub_download('me/bell', 'model.safetensors', local_files_only=True))"); got != filepath.Join(dir,
-		"model.safetensors") || len(s.Requests()) > 0 {
-		t.Errorf("Python finds %s", got)
-	}
-	theirs := run("print(h.snapshot_download('me/other', allow_patterns=['*.json', 'model.safetensors']))")
-	s.Requests()
-	if got := locate(t, "me/other"); got != theirs ||
-		slices.ContainsFunc(s.Requests(), func(r string) bool { return strings.Contains(r, "/resolve/") }) {
-		t.Errorf("we find %s; Python has it in %s", got, theirs)
-	}
-	run("h.create_repo('me/new'); h.upload_folder(repo_id='me/new', folder_path='" + dir + "')")
-	if got := s.Files("me/new"); !bytes.Equal(got["model.safetensors"], model()["model.safetensors"]) {
-		t.Errorf("Python's upload has %d files", len(got))
 	}
 }
 

@@ -75,7 +75,11 @@ func TestHugeFilesAreRefusedBeforeTheFirstByte(t *testing.T) {
 	} {
 		announce(s, tt.sizes)
 		repo, _ := hub.ParseName(tt.kind, "me/bell")
-		_, err := hub.New(io.Discard).Snapshot(t.Context(), repo, func(string) bool { return true })
+		t.Setenv("HF_HOME", t.TempDir()) // a cache would remember the commit's first listing
+		snapshot, err := hub.New(io.Discard).Resolve(t.Context(), repo)
+		check(t, err)
+
+		err = snapshot.Fetch(t.Context(), func(string) bool { return true })
 		if n := fetched(s); err == nil || !strings.Contains(err.Error(), tt.want) || n > 0 {
 			t.Errorf("%v: %v after %d requests for files; want %q after none", tt.sizes, err, n, tt.want)
 		}

@@ -2,10 +2,13 @@ package hub
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -13,7 +16,8 @@ import (
 )
 
 // Locate returns the folder of a model or an adapter: name itself if there is such a folder, or a snapshot of the
-// hub's repository of that name, which may be an old short one such as bert-base-uncased.
+// hub's repository of that name, which may be an old short one such as bert-base-uncased. See IsPath for names that
+// could be both.
 func (c Client) Locate(ctx context.Context, name string) (dir string, err error) {
 	info, err := os.Stat(name)
 	switch {
@@ -21,26 +25,54 @@ func (c Client) Locate(ctx context.Context, name string) (dir string, err error)
 		return "", ggufError(name)
 	case err == nil:
 		return name, nil
+	case errors.Is(err, fs.ErrPermission) && (filepath.IsAbs(name) || IsPath(name)):
+		return "", err
+	}
+
+	if meant, ok := c.NameInURL(name); ok {
+		return "", fmt.Errorf("%s is a URL; give the repository's name, %s", name, meant)
 	}
 	repo, ok := ParseName(Model, withOwner(name))
-	if !ok {
-		return "", fmt.Errorf("there is no directory %s; on the Hugging Face Hub, names look like openai-community/gpt2", name)
+	if !ok || IsPath(name) {
+		return "", noDirectory(name)
 	}
+
+	snapshot, err := c.Resolve(ctx, repo)
+	if err != nil {
+		if similar, ok := similarDir(name); ok {
+			return "", fmt.Errorf("%w; did you mean the directory %s?", err, similar)
+		}
+		return "", err
+	}
+
+	if err := checkFormat(name, snapshot.Names()); err != nil {
+		return "", err
+	}
+	if err := snapshot.Fetch(ctx, IsModelFile); err != nil {
+		return "", err
+	}
+	return snapshot.Dir, nil
+}
+
+// checkFormat returns an error if the files of a repository are no model, or one in a format that cannot be loaded.
+func checkFormat(name string, files []string) error {
 	var weights, pickles, ggufs bool
-	dir, err = c.Snapshot(ctx, repo, func(file string) bool {
+	for _, file := range files {
 		weights = weights || file == safetensors.SingleFile || file == safetensors.IndexFile || slices.Contains(adapterWeights, file)
 		pickles = pickles || !strings.Contains(file, "/") && path.Ext(file) == ".bin"
 		ggufs = ggufs || path.Ext(file) == ".gguf"
-		return IsModelFile(file)
-	})
-	if ggufs && !weights { // Snapshot may have failed because it found no file to fetch
-		return "", ggufError(name)
 	}
-	if err == nil && pickles && !weights {
-		return "", fmt.Errorf("%s has only pickled weights, which are not loaded because they can run arbitrary code; "+
+
+	switch {
+	case ggufs && !weights:
+		return ggufError(name)
+	case pickles && !weights:
+		return fmt.Errorf("%s has only pickled weights, which are not loaded because they can run arbitrary code; "+
 			"use a repository with .safetensors files", name)
+	case !slices.ContainsFunc(files, IsModelFile):
+		return fmt.Errorf("%s has no files of a known kind", name)
 	}
-	return dir, err
+	return nil
 }
 
 func ggufError(name string) error {

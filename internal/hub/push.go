@@ -122,7 +122,7 @@ type repoInfo struct {
 }
 
 func (c Client) describe(ctx context.Context, r Repo) (info repoInfo, err error) {
-	_, err = c.get(ctx, r, c.Endpoint+"/api/"+string(r.Kind)+"/"+r.ID, &info)
+	_, err = c.get(ctx, r, c.Endpoint+"/api/"+string(r.Kind)+"/"+r.ID, c.downloadTimeout, &info)
 	return info, err
 }
 

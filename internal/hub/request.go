@@ -3,13 +3,16 @@ package hub
 import (
 	"bytes"
 	"context"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"regexp"
 	"strings"
+	"time"
 
 	"carillon/internal/download"
 )
@@ -17,8 +20,8 @@ import (
 var nextPage = regexp.MustCompile(`<([^>]+)>;\s*rel="next"`)
 
 // get reads a JSON answer, and returns the address of the next page, if there is one.
-func (c Client) get(ctx context.Context, r Repo, address string, into any) (next string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, download.Silence)
+func (c Client) get(ctx context.Context, r Repo, address string, timeout time.Duration, into any) (next string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	resp, err := c.do(ctx, http.MethodGet, address, nil, nil)
 	if err != nil {
@@ -26,7 +29,7 @@ func (c Client) get(ctx context.Context, r Repo, address string, into any) (next
 	}
 	defer resp.Body.Close()
 	if err := json.NewDecoder(io.LimitReader(resp.Body, 64<<20)).Decode(into); err != nil {
-		return "", fmt.Errorf("%s: %w", address, err)
+		return "", fmt.Errorf("%s did not answer with the hub's JSON (%w); %s", address, err, networkAdvice)
 	}
 	if found := nextPage.FindStringSubmatch(resp.Header.Get("Link")); found != nil {
 		next = found[1]
@@ -57,21 +60,60 @@ func (c Client) do(ctx context.Context, method, address string, body []byte, hea
 // ErrNoRevision is wrapped by the error for a repository that exists but lacks the requested revision.
 var ErrNoRevision = errors.New("no revision")
 
-// explain says what an error response of the hub means, and what to do.
+var (
+	errGated  = errors.New("is gated")
+	errNoRepo = errors.New("has no")
+)
+
+// isDenial reports whether the hub itself has answered that this account gets no such repository.
+func isDenial(err error) bool {
+	return errors.Is(err, errGated) || errors.Is(err, errNoRepo)
+}
+
+// isRequestError reports whether a request got no answer, or an unsuccessful one.
+func isRequestError(err error) bool {
+	_, refused := errors.AsType[*download.StatusError](err)
+	_, failed := errors.AsType[*url.Error](err)
+	return refused || failed || errors.Is(err, download.ErrStalled)
+}
+
+const networkAdvice = "behind a firewall, set HTTPS_PROXY, HF_ENDPOINT for a mirror, or HF_HUB_OFFLINE=1"
+
+// explain says what the error of a request means, and what to do.
 func (r Repo) explain(endpoint string, err error) error {
-	var refused *download.StatusError
-	if !errors.As(err, &refused) {
-		return fmt.Errorf("%s cannot be reached: %w", endpoint, err)
+	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
+		return fmt.Errorf("%s is not trusted: %w; if your company has its own CA, set SSL_CERT_FILE to a PEM file with it", endpoint, err)
 	}
-	what := strings.TrimSuffix(string(r.Kind), "s")
+
+	refused, ok := errors.AsType[*download.StatusError](err)
+	if !ok {
+		return fmt.Errorf("%s cannot be reached: %w; %s", endpoint, err, networkAdvice)
+	}
+
+	what := strings.TrimSuffix(string(r.Kind), "s") + " " + r.ID
 	switch code := refused.Header.Get("X-Error-Code"); {
 	case code == "GatedRepo":
-		return fmt.Errorf("%s is gated: accept its conditions at %s/%[1]s, and set HF_TOKEN to a token of your account (%[3]w)",
-			r.ID, endpoint, err)
+		return fmt.Errorf("%w (%w)", r.gated(endpoint), err)
 	case code == "RevisionNotFound":
 		return fmt.Errorf("%s has %w %s: expected a branch, a tag or a commit (%w)", r.ID, ErrNoRevision, r.Revision, err)
 	case code == "RepoNotFound" || refused.Code == http.StatusNotFound || refused.Code == http.StatusUnauthorized:
-		return fmt.Errorf("%s has no %s %s; if it is private, set HF_TOKEN to a token of your account (%w)", endpoint, what, r.ID, err)
+		return fmt.Errorf("%s %w %s; if it is private, set HF_TOKEN to a token of your account (%w)", endpoint, errNoRepo, what, err)
+	case refused.Code == http.StatusForbidden:
+		return fmt.Errorf("%s refused %s: %w; check that HF_TOKEN may read it; %s", endpoint, what, err, networkAdvice)
+	case refused.Code == http.StatusTooManyRequests:
+		return fmt.Errorf("%s limits your requests: %w; try again later, or set HF_TOKEN for a higher limit", endpoint, err)
 	}
-	return fmt.Errorf("%s did not serve %s %s: %w", endpoint, what, r.ID, err)
+	return fmt.Errorf("%s did not serve %s: %w", endpoint, what, err)
+}
+
+func (r Repo) gated(endpoint string) error {
+	return fmt.Errorf("%s %w: accept its conditions at %s, and set HF_TOKEN to a token of your account", r.ID, errGated, r.page(endpoint))
+}
+
+// page returns the address of a repository's web page, below which its files are served.
+func (r Repo) page(endpoint string) string {
+	if r.Kind == Model {
+		return endpoint + "/" + r.ID
+	}
+	return endpoint + "/" + string(r.Kind) + "/" + r.ID
 }

@@ -2,209 +2,119 @@ package hub
 
 import (
 	"context"
-	"crypto/sha1"
-	"crypto/sha256"
 	"errors"
 	"fmt"
-	"hash"
 	"io/fs"
-	"net/http"
-	"net/url"
 	"os"
-	"path"
 	"path/filepath"
-	"regexp"
-	"slices"
-	"strings"
-
-	"carillon/internal/bounded"
-	"carillon/internal/download"
-	"carillon/internal/durable"
 )
 
-// file is a file of a repository.
-type file struct {
-	Path string `json:"path"`
-	Type string `json:"type"` // file or directory
-	Size int64  `json:"size"`
-	OID  string `json:"oid"` // git's hash of the file
-	LFS  *struct {
-		OID string `json:"oid"` // SHA-256
-	} `json:"lfs"` // for large files
+// Snapshot is one commit of a repository.
+type Snapshot struct {
+	Dir string // the folder in the cache; it has the files that were fetched
+
+	client Client
+	repo   Repo
+	commit string
+	files  []file
+
+	// unlisted is nil if files is the commit's listing. Otherwise it says why there is none, and files has only the
+	// paths that were found in Dir.
+	unlisted error
 }
 
-// sum returns the file's hash, which is its name in the cache.
-func (f file) sum() string {
-	if f.LFS != nil {
-		return f.LFS.OID
+// Resolve returns the snapshot of a repository's revision. It makes no request for a commit whose listing is cached.
+// If the hub fails or refuses, it returns the cached snapshot, and says so.
+func (c Client) Resolve(ctx context.Context, r Repo) (*Snapshot, error) {
+	cached, cacheErr := c.cached(r)
+	isCached := cacheErr == nil
+	if isCached && cached.commit == r.Revision && cached.unlisted == nil {
+		return cached, nil
 	}
-	return f.OID
-}
 
-// newHash returns the hash function of sum.
-func (f file) newHash() hash.Hash {
-	if f.LFS != nil {
-		return sha256.New()
+	var current *Snapshot
+	ask := func() (err error) {
+		current, err = c.current(ctx, r)
+		return err
 	}
-	h := gitHash{sha1.New(), f.Size}
-	h.Reset()
-	return h
-}
 
-// gitHash is git's hash of a file: SHA-1 of "blob SIZE\0" and the content.
-type gitHash struct {
-	hash.Hash
-	size int64
-}
+	// Waiting for a busy hub is worthwhile only if there is nothing else to use.
+	var err error
+	if isCached {
+		err = ask()
+	} else {
+		err = c.retry(ctx, ask)
+	}
 
-func (h gitHash) Reset() {
-	h.Hash.Reset()
-	fmt.Fprintf(h.Hash, "blob %d\x00", h.size)
-}
-
-// Snapshot returns a folder with the files of a repository that want accepts, by their paths. Those that the cache
-// lacks are fetched, unless one is longer than the limit for its kind, or they do not fit on the disk. Of a model's
-// weights it takes only those that are read.
-func (c Client) Snapshot(ctx context.Context, r Repo, want func(path string) bool) (dir string, err error) {
-	if c.Offline {
-		return c.cached(r, errors.New("HF_HUB_OFFLINE is set"), want)
-	}
-	commit, files, err := c.list(ctx, r)
-	var refused *download.StatusError
-	busy := errors.As(err, &refused) && (refused.Code >= 500 || refused.Code == http.StatusTooManyRequests)
-	if err != nil && (refused == nil || busy) && ctx.Err() == nil {
-		return c.cached(r, err, want)
-	}
-	if err != nil {
-		return "", err
-	}
-	files = slices.DeleteFunc(files, func(f file) bool { return f.Type != "file" || !want(f.Path) })
-	files, err = c.fetchUsed(ctx, r, commit, files)
 	switch {
-	case errors.As(err, &refused):
-		return "", r.explain(c.Endpoint, err)
-	case err != nil:
-		return "", fmt.Errorf("fetch %s: %w", r.ID, err)
-	case len(files) == 0:
-		return "", fmt.Errorf("%s has no files of a known kind", r.ID)
-	}
-	return c.link(r, commit, files)
-}
-
-// fetchUsed checks the sizes of files, and fetches and returns those that are read.
-func (c Client) fetchUsed(ctx context.Context, r Repo, commit string, files []file) (used []file, err error) {
-	if err := checkSizes(r.Kind, files); err != nil {
+	case err == nil:
+		return current, nil
+	case ctx.Err() != nil:
+		return nil, context.Cause(ctx)
+	case errors.Is(err, ErrNoRevision), !isCached && isDenial(err):
 		return nil, err
+	case !isCached:
+		return nil, fmt.Errorf("%s cannot be fetched (%w), and %v", r.ID, err, cacheErr)
 	}
-	if r.Kind == Model {
-		if err := c.checkConfig(ctx, r, commit, files); err != nil {
-			return nil, err
-		}
-		if files, err = c.dropUnusedWeights(ctx, r, commit, files); err != nil {
-			return nil, err
-		}
+
+	if cached.unlisted != nil {
+		cached.unlisted = err
 	}
-	return files, c.fetch(ctx, r, commit, files)
+	fmt.Fprintf(c.Progress, "%v; using the cached %s\n", err, r.ID)
+	return cached, nil
 }
 
-// cached returns the snapshot that the cache has of a revision. why is the reason for not using the hub.
-func (c Client) cached(r Repo, why error, want func(path string) bool) (dir string, err error) {
-	commit := r.Revision
-	if text, err := bounded.ReadFile(filepath.Join(c.folder(r), "refs", filepath.FromSlash(r.Revision)), bounded.Config); err == nil {
-		commit = strings.TrimSpace(string(text))
+func (c Client) snapshot(r Repo, commit string) *Snapshot {
+	return &Snapshot{Dir: filepath.Join(c.folder(r), "snapshots", commit), client: c, repo: r, commit: commit}
+}
+
+// cached returns the snapshot that the cache has of a revision. Some of its files may be missing.
+func (c Client) cached(r Repo) (*Snapshot, error) {
+	s := c.snapshot(r, c.readRef(r))
+	if s.commit == "" || !exists(s.Dir) {
+		return nil, fmt.Errorf("it is not in the cache %s; download it on a machine with network access, "+
+			"and copy its folder %s into this cache", c.Cache, filepath.Base(c.folder(r)))
 	}
-	dir = filepath.Join(c.folder(r), "snapshots", commit)
-	if _, err := os.Stat(dir); err != nil {
-		return "", fmt.Errorf("%s cannot be fetched (%w), and is not in the cache %s; "+
-			"download it on a machine with network access, and copy its folder %s into this cache",
-			r.ID, why, c.Cache, filepath.Base(c.folder(r)))
+
+	s.files, s.unlisted = c.readListing(r, s.commit)
+	if s.unlisted == nil {
+		return s, nil
 	}
-	err = filepath.WalkDir(dir, func(name string, d fs.DirEntry, err error) error {
-		if err == nil && !d.IsDir() {
-			local, _ := filepath.Rel(dir, name)
-			want(filepath.ToSlash(local))
+
+	// Python stores no listing when it downloads single files. A model names the weights that it needs, but nothing
+	// would reveal that a dataset lacks a file.
+	if r.Kind == Dataset {
+		return nil, fmt.Errorf("the cache may have only a part of it; use it once with network access, "+
+			"or give the path of its files in %s if you know that they are complete", s.Dir)
+	}
+
+	err := fs.WalkDir(os.DirFS(s.Dir), ".", func(name string, entry fs.DirEntry, err error) error {
+		if err == nil && !entry.IsDir() {
+			s.files = append(s.files, file{Path: name})
 		}
 		return err
 	})
 	if err != nil {
-		return "", err
+		return nil, fmt.Errorf("%s cannot be read: %w", s.Dir, err)
 	}
-	fmt.Fprintf(c.Progress, "%v; using the cached %s\n", why, r.ID)
-	return dir, nil
+	return s, nil
 }
 
-// list returns the commit of a revision, and its files.
-func (c Client) list(ctx context.Context, r Repo) (commit string, files []file, err error) {
-	var info struct {
-		SHA string `json:"sha"`
+// Names returns the paths of the snapshot's files, with slashes, whether or not they were fetched.
+func (s *Snapshot) Names() []string {
+	var names []string
+	for _, f := range s.files {
+		names = append(names, f.Path)
 	}
-	base := fmt.Sprintf("%s/api/%s/%s", c.Endpoint, r.Kind, r.ID)
-	if _, err := c.get(ctx, r, base+"/revision/"+url.PathEscape(r.Revision), &info); err != nil {
-		return "", nil, err
-	}
-	if !isCommit.MatchString(info.SHA) {
-		return "", nil, fmt.Errorf("%s: the hub returned an invalid commit %q", r.ID, info.SHA)
-	}
-	if files, err = c.pages(ctx, r, base+"/tree/"+info.SHA+"?recursive=true"); err != nil {
-		return "", nil, err
-	}
-	for _, f := range files {
-		if !filepath.IsLocal(f.Path) || !isSum.MatchString(f.sum()) || f.Size < 0 {
-			return "", nil, fmt.Errorf("%s: the hub lists a file %q with the hash %q", r.ID, f.Path, f.sum())
-		}
-	}
-	return info.SHA, files, nil
+	return names
 }
 
-// Limits on a list of files, which a server could continue forever. The hub puts 1,000 files on a page, and asks
-// for fewer than 100,000 in a repository.
-const (
-	maxPages = 2000
-	maxFiles = 1000 * maxPages
-)
-
-// pages returns the files on the page at an address, and on all that follow it.
-func (c Client) pages(ctx context.Context, r Repo, next string) (files []file, err error) {
-	for n := 0; next != ""; n++ {
-		if n == maxPages || len(files) > maxFiles {
-			return nil, fmt.Errorf("%s: the list of files does not end; the limit is %d files on %d pages", r.ID, maxFiles, maxPages)
-		}
-		var page []file
-		if next, err = c.get(ctx, r, next, &page); err != nil {
-			return nil, err
-		}
-		files = append(files, page...)
-	}
-	return files, nil
+// path returns where a file is once it was fetched.
+func (s *Snapshot) path(f file) string {
+	return filepath.Join(s.Dir, filepath.FromSlash(f.Path))
 }
 
-var (
-	isCommit = regexp.MustCompile(`^[0-9a-f]{40}$`)
-	isSum    = regexp.MustCompile(`^([0-9a-f]{40}|[0-9a-f]{64})$`)
-)
-
-// link makes the snapshot's folder.
-func (c Client) link(r Repo, commit string, files []file) (dir string, err error) {
-	dir = filepath.Join(c.folder(r), "snapshots", commit)
-	for _, f := range files {
-		name := filepath.Join(dir, filepath.FromSlash(f.Path))
-		if _, err := os.Stat(name); err == nil {
-			continue
-		}
-		if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
-			return "", err
-		}
-		target := path.Join(strings.Repeat("../", strings.Count(f.Path, "/")+2), "blobs", f.sum())
-		if err := os.Symlink(target, name); err != nil && !errors.Is(err, fs.ErrExist) {
-			return "", err
-		}
-	}
-	if r.Revision == commit {
-		return dir, nil
-	}
-	ref := filepath.Join(c.folder(r), "refs", filepath.FromSlash(r.Revision))
-	if err := os.MkdirAll(filepath.Dir(ref), 0o755); err != nil {
-		return "", err
-	}
-	return dir, durable.WriteFile(ref, []byte(commit), 0o644)
+// blob returns where the cache keeps the content of a file.
+func (s *Snapshot) blob(f file) string {
+	return filepath.Join(s.client.folder(s.repo), "blobs", f.sum())
 }

@@ -1,0 +1,206 @@
+package hub
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gofrs/flock"
+
+	"carillon/internal/bounded"
+	"carillon/internal/durable"
+	"carillon/internal/filesystem"
+)
+
+// Several users may share the cache, so the umask alone restricts what is created in it.
+const (
+	dirMode  = 0o777
+	fileMode = 0o666
+)
+
+// writeFile replaces a file of the cache, and creates its folder.
+func writeFile(path string, content io.Reader) error {
+	if err := os.MkdirAll(filepath.Dir(path), dirMode); err != nil {
+		return err
+	}
+
+	f, err := durable.CreateShared(path)
+	if err != nil {
+		return err
+	}
+	defer f.Cleanup()
+
+	if _, err := io.Copy(f, content); err != nil {
+		return err
+	}
+	return f.Replace()
+}
+
+func (c Client) refPath(r Repo) string {
+	return filepath.Join(c.folder(r), "refs", filepath.FromSlash(r.Revision))
+}
+
+// readRef returns the commit that a revision had when it was last fetched, or "" if that is not known.
+func (c Client) readRef(r Repo) string {
+	if isCommit.MatchString(r.Revision) {
+		return r.Revision
+	}
+
+	text, _ := bounded.ReadFile(c.refPath(r), bounded.Config)
+	return isCommit.FindString(strings.TrimSpace(string(text)))
+}
+
+// saveRef records the snapshot as the commit of its revision, unless it is that already.
+func (s *Snapshot) saveRef() error {
+	if s.client.readRef(s.repo) == s.commit {
+		return nil
+	}
+	return writeFile(s.client.refPath(s.repo), strings.NewReader(s.commit))
+}
+
+// storedListing is the content of trees/COMMIT.json. The format belongs to huggingface_hub.
+type storedListing struct {
+	Version int                   `json:"format_version"`
+	Files   map[string]storedFile `json:"files"` // by path
+}
+
+const listingVersion = 1
+
+type storedFile struct {
+	Size    int64  `json:"size"`
+	OID     string `json:"blob_id"`
+	SHA256  string `json:"lfs_sha256,omitempty"`
+	LFSSize int64  `json:"lfs_size,omitempty"`
+	XetHash string `json:"xet_hash,omitempty"`
+}
+
+func (c Client) listingPath(r Repo, commit string) string {
+	return filepath.Join(c.folder(r), "trees", commit+".json")
+}
+
+// readListing returns all files of a commit, if the cache has a valid listing of them.
+func (c Client) readListing(r Repo, commit string) ([]file, error) {
+	text, err := bounded.ReadFile(c.listingPath(r, commit), bounded.Config)
+	if err != nil {
+		return nil, err
+	}
+
+	var stored storedListing
+	if err := json.Unmarshal(text, &stored); err != nil {
+		return nil, err
+	}
+	if stored.Version != listingVersion {
+		return nil, fmt.Errorf("the listing has version %d; expected %d", stored.Version, listingVersion)
+	}
+
+	var files []file
+	for _, name := range slices.Sorted(maps.Keys(stored.Files)) {
+		entry := stored.Files[name]
+		f := file{Path: name, Size: entry.Size, OID: entry.OID, LFS: lfsInfo{OID: entry.SHA256, Size: entry.LFSSize}}
+		if err := f.check(); err != nil {
+			return nil, err
+		}
+		files = append(files, f)
+	}
+	return files, nil
+}
+
+// saveListing creates the snapshot's folder, and stores its listing, unless the cache has it.
+func (s *Snapshot) saveListing() error {
+	if s.unlisted != nil {
+		return nil
+	}
+	if err := os.MkdirAll(s.Dir, dirMode); err != nil {
+		return err
+	}
+	if _, err := s.client.readListing(s.repo, s.commit); err == nil {
+		return nil
+	}
+
+	stored := storedListing{Version: listingVersion, Files: map[string]storedFile{}}
+	for _, f := range s.files {
+		stored.Files[f.Path] = storedFile{Size: f.Size, OID: f.OID, SHA256: f.LFS.OID, LFSSize: f.LFS.Size, XetHash: f.XetHash}
+	}
+
+	text, err := json.Marshal(stored)
+	if err != nil {
+		return err
+	}
+	return writeFile(s.client.listingPath(s.repo, s.commit), bytes.NewReader(text))
+}
+
+const lockRetryInterval = 100 * time.Millisecond
+
+// lock takes the locks under which huggingface_hub, too, fetches these files. It takes them in the order of their hashes,
+// so that two processes cannot wait for each other.
+func (s *Snapshot) lock(ctx context.Context, files []file) (unlock func(), err error) {
+	dir := filepath.Join(s.client.Cache, ".locks", filepath.Base(s.client.folder(s.repo)))
+	if err := os.MkdirAll(dir, dirMode); err != nil {
+		return nil, err
+	}
+
+	var held []*flock.Flock
+	unlock = func() {
+		for _, lock := range held {
+			_ = lock.Close()
+		}
+	}
+
+	for _, f := range distinct(files) {
+		// NFS grants an exclusive lock only on a file that is open for writing.
+		lock := flock.New(filepath.Join(dir, f.sum()+".lock"), flock.SetFlag(os.O_CREATE|os.O_RDWR), flock.SetPermissions(fileMode))
+
+		locked, err := lock.TryLock()
+		if err == nil && !locked {
+			fmt.Fprintf(s.client.Progress, "waiting for another process that fetches %s of %s\n", f.Path, s.repo.ID)
+			_, err = lock.TryLockContext(ctx, lockRetryInterval)
+		}
+		if filesystem.LacksLocks(err) {
+			_ = os.Remove(lock.Path()) // here an older huggingface_hub would take the file itself for a lock
+		}
+		if err != nil {
+			unlock()
+			return nil, err
+		}
+		held = append(held, lock)
+	}
+	return unlock, nil
+}
+
+// link gives a blob its name in the snapshot. Without symbolic links it moves the blob there if mayMove is true, and
+// copies it otherwise.
+func (s *Snapshot) link(f file, mayMove bool) error {
+	name := s.path(f)
+	if err := os.MkdirAll(filepath.Dir(name), dirMode); err != nil {
+		return err
+	}
+
+	if !s.client.noSymlinks {
+		target, err := filepath.Rel(filepath.Dir(name), s.blob(f))
+		if err != nil {
+			return err
+		}
+		if err := os.Symlink(target, name); !filesystem.LacksLinks(err) {
+			return err
+		}
+	}
+
+	if mayMove {
+		return durable.Rename(s.blob(f), name)
+	}
+
+	blob, err := os.Open(s.blob(f))
+	if err != nil {
+		return err
+	}
+	defer blob.Close()
+	return writeFile(name, blob)
+}

@@ -1,0 +1,84 @@
+package hub
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"carillon/internal/download"
+)
+
+// These defaults are those of huggingface_hub.
+const (
+	defaultEndpoint       = "https://huggingface.co"
+	defaultResolveTimeout = 10 * time.Second
+)
+
+// New returns the client that the environment describes, with the variables of Python's libraries. progress receives
+// messages for the user.
+func New(progress io.Writer) Client {
+	caches := cmp.Or(os.Getenv("XDG_CACHE_HOME"), "~/.cache")
+	home := cmp.Or(os.Getenv("HF_HOME"), filepath.Join(caches, "huggingface"))
+	cache := cmp.Or(os.Getenv("HF_HUB_CACHE"), os.Getenv("HUGGINGFACE_HUB_CACHE"), filepath.Join(home, "hub"))
+
+	tokenPath := cmp.Or(os.Getenv("HF_TOKEN_PATH"), filepath.Join(home, "token"))
+	stored, _ := os.ReadFile(expandHome(tokenPath)) // written by hf auth login
+
+	return Client{
+		Endpoint: strings.TrimSuffix(cmp.Or(os.Getenv("HF_ENDPOINT"), defaultEndpoint), "/"),
+		Token:    cmp.Or(strings.TrimSpace(os.Getenv("HF_TOKEN")), strings.TrimSpace(string(stored))),
+		Cache:    expandHome(cache),
+		Offline:  isTrue(cmp.Or(os.Getenv("HF_HUB_OFFLINE"), os.Getenv("TRANSFORMERS_OFFLINE"))),
+		Progress: progress,
+
+		datasetsOffline: isTrue(os.Getenv("HF_DATASETS_OFFLINE")),
+		noSymlinks:      isTrue(os.Getenv("HF_HUB_DISABLE_SYMLINKS")),
+		resolveTimeout:  timeoutFrom("HF_HUB_ETAG_TIMEOUT", defaultResolveTimeout, progress),
+		downloadTimeout: timeoutFrom("HF_HUB_DOWNLOAD_TIMEOUT", download.Silence, progress),
+	}
+}
+
+// checkOnline returns an error if the client must make no request for a repository.
+func (c Client) checkOnline(r Repo) error {
+	switch {
+	case c.Offline:
+		return errors.New("offline mode is on, as with HF_HUB_OFFLINE")
+	case c.datasetsOffline && r.Kind == Dataset:
+		return errors.New("HF_DATASETS_OFFLINE is set")
+	}
+	return nil
+}
+
+func isTrue(value string) bool {
+	return slices.Contains([]string{"1", "ON", "YES", "TRUE"}, strings.ToUpper(value))
+}
+
+// expandHome replaces a leading ~, which no shell has expanded if a Dockerfile or a service sets the variable.
+func expandHome(path string) string {
+	rest, ok := strings.CutPrefix(path, "~/")
+	if !ok {
+		return path
+	}
+
+	home, _ := os.UserHomeDir()
+	return filepath.Join(home, rest)
+}
+
+// timeoutFrom returns the seconds in a variable, or fallback if it is unset or 0.
+func timeoutFrom(variable string, fallback time.Duration, progress io.Writer) time.Duration {
+	value := cmp.Or(os.Getenv(variable), "0")
+
+	seconds, err := strconv.ParseUint(value, 10, 32)
+	if err != nil {
+		fmt.Fprintf(progress, "%s is %q; expected whole seconds, so %v is used\n", variable, value, fallback)
+		return fallback
+	}
+	return cmp.Or(time.Duration(seconds)*time.Second, fallback)
+}

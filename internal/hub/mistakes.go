@@ -1,0 +1,98 @@
+package hub
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/agnivade/levenshtein"
+)
+
+// IsPath reports whether a name such as runs/chat is a path, because its first component is a local directory. A typo in
+// it must not fetch a stranger's repository. A name with a revision is no such path, so a result finds its pinned base
+// model in any working directory.
+func IsPath(name string) bool {
+	first, _, _ := strings.Cut(name, "/")
+	return isDir(first) && !strings.Contains(name, "@")
+}
+
+func isDir(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.IsDir()
+}
+
+// repoAddress matches the path of a repository's page: the name, and the revision if the page shows files.
+var repoAddress = regexp.MustCompile(
+	`^(?:models/|datasets/)?([\w.-]+(?:/[\w.-]+)??(?:@[\w.-]+)?)(?:/(?:tree|blob|resolve|commit)/([\w.-]+).*|/viewer.*|/?(?:[?#].*)?)$`)
+
+// NameInURL returns the name of the repository at an address on the hub, such as Qwen/Qwen3-0.6B@v1 for
+// https://huggingface.co/Qwen/Qwen3-0.6B/tree/v1. ok is false for any other text.
+func (c Client) NameInURL(address string) (name string, ok bool) {
+	hosts := []string{"huggingface.co/", "www.huggingface.co/", "hf.co/", "hf://"}
+	if c.Endpoint != "" {
+		hosts = append(hosts, withoutHTTP(c.Endpoint)+"/")
+	}
+
+	for _, host := range hosts {
+		path, onHub := strings.CutPrefix(withoutHTTP(address), host)
+		found := repoAddress.FindStringSubmatch(path)
+		if !onHub || found == nil {
+			continue
+		}
+
+		name = withOwner(found[1])
+		if revision := found[2]; revision != "" && revision != "main" {
+			name += "@" + revision
+		}
+		return name, repoName.MatchString(name)
+	}
+	return "", false
+}
+
+func withoutHTTP(address string) string {
+	return strings.TrimPrefix(strings.TrimPrefix(address, "https://"), "http://")
+}
+
+// noDirectory returns the error for a model's path that does not exist.
+func noDirectory(name string) error {
+	advice := "on the Hugging Face Hub, names look like openai-community/gpt2"
+	if repoName.MatchString(name) && IsPath(name) {
+		advice = "for the Hub's repository of that name, write " + name + "@main"
+	}
+	if similar, ok := similarDir(name); ok {
+		advice = "did you mean " + similar + "?"
+	}
+	return fmt.Errorf("there is no directory %s; %s", name, advice)
+}
+
+// similarDir returns the directory that a path names once the typos in its components are corrected.
+func similarDir(path string) (similar string, ok bool) {
+	path = filepath.Clean(path)
+	if isDir(path) {
+		return path, true
+	}
+	if filepath.Dir(path) == path {
+		return "", false
+	}
+
+	parent, ok := similarDir(filepath.Dir(path))
+	if !ok {
+		return "", false
+	}
+
+	name := strings.ToLower(filepath.Base(path))
+	maxEdits := min(2, len(name)/2)
+	entries, _ := os.ReadDir(parent) // an unreadable directory has no suggestions
+
+	for _, entry := range entries {
+		candidate := filepath.Join(parent, entry.Name())
+		edits := levenshtein.ComputeDistance(name, strings.ToLower(entry.Name()))
+		if edits <= maxEdits && isDir(candidate) {
+			similar = candidate
+			maxEdits = edits - 1
+		}
+	}
+	return similar, similar != ""
+}

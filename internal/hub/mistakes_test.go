@@ -1,0 +1,46 @@
+package hub_test
+
+import (
+	"io"
+	"testing"
+
+	"carillon/internal/hub"
+	"carillon/internal/hub/hubtest"
+)
+
+func TestAMistypedPathIsNotFetched(t *testing.T) {
+	s := hubtest.Start(t)
+	s.Add("runs/chat", model())
+	t.Chdir(folder(t, map[string][]byte{"runs/chats/config.json": nil, "runs/charts/config.json": nil}))
+
+	wantError(t, "runs/chat", "there is no directory runs/chat; did you mean runs/chats?")
+	wantError(t, "./rusn/chats/", "did you mean runs/chats?")
+	wantError(t, "runs/mails", "for the Hub's repository of that name, write runs/mails@main")
+	wantNoRequests(t, s)
+
+	wantError(t, "run/chats", "did you mean the directory runs/chats?")
+	locate(t, "runs/chat@main")
+}
+
+func TestAURLGetsItsName(t *testing.T) {
+	s := hubtest.Start(t)
+
+	for address, want := range map[string]string{
+		"https://huggingface.co/me/bell-0.6B":                  "me/bell-0.6B",
+		"https://huggingface.co/me/bell/?library=peft":         "me/bell",
+		"https://huggingface.co/me/bell/tree/v1":               "me/bell@v1",
+		"https://huggingface.co/me/bell/blob/main/config.json": "me/bell",
+		"https://huggingface.co/gpt2/tree/main":                "openai-community/gpt2",
+		"hf.co/me/bell":                                        "me/bell",
+		"hf://me/bell@v1":                                      "me/bell@v1",
+		s.URL + "/me/bell":                                     "me/bell",
+		"https://example.com/me/bell":                          "",
+	} {
+		if got, _ := hub.New(io.Discard).NameInURL(address); got != want {
+			t.Errorf("%s: got %q; want %q", address, got, want)
+		}
+	}
+
+	wantError(t, "https://huggingface.co/me/bell", "is a URL; give the repository's name, me/bell")
+	wantNoRequests(t, s)
+}

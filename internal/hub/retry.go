@@ -1,0 +1,65 @@
+package hub
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"regexp"
+	"strconv"
+	"time"
+
+	"carillon/internal/download"
+)
+
+const (
+	maxRetries = 3
+	// maxDelay is the window of the hub's rate limits. A server that asks for a longer wait is not asked again.
+	maxDelay = 5 * time.Minute
+)
+
+// rateLimitReset finds the seconds until a limit is reset in a RateLimit header, such as `"api";r=0;t=55`.
+var rateLimitReset = regexp.MustCompile(`;\s*t=(\d+)`)
+
+// retry repeats a request while the hub answers that it is busy.
+func (c Client) retry(ctx context.Context, request func() error) error {
+	for retries := 0; ; retries++ {
+		err := request()
+		delay, ok := retryDelay(err, retries)
+		if !ok {
+			return err
+		}
+
+		fmt.Fprintf(c.Progress, "%s is busy; trying again in %v\n", c.Endpoint, delay)
+		select {
+		case <-time.After(delay):
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// retryDelay returns how long to wait after an error and a number of earlier retries: as long as the server asks, or
+// else 1, 2 and 4 seconds. ok is false if the request should not be repeated.
+func retryDelay(err error, retries int) (delay time.Duration, ok bool) {
+	refused, ok := errors.AsType[*download.StatusError](err)
+	if !ok || retries == maxRetries {
+		return 0, false
+	}
+
+	isLimited := refused.Code == http.StatusTooManyRequests
+	if !isLimited && refused.Code < http.StatusInternalServerError {
+		return 0, false
+	}
+
+	asked := refused.Header.Get("Retry-After")
+	if reset := rateLimitReset.FindStringSubmatch(refused.Header.Get("RateLimit")); isLimited && reset != nil {
+		asked = reset[1]
+	}
+
+	delay = time.Second << retries
+	if seconds, err := strconv.ParseUint(asked, 10, 32); err == nil {
+		delay = time.Duration(seconds) * time.Second
+	}
+	return delay, delay <= maxDelay
+}
