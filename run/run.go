@@ -94,6 +94,9 @@ func Open(dir string) (*Run, error) {
 	r := &Run{Dir: dir}
 	text, err := bounded.ReadFile(r.Path(RecordFile), bounded.Config)
 	if errors.Is(err, fs.ErrNotExist) {
+		if err := hub.CheckTypo(dir); err != nil {
+			return nil, job.BadInput(err)
+		}
 		return nil, job.BadInput(fmt.Errorf("%s is not the directory of a run: it has no %s", dir, RecordFile))
 	}
 	if err == nil {

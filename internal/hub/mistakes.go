@@ -55,16 +55,26 @@ func withoutHTTP(address string) string {
 	return strings.TrimPrefix(strings.TrimPrefix(address, "https://"), "http://")
 }
 
+// CheckTypo returns an error with a suggestion if a path does not exist, and a directory has a similar one.
+func CheckTypo(path string) error {
+	if exists(filepath.Clean(path)) {
+		return nil
+	}
+	if similar, ok := similarDir(path); ok {
+		return fmt.Errorf("there is no directory %s; did you mean %s?", path, similar)
+	}
+	return nil
+}
+
 // noDirectory returns the error for a model's path that does not exist.
 func noDirectory(name string) error {
-	advice := "on the Hugging Face Hub, names look like openai-community/gpt2"
+	if err := CheckTypo(name); err != nil {
+		return err
+	}
 	if repoName.MatchString(name) && IsPath(name) {
-		advice = "for the Hub's repository of that name, write " + name + "@main"
+		return fmt.Errorf("there is no directory %s; for the Hub's repository of that name, write %[1]s@main", name)
 	}
-	if similar, ok := similarDir(name); ok {
-		advice = "did you mean " + similar + "?"
-	}
-	return fmt.Errorf("there is no directory %s; %s", name, advice)
+	return fmt.Errorf("there is no directory %s; on the Hugging Face Hub, names look like openai-community/gpt2", name)
 }
 
 // similarDir returns the directory that a path names once the typos in its components are corrected.
