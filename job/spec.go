@@ -351,6 +351,9 @@ type Saving struct {
 	SaveDtype string `json:"save_dtype"`
 	// LoggingSteps is the number of steps between progress lines when the output is not a terminal.
 	LoggingSteps int `json:"logging_steps"`
+	// ReportTo lists the experiment trackers that show the run while it trains. mlflow logs to the server at
+	// MLFLOW_TRACKING_URI. The event file for TensorBoard is always written.
+	ReportTo []string `json:"report_to,omitempty"`
 	// OutputDir is the directory for everything that a run writes.
 	OutputDir string `json:"output_dir"`
 	// Store is where checkpoints and tokenized data are saved: a directory, or s3://BUCKET/PREFIX.

@@ -63,8 +63,10 @@ func (c Cluster) train(ctx context.Context, t *training) error {
 	if err := c.submit(ctx, t); err != nil || c.NoWait {
 		return err
 	}
+	t.startReporting(ctx)
+
 	w := &watcher{training: t, client: c.Client, interval: remoteInterval, keepRunning: c.KeepRunning, supervise: c.supervise}
-	collected := collect(context.WithoutCancel(ctx), metricsInterval, w.fetchMetrics)
+	collected := collect(context.WithoutCancel(ctx), metricsInterval, w.fetchAndReport)
 	defer collected.result()
 	err := w.watch(ctx)
 	t.inCluster = !w.status.State.HasEnded()

@@ -38,6 +38,8 @@ func (l Local) fit(ctx context.Context, t *training) error {
 	if err := t.begin(ctx); err != nil {
 		return err
 	}
+
+	t.startReporting(ctx)
 	return t.fitFeature(ctx, be)
 }
 

@@ -34,11 +34,13 @@ import (
 	"carillon/checkpoint/inputs"
 	"carillon/eval"
 	"carillon/internal/filesystem"
+	"carillon/internal/mlflow"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/launch/plan"
 	"carillon/objstore"
 	"carillon/run"
+	"carillon/run/track"
 )
 
 // Runner is where a plan is trained: Local, Cluster or Hosts.
@@ -89,6 +91,12 @@ func Train(ctx context.Context, env run.Env, p *plan.Plan, o Options) (*run.Run,
 		return nil, err
 	}
 	defer t.close(ctx)
+
+	if err := t.configureTrackers(); err != nil {
+		return nil, err
+	}
+	defer t.finishReporting()
+
 	evaluator, err := newEvaluator(ctx, t)
 	if err != nil {
 		return nil, err
@@ -119,6 +127,9 @@ type training struct {
 
 	watched []*eval.Data  // one for each of spec.Watched
 	kept    *keptExamples // nil: not chosen yet
+
+	mlflow   *mlflow.Config  // nil: the run is not logged there
+	reporter *track.Reporter // nil: not started
 
 	storeAddr string
 	store     objstore.Store
@@ -236,6 +247,7 @@ func (t *training) begin(ctx context.Context) (err error) {
 	}
 	r := t.run
 	r.Identity = fmt.Sprintf("%x", recipe.Identity(t.spec, t.plan.Base.Hash, t.data.hash))
+	r.TrackingID = t.trackingID()
 	r.DataSHA256 = t.data.hash.String()
 	if t.plan.HasData() {
 		t.describeData(ctx)

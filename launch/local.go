@@ -52,6 +52,8 @@ func (l Local) train(ctx context.Context, t *training) error {
 	if err := t.beginWithStore(ctx); err != nil {
 		return err
 	}
+	t.startReporting(ctx)
+
 	defer f.stop()
 	if err := f.start(); err != nil {
 		return err

@@ -23,6 +23,8 @@ type Record struct {
 	Recipe  json.RawMessage `json:"recipe"` // the keys that the user has set
 	// Sources has each setting, and where its value came from.
 	Sources []recipe.Setting `json:"settings,omitempty"`
+	// TrackingID identifies the run in experiment trackers. A resumed run keeps it.
+	TrackingID string `json:"tracking_id,omitempty"`
 
 	// All hashes are SHA-256, in hex.
 	Identity        string `json:"identity"`

@@ -36,6 +36,7 @@ import (
 const (
 	RecordFile      = "run.json"
 	MetricsFile     = "metrics.jsonl"
+	EventsFile      = "tensorboard/events.out.tfevents.carillon"
 	PredictionsFile = "predictions.csv"
 	DataFile        = "data.shard" // the tokenized data
 	StoreDir        = "store"

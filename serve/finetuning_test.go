@@ -227,6 +227,7 @@ func TestWhatAJobCannotHonourIsRefused(t *testing.T) {
 		`"model": "openai-community/gpt2"`:                                  "there is no model",
 		`"model": "ft:tiny:carillon::x:ckpt-step-2"`:                        "not fine-tuned",
 		`"carillon": {"lora_rank": 4}`:                                      "lora_rank",
+		`"carillon": {"report_to": ["tensorboard", "mlflow"]}`:              "the server's credentials",
 		`"carillon": {"nodes": 100}`:                                        "expected at most",
 		`"carillon": {"base_model": "/etc"}`:                                "carillon.base_model",
 		`"carillon": {"dataset": {"path": "/etc/passwd"}}`:                  "without path",

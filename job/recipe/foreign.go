@@ -181,12 +181,13 @@ var foreignKeys = []foreignKey{
 	{different, "early_stopping_steps", "write early_stopping_patience: %s"},
 	{unsupported, "early_stopping_min_delta", "any lower loss counts as better"},
 	{noEffect, "per_device_eval_batch_size eval_batch_size", "evaluation takes micro_batch_size examples at a time"},
+	{switchedOn, "use_mlflow mlflow_*", "write report_to: mlflow, and set the variables MLFLOW_TRACKING_URI and MLFLOW_EXPERIMENT_NAME"},
 	{
-		noEffect,
-		"report_to plot_loss run_name log_level logging_* use_tensorboard use_wandb wandb_* use_swanlab swanlab_* use_mlflow mlflow_* " +
-			"use_comet comet_* trackio_* use_otel_metrics otel_*",
-		"every run writes metrics.jsonl, a report, and files for TensorBoard, which W&B can import",
+		unsupported, "use_wandb wandb_* use_swanlab swanlab_* use_comet comet_* trackio_* use_otel_metrics otel_*",
+		"the trackers are TensorBoard and, with report_to: mlflow, MLflow",
 	},
+	{noEffect, "run_name", "trackers name a run after its output_dir"},
+	{noEffect, "plot_loss log_level logging_* use_tensorboard", "every run writes metrics.jsonl, a report, and events for TensorBoard"},
 	{
 		noEffect, "eval_table_size eval_max_new_tokens eval_causal_lm_metrics do_causal_lm_eval predict_with_generate compute_accuracy",
 		"the result is scored after training",

@@ -38,7 +38,7 @@ func TestIdentityIncludesWhatCanChangeTheWeights(t *testing.T) {
 	free := map[string]string{
 		"nodes": "4", "min_nodes": "1", "max_nodes": "0", "algorithm": "twoshot", "store": "x", "save_steps": "1",
 		"metric_for_best_model": "accuracy", "save_minutes": "0", "cpu_threads": "4", "mixed": "false", "save_total_limit": "9",
-		"save_dtype": "float16", "logging_steps": "1", "output_dir": "x", "base_model": "elsewhere",
+		"save_dtype": "float16", "logging_steps": "1", "report_to": "none", "output_dir": "x", "base_model": "elsewhere",
 		"datasets": "[{path: moved, type: prompt_completion}, {path: less, type: classification, ds_type: tsv, columns: " +
 			"[words, kind], input: words, output: kind}]",
 		"test_datasets": "[{path: moved}]",

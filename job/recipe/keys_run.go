@@ -43,6 +43,16 @@ func runKeys() []key {
 		},
 		{name: "logging_steps", doc: "0, a twentieth of the total", bounds: nonNegative, remote: anyValue},
 		{
+			name: "report_to",
+			choices: &choices{
+				supported:   []string{"mlflow", "tensorboard", "none"},
+				unsupported: []string{"wandb", "comet_ml", "clearml", "neptune", "swanlab", "trackio"},
+			},
+			remote: func(s job.Spec) string {
+				return when(s.ReportsToMLflow(), "a request cannot log to MLflow with the server's credentials; leave it out")
+			},
+		},
+		{
 			name:   "output_dir",
 			doc:    "runs/ and the recipe's file name without its extension",
 			why:    "named after the recipe",

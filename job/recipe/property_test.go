@@ -43,6 +43,8 @@ func sampleValues(k *key) (values []string) {
 		return []string{"0", "0.00005", "0.00075", "0.0005", "0.0001", "0.001", "0.01"}
 	case "labels":
 		return []string{`["rare","common"]`}
+	case "report_to":
+		return []string{`["mlflow"]`, `["mlflow","tensorboard"]`}
 	case "init_sha256":
 		return []string{`"` + adapterHash + `"`}
 	}

@@ -33,8 +33,12 @@ type Planned struct {
 }
 
 // Train plans, trains and evaluates a job as launch.Train does, and saves its predictions. The result is in the recipe's
-// output_dir. A full disk is objstore.ErrFull.
+// output_dir. A full disk is objstore.ErrFull. The job is somebody else's, so it may not use this process's access to MLflow.
 func (w Worker) Train(ctx context.Context, j Job, onPlan func(Planned)) error {
+	if problem := recipe.RemoteProblem("report_to", j.Recipe.Spec()); problem != "" {
+		return job.BadInput(errors.New("report_to: " + problem))
+	}
+
 	_, err := w.run(ctx, request{Train: &j}, j.Recipe.Spec().OutputDir, onPlan)
 	return err
 }

@@ -1,5 +1,5 @@
-// Package report puts results into words and pictures: scores for a terminal, a run's page, its loss curve and
-// TensorBoard's event file, a model card, and a preview of the training examples.
+// Package report puts results into words and pictures: scores for a terminal, a run's page, its loss curve,
+// a model card, and a preview of the training examples.
 //
 // # How
 //
@@ -33,7 +33,6 @@ const (
 	CurveFile      = "loss.svg"
 	ForgettingFile = "forgetting.svg"
 	PageFile       = "report.html"
-	EventsFile     = "tensorboard/events.out.tfevents.carillon"
 )
 
 // Write writes the files into the directory of a finished run.
@@ -41,7 +40,6 @@ func Write(r *run.Run, steps run.Curve) (err error) {
 	files := map[string][]byte{}
 	var curve, forgetting []byte
 	if len(steps) > 0 {
-		files[EventsFile] = events(steps, float64(r.Ended.UnixMilli())/1000-r.Seconds)
 		if files[CurveFile], curve, err = drawTwice(Curve(steps)); err != nil {
 			return err
 		}

@@ -1,7 +1,6 @@
 package report
 
 import (
-	"bytes"
 	"errors"
 	"os"
 	"strings"
@@ -22,17 +21,6 @@ func steps() []train.Metrics {
 			StepInfo: train.StepInfo{Step: 2, LearningRate: 0.0005, Seconds: 0.5}, Loss: 1.25, GradNorm: 1.5, TokensPerSecond: 200,
 			EvalLoss: new(1.75),
 		},
-	}
-}
-
-// testdata/events.tfevents was written by tensorboard 2.22 for the same steps.
-func TestEventsAreThoseOfTensorBoard(t *testing.T) {
-	want, err := os.ReadFile("testdata/events.tfevents")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got := events(steps(), 1000.5); !bytes.Equal(got, want) {
-		t.Errorf("%x\nwant\n%x", got, want)
 	}
 }
 
@@ -66,10 +54,8 @@ func TestWrite(t *testing.T) {
 			t.Errorf("the page has no %q (%v)", want, err)
 		}
 	}
-	for _, file := range []string{CurveFile, EventsFile} {
-		if _, err := os.Stat(r.Path(file)); err != nil {
-			t.Error(err)
-		}
+	if _, err := os.Stat(r.Path(CurveFile)); err != nil {
+		t.Error(err)
 	}
 	if err := Write(r, nil); err != nil {
 		t.Errorf("a run without steps: %v", err)

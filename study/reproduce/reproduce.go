@@ -157,7 +157,9 @@ func (x *reproduction) recipe() (carillon.Recipe, error) {
 		recipe.Name = cluster.JobID(job.IDFor(fmt.Sprintf("again-%x-%s", time.Now().UnixMilli(), x.run.Job)))
 		changes = append(changes, fmt.Sprint("max_nodes=", x.Nodes))
 	}
-	return recipe.With(changes...)
+
+	// A reproduction is no new experiment, and the run may be a stranger's.
+	return recipe.Without("report_to").With(changes...)
 }
 
 func (x *reproduction) movedInputs() (changes []string, err error) {

@@ -98,6 +98,7 @@ save_total_limit: 2
 save_dtype: float32
 resume_from_checkpoint: ""
 logging_steps: 10
+report_to: [mlflow]
 output_dir: out
 store: store
 nodes: 3

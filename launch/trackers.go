@@ -1,0 +1,63 @@
+package launch
+
+import (
+	"context"
+	"fmt"
+
+	"carillon/internal/mlflow"
+	"carillon/job"
+	"carillon/run"
+	"carillon/run/track"
+	"carillon/train"
+)
+
+// configureTrackers reads MLflow's variables, so that a wrong one is rejected before training.
+func (t *training) configureTrackers() (err error) {
+	if !t.spec.ReportsToMLflow() {
+		return nil
+	}
+
+	if cluster, ok := t.runner().(Cluster); ok && cluster.NoWait {
+		t.env.Note("report_to: a cluster does not report to MLflow, so the job appears there only once you wait for it")
+		return nil
+	}
+
+	t.mlflow, err = mlflow.FromEnvironment()
+	if err != nil {
+		return job.BadInput(fmt.Errorf("report_to is mlflow, but %w", err))
+	}
+	return nil
+}
+
+// trackingID returns the id of the run that this one resumes, or else a new one.
+func (t *training) trackingID() string {
+	earlier, err := run.Open(t.run.Dir)
+
+	continues := err == nil && t.plan.Resume && earlier.Identity == t.run.Identity
+	if continues && earlier.TrackingID != "" {
+		return earlier.TrackingID
+	}
+	return track.NewID(t.run.Record, t.spec)
+}
+
+// startReporting shows a run that has begun in its trackers, until finishReporting.
+func (t *training) startReporting(ctx context.Context) {
+	t.reporter = track.Start(ctx, t.env, t.run, t.mlflow)
+}
+
+func (t *training) finishReporting() {
+	if t.reporter != nil {
+		t.reporter.Finish(t.run.Record)
+	}
+	if t.mlflow != nil {
+		t.mlflow.Client.Close()
+	}
+}
+
+// fetchAndReport is fetchMetrics, and passes the steps on to the trackers. It fetches the last known step again, because
+// the leader may have added a validation loss to it.
+func (w *watcher) fetchAndReport(ctx context.Context, after uint64) ([]train.Metrics, error) {
+	lines, err := w.fetchMetrics(ctx, max(after, 1)-1)
+	w.reporter.Add(lines)
+	return lines, err
+}

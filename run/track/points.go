@@ -1,0 +1,119 @@
+package track
+
+import (
+	"maps"
+	"path"
+	"regexp"
+	"slices"
+	"time"
+
+	"carillon/internal/hub"
+	"carillon/job"
+	"carillon/job/recipe"
+	"carillon/metrics"
+	"carillon/run"
+	"carillon/train"
+)
+
+// point is the value of one metric after one step.
+type point struct {
+	name  string
+	step  uint64
+	value float64
+	time  time.Time
+}
+
+// lastSteps has the last step of each metric, by its name.
+type lastSteps map[string]uint64
+
+// advance returns the points that come after the last step of their metric, and records their steps.
+func (l lastSteps) advance(points []point) (later []point) {
+	for _, p := range points {
+		if last, ok := l[p.name]; !ok || p.step > last {
+			l[p.name] = p.step
+			later = append(later, p)
+		}
+	}
+	return later
+}
+
+// stepPoints returns the metrics of steps, under the names that transformers' Trainer gives them in TensorBoard. A step
+// has a duration but no date, so the times are counted back from now, but not beyond earliest.
+func stepPoints(steps []train.Metrics, earliest, now time.Time) (points []point) {
+	var secondsAgo float64
+	for _, m := range steps {
+		secondsAgo += m.Seconds
+	}
+
+	for _, m := range steps {
+		secondsAgo -= m.Seconds
+		ended := now.Add(-time.Duration(secondsAgo * float64(time.Second)))
+		if ended.Before(earliest) {
+			ended = earliest
+		}
+
+		add := func(name string, value float64) {
+			points = append(points, point{name: name, step: m.Step, value: value, time: ended})
+		}
+
+		loss := m.LossName()
+		add("train/"+string(loss), loss.Of(m.Loss))
+		for _, key := range slices.Sorted(maps.Keys(m.Objective)) {
+			if key != string(loss) {
+				add(metricName("train/"+key), m.Objective[key])
+			}
+		}
+
+		add("train/learning_rate", m.LearningRate)
+		add("train/grad_norm", m.GradNorm)
+		add("train/tokens_per_second", m.TokensPerSecond)
+		if m.EvalLoss != nil {
+			add("eval/"+string(loss), loss.Of(*m.EvalLoss))
+		}
+	}
+	return points
+}
+
+// scorePoints returns the task's metrics. Those of the result have their own prefix, because the result need not be the
+// last checkpoint, and trackers compare runs by the last value of a metric.
+func scorePoints(r run.Record, now time.Time) (points []point) {
+	add := func(prefix string, step uint64, values metrics.Values) {
+		for _, key := range slices.Sorted(maps.Keys(values)) {
+			points = append(points, point{name: metricName(prefix + key), step: step, value: values[key], time: now})
+		}
+	}
+
+	if r.Choice != nil {
+		for _, state := range r.Choice.States {
+			values := maps.Clone(state.Values)
+			delete(values, metrics.Loss) // The nodes have measured it during training.
+			add("eval/", state.Step, values)
+		}
+	}
+
+	if r.Scores != nil {
+		add("result/", r.Steps, r.Scores.Values)
+	}
+	return points
+}
+
+var forbiddenInNames = regexp.MustCompile(`[^\pL\pN_/ -]`)
+
+// metricName returns a name that MLflow accepts. It is needed because users name their graders.
+func metricName(name string) string {
+	return path.Clean(forbiddenInNames.ReplaceAllString(name, "_"))
+}
+
+// hyperparameters returns the settings that can change the trained weights.
+func hyperparameters(r run.Record) (settings []recipe.Setting) {
+	for _, setting := range r.Sources {
+		if setting.Key == "base_model" || setting.Key == "init_from" {
+			setting.Value = job.Canonical(hub.Portable(setting.Text()))
+		}
+
+		if recipe.IsInIdentity(setting.Key) {
+			settings = append(settings, setting)
+		}
+	}
+	return settings
+}

@@ -1,0 +1,181 @@
+package track
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"carillon/internal/mlflow"
+	"carillon/run"
+)
+
+// tracker is the record of one run in one experiment tracker. A call that fails may still have taken effect, so open
+// is called again after each error.
+type tracker interface {
+	// name returns the tracker's name for messages.
+	name() string
+	// open finds the record, or creates it with the hyperparameters, and returns what it has. The map is not nil.
+	open(ctx context.Context) (lastSteps, error)
+	// write appends points.
+	write(ctx context.Context, points []point) error
+	// end records how the run has ended.
+	end(ctx context.Context, record run.Record) error
+}
+
+const (
+	// batchSize is the largest number of points in one write.
+	batchSize = mlflow.MaxMetrics
+	// callTimeout limits one call to a tracker.
+	callTimeout = 30 * time.Second
+
+	// The pause between two attempts doubles with each error, from minPause to maxPause.
+	minPause = time.Second
+	maxPause = 30 * time.Second
+
+	// At the end of a run, a tracker has answerTimeout to show that it works, and then drainTimeout to take the rest.
+	answerTimeout = 2 * time.Second
+	drainTimeout  = 8 * time.Second
+)
+
+var errTooSlow = errors.New("it has not answered in time")
+
+// queue holds the points that one tracker has not confirmed, and writes them in the background.
+type queue struct {
+	env     run.Env
+	tracker tracker
+	written lastSteps // nil: the tracker must be opened
+
+	mu      sync.Mutex
+	pending []point
+
+	isWorking atomic.Bool // the last call has succeeded
+	ended     chan run.Record
+	abandon   context.CancelCauseFunc
+	done      chan struct{}
+}
+
+func startQueue(ctx context.Context, env run.Env, t tracker) *queue {
+	q := &queue{env: env, tracker: t, ended: make(chan run.Record, 1), done: make(chan struct{})}
+
+	ctx, q.abandon = context.WithCancelCause(ctx)
+	go q.run(ctx)
+	return q
+}
+
+func (q *queue) add(points []point) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+
+	q.pending = append(q.pending, points...)
+}
+
+// nextBatch removes the given number of confirmed points, and returns the first of those that are left.
+func (q *queue) nextBatch(confirmed int) []point {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+
+	q.pending = q.pending[confirmed:]
+	return q.pending[:min(len(q.pending), batchSize)]
+}
+
+// finish waits for one last attempt to write everything.
+func (q *queue) finish(record run.Record) {
+	q.ended <- record
+
+	q.wait(answerTimeout)
+	if q.isWorking.Load() {
+		q.wait(drainTimeout)
+	}
+
+	q.abandon(errTooSlow)
+	<-q.done
+}
+
+func (q *queue) wait(timeout time.Duration) {
+	select {
+	case <-q.done:
+	case <-time.After(timeout):
+	}
+}
+
+func (q *queue) run(ctx context.Context) {
+	defer close(q.done)
+
+	record := q.flushUntilEnd(ctx)
+
+	err := q.flush(ctx)
+	if err == nil {
+		err = q.tracker.end(ctx, record)
+	}
+	if err != nil {
+		q.warn("lacks a part of this run; resuming the run adds it, even if it has finished", err)
+	}
+}
+
+// flushUntilEnd writes the points as they come, and returns the record that finish was given. It warns only once.
+func (q *queue) flushUntilEnd(ctx context.Context) run.Record {
+	pause := minPause
+	hasWarned := false
+
+	for {
+		switch err := q.flush(ctx); {
+		case err == nil:
+			pause = minPause
+		case !hasWarned && ctx.Err() == nil:
+			q.warn("cannot be updated; training continues, and the steps are kept for it", err)
+			hasWarned = true
+		default:
+			pause = min(2*pause, maxPause)
+		}
+
+		select {
+		case record := <-q.ended:
+			return record
+		case <-time.After(pause):
+		}
+	}
+}
+
+// flush writes all pending points that the tracker does not have.
+func (q *queue) flush(ctx context.Context) error {
+	if q.written == nil {
+		err := q.call(ctx, func(ctx context.Context) (err error) {
+			q.written, err = q.tracker.open(ctx)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+
+	for batch := q.nextBatch(0); len(batch) > 0; batch = q.nextBatch(len(batch)) {
+		err := q.call(ctx, func(ctx context.Context) error {
+			return q.tracker.write(ctx, q.written.advance(batch))
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// call runs one call to the tracker. After an error, only the tracker knows what it has.
+func (q *queue) call(ctx context.Context, do func(context.Context) error) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, callTimeout, errTooSlow)
+	defer cancel()
+
+	err := do(ctx)
+	if err != nil {
+		q.written = nil
+	}
+
+	q.isWorking.Store(err == nil)
+	return err
+}
+
+func (q *queue) warn(problem string, err error) {
+	q.env.Emit(run.Warning{Text: fmt.Sprintf("%s %s: %v", q.tracker.name(), problem, err)})
+}

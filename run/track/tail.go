@@ -1,0 +1,65 @@
+package track
+
+import (
+	"bufio"
+	"encoding/json"
+	"io"
+	"os"
+
+	"carillon/train"
+)
+
+// tail follows a metrics file that another process writes.
+type tail struct {
+	path   string
+	offset int64  // of the last line that was read
+	step   uint64 // of that line
+}
+
+// read returns the lines from the last one that it has returned before, because the leader may have added a validation
+// loss to that one. If the file was truncated or replaced, it returns all lines.
+func (t *tail) read() []train.Metrics {
+	lines, last := readLines(t.path, t.offset)
+
+	continues := len(lines) > 0 && lines[0].Step == t.step
+	if t.offset > 0 && !continues {
+		lines, last = readLines(t.path, 0)
+	}
+
+	if len(lines) > 0 {
+		t.offset = last
+		t.step = lines[len(lines)-1].Step
+	}
+	return lines
+}
+
+// readLines returns the lines from an offset, as far as they can be read, and the offset of the last of them. It returns
+// no error: the file may be half written, and one that stays unreadable is an error when the run ends.
+func readLines(path string, offset int64) (lines []train.Metrics, last int64) {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, 0
+	}
+	defer file.Close()
+
+	if _, err := file.Seek(offset, io.SeekStart); err != nil {
+		return nil, 0
+	}
+
+	reader := bufio.NewReader(file)
+	for {
+		text, err := reader.ReadBytes('\n')
+		if err != nil {
+			return lines, last
+		}
+
+		var line train.Metrics
+		if err := json.Unmarshal(text, &line); err != nil {
+			return lines, last
+		}
+
+		lines = append(lines, line)
+		last = offset
+		offset += int64(len(text))
+	}
+}

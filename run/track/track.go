@@ -1,0 +1,123 @@
+// Package track shows a run in experiment trackers while it trains: always in TensorBoard, and in MLflow on request.
+//
+// # How
+//
+// A Reporter follows the run's metrics.jsonl, turns its lines into points, and queues them for each tracker. A goroutine
+// per tracker writes them. It first asks the tracker for the last step of each metric, and writes only later ones. Steps
+// that a resumed job repeats have the same bits, so nothing has to be taken back.
+//
+// # Failure
+//
+// A tracker's error is a warning, and the writing is tried again. Training never waits for a tracker, and Finish waits
+// for a limited time. A resumed run writes what is still missing.
+//
+// # Who decides
+//
+// Only the process that waits for a job reports it, with its own credentials. Nodes and coordinators know no tracker.
+package track
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"fmt"
+	"sync"
+	"time"
+
+	"carillon/internal/mlflow"
+	"carillon/job"
+	"carillon/run"
+	"carillon/train"
+)
+
+// pollInterval is the time between two reads of metrics.jsonl.
+const pollInterval = time.Second
+
+// NewID returns a TrackingID for a run that has its Identity. A job with a store of its own can be resumed without its
+// directory, so its id follows from its place in that store. Any other id is random.
+func NewID(r run.Record, spec job.Spec) string {
+	seed := rand.Text()
+	if spec.Store != "" && !r.IsFitted() {
+		seed = fmt.Sprintln(spec.Store, r.Job, r.Identity)
+	}
+	return fmt.Sprintf("%.16x", sha256.Sum256([]byte(seed)))
+}
+
+// Reporter reports one run to its trackers.
+type Reporter struct {
+	queues []*queue
+
+	stopPolling context.CancelFunc
+	polling     sync.WaitGroup
+	file        tail
+
+	mu      sync.Mutex
+	queued  lastSteps
+	lastAdd time.Time
+}
+
+// Start begins to report a run: to TensorBoard, and to MLflow unless config is nil. The end of ctx does not stop the
+// reporter, because a job that is stopped still has steps to report. The caller must call Finish.
+func Start(ctx context.Context, env run.Env, r *run.Run, config *mlflow.Config) *Reporter {
+	ctx = context.WithoutCancel(ctx)
+
+	reporter := &Reporter{
+		queues: []*queue{startQueue(ctx, env, newTensorBoard(r))},
+		file:   tail{path: r.Path(run.MetricsFile)},
+		queued: lastSteps{},
+	}
+	if config != nil {
+		reporter.queues = append(reporter.queues, startQueue(ctx, env, newMLflow(env, r, config)))
+	}
+
+	// The earlier steps of a resumed run must come before any that the caller adds.
+	reporter.Add(reporter.file.read())
+
+	ctx, reporter.stopPolling = context.WithCancel(ctx)
+	reporter.polling.Go(func() { reporter.poll(ctx) })
+	return reporter
+}
+
+func (r *Reporter) poll(ctx context.Context) {
+	tick := time.Tick(pollInterval)
+
+	for {
+		select {
+		case <-tick:
+			r.Add(r.file.read())
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// Add reports steps that are not in metrics.jsonl yet, such as those of a job in a cluster. They must be in order, and
+// may overlap those of earlier calls. Add waits for no tracker, and is safe for concurrent use.
+func (r *Reporter) Add(steps []train.Metrics) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	now := time.Now()
+	points := r.queued.advance(stepPoints(steps, r.lastAdd, now))
+	if len(points) == 0 {
+		return
+	}
+	r.lastAdd = now
+
+	for _, q := range r.queues {
+		q.add(points)
+	}
+}
+
+// Finish reports the last steps, the scores and the state of the run. It warns of each tracker that is left incomplete.
+func (r *Reporter) Finish(record run.Record) {
+	r.stopPolling()
+	r.polling.Wait()
+	r.Add(r.file.read())
+
+	scores := scorePoints(record, time.Now())
+	for _, q := range r.queues {
+		q.add(scores)
+		q.finish(record)
+	}
+}
