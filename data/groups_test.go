@@ -2,6 +2,7 @@ package data
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -63,5 +64,34 @@ func TestAGenericPromptIsDivided(t *testing.T) {
 
 	if err := Split(examples, 0.1, 1); err != nil || countValidation(examples) != 10 {
 		t.Errorf("%d validation examples, want 10; %v", countValidation(examples), err)
+	}
+}
+
+func TestALargeGroupDoesNotFillTheValidationSet(t *testing.T) {
+	for seed := range uint64(30) {
+		examples := groups(append(slices.Repeat([]int{2}, 25), 50)...)
+
+		if err := Split(examples, 0.2, seed); err != nil || countValidation(examples) != 20 {
+			t.Errorf("seed %d: %d validation examples, want 20; %v", seed, countValidation(examples), err)
+		}
+	}
+}
+
+func TestTooFewValidationGroupsAreReported(t *testing.T) {
+	for want, sizes := range map[string][]int{
+		"":                            {80, 4, 4, 3, 3, 3, 3},
+		"holds out only 2 groups":     {80, 10, 10},
+		"has 15 of the 20 validation": {80, 15, 1, 1, 1, 1, 1},
+	} {
+		examples := exampleSet(groups(sizes...))
+		report := Report{Split: ValidationSplit{byDate: true}}
+		if err := report.Split.holdOut(&examples, ReadSettings{Data: job.Data{ValSetSize: 20, SplitBy: "day"}}); err != nil {
+			t.Fatal(err)
+		}
+
+		got := strings.Join(report.Warnings(), "\n")
+		if !strings.Contains(got, want) || strings.Contains(got, "split_by") != (want != "") {
+			t.Errorf("%v: %q, want %q", sizes, got, want)
+		}
 	}
 }

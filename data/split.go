@@ -16,14 +16,16 @@ import (
 //
 // It holds out whole groups until there are enough. Their order is drawn by a hash of
 // seed and group name, so adding a record moves few others. Each class contributes proportionally, as far as the groups allow.
-// A group is skipped if it has the last training examples of a class. It is an error if examples are held out
-// already, by test_datasets.
+// A group is skipped if it has the last training examples of a class, or if it would dominate the validation set.
+// It is an error if examples are held out already, by test_datasets.
 func Split(examples []schema.Example, size float64, seed uint64) error {
 	s, err := newSplitter(examples, size)
 	if s == nil {
 		return err
 	}
-	groups, quotas := shuffledGroups(s.members, seed), s.quotas()
+
+	groups := s.withoutLargeGroups(shuffledGroups(s.members, seed))
+	quotas := s.quotas()
 	for _, stratified := range []bool{true, false} {
 		for _, g := range groups {
 			members := s.members[g]
@@ -91,6 +93,37 @@ func newSplitter(examples []schema.Example, size float64) (*splitter, error) {
 			size, len(examples), cmp.Or(examples[0].Group, "that of their common input"))
 	}
 	return s, nil
+}
+
+// withoutLargeGroups removes the groups that are much larger than most, and would be over half of the validation set. It removes
+// none if the others cannot fill half of that set.
+func (s *splitter) withoutLargeGroups(groups []string) []string {
+	const timesTheMedian = 10
+
+	sizes := make([]int, len(groups))
+	for i, g := range groups {
+		sizes[i] = len(s.members[g])
+	}
+	slices.Sort(sizes)
+	limit := max(s.target/2, timesTheMedian*sizes[len(sizes)/2])
+
+	if slices.Max(sizes) <= limit {
+		return groups
+	}
+
+	var small []string
+	available := 0
+	for _, g := range groups {
+		if members := s.members[g]; len(members) <= limit && !s.takesLastOfClass(members) {
+			small = append(small, g)
+			available += len(members)
+		}
+	}
+
+	if 2*available < s.target {
+		return groups
+	}
+	return small
 }
 
 // quotas divides the target among the classes in proportion to their sizes, by the largest remainders.

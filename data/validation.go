@@ -1,12 +1,15 @@
 package data
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"carillon/data/guess"
 	"carillon/data/schema"
+	"carillon/metrics"
 )
 
 // ValidationSplit holds out the validation examples, and records how.
@@ -15,7 +18,8 @@ type ValidationSplit struct {
 	How      string // what split_by or num_folds has done
 	Later    int    // examples that are newer than the validation fold, and not used
 
-	byDate bool // split_by has dates
+	byDate     bool  // split_by has dates
+	groupSizes []int // the examples of each group of split_by that val_set_size has held out
 }
 
 // hasDates reports whether a column, which may be "", has dates in all datasets that are not replayed.
@@ -34,7 +38,43 @@ func (v *ValidationSplit) holdOut(examples *exampleSet, settings ReadSettings) (
 	if settings.ValSetSize > 0 {
 		v.describe(*examples, settings.SplitBy)
 	}
+	if settings.ValSetSize > 0 && settings.SplitBy != "" {
+		v.groupSizes = heldOutSizes(*examples)
+	}
 	return err
+}
+
+// heldOutSizes returns the number of examples in each group of the validation set, in ascending order.
+func heldOutSizes(examples exampleSet) []int {
+	sizes := map[string]int{}
+	for _, x := range examples {
+		if x.Validation {
+			sizes[cmp.Or(x.Group, x.From)]++
+		}
+	}
+	return slices.Sorted(maps.Values(sizes))
+}
+
+// warnings says if the scores of the validation set will rest on too few groups.
+func (v ValidationSplit) warnings() []string {
+	const advice = "raise val_set_size, cross-validate, or split by a column with more values"
+
+	examples := 0
+	for _, size := range v.groupSizes {
+		examples += size
+	}
+
+	switch groups := len(v.groupSizes); {
+	case groups == 0:
+		return nil
+	case groups < metrics.MinGroups:
+		return []string{fmt.Sprintf("split_by holds out only %s, and a verdict needs %d: %s",
+			plural(groups, "group"), metrics.MinGroups, advice)}
+	case 2*slices.Max(v.groupSizes) > examples:
+		return []string{fmt.Sprintf("one group of split_by has %d of the %d validation examples, and decides the scores: %s",
+			slices.Max(v.groupSizes), examples, advice)}
+	}
+	return nil
 }
 
 func (v *ValidationSplit) split(examples exampleSet, size float64, seed uint64) error {

@@ -27,6 +27,7 @@ func (r Report) Warnings() []string {
 	date := r.dateColumn()
 	warn(r.Split.AtRandom && date != "",
 		"the records have dates, but the validation set is drawn at random; if the model is for later records, set split_by: %s", date)
+	out = append(out, r.Split.warnings()...)
 	out = append(out, r.describeTask().warnings...)
 	out = append(out, r.mixWarnings()...)
 	incomplete, records := r.incomplete()
