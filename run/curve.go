@@ -39,6 +39,57 @@ func (c Curve) HasRisen() bool {
 	return last-first > (muchHigher-1)*math.Abs(first) // minus a reward is negative
 }
 
+// Collapse describes a run whose model has lost much of what it had learned.
+type Collapse struct {
+	Step       uint64  // of the evaluation with the lowest loss; 0 if no evaluation has seen the model at its best
+	Best, Last float64 // the validation losses, or without a Step the training losses
+}
+
+// Collapse reports whether the training loss has fallen and then risen again. A rising validation loss alone is no evidence,
+// because a classifier that grows confident has one, too. But it confirms a rise that could be the noise of a few batches.
+func (c Curve) Collapse() (Collapse, bool) {
+	const (
+		startSteps = 5    // A model learns little in these.
+		clearRise  = 0.25 // times the first loss
+		learned    = 0.8  // times the first loss
+	)
+
+	if len(c) == 0 {
+		return Collapse{}, false
+	}
+
+	first := c.meanLoss(0, min(0.1, startSteps/float64(len(c))))
+	_, last := c.Ends()
+
+	lowest := last
+	for tenth := range 9 {
+		lowest = min(lowest, c.meanLoss(float64(tenth)/10, float64(tenth+1)/10))
+	}
+	if lowest > learned*first || last-lowest < clearRise*first {
+		return Collapse{}, false
+	}
+
+	var evaluated Collapse
+	for _, m := range c {
+		if m.EvalLoss == nil {
+			continue
+		}
+
+		evaluated.Last = *m.EvalLoss
+		if evaluated.Step == 0 || evaluated.Last < evaluated.Best {
+			evaluated.Step = m.Step
+			evaluated.Best = evaluated.Last
+		}
+	}
+	if evaluated.Best < learned*first && evaluated.Last-evaluated.Best > clearRise*first {
+		return evaluated, true
+	}
+
+	isBeyondNoise := len(c) >= 10*startSteps && last > learned*first
+	endsWell := evaluated.Step > 0 && evaluated.Last < learned*first
+	return Collapse{Best: lowest, Last: last}, isBeyondNoise && !endsWell
+}
+
 // IsStillFalling reports whether the run has ended too early: its loss fell by a tenth in the last fifth of the steps,
 // or it had hardly any. It has not if its validation loss has risen.
 func (c Curve) IsStillFalling() bool {

@@ -61,11 +61,15 @@ type Training struct {
 	RecipePath string // of the recipe in the run's directory
 }
 
-// Advise says what to try if the model is no better than the trivial baseline, or misses a rare class.
+// Advise says what to try if the model has collapsed, is no better than the trivial baseline, or misses a rare class.
 // Otherwise it returns nil.
 func (t Training) Advise() *run.Advice {
 	if _, lacks := t.Curve.LacksSignal(); lacks { // neither steps nor rates help, and run.NoSignal says what does
 		return nil
+	}
+
+	if advice := t.adviseAfterCollapse(); advice != nil {
+		return advice
 	}
 
 	text := t.doubt()
@@ -92,6 +96,32 @@ func (t Training) Advise() *run.Advice {
 		return try("Try more steps", fmt.Sprint("max_steps=", recipe.MinSteps))
 	}
 	return try("Try another learning rate", fmt.Sprintf("learning_rate=%.2g", t.otherRate()))
+}
+
+// adviseAfterCollapse returns nil unless the result is a collapsed model. A task that is judged by its loss has
+// max_loss_increase instead.
+func (t Training) adviseAfterCollapse() *run.Advice {
+	collapse, ok := t.Curve.Collapse()
+	if !ok || t.Spec.TaskType.IsJudgedByLoss() || t.Spec.LoadBestModelAtEnd {
+		return nil
+	}
+
+	const collapsed = "The model collapsed during training, and the result is the collapsed model"
+
+	if collapse.Step == 0 {
+		return &run.Advice{
+			Text: fmt.Sprintf("%s: its loss fell to %.4f, and rose to %.4f. Try a lower learning rate",
+				collapsed, collapse.Best, collapse.Last),
+			Set: []string{fmt.Sprintf("learning_rate=%.2g", t.lowerRate())},
+		}
+	}
+
+	// The same job takes the same steps, so it is sure to pass the good checkpoint again.
+	return &run.Advice{
+		Text: fmt.Sprintf("%s: its validation loss was %.4f after step %d, and is %.4f now. A lower learning_rate may prevent this. "+
+			"To repeat the run and export its best checkpoint", collapsed, collapse.Best, collapse.Step, collapse.Last),
+		Set: []string{"load_best_model_at_end=true"},
+	}
 }
 
 // fewSteps are too few to expect that the loss falls.
@@ -152,5 +182,7 @@ func (t Training) otherRate() float64 {
 	if t.rateIsFarTooLow() && !t.hasDiverged() {
 		return t.defaultRate()
 	}
-	return min(t.Spec.LearningRate/3, t.defaultRate())
+	return t.lowerRate()
 }
+
+func (t Training) lowerRate() float64 { return min(t.Spec.LearningRate/3, t.defaultRate()) }

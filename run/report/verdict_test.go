@@ -102,3 +102,38 @@ func TestAdvice(t *testing.T) {
 		}
 	}
 }
+
+func TestACollapseIsToldFromOverconfidence(t *testing.T) {
+	for _, tt := range []struct {
+		name                 string
+		training, validation []float64 // of each epoch
+		want                 string
+	}{
+		{"collapsed", []float64{0.7, 0.1, 0.7}, []float64{0.5, 0.2, 0.7}, `collapsed.*after step 40.*\[load_best_model_at_end=true\]`},
+		{"without evaluations", []float64{0.7, 0.1, 0.7}, nil, `collapsed.*\[learning_rate=`},
+		{"between evaluations", []float64{0.7, 0.1, 0.7}, []float64{0.7, 0.7, 0.7}, `collapsed.*\[learning_rate=`},
+		{"overconfident", []float64{0.7, 0.1, 0.01}, []float64{0.5, 0.4, 1.5}, `<nil>`},
+		{"hard batches", []float64{0.7, 0.1, 0.6}, []float64{0.5, 0.2, 0.2}, `<nil>`},
+		{"recovered", []float64{0.7, 0.01, 0.6}, []float64{0.5, 0.0001, 0.001}, `<nil>`},
+		{"never learned", []float64{0.7, 0.7, 2}, []float64{0.7, 0.7, 2}, `learned nothing`},
+	} {
+		const epoch = 20
+
+		var training Training
+		training.Spec.Method = "lora"
+		training.Spec.TaskType = tasks.SeqCls
+		training.Spec.Datasets = []job.Dataset{{}}
+
+		for i := range epoch * len(tt.training) {
+			training.Curve = append(training.Curve, train.Metrics{Loss: tt.training[i/epoch]})
+			training.Curve[i].Step = uint64(i + 1)
+		}
+		for i, loss := range tt.validation {
+			training.Curve[epoch*(i+1)-1].EvalLoss = &loss
+		}
+
+		if got := fmt.Sprint(training.Advise()); !regexp.MustCompile(tt.want).MatchString(got) {
+			t.Errorf("%s: %s; want %s", tt.name, got, tt.want)
+		}
+	}
+}
