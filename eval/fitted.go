@@ -29,6 +29,17 @@ const (
 	baselineValidation = 2000
 )
 
+// A base model with more parameters than this embeds proportionally fewer training texts, but at least minFrozenTexts.
+const (
+	frozenParameters = 500_000_000
+	minFrozenTexts   = 200
+)
+
+// frozenTexts returns the most training texts that a base model with this many parameters embeds.
+func frozenTexts(parameters int) int {
+	return max(minFrozenTexts, baselineTexts*frozenParameters/max(frozenParameters, parameters))
+}
+
 // TrainingSample returns the training examples to which the Baselines of a job are fitted, or nil if its task has none.
 func TrainingSample(c *data.Corpus, spec job.Spec) []schema.Example {
 	if !spec.TaskType.HasLabels() {
@@ -71,6 +82,7 @@ func TrainingSample(c *data.Corpus, spec job.Spec) []schema.Example {
 // alternative that does not apply to the model is left out.
 type Baselines struct {
 	Model      *Model
+	Parameters int              // of the model
 	Training   []schema.Example // see TrainingSample
 	Validation *Data            // of the model's recipe
 	Result     *Result          // of Model on Validation
@@ -102,6 +114,7 @@ func (b Baselines) AddFrozen(ctx context.Context) error {
 	modules, _ := sentence.Read(settings.BaseModel) // The job has refused unknown modules, or does without them.
 	settings.Pooling = cmp.Or(modules.Pooling, "mean")
 	format := b.frozenFormat(modules)
+	b.Training = spread(b.Training, frozenTexts(b.Parameters))
 
 	encoder, err := base.Weights().EncoderFor(feature.PoolingOf(settings), format)
 	if err != nil {
@@ -200,7 +213,11 @@ func (b Baselines) addLinear(ctx context.Context, kind metrics.Alternative, feat
 		return fmt.Errorf("%s: %w", kind.Name(), err)
 	}
 
-	b.Result.baselineExamples = len(b.Training)
+	if b.Result.fittedTo == nil {
+		b.Result.fittedTo = map[metrics.Alternative]int{}
+	}
+	b.Result.fittedTo[kind] = len(b.Training)
+
 	head := linearHead{features: features, classifier: classifier}
 	return b.add(ctx, kind, &Model{Name: kind.Name(), Task: m.Task, Labels: m.Labels, loader: m.loader, head: head})
 }

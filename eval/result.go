@@ -57,9 +57,9 @@ type Result struct {
 	CrossFitted bool    // some records were decided by another threshold, see fitThreshold
 	Unlabeled   bool    // the records have no answers: outcomes have only predictions, and Scores only counts
 
-	start            *Result // of init_from, unless the task has labels; see Baselines.AddUntuned
-	baselineExamples int     // the training examples of the fitted baselines
-	predictionsOnly  bool    // the outcomes' losses and probabilities are not scored
+	start           *Result                     // of init_from, unless the task has labels; see Baselines.AddUntuned
+	fittedTo        map[metrics.Alternative]int // see metrics.Comparison
+	predictionsOnly bool                        // the outcomes' losses and probabilities are not scored
 }
 
 // measured returns the outcomes that are not left out.

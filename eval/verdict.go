@@ -23,7 +23,6 @@ func (r *Result) Judged() metrics.Scores {
 
 	if s.Headline != nil {
 		s.Comparisons = r.comparisons(s)
-		s.BaselineExamples = r.baselineExamples
 	}
 	return s
 }
@@ -34,6 +33,7 @@ func (r *Result) comparisons(s metrics.Scores) (all []metrics.Comparison) {
 		if c, ok := compare(ours, theirs, r.Metric); ok {
 			c.Alternative = kind
 			c.Name = name
+			c.FittedTo = r.fittedTo[kind]
 			all = append(all, c)
 		}
 	}

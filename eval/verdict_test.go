@@ -106,3 +106,11 @@ func TestTheVerdictIsAgainstTheStrongestAlternative(t *testing.T) {
 		t.Errorf("%s\nwant %s", got, want)
 	}
 }
+
+func TestALargeFrozenModelEmbedsFewerTexts(t *testing.T) {
+	for parameters, want := range map[int]int{0: 2000, 22e6: 2000, 1e9: 1000, 70e9: 200} {
+		if got := frozenTexts(parameters); got != want {
+			t.Errorf("%d parameters: %d texts, want %d", parameters, got, want)
+		}
+	}
+}

@@ -193,7 +193,7 @@ func (e *evaluator) checkEndings(ctx context.Context, m *eval.Model, result *eva
 // addBaselines adds what a user could have had without fine-tuning to a result.
 func (e *evaluator) addBaselines(ctx context.Context, m *eval.Model, d *eval.Data, result *eval.Result) {
 	e.env.Progress("fitting the baselines", 0, 0)
-	baselines := eval.Baselines{Model: m, Training: e.kept.trainingSample, Validation: d, Result: result}
+	baselines := eval.Baselines{Model: m, Parameters: e.plan.Base.Total, Training: e.kept.trainingSample, Validation: d, Result: result}
 
 	err := baselines.AddTFIDF(ctx)
 	switch {

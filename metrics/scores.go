@@ -79,9 +79,8 @@ type Scores struct {
 	Intervals map[string][2]float64 `json:"intervals,omitempty"` // 95 % confidence, by metric
 	Headline  *Headline             `json:"headline,omitempty"`  // see Main
 
-	Baseline         *Baseline    `json:"baseline,omitempty"`
-	Comparisons      []Comparison `json:"comparisons,omitempty"`       // with each alternative, the strongest first
-	BaselineExamples int          `json:"baseline_examples,omitempty"` // the training examples of the alternatives that were fitted
+	Baseline    *Baseline    `json:"baseline,omitempty"`
+	Comparisons []Comparison `json:"comparisons,omitempty"` // with each alternative, the strongest first
 
 	// An embedding model and a reranker have these.
 	TFIDF     Values  `json:"tfidf,omitempty"`     // the metrics of the cosines of TF-IDF vectors

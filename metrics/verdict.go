@@ -59,6 +59,7 @@ type Comparison struct {
 	Groups      int         `json:"groups"` // independent records, or groups of records, on which the two differ
 	Margin      float64     `json:"margin"` // the smallest difference that is significant at p = 0.05
 	Standing    Standing    `json:"standing"`
+	FittedTo    int         `json:"fitted_to,omitempty"` // the training examples of a linear model; 0 for other alternatives
 }
 
 // MinGroups is the smallest number of groups that can show a difference. With five, chance alone puts one side ahead in
@@ -125,16 +126,25 @@ func (s Scores) Verdict() string {
 	return s.Strongest().String()
 }
 
+// Fitted returns the comparisons with linear models, or nil.
+func (s Scores) Fitted() (fitted []Comparison) {
+	for _, c := range s.Comparisons {
+		if c.FittedTo > 0 {
+			fitted = append(fitted, c)
+		}
+	}
+	return fitted
+}
+
 // KeepFittedBaselines takes the comparisons of a run's recorded scores, if s repeats that evaluation. Only training fits the
 // linear baselines. recorded may be nil.
 func (s *Scores) KeepFittedBaselines(recorded *Scores) {
-	if recorded == nil || recorded.BaselineExamples == 0 {
+	if recorded == nil || recorded.Fitted() == nil {
 		return
 	}
 
 	isRepeated := s.Main().String() == recorded.Main().String() && s.Threshold == recorded.Threshold
 	if isRepeated && reflect.DeepEqual(s.Baseline, recorded.Baseline) {
 		s.Comparisons = recorded.Comparisons
-		s.BaselineExamples = recorded.BaselineExamples
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"carillon/run"
 )
 
-// alternativeLines returns the scores of a classifier's or a regression's cheap alternatives, or says why the user's column is
-// not among the alternatives.
+// alternativeLines returns the scores of a classifier's or a regression's cheap alternatives, or says which of them
+// are missing.
 func alternativeLines(s metrics.Scores) []string {
 	hasColumn := s.Baseline != nil && s.Baseline.Examples > 0
 	isColumn := func(c metrics.Comparison) bool { return c.Alternative == metrics.Column }
@@ -21,19 +21,42 @@ func alternativeLines(s metrics.Scores) []string {
 		return []string{fmt.Sprintf("the model is not compared with the column %q: it was not asked to answer these records",
 			s.Baseline.Column)}
 	}
-	if s.BaselineExamples == 0 {
-		return nil
+
+	if s.Fitted() != nil {
+		return fittedLines(s)
 	}
 
-	var scores []string
-	for _, c := range s.Comparisons {
-		if c.Alternative == metrics.Frozen || c.Alternative == metrics.TFIDF {
-			metric := metrics.Named(c.Metric)
-			scores = append(scores, fmt.Sprintf("%s gives %s %s", c.Name, metric.Name, metric.Format(c.Baseline)))
-		}
+	// Only a win claims too much without them.
+	if s.Task.LabelsTexts() && s.Strongest().Standing == metrics.Better {
+		return []string{"the verdict leaves out TF-IDF and the frozen embeddings: only a single run's validation set is scored with them"}
 	}
-	return []string{fmt.Sprintf("fitted to %d training examples, %s", s.BaselineExamples, strings.Join(scores, ", and "))}
+	return nil
 }
+
+// fittedLines returns the scores of the linear models.
+func fittedLines(s metrics.Scores) []string {
+	var scores []string
+	examples := 0
+
+	for _, c := range s.Fitted() {
+		metric := metrics.Named(c.Metric)
+		score := fmt.Sprintf("%s gives %s %s", c.Name, metric.Name, metric.Format(c.Baseline))
+
+		if c.FittedTo != examples {
+			examples = c.FittedTo
+			score = fmt.Sprintf("fitted to %d training examples, %s", examples, score)
+		}
+		scores = append(scores, score)
+	}
+
+	lines := []string{strings.Join(scores, ", and ")}
+	if c := s.Strongest(); c.Alternative == metrics.TFIDF && c.Gain() < 0 && !canSaveTFIDF(s.Task) {
+		lines = append(lines, "TF-IDF cannot be saved for this task; to use it, fit a linear model on scikit-learn's TfidfVectorizer")
+	}
+	return lines
+}
+
+func canSaveTFIDF(task tasks.Task) bool { return task == tasks.SeqCls }
 
 // verdictLines returns the verdict, if there is one.
 func verdictLines(s metrics.Scores) []string {
@@ -57,7 +80,7 @@ func (t Training) AdviseAlternative() *run.Advice {
 		changes := recipe.ChangesForMethod(t.Spec, "feature")
 		return &run.Advice{Text: "The linear model on the frozen embeddings scores better. To get it", Set: changes}
 
-	case strongest == metrics.TFIDF && t.Task == tasks.SeqCls && canBeFitted:
+	case strongest == metrics.TFIDF && canSaveTFIDF(t.Task) && canBeFitted:
 		command := []string{"compare", t.RecipePath, "--methods", "feature"}
 		return &run.Advice{Text: "TF-IDF scores better. To save it as a model", Command: command}
 

@@ -45,3 +45,20 @@ func TestOnlyALanguageModelCanLackAnswers(t *testing.T) {
 		}
 	}
 }
+
+func TestRemarksSayWhatTheAlternativesLack(t *testing.T) {
+	constant := metrics.Comparison{Alternative: metrics.Trivial, Metric: metrics.MicroF1, Standing: metrics.Better}
+	words := metrics.Comparison{Alternative: metrics.TFIDF, Metric: metrics.MicroF1, Baseline: 0.9, FittedTo: 2000}
+	frozen := metrics.Comparison{Alternative: metrics.Frozen, Metric: metrics.MicroF1, FittedTo: 200}
+
+	for want, comparisons := range map[string][]metrics.Comparison{
+		"the verdict leaves out TF-IDF":       {constant},
+		"TF-IDF cannot be saved":              {words, constant},
+		"and fitted to 200 training examples": {words, frozen},
+	} {
+		got := strings.Join(Remarks(metrics.Scores{Task: tasks.MultiLabel, Comparisons: comparisons}), "\n")
+		if !strings.Contains(got, want) {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}
