@@ -162,3 +162,5 @@ func CheckUnchanged(c *data.Corpus, hash string) error {
 	}
 	return nil
 }
+
+func isPair(x schema.Example) bool { return x.Text2 != "" }

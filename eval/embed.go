@@ -72,7 +72,7 @@ func (m *Model) openEmbedder() error {
 	if err != nil {
 		return job.BadInput(err)
 	}
-	encoder, err := m.weights.Weights().Encoder(cmp.Or(modules.Pooling, "mean"))
+	encoder, err := m.weights.Weights().Encoder(cmp.Or(modules.Pooling, "mean"), job.InputFormat{})
 	if err != nil {
 		return err
 	}

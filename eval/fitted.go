@@ -116,7 +116,7 @@ func (b Baselines) AddFrozen(ctx context.Context) error {
 	format := b.frozenFormat(modules)
 	b.Training = spread(b.Training, frozenTexts(b.Parameters))
 
-	encoder, err := base.Weights().EncoderFor(feature.PoolingOf(settings), format)
+	encoder, err := base.Weights().Encoder(feature.PoolingOf(settings), format)
 	if err != nil {
 		return err
 	}
@@ -147,15 +147,11 @@ func (b Baselines) frozenFormat(modules sentence.Modules) job.InputFormat {
 	format := b.Model.Input
 	format.MaxLength = b.Validation.settings.SequenceLen
 
-	switch {
-	case modules.Pooling == "" || !b.Model.Task.PerText():
-		format.Embeddings = 0
-	case format.Embeddings == 0:
+	pairs := format.ReadsPairs() || slices.ContainsFunc(b.Training, isPair)
+	format.Embeddings = job.EmbeddingsFor(b.Model.Task, pairs, modules.Pooling == "")
+
+	if format.Embeddings > 0 && b.Model.Input.Embeddings == 0 {
 		format.Prompts = modules.Roles()
-		format.Embeddings = 1
-		if slices.ContainsFunc(b.Training, func(x schema.Example) bool { return x.Text2 != "" }) {
-			format.Embeddings = 2
-		}
 	}
 	return format
 }

@@ -339,7 +339,7 @@ func openEncoder(b *infer.Base, c *feature.Classifier) (*model.Encoder, error) {
 	case hex.EncodeToString(hash[:]) != c.BaseHash:
 		return nil, fmt.Errorf("it is for a base model with hash %.12s…, and this one has %.6x…", c.BaseHash, hash)
 	}
-	encoder, err := b.Weights().EncoderFor(c.Pooling, c.InputFormat)
+	encoder, err := b.Weights().Encoder(c.Pooling, c.InputFormat)
 	if err == nil && c.Width() != encoder.Width() {
 		err = fmt.Errorf("it takes vectors of %d numbers, and the base model gives %d", c.Width(), encoder.Width())
 		return nil, errors.Join(err, encoder.Close())

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"carillon/job/tasks"
 )
 
 // InputFormat says how the training data became a model's input. It is saved with the result, so that new texts
@@ -110,8 +112,23 @@ func (p Prompts) Apply(prompt, text string) string {
 // Limit returns the length at which texts are truncated, for a model that takes context tokens.
 func (f InputFormat) Limit(context int) int { return min(context, cmp.Or(f.MaxLength, context)) }
 
+// ReadsPairs reports whether the model was trained on pairs of texts.
+func (f InputFormat) ReadsPairs() bool { return f.Text2 != "" || f.Embeddings == 2 }
+
 // TextLimit returns the length at which each separately encoded text is truncated, if all of them may have limit tokens.
 func (f InputFormat) TextLimit(limit int) int { return limit / max(1, f.Embeddings) }
+
+// EmbeddingsFor returns InputFormat.Embeddings for a model with a pooling, whose examples may be pairs. A frozen model without a
+// pooling of its own is a language model, which compares two texts only if it sees both.
+func EmbeddingsFor(task tasks.Task, pairs, isFrozenLanguageModel bool) int {
+	switch {
+	case !task.LabelsTexts() || isFrozenLanguageModel:
+		return 0
+	case pairs:
+		return 2
+	}
+	return 1
+}
 
 // CheckEmbeddings returns an error if Embeddings is out of range in a format that was read from a file.
 func (f InputFormat) CheckEmbeddings() error {

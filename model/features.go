@@ -22,12 +22,8 @@ type Encoder struct{ session *Session }
 // Encoder returns an encoder that reduces the hidden states of a text to one vector, as a
 // recipe's pooling says. Of a model with a decoder it runs only the encoder. The Dense layers of an
 // embedding model follow, if the pooling is the model's own.
-func (m *Model) Encoder(pooling string) (*Encoder, error) {
-	return m.EncoderFor(pooling, job.InputFormat{})
-}
-
-// EncoderFor is Encoder for the rows of a classifier with an input format, which may be separately encoded pairs.
-func (m *Model) EncoderFor(pooling string, format job.InputFormat) (*Encoder, error) {
+// The format says whether a row is a pair of separately encoded texts.
+func (m *Model) Encoder(pooling string, format job.InputFormat) (*Encoder, error) {
 	modules, err := m.modulesWith(pooling)
 	if err != nil {
 		return nil, err

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"carillon/job"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
 	"carillon/nn"
@@ -14,7 +15,7 @@ import (
 // features returns the vectors of a batch.
 func features(t *testing.T, m *Model, pooling string, in shard.Batch) []float32 {
 	t.Helper()
-	e, err := m.Encoder(pooling)
+	e, err := m.Encoder(pooling, job.InputFormat{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,10 +94,10 @@ func TestMeanIgnoresPadding(t *testing.T) {
 
 func TestBadEncoderInputsAreRefused(t *testing.T) {
 	m := openModel(t, backendtest.Go(t), "bert-cls")
-	if _, err := m.Encoder("min"); err == nil {
+	if _, err := m.Encoder("min", job.InputFormat{}); err == nil {
 		t.Error("pooling min: no error")
 	}
-	e, err := m.Encoder("mean")
+	e, err := m.Encoder("mean", job.InputFormat{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -288,17 +288,10 @@ func checkPooling(r *resolver) string {
 // embeddings returns job.InputFormat.Embeddings.
 func (r *resolver) embeddings() int {
 	s := r.spec
-	pools := s.TaskType.LabelsTexts() && s.Pooling != "" && s.Pooling != job.NoPooling
-
-	switch {
-	case !pools:
+	if s.Pooling == "" || s.Pooling == job.NoPooling {
 		return 0
-	case s.IsFitted() && r.facts.Base.Pooling == "": // A frozen language model compares two texts only if it sees both.
-		return 0
-	case r.facts.Data.Pairs:
-		return 2
 	}
-	return 1
+	return job.EmbeddingsFor(s.TaskType, r.facts.Data.Pairs, s.IsFitted() && r.facts.Base.Pooling == "")
 }
 
 // groupKeys are the keys of the tasks whose examples have several rows.

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
@@ -13,7 +14,7 @@ import (
 
 // newCache returns an empty cache, and a counter of the texts that the model has read.
 func newCache(t *testing.T, m *model.Model, kind, pooling string) (_ Cache, read *int) {
-	encoder, read := must(m.Encoder(pooling)), new(int)
+	encoder, read := must(m.Encoder(pooling, job.InputFormat{})), new(int)
 	t.Cleanup(func() { encoder.Close() })
 	features := func(in shard.Batch) ([]float32, error) {
 		*read += in.Real

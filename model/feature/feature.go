@@ -85,7 +85,7 @@ func PoolingOf(settings model.Settings) string {
 
 // encode returns the vectors of the examples.
 func (t *training) encode(ctx context.Context, examples []shard.Example) (*Encoded, error) {
-	encoder, err := t.model.EncoderFor(PoolingOf(t.Settings), t.Settings.Input)
+	encoder, err := t.model.Encoder(PoolingOf(t.Settings), t.Settings.Input)
 	if err != nil {
 		return nil, err
 	}

@@ -113,7 +113,7 @@ func examplesOf(set *shard.Set) (training, validation []shard.Example) {
 func score(be *backend.Backend, j Job, examples []shard.Example) (loss, accuracy float64) {
 	c, m := must(Load(j.Out)), must(model.Load(be, j.Settings.BaseModel, model.Options{}))
 	defer m.Close()
-	encoder := must(m.Encoder(c.Pooling))
+	encoder := must(m.Encoder(c.Pooling, job.InputFormat{}))
 	defer encoder.Close()
 	for batch, in := range shard.Batches(examples, j.Base.Context, math.MaxInt) {
 		vectors := must(encoder.Features(in))

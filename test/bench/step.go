@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"carillon/job"
 	"carillon/job/rng"
 	"carillon/model"
 	"carillon/model/backend"
@@ -88,7 +89,7 @@ func serve(in io.Reader, out *json.Encoder, step func() (float64, error), first 
 func stepOf(m *model.Model, s shape, method string) (func() (float64, error), stepReport, error) {
 	in := s.lane()
 	if method == "feature" {
-		e, err := m.Encoder("mean")
+		e, err := m.Encoder("mean", job.InputFormat{})
 		return func() (float64, error) {
 			x, err := e.Features(in)
 			return meanAbs(x), err
