@@ -10,8 +10,10 @@ import (
 	"testing"
 
 	"carillon"
+	"carillon/eval"
 	"carillon/internal/hub"
 	"carillon/internal/testtool"
+	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model/export"
@@ -191,4 +193,25 @@ func TestAContinuedJobKeepsItsScaleAndIsComparedWithItsStart(t *testing.T) {
 	}
 
 	comparisonWith(t, must(carillon.Train(testtool.Context(t), env, next, carillon.TrainOptions{})), metrics.InitFrom)
+}
+
+func TestAClassifierOfPairsRefusesOneText(t *testing.T) {
+	p := must(classifiedPairs.planOnEmbeddings(t, classifiedPairs.file(t, 100, 4, ""), "method=feature"))
+	r := must(carillon.Train(testtool.Context(t), env, p, carillon.TrainOptions{}))
+
+	m := must(carillon.Open(t.Context(), env, r.Export))
+	defer m.Close()
+
+	single := filepath.Join(t.TempDir(), "single.csv")
+	must(0, os.WriteFile(single, []byte("text,label\nthe bell rings,up\nthe bell hums,down\n"), 0o644))
+
+	d := must(m.ReadFile(t.Context(), job.Dataset{Path: single, Input: []string{"text"}}))
+	if _, err := m.EvaluateData(t.Context(), d, eval.Options{}); !strings.Contains(fmt.Sprint(err), "trained on pairs") {
+		t.Errorf("an evaluation gives %v", err)
+	}
+
+	m.Input = job.InputFormat{Embeddings: 2} // The names of its columns are unknown.
+	if _, err := m.Predict(t.Context(), "the bell"); !strings.Contains(fmt.Sprint(err), "not a single text") {
+		t.Errorf("a prediction gives %v", err)
+	}
 }

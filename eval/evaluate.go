@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"carillon/data/schema"
 	"carillon/job"
@@ -138,6 +139,12 @@ func (m *Model) forData(d *Data) (*Model, error) {
 	default:
 		return nil, otherTask
 	}
+
+	needsPairs := otherTask == nil && m.Task.LabelsTexts() && m.Input.ReadsPairs() && !d.hasRecipe()
+	if needsPairs && !slices.ContainsFunc(d.Examples, isPair) {
+		return nil, fmt.Errorf("%s was trained on pairs of texts, but each record has one text; expected two columns as input", m.Name)
+	}
+
 	embeddings := asked.Input.Embeddings // They belong to the head, not to the data.
 	asked.Input = d.settings.Input.Or(m.Input)
 	asked.Input.AnswerLength = m.Input.AnswerLength

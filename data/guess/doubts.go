@@ -21,7 +21,11 @@ func (t *table) doubts(given, read job.Dataset) (warnings []string) {
 	}
 	c := outputs[0]
 	typeIsGuessed := given.Type == "" && t.Task == ""
-	if typeIsGuessed && read.Type == schema.TypeClassification && c.says(amount) && c.numbers > 0 && len(c.values) > 2 {
+	lowest, highest, _ := c.span()
+	mayScorePairs := len(inputs) == 2 && !slices.ContainsFunc(inputs, said(heading)) &&
+		lowest >= 0 && highest >= 3 && highest <= 10 // Entailment has the classes 0 to 2.
+	mayBeAmounts := (c.says(amount) || mayScorePairs) && c.numbers > 0 && len(c.values) > 2
+	if typeIsGuessed && read.Type == schema.TypeClassification && mayBeAmounts {
 		warnings = append(warnings,
 			fmt.Sprintf("the numbers in %q are treated as classes, which have no order; to predict them as numbers, set type: %s",
 				c.Name, schema.TypeRegression))

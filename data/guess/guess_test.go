@@ -144,6 +144,8 @@ func TestDoubts(t *testing.T) {
 		"text:long label:int2":                                "",
 		"text:long label:int2 third:letters":                  "",
 		"text:long label:int2 notes:messages":                 `the nested lists in ["notes"] are not used`,
+		"sentence1:long sentence2:long label:stars":           "to predict them as numbers, set type: regression",
+		"sentence1:long sentence2:long label:int2":            "",
 		"text:long score:stars":                               "to predict them as numbers, set type: regression",
 		"question:long best_answer:long topic:class3":         `the texts in ["best_answer"] are not used`,
 		"name:short author:name description:long price:price": `the texts in ["name"] are not used`,

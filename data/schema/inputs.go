@@ -119,6 +119,8 @@ func (in Input) As(f job.InputFormat) Input {
 	case in.filled || in.Problem != "" || strings.TrimSpace(in.Text) == "":
 	case len(columns) > 1 && (in.Text2 == "" || f.ColumnTemplate() != ""):
 		in.Problem = fmt.Sprintf("the model reads the columns %q, not a single text: expected records with these, as in a file", columns)
+	case len(columns) == 0 && f.ReadsPairs() && in.Text2 == "":
+		in.Problem = "the model reads pairs, not a single text: expected records with two texts, as in a file"
 	case len(columns) == 1 && in.Text2 != "":
 		in.Problem = fmt.Sprintf("the model reads one text, as in the column %q, not two", columns[0])
 	case f.ColumnTemplate() != "":

@@ -110,6 +110,9 @@ func RunFolds(
 // check finds mistakes before the model runs, and reads the word lists.
 func (o Options) check(m *carillon.Model, d *carillon.Data) (lists *swap.Lists, err error) {
 	switch {
+	case m.Task == tasks.Similarity:
+		return nil, fmt.Errorf("%s is for task_type %s, which an audit does not support: compare the scores of groups with an "+
+			"evaluation by a column, or audit a model of task_type %s", m.Name, m.Task, tasks.Regression)
 	case m.Task.HasGroups() && !m.Generates(), len(d.Examples) > 0 && schema.ComparesAnswers(d.Examples[0].Type):
 		return nil, fmt.Errorf("%s is for task_type %s, and an audit needs a class, a number or an answer for each record; "+
 			"an evaluation by a column compares the scores of groups", m.Name, m.Task)

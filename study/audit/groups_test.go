@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"carillon"
+
 	"carillon/internal/testtool"
 	"carillon/job/tasks"
 	"carillon/metrics"
@@ -253,4 +255,11 @@ func TestFisherAndHolm(t *testing.T) {
 		t.Fatalf("%+v; want two", found)
 	}
 	wantNear(t, "the second", found[1].P, 0.04)
+}
+
+func TestASimilarityModelIsToldWhatWorksInstead(t *testing.T) {
+	_, err := Options{By: "town"}.check(&carillon.Model{Task: tasks.Similarity}, &carillon.Data{})
+	if err == nil || !strings.Contains(err.Error(), "task_type regression") {
+		t.Errorf("error %v", err)
+	}
 }
