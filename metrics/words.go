@@ -59,6 +59,10 @@ var (
 	barePoint    = regexp.MustCompile(`(^|[\s(=\p{Sc}-])\.(\d)`)
 	thousands    = regexp.MustCompile(`\b[1-9]\d{0,2}(,\d{3})+\b`)
 
+	// The signs at the end of A+, AB- and C# are part of the word. They become symbols that are not punctuation.
+	finalSigns = regexp.MustCompile(`\pL\d*(\++|[#-])($|[\s.,;:!?)"'*])`)
+	asSymbols  = strings.NewReplacer("+", "＋", "-", "−", "#", "♯")
+
 	// These match a text from normalize, in which only signs are written as −.
 	rougeWord = regexp.MustCompile(`−?[\pL\pM\pN]+`)
 	squadPart = regexp.MustCompile(`−?\d+([.,/:]\d+)*|[^\d\pP[:punct:]]+`)
@@ -94,8 +98,9 @@ func squadWords(answer, reference string) (ofAnswer, ofReference []string) {
 
 func isArticle(word string) bool { return word == "a" || word == "an" || word == "the" }
 
-// withoutPunctuation returns the words of a text with only the punctuation that changes the value of a number.
+// withoutPunctuation returns the words of a text with only the punctuation that changes the value of a number or a grade.
 func withoutPunctuation(text string) []string {
 	text = thousands.ReplaceAllStringFunc(normalize(text), func(number string) string { return strings.ReplaceAll(number, ",", "") })
+	text = finalSigns.ReplaceAllStringFunc(text, asSymbols.Replace)
 	return strings.Fields(strings.Join(squadPart.FindAllString(text, -1), ""))
 }

@@ -108,7 +108,7 @@ func TestAProgramEndsWithItsCaller(t *testing.T) {
 
 func TestLastNumberRefusesAnExpression(t *testing.T) {
 	for text, ok := range map[string]bool{
-		`x/2`: false, `\frac{x}{2}`: false, `\sqrt{2}`: false, `3^2`: false, `1e-2`: false, `\boxed{2}`: true, `4/2 = 2.`: true,
+		`x/2`: false, `\frac{x}{2}`: false, `\sqrt{2}`: false, `3^2`: false, `1e9999`: false, `\boxed{2}`: true, `4/2 = 2.`: true,
 	} {
 		if _, err := grade(job.Grader{Type: "last_number"}, fmt.Sprintf(`{"answer": %q}`, text), "2"); (err == nil) != ok {
 			t.Errorf("%s: error %v", text, err)
@@ -122,11 +122,13 @@ func TestLastNumberReadsTheWholeValue(t *testing.T) {
 		"-3/2":  {"-1 1/2", `-1\frac{1}{2}`, `\frac{-3}{2}`, "−1½"},
 		"-5":    {"-$5", "$-5", `-\$5`, "−5", "是-５"},
 		"5":     {"so...5", "No.5", "3-5", "٥", "5 m²", "$5/hour", `5^\circ`, "4, 5"},
-		"70000": {`\boxed{70{,}000}`, `70\,000`, `70,\!000`, "70.000,00"},
+		"70000": {`\boxed{70{,}000}`, `70\,000`, `70,\!000`, "70.000,00", "It is 70 000.", "70 000,0"},
 		"9:30":  {"at 9:30"},
 		"4/2":   {"4/2"},
 		"1/0":   {"1/0"},
-		"":      {"five", "3^2", "3²", "√2", `2\pi`, `\frac{2}{x}`, "1e-2"},
+		"":      {"five", "3^2", "3²", "√2", `2\pi`, `\frac{2}{x}`, "1e9999"},
+		"1/200": {"5e-3", "It is 0.5E-02."},
+		"100":   {"1e+2", "in 2020 100", "0.5 100", "Q1 100"},
 	} {
 		for _, text := range texts {
 			if got := lastNumber(text); got != want {

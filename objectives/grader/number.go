@@ -28,16 +28,21 @@ var notations = []struct {
 var (
 	vulgarFraction = regexp.MustCompile(`\d?[¼-¾⅐-⅞]`)
 
-	// numeral matches digits with all that joins them. A minus after a word or a digit is not a sign.
-	numeral = regexp.MustCompile(`(?:\B-)?(?:\d+ \d+/)?\d+(?:[.,:/]\d+)*`)
+	// spacedThousands matches 1 000, but no part of a list such as 0.5 100 or 12 345 67.
+	spacedThousands = regexp.MustCompile(`^[1-9]\d{0,2}(?: \d{3})+(?:[.,]\d+)?$`)
+	spacedNumerals  = regexp.MustCompile(`[A-Za-z]?\d+(?:[ .,:/]\d+)+`)
 
-	// These match the texts around a numeral that is only a part of a value, as in x/2, \frac{x}{2}, \sqrt{2}, 3^2, 1e-2 and 3².
+	// numeral matches digits with all that joins them. A minus after a word or a digit is not a sign.
+	numeral = regexp.MustCompile(`(?:\B-)?(?:\d+ \d+/)?\d+(?:[.,:/]\d+)*(?:[eE][-+]?\d{1,3}\b)?`)
+
+	// These match the texts around a numeral that is only a part of a value, as in x/2, \frac{x}{2}, \sqrt{2}, 3^2, 1e9999 and 3².
 	beforeOperand = regexp.MustCompile(`(?:/ ?|\}\{|(?:sqrt|√|\^)[{(]?|\d[eE])[-+]?$`)
 	afterOperand  = regexp.MustCompile(`^(?:[\^¹²³⁰⁴-⁹⁻万萬亿億千百]|\}\{| ?(?:\\pi|π))`)
 	degrees       = regexp.MustCompile(`^\^\{?\\circ`)
 
 	decimalPoint = regexp.MustCompile(`^(?:[1-9]\d{0,2}(?:,\d{2,3})*,\d{3}|\d+)(?:\.\d+)?$`) // 1,000.5
 	decimalComma = regexp.MustCompile(`^(?:[1-9]\d{0,2}(?:\.\d{3})+|\d+),\d+$`)              // 1.000,5
+	scientific   = regexp.MustCompile(`^\d+(?:\.\d+)?[eE]`)                                  // 5e-3
 	fraction     = regexp.MustCompile(`^(?:(\d+) )?(\d+/\d+)$`)                              // 1 1/2
 )
 
@@ -48,6 +53,7 @@ func lastNumber(text string) string {
 	for _, n := range notations {
 		text = n.pattern.ReplaceAllString(text, n.plain)
 	}
+	text = spacedNumerals.ReplaceAllStringFunc(text, joinThousands)
 
 	all := numeral.FindAllStringIndex(text, -1)
 	if all == nil {
@@ -73,6 +79,14 @@ func lastNumber(text string) string {
 	return value.RatString()
 }
 
+// joinThousands turns 1 000 into 1000, and returns other numerals unchanged.
+func joinThousands(numerals string) string {
+	if !spacedThousands.MatchString(numerals) {
+		return numerals
+	}
+	return strings.ReplaceAll(numerals, " ", "")
+}
+
 // spellFraction turns ½ into 1⁄2, and 1½ into 1 1⁄2.
 func spellFraction(text string) string {
 	_, size := utf8.DecodeLastRuneInString(text)
@@ -84,7 +98,7 @@ func spellFraction(text string) string {
 // could answer a division by repeating it.
 func valueOf(digits string) (value *big.Rat, ok bool) {
 	switch {
-	case decimalPoint.MatchString(digits):
+	case decimalPoint.MatchString(digits), scientific.MatchString(digits):
 		return new(big.Rat).SetString(strings.ReplaceAll(digits, ",", ""))
 	case decimalComma.MatchString(digits):
 		return new(big.Rat).SetString(strings.NewReplacer(".", "", ",", ".").Replace(digits))
