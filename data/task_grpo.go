@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"carillon/data/chat"
 	"carillon/data/schema"
@@ -78,8 +77,7 @@ func checkPatterns(graders []job.Grader, tags job.ReasoningTags) error {
 	}
 
 	for _, g := range graders {
-		literal := strings.ReplaceAll(g.Pattern, `\`, "")
-		if strings.Contains(literal, tags.Open) || strings.Contains(literal, tags.Close) {
+		if g.ReasoningTags() == tags {
 			return fmt.Errorf("grader %s: pattern %q; a pattern sees only the answer after %s: remove the tags, "+
 				"or use type program, which gets the reasoning too", g.Label(), g.Pattern, tags.Close)
 		}

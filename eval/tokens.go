@@ -8,7 +8,6 @@ import (
 	"maps"
 	"math"
 
-	"carillon/data/chat"
 	"carillon/data/schema"
 	"carillon/job"
 	"carillon/metrics"
@@ -35,11 +34,11 @@ func (tokenScorer) scorePredictions(r *Result, s *metrics.Scores) {
 	var references [][]string
 	for i, group := range r.Answered() {
 		first := group[0]
-		answers = append(answers, chat.WithoutReasoning(first.Prediction.Answer))
+		answers = append(answers, job.WithoutReasoning(first.Prediction.Answer))
 		references = append(references, nil)
 		for _, o := range group {
 			_, _, reference, _ := o.Example.Question()
-			references[i] = append(references[i], chat.WithoutReasoning(reference))
+			references[i] = append(references[i], job.WithoutReasoning(reference))
 		}
 		if first.Prediction.AnswerTruncated {
 			s.CutAnswers++

@@ -75,12 +75,6 @@ func (f InputFormat) Or(learned InputFormat) InputFormat {
 	return f
 }
 
-// ReasoningTags enclose the reasoning that a model writes before its answer. The zero value means that it writes none.
-type ReasoningTags struct {
-	Open  string `json:"open"`
-	Close string `json:"close"`
-}
-
 // Prompts say how an embedding model reads a text: after the prompt for its role, and perhaps in lower case.
 type Prompts struct {
 	Query     string `json:"query,omitempty"`

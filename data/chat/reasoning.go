@@ -8,33 +8,8 @@ import (
 	"carillon/job"
 )
 
-// reasoningTags are the known ways to enclose reasoning. They cannot be found by rendering a message, because many templates
-// only ever remove it.
-var reasoningTags = []job.ReasoningTags{
-	{Open: "<think>", Close: "</think>"},             // Qwen, DeepSeek, SmolLM3, OLMo
-	{Open: "<|channel>thought", Close: "<channel|>"}, // Gemma 4
-	{Open: "[THINK]", Close: "[/THINK]"},             // Mistral
-}
-
 // ReasoningTags returns the tags of the reasoning that the template knows, or the zero value.
-func (c *Template) ReasoningTags() job.ReasoningTags {
-	for _, tags := range reasoningTags {
-		if strings.Contains(c.text, tags.Open) || strings.Contains(c.text, tags.Close) {
-			return tags
-		}
-	}
-	return job.ReasoningTags{}
-}
-
-// WithoutReasoning returns what follows the reasoning that a text starts with, in any of the known tags.
-func WithoutReasoning(text string) string {
-	for _, tags := range reasoningTags {
-		if thought, answer, ok := strings.Cut(text, tags.Close); ok && strings.HasPrefix(trimStart(thought), tags.Open) {
-			return trimStart(answer)
-		}
-	}
-	return text
-}
+func (c *Template) ReasoningTags() job.ReasoningTags { return job.ReasoningTagsIn(c.text) }
 
 // enoughForATag is a number of tokens that hold any tag, or an empty pair of them.
 const enoughForATag = 32

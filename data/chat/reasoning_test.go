@@ -20,7 +20,8 @@ func streamed(d *ReasoningParser, tokens []int32) (reasoning, answer string) {
 
 func TestReasoningIsSeparatedFromTheAnswer(t *testing.T) {
 	tok := chatTokenizer(t, "", "<|channel>", "<channel|>")
-	think, channel := reasoningTags[0], reasoningTags[1]
+	think := job.ReasoningTagsIn("<think>")
+	channel := job.ReasoningTagsIn("<channel|>")
 
 	for _, tt := range []struct {
 		tags                            job.ReasoningTags

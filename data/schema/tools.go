@@ -106,7 +106,7 @@ func (p *rowParser) withCallsOfContent(m chat.Message, fields map[string]any) (c
 
 	value := content
 	if text, ok := content.(string); ok {
-		rest := chat.WithoutReasoning(text)
+		rest := job.WithoutReasoning(text)
 		m.Content = strings.TrimSuffix(text, rest)
 
 		rest = strings.TrimPrefix(strings.TrimSpace(rest), "<tool_call>")

@@ -96,7 +96,7 @@ func (s Set) scores(g job.Grader, answers []Answer, yield func() error) (scores 
 	}
 	parts, matched := slices.Clone(answers), make([]bool, len(answers))
 	for i, a := range answers {
-		parts[i].Completion, matched[i] = gradedPart(pattern, a.Completion)
+		parts[i].Completion, matched[i] = gradedPart(pattern, visibleText(g, a.Completion))
 	}
 	if g.Type == job.ProgramGrader {
 		scores, err = runTwice(g.Program, parts, yield)
@@ -109,6 +109,15 @@ func (s Set) scores(g job.Grader, answers []Answer, yield func() error) (scores 
 		}
 	}
 	return scores, err
+}
+
+// visibleText returns what a grader reads of an answer or a reference. These still start with their reasoning if the chat template
+// does not know its tags. Then only a program sees it, or a pattern that looks for the tags.
+func visibleText(g job.Grader, text string) string {
+	if g.Type == job.ProgramGrader || g.ReasoningTags().Open != "" {
+		return text
+	}
+	return job.WithoutReasoning(text)
 }
 
 // patternOf returns a grader's pattern, or else one that matches a whole answer.
@@ -180,6 +189,8 @@ func References(g job.Grader, record json.RawMessage) (references []string, err 
 		if json.Unmarshal(value, &text) != nil && string(value) != "[]" {
 			text = string(value) // such as a number
 		}
+
+		text = visibleText(g, text)
 		if text == "" {
 			return nil, fmt.Errorf("field %q is %.60s; expected a reference for %s", Field(g), cmp.Or(string(value), "missing"), g.Type)
 		}

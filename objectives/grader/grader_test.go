@@ -185,3 +185,22 @@ func FuzzGrade(f *testing.F) {
 		}
 	})
 }
+
+func TestReasoningInTheTextIsNotGraded(t *testing.T) {
+	for _, tt := range []struct {
+		grader            job.Grader
+		answer, reference string
+		want              float64
+	}{
+		{job.Grader{Type: "exact"}, "<think>3?</think> 4", "4", 1},
+		{job.Grader{Type: "exact"}, "4", "<think>3?</think>4", 1},
+		{job.Grader{Type: "contains"}, "<think>3, 4 or 5</think>5", "4", 0},
+		{job.Grader{Type: "last_number"}, "<think>perhaps 4", "4", 0},
+		{job.Grader{Type: "regex", Pattern: `^<think>.+<\/think>`}, "<think>3?</think>4", "4", 1},
+	} {
+		got, err := grade(tt.grader, fmt.Sprintf(`{"answer": %q}`, tt.reference), tt.answer)
+		if err != nil || got[0].Reward != tt.want {
+			t.Errorf("%s of %q for %q: %v, %v; want %v", tt.grader.Type, tt.answer, tt.reference, got, err, tt.want)
+		}
+	}
+}
