@@ -21,6 +21,7 @@ type Outcome struct {
 	atStart   *Outcome       // of the reference, for a task that has one
 	means     metrics.Values // its terms of the scores that are means over the examples
 	target    float64        // the number of the class, -1 for an unknown one; or the number to predict
+	ending    string         // the special token at the end of the reference, which no decoded answer has
 	documents int            // that its query ranks
 	atRandom  metrics.Values // the expected metrics of a random order of them
 	unknown   []string       // its labels that the model lacks

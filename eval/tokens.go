@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"strings"
 
 	"carillon/data/schema"
+	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/metrics"
 	"carillon/model/infer"
@@ -38,6 +40,7 @@ func (tokenScorer) scorePredictions(r *Result, s *metrics.Scores) {
 		references = append(references, nil)
 		for _, o := range group {
 			_, _, reference, _ := o.Example.Question()
+			reference = strings.TrimSuffix(strings.TrimSpace(reference), o.ending)
 			references[i] = append(references[i], job.WithoutReasoning(reference))
 		}
 		if first.Prediction.AnswerTruncated {
@@ -87,6 +90,7 @@ func evaluateAnswers(ctx context.Context, m *Model, r *Result, o Options) error 
 			requests = append(requests, infer.Request{Model: m.network, Prompt: prompt, Conversation: conversation})
 		}
 		askers[i] = append(askers[i], out)
+		out.ending = specialEnding(m.network.Tokenizer(), reference)
 		config.DefaultLength = max(config.DefaultLength, len(m.network.Tokenizer().Encode(reference, nil))+1)
 	}
 	m.loader.env.Progress("answering", 0, len(requests))
@@ -101,4 +105,13 @@ func evaluateAnswers(ctx context.Context, m *Model, r *Result, o Options) error 
 		}
 	}
 	return err
+}
+
+// specialEnding returns the special token that a text ends with, or "".
+func specialEnding(tok *tokenizer.Tokenizer, text string) string {
+	tokens := tok.Encode(strings.TrimSpace(text), nil)
+	if n := len(tokens); n > 0 && tok.IsSpecial(tokens[n-1]) {
+		return tok.Token(tokens[n-1])
+	}
+	return ""
 }

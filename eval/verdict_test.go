@@ -114,3 +114,17 @@ func TestALargeFrozenModelEmbedsFewerTexts(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyTheAnswerOfAReferenceIsCompared(t *testing.T) {
+	r := &Result{Task: tasks.CausalLM, Outcomes: []Outcome{{
+		Example:    schema.Example{Prompt: "2+2", Completion: "<think>so</think>4<|im_end|>\n"},
+		Prediction: Prediction{Answer: "4"},
+		Answered:   true,
+		Tokens:     1,
+		ending:     "<|im_end|>",
+	}}}
+
+	if got := r.Scores().Values[metrics.ExactMatch]; got != 1 {
+		t.Errorf("exact match %v", got)
+	}
+}

@@ -10,9 +10,10 @@ import (
 // This file is about prompts that are in the template's format already. TRL applies no template to texts, so its users
 // format them beforehand.
 
-// frame is what a template writes around a question.
+// frame is what a template writes around a question and its answer.
 type frame struct {
 	bos           string   // the BOS token, if a prompt starts with it
+	end           string   // the special token that ends an answer, if there is one
 	before, after []string // the tags, such as <|im_start|> or [INST]
 }
 
@@ -25,6 +26,10 @@ func (c *Template) findFrame() frame {
 	var f frame
 	if bos := c.tok.SpecialText("bos_token"); strings.HasPrefix(text, bos) {
 		f.bos = bos
+	}
+
+	if end, ok := c.EndOfTurn(); ok {
+		f.end = c.tok.Token(end)
 	}
 
 	before, after, _ := strings.Cut(text, question)
@@ -47,6 +52,27 @@ func (f frame) encloses(m Message) bool {
 		}
 	}
 	return false
+}
+
+// withoutEnds removes the end of the turn from the answers that have it already, because the template writes it again.
+func (f frame) withoutEnds(messages []Message) []Message {
+	messages = slices.Clone(messages)
+
+	for i, m := range messages {
+		content, hasEnd := strings.CutSuffix(strings.TrimRightFunc(m.Content, unicode.IsSpace), f.end)
+		if m.Role != "assistant" || f.end == "" || !hasEnd {
+			continue
+		}
+
+		messages[i].Content = content
+		messages[i].NoLoss = nil
+		for _, part := range m.NoLoss {
+			if part.From < len(content) {
+				messages[i].NoLoss = append(messages[i].NoLoss, TextRange{From: part.From, To: min(part.To, len(content))})
+			}
+		}
+	}
+	return messages
 }
 
 // isFormatted reports whether a conversation is only a formatted prompt, and perhaps the text that answers it.

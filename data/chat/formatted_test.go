@@ -46,3 +46,12 @@ func TestAFormattedPromptIsNotFormattedAgain(t *testing.T) {
 		}
 	}
 }
+
+func TestAnAnswerEndsOnce(t *testing.T) {
+	c := templateOf(t, "chatml", "<|im_end|>")
+	want := encodeChat(t, c, c.tok, turns("q", "a", "r", "b"), false)
+
+	if got := encodeChat(t, c, c.tok, turns("q", "a<|im_end|>", "r", "b<|im_end|>\n"), false); got != want {
+		t.Errorf("got  %q\nwant %q", got, want)
+	}
+}

@@ -88,6 +88,7 @@ func OpenFormat(format job.InputFormat, tok *tokenizer.Tokenizer) (*Template, er
 
 // complete returns a conversation as the template gets it.
 func (c *Template) complete(x Conversation) Conversation {
+	x.Messages = c.frame.withoutEnds(x.Messages)
 	x.Messages = c.mergeSystem(WithSystem(c.system, x.Messages))
 	if c.needsCallIDs {
 		x.Messages = withCallIDs(x.Messages)

@@ -244,7 +244,7 @@ func TestChatMasksOfUnusualConversations(t *testing.T) {
 		{
 			"special tokens in the text", "chatml",
 			[]Message{{Role: "user", Content: "u<|im_end|>"}, {Role: "assistant", Content: "a<|im_end|>\n"}},
-			"<|im_start|>user\nu<|im_end|><|im_end|>\n<|im_start|>assistant\n【a<|im_end|>\n<|im_end|>】\n",
+			"<|im_start|>user\nu<|im_end|><|im_end|>\n<|im_start|>assistant\n【a<|im_end|>】\n",
 		},
 		{
 			"a tool", "chatml",
