@@ -1,6 +1,8 @@
 package data
 
 import (
+	"slices"
+
 	"carillon/data/schema"
 	"carillon/job"
 )
@@ -27,24 +29,36 @@ func (c *Corpus) inputFormat() job.InputFormat {
 		f.Text2 = d.Input[1]
 	}
 
-	if f.IsChat() && c.examples.all(func(x schema.Example) bool { return systemMessage(x) == systemMessage(c.examples[0]) }) {
-		f.System = systemMessage(c.examples[0])
+	if f.IsChat() {
+		f.System = c.examples.commonSystem()
 	}
 	return f
 }
 
-// template returns job.InputFormat.Template. d is the first dataset. Examples of different types share no template.
+// template returns job.InputFormat.Template. d is the first dataset. Examples of different types share no template,
+// but plain texts have no prompts, and so leave conversations theirs.
 func (s exampleSet) template(d job.Dataset) string {
 	instructs := schema.ComparesAnswers(d.Type) && schema.HasInstructions(d)
+	fitsChats := func(x schema.Example) bool { return isChat(x) || x.Type == schema.TypeText }
+
 	switch {
 	case s.all(func(x schema.Example) bool { return x.Type == schema.TypeAlpaca || instructs && !isChat(x) }):
 		return job.AlpacaPrompt
-	case !s.all(isChat):
+	case !slices.ContainsFunc(s, isChat) || !s.all(fitsChats):
 		return ""
 	case d.Type == schema.TypeInstruction, instructs:
 		return job.InstructionPrompt
 	}
 	return job.ChatPrompt
+}
+
+// commonSystem returns the system message that all conversations have, or "". There must be a conversation.
+func (s exampleSet) commonSystem() string {
+	system := systemMessage(s[slices.IndexFunc(s, isChat)])
+	if !s.all(func(x schema.Example) bool { return !isChat(x) || systemMessage(x) == system }) {
+		return ""
+	}
+	return system
 }
 
 // systemMessage returns the text of a conversation's system message, or "".

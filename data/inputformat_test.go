@@ -9,6 +9,7 @@ import (
 	"carillon/data/schema"
 	"carillon/internal/hub"
 	"carillon/job"
+	"carillon/job/recipe"
 )
 
 // A record without its answer must reach a model as it did with the answer, in training.
@@ -105,4 +106,15 @@ func said(conversation []chat.Message) (all []string) {
 		all = append(all, m.Role+": "+m.Content)
 	}
 	return all
+}
+
+func TestPlainTextsLeaveConversationsTheirFormat(t *testing.T) {
+	talk := schema.Example{Type: schema.TypeMessages, Messages: []chat.Message{{Role: "user", Content: "a"}}}
+	c := &Corpus{examples: exampleSet{text("b"), talk}}
+
+	facts := recipe.Facts{Learned: job.InputFormat{Template: job.ChatPrompt, System: "You are Pip."}}
+	spec, err := c.Resolve(recipe.New("base", job.Dataset{Path: "mixed.jsonl"}), &facts, false)
+	if err != nil || !spec.Input.IsChat() || spec.Input.System != facts.Learned.System {
+		t.Errorf("format %+v, error %v", spec.Input, err)
+	}
 }
