@@ -40,6 +40,7 @@ func (c *Corpus) tokenizeRows(
 	rows, report := b.finish()
 	report.ContextLength = limit
 	report.ModelWarnings = slices.Concat(report.ModelWarnings, unknown.warnings(), m.layoutWarnings(c.examples), templateWarnings(report))
+	report.ModelWarnings = append(report.ModelWarnings, m.callWarnings(c.examples)...)
 	if m.encoder.warnings != nil {
 		report.ModelWarnings = append(report.ModelWarnings, m.encoder.warnings(m, c.examples)...)
 	}

@@ -28,3 +28,26 @@ func TestAToolCallIsReadWholeOrRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestCallsThatAServerCannotReturnAreReported(t *testing.T) {
+	const template = `{{ tools }}{% for m in messages %}{{ m.content }}` +
+		`{% for c in m.tool_calls or [] %}call:{{ c.function.name }}{% endfor %}<|im_end|>{% endfor %}`
+
+	for rest, want := range map[string]string{
+		`"content": "<functioncall> {'name': 'f', 'arguments': {}}"}]`:           "is trained as text",
+		`"content": "<tool_call>\n{'arguments': {}, 'name': 'f'}</tool_call>"}]`: "is trained as text",
+		`"tool_calls": [{"name": "f"}]}], "tools": [{"name": "f"}]`:              "does not write tool calls as JSON",
+		`"content": "A <tool_call> has arguments."}]`:                            "",
+	} {
+		record := `{"messages": [{"role": "user", "content": "Hi"}, {"role": "assistant", ` + rest + `}`
+		_, report, err := prepare(t, byteTokenizer(t, end, "<|im_end|>"), job.Spec{
+			Data:         job.Data{Datasets: []job.Dataset{{Path: file(t, "data.jsonl", record)}}},
+			Tokenization: job.Tokenization{SequenceLen: 200, ChatTemplate: template},
+		})
+
+		got := strings.Join(report.ModelWarnings, "\n")
+		if err != nil || !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("%s: %q, %v; want %q", rest, got, err, want)
+		}
+	}
+}

@@ -135,6 +135,14 @@ func (t *table) complete(d job.Dataset) (_ job.Dataset, guessed bool, err error)
 	if completed, ok, err := t.asRetrieval(d); ok {
 		return completed, !reflect.DeepEqual(completed, d), err
 	}
+
+	isOpen := d.Type == "" && t.RecordType == "" && d.InputColumns() == nil && d.Output == ""
+	if isOpen && t.Base == tasks.ChatModel {
+		if completed, ok := schema.AsXLAM(d, t.records); ok {
+			return completed, true, nil
+		}
+	}
+
 	if d.Type == "" {
 		d.Type, err = t.usualType(d)
 		if err == nil && d.Type == "" {

@@ -239,3 +239,22 @@ func FuzzRead(f *testing.F) {
 		}
 	})
 }
+
+func TestAnswersThatAreToolCalls(t *testing.T) {
+	for _, layout := range []string{
+		`{"query": "Ring it.", "answers": %q, "tools": %q}`,
+		`{"query": "Ring it.", "answers": %s, "tools": %s}`,
+	} {
+		all := recordsOf(t, "t.jsonl", fmt.Sprintf(layout, `[{"name": "ring", "arguments": {"times": 2}}]`, `[{"name": "ring"}]`))
+
+		r, err := Read(job.Dataset{}, all, Options{Base: tasks.ChatModel})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		x, err := r.Schema.Example(all[0])
+		if err != nil || len(x.Tools) != 1 || x.Given() != "Ring it." || x.Messages[1].Text() != `ring({"times":2})` {
+			t.Errorf("%s: %+v, %v", layout, x, err)
+		}
+	}
+}

@@ -49,7 +49,7 @@ func alpacaPrompt(instruction, input, system string) string {
 func (p *rowParser) instruction(x *Example) {
 	question := instructionMessage(p.text(keyInstruction), p.optionalText(keyInput))
 	x.Type = TypeMessages
-	x.Messages = p.addSystem(append(p.afterHistory(question), chat.Message{Role: "assistant", Content: p.text(keyOutput)}))
+	x.Messages = p.addSystem(append(p.afterHistory(question), p.outputMessage()))
 	p.finishConversation(x)
 }
 

@@ -130,6 +130,54 @@ func (p *rowParser) withCallsOfContent(m chat.Message, fields map[string]any) (c
 	return m.WithCalls(calls), nil
 }
 
+// outputMessage returns the answer to an instruction. In a record with tools it may be a list of calls, as in xLAM.
+func (p *rowParser) outputMessage() chat.Message {
+	answer := chat.Message{Role: "assistant"}
+
+	list, _ := records.ListOf(p.value(keyOutput))
+	if !areCalls(list) || p.tools() == nil {
+		answer.Content = p.text(keyOutput)
+		return answer
+	}
+
+	var calls []any
+	for _, call := range list {
+		calls = append(calls, p.asCall(call))
+	}
+	return answer.WithCalls(calls)
+}
+
+// areCalls reports whether a list has only tool calls, and at least one.
+func areCalls(list []any) bool {
+	for _, value := range list {
+		object, _ := value.(ordered.Object)
+		fields := object.Map()
+
+		_, hasArguments := fields["arguments"]
+		if !isText(fields["name"]) || !hasArguments && fields["parameters"] == nil {
+			return false
+		}
+	}
+	return len(list) > 0
+}
+
+// AsXLAM returns the dataset with the keys for records that have a query, tools, and calls as their answers. ok is false for
+// other records.
+func AsXLAM(d job.Dataset, all []records.Record) (_ job.Dataset, ok bool) {
+	d.Type = TypeInstruction
+	d.Input = []string{"query"}
+	d.Output = "answers"
+
+	return d, slices.ContainsFunc(all, func(r records.Record) bool {
+		if isEmpty(r.Fields[fieldTools]) || !isText(r.Fields[d.Input[0]]) {
+			return false
+		}
+
+		answers, _ := records.ListOf(r.Fields[d.Output])
+		return areCalls(answers)
+	})
+}
+
 // convertCalls puts the calls of a message into the form that chat templates expect: a list of
 // tool_calls, with arguments as an object. OpenAI's files have these as JSON text, which templates
 // would quote again; vLLM converts them in the same way.
