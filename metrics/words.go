@@ -35,6 +35,12 @@ func FoldNumerals(text string) string {
 	}, text)
 }
 
+// spacedSign matches a minus and a space before a number, where no operand precedes them.
+var spacedSign = regexp.MustCompile(`((?:^|[=<>≤≥({\[]|(?:^|\s)\$|####) *)- (\d|\\[a-z])`)
+
+// JoinSigns turns "- 31" and "x = - 31", which are common in LaTeX, into "-31" and "x = -31".
+func JoinSigns(text string) string { return spacedSign.ReplaceAllString(text, "$1-$2") }
+
 // isUnspaced reports whether a character is of a script without spaces between words. Each such character counts as a word.
 func isUnspaced(r rune) bool {
 	return unicode.In(r, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Thai, unicode.Lao, unicode.Khmer, unicode.Myanmar)
@@ -54,14 +60,14 @@ func addSpaces(text string) string {
 }
 
 var (
-	// A hyphen is a sign if it comes before a number or its currency, and not after a word.
-	signedNumber = regexp.MustCompile(`(^|[^\pL\pN-])-\p{Sc}?(\d)`)
+	// A hyphen is a sign if it comes before a number, its currency or a LaTeX command, and not after a word.
+	signedNumber = regexp.MustCompile(`(^|[^\pL\pN-])-(?:\p{Sc}?(\d)|\\([a-z]))`)
 	barePoint    = regexp.MustCompile(`(^|[\s(=\p{Sc}-])\.(\d)`)
 	thousands    = regexp.MustCompile(`\b[1-9]\d{0,2}(,\d{3})+\b`)
 
-	// The signs at the end of A+, AB- and C# are part of the word. They become symbols that are not punctuation.
-	finalSigns = regexp.MustCompile(`\pL\d*(\++|[#-])($|[\s.,;:!?)"'*])`)
-	asSymbols  = strings.NewReplacer("+", "＋", "-", "−", "#", "♯")
+	// The signs at the end of A+, AB- and C# are part of the word, as is that of < 2. They become symbols that are not punctuation.
+	keptSigns = regexp.MustCompile(`\pL\d*(\++|[#-])($|[\s.,;:!?)"'*])|[<>]=? ?−?\d`)
+	asSymbols = strings.NewReplacer("+", "＋", "-", "−", "#", "♯", "<=", "≤", ">=", "≥", "<", "＜", ">", "＞")
 
 	// These match a text from normalize, in which only signs are written as −.
 	rougeWord = regexp.MustCompile(`−?[\pL\pM\pN]+`)
@@ -71,8 +77,8 @@ var (
 // normalize returns a text in lower case, with spaces between its words, ASCII digits, 0.5 for .5, and − for each sign.
 func normalize(text string) string {
 	text = addSpaces(FoldNumerals(strings.ToLower(norm.NFC.String(text))))
-	text = barePoint.ReplaceAllString(text, "${1}0.${2}")
-	return signedNumber.ReplaceAllString(text, "${1}−${2}")
+	text = barePoint.ReplaceAllString(JoinSigns(text), "${1}0.${2}")
+	return signedNumber.ReplaceAllString(text, "${1}−${2}${3}")
 }
 
 // rougeWords returns the words that ROUGE counts.
@@ -101,6 +107,6 @@ func isArticle(word string) bool { return word == "a" || word == "an" || word ==
 // withoutPunctuation returns the words of a text with only the punctuation that changes the value of a number or a grade.
 func withoutPunctuation(text string) []string {
 	text = thousands.ReplaceAllStringFunc(normalize(text), func(number string) string { return strings.ReplaceAll(number, ",", "") })
-	text = finalSigns.ReplaceAllStringFunc(text, asSymbols.Replace)
+	text = keptSigns.ReplaceAllStringFunc(text, asSymbols.Replace)
 	return strings.Fields(strings.Join(squadPart.FindAllString(text, -1), ""))
 }

@@ -49,7 +49,7 @@ var (
 	comparisons = map[string]func(answer, reference string) float64{
 		"exact":       func(a, r string) float64 { return score(strings.TrimSpace(a) == strings.TrimSpace(r)) },
 		"contains":    func(a, r string) float64 { return score(strings.Contains(a, r)) },
-		"last_number": func(a, r string) float64 { return score(lastNumber(a) == lastNumber(r)) },
+		"last_number": func(a, r string) float64 { return score(sameLastNumber(a, r)) },
 		"f1":          func(a, r string) float64 { return metrics.OfPair(a, r)[metrics.TokenF1] },
 		"rouge":       func(a, r string) float64 { return metrics.OfPair(a, r)[metrics.RougeL] },
 	}
@@ -194,11 +194,16 @@ func References(g job.Grader, record json.RawMessage) (references []string, err 
 		if text == "" {
 			return nil, fmt.Errorf("field %q is %.60s; expected a reference for %s", Field(g), cmp.Or(string(value), "missing"), g.Type)
 		}
-		if g.Type == "last_number" && lastNumber(text) == "" {
+		if g.Type == "last_number" && !endsInNumber(text) {
 			return nil, fmt.Errorf("field %q is %.60s; expected a reference for %s, which ends in a number or a fraction: "+
 				"for other answers use exact, with a pattern", Field(g), value, g.Type)
 		}
 		references = append(references, text)
+
+		// A column of floats has 43.0 for 43.
+		if whole, ok := strings.CutSuffix(string(value), ".0"); ok {
+			references = append(references, whole)
+		}
 	}
 	return references, nil
 }

@@ -204,3 +204,28 @@ func TestReasoningInTheTextIsNotGraded(t *testing.T) {
 		}
 	}
 }
+
+func TestReferencesOfMathDatasets(t *testing.T) {
+	for _, tt := range []struct{ grader, reference, right, wrong string }{
+		{"last_number", `"- 31"`, "-31", "31"},
+		{"last_number", `"x = - \\frac { 3 } { 2 }"`, "-1.5", "2"},
+		{"last_number", `"2/6"`, "1/3", "4/12"},
+		{"last_number", `"2*3 = <<2*3=6>>6 m"`, "6", "3"},
+		{"last_number", `"<answer>6</answer>"`, "6", "3"},
+		{"exact", `43.0`, "43", "430"},
+	} {
+		got, err := grade(job.Grader{Type: tt.grader}, `{"answer": `+tt.reference+`}`, tt.right, tt.wrong)
+		if err != nil || got[0].Reward != 1 || got[1].Reward != 0 {
+			t.Errorf("%s: %v, %v", tt.reference, got, err)
+		}
+	}
+
+	for _, formula := range []string{
+		`x \ge - 1`, "x^2-4x=0", "$1,-1$", `[2,+\infty)`, `2\sqrt{3}-1`,
+		`\sqrt { 5 }`, "x ^ { 2 }", "5 : 1", "x < - 2", "$1+2i$", "$1-i$", "$(1,3)$", "(1, 3)", "$10-4 n$",
+	} {
+		if _, err := grade(job.Grader{Type: "last_number"}, fmt.Sprintf(`{"answer": %q}`, formula), "2"); err == nil {
+			t.Errorf("%s is accepted as a number", formula)
+		}
+	}
+}

@@ -17,6 +17,7 @@ var notations = []struct {
 	plain   string
 }{
 	{regexp.MustCompile(`\\?\p{Sc}|\\!`), ""},                                              // -$5
+	{regexp.MustCompile(` *([{^]) *| +(\})`), "$1$2"},                                      // \frac { 1 } { 2 }
 	{regexp.MustCompile(`\{,\}`), ","},                                                     // 70{,}000
 	{regexp.MustCompile(`(?:\\,|[\x{a0}\x{2009}\x{202f}])(\d{3})\b`), ",$1"},               // 70\,000
 	{regexp.MustCompile(`(\d)(\\[dt]?frac)`), "$1 $2"},                                     // 1\frac{1}{2}
@@ -49,7 +50,37 @@ var (
 // lastNumber returns the last number in a text, in one form for each value. A numeral without a value, such as 9:30, is returned
 // as it is. The result is "" if there is no number, or if the last one is a part of an expression.
 func lastNumber(text string) string {
-	text = metrics.FoldNumerals(vulgarFraction.ReplaceAllStringFunc(text, spellFraction))
+	before, number, after := cutLastNumeral(text)
+
+	continues := afterOperand.MatchString(after) && !degrees.MatchString(after)
+	if continues || beforeOperand.MatchString(before) {
+		return ""
+	}
+
+	digits, isNegative := strings.CutPrefix(number, "-")
+	value, ok := valueOf(digits)
+	if !ok {
+		return number
+	}
+
+	if isNegative {
+		value.Neg(value)
+	}
+	return value.RatString()
+}
+
+// sameLastNumber reports whether an answer ends in the number of a reference. It may reduce the reference's fraction.
+func sameLastNumber(answer, reference string) bool {
+	got := lastNumber(answer)
+	want := lastNumber(reference)
+
+	reduced, ok := new(big.Rat).SetString(want)
+	return got == want || ok && got == reduced.RatString()
+}
+
+// cutLastNumeral rewrites the numbers of a text in plain notation, and cuts it around the last one, which may be "".
+func cutLastNumeral(text string) (before, number, after string) {
+	text = metrics.JoinSigns(metrics.FoldNumerals(vulgarFraction.ReplaceAllStringFunc(text, spellFraction)))
 	for _, n := range notations {
 		text = n.pattern.ReplaceAllString(text, n.plain)
 	}
@@ -57,26 +88,11 @@ func lastNumber(text string) string {
 
 	all := numeral.FindAllStringIndex(text, -1)
 	if all == nil {
-		return ""
-	}
-	start := all[len(all)-1][0]
-	end := all[len(all)-1][1]
-
-	continues := afterOperand.MatchString(text[end:]) && !degrees.MatchString(text[end:])
-	if continues || beforeOperand.MatchString(text[:start]) {
-		return ""
+		return text, "", ""
 	}
 
-	digits, isNegative := strings.CutPrefix(text[start:end], "-")
-	value, ok := valueOf(digits)
-	if !ok {
-		return text[start:end]
-	}
-
-	if isNegative {
-		value.Neg(value)
-	}
-	return value.RatString()
+	last := all[len(all)-1]
+	return text[:last[0]], text[last[0]:last[1]], text[last[1]:]
 }
 
 // joinThousands turns 1 000 into 1000, and returns other numerals unchanged.
