@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"carillon/data/ordered"
+	"carillon/internal/jinja"
 	"carillon/job"
 )
 
@@ -159,6 +160,33 @@ func withCallIDs(messages []Message) []Message {
 		}
 
 		if unanswered != nil {
+			messages[i] = m.WithCalls(calls)
+		}
+	}
+
+	return messages
+}
+
+// toJSON writes a value as other templates write arguments. Its text is valid.
+var toJSON, _ = jinja.Parse("{{ value if value is string else value | tojson }}")
+
+// withTextArguments returns the messages with the arguments of their calls as JSON text, which DeepSeek's templates expect.
+func withTextArguments(messages []Message) []Message {
+	messages = slices.Clone(messages)
+
+	for i, m := range messages {
+		calls := slices.Clone(m.ToolCalls())
+		for j, call := range calls {
+			wrapper, _ := call.(ordered.Object)
+			function, _ := wrapper.Map()["function"].(ordered.Object)
+
+			// After an error the arguments stay as they are, and the template refuses them.
+			if text, err := toJSON.Render(map[string]any{"value": templateValue(function.Map()["arguments"])}); err == nil {
+				calls[j] = withField(wrapper, "function", withField(function, "arguments", text))
+			}
+		}
+
+		if len(calls) > 0 {
 			messages[i] = m.WithCalls(calls)
 		}
 	}

@@ -2,7 +2,9 @@ package chat
 
 import (
 	"encoding/json"
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -56,5 +58,31 @@ func TestAnAnswerWithTheSameCallEqualsItsReference(t *testing.T) {
 	answer := TextWithCalls("", []ToolCall{{Name: probeTool, Arguments: `{ "bell": "tenor" }`}})
 	if reference := probeCall()[1].Text(); answer != reference || answer == "" {
 		t.Errorf("the answer is %q, and the reference %q", answer, reference)
+	}
+}
+
+func TestCallsAreTrainedWholeOrRefused(t *testing.T) {
+	messages := probeCall()
+	messages[1] = messages[1].WithCalls(slices.Repeat(messages[1].ToolCalls(), 2))
+
+	for _, tt := range []struct{ calls, call, end, want string }{
+		{"m.tool_calls", "c.function.name + c.function.arguments", "</s>", `ring_bell{"bell": "tenor"}</s>`},
+		{"m.tool_calls[:1]", "c.function.name", "</s>", "only the first tool call of message 2"},
+		{"m.tool_calls", "c.function.name", "", "no stop token ends the tool call of message 2"},
+	} {
+		c := templateOf(t, "{% for m in messages %}{{ m.content }}{% if m.tool_calls %}"+
+			"{% for c in "+tt.calls+" %}{{ "+tt.call+" }}{% endfor %}{% endif %}"+tt.end+"{% endfor %}")
+		if fixed, _ := c.WithEnd(); fixed != "" {
+			c = templateOf(t, fixed)
+		}
+
+		rows, err := c.Encode(Conversation{Messages: messages}, false)
+		got := fmt.Sprint(err)
+		if err == nil {
+			got = c.tok.Decode(rows[0].Tokens)
+		}
+		if !strings.Contains(got, tt.want) {
+			t.Errorf("%s; want %s", got, tt.want)
+		}
 	}
 }

@@ -160,6 +160,11 @@ func (t *chatText) learn(i int) error {
 	if err != nil {
 		return err
 	}
+	if t.leavesCallOpen(t.Messages[i], t.Tokens[from:to]) {
+		return fmt.Errorf("chat template %s: no stop token ends the tool call of message %d, so the model would not wait for the result; "+
+			"use a chat_template that ends each turn with a special token", t.name, i+1)
+	}
+
 	for j := from; j < to; j++ {
 		t.Trained[j] = true
 	}

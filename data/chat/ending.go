@@ -3,6 +3,7 @@ package chat
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -18,6 +19,14 @@ const endAnswers = `{%- set ended = namespace(all=[]) -%}
 {%- endfor -%}
 {%- set messages = ended.all -%}
 `
+
+// leavesCallOpen reports whether the tokens of a message lack an end because endAnswers has skipped its calls.
+func (c *Template) leavesCallOpen(m Message, tokens []int32) bool {
+	if !strings.HasPrefix(c.text, endAnswers) || len(m.ToolCalls()) == 0 {
+		return false
+	}
+	return !slices.ContainsFunc(c.StopTokens(), func(stop int32) bool { return slices.Contains(tokens, stop) })
+}
 
 // WithEnd fixes a template that does not end an answer with a special token of the tokenizer, so that a model would
 // never learn to stop. It returns the text of a template that uses the end of text instead, and a sentence that says so.

@@ -37,9 +37,10 @@ type Template struct {
 	system string // the message for conversations that have no system message
 	frame  frame  // what the template writes around a question
 
-	needsCallIDs  bool // the template accepts no tool call without an id
-	refusesSystem bool // the template accepts no system message
-	TrainOnInputs bool // the recipe's train_on_inputs; set it before Encode
+	needsCallIDs       bool // the template accepts no tool call without an id
+	needsTextArguments bool // the template accepts the arguments of a call only as JSON text
+	refusesSystem      bool // the template accepts no system message
+	TrainOnInputs      bool // the recipe's train_on_inputs; set it before Encode
 }
 
 // Open returns the template that a recipe has: "" is the base model's own, a
@@ -63,6 +64,11 @@ func Open(template string, tok *tokenizer.Tokenizer) (*Template, error) {
 	_, errSystem := c.render(talk, nil, false)
 	_, err = c.render(talk[1:], nil, false)
 	c.refusesSystem = errSystem != nil && err == nil
+
+	if _, err := c.render(withCallIDs(probeCall()), nil, false); err != nil {
+		_, err = c.render(withTextArguments(withCallIDs(probeCall())), nil, false)
+		c.needsTextArguments = err == nil
+	}
 
 	_, errWithoutIDs := c.render(probeCall(), nil, false)
 	_, err = c.render(withCallIDs(probeCall()), nil, false)
@@ -124,7 +130,32 @@ func (c *Template) checkTools(x Conversation) error {
 	if err := c.checkWrites(x, Conversation{Messages: x.Messages}, FunctionNames(x.Tools)); err != nil {
 		return err
 	}
-	return c.checkWrites(x, Conversation{Messages: withoutCalls, Tools: x.Tools}, calls)
+	if err := c.checkWrites(x, Conversation{Messages: withoutCalls, Tools: x.Tools}, calls); err != nil {
+		return err
+	}
+	return c.checkParallelCalls(x)
+}
+
+// checkParallelCalls returns an error if the template writes only the first call of a message.
+func (c *Template) checkParallelCalls(x Conversation) error {
+	i := slices.IndexFunc(x.Messages, func(m Message) bool { return len(m.ToolCalls()) > 1 })
+	if i < 0 {
+		return nil
+	}
+
+	text, err := c.render(x.Messages, x.Tools, false)
+	if err != nil {
+		return err
+	}
+
+	fewer := slices.Clone(x.Messages)
+	fewer[i] = fewer[i].WithCalls(fewer[i].ToolCalls()[:1])
+
+	if other, _ := c.render(fewer, x.Tools, false); other == text { // A template that fails has missed the others.
+		return fmt.Errorf("chat template %s: it renders only the first tool call of message %d; "+
+			"give each call its own message and result, or use another chat_template", c.name, i+1)
+	}
+	return nil
 }
 
 // checkWrites returns an error if the text of x lacks one of the names, or is that of the conversation without them.
@@ -201,6 +232,10 @@ func templateNames() map[string]bool {
 // render renders the messages. With a generation prompt, the text ends where the
 // assistant's next answer starts.
 func (c *Template) render(messages []Message, tools []any, generationPrompt bool) (string, error) {
+	if c.needsTextArguments {
+		messages = withTextArguments(messages)
+	}
+
 	var turns []any
 	for _, m := range messages {
 		turns = append(turns, m.forTemplate())
