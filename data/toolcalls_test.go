@@ -51,3 +51,27 @@ func TestCallsThatAServerCannotReturnAreReported(t *testing.T) {
 		}
 	}
 }
+
+func TestThePaddingOfArrowIsNotTrained(t *testing.T) {
+	for property, want := range map[string]string{`null`: `f({"a":1})`, `{"default": null}`: `f({"a":1,"b":null})`} {
+		record := `{"messages": [{"role": "assistant", "content": "",` +
+			`"tool_calls": [{"name": "f", "arguments": {"a": 1, "b": null}}]}],` +
+			`"tools": [{"name": "f", "parameters": {"properties": {"a": {}, "b": ` + property + `}}}]}`
+
+		examples, _, err := read(t.Context(), job.Dataset{Path: file(t, "data.jsonl", record)})
+		if err != nil || examples[0].Messages[0].Text() != want {
+			t.Errorf("%s: %+v, %v; want %s", property, examples, err, want)
+		}
+	}
+}
+
+func TestAnUnknownChatLayoutIsToldTheExpectedFields(t *testing.T) {
+	for record, want := range map[string]string{
+		`{"messages": [{"role": "assistant", "content": [{"type": "text", "value": "Hi"}]}]}`: `expected {"type": "text", "text"`,
+		`{"chosen_messages": [], "rejected_messages": []}`:                                    "the fields chosen and rejected",
+	} {
+		if _, _, err := read(t.Context(), job.Dataset{Path: file(t, "data.jsonl", record)}); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: %v; want %s", record, err, want)
+		}
+	}
+}

@@ -197,7 +197,7 @@ func joinParts(name string, parts []any) (string, error) {
 			return "", fmt.Errorf("field %q, part %d is of type %s, expected text", name, i+1, quoteValue(part["type"]))
 		}
 		if !isString {
-			return "", fmt.Errorf("field %q, part %d has no text", name, i+1)
+			return "", fmt.Errorf(`field %q, part %d has no text; expected {"type": "text", "text": "…"}`, name, i+1)
 		}
 		b.WriteString(text)
 	}

@@ -203,6 +203,7 @@ func (s Schema) chatRoles(names []string) (all []string, err error) {
 func (s Schema) Example(r records.Record) (Example, error) {
 	x := Example{Type: s.typ, From: r.From, Continued: r.Continued, Record: r}
 	p := rowParser{Schema: s, row: r}
+	p.row.AllFields = r.AllFields || hasNullProperty(r.Fields[fieldTools])
 	t, _ := findType(s.typ) // a schema's type exists
 	t.parse(&p, &x)
 	if p.err != nil {

@@ -34,6 +34,8 @@ func (p *rowParser) tools() []any {
 		if !ok {
 			p.fail("field %q is %s, expected a list of tools", name, records.Describe(value))
 		}
+
+		list = slices.Clone(list) // The record may be read again.
 		for i, tool := range list {
 			list[i] = asTool(p.withoutNulls(objectOf(tool)))
 		}
@@ -258,6 +260,24 @@ func (p *rowParser) withoutNulls(value any) any {
 		}
 	}
 	return value
+}
+
+// hasNullProperty reports whether a JSON Schema in a value has null for a property. That is invalid, and shows that Arrow has
+// padded the record's objects as in a Parquet file.
+func hasNullProperty(value any) bool {
+	if list, ok := value.([]any); ok {
+		return slices.ContainsFunc(list, hasNullProperty)
+	}
+
+	isNull := func(f ordered.Field) bool { return f.Value == nil }
+	object, _ := value.(ordered.Object)
+
+	return slices.ContainsFunc(object, func(f ordered.Field) bool {
+		if properties, ok := f.Value.(ordered.Object); ok && f.Key == "properties" {
+			return slices.ContainsFunc(properties, isNull)
+		}
+		return hasNullProperty(f.Value)
+	})
 }
 
 // replaceValue returns an object in which f has replaced the value of a key.

@@ -148,14 +148,15 @@ var textPairs = [][2]string{
 // unsupportedTypes maps other trainers' types, and fields that give them away, to
 // descriptions.
 var unsupportedTypes = map[string]string{
-	"input_output": "segments with separate masks",
-	"segments":     "segments with separate masks",
-	"pretokenized": "token ids instead of text",
-	"input_ids":    "token ids instead of text",
-	"pygmalion":    "conversations in another format",
-	"metharme":     "conversations in another format",
-	"chosen":       "a preference also needs the field rejected",
-	"kto":          "single answers with a rating",
+	"input_output":    "segments with separate masks",
+	"segments":        "segments with separate masks",
+	"pretokenized":    "token ids instead of text",
+	"input_ids":       "token ids instead of text",
+	"pygmalion":       "conversations in another format",
+	"metharme":        "conversations in another format",
+	"chosen":          "a preference also needs the field rejected",
+	"chosen_messages": "a preference needs the fields chosen and rejected",
+	"kto":             "single answers with a rating",
 }
 
 // findType returns the type with that name or alias.
