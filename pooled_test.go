@@ -17,6 +17,7 @@ import (
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model/export"
+	"carillon/run/report"
 )
 
 var (
@@ -102,6 +103,10 @@ func TestPooledClassifiersAgree(t *testing.T) {
 				t.Fatalf("the run is %+v", r.Record)
 			}
 			checkNodesAgree(t, r)
+
+			if note := report.PooledNote(r.Export); strings.Contains(note, "of a pair") != p.Spec.Input.ReadsPairs() {
+				t.Errorf("the note is %q", note)
+			}
 
 			forms := formsOf(t, r)[1:]
 			start := "init_from=" + r.Export

@@ -58,6 +58,11 @@ func (s exampleSet) validationInputs() map[contentHash]bool {
 		if x.Validation {
 			validation[inputOf(x)] = true
 		}
+
+		// The score of a pair in one order gives away that in the other.
+		if x.Validation && x.Type == schema.TypeRegression && x.Text2 != "" {
+			validation[inputOf(schema.Example{Text: x.Text2, Text2: x.Text})] = true
+		}
 	}
 	return validation
 }

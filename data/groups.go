@@ -1,6 +1,7 @@
 package data
 
 import (
+	"maps"
 	"regexp"
 	"slices"
 
@@ -11,6 +12,21 @@ import (
 // A prompt is generic if more than a tenth of the examples have it, and more than this many. Such a prompt, as "Write a poem."
 // or a greeting, names the task rather than a question. If its examples stayed together, they could fill the validation set.
 const genericPromptExamples = 20
+
+func isGeneric(withPrompt, all int) bool { return withPrompt > max(genericPromptExamples, all/10) }
+
+// SharedFirstTexts returns the first texts that keep several pairs on one side of a split, with the number of those pairs.
+func (c *Corpus) SharedFirstTexts() map[string]int {
+	counts := map[string]int{}
+	for _, x := range c.examples {
+		if x.Text2 != "" {
+			counts[x.Text]++
+		}
+	}
+
+	maps.DeleteFunc(counts, func(_ string, n int) bool { return n == 1 || isGeneric(n, c.Len()) })
+	return counts
+}
 
 // groupNames returns the name of each example's group, which no split may divide.
 //
@@ -37,8 +53,7 @@ func groupNames(examples []schema.Example, hash func(schema.Example) contentHash
 
 	groups := disjointSets{}
 	for _, members := range linked {
-		isGeneric := len(members) > max(genericPromptExamples, len(examples)/10)
-		if isGeneric {
+		if isGeneric(len(members), len(examples)) {
 			continue
 		}
 

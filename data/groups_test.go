@@ -95,3 +95,13 @@ func TestTooFewValidationGroupsAreReported(t *testing.T) {
 		}
 	}
 }
+
+func TestAMirroredScoredPairIsOverlap(t *testing.T) {
+	for typ, want := range map[string]int{schema.TypeRegression: 1, schema.TypeClassification: 0} {
+		examples := exampleSet{{Type: typ, Text: "a", Text2: "b"}, {Type: typ, Text: "b", Text2: "a", Validation: true}}
+
+		if got := examples.dropOverlap(false); got != want {
+			t.Errorf("%s: overlap %d, want %d", typ, got, want)
+		}
+	}
+}

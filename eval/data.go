@@ -33,6 +33,8 @@ type Data struct {
 	metric   string // the headline's; "": the model's
 	limit    int    // how many of the examples are measured; 0: all
 
+	sharedTexts map[string]int // see data.Corpus.SharedFirstTexts
+
 	choosesThreshold bool // see job.Spec.ChoosesThreshold; only a validation set does
 
 	unlabeled bool // see ReadLabeledOrNot
@@ -66,6 +68,7 @@ func Validation(c *data.Corpus, spec job.Spec) (*Data, error) {
 	}
 
 	d := newData(spec, nil)
+	d.sharedTexts = c.SharedFirstTexts()
 	d.choosesThreshold = spec.ChoosesThreshold()
 	for _, x := range examples {
 		if x.Validation {

@@ -78,6 +78,9 @@ func (o *Outcome) cluster() string {
 	if _, _, _, asks := o.Example.Question(); asks && o.Example.Group == "" {
 		return o.question()
 	}
+	if o.sharesText {
+		return cmp.Or(o.Example.Group, o.Example.Text)
+	}
 	return cmp.Or(o.Example.Group, o.Example.From)
 }
 

@@ -92,6 +92,7 @@ func newOutcomes(d *Data) []Outcome {
 	for k := range all {
 		i := shard.EvalOrder(k, len(all))
 		all[i].Example = d.Examples[i]
+		all[i].sharesText = d.sharedTexts[d.Examples[i].Text] > 0
 		if d.limit > 0 && k >= d.limit {
 			all[i].LeftOut = fmt.Sprint("beyond eval_examples ", d.limit)
 		}

@@ -77,6 +77,7 @@ func (r reader) readFile(ctx context.Context, d job.Dataset, changes ...string) 
 
 	read := newData(spec, c.Examples())
 	read.settings = s
+	read.sharedTexts = c.SharedFirstTexts()
 	read.Skipped = c.Sources()[0].Skipped
 	read.Incomplete = c.Sources()[0].Incomplete
 	read.untrusted = spec.Graders == nil // else the user has named them

@@ -27,6 +27,8 @@ type Outcome struct {
 	unknown   []string       // its labels that the model lacks
 	labels    []string       // Example.Labels as the model spells them; for multi_label in its order
 
+	sharesText bool // other pairs have the same first text, so it is not independent of them
+
 	alternatives map[metrics.Alternative]Prediction // of the baselines that had to be computed
 }
 

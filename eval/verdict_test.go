@@ -3,12 +3,16 @@ package eval
 import (
 	"fmt"
 	"math"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"carillon/data"
 	"carillon/data/records"
 	"carillon/data/schema"
+	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
 )
@@ -126,5 +130,33 @@ func TestOnlyTheAnswerOfAReferenceIsCompared(t *testing.T) {
 
 	if got := r.Scores().Values[metrics.ExactMatch]; got != 1 {
 		t.Errorf("exact match %v", got)
+	}
+}
+
+func TestPairsAreScoredInTheGroupsOfTheSplit(t *testing.T) {
+	for questions, want := range map[int]int{100: 20, 20: 4, 2: 20} { // Two questions are generic.
+		table := "sentence1,sentence2,label\n"
+		for i := range 100 {
+			table += fmt.Sprintf("why does bell %d ring,because of reason %d,%d\n", i%questions, i, i/50)
+		}
+
+		file := job.Dataset{Path: filepath.Join(t.TempDir(), "pairs.csv"), Type: schema.TypeClassification}
+		if err := os.WriteFile(file.Path, []byte(table), 0o644); err != nil {
+			t.Fatal(err)
+		}
+
+		spec := job.Spec{Data: job.Data{Datasets: []job.Dataset{file}, ValSetSize: 20}}
+		c, err := data.Load(t.Context(), spec, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		d, err := Validation(c, spec)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		if got := len(blocksOf(&Result{Outcomes: newOutcomes(d)})); got != want {
+			t.Errorf("%d questions: %d groups, want %d", questions, got, want)
+		}
 	}
 }

@@ -258,3 +258,14 @@ func TestAnswersThatAreToolCalls(t *testing.T) {
 		}
 	}
 }
+
+func TestAHalfEmptyColumnOfScoresIsNamed(t *testing.T) {
+	all := recordsOf(t, "t.csv", csvOf("column1,column2,column3", 100, func(i int) string {
+		score := []string{"", fmt.Sprintf("%.2f", float64(i)/20)}[i%2]
+		return fmt.Sprintf("%s,this is what guest %d has said,and that is what host %[2]d has answered", score, i)
+	}))
+
+	if got := summary(Read(job.Dataset{}, all, Options{Base: tasks.Encoder})); !strings.Contains(got, `"column1" has a value in only 50`) {
+		t.Error(got)
+	}
+}

@@ -96,10 +96,11 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 }
 
 // checkNoSparseLabel returns an error if a column is called the label, but is nearly empty. That is not a reason to train for
-// another task.
+// another task. For an encoder, which has no other task, any incomplete column of classes or numbers counts.
 func (t *table) checkNoSparseLabel() error {
 	for _, c := range t.free() {
-		if c.isSparseLabel() {
+		isOnlyChoice := t.Base == tasks.Encoder && c.isTarget() && c.filled > 0 && !c.complete
+		if c.isSparseLabel() || isOnlyChoice {
 			return fmt.Errorf("column %q has a value in only %d of %d records: name it as the output to train on these, or set type",
 				c.Name, c.filled, len(t.records))
 		}

@@ -86,6 +86,9 @@ func (t Training) AdviseAlternative() *run.Advice {
 
 	case strongest == metrics.Untuned && t.Spec.InitFrom == "" && !t.Task.PredictsTokens():
 		text := "The base model scores better without fine-tuning. To serve it as it is"
+		if t.Task == tasks.Similarity {
+			text += ", and score a pair by the cosine of its two vectors from /v1/embeddings"
+		}
 		return &run.Advice{Text: text, Command: []string{"serve", hub.Portable(t.Spec.BaseModel)}}
 	}
 	return nil

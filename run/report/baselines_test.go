@@ -62,3 +62,15 @@ func TestRemarksSayWhatTheAlternativesLack(t *testing.T) {
 		}
 	}
 }
+
+func TestAdviceSaysHowTheBaseModelScoresPairs(t *testing.T) {
+	var training Training
+	training.Task = tasks.Similarity
+	training.Scores = &metrics.Scores{Comparisons: []metrics.Comparison{
+		{Alternative: metrics.Untuned, Metric: metrics.Spearman, Baseline: 1},
+	}}
+
+	if advice := training.AdviseAlternative(); !strings.Contains(advice.Text, "cosine") {
+		t.Errorf("advice %+v", advice)
+	}
+}

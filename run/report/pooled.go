@@ -9,6 +9,7 @@ import (
 	"carillon/internal/hub"
 	"carillon/job"
 	"carillon/job/tasks"
+	"carillon/model/export"
 	"carillon/model/inspect"
 	"carillon/model/sentence"
 )
@@ -66,5 +67,11 @@ func PooledNote(dir string) string {
 	if !sentence.HasClassifier(dir) {
 		return ""
 	}
-	return "in Python, the classifier opens with sentence-transformers; for transformers' pipeline, train with pooling: none"
+
+	const forPipeline = "; for transformers' pipeline, train with pooling: none"
+	if input, _ := export.ReadInputFormat(dir); input.ReadsPairs() { // Whoever loads the model reports an error.
+		return fmt.Sprintf("in Python, sentence-transformers gives only the embeddings u and v of a pair; for the logits, apply "+
+			"the Dense module in %s/ to %s", hub.ClassifierDir, sentence.PairFeaturesInPython) + forPipeline
+	}
+	return "in Python, the classifier opens with sentence-transformers" + forPipeline
 }
