@@ -207,10 +207,8 @@ func TestAClassifierOfPairsRefusesOneText(t *testing.T) {
 	m := must(carillon.Open(t.Context(), env, r.Export))
 	defer m.Close()
 
-	single := filepath.Join(t.TempDir(), "single.csv")
-	must(0, os.WriteFile(single, []byte("text,label\nthe bell rings,up\nthe bell hums,down\n"), 0o644))
-
-	d := must(m.ReadFile(t.Context(), job.Dataset{Path: single, Input: []string{"text"}}))
+	single := must(classes.planOnEmbeddings(t, classes.file(t, 100, 4, ""), ""))
+	d := must(eval.Validation(must(single.Corpus(t.Context(), env)), single.Spec))
 	if _, err := m.EvaluateData(t.Context(), d, eval.Options{}); !strings.Contains(fmt.Sprint(err), "trained on pairs") {
 		t.Errorf("an evaluation gives %v", err)
 	}

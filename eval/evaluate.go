@@ -141,8 +141,9 @@ func (m *Model) forData(d *Data) (*Model, error) {
 		return nil, otherTask
 	}
 
-	needsPairs := otherTask == nil && m.Task.LabelsTexts() && m.Input.ReadsPairs() && !d.hasRecipe()
-	if needsPairs && !slices.ContainsFunc(d.Examples, isPair) {
+	// The reader of a file has checked its columns, but a recipe may have others.
+	needsPairs := otherTask == nil && m.Task.LabelsTexts() && m.Input.ReadsPairs()
+	if needsPairs && !d.settings.Input.ReadsPairs() && !slices.ContainsFunc(d.Examples, isPair) {
 		return nil, fmt.Errorf("%s was trained on pairs of texts, but each record has one text; expected two columns as input", m.Name)
 	}
 
