@@ -3,7 +3,6 @@ package eval
 import (
 	"bufio"
 	"bytes"
-	"encoding/csv"
 	"errors"
 	"fmt"
 	"io"
@@ -65,7 +64,7 @@ func (f *TableFile) Append(t Table) error {
 	}
 	f.header = header
 
-	if err := csv.NewWriter(&text).WriteAll(lines); err != nil {
+	if err := writeCSV(&text, lines); err != nil {
 		return err
 	}
 	return f.write(text.Bytes())
@@ -112,7 +111,7 @@ func (f *TableFile) widen(header []string) error {
 	}
 	defer wide.Cleanup()
 
-	if err := csv.NewWriter(wide).WriteAll([][]string{header}); err != nil {
+	if err := writeCSV(wide, [][]string{header}); err != nil {
 		return err
 	}
 	if err := copyPadded(wide, narrow, len(header)-len(f.header)); err != nil {

@@ -2,7 +2,6 @@ package eval
 
 import (
 	"bytes"
-	"encoding/csv"
 	"encoding/json"
 	"io"
 	"slices"
@@ -151,10 +150,10 @@ func (t Table) WriteJSON(w io.Writer) error {
 	return nil
 }
 
-// WriteCSV writes the records as comma-separated values.
+// WriteCSV writes the records as comma-separated values. A text that a spreadsheet would run as a formula gets an apostrophe.
 func (t Table) WriteCSV(w io.Writer) error {
 	header, lines := t.cells(nil)
-	return csv.NewWriter(w).WriteAll(append([][]string{header}, lines...))
+	return writeCSV(w, append([][]string{header}, lines...))
 }
 
 // cells returns the table as text, with a cell for each column in each line. The header begins with that of the earlier chunks.
