@@ -222,7 +222,7 @@ func (l *loader) openFull(ctx context.Context, m *Model) error {
 		alone, err = b.Alone(tasks.Embedding, nil)
 	}
 	if err != nil && l.takesHeadless {
-		m.noHead = job.BadInput(fmt.Errorf("%s gives only embeddings until it is tuned: %w", m.Name, err))
+		m.noHead = job.BadInput(noHeadError(m, err))
 		return nil
 	}
 	if err != nil {
@@ -238,6 +238,18 @@ func (l *loader) openFull(ctx context.Context, m *Model) error {
 		l.note(m, fmt.Sprintf("this model was trained on a %d-bit base, and is compared with that", bits))
 	}
 	return job.BadInput(err)
+}
+
+// noHeadError says why a model can only embed texts. Published encoders usually lack a head, so the cause, which names tensors,
+// is given only for other models.
+func noHeadError(m *Model, cause error) error {
+	kind, err := model.KindOf(m.Dir)
+
+	isBareEncoder := err == nil && kind == tasks.Encoder && export.Labels(m.Dir) == nil
+	if isBareEncoder {
+		return fmt.Errorf("%s is an encoder, and gives only embeddings: fine-tune it to classify texts, or choose a chat model", m.Name)
+	}
+	return fmt.Errorf("%s gives only embeddings until it is tuned: %w", m.Name, cause)
 }
 
 // quantized returns the bits of the base model for m, which was trained with the given bits, and notes them.

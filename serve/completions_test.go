@@ -265,7 +265,7 @@ func TestAnEncoderWithoutAHeadGivesOnlyEmbeddings(t *testing.T) {
 		"predict": `"input": [{"text": "a"}]`, "completions": `"prompt": "a"`,
 		"chat/completions": `"messages": [{"role": "user", "content": "a"}]`,
 	} {
-		s.refuses(s.do("POST /v1/"+route, `{"model": "bare", `+params+`}`), 400, "gives only embeddings")
+		s.refuses(s.do("POST /v1/"+route, `{"model": "bare", `+params+`}`), 400, "is an encoder, and gives only embeddings")
 	}
 	if page := s.ok("POST /try", "model=bare&text=a"); !strings.Contains(page.text, "gives only embeddings") {
 		t.Error(page.text)
