@@ -28,6 +28,7 @@ type Report struct {
 	Method, Balance string // method and balance of the recipe
 	SequenceLen     int
 	Truncates       bool    // excess_length_strategy is truncate
+	TrainsOnAll     bool    // the recipe itself says val_set_size: 0
 	CanSetSide      bool    // truncation_side could be set, and is not
 	MaxTargetLength int     // max_target_length
 	MLMProbability  float64 // mlm_probability

@@ -87,9 +87,9 @@ func TestReportOfTexts(t *testing.T) {
 validation  none
 unusable    2 examples dropped; the first: x:1: why
 rows        2 packs of 5 examples; 93.8 % of the computed tokens are text, the rest is padding
-warning: only 5 examples; method full should have 1000 or more: watch the validation loss
+warning: only 5 examples; method full should have 1000 or more, and ` +
+		`there is no validation set, so you will not notice overfitting: set val_set_size or test_datasets
 warning: 1 completion without text: the model learns to give empty answers
-warning: there is no validation set, so you will not notice overfitting: set val_set_size or test_datasets
 warning: 28.6 % of the records are left out for reasons other than their length: see the data report`
 	if got := withWarnings(r); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
@@ -103,5 +103,19 @@ warning: 28.6 % of the records are left out for reasons other than their length:
 	r.Task, r.Values = tasks.Regression, ValueRange{-1, 4, 10}
 	if got := withWarnings(r); !strings.Contains(got, "from -1 to 4, on average 2\n") {
 		t.Errorf("got\n%s", got)
+	}
+}
+
+func TestARecipeMayDeclineAValidationSet(t *testing.T) {
+	for examples, wantWarning := range map[int]bool{49: true, 50: false, 500: false} {
+		r := Report{Task: tasks.CausalLM, Method: "lora", Examples: examples}
+		if got := r.overfittingWarning(); !strings.Contains(got, "no validation set") || strings.Contains(got, "watch") {
+			t.Errorf("%d examples: %q", examples, got)
+		}
+
+		r.TrainsOnAll = true
+		if got := r.overfittingWarning(); (got != "") != wantWarning {
+			t.Errorf("%d examples and val_set_size 0: %q", examples, got)
+		}
 	}
 }

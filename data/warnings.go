@@ -18,9 +18,9 @@ func (r Report) Warnings() []string {
 			out = append(out, fmt.Sprintf(format, args...))
 		}
 	}
-	enough := job.MethodNamed(r.Method).Examples
-	warn(r.Examples < enough, "only %s; method %s should have %d or more: watch the validation %s",
-		plural(r.Examples, "example"), r.Method, enough, r.Task.LossName())
+	if text := r.overfittingWarning(); text != "" {
+		out = append(out, text)
+	}
 	for _, s := range r.Sources {
 		out = append(out, s.Reading.Warnings...)
 	}
@@ -34,7 +34,6 @@ func (r Report) Warnings() []string {
 	warn(20*incomplete > records,
 		"%s of the records are left out because a value is missing (if NA or the like is a class, name it in labels)",
 		percent(incomplete, records))
-	warn(r.Validation == 0, "there is no validation set, so you will not notice overfitting: set val_set_size or test_datasets")
 	tooLong, all := r.Dropped+r.Truncated, r.Examples+r.ValidationExamples+r.Dropped
 	warn(20*tooLong > all || 50*r.Dropped > all, "%s of the examples are longer than %s, and are %s: %s%s",
 		percent(tooLong, all), r.limits(), r.droppedOrTruncated(), r.lessTooLong(), r.howToKeepEnds())
@@ -44,6 +43,27 @@ func (r Report) Warnings() []string {
 	fill, known := r.Fill()
 	warn(known && fill < 0.5, "more than half of the computed tokens are padding: %s", r.lessPadding())
 	return out
+}
+
+// overfittingWarning says that there are few examples, that overfitting would go unnoticed, or both. Otherwise it returns "".
+// The remedy is a validation set, so a recipe that declines one gets a warning only if it has far too few examples.
+func (r Report) overfittingWarning() string {
+	const unnoticed = "there is no validation set, so you will not notice overfitting: set val_set_size or test_datasets"
+
+	enough := job.MethodNamed(r.Method).Examples
+	few := fmt.Sprintf("only %s; method %s should have %d or more", plural(r.Examples, "example"), r.Method, enough)
+
+	switch {
+	case r.TrainsOnAll && r.Examples >= enough/2:
+		return ""
+	case r.Examples < enough && r.Validation == 0:
+		return few + ", and " + unnoticed
+	case r.Examples < enough:
+		return fmt.Sprintf("%s: watch the validation %s", few, r.Task.LossName())
+	case r.Validation == 0:
+		return unnoticed
+	}
+	return ""
 }
 
 // dateColumn returns the name of the first column of dates that split_by could use, or "".

@@ -110,5 +110,9 @@ func (t *training) keepWarning(text string) {
 }
 
 func (t *training) newHealth() run.Health {
-	return run.Health{Weighted: t.spec.ClassWeights != nil, Classifies: t.spec.TaskType.HasClasses()}
+	return run.Health{
+		Weighted:    t.spec.ClassWeights != nil,
+		Classifies:  t.spec.TaskType.HasClasses(),
+		ExportsBest: t.spec.LoadBestModelAtEnd || t.spec.MaxLossIncrease > 0,
+	}
 }

@@ -121,6 +121,8 @@ type Health struct {
 	Weighted bool // classes have weights, so a step's loss depends much on how many rare examples it has
 	// Classifies means that a rising validation loss shows no overfitting: see tasks.Task.IsJudgedByLoss.
 	Classifies bool
+	// ExportsBest means that the result is the best checkpoint, at least if the last one is clearly worse.
+	ExportsBest bool
 
 	step                uint64    // the last one seen
 	firstUntil          uint64    // the last step in the mean that is first
@@ -194,7 +196,7 @@ func (h *Health) judge(mean float64, steps uint64) string {
 		if mean < hardlyLower*h.first {
 			return ""
 		}
-		return fmt.Sprintf("the loss is flat (%.4f at first, %.4f now): try other learning rates", h.first, mean)
+		return fmt.Sprintf("the loss is flat (%.4f at first, %.4f after step %d): try other learning rates", h.first, mean, h.step)
 	}
 	return ""
 }
@@ -216,6 +218,11 @@ func (h *Health) SeeValidation(m train.Metrics) string {
 	}
 	name := m.LossName()
 	best := map[tasks.LossName]string{tasks.AsLoss: "lowest", tasks.AsReward: "highest"}[name]
-	return fmt.Sprintf("the validation %s was %s after step %d (%.4f) and is %.4f now: the model overfits; "+
-		"with load_best_model_at_end the result is the best checkpoint", name, best, h.bestStep, name.Of(h.best), name.Of(*m.EvalLoss))
+
+	remedy := "train for fewer epochs"
+	if !h.ExportsBest {
+		remedy += ", or set load_best_model_at_end: true to export the best checkpoint instead of the last"
+	}
+	return fmt.Sprintf("the model overfits: its validation %s was %s after step %d (%.4f), and %.4f after step %d; %s",
+		name, best, h.bestStep, name.Of(h.best), name.Of(*m.EvalLoss), m.Step, remedy)
 }

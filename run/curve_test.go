@@ -17,7 +17,7 @@ func TestHealth(t *testing.T) {
 		"diverges": {func(step float64) float64 { return 1 + step/20 }, nil, "the loss has risen from 1.5250 to"},
 		"overfits": {
 			func(step float64) float64 { return 3 / step }, func(step float64) float64 { return max(2-step/10, step/20) },
-			"lowest after step 10 (1.0000) and is 2.5000 now",
+			"lowest after step 10 (1.0000), and 2.5000 after step 50; train for fewer epochs, or set load_best_model_at_end",
 		},
 		"is only unsteady": {
 			func(step float64) float64 { return 1 - step/100 + float64(int(step)%2)/2 },
@@ -67,5 +67,18 @@ func TestSparseStepsAreNotFlat(t *testing.T) {
 		if text := h.SeeStep(train.Metrics{StepInfo: train.StepInfo{Step: step + 2}, Loss: 7 - float64(step)/20}, 60); text != "" {
 			t.Error(text)
 		}
+	}
+}
+
+func TestAJobThatExportsItsBestCheckpointIsNotToldToDoSo(t *testing.T) {
+	curve := make(Curve, 5)
+	for i := range curve {
+		curve[i].Step = uint64(i + 1)
+		curve[i].EvalLoss = new(float64(i + 1))
+	}
+
+	got := Health{ExportsBest: true}.Of(curve, 5)
+	if len(got) != 1 || !strings.HasSuffix(got[0], "train for fewer epochs") {
+		t.Errorf("the warnings are %q", got)
 	}
 }

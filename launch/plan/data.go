@@ -250,7 +250,11 @@ func (p *Plan) FreeData() {
 }
 
 // Report describes the data. It needs HasData.
-func (p *Plan) Report() data.Report { return p.tokenized.Report }
+func (p *Plan) Report() data.Report {
+	report := p.tokenized.Report
+	report.TrainsOnAll = p.Recipe.Has("val_set_size") && !p.Spec.HasValidation()
+	return report
+}
 
 // Steps returns the number of the job's steps; 0 for a method that runs no steps. It needs HasData.
 func (p *Plan) Steps() uint64 {
