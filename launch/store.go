@@ -93,6 +93,10 @@ func (t *training) beginWithStore(ctx context.Context) (err error) {
 			return err
 		}
 	}
+
+	if t.resumedStep == 0 { // An earlier attempt has left no steps.
+		return os.RemoveAll(t.run.Path(run.TimelineFile))
+	}
 	return nil
 }
 

@@ -31,6 +31,7 @@ type watcher struct {
 	reached    uint64          // the highest step that was seen
 	lostUntil  uint64          // steps up to this one were lost, and are repeated
 	health     run.Health
+	timeline   run.Timeline // also that of earlier processes
 }
 
 const (
@@ -46,6 +47,12 @@ const (
 
 // watch returns when the job has ended, with its error.
 func (w *watcher) watch(ctx context.Context) error {
+	timeline, err := w.run.Timeline()
+	if err != nil {
+		return err
+	}
+
+	w.timeline = timeline
 	w.since = time.Now()
 	w.told = map[string]bool{}
 	w.health = w.newHealth()
@@ -146,6 +153,7 @@ func (w *watcher) update(s api.Status) {
 	}
 	w.updateRosters(s)
 	w.noteLostSteps(s)
+	w.recordIncidents(s)
 	w.warnOfDevices(s.Nodes)
 	for _, n := range s.Nodes {
 		if n.Rank >= 0 {

@@ -37,6 +37,7 @@ const (
 	RecordFile      = "run.json"
 	MetricsFile     = "metrics.jsonl"
 	EventsFile      = "tensorboard/events.out.tfevents.carillon"
+	TimelineFile    = "timeline.jsonl"
 	PredictionsFile = "predictions.csv"
 	DataFile        = "data.shard" // the tokenized data
 	StoreDir        = "store"

@@ -21,11 +21,13 @@ var (
 	pale   = color.RGBA{190, 210, 235, 255}
 	blue   = color.RGBA{30, 100, 190, 255}
 	orange = color.RGBA{225, 110, 20, 255}
+	green  = color.RGBA{40, 150, 90, 255}
+	purple = color.RGBA{150, 80, 170, 255}
+	red    = color.RGBA{190, 50, 70, 255}
+	gray   = color.RGBA{90, 90, 90, 255}
+
 	// inks colors the series of a chart, in turn.
-	inks = []color.Color{
-		blue, orange, color.RGBA{40, 150, 90, 255}, color.RGBA{150, 80, 170, 255}, color.RGBA{190, 50, 70, 255},
-		color.RGBA{90, 90, 90, 255},
-	}
+	inks = []color.Color{blue, orange, green, purple, red, gray}
 )
 
 // font is the one that the layout is made for. Few machines have it, but Arial and Helvetica are as wide.
@@ -37,6 +39,8 @@ type Chart struct {
 	Ticks  []float64 // the values of X that are marked; nil: round numbers
 	Names  []string  // instead of Ticks: the names of the places X = 0, 1, ...; the points are then not joined
 	Series []Series
+
+	machines machinePanel
 }
 
 // Series is points of one color, joined by a line.
@@ -79,7 +83,7 @@ func (c Chart) draw(width vg.Length) ([]byte, error) {
 		}
 	}
 	c.layOut(p)
-	return render(p, width)
+	return c.render(p, width)
 }
 
 // layOut marks the axes, and leaves room around the points and for the legend.
@@ -163,9 +167,19 @@ func (plainTicks) Ticks(low, high float64) []plot.Tick {
 	return ticks
 }
 
-func render(p *plot.Plot, width vg.Length) ([]byte, error) {
-	canvas := vgsvg.New(width, 7*vg.Centimeter)
-	p.Draw(draw.Crop(draw.New(canvas), 0, -2*vg.Millimeter, 0, 0)) // a wider font needs room for the last tick
+func (c Chart) render(p *plot.Plot, width vg.Length) ([]byte, error) {
+	canvas := vgsvg.New(width, 7*vg.Centimeter+c.machines.height())
+	area := draw.Crop(draw.New(canvas), 0, -2*vg.Millimeter, 0, 0) // a wider font needs room for the last tick
+
+	if len(c.machines.rows) == 0 {
+		p.Draw(area)
+	} else {
+		// A plot paints only its own background.
+		canvas.SetColor(p.BackgroundColor)
+		canvas.Fill(area.Path())
+		c.machines.drawUnder(p, area)
+	}
+
 	var out bytes.Buffer
 	_, err := canvas.WriteTo(&out)
 	return bytes.ReplaceAll(out.Bytes(), []byte(font), []byte(font+",Arial,Helvetica,sans-serif")), err

@@ -30,6 +30,13 @@ func Curve(steps []train.Metrics) Chart {
 	}}
 }
 
+// WithMachines returns a chart of Curve with a row under it for each node, for the leader and for the checkpoints. There must
+// be at least one step.
+func (c Chart) WithMachines(steps run.Curve, timeline run.Timeline) Chart {
+	c.machines = newMachinePanel(timeline.AlignedWith(steps), steps[len(steps)-1].Step)
+	return c
+}
+
 // movingMean replaces each point by its mean with up to n points on either side.
 func movingMean(points []Point, n int) []Point {
 	means := make([]Point, len(points))

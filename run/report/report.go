@@ -3,7 +3,7 @@
 //
 // # How
 //
-// Write computes everything from the run's record and its metrics. The page is one file and needs no network.
+// Write computes everything from the run's record, its metrics and its timeline. The page is one file and needs no network.
 //
 // # Failure
 //
@@ -23,6 +23,8 @@ import (
 	"slices"
 	"time"
 
+	"al.essio.dev/pkg/shellescape"
+
 	"carillon/internal/durable"
 	"carillon/metrics"
 	"carillon/run"
@@ -36,11 +38,16 @@ const (
 )
 
 // Write writes the files into the directory of a finished run.
-func Write(r *run.Run, steps run.Curve) (err error) {
+func Write(r *run.Run, steps run.Curve) error {
+	timeline, err := r.Timeline()
+	if err != nil {
+		return err
+	}
+
 	files := map[string][]byte{}
 	var curve, forgetting []byte
 	if len(steps) > 0 {
-		if files[CurveFile], curve, err = drawTwice(Curve(steps)); err != nil {
+		if files[CurveFile], curve, err = drawTwice(Curve(steps).WithMachines(steps, timeline)); err != nil {
 			return err
 		}
 	}
@@ -49,7 +56,7 @@ func Write(r *run.Run, steps run.Curve) (err error) {
 			return err
 		}
 	}
-	if files[PageFile], err = page(r, steps, curve, forgetting); err != nil {
+	if files[PageFile], err = page(r, steps, timeline, curve, forgetting); err != nil {
 		return err
 	}
 	for name, data := range files {
@@ -76,10 +83,11 @@ var templates embed.FS
 
 var pages = Templates()
 
-// Templates returns new copies of the templates, for other pages to build on: head, which takes a title, and table, which takes a
-// *Table. Their function svg shows a chart, and value dereferences a *float64.
+// Templates returns new copies of the templates, for other pages to build on: head, which takes a title, table, which takes a
+// *Table, and advice, which takes a list of run.Advice. Their function svg shows a chart, and value dereferences a *float64.
 func Templates() *template.Template {
 	return template.Must(template.New("").Funcs(template.FuncMap{
+		"quote": shellescape.QuoteCommand,
 		"value": func(x *float64) float64 { return *x },
 		"svg":   func(svg []byte) template.HTML { return template.HTML(withoutDeclaration(svg)) },
 	}).ParseFS(templates, "*.html"))
@@ -88,7 +96,7 @@ func Templates() *template.Template {
 // maxPageColumns is the largest number of classes whose confusion the page shows.
 const maxPageColumns = 30
 
-func page(r *run.Run, steps run.Curve, svg, forgetting []byte) ([]byte, error) {
+func page(r *run.Run, steps run.Curve, timeline run.Timeline, svg, forgetting []byte) ([]byte, error) {
 	facts := map[string]any{
 		"Run":             r,
 		"Title":           title(r),
@@ -97,6 +105,7 @@ func page(r *run.Run, steps run.Curve, svg, forgetting []byte) ([]byte, error) {
 		"Loss":            r.Task.LossName(),
 		"Objective":       objectiveLines(steps),
 		"Curve":           svg,
+		"Machines":        MachineChanges(steps, timeline),
 		"NotReproducible": NotReproducible,
 		"Forgetting":      forgetting,
 		"Forgotten":       forgettingLines(r.Record),
