@@ -196,7 +196,7 @@ func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	if strings.HasPrefix(r.URL.Path, "/v1/") {
 		_ = writeJSON(w, e.Status, errorObject(e)) // it is only strings
 	} else {
-		s.pages.Error(w, e)
+		s.pages.Error(w, r, e)
 	}
 }
 

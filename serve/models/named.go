@@ -15,17 +15,23 @@ import (
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model"
+	"carillon/model/inspect"
 	"carillon/run"
 )
 
 // New returns a catalog of the named models, and of the base models of those that are runs. It fetches those of the hub, but opens none.
-// A model without a name has that of its folder, or its name on the hub.
+// A model without a name has that of its folder, or its name on the hub. Any other folder stands for the runs in it.
 func New(ctx context.Context, env carillon.Env, named []carillon.Adapter, maxPromptTokens int) (*Catalog, error) {
 	c := &Catalog{env: env, maxPromptTokens: maxPromptTokens}
 	c.scheduler = scheduler{device: make(chan struct{}, 1), clients: map[string]*client{}}
 	c.current = c.newLibrary()
 	for _, a := range named {
-		if err := c.addNamed(ctx, a); err != nil {
+		add := c.addNamed
+		if isPlainFolder(a.Path) {
+			add = c.addRunsIn
+		}
+
+		if err := add(ctx, a); err != nil {
 			return nil, job.BadInput(err)
 		}
 	}
@@ -33,6 +39,49 @@ func New(ctx context.Context, env carillon.Env, named []carillon.Adapter, maxPro
 		c.addBaseOf(ctx, e)
 	}
 	return c, nil
+}
+
+// isPlainFolder reports whether a path is a folder that is neither a run nor a model.
+func isPlainFolder(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.IsDir() && !run.Is(path) && inspect.KindOf(path) == ""
+}
+
+// addRunsIn adds the runs that are directly in a folder. If the folder was given a name, theirs begin with it.
+func (c *Catalog) addRunsIn(ctx context.Context, folder carillon.Adapter) error {
+	entries, err := os.ReadDir(folder.Path)
+	if err != nil {
+		return err
+	}
+
+	var others []string
+	found := false
+
+	for _, entry := range entries {
+		child := carillon.Adapter{Path: filepath.Join(folder.Path, entry.Name())}
+		if folder.Name != "" {
+			child.Name = folder.Name + "-" + entry.Name()
+		}
+
+		switch {
+		case run.Is(child.Path):
+			if err := c.addNamed(ctx, child); err != nil {
+				return err
+			}
+			found = true
+		case entry.IsDir():
+			others = append(others, entry.Name())
+		}
+	}
+
+	if !found {
+		return fmt.Errorf("%s is not a run, an adapter or a model, and contains no runs; name one of these, or a model on the Hub",
+			folder.Path)
+	}
+	if len(others) > 0 {
+		c.env.Note(fmt.Sprintf("these folders in %s are not runs, and are not served: %s", folder.Path, strings.Join(others, ", ")))
+	}
+	return nil
 }
 
 func (c *Catalog) addNamed(ctx context.Context, a carillon.Adapter) error {

@@ -39,7 +39,7 @@ func (p *Pages) Compare(w http.ResponseWriter, r *http.Request) error {
 			return errA
 		}
 	}
-	return show(w, http.StatusOK, "compare.html", f)
+	return show(w, r, http.StatusOK, "compare.html", f)
 }
 
 // verdictOf says which run is better, and whether that could be chance.

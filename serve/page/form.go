@@ -154,7 +154,7 @@ func fixesOf(form url.Values, changes []string) (all []figure) {
 	for _, change := range changes {
 		with := maps.Clone(form)
 		with["fix"] = append(slices.Clip(form["fix"]), change)
-		all = append(all, figure{strings.Replace(strings.TrimPrefix(change, "datasets.0."), "=", ": ", 1), "/new?" + with.Encode()})
+		all = append(all, figure{strings.Replace(strings.TrimPrefix(change, "datasets.0."), "=", ": ", 1), "new?" + with.Encode()})
 	}
 	return all
 }

@@ -18,8 +18,8 @@ var listColumns = []struct {
 	{"Name", func(a, b shownRun) int { return cmp.Compare(strings.ToLower(a.Name()), strings.ToLower(b.Name())) }},
 	{"Score", compareScores},
 	{"Status", func(a, b shownRun) int { return cmp.Compare(a.Status(), b.Status()) }},
-	{"Base model", func(a, b shownRun) int { return cmp.Compare(a.Job.Model, b.Job.Model) }},
-	{"File", func(a, b shownRun) int { return cmp.Compare(a.Job.FileName, b.Job.FileName) }},
+	{"Base model", func(a, b shownRun) int { return cmp.Compare(a.Base, b.Base) }},
+	{"File", func(a, b shownRun) int { return cmp.Compare(a.File, b.File) }},
 	{"By", func(a, b shownRun) int { return cmp.Compare(a.Job.Key, b.Job.Key) }},
 	{"Date", func(a, b shownRun) int { return b.Created().Compare(a.Created()) }},
 }
@@ -60,10 +60,10 @@ func (p *Pages) Runs(w http.ResponseWriter, r *http.Request) error {
 				link.Set("reverse", "")
 			}
 		}
-		h.Link = "/?" + link.Encode()
+		h.Link = "?" + link.Encode()
 		headings = append(headings, h)
 	}
-	return show(w, http.StatusOK, "runs.html", facts{
+	return show(w, r, http.StatusOK, "runs.html", facts{
 		"Title": "Runs", "Queue": queue, "Runs": ended, "Headings": headings, "Form": query, "Live": len(queue) > 0,
 		"Cluster": p.jobs.Cluster != nil,
 	})
@@ -71,6 +71,6 @@ func (p *Pages) Runs(w http.ResponseWriter, r *http.Request) error {
 
 // matches reports whether a run's row has all words of a search.
 func (s shownRun) matches(search string) bool {
-	row := strings.ToLower(strings.Join([]string{s.ID, s.Name(), s.Status(), s.Job.Model, s.Job.FileName, s.Job.Key, s.Result.Method}, " "))
+	row := strings.ToLower(strings.Join([]string{s.ID, s.Name(), s.Status(), s.Base, s.File, s.Job.Key, s.Result.Method}, " "))
 	return !slices.ContainsFunc(strings.Fields(strings.ToLower(search)), func(word string) bool { return !strings.Contains(row, word) })
 }

@@ -25,7 +25,7 @@ func (p *Pages) Machines(w http.ResponseWriter, r *http.Request) error {
 	} else if err := p.addCluster(r.Context(), t, f); err != nil {
 		f["Error"] = "The cluster is not responding: " + err.Error()
 	}
-	return show(w, http.StatusOK, "machines.html", f)
+	return show(w, r, http.StatusOK, "machines.html", f)
 }
 
 func (p *Pages) thisMachine() []string {

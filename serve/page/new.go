@@ -23,7 +23,7 @@ import (
 func (p *Pages) Upload(w http.ResponseWriter, r *http.Request) error {
 	f, err := p.jobs.Upload(r)
 	if err == nil {
-		http.Redirect(w, r, "/new?file="+f.ID, http.StatusSeeOther)
+		redirect(w, r, "new?file="+f.ID)
 	}
 	return err
 }
@@ -32,7 +32,7 @@ func (p *Pages) Upload(w http.ResponseWriter, r *http.Request) error {
 func (p *Pages) DeleteFile(w http.ResponseWriter, r *http.Request) error {
 	err := p.jobs.DeleteFile(r.PathValue("id"))
 	if err == nil {
-		http.Redirect(w, r, "/new", http.StatusSeeOther)
+		redirect(w, r, "new")
 	}
 	return err
 }
@@ -59,7 +59,7 @@ func (p *Pages) Start(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return p.showForm(w, r, r.PostForm, err)
 	}
-	http.Redirect(w, r, shownRun{ID: j.ID}.Link(), http.StatusSeeOther)
+	redirect(w, r, shownRun{ID: j.ID}.Link())
 	return nil
 }
 
@@ -74,7 +74,7 @@ func (p *Pages) showForm(w http.ResponseWriter, r *http.Request, form url.Values
 		if refused != nil {
 			return refused
 		}
-		return show(w, status, "new.html", f)
+		return show(w, r, status, "new.html", f)
 	}
 	if f["File"], err = p.jobs.File(form.Get("file")); err != nil {
 		return err
@@ -100,7 +100,7 @@ func (p *Pages) showForm(w http.ResponseWriter, r *http.Request, form url.Values
 			{"validation examples", humanize.Comma(int64(preview.Validation))}, {"memory needed", humanize.Bytes(uint64(preview.Memory))},
 		}
 	}
-	return show(w, status, "new.html", f)
+	return show(w, r, status, "new.html", f)
 }
 
 // preview previews a form. Without a model, it chooses the first base model that can learn from the file.

@@ -3,7 +3,8 @@
 // # How
 //
 // All HTML is made here, with the templates and charts of package report. page.js only lets a page follow a job, take
-// a dropped file and stream a conversation; without it, links and forms still work.
+// a dropped file and stream a conversation; without it, links and forms still work. All links are relative, because a proxy
+// may show the pages under a path prefix that the server does not know.
 //
 // # Failure
 //
@@ -65,7 +66,9 @@ func (p *Pages) allPlain(messages []string) (all []string) {
 type facts = map[string]any
 
 // show answers with a template.
-func show(w http.ResponseWriter, status int, name string, f facts) error {
+func show(w http.ResponseWriter, r *http.Request, status int, name string, f facts) error {
+	f["Root"] = rootFrom(r)
+
 	var out bytes.Buffer
 	if err := templates.ExecuteTemplate(&out, name, f); err != nil {
 		return err
@@ -76,9 +79,24 @@ func show(w http.ResponseWriter, status int, name string, f facts) error {
 	return nil
 }
 
+// rootFrom returns the link from a request's page to the first page. It ends with a slash.
+func rootFrom(r *http.Request) string {
+	depth := strings.Count(r.URL.EscapedPath(), "/") - 1
+	if depth <= 0 {
+		return "./"
+	}
+	return strings.Repeat("../", depth)
+}
+
+// redirect sends the browser to a link that is relative to the first page. http.Redirect would make that link absolute.
+func redirect(w http.ResponseWriter, r *http.Request, link string) {
+	w.Header().Set("Location", rootFrom(r)+link)
+	w.WriteHeader(http.StatusSeeOther)
+}
+
 // Error shows an error.
-func (p *Pages) Error(w http.ResponseWriter, e httperr.Error) {
-	_ = show(w, e.Status, "error.html", facts{"Title": http.StatusText(e.Status), "Error": e.Message}) // the template has only strings
+func (p *Pages) Error(w http.ResponseWriter, r *http.Request, e httperr.Error) {
+	_ = show(w, r, e.Status, "error.html", facts{"Title": http.StatusText(e.Status), "Error": e.Message}) // it has only strings
 }
 
 // Script answers with page.js.

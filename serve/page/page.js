@@ -54,7 +54,8 @@ function showClasses(bubble, probabilities) {
 
 // streamReply shows a model's reply while it is generated, and returns its text.
 async function streamReply(request, bubble, signal) {
-  const response = await fetch(location.origin + "/v1/chat/completions", {method: "POST", body: JSON.stringify(request), signal});
+  const address = new URL("v1/chat/completions", location.origin + location.pathname); // without a password, which fetch refuses
+  const response = await fetch(address, {method: "POST", body: JSON.stringify(request), signal});
   if (!response.ok) throw (await response.json()).error;
   const text = add(bubble, "div");
   for await (const event of events(response)) {

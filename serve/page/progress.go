@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -94,36 +93,17 @@ func (s shownRun) stepTimeFraction(c run.Curve) float64 {
 	return min(1, spent/took)
 }
 
-// moment is a line of a timeline or of the messages.
+// moment is a line of the messages.
 type moment struct {
-	Time  time.Time // zero: unknown
+	Time  time.Time
 	Text  string
 	Warns bool
 }
 
-// timeline says who joined, left or died, and why. It is empty for a job that one node has trained from start to end.
-func (s shownRun) timeline() (all []moment) {
-	for _, e := range s.events {
-		if e.Roster != nil {
-			all = append(all, moment{Time: e.Time, Text: e.Roster.Reason})
-		}
-	}
-	for i := 0; s.Job.ID == "" && s.Run != nil && i < len(s.Run.Rosters); i++ {
-		all = append(all, moment{Text: s.Run.Rosters[i]})
-	}
-	if len(all) == 1 && strings.Contains(all[0].Text, "-> 1 node") {
-		return nil
-	}
-	for i := range all {
-		all[i].Text = strings.Replace(all[i].Text, " -> ", " → ", 1)
-	}
-	return all
-}
-
-// messages returns the other events that are not about steps, the newest first.
+// messages returns the events that are not about steps, the newest first.
 func (s shownRun) messages() (all []moment) {
 	for _, e := range slices.Backward(s.events) {
-		if e.Roster == nil && e.Step == nil {
+		if e.Step == nil {
 			all = append(all, moment{e.Time, e.Message, e.Level != "info"})
 		}
 	}

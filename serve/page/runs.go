@@ -6,12 +6,16 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"carillon"
 	"carillon/job"
 	"carillon/metrics"
+	"carillon/run"
 	"carillon/run/report"
 	"carillon/serve/httperr"
 	"carillon/serve/jobs"
@@ -23,6 +27,10 @@ type shownRun struct {
 	Job    jobs.Job // its ID is "" for the operator's
 	Result jobs.Result
 	Run    *carillon.Run // nil: it was not opened, or has no directory yet
+
+	Base string // the name of the base model
+	File string // the names of the training files
+
 	dir    string
 	events []jobs.Event
 }
@@ -30,16 +38,25 @@ type shownRun struct {
 // Name is what people call the run.
 func (s shownRun) Name() string { return cmp.Or(s.Job.Name(), s.ID) }
 
-// Created is when the job was created, or when the operator's run has ended.
+// Created is when the job was created. For the operator's run it is when that has finished, or else when it was last started or
+// stopped. It is zero if the run is gone.
 func (s shownRun) Created() time.Time {
-	if s.Job.ID == "" && s.Run != nil {
+	if s.Job.ID != "" {
+		return s.Job.Created
+	}
+	if s.Run != nil && !s.Run.Ended.IsZero() {
 		return s.Run.Ended
 	}
-	return s.Job.Created
+
+	info, err := os.Stat(filepath.Join(s.dir, run.RecordFile))
+	if err != nil {
+		return time.Time{}
+	}
+	return info.ModTime()
 }
 
-// Link is the address of its page.
-func (s shownRun) Link() string { return "/runs/" + url.PathEscape(s.ID) }
+// Link is the address of its page, relative to the first page.
+func (s shownRun) Link() string { return "runs/" + url.PathEscape(s.ID) }
 
 // Status says how far the run is.
 func (s shownRun) Status() string {
@@ -85,9 +102,36 @@ func (s shownRun) warnings() []string {
 	case s.Job.Error != "":
 		return []string{s.Job.Error}
 	case s.Result.Method != "":
-		return s.Result.Warnings
+		// The advice begins with the doubt that it answers.
+		return slices.DeleteFunc(slices.Clone(s.Result.Warnings), func(warning string) bool {
+			return s.Run != nil && s.Run.Advice != nil && strings.HasPrefix(s.Run.Advice.Text, warning)
+		})
 	}
 	return jobs.Warnings(s.events)
+}
+
+// adviceOf returns what a run's report advises, without the paths of the server.
+func (p *Pages) adviceOf(s shownRun) (all []run.Advice) {
+	if s.Run == nil {
+		return nil
+	}
+
+	for _, advice := range s.Run.AllAdvice() {
+		shown := run.Advice{Text: p.plain(advice.Text), Set: advice.Set}
+		for _, argument := range advice.Command {
+			shown.Command = append(shown.Command, p.jobs.WithoutPaths(argument))
+		}
+		all = append(all, shown)
+	}
+	return all
+}
+
+// isLive reports whether the run's page may still change.
+func (s shownRun) isLive() bool {
+	if s.Job.ID != "" {
+		return !s.Job.IsFinal()
+	}
+	return s.Run != nil && s.Run.State == job.Running
 }
 
 // Task is the run's task in words. The run must have a directory.
@@ -107,7 +151,7 @@ func (s shownRun) Model() string {
 // all returns the jobs, the newest first, and then the operator's runs. It opens none.
 func (p *Pages) all() (all []shownRun) {
 	for _, j := range slices.Backward(p.jobs.Jobs()) {
-		all = append(all, shownRun{ID: j.ID, Job: j, Result: j.Result, dir: p.jobs.RunDir(j.ID)})
+		all = append(all, shownRun{ID: j.ID, Job: j, Result: j.Result, Base: j.Model, File: j.FileName, dir: p.jobs.RunDir(j.ID)})
 	}
 	for _, e := range p.jobs.Models.Runs() {
 		all = append(all, shownRun{ID: e.ID, dir: e.Path})
@@ -118,10 +162,34 @@ func (p *Pages) all() (all []shownRun) {
 // opened returns a run with its record, if it has one.
 func (p *Pages) opened(s shownRun) shownRun {
 	s.Run, _ = carillon.OpenRun(s.dir)
-	if s.Job.ID == "" && s.Run != nil && s.Run.Export != "" {
+	if s.Job.ID != "" || s.Run == nil {
+		return s
+	}
+
+	if s.Run.Export != "" {
 		s.Result = p.jobs.ResultOf(s.Run, nil)
 	}
+
+	recipe, _ := s.Run.Settings() // One that cannot be read leaves the names empty.
+	spec := recipe.Spec()
+
+	var files []string
+	for _, dataset := range spec.Datasets {
+		files = append(files, displayName(dataset.Path))
+	}
+	s.File = strings.Join(files, ", ")
+	s.Base = displayName(spec.BaseModel)
 	return s
+}
+
+// displayName returns the last element of an absolute path, or a name on the Hub without its revision.
+func displayName(path string) string {
+	if filepath.IsAbs(path) {
+		return filepath.Base(path)
+	}
+
+	name, _, _ := strings.Cut(path, "@")
+	return name
 }
 
 func (p *Pages) find(id string) (s shownRun, err error) {
@@ -143,20 +211,35 @@ func (p *Pages) Run(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
+	var timeline run.Timeline
+	if s.Run != nil {
+		if timeline, err = s.Run.Timeline(); err != nil {
+			return err
+		}
+	}
+
 	curve := s.curve()
 	f := facts{
-		"Title": s.Name(), "Run": s, "Figures": s.figures(curve), "Timeline": s.timeline(), "Messages": s.messages(),
-		"Verdict": s.verdict(), "Warnings": p.allPlain(s.warnings()), "Live": s.Job.ID != "" && !s.Job.IsFinal(),
+		"Title":    s.Name(),
+		"Run":      s,
+		"Live":     s.isLive(),
+		"Verdict":  s.verdict(),
+		"Advice":   p.adviceOf(s),
+		"Warnings": p.allPlain(s.warnings()),
+		"Figures":  s.figures(curve),
+		"Machines": p.allPlain(report.MachineChanges(curve, timeline)),
+		"Messages": s.messages(),
 	}
 	f["Downloads"] = slices.DeleteFunc(slices.Clone(jobs.Downloads), func(d jobs.Download) bool {
 		return !slices.Contains(s.Result.Downloads, d.Kind)
 	})
 	if len(curve) > 1 {
-		if f["Curve"], err = report.Curve(thinned(curve)).HTML(); err != nil {
+		if f["Curve"], err = report.Curve(thinned(curve)).WithMachines(curve, timeline).HTML(); err != nil {
 			return err
 		}
 	}
-	return show(w, http.StatusOK, "run.html", f)
+	return show(w, r, http.StatusOK, "run.html", f)
 }
 
 // Report answers with a run's report.html.
@@ -181,7 +264,7 @@ func (p *Pages) Change(w http.ResponseWriter, r *http.Request) (err error) {
 	if err := parseForm(r); err != nil {
 		return err
 	}
-	id, next := r.PathValue("id"), "/"
+	id, next := r.PathValue("id"), ""
 	if verb := r.PostForm.Get("verb"); verb == "delete" {
 		err = p.jobs.Delete(r.Context(), id)
 	} else {
@@ -189,7 +272,7 @@ func (p *Pages) Change(w http.ResponseWriter, r *http.Request) (err error) {
 		next = shownRun{ID: id}.Link()
 	}
 	if err == nil {
-		http.Redirect(w, r, next, http.StatusSeeOther)
+		redirect(w, r, next)
 	}
 	return err
 }

@@ -26,7 +26,7 @@ func (p *Pages) Try(w http.ResponseWriter, r *http.Request) error {
 			f["Error"] = p.plain(err.Error())
 		}
 	}
-	return show(w, http.StatusOK, "try.html", f)
+	return show(w, r, http.StatusOK, "try.html", f)
 }
 
 // answersOf queries a model, and its base if it is generative. The base of a classifier has no head.

@@ -118,7 +118,7 @@ func TestADayInTheBrowser(t *testing.T) {
 
 	b.startJob(url, "short", "{max_steps: 20, watch: none}")
 	b.sees("#result", "SHA-256")
-	b.do(chromedp.Click(css("a[href^='/try?']")))
+	b.do(chromedp.Click(css("a[href*='/try?']")))
 	b.sees("h1", "Try")
 	for _, answered := range []string{":nth-child(2)", ":nth-child(4)"} {
 		b.do(chromedp.SendKeys(css("[name=text]"), "the bell number 3 "), chromedp.Click(css("button.main")))
@@ -141,7 +141,7 @@ func TestADayInTheBrowser(t *testing.T) {
 	b.sees("main", "learning rate")
 	b.sees(".headline", "other is better")
 	b.look("compare")
-	b.do(chromedp.Click(css("nav a[href='/machines']")))
+	b.do(chromedp.Click(css("nav a[href$='/machines']")))
 	b.sees("#machines", "m1")
 	b.sees("#timeline", "short")
 	b.sees("#queue", "No job")
@@ -180,7 +180,7 @@ func TestFromAFileToAnAdapterInTheBrowser(t *testing.T) {
 	}
 	t.Run("PEFT", func(t *testing.T) { runPython(t, "download.py", base, adapter) })
 
-	b.do(chromedp.Click(css("a[href^='/try?']")))
+	b.do(chromedp.Click(css("a[href*='/try?']")))
 	b.sees("h1", "Try")
 	b.do(chromedp.SendKeys(css("[name=text]"), "Where is my parcel?"), chromedp.Click(css("button.main")))
 	b.sees("#conversation label:nth-of-type(3)", "%")
