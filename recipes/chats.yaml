@@ -4,15 +4,15 @@ base_model: "HuggingFaceTB/SmolLM2-135M-Instruct" # downloaded once
 datasets:
   - path: "recipes/data/chats.jsonl"
     type: messages
-val_set_size: 0.2 # the fraction of the 60 examples that is used for validation
+val_set_size: 0.2 # the fraction of the 125 examples that is used for validation
 method: lora
-# sequence_len: 80 # in tokens, derived from the data; if you set it, it also truncates inputs at inference
-# length_buckets: [64, 80] # each example is padded to the smallest length that fits
-learning_rate: 0.0017 # the most important setting; chosen for the method and the model size
+# sequence_len: 64 # in tokens, derived from the data; if you set it, it also truncates inputs at inference
+# length_buckets: [64] # each example is padded to the smallest length that fits
+learning_rate: 0.001 # the most important setting; chosen for the method and the model size
 warmup_ratio: 0.1
-num_epochs: 10 # higher for small datasets
+num_epochs: 5 # fewer than the default, to save time
 lanes: 4 # at most this many machines or devices can share the work
 micro_batch_size: 2 # the batch size is lanes times this
-eval_steps: 6 # steps between evaluations
+eval_steps: 13 # steps between evaluations
 max_loss_increase: 0.1 # the best checkpoint is exported if the last is clearly worse
 output_dir: "runs/chats"

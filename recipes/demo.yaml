@@ -5,7 +5,7 @@ base_model: demo/base # a small GPT that knows a little Go
 datasets:
   - path: recipes/data/comments.jsonl # Carillon's own declarations, as prompt and completion
 val_set_size: 128 # validation examples, on which the loss is computed
-sequence_len: 64 # maximum tokens per example; nearly all are shorter
+sequence_len: 64 # maximum tokens per example; about one in seven is longer
 excess_length_strategy: drop # skip longer ones
 method: lora
 lora:

@@ -94,6 +94,7 @@ func user(ts *testscript.TestScript, fails bool, args []string) {
 func typeLine(ts *testscript.TestScript, fails bool, line string) {
 	verb := strings.Fields(line)[1]
 	if !*realModels {
+		line = strings.TrimSuffix(line, " --set num_epochs=5") // It would override the short flags.
 		flags := shortFlags[verb]
 		if strings.Contains(line, "max_steps=") { // the two keys exclude each other
 			flags = strings.Replace(flags, " --set num_epochs=0.02", "", 1)
