@@ -67,6 +67,7 @@ var (
 
 	// The signs at the end of A+, AB- and C# are part of the word, as is that of < 2. They become symbols that are not punctuation.
 	keptSigns = regexp.MustCompile(`\pL\d*(\++|[#-])($|[\s.,;:!?)"'*])|[<>]=? ?−?\d`)
+	arrows    = strings.NewReplacer("->", "", "=>", "") // These are punctuation.
 	asSymbols = strings.NewReplacer("+", "＋", "-", "−", "#", "♯", "<=", "≤", ">=", "≥", "<", "＜", ">", "＞")
 
 	// These match a text from normalize, in which only signs are written as −.
@@ -107,6 +108,7 @@ func isArticle(word string) bool { return word == "a" || word == "an" || word ==
 // withoutPunctuation returns the words of a text with only the punctuation that changes the value of a number or a grade.
 func withoutPunctuation(text string) []string {
 	text = thousands.ReplaceAllStringFunc(normalize(text), func(number string) string { return strings.ReplaceAll(number, ",", "") })
+	text = arrows.Replace(text)
 	text = keptSigns.ReplaceAllStringFunc(text, asSymbols.Replace)
 	return strings.Fields(strings.Join(squadPart.FindAllString(text, -1), ""))
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // IdentityFormat is the version of what Identity hashes, and of the numbers that a job computes.
-const IdentityFormat = 9
+const IdentityFormat = 10
 
 // IsInIdentity reports whether a key of a recipe can change the trained weights.
 func IsInIdentity(name string) bool {

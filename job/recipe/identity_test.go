@@ -27,7 +27,7 @@ func whole(t *testing.T) job.Spec {
 func TestIdentityStaysTheSame(t *testing.T) {
 	s := whole(t)
 	id := Identity(s, [32]byte{1}, [32]byte{2})
-	const want = "2c53e6a0153720bfc98a97aac5278f2162651943f433030b4ab4b8c67de85810"
+	const want = "a6ed720cf48a651a5532b77909677836a1d478d934ff4a3eb28ff6803af14c5d"
 	if got := hex.EncodeToString(id[:]); got != want {
 		t.Errorf("identity = %s\nwant       %s", got, want)
 	}
