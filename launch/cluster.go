@@ -71,6 +71,9 @@ func (c Cluster) train(ctx context.Context, t *training) error {
 	err := w.watch(ctx)
 	t.inCluster = !w.status.State.HasEnded()
 	if err != nil {
+		if w.status.State == job.Failed { // The steps just before a failure may explain it.
+			_, _ = w.fetchAndReport(ctx, 0)
+		}
 		return err
 	}
 	if err := w.saveMetrics(context.WithoutCancel(ctx), collected); err != nil {

@@ -17,14 +17,13 @@ func (t *training) configureTrackers() (err error) {
 		return nil
 	}
 
-	if cluster, ok := t.runner().(Cluster); ok && cluster.NoWait {
-		t.env.Note("report_to: a cluster does not report to MLflow, so the job appears there only once you wait for it")
-		return nil
-	}
-
 	t.mlflow, err = mlflow.FromEnvironment()
 	if err != nil {
-		return job.BadInput(fmt.Errorf("report_to is mlflow, but %w", err))
+		return job.BadInput(fmt.Errorf("report_to is mlflow, but %w; report_to: none trains without it", err))
+	}
+
+	if cluster, ok := t.runner().(Cluster); ok && cluster.NoWait {
+		t.env.Note("report_to: a cluster does not report to MLflow, so the job appears there only once you wait for it")
 	}
 	return nil
 }

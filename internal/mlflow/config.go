@@ -92,6 +92,9 @@ func parseURI(uri string) (*url.URL, error) {
 	if !isHTTP {
 		return nil, errors.New("MLFLOW_TRACKING_URI is not an HTTP or HTTPS URL; " + expected)
 	}
+	if server.RawQuery != "" || server.Fragment != "" {
+		return nil, errors.New("MLFLOW_TRACKING_URI has a query or a fragment; " + expected)
+	}
 	return server, nil
 }
 

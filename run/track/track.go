@@ -4,7 +4,7 @@
 //
 // A Reporter follows the run's metrics.jsonl, turns its lines into points, and queues them for each tracker. A goroutine
 // per tracker writes them. It first asks the tracker for the last step of each metric, and writes only later ones. Steps
-// that a resumed job repeats have the same bits, so nothing has to be taken back.
+// that a resumed job repeats have the same bits, unless it mixes backends, so nothing is taken back.
 //
 // # Failure
 //
