@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"slices"
@@ -101,23 +102,30 @@ func (r *Run) Timeline() (Timeline, error) {
 
 // AppendToTimeline adds incidents to the run's timeline.
 func (r *Run) AppendToTimeline(incidents []Incident) error {
-	var text []byte
-	for _, incident := range incidents {
-		line, err := json.Marshal(incident)
-		if err != nil {
-			return err
-		}
-
-		// The line break comes first, because a crash may have truncated the line before.
-		text = append(text, '\n')
-		text = append(text, line...)
-	}
-
-	file, err := os.OpenFile(r.Path(TimelineFile), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
+	file, err := os.OpenFile(r.Path(TimelineFile), os.O_RDWR|os.O_APPEND|os.O_CREATE, 0o644)
 	if err != nil {
 		return err
 	}
 
-	_, err = file.Write(text)
+	var text bytes.Buffer
+	if endsInsideLine(file) { // A crash has truncated it.
+		text.WriteByte('\n')
+	}
+	for _, incident := range incidents {
+		if err := json.NewEncoder(&text).Encode(incident); err != nil {
+			return errors.Join(err, file.Close())
+		}
+	}
+
+	_, err = text.WriteTo(file)
 	return errors.Join(err, file.Close())
+}
+
+func endsInsideLine(file *os.File) bool {
+	if _, err := file.Seek(-1, io.SeekEnd); err != nil { // It is empty.
+		return false
+	}
+
+	last, _ := io.ReadAll(file)
+	return string(last) != "\n"
 }
