@@ -37,11 +37,13 @@ func (c Client) Locate(ctx context.Context, name string) (dir string, err error)
 		return "", noDirectory(name)
 	}
 
+	if similar, ok := similarDir(name); ok && strings.Contains(name, "/") && !strings.Contains(name, "@") {
+		return "", fmt.Errorf("there is no directory %s; did you mean the directory %s? For the Hub's repository, write %[1]s@main",
+			name, similar)
+	}
+
 	snapshot, err := c.Resolve(ctx, repo)
 	if err != nil {
-		if similar, ok := similarDir(name); ok {
-			return "", fmt.Errorf("%w; did you mean the directory %s?", err, similar)
-		}
 		return "", err
 	}
 

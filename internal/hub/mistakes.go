@@ -12,10 +12,10 @@ import (
 
 // IsPath reports whether a name such as runs/chat is a path, because its first component is a local directory. A typo in
 // it must not fetch a stranger's repository. A name with a revision is no such path, so a result finds its pinned base
-// model in any working directory.
+// model in any working directory. The default folder of runs counts even where it does not exist.
 func IsPath(name string) bool {
 	first, _, _ := strings.Cut(name, "/")
-	return isDir(first) && !strings.Contains(name, "@")
+	return (first == "runs" || isDir(first)) && !strings.Contains(name, "@")
 }
 
 func isDir(path string) bool {
