@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"carillon"
+	"carillon/eval"
 	"carillon/internal/testtool"
 	"carillon/job/tasks"
 	"carillon/metrics"
@@ -35,7 +36,7 @@ func (k task) as(name tasks.Task) task {
 }
 
 func evaluated(t *testing.T, e carillon.Env, model, file string) (*carillon.Result, error) {
-	m := must(carillon.Open(t.Context(), e, model))
+	m := must(eval.Open(t.Context(), e, model))
 	defer m.Close()
 	return m.Evaluate(t.Context(), file)
 }
@@ -99,10 +100,10 @@ func TestTheGraderProgramOfARunNeedsConsent(t *testing.T) {
 		t.Errorf("want the reward, a warning, and no loss:\n%s", text)
 	}
 	must(0, errors.Join(os.Remove(trace), os.Remove(script)))
-	m := must(carillon.Open(t.Context(), env, r.Export))
+	m := must(eval.Open(t.Context(), env, r.Export))
 	defer m.Close()
 	_, ofFile := m.Evaluate(t.Context(), test)
-	_, ofRun := m.EvaluateData(t.Context(), must(m.ReadValidation(t.Context(), must(r.Settings()), "")), carillon.EvalOptions{})
+	_, ofRun := m.EvaluateData(t.Context(), must(m.ReadValidation(t.Context(), must(r.Settings()), "")), eval.Options{})
 	_, again := carillon.NewPlan(t.Context(), env, must(r.Settings()))
 	_, resumed := carillon.Resume(t.Context(), env, must(r.Settings()), nil)
 	for i, err := range []error{ofFile, ofRun, again, resumed} {

@@ -2,7 +2,8 @@
 // bitwise identical results. This package is the API; the command line is built on it.
 //
 // A [Recipe] says what to train. [NewPlan] checks it against the data and the base model, [Train] trains the plan
-// and evaluates the result, and [Open] opens any result as a [Model], which evaluates and predicts. Each takes an [Env].
+// and evaluates the result, and [Open] opens any result as a [Model], which evaluates and predicts. [Evaluate] compares
+// models, and [Export] writes one for other programs. Each takes an [Env].
 //
 // Nodes are child processes of your own program, so its main function must call [RunChild] first.
 //
@@ -12,15 +13,18 @@ package carillon
 
 import (
 	"context"
-	"io"
+	"fmt"
 
 	"carillon/eval"
+	"carillon/internal/hub"
+	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/launch"
 	"carillon/launch/estimate"
 	"carillon/launch/plan"
 	"carillon/run"
+	"carillon/run/report"
 )
 
 // Env selects the compute backend, whether downloads are allowed, and the progress callback. The zero value is ready to use.
@@ -77,41 +81,49 @@ func PredictMemory(ctx context.Context, env Env, p *Plan, where Local) (Memory, 
 // The plan needs no weights (PreviewPlan).
 func EstimateOn(p *Plan, m Machines) (Estimate, error) { return estimate.Of(p, m) }
 
-// WriteReference writes what the model in dir is verified against (package verify): the hashes of its files, and its
-// outputs for probes. Train does that for its result. base is an adapter's base model; "" is the one that it names.
-func WriteReference(ctx context.Context, env Env, dir, base string, probes Probes) error {
-	return launch.WriteReference(ctx, env, dir, base, probes)
-}
-
 // OpenRun reads the record of a run from its directory.
 func OpenRun(dir string) (*Run, error) { return run.Open(dir) }
 
-// Open opens a model: the directory of a run, an adapter or a full model, or a name on the Hugging Face Hub.
-// Close it when you are done.
-func Open(ctx context.Context, env Env, name string) (*Model, error) {
-	return eval.Open(ctx, env, name)
+// Evaluate evaluates models on the same records, and returns a report for each. e.Data is a data file, or a run or a recipe,
+// whose validation set is used. A run's own result is evaluated too.
+func Evaluate(ctx context.Context, env Env, e Evaluation) ([]Report, error) { return e.Run(ctx, env) }
+
+// MeasureForgetting returns how far each language model has moved from its base model on the records: the change of its loss,
+// and the KL divergence, both in nats per token.
+func MeasureForgetting(ctx context.Context, env Env, e Evaluation) ([]ForgettingReport, error) {
+	return e.Forgetting(ctx, env)
 }
 
-// OpenAll opens adapters that share one copy of their base model. Without adapters it opens o.Base itself. Closing one
-// of the models closes all.
-func OpenAll(ctx context.Context, env Env, o OpenOptions, adapters ...Adapter) ([]*Model, error) {
-	return eval.OpenAll(ctx, env, o, adapters)
+// Export writes a model in the format [Native], [Merged] or [GGUF]. name is anything that [Open] takes, or "" if o names a store.
+// A run that has no result yet is exported from its checkpoint. Export replaces an earlier export, and no other directory.
+func Export(ctx context.Context, env Env, name string, o ExportOptions) (ExportResult, error) {
+	return launch.Export(ctx, env, name, o)
 }
 
-// NewLibrary returns a library, which opens models as they are needed. They reject inputs of more than maxPromptTokens
-// tokens; with 0 the limit is their context length. Close it when you are done.
-func NewLibrary(env Env, maxPromptTokens int) *Library { return eval.NewLibrary(env, maxPromptTokens) }
+// Pull downloads a model or an adapter into the cache of the Hugging Face Hub, unless it is there, and returns its directory.
+func Pull(ctx context.Context, env Env, name string) (dir string, err error) {
+	return env.Hub().Locate(ctx, name)
+}
 
-// StreamTexts returns texts as the inputs for Model.PredictStream. Model.StreamFile does that for a data file.
-func StreamTexts(texts ...string) InputStream { return eval.StreamTexts(texts...) }
+// Push uploads a run's result, an adapter or a model to the repository USER/NAME on the Hugging Face Hub, and returns its
+// address. It writes a model card if there is none. Unless public is set, a new repository is private, and a public one is refused.
+func Push(ctx context.Context, env Env, dir, repository string, public bool) (url string, err error) {
+	repo, ok := hub.ParseName(hub.Model, repository)
+	if !ok {
+		return "", job.BadInput(fmt.Errorf("%s: expected the name of a repository, USER/NAME", repository))
+	}
+	if err := hub.CheckTypo(dir); err != nil {
+		return "", job.BadInput(err)
+	}
+	if dir, err = run.ResultIn(dir); err != nil {
+		return "", err
+	}
 
-// StreamLines returns the lines of r as the inputs for Model.PredictStream. name is for errors.
-func StreamLines(name string, r io.Reader) InputStream { return eval.StreamLines(name, r) }
-
-// NewTableFile returns a file for the chunks of Model.PredictStream: CSV if its name ends in .csv, and otherwise JSON Lines.
-func NewTableFile(path string) *TableFile { return eval.NewTableFile(path) }
-
-// Generate generates a response to each request, in order. Requests to one model run as one batch. A bad request is a *PromptError.
-func Generate(ctx context.Context, requests []Request, config GenerationConfig) ([]Answer, error) {
-	return eval.Generate(ctx, requests, config)
+	generated := map[string]string{}
+	if !report.HasCard(dir) {
+		if generated[report.CardFile], err = report.Card(ctx, repo.ID, dir); err != nil {
+			return "", err
+		}
+	}
+	return env.Hub().Push(ctx, repo, dir, generated, !public, "Upload by Carillon")
 }

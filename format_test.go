@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"carillon"
+	"carillon/eval"
 	"carillon/job/recipe"
 	"carillon/launch/plan"
 	"carillon/metrics"
@@ -140,7 +141,7 @@ func TestAnAnswerIsBetweenTheReasoningAndAnyStopToken(t *testing.T) {
 		t.Errorf("the reward is %v in training, and the scores are %v; want 1", onNodes, r.Scores.Values)
 	}
 
-	m := must(carillon.Open(t.Context(), env, r.Dir))
+	m := must(eval.Open(t.Context(), env, r.Dir))
 	defer m.Close()
 
 	if p := must(m.Predict(t.Context(), "q"))[0]; p.Reasoning != "1" || p.Answer != "2" {

@@ -137,7 +137,7 @@ func TestPooledClassifiersAgree(t *testing.T) {
 
 func checkLoss(t *testing.T, name, file string, want float64) {
 	t.Helper()
-	m := must(carillon.Open(t.Context(), env, name))
+	m := must(eval.Open(t.Context(), env, name))
 	defer m.Close()
 
 	if got := must(m.Evaluate(t.Context(), file)).Scores().Values[metrics.Loss]; math.Abs(got-want) > 1e-4 {
@@ -204,7 +204,7 @@ func TestAClassifierOfPairsRefusesOneText(t *testing.T) {
 	p := must(classifiedPairs.planOnEmbeddings(t, classifiedPairs.file(t, 100, 4, ""), "method=feature"))
 	r := must(carillon.Train(testtool.Context(t), env, p, carillon.TrainOptions{}))
 
-	m := must(carillon.Open(t.Context(), env, r.Export))
+	m := must(eval.Open(t.Context(), env, r.Export))
 	defer m.Close()
 
 	single := must(classes.planOnEmbeddings(t, classes.file(t, 100, 4, ""), ""))

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"carillon"
+	"carillon/eval"
 	"carillon/internal/hub"
 	"carillon/internal/testtool"
 	"carillon/job"
@@ -69,7 +70,7 @@ func TestEmbeddersAndRerankersAgree(t *testing.T) {
 				}
 			}
 			for _, form := range forms {
-				m := must(carillon.Open(t.Context(), env, form))
+				m := must(eval.Open(t.Context(), env, form))
 				defer m.Close()
 				if got := must(m.Evaluate(t.Context(), test)).Scores().Values[metrics.Loss]; math.Abs(got-*r.ValidationLoss) > 1e-4 {
 					t.Errorf("%s has a loss of %v, and the nodes %v", form, got, *r.ValidationLoss)
@@ -92,7 +93,7 @@ func TestEmbeddersAndRerankersAgree(t *testing.T) {
 }
 
 // checkCustomPrompts expects the prompt "ask" for queries and by default, and none for documents, in a model and in its files.
-func checkCustomPrompts(t *testing.T, m *carillon.Model) {
+func checkCustomPrompts(t *testing.T, m *eval.Model) {
 	t.Helper()
 
 	if got := must(sentence.Read(m.Dir)).Roles(); got != (job.Prompts{Query: "ask", Default: "ask"}) {

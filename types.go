@@ -66,26 +66,22 @@ type (
 
 // How a model is used.
 type (
-	// Model evaluates and predicts.
-	Model = eval.Model
-	// Library opens models one after the other, with one copy of each base model.
-	Library = eval.Library
 	// OpenOptions name the base model for OpenAll, and its precision.
 	OpenOptions = eval.OpenOptions
-	// Adapter names one of several models for OpenAll.
-	Adapter = eval.Adapter
-	// Data is a labeled dataset, as Model.ReadFile and Model.ReadValidation return them.
-	Data = eval.Data
-	// EvalOptions set how many responses a language model generates in an evaluation.
-	EvalOptions = eval.Options
+	// Evaluation names Models and their Data. WithBase, By and Answers add to the scores.
+	Evaluation = eval.Evaluation
+	// Report is the scores of one model in an Evaluation.
+	Report = eval.Report
+	// ForgettingReport says how far a language model has moved from its base model.
+	ForgettingReport = eval.ForgettingReport
+	// NamedModel is the path of a model, and a name for it.
+	NamedModel = eval.NamedModel
 	// Result is an evaluation: one outcome for each record. Its method Scores computes the metrics.
 	Result = eval.Result
 	// Prediction is a class, labels, a number or an answer.
 	Prediction = eval.Prediction
 	// PredictOptions configure generation for a language model.
 	PredictOptions = eval.PredictOptions
-	// Probes say which probes WriteReference stores.
-	Probes = launch.Probes
 	// Table is records with their predictions, for a CSV or JSON file.
 	Table = eval.Table
 	// TableFile is a CSV or JSON Lines file that is written one Chunk at a time.
@@ -97,22 +93,35 @@ type (
 	// NoUsableInputError says that a model can take none of its inputs.
 	NoUsableInputError = eval.NoUsableInputError
 
-	// Request is a prompt or a conversation for a model.
-	Request = eval.Request
 	// Message is a turn of a conversation.
 	Message = chat.Message
 	// Conversation is messages, and the tools that the assistant can call.
 	Conversation = chat.Conversation
-	// Prompt is a text or its token ids.
-	Prompt = eval.Prompt
 	// GenerationConfig configures the output length and the decoding strategy.
 	GenerationConfig = infer.GenerationConfig
 	// Answer is a generated text.
 	Answer = infer.Answer
-	// Reply is an answer to a conversation.
-	Reply = eval.Reply
 	// Logprob is a token with its log-probability.
 	Logprob = infer.Logprob
+)
+
+// How a model is exported.
+type (
+	// ExportOptions have the Format, the directory Out, and the Dtype and Scale of the weights.
+	ExportOptions = launch.ExportOptions
+	// ExportFormat is Native, Merged or GGUF.
+	ExportFormat = launch.ExportFormat
+	// ExportResult is the directory and the hash of an export.
+	ExportResult = launch.ExportResult
+	// StoredJob names a store, and a job whose checkpoints are in it.
+	StoredJob = launch.StoredJob
+)
+
+// The formats of Export.
+const (
+	Native = launch.Native // what training writes: an adapter, or a full model
+	Merged = launch.Merged // a Hugging Face model, with the adapter in its weights
+	GGUF   = launch.GGUF   // Merged, with files for llama.cpp and Ollama
 )
 
 // AllAnswers makes an evaluation generate a response to every prompt.
@@ -143,6 +152,12 @@ var (
 	ErrNeedsNoNodes      = launch.ErrNeedsNoNodes      // only Local trains with this method
 	ErrNoStore           = launch.ErrNoStore           // Hosts needs a store
 	ErrBadStore          = launch.ErrBadStore          // the store cannot keep checkpoints
+	ErrNoCheckpoints     = launch.ErrNoCheckpoints     // a run's store is not where the run says
+	ErrWhichJob          = launch.ErrWhichJob          // the store has several jobs, and none is named
+	ErrNeedsFormat       = launch.ErrNeedsFormat       // the export cannot be Native
+	ErrNeedsOut          = launch.ErrNeedsOut          // the export needs a directory
+	ErrNoModel           = eval.ErrNoModel             // an evaluation has only data
+	ErrNoData            = eval.ErrNoData              // an evaluation has only a model
 	ErrCrashed           = isolate.ErrCrashed          // a Worker's process has ended without a result
 	ErrDiskLimit         = isolate.ErrDiskLimit        // a Worker has exceeded MaxDisk
 	ErrDiscard           = isolate.ErrDiscard          // as a context's cause, it stops a Worker's run without saving
@@ -154,6 +169,7 @@ var (
 	ErrNoBase            = eval.ErrNoBase              // an adapter's base model cannot be found
 	ErrNoReference       = eval.ErrNoReference         // the model was stored without hashes and probes
 	ErrNoChat            = eval.ErrNoChat              // the model answers only a single message
+	ErrNoTemplate        = infer.ErrNoTemplate         // a conversation needs a chat template
 	ErrTooLong           = infer.ErrTooLong            // a text has more tokens than the model takes
 	ErrNoText            = eval.ErrNoText              // the model predicts classes or numbers
 )

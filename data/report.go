@@ -133,6 +133,16 @@ func (r Report) Fill() (fraction float64, known bool) {
 
 // String returns a line for each source and each of the Notes, then one for each non-empty fact. It leaves out the Warnings.
 func (r Report) String() string {
+	padding := [][2]string{{"rows", r.rowsLine()}}
+	return r.format(slices.Concat(r.lines(), padding, r.mixLines()))
+}
+
+// Summary is String without the packing and the padding.
+func (r Report) Summary() string {
+	return r.format(slices.Concat(r.lines(), r.mixLines()))
+}
+
+func (r Report) format(lines [][2]string) string {
 	var b strings.Builder
 	for _, s := range r.Sources {
 		fmt.Fprintln(&b, s)
@@ -141,7 +151,7 @@ func (r Report) String() string {
 		fmt.Fprintln(&b, note)
 	}
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	for _, line := range append(r.lines(), r.mixLines()...) {
+	for _, line := range lines {
 		if line[1] != "" {
 			fmt.Fprintf(w, "%s\t%s\n", line[0], line[1])
 		}
@@ -171,7 +181,6 @@ func (r Report) lines() [][2]string {
 		{"overlap", countedIfAny(r.Overlap, "training example",
 			"whose input is also in the validation set, "+keptOrDropped(r.OverlapDropped))},
 		{"swap", r.Swapped.line()},
-		{"rows", r.rowsLine()},
 	}
 	return slices.Concat(sizes, task.lines, changes)
 }

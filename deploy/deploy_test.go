@@ -107,7 +107,7 @@ func TestOpenPorts(t *testing.T) {
 }
 
 // tokenCommand finds the commands that create a join token.
-var tokenCommand = regexp.MustCompile(`carillon ca token [^|>]*`)
+var tokenCommand = regexp.MustCompile(`carillon cluster ca token [^|>]*`)
 
 // A deployment starts machines for as long as it exists, so its join token must not end before.
 func TestTokensLastAsLongAsTheDeployment(t *testing.T) {
@@ -121,8 +121,8 @@ func TestTokensLastAsLongAsTheDeployment(t *testing.T) {
 			t.Errorf("%s creates no token", name)
 		}
 		for _, c := range commands {
-			if !strings.Contains(c, "--permanent") {
-				t.Errorf("%s: %s: want a --permanent token", name, c)
+			if !strings.Contains(c, "--ttl never") {
+				t.Errorf("%s: %s: want a --ttl never token", name, c)
 			}
 		}
 	}

@@ -61,7 +61,7 @@ func Untuned(ctx context.Context, m *Model) (*Model, error) {
 	if m.initFrom == "" && model.Classes(dir) == nil && !model.IsRegression(dir) && !sentence.HasClassifier(dir) {
 		return nil, otherTaskError{fmt.Errorf("the base model has no head for task_type %s", m.Task)}
 	}
-	start, err := m.loader.open(ctx, Adapter{Path: name})
+	start, err := m.loader.open(ctx, NamedModel{Path: name})
 	if err == nil && !predictAlike(m, start) {
 		err = otherTaskError{fmt.Errorf("%s does not predict the same classes or numbers", name)}
 	}

@@ -20,7 +20,7 @@ func NewLibrary(env run.Env, maxPromptTokens int) *Library {
 }
 
 // Open opens a model, on the base model that it names itself. A model without a head, such as one of sentence-transformers, can only Embed.
-func (l *Library) Open(ctx context.Context, a Adapter) (*Model, error) {
+func (l *Library) Open(ctx context.Context, a NamedModel) (*Model, error) {
 	l.loader.base = ""
 	return l.loader.open(ctx, a)
 }

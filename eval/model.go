@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"carillon/data"
-	"carillon/data/chat"
 	"carillon/data/schema"
 	"carillon/internal/timeslice"
 	"carillon/internal/tokenizer"
@@ -157,26 +156,6 @@ func StartsTrained(task tasks.Task, dir string) bool {
 
 // Generates reports whether the model generates text.
 func (m *Model) Generates() bool { return m.Task.Generates() }
-
-// Request is a prompt for a model to continue, or a conversation to answer.
-type Request struct {
-	Model    *Model
-	Prompt   string
-	Messages []chat.Message // instead of Prompt
-}
-
-// Generate answers requests, in their order. Requests to one model run as one batch. A bad request is an
-// *infer.PromptError with its number.
-func Generate(ctx context.Context, requests []Request, config infer.GenerationConfig) ([]infer.Answer, error) {
-	all := make([]infer.Request, len(requests))
-	for i, r := range requests {
-		if err := r.Model.CheckGenerates(); err != nil {
-			return nil, err
-		}
-		all[i] = infer.Request{Model: r.Model.network, Prompt: r.Prompt, Conversation: chat.Conversation{Messages: r.Messages}}
-	}
-	return infer.Generate(ctx, all, config)
-}
 
 // ErrNoText is in the chain of CheckGenerates' error.
 var ErrNoText = errors.New("does not generate text")

@@ -42,15 +42,15 @@ import (
 	"carillon/run"
 )
 
-// Adapter names one of several models that are opened together.
-type Adapter struct {
+// NamedModel names one of several models that are opened together.
+type NamedModel struct {
 	Name string // for the user; may be ""
 	Path string // anything that Open takes
 }
 
 // Open opens a model by its directory, file or name on the hub.
 func Open(ctx context.Context, env run.Env, name string) (*Model, error) {
-	all, err := OpenAll(ctx, env, OpenOptions{}, []Adapter{{Path: name}})
+	all, err := OpenAll(ctx, env, OpenOptions{}, []NamedModel{{Path: name}})
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +59,7 @@ func Open(ctx context.Context, env run.Env, name string) (*Model, error) {
 
 // OpenOptions name the base model of the models that are opened together, and its precision.
 type OpenOptions struct {
-	// Base is the base model; "" is the one that the first adapter names.
+	// Base is the base model; "" is the one that each model names.
 	Base string
 	// Unquantized opens an adapter on its base model's own weights, even if it was trained on quantized ones.
 	Unquantized bool
@@ -67,23 +67,36 @@ type OpenOptions struct {
 	BaseBits int
 	// Task is that of a full model; "" is the one that it was made for.
 	Task tasks.Task
+	// Threshold replaces the one that a classifier stores, unless it is 0. See Model.WithThreshold.
+	Threshold float64
 }
 
-// OpenAll opens adapters that share one copy of their base model. Without adapters it opens o.Base itself, whatever that
-// is. Closing one of the models closes all.
-func OpenAll(ctx context.Context, env run.Env, o OpenOptions, adapters []Adapter) (all []*Model, err error) {
+// OpenAll opens models. Those with the same base model share one copy of it. Without any it opens o.Base itself, whatever
+// that is. Closing one of the models closes all.
+func OpenAll(ctx context.Context, env run.Env, o OpenOptions, models []NamedModel) (all []*Model, err error) {
 	if err := backend.CheckName(env.Backend); err != nil {
 		return nil, job.BadInput(err)
 	}
-	l := newLoader(env)
-	l.options, l.base, l.several = o, o.Base, len(adapters) > 1
-	if len(adapters) == 0 {
-		l.base, adapters = "", []Adapter{{Path: o.Base}}
+	if len(models) == 0 {
+		models = []NamedModel{{Path: o.Base}}
+		o.Base = ""
 	}
-	for _, a := range adapters {
-		m, err := l.open(ctx, a)
+
+	l := newLoader(env)
+	l.options = o
+	l.several = len(models) > 1
+
+	for _, named := range models {
+		l.base = o.Base
+		m, err := l.open(ctx, named)
 		if err != nil {
 			return nil, errors.Join(err, l.close())
+		}
+
+		if o.Threshold != 0 {
+			if m, err = m.WithThreshold(o.Threshold); err != nil {
+				return nil, errors.Join(fmt.Errorf("%s: %w", named.Path, err), l.close())
+			}
 		}
 		all = append(all, m)
 	}
@@ -116,7 +129,7 @@ type baseKey struct {
 	bits int // see model.Options
 }
 
-func (l *loader) open(ctx context.Context, a Adapter) (m *Model, err error) {
+func (l *loader) open(ctx context.Context, a NamedModel) (m *Model, err error) {
 	m = &Model{Name: cmp.Or(a.Name, a.Path), loader: l}
 	if m.Dir, err = l.locate(ctx, a.Path); err != nil {
 		return nil, err
@@ -233,7 +246,7 @@ func (l *loader) openFull(ctx context.Context, m *Model) error {
 		return job.BadInput(err)
 	}
 	name, bits, err := export.ReadBase(m.Dir)
-	m.IsFull, m.BaseName, m.BaseBits = true, cmp.Or(m.BaseName, name), bits
+	m.IsFull, m.BaseName, m.BaseBits = true, cmp.Or(l.options.Base, m.BaseName, name), bits
 	if bits > 0 {
 		l.note(m, fmt.Sprintf("this model was trained on a %d-bit base, and is compared with that", bits))
 	}

@@ -45,7 +45,9 @@ func (m *Model) Describe(p Prediction) string {
 
 // PredictOptions say how a language model answers.
 type PredictOptions struct {
-	Chat bool // a text is a user's message, whatever the model was trained on
+	Chat   bool   // a text is a user's message, whatever the model was trained on
+	NoChat bool   // a text is continued, even if the model was trained on conversations or instructions
+	System string // the system message of inputs that have none; "": that of the training data
 	infer.GenerationConfig
 }
 
@@ -111,6 +113,12 @@ func (m *Model) predictUsable(ctx context.Context, inputs []schema.Input, o Pred
 
 // problem says why the model cannot take an input, or is "".
 func (m *Model) problem(in schema.Input, o PredictOptions) string {
+	if in.Conversation.Messages != nil && !m.Generates() {
+		return fmt.Sprintf("the record has a list of messages, and a model for %s reads a text", m.Task)
+	}
+	if in.Conversation.Messages != nil && o.NoChat {
+		return "the record has a list of messages, which needs a chat template"
+	}
 	if problem := inputProblem(in); problem != "" || !m.Generates() {
 		return problem
 	}
@@ -133,10 +141,18 @@ func inputProblem(in schema.Input) string {
 
 // request asks a language model as it was asked in training.
 func (m *Model) request(in schema.Input, o PredictOptions) infer.Request {
-	r, format := infer.Request{Model: m.network}, m.Input
-	if o.Chat && !format.IsChat() {
+	format := m.Input
+	needsChat := o.Chat || o.ChatTemplate != "" || (o.System != "" && format.Template == "")
+	if needsChat && !format.IsChat() {
 		format.Template = job.ChatPrompt
 	}
+	if o.NoChat {
+		format.Template = ""
+	}
+
+	r := infer.Request{Model: m.network}
+	r.Tools = in.Conversation.Tools
+	in.System = o.System
 	r.Prompt, r.Messages = in.Prompt(format)
 	return r
 }

@@ -51,6 +51,14 @@ func (m *Model) Continue(ctx context.Context, p Prompt, config infer.GenerationC
 	return m.answerOne(ctx, m.rawRequest(p), config)
 }
 
+// Chat answers a conversation with the model's chat template, whatever the model was trained on.
+func (m *Model) Chat(ctx context.Context, c chat.Conversation, config infer.GenerationConfig) (infer.Answer, error) {
+	if err := m.CheckGenerates(); err != nil {
+		return infer.Answer{}, err
+	}
+	return m.answerOne(ctx, infer.Request{Model: m.network, Conversation: c}, config)
+}
+
 // Echo returns a prompt as an answer: its text, and with config.Logprobs the log-probability of each token.
 func (m *Model) Echo(ctx context.Context, p Prompt, config infer.GenerationConfig) (infer.Answer, error) {
 	if err := m.CheckGenerates(); err != nil {
@@ -97,8 +105,7 @@ func (m *Model) Reply(ctx context.Context, c chat.Conversation, config infer.Gen
 	case chats && (!isSingle || hasFields || len(c.Tools) > 0 || fills(m.Input.ColumnTemplate().Fill(gapFor), text)):
 		r.Answer, err = m.answerOne(ctx, infer.Request{Model: m.network, Conversation: c}, config)
 	default:
-		in := schema.Input{Text: text, Record: records.Record{Fields: map[string]any{"system": system}}}
-		r.Answer, err = m.answerInput(ctx, in, PredictOptions{Chat: chats, GenerationConfig: config})
+		r.Answer, err = m.answerInput(ctx, schema.Input{Text: text}, PredictOptions{Chat: chats, System: system, GenerationConfig: config})
 	}
 	return r, err
 }

@@ -83,7 +83,7 @@ func (m *Model) OpenBeside(ctx context.Context, dir string) (*Model, error) {
 	if err := m.checkOpen(); err != nil {
 		return nil, err
 	}
-	return m.loader.open(ctx, Adapter{Path: dir})
+	return m.loader.open(ctx, NamedModel{Path: dir})
 }
 
 // hasPrompts reports whether a language model can answer some of the records.

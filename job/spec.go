@@ -373,7 +373,7 @@ type Placement struct {
 	MinNodes int `json:"min_nodes"`
 	// MaxNodes is the maximum number of nodes.
 	MaxNodes int `json:"max_nodes"`
-	// DeviceKind restricts the job to machines whose kind, as carillon nodes shows it, has these words: for example A10G,
+	// DeviceKind restricts the job to machines whose kind, as carillon cluster nodes list shows it, has these words: for example A10G,
 	// cuda or cpu.
 	DeviceKind string `json:"device_kind,omitempty"`
 	// Mixed allows nodes on different hardware, whose results differ in some bits, to train together, or to resume a job. If

@@ -1,6 +1,6 @@
 package job
 
-// State says how far a job is. The same words are in run.json, the ledger, carillon status and carillon jobs, and the
+// State says how far a job is. The same words are in run.json, the ledger, carillon jobs status and carillon jobs list, and the
 // server's records and pages. Not every place has every state: a run on one machine is never queued, for instance.
 type State string
 

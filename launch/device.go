@@ -3,6 +3,7 @@ package launch
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"carillon/job"
 	"carillon/model/backend"
@@ -17,7 +18,7 @@ func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choi
 	if err != nil {
 		return c, err
 	}
-	env.Note("backend: " + c.Why)
+	noteBackend(env, c)
 
 	if c, err = c.SharedBy(j.processes()); err != nil {
 		return c, job.BadInput(fmt.Errorf("%d nodes on this machine; use fewer, because %w", j.processes(), err))
@@ -27,6 +28,16 @@ func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choi
 		env.Note(fmt.Sprintf("%d lanes leave some of the %d devices idle; %s", j.Lanes, devices, j.LanesAdvice(devices)))
 	}
 	return c, nil
+}
+
+// noteBackend names the backend. Only the description of the CPU's is a detail, and not what follows it, such as why a GPU
+// is not used.
+func noteBackend(env run.Env, c backend.Choice) {
+	if hasRemarks := strings.Contains(c.Why, "; "); hasRemarks || c.Kind != backend.CPU {
+		env.Note("backend: " + c.Why)
+		return
+	}
+	env.Detail("backend: "+c.Why, "backend: "+c.Kind)
 }
 
 // poolFor returns how many of the usable bytes of a GPU a node preallocates: all, unless its job needs far fewer. The rest is for

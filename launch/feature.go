@@ -28,7 +28,7 @@ func (l Local) fit(ctx context.Context, t *training) error {
 	defer be.Close()
 	t.run.Origin.Backend = be.Choice().Platform()
 	t.recordXLAFlags(be.Choice().XLAFlags())
-	t.env.Note("backend: " + be.Why())
+	noteBackend(t.env, be.Choice())
 	if t.spec.Nodes > 1 {
 		t.env.Note(fmt.Sprintf("nodes: %d has no effect: method %s runs in this process", t.spec.Nodes, t.spec.Method))
 	}
@@ -98,7 +98,7 @@ func predictFit(ctx context.Context, env run.Env, p *plan.Plan) (Prediction, err
 	if err != nil {
 		return Prediction{}, err
 	}
-	env.Note("backend: " + choice.Why)
+	noteBackend(env, choice)
 	j := NewMemoryPlan(p.Spec, p.Base)
 	j.Kind = choice.Kind
 	encoder := feature.Encoder{Config: p.Base.Config, Pooling: feature.PoolingOf(j.Settings), Backend: j.Kind}

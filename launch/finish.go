@@ -171,7 +171,7 @@ func (e *evaluator) score(ctx context.Context, m *eval.Model, d *eval.Data, resu
 		}
 	}
 	if e.OnResult != nil {
-		return e.OnResult(m, result)
+		e.OnResult(result)
 	}
 	return nil
 }

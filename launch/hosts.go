@@ -24,9 +24,8 @@ import (
 type Hosts struct {
 	Program       string   // the carillon executable that is copied to the hosts; required
 	OtherPrograms []string // executables of the same version for other platforms; a host gets the first that suits it, or else Program
-	File          string   // one host per line, as for MPI; "": the hosts of the Slurm allocation
-	SSH           []string // the command that runs commands on a host; nil: ssh
-	Srun          []string // the same in a Slurm allocation; nil: srun
+	List          string   // a host file as for MPI, or names separated by commas; "": the hosts of the Slurm allocation
+	SSH           []string // the command that runs commands on a host; nil: ssh, or srun in a Slurm allocation
 	Devices       string   // of each host; "": all
 	Port          int      // the first one to use; 0: wire.HubPort
 }
@@ -35,7 +34,7 @@ type Hosts struct {
 var ErrNoStore = errors.New("store is missing: s3://BUCKET/PREFIX, or a folder that all machines see")
 
 func (h Hosts) store(_ context.Context, spec job.Spec) (string, error) {
-	if spec.Store == "" && h.File == "" && ssh.InAllocation() { // Slurm's machines share the current directory
+	if spec.Store == "" && h.List == "" && ssh.InAllocation() { // Slurm's machines share the current directory
 		spec.Store = "carillon-store"
 	}
 	if spec.Store == "" {
@@ -126,12 +125,12 @@ func (h Hosts) config(ctx context.Context, t *training) (cfg ssh.Config, err err
 
 // machines returns the hosts, and what starts commands on them.
 func (h Hosts) machines(ctx context.Context) ([]ssh.Host, ssh.Runner, error) {
-	if h.File != "" {
-		hosts, err := ssh.ReadHosts(h.File)
+	if h.List != "" {
+		hosts, err := ssh.ReadHosts(h.List)
 		return hosts, ssh.SSH{Program: orCommand(h.SSH, "ssh")}, err
 	}
 	hosts, err := ssh.SlurmHosts(ctx)
-	return hosts, ssh.Srun{Program: orCommand(h.Srun, "srun")}, err
+	return hosts, ssh.Srun{Program: orCommand(h.SSH, "srun")}, err
 }
 
 func orCommand(command []string, fallback string) []string {

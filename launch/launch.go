@@ -57,9 +57,9 @@ type Options struct {
 	// Answers is the number of validation prompts that a language model and its base answer; the answers are scored. With
 	// 0 they give three short, unscored samples, and with a negative number none.
 	Answers int
-	// OnResult, unless it is nil, gets the trained model and its evaluation. It replaces the answers and the comparison
+	// OnResult, unless it is nil, gets the evaluation of the trained model. It replaces the answers and the comparison
 	// with the base model.
-	OnResult func(*eval.Model, *eval.Result) error
+	OnResult func(*eval.Result)
 	// SavePredictions writes the validation records with their predictions to run.PredictionsFile.
 	SavePredictions bool
 	// ExportAtDeadline makes the last finished step the result if the context's deadline, or a cluster's time limit, stops the run.

@@ -168,7 +168,7 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ Predic
 	prediction := fitted.Predict()
 	prediction.platform = choice.Platform()
 	prediction.Reading = p.ReadingBytes
-	env.Note(prediction.String())
+	env.Detail(prediction.String(), "")
 
 	if choice.Kind == backend.CUDA {
 		choice.Memory = poolFor(prediction, choice.Memory)

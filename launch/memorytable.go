@@ -1,6 +1,7 @@
 package launch
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 
@@ -116,3 +117,13 @@ func (p Prediction) row(name string, cell func(column) string) string {
 }
 
 func formatBytes(n int64) string { return humanize.Bytes(uint64(n)) }
+
+// MarshalJSON returns the totals, in bytes.
+func (p Prediction) MarshalJSON() ([]byte, error) {
+	host, afterLoss := p.Host()
+	totals := map[string]int64{"host_bytes": max(host, afterLoss)}
+	if p.SeparateDevice {
+		totals["device_bytes"] = max(p.Node.Device(), p.Lost.Device())
+	}
+	return json.Marshal(totals)
+}

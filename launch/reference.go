@@ -37,7 +37,7 @@ func openAndProbe(ctx context.Context, env run.Env, dir, base string, p Probes) 
 		return err
 	}
 	env.Progress("computing the probes", 0, 0)
-	models, err := eval.OpenAll(ctx, env, eval.OpenOptions{Base: base}, []eval.Adapter{{Path: dir}})
+	models, err := eval.OpenAll(ctx, env, eval.OpenOptions{Base: base}, []eval.NamedModel{{Path: dir}})
 	if err != nil {
 		return err
 	}

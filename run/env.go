@@ -32,7 +32,10 @@ func (e Env) Emit(event Event) {
 }
 
 // Note emits a Note.
-func (e Env) Note(text string) { e.Emit(Note{text}) }
+func (e Env) Note(text string) { e.Emit(Note{Text: text}) }
+
+// Detail emits a Note that is a detail. summary may be "".
+func (e Env) Detail(text, summary string) { e.Emit(Note{Text: text, IsDetail: true, Summary: summary}) }
 
 // Progress emits a Progress.
 func (e Env) Progress(what string, done, total int) { e.Emit(Progress{what, done, total}) }

@@ -9,7 +9,11 @@ import (
 type Event interface{ isEvent() }
 
 // Note is a human-readable message: a line, or a table.
-type Note struct{ Text string }
+type Note struct {
+	Text     string
+	IsDetail bool   // only a log, or a user who asks for details, needs Text
+	Summary  string // what other users see of a detail; "": nothing
+}
 
 // Warning says that the result may not be what the user wants. A run keeps its warnings in its Record.
 type Warning struct{ Text string }

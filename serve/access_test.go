@@ -89,7 +89,7 @@ func TestOtherAddressesNeedTLSAndAKey(t *testing.T) {
 	t.Parallel()
 	withCertificate := httptest.NewTLSServer(nil)
 	defer withCertificate.Close()
-	c := Config{Listen: ":0", Dir: t.TempDir(), Models: []carillon.Adapter{newBase(t)}}
+	c := Config{Listen: ":0", Dir: t.TempDir(), Models: []carillon.NamedModel{newBase(t)}}
 	_, withoutTLS := Listen(t.Context(), env, c)
 	c.Certificate = &withCertificate.TLS.Certificates[0]
 	if _, withoutKey := Listen(t.Context(), env, c); !errors.Is(withoutTLS, ErrNeedsTLS) || !errors.Is(withoutKey, ErrNeedsKey) {

@@ -11,6 +11,7 @@ import (
 
 	"carillon"
 	"carillon/data/schema"
+	"carillon/eval"
 	"carillon/job"
 	"carillon/serve/httperr"
 )
@@ -146,7 +147,7 @@ func (s *Server) chat(out *stream, r *http.Request) error {
 
 // replyTo returns a generation's answer for a conversation. With tools it is streamed in one piece, when its calls are known.
 func replyTo(conversation carillon.Conversation) answerFunc {
-	return func(ctx context.Context, m *carillon.Model, _ int, c carillon.GenerationConfig) (carillon.Reply, error) {
+	return func(ctx context.Context, m *eval.Model, _ int, c carillon.GenerationConfig) (eval.Reply, error) {
 		onText := c.OnText
 		if len(conversation.Tools) == 0 || onText == nil {
 			return m.Reply(ctx, conversation, c)
@@ -167,7 +168,7 @@ type chatForm struct {
 }
 
 // choice implements completion.choice.
-func (f *chatForm) choice(text string, r *carillon.Reply) object {
+func (f *chatForm) choice(text string, r *eval.Reply) object {
 	m := object{"content": text}
 	choice := object{"delta": m}
 	if !f.stream {

@@ -12,23 +12,24 @@ import (
 	"carillon/model/infer/infertest"
 
 	"carillon"
+	"carillon/eval"
 )
 
 const question = `"messages": [{"role": "user", "content": "q"}]`
 
 // newChatModel is newBase with a chat template that writes each tool call in a form.
-func newChatModel(t *testing.T, name, call string) carillon.Adapter {
+func newChatModel(t *testing.T, name, call string) carillon.NamedModel {
 	base := newBase(t)
 	template := `{% for t in tools or [] %}{{ t.function.name }}{% endfor %}{% for m in messages %}{{ m.name }}{{ m.content }}` +
 		`{% for c in m.tool_calls or [] %}` + call + `{% endfor %}{% endfor %}`
 	must(0, os.WriteFile(filepath.Join(base.Path, "chat_template.jinja"), []byte(template), 0o644))
-	return carillon.Adapter{Name: name, Path: base.Path}
+	return carillon.NamedModel{Name: name, Path: base.Path}
 }
 
 func TestAChatRunsUntilALimit(t *testing.T) {
 	t.Parallel()
 	for limit, want := range map[int]float64{0: 256, 100: 101} {
-		s := startWith(t, Config{Models: []carillon.Adapter{newBase(t)}, MaxNewTokens: limit})
+		s := startWith(t, Config{Models: []carillon.NamedModel{newBase(t)}, MaxNewTokens: limit})
 		for _, params := range []string{question, question + `, "max_tokens": 1e6`, question + `, "max_tokens": -1`} {
 			if r := s.ok("POST /v1/chat/completions", `{"model": "tiny", %s}`, params); r.at("usage.total_tokens") != want {
 				t.Errorf("%s, want %v tokens", r.text, want)
@@ -72,7 +73,7 @@ func TestToolsNeedATemplateWithJSONCalls(t *testing.T) {
 	s.refuses(s.do("POST /v1/chat/completions", fmt.Sprintf(body, "xml")), 400, "does not write tool calls as JSON")
 	s.refuses(s.do("POST /v1/chat/completions", fmt.Sprintf(body, "tiny")), 400, "cannot call tools")
 	form := chatForm{}
-	reply := &carillon.Reply{}
+	reply := &eval.Reply{}
 	reply.Calls = append(reply.Calls, struct{ Name, Arguments string }{"ring", "{}"})
 	choice := fmt.Sprint(completion{choice: form.choice}.choiceAt(0, "", reply))
 	if !strings.Contains(choice, "finish_reason:tool_calls") ||
@@ -137,7 +138,7 @@ func TestARequestOverridesTheTrainedKwargs(t *testing.T) {
 	base := newBase(t)
 	run := trainRun(t, base, chats, "max_steps=1", "chat_template_kwargs={a: x, b: y}",
 		"chat_template={{ a }}{{ b }}{% for m in messages %}{{ m.content }}{{ eos_token }}{% endfor %}")
-	s := start(t, base, carillon.Adapter{Name: "chat", Path: run.Dir})
+	s := start(t, base, carillon.NamedModel{Name: "chat", Path: run.Dir})
 	ask := func(model, kwargs string) response {
 		return s.do("POST /v1/chat/completions",
 			fmt.Sprintf(`{"model": %q, "max_tokens": 1, "chat_template_kwargs": %s, %s}`, model, kwargs, question))
@@ -157,7 +158,7 @@ func TestReasoningHasItsOwnField(t *testing.T) {
 	dir := t.TempDir()
 	must(0, infertest.Scripted(backendtest.Go(t), dir, "q<think>r</think>a", "<think>", "</think>"))
 	must(0, os.WriteFile(filepath.Join(dir, "chat_template.jinja"), []byte("{{ messages[-1].content.split('</think>')[-1] }}"), 0o644))
-	s := start(t, carillon.Adapter{Name: "thinker", Path: dir})
+	s := start(t, carillon.NamedModel{Name: "thinker", Path: dir})
 
 	r := s.ok("POST /v1/chat/completions", `{"model": "thinker", %s}`, question)
 	if r.at("choices.0.message.reasoning_content") != "r" || r.at("choices.0.message.content") != "a" {

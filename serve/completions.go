@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"carillon"
+	"carillon/eval"
 	"carillon/serve/httperr"
 )
 
@@ -23,7 +24,7 @@ type completionRequest struct {
 }
 
 // prompts is a text or token ids, or a list of one of these.
-type prompts []carillon.Prompt
+type prompts []eval.Prompt
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (p *prompts) UnmarshalJSON(text []byte) error {
@@ -33,13 +34,13 @@ func (p *prompts) UnmarshalJSON(text []byte) error {
 	switch {
 	case json.Unmarshal(text, &texts) == nil:
 		for _, text := range texts {
-			*p = append(*p, carillon.Prompt{Text: text})
+			*p = append(*p, eval.Prompt{Text: text})
 		}
 	case json.Unmarshal(text, &ids) == nil:
 		*p = prompts{{IDs: ids}}
 	case json.Unmarshal(text, &lists) == nil:
 		for _, ids := range lists {
-			*p = append(*p, carillon.Prompt{IDs: ids})
+			*p = append(*p, eval.Prompt{IDs: ids})
 		}
 	default:
 		return httperr.Invalid("prompt", "%.40s; expected a text or token ids, or a list of one of these", text)
@@ -67,16 +68,16 @@ func (s *Server) complete(out *stream, r *http.Request) error {
 		config.Logprobs, config.TopLogprobs = true, *request.Logprobs
 	}
 	g := generation{model: request.Model, config: config, choices: len(request.Prompt) * min(max(0, request.N), maxChoices+1)}
-	g.answer = func(ctx context.Context, m *carillon.Model, i int, c carillon.GenerationConfig) (carillon.Reply, error) {
+	g.answer = func(ctx context.Context, m *eval.Model, i int, c carillon.GenerationConfig) (eval.Reply, error) {
 		a, err := completeOne(ctx, m, request.Prompt[i/request.N], c, request.Echo, onlyEcho)
-		return carillon.Reply{Answer: a}, err
+		return eval.Reply{Answer: a}, err
 	}
 	to := completion{request.sampling, request.N, "cmpl-", "text_completion", "text_completion", textChoice}
 	return s.writeCompletion(out, r, to, g)
 }
 
 // completeOne continues a prompt. A text gets the template of the training, unless it is to be echoed.
-func completeOne(ctx context.Context, m *carillon.Model, p carillon.Prompt, c carillon.GenerationConfig, echo, onlyEcho bool) (
+func completeOne(ctx context.Context, m *eval.Model, p eval.Prompt, c carillon.GenerationConfig, echo, onlyEcho bool) (
 	a carillon.Answer, err error,
 ) {
 	if !echo && p.IDs == nil {
@@ -100,7 +101,7 @@ func completeOne(ctx context.Context, m *carillon.Model, p carillon.Prompt, c ca
 }
 
 // textChoice implements completion.choice.
-func textChoice(text string, r *carillon.Reply) object {
+func textChoice(text string, r *eval.Reply) object {
 	if r == nil || r.Logprobs == nil {
 		return object{"text": text}
 	}
@@ -126,7 +127,7 @@ type completion struct {
 	n                         int // choices for each prompt
 	idPrefix, kind, chunkKind string
 	// choice returns the fields of a choice with a text. In a stream that is a piece, and r is nil until the last one.
-	choice func(text string, r *carillon.Reply) object
+	choice func(text string, r *eval.Reply) object
 }
 
 // writeCompletion answers with one object, or with a stream of them.
@@ -143,7 +144,7 @@ func (s *Server) writeCompletion(out *stream, r *http.Request, c completion, g g
 		g.onReasoning = func(i int, text string) []object {
 			return []object{withHead(withReasoning(c.choiceAt(i, "", nil), text))}
 		}
-		g.onEnd = func(i int, reply carillon.Reply) []object {
+		g.onEnd = func(i int, reply eval.Reply) []object {
 			if reply.PromptCut {
 				head["text_cut"] = true
 			}
@@ -172,7 +173,7 @@ func (s *Server) writeCompletion(out *stream, r *http.Request, c completion, g g
 	return writeJSON(out.w, http.StatusOK, withHead(choices...))
 }
 
-func (c completion) choiceAt(index int, text string, r *carillon.Reply) object {
+func (c completion) choiceAt(index int, text string, r *eval.Reply) object {
 	choice := object{"index": index, "finish_reason": nil, "logprobs": nil}
 	maps.Copy(choice, c.choice(text, r))
 	switch {
@@ -205,7 +206,7 @@ func withReasoning(choice object, reasoning string) object {
 }
 
 // usage counts each prompt once.
-func (c completion) usage(replies []carillon.Reply) object {
+func (c completion) usage(replies []eval.Reply) object {
 	prompt, generated := 0, 0
 	for i, r := range replies {
 		generated += r.Tokens

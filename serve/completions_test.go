@@ -17,6 +17,7 @@ import (
 
 	"carillon"
 	"carillon/data/schema"
+	"carillon/eval"
 	"carillon/internal/floatbytes"
 	"carillon/internal/safetensors"
 	"carillon/internal/testtool"
@@ -28,7 +29,7 @@ const short = "max_steps=3"
 
 // predicted returns what carillon predict prints as JSON.
 func predicted(t *testing.T, path string, tokens int, texts ...string) (rows []response) {
-	m := must(carillon.Open(t.Context(), env, path))
+	m := must(eval.Open(t.Context(), env, path))
 	defer m.Close()
 	var out bytes.Buffer
 	inputs, o := schema.Texts(texts...), carillon.PredictOptions{GenerationConfig: carillon.GenerationConfig{MaxNewTokens: tokens}}
@@ -56,7 +57,7 @@ func joined(t *testing.T, stream response, path string) (text string, last respo
 // All requests arrive at once, for adapters of each method on one base.
 func TestAnswersAreThoseOfPredict(t *testing.T) {
 	t.Parallel()
-	base, models := newBase(t), []carillon.Adapter{}
+	base, models := newBase(t), []carillon.NamedModel{}
 	for method, data := range map[string]string{"lora": chats, "prefix": answers, "prompt": answers, "adapter": answers, "full": answers} {
 		if method != "lora" && method != "prefix" && !testtool.WithLongTests() {
 			continue
@@ -66,7 +67,7 @@ func TestAnswersAreThoseOfPredict(t *testing.T) {
 			set = append(set, "chat_template=chatml")
 		}
 		r := trainRun(t, base, data, set...)
-		models = append(models, carillon.Adapter{Name: method, Path: r.Path("")})
+		models = append(models, carillon.NamedModel{Name: method, Path: r.Path("")})
 	}
 	s := start(t, models...)
 	var all sync.WaitGroup
@@ -110,7 +111,7 @@ func TestClassesAreThoseOfPredict(t *testing.T) {
 	base := newBase(t)
 	for _, method := range []string{"lora", "feature"} {
 		run := trainRun(t, base, classes, short, "method="+method).Path("")
-		s, want := start(t, carillon.Adapter{Path: run}), predicted(t, run, 0, "it goes up", "down")
+		s, want := start(t, carillon.NamedModel{Path: run}), predicted(t, run, 0, "it goes up", "down")
 		for _, input := range []string{`["it goes up", "down"]`, `[{"text": "it goes up"}, {"text": "down"}]`} {
 			if got := s.ok("POST /v1/predict", `{"model": "run", "input": %s}`, input); !strings.Contains(got.text,
 				strings.Join(strings.Fields(want[1].text), "")) {
@@ -259,7 +260,7 @@ func TestADisconnectStopsTheComputation(t *testing.T) {
 // Published embedding models have no head.
 func TestAnEncoderWithoutAHeadGivesOnlyEmbeddings(t *testing.T) {
 	t.Parallel()
-	s := start(t, carillon.Adapter{Name: "bare", Path: headless(t)})
+	s := start(t, carillon.NamedModel{Name: "bare", Path: headless(t)})
 	s.ok("POST /v1/embeddings", `{"model": "bare", "input": "a"}`)
 	for route, params := range map[string]string{
 		"predict": `"input": [{"text": "a"}]`, "completions": `"prompt": "a"`,
@@ -290,7 +291,7 @@ func headless(t *testing.T) string {
 
 func TestLongPromptsAreRefused(t *testing.T) {
 	t.Parallel()
-	s := startWith(t, Config{Models: []carillon.Adapter{newBase(t)}, MaxPromptTokens: 10})
+	s := startWith(t, Config{Models: []carillon.NamedModel{newBase(t)}, MaxPromptTokens: 10})
 	for route, param := range map[string]string{"completions": "prompt", "predict": "input", "embeddings": "input"} {
 		s.ok("POST /v1/"+route, `{"model": "tiny", %q: "0123456789"}`, param)
 		s.refuses(s.do("POST /v1/"+route, fmt.Sprintf(`{"model": "tiny", %q: "0123456789a"}`, param)), 400,
@@ -299,10 +300,10 @@ func TestLongPromptsAreRefused(t *testing.T) {
 }
 
 // newAdapters makes adapters of one base, which are named by their numbers.
-func newAdapters(t *testing.T, n int) (adapters []carillon.Adapter) {
+func newAdapters(t *testing.T, n int) (adapters []carillon.NamedModel) {
 	base := newBase(t)
 	for i := range n {
-		adapters = append(adapters, carillon.Adapter{Name: fmt.Sprint(i), Path: t.TempDir()})
+		adapters = append(adapters, carillon.NamedModel{Name: fmt.Sprint(i), Path: t.TempDir()})
 		must(0, infertest.Adapter(backendtest.Go(t), base.Path, adapters[i].Path, float32(i+1)))
 	}
 	return adapters

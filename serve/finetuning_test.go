@@ -12,6 +12,7 @@ import (
 	"carillon"
 	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/job/recipe"
 )
 
 // ids returns the ids of a list, page by page.
@@ -160,7 +161,7 @@ func TestABadFileFailsItsJobAndNotTheNext(t *testing.T) {
 func TestAFileThatTakesTooMuchMemoryFailsItsJob(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
-	s := startWith(t, Config{Models: []carillon.Adapter{newBase(t)}, JobMemory: 200e6})
+	s := startWith(t, Config{Models: []carillon.NamedModel{newBase(t)}, JobMemory: 200e6})
 	file := s.sendFile("POST /v1/files", "a.csv", "fine-tune", strings.Repeat(",", 20e6)).string("id")
 	path := jobsPath + "/" + s.ok("POST "+jobsPath, `{"model": "tiny", "training_file": %q}`, file).string("id")
 	for _, text := range []string{s.until(path, "failed").string("error.message"), s.ok("GET /new?file="+file, "").text} {
@@ -276,11 +277,21 @@ func TestNoKeyNamesAPath(t *testing.T) {
 	const areNoPaths = "split_by baseline balance_by source_prefix init_sha256 metric_for_best_model device_kind"
 	s := start(t, newBase(t))
 	file := s.uploaded(answers)
-	for field := range reflect.TypeFor[job.Spec]().Fields() {
-		if key := field.Tag.Get("yaml"); field.Type.Kind() == reflect.String && !slices.Contains(strings.Fields(areNoPaths), key) {
-			s.refuses(s.do("POST "+jobsPath,
-				fmt.Sprintf(`{"model": "tiny", "training_file": %q, "carillon": {%q: "/etc/x.jinja"}}`, file, key)), 400, key)
+
+	checked := 0
+	for _, field := range reflect.VisibleFields(reflect.TypeFor[job.Spec]()) {
+		key, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+		takesText := field.Type.Kind() == reflect.String && slices.Contains(recipe.Keys(), key)
+		if !takesText || slices.Contains(strings.Fields(areNoPaths), key) {
+			continue
 		}
+
+		checked++
+		s.refuses(s.do("POST "+jobsPath,
+			fmt.Sprintf(`{"model": "tiny", "training_file": %q, "carillon": {%q: "/etc/x.jinja"}}`, file, key)), 400, key)
+	}
+	if checked == 0 {
+		t.Error("no key was checked")
 	}
 }
 

@@ -94,7 +94,7 @@ func TestAJobBeyondALimitFails(t *testing.T) {
 			Config{JobDisk: 1e6}, `"dataset": {"template": "{text}{text}{text}{text}", "output": "label"}`, 1e4,
 		},
 	} {
-		tt.config.Models = []carillon.Adapter{newBase(t)}
+		tt.config.Models = []carillon.NamedModel{newBase(t)}
 		s := startWith(t, tt.config)
 		data := strings.ReplaceAll(classes, "goes", strings.Repeat("goes ", tt.words))
 		path := s.create("tiny", data, `"carillon": {"excess_length_strategy": "truncate", `+tt.keys+`}`)

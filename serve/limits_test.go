@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"carillon"
+	"carillon/eval"
 	"carillon/internal/testtool"
 	"carillon/internal/timeslice"
 	"carillon/serve/keys"
@@ -37,7 +38,7 @@ func TestALongRequestYieldsAndKeepsItsAnswer(t *testing.T) {
 	t.Parallel()
 	s := start(t, newAdapters(t, 2)...)
 	want, answered := s.answer("1"), make(chan string)
-	must(0, s.models.Use(quota.WithClient(t.Context(), "other"), "0", func(ctx context.Context, m *carillon.Model) error {
+	must(0, s.models.Use(quota.WithClient(t.Context(), "other"), "0", func(ctx context.Context, m *eval.Model) error {
 		config := carillon.GenerationConfig{MaxNewTokens: 40}
 		alone := must(m.Complete(ctx, "q 1", config))
 		go func() { answered <- s.answer("1") }()
@@ -78,7 +79,7 @@ func TestOneClientGetsHalfOfTheQueue(t *testing.T) {
 
 func TestARequestHasATimeLimit(t *testing.T) {
 	t.Parallel()
-	s := startWith(t, Config{Models: []carillon.Adapter{newBase(t)}, RequestTimeout: 1})
+	s := startWith(t, Config{Models: []carillon.NamedModel{newBase(t)}, RequestTimeout: 1})
 	s.refuses(s.do("POST /v1/completions", `{"model": "tiny", "prompt": "a"}`), 408, "more than 1ns")
 }
 
@@ -107,7 +108,7 @@ func TestTheOperatorSeesRefusalsAndJobs(t *testing.T) {
 func TestAnAllowedOriginAndHost(t *testing.T) {
 	t.Parallel()
 	const origin = "http://localhost:3000"
-	s := startWith(t, Config{Models: []carillon.Adapter{newBase(t)}, AllowedOrigins: []string{origin}, AllowedHosts: []string{"box"}})
+	s := startWith(t, Config{Models: []carillon.NamedModel{newBase(t)}, AllowedOrigins: []string{origin}, AllowedHosts: []string{"box"}})
 	for method, want := range map[string]int{"OPTIONS": 204, "POST": 200} {
 		r := s.request(method+" /v1/embeddings", `{"model": "tiny", "input": "a"}`)
 		r.Host = "box:8000"

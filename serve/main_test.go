@@ -43,12 +43,12 @@ func must[T any](x T, err error) T {
 }
 
 // newBase makes a tiny GPT-2, which a server offers as "tiny". It never ends an answer by itself.
-func newBase(t testing.TB) carillon.Adapter {
+func newBase(t testing.TB) carillon.NamedModel {
 	const config = `{"model_type": "gpt2", "vocab_size": 260, "n_embd": 16, "n_head": 2, "n_layer": 1, "n_positions": ` +
 		`256, "initializer_range": 0.3, "eos_token_id": 259}`
 	dir := t.TempDir()
 	must(0, infertest.Make(backendtest.Go(t), dir, config, 260, 1))
-	return carillon.Adapter{Name: "tiny", Path: dir}
+	return carillon.NamedModel{Name: "tiny", Path: dir}
 }
 
 // lines returns 24 records, in whose format %[1]d is a number and %[2]s one of two words.
@@ -68,7 +68,7 @@ var (
 )
 
 // trainRun trains as carillon train does, and returns the run.
-func trainRun(t *testing.T, base carillon.Adapter, data string, set ...string) *carillon.Run {
+func trainRun(t *testing.T, base carillon.NamedModel, data string, set ...string) *carillon.Run {
 	dir := t.TempDir()
 	must(0, os.WriteFile(filepath.Join(dir, "data.jsonl"), []byte(data), 0o644))
 	text := fmt.Sprintf("base_model: %q\ndatasets: [{path: %q}]\nmethod: lora\nwatch: none\noutput_dir: %q\n",
@@ -87,7 +87,7 @@ type testServer struct {
 	url, key string
 }
 
-func start(t testing.TB, models ...carillon.Adapter) *testServer {
+func start(t testing.TB, models ...carillon.NamedModel) *testServer {
 	return startWith(t, Config{Models: models})
 }
 

@@ -47,7 +47,7 @@ func TestAFolderOfRunsIsListed(t *testing.T) {
 	must(0, stopped.Save())
 	must(0, os.Mkdir(filepath.Join(folder, "notes"), 0o755))
 
-	s := start(t, carillon.Adapter{Path: folder})
+	s := start(t, carillon.NamedModel{Path: folder})
 	s.ok("POST /v1/predict", `{"model": "run", "input": ["it goes up"]}`)
 	s.shows("/runs/run", "TF-IDF scores better: <code>carillon compare run/r.yaml</code>")
 
@@ -58,7 +58,7 @@ func TestAFolderOfRunsIsListed(t *testing.T) {
 		t.Errorf("the operator is not told of the folder that is no run: %s", s.log())
 	}
 
-	empty := Config{Listen: "127.0.0.1:0", Dir: t.TempDir(), Models: []carillon.Adapter{{Path: t.TempDir()}}}
+	empty := Config{Listen: "127.0.0.1:0", Dir: t.TempDir(), Models: []carillon.NamedModel{{Path: t.TempDir()}}}
 	if _, err := Listen(t.Context(), env, empty); err == nil || !strings.Contains(err.Error(), "contains no runs") {
 		t.Errorf("an empty folder gives %v", err)
 	}

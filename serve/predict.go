@@ -11,6 +11,7 @@ import (
 	"carillon"
 	"carillon/data/records"
 	"carillon/data/schema"
+	"carillon/eval"
 	"carillon/internal/floatbytes"
 	"carillon/serve/httperr"
 	"carillon/serve/models"
@@ -68,7 +69,7 @@ func (s *Server) embed(r *http.Request) (answer any, err error) {
 	if err := checkInputs(len(request.Input)); err != nil {
 		return nil, err
 	}
-	err = s.models.Use(r.Context(), request.Model, func(ctx context.Context, m *carillon.Model) error {
+	err = s.models.Use(r.Context(), request.Model, func(ctx context.Context, m *eval.Model) error {
 		vectors, tokens, err := m.EmbedWithPrompt(ctx, request.PromptName, request.Input...)
 		var data []object
 		for i, v := range vectors {
@@ -112,7 +113,7 @@ func (s *Server) predict(r *http.Request) (answer any, err error) {
 		return nil, err
 	}
 	var lines bytes.Buffer
-	err = s.models.Use(r.Context(), request.Model, func(ctx context.Context, m *carillon.Model) error {
+	err = s.models.Use(r.Context(), request.Model, func(ctx context.Context, m *eval.Model) error {
 		inputs, err := inputsOf(m, request.Input)
 		if err != nil {
 			return err
@@ -136,7 +137,7 @@ func (s *Server) predict(r *http.Request) (answer any, err error) {
 }
 
 // inputsOf returns the inputs of items that are all texts, or all records.
-func inputsOf(m *carillon.Model, items []json.RawMessage) ([]schema.Input, error) {
+func inputsOf(m *eval.Model, items []json.RawMessage) ([]schema.Input, error) {
 	texts, rows := make([]string, len(items)), make([]records.Record, len(items))
 	areTexts := items[0][0] == '"'
 	for i, item := range items {

@@ -16,7 +16,7 @@ import (
 )
 
 // adapterFor returns an adapter with initial values, which is named after its task.
-func adapterFor(t *testing.T, task tasks.Task, input string) carillon.Adapter {
+func adapterFor(t *testing.T, task tasks.Task, input string) carillon.NamedModel {
 	base, dir := newBase(t).Path, t.TempDir()
 	must(0, infertest.Untrained(backendtest.Go(t), base, dir, job.Spec{
 		Objective: job.Objective{TaskType: task},
@@ -25,7 +25,7 @@ func adapterFor(t *testing.T, task tasks.Task, input string) carillon.Adapter {
 	metadata := fmt.Sprintf(`{"version": 1, "base_sha256": "%x", "task_type": %q, %s}`,
 		must(model.HashDir(base, model.Options{})), task, input)
 	must(0, os.WriteFile(filepath.Join(dir, "carillon.json"), []byte(metadata), 0o644))
-	return carillon.Adapter{Name: string(task), Path: dir}
+	return carillon.NamedModel{Name: string(task), Path: dir}
 }
 
 func TestRerankOrdersByTheScoresOfPredict(t *testing.T) {

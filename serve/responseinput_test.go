@@ -4,11 +4,11 @@ import (
 	"encoding/json"
 	"testing"
 
-	"carillon"
+	"carillon/eval"
 )
 
 func TestAResponsesOutputIsAValidInput(t *testing.T) {
-	var reply carillon.Reply
+	var reply eval.Reply
 	reply.Text = "42"
 	reply.Reasoning = "6 times 7"
 

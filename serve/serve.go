@@ -52,11 +52,11 @@ import (
 
 // Config describes a server.
 type Config struct {
-	Listen      string             // host:port
-	Dir         string             // for uploads, jobs and keys
-	Models      []carillon.Adapter // that are served and can be fine-tuned, besides the base models of runs among them
-	Cluster     *client.Client     // nil: jobs run on this machine
-	Certificate *tls.Certificate   // nil: plain HTTP, only on loopback
+	Listen      string                // host:port
+	Dir         string                // for uploads, jobs and keys
+	Models      []carillon.NamedModel // that are served and can be fine-tuned, besides the base models of runs among them
+	Cluster     *client.Client        // nil: jobs run on this machine
+	Certificate *tls.Certificate      // nil: plain HTTP, only on loopback
 
 	AllowedOrigins []string // of web pages that may use the API, such as http://localhost:3000
 	AllowedHosts   []string // names besides localhost under which a server without keys answers

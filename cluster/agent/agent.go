@@ -15,7 +15,7 @@
 //
 // # Who decides
 //
-// The coordinators. SIGTERM, a cloud's notice and carillon drain all do the same: every child
+// The coordinators. SIGTERM, a cloud's notice and carillon cluster nodes drain all do the same: every child
 // is told to leave, the other nodes take over its lanes after a step, and the agent ends when
 // all children have. If all machines leave, their nodes save the last finished step instead.
 package agent

@@ -60,7 +60,8 @@ func (a *Agent) loadIdentity(ctx context.Context) (*pki.Identity, error) {
 	case err != nil:
 		return nil, err
 	}
-	return nil, fmt.Errorf("%s: the certificate is for %s; get one for this machine with a token (carillon ca token)", dir, id.Name())
+	return nil, fmt.Errorf("%s: the certificate is for %s; get one for this machine with a token (carillon cluster ca token)",
+		dir, id.Name())
 }
 
 // certMatchesToken reports whether the certificate belongs to the token's cluster, or there is

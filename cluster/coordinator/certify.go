@@ -59,7 +59,7 @@ func (c *Coordinator) join(payload []byte) ([]byte, error) {
 func (c *Coordinator) checkToken(text string) (pki.Token, error) {
 	t, err := c.cfg.Issuer.Check(text)
 	if err == nil && slices.Contains(c.ledger.State().Revoked, api.TokenPrefix+t.ID) {
-		err = fmt.Errorf("%w: it is revoked; create another with carillon ca token", pki.ErrToken)
+		err = fmt.Errorf("%w: it is revoked; create another with carillon cluster ca token", pki.ErrToken)
 	}
 	return t, err
 }

@@ -152,7 +152,7 @@ func loadOrCreateID(dir, name string) (string, error) {
 		return "", err
 	case id == "" && ledger.HasState(ledgerDir(dir)): // under another id its votes could count twice
 		return "", fmt.Errorf("%s is missing or empty, but there is a ledger beside it: "+
-			"write this coordinator's id into the file, as carillon coordinators list shows it (%s-...); "+
+			"write this coordinator's id into the file, as carillon cluster coordinators list shows it (%s-...); "+
 			"or move %s away, and this coordinator joins as a new one", path, name, dir)
 	case id != "":
 		if job.NodeID(id).Name() != name {
@@ -222,7 +222,7 @@ func (c *Coordinator) tryToJoin(ctx context.Context, others *wire.Control, peers
 	case len(withLedger) > 0:
 		if _, err := c.requestPeer(ctx, others, verbAddNonvoter, c.self); err != nil {
 			return nil, fmt.Errorf("no leader admits this coordinator; if a majority has lost its directories, "+
-				"run carillon coordinators recover on the machine of %s", strings.Join(withLedger, " or "))
+				"run carillon cluster coordinators recover on the machine of %s", strings.Join(withLedger, " or "))
 		}
 		return nil, nil
 	case len(voters) != len(c.cfg.Cluster.Join):

@@ -64,9 +64,9 @@ var jobGauges = []jobGauge{
 var (
 	leadsDesc = prometheus.NewDesc("carillon_leads",
 		"1 if this coordinator is the leader. Only the leader reports jobs, machines and errors.", nil, nil)
-	errorsDesc   = prometheus.NewDesc("carillon_errors", "Current errors, as in carillon status.", nil, nil)
-	jobsDesc     = prometheus.NewDesc("carillon_jobs", "Jobs by state, as in carillon jobs.", []string{"state"}, nil)
-	machinesDesc = prometheus.NewDesc("carillon_machines", "Machines by state, as in carillon nodes.", []string{"state"}, nil)
+	errorsDesc   = prometheus.NewDesc("carillon_errors", "Current errors, as in carillon jobs status.", nil, nil)
+	jobsDesc     = prometheus.NewDesc("carillon_jobs", "Jobs by state, as in carillon jobs list.", []string{"state"}, nil)
+	machinesDesc = prometheus.NewDesc("carillon_machines", "Machines by state, as in carillon cluster nodes list.", []string{"state"}, nil)
 	wantedDesc   = prometheus.NewDesc("carillon_wanted_machines", "Machines that the open jobs could use.", []string{"kind"}, nil)
 	usageDesc    = prometheus.NewDesc("carillon_device_seconds_total", "Device time of an owner's jobs.", []string{"owner"}, nil)
 )

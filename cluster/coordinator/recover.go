@@ -193,7 +193,7 @@ func (c *Coordinator) checkNoBackup(ctx context.Context) error {
 	}
 	if len(keys) > 0 {
 		return errors.New("no coordinator has a ledger, but the store has a backup of one; " +
-			"run carillon coordinators recover on one coordinator's machine")
+			"run carillon cluster coordinators recover on one coordinator's machine")
 	}
 	return nil
 }

@@ -47,7 +47,7 @@ func (m *member) awaitExit(why string) {
 	}
 }
 
-// recoverFrom does what carillon coordinators recover --yes and systemd do. store may be nil.
+// recoverFrom does what carillon cluster coordinators recover --force and systemd do. store may be nil.
 func (m *member) recoverFrom(store objstore.Store) {
 	t := m.cluster.t
 	t.Helper()

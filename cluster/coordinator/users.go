@@ -35,7 +35,7 @@ func handleOrder[T any](c *Coordinator, verb string, needed pki.Role, do func(le
 		role := from.Certificate.Role
 		if needed == pki.Admin && role != needed {
 			return fmt.Errorf("only an administrator may %s, and this certificate is for %s; "+
-				"use carillon ca issue to create one with the role admin", verb, from.Certificate)
+				"use carillon cluster ca issue to create one with the role admin", verb, from.Certificate)
 		}
 		u := leader.User{Name: from.User, Admin: role == pki.Admin || role == pki.Server}
 		if role == pki.Server {

@@ -18,7 +18,7 @@ func (l *Leader) expiringMachines(now time.Time) []string {
 	first := slices.MinFunc(machines, func(a, b *machineState) int { return a.heartbeat.Expires.Compare(b.heartbeat.Expires) })
 	text := pki.ExpiryWarning(pki.Name{Role: pki.Node, Name: first.name}, first.heartbeat.Expires, now)
 	if len(machines) > 1 {
-		text += fmt.Sprintf(" (and %d more within a month; carillon nodes has the dates)", len(machines)-1)
+		text += fmt.Sprintf(" (and %d more within a month; carillon cluster nodes list has the dates)", len(machines)-1)
 	}
 	return []string{text}
 }

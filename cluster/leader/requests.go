@@ -66,7 +66,7 @@ func (l *Leader) listedJob(id job.ID) *ledger.Job {
 }
 
 func noJobError(id job.ID) error {
-	return fmt.Errorf("%w %s; carillon jobs lists all jobs", api.ErrNoJob, id)
+	return fmt.Errorf("%w %s; carillon jobs list shows all jobs", api.ErrNoJob, id)
 }
 
 // Submit creates a job, or adds to what is known of it. A job that has ended is resumed.
@@ -197,7 +197,7 @@ func (l *Leader) Forget(u User, id job.ID) error {
 	case j == nil:
 		return nil
 	case j.End == nil:
-		return fmt.Errorf("job %s has not ended; end it with carillon cancel %s", id, id)
+		return fmt.Errorf("job %s has not ended; end it with carillon jobs cancel %s", id, id)
 	}
 	return l.ProposeFor(u, "remove", ledger.Entry{Job: id, Forget: &ledger.Forget{}})
 }

@@ -116,7 +116,7 @@ func fitErrors(all []string) (out []string) {
 		out = append(out, wire.Shorten(text, maxErrorSize))
 	}
 	if more := len(all) - len(out); more > 0 {
-		out = append(out, fmt.Sprintf("and %d more errors; carillon nodes lists them by machine", more))
+		out = append(out, fmt.Sprintf("and %d more errors; carillon cluster nodes list shows them by machine", more))
 	}
 	return out
 }

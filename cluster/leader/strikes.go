@@ -112,7 +112,7 @@ func healthOf(strikes map[string][]ledger.Strike, m *machineState) (h machineHea
 	if !h.isQuarantined {
 		subject = fmt.Sprintf("the devices %.100s of %s are", fmt.Sprint(h.devices), m.name)
 	}
-	h.quarantine = fmt.Sprintf("%s quarantined until an administrator runs carillon nodes clear %s: %s", subject, m.name, why)
+	h.quarantine = fmt.Sprintf("%s quarantined until an administrator runs carillon cluster nodes clear %s: %s", subject, m.name, why)
 	return h
 }
 

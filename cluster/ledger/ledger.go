@@ -140,7 +140,7 @@ func (c Config) check() (addr string, err error) {
 		}
 		if ip := net.ParseIP(host); c.Identity == nil && host != "localhost" && (ip == nil || !ip.IsLoopback()) {
 			return "", fmt.Errorf("raft address %s is not on loopback, so coordinator %s needs a certificate: "+
-				"create one with carillon ca issue, or use 127.0.0.1", a, c.ID)
+				"create one with carillon cluster ca issue, or use 127.0.0.1", a, c.ID)
 		}
 	}
 	return addr, nil

@@ -69,7 +69,7 @@ func Init(dir string) error {
 func OpenAuthority(dir string) (*Authority, error) {
 	s, err := readSigner(dir, CAFile, CAKeyFile)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%s holds no certificate authority; create one with carillon ca init: %w", dir, err)
+		return nil, fmt.Errorf("%s holds no certificate authority; create one with carillon cluster ca init: %w", dir, err)
 	}
 	if err != nil {
 		return nil, err

@@ -23,7 +23,8 @@ func ExpiryWarning(owner Name, expires, now time.Time) string {
 	if now.After(expires) {
 		verb = "expired"
 	}
-	return fmt.Sprintf("the certificate of %s %s %s at %s; replace its files with new ones from carillon ca issue, or from your own CA",
+	return fmt.Sprintf("the certificate of %s %s %s at %s; "+
+		"replace its files with new ones from carillon cluster ca issue, or from your own CA",
 		owner.Role, owner.Name, verb, expires.UTC().Format(time.RFC3339))
 }
 

@@ -88,7 +88,7 @@ func (i *Issuer) Certify(request []byte, name string) (CertBundle, error) {
 	now, end := i.clock.now(), files.cert.NotAfter
 	if now.Before(files.cert.NotBefore) || now.After(end) {
 		return CertBundle{}, fmt.Errorf("the issuer's certificate is valid from %s to %s, but this coordinator's clock says %s; "+
-			"set the clock, or renew the certificate with carillon ca issue",
+			"set the clock, or renew the certificate with carillon cluster ca issue",
 			files.cert.NotBefore.Format(time.RFC3339), end.Format(time.RFC3339), now.Format(time.RFC3339))
 	}
 	if full := now.Add(NodeValidity); full.Before(end) {

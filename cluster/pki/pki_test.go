@@ -260,7 +260,7 @@ func TestOnlyTheOwnerCanReadKeys(t *testing.T) {
 	if err := Init(a.dir); err == nil || !strings.Contains(err.Error(), "already") {
 		t.Errorf("a second authority in the same directory: %v", err)
 	}
-	if _, err := OpenAuthority(t.TempDir()); !errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), "carillon ca init") {
+	if _, err := OpenAuthority(t.TempDir()); !errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), "carillon cluster ca init") {
 		t.Errorf("no authority: %v", err)
 	}
 }

@@ -53,7 +53,8 @@ func (id *Identity) CheckRenewal(machine string, last, request []byte) error {
 	switch {
 	case err != nil:
 	case now.After(end.Add(RenewalGrace)):
-		err = fmt.Errorf("the certificate of %s expired at %s, too long ago to be renewed; give the machine a token (carillon ca token)",
+		err = fmt.Errorf("the certificate of %s expired at %s, too long ago to be renewed; "+
+			"give the machine a token (carillon cluster ca token)",
 			name, end.Format(time.RFC3339))
 	case name.Name != machine || owner == nil || !owner.Equal(key):
 		err = fmt.Errorf("the certificate of %s does not belong to the machine that requests one for %s", name, machine)

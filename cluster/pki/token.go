@@ -62,7 +62,7 @@ func ParseToken(s string) (t Token, err error) {
 	body, _, signed := strings.Cut(rest, ".")
 	data, err := base64.RawURLEncoding.DecodeString(body)
 	if !ok || !signed || err != nil || json.Unmarshal(data, &t) != nil || len(t.Coordinators) == 0 {
-		return Token{}, fmt.Errorf("%w: malformed; expected the text that carillon ca token prints, which begins with %s",
+		return Token{}, fmt.Errorf("%w: malformed; expected the text that carillon cluster ca token prints, which begins with %s",
 			ErrToken, tokenPrefix)
 	}
 	return t, nil
@@ -81,7 +81,8 @@ func verifyToken(secret []byte, s string, now time.Time) (Token, error) {
 	case err != nil || !hmac.Equal(mac, sign(secret, s[:i])):
 		return t, fmt.Errorf("%w: it belongs to another cluster or was changed", ErrToken)
 	case !t.Expires.IsZero() && now.After(t.Expires):
-		return t, fmt.Errorf("%w: it expired at %s; create another with carillon ca token", ErrToken, t.Expires.Format(time.RFC3339))
+		return t, fmt.Errorf("%w: it expired at %s; create another with carillon cluster ca token",
+			ErrToken, t.Expires.Format(time.RFC3339))
 	}
 	return t, nil
 }

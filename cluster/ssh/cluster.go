@@ -154,7 +154,8 @@ func (c *Cluster) install(ctx context.Context) error {
 func (c *Cluster) startAll() error {
 	for i, h := range c.coordinators {
 		args := []string{
-			"coordinator", "--name", coordinatorName(i), "--advertise", h.Addr(), "--listen", c.listen(h, 0), "--join", c.Coordinators(),
+			"coordinator", "--name", coordinatorName(i), "--advertise", h.Addr(), "--listen", c.listen(h, 0),
+			"--coordinators", c.Coordinators(),
 			"--dir", ownDir, "--store", c.cfg.Store, "--tls", ownDir + "/secrets", "--until-stdin-ends",
 		}
 		var secrets []string

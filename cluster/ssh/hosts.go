@@ -22,11 +22,18 @@ type Host struct {
 func (h Host) Addr() string { return cmp.Or(h.Address, h.Name[strings.LastIndexByte(h.Name, '@')+1:]) }
 
 // ReadHosts reads a host file in the form of DeepSpeed and MPI: one host per line, with an
-// optional slots=N or :N after it. # starts a comment.
+// optional slots=N or :N after it. # starts a comment. A path with commas that is no file lists the hosts itself.
 func ReadHosts(path string) ([]Host, error) {
 	f, err := os.Open(path)
+	if err != nil && strings.Contains(path, ",") {
+		hosts, err := parseHosts(strings.NewReader(strings.ReplaceAll(path, ",", "\n")))
+		if err != nil {
+			return nil, fmt.Errorf("%s: item %w", path, err)
+		}
+		return hosts, nil
+	}
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w; expected a host file, or hosts with commas, as in \"gpu1,gpu2\" or \"gpu1,\"", err)
 	}
 	defer f.Close()
 	hosts, err := parseHosts(f)

@@ -65,7 +65,8 @@ func serverOptions(addr string, encrypted bool) (*server.Options, error) {
 	}
 	if !encrypted && !isLoopback(host) {
 		return nil, fmt.Errorf(
-			"listen address %q is not on loopback, so it needs a certificate: create one with carillon ca issue, or use 127.0.0.1", addr)
+			"listen address %q is not on loopback, so it needs a certificate: "+
+				"create one with carillon cluster ca issue, or use 127.0.0.1", addr)
 	}
 	port, err := strconv.ParseUint(portText, 10, 16)
 	if err != nil {

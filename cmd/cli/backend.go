@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -19,7 +20,8 @@ func backendCommand() *cobra.Command {
 
 func backendInstallCommand() *cobra.Command {
 	var o backend.Options
-	var system bool
+	var from string
+	var global bool
 	kinds := []string{backend.CPU, backend.CUDA, backend.TPU}
 	cmd := &cobra.Command{
 		Use:   "install [cpu|cuda|tpu]...",
@@ -28,21 +30,23 @@ func backendInstallCommand() *cobra.Command {
 and prints its path. Other commands download a plugin when they first need it; use this one for
 images, and for machines without the internet. The device need not be there; if it is, its driver is checked.
 
-The plugins are Python wheels, pinned by SHA-256. They come from a folder (--from), from the
-package index of --index-url or ` + xlaplugin.IndexEnv + `, or from the public Python package index.`,
-		Example: `  carillon backend install cuda --index-url https://mirror.example/simple
-  carillon backend install cpu cuda --from wheels --system`,
+The plugins are Python wheels, pinned by SHA-256. They come from --from, from the
+package index in ` + xlaplugin.IndexEnv + `, or from the public Python package index.`,
+		Example: `  carillon backend install cuda --from https://mirror.example/simple
+  carillon backend install cpu cuda --from wheels --global`,
 		ValidArgs: kinds,
 		RunE: func(cmd *cobra.Command, names []string) (err error) {
 			if i := slices.IndexFunc(names, func(name string) bool { return !slices.Contains(kinds, name) }); i >= 0 {
 				return usage(cmd, "%q has no plugin; expected cpu, cuda or tpu", names[i])
 			}
-			if o.Source.Folder != "" && o.Source.Index != "" {
-				return usage(cmd, "--from and --index-url exclude each other")
+			if strings.Contains(from, "://") {
+				o.Source.Index = from
+			} else {
+				o.Source.Folder = from
 			}
-			if system {
+			if global {
 				if o.PluginDir, err = xlaplugin.SystemDir(); err != nil {
-					return fmt.Errorf("--system: %w", err)
+					return fmt.Errorf("--global: %w", err)
 				}
 				syscall.Umask(0o022) // all users must be able to read it
 			}
@@ -50,19 +54,21 @@ package index of --index-url or ` + xlaplugin.IndexEnv + `, or from the public P
 				names = kinds[:1]
 			}
 			o.Progress = cmd.ErrOrStderr()
+
+			var paths []string
 			for _, o.Name = range names {
 				path, err := backend.Install(cmd.Context(), o)
 				if err != nil {
 					return err
 				}
-				fmt.Fprintln(cmd.OutOrStdout(), path)
+				paths = append(paths, path)
 			}
-			return nil
+			return printList(cmd, paths)
 		},
 	}
-	cmd.Flags().StringVar(&o.Source.Folder, "from", "", "`folder` with the wheels; nothing is downloaded")
-	cmd.Flags().StringVar(&o.Source.Index, "index-url", "", "`address` of a Python package index, as for pip")
-	cmd.Flags().BoolVar(&system, "system", false,
+	jsonFlag(cmd)
+	cmd.Flags().StringVar(&from, "from", "", "`source` of the wheels: a folder, or the URL of a Python package index")
+	cmd.Flags().BoolVar(&global, "global", false,
 		"install for all users: in PREFIX/lib/carillon, if this program is in PREFIX/bin (default: in your cache)")
 	return cmd
 }

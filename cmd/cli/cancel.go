@@ -9,17 +9,17 @@ import (
 
 	"carillon/cluster/api"
 	"carillon/cluster/client"
-	"carillon/job"
 )
 
 func cancelCommand() *cobra.Command {
 	var discard bool
 	var owner string
-	cmd := clusterVerb("cancel [JOB]", "Ends a job", `Ends a job. A running job drops its current step or evaluation, and saves the last finished
+	cmd := clusterVerb("cancel [JOB]", "Ends a job",
+		`A running job drops its current step or evaluation, and saves the last finished
 step, from which "carillon submit --resume" can continue. A queued job ends at once. Without JOB it
 is your only open job. Only an administrator may cancel the jobs of others, as NAME@OWNER.
 
-While the store is down the job waits for it, and "carillon status" says so. --discard ends it
+While the store is down the job waits for it, and "carillon jobs status" says so. --force ends it
 without that checkpoint.`, arguments(0, 1, "JOB"),
 		func(cmd *cobra.Command, c *client.Client, args []string) error {
 			if cmd.Flags().Changed("owner") {
@@ -29,12 +29,12 @@ without that checkpoint.`, arguments(0, 1, "JOB"),
 				return cancelOwned(cmd, c, owner, discard)
 			}
 
-			id, err := c.Resolve(cmd.Context(), job.ID(strings.Join(args, "")))
+			id, err := resolveJob(cmd, c, strings.Join(args, ""))
 			if err != nil {
 				return err
 			}
 			if id == "" {
-				return errors.New("you have no job; carillon jobs lists all jobs")
+				return errors.New("you have no job; carillon jobs list shows all jobs")
 			}
 			before, err := c.Status(cmd.Context(), id)
 			if err != nil {
@@ -45,7 +45,9 @@ without that checkpoint.`, arguments(0, 1, "JOB"),
 			}
 			return c.Stop(cmd.Context(), api.StopRequest{Job: id, Discard: discard})
 		})
-	cmd.Flags().BoolVar(&discard, "discard", false, "end the job at once, and lose the steps since its last checkpoint")
+	cmd.Example = `  carillon jobs cancel mails
+  carillon jobs cancel --owner bob`
+	cmd.Flags().BoolVar(&discard, "force", false, "end the job at once, and lose the steps since its last checkpoint")
 	cmd.Flags().StringVar(&owner, "owner", "", "end all open jobs of this `user`")
 	return cmd
 }
@@ -56,7 +58,7 @@ func cancelOwned(cmd *cobra.Command, c *client.Client, owner string, discard boo
 		fmt.Fprintln(cmd.OutOrStdout(), "cancelled", id)
 	}
 	if err == nil && len(stopped) == 0 {
-		return fmt.Errorf("%q has no open job; carillon jobs lists the owners", owner)
+		return fmt.Errorf("%q has no open job; carillon jobs list shows the owners", owner)
 	}
 	return err
 }

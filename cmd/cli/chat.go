@@ -2,56 +2,73 @@ package cli
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"strings"
 
+	"github.com/peterh/liner"
 	"github.com/spf13/cobra"
 
 	"carillon"
 )
 
+const chatCommands = "/new starts another conversation, and /bye or Ctrl-D ends the program."
+
+// chatCommandPattern matches a line that is meant for the program, not for the model.
+var chatCommandPattern = regexp.MustCompile(`^/[a-z?]+$`)
+
 // chatFlags are the flags of chat.
 type chatFlags struct {
-	generateFlags
-	withBase bool
+	modelFlags
+	generation generationFlags
+	withBase   bool
 }
 
 func chatCommand() *cobra.Command {
 	var f chatFlags
 	cmd := &cobra.Command{
-		Use:   "chat [--base MODEL] [--adapter ADAPTER]",
+		Use:   "chat MODEL...",
 		Short: "Chats with a model",
-		Long: `Chats with a model, one message per line. /new starts another conversation, and
-Ctrl-D ends the program. The model is loaded and compiled only once.
+		Example: `  carillon chat runs/chats
+  carillon chat runs/chats --with-base
+  carillon chat old=runs/chats new=runs/chats-2`,
+		Long: `Each line is a message. The arrow keys edit it, and recall earlier ones. ` + chatCommands + `
 
-With several adapters (--adapter NAME=DIR), or with --with-base, each model answers every message
-and remembers its own answers, so that you can compare them.`,
-		Example: `  carillon chat --adapter out/chats/adapter --with-base`,
-		Args:    arguments(0, 0, ""),
-		RunE:    func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
+With several models, each answers every message and remembers its own answers. Adapters share one
+copy of their base model.` + aboutModels,
+		Args: arguments(1, unlimited, "a model"),
+		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args) },
 	}
-	f.add(cmd)
+
 	cmd.Flags().BoolVar(&f.withBase, "with-base", false, "also show the base model's responses")
-	cmd.Flags().StringVar(&f.system, "system", "",
-		"the `text` of a system message (default: the one shared by all training conversations)")
-	cmd.Flags().StringVar(&f.ChatTemplate, "chat-template", "", "a `template` instead of the base model's, as in a recipe's chat_template")
-	f.addSamplingFlags(cmd)
-	f.DefaultLength = 256
+	f.generation.add(cmd)
+	f.generation.DefaultLength = 256
+	f.add(cmd)
 	return cmd
 }
 
-func (f chatFlags) run(cmd *cobra.Command) error {
-	if err := f.check(cmd); err != nil {
+func (f chatFlags) run(cmd *cobra.Command, args []string) error {
+	if err := f.generation.parse(cmd); err != nil {
 		return err
 	}
-	models, err := f.openGenerators(cmd)
+
+	env, v := f.env(cmd)
+	models, err := f.open(cmd, env, args...)
+	v.end()
 	if err != nil {
 		return err
 	}
 	defer models[0].Close()
+
+	for _, m := range models {
+		if err := m.CheckGenerates(); err != nil {
+			return err
+		}
+	}
 	if f.withBase {
 		base, err := models[0].Base(cmd.Context())
 		if err != nil {
@@ -59,73 +76,117 @@ func (f chatFlags) run(cmd *cobra.Command) error {
 		}
 		models = append(models, base)
 	}
-	c := conversation{flags: f, models: models, out: cmd.OutOrStdout(), errOut: cmd.ErrOrStderr()}
+
+	c := conversation{options: f.generation.PredictOptions, models: models, out: cmd.OutOrStdout(), errOut: cmd.ErrOrStderr()}
 	return c.run(cmd.Context(), cmd.InOrStdin())
 }
 
 // conversation is a user's conversation with several models.
 type conversation struct {
-	flags  chatFlags
-	models []*carillon.Model
-	said   [][]carillon.Message // by model: the conversation so far
-	out    io.Writer
-	errOut io.Writer // gets the reasoning
+	options carillon.PredictOptions
+	models  []*carillon.Model
+	said    [][]carillon.Message // by model: the conversation so far
+	out     io.Writer
+	errOut  io.Writer // gets the reasoning
 }
 
 // run answers each line, until the input or ctx ends.
 func (c *conversation) run(ctx context.Context, in io.Reader) error {
-	prompt := isTerminal(in)
-	lines, readErr := readLines(in)
+	readLine := plainLines(in)
+	if isTerminal(in) && isTerminal(c.out) {
+		editor := liner.NewLiner()
+		defer editor.Close()
+		readLine = editedLines(editor)
+	}
+
 	c.reset()
 	for {
-		if prompt {
-			fmt.Fprint(c.out, "> ")
+		line, err := awaitLine(ctx, readLine)
+		if errors.Is(err, io.EOF) {
+			return nil
 		}
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case line, ok := <-lines:
-			if !ok {
-				return readErr()
-			}
-			if err := c.answer(ctx, strings.TrimSpace(line)); err != nil {
+		if err != nil {
+			return err
+		}
+
+		switch line = strings.TrimSpace(line); {
+		case line == "/bye":
+			return nil
+		case line == "/new":
+			c.reset()
+		case chatCommandPattern.MatchString(line):
+			fmt.Fprintln(c.errOut, chatCommands)
+		default:
+			if err := c.answer(ctx, line); err != nil {
 				return err
 			}
 		}
 	}
 }
 
-// readLines reads lines in the background, because a read cannot be interrupted. The returned function reports
-// the error once the channel is closed.
-func readLines(in io.Reader) (<-chan string, func() error) {
-	lines := make(chan string)
+// lineReader returns the next line, or io.EOF.
+type lineReader func() (string, error)
+
+func plainLines(in io.Reader) lineReader {
 	scanner := bufio.NewScanner(in)
 	scanner.Buffer(nil, 1<<20)
-	go func() {
-		defer close(lines)
-		for scanner.Scan() {
-			lines <- scanner.Text()
+
+	return func() (string, error) {
+		if !scanner.Scan() {
+			return "", cmp.Or(scanner.Err(), io.EOF)
 		}
+		return scanner.Text(), nil
+	}
+}
+
+// editedLines reads from the terminal, with a history that is never saved.
+func editedLines(editor *liner.State) lineReader {
+	editor.SetCtrlCAborts(true)
+	editor.SetMultiLineMode(true)
+
+	return func() (string, error) {
+		line, err := editor.Prompt("> ")
+		if errors.Is(err, liner.ErrPromptAborted) {
+			return "", carillon.ErrStopped
+		}
+
+		if line != "" {
+			editor.AppendHistory(line)
+		}
+		return line, err
+	}
+}
+
+// awaitLine reads in the background, because a read cannot be interrupted.
+func awaitLine(ctx context.Context, readLine lineReader) (string, error) {
+	var line string
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		line, err = readLine()
+		done <- err
 	}()
-	return lines, scanner.Err
+
+	select {
+	case <-ctx.Done():
+		return "", context.Cause(ctx)
+	case err := <-done:
+		return line, err
+	}
 }
 
 // reset starts a conversation.
 func (c *conversation) reset() {
 	c.said = make([][]carillon.Message, len(c.models))
 	for i := range c.said {
-		if c.flags.system != "" {
-			c.said[i] = []carillon.Message{{Role: "system", Content: c.flags.system}}
+		if c.options.System != "" {
+			c.said[i] = []carillon.Message{{Role: "system", Content: c.options.System}}
 		}
 	}
 }
 
 // answer lets each model answer a message.
 func (c *conversation) answer(ctx context.Context, line string) (err error) {
-	if line == "/new" {
-		c.reset()
-		return nil
-	}
 	for i := 0; i < len(c.models) && line != "" && err == nil; i++ {
 		if len(c.models) > 1 {
 			fmt.Fprintf(c.out, "%s: ", c.models[i].Name)
@@ -137,9 +198,9 @@ func (c *conversation) answer(ctx context.Context, line string) (err error) {
 
 // answerWith lets model i answer a conversation.
 func (c *conversation) answerWith(ctx context.Context, i int, said []carillon.Message) error {
-	config := c.flags.GenerationConfig
+	config := c.options.GenerationConfig
 	streamTo(&config, c.out, c.errOut)
-	answers, err := carillon.Generate(ctx, []carillon.Request{{Model: c.models[i], Messages: said}}, config)
+	answer, err := c.models[i].Chat(ctx, carillon.Conversation{Messages: said}, config)
 	if bad, ok := errors.AsType[*carillon.PromptError](err); ok {
 		_, err = fmt.Fprintf(c.out, "(this message %s; /new starts another conversation)\n", bad.Reason)
 		return err
@@ -147,7 +208,6 @@ func (c *conversation) answerWith(ctx context.Context, i int, said []carillon.Me
 	if err != nil {
 		return err
 	}
-	c.said[i] = append(said, carillon.Message{Role: "assistant", Content: answers[0].Text})
-	_, err = fmt.Fprintln(c.out, carillon.Prediction{AnswerTruncated: answers[0].Cut}.MarkedAnswer())
-	return err
+	c.said[i] = append(said, carillon.Message{Role: "assistant", Content: answer.Text})
+	return endStream(c.out, answer.Cut)
 }

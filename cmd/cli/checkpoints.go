@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
@@ -19,30 +20,44 @@ import (
 func checkpointsCommand() *cobra.Command {
 	var f storeFlags
 	cmd := group("checkpoints", "Lists, checks, pins, prunes and restores checkpoints")
-	cmd.Long = `Lists, checks, pins, prunes and restores a job's checkpoints, in a run's directory or in an
-object store ("carillon store check --help" explains addresses).`
-	cmd.Example = `  carillon checkpoints list --run out/demo
+	cmd.Long = `--store and --job can replace the RUN ("carillon store check --help" explains addresses).`
+	cmd.Example = `  carillon checkpoints list out/demo
   carillon checkpoints check --store s3://bucket/team --job demo`
-	f.add(cmd)
 	cmd.AddCommand(f.listCommand(), f.showCommand(), f.checkCommand(), f.pinCommand(), f.unpinCommand(), f.pruneCommand(),
 		f.restoreCommand())
 	return cmd
 }
 
-// verb returns a subcommand of checkpoints.
+// verb returns a subcommand of checkpoints. If use ends with NAME, do gets the name of a checkpoint.
 func (f *storeFlags) verb(
-	use, short, long string, args cobra.PositionalArgs, do func(cmd *cobra.Command, s objstore.Store, id job.ID, args []string) error,
+	use, short, long string, do func(cmd *cobra.Command, s objstore.Store, id job.ID, name string) error,
 ) *cobra.Command {
-	return &cobra.Command{Use: use, Short: short, Long: long, Args: args, RunE: func(cmd *cobra.Command, args []string) error {
-		s, id, err := f.open(cmd)
+	cmd := &cobra.Command{Use: use, Short: short, Long: long, Args: runOrStore(0, "a run")}
+	cmd.Example = "  carillon checkpoints " + strings.NewReplacer("RUN", "runs/mails", "NAME", checkpoint.Name(0, 100)).Replace(use)
+
+	takesName := strings.HasSuffix(use, " NAME")
+	if takesName {
+		cmd.Args = runOrStore(1, "a run, and a name from carillon checkpoints list")
+	}
+
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		var name string
+		if takesName {
+			name = args[len(args)-1]
+			args = args[:len(args)-1]
+		}
+
+		f.Modifies = !slices.Contains([]string{"list", "show", "check"}, cmd.Name())
+		s, id, err := f.storedJob(cmd).Open(cmd.Context(), strings.Join(args, ""))
 		if err != nil {
 			return err
 		}
-		return do(cmd, s, id, args)
-	}}
-}
+		return do(cmd, s, id, name)
+	}
 
-var checkpointArg = arguments(1, 1, "NAME, as printed by carillon checkpoints list")
+	f.add(cmd)
+	return cmd
+}
 
 // checkpointRow is a line of the list, as text and as JSON.
 type checkpointRow struct {
@@ -57,15 +72,14 @@ type checkpointRow struct {
 }
 
 func (f *storeFlags) listCommand() *cobra.Command {
-	var asJSON bool
-	cmd := f.verb("list", "Lists a job's checkpoints",
+	cmd := f.verb("list RUN", "Lists a job's checkpoints",
 		"Lists a job's checkpoints: name, step, size, validation loss, and which of them are the newest\n"+
 			"(the one that HEAD names), the best and pinned.",
-		arguments(0, 0, ""), func(cmd *cobra.Command, s objstore.Store, id job.ID, _ []string) error {
+		func(cmd *cobra.Command, s objstore.Store, id job.ID, _ string) error {
 			all, damage := listCheckpoints(cmd.Context(), s, id) // print what can be read before the error
-			return errors.Join(printResult(cmd, asJSON, all, aligned(printList, all)), damage)
+			return errors.Join(printResult(cmd, all, aligned(printCheckpoints, all)), damage)
 		})
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print one JSON array")
+	jsonFlag(cmd)
 	return cmd
 }
 
@@ -101,7 +115,7 @@ func listCheckpoints(ctx context.Context, s objstore.Store, id job.ID) ([]checkp
 	return out, damage
 }
 
-func printList(w io.Writer, all []checkpointRow) {
+func printCheckpoints(w io.Writer, all []checkpointRow) {
 	for _, l := range all {
 		marks := ""
 		for _, m := range []struct {
@@ -121,10 +135,10 @@ func printList(w io.Writer, all []checkpointRow) {
 }
 
 func (f *storeFlags) showCommand() *cobra.Command {
-	return f.verb("show NAME", "Prints a checkpoint's manifest",
-		"Prints a checkpoint's manifest as JSON; docs/reference/formats.md explains it.", checkpointArg,
-		func(cmd *cobra.Command, s objstore.Store, id job.ID, args []string) error {
-			m, err := checkpoint.Find(cmd.Context(), s, id, args[0])
+	return f.verb("show RUN NAME", "Prints a checkpoint's manifest",
+		"Prints a checkpoint's manifest as JSON; docs/reference/formats.md explains it.",
+		func(cmd *cobra.Command, s objstore.Store, id job.ID, name string) error {
+			m, err := checkpoint.Find(cmd.Context(), s, id, name)
 			if err != nil {
 				return err
 			}
@@ -135,53 +149,54 @@ func (f *storeFlags) showCommand() *cobra.Command {
 }
 
 func (f *storeFlags) checkCommand() *cobra.Command {
-	return f.verb("check", "Verifies all checkpoints of a job",
+	cmd := f.verb("check RUN", "Verifies all checkpoints of a job",
 		"Reads all checkpoints of a job and verifies them: HEAD must name a stored manifest, each\n"+
 			"manifest stored chunks, and each chunk must match its SHA-256. While the job is running, this\n"+
 			"may report a checkpoint as missing that the job has just pruned.",
-		arguments(0, 0, ""), func(cmd *cobra.Command, s objstore.Store, id job.ID, _ []string) error {
+		func(cmd *cobra.Command, s objstore.Store, id job.ID, _ string) error {
 			r, err := checkpoint.Check(cmd.Context(), s, id)
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(),
+
+			result := map[string]any{"job": id, "checkpoints": len(r.Checkpoints), "orphans": len(r.Orphans)}
+			return printResult(cmd, result, fmt.Sprintf(
 				"job %s: %d checkpoints, all complete; HEAD is at %v; %d objects of unfinished checkpoints\n",
-				id, len(r.Checkpoints), r.Head, len(r.Orphans))
-			return err
+				id, len(r.Checkpoints), r.Head, len(r.Orphans)))
 		})
+	cmd.SuggestFor = []string{"verify"}
+	jsonFlag(cmd)
+	return cmd
 }
 
 func (f *storeFlags) pinCommand() *cobra.Command {
-	return f.verb("pin NAME", "Protects a checkpoint from pruning",
-		"Protects a checkpoint from pruning, automatic (save_total_limit) or manual, until it is unpinned.", checkpointArg,
-		func(cmd *cobra.Command, s objstore.Store, id job.ID, args []string) error {
-			return checkpoint.Pin(cmd.Context(), s, id, args[0])
+	return f.verb("pin RUN NAME", "Protects a checkpoint from pruning",
+		"Protects a checkpoint from pruning, automatic (save_total_limit) or manual, until it is unpinned.",
+		func(cmd *cobra.Command, s objstore.Store, id job.ID, name string) error {
+			return checkpoint.Pin(cmd.Context(), s, id, name)
 		})
 }
 
 func (f *storeFlags) unpinCommand() *cobra.Command {
-	return f.verb("unpin NAME", "Allows a checkpoint to be pruned again", "Allows a checkpoint to be pruned again.", checkpointArg,
-		func(cmd *cobra.Command, s objstore.Store, id job.ID, args []string) error {
-			return checkpoint.Unpin(cmd.Context(), s, id, args[0])
+	return f.verb("unpin RUN NAME", "Allows a checkpoint to be pruned again", "",
+		func(cmd *cobra.Command, s objstore.Store, id job.ID, name string) error {
+			return checkpoint.Unpin(cmd.Context(), s, id, name)
 		})
 }
 
 func (f *storeFlags) pruneCommand() *cobra.Command {
 	var keep checkpoint.KeepPolicy
 	var dryRun bool
-	cmd := f.verb("prune", "Removes old checkpoints", `Removes old checkpoints, and the remains of unfinished ones. The newest (--keep-last), the best
+	cmd := f.verb("prune RUN", "Removes old checkpoints",
+		`Removes old checkpoints, and the remains of unfinished ones. The newest (--keep-last), the best
 and the pinned ones stay. A running job prunes by itself (save_total_limit); this command is
-safe at the same time.`, arguments(0, 0, ""), nil)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if keep.Last < 1 {
-			return usage(cmd, "--keep-last %d: expected a positive integer", keep.Last)
-		}
-		s, id, err := f.open(cmd)
-		if err != nil {
-			return err
-		}
-		return pruneCheckpoints(cmd, s, id, keep, dryRun)
-	}
+safe at the same time.`, func(cmd *cobra.Command, s objstore.Store, id job.ID, _ string) error {
+			if keep.Last < 1 {
+				return usage(cmd, "--keep-last %d: expected a positive integer", keep.Last)
+			}
+			return pruneCheckpoints(cmd, s, id, keep, dryRun)
+		})
+	jsonFlag(cmd)
 	cmd.Flags().IntVar(&keep.Last, "keep-last", 3, "number of newest checkpoints to keep")
 	cmd.Flags().Uint64Var(&keep.Every, "keep-every", 0, "also keep checkpoints whose step is a multiple of this")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "print what would be removed, but remove nothing")
@@ -191,31 +206,31 @@ safe at the same time.`, arguments(0, 0, ""), nil)
 var errDryRun = errors.New("dry run")
 
 func pruneCheckpoints(cmd *cobra.Command, s objstore.Store, id job.ID, keep checkpoint.KeepPolicy, dryRun bool) error {
+	removed := []string{}
 	err := checkpoint.Prune(cmd.Context(), s, id, keep, func(names []string) error {
-		for _, name := range names {
-			fmt.Fprintln(cmd.OutOrStdout(), name)
-		}
+		removed = append(removed, names...)
 		if dryRun {
 			return errDryRun
 		}
 		return nil
 	})
 	if errors.Is(err, errDryRun) {
-		return nil
+		err = nil
 	}
-	return err
+	return errors.Join(err, printList(cmd, removed))
 }
 
 func (f *storeFlags) restoreCommand() *cobra.Command {
 	var unchecked bool
-	cmd := f.verb("restore NAME", "Rolls a job back to an older checkpoint", `Rolls a job back to an older checkpoint: HEAD points to it from now on, and train --resume starts
+	cmd := f.verb("restore RUN NAME", "Rolls a job back to an older checkpoint",
+		`Rolls a job back to an older checkpoint: HEAD points to it from now on, and train --resume starts
 there. The checkpoint is pinned; later ones stay until they are pruned. If a cluster runs the
 job, its nodes start again from there; a running carillon train ends. The status of a job that
 has ended shows that end until it is resumed.
 
-For a cluster's job, the coordinators first check that you may change it, and record that.`, checkpointArg,
-		func(cmd *cobra.Command, s objstore.Store, id job.ID, args []string) error {
-			m, err := checkpoint.Find(cmd.Context(), s, id, args[0])
+For a cluster's job, the coordinators first check that you may change it, and record that.`,
+		func(cmd *cobra.Command, s objstore.Store, id job.ID, name string) error {
+			m, err := checkpoint.Find(cmd.Context(), s, id, name)
 			if err == nil && !unchecked {
 				err = f.announceRestore(cmd, m)
 			}
@@ -231,7 +246,7 @@ For a cluster's job, the coordinators first check that you may change it, and re
 			return err
 		})
 	f.cluster.add(cmd)
-	cmd.Flags().BoolVar(&unchecked, "no-cluster", false, "do not ask the coordinators, because the job's cluster no longer exists")
+	cmd.Flags().BoolVar(&unchecked, "force", false, "do not ask the coordinators, because the job's cluster no longer exists")
 	return cmd
 }
 
@@ -240,7 +255,7 @@ func (f *storeFlags) announceRestore(cmd *cobra.Command, m checkpoint.Manifest) 
 	if err := f.cluster.readBundle(); err != nil {
 		return err
 	}
-	if _, owner := m.Job.Split(); owner == "" && (f.store == "" || f.cluster.coordinators == "") {
+	if _, owner := m.Job.Split(); owner == "" && (f.Store == "" || f.cluster.coordinators == "") {
 		return nil
 	}
 	c, err := f.cluster.dial(cmd)

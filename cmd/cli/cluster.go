@@ -2,11 +2,9 @@ package cli
 
 import (
 	"cmp"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -14,8 +12,8 @@ import (
 )
 
 func clusterCommand() *cobra.Command {
-	cmd := group("cluster", "Writes a bundle for each host and user of a permanent cluster")
-	cmd.AddCommand(clusterInitCommand(), clusterAddCommand())
+	cmd := group("cluster", "Creates and manages a permanent cluster")
+	cmd.AddCommand(clusterInitCommand(), clusterAddCommand(), nodesCommand(), coordinatorsCommand(), caCommand(), revokeCommand())
 	return cmd
 }
 
@@ -28,10 +26,11 @@ type bundleFlags struct {
 func (f *bundleFlags) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringSliceVar(&f.Coordinators, "coordinators", nil, "`hosts` that run a coordinator, as all machines and users reach them")
-	flags.StringSliceVar(&f.Nodes, "nodes", nil, "`hosts` that train; a coordinator's host may be one of them")
+	flags.StringSliceVar(&f.Nodes, "hosts", nil, "`hosts` that train; a coordinator's host may be one of them")
 	flags.StringSliceVar(&f.Users, "users", nil, "`names` of the people who submit jobs")
 	flags.StringSliceVar(&f.Admins, "admins", nil, "`names` of the people who also manage machines and the jobs of others")
 	flags.StringVar(&f.program, "program", "", "`file` of this version of carillon for the hosts' platform (default: this program)")
+	jsonFlag(cmd)
 }
 
 // write calls writeBundles with the hosts' program, and says what to do with the bundles.
@@ -53,8 +52,7 @@ func (f bundleFlags) write(cmd *cobra.Command, dir string, writeBundles func(pro
 	}
 	cmd.PrintErrf("all of %s is secret; keep %s on this machine\n", dir, filepath.Join(dir, bundle.CADir))
 
-	_, err = fmt.Fprintln(cmd.OutOrStdout(), strings.Join(bundles, "\n"))
-	return err
+	return printList(cmd, bundles)
 }
 
 func clusterInitCommand() *cobra.Command {
@@ -71,7 +69,7 @@ A host's bundle has the program, a systemd unit and the secrets for each of its 
 script that creates the accounts and starts the services. Install a node's bundle within a
 week. A person's bundle has a certificate, and the coordinators' addresses. No bundle has the
 key of the certificate authority.`,
-		Example: `  carillon cluster init team --coordinators c1,c2,c3 --nodes gpu1,gpu2 --admins ops --store s3://bucket/team
+		Example: `  carillon cluster init team --coordinators c1,c2,c3 --hosts gpu1,gpu2 --admins ops --store s3://bucket/team
   scp -r team/hosts/c1 c1:bundle
   ssh -t c1 'sudo bundle/install; rm -r bundle'`,
 		Args: arguments(1, 1, "DIRECTORY"),
@@ -117,11 +115,11 @@ func clusterAddCommand() *cobra.Command {
 
 A host or a person that already has a bundle gets a new one, with a new certificate or token.
 The old certificate stays valid. --coordinators accepts only the existing coordinators.`,
-		Example: `  carillon cluster add team --nodes gpu3 --users john.doe`,
+		Example: `  carillon cluster add team --hosts gpu3 --users john.doe`,
 		Args:    arguments(1, 1, "DIRECTORY"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(slices.Concat(f.Coordinators, f.Nodes, f.Users, f.Admins)) == 0 {
-				return usage(cmd, "expected --nodes, --users, --admins or --coordinators")
+				return usage(cmd, "expected --hosts, --users, --admins or --coordinators")
 			}
 			return f.write(cmd, args[0], func(program string) ([]string, error) { return bundle.Add(args[0], f.Members, program) })
 		},

@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"slices"
+	"strconv"
 	"strings"
 
 	"al.essio.dev/pkg/shellescape"
@@ -21,7 +22,10 @@ func withCommands(err error, root *cobra.Command, args []string) string {
 	}
 	lines := []string{withHint(err)}
 	failed, _, _ := root.Find(args) // it has run
-	if fixable, ok := errors.AsType[*job.Fixable](err); ok && failed.Flags().Lookup("set") != nil {
+	if column, _ := failed.Flags().GetString("output"); column != "" && strings.Contains(err.Error(), strconv.Quote(column)) {
+		lines[0] += " (--output names a column; --out names where results are written)"
+	}
+	if fixable, ok := errors.AsType[*job.Fixable](err); ok && hasFlag(failed, "set") {
 		for _, change := range fixable.Changes {
 			lines = append(lines, "  "+shellescape.QuoteCommand(append(slices.Clip(command), "--set", change)))
 		}

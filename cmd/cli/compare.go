@@ -23,8 +23,8 @@ type compareFlags struct {
 func compareCommand() *cobra.Command {
 	var f compareFlags
 	cmd := &cobra.Command{
-		Use:   "compare RECIPE | compare DATA --base MODEL",
-		Short: "Trains with several methods on a recipe's data, and recommends one",
+		Use:   "compare " + recipeArguments,
+		Short: "Trains with several methods, and recommends one",
 		Long: `Trains the recipe's base model on the recipe's data with several methods (full, lora, prefix,
 ...), and prints a table of their quality and cost. For comparison the table begins with
 baselines that need no training: for text the base model itself, otherwise the best constant
@@ -51,16 +51,16 @@ the recipe with the best method and settings.
 With load_best_model_at_end, or if its last checkpoint is clearly worse (max_loss_increase), a
 method is scored with its best checkpoint. That checkpoint was chosen on the same validation
 data, so the score is slightly optimistic.`,
-		Example: `  carillon compare recipe.yaml --methods full,lora,prefix --seeds 3 --budget 10m
+		Example: `  carillon compare recipe.yaml --method full,lora,prefix --seeds 3 --time-limit 10m
   carillon compare recipe.yaml --set lora:learning_rate=3e-3 --set prefix:num_epochs=10`,
-		Args: arguments(1, 1, "RECIPE"),
+		Args: oneRecipe,
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&f.methods, "methods", "all",
-		"methods to train, separated by commas: all, or some of "+strings.Join(job.MethodNames(), ", "))
+	flags.StringVar(&f.methods, "method", "all",
+		"`names` of the methods, separated by commas: all, or some of "+strings.Join(job.MethodNames(), ", "))
 	flags.IntVar(&f.Seeds, "seeds", 1, "runs per method, each with its own seed: the recipe's seed, plus 1, plus 2 and so on")
-	flags.DurationVar(&f.TimeLimit, "budget", 0,
+	flags.DurationVar(&f.TimeLimit, "time-limit", 0,
 		"time limit for each run, such as 10m; a run that reaches it is scored at its last step (default: none)")
 	flags.IntVar(&f.Shots, "shots", 4, "examples in the prompt of the base model, for a few-shot baseline; 0: no such row")
 	f.recipeFlags.add(cmd)
@@ -90,7 +90,7 @@ func (f *compareFlags) parse(cmd *cobra.Command) (err error) {
 	f.Methods, err = compare.ParseMethods(f.methods)
 	switch {
 	case err != nil:
-		return usage(cmd, "--methods: %v", err)
+		return usage(cmd, "--method: %v", err)
 	case f.Shots < 0:
 		return usage(cmd, "--shots %d: expected 0 or more", f.Shots)
 	case f.Seeds < 1:

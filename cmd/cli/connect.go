@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,46 +18,38 @@ import (
 	"carillon/cluster/client"
 	"carillon/cluster/pki"
 	"carillon/job"
+	"carillon/run"
 )
 
 // certFlags choose this process's certificate.
 type certFlags struct {
 	dir string
-	pki.Files
 }
 
 func (f *certFlags) add(cmd *cobra.Command) {
-	flags := cmd.Flags()
-	flags.StringVar(&f.dir, "tls", os.Getenv("CARILLON_TLS"),
-		"`directory` with ca.crt, tls.crt and tls.key, as carillon ca issue creates it ($CARILLON_TLS)")
-	flags.StringVar(&f.CA, "tls-ca", "", "certificate `file` of your own authority, if you do not use carillon ca")
-	flags.StringVar(&f.Cert, "tls-cert", "", "certificate `file`; its URI must be spiffe://ROLE.carillon/NAME")
-	flags.StringVar(&f.Key, "tls-key", "", "`file` with the certificate's key")
+	cmd.Flags().StringVar(&f.dir, "tls", os.Getenv("CARILLON_TLS"),
+		"`directory` with ca.crt, tls.crt and tls.key, such as your bundle ($CARILLON_TLS)")
 }
 
 // files returns the three files, or empty names if no certificate is given.
-func (f *certFlags) files(cmd *cobra.Command) (pki.Files, error) {
-	given := f.Files
-	if f.dir != "" {
-		in := pki.FilesIn(f.dir)
-		given = pki.Files{CA: cmp.Or(f.CA, in.CA), Cert: cmp.Or(f.Cert, in.Cert), Key: cmp.Or(f.Key, in.Key)}
+func (f *certFlags) files() pki.Files {
+	if f.dir == "" {
+		return pki.Files{}
 	}
-	if given != (pki.Files{}) && (given.CA == "" || given.Cert == "" || given.Key == "") {
-		return given, usage(cmd, "--tls-ca, --tls-cert and --tls-key must be given together, or --tls instead")
-	}
-	return given, nil
+	return pki.FilesIn(f.dir)
 }
 
 // identity reads the certificate, which must be for one of the roles and not have expired. It returns nil if none is
 // given, as on loopback.
 func (f *certFlags) identity(cmd *cobra.Command, roles ...pki.Role) (*pki.Identity, error) {
-	files, err := f.files(cmd)
-	if err != nil || files == (pki.Files{}) {
-		return nil, err
+	if f.dir == "" {
+		return nil, nil
 	}
+
+	files := f.files()
 	id, err := pki.Load(files)
-	if errors.Is(err, fs.ErrNotExist) && f.dir != "" {
-		return nil, usage(cmd, "--tls %s: %v; carillon ca issue creates such a directory", f.dir, err)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, usage(cmd, "--tls %s: %v; carillon cluster ca issue creates such a directory", f.dir, err)
 	}
 	if err != nil {
 		return nil, err
@@ -119,6 +110,9 @@ func clusterVerb(
 	var f clusterFlags
 	cmd := &cobra.Command{Use: use, Short: short, Long: long, Args: args, RunE: func(cmd *cobra.Command, args []string) error {
 		c, err := f.dial(cmd)
+		if err != nil && f.coordinators == "" && len(args) == 1 && run.Is(args[0]) {
+			return usage(cmd, "this command needs a cluster (--coordinators); for a local run, use carillon inspect %s", args[0])
+		}
 		if err != nil {
 			return err
 		}
@@ -132,27 +126,41 @@ func clusterVerb(
 // jobVerb is clusterVerb for a command about one job. If use ends with [JOB], the job is optional: see client.Resolve.
 func jobVerb(use, short, long string, do func(*cobra.Command, *client.Client, job.ID) error) *cobra.Command {
 	args := arguments(1-strings.Count(use, "[JOB]"), 1, "JOB")
-	return clusterVerb(use, short, long, args, func(cmd *cobra.Command, c *client.Client, args []string) error {
-		id, err := c.Resolve(cmd.Context(), job.ID(strings.Join(args, "")))
+	cmd := clusterVerb(use, short, long, args, func(cmd *cobra.Command, c *client.Client, args []string) error {
+		id, err := resolveJob(cmd, c, strings.Join(args, ""))
 		if err != nil {
 			return err
 		}
 		return do(cmd, c, id)
 	})
+	cmd.Example = "  carillon jobs " + cmd.Name() + " mails"
+	return cmd
+}
+
+// resolveJob returns the job that an argument names. A path is the directory of the job's run.
+func resolveJob(cmd *cobra.Command, c *client.Client, arg string) (job.ID, error) {
+	if !strings.Contains(arg, "/") {
+		return c.Resolve(cmd.Context(), job.ID(arg))
+	}
+
+	r, err := carillon.OpenRun(arg)
+	if err != nil {
+		return "", err
+	}
+	return r.Job, nil
 }
 
 // clusterQuery returns a subcommand that queries a cluster and prints the reply, as a table or with --json as JSON.
 func clusterQuery[T any](
 	use, short, long string, query func(*client.Client, context.Context) (T, error), write func(io.Writer, T),
 ) *cobra.Command {
-	var asJSON bool
 	cmd := clusterVerb(use, short, long, arguments(0, 0, ""), func(cmd *cobra.Command, c *client.Client, _ []string) error {
 		reply, err := query(c, cmd.Context())
 		if err != nil {
 			return err
 		}
-		return printResult(cmd, asJSON, reply, aligned(write, reply))
+		return printResult(cmd, reply, aligned(write, reply))
 	})
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	jsonFlag(cmd)
 	return cmd
 }

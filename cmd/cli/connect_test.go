@@ -12,9 +12,9 @@ import (
 func TestOwnCertificateIsChecked(t *testing.T) {
 	a := pkitest.New(t)
 	for owner, args := range map[string]string{
-		"user/alice":     "drain m1 --coordinators ,:", // each command ends at a later mistake
+		"user/alice":     "cluster nodes drain m1 --coordinators ,:", // each command ends at a later mistake
 		"node/m1":        "node --name other",
-		"coordinator/c1": "coordinator --name c1 --join 127.0.0.1 --dir unused --store unused --listen nowhere",
+		"coordinator/c1": "coordinator --name c1 --coordinators 127.0.0.1 --dir unused --store unused --listen nowhere",
 	} {
 		printed := func(validity time.Duration) string {
 			_, text := output(t, Carillon(), append(strings.Fields(args), "--tls", a.IssueFor(t, owner, validity))...)

@@ -33,16 +33,16 @@ func Coordinator() *cobra.Command {
 		Short: "Runs a coordinator of a cluster",
 		Long: `Runs a coordinator. The coordinators of a cluster elect a leader, which queues the jobs,
 decides which nodes train, completes the checkpoints, and issues certificates to nodes. Start
-three of them on non-spot machines, each with the same --join; they begin once all are up.
+three of them on non-spot machines, each with the same --coordinators; they begin once all are up.
 
 If one of three fails, the others continue. If two fail, the running job continues, but no
 node can join and no checkpoint is saved until one is back. Restart a coordinator with the
 same --dir. With an empty --dir it joins as a replacement for the old one of that name. If a
-majority has lost its --dir, see carillon coordinators recover.
+majority has lost its --dir, see carillon cluster coordinators recover.
 
 Nodes, users and other coordinators connect to the port of --listen; the next port is for
-coordinators only. Except on loopback a certificate is needed (carillon ca issue).`,
-		Example: `  carillon coordinator --name c1 --join c1,c2,c3 --tls c1 --store s3://bucket/team --dir /var/lib/carillon`,
+coordinators only. Except on loopback a certificate is needed (carillon cluster ca issue).`,
+		Example: `  carillon coordinator --name c1 --coordinators c1,c2,c3 --tls c1 --store s3://bucket/team --dir /var/lib/carillon`,
 		Args:    arguments(0, 0, ""),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
@@ -51,7 +51,7 @@ coordinators only. Except on loopback a certificate is needed (carillon ca issue
 	flags.StringVar(&f.listen, "listen", fmt.Sprintf(":%d", wire.HubPort), "`host:port` to listen on; the next port is used, too")
 	flags.StringVar(&f.advertise, "advertise", "",
 		"`host` at which others reach this coordinator (default: its address as the others see it)")
-	flags.StringVar(&f.join, "join", "", "the first coordinators, this one included: `host` or host:port, separated by commas")
+	flags.StringVar(&f.join, "coordinators", "", "the first coordinators, this one included: `host` or host:port, separated by commas")
 	flags.StringVar(&f.dir, "dir", "", "`directory` for the ledger and the metrics of this coordinator; do not share it")
 	flags.StringVar(&f.store, "store", "", "`address` of the object store: s3://BUCKET/PREFIX, or a folder that all machines share")
 	flags.StringVar(&f.metrics, "metrics", "", "`host:port` for /metrics, /healthz and /readyz, over plain HTTP (default: none)")
@@ -62,7 +62,7 @@ coordinators only. Except on loopback a certificate is needed (carillon ca issue
 }
 
 func (f coordinatorFlags) run(cmd *cobra.Command) error {
-	if err := required(cmd, "join", "dir", "store"); err != nil {
+	if err := required(cmd, "coordinators", "dir", "store"); err != nil {
 		return err
 	}
 	cfg, err := f.config(cmd)
@@ -147,10 +147,10 @@ func (f coordinatorFlags) config(cmd *cobra.Command) (cfg coordinator.Config, er
 		return cfg, usage(cmd, "--name: %v", err)
 	}
 	if k.Join, err = wire.HubURLs(f.join); err != nil {
-		return cfg, usage(cmd, "--join: %v", err)
+		return cfg, usage(cmd, "--coordinators: %v", err)
 	}
 	if n := len(k.Join); n%2 == 0 || n > 5 {
-		return cfg, usage(cmd, "--join names %d coordinators: expected 1, 3 or 5", n)
+		return cfg, usage(cmd, "--coordinators names %d coordinators: expected 1, 3 or 5", n)
 	}
 	cfg = coordinator.Config{
 		Cluster: k, Dir: f.dir, OutputDir: filepath.Join(f.dir, "jobs"), Log: slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)),

@@ -16,7 +16,7 @@ import (
 
 func coordinatorsCommand() *cobra.Command {
 	cmd := group("coordinators", "Lists, removes or recovers a cluster's coordinators")
-	cmd.Long = `Lists, removes or recovers a cluster's coordinators. To add one, start it with --join and an empty --dir.`
+	cmd.Long = `To add one, start it with --coordinators and an empty --dir.`
 	list := clusterQuery("list", "Lists the coordinators",
 		"Lists the coordinators with their versions and the expiry of their certificates, the store, the\n"+
 			"number of refused connections, and revoked names.", (*client.Client).Cluster, printCluster)
@@ -26,6 +26,8 @@ func coordinatorsCommand() *cobra.Command {
 		func(cmd *cobra.Command, c *client.Client, args []string) error {
 			return c.RemoveCoordinator(cmd.Context(), args[0])
 		})
+	list.Example = `  carillon cluster coordinators list`
+	remove.Example = `  carillon cluster coordinators remove c3`
 	cmd.AddCommand(list, remove, recoverCommand())
 	return cmd
 }

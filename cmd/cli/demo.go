@@ -15,6 +15,8 @@ func demoCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "demo",
 		Short: "Runs a demonstration on this machine, in two minutes",
+		Example: `  carillon demo
+  carillon demo --quick`,
 		Long: `Teaches SmolLM2, a small chat model, who it is and how to answer, in about two minutes on two
 cores. The first run uses three nodes and three coordinators. Meanwhile a node and the
 leading coordinator are killed, and a new node joins. Then the model answers questions that
@@ -28,12 +30,14 @@ trains a small bundled model on Go code instead.`,
 			v := newView(cmd.OutOrStdout())
 			defer v.end()
 			v.every = 10
+			v.brief = !f.verbose
 			return demo.Run(cmd.Context(), carillon.Env{Backend: f.backend, Offline: f.offline, OnEvent: v.show}, o)
 		},
 	}
 	f.add(cmd)
+	f.addVerbose(cmd)
 	cmd.Flags().BoolVar(&o.Quick, "quick", false, "fewer steps")
 	cmd.Flags().BoolVar(&o.Small, "small", false, "train the small bundled model")
-	cmd.Flags().StringVar(&o.Out, "out", filepath.Join("out", "demo"), "output directory; replaces the results of an earlier demo")
+	cmd.Flags().StringVarP(&o.Out, "out", "o", filepath.Join("out", "demo"), "output directory; replaces the results of an earlier demo")
 	return cmd
 }

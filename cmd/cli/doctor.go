@@ -21,6 +21,8 @@ func doctorCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "doctor",
 		Short: "Checks that this machine's GPU, TPU or CPU can train",
+		Example: `  carillon doctor
+  carillon doctor --backend cuda --full`,
 		Long: `Run this first on a machine with a GPU or a TPU. It prints the driver and the plugin, runs the
 device test, and trains a small model with random weights twice: both runs must give the same
 bits. It needs no model and no data. --backend cuda or tpu installs the plugin if it is missing.
@@ -36,7 +38,6 @@ The exit status is 1 if a check fails. Paste the output into a bug report.`,
 			if !full && cmd.Flags().Changed("out") {
 				return usage(cmd, "--out needs --full")
 			}
-			w := cmd.OutOrStdout()
 			if full {
 				file, err := os.Create(out) // line by line, because a device may crash this process
 				if err != nil {
@@ -44,22 +45,22 @@ The exit status is 1 if a check fails. Paste the output into a bug report.`,
 				}
 				defer file.Close()
 				defer fmt.Fprintln(cmd.ErrOrStderr(), "the report is in", out)
-				w = io.MultiWriter(w, file)
+				cmd.SetOut(io.MultiWriter(cmd.OutOrStdout(), file))
 			}
-			failure := printVersion(w)
+			failure := printResult(cmd, doctor.Line{Name: "version", Text: versionText()}, versionText())
 			env, v := f.env(cmd)
 			defer v.end()
 			options := doctor.Options{Full: full, Trace: strings.TrimSuffix(out, filepath.Ext(out)) + ".trace.json"}
 			err := doctor.Run(cmd.Context(), env, options, func(l doctor.Line) {
 				v.end()
-				_, err := fmt.Fprintln(w, l)
-				failure = cmp.Or(failure, err)
+				failure = cmp.Or(failure, printResult(cmd, l, l.String()+"\n"))
 			})
 			return errors.Join(err, failure)
 		},
 	}
 	cmd.Flags().BoolVar(&full, "full", false, "run all checks and measurements, and write the report to a file")
-	cmd.Flags().StringVar(&out, "out", "carillon-doctor.txt", "the `file` of --full")
+	cmd.Flags().StringVarP(&out, "out", "o", "carillon-doctor.txt", "the `file` of --full")
 	f.add(cmd)
+	jsonFlag(cmd)
 	return cmd
 }

@@ -13,6 +13,7 @@ func drainCommand() *cobra.Command {
 	var dir string
 	cmd := &cobra.Command{
 		Use: "drain [MACHINE]", Short: "Makes a machine leave the cluster, without losing a step",
+		Example: `  carillon cluster nodes drain gpu2`,
 		Long: `Makes a machine leave the cluster: after the current step the other nodes take over its lanes,
 and its process ends. The last machine saves the job first. The command returns when the machine
 has left, however long that takes. It needs an administrator's certificate.

@@ -1,11 +1,8 @@
 package cli
 
 import (
-	"cmp"
 	"errors"
-	"fmt"
 
-	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"carillon"
@@ -13,50 +10,70 @@ import (
 	"carillon/run"
 )
 
-// estimateFlags describe hypothetical machines, for an estimate.
+// estimateFlags are the flags of estimate.
 type estimateFlags struct {
+	envFlags
+	recipeFlags
 	carillon.Machines
-	devices, link, memory string
+	hardware, link string
 }
 
-func (f *estimateFlags) add(cmd *cobra.Command) {
+func estimateCommand() *cobra.Command {
+	var f estimateFlags
+	cmd := &cobra.Command{
+		Use:   "estimate " + recipeArguments + " --hardware NAME",
+		Short: "Estimates a job's memory, time and cost on other machines",
+		Example: `  carillon estimate recipe.yaml --hardware 8xH100 --price 20
+  carillon estimate recipe.yaml --hardware 8xH100 --nodes 2 --link 100Gbit`,
+		Long: `The figures are computed from data sheets, and nothing is trained. The base model may be a folder
+with only its config.json and its tokenizer. For this machine, use "carillon train --dry-run".`,
+		Args: oneRecipe,
+		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
+	}
+
 	flags := cmd.Flags()
-	flags.StringVar(&f.devices, "devices", "",
-		"with --dry-run: estimate time and cost on machines with these devices each, such as 8xH100 ("+steptime.DeviceNames()+")")
-	flags.IntVar(&f.Count, "machines", 0, "number of such machines (default: the recipe's nodes, or 1)")
-	flags.StringVar(&f.link, "link", "", "speed of each machine's network, such as 25Gbit")
+	flags.StringVar(&f.hardware, "hardware", "", "the `devices` of each machine, such as 8xH100 ("+steptime.DeviceNames()+")")
+	flags.IntVar(&f.Count, "nodes", 0, "`number` of nodes, each on its own machine (default: the recipe's nodes, or 1)")
+	flags.StringVar(&f.link, "link", "", "`speed` of each machine's network, such as 25Gbit")
 	flags.IntVar(&f.Cores, "cores", 0, "cores of each machine (default: 12 for each device)")
-	flags.StringVar(&f.memory, "memory", "", "host memory of each machine, such as 640GB (default: not checked)")
+	flags.Var((*byteSize)(&f.Memory), "memory", "host memory of each machine, such as 640GB (default: not checked)")
 	flags.Float64Var(&f.Price, "price", 0, "hourly price of one machine")
+
+	f.recipeFlags.add(cmd)
+	f.addOffline(cmd)
+	jsonFlag(cmd)
+	return cmd
 }
 
-func (f *estimateFlags) parse(cmd *cobra.Command, dryRun bool) (err error) {
-	for _, name := range []string{"devices", "machines", "link", "cores", "memory", "price"} {
-		if cmd.Flags().Changed(name) && (!dryRun || f.devices == "") {
-			return usage(cmd,
-				"--%s describes machines for an estimate: expected --dry-run and --devices, such as --dry-run --devices 8xH100", name)
-		}
+func (f *estimateFlags) parse(cmd *cobra.Command) (err error) {
+	if err := required(cmd, "hardware"); err != nil {
+		return err
 	}
-	if f.devices == "" {
-		return nil
-	}
-	if f.Devices, f.Device, err = steptime.ParseDevices(f.devices); err != nil {
-		return usage(cmd, "--devices %s: %v", f.devices, err)
+	if f.Devices, f.Device, err = steptime.ParseDevices(f.hardware); err != nil {
+		return usage(cmd, "--hardware %s: %v", f.hardware, err)
 	}
 	if f.Link, err = steptime.ParseLink(f.link); err != nil && f.link != "" {
 		return usage(cmd, "--link %s: %v", f.link, err)
 	}
-	bytes, err := humanize.ParseBytes(cmp.Or(f.memory, "0"))
-	f.Memory = int64(bytes)
-	if err != nil {
-		return usage(cmd, "--memory %s: expected a size, such as 640GB", f.memory)
-	}
 	return nil
 }
 
-// print prints what a job needs on the machines. It returns an error if it does not fit.
-func (f estimateFlags) print(cmd *cobra.Command, env carillon.Env, v *view, p *carillon.Plan) error {
-	if !cmd.Flags().Changed("machines") {
+// run prints what a job needs on the machines. It returns an error if it does not fit.
+func (f estimateFlags) run(cmd *cobra.Command, arg string) error {
+	if err := f.parse(cmd); err != nil {
+		return err
+	}
+
+	env, v := f.env(cmd)
+	defer v.end()
+
+	f.weightsOptional = true
+	p, err := f.newPlan(cmd, env, arg)
+	if err != nil {
+		return err
+	}
+
+	if !cmd.Flags().Changed("nodes") {
 		f.Count = max(1, p.Spec.Nodes)
 	}
 	p.Announce(env)
@@ -66,7 +83,9 @@ func (f estimateFlags) print(cmd *cobra.Command, env carillon.Env, v *view, p *c
 	}
 	v.end()
 	if e.Steps > 0 {
-		fmt.Fprintln(cmd.OutOrStdout(), e)
+		if err := printResult(cmd, e, e.String()+"\n"); err != nil {
+			return err
+		}
 	}
 	if _, tooLarge := errors.AsType[*carillon.TooLargeError](err); tooLarge {
 		return errors.New(err.Error()) // without the hint at --force

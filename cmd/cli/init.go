@@ -14,27 +14,27 @@ import (
 // initFlags are the flags of init.
 type initFlags struct {
 	recipeFlags
-	method, out string
+	envFlags
+	out string
 }
 
 func initCommand() *cobra.Command {
 	var f initFlags
 	cmd := &cobra.Command{
-		Use:   "init FILE --base MODEL [-o RECIPE]",
+		Use:   "init DATA --base MODEL",
 		Short: "Writes a recipe for your data, with settings that suit it",
 		Long: `Inspects a data file (CSV, TSV, Excel, JSON lines, JSON or Parquet) and the base model, and writes
 a recipe with comments. The settings follow from the task, the amount of data, its lengths and the
-size of the model. "carillon train FILE --base MODEL" does the same and trains at once.`,
+size of the model. "carillon train DATA --base MODEL" does the same and trains at once.`,
 		Example: `  carillon init mails.csv --base models/minilm --output category
   carillon train mails.yaml`,
-		Args: arguments(1, 1, "FILE"),
+		Args: arguments(1, 1, "DATA"),
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
-	cmd.Flags().StringVar(&f.base, "base", "", "the base `model`: a name on the Hugging Face Hub, or a directory")
-	f.columns.addAll(cmd)
-	f.replay.add(cmd)
-	cmd.Flags().StringVar(&f.method, "method", "lora", "the training `method`")
-	cmd.Flags().StringVarP(&f.out, "out", "o", "", "`file` to write (default: FILE with the extension .yaml)")
+	f.recipeFlags.add(cmd)
+	f.addOffline(cmd)
+	jsonFlag(cmd)
+	cmd.Flags().StringVarP(&f.out, "out", "o", "", "`file` to write (default: DATA with the extension .yaml)")
 	return cmd
 }
 
@@ -51,17 +51,15 @@ func (f initFlags) run(cmd *cobra.Command, file string) error {
 	if err := createFile(out, text); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(),
-		"%s is written; look at the data with carillon preview %[1]s, and train with carillon train %[1]s\n", out)
-	return err
+	return printResult(cmd, map[string]string{"recipe": out}, fmt.Sprintf(
+		"%s is written; look at the data with carillon preview %[1]s, and train with carillon train %[1]s\n", out))
 }
 
 // text returns the recipe for a data file.
 func (f initFlags) text(cmd *cobra.Command, file string) ([]byte, error) {
-	env, v := envFlags{}.env(cmd)
+	env, v := f.env(cmd)
 	defer v.end()
 	f.weightsOptional = true
-	f.set = keysOf("method", f.method)
 	p, err := f.newPlan(cmd, env, file)
 	if err != nil {
 		return nil, err

@@ -16,12 +16,22 @@ import (
 )
 
 func jobsCommand() *cobra.Command {
-	long := fmt.Sprintf("Lists a cluster's jobs, and why each waits. Only the last %d ended jobs are kept.", ledger.MaxEndedJobs)
-	cmd := clusterQuery("jobs", "Lists a cluster's jobs", long, (*client.Client).Jobs, printJobs)
+	cmd := group("jobs", "Shows and changes a cluster's jobs")
+	cmd.Long = "A JOB is a job's name, NAME@OWNER for another user's, or the path of its run."
+	cmd.Example = `  carillon jobs list
+  carillon jobs status mails
+  carillon jobs cancel runs/mails`
+
+	list := clusterQuery("list", "Lists the jobs, and why each waits",
+		fmt.Sprintf("Only the last %d ended jobs are kept.", ledger.MaxEndedJobs), (*client.Client).Jobs, printJobs)
+	history := clusterQuery("history", "Prints the audit log",
+		"The log says who has submitted or changed which job, drained, revoked or removed.", (*client.Client).Audit, printAudit)
+	list.Example = `  carillon jobs list`
+	history.Example = `  carillon jobs history`
+
+	cmd.AddCommand(list, statusCommand(), logsCommand(), cancelCommand())
 	cmd.AddCommand(holdCommand("hold", "Saves a job, and takes its machines away"), holdCommand("release", "Lets a held job run"))
-	cmd.AddCommand(retryJobCommand(), limitsCommand())
-	cmd.AddCommand(updateJobCommand(), removeJobCommand(), clusterQuery("history", "Prints the audit log",
-		"Prints the audit log: who has submitted or changed which job, drained, revoked or removed.", (*client.Client).Audit, printAudit))
+	cmd.AddCommand(retryJobCommand(), updateJobCommand(), removeJobCommand(), limitsCommand(), history)
 	return cmd
 }
 
@@ -34,7 +44,8 @@ func printJobs(w io.Writer, all []api.JobSummary) {
 }
 
 func removeJobCommand() *cobra.Command {
-	return jobVerb("remove JOB", "Removes an ended job from the list", `Removes an ended job from the list. Its checkpoints stay in the store, in the folder with the
+	return jobVerb("remove JOB", "Removes an ended job from the list",
+		`Its checkpoints stay in the store, in the folder with the
 job's id. Delete that folder if you no longer need them, or to give the name to another job.`,
 		func(cmd *cobra.Command, c *client.Client, id job.ID) error {
 			return c.Forget(cmd.Context(), id)
@@ -71,6 +82,7 @@ func updateJobCommand() *cobra.Command {
 		}
 		return c.Update(cmd.Context(), id, u)
 	})
+	cmd.Example = `  carillon jobs update mails --time-limit 2h`
 	schedulingFlags(cmd, &s)
 	cmd.MarkFlagsOneRequired("priority", "time-limit")
 	return cmd
@@ -84,7 +96,7 @@ func holdCommand(verb, short string) *cobra.Command {
 
 func retryJobCommand() *cobra.Command {
 	return jobVerb("retry JOB", "Returns a failed or stopped job to the queue",
-		`Returns a failed or stopped job to the queue. It continues from its last checkpoint, with the same
+		`It continues from its last checkpoint, with the same
 recipe, priority and time limit. To follow it and fetch its result, repeat its submit command with
 --wait --resume.`,
 		func(cmd *cobra.Command, c *client.Client, id job.ID) error {
@@ -95,7 +107,7 @@ recipe, priority and time limit. To follow it and fetch its result, repeat its s
 func limitsCommand() *cobra.Command {
 	var wanted ledger.Limits
 	cmd := clusterVerb("limits", "Shows or changes the limits of users",
-		"Shows or changes the limits of users. Only an administrator may change them, and they bind no administrator.", arguments(0, 0, ""),
+		"Only an administrator may change them, and they bind no administrator.", arguments(0, 0, ""),
 		func(cmd *cobra.Command, c *client.Client, _ []string) error {
 			var u ledger.LimitsUpdate
 			if cmd.Flags().Changed("max-priority") {
@@ -114,10 +126,11 @@ func limitsCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "each user may have %d open jobs, with a priority of at most %d\n",
-				s.Limits.OpenJobs, s.Limits.Priority)
-			return err
+			return printResult(cmd, s.Limits, fmt.Sprintf("each user may have %d open jobs, with a priority of at most %d\n",
+				s.Limits.OpenJobs, s.Limits.Priority))
 		})
+	cmd.Example = `  carillon jobs limits --max-priority 5`
+	jsonFlag(cmd)
 	cmd.Flags().IntVar(&wanted.Priority, "max-priority", 0, "the highest `priority` that a user may choose")
 	cmd.Flags().IntVar(&wanted.OpenJobs, "max-jobs", 0, "the `number` of open jobs that each owner may have")
 	return cmd

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,25 +15,31 @@ func keysCommand() *cobra.Command {
 	var role string
 	create := &cobra.Command{
 		Use: "create NAME", Short: "Creates a key, and prints it once", Args: arguments(1, 1, "NAME"),
+		Example: `  carillon serve keys create alice --role train`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			secret, err := file.Create(args[0], keys.Role(role))
-			if err == nil {
-				_, err = fmt.Fprintln(cmd.OutOrStdout(), secret)
+			if err != nil {
+				return err
 			}
-			return err
+			return printValue(cmd, "key", secret)
 		},
 	}
 	create.Flags().StringVar(&role, "role", string(keys.Look),
 		"look (view runs, query models), train (also upload files, start jobs) or admin (also change the jobs of other keys)")
 	revoke := &cobra.Command{
 		Use: "revoke NAME", Short: "Revokes a key, even on a running server", Args: arguments(1, 1, "NAME"),
-		RunE: func(_ *cobra.Command, args []string) error { return file.Revoke(args[0]) },
+		Example: `  carillon serve keys revoke alice`,
+		RunE:    func(_ *cobra.Command, args []string) error { return file.Revoke(args[0]) },
 	}
 	list := &cobra.Command{
 		Use: "list", Short: "Lists the keys", Args: arguments(0, 0, ""),
-		RunE: func(cmd *cobra.Command, _ []string) error { return listKeys(cmd, file) },
+		Example: `  carillon serve keys list`,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return listKeys(cmd, file) },
 	}
-	cmd := group("keys", "Manages the API keys of carillon serve")
+	jsonFlag(create)
+	jsonFlag(list)
+
+	cmd := group("keys", "Manages the server's API keys")
 	for _, verb := range []*cobra.Command{create, list, revoke} {
 		serverDirFlag(verb, &file.Dir)
 		cmd.AddCommand(verb)
@@ -42,12 +49,17 @@ func keysCommand() *cobra.Command {
 
 func listKeys(cmd *cobra.Command, file keys.File) error {
 	all, err := file.List()
+	if err != nil {
+		return err
+	}
+
+	var text strings.Builder
 	for _, k := range all {
 		line := fmt.Sprintf("%s\t%s\tcreated %s", k.Name, k.Role, k.Created.Format(time.DateOnly))
 		if k.Revoked {
 			line += "\trevoked"
 		}
-		fmt.Fprintln(cmd.OutOrStdout(), line)
+		fmt.Fprintln(&text, line)
 	}
-	return err
+	return printResult(cmd, all, text.String())
 }

@@ -15,16 +15,16 @@ import (
 // launchFlags are the flags of launch.
 type launchFlags struct {
 	runFlags
-	hosts     carillon.Hosts
-	ssh, srun string
+	hosts carillon.Hosts
+	ssh   string
 }
 
 func launchCommand() *cobra.Command {
 	var f launchFlags
 	cmd := &cobra.Command{
-		Use:   "launch RECIPE",
+		Use:   "launch " + recipeArguments,
 		Short: "Trains on several machines, over ssh or in a Slurm allocation",
-		Long: `Trains on several machines, over ssh or in a Slurm allocation. It copies this program to each
+		Long: `It copies this program to each
 machine, starts a node on each and coordinators on the first three (on one, if there are
 fewer than three machines), and submits the recipe. When the job has ended it fetches the
 result, and removes everything but the cached program from the machines.
@@ -44,22 +44,21 @@ with a checkpoint; --resume continues from it, also on other machines.
 
 The result has the same hash as with carillon train. A job uses at most as many nodes as
 it has lanes, by default 4 or 8: raise lanes to use more.`,
-		Example: `  carillon launch recipe.yaml --hosts hosts --store s3://bucket/team
+		Example: `  carillon launch recipe.yaml --hosts gpu1,gpu2,gpu3 --store s3://bucket/team
   sbatch deploy/slurm/carillon.sbatch recipe.yaml`,
-		Args: arguments(1, 1, "RECIPE"),
+		Args: oneRecipe,
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
 	f.add(cmd, true)
 	flags := cmd.Flags()
-	flags.StringVar(&f.hosts.File, "hosts", "", "the host `file` (default: the hosts of the Slurm allocation)")
-	flags.StringVar(&f.store, "store", "", "`address` of the object store (default: the recipe's store, or on Slurm ./carillon-store)")
+	flags.StringVar(&f.hosts.List, "hosts", "", "`hosts` that train, with commas or in a host file (default: the Slurm allocation)")
+	keyFlag(cmd, "store", "store", "`address` of the object store (default: the recipe's store, or on Slurm ./carillon-store)")
 	flags.StringVar(&f.hosts.Devices, "devices", "all", "devices to train on, on each machine, as for carillon node")
 	flags.IntVar(&f.hosts.Port, "port", wire.HubPort,
 		"first `port` to use; coordinators take it and the next one, and each device one more")
 	flags.StringArrayVar(&f.hosts.OtherPrograms, "program", nil,
 		"`file` of this version of carillon for hosts of another platform; may be repeated")
-	flags.StringVar(&f.ssh, "ssh", "ssh", "`command` that runs commands on a host")
-	flags.StringVar(&f.srun, "srun", "srun", "`command` that starts processes in the Slurm allocation")
+	flags.StringVar(&f.ssh, "ssh", "", "`command` that starts processes on a host (default: ssh, or on Slurm srun)")
 	flags.Lookup("resume").Usage += " (default: if Slurm has restarted this job)"
 	f.resume = ssh.Requeued()
 	return cmd
@@ -67,7 +66,7 @@ it has lanes, by default 4 or 8: raise lanes to use more.`,
 
 func (f launchFlags) run(cmd *cobra.Command, arg string) (err error) {
 	subprocess.SurviveClosedOutput()
-	f.hosts.SSH, f.hosts.Srun = strings.Fields(f.ssh), strings.Fields(f.srun)
+	f.hosts.SSH = strings.Fields(f.ssh)
 	if f.hosts.Program, err = os.Executable(); err != nil {
 		return err
 	}

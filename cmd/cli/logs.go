@@ -15,7 +15,8 @@ import (
 
 func logsCommand() *cobra.Command {
 	var follow bool
-	cmd := jobVerb("logs JOB", "Prints a job's metrics", `Prints a job's metrics, one JSON object per step, as in metrics.jsonl. Each process writes its log
+	cmd := jobVerb("logs JOB", "Prints a job's metrics",
+		`Prints a job's metrics, one JSON object per step, as in metrics.jsonl. Each process writes its log
 messages to standard error on its machine. For a machine that was lost during the job, this
 command prints the last of them to standard error.`,
 		func(cmd *cobra.Command, c *client.Client, id job.ID) error {

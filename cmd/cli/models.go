@@ -2,36 +2,34 @@ package cli
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"carillon"
+	"carillon/data/records"
 )
 
-// modelFlags select the models that a command runs.
+// aboutModels ends the help of the commands that take a MODEL.
+const aboutModels = "\n\nA MODEL is a run, an adapter, a full model, or a name on the Hugging Face Hub."
+
+// modelFlags say how the models in a command's arguments are opened.
 type modelFlags struct {
 	envFlags
-	base        string
-	adapters    []string
-	unquantized bool
-	threshold   float64 // only commands that call thresholdFlag have it
-	baseBits    int     // of a recipe whose base model is opened alone
+	carillon.OpenOptions
 }
 
-// baseName is the name of the base model among adapters.
-const baseName = "base"
-
 func (f *modelFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.base, "base", "",
-		"the `model`: a run, a directory or a name on the Hugging Face Hub; with --adapter, instead of the one that the adapter names")
-	cmd.Flags().StringArrayVar(&f.adapters, "adapter", nil,
-		"a trained `model`: a run, an adapter of PEFT or AdapterHub, a classifier, or a name on the hub; for several, name=model each")
-	unquantizedFlag(cmd, &f.unquantized)
+	baseFlag(cmd, &f.Base)
+	unquantizedFlag(cmd, &f.Unquantized)
 	f.envFlags.add(cmd)
+}
+
+func baseFlag(cmd *cobra.Command, base *string) {
+	cmd.Flags().StringVar(base, "base", "", "base `model`, instead of the one that was named in training")
 }
 
 func unquantizedFlag(cmd *cobra.Command, value *bool) {
@@ -39,60 +37,52 @@ func unquantizedFlag(cmd *cobra.Command, value *bool) {
 		"use the base model's own weights, even if the adapter was trained with load_in_4bit or load_in_8bit")
 }
 
-const thresholdUsage = "the `probability` above which a label, or the second of two classes, is predicted"
+const thresholdUsage = "`probability` above which a label is given"
 
 func (f *modelFlags) thresholdFlag(cmd *cobra.Command) {
-	cmd.Flags().Float64Var(&f.threshold, "threshold", 0, thresholdUsage+" (default: the one that the model stores, or 0.5)")
+	cmd.Flags().Func("threshold", thresholdUsage+" (default: the model's, or 0.5)", func(text string) (err error) {
+		if f.Threshold, err = strconv.ParseFloat(text, 64); err != nil || f.Threshold == 0 {
+			return errors.New("expected a probability above 0 and below 1")
+		}
+		return nil
+	})
 }
 
-func (f modelFlags) isEmpty() bool { return f.base == "" && len(f.adapters) == 0 }
-
-// open opens the adapters, or else the base model. Closing one of them closes all.
-func (f modelFlags) open(cmd *cobra.Command, env carillon.Env) ([]*carillon.Model, error) {
-	adapters, err := f.parse(cmd)
+// open opens the models that arguments name. Closing one of them closes all.
+func (f modelFlags) open(cmd *cobra.Command, env carillon.Env, args ...string) ([]*carillon.Model, error) {
+	models, err := parseModels(cmd, args)
 	if err != nil {
 		return nil, err
 	}
-	o := carillon.OpenOptions{Base: f.base, Unquantized: f.unquantized, BaseBits: f.baseBits}
-	models, err := carillon.OpenAll(cmd.Context(), env, o, adapters...)
-	if err != nil || f.threshold == 0 && !cmd.Flags().Changed("threshold") {
-		return models, err
-	}
-	for i, m := range models {
-		if models[i], err = m.WithThreshold(f.threshold); err != nil {
-			return nil, errors.Join(fmt.Errorf("%s: %w", m.Name, err), m.Close())
+	return carillon.OpenAll(cmd.Context(), env, f.OpenOptions, models...)
+}
+
+// parseModels reads arguments of the form MODEL or NAME=MODEL.
+func parseModels(cmd *cobra.Command, args []string) (models []carillon.NamedModel, err error) {
+	for _, arg := range args {
+		m := parseModel(arg)
+
+		info, err := os.Stat(m.Path)
+		isData := err == nil && !info.IsDir() && records.IsFileName(m.Path)
+		isText := err != nil && strings.Contains(m.Path, " ")
+		if m.Path == "" || isData || isText {
+			return nil, usage(cmd, "%q is not a model: expected %s%s", arg, cmd.Use, asIn(cmd))
 		}
+
+		hasSameName := func(other carillon.NamedModel) bool { return other.Name == m.Name }
+		if m.Name != "" && slices.ContainsFunc(models, hasSameName) {
+			return nil, usage(cmd, "%s: that name is used twice", arg)
+		}
+		models = append(models, m)
 	}
 	return models, nil
 }
 
-// parse reads the values of --adapter: a directory, or several with names.
-func (f modelFlags) parse(cmd *cobra.Command) (adapters []carillon.Adapter, err error) {
-	if f.isEmpty() {
-		return nil, usage(cmd, "--adapter or --base is missing: which model?")
-	}
-	for _, value := range f.adapters {
-		a := parseAdapter(value)
-		switch taken := slices.ContainsFunc(adapters, func(b carillon.Adapter) bool { return b.Name == a.Name }); {
-		case a.Path == "":
-			return nil, usage(cmd, "--adapter %s: expected an adapter, or name=adapter", value)
-		case a.Name == baseName:
-			return nil, usage(cmd, "--adapter %s: the name %s means the base model alone; expected another name", value, baseName)
-		case taken && a.Name == "":
-			return nil, usage(cmd, "--adapter %s: only one adapter can be without a name; expected name=adapter", value)
-		case taken:
-			return nil, usage(cmd, "--adapter %s: that name is used twice", value)
-		}
-		adapters = append(adapters, a)
-	}
-	return adapters, nil
-}
-
-// parseAdapter splits name=directory. A directory's own name may contain =, too.
-func parseAdapter(value string) carillon.Adapter {
+// parseModel splits name=directory. A directory's own name may contain =, too.
+func parseModel(value string) carillon.NamedModel {
 	name, path, named := strings.Cut(value, "=")
 	if _, err := os.Stat(value); !named || name == "" || strings.ContainsAny(name, `/\`) || err == nil {
-		return carillon.Adapter{Path: value}
+		return carillon.NamedModel{Path: value}
 	}
-	return carillon.Adapter{Name: name, Path: path}
+	return carillon.NamedModel{Name: name, Path: path}
 }

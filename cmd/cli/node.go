@@ -22,7 +22,7 @@ type machineFlags struct {
 	cert                                           certFlags
 	name, coordinators, tokenFile, cacheSize       string
 	dir, listen, advertise, devices, spot, backend string
-	offline, untilStdinEnds, hub, allowPrograms    bool
+	offline, untilStdinEnds, allowPrograms         bool
 	maxFailing                                     time.Duration
 }
 
@@ -32,13 +32,13 @@ func Node() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "node",
 		Short: "Adds this machine to a cluster",
-		Long: `Adds this machine to a cluster. It trains one job after another.
+		Long: `It trains one job after another.
 
 The machine needs a join token or a certificate, unless the whole cluster is on loopback. With
-a token (carillon ca token) it creates its own key and gets a certificate, which it keeps in
+a token (carillon cluster ca token) it creates its own key and gets a certificate, which it keeps in
 --dir and renews; later starts need no token. --tls names an existing certificate.
 
-The machine leaves the cluster on SIGTERM, on Ctrl-C, on "carillon drain", and on its cloud's
+The machine leaves the cluster on SIGTERM, on Ctrl-C, on "carillon cluster nodes drain", and on its cloud's
 preemption notice. The other nodes take over at the end of a step. If all
 machines leave, they drop the step and save the one before. This process waits for that, however
 long it takes; a second signal ends it at once.`,
@@ -59,11 +59,9 @@ long it takes; a second signal ends it at once.`,
 		"`size` of the data and base models that --dir keeps between jobs, such as 50GB, or a percentage of its disk; 0 keeps nothing")
 	flags.StringVar(&f.listen, "listen", "",
 		"`host:port` for connections from other nodes; each further device takes the next port (default: port 7402 on all addresses; "+
-			"on loopback any port)")
+			"on loopback any port); with none, a coordinator relays all gradients of this machine")
 	flags.StringVar(&f.advertise, "advertise", "",
 		"`host` at which other nodes reach this machine (default: its address as the coordinators see it)")
-	flags.BoolVar(&f.hub, "hub", false,
-		"accept no connections: other nodes reach this machine through a coordinator, which then carries all its gradients")
 	flags.StringVar(&f.devices, "devices", "all", "devices to offer: all, cpu, cpu:N (N processes), cuda:0,1, tpu or go")
 	flags.StringVar(&f.backend, "backend", "", "compute backend for all devices, such as a plugin: cuda:FILE or tpu:FILE")
 	flags.BoolVar(&f.offline, "offline", false, "do not download a compute backend")
@@ -116,9 +114,7 @@ func (f machineFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
 			return cfg, usage(cmd, "--coordinators: %v", err)
 		}
 	}
-	if cfg.TLS, err = f.cert.files(cmd); err != nil {
-		return cfg, err
-	}
+	cfg.TLS = f.cert.files()
 	if cfg.Devices, err = agent.ParseDevices(f.devices); err != nil {
 		return cfg, usage(cmd, "--%v", err)
 	}
@@ -139,9 +135,13 @@ func (f machineFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
 	cfg.AllowPrograms = f.allowPrograms
 	cfg.Command = []string{exe}
 	cfg.Backend = run.Env{Offline: f.offline, OnEvent: newView(cmd.ErrOrStderr()).show}.BackendOptions(0)
-	cfg.ViaHub, cfg.MaxFailing = f.hub, f.maxFailing
-	if f.hub && (f.listen != "" || f.advertise != "") {
-		return cfg, usage(cmd, "--hub accepts no connections: omit --listen and --advertise")
+	cfg.MaxFailing = f.maxFailing
+	if f.listen == "none" {
+		if f.advertise != "" {
+			return cfg, usage(cmd, "--listen none accepts no connections: omit --advertise")
+		}
+		cfg.ViaHub = true
+		cfg.Listen = ""
 	}
 	cfg.Output = cmd.ErrOrStderr()
 	cfg.Log = slog.New(slog.NewTextHandler(cfg.Output, nil))

@@ -13,16 +13,22 @@ import (
 )
 
 func nodesCommand() *cobra.Command {
-	cmd := clusterQuery("nodes", "Lists a cluster's machines",
+	cmd := group("nodes", "Lists, drains or clears a cluster's machines")
+	list := clusterQuery("list", "Lists the machines",
 		"Lists a cluster's machines, with the job, the devices and the version of each, and the state of its nodes.",
 		(*client.Client).Machines, printMachines)
-	cmd.AddCommand(clusterVerb("clear MACHINE", "Ends a machine's quarantine",
+	list.Example = `  carillon cluster nodes list`
+
+	clear := clusterVerb("clear MACHINE", "Ends a machine's quarantine",
 		`Ends a machine's quarantine, and forgets its failures. Repair or replace the device first: a job
 that trains on this machine alone cannot notice a device that is wrong from the start. It needs an
 administrator's certificate.`, arguments(1, 1, "MACHINE"),
 		func(cmd *cobra.Command, c *client.Client, args []string) error {
 			return c.Clear(cmd.Context(), args[0])
-		}))
+		})
+	clear.Example = `  carillon cluster nodes clear gpu2`
+
+	cmd.AddCommand(list, drainCommand(), clear)
 	return cmd
 }
 

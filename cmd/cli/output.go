@@ -3,19 +3,40 @@ package cli
 import (
 	"encoding/json"
 	"io"
+	"os"
 	"strings"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 )
 
-// printResult prints v as one line of JSON if asJSON is set, and text otherwise.
-func printResult(cmd *cobra.Command, asJSON bool, v any, text string) error {
-	if asJSON {
+func jsonFlag(cmd *cobra.Command) {
+	cmd.Flags().Bool("json", false, "print the result as JSON")
+}
+
+func wantsJSON(cmd *cobra.Command) bool {
+	wanted, _ := cmd.Flags().GetBool("json") // It is false for a command without the flag.
+	return wanted
+}
+
+// wantsColor reports whether standard output may have colors (https://no-color.org, https://force-color.org).
+func wantsColor(cmd *cobra.Command) bool {
+	return os.Getenv("FORCE_COLOR") != "" || (isTerminal(cmd.OutOrStdout()) && os.Getenv("NO_COLOR") == "")
+}
+
+// printResult prints v as one line of JSON with --json, and otherwise the text.
+func printResult(cmd *cobra.Command, v any, text string) error {
+	if wantsJSON(cmd) {
 		return json.NewEncoder(cmd.OutOrStdout()).Encode(v)
 	}
+
 	_, err := io.WriteString(cmd.OutOrStdout(), text)
 	return err
+}
+
+// printValue prints a result that is a single text, which in JSON has a name.
+func printValue(cmd *cobra.Command, name, value string) error {
+	return printResult(cmd, map[string]string{name: value}, value+"\n")
 }
 
 // aligned returns what write prints for v, with its tab-separated cells aligned in columns.
@@ -25,4 +46,13 @@ func aligned[T any](write func(io.Writer, T), v T) string {
 	write(w, v)
 	_ = w.Flush() // a Builder cannot fail
 	return b.String()
+}
+
+// printList prints a line for each item, or a JSON array.
+func printList(cmd *cobra.Command, items []string) error {
+	var text strings.Builder
+	for _, item := range items {
+		text.WriteString(item + "\n")
+	}
+	return printResult(cmd, items, text.String())
 }

@@ -72,14 +72,13 @@ func linkRealModel(ts *testscript.TestScript, name string) {
 
 // shortFlags make a verb quick, unless the models are real.
 var shortFlags = map[string]string{
-	"train":    "--backend go --set num_epochs=0.02 --set eval_examples=4 --set lanes=1 --limit 60 --set watch_tokens=1",
-	"compare":  "--backend go --set max_steps=1 --set eval_examples=4 --set lanes=1 --shots 0 --limit 60 --set watch_tokens=1",
-	"sweep":    "--backend go --set max_steps=2 --set eval_examples=4 --set lanes=1 --limit 60",
-	"eval":     "--backend go --max-new-tokens 2",
-	"audit":    "--backend go",
-	"predict":  "--backend go --max-new-tokens 2",
-	"generate": "--backend go --max-new-tokens 2",
-	"chat":     "--backend go --max-new-tokens 2",
+	"train":   "--backend go --set num_epochs=0.02 --set eval_examples=4 --set lanes=1 --limit 60 --set watch_tokens=1",
+	"compare": "--backend go --set max_steps=1 --set eval_examples=4 --set lanes=1 --shots 0 --limit 60 --set watch_tokens=1",
+	"sweep":   "--backend go --set max_steps=2 --set eval_examples=4 --set lanes=1 --limit 60",
+	"eval":    "--backend go --max-new-tokens 2",
+	"audit":   "--backend go",
+	"predict": "--backend go --max-new-tokens 2",
+	"chat":    "--backend go --max-new-tokens 2",
 
 	"reproduce": "--backend go",
 	"verify":    "--backend go",
@@ -94,7 +93,7 @@ func user(ts *testscript.TestScript, fails bool, args []string) {
 func typeLine(ts *testscript.TestScript, fails bool, line string) {
 	verb := strings.Fields(line)[1]
 	if !*realModels {
-		line = strings.TrimSuffix(line, " --set num_epochs=5") // It would override the short flags.
+		line = strings.TrimSuffix(line, " --epochs 5") // It would override the short flags.
 		flags := shortFlags[verb]
 		if strings.Contains(line, "max_steps=") { // the two keys exclude each other
 			flags = strings.Replace(flags, " --set num_epochs=0.02", "", 1)
@@ -111,9 +110,10 @@ func typeLine(ts *testscript.TestScript, fails bool, line string) {
 	}
 }
 
-// follow FILE runs the command that ends a line of FILE, which may be stdout or stderr.
+// follow FILE [VERB] runs the command that ends a line of FILE, which may be stdout or stderr. The default verb is train.
 func follow(ts *testscript.TestScript, _ bool, args []string) {
-	line := regexp.MustCompile(`carillon train .*`).FindString(ts.ReadFile(args[0]))
+	verb := cmp.Or(strings.Join(args[1:], " "), "train")
+	line := regexp.MustCompile(`carillon ` + verb + ` .*`).FindString(ts.ReadFile(args[0]))
 	if line == "" {
 		ts.Fatalf("%s proposes no command", args[0])
 	}

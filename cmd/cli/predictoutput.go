@@ -39,7 +39,7 @@ func (p *predictor) saveTo(path string) error {
 	}
 
 	p.cmd.PrintErrf("%s has %s\n", path, english.Plural(p.written, "prediction", ""))
-	return nil
+	return printResult(p.cmd, map[string]any{"file": path, "predictions": p.written}, "")
 }
 
 // printCSV prints the predictions when there are no more, also after a failure. They wait in a temporary file, because the last
@@ -83,8 +83,12 @@ func (p *predictor) printJSON() error {
 func (p *predictor) printLines() error {
 	return p.print(func(w io.Writer, c carillon.Chunk) error {
 		for i, prediction := range c.Predictions {
+			if prediction.Reasoning != "" {
+				p.cmd.PrintErrf("%s\n\n", prediction.Reasoning)
+			}
+
 			line := p.model.Describe(prediction)
-			if prediction.LeftOut == "" && !p.model.Generates() {
+			if prediction.LeftOut == "" && !p.model.Task.Generates() {
 				line += "\t" + c.Inputs[i].Text
 			}
 
@@ -94,6 +98,14 @@ func (p *predictor) printLines() error {
 		}
 		return nil
 	})
+}
+
+// printWhileGenerating prints the only answer piece by piece.
+func (p *predictor) printWhileGenerating() error {
+	out := p.view.withoutStatus(p.cmd.OutOrStdout())
+	streamTo(&p.options.GenerationConfig, out, p.view.withoutStatus(p.cmd.ErrOrStderr()))
+
+	return p.predict(func(c carillon.Chunk) error { return endStream(out, c.Predictions[0].AnswerTruncated) })
 }
 
 // print prints each chunk as soon as it is predicted.
@@ -119,7 +131,7 @@ func (p *predictor) print(format func(io.Writer, carillon.Chunk) error) error {
 func (p *predictor) predict(write func(carillon.Chunk) error) error {
 	defer p.view.end()
 
-	err := p.model.PredictStream(p.cmd.Context(), p.inputs, p.options, func(c carillon.Chunk) error {
+	return p.model.PredictStream(p.cmd.Context(), p.inputs, p.options, func(c carillon.Chunk) error {
 		if err := write(c); err != nil {
 			return err
 		}
@@ -128,11 +140,6 @@ func (p *predictor) predict(write func(carillon.Chunk) error) error {
 		}
 		return nil
 	})
-
-	if unusable, ok := errors.AsType[*carillon.NoUsableInputError](err); ok && isConversation(unusable.First) {
-		return fmt.Errorf("%w (carillon generate --prompts and carillon eval --predictions answer conversations)", err)
-	}
-	return err
 }
 
 // reportKept says where the predictions of an unfinished command are, if there are any.

@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"os"
-
 	"github.com/spf13/cobra"
 
 	"carillon"
@@ -14,18 +12,16 @@ type previewFlags struct {
 	recipeFlags
 	compute envFlags
 	n       int
-	color   string
-	json    bool
 }
 
 func previewCommand() *cobra.Command {
 	var f previewFlags
 	cmd := &cobra.Command{
-		Use:   "preview RECIPE | preview DATA --base MODEL",
-		Short: "Shows training examples as the model will see them, and a report on the data",
+		Use:   "preview " + recipeArguments,
+		Short: "Shows training examples as the model will see them",
 		Long: `Prints the first examples of a recipe as the model will see them: with special tokens and
 the chat template, and truncated, packed and masked as the recipe says. Tokens that the
-model is trained on (those with a loss) are green on a terminal, and between ⟦ and ⟧
+model is trained on (those with a loss) are green on a terminal (see NO_COLOR and FORCE_COLOR), and between ⟦ and ⟧
 elsewhere. ↵ marks a line break. The last example is a validation example, if there are any. A
 report on all the data follows. For a recipe with graders, the model also samples answers to some
 prompts, which are shown with their rewards.
@@ -33,24 +29,18 @@ prompts, which are shown with their rewards.
 It checks everything that training checks, so a recipe that it shows can be trained. Only the
 base model's weights may be missing, which is a warning.`,
 		Example: `  carillon preview recipes/demo.yaml -n 3 --set sample_packing=true`,
-		Args:    arguments(1, 1, "RECIPE"),
+		Args:    oneRecipe,
 		RunE:    func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
 	cmd.Flags().IntVarP(&f.n, "number", "n", 5, "`number` of examples to show")
-	cmd.Flags().StringVar(&f.color, "color", "auto", "`when` to use colours: auto, always or never")
-	cmd.Flags().BoolVar(&f.json, "json", false, "print one JSON object")
+	jsonFlag(cmd)
 	f.add(cmd)
 	f.compute.add(cmd)
 	return cmd
 }
 
 func (f previewFlags) run(cmd *cobra.Command, file string) error {
-	auto := isTerminal(cmd.OutOrStdout()) && os.Getenv("NO_COLOR") == ""
-	colours, ok := map[string]bool{"always": true, "never": false, "auto": auto}[f.color]
-	switch {
-	case !ok:
-		return usage(cmd, "--color %s: expected auto, always or never", f.color)
-	case f.n < 1:
+	if f.n < 1 {
 		return usage(cmd, "--number %d: expected a positive integer", f.n)
 	}
 	env, v := f.compute.env(cmd)
@@ -67,8 +57,8 @@ func (f previewFlags) run(cmd *cobra.Command, file string) error {
 	}
 	defer p.AnnounceSettings(env)
 	preview := report.Preview{Objective: p.Spec.Objective, Rows: p.Preview(f.n), Report: p.Report(), Sampled: sampled}
-	if f.json {
+	if wantsJSON(cmd) {
 		return preview.WriteJSON(cmd.OutOrStdout())
 	}
-	return preview.WriteText(cmd.OutOrStdout(), colours)
+	return preview.WriteText(cmd.OutOrStdout(), wantsColor(cmd))
 }

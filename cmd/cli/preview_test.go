@@ -117,7 +117,8 @@ func TestPreviewForBERT(t *testing.T) {
 func TestPreviewColoursAndPacks(t *testing.T) {
 	base := decoderBase(t)
 	recipe := recipeOf(t, base, shapeOf{file: "pairs.jsonl", whole: true}, "")
-	got := previewOf(t, recipe, "-n", "1", "--color", "always")
+	t.Setenv("FORCE_COLOR", "1")
+	got := previewOf(t, recipe, "-n", "1")
 	if want := "\x1b[32m Moo!\x1b[7m<|endoftext|>\x1b[27m\x1b[0m\n"; !strings.Contains(got, want) || strings.Contains(got, "⟦") {
 		t.Errorf("lacks %q:\n%q", want, got)
 	}
@@ -176,7 +177,6 @@ func TestPreviewRefuses(t *testing.T) {
 		args []string
 		want string
 	}{
-		{[]string{recipe, "--color", "red"}, "--color red: expected auto, always or never"},
 		{[]string{recipe, "-n", "0"}, "--number 0"},
 		{[]string{recipe, "--set", "sequence_len=600"}, "takes at most 512 tokens"},
 		{[]string{recipe, "--set", "balance=weights"}, "balance: weights is not supported with task_type causal_lm"},

@@ -19,7 +19,7 @@ func TestProgramsAreCommands(t *testing.T) {
 			t.Errorf("cmd/%s does not run cli.%s: %v", verb, name, err)
 		}
 		for _, args := range [][]string{
-			{"--help"}, {"--nmae", "x"}, {"more"}, {"--name", "?", "--join", "c1", "--dir", "x", "--store", "x"},
+			{"--help"}, {"--nmae", "x"}, {"more"}, {"--name", "?", "--coordinators", "c1", "--dir", "x"},
 		} {
 			status, text := output(t, program(), args...)
 			wantStatus, want := output(t, Carillon(), append([]string{verb}, args...)...)

@@ -2,81 +2,93 @@ package cli
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"carillon"
 	"carillon/data/records"
-	"carillon/job/recipe"
+	"carillon/internal/hub"
+	"carillon/run"
 )
 
-// setFlag adds --set to a command that reads a recipe.
-func setFlag(cmd *cobra.Command, set *[]string) {
-	cmd.Flags().StringArrayVar(set, "set", nil,
-		"change a key of the recipe: `key=value`, or as in lora.r=16 and datasets.0.split=train[:10%]; may be repeated")
-}
+// recipeArguments are the arguments of the commands that have recipeFlags.
+const recipeArguments = "(DATA --base MODEL | RECIPE | RUN)"
 
-// warnOfTrainingKeys names the changes of --set that an evaluation does not use.
-func warnOfTrainingKeys(cmd *cobra.Command, set []string) {
-	for _, change := range set {
-		if key, _, _ := strings.Cut(change, "="); recipe.IsForTraining(key) {
-			cmd.PrintErrf("warning: --set %s does not change the model that is evaluated, because %s is a key for training\n", change, key)
-		}
-	}
-}
+var oneRecipe = arguments(1, 1, "a data file, a recipe or a run")
 
-// recipeFlags name a recipe, or create one for a data file.
+// recipeFlags change a recipe, or create one for a data file.
 type recipeFlags struct {
-	base    string
-	columns columnFlags
-	replay  replayFlag
-	set     []string
-	swap    string
+	base   string
+	replay replayFlag
+	set    []string
 
 	weightsOptional bool // the command only inspects the plan
 }
 
+// add adds the flags. A command may have a --method of its own.
 func (f *recipeFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.base, "base", "", "the base `model`, if FILE is data: a name on the Hugging Face Hub, or a directory")
-	f.columns.addAll(cmd)
-	cmd.Flags().StringVar(&f.swap, "swap", "", "`file` of word lists, such as \"he, she\": train on swapped copies of the examples, too")
-	f.replay.add(cmd)
+	cmd.Flags().StringVar(&f.base, "base", "", "base `model`: a name on the Hub, or a path")
+	if !hasFlag(cmd, "method") {
+		methodFlag(cmd)
+	}
+	settingFlags(cmd)
 	setFlag(cmd, &f.set)
+	columnFlags(cmd)
+	keyFlag(cmd, "swap", "swap", "`file` of words to swap, against bias")
+	f.replay.add(cmd)
 }
 
-// recipe returns the recipe in a file, or with --base the one for a data file.
-func (f recipeFlags) recipe(cmd *cobra.Command, file string) (recipe carillon.Recipe, err error) {
-	if f.base != "" {
-		return f.change(cmd, carillon.NewRecipe(f.base, carillon.Dataset{Path: file}))
+// recipe returns the recipe of an argument, as the flags change it.
+func (f recipeFlags) recipe(cmd *cobra.Command, arg string) (carillon.Recipe, error) {
+	changes, err := allChanges(cmd, f.set)
+	if err != nil {
+		return carillon.Recipe{}, err
 	}
-	if recipe, err = loadRecipe(file); err != nil {
+
+	recipe, err := f.load(arg)
+	if err != nil {
 		return recipe, err
 	}
-	return f.change(cmd, recipe)
+	if recipe, err = f.replay.apply(cmd, recipe); err != nil {
+		return recipe, err
+	}
+	if recipe, err = recipe.With(changes...); err != nil {
+		return recipe, fmt.Errorf("--set %w", err)
+	}
+	return recipe, nil
 }
 
-// change applies the flags about columns, then --replay, and then --set.
-func (f recipeFlags) change(cmd *cobra.Command, recipe carillon.Recipe) (carillon.Recipe, error) {
-	changes, err := f.columns.changes(cmd)
-	changes = append(changes, keysOf("swap", f.swap)...)
-	if err == nil {
-		err = checkSetOnce(cmd, f.set, changes)
-	}
-	if err == nil {
-		recipe, err = recipe.With(changes...)
-	}
-	if err == nil {
-		recipe, err = f.replay.apply(cmd, recipe)
+// load returns the recipe of a run, or that in a file, or a new one for data.
+func (f recipeFlags) load(arg string) (recipe carillon.Recipe, err error) {
+	isYAML := slices.Contains([]string{".yaml", ".yml"}, filepath.Ext(arg))
+
+	switch {
+	case run.Is(arg):
+		recipe, err = recipeOfRun(arg)
+	case f.base != "" && !isYAML:
+		return carillon.NewRecipe(f.base, carillon.Dataset{Path: arg}), nil
+	default:
+		recipe, err = loadRecipe(arg)
 	}
 	if err != nil {
 		return recipe, err
 	}
-	if recipe, err = recipe.With(f.set...); err != nil {
-		return recipe, fmt.Errorf("--set %w", err)
+
+	if f.base == "" {
+		return recipe, nil
 	}
-	return recipe, nil
+	return recipe.With("base_model=" + f.base)
+}
+
+func recipeOfRun(dir string) (carillon.Recipe, error) {
+	r, err := carillon.OpenRun(dir)
+	if err != nil {
+		return carillon.Recipe{}, err
+	}
+	return r.Settings()
 }
 
 // newPlan returns the plan of a new job.
@@ -96,33 +108,19 @@ func (f recipeFlags) planOf(cmd *cobra.Command, env carillon.Env, recipe carillo
 }
 
 func loadRecipe(path string) (carillon.Recipe, error) {
+	if info, err := os.Stat(path); err == nil && info.IsDir() {
+		return carillon.Recipe{}, fmt.Errorf("%s is not the directory of a run: it has no %s; for a folder of data, add --base MODEL",
+			path, run.RecordFile)
+	}
+
+	if err := hub.CheckTypo(path); err != nil && filepath.Ext(path) == "" {
+		return carillon.Recipe{}, err
+	}
+
 	recipe, err := carillon.LoadRecipe(path)
 	if err != nil && records.IsFileName(path) {
 		err = fmt.Errorf("%s is data, not a recipe: carillon train %[1]s --base MODEL trains on it, "+
 			"and carillon init %[1]s --base MODEL writes a recipe", path)
 	}
 	return recipe, err
-}
-
-// keysOf returns the changes of a recipe for flags that stand for keys: pairs of a key and a value, which may be "".
-func keysOf(pairs ...string) (changes []string) {
-	for pair := range slices.Chunk(pairs, 2) {
-		if pair[1] != "" {
-			changes = append(changes, pair[0]+"="+pair[1])
-		}
-	}
-	return changes
-}
-
-// checkSetOnce refuses a --set for a key to which another flag gives another value. named are the changes of those flags.
-func checkSetOnce(cmd *cobra.Command, set, named []string) error {
-	for _, change := range set {
-		key, _, _ := strings.Cut(change, "=")
-
-		conflicts := func(other string) bool { return strings.HasPrefix(other, key+"=") && other != change }
-		if slices.ContainsFunc(named, conflicts) {
-			return usage(cmd, "--set %s and another flag both set %s: omit one", change, key)
-		}
-	}
-	return nil
 }

@@ -17,9 +17,9 @@ import (
 
 // recoverFlags are the flags of coordinators recover.
 type recoverFlags struct {
-	cert       certFlags
-	dir, store string
-	yes, empty bool
+	cert         certFlags
+	dir, store   string
+	force, empty bool
 }
 
 func recoverCommand() *cobra.Command {
@@ -31,10 +31,10 @@ func recoverCommand() *cobra.Command {
 revocations, spent tokens and quarantines. Run it on one coordinator's machine, with that
 coordinator's --dir, --store and --tls. If one still has its directory, choose that one.
 
-It lists the copies in the directory and in the store. With --yes the coordinator exits, and at
+It lists the copies in the directory and in the store. With --force the coordinator exits, and at
 its next start it leads a new ledger with the newest copy. The others join it, and must have empty
 directories. Open jobs continue from their last checkpoints.`,
-		Example: `  carillon coordinators recover --dir /var/lib/carillon --store s3://bucket/team --tls c1`,
+		Example: `  carillon cluster coordinators recover --dir /var/lib/carillon --store s3://bucket/team --tls c1`,
 		Args:    arguments(0, 0, ""),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
@@ -42,7 +42,7 @@ directories. Open jobs continue from their last checkpoints.`,
 	flags := cmd.Flags()
 	flags.StringVar(&f.dir, "dir", "", "the coordinator's `directory`")
 	flags.StringVar(&f.store, "store", "", "`address` of the object store (default: use only the directory)")
-	flags.BoolVar(&f.yes, "yes", false, "recover the ledger, instead of only listing its copies")
+	flags.BoolVar(&f.force, "force", false, "recover the ledger, instead of only listing its copies")
 	flags.BoolVar(&f.empty, "empty", false, "begin with an empty ledger, which admits all revoked certificates and spent tokens again")
 	f.cert.add(cmd)
 	return cmd
@@ -80,8 +80,8 @@ func (f recoverFlags) run(cmd *cobra.Command) error {
 		}
 		chosen = found[0]
 	}
-	if !f.yes {
-		_, err := fmt.Fprintf(out, "nothing was changed; with --yes the cluster continues with %s\n", chosen.Where)
+	if !f.force {
+		_, err := fmt.Fprintf(out, "nothing was changed; with --force the cluster continues with %s\n", chosen.Where)
 		return err
 	}
 

@@ -15,8 +15,7 @@ import (
 type replayFlag []string
 
 func (f *replayFlag) add(cmd *cobra.Command) {
-	cmd.Flags().StringArrayVar((*[]string)(f), "replay", nil,
-		"to reduce forgetting, sample a fraction of the examples from `FILE[=0.1]`; may be repeated")
+	cmd.Flags().StringArrayVar((*[]string)(f), "replay", nil, "mix in `FILE[=0.1]`, against forgetting")
 }
 
 // apply returns the recipe with the replayed datasets.

@@ -1,7 +1,11 @@
 package cli
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
+	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -13,7 +17,6 @@ type reproduceFlags struct {
 	envFlags
 	reproduce.Options
 	where whereFlags
-	json  bool
 }
 
 func reproduceCommand() *cobra.Command {
@@ -26,35 +29,36 @@ compares the digest of each step and the hash of the result. It prints "equal", 
 step that differs and the reason: data, base model, initial adapter, recipe, version of the
 program or backend. If an input has changed, it says so at once, and trains nothing.
 
---from and --steps check only a range of steps, starting at a checkpoint of the run, so one
+--steps checks only a range of steps, which begins after a checkpoint of the run, so one
 machine can check a cluster's work. The run and its checkpoints are only read. The exit status
 is 1 if there is a difference.`,
 		Example: `  carillon reproduce runs/mails
-  carillon reproduce runs/large --from 4000 --steps 20`,
+  carillon reproduce runs/large --steps 4001..4020`,
 		Args: arguments(1, 1, "RUN"),
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
 	flags := cmd.Flags()
-	flags.Uint64Var(&f.From, "from", 0, "begin with the run's checkpoint of this `step` (default: the start)")
-	flags.Uint64Var(&f.Steps, "steps", 0, "`number` of steps to check (default: to the run's end)")
+	flags.Func("steps", "`range` of the steps to check, such as 4001..4020; either end may be omitted", f.parseSteps)
 	flags.IntVar(&f.Nodes, "nodes", 0, "`number` of nodes (default: 1, or all of a cluster)")
-	flags.StringVar(&f.Out, "out", "", "`directory` to create (default: RUN followed by -again, and a number if that exists)")
-	flags.StringVar(&f.Base, "base", "", "the base `model`, if it has moved")
-	flags.StringArrayVar(&f.Data, "data", nil,
-		"the data's `path`, if it has moved; one for each of the recipe's datasets and test_datasets")
-	flags.StringVar(&f.InitFrom, "init-from", "", "the `adapter` that the run began with, if it has moved")
+	flags.StringVarP(&f.Out, "out", "o", "", "`directory` to create (default: RUN followed by -again, and a number if that exists)")
+	keyFlag(cmd, "base", "base_model", "base `model`, if it has moved")
+	flags.StringArrayVar(&f.Changes, "set", nil, "`key=value` for another input that has moved, such as datasets.0.path or init_from")
 	flags.StringVar(&f.Store, "store", "", "the `address` of the run's checkpoints, if they have moved")
-	flags.BoolVar(&f.json, "json", false, "print one JSON object, and nothing else on standard output")
+	jsonFlag(cmd)
 	f.envFlags.add(cmd)
 	allowProgramsFlag(cmd, &f.allowPrograms, "the run")
 	f.where.add(cmd)
 	return cmd
 }
 
-func (f reproduceFlags) run(cmd *cobra.Command, dir string) error {
-	if err := f.check(cmd); err != nil {
+func (f reproduceFlags) run(cmd *cobra.Command, dir string) (err error) {
+	if cmd.Flags().Changed("nodes") && f.Nodes < 1 {
+		return usage(cmd, "--nodes %d: expected a positive integer", f.Nodes)
+	}
+	if f.Changes, err = allChanges(cmd, f.Changes); err != nil {
 		return err
 	}
+
 	runner, done, err := f.where.runner(cmd)
 	f.Runner = runner
 	if err != nil {
@@ -67,8 +71,8 @@ func (f reproduceFlags) run(cmd *cobra.Command, dir string) error {
 	if err != nil {
 		return err
 	}
-	err = printResult(cmd, f.json, r, r.Document().String())
-	if !f.json {
+	err = printResult(cmd, r, r.Document().String())
+	if !wantsJSON(cmd) {
 		cmd.PrintErrln("as a page:", r.Page)
 	}
 	if err == nil && !r.Equal {
@@ -77,12 +81,25 @@ func (f reproduceFlags) run(cmd *cobra.Command, dir string) error {
 	return err
 }
 
-func (f reproduceFlags) check(cmd *cobra.Command) error {
-	switch changed := cmd.Flags().Changed; {
-	case changed("nodes") && f.Nodes < 1:
-		return usage(cmd, "--nodes %d: expected a positive integer", f.Nodes)
-	case changed("steps") && f.Steps == 0:
-		return usage(cmd, "--steps 0: expected a positive integer")
+// parseSteps reads FIRST..LAST.
+func (f *reproduceFlags) parseSteps(text string) error {
+	invalid := errors.New("expected the first and the last step, such as 1..20")
+
+	from, to, isRange := strings.Cut(text, "..")
+	first, err := strconv.ParseUint(cmp.Or(from, "1"), 10, 64)
+	if err != nil || first == 0 || !isRange {
+		return invalid
 	}
+
+	f.From = first - 1
+	if to == "" {
+		return nil
+	}
+
+	last, err := strconv.ParseUint(to, 10, 64)
+	if err != nil || last < first {
+		return invalid
+	}
+	f.Steps = last - f.From
 	return nil
 }

@@ -10,7 +10,8 @@ import (
 
 func revokeCommand() *cobra.Command {
 	var tokenFile string
-	cmd := clusterVerb("revoke ROLE/NAME", "Revokes access to a cluster", `Revokes a coordinator's, a node's or a user's access to the cluster, permanently. Its connections
+	cmd := clusterVerb("revoke ROLE/NAME", "Revokes access to a cluster",
+		`Revokes a coordinator's, a node's or a user's access to the cluster, permanently. Its connections
 are closed, and no certificate with that name is accepted any more. To admit the machine
 again, give it another name. A user's open jobs are held. It needs an administrator's certificate.
 
@@ -25,6 +26,8 @@ With --token-file, no machine can join with that token any more. Those that have
 			}
 			return c.RevokeToken(cmd.Context(), string(token))
 		})
+	cmd.Example = `  carillon cluster revoke user/bob
+  carillon cluster revoke --token-file token`
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if tokenFile != "" {
 			return arguments(0, 0, "")(cmd, args)

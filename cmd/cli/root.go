@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"strings"
 	"syscall"
@@ -35,7 +36,8 @@ func execute(ctx context.Context, cmd *cobra.Command, args []string, stdin io.Re
 	cmd.SilenceErrors = true // printed below
 	cmd.SilenceUsage = true
 	cmd.CompletionOptions.HiddenDefaultCmd = !cmd.HasSubCommands()
-	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return usage(cmd, "%v", err) })
+	cmd.SetFlagErrorFunc(flagError)
+	cmd.SetHelpFunc(printHelp)
 	cmd.SetArgs(args)
 	cmd.SetIn(stdin)
 	cmd.SetOut(stdout)
@@ -66,7 +68,7 @@ func execute(ctx context.Context, cmd *cobra.Command, args []string, stdin io.Re
 // Carillon returns the program with all commands, grouped by what people do.
 func Carillon() *cobra.Command {
 	cobra.EnableCommandSorting = false
-	cmd := group("carillon", "Fine-tunes language models, with the same result to the last bit on one machine or many")
+	cmd := group("carillon", "Fine-tunes language models, with the same bits on one machine or many")
 	add := func(title string, commands ...*cobra.Command) {
 		cmd.AddGroup(&cobra.Group{ID: title, Title: title})
 		for _, c := range commands {
@@ -74,15 +76,22 @@ func Carillon() *cobra.Command {
 			cmd.AddCommand(c)
 		}
 	}
-	add("Train:", trainCommand(), initCommand(), previewCommand(), compareCommand(), sweepCommand(), demoCommand())
-	add("Use a model:", evalCommand(), predictCommand(), chatCommand(), generateCommand(), serveCommand(), keysCommand())
-	add("Share a model:", pushCommand(), pullCommand(), mergeCommand(), exportCommand(), inspectCommand())
-	add("Check a result:", auditCommand(), verifyCommand(), reproduceCommand())
-	add("Train on several machines:", launchCommand(), submitCommand(), statusCommand(), jobsCommand(), logsCommand(), cancelCommand())
-	add("Run a cluster:",
-		clusterCommand(), Coordinator(), Node(), nodesCommand(), drainCommand(), coordinatorsCommand(), caCommand(), revokeCommand())
-	add("Manage checkpoints:", checkpointsCommand(), storeCommand())
-	cmd.AddCommand(backendCommand(), doctorCommand(), versionCommand())
+
+	add("Train:", trainCommand(), initCommand(), previewCommand(), estimateCommand(), compareCommand(), sweepCommand(), demoCommand())
+	add("Use a model:", predictCommand(), chatCommand(), evalCommand(), serveCommand())
+	add("Share a model:", exportCommand(), pushCommand(), pullCommand())
+	add("Check a result:", inspectCommand(), auditCommand(), verifyCommand(), reproduceCommand())
+	add("Train on several machines:", launchCommand(), submitCommand(), jobsCommand())
+	add("Run a cluster:", clusterCommand(), Coordinator(), Node())
+	add("Maintain:", checkpointsCommand(), storeCommand(), backendCommand(), doctorCommand())
+
+	cmd.Example = `  carillon train mails.csv --base sentence-transformers/all-MiniLM-L6-v2
+  carillon predict runs/mails 'Where is my parcel?'
+  carillon help train`
+
+	cmd.Version = versionText()
+	cmd.SetVersionTemplate("{{.Version}}")
+	cmd.Flags().Bool("version", false, "print the version, the source revision and the formats")
 	return cmd
 }
 
@@ -93,10 +102,7 @@ func group(use, short string) *cobra.Command {
 		if len(args) == 0 {
 			return nil
 		}
-		if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
-			return usage(cmd, "unknown command %q; did you mean %s?", args[0], strings.Join(near, " or "))
-		}
-		return usage(cmd, "unknown command %q", args[0])
+		return unknownCommand(cmd, args[0])
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 	return cmd
@@ -119,16 +125,17 @@ func usage(cmd *cobra.Command, format string, args ...any) error {
 	return &usageError{text, program + " --help"}
 }
 
+// unlimited is the number of arguments of a command that takes any number.
+const unlimited = math.MaxInt
+
 // arguments accepts least to most arguments; what describes them in errors.
 func arguments(least, most int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) < least:
-			return usage(cmd, "missing argument: %s", what)
-		case len(args) > most && most == 0:
-			return usage(cmd, "unexpected argument %q", args[0])
+			return usage(cmd, "missing argument: expected %s%s", what, asIn(cmd))
 		case len(args) > most:
-			return usage(cmd, "unexpected argument %q after %s", args[most], what)
+			return unexpectedArgument(cmd, args[most])
 		}
 		return nil
 	}

@@ -8,15 +8,18 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
 	"al.essio.dev/pkg/shellescape"
+	"github.com/jedib0t/go-pretty/v6/text"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"carillon"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model/export"
 	"carillon/run"
 	"carillon/run/report"
@@ -26,53 +29,61 @@ import (
 type runFlags struct {
 	envFlags
 	recipeFlags
-	study                    studyFlags
-	name, out, store, metric string
-	threshold                string
-	keepsLast                bool // --metric does not select a checkpoint
-	answers                  int
-	json, resume             bool
-	watch                    []string
+	study     studyFlags
+	name      string
+	keepsLast bool // --metric does not select a checkpoint
+	answers   int
+	resume    bool
 }
 
 func (f *runFlags) add(cmd *cobra.Command, inCluster bool) {
 	f.recipeFlags.add(cmd)
-	f.envFlags.add(cmd)
-	allowProgramsFlag(cmd, &f.allowPrograms, "a run that is resumed from its directory")
+
 	flags := cmd.Flags()
-	flags.StringVar(&f.out, "out", "", "output directory (default: the recipe's output_dir)")
-	flags.BoolVar(&f.resume, "resume", false, "continue from the job's newest checkpoint")
-	flags.IntVar(&f.answers, "answers", 0,
-		"`number` of validation prompts that a language model answers at the end, with scores (default: three short, unscored samples)")
-	watchFlag(cmd, &f.watch)
-	flags.BoolVar(&f.json, "json", false, "print the run's record at the end, and nothing else on standard output")
-	metricFlag(cmd, &f.metric, "selects the best evaluated checkpoint as the result")
-	flags.StringVar(&f.threshold, "threshold", "", thresholdUsage+" (default: chosen on the validation set)")
+	flags.StringP("out", "o", "", "`directory` of the run (default: runs/NAME)")
+	standsFor(cmd, "out", "output_dir")
+	flags.BoolVar(&f.resume, "resume", false, "continue from the newest checkpoint")
+	metricFlag(cmd, "selects the best checkpoint")
+	keyFlag(cmd, "threshold", "threshold", thresholdUsage)
+	flags.IntVar(&f.answers, "answers", 0, answersUsage)
+
+	jsonFlag(cmd)
+	f.addVerbose(cmd)
+	f.envFlags.add(cmd)
+	allowProgramsFlag(cmd, &f.allowPrograms, "a run")
+
 	if inCluster {
-		flags.StringVar(&f.name, "name", "", "name of the job (default: the recipe's file name)")
-		flags.Lookup("backend").Usage = "compute backend of this machine, which evaluates the result: auto, cuda, tpu, cpu or go"
+		flags.StringVar(&f.name, "name", "", "`name` of the job (default: the recipe's file name)")
+		flags.Lookup("backend").Usage += ", for the evaluation on this machine"
 	}
 }
 
-// plan makes the plan for a recipe, a data file, or the directory of a run that is resumed.
+// env is envFlags.env with the run's log.
+func (f runFlags) env(cmd *cobra.Command) (carillon.Env, *view) {
+	env, v := f.envFlags.env(cmd)
+	v.log = &runLog{}
+	return env, v
+}
+
+// plan makes the plan for a recipe, a data file, or the directory of a run.
 func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner carillon.Runner) (*carillon.Plan, error) {
+	changed := cmd.Flags().Changed
 	if f.name != "" && job.IDFor(f.name) != job.ID(f.name) {
 		return nil, fmt.Errorf("--name %q: expected lowercase letters, digits and -", f.name)
 	}
-
-	watch := strings.Join(f.watch, ",")
-	named := keysOf("output_dir", f.out, "store", f.store, "metric_for_best_model", f.metric, "watch", watch, "threshold", f.threshold)
-	if err := checkSetOnce(cmd, f.set, named); err != nil {
-		return nil, err
+	if run.Is(arg) && !f.resume && !changed("out") && !changed("dry-run") {
+		return nil, usage(cmd, "%s is a run: --resume continues it, and --out DIR trains its recipe again", arg)
 	}
 
-	recipe, err := f.recipeOf(cmd, arg)
+	if run.Is(arg) && !f.resume && !changed("store") { // The run's store holds the earlier job.
+		f.set = append([]string{"store="}, f.set...)
+	}
+
+	recipe, err := f.recipe(cmd, arg)
 	if err != nil {
 		return nil, err
 	}
-	if recipe, err = recipe.With(named...); err != nil {
-		return nil, err
-	}
+
 	recipe.Name = cmp.Or(job.ID(f.name), recipe.Name)
 	plan := func(recipe carillon.Recipe) (*carillon.Plan, error) {
 		if f.resume {
@@ -80,7 +91,7 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 		}
 		return f.planOf(cmd, env, recipe)
 	}
-	if f.metric == "" || f.keepsLast {
+	if !changed("metric") || f.keepsLast {
 		return plan(recipe)
 	}
 	if job.MethodNamed(recipe.Spec().Method).Fitted { // the data decides whether there are checkpoints to select from
@@ -104,23 +115,6 @@ func progressOnly(env carillon.Env) carillon.Env {
 		}
 	}
 	return quiet
-}
-
-func (f runFlags) recipeOf(cmd *cobra.Command, arg string) (recipe carillon.Recipe, err error) {
-	if info, err := os.Stat(arg); err != nil || !info.IsDir() || f.base != "" {
-		return f.recipe(cmd, arg)
-	}
-	if !f.resume {
-		return recipe, usage(cmd, "%s is a directory: expected a recipe, or --resume to continue the run in it", arg)
-	}
-	r, err := carillon.OpenRun(arg)
-	if err == nil {
-		recipe, err = r.Settings()
-	}
-	if err != nil {
-		return recipe, err
-	}
-	return f.change(cmd, recipe)
 }
 
 // train trains a plan, and prints the result.
@@ -164,16 +158,17 @@ func (f runFlags) print(cmd *cobra.Command, r *carillon.Run, store string) (err 
 			r.NotEvaluated, shellescape.Quote(r.Dir))
 	}
 	switch {
-	case f.json:
+	case wantsJSON(cmd):
 		return json.NewEncoder(w).Encode(r)
 	case r.State == job.Running:
-		_, err = fmt.Fprintf(w, "job %s is submitted; see its progress with carillon status %[1]s and carillon logs %[1]s\n", r.Job)
+		_, err = fmt.Fprintf(w, "job %s is submitted; see its progress with carillon jobs status %[1]s and carillon jobs logs %[1]s\n",
+			r.Job)
 	case r.State == job.Stopped:
 		_, err = fmt.Fprintf(w, "stopped after step %d; continue with: %s %s --resume\n",
 			r.Steps, sameCommand(cmd), shellescape.Quote(r.Dir))
 	default:
 		_, err = io.WriteString(w, describeResult(cmd, r, store))
-		cmd.PrintErrf("use it: %s\nmore about the run: %s\n", useCommand(r), r.Path(cmp.Or(r.Files.Report, run.RecordFile)))
+		cmd.PrintErrf("use it: %s\nmore about the run: %s\n", useCommand(r), relative(r.Path(cmp.Or(r.Files.Report, run.RecordFile))))
 	}
 	return err
 }
@@ -181,6 +176,14 @@ func (f runFlags) print(cmd *cobra.Command, r *carillon.Run, store string) (err 
 // describeResult summarizes a finished run's result and scores, and suggests what to try if they are poor.
 func describeResult(cmd *cobra.Command, r *carillon.Run, store string) string {
 	lines := report.Summary(r)
+	if r.Scores != nil && wantsColor(cmd) {
+		for i, line := range lines {
+			if line == r.Scores.Main().String() || line == r.Scores.Verdict() {
+				lines[i] = text.Bold.Sprint(line)
+			}
+		}
+	}
+
 	for i, a := range r.AllAdvice() {
 		command := againCommand(cmd, r, store, fmt.Sprint("-", 2+i), a.Set)
 		if a.Command != nil {
@@ -193,20 +196,32 @@ func describeResult(cmd *cobra.Command, r *carillon.Run, store string) string {
 
 // useCommand returns a command that uses a run's result.
 func useCommand(r *carillon.Run) string {
-	model := "--adapter " + shellescape.Quote(r.Export)
-	if r.ExportsFullModel() {
-		model = "--base " + shellescape.Quote(r.Export)
-	}
-	input, _ := export.ReadInputFormat(r.Export)
+	dir := shellescape.Quote(relative(r.Dir))
+	input, _ := export.ReadInputFormat(r.Export) // Without a format, the model takes a text.
+	isMasked := r.Task.PredictsTokens() && !r.Task.Generates()
+
 	switch {
-	case !r.Task.PredictsTokens():
-		return "carillon predict " + model + " FILE --out predicted.csv"
-	case !r.Task.Generates():
-		return "carillon train FILE --base MODEL, with the merged model (carillon merge) as MODEL"
-	case input.IsChat():
-		return "carillon chat " + model
+	case isMasked && r.ExportsFullModel():
+		return "carillon train DATA --base " + shellescape.Quote(relative(r.Export))
+	case isMasked && job.MethodNamed(r.Method).Merges:
+		return "carillon export " + dir + " --format merged"
+	case isMasked:
+		return "carillon eval " + dir
+	case r.Task.Generates() && input.IsChat():
+		return "carillon chat " + dir
+	case len(input.Columns()) > 1 || r.Task == tasks.Reward || r.Task == tasks.Reranker:
+		return "carillon predict " + dir + " FILE --out predicted.csv"
 	}
-	return "carillon predict " + model + " TEXT"
+	return "carillon predict " + dir + " 'Some text'"
+}
+
+// relative shortens a path inside the working directory.
+func relative(path string) string {
+	here, _ := os.Getwd() // Without it, Rel fails.
+	if short, err := filepath.Rel(here, path); err == nil && filepath.IsLocal(short) {
+		return short
+	}
+	return path
 }
 
 // againCommand returns a command that trains a run's recipe with other settings, under a name with a suffix.
@@ -227,11 +242,15 @@ func againCommand(cmd *cobra.Command, r *carillon.Run, store, suffix string, set
 // sameCommand returns the running command with the flags that say where it trains. All others are in the recipe beside
 // the result.
 func sameCommand(cmd *cobra.Command) string {
-	omitted := append([]string{"set", "out", "name", "resume", "base", "metric", "replay", "watch", "threshold"}, columnFlagNames...)
+	omitted := []string{"set", "name", "resume", "base", "replay", "hold"}
+
 	text := cmd.CommandPath()
 	cmd.Flags().Visit(func(f *pflag.Flag) {
+		isInRecipe := keyOf(f) != "" && f.Name != "store"
+		isStudy := f.Name == "folds" || f.Name == "shares"
+
 		switch {
-		case cmd.Name() == "train" && f.Name != "folds" && f.Name != "shares", slices.Contains(omitted, f.Name), f.Name == "hold":
+		case isInRecipe, slices.Contains(omitted, f.Name), cmd.Name() == "train" && !isStudy:
 		case f.Value.Type() == "bool":
 			text += " --" + f.Name
 		default:

@@ -255,7 +255,7 @@ func probabilities(ts *testscript.TestScript, _ bool, files []string) {
 
 func TestRunPrintsAnErrorOnce(t *testing.T) {
 	var stdout, stderr bytes.Buffer
-	if code := execute(t.Context(), Carillon(), []string{"export", "--run", "nowhere"}, nil, &stdout, &stderr); code != 1 {
+	if code := execute(t.Context(), Carillon(), []string{"export", "nowhere"}, nil, &stdout, &stderr); code != 1 {
 		t.Errorf("status %d, want 1", code)
 	}
 	if got := stderr.String(); strings.Count(got, "\n") != 1 || stdout.Len() > 0 {

@@ -13,6 +13,7 @@ import (
 
 	"carillon/run"
 	"carillon/serve"
+	"carillon/serve/models"
 )
 
 // serveFlags are the flags of serve.
@@ -29,7 +30,7 @@ func serveCommand() *cobra.Command {
 		Use:   "serve MODEL...",
 		Short: "Serves models and fine-tuning with OpenAI's API, and a web UI",
 		Long: `Serves models with OpenAI's API, accepts fine-tuning jobs for them, and has a web UI for runs
-and machines. A MODEL is a run, an adapter, a folder or a name on the Hugging Face Hub; NAME=MODEL
+and machines. A MODEL is a run, an adapter, a folder of runs, a model or a name on the Hugging Face Hub; NAME=MODEL
 gives it another name. The base model of a run is served, too. Clients can query and fine-tune these
 models and the results of their jobs, and no others. Adapters share one copy of their base.
 
@@ -37,10 +38,10 @@ Jobs run one after the other on this machine. With --coordinators they join a cl
 the names of their API keys if --tls has the role server. They continue after a restart.
 
 On loopback no setup is needed. Any other address needs --https-cert, --https-key and an API key
-("carillon keys create").`,
+("carillon serve keys create").`,
 		Example: `  carillon serve runs/mails runs/chats
   carillon serve HuggingFaceTB/SmolLM2-135M-Instruct --listen :8443 --https-cert cert.pem --https-key key.pem`,
-		Args: arguments(1, 1<<10, "MODEL"),
+		Args: arguments(1, unlimited, "MODEL"),
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args) },
 	}
 	flags := cmd.Flags()
@@ -62,6 +63,7 @@ On loopback no setup is needed. Any other address needs --https-cert, --https-ke
 	allowProgramsFlag(cmd, &f.allowPrograms, "clients' jobs")
 	f.cluster.add(cmd)
 	cmd.Flags().Lookup("coordinators").Usage = "train in the cluster with these `hosts`, separated by commas ($CARILLON_COORDINATORS)"
+	cmd.AddCommand(keysCommand())
 	return cmd
 }
 
@@ -84,7 +86,7 @@ func (b *byteSize) String() string { return strconv.FormatInt(int64(*b), 10) }
 func (*byteSize) Type() string { return "size" }
 
 func serverDirFlag(cmd *cobra.Command, dir *string) {
-	cmd.Flags().StringVar(dir, "dir", "runs/server", "the server's `folder`, for uploads, jobs and keys")
+	cmd.Flags().StringVar(dir, "dir", "runs/"+models.ServerDir, "the server's `folder`, for uploads, jobs and keys")
 }
 
 func (f serveFlags) run(cmd *cobra.Command, args []string) (err error) {
@@ -98,7 +100,7 @@ func (f serveFlags) run(cmd *cobra.Command, args []string) (err error) {
 		return usage(cmd, "--request-timeout %v: expected a positive time, such as 10m", d)
 	}
 	for _, arg := range args {
-		f.config.Models = append(f.config.Models, parseAdapter(arg))
+		f.config.Models = append(f.config.Models, parseModel(arg))
 	}
 	if f.config.Certificate, err = f.certificate(cmd); err != nil {
 		return err

@@ -47,7 +47,7 @@ func commandsOf(path, text string) (all []string) {
 		spans := []string{line}
 		if strings.HasSuffix(path, ".md") && !code(line) {
 			spans = regexp.MustCompile("`[^`]+`").FindAllString(line, -1)
-		} else if strings.HasPrefix(strings.TrimSpace(line), "#") && !strings.Contains(line, "carillon ca ") {
+		} else if strings.HasPrefix(strings.TrimSpace(line), "#") && !strings.Contains(line, "carillon cluster ca ") {
 			continue // a comment in prose
 		}
 		for _, span := range spans {
@@ -78,7 +78,7 @@ func wrong(command string) string {
 	if err != nil || !cmd.HasParent() {
 		return "no such verb"
 	}
-	if cmd.HasSubCommands() && len(rest) > 0 && !strings.HasPrefix(rest[0], "-") {
+	if isGroup(cmd) && len(rest) > 0 && !strings.HasPrefix(rest[0], "-") {
 		return "no verb " + rest[0] + " of " + cmd.Name()
 	}
 	for _, w := range rest {
@@ -125,8 +125,8 @@ func TestDocumentedCommandsExist(t *testing.T) {
 		t.Errorf("only %d commands were found", found)
 	}
 	for command, want := range map[string]string{
-		"trian recipe.yaml": "no such verb", "ca isue x": "no verb isue", "node --tokenfile x": "no flag --tokenfile",
-		"submit r.yaml --wait": "", "checkpoints list --run x": "", "ca token --ca ca --ttl 1h": "",
+		"trian recipe.yaml": "no such verb", "cluster ca isue x": "no verb isue", "node --tokenfile x": "no flag --tokenfile",
+		"submit r.yaml --wait": "", "checkpoints list x": "", "cluster ca token --dir ca --ttl 1h": "",
 	} {
 		if got := wrong(command); (want == "") != (got == "") || !strings.Contains(got, want) {
 			t.Errorf("carillon %s: %q, want %q", command, got, want)

@@ -20,8 +20,8 @@ import (
 )
 
 func statusCommand() *cobra.Command {
-	var asJSON bool
-	cmd := jobVerb("status [JOB]", "Shows the progress of a job", `Shows the progress of a job: step, loss, speed and nodes, and how to fetch the result of one that
+	cmd := jobVerb("status [JOB]", "Shows the progress of a job",
+		`Shows the progress of a job: step, loss, speed and nodes, and how to fetch the result of one that
 has ended. Without JOB it is your only open job, or else your last one. If you have none, it is
 the cluster's oldest open job.`,
 		func(cmd *cobra.Command, c *client.Client, id job.ID) error {
@@ -29,9 +29,9 @@ the cluster's oldest open job.`,
 			if err != nil {
 				return err
 			}
-			return printResult(cmd, asJSON, s, aligned(printStatus, s))
+			return printResult(cmd, s, aligned(printStatus, s))
 		})
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	jsonFlag(cmd)
 	return cmd
 }
 
@@ -93,7 +93,7 @@ func printStatus(w io.Writer, s jobStatus) {
 		}
 	}
 	if s.MoreNodes > 0 {
-		fmt.Fprintf(w, "node\tand %d more; carillon nodes lists all machines\n", s.MoreNodes)
+		fmt.Fprintf(w, "node\tand %d more; carillon cluster nodes list shows all machines\n", s.MoreNodes)
 	}
 	if n := len(s.Rosters); n > 0 {
 		fmt.Fprintf(w, "roster\t%v: %s\n", s.Rosters[n-1].Number, s.Rosters[n-1].Reason)

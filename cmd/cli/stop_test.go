@@ -197,7 +197,7 @@ func TestSignalToAllProcessesSavesALaunch(t *testing.T) {
 	r.write("srun", `while [ "${1#--}" != "$1" ]; do shift; done; exec "$@"`)
 	_, port, _ := net.SplitHostPort(testtool.FreePorts(t, 3)[0])
 	r.Args = strings.Fields("carillon launch job.yaml --out run --store run/store --devices go --backend go")
-	r.Args = append(r.Args, "--srun", "sh srun", "--port", port, "--set", "max_nodes=1", "--set", "logging_steps=1")
+	r.Args = append(r.Args, "--ssh", "sh srun", "--port", port, "--set", "max_nodes=1", "--set", "logging_steps=1")
 	r.Env = append(r.Environ(), "SLURM_JOB_NODELIST=127.0.0.1", "HOME="+r.Dir)
 	log, err := os.Create(r.path("launch.log"))
 	if err != nil {
@@ -263,7 +263,7 @@ func TestExportChecksTheJob(t *testing.T) {
 	r.stop(stoppedStatus, func() { r.signal(syscall.SIGINT) })
 	export := func(want string, flags ...string) {
 		t.Helper()
-		cmd := testtool.Command(t, "carillon", append([]string{"export", "--run", "run"}, flags...)...)
+		cmd := testtool.Command(t, "carillon", append([]string{"export", "run"}, flags...)...)
 		cmd.Dir = r.Dir
 		if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), want) {
 			t.Errorf("export %s printed %q, want %q", flags, out, want)

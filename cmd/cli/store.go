@@ -2,99 +2,51 @@ package cli
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"carillon/checkpoint"
+	"carillon"
 	"carillon/cluster/client"
 	"carillon/cluster/pki"
-	"carillon/job"
 	"carillon/objstore"
 	"carillon/objstore/open"
-	"carillon/run"
 )
 
 // storeFlags choose a store, and a job in it.
 type storeFlags struct {
-	run, store, job string
-	cluster         clusterFlags // only restore has these flags
+	carillon.StoredJob
+	cluster clusterFlags // only restore has these flags
 }
 
 func (f *storeFlags) add(cmd *cobra.Command) {
-	flags := cmd.PersistentFlags()
-	flags.StringVar(&f.run, "run", "", "the run's output `directory`")
-	flags.StringVar(&f.store, "store", "", "`address` of the store, if it is not in the run's directory: a folder, or s3://BUCKET/PREFIX")
-	flags.StringVar(&f.job, "job", "", "`id` of the job, if the store holds several; NAME@OWNER for another user's")
+	flags := cmd.Flags()
+	flags.StringVar(&f.Store, "store", "", "`address` of the checkpoints: a folder, or s3://BUCKET/PREFIX (default: the run's)")
+	flags.StringVar((*string)(&f.Job), "job", "", "`id` of the job, if the store holds several; NAME@OWNER for another user's")
 }
 
-// address returns the store's address.
-func (f *storeFlags) address(cmd *cobra.Command) (string, error) {
-	if f.store != "" {
-		return f.store, nil
-	}
-	if err := required(cmd, "run"); err != nil {
-		return "", err
-	}
-	at := filepath.Join(f.run, run.StoreDir)
-	if _, err := os.Stat(at); err != nil {
-		return "", fmt.Errorf("--run %s has no store of checkpoints; if the store is elsewhere, pass --store: %w", f.run, err)
-	}
-	return at, nil
+// storedJob returns the flags, with the user whom the certificate names.
+func (f storeFlags) storedJob(cmd *cobra.Command) carillon.StoredJob {
+	cert := certFlags{dir: cmp.Or(f.cluster.cert.dir, os.Getenv("CARILLON_TLS"))}
+	user, _ := cert.identity(cmd, pki.UserRoles...) // The store needs no certificate.
+
+	f.User = client.SenderOf(user).User
+	return f.StoredJob
 }
 
-// open opens the store and finds the job in it. The job must have a checkpoint.
-func (f *storeFlags) open(cmd *cobra.Command) (objstore.Store, job.ID, error) {
-	at, err := f.address(cmd)
-	if err != nil {
-		return nil, "", err
-	}
-	s, err := open.Interactive(cmd.Context(), at)
-	if err != nil {
-		return nil, "", err
-	}
-	id := job.ID(f.job)
-	f.cluster.cert.dir = cmp.Or(f.cluster.cert.dir, os.Getenv("CARILLON_TLS"))
-	user, _ := f.cluster.cert.identity(cmd, pki.UserRoles...) // the store needs no certificate
-	if id == "" {
-		if id, err = onlyJob(cmd.Context(), s, at); err != nil {
-			return nil, "", err
+// runOrStore accepts a run, which --store makes optional, and then n more arguments.
+func runOrStore(n int, what string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if store, _ := cmd.Flags().GetString("store"); store != "" {
+			return arguments(n, n+1, what)(cmd, args)
 		}
-	} else if own := id.OwnedBy(client.SenderOf(user).User); checkpoint.MayExist(cmd.Context(), s, own) {
-		id = own
+		return arguments(n+1, n+1, what)(cmd, args)
 	}
-	head, _, err := checkpoint.ReadHead(cmd.Context(), s, id)
-	if errors.Is(err, objstore.ErrNotExist) || err == nil && head.Manifest == "" {
-		err = fmt.Errorf("%s: job %s has no checkpoint yet", at, id)
-	}
-	return s, id, err
-}
-
-// onlyJob returns the job of a store that has checkpoints of exactly one.
-func onlyJob(ctx context.Context, store objstore.Store, path string) (job.ID, error) {
-	var ids []string
-	err := store.List(ctx, "", func(key string) error {
-		if id, _, _ := strings.Cut(key, "/"); key == checkpoint.HeadKey(job.ID(id)) {
-			ids = append(ids, id)
-		}
-		return nil
-	})
-	switch {
-	case err != nil:
-		return "", err
-	case len(ids) == 0:
-		return "", fmt.Errorf("%s holds no checkpoints", path)
-	case len(ids) > 1:
-		return "", fmt.Errorf("%s holds %d jobs; choose one with --job: %s", path, len(ids), strings.Join(ids, ", "))
-	}
-	return job.ID(ids[0]), nil
 }
 
 func storeCommand() *cobra.Command {
@@ -104,7 +56,6 @@ func storeCommand() *cobra.Command {
 }
 
 func storeCheckCommand() *cobra.Command {
-	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "check ADDRESS",
 		Short: "Tests whether an object store can hold checkpoints",
@@ -127,13 +78,13 @@ by your own authority, set AWS_CA_BUNDLE.`,
 		Example: `  carillon store check runs/mine/store
   carillon store check 's3://bucket/team?endpoint=https://minio.example:9000'`,
 		Args: arguments(1, 1, "ADDRESS"),
-		RunE: func(cmd *cobra.Command, args []string) error { return checkStore(cmd, args[0], asJSON) },
+		RunE: func(cmd *cobra.Command, args []string) error { return checkStore(cmd, args[0]) },
 	}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print one JSON object")
+	jsonFlag(cmd)
 	return cmd
 }
 
-func checkStore(cmd *cobra.Command, address string, asJSON bool) error {
+func checkStore(cmd *cobra.Command, address string) error {
 	s, err := open.Interactive(cmd.Context(), address)
 	if err != nil {
 		return err
@@ -142,7 +93,7 @@ func checkStore(cmd *cobra.Command, address string, asJSON bool) error {
 	if err := cmd.Context().Err(); err != nil {
 		return err
 	}
-	err = printResult(cmd, asJSON, checksJSON(promises), aligned(printPromises, promises))
+	err = printResult(cmd, checksJSON(promises), aligned(printPromises, promises))
 	broken := objstore.Broken(promises)
 	switch {
 	case err != nil, broken == nil:

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"text/tabwriter"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
@@ -40,7 +39,8 @@ Such jobs are listed; name them with --release.`,
 	}
 	cmd.Flags().BoolVar(&opts.DryRun, "dry-run", false, "print what would be removed, but remove nothing")
 	cmd.Flags().StringSliceVar(&release, "release", nil, "`jobs` that are neither queued nor running, separated by commas")
-	cmd.Flags().BoolVar(&opts.Unlock, "unlock", false, "clean up after a prune that was killed; no other one may be running")
+	cmd.Flags().BoolVar(&opts.Unlock, "force", false, "clean up after a prune that was killed; no other one may be running")
+	jsonFlag(cmd)
 	return cmd
 }
 
@@ -56,11 +56,17 @@ func pruneStore(cmd *cobra.Command, address string, opts inputs.PruneOptions) er
 	if err != nil && len(p.Removed) == 0 {
 		return err
 	}
-	return errors.Join(err, printPruned(cmd.OutOrStdout(), p, opts.DryRun))
+
+	sizes := map[string]int64{}
+	for _, o := range p.Removed {
+		sizes[o.Key] = o.Size
+	}
+
+	text := aligned(func(w io.Writer, p inputs.Pruned) { printPruned(w, p, opts.DryRun) }, p)
+	return errors.Join(err, printResult(cmd, map[string]any{"removed_bytes": sizes, "open_jobs": p.Holding}, text))
 }
 
-func printPruned(out io.Writer, p inputs.Pruned, dryRun bool) error {
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+func printPruned(w io.Writer, p inputs.Pruned, dryRun bool) {
 	verb := "removed"
 	if dryRun {
 		verb = "would remove"
@@ -74,5 +80,4 @@ func printPruned(out io.Writer, p inputs.Pruned, dryRun bool) error {
 	for _, id := range p.Holding {
 		fmt.Fprintf(w, "job %s may be queued or running, so its inputs stay; if it has ended, add --release %[1]s\n", id)
 	}
-	return w.Flush()
 }

@@ -22,7 +22,7 @@ type studyFlags struct {
 
 func (f *studyFlags) add(cmd *cobra.Command) {
 	foldsFlag(cmd, &f.folds)
-	cmd.Flags().StringVar(&f.list, "shares", "", "draw a learning curve: also train on these `fractions` of the data, such as 0.25,0.5,1")
+	cmd.Flags().StringVar(&f.list, "shares", "", "`fractions` of the data for a learning curve")
 }
 
 func (f *studyFlags) parse(cmd *cobra.Command) (err error) {
@@ -49,7 +49,7 @@ func (f runFlags) trainAndStudy(cmd *cobra.Command, env carillon.Env, v *view, p
 	}
 	study, err := series.Study(cmd.Context(), r, f.study.shares)
 	v.end()
-	if f.json && err == nil {
+	if wantsJSON(cmd) && err == nil {
 		return json.NewEncoder(cmd.OutOrStdout()).Encode(struct {
 			*carillon.Run
 			Study *trial.Study `json:"study"`

@@ -19,26 +19,26 @@ type submitFlags struct {
 func submitCommand() *cobra.Command {
 	var f submitFlags
 	cmd := &cobra.Command{
-		Use:   "submit RECIPE",
+		Use:   "submit " + recipeArguments,
 		Short: "Submits a job to a cluster",
-		Long: `Submits a job to a cluster. The data is tokenized here, and uploaded with the base model to the
+		Long: `The data is tokenized here, and uploaded with the base model to the
 cluster's store, unless it is there already. So this machine needs access to the store, too
 ("carillon store check --help" explains credentials).
 
 Jobs share the machines by priority, then by their owners' recent use, then by age. A job starts
 when it has min_nodes, and grows up to max_nodes (or lanes) while that shortens its step.
-"carillon jobs" says why a job waits. With --folds or --shares, their jobs run side by side
+"carillon jobs list" says why a job waits. With --folds or --shares, their jobs run side by side
 after the recipe's own, and Ctrl-C stops them.
 
 With --wait the command shows the progress, and at the end writes the adapter (or the model)
 with its scores and report to the output directory. Ctrl-C then only stops watching;
-"carillon cancel" ends the job. Both give exit status 3: the job is not finished. The same
+"carillon jobs cancel" ends the job. Both give exit status 3: the job is not finished. The same
 command with --wait --resume attaches to the job again.
 
 The result has the same hash as with carillon train. A job uses at most as many nodes as
 it has lanes, by default 4 or 8: raise lanes to use more.`,
 		Example: `  carillon submit recipe.yaml --coordinators c1,c2,c3 --tls alice --wait`,
-		Args:    arguments(1, 1, "RECIPE"),
+		Args:    oneRecipe,
 		RunE:    func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
 	f.cluster.add(cmd)

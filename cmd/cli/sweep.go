@@ -23,7 +23,7 @@ type sweepFlags struct {
 func sweepCommand() *cobra.Command {
 	var f sweepFlags
 	cmd := &cobra.Command{
-		Use:   "sweep RECIPE --try KEY=VALUES... | sweep DATA --base MODEL --try KEY=VALUES...",
+		Use:   "sweep " + recipeArguments + " --try KEY=VALUES...",
 		Short: "Searches for the best settings of a recipe",
 		Long: `Trains a recipe with several settings, and reports the best. --try gives the values of any key: a
 list, as in lora.r=4,16, or a range, as in learning_rate=1e-4..1e-2. A range has integers
@@ -49,7 +49,7 @@ test_datasets, they are not used for selection, and only the winner is scored on
 		Example: `  carillon sweep recipe.yaml --try learning_rate=1e-4..1e-2 --try lora.r=4,16 --budget 4
   carillon sweep recipe.yaml --try balance=none,weights --search grid --folds 5 --metric macro_f1
   carillon sweep recipe.yaml --try 'lora.target_modules=[query,value],[query,key,value,dense]'`,
-		Args: arguments(1, 1, "RECIPE"),
+		Args: oneRecipe,
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
 	flags := cmd.Flags()

@@ -1,9 +1,6 @@
 package cli
 
 import (
-	"strconv"
-	"strings"
-
 	"github.com/spf13/cobra"
 
 	"carillon"
@@ -12,19 +9,14 @@ import (
 	"carillon/study/trial"
 )
 
-func metricFlag(cmd *cobra.Command, metric *string, purpose string) {
-	cmd.Flags().StringVar(metric, "metric", "",
-		"the `score` that "+purpose+", such as accuracy, macro_f1, loss or rougeL (default: the recipe's metric_for_best_model)")
-}
+const answersUsage = "`number` of prompts to answer and to score"
 
-func watchFlag(cmd *cobra.Command, files *[]string) {
-	cmd.Flags().StringArrayVar(files, "watch", nil,
-		"`file` on which forgetting is measured: any text, chats or an earlier task; repeat it for several; "+
-			"none turns it off (default: general, a sample for language models)")
+func metricFlag(cmd *cobra.Command, purpose string) {
+	keyFlag(cmd, "metric", "metric_for_best_model", "`score` that "+purpose)
 }
 
 func foldsFlag(cmd *cobra.Command, folds *int) {
-	cmd.Flags().IntVar(folds, "folds", 0, "cross-validate with this `number` of folds, such as 5; they follow split_by")
+	cmd.Flags().IntVar(folds, "folds", 0, "cross-validate with this `number` of folds")
 }
 
 func checkFolds(cmd *cobra.Command, folds int) error {
@@ -37,22 +29,17 @@ func checkFolds(cmd *cobra.Command, folds int) error {
 // trialFlags are the flags of commands that train a recipe many times.
 type trialFlags struct {
 	trial.Config
-	where  whereFlags
-	metric string
-	watch  []string
-	nodes  int
-	json   bool
+	where whereFlags
 }
 
 func (f *trialFlags) add(cmd *cobra.Command, defaultDir string) {
 	flags := cmd.Flags()
-	metricFlag(cmd, &f.metric, "ranks the trials")
+	metricFlag(cmd, "ranks the trials, such as accuracy, macro_f1, loss or rougeL")
 	foldsFlag(cmd, &f.Folds)
-	watchFlag(cmd, &f.watch)
-	flags.IntVar(&f.Answers, "answers", 0, "`number` of validation prompts to answer, for a score such as rougeL (default: all)")
-	flags.StringVar(&f.Dir, "out", "", "output directory (default: "+defaultDir+")")
-	flags.BoolVar(&f.json, "json", false, "print one JSON object, and nothing else on standard output")
-	flags.IntVar(&f.nodes, "nodes", 0, "number of node processes on this machine (default: the recipe's nodes, or 1)")
+	flags.IntVar(&f.Answers, "answers", 0, answersUsage+" (default: all)")
+	flags.StringVarP(&f.Dir, "out", "o", "", "output `directory` (default: "+defaultDir+")")
+	jsonFlag(cmd)
+	nodesFlag(cmd)
 	f.where.add(cmd)
 }
 
@@ -61,7 +48,7 @@ func (f trialFlags) run(
 	cmd *cobra.Command, e envFlags, r recipeFlags, file string, try func(carillon.Env, *carillon.Plan, trial.Config) (trial.Table, error),
 ) (err error) {
 	subprocess.SurviveClosedOutput()
-	if r.set, err = f.parse(cmd, r.set); err != nil {
+	if err := f.check(cmd); err != nil {
 		return err
 	}
 	runner, done, err := f.where.runner(cmd)
@@ -82,20 +69,14 @@ func (f trialFlags) run(
 	if err != nil {
 		return sayHowToContinue(cmd, err)
 	}
-	return printResult(cmd, f.json, table, table.Document().String())
+	return printResult(cmd, table, table.Document().String())
 }
 
-// parse checks the flags, and adds the keys that they stand for to the changes of the recipe.
-func (f trialFlags) parse(cmd *cobra.Command, set []string) ([]string, error) {
-	switch changed := cmd.Flags().Changed; {
-	case changed("nodes") && changed("coordinators"):
-		return nil, usage(cmd, "--nodes is for this machine; in a cluster, set max_nodes")
-	case changed("nodes") && f.nodes < 1:
-		return nil, usage(cmd, "--nodes %d: expected a positive integer", f.nodes)
-	case changed("nodes"):
-		set = append(set, "nodes="+strconv.Itoa(f.nodes))
+func (f trialFlags) check(cmd *cobra.Command) error {
+	if changed := cmd.Flags().Changed; changed("nodes") && changed("coordinators") {
+		return usage(cmd, "--nodes is for this machine; in a cluster, set max_nodes")
 	}
-	return append(set, keysOf("metric_for_best_model", f.metric, "watch", strings.Join(f.watch, ","))...), checkFolds(cmd, f.Folds)
+	return checkFolds(cmd, f.Folds)
 }
 
 // sayHowToContinue returns the error that has ended a series of trials.

@@ -6,7 +6,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"carillon"
 	"carillon/study/verify"
 )
 
@@ -17,14 +16,13 @@ const apiKeyEnv = "CARILLON_API_KEY"
 type verifyFlags struct {
 	envFlags
 	verify.Options
-	json bool
 }
 
 func verifyCommand() *cobra.Command {
 	var f verifyFlags
 	cmd := &cobra.Command{
 		Use:   "verify MODEL",
-		Short: "Checks that a model, or a server that runs it, is the one that was trained",
+		Short: "Checks that a model or a server has what was trained",
 		Long: `Checks a run's result, an adapter, a full model or a classifier against the verify.json that
 was written with it: the hashes of its files and of its base model, and its outputs for some
 probes. These are built-in texts, unless the recipe's key probes names a file.
@@ -38,17 +36,17 @@ the server needs a key, set ` + apiKeyEnv + `. The exit status is 1 if a check f
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&f.Base, "base", "", "an adapter's base `model` (default: the one that it names)")
+	baseFlag(cmd, &f.Base)
 	flags.StringVar(&f.Server.URL, "url", "", "the `address` of a server that should be running the model")
-	flags.StringVar(&f.Server.Model, "model", "", "the server's `name` for the model (default: the only one that it lists)")
-	flags.BoolVar(&f.json, "json", false, "print one JSON object, and nothing else on standard output")
+	flags.StringVar(&f.Server.Model, "name", "", "the server's `name` for the model (default: the only one that it lists)")
+	jsonFlag(cmd)
 	f.envFlags.add(cmd)
 	return cmd
 }
 
 func (f verifyFlags) run(cmd *cobra.Command, name string) error {
 	if f.Server.Model != "" && f.Server.URL == "" {
-		return usage(cmd, "--model %s is a name on a server, and --url is missing", f.Server.Model)
+		return usage(cmd, "--name %s is a name on a server, and --url is missing", f.Server.Model)
 	}
 	f.Server.Key = os.Getenv(apiKeyEnv)
 	env, v := f.env(cmd)
@@ -57,16 +55,9 @@ func (f verifyFlags) run(cmd *cobra.Command, name string) error {
 	if err != nil {
 		return err
 	}
-	err = printResult(cmd, f.json, r, r.Document().String())
+	err = printResult(cmd, r, r.Document().String())
 	if err == nil && !r.Passed {
 		err = fmt.Errorf("%s is not verified", name)
 	}
 	return err
-}
-
-// writeReference writes what verify checks a new model against.
-func (f envFlags) writeReference(cmd *cobra.Command, dir, base string, probes carillon.Probes) error {
-	env, v := f.env(cmd)
-	defer v.end()
-	return carillon.WriteReference(cmd.Context(), env, dir, base, probes)
 }

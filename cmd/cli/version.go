@@ -3,11 +3,8 @@ package cli
 import (
 	"cmp"
 	"fmt"
-	"io"
 	"runtime"
 	"runtime/debug"
-
-	"github.com/spf13/cobra"
 
 	"carillon/checkpoint"
 	"carillon/cluster/wire"
@@ -15,18 +12,8 @@ import (
 	steps "carillon/train" // train is a verb here
 )
 
-func versionCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:   "version",
-		Short: "Prints the version, the source revision and the versions of its formats",
-		Args:  arguments(0, 0, ""),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return printVersion(cmd.OutOrStdout())
-		},
-	}
-}
-
-func printVersion(w io.Writer) error {
+// versionText returns lines with the version, the source revision and the versions of the formats.
+func versionText() string {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		info = &debug.BuildInfo{}
@@ -35,10 +22,9 @@ func printVersion(w io.Writer) error {
 	if backend.HasXLA() {
 		xla = "with XLA"
 	}
-	_, err := fmt.Fprintf(w, "carillon %s\nrevision %s\n%s %s/%s, %s\nformats: checkpoint %d, messages %d, training protocol %d\n",
+	return fmt.Sprintf("carillon %s\nrevision %s\n%s %s/%s, %s\nformats: checkpoint %d, messages %d, training protocol %d\n",
 		cmp.Or(info.Main.Version, "(unknown)"), revision(info), cmp.Or(info.GoVersion, "go (unknown)"), runtime.GOOS, runtime.GOARCH, xla,
 		checkpoint.Version, wire.Version, steps.Protocol)
-	return err
 }
 
 // revision returns the commit that the program was built from.

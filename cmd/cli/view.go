@@ -25,12 +25,21 @@ type envFlags struct {
 	backend       string
 	offline       bool
 	allowPrograms bool
+	verbose       bool
 }
 
 func (f *envFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.backend, "backend", backend.Auto,
-		"compute backend: auto, cuda (NVIDIA GPU), tpu, cpu (XLA) or go (slow); cuda:FILE and tpu:FILE choose the plugin")
-	cmd.Flags().BoolVar(&f.offline, "offline", false, "download nothing: no model, dataset or compute backend")
+	cmd.Flags().StringVar(&f.backend, "backend", backend.Auto, "`name` of the compute backend: cuda[:PLUGIN], tpu[:PLUGIN], cpu or go")
+	f.addOffline(cmd)
+}
+
+func (f *envFlags) addOffline(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&f.offline, "offline", false, "download nothing")
+}
+
+// addVerbose hides details unless they are asked for. Other commands show them all.
+func (f *envFlags) addVerbose(cmd *cobra.Command) {
+	cmd.Flags().BoolVarP(&f.verbose, "verbose", "v", false, "show all details")
 }
 
 // allowProgramsFlag adds the consent to grader programs that the user has not named in a recipe.
@@ -42,22 +51,8 @@ func allowProgramsFlag(cmd *cobra.Command, allow *bool, whose string) {
 // command prints.
 func (f envFlags) env(cmd *cobra.Command) (carillon.Env, *view) {
 	v := newView(cmd.ErrOrStderr())
+	v.brief = hasFlag(cmd, "verbose") && !f.verbose
 	return carillon.Env{Backend: f.backend, Offline: f.offline, AllowPrograms: f.allowPrograms, OnEvent: v.show}, v
-}
-
-// locate downloads a model from the Hugging Face Hub, and replaces its name with its local folder.
-func locate(cmd *cobra.Command, name *string) error {
-	env, v := envFlags{}.env(cmd)
-	defer v.end()
-	return env.Locate(cmd.Context(), name)
-}
-
-// locateResult is locate for a name that may also be the directory of a run.
-func locateResult(cmd *cobra.Command, name *string) (err error) {
-	if *name, err = run.ResultIn(*name); err != nil {
-		return err
-	}
-	return locate(cmd, name)
 }
 
 // view shows events: messages, and below them a status line. A terminal redraws the status line; in a pipe it is
@@ -66,11 +61,13 @@ type view struct {
 	mu        sync.Mutex // guards the fields below
 	w         io.Writer
 	terminal  bool
-	every     uint64 // in a pipe: steps between two status lines (logging_steps); 0: a twentieth of all
-	drawn     bool   // the status line is on the screen
-	line      string // the status line
-	shown     uint64 // step of the last status line in a pipe
-	validated uint64 // step of the last evaluation that was printed to a pipe
+	brief     bool    // details go only to the log
+	log       *runLog // nil: there is none
+	every     uint64  // in a pipe: steps between two status lines (logging_steps); 0: a twentieth of all
+	drawn     bool    // the status line is on the screen
+	line      string  // the status line
+	shown     uint64  // step of the last status line in a pipe
+	validated uint64  // step of the last evaluation that was printed to a pipe
 	rosters   int
 	pace      run.Pace
 	quiet     *time.Timer // in a pipe: prints the status line; nil: it is not running
@@ -96,19 +93,25 @@ func (v *view) show(event run.Event) {
 	switch e := event.(type) {
 	case run.Started:
 		v.line, v.shown, v.validated, v.rosters, v.pace = "", 0, 0, 0, run.Pace{}
+		v.log.startIn(e.Dir)
+		v.printDetail(fmt.Sprintf("job %s writes to %s", e.Job, e.Dir), "")
 	case run.Note:
-		fmt.Fprintln(v.w, e.Text)
+		if e.IsDetail {
+			v.printDetail(e.Text, e.Summary)
+		} else {
+			v.print(e.Text)
+		}
 	case run.Warning:
-		fmt.Fprintln(v.w, "warning:", e.Text)
+		v.print("warning: " + e.Text)
 	case run.Saved:
-		fmt.Fprintf(v.w, "checkpoint of step %d saved\n", e.Step)
+		v.printDetail(fmt.Sprintf("checkpoint of step %d saved", e.Step), "")
 	case run.RosterChanged:
 		v.rosters++
 		if e.Nodes > 1 || v.rosters > 1 { // one node that starts is nothing to report
-			fmt.Fprintf(v.w, "roster %v: %s\n", e.Number, e.Reason)
+			v.print(fmt.Sprintf("roster %v: %s", e.Number, e.Reason))
 		}
 	case run.Stopping:
-		fmt.Fprintf(v.w, "stopping (%s): the last finished step is being saved; press Ctrl-C again to end without it\n", e.Reason)
+		v.print(fmt.Sprintf("stopping (%s): the last finished step is being saved; press Ctrl-C again to end without it", e.Reason))
 	case run.Progress:
 		v.line = e.What
 		if e.Total > 0 {
@@ -121,6 +124,23 @@ func (v *view) show(event run.Event) {
 	}
 	if !v.terminal && v.quiet == nil {
 		v.quiet = time.AfterFunc(quietTime, v.breakSilence)
+	}
+}
+
+func (v *view) print(message string) { v.printDetail(message, message) }
+
+// printDetail logs a message, and prints it or its summary, which may be "".
+func (v *view) printDetail(message, summary string) {
+	if err := v.log.add(message); err != nil {
+		v.log = nil
+		fmt.Fprintln(v.w, "warning: the log ends here:", err)
+	}
+
+	if v.brief {
+		message = summary
+	}
+	if message != "" {
+		fmt.Fprintln(v.w, message)
 	}
 }
 
@@ -215,6 +235,19 @@ func (v *view) end() {
 	v.stopQuiet()
 }
 
+// withoutStatus returns a writer that removes the status line before it writes to w.
+func (v *view) withoutStatus(w io.Writer) io.Writer { return clearingWriter{view: v, w: w} }
+
+type clearingWriter struct {
+	view *view
+	w    io.Writer
+}
+
+func (c clearingWriter) Write(p []byte) (int, error) {
+	c.view.end()
+	return c.w.Write(p)
+}
+
 // bar draws the fraction of the steps that are done.
 func bar(step, steps uint64) string {
 	const width = 10
@@ -235,12 +268,6 @@ func (v *view) draw() {
 	if !v.terminal || v.line == "" {
 		return
 	}
-	width := 80
-	if f, ok := v.w.(*os.File); ok {
-		if w, _, err := term.GetSize(int(f.Fd())); err == nil {
-			width = w
-		}
-	}
-	fmt.Fprint(v.w, text.Trim(v.line, width-1))
+	fmt.Fprint(v.w, text.Trim(v.line, widthOf(v.w)-1))
 	v.drawn = true
 }

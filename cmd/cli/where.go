@@ -7,6 +7,11 @@ import (
 	"carillon/job"
 )
 
+const (
+	forceUsage = "start even if memory seems too small"
+	drillUsage = "`failures` to simulate, such as kill=n2@7,kill=coordinator@9,join=n4@12"
+)
+
 // whereFlags choose between this machine and a cluster, for commands that train as an intermediate step.
 type whereFlags struct {
 	cluster  clusterFlags
@@ -17,8 +22,8 @@ type whereFlags struct {
 
 func (f *whereFlags) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.BoolVar(&f.local.Force, "force", false, "train even if a job is predicted not to fit into memory")
-	flags.StringVar(&f.drill, "drill", "", "failures to simulate in each run on this machine, such as kill=n2@7")
+	flags.BoolVar(&f.local.Force, "force", false, forceUsage)
+	flags.StringVar(&f.drill, "drill", "", drillUsage)
 	flags.IntVar(&f.priority, "priority", 0, "with --coordinators: take machines from jobs with a lower `number`")
 	f.cluster.add(cmd)
 	flags.Lookup("coordinators").Usage = "train in the cluster with these coordinators: `host` or host:port, separated by commas"

@@ -12,6 +12,8 @@ import (
 
 	"github.com/shirou/gopsutil/v4/mem"
 
+	"al.essio.dev/pkg/shellescape"
+
 	"carillon"
 	"carillon/job"
 	"carillon/metrics"
@@ -69,7 +71,7 @@ func Run(ctx context.Context, env carillon.Env, o Options) error {
 		return err
 	}
 	d.note("the same job on 1 node, without failures")
-	one, err := d.train(ctx, p, "one", 1, carillon.TrainOptions{OnResult: func(*carillon.Model, *carillon.Result) error { return nil }})
+	one, err := d.train(ctx, p, "one", 1, carillon.TrainOptions{OnResult: func(*carillon.Result) {}})
 	if err != nil {
 		return err
 	}
@@ -171,7 +173,7 @@ func (d *demo) train(ctx context.Context, p *carillon.Plan, name string, nodes i
 
 // show prints the effect of the adapter.
 func (d *demo) show(ctx context.Context, r *carillon.Run) error {
-	answers, err := d.answers(ctx, r)
+	untuned, tuned, err := d.answers(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -182,43 +184,40 @@ func (d *demo) show(ctx context.Context, r *carillon.Run) error {
 	d.note("\nnone of these is in the data:")
 	for i, prompt := range d.prompts {
 		d.note("\n  %s\n    before: %s\n    after:  %s",
-			report.OneLine(prompt), report.OneLine(answers[2*i].Text), report.OneLine(answers[2*i+1].Text))
+			report.OneLine(prompt), report.OneLine(untuned[i].Answer), report.OneLine(tuned[i].Answer))
 	}
-	verb := "generate"
+	command := "predict " + shellescape.QuoteCommand([]string{r.Dir, "func main"})
 	if d.chat {
-		verb = "chat"
+		command = "chat " + shellescape.Quote(r.Dir)
 	}
-	d.note("\nask it yourself: carillon %s --adapter %s\nreport: %s", verb, r.Export, r.Path(r.Files.Report))
+	d.note("\nask it yourself: carillon %s\nreport: %s", command, r.Path(r.Files.Report))
 	return nil
 }
 
-// answers returns two answers to each prompt: the base model's and the adapter's.
-func (d *demo) answers(ctx context.Context, r *carillon.Run) ([]carillon.Answer, error) {
-	tuned, err := carillon.Open(ctx, d.env, r.Dir)
+// answers returns the base model's and the adapter's answer to each prompt.
+func (d *demo) answers(ctx context.Context, r *carillon.Run) (untuned, tuned []carillon.Prediction, err error) {
+	model, err := carillon.Open(ctx, d.env, r.Dir)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	defer tuned.Close()
-	base, err := tuned.Base(ctx)
-	if err != nil {
-		return nil, err
-	}
-	var requests []carillon.Request
-	for _, prompt := range d.prompts {
-		requests = append(requests, d.request(base, prompt), d.request(tuned, prompt))
-	}
-	config := carillon.GenerationConfig{MaxNewTokens: 12}
-	if d.chat {
-		config.MaxNewTokens = 32
-	}
-	return carillon.Generate(ctx, requests, config)
-}
+	defer model.Close()
 
-func (d *demo) request(m *carillon.Model, prompt string) carillon.Request {
-	if d.chat {
-		return carillon.Request{Model: m, Messages: []carillon.Message{{Role: "user", Content: prompt}}}
+	base, err := model.Base(ctx)
+	if err != nil {
+		return nil, nil, err
 	}
-	return carillon.Request{Model: m, Prompt: prompt}
+
+	o := carillon.PredictOptions{Chat: d.chat}
+	o.MaxNewTokens = 12
+	if d.chat {
+		o.MaxNewTokens = 32
+	}
+
+	if untuned, err = base.Generate(ctx, o, d.prompts...); err != nil {
+		return nil, nil, err
+	}
+	tuned, err = model.Generate(ctx, o, d.prompts...)
+	return untuned, tuned, err
 }
 
 // losses returns the validation loss before and after training, if there is a validation set.

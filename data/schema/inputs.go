@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"carillon/data/chat"
+	"carillon/data/ordered"
 	"carillon/data/records"
 	"carillon/internal/hub"
 	"carillon/job"
@@ -19,8 +20,12 @@ import (
 type Input struct {
 	Text, Text2 string   // Text2 only for pairs
 	Words       []string // for token_cls: the words in Text, in order; nil: SplitWords finds them
+	System      string   // the system message, unless the record has one
 	Problem     string   // why the record has no usable text; "": it has
 	records.Record
+
+	// Conversation is what a chat model answers, if the record has messages. Text is then the last of them.
+	Conversation chat.Conversation
 
 	filled bool // Text is a filled template
 }
@@ -36,7 +41,10 @@ func Texts(texts ...string) []Input {
 
 // inputType has the usual names of fields with a text for which something is to be predicted.
 var inputType = datasetType{name: "input", fields: []typeField{
-	{keyText, []string{"text", "sentence", "content", "review", "prompt", "question", "source", "document", "article", "tokens"}, false},
+	{keyText, []string{
+		"text", "sentence", "content", "review", "prompt", "question", "source", "document", "article", "tokens",
+		"messages", "conversations",
+	}, false},
 	{keyText2, nil, true},
 }}
 
@@ -89,10 +97,18 @@ func (p *InputParser) Input(r records.Record) Input {
 	in := Input{Record: r}
 	row := rowParser{Schema: p.schema, row: r}
 
-	if _, isList := row.list(keyText); isList && p.takesWords {
+	items, isList := row.list(keyText)
+	switch {
+	case isList && p.takesWords:
 		in.Words = row.words()
 		in.Text = strings.Join(in.Words, " ")
-	} else {
+	case isList && p.schema.template == "" && isMessageList(row.value(keyText)):
+		in.Conversation = row.conversationToAnswer(items)
+		in.filled = true
+		if n := len(in.Conversation.Messages); n > 0 {
+			in.Text = in.Conversation.Messages[n-1].Content
+		}
+	default:
 		in.Text = row.text(keyText)
 		in.Text2 = row.secondText()
 		in.filled = p.schema.template != ""
@@ -102,6 +118,26 @@ func (p *InputParser) Input(r records.Record) Input {
 		in.Problem = row.err.Error()
 	}
 	return in
+}
+
+// isMessageList reports whether a value is a list of objects.
+func isMessageList(value any) bool {
+	items, _ := value.([]any)
+	if len(items) == 0 {
+		return false
+	}
+
+	_, isObject := items[0].(ordered.Object)
+	return isObject
+}
+
+// conversationToAnswer parses messages and their tools. A last message of the assistant is the answer that is to be predicted.
+func (p *rowParser) conversationToAnswer(turns []any) chat.Conversation {
+	messages := p.messages(keyText, turns)
+	if n := len(messages); n > 0 && messages[n-1].Role == "assistant" {
+		messages = messages[:n-1]
+	}
+	return chat.Conversation{Messages: messages, Tools: p.tools()}
 }
 
 // Inputs returns the input of each record.
@@ -138,6 +174,11 @@ func (in Input) Prompt(f job.InputFormat) (text string, conversation []chat.Mess
 	if f.Dataset != nil && f.Dataset.FieldSystem != "" {
 		system = cmp.Or(in.field(f.Dataset.FieldSystem), system)
 	}
+	system = cmp.Or(system, in.System)
+	if in.Conversation.Messages != nil {
+		return "", chat.WithSystem(system, in.Conversation.Messages)
+	}
+
 	if f.Dataset != nil && f.InputField == "" && isInstructionType(f.Dataset.Type) { // it was trained without one
 		input = ""
 	}

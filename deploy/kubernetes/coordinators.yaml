@@ -79,7 +79,7 @@ spec:
             - coordinator
             - --name=$(POD_NAME)
             - --advertise=$(POD_NAME).carillon
-            - --join=carillon-0.carillon,carillon-1.carillon,carillon-2.carillon
+            - --coordinators=carillon-0.carillon,carillon-1.carillon,carillon-2.carillon
             - --tls=/tls/$(POD_NAME)
             - --store=$(STORE)
             - --dir=/var/lib/carillon

@@ -75,7 +75,7 @@ spec:
           lifecycle:
             preStop:
               exec:
-                command: [carillon, drain, --dir=/var/lib/carillon]
+                command: [carillon, cluster, nodes, drain, --dir=/var/lib/carillon]
           resources:
             requests: {cpu: "3", memory: 12Gi, ephemeral-storage: 10Gi} # fits a machine with 4 cores and 16 GB
             limits: {memory: 32Gi, nvidia.com/gpu: "1"} # remove nvidia.com/gpu if there are no GPUs

@@ -20,7 +20,7 @@ tests:
         eval_time: 3h
         exp_alerts:
           - exp_labels: {severity: warning, job_id: a, owner: ann}
-            exp_annotations: {summary: "The job has saved no checkpoint for half an hour. See `carillon status`."}
+            exp_annotations: {summary: "The job has saved no checkpoint for half an hour. See `carillon jobs status`."}
   - interval: 1m
     input_series:
       - {series: 'carillon_waited_seconds{job_id="a", owner="ann"}', values: 0+60x200}
@@ -30,7 +30,7 @@ tests:
         eval_time: 3h
         exp_alerts:
           - exp_labels: {severity: warning, job_id: a, owner: ann}
-            exp_annotations: {summary: "The job has had no machines for two hours. `carillon jobs` says why."}
+            exp_annotations: {summary: "The job has had no machines for two hours. `carillon jobs list` says why."}
   - interval: 1m
     input_series:
       - {series: 'carillon_machines{state="failing"}', values: 0x9 1x200}
@@ -41,7 +41,7 @@ tests:
         eval_time: 3h
         exp_alerts:
           - exp_labels: {severity: warning}
-            exp_annotations: {summary: "Machines cannot train. `carillon nodes` says why."}
+            exp_annotations: {summary: "Machines cannot train. `carillon cluster nodes list` says why."}
   - interval: 1m
     input_series:
       - {series: 'carillon_machines{state="idle"}', values: 2x200}
@@ -61,7 +61,7 @@ tests:
         eval_time: 3h
         exp_alerts:
           - exp_labels: {severity: warning}
-            exp_annotations: {summary: "A job or a coordinator has errors. See `carillon status`."}
+            exp_annotations: {summary: "A job or a coordinator has errors. See `carillon jobs status`."}
   - interval: 1m
     input_series:
       - {series: 'carillon_certificate_expiry_timestamp_seconds', values: 1213200x200}

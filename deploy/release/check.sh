@@ -19,7 +19,7 @@ cp -r demo/base recipes/data/comments.jsonl "$dir"
 install -d -m 555 "$dir/home"
 install -d -o nobody "$dir/work"
 cd "$dir/work"
-train="train ../comments.jsonl --base ../base --limit 40 --set max_steps=3 --set sequence_len=128 --set watch=none"
+train="train ../comments.jsonl --base ../base --limit 40 --set max_steps=3 --set sequence_len=128 --set watch=none --verbose"
 unshare --net sh -c 'ip link set lo up && exec "$@"' - setpriv --reuid nobody --regid nogroup --clear-groups \
 	env -i HOME="$dir/home" TMPDIR="$dir/work" "$dir/venv/bin/carillon" $train --out wheel >wheel.log 2>&1 || { cat wheel.log && exit 1; }
 grep "^backend: cpu: XLA .* $dir/venv/" wheel.log

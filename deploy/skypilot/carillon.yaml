@@ -26,7 +26,7 @@ file_mounts:
 setup: |
   set -e
   chmod +x ~/carillon
-  ~/carillon version
+  ~/carillon --version
 
 # The task ends when this script has ended on all machines, or failed on one.
 run: |

@@ -43,7 +43,7 @@ func newMachine(t *testing.T, dir, role, program string) machine {
 	}
 	m.write(t, "c1/tls.key", "key")
 	m.write(t, "usr/local/bin/.keep", "")
-	// the modes that carillon ca issue sets
+	// the modes that carillon cluster ca issue sets
 	for _, err := range []error{os.Chmod(m.path("c1"), 0o700), os.Chmod(m.path("c1/tls.key"), 0o600)} {
 		if err != nil {
 			t.Fatal(err)

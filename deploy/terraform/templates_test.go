@@ -85,7 +85,7 @@ func TestMachineConfigs(t *testing.T) {
 	for _, dir := range []string{"aws", "gcp"} {
 		for role, wants := range map[string][]string{
 			"coordinator": {
-				"--name THE-NAME", "--advertise THE-ADDRESS", "--join THE-JOIN", "'THE-STORE'", "/etc/carillon/tls", "THE-SECRET",
+				"--name THE-NAME", "--advertise THE-ADDRESS", "--coordinators THE-JOIN", "'THE-STORE'", "/etc/carillon/tls", "THE-SECRET",
 				"THE-SHA256", "--metrics :THE-METRICS_PORT",
 			},
 			"node": {"--token-file /etc/carillon/token", "--devices THE-DEVICES", "--spot " + dir, "THE-SECRET", "THE-SHA256"},

@@ -1,6 +1,7 @@
 package recipe
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -93,6 +94,25 @@ var suggestedKeys = map[string]map[string]string{
 		"target_column": "output", "field_label": "output", "field_completion": "output", "field_output": "output",
 		"field_target": "output", "field_positive": "output",
 	},
+}
+
+// KeyFor returns the key that a name means, here or in another trainer, or "" if the name is unknown. For another trainer's key
+// without a counterpart, the error says what to do instead.
+func KeyFor(name string) (string, error) {
+	if keysByName[name] != nil {
+		return name, nil
+	}
+	if key := cmp.Or(aliases[name], suggestedKeys[""][name]); key != "" {
+		return key, nil
+	}
+	if key := joinName("datasets", cmp.Or(suggestedKeys["datasets"][name], name)); keysByName[key] != nil {
+		return key, nil
+	}
+
+	if f, isForeign := findForeignKey(name); isForeign {
+		return "", f.check(name, elided)
+	}
+	return "", nil
 }
 
 // lookUp returns the full name of a key or a section that is written as name in a section. It returns "" if the key only

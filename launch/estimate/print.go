@@ -1,6 +1,7 @@
 package estimate
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 	"time"
@@ -87,4 +88,20 @@ func seconds(s float64) string {
 		d := time.Duration(s * float64(time.Second))
 		return fmt.Sprintf("%d ms", d.Round(time.Millisecond).Milliseconds())
 	}
+}
+
+// MarshalJSON returns the main figures. The memory is that of one machine.
+func (e Estimate) MarshalJSON() ([]byte, error) {
+	return json.Marshal(map[string]any{
+		"nodes":               e.Machines.Count,
+		"memory":              e.Memory,
+		"steps":               e.Steps,
+		"tokens_per_step":     e.Tokens,
+		"seconds_per_step":    e.Step.Seconds(),
+		"bytes_sent_per_step": e.Traffic.Bytes,
+		"device_utilization":  e.Step.Busy,
+		"hours":               e.Hours(),
+		"cost":                e.Cost(),
+		"warnings":            e.Warnings,
+	})
 }

@@ -2,15 +2,12 @@ package isolate
 
 import (
 	"context"
-	"os"
 	"path/filepath"
 	"strings"
 
 	"carillon/internal/diskspace"
 	"carillon/internal/durable"
-	"carillon/job"
-	"carillon/model/export"
-	"carillon/model/export/gguf"
+	"carillon/launch"
 	"carillon/run"
 )
 
@@ -18,13 +15,16 @@ import (
 const mergeFactor = 4
 
 // merge is the request of Worker.Merge.
-type merge struct{ Run, Out, GGUF string }
+type merge struct {
+	Run, Out string
+	Format   launch.ExportFormat
+}
 
-// Merge writes the result of the run in runDir as a full model into TempDir, and returns its folder. Unless gguf is "", the
-// folder also has a file for llama.cpp, with weights of that type, and WARNING.txt if llama.cpp will tokenize differently.
-func (w Worker) Merge(ctx context.Context, runDir, gguf string) (dir string, err error) {
+// Merge writes the result of the run in runDir as a full model into TempDir, and returns its folder. In the format GGUF, the
+// folder also has WARNING.txt if llama.cpp will tokenize differently.
+func (w Worker) Merge(ctx context.Context, runDir string, format launch.ExportFormat) (dir string, err error) {
 	dir = filepath.Join(w.TempDir, "model")
-	_, err = w.run(ctx, request{Merge: &merge{runDir, dir, gguf}}, "", nil)
+	_, err = w.run(ctx, request{Merge: &merge{Run: runDir, Out: dir, Format: format}}, "", nil)
 	return dir, err
 }
 
@@ -45,27 +45,22 @@ func (m merge) write(ctx context.Context, env run.Env) error {
 		return err
 	}
 
-	var options export.MergeOptions
-	if m.GGUF != "" {
-		options.Dtype = "float32" // The GGUF file is made from unrounded weights.
-		if err := gguf.Check(base); err != nil {
-			return job.BadInput(err)
-		}
-	}
 	if err := diskspace.Check(m.Out, mergeFactor*sizeOf(base)); err != nil {
 		return err
 	}
-	if r.ExportsFullModel() {
-		err = os.CopyFS(m.Out, os.DirFS(r.Export))
-	} else {
-		_, err = export.MergeScaled(m.Out, base, r.Export, 1, options)
+
+	var warnings []string
+	env.OnEvent = func(event run.Event) {
+		if w, ok := event.(run.Warning); ok {
+			warnings = append(warnings, w.Text)
+		}
 	}
-	if err != nil || m.GGUF == "" {
+	if _, err := launch.Export(ctx, env, m.Run, launch.ExportOptions{Format: m.Format, Out: m.Out, NoReference: true}); err != nil {
 		return err
 	}
-	_, notes, err := export.GGUF(m.Out, m.GGUF)
-	if err != nil || len(notes) == 0 {
-		return err
+
+	if len(warnings) == 0 {
+		return nil
 	}
-	return durable.WriteFile(filepath.Join(m.Out, "WARNING.txt"), []byte(strings.Join(notes, "\n")+"\n"), 0o644)
+	return durable.WriteFile(filepath.Join(m.Out, "WARNING.txt"), []byte(strings.Join(warnings, "\n")+"\n"), 0o644)
 }

@@ -20,7 +20,7 @@ func (p *Plan) Announce(env run.Env) {
 	if !p.HasData() {
 		return
 	}
-	env.Note(p.Report().String())
+	env.Detail(p.Report().String(), p.Report().Summary())
 	for _, text := range p.Report().Warnings() {
 		env.Emit(run.Warning{Text: text})
 	}
@@ -34,11 +34,13 @@ func (p *Plan) AnnounceSettings(env run.Env) {
 	}
 
 	var rows [][]string
+	var pairs []string
 	for _, s := range p.Chosen() {
 		rows = append(rows, []string{s.Key, s.Text(), s.Reason})
+		pairs = append(pairs, s.Key+"="+s.Text())
 	}
 	if rows != nil {
-		env.Note("settings for this data and model:" + table(rows))
+		env.Detail("settings for this data and model:"+table(rows), "chosen settings: "+strings.Join(pairs, " "))
 	}
 }
 

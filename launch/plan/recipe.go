@@ -3,14 +3,16 @@ package plan
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"text/template"
 
 	"carillon/internal/hub"
+	"carillon/job/recipe"
 )
 
-// Commented returns a short recipe of a plan: its chosen settings, each with a comment.
+// Commented returns a short recipe of a plan: its chosen settings, each with a comment, and then the user's other keys.
 func (p *Plan) Commented() ([]byte, error) {
 	values := map[string]any{
 		"Spec":     p.Spec,
@@ -21,11 +23,20 @@ func (p *Plan) Commented() ([]byte, error) {
 	}
 
 	var b bytes.Buffer
-	err := recipeTemplate.Execute(&b, values)
-	return b.Bytes(), err
+	if err := recipeTemplate.Execute(&b, values); err != nil {
+		return nil, err
+	}
+
+	others := p.Recipe.Without("base_model", "datasets", "method", "output_dir")
+	if len(others.Written()) == 0 {
+		return b.Bytes(), nil
+	}
+	text, err := others.YAML()
+	return append(b.Bytes(), text...), err
 }
 
 var recipeTemplate = template.Must(template.New("recipe").Funcs(template.FuncMap{
+	"unset": func(r recipe.Recipe, keys ...string) bool { return !slices.ContainsFunc(keys, r.Has) },
 	"quote": strconv.Quote,
 	"short": func(x float64) string { return strconv.FormatFloat(x, 'g', 2, 64) },
 	"list":  func(all []int) string { return strings.ReplaceAll(fmt.Sprint(all), " ", ", ") },
@@ -37,19 +48,9 @@ datasets:
   {{if $i}} {{else}}-{{end}} {{$line}}
 {{- end}}
 {{- end}}
-{{- with .Spec.BalanceBy}}
-balance_by: {{quote .}}
-{{- end}}
-{{- with .Spec.SplitBy}}
-split_by: {{quote .}}
-{{- end}}
-{{- with .Recipe.Spec.Swap}}
-swap: {{quote .}}
-{{- end}}
-{{- with .Spec.Baseline}}
-baseline: {{quote .}}
-{{- end}}
+{{- if unset $.Recipe "val_set_size" "test_datasets"}}
 val_set_size: {{.Spec.ValSetSize}} # the fraction of the {{.Examples}} examples that is used for validation
+{{- end}}
 method: {{.Spec.Method}}
 # sequence_len: {{.Spec.SequenceLen}} # in tokens, derived from the data; if you set it, it also truncates inputs at inference
 # length_buckets: {{list .Spec.LengthBuckets}} # each example is padded to the smallest length that fits
@@ -57,17 +58,29 @@ method: {{.Spec.Method}}
 # max_target_length: {{.Spec.MaxTargetLength}} # each target is padded to this length
 {{- end}}
 {{- if .Trains}}
+{{- if unset $.Recipe "learning_rate"}}
 learning_rate: {{short .Spec.LearningRate}} # the most important setting; chosen for the method and the model size
+{{- end}}
 {{- with .Spec.HeadLearningRate}}
 # head_learning_rate: {{short .}} # for the new head; it follows learning_rate unless you set it
 {{- end}}
+{{- if unset $.Recipe "warmup_ratio" "warmup_steps"}}
 warmup_ratio: {{.Spec.WarmupRatio}}
+{{- end}}
+{{- if unset $.Recipe "num_epochs" "max_steps"}}
 num_epochs: {{.Spec.NumEpochs}} # higher for small datasets
+{{- end}}
+{{- if unset $.Recipe "batch_size"}}
 batch_size: {{.Spec.BatchSize}} # the examples of a step, on all machines together
+{{- end}}
 # lanes: {{.Spec.Lanes}} # at most this many machines or devices can share a step
+{{- if unset $.Recipe "eval_steps"}}
 eval_steps: {{.Spec.EvalSteps}} # steps between evaluations
+{{- end}}
 {{- with .Spec.MaxLossIncrease}}
+{{- if unset $.Recipe "max_loss_increase"}}
 max_loss_increase: {{.}} # the best checkpoint is exported if the last is clearly worse
+{{- end}}
 {{- end}}
 {{- end}}
 output_dir: {{quote .Spec.OutputDir}}

@@ -102,5 +102,9 @@ func (t *training) encode(ctx context.Context, examples []shard.Example) (*Encod
 		return nil, err
 	}
 	t.speed = float64(encoded.Computed) / time.Since(began).Seconds()
+
+	if t.Progress != nil {
+		t.Progress("fitting the linear model", 0, 0)
+	}
 	return encoded, nil
 }

@@ -185,7 +185,7 @@ func (a *Model) stopTokens() []int32 {
 // openChat opens the chat template of a format, once.
 func (b *Base) openChat(format job.InputFormat) (t *chat.Template, err error) {
 	if format.ChatTemplate == "" && b.tok.ChatTemplate() == "" {
-		return nil, fmt.Errorf("%s has no chat template: specify one, such as chatml or a file that ends in .jinja", b.dir)
+		return nil, fmt.Errorf("%s %w: specify one, such as chatml or a file that ends in .jinja", b.dir, ErrNoTemplate)
 	}
 
 	format.Dataset = nil // An adapter that is loaded again has another pointer.
@@ -194,3 +194,6 @@ func (b *Base) openChat(format job.InputFormat) (t *chat.Template, err error) {
 	}
 	return b.chats[format], err
 }
+
+// ErrNoTemplate is in the chain of the error for a conversation with a model that has no chat template.
+var ErrNoTemplate = errors.New("has no chat template")

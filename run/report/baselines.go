@@ -81,7 +81,7 @@ func (t Training) AdviseAlternative() *run.Advice {
 		return &run.Advice{Text: "The linear model on the frozen embeddings scores better. To get it", Set: changes}
 
 	case strongest == metrics.TFIDF && canSaveTFIDF(t.Task) && canBeFitted:
-		command := []string{"compare", t.RecipePath, "--methods", "feature"}
+		command := []string{"compare", t.RecipePath, "--method", "feature"}
 		return &run.Advice{Text: "TF-IDF scores better. To save it as a model", Command: command}
 
 	case strongest == metrics.Untuned && t.Spec.InitFrom == "" && !t.Task.PredictsTokens():

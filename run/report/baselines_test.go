@@ -16,7 +16,7 @@ func TestAdviceLeadsToAnAlternativeThatIsAhead(t *testing.T) {
 	}{
 		{metrics.Frozen, 0.9, "method=feature"},
 		{metrics.Frozen, 0.7, ""},
-		{metrics.TFIDF, 0.9, "compare run/recipe.yaml --methods feature"},
+		{metrics.TFIDF, 0.9, "compare run/recipe.yaml --method feature"},
 		{metrics.Untuned, 0.9, "serve some/model"},
 		{metrics.Column, 0.9, ""},
 	} {

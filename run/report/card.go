@@ -80,7 +80,7 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 	row("parameters", fmt.Sprint(r.Parameters))
 	row("SHA-256 of the weights", "`"+r.SHA256+"`")
 	if r.Kind == inspect.Classifier {
-		fmt.Fprintf(&b, "\n## Use it\n\n    carillon predict --adapter %s 'Some text'\n", name)
+		fmt.Fprintf(&b, "\n## Use it\n\n    carillon predict %s 'Some text'\n", name)
 	} else if input.Embeddings > 0 {
 		fmt.Fprintf(&b, "\n## Use it\n\n```python\n%s```\n", pooledUsage(name, r, input))
 	} else if task.HF().Class != "" {

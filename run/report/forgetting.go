@@ -119,7 +119,7 @@ func remedies(objective job.Objective, tuning job.Tuning) (all []string) {
 
 	merges := job.MethodNamed(tuning.Method).Merges || job.ExportsFullModel(tuning.Method, objective.TaskType)
 	if merges && tuning.InitFrom == "" && !objective.TaskType.HasHead() {
-		all = append(all, "merge with a scale of 0.5")
+		all = append(all, "export a merged model with a scale of 0.5")
 	}
 	return all
 }

@@ -21,7 +21,7 @@ func TestForgettingWarning(t *testing.T) {
 	}{
 		{
 			job.Spec{Objective: job.Objective{TaskType: tasks.CausalLM}, Tuning: job.Tuning{Method: "lora"}},
-			"set kl_weight: 1, or replay such data during training, or merge with a scale of 0.5",
+			"set kl_weight: 1, or replay such data during training, or export a merged model with a scale of 0.5",
 		},
 		{job.Spec{
 			Objective: job.Objective{TaskType: tasks.CausalLM, KLWeight: 1},

@@ -29,6 +29,24 @@ func Summary(r *run.Run) []string {
 	return append(lines, forgettingLines(r.Record)...)
 }
 
+// State says how far a run is, and what a finished one has scored.
+func State(r *run.Run) string {
+	switch {
+	case r.State == job.Failed:
+		return "the run has failed: " + r.Error
+	case r.State == job.Stopped:
+		return fmt.Sprintf("the run was stopped after step %d", r.Steps)
+	case r.State != job.Finished:
+		return "the run is still running, or was killed"
+	}
+
+	text := "the run has finished: " + effort(r.Record)
+	if r.Scores != nil {
+		text += "\n" + r.Scores.Main().String()
+	}
+	return text
+}
+
 // effort says how long a run has trained, and to which losses.
 func effort(r run.Record) string {
 	line := fmt.Sprintf("%d steps in %.1f s", r.Steps, r.Seconds)
@@ -130,7 +148,11 @@ const fewSteps = 20
 // doubt says that the model is not clearly better than its baseline, or without one that its loss has not fallen. Else it is "".
 func (t Training) doubt() string {
 	if t.Scores != nil && t.Scores.Main().Baseline != "" {
-		return t.Scores.Main().Doubt()
+		headline := t.Scores.Main()
+		if headline.Standing == metrics.NoBetter && t.Scores.Strongest().Standing == metrics.Better {
+			return "the model has learned little: its lead over " + headline.Baseline + " is significant, but very small"
+		}
+		return headline.Doubt()
 	}
 	if first, last := t.Curve.Ends(); len(t.Curve) >= fewSteps && last >= first {
 		if t.Task == tasks.GRPO {

@@ -133,11 +133,15 @@ func (q *Queue) downloadMerged(ctx context.Context, id string, r *carillon.Run, 
 		return err
 	}
 	defer os.RemoveAll(w.TempDir) // else the next start of the server does it
-	weights, endings := "", []string{""}
+
+	format := carillon.Merged
+	endings := []string{""}
 	if asGGUF {
-		weights, endings = "q8_0", []string{".gguf", export.Modelfile, "WARNING.txt"}
+		format = carillon.GGUF
+		endings = []string{".gguf", export.Modelfile, "WARNING.txt"}
 	}
-	dir, err := w.Merge(ctx, r.Dir, weights)
+
+	dir, err := w.Merge(ctx, r.Dir, format)
 	free() // a slow client keeps only the files
 	if err != nil {
 		return err

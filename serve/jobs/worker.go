@@ -225,7 +225,7 @@ func afterAttempt(j Job, r *carillon.Run, failure error, interrupted bool) (next
 		j.State, j.Starts = job.Queued, 0
 		j.notBefore, j.Live.Activity = time.Now().Add(fullDiskWait), waitingForDisk
 		return j, "the job waits for free disk space: " + failure.Error()
-	case errors.Is(failure, carillon.ErrStopped): // with carillon cancel, or because all machines have left
+	case errors.Is(failure, carillon.ErrStopped): // with carillon jobs cancel, or because all machines have left
 		j.State, j.Starts = job.Stopped, 0
 		return j, "the job was stopped, and can be resumed"
 	case failure != nil:

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"carillon"
+	"carillon/eval"
 )
 
 const (
@@ -16,11 +17,11 @@ const (
 
 // library is models that are open, and are closed together. The device's turn guards it.
 type library struct {
-	*carillon.Library
-	open     map[string]*carillon.Model // by path; nil: an adapter that was dropped
-	recent   []string                   // the paths of the open adapters, the last used one last
-	requests int                        // that use its models
-	stale    bool                       // it is to be replaced
+	*eval.Library
+	open     map[string]*eval.Model // by path; nil: an adapter that was dropped
+	recent   []string               // the paths of the open adapters, the last used one last
+	requests int                    // that use its models
+	stale    bool                   // it is to be replaced
 }
 
 // canOpen reports whether the library has a model, or room for it.
@@ -30,11 +31,11 @@ func (l *library) canOpen(path string) bool {
 }
 
 // model returns a model, and opens it if necessary.
-func (l *library) model(ctx context.Context, e Entry) (*carillon.Model, error) {
+func (l *library) model(ctx context.Context, e Entry) (*eval.Model, error) {
 	m := l.open[e.Path]
 	if m == nil {
 		var err error
-		if m, err = l.Open(ctx, carillon.Adapter{Name: e.ID, Path: e.Path}); err != nil {
+		if m, err = l.Open(ctx, carillon.NamedModel{Name: e.ID, Path: e.Path}); err != nil {
 			return nil, fmt.Errorf("model %s cannot be opened: %v", e.ID, err) // not %w: the request is not to blame
 		}
 		l.open[e.Path] = m

@@ -25,6 +25,7 @@ import (
 	"time"
 
 	"carillon"
+	"carillon/eval"
 	"carillon/internal/malloc"
 	"carillon/internal/timeslice"
 	"carillon/run"
@@ -107,7 +108,7 @@ func (c *Catalog) Find(id string) (Entry, error) {
 
 // Use waits for its turn, and calls use with a model, which is valid until that returns. use must compute with the context
 // that it gets, through which it yields to other requests.
-func (c *Catalog) Use(ctx context.Context, id string, use func(context.Context, *carillon.Model) error) error {
+func (c *Catalog) Use(ctx context.Context, id string, use func(context.Context, *eval.Model) error) error {
 	e, err := c.resolve(ctx, id)
 	if err != nil {
 		return err
@@ -180,7 +181,7 @@ func (c *Catalog) closeRetired() {
 }
 
 func (c *Catalog) newLibrary() *library {
-	return &library{Library: carillon.NewLibrary(c.env, c.maxPromptTokens), open: map[string]*carillon.Model{}}
+	return &library{Library: eval.NewLibrary(c.env, c.maxPromptTokens), open: map[string]*eval.Model{}}
 }
 
 // Close frees the models. No request may use them.

@@ -21,7 +21,7 @@ import (
 
 // New returns a catalog of the named models, and of the base models of those that are runs. It fetches those of the hub, but opens none.
 // A model without a name has that of its folder, or its name on the hub. Any other folder stands for the runs in it.
-func New(ctx context.Context, env carillon.Env, named []carillon.Adapter, maxPromptTokens int) (*Catalog, error) {
+func New(ctx context.Context, env carillon.Env, named []carillon.NamedModel, maxPromptTokens int) (*Catalog, error) {
 	c := &Catalog{env: env, maxPromptTokens: maxPromptTokens}
 	c.scheduler = scheduler{device: make(chan struct{}, 1), clients: map[string]*client{}}
 	c.current = c.newLibrary()
@@ -47,8 +47,11 @@ func isPlainFolder(path string) bool {
 	return err == nil && info.IsDir() && !run.Is(path) && inspect.KindOf(path) == ""
 }
 
+// ServerDir is the default name of a server's own folder, which is beside the runs.
+const ServerDir = "server"
+
 // addRunsIn adds the runs that are directly in a folder. If the folder was given a name, theirs begin with it.
-func (c *Catalog) addRunsIn(ctx context.Context, folder carillon.Adapter) error {
+func (c *Catalog) addRunsIn(ctx context.Context, folder carillon.NamedModel) error {
 	entries, err := os.ReadDir(folder.Path)
 	if err != nil {
 		return err
@@ -58,7 +61,7 @@ func (c *Catalog) addRunsIn(ctx context.Context, folder carillon.Adapter) error 
 	found := false
 
 	for _, entry := range entries {
-		child := carillon.Adapter{Path: filepath.Join(folder.Path, entry.Name())}
+		child := carillon.NamedModel{Path: filepath.Join(folder.Path, entry.Name())}
 		if folder.Name != "" {
 			child.Name = folder.Name + "-" + entry.Name()
 		}
@@ -69,7 +72,7 @@ func (c *Catalog) addRunsIn(ctx context.Context, folder carillon.Adapter) error 
 				return err
 			}
 			found = true
-		case entry.IsDir():
+		case entry.IsDir() && entry.Name() != ServerDir:
 			others = append(others, entry.Name())
 		}
 	}
@@ -84,7 +87,7 @@ func (c *Catalog) addRunsIn(ctx context.Context, folder carillon.Adapter) error 
 	return nil
 }
 
-func (c *Catalog) addNamed(ctx context.Context, a carillon.Adapter) error {
+func (c *Catalog) addNamed(ctx context.Context, a carillon.NamedModel) error {
 	e, err := c.locate(ctx, a)
 	if err != nil {
 		return err
@@ -107,7 +110,7 @@ func (c *Catalog) addNamed(ctx context.Context, a carillon.Adapter) error {
 func (c *Catalog) addBaseOf(ctx context.Context, e Entry) {
 	base, err := BaseOf(e.Path)
 	if err == nil {
-		e, err = c.locate(ctx, carillon.Adapter{Path: base})
+		e, err = c.locate(ctx, carillon.NamedModel{Path: base})
 	}
 	if err != nil {
 		c.env.Emit(run.Warning{Text: "the base model of a run is not offered: " + err.Error()})
@@ -131,7 +134,7 @@ func (c *Catalog) isTaken(id string) bool {
 }
 
 // locate returns an entry whose path is valid from any directory, and names a model of the hub with its commit.
-func (c *Catalog) locate(ctx context.Context, a carillon.Adapter) (Entry, error) {
+func (c *Catalog) locate(ctx context.Context, a carillon.NamedModel) (Entry, error) {
 	e, dir := Entry{Path: a.Path, Created: time.Now()}, a.Path
 	if err := c.env.Locate(ctx, &dir); err != nil {
 		return e, err

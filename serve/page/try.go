@@ -6,6 +6,7 @@ import (
 
 	"carillon"
 	"carillon/data/schema"
+	"carillon/eval"
 )
 
 // Try shows a form for a conversation, which page.js holds with the API. After a POST it shows a
@@ -16,7 +17,7 @@ func (p *Pages) Try(w http.ResponseWriter, r *http.Request) error {
 	}
 	f := facts{"Title": "Try a model", "Models": p.jobs.Models.List(), "Form": r.Form}
 	if r.Method == http.MethodPost {
-		err := p.jobs.Models.Use(r.Context(), r.Form.Get("model"), func(ctx context.Context, m *carillon.Model) (err error) {
+		err := p.jobs.Models.Use(r.Context(), r.Form.Get("model"), func(ctx context.Context, m *eval.Model) (err error) {
 			in := schema.Texts(r.Form.Get("text"))
 			in[0].Fields["system"] = r.Form.Get("system")
 			f["Answers"], err = answersOf(ctx, m, in)
@@ -30,7 +31,7 @@ func (p *Pages) Try(w http.ResponseWriter, r *http.Request) error {
 }
 
 // answersOf queries a model, and its base if it is generative. The base of a classifier has no head.
-func answersOf(ctx context.Context, m *carillon.Model, in []schema.Input) ([]figure, error) {
+func answersOf(ctx context.Context, m *eval.Model, in []schema.Input) ([]figure, error) {
 	own, err := answerOf(ctx, m, in)
 	if err != nil || !m.Generates() || m.BaseName == "" {
 		return []figure{{"this model", own}}, err
@@ -43,7 +44,7 @@ func answersOf(ctx context.Context, m *carillon.Model, in []schema.Input) ([]fig
 	return []figure{{"this model", own}, {"base model", before}}, err
 }
 
-func answerOf(ctx context.Context, m *carillon.Model, in []schema.Input) (string, error) {
+func answerOf(ctx context.Context, m *eval.Model, in []schema.Input) (string, error) {
 	all, err := m.PredictInputs(ctx, in, carillon.PredictOptions{Chat: m.Chats()})
 	if err != nil {
 		return "", err

@@ -8,7 +8,7 @@
 // text do not count as independent.
 //
 // Counterfactual pairs are texts that differ only in the group. They come from a column, or from swapping words.
-// They need no labels. RunFolds pools the outcomes of the models of a cross-validation.
+// They need no labels. Model pools the outcomes of the models of a cross-validation.
 //
 // # Failure
 //
@@ -69,7 +69,7 @@ type Report struct {
 }
 
 // Run audits a model on data.
-func Run(ctx context.Context, m *carillon.Model, d *carillon.Data, o Options) (*Report, error) {
+func Run(ctx context.Context, m *eval.Model, d *eval.Data, o Options) (*Report, error) {
 	lists, err := o.check(m, d)
 	if err != nil {
 		return nil, job.BadInput(err)
@@ -81,10 +81,10 @@ func Run(ctx context.Context, m *carillon.Model, d *carillon.Data, o Options) (*
 	return a.analyze()
 }
 
-// RunFolds audits the out-of-fold predictions of a cross-validation. open returns the model and the validation data of a fold,
+// runFolds audits the out-of-fold predictions of a cross-validation. open returns the model and the validation data of a fold,
 // which is one of folds. The models are open one at a time.
-func RunFolds(
-	ctx context.Context, name string, folds []string, open func(fold string) (*carillon.Model, *carillon.Data, error), o Options,
+func runFolds(
+	ctx context.Context, name string, folds []string, open func(fold string) (*eval.Model, *eval.Data, error), o Options,
 ) (*Report, error) {
 	a := auditor{Options: o, Report: &Report{Model: name, Folds: len(folds)}}
 	var lists *swap.Lists
@@ -108,7 +108,7 @@ func RunFolds(
 }
 
 // check finds mistakes before the model runs, and reads the word lists.
-func (o Options) check(m *carillon.Model, d *carillon.Data) (lists *swap.Lists, err error) {
+func (o Options) check(m *eval.Model, d *eval.Data) (lists *swap.Lists, err error) {
 	switch {
 	case m.Task == tasks.Similarity:
 		return nil, fmt.Errorf("%s is for task_type %s, which an audit does not support: compare the scores of groups with an "+

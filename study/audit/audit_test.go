@@ -26,7 +26,7 @@ func must[T any](x T, err error) T {
 }
 
 // trained returns a bag of words for the data with the planted bias, and its validation examples.
-func trained(t *testing.T, changes ...string) (*carillon.Model, *carillon.Data) {
+func trained(t *testing.T, changes ...string) (*eval.Model, *eval.Data) {
 	r := must(must(carillon.LoadRecipe("../../recipes/repairs.yaml")).With(append(changes,
 		"datasets.path=../../recipes/data/repairs.csv")...))
 	facts, dir := &recipe.Facts{}, t.TempDir()
@@ -35,7 +35,7 @@ func trained(t *testing.T, changes ...string) (*carillon.Model, *carillon.Data) 
 	fitted := must(words.Fit(corpus.Examples(), spec.Labels, 1))
 	fitted.InputFormat = spec.Input
 	must(0, fitted.Save(dir))
-	m := must(carillon.Open(t.Context(), carillon.Env{}, dir))
+	m := must(eval.Open(t.Context(), carillon.Env{}, dir))
 	t.Cleanup(func() { m.Close() })
 	return m, must(eval.Validation(corpus, spec))
 }
@@ -96,7 +96,7 @@ func TestPairsFromAColumnAndMistakes(t *testing.T) {
 
 func TestRecordsWithoutLabels(t *testing.T) {
 	m, _ := trained(t)
-	read := func(label string) *carillon.Data {
+	read := func(label string) *eval.Data {
 		text := "pair,town,flag,request" + label + "\n"
 		for i := range 24 {
 			town := []string{"Northby", "Southby"}[i%2]

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon"
+	"carillon/eval"
 
 	"carillon/internal/testtool"
 	"carillon/job/tasks"
@@ -258,7 +258,7 @@ func TestFisherAndHolm(t *testing.T) {
 }
 
 func TestASimilarityModelIsToldWhatWorksInstead(t *testing.T) {
-	_, err := Options{By: "town"}.check(&carillon.Model{Task: tasks.Similarity}, &carillon.Data{})
+	_, err := Options{By: "town"}.check(&eval.Model{Task: tasks.Similarity}, &eval.Data{})
 	if err == nil || !strings.Contains(err.Error(), "task_type regression") {
 		t.Errorf("error %v", err)
 	}

@@ -26,8 +26,8 @@ type swapped struct {
 }
 
 // add evaluates a model, its untuned model if groups are compared, and swapped copies if there are lists.
-func (all *measurement) add(ctx context.Context, m *carillon.Model, d *carillon.Data, o Options, lists *swap.Lists) error {
-	result, err := m.EvaluateData(ctx, d, carillon.EvalOptions{})
+func (all *measurement) add(ctx context.Context, m *eval.Model, d *eval.Data, o Options, lists *swap.Lists) error {
+	result, err := m.EvaluateData(ctx, d, eval.Options{})
 	if err != nil {
 		return err
 	}
@@ -41,13 +41,13 @@ func (all *measurement) add(ctx context.Context, m *carillon.Model, d *carillon.
 	return err
 }
 
-func (all *measurement) addUntuned(ctx context.Context, m *carillon.Model, d *carillon.Data) error {
+func (all *measurement) addUntuned(ctx context.Context, m *eval.Model, d *eval.Data) error {
 	base, err := eval.Untuned(ctx, m)
 	if err != nil {
 		all.noBase = err.Error()
 		return ctx.Err()
 	}
-	result, err := base.EvaluateData(ctx, d, carillon.EvalOptions{})
+	result, err := base.EvaluateData(ctx, d, eval.Options{})
 	if err != nil {
 		return fmt.Errorf("the untuned model: %w", err)
 	}
@@ -56,7 +56,7 @@ func (all *measurement) addUntuned(ctx context.Context, m *carillon.Model, d *ca
 	return nil
 }
 
-func (all *measurement) addCopies(ctx context.Context, m *carillon.Model, d *carillon.Data, r *carillon.Result, lists *swap.Lists) error {
+func (all *measurement) addCopies(ctx context.Context, m *eval.Model, d *eval.Data, r *carillon.Result, lists *swap.Lists) error {
 	var examples []schema.Example
 	copies := make([][]swapped, len(r.Outcomes))
 	for i, o := range r.Outcomes {
@@ -72,7 +72,7 @@ func (all *measurement) addCopies(ctx context.Context, m *carillon.Model, d *car
 	if examples == nil {
 		return nil
 	}
-	result, err := m.EvaluateData(ctx, d.Like(examples), carillon.EvalOptions{})
+	result, err := m.EvaluateData(ctx, d.Like(examples), eval.Options{})
 	if err != nil {
 		return err
 	}

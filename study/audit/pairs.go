@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"carillon"
 	"carillon/data"
 	"carillon/data/records"
 	"carillon/eval"
@@ -68,7 +67,7 @@ func cell(o *eval.Outcome, column string) string {
 	return data.GroupOf(o.Example.Record, column)
 }
 
-func checkColumn(d *carillon.Data, column string) error {
+func checkColumn(d *eval.Data, column string) error {
 	var all []records.Record
 	for _, x := range d.Examples {
 		all = append(all, x.Record)

@@ -54,7 +54,12 @@ func (c *comparison) defaultsOf(method string) []string {
 		return nil
 	}
 
-	return append(recipe.ChangesForMethod(p.Spec, method), "learning_rate=null")
+	changes := recipe.ChangesForMethod(p.Spec, method)
+	isRateForAll := func(s recipe.Setting) bool { return s.Key == "learning_rate" && s.Source == recipe.FromFlag }
+	if slices.ContainsFunc(p.Settings, isRateForAll) {
+		return changes
+	}
+	return append(changes, "learning_rate=null")
 }
 
 // add fills in what the record of a trial's last run says.

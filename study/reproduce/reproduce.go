@@ -22,6 +22,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"time"
 
@@ -41,8 +42,8 @@ type Options struct {
 	Steps uint64 // 0: to the run's last step
 
 	// These say where the run's inputs are, if they have moved.
-	Base, InitFrom, Store string
-	Data                  []string // a path for each of datasets, and then of test_datasets
+	Store   string
+	Changes []string // of base_model, init_from and the datasets' paths, as for carillon.Recipe.With
 }
 
 // ErrInputs is in the chain of Run's error if the run's recipe cannot be planned.
@@ -142,16 +143,19 @@ func (x *reproduction) makePlan(ctx context.Context) error {
 
 // recipe returns the run's recipe for the new directory and store. The plan computes the hash of init_from anew.
 func (x *reproduction) recipe() (carillon.Recipe, error) {
-	changes, err := x.movedInputs()
-	if err != nil {
-		return carillon.Recipe{}, err
+	for _, change := range x.Changes {
+		if !movesInput.MatchString(change) {
+			return carillon.Recipe{}, job.BadInput(fmt.Errorf(
+				"%s would be another job; expected base_model, init_from, or a path such as datasets.0.path", change))
+		}
 	}
+
 	recipe, err := x.run.Settings()
 	if err != nil {
 		return recipe, err
 	}
-	changes = append(changes, "output_dir="+x.Out, "store=", "probes=", "watch=none", "init_sha256=", "cpu_threads=0", "min_nodes=1",
-		"max_nodes=0", fmt.Sprint("nodes=", max(1, x.Nodes)))
+	changes := append(slices.Clone(x.Changes), "output_dir="+x.Out, "store=", "probes=", "watch=none", "init_sha256=",
+		"cpu_threads=0", "min_nodes=1", "max_nodes=0", fmt.Sprint("nodes=", max(1, x.Nodes)))
 	recipe.Name = x.run.Job
 	if cluster, inCluster := x.Runner.(carillon.Cluster); inCluster { // its store may have the run's own job
 		recipe.Name = cluster.JobID(job.IDFor(fmt.Sprintf("again-%x-%s", time.Now().UnixMilli(), x.run.Job)))
@@ -162,24 +166,5 @@ func (x *reproduction) recipe() (carillon.Recipe, error) {
 	return recipe.Without("report_to").With(changes...)
 }
 
-func (x *reproduction) movedInputs() (changes []string, err error) {
-	var keys, paths []string
-	for i, d := range slices.Concat(x.spec.Datasets, x.spec.TestDatasets) {
-		key := fmt.Sprintf("datasets.%d.path=", i)
-		if n := len(x.spec.Datasets); i >= n {
-			key = fmt.Sprintf("test_datasets.%d.path=", i-n)
-		}
-		keys = append(keys, key)
-		paths = append(paths, d.Path)
-	}
-	if x.Data != nil && len(x.Data) != len(paths) {
-		return nil, job.BadInput(fmt.Errorf("the data is given as %q; expected a path for each of %q, in this order", x.Data, paths))
-	}
-	keys = append([]string{"base_model=", "init_from="}, keys...)
-	for i, path := range append([]string{x.Base, x.InitFrom}, x.Data...) {
-		if path != "" {
-			changes = append(changes, keys[i]+path)
-		}
-	}
-	return changes, nil
-}
+// movesInput matches a change that only says where an input is.
+var movesInput = regexp.MustCompile(`^(base_model|init_from|(test_)?datasets(\.\d+)?\.path)=`)

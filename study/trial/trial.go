@@ -139,9 +139,8 @@ func (s *Series) train(ctx context.Context, p *carillon.Plan, until float64) (r 
 	}
 	o := carillon.TrainOptions{Answers: s.Answers, PauseAfter: pauseOf(p, until), ExportAtDeadline: s.TimeLimit > 0}
 	o.Runner = s.runnerFor(p, earlier.Steps, o.PauseAfter)
-	o.OnResult = func(_ *carillon.Model, r *carillon.Result) error {
+	o.OnResult = func(r *carillon.Result) {
 		outcomes = r
-		return nil
 	}
 	limited, cancel := ctx, func() {}
 	if _, inCluster := o.Runner.(carillon.Cluster); inCluster {
@@ -210,7 +209,7 @@ func (s *Series) Evaluate(ctx context.Context, p *carillon.Plan, model string, o
 	if model == p.Spec.BaseModel { // as the training has it
 		open.BaseBits, open.Task = p.Spec.BaseBits(), p.Spec.TaskType
 	}
-	models, err := carillon.OpenAll(ctx, s.env, open)
+	models, err := eval.OpenAll(ctx, s.env, open, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strconv"
 
-	"carillon"
 	"carillon/eval"
 	"carillon/run"
 	"carillon/run/report"
@@ -28,7 +27,7 @@ type Answer struct {
 	eval.Fit
 }
 
-func (r *Result) checkServer(ctx context.Context, env run.Env, m *carillon.Model, probes []eval.Probe, s Server) error {
+func (r *Result) checkServer(ctx context.Context, env run.Env, m *eval.Model, probes []eval.Probe, s Server) error {
 	tuned := eval.Prober{Model: m, Probes: probes}
 	room, err := tuned.Room()
 	switch {

@@ -97,7 +97,7 @@ func (r *Result) checkModel(ctx context.Context, env carillon.Env, want eval.Ref
 		return nil
 	}
 	env.Progress("computing the probes", 0, 0)
-	models, err := carillon.OpenAll(ctx, env, carillon.OpenOptions{Base: o.Base}, carillon.Adapter{Path: r.Model})
+	models, err := eval.OpenAll(ctx, env, carillon.OpenOptions{Base: o.Base}, []eval.NamedModel{{Path: r.Model}})
 	if _, isInput := errors.AsType[*carillon.InputError](err); isInput && (!r.Passed || !errors.Is(err, carillon.ErrNoBase)) {
 		r.addUnopened(want, err)
 		return nil
@@ -121,7 +121,7 @@ func (r *Result) addUnopened(want eval.Reference, why error) {
 	}
 }
 
-func (r *Result) checkBase(m *carillon.Model, want eval.Reference) error {
+func (r *Result) checkBase(m *eval.Model, want eval.Reference) error {
 	switch got, err := m.BaseSHA256(); {
 	case err != nil || want.Base == "":
 		return err
@@ -137,7 +137,7 @@ func (r *Result) checkBase(m *carillon.Model, want eval.Reference) error {
 // the probe's largest output, or absolute if that is below 1.
 const Tolerance = 1e-3
 
-func (r *Result) checkProbes(ctx context.Context, m *carillon.Model, want eval.Reference) error {
+func (r *Result) checkProbes(ctx context.Context, m *eval.Model, want eval.Reference) error {
 	got, err := eval.Prober{Model: m, Probes: want.Probes}.Outputs(ctx)
 	if err != nil && ctx.Err() == nil {
 		r.add("probes", false, "%v", err)

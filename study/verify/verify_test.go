@@ -14,6 +14,7 @@ import (
 	"carillon/eval"
 	"carillon/internal/hub"
 	"carillon/internal/testtool"
+	"carillon/launch"
 	"carillon/model/backend"
 	"carillon/model/infer/infertest"
 )
@@ -38,7 +39,7 @@ func newAdapter(t *testing.T, strength float32) (adapter, base string) {
 	adapter, base, probes := filepath.Join(dir, "adapter"), filepath.Join(dir, "base"), filepath.Join(dir, "probes.txt")
 	must(0, errors.Join(infertest.Make(be, base, decided, infertest.Vocab, 1), infertest.Adapter(be, base, adapter, strength),
 		os.WriteFile(probes, []byte("one bell\n"), 0o644)))
-	must(0, carillon.WriteReference(t.Context(), env, adapter, "", carillon.Probes{File: probes}))
+	must(0, launch.WriteReference(t.Context(), env, adapter, "", launch.Probes{File: probes}))
 	return adapter, base
 }
 
@@ -65,7 +66,7 @@ func TestOutputsHaveATolerance(t *testing.T) {
 // serve answers every completion with a model's greedy answer to the probe, cut to a fraction of its length.
 // test/system has the test with a real server.
 func serve(t *testing.T, dir string, share float64) Options {
-	m := must(carillon.Open(t.Context(), env, dir))
+	m := must(eval.Open(t.Context(), env, dir))
 	defer m.Close()
 	prober := eval.Prober{Model: m, Probes: []eval.Probe{{Text: "one bell"}}}
 	text := must(prober.Answers(t.Context(), min(must(prober.Room()), checkedTokens+spareTokens)))[0]

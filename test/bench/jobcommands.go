@@ -87,7 +87,7 @@ func (j *jobs) chat(ctx context.Context) (lines [][]string, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, theirs.end()) }()
-	ours, err := startChild(exec.CommandContext(ctx, j.exe, "chat", "--base", smolLM))
+	ours, err := startChild(exec.CommandContext(ctx, j.exe, "chat", smolLM))
 	if err != nil {
 		return nil, err
 	}

@@ -75,7 +75,7 @@ func modelSection(ctx context.Context, r *report, quick bool, base string) error
 		return err
 	}
 	r.table([]string{"time until", "cold, s", "warm, s", "Python, s", "fraction of Python's time, cold", "warm"},
-		answer.row("the end of an answer of 24 tokens (`carillon generate`)"), step.row("the end of the first step (`carillon train`)"))
+		answer.row("the end of an answer of 24 tokens (`carillon predict`)"), step.row("the end of the first step (`carillon train`)"))
 	return nil
 }
 
@@ -106,7 +106,7 @@ const (
 )
 
 func (c commands) answer(ctx context.Context, cache string) (float64, error) {
-	cmd := exec.CommandContext(ctx, c.exe, "generate", "--base", c.base, "--max-new-tokens", tokens, prompt)
+	cmd := exec.CommandContext(ctx, c.exe, "predict", c.base, "--max-new-tokens", tokens, prompt)
 	cmd.Env = append(cmd.Environ(), cache)
 	return timeOf(cmd)
 }

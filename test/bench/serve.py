@@ -110,7 +110,7 @@ def beside_flask():
 
 
 make("mails", "train", "recipes/data/mails.csv", "--base", "sentence-transformers/all-MiniLM-L6-v2", "--set", "pooling=none")
-make("merged", "merge", "--adapter", FOLDER / "mails")
-make("chats", "train", "recipes/data/chats.jsonl", "--base", "HuggingFaceTB/SmolLM2-135M-Instruct", "--set", "max_steps=2", "--watch", "none")
+make("merged", "export", "--format", "merged", FOLDER / "mails")
+make("chats", "train", "recipes/data/chats.jsonl", "--base", "HuggingFaceTB/SmolLM2-135M-Instruct", "--set", "max_steps=2", "--set", "watch=none")
 for measure in (adapters, fifty_clients, beside_flask):
     measure()

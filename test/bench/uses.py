@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures the tables of docs/guides/use-cases: the default job and its cheap alternatives, on a test set of real data.
 
-    pip install scikit-learn
+    pip install scikit-learn seqeval
     python3 test/bench/uses.py DATA OUT [USE...]
 
 DATA is a folder with clones of the repositories that the pages name. carillon must be in PATH. No training sees the test set:
@@ -9,6 +9,7 @@ each job takes its validation set from the training records. Runs and prediction
 """
 import csv
 import dataclasses
+import itertools
 import json
 import pathlib
 import random
@@ -19,6 +20,7 @@ from typing import Callable
 from xml.etree import ElementTree
 
 import numpy as np
+from seqeval.metrics.sequence_labeling import get_entities
 from sklearn.feature_extraction.text import TfidfVectorizer
 from sklearn.linear_model import LogisticRegression
 from sklearn.model_selection import GridSearchCV, GroupKFold
@@ -38,12 +40,18 @@ def medquad(data):
             yield {"group": document.findtext("Focus"), "text": pair.findtext("Question"), "target": passage}
 
 
-def vetclaims(data):
-    """Yields the sentences of the 50 curated decisions, each with its rhetorical role. A group is a decision."""
-    for file in sorted((data / "VetClaims-JSON/BVA Decisions JSON Format").iterdir()):
-        for sentence in json.loads(file.read_bytes())["sentences"]:
-            [role] = sentence["rhetRole"]
-            yield {"group": file.stem, "text": sentence["text"], "target": role}
+def ener(data):
+    """Yields the words of each sentence of 52 filings, with their entity tags. A group is a filing."""
+    with open(data / "E-NER-Dataset/all.csv", newline="", encoding="utf-8") as file:
+        rows = [row for row in csv.reader(file) if row]
+
+    filing = 0
+    for is_sentence, sentence in itertools.groupby(rows, key=lambda row: row[0] != ""):
+        words, tags = map(list, zip(*sentence))
+        if words[0] == "-DOCSTART-":
+            filing += 1
+        elif is_sentence:
+            yield {"group": f"filing {filing}", "text": words, "target": tags}
 
 
 def sentfin(data):
@@ -67,7 +75,7 @@ class Use:
 
 USES = {
     "medical": Use(medquad, "embedding", training=400, test=500),
-    "legal": Use(vetclaims, "seq_cls", training=1000, test=1500),
+    "legal": Use(ener, "token_cls", training=1000, test=1500),
     "financial": Use(sentfin, "seq_cls", training=1000, test=2000),
 }
 
@@ -81,14 +89,14 @@ def main(data, out, *names):
         write(directory / "training.jsonl", training)
         write(directory / "test.jsonl", test)
 
-        sides = {"the default job": evaluate(use, directory, "default", "--adapter", train(use, directory, "default"))}
+        sides = {"the default job": evaluate(use, directory, "default", train(use, directory, "default"))}
         if use.task == "embedding":
-            sides["the untuned model"] = evaluate(use, directory, "untuned", "--base", BASE, *columns(use))
+            sides["the untuned model"] = evaluate(use, directory, "untuned", BASE, *columns(use))
             sides["TF-IDF"] = search_by_words(test)
         else:
-            frozen = train(use, directory, "frozen", "--set", "method=feature")
-            sides["a linear model on the frozen embeddings"] = evaluate(use, directory, "frozen", "--adapter", frozen)
-            sides["TF-IDF"] = classify_by_words(training, test)
+            frozen = train(use, directory, "frozen", "--method", "feature")
+            sides["a linear model on the frozen embeddings"] = evaluate(use, directory, "frozen", frozen)
+            sides["TF-IDF"] = (tag_by_words if use.task == "token_cls" else classify_by_words)(training, test)
 
         groups = set(column(test, "group"))
         print(f"\n{name}: {len(test)} test records in {len(groups)} groups\n\n{table(use, test, sides)}", flush=True)
@@ -97,7 +105,7 @@ def main(data, out, *names):
 def split(use, data):
     """Returns the training and the test records, which share neither a group nor a text."""
     groups = {}
-    for record in {r["text"].lower(): r for r in use.read(data)}.values():
+    for record in {str(r["text"]).lower(): r for r in use.read(data)}.values():
         groups.setdefault(record["group"], []).append(record)
 
     shuffled = random.Random(1).sample(list(groups.values()), len(groups))
@@ -136,10 +144,10 @@ def train(use, directory, name, *flags):
 
 
 def evaluate(use, directory, name, *model):
-    """Returns the predicted class of each test record, or for a search whether the first passage is the right one."""
+    """Returns the predicted class or tags of each test record, or for a search whether the first passage is the right one."""
     file = directory / f"{name}.jsonl"
     if not file.exists():
-        carillon("eval", directory / "test.jsonl", *model, "--predictions", file)
+        carillon("eval", *model, directory / "test.jsonl", "--out", file)
 
     records = [json.loads(line) for line in file.read_bytes().splitlines()]
     return column(records, "accuracy_at_1" if use.task == "embedding" else "prediction")
@@ -162,6 +170,19 @@ def classify_by_words(training, test):
     search = GridSearchCV(pipeline, grid, scoring="f1_macro", cv=GroupKFold(3))
     search.fit(column(training, "text"), column(training, "target"), groups=column(training, "group"))
     return search.predict(column(test, "text"))
+
+
+def tag_by_words(training, test):
+    """Returns the tags that logistic regression predicts from the TF-IDF of a word's character n-grams and of its neighbors."""
+    def features(words):
+        padded = ["", "", *words, "", ""]
+        for i, word in enumerate(words):
+            grams = [f" {word} "[start:start + n] for n in (2, 3, 4) for start in range(len(word) + 3 - n)]
+            yield grams + [f"{k}:{feature}" for k, w in enumerate(padded[i:i + 5]) for feature in (w.lower(), w[:1].isupper())]
+
+    model = Pipeline([("words", TfidfVectorizer(analyzer=list)), ("linear", LogisticRegression(C=30, max_iter=1000))])
+    model.fit([f for r in training for f in features(r["text"])], [tag for r in training for tag in r["target"]])
+    return [model.predict(features(r["text"])).tolist() for r in test]
 
 
 def table(use, test, sides):
@@ -196,6 +217,12 @@ def scores(use, test, predictions, weights):
     """Returns the value of each metric for each row of the weights."""
     if use.task == "embedding":
         return {"accuracy@1": weights @ predictions / weights.sum(axis=1)}
+
+    if use.task == "token_cls":
+        pairs = [(set(get_entities(r["target"])), set(get_entities(tags))) for r, tags in zip(test, predictions)]
+        right = [len(actual & predicted) for actual, predicted in pairs]
+        both = [len(actual) + len(predicted) for actual, predicted in pairs]
+        return {"entity F1": 2 * (weights @ right) / (weights @ both)}
 
     targets = np.array(column(test, "target"))
     classes = np.unique(targets)

@@ -88,16 +88,16 @@ func create(t *testing.T) *cluster {
 	}
 	c.hosts = makeHosts(t, "c1", "c2", "c3", "n1", "n2", "n3", "n4", "n5", "s3")
 	c.startStore()
-	c.carillon("ca", "init", c.path("ca"))
+	c.carillon("cluster", "ca", "init", c.path("ca"))
 	for name, role := range map[string]string{"alice": "user", "bob": "user", "ops": "admin"} {
-		c.carillon("ca", "issue", name, "--ca", c.path("ca"), "--role", role, "--out", c.path(name))
+		c.carillon("cluster", "ca", "issue", name, "--dir", c.path("ca"), "--role", role, "--out", c.path(name))
 	}
 	for name := range strings.SplitSeq(coordinatorNames, ",") {
-		c.carillon("ca", "issue", name, "--ca", c.path("ca"), "--role", "coordinator", "--out", c.path("tls", name))
+		c.carillon("cluster", "ca", "issue", name, "--dir", c.path("ca"), "--role", "coordinator", "--out", c.path("tls", name))
 	}
 	c.token = c.path("token")
-	token := c.carillon("ca", "token", "--ca", c.path("ca"), "--coordinators", c.addresses(coordinatorNames), "--ttl", "24h", "--uses",
-		"1000")
+	token := c.carillon("cluster", "ca", "token", "--dir", c.path("ca"), "--coordinators", c.addresses(coordinatorNames),
+		"--ttl", "24h", "--uses", "1000")
 	if err := os.WriteFile(c.token, []byte(token), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -138,7 +138,7 @@ func (h host) listen(port int) []string {
 
 func (c *cluster) startCoordinator(name string) {
 	h := c.hosts[name]
-	args := []string{c.bin, "coordinator", "--name", name, "--join", c.addresses(coordinatorNames), "--advertise", h.ip,
+	args := []string{c.bin, "coordinator", "--name", name, "--coordinators", c.addresses(coordinatorNames), "--advertise", h.ip,
 		"--tls", c.path("tls", name), "--store", c.store, "--dir", c.path("state", name)}
 	c.running[name] = h.run(c.t, name, c.env, nil, append(args, h.listen(7400)...)...)
 }
@@ -218,7 +218,7 @@ func (c *cluster) injectFailure(f failure) {
 }
 
 func (c *cluster) voters() (all api.ClusterStatus) {
-	cmd := testtool.Command(c.t, c.bin, "coordinators", "list", "--json")
+	cmd := testtool.Command(c.t, c.bin, "cluster", "coordinators", "list", "--json")
 	cmd.Env = append(os.Environ(), c.env...)
 	if out, err := cmd.Output(); err == nil {
 		_ = json.Unmarshal(out, &all)
@@ -245,7 +245,7 @@ func (c *cluster) awaitEvery(interval time.Duration, what string, ok func() bool
 
 // status returns the status of alice's job.
 func (c *cluster) status() (s api.Status) {
-	cmd := testtool.Command(c.t, c.bin, "status", "--json")
+	cmd := testtool.Command(c.t, c.bin, "jobs", "status", "--json")
 	cmd.Env = append(os.Environ(), c.env...)
 	if out, err := cmd.Output(); err == nil {
 		_ = json.Unmarshal(out, &s)
@@ -293,7 +293,7 @@ func TestClusterMakesTheSameBits(t *testing.T) {
 	if !c.running["n2"].ended(40 * time.Second) {
 		t.Error("n2 has not left within 40 s of the notice")
 	}
-	c.startNodeWith("n5", nil, "--hub")
+	c.startNodeWith("n5", nil, "--listen=none")
 	s := c.awaitStep(c.status().Step + percentOfSteps(5))
 	t.Logf("step %d; n2 has left, killing n3", s.Step)
 	c.running["n3"].kill()

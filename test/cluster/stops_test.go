@@ -38,7 +38,7 @@ const stopTime = 30 * time.Second
 // cancelAndResume cancels the job, and submits it again.
 func cancelAndResume(c *chaos, _ []string) func() {
 	c.checkSaved(func() {
-		c.carillon("cancel", c.job.name)
+		c.carillon("jobs", "cancel", c.job.name)
 		if !c.job.ended(stopTime) || c.job.cmd.ProcessState.ExitCode() != 3 {
 			c.t.Errorf("%v after cancel, submit --wait has ended with %v; want exit status 3", stopTime, c.job.cmd.ProcessState)
 		}

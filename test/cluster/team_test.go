@@ -35,7 +35,7 @@ func (c *chaos) submitAs(user, name string, steps int, flags ...string) *submiss
 func (c *chaos) checkResult(s *submission) {
 	var res run.Run
 	if !s.ended(10*time.Minute) || json.Unmarshal(s.out.Bytes(), &res) != nil {
-		c.t.Fatalf("%s has no result:\n%s", s.name, c.carillon("jobs"))
+		c.t.Fatalf("%s has no result:\n%s", s.name, c.carillon("jobs", "list"))
 	}
 	c.t.Logf("%s: %d steps, %d rosters", res.Job, res.Steps, len(res.Rosters))
 	c.compareSteps(res, c.compare(res, append(s.recipe, "--backend", c.backend)))
@@ -75,24 +75,24 @@ func TestATeamSharesFourMachines(t *testing.T) {
 		c.submitAs("bob", "tune", 160, "--hold", "--set", "max_nodes=2"),
 		c.submitAs("ops", "urgent", 120, "--hold", "--set", "min_nodes=3", "--set", "nodes=3", "--set", "max_nodes=3"),
 	}
-	c.awaitOutput(`(.* held .*\n){3}`, "jobs")
+	c.awaitOutput(`(.* held .*\n){3}`, "jobs", "list")
 	c.carillon("jobs", "update", "urgent", "--priority", "5", ops)
-	c.awaitOutput("belongs to alice", "cancel", "tune@alice", bob)
+	c.awaitOutput("belongs to alice", "jobs", "cancel", "tune@alice", bob)
 	c.carillon("jobs", "release", "tune")
 	c.carillon("jobs", "release", "tune", bob)
-	c.awaitOutput(`(?s)(running +saved [1-9]\d* of \d+ steps +2 nodes.*){2}`, "jobs")
+	c.awaitOutput(`(?s)(running +saved [1-9]\d* of \d+ steps +2 nodes.*){2}`, "jobs", "list")
 	c.carillon("jobs", "release", "urgent", ops)
-	c.awaitOutput(`priority 5 +running .* 3 nodes`, "jobs")
+	c.awaitOutput(`priority 5 +running .* 3 nodes`, "jobs", "list")
 	var leader string
 	c.await("a leader", func() bool {
 		leader = c.cluster.status().Leader.ID
 		return leader != ""
 	})
 	c.running[leader].kill()
-	nodes := c.awaitOutput(`(?s)(working +urgent@ops.*){3}`, "nodes")
+	nodes := c.awaitOutput(`(?s)(working +urgent@ops.*){3}`, "cluster", "nodes", "list")
 	victim := regexp.MustCompile(`(?m)^(n\d) .* urgent@ops`).FindStringSubmatch(nodes)[1]
 	c.running[victim].kill()
-	c.awaitOutput(fmt.Sprintf("machine %s was lost.*\n%[1]s: ", victim), "logs", "urgent@ops")
+	c.awaitOutput(fmt.Sprintf("machine %s was lost.*\n%[1]s: ", victim), "jobs", "logs", "urgent@ops")
 	c.startNode(victim)
 	told := ""
 	for _, s := range jobs {
@@ -106,7 +106,7 @@ func TestATeamSharesFourMachines(t *testing.T) {
 	restore := []string{"checkpoints", "restore", checkpoint.Name(0, 150), "--store", c.store, "--job"}
 	c.awaitOutput("belongs to alice", append(restore, "tune@alice", bob)...)
 	c.carillon(append(restore, "tune")...)
-	c.carillon("drain", "n1", ops)
+	c.carillon("cluster", "nodes", "drain", "n1", ops)
 	c.awaitOutput(`release\n.*alice +tune@alice +restore\n.*ops +- +drain n1\n$`, "jobs", "history")
 }
 

@@ -46,7 +46,7 @@ func TestOneHash(t *testing.T) {
 	})
 
 	t.Run("a killed node", func(t *testing.T) {
-		got := newMachine(t, "l4", cache).train(j, "--nodes=2", "--coordinators=1", "--drill=kill=n2@2")
+		got := newMachine(t, "l4", cache).train(j, "--nodes=2", "--drill=kill=n2@2")
 		checkSameBits(t, got, want)
 		if len(got.Rosters) < 2 {
 			t.Errorf("the rosters are %q; want one with both nodes, and one without n2", got.Rosters)

@@ -37,7 +37,7 @@ func TestCopiesBesideProgramsChangeNoBit(t *testing.T) {
 		checkSameBits(t, train(newMachine(t, "a100,a100")), want)
 	})
 	t.Run("a killed node", func(t *testing.T) {
-		checkSameBits(t, train(newMachine(t, "a100"), "--nodes=2", "--coordinators=1", "--drill=kill=n2@2"), want)
+		checkSameBits(t, train(newMachine(t, "a100"), "--nodes=2", "--drill=kill=n2@2"), want)
 	})
 }
 

@@ -50,7 +50,7 @@ const (
 	distilBERT = `{"model_type": "distilbert", "architectures": ["DistilBertForMaskedLM"], "vocab_size": 260, "dim": 16, "hidden_dim": 32,
 		"n_layers": 1, "n_heads": 2, "max_position_embeddings": 64, "initializer_range": 0.2}`
 
-	greedy = "--num-beams=1"
+	greedy = "--generation=num_beams=1"
 )
 
 var (
@@ -77,7 +77,7 @@ var trainingCases = []trainingCase{
 	{gpu: "l4", config: llama, task: tasks.CausalLM, method: "lora", set: "lora.lora_dropout=0.1 neftune_noise_alpha=5", generate: greedy},
 	{gpu: "t4", config: gpt2, task: tasks.GRPO, method: "lora",
 		set: `graders=[{"type":"regex","pattern":"[a-z]"}] max_completion_length=4 num_generations=4 micro_batch_size=1`},
-	{gpu: "a100", config: t5, task: tasks.Seq2SeqLM, method: "full", generate: "--num-beams=2"},
+	{gpu: "a100", config: t5, task: tasks.Seq2SeqLM, method: "full", generate: "--generation=num_beams=2"},
 
 	{gpu: "t4", config: encoder("bert"), task: tasks.MaskedLM, method: "full", set: "mlm_probability=0.5"},
 	{gpu: "rtx5090", config: encoder("roberta"), task: tasks.SeqCls, method: "adapter", set: "val_set_size=4", short: true},
@@ -234,7 +234,7 @@ func needBF16(t *testing.T) {
 func checkGeneration(t *testing.T, gpu, host machine, model, flags string) {
 	t.Helper()
 	generate := func(m machine) string {
-		args := []string{"generate", "--backend", m.backend, "--adapter", model, "--json", "--max-new-tokens=6", "7 is", "the bell rose"}
+		args := []string{"predict", model, "--backend", m.backend, "--json", "--max-new-tokens=6", "7 is", "the bell rose"}
 		cmd := m.command(*program, append(args, strings.Fields(flags)...)...)
 		var messages strings.Builder
 		cmd.Stderr = &messages

@@ -68,8 +68,8 @@ done
 disown -a
 
 install -d -m 2770 -g 4000 store
-carillon cluster init team --coordinators host1,host2,10.9.0.3 --nodes host1 --admins ops --store "$PWD/store" >init.log 2>&1
-carillon cluster add team --nodes host2 --users john.doe >>init.log 2>&1
+carillon cluster init team --coordinators host1,host2,10.9.0.3 --hosts host1 --admins ops --store "$PWD/store" >init.log 2>&1
+carillon cluster add team --hosts host2 --users john.doe >>init.log 2>&1
 mv team/hosts/{10.9.0.3,host3}
 
 for host in host1 host2 host3; do
@@ -78,7 +78,7 @@ for host in host1 host2 host3; do
 	on $host "$PWD/team/hosts/$host/install" >>install.log 2>&1 || fail "$(on $host systemctl status 'carillon-*')"
 done
 
-has_both_nodes() { [ "$(carillon nodes --tls team/admins/ops | grep -c 'host.*idle')" = 2 ]; }
+has_both_nodes() { [ "$(carillon cluster nodes list --tls team/admins/ops | grep -c 'host.*idle')" = 2 ]; }
 await has_both_nodes
 ok "three coordinators and two nodes run from their bundles"
 
@@ -101,7 +101,7 @@ as_john timeout 240 carillon submit tiny.yaml --set min_nodes=2 --wait --out joh
 check_hash john/result
 
 carillon submit tiny.yaml --tls team/admins/ops --wait --out second >second.log 2>&1
-[ "$(as_john carillon logs tiny | grep -c '"loss"')" -ge 20 ] || fail "the next job has removed john.doe's metrics"
+[ "$(as_john carillon jobs logs tiny | grep -c '"loss"')" -ge 20 ] || fail "the next job has removed john.doe's metrics"
 ok "another account uses the same folder"
 
 # Both recoveries, as in docs/cluster/recovery.md.
@@ -116,27 +116,27 @@ lose_disks() {
 }
 
 recover() {
-	on host1 /usr/local/bin/carillon coordinators recover --dir /var/lib/carillon/coordinator --tls /etc/carillon/coordinator "$@"
+	on host1 /usr/local/bin/carillon cluster coordinators recover --dir /var/lib/carillon/coordinator --tls /etc/carillon/coordinator "$@"
 }
 
 has_recovered() {
-	carillon coordinators list --tls team/admins/ops >list.log &&
+	carillon cluster coordinators list --tls team/admins/ops >list.log &&
 		[ "$(grep '^coordinator' list.log | grep -vc 'catching up')" = 3 ] && grep -q 'revoked *user/john.doe' list.log
 }
 
 carillon submit tiny.yaml --tls team/admins/ops --name queued --hold --out queued >queued.log 2>&1
-carillon revoke user/john.doe --tls team/admins/ops
+carillon cluster revoke user/john.doe --tls team/admins/ops
 await grep -rq user/john.doe store/_ledger
 
 lose_disks host2 host3
 await grep -q 'coordinators recover on the machine of host1' host2.log
-recover --yes
+recover --force
 await has_recovered
 ok "the ledger is recovered from one coordinator"
 
 lose_disks host1 host2 host3
 await grep -q 'the store has a backup' host1.log
-recover --store "$PWD/store" --yes
+recover --store "$PWD/store" --force
 await has_recovered
 ok "the ledger is recovered from the store"
 

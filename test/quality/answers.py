@@ -40,7 +40,7 @@ def run(args, name, seed):
             return subprocess.run([args.carillon.resolve(), *command], cwd=directory, stdout=subprocess.PIPE, stderr=log, check=True).stdout
 
     carillon("train", "recipe.yaml", "--out", "run")
-    scores = json.loads(carillon("eval", "test.jsonl", "--adapter", "run", "--json"))["metrics"]
+    scores = json.loads(carillon("eval", "run", "test.jsonl", "--json"))["metrics"]
     return dict(scores, first_loss=json.loads((directory / "run/metrics.jsonl").open().readline())["loss"])
 
 

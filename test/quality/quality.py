@@ -60,7 +60,7 @@ def run_carillon(args, name, sample, directory):
     settings = [word for setting in args.set for word in ("--set", setting)]
     carillon("train", "train.jsonl", "--base", task.base, "--type", task.kind, "--input", ",".join(inputs), "--output", "label",
              "--out", "run", *settings)
-    carillon("predict", "test.jsonl", "--adapter", "run", "--out", "predictions.jsonl")
+    carillon("predict", "run", "test.jsonl", "--out", "predictions.jsonl")
     rows = [json.loads(line) for line in (directory / "predictions.jsonl").read_text().splitlines()]
     predictions = [row["answer" if task.kind == "seq2seq" else "prediction"] for row in rows]
     result = {"score": task.score(test, predictions)}

@@ -34,7 +34,7 @@ func TestWrongDeviceGetsNoOtherJob(t *testing.T) {
 		again := w.startMachine(m[0].name)
 		w.mustSubmit("b", plain, "")
 		sleep(w.ctx, time.Minute)
-		w.statusSays("carillon nodes clear "+again.name, 0)
+		w.statusSays("carillon cluster nodes clear "+again.name, 0)
 		if got := w.machineStatus(again); got.State != api.StateQuarantined || got.Job != "" {
 			w.errorf("the machine is %+v", got)
 		}

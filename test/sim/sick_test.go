@@ -38,7 +38,7 @@ func (w *world) longestPause() (longest time.Duration) {
 	return longest
 }
 
-// machineStatus returns what carillon nodes says of a machine.
+// machineStatus returns what carillon cluster nodes list says of a machine.
 func (w *world) machineStatus(m *machine) api.Machine {
 	all, _ := w.cluster.leading().Machines(api.MachinesRequest{})
 	return all[slices.IndexFunc(all, func(o api.Machine) bool { return o.Name == m.name })]

@@ -141,7 +141,7 @@ def tokens(*messages, **how):
 
 def check_reward_adapter():
     train("scores", CHATS, task_type="reward", method="lora")
-    carillon("predict", write("new.jsonl", [dict(prompt=p["prompt"], answer=p["chosen"]) for p in PAIRS]), "--adapter", "scores", "--out", "out.jsonl")
+    carillon("predict", "scores", write("new.jsonl", [dict(prompt=p["prompt"], answer=p["chosen"]) for p in PAIRS]), "--out", "out.jsonl")
     model = peft.AutoPeftModelForSequenceClassification.from_pretrained("scores/adapter", num_labels=1, pad_token_id=TOKENIZER.pad_token_id)
     close("a reward model in PEFT", read("out.jsonl", "score"), torch.cat([model(tokens(c["prompt"], c["chosen"])).logits[0] for c in CHATS]))
 

@@ -140,14 +140,14 @@ class Circle:
 
     def here(self, *model):
         """Carillon's loss."""
-        return json.loads(carillon("eval", self.data, "--backend", "go", "--json", *model))["metrics"]["loss"]
+        return json.loads(carillon("eval", *model, self.data, "--backend", "go", "--json"))["metrics"]["loss"]
 
     def train_here(self, keys):
         recipe = {"base_model": self.base, "datasets": [{"path": self.data, "type": self.task}], "method": self.method, "max_steps": 4, "learning_rate": 0.01,
                   "warmup_ratio": 0, "val_set_size": 0, "lanes": 2, "micro_batch_size": 1, "sequence_len": 48} | ({self.method: keys} if keys else {})
         write(self.folder, "recipe.yaml", recipe)
         out = os.path.join(self.folder, "here")
-        return json.loads(carillon("train", os.path.join(self.folder, "recipe.yaml"), "--backend", "go", "--coordinators", "1", "--json", "--out", out))["export"]
+        return json.loads(carillon("train", os.path.join(self.folder, "recipe.yaml"), "--backend", "go", "--json", "--out", out))["export"]
 
     def open(self, folder):
         """The library's model with an adapter, or a full model."""
@@ -187,12 +187,12 @@ class Circle:
     def both(self, folder):
         """Carillon's loss, the library's, and those of the merged model."""
         if self.method == "full":
-            return [self.here("--base", folder), self.loss(self.model(folder))]
-        losses = [self.here("--base", self.base, "--adapter", folder), self.loss(self.open(folder))]
+            return [self.here(folder), self.loss(self.model(folder))]
+        losses = [self.here(folder, "--base", self.base), self.loss(self.open(folder))]
         if self.method in MERGED:
             merged = folder.rstrip("/") + "-merged"
-            carillon("merge", "--base", self.base, "--adapter", folder, "--out", merged)
-            losses += [self.here("--base", merged), self.loss(self.model(merged))]
+            carillon("export", folder, "--format", "merged", "--base", self.base, "--out", merged)
+            losses += [self.here(merged), self.loss(self.model(merged))]
         return losses
 
 

@@ -103,12 +103,13 @@ func TestAnswersOfLlamaCpp(t *testing.T) {
 		}
 		return string(out)
 	}
-	run(carillon, "train", "recipes/assistant.yaml", "--nodes", "1", "--coordinators", "1", "--set", "max_steps=4", "--out",
+	run(carillon, "train", "recipes/assistant.yaml", "--nodes", "1", "--set", "max_steps=4", "--out",
 		filepath.Join(dir, "run"))
 	adapter, merged := filepath.Join(dir, "run", "adapter"), filepath.Join(dir, "merged")
-	run(carillon, "merge", "--adapter", adapter, "--out", merged, "--gguf", "f16")
+	run(carillon, "export", adapter, "--out", merged, "--format", "gguf", "--dtype", "f16")
 	for _, prompt := range []string{"The capital of France is", "Water boils at", "def add(a, b):\n", "Zwölf Glocken läuten: 1, 2, 3,"} {
-		want := strings.TrimSpace(run(carillon, "generate", "--adapter", adapter, "--max-new-tokens", "16", prompt))
+		want := run(carillon, "predict", adapter, "--chat=false", "--max-new-tokens", "16", prompt)
+		want = strings.TrimSpace(strings.TrimSuffix(want, "[cut]\n"))
 		got := run(llama, "-m", filepath.Join(merged, "model-f16.gguf"), "-no-cnv", "--temp", "0", "-n", "16", "--no-display-prompt", "-p",
 			prompt)
 		got, _, _ = strings.Cut(got, "[end of text]")

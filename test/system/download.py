@@ -6,7 +6,7 @@ import json, subprocess, sys
 import peft, safetensors.torch, torch, transformers
 
 carillon, base, adapter = sys.argv[1:]
-predict = [carillon, "predict", "--adapter", adapter, "--base", base]  # a download names its base as the server does
+predict = [carillon, "predict", adapter, "--base", base]  # a download names its base as the server does
 want = json.loads(subprocess.check_output([*predict, "--json", "Where is my parcel?"]))["probabilities"]
 model = transformers.AutoModelForSequenceClassification.from_pretrained(base, num_labels=len(want), dtype=torch.float32)
 model = peft.PeftModel.from_pretrained(model, adapter).eval()

@@ -27,7 +27,7 @@ def check(what, ok, *values):
 
 def same_entities():
     pipeline = transformers.pipeline("token-classification", NER, aggregation_strategy="first")
-    for text, ours in zip(TEXTS, carillon("predict", "--base", NER, *TEXTS), strict=True):
+    for text, ours in zip(TEXTS, carillon("predict", NER, *TEXTS), strict=True):
         here = [(e["type"], e["start"], e["end"], e["probability"]) for e in ours["entities"]]
         there = [(e["entity_group"], e["start"], e["end"], round(float(e["score"]), 4)) for e in pipeline(text)]
         ok = len(here) == len(there) and all(a[:3] == b[:3] and abs(a[3] - b[3]) < 2e-4 for a, b in zip(here, there))
@@ -36,7 +36,7 @@ def same_entities():
 
 def evaluate(folder, *command):
     out = os.path.join(folder, "predicted.jsonl")
-    metrics = carillon("eval", *command, "--predictions", out)[0]["metrics"]
+    metrics = carillon("eval", *command, "--out", out)[0]["metrics"]
     with open(out) as f:
         return metrics, [json.loads(line) for line in f]
 
@@ -49,7 +49,7 @@ def same_entity_f1(folder):
     data = os.path.join(folder, "notes.jsonl")
     with open(os.path.join(DATA, "notes.jsonl")) as f, open(data, "w") as out:
         out.writelines(f.readlines()[:40])
-    ours, records = evaluate(folder, data, "--base", NER)
+    ours, records = evaluate(folder, NER, data)
     truth, predicted = [r["ner_tags"] for r in records], [r["prediction"] for r in records]
     for name, average in ("entity_f1", "micro"), ("macro_f1", "macro"):
         yield same_score(name, ours[name], seqeval.metrics.f1_score(truth, predicted, average=average))

@@ -80,7 +80,7 @@ def check_step(name, before, after, loss):
 
 
 def predicted(result, file, key):
-    carillon("predict", file, "--adapter", result, "--out", "predicted.jsonl")
+    carillon("predict", result, file, "--out", "predicted.jsonl")
     return read("predicted.jsonl", key)
 
 
@@ -111,7 +111,7 @@ def check_embeddings():
     check_vectors(train("ia3", "bert", "triplets.jsonl", "ia3", pooling="max"))
     check_vectors(train("decoder", "llama", "triplets.jsonl", "lora", pooling="last"))
     for name in "ia3", "decoder":
-        carillon("merge", "--adapter", name, "--out", name + "-merged")
+        carillon("export", name, "--format", "merged", "--out", name + "-merged")
         check_vectors(name + "-merged")
 
 
@@ -138,7 +138,7 @@ def train_classifiers():
         ("pairs-full", "llama", "pairs.jsonl", "full", dict(pooling="weightedmean")),
     ]:
         result = train("classifier-" + name, base, data, method, head_learning_rate=0.05, **keys)
-        carillon("predict", data, "--adapter", result, "--out", f"classifier-{name}/expected.jsonl")
+        carillon("predict", result, data, "--out", f"classifier-{name}/expected.jsonl")
 
 
 os.chdir(sys.argv[2])

@@ -37,7 +37,7 @@ func server(text string) (err error) {
 	if err := json.Unmarshal([]byte(text), &s); err != nil {
 		return err
 	}
-	c := serve.Config{Listen: "127.0.0.1:0", Dir: s.Dir, Models: []carillon.Adapter{{Name: "tiny", Path: s.Base}}}
+	c := serve.Config{Listen: "127.0.0.1:0", Dir: s.Dir, Models: []carillon.NamedModel{{Name: "tiny", Path: s.Base}}}
 	c.JobMemory, c.JobDisk, c.UploadDisk = s.Memory, s.Disk, s.Disk
 	if s.Hub != "" {
 		if c.Cluster, err = client.Dial(s.Hub, nil); err != nil {

@@ -54,7 +54,7 @@ def main(folder):
         exec(program.replace("http://127.0.0.1:8000/v1", url), names)
         client, job = names["client"], names["job"]
         check_answers(client, job.fine_tuned_model, names["reply"].choices[0].message.content)
-        print(carillon("verify", folder / "jobs" / job.id / "run", "--url", url, "--model", job.fine_tuned_model))
+        print(carillon("verify", folder / "jobs" / job.id / "run", "--url", url, "--name", job.fine_tuned_model))
         check_job(client, job, folder)
     finally:
         server.terminate()

@@ -66,7 +66,7 @@ func tuneAndMerge(t *testing.T, dir string) string {
 	exe, out, merged := buildCarillon(t), filepath.Join(dir, "run"), filepath.Join(dir, "merged")
 	for _, args := range [][]string{
 		{"train", "recipes/assistant.yaml", "--nodes", "1", "--set", "max_steps=4", "--out", out},
-		{"merge", "--adapter", out, "--out", merged, "--gguf", "q8_0"},
+		{"export", out, "--out", merged, "--format", "gguf"},
 	} {
 		cmd := testtool.Command(t, exe, args...)
 		cmd.Dir = "../.." // the recipe's paths are relative to the repository's root

@@ -32,9 +32,9 @@ import (
 
 // Line is a line of the report: a fact, or the result of a check.
 type Line struct {
-	Name   string
-	Text   string
-	Failed bool
+	Name   string `json:"name"`
+	Text   string `json:"text"`
+	Failed bool   `json:"failed"`
 }
 
 func (l Line) String() string {

@@ -47,7 +47,7 @@ variable "bucket" {
 }
 
 variable "coordinator_secrets" {
-  description = "Names of three secrets in Secrets Manager, for c1, c2 and c3: each holds the directory that carillon ca issue made, as the base64 of a .tar.gz. Create them by hand, so that no key is in Terraform's state."
+  description = "Names of three secrets in Secrets Manager, for c1, c2 and c3: each holds the directory that carillon cluster ca issue made, as the base64 of a .tar.gz. Create them by hand, so that no key is in Terraform's state."
   type        = list(string)
   validation {
     condition     = length(var.coordinator_secrets) == 3
@@ -56,7 +56,7 @@ variable "coordinator_secrets" {
 }
 
 variable "token_secret" {
-  description = "Name of the secret in Secrets Manager that holds the join token, as carillon ca token prints it."
+  description = "Name of the secret in Secrets Manager that holds the join token, as carillon cluster ca token prints it."
   type        = string
 }
 

@@ -58,7 +58,7 @@ variable "binary_sha256" {
 }
 
 variable "coordinator_secrets" {
-  description = "Names of three secrets, for c1, c2 and c3: each holds the directory that carillon ca issue made, as the base64 of a .tar.gz. Create them by hand, so that no key is in Terraform's state."
+  description = "Names of three secrets, for c1, c2 and c3: each holds the directory that carillon cluster ca issue made, as the base64 of a .tar.gz. Create them by hand, so that no key is in Terraform's state."
   type        = list(string)
   validation {
     condition     = length(var.coordinator_secrets) == 3
@@ -67,7 +67,7 @@ variable "coordinator_secrets" {
 }
 
 variable "token_secret" {
-  description = "Name of the secret that holds the join token, as carillon ca token prints it."
+  description = "Name of the secret that holds the join token, as carillon cluster ca token prints it."
   type        = string
 }
 

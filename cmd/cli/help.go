@@ -1,0 +1,93 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/jedib0t/go-pretty/v6/text"
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+)
+
+// printHelp prints a command's summary, examples, usage and description, in the width of the terminal.
+func printHelp(cmd *cobra.Command, _ []string) {
+	const maxWidth = 100
+	width := min(maxWidth, widthOf(cmd.OutOrStdout()))
+
+	sections := []string{text.WrapSoft(cmd.Short, width)}
+	add := func(title, body string) {
+		if body != "" {
+			sections = append(sections, title+strings.TrimRight(body, "\n"))
+		}
+	}
+
+	add("Examples:\n", cmd.Example)
+	add("Usage:\n  ", usageLine(cmd))
+	add("", reflow(cmd.Long, width))
+
+	for _, g := range cmd.Groups() {
+		add(g.Title+"\n", commandList(cmd, g.ID))
+	}
+	if len(cmd.Groups()) > 0 {
+		add("Other:\n", commandList(cmd, ""))
+	} else {
+		add("Commands:\n", commandList(cmd, ""))
+	}
+
+	cmd.Flags().SortFlags = false // The common flags are defined first.
+	add("Flags:\n", cmd.Flags().FlagUsagesWrapped(width))
+
+	fmt.Fprintln(cmd.OutOrStdout(), strings.Join(sections, "\n\n"))
+}
+
+func usageLine(cmd *cobra.Command) string {
+	if isGroup(cmd) {
+		return cmd.CommandPath() + " COMMAND"
+	}
+	return cmd.UseLine()
+}
+
+// isGroup reports whether a command only holds subcommands.
+func isGroup(cmd *cobra.Command) bool {
+	return cmd.HasAvailableSubCommands() && cmd.Use == cmd.Name()
+}
+
+// commandList returns a line for each subcommand with a group ID.
+func commandList(cmd *cobra.Command, groupID string) string {
+	var list strings.Builder
+	for _, sub := range cmd.Commands() {
+		if sub.GroupID == groupID && sub.IsAvailableCommand() {
+			fmt.Fprintf(&list, "  %-*s  %s\n", sub.NamePadding(), sub.Name(), sub.Short)
+		}
+	}
+	return list.String()
+}
+
+// reflow wraps the paragraphs of a description. Indented ones are tables or commands, and stay as they are.
+func reflow(description string, width int) string {
+	paragraphs := strings.Split(description, "\n\n")
+	for i, paragraph := range paragraphs {
+		if strings.TrimLeft(paragraph, " \t") != paragraph {
+			continue
+		}
+
+		var lines []string
+		for line := range strings.Lines(text.WrapSoft(strings.ReplaceAll(paragraph, "\n", " "), width)) {
+			lines = append(lines, strings.TrimSpace(line))
+		}
+		paragraphs[i] = strings.Join(lines, "\n")
+	}
+	return strings.Join(paragraphs, "\n\n")
+}
+
+// widthOf returns the columns of a terminal, or 80.
+func widthOf(w io.Writer) int {
+	if f, ok := w.(*os.File); ok {
+		if width, _, err := term.GetSize(int(f.Fd())); err == nil && width > 0 {
+			return width
+		}
+	}
+	return 80
+}

@@ -1,0 +1,110 @@
+package cli
+
+import (
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"carillon"
+	"carillon/job"
+)
+
+// keyAnnotation marks a flag that stands for a key of the recipe.
+const keyAnnotation = "key"
+
+// keyFlag adds a flag that stands for a key of the recipe, which checks its value.
+func keyFlag(cmd *cobra.Command, name, key, usage string) {
+	cmd.Flags().String(name, "", usage)
+	standsFor(cmd, name, key)
+}
+
+func standsFor(cmd *cobra.Command, name, key string) {
+	cmd.Flags().Lookup(name).Annotations = map[string][]string{keyAnnotation: {key}}
+}
+
+// keyOf returns the key that a flag stands for, or "".
+func keyOf(f *pflag.Flag) string { return strings.Join(f.Annotations[keyAnnotation], "") }
+
+func methodFlag(cmd *cobra.Command) {
+	keyFlag(cmd, "method", "method", "`name` of the method: "+strings.Join(job.MethodNames(), ", "))
+}
+
+// settingFlags adds the flags of the common hyperparameters.
+func settingFlags(cmd *cobra.Command) {
+	keyFlag(cmd, "epochs", "num_epochs", "`number` of passes over the data")
+	keyFlag(cmd, "lr", "learning_rate", "the peak learning `rate`")
+	keyFlag(cmd, "batch-size", "batch_size", "`number` of examples in a step, on all nodes")
+	keyFlag(cmd, "seed", "seed", "`number` that seeds all random choices")
+}
+
+// inputFlags adds the flags that say what a model reads.
+func inputFlags(cmd *cobra.Command) {
+	cmd.Flags().StringSlice("input", nil, "`columns` that the model reads")
+	standsFor(cmd, "input", "datasets.input")
+	keyFlag(cmd, "template", "datasets.template", "`text` that joins them: 'Q: {question}\\nA:'")
+	keyFlag(cmd, "limit", "datasets.limit", "use a random sample of this `size`")
+}
+
+// columnFlags adds those, and the flags that say what a model should answer.
+func columnFlags(cmd *cobra.Command) {
+	inputFlags(cmd)
+	keyFlag(cmd, "output", "datasets.output", "`column` to predict or to generate")
+	keyFlag(cmd, "type", "datasets.type", "`type` of the records, such as regression")
+	keyFlag(cmd, "split-by", "split_by", "hold out whole groups of this `column`")
+}
+
+func nodesFlag(cmd *cobra.Command) {
+	keyFlag(cmd, "nodes", "nodes", "`number` of nodes, as local processes")
+}
+
+// setFlag adds --set to a command that reads a recipe.
+func setFlag(cmd *cobra.Command, set *[]string) {
+	cmd.Flags().StringArrayVar(set, "set", nil, "any `key=value` of a recipe; may be repeated")
+}
+
+// keyChanges returns the flags that stand for keys, as changes of a recipe. It refuses a change in set that contradicts one.
+func keyChanges(cmd *cobra.Command, set []string) (changes []string, err error) {
+	var given []*pflag.Flag
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		if keyOf(f) != "" {
+			given = append(given, f)
+		}
+	})
+
+	for _, f := range given {
+		change := keyOf(f) + "=" + valueOf(f)
+		if _, err := carillon.NewRecipe("", carillon.Dataset{}).With(change); err != nil {
+			return nil, usage(cmd, "--%s: %v", f.Name, err)
+		}
+
+		if f.Name == "template" && job.Template(valueOf(f)) != job.NoTemplate && !strings.ContainsAny(valueOf(f), "{ ") {
+			return nil, usage(cmd, "--template joins columns, as in 'Q: {question}'; for a chat template, use --set chat_template=NAME")
+		}
+
+		for _, other := range set {
+			if strings.HasPrefix(other, keyOf(f)+"=") && other != change {
+				return nil, usage(cmd, "--set %s and --%s both set %s: omit one", other, f.Name, keyOf(f))
+			}
+		}
+		changes = append(changes, change)
+	}
+	return changes, nil
+}
+
+// valueOf returns a flag's value as a recipe takes it.
+func valueOf(f *pflag.Flag) string {
+	if list, ok := f.Value.(pflag.SliceValue); ok {
+		return string(job.Canonical(list.GetSlice())) // An item may have a comma.
+	}
+	if f.Name == "template" {
+		return strings.NewReplacer(`\\`, `\`, `\n`, "\n", `\t`, "\t").Replace(f.Value.String())
+	}
+	return f.Value.String()
+}
+
+// allChanges returns keyChanges, followed by set.
+func allChanges(cmd *cobra.Command, set []string) ([]string, error) {
+	changes, err := keyChanges(cmd, set)
+	return append(changes, set...), err
+}

@@ -1,0 +1,155 @@
+package eval
+
+import (
+	"context"
+
+	"carillon/metrics"
+	"carillon/run"
+)
+
+// Evaluation names models, and the records that all of them are evaluated on.
+type Evaluation struct {
+	Models  []NamedModel // a run adds its own result; without any, a recipe's base model is evaluated
+	Data    string       // a data file, or the run or the recipe whose validation set is used
+	Changes []string     // of the keys that say how Data is read, as for Recipe.With
+	OpenOptions
+
+	WithBase     bool   // the base model of the first is evaluated too, as the last
+	By           string // the columns to break the scores down by, as for Result.By
+	Answers      int    // the number of prompts that a language model answers
+	MaxNewTokens int    // limits an answer; 0: the longest trained one
+}
+
+// Report is the scores of one model in an Evaluation.
+type Report struct {
+	Model string `json:"model"`
+	metrics.Scores
+	By      map[string]metrics.Scores `json:"by,omitempty"`
+	Samples []run.Sample              `json:"samples,omitempty"` // the first answers
+
+	Groups []string `json:"-"` // the keys of By, in order
+	Result *Result  `json:"-"`
+}
+
+const reportedAnswers = 10
+
+// Run returns a report for each model.
+func (e Evaluation) Run(ctx context.Context, env run.Env) ([]Report, error) {
+	source, models, err := e.Open(ctx, env)
+	if err != nil {
+		return nil, err
+	}
+	defer models[0].Close()
+
+	tuned := len(models)
+	if e.WithBase {
+		base, err := models[0].Base(ctx)
+		if err != nil {
+			return nil, err
+		}
+		models = append(models, base)
+	}
+
+	results := make([]*Result, len(models))
+	for i, m := range models {
+		if results[i], err = e.evaluate(ctx, source, m); err != nil {
+			return nil, err
+		}
+		results[i].Metric = results[0].Metric // The headlines are then comparable.
+	}
+
+	reports := make([]Report, len(results))
+	for i, r := range results {
+		switch {
+		case !e.WithBase || i == tuned:
+		case models[i].BaseName == models[0].BaseName:
+			r.Untuned = results[tuned]
+		default:
+			env.Emit(run.Warning{Text: r.Model + " names another base model, so it is not compared with that of " + models[0].Name})
+		}
+
+		if reports[i], err = e.report(r); err != nil {
+			return nil, err
+		}
+	}
+
+	if source.run != nil {
+		reports[tuned-1].KeepFittedBaselines(source.run.Scores)
+	}
+	return reports, nil
+}
+
+// Open opens the data and at least one model. Closing one of the models closes all.
+func (e Evaluation) Open(ctx context.Context, env run.Env) (*Source, []*Model, error) {
+	source, err := OpenSource(env, e.Data, e.Changes)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	models, err := source.OpenModels(ctx, e.OpenOptions, e.Models)
+	return source, models, err
+}
+
+func (e Evaluation) evaluate(ctx context.Context, source *Source, m *Model) (*Result, error) {
+	d, err := source.Read(ctx, m)
+	if err != nil {
+		return nil, err
+	}
+
+	if e.By != "" {
+		if err := d.CheckField(e.By); err != nil {
+			return nil, err
+		}
+	}
+	return m.EvaluateData(ctx, d, Options{Answers: e.Answers, MaxNewTokens: e.MaxNewTokens, CrossFit: true})
+}
+
+func (e Evaluation) report(r *Result) (Report, error) {
+	report := Report{Model: r.Model, Scores: r.Judged(), Samples: r.Samples(reportedAnswers), Result: r}
+	if e.By == "" {
+		return report, nil
+	}
+
+	groups, err := r.By(e.By)
+	if err != nil {
+		return Report{}, err
+	}
+
+	report.By = map[string]metrics.Scores{}
+	for _, g := range groups {
+		report.Groups = append(report.Groups, g.Value)
+		report.By[g.Value] = g.Judged()
+	}
+	return report, nil
+}
+
+// ForgettingReport says how far a language model has moved from its base model.
+type ForgettingReport struct {
+	Model string `json:"model"`
+	run.Forgetting
+}
+
+// Forgetting returns the change of loss and the KL divergence of each model on the records. The fields that only
+// concern scores, from WithBase on, do not apply.
+func (e Evaluation) Forgetting(ctx context.Context, env run.Env) ([]ForgettingReport, error) {
+	source, models, err := e.Open(ctx, env)
+	if err != nil {
+		return nil, err
+	}
+	defer models[0].Close()
+
+	var reports []ForgettingReport
+	for _, m := range models {
+		d, err := source.Read(ctx, m)
+		if err != nil {
+			return nil, err
+		}
+
+		forgetting, err := m.Forgetting(ctx, d)
+		if err != nil {
+			return nil, err
+		}
+		reports = append(reports, ForgettingReport{Model: m.Name, Forgetting: forgetting})
+	}
+	return reports, nil
+}

@@ -1,0 +1,140 @@
+package eval
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"carillon/internal/hub"
+	"carillon/job"
+	"carillon/job/recipe"
+	"carillon/model/inspect"
+	"carillon/run"
+)
+
+// Source is the records that models are evaluated on: a data file, or the validation set of a run or a recipe.
+type Source struct {
+	// LabelsOptional lets Read accept a file without labels.
+	LabelsOptional bool
+
+	env     run.Env
+	path    string
+	changes []string
+	recipe  *recipe.Recipe // nil for a data file
+	run     *run.Run       // nil unless it is a run
+}
+
+// ErrNoModel is in the chain of Source.OpenModels' error if there is only a data file.
+var ErrNoModel = errors.New("no model is named")
+
+// ErrNoData is in the chain of OpenSource's error if its path is a model.
+var ErrNoData = errors.New("only a run or a recipe has a validation set")
+
+// OpenSource finds out what a path is. changes are applied as by recipe.Recipe.With, and say how the records are read.
+func OpenSource(env run.Env, path string, changes []string) (*Source, error) {
+	for _, change := range changes {
+		if key, _, _ := strings.Cut(change, "="); recipe.IsForTraining(key) {
+			env.Emit(run.Warning{Text: fmt.Sprintf("%s does not change the model that is evaluated, because %s is a key for training",
+				change, key)})
+		}
+	}
+
+	s := &Source{env: env, path: path, changes: changes}
+	extension := filepath.Ext(path)
+	written, err := recipe.Load(path)
+
+	switch {
+	case run.Is(path):
+		if s.run, err = run.Open(path); err == nil {
+			written, err = s.run.Settings()
+		}
+	case inspect.KindOf(path) != "":
+		return nil, job.BadInput(fmt.Errorf("%s is a model, and %w", path, ErrNoData))
+	case err != nil && extension != ".yaml" && extension != ".yml":
+		return s, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	changed, err := written.With(changes...)
+	if err != nil {
+		return nil, err
+	}
+	s.recipe = &changed
+	return s, nil
+}
+
+
+
+// OpenModels is OpenAll for the models to evaluate. A run adds its result, as the last. Without models, a recipe gives the one
+// that it starts from.
+func (s *Source) OpenModels(ctx context.Context, o OpenOptions, models []NamedModel) ([]*Model, error) {
+	s.warnOfLeaks(models)
+
+	switch {
+	case s.run != nil:
+		models = append(slices.Clip(models), NamedModel{Path: s.path})
+
+	case s.recipe != nil:
+		spec := s.recipe.Spec()
+		if len(models) == 0 && spec.InitFrom != "" {
+			models = []NamedModel{{Path: spec.InitFrom}}
+		}
+		if len(models) == 0 {
+			o.BaseBits = spec.BaseBits()
+		}
+		o.Base = cmp.Or(o.Base, spec.BaseModel)
+
+	case len(models) == 0:
+		if err := hub.CheckTypo(s.path); err != nil {
+			return nil, job.BadInput(err)
+		}
+		if _, err := os.Stat(s.path); err != nil {
+			return nil, job.BadInput(fmt.Errorf("there is no run %s, and %w", s.path, ErrNoData))
+		}
+		return nil, job.BadInput(fmt.Errorf("%s is not a run or a recipe, and %w", s.path, ErrNoModel))
+	}
+	return OpenAll(ctx, s.env, o, models)
+}
+
+// warnOfLeaks names the models that may have been trained on the records.
+func (s *Source) warnOfLeaks(models []NamedModel) {
+	for _, m := range models {
+		switch r := run.Around(m.Path); {
+		case r == nil:
+		case s.recipe == nil && r.TrainedOn(s.path):
+			s.env.Emit(run.Warning{Text: fmt.Sprintf(
+				"%s was trained on %s, so these scores are optimistic; omit the file to use the run's validation set", m.Path, s.path)})
+		case s.run != nil && r.ExamplesSHA256 != s.run.ExamplesSHA256:
+			s.env.Emit(run.Warning{Text: fmt.Sprintf(
+				"%s had another validation set, so it may have been trained on that of %s", m.Path, s.path)})
+		}
+	}
+}
+
+// Read reads the records as a model needs them.
+func (s *Source) Read(ctx context.Context, m *Model) (*Data, error) {
+	switch {
+	case s.recipe == nil && s.LabelsOptional:
+		return m.ReadLabeledOrNot(ctx, job.Dataset{Path: s.path}, s.changes...)
+	case s.recipe == nil:
+		return m.ReadFile(ctx, job.Dataset{Path: s.path}, s.changes...)
+	case s.run == nil:
+		return m.ReadValidation(ctx, *s.recipe, "")
+	}
+
+	d, err := m.ReadValidation(ctx, *s.recipe, s.run.ExamplesSHA256)
+	if errors.Is(err, ErrDataChanged) && len(s.changes) > 0 {
+		s.env.Emit(run.Warning{
+			Text: "with these settings the validation examples are not those of the run: THE MODEL MAY HAVE BEEN TRAINED ON THEM",
+		})
+		return m.ReadValidation(ctx, *s.recipe, "")
+	}
+	return d, err
+}

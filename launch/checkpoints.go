@@ -1,0 +1,112 @@
+package launch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"carillon/checkpoint"
+	"carillon/job"
+	"carillon/model/inspect"
+	"carillon/objstore"
+	"carillon/objstore/open"
+	"carillon/run"
+)
+
+// StoredJob says where a job's checkpoints are, if its run's directory does not, or there is none.
+type StoredJob struct {
+	Store string // a folder, or s3://BUCKET/PREFIX; "": the run's
+	Job   job.ID // "": the run's, or the only one in the store
+	User  string // owns Job, if the store has such a job and Job names no owner
+
+	// Modifies says that checkpoints will be changed. A run may be a copy, so a store outside its directory must then be named.
+	Modifies bool
+}
+
+// Errors of StoredJob.Open.
+var (
+	ErrNoCheckpoints = errors.New("has no store of checkpoints")
+	ErrWhichJob      = errors.New("holds several jobs")
+)
+
+// Open opens the store and finds the job in it, which must have a checkpoint. runDir may be "" if Store is set.
+func (j StoredJob) Open(ctx context.Context, runDir string) (objstore.Store, job.ID, error) {
+	j, err := j.completedBy(runDir)
+	if err != nil {
+		return nil, "", err
+	}
+
+	store, err := open.Interactive(ctx, j.Store)
+	if err != nil {
+		return nil, "", err
+	}
+
+	id := j.Job
+	if id == "" {
+		if id, err = onlyJob(ctx, store, j.Store); err != nil {
+			return nil, "", err
+		}
+	} else if own := id.OwnedBy(j.User); checkpoint.MayExist(ctx, store, own) {
+		id = own
+	}
+
+	head, _, err := checkpoint.ReadHead(ctx, store, id)
+	if errors.Is(err, objstore.ErrNotExist) || (err == nil && head.Manifest == "") {
+		return nil, "", fmt.Errorf("%s: job %s has no checkpoint yet", j.Store, id)
+	}
+	return store, id, err
+}
+
+// completedBy fills in what a run's directory says.
+func (j StoredJob) completedBy(runDir string) (StoredJob, error) {
+	hasOnlyStore := inspect.KindOf(runDir) == inspect.Run && !run.Is(runDir)
+	if runDir != "" && !hasOnlyStore {
+		r, err := run.Open(runDir)
+		if err != nil {
+			return j, err
+		}
+		recipe, err := r.Settings()
+		if err != nil {
+			return j, err
+		}
+
+		if elsewhere := recipe.Spec().Store; j.Store == "" && elsewhere != "" {
+			// A run may come from a stranger, and the options of an address may send the user's credentials to any server.
+			if hasOptions := strings.Contains(elsewhere, "?"); hasOptions || j.Modifies {
+				return j, job.BadInput(fmt.Errorf("%s %w; its recipe names %s", runDir, ErrNoCheckpoints, elsewhere))
+			}
+			j.Store = elsewhere
+		}
+		j.Job = cmp.Or(j.Job, r.Job)
+	}
+
+	j.Store = cmp.Or(j.Store, filepath.Join(runDir, run.StoreDir))
+	if _, err := os.Stat(j.Store); err != nil && open.IsLocal(j.Store) { // Opening would create it.
+		return j, job.BadInput(fmt.Errorf("%s %w: %w", cmp.Or(runDir, "this machine"), ErrNoCheckpoints, err))
+	}
+	return j, nil
+}
+
+// onlyJob returns the job of a store that has checkpoints of exactly one.
+func onlyJob(ctx context.Context, store objstore.Store, path string) (job.ID, error) {
+	var ids []string
+	err := store.List(ctx, "", func(key string) error {
+		if id, _, _ := strings.Cut(key, "/"); key == checkpoint.HeadKey(job.ID(id)) {
+			ids = append(ids, id)
+		}
+		return nil
+	})
+	switch {
+	case err != nil:
+		return "", err
+	case len(ids) == 0:
+		return "", fmt.Errorf("%s holds no checkpoints", path)
+	case len(ids) > 1:
+		return "", fmt.Errorf("%s %w: %s", path, ErrWhichJob, strings.Join(ids, ", "))
+	}
+	return job.ID(ids[0]), nil
+}

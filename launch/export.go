@@ -1,0 +1,334 @@
+package launch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"carillon/eval"
+	"carillon/job"
+	"carillon/model/export"
+	"carillon/model/export/gguf"
+	"carillon/model/inspect"
+	"carillon/run"
+	"carillon/run/report"
+)
+
+// ExportFormat is the form in which a model is written.
+type ExportFormat string
+
+// The formats of an export.
+const (
+	// Native is what training writes: an adapter of PEFT or AdapterHub, or for the methods full and bitfit a Hugging Face model.
+	// It is made from a job's checkpoint.
+	Native ExportFormat = "native"
+	// Merged is a Hugging Face model, whose weights include those of a LoRA, DoRA or IA3 adapter.
+	Merged ExportFormat = "merged"
+	// GGUF is Merged, with a file for llama.cpp and a Modelfile for Ollama.
+	GGUF ExportFormat = "gguf"
+)
+
+// ExportOptions say what Export writes.
+type ExportOptions struct {
+	Format ExportFormat // "": Native
+	Out    string       // the directory to create; "": one in the run's directory
+	Base   string       // the base model, instead of the one that the model names
+
+	// Dtype is the type of the weights. For Merged it is float32, float16 or bfloat16, and "" is the base model's. For GGUF it is
+	// f16 or q8_0, which is the default.
+	Dtype string
+	// Scale, from 0 to 1, gives the weights base + Scale x (result - base): see export.Scaled. nil is 1.
+	Scale *float64
+	// Unquantized merges into the base model's own weights, even if the adapter was trained on quantized ones.
+	Unquantized bool
+	// NoReference leaves out what package verify needs, so that the model is not loaded.
+	NoReference bool
+
+	StoredJob
+	Identity string // the job's identity must begin with these digits
+}
+
+// ExportResult describes what Export has written.
+type ExportResult struct {
+	Dir    string `json:"dir"`
+	SHA256 string `json:"sha256"`         // of the weights
+	Step   uint64 `json:"step,omitempty"` // of the checkpoint, if one was read
+	GGUF   string `json:"gguf,omitempty"` // the file for llama.cpp
+}
+
+// Errors of Export.
+var (
+	ErrNeedsFormat = errors.New("needs the format merged or gguf")
+	ErrNeedsOut    = errors.New("the export needs a directory")
+)
+
+// Check returns an error if the options contradict each other.
+func (o ExportOptions) Check() error {
+	if o.Scale != nil && !(*o.Scale >= 0 && *o.Scale <= 1) {
+		return fmt.Errorf("scale %v: expected a number from 0 (the base model) to 1 (the result)", *o.Scale)
+	}
+
+	switch o.Format {
+	case "", Native:
+		if o.Dtype != "" || o.Scale != nil || o.Unquantized {
+			return fmt.Errorf("a dtype, a scale or an unquantized base %w", ErrNeedsFormat)
+		}
+	case Merged:
+	case GGUF:
+		if o.Dtype != "" && !slices.Contains(gguf.Types, o.Dtype) {
+			return fmt.Errorf("dtype %s: expected %s for gguf; llama-quantize makes other types from f16",
+				o.Dtype, strings.Join(gguf.Types, " or "))
+		}
+	default:
+		return fmt.Errorf("format %s: expected %s, %s or %s", o.Format, Native, Merged, GGUF)
+	}
+	return nil
+}
+
+// Export writes a model for other programs. name is a run, an adapter, a full model or a name on the Hub, and may be "" if o names
+// a store. A run that has no result yet is exported from its checkpoint.
+func Export(ctx context.Context, env run.Env, name string, o ExportOptions) (ExportResult, error) {
+	if err := o.Check(); err != nil {
+		return ExportResult{}, job.BadInput(err)
+	}
+	if err := env.Locate(ctx, &name); err != nil {
+		return ExportResult{}, job.BadInput(err)
+	}
+
+	x := exporter{ExportOptions: o, env: env, dir: name}
+	x.Format = cmp.Or(o.Format, Native)
+	x.Scale = cmp.Or(o.Scale, new(1.0))
+	if run.Is(name) {
+		var err error
+		if x.run, err = run.Open(name); err != nil {
+			return ExportResult{}, err
+		}
+	}
+
+	if err := x.checkNoResultIsReplaced(); err != nil {
+		return ExportResult{}, err
+	}
+
+	exported, err := x.write(ctx)
+	if err != nil {
+		return ExportResult{}, err
+	}
+
+	if note := report.PooledNote(exported.Dir); note != "" {
+		env.Note(note)
+	}
+	return exported, nil
+}
+
+// exporter is an export in progress.
+type exporter struct {
+	ExportOptions
+	env run.Env
+	dir string   // of the model or the run; "": there is only a store
+	run *run.Run // nil: dir has no record
+}
+
+func (x exporter) write(ctx context.Context) (ExportResult, error) {
+	isRun := x.run != nil || (x.dir != "" && inspect.KindOf(x.dir) == inspect.Run)
+	namesCheckpoint := x.Store != "" || x.Job != "" || x.Identity != ""
+
+	switch {
+	case x.run != nil && x.run.IsFitted():
+		return ExportResult{}, job.BadInput(fmt.Errorf(
+			"%s is a classifier of method feature, which has no other format; its files are in %s", x.dir, x.run.Export))
+	case !isRun && x.dir != "" && namesCheckpoint:
+		return ExportResult{}, job.BadInput(fmt.Errorf("%s is not a run: expected either a model or a store", x.dir))
+	case !isRun && x.dir != "" && x.Format == Native:
+		return ExportResult{}, job.BadInput(fmt.Errorf("%s is not a run with checkpoints, so its export %w", x.dir, ErrNeedsFormat))
+	case !isRun && x.Out == "":
+		return ExportResult{}, job.BadInput(ErrNeedsOut)
+	case x.Format == Native:
+		return x.fromCheckpoint(ctx)
+	}
+
+	if x.Out == "" {
+		x.Out = filepath.Join(x.dir, string(x.Format))
+		if _, err := os.Stat(x.Out); err == nil {
+			return ExportResult{}, job.BadInput(fmt.Errorf("%s exists, and is replaced only if it is named: %w", x.Out, ErrNeedsOut))
+		}
+	}
+
+	if !isRun && x.dir != "" {
+		return x.merge(ctx, x.dir, Probes{Like: x.dir})
+	}
+
+	if x.run != nil && !namesCheckpoint {
+		if result, err := x.run.Result(); err == nil {
+			return x.merge(ctx, result, Probes{Like: result})
+		}
+	}
+	return x.mergeCheckpoint(ctx)
+}
+
+// checkNoResultIsReplaced returns an error if Out is the result of a run, unless that run writes it again from its checkpoint.
+func (x exporter) checkNoResultIsReplaced() error {
+	owner := run.Around(x.Out)
+	if owner == nil || !isSameDir(owner.Export, x.Out) {
+		return nil
+	}
+	if x.Format == Native && isSameDir(owner.Dir, x.dir) {
+		return nil
+	}
+	return job.BadInput(fmt.Errorf("%s is the result of a run; name another directory", x.Out))
+}
+
+func isSameDir(a, b string) bool {
+	first, errFirst := os.Stat(a)
+	second, errSecond := os.Stat(b)
+	return errFirst == nil && errSecond == nil && os.SameFile(first, second)
+}
+
+// mergeCheckpoint writes the checkpoint to a temporary directory, and merges that.
+func (x exporter) mergeCheckpoint(ctx context.Context) (ExportResult, error) {
+	parent := filepath.Dir(filepath.Clean(x.Out)) // The system's temporary directory may be too small.
+	if err := os.MkdirAll(parent, 0o755); err != nil {
+		return ExportResult{}, err
+	}
+	temporary, err := os.MkdirTemp(parent, ".checkpoint-")
+	if err != nil {
+		return ExportResult{}, err
+	}
+	defer os.RemoveAll(temporary)
+
+	native := x
+	native.Out = temporary
+	saved, spec, err := native.writeCheckpoint(ctx)
+	if err != nil {
+		return ExportResult{}, err
+	}
+
+	merged, err := x.merge(ctx, temporary, Probes{File: spec.Probes})
+	merged.Step = saved.Step
+	return merged, err
+}
+
+// merge writes the adapter or the full model in a directory as Merged or as GGUF.
+func (x exporter) merge(ctx context.Context, result string, probes Probes) (ExportResult, error) {
+	var write func(context.Context, string) (export.Scaled, error)
+	switch inspect.KindOf(result) {
+	case inspect.Adapter:
+		write = x.mergeAdapter
+	case inspect.Model:
+		write = x.scaleModel
+	default:
+		return ExportResult{}, job.BadInput(fmt.Errorf(
+			"%s is not an adapter or a full model; a classifier of method feature cannot be merged", result))
+	}
+
+	x.env.Progress("export: writing "+x.Out, 0, 0)
+	merged, err := write(ctx, result)
+	if err != nil {
+		return ExportResult{}, err
+	}
+	if merged.Unscaled != nil {
+		x.warn("not scaled, because the base model has no counterpart for them: %s; evaluate the model before you use it",
+			strings.Join(merged.Unscaled, ", "))
+	}
+
+	exported := ExportResult{Dir: x.Out, SHA256: merged.SHA256}
+	if x.Format == GGUF {
+		var notes []string
+		exported.GGUF, notes, err = export.GGUF(x.Out, cmp.Or(x.Dtype, "q8_0"))
+		for _, note := range notes {
+			x.warn("%s", note)
+		}
+	}
+
+	// The reference comes last, because it has the hash of the GGUF file.
+	return exported, errors.Join(err, x.writeReference(ctx, "", probes))
+}
+
+func (x exporter) mergeAdapter(ctx context.Context, adapter string) (export.Scaled, error) {
+	info, _, err := export.Open(adapter)
+	if err != nil {
+		return export.Scaled{}, job.BadInput(err)
+	}
+	if note := job.BaseNote(info.BaseBits, x.Unquantized); note != "" {
+		x.env.Note(note)
+	}
+
+	base, err := x.locateBase(ctx, info.Base)
+	if err != nil {
+		return export.Scaled{}, err
+	}
+
+	options := export.MergeOptions{Unquantized: x.Unquantized, Dtype: x.Dtype}
+	if x.Format == GGUF {
+		options.Dtype = "float32" // The GGUF file is made from unrounded weights.
+		if err := gguf.Check(base); err != nil {
+			return export.Scaled{}, job.BadInput(err)
+		}
+	}
+	return export.MergeScaled(x.Out, base, adapter, *x.Scale, options)
+}
+
+func (x exporter) scaleModel(ctx context.Context, model string) (export.Scaled, error) {
+	if x.Format == GGUF {
+		if err := gguf.Check(model); err != nil {
+			return export.Scaled{}, job.BadInput(err)
+		}
+	} else if x.Dtype != "" {
+		return export.Scaled{}, job.BadInput(errors.New("a dtype is for adapters and for gguf; a full model keeps its save_dtype"))
+	}
+
+	if x.Unquantized {
+		return export.Scaled{}, job.BadInput(errors.New("only an adapter can be merged into an unquantized base; this is a full model"))
+	}
+	if *x.Scale == 1 { // This is a copy, which needs no base model.
+		return export.ScaleModel(x.Out, model, model, 1)
+	}
+
+	named, _, err := export.ReadBase(model)
+	if err != nil {
+		return export.Scaled{}, err
+	}
+	base, err := x.locateBase(ctx, named)
+	if err != nil {
+		return export.Scaled{}, err
+	}
+	return export.ScaleModel(x.Out, base, model, *x.Scale)
+}
+
+// locateBase returns the directory of the base model: that of the options, or else the run's, or else the one that a result names.
+func (x exporter) locateBase(ctx context.Context, named string) (string, error) {
+	if x.run != nil {
+		if recipe, err := x.run.Settings(); err == nil { // It finds a base model that has moved with the run.
+			named = recipe.Spec().BaseModel
+		}
+	}
+
+	base, err := run.ResultIn(cmp.Or(x.Base, named))
+	if err != nil {
+		return "", err
+	}
+	if base == "" {
+		return "", job.BadInput(fmt.Errorf("%s does not say which model it was trained from, so %w", x.dir, eval.ErrNoBase))
+	}
+
+	err = x.env.Locate(ctx, &base)
+	return base, job.BadInput(err)
+}
+
+func (x exporter) writeReference(ctx context.Context, base string, probes Probes) error {
+	if x.NoReference {
+		return nil
+	}
+
+	env := x.env
+	env.Offline = true // Probes are not worth the download of a backend.
+	return WriteReference(ctx, env, x.Out, base, probes)
+}
+
+func (x exporter) warn(format string, args ...any) {
+	x.env.Emit(run.Warning{Text: fmt.Sprintf(format, args...)})
+}

@@ -1,0 +1,117 @@
+package launch
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+
+	"carillon/checkpoint"
+	"carillon/job"
+	"carillon/model/export"
+	"carillon/run"
+	"carillon/run/report"
+)
+
+// fromCheckpoint exports in the format Native. Without a directory of its own, the export becomes the run's result.
+func (x exporter) fromCheckpoint(ctx context.Context) (ExportResult, error) {
+	isResult := x.Out == ""
+
+	exported, spec, err := x.writeCheckpoint(ctx)
+	if err != nil {
+		return ExportResult{}, err
+	}
+	if isResult {
+		if err := run.RecordExport(exported.Dir, exported.SHA256); err != nil {
+			return ExportResult{}, err
+		}
+	}
+
+	base := ""
+	if !spec.ExportsFullModel() {
+		base = cmp.Or(x.Base, spec.BaseModel)
+	}
+	return exported, x.writeReference(ctx, base, Probes{File: spec.Probes})
+}
+
+// writeCheckpoint writes the job's newest checkpoint, or the one that the job has chosen. It fills in Out, and locates Base.
+func (x *exporter) writeCheckpoint(ctx context.Context) (_ ExportResult, spec job.Spec, err error) {
+	store, id, err := x.Open(ctx, x.dir)
+	if err != nil {
+		return ExportResult{}, spec, err
+	}
+	m, err := checkpoint.Latest(ctx, store, id)
+	if err != nil {
+		return ExportResult{}, spec, err
+	}
+	if err := x.checkJob(m); err != nil {
+		return ExportResult{}, spec, err
+	}
+	if err := json.Unmarshal(m.Spec, &spec); err != nil {
+		return ExportResult{}, spec, fmt.Errorf("checkpoint %s: its spec: %w", m.Name(), err)
+	}
+
+	x.Out = cmp.Or(x.Out, filepath.Join(x.dir, run.ExportDir(spec)))
+	if x.Base != "" {
+		if x.Base, err = x.locateBase(ctx, ""); err != nil {
+			return ExportResult{}, spec, err
+		}
+	}
+
+	wanted := export.Job{ID: m.Job, Identity: m.Identity, State: x.chosenState(m.Step, spec), Progress: x.env.Progress}
+	result, err := export.FromStore(ctx, store, wanted, x.Out, x.Base)
+	if errors.Is(err, export.ErrBaseMoved) {
+		// A checkpoint names a folder, which may have been in a cache. The run has the model's name.
+		if base, notFound := x.locateBase(ctx, ""); notFound == nil {
+			x.Base = base
+			result, err = export.FromStore(ctx, store, wanted, x.Out, x.Base)
+		}
+	}
+	if err != nil {
+		return ExportResult{}, spec, err
+	}
+
+	if result.Newest.Mixed {
+		x.warn("%s", report.NotReproducible)
+	}
+	return ExportResult{Dir: x.Out, SHA256: result.SHA256, Step: result.Step}, spec, x.keepThreshold(result.SHA256, spec)
+}
+
+// checkJob returns an error if the checkpoint belongs to another job than the run's, or than Identity says.
+func (x exporter) checkJob(m checkpoint.Manifest) error {
+	if x.run != nil && x.run.Identity != m.Identity {
+		return fmt.Errorf("the run in %s: %w", x.dir, m.CheckIdentity(x.run.Identity))
+	}
+	if !strings.HasPrefix(m.Identity, x.Identity) {
+		return m.CheckIdentity(x.Identity)
+	}
+	return nil
+}
+
+// chosenState returns the checkpoint that the run has chosen by its score, or "".
+func (x exporter) chosenState(newestStep uint64, spec job.Spec) string {
+	if r := x.run; r != nil && r.Choice != nil && r.Steps == newestStep {
+		return r.Choice.Best().Checkpoint
+	}
+
+	if spec.ChoosesByScore() {
+		x.warn("this is the state with the lowest validation loss; the job's states are scored by %s when it is resumed to its end",
+			cmp.Or(spec.MetricForBestModel, "the task's metric"))
+	}
+	return ""
+}
+
+// keepThreshold gives the export the run's threshold, if that was chosen for the same weights.
+func (x exporter) keepThreshold(sha256 string, spec job.Spec) error {
+	if r := x.run; r != nil && r.AdapterSHA256 == sha256 && r.Threshold > 0 {
+		return export.WriteThreshold(x.Out, r.Threshold)
+	}
+
+	if spec.ChoosesThreshold() && spec.TaskType.HasLabelLists() {
+		x.warn("this export has the threshold %g; a better one is chosen when the job is resumed to its end", job.DefaultThreshold)
+	}
+	return nil
+}

@@ -1,0 +1,85 @@
+package audit
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"carillon"
+	"carillon/eval"
+	"carillon/study/trial"
+)
+
+// Subject names the model and the records of an audit.
+type Subject struct {
+	Model   string   // anything that carillon.Open takes
+	File    string   // its records need no labels; "": Model is a run, and its validation set is used
+	Changes []string // of the keys that say how the records are read, as for carillon.Recipe.With
+	NoFolds bool     // a run's own model is audited, even if the run was cross-validated
+	carillon.OpenOptions
+}
+
+// Model opens a model and its records, and audits it. Without a file, a cross-validated run is audited by its folds.
+func Model(ctx context.Context, env carillon.Env, s Subject, o Options) (*Report, error) {
+	folds, threshold, err := s.folds()
+	if err != nil {
+		return nil, err
+	}
+	if folds != nil {
+		s.Threshold = cmp.Or(s.Threshold, threshold)
+		open := func(fold string) (*eval.Model, *eval.Data, error) { return s.open(ctx, env, fold) }
+		return runFolds(ctx, s.Model, folds, open, o)
+	}
+
+	m, d, err := s.open(ctx, env, s.Model)
+	if err != nil {
+		return nil, err
+	}
+	defer m.Close()
+
+	return Run(ctx, m, d, o)
+}
+
+// folds returns the runs that are audited in place of the named one, or nil, and the threshold of its recipe, or 0. A threshold
+// that the run has chosen is not for the folds, because it has seen their validation examples.
+func (s Subject) folds() (folds []string, threshold float64, err error) {
+	if s.File != "" || s.NoFolds {
+		return nil, 0, nil
+	}
+
+	r, err := carillon.OpenRun(s.Model)
+	if err != nil {
+		return nil, 0, err
+	}
+	recipe, err := r.Settings()
+	if err != nil {
+		return nil, 0, err
+	}
+	if recipe, err = recipe.With(s.Changes...); err != nil {
+		return nil, 0, err
+	}
+
+	folds, err = trial.FoldsOf(r)
+	return folds, recipe.Spec().Threshold, err
+}
+
+// open opens a model, and reads the file or its run's validation set for it.
+func (s Subject) open(ctx context.Context, env carillon.Env, model string) (*eval.Model, *eval.Data, error) {
+	e := eval.Evaluation{Data: model, Changes: s.Changes, OpenOptions: s.OpenOptions}
+	if s.File != "" {
+		e.Models = []eval.NamedModel{{Path: model}}
+		e.Data = s.File
+	}
+
+	source, models, err := e.Open(ctx, env)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	source.LabelsOptional = true
+	d, err := source.Read(ctx, models[0])
+	if err != nil {
+		return nil, nil, errors.Join(err, models[0].Close())
+	}
+	return models[0], d, nil
+}
