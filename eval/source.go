@@ -70,8 +70,6 @@ func OpenSource(env run.Env, path string, changes []string) (*Source, error) {
 	return s, nil
 }
 
-
-
 // OpenModels is OpenAll for the models to evaluate. A run adds its result, as the last. Without models, a recipe gives the one
 // that it starts from.
 func (s *Source) OpenModels(ctx context.Context, o OpenOptions, models []NamedModel) ([]*Model, error) {

@@ -101,7 +101,8 @@ func (c Config) installProgram(ctx context.Context, h Host, all programs) (strin
 	}
 	defer f.Close()
 	script := fmt.Sprintf(
-		`set -e; mkdir -p "$(dirname "%[1]s")"; t="%[1]s.$$"; cat > "$t"; chmod 755 "$t"; mv "$t" "%[1]s"; "%[1]s" version`, p.remotePath())
+		`set -e; mkdir -p "$(dirname "%[1]s")"; t="%[1]s.$$"; cat > "$t"; chmod 755 "$t"; mv "$t" "%[1]s"; "%[1]s" --version`,
+		p.remotePath())
 	_, err = runScript(ctx, c.Runner, h, script, f)
 	return p.remotePath(), err
 }

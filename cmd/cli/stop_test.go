@@ -37,7 +37,7 @@ const endlessRecipe = `{base_model: base, datasets: [{path: data.jsonl}], sequen
 
 func newTraining(t *testing.T) *training {
 	r := &training{
-		t: t, Cmd: testtool.Command(t, "carillon", "train", "job.yaml", "--out", "run", "--coordinators", "1", "--backend", "go"),
+		t: t, Cmd: testtool.Command(t, "carillon", "train", "job.yaml", "--out", "run", "--backend", "go"),
 	}
 	r.Dir, r.Stdout, r.Stderr = t.TempDir(), &r.output, &r.output
 	if err := infertest.BaseWithSeed(backendtest.Go(t), r.path("base"), 1); err != nil {

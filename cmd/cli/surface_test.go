@@ -98,6 +98,7 @@ func TestAdviceNamesWhatExists(t *testing.T) {
 
 	for _, text := range advice {
 		for _, command := range strings.Split(text, "carillon ")[1:] {
+			command, _, _ = strings.Cut(command, ";")
 			if w := wrong(command); w != "" && command != "--version" {
 				t.Errorf("%q: %s", text, w)
 			}
