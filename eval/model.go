@@ -98,24 +98,6 @@ func (m *Model) checkOpen() error {
 
 // Base returns the untuned model that a language model was trained from. It gets its input in the same form.
 func (m *Model) Base(ctx context.Context) (*Model, error) {
-	base, err := m.PlainBase(ctx)
-	if err == nil {
-		base.Input = m.Input.Or(m.network.PortableInput())
-		base.network.Input = base.Input
-		base.splitBy, base.file, base.settings = m.splitBy, m.file, m.settings
-	}
-	return base, err
-}
-
-// UnquantizedBase is Base with its own weights, even if m was trained on quantized ones.
-func (m *Model) UnquantizedBase(ctx context.Context) (*Model, error) {
-	unquantized := *m
-	unquantized.BaseBits = 0
-	return unquantized.Base(ctx)
-}
-
-// PlainBase is Base without the system message, prefix and template of the training.
-func (m *Model) PlainBase(ctx context.Context) (*Model, error) {
 	switch err := m.checkOpen(); {
 	case err != nil:
 		return nil, err
@@ -136,7 +118,20 @@ func (m *Model) PlainBase(ctx context.Context) (*Model, error) {
 	}
 	base := &Model{Name: infer.BaseName, IsFull: true, BaseBits: m.BaseBits, loader: m.loader}
 	base.use(alone)
+
+	base.Input = m.Input.Or(m.network.PortableInput())
+	base.network.Input = base.Input
+	base.splitBy = m.splitBy
+	base.file = m.file
+	base.settings = m.settings
 	return base, nil
+}
+
+// UnquantizedBase is Base with its own weights, even if m was trained on quantized ones.
+func (m *Model) UnquantizedBase(ctx context.Context) (*Model, error) {
+	unquantized := *m
+	unquantized.BaseBits = 0
+	return unquantized.Base(ctx)
 }
 
 // startsTrained is StartsTrained for the model's own base.
