@@ -120,7 +120,7 @@ SUMS = out/wire.test -test.run="^$$" -test.bench=Sum/nodes=3/values=26214400/aut
 
 # The three nodes share 3 Gbit/s.
 bench-sum:
-	go test -c -o out/wire.test ./cluster/wire
+	go test -c -o out/wire.test ./internal/cluster/wire
 	$(SUMS)
 	unshare --net sh -c 'ip link set lo up && tc qdisc add dev lo root tbf rate 3gbit burst 256k latency 20ms && $(SUMS)'
 
@@ -195,7 +195,7 @@ published:
 
 newcomer: export CARILLON_PYTHON := $(CARILLON_PYTHON)
 newcomer:
-	go test -count=1 -v -timeout=2h -parallel=1 -run='Scripts/(newcomer|pages|use_cases)' ./cmd/cli -real
+	go test -count=1 -v -timeout=2h -parallel=1 -run='Scripts/(newcomer|pages|use_cases)' ./cmd/internal/cli -real
 
 cluster-test:
 	go test -count=1 -v -timeout=40m ./test/cluster -cluster

@@ -16,15 +16,15 @@ import (
 
 	"carillon"
 	"carillon/eval"
-	"carillon/internal/testtool"
-	"carillon/internal/tokenizer/tokenizertest"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/infertest"
+	"carillon/internal/testing/testtool"
+	"carillon/internal/testing/tokenizertest"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
 	"carillon/model/export"
-	"carillon/model/infer/infertest"
 	"carillon/study/compare"
 )
 

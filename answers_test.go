@@ -12,7 +12,7 @@ import (
 
 	"carillon"
 	"carillon/eval"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/objectives/grader"

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 )
 
 // The program of docs/reference/api.md is built in a module of its own, as the page says, and trains a small model.

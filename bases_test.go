@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/internal/hub/hubtest"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/hubtest"
+	"carillon/internal/testing/testtool"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/launch/plan"

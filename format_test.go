@@ -9,12 +9,12 @@ import (
 
 	"carillon"
 	"carillon/eval"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/infertest"
 	"carillon/job/recipe"
 	"carillon/launch/plan"
 	"carillon/metrics"
 	"carillon/model"
-	"carillon/model/backend/backendtest"
-	"carillon/model/infer/infertest"
 )
 
 const (

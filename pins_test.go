@@ -12,12 +12,12 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/testtool"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
 )
 
 var update = flag.Bool("update", false, "rewrite "+pinsFile+" with the hashes that the program computes now")

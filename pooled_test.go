@@ -12,7 +12,7 @@ import (
 	"carillon"
 	"carillon/eval"
 	"carillon/internal/hub"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"

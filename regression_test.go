@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model/export"

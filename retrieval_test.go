@@ -12,13 +12,13 @@ import (
 	"carillon"
 	"carillon/eval"
 	"carillon/internal/hub"
-	"carillon/internal/testtool"
+	"carillon/internal/model/sentence"
+	"carillon/internal/testing/testtool"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model"
 	"carillon/model/export"
-	"carillon/model/sentence"
 )
 
 var (

@@ -2,10 +2,10 @@ package carillon
 
 import (
 	"carillon/allreduce"
-	"carillon/cluster/leader"
 	"carillon/data/chat"
-	"carillon/data/guess"
 	"carillon/eval"
+	"carillon/internal/cluster/leader"
+	"carillon/internal/data/guess"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/launch"

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"carillon/allreduce"
-	"carillon/allreduce/ringtest"
+	"carillon/internal/testing/ringtest"
 	"carillon/job/rng"
 )
 

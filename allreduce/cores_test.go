@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"carillon/allreduce"
-	"carillon/allreduce/ringtest"
+	"carillon/internal/testing/ringtest"
 )
 
 // manyValues is enough for several cores to share the work.

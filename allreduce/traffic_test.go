@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"carillon/allreduce"
-	"carillon/allreduce/ringtest"
+	"carillon/internal/testing/ringtest"
 )
 
 // The bound holds, and is near what is sent if every lane has the largest values.

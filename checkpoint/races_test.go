@@ -11,7 +11,7 @@ import (
 	"sync"
 	"testing"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/objstore"
 )
 

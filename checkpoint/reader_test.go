@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"carillon/internal/floatbytes"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/objstore"
 	"carillon/objstore/dir"
 )

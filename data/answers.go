@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"carillon/data/chat"
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/shard"
 )
 

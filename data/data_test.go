@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
 )

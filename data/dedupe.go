@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"carillon/data/chat"
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 
 	"golang.org/x/text/unicode/norm"
 )

@@ -2,7 +2,7 @@
 //
 // # How
 //
-// Package data/records reads the files, and data/schema turns each record into an example. Load does that for the
+// Package internal/data/records reads the files, and internal/data/schema turns each record into an example. Load does that for the
 // datasets of a recipe, counts duplicates and splits off the validation examples, group by group. Resolve finds the task,
 // the classes and their weights, and Choose the automatic settings. Tokenize makes rows of token ids, with data/chat for
 // conversations. They are written as a shard, or shown as the model will see them.

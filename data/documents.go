@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/job/recipe"
 	"carillon/job/rng"
 	"carillon/job/tasks"

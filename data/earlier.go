@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"time"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 )
 
 // earlierForm is the form of a baseline that is made from the outputs: the naive forecast.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"carillon/data/records"
+	"carillon/internal/data/records"
 	"carillon/job"
 )
 

@@ -3,7 +3,7 @@ package data
 import (
 	"testing"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
 )

@@ -3,7 +3,7 @@ package data
 import (
 	"slices"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 )
 
 // exampleSet is a list of examples in the order of the data: those of the task, or the replayed ones.

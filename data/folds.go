@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 )
 
 // holdOutFold holds out one of num_folds folds. No group is divided. With dates, the folds follow each other in time,

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"carillon/data/chat"
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 )
 
 // A prompt is generic if more than a tenth of the examples have it, and more than this many. Such a prompt, as "Write a poem."

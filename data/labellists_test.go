@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/job"
 )
 

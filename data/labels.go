@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/shard"
 )
 

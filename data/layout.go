@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 )
 
 // layouts are kinds of white space, and what a tokenizer that loses them, such as T5's, reads instead.

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"slices"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/job/recipe"

@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"strings"
 
-	"carillon/data/guess"
-	"carillon/data/records"
-	"carillon/data/schema"
+	"carillon/internal/data/guess"
+	"carillon/internal/data/records"
+	"carillon/internal/data/schema"
 )
 
 // Notes returns what was decided while the data was read, one sentence each: about its files, records without a

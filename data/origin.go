@@ -7,7 +7,7 @@ import (
 	"hash"
 	"iter"
 
-	"carillon/data/records"
+	"carillon/internal/data/records"
 	"carillon/shard"
 )
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/job"
 )
 

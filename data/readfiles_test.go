@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/internal/hub"
 	"carillon/job"
 	"carillon/job/tasks"

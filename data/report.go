@@ -7,8 +7,8 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"carillon/data/guess"
-	"carillon/data/records"
+	"carillon/internal/data/guess"
+	"carillon/internal/data/records"
 
 	"github.com/dustin/go-humanize/english"
 

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/data/guess"
-	"carillon/data/schema"
+	"carillon/internal/data/guess"
+	"carillon/internal/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/shard"

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"

@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
-	"carillon/data/guess"
-	"carillon/data/records"
+	"carillon/internal/data/guess"
+	"carillon/internal/data/records"
 	"carillon/internal/english"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"carillon/data/chat"
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/job"
 	"carillon/shard"
 )

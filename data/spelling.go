@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 )
 
 // spellingKey is what all spellings of a class share: they differ in case and white space.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"carillon/internal/spill"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/shard"

@@ -7,7 +7,7 @@ import (
 	"math"
 	"slices"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/job/rng"
 )
 

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"carillon/data/swap"
+	"carillon/internal/data/swap"
 	"carillon/job"
 )
 

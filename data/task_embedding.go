@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 )

@@ -3,7 +3,7 @@ package data
 import (
 	"slices"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/job/tasks"
 )
 

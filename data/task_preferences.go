@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"carillon/data/chat"
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/shard"

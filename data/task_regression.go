@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"math"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
 )

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"

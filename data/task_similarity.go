@@ -1,7 +1,7 @@
 package data
 
 import (
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 )

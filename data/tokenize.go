@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"carillon/data/chat"
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/internal/parallel"
 	"carillon/internal/tokenizer"
 	"carillon/shard"

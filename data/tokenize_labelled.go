@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/job/tasks"

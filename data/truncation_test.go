@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
 )

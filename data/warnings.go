@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"carillon/data/guess"
+	"carillon/internal/data/guess"
 	"carillon/job"
 	"carillon/job/recipe"
 )

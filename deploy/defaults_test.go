@@ -11,7 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/internal/xlaplugin"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 )
 
 // schema is the part of OpenAPI that says which keys and types an object may have.

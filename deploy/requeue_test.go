@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 )
 
 // launch saves the job both before the time limit and after scancel. Only the first is requeued.

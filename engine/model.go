@@ -52,7 +52,7 @@ type BatchLoss struct {
 	Compute func(batches []shard.Batch, outputs [][]float32) (gradient [][]float32, counters allreduce.Counters)
 }
 
-// Device is a copy of the model on a GPU, a TPU chip or the host's cores. Package model/devices implements it.
+// Device is a copy of the model on a GPU, a TPU chip or the host's cores. Package internal/model/devices implements it.
 //
 // An error counts as a failure of the device, unless it has a code (package errcode) or comes from a yield function.
 type Device interface {

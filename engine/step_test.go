@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"carillon/engine"
-	"carillon/engine/enginetest"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/enginetest"
+	"carillon/internal/testing/testtool"
 	"carillon/job/tasks"
 	"carillon/shard"
 )

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
+	"carillon/internal/model/sentence"
 	"carillon/model"
-	"carillon/model/sentence"
 )
 
 // Classes returns the true and the predicted classes of a measured outcome's text, as the model spells them. They are nil

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/data/records"
-	"carillon/data/schema"
+	"carillon/internal/data/records"
+	"carillon/internal/data/schema"
 )
 
 func TestByCombinationsAndRanges(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/data/records"
+	"carillon/internal/data/records"
 )
 
 func TestOnlyFormulasAreEscaped(t *testing.T) {

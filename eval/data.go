@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"carillon/data"
-	"carillon/data/records"
-	"carillon/data/schema"
+	"carillon/internal/data/records"
+	"carillon/internal/data/schema"
 	"carillon/internal/hub"
 	"carillon/job"
 	"carillon/job/recipe"

@@ -9,11 +9,11 @@ import (
 	"gonum.org/v1/gonum/floats"
 
 	"carillon/data"
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
+	"carillon/internal/model/sentence"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model"
-	"carillon/model/sentence"
 )
 
 // Embed returns a vector of length 1 for each text, [texts][width], and the number of their tokens. It runs the modules of

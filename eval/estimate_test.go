@@ -9,9 +9,9 @@ import (
 
 	"gonum.org/v1/gonum/floats"
 
-	"carillon/data/records"
-	"carillon/data/schema"
-	"carillon/internal/testtool"
+	"carillon/internal/data/records"
+	"carillon/internal/data/schema"
+	"carillon/internal/testing/testtool"
 	"carillon/job/tasks"
 	"carillon/metrics"
 )

@@ -9,12 +9,12 @@ import (
 	"testing"
 
 	"carillon/eval"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/infertest"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/metrics"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
-	"carillon/model/infer/infertest"
 	"carillon/run"
 )
 

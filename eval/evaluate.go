@@ -8,7 +8,7 @@ import (
 	"math"
 	"slices"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"

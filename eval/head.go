@@ -9,7 +9,7 @@ import (
 
 	"gonum.org/v1/gonum/floats"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/job/tasks"
 	"carillon/metrics"
 )

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"carillon/data"
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model"

@@ -29,16 +29,16 @@ import (
 	"path/filepath"
 	"slices"
 
+	"carillon/internal/model/feature"
+	"carillon/internal/model/feature/words"
+	"carillon/internal/model/inspect"
+	"carillon/internal/model/sentence"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/backend"
 	"carillon/model/export"
-	"carillon/model/feature"
-	"carillon/model/feature/words"
 	"carillon/model/infer"
-	"carillon/model/inspect"
-	"carillon/model/sentence"
 	"carillon/run"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"carillon/data/chat"
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/job"
 	"carillon/metrics"
 	"carillon/model/infer"

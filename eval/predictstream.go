@@ -4,7 +4,7 @@ import (
 	"context"
 	"iter"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/run"
 )
 

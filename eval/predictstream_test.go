@@ -13,10 +13,10 @@ import (
 	"testing"
 
 	"carillon/eval"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/infertest"
 	"carillon/job"
-	"carillon/model/backend/backendtest"
 	"carillon/model/infer"
-	"carillon/model/infer/infertest"
 	"carillon/run"
 )
 

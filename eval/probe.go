@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"carillon/data/chat"
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model/infer"

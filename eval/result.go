@@ -3,7 +3,7 @@ package eval
 import (
 	"fmt"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/job/tasks"
 	"carillon/metrics"
 )

@@ -11,9 +11,9 @@ import (
 	"strings"
 
 	"carillon/internal/hub"
+	"carillon/internal/model/inspect"
 	"carillon/job"
 	"carillon/job/recipe"
-	"carillon/model/inspect"
 	"carillon/run"
 )
 

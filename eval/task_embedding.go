@@ -9,10 +9,10 @@ import (
 
 	"gonum.org/v1/gonum/floats"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
+	"carillon/internal/model/feature/words"
 	"carillon/job"
 	"carillon/job/tasks"
-	"carillon/model/feature/words"
 )
 
 var _ = addScorer(tasks.Embedding, retrievalScorer{})

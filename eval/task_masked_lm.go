@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
 )

@@ -8,7 +8,7 @@ import (
 
 	"gonum.org/v1/gonum/stat"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/job/tasks"
 	"carillon/metrics"
 )

@@ -10,7 +10,7 @@ import (
 
 	"carillon/data"
 	"carillon/data/chat"
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
+	"carillon/internal/model/feature/words"
 	"carillon/job"
 	"carillon/job/tasks"
-	"carillon/model/feature/words"
 	"carillon/objectives"
 )
 

@@ -7,10 +7,10 @@ import (
 
 	"gonum.org/v1/gonum/floats"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
+	"carillon/internal/model/feature/words"
 	"carillon/job/tasks"
 	"carillon/metrics"
-	"carillon/model/feature/words"
 )
 
 var _ = addScorer(tasks.Similarity, cosineScorer{})

@@ -6,13 +6,13 @@ import (
 	"math"
 	"slices"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
+	"carillon/internal/model/feature"
+	"carillon/internal/model/inspect"
 	"carillon/internal/strictmath"
 	"carillon/job"
 	"carillon/metrics"
 	"carillon/model/export"
-	"carillon/model/feature"
-	"carillon/model/inspect"
 	"carillon/shard"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/job/tasks"
 )
 

@@ -9,7 +9,7 @@ import (
 	"math"
 	"strings"
 
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/metrics"

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/data/records"
-	"carillon/data/schema"
+	"carillon/internal/data/records"
+	"carillon/internal/data/schema"
 	"carillon/job"
 )
 

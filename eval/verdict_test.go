@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"carillon/data"
-	"carillon/data/records"
-	"carillon/data/schema"
+	"carillon/internal/data/records"
+	"carillon/internal/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"

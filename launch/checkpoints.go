@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"carillon/checkpoint"
+	"carillon/internal/model/inspect"
 	"carillon/job"
-	"carillon/model/inspect"
 	"carillon/objstore"
 	"carillon/objstore/open"
 	"carillon/run"

@@ -13,7 +13,7 @@ import (
 	"carillon/checkpoint/inputs"
 	"carillon/cluster/api"
 	"carillon/cluster/client"
-	"carillon/cluster/wire"
+	"carillon/internal/cluster/wire"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"

@@ -4,8 +4,8 @@ import (
 	"context"
 	"runtime/debug"
 
-	"carillon/data/schema"
 	"carillon/eval"
+	"carillon/internal/data/schema"
 )
 
 // keptExamples is all that a run needs of its records once the shard is written. Keeping it spares the evaluation a second

@@ -11,10 +11,10 @@ import (
 	"strings"
 
 	"carillon/eval"
+	"carillon/internal/model/gguf"
+	"carillon/internal/model/inspect"
 	"carillon/job"
 	"carillon/model/export"
-	"carillon/model/export/gguf"
-	"carillon/model/inspect"
 	"carillon/run"
 	"carillon/run/report"
 )

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"carillon/cluster/client"
-	"carillon/cluster/ssh"
-	"carillon/cluster/wire"
+	"carillon/internal/cluster/ssh"
+	"carillon/internal/cluster/wire"
 	"carillon/internal/xlaplugin"
 	"carillon/job"
 	"carillon/model/backend"

@@ -10,10 +10,10 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/checkpoint/inputs"
-	"carillon/cluster/wire"
+	"carillon/internal/cluster/wire"
 	"carillon/internal/diskspace"
+	"carillon/internal/model/upload"
 	"carillon/model"
-	"carillon/model/upload"
 	"carillon/run"
 	"carillon/shard"
 )

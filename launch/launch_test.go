@@ -8,13 +8,13 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/infertest"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/launch"
 	planning "carillon/launch/plan"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
-	"carillon/model/infer/infertest"
 	"carillon/run"
 )
 

@@ -7,11 +7,11 @@ import (
 
 	"carillon/allreduce"
 	"carillon/cluster/node"
+	"carillon/internal/model/offload"
+	"carillon/internal/model/rounding"
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend"
-	"carillon/model/backend/offload"
-	"carillon/model/rounding"
 	"carillon/train"
 )
 

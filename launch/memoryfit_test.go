@@ -5,12 +5,12 @@ import (
 	"path/filepath"
 	"testing"
 
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/infertest"
 	"carillon/job"
 	"carillon/launch"
 	"carillon/model"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
-	"carillon/model/infer/infertest"
 )
 
 // A job that does not fit otherwise computes its activations again, but only on the CPU, where that

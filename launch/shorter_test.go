@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/tokenizer/tokenizertest"
+	"carillon/internal/testing/tokenizertest"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/launch/plan"

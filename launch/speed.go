@@ -5,11 +5,11 @@ import (
 	"runtime"
 
 	"carillon/allreduce"
+	"carillon/internal/model/cost"
 	"carillon/launch/plan"
 	"carillon/launch/steptime"
 	"carillon/model"
 	"carillon/model/backend"
-	"carillon/model/cost"
 )
 
 // StepTime estimates a step of a plan on some machines. j describes one of them, and lane is model.LaneCost of its settings.

@@ -10,10 +10,10 @@ import (
 	"testing"
 
 	"carillon/allreduce"
-	"carillon/allreduce/ringtest"
 	"carillon/engine"
-	"carillon/engine/enginetest"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/enginetest"
+	"carillon/internal/testing/ringtest"
+	"carillon/internal/testing/testtool"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/model"

@@ -10,12 +10,12 @@ import (
 
 	"carillon/allreduce"
 	"carillon/checkpoint"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/testtool"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
 	"carillon/shard"
 	"carillon/train"
 )

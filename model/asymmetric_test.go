@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"carillon/internal/safetensors"
+	"carillon/internal/testing/backendtest"
 	"carillon/job"
 	"carillon/methods"
-	"carillon/model/backend/backendtest"
 	"carillon/shard"
 )
 

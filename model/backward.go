@@ -6,9 +6,9 @@ import (
 
 	"github.com/gomlx/compute"
 
+	"carillon/internal/model/offload"
 	"carillon/job/rng"
 	"carillon/model/backend"
-	"carillon/model/backend/offload"
 	"carillon/nn"
 	"carillon/shard"
 )

@@ -12,10 +12,10 @@ import (
 
 	"carillon/families"
 	"carillon/internal/safetensors"
+	"carillon/internal/testing/backendtest"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/methods"
-	"carillon/model/backend/backendtest"
 	"carillon/shard"
 )
 

@@ -4,9 +4,9 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/internal/testing/backendtest"
 	"carillon/job"
 	"carillon/methods"
-	"carillon/model/backend/backendtest"
 	"carillon/nn"
 	"carillon/shard"
 )

@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"carillon/internal/safetensors"
+	"carillon/internal/testing/backendtest"
 	"carillon/job"
 	"carillon/job/tasks"
-	"carillon/model/backend/backendtest"
 )
 
 // withHead copies a classifier of testdata with another class, more keys in its config.json, and one layer with n

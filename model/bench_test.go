@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
+	"carillon/internal/testing/backendtest"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/methods"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
 	"carillon/nn"
 	"carillon/shard"
 )

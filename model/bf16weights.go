@@ -5,7 +5,7 @@ import (
 
 	"github.com/gomlx/compute/dtypes/bfloat16"
 
-	"carillon/model/precision"
+	"carillon/internal/model/precision"
 )
 
 // bf16Weights is the host's bfloat16 copy of the trainable parameters. The sessions of all devices share it, so a pack is

@@ -7,8 +7,8 @@ import (
 
 	. "github.com/gomlx/gomlx/core/graph"
 
+	"carillon/internal/model/decoding"
 	"carillon/model/backend"
-	"carillon/model/decoding"
 	"carillon/nn"
 	"carillon/shard"
 )

@@ -5,11 +5,11 @@ import (
 	"sync"
 	"testing"
 
+	"carillon/internal/model/decoding"
+	"carillon/internal/testing/backendtest"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
-	"carillon/model/decoding"
 	"carillon/shard"
 )
 

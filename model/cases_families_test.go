@@ -17,13 +17,13 @@ import (
 	"gonum.org/v1/gonum/stat"
 
 	"carillon/families"
-	"carillon/internal/testtool"
+	"carillon/internal/model/decoding"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/testtool"
 	"carillon/job/rng"
 	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
-	"carillon/model/decoding"
 	"carillon/nn"
 	"carillon/shard"
 )

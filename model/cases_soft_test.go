@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/internal/testing/backendtest"
 	"carillon/job"
-	"carillon/model/backend/backendtest"
 )
 
 // prompt returns a case with 5 virtual tokens, prefix and projection return cases with 4.

@@ -6,11 +6,11 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/internal/testing/backendtest"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/job/tasks"
 	"carillon/methods"
-	"carillon/model/backend/backendtest"
 	"carillon/nn"
 	"carillon/shard"
 )

@@ -10,8 +10,8 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/allreduce"
+	"carillon/internal/model/rounding"
 	"carillon/model/backend"
-	"carillon/model/rounding"
 	"carillon/nn"
 	"carillon/shard"
 )

@@ -17,10 +17,10 @@ import (
 	"carillon/families"
 	"carillon/internal/parallel"
 	"carillon/internal/safetensors"
+	"carillon/internal/testing/backendtest"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
 	"carillon/train/optim"
 )
 

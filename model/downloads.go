@@ -9,8 +9,8 @@ import (
 	"github.com/gomlx/compute/dtypes"
 	. "github.com/gomlx/gomlx/core/graph"
 
+	"carillon/internal/model/offload"
 	"carillon/model/backend"
-	"carillon/model/backend/offload"
 )
 
 // downloads brings buffers of float32 or int32 to the host, in their order. Each copy from a device makes the host wait, so

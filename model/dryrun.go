@@ -5,8 +5,8 @@ import (
 
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/model/cost"
-	"carillon/model/precision"
+	"carillon/internal/model/cost"
+	"carillon/internal/model/precision"
 	"carillon/nn"
 )
 

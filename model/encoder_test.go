@@ -7,10 +7,10 @@ import (
 	"slices"
 	"testing"
 
+	"carillon/internal/testing/backendtest"
 	"carillon/job/rng"
 	"carillon/job/tasks"
 	"carillon/methods"
-	"carillon/model/backend/backendtest"
 	"carillon/nn"
 	"carillon/shard"
 )

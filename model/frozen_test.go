@@ -6,7 +6,7 @@ import (
 
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/model/backend/backendtest"
+	"carillon/internal/testing/backendtest"
 	"carillon/nn"
 	"carillon/shard"
 )

@@ -9,13 +9,13 @@ import (
 	"slices"
 	"testing"
 
+	"carillon/internal/model/precision"
 	"carillon/internal/safetensors"
+	"carillon/internal/testing/backendtest"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/methods"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
-	"carillon/model/precision"
 	"carillon/nn"
 )
 

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"carillon/internal/model/decoding"
 	"carillon/job"
-	"carillon/model/decoding"
 )
 
 // Prompts are processed in batches of at most generateRows rows. Rows are padded on the

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/internal/model/decoding"
+	"carillon/internal/testing/backendtest"
 	"carillon/methods"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
-	"carillon/model/decoding"
 )
 
 type run struct {

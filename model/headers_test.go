@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"carillon/internal/safetensors"
-	"carillon/internal/testtool"
-	"carillon/model/backend/backendtest"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/testtool"
 )
 
 // publishedFile is the header of a published checkpoint, without its numbers.

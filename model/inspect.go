@@ -9,12 +9,12 @@ import (
 	"carillon/families"
 	"carillon/internal/bounded"
 	"carillon/internal/hub"
+	"carillon/internal/model/precision"
 	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model/backend"
-	"carillon/model/precision"
 	"carillon/nn"
 )
 

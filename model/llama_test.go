@@ -4,11 +4,11 @@ import (
 	"slices"
 	"testing"
 
+	"carillon/internal/testing/backendtest"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/job/tasks"
 	"carillon/methods"
-	"carillon/model/backend/backendtest"
 )
 
 // Rotary positions restart in each segment, and a sliding window ends with it.

@@ -4,10 +4,10 @@ import (
 	"math"
 	"testing"
 
+	"carillon/internal/testing/backendtest"
 	"carillon/job/rng"
 	"carillon/job/tasks"
 	"carillon/methods"
-	"carillon/model/backend/backendtest"
 	"carillon/shard"
 )
 

@@ -7,10 +7,10 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/engine"
+	"carillon/internal/model/cost"
+	"carillon/internal/model/precision"
 	"carillon/job/tasks"
 	"carillon/model/backend"
-	"carillon/model/cost"
-	"carillon/model/precision"
 	"carillon/shard"
 )
 

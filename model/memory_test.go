@@ -8,9 +8,9 @@ import (
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
+	"carillon/internal/model/cost"
+	"carillon/internal/testing/backendtest"
 	"carillon/job"
-	"carillon/model/backend/backendtest"
-	"carillon/model/cost"
 )
 
 // Peaks computed by hand, for a batch [4, 8] and products with a matrix [8, 8].

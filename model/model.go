@@ -43,9 +43,9 @@ import (
 
 	"carillon/families"
 	"carillon/internal/hub"
+	"carillon/internal/model/offload"
 	"carillon/internal/safetensors"
 	"carillon/model/backend"
-	"carillon/model/backend/offload"
 	"carillon/nn"
 )
 

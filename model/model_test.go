@@ -8,10 +8,10 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/internal/testing/backendtest"
 	"carillon/job"
 	"carillon/methods"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
 	"carillon/nn"
 )
 

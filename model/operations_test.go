@@ -14,10 +14,10 @@ import (
 	"github.com/gomlx/gomlx/core/tensors"
 
 	"carillon/internal/floatbytes"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/testtool"
 	"carillon/job/rng"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
 	"carillon/nn"
 	"carillon/objectives"
 )

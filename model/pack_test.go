@@ -6,11 +6,11 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/internal/testing/backendtest"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/methods"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
 	"carillon/shard"
 )
 

@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/internal/testing/backendtest"
 	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
 	"carillon/nn"
 	"carillon/shard"
 )

@@ -8,7 +8,7 @@ import (
 	"testing/fstest"
 
 	"carillon/internal/safetensors"
-	"carillon/model/backend/backendtest"
+	"carillon/internal/testing/backendtest"
 	"carillon/shard"
 )
 

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/testtool"
 	"carillon/job"
 	"carillon/methods"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
 	"carillon/nn"
 )
 

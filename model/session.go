@@ -5,10 +5,10 @@ import (
 	"sync"
 
 	"carillon/engine"
+	"carillon/internal/model/precision"
 	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model/backend"
-	"carillon/model/precision"
 	"carillon/nn"
 )
 

@@ -23,8 +23,8 @@ import (
 
 	"carillon/internal/diskspace"
 	"carillon/internal/floatbytes"
+	"carillon/internal/model/precision"
 	"carillon/model/backend"
-	"carillon/model/precision"
 	"carillon/nn"
 )
 

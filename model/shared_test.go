@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"testing"
 
+	"carillon/internal/testing/backendtest"
 	"carillon/job/rng"
-	"carillon/model/backend/backendtest"
 )
 
 // Mapped frozen parameters give the same logits as a copy in memory.

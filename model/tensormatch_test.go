@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"carillon/internal/safetensors"
+	"carillon/internal/testing/backendtest"
 	"carillon/job"
 	"carillon/job/tasks"
-	"carillon/model/backend/backendtest"
 	"carillon/nn"
 	"carillon/shard"
 )

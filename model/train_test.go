@@ -5,13 +5,13 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/testtool"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
 	"carillon/shard"
 	"carillon/train/optim"
 )

@@ -6,7 +6,7 @@ import (
 
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/nn/flash"
+	"carillon/internal/flash"
 )
 
 // flashState is what a graph knows about flash attention.

@@ -7,8 +7,8 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
+	"carillon/internal/testing/backendtest"
 	"carillon/job/rng"
-	"carillon/model/backend/backendtest"
 )
 
 // Chunks give what the definition gives token by token, also where other implementations have failed on trained weights.

@@ -11,9 +11,9 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
+	"carillon/internal/testing/backendtest"
 	"carillon/job/rng"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
 )
 
 type noMethod struct{}

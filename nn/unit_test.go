@@ -8,7 +8,7 @@ import (
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/model/backend/backendtest"
+	"carillon/internal/testing/backendtest"
 )
 
 // A block may use its inputs and its parameters. What else it uses is an error, and not a silent

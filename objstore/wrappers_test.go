@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"carillon/internal/testing/storetest"
 	"carillon/objstore"
-	"carillon/objstore/storetest"
 )
 
 func TestRateLimitAndInstrumentMakeStores(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"carillon/job"
-	"carillon/serve/httperr"
+	"carillon/serve/internal/httperr"
 	"carillon/serve/keys"
 )
 

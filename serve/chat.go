@@ -10,10 +10,10 @@ import (
 	"strings"
 
 	"carillon"
-	"carillon/data/schema"
 	"carillon/eval"
+	"carillon/internal/data/schema"
 	"carillon/job"
-	"carillon/serve/httperr"
+	"carillon/serve/internal/httperr"
 )
 
 // chatRequest is https://platform.openai.com/docs/api-reference/chat/create.

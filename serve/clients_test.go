@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/model/backend/backendtest"
-	"carillon/model/infer/infertest"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/infertest"
 
 	"carillon"
 	"carillon/eval"

@@ -11,7 +11,7 @@ import (
 
 	"carillon"
 	"carillon/eval"
-	"carillon/serve/httperr"
+	"carillon/serve/internal/httperr"
 )
 
 // completionRequest is https://platform.openai.com/docs/api-reference/completions/create.

@@ -16,13 +16,13 @@ import (
 	"time"
 
 	"carillon"
-	"carillon/data/schema"
 	"carillon/eval"
+	"carillon/internal/data/schema"
 	"carillon/internal/floatbytes"
 	"carillon/internal/safetensors"
-	"carillon/internal/testtool"
-	"carillon/model/backend/backendtest"
-	"carillon/model/infer/infertest"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/infertest"
+	"carillon/internal/testing/testtool"
 )
 
 const short = "max_steps=3"

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"carillon/serve/jobs"
+	"carillon/serve/internal/jobs"
 )
 
 // The limits of a request.

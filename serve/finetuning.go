@@ -12,7 +12,7 @@ import (
 	"carillon"
 	"carillon/job"
 	"carillon/job/tasks"
-	"carillon/serve/jobs"
+	"carillon/serve/internal/jobs"
 	"carillon/train"
 )
 

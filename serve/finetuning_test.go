@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/job"
 	"carillon/job/recipe"
 )

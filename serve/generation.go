@@ -15,7 +15,7 @@ import (
 	"carillon/internal/timeslice"
 	"carillon/job"
 	"carillon/job/rng"
-	"carillon/serve/httperr"
+	"carillon/serve/internal/httperr"
 )
 
 // sampling holds the parameters that all requests for generated text have

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 )
 
 func namesInZip(r response) (names []string) {

@@ -11,10 +11,10 @@ import (
 
 	"carillon"
 	"carillon/eval"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/internal/timeslice"
+	"carillon/serve/internal/quota"
 	"carillon/serve/keys"
-	"carillon/serve/quota"
 )
 
 func TestStrangersCannotHoldTheConnections(t *testing.T) {

@@ -18,11 +18,11 @@ import (
 
 	"carillon"
 	"carillon/internal/spill"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/infertest"
+	"carillon/internal/testing/testtool"
 	"carillon/job/recipe"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
-	"carillon/model/infer/infertest"
 )
 
 func TestMain(m *testing.M) {

@@ -16,8 +16,8 @@ import (
 
 	"carillon"
 	"carillon/job"
-	"carillon/serve/httperr"
-	"carillon/serve/jobs"
+	"carillon/serve/internal/httperr"
+	"carillon/serve/internal/jobs"
 	"carillon/serve/keys"
 )
 

@@ -9,11 +9,11 @@ import (
 	"net/http"
 
 	"carillon"
-	"carillon/data/records"
-	"carillon/data/schema"
 	"carillon/eval"
+	"carillon/internal/data/records"
+	"carillon/internal/data/schema"
 	"carillon/internal/floatbytes"
-	"carillon/serve/httperr"
+	"carillon/serve/internal/httperr"
 	"carillon/serve/models"
 )
 

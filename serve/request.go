@@ -13,7 +13,7 @@ import (
 	"strconv"
 	"strings"
 
-	"carillon/serve/httperr"
+	"carillon/serve/internal/httperr"
 )
 
 // ignored are the parameters of OpenAI, vLLM, llama.cpp and Ollama that cannot change an answer.

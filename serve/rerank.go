@@ -9,7 +9,7 @@ import (
 	"carillon"
 	"carillon/eval"
 	"carillon/internal/strictmath"
-	"carillon/serve/httperr"
+	"carillon/serve/internal/httperr"
 )
 
 // ranked is a document in the answer of rerank.

@@ -8,11 +8,11 @@ import (
 	"testing"
 
 	"carillon"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/infertest"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model"
-	"carillon/model/backend/backendtest"
-	"carillon/model/infer/infertest"
 )
 
 // adapterFor returns an adapter with initial values, which is named after its task.

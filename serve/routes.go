@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"carillon/run"
-	"carillon/serve/httperr"
+	"carillon/serve/internal/httperr"
+	"carillon/serve/internal/quota"
 	"carillon/serve/keys"
-	"carillon/serve/quota"
 )
 
 // handler answers a request. If it returns an error after it has written, the connection is aborted.

@@ -3,8 +3,8 @@
 //
 // # How
 //
-// routes.go has every route, with the role that it needs. The handlers only translate: package serve/models opens the models, serve/jobs
-// trains, and both do that through the root package. Package serve/page has the pages.
+// routes.go has every route, with the role that it needs. The handlers only translate: package serve/models opens the models, serve/internal/jobs
+// trains, and both do that through the root package. Package serve/internal/page has the pages.
 //
 // # Failure
 //
@@ -43,11 +43,11 @@ import (
 	"carillon/internal/durable"
 	"carillon/internal/hostmemory"
 	"carillon/job"
-	"carillon/serve/jobs"
+	"carillon/serve/internal/jobs"
+	"carillon/serve/internal/page"
+	"carillon/serve/internal/quota"
 	"carillon/serve/keys"
 	"carillon/serve/models"
-	"carillon/serve/page"
-	"carillon/serve/quota"
 )
 
 // Config describes a server.

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"carillon/allreduce"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/job"
 	"carillon/train/roster"
 )

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"carillon/allreduce"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/train/roster"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/job"
 	"carillon/train/roster"
 )

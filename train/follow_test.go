@@ -10,9 +10,9 @@ import (
 
 	"carillon/allreduce"
 	"carillon/engine"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/nettest"
+	"carillon/internal/testing/testtool"
 	"carillon/job"
-	"carillon/train/nettest"
 	"carillon/train/roster"
 )
 

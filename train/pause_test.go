@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/train/roster"
 )
 

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"carillon/internal/testtool"
-	"carillon/train/nettest"
+	"carillon/internal/testing/nettest"
+	"carillon/internal/testing/testtool"
 	"carillon/train/roster"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"carillon/allreduce"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/job"
 	"carillon/train/roster"
 )

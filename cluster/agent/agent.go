@@ -36,8 +36,8 @@ import (
 	"github.com/gofrs/flock"
 
 	"carillon/cluster/pki"
-	"carillon/cluster/spot"
-	"carillon/cluster/wire"
+	"carillon/internal/cluster/spot"
+	"carillon/internal/cluster/wire"
 	"carillon/internal/durable"
 	"carillon/internal/version"
 	"carillon/job"

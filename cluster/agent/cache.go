@@ -3,7 +3,7 @@ package agent
 import (
 	"path/filepath"
 
-	"carillon/cluster/wire"
+	"carillon/internal/cluster/wire"
 	"carillon/internal/diskcache"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"carillon/cluster/coordinator"
 	"carillon/cluster/pki"
-	"carillon/cluster/wire"
+	"carillon/internal/cluster/wire"
 )
 
 // certDir returns the directory of the certificate that the machine got with a token.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"sync"
 
-	"carillon/cluster/wire"
+	"carillon/internal/cluster/wire"
 )
 
 // lineWriter merges the output of several children, line by line.

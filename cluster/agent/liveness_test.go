@@ -5,8 +5,8 @@ import (
 	"io"
 	"testing"
 
-	"carillon/cluster/wire"
-	"carillon/internal/testtool"
+	"carillon/internal/cluster/wire"
+	"carillon/internal/testing/testtool"
 	"carillon/job/recipe"
 	"carillon/model/backend"
 )

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"carillon/cluster/schedule"
-	"carillon/cluster/wire"
+	"carillon/internal/cluster/schedule"
+	"carillon/internal/cluster/wire"
 	"carillon/internal/errcode"
 	"carillon/internal/hostmemory"
 	"carillon/model/backend"

@@ -11,7 +11,7 @@ import (
 	"syscall"
 
 	"carillon/cluster/node"
-	"carillon/cluster/wire"
+	"carillon/internal/cluster/wire"
 	"carillon/internal/errcode"
 	"carillon/internal/subprocess"
 	"carillon/job"

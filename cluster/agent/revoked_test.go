@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"carillon/cluster/pki/pkitest"
-	"carillon/cluster/wire"
+	"carillon/internal/cluster/wire"
+	"carillon/internal/testing/pkitest"
 	"carillon/model/backend"
 )
 

@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"carillon/cluster/wire"
-	"carillon/internal/testtool"
+	"carillon/internal/cluster/wire"
+	"carillon/internal/testing/testtool"
 	"carillon/job"
 )
 

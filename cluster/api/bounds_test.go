@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"carillon/cluster/ledger"
-	"carillon/cluster/wire"
+	"carillon/internal/cluster/wire"
 )
 
 // A new field needs a decision: a bound, or that clients may not set it.

@@ -30,7 +30,7 @@ import (
 	"carillon/cluster/api"
 	"carillon/cluster/ledger"
 	"carillon/cluster/pki"
-	"carillon/cluster/wire"
+	"carillon/internal/cluster/wire"
 	"carillon/job"
 	"carillon/job/rng"
 )

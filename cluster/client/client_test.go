@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"carillon/cluster/pki"
-	"carillon/cluster/pki/pkitest"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/pkitest"
+	"carillon/internal/testing/testtool"
 )
 
 // A program that runs for long outlives its certificate. Its next request that fails names the cause.

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"carillon/cluster/api"
-	"carillon/cluster/wire"
+	"carillon/internal/cluster/wire"
 	"carillon/job"
 	"carillon/train"
 )

@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"carillon/cluster/api"
-	"carillon/cluster/leader"
+	"carillon/internal/cluster/leader"
 	"carillon/job"
 )
 

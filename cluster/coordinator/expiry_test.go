@@ -11,8 +11,8 @@ import (
 
 	"carillon/cluster/api"
 	"carillon/cluster/pki"
-	"carillon/cluster/pki/pkitest"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/pkitest"
+	"carillon/internal/testing/testtool"
 	"carillon/internal/version"
 )
 

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/objstore/dir"
 )
 

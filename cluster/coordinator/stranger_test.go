@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"carillon/checkpoint"
-	"carillon/cluster/wire"
-	"carillon/internal/testtool"
+	"carillon/internal/cluster/wire"
+	"carillon/internal/testing/testtool"
 	"carillon/job"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"carillon/cluster/api"
-	"carillon/cluster/wire"
+	"carillon/internal/cluster/wire"
 	"carillon/job"
 	"carillon/job/recipe"
 )

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 
 	"go.uber.org/goleak"
 )

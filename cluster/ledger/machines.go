@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"carillon/cluster/schedule"
+	"carillon/internal/cluster/schedule"
 	"carillon/internal/errcode"
 	"carillon/job"
 )

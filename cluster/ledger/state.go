@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"carillon/checkpoint"
-	"carillon/cluster/schedule"
+	"carillon/internal/cluster/schedule"
 	"carillon/job"
 	"carillon/train/roster"
 )

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 )
 
 func TestCloseWaitsForAHeartbeat(t *testing.T) {

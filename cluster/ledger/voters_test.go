@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"carillon/cluster/pki"
-	"carillon/cluster/pki/pkitest"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/pkitest"
+	"carillon/internal/testing/testtool"
 )
 
 // secured returns the configurations of voters with certificates.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 )
 
 // The agent sends SIGTERM only once, perhaps before Command has begun. Command ends its process, so it runs in a child.

@@ -6,7 +6,7 @@ import (
 	"net"
 	"testing"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 )
 
 // A node can leave while it waits for a coordinator.

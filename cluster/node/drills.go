@@ -4,7 +4,7 @@ import (
 	"os"
 	"syscall"
 
-	"carillon/cluster/wire"
+	"carillon/internal/cluster/wire"
 	"carillon/job"
 )
 

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"syscall"
 
-	"carillon/engine/watchdog"
 	"carillon/internal/diskspace"
 	"carillon/internal/errcode"
+	"carillon/internal/watchdog"
 	"carillon/model/backend"
 	"carillon/objstore"
 	"carillon/objstore/open"

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"carillon/cluster/wire"
+	"carillon/internal/cluster/wire"
 	"carillon/internal/errcode"
 	"carillon/job"
 	"carillon/train"

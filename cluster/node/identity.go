@@ -4,7 +4,7 @@ import (
 	"encoding/hex"
 	"fmt"
 
-	"carillon/cluster/wire"
+	"carillon/internal/cluster/wire"
 	"carillon/job"
 )
 

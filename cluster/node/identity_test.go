@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/cluster/wire"
+	"carillon/internal/cluster/wire"
 	"carillon/job"
 	"carillon/job/recipe"
 )

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"carillon/cluster/wire"
+	"carillon/internal/cluster/wire"
 	"carillon/job"
 	"carillon/train"
 	"carillon/train/roster"

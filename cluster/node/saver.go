@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"carillon/checkpoint"
-	"carillon/cluster/wire"
+	"carillon/internal/cluster/wire"
 	"carillon/job"
 	"carillon/objstore"
 	"carillon/train"

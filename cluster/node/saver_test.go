@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"carillon/checkpoint"
-	"carillon/cluster/wire"
-	"carillon/internal/testtool"
+	"carillon/internal/cluster/wire"
+	"carillon/internal/testing/testtool"
 	"carillon/objstore"
 	"carillon/train"
 )

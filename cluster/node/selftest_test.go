@@ -6,11 +6,11 @@ import (
 	"slices"
 	"testing"
 
-	"carillon/cluster/wire"
 	"carillon/engine"
+	"carillon/internal/cluster/wire"
+	"carillon/internal/testing/backendtest"
 	"carillon/job/recipe"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
 )
 
 // compileOn compiles a tiny job for a backend, without some of its devices.

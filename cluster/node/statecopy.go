@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"carillon/checkpoint"
-	"carillon/cluster/wire"
+	"carillon/internal/cluster/wire"
 	"carillon/train"
 )
 

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 )
 
 func authority(t testing.TB) *Authority {

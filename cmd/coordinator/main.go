@@ -2,6 +2,6 @@
 // coordinator of a cluster.
 package main
 
-import "carillon/cmd/cli"
+import "carillon/cmd/internal/cli"
 
 func main() { cli.Main(cli.Coordinator()) }

@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra/doc"
 
-	"carillon/cmd/cli"
+	"carillon/cmd/internal/cli"
 	"carillon/internal/durable"
 	"carillon/internal/xlaplugin"
 )

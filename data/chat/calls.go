@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/data/ordered"
+	"carillon/internal/data/ordered"
 	"carillon/internal/jinja"
 	"carillon/job"
 )

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"maps"
 
-	"carillon/data/ordered"
+	"carillon/internal/data/ordered"
 	"carillon/internal/jinja"
 	"carillon/job"
 )

@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"slices"
 
-	"carillon/data/ordered"
+	"carillon/internal/data/ordered"
 )
 
 // Message is one turn of a conversation.

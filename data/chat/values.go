@@ -1,7 +1,7 @@
 package chat
 
 import (
-	"carillon/data/ordered"
+	"carillon/internal/data/ordered"
 	"carillon/internal/jinja"
 )
 

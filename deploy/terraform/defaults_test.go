@@ -16,8 +16,8 @@ import (
 	"github.com/zclconf/go-cty/cty/function"
 	"github.com/zclconf/go-cty/cty/function/stdlib"
 
-	"carillon/cluster/wire"
-	"carillon/internal/testtool"
+	"carillon/internal/cluster/wire"
+	"carillon/internal/testing/testtool"
 	"carillon/internal/xlaplugin"
 )
 

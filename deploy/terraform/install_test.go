@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 
 	"go.yaml.in/yaml/v4"
 )

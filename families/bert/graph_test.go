@@ -11,8 +11,8 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
+	"carillon/internal/testing/backendtest"
 	"carillon/job/rng"
-	"carillon/model/backend/backendtest"
 	"carillon/nn"
 )
 

@@ -5,8 +5,8 @@ import (
 
 	. "github.com/gomlx/gomlx/core/graph"
 
+	"carillon/internal/flash"
 	"carillon/nn"
-	"carillon/nn/flash"
 )
 
 // hybridConfig holds the keys that only models with recurrent layers have: Qwen3.5 and LFM2.

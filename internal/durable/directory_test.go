@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 )
 
 func TestReplaceDir(t *testing.T) {

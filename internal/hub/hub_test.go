@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"carillon/internal/hub"
-	"carillon/internal/hub/hubtest"
+	"carillon/internal/testing/hubtest"
 )
 
 // model is a repository with large and small files, some of which are not for us.

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"carillon/internal/hub"
-	"carillon/internal/hub/hubtest"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/hubtest"
+	"carillon/internal/testing/testtool"
 	carillonmodel "carillon/model"
 )
 

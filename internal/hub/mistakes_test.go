@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"carillon/internal/hub"
-	"carillon/internal/hub/hubtest"
+	"carillon/internal/testing/hubtest"
 )
 
 func TestAMistypedPathIsNotFetched(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"carillon/internal/hub"
-	"carillon/internal/hub/hubtest"
+	"carillon/internal/testing/hubtest"
 )
 
 func check(t *testing.T, err error) {

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"carillon/internal/hub"
-	"carillon/internal/hub/hubtest"
+	"carillon/internal/testing/hubtest"
 )
 
 var ring = hub.Repo{Kind: hub.Model, ID: "me/ring", Revision: "main"}

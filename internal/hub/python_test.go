@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/hub/hubtest"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/hubtest"
+	"carillon/internal/testing/testtool"
 )
 
 // startWithPython starts a hub for a test that runs huggingface_hub on the same cache.

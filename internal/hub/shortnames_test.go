@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"carillon/internal/hub"
-	"carillon/internal/hub/hubtest"
+	"carillon/internal/testing/hubtest"
 )
 
 func TestShortNames(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"carillon/internal/hub/hubtest"
+	"carillon/internal/testing/hubtest"
 	"carillon/objstore"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"carillon/internal/mlflow"
-	"carillon/internal/mlflow/mlflowtest"
+	"carillon/internal/testing/mlflowtest"
 )
 
 // getRun sends one request. The variables are NAME=value, separated by spaces, without the prefix MLFLOW_.

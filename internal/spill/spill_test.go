@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"carillon/internal/floatbytes"
-	"carillon/objstore/storetest"
+	"carillon/internal/testing/storetest"
 )
 
 // newFile lets a test begin without a file, in a folder.

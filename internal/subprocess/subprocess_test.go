@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"carillon/internal/subprocess"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 )
 
 func TestContextEndsWithTheInput(t *testing.T) {

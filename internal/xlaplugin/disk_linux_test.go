@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"carillon/internal/diskspace"
-	"carillon/objstore/storetest"
+	"carillon/internal/testing/storetest"
 )
 
 func TestALibraryThatDoesNotFitIsNotFetched(t *testing.T) {

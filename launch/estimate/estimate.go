@@ -15,13 +15,13 @@ import (
 	"fmt"
 	"math"
 
+	"carillon/internal/model/cost"
 	"carillon/job"
 	"carillon/launch"
 	"carillon/launch/plan"
 	"carillon/launch/steptime"
 	"carillon/model"
 	"carillon/model/backend"
-	"carillon/model/cost"
 )
 
 // Estimate is what a job needs on some machines.

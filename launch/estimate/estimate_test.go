@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testtool"
-	"carillon/internal/tokenizer/tokenizertest"
+	"carillon/internal/testing/testtool"
+	"carillon/internal/testing/tokenizertest"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/launch"

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"carillon/data"
-	"carillon/data/guess"
-	"carillon/data/records"
+	"carillon/internal/data/guess"
+	"carillon/internal/data/records"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"

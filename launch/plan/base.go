@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"carillon/internal/hub"
+	"carillon/internal/model/sentence"
 	"carillon/job"
 	"carillon/model"
-	"carillon/model/sentence"
 )
 
 // readPooling reads the modules of the base model for a classifier of whole texts, unless the recipe does without them.

@@ -9,15 +9,15 @@ import (
 	"slices"
 
 	"carillon/data"
-	"carillon/data/schema"
+	"carillon/internal/data/schema"
+	"carillon/internal/model/feature/linear"
+	"carillon/internal/model/sentence"
 	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/export"
-	"carillon/model/feature/linear"
-	"carillon/model/sentence"
 	"carillon/run"
 	"carillon/shard"
 )

@@ -25,7 +25,7 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/data"
-	"carillon/data/swap"
+	"carillon/internal/data/swap"
 	"carillon/internal/hostmemory"
 	"carillon/internal/hub"
 	"carillon/job"

@@ -10,8 +10,8 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/dustin/go-humanize/english"
 
+	"carillon/internal/model/cost"
 	"carillon/model/backend"
-	"carillon/model/cost"
 )
 
 // Machines are identical machines that a job could be trained on.

@@ -4,8 +4,8 @@ import (
 	"math/bits"
 
 	"carillon/allreduce"
-	"carillon/model/cost"
-	"carillon/model/rounding"
+	"carillon/internal/model/cost"
+	"carillon/internal/model/rounding"
 )
 
 // What is assumed of machines that we have not measured (docs/cluster/large-models.md).

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"carillon/allreduce"
-	"carillon/model/cost"
+	"carillon/internal/model/cost"
 )
 
 // Job is what the time of a step depends on, besides the machines.

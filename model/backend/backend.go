@@ -47,8 +47,8 @@ import (
 	"strconv"
 	"strings"
 
+	"carillon/internal/model/nvidia"
 	"carillon/internal/xlaplugin"
-	"carillon/model/backend/nvidia"
 
 	"github.com/dustin/go-humanize"
 	"github.com/gomlx/compute"

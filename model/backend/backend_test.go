@@ -15,9 +15,9 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/testtool"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
 )
 
 // childEnv names the backend that a process started by a test opens, to compute

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/internal/model/nvidia"
 	"carillon/internal/xlaplugin"
-	"carillon/model/backend/nvidia"
 )
 
 // A device is a kind of accelerator that an XLA plugin drives.

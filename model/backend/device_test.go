@@ -14,8 +14,8 @@ import (
 
 	"github.com/gomlx/gomlx/core/graph"
 
+	"carillon/internal/testing/backendtest"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
 )
 
 // faultEnv names the fault of the process that tries a device, which is this test program.

@@ -11,8 +11,8 @@ import (
 	"github.com/dustin/go-humanize/english"
 	"github.com/gomlx/compute"
 
-	"carillon/model/backend/offload"
-	"carillon/model/backend/standin"
+	"carillon/internal/model/offload"
+	"carillon/internal/model/standin"
 )
 
 // OnDevice returns the Backend that computes on the first device of a caller's own backend, whose memory is a cache of

@@ -10,9 +10,9 @@ import (
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
+	"carillon/internal/model/offload"
+	"carillon/internal/testing/backendtest"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
-	"carillon/model/backend/offload"
 )
 
 // A program's output fits into the pool, and its temporary memory does not. XLA would allocate the first, and never free it.

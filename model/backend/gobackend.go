@@ -7,7 +7,7 @@ import (
 	"reflect"
 	"sync"
 
-	"carillon/model/backend/standin"
+	"carillon/internal/model/standin"
 
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/gobackend"

@@ -9,7 +9,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"carillon/model/backend/nvidia"
+	"carillon/internal/model/nvidia"
 )
 
 // selectGPUs chooses the GPUs to open, loads NVIDIA's libraries for a plugin, and notes in c what the user should know.

@@ -11,7 +11,7 @@ import (
 	"github.com/gomlx/compute/shapes"
 	"github.com/gomlx/gomlx/core/graph"
 
-	"carillon/model/backend/offload"
+	"carillon/internal/model/offload"
 )
 
 // MedianTime returns the median time of several runs of f, after one more to warm up.

@@ -15,7 +15,7 @@ import (
 	xlashapes "github.com/gomlx/go-xla/types/shapes"
 	"github.com/gomlx/gomlx/core/graph"
 
-	"carillon/model/backend/kernels"
+	"carillon/internal/model/kernels"
 )
 
 // ordered is XLA with float32 products and sums by package kernels, whose order of additions is defined.

@@ -15,8 +15,8 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 	"golang.org/x/sys/unix"
 
+	"carillon/internal/testing/backendtest"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
 )
 
 // productSizes are batch, m, n and k: around the edges of vectors, tiles and blocks, and large enough to be shared

@@ -69,8 +69,8 @@ import (
 	"github.com/gomlx/compute"
 	"github.com/gomlx/go-xla/pjrt"
 
-	"carillon/model/backend/kernels"
-	"carillon/model/backend/offload"
+	"carillon/internal/model/kernels"
+	"carillon/internal/model/offload"
 )
 
 // Places of functions in PJRT's API.

@@ -11,8 +11,8 @@ import (
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
+	"carillon/internal/testing/backendtest"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
 )
 
 // The second time, a program comes from the cache, and computes the same.

@@ -16,8 +16,8 @@ import (
 	"github.com/gomlx/go-xla/pjrt"
 	"github.com/gomlx/go-xla/stablehlo"
 
-	"carillon/model/backend/nvidia"
-	"carillon/model/backend/offload"
+	"carillon/internal/model/nvidia"
+	"carillon/internal/model/offload"
 )
 
 // noXLA returns nil: this build has XLA.

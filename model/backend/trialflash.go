@@ -6,7 +6,7 @@ import (
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/nn/flash"
+	"carillon/internal/flash"
 )
 
 // The test of flash attention has grouped keys, and a length that is several of cuDNN's tiles but no multiple of one.

@@ -12,8 +12,8 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/internal/floatbytes"
+	"carillon/internal/testing/backendtest"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
 )
 
 // XLA on the CPU computes with numbers in a file that is mapped for reading only.

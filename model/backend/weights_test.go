@@ -8,8 +8,8 @@ import (
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
+	"carillon/internal/testing/backendtest"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
 )
 
 // XNNPACK, inside XLA's CPU plugin, caches the right-hand matrix of a product by its

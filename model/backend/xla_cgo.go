@@ -13,8 +13,8 @@ import (
 	"github.com/dustin/go-humanize/english"
 	"github.com/gomlx/go-xla/pjrt"
 
+	"carillon/internal/model/kernels"
 	"carillon/internal/xlaplugin"
-	"carillon/model/backend/kernels"
 )
 
 // cpuFlags are for XLA's CPU plugin.

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"carillon/model/backend/nvidia"
+	"carillon/internal/model/nvidia"
 )
 
 // xlaLog keeps the errors that XLA logs. Often only the log has the cause: if cuBLAS finds no memory, XLA returns

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"carillon/internal/safetensors"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/job"
 	"carillon/methods"
 )

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"carillon/internal/tokenizer/tokenizertest"
+	"carillon/internal/testing/tokenizertest"
 )
 
 // A model that learned to end its answers with <|im_end|> stops there in other programs, too.

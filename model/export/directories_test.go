@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"carillon/internal/safetensors"
+	"carillon/internal/testing/backendtest"
 	"carillon/job/tasks"
 	"carillon/model"
-	"carillon/model/backend/backendtest"
 	"carillon/model/export"
 	"carillon/shard"
 )

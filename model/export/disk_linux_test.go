@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"carillon/internal/safetensors"
-	"carillon/internal/testtool"
-	"carillon/objstore/storetest"
+	"carillon/internal/testing/storetest"
+	"carillon/internal/testing/testtool"
 )
 
 // If an export does not fit on the disk, the earlier one stays as it is, and nothing else

@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"carillon/internal/safetensors"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/job"
 	"carillon/job/tasks"
 )

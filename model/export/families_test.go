@@ -16,13 +16,13 @@ import (
 	"carillon/checkpoint"
 	"carillon/families"
 	"carillon/internal/safetensors"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/testtool"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model"
-	"carillon/model/backend/backendtest"
 	"carillon/shard"
 )
 

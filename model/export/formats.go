@@ -13,10 +13,10 @@ import (
 
 	"carillon/internal/bounded"
 	"carillon/internal/hub"
+	"carillon/internal/model/sentence"
 	"carillon/internal/safetensors"
 	"carillon/job/tasks"
 	"carillon/model"
-	"carillon/model/sentence"
 	"carillon/nn"
 )
 

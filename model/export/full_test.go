@@ -11,9 +11,9 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/internal/safetensors"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
+	"carillon/internal/testing/tokenizertest"
 	"carillon/internal/tokenizer"
-	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/objstore"

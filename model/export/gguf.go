@@ -10,10 +10,10 @@ import (
 
 	"carillon/data/chat"
 	"carillon/internal/durable"
+	"carillon/internal/model/gguf"
 	"carillon/internal/tokenizer"
 	"carillon/job/tasks"
 	"carillon/model"
-	"carillon/model/export/gguf"
 )
 
 // Modelfile is the name of Ollama's description of a model.

@@ -9,12 +9,12 @@ import (
 	"strings"
 
 	"carillon/internal/bounded"
+	"carillon/internal/model/sentence"
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model"
-	"carillon/model/sentence"
 	"carillon/nn"
 )
 

@@ -8,12 +8,12 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/internal/model/precision"
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model"
-	"carillon/model/precision"
 	"carillon/nn"
 )
 

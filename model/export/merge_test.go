@@ -10,11 +10,11 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/internal/model/precision"
 	"carillon/internal/safetensors"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/job"
 	"carillon/job/tasks"
-	"carillon/model/precision"
 )
 
 // tensorsOfDir reads a model directory's weights by name.

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"strings"
 
+	"carillon/internal/model/sentence"
 	"carillon/internal/safetensors"
 	"carillon/job/tasks"
-	"carillon/model/sentence"
 )
 
 // A classifier on an embedding model is stored as an embedding model, with its head as a sentence.Classifier beside it. No class

@@ -16,11 +16,11 @@ import (
 	"carillon/families"
 	"carillon/internal/bounded"
 	"carillon/internal/hub"
+	"carillon/internal/model/sentence"
 	"carillon/internal/safetensors"
 	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/model"
-	"carillon/model/sentence"
 	"carillon/nn"
 )
 

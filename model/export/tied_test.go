@@ -10,10 +10,10 @@ import (
 	"testing"
 
 	"carillon/internal/safetensors"
+	"carillon/internal/testing/backendtest"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model"
-	"carillon/model/backend/backendtest"
 	"carillon/shard"
 )
 

@@ -12,8 +12,8 @@ import (
 	"path/filepath"
 	"slices"
 
+	"carillon/internal/model/sentence"
 	"carillon/internal/safetensors"
-	"carillon/model/sentence"
 )
 
 // dtypes are the values of save_dtype; none is float32.

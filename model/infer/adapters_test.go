@@ -9,13 +9,13 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/infertest"
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
 	"carillon/model/export"
 	"carillon/model/infer"
-	"carillon/model/infer/infertest"
 )
 
 // twoAdapters makes a base, two LoRA adapters with one configuration and a prefix adapter.

@@ -5,11 +5,11 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/internal/testing/infertest"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/model/infer"
-	"carillon/model/infer/infertest"
 )
 
 // A classifier refuses to generate text, whether it is an adapter or a full model.

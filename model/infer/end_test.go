@@ -5,10 +5,10 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/internal/model/decoding"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/infertest"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
-	"carillon/model/decoding"
-	"carillon/model/infer/infertest"
 )
 
 // alone opens the model in dir, without an adapter.

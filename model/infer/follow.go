@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/internal/model/decoding"
 	"carillon/job"
-	"carillon/model/decoding"
 )
 
 // Tokens returns the tokens that the model reads for a request.

@@ -7,11 +7,11 @@ import (
 	"slices"
 
 	"carillon/data/chat"
+	"carillon/internal/model/decoding"
 	"carillon/internal/timeslice"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model"
-	"carillon/model/decoding"
 )
 
 // GenerationConfig says how texts are continued, or answered by a model with a decoder.

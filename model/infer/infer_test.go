@@ -9,11 +9,11 @@ import (
 	"testing"
 
 	"carillon/internal/safetensors"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/infertest"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
 	"carillon/model/export"
 	"carillon/model/infer"
-	"carillon/model/infer/infertest"
 )
 
 // tiny makes a base model and an adapter of it.

@@ -3,10 +3,10 @@ package infer
 import (
 	"fmt"
 
+	"carillon/internal/model/sentence"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model"
-	"carillon/model/sentence"
 )
 
 // Model is a base model with or without an adapter, ready for inference. Of all models

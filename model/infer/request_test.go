@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"carillon/data/chat"
-	"carillon/model/decoding"
+	"carillon/internal/model/decoding"
 	"carillon/model/infer"
 )
 

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/model/backend/backendtest"
-	"carillon/model/decoding"
-	"carillon/model/infer/infertest"
+	"carillon/internal/model/decoding"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/infertest"
 )
 
 // A model with a decoder answers what its encoder reads, with beams and without: the text

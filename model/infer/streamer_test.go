@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"carillon/data/chat"
+	"carillon/internal/testing/tokenizertest"
 	"carillon/internal/tokenizer"
-	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/objstore"
 )
 

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"carillon/internal/testing/s3test"
 	"carillon/objstore"
-	"carillon/objstore/storetest/s3test"
 )
 
 // clearCredentials removes all credentials of the test's process.

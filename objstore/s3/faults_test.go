@@ -16,9 +16,9 @@ import (
 	"testing"
 	"time"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/s3test"
+	"carillon/internal/testing/testtool"
 	"carillon/objstore"
-	"carillon/objstore/storetest/s3test"
 )
 
 // A fault replaces the normal handling of one request.

@@ -11,11 +11,11 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"carillon/internal/hub"
+	"carillon/internal/model/inspect"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/model/export"
-	"carillon/model/inspect"
 	"carillon/run"
 )
 

@@ -4,10 +4,10 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/internal/model/inspect"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
-	"carillon/model/inspect"
 )
 
 func TestACardNamesNoLocalFiles(t *testing.T) {

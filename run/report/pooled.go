@@ -7,11 +7,11 @@ import (
 	"strings"
 
 	"carillon/internal/hub"
+	"carillon/internal/model/inspect"
+	"carillon/internal/model/sentence"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model/export"
-	"carillon/model/inspect"
-	"carillon/model/sentence"
 )
 
 const textUsage = `from sentence_transformers import SentenceTransformer

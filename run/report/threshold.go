@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"strings"
 
+	"carillon/internal/model/inspect"
 	"carillon/job"
 	"carillon/metrics"
-	"carillon/model/inspect"
 )
 
 // thresholdLines says by which threshold the model has decided, unless that is the usual one.

@@ -29,8 +29,8 @@ import (
 	"carillon/internal/malloc"
 	"carillon/internal/timeslice"
 	"carillon/run"
-	"carillon/serve/httperr"
-	"carillon/serve/quota"
+	"carillon/serve/internal/httperr"
+	"carillon/serve/internal/quota"
 )
 
 // Entry is a model that is offered.

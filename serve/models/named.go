@@ -12,10 +12,10 @@ import (
 
 	"carillon"
 	"carillon/internal/hub"
+	"carillon/internal/model/inspect"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model"
-	"carillon/model/inspect"
 	"carillon/run"
 )
 

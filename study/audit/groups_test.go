@@ -13,7 +13,7 @@ import (
 
 	"carillon/eval"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/job/tasks"
 	"carillon/metrics"
 )

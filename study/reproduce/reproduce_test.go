@@ -11,9 +11,9 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/infertest"
+	"carillon/internal/testing/testtool"
 	"carillon/model/backend"
-	"carillon/model/infer/infertest"
 	"carillon/run"
 )
 

@@ -13,10 +13,10 @@ import (
 	"carillon"
 	"carillon/eval"
 	"carillon/internal/hub"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/infertest"
+	"carillon/internal/testing/testtool"
 	"carillon/launch"
 	"carillon/model/backend"
-	"carillon/model/infer/infertest"
 )
 
 var env = carillon.Env{Backend: backend.Go, Offline: true}

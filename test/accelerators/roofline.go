@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"strings"
 
+	graphcost "carillon/internal/model/cost"
 	"carillon/launch/steptime"
-	graphcost "carillon/model/cost"
 )
 
 // cost is what running programs takes, without copies and waits.

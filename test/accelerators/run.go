@@ -11,15 +11,15 @@ import (
 	"slices"
 
 	"carillon/allreduce"
-	"carillon/internal/tokenizer/tokenizertest"
+	"carillon/internal/model/decoding"
+	"carillon/internal/model/rounding"
+	"carillon/internal/testing/tokenizertest"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/job/tasks"
 	"carillon/launch"
 	"carillon/model"
 	"carillon/model/backend"
-	"carillon/model/decoding"
-	"carillon/model/rounding"
 	"carillon/shard"
 )
 

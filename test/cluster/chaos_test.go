@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"carillon/cluster/ledger"
+	"carillon/internal/testing/infertest"
 	"carillon/model/backend"
-	"carillon/model/infer/infertest"
 	"carillon/run"
 	"carillon/train"
 )

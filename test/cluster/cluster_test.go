@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"carillon/cluster/api"
-	"carillon/internal/testtool"
-	"carillon/objstore/storetest/s3test"
+	"carillon/internal/testing/s3test"
+	"carillon/internal/testing/testtool"
 	"carillon/run"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/cluster/ledger"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 )
 
 // fault is a kind of fault.

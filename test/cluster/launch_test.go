@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"testing"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/job"
 	"carillon/run"
 )

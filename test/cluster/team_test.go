@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"carillon/checkpoint"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/model/backend"
 	"carillon/run"
 )

@@ -11,10 +11,10 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/tokenizer/tokenizertest"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/infertest"
+	"carillon/internal/testing/tokenizertest"
 	"carillon/job/tasks"
-	"carillon/model/backend/backendtest"
-	"carillon/model/infer/infertest"
 	"carillon/run"
 )
 

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/model/backend"
 )
 

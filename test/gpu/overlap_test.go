@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"carillon/cluster/node"
+	"carillon/internal/model/offload"
 	"carillon/job/tasks"
-	"carillon/model/backend/offload"
 )
 
 // With a gradient bucket for each block, the device quantizes, and copies run beside the programs.

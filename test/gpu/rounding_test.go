@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/testtool"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
 )
 
 // A job rounds on the device only with more than 33 million trainable parameters. The tests of the packages that do it need no
@@ -16,7 +16,7 @@ import (
 // The test has q8, q16 and q32, from float32 and from bfloat16, with numbers of every size.
 func TestIntegersAreThoseOfTheHost(t *testing.T) {
 	begin(t)
-	binary := buildTests(t, "model/rounding")
+	binary := buildTests(t, "internal/model/rounding")
 
 	kinds := []string{"l4", "rtx5090"}
 	if testing.Short() || !emulated {

@@ -9,10 +9,10 @@ import (
 
 	"carillon/eval"
 	"carillon/families"
+	"carillon/internal/testing/infertest"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model/backend"
-	"carillon/model/infer/infertest"
 )
 
 // A GPU adds in another order than the CPU, and has its own exp and log. These are the fractions by which its losses, gradient

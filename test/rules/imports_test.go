@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 )
 
 // The packages that may import each dependency. The reason is printed on failure.
@@ -15,21 +15,21 @@ var importers = []struct {
 }{
 	{
 		"github.com/gomlx/",
-		"families/... methods objectives nn/... model model/backend/... model/cost model/precision model/rounding " +
-			"model/sentence internal/xlaplugin " +
-			"test/accelerators",
+		"families/... methods objectives nn model model/backend internal/flash internal/xlaplugin " +
+			"internal/model/cost internal/model/offload internal/model/precision internal/model/rounding internal/model/sentence " +
+			"internal/model/standin internal/testing/backendtest test/accelerators",
 		"everything else sees numbers as []float32, names and shapes",
 	},
 	{"github.com/hashicorp/raft", "cluster/ledger", "nodes must run without a log of their own"},
-	{"github.com/nats-io/", "cluster/wire", "the other packages know rosters and heartbeats, not NATS subjects"},
+	{"github.com/nats-io/", "internal/cluster/wire", "the other packages know rosters and heartbeats, not NATS subjects"},
 	{"github.com/minio/", "objstore/s3", "checkpoints must save to memory and to disk too"},
-	{"github.com/aws/", "cluster/spot", "only for a cloud's notices; objstore/s3 handles credentials and buckets"},
-	{"cloud.google.com/", "cluster/spot", "only for a cloud's notices"},
-	{"github.com/parquet-go/", "data/records", "one place knows what users' files look like"},
-	{"github.com/xuri/", "data/records", "one place knows what users' files look like"},
-	{"github.com/klauspost/compress", "data/records", "one place knows what users' files look like"},
+	{"github.com/aws/", "internal/cluster/spot", "only for a cloud's notices; objstore/s3 handles credentials and buckets"},
+	{"cloud.google.com/", "internal/cluster/spot", "only for a cloud's notices"},
+	{"github.com/parquet-go/", "internal/data/records", "one place knows what users' files look like"},
+	{"github.com/xuri/", "internal/data/records", "one place knows what users' files look like"},
+	{"github.com/klauspost/compress", "internal/data/records", "one place knows what users' files look like"},
 	{"github.com/google/renameio", "internal/durable", "it does not sync the folder after the renaming"},
-	{"carillon/internal/jinja", "data/chat", "a template is somebody else's program, and one package runs it; records use data/ordered"},
+	{"carillon/internal/jinja", "data/chat", "a template is somebody else's program, and one package runs it; records use internal/data/ordered"},
 }
 
 // Another node must be able to repeat a step with the same bits, so no package may carry
@@ -74,9 +74,10 @@ func matches(patterns, pkg string) bool {
 var detours = []struct {
 	packages, imports, why string
 }{
-	{"cmd/...", "launch launch/plan eval model/feature/... shard model model/infer data", "commands use the root package"},
-	{"study/... serve/...", "launch model/feature model/infer", "they train and open models through the root package"},
-	{"run/... eval launch/plan", "cluster/...", "a result does not depend on where it was trained"},
+	{"cmd/...", "launch launch/plan eval internal/model/feature/... shard model model/infer data", "commands use the root package"},
+	{"study/... serve/...", "launch internal/model/feature model/infer", "they train and open models through the root package"},
+	{"run/... internal/run/... eval launch/plan", "cluster/... internal/cluster/...",
+		"a result does not depend on where it was trained"},
 }
 
 func TestNoDetours(t *testing.T) {
@@ -96,9 +97,9 @@ var independent = []struct {
 	packages, except, of, why string
 }{
 	{
-		packages: "model/...",
-		except:   "model/feature/words", // It is the TF-IDF baseline, which is fitted to examples and runs no model.
-		of:       "data/records",
+		packages: "model/... internal/model/...",
+		except:   "internal/model/feature/words", // It is the TF-IDF baseline, which is fitted to examples and runs no model.
+		of:       "internal/data/records",
 		why:      "it would link the readers of Excel and Parquet into every program that runs a model",
 	},
 }
@@ -144,7 +145,7 @@ var (
 	mayNameFlags = regexp.MustCompile(`^cmd/|^child.go|/command.go$|/decompress.go$|/nvidia/advice.go$|^run/report/card.go$`)
 )
 
-// A program that uses a library has neither its terminal nor its flags. cmd/cli/hints.go adds flags to errors.
+// A program that uses a library has neither its terminal nor its flags. cmd/internal/cli/hints.go adds flags to errors.
 func TestLibrariesKnowNoTerminalAndNoFlags(t *testing.T) {
 	for _, f := range goFiles() {
 		if !f.isProgram() || mayNameFlags.MatchString(f.path) {

@@ -34,10 +34,24 @@ func TestLayers(t *testing.T) {
 			layerOf[folder] = i
 		}
 	}
+
+	// internal/cluster belongs to the layer of cluster, and so on.
+	folderOf := func(pkg string) string {
+		top, rest, _ := strings.Cut(pkg, "/")
+		second, _, _ := strings.Cut(rest, "/")
+		if _, isLayer := layerOf[second]; isLayer && top == "internal" {
+			return second
+		}
+		return cmp.Or(top, ".")
+	}
+
 	seen := map[string]bool{}
 	for pkg, imports := range importsOf(t) {
-		folder, _, _ := strings.Cut(pkg, "/")
-		folder = cmp.Or(folder, ".")
+		if matches("internal/testing/...", pkg) {
+			continue // Test support may import any package.
+		}
+
+		folder := folderOf(pkg)
 		from, ok := layerOf[folder]
 		if !ok {
 			t.Errorf("%s is in no layer: add the folder %s to layers, above what it imports and below what imports it", pkg, folder)
@@ -46,7 +60,7 @@ func TestLayers(t *testing.T) {
 		seen[folder] = true
 		for _, i := range imports {
 			imported, ours := strings.CutPrefix(i+"/", "carillon/")
-			other, _, _ := strings.Cut(cmp.Or(imported, "."), "/")
+			other := folderOf(imported)
 			to, ok := layerOf[other]
 			switch {
 			case !ours || !ok || other == folder || to > from:

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"carillon/checkpoint"
+	"carillon/internal/testing/nettest"
 	"carillon/job"
 	"carillon/objstore"
-	"carillon/train/nettest"
 )
 
 // bucket is a store in memory that can be slow or down.

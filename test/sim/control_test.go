@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"carillon/cluster/pki"
-	"carillon/cluster/wire"
+	"carillon/internal/cluster/wire"
+	"carillon/internal/testing/nettest"
 	"carillon/job"
 	"carillon/train"
-	"carillon/train/nettest"
 	"carillon/train/roster"
 )
 

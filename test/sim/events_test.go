@@ -6,9 +6,9 @@ import (
 
 	"carillon/allreduce"
 	"carillon/cluster/ledger"
-	"carillon/cluster/wire"
+	"carillon/internal/cluster/wire"
+	"carillon/internal/testing/nettest"
 	"carillon/job"
-	"carillon/train/nettest"
 )
 
 // moment is a phase of a job in which an event can happen.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 )
 
 // This file has scenarios with machines that differ, and with too few of them.

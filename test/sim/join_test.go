@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 )
 
 // withSteps returns a job of 8 billion parameters whose steps take a time on three machines.

@@ -9,7 +9,7 @@ import (
 
 	"carillon/cluster/node"
 	"carillon/engine"
-	"carillon/engine/enginetest"
+	"carillon/internal/testing/enginetest"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/objstore"

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"carillon/checkpoint"
-	"carillon/cluster/wire"
+	"carillon/internal/cluster/wire"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"

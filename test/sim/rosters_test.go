@@ -9,8 +9,8 @@ import (
 
 	"carillon/allreduce"
 	"carillon/cluster/ledger"
-	"carillon/internal/testtool"
-	"carillon/train/nettest"
+	"carillon/internal/testing/nettest"
+	"carillon/internal/testing/testtool"
 	"carillon/train/roster"
 )
 

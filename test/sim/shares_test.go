@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"carillon/cluster/ledger"
-	"carillon/cluster/schedule"
+	"carillon/internal/cluster/schedule"
 	"carillon/job"
 )
 

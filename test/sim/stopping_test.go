@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"carillon/checkpoint"
-	"carillon/cluster/wire"
+	"carillon/internal/cluster/wire"
 	"carillon/job"
 )
 

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"carillon/cluster/ledger"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/nettest"
+	"carillon/internal/testing/testtool"
 	"carillon/train"
-	"carillon/train/nettest"
 )
 
 // setup is all that may differ between clusters that give the same bits.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"carillon"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/job"
 )
 

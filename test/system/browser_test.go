@@ -19,7 +19,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"carillon/cluster/api"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/model/export"
 )
 

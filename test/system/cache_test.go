@@ -10,7 +10,7 @@ import (
 	"carillon/cluster/agent"
 	"carillon/cluster/api"
 	"carillon/internal/diskcache"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 )
 
 // With a limit of 0, a machine removes old files before a job, and the job's own after it. Meanwhile

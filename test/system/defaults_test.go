@@ -6,11 +6,11 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/infertest"
+	"carillon/internal/testing/testtool"
 	"carillon/job"
 	"carillon/job/recipe"
-	"carillon/model/backend/backendtest"
-	"carillon/model/infer/infertest"
 )
 
 // With nothing but a base model and data, a model learns which words are kind, and knows them in texts that it

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"text/tabwriter"
 
+	"carillon/internal/testing/backendtest"
 	"carillon/job"
-	"carillon/model/backend/backendtest"
 )
 
 // TestBits is what make bits runs: it checks the same bits for the demo's recipe and base model,

@@ -11,7 +11,7 @@ import (
 	"carillon"
 
 	"carillon/cluster/api"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/job"
 	"carillon/objstore/dir"
 )

@@ -15,15 +15,15 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"carillon"
-	"carillon/internal/testtool"
-	"carillon/internal/tokenizer/tokenizertest"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/infertest"
+	"carillon/internal/testing/testtool"
+	"carillon/internal/testing/tokenizertest"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
 	"carillon/model/export"
-	"carillon/model/infer/infertest"
 )
 
 const layoutsDir = "testdata/layouts/"

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"carillon/cluster/api"
-	"carillon/cluster/wire"
-	"carillon/internal/testtool"
+	"carillon/internal/cluster/wire"
+	"carillon/internal/testing/testtool"
 	"carillon/model/backend"
 )
 

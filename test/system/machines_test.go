@@ -10,10 +10,10 @@ import (
 	"testing"
 
 	"carillon/cluster/api"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/testtool"
 	"carillon/job"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
 	"carillon/run"
 )
 

@@ -12,10 +12,10 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/infertest"
+	"carillon/internal/testing/testtool"
 	"carillon/model"
 	"carillon/model/backend"
-	"carillon/model/infer/infertest"
 )
 
 var (

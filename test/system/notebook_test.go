@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 )
 
 // The example notebook runs with the program that pip installs from a wheel. Its last cell checks the model's probabilities.

@@ -13,7 +13,7 @@ import (
 	"github.com/shirou/gopsutil/v4/process"
 
 	"carillon"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/model/backend"

@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"carillon/checkpoint"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/s3test"
+	"carillon/internal/testing/testtool"
 	"carillon/objstore/open"
-	"carillon/objstore/storetest/s3test"
 )
 
 // All processes are killed and the machine is lost with its folders. Another machine resumes

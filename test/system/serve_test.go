@@ -18,7 +18,7 @@ import (
 	"carillon"
 	"carillon/cluster/client"
 	"carillon/cluster/ledger"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/model/backend"
 	"carillon/objstore/open"
 	"carillon/serve"

@@ -9,11 +9,11 @@ import (
 	"strconv"
 	"testing"
 
-	"carillon/internal/testtool"
-	"carillon/internal/tokenizer/tokenizertest"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/testtool"
+	"carillon/internal/testing/tokenizertest"
 	"carillon/job"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
 	"carillon/run"
 )
 

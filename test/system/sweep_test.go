@@ -11,7 +11,7 @@ import (
 
 	"carillon"
 	"carillon/cluster/api"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/model/backend"
 	"carillon/study/compare"
 	"carillon/study/sweep"

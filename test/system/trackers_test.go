@@ -15,8 +15,8 @@ import (
 
 	"carillon"
 	"carillon/internal/mlflow"
-	"carillon/internal/mlflow/mlflowtest"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/mlflowtest"
+	"carillon/internal/testing/testtool"
 	"carillon/model/backend"
 	"carillon/run"
 	"carillon/study/reproduce"

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/testtool"
 	"carillon/launch/estimate"
 )
 

@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/internal/testtool"
+	"carillon/internal/model/gguf"
+	"carillon/internal/testing/testtool"
 	"carillon/model/export"
-	"carillon/model/export/gguf"
 	"carillon/run"
 	"carillon/study/verify"
 )

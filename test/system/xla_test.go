@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"carillon/cluster/api"
-	"carillon/internal/testtool"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/testtool"
 	"carillon/model/backend"
-	"carillon/model/backend/backendtest"
 )
 
 // The same bits on XLA: with one node that computes activations again for the gradient, and with the four devices of one

@@ -25,7 +25,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"carillon/model/backend/nvidia"
+	"carillon/internal/model/nvidia"
 )
 
 func main() {

@@ -2,7 +2,7 @@
 package main
 
 import (
-	"carillon/cmd/cli"
+	"carillon/cmd/internal/cli"
 	"carillon/model"
 )
 

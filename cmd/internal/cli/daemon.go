@@ -1,0 +1,70 @@
+package cli
+
+import (
+	"context"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"carillon/internal/cluster/spot"
+	"carillon/internal/diskcache"
+	"carillon/internal/subprocess"
+)
+
+// This file has the code shared by node and coordinator, which run until they are told to leave.
+
+// untilStdinEndsFlag adds the flag that ends a process together with the ssh connection
+// that started it.
+func untilStdinEndsFlag(cmd *cobra.Command, set *bool) {
+	cmd.Flags().BoolVar(set, "until-stdin-ends", false,
+		"leave when standard input ends, as it does when the ssh connection that started this process ends")
+}
+
+// spotFlag adds the flag that names the cloud of a spot machine.
+func spotFlag(cmd *cobra.Command, cloud *string) {
+	cmd.Flags().StringVar(cloud, "spot", "auto", "watch for this `cloud`'s preemption notice: "+spot.Names())
+}
+
+// orphanTimeout is how long a process may take to leave after the command that started it has ended.
+// The coordinators wait as long for the nodes to save.
+const orphanTimeout = 25 * time.Second
+
+// inputEnded is the reason to leave that is not a signal.
+const inputEnded = "standard input has ended"
+
+// notifyLeave returns a channel that gets the reason when this process should leave: a
+// signal, or with untilStdinEnds the end of standard input. A second Ctrl-C ends the
+// process, and with it its children.
+func notifyLeave(cmd *cobra.Command, untilStdinEnds bool) (context.Context, <-chan string, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(cmd.Context()))
+	leave := make(chan string, 2)
+	subprocess.SurviveClosedOutput()
+	subprocess.OnStop(func(s os.Signal) { leave <- s.String() }, nil)
+	if untilStdinEnds {
+		go func() { // a read cannot be cancelled, so this goroutine may live as long as the process
+			_, _ = io.Copy(io.Discard, cmd.InOrStdin())
+			leave <- inputEnded
+			time.AfterFunc(orphanTimeout, cancel)
+		}()
+	}
+	return ctx, leave, cancel
+}
+
+// hostName returns the machine's name up to the first dot.
+func hostName() (string, error) {
+	host, err := os.Hostname()
+	name, _, _ := strings.Cut(host, ".")
+	return name, err
+}
+
+// stateDir is the default --dir of carillon node.
+func stateDir() string {
+	if dir := diskcache.Home(); dir != "" {
+		return filepath.Join(dir, "node")
+	}
+	return "carillon-node"
+}

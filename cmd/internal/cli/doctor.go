@@ -1,0 +1,66 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"carillon/cmd/internal/doctor"
+)
+
+func doctorCommand() *cobra.Command {
+	var f envFlags
+	var full bool
+	var out string
+	cmd := &cobra.Command{
+		Use:   "doctor",
+		Short: "Checks that this machine's GPU, TPU or CPU can train",
+		Example: `  carillon doctor
+  carillon doctor --backend cuda --full`,
+		Long: `Run this first on a machine with a GPU or a TPU. It prints the driver and the plugin, runs the
+device test, and trains a small model with random weights twice: both runs must give the same
+bits. It needs no model and no data. --backend cuda or tpu installs the plugin if it is missing.
+
+--full takes some minutes, and also writes the report to a file. On a GPU or TPU it trains on one
+device and on all, with offloading, and with CUDA graphs. It measures the copies, the host's waits,
+and a block's time beside its roofline, loads cached programs, and runs out of memory on purpose.
+It writes the timeline of the steps beside the report, as a trace that Perfetto opens.
+
+The exit status is 1 if a check fails. Paste the output into a bug report.`,
+		Args: arguments(0, 0, ""),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if !full && cmd.Flags().Changed("out") {
+				return usage(cmd, "--out needs --full")
+			}
+			if full {
+				file, err := os.Create(out) // line by line, because a device may crash this process
+				if err != nil {
+					return err
+				}
+				defer file.Close()
+				defer fmt.Fprintln(cmd.ErrOrStderr(), "the report is in", out)
+				cmd.SetOut(io.MultiWriter(cmd.OutOrStdout(), file))
+			}
+			failure := printResult(cmd, doctor.Line{Name: "version", Text: versionText()}, versionText())
+			env, v := f.env(cmd)
+			defer v.end()
+			options := doctor.Options{Full: full, Trace: strings.TrimSuffix(out, filepath.Ext(out)) + ".trace.json"}
+			err := doctor.Run(cmd.Context(), env, options, func(l doctor.Line) {
+				v.end()
+				failure = cmp.Or(failure, printResult(cmd, l, l.String()+"\n"))
+			})
+			return errors.Join(err, failure)
+		},
+	}
+	cmd.Flags().BoolVar(&full, "full", false, "run all checks and measurements, and write the report to a file")
+	cmd.Flags().StringVarP(&out, "out", "o", "carillon-doctor.txt", "the `file` of --full")
+	f.add(cmd)
+	jsonFlag(cmd)
+	return cmd
+}

@@ -1,0 +1,94 @@
+package cli
+
+import (
+	"errors"
+
+	"carillon"
+	"carillon/checkpoint/inputs"
+	"carillon/cluster/agent"
+	"carillon/cluster/client"
+	"carillon/internal/cluster/ssh"
+	"carillon/internal/cluster/wire"
+	"carillon/internal/data/schema"
+	"carillon/internal/hub"
+	"carillon/internal/xlaplugin"
+	"carillon/model/backend"
+	"carillon/model/export"
+	"carillon/objectives/grader"
+	"carillon/run"
+	"carillon/serve"
+	"carillon/study/reproduce"
+	"carillon/study/trial"
+	"carillon/study/verify"
+)
+
+// hints name the flag or the command that fixes an error. Library errors mention neither, because they also reach API users.
+var hints = []struct {
+	is   func(error) bool
+	text string
+}{
+	{is(carillon.ErrHasCheckpoint), "--resume continues it"},
+	{is(trial.ErrDirNotEmpty), "--out names another, and a sweep continues with --resume"},
+	{is(carillon.ErrDirInUse), "--out names another"},
+	{is(carillon.ErrNoRun), "start one without --resume, or name its output directory with --out"},
+	{is(carillon.ErrStillRunning), "carillon jobs status shows its progress, and carillon jobs cancel ends it"},
+	{is(carillon.ErrJobExists), "--wait --resume attaches to it, --name gives another name, and carillon jobs cancel ends a job"},
+	{is(carillon.ErrNeedsNoNodes), "use carillon train"},
+	{is(carillon.ErrNoStore), "name it with --store"},
+	{is(carillon.ErrBadStore), "carillon store check says more"},
+	{is(carillon.ErrNoCheckpoints), "if the store is elsewhere, name it with --store"},
+	{is(carillon.ErrWhichJob), "choose one with --job"},
+	{is(carillon.ErrNeedsFormat), "add --format merged or --format gguf"},
+	{is(carillon.ErrNeedsOut), "name one with --out"},
+	{is(carillon.ErrNoModel), "use carillon eval MODEL DATA"},
+	{is(carillon.ErrNoData), "use carillon eval MODEL DATA"},
+	{is(carillon.ErrNoBase), "name it with --base"},
+	{is(carillon.ErrNoTemplate), "carillon predict needs none for a plain text; --generation chat_template=chatml names one"},
+	{is(carillon.ErrNoText), "use carillon predict or carillon eval"},
+	{is(export.ErrBaseMoved), "name it with --base"},
+	{is(run.ErrNoResult), "carillon train RUN --resume finishes it, and carillon export RUN writes its last checkpoint"},
+	{is(schema.ErrNoText), "name the column with --input"},
+	{is(carillon.ErrNoReference), "carillon train and carillon export write one into the result's directory"},
+	{is(reproduce.ErrInputs), "--base and --set datasets.0.path=FILE name what has moved"},
+	{is(reproduce.ErrNoStore), "name it with --store"},
+	{is(verify.ErrWhichModel), "name it with --name"},
+	{is(verify.ErrRefused), "set " + apiKeyEnv},
+	{is(serve.ErrNeedsTLS), "name it with --https-cert and --https-key"},
+	{is(serve.ErrNeedsKey), "carillon serve keys create makes one"},
+	{is(grader.ErrNotAllowed), "read it in the run's recipe; --allow-grader-programs runs it"},
+	{is(hub.ErrPublic), "add --public if everybody may see the files"},
+	{is(inputs.ErrPruning), "carillon store prune ADDRESS --force does that"},
+	{is(backend.ErrNoXLA), installHint + "; --backend go trains without XLA, which is about 20 times slower and gives other bits"},
+	{is(backend.ErrDeviceTest), "--backend cpu uses the CPU instead"},
+	{is(xlaplugin.ErrDownload), installHint},
+	{is(xlaplugin.ErrOffline), "omit --offline"},
+	{is(wire.ErrOwnAddress), "set it with --advertise"},
+	{is(agent.ErrFolderInUse), "start each with its own --dir"},
+	{is(agent.ErrNameTaken), "--name sets it"},
+	{is(client.ErrNoAnswer), "if a majority has lost its disks, see carillon cluster coordinators recover"},
+	{is(agent.ErrNoCoordinators), "set --coordinators or --token-file"},
+	{is(ssh.ErrNoProgram), "pass the program for that platform with --program"},
+	{is(ssh.ErrNoSlurm), "name the hosts with --hosts"},
+	{is(carillon.ErrOtherBackend), "--set mixed=true does that"},
+	{is(carillon.ErrDamagedCheckpoint), "run the same command with --resume"},
+	{isType[*carillon.TooLargeError], "--force starts it anyway"},
+}
+
+const installHint = "carillon backend install also takes a folder of wheels, or your own package index"
+
+func is(target error) func(error) bool { return func(err error) bool { return errors.Is(err, target) } }
+
+func isType[T error](err error) bool {
+	_, ok := errors.AsType[T](err)
+	return ok
+}
+
+// withHint returns an error's text, and its hint if it has one.
+func withHint(err error) string {
+	for _, h := range hints {
+		if h.is(err) {
+			return err.Error() + " (" + h.text + ")"
+		}
+	}
+	return err.Error()
+}

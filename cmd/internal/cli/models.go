@@ -1,0 +1,88 @@
+package cli
+
+import (
+	"errors"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"carillon"
+	"carillon/internal/data/records"
+)
+
+// aboutModels ends the help of the commands that take a MODEL.
+const aboutModels = "\n\nA MODEL is a run, an adapter, a full model, or a name on the Hugging Face Hub."
+
+// modelFlags say how the models in a command's arguments are opened.
+type modelFlags struct {
+	envFlags
+	carillon.OpenOptions
+}
+
+func (f *modelFlags) add(cmd *cobra.Command) {
+	baseFlag(cmd, &f.Base)
+	unquantizedFlag(cmd, &f.Unquantized)
+	f.envFlags.add(cmd)
+}
+
+func baseFlag(cmd *cobra.Command, base *string) {
+	cmd.Flags().StringVar(base, "base", "", "base `model`, instead of the one that was named in training")
+}
+
+func unquantizedFlag(cmd *cobra.Command, value *bool) {
+	cmd.Flags().BoolVar(value, "unquantized", false,
+		"use the base model's own weights, even if the adapter was trained with load_in_4bit or load_in_8bit")
+}
+
+const thresholdUsage = "`probability` above which a label is given"
+
+func (f *modelFlags) thresholdFlag(cmd *cobra.Command) {
+	cmd.Flags().Func("threshold", thresholdUsage+" (default: the model's, or 0.5)", func(text string) (err error) {
+		if f.Threshold, err = strconv.ParseFloat(text, 64); err != nil || f.Threshold == 0 {
+			return errors.New("expected a probability above 0 and below 1")
+		}
+		return nil
+	})
+}
+
+// open opens the models that arguments name. Closing one of them closes all.
+func (f modelFlags) open(cmd *cobra.Command, env carillon.Env, args ...string) ([]*carillon.Model, error) {
+	models, err := parseModels(cmd, args)
+	if err != nil {
+		return nil, err
+	}
+	return carillon.OpenAll(cmd.Context(), env, f.OpenOptions, models...)
+}
+
+// parseModels reads arguments of the form MODEL or NAME=MODEL.
+func parseModels(cmd *cobra.Command, args []string) (models []carillon.NamedModel, err error) {
+	for _, arg := range args {
+		m := parseModel(arg)
+
+		info, err := os.Stat(m.Path)
+		isData := err == nil && !info.IsDir() && records.IsFileName(m.Path)
+		isText := err != nil && strings.Contains(m.Path, " ")
+		if m.Path == "" || isData || isText {
+			return nil, usage(cmd, "%q is not a model: expected %s%s", arg, cmd.Use, asIn(cmd))
+		}
+
+		hasSameName := func(other carillon.NamedModel) bool { return other.Name == m.Name }
+		if m.Name != "" && slices.ContainsFunc(models, hasSameName) {
+			return nil, usage(cmd, "%s: that name is used twice", arg)
+		}
+		models = append(models, m)
+	}
+	return models, nil
+}
+
+// parseModel splits name=directory. A directory's own name may contain =, too.
+func parseModel(value string) carillon.NamedModel {
+	name, path, named := strings.Cut(value, "=")
+	if _, err := os.Stat(value); !named || name == "" || strings.ContainsAny(name, `/\`) || err == nil {
+		return carillon.NamedModel{Path: value}
+	}
+	return carillon.NamedModel{Name: name, Path: path}
+}

@@ -1,0 +1,155 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"al.essio.dev/pkg/shellescape"
+	"github.com/rogpeppe/go-internal/testscript"
+
+	"carillon/internal/hub"
+	"carillon/internal/testing/infertest"
+	"carillon/internal/testing/testtool"
+	"carillon/model/backend"
+)
+
+var realModels = flag.Bool("real", false, "run newcomer.txt and pages.txt with the real models and all steps")
+
+// root is the repository.
+var root, _ = filepath.Abs("../../..")
+
+// standIns are tiny models that take the place of those in the documentation.
+var standIns = map[string]string{
+	"sentence-transformers/all-MiniLM-L6-v2": tinyLlama,
+	"HuggingFaceTB/SmolLM2-135M-Instruct":    tinyLlama,
+	"google-t5/t5-small":                     infertest.T5,
+}
+
+const tinyLlama = `{"model_type": "llama", "architectures": ["LlamaForCausalLM"], "vocab_size": 260, "hidden_size": 32, "intermediate_size": 32,
+"num_hidden_layers": 1, "num_attention_heads": 1, "num_key_value_heads": 1, "max_position_embeddings": 512, "rms_norm_eps": 1e-5,
+"hidden_act": "silu", "eos_token_id": 259, "initializer_range": 0.02}`
+
+const tinyTemplate = `{% for m in messages %}{{ m.role }}: {{ m.content }}{{ eos_token }}{% endfor %}{% if add_generation_prompt ` +
+	`%}assistant: {% endif %}`
+
+// realHub is made before a test starts a hub of its own.
+var realHub = hub.New(io.Discard)
+
+// clone gives the script what a reader has: the folder recipes, and the models under their names.
+func clone(ts *testscript.TestScript, _ bool, _ []string) {
+	ts.Check(os.Symlink(filepath.Join(root, "recipes"), ts.MkAbs("recipes")))
+	be, err := backend.Open(context.Background(), backend.Options{Name: backend.Go})
+	ts.Check(err)
+	defer be.Close()
+	for name, config := range standIns {
+		dir := ts.MkAbs(name)
+		if *realModels {
+			linkRealModel(ts, name)
+		} else {
+			ts.Check(infertest.Make(be, dir, config, infertest.Vocab, 1))
+			ts.Check(os.WriteFile(filepath.Join(dir, "chat_template.jinja"), []byte(tinyTemplate), 0o644))
+		}
+	}
+}
+
+func linkRealModel(ts *testscript.TestScript, name string) {
+	dir, err := realHub.Locate(context.Background(), name)
+	ts.Check(err)
+	ts.Check(os.MkdirAll(ts.MkAbs(filepath.Dir(name)), 0o755))
+	ts.Check(os.Symlink(dir, ts.MkAbs(name)))
+	cache, err := os.UserCacheDir() // with XLA's plugin
+	ts.Check(err)
+	ts.Setenv("XDG_CACHE_HOME", cache)
+}
+
+// shortFlags make a verb quick, unless the models are real.
+var shortFlags = map[string]string{
+	"train":   "--backend go --set num_epochs=0.02 --set eval_examples=4 --set lanes=1 --limit 60 --set watch_tokens=1",
+	"compare": "--backend go --set max_steps=1 --set eval_examples=4 --set lanes=1 --shots 0 --limit 60 --set watch_tokens=1",
+	"sweep":   "--backend go --set max_steps=2 --set eval_examples=4 --set lanes=1 --limit 60",
+	"eval":    "--backend go --max-new-tokens 2",
+	"audit":   "--backend go",
+	"predict": "--backend go --max-new-tokens 2",
+	"chat":    "--backend go --max-new-tokens 2",
+
+	"reproduce": "--backend go",
+	"verify":    "--backend go",
+}
+
+// user VERB ARG... runs carillon as a user types it, or in short.
+func user(ts *testscript.TestScript, fails bool, args []string) {
+	typeLine(ts, fails, "carillon "+shellescape.QuoteCommand(args))
+}
+
+// typeLine gives a command of carillon to the shell.
+func typeLine(ts *testscript.TestScript, fails bool, line string) {
+	verb := strings.Fields(line)[1]
+	if !*realModels {
+		line = strings.TrimSuffix(line, " --epochs 5") // It would override the short flags.
+		flags := shortFlags[verb]
+		if strings.Contains(line, "max_steps=") { // the two keys exclude each other
+			flags = strings.Replace(flags, " --set num_epochs=0.02", "", 1)
+		}
+		// a token of a stand-in is one byte
+		if (verb == "train" || verb == "compare" || verb == "sweep") && strings.Contains(line, "mails") {
+			flags += " --set sequence_len=16"
+		}
+		line = strings.Replace(line, " "+verb, " "+verb+" "+flags, 1)
+	}
+	ts.Logf("$ %s", line)
+	if err := ts.Exec("sh", "-c", line); (err != nil) != fails {
+		ts.Fatalf("%s: error %v", line, err)
+	}
+}
+
+// follow FILE [VERB] runs the command that ends a line of FILE, which may be stdout or stderr. The default verb is train.
+func follow(ts *testscript.TestScript, _ bool, args []string) {
+	verb := cmp.Or(strings.Join(args[1:], " "), "train")
+	line := regexp.MustCompile(`carillon ` + verb + ` .*`).FindString(ts.ReadFile(args[0]))
+	if line == "" {
+		ts.Fatalf("%s proposes no command", args[0])
+	}
+	typeLine(ts, false, line)
+}
+
+// page FILE [HEADING] runs the commands of carillon that a page, or one of its sections, shows as code.
+func page(ts *testscript.TestScript, _ bool, args []string) {
+	text := ts.ReadFile(filepath.Join(root, args[0]))
+	if len(args) > 1 {
+		_, text, _ = strings.Cut(text, "\n## "+args[1])
+		text, _, _ = strings.Cut(text, "\n## ")
+	}
+	lines := regexp.MustCompile(`(?m)^    carillon .*`).FindAllString(text, -1)
+	if len(lines) == 0 {
+		ts.Fatalf("%s shows no command", args)
+	}
+	for _, line := range lines {
+		typeLine(ts, false, strings.TrimSpace(line))
+	}
+}
+
+// python FILE N [CODE] runs the Nth block of Python of a page as a module, and then CODE.
+func python(ts *testscript.TestScript, _ bool, args []string) {
+	blocks := regexp.MustCompile("(?s)```python\n(.*?)```").FindAllStringSubmatch(ts.ReadFile(filepath.Join(root, args[0])), -1)
+	n, err := strconv.Atoi(args[1])
+	ts.Check(err)
+	code := "__name__ = 'page'\n" + blocks[n-1][1] + strings.Join(args[2:], "\n")
+	ts.Check(ts.Exec(cmp.Or(os.Getenv("CARILLON_PYTHON"), "python3"), "-c", code))
+}
+
+// holds answers the conditions [real] and [long] of scripts.
+func holds(condition string) (bool, error) {
+	is, known := map[string]bool{"real": *realModels, "long": *realModels || testtool.WithLongTests()}[condition]
+	if !known {
+		return false, fmt.Errorf("unknown condition %q", condition)
+	}
+	return is, nil
+}

@@ -1,0 +1,182 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"carillon"
+	"carillon/internal/data/records"
+)
+
+// predictFlags are the flags of predict.
+type predictFlags struct {
+	modelFlags
+	generation generationFlags
+	data       carillon.Dataset
+	set        []string
+	out        string
+}
+
+func predictCommand() *cobra.Command {
+	var f predictFlags
+	cmd := &cobra.Command{
+		Use:   "predict MODEL (FILE | TEXT... | -)",
+		Short: "Applies a model to new texts: classes, numbers or answers",
+		Example: `  carillon predict runs/mails 'Where is my parcel?' 'The app crashes.'
+  carillon predict runs/mails new.csv --out predicted.csv
+  carillon predict runs/chats 'Hello' --temperature 0.7 --generation top_p=0.9`,
+		Long: `A classifier gives each text a class and its probability, a regression a number, and a language
+model an answer. The texts are those of a FILE (CSV, TSV, Excel, JSON, Parquet, or the lines of a
+text), of the command line, or with - the lines of standard input.
+
+The records of a file are printed as CSV, or as JSON lines if the file has JSON, with new fields:
+prediction and probability, or answer. The texts are in the columns that the training data had
+them in, or in --input. If the command is interrupted or fails, the predictions so far are kept:
+for --out predicted.csv in predicted.partial.csv.
+
+A language model gets each text in the format of its training. A record with a list of messages
+is a conversation; if the assistant has its last message, that one is predicted anew. An answer
+that reaches the length limit is marked: with [cut], or in the field answer_cut.` + aboutModels,
+		Args: arguments(2, unlimited, "a model, and a file or texts"),
+		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0], args[1:]) },
+	}
+
+	flags := cmd.Flags()
+	flags.StringVarP(&f.out, "out", "o", "", "`file` for the result, .csv or .jsonl (default: standard output)")
+	jsonFlag(cmd)
+	inputFlags(cmd)
+	flags.StringArrayVar(&f.set, "set", nil, "say how the file is read: `key=value`, as in datasets.encoding=latin-1; may be repeated")
+	f.thresholdFlag(cmd)
+	flags.BoolVar(&f.generation.Chat, "chat", false,
+		"treat each text as a user's message, or with --chat=false continue it (default: as in training)")
+	f.generation.add(cmd)
+	f.add(cmd)
+	return cmd
+}
+
+func (f predictFlags) run(cmd *cobra.Command, model string, args []string) error {
+	if err := f.generation.parse(cmd); err != nil {
+		return err
+	}
+	if err := f.findFile(cmd, args); err != nil {
+		return err
+	}
+	if err := checkOutFile(cmd, f.out, f.data.Path); err != nil {
+		return err
+	}
+	env, v := f.env(cmd)
+	defer v.end()
+	models, err := f.open(cmd, env, model)
+	if err != nil {
+		return err
+	}
+	m := models[0]
+	defer m.Close()
+	warnOfGenerationFlags(cmd, env, m.Task)
+	inputs, err := f.inputs(cmd, m, args)
+	if err != nil {
+		return err
+	}
+
+	p := &predictor{cmd: cmd, view: v, model: m, inputs: inputs, options: f.generation.PredictOptions}
+	defer p.reportCuts(cmd)
+
+	name := filepath.Base(f.data.Path)
+	switch {
+	case f.out != "":
+		return p.saveTo(f.out)
+	case wantsJSON(cmd) || strings.Contains(name, ".json") || strings.Contains(name, ".ndjson"):
+		return p.printJSON()
+	case f.data.Path != "":
+		return p.printCSV()
+	case m.Task.Generates() && len(args) == 1 && args[0] != "-" && isTerminal(cmd.OutOrStdout()):
+		return p.printWhileGenerating()
+	}
+	return p.printLines()
+}
+
+// findFile sets the dataset of the file that the arguments name, if they name one.
+func (f *predictFlags) findFile(cmd *cobra.Command, args []string) error {
+	path, err := fileOf(args)
+	if err != nil {
+		return err
+	}
+	changes, err := allChanges(cmd, f.set)
+	if err != nil {
+		return err
+	}
+
+	f.data.Path = path
+	switch {
+	case changes == nil:
+		return nil
+	case path == "":
+		return usage(cmd, "--input, --template, --limit and --set are for a file")
+	case slices.ContainsFunc(f.set, func(change string) bool { return !strings.HasPrefix(change, "datasets.") }):
+		return usage(cmd, "--set: expected keys of the dataset, as in datasets.encoding=latin-1; --generation takes those of decoding")
+	}
+
+	recipe, err := carillon.NewRecipe("", f.data).With(changes...)
+	if err != nil {
+		return fmt.Errorf("--set %w", err)
+	}
+	f.data = recipe.Spec().Datasets[0]
+	return nil
+}
+
+// fileOf returns the file that the arguments name, or "" if they are texts.
+func fileOf(args []string) (string, error) {
+	if len(args) > 1 {
+		if i := slices.IndexFunc(args, records.IsFileName); i >= 0 {
+			return "", fmt.Errorf("%s with other arguments: expected one file, or texts", args[i])
+		}
+		return "", nil
+	}
+	info, err := os.Stat(args[0])
+	switch {
+	case err == nil && info.Mode().IsRegular():
+		return args[0], nil
+	case records.IsFileName(args[0]):
+		return "", fmt.Errorf("%s: no such file", args[0])
+	}
+	return "", nil
+}
+
+// inputs returns the texts of the file, of the command line, or of standard input.
+func (f predictFlags) inputs(cmd *cobra.Command, m *carillon.Model, args []string) (carillon.InputStream, error) {
+	switch {
+	case f.data.Path != "":
+		return m.StreamFile(cmd.Context(), f.data)
+	case len(args) == 1 && args[0] == "-":
+		return carillon.StreamLines("standard input", cmd.InOrStdin()), nil
+	}
+	return carillon.StreamTexts(args...), nil
+}
+
+// checkOutFile returns an error if a file for predictions has an unknown format, or is the input. Both names may be "".
+func checkOutFile(cmd *cobra.Command, file, input string) error {
+	if ext := strings.ToLower(filepath.Ext(file)); file != "" && ext != ".csv" && ext != ".jsonl" {
+		return usage(cmd, "--out %s: expected a name that ends in .csv or .jsonl", file)
+	}
+
+	written, errWritten := os.Stat(file)
+	read, errRead := os.Stat(input)
+	if errWritten == nil && errRead == nil && os.SameFile(written, read) {
+		return usage(cmd, "--out %s would replace the data: expected another file", file)
+	}
+	return nil
+}
+
+// writeTable writes a file atomically.
+func writeTable(path string, table carillon.Table) error {
+	file := carillon.NewTableFile(path)
+	if err := file.Append(table); err != nil {
+		return err
+	}
+	return file.Finish()
+}

@@ -1,0 +1,126 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"carillon"
+	"carillon/internal/data/records"
+	"carillon/internal/hub"
+	"carillon/run"
+)
+
+// recipeArguments are the arguments of the commands that have recipeFlags.
+const recipeArguments = "(DATA --base MODEL | RECIPE | RUN)"
+
+var oneRecipe = arguments(1, 1, "a data file, a recipe or a run")
+
+// recipeFlags change a recipe, or create one for a data file.
+type recipeFlags struct {
+	base   string
+	replay replayFlag
+	set    []string
+
+	weightsOptional bool // the command only inspects the plan
+}
+
+// add adds the flags. A command may have a --method of its own.
+func (f *recipeFlags) add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.base, "base", "", "base `model`: a name on the Hub, or a path")
+	if !hasFlag(cmd, "method") {
+		methodFlag(cmd)
+	}
+	settingFlags(cmd)
+	setFlag(cmd, &f.set)
+	columnFlags(cmd)
+	keyFlag(cmd, "swap", "swap", "`file` of words to swap, against bias")
+	f.replay.add(cmd)
+}
+
+// recipe returns the recipe of an argument, as the flags change it.
+func (f recipeFlags) recipe(cmd *cobra.Command, arg string) (carillon.Recipe, error) {
+	changes, err := allChanges(cmd, f.set)
+	if err != nil {
+		return carillon.Recipe{}, err
+	}
+
+	recipe, err := f.load(arg)
+	if err != nil {
+		return recipe, err
+	}
+	if recipe, err = f.replay.apply(cmd, recipe); err != nil {
+		return recipe, err
+	}
+	if recipe, err = recipe.With(changes...); err != nil {
+		return recipe, fmt.Errorf("--set %w", err)
+	}
+	return recipe, nil
+}
+
+// load returns the recipe of a run, or that in a file, or a new one for data.
+func (f recipeFlags) load(arg string) (recipe carillon.Recipe, err error) {
+	isYAML := slices.Contains([]string{".yaml", ".yml"}, filepath.Ext(arg))
+
+	switch {
+	case run.Is(arg):
+		recipe, err = recipeOfRun(arg)
+	case f.base != "" && !isYAML:
+		return carillon.NewRecipe(f.base, carillon.Dataset{Path: arg}), nil
+	default:
+		recipe, err = loadRecipe(arg)
+	}
+	if err != nil {
+		return recipe, err
+	}
+
+	if f.base == "" {
+		return recipe, nil
+	}
+	return recipe.With("base_model=" + f.base)
+}
+
+func recipeOfRun(dir string) (carillon.Recipe, error) {
+	r, err := carillon.OpenRun(dir)
+	if err != nil {
+		return carillon.Recipe{}, err
+	}
+	return r.Settings()
+}
+
+// newPlan returns the plan of a new job.
+func (f recipeFlags) newPlan(cmd *cobra.Command, env carillon.Env, file string) (*carillon.Plan, error) {
+	recipe, err := f.recipe(cmd, file)
+	if err != nil {
+		return nil, err
+	}
+	return f.planOf(cmd, env, recipe)
+}
+
+func (f recipeFlags) planOf(cmd *cobra.Command, env carillon.Env, recipe carillon.Recipe) (*carillon.Plan, error) {
+	if f.weightsOptional {
+		return carillon.PreviewPlan(cmd.Context(), env, recipe)
+	}
+	return carillon.NewPlan(cmd.Context(), env, recipe)
+}
+
+func loadRecipe(path string) (carillon.Recipe, error) {
+	if info, err := os.Stat(path); err == nil && info.IsDir() {
+		return carillon.Recipe{}, fmt.Errorf("%s is not the directory of a run: it has no %s; for a folder of data, add --base MODEL",
+			path, run.RecordFile)
+	}
+
+	if err := hub.CheckTypo(path); err != nil && filepath.Ext(path) == "" {
+		return carillon.Recipe{}, err
+	}
+
+	recipe, err := carillon.LoadRecipe(path)
+	if err != nil && records.IsFileName(path) {
+		err = fmt.Errorf("%s is data, not a recipe: carillon train %[1]s --base MODEL trains on it, "+
+			"and carillon init %[1]s --base MODEL writes a recipe", path)
+	}
+	return recipe, err
+}

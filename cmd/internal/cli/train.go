@@ -1,0 +1,152 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"carillon"
+	"carillon/internal/cluster/spot"
+	"carillon/internal/subprocess"
+	"carillon/job"
+	"carillon/launch/estimate"
+	"carillon/run"
+	"carillon/study/sweep"
+	"carillon/study/trial"
+)
+
+// trainFlags are the flags of train.
+type trainFlags struct {
+	runFlags
+	local          carillon.Local
+	drill, spot    string
+	findLR, dryRun bool
+}
+
+func trainCommand() *cobra.Command {
+	var f trainFlags
+	cmd := &cobra.Command{
+		Use:   "train " + recipeArguments,
+		Short: "Fine-tunes a model on this machine",
+		Example: `  carillon train mails.csv --base sentence-transformers/all-MiniLM-L6-v2
+  carillon train recipe.yaml --method full --epochs 3 --lr 5e-5
+  carillon train recipe.yaml --set lora.r=16 --dry-run
+  carillon train runs/mails --resume`,
+		Long: `DATA is a CSV, TSV, Excel, JSON or Parquet file, and RECIPE a YAML file. The task, the columns
+and all settings that you omit are chosen for the data. The run's directory receives the adapter
+or the model, a report, the logs and the checkpoints.
+
+Ctrl-C or SIGTERM saves the last finished step, and gives exit status 3. The result has the same
+SHA-256 on any number of nodes, resumed or not.`,
+		Args: oneRecipe,
+		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
+	}
+	f.add(cmd, false)
+	f.study.add(cmd)
+
+	flags := cmd.Flags()
+	flags.BoolVar(&f.findLR, "find-lr", false, "try several learning rates first")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "print all settings and the memory needed")
+	flags.BoolVar(&f.local.Force, "force", false, forceUsage)
+	keyFlag(cmd, "store", "store", "`address` for checkpoints: a folder, or s3://BUCKET/PREFIX")
+	nodesFlag(cmd)
+	flags.StringVar(&f.drill, "drill", "", drillUsage)
+	spotFlag(cmd, &f.spot)
+	return cmd
+}
+
+func (f trainFlags) run(cmd *cobra.Command, arg string) error {
+	subprocess.SurviveClosedOutput()
+	if err := f.parse(cmd); err != nil {
+		return err
+	}
+	env, v := f.env(cmd)
+	defer v.end()
+	stop, err := f.watchSpotNotices(cmd, env)
+	if err != nil {
+		return err
+	}
+	defer stop(nil)
+	p, err := f.plan(cmd, env, arg, f.local)
+	if err == nil && f.findLR {
+		p, err = sweep.BestRate(cmd.Context(), env, p, f.local)
+	}
+	switch {
+	case err != nil:
+		return err
+	case f.dryRun:
+		return f.printMemory(cmd, env, v, p)
+	case f.study.wanted():
+		return f.trainAndStudy(cmd, env, v, p, f.local)
+	}
+	for _, dir := range trial.UnfinishedStudies(p.Spec.OutputDir) {
+		env.Emit(run.Warning{Text: dir + " is not finished; add the same --folds and --shares to continue it"})
+	}
+	return f.train(cmd, env, v, p, f.local)
+}
+
+// parse checks the flags, and converts them.
+func (f *trainFlags) parse(cmd *cobra.Command) (err error) {
+	f.local.Drills, err = job.ParseDrills(f.drill)
+	switch {
+	case err != nil:
+		return usage(cmd, "--drill: %v", err)
+	case f.findLR && (f.resume || f.dryRun):
+		return usage(cmd, "--find-lr trains: omit --resume and --dry-run")
+	}
+
+	f.verbose = f.verbose || f.dryRun
+	err = f.study.parse(cmd)
+	f.keepsLast = f.study.wanted() // selecting a fold's best checkpoint would inflate its score
+	return err
+}
+
+// watchSpotNotices ends the command's context when this machine is preempted.
+func (f trainFlags) watchSpotNotices(cmd *cobra.Command, env carillon.Env) (context.CancelCauseFunc, error) {
+	cloud, err := spot.ParseCloud(f.spot)
+	if err != nil {
+		return nil, usage(cmd, "--spot: %v", err)
+	}
+	ctx, leave := context.WithCancelCause(cmd.Context())
+	cmd.SetContext(ctx)
+	go spot.Watch(ctx, cloud, func(n spot.Notice) {
+		if n.Leave {
+			leave(errors.New(n.String()))
+		} else {
+			env.Note(n.String())
+		}
+	})
+	return leave, nil
+}
+
+// printMemory prints a job's data, settings, predicted memory use and traffic. It returns an error if the job would be refused.
+func (f trainFlags) printMemory(cmd *cobra.Command, env carillon.Env, v *view, p *carillon.Plan) error {
+	p.Announce(env)
+	env.Note(p.DescribeSettings())
+
+	traffic, err := estimate.TrafficOf(p, p.Spec.Nodes)
+	if err != nil {
+		return err
+	}
+	if text := traffic.Warning(0); text != "" {
+		env.Emit(run.Warning{Text: text})
+	}
+	memory, err := carillon.PredictMemory(cmd.Context(), env, p, f.local)
+	v.end()
+	if memory.Nodes == 0 && err != nil {
+		return err
+	}
+
+	var text string
+	if memory.Nodes > 0 {
+		text = memory.Table() + "\n"
+	}
+	if traffic.Bytes > 0 {
+		text += fmt.Sprintln("\nsent:", traffic)
+	}
+
+	result := map[string]any{"settings": p.Settings, "memory": memory, "bytes_sent_per_step": traffic.Bytes}
+	return errors.Join(err, printResult(cmd, result, text))
+}

@@ -1,0 +1,41 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"runtime"
+	"runtime/debug"
+
+	"carillon/checkpoint"
+	"carillon/internal/cluster/wire"
+	"carillon/model/backend"
+	steps "carillon/train" // train is a verb here
+)
+
+// versionText returns lines with the version, the source revision and the versions of the formats.
+func versionText() string {
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		info = &debug.BuildInfo{}
+	}
+	xla := "without XLA"
+	if backend.HasXLA() {
+		xla = "with XLA"
+	}
+	return fmt.Sprintf("carillon %s\nrevision %s\n%s %s/%s, %s\nformats: checkpoint %d, messages %d, training protocol %d\n",
+		cmp.Or(info.Main.Version, "(unknown)"), revision(info), cmp.Or(info.GoVersion, "go (unknown)"), runtime.GOOS, runtime.GOARCH, xla,
+		checkpoint.Version, wire.Version, steps.Protocol)
+}
+
+// revision returns the commit that the program was built from.
+func revision(info *debug.BuildInfo) string {
+	settings := map[string]string{}
+	for _, s := range info.Settings {
+		settings[s.Key] = s.Value
+	}
+	rev := cmp.Or(settings["vcs.revision"], "(unknown)")
+	if settings["vcs.modified"] == "true" {
+		rev += ", modified"
+	}
+	return rev
+}

@@ -1,0 +1,153 @@
+// Package doctor checks whether Carillon works on this machine, especially on its GPU or TPU, and prints the results for a
+// bug report.
+//
+// # How
+//
+// It chooses a backend as a training run does, runs the device test, and trains a small model with random weights twice. Both
+// runs must have the same digest. It needs no model and no data, and leaves no file behind unless a run fails.
+//
+// # Failure
+//
+// A failed check is a line of the report, and the checks that depend on it are skipped.
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+	"github.com/shirou/gopsutil/v4/cpu"
+	"github.com/shirou/gopsutil/v4/host"
+
+	"carillon"
+	"carillon/internal/hostmemory"
+	"carillon/internal/model/nvidia"
+	"carillon/job"
+	"carillon/model/backend"
+)
+
+// Line is a line of the report: a fact, or the result of a check.
+type Line struct {
+	Name   string `json:"name"`
+	Text   string `json:"text"`
+	Failed bool   `json:"failed"`
+}
+
+func (l Line) String() string {
+	if l.Failed {
+		l.Text = "FAILED: " + l.Text
+	}
+	return fmt.Sprintf("%-16s %s", l.Name, l.Text)
+}
+
+// ErrFailed is the error of Run if a check has failed.
+var ErrFailed = errors.New("a check has failed; put the lines above into your bug report")
+
+type doctor struct {
+	env    carillon.Env
+	show   func(Line)
+	failed bool
+}
+
+// Options say what Run does beyond its basic checks.
+type Options struct {
+	Full  bool   // train in more ways, and measure a device
+	Trace string // with Full, the file for the timeline of a device's steps
+}
+
+// Run runs the checks, and passes each line to show as soon as it is known. With o.Full it changes
+// this process's environment meanwhile.
+func Run(ctx context.Context, env carillon.Env, o Options, show func(Line)) error {
+	if err := backend.CheckName(env.Backend); err != nil {
+		return job.BadInput(err)
+	}
+	d := &doctor{env: env, show: show}
+	d.say("machine", machine(ctx))
+	d.say("NVIDIA driver", cmp.Or(backend.Driver(backend.CUDA), "none"))
+	d.describeGPUs(ctx)
+	if flags := backend.UserFlags(); flags != "" {
+		d.say("your XLA flags", flags)
+	}
+	if choice, ok := d.testBackend(ctx); ok {
+		d.testTraining(ctx, choice, o)
+	}
+	if d.failed {
+		return cmp.Or(ctx.Err(), ErrFailed)
+	}
+	return nil
+}
+
+func (d *doctor) say(name, text string) { d.show(Line{Name: name, Text: text}) }
+
+// check shows the result of a check, and reports whether it has passed.
+func (d *doctor) check(name, passed string, err error) bool {
+	if err != nil {
+		d.failed = true
+		passed = strings.Join(strings.Fields(err.Error()), " ")
+	}
+	d.show(Line{name, passed, err != nil})
+	return err == nil
+}
+
+func machine(ctx context.Context) string {
+	processor := "an unknown processor"
+	if all, err := cpu.InfoWithContext(ctx); err == nil && len(all) > 0 {
+		processor = cmp.Or(all[0].ModelName, processor)
+	}
+	kernel, _ := host.KernelVersionWithContext(ctx)
+	return fmt.Sprintf("%s/%s %s, %s, %d cores, %s",
+		runtime.GOOS, runtime.GOARCH, kernel, processor, runtime.GOMAXPROCS(0), humanize.Bytes(uint64(hostmemory.Total())))
+}
+
+// testBackend chooses the backend, and reports whether it can train.
+func (d *doctor) testBackend(ctx context.Context) (backend.Choice, bool) {
+	o := d.env.BackendOptions(0)
+	c, err := backend.Choose(ctx, o)
+	if err == nil && c.Fallback { // the user wants to know why the device, or XLA, is not used
+		d.check("backend", "", errors.New(c.Why))
+	} else if !d.check("backend", c.Why, err) {
+		return c, false
+	}
+	if c.Kind == backend.Go {
+		return c, true
+	}
+	result, err := o.Test(ctx, c.Name)
+	if !d.check("device test", passed(result), err) {
+		return c, false
+	}
+	for _, why := range result.Failed {
+		d.check("device test", "", errors.New(why))
+	}
+	o.FlashAttention = true
+	if hasFlashAttention(c) {
+		_, err = o.Test(ctx, c.Name)
+		d.check("flash attention", "the same bits in each run, and close to standard attention", err)
+	}
+	return c, true
+}
+
+func passed(r backend.TestResult) string {
+	text := fmt.Sprintf("%d x %s: the same bits in each run, and within %.0e of the Go backend", len(r.Passed), r.Device, r.Worst)
+	if r.Memory > 0 {
+		text += "; " + humanize.Bytes(uint64(r.Memory)) + " can be used"
+	}
+	return text
+}
+
+// describeGPUs shows each GPU that nvidia-smi knows.
+func (d *doctor) describeGPUs(ctx context.Context) {
+	gpus, err := nvidia.List(ctx)
+	if err != nil {
+		d.say("GPU", err.Error())
+	}
+	for _, g := range gpus {
+		memory := humanize.Bytes(uint64(g.Memory))
+		d.say("GPU", fmt.Sprintf("%s, compute capability %.1f, %s, driver %s", g.Name, g.Capability, memory, g.Driver))
+	}
+}
+
+func hasFlashAttention(c backend.Choice) bool { return c.HasBF16() && c.Kind != backend.TPU }

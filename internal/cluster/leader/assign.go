@@ -1,0 +1,117 @@
+package leader
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"carillon/cluster/api"
+	"carillon/cluster/ledger"
+	"carillon/internal/cluster/schedule"
+	"carillon/internal/cluster/wire"
+	"carillon/job"
+)
+
+// scheduler is a leader's memory of which machine works for which job. Leader.mu guards it.
+type scheduler struct {
+	at       time.Time
+	cluster  schedule.Cluster                // as it was last scheduled
+	history  map[job.NodeID][]api.Assignment // the last maxAssignments of each machine
+	assigned map[job.NodeID]api.Assignment   // of the live machines; replaced, never modified, so that a view can refer to it
+	hardware []schedule.Hardware             // of all machines of this term, the newest first
+}
+
+const (
+	// scheduleInterval is how often the leader assigns machines.
+	scheduleInterval = 250 * time.Millisecond
+	maxAssignments   = 32
+	maxHardware      = 64
+)
+
+// assignMachines follows schedule.Next. A new leader first waits for the machines of running jobs to report. l.mu is held.
+func (l *Leader) assignMachines(now time.Time, state *ledger.State) {
+	t := l.term
+	hasRoster := func(j *ledger.Job) bool { return len(j.Roster.Members) > 0 }
+	open := state.OpenJobs()
+	if now.Sub(t.scheduler.at) < scheduleInterval || now.Sub(t.since) < l.cfg.HeartbeatTimeout && t.scheduler.at.IsZero() &&
+		slices.ContainsFunc(open, hasRoster) || now.Sub(l.wokeAt) < deposeTime {
+		return
+	}
+	c := schedule.Cluster{Usage: map[string]float64{}}
+	for owner, u := range state.Usage {
+		c.Usage[owner] = u.At(l.clock(now)).Recent
+	}
+	for _, j := range open {
+		s := t.stateOf(j)
+		v := l.view(now, s, j)
+		s.memory.machines = v.observeMachines()
+		v.memory = s.memory
+		if !j.Scheduling.Held && !j.IsCancelled() && s.whyUnclaimed(j) == "" && v.spec.Lanes > 0 {
+			c.Jobs = append(c.Jobs, v.forScheduler(s.records.stepSeconds))
+		}
+	}
+	for _, m := range l.liveMachines(now) {
+		if m.isPresent(now) && !m.isOpening() && !healthOf(state.Strikes, m).isQuarantined {
+			c.Machines = append(c.Machines, t.scheduler.describe(now, state, m))
+		}
+	}
+	for i, id := range schedule.Next(c) {
+		if m := &c.Machines[i]; id != m.Job {
+			l.log.Info("assignment", "machine", m.ID.Name(), "from", m.Job, "to", id)
+			m.Job, m.For = id, 0
+		}
+	}
+	t.scheduler.record(now, c)
+	maps.DeleteFunc(t.scheduler.history, func(id job.NodeID, _ []api.Assignment) bool { return l.machines.byID(id) == nil })
+}
+
+// jobOf returns the job that a machine should work for, or nil. One that has not been scheduled yet keeps its own.
+func (s *scheduler) jobOf(state *ledger.State, hb *wire.MachineHeartbeat) *ledger.Job {
+	a, isKnown := s.assigned[hb.ID]
+	if !isKnown {
+		return state.BySubmission(hb.Submission)
+	}
+	if j := state.Jobs[a.Job]; j != nil && j.End == nil {
+		return j
+	}
+	return nil
+}
+
+func (s *scheduler) describe(now time.Time, state *ledger.State, n *machineState) schedule.Machine {
+	health := healthOf(state.Strikes, n)
+	m := schedule.Machine{ID: n.heartbeat.ID, Hardware: n.heartbeat.Offer.Hardware(len(health.devices)), Unreliable: health.failures != ""}
+	if j := s.jobOf(state, &n.heartbeat); j != nil {
+		m.Job, m.Trains = j.ID, hasMemberOn(j, n.name)
+		m.For = now.Sub(cmp.Or(s.assigned[m.ID].Since, now))
+	}
+	return m
+}
+
+func (s *scheduler) record(now time.Time, c schedule.Cluster) {
+	s.at, s.cluster, s.assigned = now, c, map[job.NodeID]api.Assignment{}
+	for _, m := range c.Machines {
+		history := s.history[m.ID]
+		if len(history) == 0 || history[len(history)-1].Job != m.Job {
+			history = append(history[max(0, len(history)+1-maxAssignments):], api.Assignment{Job: m.Job, Since: now})
+		}
+		s.history[m.ID], s.assigned[m.ID] = history, history[len(history)-1]
+		if !slices.Contains(s.hardware, m.Hardware) {
+			s.hardware = slices.Insert(s.hardware[:min(len(s.hardware), maxHardware-1)], 0, m.Hardware)
+		}
+	}
+}
+
+// hasMachines reports whether a machine is assigned to a job.
+func (s *scheduler) hasMachines(id job.ID) bool {
+	return slices.ContainsFunc(s.cluster.Machines, func(m schedule.Machine) bool { return m.Job == id })
+}
+
+// whyQueued says why a job has no machines.
+func (s *scheduler) whyQueued(id job.ID) string {
+	i := slices.IndexFunc(s.cluster.Jobs, func(j schedule.Job) bool { return j.ID == id })
+	if i < 0 {
+		return "it has not been scheduled yet"
+	}
+	return s.cluster.WhyQueued(s.cluster.Jobs[i])
+}

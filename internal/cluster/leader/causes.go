@@ -1,0 +1,151 @@
+package leader
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"carillon/cluster/ledger"
+	"carillon/internal/cluster/wire"
+	"carillon/internal/errcode"
+	"carillon/job"
+)
+
+// This file tells a bad job from bad machines (docs/internals/protocol.md#a-permanent-cluster-waits). Its rules are pure, like those
+// in decide.go.
+
+// cause is what an error of a node says about its origin.
+type cause int
+
+const (
+	causeJob            cause = iota // the recipe, the data or the base model
+	causeInfrastructure              // the machine or the store
+	causeUnclear                     // either; it is the job if machinesToBlameJob machines fail
+)
+
+// machinesToBlameJob is how many machines must fail before an unclear error counts as the job's.
+const machinesToBlameJob = 3
+
+func causeOf(code errcode.Code) cause {
+	switch code {
+	case errcode.MachineFault, errcode.OwnAddress, errcode.Offline, errcode.OtherBackend, errcode.StoreFull, errcode.StoreUnavailable:
+		return causeInfrastructure
+	case errcode.Crashed, errcode.DeviceSetup, errcode.DeviceFailed, errcode.DeviceHung, errcode.WrongResults:
+		return causeUnclear
+	default:
+		return causeJob
+	}
+}
+
+// evidenceAgainstJob returns the machines whose failures, if they all fail, show that the job is at fault.
+func (v *view) evidenceAgainstJob(machines machineTable) machineTable {
+	causeOn := func(m *machineState) cause {
+		_, err := v.failedStartsOf(m)
+		if err != nil && m.isOpening() {
+			return causeInfrastructure
+		}
+		return causeOf(errcode.Of(err))
+	}
+
+	machines = machines.where(func(m *machineState) bool { return causeOn(m) != causeInfrastructure })
+	if len(machines) >= machinesToBlameJob {
+		return machines
+	}
+	return machines.where(func(m *machineState) bool { return causeOn(m) == causeJob })
+}
+
+// failOnRepeatedFault ends a job on which the devices of machinesToBlameJob machines have failed in the same way, while none got further.
+// It withdraws these strikes, so that a bad job does not quarantine one machine after another.
+func failOnRepeatedFault(v *view) decision {
+	if len(v.strikes) < machinesToBlameJob || !v.isClaimed() || slices.ContainsFunc(v.members(), v.trains) || v.savingFailedNode() != "" {
+		return decision{}
+	}
+
+	var unpassed []ledger.Strike
+	for _, machine := range slices.Sorted(maps.Keys(v.strikes)) {
+		for _, s := range v.strikes[machine] {
+			isOfJob := s.Submission == v.job.Submission && (s.Quarantines() || v.job.HasTrained(s.ID))
+			if isOfJob && s.Step >= v.step() {
+				unpassed = append(unpassed, s)
+			}
+		}
+	}
+
+	for _, first := range unpassed {
+		var machines []string
+		var ids []job.NodeID
+		for _, s := range unpassed {
+			// Wrong results are noticed only at the next test batch, so their steps may differ.
+			if s.Code == first.Code && (s.Step == first.Step || s.Quarantines()) {
+				machines = append(machines, s.Machine)
+				ids = append(ids, s.ID)
+			}
+		}
+
+		machines = slices.Compact(machines)
+		if len(machines) >= machinesToBlameJob {
+			d := v.fail(fmt.Errorf("the job fails in the same way on %s, so these machines stay in use: %w",
+				wire.Shorten(strings.Join(machines, ", "), maxDetailSize), errcode.New(first.Code, first.Error)))
+			d.entry.Withdrawn = ids
+			return d
+		}
+	}
+	return decision{}
+}
+
+// failOnFullStore ends a job that cannot save, unless the cluster is permanent.
+func failOnFullStore(v *view) decision {
+	if v.permanent {
+		return decision{}
+	}
+
+	for _, n := range v.nodes {
+		if hb := &n.heartbeat; hb.StoreFull && v.speaksForJob(*hb) {
+			return v.fail(errcode.New(errcode.StoreFull, hb.Name+": "+hb.StoreError))
+		}
+	}
+	return decision{}
+}
+
+// failWithoutMachines ends a job that has saved what it can, and has too few machines left. A permanent cluster waits for others.
+func failWithoutMachines(v *view) decision {
+	isStarting := len(v.job.History) == 0 && v.now.Sub(v.memory.jobSince) < driverWait
+	if v.permanent || len(v.machines) == 0 || isStarting {
+		return decision{}
+	}
+
+	nodes := 0
+	for _, m := range v.fittingMachines() {
+		failed, _ := v.failedStartsOf(m)
+		isThere := m.isPresent(v.now) || v.now.Sub(m.lastSeen) < returnTimeout // The signal that ends it may also stop the job.
+		if isThere && failed < maxFailedStarts {
+			nodes += max(m.hardware().Nodes, len(m.heartbeat.Devices))
+		}
+	}
+
+	hasUnsavedSteps := func(n *nodeState) bool { return v.trains(n) && n.heartbeat.Step > v.memory.savedStep }
+	needed := v.needs().MinNodes
+	if nodes >= needed || slices.ContainsFunc(v.members(), hasUnsavedSteps) || v.savingFailedNode() != "" {
+		return decision{}
+	}
+
+	var reasons []string
+	for _, m := range v.machines {
+		_, startErr := v.failedStartsOf(m)
+		switch health := healthOf(v.strikes, m); {
+		case health.isQuarantined:
+			reasons = append(reasons, m.name+" computes wrong results")
+		case startErr != nil:
+			reasons = append(reasons, startErr.Error())
+		case m.heartbeat.Leaving:
+			reasons = append(reasons, m.name+" has left")
+		case !m.isPresent(v.now):
+			reasons = append(reasons, m.name+" is lost")
+		default:
+			reasons = append(reasons, fmt.Sprintf("%s is of the kind %q", m.name, m.heartbeat.Offer.Kind))
+		}
+	}
+	return v.fail(fmt.Errorf("too few machines can run the job (%d of %d nodes): %s; step %d is saved",
+		nodes, needed, wire.Shorten(strings.Join(reasons, ", "), maxErrorSize), v.job.SavedStep()))
+}

@@ -1,0 +1,226 @@
+package leader
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"carillon/checkpoint"
+	"carillon/cluster/ledger"
+	"carillon/internal/cluster/wire"
+	"carillon/job"
+)
+
+// If chunks of a checkpoint are missing, although no node has been storing any for
+// holderTimeout, the leader divides them among the nodes that hold a copy. It does so, too,
+// if no chunk has been stored for storingTimeout: the store may not answer the node that stores.
+const (
+	holderTimeout  = 2 * time.Second
+	storingTimeout = time.Minute
+)
+
+// checkpointKey names a state that is being saved. Chunks belong together only if all
+// three are equal.
+type checkpointKey struct {
+	generation, step uint64
+	digest           string
+}
+
+// pendingCheckpoint is a checkpoint whose chunks are being stored.
+type pendingCheckpoint struct {
+	checkpointKey
+	size      int64                    // the state's size in bytes; 0: not known yet
+	hashes    checkpoint.Hashes        // known with size
+	evaluated bool                     // a node has its evaluation, or none is due
+	eval      *checkpoint.Eval         // nil: it has none
+	chunks    map[int]checkpoint.Chunk // the chunks that nodes have stored, by index
+	lost      map[int]bool             // reported chunks that are not in the store
+	requested bool                     // a node was asked for the lost ones
+	firstSeen time.Time                // when it was first reported
+	storedAt  time.Time                // when the last new chunk was reported
+	idleSince time.Time                // when a node last said that it stores chunks
+	shares    map[job.NodeID][]int     // the missing chunks that each holder has yet to be asked for
+	dividedAt time.Time                // when shares was made
+}
+
+// pendingCheckpoints are the checkpoints above the last saved one.
+type pendingCheckpoints map[checkpointKey]*pendingCheckpoint
+
+// addHeartbeat adds the chunks that a heartbeat reports, if they belong to this generation
+// and above the saved step. It reports whether anything is new.
+func (ps pendingCheckpoints) addHeartbeat(now time.Time, hb wire.NodeHeartbeat, generation, saved uint64) (isNew bool) {
+	for _, chunk := range hb.Chunks {
+		chunk.Storing = chunk.Storing && hb.StoreError == "" // else it only retries
+		if chunk.Generation == generation && chunk.Step > saved {
+			isNew = ps.get(now, checkpointKey{chunk.Generation, chunk.Step, chunk.Digest}).add(now, chunk) || isNew
+		}
+	}
+	return isNew
+}
+
+// maxPending is how many checkpoints the leader keeps track of. While the store is down, none
+// becomes complete.
+const maxPending = 16
+
+// get returns a checkpoint, and adds it if it is new. That may drop the one of the lowest step.
+func (ps pendingCheckpoints) get(now time.Time, key checkpointKey) *pendingCheckpoint {
+	if ps[key] != nil {
+		return ps[key]
+	}
+	if len(ps) >= maxPending {
+		delete(ps, slices.MinFunc(slices.Collect(maps.Keys(ps)), func(a, b checkpointKey) int { return cmp.Compare(a.step, b.step) }))
+	}
+	ps[key] = &pendingCheckpoint{checkpointKey: key, chunks: map[int]checkpoint.Chunk{}, firstSeen: now, storedAt: now, idleSince: now}
+	return ps[key]
+}
+
+// add adds a reported chunk, and reports whether it is new.
+func (p *pendingCheckpoint) add(now time.Time, c wire.StoredChunk) (isNew bool) {
+	if c.Index == wire.FullState {
+		if c.Storing && now.Sub(p.storedAt) < storingTimeout {
+			p.idleSince = now
+		}
+		isNew = !p.evaluated && !c.EvalDue
+		if isNew {
+			p.evaluated, p.eval = true, c.Eval
+		}
+		p.size, p.hashes = c.Size, c.Hashes
+		return isNew
+	}
+	if old, ok := p.chunks[c.Index]; ok && (!p.lost[c.Index] || old == c.Chunk) {
+		return false
+	}
+	p.chunks[c.Index] = c.Chunk
+	p.storedAt = now
+	delete(p.lost, c.Index)
+	return true
+}
+
+// removeThrough forgets the checkpoints up to the saved step.
+func (ps pendingCheckpoints) removeThrough(saved uint64) {
+	maps.DeleteFunc(ps, func(key checkpointKey, _ *pendingCheckpoint) bool { return key.step <= saved })
+}
+
+// newest returns the checkpoint of the highest step for which ok is true, or nil.
+func (ps pendingCheckpoints) newest(ok func(*pendingCheckpoint) bool) (best *pendingCheckpoint) {
+	for _, p := range ps {
+		if (best == nil || p.step > best.step) && ok(p) {
+			best = p
+		}
+	}
+	return best
+}
+
+// testThrough returns the newest step whose checkpoint waits for the nodes' test batches, or 0.
+func (ps pendingCheckpoints) testThrough(isEmergency func(step uint64) bool) uint64 {
+	if p := ps.newest(func(p *pendingCheckpoint) bool { return !isEmergency(p.step) }); p != nil {
+		return p.step
+	}
+	return 0
+}
+
+// missing lists the chunks that are not stored yet, once the state's size is known.
+func (p *pendingCheckpoint) missing() (chunks []int) {
+	for i, r := range checkpoint.Ranges(p.size) {
+		if p.chunks[i].Size != r.To-r.From {
+			chunks = append(chunks, i)
+		}
+	}
+	return chunks
+}
+
+// setLost notes that chunks of a complete checkpoint are not in the store.
+func (p *pendingCheckpoint) setLost(chunks []int, of []checkpoint.Chunk) {
+	p.lost, p.requested = map[int]bool{}, false
+	p.dividedAt = time.Time{}
+	for _, i := range chunks {
+		p.lost[i] = p.chunks[i].SHA256 == of[i].SHA256
+	}
+}
+
+func (p *pendingCheckpoint) isComplete() bool { return p.size > 0 && len(p.missing()) == 0 }
+
+// entry returns the ledger entry of a complete checkpoint.
+func (p *pendingCheckpoint) entry() *ledger.Checkpoint {
+	c := &ledger.Checkpoint{
+		Name: checkpoint.Name(p.generation, p.step), Generation: p.generation, Step: p.step, Digest: p.digest, Size: p.size,
+		Eval: p.eval, EvalDue: !p.evaluated, Hashes: p.hashes,
+	}
+	for i := range checkpoint.Ranges(p.size) {
+		c.Chunks = append(c.Chunks, p.chunks[i])
+	}
+	return c
+}
+
+// holders returns the live nodes that have a copy of a state, by id.
+func (v *view) holders(key checkpointKey) (ids []job.NodeID) {
+	isCopy := func(s wire.StoredChunk) bool {
+		return s.Index == wire.FullState && key == checkpointKey{s.Generation, s.Step, s.Digest}
+	}
+	for _, n := range v.nodes {
+		if slices.ContainsFunc(n.heartbeat.Chunks, isCopy) && v.alive(n) && v.speaksForJob(n.heartbeat) {
+			ids = append(ids, n.heartbeat.ID)
+		}
+	}
+	return ids
+}
+
+// uploaders returns the holders of a state that report no error of the store, or else all of them.
+func (v *view) uploaders(key checkpointKey) []job.NodeID {
+	failing := map[job.NodeID]bool{}
+	for _, n := range v.nodes {
+		failing[n.heartbeat.ID] = n.heartbeat.StoreError != ""
+	}
+
+	all := v.holders(key)
+	if working := slices.DeleteFunc(slices.Clone(all), func(id job.NodeID) bool { return failing[id] }); len(working) > 0 {
+		return working
+	}
+	return all
+}
+
+// wanted lists the chunks that node id must store, because the nodes that they are assigned
+// to have not, or because the store has lost them. They belong to the newest state of which
+// there are holders, who share them. A lost chunk is requested once after each setLost.
+func (ps pendingCheckpoints) wanted(now time.Time, id job.NodeID, holders func(checkpointKey) []job.NodeID) (step uint64, chunks []int) {
+	isStuck := func(p *pendingCheckpoint) bool {
+		return min(now.Sub(p.idleSince), now.Sub(p.dividedAt)) >= holderTimeout
+	}
+	if ps.newest(isStuck) != nil { // most heartbeats should not look at all nodes
+		p := ps.newest(func(p *pendingCheckpoint) bool { return len(holders(p.checkpointKey)) > 0 })
+		if p != nil && p.size > 0 && isStuck(p) {
+			p.divide(now, holders(p.checkpointKey))
+		}
+	}
+
+	p := ps.newest(func(p *pendingCheckpoint) bool { return len(p.shares[id]) > 0 })
+	if p == nil {
+		return 0, nil
+	}
+
+	chunks = p.shares[id]
+	delete(p.shares, id)
+	return p.step, chunks
+}
+
+// divide divides the missing and the lost chunks among some holders. These take turns with the first chunk, so that a holder that
+// stores nothing cannot hold up the checkpoint.
+func (p *pendingCheckpoint) divide(now time.Time, holders []job.NodeID) {
+	chunks := p.missing()
+	for i, lost := range p.lost {
+		if lost && !p.requested {
+			chunks = append(chunks, i)
+		}
+	}
+
+	p.requested = true
+	p.dividedAt = now
+	p.shares = map[job.NodeID][]int{}
+
+	turn := int(now.Sub(p.firstSeen)/holderTimeout) - 1
+	for i, chunk := range chunks {
+		id := holders[(turn+i)%len(holders)]
+		p.shares[id] = append(p.shares[id], chunk)
+	}
+}

@@ -1,0 +1,142 @@
+package leader
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"carillon/internal/cluster/wire"
+	"carillon/internal/errcode"
+)
+
+// This file holds the leader's rules for devices that fail, hang or compute wrongly. They are pure, like those in decide.go.
+
+// trains reports whether a member works.
+func (v *view) trains(n *nodeState) bool { return v.alive(n) && n.heartbeat.Error == "" }
+
+// wrongNode returns the node with the earliest step that may be wrong, or nil.
+func (v *view) wrongNode() (first *nodeState) {
+	for _, n := range v.nodes {
+		if hb := &n.heartbeat; v.mayHaveCorrupted(hb) && (first == nil || hb.Untested < first.heartbeat.Untested) {
+			first = n
+		}
+	}
+	return first
+}
+
+// mayHaveCorrupted reports whether a node has computed for the job's present state, and has then turned out to compute wrongly.
+func (v *view) mayHaveCorrupted(hb *wire.NodeHeartbeat) bool {
+	return hb.ErrorCode == errcode.WrongResults && hb.Untested > 0 && v.speaksForJob(*hb)
+}
+
+// rollbackTimeout is how long a rollback may take, unless the cluster is permanent. The leader reads the checkpoint to which it goes back.
+const rollbackTimeout = 15 * time.Minute
+
+// awaitRollback decides nothing while the storeWorker moves HEAD back before a step that may be wrong.
+func awaitRollback(v *view) decision {
+	n := v.wrongNode()
+	switch {
+	case n == nil || v.memory.hasLostHead:
+		return decision{}
+	case v.memory.rollback.duration(v.now) > rollbackTimeout && !v.permanent:
+		return v.fail(fmt.Errorf("%w; the job could not go back in the store: restore a checkpoint before step %d, and resume it",
+			n.errorOf(n.heartbeat.Name), n.heartbeat.Untested))
+	}
+	return decision{nil, fmt.Sprintf("%s computes wrong results: going back before step %d", n.heartbeat.Name, n.heartbeat.Untested)}
+}
+
+// isTestedOrExempt reports whether the members have passed their tests for a step, or its checkpoint is an emergency one
+// (docs/internals/protocol.md#a-checkpoint-waits-for-the-test-batch).
+func (v *view) isTestedOrExempt(step uint64) bool {
+	if v.wrongNode() != nil {
+		return false
+	}
+	isOffered := func(n *nodeState) bool { return n.heartbeat.Step == step && v.holdsUnsavedState(n) }
+	return v.isEmergency(step) || slices.ContainsFunc(v.nodes, isOffered) || v.havePassed(step)
+}
+
+// havePassed reports whether the members have tested their devices since their work for a step.
+func (v *view) havePassed(step uint64) bool {
+	return !slices.ContainsFunc(v.members(), func(n *nodeState) bool {
+		hb := &n.heartbeat
+		return v.trains(n) && (hb.Step < step || hb.Untested > 0 && hb.Untested <= step)
+	})
+}
+
+// isEmergency reports whether the checkpoint of a step saves the work of machines that are about to go.
+func (v *view) isEmergency(step uint64) bool {
+	from := v.memory.emergencyFrom
+	return v.job.Stop != nil || from > v.memory.savedStep && step >= from && step < v.lastStep()
+}
+
+// members returns the nodes of the roster, without those of a plan that may never begin.
+func (v *view) members() []*nodeState {
+	isMember := memberSet(v.job)
+	return slices.DeleteFunc(slices.Clone(v.nodes), func(n *nodeState) bool { return !isMember[n.heartbeat.ID] || v.isPlanned(n) })
+}
+
+// failOnMemberError ends the job if a member has failed, and nothing else could run the step
+// (docs/internals/protocol.md#a-node-whose-device-fails-saves).
+func failOnMemberError(v *view) decision {
+	for _, n := range v.nodes {
+		hb := &n.heartbeat
+		hasFailed := hb.Error != "" && v.job.Roster.Has(hb.ID) && !v.isPlanned(n) && !v.isOutdated(*hb)
+		if hasFailed && !v.holdsUnsavedState(n) && !v.canContinueAfter(n) {
+			return v.fail(n.errorOf(string(hb.ID)))
+		}
+	}
+	return decision{}
+}
+
+// canContinueAfter reports whether the error of a member may not come again. Its machine may be at fault, so
+// members on other machines first repeat the step without it. If the job is at fault, they soon fail, too.
+func (v *view) canContinueAfter(failed *nodeState) bool {
+	continues := func(n *nodeState) bool { return v.trains(n) && n.machine() != failed.machine() }
+	switch code := failed.heartbeat.ErrorCode; {
+	case code == errcode.DeviceHung:
+		return true
+	case !v.canGetNodes:
+		return false
+	case code == errcode.WrongResults || slices.ContainsFunc(v.members(), continues):
+		return true
+	case v.permanent && causeOf(code) != causeJob:
+		return true
+	default:
+		return code == errcode.DeviceFailed && v.hasUntriedMachine(failed.heartbeat.Step)
+	}
+}
+
+// hasUntriedMachine reports whether a machine could take over whose device has not failed after this step.
+func (v *view) hasUntriedMachine(step uint64) bool {
+	tried := map[string]bool{}
+	for _, n := range v.nodes {
+		if n.heartbeat.ErrorCode == errcode.DeviceFailed && n.heartbeat.Step == step {
+			tried[n.machine()] = true
+		}
+	}
+	return slices.ContainsFunc(v.eligibleMachines(), func(m *machineState) bool { return !tried[m.name] && v.machineError(m) == "" })
+}
+
+// holdsUnsavedState reports whether a node whose device has failed offers a state that neither HEAD nor a healthy node has.
+func (v *view) holdsUnsavedState(failed *nodeState) bool {
+	hb := &failed.heartbeat
+	offers := func(c wire.StoredChunk) bool { return c.Index == wire.FullState && c.Step == hb.Step }
+	hasIt := func(n *nodeState) bool {
+		return n.heartbeat.Step >= hb.Step && v.trains(n) && v.speaksForJob(n.heartbeat)
+	}
+	return hb.Error != "" && hb.StoreError == "" && hb.Step > v.memory.savedStep && slices.ContainsFunc(hb.Chunks, offers) &&
+		v.alive(failed) && v.speaksForJob(*hb) && !slices.ContainsFunc(v.nodes, hasIt)
+}
+
+// awaitEmergencyCheckpoint starts no roster from an older checkpoint while a failed node saves its state.
+func awaitEmergencyCheckpoint(v *view) decision { return decision{nil, v.savingFailedNode()} }
+
+// savingFailedNode says which failed node is saving its state, or "".
+func (v *view) savingFailedNode() string {
+	i := slices.IndexFunc(v.nodes, v.holdsUnsavedState)
+	if i < 0 {
+		return ""
+	}
+	hb := &v.nodes[i].heartbeat
+	return fmt.Sprintf("step %d of %s is being saved", hb.Step, hb.Name)
+}

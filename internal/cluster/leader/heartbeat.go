@@ -1,0 +1,263 @@
+package leader
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"carillon/cluster/ledger"
+	"carillon/internal/cluster/wire"
+	"carillon/internal/errcode"
+	"carillon/job"
+	"carillon/train/roster"
+)
+
+// Disconnected records that a node's or a machine's connection to this coordinator broke.
+func (l *Leader) Disconnected(id job.NodeID) {
+	state := l.cfg.Ledger.State()
+	var of *ledger.Job
+	for _, j := range state.OpenJobs() {
+		if j.Roster.Has(id) {
+			of = j
+		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.nodes.change(of, id, func(n *nodeState) { n.disconnected = true })
+	l.machines.change(id, func(m *machineState) { m.disconnected = true })
+	if of != nil && l.term != nil && l.term.jobs[of.ID] != nil {
+		l.wakeFor(l.term.jobs[of.ID])
+	}
+}
+
+// Heartbeat answers a heartbeat at once, from memory. The caller has checked that hb.ID is the
+// sender's.
+func (l *Leader) Heartbeat(hb wire.NodeHeartbeat) (reply wire.NodeReply) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := time.Now()
+	state := l.cfg.Ledger.State()
+	j := state.Jobs[hb.Job]
+	if j == nil && len(state.Jobs) > 0 && l.cfg.MetricsFile != "" {
+		reply.Refused = fmt.Sprintf("this cluster trains job %s, not %s", state.Oldest().ID, hb.Job)
+		return reply
+	}
+
+	hb.Name = hb.ID.Name()
+	before := l.nodes.record(now, j, hb)
+	reply.Revoked = state.Revoked
+
+	mayHaveMissedJob := hb.Submission != "" && l.mayBeDeposed(now) && state.BySubmission(hb.Submission) == nil
+	reply.Leader = l.isElected() && !mayHaveMissedJob
+	if !reply.Leader { // its ledger may be behind
+		reply.LeaderAddr = l.cfg.LeaderAddr()
+		return reply
+	}
+	switch {
+	case len(state.Jobs) == 0 && hb.Submission == "": // The node was started before its job was submitted.
+	case j == nil || j.End != nil || !isOfJob(&hb, j):
+		reply.Over, reply.Recorded = true, math.MaxUint64
+	case l.term.stateOf(j).isActive:
+		s := l.term.stateOf(j)
+		v := l.view(now, s, j)
+		l.addReport(v, s, before.heartbeat, hb, &reply)
+		l.fillOrders(v, s, hb, &reply)
+		if newsOf(&before.heartbeat) != newsOf(&hb) {
+			l.wakeFor(s)
+		}
+	}
+	return reply
+}
+
+// news is the part of a heartbeat whose change the leader decides on at once. The rest can wait for the next tick.
+type news struct {
+	roster, following                         job.RosterNumber
+	step                                      uint64
+	failed, ready, leaving, finished, stopped bool
+	hasRecords                                bool
+	failure                                   string
+}
+
+func newsOf(hb *wire.NodeHeartbeat) news {
+	return news{hb.Roster, hb.Following, hb.Step, hb.Failed, hb.Ready, hb.Leaving, hb.Finished, hb.Stopped, len(hb.Records) > 0, hb.Error}
+}
+
+// isOfJob reports whether a node works on the present submission of a job.
+func isOfJob(hb *wire.NodeHeartbeat, j *ledger.Job) bool {
+	return hb.Job == j.ID && (hb.Submission == "" || hb.Submission == j.Submission)
+}
+
+// isElected reports whether this coordinator leads, as far as it knows. l.mu is held.
+func (l *Leader) isElected() bool { return l.term != nil && l.term.number == l.cfg.Ledger.Term() }
+
+// mayBeDeposed reports whether another leader may have begun or assigned jobs while this one was stalled. Until raft has had the
+// time to depose this leader, it must not say that such a job is over: the nodes would exit with unsaved steps. l.mu is held.
+func (l *Leader) mayBeDeposed(now time.Time) bool {
+	return l.hasStalled(now) || now.Sub(l.wokeAt) < deposeTime
+}
+
+// hasMemberOn reports whether a machine has a member of the job's roster.
+func hasMemberOn(j *ledger.Job, machine string) bool {
+	return slices.ContainsFunc(j.Roster.Members, func(m roster.Member) bool { return wire.MachineOf(m.Name) == machine })
+}
+
+// addReport adds the records and stored chunks of a heartbeat, if the node speaks for the job.
+// l.mu is held.
+func (l *Leader) addReport(v *view, s *jobState, before, hb wire.NodeHeartbeat, reply *wire.NodeReply) {
+	if !v.speaksForJob(hb) {
+		if len(hb.Records)+len(hb.Chunks) > 0 && !v.job.HasTrained(hb.ID) && !hb.Stopped { // a suspension forgets the members
+			l.cfg.Hub.Refuse("steps and checkpoints of nodes that never trained the job", hb.ID)
+		}
+		return
+	}
+	if why := s.limits.check(v.job, hb); why != "" {
+		l.cfg.Hub.Refuse(why, hb.ID)
+		return
+	}
+
+	hasNotice := hb.Leaving && !before.Leaving && !hb.GaveUp
+	if hasNotice && hb.LargeState && v.job.Roster.Has(hb.ID) {
+		s.memory.noteNotice(v.now, hb.Step)
+	}
+
+	s.setFault(s.records.addHeartbeat(hb))
+	if len(hb.Records) > 0 || s.records.eval.Step > s.records.evalAdded {
+		wake(s.metricsCh)
+	}
+	if !s.memory.storeOpened {
+		return
+	}
+	reply.ChunkEpoch = s.chunkEpoch
+	isNew := s.checkpoints.addHeartbeat(v.now, hb, v.job.Generation, s.memory.settledStep())
+	mayBeTested := len(s.checkpoints) > 0 && (hb.Untested != before.Untested || hb.Step != before.Step)
+	if isNew || mayBeTested || hb.Error != before.Error {
+		wake(s.storeCh)
+	}
+}
+
+// fillOrders fills in what a node of the job has to do. l.mu is held.
+func (l *Leader) fillOrders(v *view, s *jobState, hb wire.NodeHeartbeat, reply *wire.NodeReply) {
+	j := v.job
+	reply.RefusedCode, reply.Refused = errcode.Split(v.refusal(hb))
+	reply.Over = v.isOver(hb)
+	reply.Stop = v.mustStop(hb)
+	reply.Recorded = s.records.written
+	reply.StepSeconds = s.records.stepSeconds
+	if v.isClaimed() {
+		reply.SavedStep, reply.LastStep = s.memory.settledStep(), v.lastStep()
+	}
+	if !hb.Ready {
+		reply.Job = newJobInfo(j)
+		reply.Job.Fingerprint = j.Fingerprint.Hash
+		reply.Job.LeftOut, _ = v.leftOut(hb.Name)
+	}
+	if hb.Roster.Less(j.Roster.Number) && len(j.Roster.Members) > 0 {
+		reply.Roster = &j.Roster // docs/internals/protocol.md#v2-repeat-a-lost-roster
+	}
+	// A roster of an earlier ledger is not foreign: the next one replaces it.
+	reply.Foreign = j.Incarnation > 0 && hb.Roster.Incarnation >= j.Incarnation && j.Roster.Number.Less(hb.Roster)
+	reply.KeptOut = roster.KeptOut(v.now, j.Roster, v.rosterHeartbeat(l.nodes.byID[hb.ID]))
+	reply.Released = v.isReleased(l.nodes.byID[hb.ID])
+	reply.Follow = slices.Contains(s.memory.followers, hb.ID)
+	reply.TestThrough = s.checkpoints.testThrough(v.isEmergency)
+	reply.WantStep, reply.WantChunks = s.checkpoints.wanted(v.now, hb.ID, v.uploaders)
+	if hb.Holding > 0 {
+		reply.HoldAfter = hb.Holding
+		reply.Hold = v.holdsForJoiner(hb.Holding)
+	}
+	if v.saveDue() && j.Roster.Rank(hb.ID) == 0 {
+		s.memory.saveFrom = hb.Step + 1
+		s.memory.lastSave = v.now
+	}
+	reply.SaveFrom = s.memory.saveFrom
+	reply.SaveNow = s.memory.urgentStep(v.now, s.checkpoints)
+}
+
+// isReleased reports whether a node that has failed or wants to leave may exit: no member needs it, and it need
+// not save.
+func (v *view) isReleased(n *nodeState) bool {
+	hb := n.heartbeat
+	switch {
+	case hb.Error != "":
+		return !v.holdsUnsavedState(n) && !v.mayHaveCorrupted(&hb)
+	case !hb.Leaving || v.job.Roster.Has(hb.ID):
+		return false
+	case !v.job.HasTrained(hb.ID), hb.Step <= v.memory.savedStep && !slices.ContainsFunc(v.members(), v.trains):
+		return true
+	}
+	return v.job.Stop == nil && !v.allLeave() && roster.Released(hb.ID, v.job.Roster, v.rosterHeartbeats(v.nodes))
+}
+
+// followers returns the nodes that have to keep up with the members' steps, in order to join.
+func (v *view) followers() []job.NodeID {
+	return roster.Followers(v.now, v.job.Roster, v.rosterHeartbeats(v.accepted()), v.policy())
+}
+
+// saveDue reports whether a checkpoint is due by the recipe's save_minutes.
+func (v *view) saveDue() bool {
+	every := time.Duration(v.spec.SaveMinutes * float64(time.Minute))
+	return every > 0 && v.now.Sub(v.memory.lastSave) >= every
+}
+
+// stepOf returns the last step that a node has done. One that never trained can have no newer
+// state than the last checkpoint.
+func (v *view) stepOf(hb *wire.NodeHeartbeat) uint64 {
+	if hb.Step <= v.memory.savedStep || v.job.HasTrained(hb.ID) {
+		return hb.Step
+	}
+	return v.memory.savedStep
+}
+
+// rosterHeartbeats converts the nodes' last heartbeats for roster.Next.
+func (v *view) rosterHeartbeats(nodes []*nodeState) []roster.Heartbeat {
+	out := make([]roster.Heartbeat, len(nodes))
+	for i, n := range nodes {
+		out[i] = v.rosterHeartbeat(n)
+	}
+	return out
+}
+
+func (v *view) rosterHeartbeat(n *nodeState) roster.Heartbeat {
+	hb := &n.heartbeat
+	b := roster.Heartbeat{
+		ID:           hb.ID,
+		Name:         hb.Name,
+		Addr:         hb.Addr,
+		Roster:       hb.Roster,
+		Step:         v.stepOf(hb),
+		Failed:       hb.Failed,
+		Ready:        hb.Ready,
+		Leaving:      hb.Leaving,
+		Finished:     hb.Finished,
+		Devices:      int(hb.DeviceCount),
+		JoinAfter:    hb.JoinAfter,
+		Suspects:     hb.Suspects,
+		Fingerprint:  hb.Fingerprint,
+		Following:    hb.Following,
+		Unreachable:  hb.Unreachable,
+		NeedsPause:   hb.NeedsPause,
+		LastSeen:     n.lastSeen,
+		ReadySince:   n.readySince,
+		FailedSince:  n.failedSince,
+		Disconnected: n.disconnected,
+		Broken:       hb.Error != "",
+		Stalled:      hb.Stalled,
+		CannotStore:  hb.AwaitsSave && hb.StoreError != "",
+	}
+	if v.canGetNodes { // Otherwise the nodes share one host, and moving lanes does not help.
+		b.Pace = hb.Pace
+	}
+	return b
+}
+
+// newJobInfo returns what a node must know of a job. Until the leader has checked the job's
+// checkpoints, that is only enough to compile.
+func newJobInfo(j *ledger.Job) *wire.JobInfo {
+	i := j.Info
+	info := &wire.JobInfo{ID: j.ID, Submission: j.Submission, Spec: i.Spec, Store: i.Store, Model: i.Model, BaseHash: i.BaseHash}
+	if j.Incarnation > 0 {
+		info.Identity, info.DataHash, info.Steps, info.Generation = i.Identity, i.DataHash, i.Steps, j.Generation
+	}
+	return info
+}

@@ -1,0 +1,83 @@
+package leader
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/json"
+	"slices"
+
+	"carillon/checkpoint"
+	"carillon/cluster/ledger"
+	"carillon/internal/cluster/wire"
+	"carillon/internal/safetensors"
+	"carillon/job"
+	"carillon/train"
+)
+
+// Members are trusted with gradients, but a broken one must not exhaust the leader's memory. This
+// file has the bounds of their reports, and of the answers to users.
+
+// reportLimits checks the steps and sizes that members report.
+type reportLimits struct {
+	stateSize int64 // in bytes; 0: not known yet
+}
+
+// maxStateSize bounds a state whose parameters the submission does not list, in bytes.
+const maxStateSize = 1 << 40
+
+// check returns which kind of report in a heartbeat is invalid, or "".
+func (l *reportLimits) check(j *ledger.Job, hb wire.NodeHeartbeat) string {
+	if hb.Step > j.Info.Steps || slices.ContainsFunc(hb.Records, func(r train.Record) bool { return r.Step > j.Info.Steps }) {
+		return "steps beyond the job's last one"
+	}
+	if len(hb.Chunks) > 0 && l.stateSize == 0 {
+		l.stateSize = stateSize(j)
+	}
+	maxSize := cmp.Or(l.stateSize, maxStateSize)
+	isWrong := func(c wire.StoredChunk) bool {
+		if c.Index == wire.FullState {
+			return c.Size <= 0 || c.Size > maxSize || l.stateSize > 0 && c.Size != l.stateSize ||
+				len(c.Hashes.State)+len(c.Hashes.Weights) > 4*sha256.Size
+		}
+		return c.Index < 0 || int64(c.Index) > maxSize/checkpoint.ChunkSize || !job.IsSHA256(c.SHA256)
+	}
+	isForeign := func(c wire.StoredChunk) bool { return c.Step > j.Info.Steps || !job.IsSHA256(c.Digest) || isWrong(c) }
+	if slices.ContainsFunc(hb.Chunks, isForeign) {
+		return "chunks that do not belong to the job's state"
+	}
+	return ""
+}
+
+// stateSize returns the size of the job's encoded state in bytes; 0 if it lists no parameters.
+func stateSize(j *ledger.Job) int64 {
+	var params []checkpoint.Param
+	if json.Unmarshal(j.Info.Params, &params) != nil || len(params) == 0 {
+		return 0
+	}
+	total := 0
+	for _, p := range params {
+		total += safetensors.Info{Shape: p.Shape}.Size()
+	}
+	return checkpoint.StateSize(total)
+}
+
+// The bounds of answers to users, in bytes. A message has at most 2 MiB, and JSON escaping can expand a
+// byte to six.
+const (
+	maxNameSize   = 100       // a host's name, or a state
+	maxDetailSize = 200       // an error in a list of nodes or jobs
+	maxErrorSize  = 2 << 10   // an error in a status
+	maxListSize   = 512 << 10 // a list, as JSON
+)
+
+// fit returns the first elements of a list that fit into maxListSize, and how many do not.
+func fit[T any](list []T) (kept []T, more int) {
+	size := 0
+	for i, element := range list {
+		text, _ := json.Marshal(element) // the whole answer is encoded later, with any error
+		if size += len(text); size > maxListSize {
+			return list[:i], len(list) - i
+		}
+	}
+	return list, 0
+}

@@ -1,0 +1,246 @@
+package leader
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"carillon/cluster/api"
+	"carillon/cluster/ledger"
+	"carillon/internal/cluster/wire"
+	"carillon/job"
+)
+
+// MachineHeartbeat answers a machine's heartbeat at once, from memory. The caller has checked that hb.ID is the sender's.
+func (l *Leader) MachineHeartbeat(hb wire.MachineHeartbeat) wire.MachineReply {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := time.Now()
+	state := l.cfg.Ledger.State()
+
+	before := l.machines.byID(hb.ID)
+	m, nameErr := l.recordMachine(now, &state, hb)
+	reply := wire.MachineReply{Revoked: state.Revoked, Leader: l.isElected()}
+
+	present := state.BySubmission(hb.Submission)
+	if reply.Leader && hb.Submission != "" && l.mayBeDeposed(now) {
+		reply.Leader = present != nil && present == l.term.scheduler.jobOf(&state, &hb)
+	}
+	if !reply.Leader {
+		reply.LeaderAddr = l.cfg.LeaderAddr()
+		return reply
+	}
+
+	if present != nil {
+		s := l.term.stateOf(present)
+		l.view(now, s, present).describeWork(m, &reply)
+
+		isNewlyAtRisk := hb.AtRisk && (before == nil || !before.heartbeat.AtRisk)
+		if isNewlyAtRisk && hasMemberOn(present, m.name) {
+			s.memory.saveFrom = reply.Step + 1
+			s.memory.emergencyFrom = reply.Step + 1
+		}
+	}
+
+	reply.Drain = m.draining
+	health := healthOf(state.Strikes, m)
+	switch j := l.term.scheduler.jobOf(&state, &hb); {
+	case nameErr != nil:
+		reply.Refused = nameErr.Error()
+		reply.NameTaken = true
+	case health.isQuarantined:
+		reply.Refused = health.quarantine
+	case j != nil && j.Incarnation > 0: // The store has answered, so the queue waits for a store that is down.
+		reply.Job = newJobInfo(j)
+	}
+	return reply
+}
+
+// recordMachine stores a heartbeat, unless another machine has the sender's name. l.mu is held.
+func (l *Leader) recordMachine(now time.Time, state *ledger.State, hb wire.MachineHeartbeat) (*machineState, error) {
+	for _, text := range []*string{&hb.Host, &hb.State, &hb.Program, &hb.Offer.Kind} {
+		*text = wire.Shorten(*text, maxNameSize)
+	}
+	m := newMachineState(now, hb)
+
+	switch old := l.machines.named(m.name); {
+	case old == nil:
+	case old.heartbeat.ID == hb.ID:
+		m.draining = old.draining
+	case !old.disconnected && now.Sub(old.lastSeen) <= DefaultHeartbeatTimeout:
+		return m, fmt.Errorf("another machine has the name %s; give each machine its own name", m.name)
+	default:
+		l.keepLog(state, old)
+	}
+
+	l.machines.put(m)
+	return m, nil
+}
+
+// describeWork tells a machine how its work for the job is going.
+func (v *view) describeWork(m *machineState, reply *wire.MachineReply) {
+	reply.Step = v.step()
+	reply.Failing = v.isFailing(m)
+
+	for _, n := range v.nodes {
+		if n.machine() != m.name {
+			continue
+		}
+		if v.alive(n) {
+			reply.Alive = append(reply.Alive, n.heartbeat.Name)
+		}
+		if v.now.Sub(n.lastSeen) < returnTimeout {
+			reply.HandOver = true
+		}
+	}
+}
+
+// Machines lists machines by name, as many as fit into an answer. The last answer is empty.
+func (l *Leader) Machines(r api.MachinesRequest) ([]api.Machine, error) {
+	out := []api.Machine{}
+	err := l.asLeader(func(now time.Time) error {
+		state := l.cfg.Ledger.State()
+		for _, m := range l.machines {
+			if m.name > r.After && !m.unheard {
+				out = append(out, l.describeMachine(now, &state, m))
+			}
+		}
+		return nil
+	})
+
+	kept, _ := fit(out)
+	return out[:max(len(kept), min(1, len(out)))], err
+}
+
+// describeMachine describes a machine with the job that it reports. l.mu is held.
+func (l *Leader) describeMachine(now time.Time, state *ledger.State, m *machineState) api.Machine {
+	hb := m.heartbeat
+	v := l.view(now, &jobState{}, cmp.Or(state.BySubmission(hb.Submission), &ledger.Job{}))
+	health := healthOf(state.Strikes, m)
+
+	out := api.Machine{
+		Name:    m.name,
+		Host:    hb.Host,
+		State:   hb.State,
+		Kind:    hb.Offer.Kind,
+		Devices: hb.Devices,
+		Silent:  now.Sub(m.lastSeen).Seconds(),
+		Error:   wire.Shorten(v.machineError(m), maxErrorSize),
+		Health:  cmp.Or(health.quarantine, health.failures),
+		Job:     v.job.ID,
+		History: slices.Clone(l.term.scheduler.history[hb.ID]),
+		Program: hb.Program,
+		Expires: hb.Expires,
+	}
+
+	switch isAlive := m.alive(now, l.cfg.HeartbeatTimeout); {
+	case hb.Leaving && !isAlive:
+		out.State = api.StateLeft
+	case !isAlive:
+		out.State = api.StateLost
+	case m.draining:
+		out.State = api.StateDraining
+	case health.isQuarantined:
+		out.State = api.StateQuarantined
+	case out.Error != "":
+		out.State = api.StateFailing
+	}
+
+	v.nodes = slices.DeleteFunc(v.nodes, func(n *nodeState) bool { return n.machine() != m.name })
+	out.Nodes, _ = fit(v.nodeStatuses())
+	return out
+}
+
+// liveMachines returns the machines that send heartbeats. l.mu is held.
+func (l *Leader) liveMachines(now time.Time) machineTable {
+	return l.machines.where(func(m *machineState) bool { return m.alive(now, l.cfg.HeartbeatTimeout) })
+}
+
+// machineWarnings lists what is wrong with the machines, whatever their jobs are. l.mu is held.
+func (l *Leader) machineWarnings(now time.Time) []string {
+	warnings := l.expiringMachines(now)
+	strikes := l.cfg.Ledger.State().Strikes
+	for _, m := range l.liveMachines(now) {
+		if why := healthOf(strikes, m).quarantine; why != "" {
+			warnings = append(warnings, why)
+		}
+	}
+	return warnings
+}
+
+func noMachineError(name string, known machineTable) error {
+	var names []string
+	for _, m := range known {
+		names = append(names, m.name)
+	}
+	return fmt.Errorf("there is no machine %s; available: %s", name, cmp.Or(wire.Shorten(strings.Join(names, ", "), maxErrorSize), "none"))
+}
+
+// Drain tells a machine to leave, with the reply to its next heartbeat.
+func (l *Leader) Drain(u User, name string) error {
+	isNew := false // clients repeat the request
+	err := l.asLeader(func(now time.Time) error {
+		live := l.liveMachines(now)
+		m := live.named(name)
+		if m == nil {
+			return noMachineError(name, live)
+		}
+
+		isNew = !m.draining
+		l.machines.change(m.heartbeat.ID, func(m *machineState) { m.draining = true })
+		return nil
+	})
+	if !isNew {
+		return err
+	}
+	return l.Record(u, "", "drain "+name)
+}
+
+// Clear ends a machine's quarantine, and forgets its failures. The machine need not be running.
+func (l *Leader) Clear(u User, name string) error {
+	err := l.asLeader(func(time.Time) error {
+		if l.machines.named(name) == nil && len(l.cfg.Ledger.State().Strikes[name]) == 0 {
+			return noMachineError(name, l.machines)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return l.ProposeFor(u, "clear "+name, ledger.Entry{Clear: &ledger.Clear{Machine: name}})
+}
+
+// keepLostLogs takes the logs from the last heartbeats of lost machines, which the table soon forgets. l.mu is held.
+func (l *Leader) keepLostLogs(now time.Time, state *ledger.State) {
+	for _, m := range l.machines {
+		if m.heartbeat.Log != "" && !m.alive(now, l.cfg.HeartbeatTimeout) {
+			l.keepLog(state, m)
+			l.machines.change(m.heartbeat.ID, func(m *machineState) { m.heartbeat.Log = "" })
+		}
+	}
+}
+
+// maxLostLogs is how many logs of lost machines a coordinator keeps.
+const maxLostLogs = 256
+
+func (l *Leader) keepLog(state *ledger.State, m *machineState) {
+	hb := &m.heartbeat
+	j := state.BySubmission(hb.Submission)
+	isLost := m.disconnected || l.isElected() // A follower expects no heartbeats.
+	if j == nil || hb.Log == "" || !isLost {
+		return
+	}
+
+	kept := slices.DeleteFunc(l.lostLogs, func(old api.LostLog) bool { return old.Machine == hb.ID && old.Job == j.ID })
+	l.lostLogs = append(kept[max(0, len(kept)+1-maxLostLogs):], api.LostLog{Job: j.ID, Machine: hb.ID, Time: m.lastSeen, Text: hb.Log})
+}
+
+// LostLogs returns what this coordinator has kept of a job, the newest first.
+func (l *Leader) LostLogs(id job.ID) (logs []api.LostLog) {
+	l.locked(func() { logs = slices.Clone(l.lostLogs) })
+	slices.Reverse(logs)
+	logs, _ = fit(slices.DeleteFunc(logs, func(log api.LostLog) bool { return log.Job != id }))
+	return logs
+}

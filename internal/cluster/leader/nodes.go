@@ -1,0 +1,194 @@
+package leader
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"carillon/cluster/ledger"
+	"carillon/internal/cluster/wire"
+	"carillon/job"
+)
+
+// nodeState is what a coordinator knows of a node. It is never modified, only
+// replaced, so that a view can refer to it.
+type nodeState struct {
+	heartbeat    wire.NodeHeartbeat // the newest
+	lastSeen     time.Time          // when it came
+	readySince   time.Time
+	failedSince  time.Time
+	disconnected bool // its connection broke after lastSeen
+}
+
+// alive reports whether a node is connected and has sent a heartbeat lately.
+func (n *nodeState) alive(now time.Time, timeout time.Duration) bool {
+	return !n.disconnected && now.Sub(n.lastSeen) <= timeout
+}
+
+// machine returns the name of a node's machine.
+func (n *nodeState) machine() string { return wire.MachineOf(n.heartbeat.Name) }
+
+// nodeTable has the nodes that have sent heartbeats to this coordinator.
+type nodeTable struct {
+	byID    map[job.NodeID]*nodeState
+	sorted  []*nodeState  // the same, by id
+	timeout time.Duration // Config.HeartbeatTimeout
+	refused uint64        // connections and messages that members have reported as refused
+}
+
+func newNodeTable(timeout time.Duration) nodeTable {
+	return nodeTable{byID: map[job.NodeID]*nodeState{}, timeout: timeout}
+}
+
+// record stores a node's newest heartbeat, and returns the node's state before it. j may be nil.
+func (t *nodeTable) record(now time.Time, j *ledger.Job, hb wire.NodeHeartbeat) (before nodeState) {
+	hb.Records = slices.Clone(hb.Records[:min(1, len(hb.Records))]) // the job's state keeps them; one shows that there are some
+	hasTrained := j != nil && j.HasTrained(hb.ID)
+	if !hasTrained {
+		hb.Chunks, hb.Suspects = nil, nil
+	}
+	hb.Unreachable, hb.Suspects = membersIn(j, hb.Unreachable), membersIn(j, hb.Suspects)
+	hb.Kind, hb.XLAFlags = wire.Shorten(hb.Kind, maxNameSize), wire.Shorten(hb.XLAFlags, 8*maxNameSize)
+	hb.Host, hb.State = wire.Shorten(hb.Host, maxNameSize), wire.Shorten(hb.State, maxNameSize)
+	before, _ = t.lookup(nil, hb.ID)
+	n := before
+	if hb.Ready && !before.heartbeat.Ready {
+		n.readySince = now
+	}
+	if hb.Failed && !(before.heartbeat.Failed && before.heartbeat.Roster == hb.Roster) {
+		n.failedSince = now
+	}
+	if hasTrained && hb.RefusedCount > before.heartbeat.RefusedCount {
+		t.refused += hb.RefusedCount - before.heartbeat.RefusedCount
+	}
+	n.heartbeat, n.lastSeen, n.disconnected = hb, now, false
+	t.put(&n)
+	return before
+}
+
+// put adds a node, or replaces its state.
+func (t *nodeTable) put(n *nodeState) {
+	t.byID[n.heartbeat.ID] = n
+	i, found := slices.BinarySearchFunc(t.sorted, n, func(a, b *nodeState) int { return cmp.Compare(a.heartbeat.ID, b.heartbeat.ID) })
+	if found {
+		t.sorted[i] = n
+	} else {
+		t.sorted = slices.Insert(t.sorted, i, n)
+	}
+}
+
+// membersIn returns the members of the job's roster in a list that any node may have sent, of any
+// length. j may be nil.
+func membersIn(j *ledger.Job, ids []job.NodeID) (members []job.NodeID) {
+	if j == nil || len(ids) == 0 {
+		return nil
+	}
+	isMember := memberSet(j)
+	for _, id := range ids[:min(len(ids), len(j.Roster.Members))] {
+		if isMember[id] {
+			members = append(members, id)
+		}
+	}
+	return members
+}
+
+func memberSet(j *ledger.Job) map[job.NodeID]bool {
+	isMember := make(map[job.NodeID]bool, len(j.Roster.Members))
+	for _, m := range j.Roster.Members {
+		isMember[m.ID] = true
+	}
+	return isMember
+}
+
+// lookup returns a copy of the state of a node that has sent a heartbeat, or is a member of j's
+// roster. j may be nil.
+func (t *nodeTable) lookup(j *ledger.Job, id job.NodeID) (n nodeState, known bool) {
+	if old := t.byID[id]; old != nil {
+		return *old, true
+	}
+	if j == nil || !j.Roster.Has(id) {
+		return n, false
+	}
+	m := j.Roster.Members[j.Roster.Rank(id)]
+	return nodeState{heartbeat: wire.NodeHeartbeat{Job: j.ID, Submission: j.Submission, ID: m.ID, Name: m.Name, Addr: m.Addr}}, true
+}
+
+// change replaces the state of a node, if lookup knows it.
+func (t *nodeTable) change(j *ledger.Job, id job.NodeID, change func(*nodeState)) {
+	if n, known := t.lookup(j, id); known {
+		change(&n)
+		t.put(&n)
+	}
+}
+
+// reconnectTimeout is how long a new leader waits for a member that had lost its connection to
+// this coordinator before the election.
+const reconnectTimeout = 300 * time.Millisecond
+
+// expectMembers counts every member of the roster as seen now, so that it has time to send a new
+// leader its first heartbeat.
+func (t *nodeTable) expectMembers(now time.Time, j *ledger.Job) {
+	for _, m := range j.Roster.Members {
+		t.change(j, m.ID, func(n *nodeState) {
+			n.lastSeen = now
+			if n.disconnected { // it may have connected to another coordinator since
+				n.lastSeen, n.disconnected = now.Add(reconnectTimeout-t.timeout), false
+			}
+		})
+	}
+}
+
+// of returns the nodes of a job, sorted by id.
+func (t *nodeTable) of(j *ledger.Job) []*nodeState {
+	nodes := make([]*nodeState, 0, len(t.sorted))
+	for _, n := range t.sorted {
+		if isOfJob(&n.heartbeat, j) {
+			nodes = append(nodes, n)
+		}
+	}
+	return nodes
+}
+
+const (
+	// staleNodeTimeout is how long a lost node stays in the table.
+	staleNodeTimeout = 10 * time.Minute
+	// maxNodesPerMachine is how many nodes of one machine the table has, besides members. A restarted
+	// node counts as a new one.
+	maxNodesPerMachine = 256
+)
+
+// removeStale forgets nodes that have been silent for staleNodeTimeout, and the oldest nodes of
+// a machine that has too many. It keeps the members of open jobs.
+func (t *nodeTable) removeStale(now time.Time, jobs map[job.ID]*ledger.Job) {
+	isMember := func(n *nodeState) bool {
+		j := jobs[n.heartbeat.Job]
+		return j != nil && j.End == nil && j.Roster.Has(n.heartbeat.ID)
+	}
+	t.forgetIf(func(n *nodeState) bool { return now.Sub(n.lastSeen) > staleNodeTimeout && !isMember(n) })
+	count := map[string]int{}
+	for _, n := range t.sorted {
+		count[n.machine()]++
+	}
+	if !slices.ContainsFunc(t.sorted, func(n *nodeState) bool { return count[n.machine()] > maxNodesPerMachine }) {
+		return
+	}
+	clear(count)
+	excess := map[*nodeState]bool{}
+	for _, n := range slices.SortedFunc(maps.Values(t.byID), newestFirst) {
+		if isMember(n) {
+			continue
+		}
+		count[n.machine()]++
+		excess[n] = count[n.machine()] > maxNodesPerMachine
+	}
+	t.forgetIf(func(n *nodeState) bool { return excess[n] })
+}
+
+func newestFirst(a, b *nodeState) int { return b.lastSeen.Compare(a.lastSeen) }
+
+// forgetIf removes the nodes for which gone is true.
+func (t *nodeTable) forgetIf(gone func(*nodeState) bool) {
+	maps.DeleteFunc(t.byID, func(_ job.NodeID, n *nodeState) bool { return gone(n) })
+	t.sorted = slices.DeleteFunc(t.sorted, gone)
+}

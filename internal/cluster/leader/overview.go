@@ -1,0 +1,66 @@
+package leader
+
+import (
+	"time"
+
+	"carillon/cluster/api"
+	"carillon/cluster/ledger"
+	"carillon/internal/cluster/schedule"
+	"carillon/job"
+)
+
+// Overview counts what a cluster has, for monitoring.
+type Overview struct {
+	Jobs     map[job.State]int       // the listed jobs, by state
+	Machines map[string]int          // the listed machines, by state
+	Wanted   map[string]int          // see schedule.Wanted; nil until this leader has heard from the machines
+	Usage    map[string]ledger.Usage // by owner
+	Warnings []string                // about machines
+
+	// CheckpointAge is how long each running job's newest checkpoint has been the newest, but at most since
+	// this coordinator has led the job.
+	CheckpointAge map[job.ID]time.Duration
+}
+
+// Overview returns the cluster's overview.
+func (l *Leader) Overview() (Overview, error) {
+	o := Overview{Jobs: map[job.State]int{}, Machines: map[string]int{}}
+	jobs, err := l.Jobs()
+	if err != nil {
+		return o, err
+	}
+	for _, j := range jobs {
+		o.Jobs[j.State]++
+	}
+	for r := (api.MachinesRequest{}); ; {
+		page, err := l.Machines(r)
+		if err != nil {
+			return o, err
+		}
+		if len(page) == 0 {
+			break
+		}
+		for _, m := range page {
+			o.Machines[m.State]++
+			r.After = m.Name
+		}
+	}
+	err = l.asLeader(func(now time.Time) error {
+		state := l.cfg.Ledger.State()
+		o.Warnings = l.machineWarnings(now)
+		o.Usage, o.CheckpointAge = map[string]ledger.Usage{}, map[job.ID]time.Duration{}
+		for owner, u := range state.Usage {
+			o.Usage[owner] = u.At(l.clock(now))
+		}
+		for _, j := range state.OpenJobs() {
+			if s := l.term.stateOf(j); s.isActive && j.Devices > 0 {
+				o.CheckpointAge[j.ID] = min(now.Sub(s.memory.jobSince), now.Sub(s.memory.headChanged))
+			}
+		}
+		if s := &l.term.scheduler; !s.at.IsZero() {
+			o.Wanted = schedule.Wanted(s.cluster.Jobs, s.hardware)
+		}
+		return nil
+	})
+	return o, err
+}

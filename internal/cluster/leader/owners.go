@@ -1,0 +1,102 @@
+package leader
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"carillon/cluster/api"
+	"carillon/cluster/ledger"
+	"carillon/internal/cluster/wire"
+	"carillon/job"
+)
+
+// User is the authenticated sender of a request.
+type User struct {
+	Name  string
+	Admin bool   // may change the jobs of others
+	Via   string // the server that speaks for the user, if any
+}
+
+// mayChange returns an error unless the user owns a job, or is an administrator. j is nil if the job is not listed.
+func (u User) mayChange(id job.ID, j *ledger.Job) error {
+	name, owner := id.Split()
+	if name == "" && id != "" {
+		return noJobError(id)
+	}
+	if owner == "" && j != nil {
+		owner = j.Owner
+	}
+	if u.Admin || owner == u.Name || owner == "" {
+		return nil
+	}
+	return fmt.Errorf("job %s belongs to %s; only its owner or an administrator may change it", id, owner)
+}
+
+// ProposeFor adds a user's entry to the ledger, and the action to the audit log. If it is about a job, that must be the user's.
+func (l *Leader) ProposeFor(u User, action string, e ledger.Entry) error {
+	if err := cmp.Or(l.checkElected(), u.mayChange(e.Job, l.jobByID(e.Job))); err != nil {
+		return err
+	}
+	e.User, e.Action = u.Name, wire.Shorten(action, maxNameSize)
+	e.Admin = u.Admin && u.Via == "" // The users of a server have the limits of all users.
+	if u.Via != "" {
+		e.Action += ", through " + u.Via
+	}
+	if err := l.Propose(e); err != nil {
+		return err
+	}
+	l.log.Info("request", "user", u.Name, "job", e.Job, "action", e.Action)
+	return nil
+}
+
+// Record is ProposeFor for an action that is carried out outside the ledger. id may be "".
+func (l *Leader) Record(u User, id job.ID, action string) error {
+	return l.ProposeFor(u, action, ledger.Entry{Job: id, Note: &struct{}{}})
+}
+
+// Update changes a job's priority or time limit, or holds or releases it. A running job that is held saves, and gives up its machines.
+func (l *Leader) Update(u User, r api.UpdateRequest) error {
+	if err := l.checkElected(); err != nil {
+		return err
+	}
+	switch j := l.jobByID(r.Job); {
+	case j == nil:
+		return noJobError(r.Job)
+	case j.End != nil && !j.IsRestricted():
+		return fmt.Errorf("job %s has ended; only an open job can be changed", r.Job)
+	}
+	var actions []string
+	if r.Priority != nil {
+		actions = append(actions, fmt.Sprint("priority ", *r.Priority))
+	}
+	if r.TimeLimit != nil {
+		actions = append(actions, fmt.Sprint("time limit ", *r.TimeLimit))
+	}
+	if r.Held != nil {
+		actions = append(actions, map[bool]string{true: "hold", false: "release"}[*r.Held])
+	}
+	return l.ProposeFor(u, strings.Join(actions, ", "), ledger.Entry{Job: r.Job, Update: &r.Update})
+}
+
+// SetLimits changes the limits of users. Jobs that are open keep their places and priorities.
+func (l *Leader) SetLimits(u User, update ledger.LimitsUpdate) error {
+	action := "limits"
+	if update.Priority != nil {
+		action += fmt.Sprint(", priority ", *update.Priority)
+	}
+	if update.OpenJobs != nil {
+		action += fmt.Sprint(", open jobs ", *update.OpenJobs)
+	}
+	return l.ProposeFor(u, action, ledger.Entry{Limits: &update})
+}
+
+// Audit returns what users have done, oldest first.
+func (l *Leader) Audit() (log []ledger.Action, err error) {
+	err = l.asLeader(func(time.Time) error {
+		log = l.cfg.Ledger.State().Audit
+		return nil
+	})
+	return log, err
+}

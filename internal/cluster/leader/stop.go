@@ -1,0 +1,127 @@
+package leader
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"carillon/cluster/ledger"
+	"carillon/internal/cluster/wire"
+)
+
+// This file holds the leader's rules for a job that stops before its end
+// (docs/internals/protocol.md#saving-comes-first). Each node saves on its own, so they need no roster.
+
+// stopAtTimeLimit stops a job that has run for as long as it may.
+func stopAtTimeLimit(v *view) decision {
+	limit := v.job.Scheduling.TimeLimit
+	if limit <= 0 || v.job.IsCancelled() || v.job.RunTime(v.clock) < limit {
+		return decision{}
+	}
+	why := fmt.Sprintf("its time limit of %v has passed", limit)
+	return decision{&ledger.Entry{Stop: &ledger.Stop{Reason: why}}, why}
+}
+
+// suspendWhenAllLost returns a job to the queue if its members have gone without saving, and no machines replace them. Its owner is
+// then no longer charged.
+func suspendWhenAllLost(v *view) decision {
+	mayReturn := func(n *nodeState) bool { return v.now.Sub(n.lastSeen) < returnTimeout }
+	if !v.canGetNodes || len(v.job.Roster.Members) == 0 || slices.ContainsFunc(v.nodes, mayReturn) {
+		return decision{}
+	}
+	return decision{&ledger.Entry{Suspend: &ledger.Suspend{}}, "all nodes are lost"}
+}
+
+// stopWhenAllLeave stops the job if its last nodes were asked to leave.
+func stopWhenAllLeave(v *view) decision {
+	if v.job.Stop != nil || !v.allLeave() {
+		return decision{}
+	}
+	return decision{&ledger.Entry{Stop: &ledger.Stop{Reason: ledger.AllLeave}}, ledger.AllLeave}
+}
+
+// allLeave reports whether a node that has trained was asked to leave, and no member stays to take
+// over. A member that gives up, because it reaches no other machine for instance, is replaced instead.
+func (v *view) allLeave() (asked bool) {
+	for _, n := range v.nodes {
+		hb := n.heartbeat
+		switch isMember := v.job.Roster.Has(hb.ID) && !v.isPlanned(n); {
+		case !v.alive(n) || hb.GaveUp || hb.Error != "" || !v.speaksForJob(hb) || v.isOver(hb):
+		case hb.Leaving:
+			asked = asked || isMember || hb.Step > v.memory.savedStep
+		case isMember:
+			return false
+		}
+	}
+	return asked
+}
+
+// mustStop reports whether a node has to stop and save. Spares continue if only the others leave.
+func (v *view) mustStop(hb wire.NodeHeartbeat) bool {
+	return v.job.Stop != nil && v.speaksForJob(hb) && (hb.Leaving || v.job.IsCancelled())
+}
+
+// endWhenStopped ends a stopped job when its last finished step is saved. A job that
+// stopped only because all its nodes left is suspended instead, if other nodes can come.
+func endWhenStopped(v *view) decision {
+	if v.job.Stop == nil {
+		return decision{}
+	}
+	if why := v.unsaved(); why != "" {
+		return decision{nil, why}
+	}
+	saved := v.job.SavedStep()
+	if v.canGetNodes && !v.job.IsCancelled() {
+		return decision{&ledger.Entry{Suspend: &ledger.Suspend{}}, fmt.Sprintf("all nodes have left, step %d is saved", saved)}
+	}
+	why := v.job.Stop.Reason
+	return decision{&ledger.Entry{End: &ledger.End{Step: saved, Stopped: why}}, fmt.Sprintf("stopped (%s), step %d is saved", why, saved)}
+}
+
+// lastTestTimeout is how long a stopped job whose checkpoint is saved waits for its nodes' test batches. A node must first
+// finish the batch that it has begun.
+const lastTestTimeout = 5 * time.Second
+
+// afterLastTests delays the end or the suspension of a stopped job until its nodes have tested their devices. If one fails,
+// the emergency checkpoint is discarded, and not resumed.
+func (v *view) afterLastTests(d decision) decision {
+	ends := d.entry != nil && (d.entry.Suspend != nil || d.entry.End != nil && d.entry.End.Error == "")
+	if !ends || v.job.Stop == nil || min(v.memory.stopping.duration(v.now), v.now.Sub(v.memory.headChanged)) >= lastTestTimeout {
+		return d
+	}
+	for _, n := range v.nodes {
+		if hb := n.heartbeat; hb.Untested > 0 && v.trains(n) && v.mustStop(hb) {
+			return decision{nil, hb.Name + " is testing its devices"}
+		}
+	}
+	return d
+}
+
+// returnTimeout is how long the end of a stopped job waits for a silent node that may have unsaved
+// steps: it may be on a busy machine.
+const returnTimeout = 30 * time.Second
+
+// unsaved says what the end of a stopped job waits for, or "".
+func (v *view) unsaved() string {
+	saved := v.job.SavedStep()
+	if v.job.Incarnation > 0 && v.memory.lacks(v.job.LastCheckpoint) {
+		return fmt.Sprintf("the checkpoint of step %d is being committed", saved)
+	}
+	if why := v.savingFailedNode(); why != "" {
+		return why
+	}
+	oneHasStopped := slices.ContainsFunc(v.nodes, func(n *nodeState) bool {
+		return n.heartbeat.Stopped && v.job.Roster.Has(n.heartbeat.ID)
+	})
+	for _, n := range v.nodes {
+		hb, isMember := n.heartbeat, v.job.Roster.Has(n.heartbeat.ID)
+		switch unheard := isMember && !hb.Ready; { // by this leader
+		case !n.alive(v.now, returnTimeout) || hb.GaveUp || hb.Error != "" || !unheard && !v.mustStop(hb):
+		case !hb.Stopped && (v.alive(n) || isMember && !oneHasStopped): // silent members may have trained on together
+			return fmt.Sprintf("%s has not stopped yet", hb.Name)
+		case hb.Step > saved:
+			return fmt.Sprintf("step %d of %s is being saved", hb.Step, hb.Name)
+		}
+	}
+	return ""
+}

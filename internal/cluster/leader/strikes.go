@@ -1,0 +1,165 @@
+package leader
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"carillon/cluster/ledger"
+	"carillon/internal/cluster/wire"
+	"carillon/internal/errcode"
+	"carillon/job"
+)
+
+// This file records the failures of machines, and derives their health (docs/internals/protocol.md#health-belongs-to-the-machine).
+// Its rules are pure, like those in decide.go.
+
+const (
+	// wholeNode stands for all devices of a node, or for its host.
+	wholeNode = -1
+	// maxFailures is how many strikes make a machine unreliable, and after how many hangs a job leaves out a device.
+	maxFailures = 2
+	// maxStruck is the length of leaderMemory.struck. It exceeds what the table of nodes can repeat.
+	maxStruck = 4096
+)
+
+// recordStrike records that a node's devices have failed, or that a machine cannot run a node.
+func recordStrike(v *view) decision {
+	for _, s := range v.reportedStrikes() {
+		if ledger.HasStrike(v.strikes[s.Machine], s.ID) || slices.Contains(v.memory.struck, s.ID) {
+			continue
+		}
+
+		reason := cmp.Or(s.Node, s.Machine) + ": " + s.Error
+		s.Error = wire.Shorten(s.Error, 2*maxDetailSize)
+		s.Agent = v.agentOf(s.Machine)
+		s.Step = max(s.Step, v.step())
+		return decision{entry: &ledger.Entry{Strike: &s}, reason: reason}
+	}
+	return decision{}
+}
+
+// reportedStrikes returns the failures in the last heartbeats.
+func (v *view) reportedStrikes() (strikes []ledger.Strike) {
+	for _, n := range v.nodes {
+		if hb := &n.heartbeat; hb.Error != "" && causeOf(hb.ErrorCode) == causeUnclear {
+			strikes = append(strikes, ledger.Strike{
+				ID: hb.ID, Machine: n.machine(), Node: hb.Name, Devices: hb.BadDevices, Step: hb.Step, Code: hb.ErrorCode, Error: hb.Error,
+			})
+		}
+	}
+
+	for _, m := range v.machines {
+		hb := &m.heartbeat
+		isUnreported := hb.ErrorCode == errcode.MachineFault || hb.ErrorCode == errcode.Crashed // by the node itself
+		if isUnreported && hb.Submission == v.job.Submission && v.machineError(m) != "" {
+			id := job.NodeID(fmt.Sprintf("%s/%s/%d", hb.ID, hb.Submission, min(hb.Failures, maxFailures)))
+			strikes = append(strikes, ledger.Strike{ID: id, Machine: m.name, Code: hb.ErrorCode, Error: hb.Error})
+		}
+	}
+	return strikes
+}
+
+// agentOf returns the present id of a machine, or "".
+func (v *view) agentOf(name string) job.NodeID {
+	if m := v.machines.named(name); m != nil {
+		return m.heartbeat.ID
+	}
+	return ""
+}
+
+// devicesOf returns the devices that a strike is about.
+func devicesOf(s ledger.Strike) []int {
+	if len(s.Devices) == 0 {
+		return []int{wholeNode}
+	}
+	return s.Devices
+}
+
+// machineHealth is what a machine's strikes mean for all jobs.
+type machineHealth struct {
+	devices       []int  // the quarantined ones
+	isQuarantined bool   // no device is left
+	quarantine    string // describes the quarantine, if there is one
+	failures      string // describes its other strikes, if they make it unreliable
+}
+
+func healthOf(strikes map[string][]ledger.Strike, m *machineState) (h machineHealth) {
+	var why string
+	failures := 0
+	for _, s := range strikes[m.name] {
+		if s.Quarantines() {
+			h.devices = append(h.devices, devicesOf(s)...)
+			why = s.Error
+			continue
+		}
+
+		failures++
+		if failures >= maxFailures {
+			h.failures = fmt.Sprintf("it has failed %d times within a day, so jobs prefer other machines: %s", failures, s.Error)
+		}
+	}
+	if len(h.devices) == 0 {
+		return h
+	}
+
+	slices.Sort(h.devices)
+	h.devices = slices.Compact(h.devices)
+	hasNoneLeft := !m.isOpening() && len(h.devices) >= m.heartbeat.Offer.Accelerators
+	h.isQuarantined = hasNoneLeft || slices.Contains(h.devices, wholeNode)
+
+	subject := m.name + " is"
+	if !h.isQuarantined {
+		subject = fmt.Sprintf("the devices %.100s of %s are", fmt.Sprint(h.devices), m.name)
+	}
+	h.quarantine = fmt.Sprintf("%s quarantined until an administrator runs carillon cluster nodes clear %s: %s", subject, m.name, why)
+	return h
+}
+
+// leftOut returns the devices that the job's nodes of a name must not use, and the last reason: the quarantined ones, and those that
+// have hung repeatedly in this job since the machine was last restarted.
+func (v *view) leftOut(name string) (devices []int, why string) {
+	machine := wire.MachineOf(name)
+	agent := v.agentOf(machine)
+
+	hangs := map[int]int{}
+	for _, s := range v.strikes[machine] {
+		hasRestarted := s.Agent != "" && agent != "" && s.Agent != agent
+		isHang := s.Code == errcode.DeviceHung && s.Node == name && s.Submission == v.job.Submission && !hasRestarted
+
+		for _, d := range devicesOf(s) {
+			if isHang {
+				hangs[d]++
+			}
+			if (s.Quarantines() || hangs[d] >= maxFailures) && !slices.Contains(devices, d) {
+				devices = append(devices, d)
+				why = s.Error
+			}
+		}
+	}
+	return devices, why
+}
+
+// leftOutError returns why a new node must not take part, or nil. The node that has reported the fault may still have to save.
+func (v *view) leftOutError(hb wire.NodeHeartbeat) error {
+	if hb.Ready {
+		return nil
+	}
+
+	devices, why := v.leftOut(hb.Name)
+	if !slices.Contains(devices, wholeNode) {
+		return nil
+	}
+	return errcode.New(errcode.DeviceSetup, fmt.Sprintf("%s is left out of this job: %s", hb.Name, why))
+}
+
+// isFailing reports whether a machine cannot run the job, and is itself at fault: its error says so, it is left out, or others train.
+func (v *view) isFailing(m *machineState) bool {
+	if v.machineError(m) == "" {
+		return false
+	}
+
+	devices, _ := v.leftOut(m.name)
+	isLeftOut := slices.Contains(devices, wholeNode)
+	return m.heartbeat.ErrorCode == errcode.MachineFault || isLeftOut || slices.ContainsFunc(v.members(), v.trains)
+}

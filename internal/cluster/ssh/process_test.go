@@ -1,0 +1,66 @@
+package ssh
+
+import (
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"carillon/internal/subprocess"
+	"carillon/internal/testing/testtool"
+)
+
+// thisMachine runs the scripts of all hosts here.
+type thisMachine struct{}
+
+func (thisMachine) Command(_ Host, script string) []string { return []string{"sh", "-c", script} }
+
+func TestAProcessLeavesNoFiles(t *testing.T) {
+	const secret = "-\x00\xff%s\\n '\n\n"
+
+	for name, end := range map[string]func(*Cluster, *subprocess.Process){
+		"its connection ends":         func(_ *Cluster, p *subprocess.Process) { p.CloseStdin() },
+		"Slurm signals all processes": func(_ *Cluster, p *subprocess.Process) { _ = syscall.Kill(-p.Pid(), syscall.SIGTERM) },
+		"its shell is killed": func(c *Cluster, p *subprocess.Process) {
+			_ = syscall.Kill(-p.Pid(), syscall.SIGKILL)
+			c.Stop()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			tmp := filepath.Join(dir, "with a space")
+			t.Setenv("TMPDIR", tmp)
+			t.Chdir(dir)
+			for file, text := range map[string]string{"key": secret, "node": `cp "$1" received; exec cat`} {
+				if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+
+			c := &Cluster{
+				cfg:       Config{Hosts: []Host{{Name: "a"}}, Runner: thisMachine{}, LogDir: dir},
+				remoteDir: "carillon-job",
+				programs:  []string{"sh"},
+				hostOf:    map[*subprocess.Process]int{},
+			}
+			if err := c.start(0, "n1", []string{"node", ownDir + "/secrets/key"}, "key"); err != nil {
+				t.Fatal(err)
+			}
+			defer c.Stop()
+
+			testtool.Until(t, "the process has its secret", func() bool {
+				received, _ := os.ReadFile("received")
+				return string(received) == secret
+			})
+			if info, err := os.Stat(filepath.Join(tmp, c.remoteDir)); err != nil || info.Mode().Perm() != 0o700 {
+				t.Errorf("the directory is %v (%v), want a private one", info, err)
+			}
+
+			end(c, c.processes[0])
+			testtool.Receive(t, c.processes[0].Done())
+			if left := testtool.NamesIn(t, tmp); len(left) > 0 {
+				t.Errorf("left behind: %v", left)
+			}
+		})
+	}
+}

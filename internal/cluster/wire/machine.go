@@ -1,0 +1,60 @@
+package wire
+
+import (
+	"time"
+
+	"carillon/internal/cluster/schedule"
+	"carillon/internal/errcode"
+	"carillon/job"
+)
+
+// MachineHeartbeat is the report of a machine's agent. Its nodes report for themselves.
+type MachineHeartbeat struct {
+	Version int        `json:"version"`
+	ID      job.NodeID `json:"id"` // new at each start of the agent
+	Host    string     `json:"host"`
+	Program string     `json:"program"`                      // version.Program
+	Expires time.Time  `json:"certificate_expires,omitzero"` // zero: it has no certificate, or renews it by itself
+
+	Devices []string       `json:"devices"` // for display, one for each node
+	Offer   schedule.Offer `json:"offer"`   // without a Kind until the devices are open
+	State   string         `json:"state"`   // one word for display
+	Leaving bool           `json:"leaving,omitempty"`
+	AtRisk  bool           `json:"at_risk,omitempty"` // the cloud may soon take this machine away
+
+	Submission   string       `json:"submission,omitempty"`    // of the job that it works on; "": none
+	FailedStarts int          `json:"failed_starts,omitempty"` // how often each node has failed since the job's last new step
+	Failures     uint         `json:"failures,omitempty"`      // of all its nodes, since it has had the job
+	Error        string       `json:"error,omitempty"`         // why its devices do not open, or why its last node has ended
+	ErrorCode    errcode.Code `json:"error_code,omitempty"`
+	Log          string       `json:"log,omitempty"` // the last lines of the job's nodes
+}
+
+// textSize returns the size of the strings that a coordinator keeps, in bytes.
+func (hb MachineHeartbeat) textSize() int {
+	texts := []string{string(hb.ID), hb.Host, hb.Program, hb.Offer.Kind, hb.State, hb.Submission, hb.Error, string(hb.ErrorCode), hb.Log}
+
+	n := len(hb.Devices)
+	for _, s := range append(texts, hb.Devices...) {
+		n += len(s)
+	}
+	return n
+}
+
+// MachineReply is a coordinator's reply to a MachineHeartbeat.
+type MachineReply struct {
+	Leader     bool     `json:"leader"`
+	LeaderAddr string   `json:"leader_addr,omitempty"` // "" if it is not known
+	Revoked    []string `json:"revoked,omitempty"`     // revoked certificates, as role/name
+
+	Job       *JobInfo `json:"job,omitempty"`        // the job that the machine should work for; nil: none
+	Refused   string   `json:"refused,omitempty"`    // why it gets no job
+	NameTaken bool     `json:"name_taken,omitempty"` // with Refused: another machine has its name
+	Drain     bool     `json:"drain,omitempty"`      // it must leave
+
+	// These fields are about the job that the heartbeat names.
+	Step     uint64   `json:"step,omitempty"`      // the highest step that a node has finished
+	Alive    []string `json:"alive,omitempty"`     // the names of the machine's nodes that send heartbeats
+	HandOver bool     `json:"hand_over,omitempty"` // its nodes may have to save before they leave
+	Failing  bool     `json:"failing,omitempty"`   // it cannot run the job, and is itself at fault
+}

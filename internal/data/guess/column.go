@@ -1,0 +1,237 @@
+package guess
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"unicode"
+
+	"carillon/internal/data/ordered"
+	"carillon/internal/data/records"
+	"carillon/internal/data/schema"
+)
+
+// Column is a column of a table, or a field of JSON records. The fields of an object are columns such as translation.en.
+type Column struct {
+	Name string `json:"name"`
+	Kind Kind   `json:"kind"`
+	Role Role   `json:"role"`
+	Note string `json:"note,omitempty"`
+
+	hints       hint
+	nearlyEmpty bool // it has values, but too few to be chosen or offered as the output
+	complete    bool // every record has a value
+
+	present int            // records with the field
+	filled  int            // records with a value
+	strings int            // values that are strings
+	lists   int            // values that are lists, also in a string
+	counts  map[string]int // of each value that is a string, a number or a boolean
+	size    int            // of the keys of counts, in bytes
+	words   int            // in all these values
+
+	numbers int             // values that are numbers
+	values  map[float64]int // how often each number occurs
+	hasUnit bool            // they are amounts of money, or percentages
+
+	minusOnes []int // the records with -1
+	unlabeled bool  // the column has 0 and 1, and -1 for the records without labels
+
+	items    map[string]int // of each item of the lists
+	lengths  []int          // of each record's list; 0 if it has none
+	whole    map[string]int // of each list, by its joined items
+	spans    bool           // an item is a labeled part of a text
+	tagged   bool           // another column has a label for each word
+	nested   bool           // a value is binary, or a list of lists or objects
+	dayFirst bool           // 01/02/2024 is in February
+}
+
+// profile returns the columns of records, in the order of their file.
+func profile(all []records.Record) (list columns) {
+	byName := map[string]*Column{}
+	var add func(name string, value any, row int)
+	add = func(name string, value any, row int) {
+		if object, ok := value.(ordered.Object); ok && len(object) > 0 {
+			for _, pair := range object {
+				add(name+"."+pair.Key, pair.Value, row)
+			}
+			return
+		}
+		if byName[name] == nil {
+			byName[name] = &Column{
+				Name: name, hints: hintsOf(name), counts: map[string]int{}, values: map[float64]int{}, items: map[string]int{},
+				whole: map[string]int{},
+			}
+			list = append(list, byName[name])
+		}
+		byName[name].add(value, all[row], row)
+	}
+	for row, r := range all {
+		for _, name := range r.Names() {
+			add(name, r.Fields[name], row)
+		}
+	}
+	for _, c := range list {
+		c.Kind = c.kind()
+		c.hints = c.speaker()
+	}
+	list.findTags()
+	list.findRepeatedTexts()
+	list.findTagsOfTexts(all)
+	list.findFlags(len(all))
+	for _, c := range list {
+		c.complete = c.filled == len(all)
+		if c.nearlyEmpty = c.filled > 0 && float64(c.filled) < (1-mostly)*float64(len(all)); c.nearlyEmpty {
+			c.Note = "nearly empty"
+		}
+	}
+	return list
+}
+
+// add counts the value of a record.
+func (c *Column) add(value any, r records.Record, row int) {
+	c.present++
+	if records.Missing(value) {
+		return
+	}
+	c.filled++
+	if items, ok := schema.ListIn(value); ok {
+		c.addList(items, row)
+	}
+	if _, ok := value.(string); ok {
+		c.strings++
+	}
+	cell := strings.TrimSpace(records.Text(value))
+	if cell == "" {
+		return
+	}
+	c.count(cell)
+	c.words += countWords(cell)
+	if x, ok := r.Number(c.Name); ok {
+		c.numbers++
+		c.values[x]++
+		c.hasUnit = c.hasUnit || r.Unit(c.Name) != ""
+		if x == -1 {
+			c.minusOnes = append(c.minusOnes, row)
+		}
+	}
+}
+
+// count counts a value. Of a column that may be larger than memory only the beginnings of texts are kept: a map reads its keys at
+// random, and these are then on disk.
+func (c *Column) count(cell string) {
+	const large, beginning = 32 << 20, 64
+	if c.size > large && len(cell) > beginning {
+		cell = strings.Clone(cell[:beginning])
+	}
+	c.counts[cell]++
+	if c.counts[cell] == 1 {
+		c.size += len(cell)
+	}
+}
+
+func (c *Column) addList(items []any, row int) {
+	c.lists++
+	c.lengths = append(append(c.lengths, make([]int, row-min(row, len(c.lengths)))...), len(items))
+	var cells []string
+	for _, item := range items {
+		cell := records.Text(item)
+		cells = append(cells, cell)
+		c.spans = c.spans || isSpan(item)
+		c.items[cell]++
+		c.nested = c.nested || cell == "" && item != "" && item != nil
+	}
+	c.whole[strings.Join(cells, "\n")]++
+}
+
+// countWords counts the words of a text. Scripts without spaces have one for every two characters.
+func countWords(text string) int {
+	words, dense, inWord := 0, 0, false
+	for _, r := range text {
+		isSpace := unicode.IsSpace(r)
+		if r >= 0x0E00 &&
+			unicode.In(r, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Thai, unicode.Lao, unicode.Khmer, unicode.Myanmar) {
+			dense++
+		}
+		if !isSpace && !inWord {
+			words++
+		}
+		inWord = !isSpace
+	}
+	return max(words, dense/2)
+}
+
+// repeats reports whether each value occurs at least this many times on average.
+func (c *Column) repeats(times float64) bool {
+	return float64(c.filled) >= times*float64(len(c.counts))
+}
+
+// meanWords returns the mean number of words in a value.
+func (c *Column) meanWords() float64 { return float64(c.words) / float64(max(1, c.filled)) }
+
+// span returns the least and the greatest number, and whether all are whole.
+func (c *Column) span() (low, high float64, whole bool) {
+	low, high, whole = math.Inf(1), math.Inf(-1), true
+	for x := range c.values {
+		low = min(low, x)
+		high = max(high, x)
+		whole = whole && x == math.Trunc(x)
+	}
+	return low, high, whole
+}
+
+func (c *Column) isText() bool { return c.Kind == ShortText || c.Kind == LongText }
+
+// isTarget reports whether a head could predict the column.
+func (c *Column) isTarget() bool { return slices.Contains([]Kind{Class, Number, Labels, Tags}, c.Kind) }
+
+// suits reports whether the column could be the output of a type, or with "" of any type with a head.
+func (c *Column) suits(typ string) bool {
+	switch typ {
+	case "":
+		return c.isTarget()
+	case schema.TypeRegression:
+		return c.isTarget() && c.numbers > 0
+	case schema.TypeMultiLabel:
+		return c.Kind == Labels || c.Kind == Class
+	case schema.TypeTokenCls:
+		return c.Kind == Tags
+	}
+	return c.Kind == Class
+}
+
+// isFlag reports whether the column has only 0 and 1, or false and true.
+func (c *Column) isFlag() bool {
+	return c.unlabeled || c.Kind == Class && c.fraction(func(cell string) bool {
+		return slices.Contains([]string{"0", "1", "0.0", "1.0", "false", "true"}, strings.ToLower(cell))
+	}) == 1
+}
+
+// fraction returns the fraction of the values that match.
+func (c *Column) fraction(matches func(cell string) bool) float64 {
+	n := 0
+	for cell, count := range c.counts {
+		if matches(cell) {
+			n += count
+		}
+	}
+	return float64(n) / float64(max(1, c.filled))
+}
+
+// describe returns the kind, with the number of classes.
+func (c *Column) describe() string {
+	if c.Kind == Class {
+		return fmt.Sprintf("class (%d values)", len(c.counts))
+	}
+	return string(c.Kind)
+}
+
+// isUnfilledLabel reports whether the column is called the label, but has at most one value. That is a mistake to report,
+// not a reason to train for another task.
+func (c *Column) isUnfilledLabel() bool {
+	return (c.Kind == Empty || c.Kind == Constant) && c.says(label) && c.hasPlainName()
+}
+
+// isSparseLabel reports whether the column is called the label, but is nearly empty.
+func (c *Column) isSparseLabel() bool { return c.nearlyEmpty && c.says(label) }

@@ -1,0 +1,113 @@
+package guess
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+
+	"carillon/internal/data/schema"
+	"carillon/job"
+	"carillon/job/tasks"
+)
+
+// doubts returns warnings where another reading may be meant. given is the dataset as the recipe has it, and read as it
+// is read.
+func (t *table) doubts(given, read job.Dataset) (warnings []string) {
+	inputs, outputs := t.columns.where(hasRole(Input)), t.columns.where(hasRole(Output))
+	if len(outputs) == 0 || t.Like != nil {
+		return nil
+	}
+	c := outputs[0]
+	typeIsGuessed := given.Type == "" && t.Task == ""
+	lowest, highest, _ := c.span()
+	mayScorePairs := len(inputs) == 2 && !slices.ContainsFunc(inputs, said(heading)) &&
+		lowest >= 0 && highest >= 3 && highest <= 10 // Entailment has the classes 0 to 2.
+	mayBeAmounts := (c.says(amount) || mayScorePairs) && c.numbers > 0 && len(c.values) > 2
+	if typeIsGuessed && read.Type == schema.TypeClassification && mayBeAmounts {
+		warnings = append(warnings,
+			fmt.Sprintf("the numbers in %q are treated as classes, which have no order; to predict them as numbers, set type: %s",
+				c.Name, schema.TypeRegression))
+	}
+	if given.Output == "" && !c.says(label|target|answer) {
+		for _, sparse := range t.free().where((*Column).isSparseLabel) {
+			warnings = append(warnings, fmt.Sprintf("the output is %q, because %q has a value in only %d of %d records; "+
+				"to train on these, set output: %[2]s", c.Name, sparse.Name, sparse.filled, len(t.records)))
+		}
+	}
+	for _, mark := range []string{"-", "?"} { // they are not missing values, because - may be the opposite of +
+		if read.Type == schema.TypeClassification && c.counts[mark] > 0 && c.counts["+"] == 0 {
+			warnings = append(warnings,
+				fmt.Sprintf("%q in %q is treated as a class; if it means that a record has no label, make it empty", mark, c.Name))
+		}
+	}
+	if read.Type == schema.TypeAlpaca && t.Base == tasks.ChatModel {
+		warnings = append(warnings, fmt.Sprintf("type %s trains in Alpaca's prompt, but a chat with this model uses its chat template; "+
+			"to train in that, set type: %s", schema.TypeAlpaca, schema.TypeInstruction))
+	}
+	if i := slices.Index(read.Input, "system_prompt"); i >= 0 && len(read.Input) > 1 && read.Type == schema.TypeInstruction {
+		others := slices.Delete(slices.Clone(read.Input), i, i+1)
+		warnings = append(warnings, fmt.Sprintf("%q is a part of the user's message; to make it the system message, "+
+			"set input: %s and field_system: %[1]s", read.Input[i], strings.Join(others, ",")))
+	}
+	isUnusedList := func(c *Column) bool { return c.Role == NotUsed && c.nested && 2*c.lists > len(t.records) }
+	if lists := t.columns.where(isUnusedList); len(lists) > 0 && given.Output != read.Output {
+		warnings = append(warnings,
+			fmt.Sprintf("the nested lists in %q are not used; if they hold the examples, write a record for each item", lists.names()))
+	}
+	if given.InputColumns() == nil && (read.Input != nil || schema.ComparesAnswers(read.Type)) {
+		if texts := t.unusedTexts(inputs); len(texts) > 0 {
+			warnings = append(warnings,
+				fmt.Sprintf("the texts in %q are not used; if new records have them too, and the model should read them, "+
+					"add them to input", texts.names()))
+		}
+	}
+	if texts := t.unusedTexts(inputs); len(texts) > 0 && read.Type == schema.TypeRetrieval && read.Input == nil {
+		warnings = append(warnings, fmt.Sprintf("the texts in %q are not used; if they are negatives, set field_negative", texts.names()))
+	}
+	n := t.countConflicts(inputs, outputs)
+	hasOneAnswer := !generates(read.Type) && !schema.ComparesAnswers(read.Type)
+	hasUnused := len(t.columns.where(hasRole(NotUsed))) > 0
+	if hasOneAnswer && 5*n > len(t.records) || hasUnused && 2*n > len(t.records) {
+		warnings = append(warnings,
+			fmt.Sprintf("%d of %d records have the same input as another, but a different output; the input %q may lack a column",
+				n, len(t.records), inputs.names()))
+	}
+	return warnings
+}
+
+func hasRole(role Role) func(*Column) bool { return func(c *Column) bool { return c.Role == role } }
+
+// unusedTexts returns the texts that are not used, unless they only describe a record or are made from an input.
+func (t *table) unusedTexts(inputs columns) columns {
+	return t.columns.where(func(c *Column) bool {
+		return c.Role == NotUsed && (c.isText() || c.Kind == List && !c.says(answer)) && (!c.says(aside) || c.meanWords() > classWords) &&
+			2*c.filled > len(t.records) && !slices.ContainsFunc(inputs, c.isNamedAfter)
+	})
+}
+
+// countConflicts counts the records that no model can get right, because most others with their input have another
+// output. It is 0 for too few records, and for inputs that are lists.
+func (t *table) countConflicts(inputs, outputs columns) (n int) {
+	if len(t.records) < 5*minEvidence || slices.ContainsFunc(inputs, func(c *Column) bool { return len(c.counts) == 0 }) {
+		return 0
+	}
+	counts, most := map[[2]uint64]int{}, map[uint64]int{} // by hash
+	for _, r := range t.records {
+		var cells [2]strings.Builder
+		for i, side := range []columns{inputs, outputs} {
+			for _, c := range side {
+				cells[i].WriteString(c.cell(r) + "\x00")
+			}
+		}
+		pair := [2]uint64{xxh3.HashString(cells[0].String()), xxh3.HashString(cells[1].String())}
+		counts[pair]++
+		most[pair[0]] = max(most[pair[0]], counts[pair])
+	}
+	n = len(t.records)
+	for _, right := range most {
+		n -= right
+	}
+	return n
+}

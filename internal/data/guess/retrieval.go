@@ -1,0 +1,58 @@
+package guess
+
+import (
+	"fmt"
+	"slices"
+
+	"carillon/internal/data/schema"
+	"carillon/job"
+	"carillon/job/tasks"
+)
+
+// asRetrieval completes a dataset of queries and their documents. ok is false if it is something else. Two texts could also be a
+// prompt and its completion, so the columns need usual names, such as anchor and positive, unless the type or the task says more.
+func (t *table) asRetrieval(d job.Dataset) (_ job.Dataset, ok bool, err error) {
+	inputs, output := d.InputColumns(), d.Output
+	isGiven := d.Type == schema.TypeRetrieval || d.Type == "" && d.FieldNegative != ""
+	isWanted := isGiven || d.Type == "" && t.Retrieves
+	if !isWanted && (t.Task != "" || !d.IsBare()) {
+		return d, false, nil
+	}
+	d.Type = schema.TypeRetrieval
+	s, err := schema.New(d, t.records)
+	switch c := t.column(output); {
+	case !isGiven && c != nil && (c.Kind == Class || c.Kind == Number):
+		return d, false, nil
+	case err == nil && isGiven:
+		return d, true, nil
+	case err == nil: // a column positive may hold votes
+		c = t.column(s.Output())
+		return d, c == nil || 2*c.numbers <= c.filled, t.checkNoLabel(d, s)
+	case isWanted && !isGiven && inputs == nil && t.RecordType != schema.TypeRegression && t.pairScore() != nil:
+		return d, true, fmt.Errorf("%q may score pairs of texts, which task_type %s would ignore: set task_type: %s, or set input "+
+			"and output to a query and its document, or to a text and its class", t.pairScore().Name, t.Task, tasks.Similarity)
+	case !isWanted || !isGiven && output == "" && len(t.targets(t.free(inputs...), t.RecordType)) > 0:
+		return d, false, nil
+	}
+	texts := t.free(slices.Concat(inputs, []string{output, d.FieldNegative})...).texts()
+	slices.SortStableFunc(texts, func(a, b *Column) int { return a.words - b.words }) // queries are shorter than documents
+	if inputs == nil && len(texts) > 0 {
+		d.Input, texts = texts[:1].names(), texts[1:]
+	}
+	if output == "" && len(texts) > 0 {
+		d.Output, texts = texts[0].Name, texts[1:]
+	}
+	if len(texts) > 0 { // it is not clear which are meant
+		return d, true, err
+	}
+	return d, true, nil
+}
+
+// pairScore returns a column of numeric labels or scores beside two texts, or nil.
+func (t *table) pairScore() *Column {
+	scores := t.free().where(func(c *Column) bool { return c.says(label|amount) && c.numbers > 0 })
+	if len(scores) == 0 || len(t.free().texts()) != 2 {
+		return nil
+	}
+	return scores[0]
+}

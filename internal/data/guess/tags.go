@@ -1,0 +1,120 @@
+package guess
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"carillon/internal/data/ordered"
+	"carillon/internal/data/records"
+	"carillon/internal/data/schema"
+	"carillon/job"
+	"carillon/job/tasks"
+)
+
+const (
+	manyTags = 200 // more different items in texts are words
+	minWords = 3   // mean length of texts with a label for each word, at least
+)
+
+// findTagsOfTexts marks the columns that have as many labels as another has words, if either is a text and not a list.
+func (all columns) findTagsOfTexts(rows []records.Record) {
+	for _, c := range all {
+		tags := c.vocabulary(schema.SplitTags, manyTags)
+		if c.Kind == Tags || c.Kind == Words || c.nested || c.numbers == c.filled || tags > manyTags {
+			continue
+		}
+		for _, words := range all {
+			if (words.isText() || words.Kind == Words) && words.vocabulary(strings.Fields, 2*tags) > 2*tags && c.hasTagsFor(words, rows) {
+				c.Kind, words.tagged = Tags, true
+			}
+		}
+	}
+}
+
+// vocabulary counts the different items of the lists, or else of the split texts. It stops above a limit.
+func (c *Column) vocabulary(split func(string) []string, limit int) int {
+	if 2*c.lists > c.filled {
+		return len(c.items)
+	}
+	seen := map[string]bool{}
+	for cell := range c.counts {
+		for _, item := range split(cell) {
+			seen[item] = true
+		}
+		if len(seen) > limit {
+			break
+		}
+	}
+	return len(seen)
+}
+
+func (c *Column) hasTagsFor(words *Column, rows []records.Record) bool {
+	allowed, tags := int((1-mostly)*float64(c.filled)), 0
+	for _, r := range rows {
+		n := c.length(r, schema.SplitTags)
+		tags += n
+		if n > 0 && n != words.length(r, strings.Fields) {
+			allowed--
+			if allowed < 0 {
+				return false
+			}
+		}
+	}
+	return tags >= minWords*c.filled
+}
+
+// length counts the items of a record's list, or else of its split text.
+func (c *Column) length(r records.Record, split func(string) []string) int {
+	value, _ := records.LookUp(r.Fields, c.Name)
+	if items, ok := schema.ListIn(value); ok {
+		return len(items)
+	}
+	return len(split(c.cell(r)))
+}
+
+const expectedTaggedWords = `expected a record for each sentence, with its words and a label for each, such as {"tokens": ` +
+	`["Ask", "Mira"], "ner_tags": ["O", "B-PER"]}, or a CoNLL file, which has an empty line after each sentence and no header`
+
+// checkEntities returns an error for named entities in a form that would be taken for another task.
+func (t *table) checkEntities(d job.Dataset) error {
+	output := d.Output
+	if d.Type != "" && d.Type != schema.TypeTokenCls || t.Task != "" && t.Task != tasks.TokenCls {
+		return nil
+	}
+	hasOther := slices.ContainsFunc(t.columns, func(c *Column) bool {
+		return c.Kind == Tags || c.isTarget() && c.says(label|target) && !c.hasEntityTags()
+	})
+	for _, c := range t.columns {
+		switch {
+		case output != c.Name && (output != "" || hasOther):
+		case c.hasEntityTags():
+			return fmt.Errorf("column %q has the labels of named entities, but each record has only one: %s (type: "+
+				"%s classifies each word without its sentence)", c.Name, expectedTaggedWords, schema.TypeClassification)
+		case c.spans && (c.says(label|entities) || c.Name == "spans" || c.Name == output):
+			return fmt.Errorf("column %q has the starts and ends of named entities, as doccano and spaCy write them: "+
+				"%s (set type to learn something else)", c.Name, expectedTaggedWords)
+		}
+	}
+	return nil
+}
+
+// hasEntityTags reports whether the values are O, B-PER and the like.
+func (c *Column) hasEntityTags() bool {
+	return c.counts["O"] > 0 && len(c.counts) > 1 && c.fraction(records.IsEntityTag) >= mostly
+}
+
+// isSpan reports whether an item is a labeled part of a text: [0, 6, "PER"], or an object with these.
+func isSpan(item any) bool {
+	if object, ok := item.(ordered.Object); ok {
+		fields := object.Map()
+		return fields["start"] != nil && fields["end"] != nil || fields["start_offset"] != nil
+	}
+	parts, _ := item.([]any)
+	if len(parts) != 3 {
+		return false
+	}
+	_, startIsText := parts[0].(string)
+	_, lastIsText := parts[2].(string)
+	return !startIsText && lastIsText
+}

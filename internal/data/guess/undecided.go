@@ -1,0 +1,96 @@
+package guess
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"carillon/internal/data/records"
+	"carillon/internal/data/schema"
+	"carillon/job"
+)
+
+// Undecided says that records can be read in several ways.
+type Undecided struct {
+	Why      string
+	Columns  []*Column
+	Readings []job.Dataset // each has only the keys that select it
+}
+
+// maxReadings is how many readings are worth listing.
+const maxReadings = 12
+
+func (t *table) undecided(why string, readings ...job.Dataset) error {
+	return &Undecided{why, t.columns, readings[:min(len(readings), maxReadings)]}
+}
+
+// withWorkingReadings tries the readings of an *Undecided, so that it offers only those that give examples. It returns other
+// errors as they are.
+func (t *table) withWorkingReadings(d job.Dataset, err error) error {
+	u, ok := errors.AsType[*Undecided](err)
+	if !ok {
+		return err
+	}
+	var working []job.Dataset
+	for _, reading := range u.Readings {
+		working = append(working, t.try(d, reading)...)
+	}
+	if working == nil {
+		return fmt.Errorf("%s:\n%s", u.Why, Table(u.Columns))
+	}
+	return t.undecided(u.Why, working...)
+}
+
+// try returns a reading if it gives examples. If it leaves the input open, it returns one for each input that does.
+func (t *table) try(d, reading job.Dataset) (working []job.Dataset) {
+	complete, _, err := t.completeLike(withKeys(d, reading))
+	if u, ok := errors.AsType[*Undecided](err); ok && reading.Input == nil {
+		for _, next := range u.Readings {
+			if next.Input != nil {
+				working = append(working, t.try(d, withKeys(reading, next))...)
+			}
+		}
+		return working
+	}
+	if err != nil {
+		return nil
+	}
+	s, err := schema.New(complete, t.records)
+	givesExample := func(r records.Record) bool {
+		_, err := s.Example(r)
+		return err == nil
+	}
+	if err != nil || !slices.ContainsFunc(t.records, givesExample) {
+		return nil
+	}
+	return []job.Dataset{reading}
+}
+
+// withKeys returns d with the keys that a reading sets.
+func withKeys(d, reading job.Dataset) job.Dataset {
+	d.Type, d.Output = cmp.Or(reading.Type, d.Type), cmp.Or(reading.Output, d.Output)
+	if reading.Input != nil {
+		d.Input = reading.Input
+	}
+	return d
+}
+
+func (u *Undecided) Error() string {
+	lines := []string{u.Why + ":", Table(u.Columns), "choose one of these in the dataset's keys:"}
+	for _, d := range u.Readings {
+		var keys []string
+		for _, key := range Keys(d) {
+			keys = append(keys, fmt.Sprintf("%s: %s", key[0], key[1]))
+		}
+		lines = append(lines, "  "+strings.Join(keys, "; "))
+	}
+	return strings.Join(lines, "\n")
+}
+
+// Keys returns the type, the input and the output of a dataset, as pairs of key and value, without those that are unset.
+func Keys(d job.Dataset) [][2]string {
+	all := [][2]string{{"type", d.Type}, {"input", strings.Join(d.Input, ",")}, {"output", d.Output}}
+	return slices.DeleteFunc(all, func(key [2]string) bool { return key[1] == "" })
+}

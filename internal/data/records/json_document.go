@@ -1,0 +1,204 @@
+package records
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+
+	"carillon/internal/data/ordered"
+	"carillon/internal/english"
+	"carillon/job"
+)
+
+// unfinishedLine matches the first line of an object that is written on several lines.
+var unfinishedLine = regexp.MustCompile(`^\{(.*[\[{,:])?\s*\n`)
+
+// newJSONObjects reads JSON that is not an array: one object per line, or a document, which is a single object.
+func newJSONObjects(f *File, l lineReader, d job.Dataset) (rowReader, error) {
+	if start, _ := l.r.Peek(bufferSize); unfinishedLine.Match(start) {
+		document, err := readDocument(l)
+		if err != nil {
+			return nil, err
+		}
+		return recordsOfDocument(f, document, d.Field)
+	}
+	lines := &jsonLinesReader{lineReader: l, expected: "expected an array of objects, or one object per line; " + pandasHint}
+	first, err := lines.record()
+	if err == nil && lines.onlySpaceFollows() {
+		return recordsOfDocument(f, first, d.Field)
+	}
+	return &queue{waiting: []queued{{first, err}}, rest: lines}, checkNoField(f.Name, d)
+}
+
+func checkNoField(name string, d job.Dataset) error {
+	if d.Field == "" {
+		return nil
+	}
+	return fmt.Errorf("%s: field has no effect, because the file is not a single JSON object: leave it out", name)
+}
+
+// readDocument reads the rest of a file as one object.
+func readDocument(l lineReader) (Record, error) {
+	text, err := io.ReadAll(io.LimitReader(l.r, int64(maxRecord)+1))
+	if err != nil {
+		return Record{}, err
+	}
+	l.n++
+	if len(text) > maxRecord {
+		return Record{}, fmt.Errorf("%s: the object is longer than %d MiB, the limit: convert it to JSON Lines", l.from(), maxRecord>>20)
+	}
+	if at := indexInvalidUTF8(text); at >= 0 {
+		return Record{}, fmt.Errorf("%s:%d: not UTF-8: expected UTF-8", l.name, l.n+bytes.Count(text[:at], []byte("\n")))
+	}
+	fields, err := ParseObject(text)
+	if err != nil {
+		return Record{}, fmt.Errorf("%s: %w: expected one object, an array of objects, or one object per line", l.from(), err)
+	}
+	return Record{Fields: fields, Columns: new(keyOrder).of(fields, text), From: l.from()}, nil
+}
+
+// recordsOfDocument returns the records in a field of a document, by default in its only list of objects. A document without
+// such a list is a record itself.
+func recordsOfDocument(f *File, document Record, field string) (rowReader, error) {
+	lists := listsOfRecords(document.object())
+	if lists == nil && hasOnlyRows(document.Fields) {
+		lists = document.Names()
+	}
+	if field == "" {
+		switch {
+		case isKeyedByID(document.Fields):
+			return recordsByID(f, document), nil
+		case isDataFrame(document.Fields) && !slices.Contains(lists, "data"):
+			return nil, dataFrameError(f.Name)
+		case len(lists) == 0:
+			return &queue{waiting: []queued{{record: document}}}, nil
+		case len(lists) > 1:
+			return nil, chooseField(fmt.Errorf("%s: several keys have a list of records: set field", f.Name), lists)
+		}
+		field = lists[0]
+		f.note("the records are those under the key %q", field)
+	}
+	value, _ := LookUp(document.Fields, field)
+	items, isList := value.([]any)
+	if !isList {
+		return nil, chooseField(fmt.Errorf("%s: field: %s; expected the key of a list of records", f.Name, field), lists)
+	}
+	q := &queue{}
+	for i, item := range items {
+		from := fmt.Sprintf("%s, element %d of %q", f.Name, i+1, field)
+		if object, ok := asObject(item); ok {
+			q.waiting = append(q.waiting, queued{record: recordOf(object, from)})
+		} else {
+			q.waiting = append(q.waiting, queued{err: Errorf(from, "%s instead of an object: expected a list of objects", Describe(item))})
+		}
+	}
+	return q, nil
+}
+
+// hasOnlyRows reports whether each field is a list of lists, as in CLINC150. Beside other fields such a list is a part of one record.
+func hasOnlyRows(fields map[string]any) bool {
+	for _, value := range fields {
+		rows, _ := value.([]any)
+		if len(rows) == 0 {
+			return false
+		}
+		if _, isList := rows[0].([]any); !isList {
+			return false
+		}
+	}
+	return true
+}
+
+// asObject returns an object, or a list as an object whose keys are those of a table without a header.
+func asObject(item any) (object ordered.Object, ok bool) {
+	cells, isList := item.([]any)
+	if !isList {
+		object, ok = item.(ordered.Object)
+	}
+	for i, cell := range cells {
+		object = append(object, ordered.Field{Key: fmt.Sprint("column", i+1), Value: cell})
+	}
+	return object, ok || isList
+}
+
+// chooseField adds the keys that have records to an error.
+func chooseField(err error, lists []string) error {
+	present := map[string]bool{}
+	for _, key := range lists {
+		present[key] = true
+	}
+	return job.FixableInDataset(fmt.Errorf("%w; such keys are %s", err, english.ListNames(present, "")), "field", lists...)
+}
+
+// listsOfRecords returns the keys of an object's lists of objects, or if it has none those in the objects inside it, such as
+// result.items. The messages of a conversation are not records.
+func listsOfRecords(object ordered.Object) []string {
+	var own, deeper []string
+	for _, pair := range object {
+		switch value := pair.Value.(type) {
+		case []any:
+			if len(value) > 0 && isRecord(value[0]) {
+				own = append(own, pair.Key)
+			}
+		case ordered.Object:
+			for _, key := range listsOfRecords(value) {
+				deeper = append(deeper, pair.Key+"."+key)
+			}
+		}
+	}
+	if own == nil {
+		return deeper
+	}
+	return own
+}
+
+func isRecord(value any) bool {
+	object, isObject := value.(ordered.Object)
+	fields := object.Map()
+	return isObject && (fields["role"] == nil || fields["content"] == nil) && (fields["from"] == nil || fields["value"] == nil)
+}
+
+// object returns the fields in their order.
+func (r Record) object() (object ordered.Object) {
+	for _, name := range r.Names() {
+		object = append(object, ordered.Field{Key: name, Value: r.Fields[name]})
+	}
+	return object
+}
+
+// recordOf returns an object as a record. Of equal keys the last one counts.
+func recordOf(object ordered.Object, from string) Record {
+	r := Record{Fields: make(map[string]any, len(object)), From: from}
+	for _, pair := range object {
+		if _, seen := r.Fields[pair.Key]; !seen {
+			r.Columns = append(r.Columns, pair.Key)
+		}
+		r.Fields[pair.Key] = pair.Value
+	}
+	return r
+}
+
+// queue returns records that were read ahead, and then those of rest.
+type queue struct {
+	waiting []queued
+	rest    rowReader // nil: there are no more
+}
+
+type queued struct {
+	record Record
+	err    error
+}
+
+func (q *queue) next() (Record, error) {
+	switch {
+	case len(q.waiting) > 0:
+		first := q.waiting[0]
+		q.waiting = q.waiting[1:]
+		return first.record, first.err
+	case q.rest != nil:
+		return q.rest.next()
+	}
+	return Record{}, io.EOF
+}

@@ -1,0 +1,59 @@
+package records
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"carillon/internal/data/ordered"
+)
+
+// pandasHint says how pandas writes JSON that has records.
+const pandasHint = `pandas writes that with to_json(orient="records")`
+
+func dataFrameError(name string) error {
+	return fmt.Errorf("%s: one object with a whole table: expected an object for each record; %s", name, pandasHint)
+}
+
+// isDataFrame reports whether an object is a whole table, as pandas writes it with the orient split, table, columns
+// (its default) or index.
+func isDataFrame(fields map[string]any) bool {
+	if _, hasRows := fields["data"].([]any); hasRows {
+		return fields["columns"] != nil || fields["schema"] != nil
+	}
+	return areWhole(commonKeys(fields)) || isKeyedByID(fields)
+}
+
+// isKeyedByID reports whether an object has a record under each key, as PubMedQA and pandas' orient index do. Keys that
+// are not numbers must be too many to be the names of fields.
+func isKeyedByID(fields map[string]any) bool {
+	const manyFields = 20
+	inner := commonKeys(fields)
+	return inner != nil && !areWhole(inner) && (areWhole(slices.Collect(maps.Keys(fields))) || len(fields) > max(manyFields, len(inner)))
+}
+
+// recordsByID returns the records of a document that isKeyedByID. Each has its key in the field id, unless it has its own.
+func recordsByID(f *File, document Record) rowReader {
+	f.note(`the value of each key is a record, with the key in the column "id"`)
+	q := &queue{}
+	for _, pair := range document.object() {
+		object := slices.Concat(ordered.Object{{Key: "id", Value: pair.Key}}, pair.Value.(ordered.Object))
+		q.waiting = append(q.waiting, queued{record: recordOf(object, fmt.Sprintf("%s, key %q", f.Name, pair.Key))})
+	}
+	return q
+}
+
+// commonKeys returns the keys of the values, or nil unless all are objects with the same keys.
+func commonKeys(fields map[string]any) (common []string) {
+	for _, value := range fields {
+		object, _ := value.(ordered.Object)
+		keys := slices.Sorted(maps.Keys(object.Map()))
+		if len(keys) == 0 || common != nil && !slices.Equal(keys, common) {
+			return nil
+		}
+		common = keys
+	}
+	return common
+}
+
+func areWhole(keys []string) bool { return len(keys) > 0 && !slices.ContainsFunc(keys, notWhole) }

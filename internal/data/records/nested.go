@@ -1,0 +1,120 @@
+package records
+
+import (
+	"fmt"
+	"slices"
+
+	"carillon/internal/data/ordered"
+)
+
+// nestings are the known layouts in which an object holds several examples. Other lists stay in their field, because they may be
+// the parts of one example.
+var nestings = []struct {
+	path []string // the keys of the lists that lead to an example
+	has  string   // a key of each example
+}{
+	{[]string{"paragraphs", "qas"}, "question"}, // SQuAD
+	{[]string{"qas"}, "question"},               // its paragraphs alone
+	{[]string{"instances"}, "output"},           // Self-Instruct
+}
+
+// unnester makes a record of each example in a record with one of the nestings.
+type unnester struct {
+	rowReader
+	waiting []Record
+}
+
+func (u *unnester) next() (Record, error) {
+	if len(u.waiting) == 0 {
+		r, err := u.rowReader.next()
+		if err != nil {
+			return r, err
+		}
+		if u.waiting = unnest(r); u.waiting == nil {
+			return withAnswerColumn(r), nil
+		}
+	}
+	r := u.waiting[0]
+	u.waiting = u.waiting[1:]
+	return r, nil
+}
+
+// unnest returns the examples in a record, or nil if it has none of the nestings.
+func unnest(r Record) (all []Record) {
+	for _, n := range nestings {
+		if r.Fields[n.path[0]] == nil {
+			continue
+		}
+		examples, ok := leaves(r.object(), n.path)
+		if !ok || len(examples) == 0 || examples[0].Map()[n.has] == nil {
+			continue
+		}
+		list := n.path[len(n.path)-1]
+		r.File.note("each item of %q is a record, with the fields of the objects around it", list)
+		for i, example := range examples {
+			one := recordOf(withFirstAnswer(r.File, example), fmt.Sprintf("%s, item %d of %q", r.From, i+1, list))
+			one.File = r.File
+			all = append(all, one)
+		}
+		return all
+	}
+	return nil
+}
+
+// leaves returns the objects at the end of a path of lists, each after the other fields of the objects around it. ok is
+// false if the path leads through anything else.
+func leaves(object ordered.Object, path []string) (all []ordered.Object, ok bool) {
+	if len(path) == 0 {
+		return []ordered.Object{object}, true
+	}
+	items, isList := object.Map()[path[0]].([]any)
+	around := slices.DeleteFunc(slices.Clone(object), func(p ordered.Field) bool { return p.Key == path[0] })
+	for _, item := range items {
+		inner, isObject := item.(ordered.Object)
+		below, ok := leaves(slices.Concat(around, inner), path[1:])
+		if !isObject || !ok {
+			return nil, false
+		}
+		all = append(all, below...)
+	}
+	return all, isList
+}
+
+const firstAnswerNote = `the column "answer" has the text of the first of the "answers"`
+
+// withAnswerColumn is withFirstAnswer for SQuAD as Hugging Face's datasets writes it: answers: {text: [...], answer_start: [...]}.
+// The lists stay, because a template may name them.
+func withAnswerColumn(r Record) Record {
+	answers, _ := r.Fields["answers"].(ordered.Object)
+	if _, taken := r.Fields["answer"]; taken || answers == nil {
+		return r
+	}
+	if texts, isList := answers.Map()["text"].([]any); isList {
+		r.File.note(firstAnswerNote)
+		r.Columns = append(slices.Clip(r.Names()), "answer")
+		r.Fields["answer"] = nil
+		if len(texts) > 0 {
+			r.Fields["answer"] = texts[0]
+		}
+	}
+	return r
+}
+
+// withFirstAnswer replaces SQuAD's answers, which are alternatives, by the text of the first. Without any it is null.
+func withFirstAnswer(f *File, example ordered.Object) ordered.Object {
+	for i, pair := range example {
+		answers, isList := pair.Value.([]any)
+		if pair.Key != "answers" || !isList {
+			continue
+		}
+		f.note(firstAnswerNote)
+		example[i] = ordered.Field{Key: "answer"}
+		if len(answers) > 0 {
+			example[i].Value = answers[0]
+		}
+		if span, isObject := example[i].Value.(ordered.Object); isObject {
+			example[i].Value = span.Map()["text"]
+		}
+	}
+	return example
+}

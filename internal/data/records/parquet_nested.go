@@ -1,0 +1,141 @@
+package records
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/parquet-go/parquet-go"
+	"github.com/parquet-go/parquet-go/format"
+
+	"carillon/internal/data/ordered"
+)
+
+// rowAssembler builds a record from a row's values. Each value has two levels: the
+// definition level says how deep in the schema the value exists, the repetition level
+// says which list it continues. (Melnik et al., 2010, "Dremel", section 4; for lists and
+// maps see https://github.com/apache/parquet-format/blob/master/LogicalTypes.md)
+//
+// The library's Schema.Reconstruct rounds decimals, refuses the lists that Parquet's Java
+// library writes, and drops values in silence if the columns of a broken file do not match.
+type rowAssembler struct {
+	unread [][]parquet.Value // by column
+	err    error             // the first unusable value's error
+}
+
+// assembleRow returns the fields of a row. The error is a *Error if only a value is
+// unusable. from names the row.
+func assembleRow(root *parquet.Column, values parquet.Row, from string) (fields map[string]any, err error) {
+	defer recoverParquet(from, &err)
+	a := rowAssembler{unread: make([][]parquet.Value, values[len(values)-1].Column()+1)}
+	first := 0
+	for i, v := range values {
+		if v.Column() != values[first].Column() {
+			first = i
+		}
+		a.unread[v.Column()] = values[first : i+1]
+	}
+	fields = a.group(root).Map()
+	for _, rest := range a.unread {
+		a.check(len(rest) == 0)
+	}
+	if a.err != nil {
+		return nil, &Error{from, a.err}
+	}
+	return fields, nil
+}
+
+// check panics if a row is broken; assembleRow makes an error of it.
+func (a *rowAssembler) check(ok bool) {
+	if !ok {
+		panic("the columns of the row do not match")
+	}
+}
+
+// value takes a column's value, which may be nil or a list. A wrapper is a group that
+// stands for its only child.
+func (a *rowAssembler) value(c *parquet.Column, wrapper bool) any {
+	exists := a.head(c).DefinitionLevel() >= c.MaxDefinitionLevel()
+	switch {
+	case !exists && c.Repeated():
+		a.skip(c)
+		return []any{}
+	case !exists:
+		a.skip(c)
+		return nil
+	case !c.Repeated():
+		return a.one(c, wrapper)
+	}
+	list := []any{a.one(c, wrapper)}
+	for rest := a.rest(c); len(rest) > 0 && rest[0].RepetitionLevel() == c.MaxRepetitionLevel(); rest = a.rest(c) {
+		list = append(list, a.one(c, wrapper))
+	}
+	return list
+}
+
+// one takes a value that exists, or one element of a list.
+func (a *rowAssembler) one(c *parquet.Column, wrapper bool) any {
+	if c.Leaf() {
+		v, err := scalar(c, a.head(c))
+		a.err = cmp.Or(a.err, err)
+		a.skip(c)
+		return v
+	}
+	inner := c.Columns()[0]
+	if wrapper {
+		return a.value(inner, false)
+	}
+	if logical := c.Type().LogicalType(); logical != nil && len(c.Columns()) == 1 && inner.Repeated() {
+		switch logical.Value.(type) {
+		case *format.ListType:
+			return a.value(inner, len(inner.Columns()) == 1 && inner.Name() != "array" && inner.Name() != c.Name()+"_tuple")
+		case *format.MapType:
+			if len(inner.Columns()) == 2 {
+				return a.object(inner)
+			}
+		}
+	}
+	return a.group(c)
+}
+
+func (a *rowAssembler) group(c *parquet.Column) ordered.Object {
+	fields := make(ordered.Object, len(c.Columns()))
+	for i, child := range c.Columns() {
+		fields[i] = ordered.Field{Key: child.Name(), Value: a.value(child, false)}
+	}
+	return fields
+}
+
+// object makes one object of a map's pairs of key and value.
+func (a *rowAssembler) object(pairs *parquet.Column) ordered.Object {
+	fields := ordered.Object{}
+	for _, p := range a.value(pairs, false).([]any) {
+		pair := p.(ordered.Object) // key and value
+		fields = append(fields, ordered.Field{Key: fmt.Sprint(pair[0].Value), Value: pair[1].Value})
+	}
+	return fields
+}
+
+// rest returns the unread values of a column, or of a group's first column.
+func (a *rowAssembler) rest(c *parquet.Column) []parquet.Value {
+	for !c.Leaf() {
+		c = c.Columns()[0]
+	}
+	return a.unread[c.Index()]
+}
+
+func (a *rowAssembler) head(c *parquet.Column) parquet.Value {
+	rest := a.rest(c)
+	a.check(len(rest) > 0)
+	return rest[0]
+}
+
+// skip drops the next value of a column, or of all columns of a group.
+func (a *rowAssembler) skip(c *parquet.Column) {
+	if c.Leaf() {
+		a.head(c)
+		a.unread[c.Index()] = a.unread[c.Index()][1:]
+	}
+	for _, child := range c.Columns() {
+		a.skip(child)
+	}
+}

@@ -1,0 +1,78 @@
+package schema
+
+import (
+	"strings"
+
+	"carillon/data/chat"
+	"carillon/internal/data/records"
+)
+
+// The prompts of type alpaca, as Axolotl writes them. A system message in the row
+// replaces these sentences.
+const (
+	alpacaPlain = "Below is an instruction that describes a task. " +
+		"Write a response that appropriately completes the request."
+	alpacaWithInput = "Below is an instruction that describes a task, paired with an input that provides further context. " +
+		"Write a response that appropriately completes the request."
+)
+
+// alpaca reads an instruction in Alpaca's prompt, and its output.
+func (p *rowParser) alpaca(x *Example) {
+	if turns, _ := p.row.Fields["history"].([]any); len(turns) > 0 {
+		p.fail("field %q has earlier turns, which the alpaca prompt cannot hold: expected type %s", "history", TypeInstruction)
+	}
+	instruction, input := p.text(keyInstruction), p.optionalText(keyInput)
+	x.Prompt = alpacaPrompt(instruction, input, p.optionalText(keySystem))
+	x.Completion = p.text(keyOutput)
+	x.given = instructionMessage(instruction, input)
+}
+
+func alpacaPrompt(instruction, input, system string) string {
+	var b strings.Builder
+	switch {
+	case system != "":
+		b.WriteString(system)
+	case input != "":
+		b.WriteString(alpacaWithInput)
+	default:
+		b.WriteString(alpacaPlain)
+	}
+	b.WriteString("\n\n### Instruction:\n" + instruction + "\n\n")
+	if input != "" {
+		b.WriteString("### Input:\n" + input + "\n\n")
+	}
+	b.WriteString("### Response:\n")
+	return b.String()
+}
+
+// instruction reads a row as a conversation, with the earlier turns in its field history, as LLaMA-Factory does.
+func (p *rowParser) instruction(x *Example) {
+	question := instructionMessage(p.text(keyInstruction), p.optionalText(keyInput))
+	x.Type = TypeMessages
+	x.Messages = p.addSystem(append(p.afterHistory(question), p.outputMessage()))
+	p.finishConversation(x)
+}
+
+// afterHistory returns the turns in the field history, and then a question.
+func (p *rowParser) afterHistory(question string) (messages []chat.Message) {
+	turns, _ := records.ListOf(p.row.Fields["history"])
+	for _, turn := range turns {
+		pair, _ := turn.([]any)
+		if len(pair) != 2 || !isText(pair[0]) || !isText(pair[1]) {
+			p.fail("field %q: expected a list of pairs of question and answer", "history")
+			return nil
+		}
+		messages = append(messages,
+			chat.Message{Role: "user", Content: pair[0].(string)},
+			chat.Message{Role: "assistant", Content: pair[1].(string)})
+	}
+	return append(messages, chat.Message{Role: "user", Content: question})
+}
+
+// instructionMessage returns the user's message for an instruction and its input.
+func instructionMessage(instruction, input string) string {
+	if input == "" {
+		return instruction
+	}
+	return instruction + "\n" + input
+}

@@ -1,0 +1,87 @@
+package schema
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"carillon/internal/data/ordered"
+	"carillon/internal/data/records"
+	"carillon/internal/english"
+	"carillon/job"
+)
+
+// namedField is a field that the recipe names, and the key of its part.
+type namedField struct{ key, field string }
+
+// fieldsOf returns the keys of a dataset that name the field of one part. input and output are not among them.
+func fieldsOf(d *job.Dataset) map[string]*string {
+	return map[string]*string{
+		keyNegative:       &d.FieldNegative,
+		keySystem:         &d.FieldSystem,
+		keyMessages:       &d.FieldMessages,
+		keyRole:           &d.FieldRole,
+		keyContent:        &d.FieldContent,
+		keyTraining:       &d.FieldTraining,
+		keyTrainingDetail: &d.FieldTrainingDetail,
+		keyChosen:         &d.FieldChosen,
+		keyRejected:       &d.FieldRejected,
+	}
+}
+
+// namedFields returns the fields that those keys name, sorted by key.
+func namedFields(d job.Dataset) (named []namedField) {
+	fields := fieldsOf(&d)
+	for _, key := range slices.Sorted(maps.Keys(fields)) {
+		if *fields[key] != "" {
+			named = append(named, namedField{key, *fields[key]})
+		}
+	}
+	return named
+}
+
+// checkNamedFields returns an error if none of the first rows has a named field.
+// datasetType.match checks the fields of messages.
+func checkNamedFields(named []namedField, first []records.Record) error {
+	for _, n := range named {
+		if !isMessageKey(n.key) && !HasField(first, n.field) {
+			return fmt.Errorf("%s: no field %q; the fields are %s", recipeKey(n.key), n.field,
+				english.ListNames(records.FieldNames(first), n.field))
+		}
+	}
+	return nil
+}
+
+// listFields lists the names of fields for an error, those most similar to wanted first.
+func listFields(fields map[string]any, wanted string) string {
+	return english.ListNames(records.FieldNames([]records.Record{{Fields: fields}}), wanted)
+}
+
+// isMessageKey reports whether a key names a field of messages, not of rows.
+func isMessageKey(key string) bool { return strings.HasPrefix(key, "message_") }
+
+// HasField reports whether any row has the field.
+func HasField(rows []records.Record, field string) bool {
+	return slices.ContainsFunc(rows, func(r records.Record) bool { _, ok := records.LookUp(r.Fields, field); return ok })
+}
+
+// fieldNamesFor returns the field names of the first rows, or of their messages if key is
+// about messages.
+func fieldNamesFor(key string, s Schema, first []records.Record) map[string]bool {
+	if !isMessageKey(key) {
+		return records.FieldNames(first)
+	}
+	present := map[string]bool{}
+	for _, r := range first {
+		value, _ := records.LookUp(r.Fields, s.fields[keyMessages])
+		messages, _ := records.ListOf(value)
+		for _, m := range messages {
+			object, _ := m.(ordered.Object)
+			for _, pair := range object {
+				present[pair.Key] = true
+			}
+		}
+	}
+	return present
+}

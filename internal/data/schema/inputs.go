@@ -1,0 +1,201 @@
+package schema
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"carillon/data/chat"
+	"carillon/internal/data/ordered"
+	"carillon/internal/data/records"
+	"carillon/internal/hub"
+	"carillon/job"
+)
+
+// Input is a record whose class, number or answer is to be predicted.
+type Input struct {
+	Text, Text2 string   // Text2 only for pairs
+	Words       []string // for token_cls: the words in Text, in order; nil: SplitWords finds them
+	System      string   // the system message, unless the record has one
+	Problem     string   // why the record has no usable text; "": it has
+	records.Record
+
+	// Conversation is what a chat model answers, if the record has messages. Text is then the last of them.
+	Conversation chat.Conversation
+
+	filled bool // Text is a filled template
+}
+
+// Texts returns an input for each text, with a record that has the one field text.
+func Texts(texts ...string) []Input {
+	inputs := make([]Input, len(texts))
+	for i, text := range texts {
+		inputs[i] = Input{Text: text, Record: records.Record{Fields: map[string]any{"text": text}}}
+	}
+	return inputs
+}
+
+// inputType has the usual names of fields with a text for which something is to be predicted.
+var inputType = datasetType{name: "input", fields: []typeField{
+	{keyText, []string{
+		"text", "sentence", "content", "review", "prompt", "question", "source", "document", "article", "tokens",
+		"messages", "conversations",
+	}, false},
+	{keyText2, nil, true},
+}}
+
+// ErrNoText is in the chain of NewInputParser's error if it cannot find the field with the text.
+var ErrNoText = errors.New("which field has the text?")
+
+// ReadRecords reads the records of a dataset to predict for, in order. Each line of a plain text is a record.
+func ReadRecords(ctx context.Context, client hub.Client, d job.Dataset) ([]records.Record, error) {
+	var rows []records.Record
+	for r, err := range eachRecord(ctx, client, d) {
+		if err != nil {
+			return nil, err
+		}
+		rows = append(rows, r)
+	}
+
+	var selected []records.Record
+	for _, i := range d.Select(len(rows)) {
+		selected = append(selected, rows[i])
+	}
+	if len(selected) == 0 {
+		return nil, noRecordsError(d)
+	}
+	return selected, nil
+}
+
+// InputParser finds the input in each record of a dataset.
+type InputParser struct {
+	schema     Schema
+	takesWords bool // a text may be a list of words
+}
+
+// NewInputParser returns the parser for records with the fields of rows. Of d's keys only input and template matter. Without these
+// the texts are in fields with a usual name, or in the only field. With type token_cls a text may be a list of words.
+func NewInputParser(rows []records.Record, d job.Dataset) (*InputParser, error) {
+	d = withoutNoTemplate(d)
+	d.Input = d.InputColumns()
+	if present := records.FieldNames(rows); len(present) == 1 && d.Input == nil {
+		d.Input = slices.Collect(maps.Keys(present))
+	}
+	s, err := inputType.schema(job.Dataset{Input: d.Input, Template: d.Template}, rows)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w %w", d.Path, ErrNoText, err)
+	}
+	return &InputParser{schema: s, takesWords: d.Type == TypeTokenCls}, nil
+}
+
+// Input returns the input of a record. If the record has no usable text, the input's Problem says why.
+func (p *InputParser) Input(r records.Record) Input {
+	in := Input{Record: r}
+	row := rowParser{Schema: p.schema, row: r}
+
+	items, isList := row.list(keyText)
+	switch {
+	case isList && p.takesWords:
+		in.Words = row.words()
+		in.Text = strings.Join(in.Words, " ")
+	case isList && p.schema.template == "" && isMessageList(row.value(keyText)):
+		in.Conversation = row.conversationToAnswer(items)
+		in.filled = true
+		if n := len(in.Conversation.Messages); n > 0 {
+			in.Text = in.Conversation.Messages[n-1].Content
+		}
+	default:
+		in.Text = row.text(keyText)
+		in.Text2 = row.secondText()
+		in.filled = p.schema.template != ""
+	}
+
+	if row.err != nil {
+		in.Problem = row.err.Error()
+	}
+	return in
+}
+
+// isMessageList reports whether a value is a list of objects.
+func isMessageList(value any) bool {
+	items, _ := value.([]any)
+	if len(items) == 0 {
+		return false
+	}
+
+	_, isObject := items[0].(ordered.Object)
+	return isObject
+}
+
+// conversationToAnswer parses messages and their tools. A last message of the assistant is the answer that is to be predicted.
+func (p *rowParser) conversationToAnswer(turns []any) chat.Conversation {
+	messages := p.messages(keyText, turns)
+	if n := len(messages); n > 0 && messages[n-1].Role == "assistant" {
+		messages = messages[:n-1]
+	}
+	return chat.Conversation{Messages: messages, Tools: p.tools()}
+}
+
+// Inputs returns the input of each record.
+func (p *InputParser) Inputs(rows []records.Record) []Input {
+	inputs := make([]Input, len(rows))
+	for i, r := range rows {
+		inputs[i] = p.Input(r)
+	}
+	return inputs
+}
+
+// As returns the input in the form that a model was trained on: a bare text goes into the model's template.
+func (in Input) As(f job.InputFormat) Input {
+	switch columns := f.Columns(); {
+	case in.filled || in.Problem != "" || strings.TrimSpace(in.Text) == "":
+	case len(columns) > 1 && (in.Text2 == "" || f.ColumnTemplate() != ""):
+		in.Problem = fmt.Sprintf("the model reads the columns %q, not a single text: expected records with these, as in a file", columns)
+	case len(columns) == 0 && f.ReadsPairs() && in.Text2 == "":
+		in.Problem = "the model reads pairs, not a single text: expected records with two texts, as in a file"
+	case len(columns) == 1 && in.Text2 != "":
+		in.Problem = fmt.Sprintf("the model reads one text, as in the column %q, not two", columns[0])
+	case f.ColumnTemplate() != "":
+		text := in.Text
+		in.Text = f.ColumnTemplate().Fill(func(string) string { return text })
+	}
+	return in
+}
+
+// Prompt returns what a language model gets for a record, as it did in training: a text to continue, or else a
+// conversation to answer.
+func (in Input) Prompt(f job.InputFormat) (text string, conversation []chat.Message) {
+	input := cmp.Or(in.field(cmp.Or(f.InputField, "input")), in.field("context"))
+	system := in.field("system")
+	if f.Dataset != nil && f.Dataset.FieldSystem != "" {
+		system = cmp.Or(in.field(f.Dataset.FieldSystem), system)
+	}
+	system = cmp.Or(system, in.System)
+	if in.Conversation.Messages != nil {
+		return "", chat.WithSystem(system, in.Conversation.Messages)
+	}
+
+	if f.Dataset != nil && f.InputField == "" && isInstructionType(f.Dataset.Type) { // it was trained without one
+		input = ""
+	}
+	text = in.Text
+	switch f.Template {
+	case "":
+		return text, nil
+	case job.AlpacaPrompt:
+		return alpacaPrompt(text, input, system), nil
+	case job.InstructionPrompt:
+		text = instructionMessage(text, input)
+	}
+	return "", chat.WithSystem(system, []chat.Message{{Role: "user", Content: text}})
+}
+
+// field returns the text in a field of the record, or "".
+func (in Input) field(name string) string {
+	text, _ := in.Fields[name].(string)
+	return text
+}

@@ -1,0 +1,204 @@
+package schema
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"carillon/internal/data/records"
+	"carillon/job"
+)
+
+// A type's first field is its input. These keys are those of a second input, and of an output.
+var (
+	secondInputKeys = []string{keyText2, keyInput}
+	outputKeys      = []string{keyCompletion, keyOutput, keyLabel, keyPositive, keyTarget, keyChosen, keyRejected}
+)
+
+// keyAmong returns the one of some keys that the type uses, or "".
+func (t datasetType) keyAmong(keys []string) string {
+	if i := slices.IndexFunc(keys, t.uses); i >= 0 {
+		return keys[i]
+	}
+	return ""
+}
+
+// allNamedFields returns all fields that d names. Its input and its output go to the parts that the type has for them.
+func (t datasetType) allNamedFields(d job.Dataset) ([]namedField, error) {
+	inputs := d.Input
+	if d.Template != "" { // it stands in for the first of its columns
+		inputs = d.Template.Columns()[:1]
+	}
+
+	inputKeys := []string{t.fields[0].key}
+	if second := t.keyAmong(secondInputKeys); second != "" {
+		inputKeys = append(inputKeys, second)
+	}
+	if len(inputs) > len(inputKeys) {
+		return nil, fmt.Errorf("input: %q; type %s needs a template to read this many columns", inputs, t.name)
+	}
+
+	var named []namedField
+	for i, column := range inputs {
+		if column != "" {
+			named = append(named, namedField{key: inputKeys[i], field: column})
+		}
+	}
+	if d.Output != "" {
+		key := t.keyAmong(outputKeys)
+		if key == "" {
+			return nil, fmt.Errorf("output: %s; type %s has no separate output", d.Output, t.name)
+		}
+		named = append(named, namedField{key: key, field: d.Output})
+	}
+
+	for _, own := range namedFields(d) {
+		i := slices.IndexFunc(named, func(n namedField) bool { return n.key == own.key })
+		if i < 0 {
+			named = append(named, own)
+			continue
+		}
+		isTemplated := i == 0 && d.Template != ""
+		if named[i].field != own.field && !isTemplated {
+			return nil, fmt.Errorf("%s is %q, but input or output say %q; expected only one of these keys",
+				own.key, own.field, named[i].field)
+		}
+	}
+	return named, nil
+}
+
+// WithUsualInput adds the column with an instruction's input to a dataset that names only the instruction, if the records have one
+// with a usual name. Alpaca's format may omit that column where no instruction has an input.
+func WithUsualInput(d job.Dataset, all []records.Record) job.Dataset {
+	if !HasInstructions(d) || len(d.Input) != 1 || d.Template != "" {
+		return d
+	}
+
+	t, _ := findType(d.Type) // types with instructions exist
+	part := t.fields[slices.IndexFunc(t.fields, func(f typeField) bool { return f.key == keyInput })]
+	for _, name := range part.names {
+		if name != d.Input[0] && name != d.Output && HasField(all, name) {
+			d.Input = []string{d.Input[0], name}
+			break
+		}
+	}
+	return d
+}
+
+// namedInputOnly returns the type without the usual names of a second input, and of what is among the named inputs.
+func (t datasetType) namedInputOnly(inputs []string) datasetType {
+	t.fields = slices.Clone(t.fields)
+	for i, f := range t.fields {
+		if slices.Contains(secondInputKeys, f.key) || f.key == keySystem && slices.Contains(inputs, f.names[0]) {
+			t.fields[i].names = nil
+		}
+	}
+	return t
+}
+
+// Output returns the field that the model learns to predict or to generate, or "" if there is no separate one.
+func (s Schema) Output() string {
+	t, _ := findType(s.typ) // a schema's type exists
+	return s.fields[t.keyAmong(outputKeys)]
+}
+
+// Label returns the field with the class, the labels or the number to predict, or "" if the type has none.
+func (s Schema) Label() string { return s.fields[keyLabel] }
+
+// Inputs returns the other fields of a record that an example is made of.
+func (s Schema) Inputs() []string {
+	names := append(s.template.Columns(), s.negatives...)
+	for _, key := range slices.Sorted(maps.Keys(s.fields)) {
+		if name := s.fields[key]; !isMessageKey(key) && name != s.Output() && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return append(names, fixedFields[s.typ]...)
+}
+
+// fixedFields are the optional fields that no key can rename, by type.
+var fixedFields = map[string][]string{
+	TypeInstruction:    append([]string{"history"}, toolFields...),
+	TypeMessages:       toolFields,
+	TypeShareGPT:       toolFields,
+	TypeChatPreference: append([]string{"history"}, toolFields...),
+	TypeChatPrompt:     append([]string{"history"}, toolFields...),
+}
+
+// filledTemplate returns the template with the record's values. A list of texts is joined with line breaks.
+func (p *rowParser) filledTemplate() string {
+	filled := false
+	text := p.template.Fill(func(column string) string {
+		value, ok := records.LookUp(p.row.Fields, column)
+		text, isText := templateText(value)
+		filled = filled || strings.TrimSpace(text) != ""
+		if !ok {
+			p.fail("no field %q, which the template needs; the fields are %s", column, listFields(p.row.Fields, column))
+		} else if !isText {
+			p.fail("field %q is %s; the template expects a text, a number or a list of these", column, records.Describe(value))
+		}
+		return text
+	})
+	if !filled {
+		p.lack("field %q is empty: expected text", p.template.Columns()[0])
+	}
+	return text
+}
+
+func templateText(value any) (text string, ok bool) {
+	items, isList := value.([]any)
+	if !isList {
+		items = []any{value}
+	}
+	lines := make([]string, len(items))
+	for i, item := range items {
+		lines[i] = records.Text(item)
+		if lines[i] == "" && item != nil && item != "" {
+			return "", false
+		}
+	}
+	return strings.Join(lines, "\n"), true
+}
+
+// afterTemplate returns a completion that does not run into the last word of its template: "A:" is followed by " Yes".
+func (s Schema) afterTemplate(prompt, completion string) string {
+	if s.template == "" || strings.TrimRight(prompt, " \t\n") != prompt || strings.TrimLeft(completion, " \t\n") != completion {
+		return completion
+	}
+	return " " + completion
+}
+
+// AnsweredBy returns the example with another column of its record as the output. ok is false if that has no value of
+// the right kind.
+func (x Example) AnsweredBy(column string) (other Example, ok bool) {
+	p := rowParser{Schema: Schema{typ: x.Type, fields: map[string]string{keyLabel: column, keyCompletion: column}}, row: x.Record}
+	other = x
+	switch x.Type {
+	case TypeClassification:
+		other.Label = p.class()
+	case TypeRegression:
+		other.Value = p.number()
+	case TypeMultiLabel:
+		cell := p.cell(column)
+		own := SeparatorOf(map[string]int{strings.TrimSpace(records.Text(cell)): 1})
+		other.Labels, ok = cmp.Or(own, x.separator).forKnown(x.Labels, cell).Labels(cell)
+		return other, ok && p.err == nil
+	case TypeTokenCls:
+		other.Labels = p.tags()
+		return other, p.err == nil && len(other.Labels) == len(x.Labels)
+	default:
+		other.Completion = p.text(keyCompletion)
+	}
+	return other, p.err == nil
+}
+
+// InUsualOrder returns the names of two texts in the order that published models expect, such as premise and hypothesis.
+// Other names keep their order.
+func InUsualOrder(names []string) []string {
+	if len(names) == 2 && slices.Contains(textPairs, [2]string{names[1], names[0]}) {
+		return []string{names[1], names[0]}
+	}
+	return names
+}

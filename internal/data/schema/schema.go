@@ -1,0 +1,221 @@
+// Package schema turns records into examples. A Schema says which fields hold the parts of an example: the recipe
+// names them, or they have usual names. Errors name the file, the line and the field.
+package schema
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"carillon/data/chat"
+	"carillon/internal/data/records"
+	"carillon/job"
+)
+
+// The types of datasets. A recipe may use the aliases in datasetTypes too.
+const (
+	TypeText             = "text"              // text; alias completion
+	TypePromptCompletion = "prompt_completion" // a prompt and the completion to train on
+	TypeAlpaca           = "alpaca"            // instruction, input and output, as a text with Alpaca's prompt
+	TypeInstruction      = "instruction"       // the same as a conversation, for chat models; an example of it is of type messages
+	TypeShareGPT         = "sharegpt"          // conversations with from and value
+	TypeMessages         = "messages"          // conversations with role and content; alias chat_template
+	TypeClassification   = "classification"    // one or two texts and a class
+	TypeMultiLabel       = "multi_label"       // one or two texts and any number of labels
+	TypeTokenCls         = "token_cls"         // words and a label for each
+	TypeRetrieval        = "retrieval"         // a query, the documents that answer it, and perhaps some that do not
+	TypeRegression       = "regression"        // one or two texts and a number
+	TypeSeq2Seq          = "seq2seq"           // a source and a target text
+	TypePreference       = "preference"        // a prompt, a chosen and a rejected answer: texts or messages
+	TypeChatPreference   = "chat_preference"   // the same, but texts become messages; an example of it is of type preference
+	TypePrompt           = "prompt"            // a prompt, and the columns that graders read
+	TypeChatPrompt       = "chat_prompt"       // the same, but a text becomes a message; an example of it is of type prompt
+)
+
+// Example is an example before tokenization. Type says which of the fields are set.
+type Example struct {
+	Type               string // one of the constants above
+	Text, Text2        string // text, classification, regression; Text2 only for pairs
+	Prompt, Completion string // prompt_completion, alpaca, seq2seq (source and target)
+	Messages           []chat.Message
+	Tools              []any   // what the assistant can call, for the chat template
+	Label              string  // classification: the class name; numbers in their shortest form
+	Value              float64 // regression
+
+	Words  []string // token_cls; Text has them with spaces between
+	Labels []string // multi_label: the text's labels, sorted; token_cls: one for each of Words
+	Absent []string // multi_label: the labels that the record marks with 0
+
+	// Positives and Negatives are the documents for the query in Text, for retrieval. An embedding model's text with a class gets
+	// another text of that class as its positive.
+	Positives, Negatives []string
+	// Rejected is the worse answer of a preference. The chosen one is Completion, or the last of Messages.
+	Rejected *chat.Message
+	// GraderColumns is a JSON object with the columns that the graders read. Only an example of type prompt has it, and such an
+	// example has no answer.
+	GraderColumns string
+
+	Continued  bool   // the next example continues this Text, without an end of text
+	Group      string // the validation split never divides a group; "": the examples with its prompt
+	From       string // file and line, for errors
+	Validation bool
+	Copied     bool   // it is a swapped copy of another example
+	Set        int    // the number of its dataset, from 1, if that has a weight; else 0
+	Stratum    string // its value in the column of balance_by; "": none
+
+	Record    records.Record // the example's source record
+	given     string         // Alpaca's instruction and input, without the prompt around them
+	separator Separator      // of Labels in the record
+}
+
+// Question returns what a language model gets to answer: a prompt, or else a conversation up to its last answer. It
+// also returns that answer. ok is false for an example without a question, such as a plain text.
+func (x Example) Question() (prompt string, conversation chat.Conversation, answer string, ok bool) {
+	if x.Type == TypePrompt && x.Messages != nil {
+		return "", chat.Conversation{Messages: x.Messages, Tools: x.Tools}, "", true
+	}
+	for i, m := range slices.Backward(x.Messages) {
+		if m.HasLoss() && m.Role == "assistant" {
+			return "", chat.Conversation{Messages: x.Messages[:i], Tools: x.Tools}, m.Text(), i > 0
+		}
+	}
+	return x.Prompt, conversation, x.Completion, x.Prompt != ""
+}
+
+// Given returns the user's own text of a question, without any template.
+func (x Example) Given() string {
+	if _, c, _, ok := x.Question(); ok && c.Messages != nil {
+		return c.Messages[len(c.Messages)-1].Content
+	}
+	return cmp.Or(x.given, x.Prompt)
+}
+
+// Schema says which fields of a row hold the parts of an example.
+type Schema struct {
+	typ    string            // one of the Type constants
+	fields map[string]string // from the keys of parts to fields of the rows
+
+	template  job.Template // makes the text of the field templated
+	templated string       // the key of a part; "": none
+
+	rolesToTrain []string   // roles of chat templates; none: the assistant
+	flags        labelFlags // multi_label
+	separator    Separator  // multi_label
+	negatives    []string   // retrieval: the fields that have them
+
+	// Classes are known to be the names of classes, even if they look like a missing value, as NA does.
+	Classes []string
+	// Graders choose and check the columns that an example of type prompt keeps.
+	Graders []job.Grader
+}
+
+// New returns the schema of a dataset with a type. It finds the fields that d does not name by their usual names.
+func New(d job.Dataset, all []records.Record) (s Schema, err error) {
+	t, err := findType(d.Type)
+	if err != nil {
+		return s, err
+	}
+
+	d = withoutNoTemplate(d)
+	if d.Input != nil || d.Template != "" {
+		t = t.namedInputOnly(slices.Concat(d.Input, d.Template.Columns()))
+	}
+	return t.schema(d, all)
+}
+
+// withoutNoTemplate returns d with an empty template in place of job.NoTemplate. A schema never adds one, so both mean the same.
+func withoutNoTemplate(d job.Dataset) job.Dataset {
+	if d.Template == job.NoTemplate {
+		d.Template = ""
+	}
+	return d
+}
+
+func (t datasetType) schema(d job.Dataset, all []records.Record) (s Schema, err error) {
+	for _, name := range slices.Concat(d.Input, d.Template.Columns()) {
+		if err := checkNamedFields([]namedField{{"input", name}}, all); err != nil {
+			return s, err
+		}
+	}
+	named, err := t.allNamedFields(d)
+	if err != nil {
+		return s, err
+	}
+	if err := checkNamedFields(withLabelColumns(named, t.name, all), all); err != nil {
+		return s, err
+	}
+	if s, err = t.match(named, all); err != nil {
+		return s, err
+	}
+	namesInput := slices.ContainsFunc(named, func(n namedField) bool { return n.key == keyInput })
+	if ComparesAnswers(s.typ) && s.fields[keyPrompt] != "instruction" && !namesInput { // only Alpaca's format has an input
+		delete(s.fields, keyInput)
+	}
+	if d.Template != "" {
+		s.template, s.templated = d.Template, t.fields[0].key
+	}
+	if s.typ == TypeMultiLabel {
+		s.flags = findFlags(s.fields[keyLabel], all)
+		s.separator = findSeparator(s.fields[keyLabel], all)
+	}
+	s.negatives = numberedFields(s.fields[keyNegative], all)
+	s.rolesToTrain, err = s.chatRoles(d.RolesToTrain)
+	return s, err
+}
+
+// Dataset returns d with the schema's type and all its fields, and without the keys that only say where the data is.
+func (s Schema) Dataset(d job.Dataset) job.Dataset {
+	named := job.Dataset{Type: s.typ, Template: s.template, RolesToTrain: d.RolesToTrain}
+	for key, field := range fieldsOf(&named) {
+		*field = s.fields[key]
+	}
+
+	t, _ := findType(s.typ) // a schema's type exists
+	for _, part := range t.fields {
+		field := s.fields[part.key]
+		switch key := recipeKey(part.key); {
+		case field == "":
+		case key == "output":
+			named.Output = field
+		case key == "input" && s.template == "":
+			named.Input = append(named.Input, field)
+		}
+	}
+	return named
+}
+
+// chatRoles maps the names in roles_to_train to chat template roles.
+func (s Schema) chatRoles(names []string) (all []string, err error) {
+	for _, name := range names {
+		role, ok := job.Roles[name]
+		if !ok {
+			return nil, fmt.Errorf("roles_to_train: %q; expected one of %s", name, roleNames())
+		}
+		all = append(all, role)
+	}
+	if len(all) > 0 && !slices.Contains([]string{TypeMessages, TypeShareGPT}, s.typ) {
+		return nil, fmt.Errorf("roles_to_train: only conversations have roles, and these records are of type %s", s.typ)
+	}
+	return all, nil
+}
+
+// Example makes an example from a row. All its errors are *records.Error.
+func (s Schema) Example(r records.Record) (Example, error) {
+	x := Example{Type: s.typ, From: r.From, Continued: r.Continued, Record: r}
+	p := rowParser{Schema: s, row: r}
+	p.row.AllFields = r.AllFields || hasNullProperty(r.Fields[fieldTools])
+	t, _ := findType(s.typ) // a schema's type exists
+	t.parse(&p, &x)
+	if p.err != nil {
+		return Example{}, &records.Error{From: r.From, Err: p.err}
+	}
+	return x, nil
+}
+
+// secondText returns the second text of a pair, or "" if the data has no pairs.
+func (p *rowParser) secondText() string {
+	if p.fields[keyText2] == "" {
+		return ""
+	}
+	return p.text(keyText2)
+}

@@ -1,0 +1,125 @@
+package schema
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+
+	"carillon/internal/data/records"
+	"carillon/internal/hub"
+	"carillon/job"
+)
+
+// Survey is what a first pass has found out about the records to predict for. They can then be used one at a time, with the
+// same result as if all were in memory.
+type Survey struct {
+	// Records reads the records again, as ReadRecords returns them. It ends after its first error.
+	Records iter.Seq2[records.Record, error]
+
+	Count   int              // of the records before Err
+	Columns []string         // the names of their fields, in the order in which they first appear
+	Samples []records.Record // the first record of each file, and the first with each field
+	Err     error            // why the record after these cannot be read; nil: there are no more
+}
+
+// SurveyRecords reads a dataset, and keeps only a few of its records. The samples also cover the wanted fields, which may be
+// nested, such as translation.en. progress gets the number of records so far. It is an error if no record can be read.
+func SurveyRecords(ctx context.Context, client hub.Client, d job.Dataset, wanted []string, progress func(int)) (*Survey, error) {
+	const progressInterval = 4096 // records
+
+	selected, err := selectRecords(eachRecord(ctx, client, d), d)
+	if err != nil {
+		return nil, err
+	}
+
+	s := &Survey{Records: selected}
+	seen := map[string]bool{}
+	missing := slices.Clone(wanted)
+
+	for r, err := range selected {
+		if err != nil {
+			s.Err = err
+			break
+		}
+
+		isSample := s.Count == 0 || r.File != s.Samples[len(s.Samples)-1].File
+		for _, name := range r.Names() {
+			if !seen[name] {
+				seen[name] = true
+				s.Columns = append(s.Columns, name)
+				isSample = true
+			}
+		}
+
+		wereMissing := len(missing)
+		missing = slices.DeleteFunc(missing, func(name string) bool { return HasField([]records.Record{r}, name) })
+		if isSample || len(missing) < wereMissing {
+			s.Samples = append(s.Samples, r)
+		}
+
+		s.Count++
+		if s.Count%progressInterval == 0 {
+			progress(s.Count)
+		}
+	}
+
+	switch {
+	case ctx.Err() != nil:
+		return nil, ctx.Err()
+	case s.Count > 0:
+		return s, nil
+	case s.Err != nil:
+		return nil, s.Err
+	}
+	return nil, noRecordsError(d)
+}
+
+func noRecordsError(d job.Dataset) error { return fmt.Errorf("%s: there are no records", d.Path) }
+
+// eachRecord yields the records of a dataset, and the lines of a plain text. It ends after its first error.
+func eachRecord(ctx context.Context, client hub.Client, d job.Dataset) iter.Seq2[records.Record, error] {
+	return func(yield func(records.Record, error) bool) {
+		for r, err := range records.ReadLines(ctx, client, d) {
+			if err != nil {
+				yield(records.Record{}, records.InFile(d.Path, err))
+				return
+			}
+			if !yield(r, nil) {
+				return
+			}
+		}
+	}
+}
+
+// selectRecords returns the records that a dataset's split and limit select. Both depend on the number of all records, which
+// takes a pass of its own.
+func selectRecords(all iter.Seq2[records.Record, error], d job.Dataset) (iter.Seq2[records.Record, error], error) {
+	if d.Split == "" && d.Limit == 0 {
+		return all, nil
+	}
+
+	count := 0
+	for _, err := range all {
+		if err != nil {
+			return nil, err
+		}
+		count++
+	}
+	indices := d.Select(count)
+
+	return func(yield func(records.Record, error) bool) {
+		index := 0
+		for r, err := range all {
+			_, isSelected := slices.BinarySearch(indices, index)
+			index++
+
+			if err == nil && !isSelected {
+				continue
+			}
+			if !yield(r, err) {
+				return
+			}
+		}
+	}, nil
+}

@@ -1,0 +1,92 @@
+package schema
+
+import (
+	"regexp"
+	"strconv"
+	"strings"
+
+	"carillon/internal/data/records"
+)
+
+// taggedWords reads words and a label for each.
+func (p *rowParser) taggedWords(x *Example) {
+	x.Words, x.Labels = p.words(), p.tags()
+	x.Text = strings.Join(x.Words, " ")
+	if len(x.Words) != len(x.Labels) {
+		p.fail("field %q has %d labels for the %d words in %q; expected one for each",
+			p.fields[keyLabel], len(x.Labels), len(x.Words), p.fields[keyText])
+	}
+}
+
+// list returns the items of a part that is a list. Words without quotes are not a list, even between brackets.
+func (p *rowParser) list(key string) ([]any, bool) {
+	value := p.cell(p.fields[key])
+	if text, _ := value.(string); key == keyText && strings.HasPrefix(text, "[") && !beginsList(text) {
+		return records.ListOf(value)
+	}
+	return ListIn(value)
+}
+
+// items returns the items of a part that is a list, or a text with white space between them; for labels see SplitTags.
+func (p *rowParser) items(key string) []any {
+	value := p.value(key)
+	items, isList := p.list(key)
+	switch text, isText := value.(string); {
+	case isList:
+	case isText && !beginsList(text) && key == keyLabel:
+		items = anyOf(SplitTags(text))
+	case isText && !beginsList(text):
+		items = anyOf(strings.Fields(text))
+	default:
+		p.fail("field %q is %s, expected a list", p.fields[key], quoteValue(value))
+	}
+	if len(items) == 0 {
+		p.lack("field %q is empty, expected a list with an item for each word", p.fields[key])
+	}
+	return items
+}
+
+func (p *rowParser) words() (words []string) {
+	for i, item := range p.items(keyText) {
+		words = append(words, records.Text(item))
+		if words[i] == "" && item != "" {
+			p.fail("field %q: word %d is %s, expected a string", p.fields[keyText], i+1, records.Describe(item))
+		}
+	}
+	return words
+}
+
+func (p *rowParser) tags() (tags []string) {
+	for i, item := range p.items(keyLabel) {
+		label, ok := labelsIn([]any{item})
+		if !ok || label[0] == "" || isNegative(label[0]) {
+			p.fail("field %q: label %d is %s, expected a name or a number from 0", p.fields[keyLabel], i+1, quoteValue(item))
+		}
+		tags = append(tags, label...)
+	}
+	return tags
+}
+
+// isNegative reports whether a tag is a number such as -100, with which some datasets mark words without a label.
+func isNegative(tag string) bool {
+	number, _ := strconv.Atoi(tag)
+	return number < 0
+}
+
+// wordPattern matches a sign that is a word of its own, or a run of other characters without white space.
+var wordPattern = func() *regexp.Regexp {
+	const signs = `[:punct:]\p{P}\p{Han}`
+	return regexp.MustCompile(`[` + signs + `]|[^` + signs + `\s\v\x{85}\p{Z}]+`)
+}()
+
+// SplitWords divides a text into words as BERT's tokenizer does: at white space, and around each punctuation mark and
+// each Chinese character.
+func SplitWords(text string) []string { return wordPattern.FindAllString(text, -1) }
+
+// WordsOrSplit returns the input's words, or else those of its text.
+func (in Input) WordsOrSplit() []string {
+	if in.Words != nil {
+		return in.Words
+	}
+	return SplitWords(in.Text)
+}

@@ -1,0 +1,203 @@
+package devices
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+
+	"carillon/allreduce"
+	"carillon/engine"
+	"carillon/internal/hostmemory"
+	"carillon/internal/model/groups"
+	"carillon/internal/model/rounding"
+	"carillon/job/rng"
+	"carillon/model"
+	"carillon/shard"
+)
+
+// device implements engine.Device.
+type device struct {
+	set      *Set
+	session  *model.Session
+	expected []byte // the result of the test batch when the node started
+
+	// keeping are the passes that have kept a gradient since the last Quantize. Such a device runs one pass at a time.
+	keeping []*pass
+}
+
+func (d *device) Number() int { return d.session.Backend().Number() }
+
+// Concurrency is 1 for an accelerator. The CPU runs a lane on each core, as far as half of the available memory holds them. The
+// other cores then share the lanes' matrix multiplications.
+func (d *device) Concurrency() int {
+	threads := int64(d.session.Backend().Threads())
+	if threads < 2 || d.set.activations == 0 {
+		return 1
+	}
+	return int(max(1, min(threads, hostmemory.Available()/2/d.set.activations)))
+}
+
+// isShortOfMemory reports whether the host cannot keep the activations of further lanes.
+func (d *device) isShortOfMemory() bool {
+	return hostmemory.Available() < 2*int64(d.session.Backend().Threads()+1)*d.set.activations
+}
+
+func (d *device) Upload(weights []float32) ([]float32, error) {
+	d.set.freeMemory()
+	return d.session.Memory(), d.session.Upload(weights)
+}
+
+func (d *device) Unload() error { return d.session.Unload() }
+
+func (d *device) ReadBack(name string) ([]float32, error) { return d.session.ReadBack(name) }
+
+func (d *device) SelfTest() error {
+	got, err := d.runTestBatch()
+	if err != nil {
+		return err
+	}
+
+	if !bytes.Equal(got, d.expected) {
+		return fmt.Errorf("%w: the result is not the one from when the node started", engine.ErrWrongResults)
+	}
+	return nil
+}
+
+// runTestBatch returns the result of the shortest test batch.
+func (d *device) runTestBatch() ([]byte, error) {
+	b := d.set.testBatch
+	return d.session.SelfTest(b.Rows, slices.Min(b.Lengths), b.TargetLen, b.Seed)
+}
+
+func (d *device) Start(b *shard.Batch, dropout rng.Key, yield func() error) (_ engine.Pass, err error) {
+	p := &pass{device: d, batch: b}
+	if d.set.objective == nil {
+		p.backward, err = d.session.Open(*b, dropout)
+		return p, err
+	}
+
+	if p.groups, err = d.set.objective.Forward(d.session, b, dropout, yield); err != nil {
+		return nil, err
+	}
+
+	// The lane waits for all others. If it frees its activations meanwhile, it computes them again.
+	if d.set.Model.BatchLoss != nil && d.isShortOfMemory() {
+		err = p.groups.Free()
+	}
+	return p, err
+}
+
+func (d *device) Evaluate(b *shard.Batch, yield func() error) (engine.Result, error) {
+	if d.set.objective == nil {
+		loss, err := d.session.LossYielding(*b, yield)
+		return engine.ResultOf(b, loss), err
+	}
+
+	p, err := d.Start(b, rng.Key{}, yield)
+	if err != nil {
+		return engine.Result{}, err
+	}
+	return p.Result(), p.Close()
+}
+
+func (d *device) Quantize(q allreduce.Quantizer, exps []byte, onHost func(allreduce.Lane)) (engine.Download, error) {
+	var lanes []*rounding.Lane
+	var noise []rng.Key
+	for _, p := range d.keeping {
+		lanes = append(lanes, p.kept)
+		noise = append(noise, p.noise)
+		p.kept = nil
+	}
+	d.keeping = nil
+
+	sum, err := rounding.Quantize(q, exps, lanes, noise, onHost)
+	if err != nil {
+		return nil, err
+	}
+	return sum.Download, nil
+}
+
+// pass implements engine.Pass.
+type pass struct {
+	device   *device
+	batch    *shard.Batch
+	groups   *groups.Lane    // nil unless the task has groups; Start has then run the whole forward pass
+	backward *model.Backward // nil for groups before resume, and if their gradient is zero
+	loss     float32
+
+	kept  *rounding.Lane // the gradient that waits for Quantize, or nil
+	noise rng.Key
+}
+
+func (p *pass) Forward(bucket int) error {
+	if p.groups != nil {
+		return nil
+	}
+	return p.backward.Forward(bucket)
+}
+
+func (p *pass) SetOutputGradient(gradient []float32) { p.groups.SetWeights(gradient) }
+
+// resume prepares the backward pass of a task with groups.
+func (p *pass) resume() (err error) {
+	if p.groups != nil {
+		p.backward, err = p.groups.Backward()
+	}
+	return err
+}
+
+func (p *pass) Backward(g *allreduce.Gradient) (err error) {
+	if err := p.resume(); err != nil {
+		return err
+	}
+
+	if p.backward != nil {
+		p.loss, err = p.backward.Next(g.Add)
+	}
+	return err
+}
+
+func (p *pass) BackwardOnDevice(noise rng.Key) (exps []byte, err error) {
+	if err := errors.Join(p.freeGradient(), p.resume()); err != nil {
+		return nil, err
+	}
+
+	if p.kept, p.loss, err = p.backward.Keep(); err != nil {
+		return nil, err
+	}
+
+	p.noise = noise
+	p.device.keeping = append(p.device.keeping, p)
+	return p.kept.Exponents(), nil
+}
+
+// freeGradient frees a kept gradient that was not quantized.
+func (p *pass) freeGradient() error {
+	if p.kept == nil {
+		return nil
+	}
+
+	err := p.kept.Close()
+	p.kept = nil
+	p.device.keeping = slices.DeleteFunc(p.device.keeping, func(other *pass) bool { return other == p })
+	return err
+}
+
+func (p *pass) Result() engine.Result {
+	switch {
+	case p.groups == nil:
+		return engine.ResultOf(p.batch, p.loss)
+	case p.device.set.Model.BatchLoss != nil:
+		return engine.Result{Outputs: p.groups.Outputs()}
+	default:
+		return engine.Result{Counters: p.groups.Counters()}
+	}
+}
+
+func (p *pass) Close() error {
+	if p.groups != nil {
+		return errors.Join(p.freeGradient(), p.groups.Free())
+	}
+	return errors.Join(p.freeGradient(), p.backward.Close())
+}

@@ -1,0 +1,116 @@
+// Package devices connects sessions of package model with package engine: each device of a node has a copy of the job's model.
+// The devices share the host's copy of the trainable parameters.
+package devices
+
+import (
+	"log/slog"
+	"runtime/debug"
+	"sync"
+
+	"carillon/allreduce"
+	"carillon/engine"
+	"carillon/internal/model/groups"
+	"carillon/job/tasks"
+	"carillon/model"
+	"carillon/model/backend"
+	"carillon/objectives/grader"
+)
+
+// Options describe the job of a Set.
+type Options struct {
+	Settings      model.Settings // with the base model's directory on this machine
+	AllowPrograms bool           // whether the job's graders may run its user's code
+	Log           *slog.Logger
+}
+
+// Set is the devices of a node.
+type Set struct {
+	Model engine.Model
+
+	devices     []*device
+	objective   *groups.Objective // nil unless the task has groups
+	activations int64             // the bytes that a running lane takes; 0 if only one is open at a time
+	testBatch   TestBatch
+	freeMemory  func() // returns to the system what loading took, once
+}
+
+// NewSet returns a device for each session. The sessions share their memory (Model.NewSessionBeside).
+func NewSet(sessions []*model.Session, o Options) (*Set, error) {
+	s := &Set{freeMemory: sync.OnceFunc(debug.FreeOSMemory)}
+	first := sessions[0]
+	task := o.Settings.TaskType
+
+	var pool []engine.Device
+	for _, session := range sessions {
+		d := &device{set: s, session: session}
+		s.devices = append(s.devices, d)
+		pool = append(pool, d)
+	}
+
+	s.Model = engine.Model{
+		Pool:      engine.NewPool(o.Log, pool...),
+		Buckets:   first.Buckets(),
+		Compiling: backend.IsCompiling,
+	}
+	if first.QuantizesOnDevice() {
+		s.Model.QuantizesOnDevice = true
+		s.Model.StreamsWeights = s.Model.Buckets.Count() > 1 && !task.HasGroups()
+		s.Model.Convert = first.Converter()
+	}
+
+	if task.HasGroups() {
+		s.objective = &groups.Objective{
+			Settings: o.Settings,
+			Graders:  grader.Set{Graders: o.Settings.Graders, AllowPrograms: o.AllowPrograms},
+		}
+	}
+	if task == tasks.GRPO { // The graders read the sampled answers as text.
+		var err error
+		if s.objective.Tokenizer, err = model.OpenTokenizer(o.Settings.BaseModel); err != nil {
+			return nil, err
+		}
+	}
+	if task.Groups().InBatch {
+		s.Model.BatchLoss = &engine.BatchLoss{Width: first.Outputs(), Compute: s.objective.BatchLoss}
+	}
+
+	if first.Backend().Threads() > 1 || task.Groups().InBatch {
+		memory, err := first.GradientMemory(o.Settings)
+		if err != nil {
+			return nil, err
+		}
+		s.activations = memory.Activations
+	}
+	return s, nil
+}
+
+// TestBatch describes the random batches that show whether a device computes the expected bits.
+type TestBatch struct {
+	Rows      int
+	Lengths   []int
+	TargetLen int // the length of the decoder's rows
+	Seed      uint64
+}
+
+// Fingerprint runs the test batch of each length on each device, and checks that it quantizes as q does. It returns the fingerprint of
+// the devices that remain in the pool, and records what their self-tests must find. ofJob is as for engine.Pool.KeepMatching.
+func (s *Set) Fingerprint(b TestBatch, q allreduce.Quantizer, ofJob string) ([32]byte, error) {
+	s.testBatch = b
+
+	var sessions []*model.Session
+	for _, d := range s.devices {
+		sessions = append(sessions, d.session)
+	}
+	sums, errs := model.Fingerprints(sessions, b.Rows, b.Lengths, b.TargetLen, b.Seed, s.devices[0].Concurrency())
+
+	for i, d := range s.devices {
+		if errs[i] == nil && s.Model.QuantizesOnDevice {
+			errs[i] = d.session.CheckRounding(q)
+		}
+		if errs[i] == nil {
+			d.expected, errs[i] = d.runTestBatch()
+		}
+	}
+
+	return s.Model.Pool.KeepMatching(sums, errs, ofJob)
+}

@@ -1,0 +1,340 @@
+package feature
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"path/filepath"
+	"slices"
+
+	"gonum.org/v1/gonum/floats"
+
+	"carillon/internal/bounded"
+	"carillon/internal/durable"
+	"carillon/internal/hub"
+	"carillon/internal/model/feature/linear"
+	"carillon/internal/safetensors"
+	"carillon/job"
+	"carillon/job/tasks"
+	"carillon/metrics"
+	"carillon/model"
+	"carillon/nn"
+	"carillon/shard"
+)
+
+// Classifier predicts a text's class, its labels or a number from its vector, or a word's class from that of its first
+// token.
+type Classifier struct {
+	Format    int               `json:"format"`
+	Task      tasks.Task        `json:"task_type"`
+	Base      string            `json:"base_model"`
+	BaseHash  string            `json:"base_sha256"`
+	BaseBits  int               `json:"base_bits,omitempty"` // see job.Model.BaseBits
+	Pooling   string            `json:"pooling"`
+	Kind      tasks.LinearModel `json:"classifier"`
+	Labels    []string          `json:"labels"`
+	C         float64           `json:"c"`                   // inverse regularization strength
+	Threshold float64           `json:"threshold,omitempty"` // see job.Objective
+	job.InputFormat
+
+	// The outputs are weights·x + bias, with weights [outputs, width]. Two classes that exclude each other have one
+	// output, the score of the second; the first has 0.
+	weights, bias []float32
+}
+
+// The files of a classifier's directory, and their version.
+const (
+	InfoFile    = "feature.json"
+	weightsFile = "feature.safetensors"
+	format      = 1
+)
+
+// trainClassifier fits a classifier or a regression, and writes it.
+func (t *training) trainClassifier(ctx context.Context) (r Result, err error) {
+	s, pooling := t.Settings, PoolingOf(t.Settings)
+	examples := make([]shard.Example, t.Data.Len())
+	for i := range examples {
+		examples[i] = t.Data.Example(i)
+	}
+	encoded, err := t.encode(ctx, examples)
+	if err != nil {
+		return r, err
+	}
+	defer encoded.Close()
+	vectors, targets := t.labeled(examples, encoded.Texts)
+	c := &Classifier{
+		Format: format, Task: s.TaskType, Base: hub.Portable(s.BaseModel), BaseHash: hex.EncodeToString(t.Base.Hash[:]),
+		BaseBits: s.BaseBits(), Pooling: pooling, Labels: s.Labels, InputFormat: s.Input,
+	}
+	if r.Summary, err = c.fit(vectors, targets, s, linear.Search{Seed: s.Seed}); err != nil {
+		return r, fmt.Errorf("fit a classifier: %w", err)
+	}
+	r.Trainable = len(c.weights) + len(c.bias)
+	r.Loss = c.meanLoss(vectors, targets)
+	r.Speed = t.speed
+	r.SHA256, err = c.save(t.Out)
+	return r, err
+}
+
+// labeled returns the vectors that have labels, and those labels: each text's only vector, or that of each word's first token.
+func (t *training) labeled(examples []shard.Example, texts [][]float32) (vectors Vectors, labels [][]int32) {
+	for i, x := range examples {
+		if t.Settings.TaskType.PerText() {
+			vectors = append(vectors, texts[i])
+			labels = append(labels, x.Labels)
+			continue
+		}
+		for at, label := range x.Labels {
+			if label >= 0 {
+				vectors = append(vectors, texts[i][at*t.Base.Width:][:t.Base.Width])
+				labels = append(labels, []int32{label})
+			}
+		}
+	}
+	return vectors, labels
+}
+
+// target returns the class or the number in the labels of a vector.
+func (c *Classifier) target(labels []int32) float64 {
+	if c.Task.Output() == tasks.Number {
+		return float64(math.Float32frombits(uint32(labels[0])))
+	}
+	return float64(labels[0])
+}
+
+// labelSet returns for each of the classifier's labels whether it is among those of a vector.
+func (c *Classifier) labelSet(labels []int32) []bool {
+	has := make([]bool, len(c.Labels))
+	for _, label := range labels {
+		has[label] = true
+	}
+	return has
+}
+
+// fitLabelSets is fit for texts with any number of labels.
+func (c *Classifier) fitLabelSets(vectors linear.Rows, labels [][]int32, search linear.Search) (string, error) {
+	sets := make([][]bool, len(labels))
+	for i := range sets {
+		sets[i] = c.labelSet(labels[i])
+	}
+	w, strength, loss, err := linear.ChooseEach(vectors, sets, search)
+	if err != nil {
+		return "", err
+	}
+	c.set(strength, w)
+	return fmt.Sprintf("a logistic regression for each label with C %g, loss %.4f in cross-validation", strength, loss), nil
+}
+
+// fit fits the weights, and says what cross-validation has found.
+func (c *Classifier) fit(vectors linear.Rows, labels [][]int32, settings model.Settings, search linear.Search) (string, error) {
+	if c.Task == tasks.MultiLabel {
+		return c.fitLabelSets(vectors, labels, search)
+	}
+	targets := make([]float64, len(labels))
+	for i := range targets {
+		targets[i] = c.target(labels[i])
+	}
+	if c.Task.LinearModel() == tasks.Ridge {
+		w, strength, squared, err := chooseRidge(vectors, targets, settings.TargetScale, search)
+		if err != nil {
+			return "", err
+		}
+		c.set(strength, [][]float64{w})
+		return fmt.Sprintf("ridge regression with C %g, mean squared error %.6g in cross-validation", strength, squared), nil
+	}
+	classes := make([]int, len(targets))
+	for i, target := range targets {
+		classes[i] = int(target)
+	}
+	m, strength, loss, err := linear.Choose(vectors, classes, len(c.Labels), settings.ClassWeights, search)
+	if err != nil {
+		return "", err
+	}
+	c.set(strength, m.W)
+	measured := "loss"
+	if len(settings.ClassWeights) > 0 {
+		measured = "class-weighted loss"
+	}
+	return fmt.Sprintf("logistic regression with C %g, %s %.4f in cross-validation", strength, measured, loss), nil
+}
+
+// chooseRidge is linear.ChooseRidge on standardized targets, because the fit ends at a gradient of a fixed size. The
+// weights and the error have the targets' unit again.
+func chooseRidge(
+	vectors linear.Rows, targets []float64, scale job.Scale, search linear.Search,
+) (w []float64, strength, squared float64, err error) {
+	standardized := make([]float64, len(targets))
+	for i, y := range targets {
+		standardized[i] = scale.Standardize(y)
+	}
+	if w, strength, squared, err = linear.ChooseRidge(vectors, standardized, search); err != nil {
+		return nil, 0, 0, err
+	}
+	intercept := len(w) - 1
+	floats.Scale(scale.Factor(), w[:intercept])
+	w[intercept] = scale.InUnit(w[intercept])
+	return w, strength, squared * scale.Factor() * scale.Factor(), nil
+}
+
+// set takes rows of weights, each followed by its bias.
+func (c *Classifier) set(strength float64, rows [][]float64) {
+	c.Kind, c.C = c.Task.LinearModel(), strength
+	for _, row := range rows {
+		for _, w := range row[:len(row)-1] {
+			c.weights = append(c.weights, float32(w))
+		}
+		c.bias = append(c.bias, float32(row[len(row)-1]))
+	}
+}
+
+// Width returns the length of the vectors that the classifier takes.
+func (c *Classifier) Width() int { return len(c.weights) / len(c.bias) }
+
+// Outputs returns a score for each class, or a regression's number, for a vector of Width numbers.
+func (c *Classifier) Outputs(vector []float32) (outputs []float64) {
+	if len(c.Labels) > len(c.bias) {
+		outputs = []float64{0}
+	}
+	for o, bias := range c.bias {
+		sum := float64(bias)
+		for i, w := range c.weights[o*len(vector):][:len(vector)] {
+			sum += float64(float64(w) * float64(vector[i]))
+		}
+		outputs = append(outputs, sum)
+	}
+	return outputs
+}
+
+func (c *Classifier) meanLoss(vectors Vectors, targets [][]int32) (sum float64) {
+	for i, labels := range targets {
+		vector := vectors[i]
+		if c.Task == tasks.MultiLabel {
+			sum += metrics.LabelSetLoss(c.Outputs(vector), c.labelSet(labels))
+		} else {
+			sum += metrics.ExampleLoss(c.Outputs(vector), c.target(labels))
+		}
+	}
+	return sum / float64(len(targets))
+}
+
+// save writes the classifier to dir, and returns the SHA-256 of its weights.
+func (c *Classifier) save(dir string) (string, error) {
+	var weights bytes.Buffer
+	tensors := []safetensors.Tensor{
+		{Name: "output.weight", Shape: []int{len(c.bias), c.Width()}, Data: c.weights},
+		{Name: "output.bias", Shape: []int{len(c.bias)}, Data: c.bias},
+	}
+	if err := safetensors.Write(&weights, safetensors.F32, tensors); err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("%x", sha256.Sum256(weights.Bytes())), durable.ReplaceDir(dir, func(tmp string) error {
+		if err := durable.WriteFile(filepath.Join(tmp, weightsFile), weights.Bytes(), 0o644); err != nil {
+			return err
+		}
+		return c.writeInfo(tmp)
+	})
+}
+
+func (c *Classifier) writeInfo(dir string) error {
+	info, err := json.MarshalIndent(c, "", "  ")
+	if err != nil {
+		return err
+	}
+	return durable.WriteFile(filepath.Join(dir, InfoFile), append(info, '\n'), 0o644)
+}
+
+// WriteThreshold changes the threshold of the classifier in dir.
+func WriteThreshold(dir string, threshold float64) error {
+	c, err := Load(dir)
+	if err != nil {
+		return err
+	}
+	c.Threshold = threshold
+	return c.writeInfo(dir)
+}
+
+// Load reads a classifier's directory.
+func Load(dir string) (*Classifier, error) {
+	text, err := bounded.ReadFile(filepath.Join(dir, InfoFile), bounded.Config)
+	if err != nil {
+		return nil, err
+	}
+	c := &Classifier{}
+	err = json.Unmarshal(text, c)
+	if err == nil {
+		err = errors.Join(job.CheckBaseBits(c.BaseBits), job.CheckStoredThreshold(c.Threshold), c.CheckEmbeddings())
+	}
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("%s: %w", InfoFile, err)
+	case c.Format != format:
+		return nil, fmt.Errorf("%s: unknown format %d; expected %d", InfoFile, c.Format, format)
+	case c.Kind == "" || c.Kind != c.Task.LinearModel():
+		return nil, fmt.Errorf("%s: classifier %q does not fit task_type %q", InfoFile, c.Kind, c.Task)
+	case c.Task.PerText() == (c.Pooling == nn.NoPooling):
+		return nil, fmt.Errorf("%s: pooling %q with task_type %s; expected %s if words have classes, and only then",
+			InfoFile, c.Pooling, c.Task, nn.NoPooling)
+	}
+	files, err := safetensors.Open(filepath.Join(dir, weightsFile))
+	if err != nil {
+		return nil, err
+	}
+	return c, errors.Join(c.read(files), files.Close())
+}
+
+// read reads the weights.
+func (c *Classifier) read(files *safetensors.Dir) error {
+	shapes := map[string][]int{}
+	for _, t := range files.Tensors() {
+		shapes[t.Name] = t.Shape
+	}
+	outputs := 0
+	switch c.Task.Output() {
+	case tasks.Number:
+		outputs = 1
+	case tasks.ClassSet:
+		outputs = len(c.Labels)
+	case tasks.OneClass, tasks.TokenClasses:
+		outputs = linear.Outputs(len(c.Labels))
+	case tasks.NextTokens, tasks.MaskedTokens, tasks.TargetTokens, tasks.Vector:
+		return fmt.Errorf("task %s has no linear classifier", c.Task)
+	}
+	shape := shapes["output.weight"]
+	if len(shape) != 2 || shape[0] != outputs || outputs < 1 || !slices.Equal(shapes["output.bias"], shape[:1]) {
+		return fmt.Errorf("%s: output.weight is %v and its bias %v; expected [%d, width] and [%[4]d] for %d labels",
+			weightsFile, shape, shapes["output.bias"], outputs, len(c.Labels))
+	}
+	c.weights, c.bias = make([]float32, shape[0]*shape[1]), make([]float32, shape[0])
+	return errors.Join(files.Float32("output.weight", c.weights), files.Float32("output.bias", c.bias))
+}
+
+// Fit fits the linear model of a task to any rows, as method feature does to a model's vectors, but with a quick search.
+// labels are those of each row in a shard. The result only has Scores.
+func Fit(rows linear.Rows, labels [][]int32, settings model.Settings) (*Classifier, error) {
+	c := &Classifier{Task: settings.TaskType, Labels: settings.Labels}
+	_, err := c.fit(rows, labels, settings, linear.Search{Seed: settings.Seed, Quick: true})
+	return c, err
+}
+
+// Scores returns the Outputs of each row.
+func (c *Classifier) Scores(rows linear.Rows) [][]float64 {
+	m := linear.Model{Classes: max(1, len(c.Labels))}
+	for o, bias := range c.bias {
+		var row []float64
+		for _, w := range c.weights[o*c.Width():][:c.Width()] {
+			row = append(row, float64(w))
+		}
+		m.W = append(m.W, append(row, float64(bias)))
+	}
+
+	scores := make([][]float64, rows.Len())
+	for i := range scores {
+		scores[i] = m.Scores(rows, i)
+	}
+	return scores
+}

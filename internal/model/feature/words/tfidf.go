@@ -1,0 +1,144 @@
+package words
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"regexp"
+	"slices"
+	"strings"
+
+	"carillon/internal/model/feature/linear"
+)
+
+// tokenPattern matches a word: two or more letters, digits or underscores, as in
+// scikit-learn's TfidfVectorizer.
+var tokenPattern = regexp.MustCompile(`[\pL\pN_]{2,}`)
+
+// vocabulary has the words, and the pairs of neighbouring words, of the training texts,
+// with the inverse document frequency of each: ln((1+texts)/(1+texts with it)) + 1.
+type vocabulary struct {
+	Words []string  `json:"words"` // in alphabetical order
+	IDF   []float64 `json:"idf"`
+	index map[string]int
+}
+
+// fitVocabulary returns the vocabulary of texts.
+func fitVocabulary(texts []string) *vocabulary {
+	with := map[string]int{}
+	for _, text := range texts {
+		for w := range ngramCounts(text) {
+			with[w]++
+		}
+	}
+	v := &vocabulary{Words: slices.Sorted(maps.Keys(with))}
+	for _, w := range v.Words {
+		v.IDF = append(v.IDF, math.Log(float64(1+len(texts))/float64(1+with[w]))+1)
+	}
+	v.number()
+	return v
+}
+
+// number fills in index.
+func (v *vocabulary) number() {
+	v.index = map[string]int{}
+	for i, w := range v.Words {
+		v.index[w] = i
+	}
+}
+
+// ngramCounts counts the words, and the pairs of neighbouring words, of a text.
+func ngramCounts(text string) map[string]int {
+	n, last := map[string]int{}, ""
+	for i, w := range tokenPattern.FindAllString(strings.ToLower(text), -1) {
+		n[w]++
+		if i > 0 {
+			n[last+" "+w]++
+		}
+		last = w
+	}
+	return n
+}
+
+// entry is a non-zero value of a sparse row.
+type entry struct {
+	column int
+	value  float64
+}
+
+// sparse has a row for each text: (1 + ln(count)) times the inverse document frequency of
+// each word, scaled to length 1.
+type sparse struct {
+	rows  [][]entry
+	width int
+}
+
+var _ linear.Rows = sparse{}
+
+// rows converts texts to rows. It ignores words that are not in the vocabulary.
+func (v *vocabulary) rows(texts []string) sparse {
+	s := sparse{width: len(v.IDF)}
+	for _, text := range texts {
+		var row []entry
+		for w, n := range ngramCounts(text) {
+			if at, ok := v.index[w]; ok {
+				row = append(row, entry{at, (1 + math.Log(float64(n))) * v.IDF[at]})
+			}
+		}
+		slices.SortFunc(row, func(a, b entry) int { return cmp.Compare(a.column, b.column) }) // so that sums always have the same order
+		s.rows = append(s.rows, normalize(row))
+	}
+	return s
+}
+
+// normalize scales a row to length 1.
+func normalize(row []entry) []entry {
+	square := 0.0
+	for _, e := range row {
+		square += e.value * e.value
+	}
+	for i := range row {
+		row[i].value /= math.Sqrt(square)
+	}
+	return row
+}
+
+func (s sparse) Len() int   { return len(s.rows) }
+func (s sparse) Width() int { return s.width }
+
+func (s sparse) Dot(i int, w []float64) (sum float64) {
+	for _, e := range s.rows[i] {
+		sum += e.value * w[e.column]
+	}
+	return sum
+}
+
+func (s sparse) Add(i int, x float64, w []float64) {
+	for _, e := range s.rows[i] {
+		w[e.column] += x * e.value
+	}
+}
+
+// Index compares texts with documents by the cosine of their TF-IDF vectors. Only one goroutine may use it at a time.
+type Index struct {
+	vocabulary *vocabulary
+	documents  sparse
+	query      []float64 // zeros between calls
+}
+
+// NewIndex returns the index of documents, from which it takes the words and their frequencies.
+func NewIndex(documents []string) Index {
+	v := fitVocabulary(documents)
+	return Index{v, v.rows(documents), make([]float64, len(v.IDF))}
+}
+
+// Cosines compares a text with the documents that have these numbers.
+func (x Index) Cosines(text string, documents []int) (cosines []float64) {
+	query := x.vocabulary.rows([]string{text})
+	query.Add(0, 1, x.query)
+	for _, i := range documents {
+		cosines = append(cosines, x.documents.Dot(i, x.query))
+	}
+	query.Add(0, -1, x.query)
+	return cosines
+}

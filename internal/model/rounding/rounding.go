@@ -1,0 +1,89 @@
+// Package rounding lets a device round and add up the gradients of its lanes, so that device-to-host traffic does not
+// grow with their number. The integers are exactly those of allreduce.Quantizer.
+//
+// A lane's gradient stays on the device until the nodes have agreed on the exponents. If the device needs its memory
+// meanwhile (package offload), the gradient is rounded on the host.
+package rounding
+
+import (
+	"errors"
+
+	"github.com/gomlx/compute"
+	"github.com/gomlx/compute/dtypes"
+	"github.com/gomlx/compute/dtypes/bfloat16"
+	. "github.com/gomlx/gomlx/core/graph"
+
+	"carillon/internal/model/offload"
+	"carillon/internal/parallel"
+	"carillon/model/backend"
+)
+
+// Rounder rounds gradients on a device. Its methods return GoMLX's errors; building a graph may panic.
+type Rounder struct {
+	Device   *offload.Device
+	Programs *backend.Programs // for Device
+}
+
+// Lane is one bucket of a lane's gradient.
+type Lane struct {
+	values compute.Buffer // float32 or bfloat16 [blocks, allreduce.Block], with zeros at the end
+	size   int            // without those zeros
+	exps   []byte
+	on     Rounder
+}
+
+// Keep returns the gradient that build makes of the inputs: float32 [size], which with half is rounded to bfloat16.
+// name is as for backend.Programs.
+func (r Rounder) Keep(name string, inputs []compute.Buffer, size int, half bool, build func(*Graph, []*Node) *Node) (*Lane, error) {
+	outputs, err := r.Programs.Run(name, inputs, func(g *Graph, in []*Node) []*Node {
+		values := inBlocks(build(g, in))
+		if half {
+			values = ConvertDType(values, dtypes.BFloat16)
+		}
+		return []*Node{values}
+	})
+	if err != nil {
+		return nil, err
+	}
+	g := &Lane{values: outputs[0], size: size, on: r}
+	if g.exps, err = r.exponents(g.values); err != nil {
+		return nil, errors.Join(err, g.Close())
+	}
+	return g, nil
+}
+
+// exponents has a program of its own: within one, a compiler may take them from the numbers before their rounding to bfloat16.
+func (r Rounder) exponents(values compute.Buffer) ([]byte, error) {
+	outputs, err := r.Programs.Run("exponents", []compute.Buffer{values}, func(_ *Graph, in []*Node) []*Node {
+		return []*Node{exponents(in[0])}
+	})
+	if err != nil {
+		return nil, err
+	}
+	exps, err := backend.Download[byte](outputs[0])
+	return exps, errors.Join(err, backend.Free(outputs...))
+}
+
+// Exponents returns the exponent of each block, as allreduce.MaxExponents computes it.
+func (g *Lane) Exponents() []byte { return g.exps }
+
+// Close frees the gradient.
+func (g *Lane) Close() error { return g.values.Finalize() }
+
+// Values returns the gradient, and zeros up to the end of its last block.
+func (g *Lane) Values() ([]float32, error) {
+	if shape, _ := g.values.Shape(); shape.DType == dtypes.Float32 {
+		return backend.Download[float32](g.values)
+	}
+	half, err := backend.Download[bfloat16.BFloat16](g.values)
+	values := make([]float32, len(half))
+	parallel.Chunks(len(half), chunk, func(from, to int) {
+		for i := from; i < to; i++ {
+			values[i] = half[i].Float32()
+		}
+	})
+	return values, err
+}
+
+// chunk is how many numbers are worth a goroutine.
+const chunk = 1 << 17

@@ -1,0 +1,82 @@
+package rounding
+
+import (
+	"slices"
+	"testing"
+
+	"carillon/allreduce"
+	"carillon/internal/testing/backendtest"
+	"carillon/job/rng"
+	"carillon/model/backend"
+)
+
+func rounderOn(t *testing.T, be *backend.Backend) Rounder {
+	r := Rounder{be.Offload(), backend.NewPrograms(be.Compute())}
+	t.Cleanup(r.Programs.Close)
+	return r
+}
+
+func must[T any](x T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return x
+}
+
+// XLA takes denormal numbers for zero, and the Go backend does not.
+func TestIntegersAreThoseOfTheHost(t *testing.T) {
+	for name, open := range map[string]func(*testing.T) *backend.Backend{
+		"go":  func(t *testing.T) *backend.Backend { return backendtest.StandInOnGo(t, 0) },
+		"xla": func(t *testing.T) *backend.Backend { return backendtest.Device(t) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := rounderOn(t, open(t))
+			for _, codec := range []allreduce.Codec{allreduce.Q8, allreduce.Q16, allreduce.Q32} {
+				for _, half := range []bool{false, true} {
+					if err := r.Check(must(allreduce.NewQuantizer(codec, 2)), half); err != nil {
+						t.Errorf("bfloat16: %t: %v", half, err)
+					}
+				}
+			}
+		})
+	}
+}
+
+// sumOf adds up lanes of equal numbers that round to the largest integer. It returns the bytes that came down.
+func sumOf(t *testing.T, r Rounder, lanes, size int) (down int64) {
+	t.Helper()
+	q, x := must(allreduce.NewQuantizer(allreduce.Q8, lanes)), slices.Repeat([]float32{1.99999}, size)
+	exps, before := make([]byte, allreduce.Blocks(size)), r.Device.Stats().Down
+	var onDevice []*Lane
+	var onHost []allreduce.Lane
+	var noise []rng.Key
+	for i := range lanes {
+		onDevice, noise = append(onDevice, must(r.keepValues(x, false))), append(noise, rng.NewKey(1, rng.ForRounding, uint64(i)))
+		onHost = append(onHost, allreduce.Lane{Gradient: x, Noise: noise[i]})
+		allreduce.MergeExponents(exps, onDevice[i].Exponents())
+	}
+	got, want := make([]int32, size), make([]int32, size)
+	q.SumLanes(want, exps, onHost...)
+	if err := SumLanes(q, got, exps, onDevice, noise); err != nil || !slices.Equal(got, want) || r.Device.Stats().Used != 0 {
+		t.Errorf("%d lanes: %v, sum %v, want %v; %d bytes are left", lanes, err, got[:3], want[:3], r.Device.Stats().Used)
+	}
+	return r.Device.Stats().Down - before
+}
+
+func TestWhatComesDownDoesNotGrowWithTheLanes(t *testing.T) {
+	const size = 16 * allreduce.Block
+	r := rounderOn(t, backendtest.StandInOnGo(t, 0))
+	for lanes, bytes := range map[int]int{1: 2, 255: 2, 256: 4} { // 256 x 128 is beyond int16
+		if got, want := sumOf(t, r, lanes, size), int64(bytes*size+lanes*allreduce.Blocks(size)); got != want {
+			t.Errorf("%d lanes: %d bytes came down, want %d", lanes, got, want)
+		}
+	}
+}
+
+func TestLanesThatDoNotFitAreRoundedOnTheHost(t *testing.T) {
+	const size = 16 * allreduce.Block
+	r := rounderOn(t, backendtest.StandInOnGo(t, 4*4*size))
+	if down := sumOf(t, r, 8, size); down < 4*4*size {
+		t.Errorf("%d bytes came down, although at most four of eight lanes fit", down)
+	}
+}

@@ -1,0 +1,136 @@
+package rounding
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/gomlx/compute"
+	"github.com/gomlx/compute/dtypes"
+	"github.com/gomlx/compute/shapes"
+	. "github.com/gomlx/gomlx/core/graph"
+	"github.com/gomlx/gomlx/support/exceptions"
+
+	"carillon/allreduce"
+	"carillon/internal/model/offload"
+	"carillon/job/rng"
+	"carillon/model/backend"
+)
+
+// Sum is the sum of quantized lanes, on their device.
+type Sum struct {
+	quantizer allreduce.Quantizer
+	dtype     dtypes.DType
+	exps      compute.Buffer // uint8 [blocks, 1]; nil before the first lane
+	values    compute.Buffer // [blocks, allreduce.Block]; nil before the first lane
+}
+
+// SumBytes returns the size of an integer in a Sum of that many lanes.
+func SumBytes(q allreduce.Quantizer, lanes int) int { return sumType(q, lanes).Size() }
+
+func sumType(q allreduce.Quantizer, lanes int) dtypes.DType {
+	if int64(lanes)<<(q.Bits()-1) <= math.MaxInt16 {
+		return dtypes.Int16
+	}
+	return dtypes.Int32
+}
+
+// Quantize is q.SumLanes for the lanes of one device, each with its random key. It closes them. Lanes that were offloaded are not
+// uploaded again: onHost gets them. Unless it returns an error, call Download.
+func Quantize(q allreduce.Quantizer, exps []byte, lanes []*Lane, noise []rng.Key, onHost func(allreduce.Lane)) (_ *Sum, err error) {
+	s := &Sum{quantizer: q, dtype: sumType(q, len(lanes))}
+
+	add := func(lane *Lane, noise rng.Key) (err error) {
+		if lane.on.Device.Holds(lane.values) {
+			thrown := exceptions.TryCatch[error](func() { err = s.add(lane, exps, noise) })
+			return cmp.Or(thrown, err)
+		}
+
+		values, err := lane.Values()
+		if err != nil {
+			return err
+		}
+		onHost(allreduce.Lane{Gradient: values[:lane.size], Noise: noise})
+		return nil
+	}
+
+	// The last lanes are the likeliest to be on the device, and closing them makes room.
+	for i, lane := range slices.Backward(lanes) {
+		if err == nil {
+			err = add(lane, noise[i])
+		}
+		err = errors.Join(err, lane.Close())
+	}
+
+	if err = errors.Join(err, backend.Free(s.exps)); err != nil {
+		return nil, errors.Join(err, backend.Free(s.values))
+	}
+	return s, nil
+}
+
+func (s *Sum) add(lane *Lane, exps []byte, noise rng.Key) (err error) {
+	device := lane.on.Device
+	if s.exps == nil {
+		if s.exps, err = device.BufferFromFlatData(0, exps, shapes.Make(dtypes.Uint8, len(exps), 1)); err != nil {
+			return err
+		}
+	}
+
+	key, err := device.BufferFromFlatData(0, noise[:], shapes.Make(dtypes.Uint32, 2))
+	if err != nil {
+		return err
+	}
+
+	inputs := []compute.Buffer{lane.values, s.exps, key}
+	if s.values != nil {
+		inputs = append(inputs, s.values)
+	}
+
+	outputs, err := lane.on.Programs.Run(fmt.Sprint("rounding ", s.quantizer, s.dtype), inputs, func(_ *Graph, in []*Node) []*Node {
+		sum := integers(s.quantizer, in[0], in[1], in[2])
+		if len(in) > 3 {
+			sum = Add(sum, ConvertDType(in[3], dtypes.Int32))
+		}
+		return []*Node{ConvertDType(sum, s.dtype)}
+	})
+	if err != nil {
+		return errors.Join(err, key.Finalize())
+	}
+
+	err = backend.Free(s.values, key)
+	s.values = outputs[0]
+	return err
+}
+
+// Download moves the sum to the host, where it is valid until release is called. The device may run programs meanwhile.
+func (s *Sum) Download() (sum allreduce.DeviceSum, release func(), err error) {
+	switch {
+	case s.values == nil:
+		release = func() {}
+	case s.dtype == dtypes.Int16:
+		sum.Int16, release, err = offload.Borrow[int16](s.values)
+	default:
+		sum.Int32, release, err = offload.Borrow[int32](s.values)
+	}
+	return sum, release, errors.Join(err, backend.Free(s.values))
+}
+
+// SumLanes is Quantize and Download in one call, for checks. It sets sum.
+func SumLanes(q allreduce.Quantizer, sum []int32, exps []byte, lanes []*Lane, noise []rng.Key) error {
+	clear(sum)
+	onDevice, err := Quantize(q, exps, lanes, noise, func(l allreduce.Lane) { q.AddLanes(sum, exps, l) })
+	if err != nil {
+		return err
+	}
+
+	downloaded, release, err := onDevice.Download()
+	if err != nil {
+		return err
+	}
+	defer release()
+
+	allreduce.SumDevices(sum, downloaded, allreduce.DeviceSum{Int32: sum})
+	return nil
+}

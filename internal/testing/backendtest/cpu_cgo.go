@@ -1,0 +1,36 @@
+//go:build cgo && linux && (amd64 || arm64)
+
+package backendtest
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"carillon/internal/model/kernels"
+	"carillon/model/backend"
+)
+
+// EachCPU runs a test on XLA's CPU plugin with each instruction set that this processor has kernels for, on one
+// thread and on three. Each is a subtest whose name begins with name. The test cannot be parallel, because the
+// choice of kernels is the whole process's.
+func EachCPU(t *testing.T, name string, test func(t *testing.T, be *backend.Backend)) {
+	if kind := CPU(t).Kind(); kind != backend.CPU || len(kernels.Available()) == 0 {
+		t.Skipf("this test needs the CPU with AVX2 or NEON; the backend is %s", CPU(t).Why())
+	}
+	for _, isa := range slices.Backward(kernels.Available()) { // the best stays in use
+		for _, threads := range []int{1, 3} {
+			t.Run(strings.TrimSpace(fmt.Sprintf("%s %s x %d", name, isa, threads)), func(t *testing.T) {
+				t.Setenv(kernels.MaxISAEnv, isa)
+				be, err := backend.Open(context.Background(), backend.Options{Name: backend.CPU, Threads: threads})
+				if err != nil {
+					t.Fatal(err)
+				}
+				t.Cleanup(be.Close)
+				test(t, be)
+			})
+		}
+	}
+}

@@ -1,0 +1,156 @@
+// Package infertest makes tiny models for tests: complete Hugging Face and PEFT directories
+// with random weights, in a few milliseconds.
+package infertest
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"carillon/internal/safetensors"
+	"carillon/internal/testing/tokenizertest"
+	"carillon/job"
+	"carillon/model"
+	"carillon/model/backend"
+	"carillon/model/export"
+)
+
+// Vocab is the vocabulary of the model that Base makes.
+const Vocab = 260
+
+// config is a minimal GPT-2.
+const config = `{"model_type": "gpt2", "architectures": ["GPT2LMHeadModel"], "vocab_size": 260, "n_embd": 16, "n_head": 2,
+"n_layer": 1, "n_positions": 64, "n_inner": null, "activation_function": "gelu_new", "layer_norm_epsilon": 1e-05,
+"initializer_range": 0.02, "tie_word_embeddings": true, "bos_token_id": 259, "eos_token_id": 259}`
+
+// T5 is the config.json of a minimal model with an encoder and a decoder.
+const T5 = `{"model_type": "t5", "architectures": ["T5ForConditionalGeneration"], "vocab_size": 260, "d_model": 16, "d_kv": 8, "d_ff": 24,
+"num_heads": 2, "num_layers": 1, "num_decoder_layers": 1, "is_encoder_decoder": true, "decoder_start_token_id": 0, "pad_token_id": 0, "eos_token_id": 259,
+"initializer_factor": 1.0, "layer_norm_epsilon": 1e-06, "relative_attention_num_buckets": 8, "relative_attention_max_distance": 16, "feed_forward_proj": "relu"}`
+
+// Base makes a GPT-2 of a few thousand parameters, with a tokenizer, in dir.
+func Base(be *backend.Backend, dir string) error { return BaseWithSeed(be, dir, 1) }
+
+// BaseWithSeed is Base with a seed for the random weights.
+func BaseWithSeed(be *backend.Backend, dir string, seed uint64) error {
+	return Make(be, dir, config, Vocab, seed)
+}
+
+// Make makes the model that a config.json describes in dir, with random weights that follow from seed, and a
+// tokenizer of vocab tokens.
+func Make(be *backend.Backend, dir, config string, vocab int, seed uint64) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	if err := os.WriteFile(filepath.Join(dir, "config.json"), []byte(config), 0o644); err != nil {
+		return err
+	}
+	if err := tokenizertest.Write(dir, "the bell rings in the morning and the thing is rung again\n", vocab, "<|endoftext|>"); err != nil {
+		return err
+	}
+	return weights(be, dir, seed)
+}
+
+// weights writes the random weights that a recipe with reinit_weights starts from.
+func weights(be *backend.Backend, dir string, seed uint64) error {
+	tensors, err := tensorsOf(be, dir, model.Options{ReinitWeights: true, Seed: seed}, model.Settings{
+		Tuning:   job.Tuning{Method: "full"},
+		Batching: job.Batching{Seed: seed},
+	})
+	if err != nil {
+		return err
+	}
+	buffers, err := model.NewBuffers(dir)
+	if err != nil {
+		return err
+	}
+	f, err := os.Create(filepath.Join(dir, safetensors.SingleFile))
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return safetensors.Write(f, safetensors.F32, append(tensors, buffers...))
+}
+
+// Adapter makes a LoRA adapter for the model in base, which changes its output, in dir. The change grows with times.
+func Adapter(be *backend.Backend, base, dir string, times float32) error {
+	settings := model.Settings{
+		Tuning: job.Tuning{
+			Method: "lora",
+			LoRA:   &job.LoRA{R: 2, LoraAlpha: 64, TargetModules: []string{"c_attn", "c_fc"}, Bias: "none"},
+		},
+		Batching: job.Batching{Seed: 2},
+	}
+	tensors, err := tensorsOf(be, base, model.Options{}, settings)
+	if err != nil {
+		return err
+	}
+	for _, t := range tensors {
+		if strings.HasSuffix(t.Name, "lora_B.weight") { // initially zero
+			for i := range t.Data {
+				t.Data[i] = times * float32(i%5-2) / 4
+			}
+		}
+	}
+	info := export.AdapterInfo{Settings: export.Settings{Tuning: settings.Tuning}, Base: base, FanInFanOut: true}
+	_, err = export.Adapter(dir, info, tensors)
+	return err
+}
+
+// Untrained makes an adapter for the model in base, with spec's initial values, in dir.
+func Untrained(be *backend.Backend, base, dir string, spec job.Spec) error {
+	tensors, err := tensorsOf(be, base, model.Options{}, model.SettingsOf(spec))
+	if err != nil {
+		return err
+	}
+	info, err := export.NewAdapterInfo(export.SettingsOf(spec), base, base)
+	if err != nil {
+		return err
+	}
+	info.Base = base
+	_, err = export.Adapter(dir, info, tensors)
+	return err
+}
+
+// Classifier writes to dir what spec's method (lora or full) trains in the model in base
+// for its task, before the first step, with a head of zeros: it predicts class 0, or the
+// number 0, for every text.
+func Classifier(be *backend.Backend, base, dir string, spec job.Spec) error {
+	tensors, err := tensorsOf(be, base, model.Options{}, model.SettingsOf(spec))
+	if err != nil {
+		return err
+	}
+	for _, t := range tensors {
+		if strings.HasSuffix(t.Name, "score.weight") {
+			clear(t.Data)
+		}
+	}
+	if spec.Method == "full" {
+		_, err = export.FullModel(dir, base, export.SettingsOf(spec), tensors)
+	} else {
+		_, err = export.Adapter(dir, export.AdapterInfo{Settings: export.SettingsOf(spec), Base: base, FanInFanOut: true}, tensors)
+	}
+	return err
+}
+
+// tensorsOf returns the initial values of what a method trains in a model.
+func tensorsOf(be *backend.Backend, dir string, opts model.Options, settings model.Settings) ([]safetensors.Tensor, error) {
+	m, err := model.Load(be, dir, opts)
+	if err != nil {
+		return nil, err
+	}
+	defer m.Close()
+	s, err := m.NewSession(settings)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", dir, err)
+	}
+	defer s.Close()
+	flat := s.Initial()
+	var tensors []safetensors.Tensor
+	for _, p := range s.Params() {
+		n := safetensors.Info{Shape: p.Shape}.Size()
+		tensors = append(tensors, safetensors.Tensor{Name: p.Name, Shape: p.Shape, Data: flat[p.Offset:][:n]})
+	}
+	return tensors, nil
+}

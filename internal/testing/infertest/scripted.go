@@ -1,0 +1,72 @@
+package infertest
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"carillon/internal/safetensors"
+	"carillon/internal/testing/tokenizertest"
+	"carillon/job"
+	"carillon/model"
+	"carillon/model/backend"
+)
+
+// Scripted makes a Llama in dir that follows each token of a script with the next one, and any other token with the end of text.
+// Its tokens are the bytes, then <|endoftext|>, and then the special ones. The script has at most 32 tokens, and only its
+// last one may repeat another. A token that the model never generates has a row of zeros in the head.
+func Scripted(be *backend.Backend, dir, script string, special ...string) error {
+	const width = 32
+	const eos = 256
+	vocab := eos + 1 + len(special)
+
+	config := fmt.Sprintf(`{"model_type": "llama", "architectures": ["LlamaForCausalLM"], "vocab_size": %d, "eos_token_id": %d,
+		"hidden_size": %d, "intermediate_size": 4, "num_hidden_layers": 1, "num_attention_heads": 1, "max_position_embeddings": 128}`,
+		vocab, eos, width)
+	if err := os.WriteFile(filepath.Join(dir, "config.json"), []byte(config), 0o644); err != nil {
+		return err
+	}
+	if err := tokenizertest.Write(dir, "", vocab, append([]string{"<|endoftext|>"}, special...)...); err != nil {
+		return err
+	}
+
+	tok, err := model.OpenTokenizer(dir)
+	if err != nil {
+		return err
+	}
+	tokens := tok.Encode(script, nil)
+
+	tensors, err := tensorsOf(be, dir, model.Options{ReinitWeights: true}, model.Settings{Tuning: job.Tuning{Method: "full"}})
+	if err != nil {
+		return err
+	}
+
+	// The embedding of a token is one-hot: its channel is the position of the next token in the script, or else 0.
+	for _, t := range tensors {
+		if len(t.Shape) == 2 {
+			clear(t.Data)
+		}
+
+		switch {
+		case strings.HasSuffix(t.Name, "embed_tokens.weight"):
+			for id := range vocab {
+				next := 1 + slices.Index(tokens[:len(tokens)-1], int32(id))
+				t.Data[id*width+next] = 1
+			}
+		case strings.HasSuffix(t.Name, "lm_head.weight"):
+			t.Data[eos*width] = 5
+			for next := 1; next < len(tokens); next++ {
+				t.Data[int(tokens[next])*width+next] = 5
+			}
+		}
+	}
+
+	var file bytes.Buffer
+	if err := safetensors.Write(&file, safetensors.F32, tensors); err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(dir, safetensors.SingleFile), file.Bytes(), 0o644)
+}

@@ -1,0 +1,136 @@
+package jobs
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"carillon/job"
+	"carillon/job/tasks"
+	"carillon/serve/internal/httperr"
+)
+
+// Method is OpenAI's kind of training. It may have the section that its type names.
+type Method struct {
+	Type          string  `json:"type"`
+	Supervised    Section `json:"supervised,omitzero"`
+	Preferences   Section `json:"dpo,omitzero"`
+	Reinforcement Section `json:"reinforcement,omitzero"`
+}
+
+// Section has the settings of a Method.
+type Section struct {
+	Hyperparameters *Hyperparameters `json:"hyperparameters,omitempty"`
+	Grader          *json.RawMessage `json:"grader,omitempty"`
+}
+
+// The types of a Method, as OpenAI spells them.
+const (
+	supervised    = "supervised"
+	preferences   = "dpo"
+	reinforcement = "reinforcement"
+)
+
+func (m *Method) section() Section {
+	m = cmp.Or(m, &Method{})
+	return cmp.Or(m.Supervised, m.Preferences, m.Reinforcement)
+}
+
+// MethodWith returns the request's method with the hyperparameters that were chosen, for a response.
+func (r Request) MethodWith(h Hyperparameters) map[string]any {
+	name := cmp.Or(r.Method, &Method{Type: supervised}).Type
+	return map[string]any{"type": name, name: Section{&h, r.Method.section().Grader}}
+}
+
+// setMethod sets the task and its keys. For supervised training the data decides.
+func (r Request) setMethod(keys map[string]any) (err error) {
+	m, beta := cmp.Or(r.Method, &Method{Type: supervised}), r.Asked().Beta
+	sections := map[string]Section{supervised: m.Supervised, preferences: m.Preferences, reinforcement: m.Reinforcement}
+	own, known := sections[m.Type]
+	delete(sections, m.Type)
+	switch {
+	case !known:
+		return httperr.Invalid("method", "type %.40q; expected %s, %s or %s", m.Type, supervised, preferences, reinforcement)
+	case cmp.Or(sections[supervised], sections[preferences], sections[reinforcement]) != Section{}:
+		return httperr.Invalid("method", "it has the settings of another type; expected only those of %s", m.Type)
+	case beta > 0 && m.Type != preferences:
+		return httperr.Invalid("hyperparameters", `"beta" is only for method %s`, preferences)
+	case (own.Grader != nil) != (m.Type == reinforcement):
+		return httperr.Invalid("method", "expected a grader with type %s, and only with that", reinforcement)
+	case m.Type == preferences:
+		keys["task_type"] = string(tasks.DPO)
+		if beta != 0 {
+			keys["beta"] = float64(beta)
+		}
+	case m.Type == reinforcement:
+		keys["graders"], err = gradersOf(*own.Grader, false)
+	}
+	return err
+}
+
+// openAIGrader has the fields of the graders that have an equivalent here (https://platform.openai.com/docs/api-reference/graders).
+type openAIGrader struct {
+	Type, Name, Input, Reference, Operation string
+	Metric                                  string `json:"evaluation_metric"`
+	Formula                                 string `json:"calculate_output"`
+	Graders                                 map[string]json.RawMessage
+}
+
+var (
+	equivalents = map[string]job.Grader{
+		"string_check eq":         {Type: "exact"},
+		"string_check like":       {Type: "contains"},
+		"string_check ilike":      {Type: "contains", IgnoreCase: true},
+		"text_similarity rouge_l": {Type: "rouge"},
+	}
+	sampleText  = regexp.MustCompile(`^{{ *sample\.output_text *}}$`)
+	itemField   = regexp.MustCompile(`^{{ *item\.([\w.]+) *}}$`)
+	formulaTerm = regexp.MustCompile(`^ *(?:(-?\d{1,9}(?:\.\d+)?) *\* *)?(\w+) *$`)
+)
+
+func gradersOf(text json.RawMessage, isTerm bool) ([]job.Grader, error) {
+	var g openAIGrader
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.DisallowUnknownFields()
+	err := d.Decode(&g)
+	kind, isSum := strings.TrimSpace(g.Type+" "+g.Operation+g.Metric), g.Type == "multi" && !isTerm
+	same, field := equivalents[kind], itemField.FindStringSubmatch(g.Reference)
+	switch {
+	case len(text) > MaxKeysSize:
+		return nil, httperr.Invalid("grader", "%d bytes; expected at most %d", len(text), MaxKeysSize)
+	case same.Type == "" && !isSum:
+		return nil, httperr.Invalid("grader", "%.60q is not supported; expected string_check (eq, like or ilike), "+
+			"text_similarity (rouge_l), or a multi of these", kind)
+	case err != nil:
+		return nil, httperr.Invalid("grader", "%.200v", err)
+	case isSum:
+		return g.terms()
+	case !sampleText.MatchString(g.Input) || field == nil:
+		return nil, httperr.Invalid("grader", "input %.60q and reference %.60q; expected {{sample.output_text}} and {{item.FIELD}}",
+			g.Input, g.Reference)
+	}
+	same.Name, same.Field = g.Name, field[1]
+	return []job.Grader{same}, nil
+}
+
+// terms returns the graders of a weighted sum.
+func (g openAIGrader) terms() (all []job.Grader, _ error) {
+	terms := strings.Split(g.Formula, "+")
+	for _, term := range terms {
+		m := formulaTerm.FindStringSubmatch(term)
+		if m == nil || g.Graders[m[2]] == nil || len(terms) != len(g.Graders) {
+			return nil, httperr.Invalid("grader", "calculate_output %.80q; expected a sum of all graders, such as 0.8 * a + b", g.Formula)
+		}
+		one, err := gradersOf(g.Graders[m[2]], true)
+		if err != nil {
+			return nil, err
+		}
+		weight, _ := strconv.ParseFloat(cmp.Or(m[1], "1"), 64) // the pattern has checked it
+		one[0].Name, one[0].Weight = m[2], &weight
+		all = append(all, one...)
+	}
+	return all, nil
+}

@@ -1,0 +1,154 @@
+package page
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"carillon/metrics"
+	"carillon/run/report"
+	"carillon/serve/internal/httperr"
+)
+
+// Compare shows two runs side by side: their losses, their scores, and the settings in which they differ.
+func (p *Pages) Compare(w http.ResponseWriter, r *http.Request) error {
+	ids := r.URL.Query()["run"]
+	if len(ids) != 2 {
+		return httperr.Invalid("run", "%d are selected; expected two", len(ids))
+	}
+	a, errA := p.find(ids[0])
+	b, errB := p.find(ids[1])
+	if err := cmp.Or(errA, errB); err != nil {
+		return err
+	}
+	if a.Run == nil || b.Run == nil {
+		return httperr.Conflict("one of the jobs has not begun to train")
+	}
+	if a.Name() == b.Name() {
+		a.Job.Suffix, b.Job.Suffix = a.Name()+a.Created().Format(" of 15:04:05"), b.Name()+b.Created().Format(" of 15:04:05")
+	}
+	f := facts{
+		"Title": a.Name() + " and " + b.Name(), "Verdict": verdictOf(a, b), "Results": resultsOf(a, b), "Settings": p.settingsOf(a, b),
+	}
+	if chart := lossChart(a, b); len(chart.Series) > 0 {
+		if f["Curve"], errA = chart.HTML(); errA != nil {
+			return errA
+		}
+	}
+	return show(w, r, http.StatusOK, "compare.html", f)
+}
+
+// verdictOf says which run is better, and whether that could be chance.
+func verdictOf(a, b shownRun) string {
+	x, y := a.Result.Headline, b.Result.Headline
+	switch {
+	case x == nil || y == nil:
+		return "One of the runs has no score."
+	case a.Run.ExamplesSHA256 != b.Run.ExamplesSHA256 || x.Metric != y.Metric:
+		return "The runs have different data, validation sets or metrics, so their scores cannot be compared."
+	case x.Metric == metrics.Loss && a.Run.DataSHA256 != b.Run.DataSHA256:
+		return "The runs split their texts into different tokens, so their losses cannot be compared."
+	}
+	gain, significant := x.Lead(*y)
+	if gain == 0 {
+		return fmt.Sprintf("Both runs have the same score: %s.", a.Score())
+	}
+	if gain < 0 {
+		a, b = b, a
+	}
+	scores := a.Score() + " against " + metrics.Named(x.Metric).Format(b.Result.Headline.Value)
+	if significant {
+		return fmt.Sprintf("%s is better: %s. That is unlikely to be chance.", a.Name(), scores)
+	}
+	return fmt.Sprintf("%s scores better (%s), but with %d validation examples that could be chance.", a.Name(), scores, x.Examples)
+}
+
+// lossChart has the mean training loss of each twentieth of the steps, and the validation losses.
+func lossChart(runs ...shownRun) report.Chart {
+	chart := report.Chart{X: "step", Y: "loss"}
+	for _, s := range runs {
+		curve := s.curve()
+		trained, validation := report.Series{Name: s.Name() + ", training"}, report.Series{Name: s.Name() + ", validation"}
+		for part := range slices.Chunk(curve, 1+len(curve)/20) {
+			mean := 0.0
+			for _, m := range part {
+				chart.Y = string(m.LossName())
+				mean += m.LossName().Of(m.Loss) / float64(len(part))
+				if m.EvalLoss != nil {
+					validation.Points = append(validation.Points, pointAt(m.Step, m.LossName().Of(*m.EvalLoss)))
+				}
+			}
+			trained.Points = append(trained.Points, pointAt(part[len(part)/2].Step, mean))
+		}
+		chart.Series = append(chart.Series, trained, validation)
+	}
+	chart.Series = slices.DeleteFunc(chart.Series, func(s report.Series) bool { return s.Points == nil })
+	return chart
+}
+
+func pointAt(step uint64, loss float64) report.Point {
+	return report.Point{X: float64(step), Estimate: metrics.Estimate{Value: loss}}
+}
+
+// sideBySide returns a table with a row for each name that either run has a value for.
+func sideBySide(a, b shownRun, values func(shownRun) map[string]string) *report.Table {
+	t := &report.Table{Head: []string{"", a.Name(), b.Name()}, Texts: 3}
+	left, right := values(a), values(b)
+	both := maps.Clone(left)
+	maps.Copy(both, right)
+	for _, name := range slices.Sorted(maps.Keys(both)) {
+		t.Rows = append(t.Rows, []string{name, left[name], right[name]})
+	}
+	return t
+}
+
+func resultsOf(a, b shownRun) *report.Table {
+	return sideBySide(a, b, func(s shownRun) map[string]string {
+		r := s.Run
+		all := map[string]string{
+			"status": s.Status(), "steps": fmt.Sprint(r.Steps), "seconds": fmt.Sprintf("%.0f", r.Seconds),
+			"warnings": fmt.Sprint(len(s.Result.Warnings)), "trainable parameters": fmt.Sprint(r.Trainable),
+		}
+		for name, value := range cmp.Or(r.Scores, &metrics.Scores{}).Values {
+			all["validation "+strings.TrimPrefix(metrics.Named(name).Name, "validation ")] = fmt.Sprintf("%.4f", value)
+		}
+		return all
+	})
+}
+
+func (p *Pages) settingsOf(a, b shownRun) *report.Table {
+	t := sideBySide(a, b, func(s shownRun) map[string]string {
+		var keys map[string]any
+		recipe, _ := s.Run.Settings() // one that cannot be read shows the defaults
+		_ = json.Unmarshal(recipe.Spec().Encode(), &keys)
+		if s.Run.IsFitted() { // it runs no steps, and ignores their settings
+			keys = map[string]any{"method": keys["method"], "base_model": keys["base_model"], "feature": keys["feature"]}
+		}
+		all := map[string]string{}
+		p.flatten(all, "", keys)
+		return all
+	})
+	t.Rows = slices.DeleteFunc(t.Rows, func(row []string) bool { return row[1] == row[2] || row[0] == "output dir" })
+	return t
+}
+
+// flatten adds a row for each setting in a value, with its keys in words.
+func (p *Pages) flatten(rows map[string]string, name string, value any) {
+	switch v := value.(type) {
+	case nil:
+	case map[string]any:
+		for key, field := range v {
+			p.flatten(rows, strings.TrimSpace(name+" "+strings.ReplaceAll(key, "_", " ")), field)
+		}
+	case []any:
+		for _, item := range v {
+			p.flatten(rows, name, item)
+		}
+	default:
+		rows[name] = strings.TrimPrefix(rows[name]+", "+p.jobs.WithoutPaths(fmt.Sprint(v)), ", ")
+	}
+}

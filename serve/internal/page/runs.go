@@ -1,0 +1,278 @@
+package page
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"carillon"
+	"carillon/job"
+	"carillon/metrics"
+	"carillon/run"
+	"carillon/run/report"
+	"carillon/serve/internal/httperr"
+	"carillon/serve/internal/jobs"
+)
+
+// shownRun is a job of this server, or a run that the operator has named.
+type shownRun struct {
+	ID     string
+	Job    jobs.Job // its ID is "" for the operator's
+	Result jobs.Result
+	Run    *carillon.Run // nil: it was not opened, or has no directory yet
+
+	Base string // the name of the base model
+	File string // the names of the training files
+
+	dir    string
+	events []jobs.Event
+}
+
+// Name is what people call the run.
+func (s shownRun) Name() string { return cmp.Or(s.Job.Name(), s.ID) }
+
+// Created is when the job was created. For the operator's run it is when that has finished, or else when it was last started or
+// stopped. It is zero if the run is gone.
+func (s shownRun) Created() time.Time {
+	if s.Job.ID != "" {
+		return s.Job.Created
+	}
+	if s.Run != nil && !s.Run.Ended.IsZero() {
+		return s.Run.Ended
+	}
+
+	info, err := os.Stat(filepath.Join(s.dir, run.RecordFile))
+	if err != nil {
+		return time.Time{}
+	}
+	return info.ModTime()
+}
+
+// Link is the address of its page, relative to the first page.
+func (s shownRun) Link() string { return "runs/" + url.PathEscape(s.ID) }
+
+// Status says how far the run is.
+func (s shownRun) Status() string {
+	if s.Job.ID == "" && s.Run != nil {
+		return string(s.Run.State)
+	}
+	if why := s.Job.Live.Waiting; why != "" && s.Job.State.IsInQueue() {
+		return fmt.Sprintf("%s: %s", s.Job.State, why)
+	}
+	if live := s.Job.Live; live.Step != nil {
+		return fmt.Sprintf("%s, step %d of %d", s.Job.State, live.Step.Step, live.Steps)
+	}
+	return cmp.Or(string(s.Job.State), "gone")
+}
+
+// Score is the metric and the value of the run's headline, or "".
+func (s shownRun) Score() string {
+	h := s.Result.Headline
+	if h == nil || h.Metric == "" {
+		return ""
+	}
+	return metrics.Named(h.Metric).Name + " " + metrics.Named(h.Metric).Format(h.Value)
+}
+
+// verdict says in one sentence how a run has ended, or is "".
+func (s shownRun) verdict() string {
+	switch h := s.Result.Headline; {
+	case s.Job.State == job.Failed:
+		return "The job has failed."
+	case s.Result.Method == "":
+		return ""
+	case h == nil:
+		return "The model is trained, but has no score."
+	case s.Result.Verdict != "":
+		return "Verdict: " + s.Result.Verdict + "."
+	}
+	return fmt.Sprintf("The model is trained: %s.", s.Score())
+}
+
+// warnings returns the error of a job, and the warnings of its result, or those so far.
+func (s shownRun) warnings() []string {
+	switch {
+	case s.Job.Error != "":
+		return []string{s.Job.Error}
+	case s.Result.Method != "":
+		// The advice begins with the doubt that it answers.
+		return slices.DeleteFunc(slices.Clone(s.Result.Warnings), func(warning string) bool {
+			return s.Run != nil && s.Run.Advice != nil && strings.HasPrefix(s.Run.Advice.Text, warning)
+		})
+	}
+	return jobs.Warnings(s.events)
+}
+
+// adviceOf returns what a run's report advises, without the paths of the server.
+func (p *Pages) adviceOf(s shownRun) (all []run.Advice) {
+	if s.Run == nil {
+		return nil
+	}
+
+	for _, advice := range s.Run.AllAdvice() {
+		shown := run.Advice{Text: p.plain(advice.Text), Set: advice.Set}
+		for _, argument := range advice.Command {
+			shown.Command = append(shown.Command, p.jobs.WithoutPaths(argument))
+		}
+		all = append(all, shown)
+	}
+	return all
+}
+
+// isLive reports whether the run's page may still change.
+func (s shownRun) isLive() bool {
+	if s.Job.ID != "" {
+		return !s.Job.IsFinal()
+	}
+	return s.Run != nil && s.Run.State == job.Running
+}
+
+// Task is the run's task in words. The run must have a directory.
+func (s shownRun) Task() string { return s.Run.Task.Wording().Name }
+
+// Model is the id under which the run's result is served, or "".
+func (s shownRun) Model() string {
+	switch {
+	case s.Job.AdapterSHA256 != "":
+		return s.Job.ModelID()
+	case s.Job.ID == "" && s.Run != nil && s.Run.Export != "":
+		return s.ID
+	}
+	return ""
+}
+
+// all returns the jobs, the newest first, and then the operator's runs. It opens none.
+func (p *Pages) all() (all []shownRun) {
+	for _, j := range slices.Backward(p.jobs.Jobs()) {
+		all = append(all, shownRun{ID: j.ID, Job: j, Result: j.Result, Base: j.Model, File: j.FileName, dir: p.jobs.RunDir(j.ID)})
+	}
+	for _, e := range p.jobs.Models.Runs() {
+		all = append(all, shownRun{ID: e.ID, dir: e.Path})
+	}
+	return all
+}
+
+// opened returns a run with its record, if it has one.
+func (p *Pages) opened(s shownRun) shownRun {
+	s.Run, _ = carillon.OpenRun(s.dir)
+	if s.Job.ID != "" || s.Run == nil {
+		return s
+	}
+
+	if s.Run.Export != "" {
+		s.Result = p.jobs.ResultOf(s.Run, nil)
+	}
+
+	recipe, _ := s.Run.Settings() // One that cannot be read leaves the names empty.
+	spec := recipe.Spec()
+
+	var files []string
+	for _, dataset := range spec.Datasets {
+		files = append(files, displayName(dataset.Path))
+	}
+	s.File = strings.Join(files, ", ")
+	s.Base = displayName(spec.BaseModel)
+	return s
+}
+
+// displayName returns the last element of an absolute path, or a name on the Hub without its revision.
+func displayName(path string) string {
+	if filepath.IsAbs(path) {
+		return filepath.Base(path)
+	}
+
+	name, _, _ := strings.Cut(path, "@")
+	return name
+}
+
+func (p *Pages) find(id string) (s shownRun, err error) {
+	all := p.all()
+	i := slices.IndexFunc(all, func(s shownRun) bool { return s.ID == id })
+	if i < 0 {
+		return s, httperr.NotFound("run", id)
+	}
+	s = p.opened(all[i])
+	if s.Job.ID != "" {
+		s.events, err = p.jobs.Events(id)
+	}
+	return s, err
+}
+
+// Run shows a run, and follows it while it trains.
+func (p *Pages) Run(w http.ResponseWriter, r *http.Request) error {
+	s, err := p.find(r.PathValue("id"))
+	if err != nil {
+		return err
+	}
+
+	var timeline run.Timeline
+	if s.Run != nil {
+		if timeline, err = s.Run.Timeline(); err != nil {
+			return err
+		}
+	}
+
+	curve := s.curve()
+	f := facts{
+		"Title":    s.Name(),
+		"Run":      s,
+		"Live":     s.isLive(),
+		"Verdict":  s.verdict(),
+		"Advice":   p.adviceOf(s),
+		"Warnings": p.allPlain(s.warnings()),
+		"Figures":  s.figures(curve),
+		"Machines": p.allPlain(report.MachineChanges(curve, timeline)),
+		"Messages": s.messages(),
+	}
+	f["Downloads"] = slices.DeleteFunc(slices.Clone(jobs.Downloads), func(d jobs.Download) bool {
+		return !slices.Contains(s.Result.Downloads, d.Kind)
+	})
+	if len(curve) > 1 {
+		if f["Curve"], err = report.Curve(thinned(curve)).WithMachines(curve, timeline).HTML(); err != nil {
+			return err
+		}
+	}
+	return show(w, r, http.StatusOK, "run.html", f)
+}
+
+// Report answers with a run's report.html.
+func (p *Pages) Report(w http.ResponseWriter, r *http.Request) error {
+	s, err := p.find(r.PathValue("id"))
+	if err != nil {
+		return err
+	}
+	if s.Run == nil || s.Run.Files.Report == "" {
+		return httperr.NotFound("report", s.ID)
+	}
+	text, err := p.jobs.Report(s.Run)
+	if err == nil {
+		w.Header().Set("Content-Type", "text/html; charset=utf-8")
+		_, _ = io.WriteString(w, text) // the client is gone if this fails
+	}
+	return err
+}
+
+// Change cancels, pauses, resumes or deletes a job.
+func (p *Pages) Change(w http.ResponseWriter, r *http.Request) (err error) {
+	if err := parseForm(r); err != nil {
+		return err
+	}
+	id, next := r.PathValue("id"), ""
+	if verb := r.PostForm.Get("verb"); verb == "delete" {
+		err = p.jobs.Delete(r.Context(), id)
+	} else {
+		_, err = p.jobs.Change(r.Context(), id, verb)
+		next = shownRun{ID: id}.Link()
+	}
+	if err == nil {
+		redirect(w, r, next)
+	}
+	return err
+}

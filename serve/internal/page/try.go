@@ -1,0 +1,53 @@
+package page
+
+import (
+	"context"
+	"net/http"
+
+	"carillon"
+	"carillon/eval"
+	"carillon/internal/data/schema"
+)
+
+// Try shows a form for a conversation, which page.js holds with the API. After a POST it shows a
+// model's output for its text, next to the base model's.
+func (p *Pages) Try(w http.ResponseWriter, r *http.Request) error {
+	if err := parseForm(r); err != nil {
+		return err
+	}
+	f := facts{"Title": "Try a model", "Models": p.jobs.Models.List(), "Form": r.Form}
+	if r.Method == http.MethodPost {
+		err := p.jobs.Models.Use(r.Context(), r.Form.Get("model"), func(ctx context.Context, m *eval.Model) (err error) {
+			in := schema.Texts(r.Form.Get("text"))
+			in[0].Fields["system"] = r.Form.Get("system")
+			f["Answers"], err = answersOf(ctx, m, in)
+			return err
+		})
+		if err != nil {
+			f["Error"] = p.plain(err.Error())
+		}
+	}
+	return show(w, r, http.StatusOK, "try.html", f)
+}
+
+// answersOf queries a model, and its base if it is generative. The base of a classifier has no head.
+func answersOf(ctx context.Context, m *eval.Model, in []schema.Input) ([]figure, error) {
+	own, err := answerOf(ctx, m, in)
+	if err != nil || !m.Generates() || m.BaseName == "" {
+		return []figure{{"this model", own}}, err
+	}
+	base, err := m.Base(ctx)
+	if err != nil {
+		return []figure{{"this model", own}}, err
+	}
+	before, err := answerOf(ctx, base, in)
+	return []figure{{"this model", own}, {"base model", before}}, err
+}
+
+func answerOf(ctx context.Context, m *eval.Model, in []schema.Input) (string, error) {
+	all, err := m.PredictInputs(ctx, in, carillon.PredictOptions{Chat: m.Chats()})
+	if err != nil {
+		return "", err
+	}
+	return m.Describe(all[0]), nil
+}

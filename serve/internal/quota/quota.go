@@ -1,0 +1,83 @@
+// Package quota divides what a server has among its clients, so that none can take it all.
+package quota
+
+import (
+	"context"
+	"sync"
+
+	"carillon/serve/internal/httperr"
+)
+
+type clientKey struct{}
+
+// WithClient returns the context of a client's request. A client is a key's name, or an address.
+func WithClient(ctx context.Context, client string) context.Context {
+	return context.WithValue(ctx, clientKey{}, client)
+}
+
+// Client returns the client of a context, or "".
+func Client(ctx context.Context) string {
+	client, _ := ctx.Value(clientKey{}).(string)
+	return client
+}
+
+// Slots bounds how many requests do something at the same time. A client gets a slot only while it has fewer than are free, so
+// one client can take half of them, the next a quarter, and so on (dynamic thresholds: Choudhury and Hahne, 1998). It is safe
+// for concurrent use.
+type Slots struct {
+	what string
+
+	mu    sync.Mutex // guards the fields below
+	free  int
+	held  map[string]int // by client
+	freed chan struct{}  // is closed and replaced when a slot is freed
+}
+
+// NewSlots returns n slots. what names their users in the plural, for errors.
+func NewSlots(what string, n int) *Slots {
+	return &Slots{what: what, free: n, held: map[string]int{}, freed: make(chan struct{})}
+}
+
+// Take takes a slot for a context's client until free is called, or says that the server is busy.
+func (s *Slots) Take(ctx context.Context) (free func(), err error) {
+	free, _, err = s.take(Client(ctx))
+	return free, err
+}
+
+// Wait is Take, but waits for a slot until the context ends.
+func (s *Slots) Wait(ctx context.Context) (free func(), err error) {
+	for {
+		free, freed, err := s.take(Client(ctx))
+		if err == nil {
+			return free, nil
+		}
+		select {
+		case <-freed:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+func (s *Slots) take(client string) (free func(), freed <-chan struct{}, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.held[client] >= s.free {
+		return nil, s.freed, httperr.Busy("too many %s at once", s.what)
+	}
+	s.free--
+	s.held[client]++
+	return sync.OnceFunc(func() { s.release(client) }), nil, nil
+}
+
+func (s *Slots) release(client string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.free++
+	s.held[client]--
+	if s.held[client] == 0 {
+		delete(s.held, client)
+	}
+	close(s.freed)
+	s.freed = make(chan struct{})
+}
