@@ -25,7 +25,7 @@
 # make release           builds this commit into out/release: programs, wheels, notices, SBOMs and checksums; needs micromamba
 # make release-check     installs that wheel, and trains with it as nobody, with a read-only home and no network (as root)
 # make resilience        measures how a cluster recovers and grows, for docs/cluster/fault-tolerance.md (as root; needs an idle machine for an hour)
-# make standin           trains on the stand-in for a GPU, with less and less device memory, up to 0.5 B parameters (ten minutes, 12 GB)
+# make fakegpu           trains on the fake GPU, with less and less device memory, up to 0.5 B parameters (ten minutes, 12 GB)
 # make test-gpu          tests the cuda backend on this machine's NVIDIA GPUs, or else on emulated ones (downloads 2 GB); SHORT=1 runs what CI does
 # make uses              measures the tables of docs/guides/use-cases, on the repositories that are cloned into the folder DATA; needs scikit-learn
 
@@ -61,8 +61,8 @@ SET = tiny
 accelerators:
 	go run ./test/accelerators -targets $(TARGETS) -set $(SET)
 
-standin:
-	CARILLON_LONG_TESTS=1 go test -count=1 -v -timeout=60m -run='Offloading|BytesForAParameter|NoGarbage|HalfABillion|MachinesTrain' ./test/system -standin
+fakegpu:
+	CARILLON_LONG_TESTS=1 go test -count=1 -v -timeout=60m -run='Offloading|BytesForAParameter|NoGarbage|HalfABillion|MachinesTrain' ./test/system -fakegpu
 
 test-gpu:
 	go test -count=1 -v -timeout=2h ./test/gpu -gpu $(if $(SHORT),-short)
@@ -200,4 +200,4 @@ newcomer:
 cluster-test:
 	go test -count=1 -v -timeout=40m ./test/cluster -cluster
 
-.PHONY: accelerators standin test-gpu check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu bench-jobs bench-serve bench-sum browser hostile chaos goodput infrastructure lives monitoring mutants release release-check resilience interop pins processors published quality newcomer uses cluster-test
+.PHONY: accelerators fakegpu test-gpu check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu bench-jobs bench-serve bench-sum browser hostile chaos goodput infrastructure lives monitoring mutants release release-check resilience interop pins processors published quality newcomer uses cluster-test

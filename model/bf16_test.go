@@ -32,7 +32,7 @@ func TestBF16IsNearTheReference(t *testing.T) {
 		{"llama-bf16", "base", methods.Full{}, false, false},
 	} {
 		t.Run(tt.model+"/"+tt.fixture, func(t *testing.T) {
-			be := backendtest.StandInOnGo(t, 0)
+			be := backendtest.FakeGPUOnGo(t, 0)
 			if tt.xla {
 				be = backendtest.Device(t)
 			}
@@ -77,7 +77,7 @@ func checkNear(t *testing.T, s *Session, in shard.Batch, want fixture) {
 // Frozen matrices, the token embeddings and the head among them, are bfloat16 on the device; others are
 // float32.
 func TestFrozenMatricesAreStoredAsBF16(t *testing.T) {
-	m := openModel(t, backendtest.StandInOnGo(t, 0), "llama")
+	m := openModel(t, backendtest.FakeGPUOnGo(t, 0), "llama")
 	s := startTask(t, m, loraOf(job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{"q_proj"}}), task{name: tasks.CausalLM, bf16: true})
 	for at := range m.buffers {
 		shape, err := m.buffers[at][0].Shape()
@@ -105,7 +105,7 @@ func TestBF16IsForGPUs(t *testing.T) {
 
 // With bf16 the backward pass, too, multiplies only bfloat16.
 func TestBF16GradientsHaveNoFloat32Product(t *testing.T) {
-	s := startTask(t, openModel(t, backendtest.StandInOnGo(t, 0), "llama"), methods.Full{}, task{name: tasks.CausalLM, bf16: true})
+	s := startTask(t, openModel(t, backendtest.FakeGPUOnGo(t, 0), "llama"), methods.Full{}, task{name: tasks.CausalLM, bf16: true})
 	products := map[dtypes.DType]int{}
 	dryRun{s, programKey{kind: gradients, rows: 1, len: 8}}.eachProgram(func(p builtProgram) {
 		g, outputs := p.graph, p.outputs

@@ -189,7 +189,7 @@ func TestFamiliesInLowerPrecision(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			gradient := func(bf16 bool) (all []float64) {
-				c, adapter := openFamily(t, backendtest.StandInOnGo(t, 0), name, "config.json"), lora(name, "lora", on(methods.AllLinear))
+				c, adapter := openFamily(t, backendtest.FakeGPUOnGo(t, 0), name, "config.json"), lora(name, "lora", on(methods.AllLinear))
 				adapter.spec.BF16 = bf16
 				f := c.fixture(t, "lora")
 				s := adapter.start(t, c.Model, f)

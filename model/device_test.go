@@ -117,7 +117,7 @@ func TestADeviceSumsItsLanesAsTheHostWould(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			be := backendtest.StandInOnGo(t, 0)
+			be := backendtest.FakeGPUOnGo(t, 0)
 			if os.Getenv(backendtest.DeviceEnv) != "" {
 				be = backendtest.Device(t)
 			}
@@ -132,7 +132,7 @@ func TestADeviceSumsItsLanesAsTheHostWould(t *testing.T) {
 	}
 }
 
-// The stand-in fails if more than its memory is used.
+// The fake GPU fails if more than its memory is used.
 func TestOffloadingChangesNoBit(t *testing.T) {
 	t.Cleanup(UseSmallBuckets())
 	for name, method := range map[string]nn.Method{
@@ -140,7 +140,7 @@ func TestOffloadingChangesNoBit(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			step := func(memory int64) ([]int32, [][]int32, offload.Stats) {
-				be := backendtest.StandInOnGo(t, memory)
+				be := backendtest.FakeGPUOnGo(t, memory)
 				s := startTask(t, modelOf(t, be, deepLlama), method, task{name: tasks.CausalLM, bf16: true})
 				check(t, s.Upload(disturbed(s, rng.Key{7})))
 				sums := laneSums(t, s, false)
@@ -166,7 +166,7 @@ func TestOffloadingChangesNoBit(t *testing.T) {
 // A pass leaves nothing on the device but the weights, and new weights replace the old.
 func TestADeviceKeepsOnlyWeights(t *testing.T) {
 	t.Cleanup(UseSmallBuckets())
-	be := backendtest.StandInOnGo(t, 0)
+	be := backendtest.FakeGPUOnGo(t, 0)
 	s := startTask(t, modelOf(t, be, deepLlama), methods.Full{}, task{name: tasks.CausalLM})
 	first := laneSums(t, s, false)
 	used := be.Offload().Stats().Used
@@ -180,7 +180,7 @@ func TestADeviceKeepsOnlyWeights(t *testing.T) {
 }
 
 func TestReadBackFindsAChangedBF16(t *testing.T) {
-	s := startTask(t, openModel(t, backendtest.StandInOnGo(t, 0), "gpt2"), methods.Full{}, task{name: tasks.CausalLM, bf16: true})
+	s := startTask(t, openModel(t, backendtest.FakeGPUOnGo(t, 0), "gpt2"), methods.Full{}, task{name: tasks.CausalLM, bf16: true})
 	p := s.trainables.params[slices.IndexFunc(s.trainables.params, func(p Param) bool { return p.Name == "transformer.wte.weight" })]
 	host := s.Memory()[p.Offset:][:p.Shape[0]*p.Shape[1]]
 	for _, wantEqual := range []bool{true, false} {
@@ -196,7 +196,7 @@ func TestReadBackFindsAChangedBF16(t *testing.T) {
 func TestFlashAttentionIsNearTheReference(t *testing.T) {
 	for _, dir := range []string{"gpt2", "llama"} { // the second has grouped keys
 		t.Run(dir, func(t *testing.T) {
-			m, grads := modelOf(t, backendtest.StandInOnGo(t, 0), map[string]string{
+			m, grads := modelOf(t, backendtest.FakeGPUOnGo(t, 0), map[string]string{
 				"gpt2": `{"model_type": "gpt2", "vocab_size": 40, "n_positions": 16, "n_embd": 32, "n_layer": 1, "n_head": ` +
 					`2, "initializer_range": 0.2}`,
 				"llama": strings.Replace(deepLlama, `layers": 8`, `layers": 1, "initializer_range": 0.2`, 1),
@@ -215,7 +215,7 @@ func TestFlashAttentionIsNearTheReference(t *testing.T) {
 }
 
 func TestFlashAttentionIsRefusedWhereItCannotApply(t *testing.T) {
-	be := backendtest.StandInOnGo(t, 0)
+	be := backendtest.FakeGPUOnGo(t, 0)
 	for want, tt := range map[string]struct {
 		model *Model
 		spec  Settings
@@ -255,9 +255,9 @@ func TestTheLeastMemoryIsEnough(t *testing.T) {
 	} {
 		spec.Method, spec.LoRA = "lora", &job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{methods.AllLinear}}
 		spec.BaseModel, spec.ReinitWeights, spec.MicroBatchSize, spec.SequenceLen = modelOf(t, backendtest.Go(t), config).dir, true, 2, 8
-		memory, err := MemoryOn(backend.StandIn, spec)
+		memory, err := MemoryOn(backend.FakeGPU, spec)
 		check(t, err)
-		m, err := Load(backendtest.StandIn(t, memory.Least), spec.BaseModel, spec.Options())
+		m, err := Load(backendtest.FakeGPU(t, memory.Least), spec.BaseModel, spec.Options())
 		check(t, err)
 		s, err := m.NewSession(spec)
 		check(t, err)
@@ -277,7 +277,7 @@ func TestALaneOfLoRAIsOneDownload(t *testing.T) {
 		check(t, err)
 		return loss, g
 	}
-	device := backendtest.StandInOnGo(t, 0)
+	device := backendtest.FakeGPUOnGo(t, 0)
 	wantLoss, want := gradient(backendtest.Go(t))
 	if loss, got := gradient(device); loss != wantLoss || !slices.Equal(got, want) {
 		t.Error("the device's loss or gradient differs from the host's")
@@ -292,7 +292,7 @@ func TestGenerationUpdatesTheKVCacheInPlace(t *testing.T) {
 	const oneLayer = `{"model_type": "llama", "vocab_size": 257, "hidden_size": 128, "intermediate_size": 8, "num_hidden_layers": 1,
 		"num_attention_heads": 1, "max_position_embeddings": 4096}`
 	const cache = 2 * 4096 * 128 * 4 // bytes
-	be := backendtest.StandIn(t, 0)
+	be := backendtest.FakeGPU(t, 0)
 	s := startTask(t, modelOf(t, be, oneLayer), loraOf(job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{"q_proj"}}),
 		task{name: tasks.CausalLM})
 	b := generation{session: s, rows: 1, length: 16, slots: 4096}.newTextBatch([][]int32{{1, 2}})
@@ -314,7 +314,7 @@ func TestDevicesShareTheHostsWork(t *testing.T) {
 	}
 	dir := t.TempDir()
 	check(t, os.CopyFS(dir, os.DirFS(openModel(t, backendtest.Go(t), "llama").dir)))
-	models, err := LoadOn([]*backend.Backend{backendtest.StandInOnGo(t, 0), backendtest.StandInOnGo(t, 0)}, dir, Options{})
+	models, err := LoadOn([]*backend.Backend{backendtest.FakeGPUOnGo(t, 0), backendtest.FakeGPUOnGo(t, 0)}, dir, Options{})
 	check(t, err)
 	first, err := models[0].NewSession(spec)
 	check(t, err)
@@ -369,7 +369,7 @@ func TestALossIsSummedAgainIfItsDonatedSumIsLost(t *testing.T) {
 	var losses [2]float32
 	for i, countdown := range []int{0, 2} {
 		device := lateFailure{backendtest.CPU(t).Compute(), &countdown}
-		be := backend.OnDevice(device, backend.Choice{Kind: backend.StandIn}, slog.New(slog.DiscardHandler))
+		be := backend.OnDevice(device, backend.Choice{Kind: backend.FakeGPU}, slog.New(slog.DiscardHandler))
 		m := modelOf(t, be, strings.Replace(deepLlama, `layers": 8`, `layers": 1`, 1))
 		s := startTask(t, m, methods.Full{}, task{name: tasks.CausalLM})
 		gradients[i] = make([]float32, s.Size())

@@ -90,7 +90,7 @@ func (p builtProgram) workspace(backendKind string) int64 {
 	case backend.CUDA, backend.TPU:
 		l := cost.NewLiveness(nodes, p.outputs, cost.AsOnGPU)
 		return l.Peak() + l.Padded() + l.FlashWorkspace() + outputs
-	case backend.StandIn:
+	case backend.FakeGPU:
 		l := cost.NewLiveness(nodes, p.outputs, cost.AsOnCPU)
 		return l.Peak() + l.Widened() + outputs
 	}
@@ -118,7 +118,7 @@ func (m *Memory) addGroups(s *Session, settings Settings) {
 // addRounding adds what Backward.Keep needs: a bucket's pieces in float32, and the vector that it makes of them.
 func (m *Memory) addRounding(s *Session) {
 	pieces := m.Bucket + m.Tied
-	if s.model.backendKind == backend.StandIn { // XLA on the CPU joins them before it converts them
+	if s.model.backendKind == backend.FakeGPU { // XLA on the CPU joins them before it converts them
 		pieces += m.Bucket
 	}
 	if m.Quantizes {

@@ -39,7 +39,7 @@ func TestParallelCopy(t *testing.T) {
 func TestSameGradientWithoutSharedMemory(t *testing.T) {
 	f := openFixture(t, "gpt2/full")
 	var gradients [2][]float32
-	for i, be := range []*backend.Backend{backendtest.Go(t), backendtest.StandInOnGo(t, 0)} {
+	for i, be := range []*backend.Backend{backendtest.Go(t), backendtest.FakeGPUOnGo(t, 0)} {
 		m, err := Load(be, "testdata/gpt2", Options{})
 		if err != nil {
 			t.Fatal(err)

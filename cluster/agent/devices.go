@@ -19,7 +19,7 @@ type Device struct {
 
 // ParseDevices parses the devices that a machine offers: all (every GPU, else the TPU,
 // else one node on the CPU), or one of cpu:N (N nodes), cuda:0,1 (these GPUs), cuda, tpu,
-// go and standin:N (one node with N devices).
+// go and fakegpu:N (one node with N devices).
 func ParseDevices(text string) ([]Device, error) { return parseDevices(text, "/") }
 
 func parseDevices(text, root string) ([]Device, error) {
@@ -28,7 +28,7 @@ func parseDevices(text, root string) ([]Device, error) {
 	case text == "all":
 		kind := backend.Accelerator(root) // named, so that it is an error if it does not open
 		return []Device{{Name: cmp.Or(kind, backend.CPU), Backend: cmp.Or(kind, backend.Auto)}}, nil
-	case kind == backend.StandIn:
+	case kind == backend.FakeGPU:
 		return []Device{{Name: text, Backend: text}}, backend.CheckName(text)
 	case kind == backend.CPU || kind == backend.Go:
 		n := 1

@@ -32,7 +32,7 @@ func TestDevices(t *testing.T) {
 		{"cuda", dev, "3,GPU-ab", []string{"cuda "}},
 		{"all", noDriver, "-", []string{"cuda "}},
 		{"all", noDriver, "-1", []string{"cpu "}},
-		{"standin:4", dev, "-", []string{"standin:4 "}},
+		{"fakegpu:4", dev, "-", []string{"fakegpu:4 "}},
 		{"all", dev, "", []string{"cpu "}},
 		{"all", none, "-", []string{"cpu "}},
 		{"cuda:1", dev, "-", []string{"cuda:1 1"}},

@@ -32,7 +32,7 @@ func compileOn(t *testing.T, name, method string, leftOut ...int) *Model {
 
 // All devices get the new weights, and the test batch neither reads nor changes them.
 func TestTestBatchPassesWithAnyWeights(t *testing.T) {
-	for name, method := range map[string]string{"standin:2": "lora", "cpu": "full"} {
+	for name, method := range map[string]string{"fakegpu:2": "lora", "cpu": "full"} {
 		m := compileOn(t, name, method)
 		e := engine.New(m.Model, engine.Config{})
 		p, w := m.Params[0], m.Weights()
@@ -50,7 +50,7 @@ func TestTestBatchPassesWithAnyWeights(t *testing.T) {
 func TestTestBatchFindsTheWrongDevice(t *testing.T) {
 	const programs = 100 // more than the start takes
 	t.Setenv(backend.FailureEnv, "1@100:wrong")
-	m := compileOn(t, "standin:3", "lora")
+	m := compileOn(t, "fakegpu:3", "lora")
 	e := engine.New(m.Model, engine.Config{})
 	err := e.SelfTest()
 	for range programs {
@@ -61,7 +61,7 @@ func TestTestBatchFindsTheWrongDevice(t *testing.T) {
 	if !errors.Is(err, engine.ErrWrongResults) || !slices.Equal(m.Pool.Faulty(), []int{1}) {
 		t.Errorf("the test gives %v, and blames the devices %v", err, m.Pool.Faulty())
 	}
-	if working, failed := compileOn(t, "standin:3", "lora", 1).Devices(); !slices.Equal(working, []int{0, 2}) || failed != 1 {
+	if working, failed := compileOn(t, "fakegpu:3", "lora", 1).Devices(); !slices.Equal(working, []int{0, 2}) || failed != 1 {
 		t.Errorf("with one left out, the devices %v work, and %d have failed", working, failed)
 	}
 }

@@ -16,8 +16,8 @@ import (
 	"carillon/allreduce"
 	"carillon/internal/model/cost"
 	"carillon/internal/model/devices"
+	"carillon/internal/model/fakegpu"
 	"carillon/internal/model/offload"
-	"carillon/internal/model/standin"
 	"carillon/internal/testing/backendtest"
 	"carillon/internal/testing/nettest"
 	"carillon/internal/testing/testtool"
@@ -33,7 +33,7 @@ import (
 	"carillon/train/roster"
 )
 
-// These tests run real steps of a tiny Llama on the stand-in, in virtual time: only programs, copies, messages and the update take any.
+// These tests run real steps of a tiny Llama on the fake GPU, in virtual time: only programs, copies, messages and the update take any.
 
 const (
 	llama = `{"model_type": "llama", "vocab_size": 256, "hidden_size": 32, "intermediate_size": 64, "num_hidden_layers": 12,
@@ -151,7 +151,7 @@ func specOf(t *testing.T, lanes int, keys ...string) job.Spec {
 }
 
 func jobOf(t *testing.T, spec job.Spec) Job {
-	lane, err := model.LaneCost(backend.StandIn, model.SettingsOf(spec))
+	lane, err := model.LaneCost(backend.FakeGPU, model.SettingsOf(spec))
 	check(t, err)
 	q, err := allreduce.NewQuantizer(allreduce.Codec(spec.Compression), spec.Lanes)
 	check(t, err)
@@ -235,7 +235,7 @@ func newNode(t *testing.T, process *nettest.Process, host *backend.Backend, spec
 	log := slog.New(slog.DiscardHandler)
 	duration := func(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }
 
-	be := backendtest.TimedStandIn(host, standin.Speed{Program: duration(r.program), Copy: r.copy})
+	be := backendtest.TimedFakeGPU(host, fakegpu.Speed{Program: duration(r.program), Copy: r.copy})
 	settings := model.SettingsOf(spec)
 	m, err := model.Load(be, spec.BaseModel, settings.Options())
 	check(t, err)

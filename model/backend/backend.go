@@ -62,11 +62,11 @@ const (
 	CPU  = "cpu"  // XLA on the host's cores
 	Go   = "go"   // GoMLX's pure Go backend
 
-	StandIn = "standin" // XLA on the host's cores, behaving like a GPU (package standin); Auto never takes it
+	FakeGPU = "fakegpu" // XLA on the host's cores, behaving like a GPU (package fakegpu); Auto never takes it
 )
 
 // IsDevice reports whether a kind of backend has memory of its own, and multiplies bfloat16.
-func IsDevice(kind string) bool { return kind == CUDA || kind == TPU || kind == StandIn }
+func IsDevice(kind string) bool { return kind == CUDA || kind == TPU || kind == FakeGPU }
 
 // HasXLA reports whether this build can open XLA's plugins.
 func HasXLA() bool { return noXLA() == nil }
@@ -79,7 +79,7 @@ func ShareOfCores(processes int) int {
 // Options say which backend to open and where its files are. The zero value opens the
 // best backend that needs no trial, and prints and logs nothing.
 type Options struct {
-	Name     string       // a kind, or "cuda:FILE" or "tpu:FILE" with the plugin's library, or "standin:N" with N devices; "" means Auto
+	Name     string       // a kind, or "cuda:FILE" or "tpu:FILE" with the plugin's library, or "fakegpu:N" with N devices; "" means Auto
 	Threads  int          // how many cores XLA uses, 1 to 256; 0 means all
 	Batches  int          // how many batches the caller expects to run at the same time; it changes only the speed
 	Devices  []int        // the numbers of the devices to use; nil: all that pass the device test
@@ -111,7 +111,7 @@ type Options struct {
 	FlashAttention bool
 
 	plugin   string // the FILE of Name
-	standIns int    // its N; else 1
+	fakeGPUs int    // its N; else 1
 	root     string // the system's files: "/", except in tests
 }
 
@@ -125,7 +125,7 @@ type Backend struct {
 
 // A Choice is a backend that can be opened here.
 type Choice struct {
-	Kind     string // CUDA, TPU, CPU, Go or StandIn
+	Kind     string // CUDA, TPU, CPU, Go or FakeGPU
 	Device   string // the model of a GPU or TPU, if it was tested or opened
 	Devices  []int  // the numbers of the devices that are used; nil on the host
 	Memory   int64  // the bytes of a device that may be used; 0: not known
@@ -145,8 +145,8 @@ func (c Choice) Platform() string { return c.Kind + "/" + runtime.GOARCH }
 // DeviceKind names the hardware, such as "cuda NVIDIA A10G" or "cpu amd64". Machines of one kind compute the same bits,
 // and so do the two kinds of CPU.
 func (c Choice) DeviceKind() string {
-	if c.Kind == StandIn {
-		return StandIn
+	if c.Kind == FakeGPU {
+		return FakeGPU
 	}
 	return c.Kind + " " + cmp.Or(c.Device, runtime.GOARCH)
 }
@@ -210,7 +210,7 @@ func (b *Backend) Compute() compute.Backend { return b.compute }
 // Choice returns what was opened.
 func (b *Backend) Choice() Choice { return b.choice }
 
-// Kind returns CUDA, TPU, CPU, Go or StandIn.
+// Kind returns CUDA, TPU, CPU, Go or FakeGPU.
 func (b *Backend) Kind() string { return b.choice.Kind }
 
 // Why says in one line what was opened and why; after a fallback, also how to get a
@@ -283,8 +283,8 @@ func openHost(ctx context.Context, o Options, reasons []string) (*Backend, error
 	}
 	be, err := openCPU(ctx, o)
 	switch {
-	case err == nil && o.Name == StandIn:
-		return be.standIn(o)
+	case err == nil && o.Name == FakeGPU:
+		return be.fakeGPU(o)
 	case err == nil:
 		be.choice.Why = strings.Join(append([]string{be.choice.Why}, reasons...), "; ")
 		be.choice.Fallback = len(reasons) > 0
@@ -336,12 +336,12 @@ func CheckName(name string) error {
 // parseName splits the plugin's file off the name, and checks both.
 func (o Options) parseName() (Options, error) {
 	kind, file, given := strings.Cut(cmp.Or(o.Name, Auto), ":")
-	o.standIns = 1
+	o.fakeGPUs = 1
 	switch kind {
-	case StandIn:
+	case FakeGPU:
 		var err error
-		if o.standIns, err = strconv.Atoi(cmp.Or(file, "1")); err != nil || o.standIns < 1 || o.standIns > maxStandIns {
-			return o, fmt.Errorf("backend %q: expected %s:N with 1 to %d devices", o.Name, StandIn, maxStandIns)
+		if o.fakeGPUs, err = strconv.Atoi(cmp.Or(file, "1")); err != nil || o.fakeGPUs < 1 || o.fakeGPUs > maxFakeGPUs {
+			return o, fmt.Errorf("backend %q: expected %s:N with 1 to %d devices", o.Name, FakeGPU, maxFakeGPUs)
 		}
 		given = false
 	case Auto, CPU, Go:

@@ -11,8 +11,8 @@ import (
 	"github.com/dustin/go-humanize/english"
 	"github.com/gomlx/compute"
 
+	"carillon/internal/model/fakegpu"
 	"carillon/internal/model/offload"
-	"carillon/internal/model/standin"
 )
 
 // OnDevice returns the Backend that computes on the first device of a caller's own backend, whose memory is a cache of
@@ -94,16 +94,16 @@ func (l *DeviceList) Set(text string) error {
 	return nil
 }
 
-// maxStandIns is the most devices that the stand-in has.
-const maxStandIns = 16
+// maxFakeGPUs is the most devices that the fake GPU has.
+const maxFakeGPUs = 16
 
-// FailureEnv is the environment variable that simulates a faulty device: with 2@100, device 2 of the stand-in fails
-// after 100 programs. With 2@100:hang it hangs instead; standin.ParseFault lists the others.
+// FailureEnv is the environment variable that simulates a faulty device: with 2@100, device 2 of the fake GPU fails
+// after 100 programs. With 2@100:hang it hangs instead; fakegpu.ParseFault lists the others.
 const FailureEnv = "CARILLON_STANDIN_FAILS"
 
-// standIn returns a backend on the host as a stand-in for devices with o.Memory bytes each.
-func (b *Backend) standIn(o Options) (_ *Backend, err error) {
-	fault, err := standin.ParseFault(os.Getenv(FailureEnv), o.standIns)
+// fakeGPU returns a backend on the host as a stand-in for devices with o.Memory bytes each.
+func (b *Backend) fakeGPU(o Options) (_ *Backend, err error) {
+	fault, err := fakegpu.ParseFault(os.Getenv(FailureEnv), o.fakeGPUs)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", FailureEnv, err)
 	}
@@ -111,12 +111,12 @@ func (b *Backend) standIn(o Options) (_ *Backend, err error) {
 	if o.Memory > 0 {
 		size = humanize.Bytes(uint64(o.Memory))
 	}
-	c := Choice{Kind: StandIn, Name: fmt.Sprint(StandIn, ":", o.standIns), Threads: b.choice.Threads, Memory: o.Memory, Device: "stand-in"}
-	c.Why = fmt.Sprintf("%s: the CPU in place of %s with %s (%s)", StandIn, english.Plural(o.standIns, "device", ""), size, b.choice.Why)
-	if c.Devices, err = o.usable(o.standIns); err != nil {
+	c := Choice{Kind: FakeGPU, Name: fmt.Sprint(FakeGPU, ":", o.fakeGPUs), Threads: b.choice.Threads, Memory: o.Memory, Device: "fake GPU"}
+	c.Why = fmt.Sprintf("%s: the CPU in place of %s with %s (%s)", FakeGPU, english.Plural(o.fakeGPUs, "device", ""), size, b.choice.Why)
+	if c.Devices, err = o.usable(o.fakeGPUs); err != nil {
 		return nil, err
 	}
 	return onDevices(c, o.Log, func(number int, _ *offload.Options) compute.Backend {
-		return standin.New(b.compute, o.Memory, temporaryBytes, fault.Of(number))
+		return fakegpu.New(b.compute, o.Memory, temporaryBytes, fault.Of(number))
 	}), nil
 }

@@ -7,7 +7,7 @@ import (
 	"reflect"
 	"sync"
 
-	"carillon/internal/model/standin"
+	"carillon/internal/model/fakegpu"
 
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/gobackend"
@@ -61,5 +61,5 @@ func ForGraphs() (compute.Backend, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the go backend: %w", err)
 	}
-	return standin.New(be, 0, temporaryBytes, standin.Fault{}), nil
+	return fakegpu.New(be, 0, temporaryBytes, fakegpu.Fault{}), nil
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // MemoryEnv is the environment variable that limits how much of a device's memory is used, as in 20GB. It is also the
-// size of the stand-in.
+// size of the fake GPU.
 const MemoryEnv = "CARILLON_DEVICE_MEMORY"
 
 // memoryFromEnv returns the value of MemoryEnv in bytes, or 0.

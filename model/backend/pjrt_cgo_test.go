@@ -18,12 +18,12 @@ import (
 // The second time, a program comes from the cache, and computes the same.
 func TestCompiledProgramsAreKept(t *testing.T) { withEachClient(t, testProgramsAreKept) }
 
-// withEachClient runs a test on the CPU, on the stand-in, and with the CPU's plugin opened as that of a device.
+// withEachClient runs a test on the CPU, on the fake GPU, and with the CPU's plugin opened as that of a device.
 func withEachClient(t *testing.T, test func(*testing.T, *backend.Backend)) {
 	t.Run(backend.CPU, func(t *testing.T) { test(t, backendtest.CPU(t)) })
-	t.Run(backend.StandIn, func(t *testing.T) { test(t, backendtest.StandIn(t, 0)) })
+	t.Run(backend.FakeGPU, func(t *testing.T) { test(t, backendtest.FakeGPU(t, 0)) })
 	t.Run(backend.TPU, func(t *testing.T) {
-		be, err := backend.Open(t.Context(), backend.Options{Name: "tpu:" + standIn(t), Tried: true})
+		be, err := backend.Open(t.Context(), backend.Options{Name: "tpu:" + fakeGPU(t), Tried: true})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -90,7 +90,7 @@ type Compiled interface {
 	TemporaryBytes() int64
 }
 
-// innermost returns the executable without the wrappers of packages offload and standin.
+// innermost returns the executable without the wrappers of packages offload and fakegpu.
 func innermost(x compute.Executable) compute.Executable {
 	if wrapper, ok := x.(interface{ Unwrap() compute.Executable }); ok {
 		return innermost(wrapper.Unwrap())

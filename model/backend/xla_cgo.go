@@ -27,7 +27,7 @@ var cpuFlags = []xlaFlag{
 		"xla_cpu_enable_concurrency_optimized_scheduler", "false",
 		"lanes keep the cores busy; a program that stays on its thread needs less memory and time",
 	},
-	{"xla_allow_excess_precision", "false", "the stand-in must round to bfloat16 where a device does"},
+	{"xla_allow_excess_precision", "false", "the fake GPU must round to bfloat16 where a device does"},
 }
 
 // sameCodeFlags make XLA's own loops give the same bits on every processor. Products and sums are not among these
@@ -83,7 +83,7 @@ func openCPU(ctx context.Context, o Options) (*Backend, error) {
 		return nil, err
 	}
 	c := client{cache: o.programCache(path, environment, processor()), onCPU: true, asyncOffset: bundle.AsyncOffset()}
-	be, err := c.open(path, "", pjrt.NamedValuesMap{"cpu_device_count": int64(o.standIns)}) // the pool has a thread for each device
+	be, err := c.open(path, "", pjrt.NamedValuesMap{"cpu_device_count": int64(o.fakeGPUs)}) // the pool has a thread for each device
 	if err != nil {
 		return nil, err
 	}

@@ -114,7 +114,7 @@ func startChaos(t *testing.T) *chaos {
 	c := createChaos(t, manyPositions, nodeShare)
 	switch *seed % 4 {
 	case 0:
-		c.backend, c.faults = backend.StandIn, slices.Concat(faults, deviceFaults)
+		c.backend, c.faults = backend.FakeGPU, slices.Concat(faults, deviceFaults)
 	case 2:
 		c.backend = backend.CPU
 	}

@@ -9,7 +9,7 @@ import (
 	"carillon/model/backend"
 )
 
-// deviceFaults take long, and need the stand-in. Each lasts until the cluster has dealt with it.
+// deviceFaults take long, and need the fake GPU. Each lasts until the cluster has dealt with it.
 var deviceFaults = []fault{
 	{hangsName, youngJob, hangDevice},
 	{slowName, youngJob, slowDown},
@@ -31,7 +31,7 @@ func youngJob(c *chaos) []string {
 // awaitsDeviceFaults reports whether other faults and jobs must wait, because youngJob would rarely find a quiet cluster.
 func (c *chaos) awaitsDeviceFaults() bool {
 	now := c.last()
-	return c.backend == backend.StandIn && min(c.struck[hangsName], c.struck[slowName]) == 0 && 2*now.Step <= now.Steps
+	return c.backend == backend.FakeGPU && min(c.struck[hangsName], c.struck[slowName]) == 0 && 2*now.Step <= now.Steps
 }
 
 // awaitReaction waits for a status, or for the end of the job.

@@ -64,7 +64,7 @@ func firstGPUs(t *testing.T, n int) string {
 	return strings.Join(uuids, ",")
 }
 
-// onHost returns a machine that computes without a GPU, on the backend cpu or standin.
+// onHost returns a machine that computes without a GPU, on the backend cpu or fakegpu.
 func onHost(t *testing.T, name string) machine { return machine{t: t, backend: name} }
 
 // with returns the same machine with further environment variables.

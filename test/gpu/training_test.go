@@ -19,7 +19,7 @@ import (
 // norms and log-probabilities may differ. TF32 would differ by 5e-4 in a single product.
 const (
 	float32Tolerance = 1e-4
-	bf16Tolerance    = 5e-3 // from the stand-in
+	bf16Tolerance    = 5e-3 // from the fake GPU
 )
 
 // smooth keeps a small difference between two gradients small. q8 could turn one in the last bit into one in the eighth, and
@@ -182,7 +182,7 @@ func TestTrainingIsNearTheHosts(t *testing.T) {
 			tolerance := float32Tolerance
 			if slices.Contains(set, "bf16=true") {
 				needBF16(t)
-				host = onHost(t, backend.StandIn)
+				host = onHost(t, backend.FakeGPU)
 				tolerance = bf16Tolerance
 			}
 

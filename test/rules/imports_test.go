@@ -17,7 +17,7 @@ var importers = []struct {
 		"github.com/gomlx/",
 		"families/... methods objectives nn model model/backend internal/flash internal/xlaplugin " +
 			"internal/model/cost internal/model/offload internal/model/precision internal/model/rounding internal/model/sentence " +
-			"internal/model/standin internal/testing/backendtest test/accelerators",
+			"internal/model/fakegpu internal/testing/backendtest test/accelerators",
 		"everything else sees numbers as []float32, names and shapes",
 	},
 	{"github.com/hashicorp/raft", "cluster/ledger", "nodes must run without a log of their own"},

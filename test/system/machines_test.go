@@ -34,7 +34,7 @@ func (l layout) trial(t *testing.T, s job.Spec) *trial {
 
 // checkLayouts compares jobs on machines with several devices with one on a single device.
 func checkLayouts(t *testing.T, s job.Spec, layouts ...layout) outcome {
-	alone, want := layout{1, "standin", "", ""}.trial(t, s).runToEnd(t)
+	alone, want := layout{1, "fakegpu", "", ""}.trial(t, s).runToEnd(t)
 	for _, l := range layouts {
 		r := l.trial(t, s)
 		res, got := r.runToEnd(t)
@@ -51,7 +51,7 @@ func checkLayouts(t *testing.T, s job.Spec, layouts ...layout) outcome {
 	return want
 }
 
-// hostBytes returns a node's peak memory without that of its stand-in devices, which are in the host's memory, too.
+// hostBytes returns a node's peak memory without that of its fake GPU devices, which are in the host's memory, too.
 func hostBytes(t *testing.T, res *run.Run) float64 {
 	log, err := os.ReadFile(filepath.Join(res.Dir, run.LogDir, "n1.log"))
 	if err != nil {
@@ -69,10 +69,10 @@ func TestAMachineIsOneNode(t *testing.T) {
 	testtool.Long(t)
 	backendtest.CPU(t)
 	s := spec(t, append([]string{"bf16=true"}, long...)...)
-	want := checkLayouts(t, s, layout{1, "standin:4", "", "1@40"}, layout{2, "standin:2", "kill=n2@5,join=n3@7", ""})
+	want := checkLayouts(t, s, layout{1, "fakegpu:4", "", "1@40"}, layout{2, "fakegpu:2", "kill=n2@5,join=n3@7", ""})
 	c := startCluster(t)
-	c.machine("m1", "standin:3")
-	c.machine("m2", "standin:1")
+	c.machine("m1", "fakegpu:3")
+	c.machine("m2", "fakegpu:1")
 	s.Nodes = 2
 	got := c.submit("one", s)
 	c.until("four of five lanes are on the machine with three devices", func(s api.Status) bool {
@@ -83,8 +83,8 @@ func TestAMachineIsOneNode(t *testing.T) {
 
 // These devices round their own lanes, part by part.
 func TestMachinesTrainALargeModel(t *testing.T) {
-	needStandIn(t)
+	needFakeGPU(t)
 	checkLayouts(t, randomLlama(t, 1024, 1536, 8, "lanes=4"),
-		layout{1, "standin:4", "", ""}, layout{2, "standin:2", "kill=n2@2", ""}, layout{4, "standin", "", ""},
-		layout{1, "standin:4", "", "1@110"})
+		layout{1, "fakegpu:4", "", ""}, layout{2, "fakegpu:2", "kill=n2@2", ""}, layout{4, "fakegpu", "", ""},
+		layout{1, "fakegpu:4", "", "1@110"})
 }

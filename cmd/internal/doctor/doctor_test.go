@@ -30,13 +30,13 @@ func report(t *testing.T, name string) (string, error) {
 	return lines.String(), err
 }
 
-func TestTheStandInPasses(t *testing.T) {
+func TestTheFakeGPUPasses(t *testing.T) {
 	testtool.Long(t)
 	backendtest.CPU(t)
 	t.Setenv(backend.MemoryEnv, "100MB")
-	got, err := report(t, backend.StandIn+":2")
+	got, err := report(t, backend.FakeGPU+":2")
 	want := strings.Join([]string{
-		`device test +2 x stand-in: the same bits.*`, `flash attention +the same.*`, `job .*bf16: true`,
+		`device test +2 x fake GPU: the same bits.*`, `flash attention +the same.*`, `job .*bf16: true`,
 		`first run +digest .*`, `second run +digest .*`, `same bits +yes`, `one device +digest .*`, `offloading +digest .*`,
 		`timeline +open .*trace.json at .*`, `XLA_FLAGS +--xla.*`, `copies .*B/s to the device.*`, `one wait .*s for a program.*`,
 		`LoRA lane .* waits: \d+ programs, 1 downloads; activations .*`, `with flash .*`,

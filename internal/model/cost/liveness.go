@@ -133,7 +133,7 @@ func (l *Liveness) Peak() (maxBytes int64) {
 	return maxBytes
 }
 
-// Widened returns the size of the float32 copies that the stand-in makes of bfloat16 factors, if all exist at once.
+// Widened returns the size of the float32 copies that the fake GPU makes of bfloat16 factors, if all exist at once.
 func (l *Liveness) Widened() (bytes int64) {
 	seen := map[*Node]bool{}
 	for _, factor := range l.bfloat16Factors() {

@@ -14,8 +14,8 @@ import (
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
+	"carillon/internal/model/fakegpu"
 	"carillon/internal/model/offload"
-	"carillon/internal/model/standin"
 	"carillon/internal/testing/backendtest"
 	"carillon/model/backend"
 )
@@ -38,7 +38,7 @@ type chain struct {
 // newChain returns ten blocks on a device that has so many units, and of which the Device believes it has so many.
 func newChain(t *testing.T, has, believed int64) *chain {
 	c, none := &chain{}, func(compute.Executable) int64 { return 0 }
-	device := standin.New(backendtest.Go(t).Compute(), has*unit+unit/2, none, standin.Fault{})
+	device := fakegpu.New(backendtest.Go(t).Compute(), has*unit+unit/2, none, fakegpu.Fault{})
 	c.Device = offload.New(device, offload.Options{
 		Limit:     believed*unit + believed*unit/30,
 		Log:       slog.New(slog.NewTextHandler(&c.log, nil)),

@@ -60,7 +60,7 @@ func TestAProgramExpandsToTheHostsNumbers(t *testing.T) {
 		}
 	}
 	backendtest.Each(t, test)
-	t.Run(backend.StandIn, func(t *testing.T) { test(t, backendtest.StandIn(t, 0)) }) // XLA without the CPU's kernel
+	t.Run(backend.FakeGPU, func(t *testing.T) { test(t, backendtest.FakeGPU(t, 0)) }) // XLA without the CPU's kernel
 }
 
 func TestNF4IsThatOfBitsAndBytes(t *testing.T) {

@@ -26,7 +26,7 @@ func must[T any](x T, err error) T {
 // XLA takes denormal numbers for zero, and the Go backend does not.
 func TestIntegersAreThoseOfTheHost(t *testing.T) {
 	for name, open := range map[string]func(*testing.T) *backend.Backend{
-		"go":  func(t *testing.T) *backend.Backend { return backendtest.StandInOnGo(t, 0) },
+		"go":  func(t *testing.T) *backend.Backend { return backendtest.FakeGPUOnGo(t, 0) },
 		"xla": func(t *testing.T) *backend.Backend { return backendtest.Device(t) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -65,7 +65,7 @@ func sumOf(t *testing.T, r Rounder, lanes, size int) (down int64) {
 
 func TestWhatComesDownDoesNotGrowWithTheLanes(t *testing.T) {
 	const size = 16 * allreduce.Block
-	r := rounderOn(t, backendtest.StandInOnGo(t, 0))
+	r := rounderOn(t, backendtest.FakeGPUOnGo(t, 0))
 	for lanes, bytes := range map[int]int{1: 2, 255: 2, 256: 4} { // 256 x 128 is beyond int16
 		if got, want := sumOf(t, r, lanes, size), int64(bytes*size+lanes*allreduce.Blocks(size)); got != want {
 			t.Errorf("%d lanes: %d bytes came down, want %d", lanes, got, want)
@@ -75,7 +75,7 @@ func TestWhatComesDownDoesNotGrowWithTheLanes(t *testing.T) {
 
 func TestLanesThatDoNotFitAreRoundedOnTheHost(t *testing.T) {
 	const size = 16 * allreduce.Block
-	r := rounderOn(t, backendtest.StandInOnGo(t, 4*4*size))
+	r := rounderOn(t, backendtest.FakeGPUOnGo(t, 4*4*size))
 	if down := sumOf(t, r, 8, size); down < 4*4*size {
 		t.Errorf("%d bytes came down, although at most four of eight lanes fit", down)
 	}

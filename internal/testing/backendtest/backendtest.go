@@ -10,7 +10,7 @@ import (
 
 	"github.com/gomlx/compute"
 
-	"carillon/internal/model/standin"
+	"carillon/internal/model/fakegpu"
 	"carillon/model/backend"
 )
 
@@ -39,12 +39,12 @@ func CPU(t testing.TB) *backend.Backend {
 	return be
 }
 
-// StandIn returns a new stand-in for a device with a memory limit in bytes; 0 means no limit. It skips the test if there is
+// FakeGPU returns a new stand-in for a device with a memory limit in bytes; 0 means no limit. It skips the test if there is
 // no XLA.
-func StandIn(t testing.TB, memory int64) *backend.Backend {
+func FakeGPU(t testing.TB, memory int64) *backend.Backend {
 	t.Helper()
 	CPU(t)
-	be, err := backend.Open(t.Context(), backend.Options{Name: backend.StandIn, Memory: memory})
+	be, err := backend.Open(t.Context(), backend.Options{Name: backend.FakeGPU, Memory: memory})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,25 +52,25 @@ func StandIn(t testing.TB, memory int64) *backend.Backend {
 	return be
 }
 
-// StandInOnGo is StandIn on the Go backend, which compiles nothing and is always there.
-func StandInOnGo(t testing.TB, memory int64) *backend.Backend {
+// FakeGPUOnGo is FakeGPU on the Go backend, which compiles nothing and is always there.
+func FakeGPUOnGo(t testing.TB, memory int64) *backend.Backend {
 	t.Helper()
-	device := standin.New(Go(t).Compute(), memory, func(compute.Executable) int64 { return 0 }, standin.Fault{})
-	return backend.OnDevice(device, backend.Choice{Kind: backend.StandIn, Memory: memory}, slog.New(slog.DiscardHandler))
+	device := fakegpu.New(Go(t).Compute(), memory, func(compute.Executable) int64 { return 0 }, fakegpu.Fault{})
+	return backend.OnDevice(device, backend.Choice{Kind: backend.FakeGPU, Memory: memory}, slog.New(slog.DiscardHandler))
 }
 
-// TimedStandIn returns a stand-in that computes on host, and takes set times.
-func TimedStandIn(host *backend.Backend, speed standin.Speed) *backend.Backend {
-	return backend.OnDevice(standin.NewTimed(host.Compute(), speed), backend.Choice{Kind: backend.StandIn}, slog.New(slog.DiscardHandler))
+// TimedFakeGPU returns a fake GPU that computes on host, and takes set times.
+func TimedFakeGPU(host *backend.Backend, speed fakegpu.Speed) *backend.Backend {
+	return backend.OnDevice(fakegpu.NewTimed(host.Compute(), speed), backend.Choice{Kind: backend.FakeGPU}, slog.New(slog.DiscardHandler))
 }
 
-// Device returns the device that DeviceEnv names, or else a StandIn without a limit.
+// Device returns the device that DeviceEnv names, or else a FakeGPU without a limit.
 func Device(t testing.TB) *backend.Backend {
 	t.Helper()
 	if os.Getenv(DeviceEnv) != "" {
 		return CPU(t)
 	}
-	return StandIn(t, 0)
+	return FakeGPU(t, 0)
 }
 
 // Each runs a test on the Go backend and on XLA, which runs on the device that DeviceEnv

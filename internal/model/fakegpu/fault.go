@@ -1,4 +1,4 @@
-package standin
+package fakegpu
 
 import (
 	"cmp"
@@ -33,7 +33,7 @@ var faults = map[string]func(host compute.Backend, execute execution) ([]compute
 	"wrong": miscompute,
 }
 
-// ParseFault parses DEVICE@PROGRAMS or DEVICE@PROGRAMS:KIND, for a stand-in with this many devices; "" is no fault. After that
+// ParseFault parses DEVICE@PROGRAMS or DEVICE@PROGRAMS:KIND, for a fake GPU with this many devices; "" is no fault. After that
 // many programs the device returns errors (fail, the default), never returns (hang), kills the process (abort), takes ten
 // times as long (slow), or flips a bit of its results (wrong).
 func ParseFault(text string, devices int) (f Fault, err error) {
@@ -67,13 +67,13 @@ func (f Fault) run(n int64, host compute.Backend, execute execution) ([]compute.
 }
 
 func fail(compute.Backend, execution) ([]compute.Buffer, error) {
-	return nil, errors.New("the stand-in fails, as requested")
+	return nil, errors.New("the fake GPU fails, as requested")
 }
 
 func hang(compute.Backend, execution) ([]compute.Buffer, error) { select {} }
 
 func abort(compute.Backend, execution) ([]compute.Buffer, error) {
-	go panic("the stand-in aborts, as requested") // no caller can recover from it
+	go panic("the fake GPU aborts, as requested") // no caller can recover from it
 	select {}
 }
 

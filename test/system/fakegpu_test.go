@@ -17,7 +17,7 @@ import (
 	"carillon/run"
 )
 
-var standIn = flag.Bool("standin", false, "run all tests on the stand-in for a device (make standin)")
+var fakeGPU = flag.Bool("fakegpu", false, "run all tests on the stand-in for a device (make fakegpu)")
 
 // randomLlama returns a job that trains a Llama from random weights in bf16. Its tokens are bytes.
 func randomLlama(t *testing.T, width, hidden, layers int, set ...string) job.Spec {
@@ -37,11 +37,11 @@ func randomLlama(t *testing.T, width, hidden, layers int, set ...string) job.Spe
 // traffic is what node n1 has logged of its device, in bytes.
 type traffic struct{ peak, up, down int64 }
 
-// onStandIn trains on devices with so many bytes of memory. The stand-in fails a node that uses more.
-func onStandIn(t *testing.T, s job.Spec, memory int64, nodes int, drills string) (*run.Run, outcome, traffic) {
+// onFakeGPU trains on devices with so many bytes of memory. The fake GPU fails a node that uses more.
+func onFakeGPU(t *testing.T, s job.Spec, memory int64, nodes int, drills string) (*run.Run, outcome, traffic) {
 	t.Setenv(backend.MemoryEnv, fmt.Sprint(memory))
 	r := start(t, s, nodes, drills)
-	r.Backend, r.note = backend.StandIn, func(string) {}
+	r.Backend, r.note = backend.FakeGPU, func(string) {}
 	res, got := r.runToEnd(t)
 	log, err := os.ReadFile(filepath.Join(res.Dir, run.LogDir, "n1.log"))
 	var bytes traffic
@@ -58,7 +58,7 @@ func TestOffloadingChangesNoBit(t *testing.T) {
 	testtool.Long(t)
 	const all, block = 1e9, 18e6 // bytes; there are eight blocks
 	base := checkSmallDevices(t, randomLlama(t, 1024, 1536, 8), all, 80e6, block)
-	if *standIn {
+	if *fakeGPU {
 		lora := spec(t, "base_model="+base, "bf16=true", "flash_attention=true", "sequence_len=64", "lanes=3", "max_steps=3",
 			"length_buckets=64", "val_set_size=0", "lora.target_modules=all-linear")
 		checkSmallDevices(t, lora, all, 40e6, block)
@@ -68,16 +68,16 @@ func TestOffloadingChangesNoBit(t *testing.T) {
 // checkSmallDevices trains with room for all blocks, for half, and for two. work is the memory that a program needs
 // besides the weights. It returns the result's folder.
 func checkSmallDevices(t *testing.T, s job.Spec, all, work, block int64) string {
-	res, want, roomy := onStandIn(t, s, all, 1, "")
+	res, want, roomy := onFakeGPU(t, s, all, 1, "")
 	for i, tt := range []struct {
 		blocks int64
 		nodes  int
 		drills string
 	}{{2, 2, "kill=n2@2"}, {2, 1, ""}, {4, 1, ""}, {4, 2, "kill=n2@2"}, {50, 2, "kill=n2@2"}} {
-		if i > 0 && !*standIn {
+		if i > 0 && !*fakeGPU {
 			break
 		}
-		_, got, bytes := onStandIn(t, s, work+tt.blocks*block, tt.nodes, tt.drills)
+		_, got, bytes := onFakeGPU(t, s, work+tt.blocks*block, tt.nodes, tt.drills)
 		if got != want || tt.blocks < 8 && bytes.up < 2*roomy.up {
 			t.Errorf("%+v: %v after %d bytes went up; want %v, and far more than %d bytes", tt, got, bytes.up, want, roomy.up)
 		}
@@ -86,11 +86,11 @@ func checkSmallDevices(t *testing.T, s job.Spec, all, work, block int64) string 
 }
 
 func TestBytesForAParameter(t *testing.T) {
-	needStandIn(t)
+	needFakeGPU(t)
 	var moved [2]int64
 	var parameters int
 	for i := range moved { // the difference leaves out the test batch
-		res, _, bytes := onStandIn(t, randomLlama(t, 1024, 1536, 8, "lanes=8", "max_steps="+strconv.Itoa(1+i)), 4e9, 1, "")
+		res, _, bytes := onFakeGPU(t, randomLlama(t, 1024, 1536, 8, "lanes=8", "max_steps="+strconv.Itoa(1+i)), 4e9, 1, "")
 		moved[i], parameters = bytes.up+bytes.down, res.Trainable
 	}
 	each := float64(moved[1]-moved[0]) / float64(parameters)
@@ -101,10 +101,10 @@ func TestBytesForAParameter(t *testing.T) {
 }
 
 func TestAStepMakesNoGarbageOfTheModelsSize(t *testing.T) {
-	needStandIn(t)
+	needFakeGPU(t)
 	for _, devices := range []int{1, 4} {
 		r := start(t, randomLlama(t, 1024, 1536, 8, "lanes=4", "save_steps=100", "max_steps=4"), 1, "")
-		r.Backend, r.note = fmt.Sprint(backend.StandIn, ":", devices), func(string) {}
+		r.Backend, r.note = fmt.Sprint(backend.FakeGPU, ":", devices), func(string) {}
 		res, _ := r.runToEnd(t)
 		log, err := os.ReadFile(filepath.Join(res.Dir, run.LogDir, "n1.log"))
 		var allocated float64
@@ -121,14 +121,14 @@ func TestAStepMakesNoGarbageOfTheModelsSize(t *testing.T) {
 }
 
 func TestHalfABillionParametersInHalfAGigabyte(t *testing.T) {
-	needStandIn(t)
-	if res, _, _ := onStandIn(t, randomLlama(t, 1536, 4096, 18), 5e8, 1, ""); res.Steps != 3 || res.Trainable < 5e8 {
+	needFakeGPU(t)
+	if res, _, _ := onFakeGPU(t, randomLlama(t, 1536, 4096, 18), 5e8, 1, ""); res.Steps != 3 || res.Trainable < 5e8 {
 		t.Errorf("%d steps with %d parameters", res.Steps, res.Trainable)
 	}
 }
 
-func needStandIn(t *testing.T) {
-	if !*standIn {
-		t.Skip("it needs -standin")
+func needFakeGPU(t *testing.T) {
+	if !*fakeGPU {
+		t.Skip("it needs -fakegpu")
 	}
 }

@@ -1,9 +1,9 @@
-// Package standin makes a backend on the host behave like a GPU, so that the code for devices can run without one.
+// Package fakegpu makes a backend on the host behave like a GPU, so that the code for devices can run without one.
 //
-// The stand-in shares no buffers with the host, and fails as a device does when its memory is full. It multiplies
+// The fake GPU shares no buffers with the host, and fails as a device does when its memory is full. It multiplies
 // bfloat16 factors with float32 sums, and computes what cuDNN's flash attention is documented to compute. It shows
 // nothing about a real device's speed or bits.
-package standin
+package fakegpu
 
 import (
 	"fmt"
@@ -31,7 +31,7 @@ func New(host compute.Backend, limit int64, temporary func(compute.Executable) i
 	return &device{Backend: host, limit: limit, temporary: temporary, fault: fault}
 }
 
-// Speed is the time that a stand-in adds to its operations. The zero value adds none.
+// Speed is the time that a fake GPU adds to its operations. The zero value adds none.
 type Speed struct {
 	Program time.Duration
 	Copy    float64 // bytes per second, in each direction
@@ -53,7 +53,7 @@ func (d *device) awaitCopy(bytes int64) {
 func (d *device) allocate(bytes int64) error {
 	if used := d.used.Add(bytes); d.limit > 0 && used > d.limit {
 		d.used.Add(-bytes)
-		return fmt.Errorf("out of memory: the stand-in has %d bytes, %d are in use, and %d more were requested", d.limit, used-bytes, bytes)
+		return fmt.Errorf("out of memory: the fake GPU has %d bytes, %d are in use, and %d more were requested", d.limit, used-bytes, bytes)
 	}
 	return nil
 }
