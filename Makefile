@@ -16,7 +16,7 @@
 # make interop           round-trip tests against transformers 4 (CARILLON_PYTHON), 5 (CARILLON_PYTHON5) and llama.cpp (docs/internals/testing.md has the details)
 # make lives             simulates LIVES lives of a cluster, in virtual time
 # make monitoring        promtool tests the alert rules, and Prometheus scrapes a coordinator; on Debian it fetches both if they are missing
-# make mutants           switches off one rule of docs/internals/protocol.md at a time, and checks that a test notices it (about an hour)
+# make mutants           switches off one rule of cluster/PROTOCOL.md at a time, and checks that a test notices it (about an hour)
 # make newcomer          a first day, and the commands of the docs, with real models; CARILLON_PYTHON needs torch, peft and sentence-transformers
 # make pins              trains a tiny job of each task and method, and compares its hashes and the defaults with test/*.tsv; UPDATE=1 rewrites them
 # make processors        checks the committed hashes on emulated Intel, AMD and Arm processors; .ci/processors names the packages that it needs

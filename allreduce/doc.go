@@ -10,7 +10,7 @@
 // codec (Requantize, only for q8) and converted to float32 (Dequantize). A block whose
 // exponent is 0 is absent: it is all zeros, and is not sent. The comments of Quantizer,
 // Canonical and Counters define every bit, and tests compare them with golden values
-// (docs/internals/protocol.md#exact-definitions).
+// (cluster/PROTOCOL.md#exact-definitions).
 //
 // # Algorithms
 //

@@ -8,7 +8,7 @@ import (
 
 // Channels is how many segments of a vector are added up at the same time. Each has connections of its own, so that one is
 // packed while another is sent, and no core or TCP connection carries everything
-// (docs/internals/protocol.md#a-large-sum-takes-several-channels).
+// (cluster/PROTOCOL.md#a-large-sum-takes-several-channels).
 const Channels = 8
 
 // PieceBlocks is the fewest present blocks that a rank owns of a segment, if there are several segments: 256 Ki values.

@@ -12,7 +12,7 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// Hashes and digests are those that docs/reference/formats.md defines, on any number of cores.
+// Hashes and digests are those that checkpoint/FORMAT.md defines, on any number of cores.
 func TestHashesAreThoseOfTheFormatOnAnyCores(t *testing.T) {
 	for _, n := range []int{0, 1, HashBlock, HashBlock + 5} {
 		vectors, plain := numbers(n)

@@ -9,7 +9,7 @@
 // node that has the state may store a chunk, under <job>/<generation>-<step>/<sha256>. When
 // all chunks are stored, Commit stores the manifest, whose name has its own hash, and moves
 // <job>/HEAD to it by compare-and-swap. Only the checkpoint that HEAD names counts as
-// saved. docs/reference/formats.md defines the bytes.
+// saved. checkpoint/FORMAT.md defines the bytes.
 //
 // # Failure
 //

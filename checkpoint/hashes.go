@@ -10,7 +10,7 @@ import (
 )
 
 // Hashes identify the values of a state as the update left them. A chunk's own hash is computed later, so it would also
-// cover a bit that has flipped in between (docs/internals/protocol.md#a-checkpoint-has-the-hash-of-its-state).
+// cover a bit that has flipped in between (cluster/PROTOCOL.md#a-checkpoint-has-the-hash-of-its-state).
 type Hashes struct {
 	State   string `json:"state_hash,omitempty"`   // StateHash, in hex
 	Weights string `json:"weights_hash,omitempty"` // the same of the parameters alone, which is all that an export reads

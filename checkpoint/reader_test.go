@@ -15,7 +15,7 @@ import (
 	"carillon/objstore/dir"
 )
 
-// docs/reference/formats.md has all that another program needs: docs/reference/read_checkpoint.py reads a
+// checkpoint/FORMAT.md has all that another program needs: docs/reference/read_checkpoint.py reads a
 // checkpoint.
 func TestAnotherLanguageReadsACheckpoint(t *testing.T) {
 	python, err := exec.LookPath("python3")

@@ -11,7 +11,7 @@ import (
 )
 
 // Pool is the devices of a node that work. A node continues without one that has failed
-// (docs/internals/protocol.md#a-machine-is-one-node). A Pool is safe for concurrent use.
+// (cluster/PROTOCOL.md#a-machine-is-one-node). A Pool is safe for concurrent use.
 type Pool struct {
 	log *slog.Logger
 

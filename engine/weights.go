@@ -52,7 +52,7 @@ func (e *Engine) Verify(name string, host []float32) error {
 // Update lets the devices follow an optimizer step, which changes the weights in place, the first bucket first.
 //
 // If the model streams its weights, the forward pass of the next step runs beside the optimizer, one bucket behind it
-// (docs/internals/protocol.md#the-forward-pass-follows-the-update). That pass only reads, and it pauses in End.
+// (cluster/PROTOCOL.md#the-forward-pass-follows-the-update). That pass only reads, and it pauses in End.
 //
 // The methods of a nil Update do nothing.
 type Update struct {

@@ -23,7 +23,7 @@ import (
 // referenceVersion is the version of the format of a Reference.
 const referenceVersion = 1
 
-// Reference is what a model is verified against. It is stored in the model's directory (docs/reference/formats.md#verifyjson-version-1).
+// Reference is what a model is verified against. It is stored in the model's directory (run/FORMAT.md#verifyjson-version-1).
 type Reference struct {
 	Version int               `json:"version"`
 	Files   map[string]string `json:"files"`                 // the SHA-256 of each file, by its path with slashes

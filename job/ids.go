@@ -54,7 +54,7 @@ func (n NodeID) Name() string {
 }
 
 // RosterNumber orders rosters: by the incarnation of the ledger that made them,
-// then by count (docs/internals/protocol.md#v5-a-new-ledger-counts-higher).
+// then by count (cluster/PROTOCOL.md#v5-a-new-ledger-counts-higher).
 type RosterNumber struct {
 	Incarnation uint32 `json:"incarnation"`
 	Count       uint32 `json:"count"`

@@ -11,7 +11,7 @@ import (
 	"carillon/metrics"
 )
 
-// Record is the content of run.json, for all methods (docs/reference/formats.md#runjson-version-1). What does not apply, or is not
+// Record is the content of run.json, for all methods (run/FORMAT.md#runjson-version-1). What does not apply, or is not
 // known yet, is left out.
 type Record struct {
 	Version int             `json:"version"`

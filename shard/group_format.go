@@ -7,7 +7,7 @@ import (
 	"unicode/utf8"
 )
 
-// A file stores a group in the place of an example's labels (docs/reference/formats.md#shard-version-2):
+// A file stores a group in the place of an example's labels (shard/FORMAT.md#shard-version-2):
 //
 //	class, number of rows
 //	for each row: start, bits of the target, length, tokens

@@ -141,7 +141,7 @@ func (c *catchUp) restore(ctx context.Context, saved uint64) error {
 }
 
 // replaceState lets fill build another state, with its hash, in the memory of this node's. Meanwhile, and after an error, the
-// node's state is empty (docs/internals/protocol.md#a-node-holds-one-state).
+// node's state is empty (cluster/PROTOCOL.md#a-node-holds-one-state).
 func (c *catchUp) replaceState(fill func(into State) (State, [32]byte, error)) error {
 	c.replica.setRecord(nil) // the others reported its step long ago
 

@@ -18,7 +18,7 @@ import (
 // piece of the sum, and the other one has all of it.
 var lastHop = allreduce.Hop{Phase: allreduce.PhaseGather, N: 1}
 
-// One node has finished a sum, and the others fetch it (docs/internals/protocol.md#v3-say-hello-again).
+// One node has finished a sum, and the others fetch it (cluster/PROTOCOL.md#v3-say-hello-again).
 func TestMissedSumIsFetched(t *testing.T) {
 	want := oneNodeOutcome(t)
 	testtool.Bubble(t, func(t *testing.T) {

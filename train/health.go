@@ -10,7 +10,7 @@ import (
 )
 
 // All nodes add up the same wrong gradient, so equal digests cannot show that a device computes wrongly. Each node
-// therefore repeats its test batch at checkpoints (docs/internals/protocol.md#a-checkpoint-waits-for-the-test-batch).
+// therefore repeats its test batch at checkpoints (cluster/PROTOCOL.md#a-checkpoint-waits-for-the-test-batch).
 
 // badMemory returns the error for a state that no longer has its hash.
 func badMemory(step uint64) error {

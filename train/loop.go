@@ -40,7 +40,7 @@ func (t *Trainer) Run(ctx context.Context) error {
 }
 
 // stopOnOrder waits for the order to stop, or for the end of ctx. On the order it calls drop, which ends the work under way, and
-// saves the state (docs/internals/protocol.md#saving-comes-first). It needs no other node for that, and does not wait for a
+// saves the state (cluster/PROTOCOL.md#saving-comes-first). It needs no other node for that, and does not wait for a
 // lane, which may take minutes: the state does not change until the next update.
 func (t *Trainer) stopOnOrder(ctx context.Context, drop context.CancelCauseFunc) error {
 	if t.changes.await(ctx, func() bool { return t.saving.current().stop }) != nil {
@@ -54,7 +54,7 @@ func (t *Trainer) stopOnOrder(ctx context.Context, drop context.CancelCauseFunc)
 	return t.saving.saveLast(r.Rank(t.cfg.Self), len(r.Members))
 }
 
-// saveOnOrder follows Orders.SaveNow until ctx ends (docs/internals/protocol.md#a-second-notice-saves). If saving fails, it calls
+// saveOnOrder follows Orders.SaveNow until ctx ends (cluster/PROTOCOL.md#a-second-notice-saves). If saving fails, it calls
 // drop.
 func (t *Trainer) saveOnOrder(ctx context.Context, drop context.CancelCauseFunc) error {
 	isDue := func() bool { return t.saving.isUrgent() && t.membership.isMember() }

@@ -161,7 +161,7 @@ func (m *membership) next(complete bool) (r roster.Roster, over bool) {
 	case !m.current.Number.Less(p.Number): // an old plan
 	case m.isOnBase(p):
 		// A member switches when rank 0 has announced it, or at once if its sum failed
-		// (docs/internals/protocol.md#v7-a-planned-roster-names-its-base). If another planned roster has
+		// (cluster/PROTOCOL.md#v7-a-planned-roster-names-its-base). If another planned roster has
 		// replaced the announced one since, it takes that.
 		isAnnounced := !m.attempt.announced.IsZero() && !p.Number.Less(m.attempt.announced)
 		if isAnnounced || m.attempt.failed {
@@ -271,7 +271,7 @@ func (m *membership) hear(h Hello) (known bool) {
 	hasMovedOn := m.current.Has(h.Node) && m.current.Number.Less(h.Roster) && h.Step <= m.step()
 
 	switch {
-	case m.attempt.synchronized && m.isAhead(h): // docs/internals/protocol.md#v8-a-later-hello-wins
+	case m.attempt.synchronized && m.isAhead(h): // cluster/PROTOCOL.md#v8-a-later-hello-wins
 		m.attempt.abort(fmt.Errorf("%v is already at step %d: %w", h.Node, h.Step, errLost))
 	case hasMovedOn:
 		m.attempt.abort(fmt.Errorf("%v is at step %d and has switched to roster %v: %w", h.Node, h.Step, h.Roster, errLost))

@@ -35,7 +35,7 @@ func enteredAt(t *testing.T, r roster.Roster, step uint64) (*membership, context
 }
 
 // A node drops a sum that cannot be finished when a member says hello from a higher
-// step (docs/internals/protocol.md#v8-a-later-hello-wins).
+// step (cluster/PROTOCOL.md#v8-a-later-hello-wins).
 func TestLaterHigherHelloWins(t *testing.T) {
 	r := rosterOf(1, 0, "n1", "n2")
 	m, work := enteredAt(t, r, 0)

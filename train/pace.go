@@ -10,7 +10,7 @@ import (
 )
 
 // A node measures how fast it computes, so that the leader can give it a fitting number of lanes
-// (docs/internals/protocol.md#lanes-follow-the-measured-speed).
+// (cluster/PROTOCOL.md#lanes-follow-the-measured-speed).
 
 const (
 	// A measurement is the fastest of paceSteps or more steps over at least paceTime. Noise only ever adds time.

@@ -8,7 +8,7 @@ import (
 )
 
 // A node that cannot catch up asks for a pause, the leader grants it with a roster, and rank 0 keeps it
-// (docs/internals/protocol.md#the-members-pause-once).
+// (cluster/PROTOCOL.md#the-members-pause-once).
 
 const (
 	// A node asks for a pause if fetching the state would take longer than maxFetchTime, as judged after minFetchTime.

@@ -104,7 +104,7 @@ func TestUnreachableJoinerEnds(t *testing.T) {
 }
 
 // A member whose sum failed switches to the planned roster at once
-// (docs/internals/protocol.md#v7-a-planned-roster-names-its-base).
+// (cluster/PROTOCOL.md#v7-a-planned-roster-names-its-base).
 func TestFailedSumTakesThePlannedRoster(t *testing.T) {
 	want := oneNodeOutcome(t)
 	testtool.Bubble(t, func(t *testing.T) {

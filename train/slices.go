@@ -20,7 +20,7 @@ import (
 // A node that needs the full state gets it in slices, while the others train. Each slice is
 // from the step that its sender had finished. After each step, the node also gets the step's
 // sum, and applies it to the slices that it has. So it never has to catch up afterwards,
-// however large the state is (docs/internals/protocol.md#a-joiner-listens).
+// however large the state is (cluster/PROTOCOL.md#a-joiner-listens).
 
 const (
 	// maxSlice is how many parameters, with their moments, one answer may hold: 384 KiB. That

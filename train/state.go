@@ -23,7 +23,7 @@ type State struct {
 }
 
 // Empty returns a state that has only the memory of s. It is at step 0, has no digest, and must be fetched or restored before it
-// is used (docs/internals/protocol.md#a-node-holds-one-state).
+// is used (cluster/PROTOCOL.md#a-node-holds-one-state).
 func (s State) Empty() State { return State{W: s.W, M: s.M, V: s.V} }
 
 func (s State) isEmpty() bool { return s.Digest == [32]byte{} }

@@ -36,7 +36,7 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (Directi
 //
 // Points 1 to 4 are repeated for each gradient bucket, so that only a few buckets of a large model are in memory. They form a
 // pipeline: while the devices compute one bucket, the one before is downloaded, and the one before that is all-reduced
-// (docs/internals/protocol.md#the-sum-hides-behind-the-backward-pass).
+// (cluster/PROTOCOL.md#the-sum-hides-behind-the-backward-pass).
 func (t *Trainer) gradient(ctx context.Context, lanes *engine.Step, nodes *collectives) error {
 	// 0. If the loss compares the rows of all lanes, run their forward passes, and gather their outputs.
 	if t.cfg.Model.BatchLoss != nil {
@@ -91,7 +91,7 @@ func (t *Trainer) gradient(ctx context.Context, lanes *engine.Step, nodes *colle
 // update is point 5: it runs the optimizer. All nodes have the same integers, so they get the same bits.
 //
 // The devices may begin the forward pass of the next step meanwhile. Its gradient, a checkpoint and a joiner all wait until the
-// whole update has passed its hash check (docs/internals/protocol.md#the-forward-pass-follows-the-update).
+// whole update has passed its hash check (cluster/PROTOCOL.md#the-forward-pass-follows-the-update).
 func (t *Trainer) update(ctx context.Context, nodes *collectives, nextLanes []int) error {
 	if nodes.step == t.saving.current().final || t.saving.isEvaluationStep(nodes.step) {
 		nextLanes = nil

@@ -192,7 +192,7 @@ func (u *updater) apply(s *State, g *gradientSum, devices *engine.Update, change
 }
 
 // updateState updates s with a sum, and returns the hash of its vectors. They must have had the hash before, or a bit has
-// flipped since the last update (docs/internals/protocol.md#a-node-checks-its-own-state).
+// flipped since the last update (cluster/PROTOCOL.md#a-node-checks-its-own-state).
 func (u *updater) updateState(s *State, before [32]byte, g *gradientSum, devices *engine.Update) ([32]byte, error) {
 	old := checkpoint.NewStateHasher(s.W, s.M, s.V)
 	next := checkpoint.NewStateHasher(s.W, s.M, s.V)

@@ -138,7 +138,7 @@ const (
 // different digests at the same step.
 //
 // The highest step wins, and a node that is behind catches up and says hello again
-// (docs/internals/protocol.md#v3-say-hello-again).
+// (cluster/PROTOCOL.md#v3-say-hello-again).
 func nextSyncAction(mine Hello, self int, others []Hello) (syncAction, error) {
 	lowest, highest := mine.Step, mine.Step
 	saved := newestSaved(mine, others)

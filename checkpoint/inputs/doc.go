@@ -21,6 +21,6 @@
 // # Who decides
 //
 // A hold ends when its submitter releases it, or when HEAD shows that its job has finished. Only a
-// person can say that any other hold, or an announcement, was abandoned. docs/reference/formats.md defines the
+// person can say that any other hold, or an announcement, was abandoned. checkpoint/FORMAT.md defines the
 // objects.
 package inputs

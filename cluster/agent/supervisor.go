@@ -73,7 +73,7 @@ func NewSupervisor(cfg SupervisorConfig) *Supervisor {
 }
 
 // Leave tells all nodes to leave. Run returns when they have, however long they need to save
-// (docs/internals/protocol.md#saving-comes-first).
+// (cluster/PROTOCOL.md#saving-comes-first).
 func (s *Supervisor) Leave(reason string) {
 	if s.leaving.Err() == nil {
 		s.cfg.Log.Info("leaving", "why", reason)

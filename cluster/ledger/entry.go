@@ -91,7 +91,7 @@ type Update struct {
 }
 
 // Claim says that HEAD belongs to this ledger, and what it names. The job continues from
-// there (docs/internals/protocol.md#the-ledger-follows-head).
+// there (cluster/PROTOCOL.md#the-ledger-follows-head).
 type Claim struct {
 	Incarnation uint32                `json:"incarnation"`
 	Generation  uint64                `json:"generation"`

@@ -9,7 +9,7 @@ import (
 	"carillon/cluster/pki"
 )
 
-// This file has the limits that bind users (docs/internals/protocol.md#an-administrator-binds-the-user).
+// This file has the limits that bind users (cluster/PROTOCOL.md#an-administrator-binds-the-user).
 
 // Limits apply to everybody but administrators.
 type Limits struct {

@@ -99,7 +99,7 @@ const (
 )
 
 // HasTrained reports whether a node is or was a member of a roster. What others report about the
-// training does not count (docs/internals/protocol.md#v11-only-members-speak-for-the-job).
+// training does not count (cluster/PROTOCOL.md#v11-only-members-speak-for-the-job).
 func (j *Job) HasTrained(id job.NodeID) bool {
 	return j.Roster.Has(id) || slices.Contains(j.Former, id)
 }
@@ -329,7 +329,7 @@ func conflicts(old, with string) bool { return old != "" && with != "" && old !=
 
 // setRoster makes r the current roster. It must have been decided on the present one, which
 // it follows, or replaces if both are planned
-// (docs/internals/protocol.md#v10-replace-a-plan-that-cannot-begin).
+// (cluster/PROTOCOL.md#v10-replace-a-plan-that-cannot-begin).
 func (j *Job) setRoster(r roster.Roster, at time.Time) error {
 	want := job.RosterNumber{Incarnation: j.Incarnation, Count: j.Roster.Number.Count + 1}
 	replaces := r.Replaces && j.Roster.Kind == roster.Planned && r.Base == j.Roster.Base

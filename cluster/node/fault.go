@@ -23,7 +23,7 @@ func isDeviceFault(err error) bool {
 }
 
 // reportFault reports a device's fault, and waits until the leader has released this node: it may need the state that the
-// trainer has offered, or must first take the job back (docs/internals/protocol.md#a-node-whose-device-fails-saves).
+// trainer has offered, or must first take the job back (cluster/PROTOCOL.md#a-node-whose-device-fails-saves).
 func (n *node) reportFault(ctx context.Context, err error, devices []int) {
 	n.log.Error("this node cannot continue", "error", err, "devices", devices)
 	if len(devices) > 0 {

@@ -124,7 +124,7 @@ func fetchInit(ctx context.Context, store objstore.Store, hash string) ([]safete
 // loadCheckpoint returns the newest checkpoint of a job, in the memory of the empty state s.
 func loadCheckpoint(ctx context.Context, store objstore.Store, info wire.JobInfo, s train.State) (train.State, error) {
 	m, err := checkpoint.Load(ctx, store, info.ID, func(m checkpoint.Manifest) (err error) {
-		if err := m.CheckIdentity(info.Identity); err != nil { // docs/internals/protocol.md#a-checkpoint-belongs-to-one-job
+		if err := m.CheckIdentity(info.Identity); err != nil { // cluster/PROTOCOL.md#a-checkpoint-belongs-to-one-job
 			return err
 		}
 		s.Updates, err = checkpoint.ReadVectors(ctx, store, m, s.W, s.M, s.V)

@@ -19,7 +19,7 @@ const cancelTimeout = 300 * time.Millisecond
 
 // workOrLeave returns when work has ended, or when this node is not needed any more. A node that is
 // told to leave has no time limit of its own: it hands over or saves for as long as it lives
-// (docs/internals/protocol.md#saving-comes-first).
+// (cluster/PROTOCOL.md#saving-comes-first).
 func (n *node) workOrLeave(ctx context.Context) error {
 	done := make(chan error, 1)
 	go func() { done <- n.work(ctx) }()

@@ -182,7 +182,7 @@ func (s *saver) Release(stored func()) {
 const offerTime = 5 * time.Second
 
 // keepOnOffer waits while this node may be asked for more chunks of an urgent checkpoint, because the machines that store the
-// others are about to go (docs/internals/protocol.md#a-second-notice-saves). s.mu is held, and released while waiting.
+// others are about to go (cluster/PROTOCOL.md#a-second-notice-saves). s.mu is held, and released while waiting.
 func (s *saver) keepOnOffer(c *stateCopy, stored func()) {
 	for lastBusy := time.Now(); time.Since(lastBusy) < offerTime; {
 		isUrgent := s.urgent > 0 && s.urgent == c.header.Step

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Reads a job's newest checkpoint, as docs/reference/formats.md defines it: read_checkpoint.py STORE JOB
+"""Reads a job's newest checkpoint, as checkpoint/FORMAT.md defines it: read_checkpoint.py STORE JOB
 
 STORE is a folder, or a copy of a bucket. The program verifies everything, and prints each
 tensor with the SHA-256 of its values. It needs only Python 3.8.

@@ -14,7 +14,7 @@
 //
 // # Who decides
 //
-// The leader decides whether the device is used again (docs/internals/protocol.md#a-node-watches-its-own-devices).
+// The leader decides whether the device is used again (cluster/PROTOCOL.md#a-node-watches-its-own-devices).
 package watchdog
 
 import (

@@ -54,7 +54,7 @@ func (j Job) counting(store objstore.Store, m checkpoint.Manifest) objstore.Stor
 }
 
 // check returns an error if a manifest is not the wanted job's
-// (docs/internals/protocol.md#a-checkpoint-belongs-to-one-job).
+// (cluster/PROTOCOL.md#a-checkpoint-belongs-to-one-job).
 func (j Job) check(m checkpoint.Manifest) error {
 	if err := m.CheckIdentity(cmp.Or(j.Identity, m.Identity)); err != nil {
 		return err

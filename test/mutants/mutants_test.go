@@ -15,7 +15,7 @@ import (
 
 var (
 	run    = flag.Bool("mutants", false, "compile each mutant, and run its tests (make mutants)")
-	update = flag.Bool("update", false, "write the table of docs/internals/mutants.md")
+	update = flag.Bool("update", false, "write the table of test/mutants/README.md")
 )
 
 // root is the module's root.
@@ -23,7 +23,7 @@ const root = "../.."
 
 // mutant is the program without one rule.
 type mutant struct {
-	rule     string // the anchor of its heading in docs/internals/protocol.md
+	rule     string // the anchor of its heading in cluster/PROTOCOL.md
 	change   string
 	file     string
 	old, new string   // the file has old exactly once
@@ -85,11 +85,11 @@ func mustFail(t *testing.T, overlay, test string) {
 }
 
 func TestEveryRuleHasAMutant(t *testing.T) {
-	protocol, err := os.ReadFile(filepath.Join(root, "docs", "internals", "protocol.md"))
+	protocol, err := os.ReadFile(filepath.Join(root, "cluster", "PROTOCOL.md"))
 	_, rules, found := strings.Cut(string(protocol), "\n## Rules for rosters\n")
 	rules, _, _ = strings.Cut(rules, "\n## Exact definitions\n")
 	if !found {
-		t.Fatalf("docs/internals/protocol.md has no rules for rosters (%v)", err)
+		t.Fatalf("cluster/PROTOCOL.md has no rules for rosters (%v)", err)
 	}
 	toAnchor := strings.NewReplacer(" ", "-", ":", "", ",", "")
 	for line := range strings.Lines(rules) {
@@ -111,15 +111,15 @@ func TestThePageListsTheMutants(t *testing.T) {
 			tests = append(tests, filepath.Base(strings.Replace(test, " ", ".", 1)))
 		}
 		table += fmt.Sprintf("| [%s](%s#%s) | %s | %s |\n",
-			strings.ReplaceAll(m.rule, "-", " "), "protocol.md", m.rule, m.change, strings.Join(tests, ", "))
+			strings.ReplaceAll(m.rule, "-", " "), "../../cluster/PROTOCOL.md", m.rule, m.change, strings.Join(tests, ", "))
 	}
-	path := filepath.Join(root, "docs", "internals", "mutants.md")
+	path := "README.md"
 	page, err := os.ReadFile(path)
 	before, _, _ := strings.Cut(string(page), tableHead) // the table ends the page
 	if err == nil && *update {
 		err = os.WriteFile(path, []byte(before+table), 0o644)
 	} else if string(page) != before+table {
-		t.Error("docs/internals/mutants.md is out of date; run: go test ./test/mutants -update")
+		t.Error("test/mutants/README.md is out of date; run: go test ./test/mutants -update")
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -3,7 +3,7 @@ package mutants
 // lives are the random lives of the simulation.
 const lives = "test/sim TestLives"
 
-// mutants has a row or more for each rule of docs/internals/protocol.md, in its order.
+// mutants has a row or more for each rule of cluster/PROTOCOL.md, in its order.
 var mutants = []mutant{
 	{"v1-a-failed-sum-gets-a-new-roster", "no roster follows a failed sum", "train/roster/next.go",
 		"len(failed) > 0 {", "false {",

@@ -13,7 +13,7 @@ import (
 const (
 	indexPage    = "docs/README.md"
 	designPage   = "docs/internals/design.md"
-	protocolPage = "docs/internals/protocol.md"
+	protocolPage = "cluster/PROTOCOL.md"
 )
 
 // page is a parsed Markdown file.
@@ -121,7 +121,7 @@ func TestLinksResolve(t *testing.T) {
 }
 
 // mention matches the path of a page in a comment, a message or a script, but not inside a URL.
-var mention = regexp.MustCompile(`(?:^|[^\w/]|\.\./)(docs/[\w/-]+\.(?:md|py))(?:#([\w-]+))?`)
+var mention = regexp.MustCompile(`(?:^|[^\w/]|\.\./)(docs/[\w/-]+\.(?:md|py)|\w+/(?:PROTOCOL|FORMAT)\.md)(?:#([\w-]+))?`)
 
 // mentions returns the pages that each source file names. Datasets are left out: their text must not change.
 var mentions = sync.OnceValue(func() map[string][]link {
@@ -132,7 +132,7 @@ var mentions = sync.OnceValue(func() map[string][]link {
 			continue
 		}
 		for i, line := range strings.Split(string(must(os.ReadFile(file))), "\n") {
-			if !strings.Contains(line, "docs/") {
+			if !strings.Contains(line, "docs/") && !strings.Contains(line, ".md") {
 				continue
 			}
 			for _, m := range mention.FindAllStringSubmatch(line, -1) {
@@ -206,7 +206,7 @@ var (
 
 func TestInternalsNameWhatExists(t *testing.T) {
 	for file, p := range pages() {
-		if !strings.HasPrefix(file, "docs/internals/") {
+		if !strings.HasPrefix(file, "docs/internals/") && file != protocolPage {
 			continue
 		}
 		for _, name := range p.code {

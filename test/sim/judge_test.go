@@ -197,7 +197,7 @@ func resultOf(m checkpoint.Manifest) result {
 	return r
 }
 
-// sawHead checks a move of HEAD by the rules for checkpoints (docs/internals/protocol.md#rules-for-checkpoints).
+// sawHead checks a move of HEAD by the rules for checkpoints (cluster/PROTOCOL.md#rules-for-checkpoints).
 func (j *judge) sawHead(oldValue, value []byte) {
 	var old, head checkpoint.Head
 	_ = json.Unmarshal(oldValue, &old) // there may be none

@@ -14,7 +14,7 @@ import (
 	"carillon/train/roster"
 )
 
-// This file has scenarios for the rules for rosters (docs/internals/protocol.md#rules-for-rosters).
+// This file has scenarios for the rules for rosters (cluster/PROTOCOL.md#rules-for-rosters).
 
 // cutOff cuts a machine's ways to the coordinators.
 func (w *world) cutOff(m *machine) (fix func()) {
@@ -41,7 +41,7 @@ func (w *world) isMember(m *machine) bool {
 }
 
 // A machine leaves between two steps, and its last message to one member is slow. No sum fails
-// (docs/internals/protocol.md#v6-a-leaver-stays-until-released).
+// (cluster/PROTOCOL.md#v6-a-leaver-stays-until-released).
 func TestLeaverGoesWithoutLosingAStep(t *testing.T) {
 	scenario(t, withSpares, func(w *world) {
 		m := w.train(plain, 3, "", 3)
@@ -77,7 +77,7 @@ func TestLeaverIsReleasedWhenNoMemberIsLeft(t *testing.T) {
 }
 
 // A joiner dies at any moment of its planned roster, while the members hear of the next plan at
-// different times (docs/internals/protocol.md#v10-replace-a-plan-that-cannot-begin). If none has switched yet,
+// different times (cluster/PROTOCOL.md#v10-replace-a-plan-that-cannot-begin). If none has switched yet,
 // no sum fails.
 func TestJoinerDiesAtAnyMoment(t *testing.T) {
 	testtool.Long(t)
@@ -101,7 +101,7 @@ func TestJoinerDiesAtAnyMoment(t *testing.T) {
 }
 
 // A node is silent while a forced roster without it follows, and then hears only of the planned
-// one after that. It joins again (docs/internals/protocol.md#v7-a-planned-roster-names-its-base).
+// one after that. It joins again (cluster/PROTOCOL.md#v7-a-planned-roster-names-its-base).
 func TestMemberThatMissedAForcedRosterJoinsAgain(t *testing.T) {
 	s := withSpares
 	s.pace = 5 * time.Second
@@ -133,7 +133,7 @@ func TestSenderOfInvalidMessagesIsLeftOut(t *testing.T) {
 }
 
 // Two members lose the network between them, and both still reach the coordinators. The others
-// go on with one of them (docs/internals/protocol.md#v9-remember-who-fails-with-whom).
+// go on with one of them (cluster/PROTOCOL.md#v9-remember-who-fails-with-whom).
 func TestMembersNoticeThatOneFallsSilent(t *testing.T) {
 	for ways := range 2 {
 		scenario(t, usual, func(w *world) {

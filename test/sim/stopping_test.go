@@ -55,7 +55,7 @@ func (w *world) takeAllMachines() {
 
 // checkSaved checks that the steps which the current job has finished are saved after stop,
 // unless HEAD was taken away from it, or an earlier notice leaves too little time. A failed node that cannot store does not
-// count (docs/internals/protocol.md#a-node-whose-device-fails-saves).
+// count (cluster/PROTOCOL.md#a-node-whose-device-fails-saves).
 func (w *world) checkSaved(stop func()) {
 	w.t.Helper()
 	cannotSave := func(n *nodeProcess) bool { return n.lastHeartbeat().Error != "" && n.lastHeartbeat().StoreError != "" }

@@ -9,7 +9,7 @@ import (
 	"carillon/train/roster"
 )
 
-// These tests are about a forward pass that runs beside the update (docs/internals/protocol.md#the-forward-pass-follows-the-update).
+// These tests are about a forward pass that runs beside the update (cluster/PROTOCOL.md#the-forward-pass-follows-the-update).
 
 // holdUpdate stops a node's next update after its first bucket, until resume is called.
 func (w *world) holdUpdate(n *nodeProcess) (resume func()) {

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// This file gives faster nodes more lanes (docs/internals/protocol.md#lanes-follow-the-measured-speed).
+// This file gives faster nodes more lanes (cluster/PROTOCOL.md#lanes-follow-the-measured-speed).
 
 // Pace is how long one device of a node computes, in seconds. All cores of a CPU count as one device. Zero: not measured.
 type Pace struct {

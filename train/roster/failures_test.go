@@ -60,7 +60,7 @@ func (n *network) run(d time.Duration) {
 func (n *network) work() {
 	isNext := n.cur.Kind == Planned && n.cur.Number != n.running.Number
 	switch broken, failed := n.fail(); {
-	case failed && isNext: // docs/internals/protocol.md#v7-a-planned-roster-names-its-base
+	case failed && isNext: // cluster/PROTOCOL.md#v7-a-planned-roster-names-its-base
 		n.switchTo(n.cur)
 	case broken || len(n.running.Members) == 0 || n.now.Sub(n.since) < stepTime:
 	default:
@@ -129,7 +129,7 @@ func largestGroup(reaches [][]bool) (size int) {
 
 // However the nodes reach each other: if MinNodes of them all do, at least so many train. After
 // at most a few failed rosters they make steps, and they spend little time on trying the others
-// again (docs/internals/protocol.md#v9-remember-who-fails-with-whom).
+// again (cluster/PROTOCOL.md#v9-remember-who-fails-with-whom).
 func TestNodesThatReachEachOtherTrain(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		reaches := make([][]bool, rapid.IntRange(1, 7).Draw(t, "nodes"))

@@ -68,20 +68,20 @@ type Policy struct {
 //     (for SuspectTimeout if another member suspects it). So is one that has not begun cur,
 //     although the others have waited for it in vain.
 //  4. If a sum failed and no member is lost, a forced roster of the same members follows
-//     (docs/internals/protocol.md#v1-a-failed-sum-gets-a-new-roster). Before that, the leader waits for
+//     (cluster/PROTOCOL.md#v1-a-failed-sum-gets-a-new-roster). Before that, the leader waits for
 //     a new heartbeat of each suspected member, because it may hear of the failed sum
 //     before it notices that a connection broke. Members that fail together again are kept
-//     apart for a while (docs/internals/protocol.md#v9-remember-who-fails-with-whom).
+//     apart for a while (cluster/PROTOCOL.md#v9-remember-who-fails-with-whom).
 //  5. If cur has fewer than MinNodes members, a forced roster follows when enough nodes are ready.
 //  6. If members want to leave, or nodes can join, a planned roster follows, once all
 //     members have reported that they are on cur
-//     (docs/internals/protocol.md#v7-a-planned-roster-names-its-base). A node can join when it reaches all
+//     (cluster/PROTOCOL.md#v7-a-planned-roster-names-its-base). A node can join when it reaches all
 //     members and has their state, so that nobody waits for it (see Followers).
 //  7. If a planned roster has not begun, and one of its new members cannot join, another
-//     planned roster replaces it (docs/internals/protocol.md#v10-replace-a-plan-that-cannot-begin).
+//     planned roster replaces it (cluster/PROTOCOL.md#v10-replace-a-plan-that-cannot-begin).
 //     If a sum failed on a node that it leaves out, a forced roster follows.
 //  8. If a node cannot catch up, a planned roster of the same members follows, who pause for it
-//     (docs/internals/protocol.md#the-members-pause-once).
+//     (cluster/PROTOCOL.md#the-members-pause-once).
 //  9. If another assignment of the lanes would shorten a step, a planned roster follows.
 func Next(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) (next Roster, reason string) {
 	v := newView(now, cur, heartbeats, p)
@@ -180,7 +180,7 @@ func (v *view) newRoster(members []Heartbeat, why string) Roster {
 	r.LastPause = v.cur.LastPause
 	r.LastPause.Joined = r.LastPause.Joined || r.Has(r.LastPause.For)
 
-	hasHalved := 2*len(members) <= r.Peak // docs/internals/protocol.md#a-shrinking-roster-saves
+	hasHalved := 2*len(members) <= r.Peak // cluster/PROTOCOL.md#a-shrinking-roster-saves
 	r.Saves = r.Waits || hasHalved || v.cur.Saves && v.cur.Saved == r.Saved
 	if hasHalved {
 		r.Peak = len(members)
@@ -194,7 +194,7 @@ func (v *view) newRoster(members []Heartbeat, why string) Roster {
 
 // Released reports whether a node outside cur that wants to leave may exit: all members of
 // cur have sent a heartbeat from it, so none will ask the node for a hello, a sum or a
-// state any more (docs/internals/protocol.md#v6-a-leaver-stays-until-released).
+// state any more (cluster/PROTOCOL.md#v6-a-leaver-stays-until-released).
 func Released(id job.NodeID, cur Roster, heartbeats []Heartbeat) bool {
 	if cur.Has(id) {
 		return false

@@ -182,7 +182,7 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 			"a new leader without a heartbeat from a member", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("c", 4, 8)}, nil, Forced,
 			"a c", "b is lost (it no longer takes part)",
 		},
-		// docs/internals/protocol.md#v1-a-failed-sum-gets-a-new-roster
+		// cluster/PROTOCOL.md#v1-a-failed-sum-gets-a-new-roster
 		{
 			"a sum failed, no node is lost", three,
 			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9, failed(time.Second)), heartbeat("c", 4, 8)}, nil, Forced, "a b c",
@@ -198,13 +198,13 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9, failed(time.Second, "c")), heartbeat("c", 4, 8)}, nil, Forced, "a b c",
 			"no node is lost",
 		},
-		// docs/internals/protocol.md#v2-repeat-a-lost-roster
+		// cluster/PROTOCOL.md#v2-repeat-a-lost-roster
 		{
 			"a failure on an old roster is ignored", three,
 			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 3, 9, failed(0)), heartbeat("c", 4, 8)}, nil, "", "",
 			"b is not on roster 1.4 yet",
 		},
-		// docs/internals/protocol.md#v9-remember-who-fails-with-whom
+		// cluster/PROTOCOL.md#v9-remember-who-fails-with-whom
 		{
 			"two fail together again, and the newer one is left out", failedBefore(1, 5*time.Second),
 			[]Heartbeat{heartbeat("a", 4, 7, failed(time.Second, "c")), heartbeat("b", 4, 7), heartbeat("c", 4, 7)}, nil, Forced, "a b",
@@ -226,7 +226,7 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 			[]Heartbeat{heartbeat("a", 4, 8, failed(time.Second, "c")), heartbeat("b", 4, 7), heartbeat("c", 4, 7)}, nil, Forced, "a b",
 			"c is left out",
 		},
-		// docs/internals/protocol.md#v10-replace-a-plan-that-cannot-begin
+		// cluster/PROTOCOL.md#v10-replace-a-plan-that-cannot-begin
 		{
 			"a plan waits for its step", plan, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("d", 0, 9)}, nil, "", "",
 			"a is not on roster 1.5 yet",
@@ -294,7 +294,7 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8), heartbeat("d", 0, 0, silent(2*time.Second))},
 			nil, "", "", "",
 		},
-		// docs/internals/protocol.md#v7-a-planned-roster-names-its-base
+		// cluster/PROTOCOL.md#v7-a-planned-roster-names-its-base
 		{
 			"no node joins before all are on the current roster", three,
 			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 3, 8), heartbeat("d", 0, 0)}, nil, "", "",
@@ -337,7 +337,7 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 			"all leave", three, []Heartbeat{heartbeat("a", 4, 9, leaving), heartbeat("b", 4, 9, leaving), heartbeat("c", 4, 8, leaving)},
 			nil, "", "", "",
 		},
-		// docs/internals/protocol.md#v8-a-later-hello-wins
+		// cluster/PROTOCOL.md#v8-a-later-hello-wins
 		{
 			"a restarted node is a new one", three,
 			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8, disconnected), heartbeat("c2", 0, 0)}, nil,
@@ -385,7 +385,7 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 }
 
 // A higher incarnation makes higher numbers, whatever the count
-// (docs/internals/protocol.md#v5-a-new-ledger-counts-higher).
+// (cluster/PROTOCOL.md#v5-a-new-ledger-counts-higher).
 func TestNextNumbersWithTheLedgersIncarnation(t *testing.T) {
 	p := policy()
 	p.Incarnation = 2
@@ -521,7 +521,7 @@ func TestFollowers(t *testing.T) {
 func TestReleasedOnceEveryMemberHasSentAHeartbeat(t *testing.T) {
 	cur := rosterOf(5, 9, "a", "c")
 	if Released("b-1", cur, []Heartbeat{heartbeat("a", 5, 9), heartbeat("c", 4, 9)}) {
-		t.Error("released while c is not on the new roster: see docs/internals/protocol.md#v6-a-leaver-stays-until-released")
+		t.Error("released while c is not on the new roster: see cluster/PROTOCOL.md#v6-a-leaver-stays-until-released")
 	}
 	if !Released("b-1", cur, []Heartbeat{heartbeat("a", 5, 9), heartbeat("c", 5, 9)}) {
 		t.Error("not released although all members are on the new roster")

@@ -7,7 +7,7 @@ import (
 	"carillon/job"
 )
 
-// This file decides when the members pause for a node that cannot catch up (docs/internals/protocol.md#the-members-pause-once).
+// This file decides when the members pause for a node that cannot catch up (cluster/PROTOCOL.md#the-members-pause-once).
 
 // Pause remembers a pause, so that no joiner can stall the job again and again.
 type Pause struct {

@@ -9,7 +9,7 @@ import (
 // This file has the rules for members that run no more steps, so that no planned roster could begin.
 
 // refill makes a forced roster when enough nodes are ready for one that waits
-// (docs/internals/protocol.md#a-job-waits-below-min-nodes).
+// (cluster/PROTOCOL.md#a-job-waits-below-min-nodes).
 func (v *view) refill() (Roster, string) {
 	members, why := v.withoutLeavers()
 	staying := len(members)
@@ -36,7 +36,7 @@ func (v *view) noneCanStore() bool {
 }
 
 // addUploader makes a forced roster with a node that has the state, and may be able to store it. It replaces the last member
-// if the roster is full (docs/internals/protocol.md#a-member-that-cannot-store-has-not-finished).
+// if the roster is full (cluster/PROTOCOL.md#a-member-that-cannot-store-has-not-finished).
 func (v *view) addUploader() (Roster, string) {
 	const why = "no member can store the checkpoint"
 	members := v.alive[:min(len(v.alive), v.maxMembers()-1)]

@@ -136,7 +136,7 @@ func printCheckpoints(w io.Writer, all []checkpointRow) {
 
 func (f *storeFlags) showCommand() *cobra.Command {
 	return f.verb("show RUN NAME", "Prints a checkpoint's manifest",
-		"Prints a checkpoint's manifest as JSON; docs/reference/formats.md explains it.",
+		"Prints a checkpoint's manifest as JSON; checkpoint/FORMAT.md explains it.",
 		func(cmd *cobra.Command, s objstore.Store, id job.ID, name string) error {
 			m, err := checkpoint.Find(cmd.Context(), s, id, name)
 			if err != nil {

@@ -3,7 +3,7 @@
 // # How
 //
 // The leader writes a backup after each request of a user, and removes its older ones. It signs each with the key of its
-// certificate. docs/reference/formats.md#backups-of-the-ledger specifies the object.
+// certificate. checkpoint/FORMAT.md#backups-of-the-ledger specifies the object.
 //
 // # Failure
 //

@@ -13,7 +13,7 @@ import (
 func (v *view) mayTrain(hb wire.NodeHeartbeat) bool { return !v.isOver(hb) && v.refusal(hb) == nil }
 
 // speaksForJob reports whether a node's steps, evaluations and chunks count
-// (docs/internals/protocol.md#v11-only-members-speak-for-the-job).
+// (cluster/PROTOCOL.md#v11-only-members-speak-for-the-job).
 func (v *view) speaksForJob(hb wire.NodeHeartbeat) bool {
 	return v.job.HasTrained(hb.ID) && !v.isOutdated(hb) && v.refusal(hb) == nil
 }

@@ -12,7 +12,7 @@ import (
 	"carillon/job"
 )
 
-// This file tells a bad job from bad machines (docs/internals/protocol.md#a-permanent-cluster-waits). Its rules are pure, like those
+// This file tells a bad job from bad machines (cluster/PROTOCOL.md#a-permanent-cluster-waits). Its rules are pure, like those
 // in decide.go.
 
 // cause is what an error of a node says about its origin.

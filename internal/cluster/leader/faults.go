@@ -46,7 +46,7 @@ func awaitRollback(v *view) decision {
 }
 
 // isTestedOrExempt reports whether the members have passed their tests for a step, or its checkpoint is an emergency one
-// (docs/internals/protocol.md#a-checkpoint-waits-for-the-test-batch).
+// (cluster/PROTOCOL.md#a-checkpoint-waits-for-the-test-batch).
 func (v *view) isTestedOrExempt(step uint64) bool {
 	if v.wrongNode() != nil {
 		return false
@@ -76,7 +76,7 @@ func (v *view) members() []*nodeState {
 }
 
 // failOnMemberError ends the job if a member has failed, and nothing else could run the step
-// (docs/internals/protocol.md#a-node-whose-device-fails-saves).
+// (cluster/PROTOCOL.md#a-node-whose-device-fails-saves).
 func failOnMemberError(v *view) decision {
 	for _, n := range v.nodes {
 		hb := &n.heartbeat

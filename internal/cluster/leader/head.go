@@ -13,7 +13,7 @@ import (
 )
 
 // This file keeps the ledger and HEAD together. The leader moves HEAD forward. A user, another
-// ledger, or a damaged checkpoint may also move it: docs/internals/protocol.md#the-ledger-follows-head.
+// ledger, or a damaged checkpoint may also move it: cluster/PROTOCOL.md#the-ledger-follows-head.
 
 // headInterval is how often the leader reads HEAD.
 const headInterval = 2 * time.Second
@@ -102,7 +102,7 @@ func (w storeWorker) claimHead(ctx context.Context, j *ledger.Job) error {
 }
 
 // isOtherJob reports whether a checkpoint is not the job's, and if so ends the job
-// (docs/internals/protocol.md#a-checkpoint-belongs-to-one-job).
+// (cluster/PROTOCOL.md#a-checkpoint-belongs-to-one-job).
 func (w storeWorker) isOtherJob(j *ledger.Job, m checkpoint.Manifest) bool {
 	err := m.CheckIdentity(j.Info.Identity)
 	if err != nil {

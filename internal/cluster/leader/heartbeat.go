@@ -153,7 +153,7 @@ func (l *Leader) fillOrders(v *view, s *jobState, hb wire.NodeHeartbeat, reply *
 		reply.Job.LeftOut, _ = v.leftOut(hb.Name)
 	}
 	if hb.Roster.Less(j.Roster.Number) && len(j.Roster.Members) > 0 {
-		reply.Roster = &j.Roster // docs/internals/protocol.md#v2-repeat-a-lost-roster
+		reply.Roster = &j.Roster // cluster/PROTOCOL.md#v2-repeat-a-lost-roster
 	}
 	// A roster of an earlier ledger is not foreign: the next one replaces it.
 	reply.Foreign = j.Incarnation > 0 && hb.Roster.Incarnation >= j.Incarnation && j.Roster.Number.Less(hb.Roster)

@@ -14,7 +14,7 @@ import (
 	"carillon/train/roster"
 )
 
-// This file chooses the machines of a new job (docs/internals/protocol.md#a-job-takes-the-best-kind-of-machine). Its rules are
+// This file chooses the machines of a new job (cluster/PROTOCOL.md#a-job-takes-the-best-kind-of-machine). Its rules are
 // pure, like those in decide.go.
 
 // kindWait is how long a new job waits for a node of the best kind of machine, while one of another kind is ready.

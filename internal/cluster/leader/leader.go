@@ -193,7 +193,7 @@ func (l *Leader) tidy(now time.Time) {
 func (l *Leader) hasStalled(now time.Time) bool { return now.Sub(l.Health().At) > 2*idleInterval }
 
 // publish sends each new roster to the nodes that are connected here, after raft has
-// applied it (docs/internals/protocol.md#v4-publish-only-applied-rosters).
+// applied it (cluster/PROTOCOL.md#v4-publish-only-applied-rosters).
 func (l *Leader) publish() {
 	state, published := l.cfg.Ledger.State(), map[string]job.RosterNumber{}
 	for _, j := range state.OpenJobs() {

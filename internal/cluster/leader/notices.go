@@ -3,7 +3,7 @@ package leader
 import "time"
 
 // The last machines of a fleet cannot store a large state within their notice, so all members begin when the second one leaves
-// (docs/internals/protocol.md#a-second-notice-saves).
+// (cluster/PROTOCOL.md#a-second-notice-saves).
 
 // noticeWindow is the longest notice that a cloud gives. Two notices within this time may begin the loss of all machines.
 const noticeWindow = 2 * time.Minute

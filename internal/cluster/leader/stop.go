@@ -10,7 +10,7 @@ import (
 )
 
 // This file holds the leader's rules for a job that stops before its end
-// (docs/internals/protocol.md#saving-comes-first). Each node saves on its own, so they need no roster.
+// (cluster/PROTOCOL.md#saving-comes-first). Each node saves on its own, so they need no roster.
 
 // stopAtTimeLimit stops a job that has run for as long as it may.
 func stopAtTimeLimit(v *view) decision {

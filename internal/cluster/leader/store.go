@@ -113,7 +113,7 @@ func (w storeWorker) completeCheckpoint() *ledger.Checkpoint {
 }
 
 // commitNewest moves HEAD to the newest complete checkpoint of the ledger, then prunes
-// (docs/internals/protocol.md#raft-first-then-the-store).
+// (cluster/PROTOCOL.md#raft-first-then-the-store).
 func (w storeWorker) commitNewest(ctx context.Context) error {
 	j, m := w.job(), w.remembered()
 	if j == nil || !m.storeOpened || m.fault != nil || !m.lacks(j.LastCheckpoint) {

@@ -11,7 +11,7 @@ import (
 	"carillon/job"
 )
 
-// This file records the failures of machines, and derives their health (docs/internals/protocol.md#health-belongs-to-the-machine).
+// This file records the failures of machines, and derives their health (cluster/PROTOCOL.md#health-belongs-to-the-machine).
 // Its rules are pure, like those in decide.go.
 
 const (

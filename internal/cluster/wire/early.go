@@ -25,7 +25,7 @@ type upcoming struct {
 
 // Expect announces a roster that this node may have to form. Call it before this node says
 // hello on that roster: only the members of such rosters can send frames
-// (docs/internals/protocol.md#v11-only-members-speak-for-the-job).
+// (cluster/PROTOCOL.md#v11-only-members-speak-for-the-job).
 func (l *Links) Expect(r roster.Roster) {
 	u := &upcoming{number: r.Number, kind: r.Kind, sizes: map[job.NodeID]int{}}
 	for _, m := range r.Members {

@@ -19,7 +19,7 @@ const HeadModule = "classifier"
 const ClassifierWeights = hub.ClassifierDir + "/" + safetensors.SingleFile
 
 // Classifier is a trained linear layer that turns an embedding, or the features of a pair, into logits or a number. It is stored
-// as a Dense module (docs/reference/formats.md#a-classifier-on-an-embedding-model).
+// as a Dense module (run/FORMAT.md#a-classifier-on-an-embedding-model).
 type Classifier struct {
 	Weight []float32 // [outputs, inputs]
 	Bias   []float32 // [outputs]
