@@ -235,13 +235,15 @@ func (k task) scoreOf(lines string) (name string, mean float64) {
 		must(0, json.Unmarshal([]byte(line), &r))
 		switch k.name {
 		case tasks.SeqCls:
-			name, mean = metrics.Accuracy, mean+map[bool]float64{true: 1}[r.Label == r.Prediction]/n
+			name = metrics.Accuracy
+			mean = mean + map[bool]float64{true: 1}[r.Label == r.Prediction]/n
 		case tasks.MultiLabel:
 			slices.Sort(r.Labels)
 			name, mean = metrics.Accuracy, mean+map[bool]float64{true: 1}[fmt.Sprint(r.Labels) == fmt.Sprint(r.Prediction)]/n
 		case tasks.TokenCls: // the texts of a file have equally many words
 			for i, tag := range r.Prediction.([]any) {
-				name, mean = metrics.Accuracy, mean+map[bool]float64{true: 1}[tag == r.Tags[i]]/n/float64(len(r.Tags))
+				name = metrics.Accuracy
+				mean = mean + map[bool]float64{true: 1}[tag == r.Tags[i]]/n/float64(len(r.Tags))
 			}
 		case tasks.Regression:
 			name, mean = metrics.MSE, mean+math.Pow(r.Label.(float64)-r.Prediction.(float64), 2)/n

@@ -92,7 +92,9 @@ func TestTheReferenceIsTheAdapterOfInitFrom(t *testing.T) {
 
 func TestTheGraderProgramOfARunNeedsConsent(t *testing.T) {
 	t.Parallel()
-	script, trace, test := filepath.Join(t.TempDir(), "grader"), filepath.Join(t.TempDir(), "ran"), graded.file(t, 100, 2, "")
+	script := filepath.Join(t.TempDir(), "grader")
+	trace := filepath.Join(t.TempDir(), "ran")
+	test := graded.file(t, 100, 2, "")
 	must(0, os.WriteFile(script, []byte("#!/bin/sh\ntouch "+trace+"\nsed 's/.*/-3/'\n"), 0o644))
 	r := trained(t, must(graded.recipe(t, test, "max_steps=1").With("graders=[{type: program, program: "+script+"}]")))
 	text := strings.Join(append(report.Summary(r), r.Warnings...), "\n")

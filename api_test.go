@@ -16,7 +16,8 @@ func TestProgramInAnotherModule(t *testing.T) {
 	t.Parallel()
 	_, text, _ := strings.Cut(string(must(os.ReadFile("docs/reference/api.md"))), "```go\n")
 	text, _, _ = strings.Cut(text, "```")
-	dir, base := t.TempDir(), classes.recipe(t, "unused").Spec().BaseModel
+	dir := t.TempDir()
+	base := classes.recipe(t, "unused").Spec().BaseModel
 	must(0, os.WriteFile(filepath.Join(dir, "main.go"), []byte(text), 0o644))
 	for _, args := range [][]string{{"mod", "init", "mails"}, {"work", "init", ".", must(os.Getwd())}, {"build"}} {
 		cmd := testtool.Command(t, "go", args...)

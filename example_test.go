@@ -12,7 +12,8 @@ import (
 
 // Train a classifier, and use it. The program's main function begins with carillon.RunChild().
 func Example() {
-	ctx, env := context.Background(), carillon.Env{}
+	ctx := context.Background()
+	env := carillon.Env{}
 	out, _ := os.MkdirTemp("", "mails")
 	defer os.RemoveAll(out)
 
@@ -52,7 +53,8 @@ func ExampleOpen() {
 
 // A plan has the columns and the settings that the recipe leaves to the data. Mistakes show before anything is trained.
 func ExampleNewPlan() {
-	ctx, env := context.Background(), carillon.Env{}
+	ctx := context.Background()
+	env := carillon.Env{}
 	recipe := carillon.NewRecipe("demo/base", carillon.Dataset{Path: "recipes/data/mails.csv"})
 	plan, err := carillon.NewPlan(ctx, env, recipe)
 	check(err)

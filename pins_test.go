@@ -163,7 +163,8 @@ func TestPinnedPlans(t *testing.T) {
 	for _, j := range pinnedJobs {
 		t.Run(j.name, func(t *testing.T) {
 			t.Parallel()
-			p, want := j.plan(t, env), pins[j.name]
+			p := j.plan(t, env)
+			want := pins[j.name]
 			shard := must(p.WriteShard(t.Context(), env, filepath.Join(t.TempDir(), "data.shard")))
 			got := pin{fmt.Sprintf("%x", recipe.Identity(p.Spec, p.Base.Hash, shard))[:16], shard.String()[:16], want.adapter}
 			if got != want {
@@ -214,7 +215,8 @@ func TestPinnedAdapters(t *testing.T) {
 
 // Three nodes, of which one is killed, give the hash of one node.
 func TestPinnedAdaptersWithFaults(t *testing.T) {
-	onCPU, pins := pinnedEnv(t), readPins()
+	onCPU := pinnedEnv(t)
+	pins := readPins()
 	for _, j := range pinnedJobs {
 		if !strings.Contains(j.set, forThreeNodes) {
 			continue
@@ -267,7 +269,8 @@ func TestPinnedReferenceWithInitFrom(t *testing.T) {
 	}
 	recipe := pinnedJob{task: preferences, set: forThreeNodes}.plan(t, e).Recipe
 	from := "init_from=" + train(recipe, "").Path("adapter")
-	alone, joined := train(recipe, "", from), train(recipe, "join=n2@2,kill=n1@5", from)
+	alone := train(recipe, "", from)
+	joined := train(recipe, "join=n2@2,kill=n1@5", from)
 	if first := must(alone.Curve())[0].Loss; joined.AdapterSHA256 != alone.AdapterSHA256 || math.Abs(first-math.Ln2) > 1e-6 {
 		t.Errorf("hashes %s and %s, first loss %v", alone.AdapterSHA256, joined.AdapterSHA256, first)
 	}

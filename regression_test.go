@@ -62,7 +62,8 @@ func TestARegressionContinuesInItsUnit(t *testing.T) {
 	t.Parallel()
 	k := inUnit(encoder, 1e4, 3e5)
 	recipe := k.recipe(t, k.file(t, 100, 12, ""), "lr_scheduler=constant")
-	first, merged := trained(t, recipe), filepath.Join(t.TempDir(), "merged")
+	first := trained(t, recipe)
+	merged := filepath.Join(t.TempDir(), "merged")
 	must(export.MergeScaled(merged, recipe.Spec().BaseModel, first.Export, 1, export.MergeOptions{}))
 	for _, from := range [][]string{{"init_from=" + first.Export}, {"base_model=" + merged, "method=full", "save_dtype=float16"}} {
 		still := must(recipe.With(append(from, "learning_rate=1e-9", "max_steps=1", "output_dir="+filepath.Join(t.TempDir(), "run"))...))

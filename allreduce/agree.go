@@ -30,7 +30,7 @@ func Agree(ctx context.Context, m Mesh, exps []byte, counters Counters, directiv
 	if len(directive) > MaxDirective {
 		return Counters{}, nil, fmt.Errorf("the directive has %d bytes, at most %d are allowed", len(directive), MaxDirective)
 	}
-	a := agreement{exps, counters, directive}
+	a := agreement{exps: exps, counters: counters, directive: directive}
 	if m.Size() == 1 {
 		return counters, slices.Clone(directive), nil
 	}

@@ -26,7 +26,8 @@ func BenchmarkSumLanes(b *testing.B) {
 	for _, codec := range codecs {
 		b.Run(string(codec), func(b *testing.B) {
 			q := quantizer(b, codec, 8)
-			sum, exps := make([]int32, len(g)), make([]byte, allreduce.Blocks(len(g)))
+			sum := make([]int32, len(g))
+			exps := make([]byte, allreduce.Blocks(len(g)))
 			allreduce.MaxExponents(exps, g)
 			b.SetBytes(4 * loraParameters)
 			for b.Loop() {
@@ -39,7 +40,8 @@ func BenchmarkSumLanes(b *testing.B) {
 func BenchmarkRequantizeAndDequantize(b *testing.B) {
 	g := dense(8, loraParameters)
 	q := quantizer(b, allreduce.Q8, 8)
-	sum, exps := make([]int32, loraParameters), make([]byte, allreduce.Blocks(loraParameters))
+	sum := make([]int32, loraParameters)
+	exps := make([]byte, allreduce.Blocks(loraParameters))
 	for l := range g {
 		allreduce.MaxExponents(exps, g[l])
 	}
@@ -48,7 +50,8 @@ func BenchmarkRequantizeAndDequantize(b *testing.B) {
 		lanes = append(lanes, allreduce.Lane{Gradient: g[l], Noise: rounding})
 	}
 	q.SumLanes(sum, exps, lanes...)
-	got, e := make([]int32, len(sum)), make([]byte, len(exps))
+	got := make([]int32, len(sum))
+	e := make([]byte, len(exps))
 	b.SetBytes(4 * loraParameters)
 	for b.Loop() {
 		copy(got, sum)

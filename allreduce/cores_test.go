@@ -63,7 +63,8 @@ func TestCanonicalReusesMemory(t *testing.T) {
 	g := dense(1, manyValues)[0]
 	for _, codec := range codecs {
 		q := quantizer(t, codec, 1)
-		sum, exps := make([]int32, manyValues), make([]byte, allreduce.Blocks(manyValues))
+		sum := make([]int32, manyValues)
+		exps := make([]byte, allreduce.Blocks(manyValues))
 		allreduce.MaxExponents(exps, g)
 		q.SumLanes(sum, exps, allreduce.Lane{Gradient: g, Noise: laneKey(0)})
 		first := allreduce.Canonical(nil, exps, sum, allreduce.Counters{1})
@@ -81,7 +82,8 @@ func onCores(t *testing.T, cores int, codec allreduce.Codec, lanes [][]float32) 
 	t.Helper()
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(cores))
 	q := quantizer(t, codec, len(lanes))
-	sum, exps := make([]int32, manyValues), make([]byte, allreduce.Blocks(manyValues))
+	sum := make([]int32, manyValues)
+	exps := make([]byte, allreduce.Blocks(manyValues))
 	for _, g := range lanes {
 		allreduce.MaxExponents(exps, g)
 	}

@@ -26,7 +26,8 @@ func (g *Gradient) Reset(n, capacity int) {
 func (g *Gradient) Add(at int, x []float32) {
 	first := at / Block
 	inParallel(Blocks(at+len(x))-first, func(from, to int) {
-		begin, end := max(at, (first+from)*Block), min(at+len(x), (first+to)*Block)
+		begin := max(at, (first+from)*Block)
+		end := min(at+len(x), (first+to)*Block)
 		g.addToBlocks(first+from, first+to, begin, x[begin-at:end-at])
 	})
 }
@@ -35,7 +36,8 @@ func (g *Gradient) Add(at int, x []float32) {
 func (g *Gradient) addToBlocks(from, to, at int, x []float32) {
 	switch {
 	case presentBlocks(g.exps[from:to]) == 0:
-		values, offset := blocks(g.values, from, to), at-from*Block
+		values := blocks(g.values, from, to)
+		offset := at - from*Block
 		clear(values[:offset])
 		n := copy(g.values[at:], x)
 		clear(values[offset+n:])

@@ -13,7 +13,8 @@ import (
 // A gradient from pieces gives the exponents and integers of the whole vector, whatever its memory held before.
 func TestPiecesAreRoundedAsTheirSum(t *testing.T) {
 	var g allreduce.Gradient
-	q, noise := quantizer(t, allreduce.Q8, 8), rng.Key{1, 2}
+	q := quantizer(t, allreduce.Q8, 8)
+	noise := rng.Key{1, 2}
 	rapid.Check(t, func(t *rapid.T) {
 		whole := make([]float32, rapid.IntRange(1, 5*allreduce.Block).Draw(t, "size"))
 		g.Reset(len(whole), len(whole))
@@ -26,14 +27,16 @@ func TestPiecesAreRoundedAsTheirSum(t *testing.T) {
 			}
 			g.Add(at, piece)
 		}
-		exps, wantExps := make([]byte, allreduce.Blocks(len(whole))), make([]byte, allreduce.Blocks(len(whole)))
+		exps := make([]byte, allreduce.Blocks(len(whole)))
+		wantExps := make([]byte, allreduce.Blocks(len(whole)))
 		allreduce.MergeExponents(exps, g.Exponents())
 		allreduce.MaxExponents(wantExps, whole)
 		if !slices.Equal(exps, wantExps) {
 			t.Fatalf("exponents %v, want %v", exps, wantExps)
 		}
 		agreed := slices.Repeat([]byte{130}, len(exps)) // another lane has values in all blocks
-		sum, want := make([]int32, len(whole)), make([]int32, len(whole))
+		sum := make([]int32, len(whole))
+		want := make([]int32, len(whole))
 		q.SumLanes(sum, agreed, g.Lane(noise))
 		q.SumLanes(want, agreed, allreduce.Lane{Gradient: whole, Noise: noise})
 		if !slices.Equal(sum, want) {

@@ -96,7 +96,8 @@ func (p Pieces) setFinal(sum []int32, exps []byte, r int, msg []byte) error {
 	if len(msg) < p.presentBlocks[r] {
 		return fmt.Errorf("%d bytes are too short for the exponents of %d blocks", len(msg), p.presentBlocks[r])
 	}
-	final, msg := msg[:p.presentBlocks[r]], msg[p.presentBlocks[r]:]
+	final := msg[:p.presentBlocks[r]]
+	msg = msg[p.presentBlocks[r]:]
 	from, to := p.Range(r)
 	for b := from; b < to; b++ {
 		if p.agreed[b] == absent {
@@ -202,7 +203,8 @@ func packBlock(dst []byte, s []int32) []byte {
 		return dst
 	}
 	done := packVectors(dst[len(dst):cap(dst)], s, w)
-	dst, s = dst[:len(dst)+packedSize(done, w)], s[done:]
+	dst = dst[:len(dst)+packedSize(done, w)]
+	s = s[done:]
 	mask := uint64(1)<<w - 1
 	var acc uint64 // its low n bits are not written yet; n < 32 between values
 	n := 0
@@ -229,7 +231,8 @@ const (
 
 // unpackBlock sets s, at most Block values, to those in the packed block msg, or adds them.
 func unpackBlock(s []int32, msg []byte, mode int32) {
-	w, src := int(msg[0]), msg[1:]
+	w := int(msg[0])
+	src := msg[1:]
 	if w == 0 {
 		if mode == set {
 			clear(s)
@@ -247,7 +250,8 @@ func unpack(s []int32, src []byte, w int, mode int32) {
 		src = padded[:(copy(padded[:], src)+3)&^3]
 	}
 	var acc uint64 // its low n bits are not read yet
-	n, unused := 0, 32-w
+	n := 0
+	unused := 32 - w
 	for i := range s {
 		if n < w {
 			acc |= uint64(binary.LittleEndian.Uint32(src)) << n

@@ -132,11 +132,13 @@ func FuzzFinal(f *testing.F) {
 	f.Add(p.packFinal(sum, exps, 0))
 	f.Add([]byte{0, 0})
 	f.Fuzz(func(t *testing.T, msg []byte) {
-		got, e := make([]int32, len(sum)), slices.Clone(exps)
+		got := make([]int32, len(sum))
+		e := slices.Clone(exps)
 		if p.setFinal(got, e, 0, msg) != nil {
 			return
 		}
-		back, e2 := make([]int32, len(sum)), slices.Clone(exps)
+		back := make([]int32, len(sum))
+		e2 := slices.Clone(exps)
 		if err := p.setFinal(back, e2, 0, p.packFinal(got, e, 0)); err != nil || !slices.Equal(back, got) || !slices.Equal(e, e2) {
 			t.Fatalf("unpacked, packed and unpacked again, it is another sum: %v", err)
 		}

@@ -45,7 +45,9 @@ type place struct {
 var places = func() (all [26]place) {
 	for w := 1; w < len(all); w++ {
 		p := &all[w]
-		p.right, p.half, p.size = uint32(32-w), uint64(w/2), uint64(w)
+		p.right = uint32(32 - w)
+		p.half = uint64(w / 2)
+		p.size = uint64(w)
 		for i := range 8 {
 			bit := i * w
 			if i >= 4 {

@@ -24,7 +24,8 @@ func Partition(exps []byte, ranks int) Pieces {
 		presentBlocks: make([]int, ranks),
 		messages:      make([][]byte, ranks),
 	}
-	present, b := presentBlocks(exps), 0
+	present := presentBlocks(exps)
+	b := 0
 	for r := range ranks {
 		p.presentBlocks[r] = (r+1)*present/ranks - r*present/ranks
 		b = skipPresent(exps, b, p.presentBlocks[r])

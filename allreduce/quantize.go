@@ -42,11 +42,11 @@ func NewQuantizer(c Codec, lanes int) (Quantizer, error) {
 	carry := bits.Len(uint(lanes - 1))
 	switch c {
 	case Q8:
-		return Quantizer{c, 8, carry}, nil
+		return Quantizer{codec: c, bits: 8, carry: carry}, nil
 	case Q16:
-		return Quantizer{c, 16, carry}, nil
+		return Quantizer{codec: c, bits: 16, carry: carry}, nil
 	case Q32:
-		return Quantizer{c, 31 - carry, carry}, nil
+		return Quantizer{codec: c, bits: 31 - carry, carry: carry}, nil
 	}
 	return Quantizer{}, fmt.Errorf("compression %q is not one of q8, q16, q32", c)
 }
@@ -126,7 +126,8 @@ func (q Quantizer) addBlock(sum []int32, e int, g []float32, noise rng.Key, firs
 // as zero, and floor(0 + u) is 0.
 func addNoisy(sum []int32, k int, g []float32, noise rng.Key, first uint64) {
 	sum = sum[:len(g)]
-	shift, lowest := uint32(k)<<23, lowestNormal(k)
+	shift := uint32(k) << 23
+	lowest := lowestNormal(k)
 	for i := addNoisyVectors(sum, shift, lowest, g, noise, first); i < len(g); i++ {
 		if w := math.Float32bits(g[i]); w&exponentField > lowest {
 			sum[i] += floor(math.Float32frombits(w+shift) + noise.Uniform(first+uint64(i)))
@@ -137,7 +138,8 @@ func addNoisy(sum []int32, k int, g []float32, noise rng.Key, first uint64) {
 // addNearest adds floor(x * 2^k + 1/2) in float32.
 func addNearest(sum []int32, k int, g []float32) {
 	sum = sum[:len(g)]
-	shift, lowest := uint32(k)<<23, lowestNormal(k)
+	shift := uint32(k) << 23
+	lowest := lowestNormal(k)
 	for i, x := range g {
 		if w := math.Float32bits(x); w&exponentField > lowest {
 			sum[i] += floor(math.Float32frombits(w+shift) + 0.5)
@@ -219,7 +221,8 @@ func shiftNoisy(sum []int32, shift int, noise rng.Key, first uint64) {
 func extremes(s []int32) (low, high int32) {
 	low, high, done := extremesVectors(s)
 	for _, x := range s[done:] {
-		low, high = min(low, x), max(high, x)
+		low = min(low, x)
+		high = max(high, x)
 	}
 	return low, high
 }
@@ -233,7 +236,8 @@ func (q Quantizer) dequantizeBlock(dst []float32, sum []int32, e int) bool {
 		return e == absent
 	}
 	k := e - 126 - (q.bits - 1)
-	f1, f2 := powerOfTwo(k/2), powerOfTwo(k-k/2)
+	f1 := powerOfTwo(k / 2)
+	f2 := powerOfTwo(k - k/2)
 	sum = sum[:len(dst)]
 	top, done := dequantizeVectors(dst, sum, f1, f2)
 	for i, s := range sum[done:] {

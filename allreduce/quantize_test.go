@@ -41,7 +41,8 @@ func TestQuantizingGivesTheGoldenIntegers(t *testing.T) {
 		allreduce.Q16: goldenQ16,
 		allreduce.Q32: goldenQ32,
 	} {
-		sum, exps := make([]int32, len(g)), make([]byte, 1)
+		sum := make([]int32, len(g))
+		exps := make([]byte, 1)
 		allreduce.MaxExponents(exps, g)
 		quantizer(t, codec, 8).SumLanes(sum, exps, allreduce.Lane{Gradient: g, Noise: rounding})
 		if exps[0] != 127 || !slices.Equal(sum, want) {
@@ -65,13 +66,15 @@ func TestRequantizingGivesTheGoldenIntegers(t *testing.T) {
 		{[]int32{1024, -1024}, 254, []int32{64, -64}, 255},                                // too large
 		{[]int32{100, -100}, 254, []int32{100, -100}, 254},                                // not too large
 	} {
-		sum, exps := slices.Clone(tt.sum), []byte{tt.e}
+		sum := slices.Clone(tt.sum)
+		exps := []byte{tt.e}
 		quantizer(t, allreduce.Q8, 8).Requantize(sum, exps, requantizing, 1)
 		if !slices.Equal(sum, tt.want) || exps[0] != tt.eOut {
 			t.Errorf("Requantize(%v, E %d) = %v, E %d; want %v, E %d", tt.sum, tt.e, sum, exps[0], tt.want, tt.eOut)
 		}
 		for _, codec := range []allreduce.Codec{allreduce.Q16, allreduce.Q32} {
-			sum, exps := slices.Clone(tt.sum), []byte{tt.e}
+			sum := slices.Clone(tt.sum)
+			exps := []byte{tt.e}
 			quantizer(t, codec, 8).Requantize(sum, exps, requantizing, 1)
 			if !slices.Equal(sum, tt.sum) || exps[0] != tt.e {
 				t.Errorf("%s must not change %v, got %v", codec, tt.sum, sum)
@@ -119,7 +122,8 @@ func TestDequantizing(t *testing.T) {
 }
 
 func TestANonFiniteSumNamesItsBlock(t *testing.T) {
-	sum, exps := make([]int32, 3*allreduce.Block-100), []byte{127, 0, 255}
+	sum := make([]int32, 3*allreduce.Block-100)
+	exps := []byte{127, 0, 255}
 	_, err := quantizer(t, allreduce.Q8, 8).Floats(sum, exps)
 	if want := "block 2 of 3 (values 512 to 667): gradient is not finite"; err == nil || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
@@ -127,7 +131,8 @@ func TestANonFiniteSumNamesItsBlock(t *testing.T) {
 }
 
 func TestExponents(t *testing.T) {
-	inf, nan := float32(math.Inf(1)), float32(math.NaN())
+	inf := float32(math.Inf(1))
+	nan := float32(math.NaN())
 	for _, tt := range []struct {
 		name string
 		x    []float32
@@ -228,7 +233,8 @@ func TestSumLanesFollowsItsFormula(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		sum, exps := make([]int32, len(g)), make([]byte, allreduce.Blocks(len(g)))
+		sum := make([]int32, len(g))
+		exps := make([]byte, allreduce.Blocks(len(g)))
 		allreduce.MaxExponents(exps, g)
 		for b := range exps { // other lanes may have larger values
 			exps[b] = max(exps[b], byte(rapid.IntRange(0, 254).Draw(t, "other lane")))
@@ -253,7 +259,8 @@ func TestSumLanesFollowsItsFormula(t *testing.T) {
 
 // On average, stochastic rounding does not change a value.
 func TestQ8IsUnbiased(t *testing.T) {
-	q, exps := quantizer(t, allreduce.Q8, 8), []byte{127}
+	q := quantizer(t, allreduce.Q8, 8)
+	exps := []byte{127}
 	for _, x := range []float32{0.3, -0.3, 1.2345, -1.2345} {
 		const draws = 20_000
 		var total int64
@@ -277,10 +284,12 @@ func TestRequantizingKeepsItsBounds(t *testing.T) {
 		for b := range exps {
 			exps[b] = byte(rapid.IntRange(1, 254).Draw(t, "exponent"))
 		}
-		got, after := slices.Clone(sum), slices.Clone(exps)
+		got := slices.Clone(sum)
+		after := slices.Clone(exps)
 		q.Requantize(got, after, requantizing, 5)
 		for i, s := range got {
-			e, before := int(after[i/allreduce.Block]), int(exps[i/allreduce.Block])
+			e := int(after[i/allreduce.Block])
+			before := int(exps[i/allreduce.Block])
 			switch shift := e - before; {
 			case e == 0:
 				if sum[i] != 0 {
@@ -311,12 +320,14 @@ func TestManyGoroutinesGiveTheSameBits(t *testing.T) {
 		g[i] = float32(rounding.Uniform(uint64(i)) - 0.5)
 	}
 	q := quantizer(t, allreduce.Q16, 8)
-	sum, exps := make([]int32, n), make([]byte, allreduce.Blocks(n))
+	sum := make([]int32, n)
+	exps := make([]byte, allreduce.Blocks(n))
 	allreduce.MaxExponents(exps, g)
 	q.SumLanes(sum, exps, allreduce.Lane{Gradient: g, Noise: rounding})
 	for from := 0; from < n; from += 100 * allreduce.Block {
 		to := min(n, from+100*allreduce.Block)
-		part, e := make([]int32, to-from), make([]byte, allreduce.Blocks(to-from))
+		part := make([]int32, to-from)
+		e := make([]byte, allreduce.Blocks(to-from))
 		allreduce.MaxExponents(e, g[from:to])
 		q.SumLanes(part, e, allreduce.Lane{Gradient: g[from:to], Noise: rounding})
 		if !slices.Equal(part, sum[from:to]) || !slices.Equal(e, exps[from/allreduce.Block:allreduce.Blocks(to)]) {
@@ -330,10 +341,12 @@ func TestManyGoroutinesGiveTheSameBits(t *testing.T) {
 func TestLanesAtOnceGiveTheSameBits(t *testing.T) {
 	const n = 3*allreduce.Block + 5
 	for _, codec := range []allreduce.Codec{allreduce.Q8, allreduce.Q16, allreduce.Q32} {
-		q, exps := quantizer(t, codec, 3), make([]byte, allreduce.Blocks(n))
+		q := quantizer(t, codec, 3)
+		exps := make([]byte, allreduce.Blocks(n))
 		var lanes []allreduce.Lane
 		for l := range 3 {
-			g, key := make([]float32, n), rng.NewKey(42, rng.ForRounding, 7, uint64(l))
+			g := make([]float32, n)
+			key := rng.NewKey(42, rng.ForRounding, 7, uint64(l))
 			for i := range allreduce.Block * 2 { // the last two blocks are absent
 				g[i] = float32(key.Uniform(uint64(i)) - 0.5)
 			}
@@ -341,7 +354,9 @@ func TestLanesAtOnceGiveTheSameBits(t *testing.T) {
 			lanes = append(lanes, allreduce.Lane{Gradient: g, Noise: key})
 		}
 		exps[1] = 255 // another node may have met a NaN
-		want, got, one := make([]int32, n), slices.Repeat([]int32{7}, n), make([]int32, n)
+		want := make([]int32, n)
+		got := slices.Repeat([]int32{7}, n)
+		one := make([]int32, n)
 		for _, l := range lanes {
 			q.SumLanes(one, exps, l)
 			for i, s := range one {
@@ -359,7 +374,8 @@ func TestLanesAtOnceGiveTheSameBits(t *testing.T) {
 }
 
 func TestFixedPointLoss(t *testing.T) {
-	inf, nan := float32(math.Inf(1)), float32(math.NaN())
+	inf := float32(math.Inf(1))
+	nan := float32(math.NaN())
 	for _, tt := range []struct {
 		loss      float32
 		want, bad int64

@@ -7,7 +7,8 @@ import "context"
 // piece that it owns.
 func ringReduce(ctx context.Context, m Mesh, p Pieces, sum []int32) error {
 	for h := range m.Size() - 1 {
-		send, receive := ringRank(m, -1-h), ringRank(m, -2-h)
+		send := ringRank(m, -1-h)
+		receive := ringRank(m, -2-h)
 		var msg []byte
 		if p.presentBlocks[send] > 0 {
 			msg = p.packPartial(sum, send)

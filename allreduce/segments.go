@@ -59,7 +59,13 @@ func eachSegment(ctx context.Context, m Mesh, exps []byte, sum func(context.Cont
 			messages := make([][]byte, m.Size())
 			for n := channel; n < cut.count() && err == nil; n += Channels {
 				from, to := cut.Range(n)
-				err = sum(ctx, segment{m, uint32(n), from, to, messages})
+				err = sum(ctx, segment{
+					Mesh:     m,
+					number:   uint32(n),
+					from:     from,
+					to:       to,
+					messages: messages,
+				})
 			}
 			return err
 		})

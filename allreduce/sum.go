@@ -30,9 +30,11 @@ func Sum(ctx context.Context, m Mesh, alg Algorithm, q Quantizer, sum []int32, e
 
 // sum is Sum for the values and exponents of a segment.
 func (s segment) sum(ctx context.Context, alg Algorithm, q Quantizer, sum []int32, exps []byte, noise rng.Key) error {
-	owners, me := s.Size(), s.Rank()
+	owners := s.Size()
+	me := s.Rank()
 	if alg == FanOut { // each rank owns everything
-		owners, me = 1, 0
+		owners = 1
+		me = 0
 	}
 	p := Partition(exps, owners)
 	p.messages = s.messages
@@ -77,7 +79,7 @@ func exchange(ctx context.Context, m Mesh, hop Hop, out [][]byte, from []int, li
 	}
 	for _, r := range from {
 		if err := handle(r, in[r]); err != nil {
-			return fmt.Errorf("%v: %w", hop, &PeerError{r, m.ID(r), fmt.Errorf("invalid message: %w", err)})
+			return fmt.Errorf("%v: %w", hop, &PeerError{Rank: r, ID: m.ID(r), Err: fmt.Errorf("invalid message: %w", err)})
 		}
 	}
 	return nil

@@ -94,7 +94,8 @@ func TestAnyDistributionOfLanesGivesTheSameSum(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		codec := rapid.SampledFrom(codecs).Draw(t, "codec")
 		alg := rapid.SampledFrom(algorithms).Draw(t, "algorithm")
-		lanes, ranks := rapid.IntRange(1, 9).Draw(t, "lanes"), rapid.IntRange(1, 10).Draw(t, "ranks")
+		lanes := rapid.IntRange(1, 9).Draw(t, "lanes")
+		ranks := rapid.IntRange(1, 10).Draw(t, "ranks")
 		n := rapid.IntRange(1, 1200).Draw(t, "values")
 		top := rapid.SliceOfN(rapid.Byte().Filter(func(b byte) bool { return b < 248 }), 5, 5).Draw(t, "tops")
 		seed := rapid.Uint64().Draw(t, "seed")
@@ -122,7 +123,8 @@ func TestAnyDistributionOfLanesGivesTheSameSum(t *testing.T) {
 		q.Requantize(want, wantExps, requantizing, 0)
 
 		errs := ringtest.Each(ringtest.New(ranks).Meshes(), func(m allreduce.Mesh) error {
-			sum, exps := make([]int32, n), make([]byte, allreduce.Blocks(n))
+			sum := make([]int32, n)
+			exps := make([]byte, allreduce.Blocks(n))
 			for l, lane := range g {
 				if owner[l] == m.Rank() {
 					allreduce.MaxExponents(exps, lane)
@@ -187,7 +189,8 @@ func TestAgree(t *testing.T) {
 				}
 			}
 			errs := ringtest.Each(ringtest.New(ranks).Meshes(), func(m allreduce.Mesh) error {
-				exps, r := own(m.Rank()), int64(m.Rank())
+				exps := own(m.Rank())
+				r := int64(m.Rank())
 				counters, directive, err := allreduce.Agree(t.Context(), m, exps, allreduce.Counters{1, r, -r},
 					fmt.Appendf(nil, "rank %d", r))
 				n := int64(ranks)
@@ -291,7 +294,8 @@ func TestSumWithALostNode(t *testing.T) {
 			testtool.Bubble(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), timeout)
 				defer cancel()
-				start, group := time.Now(), ringtest.New(ranks).LoseAt(lost, tt.at)
+				start := time.Now()
+				group := ringtest.New(ranks).LoseAt(lost, tt.at)
 				sums := make([][]byte, ranks)
 				errs := ringtest.Each(group.Meshes(), func(m allreduce.Mesh) (err error) {
 					sums[m.Rank()], _, err = ringtest.Step(ctx, m, tt.alg, q, g, 3)
@@ -315,7 +319,8 @@ func TestSumWithALostNode(t *testing.T) {
 
 // If a connection breaks, the ranks that need it fail at once, not at their deadline.
 func TestSumWithABrokenConnection(t *testing.T) {
-	g, q := ringtest.Gradients(8, 3000), quantizer(t, allreduce.Q8, 8)
+	g := ringtest.Gradients(8, 3000)
+	q := quantizer(t, allreduce.Q8, 8)
 	testtool.Bubble(t, func(t *testing.T) {
 		start := time.Now()
 		group := ringtest.New(3).BreakAt(1, allreduce.Hop{Phase: allreduce.PhaseGather})
@@ -339,7 +344,8 @@ func TestSumWithABrokenConnection(t *testing.T) {
 
 // An invalid message is an error that suspects its sender.
 func TestSumWithACorruptMessage(t *testing.T) {
-	g, q := ringtest.Gradients(8, 3000), quantizer(t, allreduce.Q8, 8)
+	g := ringtest.Gradients(8, 3000)
+	q := quantizer(t, allreduce.Q8, 8)
 	cut := func(b []byte) []byte { return b[:len(b)/2] }
 	for _, tt := range []struct {
 		alg   allreduce.Algorithm
@@ -409,7 +415,8 @@ func TestBytesSent(t *testing.T) {
 		t.Errorf("a vector of zeros takes %d bytes, want %d", got, agree)
 	}
 	g := ringtest.Gradients(8, 32<<10) // a quarter is zero
-	ring, twoShot := sent(allreduce.Ring, g), sent(allreduce.TwoShot, g)
+	ring := sent(allreduce.Ring, g)
+	twoShot := sent(allreduce.TwoShot, g)
 	if values := 24 << 10; twoShot > 4*values/3*10/8+agree || ring > 4*values/3*11/8+agree {
 		t.Errorf("%d values in three nodes take %d bytes by ring, %d by two shots", values, ring, twoShot)
 	}

@@ -4,7 +4,8 @@ package allreduce
 // ranks, and without the directive and the mesh's own headers. Real gradients take less: absent blocks are not sent, and
 // few blocks need all of SumBits.
 func MaxBytesSent(alg Algorithm, q Quantizer, ranks, n int) float64 {
-	others, blocks := float64(ranks-1), float64(Blocks(n))
+	others := float64(ranks - 1)
+	blocks := float64(Blocks(n))
 	foreign := others / float64(ranks) // the fraction of a vector that other ranks own
 	partialBits, finishedBits := q.SumBits()
 	partial := blocks + float64(packedSize(n, partialBits))     // a block has its width

@@ -23,7 +23,8 @@ func TestMaxBytesSent(t *testing.T) {
 			q := quantizer(t, codec, lanes)
 			for _, alg := range []allreduce.Algorithm{allreduce.Auto, allreduce.Ring, allreduce.TwoShot, allreduce.FanOut} {
 				for _, ranks := range []int{1, 2, 3, 9} {
-					sent, bound := meanBytesSent(t, alg, q, ranks, g), allreduce.MaxBytesSent(alg, q, ranks, n)
+					sent := meanBytesSent(t, alg, q, ranks, g)
+					bound := allreduce.MaxBytesSent(alg, q, ranks, n)
 					if sent > bound || sent < 0.65*bound {
 						t.Errorf("%d values, %s, %v, %d ranks: sent %.0f bytes, the bound is %.0f", n, codec, alg, ranks, sent, bound)
 					}

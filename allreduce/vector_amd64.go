@@ -36,7 +36,8 @@ func addNoisyVectors(sum []int32, shift, lowest uint32, g []float32, noise rng.K
 		return 0
 	}
 	k := constantsAt(noise, first)
-	k.shift, k.lowest = shift, lowest
+	k.shift = shift
+	k.lowest = lowest
 	addNoisyAVX2(&sum[0], &g[0], n, &k)
 	return n
 }

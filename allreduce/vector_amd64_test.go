@@ -24,7 +24,8 @@ func TestVectorsGiveThePlainBits(t *testing.T) {
 		words := rapid.SliceOfN(rapid.Uint32(), 1, Block).Draw(t, "words")
 		e := rapid.IntRange(1, 254).Draw(t, "E")
 		shift := rapid.IntRange(1, 24).Draw(t, "shift")
-		start, g := make([]int32, len(words)), make([]float32, len(words))
+		start := make([]int32, len(words))
+		g := make([]float32, len(words))
 		for i, w := range words {
 			start[i] = int32(w) >> 1
 			if w&exponentField > uint32(e)<<23 { // as the agreed exponents promise

@@ -31,7 +31,8 @@ func (b BestSoFar) After(e Eval) BestSoFar {
 // so their sums can be compared. More lanes with a loss that is not finite are worse than
 // any loss.
 func (e Eval) better(than Eval) bool {
-	bad, thanBad := e.Counters[allreduce.BadLoss], than.Counters[allreduce.BadLoss]
+	bad := e.Counters[allreduce.BadLoss]
+	thanBad := than.Counters[allreduce.BadLoss]
 	return bad < thanBad || bad == thanBad && e.Counters[allreduce.Loss] < than.Counters[allreduce.Loss]
 }
 
@@ -54,7 +55,8 @@ func (m Manifest) ExportsBest() (bool, error) {
 		return false, nil
 	}
 
-	last, best := *m.Eval, m.BestSoFar.Best
+	last := *m.Eval
+	best := m.BestSoFar.Best
 	if last.Counters[allreduce.BadLoss] > best.Counters[allreduce.BadLoss] {
 		return true, nil
 	}

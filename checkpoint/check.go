@@ -122,7 +122,14 @@ func (c *storedCheckpoint) check(ctx context.Context, store objstore.Store) (sav
 		for _, err := range damageOf(ctx, store, m) {
 			wrong = append(wrong, err)
 		}
-		saved = append(saved, Info{m.Generation, m.Step, key, m.Identity, m.Digest, m.Size})
+		saved = append(saved, Info{
+			Generation: m.Generation,
+			Step:       m.Step,
+			Manifest:   key,
+			Identity:   m.Identity,
+			Digest:     m.Digest,
+			Size:       m.Size,
+		})
 	}
 	for _, key := range c.chunks {
 		if !named[key] {
@@ -135,7 +142,8 @@ func (c *storedCheckpoint) check(ctx context.Context, store objstore.Store) (sav
 // damageOf reads a checkpoint, and yields the key of each object that is wrong, with the reason.
 func damageOf(ctx context.Context, store objstore.Store, m Manifest) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		state, whole := newStreamHasher(m.Size), true
+		state := newStreamHasher(m.Size)
+		whole := true
 		for i, c := range m.Chunks {
 			key := chunkKey(m.Job, m.Generation, m.Step, c.SHA256)
 			err := checkChunk(ctx, store, m, i, key, state)
@@ -157,7 +165,7 @@ func damageOf(ctx context.Context, store objstore.Store, m Manifest) iter.Seq2[s
 func checkChunk(ctx context.Context, store objstore.Store, m Manifest, i int, key string, to io.Writer) error {
 	r, _, err := store.Get(ctx, key, 0, -1)
 	if errors.Is(err, objstore.ErrNotExist) {
-		return &MissingError{m.Name(), []int{i}}
+		return &MissingError{Checkpoint: m.Name(), Chunks: []int{i}}
 	}
 	if err != nil {
 		return err

@@ -129,7 +129,8 @@ func TestNothingSavedIsNotDamage(t *testing.T) {
 // same save succeeds afterwards.
 func TestPowerLostAnywhereInASave(t *testing.T) {
 	onEveryStore(t, func(t *testing.T, empty func() objstore.Store) {
-		before, after := newCheckpoint(0, 100), largeCheckpoint(1, 0, 200)
+		before := newCheckpoint(0, 100)
+		after := largeCheckpoint(1, 0, 200)
 		for writes := 0; ; writes++ {
 			store := empty()
 			mustSave(t, store, term(1), before)
@@ -308,7 +309,8 @@ func TestTheSameCheckpointCanBeSavedTwice(t *testing.T) {
 }
 
 func TestNoManifestBeforeItsChunks(t *testing.T) {
-	store, p := &objstore.Mem{}, largeCheckpoint(2, 0, 10)
+	store := &objstore.Mem{}
+	p := largeCheckpoint(2, 0, 10)
 	if _, err := PutChunk(t.Context(), store, id, 0, 10, p.state[2*ChunkSize:]); err != nil {
 		t.Fatal(err)
 	}
@@ -418,7 +420,8 @@ func (d damaged) Get(ctx context.Context, key string, off, n int64) (r io.ReadCl
 }
 
 func TestErrorsNameTheDamagedObject(t *testing.T) {
-	store, p := &objstore.Mem{}, largeCheckpoint(2, 0, 10)
+	store := &objstore.Mem{}
+	p := largeCheckpoint(2, 0, 10)
 	mustSave(t, store, term(1), p)
 	h, _, err := ReadHead(t.Context(), store, id)
 	if err != nil {
@@ -438,7 +441,8 @@ func TestErrorsNameTheDamagedObject(t *testing.T) {
 
 func TestInvalidManifests(t *testing.T) {
 	good := largeCheckpoint(2, 0, 10).Manifest
-	good.Version, good.StateVersion = Version, stateVersion
+	good.Version = Version
+	good.StateVersion = stateVersion
 	for _, tt := range []struct {
 		name   string
 		change func(*Manifest)
@@ -484,7 +488,8 @@ func TestInvalidHeads(t *testing.T) {
 
 func FuzzParse(f *testing.F) {
 	m := newCheckpoint(0, 10).Manifest
-	m.Version, m.StateVersion = Version, stateVersion
+	m.Version = Version
+	m.StateVersion = stateVersion
 	b, key, err := m.encode()
 	if err != nil {
 		f.Fatal(err)

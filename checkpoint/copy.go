@@ -25,7 +25,9 @@ func Copy(ctx context.Context, from objstore.Store, m Manifest, to objstore.Stor
 	if err != nil {
 		return err
 	}
-	m.Job, m.Incarnation, m.Fingerprint = id, head.Incarnation, ""
+	m.Job = id
+	m.Incarnation = head.Incarnation
+	m.Fingerprint = ""
 	_, err = Commit(ctx, to, head, m)
 	return err
 }

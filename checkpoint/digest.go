@@ -32,7 +32,7 @@ type StateHasher struct {
 // NewStateHasher returns a hasher of three vectors of one length.
 func NewStateHasher(w, m, v []float32) *StateHasher {
 	blocks := blocksOf(len(w))
-	return &StateHasher{[3][]float32{w, m, v}, blocks, make([][16]byte, 3*blocks)}
+	return &StateHasher{vectors: [3][]float32{w, m, v}, blocks: blocks, hashes: make([][16]byte, 3*blocks)}
 }
 
 // HashRange hashes the elements [from, to) of all three vectors. They must be one block;

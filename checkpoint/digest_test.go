@@ -16,7 +16,8 @@ import (
 func TestHashesAreThoseOfTheFormatOnAnyCores(t *testing.T) {
 	for _, n := range []int{0, 1, HashBlock, HashBlock + 5} {
 		vectors, plain := numbers(n)
-		whole, before := bytes.Join(plain[:], nil), [32]byte{1, 2}
+		whole := bytes.Join(plain[:], nil)
+		before := [32]byte{1, 2}
 		state := plainHash(plain)
 		var pieces []byte
 		for piece := range slices.Chunk(whole, 1<<20) {

@@ -29,8 +29,9 @@ func HashesOf(w, m, v []float32) Hashes {
 
 // hashesOfBlocks returns the hashes of a state with size parameters, from those of its blocks.
 func hashesOfBlocks(blocks [][16]byte, size int) Hashes {
-	state, weights := sumOfBlocks(blocks), sumOfBlocks(blocks[:blocksOf(size)])
-	return Hashes{hex.EncodeToString(state[:]), hex.EncodeToString(weights[:])}
+	state := sumOfBlocks(blocks)
+	weights := sumOfBlocks(blocks[:blocksOf(size)])
+	return Hashes{State: hex.EncodeToString(state[:]), Weights: hex.EncodeToString(weights[:])}
 }
 
 func sumOfBlocks(hashes [][16]byte) [32]byte {

@@ -20,7 +20,8 @@ func vectors(size int) (w, m, v []float32) {
 func TestHashesOfAStreamAreThoseOfTheVectors(t *testing.T) {
 	for _, size := range []int{1, HashBlock, HashBlock + 5} {
 		w, m, v := vectors(size)
-		stream, state := newStreamHasher(StateSize(size)), StateHash(w, m, v)
+		stream := newStreamHasher(StateSize(size))
+		state := StateHash(w, m, v)
 		for piece := range slices.Chunk(EncodeState(nil, w, m, v, 3), 100_003) {
 			stream.Write(piece)
 		}

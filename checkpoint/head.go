@@ -89,7 +89,8 @@ func moveHead(ctx context.Context, store objstore.Store, id job.ID, next func(no
 	var random [16]byte
 	rand.Read(random[:]) // never fails (crypto/rand)
 	nonce := hex.EncodeToString(random[:])
-	lastTag, refused := "", 0
+	lastTag := ""
+	refused := 0
 	for {
 		now, tag, err := ReadHead(ctx, store, id)
 		if err != nil && !errors.Is(err, objstore.ErrNotExist) {
@@ -102,7 +103,8 @@ func moveHead(ctx context.Context, store objstore.Store, id job.ID, next func(no
 		if err != nil || to == now {
 			return now, err
 		}
-		to.Version, to.Nonce = Version, nonce
+		to.Version = Version
+		to.Nonce = nonce
 		b, err := json.Marshal(to)
 		if err != nil {
 			return Head{}, fmt.Errorf("%s: %w", HeadKey(id), err)
@@ -114,7 +116,8 @@ func moveHead(ctx context.Context, store objstore.Store, id job.ID, next func(no
 		case !errors.Is(err, objstore.ErrStale):
 			return Head{}, err
 		case tag != lastTag:
-			lastTag, refused = tag, 1
+			lastTag = tag
+			refused = 1
 		case refused == maxRefusedSwaps: // HEAD has not changed, so no other writer is the reason
 			return Head{}, fmt.Errorf("%s: the store returns the tag %q but refuses to swap with it; check if a proxy changes ETags",
 				HeadKey(id), tag)
@@ -138,7 +141,8 @@ func Claim(ctx context.Context, store objstore.Store, id job.ID, by Head) (Head,
 			return now, nil
 		}
 		now.Incarnation = max(now.Incarnation, by.Incarnation) + 1
-		now.Ledger, now.Term = by.Ledger, by.Term
+		now.Ledger = by.Ledger
+		now.Term = by.Term
 		return now, nil
 	})
 }
@@ -149,13 +153,17 @@ func Claim(ctx context.Context, store objstore.Store, id job.ID, by Head) (Head,
 // ErrOutdated say that m must not become HEAD. It is not an error to commit the same checkpoint
 // again, even in another term.
 func Commit(ctx context.Context, store objstore.Store, leader Head, m Manifest) (Head, error) {
-	m.Version, m.StateVersion = Version, stateVersion
+	m.Version = Version
+	m.StateVersion = stateVersion
 	b, key, err := m.encode()
 	if err != nil {
 		return Head{}, err
 	}
 	next := leader
-	next.Generation, next.Step, next.Manifest, next.EvalDue = m.Generation, m.Step, key, m.EvalDue
+	next.Generation = m.Generation
+	next.Step = m.Step
+	next.Manifest = key
+	next.EvalDue = m.EvalDue
 	now, _, err := ReadHead(ctx, store, m.Job)
 	if err != nil && !errors.Is(err, objstore.ErrNotExist) {
 		return Head{}, err

@@ -10,8 +10,11 @@ import (
 
 // A job that was stopped in an evaluation saves the same state again when it has the result.
 func TestManifestWithTheEvaluationReplacesTheOneWithout(t *testing.T) {
-	store, without, with := &objstore.Mem{}, newCheckpoint(0, 10), newCheckpoint(0, 10)
-	without.EvalDue, with.Eval = true, &Eval{Step: 10}
+	store := &objstore.Mem{}
+	without := newCheckpoint(0, 10)
+	with := newCheckpoint(0, 10)
+	without.EvalDue = true
+	with.Eval = &Eval{Step: 10}
 	for i, p := range []testCheckpoint{without, with, without} {
 		head, err := save(t.Context(), store, Head{}, p)
 		all, _ := List(t.Context(), store, id)
@@ -31,7 +34,8 @@ func TestHeadOfAnotherLedgerIsNotReplaced(t *testing.T) {
 }
 
 func TestCheckFindsCheckpointsOfTwoJobs(t *testing.T) {
-	store, other := &objstore.Mem{}, newCheckpoint(0, 20)
+	store := &objstore.Mem{}
+	other := newCheckpoint(0, 20)
 	other.Identity = "another"
 	mustSave(t, store, Head{}, newCheckpoint(0, 10))
 	mustSave(t, store, Head{}, other)

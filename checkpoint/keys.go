@@ -22,7 +22,7 @@ type Range struct{ From, To int64 }
 func Ranges(size int64) []Range {
 	var all []Range
 	for from := int64(0); from < size; from += ChunkSize {
-		all = append(all, Range{from, min(from+ChunkSize, size)})
+		all = append(all, Range{From: from, To: min(from+ChunkSize, size)})
 	}
 	return all
 }

@@ -179,7 +179,7 @@ func eachChunk(ctx context.Context, m Manifest, read func(ctx context.Context, i
 	}
 	if len(missing) > 0 {
 		slices.Sort(missing)
-		return &MissingError{m.Name(), missing}
+		return &MissingError{Checkpoint: m.Name(), Chunks: missing}
 	}
 	return nil
 }

@@ -65,7 +65,8 @@ func TestPartsOfAState(t *testing.T) {
 	const n = 1<<21 + 3 // three chunks and a few bytes
 	var vectors, read [3][]float32
 	for k := range vectors {
-		vectors[k], read[k] = make([]float32, n), make([]float32, n)
+		vectors[k] = make([]float32, n)
+		read[k] = make([]float32, n)
 		for i := range vectors[k] {
 			vectors[k][i] = float32(3*i + k)
 		}

@@ -75,7 +75,8 @@ func checkHead(ctx context.Context, store objstore.Store, id job.ID) (head Head,
 		if now == head {
 			tries++
 		} else {
-			head, tries = now, 0
+			head = now
+			tries = 0
 		}
 		_, damage = verify(ctx, store, head.Manifest)
 		if !errors.Is(damage, ErrDamaged) {

@@ -58,7 +58,8 @@ func TestRecoverGoesBackToAnIntactCheckpoint(t *testing.T) {
 
 // The start is always intact, because it follows from the recipe.
 func TestRecoverGoesBackToTheStart(t *testing.T) {
-	store, p := &objstore.Mem{}, newCheckpoint(0, 10)
+	store := &objstore.Mem{}
+	p := newCheckpoint(0, 10)
 	mustSave(t, store, term(1), p)
 	damageChunk(t, store, p)
 	r, err := Recover(t.Context(), store, id)
@@ -123,7 +124,8 @@ func TestPinnedCheckpointsStay(t *testing.T) {
 // HEAD.
 func TestRecoverBesideAJobThatSaves(t *testing.T) {
 	for call := 1; ; call++ {
-		store, bad := &objstore.Mem{}, newCheckpoint(0, 20)
+		store := &objstore.Mem{}
+		bad := newCheckpoint(0, 20)
 		mustSave(t, store, term(1), newCheckpoint(0, 10))
 		mustSave(t, store, term(1), bad)
 		damageChunk(t, store, bad)
@@ -147,7 +149,8 @@ func TestRecoverBesideAJobThatSaves(t *testing.T) {
 
 // A byte that changes on the way once is no damage.
 func TestRecoverReadsTwice(t *testing.T) {
-	store, p := &objstore.Mem{}, newCheckpoint(0, 20)
+	store := &objstore.Mem{}
+	p := newCheckpoint(0, 20)
 	mustSave(t, store, term(1), newCheckpoint(0, 10))
 	mustSave(t, store, term(1), p)
 	once := &flickering{Store: store, key: chunkKey(id, 0, 20, p.Chunks[0].SHA256)}
@@ -174,7 +177,8 @@ func (f *flickering) Get(ctx context.Context, key string, off, n int64) (io.Read
 
 // An object that a proxy reports as missing, but the store lists, is no damage.
 func TestNotFoundFromAProxyIsNoDamage(t *testing.T) {
-	store, p := &objstore.Mem{}, newCheckpoint(0, 20)
+	store := &objstore.Mem{}
+	p := newCheckpoint(0, 20)
 	mustSave(t, store, term(1), newCheckpoint(0, 10))
 	mustSave(t, store, term(1), p)
 	for _, hidden := range []string{chunkKey(id, 0, 20, p.Chunks[0].SHA256), mustHead(t, store).Manifest} {

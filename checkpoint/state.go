@@ -52,7 +52,8 @@ func eachVector(r Range, vectors [][]float32, do func(vector []byte, at int64)) 
 	from := int64(stateHeader)
 	for _, x := range vectors {
 		b := floatbytes.Of(x)
-		first, next := max(r.From, from), min(r.To, from+int64(len(b)))
+		first := max(r.From, from)
+		next := min(r.To, from+int64(len(b)))
 		if first < next {
 			do(b[first-from:next-from], first-r.From)
 		}

@@ -61,7 +61,8 @@ func (s recipeDataset) read(
 	ctx context.Context, settings ReadSettings, base tasks.Base, before []Source, env Env,
 ) ([]schema.Example, Source, error) {
 	o := guessOptions(settings.TaskType, settings, base)
-	o.SplitBy, o.Like = settings.SplitBy, settings.Like
+	o.SplitBy = settings.SplitBy
+	o.Like = settings.Like
 	switch {
 	case s.Replay && len(before) > 0:
 		return readReplayed(ctx, s, settings, base, before[0], env)
@@ -101,7 +102,7 @@ func recipeDatasets(keys job.Data) (sets []recipeDataset) {
 // wrap adds the dataset to an error. An error in a single file already starts with its
 // name.
 func (s recipeDataset) wrap(err error) error {
-	return &DatasetError{s.key, records.InFile(s.Path, job.InDataset(s.key, err))}
+	return &DatasetError{Key: s.key, Err: records.InFile(s.Path, job.InDataset(s.key, err))}
 }
 
 // DatasetError says that one of a recipe's datasets cannot be read.
@@ -136,7 +137,8 @@ func readDataset(
 		}
 		examples[i].Stratum = stratumOf(examples[i].Record, settings.BalanceBy)
 	}
-	source.Path, source.Replay = d.Path, d.Replay
+	source.Path = d.Path
+	source.Replay = d.Replay
 	source.Examples, source.Validation = len(examples), countValidation(examples)
 	return examples, source, nil
 }

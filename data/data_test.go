@@ -215,7 +215,8 @@ func TestSplitHoldsWholeGroupsOut(t *testing.T) {
 }
 
 func TestSplitDoesNotDependOnGroupOrder(t *testing.T) {
-	a, b := groups(1, 1, 1, 1, 1, 1, 1, 1), groups(1, 1, 1, 1, 1, 1, 1, 1)
+	a := groups(1, 1, 1, 1, 1, 1, 1, 1)
+	b := groups(1, 1, 1, 1, 1, 1, 1, 1)
 	slices.Reverse(b)
 	if err := errors.Join(Split(a, 0.5, 1), Split(b, 0.5, 1)); err != nil {
 		t.Fatal(err)

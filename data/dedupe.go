@@ -35,7 +35,7 @@ func (s *exampleSet) dropDuplicates(drop bool) int {
 		if isChunk {
 			return false
 		}
-		key := content{contentOf(x), x.Validation}
+		key := content{contentHash: contentOf(x), validation: x.Validation}
 		duplicate := seen[key]
 		seen[key] = true
 		return duplicate

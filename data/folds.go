@@ -129,7 +129,8 @@ func foldsInTime(g grouping, numFolds int) map[string]int {
 	dates := slices.Sorted(maps.Keys(g.members))
 	foldOf := map[string]int{}
 	_, all := g.sizes()
-	fold, before := 0, 0
+	fold := 0
+	before := 0
 	for i, date := range dates {
 		isDue := before*(numFolds+1) >= (fold+1)*all
 		isNeeded := len(dates)-i == numFolds-fold

@@ -76,9 +76,10 @@ func chatDetails(x *schema.Example) []byte {
 		Loss   chat.Loss
 		NoLoss []chat.TextRange
 	}
-	all, some := make([]details, len(x.Messages)), len(x.Tools) > 0
+	all := make([]details, len(x.Messages))
+	some := len(x.Tools) > 0
 	for i, m := range x.Messages {
-		all[i] = details{m.Fields, m.Loss, m.NoLoss}
+		all[i] = details{Fields: m.Fields, Loss: m.Loss, NoLoss: m.NoLoss}
 		some = some || len(m.Fields)+len(m.NoLoss) > 0 || m.Loss != chat.LossByRole
 	}
 	if x.Rejected != nil {

@@ -77,7 +77,8 @@ func relativeFrequencies(counts, weights []float64) []float64 {
 func portableLog(x float64) float64 {
 	m, e := math.Frexp(x)
 	z := (m - 1) / (m + 1) // from -1/3 to 0
-	sum, power := 0.0, z
+	sum := 0.0
+	power := z
 	for k := 1.0; k < 36; k += 2 {
 		sum += power / k
 		power *= z * z

@@ -45,7 +45,8 @@ func TestALabelThatIsOnlyHeldOutGetsAWarning(t *testing.T) {
 
 // Each word keeps its label, also in a text longer than sequence_len, and if the word itself is.
 func TestWordsAreDividedIntoRows(t *testing.T) {
-	tok, record := byteTokenizer(t, end), `{"tokens":["ab","c","de","fghijklm","n"],"ner_tags":[1,0,2,0,1]}`
+	tok := byteTokenizer(t, end)
+	record := `{"tokens":["ab","c","de","fghijklm","n"],"ner_tags":[1,0,2,0,1]}`
 	rows, report, err := prepare(t, tok, listSpec(t, schema.TypeTokenCls, record, record, "O", "B-X", "I-X"))
 	if err != nil {
 		t.Fatal(err)

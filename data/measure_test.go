@@ -42,7 +42,8 @@ func TestChosenSplit(t *testing.T) {
 		{"", 19, 0}, {"", 300, 60}, {"", 2000, 200}, {"", 20000, 1000},
 		{"val_set_size: 0", 300, 0}, {"val_set_size: 7", 300, 7},
 	} {
-		file, rows := filepath.Join(t.TempDir(), "data.csv"), []byte("text,label\n")
+		file := filepath.Join(t.TempDir(), "data.csv")
+		rows := []byte("text,label\n")
 		for i := range tt.examples {
 			rows = fmt.Appendf(rows, "text %d,class %d\n", i, i%2)
 		}

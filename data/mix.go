@@ -52,7 +52,8 @@ func setSizes(keys job.Data, examples []schema.Example) []int {
 // weight. If there are none, the datasets that are not replayed give as many rows as they have together.
 func drawsOfSets(keys job.Data, sizes []int) []float64 {
 	draws := keys.Fractions()
-	rows, fraction := sizes[0], draws[0]
+	rows := sizes[0]
+	fraction := draws[0]
 	for i, d := range keys.Datasets {
 		if draws[0] == 0 && !d.Replay {
 			rows += sizes[i+1]
@@ -112,7 +113,9 @@ func newParts(keys job.Data) []Part {
 
 func (t *Tokenized) addReplayed(rows []shardRow, r Report, part *Part) {
 	t.rows = append(t.rows, rows...)
-	part.Cut, part.Dropped, part.Overlap = r.Truncated, r.Dropped+r.Unusable, r.Overlap
+	part.Cut = r.Truncated
+	part.Dropped = r.Dropped + r.Unusable
+	part.Overlap = r.Overlap
 	for _, text := range r.ModelWarnings {
 		t.Report.ModelWarnings = append(t.Report.ModelWarnings, part.Name+": "+text)
 	}

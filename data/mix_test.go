@@ -136,7 +136,8 @@ func TestAClassifierKeepsItsEarlierClasses(t *testing.T) {
 }
 
 func TestBadMixesAreRefused(t *testing.T) {
-	classes, texts := grouped(t, 10, 10, 10, 10, 0), file(t, "x.jsonl", lines("", `{"text":"a %d"}`, 3))
+	classes := grouped(t, 10, 10, 10, 10, 0)
+	texts := file(t, "x.jsonl", lines("", `{"text":"a %d"}`, 3))
 	for _, tt := range []struct {
 		recipe       recipe.Recipe
 		change, want string

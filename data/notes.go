@@ -89,7 +89,8 @@ func (c *collector) warnOfLostClasses(all []recordOrError, selected []int) {
 	if c.source.Type != schema.TypeClassification || c.source.NotSelected == 0 {
 		return
 	}
-	inFile, kept := map[string]bool{}, map[string]bool{}
+	inFile := map[string]bool{}
+	kept := map[string]bool{}
 	for i, r := range all {
 		label, _ := records.LookUp(r.Fields, c.schema.Label())
 		if records.Missing(label) {

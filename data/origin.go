@@ -14,7 +14,8 @@ import (
 // FileHashes returns the SHA-256 in hex of the examples that each file gives, by its path. The validation split does not
 // count.
 func (c *Corpus) FileHashes() map[string]string {
-	hashes, sums := map[string]hash.Hash{}, map[string]string{}
+	hashes := map[string]hash.Hash{}
+	sums := map[string]string{}
 	var b []byte
 	for x := range c.withReplayed {
 		file := cmp.Or(x.Record.File, &records.File{}).Name

@@ -313,7 +313,8 @@ func previewed(t *testing.T, spec job.Spec, tokenizer string) string {
 	if err != nil {
 		return "error: " + err.Error()
 	}
-	spec.Lanes, spec.MicroBatchSize = 1, 1
+	spec.Lanes = 1
+	spec.MicroBatchSize = 1
 	tokenized, err := c.Tokenize(t.Context(), spec, Model{Tokenizer: tok, VocabSize: tok.VocabSize()}, nil)
 	if err != nil {
 		return "error: " + err.Error()
@@ -343,7 +344,8 @@ func TestEachClassGivesItsShare(t *testing.T) {
 				examples = append(examples, schema.Example{Type: schema.TypeClassification, Text: fmt.Sprint(i), Label: label})
 			}
 		}
-		err, held := Split(examples, 0.1, seed), map[string]int{}
+		err := Split(examples, 0.1, seed)
+		held := map[string]int{}
 		for _, x := range examples {
 			if x.Validation {
 				held[x.Label]++

@@ -23,7 +23,12 @@ type packer struct {
 }
 
 func newPacker(maxLen int, tokens *spill.Keeper) *packer {
-	return &packer{maxLen, tokens, map[int][]shardRow{}, map[int][]shardRow{}}
+	return &packer{
+		maxLen:  maxLen,
+		tokens:  tokens,
+		windows: map[int][]shardRow{},
+		packs:   map[int][]shardRow{},
+	}
 }
 
 // add adds the row of an example.
@@ -68,7 +73,8 @@ func bestFit(rows []shardRow, maxLen int) [][]int {
 	var packs [][]int
 	var free []int
 	for _, i := range order {
-		n, best := len(rows[i].Tokens), -1
+		n := len(rows[i].Tokens)
+		best := -1
 		for p := range free {
 			if free[p] >= n && (best < 0 || free[p] < free[best]) {
 				best = p

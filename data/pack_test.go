@@ -64,11 +64,14 @@ func TestPacksContainWholeExamples(t *testing.T) {
 func TestPacksAreFullAndInOrder(t *testing.T) {
 	const maxLen = 64
 	rows := randomRows(4000, maxLen)
-	tokens, slots := 0, 0
+	tokens := 0
+	slots := 0
 	last := [2]int{-1, -1}
 	for _, p := range pack(rows, maxLen) {
-		tokens, slots = tokens+len(p.Tokens), slots+maxLen
-		split, first := 0, int(p.Tokens[0])
+		tokens = tokens + len(p.Tokens)
+		slots = slots + maxLen
+		split := 0
+		first := int(p.Tokens[0])
 		if p.Validation {
 			split = 1
 		}

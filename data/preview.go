@@ -107,7 +107,7 @@ func spansOf(tok *tokenizer.Tokenizer, ids []int32, trained func(i int) bool) Se
 		if n := len(segment); n > 0 && segment[n-1].Trained == trained && segment[n-1].Special == special {
 			segment[n-1].Text += text
 		} else if text != "" {
-			segment = append(segment, Span{text, trained, special})
+			segment = append(segment, Span{Text: text, Trained: trained, Special: special})
 		}
 	}
 	stream := tok.Stream()

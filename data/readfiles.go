@@ -89,7 +89,7 @@ func (c *collector) read(ctx context.Context, d job.Dataset, env Env) (all []rec
 		if c.texts.Err() != nil {
 			return nil, c.texts.Err()
 		}
-		all = append(all, recordOrError{r, err})
+		all = append(all, recordOrError{Record: r, err: err})
 		if len(all)%4096 == 0 {
 			env.Progress("reading "+d.Path, len(all), 0)
 		}

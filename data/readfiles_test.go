@@ -78,7 +78,8 @@ func TestOnBadRowSkipsOnlyBadRows(t *testing.T) {
 }
 
 func TestTestDatasetsAreHeldOut(t *testing.T) {
-	train, test := file(t, "train.csv", "text\na\nb\n"), file(t, "test.csv", "text\nc\n")
+	train := file(t, "train.csv", "text\na\nb\n")
+	test := file(t, "test.csv", "text\nc\n")
 	spec := job.Spec{Data: job.Data{Datasets: []job.Dataset{{Path: train}}, TestDatasets: []job.Dataset{{Path: test}}}}
 	examples, report, err := readAll(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil)
 	if err != nil {

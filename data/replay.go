@@ -105,7 +105,8 @@ func (c *Corpus) checkReplayed(task tasks.Task, encoderDecoder bool) error {
 
 // replayedClasses returns how many replayed examples of each class an epoch has, at least 1.
 func (c *Corpus) replayedClasses(keys job.Data) map[string]int {
-	counts, drawn := map[string]int{}, map[string]float64{}
+	counts := map[string]int{}
+	drawn := map[string]float64{}
 	if c.replayed == nil {
 		return counts
 	}

@@ -94,13 +94,19 @@ warning: 28.6 % of the records are left out for reasons other than their length:
 	if got := withWarnings(r); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
-	r.Task, r.TrainedTokens, r.LongestTarget, r.MaxTargetLength, r.Truncated, r.LongTargets = tasks.Seq2SeqLM, 7, 3, 3, 5, 2
+	r.Task = tasks.Seq2SeqLM
+	r.TrainedTokens = 7
+	r.LongestTarget = 3
+	r.MaxTargetLength = 3
+	r.Truncated = 5
+	r.LongTargets = 2
 	if got := withWarnings(r); !strings.Contains(got, "15 tokens, targets of 7 tokens, the longest 3;") ||
 		!strings.Contains(got, "5 truncated to sequence_len 8 or max_target_length 3") ||
 		!strings.Contains(got, "are longer than sequence_len 8 or max_target_length 3, and are truncated: raise it") {
 		t.Errorf("got\n%s", got)
 	}
-	r.Task, r.Values = tasks.Regression, ValueRange{-1, 4, 10}
+	r.Task = tasks.Regression
+	r.Values = ValueRange{-1, 4, 10}
 	if got := withWarnings(r); !strings.Contains(got, "from -1 to 4, on average 2\n") {
 		t.Errorf("got\n%s", got)
 	}

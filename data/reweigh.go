@@ -50,7 +50,8 @@ func stratumOf(r records.Record, column string) string {
 
 // weigh returns each cell's fraction of the draws from its set, and tells the report what balance_by has done.
 func (t *Tokenized) weigh(members map[cell][]*shardRow) (map[cell]float64, error) {
-	fractions, done := map[cell]float64{}, reweighed{groups: map[string]bool{}}
+	fractions := map[cell]float64{}
+	done := reweighed{groups: map[string]bool{}}
 	for set := range len(t.settings.Datasets) + 1 {
 		table := newCrossTable(members, set)
 		maps.Copy(fractions, table.fractions(t.settings, &done))
@@ -98,7 +99,9 @@ func newCrossTable(members map[cell][]*shardRow, set int) crossTable {
 // rows of the group x rows of the class / all rows (Kamiran and Calders 2012, "Data preprocessing techniques for
 // classification without discrimination", algorithm 3). Then balance: sampling gives each class the same fraction.
 func (t crossTable) fractions(settings rowSettings, done *reweighed) map[cell]float64 {
-	fractions, ofClass, all := map[cell]float64{}, map[int32]float64{}, 0.0
+	fractions := map[cell]float64{}
+	ofClass := map[int32]float64{}
+	all := 0.0
 	for _, c := range slices.SortedFunc(maps.Keys(t.cells), cell.compare) {
 		n := t.cells[c]
 		if c.group != "" {
@@ -143,7 +146,7 @@ func (r *reweighed) noteEmpty(t crossTable, labels []string) {
 	classes := slices.Sorted(maps.Keys(t.classes))
 	for _, group := range slices.Sorted(maps.Keys(t.groups)) {
 		for _, class := range classes {
-			if t.cells[cell{t.set, class, group}] == 0 {
+			if t.cells[cell{set: t.set, class: class, group: group}] == 0 {
 				r.empty = append(r.empty, group+"/"+labels[class])
 			}
 		}

@@ -65,7 +65,8 @@ func (b *rowBuilder) add(x schema.Example, tokenized tokenizedExample) {
 	if x.Set != b.set { // a row belongs to one set
 		b.flushAll()
 	}
-	b.set, b.group = x.Set, x.Stratum
+	b.set = x.Set
+	b.group = x.Stratum
 	r := &b.report
 	if tokenized.outcome == truncated || tokenized.outcome == dropped || tokenized.rowsDropped+tokenized.rowsTruncated > 0 {
 		r.LongestLeftOut = max(r.LongestLeftOut, tokenized.fullLen)
@@ -113,7 +114,8 @@ func (b *rowBuilder) addText(x schema.Example, tokens []int32) {
 	if b.settings.PackingStrategy != job.Wrapped {
 		b.flush(1-split, x.From)
 	}
-	s, n := &b.streams[split], b.settings.SequenceLen
+	s := &b.streams[split]
+	n := b.settings.SequenceLen
 	s.rest = append(s.rest, tokens...)
 	for len(s.rest) >= n {
 		s.full = append(s.full, b.tokens.Ints(s.rest[:n:n]))
@@ -143,12 +145,23 @@ func (b *rowBuilder) flushAll() {
 // addRow adds an example and counts it.
 func (b *rowBuilder) addRow(x shard.Example, from string) {
 	if b.packer != nil {
-		b.packer.add(shardRow{x, []string{from}, b.set, b.group})
+		b.packer.add(shardRow{
+			Example: x,
+			from:    []string{from},
+			set:     b.set,
+			group:   b.group,
+		})
 	} else {
-		b.rows = append(b.rows, shardRow{spillRow(&b.tokens, x), []string{from}, b.set, b.group})
+		b.rows = append(b.rows, shardRow{
+			Example: spillRow(&b.tokens, x),
+			from:    []string{from},
+			set:     b.set,
+			group:   b.group,
+		})
 	}
 	r := &b.report
-	rows, tokens := x.Rows(r.Task), 0
+	rows := x.Rows(r.Task)
+	tokens := 0
 	for _, row := range rows {
 		tokens += len(row.Tokens)
 	}

@@ -34,7 +34,7 @@ func (s exampleSet) mergeSpellings(labels []string) (merged []Spelling) {
 	for _, label := range slices.Sorted(maps.Keys(counts)) {
 		if to := chosen[spellingKey(label)]; to != label && !slices.Contains(labels, label) {
 			renamed[label] = to
-			merged = append(merged, Spelling{label, to, counts[label]})
+			merged = append(merged, Spelling{Label: label, Class: to, Examples: counts[label]})
 		}
 	}
 	for i, x := range s {

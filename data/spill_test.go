@@ -45,7 +45,9 @@ func TestSpilledDataGivesTheSameShard(t *testing.T) {
 			fmt.Fprintf(&text, tt.record, strings.Repeat(fmt.Sprintf("word %d. ", i), 3000))
 		}
 		spec := tt.spec
-		spec.Datasets, spec.SequenceLen, spec.ValSetSize = []job.Dataset{{Path: file(t, tt.name, text.String())}}, 1<<15, 0.1
+		spec.Datasets = []job.Dataset{{Path: file(t, tt.name, text.String())}}
+		spec.SequenceLen = 1 << 15
+		spec.ValSetSize = 0.1
 		var hashes [2]shard.Hash
 		var held [2]int
 		for i, onHeap := range []int{1 << 30, 0} {

@@ -128,7 +128,9 @@ func (s *splitter) withoutLargeGroups(groups []string) []string {
 
 // quotas divides the target among the classes in proportion to their sizes, by the largest remainders.
 func (s *splitter) quotas() map[string]int {
-	quotas, left, n := map[string]int{}, s.target, len(s.examples)
+	quotas := map[string]int{}
+	left := s.target
+	n := len(s.examples)
 	for class, size := range s.remaining {
 		quotas[class] = s.target * size / n
 		left -= quotas[class]
@@ -174,7 +176,7 @@ func shuffledGroups(members map[string][]int, seed uint64) []string {
 	}
 	var draws []draw
 	for g := range members {
-		draws = append(draws, draw{rng.NewKey(seed, rng.ForSplit, rng.HashName(g)).Uint32(0), g})
+		draws = append(draws, draw{value: rng.NewKey(seed, rng.ForSplit, rng.HashName(g)).Uint32(0), group: g})
 	}
 	slices.SortFunc(draws, func(a, b draw) int {
 		return cmp.Or(cmp.Compare(a.value, b.value), cmp.Compare(a.group, b.group))

@@ -53,7 +53,8 @@ func (s *Swapped) copies(examples exampleSet, lists *swap.Lists) (all []swap.Cop
 
 // addCopies leaves out the copies that would give away a validation example.
 func (s *Swapped) addCopies(examples *exampleSet, copies []swap.Copy, once bool) {
-	validation, trained := examples.validationInputs(), map[contentHash]bool{}
+	validation := examples.validationInputs()
+	trained := map[contentHash]bool{}
 	for _, x := range *examples {
 		trained[contentOf(x)] = true
 	}

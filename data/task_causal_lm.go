@@ -155,7 +155,8 @@ func (t *exampleTokenizer) truncate(x schema.Example, tokens, labels []int32) (t
 	if out.outcome == dropped {
 		return out, err
 	}
-	tokens, labels = tokens[:min(len(tokens), maxLen)], labels[:min(len(labels), maxLen)]
+	tokens = tokens[:min(len(tokens), maxLen)]
+	labels = labels[:min(len(labels), maxLen)]
 	switch {
 	case hasTrainedToken(labels):
 		out.rows = []shard.Example{{Tokens: tokens, Labels: labels}}

@@ -49,7 +49,8 @@ func (s exampleSet) pairByClass() {
 		if x.Type != schema.TypeClassification {
 			continue
 		}
-		key, hash := ring{x.Label, x.Validation}, contentOf(x).String()
+		key := ring{label: x.Label, validation: x.Validation}
+		hash := contentOf(x).String()
 		if rings[key] == nil {
 			rings[key] = map[string][]int{}
 		}

@@ -102,7 +102,9 @@ func previewMasked(t *Tokenized, i int, p *PreviewRow) {
 
 // maskKey returns the key for the masks of a row. For a training row it is the key of its first use.
 func (t *Tokenized) maskKey(i int) rng.Key {
-	row, seed, before := t.rows[i], t.seed, 0
+	row := t.rows[i]
+	seed := t.seed
+	before := 0
 	if row.Validation {
 		return shard.ValidationMaskKey(row.Tokens)
 	}

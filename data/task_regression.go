@@ -31,7 +31,8 @@ func countNumber(r *Report, x schema.Example, _ tokenizedExample) {
 		return
 	}
 	if r.Examples == 0 {
-		r.Values.Min, r.Values.Max = x.Value, x.Value
+		r.Values.Min = x.Value
+		r.Values.Max = x.Value
 	}
 	r.Values.Min = min(r.Values.Min, x.Value)
 	r.Values.Max = max(r.Values.Max, x.Value)

@@ -83,12 +83,27 @@ type encodedTexts struct {
 
 func (t *exampleTokenizer) encodeTexts(text, text2 string) encodedTexts {
 	if t.settings.TaskType.Output() == tasks.Vector { // a pooling reads all tokens
-		return encodedTexts{t.single, t.tok.Encode(text, nil), nil, -1}
+		return encodedTexts{
+			specialTokens: t.single,
+			a:             t.tok.Encode(text, nil),
+			b:             nil,
+			padding:       -1,
+		}
 	}
 	if text2 == "" {
-		return encodedTexts{t.single, t.tok.Encode(text, nil), nil, paddingEOS(t.tok)}
+		return encodedTexts{
+			specialTokens: t.single,
+			a:             t.tok.Encode(text, nil),
+			b:             nil,
+			padding:       paddingEOS(t.tok),
+		}
 	}
-	return encodedTexts{t.aroundPair(), t.tok.Encode(text, nil), t.tok.Encode(text2, nil), paddingEOS(t.tok)}
+	return encodedTexts{
+		specialTokens: t.aroundPair(),
+		a:             t.tok.Encode(text, nil),
+		b:             t.tok.Encode(text2, nil),
+		padding:       paddingEOS(t.tok),
+	}
 }
 
 // paddingEOS returns the end of text if it is also the padding, else -1. Classifiers in transformers read the
@@ -137,7 +152,8 @@ func longestFirst(a, b, sum int) (int, int) {
 	shorter := min(a, b)
 	longer := max(shorter, sum-shorter)
 	if shorter+longer > sum {
-		shorter, longer = sum/2, sum-sum/2
+		shorter = sum / 2
+		longer = sum - sum/2
 	}
 	if a > b {
 		return longer, shorter

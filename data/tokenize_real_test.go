@@ -145,7 +145,8 @@ func TestSourcesAndTargetsOfT5(t *testing.T) {
 		t.Fatal(err)
 	}
 	eos, _ := tok.EOS()
-	source, target := out[0].Tokens, out[0].Labels
+	source := out[0].Tokens
+	target := out[0].Labels
 	if len(source) != 4 || source[3] != eos || target[len(target)-1] != eos || slices.Index(target, eos) != len(target)-1 {
 		t.Errorf("source %v, target %v; want both to end in %d", source, target, eos)
 	}

@@ -18,8 +18,9 @@ func specialTokensOf(tok *tokenizer.Tokenizer, two bool) specialTokens {
 	const first, second = -1, -2
 	if two {
 		ids := tok.AddSpecialTokensToPair([]int32{first}, []int32{second})
-		a, b := slices.Index(ids, first), slices.Index(ids, second)
-		return specialTokens{ids[:a:a], ids[a+1 : b : b], ids[b+1:]}
+		a := slices.Index(ids, first)
+		b := slices.Index(ids, second)
+		return specialTokens{before: ids[:a:a], between: ids[a+1 : b : b], after: ids[b+1:]}
 	}
 	ids := tok.AddSpecialTokens([]int32{first}, nil)
 	a := slices.Index(ids, first)

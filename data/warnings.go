@@ -34,7 +34,8 @@ func (r Report) Warnings() []string {
 	warn(20*incomplete > records,
 		"%s of the records are left out because a value is missing (if NA or the like is a class, name it in labels)",
 		percent(incomplete, records))
-	tooLong, all := r.Dropped+r.Truncated, r.Examples+r.ValidationExamples+r.Dropped
+	tooLong := r.Dropped + r.Truncated
+	all := r.Examples + r.ValidationExamples + r.Dropped
 	warn(20*tooLong > all || 50*r.Dropped > all, "%s of the examples are longer than %s, and are %s: %s%s",
 		percent(tooLong, all), r.limits(), r.droppedOrTruncated(), r.lessTooLong(), r.howToKeepEnds())
 	others := r.Removed() - r.Dropped

@@ -83,8 +83,10 @@ var portList = regexp.MustCompile(`(?m)(?:EXPOSE|[pP]ort:) ([0-9 ]+)`)
 
 // The image and the manifests open exactly the ports on which the program listens.
 func TestOpenPorts(t *testing.T) {
-	hub, raft, first, last := fmt.Sprint(wire.HubPort), fmt.Sprint(wire.RaftPort), fmt.Sprint(wire.NodePort),
-		fmt.Sprint(wire.NodePort+maxDevices-1)
+	hub := fmt.Sprint(wire.HubPort)
+	raft := fmt.Sprint(wire.RaftPort)
+	first := fmt.Sprint(wire.NodePort)
+	last := fmt.Sprint(wire.NodePort + maxDevices - 1)
 	for name, want := range map[string][]string{
 		"Containerfile":                {hub, raft, first, metricsPort},
 		"kubernetes/coordinators.yaml": {hub, raft, metricsPort},

@@ -55,7 +55,8 @@ func TestADeviceWithOtherBitsIsLeftOut(t *testing.T) {
 }
 
 func TestOnlyTheJobsFingerprintBreaksATie(t *testing.T) {
-	sums, errs := [][32]byte{{2}, {1}}, make([]error, 2)
+	sums := [][32]byte{{2}, {1}}
+	errs := make([]error, 2)
 	s, all := newDevices(2)
 	if _, err := s.KeepMatching(sums, errs, ""); err == nil {
 		t.Error("one of two devices that disagree is trusted")

@@ -164,7 +164,8 @@ func (s *Step) Prepare(ctx context.Context) (more bool, err error) {
 // Gather runs the forward pass, and computes the model's BatchLoss. allGather gets the outputs of all lanes of the job, and fills in
 // those of the other nodes. Every node computes the same loss, and the owner of lane 0 counts it.
 func (s *Step) Gather(ctx context.Context, allGather func(outputs [][]float32) error) error {
-	m, cfg := s.engine.model, s.engine.cfg
+	m := s.engine.model
+	cfg := s.engine.cfg
 	if err := s.forward(ctx, m.Buckets.Count()-1); err != nil {
 		return err
 	}

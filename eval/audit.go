@@ -59,11 +59,11 @@ func Untuned(ctx context.Context, m *Model) (*Model, error) {
 		return nil, err
 	}
 	if m.initFrom == "" && model.Classes(dir) == nil && !model.IsRegression(dir) && !sentence.HasClassifier(dir) {
-		return nil, otherTaskError{fmt.Errorf("the base model has no head for task_type %s", m.Task)}
+		return nil, otherTaskError{error: fmt.Errorf("the base model has no head for task_type %s", m.Task)}
 	}
 	start, err := m.loader.open(ctx, NamedModel{Path: name})
 	if err == nil && !predictAlike(m, start) {
-		err = otherTaskError{fmt.Errorf("%s does not predict the same classes or numbers", name)}
+		err = otherTaskError{error: fmt.Errorf("%s does not predict the same classes or numbers", name)}
 	}
 	return start, err
 }

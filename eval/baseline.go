@@ -32,7 +32,8 @@ func (r *Result) beside(b baseline) (ours, theirs *Result) {
 	for _, o := range r.measured() {
 		if p, ok := b(o); ok {
 			other := *o
-			other.Prediction, other.Answered = p, true
+			other.Prediction = p
+			other.Answered = true
 			ours.Outcomes = append(ours.Outcomes, *o)
 			theirs.Outcomes = append(theirs.Outcomes, other)
 		}

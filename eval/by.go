@@ -66,7 +66,7 @@ func (r *Result) By(fields string) (groups []Group, err error) {
 		return nil, job.BadInput(fmt.Errorf("field %q has %d values; expected a field with at most %d", fields, len(members), maxGroups))
 	}
 	for _, key := range slices.Sorted(maps.Keys(members)) {
-		groups = append(groups, Group{strings.Join(names[members[key][0]], ", "), members[key], r.part(members[key])})
+		groups = append(groups, Group{Value: strings.Join(names[members[key][0]], ", "), Indexes: members[key], Result: r.part(members[key])})
 	}
 	return groups, nil
 }
@@ -101,7 +101,8 @@ type level struct {
 // levelsOf divides records by one field of By.
 func levelsOf(text string, all []records.Record) ([]level, error) {
 	parts := splitUnlessField(text, ":", all)
-	field, starts := parts[0], parts[1:]
+	field := parts[0]
+	starts := parts[1:]
 	byValue := map[string][]int{}
 	for i, r := range all {
 		value := cmp.Or(data.GroupOf(r, field), NoValue)
@@ -112,7 +113,7 @@ func levelsOf(text string, all []records.Record) ([]level, error) {
 	}
 	var values []level
 	for _, value := range slices.Sorted(maps.Keys(byValue)) {
-		values = append(values, level{spellings(all, byValue[value], field), byValue[value]})
+		values = append(values, level{name: spellings(all, byValue[value], field), members: byValue[value]})
 	}
 	c, err := numbersOf(values, all, field)
 	switch {
@@ -164,7 +165,7 @@ func numbersOf(values []level, all []records.Record, field string) (c numberColu
 		switch {
 		case ok:
 			for _, i := range l.members {
-				c.cells = append(c.cells, numberCell{x, i})
+				c.cells = append(c.cells, numberCell{number: x, record: i})
 			}
 		case records.Missing(value) || l.name == NoValue:
 			c.missing = append(c.missing, l)

@@ -167,7 +167,12 @@ func (w *Watch) Forgetting(ctx context.Context, m *Model, o Options) (f run.Forg
 		return f, err
 	}
 	s := after.Scores()
-	f.Records, f.Examples, f.Tokens, f.Cut, f.LeftOut, f.Values = s.Records, s.Examples, s.Tokens, s.Cut, s.LeftOut, s.Values
+	f.Records = s.Records
+	f.Examples = s.Examples
+	f.Tokens = s.Tokens
+	f.Cut = s.Cut
+	f.LeftOut = s.LeftOut
+	f.Values = s.Values
 	if before != nil {
 		f.Before, f.LossChange = before.Scores().Values, lossChange(before, after)
 		f.BaseBits, f.BeforeBits = m.BaseBits, w.start.BaseBits

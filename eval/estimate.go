@@ -20,7 +20,8 @@ func (r *Result) Estimate(m metrics.Metric) (e metrics.Estimate, ok bool) {
 	}
 	margin := metrics.JackknifeMargin(r.withoutEachBlock(m, blocksOf(r)))
 	if margin < noMargin { // all groups have the same score: each counts as one example
-		margin, n = 0, groups
+		margin = 0
+		n = groups
 	}
 	return m.Around(value, margin, n), true
 }
@@ -87,7 +88,8 @@ func (o *Outcome) cluster() string {
 // withoutEachBlock returns a score for the result without each of the blocks. Where it is undefined, it is the full
 // result's.
 func (r *Result) withoutEachBlock(m metrics.Metric, b blocks) []float64 {
-	measured, overall := r.measured(), r.Scores().Values[m.Key]
+	measured := r.measured()
+	overall := r.Scores().Values[m.Key]
 	blockOf := make([]int, len(measured))
 	for i, o := range measured {
 		blockOf[i] = b[o.cluster()]

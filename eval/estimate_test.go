@@ -71,7 +71,8 @@ func TestAPerfectScoreHasAnInterval(t *testing.T) {
 // For a mean, and with a block for each record, the jackknife is the paired t-test.
 func TestMarginOfLossesIsThePairedTTest(t *testing.T) {
 	random := rand.New(rand.NewPCG(3, 4))
-	a, b := simulated(random, 30), simulated(random, 30)
+	a := simulated(random, 30)
+	b := simulated(random, 30)
 	var differences []float64
 	for i := range a.Outcomes {
 		differences = append(differences, a.Outcomes[i].Loss-b.Outcomes[i].Loss)

@@ -31,7 +31,8 @@ func must[T any](x T, err error) T {
 
 // open opens a random language model, or with labels a classifier on it that always answers the first.
 func open(t *testing.T, labels ...string) *eval.Model {
-	dir, be := t.TempDir(), backendtest.Go(t)
+	dir := t.TempDir()
+	be := backendtest.Go(t)
 	must(0, infertest.Base(be, dir))
 	if labels != nil {
 		base := dir
@@ -108,7 +109,8 @@ func TestNumbersInAFileAreReadInAKnownOrder(t *testing.T) {
 		}
 	}
 	defer func() { env.OnEvent = nil }()
-	m, d := open(t, "bad", "good"), job.Dataset{Path: file(t, "a.csv", "text,label\nx,0\ny,1\n")}
+	m := open(t, "bad", "good")
+	d := job.Dataset{Path: file(t, "a.csv", "text,label\nx,0\ny,1\n")}
 	m.Labels = []string{"bad", "good"} // the adapter has no names
 	if got := must(m.ReadFile(t.Context(), d, "labels=good,bad")).Examples[0].Label; got != "good" || warned != "" {
 		t.Errorf("with labels, 0 is %s; warning %q", got, warned)

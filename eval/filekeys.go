@@ -14,8 +14,12 @@ import (
 // withKeysOf returns d with another dataset's keys that say how a file is parsed. columns and header are not among them,
 // because nothing would show that a new file has its columns in another order.
 func withKeysOf(d, o job.Dataset) job.Dataset {
-	d.DsType, d.Delimiter, d.QuoteChar, d.Encoding = o.DsType, o.Delimiter, o.QuoteChar, o.Encoding
-	d.LabelPosition, d.Field = o.LabelPosition, o.Field
+	d.DsType = o.DsType
+	d.Delimiter = o.Delimiter
+	d.QuoteChar = o.QuoteChar
+	d.Encoding = o.Encoding
+	d.LabelPosition = o.LabelPosition
+	d.Field = o.Field
 	return d
 }
 
@@ -31,10 +35,12 @@ func (r reader) withFileKeys(ctx context.Context, d job.Dataset) job.Dataset {
 	same := withKeysOf(d, r.file)
 	unicode := same
 	unicode.Encoding = ""
-	best, most := d, 0.5
+	best := d
+	most := 0.5
 	for _, candidate := range []job.Dataset{unicode, same, d} {
 		if fraction := r.usableFraction(ctx, candidate); fraction > most {
-			best, most = candidate, fraction
+			best = candidate
+			most = fraction
 		}
 		if most == 1 {
 			break
@@ -52,7 +58,8 @@ func (r reader) usableFraction(ctx context.Context, d job.Dataset) float64 {
 	if inputs == nil {
 		inputs = r.input.Columns()
 	}
-	usable, all := 0, 0
+	usable := 0
+	all := 0
 	for row, err := range records.Read(ctx, r.env.Hub(), d) {
 		lacks := func(name string) bool { return !schema.HasField([]records.Record{row}, name) }
 		all++

@@ -10,7 +10,8 @@ import (
 )
 
 func TestFileKeysAreReusedWhereTheyFit(t *testing.T) {
-	cyrillic, quoted := job.Dataset{Path: "a.csv", Encoding: "windows-1251"}, job.Dataset{Path: "a.csv", QuoteChar: "'"}
+	cyrillic := job.Dataset{Path: "a.csv", Encoding: "windows-1251"}
+	quoted := job.Dataset{Path: "a.csv", QuoteChar: "'"}
 	nested := job.Dataset{Path: "a.json", Field: "test"}
 	for _, tt := range []struct {
 		trained    job.Dataset

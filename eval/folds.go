@@ -39,7 +39,8 @@ func OverFolds(m metrics.Metric, pooled metrics.Estimate, folds []*Result) (_ me
 // InOrderOf returns the pooled folds of a recipe's first datasets in the order of the data, and with the records that
 // are in no fold's validation set.
 func (r *Result) InOrderOf(c *data.Corpus, datasets int) *Result {
-	byPlace, ordered := map[string][]Outcome{}, *r
+	byPlace := map[string][]Outcome{}
+	ordered := *r
 	for _, o := range r.Outcomes {
 		byPlace[o.Example.From] = append(byPlace[o.Example.From], o)
 	}
@@ -47,7 +48,8 @@ func (r *Result) InOrderOf(c *data.Corpus, datasets int) *Result {
 	for _, x := range c.Examples() {
 		o := Outcome{Example: x, LeftOut: "only trained on"}
 		if own := byPlace[x.From]; len(own) > 0 {
-			o, byPlace[x.From] = own[0], own[1:]
+			o = own[0]
+			byPlace[x.From] = own[1:]
 		} else if isTest := x.Validation && datasets < len(c.Sources()); isTest || x.Copied {
 			continue
 		}

@@ -34,7 +34,12 @@ func (r *Result) trivial() (_ trivial, ok bool) {
 	case r.Untuned == nil:
 		return trivial{}, false
 	}
-	return trivial{untunedName, r.Untuned, []string{metrics.Loss}, 2 * r.Untuned.losses().Value()}, true
+	return trivial{
+		name:     untunedName,
+		result:   r.Untuned,
+		evidence: []string{metrics.Loss},
+		ceiling:  2 * r.Untuned.losses().Value(),
+	}, true
 }
 
 // withPredictions returns the measured outcomes with other predictions, and their losses.
@@ -61,7 +66,8 @@ func (r *Result) Headline(m metrics.Metric) (h metrics.Headline, ok bool) {
 		return h, false
 	}
 	examples, groups := r.sampleFor(m)
-	h.Metric, h.Examples = m.Key, examples
+	h.Metric = m.Key
+	h.Examples = examples
 	if groups < examples {
 		h.Groups = groups
 	}
@@ -83,7 +89,8 @@ const minGain = 0.01
 
 // standing compares the result with the trivial one, which has the scores theirs. It is "" if both make no mistake.
 func (r *Result) standing(t trivial, theirs metrics.Values) metrics.Standing {
-	ours, first := r.Scores().Values, metrics.Named(t.evidence[0])
+	ours := r.Scores().Values
+	first := metrics.Named(t.evidence[0])
 	switch isPerfect := !first.Lower && ours[first.Key] == 1; {
 	case ours[metrics.Loss] > t.ceiling && t.ceiling > 0:
 		return metrics.FarWorse

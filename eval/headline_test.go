@@ -15,7 +15,8 @@ import (
 
 // measuredBy returns the result of a model with a head that computes the given outputs for each example.
 func measuredBy(task tasks.Task, labels []string, n int, example func(i int) (schema.Example, []float64)) *Result {
-	r, head := &Result{Task: task, Labels: labels}, headScorerOf(task)
+	r := &Result{Task: task, Labels: labels}
+	head := headScorerOf(task)
 	for i := range n {
 		x, outputs := example(i)
 		x.From, x.Text = fmt.Sprint(i), strings.Join(x.Words, " ")
@@ -94,7 +95,8 @@ func TestHeadlines(t *testing.T) {
 
 func TestTheIntervalOfTheLossFollowsGroups(t *testing.T) {
 	rows := strings.Repeat("aa ", 40) + strings.Repeat("ab ", 40) + strings.Repeat("bb ", 80)
-	alone, grouped := classified(rows, 1, 1).Scores().Intervals[metrics.Loss], classified(rows, 40, 1).Scores().Intervals[metrics.Loss]
+	alone := classified(rows, 1, 1).Scores().Intervals[metrics.Loss]
+	grouped := classified(rows, 40, 1).Scores().Intervals[metrics.Loss]
 	if grouped[1]-grouped[0] < 5*(alone[1]-alone[0]) {
 		t.Errorf("%v for four groups, and %v for independent records", grouped, alone)
 	}
@@ -102,7 +104,8 @@ func TestTheIntervalOfTheLossFollowsGroups(t *testing.T) {
 
 func TestTheIntervalOfFoldsKnowsHowTheyDiffer(t *testing.T) {
 	folds := []*Result{classified(strings.Repeat("aa bb ", 20), 1, 1), classified(strings.Repeat("aa ba ", 20), 1, 1)}
-	m, pooled := metrics.Named(metrics.Accuracy), metrics.Estimate{Value: 0.75, Low: 0.65, High: 0.85}
+	m := metrics.Named(metrics.Accuracy)
+	pooled := metrics.Estimate{Value: 0.75, Low: 0.65, High: 0.85}
 	if e, scores := OverFolds(m, pooled, folds); e.Low >= 0.5 || fmt.Sprint(scores) != "[1 0.5]" {
 		t.Errorf("%v for the scores %v", e, scores)
 	}
@@ -113,7 +116,8 @@ func TestTheIntervalOfFoldsKnowsHowTheyDiffer(t *testing.T) {
 
 // Random answers have a higher macro F1 than a constant one.
 func TestGuessingIsRarelyTakenForLearning(t *testing.T) {
-	random, learned := rand.New(rand.NewPCG(5, 6)), 0
+	random := rand.New(rand.NewPCG(5, 6))
+	learned := 0
 	for range 40 {
 		var rows string
 		for range 60 {

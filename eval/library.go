@@ -14,9 +14,10 @@ type Library struct{ loader *loader }
 // limit but their context.
 func NewLibrary(env run.Env, maxPromptTokens int) *Library {
 	l := newLoader(env)
-	l.several, l.takesHeadless = true, true
+	l.several = true
+	l.takesHeadless = true
 	l.maxPromptTokens = maxPromptTokens
-	return &Library{l}
+	return &Library{loader: l}
 }
 
 // Open opens a model, on the base model that it names itself. A model without a head, such as one of sentence-transformers, can only Embed.

@@ -26,7 +26,9 @@ type lossMeter struct {
 	env     run.Env
 }
 
-func newLossMeter(m *Model) lossMeter { return lossMeter{m.network, m.Task, m.loader.env} }
+func newLossMeter(m *Model) lossMeter {
+	return lossMeter{network: m.network, task: m.Task, env: m.loader.env}
+}
 
 // evaluate computes a language model's loss on each example. Each row runs alone, so an example's loss does not
 // depend on the others.
@@ -97,7 +99,8 @@ func (l lossMeter) measureAll(ctx context.Context, session *model.Session, outco
 	g.SetLimit(min(runtime.GOMAXPROCS(0), maxRowsAtOnce))
 	for i, o := range outcomes {
 		l.env.Progress("evaluating", i, len(outcomes))
-		o.LeftOut, o.Prediction.TextTruncated = tokens[i].LeftOut, tokens[i].Cut
+		o.LeftOut = tokens[i].LeftOut
+		o.Prediction.TextTruncated = tokens[i].Cut
 		g.Go(func() error { return l.measure(ctx, session, o, tokens[i].Rows, target) })
 	}
 	return g.Wait()

@@ -77,7 +77,8 @@ func (m *Model) use(network *infer.Model) {
 		tok: network.Tokenizer(), context: network.Context(), maxTokens: m.loader.maxPromptTokens, compute: compute, finish: toFloat64,
 	}
 	if m.Task.Output() == tasks.Vector {
-		h.task, h.finish = m.Task, normalized
+		h.task = m.Task
+		h.finish = normalized
 		m.embedder, m.modules = h, network.Modules()
 	}
 	m.head = headFor(m.Task, h)

@@ -41,7 +41,12 @@ func (numberScorer) constant(r *Result) trivial {
 	targets, _ := r.columns(func(*Outcome) float64 { return 0 })
 	mean := stat.Mean(targets, nil)
 	same := r.withPredictions(func(*Outcome) Prediction { return Prediction{Value: mean} })
-	return trivial{"always answering the mean", same, []string{metrics.MSE}, 100 * same.losses().Value()}
+	return trivial{
+		name:     "always answering the mean",
+		result:   same,
+		evidence: []string{metrics.MSE},
+		ceiling:  100 * same.losses().Value(),
+	}
 }
 
 func (numberScorer) describe(p Prediction, _ []string) string {

@@ -186,7 +186,7 @@ func (l *loader) locate(ctx context.Context, name string) (string, error) {
 func (l *loader) openBase(ctx context.Context, name string, bits int) (*infer.Base, error) {
 	dir, err := l.locate(ctx, name)
 	absolute, _ := filepath.Abs(dir) // it fails only without a working directory
-	key := baseKey{cmp.Or(absolute, dir), bits}
+	key := baseKey{dir: cmp.Or(absolute, dir), bits: bits}
 	if err != nil || l.bases[key] != nil {
 		return l.bases[key], err
 	}
@@ -220,7 +220,8 @@ func (l *loader) close() (err error) {
 	for _, close := range slices.Backward(l.closers) {
 		err = errors.Join(err, close())
 	}
-	l.closers, l.closed = nil, true
+	l.closers = nil
+	l.closed = true
 	return err
 }
 
@@ -338,7 +339,9 @@ func (l *loader) openClassifier(ctx context.Context, m *Model) error {
 		return job.BadInput(fmt.Errorf("classifier %s on %s: %w", m.Name, m.BaseName, err))
 	}
 	l.closers = append(l.closers, encoder.Close)
-	m.Task, m.Labels, m.Input = c.Task, c.Labels, c.InputFormat
+	m.Task = c.Task
+	m.Labels = c.Labels
+	m.Input = c.InputFormat
 	m.storedThreshold = c.Threshold
 	config := b.Weights().Config()
 	config.Width = encoder.Width()
@@ -380,6 +383,6 @@ func openWords(m *Model) error {
 	m.Task = tasks.SeqCls
 	m.Labels = c.Labels
 	m.Input = c.InputFormat
-	m.head = wordsHead{c}
+	m.head = wordsHead{Classifier: c}
 	return nil
 }

@@ -91,7 +91,8 @@ func (m *Model) canTake(in schema.Input, o PredictOptions) bool {
 
 // predictUsable returns a prediction for each input, and marks those that the model cannot take as left out.
 func (m *Model) predictUsable(ctx context.Context, inputs []schema.Input, o PredictOptions) ([]Prediction, error) {
-	all, usable := make([]Prediction, len(inputs)), []schema.Input{}
+	all := make([]Prediction, len(inputs))
+	usable := []schema.Input{}
 	for i, in := range inputs {
 		in = in.As(m.Input)
 		all[i].LeftOut = m.problem(in, o)
@@ -105,7 +106,8 @@ func (m *Model) predictUsable(ctx context.Context, inputs []schema.Input, o Pred
 	made, err := scorerOf(m.Task).predict(ctx, m, usable, o)
 	for i := 0; i < len(all) && err == nil; i++ {
 		if all[i].LeftOut == "" {
-			all[i], made = made[0], made[1:]
+			all[i] = made[0]
+			made = made[1:]
 		}
 	}
 	return all, err

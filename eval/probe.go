@@ -98,7 +98,7 @@ func probeOf(in schema.Input, format job.InputFormat) Probe {
 	}
 	p := Probe{Kwargs: format.ChatTemplateKwargs}
 	for _, message := range chat.WithSystem(format.System, messages) {
-		p.Messages = append(p.Messages, Turn{message.Role, message.Content})
+		p.Messages = append(p.Messages, Turn{Role: message.Role, Content: message.Content})
 	}
 	return p
 }
@@ -149,7 +149,8 @@ func (p Prober) logits(ctx context.Context) ([][]float64, error) {
 // losses uses the programs of an evaluation. A model with a decoder has to repeat its input.
 func (p Prober) losses(ctx context.Context) (losses [][]float64, err error) {
 	m := p.Model
-	rows, length := make([]shard.Example, len(p.Probes)), 16
+	rows := make([]shard.Example, len(p.Probes))
+	length := 16
 	for i, r := range p.requests() {
 		tokens, err := r.Tokens()
 		if err != nil {

@@ -45,7 +45,8 @@ func (r *Result) byQuery() (queries [][]*Outcome, err error) {
 
 // rank gives the outcomes of a query the metrics of the model's scores and of TF-IDF's, or leaves them out.
 func rank(query []*Outcome, scores, tfidf, gains []float64) {
-	ours, theirs := metrics.OfRanking(scores, gains), metrics.OfRanking(tfidf, gains)
+	ours := metrics.OfRanking(scores, gains)
+	theirs := metrics.OfRanking(tfidf, gains)
 	random := metrics.OfRanking(make([]float64, len(gains)), gains)
 	for _, o := range query {
 		switch {
@@ -56,7 +57,9 @@ func rank(query []*Outcome, scores, tfidf, gains []float64) {
 		default:
 			o.Prediction.ranking = ours
 			o.setAlternative(metrics.TFIDF, Prediction{ranking: theirs})
-			o.atRandom, o.documents, o.Tokens = random, len(gains), 1
+			o.atRandom = random
+			o.documents = len(gains)
+			o.Tokens = 1
 		}
 	}
 }
@@ -89,7 +92,7 @@ func (withRankings) trivial(r *Result) (trivial, bool) {
 // rankingFields returns the metrics of an evaluated record's query, if it has any.
 func (p Prediction) rankingFields() (all []newField) {
 	for _, key := range slices.Sorted(maps.Keys(p.ranking)) {
-		all = append(all, newField{key, rounded(p.ranking[key])})
+		all = append(all, newField{name: key, value: rounded(p.ranking[key])})
 	}
 	return all
 }

@@ -160,7 +160,8 @@ func (r reader) readAsTrained(ctx context.Context, file data.ReadSettings, grade
 
 		if plain, errPlain := data.Read(ctx, as, r.kind(), r.env); errPlain == nil {
 			r.env.Note(fmt.Sprintf("the model is evaluated as a language model, not for %s: %v", r.task, err))
-			c, err = plain, nil
+			c = plain
+			err = nil
 		}
 	}
 	if bad, ok := errors.AsType[*data.DatasetError](err); ok { // the user has named a file, not a recipe's key
@@ -239,7 +240,8 @@ func (r reader) fileParser(rows []records.Record, count int, d job.Dataset) (*sc
 	parser, err := r.parser(rows, d)
 	if errors.Is(err, schema.ErrNoText) && d.InputColumns() == nil && len(r.input.Columns()) == 1 {
 		d, _ = r.inputsOf(d) // it has not failed before
-		d.Input, d.Template = nil, ""
+		d.Input = nil
+		d.Template = ""
 		if usual, errUsual := schema.NewInputParser(rows, d); errUsual == nil {
 			return usual, nil
 		}

@@ -123,9 +123,11 @@ func (m *Model) replyWithPrediction(ctx context.Context, messages []chat.Message
 		return r, err
 	}
 	p := all[0]
-	r.Text, r.PromptCut = m.Describe(p), p.TextTruncated
+	r.Text = m.Describe(p)
+	r.PromptCut = p.TextTruncated
 	if m.Task.HasClasses() && m.Task.PerText() {
-		r.Text, r.Probabilities = cmp.Or(p.Class, strings.Join(p.Labels, ", ")), map[string]float64{}
+		r.Text = cmp.Or(p.Class, strings.Join(p.Labels, ", "))
+		r.Probabilities = map[string]float64{}
 		for i, label := range m.Labels {
 			r.Probabilities[label] = p.Probabilities[i]
 		}
@@ -139,7 +141,8 @@ func (m *Model) replyWithPrediction(ctx context.Context, messages []chat.Message
 // singleMessage returns the texts of a conversation that has one message of the user, and perhaps a system message before it.
 func singleMessage(messages []chat.Message) (system, text string, ok bool) {
 	if len(messages) == 2 && messages[0].Role == "system" {
-		system, messages = messages[0].Content, messages[1:]
+		system = messages[0].Content
+		messages = messages[1:]
 	}
 	if len(messages) != 1 || messages[0].Role != "user" {
 		return "", "", false

@@ -113,7 +113,7 @@ func (o Outcome) meanFields(task tasks.Task) (all []newField) {
 		all = o.Prediction.fields(task, nil)
 	}
 	for _, key := range slices.Sorted(maps.Keys(o.means)) {
-		all = append(all, newField{key, rounded(o.means[key])})
+		all = append(all, newField{name: key, value: rounded(o.means[key])})
 	}
 	return all
 }

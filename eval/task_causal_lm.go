@@ -14,7 +14,8 @@ type causalScorer struct{ tokenScorer }
 
 func (t causalScorer) score(r *Result, s *metrics.Scores) {
 	t.tokenScorer.score(r, s)
-	nats, bytes := 0.0, 0
+	nats := 0.0
+	bytes := 0
 	for _, o := range r.measured() {
 		nats += o.Loss
 		bytes += o.Bytes

@@ -51,7 +51,8 @@ func (retrievalScorer) measure(ctx context.Context, m *Model, r *Result, _ Optio
 	for _, o := range r.measured() {
 		c.addRecord(o.Example, m.prompts())
 	}
-	documents, anchors := c.plain, make([]int, len(queries))
+	documents := c.plain
+	anchors := make([]int, len(queries))
 	for i, query := range queries {
 		prompt, _ := query[0].Example.Prompts(m.prompts())
 		anchors[i] = c.add(prompt, query[0].Example.Text)
@@ -62,7 +63,9 @@ func (retrievalScorer) measure(ctx context.Context, m *Model, r *Result, _ Optio
 	}
 	index := words.NewIndex(documents)
 	for i := 0; i < len(queries) && ctx.Err() == nil; i++ {
-		query, text, gainOf := queries[i], c.plain[anchors[i]], make([]float64, len(documents))
+		query := queries[i]
+		text := c.plain[anchors[i]]
+		gainOf := make([]float64, len(documents))
 		for _, o := range query {
 			for _, n := range c.addRecord(o.Example, m.prompts()) {
 				gainOf[n] = 1
@@ -73,7 +76,8 @@ func (retrievalScorer) measure(ctx context.Context, m *Model, r *Result, _ Optio
 		var scores, gains []float64
 		for n, document := range documents {
 			if document != text {
-				others, gains = append(others, n), append(gains, gainOf[n])
+				others = append(others, n)
+				gains = append(gains, gainOf[n])
 				scores = append(scores, floats.Dot(vectors[anchors[i]], vectors[n])/tasks.CosineTemperature)
 			}
 		}

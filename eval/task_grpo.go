@@ -48,7 +48,9 @@ func (gradedScorer) measure(ctx context.Context, m *Model, r *Result, options Op
 	names := s.StepMetrics()[len(m.Task.Groups().Metrics):]
 	for i, o := range r.measured() {
 		a := graded[i].Rows[0]
-		o.Loss, o.Tokens, o.Answered = -float64(a.Target), 1, true
+		o.Loss = -float64(a.Target)
+		o.Tokens = 1
+		o.Answered = true
 		o.Prediction = Prediction{Answer: m.trimAnswer(a.Text), AnswerTruncated: !a.Ended}
 		o.means = metrics.Values{metrics.MeanReward: float64(a.Target), metrics.MeanLength: float64(len(a.Reference))}
 		for k, name := range names {
@@ -95,7 +97,8 @@ func (m *Model) sample(ctx context.Context, r *Result, s model.Settings, greedy 
 	if err != nil {
 		return nil, err
 	}
-	prompts, length := make([]shard.Group, len(examples)), 0
+	prompts := make([]shard.Group, len(examples))
+	length := 0
 	for i, x := range examples {
 		prompts[i] = *x.Group
 		prompts[i].Position = uint64(i)

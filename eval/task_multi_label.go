@@ -54,7 +54,8 @@ func (t labelSetScorer) score(r *Result, s *metrics.Scores) {
 	var calibration metrics.Calibration
 	var precisions []float64
 	measured := r.measured()
-	logits, has := make([]float64, len(measured)), make([]bool, len(measured))
+	logits := make([]float64, len(measured))
+	has := make([]bool, len(measured))
 	for k, label := range r.Labels {
 		for i, o := range measured {
 			logits[i] = o.Prediction.outputs[k]
@@ -71,7 +72,8 @@ func (t labelSetScorer) score(r *Result, s *metrics.Scores) {
 
 func (labelSetScorer) scorePredictions(r *Result, s *metrics.Scores) {
 	all := r.allLabels()
-	s.Labels, s.Tallies = r.Labels, make(metrics.Tallies, len(all))
+	s.Labels = r.Labels
+	s.Tallies = make(metrics.Tallies, len(all))
 	right := 0
 	for _, o := range r.measured() {
 		predicted := among(all, o.Prediction.Labels)
@@ -95,14 +97,20 @@ func (t labelSetScorer) constant(r *Result) trivial {
 		has := s.Tallies[i].Support
 		logits[i] = math.Log((float64(has) + pseudoCount) / (float64(s.Examples-has) + pseudoCount))
 	}
-	p, all := t.decode(schema.Input{}, logits, r.Labels), r.allLabels()
+	p := t.decode(schema.Input{}, logits, r.Labels)
+	all := r.allLabels()
 	p.Labels = nil
 	for _, i := range slices.Sorted(slices.Values(s.Tallies.BestConstant(s.Examples))) {
 		p.Labels = append(p.Labels, all[i])
 	}
 	same := r.withPredictions(func(*Outcome) Prediction { return p })
 	name := "always answering " + cmp.Or(metrics.QuoteSome(p.Labels), "no label")
-	return trivial{name, same, []string{metrics.MicroF1, metrics.Loss}, crossEntropyCeiling(2)} // the loss needs no threshold
+	return trivial{
+		name:     name,
+		result:   same,
+		evidence: []string{metrics.MicroF1, metrics.Loss},
+		ceiling:  crossEntropyCeiling(2),
+	} // the loss needs no threshold
 }
 
 // among says for each of all labels whether it is one of some.
@@ -129,5 +137,5 @@ func (labelSetScorer) mistake(o *Outcome, _ []string) (expected, output string) 
 }
 
 func (labelSetScorer) fields(p Prediction, labels []string) []newField {
-	return []newField{{"prediction", p.Labels}, {"probabilities", labelColumns{labels, p.byLabel(labels)}}}
+	return []newField{{"prediction", p.Labels}, {"probabilities", labelColumns{inCSV: labels, each: p.byLabel(labels)}}}
 }

@@ -51,7 +51,9 @@ func longerAnswer(o *Outcome) (Prediction, bool) {
 func (o *Outcome) setPair(objective job.Objective, pair []objectives.Row) {
 	pair[0].Target = 1
 	sums := objectives.OfGroups(objective, []objectives.Group{{Rows: pair}})
-	o.Loss, o.Tokens, o.means = sums.Loss, 1, metrics.Values{metrics.RewardMargin: pair[0].Outputs[0] - pair[1].Outputs[0]}
+	o.Loss = sums.Loss
+	o.Tokens = 1
+	o.means = metrics.Values{metrics.RewardMargin: pair[0].Outputs[0] - pair[1].Outputs[0]}
 	for i, name := range objective.TaskType.Groups().Metrics { // a language model has a margin of its own
 		o.means[name] = sums.Metrics[i]
 	}
@@ -132,7 +134,7 @@ func (m *Model) answerLosses(ctx context.Context, r *Result, groups []shard.Exam
 		err = newLossMeter(m).measureAll(ctx, session, all, tokens)
 	}
 	if err == nil && m.isStart {
-		m.data.atStart = measuredAnswers{m.network.Base, groups, all}
+		m.data.atStart = measuredAnswers{base: m.network.Base, groups: groups, losses: all}
 	}
 	return all, err
 }
@@ -183,7 +185,8 @@ func (rewardScorer) predict(ctx context.Context, m *Model, inputs []schema.Input
 	for _, o := range r.Outcomes {
 		p := Prediction{LeftOut: o.LeftOut}
 		if o.LeftOut == "" {
-			p.Value, rows = rows[0].Outputs[0], rows[1:]
+			p.Value = rows[0].Outputs[0]
+			rows = rows[1:]
 		}
 		all = append(all, p)
 	}

@@ -51,10 +51,13 @@ func (s rerankScorer) measure(ctx context.Context, m *Model, r *Result, _ Option
 				own = append(own, p.Value)
 				o.Prediction.TextTruncated = o.Prediction.TextTruncated || p.TextTruncated
 				if n := collection.add("", documents[i]); !slices.Contains(numbers, n) { // triplets repeat their positive
-					numbers, scores, gains = append(numbers, n), append(scores, p.Value), append(gains, targets[i])
+					numbers = append(numbers, n)
+					scores = append(scores, p.Value)
+					gains = append(gains, targets[i])
 				}
 			}
-			o.Loss, predictions = rankingLoss(m.Input.LossType, own, targets), predictions[len(documents):]
+			o.Loss = rankingLoss(m.Input.LossType, own, targets)
+			predictions = predictions[len(documents):]
 		}
 		rank(query, scores, index.Cosines(query[0].Example.Text, numbers), gains)
 	}
@@ -65,7 +68,8 @@ func (s rerankScorer) measure(ctx context.Context, m *Model, r *Result, _ Option
 func rankingLoss(lossType string, scores, targets []float64) float64 {
 	rows := make([]objectives.Row, len(scores))
 	for i := range rows {
-		rows[i].Outputs, rows[i].Target = scores[i:i+1], float32(targets[i])
+		rows[i].Outputs = scores[i : i+1]
+		rows[i].Target = float32(targets[i])
 	}
 	return objectives.OfGroups(job.Objective{TaskType: tasks.Reranker, LossType: lossType}, []objectives.Group{{Rows: rows}}).Loss
 }

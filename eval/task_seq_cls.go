@@ -32,7 +32,8 @@ func (o *Outcome) class(labels []string) string {
 }
 
 func (classScorer) decode(_ schema.Input, logits []float64, labels []string) Prediction {
-	sum, p := floats.LogSumExp(logits), make([]float64, len(logits))
+	sum := floats.LogSumExp(logits)
+	p := make([]float64, len(logits))
 	for i, x := range logits {
 		p[i] = math.Exp(x - sum)
 	}
@@ -109,7 +110,8 @@ func scoreConfusion(c metrics.Confusion, s *metrics.Scores) {
 
 func (t classScorer) constant(r *Result) trivial {
 	classes := r.allLabels()
-	c, logits := r.confusion(classes), make([]float64, len(r.Labels))
+	c := r.confusion(classes)
+	logits := make([]float64, len(r.Labels))
 	for i := range logits {
 		logits[i] = math.Log(float64(c.Tally(i).Support) + pseudoCount)
 	}
@@ -118,7 +120,12 @@ func (t classScorer) constant(r *Result) trivial {
 	p.Class = classes[commonest]
 	same := r.withPredictions(func(*Outcome) Prediction { return p })
 	evidence := []string{metrics.Accuracy, metrics.Matthews} // finding a rare class may cost accuracy
-	return trivial{fmt.Sprintf("always answering %q", p.Class), same, evidence, crossEntropyCeiling(len(r.Labels))}
+	return trivial{
+		name:     fmt.Sprintf("always answering %q", p.Class),
+		result:   same,
+		evidence: evidence,
+		ceiling:  crossEntropyCeiling(len(r.Labels)),
+	}
 }
 
 func (classScorer) describe(p Prediction, labels []string) string {
@@ -136,7 +143,7 @@ func (classScorer) mistake(o *Outcome, labels []string) (expected, output string
 
 func (classScorer) fields(p Prediction, labels []string) []newField {
 	each := p.byLabel(labels)
-	return []newField{{"prediction", p.Class}, {"probability", each[p.Class]}, {"probabilities", labelColumns{nil, each}}}
+	return []newField{{"prediction", p.Class}, {"probability", each[p.Class]}, {"probabilities", labelColumns{inCSV: nil, each: each}}}
 }
 
 // LikelyWrong returns the records of seq_cls whose label is probably wrong, the most doubtful first. No model must have
@@ -164,7 +171,8 @@ func (r *Result) LikelyWrong() *Result {
 
 // selfConfidence returns the mean probability of each class on the records that have it as their label; NaN without any.
 func selfConfidence(outcomes []*Outcome, classes int) []float64 {
-	sums, counts := make([]float64, classes), make([]float64, classes)
+	sums := make([]float64, classes)
+	counts := make([]float64, classes)
 	for _, o := range outcomes {
 		sums[int(o.target)] += o.Prediction.Probabilities[int(o.target)]
 		counts[int(o.target)]++

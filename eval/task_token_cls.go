@@ -36,7 +36,7 @@ type Entity struct {
 // headFor returns the head that a task needs.
 func headFor(task tasks.Task, h *tokenHead) head {
 	if task.HasHead() && !task.PerText() {
-		return taggingHead{h}
+		return taggingHead{tokenHead: h}
 	}
 	return h
 }
@@ -63,7 +63,8 @@ func (h taggingHead) outputs(ctx context.Context, env run.Env, inputs []schema.I
 	}
 	all := make([][]float64, len(inputs))
 	for i, own := range byInput {
-		all[i], byRow = slices.Concat(byRow[:len(own)]...), byRow[len(own):]
+		all[i] = slices.Concat(byRow[:len(own)]...)
+		byRow = byRow[len(own):]
 	}
 	return all, make([]bool, len(inputs)), nil
 }
@@ -81,7 +82,13 @@ func (wordScorer) decode(in schema.Input, outputs []float64, labels []string) Pr
 		text := in.Text[starts[s.From] : starts[s.To-1]+len(p.Words[s.To-1])]
 		start := utf8.RuneCountInString(in.Text[:starts[s.From]])
 		mean := floats.Sum(p.Probabilities[s.From:s.To]) / float64(s.To-s.From)
-		p.Entities = append(p.Entities, Entity{s.Type, text, start, start + utf8.RuneCountInString(text), math.Round(mean*1e4) / 1e4})
+		p.Entities = append(p.Entities, Entity{
+			Type:        s.Type,
+			Text:        text,
+			Start:       start,
+			End:         start + utf8.RuneCountInString(text),
+			Probability: math.Round(mean*1e4) / 1e4,
+		})
 	}
 	return p
 }
@@ -132,7 +139,8 @@ func (wordScorer) constant(r *Result) trivial {
 			counts[slices.Index(all, label)]++
 		}
 	}
-	commonest, logits := all[floats.MaxIdx(counts)], make([]float64, len(r.Labels))
+	commonest := all[floats.MaxIdx(counts)]
+	logits := make([]float64, len(r.Labels))
 	for i := range logits {
 		logits[i] = math.Log(counts[i] + pseudoCount)
 	}
@@ -140,7 +148,12 @@ func (wordScorer) constant(r *Result) trivial {
 		return Prediction{Labels: slices.Repeat([]string{commonest}, len(o.labels)), outputs: slices.Repeat(logits, len(o.labels))}
 	})
 	evidence := []string{metrics.Usual(r.Task, r.Labels).Key}
-	return trivial{fmt.Sprintf("always answering %q", commonest), same, evidence, crossEntropyCeiling(len(r.Labels))}
+	return trivial{
+		name:     fmt.Sprintf("always answering %q", commonest),
+		result:   same,
+		evidence: evidence,
+		ceiling:  crossEntropyCeiling(len(r.Labels)),
+	}
 }
 
 func (t wordScorer) score(r *Result, s *metrics.Scores) { t.scorePredictions(r, s) }

@@ -166,7 +166,8 @@ func (r *Result) bestThreshold() float64 {
 	for distance := 1.0; distance < 50; distance++ {
 		for _, threshold := range []float64{(50 - distance) / 100, (50 + distance) / 100} {
 			if score := scoreAt(threshold); score > toBeat {
-				best, toBeat = threshold, score
+				best = threshold
+				toBeat = score
 			}
 		}
 	}

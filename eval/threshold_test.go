@@ -16,10 +16,12 @@ type texts struct {
 }
 
 func resultOf(task tasks.Task, metric string, all ...texts) *Result {
-	r, scorer := &Result{Task: task, Labels: []string{"a", "b"}, Metric: metric}, headScorerOf(task)
+	r := &Result{Task: task, Labels: []string{"a", "b"}, Metric: metric}
+	scorer := headScorerOf(task)
 	for _, x := range all {
 		for i := range x.with + x.without {
-			o, logits := Outcome{Example: schema.Example{Label: "a"}, Tokens: 1}, []float64{0, logit(x.probability)}
+			o := Outcome{Example: schema.Example{Label: "a"}, Tokens: 1}
+			logits := []float64{0, logit(x.probability)}
 			if i < x.with {
 				o.Example = schema.Example{Label: "b", Labels: []string{"b"}}
 			}

@@ -66,7 +66,7 @@ func (tokenScorer) describe(p Prediction, _ []string) string { return p.MarkedAn
 func (tokenScorer) fields(p Prediction, _ []string) []newField {
 	fields := []newField{{"answer", p.Answer}}
 	if p.Reasoning != "" {
-		fields = append(fields, newField{"reasoning", p.Reasoning})
+		fields = append(fields, newField{name: "reasoning", value: p.Reasoning})
 	}
 	return fields
 }
@@ -75,7 +75,8 @@ func (tokenScorer) fields(p Prediction, _ []string) []newField {
 func evaluateAnswers(ctx context.Context, m *Model, r *Result, o Options) error {
 	var requests []infer.Request
 	var askers [][]*Outcome // by request
-	config, numbers := infer.GenerationConfig{KeepUnparsedCalls: true}, map[string]int{}
+	config := infer.GenerationConfig{KeepUnparsedCalls: true}
+	numbers := map[string]int{}
 	m.network.Input.AnswerLength = cmp.Or(o.MaxNewTokens, m.Input.AnswerLength) // of forData's copy; the context may leave less room
 	for _, out := range r.measured() {
 		prompt, conversation, reference, ok := out.Example.Question()
@@ -100,7 +101,9 @@ func evaluateAnswers(ctx context.Context, m *Model, r *Result, o Options) error 
 	}
 	for i, p := range predictions {
 		for _, out := range askers[i] {
-			out.Answered, out.Prediction.Answer, out.Prediction.AnswerTruncated = true, p.Answer, p.AnswerTruncated
+			out.Answered = true
+			out.Prediction.Answer = p.Answer
+			out.Prediction.AnswerTruncated = p.AnswerTruncated
 			out.Prediction.Reasoning = p.Reasoning
 		}
 	}

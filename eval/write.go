@@ -54,10 +54,10 @@ func (r *Result) fields(o Outcome) (all []newField) {
 		all = o.Prediction.fields(r.Task, r.Labels)
 	}
 	if r.Task.HasClasses() { // the record may have the class's number, or its name in a different case
-		all = append(all, newField{"correct", r.isRight(&o)})
+		all = append(all, newField{name: "correct", value: r.isRight(&o)})
 	}
 	if !r.Task.HasHead() {
-		all = append(all, newField{"loss", rounded(o.Loss / float64(o.Tokens))})
+		all = append(all, newField{name: "loss", value: rounded(o.Loss / float64(o.Tokens))})
 	}
 	return all
 }
@@ -71,10 +71,10 @@ func (p Prediction) fields(task tasks.Task, labels []string) (all []newField) {
 		all = scorerOf(task).fields(p, labels)
 	}
 	if p.TextTruncated {
-		all = append(all, newField{"text_cut", true})
+		all = append(all, newField{name: "text_cut", value: true})
 	}
 	if p.AnswerTruncated {
-		all = append(all, newField{"answer_cut", true})
+		all = append(all, newField{name: "answer_cut", value: true})
 	}
 	return all
 }
@@ -107,7 +107,7 @@ func (t Table) flat() Table {
 				flat.added[i] = append(flat.added[i], f)
 			}
 			for _, label := range columns.inCSV {
-				flat.added[i] = append(flat.added[i], newField{"probability_" + label, columns.each[label]})
+				flat.added[i] = append(flat.added[i], newField{name: "probability_" + label, value: columns.each[label]})
 			}
 		}
 	}
@@ -128,7 +128,7 @@ func (t Table) rows() [][]newField {
 	rows := make([][]newField, len(t.records))
 	for i, r := range t.records {
 		for _, name := range r.Names() {
-			rows[i] = append(rows[i], newField{name, r.Fields[name]})
+			rows[i] = append(rows[i], newField{name: name, value: r.Fields[name]})
 		}
 		for _, f := range t.added[i] {
 			for taken[f.name] {

@@ -38,16 +38,16 @@ type Family struct {
 
 // ByModelType lists the model families. The keys are the model_type of config.json.
 var ByModelType = map[string]Family{
-	"bert":        {"Bert", append(encoders, "ForPreTraining"), "bert.", "BertTokenizer", parser(bert.ParseConfig)},
-	"roberta":     {"Roberta", encoders, "roberta.", "RobertaTokenizer", parser(bert.ParseConfig)},
-	"xlm-roberta": {"XLMRoberta", encoders, "roberta.", "XLMRobertaTokenizer", parser(bert.ParseConfig)},
-	"distilbert":  {"DistilBert", encoders, "distilbert.", "DistilBertTokenizer", parser(bert.ParseConfig)},
+	"bert":        {Class: "Bert", Heads: append(encoders, "ForPreTraining"), Root: "bert.", Tokenizer: "BertTokenizer", parse: parser(bert.ParseConfig)},
+	"roberta":     {Class: "Roberta", Heads: encoders, Root: "roberta.", Tokenizer: "RobertaTokenizer", parse: parser(bert.ParseConfig)},
+	"xlm-roberta": {Class: "XLMRoberta", Heads: encoders, Root: "roberta.", Tokenizer: "XLMRobertaTokenizer", parse: parser(bert.ParseConfig)},
+	"distilbert":  {Class: "DistilBert", Heads: encoders, Root: "distilbert.", Tokenizer: "DistilBertTokenizer", parse: parser(bert.ParseConfig)},
 	"gpt2": {
-		"GPT2", []string{"LMHeadModel", "Model", nn.ForSequences, nn.ForTokens}, "transformer.", "GPT2Tokenizer", parser(gpt2.ParseConfig),
+		Class: "GPT2", Heads: []string{"LMHeadModel", "Model", nn.ForSequences, nn.ForTokens}, Root: "transformer.", Tokenizer: "GPT2Tokenizer", parse: parser(gpt2.ParseConfig),
 	},
-	"mpnet":      {"MPNet", encoders, "mpnet.", "MPNetTokenizer", parser(bert.ParseConfig)},
-	"modernbert": {"ModernBert", encoders, "model.", "", parser(modernbert.ParseConfig)},
-	"t5":         {"T5", []string{"ForConditionalGeneration", "Model", "WithLMHeadModel"}, "", "T5Tokenizer", parser(t5.ParseConfig)},
+	"mpnet":      {Class: "MPNet", Heads: encoders, Root: "mpnet.", Tokenizer: "MPNetTokenizer", parse: parser(bert.ParseConfig)},
+	"modernbert": {Class: "ModernBert", Heads: encoders, Root: "model.", Tokenizer: "", parse: parser(modernbert.ParseConfig)},
+	"t5":         {Class: "T5", Heads: []string{"ForConditionalGeneration", "Model", "WithLMHeadModel"}, Root: "", Tokenizer: "T5Tokenizer", parse: parser(t5.ParseConfig)},
 
 	"llama":               text("Llama", "LlamaTokenizer", decoders...),
 	"mistral":             text("Mistral", "LlamaTokenizer", decoders...),
@@ -76,12 +76,24 @@ var ByModelType = map[string]Family{
 
 // text returns the family of a variant in package decoder, with these heads besides a language model's.
 func text(class, tokenizer string, heads ...string) Family {
-	return Family{class, append([]string{"ForCausalLM"}, heads...), "model.", tokenizer, parser(decoder.ParseConfig)}
+	return Family{
+		Class:     class,
+		Heads:     append([]string{"ForCausalLM"}, heads...),
+		Root:      "model.",
+		Tokenizer: tokenizer,
+		parse:     parser(decoder.ParseConfig),
+	}
 }
 
 // multimodal is text for a checkpoint with a vision tower.
 func multimodal(class, tokenizer string, m decoder.Multimodal, heads ...string) Family {
-	return Family{class, append([]string{"ForConditionalGeneration", "Model"}, heads...), "model.", tokenizer, parser(m.ParseConfig)}
+	return Family{
+		Class:     class,
+		Heads:     append([]string{"ForConditionalGeneration", "Model"}, heads...),
+		Root:      "model.",
+		Tokenizer: tokenizer,
+		parse:     parser(m.ParseConfig),
+	}
 }
 
 // IsEncoderDecoder reports whether the family's models have an encoder and a decoder, which share no root.

@@ -27,7 +27,8 @@ func TestSlicesOfSplits(t *testing.T) {
 }
 
 func TestLimitSamplesTheWholeSlice(t *testing.T) {
-	small, large := Dataset{Split: "[1000:]", Limit: 200}.Select(5000), Dataset{Split: "[1000:]", Limit: 400}.Select(5000)
+	small := Dataset{Split: "[1000:]", Limit: 200}.Select(5000)
+	large := Dataset{Split: "[1000:]", Limit: 400}.Select(5000)
 	if len(slices.Compact(slices.Clone(large))) != 400 || !slices.IsSorted(large) || large[0] < 1000 {
 		t.Fatalf("%v, want 400 different records of the slice, in order", large)
 	}

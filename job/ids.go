@@ -117,7 +117,7 @@ func (l Location) Wrap(op string, err error) error {
 	if _, located := errors.AsType[*locationError](err); err == nil || located {
 		return err
 	}
-	return &locationError{l, op, err}
+	return &locationError{at: l, op: op, err: err}
 }
 
 var notInID = regexp.MustCompile(`[^a-z0-9-]+`)

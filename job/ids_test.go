@@ -13,7 +13,8 @@ import (
 
 func TestNewNodeID(t *testing.T) {
 	for _, name := range []string{"n1", "host-7-n2", ""} {
-		a, b := NewNodeID(name), NewNodeID(name)
+		a := NewNodeID(name)
+		b := NewNodeID(name)
 		if a == b || a.Name() != name || len(a) != len(name)+1+16 {
 			t.Errorf("NewNodeID(%q) = %s, then %s, name %q", name, a, b, a.Name())
 		}

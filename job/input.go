@@ -138,10 +138,21 @@ const NoPooling = "none"
 // InFileOf returns d with the keys of another dataset that say where the records are, how their file is read, and how
 // often they are drawn.
 func (d Dataset) InFileOf(o Dataset) Dataset {
-	d.Path, d.DsType, d.Split, d.Name = o.Path, o.DsType, o.Split, o.Name
-	d.Limit, d.Weight, d.Replay = o.Limit, o.Weight, o.Replay
-	d.Columns, d.Header, d.Delimiter, d.Encoding, d.Sheet = o.Columns, o.Header, o.Delimiter, o.Encoding, o.Sheet
-	d.QuoteChar, d.LabelPosition, d.Field = o.QuoteChar, o.LabelPosition, o.Field
+	d.Path = o.Path
+	d.DsType = o.DsType
+	d.Split = o.Split
+	d.Name = o.Name
+	d.Limit = o.Limit
+	d.Weight = o.Weight
+	d.Replay = o.Replay
+	d.Columns = o.Columns
+	d.Header = o.Header
+	d.Delimiter = o.Delimiter
+	d.Encoding = o.Encoding
+	d.Sheet = o.Sheet
+	d.QuoteChar = o.QuoteChar
+	d.LabelPosition = o.LabelPosition
+	d.Field = o.Field
 	return d
 }
 

@@ -24,5 +24,5 @@ func BadInput(err error) error {
 	if err == nil || isMarked || isNetwork || slices.ContainsFunc(others, func(other error) bool { return errors.Is(err, other) }) {
 		return err
 	}
-	return &InputError{err}
+	return &InputError{Err: err}
 }

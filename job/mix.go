@@ -44,9 +44,11 @@ func (s Data) SumWeights() (replayed, others float64, open bool) {
 // weight, then one for each of Datasets, which is 0 without a weight.
 func (s Data) Fractions() []float64 {
 	replayed, others, open := s.SumWeights()
-	fractions, scale := []float64{1 - replayed - others}, 1.0
+	fractions := []float64{1 - replayed - others}
+	scale := 1.0
 	if !open {
-		fractions[0], scale = 0, (1-replayed)/others
+		fractions[0] = 0
+		scale = (1 - replayed) / others
 	}
 	for _, d := range s.Datasets {
 		if d.Replay {

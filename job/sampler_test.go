@@ -15,11 +15,15 @@ func TestSamplerConfig(t *testing.T) {
 		!slices.Equal(p.Buckets, []int{64}) || p.TargetLen != 64 || p.Balanced || p.TokenDropout != 0 {
 		t.Errorf("sampler %+v", p)
 	}
-	spec.MaxSteps, spec.LengthBuckets = 10, []int{32, 64}
+	spec.MaxSteps = 10
+	spec.LengthBuckets = []int{32, 64}
 	if p := spec.SamplerConfig(); p.Epochs != 0 || !slices.Equal(p.Buckets, []int{32, 64}) {
 		t.Errorf("with max_steps and length_buckets: sampler %+v", p)
 	}
-	spec.MaxTargetLength, spec.Balance, spec.TokenDropout, spec.MLMProbability = 16, "sampling", 0.25, 0.5
+	spec.MaxTargetLength = 16
+	spec.Balance = "sampling"
+	spec.TokenDropout = 0.25
+	spec.MLMProbability = 0.5
 	if p := spec.SamplerConfig(); p.TargetLen != 16 || !p.Balanced || p.TokenDropout != 0.25 || p.MLMProbability != 0.5 {
 		t.Errorf("with max_target_length, balance, token_dropout and mlm_probability: sampler %+v", p)
 	}

@@ -77,7 +77,8 @@ func InPlaceOf(trained, columns []string) []string {
 	placed := slices.Clone(trained)
 	for i, name := range trained {
 		if !slices.Contains(columns, name) && len(others) > 0 {
-			placed[i], others = others[0], others[1:]
+			placed[i] = others[0]
+			others = others[1:]
 		}
 	}
 	return placed

@@ -80,7 +80,8 @@ func (c Cluster) train(ctx context.Context, t *training) error {
 		return err
 	}
 	if t.attached {
-		t.began, t.run.FirstStep = time.Now().Add(-time.Duration(w.status.RunTime*float64(time.Second))), 0
+		t.began = time.Now().Add(-time.Duration(w.status.RunTime * float64(time.Second)))
+		t.run.FirstStep = 0
 	}
 	return w.export(ctx)
 }
@@ -182,7 +183,8 @@ func (t *training) attach(ctx context.Context, s api.Status) error {
 	if t.run.Identity != s.Identity {
 		return job.BadInput(fmt.Errorf("the recipe, the base model or the data of job %s has changed since it was submitted", s.Job))
 	}
-	t.inCluster, t.resumedStep = true, s.SavedStep
+	t.inCluster = true
+	t.resumedStep = s.SavedStep
 	t.attached = true
 	t.holder = inputs.Holder{Store: t.store, Job: s.Job}
 	return t.holder.Adopt(ctx)

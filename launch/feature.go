@@ -84,7 +84,10 @@ func (t *training) fitFeature(ctx context.Context, be *backend.Backend) error {
 	r.SetExport(export)
 	r.Parameters += fit.Trainable - r.Trainable // the classifier is not part of the model
 	fit.Loss = t.spec.TargetScale.Loss(fit.Loss)
-	r.AdapterSHA256, r.Trainable, r.Loss, r.TokensPerSecond = fit.SHA256, fit.Trainable, &fit.Loss, fit.Speed
+	r.AdapterSHA256 = fit.SHA256
+	r.Trainable = fit.Trainable
+	r.Loss = &fit.Loss
+	r.TokensPerSecond = fit.Speed
 	r.Seconds = time.Since(t.began).Seconds()
 	return nil
 }
@@ -103,7 +106,8 @@ func predictFit(ctx context.Context, env run.Env, p *plan.Plan) (Prediction, err
 	j.Kind = choice.Kind
 	encoder := feature.Encoder{Config: p.Base.Config, Pooling: feature.PoolingOf(j.Settings), Backend: j.Kind}
 	numbers := encoder.Numbers(p.Report().Train, int(p.Report().Tokens))
-	rows, length := encoder.BatchRows(p.Spec.SequenceLen), p.Spec.SequenceLen
+	rows := encoder.BatchRows(p.Spec.SequenceLen)
+	length := p.Spec.SequenceLen
 	// Only one block's are held at a time: about twelve hidden states for each token, and its attention scores before and after softmax.
 	activations := 4 * int64(rows*length) * int64(12*p.Base.Width+2*p.Base.Heads*length)
 	items := NodeMemory{

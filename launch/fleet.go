@@ -43,7 +43,8 @@ func newFleet(t *training, l Local, nodeFlags []string) (*fleet, error) {
 	}
 	f := &fleet{t: t, local: l, program: program, nodeFlags: nodeFlags}
 	for i := range len(ports) / 2 {
-		raft, hub := ports[2*i], ports[2*i+1]
+		raft := ports[2*i]
+		hub := ports[2*i+1]
 		f.hubs = append(f.hubs, "nats://"+hub)
 		f.peers = append(f.peers, fmt.Sprintf("c%d=%s=%s", i+1, raft, hub))
 	}

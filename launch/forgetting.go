@@ -94,7 +94,8 @@ func (e *evaluator) openStart(ctx context.Context, m *eval.Model) (start *eval.M
 
 // watchFile measures the result on the i-th watched file.
 func (e *evaluator) watchFile(ctx context.Context, m, start *eval.Model, i int) (*eval.Watch, error) {
-	file, o := e.spec.Watched()[i], eval.Options{Answers: e.Answers}
+	file := e.spec.Watched()[i]
+	o := eval.Options{Answers: e.Answers}
 	if file == job.WatchGeneral { // its answers are not the only right ones
 		o.Answers = 0
 	}

@@ -29,7 +29,7 @@ func (t *training) writeShard(ctx context.Context, path string) (*dataShard, err
 	if err != nil {
 		return nil, err
 	}
-	return &dataShard{hash, t.plan.Report().EpochRows(), t.plan.Report().Validation}, nil
+	return &dataShard{hash: hash, train: t.plan.Report().EpochRows(), validation: t.plan.Report().Validation}, nil
 }
 
 // fetchShard downloads a shard from the store into the run's directory.
@@ -47,7 +47,7 @@ func (t *training) fetchShard(ctx context.Context, hash string) (*dataShard, err
 		return nil, err
 	}
 	defer s.Close()
-	return &dataShard{s.Hash(), s.EpochLen(), s.ValidationLen()}, nil
+	return &dataShard{hash: s.Hash(), train: s.EpochLen(), validation: s.ValidationLen()}, nil
 }
 
 // describeData records what the plan knows about the data that it has read.

@@ -23,7 +23,8 @@ func tinyRecipe(t *testing.T, script string, changes ...string) recipe.Recipe {
 	t.Helper()
 	t.Setenv(launch.ScriptVariable, script)
 	dir := t.TempDir()
-	base, data := filepath.Join(dir, "base"), filepath.Join(dir, "data.jsonl")
+	base := filepath.Join(dir, "base")
+	data := filepath.Join(dir, "data.jsonl")
 	r, err := recipe.New(base, job.Dataset{Path: data}).With(append([]string{
 		"sequence_len=32", "max_steps=4", "output_dir=" + filepath.Join(dir, "out"),
 	}, changes...)...)

@@ -144,7 +144,9 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ Predic
 	if err != nil {
 		return Prediction{}, nil, err
 	}
-	j.Kind, j.Devices, j.DeviceMemory = choice.Kind, len(choice.Devices), choice.Memory
+	j.Kind = choice.Kind
+	j.Devices = len(choice.Devices)
+	j.DeviceMemory = choice.Memory
 	if j, err = j.OnBackend(); err != nil {
 		return Prediction{}, nil, err
 	}

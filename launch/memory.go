@@ -195,7 +195,8 @@ func (j MemoryPlan) deviceWeights() int64 {
 // computed in buckets, what the others keep until the last bucket.
 func (j MemoryPlan) activationBytes(lanes int) int64 {
 	m := j.Base.Memory
-	running, others := int64(1), int64(0)
+	running := int64(1)
+	others := int64(0)
 	if j.Kind == backend.CPU {
 		running = int64(max(1, min(lanes, j.Threads)))
 	}

@@ -53,8 +53,11 @@ func memoryItem(t *testing.T, n launch.NodeMemory, name string) (host, device in
 }
 
 func TestPredictedMemoryOfANode(t *testing.T) {
-	full, tenth := plan(100).Predict(), plan(10)
-	tenth.Nodes, tenth.SaveSteps, tenth.Base.Memory.Activations = 1, 0, 0
+	full := plan(100).Predict()
+	tenth := plan(10)
+	tenth.Nodes = 1
+	tenth.SaveSteps = 0
+	tenth.Base.Memory.Activations = 0
 	few := tenth.Predict()
 	for _, tt := range []struct {
 		what         string
@@ -88,12 +91,14 @@ func TestPredictedMemoryOfANode(t *testing.T) {
 
 // What a GPU holds does not count as the machine's memory; what the CPU computes with does.
 func TestDeviceMemoryIsSeparate(t *testing.T) {
-	onCPU, j := plan(100).Predict(), plan(100)
+	onCPU := plan(100).Predict()
+	j := plan(100)
 	j.Kind = backend.CUDA
 	onCUDA := j.Predict()
 	cpu, _ := onCPU.Host()
 	cuda, _ := onCUDA.Host()
-	device, lost := 3*onCUDA.Node.Device(), onCUDA.Lost.Device()
+	device := 3 * onCUDA.Node.Device()
+	lost := onCUDA.Lost.Device()
 	downloads := 3 * (onCUDA.Node.Host() - onCPU.Node.Host()) // the host's memory that gradients are copied to
 	if downloads < 3*j.Base.Memory.Bucket || (cpu-cuda+downloads)/mb != 3*onCPU.Node.Device()/mb ||
 		device/mb != 3*236 || lost/mb != 236 { // weights, activations, workspace
@@ -189,7 +194,8 @@ func TestTableHasALineForEachItem(t *testing.T) {
 		t.Errorf("table:\n%s", p.Table())
 	}
 	j := plan(100)
-	j.Nodes, j.Kind = 1, backend.CUDA
+	j.Nodes = 1
+	j.Kind = backend.CUDA
 	p = j.Predict()
 	if table := p.Table(); strings.Contains(table, "two lost") ||
 		!regexp.MustCompile(`host +device\n(.*\n)*trained weights +105 MB +105 MB\n`).MatchString(table) {
@@ -211,7 +217,8 @@ func TestEachLaneHoldsItsTiedGradient(t *testing.T) {
 
 func TestADrillsJoinerMakesANodeKeepMoreSums(t *testing.T) {
 	p := plan(100)
-	p.Nodes, p.Drills = 1, []job.Drill{{Kind: job.DrillJoin}}
+	p.Nodes = 1
+	p.Drills = []job.Drill{{Kind: job.DrillJoin}}
 	if got, _ := memoryItem(t, p.Predict().Node, "gradient sums"); got != 100+(4*100*9+2*100*13)/32 {
 		t.Errorf("%d MB, want the sum, four packed ones and two messages", got)
 	}

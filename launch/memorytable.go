@@ -62,13 +62,13 @@ type column struct {
 func (p Prediction) columns() []column {
 	all, lost := p.Host()
 	both := func(i MemoryItem) int64 { return i.Host + i.Device }
-	columns := []column{{"now", p.Node, both, formatBytes(all)}, {"two lost", p.Lost, both, formatBytes(lost)}}
+	columns := []column{{title: "now", items: p.Node, bytes: both, together: formatBytes(all)}, {title: "two lost", items: p.Lost, bytes: both, together: formatBytes(lost)}}
 	if p.SeparateDevice {
 		host := func(i MemoryItem) int64 { return i.Host }
 		device := func(i MemoryItem) int64 { return i.Device }
 		columns = []column{
-			{"host", p.Node, host, formatBytes(all)}, {"device", p.Node, device, ""},
-			{"two lost: host", p.Lost, host, formatBytes(lost)}, {"device", p.Lost, device, ""},
+			{title: "host", items: p.Node, bytes: host, together: formatBytes(all)}, {title: "device", items: p.Node, bytes: device, together: ""},
+			{title: "two lost: host", items: p.Lost, bytes: host, together: formatBytes(lost)}, {title: "device", items: p.Lost, bytes: device, together: ""},
 		}
 	}
 	if p.NodesLeft == p.Nodes {

@@ -16,8 +16,10 @@ import (
 // export summarizes a job that has ended without an error. It exports the final checkpoint, unless the job was stopped: an
 // unfinished adapter must not be mistaken for the result.
 func (w *watcher) export(ctx context.Context) error {
-	r, end := w.run, w.status.End
-	r.Steps, r.NotReproducible = end.Step, w.status.Mixed
+	r := w.run
+	end := w.status.End
+	r.Steps = end.Step
+	r.NotReproducible = w.status.Mixed
 	w.recordCheckpoint(afterStop(ctx))
 	if err := w.addMetrics(); err != nil {
 		return err
@@ -40,7 +42,8 @@ func (w *watcher) export(ctx context.Context) error {
 		return fmt.Errorf("export: %w", err)
 	}
 	r.SetExport(name)
-	r.AdapterSHA256, r.Digest = e.SHA256, e.Newest.Digest
+	r.AdapterSHA256 = e.SHA256
+	r.Digest = e.Newest.Digest
 	r.Seconds = time.Since(w.began).Seconds()
 	if eval := e.Newest.Eval; eval != nil {
 		r.ValidationLoss = new(eval.Counters.MeanLoss())
@@ -88,10 +91,12 @@ func (w *watcher) addMetrics() error {
 		seconds += m.Seconds
 		tokens += float64(m.Tokens)
 		bytes += float64(m.BytesSent)
-		r.Loss, r.Files.Metrics = &m.Loss, run.MetricsFile
+		r.Loss = &m.Loss
+		r.Files.Metrics = run.MetricsFile
 	}
 	if seconds > 0 {
-		r.TokensPerSecond, r.BytesPerStep = tokens/seconds, bytes/float64(len(steps))
+		r.TokensPerSecond = tokens / seconds
+		r.BytesPerStep = bytes / float64(len(steps))
 	}
 	missing := int(r.Steps) - len(steps)
 	if w.status.MetricsError != "" {

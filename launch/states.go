@@ -68,7 +68,8 @@ func (t *training) chooseState(ctx context.Context) (name string, err error) {
 	if err != nil {
 		return "", err
 	}
-	metric, choice := t.plan.Metric(), &run.Choice{Metric: t.plan.Metric().Key}
+	metric := t.plan.Metric()
+	choice := &run.Choice{Metric: t.plan.Metric().Key}
 	for i, state := range states {
 		t.env.Progress("scoring the evaluated states", i, len(states))
 		err := t.withState(ctx, state, nil, func(m *eval.Model) error {
@@ -91,7 +92,8 @@ func (t *training) chooseState(ctx context.Context) (name string, err error) {
 // evaluatedStates returns the checkpoints among which the best is chosen. It is an error if one is gone, because the
 // job would then have another result.
 func (t *training) evaluatedStates(ctx context.Context) ([]checkpoint.Manifest, error) {
-	steps, want := t.spec.TotalSteps(t.data.train), 0
+	steps := t.spec.TotalSteps(t.data.train)
+	want := 0
 	counts := func(step uint64) bool { return step > 0 && t.spec.CountsForBest(step, steps) || step == t.run.Steps }
 	for step := range t.run.Steps {
 		if counts(step + 1) {

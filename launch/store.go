@@ -217,7 +217,8 @@ func (t *training) resumeFrom(m checkpoint.Manifest) error {
 	if t.data == nil {
 		return nil
 	}
-	t.run.Steps, t.resumedStep = m.Step, m.Step
+	t.run.Steps = m.Step
+	t.resumedStep = m.Step
 	switch steps := t.spec.TotalSteps(t.data.train); {
 	case m.Step > steps:
 		return job.BadInput(fmt.Errorf("%s holds a checkpoint of step %d, which is more than max_steps %d; increase it",

@@ -260,7 +260,8 @@ func (w *watcher) statusEvent(s api.Status) run.Status {
 	}
 	if s.Evaluated != nil {
 		m := train.NewMetrics(*s.Evaluated)
-		e.ValidationLoss, e.ValidationStep = m.EvalLoss, m.Step
+		e.ValidationLoss = m.EvalLoss
+		e.ValidationStep = m.Step
 		w.warn(w.health.SeeValidation(m))
 	}
 	return e

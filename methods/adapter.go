@@ -82,14 +82,16 @@ func (Adapter) Trains(name string) (string, bool) { return name, InHead(name) }
 
 // Residual adds the outputs of sublayer and bottleneck to the stream.
 func (a Adapter) Residual(p nn.Params, r nn.Residual) *Node {
-	sum, layer := Add(r.X, r.A), p.Layer()
+	sum := Add(r.X, r.A)
+	layer := p.Layer()
 	if !a.appliesTo(r) || slices.Contains(a.LeaveOut, layer) {
 		return sum
 	}
 	if a.Architecture == "par_bn" {
 		return Add(sum, a.bottleneck(p, layer, r.X))
 	}
-	in, out := r.A, r.A
+	in := r.A
+	out := r.A
 	if a.OriginalLNBefore {
 		in = sum
 		if r.Norm != nil {
@@ -115,10 +117,12 @@ func (a Adapter) appliesTo(r nn.Residual) bool {
 
 // bottleneck returns bn(x) for x [B, T, H].
 func (a Adapter) bottleneck(p nn.Params, layer int, x *Node) *Node {
-	key, d := p.Path()+".adapters."+AdapterName+".", x.Shape().Dim(2)
+	key := p.Path() + ".adapters." + AdapterName + "."
+	d := x.Shape().Dim(2)
 	down := key + "adapter_down.0"
 	if a.LNBefore {
-		x, down = layerNorm(p, key+"adapter_norm_before", x), key+"adapter_down.1"
+		x = layerNorm(p, key+"adapter_norm_before", x)
+		down = key + "adapter_down.1"
 	}
 	init := initWeights[a.InitWeights]
 	h := nn.Activate(a.NonLinearity, linear(p, down, x, init.down(d), a.size(layer, d))) // [B, T, m]

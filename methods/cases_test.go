@@ -180,13 +180,15 @@ func checkDifferences(t *testing.T, s *model.Session, in shard.Batch, along func
 // as a fraction of the gradient's norm.
 func difference(t *testing.T, s *model.Session, in shard.Batch, along func(string) bool, place uint64) float64 {
 	t.Helper()
-	flat, shake := s.Initial(), rng.NewKey(1, rng.ForFingerprint, place)
+	flat := s.Initial()
+	shake := rng.NewKey(1, rng.ForFingerprint, place)
 	for i := range flat {
 		flat[i] += 0.3 * (shake.Uniform(uint64(i)) - 0.5)
 	}
 	loss, grad := gradient(t, s, in, flat)
 	u := direction(s, rng.NewKey(2, rng.ForFingerprint, place), along)
-	got, norm := 0.0, 0.0
+	got := 0.0
+	norm := 0.0
 	for i, g := range grad {
 		got += float64(g) * u[i]
 		norm += float64(g) * float64(g) * u[i] * u[i]

@@ -23,14 +23,16 @@ const magnitudeSuffix = ".lora_magnitude_vector"
 //
 //	y = x·Wᵀ + (m/|…| - 1)·drop(x)·Wᵀ + m/|…|·s·drop(x)·(B·A)ᵀ + b
 func (l LoRA) doraLinear(p nn.Params, m nn.Linear, init nn.Init) *Node {
-	key, s := peftPrefix+p.Path(), l.Scale(p.Path())
+	key := peftPrefix + p.Path()
+	s := l.Scale(p.Path())
 	r := l.Rank(p.Path())
 	a := p.Trainable(key+".lora_A.weight", init, r, m.In)
 	b := p.Trainable(key+".lora_B.weight", nn.Zero, m.Out, r)
 	magnitude := p.TrainableFrom(key+magnitudeSuffix, rowNorms(m.Name, m.InOut, m.In, m.Out), m.Out)
 
 	factor := Div(magnitude, norms(m, MulScalar(b, s), a)) // [out]
-	x, bias := p.Dropout(m.X, l.LoraDropout), m.Bias
+	x := p.Dropout(m.X, l.LoraDropout)
+	bias := m.Bias
 	m.Bias = nil
 	low := nn.MatT(MulScalar(nn.MatT(x, a), s), b) // [..., out]
 	frozen := m.Apply(x)

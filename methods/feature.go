@@ -14,7 +14,7 @@ type feature struct{ languageModel bool }
 var _ = register("feature", newFeature)
 
 func newFeature(settings Settings) (nn.Method, error) {
-	return feature{settings.Task.Generates()}, nil
+	return feature{languageModel: settings.Task.Generates()}, nil
 }
 
 // outputLayer is the name of the output layer's weight in files.

@@ -28,14 +28,17 @@ func testFeature(t *testing.T, f family, be *backend.Backend) {
 		!strings.Contains(err.Error(), "trains nothing") {
 		t.Errorf("error %v, want one that says that nothing is trained", err)
 	}
-	f.task, f.labels = tasks.SeqCls, classes
-	data, dir := f.examples(t, m.Config().Vocab), t.TempDir()
+	f.task = tasks.SeqCls
+	f.labels = classes
+	data := f.examples(t, m.Config().Vocab)
+	dir := t.TempDir()
 	base, err := model.Inspect(model.Settings{Model: spec.Model, Batching: spec.Batching})
 	if err != nil {
 		t.Fatal(err)
 	}
 	fit := func(name string) (feature.Result, string) {
-		cache, out := filepath.Join(dir, name, "cache"), filepath.Join(dir, name, "out")
+		cache := filepath.Join(dir, name, "cache")
+		out := filepath.Join(dir, name, "out")
 		r, err := feature.Train(t.Context(), be, feature.Job{
 			Settings: model.SettingsOf(spec), Base: base, Data: data, Cache: cache, Out: out, Progress: func(string, int, int) {},
 		})

@@ -25,7 +25,8 @@ var _ = register("full", newFull)
 
 // newFull reads unfrozen_parameters and layer_lr_decay.
 func newFull(settings Settings) (nn.Method, error) {
-	f, tooSlow := Full{decay: settings.LayerLRDecay}, new(atomic.Bool)
+	f := Full{decay: settings.LayerLRDecay}
+	tooSlow := new(atomic.Bool)
 	for _, text := range settings.UnfrozenParameters {
 		e, err := compile("unfrozen_parameters", `^(?:`+text+`)`, tooSlow)
 		if err != nil {

@@ -44,7 +44,7 @@ func newIA3(settings Settings) (nn.Method, error) {
 			return nil, fmt.Errorf("ia3.feedforward_modules: %q is not among ia3.target_modules %q", name, c.TargetModules)
 		}
 	}
-	return IA3{t, f, defaults}, nil
+	return IA3{targets: t, feedForward: f, defaults: defaults}, nil
 }
 
 // Trains returns true for a classifier's head.

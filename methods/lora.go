@@ -151,7 +151,8 @@ func (l LoRA) Rates(trained []nn.Decl) []float64 {
 
 // Scale returns the factor s of a module's correction.
 func (l LoRA) Scale(path string) float64 {
-	alpha, r := l.alphas.valueFor(path, l.LoraAlpha), float64(l.Rank(path))
+	alpha := l.alphas.valueFor(path, l.LoraAlpha)
+	r := float64(l.Rank(path))
 	if l.UseRSLoRA {
 		return alpha / math.Sqrt(r)
 	}
@@ -167,7 +168,8 @@ func (l LoRA) Linear(p nn.Params, m nn.Linear) *Node {
 	if !l.targets.changesLinear(path, m.Role == nn.LMHead) {
 		return m.Apply(m.X)
 	}
-	r, key := l.checkedRank(path, m.In, m.Out), peftPrefix+path
+	r := l.checkedRank(path, m.In, m.Out)
+	key := peftPrefix + path
 	init := nn.Uniform(1 / math.Sqrt(float64(m.In)))
 	if l.InitLoraWeights == "gaussian" {
 		init = nn.Normal(1 / float64(r))
@@ -185,7 +187,8 @@ func (l LoRA) Linear(p nn.Params, m nn.Linear) *Node {
 // checkedRank returns the rank for a weight, and panics if the rank is larger than both of its
 // sides. One side may be smaller: a delta net has layers with a single output for each head.
 func (l LoRA) checkedRank(path string, in, out int) int {
-	r, key := l.Rank(path), "lora.r"
+	r := l.Rank(path)
+	key := "lora.r"
 	if r != l.R {
 		key = "lora.rank_pattern"
 	}
@@ -204,7 +207,8 @@ func (l LoRA) Embedding(p nn.Params, e nn.Lookup) *Node {
 		return x
 	}
 	dims := e.Table.Shape().Dimensions
-	r, key := l.checkedRank(path, dims[0], dims[1]), peftPrefix+path
+	r := l.checkedRank(path, dims[0], dims[1])
+	key := peftPrefix + path
 	if l.UseDoRA {
 		panic(fmt.Errorf("lora.use_dora does not support the embedding %s in target_modules; expected only linear layers", path))
 	}

@@ -22,9 +22,12 @@ type Merger interface {
 func (l LoRA) Merge(w safetensors.Tensor, inOut bool, trained map[string]safetensors.Tensor) (used []string, err error) {
 	path, ok := strings.CutSuffix(w.Name, ".weight")
 	key := peftPrefix + path
-	a, b := trained[key+".lora_A.weight"], trained[key+".lora_B.weight"]
+	a := trained[key+".lora_A.weight"]
+	b := trained[key+".lora_B.weight"]
 	if e := trained[key+".lora_embedding_A"]; e.Name != "" {
-		a, b, inOut = e, trained[key+".lora_embedding_B"], true
+		a = e
+		b = trained[key+".lora_embedding_B"]
+		inOut = true
 	}
 	if !ok || a.Name == "" {
 		return nil, nil
@@ -51,7 +54,8 @@ func (l LoRA) Merge(w safetensors.Tensor, inOut bool, trained map[string]safeten
 func checkShapes(w, a, b safetensors.Tensor, inOut bool) error {
 	fits := len(w.Shape) == 2 && len(a.Shape) == 2 && len(b.Shape) == 2 && a.Shape[0] == b.Shape[1]
 	if fits {
-		out, in := w.Shape[0], w.Shape[1]
+		out := w.Shape[0]
+		in := w.Shape[1]
 		if inOut {
 			out, in = in, out
 		}
@@ -67,7 +71,9 @@ func checkShapes(w, a, b safetensors.Tensor, inOut bool) error {
 // addLoRA returns W + s·B·A in W's layout. Each product is rounded (no fused
 // multiply-add), so that all machines give the same bits.
 func addLoRA(w, a, b safetensors.Tensor, s float64, inOut bool) []float64 {
-	r, in, out := a.Shape[0], a.Shape[1], b.Shape[0]
+	r := a.Shape[0]
+	in := a.Shape[1]
+	out := b.Shape[0]
 	sum := make([]float64, len(w.Data))
 	for i, x := range w.Data {
 		sum[i] = float64(x)

@@ -25,7 +25,8 @@ func TestEveryMethodHasARow(t *testing.T) {
 // Package job checks single settings. These errors need the expressions or the data.
 func TestBadSpecsAreRefused(t *testing.T) {
 	lora := func(l job.LoRA) Settings {
-		l.R, l.LoraAlpha = 8, 16
+		l.R = 8
+		l.LoraAlpha = 16
 		if l.TargetModules == nil {
 			l.TargetModules = []string{"c_attn"}
 		}

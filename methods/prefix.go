@@ -36,7 +36,13 @@ var _ = register("prefix", newPrefix)
 // newPrefix reads the recipe's section prefix.
 func newPrefix(settings Settings) (nn.Method, error) {
 	p := settings.Prefix
-	return Prefix{p.NumVirtualTokens, p.PrefixProjection, p.EncoderHiddenSize, p.PrefixInit, p.PrefixInitText}, nil
+	return Prefix{
+		N:          p.NumVirtualTokens,
+		Projection: p.PrefixProjection,
+		Hidden:     p.EncoderHiddenSize,
+		Init:       p.PrefixInit,
+		Text:       p.PrefixInitText,
+	}, nil
 }
 
 // Trains returns true for a classifier's head.

@@ -39,7 +39,12 @@ func newPrompt(settings Settings) (nn.Method, error) {
 	if p.PromptTuningInit == "class_labels" && len(settings.Labels) == 0 {
 		return nil, fmt.Errorf("prompt.prompt_tuning_init is class_labels, but the job has no labels; expected sample_vocab or text")
 	}
-	return Prompt{p.NumVirtualTokens, p.PromptTuningInit, p.PromptTuningInitText, settings.Labels}, nil
+	return Prompt{
+		N:      p.NumVirtualTokens,
+		Init:   p.PromptTuningInit,
+		Text:   p.PromptTuningInitText,
+		Labels: settings.Labels,
+	}, nil
 }
 
 // Trains returns true for a classifier's head.
@@ -50,7 +55,9 @@ func (m Prompt) NumVirtualTokens() int { return m.N }
 
 // Input puts the prompt before s.
 func (m Prompt) Input(p nn.Params, s nn.Sequence) nn.Sequence {
-	g, b, d := p.Graph(), s.X.Shape().Dim(0), s.X.Shape().Dim(2)
+	g := p.Graph()
+	b := s.X.Shape().Dim(0)
+	d := s.X.Shape().Dim(2)
 	prompt := m.rows(p, d, s.Encoder) // [N, d]
 	s.X = Concatenate([]*Node{BroadcastToDims(ExpandDims(prompt, 0), b, m.N, d), s.X}, 1)
 	positions := Iota(g, shapes.Make(dtypes.Int32, b, m.N), 1)

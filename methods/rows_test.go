@@ -157,16 +157,29 @@ const steps = 2
 // the shape of the fixtures' batch, so that one program is enough.
 func (r row) job() job.Spec {
 	s := r.variant.spec(r.family)
-	s.BaseModel, s.TaskType, s.Labels = r.dir(), r.task, r.labels
-	s.Lanes, s.Seed = 4, 42
-	s.MicroBatchSize, s.SequenceLen, s.MaxTargetLength = 2, 8, 6
+	s.BaseModel = r.dir()
+	s.TaskType = r.task
+	s.Labels = r.labels
+	s.Lanes = 4
+	s.Seed = 42
+	s.MicroBatchSize = 2
+	s.SequenceLen = 8
+	s.MaxTargetLength = 6
 	if r.compiles() {
-		s.MicroBatchSize, s.SequenceLen, s.MaxTargetLength = r.in.Rows, r.in.Len, r.in.TargetLen
+		s.MicroBatchSize = r.in.Rows
+		s.SequenceLen = r.in.Len
+		s.MaxTargetLength = r.in.TargetLen
 	}
-	s.MaxSteps, s.SaveSteps, s.MaxGradNorm = steps, steps/2, 1
-	s.LearningRate, s.LRScheduler = r.rate, "constant"
-	s.AdamBeta1, s.AdamBeta2, s.AdamEpsilon = 0.9, 0.999, 1e-8
-	s.Compression, s.Algorithm = "q8", "auto"
+	s.MaxSteps = steps
+	s.SaveSteps = steps / 2
+	s.MaxGradNorm = 1
+	s.LearningRate = r.rate
+	s.LRScheduler = "constant"
+	s.AdamBeta1 = 0.9
+	s.AdamBeta2 = 0.999
+	s.AdamEpsilon = 1e-8
+	s.Compression = "q8"
+	s.Algorithm = "auto"
 	return s
 }
 
@@ -175,7 +188,8 @@ func anyModel(spec job.Spec) func(family) job.Spec { return func(family) job.Spe
 
 // lora returns a LoRA spec with the rank and alpha of the fixtures.
 func lora(l job.LoRA) job.Spec {
-	l.R, l.LoraAlpha = 4, 8
+	l.R = 4
+	l.LoraAlpha = 8
 	return job.Spec{Tuning: job.Tuning{Method: "lora", LoRA: &l}}
 }
 

@@ -190,7 +190,8 @@ func compare(t *testing.T, what string, got, want []float32, within float64) {
 // checkStart checks how far the untrained method is from the base model.
 func (r row) checkStart(t *testing.T, initial []float32) {
 	t.Helper()
-	d, ok := furthest(initial, r.base)/largest(r.base), false
+	d := furthest(initial, r.base) / largest(r.base)
+	ok := false
 	switch r.starts {
 	case identical:
 		ok = d == 0 || r.compiles() && d <= logitsTolerance // the fixtures' numbers are rounded
@@ -252,7 +253,8 @@ func (r row) checkTraining(t *testing.T, s *model.Session) train.State {
 	}
 	first.checkSame(t, one)
 	resumed.checkSame(t, one)
-	before, after := one.records[0].Counters[allreduce.Loss], one.records[steps-1].Counters[allreduce.Loss]
+	before := one.records[0].Counters[allreduce.Loss]
+	after := one.records[steps-1].Counters[allreduce.Loss]
 	if after >= before {
 		t.Errorf("the loss went from %v to %v", before, after)
 	}

@@ -47,7 +47,7 @@ func newSelection(key string, list []string) (selection, error) {
 			key, list[i])
 	}
 	e, err := compile(key, "^(?:"+list[0]+")$", new(atomic.Bool))
-	return selection{list, e}, err
+	return selection{names: list, expression: e}, err
 }
 
 // IsExpression reports whether s is a regular expression: it contains characters that no
@@ -72,7 +72,7 @@ func compile(key, text string, tooSlow *atomic.Bool) (*expression, error) {
 		return nil, fmt.Errorf("%s: %w", key, err)
 	}
 	e.MatchTimeout = matchTimeout
-	return &expression{e, key, tooSlow}, nil
+	return &expression{Regexp: e, key: key, tooSlow: tooSlow}, nil
 }
 
 // matches reports whether the expression matches a name. After a timeout it returns false, and
@@ -167,7 +167,8 @@ func (t targets) inLayers(path string) bool {
 // check returns an error if a name matches no module, or no module is a target.
 func (t targets) check(modules []string) error {
 	err := t.checkNames(modules)
-	errInclude, errExclude := t.include.expression.err(), t.exclude.expression.err()
+	errInclude := t.include.expression.err()
+	errExclude := t.exclude.expression.err()
 	return cmp.Or(errInclude, errExclude, err) // a timeout explains why nothing matches
 }
 
@@ -240,7 +241,8 @@ func layersOf(modules []string) (path string, n int) {
 	path = modules[0]
 	for _, m := range modules {
 		if i, ok := layerIn(m); ok && i >= n {
-			path, n = m, i+1
+			path = m
+			n = i + 1
 		}
 	}
 	return path, n

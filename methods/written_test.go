@@ -24,7 +24,8 @@ func (r row) checkExport(t *testing.T, s *model.Session, end train.State) {
 	if err := s.Upload(end.W); err != nil {
 		t.Fatal(err)
 	}
-	want, out := r.outputs(t, s), filepath.Join(t.TempDir(), "out")
+	want := r.outputs(t, s)
+	out := filepath.Join(t.TempDir(), "out")
 	if _, err := export.FromStore(t.Context(), r.store(t, s, end), export.Job{ID: "j"}, out, ""); err != nil {
 		t.Fatal(err)
 	}
@@ -101,7 +102,8 @@ func (r row) store(t *testing.T, s *model.Session, end train.State) objstore.Sto
 	for _, p := range s.Params() {
 		m.Params = append(m.Params, checkpoint.Param{Name: p.Name, Shape: p.Shape})
 	}
-	store, data := &objstore.Mem{}, checkpoint.EncodeState(nil, end.W, end.M, end.V, end.Updates)
+	store := &objstore.Mem{}
+	data := checkpoint.EncodeState(nil, end.W, end.M, end.V, end.Updates)
 	sum, err := checkpoint.PutChunk(t.Context(), store, m.Job, m.Generation, m.Step, data)
 	if err != nil {
 		t.Fatal(err)

@@ -16,9 +16,11 @@ func corpusBLEU(answers []string, references [][]string) float64 {
 
 	const longest = 4
 	var same, all [longest]int
-	length, referenceLength := 0, 0
+	length := 0
+	referenceLength := 0
 	for i, answer := range answers {
-		a, refs := tokenize(answer), make([][]string, len(references[i]))
+		a := tokenize(answer)
+		refs := make([][]string, len(references[i]))
 		for k, reference := range references[i] {
 			refs[k] = tokenize(reference)
 		}
@@ -29,7 +31,8 @@ func corpusBLEU(answers []string, references [][]string) float64 {
 			all[n] += max(0, len(a)-n)
 		}
 	}
-	logs, smooth := 0.0, 1.0
+	logs := 0.0
+	smooth := 1.0
 	for n := range longest {
 		switch {
 		case same[0] == 0 || all[n] == 0:

@@ -85,7 +85,8 @@ func (c Confusion) MacroF1() float64 { return meanF1(len(c), c.Class) }
 
 // meanF1 returns the mean of the classes' F1, as far as they are defined.
 func meanF1(classes int, scoreOf func(class int) Score) float64 {
-	sum, n := 0.0, 0.0
+	sum := 0.0
+	n := 0.0
 	for i := range classes {
 		if f1 := scoreOf(i).F1; !math.IsNaN(f1) {
 			sum += f1
@@ -98,10 +99,14 @@ func meanF1(classes int, scoreOf func(class int) Score) float64 {
 // Matthews returns Matthews' correlation coefficient (Gorodkin, 2004,
 // https://doi.org/10.1016/j.compbiolchem.2004.09.006): 1 for all right, 0 for no better than chance.
 func (c Confusion) Matthews() float64 {
-	n, agreed, truths, answers := float64(c.Examples()), 0.0, 0.0, 0.0
+	n := float64(c.Examples())
+	agreed := 0.0
+	truths := 0.0
+	answers := 0.0
 	for i := range c {
 		tally := c.Tally(i)
-		t, p := float64(tally.Support), float64(tally.Predicted)
+		t := float64(tally.Support)
+		p := float64(tally.Predicted)
 		agreed += t * p
 		truths += t * t
 		answers += p * p
@@ -120,14 +125,17 @@ func Interval(fraction float64, n int) (low, high float64) {
 		return 0, 1
 	}
 	count := float64(n)
-	middle, width := fraction+z*z/(2*count), z*math.Sqrt(fraction*(1-fraction)/count+z*z/(4*count*count))
+	middle := fraction + z*z/(2*count)
+	width := z * math.Sqrt(fraction*(1-fraction)/count+z*z/(4*count*count))
 	return max(0, (middle-width)/(1+z*z/count)), min(1, (middle+width)/(1+z*z/count))
 }
 
 // AUC returns the area under the ROC curve of scores for a class: the probability that an example of the
 // class has a higher score than another one. It is NaN if all or none are of the class.
 func AUC(scores []float64, of []bool) float64 {
-	ranks, sum, n := ranksOf(scores), 0.0, 0
+	ranks := ranksOf(scores)
+	sum := 0.0
+	n := 0
 	for i, yes := range of {
 		if yes {
 			sum += ranks[i]

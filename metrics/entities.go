@@ -34,7 +34,7 @@ func Entities(tags []string) (all []Span) {
 		case open && all[len(all)-1].Type == typ && strings.Contains("IEL", prefix):
 			all[len(all)-1].To++
 		default:
-			all = append(all, Span{typ, i, i + 1})
+			all = append(all, Span{Type: typ, From: i, To: i + 1})
 		}
 		open = tag != outside && strings.Contains("BI", prefix)
 	}

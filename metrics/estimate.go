@@ -31,13 +31,13 @@ func JackknifeMargin(without []float64) float64 {
 // stays between 0 and 1, and is not empty if all examples are right.
 func (m Metric) Around(value, margin float64, n int) Estimate {
 	if !m.isFraction {
-		return m.clip(Estimate{value, value - margin, value + margin})
+		return m.clip(Estimate{Value: value, Low: value - margin, High: value + margin})
 	}
 	if margin > 0 && value > 0 && value < 1 {
 		n = max(1, int(min(float64(n), math.Round(z95*z95*value*(1-value)/(margin*margin)))))
 	}
 	low, high := Interval(value, n)
-	return Estimate{value, min(low, value), max(high, value)}
+	return Estimate{Value: value, Low: min(low, value), High: max(high, value)}
 }
 
 // OverFolds returns the score of all folds' records together, with an interval that is at least as wide as Student's t
@@ -45,7 +45,7 @@ func (m Metric) Around(value, margin float64, n int) Estimate {
 // in cross-validation studies, 2010).
 func (m Metric) OverFolds(pooled Estimate, folds []float64) Estimate {
 	margin := Margin(folds)
-	return m.clip(Estimate{pooled.Value, min(pooled.Low, pooled.Value-margin), max(pooled.High, pooled.Value+margin)})
+	return m.clip(Estimate{Value: pooled.Value, Low: min(pooled.Low, pooled.Value-margin), High: max(pooled.High, pooled.Value+margin)})
 }
 
 // clip ends an interval where the metric's values end.

@@ -31,7 +31,7 @@ func (s Scores) Main() Headline {
 	}
 	key := s.Values.FirstOf(Usual(s.Task, s.Labels).Key, Loss)
 	x := s.Values[key]
-	return Headline{Metric: key, Estimate: Estimate{x, x, x}, Examples: s.Examples}
+	return Headline{Metric: key, Estimate: Estimate{Value: x, Low: x, High: x}, Examples: s.Examples}
 }
 
 // FirstOf returns the first key that has a value, or "".
@@ -51,7 +51,8 @@ func (h Headline) String() string {
 	if h.Metric == "" {
 		return "no record was measured"
 	}
-	m, facts := Named(h.Metric), []string{h.sample()}
+	m := Named(h.Metric)
+	facts := []string{h.sample()}
 	if h.Seeds != nil {
 		facts = append(facts, fmt.Sprintf("mean of %d seeds", len(h.Seeds)))
 	}
@@ -127,12 +128,14 @@ func (h Headline) Lead(other Headline) (gain float64, significant bool) {
 // MeanOverSeeds returns the headline of runs that differ only by their seed: the mean score, the mean bounds, and the
 // worst standing.
 func MeanOverSeeds(runs []Headline) Headline {
-	mean, n := runs[0], float64(len(runs))
+	mean := runs[0]
+	n := float64(len(runs))
 	if len(runs) == 1 {
 		return mean
 	}
 	worstLast := []Standing{Better, Unclear, NoBetter, FarWorse}
-	mean.Estimate, mean.Right = Estimate{}, nil
+	mean.Estimate = Estimate{}
+	mean.Right = nil
 	for _, h := range runs {
 		mean.Value += h.Value / n
 		mean.Low += h.Low / n

@@ -8,7 +8,8 @@ func TestHeadline(t *testing.T) {
 		Baseline: `always answering "no"`, BaselineValue: 0.25, Standing: Unclear,
 	}
 	collapsed := h
-	collapsed.Estimate, collapsed.Standing = Estimate{0.25, 0.05, 0.65}, NoBetter
+	collapsed.Estimate = Estimate{0.25, 0.05, 0.65}
+	collapsed.Standing = NoBetter
 	unjudged := Scores{Task: "future", Examples: 3, Values: Values{Loss: 1}}.Main()
 	for _, tt := range [][2]string{
 		{

@@ -113,7 +113,8 @@ func TestTextsAreThoseOfRougeScoreAndSacreBLEU(t *testing.T) {
 	var answers []string
 	var references [][]string
 	for _, p := range file.Pairs {
-		answers, references = append(answers, p.Candidate), append(references, []string{p.Reference})
+		answers = append(answers, p.Candidate)
+		references = append(references, []string{p.Reference})
 		got := OfTexts([]string{p.Candidate}, [][]string{{p.Reference}})
 		for what, x := range map[string][2]float64{
 			"ROUGE-1": {got[Rouge1], p.Rouge.Rouge1.F1}, "ROUGE-2": {got[Rouge2], p.Rouge.Rouge2.F1},

@@ -13,7 +13,8 @@ import (
 // better than the mean.
 func OfNumbers(truth, predicted []float64) Values {
 	n := float64(len(truth))
-	mse, v := math.Pow(floats.Distance(truth, predicted, 2), 2)/n, Values{}
+	mse := math.Pow(floats.Distance(truth, predicted, 2), 2) / n
+	v := Values{}
 	v.Set(MSE, mse)
 	v.Set(MAE, floats.Distance(truth, predicted, 1)/n)
 	if isConstant(truth) {

@@ -21,7 +21,8 @@ func AveragePrecision(scores []float64, of []bool) float64 {
 	for _, x := range scores {
 		reaching[sort.Search(len(positives), func(k int) bool { return positives[k] > x })]++
 	}
-	sum, predicted := 0.0, 0
+	sum := 0.0
+	predicted := 0
 	for k, x := range slices.Backward(positives) {
 		predicted += reaching[k+1]
 		below, _ := slices.BinarySearch(positives, x)

@@ -19,7 +19,9 @@ func OfRanking(scores, gains []float64) Values {
 		return nil
 	}
 	const depth = 10
-	v, byScore, byGain := Values{}, descending(scores), descending(gains)
+	v := Values{}
+	byScore := descending(scores)
+	byGain := descending(gains)
 	dcg, ideal, noneYet := 0.0, 0.0, 1.0 // the last is the probability that no earlier document is relevant
 	for rank, score := range byScore[:min(depth, len(scores))] {
 		var tied []float64
@@ -28,7 +30,8 @@ func OfRanking(scores, gains []float64) Values {
 				tied = append(tied, gain)
 			}
 		}
-		n, discount := float64(len(tied)), math.Log2(float64(rank+2))
+		n := float64(len(tied))
+		discount := math.Log2(float64(rank + 2))
 		dcg += floats.Sum(tied) / n / discount
 		ideal += byGain[rank] / discount
 		isFirst := noneYet * countRelevant(tied) / (n - float64(rank-slices.Index(byScore, score)))

@@ -48,7 +48,8 @@ func (r Ratio) InfluenceOnDifference(other Ratio) (all []float64) {
 
 // Estimate returns the ratio with its 95 % confidence interval, which has no width with fewer than two clusters.
 func (r Ratio) Estimate() Estimate {
-	value, influence := r.Value(), r.Influence()
+	value := r.Value()
+	influence := r.Influence()
 	margin := Margin(influence) * float64(len(influence))
-	return Estimate{value, value - margin, value + margin}
+	return Estimate{Value: value, Low: value - margin, High: value + margin}
 }

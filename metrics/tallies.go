@@ -27,7 +27,12 @@ func (t *Tally) Add(occurs, predicted bool) {
 
 // Score returns precision, recall and F1.
 func (t Tally) Score() Score {
-	return Score{fraction(t.Right, t.Predicted), fraction(t.Right, t.Support), fraction(2*t.Right, t.Predicted+t.Support), t.Support}
+	return Score{
+		Precision: fraction(t.Right, t.Predicted),
+		Recall:    fraction(t.Right, t.Support),
+		F1:        fraction(2*t.Right, t.Predicted+t.Support),
+		Support:   t.Support,
+	}
 }
 
 // Tallies has a tally for each label.
@@ -36,7 +41,7 @@ type Tallies []Tally
 // Sum adds up the tallies. Its scores are the micro averages.
 func (all Tallies) Sum() (sum Tally) {
 	for _, t := range all {
-		sum = Tally{sum.Right + t.Right, sum.Predicted + t.Predicted, sum.Support + t.Support}
+		sum = Tally{Right: sum.Right + t.Right, Predicted: sum.Predicted + t.Predicted, Support: sum.Support + t.Support}
 	}
 	return sum
 }
@@ -53,12 +58,14 @@ func (all Tallies) BestConstant(n int) (best []int) {
 		order[i] = i
 	}
 	slices.SortStableFunc(order, func(a, b int) int { return all[b].Support - all[a].Support })
-	answer, bestF1 := Tally{Support: all.Sum().Support}, 0.0
+	answer := Tally{Support: all.Sum().Support}
+	bestF1 := 0.0
 	for k, i := range order {
 		answer.Right += all[i].Support
 		answer.Predicted += n
 		if f1 := answer.Score().F1; f1 > bestF1 {
-			best, bestF1 = order[:k+1], f1
+			best = order[:k+1]
+			bestF1 = f1
 		}
 	}
 	return best

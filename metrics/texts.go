@@ -15,7 +15,8 @@ import (
 // Unlike the original programs, these scores read all scripts, and keep the sign of a number. ExactMatch and TokenF1 also keep
 // the punctuation inside a number, so that 1/2 is not 12.
 func OfTexts(answers []string, references [][]string) Values {
-	sums, v := Values{}, Values{BLEU: corpusBLEU(answers, references)}
+	sums := Values{}
+	v := Values{BLEU: corpusBLEU(answers, references)}
 	for i, answer := range answers {
 		best := Values{}
 		for _, reference := range references[i] {

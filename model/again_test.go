@@ -33,7 +33,8 @@ func TestBlocksComputedAgainHaveTheSameGradient(t *testing.T) {
 				if !tt.xla && be.Kind() != backend.Go {
 					t.Skip("another case is on XLA")
 				}
-				want, in := openFixture(t, tt.model+"/"+tt.fixture), openFixture(t, tt.model+"/base").batch()
+				want := openFixture(t, tt.model+"/"+tt.fixture)
+				in := openFixture(t, tt.model+"/base").batch()
 				m := openModel(t, be, tt.model)
 				again := ownTask(m.arch)
 				again.recompute = true
@@ -50,7 +51,8 @@ func TestBlocksComputedAgainHaveTheSameGradient(t *testing.T) {
 // A block that is computed again draws the same dropout.
 func TestBlocksComputedAgainHaveTheSameDropout(t *testing.T) {
 	m := openModel(t, backendtest.Go(t), "gpt2")
-	in, key := openFixture(t, "gpt2/base").batch(), rng.Key{3, 4}
+	in := openFixture(t, "gpt2/base").batch()
+	key := rng.Key{3, 4}
 	lora := loraOf(job.LoRA{R: 4, LoraAlpha: 8, LoraDropout: 0.3, TargetModules: []string{methods.AllLinear}})
 	var grads [2][]float32
 	for i, again := range []bool{false, true} {

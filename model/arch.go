@@ -83,7 +83,7 @@ func try(fn func() error) (err error) {
 	case nil:
 		return err
 	case error:
-		return oneLine{thrown}
+		return oneLine{error: thrown}
 	default:
 		return errors.New(fmt.Sprint(thrown))
 	}

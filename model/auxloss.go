@@ -42,7 +42,8 @@ type terms struct {
 
 // addTerms gives a session the terms that the settings ask for, if any. It moves nothing to the device.
 func (s *Session) addTerms(settings Settings) error {
-	all, isOn := &terms{}, false
+	all := &terms{}
+	isOn := false
 	for _, term := range lossTerms {
 		all.weights = append(all.weights, term.weight(settings))
 		isOn = isOn || term.weight(settings) > 0
@@ -131,7 +132,8 @@ func (t *terms) logitsFor(owner *pass, in shard.Batch) (logits compute.Buffer, e
 
 // termLoss returns the loss of a term's pass, times its factor.
 func (b *unitGraph) termLoss(p nn.Params, in runNodes) *Node {
-	s, key := b.session, b.key
+	s := b.session
+	key := b.key
 	x, seq := s.task.hidden(s.model.arch, p, in.inputs)
 	text := AxisRange(x.Shape().Dim(1) - key.outputLen()) // without the method's virtual tokens
 	each := lossTerms[key.term-1].loss(s.model.arch.Logits(p, Slice(x, AxisRange(), text)), in.baseLogits)

@@ -82,7 +82,9 @@ func TestKLTermEqualsPyTorch(t *testing.T) {
 			change := func(*task) {}
 			if i == 0 {
 				defer func(a, b, c int) { logitsLimit, singleBucketLimit, bucketSize = a, b, c }(logitsLimit, singleBucketLimit, bucketSize)
-				logitsLimit, singleBucketLimit, bucketSize = 7*256, 1, 1
+				logitsLimit = 7 * 256
+				singleBucketLimit = 1
+				bucketSize = 1
 				change = func(t *task) { t.packed, t.recompute = true, true }
 			}
 			s, batch, _ := c.start(t, backendtest.Go(t), change)

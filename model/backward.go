@@ -194,7 +194,8 @@ func (b *Backward) sumParts(key unitKey, x []compute.Buffer) (p *program, losses
 		var all []compute.Buffer
 		before := sums
 		if p, all, err = b.execute(key, b.site, values[compute.Buffer]{in: x, dy: before}); err == nil {
-			losses, sums = append(losses, all[0]), all[1:]
+			losses = append(losses, all[0])
+			sums = all[1:]
 		}
 		return errors.Join(err, b.drop(before...))
 	})
@@ -224,7 +225,8 @@ func (b *Backward) unit(v visit, take taker) error {
 func (b *Backward) fetch(u nn.Unit, p *program, outputs []compute.Buffer, take taker) (err error) {
 	for k, i := range p.packs {
 		var g packGradient
-		g, outputs = outputs[:p.packOutputs[k]], outputs[p.packOutputs[k]:]
+		g = outputs[:p.packOutputs[k]]
+		outputs = outputs[p.packOutputs[k]:]
 		pack := b.session.trainables.packs[i]
 		b.pending[i] = append(b.pending[i], g)
 		if !pack.last(u) {

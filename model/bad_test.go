@@ -230,7 +230,8 @@ func TestBadBatchesAreRefused(t *testing.T) {
 }
 
 func TestRandomWeightsAndHashes(t *testing.T) {
-	be, dir := backendtest.Go(t), "testdata/gpt2"
+	be := backendtest.Go(t)
+	dir := "testdata/gpt2"
 	load := func(o Options) *Model {
 		m, err := Load(be, dir, o)
 		if err != nil {
@@ -239,7 +240,9 @@ func TestRandomWeightsAndHashes(t *testing.T) {
 		t.Cleanup(func() { m.Close() })
 		return m
 	}
-	file, one, two := load(Options{}), load(Options{ReinitWeights: true, Seed: 1}), load(Options{ReinitWeights: true, Seed: 2})
+	file := load(Options{})
+	one := load(Options{ReinitWeights: true, Seed: 1})
+	two := load(Options{ReinitWeights: true, Seed: 2})
 	hash := func(m *Model) [32]byte {
 		sum, err := m.Hash()
 		if err != nil {

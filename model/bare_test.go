@@ -90,7 +90,8 @@ func (b *bareGPT) step(t testing.TB) float32 {
 }
 
 func (b *bareGPT) loss(next func(bool, ...int) *Node, tokens, labels *Node) *Node {
-	g, d := tokens.Graph(), b.d
+	g := tokens.Graph()
+	d := b.d
 	table := next(!b.lora, b.vocab, d)
 	x := Add(Gather(table, ExpandDims(tokens, -1)), ExpandDims(next(!b.lora, b.length, d), 0))
 	seen := Iota(g, shapes.Make(dtypes.Int32, b.length, b.length), 1)
@@ -110,7 +111,9 @@ func (b *bareGPT) layer(next func(bool, ...int) *Node, x, mask *Node) *Node {
 	split := func(y *Node) *Node {
 		return TransposeAllAxes(Reshape(y, b.rows, b.length, b.heads, b.d/b.heads), 0, 2, 1, 3)
 	}
-	q, k, v := split(b.linear(next, n, b.d, true)), split(b.linear(next, n, b.d, false)), split(b.linear(next, n, b.d, true))
+	q := split(b.linear(next, n, b.d, true))
+	k := split(b.linear(next, n, b.d, false))
+	v := split(b.linear(next, n, b.d, true))
 	scores := MulScalar(Einsum("bhqd,bhkd->bhqk", q, k), 1/math.Sqrt(float64(b.d/b.heads)))
 	weights := Softmax(Where(mask, scores, MulScalar(OnesLike(scores), -1e9)), -1)
 	a := Reshape(TransposeAllAxes(Einsum("bhqk,bhkd->bhqd", weights, v), 0, 2, 1, 3), b.rows, b.length, b.d)

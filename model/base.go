@@ -67,7 +67,9 @@ func (b baseValues) KeysValues(ids []int32) (all []float32, err error) {
 				return err
 			}
 			all = slices.Grow(all, len(slots)*len(x))[:len(slots)*len(x)]
-			heads, tokens, width := shape.Dim(1), shape.Dim(2), shape.Dim(3)
+			heads := shape.Dim(1)
+			tokens := shape.Dim(2)
+			width := shape.Dim(3)
 			for h := range heads {
 				for t := range tokens {
 					copy(all[((t*len(slots)+i)*heads+h)*width:][:width], x[(h*tokens+t)*width:])

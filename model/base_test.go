@@ -15,7 +15,8 @@ import (
 // give the logits that the base model gives after that text.
 func TestPromptAndPrefixOfATextEqualTheText(t *testing.T) {
 	m := openModel(t, backendtest.Go(t), "gpt2")
-	text, tokens := []int32{7, 201, 33, 90}, []int32{5, 61, 250}
+	text := []int32{7, 201, 33, 90}
+	tokens := []int32{5, 61, 250}
 	whole := logitsOf(t, startSession(t, m, methods.Full{}), append(text[:4:4], tokens...))
 	want := whole[len(whole)-3*256:]
 	for _, tt := range []struct {

@@ -73,7 +73,8 @@ func TestAnyHeadCanBeLeftOut(t *testing.T) {
 	if _, err := Inspect(spec); err == nil || !strings.Contains(err.Error(), "(GPT2ForQuestionAnswering) is not supported") {
 		t.Errorf("as it is: %v", err)
 	}
-	spec.BaseModel, spec.TaskType = withHead(t, "gpt2-cls", "GPT2ForQuestionAnswering", "", "transformer.extra", 2), tasks.CausalLM
+	spec.BaseModel = withHead(t, "gpt2-cls", "GPT2ForQuestionAnswering", "", "transformer.extra", 2)
+	spec.TaskType = tasks.CausalLM
 	if _, err := Inspect(spec); err == nil || !strings.Contains(err.Error(), "transformer.extra.weight is unknown") {
 		t.Errorf("a tensor outside the head: %v", err)
 	}

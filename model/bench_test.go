@@ -47,7 +47,8 @@ func randomInput(s *Session, rows, length int) shard.Batch {
 	in := testBatch{s, rng.NewKey(3, rng.ForFingerprint), rows, 0}.input(length)
 	for i := range in.Tokens {
 		in.Tokens[i] = int32(rng.NewKey(2, rng.ForFingerprint).Uint32(uint64(i)) % uint32(s.model.config.Vocab))
-		in.Labels[i], in.Mask[i] = in.Tokens[i], 1
+		in.Labels[i] = in.Tokens[i]
+		in.Mask[i] = 1
 	}
 	return in
 }
@@ -65,8 +66,11 @@ func pairs(n int, a, b func()) (ta, tb time.Duration, ratio float64) {
 	a()
 	b()
 	for range n {
-		x, y := clock(a), clock(b)
-		as, bs, ratios = append(as, x), append(bs, y), append(ratios, float64(x)/float64(y))
+		x := clock(a)
+		y := clock(b)
+		as = append(as, x)
+		bs = append(bs, y)
+		ratios = append(ratios, float64(x)/float64(y))
 	}
 	slices.Sort(as)
 	slices.Sort(bs)
@@ -108,7 +112,9 @@ func BenchmarkGradientAgainstBare(b *testing.B) {
 func newGradientStep(b testing.TB, be *backend.Backend, shape size, method nn.Method) func() {
 	m := randomModel(b, be, shape)
 	s := startSession(b, m, method)
-	in, flat, grad := randomInput(s, shape.rows, shape.length), s.Initial(), make([]float32, s.Size())
+	in := randomInput(s, shape.rows, shape.length)
+	flat := s.Initial()
+	grad := make([]float32, s.Size())
 	return func() {
 		if err := s.Upload(flat); err != nil {
 			b.Fatal(err)

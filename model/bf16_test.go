@@ -36,7 +36,8 @@ func TestBF16IsNearTheReference(t *testing.T) {
 			if tt.xla {
 				be = backendtest.Device(t)
 			}
-			want, in := openFixture(t, tt.model+"/"+tt.fixture), openFixture(t, tt.model+"/base").batch()
+			want := openFixture(t, tt.model+"/"+tt.fixture)
+			in := openFixture(t, tt.model+"/base").batch()
 			s := startTask(t, openModel(t, be, tt.model), tt.method, task{name: tasks.CausalLM, bf16: true, recompute: tt.again})
 			if err := s.Upload(want.initial(s)); err != nil {
 				t.Fatal(err)
@@ -108,7 +109,8 @@ func TestBF16GradientsHaveNoFloat32Product(t *testing.T) {
 	s := startTask(t, openModel(t, backendtest.FakeGPUOnGo(t, 0), "llama"), methods.Full{}, task{name: tasks.CausalLM, bf16: true})
 	products := map[dtypes.DType]int{}
 	dryRun{s, programKey{kind: gradients, rows: 1, len: 8}}.eachProgram(func(p builtProgram) {
-		g, outputs := p.graph, p.outputs
+		g := p.graph
+		outputs := p.outputs
 		for _, n := range cost.Needed(g.Nodes(), outputs) {
 			if n.Type() == graph.NodeTypeDotGeneral {
 				products[n.Inputs()[0].DType()]++

@@ -28,7 +28,8 @@ func (s *Session) bucketLength(n int) int {
 // GenerateOne is Generate for one prompt. It pads the prompt to a power of two, and doubles the KV cache whenever that is
 // full. So a few programs serve all lengths, and a short answer does not pay for a high MaxNewTokens.
 func (s *Session) GenerateOne(prompt []int32, c decoding.Config) ([]int32, error) {
-	g, prompts := generation{session: s, config: c, rows: 1}, [][]int32{prompt}
+	g := generation{session: s, config: c, rows: 1}
+	prompts := [][]int32{prompt}
 	if err := g.check(prompts); err != nil || c.MaxNewTokens < 1 {
 		return nil, err
 	}
@@ -59,7 +60,7 @@ func (b *textBatch) growCache() error {
 			return []*Node{nn.PadZeros(in[0], 2, 0, added), nn.PadZeros(in[1], 2, 0, added)}
 		})
 		if err != nil {
-			return oneLine{err}
+			return oneLine{error: err}
 		}
 		err = backend.Free(block[:2]...)
 		copy(block, grown)
@@ -87,7 +88,8 @@ func (s *Session) EachLogits(text []int32, yield func() error, use func(position
 	if err != nil {
 		return err
 	}
-	width, vocab := s.model.config.Width, s.model.config.Vocab
+	width := s.model.config.Width
+	vocab := s.model.config.Vocab
 	states = states[len(states)-in.Len*width:] // without virtual tokens
 	for at := 0; at < len(text); at += driftTokens {
 		logits, err := s.runHead(headLogits, states[at*width:], nil, nil)

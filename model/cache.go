@@ -35,7 +35,8 @@ func (in runNodes) useCache(p nn.Params, key programKey, cached []*Node, recurre
 		cache.Recurrent, cache.Slot = own, in.row(1)
 		return cache
 	}
-	cache.SelfAttention, cache.CrossAttention = own, cached[2:]
+	cache.SelfAttention = own
+	cache.CrossAttention = cached[2:]
 	cache.Slot = AddScalar(in.row(1), int32(cached[0].Shape().Dim(2)-key.slots))
 	return cache
 }
@@ -78,7 +79,8 @@ func repeatRows(x *Node, n int) *Node {
 
 // stepHidden returns the hidden states [B, 1, d] of a generation step's tokens.
 func (t task) stepHidden(arch families.Architecture, p nn.Params, in runNodes) *Node {
-	token, position := ExpandDims(in.row(0), 1), ExpandDims(in.row(1), 1)
+	token := ExpandDims(in.row(0), 1)
+	position := ExpandDims(in.row(1), 1)
 	if t.hasDecoder {
 		return arch.(families.EncoderDecoder).Decode(p, token, nil, nn.Sequence{Mask: in.mask})
 	}
@@ -87,6 +89,7 @@ func (t task) stepHidden(arch families.Architecture, p nn.Params, in runNodes) *
 	// The cache already holds the method's virtual tokens.
 	virtual := s.X.Shape().Dim(1) - 1
 	s.X = Slice(s.X, AxisRange(), AxisRange(virtual))
-	s.Positions, s.Mask = Slice(s.Positions, AxisRange(), AxisRange(virtual)), nil
+	s.Positions = Slice(s.Positions, AxisRange(), AxisRange(virtual))
+	s.Mask = nil
 	return arch.Hidden(p, s)
 }

@@ -71,7 +71,8 @@ func checkSteps(t *testing.T, s *Session, prompts [][]int32) {
 		if i == 9 {
 			return
 		}
-		tokens, from := []int32{i, 20 + 7*i, 40 + 5*i, 60 + 3*i}, []int32{1, i % 2, 2, 2 + i%2}
+		tokens := []int32{i, 20 + 7*i, 40 + 5*i, 60 + 3*i}
+		from := []int32{1, i % 2, 2, 2 + i%2}
 		before := slices.Clone(added)
 		for r, f := range from {
 			added[r] = append(slices.Clone(before[f]), tokens[r])
@@ -84,7 +85,8 @@ func checkSteps(t *testing.T, s *Session, prompts [][]int32) {
 func wholeLogits(t *testing.T, s *Session, prompts, added [][]int32) []float32 {
 	t.Helper()
 	const length = 20
-	in, last := shard.Batch{Rows: len(added), Len: length}, make([]int32, len(added))
+	in := shard.Batch{Rows: len(added), Len: length}
+	last := make([]int32, len(added))
 	for r, more := range added {
 		text := slices.Clone(prompts[r/2])
 		if s.task.hasDecoder {
@@ -149,7 +151,8 @@ func TestLongTextsShareLengths(t *testing.T) {
 func TestAGrowingPromptReusesItsPrograms(t *testing.T) {
 	s := sessionOfLoRA(t)
 	for n := 1; n < 50; n += 4 {
-		prompt, config := slices.Repeat([]int32{7, int32(n)}, n)[:n], decoding.Config{MaxNewTokens: 1 + n%9, StopToken: -1}
+		prompt := slices.Repeat([]int32{7, int32(n)}, n)[:n]
+		config := decoding.Config{MaxNewTokens: 1 + n%9, StopToken: -1}
 		if _, err := s.GenerateOne(prompt, config); err != nil {
 			t.Fatal(err)
 		}

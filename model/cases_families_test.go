@@ -110,8 +110,10 @@ func TestFamiliesMatchTransformers5(t *testing.T) {
 
 func checkFamily(t *testing.T, be *backend.Backend, name string) {
 	c := openFamily(t, be, name, "config.json")
-	base, tuned := c.fixture(t, "base"), c.fixture(t, "lora")
-	in, s := base.batch(), full(name, "base").start(t, c.Model, base)
+	base := c.fixture(t, "base")
+	tuned := c.fixture(t, "lora")
+	in := base.batch()
+	s := full(name, "base").start(t, c.Model, base)
 	checkOutputs(t, s, in, base)
 	checkGradient(t, s, in, base)
 	adapted := lora(name, "lora", on(methods.AllLinear)).start(t, c.Model, tuned)
@@ -139,7 +141,8 @@ func (c familyCase) checkGreedyTokens(t *testing.T, s *Session) {
 	}
 	var prompts, want [][]int32
 	for _, text := range texts {
-		prompts, want = append(prompts, text.Prompt), append(want, text.Tokens)
+		prompts = append(prompts, text.Prompt)
+		want = append(want, text.Tokens)
 	}
 	if got, err := s.Generate(prompts, decoding.Config{MaxNewTokens: 12, StopToken: -1}); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("greedy tokens %v (%v), want %v", got, err, want)
@@ -164,9 +167,13 @@ func TestPerLayerEmbeddingsStayOnTheHost(t *testing.T) {
 		t.Fatal(err)
 	}
 	memory := func(rows string) Memory {
-		fields, spec := nn.FieldsOf(json.RawMessage(config)), lora("", "", on(methods.AllLinear)).spec
+		fields := nn.FieldsOf(json.RawMessage(config))
+		spec := lora("", "", on(methods.AllLinear)).spec
 		fields["vocab_size_per_layer_input"] = json.RawMessage(rows)
-		spec.BaseModel, spec.ReinitWeights, spec.MicroBatchSize, spec.SequenceLen = t.TempDir(), true, 1, 16
+		spec.BaseModel = t.TempDir()
+		spec.ReinitWeights = true
+		spec.MicroBatchSize = 1
+		spec.SequenceLen = 16
 		if err := os.WriteFile(filepath.Join(spec.BaseModel, "config.json"), fields.JSON(), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -189,7 +196,8 @@ func TestFamiliesInLowerPrecision(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			gradient := func(bf16 bool) (all []float64) {
-				c, adapter := openFamily(t, backendtest.FakeGPUOnGo(t, 0), name, "config.json"), lora(name, "lora", on(methods.AllLinear))
+				c := openFamily(t, backendtest.FakeGPUOnGo(t, 0), name, "config.json")
+				adapter := lora(name, "lora", on(methods.AllLinear))
 				adapter.spec.BF16 = bf16
 				f := c.fixture(t, "lora")
 				s := adapter.start(t, c.Model, f)
@@ -217,7 +225,8 @@ func TestLongRowsOfEncoders(t *testing.T) {
 		c := openFamily(t, backendtest.Go(t), name, "config.json")
 		want := c.fixture(t, "base")
 		short := want.batch()
-		long, padding := shard.Batch{Rows: 3, Len: short.Len + 25, Targets: short.Targets}, make([]int32, 25)
+		long := shard.Batch{Rows: 3, Len: short.Len + 25, Targets: short.Targets}
+		padding := make([]int32, 25)
 		for r := range 3 {
 			long.Tokens = slices.Concat(long.Tokens, short.Tokens[r*short.Len:][:short.Len], padding)
 			long.Mask = slices.Concat(long.Mask, short.Mask[r*short.Len:][:short.Len], padding)

@@ -9,7 +9,8 @@ import (
 // lora is a case of method lora with r 4 and lora_alpha 8.
 func lora(model, name string, change job.LoRA) refCase {
 	l := change
-	l.R, l.LoraAlpha = 4, 8
+	l.R = 4
+	l.LoraAlpha = 8
 	return refCase{model, name, Settings{Tuning: job.Tuning{Method: "lora", LoRA: &l}}, false, ""}
 }
 

@@ -26,7 +26,8 @@ func TestLanguageModelGetsAClassifierHead(t *testing.T) {
 	m := openModel(t, backendtest.Go(t), "gpt2")
 	heads := map[string][]float32{}
 	for _, method := range []string{"full", "lora"} {
-		spec.Method, spec.LoRA = method, &job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{methods.AllLinear}}
+		spec.Method = method
+		spec.LoRA = &job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{methods.AllLinear}}
 		s, err := m.NewSession(spec)
 		if err != nil {
 			t.Fatal(err)
@@ -68,7 +69,8 @@ func TestLanguageModelGetsAClassifierHead(t *testing.T) {
 }
 
 func TestClassWeights(t *testing.T) {
-	m, in := openModel(t, backendtest.Go(t), "gpt2-cls"), openFixture(t, "gpt2-cls/base").batch()
+	m := openModel(t, backendtest.Go(t), "gpt2-cls")
+	in := openFixture(t, "gpt2-cls/base").batch()
 	weights := []float32{0.5, 2, 3}
 	s := startTask(t, m, methods.Full{}, task{name: tasks.SeqCls, labels: ownTask(m.arch).labels, outputs: 3, weights: weights})
 	want := 0.0

@@ -110,7 +110,7 @@ func (c *programCache) firstLike(set *programSet, key unitKey, p *program) int {
 	if c.session.model.engine == nil || key.gradient || key.Layer == nn.Between {
 		return key.Layer
 	}
-	b := blockProgram{key.Stack, !before(key.Unit, c.session.units.lowest), c.session.model.engine.ProgramID(p.executable)}
+	b := blockProgram{stack: key.Stack, hasGradient: !before(key.Unit, c.session.units.lowest), id: c.session.model.engine.ProgramID(p.executable)}
 	if b.id == 0 {
 		return key.Layer
 	}
@@ -121,9 +121,15 @@ func (c *programCache) firstLike(set *programSet, key unitKey, p *program) int {
 }
 
 func (c *programCache) compile(key unitKey, v values[compute.Buffer]) (*program, error) {
-	g, p := NewGraph(c.session.model.compute, "unit"), &program{}
+	g := NewGraph(c.session.model.compute, "unit")
+	p := &program{}
 	err := try(func() error {
-		shapes := values[shapeOf]{backend.ShapesOf(v.in), backend.ShapesOf(v.cache), backend.ShapesOf(v.kept), backend.ShapesOf(v.dy)}
+		shapes := values[shapeOf]{
+			in:    backend.ShapesOf(v.in),
+			cache: backend.ShapesOf(v.cache),
+			kept:  backend.ShapesOf(v.kept),
+			dy:    backend.ShapesOf(v.dy),
+		}
 		if err := g.Compile(c.session.build(g, key, shapes, p)...); err != nil {
 			return err
 		}
@@ -156,7 +162,7 @@ func (c *programCache) number(layer int, site uint32) (compute.Buffer, error) {
 	}
 	b, err := c.session.model.compute.BufferFromFlatData(0, key[:], numberShape)
 	if err != nil {
-		return nil, oneLine{err}
+		return nil, oneLine{error: err}
 	}
 	c.numbers[key] = b
 	return b, nil

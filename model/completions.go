@@ -39,7 +39,8 @@ func (s Settings) Sampling(length int, evaluation bool) Sampling {
 		Stop: s.StopTokens,
 	}
 	if evaluation {
-		c.Prompts, c.Answers = c.Prompts*c.Answers, 1
+		c.Prompts = c.Prompts * c.Answers
+		c.Answers = 1
 	}
 	return c
 }
@@ -76,7 +77,8 @@ func (s *Session) sample(prompts [][]int32, c Sampling, choose func(row int, log
 	defer func() { err = errors.Join(err, backend.Free(slices.Concat(b.cache...)...)) }()
 	logProbs, err := b.prefill()
 	b.beams = 1 // unlike beams, the answers keep their rows
-	tokens, vocab := make([]int32, len(b.positions)), s.model.config.Vocab
+	tokens := make([]int32, len(b.positions))
+	vocab := s.model.config.Vocab
 	for err == nil {
 		more := make([]bool, len(prompts)*c.Answers)
 		for row := range more {
@@ -92,7 +94,9 @@ func (s *Session) sample(prompts [][]int32, c Sampling, choose func(row int, log
 
 // hashSampling hashes the log-probabilities of the first two tokens after a fixed prompt, and so compiles the programs of Sample.
 func (s *Session) hashSampling(c Sampling) ([]byte, error) {
-	prompt, h, calls := make([]int32, c.Length), sha256.New(), 0
+	prompt := make([]int32, c.Length)
+	h := sha256.New()
+	calls := 0
 	for i := range prompt {
 		prompt[i] = int32(i % s.model.config.Vocab)
 	}

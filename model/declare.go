@@ -32,9 +32,11 @@ func checkVirtualTokens(method nn.Method, traits nn.Traits) error {
 	var name, obstacle string
 	switch method.(type) {
 	case nn.KeysValues:
-		name, obstacle = "prefix", traits.NoPrefix
+		name = "prefix"
+		obstacle = traits.NoPrefix
 	case nn.VirtualTokens:
-		name, obstacle = "prompt", traits.NoPrompt
+		name = "prompt"
+		obstacle = traits.NoPrompt
 	}
 	if obstacle != "" {
 		return fmt.Errorf("%s tuning does not work with this model: %s; use method lora", name, obstacle)

@@ -47,8 +47,12 @@ var roundingLimit = 1 << 25
 // UseSmallBuckets makes all sessions treat a small model like a large one: each unit is a gradient bucket, and a device quantizes.
 // It changes the bits, so it is only for tests, which cannot be parallel.
 func UseSmallBuckets() (restore func()) {
-	single, size, limit := singleBucketLimit, bucketSize, roundingLimit
-	singleBucketLimit, bucketSize, roundingLimit = 0, 1, 0
+	single := singleBucketLimit
+	size := bucketSize
+	limit := roundingLimit
+	singleBucketLimit = 0
+	bucketSize = 1
+	roundingLimit = 0
 	return func() { singleBucketLimit, bucketSize, roundingLimit = single, size, limit }
 }
 
@@ -65,11 +69,13 @@ func (s *Session) rounder() rounding.Rounder {
 // Keep is Next, but the bucket's gradient stays on the device. With bf16 it is rounded to bfloat16, after the gradients of
 // tied parameters and of the loss terms were added. The caller closes it, or gives it to rounding.Quantize.
 func (b *Backward) Keep() (g *rounding.Lane, loss float32, err error) {
-	s, p := b.session, b.session.trainables.buckets[b.buckets-1]
+	s := b.session
+	p := b.session.trainables.buckets[b.buckets-1]
 	var pieces []compute.Buffer
 	var places []int // where in the bucket each piece begins
 	loss, err = b.nextOfAll(func(pack pack, piece packGradient) error {
-		pieces, places = append(pieces, piece[0]), append(places, pack.from-p.from)
+		pieces = append(pieces, piece[0])
+		places = append(places, pack.from-p.from)
 		return nil
 	})
 	if err == nil {

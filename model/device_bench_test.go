@@ -58,8 +58,11 @@ func BenchmarkStep(b *testing.B) {
 	}
 	be := backendtest.CPU(b)
 	s := newStepSession(b, be)
-	in, flat, grad := randomInput(s, *stepRows, *stepLength), s.Initial(), make([]float32, s.Size())
-	m, v := make([]float32, s.Size()), make([]float32, s.Size())
+	in := randomInput(s, *stepRows, *stepLength)
+	flat := s.Initial()
+	grad := make([]float32, s.Size())
+	m := make([]float32, s.Size())
+	v := make([]float32, s.Size())
 	adam := optim.AdamW{Beta1: 0.9, Beta2: 0.999, Epsilon: 1e-8}
 	update := uint64(0)
 	step := func() {
@@ -173,7 +176,8 @@ func randomDir(b *testing.B, be *backend.Backend, config map[string]any) string 
 
 // drawNumbers returns n numbers between -0.03 and 0.03.
 func drawNumbers(n int) []float32 {
-	key, x := rng.NewKey(5, rng.ForInit), make([]float32, n)
+	key := rng.NewKey(5, rng.ForInit)
+	x := make([]float32, n)
 	for i := range x {
 		x[i] = 0.06 * (key.Uniform(uint64(i)) - 0.5)
 	}

@@ -56,7 +56,8 @@ func laneSums(t *testing.T, s *Session, onHost bool) (all []int32) {
 	t.Helper()
 	q, err := allreduce.NewQuantizer(allreduce.Q8, 3)
 	check(t, err)
-	noise, lanes := []rng.Key{{1, 2}, {3, 4}, {5, 6}}, []*Backward(nil)
+	noise := []rng.Key{{1, 2}, {3, 4}, {5, 6}}
+	lanes := []*Backward(nil)
 	for _, key := range noise {
 		b, err := s.Start(testBatch{s, key, 2, 4}.input(4), key)
 		check(t, err)
@@ -79,7 +80,8 @@ func laneSums(t *testing.T, s *Session, onHost bool) (all []int32) {
 }
 
 func sumOnDevice(t *testing.T, q allreduce.Quantizer, sum []int32, lanes []*Backward, noise []rng.Key) {
-	exps, kept := make([]byte, allreduce.Blocks(len(sum))), []*rounding.Lane(nil)
+	exps := make([]byte, allreduce.Blocks(len(sum)))
+	kept := []*rounding.Lane(nil)
 	for _, b := range lanes {
 		g, _, err := b.Keep()
 		check(t, err)
@@ -90,7 +92,8 @@ func sumOnDevice(t *testing.T, q allreduce.Quantizer, sum []int32, lanes []*Back
 }
 
 func sumOnHost(t *testing.T, q allreduce.Quantizer, sum []int32, lanes []*Backward, noise []rng.Key) {
-	exps, all := make([]byte, allreduce.Blocks(len(sum))), []allreduce.Lane(nil)
+	exps := make([]byte, allreduce.Blocks(len(sum)))
+	all := []allreduce.Lane(nil)
 	for i, b := range lanes {
 		g := make([]float32, len(sum))
 		_, err := b.Next(addInto(g))
@@ -196,11 +199,12 @@ func TestReadBackFindsAChangedBF16(t *testing.T) {
 func TestFlashAttentionIsNearTheReference(t *testing.T) {
 	for _, dir := range []string{"gpt2", "llama"} { // the second has grouped keys
 		t.Run(dir, func(t *testing.T) {
-			m, grads := modelOf(t, backendtest.FakeGPUOnGo(t, 0), map[string]string{
+			m := modelOf(t, backendtest.FakeGPUOnGo(t, 0), map[string]string{
 				"gpt2": `{"model_type": "gpt2", "vocab_size": 40, "n_positions": 16, "n_embd": 32, "n_layer": 1, "n_head": ` +
 					`2, "initializer_range": 0.2}`,
 				"llama": strings.Replace(deepLlama, `layers": 8`, `layers": 1, "initializer_range": 0.2`, 1),
-			}[dir]), map[bool][]float32{}
+			}[dir])
+			grads := map[bool][]float32{}
 			for _, flash := range []bool{false, true} {
 				s := startTask(t, m, methods.Full{}, task{name: tasks.CausalLM, bf16: true, flash: flash})
 				grads[flash] = make([]float32, s.Size())
@@ -232,7 +236,8 @@ func TestFlashAttentionIsRefusedWhereItCannotApply(t *testing.T) {
 			Tuning: job.Tuning{Method: "full"},
 		}},
 	} {
-		tt.spec.BF16, tt.spec.FlashAttention = true, true
+		tt.spec.BF16 = true
+		tt.spec.FlashAttention = true
 		if _, err := tt.model.NewSession(tt.spec); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("error %v, want %q", err, want)
 		}
@@ -253,8 +258,12 @@ func TestTheLeastMemoryIsEnough(t *testing.T) {
 		encoder: {Objective: job.Objective{TaskType: tasks.SeqCls, Labels: []string{"no", "yes"}}},
 		strings.Replace(deepLlama, "257", "8000", 1): {Model: job.Model{BF16: true, LoadIn4Bit: true}},
 	} {
-		spec.Method, spec.LoRA = "lora", &job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{methods.AllLinear}}
-		spec.BaseModel, spec.ReinitWeights, spec.MicroBatchSize, spec.SequenceLen = modelOf(t, backendtest.Go(t), config).dir, true, 2, 8
+		spec.Method = "lora"
+		spec.LoRA = &job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{methods.AllLinear}}
+		spec.BaseModel = modelOf(t, backendtest.Go(t), config).dir
+		spec.ReinitWeights = true
+		spec.MicroBatchSize = 2
+		spec.SequenceLen = 8
 		memory, err := MemoryOn(backend.FakeGPU, spec)
 		check(t, err)
 		m, err := Load(backendtest.FakeGPU(t, memory.Least), spec.BaseModel, spec.Options())

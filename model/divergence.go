@@ -40,7 +40,7 @@ func (s *Session) DriftFrom(other *Session, states, otherStates []float32, label
 		if err != nil {
 			return d, err
 		}
-		d = Drift{d.Loss + float64(sums[0]), d.OtherLoss + float64(sums[1]), d.KL + float64(sums[2])}
+		d = Drift{Loss: d.Loss + float64(sums[0]), OtherLoss: d.OtherLoss + float64(sums[1]), KL: d.KL + float64(sums[2])}
 	}
 	return d, nil
 }
@@ -48,7 +48,8 @@ func (s *Session) DriftFrom(other *Session, states, otherStates []float32, label
 // runHead runs the head on the first driftTokens states, padded if there are fewer.
 func (s *Session) runHead(k programKind, states []float32, labels []int32, otherLogits []float32) (out []float32, err error) {
 	c := s.model.config
-	x, y := make([]float32, driftTokens*c.Width), slices.Repeat([]int32{nn.IgnoreIndex}, driftTokens)
+	x := make([]float32, driftTokens*c.Width)
+	y := slices.Repeat([]int32{nn.IgnoreIndex}, driftTokens)
 	copy(x, states)
 	copy(y, labels)
 	s.mu.RLock()

@@ -32,7 +32,7 @@ const joinLimit = 32 << 20
 
 // add takes buffers. It calls use and frees them, now or at the latest in flush.
 func (d *downloads) add(buffers []compute.Buffer, use func(words [][]uint32)) (err error) {
-	next := download{buffers, use}
+	next := download{buffers: buffers, use: use}
 	if d.model.device == nil {
 		return errors.Join(next.onHost(), backend.Free(buffers...))
 	}
@@ -88,7 +88,7 @@ func (d *downloads) flush() (err error) {
 	}
 	joined, err := d.model.programs.Run("concatenation", all, concatenateBits)
 	if err != nil {
-		return oneLine{err}
+		return oneLine{error: err}
 	}
 	all = append(all, joined...)
 	return offload.Read(joined[0], func(words []uint32) {

@@ -29,11 +29,15 @@ type builtProgram struct {
 // eachProgram builds the programs of a run without compiling them, and shows each. It returns the size of all that is kept
 // for the gradients, in bytes.
 func (d dryRun) eachProgram(look func(builtProgram)) (kept int64) {
-	s, key := d.session, d.key
+	s := d.session
+	key := d.key
 	var in []shapeOf
 	enter := func(u nn.Unit) {
-		v, last, hasGradient := values[shapeOf]{in: in}, u == s.units.last(key.kind), !before(u, s.units.lowest)
-		forwardRuns, runs := 1, 1
+		v := values[shapeOf]{in: in}
+		last := u == s.units.last(key.kind)
+		hasGradient := !before(u, s.units.lowest)
+		forwardRuns := 1
+		runs := 1
 		if last { // it runs forward and backward in one program
 			forwardRuns = 0
 		}
@@ -45,9 +49,12 @@ func (d dryRun) eachProgram(look func(builtProgram)) (kept int64) {
 		})
 		back := unitKey{programKey: key, Unit: u, gradient: true, wanted: s.units.wanted(u, len(in))}
 		if last {
-			v.dy, outputs, keeps = s.sumShapes(back, in), nil, nil
+			v.dy = s.sumShapes(back, in)
+			outputs = nil
+			keeps = nil
 		} else {
-			v.kept, v.dy = keeps, append(outputs, in[min(len(in), 1):]...)[:max(len(outputs), back.wanted)]
+			v.kept = keeps
+			v.dy = append(outputs, in[min(len(in), 1):]...)[:max(len(outputs), back.wanted)]
 		}
 		if hasGradient {
 			d.build(back, v, func(g *Graph, all []*Node) {
@@ -72,7 +79,8 @@ func (d dryRun) eachProgram(look func(builtProgram)) (kept int64) {
 // build builds the graph of a unit. It returns the shapes of the unit's
 // outputs, and of what is kept for its gradient.
 func (d dryRun) build(key unitKey, v values[shapeOf], look func(*Graph, []*Node)) (outputs, kept []shapeOf) {
-	g, p := NewGraph(d.session.model.compute, "memory"), &program{}
+	g := NewGraph(d.session.model.compute, "memory")
+	p := &program{}
 	defer g.Finalize()
 	all := d.session.build(g, key, v, p)
 	look(g, all)
@@ -118,7 +126,7 @@ func LaneCost(kind string, settings Settings) (buckets []cost.Bucket, err error)
 
 		return try(func() error {
 			for _, key := range append([]programKey{s.longestBatch(settings)}, s.terms.keys()...) {
-				dryRun{s, key}.eachProgram(addProgram)
+				dryRun{session: s, key: key}.eachProgram(addProgram)
 			}
 			return nil
 		})

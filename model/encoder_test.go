@@ -124,7 +124,8 @@ func TestTheMaskedLMHeadIsTiedToTheEmbeddings(t *testing.T) {
 		"roberta":    {"roberta.embeddings.word_embeddings.weight", "lm_head.decoder.weight"},
 		"distilbert": {"distilbert.embeddings.word_embeddings.weight", "vocab_projector.weight"},
 	} {
-		tied, own := newMaskedLM(t, maskedConfigs[name]), newMaskedLM(t, maskedConfigs[name]+`, "tie_word_embeddings": false`)
+		tied := newMaskedLM(t, maskedConfigs[name])
+		own := newMaskedLM(t, maskedConfigs[name]+`, "tie_word_embeddings": false`)
 		values := randomValues(own)
 		values[at[1]] = values[at[0]]
 		want := gradientsBy(t, own, values)

@@ -29,7 +29,7 @@ func (m *Model) Encoder(pooling string, format job.InputFormat) (*Encoder, error
 		return nil, err
 	}
 	s, err := m.frozenSession(modules, format.Embeddings == 2)
-	return &Encoder{s}, err
+	return &Encoder{session: s}, err
 }
 
 // modulesWith returns what turns hidden states into vectors with a pooling.

@@ -42,8 +42,10 @@ func TestFeaturesMatchTheReference(t *testing.T) {
 
 func checkFeatures(t *testing.T, be *backend.Backend, name, pooling string) {
 	t.Helper()
-	m, want := openModel(t, be, name), openFixture(t, name+"/feature")
-	got, ref := features(t, m, pooling, want.batch()), want.floats("features")
+	m := openModel(t, be, name)
+	want := openFixture(t, name+"/feature")
+	got := features(t, m, pooling, want.batch())
+	ref := want.floats("features")
 	if name == "bert-cls" {
 		got = bertPooler(t, m, got)
 	}
@@ -80,7 +82,8 @@ func TestMeanIgnoresPadding(t *testing.T) {
 	m := openModel(t, backendtest.Go(t), "bert-cls")
 	short := shard.Batch{Rows: 1, Len: 3, Tokens: []int32{5, 6, 7}, Mask: []int32{1, 1, 2}}
 	long := shard.Batch{Rows: 2, Len: 5, Tokens: []int32{5, 6, 7, 9, 9, 0, 0, 0, 0, 0}, Mask: []int32{1, 1, 2, 0, 0, 0, 0, 0, 0, 0}}
-	a, b := features(t, m, "mean", short), features(t, m, "mean", long)
+	a := features(t, m, "mean", short)
+	b := features(t, m, "mean", long)
 	if d := furthest(a, b[:len(a)]); d > 1e-5 {
 		t.Errorf("with padding the mean is off by %.2g", d)
 	}

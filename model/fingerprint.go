@@ -28,7 +28,8 @@ func (s *Session) Fingerprint(rows int, lengths []int, target int, seed uint64, 
 // Fingerprints is Fingerprint for sessions that share their Memory, each on its device and all at the same time.
 func Fingerprints(all []*Session, rows int, lengths []int, target int, seed uint64, workers int) ([][sha256.Size]byte, []error) {
 	key := rng.NewKey(seed, rng.ForFingerprint, uint64(rows))
-	sums, errs := make([][sha256.Size]byte, len(all)), make([]error, len(all))
+	sums := make([][sha256.Size]byte, len(all))
+	errs := make([]error, len(all))
 	err := all[0].Reset()
 	perturb(all[0].trainables.flat, key) // no copy: they may fill half of the memory
 	for i, s := range all {
@@ -37,7 +38,14 @@ func Fingerprints(all []*Session, rows int, lengths []int, target int, seed uint
 	var devices sync.WaitGroup
 	for i, s := range all {
 		if errs[i] == nil {
-			devices.Go(func() { sums[i], errs[i] = testBatch{s, key, rows, target}.hashGradients(lengths, workers) })
+			devices.Go(func() {
+				sums[i], errs[i] = testBatch{
+					session: s,
+					key:     key,
+					rows:    rows,
+					target:  target,
+				}.hashGradients(lengths, workers)
+			})
 		}
 	}
 	devices.Wait()
@@ -109,11 +117,13 @@ func perturb(flat []float32, key rng.Key) {
 // input returns rows of different lengths. The first half of each has no loss,
 // and in a packed row is a segment of its own.
 func (t testBatch) input(length int) shard.Batch {
-	key, rows := t.key, t.rows
+	key := t.key
+	rows := t.rows
 	n := rows * length
 	in := shard.Batch{Rows: rows, Len: length, Tokens: make([]int32, n), Labels: make([]int32, n), Mask: make([]int32, n)}
 	for i := range n {
-		row, at := i/length, i%length
+		row := i / length
+		at := i % length
 		in.Labels[i] = nn.IgnoreIndex
 		if at > 1 && at >= length-row%4 {
 			continue // padding
@@ -140,7 +150,8 @@ func (t testBatch) input(length int) shard.Batch {
 
 // addDecoder adds random decoder tokens. The first half of each row has no loss.
 func (t testBatch) addDecoder(in *shard.Batch) {
-	key, target := t.key, t.target
+	key := t.key
+	target := t.target
 	in.TargetLen = target
 	for i := range in.Rows * target {
 		id := int32(key.Uint32(3<<32|uint64(i)) % uint32(t.session.model.config.Vocab))

@@ -36,7 +36,7 @@ func (m *Model) moveFrozen(decls []nn.Decl, half bool) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	missing := slices.DeleteFunc(slices.Clone(decls), func(d nn.Decl) bool {
-		return m.buffers[bufferKey{d.Name, m.formatOf(d, half)}] != nil || d.Key != "" || d.PerToken
+		return m.buffers[bufferKey{name: d.Name, format: m.formatOf(d, half)}] != nil || d.Key != "" || d.PerToken
 	})
 	if m.canShare(half) {
 		missing, m.shareErr = m.viewFrozen(missing)
@@ -69,14 +69,14 @@ func (m *Model) move(r reader, d nn.Decl, f precision.Format) error {
 
 // put moves an encoded parameter to the device, unless it is there. m.mu is held.
 func (m *Model) put(d nn.Decl, f precision.Format, stored []any) (err error) {
-	key := bufferKey{d.Name, f}
+	key := bufferKey{name: d.Name, format: f}
 	if m.buffers[key] != nil {
 		return nil
 	}
 	buffers := make([]compute.Buffer, len(stored))
 	for i, shape := range f.Shapes(d.Shape) {
 		if buffers[i], err = m.toDevice(stored[i], shape); err != nil {
-			return fmt.Errorf("move %s to the device: %w", d.Name, oneLine{err})
+			return fmt.Errorf("move %s to the device: %w", d.Name, oneLine{error: err})
 		}
 	}
 	m.buffers[key] = buffers
@@ -107,7 +107,7 @@ func (m *Model) toDevice(flat any, shape shapes.Shape) (compute.Buffer, error) {
 func (m *Model) frozen(d nn.Decl, half bool) []compute.Buffer {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.buffers[bufferKey{d.Name, m.formatOf(d, half)}]
+	return m.buffers[bufferKey{name: d.Name, format: m.formatOf(d, half)}]
 }
 
 // ParamsIn returns the parameters of the model in dir.

@@ -57,7 +57,8 @@ func gradientOn(t *testing.T, be *backend.Backend, dir string, bits int) ([]floa
 	check(t, err)
 	t.Cleanup(func() { check(t, m.Close()) })
 	s := startSession(t, m, loraOf(job.LoRA{R: 2, LoraAlpha: 4, UseDoRA: true, TargetModules: []string{methods.AllLinear}}))
-	key, grad := rng.Key{1, 2}, make([]float32, s.Size())
+	key := rng.Key{1, 2}
+	grad := make([]float32, s.Size())
 	check(t, s.Upload(disturbed(s, key)))
 	_, err = s.Gradient(testBatch{s, key, 2, 16}.input(16), key, grad)
 	check(t, err)

@@ -50,7 +50,8 @@ func (t *terms) openingTokens(n int) (all [][]int32, err error) {
 	if err != nil {
 		return nil, err
 	}
-	lines, room := strings.Split(strings.TrimSpace(openings), "\n"), t.shape.Len
+	lines := strings.Split(strings.TrimSpace(openings), "\n")
+	room := t.shape.Len
 	if !t.base.task.hasDecoder {
 		room -= t.shape.TargetLen
 	}

@@ -69,7 +69,8 @@ func (e *PromptError) Error() string { return fmt.Sprintf("prompt %d %s", e.Prom
 // check rejects prompts that the session cannot continue, before it runs
 // anything.
 func (g generation) check(prompts [][]int32) error {
-	s, c := g.session, g.config
+	s := g.session
+	c := g.config
 	if err := c.Check(); err != nil {
 		return err
 	}
@@ -88,7 +89,8 @@ func (g generation) check(prompts [][]int32) error {
 		if len(prompt) == 0 {
 			return &PromptError{Prompt: i, Reason: "is empty"}
 		}
-		n, context := len(prompt)+max(c.MaxNewTokens, 0), s.Context()
+		n := len(prompt) + max(c.MaxNewTokens, 0)
+		context := s.Context()
 		if s.task.hasDecoder {
 			n = max(len(prompt), c.MaxNewTokens)
 		}

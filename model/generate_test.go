@@ -67,7 +67,8 @@ func checkRuns(t *testing.T, s *Session, runs []run) {
 	t.Helper()
 	var prompts, want [][]int32
 	for _, r := range runs {
-		prompts, want = append(prompts, r.Input), append(want, r.Output)
+		prompts = append(prompts, r.Input)
+		want = append(want, r.Output)
 	}
 	got, err := s.GenerateGreedy(prompts, 12, -1)
 	if err != nil {

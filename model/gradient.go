@@ -123,7 +123,8 @@ func (s *Session) firstOutput(k programKey, in shard.Batch, yield func() error) 
 
 // key completes the key of a program with the shape of a batch.
 func (t task) key(key programKey, in shard.Batch) programKey {
-	key.rows, key.len = in.Rows, in.Len
+	key.rows = in.Rows
+	key.len = in.Len
 	if t.hasDecoder {
 		key.target = in.TargetLen
 	}

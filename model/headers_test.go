@@ -186,7 +186,8 @@ func (h publishedFile) checkClass(t *testing.T, m *Model, class string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	used, missing := 0, []string(nil)
+	used := 0
+	missing := []string(nil)
 	for _, d := range o.decls {
 		if m.has(d.Name) {
 			used++

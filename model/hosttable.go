@@ -27,7 +27,8 @@ func (b *unitGraph) hostRows(table nn.Decl) *Node {
 
 // hostRows moves the rows of the pass's tokens to the device.
 func (r *pass) hostRows(table nn.Decl) (compute.Buffer, error) {
-	m, width := r.session.model, table.Shape[1]
+	m := r.session.model
+	width := table.Shape[1]
 	rows := make([]float32, len(r.tokens)*width)
 	for i, token := range r.tokens {
 		if err := m.readRow(table, int(token), rows[i*width:][:width]); err != nil {

@@ -55,7 +55,8 @@ func (s *Session) checkInput(in shard.Batch) error {
 	if err := s.checkShape(s.task.key(programKey{kind: gradients}, in)); err != nil {
 		return err
 	}
-	n, vocab := in.Rows*in.Len, s.model.config.Vocab
+	n := in.Rows * in.Len
+	vocab := s.model.config.Vocab
 	if len(in.Tokens) != n || len(in.Mask) != n || in.Labels != nil && len(in.Labels) != n {
 		return fmt.Errorf("a batch of %d x %d has %d tokens, %d mask entries and %d labels",
 			in.Rows, in.Len, len(in.Tokens), len(in.Mask), len(in.Labels))
@@ -112,7 +113,9 @@ func (t task) batch(in shard.Batch) []int32 {
 	n := in.Rows * in.Len
 	all := make([]int32, 4*n)
 	copy(all, in.Tokens)
-	labels, mask, positions := all[n:2*n], all[2*n:3*n], all[3*n:]
+	labels := all[n : 2*n]
+	mask := all[2*n : 3*n]
+	positions := all[3*n:]
 	t.fillLabels(labels, in)
 	for from := 0; from < n; from += in.Len {
 		to := from + in.Len
@@ -154,7 +157,8 @@ func (t task) fillPositions(segments, labels, mask, positions []int32) {
 	seen := int32(0)
 	for i, segment := range segments {
 		if t.packed && i > 0 && segment != segments[i-1] {
-			seen, labels[i] = 0, nn.IgnoreIndex
+			seen = 0
+			labels[i] = nn.IgnoreIndex
 		}
 		if segment != 0 {
 			seen++

@@ -193,7 +193,8 @@ func inspectWith(settings Settings, kind string, look func(*Session) error) (f F
 		return f, err
 	}
 	defer m.compute.Finalize()
-	f.Config, m.backendKind = m.config, kind
+	f.Config = m.config
+	m.backendKind = kind
 	if settings.Method != "" {
 		err = f.declare(m, settings, look)
 	}
@@ -238,7 +239,8 @@ func (f *Facts) declare(m *Model, settings Settings, look func(*Session) error) 
 	if err := s.addTerms(settings); err != nil {
 		return err
 	}
-	f.Trainables, f.TrainableSize = s.trainables.params, s.trainables.size
+	f.Trainables = s.trainables.params
+	f.TrainableSize = s.trainables.size
 	for _, d := range o.decls {
 		f.Total += d.Size()
 		if !d.PerToken || d.Key != "" {

@@ -35,7 +35,8 @@ func TestLlamaClassifiesByTheLastToken(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	right, left := openFixture(t, "qwen2/base").batch(), openFixture(t, "qwen2/base-left").batch()
+	right := openFixture(t, "qwen2/base").batch()
+	left := openFixture(t, "qwen2/base-left").batch()
 	right.Targets, left.Targets = []int32{1, 0, 2}, []int32{1, 0, 2}
 	_, a, err := s.Evaluate(right)
 	if err != nil {

@@ -23,7 +23,8 @@ func (s *Session) lossParts(key programKey, u nn.Unit, x shapeOf) (parts, size i
 	if s.task.outputs > 0 || key.term > 0 || u != s.units.last(key.kind) || key.kind != gradients && key.kind != lossOnly {
 		return 1, 0
 	}
-	tokens, limit := x.Dim(0)*x.Dim(1), logitsLimit
+	tokens := x.Dim(0) * x.Dim(1)
+	limit := logitsLimit
 	if backend.IsDevice(s.model.backendKind) {
 		limit = deviceLogitsLimit
 	}
@@ -48,7 +49,7 @@ func (b *unitGraph) newLossPart(number *Node, in []*Node) *lossPart {
 	}
 	first := MulScalar(ConvertDType(Reshape(Slice(number, AxisElem(0))), dtypes.Int32), int32(size))
 	begin := MinScalar(first, int32(in[0].Shape().Dim(0)*in[0].Shape().Dim(1)-size))
-	return &lossPart{first, Add(Iota(number.Graph(), shapes.Make(dtypes.Int32, size, 1), 0), begin)}
+	return &lossPart{first: first, rows: Add(Iota(number.Graph(), shapes.Make(dtypes.Int32, size, 1), 0), begin)}
 }
 
 // of returns the part's rows [1, size, d] of x [B, T, d].
@@ -65,7 +66,8 @@ func (l *lossPart) labels(all *Node) *Node {
 
 // addTo adds the part's rows [1, size, d] to all [B, T, d].
 func (l *lossPart) addTo(all, part *Node) *Node {
-	dims, size := all.Shape().Dimensions, part.Shape().Dim(1)
+	dims := all.Shape().Dimensions
+	size := part.Shape().Dim(1)
 	begin := Reshape(Slice(l.rows, AxisElem(0), AxisElem(0)))
 	at := Sub(Iota(all.Graph(), shapes.Make(dtypes.Int32, dims[0]*dims[1], 1), 0), begin)
 	inside := Squeeze(LogicalAnd(GreaterOrEqual(at, ZerosLike(at)), LessThan(at, Scalar(at.Graph(), dtypes.Int32, size))), 1)

@@ -24,7 +24,8 @@ func TestLossInParts(t *testing.T) {
 					defer func(before int) { logitsLimit = before }(logitsLimit)
 					logitsLimit = 7 * m.config.Vocab
 				}
-				s, in := startSession(t, m, methods.Full{}), openFixture(t, name+"/base").batch()
+				s := startSession(t, m, methods.Full{})
+				in := openFixture(t, name+"/base").batch()
 				gradients[i] = make([]float32, s.Size())
 				var err error
 				if losses[i][0], err = s.Gradient(in, rng.Key{}, gradients[i]); err != nil {

@@ -67,11 +67,12 @@ func (s *Session) longestBatch(settings Settings) programKey {
 // measure adds the memory of a run: each unit's saved activations, and the largest peak of one unit's programs.
 func (m *Memory) measure(s *Session, key programKey) {
 	var maxFused, maxUnfused int64
-	m.Kept = dryRun{s, key}.eachProgram(func(p builtProgram) {
+	m.Kept = dryRun{session: s, key: key}.eachProgram(func(p builtProgram) {
 		if !p.largest {
 			return
 		}
-		g, outputs := p.graph, p.outputs
+		g := p.graph
+		outputs := p.outputs
 		fused := p.workspace(s.model.backendKind)
 		inputs := cost.Bytes(slices.DeleteFunc(slices.Clone(g.Nodes()), func(x *Node) bool { return x.Type() != NodeTypeParameter }))
 		maxFused = max(maxFused, fused)
@@ -85,7 +86,8 @@ func (m *Memory) measure(s *Session, key programKey) {
 // workspace returns the memory that a program needs besides its inputs. On the host, the outputs of a forward pass are
 // counted as kept. Those of a gradient are copied, and then freed.
 func (p builtProgram) workspace(backendKind string) int64 {
-	nodes, outputs := p.graph.Nodes(), cost.Bytes(p.outputs)
+	nodes := p.graph.Nodes()
+	outputs := cost.Bytes(p.outputs)
 	switch backendKind {
 	case backend.CUDA, backend.TPU:
 		l := cost.NewLiveness(nodes, p.outputs, cost.AsOnGPU)

@@ -41,10 +41,11 @@ func TestLivenessPeak(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			g := NewGraph(backendtest.Go(t).Compute(), "by_hand")
 			defer g.Finalize()
-			x, w := Parameter(g, "x", shapes.Make(dtypes.Float32, 4, 8)), Parameter(g, "w", shapes.Make(dtypes.Float32, 8, 8))
+			x := Parameter(g, "x", shapes.Make(dtypes.Float32, 4, 8))
+			w := Parameter(g, "w", shapes.Make(dtypes.Float32, 8, 8))
 			outputs := tt.build(x, w)
-			fused, one := cost.NewLiveness(g.Nodes(), outputs, cost.AsOnCPU).Peak(),
-				cost.NewLiveness(g.Nodes(), outputs, cost.Unfused).Peak()
+			fused := cost.NewLiveness(g.Nodes(), outputs, cost.AsOnCPU).Peak()
+			one := cost.NewLiveness(g.Nodes(), outputs, cost.Unfused).Peak()
 			if fused != tt.want*byte4 || one != tt.one*byte4 {
 				t.Errorf("%d bytes, and %d one by one; want %d and %d", fused, one, tt.want*byte4, tt.one*byte4)
 			}
@@ -57,7 +58,8 @@ func TestPaddedWeightsAreCounted(t *testing.T) {
 	for vocabulary, want := range map[int]int64{16: 0, 17: 17 * 8 * 2} {
 		g := NewGraph(backendtest.Go(t).Compute(), "head")
 		defer g.Finalize()
-		x, w := Parameter(g, "x", shapes.Make(dtypes.Float32, 3, 8)), Parameter(g, "w", shapes.Make(dtypes.BFloat16, 8, vocabulary))
+		x := Parameter(g, "x", shapes.Make(dtypes.Float32, 3, 8))
+		w := Parameter(g, "w", shapes.Make(dtypes.BFloat16, 8, vocabulary))
 		logits := Dot(ConvertDType(x, dtypes.BFloat16), w).MatMul()
 		dx := Dot(logits, Transpose(w, 0, 1)).MatMul()
 		if got := cost.NewLiveness(g.Nodes(), []*Node{dx}, cost.AsOnGPU).Padded(); got != want {

@@ -144,8 +144,11 @@ func open(be compute.Backend, dir string, opts Options) (_ *Model, err error) {
 		return nil, err
 	}
 	t := m.arch.Describe()
-	m.config.Vocab, m.config.Context = t.Vocab, t.Context
-	m.config.Width, m.config.Depth, m.config.Heads = t.Width, t.Depth, t.Heads
+	m.config.Vocab = t.Vocab
+	m.config.Context = t.Context
+	m.config.Width = t.Width
+	m.config.Depth = t.Depth
+	m.config.Heads = t.Heads
 	for _, d := range m.params {
 		m.config.Parameters += d.Size()
 	}

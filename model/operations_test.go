@@ -57,7 +57,8 @@ var operationHashes = []struct {
 func operandValues() (all []any) {
 	const rows, columns = 509, 67
 	for k := range uint64(4) {
-		key, flat := rng.NewKey(k, rng.ForFingerprint), make([]float32, rows*columns)
+		key := rng.NewKey(k, rng.ForFingerprint)
+		flat := make([]float32, rows*columns)
 		for i := range flat {
 			bits := key.Uint32(uint64(i))
 			flat[i] = float32(int32(bits)) / (1 << 28)

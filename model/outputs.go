@@ -25,7 +25,9 @@ type runNodes struct {
 // decoder its batch, int32 [2, B, Td]; and dropout or positions. Or, for a generation step, step,
 // and for a model with a decoder the mask of the encoder's padding.
 func (b *unitGraph) runNodes() (in runNodes) {
-	s, g, key := b.session, b.graph, b.key.programKey
+	s := b.session
+	g := b.graph
+	key := b.key.programKey
 	switch key.kind {
 	case stepLogits:
 		in.step = Parameter(g, "step", shapes.Make(dtypes.Int32, stepInputs, key.rows))
@@ -58,7 +60,9 @@ func (b *unitGraph) runNodes() (in runNodes) {
 
 // outputs returns the output nodes of a run of the model.
 func (b *unitGraph) outputs(p nn.Params, in runNodes) []*Node {
-	s, key, arch := b.session, b.key, b.session.model.arch
+	s := b.session
+	key := b.key
+	arch := b.session.model.arch
 	switch key.kind {
 	case gradients, lossOnly:
 		if key.term > 0 {

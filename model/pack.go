@@ -50,7 +50,12 @@ func packsOf(decls []nn.Decl, users func(name string) []nn.Unit) (packs []pack) 
 	for i, d := range decls {
 		switch {
 		case alone(d) > 0:
-			packs = append(packs, pack{shapes.Make(dtypes.Float32, d.Shape...), from, []packedTensor{{i, 0, d.Size()}}, users(d.Name)})
+			packs = append(packs, pack{
+				shape:   shapes.Make(dtypes.Float32, d.Shape...),
+				from:    from,
+				tensors: []packedTensor{{i, 0, d.Size()}},
+				users:   users(d.Name),
+			})
 		case i == 0 || alone(decls[i-1]) > 0 || packs[len(packs)-1].users[0] != users(d.Name)[0]:
 			packs = append(packs, pack{from: from, users: users(d.Name)})
 			fallthrough

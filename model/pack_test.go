@@ -18,7 +18,8 @@ func TestParallelCopy(t *testing.T) {
 	for _, cores := range []int{1, 3, 8} {
 		before := runtime.GOMAXPROCS(cores)
 		for _, n := range []int{0, 1, 1<<19 - 1, 1 << 19, 3<<18 + 5} {
-			src, dst := make([]float32, n+2), make([]float32, n+1)
+			src := make([]float32, n+2)
+			dst := make([]float32, n+1)
 			for i := range src {
 				src[i] = float32(i + 1)
 			}
@@ -75,9 +76,11 @@ func TestGradientInParts(t *testing.T) {
 			var gradients [2]map[string][]float32
 			for i := range gradients {
 				if i == 1 {
-					before, size := singleBucketLimit, bucketSize
+					before := singleBucketLimit
+					size := bucketSize
 					defer func() { singleBucketLimit, bucketSize = before, size }()
-					singleBucketLimit, bucketSize = 0, 1
+					singleBucketLimit = 0
+					bucketSize = 1
 				}
 				s := startSession(t, openModel(t, backendtest.Go(t), name), methods.Full{})
 				if n := s.Buckets().Count(); n > 1 != (i == 1) {
@@ -126,7 +129,8 @@ func TestEmbeddingGradientIsItsRows(t *testing.T) {
 	table := s.trainables.params[slices.IndexFunc(s.trainables.params, func(p Param) bool {
 		return strings.HasSuffix(p.Name, "wte.weight")
 	})]
-	vocab, width := table.Shape[0], table.Shape[1]
+	vocab := table.Shape[0]
+	width := table.Shape[1]
 	var pieces [][2]int // first row, and rows
 	_, err = b.Next(func(at int, piece []float32) {
 		if at -= table.Offset; at >= 0 && at < vocab*width {

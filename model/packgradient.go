@@ -39,7 +39,8 @@ func toHost(d *downloads, add adder) taker {
 				add(p.from, values)
 				return
 			}
-			rows, width := p.shape.Dim(0), p.shape.Dim(1)
+			rows := p.shape.Dim(0)
+			width := p.shape.Dim(1)
 			for i, id := range as[int32](words[1]) {
 				add(p.from+width*max(0, min(int(id), rows-1)), values[i*width:][:width]) // the lookup clamps, too
 			}

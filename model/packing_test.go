@@ -49,7 +49,8 @@ func TestPackedEqualsUnpacked(t *testing.T) {
 				if tt.goOnly && be.Kind() != backend.Go {
 					t.Skip("another case has packed rows on XLA")
 				}
-				want, in := openFixture(t, tt.fixture), openFixture(t, "base").batch()
+				want := openFixture(t, tt.fixture)
+				in := openFixture(t, "base").batch()
 				s := startTask(t, openModel(t, be, "gpt2"), tt.method, packedTask)
 				if err := s.Upload(want.initial(s)); err != nil {
 					t.Fatal(err)

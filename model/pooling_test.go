@@ -16,7 +16,8 @@ import (
 func TestPoolingsFollowTheirFormulas(t *testing.T) {
 	m := openModel(t, backendtest.Go(t), "gpt2")
 	in := shard.Batch{Rows: 2, Len: 3, Tokens: []int32{5, 0, 0, 5, 9, 0}, Mask: []int32{1, 0, 0, 1, 1, 0}}
-	states, d := features(t, m, "last", in), m.config.Width
+	states := features(t, m, "last", in)
+	d := m.config.Width
 	for pooling, formula := range map[string]func(a, b float32) float32{
 		"mean":          func(a, b float32) float32 { return (a + b) / 2 },
 		"max":           func(a, b float32) float32 { return max(a, b) },
@@ -36,7 +37,8 @@ func TestPoolingsFollowTheirFormulas(t *testing.T) {
 func TestEncoderAppliesDenseLayers(t *testing.T) {
 	c := openFamily(t, backendtest.Go(t), "embeddinggemma", "config.json")
 	in := shard.Batch{Rows: 1, Len: 3, Tokens: []int32{5, 9, 7}, Mask: []int32{1, 1, 1}}
-	mean, weight := features(t, c.Model, "mean", in), make([]float32, 2*32)
+	mean := features(t, c.Model, "mean", in)
+	weight := make([]float32, 2*32)
 	weight[3], weight[32+5] = 2, -1
 	var tensors bytes.Buffer
 	check(t, safetensors.Write(&tensors, safetensors.F32, []safetensors.Tensor{

@@ -45,7 +45,8 @@ func TestSameBitsOnAllProcessors(t *testing.T) {
 			if path.Dir(c.model) != "." { // these have several kinds of blocks to compile
 				testtool.Long(t)
 			}
-			m, length := openModel(t, be, c.model), 40
+			m := openModel(t, be, c.model)
+			length := 40
 			if m.isRecurrent(0) {
 				length = 70 // two chunks
 			}

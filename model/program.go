@@ -85,7 +85,12 @@ func convert[A, B any](v values[A], f func(A) B) values[B] {
 		}
 		return out
 	}
-	return values[B]{each(v.in), each(v.cache), each(v.kept), each(v.dy)}
+	return values[B]{
+		in:    each(v.in),
+		cache: each(v.cache),
+		kept:  each(v.kept),
+		dy:    each(v.dy),
+	}
 }
 
 type shapeOf = shapes.Shape
@@ -139,7 +144,8 @@ func (s *Session) build(g *Graph, key unitKey, shapes values[shapeOf], p *progra
 		u.In = []*Node{in.part.of(v.in[0])}
 	}
 	outputs := u.Build(params, func() []*Node { return b.outputs(params, in) })
-	p.dropouts, p.outputs = params.Dropouts(), len(outputs)
+	p.dropouts = params.Dropouts()
+	p.outputs = len(outputs)
 	if key.gradient && in.part != nil {
 		found := b.gradientNodes(outputs, values[*Node]{in: u.In})
 		return b.aliasOutputs(v, v.dy, 1, append(found[:1], in.part.sum(v.dy, found[1:], key.wanted)...))
@@ -176,7 +182,8 @@ func (b *unitGraph) parameter(d nn.Decl) *Node {
 	if d.PerToken {
 		return b.hostRows(d)
 	}
-	m, bf16 := b.session.model, b.session.task.bf16
+	m := b.session.model
+	bf16 := b.session.task.bf16
 	f := m.formatOf(d, bf16)
 	var stored []*Node
 	for _, shape := range f.Shapes(d.Shape) {
@@ -205,7 +212,8 @@ func (b *unitGraph) addTrained() {
 	b.program.packs = t.packsOf(b.key.Unit)
 	for k, i := range b.program.packs {
 		pack := t.packs[i]
-		f, dims := t.formatOf(pack), pack.shape.Dimensions
+		f := t.formatOf(pack)
+		dims := pack.shape.Dimensions
 		stored := Parameter(b.graph, fmt.Sprintf("pack_%d", k+1), f.Shapes(dims)[0])
 		for k, n := range pack.split(f.Decode([]*Node{stored}, dims), t.decls) {
 			b.trained[t.decls[pack.tensors[k].decl].Key] = n
@@ -216,7 +224,9 @@ func (b *unitGraph) addTrained() {
 // gradientNodes returns the outputs of the program for a unit's gradient. The last unit's first
 // output is the loss.
 func (b *unitGraph) gradientNodes(outputs []*Node, v values[*Node]) (all []*Node) {
-	s, key, p := b.session, b.key, b.program
+	s := b.session
+	key := b.key
+	p := b.program
 	loss := outputs[0]
 	if len(v.dy) > 0 {
 		for i, dy := range v.dy[:len(outputs)] {
@@ -230,12 +240,14 @@ func (b *unitGraph) gradientNodes(outputs []*Node, v values[*Node]) (all []*Node
 	} else {
 		all = append(all, loss)
 	}
-	wrt, ends := slices.Clone(v.in[:key.wanted]), []int{key.wanted}
+	wrt := slices.Clone(v.in[:key.wanted])
+	ends := []int{key.wanted}
 	var finish []func([]*Node) []*Node
 	for _, i := range p.packs {
 		byRows := key.Unit != s.units.last(key.kind) && !s.QuantizesOnDevice() // the last unit, and Keep, add up dense gradients
 		wanted, f := b.wantedOf(s.trainables.packs[i], byRows)
-		wrt, finish = append(wrt, wanted...), append(finish, f)
+		wrt = append(wrt, wanted...)
+		finish = append(finish, f)
 		ends = append(ends, len(wrt))
 	}
 	found := Gradient(loss, wrt...)

@@ -28,7 +28,8 @@ func (s *Session) rowOutputsShape(key programKey) shapeOf {
 
 // rowOutputs returns y or, for the gradient, the sum of w·y. Log-probabilities include virtual tokens, and come in parts.
 func (b *unitGraph) rowOutputs(p nn.Params, in runNodes) *Node {
-	t, w := b.session.task, in.weights
+	t := b.session.task
+	w := in.weights
 	y, targets := t.headOutputs(b.session.model.arch, p, in.inputs)
 	if t.name.Generates() {
 		y = objectives.LogLikelihood(t.tempered(y), targets)
@@ -64,7 +65,8 @@ func (s *Session) StartRows(batches []shard.Batch, dropout rng.Key, yield func()
 			s.mu.RUnlock()
 			return nil, nil, errors.Join(err, (&Backward{terms: passes}).closeTerms())
 		}
-		passes, outputs = append(passes, b), append(outputs, y)
+		passes = append(passes, b)
+		outputs = append(outputs, y)
 	}
 	passes[0].terms = passes[1:]
 	return passes[0], outputs, nil
@@ -101,7 +103,8 @@ func KeepReference(all ...*Session) (err error) {
 			err = first.allocate()
 			copy(first.flat, t.flat)
 		} else {
-			s.reference.flat, s.reference.half = first.flat, first.half
+			s.reference.flat = first.flat
+			s.reference.half = first.half
 		}
 		err = errors.Join(err, s.reference.renew())
 	}
@@ -119,7 +122,9 @@ func (s *Session) forwardRows(
 	if err != nil {
 		return nil, nil, err
 	}
-	r.trained, r.site, r.yield = trained, site, yield
+	r.trained = trained
+	r.site = site
+	r.yield = yield
 	b = newBackward(r, false)
 	if err = b.runForward(); err == nil {
 		y, err = b.readOutputs()
@@ -133,7 +138,8 @@ func (s *Session) forwardRows(
 // readOutputs runs the last unit forward, and returns y.
 func (b *Backward) readOutputs() ([]float32, error) {
 	defer backend.Computing()()
-	width, skipped := b.session.rowOutputsShape(b.key).Dim(1), 0
+	width := b.session.rowOutputsShape(b.key).Dim(1)
+	skipped := 0
 	if b.session.task.name.Generates() {
 		skipped = b.session.promptTokens()
 	}

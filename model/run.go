@@ -49,7 +49,7 @@ func (s *Session) newPass(key programKey) *pass {
 func (r *pass) upload(flat any, shape shapes.Shape) error {
 	b, err := r.session.model.compute.BufferFromFlatData(0, flat, shape)
 	if err != nil {
-		return oneLine{err}
+		return oneLine{error: err}
 	}
 	r.fixed = append(r.fixed, b)
 	r.live[b] = true
@@ -172,7 +172,12 @@ func (r *pass) enter(u nn.Unit, in []compute.Buffer) ([]compute.Buffer, error) {
 		r.cache = append(r.cache, cached)
 	}
 	if r.key.kind == gradients {
-		v := visit{u, r.site, in, kept}
+		v := visit{
+			unit: u,
+			site: r.site,
+			in:   in,
+			kept: kept,
+		}
 		r.visited = append(r.visited, v)
 		r.site += p.dropouts
 		r.park(v.saved()...)
@@ -216,7 +221,7 @@ func (r *pass) execute(key unitKey, site uint32, v values[compute.Buffer]) (*pro
 	}
 	outputs, err := p.executable.Execute(inputs, donate, 0)
 	if err != nil {
-		return nil, nil, fmt.Errorf("run on %v: %w", key.programKey, oneLine{err})
+		return nil, nil, fmt.Errorf("run on %v: %w", key.programKey, oneLine{error: err})
 	}
 	for _, b := range outputs {
 		r.live[b] = true
@@ -236,7 +241,7 @@ func (r *pass) zeros(all []shapeOf) (zeros []compute.Buffer, err error) {
 		return nodes
 	})
 	if err != nil {
-		return nil, oneLine{err}
+		return nil, oneLine{error: err}
 	}
 	for _, b := range zeros {
 		r.live[b] = true

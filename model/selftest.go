@@ -22,7 +22,12 @@ func (s *Session) SelfTest(rows, length, target int, seed uint64) (hash []byte, 
 	}
 	s.swapWeights(&weights)
 	defer s.swapWeights(&weights)
-	t := testBatch{s, key, rows, target}
+	t := testBatch{
+		session: s,
+		key:     key,
+		rows:    rows,
+		target:  target,
+	}
 	return t.hashGradient(t.input(length))
 }
 

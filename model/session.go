@@ -82,7 +82,8 @@ func (m *Model) sessionFor(method nn.Method, t task, seed uint64, beside *Sessio
 		return nil, err
 	}
 	if beside != nil {
-		s.trainables.flat, s.trainables.half = beside.trainables.flat, beside.trainables.half
+		s.trainables.flat = beside.trainables.flat
+		s.trainables.half = beside.trainables.half
 		return s, s.trainables.renew()
 	}
 	if err := s.trainables.allocate(); err != nil {

@@ -101,16 +101,17 @@ func (m *Model) viewFrozen(decls []nn.Decl) (rest []nn.Decl, err error) {
 		return decls, err
 	}
 	for i, d := range decls {
-		x, shape := s.value(d), shapes.Make(dtypes.Float32, d.Shape...)
+		x := s.value(d)
+		shape := shapes.Make(dtypes.Float32, d.Shape...)
 		if x == nil {
 			rest = append(rest, d)
 			continue
 		}
 		b, err := m.engine.View(x, shape)
 		if err != nil {
-			return append(rest, decls[i:]...), fmt.Errorf("map %s into the engine: %w", d.Name, oneLine{err})
+			return append(rest, decls[i:]...), fmt.Errorf("map %s into the engine: %w", d.Name, oneLine{error: err})
 		}
-		m.buffers[bufferKey{d.Name, precision.Float32}] = []compute.Buffer{b}
+		m.buffers[bufferKey{name: d.Name, format: precision.Float32}] = []compute.Buffer{b}
 	}
 	return rest, nil
 }
@@ -138,7 +139,8 @@ func (m *Model) mapShared() (*sharedWeights, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}
-	path, lock := filepath.Join(dir, l.name), flock.New(filepath.Join(dir, "lock"))
+	path := filepath.Join(dir, l.name)
+	lock := flock.New(filepath.Join(dir, "lock"))
 	defer lock.Close()
 	if err := lock.RLock(); err != nil {
 		return nil, err
@@ -195,7 +197,8 @@ func (l layout) open(path string) (*sharedWeights, error) {
 		return nil, err
 	}
 	defer f.Close()
-	sum, want := sha256.New(), make([]byte, sha256.Size)
+	sum := sha256.New()
+	want := make([]byte, sha256.Size)
 	if _, err := io.CopyN(sum, f, int64(l.size)); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
@@ -206,7 +209,7 @@ func (l layout) open(path string) (*sharedWeights, error) {
 	if err != nil {
 		return nil, fmt.Errorf("map %s: %w", path, err)
 	}
-	return &sharedWeights{m, l}, nil
+	return &sharedWeights{memory: m, layout: l}, nil
 }
 
 // write writes the file atomically.
@@ -227,7 +230,8 @@ func (m *Model) write(l layout, path string) error {
 
 // writeTo writes the parameters and their hash.
 func (m *Model) writeTo(f io.Writer, l layout) error {
-	buf, sum := bufio.NewWriterSize(f, 1<<20), sha256.New()
+	buf := bufio.NewWriterSize(f, 1<<20)
+	sum := sha256.New()
 	out := io.MultiWriter(buf, sum)
 	err := m.read(l.decls, func(r reader) error {
 		var x []float32

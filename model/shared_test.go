@@ -16,7 +16,8 @@ import (
 // Mapped frozen parameters give the same logits as a copy in memory.
 func TestSharedWeightsGiveTheSameBits(t *testing.T) {
 	be := backendtest.Open(t)
-	dir, in := t.TempDir(), openFixture(t, "gpt2/base").batch()
+	dir := t.TempDir()
+	in := openFixture(t, "gpt2/base").batch()
 	logits := func(opts Options) []float32 {
 		t.Helper()
 		m, err := Load(be, filepath.Join("testdata", "gpt2"), opts)
@@ -51,7 +52,8 @@ func TestSharedWeightsGiveTheSameBits(t *testing.T) {
 
 // A damaged or missing file of weights is written again.
 func TestDamagedSharedWeights(t *testing.T) {
-	be, dir := backendtest.Go(t), t.TempDir()
+	be := backendtest.Go(t)
+	dir := t.TempDir()
 	for _, tt := range []struct {
 		name   string
 		before func(path string)
@@ -96,7 +98,8 @@ func TestDamagedSharedWeights(t *testing.T) {
 
 // Of several models that start together one writes the file, and all map it.
 func TestManyShareWeightsAtOnce(t *testing.T) {
-	be, dir := backendtest.Go(t), t.TempDir()
+	be := backendtest.Go(t)
+	dir := t.TempDir()
 	var all sync.WaitGroup
 	for range 8 {
 		m, err := Load(be, filepath.Join("testdata", "gpt2"), Options{ShareDir: dir})

@@ -89,7 +89,10 @@ func taskOf(settings Settings, arch families.Architecture) (task, error) {
 	}
 	switch {
 	case t.name.Output() == tasks.Number:
-		t.labels, t.outputs, t.scale, t.newHead = nil, 1, settings.TargetScale, settings.NewHead
+		t.labels = nil
+		t.outputs = 1
+		t.scale = settings.TargetScale
+		t.newHead = settings.NewHead
 	case t.name.HasClasses() && t.outputs == 0:
 		t.labels, t.outputs = own.labels, len(own.labels)
 	}
@@ -109,7 +112,9 @@ func taskOf(settings Settings, arch families.Architecture) (task, error) {
 	t.packed = settings.SamplePacking || (t.pooledHead && settings.Input.Embeddings == 2)
 	t.noise = settings.NeftuneNoiseAlpha
 	t.smoothing = settings.LabelSmoothingFactor
-	t.bf16, t.flash, t.recompute = settings.BF16, settings.FlashAttention, settings.GradientCheckpointing
+	t.bf16 = settings.BF16
+	t.flash = settings.FlashAttention
+	t.recompute = settings.GradientCheckpointing
 	t = t.forArchitecture(arch)
 	if err := t.check(arch); err != nil || settings.ReinitWeights && t.outputs > 0 {
 		return t, err

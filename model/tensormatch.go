@@ -42,7 +42,8 @@ func fileParamsOf(be compute.Backend, arch families.Architecture) (p fileParams,
 	p.required = declared(own, mayLackHead || arch.Describe().Bare || arch.Describe().OtherHead != "")
 	p.optional = declared(task{name: languageTask(arch)}.forArchitecture(arch), false)
 	if _, ok := arch.(families.Classifier); ok {
-		two, three := declared(classifierTask(2, arch), false), declared(classifierTask(3, arch), false)
+		two := declared(classifierTask(2, arch), false)
+		three := declared(classifierTask(3, arch), false)
 		// Parameters whose shape depends on the number of classes are not the base model's.
 		p.optional = append(p.optional, slices.DeleteFunc(two, func(d nn.Decl) bool { return !contains(three, d) })...)
 	}

@@ -103,7 +103,8 @@ func TestFilesWithOtherHeads(t *testing.T) {
 	if _, err := Inspect(spec); err != nil {
 		t.Error(err)
 	}
-	spec.TaskType, spec.Labels = tasks.MaskedLM, nil
+	spec.TaskType = tasks.MaskedLM
+	spec.Labels = nil
 	if _, err := Inspect(spec); err == nil || !strings.Contains(err.Error(), "needs the head of a language model") {
 		t.Errorf("a bare encoder was accepted as a masked LM: %v", err)
 	}

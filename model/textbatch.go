@@ -29,7 +29,9 @@ type textBatch struct {
 
 // newTextBatch lays out prompts in a batch of rows; more rows than prompts are padding.
 func (g generation) newTextBatch(prompts [][]int32) *textBatch {
-	s, c, rows := g.session, g.config, g.rows
+	s := g.session
+	c := g.config
+	rows := g.rows
 	b := &textBatch{session: s, beams: c.Beams(), slots: g.slots, yield: c.Yield, positions: make([]int32, rows*c.Beams())}
 	examples := make([]shard.Example, len(prompts))
 	for r, prompt := range prompts {
@@ -55,7 +57,8 @@ func (b *textBatch) generate(searches []decoding.Search) (texts [][]int32, err e
 	b.session.mu.RLock()
 	defer b.session.mu.RUnlock()
 	defer func() { err = errors.Join(err, backend.Free(slices.Concat(b.cache...)...), backend.Free(b.mask...)) }()
-	tokens, from := make([]int32, len(b.positions)), make([]int32, len(b.positions))
+	tokens := make([]int32, len(b.positions))
+	from := make([]int32, len(b.positions))
 	logits, err := b.prefill()
 	for more := true; err == nil && more; {
 		b.session.unlocked(func() { more = b.add(searches, logits, tokens, from) }) // a callback may wait for a reader
@@ -79,7 +82,8 @@ func (b *textBatch) add(searches []decoding.Search, logits []float32, tokens, fr
 		}
 		t, f := search.Add(logits[i*size : (i+1)*size])
 		for k := range t {
-			tokens[i*b.beams+k], from[i*b.beams+k] = t[k], int32(i*b.beams)+f[k]
+			tokens[i*b.beams+k] = t[k]
+			from[i*b.beams+k] = int32(i*b.beams) + f[k]
 		}
 		more = more || !search.Done()
 	}
@@ -92,7 +96,9 @@ func (b *textBatch) prefill() ([]float32, error) {
 		return nil, err
 	}
 	key := b.session.task.key(programKey{kind: firstLogits}, b.in)
-	key.slots, key.beams, key.logProbs = b.slots, b.beams, b.logProbs
+	key.slots = b.slots
+	key.beams = b.beams
+	key.logProbs = b.logProbs
 	extra := make([]uint32, b.in.Rows)
 	for r := range extra {
 		extra[r] = uint32(b.positions[r*b.beams])

@@ -32,8 +32,10 @@ func checkFinal(t *testing.T, s *Session, w []float32, want fixture) {
 func trainFive(t *testing.T, s *Session, in shard.Batch, want fixture) []float32 {
 	t.Helper()
 	tokens := want.facts.Tokens
-	w, g := want.initial(s), make([]float32, s.Size())
-	m, v := make([]float32, s.Size()), make([]float32, s.Size())
+	w := want.initial(s)
+	g := make([]float32, s.Size())
+	m := make([]float32, s.Size())
+	v := make([]float32, s.Size())
 	adam := optim.AdamW{
 		Beta1: 0.9, Beta2: 0.999, Epsilon: 1e-8, WeightDecay: 0.01, Groups: []optim.ParamGroup{{From: 0, To: s.Size(), Decay: true}},
 	}
@@ -73,7 +75,8 @@ func trainFive(t *testing.T, s *Session, in shard.Batch, want fixture) []float32
 func TestGradientsRepeatBitForBit(t *testing.T) {
 	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
 		method := loraOf(job.LoRA{R: 4, LoraAlpha: 8, LoraDropout: 0.3, TargetModules: []string{"c_attn"}})
-		in, key := openFixture(t, "base").batch(), rng.NewKey(1, rng.ForDropout, 2, 3)
+		in := openFixture(t, "base").batch()
+		key := rng.NewKey(1, rng.ForDropout, 2, 3)
 		s := startSession(t, openModel(t, be, "gpt2"), method)
 		if err := s.Upload(openFixture(t, "lora").initial(s)); err != nil {
 			t.Fatal(err)
@@ -151,8 +154,10 @@ func TestFingerprintRepeatsAndLeavesNoTrace(t *testing.T) {
 
 // Noise on the embeddings changes the gradient's loss, by its key, but not Loss.
 func TestNoiseChangesOnlyGradients(t *testing.T) {
-	m, in := openModel(t, backendtest.Go(t), "gpt2"), openFixture(t, "base").batch()
-	plain, noisy := startSession(t, m, loraCase), startTask(t, m, loraCase, task{name: tasks.CausalLM, noise: 5})
+	m := openModel(t, backendtest.Go(t), "gpt2")
+	in := openFixture(t, "base").batch()
+	plain := startSession(t, m, loraCase)
+	noisy := startTask(t, m, loraCase, task{name: tasks.CausalLM, noise: 5})
 	losses := func(s *Session, key rng.Key) (training, evaluated float32) {
 		training, err := s.Gradient(in, key, make([]float32, s.Size()))
 		if err != nil {

@@ -109,7 +109,7 @@ func (t *trainables) readInitial(flat []float32) error {
 			key := rng.NewKey(t.seed, rng.ForInit, rng.HashName(d.Key))
 			switch kept := t.fromBase(d, dst); {
 			case d.InitFromBase != nil:
-				if err := d.InitFromBase(baseValues{t.model}, key, dst); err != nil {
+				if err := d.InitFromBase(baseValues{model: t.model}, key, dst); err != nil {
 					return fmt.Errorf("initial values of %s: %w", d.Key, err)
 				}
 			case t.task.fromBaseClassifier(d.Name) != nil:
@@ -181,7 +181,7 @@ func (t *trainables) replaceBuffers() error {
 		t.weights[i], err = t.packBuffer(t.packs[i])
 	}
 	if err != nil {
-		return fmt.Errorf("upload trainables: %w", oneLine{err})
+		return fmt.Errorf("upload trainables: %w", oneLine{error: err})
 	}
 	return nil
 }
@@ -231,7 +231,7 @@ func (t *trainables) allocate() error {
 	for i, p := range t.packs {
 		var err error
 		if t.weights[i], err = t.model.engine.View(p.of(t.flat, 0), p.shape); err != nil {
-			return fmt.Errorf("share the memory of trainables: %w", oneLine{err})
+			return fmt.Errorf("share the memory of trainables: %w", oneLine{error: err})
 		}
 	}
 	return nil
@@ -263,7 +263,7 @@ func (s *Session) ReadBack(name string) ([]float32, error) {
 	k := slices.IndexFunc(s.trainables.packs, func(p pack) bool { return at < p.from+p.size() })
 	all, err := s.trainables.readPack(k)
 	if err != nil {
-		return nil, fmt.Errorf("read back %s: %w", name, oneLine{err})
+		return nil, fmt.Errorf("read back %s: %w", name, oneLine{error: err})
 	}
 	return all[at-s.trainables.packs[k].from:][:s.trainables.decls[i].Size()], nil
 }

@@ -10,7 +10,7 @@ type units struct {
 }
 
 func newUnits(stacks []nn.Layers, hasDecoder bool, buckets []bucket) units {
-	us := units{stacks, hasDecoder, nn.Unit{Stack: len(stacks), Layer: nn.Between}}
+	us := units{stacks: stacks, hasDecoder: hasDecoder, lowest: nn.Unit{Stack: len(stacks), Layer: nn.Between}}
 	if len(buckets) > 0 {
 		us.lowest = buckets[0].unit
 	}

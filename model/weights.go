@@ -35,7 +35,7 @@ func (m *Model) read(decls []nn.Decl, fn func(reader) error) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(fn(reader{m, files}), files.Close())
+	return errors.Join(fn(reader{model: m, files: files}), files.Close())
 }
 
 // value fills dst with the initial value of a base parameter.

@@ -29,7 +29,9 @@ func SplitQKV(qkv *Node, heads int) (q, k, v *Node) {
 
 // SplitHeads turns [B, T, H·hd] into [B, H, T, hd].
 func SplitHeads(x *Node, heads int) *Node {
-	b, t, d := x.Shape().Dim(0), x.Shape().Dim(1), x.Shape().Dim(2)
+	b := x.Shape().Dim(0)
+	t := x.Shape().Dim(1)
+	d := x.Shape().Dim(2)
 	return TransposeAllAxes(Reshape(x, b, t, heads, d/heads), 0, 2, 1, 3)
 }
 
@@ -43,7 +45,8 @@ func MergeHeads(x *Node) *Node {
 // with the tokens' own: int32 [B or 1, t, n], 0 for a token itself and negative for earlier keys.
 func Distances(p Params, t, n int) *Node {
 	if c := p.b.cache; c.stepping() { // the slots after the new token are empty
-		b, slots := c.Slot.Shape().Dim(0), c.SelfAttention[0].Shape().Dim(2)
+		b := c.Slot.Shape().Dim(0)
+		slots := c.SelfAttention[0].Shape().Dim(2)
 		own := Reshape(AddScalar(c.Slot, int32(n-slots)), b, 1, 1)
 		return Sub(Iota(p.b.graph, shapes.Make(dtypes.Int32, b, 1, n), 2), BroadcastToDims(own, b, 1, n))
 	}
@@ -65,7 +68,8 @@ func HideLater(distances *Node, window int) *Node {
 // hideUnless returns the bias [B, 1, T, lead+n] for attention: 0 for the first lead keys, and where
 // seen [B, T, n] is true; a large negative number for the others.
 func hideUnless(seen *Node, lead int) *Node {
-	g, dims := seen.Graph(), seen.Shape().Dimensions
+	g := seen.Graph()
+	dims := seen.Shape().Dimensions
 	bias := Where(seen, Scalar(g, dtypes.Float32, 0), Scalar(g, dtypes.Float32, maskValue))
 	if lead > 0 {
 		bias = Concatenate([]*Node{Zeros(g, shapes.Make(dtypes.Float32, dims[0], dims[1], lead)), bias}, 2)

@@ -18,7 +18,9 @@ func TestGroupedQueryAttentionEqualsCopiedKeys(t *testing.T) {
 		wave := func(heads, t int) *Node {
 			return Sin(MulScalar(IotaFull(g, shapes.Make(dtypes.Float32, 2, heads, t, 8)), 0.7))
 		}
-		q, k, v := wave(6, 5), wave(2, 7), Cos(wave(2, 7))
+		q := wave(6, 5)
+		k := wave(2, 7)
+		v := Cos(wave(2, 7))
 		bias := Slice(wave(1, 5), AxisRange(), AxisRange(), AxisRange(), AxisRange(0, 7)) // [2, 1, 5, 7]
 		copies := func(x *Node) *Node {                                                   // heads 0 0 0 1 1 1
 			return Reshape(BroadcastToDims(ExpandDims(x, 2), 2, 2, 3, 7, 8), 2, 6, 7, 8)
@@ -26,7 +28,8 @@ func TestGroupedQueryAttentionEqualsCopiedKeys(t *testing.T) {
 		return []*Node{Attention(q, k, v, bias, 0.3), Attention(q, copies(k), copies(v), bias, 0.3)}
 	})
 	out := exec.MustCall()
-	a, b := tensors.MustCopyFlatData[float32](out[0]), tensors.MustCopyFlatData[float32](out[1])
+	a := tensors.MustCopyFlatData[float32](out[0])
+	b := tensors.MustCopyFlatData[float32](out[1])
 	for i := range a {
 		if d := a[i] - b[i]; d > 1e-6 || d < -1e-6 || a[i] == 0 {
 			t.Fatalf("element %d is %v, with copies %v", i, a[i], b[i])

@@ -9,7 +9,8 @@ import (
 // BidirectionalAttention is an encoder's self-attention [B, H, T, hd] for q [B, H, T, hd], and the k and v [B, KV, T, hd] of the
 // same tokens.
 func BidirectionalAttention(p Params, s Sequence, q, k, v *Node, sc Scores) *Node {
-	t, bias := q.Shape().Dim(2), PaddingMask(s, 0)
+	t := q.Shape().Dim(2)
+	bias := PaddingMask(s, 0)
 	switch {
 	case sc.Window > 1 && t > 6*sc.Window && !s.Packed:
 		return sc.banded(s, q, k, v)
@@ -29,10 +30,14 @@ func (sc Scores) hideFar(distances *Node) *Node {
 // banded is BidirectionalAttention for rows that are much longer than the window. Each chunk of queries attends to its own chunk
 // of keys and to the two beside it, so time and memory grow linearly (Beltagy et al., 2020, https://arxiv.org/abs/2004.05150).
 func (sc Scores) banded(s Sequence, q, k, v *Node) *Node {
-	g, b, t, size := q.Graph(), q.Shape().Dim(0), q.Shape().Dim(2), sc.Window-1
+	g := q.Graph()
+	b := q.Shape().Dim(0)
+	t := q.Shape().Dim(2)
+	size := sc.Window - 1
 	n := (t + size - 1) / size
 	chunks := func(x *Node, shift int) *Node { // [B, H, T, hd] -> [B·n, H, size, hd], from chunk number shift on
-		heads, from := x.Shape().Dim(1), (1+shift)*size
+		heads := x.Shape().Dim(1)
+		from := (1 + shift) * size
 		x = SliceAxis(PadZeros(x, 2, size, (n+1)*size-t), 2, AxisRange(from, from+n*size))
 		return Reshape(Transpose(Reshape(x, b, heads, n, size, -1), 1, 2), b*n, heads, size, -1)
 	}
@@ -66,7 +71,8 @@ func (r RelativeBias) Of(table, distances *Node) *Node {
 // Bucket returns the row of the table for a distance (key - query). Each near distance has its own row; farther ones share
 // rows, on a logarithmic scale.
 func (r RelativeBias) Bucket(distance int) int {
-	rows, first := r.Buckets, 0
+	rows := r.Buckets
+	first := 0
 	if r.Bidirectional {
 		rows /= 2
 		if distance > 0 {
@@ -75,7 +81,8 @@ func (r RelativeBias) Bucket(distance int) int {
 	} else {
 		distance = min(distance, 0)
 	}
-	far, exact := max(distance, -distance), rows/2
+	far := max(distance, -distance)
+	exact := rows / 2
 	if far < exact {
 		return first + far
 	}

@@ -40,7 +40,8 @@ func (p Params) FlashObstacle() string {
 // attention.
 func CausalAttention(p Params, s Sequence, q, k, v *Node, sc Scores) *Node {
 	k, v = SelfCache(p, k, v)
-	t, f := q.Shape().Dim(2), &p.b.flash
+	t := q.Shape().Dim(2)
+	f := &p.b.flash
 	f.asked, f.obstacle = true, cmp.Or(f.obstacle, flashObstacle(p, s, sc, q.Shape().Dim(3)))
 	if f.on && f.obstacle == "" && p.b.cache == nil && (sc.Window == 0 || t <= sc.Window) {
 		return flash.Attention(q, k, v, sc.Scale) // no token attends to the padding after it

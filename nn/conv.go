@@ -6,7 +6,9 @@ import . "github.com/gomlx/gomlx/core/graph"
 // only tokens of its own segment, and no padding. The convolution is a sum of shifted products, because XLA's own would
 // choose the order of its additions by the processor.
 func CausalConv(p Params, s Sequence, x *Node, kernelSize int, std float64) *Node {
-	t, d, cache := x.Shape().Dim(1), x.Shape().Dim(2), p.b.cache
+	t := x.Shape().Dim(1)
+	d := x.Shape().Dim(2)
+	cache := p.b.cache
 	weights := Unbind(Reshape(p.Weight("weight", Normal(std), d, 1, kernelSize), d, kernelSize))
 	padded := PadZeros(x, 1, kernelSize-1, 0)
 	switch {

@@ -36,7 +36,8 @@ func customGradients(x []*Node, forward func(x []*Node) []*Node, back ...func(y,
 	for i := range y {
 		outputs[i] = IdentityWithCustomGradient(y[i], func(_, v *Node) *Node {
 			if used { // another Gradient call begins
-				dy, used = make([]*Node, len(y)), false
+				dy = make([]*Node, len(y))
+				used = false
 			}
 			dy[i] = v
 			return v

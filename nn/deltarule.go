@@ -24,7 +24,9 @@ func (r DeltaRule) Apply(p Params, s Sequence) (y *Node) {
 		y, cache.Recurrent[1] = r.step(cache.Recurrent[1])
 		return y
 	}
-	b, h, t := r.Q.Shape().Dim(0), r.Q.Shape().Dim(1), r.Q.Shape().Dim(2)
+	b := r.Q.Shape().Dim(0)
+	h := r.Q.Shape().Dim(1)
+	t := r.Q.Shape().Dim(2)
 	size := chunkSize(t)
 	chunks := func(x *Node) *Node { // [B·H, N, size, n]
 		return Reshape(PadZeros(x, 2, 0, (size-t%size)%size), b*h, -1, size, x.Shape().Dim(3))
@@ -34,7 +36,13 @@ func (r DeltaRule) Apply(p Params, s Sequence) (y *Node) {
 	if !s.Packed || cache != nil {
 		segments = OnesLike(segments)
 	}
-	r = DeltaRule{chunks(r.Q), chunks(r.K), chunks(r.V), masked(isToken, chunks(r.Decay)), masked(isToken, chunks(r.Beta))}
+	r = DeltaRule{
+		Q:     chunks(r.Q),
+		K:     chunks(r.K),
+		V:     chunks(r.V),
+		Decay: masked(isToken, chunks(r.Decay)),
+		Beta:  masked(isToken, chunks(r.Beta)),
+	}
 	y, state := r.chunked(segments)
 	if cache != nil {
 		cache.Recurrent = append(cache.Recurrent, Reshape(state, b, h, state.Shape().Dim(1), -1))
@@ -64,7 +72,10 @@ func chunkSize(t int) int {
 // chunked applies the rule to inputs [H, N, C, n] that are cut into N chunks of C tokens, with their segments [H, N, C, 1].
 // It also returns the last state [H, dk, dv]. Only two products of each chunk depend on the chunk before.
 func (r DeltaRule) chunked(segments *Node) (y, state *Node) {
-	g, h, n, c := r.Q.Graph(), r.Q.Shape().Dim(0), r.Q.Shape().Dim(1), r.Q.Shape().Dim(2)
+	g := r.Q.Graph()
+	h := r.Q.Shape().Dim(0)
+	n := r.Q.Shape().Dim(1)
+	c := r.Q.Shape().Dim(2)
 	asRow := func(x *Node) *Node { return Reshape(x, h, n, 1, c) }
 	last := func(x *Node) *Node { return SliceAxis(x, 2, AxisRange(c-1)) }
 	earlier := GreaterOrEqual(indices(g, 2, h, n, c, c), indices(g, 3, h, n, c, c))
@@ -74,16 +85,19 @@ func (r DeltaRule) chunked(segments *Node) (y, state *Node) {
 	// The decay between two tokens, since the chunk's start, and until its end. No exponent is positive, so none overflows.
 	total := ReduceAndKeep(masked(seen, BroadcastToDims(asRow(r.Decay), h, n, c, c)), ReduceSum, -1)
 	between := masked(seen, Exp(masked(seen, Sub(total, asRow(total)))))
-	sinceStart, untilEnd := masked(continues, Exp(total)), Reshape(last(between), h, n, c, 1)
+	sinceStart := masked(continues, Exp(total))
+	untilEnd := Reshape(last(between), h, n, c, 1)
 
 	scores := func(x *Node) *Node { return Mul(einsum32(x, r.K, "hnik", "hnjk", "hnij"), between) }
 	inverse := invertUnitLower(scores(Mul(r.K, r.Beta)))
 	u := Unbind(matmul32(inverse, Mul(r.V, r.Beta)))
 	w := Unbind(matmul32(inverse, Mul(r.K, Mul(r.Beta, sinceStart))))
-	keys, kept := Unbind(Mul(r.K, untilEnd)), Unbind(last(sinceStart))
+	keys := Unbind(Mul(r.K, untilEnd))
+	kept := Unbind(last(sinceStart))
 
 	state = Zeros(g, shapes.Make(dtypes.Float32, h, r.K.Shape().Dim(3), r.V.Shape().Dim(3)))
-	states, values := make([]*Node, n), make([]*Node, n)
+	states := make([]*Node, n)
+	values := make([]*Node, n)
 	for i := range n {
 		states[i] = state
 		values[i] = Sub(u[i], einsum32(w[i], state, "hck", "hkv", "hcv"))
@@ -95,8 +109,10 @@ func (r DeltaRule) chunked(segments *Node) (y, state *Node) {
 // invertUnitLower returns (I + a)⁻¹ for the part of a [H, N, C, C] below the diagonal. It joins the inverses of blocks on the
 // diagonal, two at a time. The shorter (I − a)(I + a²)(I + a⁴)… loses all precision if keys are similar.
 func invertUnitLower(a *Node) *Node {
-	g, c := a.Graph(), a.Shape().Dim(3)
-	i, j := indices(g, 2, 1, 1, c, c), indices(g, 3, 1, 1, c, c)
+	g := a.Graph()
+	c := a.Shape().Dim(3)
+	i := indices(g, 2, 1, 1, c, c)
+	j := indices(g, 3, 1, 1, c, c)
 	sameBlock := func(size int) *Node { return Equal(Div(i, Const(g, int32(size))), Div(j, Const(g, int32(size)))) }
 	corners := func(a *Node, size int) *Node {
 		return masked(LogicalAnd(LogicalAnd(sameBlock(2*size), LogicalNot(sameBlock(size))), GreaterThan(i, j)), a)

@@ -21,11 +21,13 @@ func TestDeltaRuleInChunks(t *testing.T) {
 			values := make([]float32, length*(3*width+2))
 			Normal(1)(rng.Key{1, 2}, values)
 			out, err := MustNewExec(backendtest.Go(t).Compute(), func(x *Node) *Node {
-				g, in := x.Graph(), SplitLast(Reshape(x, 1, 1, length, -1), width, width, width, 1, 1)
+				g := x.Graph()
+				in := SplitLast(Reshape(x, 1, 1, length, -1), width, width, width, 1, 1)
 				key := MulScalar(RMSNormalize(AddScalar(in[1], c.alike), 1e-9), 1/math.Sqrt(width))
 				r := DeltaRule{in[0], key, in[2], MulScalar(Logistic(in[3]), -c.decay), Logistic(AddScalar(in[4], 2))}
 				got := r.Apply(NewParams(g, nil, nil, nil), Sequence{Mask: OnesLike(indices(g, 0, 1, length))})
-				want, state := make([]*Node, length), BroadcastToDims(Const(g, float32(0)), 1, 1, width, width)
+				want := make([]*Node, length)
+				state := BroadcastToDims(Const(g, float32(0)), 1, 1, width, width)
 				for i := range want {
 					at := func(x *Node) *Node { return SliceAxis(x, 2, AxisRange(i, i+1)) }
 					want[i], state = DeltaRule{at(r.Q), at(r.K), at(r.V), at(r.Decay), at(r.Beta)}.step(state)

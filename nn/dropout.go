@@ -83,7 +83,8 @@ func (p Params) Noise(s Sequence, alpha float64) *Node {
 	if p.b.dropout == nil {
 		return s.X
 	}
-	g, d := s.X.Graph(), s.X.Shape().Dim(2)
+	g := s.X.Graph()
+	d := s.X.Shape().Dim(2)
 	on := ConvertDType(element(p.b.dropout, 2), dtypes.Float32)
 	top := BitwiseShiftRightLogical(randomBits(p.b.dropout, constUint32(g, noiseSite), s.X.Shape()), constUint32(g, 8))
 	uniform := AddScalar(MulScalar(ConvertDType(top, dtypes.Float32), 2.0/(1<<24)), -1.0)

@@ -58,7 +58,8 @@ func (c *KVCache) update(k, v *Node) (keys, values *Node) {
 
 // write puts x [B, KV, 1, hd] into the new tokens' slots of all [B, KV, slots, hd].
 func (c *KVCache) write(all, x *Node) *Node {
-	g, dims := all.Graph(), all.Shape().Dimensions
+	g := all.Graph()
+	dims := all.Shape().Dimensions
 	if !g.Backend().Capabilities().Operations[compute.OpTypeDynamicUpdateSlice] { // the Go backend
 		at := BroadcastToDims(Reshape(c.Slot, dims[0], 1, 1, 1), dims...)
 		return Where(Equal(Iota(g, shapes.Make(dtypes.Int32, dims...), 2), at), BroadcastToDims(x, dims...), all)

@@ -112,7 +112,7 @@ type Residual struct {
 func EmbeddingOf(p Params, table, ids *Node) *Node {
 	p.b.modules = append(p.b.modules, p.path)
 	if m, ok := p.b.method.(Embeddings); ok {
-		return m.Embedding(p, Lookup{table, ids})
+		return m.Embedding(p, Lookup{Table: table, IDs: ids})
 	}
 	return Embedding(table, ids)
 }

@@ -85,7 +85,8 @@ func TestNoiseEqualsTheHosts(t *testing.T) {
 					t.Fatal(err)
 				}
 				for i, got := range tensors.MustCopyFlatData[float32](out[0]) {
-					r, at := i/d/length, i/d%length
+					r := i / d / length
+					at := i / d % length
 					width := alpha / math.Sqrt(float64(d*tokensInSegment(mask[r], at, packed)))
 					want := 1 + float64(on)*width*(2*float64(key.Uniform(noiseSite<<32|uint64(i)))-1)
 					if math.Abs(float64(got)-want) > 1e-6 {
@@ -196,7 +197,8 @@ func TestActivationsAreKnownByName(t *testing.T) {
 func TestNormalHasItsMeanAndDeviation(t *testing.T) {
 	x := make([]float32, 1<<16)
 	Normal(0.02)(rng.NewKey(1, rng.ForInit), x)
-	sum, squares := 0.0, 0.0
+	sum := 0.0
+	squares := 0.0
 	for _, v := range x {
 		sum += float64(v)
 		squares += float64(v) * float64(v)

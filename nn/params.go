@@ -69,7 +69,7 @@ func NewParams(g *Graph, m Method, source func(Decl) *Node, dropout *Node) Param
 	return Params{
 		b: &builder{
 			graph: g, method: m, source: source, nodes: map[string]*Node{}, dropout: dropout,
-			at: Unit{0, Between}, users: map[string][]Unit{},
+			at: Unit{Stack: 0, Layer: Between}, users: map[string][]Unit{},
 		},
 	}
 }
@@ -172,7 +172,8 @@ func (p Params) param(d Decl) *Node {
 	if n, ok := p.b.nodes[d.Name]; ok {
 		return n
 	}
-	d.Role, d.Unit = p.role, p.b.at
+	d.Role = p.role
+	d.Unit = p.b.at
 	n := p.b.source(d)
 	p.b.nodes[d.Name] = n
 	return n

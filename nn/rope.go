@@ -18,7 +18,9 @@ type Rotary struct {
 // of three, one for each digit of the position, from small tables computed here in float64. Each
 // block's program has the tables, and they are half of its text if they are larger.
 func (r Rotary) Angles(positions *Node) (cos, sin *Node) {
-	g, b, t := positions.Graph(), positions.Shape().Dim(0), positions.Shape().Dim(1)
+	g := positions.Graph()
+	b := positions.Shape().Dim(0)
+	t := positions.Shape().Dim(1)
 	base := 1
 	for base*base*base <= 2*r.Context {
 		base++
@@ -29,7 +31,8 @@ func (r Rotary) Angles(positions *Node) (cos, sin *Node) {
 		tableCos, tableSin := r.table(float64(step), base)
 		c, s := Gather(Const(g, tableCos), digit), Gather(Const(g, tableSin), digit) // [B, T, r/2]
 		if cos == nil {
-			cos, sin = c, s
+			cos = c
+			sin = s
 		} else {
 			cos, sin = Sub(Mul(cos, c), Mul(sin, s)), Add(Mul(sin, c), Mul(cos, s))
 		}
@@ -42,12 +45,15 @@ func (r Rotary) Angles(positions *Node) (cos, sin *Node) {
 // table returns the cosines and sines [rows, r/2] of the positions 0, step, 2·step…
 func (r Rotary) table(step float64, rows int) (cos, sin [][]float32) {
 	for row := range rows {
-		c, s := make([]float32, len(r.Frequencies)), make([]float32, len(r.Frequencies))
+		c := make([]float32, len(r.Frequencies))
+		s := make([]float32, len(r.Frequencies))
 		for i, f := range r.Frequencies {
 			sin, cos := strictmath.Sincos(step * float64(row) * f)
-			c[i], s[i] = float32(cos), float32(sin)
+			c[i] = float32(cos)
+			s[i] = float32(sin)
 		}
-		cos, sin = append(cos, c), append(sin, s)
+		cos = append(cos, c)
+		sin = append(sin, s)
 	}
 	return cos, sin
 }

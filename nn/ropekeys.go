@@ -73,7 +73,8 @@ func (r RopeConfig) with(fields Fields) (RopeConfig, error) {
 	if err := cmp.Or(wrong.Err(), err); err != nil {
 		return r, fmt.Errorf("rope_scaling or rope_parameters: %w", err)
 	}
-	r.RopeType, r.Type = r.name(), ""
+	r.RopeType = r.name()
+	r.Type = ""
 	return r, nil
 }
 

@@ -47,7 +47,8 @@ func (r RopeConfig) name() string { return cmp.Or(r.RopeType, r.Type, "default")
 
 // Rotary returns the rotary embedding for heads of a size, in a model with a context of that many tokens.
 func (r RopeConfig) Rotary(headDim, context int) (Rotary, error) {
-	scale, width := ropeTypes[r.name()], int(float64(headDim)*r.PartialRotaryFactor)
+	scale := ropeTypes[r.name()]
+	width := int(float64(headDim) * r.PartialRotaryFactor)
 	var wrong ConfigCheck
 	wrong.Refuse(scale == nil, "rope_type %q is not supported; expected one of %q", r.name(), slices.Sorted(maps.Keys(ropeTypes)))
 	wrong.Refuse(!(r.RopeTheta > 1 && r.RopeTheta < 1e12), "rope_theta is %v; it must lie between 1 and 1e12", r.RopeTheta)
@@ -109,14 +110,17 @@ func (r RopeConfig) llama3(rotary *Rotary) error {
 
 // yarn is YaRN (Peng et al., 2023, https://arxiv.org/abs/2309.00071, section 3), with the ramp of transformers.
 func (r RopeConfig) yarn(rotary *Rotary) error {
-	fast, slow, pairs := cmp.Or(r.BetaFast, 32), cmp.Or(r.BetaSlow, 1), len(rotary.Frequencies)
+	fast := cmp.Or(r.BetaFast, 32)
+	slow := cmp.Or(r.BetaSlow, 1)
+	pairs := len(rotary.Frequencies)
 	if !(0 < slow && slow <= fast) {
 		return fmt.Errorf("rope_type yarn has beta_slow %v and beta_fast %v; expected 0 < slow ≤ fast", slow, fast)
 	}
 	pairWith := func(waves float64) float64 {
 		return float64(pairs) * strictmath.Log(r.OriginalMaxPositionEmbeddings/(2*math.Pi*waves)) / strictmath.Log(r.RopeTheta)
 	}
-	low, high := max(pairWith(fast), 0), min(pairWith(slow), float64(2*pairs-1))
+	low := max(pairWith(fast), 0)
+	high := min(pairWith(slow), float64(2*pairs-1))
 	if r.Truncate == nil || *r.Truncate {
 		low, high = math.Floor(low), math.Ceil(high)
 	}

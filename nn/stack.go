@@ -27,19 +27,21 @@ func Blocks(p Params, s Layers, block func(layer int, in []*Node) *Node, x *Node
 	}
 	stack := p.b.at.Stack
 	for layer := range s.Count {
-		p.b.at = Unit{stack, layer}
+		p.b.at = Unit{Stack: stack, Layer: layer}
 		in[0] = p.enterBlock(s, layer, block, in)
 	}
-	p.b.at = Unit{stack + 1, Between}
+	p.b.at = Unit{Stack: stack + 1, Layer: Between}
 	return in[0]
 }
 
 // enterBlock builds a block.
 func (p Params) enterBlock(s Layers, layer int, block func(int, []*Node) *Node, in []*Node) *Node {
-	p.b.layer, p.b.added = s.First+layer, nil
+	p.b.layer = s.First + layer
+	p.b.added = nil
 	if _, ok := p.b.method.(KeysValues); ok && s.KVHeads > 0 {
 		last := len(in) - 1
-		p.b.added, in = p.addedKeysValues(s, layer, in[last]), in[:last]
+		p.b.added = p.addedKeysValues(s, layer, in[last])
+		in = in[:last]
 	}
 	return block(layer, slices.Clone(in))
 }
@@ -54,7 +56,8 @@ func (p Params) addedKeysValues(s Layers, layer int, all *Node) []*Node {
 
 // OfLayer returns all[layer] for a shared input that has an element for each block of the stack.
 func (p Params) OfLayer(layer int, all *Node) *Node {
-	at, dims := p.layerNode(layer), all.Shape().Dimensions
+	at := p.layerNode(layer)
+	dims := all.Shape().Dimensions
 	return customGradient(all, func(all *Node) []*Node {
 		return []*Node{Squeeze(Embedding(all, Reshape(at, 1)), 0)}
 	}, func(_, dy []*Node) *Node {

@@ -36,7 +36,9 @@ type UnitBuilder struct {
 // last stack what build returns.
 func (u *UnitBuilder) Build(p Params, build func() []*Node) (outputs []*Node) {
 	p.b.graph.AttachState(unitKey{}, u)
-	p.b.unit, u.stack, u.others = u, u.First, map[*Node]bool{}
+	p.b.unit = u
+	u.stack = u.First
+	u.others = map[*Node]bool{}
 	u.active = u.Layer == Between && u.Stack == u.First
 	defer func() {
 		if thrown := recover(); thrown != nil {

@@ -13,7 +13,8 @@ var _ = register(tasks.MultiLabel, binaryCrossEntropy)
 // and 1: the mean of each row, summed. Divided by B it is PyTorch's BCEWithLogitsLoss.
 // Targets that are IgnoreIndex have no loss.
 func binaryCrossEntropy(in Inputs) *Node {
-	logits, targets := in.Outputs, in.Targets
+	logits := in.Outputs
+	targets := in.Targets
 	zero := ZerosLike(logits)
 	wrong := Where(GreaterThan(targets, ZerosLike(targets)), Neg(logits), logits) // the logit of the wrong answer
 	sum := ReduceAllSum(Where(GreaterOrEqual(targets, ZerosLike(targets)), nn.SoftPlus(wrong), zero))

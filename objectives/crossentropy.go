@@ -49,7 +49,8 @@ func sumByClass(losses, target *Node, weights []float32) *Node {
 // negativeLogLikelihood returns the negative log-likelihood [...] of each class under logits [...,
 // C], and which classes are labels (not IgnoreIndex).
 func negativeLogLikelihood(logits, class *Node) (nll, labeled *Node) {
-	g, dims := logits.Graph(), logits.Shape().Dimensions
+	g := logits.Graph()
+	dims := logits.Shape().Dimensions
 	z := Sub(logits, StopGradient(ReduceAndKeep(logits, ReduceMax, -1)))
 	lse := Log(ReduceSum(Exp(z), -1))
 	classes := Iota(g, shapes.Make(dtypes.Int32, dims...), len(dims)-1)

@@ -61,9 +61,12 @@ func inBatchNegatives(o job.Objective, groups []Group) (s Sums) {
 		documents = append(documents, g.Rows[1:]...)
 	}
 	labels := relevances(groups)
-	losses, hits, slopes := make([]float64, len(groups)), make([]float64, len(groups)), make([][]float64, len(groups))
+	losses := make([]float64, len(groups))
+	hits := make([]float64, len(groups))
+	slopes := make([][]float64, len(groups))
 	parallel.Chunks(len(groups), 1, func(i, _ int) {
-		anchor, logits := groups[i].Rows[0], make([]float64, len(documents))
+		anchor := groups[i].Rows[0]
+		logits := make([]float64, len(documents))
 		for j, d := range documents {
 			logits[j] = dot(anchor.Outputs, d.Outputs) / o.Temperature
 		}
@@ -122,7 +125,8 @@ func relevances(groups []Group) [][]relevance {
 // CosineSimilarityLoss in sentence-transformers).
 func squaredCosineError(_ job.Objective, groups []Group) (s Sums) {
 	for _, g := range groups {
-		a, b := g.Rows[0], g.Rows[1]
+		a := g.Rows[0]
+		b := g.Rows[1]
 		off := dot(a.Outputs, b.Outputs) - float64(b.Target)
 		addScaled(a.Gradient, 2*off, b.Outputs)
 		addScaled(b.Gradient, 2*off, a.Outputs)

@@ -90,7 +90,8 @@ const (
 // derivative by each logit. hit is 1 if a positive logit is above all negative ones. Without a positive, all are zero.
 func softmaxLoss(logits []float64, labels []relevance) (loss float64, slopes []float64, hit float64) {
 	slopes = make([]float64, len(logits))
-	top, count := [...]float64{math.Inf(-1), math.Inf(-1), masked: 0}, [masked + 1]float64{}
+	top := [...]float64{math.Inf(-1), math.Inf(-1), masked: 0}
+	count := [masked + 1]float64{}
 	for i, label := range labels {
 		top[label] = max(top[label], logits[i])
 		count[label]++

@@ -17,7 +17,8 @@ import (
 
 // randomGroups returns three groups with different texts. The second row of each is the right one.
 func randomGroups(rows, width int) []Group {
-	groups, n := make([]Group, 3), uint64(0)
+	groups := make([]Group, 3)
+	n := uint64(0)
 	draw := func() (x []float64) {
 		for range width {
 			n++
@@ -56,7 +57,9 @@ func TestGroupLossesMatchFiniteDifferences(t *testing.T) {
 			t.Errorf("%s: %+v", tt.objective.TaskType, s)
 		}
 		for i := range 3 * tt.rows * tt.width {
-			g, r, at := i%3, i/3%tt.rows, i/3/tt.rows
+			g := i % 3
+			r := i / 3 % tt.rows
+			at := i / 3 / tt.rows
 			lossAt := func(by float64) float64 {
 				moved := randomGroups(tt.rows, tt.width)
 				moved[g].Rows[r].Outputs[at] += by

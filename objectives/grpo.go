@@ -22,7 +22,8 @@ const maxRatio = 2
 // The policy loss itself is always near zero, so Sums.Loss is minus the mean reward. Rows without a signal need no Outputs.
 func grpo(o job.Objective, groups []Group) (s Sums) {
 	for _, g := range groups {
-		n, scores := float64(len(g.Rows)), make([]float64, len(o.Graders))
+		n := float64(len(g.Rows))
+		scores := make([]float64, len(o.Graders))
 		var mean, squares, clipped, gap float64
 		tokens := 0
 		for _, r := range g.Rows {

@@ -77,7 +77,8 @@ func checkRows(
 	if err != nil {
 		t.Fatal(err)
 	}
-	sum, grad := 0.0, tensors.MustCopyFlatData[float32](out[1])
+	sum := 0.0
+	grad := tensors.MustCopyFlatData[float32](out[1])
 	for r, w := range weights {
 		value, derivatives := row(x[r], target[r])
 		if w > 0 {
@@ -102,7 +103,8 @@ func nll(x []float32, class int32) (value float64, derivatives []float64) {
 	for i, v := range x {
 		p := math.Exp(float64(v)) / sum
 		if int32(i) == class {
-			value, p = -math.Log(p), p-1
+			value = -math.Log(p)
+			p = p - 1
 		}
 		derivatives = append(derivatives, p)
 	}

@@ -27,7 +27,8 @@ func ofPairs(loss func(o job.Objective, chosen, rejected *answer) float64) Group
 			for i, r := range g.Rows {
 				pair[i] = answer{logP: sum(r.Outputs), reference: sum(r.Reference), tokens: float64(len(r.Outputs))}
 			}
-			c, r := &pair[0], &pair[1]
+			c := &pair[0]
+			r := &pair[1]
 			value := loss(o, c, r)
 			s.add(value, 1, indicator(c.reward > r.reward), c.reward-r.reward, c.reward, r.reward, c.logP, r.logP)
 			for i, row := range g.Rows {

@@ -15,7 +15,8 @@ var (
 // the mean binary cross-entropy, for targets from 0 to 1 (Nogueira and Cho, 2019, https://arxiv.org/abs/1901.04085).
 func ranking(groups []Group, lossType string) (s Sums) {
 	for _, g := range groups {
-		scores, labels := make([]float64, len(g.Rows)), make([]relevance, len(g.Rows))
+		scores := make([]float64, len(g.Rows))
+		labels := make([]relevance, len(g.Rows))
 		for i, r := range g.Rows {
 			scores[i] = r.Outputs[0]
 			if r.Target > 0 {

@@ -6,7 +6,7 @@ import (
 )
 
 // Counted returns a store that calls received whenever n more bytes of an object have arrived, from the goroutine that reads it.
-func Counted(s Store, received func(n int)) Store { return counted{s, received} }
+func Counted(s Store, received func(n int)) Store { return counted{Store: s, received: received} }
 
 type counted struct {
 	Store
@@ -19,7 +19,7 @@ func (s counted) Get(ctx context.Context, key string, offset, length int64) (io.
 	if err != nil {
 		return nil, info, err
 	}
-	return countedReader{r, s.received}, info, nil
+	return countedReader{ReadCloser: r, received: s.received}, info, nil
 }
 
 type countedReader struct {

@@ -20,7 +20,9 @@ const (
 type Observer func(call, outcome string, took time.Duration, bytes int64)
 
 // Instrument returns a store that reports each call of s to observe.
-func Instrument(s Store, observe Observer) Store { return instrumentedStore{s, observe} }
+func Instrument(s Store, observe Observer) Store {
+	return instrumentedStore{Store: s, observe: observe}
+}
 
 type instrumentedStore struct {
 	Store

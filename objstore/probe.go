@@ -52,7 +52,7 @@ func probe(ctx context.Context, s Store, withLarge bool) []Promise {
 		}
 		start := time.Now()
 		err := tt.do(ctx)
-		all = append(all, Promise{tt.name, time.Since(start), err})
+		all = append(all, Promise{Name: tt.name, Took: time.Since(start), Err: err})
 		if ctx.Err() != nil {
 			break
 		}

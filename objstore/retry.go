@@ -16,7 +16,7 @@ import (
 // pauses, until timeout has passed since the first failure. A CompareAndSwap whose reply was
 // lost counts as successful if the object has the new value. A Get continues at the byte
 // where it was interrupted.
-func Retry(s Store, timeout time.Duration) Store { return retryStore{s, timeout} }
+func Retry(s Store, timeout time.Duration) Store { return retryStore{Store: s, timeout: timeout} }
 
 // OnRetry returns a context with which the store of Retry calls notify at each temporary failure.
 // So the caller learns at once that the store is down, and not only after the timeout.
@@ -82,7 +82,8 @@ func (s retryStore) CompareAndSwap(ctx context.Context, key, old string, value [
 		if replyLost && errors.Is(err, ErrStale) {
 			current, currentTag, readErr := ReadAll(ctx, s.Store, key)
 			if readErr == nil && bytes.Equal(current, value) {
-				tag, err = currentTag, nil
+				tag = currentTag
+				err = nil
 			} else if errors.Is(readErr, ErrTemporary) {
 				err = readErr
 			}

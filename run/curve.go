@@ -209,7 +209,9 @@ func (h *Health) SeeValidation(m train.Metrics) string {
 	h.evaluated = m.Step
 	switch {
 	case h.bestStep == 0 || *m.EvalLoss < h.best:
-		h.best, h.bestStep, h.rising = *m.EvalLoss, m.Step, 0
+		h.best = *m.EvalLoss
+		h.bestStep = m.Step
+		h.rising = 0
 	case *m.EvalLoss-h.best > (clearlyWorse-1)*math.Abs(h.best):
 		h.rising++
 	}

@@ -38,7 +38,9 @@ func (e Env) Note(text string) { e.Emit(Note{Text: text}) }
 func (e Env) Detail(text, summary string) { e.Emit(Note{Text: text, IsDetail: true, Summary: summary}) }
 
 // Progress emits a Progress.
-func (e Env) Progress(what string, done, total int) { e.Emit(Progress{what, done, total}) }
+func (e Env) Progress(what string, done, total int) {
+	e.Emit(Progress{What: what, Done: done, Total: total})
+}
 
 // Write emits a Note, for packages that write their messages line by line.
 func (e Env) Write(line []byte) (int, error) {
@@ -50,7 +52,8 @@ func (e Env) Write(line []byte) (int, error) {
 // is not supported.
 func (e Env) Hub() hub.Client {
 	client := hub.New(e)
-	client.Offline, client.CheckConfig = client.Offline || e.Offline, model.CheckConfig
+	client.Offline = client.Offline || e.Offline
+	client.CheckConfig = model.CheckConfig
 	return client
 }
 

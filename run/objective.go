@@ -38,7 +38,8 @@ func (r Record) ObjectiveWarnings(c Curve) []string {
 	before, after := c.ObjectiveMeans(metrics.ChosenLogP)
 	hasFallen := len(c) >= healthWindow && after < muchHigher*before
 	if r.Scores != nil && r.BaseScores != nil {
-		before, after = r.BaseScores.Values[metrics.ChosenLogP], r.Scores.Values[metrics.ChosenLogP]
+		before = r.BaseScores.Values[metrics.ChosenLogP]
+		after = r.Scores.Values[metrics.ChosenLogP]
 		hasFallen = after < 1.02*before
 	}
 	if !hasFallen {

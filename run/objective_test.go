@@ -14,7 +14,8 @@ func TestLessLikelyChosenAnswersGetAWarning(t *testing.T) {
 		for i := range c {
 			c[i].Objective = map[string]float64{metrics.ChosenLogP: []float64{-30, last}[i/10]}
 		}
-		bySteps, byScores := Record{}.ObjectiveWarnings(c), Record{BaseScores: scores(-30), Scores: scores(last)}.ObjectiveWarnings(nil)
+		bySteps := Record{}.ObjectiveWarnings(c)
+		byScores := Record{BaseScores: scores(-30), Scores: scores(last)}.ObjectiveWarnings(nil)
 		if len(bySteps) != want || len(byScores) != want {
 			t.Errorf("from -30 to %v: %q and %q, want %d each", last, bySteps, byScores, want)
 		}
@@ -25,7 +26,9 @@ func TestOnlyAFallingRewardGetsAWarning(t *testing.T) {
 	for rewards, falls := range map[[2]float64]bool{{1, 1}: false, {0, 1}: false, {-2, -1}: false, {1, 0.1}: true, {-1, -3}: true} {
 		c := make(Curve, 80)
 		for i := range c {
-			c[i].Step, c[i].Loss, c[i].Objective = uint64(i+1), -rewards[i/40], map[string]float64{metrics.MeanReward: rewards[i/40]}
+			c[i].Step = uint64(i + 1)
+			c[i].Loss = -rewards[i/40]
+			c[i].Objective = map[string]float64{metrics.MeanReward: rewards[i/40]}
 		}
 		got := strings.Join(Health{}.Of(c, 80), "")
 		if strings.Contains(got, "the reward has fallen") != falls || strings.Contains(got, "loss") || c.HasRisen() != falls {

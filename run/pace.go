@@ -14,7 +14,7 @@ type Pace struct {
 // Left returns the time until the last step, or 0 if it is not known yet.
 func (p *Pace) Left(now time.Time, step, steps uint64) time.Duration {
 	if p.since.IsZero() || step < p.from {
-		*p = Pace{now, step}
+		*p = Pace{since: now, from: step}
 	}
 	if step <= p.from || step >= steps {
 		return 0

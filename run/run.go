@@ -153,8 +153,14 @@ func RecordExport(dir, sha256 string) error {
 	}
 	r.SetExport(filepath.Base(dir))
 	if r.AdapterSHA256 != sha256 {
-		r.AdapterSHA256, r.Digest, r.Threshold = sha256, "", 0
-		r.ValidationLoss, r.Scores, r.Samples, r.Mistakes, r.Advice = nil, nil, nil, nil, nil
+		r.AdapterSHA256 = sha256
+		r.Digest = ""
+		r.Threshold = 0
+		r.ValidationLoss = nil
+		r.Scores = nil
+		r.Samples = nil
+		r.Mistakes = nil
+		r.Advice = nil
 		r.Files.Predictions = ""
 	}
 	return r.Save()

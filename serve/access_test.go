@@ -75,7 +75,8 @@ func TestAWebPageCannotDriveTheServer(t *testing.T) {
 	t.Parallel()
 	s := start(t, newBase(t))
 	for _, rt := range s.routesWithKeys() {
-		rebound, foreign := s.request(pathOf(rt.pattern), ""), s.request(pathOf(rt.pattern), "")
+		rebound := s.request(pathOf(rt.pattern), "")
+		foreign := s.request(pathOf(rt.pattern), "")
 		rebound.Host = "evil.example:8000"
 		foreign.Header.Set("Origin", "http://localhost:3000")
 		if own := gate(s.do(pathOf(rt.pattern), "")); own != 0 || gate(s.send(rebound)) != 403 ||

@@ -137,11 +137,19 @@ func (s *Server) chat(out *stream, r *http.Request) error {
 	if err := cmp.Or(err1, err2, err3); err != nil {
 		return err
 	}
-	config.Logprobs, config.TopLogprobs = request.Logprobs, request.TopLogprobs
+	config.Logprobs = request.Logprobs
+	config.TopLogprobs = request.TopLogprobs
 	config.ChatTemplateKwargs = request.Kwargs
 	g := generation{model: request.Model, config: config, choices: request.N, answer: replyTo(conversation)}
 	form := chatForm{stream: request.Stream}
-	to := completion{request.sampling, request.N, "chatcmpl-", "chat.completion", "chat.completion.chunk", form.choice}
+	to := completion{
+		sampling:  request.sampling,
+		n:         request.N,
+		idPrefix:  "chatcmpl-",
+		kind:      "chat.completion",
+		chunkKind: "chat.completion.chunk",
+		choice:    form.choice,
+	}
 	return s.writeCompletion(out, r, to, g)
 }
 
@@ -172,7 +180,8 @@ func (f *chatForm) choice(text string, r *eval.Reply) object {
 	m := object{"content": text}
 	choice := object{"delta": m}
 	if !f.stream {
-		choice, m["refusal"] = object{"message": m}, nil
+		choice = object{"message": m}
+		m["refusal"] = nil
 	}
 	if !f.begun {
 		m["role"] = "assistant"

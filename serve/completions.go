@@ -72,7 +72,14 @@ func (s *Server) complete(out *stream, r *http.Request) error {
 		a, err := completeOne(ctx, m, request.Prompt[i/request.N], c, request.Echo, onlyEcho)
 		return eval.Reply{Answer: a}, err
 	}
-	to := completion{request.sampling, request.N, "cmpl-", "text_completion", "text_completion", textChoice}
+	to := completion{
+		sampling:  request.sampling,
+		n:         request.N,
+		idPrefix:  "cmpl-",
+		kind:      "text_completion",
+		chunkKind: "text_completion",
+		choice:    textChoice,
+	}
 	return s.writeCompletion(out, r, to, g)
 }
 
@@ -207,7 +214,8 @@ func withReasoning(choice object, reasoning string) object {
 
 // usage counts each prompt once.
 func (c completion) usage(replies []eval.Reply) object {
-	prompt, generated := 0, 0
+	prompt := 0
+	generated := 0
 	for i, r := range replies {
 		generated += r.Tokens
 		if i%c.n == 0 {

@@ -32,7 +32,8 @@ func predicted(t *testing.T, path string, tokens int, texts ...string) (rows []r
 	m := must(eval.Open(t.Context(), env, path))
 	defer m.Close()
 	var out bytes.Buffer
-	inputs, o := schema.Texts(texts...), carillon.PredictOptions{GenerationConfig: carillon.GenerationConfig{MaxNewTokens: tokens}}
+	inputs := schema.Texts(texts...)
+	o := carillon.PredictOptions{GenerationConfig: carillon.GenerationConfig{MaxNewTokens: tokens}}
 	must(0, m.Table(inputs, must(m.PredictInputs(t.Context(), inputs, o))).WriteJSON(&out))
 	for line := range strings.Lines(out.String()) {
 		rows = append(rows, response{text: strings.TrimSpace(line)})
@@ -57,7 +58,8 @@ func joined(t *testing.T, stream response, path string) (text string, last respo
 // All requests arrive at once, for adapters of each method on one base.
 func TestAnswersAreThoseOfPredict(t *testing.T) {
 	t.Parallel()
-	base, models := newBase(t), []carillon.NamedModel{}
+	base := newBase(t)
+	models := []carillon.NamedModel{}
 	for method, data := range map[string]string{"lora": chats, "prefix": answers, "prompt": answers, "adapter": answers, "full": answers} {
 		if method != "lora" && method != "prefix" && !testtool.WithLongTests() {
 			continue
@@ -111,7 +113,8 @@ func TestClassesAreThoseOfPredict(t *testing.T) {
 	base := newBase(t)
 	for _, method := range []string{"lora", "feature"} {
 		run := trainRun(t, base, classes, short, "method="+method).Path("")
-		s, want := start(t, carillon.NamedModel{Path: run}), predicted(t, run, 0, "it goes up", "down")
+		s := start(t, carillon.NamedModel{Path: run})
+		want := predicted(t, run, 0, "it goes up", "down")
 		for _, input := range []string{`["it goes up", "down"]`, `[{"text": "it goes up"}, {"text": "down"}]`} {
 			if got := s.ok("POST /v1/predict", `{"model": "run", "input": %s}`, input); !strings.Contains(got.text,
 				strings.Join(strings.Fields(want[1].text), "")) {

@@ -20,9 +20,11 @@ const (
 
 // limitBody limits the size of a request's body, and the time in which it must come.
 func limitBody(w http.ResponseWriter, r *http.Request) {
-	size, timeout := int64(maxBody), bodyTime
+	size := int64(maxBody)
+	timeout := bodyTime
 	if r.URL.Path == "/files" || r.URL.Path == "/v1/files" {
-		size, timeout = maxUpload, transferTime
+		size = maxUpload
+		timeout = transferTime
 	}
 	if r.ContentLength != 0 {
 		body := &timedBody{ReadCloser: r.Body, control: http.NewResponseController(w), end: time.Now().Add(timeout)}

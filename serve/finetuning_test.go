@@ -131,7 +131,8 @@ func TestPausesAndRestartsChangeNoBit(t *testing.T) {
 	base := newBase(t)
 	s := start(t, base)
 	const keys = `"carillon": {"max_steps": 300, "lanes": 1, "watch": "none"}`
-	path, next := s.create("tiny", answers, keys), s.create("tiny", answers, keys)
+	path := s.create("tiny", answers, keys)
+	next := s.create("tiny", answers, keys)
 	s.ok("POST "+next+"/cancel", "")
 	s.refuses(s.do("POST "+next+"/resume", ""), 409, "it is cancelled")
 	s.untilEvent(path, "training loss")
@@ -150,8 +151,8 @@ func TestPausesAndRestartsChangeNoBit(t *testing.T) {
 func TestABadFileFailsItsJobAndNotTheNext(t *testing.T) {
 	t.Parallel()
 	s := start(t, newBase(t))
-	bad, good := s.create("tiny", answers+"{oops\n", `"seed": 1`),
-		s.create("tiny", classes, `"carillon": {"max_steps": 1, "dataset": {"input": "text", "output": "label"}}`)
+	bad := s.create("tiny", answers+"{oops\n", `"seed": 1`)
+	good := s.create("tiny", classes, `"carillon": {"max_steps": 1, "dataset": {"input": "text", "output": "label"}}`)
 	if j := s.until(bad, "failed"); j.at("error.code") != "invalid_input" || !strings.Contains(j.string("error.message"), " upload:25") {
 		t.Errorf("%s, want the file's name and the line", j.text)
 	}
@@ -190,7 +191,8 @@ func TestAStalledUploadIsEnded(t *testing.T) {
 	body, sender := io.Pipe()
 	defer sender.Close()
 	r := s.request("POST /v1/files", "")
-	r.Body, r.ContentLength = body, -1
+	r.Body = body
+	r.ContentLength = -1
 	r.Header.Set("Content-Type", "multipart/form-data; boundary=x")
 	s.refuses(s.send(r), 408, "stalled")
 }

@@ -72,8 +72,10 @@ func (p sampling) config(limit int) (c carillon.GenerationConfig, err error) {
 	case n > 0:
 		limit = min(n, limit)
 	}
-	c.UpTo, c.StopStrings = limit, p.Stop
-	c.Temperature, c.RepetitionPenalty = p.Temperature, p.RepetitionPenalty
+	c.UpTo = limit
+	c.StopStrings = p.Stop
+	c.Temperature = p.Temperature
+	c.RepetitionPenalty = p.RepetitionPenalty
 	c.Seed = uint64(*cmp.Or(p.Seed, new(int64(rng.HashName(rand.Text())))))
 	if c.Temperature != 0 { // else they change nothing
 		c.TopK, c.TopP = max(0, p.TopK), *cmp.Or(p.TopP, new(1.0))
@@ -171,7 +173,8 @@ func (s *stream) send(ctx context.Context, events ...object) {
 func (s *stream) sendText(ctx context.Context, text []byte) {
 	if s.events == nil {
 		s.w.Header().Set("Content-Type", "text/event-stream")
-		s.events, s.written = make(chan []byte, 16), make(chan struct{})
+		s.events = make(chan []byte, 16)
+		s.written = make(chan struct{})
 		go s.write()
 	}
 	select {

@@ -60,7 +60,8 @@ func TestADeletedJobLeavesNothing(t *testing.T) {
 	finished := s.create("tiny", answers, `"carillon": {"max_steps": 1, "method": "full", "watch": "none"}`)
 	model := s.until(finished, "succeeded").string("fine_tuned_model")
 	s.answer(model)
-	running, queued := s.create("tiny", answers, `"carillon": {"max_steps": 1000000}`), s.create("tiny", answers, `"seed": 1`)
+	running := s.create("tiny", answers, `"carillon": {"max_steps": 1000000}`)
+	queued := s.create("tiny", answers, `"seed": 1`)
 	s.untilEvent(running, "training loss")
 	for _, path := range []string{queued, running, finished} {
 		s.ok("DELETE "+path, "")

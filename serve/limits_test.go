@@ -37,7 +37,8 @@ func TestStrangersCannotHoldTheConnections(t *testing.T) {
 func TestALongRequestYieldsAndKeepsItsAnswer(t *testing.T) {
 	t.Parallel()
 	s := start(t, newAdapters(t, 2)...)
-	want, answered := s.answer("1"), make(chan string)
+	want := s.answer("1")
+	answered := make(chan string)
 	must(0, s.models.Use(quota.WithClient(t.Context(), "other"), "0", func(ctx context.Context, m *eval.Model) error {
 		config := carillon.GenerationConfig{MaxNewTokens: 40}
 		alone := must(m.Complete(ctx, "q 1", config))

@@ -107,7 +107,8 @@ func startWith(t testing.TB, c Config) *testServer {
 		return lines
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	s, done := must(Listen(ctx, env, c)), make(chan error)
+	s := must(Listen(ctx, env, c))
+	done := make(chan error)
 	go func() { done <- s.Serve(ctx) }()
 	stop := sync.OnceFunc(func() {
 		cancel()

@@ -75,7 +75,8 @@ func (m *monitor) observe(route string, status int, began time.Time) {
 
 // logRefusal logs a refused request. It leaves the message out, which may quote the client's data.
 func (m *monitor) logRefusal(r *http.Request, e httperr.Error) {
-	log, key := &m.withoutKey, keys.In(r.Context()).Name
+	log := &m.withoutKey
+	key := keys.In(r.Context()).Name
 	if key != "" {
 		log = &m.withKey
 	}

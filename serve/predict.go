@@ -138,7 +138,8 @@ func (s *Server) predict(r *http.Request) (answer any, err error) {
 
 // inputsOf returns the inputs of items that are all texts, or all records.
 func inputsOf(m *eval.Model, items []json.RawMessage) ([]schema.Input, error) {
-	texts, rows := make([]string, len(items)), make([]records.Record, len(items))
+	texts := make([]string, len(items))
+	rows := make([]records.Record, len(items))
 	areTexts := items[0][0] == '"'
 	for i, item := range items {
 		var err error

@@ -138,7 +138,8 @@ const maxPage = 10_000
 // pageOf returns the page of a list that a request asks for with after and limit. items has the oldest first, and the
 // page the newest, unless order says asc. known are the request's other parameters.
 func pageOf(r *http.Request, items []object, defaultLimit int, known ...string) (any, error) {
-	query, limit := r.URL.Query(), defaultLimit
+	query := r.URL.Query()
+	limit := defaultLimit
 	for name := range query {
 		family, _, _ := strings.Cut(name, "[")
 		if !slices.Contains(append(known, "after", "limit", "order"), family) {

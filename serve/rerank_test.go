@@ -17,7 +17,8 @@ import (
 
 // adapterFor returns an adapter with initial values, which is named after its task.
 func adapterFor(t *testing.T, task tasks.Task, input string) carillon.NamedModel {
-	base, dir := newBase(t).Path, t.TempDir()
+	base := newBase(t).Path
+	dir := t.TempDir()
 	must(0, infertest.Untrained(backendtest.Go(t), base, dir, job.Spec{
 		Objective: job.Objective{TaskType: task},
 		Tuning:    job.Tuning{Method: "ia3", IA3: &job.IA3{}},
@@ -32,10 +33,12 @@ func TestRerankOrdersByTheScoresOfPredict(t *testing.T) {
 	t.Parallel()
 	s := start(t, adapterFor(t, tasks.Reranker, `"field_text": "q", "field_text2": "d"`))
 	const request = `{"model": "reranker", "query": "a", "documents": ["b", "c", "d", "e"], "top_n": 3, "return_documents": true}`
-	answer, last := s.ok("POST /v1/rerank", request), 1.0
+	answer := s.ok("POST /v1/rerank", request)
+	last := 1.0
 	for i := range 3 {
 		at := fmt.Sprint("results.", i)
-		text, got := answer.string(at+".document.text"), answer.at(at+".relevance_score").(float64)
+		text := answer.string(at + ".document.text")
+		got := answer.at(at + ".relevance_score").(float64)
 		logit := s.ok("POST /v1/predict", `{"model": "reranker", "input": {"q": "a", "d": %q}}`, text).at("data.0.score").(float64)
 		if got >= last || math.Abs(math.Log(got/(1-got))-logit) > 1e-5 || answer.at(at+".index") != float64(text[0]-'b') {
 			t.Errorf("result %d of %s; predict gives %v", i, answer.text, logit)
@@ -54,7 +57,8 @@ func TestATunedEmbeddingCanBeShortened(t *testing.T) {
 	const request = `{"model": "embedding", "input": "a", "dimensions": %d}`
 	full := s.ok("POST /v1/embeddings", request, 16).at("data.0.embedding").([]any)
 	short := s.ok("POST /v1/embeddings", request, 2).at("data.0.embedding").([]any)
-	x, y := full[0].(float64), full[1].(float64)
+	x := full[0].(float64)
+	y := full[1].(float64)
 	if len(short) != 2 || math.Abs(short[0].(float64)-x/math.Hypot(x, y)) > 1e-5 {
 		t.Errorf("%v is shortened to %v", full, short)
 	}

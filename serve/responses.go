@@ -66,7 +66,8 @@ func (s *Server) respond(out *stream, r *http.Request) error {
 	form := &responseForm{request: request, id: rand.Text(), created: time.Now().Unix()}
 	g := generation{model: request.Model, config: config, choices: 1, answer: replyTo(conversation)}
 	if request.Stream {
-		g.onText, g.onEnd = form.onText, form.onEnd
+		g.onText = form.onText
+		g.onEnd = form.onEnd
 	}
 	replies, err := s.generate(r, out, g)
 	if err != nil || request.Stream {

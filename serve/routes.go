@@ -83,7 +83,7 @@ const (
 // handler returns the handler of all routes.
 func (s *Server) handler() http.Handler {
 	mux := http.NewServeMux()
-	for _, rt := range append(s.routes(), route{"/", keys.Look, unknownRoute}) {
+	for _, rt := range append(s.routes(), route{pattern: "/", role: keys.Look, handle: unknownRoute}) {
 		mux.HandleFunc(rt.pattern, func(w http.ResponseWriter, r *http.Request) { s.serveRoute(w.(*timedWriter), r, rt) })
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -149,7 +149,8 @@ func (s *Server) listen(c Config) error {
 	if err != nil {
 		return err
 	}
-	s.listener, s.scheme = l, "http"
+	s.listener = l
+	s.scheme = "http"
 	if c.Certificate != nil {
 		s.listener = tls.NewListener(s.listener, &tls.Config{Certificates: []tls.Certificate{*c.Certificate}})
 		s.scheme = "https"
@@ -196,7 +197,7 @@ func (s *Server) Serve(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	web := &http.Server{
 		Handler: s.handler(), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 64 << 10,
-		BaseContext: func(net.Listener) context.Context { return ctx }, ErrorLog: log.New(httpLog{s.env, rate.NewLimiter(1, 20)}, "", 0),
+		BaseContext: func(net.Listener) context.Context { return ctx }, ErrorLog: log.New(httpLog{env: s.env, limit: rate.NewLimiter(1, 20)}, "", 0),
 		WriteTimeout: stallTime, ConnContext: s.connections.add, ConnState: s.connections.onState,
 	}
 	defer context.AfterFunc(ctx, func() { _ = web.Close() })() // Serve has its errors

@@ -118,7 +118,8 @@ func bucket(buckets []int, n int) int {
 func (s *Set) dropTokens(b *Batch, row int, p Sampler, position uint64) {
 	key := rng.NewKey(p.Seed, rng.ForTokenDropout, position)
 	at := row * b.Len
-	tokens, mask := b.Tokens[at:at+b.Len], b.Mask[at:at+b.Len]
+	tokens := b.Tokens[at : at+b.Len]
+	mask := b.Mask[at : at+b.Len]
 	for i := 1; i < len(mask) && mask[i] != 0; i++ {
 		if mask[i] == mask[i-1] && float64(key.Uniform(uint64(i))) < p.TokenDropout {
 			tokens[i] = s.header.info.Blank

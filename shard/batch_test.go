@@ -45,9 +45,11 @@ func TestBatchIsPaddedAndMasked(t *testing.T) {
 	if b.Rows != 3 || b.Len != 4 || b.Real != 2 {
 		t.Fatalf("%d rows of %d, %d real; want 3 of 4, 2 real", b.Rows, b.Len, b.Real)
 	}
-	pair, text := 0, 4
+	pair := 0
+	text := 4
 	if b.Tokens[0] == 8 {
-		pair, text = 4, 0
+		pair = 4
+		text = 0
 	}
 	for _, tt := range []struct {
 		name            string

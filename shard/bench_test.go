@@ -30,7 +30,8 @@ func large(t testing.TB, info Info, bytes int) string {
 			x.Labels = x.Tokens
 		}
 		if info.Task == tasks.SeqCls {
-			x.Labels, x.Starts = []int32{int32(i % info.Classes)}, []int32{int32(length / 2)}
+			x.Labels = []int32{int32(i % info.Classes)}
+			x.Starts = []int32{int32(length / 2)}
 		}
 	}
 	path := filepath.Join(t.TempDir(), "data.shard")

@@ -104,7 +104,8 @@ func (s *Set) checkRow(i int) error {
 	if end < begin || end > s.header.words {
 		return fmt.Errorf("ends at word %d, expected %d to %d", end, begin, s.header.words)
 	}
-	tokens, labels := binary.LittleEndian.Uint32(row[8:]), binary.LittleEndian.Uint32(row[12:])
+	tokens := binary.LittleEndian.Uint32(row[8:])
+	labels := binary.LittleEndian.Uint32(row[12:])
 	if uint64(tokens)+uint64(labels) > end-begin {
 		return fmt.Errorf("%d tokens and %d labels in %d words", tokens, labels, end-begin)
 	}
@@ -125,7 +126,8 @@ func (s *Set) addClass(i int, label int32) error {
 
 // totals compares the header's totals with the sums over the examples.
 func (c *checker) totals() error {
-	want, got := &c.set.header, &c.seen
+	want := &c.set.header
+	got := &c.seen
 	for _, t := range []struct {
 		what      string
 		want, got uint64

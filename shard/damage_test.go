@@ -84,7 +84,10 @@ func wordAt(data []byte, i int) int {
 // Each case changes one number and corrects the hash.
 func TestInvalidNumbersAreRefused(t *testing.T) {
 	set := samples()
-	texts, classes, numbers, targets := set[0], set[1], set[2], set[3]
+	texts := set[0]
+	classes := set[1]
+	numbers := set[2]
+	targets := set[3]
 	const index = headerSize
 	for _, tt := range []struct {
 		name string
@@ -153,7 +156,8 @@ func word(i int) func(data []byte) int { return func(data []byte) int { return w
 func wordsOf(s sample, n int) (words int) {
 	for _, x := range s.examples {
 		if n > 0 && !x.Validation {
-			words, n = words+len(x.Tokens)+len(x.Labels)+len(x.Starts), n-1
+			words = words + len(x.Tokens) + len(x.Labels) + len(x.Starts)
+			n = n - 1
 		}
 	}
 	return words

@@ -47,13 +47,15 @@ const drawsPerToken = 4
 // lowestDraw returns the index of the selectable token with the lowest random number; -1 if no
 // token is selectable.
 func (m Masking) lowestDraw(key rng.Key, labels []int32) int {
-	best, lowest := -1, uint32(0)
+	best := -1
+	lowest := uint32(0)
 	for i, label := range labels {
 		if label == Ignore {
 			continue
 		}
 		if draw := key.Uint32(uint64(i) * drawsPerToken); best < 0 || draw < lowest {
-			best, lowest = i, draw
+			best = i
+			lowest = draw
 		}
 	}
 	return best

@@ -27,7 +27,7 @@ func newMix(pools []Pool) mix {
 	if len(pools) == 0 {
 		return mix{}
 	}
-	m := mix{[]uint64{0}, []uint64{0}}
+	m := mix{first: []uint64{0}, draws: []uint64{0}}
 	for i, p := range pools {
 		m.first = append(m.first, m.first[i]+uint64(p.Examples))
 		m.draws = append(m.draws, m.draws[i]+uint64(p.Draws))
@@ -41,14 +41,18 @@ func (m mix) pools() int { return max(0, len(m.first)-1) }
 // the positions to the two halves as evenly as integers allow (Bresenham 1965). So in any range of positions a pool gets its
 // fraction to within one position per bisection, and exactly in an epoch.
 func (m mix) draw(position uint64) (pool int, earlier uint64) {
-	from, to := 0, m.pools()
+	from := 0
+	to := m.pools()
 	for to-from > 1 {
 		middle := (from + to) / 2
-		part, all := m.draws[middle]-m.draws[from], m.draws[to]-m.draws[from]
+		part := m.draws[middle] - m.draws[from]
+		all := m.draws[to] - m.draws[from]
 		if before := fractionOf(position, part, all); fractionOf(position+1, part, all) > before {
-			to, position = middle, before
+			to = middle
+			position = before
 		} else {
-			from, position = middle, position-before
+			from = middle
+			position = position - before
 		}
 	}
 	return from, position
@@ -140,12 +144,13 @@ func appendPools(b []byte, pools []Pool) []byte {
 
 // readPools reads the table of a shard with pools, which lies between the words and the hash.
 func (h *header) readPools(data []byte) error {
-	from, to := h.poolsAt(), uint64(len(data)-hashSize)
+	from := h.poolsAt()
+	to := uint64(len(data) - hashSize)
 	if from >= to || (to-from)%poolSize != 0 {
 		return errors.New("the table of pools is incomplete: truncated or damaged")
 	}
 	for row := data[from:to]; len(row) > 0; row = row[poolSize:] {
-		h.pools = append(h.pools, Pool{int(binary.LittleEndian.Uint64(row)), int(binary.LittleEndian.Uint64(row[8:]))})
+		h.pools = append(h.pools, Pool{Examples: int(binary.LittleEndian.Uint64(row)), Draws: int(binary.LittleEndian.Uint64(row[8:]))})
 	}
 	return checkPools(h.pools, h.train)
 }

@@ -88,8 +88,10 @@ func (s *simulation) next(leaving int, failed bool) roster.Roster {
 		b.Disconnected = i >= len(s.nodes)
 		b.Following = s.cur.Number
 		if s.cur.Has(b.ID) {
-			b.Roster, b.Leaving = s.cur.Number, i == leaving
-			b.Failed, b.FailedSince = failed, now
+			b.Roster = s.cur.Number
+			b.Leaving = i == leaving
+			b.Failed = failed
+			b.FailedSince = now
 		}
 		heartbeats = append(heartbeats, b)
 	}
@@ -127,7 +129,8 @@ func (s *simulation) advance(leaving int, failed bool, computed int) {
 		s.step++
 	}
 	if changed {
-		s.cur, s.lost = next, nil
+		s.cur = next
+		s.lost = nil
 		s.rounds++
 	}
 }
@@ -164,7 +167,9 @@ func TestEachEpochHasEveryExampleOnceAtAnyNumberOfNodes(t *testing.T) {
 	for _, sampler := range []shard.Sampler{
 		{Lanes: 1, MicroBatch: 1}, {Lanes: 8, MicroBatch: 2}, {Lanes: 3, MicroBatch: 5}, {Lanes: 64, MicroBatch: 2},
 	} {
-		sampler.Seed, sampler.Epochs, sampler.Buckets = 9, 3, []int{3}
+		sampler.Seed = 9
+		sampler.Epochs = 3
+		sampler.Buckets = []int{3}
 		for nodes := range sampler.Lanes {
 			s := newSimulation(set, sampler, nodes+1)
 			for s.step < s.steps() {
@@ -187,7 +192,9 @@ func TestEachEpochHasEveryExampleOnceUnderAnyRosterChange(t *testing.T) {
 	for _, n := range []int{1, 2, 7, 43, 128, 257} {
 		sets[n] = numberedSet(t, n)
 	}
-	steps, void, rounds := uint64(0), 0, 0
+	steps := uint64(0)
+	void := 0
+	rounds := 0
 	rapid.Check(t, func(t *rapid.T) {
 		set := sets[rapid.SampledFrom([]int{1, 2, 7, 43, 128, 257}).Draw(t, "examples")]
 		sampler := shard.Sampler{
@@ -199,7 +206,8 @@ func TestEachEpochHasEveryExampleOnceUnderAnyRosterChange(t *testing.T) {
 		}
 		s := newSimulation(set, sampler, rapid.IntRange(1, 8).Draw(t, "nodes"))
 		for s.step < s.steps() {
-			event, which := rapid.IntRange(0, 7).Draw(t, "event"), rapid.IntRange(0, 8).Draw(t, "which")
+			event := rapid.IntRange(0, 7).Draw(t, "event")
+			which := rapid.IntRange(0, 8).Draw(t, "which")
 			leaving := -1
 			switch event {
 			case 1:
@@ -225,7 +233,9 @@ func TestEachEpochHasEveryExampleOnceUnderAnyRosterChange(t *testing.T) {
 		if f := epochError(s.seen, set.Len(), sampler.Epochs); f != "" {
 			t.Fatal(f)
 		}
-		steps, void, rounds = steps+s.step, void+s.void, rounds+s.rounds
+		steps = steps + s.step
+		void = void + s.void
+		rounds = rounds + s.rounds
 	})
 	if void < 100 || rounds < 200 {
 		t.Errorf("%d rosters and %d void steps in %d: too few to test anything", rounds, void, steps)

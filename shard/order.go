@@ -51,7 +51,8 @@ func longestFirst(a, b pick) int {
 // lanePicks returns the examples of a lane at a step. It uses dst's memory.
 func (s *Set) lanePicks(dst []pick, p Sampler, step uint64, lane int) []pick {
 	size := uint64(p.Lanes) * uint64(p.MicroBatch)
-	first, end := step*size, s.endPosition(p)
+	first := step * size
+	end := s.endPosition(p)
 	of := span{first: first, n: int(min(size, end-min(end, first))), seed: p.Seed, balanced: p.Balanced}
 	return s.steps.batch(dst, of, lane, p.MicroBatch, func(position uint64) pick {
 		return s.pick(position, s.example(p, position))

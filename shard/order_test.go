@@ -17,7 +17,8 @@ func TestAStepIsSortedByLength(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range uint64(12) {
 		wg.Go(func() {
-			p, step := Sampler{Seed: i % 2, Lanes: 5, MicroBatch: 3, Epochs: 2, Buckets: []int{7}}, i/2
+			p := Sampler{Seed: i % 2, Lanes: 5, MicroBatch: 3, Epochs: 2, Buckets: []int{7}}
+			step := i / 2
 			var got, want []int32
 			for position := 15 * step; position < min(15*step+15, 86); position++ {
 				_, example := s.Epoch(p.Seed, position)
@@ -56,7 +57,8 @@ func TestSortingKeepsTheRandomNumbersOfAnExample(t *testing.T) {
 		maskedSet(t, examples...): {MLMProbability: 0.3},
 		buildAs(t, Info{Task: tasks.CausalLM, Vocab: 2000, Blank: 1999}, examples): {TokenDropout: 0.3},
 	} {
-		p.MicroBatch, p.Buckets = 1, []int{42}
+		p.MicroBatch = 1
+		p.Buckets = []int{42}
 		rows := func(lanes int) (all []string) {
 			p.Lanes = lanes
 			for i := range 6 {

@@ -62,7 +62,9 @@ func (in Info) Pad(examples []Example, rows, length, targetLen int) Batch {
 
 // reset makes b a batch of padding.
 func (b *Batch) reset(rows, length, real int) {
-	b.Rows, b.Len, b.Real = rows, length, real
+	b.Rows = rows
+	b.Len = length
+	b.Real = real
 	b.Tokens = filled(b.Tokens, rows*length, 0)
 	b.Labels = filled(b.Labels, rows*length, Ignore)
 	b.Mask = filled(b.Mask, rows*length, 0)

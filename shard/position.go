@@ -23,7 +23,8 @@ func permute(key rng.Key, i, n uint64, inverse bool) uint64 {
 	half := uint((bits.Len64(n-1) + 1) / 2)
 	mask := uint64(1)<<half - 1
 	for {
-		left, right := i>>half, i&mask
+		left := i >> half
+		right := i & mask
 		for round := range uint64(4) {
 			if inverse {
 				left, right = right^uint64(key.Uint32((3-round)<<32|left))&mask, left

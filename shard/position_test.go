@@ -58,7 +58,8 @@ func TestPermuteNeverChanges(t *testing.T) {
 
 func TestPermuteShuffles(t *testing.T) {
 	const n = 1000
-	fixed, near := 0, 0
+	fixed := 0
+	near := 0
 	for i := range uint64(n) {
 		at := Permute(rng.NewKey(1, rng.ForExamples, 0), i, n)
 		next := Permute(rng.NewKey(1, rng.ForExamples, 0), (i+1)%n, n)
@@ -96,7 +97,8 @@ func undo(key rng.Key, at, n uint64) uint64 {
 	half := uint((bits.Len64(n-1) + 1) / 2)
 	mask := uint64(1)<<half - 1
 	for {
-		left, right := at>>half, at&mask
+		left := at >> half
+		right := at & mask
 		for round := uint64(4); round > 0; round-- {
 			left, right = right^uint64(key.Uint32((round-1)<<32|left))&mask, left
 		}

@@ -24,7 +24,8 @@ func pairs(n int) []Example {
 		tokens := []int32{int32(i)}
 		labels := []int32{Ignore}
 		for k := range i % 7 {
-			tokens, labels = append(tokens, int32(k)), append(labels, int32(k))
+			tokens = append(tokens, int32(k))
+			labels = append(labels, int32(k))
 		}
 		out = append(out, Example{Tokens: tokens, Labels: labels, Validation: i%5 == 4})
 	}
@@ -109,13 +110,17 @@ func TestAShardHasTheExamplesOfBuild(t *testing.T) {
 			if s.Info() != tt.info || s.Vocab() != 1000 || s.ValidationLen() != 4 || s.Len() != len(tt.examples)-4 || s.MaxLen() != 7 {
 				t.Fatalf("%+v: %d train, %d held out, longest %d", s.Info(), s.Len(), s.ValidationLen(), s.MaxLen())
 			}
-			tokens, train, held := 0, 0, 0
+			tokens := 0
+			train := 0
+			held := 0
 			for i, want := range inOrder(tt) {
 				var got Example
 				if want.Validation {
-					got, held = s.Validation(held), held+1
+					got = s.Validation(held)
+					held = held + 1
 				} else {
-					got, train = s.Example(train), train+1
+					got = s.Example(train)
+					train = train + 1
 				}
 				if want.Labels == nil {
 					want.Labels = want.Tokens
@@ -158,7 +163,8 @@ func TestMaxTarget(t *testing.T) {
 }
 
 func TestTheSameExamplesGiveTheSameHash(t *testing.T) {
-	a, b := build(t, pairs(20)), build(t, pairs(20))
+	a := build(t, pairs(20))
+	b := build(t, pairs(20))
 	if a.Hash() != b.Hash() {
 		t.Errorf("hashes %v and %v", a.Hash(), b.Hash())
 	}

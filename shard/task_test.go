@@ -166,7 +166,8 @@ func unbalanced(t testing.TB) *Set {
 func TestBalancedDrawsClassesEquallyOften(t *testing.T) {
 	s := unbalanced(t)
 	p := Sampler{Seed: 5, Lanes: 4, MicroBatch: 5, Buckets: []int{2}, Balanced: true}
-	class, member := map[int32]int{}, map[int32]int{}
+	class := map[int32]int{}
+	member := map[int32]int{}
 	var b Batch
 	const steps = 1000
 	for step := range uint64(steps) {

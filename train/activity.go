@@ -16,7 +16,9 @@ type Activity struct {
 func (a *Activity) Begin(what string, done, total int64) (end func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.what, a.done, a.total = what, done, total
+	a.what = what
+	a.done = done
+	a.total = total
 	return func() { a.Begin("", 0, 0) }
 }
 

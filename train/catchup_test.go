@@ -36,7 +36,8 @@ func TestMissedSumIsFetched(t *testing.T) {
 		s.offer(s.roster(roster.Forced, m...))
 		s.checkOutcome(want)
 		// n3 may fetch it from n1, or from n2 once that has it.
-		sums, states := 0, 0
+		sums := 0
+		states := 0
 		for _, node := range m {
 			sums, states = sums+node.Requests(verbSum), states+node.Requests(verbState)
 		}

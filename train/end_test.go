@@ -35,7 +35,8 @@ func TestSaveDirectiveSavesAtOneStep(t *testing.T) {
 func TestTrainingWaitsForAWatchedCheckpoint(t *testing.T) {
 	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
-		s.spec.Watch, s.spec.WatchPoints = "old.txt", 2
+		s.spec.Watch = "old.txt"
+		s.spec.WatchPoints = 2
 		s.allShares = true
 		m := s.startAll(2)
 		s.withheld = m[1].id

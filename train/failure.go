@@ -25,7 +25,7 @@ func fatal(err error) error {
 	if err == nil {
 		return nil
 	}
-	return fatalError{err}
+	return fatalError{error: err}
 }
 
 func isFatal(err error) bool {

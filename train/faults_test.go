@@ -52,7 +52,8 @@ func TestStopWhileALargeStateIsStoredEndsWithThatState(t *testing.T) {
 // A slice from before a sum arrives while that sum is applied to the other slices. It would never get the sum.
 func TestSliceIsNotTakenWhileItsSumIsApplied(t *testing.T) {
 	state := State{W: make([]float32, 2), M: make([]float32, 2), V: make([]float32, 2)}
-	p, slice := newPartialState(state, 1), state.encodeSlice(0, 1)
+	p := newPartialState(state, 1)
+	slice := state.encodeSlice(0, 1)
 	err := p.add(0, proof{step: 4}, slice)
 	p.beginStep()
 	err = errors.Join(err, p.add(1, proof{step: 4}, slice))

@@ -48,7 +48,8 @@ const (
 // encodeAnswer encodes an answer with at most chunkSize bytes of data, from offset off.
 func encodeAnswer(at proof, data []byte, off int64) []byte {
 	if off < 0 || off > int64(len(data)) {
-		data, off = nil, 0
+		data = nil
+		off = 0
 	}
 	chunk := data[off:min(int64(len(data)), off+chunkSize)]
 	b := make([]byte, 0, answerHeader+len(chunk))
@@ -80,7 +81,7 @@ func (f *fetcher) request(
 		return at, nil, 0, fmt.Errorf("fetch a %s from %v: its answer of %d bytes is not of version %d",
 			verb, peer.ID, len(b), answerVersion)
 	}
-	at = proof{binary.LittleEndian.Uint64(b[1:]), [32]byte(b[9:]), [32]byte(b[41:])}
+	at = proof{step: binary.LittleEndian.Uint64(b[1:]), digest: [32]byte(b[9:]), stateHash: [32]byte(b[41:])}
 	if data = b[answerHeader:]; len(data) > 0 {
 		f.liveness.work.Add(1)
 		f.received.Add(int64(len(data)))
@@ -169,7 +170,7 @@ func (f *fetcher) fetchSum(ctx context.Context, from []roster.Member, step uint6
 // requested at once from all members, so that no member's step is delayed by all of it.
 func (f *fetcher) fetchCanonical(ctx context.Context, peer roster.Member, all []roster.Member, step uint64) (proof, []byte, error) {
 	maxSize := int64(f.updater.size())*5 + 1<<20 // no sum is larger
-	at, first, total, err := f.request(ctx, peer, verbSum, sumRequest{step, 0})
+	at, first, total, err := f.request(ctx, peer, verbSum, sumRequest{Step: step, Off: 0})
 	switch {
 	case err != nil:
 		return at, nil, err

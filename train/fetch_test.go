@@ -53,8 +53,11 @@ func TestSlicesOfDeadMembersAreDropped(t *testing.T) {
 	want := oneNodeOutcome(t, func(s *system) { s.steps, s.spec.MaxSteps = 40, 40 })
 	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
-		s.slice, s.kept, s.spec.SaveSteps = 4, 1, 8
-		s.steps, s.spec.MaxSteps = 40, 40
+		s.slice = 4
+		s.kept = 1
+		s.spec.SaveSteps = 8
+		s.steps = 40
+		s.spec.MaxSteps = 40
 		late := s.start("late", over(5000))
 		old := s.start("old")
 		old.pace = 100 * time.Millisecond
@@ -81,7 +84,8 @@ func TestCatchingUpMayTakeLong(t *testing.T) {
 	want := oneNodeOutcome(t)
 	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
-		s.slice, s.kept = 4, 1
+		s.slice = 4
+		s.kept = 1
 		m := []*member{s.start("n1"), s.start("n2", over(50))} // more than ten minutes
 		s.offer(s.roster(roster.Forced, m[0]))
 		s.until("step 5", m[0].at(5))
@@ -130,10 +134,14 @@ func TestHalfAStateIsNotUsed(t *testing.T) {
 	want := oneNodeOutcome(t, func(s *system) { s.steps, s.spec.MaxSteps = 40, 40 })
 	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
-		s.slice, s.kept, s.steps, s.spec.MaxSteps = 4, 1, 40, 40
+		s.slice = 4
+		s.kept = 1
+		s.steps = 40
+		s.spec.MaxSteps = 40
 		var memory *float32
 		late := s.start("late", over(5000), func(c *Config) { memory = &c.Start.M[0] })
-		old, fresh := s.start("old"), s.start("fresh")
+		old := s.start("old")
+		fresh := s.start("fresh")
 		old.pace = 100 * time.Millisecond
 		s.offer(s.roster(roster.Forced, old))
 		s.until("step 9", old.at(9))

@@ -61,7 +61,8 @@ func (l *slowLinks) Request(ctx context.Context, to roster.Member, verb string, 
 // whole. A step of two nodes takes 1.2 s. The state has 12,000 bytes, and a sum about 1,100.
 func largeJob(t *testing.T, steps uint64) *system {
 	s := newSystem(t)
-	s.slice, s.kept = 2, 1
+	s.slice = 2
+	s.kept = 1
 	s.steps, s.spec.MaxSteps = steps, int(steps)
 	return s
 }
@@ -291,7 +292,8 @@ func TestStatusDuringAnUpdate(t *testing.T) {
 		}
 		done <- err
 	}()
-	during, over := 0, time.After(testtool.Limit(t))
+	during := 0
+	over := time.After(testtool.Limit(t))
 	for {
 		select {
 		case <-over:

@@ -145,7 +145,7 @@ func (s *silence) update(asked time.Time, answered bool) {
 	case answered:
 		*s = silence{}
 	case s.rounds == 0:
-		*s = silence{1, asked}
+		*s = silence{rounds: 1, since: asked}
 	default:
 		s.rounds++
 	}

@@ -46,7 +46,8 @@ func (m *paceMeter) add(now time.Time, member roster.Member, timing engine.Timin
 	if m.samples == 0 {
 		m.fastest, m.began = sample, now.Add(-timing.Took)
 	}
-	m.member, m.step = member, timing.Step
+	m.member = member
+	m.step = timing.Step
 	m.fastest = fastest(m.fastest, sample)
 	m.samples++
 	if m.samples < paceSteps || now.Sub(m.began) < paceTime {

@@ -44,7 +44,8 @@ func TestAllMembersSwitchAfterTheSameStep(t *testing.T) {
 func TestLeaverStaysUntilReleased(t *testing.T) {
 	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
-		stayer, leaver := s.start("stayer"), s.start("leaver")
+		stayer := s.start("stayer")
+		leaver := s.start("leaver")
 		stayer.pace = time.Second // so that there are steps left
 		s.offer(s.roster(roster.Forced, stayer, leaver))
 		s.until("step 2", stayer.at(2))

@@ -180,7 +180,9 @@ func (r *replica) optimizerStep(g *gradientSum, devices *engine.Update) (Record,
 	if g.counters[allreduce.Tokens] > 0 {
 		s.Updates++
 	}
-	s.Step, s.Digest, r.hash = rec.Step, digest, stateHash
+	s.Step = rec.Step
+	s.Digest = digest
+	r.hash = stateHash
 	r.server.publish(*s, stateHash, g.canonical)
 	r.changes.wake()
 	return rec, nil

@@ -28,10 +28,12 @@ func TestSameBitsOnAnyNumberOfNodes(t *testing.T) {
 
 // Lanes that run at the same time give the bits of one lane after the other, and take less time.
 func TestSameBitsOnAnyNumberOfCores(t *testing.T) {
-	want, before := oneNodeOutcome(t), time.Hour
+	want := oneNodeOutcome(t)
+	before := time.Hour
 	for _, cores := range []int{1, 2, 9} {
 		testtool.Bubble(t, func(t *testing.T) {
-			s, start := newSystem(t), time.Now()
+			s := newSystem(t)
+			start := time.Now()
 			m := s.start("n1")
 			m.Cores = cores
 			s.offer(s.roster(roster.Forced, m))

@@ -61,7 +61,7 @@ type finishedSum struct {
 func (s *stateServer) publish(state State, hash [32]byte, sum []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.state, s.proof = state, proof{state.Step, state.Digest, hash}
+	s.state, s.proof = state, proof{step: state.Step, digest: state.Digest, stateHash: hash}
 	if sum == nil {
 		return
 	}
@@ -76,7 +76,7 @@ func (s *stateServer) publish(state State, hash [32]byte, sum []byte) {
 		s.spare = s.sums[0].canonical
 		s.sums = slices.Delete(s.sums, 0, 1)
 	}
-	s.sums = append(s.sums, finishedSum{sum, s.proof})
+	s.sums = append(s.sums, finishedSum{canonical: sum, proof: s.proof})
 }
 
 // sumMemory returns memory for the canonical form of a step's sum, which the caller then gives
@@ -86,7 +86,8 @@ func (s *stateServer) sumMemory(step uint64, alone bool) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if alone && s.keep == 1 && len(s.sums) == 1 && step > s.joinedBy {
-		s.spare, s.sums = s.sums[0].canonical, nil
+		s.spare = s.sums[0].canonical
+		s.sums = nil
 	}
 	b := s.spare[:0]
 	s.spare = nil

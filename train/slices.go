@@ -129,7 +129,8 @@ func (p *partialState) beginStep() (change func(from, to int, update func(from, 
 	p.stepping = true
 	steps := slices.Clone(p.steps)
 	return func(from, to int, update func(from, to int)) {
-		first, end := from/p.sliceSize, (to+p.sliceSize-1)/p.sliceSize
+		first := from / p.sliceSize
+		end := (to + p.sliceSize - 1) / p.sliceSize
 		parallel.Chunks(end-first, 1, func(i, _ int) {
 			i += first
 			if steps[i] == int64(p.Step) {
@@ -267,7 +268,7 @@ func (f *fetcher) fetchSlices(ctx context.Context, from []roster.Member, p *part
 // this is a good time for another slice.
 func (f *fetcher) fetchSlice(ctx context.Context, peer roster.Member, p *partialState, i int, wait bool) (more bool, err error) {
 	from, to := p.bounds(i)
-	at, data, _, err := f.request(ctx, peer, verbState, sliceRequest{from, to, wait})
+	at, data, _, err := f.request(ctx, peer, verbState, sliceRequest{From: from, To: to, Wait: wait})
 	if err != nil || len(data) == 0 {
 		return false, err
 	}

@@ -20,7 +20,8 @@ func TestUpdateAndHash(t *testing.T) {
 				defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(cores))
 				s := State{W: make([]float32, size), M: make([]float32, size), V: make([]float32, size)}
 				before := checkpoint.StateHash(s.W, s.M, s.V)
-				old, h := checkpoint.NewStateHasher(s.W, s.M, s.V), checkpoint.NewStateHasher(s.W, s.M, s.V)
+				old := checkpoint.NewStateHasher(s.W, s.M, s.V)
+				h := checkpoint.NewStateHasher(s.W, s.M, s.V)
 				change := updateAndHash(old, h, size)
 				for _, r := range [][2]int{{0, size / 3}, {size / 3, size/3 + size/100}, {size/3 + size/100, size}} {
 					change(r[0], r[1], func(from, to int) {
@@ -58,7 +59,8 @@ func TestTheReservedMemoryHoldsTheWidestSum(t *testing.T) {
 			g := u.newSum(1, u.reserve(nil))
 			reserved := cap(g.canonical)
 			for bucket := range buckets {
-				sum, exps := make([]int32, size), make([]byte, allreduce.Blocks(size))
+				sum := make([]int32, size)
+				exps := make([]byte, allreduce.Blocks(size))
 				widestSum(q, lanes, sum, exps)
 				if err := u.addBucket(g, bucket, sum, exps); err != nil {
 					t.Fatal(err)

@@ -210,7 +210,8 @@ func (u *updater) updateState(s *State, before [32]byte, g *gradientSum, devices
 func updateAndHash(old, next *checkpoint.StateHasher, size int) func(from, to int, update func(from, to int)) {
 	const block = checkpoint.HashBlock
 	return func(from, to int, update func(from, to int)) {
-		first, end := from/block, (to+block-1)/block
+		first := from / block
+		end := (to + block - 1) / block
 		parallel.Chunks(end-first, 1, func(i, _ int) {
 			blockFrom := (first + i) * block
 			blockTo := min(blockFrom+block, size)

@@ -140,7 +140,8 @@ const (
 // The highest step wins, and a node that is behind catches up and says hello again
 // (cluster/PROTOCOL.md#v3-say-hello-again).
 func nextSyncAction(mine Hello, self int, others []Hello) (syncAction, error) {
-	lowest, highest := mine.Step, mine.Step
+	lowest := mine.Step
+	highest := mine.Step
 	saved := newestSaved(mine, others)
 	var missing, empty bool
 	for i, h := range others {

@@ -285,7 +285,8 @@ func (m *member) Save(st *State, rank, size int, _ bool) error {
 		s.checkpoint.copyFrom(st)
 		s.saves = append(s.saves, st.Step)
 	}
-	members, saved := slices.Clone(s.members), s.checkpoint.Step
+	members := slices.Clone(s.members)
+	saved := s.checkpoint.Step
 	s.mu.Unlock()
 	for _, o := range members {
 		o.trainer.SetOrders(Orders{Saved: saved})
@@ -500,7 +501,11 @@ func oneNodeOutcome(t *testing.T, change ...func(*system)) outcome {
 
 // copyFrom makes s a deep copy of o.
 func (s *State) copyFrom(o *State) {
-	s.Step, s.Updates, s.Digest, s.Eval, s.EvalDue = o.Step, o.Updates, o.Digest, o.Eval, o.EvalDue
+	s.Step = o.Step
+	s.Updates = o.Updates
+	s.Digest = o.Digest
+	s.Eval = o.Eval
+	s.EvalDue = o.EvalDue
 	s.W = append(s.W[:0], o.W...)
 	s.M = append(s.M[:0], o.M...)
 	s.V = append(s.V[:0], o.V...)

@@ -60,7 +60,7 @@ func Prune(ctx context.Context, store objstore.Store, opts PruneOptions) (Pruned
 		return Pruned{}, err
 	}
 	if opts.DryRun {
-		return Pruned{unused, n.holding}, nil
+		return Pruned{Removed: unused, Holding: n.holding}, nil
 	}
 	if err := removeAll(ctx, store, n.endedHolds...); err != nil || len(unused) == 0 {
 		return Pruned{Holding: n.holding}, err
@@ -89,7 +89,7 @@ func (n needs) unused(ctx context.Context, store objstore.Store) (all []Object, 
 			return nil, err
 		}
 		if exists {
-			all = append(all, Object{key, size})
+			all = append(all, Object{Key: key, Size: size})
 		}
 	}
 	return all, nil

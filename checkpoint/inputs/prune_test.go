@@ -78,7 +78,9 @@ func keysOf(t *testing.T, store objstore.Store) []string {
 func TestPruneKeepsWhatJobsNeed(t *testing.T) { eachStore(t, testPruneKeepsWhatJobsNeed) }
 
 func testPruneKeepsWhatJobsNeed(t *testing.T, store objstore.Store) {
-	all, data, none := testJob.all, testJob.data, func(testJob) []string { return nil }
+	all := testJob.all
+	data := testJob.data
+	none := func(testJob) []string { return nil }
 	lives := map[job.ID]struct {
 		live func(j testJob) // after the submission
 		want func(testJob) []string

@@ -91,7 +91,8 @@ func TestAJobThatEndsDuringAPruneKeepsItsData(t *testing.T) {
 		for endAfter := range 8 {
 			testtool.Bubble(t, func(t *testing.T) {
 				var other sync.WaitGroup
-				j, end := withUnusedInputs(t), make(chan struct{})
+				j := withUnusedInputs(t)
+				end := make(chan struct{})
 				endNow := sync.OnceFunc(func() { close(end); synctest.Wait() })
 				live := func() { submit(t, j); <-end; j.save(t, 5); _ = j.Release(t.Context()) }
 				store := &interrupted{j.Store, submitAt, func() { other.Go(live); synctest.Wait() }}

@@ -246,7 +246,8 @@ func (a *Agent) sendHeartbeat(ctx context.Context, hb wire.MachineHeartbeat) (wi
 		a.warnNoAnswer(err)
 		return reply, err
 	}
-	a.lastAnswered, a.lastWarned = time.Now(), time.Time{}
+	a.lastAnswered = time.Now()
+	a.lastWarned = time.Time{}
 	a.addRevoked(reply.Revoked)
 	return reply, nil
 }

@@ -61,7 +61,8 @@ func (s *Supervisor) open(ctx context.Context) {
 func (o *opening) set(offer schedule.Offer, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.offer, o.err = offer, err
+	o.offer = offer
+	o.err = err
 	o.failures++
 }
 
@@ -72,7 +73,8 @@ func (o *opening) report(hb *wire.MachineHeartbeat) {
 	hb.Offer = o.offer
 	hb.Offer.Nodes = len(hb.Devices)
 	if hb.Offer.Kind == "" {
-		hb.State, hb.FailedStarts = "opening", o.failures
+		hb.State = "opening"
+		hb.FailedStarts = o.failures
 		hb.ErrorCode, hb.Error = errcode.Split(o.err)
 	}
 }

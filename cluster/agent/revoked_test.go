@@ -12,7 +12,8 @@ import (
 
 // A machine that starts again, and its nodes, know which certificates were revoked before.
 func TestRevocationsOutliveTheAgent(t *testing.T) {
-	authority, dir := pkitest.New(t), t.TempDir()
+	authority := pkitest.New(t)
+	dir := t.TempDir()
 	start := func() *Agent {
 		a := &Agent{
 			cfg:      Config{Name: "m1", Dir: dir, Listen: "127.0.0.1:0", Devices: make([]Device, 1)},

@@ -173,7 +173,8 @@ func (s *Supervisor) newHeartbeat() wire.MachineHeartbeat {
 	}
 	s.opening.report(&hb)
 	if s.run != nil {
-		hb.State, hb.Submission = "working", s.run.job.Submission
+		hb.State = "working"
+		hb.Submission = s.run.job.Submission
 		count, last := s.run.failures.report()
 		hb.FailedStarts = count
 		hb.Failures = uint(s.run.failures.count())

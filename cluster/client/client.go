@@ -60,7 +60,12 @@ func Dial(coordinators string, user *pki.Identity) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Client{control, user, coordinators, SenderOf(user)}, nil
+	return &Client{
+		control:      control,
+		user:         user,
+		coordinators: coordinators,
+		sender:       SenderOf(user),
+	}, nil
 }
 
 // Target is what another process on this machine needs to connect like a client.
@@ -74,7 +79,7 @@ func (c *Client) Target() Target {
 	if c.user == nil {
 		return Target{Coordinators: c.coordinators}
 	}
-	return Target{c.coordinators, new(c.user.Files())}
+	return Target{Coordinators: c.coordinators, User: new(c.user.Files())}
 }
 
 // Dial loads the user's identity, and starts to connect.
@@ -239,14 +244,16 @@ func (c *Client) For(name string) *Client {
 // open job, or else their last one. It stays "" if they have none.
 func (c *Client) Resolve(ctx context.Context, name job.ID) (job.ID, error) {
 	all, err := c.Jobs(ctx)
-	id, open := name, []string{}
+	id := name
+	open := []string{}
 	for _, j := range all {
 		switch {
 		case j.ID == name.OwnedBy(c.User()):
 			return j.ID, nil
 		case name != "" || j.Owner != c.User():
 		case !j.State.HasEnded():
-			id, open = j.ID, append(open, string(j.ID))
+			id = j.ID
+			open = append(open, string(j.ID))
 		case len(open) == 0:
 			id = j.ID
 		}

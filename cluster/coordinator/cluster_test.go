@@ -450,7 +450,9 @@ func TestAMachineAtRiskHasTheJobSaved(t *testing.T) {
 	t.Parallel()
 	c := newChangedCluster(t, noHeartbeatTimeout, nil, "c1")
 	c.submit(wire.JobInfo{ID: "a", Spec: testSpec(t, func(s *job.Spec) { s.Nodes = 1 }), Steps: 30})
-	n, m, other := c.control("n1-1"), c.control("n1-2"), c.control("m1-1")
+	n := c.control("n1-1")
+	m := c.control("n1-2")
+	other := c.control("m1-1")
 	ready := wire.NodeHeartbeat{ID: "n1-1", Job: "a", Addr: "nats://127.0.0.1:1", Ready: true, Fingerprint: "aa", State: "ready"}
 	testtool.Until(t, "a roster", func() bool { a := c.sendHeartbeat(n, ready); return a.Roster != nil })
 	if a := c.sendHeartbeat(n, ready); a.SaveFrom > 0 {

@@ -26,7 +26,7 @@ type scrape struct {
 }
 
 func newJobGauge(name, help string, value func(scrape) (float64, bool)) jobGauge {
-	return jobGauge{prometheus.NewDesc(name, help, []string{"job_id", "owner"}, nil), value}
+	return jobGauge{desc: prometheus.NewDesc(name, help, []string{"job_id", "owner"}, nil), value: value}
 }
 
 var jobGauges = []jobGauge{
@@ -114,7 +114,7 @@ func (l leaderCollector) Collect(out chan<- prometheus.Metric) {
 		s, err := l.c.leader.Status(j.ID)
 		errs = append(errs, s.Errors...)
 		for _, g := range jobGauges {
-			if value, known := g.value(scrape{s, j, overview}); known && err == nil {
+			if value, known := g.value(scrape{Status: s, summary: j, overview: overview}); known && err == nil {
 				out <- sample(g.desc, value, string(j.ID), j.Owner)
 			}
 		}

@@ -34,7 +34,9 @@ func TestMain(m *testing.M) {
 func TestJobOutlivesANodeAndTheLeader(t *testing.T) {
 	t.Parallel()
 	c := newLocalCluster(t)
-	n1, n2, n3 := c.node("n1"), c.node("n2"), c.node("n3")
+	n1 := c.node("n1")
+	n2 := c.node("n2")
+	n3 := c.node("n3")
 	n4 := c.node("n4", func(hb *wire.NodeHeartbeat) { hb.JoinAfter = 12 })
 	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, nil)})
 	c.submit(wire.JobInfo{ID: "j", Identity: "ee", DataHash: "dd", BaseHash: "bb", Steps: 20, Store: c.dir})
@@ -78,7 +80,9 @@ func TestJobOutlivesANodeAndTheLeader(t *testing.T) {
 func TestHolderIsAskedForAMissingChunk(t *testing.T) {
 	t.Parallel()
 	c := newLocalCluster(t)
-	n1, n2, n3 := c.node("n1"), c.node("n2"), c.node("n3")
+	n1 := c.node("n1")
+	n2 := c.node("n2")
+	n3 := c.node("n3")
 	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, nil), Identity: "ee", Steps: 20})
 	c.waitForRoster("n1 n2 n3", n1, n2, n3)
 	each([]*fakeNode{n1, n2, n3}, func(p *fakeNode) { p.step(5); p.save(5, false) })
@@ -154,7 +158,8 @@ func TestStopEndsTheJobAndASubmissionReopensIt(t *testing.T) {
 func TestUnfitNodesAreRefused(t *testing.T) {
 	t.Parallel()
 	c := newLocalCluster(t)
-	n1, n2 := c.node("n1"), c.node("n2")
+	n1 := c.node("n1")
+	n2 := c.node("n2")
 	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, func(s *job.Spec) { s.Nodes = 2 }), Identity: "ee", Steps: 20})
 	c.waitForRoster("n1 n2", n1, n2)
 	for want, change := range map[string]func(*wire.NodeHeartbeat){
@@ -182,7 +187,8 @@ func TestUnfitNodesAreRefused(t *testing.T) {
 func TestJobFailsOnTwoDigests(t *testing.T) {
 	t.Parallel()
 	c := newLocalCluster(t)
-	n1, n2 := c.node("n1"), c.node("n2")
+	n1 := c.node("n1")
+	n2 := c.node("n2")
 	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, func(s *job.Spec) { s.Nodes = 2 }), Identity: "ee", Steps: 20})
 	c.waitForRoster("n1 n2", n1, n2)
 	n1.step(1)
@@ -221,7 +227,8 @@ func TestNodeKeptOutIsToldWhy(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
 	c := newLocalCluster(t)
-	n1, n2 := c.node("n1"), c.node("n2")
+	n1 := c.node("n1")
+	n2 := c.node("n2")
 	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, func(s *job.Spec) { s.Nodes = 2 }), Steps: 20})
 	c.waitForRoster("n1 n2", n1, n2)
 	for range 2 {

@@ -53,7 +53,9 @@ func (p *fakeNode) run(ctx context.Context) {
 		a, err := p.ctl.SendHeartbeat(ctx, p.now())
 		p.mu.Lock()
 		if r := a.Roster; r != nil && p.heartbeat.Roster.Less(r.Number) {
-			p.heartbeat.Roster, p.heartbeat.Failed, p.heartbeat.Suspects = r.Number, false, nil
+			p.heartbeat.Roster = r.Number
+			p.heartbeat.Failed = false
+			p.heartbeat.Suspects = nil
 		}
 		p.heartbeat.Stopped = p.heartbeat.Stopped || a.Stop
 		if a.Follow {
@@ -105,7 +107,8 @@ func (p *fakeNode) step(s uint64) {
 // save reports a state of one chunk that this node holds. If store is true, it also
 // stores the chunk.
 func (p *fakeNode) save(step uint64, store bool) {
-	state, generation := fmt.Appendf(nil, "state of step %d", step), p.now().Generation
+	state := fmt.Appendf(nil, "state of step %d", step)
+	generation := p.now().Generation
 	whole := wire.StoredChunk{
 		Generation: generation, Step: step, Digest: digestAt(step),
 		Chunk:  checkpoint.Chunk{Index: wire.FullState, Size: int64(len(state))},
@@ -117,7 +120,8 @@ func (p *fakeNode) save(step uint64, store bool) {
 		if err != nil {
 			p.cluster.t.Fatal(err)
 		}
-		whole.Index, whole.SHA256 = 0, sum
+		whole.Index = 0
+		whole.SHA256 = sum
 		all = append(all, whole)
 	}
 	p.set(func(hb *wire.NodeHeartbeat) { hb.Chunks = all })

@@ -53,7 +53,7 @@ func (g *Gauges) Count(call, outcome string, took time.Duration, bytes int64) {
 // Register adds the metrics of a coordinator.
 func (g *Gauges) Register(c *Coordinator) {
 	g.coordinator.Store(c)
-	g.registry.MustRegister(leaderCollector{c})
+	g.registry.MustRegister(leaderCollector{c: c})
 	g.registerExpiry(c)
 	counter := func(name, help string, value func() uint64) {
 		g.registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 {

@@ -32,7 +32,8 @@ func successor(me report, others []report) (best *report, why string) {
 	for _, r := range others {
 		reason := r.servesBetter(me)
 		if reason != "" && (best == nil || r.compare(*best) > 0) {
-			best, why = &r, reason
+			best = &r
+			why = reason
 		}
 	}
 	return best, why
@@ -111,7 +112,7 @@ func (c *Coordinator) supervise(ctx context.Context) {
 			continue
 		}
 		c.log.Warn("this coordinator is stepping down", "to", to.ID, "why", why)
-		c.gaveUp.Store(&resignation{now, term, why})
+		c.gaveUp.Store(&resignation{at: now, term: term, why: why})
 		c.ledger.Resign(to.ID)
 	}
 }

@@ -178,7 +178,8 @@ func newClusterWithDisks(t *testing.T) (*testCluster, *member, *disk) {
 	disks := map[string]*disk{}
 	c := newLocalCluster(t, impatient, func(cfg *Config) {
 		d := &disk{}
-		disks[cfg.ID], cfg.beforeLedgerWrite = d, d.write
+		disks[cfg.ID] = d
+		cfg.beforeLedgerWrite = d.write
 	})
 	c.submit(oneNode(t))
 	m := c.leader()

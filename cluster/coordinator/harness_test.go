@@ -136,7 +136,9 @@ func (c *testCluster) start(cfgs []Config) *testCluster {
 // start runs the member, which may have to wait for others.
 func (m *member) start() {
 	ctx, cancel := context.WithCancel(context.Background())
-	m.kill, m.done, m.opened = cancel, make(chan struct{}), make(chan *Coordinator, 1)
+	m.kill = cancel
+	m.done = make(chan struct{})
+	m.opened = make(chan *Coordinator, 1)
 	m.cfg.Kill = cancel
 	go func() {
 		defer close(m.done)

@@ -36,7 +36,8 @@ func TestMissingChunkDoesNotStopSaving(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
 	c := newLocalCluster(t)
-	n1, n2 := c.node("n1"), c.node("n2")
+	n1 := c.node("n1")
+	n2 := c.node("n2")
 	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, func(s *job.Spec) { s.Nodes = 2 }), Identity: "ee", Steps: 20})
 	c.waitForRoster("n1 n2", n1, n2)
 	all := []*fakeNode{n1, n2}

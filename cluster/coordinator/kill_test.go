@@ -51,7 +51,8 @@ func runAsChild(text string) {
 // port with its folder.
 func TestLeaderIsReplacedAfterSIGKILL(t *testing.T) {
 	t.Parallel()
-	c, ps := &testCluster{t: t, dir: t.TempDir()}, peers(t, 3)
+	c := &testCluster{t: t, dir: t.TempDir()}
+	ps := peers(t, 3)
 	spawn := func(id string) *exec.Cmd {
 		text, err := json.Marshal(childConfig{id, ps, c.dir})
 		if err != nil {

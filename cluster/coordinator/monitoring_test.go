@@ -43,7 +43,8 @@ func TestDeploymentsNameOnlyMetricsThatExist(t *testing.T) {
 	t.Parallel()
 	g := NewGauges()
 	g.Register(newTestCluster(t, pkitest.New(t), "c1").leader().coordinator())
-	descs, all := make(chan *prometheus.Desc, 1000), ""
+	descs := make(chan *prometheus.Desc, 1000)
+	all := ""
 	g.registry.Describe(descs)
 	for len(descs) > 0 {
 		all += (<-descs).String()
@@ -114,7 +115,9 @@ func TestPrometheusScrapesACoordinator(t *testing.T) {
 
 // startPrometheus scrapes a coordinator with the rules of deploy/, and returns a function that answers a query in JSON.
 func startPrometheus(t *testing.T, c *Coordinator) (query func(string) string) {
-	g, dir, addrs := NewGauges(), t.TempDir(), testtool.FreePorts(t, 2)
+	g := NewGauges()
+	dir := t.TempDir()
+	addrs := testtool.FreePorts(t, 2)
 	g.Register(c)
 	l, err1 := net.Listen("tcp", addrs[0])
 	rules, err2 := filepath.Abs(monitoringDir + "alerts.yaml")

@@ -185,7 +185,8 @@ func TestProbes(t *testing.T) {
 	await := func(what string, ready int) {
 		t.Helper()
 		testtool.Until(t, what, func() bool {
-			healthz, readyz := httptest.NewRecorder(), httptest.NewRecorder()
+			healthz := httptest.NewRecorder()
+			readyz := httptest.NewRecorder()
 			probe(g.whyUnhealthy)(healthz, nil)
 			probe(g.whyUnready)(readyz, nil)
 			return healthz.Code == http.StatusOK && readyz.Code == ready

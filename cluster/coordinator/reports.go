@@ -41,7 +41,7 @@ func (c *Coordinator) receiveReport(data []byte) error {
 	}
 	c.reportsMu.Lock()
 	defer c.reportsMu.Unlock()
-	c.reports[r.ID] = receivedReport{r, time.Now()}
+	c.reports[r.ID] = receivedReport{report: r, at: time.Now()}
 	return nil
 }
 

@@ -22,8 +22,11 @@ func TestAStrangerCannotEndOrReplaceTheJob(t *testing.T) {
 	stranger := c.node("odd", func(hb *wire.NodeHeartbeat) { hb.Step, hb.Digest = 3, digestAt(99) })
 	stranger.save(20, true)
 	stranger.set(func(hb *wire.NodeHeartbeat) {
-		hb.Step, hb.Finished, hb.Error = 20, true, "the end"
-		hb.Records, hb.Eval = append(hb.Records, record(4), record(20)), &checkpoint.Eval{Step: 20}
+		hb.Step = 20
+		hb.Finished = true
+		hb.Error = "the end"
+		hb.Records = append(hb.Records, record(4), record(20))
+		hb.Eval = &checkpoint.Eval{Step: 20}
 	})
 	testtool.Until(t, "its reports are refused", func() bool { return c.leader().coordinator().hub.Refused() > 5 })
 
@@ -42,7 +45,8 @@ func TestAStrangerCannotEndOrReplaceTheJob(t *testing.T) {
 func TestTheLastChunksOfALeaverCount(t *testing.T) {
 	t.Parallel()
 	c := newLocalCluster(t)
-	n1, n2 := c.node("n1"), c.node("n2")
+	n1 := c.node("n1")
+	n2 := c.node("n2")
 	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, func(s *job.Spec) { s.Nodes = 2 }), Identity: "ee", Steps: 20})
 	c.waitForRoster("n1 n2", n1, n2)
 	each([]*fakeNode{n1, n2}, func(p *fakeNode) { p.step(5) })

@@ -13,7 +13,8 @@ import (
 
 // jobOfThisVersion returns a submission with the identity that this program derives.
 func jobOfThisVersion(t *testing.T, id job.ID) wire.JobInfo {
-	base, data := [32]byte{1}, [32]byte{2}
+	base := [32]byte{1}
+	data := [32]byte{2}
 	info := wire.JobInfo{ID: id, Spec: testSpec(t, nil), Model: "aa", BaseHash: fmt.Sprintf("%x", base), DataHash: fmt.Sprintf("%x", data)}
 	spec, err := info.DecodeSpec()
 	if err != nil {

@@ -87,7 +87,8 @@ func (j *Job) claim(c Claim) error {
 	j.Incarnation = c.Incarnation
 	j.Generation = c.Generation
 	j.Mixed = c.Mixed || j.Mixed && c.Moved
-	j.LastCheckpoint, j.BestSoFar = nil, checkpoint.BestSoFar{}
+	j.LastCheckpoint = nil
+	j.BestSoFar = checkpoint.BestSoFar{}
 	if c.Name != "" {
 		j.LastCheckpoint = &Checkpoint{Name: c.Name, Generation: c.Generation, Step: c.Step, EvalDue: c.EvalDue}
 	}

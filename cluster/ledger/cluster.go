@@ -65,7 +65,7 @@ func (s *State) redeem(r Redeem) error {
 		return fmt.Errorf("the token was used by %d machines (%v), its maximum: %w", len(used.Machines), used.Machines, ErrVoid)
 	}
 	tokens := copyOf(s.Tokens)
-	tokens[r.Token] = UsedToken{append(slices.Clip(used.Machines), r.Machine), append(slices.Clip(used.Requests), r.Request)}
+	tokens[r.Token] = UsedToken{Machines: append(slices.Clip(used.Machines), r.Machine), Requests: append(slices.Clip(used.Requests), r.Request)}
 	s.Tokens = tokens
 	return nil
 }

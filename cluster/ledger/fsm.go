@@ -57,7 +57,7 @@ func (f *fsm) Apply(l *raft.Log) any {
 }
 
 // Snapshot returns the current state, which later entries do not modify.
-func (f *fsm) Snapshot() (raft.FSMSnapshot, error) { return snapshot{*f.state.Load()}, f.err() }
+func (f *fsm) Snapshot() (raft.FSMSnapshot, error) { return snapshot{state: *f.state.Load()}, f.err() }
 
 // Restore replaces the state with a snapshot.
 func (f *fsm) Restore(r io.ReadCloser) error {

@@ -154,7 +154,7 @@ func addrs(peers []Peer) (a []string) {
 }
 
 func (l *Ledger) open(cfg Config, addr string) (err error) {
-	out := logWriter{cfg.Log}
+	out := logWriter{log: cfg.Log}
 	if l.lock, err = lockDir(cfg.Dir); err != nil {
 		return err
 	}
@@ -232,9 +232,11 @@ func (c Config) raft(out io.Writer, notify chan<- bool) *raft.Config {
 	rc.ElectionTimeout = c.ElectionTimeout
 	rc.LeaderLeaseTimeout = c.ElectionTimeout * 4 / 5 // After it, a leader without a majority steps down.
 	rc.CommitTimeout = commitTimeout
-	rc.SnapshotThreshold, rc.TrailingLogs = snapshotThreshold, snapshotThreshold
+	rc.SnapshotThreshold = snapshotThreshold
+	rc.TrailingLogs = snapshotThreshold
 	rc.NotifyCh = notify
-	rc.LogOutput, rc.LogLevel = out, "INFO"
+	rc.LogOutput = out
+	rc.LogLevel = "INFO"
 	return rc
 }
 

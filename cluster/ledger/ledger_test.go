@@ -66,7 +66,8 @@ func propose(t *testing.T, l *Ledger, e Entry) {
 // that was away catches up.
 func TestLedgerSurvivesItsLeaderAndARestart(t *testing.T) {
 	t.Parallel()
-	ps, dir := peers(t, 3), t.TempDir()
+	ps := peers(t, 3)
+	dir := t.TempDir()
 	ls := voters(t, ps, dir)
 	first := leader(t, ls)
 	for _, e := range initialEntries() {
@@ -138,7 +139,8 @@ func TestLeaderWithoutAMajorityStepsDown(t *testing.T) {
 // A single voter is a ledger too, and restarts from its snapshot.
 func TestOneVoterAndASnapshot(t *testing.T) {
 	t.Parallel()
-	ps, dir := peers(t, 1), t.TempDir()
+	ps := peers(t, 1)
+	dir := t.TempDir()
 	ls := voters(t, ps, dir)
 	leader(t, ls)
 	for _, e := range initialEntries() {
@@ -162,7 +164,8 @@ func TestOneVoterAndASnapshot(t *testing.T) {
 
 func TestFolderIsForOneVoterAtATime(t *testing.T) {
 	t.Parallel()
-	ps, dir := peers(t, 1), t.TempDir()
+	ps := peers(t, 1)
+	dir := t.TempDir()
 	ls := voters(t, ps, dir)
 	leader(t, ls)
 	l, err := Open(Config{ID: "c1", Peers: ps, Dir: filepath.Join(dir, "c1"), Log: slog.New(slog.DiscardHandler)})

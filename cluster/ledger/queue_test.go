@@ -51,7 +51,8 @@ func TestTheQueueHasABound(t *testing.T) {
 
 // The leader decides on a state that may be old when raft applies the entry.
 func TestLateDecisionsAreVoid(t *testing.T) {
-	cancel, allLeave := Entry{Stop: &Stop{Reason: "cancelled"}}, Entry{Stop: &Stop{Reason: AllLeave}}
+	cancel := Entry{Stop: &Stop{Reason: "cancelled"}}
+	allLeave := Entry{Stop: &Stop{Reason: AllLeave}}
 	restore := Entry{Claim: &Claim{Incarnation: 2, Generation: 1, Moved: true}}
 	for name, tt := range map[string]struct {
 		before []Entry

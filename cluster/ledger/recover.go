@@ -99,5 +99,5 @@ func (l *Ledger) seed(state State, voters raft.Configuration, snapshots raft.Sna
 	if err != nil {
 		return err
 	}
-	return snapshot{state}.Persist(sink)
+	return snapshot{state: state}.Persist(sink)
 }

@@ -316,7 +316,9 @@ func (j *Job) submit(e Entry) error {
 		j.beginSubmission(e)
 		j.End, j.Stop, j.Fired, j.Roster = nil, nil, nil, j.Roster.Emptied()
 		if s.Ledger != "" { // others may have had the store meanwhile
-			j.Incarnation, j.Removed, j.WentBack = 0, nil, ""
+			j.Incarnation = 0
+			j.Removed = nil
+			j.WentBack = ""
 			if j.LastCheckpoint == nil { // nothing depends on the old nodes' backend
 				j.Fingerprint = Fingerprint{}
 			}
@@ -344,7 +346,14 @@ func (j *Job) setRoster(r roster.Roster, at time.Time) error {
 	j.Former = formerMembers(j, r)
 	j.Roster = r
 	from := max(0, len(j.History)+1-maxHistory)
-	j.History = append(slices.Clone(j.History[from:]), RosterChange{r.Number, r.Kind, len(r.Members), r.Step, r.Reason, at})
+	j.History = append(slices.Clone(j.History[from:]), RosterChange{
+		Number: r.Number,
+		Kind:   r.Kind,
+		Nodes:  len(r.Members),
+		Step:   r.Step,
+		Reason: r.Reason,
+		Time:   at,
+	})
 	return nil
 }
 

@@ -66,7 +66,9 @@ func applyAll(t *testing.T, entries ...Entry) (s State) {
 }
 
 func complete(e Entry) Entry {
-	e.Version, e.Time, e.Job = Version, noon, "j"
+	e.Version = Version
+	e.Time = noon
+	e.Job = "j"
 	return e
 }
 
@@ -217,7 +219,8 @@ func TestClaimFollowsHead(t *testing.T) {
 // A job that has saved nothing may start on other machines than before.
 func TestReopenedJobForgetsAFingerprintOnlyWithoutACheckpoint(t *testing.T) {
 	again := []Entry{{End: &End{Error: "refused"}}, {Submit: &Submit{Ledger: "l"}}}
-	saved, all := applyAll(t, append(initialEntries(), again...)...), initialEntries()
+	saved := applyAll(t, append(initialEntries(), again...)...)
+	all := initialEntries()
 	unsaved := applyAll(t, append(all[:len(all)-1], again...)...)
 	if saved.Jobs["j"].Fingerprint.Hash != "p" || unsaved.Jobs["j"].Fingerprint.Hash != "" {
 		t.Errorf("with a checkpoint %+v, without one %+v", saved.Jobs["j"].Fingerprint, unsaved.Jobs["j"].Fingerprint)

@@ -14,7 +14,9 @@ func TestCloseWaitsForAHeartbeat(t *testing.T) {
 	t.Parallel()
 	ls := voters(t, peers(t, 3), t.TempDir())
 	follower := ls[(leader(t, ls)+1)%3]
-	began, closed, written := make(chan struct{}), make(chan struct{}), make(chan error, 1)
+	began := make(chan struct{})
+	closed := make(chan struct{})
+	written := make(chan error, 1)
 	writeLate := sync.OnceFunc(func() {
 		close(began)
 		select {

@@ -24,7 +24,8 @@ const usageTime = time.Hour
 
 // At returns the usage at a later time.
 func (u Usage) At(now time.Time) Usage {
-	elapsed, devices := max(0, now.Sub(u.Time)).Seconds(), float64(u.Devices)
+	elapsed := max(0, now.Sub(u.Time)).Seconds()
+	devices := float64(u.Devices)
 	u.Time = now
 	u.Seconds += float64(devices * elapsed) // the conversions prevent fused multiply-adds, which only some coordinators would use
 	u.Recent = devices + float64((u.Recent-devices)*strictmath.Exp(-elapsed/usageTime.Seconds()))
@@ -53,7 +54,8 @@ func (s *State) account(j *Job, now time.Time) {
 	s.Usage = copyOf(s.Usage)
 	s.Usage[j.Owner] = u
 	j.Ran = j.RunTime(now)
-	j.Devices, j.Resized = devices, now
+	j.Devices = devices
+	j.Resized = now
 }
 
 // Action is a line of the audit log.
@@ -72,7 +74,12 @@ func (s *State) audit(e Entry) {
 	if e.Action == "" {
 		return
 	}
-	s.Audit = append(slices.Clone(s.Audit), Action{e.Time, e.User, e.Job, e.Action})
+	s.Audit = append(slices.Clone(s.Audit), Action{
+		Time: e.Time,
+		User: e.User,
+		Job:  e.Job,
+		What: e.Action,
+	})
 	if len(s.Audit) <= maxActions {
 		return
 	}

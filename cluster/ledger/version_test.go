@@ -66,7 +66,8 @@ func TestUnknownSnapshotIsRefused(t *testing.T) {
 // A leader that has stopped does not lead, and finds the entry again after a restart, before it can vote.
 func TestVoterThatStoppedDoesNotLead(t *testing.T) {
 	t.Parallel()
-	ps, dir := peers(t, 1), t.TempDir()
+	ps := peers(t, 1)
+	dir := t.TempDir()
 	l := voters(t, ps, dir)[0]
 	leader(t, []*Ledger{l})
 	propose(t, l, initialEntries()[0])

@@ -83,7 +83,8 @@ func TestVotersOverTLS(t *testing.T) {
 func TestALostVoterIsReplaced(t *testing.T) {
 	t.Parallel()
 	ps := peers(t, 4)
-	first, dir := ps[:3], t.TempDir()
+	first := ps[:3]
+	dir := t.TempDir()
 	ls := voters(t, first, dir)
 	at := leader(t, ls)
 	propose(t, ls[at], Entry{Job: "j", Submit: &Submit{Steps: 7}})
@@ -151,7 +152,8 @@ func TestJobsTakeTurns(t *testing.T) {
 	s := State{}
 	apply := func(e Entry) {
 		t.Helper()
-		e.Version, e.Time = Version, noon
+		e.Version = Version
+		e.Time = noon
 		if err := s.Apply(e); err != nil {
 			t.Fatal(err)
 		}
@@ -216,7 +218,8 @@ func TestRevokedForEver(t *testing.T) {
 func TestLeaderWhoseDiskHangsResigns(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
-	ps, dir := peers(t, 3), t.TempDir()
+	ps := peers(t, 3)
+	dir := t.TempDir()
 	disks := make([]sync.Mutex, len(ps))
 	var all []Config
 	for i, p := range ps {

@@ -21,7 +21,8 @@ func Run(ctx context.Context, cfg Config) error {
 		Job: cfg.Job, Self: id, Listen: cmp.Or(cfg.Listen, "127.0.0.1:0"), Advertise: cfg.Advertise, Identity: cfg.Identity, Log: log,
 	}
 	if cfg.ViaHub {
-		lc.Hubs, lc.OnHubLost = cfg.Coordinators, cancel
+		lc.Hubs = cfg.Coordinators
+		lc.OnHubLost = cancel
 	}
 	cc := wire.ControlConfig{Coordinators: cfg.Coordinators, Job: cfg.Job, Self: id, Log: log}
 	if cfg.Identity != nil {
@@ -34,7 +35,7 @@ func Run(ctx context.Context, cfg Config) error {
 	defer conns.close()
 	return Serve(ctx, cfg, Env{
 		ID: id, Links: wire.TrainLinks{Links: conns.links}, Control: conns.control,
-		OpenStore: openStore, Compile: compiler{cfg, log}.compile, Kill: killSelf,
+		OpenStore: openStore, Compile: compiler{Config: cfg, log: log}.compile, Kill: killSelf,
 	})
 }
 
@@ -81,7 +82,7 @@ func dial(lc wire.Config, cc wire.ControlConfig) (*connections, error) {
 		links.Close()
 		return nil, err
 	}
-	return &connections{links, control}, nil
+	return &connections{links: links, control: control}, nil
 }
 
 // close closes the connections; c may be nil.

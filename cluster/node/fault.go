@@ -30,7 +30,9 @@ func (n *node) reportFault(ctx context.Context, err error, devices []int) {
 		err = fmt.Errorf("device %s: %w", (*backend.DeviceList)(&devices), err)
 	}
 	n.report.mu.Lock()
-	n.report.failure, n.report.badDevices, n.report.state = err, devices, "failed"
+	n.report.failure = err
+	n.report.badDevices = devices
+	n.report.state = "failed"
 	n.report.restart = errors.Is(err, watchdog.ErrHung)
 	n.report.mu.Unlock()
 	n.Changed()

@@ -91,7 +91,9 @@ func (n *node) setCompiled(m *Model) {
 // setReady reports that this node can train.
 func (n *node) setReady(t *train.Trainer, s *saver, generation uint64) {
 	n.report.mu.Lock()
-	n.report.trainer, n.report.saver, n.report.generation = t, s, generation
+	n.report.trainer = t
+	n.report.saver = s
+	n.report.generation = generation
 	n.report.startup = time.Since(n.report.began)
 	n.report.mu.Unlock()
 	n.setState("ready")
@@ -175,7 +177,10 @@ func (n *node) newHeartbeat() wire.NodeHeartbeat {
 	b.BadDevices = n.report.badDevices
 	if m := n.report.model; m != nil {
 		working, failed := m.Devices()
-		b.Fingerprint, b.DeviceCount, b.FailedDevices, b.Kind = m.Fingerprint, uint8(len(working)), uint8(failed), m.Kind
+		b.Fingerprint = m.Fingerprint
+		b.DeviceCount = uint8(len(working))
+		b.FailedDevices = uint8(failed)
+		b.Kind = m.Kind
 		b.XLAFlags = m.XLAFlags
 		if failed > 0 {
 			b.Working = working
@@ -184,8 +189,15 @@ func (n *node) newHeartbeat() wire.NodeHeartbeat {
 	if n.report.trainer != nil {
 		s := n.report.trainer.Status()
 		b.Ready, b.Roster, b.Step, b.Digest = true, s.Roster, s.Step, hex.EncodeToString(s.Digest[:])
-		b.Failed, b.Suspects, b.Finished, b.Stopped, b.Holding = s.Failed, s.Suspects, s.Finished, s.Stopped, s.Holding
-		b.Stalled, b.AwaitsSave, b.Untested, b.Pace = s.Stalled, s.AwaitsSave, s.Untested, s.Pace
+		b.Failed = s.Failed
+		b.Suspects = s.Suspects
+		b.Finished = s.Finished
+		b.Stopped = s.Stopped
+		b.Holding = s.Holding
+		b.Stalled = s.Stalled
+		b.AwaitsSave = s.AwaitsSave
+		b.Untested = s.Untested
+		b.Pace = s.Pace
 		b.Following, b.Unreachable = s.Following.Roster, s.Following.Unreachable
 		b.NeedsPause = s.Following.NeedsPause
 		b.Activity = cmp.Or(b.Activity, s.Activity)
@@ -196,7 +208,9 @@ func (n *node) newHeartbeat() wire.NodeHeartbeat {
 			b.Eval = &e
 		}
 		n.report.saver.report(&b)
-		b.Identity, b.Generation, b.DamagedStep = n.report.jobInfo.Identity, n.report.generation, n.report.damagedStep
+		b.Identity = n.report.jobInfo.Identity
+		b.Generation = n.report.generation
+		b.DamagedStep = n.report.damagedStep
 	}
 	return b
 }

@@ -12,7 +12,9 @@ import (
 )
 
 func TestOtherIdentityNamesItsCause(t *testing.T) {
-	spec, base, data := recipe.New("m", job.Dataset{Path: "d.jsonl"}).Spec(), [32]byte{1}, [32]byte{2}
+	spec := recipe.New("m", job.Dataset{Path: "d.jsonl"}).Spec()
+	base := [32]byte{1}
+	data := [32]byte{2}
 	identity := recipe.Identity(spec, base, data)
 	info := wire.JobInfo{
 		Spec: spec.Encode(), Identity: fmt.Sprintf("%x", identity), BaseHash: fmt.Sprintf("%x", base), DataHash: fmt.Sprintf("%x", data),

@@ -133,7 +133,9 @@ func loadCheckpoint(ctx context.Context, store objstore.Store, info wire.JobInfo
 	if err != nil {
 		return train.State{}, err
 	}
-	s.Step, s.Eval, s.EvalDue = m.Step, m.Eval, m.EvalDue
+	s.Step = m.Step
+	s.Eval = m.Eval
+	s.EvalDue = m.EvalDue
 	digest, err := hex.DecodeString(m.Digest)
 	if err != nil || len(digest) != len(s.Digest) {
 		return train.State{}, errors.Join(fmt.Errorf("checkpoint of step %d: digest %q is not a SHA-256", m.Step, m.Digest), err)

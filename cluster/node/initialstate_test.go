@@ -42,7 +42,8 @@ func TestInitialWeightsComeFromTheStore(t *testing.T) {
 			"tensor b of shape [2] is not a trainable parameter",
 		},
 	} {
-		store, w := &objstore.Mem{}, []float32{1, 2, 3, 4}
+		store := &objstore.Mem{}
+		w := []float32{1, 2, 3, 4}
 		if err := store.PutIfAbsent(t.Context(), checkpoint.InitKey(hash), strings.NewReader(tt.stored),
 			int64(len(tt.stored))); err != nil {
 			t.Fatal(err)
@@ -63,7 +64,8 @@ func TestInitialWeightsComeFromTheStore(t *testing.T) {
 
 // The leader checks this, too, but HEAD may change before a node reads it.
 func TestCheckpointOfAnotherJobIsRefused(t *testing.T) {
-	store, state := &objstore.Mem{}, checkpoint.EncodeState(nil, []float32{1}, []float32{2}, []float32{3}, 7)
+	store := &objstore.Mem{}
+	state := checkpoint.EncodeState(nil, []float32{1}, []float32{2}, []float32{3}, 7)
 	sum, err := checkpoint.PutChunk(t.Context(), store, "j", 0, 7, state)
 	if err == nil {
 		size := int64(len(state))

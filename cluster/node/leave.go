@@ -52,7 +52,9 @@ func (n *node) exitNow() {
 // leave reports that this node wants to leave. If it cannot train yet, it ends at once.
 func (n *node) leave(why string) {
 	n.report.mu.Lock()
-	n.report.leaving, n.report.askedToLeave, n.report.state = true, true, "leaving"
+	n.report.leaving = true
+	n.report.askedToLeave = true
+	n.report.state = "leaving"
 	ready := n.report.trainer != nil
 	n.report.mu.Unlock()
 	n.log.Info("leaving", "why", why)

@@ -206,7 +206,14 @@ func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *M
 	if err := checkIdentity(info, spec, identity); err != nil {
 		return err
 	}
-	states := stateLoader{n, store, info, m, identity, data.Hash()}
+	states := stateLoader{
+		node:     n,
+		store:    store,
+		info:     info,
+		model:    m,
+		identity: identity,
+		data:     data.Hash(),
+	}
 	start, err := states.first(ctx)
 	if err != nil {
 		return err

@@ -63,7 +63,8 @@ const RestartStatus = 75
 // chunks.
 func (n *node) exitForRestart(why error) {
 	n.report.mu.Lock()
-	n.report.leaving, n.report.restart = true, true
+	n.report.leaving = true
+	n.report.restart = true
 	n.report.mu.Unlock()
 	n.cancelWork(why)
 	n.Changed()

@@ -96,8 +96,11 @@ func (s *saver) Save(st *train.State, rank, size int, needed bool) error {
 		return nil
 	}
 	s.locked(func() {
-		c.reused, c.retryAt, c.failingSince = false, time.Time{}, time.Time{}
-		c.header.Eval, c.header.EvalDue = st.Eval, st.EvalDue
+		c.reused = false
+		c.retryAt = time.Time{}
+		c.failingSince = time.Time{}
+		c.header.Eval = st.Eval
+		c.header.EvalDue = st.EvalDue
 	})
 	if rank >= 0 {
 		s.upload(c, checkpoint.ChunksOfRank(len(checkpoint.Ranges(c.header.Size)), rank, size))
@@ -111,7 +114,8 @@ func (s *saver) Save(st *train.State, rank, size int, needed bool) error {
 func (s *saver) copyOf(st *train.State, needed bool) *stateCopy {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	oldest, newest := s.copies[0], s.copies[len(s.copies)-1]
+	oldest := s.copies[0]
+	newest := s.copies[len(s.copies)-1]
 	switch {
 	case newest.header.Step == st.Step && newest.started != nil:
 		return newest
@@ -265,7 +269,8 @@ func (s *saver) acknowledge(epoch uint64) {
 		if epoch == s.chunkEpoch {
 			c.acknowledged = c.listed
 		} else {
-			c.acknowledged, c.listed = 0, 0
+			c.acknowledged = 0
+			c.listed = 0
 		}
 	}
 	s.chunkEpoch = epoch
@@ -277,7 +282,8 @@ func (s *saver) setCommitted(saved uint64) {
 	defer s.mu.Unlock()
 	for _, c := range s.copies {
 		if c.header.Step <= saved {
-			c.committed, c.chunks = true, nil
+			c.committed = true
+			c.chunks = nil
 		}
 	}
 	if s.copies[len(s.copies)-1].committed { // by other nodes, if this one has failed

@@ -40,8 +40,10 @@ func stateAt(step uint64, w float32) *train.State {
 func TestCopyHasItsEvaluationFromTheStart(t *testing.T) {
 	s := newSaver("j", &objstore.Mem{}, 0, 1, 2, slog.New(slog.DiscardHandler), func() {})
 	s.prefaulted.Wait()
-	evaluated, due := stateAt(3, 1), stateAt(4, 1)
-	evaluated.Eval, due.EvalDue = &checkpoint.Eval{Step: 3}, true
+	evaluated := stateAt(3, 1)
+	due := stateAt(4, 1)
+	evaluated.Eval = &checkpoint.Eval{Step: 3}
+	due.EvalDue = true
 	s.copyOf(evaluated, true)
 	s.copyOf(due, true)
 	if got := s.chunks(); len(got) != 2 || got[0].Eval == nil || !got[1].EvalDue {
@@ -136,7 +138,8 @@ func TestHeartbeatsOfALargeStateAreShort(t *testing.T) {
 	for i := range chunks {
 		c.chunks = append(c.chunks, checkpoint.Chunk{Index: i, SHA256: strings.Repeat("b", 64), Size: checkpoint.ChunkSize})
 	}
-	s, seen := &saver{copies: []*stateCopy{c}}, map[int]bool{}
+	s := &saver{copies: []*stateCopy{c}}
+	seen := map[int]bool{}
 	for range chunks/maxListed + 1 {
 		all := s.chunks()
 		if text, err := json.Marshal(all); err != nil || len(text) > 1<<19 || all[0].Index != wire.FullState {

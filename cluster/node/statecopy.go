@@ -53,7 +53,10 @@ func (c *stateCopy) forgetReported(indices []int) {
 			kept = append(kept, chunk)
 		}
 	}
-	c.chunks, c.reported, c.listed, c.acknowledged = kept, 0, 0, 0
+	c.chunks = kept
+	c.reported = 0
+	c.listed = 0
+	c.acknowledged = 0
 }
 
 // maxListed is how many chunks of a copy a heartbeat lists. All chunks of a large state would be

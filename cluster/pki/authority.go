@@ -105,7 +105,7 @@ func (a *Authority) Issue(n Name, validity time.Duration, dir string) error {
 
 // issueIntermediate creates a coordinator's intermediate CA, which can certify only nodes.
 func (a *Authority) issueIntermediate(name string, end time.Time, dir string) error {
-	n := Name{issuer, name}
+	n := Name{Role: issuer, Name: name}
 	tmpl := template(pkix.Name{CommonName: n.String()}, n.uri(), a.cert.NotBefore, end)
 	tmpl.IsCA = true
 	tmpl.MaxPathLenZero = true

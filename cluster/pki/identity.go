@@ -42,7 +42,7 @@ type Files struct {
 
 // FilesIn returns the paths in a directory that Authority.Issue or CertBundle.Save wrote.
 func FilesIn(dir string) Files {
-	return Files{filepath.Join(dir, CAFile), filepath.Join(dir, CertFile), filepath.Join(dir, KeyFile)}
+	return Files{CA: filepath.Join(dir, CAFile), Cert: filepath.Join(dir, CertFile), Key: filepath.Join(dir, KeyFile)}
 }
 
 // Load reads an identity from its files.
@@ -175,7 +175,7 @@ func (id *Identity) check(chain []*x509.Certificate, roles []Role, at time.Time)
 func (id *Identity) hasRevokedIssuer(chain []*x509.Certificate) bool {
 	return slices.ContainsFunc(chain[1:], func(c *x509.Certificate) bool {
 		n, err := NameOf(c)
-		return err == nil && n.Role == issuer && id.Revoked(Name{Coordinator, n.Name})
+		return err == nil && n.Role == issuer && id.Revoked(Name{Role: Coordinator, Name: n.Name})
 	})
 }
 

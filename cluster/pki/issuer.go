@@ -85,7 +85,8 @@ func (i *Issuer) Certify(request []byte, name string) (CertBundle, error) {
 	if err != nil {
 		return CertBundle{}, err
 	}
-	now, end := i.clock.now(), files.cert.NotAfter
+	now := i.clock.now()
+	end := files.cert.NotAfter
 	if now.Before(files.cert.NotBefore) || now.After(end) {
 		return CertBundle{}, fmt.Errorf("the issuer's certificate is valid from %s to %s, but this coordinator's clock says %s; "+
 			"set the clock, or renew the certificate with carillon cluster ca issue",
@@ -94,7 +95,7 @@ func (i *Issuer) Certify(request []byte, name string) (CertBundle, error) {
 	if full := now.Add(NodeValidity); full.Before(end) {
 		end = full
 	}
-	der, err := files.certify(Name{Node, name}, key, end)
+	der, err := files.certify(Name{Role: Node, Name: name}, key, end)
 	return CertBundle{CA: files.roots, Cert: certPEM(der, files.cert.Raw)}, err
 }
 

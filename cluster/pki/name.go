@@ -75,7 +75,7 @@ func (n Name) check() error {
 // ParseName parses a name such as "node/n1".
 func ParseName(s string) (Name, error) {
 	role, name, ok := strings.Cut(s, "/")
-	n := Name{Role(role), name}
+	n := Name{Role: Role(role), Name: name}
 	if !ok || n.Role != Coordinator && n.Role != Node && !slices.Contains(UserRoles, n.Role) {
 		return Name{}, fmt.Errorf("%q: expected coordinator/NAME, node/NAME, user/NAME, server/NAME or admin/NAME", s)
 	}

@@ -83,7 +83,8 @@ func handshake(t testing.TB, server, client *tls.Config) (atServer, atClient err
 }
 
 func TestWhoMayConnect(t *testing.T) {
-	a, other := authority(t), authority(t)
+	a := authority(t)
+	other := authority(t)
 	const year = DefaultValidity
 	c1, _ := issue(t, a, "coordinator/c1", year)
 	for _, tt := range []struct {
@@ -115,7 +116,8 @@ func TestWhoMayConnect(t *testing.T) {
 }
 
 func TestClientsRefuseServers(t *testing.T) {
-	a, other := authority(t), authority(t)
+	a := authority(t)
+	other := authority(t)
 	n1, _ := issue(t, a, "node/n1", DefaultValidity)
 	for name, ca := range map[string]*Authority{"node/n2": a, "coordinator/c1": other} {
 		server, _ := issue(t, ca, name, DefaultValidity)
@@ -220,7 +222,8 @@ func TestNamesOfCertificates(t *testing.T) {
 }
 
 func TestFilesAreReadAgain(t *testing.T) {
-	a, next := authority(t), authority(t)
+	a := authority(t)
+	next := authority(t)
 	c1, dir := issue(t, a, "coordinator/c1", DefaultValidity)
 	n1, _ := issue(t, next, "node/n1", DefaultValidity)
 	client := n1.ClientTLS(Coordinator)

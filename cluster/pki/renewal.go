@@ -43,7 +43,8 @@ func (id *Identity) CheckRenewal(machine string, last, request []byte) error {
 	if err != nil {
 		return err
 	}
-	now, end := id.clock.now(), chain[0].NotAfter
+	now := id.clock.now()
+	end := chain[0].NotAfter
 	at := now
 	if end.Before(now) {
 		at = end

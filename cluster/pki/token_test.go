@@ -63,7 +63,8 @@ func TestJoining(t *testing.T) {
 }
 
 func TestInvalidTokensAreRefused(t *testing.T) {
-	a, other := authority(t), authority(t)
+	a := authority(t)
+	other := authority(t)
 	_, dir := issue(t, a, "coordinator/c1", DefaultValidity)
 	i, err := OpenIssuer(dir)
 	if err != nil {
@@ -100,7 +101,8 @@ func TestInvalidTokensAreRefused(t *testing.T) {
 
 // A client with a token refuses a coordinator of another cluster, and a node.
 func TestATokenMatchesItsCoordinators(t *testing.T) {
-	a, other := authority(t), authority(t)
+	a := authority(t)
+	other := authority(t)
 	text, err := a.IssueToken([]string{"c1"}, time.Hour, 1)
 	if err != nil {
 		t.Fatal(err)

@@ -23,7 +23,8 @@ func main() {
 	if len(os.Args) != 3 {
 		log.Fatal("usage: release DIR VERSION")
 	}
-	dir, version := os.Args[1], os.Args[2]
+	dir := os.Args[1]
+	version := os.Args[2]
 	err := errors.Join(os.MkdirAll(dir, 0o755), writeNotices(dir), writeWheelMetadata(dir, version), writeManuals(dir, version))
 	if err != nil {
 		log.Fatal(err)
@@ -33,7 +34,8 @@ func main() {
 // writeManuals writes the completions and the man pages, whose date is SOURCE_DATE_EPOCH. It clears the rest of the
 // environment, which the defaults of flags would show.
 func writeManuals(dir, version string) error {
-	man, completions := filepath.Join(dir, "man"), filepath.Join(dir, "completions")
+	man := filepath.Join(dir, "man")
+	completions := filepath.Join(dir, "completions")
 	date := os.Getenv("SOURCE_DATE_EPOCH")
 	os.Clearenv()
 	err := errors.Join(os.Setenv("SOURCE_DATE_EPOCH", date), os.Setenv("HOME", "~"),

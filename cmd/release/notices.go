@@ -45,16 +45,18 @@ func linkedModules() (map[string]module, error) {
 	all := map[string]module{}
 	for _, platform := range platforms {
 		list := exec.Command("go", "list", "-deps", "-f", format, "carillon/cmd/carillon")
-		list.Env, list.Stderr = append(os.Environ(), strings.Fields(platform)...), os.Stderr
+		list.Env = append(os.Environ(), strings.Fields(platform)...)
+		list.Stderr = os.Stderr
 		out, err := list.Output()
 		if err != nil {
 			return nil, fmt.Errorf("go list for %s: %w", platform, err)
 		}
 		for line := range strings.Lines(string(out)) {
 			fields := strings.Split(strings.TrimSpace(line), "|")
-			name, dir := fields[0], fields[1]
+			name := fields[0]
+			dir := fields[1]
 			if _, ok := all[name]; !ok {
-				all[name] = module{dir, map[string]bool{filepath.Join(dir, "licenses"): true}}
+				all[name] = module{dir: dir, folders: map[string]bool{filepath.Join(dir, "licenses"): true}}
 			}
 			for folder := fields[2]; strings.HasPrefix(folder, dir); folder = filepath.Dir(folder) {
 				all[name].folders[folder] = true

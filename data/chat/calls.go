@@ -116,7 +116,7 @@ func (f CallFormat) cut(text string) (before string, call ToolCall, after string
 		}
 		for _, arguments := range []string{string(object.Arguments), string(object.Parameters)} {
 			if strings.HasPrefix(arguments, "{") {
-				return text[:at], ToolCall{object.Name, arguments}, text[at+int(d.InputOffset()):], true
+				return text[:at], ToolCall{Name: object.Name, Arguments: arguments}, text[at+int(d.InputOffset()):], true
 			}
 		}
 	}

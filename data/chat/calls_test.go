@@ -10,7 +10,8 @@ import (
 
 func TestCallsAreReadFromAnAnswer(t *testing.T) {
 	tags := CallFormat{names: []string{"f", "g"}, open: "<call>", close: "</call>"}
-	f, g := ToolCall{"f", `{"a": "}"}`}, ToolCall{"g", "{}"}
+	f := ToolCall{"f", `{"a": "}"}`}
+	g := ToolCall{"g", "{}"}
 	for _, tt := range []struct {
 		answer, text string
 		calls        []ToolCall

@@ -200,7 +200,8 @@ func withoutSpace(text string) string { return strings.Join(strings.Fields(text)
 
 // span returns where the tokens are that message i learns, and the text up to its end.
 func (t *chatText) span(i int) (from, to int, end string, err error) {
-	end, prompt := t.text, t.prompt
+	end = t.text
+	prompt := t.prompt
 	if i < t.n-1 {
 		end, err = t.startOfText(i+1, false)
 	}
@@ -236,7 +237,8 @@ func (t *chatText) leaveOut(i int, end string) error {
 			last++ // a token that is partly in the range has no loss either
 		}
 		for j := first; j < min(last, len(t.Tokens)); j++ {
-			t.Trained[j], t.Excluded[j] = false, true
+			t.Trained[j] = false
+			t.Excluded[j] = true
 		}
 	}
 	return nil

@@ -33,7 +33,8 @@ func (t *chatText) followPrompt(answer string) {
 		from = t.afterHeader(prompt)
 	}
 	if from > 0 {
-		t.text, t.prompt = prompt+t.text[from:], prompt
+		t.text = prompt + t.text[from:]
+		t.prompt = prompt
 	}
 }
 
@@ -137,10 +138,12 @@ func (t *chatText) mismatch(prompt string) string {
 // end of text are only a few bytes, such as the space before an answer.
 func endOfCommon(text, prompt string) int {
 	const near, enough = 64, 3
-	best, longest := 0, enough-1
+	best := 0
+	longest := enough - 1
 	for end := len(text); end >= max(1, len(text)-near); end-- {
 		if n := commonSuffix(text[:end], prompt); n > longest {
-			best, longest = end, n
+			best = end
+			longest = n
 		}
 	}
 	return best

@@ -109,7 +109,8 @@ func (c *Template) mergeSystem(messages []Message) []Message {
 		return messages
 	}
 	merged := slices.Clone(messages[1:])
-	system, user := messages[0], messages[1]
+	system := messages[0]
+	user := messages[1]
 	prefix := system.Content + "\n\n"
 	merged[0].Content = prefix + user.Content
 	merged[0].NoLoss = slices.Clone(system.NoLoss)

@@ -179,7 +179,8 @@ func (c *checker) checkBody(body *hclsyntax.Body, s *blockSchema, top bool) {
 		}
 	}
 	for _, b := range body.Blocks {
-		name, inner := b.Type, b.Body
+		name := b.Type
+		inner := b.Body
 		if name == "dynamic" {
 			name = b.Labels[0]
 			for _, content := range b.Body.Blocks {
@@ -277,10 +278,12 @@ func TestCheckFindsMistakes(t *testing.T) {
 		{`  instance_type        = var.coordinator_type`, `  instance_type        = "t3.small"`, "var.coordinator_type is not used"},
 		{`resource "aws_eip"`, `resource "aws_epi"`, "aws_epi is in no schema"},
 	} {
-		m, replaced := read(t, "aws"), false
+		m := read(t, "aws")
+		replaced := false
 		for name, text := range m {
 			if strings.Contains(text, tt.old) {
-				m[name], replaced = strings.Replace(text, tt.old, tt.with, 1), true
+				m[name] = strings.Replace(text, tt.old, tt.with, 1)
+				replaced = true
 				break
 			}
 		}

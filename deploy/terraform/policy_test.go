@@ -117,7 +117,8 @@ func inside(body *hclsyntax.Body, name string, fn func(*hclsyntax.Body)) {
 }
 
 func (p *policy) resource(b *hclsyntax.Block) {
-	name, body := b.Labels[0]+"."+b.Labels[1], b.Body
+	name := b.Labels[0] + "." + b.Labels[1]
+	body := b.Body
 	p.need(!inState.MatchString(b.Labels[0]), "%s would put a secret into Terraform's state", name)
 	role := p.text(body, "role")
 	if strings.HasPrefix(b.Labels[0], "google_") && body.Attributes["role"] != nil {
@@ -185,7 +186,8 @@ func (p *policy) coordinators(name string, body *hclsyntax.Body, spot string) {
 
 // machine checks that an AWS machine requires IMDSv2 and encrypts its disk.
 func (p *policy) machine(name string, body *hclsyntax.Body) {
-	tokens, disks := 0, 0
+	tokens := 0
+	disks := 0
 	inside(body, "metadata_options", func(o *hclsyntax.Body) {
 		tokens++
 		p.need(p.text(o, "http_tokens") == "required" && p.text(o, "http_put_response_hop_limit") == "1",
@@ -216,7 +218,9 @@ func (p *policy) document(name string, body *hclsyntax.Body) {
 }
 
 func (p *policy) bucket(name string, body *hclsyntax.Body) {
-	encrypted, versions, cleans := false, false, false
+	encrypted := false
+	versions := false
+	cleans := false
 	inside(body, "encryption", func(e *hclsyntax.Body) { encrypted = e.Attributes["default_kms_key_name"] != nil })
 	inside(body, "versioning", func(v *hclsyntax.Body) { versions = p.text(v, "enabled") == "true" })
 	inside(body, "lifecycle_rule", func(*hclsyntax.Body) { cleans = true })
@@ -289,10 +293,12 @@ func TestPolicyFindsMistakes(t *testing.T) {
 		{"gcp", `    enabled = true`, `    enabled = false`, "versions false"},
 		{"gcp", `public_access_prevention    = "enforced"`, `public_access_prevention = "inherited"`, "made public"},
 	} {
-		m, replaced := read(t, tt.dir), false
+		m := read(t, tt.dir)
+		replaced := false
 		for _, name := range slices.Sorted(maps.Keys(m)) {
 			if strings.Contains(m[name], tt.old) {
-				m[name], replaced = strings.Replace(m[name], tt.old, tt.with, 1), true
+				m[name] = strings.Replace(m[name], tt.old, tt.with, 1)
+				replaced = true
 				break
 			}
 		}

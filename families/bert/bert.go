@@ -90,7 +90,8 @@ func (m Model) positionBias(p nn.Params, x, seen *Node) *Node {
 	if !m.family.relativeBias {
 		return nil
 	}
-	bias, t := nn.RelativeBias{Buckets: 32, MaxDistance: 128, Bidirectional: true}, seen.Shape().Dim(1)
+	bias := nn.RelativeBias{Buckets: 32, MaxDistance: 128, Bidirectional: true}
+	t := seen.Shape().Dim(1)
 	table := p.In("encoder", "relative_attention_bias").Weight("weight", nn.Normal(m.InitializerRange), bias.Buckets, m.NumAttentionHeads)
 	return bias.Of(table, SliceAxis(nn.Distances(p, t, t), 1, AxisRange(0, x.Shape().Dim(1))))
 }

@@ -77,7 +77,7 @@ func (m *Model) readDistil(data []byte) error {
 		NHeads     *int    `json:"n_heads"`
 		HiddenDim  *int    `json:"hidden_dim"`
 		Activation *string `json:"activation"`
-	}{&m.HiddenSize, &m.NumHiddenLayers, &m.NumAttentionHeads, &m.IntermediateSize, &m.HiddenAct})
+	}{Dim: &m.HiddenSize, NLayers: &m.NumHiddenLayers, NHeads: &m.NumAttentionHeads, HiddenDim: &m.IntermediateSize, Activation: &m.HiddenAct})
 }
 
 // key returns the name of one of BERT's keys in the model's own config.json.

@@ -94,9 +94,15 @@ var distilbert = family{
 // mpnet is RoBERTa without token types, and with T5's position bias (Song et al., 2020, https://arxiv.org/abs/2004.09297).
 func mpnet() family {
 	f := roberta
-	f.root, f.tokenTypes, f.relativeBias = "mpnet", false, true
-	f.query, f.key, f.value, f.output = "attention.attn.q", "attention.attn.k", "attention.attn.v", "attention.attn.o"
-	f.attentionNorm, f.attentionBottleneck = "attention.LayerNorm", "attention"
+	f.root = "mpnet"
+	f.tokenTypes = false
+	f.relativeBias = true
+	f.query = "attention.attn.q"
+	f.key = "attention.attn.k"
+	f.value = "attention.attn.v"
+	f.output = "attention.attn.o"
+	f.attentionNorm = "attention.LayerNorm"
+	f.attentionBottleneck = "attention"
 	return f
 }
 

@@ -110,7 +110,9 @@ func dot(a, b []float32) (sum float64) {
 
 // normalized returns the layer normalization of one row.
 func normalized(x []float64, gain, bias []float32, epsilon float64) []float32 {
-	n, mean, variance := float64(len(x)), 0.0, 0.0
+	n := float64(len(x))
+	mean := 0.0
+	variance := 0.0
 	for _, v := range x {
 		mean += v / n
 	}
@@ -130,7 +132,8 @@ func near(t *testing.T, what string, got, want []float32, tolerance float64) {
 	if len(got) != len(want) {
 		t.Fatalf("%s: %d numbers, want %d", what, len(got), len(want))
 	}
-	top, off := 0.0, 0.0
+	top := 0.0
+	off := 0.0
 	for i := range want {
 		top, off = max(top, math.Abs(float64(want[i]))), max(off, math.Abs(float64(got[i]-want[i])))
 	}

@@ -71,7 +71,8 @@ func TestMiniLMMatchesTheReference(t *testing.T) {
 		x := m.Hidden(p, s)
 		return []*Node{x, m.features(p, x)}
 	})
-	d, length := m.HiddenSize, len(want.IDs[0])
+	d := m.HiddenSize
+	length := len(want.IDs[0])
 	for i, text := range want.Texts {
 		states := got[0][i*length*d:]
 		near(t, fmt.Sprintf("mean of %q", text.Text), mean(states, text.Tokens, d)[:16], text.Mean, 2e-5)

@@ -141,8 +141,13 @@ func TestConfigDefaults(t *testing.T) {
 			continue
 		}
 		got := tt
-		got.kvHeads, got.headDim, got.windows = m.layers[0].NumKeyValueHeads, m.layers[0].HeadDim, nil
-		got.qkv, got.out, got.mlpBias, got.qkNorm = m.qkvBias || m.AttentionBias, m.AttentionBias, m.MLPBias, m.qkNorm == eachHead
+		got.kvHeads = m.layers[0].NumKeyValueHeads
+		got.headDim = m.layers[0].HeadDim
+		got.windows = nil
+		got.qkv = m.qkvBias || m.AttentionBias
+		got.out = m.AttentionBias
+		got.mlpBias = m.MLPBias
+		got.qkNorm = m.qkNorm == eachHead
 		for _, l := range m.layers {
 			got.windows = append(got.windows, l.scores.Window)
 		}

@@ -61,7 +61,9 @@ type block struct {
 
 // apply returns the layer's output for x [B, T, d]: attention, or what takes its place, then the feed-forward sublayer.
 func (b *block) apply(x *Node, perLayerInputs []*Node) *Node {
-	m, p, mix := b.m, b.p, b.attention
+	m := b.m
+	p := b.p
+	mix := b.attention
 	switch b.kind {
 	case linearAttention:
 		mix = b.deltaNet
@@ -115,7 +117,8 @@ func (b *block) attention(x *Node) *Node {
 // projections returns the queries and the gate [B, T, H·hd], and the keys and values [B, T, KV·hd], or nil for what the layer lacks.
 func (b *block) projections(x *Node) (q, k, v, gate *Node) {
 	m := b.m
-	qWidth, kvWidth := m.NumAttentionHeads*b.HeadDim, b.NumKeyValueHeads*b.HeadDim
+	qWidth := m.NumAttentionHeads * b.HeadDim
+	kvWidth := b.NumKeyValueHeads * b.HeadDim
 	switch {
 	case m.fusedQKV:
 		qkv := nn.SplitLast(b.project(nn.Query|nn.Key|nn.Value, x, qWidth+2*kvWidth), qWidth, kvWidth, kvWidth)

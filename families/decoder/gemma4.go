@@ -62,12 +62,14 @@ type sharing struct {
 
 // shareKeysValues fills in the sharing of all layers.
 func (m Model) shareKeysValues(layers []layer) error {
-	first, stored := len(layers)-m.NumKVSharedLayers, map[string]layer{}
+	first := len(layers) - m.NumKVSharedLayers
+	stored := map[string]layer{}
 	var carried []int
 	for i := range layers {
 		l := &layers[i]
 		sameType := func(other layer) bool { return other.kind == l.kind }
-		l.carried, l.reuses = carried, i >= first
+		l.carried = carried
+		l.reuses = i >= first
 		l.stores = i < first && !slices.ContainsFunc(layers[i+1:first], sameType) && slices.ContainsFunc(layers[first:], sameType)
 		switch {
 		case l.stores:
@@ -114,7 +116,8 @@ const (
 
 // perLayerInputs returns the input that all blocks share [layers, B, T, width], if the model has per-layer embeddings.
 func (m Model) perLayerInputs(p nn.Params, s nn.Sequence) []*Node {
-	n, width := m.NumHiddenLayers, m.HiddenSizePerLayerInput
+	n := m.NumHiddenLayers
+	width := m.HiddenSizePerLayerInput
 	if width == 0 {
 		return nil
 	}
@@ -127,7 +130,8 @@ func (m Model) perLayerInputs(p nn.Params, s nn.Sequence) []*Node {
 
 // perLayerBranch returns what the block's per-layer embeddings add to x [B, T, d].
 func (b *block) perLayerBranch(x, perLayerInputs *Node) *Node {
-	m, p := b.m, b.p
+	m := b.m
+	p := b.p
 	gate := nn.Activate(m.HiddenAct, m.linear(p.In("per_layer_input_gate"), x, m.HiddenSizePerLayerInput, false))
 	y := m.linear(p.In("per_layer_projection"), Mul(gate, p.OfLayer(b.number, perLayerInputs)), m.HiddenSize, false)
 	return nn.RMSNorm(p.In("post_per_layer_input_norm"), y, m.RMSNormEps)

@@ -57,7 +57,9 @@ func (c hybridConfig) adjustedWidth(size int) int {
 func (b *block) gatedConv(x *Node) *Node {
 	m, p, d := b.m, b.p.In("conv"), b.m.HiddenSize
 	parts := nn.SplitLast(m.linear(p.In("in_proj"), x, 3*d, false), d, d, d)
-	inGate, outGate, x := parts[0], parts[1], parts[2]
+	inGate := parts[0]
+	outGate := parts[1]
+	x = parts[2]
 	y := nn.CausalConv(p.In("conv"), b.s, Mul(inGate, x), m.LinearConvKernelDim, m.InitializerRange)
 	return m.linear(p.In("out_proj"), Mul(outGate, y), d, false)
 }
@@ -66,7 +68,8 @@ func (b *block) gatedConv(x *Node) *Node {
 func (b *block) deltaNet(x *Node) *Node {
 	m, p, heads := b.m, b.p.In("linear_attn"), b.m.LinearNumValueHeads
 	dk := float64(m.LinearKeyHeadDim)
-	keyWidth, valueWidth := m.LinearNumKeyHeads*m.LinearKeyHeadDim, heads*m.LinearValueHeadDim
+	keyWidth := m.LinearNumKeyHeads * m.LinearKeyHeadDim
+	valueWidth := heads * m.LinearValueHeadDim
 	withLength := func(x *Node, length float64) *Node { // each key head serves neighbouring value heads
 		x = nn.RMSNormalize(nn.SplitHeads(x, m.LinearNumKeyHeads), 1e-6/dk)
 		return flash.RepeatHeads(MulScalar(x, length/math.Sqrt(dk)), heads)

@@ -32,7 +32,12 @@ type Attention struct {
 // Attention returns the attention of each layer; the zero value for a layer without attention.
 func (m Model) Attention() (all []Attention) {
 	for _, l := range m.layers {
-		all = append(all, Attention{l.headShape, l.scores, l.rope, l.rotary})
+		all = append(all, Attention{
+			headShape: l.headShape,
+			Scores:    l.scores,
+			Rope:      l.rope,
+			Rotary:    l.rotary,
+		})
 	}
 	return all
 }

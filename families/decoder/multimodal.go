@@ -54,7 +54,8 @@ func (w Multimodal) ParseConfig(data []byte) (Model, error) {
 	if err != nil {
 		return m, fmt.Errorf("text_config: %w", err)
 	}
-	m.Multimodal, m.MayUntie = true, true
+	m.Multimodal = true
+	m.MayUntie = true
 	m.Unused = append(slices.Clone(m.Unused), towers)
 	return m, wrong.Err()
 }

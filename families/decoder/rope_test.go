@@ -27,9 +27,11 @@ func TestAnglesOfFarPositions(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		cos, sin := tensors.MustCopyFlatData[float32](out[0]), tensors.MustCopyFlatData[float32](out[1])
+		cos := tensors.MustCopyFlatData[float32](out[0])
+		sin := tensors.MustCopyFlatData[float32](out[1])
 		for i := range cos {
-			at, f := positions[i/(6*32)][i/32%6], m.layers[0].rotary.Frequencies[i%32]
+			at := positions[i/(6*32)][i/32%6]
+			f := m.layers[0].rotary.Frequencies[i%32]
 			s, c := math.Sincos(float64(at) * f)
 			if math.Abs(float64(cos[i])-c) > 2e-7 || math.Abs(float64(sin[i])-s) > 2e-7 {
 				t.Fatalf("position %d, angle %d: cosine %v and sine %v, want %v and %v", at, i%32, cos[i], sin[i], c, s)

@@ -18,7 +18,7 @@ type Model struct {
 var maskBuffer = regexp.MustCompile(`^transformer\.h\.\d+\.attn\.(bias|masked_bias)$`)
 
 func newModel(c Config) Model {
-	return Model{c, nn.Traits{
+	return Model{Config: c, Traits: nn.Traits{
 		Context: c.NPositions, Depth: c.NLayer, Heads: c.NHead, Causal: true, Bare: c.Head.Bare(), OtherHead: c.Head.Other(),
 		TokenHead: "classifier", Conv1D: true,
 		Tokens: nn.Tokens{

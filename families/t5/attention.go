@@ -19,8 +19,11 @@ type stack struct {
 
 // selfAttention is the sublayer at p for x [B, T, d].
 func (a stack) selfAttention(p nn.Params, x *Node) *Node {
-	y, at := a.m.norm(p.In("layer_norm"), x), p.In("SelfAttention")
-	q, k, v := a.m.heads(at, "q", y), a.m.heads(at, "k", y), a.m.heads(at, "v", y)
+	y := a.m.norm(p.In("layer_norm"), x)
+	at := p.In("SelfAttention")
+	q := a.m.heads(at, "q", y)
+	k := a.m.heads(at, "k", y)
+	v := a.m.heads(at, "v", y)
 	if a.causal {
 		k, v = nn.SelfCache(at, k, v)
 	}
@@ -51,7 +54,8 @@ func (m Model) positionBias(p nn.Params, distances *Node, both bool) *Node {
 // crossAttention is the sublayer at p in which the decoder's x [B, Td, d] attends to the
 // encoder's output memory [B, T, d].
 func (m Model) crossAttention(p nn.Params, x, memory, padding *Node) *Node {
-	y, at := m.norm(p.In("layer_norm"), x), p.In("EncDecAttention")
+	y := m.norm(p.In("layer_norm"), x)
+	at := p.In("EncDecAttention")
 	q := m.heads(at, "q", y)
 	k, v := nn.CrossCache(at, func() (k, v *Node) { return m.heads(at, "k", memory), m.heads(at, "v", memory) })
 	return nn.AddResidual(p, nn.Residual{X: x, A: m.attend(at, q, k, v, padding), Cross: true})

@@ -17,7 +17,7 @@ type Model struct {
 
 func newModel(c Config) Model {
 	const table = "shared"
-	return Model{c, nn.Traits{
+	return Model{Config: c, Traits: nn.Traits{
 		Context: 1 << 20, // T5 has no limit; this is far above what fits in memory
 		Depth:   c.NumLayers + c.NumDecoderLayers, Heads: c.NumHeads, Bare: c.Head.Bare(), OtherHead: c.otherHead(),
 		EncoderDepth: c.NumLayers, DecoderStart: int32(c.startTokenID()),
@@ -95,7 +95,8 @@ func (m Model) linear(p nn.Params, x *Node, out, fan int) *Node {
 // feedForward is the sublayer at p for x [B, T, d]: wo·act(wi·x), or gated
 // wo·(act(wi_0·x) ⊙ wi_1·x).
 func (m Model) feedForward(p nn.Params, x *Node) *Node {
-	y, dense := m.norm(p.In("layer_norm"), x), p.In("DenseReluDense")
+	y := m.norm(p.In("layer_norm"), x)
+	dense := p.In("DenseReluDense")
 	var h *Node // [B, T, ff]
 	if m.gated {
 		gate := nn.Activate(m.activation, m.linear(dense.In("wi_0").As(nn.Gate), y, m.DFF, m.DModel))

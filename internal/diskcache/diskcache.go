@@ -92,7 +92,7 @@ func (c Cache) entries() (all []entry, err error) {
 		for _, f := range files {
 			path := filepath.Join(dir, f.Name())
 			if info, err := f.Info(); err == nil && f.Name() != lockFile && !slices.Contains(c.More, path) {
-				all = append(all, entry{path, sizeOf(path), info.ModTime()})
+				all = append(all, entry{path: path, size: sizeOf(path), used: info.ModTime()})
 			}
 		}
 	}

@@ -22,7 +22,8 @@ type Limit struct {
 // excess returns the entries to remove. Those in keep stay, and count towards the size. An entry
 // that alone is too large does not push the others out.
 func (l Limit) excess(all []entry, keep []string, now time.Time) (remove []entry) {
-	room, others := l.Size, []entry(nil)
+	room := l.Size
+	others := []entry(nil)
 	for _, e := range all {
 		if slices.Contains(keep, e.path) {
 			room -= e.size

@@ -8,7 +8,8 @@ import (
 )
 
 func TestRootIsTemporaryIfTheHomeIsReadOnly(t *testing.T) {
-	home, temporary := t.TempDir(), t.TempDir()
+	home := t.TempDir()
+	temporary := t.TempDir()
 	t.Setenv("XDG_CACHE_HOME", "")
 	t.Setenv("TMPDIR", temporary)
 	t.Setenv("HOME", home)

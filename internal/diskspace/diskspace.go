@@ -21,7 +21,8 @@ var ErrNoRoom = errors.New("not enough disk space")
 // Check returns ErrNoRoom if files of these sizes, in bytes, do not fit into a folder together.
 // The folder need not exist.
 func Check(dir string, sizes ...int64) error {
-	need, d := uint64(Sum(sizes...)), usage(dir)
+	need := uint64(Sum(sizes...))
+	d := usage(dir)
 	if d.Total == 0 || need <= d.Free {
 		return nil
 	}

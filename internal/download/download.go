@@ -108,7 +108,8 @@ func (f File) fetch(ctx context.Context, silence time.Duration, progress func(in
 	for before := int64(-1); ; {
 		err := f.transfer(ctx, silence, show)
 		if errors.Is(err, errDamaged) && !restarted {
-			restarted, before = true, -1
+			restarted = true
+			before = -1
 			continue
 		}
 		var refused *StatusError
@@ -138,7 +139,7 @@ func (f File) transfer(ctx context.Context, silence time.Duration, show func(hav
 		return err
 	}
 	defer body.Close()
-	in := &watched{io.LimitReader(body, f.Size-have), func(n int) {
+	in := &watched{Reader: io.LimitReader(body, f.Size-have), onRead: func(n int) {
 		stall.Reset(silence)
 		have += int64(n)
 		show(have)
@@ -199,7 +200,7 @@ func (f File) request(ctx context.Context, have int64, alive func(int)) (io.Read
 		return nil, err
 	}
 	if resp.StatusCode == http.StatusOK && have > 0 { // the server always sends everything
-		_, err := io.CopyN(io.Discard, &watched{resp.Body, alive}, have)
+		_, err := io.CopyN(io.Discard, &watched{Reader: resp.Body, onRead: alive}, have)
 		return resp.Body, err
 	}
 	if resp.StatusCode != want {
@@ -212,7 +213,12 @@ func (f File) request(ctx context.Context, have int64, alive func(int)) (io.Read
 func Refusal(resp *http.Response) error {
 	defer resp.Body.Close()
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, 300))
-	return &StatusError{resp.StatusCode, resp.Status, resp.Header, strings.Join(strings.Fields(string(text)), " ")}
+	return &StatusError{
+		Code:   resp.StatusCode,
+		Status: resp.Status,
+		Header: resp.Header,
+		Body:   strings.Join(strings.Fields(string(text)), " "),
+	}
 }
 
 // watched tells onRead how much each Read has read.
@@ -256,6 +262,6 @@ func HashFile(path string, h hash.Hash) (string, error) {
 	}
 	defer f.Close()
 	// The wrappers make CopyBuffer use the large buffer.
-	_, err = io.CopyBuffer(struct{ io.Writer }{h}, struct{ io.Reader }{f}, make([]byte, 1<<20))
+	_, err = io.CopyBuffer(struct{ io.Writer }{Writer: h}, struct{ io.Reader }{Reader: f}, make([]byte, 1<<20))
 	return hex.EncodeToString(h.Sum(nil)), err
 }

@@ -39,7 +39,8 @@ func TestWhatIsThereAlready(t *testing.T) {
 			}
 			_, _ = w.Write(content)
 		}))
-		path, part := filepath.Join(t.TempDir(), "file"), bytes.Clone(content[:1<<16])
+		path := filepath.Join(t.TempDir(), "file")
+		part := bytes.Clone(content[:1<<16])
 		if tt.damaged {
 			part[100]++
 		}
@@ -74,7 +75,8 @@ func TestNothingIsFetchedIfOneFileDoesNotFit(t *testing.T) {
 func TestNoMoreIsWrittenThanAnnounced(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, 1<<20)) }))
 	defer server.Close()
-	dir, written := t.TempDir(), int64(0)
+	dir := t.TempDir()
+	written := int64(0)
 	f := File{URL: server.URL, Path: filepath.Join(dir, "file"), Size: 100, Hash: sha256.New()}
 	err := Files(t.Context(), []File{f}, Silence, func(n int64) { written += n })
 	if left, _ := os.ReadDir(dir); !errors.Is(err, errDamaged) || written > f.Size || len(left) > 0 {

@@ -33,7 +33,8 @@ func TestReplaceDir(t *testing.T) {
 
 func TestExchangeByAThirdName(t *testing.T) {
 	dir := t.TempDir()
-	a, b := filepath.Join(dir, "a"), filepath.Join(dir, "b")
+	a := filepath.Join(dir, "a")
+	b := filepath.Join(dir, "b")
 	for _, path := range []string{a, b} {
 		if err := os.MkdirAll(filepath.Join(path, "was-"+filepath.Base(path)), 0o755); err != nil {
 			t.Fatal(err)

@@ -42,7 +42,7 @@ func Create(path string, mode os.FileMode) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &File{f, path}, nil
+	return &File{PendingFile: f, path: path}, nil
 }
 
 // CreateShared is Create for a folder of several users. As with os.Create, the umask and the folder decide the file's

@@ -31,7 +31,8 @@ func TestWriteFileReplacesAndKeepsSecrets(t *testing.T) {
 
 func TestRenameMovesAFolder(t *testing.T) {
 	dir := t.TempDir()
-	from, to := filepath.Join(dir, "a.part"), filepath.Join(dir, "a")
+	from := filepath.Join(dir, "a.part")
+	to := filepath.Join(dir, "a")
 	if err := MkdirAll(filepath.Join(from, "sub"), 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +52,8 @@ func TestRenameMovesAFolder(t *testing.T) {
 
 // A path that is too long cannot be opened, not even by root, so it cannot be synced.
 func TestWhatIsNotSyncedGetsNoName(t *testing.T) {
-	from, to := t.TempDir(), filepath.Join(t.TempDir(), "name")
+	from := t.TempDir()
+	to := filepath.Join(t.TempDir(), "name")
 	root, err := os.OpenRoot(from)
 	if err != nil {
 		t.Fatal(err)

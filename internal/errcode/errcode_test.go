@@ -7,7 +7,8 @@ import (
 )
 
 func TestOnlyTheSameCodeMatches(t *testing.T) {
-	full, plain := New(StoreFull, "the store is full"), New("", "the store is full")
+	full := New(StoreFull, "the store is full")
+	plain := New("", "the store is full")
 	got := New(Split(fmt.Errorf("step 3: %w", full)))
 	if !errors.Is(got, full) || errors.Is(got, New(Offline, "offline")) || got.Error() != "step 3: the store is full" {
 		t.Errorf("got %#v, want the same code and text", got)

@@ -18,7 +18,10 @@ func Attention(q, k, v *Node, scale float64) *Node {
 
 // RepeatHeads turns x [B, KV, T, hd] into [B, heads, T, hd]. go-xla would do it too, but add up the gradients in bfloat16.
 func RepeatHeads(x *Node, heads int) *Node {
-	b, kv, t, hd := x.Shape().Dim(0), x.Shape().Dim(1), x.Shape().Dim(2), x.Shape().Dim(3)
+	b := x.Shape().Dim(0)
+	kv := x.Shape().Dim(1)
+	t := x.Shape().Dim(2)
+	hd := x.Shape().Dim(3)
 	if kv == heads {
 		return x
 	}

@@ -69,7 +69,7 @@ func ParseName(kind Kind, text string) (r Repo, ok bool) {
 		return Repo{}, false
 	}
 	id, revision, _ := strings.Cut(text, "@")
-	return Repo{kind, id, cmp.Or(revision, "main")}, true
+	return Repo{Kind: kind, ID: id, Revision: cmp.Or(revision, "main")}, true
 }
 
 // SplitRevision divides a name such as Qwen/Qwen3-0.6B@REVISION. Anything else, such as a path with an @, has no revision.

@@ -118,7 +118,7 @@ func (c Client) send(ctx context.Context, f *upload, to *action) error {
 		if err != nil {
 			return fmt.Errorf("part %d: %w", number, err)
 		}
-		parts = append(parts, part{number, etag})
+		parts = append(parts, part{Number: number, ETag: etag})
 	}
 	header := http.Header{"Content-Type": {lfsMedia}, "Accept": {lfsMedia}, "Authorization": {}} // the address itself authorizes
 	return c.post(ctx, to.Href, map[string]any{"oid": f.sum, "parts": parts}, nil, header)

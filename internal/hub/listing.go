@@ -66,7 +66,7 @@ func (f file) newHash() hash.Hash {
 	if f.LFS.OID != "" {
 		return sha256.New()
 	}
-	h := gitHash{sha1.New(), f.Size}
+	h := gitHash{Hash: sha1.New(), size: f.Size}
 	h.Reset()
 	return h
 }

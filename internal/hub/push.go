@@ -160,7 +160,7 @@ func (c Client) chooseUploadModes(ctx context.Context, r Repo, files []*upload) 
 				return err
 			}
 		}
-		all = append(all, fileInfo{f.name, f.size, base64.StdEncoding.EncodeToString(start)})
+		all = append(all, fileInfo{Path: f.name, Size: f.size, Sample: base64.StdEncoding.EncodeToString(start)})
 	}
 	var answer struct {
 		Files []struct {

@@ -41,7 +41,8 @@ func TestPushSendsAModelsFilesAndNoOthers(t *testing.T) {
 		{"feature.json", "feature.safetensors"},
 		{"words.json"},
 	} {
-		s, files := startWithAccount(t), named(slices.Concat(own, others)...)
+		s := startWithAccount(t)
+		files := named(slices.Concat(own, others)...)
 		if index := "model.safetensors.index.json"; files[index] != nil {
 			files[index] = []byte(`{"weight_map": {"a": "first.safetensors"}}`)
 		}

@@ -46,7 +46,7 @@ func evalArgs(s *state, c *scope, list []argument) (a args) {
 		if arg.name == "" {
 			a.plain = append(a.plain, v)
 		} else {
-			a.named = append(a.named, Pair{arg.name, v})
+			a.named = append(a.named, Pair{Key: arg.name, Value: v})
 		}
 	}
 	return a
@@ -112,7 +112,8 @@ type filtered struct {
 }
 
 func (x *filtered) eval(s *state, c *scope) any {
-	v, a := s.eval(x.value, c), evalArgs(s, c, x.args)
+	v := s.eval(x.value, c)
+	a := evalArgs(s, c, x.args)
 	if s.err != nil {
 		return nil
 	}
@@ -138,7 +139,8 @@ type tested struct {
 }
 
 func (x *tested) eval(s *state, c *scope) any {
-	v, a := s.eval(x.value, c), evalArgs(s, c, x.args)
+	v := s.eval(x.value, c)
+	a := evalArgs(s, c, x.args)
 	if s.err != nil {
 		return nil
 	}

@@ -59,7 +59,7 @@ func (x *conditional) eval(s *state, c *scope) any {
 	case truth(s.eval(x.test, c)):
 		return s.eval(x.yes, c)
 	case x.no == nil:
-		return undefined{"an if without else"}
+		return undefined{what: "an if without else"}
 	}
 	return s.eval(x.no, c)
 }
@@ -111,7 +111,8 @@ type arithmetic struct {
 }
 
 func (x *arithmetic) eval(s *state, c *scope) any {
-	a, b := s.eval(x.a, c), s.eval(x.b, c)
+	a := s.eval(x.a, c)
+	b := s.eval(x.b, c)
 	if s.err != nil {
 		return nil
 	}
@@ -136,9 +137,10 @@ func (x *field) eval(s *state, c *scope) any {
 type item struct{ x, key expr }
 
 func (x *item) eval(s *state, c *scope) any {
-	v, key := s.eval(x.x, c), s.eval(x.key, c)
+	v := s.eval(x.x, c)
+	key := s.eval(x.key, c)
 	found := s.at(v, key)
-	if name, ok := key.(string); ok && found == any(undefined{name}) {
+	if name, ok := key.(string); ok && found == any(undefined{what: name}) {
 		if f := s.method(v, name); f != nil {
 			return f
 		}
@@ -176,9 +178,9 @@ func (s *state) at(v, key any) any {
 		}
 	}
 	if isName {
-		return undefined{name}
+		return undefined{what: name}
 	}
-	return undefined{"item " + s.str(key)}
+	return undefined{what: "item " + s.str(key)}
 }
 
 // fromEnd converts a negative index, which counts from the end, to one from the start.
@@ -197,7 +199,7 @@ func runeAt(text string, i int64) any {
 		}
 		i--
 	}
-	return undefined{"a character after the end"}
+	return undefined{what: "a character after the end"}
 }
 
 // slice is value[from:to:step].
@@ -217,9 +219,11 @@ func (x *slice) eval(s *state, c *scope) any {
 		return nil
 	}
 	n := int64(len(items))
-	from, to := int64(0), n
+	from := int64(0)
+	to := n
 	if step < 0 {
-		from, to = n-1, -1
+		from = n - 1
+		to = -1
 	}
 	from, to = x.clamped(s, c, 0, from, n, step), x.clamped(s, c, 1, to, n, step)
 	var kept []any
@@ -231,7 +235,7 @@ func (x *slice) eval(s *state, c *scope) any {
 	case string:
 		return s.join(kept, "")
 	case *list:
-		return &list{kept, v.tuple}
+		return &list{items: kept, tuple: v.tuple}
 	}
 	s.fail("%s cannot be sliced", kindOf(v))
 	return nil
@@ -260,9 +264,11 @@ func (x *slice) clamped(s *state, c *scope, which int, def, n, step int64) int64
 	if v == none {
 		return def
 	}
-	low, high := int64(0), n
+	low := int64(0)
+	high := n
 	if step < 0 {
-		low, high = -1, n-1
+		low = -1
+		high = n - 1
 	}
 	return min(max(fromEnd(v, int(n)), low), high)
 }

@@ -11,7 +11,7 @@ type scope struct {
 	outer *scope
 }
 
-func (c *scope) newInner() *scope { return &scope{map[string]any{}, c} }
+func (c *scope) newInner() *scope { return &scope{names: map[string]any{}, outer: c} }
 
 // get returns the value of a variable, from the innermost scope that has it.
 func (c *scope) get(name string) any {
@@ -20,7 +20,7 @@ func (c *scope) get(name string) any {
 			return v
 		}
 	}
-	return undefined{name}
+	return undefined{what: name}
 }
 
 // state is the state of one rendering. After the first error, err, nothing more is done.
@@ -162,7 +162,7 @@ func (n *captureSet) exec(s *state, c *scope) {
 func (s *state) filterBody(filters expr, nodes []node, c *scope) any {
 	inner := c.newInner()
 	text := s.capture(func() { s.run(nodes, inner) })
-	return s.eval(filters, &scope{map[string]any{body: text}, c})
+	return s.eval(filters, &scope{names: map[string]any{body: text}, outer: c})
 }
 
 // filterTag is {% filter name %}text{% endfilter %}.

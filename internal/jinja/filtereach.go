@@ -57,7 +57,7 @@ func mapped(s *state, v any, a args) any {
 		if !s.countSteps(1) {
 			return nil
 		}
-		l.items = append(l.items, s.filter(name, item, args{a.plain[1:], a.named}))
+		l.items = append(l.items, s.filter(name, item, args{plain: a.plain[1:], named: a.named}))
 	}
 	return l
 }

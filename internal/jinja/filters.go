@@ -107,7 +107,7 @@ func orDefault(s *state, v any, a args) any {
 // end returns items[i], or undefined if there are no items.
 func end(items []any, i int, what string) any {
 	if len(items) == 0 {
-		return undefined{what}
+		return undefined{what: what}
 	}
 	return items[i]
 }
@@ -203,7 +203,8 @@ func unique(s *state, v any, a args) any {
 		if !s.countSteps(1) || slices.ContainsFunc(seen, func(other any) bool { return s.equal(k, other) }) {
 			continue
 		}
-		kept, seen = append(kept, item), append(seen, k)
+		kept = append(kept, item)
+		seen = append(seen, k)
 	}
 	return &list{items: kept}
 }
@@ -214,7 +215,7 @@ func (s *state) extreme(v any, a args, sign int) any {
 	key := s.keyOf(g[1], g[0])
 	items := s.items(v)
 	if len(items) == 0 {
-		return undefined{"the minimum or maximum of an empty list"}
+		return undefined{what: "the minimum or maximum of an empty list"}
 	}
 	best := items[0]
 	for _, item := range items[1:] {
@@ -252,7 +253,8 @@ func indented(s *state, v any, a args) any {
 		return ""
 	}
 	lines := strings.Split(text, "\n")
-	first, blank := truth(g[1]), truth(g[2])
+	first := truth(g[1])
+	blank := truth(g[2])
 	for i := range lines {
 		if i == 0 && first || i > 0 && (blank || lines[i] != "") {
 			lines[i] = indent + lines[i]

@@ -74,7 +74,8 @@ func (s *state) formatFields(text string, a args) string {
 	if !s.read(text) || !s.countSteps(strings.Count(text, "{")+strings.Count(text, "}")) {
 		return ""
 	}
-	values, next := Dict(a.named).Map(), 0
+	values := Dict(a.named).Map()
+	next := 0
 	for i, v := range a.plain {
 		values[strconv.Itoa(i)] = v
 	}

@@ -17,7 +17,7 @@ var globals = map[string]any{
 	"strftime_now":    &function{name: "strftime_now", fn: strftimeNow},
 }
 
-func newNamespace(s *state, a args) any { return &namespace{makeDict(s, a).(*dict)} }
+func newNamespace(s *state, a args) any { return &namespace{dict: makeDict(s, a).(*dict)} }
 
 // makeDict implements dict(mapping, name=value).
 func makeDict(s *state, a args) any {
@@ -43,7 +43,9 @@ func makeDict(s *state, a args) any {
 
 func makeRange(s *state, a args) any {
 	g := a.bind(s, "range", "start", "stop", "step")
-	from, to, step := int64(0), s.number("range", g[0], 0), s.number("range", g[2], 1)
+	from := int64(0)
+	to := s.number("range", g[0], 0)
+	step := s.number("range", g[2], 1)
 	if g[1] != (missing{}) {
 		from, to = to, s.number("range", g[1], 0)
 	}

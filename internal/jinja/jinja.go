@@ -30,7 +30,7 @@ func Parse(source string) (*Template, error) {
 	if p.err == nil && p.peek().kind != tokenEnd {
 		p.fail("end tag %s without a start tag", p.peek())
 	}
-	return &Template{body, p.variables}, p.err
+	return &Template{body: body, variables: p.variables}, p.err
 }
 
 // Pair is one entry of a Dict.

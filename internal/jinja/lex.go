@@ -74,7 +74,7 @@ func lex(source string) ([]token, error) {
 }
 
 func (l *lexer) add(kind tokenKind, text string) {
-	l.tokens = append(l.tokens, token{kind, text, l.line})
+	l.tokens = append(l.tokens, token{kind: kind, text: text, line: l.line})
 }
 
 // take returns the next n bytes and moves past them.
@@ -98,7 +98,8 @@ func (l *lexer) next() error {
 		l.text(l.take(at))
 		return nil
 	}
-	kind, sign := rest[at+1], byte(0)
+	kind := rest[at+1]
+	sign := byte(0)
 	if at+2 < len(rest) && (rest[at+2] == '-' || rest[at+2] == '+') {
 		sign = rest[at+2]
 	}
@@ -160,7 +161,8 @@ func (l *lexer) comment() error {
 	if n < 0 {
 		return fmt.Errorf("comment {# without #}")
 	}
-	text, sign := l.take(n+2), ""
+	text := l.take(n + 2)
+	sign := ""
 	if n > 0 && (text[n-1] == '-' || text[n-1] == '+') {
 		sign = text[n-1 : n]
 	}
@@ -179,7 +181,8 @@ func (l *lexer) raw(trim bool) error {
 		return fmt.Errorf("{%% raw %%} without {%% endraw %%}")
 	}
 	rest := l.src[l.pos:]
-	begin, end := rest[m[2]:m[3]], rest[m[4]:m[5]]
+	begin := rest[m[2]:m[3]]
+	end := rest[m[4]:m[5]]
 	sign := byte(0)
 	if begin != "" {
 		sign = begin[0]

@@ -22,7 +22,7 @@ func (n *forLoop) exec(s *state, c *scope) {
 			return
 		}
 		inner := c.newInner()
-		inner.names["loop"] = &loop{items, i}
+		inner.names["loop"] = &loop{items: items, i: i}
 		s.assign(inner, n.targets, items[i])
 		s.run(n.body, inner)
 		jump := s.jump
@@ -90,12 +90,12 @@ func (l *loop) field(name string) any {
 			return a.plain[l.i%len(a.plain)]
 		}}
 	}
-	return undefined{"loop." + name}
+	return undefined{what: "loop." + name}
 }
 
 func (l *loop) at(i int, name string) any {
 	if i < 0 || i >= len(l.items) {
-		return undefined{"loop." + name}
+		return undefined{what: "loop." + name}
 	}
 	return l.items[i]
 }

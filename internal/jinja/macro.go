@@ -36,7 +36,7 @@ func (n *macro) function(c *scope, caller any) *function {
 			case p.def != nil:
 				inner.names[p.name] = s.eval(p.def, inner)
 			default:
-				inner.names[p.name] = undefined{p.name}
+				inner.names[p.name] = undefined{what: p.name}
 			}
 		}
 		line := s.line

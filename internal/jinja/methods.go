@@ -151,7 +151,8 @@ func listMethod(l *list, name string) func(*state, args) any {
 		}
 	case "count":
 		return func(s *state, a args) any {
-			n, matches := int64(0), equalTo(s, a.bind(s, name, "value")[0])
+			n := int64(0)
+			matches := equalTo(s, a.bind(s, name, "value")[0])
 			for _, item := range l.items {
 				if matches(item) {
 					n++
@@ -170,7 +171,7 @@ func (s *state) pairs(d *dict) *list {
 		if !s.countSteps(1) {
 			break
 		}
-		l.items = append(l.items, &list{[]any{key, d.values[key]}, true})
+		l.items = append(l.items, &list{items: []any{key, d.values[key]}, tuple: true})
 	}
 	return l
 }
@@ -213,7 +214,9 @@ func (s *state) anyAffix(text string, v any, has func(text, part string) bool) b
 }
 
 func (s *state) replace(text string, a []any) any {
-	old, new, count := s.given("replace", a[0]), s.given("replace", a[1]), s.number("replace", a[2], -1)
+	old := s.given("replace", a[0])
+	new := s.given("replace", a[1])
+	count := s.number("replace", a[2], -1)
 	n := strings.Count(text, old)
 	if !s.countBytes(len(text) + n*max(0, len(new)-len(old))) {
 		return ""
@@ -223,7 +226,8 @@ func (s *state) replace(text string, a []any) any {
 
 // split splits a string at a separator, or at white space if there is none.
 func (s *state) split(text string, a []any, at func(text, sep string, n int) []string, space func(text string, n int) []string) any {
-	n, left := s.number("split", a[1], -1), s.remainingSteps()
+	n := s.number("split", a[1], -1)
+	left := s.remainingSteps()
 	if n < 0 || n > left {
 		n = left
 	}

@@ -198,7 +198,7 @@ func (s *state) add(a, b any) any {
 		}
 	case *list:
 		if b, ok := b.(*list); ok && a.tuple == b.tuple && s.countSteps(len(a.items)+len(b.items)) {
-			return &list{slices.Concat(a.items, b.items), a.tuple}
+			return &list{items: slices.Concat(a.items, b.items), tuple: a.tuple}
 		}
 	}
 	return nil
@@ -218,7 +218,7 @@ func (s *state) repeat(v any, n int64) any {
 		if !s.countSteps(len(v.items) * int(min(n, maxText))) {
 			return nil
 		}
-		return &list{slices.Repeat(v.items, int(n)), v.tuple}
+		return &list{items: slices.Repeat(v.items, int(n)), tuple: v.tuple}
 	}
 	s.fail("%s cannot be repeated", kindOf(v))
 	return nil
@@ -226,7 +226,8 @@ func (s *state) repeat(v any, n int64) any {
 
 // intArithmetic evaluates an operation on two integers.
 func (s *state) intArithmetic(op string, a, b int64) any {
-	x, y := float64(a), float64(b)
+	x := float64(a)
+	y := float64(b)
 	switch {
 	case op == "/" || op == "**" && b < 0:
 		return s.floatArithmetic(op, x, y)

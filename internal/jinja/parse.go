@@ -97,7 +97,7 @@ func (p *parser) body(ends ...string) []node {
 		case tokenOutput:
 			x := p.tuple()
 			p.wantKind(tokenOutputEnd, `"}}"`)
-			nodes = append(nodes, &output{t.line, x})
+			nodes = append(nodes, &output{line: t.line, value: x})
 		case tokenBlock:
 			if name := p.peek(); name.kind == tokenName && slices.Contains(ends, name.text) {
 				return nodes
@@ -228,8 +228,8 @@ func (p *parser) setTag(line int) node {
 		p.endBlock()
 		return n
 	}
-	n.value = p.filters(&variable{body})
-	return &captureSet{n, p.inner("endset")}
+	n.value = p.filters(&variable{name: body})
+	return &captureSet{set: n, body: p.inner("endset")}
 }
 
 func (p *parser) macroTag(line int) node {
@@ -280,8 +280,8 @@ func (p *parser) macroBody(end string) []node {
 }
 
 func (p *parser) filterTag() node {
-	value := p.filters(p.filter(&variable{body}))
-	return &filterTag{value, p.inner("endfilter")}
+	value := p.filters(p.filter(&variable{name: body}))
+	return &filterTag{value: value, body: p.inner("endfilter")}
 }
 
 func (p *parser) withTag(line int) node {

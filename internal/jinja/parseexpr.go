@@ -19,7 +19,7 @@ func (p *parser) tuple() expr {
 		}
 		items = append(items, p.expr())
 	}
-	return &listOf{items, true}
+	return &listOf{items: items, tuple: true}
 }
 
 // expr parses a whole expression, such as a if test else b.
@@ -59,7 +59,7 @@ func (p *parser) notTest() expr {
 	}
 	p.deeper()
 	defer p.shallower()
-	return &not{p.notTest()}
+	return &not{x: p.notTest()}
 }
 
 // comparison parses a < b < c, in and not in.
@@ -82,7 +82,7 @@ func (p *parser) comparison() expr {
 			}
 			return c
 		}
-		c.rest = append(c.rest, operand{op, p.sum()})
+		c.rest = append(c.rest, operand{op: op, x: p.sum()})
 	}
 }
 
@@ -95,7 +95,7 @@ func (p *parser) binary(operand func() expr, ops ...string) expr {
 			return x
 		}
 		p.next()
-		x = &arithmetic{t.text, x, operand()}
+		x = &arithmetic{op: t.text, a: x, b: operand()}
 	}
 }
 
@@ -113,9 +113,9 @@ func (p *parser) unary(filters bool) expr {
 	var x expr
 	switch {
 	case p.accept("-"):
-		x = &arithmetic{"-", constant{int64(0)}, p.unary(false)}
+		x = &arithmetic{op: "-", a: constant{value: int64(0)}, b: p.unary(false)}
 	case p.accept("+"):
-		x = &arithmetic{"+", constant{int64(0)}, p.unary(false)}
+		x = &arithmetic{op: "+", a: constant{value: int64(0)}, b: p.unary(false)}
 	default:
 		x = p.postfix(p.primary())
 	}
@@ -134,28 +134,28 @@ func (p *parser) primary() expr {
 		for p.peek().kind == tokenString {
 			texts = append(texts, p.next().text)
 		}
-		return constant{strings.Join(texts, "")}
+		return constant{value: strings.Join(texts, "")}
 	case t.kind == tokenInt:
 		n, err := strconv.ParseInt(t.text, 10, 64)
 		if err != nil || len(t.text) > 1 && t.text[0] == '0' && strings.Trim(t.text, "0") != "" {
 			p.fail("%q is not a 64-bit integer", t.text)
 		}
-		return constant{n}
+		return constant{value: n}
 	case t.kind == tokenFloat:
 		n, err := strconv.ParseFloat(t.text, 64)
 		if err != nil {
 			p.fail("%q is not a number", t.text)
 		}
-		return constant{n}
+		return constant{value: n}
 	case t.kind == tokenOp && t.text == "(":
 		return p.brackets()
 	case t.kind == tokenOp && t.text == "[":
-		return &listOf{p.items("]"), false}
+		return &listOf{items: p.items("]"), tuple: false}
 	case t.kind == tokenOp && t.text == "{":
 		return p.dict()
 	default:
 		p.fail("unexpected %s, expected a value", t)
-		return constant{nil}
+		return constant{value: nil}
 	}
 }
 
@@ -163,22 +163,22 @@ func (p *parser) primary() expr {
 func (p *parser) word(t token) expr {
 	switch t.text {
 	case "true", "True":
-		return constant{true}
+		return constant{value: true}
 	case "false", "False":
-		return constant{false}
+		return constant{value: false}
 	case "none", "None":
-		return constant{nil}
+		return constant{value: nil}
 	case "not", "and", "or", "in", "is", "if", "else":
 		p.fail("unexpected %s, expected a value", t)
 	}
 	p.variables[t.text] = true
-	return &variable{t.text}
+	return &variable{name: t.text}
 }
 
 // brackets parses (a) and (a, b) after the opening bracket.
 func (p *parser) brackets() expr {
 	if p.accept(")") {
-		return &listOf{nil, true}
+		return &listOf{items: nil, tuple: true}
 	}
 	x := p.tuple()
 	p.want(")")
@@ -221,16 +221,16 @@ func (p *parser) postfix(x expr) expr {
 		case p.accept("."):
 			if t := p.next(); t.kind == tokenInt {
 				n, _ := strconv.ParseInt(t.text, 10, 64)
-				x = &item{x, constant{n}}
+				x = &item{x: x, key: constant{value: n}}
 			} else if t.kind == tokenName {
-				x = &field{x, t.text}
+				x = &field{x: x, name: t.text}
 			} else {
 				p.fail("unexpected %s, expected the name of a field", t)
 			}
 		case p.accept("["):
 			x = p.subscript(x)
 		case p.accept("("):
-			x = &call{x, p.arguments()}
+			x = &call{fn: x, args: p.arguments()}
 		default:
 			return x
 		}
@@ -256,9 +256,9 @@ func (p *parser) subscript(x expr) expr {
 		if bounds[0] == nil {
 			p.fail("[] needs an index")
 		}
-		return &item{x, bounds[0]}
+		return &item{x: x, key: bounds[0]}
 	}
-	return &slice{x, bounds}
+	return &slice{x: x, bounds: bounds}
 }
 
 // arguments parses the arguments of a call after the opening bracket.
@@ -291,7 +291,7 @@ func (p *parser) filters(x expr) expr {
 		case p.accept("is"):
 			x = p.test(x)
 		case p.accept("("):
-			x = &call{x, p.arguments()}
+			x = &call{fn: x, args: p.arguments()}
 		default:
 			return x
 		}
@@ -323,7 +323,7 @@ func (p *parser) test(x expr) expr {
 		t.args = []argument{{value: p.postfix(p.primary())}}
 	}
 	if negated {
-		return &not{t}
+		return &not{x: t}
 	}
 	return t
 }

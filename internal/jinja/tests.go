@@ -12,9 +12,11 @@ type test struct {
 var tests map[string]*test
 
 func init() {
-	kind := func(is func(any) bool) *test { return &test{0, func(_ *state, v, _ any) bool { return is(v) }} }
+	kind := func(is func(any) bool) *test {
+		return &test{args: 0, is: func(_ *state, v, _ any) bool { return is(v) }}
+	}
 	op := func(op string) *test {
-		return &test{1, func(s *state, v, arg any) bool { return s.compare(op, v, arg) }}
+		return &test{args: 1, is: func(s *state, v, arg any) bool { return s.compare(op, v, arg) }}
 	}
 	tests = map[string]*test{
 		"defined":     kind(func(v any) bool { _, ok := v.(undefined); return !ok }),

@@ -192,7 +192,9 @@ func (d *Dir) Close() error {
 	for _, m := range d.maps {
 		errs = append(errs, m.Unmap())
 	}
-	d.maps, d.tensors, d.byName = nil, nil, nil
+	d.maps = nil
+	d.tensors = nil
+	d.byName = nil
 	return errors.Join(errs...)
 }
 
@@ -213,7 +215,8 @@ func (d *Dir) Same(a, b string) (bool, error) {
 	if x.DType == y.DType {
 		return bytes.Equal(x.data, y.data), nil
 	}
-	p, q := make([]float32, x.Size()), make([]float32, y.Size())
+	p := make([]float32, x.Size())
+	q := make([]float32, y.Size())
 	if err := errors.Join(x.float32s(p), y.float32s(q)); err != nil {
 		return false, err
 	}

@@ -163,7 +163,8 @@ func (e entry) locate(name string, data []byte) (Info, error) {
 		t.Shape[i] = int(d)
 		size *= d
 	}
-	from, to := e.Offsets[0], e.Offsets[1]
+	from := e.Offsets[0]
+	to := e.Offsets[1]
 	if from < 0 || to < from || to > int64(len(data)) {
 		return Info{}, fmt.Errorf("data_offsets [%d, %d] lie outside the %d bytes of data: the file is truncated or damaged",
 			from, to, len(data))
@@ -183,7 +184,7 @@ func checkCoverage(entries map[string]entry, size int64) error {
 	}
 	var spans []span
 	for name, e := range entries {
-		spans = append(spans, span{name, e.Offsets[0], e.Offsets[1]})
+		spans = append(spans, span{name: name, from: e.Offsets[0], to: e.Offsets[1]})
 	}
 	slices.SortFunc(spans, func(a, b span) int {
 		return cmp.Or(cmp.Compare(a.from, b.from), cmp.Compare(a.to, b.to), cmp.Compare(a.name, b.name))

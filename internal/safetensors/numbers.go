@@ -29,7 +29,9 @@ func (t Info) float32s(dst []float32) error {
 
 // FromFloat16 widens an IEEE 754 binary16 number.
 func FromFloat16(h uint16) float32 {
-	sign, exp, frac := uint32(h>>15)<<31, uint32(h>>10)&0x1f, uint32(h)&0x3ff
+	sign := uint32(h>>15) << 31
+	exp := uint32(h>>10) & 0x1f
+	frac := uint32(h) & 0x3ff
 	switch exp {
 	case 0: // zero and denormals: frac * 2^-24
 		f := float32(frac) * (1.0 / (1 << 24))
@@ -44,7 +46,8 @@ func FromFloat16(h uint16) float32 {
 // large become infinite, as in the standard; Write refuses them.
 func ToFloat16(f float32) uint16 {
 	b := math.Float32bits(f)
-	sign, b := uint16(b>>16)&0x8000, b&0x7fffffff
+	sign := uint16(b>>16) & 0x8000
+	b = b & 0x7fffffff
 	switch {
 	case b > 0xff<<23: // NaN
 		return sign | 0x7e00

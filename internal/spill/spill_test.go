@@ -17,17 +17,20 @@ import (
 func newFile(t *testing.T, dir string) {
 	t.Setenv("XDG_CACHE_HOME", dir)
 	t.Setenv("HOME", dir)
-	OnHeap, shared = 1000, file{values: map[uint64][]byte{}}
+	OnHeap = 1000
+	shared = file{values: map[uint64][]byte{}}
 }
 
 func TestValuesBeyondTheLimitAreInTheFileOnce(t *testing.T) {
 	newFile(t, t.TempDir())
 	var k Keeper
-	text, ids := strings.Repeat("odd", 333), slices.Repeat([]int32{1, -100}, 50)
+	text := strings.Repeat("odd", 333)
+	ids := slices.Repeat([]int32{1, -100}, 50)
 	if k.String(text) != text || shared.f != nil || k.Ints(nil) != nil || k.Ints([]int32{}) == nil {
 		t.Fatal("a small value has changed, or is in a file")
 	}
-	gotText, gotIDs := k.String(text), k.Ints(ids)
+	gotText := k.String(text)
+	gotIDs := k.Ints(ids)
 	if gotText != text || !slices.Equal(gotIDs, ids) || !shared.contains(floatbytes.Of(gotIDs)) || k.Err() != nil {
 		t.Fatalf("the values differ or are on the heap: %v", k.Err())
 	}

@@ -63,7 +63,8 @@ func Log(x float64) float64 {
 	}
 	m, k := math.Frexp(x)
 	if m < math.Sqrt2/2 {
-		m, k = math.Ldexp(m, 1), k-1
+		m = math.Ldexp(m, 1)
+		k = k - 1
 	}
 	s, sum := (m-1)/(m+1), 0.0 // log m = 2·artanh s
 	for n := 23.0; n > 0; n -= 2 {

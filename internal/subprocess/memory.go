@@ -29,7 +29,8 @@ func (p *Process) KillTree() error {
 	for _, d := range descendants {
 		_ = d.Kill() // it fails if the process has ended
 	}
-	deadline, tick := time.Now().Add(exitTimeout), time.Tick(10*time.Millisecond)
+	deadline := time.Now().Add(exitTimeout)
+	tick := time.Tick(10 * time.Millisecond)
 	for _, d := range descendants {
 		for residentBytes(d) > 0 && time.Now().Before(deadline) {
 			<-tick

@@ -36,7 +36,8 @@ func Start(name string, command, env []string, out io.WriteCloser) (*Process, er
 	p.cmd = exec.Command(command[0], command[1:]...)
 	p.cmd.Env = append(p.cmd.Environ(), env...)
 	output := io.MultiWriter(out, &p.tail)
-	p.cmd.Stdout, p.cmd.Stderr = output, output
+	p.cmd.Stdout = output
+	p.cmd.Stderr = output
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	var err error
 	if p.stdin, err = p.cmd.StdinPipe(); err == nil {

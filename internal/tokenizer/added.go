@@ -94,7 +94,8 @@ func (m *matcher) at(text string) (addedToken, bool) {
 // reach returns the range of a match at text[at:] with its white space, but nothing before
 // done.
 func (a *addedToken) reach(text string, done, at int) (from, to int) {
-	from, to = at, at+len(a.text)
+	from = at
+	to = at + len(a.text)
 	if a.left {
 		from = max(done, len(strings.TrimRightFunc(text[:at], unicode.IsSpace)))
 	}

@@ -26,7 +26,8 @@ func init() {
 			r = next
 			next++
 		}
-		runeOfByte[c], byteOfRune[r] = r, byte(c)
+		runeOfByte[c] = r
+		byteOfRune[r] = byte(c)
 	}
 	for r := rune(0); len(byteOrder) < 256; r++ {
 		if c, ok := byteOfRune[r]; ok {

@@ -24,7 +24,12 @@ func newBertNormalizer(p *component) (normalizer, error) {
 		return nil, err
 	}
 	lower := valueOr(o.Lowercase, true)
-	b := bertNormalizer{valueOr(o.CleanText, true), valueOr(o.Chinese, true), valueOr(o.StripAccents, lower), lower}
+	b := bertNormalizer{
+		clean:   valueOr(o.CleanText, true),
+		chinese: valueOr(o.Chinese, true),
+		accents: valueOr(o.StripAccents, lower),
+		lower:   lower,
+	}
 	return anywhere(b.normalize), nil
 }
 

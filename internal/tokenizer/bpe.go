@@ -75,7 +75,7 @@ func (f *fileModel) mergeTable() (*mergeTable, error) {
 			}
 			ids[i] = int32(id)
 		}
-		table.put(pair{ids[0], ids[1]}, merge{int32(rank), ids[2]})
+		table.put(pair{left: ids[0], right: ids[1]}, merge{rank: int32(rank), id: ids[2]})
 	}
 	return table, nil
 }
@@ -113,7 +113,7 @@ var chains = sync.Pool{New: func() any { return new(chain) }}
 
 func newChain(merges *mergeTable) *chain {
 	w := chains.Get().(*chain)
-	*w = chain{merges, w.links[:0], w.waiting[:0]}
+	*w = chain{merges: merges, links: w.links[:0], waiting: w.waiting[:0]}
 	return w
 }
 
@@ -165,9 +165,9 @@ func (w *chain) offer(place int32) {
 	if place < 0 || w.links[place].right < 0 {
 		return
 	}
-	p := pair{w.links[place].id, w.links[w.links[place].right].id}
+	p := pair{left: w.links[place].id, right: w.links[w.links[place].right].id}
 	if m, ok := w.merges.get(p); ok {
-		w.waiting.push(candidate{int64(m.rank)<<32 | int64(place), p, m.id})
+		w.waiting.push(candidate{priority: int64(m.rank)<<32 | int64(place), pair: p, id: m.id})
 	}
 }
 
@@ -179,7 +179,8 @@ func (w *chain) join(c candidate) {
 		return
 	}
 	right := &w.links[l.right]
-	l.id, l.right = c.id, right.right
+	l.id = c.id
+	l.right = right.right
 	right.id = -1 // so that join skips candidates that start here
 	if l.right >= 0 {
 		w.links[l.right].left = place
@@ -203,7 +204,8 @@ func (h *candidates) push(c candidate) {
 
 func (h *candidates) pop() candidate {
 	list := *h
-	first, last := list[0], list[len(list)-1]
+	first := list[0]
+	last := list[len(list)-1]
 	list = list[:len(list)-1]
 	for i := 0; len(list) > 0; {
 		child := 2*i + 1
@@ -214,7 +216,8 @@ func (h *candidates) pop() candidate {
 			list[i] = last
 			break
 		}
-		list[i], i = list[child], child
+		list[i] = list[child]
+		i = child
 	}
 	*h = list
 	return first

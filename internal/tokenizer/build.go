@@ -125,7 +125,8 @@ func (t *Tokenizer) setVocab(vocab map[string]int, bytes, alphabet bool) error {
 		default:
 			t.ids[text] = int32(id)
 		}
-		tok.name, tok.text = name, text
+		tok.name = name
+		tok.text = text
 	}
 	return nil
 }
@@ -144,7 +145,8 @@ func (t *Tokenizer) setAdded(list []fileAdded) error {
 		}
 	}
 	for _, a := range append(special, others...) {
-		pass, text := raw, a.Content
+		pass := raw
+		text := a.Content
 		if a.Normalized {
 			pass = normalized
 			for _, n := range t.normalizers {
@@ -153,7 +155,13 @@ func (t *Tokenizer) setAdded(list []fileAdded) error {
 			}
 		}
 		if text != "" {
-			found[pass] = append(found[pass], addedToken{int32(a.ID), text, a.LStrip, a.RStrip, a.SingleWord})
+			found[pass] = append(found[pass], addedToken{
+				id:      int32(a.ID),
+				text:    text,
+				left:    a.LStrip,
+				right:   a.RStrip,
+				ownWord: a.SingleWord,
+			})
 		}
 	}
 	t.added = [2]matcher{newMatcher(found[raw]), newMatcher(found[normalized])}

@@ -197,7 +197,8 @@ func (c *config) addTokens(f *file) error {
 func (f *file) add(a fileAdded, known []int) error {
 	id, ok := f.Model.Vocab.ids[a.Content]
 	for _, i := range known {
-		id, ok = f.AddedTokens[i].ID, true
+		id = f.AddedTokens[i].ID
+		ok = true
 		f.AddedTokens[i] = a
 	}
 	if ok && id != a.ID {
@@ -220,7 +221,8 @@ func (c *config) addNamed(f *file) {
 		for _, a := range n.tokens() {
 			if id, ok := f.Model.Vocab.ids[a.Content]; ok && !known[a.Content] {
 				known[a.Content] = true
-				a.ID, a.Special = id, true
+				a.ID = id
+				a.Special = true
 				f.AddedTokens = append(f.AddedTokens, a)
 			}
 		}

@@ -175,7 +175,8 @@ func TestInvalidConfigurationsAreRefused(t *testing.T) {
 }
 
 func TestADirectoryWithoutATokenizer(t *testing.T) {
-	empty, none := t.TempDir(), filepath.Join(t.TempDir(), "none")
+	empty := t.TempDir()
+	none := filepath.Join(t.TempDir(), "none")
 	for dir, want := range map[string]string{
 		empty: "open tokenizer: " + empty + " has no tokenizer.json, tokenizer.model or spiece.model",
 		none:  "open tokenizer: stat " + none + ": no such file or directory",

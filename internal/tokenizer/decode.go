@@ -31,7 +31,8 @@ func newDecoder(p *component) (startDecoder, error) {
 	if err != nil {
 		return nil, err
 	}
-	starts, inParts := []startDecoder{newIdentityStep}, false
+	starts := []startDecoder{newIdentityStep}
+	inParts := false
 	for i, p := range list {
 		start, err := newDecodeStep(p, inParts)
 		if err != nil {
@@ -64,7 +65,7 @@ func (s *fuseStep) push(piece string) { s.all.WriteString(piece) }
 func (s *fuseStep) end()              { s.emit(s.all.String()) }
 
 // newIdentityStep returns a step that changes nothing.
-func newIdentityStep(emit func(string)) decodeStep { return mapStep{emit, unchanged} }
+func newIdentityStep(emit func(string)) decodeStep { return mapStep{emit: emit, change: unchanged} }
 
 // newDecodeSequence connects steps: the output of each goes to the next.
 func newDecodeSequence(starts []startDecoder) startDecoder {
@@ -75,7 +76,7 @@ func newDecodeSequence(starts []startDecoder) startDecoder {
 			steps[i] = step
 			emit = func(piece string) {
 				if len(piece) > maxPiece {
-					panic(tooMuch{fmt.Errorf("the tokenizer's decoder produces a piece of more than %d MiB, the limit", maxPiece>>20)})
+					panic(tooMuch{error: fmt.Errorf("the tokenizer's decoder produces a piece of more than %d MiB, the limit", maxPiece>>20)})
 				}
 				step.push(piece)
 			}
@@ -135,7 +136,7 @@ func unchanged(piece string) string { return piece }
 
 // mapping returns a decoder that applies change to each piece.
 func mapping(change func(string) string) startDecoder {
-	return func(emit func(string)) decodeStep { return mapStep{emit, change} }
+	return func(emit func(string)) decodeStep { return mapStep{emit: emit, change: change} }
 }
 
 // bytesOfPiece converts a piece from GPT-2's alphabet to bytes. It returns other pieces

@@ -23,7 +23,9 @@ func newMetaspaceStep(p *component) (startDecoder, error) {
 	if o.PrependScheme == "never" {
 		first = " "
 	}
-	return func(emit func(string)) decodeStep { return &metaspaceStep{emit, o.Replacement, first} }, nil
+	return func(emit func(string)) decodeStep {
+		return &metaspaceStep{emit: emit, mark: o.Replacement, space: first}
+	}, nil
 }
 
 func (s *metaspaceStep) push(piece string) {
@@ -46,7 +48,7 @@ func newWordPieceStep(p *component) (startDecoder, error) {
 	o := struct {
 		Prefix  string `json:"prefix"`
 		Cleanup bool   `json:"cleanup"`
-	}{"##", true}
+	}{Prefix: "##", Cleanup: true}
 	if err := p.read(&o); err != nil {
 		return nil, err
 	}
@@ -98,7 +100,7 @@ type suffixStep struct {
 func newSuffixStep(p *component) (startDecoder, error) {
 	o := struct {
 		Suffix string `json:"suffix"`
-	}{"</w>"}
+	}{Suffix: "</w>"}
 	if err := p.read(&o); err != nil {
 		return nil, err
 	}
@@ -107,7 +109,8 @@ func newSuffixStep(p *component) (startDecoder, error) {
 
 func (s *suffixStep) push(piece string) {
 	s.flush(" ")
-	s.last, s.have = piece, true
+	s.last = piece
+	s.have = true
 }
 
 func (s *suffixStep) end() { s.flush("") }
@@ -165,7 +168,8 @@ func (s *stripStep) push(piece string) {
 	}
 	s.emit(piece)
 	if !s.fused {
-		s.front, s.held = s.start, 0
+		s.front = s.start
+		s.held = 0
 	}
 }
 

@@ -34,7 +34,7 @@ func expression(expr string) (finder, error) {
 		found, err := re.FindAllStringIndex(text, -1)
 		if err != nil {
 			err = fmt.Errorf("the tokenizer's expression %.80q takes more than %v to find a word in %.80q", expr, maxMatchTime, text)
-			panic(tooMuch{err})
+			panic(tooMuch{error: err})
 		}
 		return found
 	}, nil

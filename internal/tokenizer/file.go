@@ -45,7 +45,8 @@ func Open(dir, class string) (*Tokenizer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	t.source, t.chatTemplate = data, c.chat
+	t.source = data
+	t.chatTemplate = c.chat
 	return t, c.name(t)
 }
 

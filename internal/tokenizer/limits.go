@@ -35,7 +35,7 @@ type tooMuch struct{ error }
 // grown panics if a step makes a text too long: a few steps that double it would fill the memory.
 func grown(from, to int) {
 	if to > 256+maxGrowth*from {
-		panic(tooMuch{fmt.Errorf("the tokenizer produces %d bytes from a text of %d; the limit is a factor of %d", to, from, maxGrowth)})
+		panic(tooMuch{error: fmt.Errorf("the tokenizer produces %d bytes from a text of %d; the limit is a factor of %d", to, from, maxGrowth)})
 	}
 }
 

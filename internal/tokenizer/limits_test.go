@@ -58,7 +58,8 @@ func TestFilesThatWouldTakeTooMuchAreRefused(t *testing.T) {
 // end with an error.
 func TestTextsThatWouldTakeTooMuch(t *testing.T) {
 	defer func(d time.Duration, n int) { maxMatchTime, maxPiece = d, n }(maxMatchTime, maxPiece)
-	maxMatchTime, maxPiece = 10*time.Millisecond, 1<<20
+	maxMatchTime = 10 * time.Millisecond
+	maxPiece = 1 << 20
 	double := `{"type":"Replace","pattern":{"String":"a"},"content":"aa"}`
 	matched := `{"type":"Replace","pattern":{"Regex":"a"},"content":"aa"}`
 	slow := `"pattern":{"Regex":"(?:a|aa|aaa)+(?=!)"}`

@@ -25,7 +25,7 @@ type mergeSlot struct {
 // newMergeTable returns a table for up to n merges.
 func newMergeTable(n int) *mergeTable {
 	log := bits.Len(uint(2 * n))
-	t := &mergeTable{make([]mergeSlot, 1<<log), 64 - log}
+	t := &mergeTable{slots: make([]mergeSlot, 1<<log), shift: 64 - log}
 	for i := range t.slots {
 		t.slots[i].pair.left = none
 	}
@@ -43,7 +43,7 @@ func (t *mergeTable) slot(p pair) *mergeSlot {
 }
 
 // put sets the merge of a pair.
-func (t *mergeTable) put(p pair, m merge) { *t.slot(p) = mergeSlot{p, m} }
+func (t *mergeTable) put(p pair, m merge) { *t.slot(p) = mergeSlot{pair: p, merge: m} }
 
 // get returns the merge of a pair.
 func (t *mergeTable) get(p pair) (merge, bool) {

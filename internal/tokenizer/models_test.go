@@ -275,7 +275,8 @@ func TestMergeTableMatchesAMap(t *testing.T) {
 	})
 	rapid.Check(t, func(t *rapid.T) {
 		pairs := rapid.SliceOf(ids).Draw(t, "pairs")
-		table, want := newMergeTable(len(pairs)), map[pair]merge{}
+		table := newMergeTable(len(pairs))
+		want := map[pair]merge{}
 		for i, p := range pairs {
 			want[p] = merge{int32(i), int32(i + 1)}
 			table.put(p, want[p])

@@ -73,7 +73,8 @@ func TestAddedTokensFile(t *testing.T) {
 // from GGUF files; the texts are those of tokenizers 0.22.
 func TestDecodersAfterFuse(t *testing.T) {
 	type step = map[string]any
-	fallback, fuse := step{"type": "ByteFallback"}, step{"type": "Fuse"}
+	fallback := step{"type": "ByteFallback"}
+	fuse := step{"type": "Fuse"}
 	replace := func(from, to string) step {
 		return step{"type": "Replace", "pattern": map[string]string{"String": from}, "content": to}
 	}

@@ -54,7 +54,8 @@ func newCharsmap(data []byte) (*charsmap, error) {
 	if len(data) < 4 {
 		return nil, fmt.Errorf("%d bytes: truncated", len(data))
 	}
-	size, data := int64(binary.LittleEndian.Uint32(data)), data[4:]
+	size := int64(binary.LittleEndian.Uint32(data))
+	data = data[4:]
 	if size%4 != 0 || size == 0 || size > int64(len(data)) {
 		return nil, fmt.Errorf("damaged: a trie of %d bytes in %d bytes", size, len(data))
 	}
@@ -68,7 +69,8 @@ func newCharsmap(data []byte) (*charsmap, error) {
 	for c := range m.ascii {
 		m.ascii[c] = string(rune(c))
 		if to, ok := m.find(m.ascii[c]); ok {
-			m.moved[c], m.ascii[c] = to != m.ascii[c], to
+			m.moved[c] = to != m.ascii[c]
+			m.ascii[c] = to
 		}
 	}
 	return m, nil

@@ -110,7 +110,8 @@ func newMetaspace(p *component) (preTokenizer, error) {
 	if err != nil {
 		return preTokenizer{}, err
 	}
-	mark, scheme := o.Replacement, o.PrependScheme
+	mark := o.Replacement
+	scheme := o.PrependScheme
 	s := preTokenizer{next: whole, before: func(text string, at edge) string {
 		text = strings.ReplaceAll(text, " ", mark)
 		if at == joined || scheme == "never" || scheme == "first" && at != front || strings.HasPrefix(text, mark) {
@@ -151,7 +152,7 @@ func newDigits(p *component) (preTokenizer, error) {
 func newPunctuation(p *component) (preTokenizer, error) {
 	o := struct {
 		Behavior string `json:"behavior"`
-	}{isolated}
+	}{Behavior: isolated}
 	if err := p.read(&o); err != nil {
 		return preTokenizer{}, err
 	}
@@ -219,7 +220,8 @@ func untilSpace(text string) int {
 // bertWord splits at white space, which it drops, and makes each punctuation mark a word.
 func bertWord(text string) int {
 	for i := 0; i < len(text); {
-		r, size := rune(text[i]), 1
+		r := rune(text[i])
+		size := 1
 		if r >= utf8.RuneSelf {
 			r, size = utf8.DecodeRuneInString(text[i:])
 		}

@@ -49,7 +49,8 @@ func newReplacer(pattern filePattern, content string) (func(string) string, erro
 	}
 	return func(text string) string {
 		var b strings.Builder
-		done, matches := 0, find(text)
+		done := 0
+		matches := find(text)
 		grown(len(text), len(matches)*len(content))
 		for _, m := range matches {
 			b.WriteString(text[done:m[0]])

@@ -37,7 +37,8 @@ func parseScore(text []byte) (float64, bool) {
 // wholeNumber returns the digits of a JSON number as an integer (as many as fit into a
 // uint64), the power of ten to multiply it by, and the text after the e.
 func wholeNumber(number string) (digits uint64, exponent int, rest string) {
-	full, fraction := false, 0
+	full := false
+	fraction := 0
 	for i := range len(number) {
 		switch c := number[i]; {
 		case c == '.':

@@ -173,8 +173,8 @@ func (c *config) setTemplate(t *Tokenizer, f family) error {
 		role string
 		ids  *[]int32
 	}{
-		{"add_bos_token", valueOr(c.tokens.AddBOS, f.bos), "bos_token", &before},
-		{"add_eos_token", valueOr(c.tokens.AddEOS, false), "eos_token", &after},
+		{flag: "add_bos_token", set: valueOr(c.tokens.AddBOS, f.bos), role: "bos_token", ids: &before},
+		{flag: "add_eos_token", set: valueOr(c.tokens.AddEOS, false), role: "eos_token", ids: &after},
 	} {
 		id, ok := t.special[x.role]
 		if x.set && !ok {
@@ -186,7 +186,7 @@ func (c *config) setTemplate(t *Tokenizer, f family) error {
 	}
 	single := []slot{{text: specialIDs, ids: before}, {text: 0}, {text: specialIDs, ids: after}}
 	pair := append(single[:3:3], slot{text: specialIDs, ids: before}, slot{text: 1}, slot{text: specialIDs, ids: after})
-	t.template = template{single, pair}
+	t.template = template{single: single, pair: pair}
 	return nil
 }
 

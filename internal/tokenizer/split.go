@@ -108,7 +108,8 @@ func spaces(text string, n int) int {
 		if k != space {
 			break
 		}
-		last, end = end, end+size
+		last = end
+		end = end + size
 	}
 	switch {
 	case end == len(text): // \s+(?!\S)

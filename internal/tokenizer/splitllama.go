@@ -82,7 +82,8 @@ func lines(text string) int {
 		if k != space {
 			break
 		}
-		last, end = end, end+size
+		last = end
+		end = end + size
 		if text[last] == '\r' || text[last] == '\n' {
 			line = end
 		}

@@ -56,7 +56,7 @@ func pieces(text string, matches [][]int, invert bool) []piece {
 	done := 0
 	add := func(to int, match bool) {
 		if to > done {
-			list = append(list, piece{done, to, match != invert})
+			list = append(list, piece{from: done, to: to, match: match != invert})
 		}
 		done = to
 	}

@@ -83,12 +83,13 @@ func (m *spModel) merges() ([][2]string, error) {
 func (p spPiece) merges(ids map[string]int) []spMerge {
 	var pairs []spMerge
 	for at := range p.text {
-		left, right := p.text[:at], p.text[at:]
+		left := p.text[:at]
+		right := p.text[at:]
 		leftID, lok := ids[left]
 		rightID, rok := ids[right]
 		if lok && rok {
 			pairs = append(pairs, spMerge{
-				left, right, leftID, rightID, p.score, utf8.RuneCountInString(left), utf8.RuneCountInString(right),
+				left: left, right: right, leftID: leftID, rightID: rightID, score: p.score, leftRunes: utf8.RuneCountInString(left), rightRunes: utf8.RuneCountInString(right),
 			})
 		}
 	}

@@ -66,7 +66,8 @@ func newTemplate(p *component) (template, error) {
 		if adding != "" {
 			return template{}, p.unsupported("only one component that adds tokens, and " + adding + " already does")
 		}
-		result, adding = t, p.Type
+		result = t
+		adding = p.Type
 	}
 	return result, nil
 }
@@ -120,7 +121,7 @@ func newTemplateProcessing(p *component) (template, error) {
 	if err != nil {
 		return template{}, p.wrapError(fmt.Errorf("option \"pair\": %w", err))
 	}
-	return template{single, pair}, nil
+	return template{single: single, pair: pair}, nil
 }
 
 // slots converts a template for one or two texts. Each text must occur once.
@@ -173,7 +174,7 @@ func newBertProcessing(p *component) (template, error) {
 		return template{}, err
 	}
 	single := surround(o.Cls.id, o.Sep.id)
-	return template{single, append(single[:3:3], slot{text: 1}, specialSlot(o.Sep.id))}, nil
+	return template{single: single, pair: append(single[:3:3], slot{text: 1}, specialSlot(o.Sep.id))}, nil
 }
 
 // newRobertaProcessing returns the templates <s> A </s> and <s> A </s> </s> B </s>.
@@ -187,8 +188,9 @@ func newRobertaProcessing(p *component) (template, error) {
 	if err := p.read(&o); err != nil {
 		return template{}, err
 	}
-	sep, single := specialSlot(o.Sep.id), surround(o.Cls.id, o.Sep.id)
-	return template{single, append(single[:3:3], sep, slot{text: 1}, sep)}, nil
+	sep := specialSlot(o.Sep.id)
+	single := surround(o.Cls.id, o.Sep.id)
+	return template{single: single, pair: append(single[:3:3], sep, slot{text: 1}, sep)}, nil
 }
 
 func specialSlot(id int32) slot { return slot{text: specialIDs, ids: []int32{id}} }

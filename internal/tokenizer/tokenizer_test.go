@@ -68,10 +68,12 @@ func textbook(t *byteBPE, word string) []int32 {
 		ids = append(ids, t.bytes[word[i]])
 	}
 	for {
-		at, best := -1, merge{}
+		at := -1
+		best := merge{}
 		for i := 1; i < len(ids); i++ {
 			if m, ok := t.merges.get(pair{ids[i-1], ids[i]}); ok && (at < 0 || m.rank < best.rank) {
-				at, best = i-1, m
+				at = i - 1
+				best = m
 			}
 		}
 		if at < 0 {
@@ -140,7 +142,9 @@ func TestLongLines(t *testing.T) {
 			// Decoded lengths grow evenly with n. WordPiece has one token for any word above 100 characters.
 			const short = 128
 			n := 1 << 16 / len(unit)
-			first, second, long := roundTrip(short), roundTrip(2*short), roundTrip(n)
+			first := roundTrip(short)
+			second := roundTrip(2 * short)
+			long := roundTrip(n)
 			if want := len(first) + (len(second)-len(first))*(n-short)/short; len(long) != want || strings.Trim(long, first) != "" ||
 				tok.Err() != nil {
 				t.Errorf("%d times %q: %d bytes, %.20q (%v); want %d bytes like %.20q", n, unit, len(long), long, tok.Err(), want, first)

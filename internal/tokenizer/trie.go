@@ -56,7 +56,7 @@ func (s span) child(names []string) span {
 		}
 		return 1
 	})
-	return span{s.from, s.from + n, s.depth + 1}
+	return span{from: s.from, to: s.from + n, depth: s.depth + 1}
 }
 
 // step returns the child of node n for the byte c, or none. The root is node 0.
@@ -68,7 +68,8 @@ func (t *trie) step(n int32, c byte) int32 {
 }
 
 func (t *trie) search(n int32, c byte) int32 {
-	from, to := t.first[n], t.first[n+1]
+	from := t.first[n]
+	to := t.first[n+1]
 	for to-from > 8 {
 		if mid := (from + to) / 2; t.label[mid] <= c {
 			from = mid
@@ -93,7 +94,8 @@ func (t *trie) longest(text string) (id int32, size int) {
 			break
 		}
 		if t.id[n] >= 0 {
-			id, size = t.id[n], i+1
+			id = t.id[n]
+			size = i + 1
 		}
 	}
 	return id, size

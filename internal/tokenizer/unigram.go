@@ -117,7 +117,9 @@ func (m *unigram) search(word string, path []latticeNode) {
 // offer replaces the path to the node if the new one has a higher score.
 func (s *latticeNode) offer(score float64, from int, id int32) {
 	if s.from < 0 || score > s.score {
-		s.score, s.from, s.id = score, int32(from), id
+		s.score = score
+		s.from = int32(from)
+		s.id = id
 	}
 }
 

@@ -31,7 +31,12 @@ func newWordPiece(f *fileModel) (model, error) {
 			continuing[rest] = id
 		}
 	}
-	return &wordPiece{newTrie(f.Vocab.ids), newTrie(continuing), int32(unknown), *f.MaxInputCharsPerWord}, nil
+	return &wordPiece{
+		starts:     newTrie(f.Vocab.ids),
+		continuing: newTrie(continuing),
+		unknown:    int32(unknown),
+		maxChars:   *f.MaxInputCharsPerWord,
+	}, nil
 }
 
 func (m *wordPiece) encode(word string, dst []int32) []int32 {

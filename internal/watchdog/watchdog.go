@@ -98,7 +98,8 @@ func (w *Watchdog) Run(length int, call func(progress func()) error) error {
 			own.took += tick
 		}
 		if progressed.Swap(false) {
-			since, waited = own.took, 0
+			since = own.took
+			waited = 0
 		}
 		if err := w.check(&own, since, waited); err != nil {
 			return err
@@ -119,7 +120,7 @@ func (w *Watchdog) begin() error {
 func (w *Watchdog) end(l load) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.most = load{max(w.most.length, l.length), max(w.most.running, l.running, w.running), max(w.most.took, l.took)}
+	w.most = load{length: max(w.most.length, l.length), running: max(w.most.running, l.running, w.running), took: max(w.most.took, l.took)}
 	w.running--
 }
 

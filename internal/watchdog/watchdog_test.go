@@ -39,7 +39,8 @@ func TestLimitFollowsTheJobsTimes(t *testing.T) {
 					_ = w.Run(100, taking(0)) // The slowest call counts, not the last.
 					w.Calibrate()
 				}
-				began, never := time.Now(), make(chan error)
+				began := time.Now()
+				never := make(chan error)
 				defer close(never)
 				w.Compiling = func() bool { return time.Since(began) <= tt.compiling }
 				err := w.Run(tt.length, func(func()) error { return <-never })

@@ -47,7 +47,8 @@ func TestWheelsComeFromTheUsersIndex(t *testing.T) {
 }
 
 func TestWheelsComeFromAFolder(t *testing.T) {
-	r, folder := newBundleRegistry(t), t.TempDir()
+	r := newBundleRegistry(t)
+	folder := t.TempDir()
 	in := New(r.Bundle, t.TempDir(), Source{Folder: folder}, r.progress)
 	_, err := in.Run(t.Context())
 	wantError(t, err, folder+" lacks plugin.whl and libraries.whl; pip can download them as plugin.whl==1 libraries.whl==1")
@@ -63,7 +64,8 @@ func TestWheelsComeFromAFolder(t *testing.T) {
 }
 
 func TestOnlyThePinnedLibraryIsTakenFromPython(t *testing.T) {
-	r, prefix := newRegistry(t), t.TempDir()
+	r := newRegistry(t)
+	prefix := t.TempDir()
 	path := filepath.Join(prefix, "lib/python3.12/site-packages", r.plugin)
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		t.Fatal(err)

@@ -58,7 +58,8 @@ func newRegistry(t *testing.T) *registry {
 // newBundleRegistry returns a registry for a plugin that needs a second wheel, as CUDA's.
 func newBundleRegistry(t *testing.T) *registry {
 	r := newRegistry(t)
-	r.libraryOnly, r.notice = false, "licences lie there"
+	r.libraryOnly = false
+	r.notice = "licences lie there"
 	r.keep = append(r.keep, "nvidia/*/lib/lib*.so*", "nvidia/cu13/bin/ptxas")
 	r.add(t, "libraries.whl", map[string]string{
 		"nvidia/cu13/lib/libcublas.so.13": "cublas", "nvidia/cu13/include/cublas.h": "x", "nvidia/cu13/bin/ptxas": "ptxas",

@@ -28,7 +28,7 @@ func lookUp(ctx context.Context, w wheel) (string, error) {
 		if err == nil {
 			address, err = addressOf(info, w)
 		}
-		answers <- answer{address, err}
+		answers <- answer{url: address, err: err}
 	}()
 	select {
 	case a := <-answers:

@@ -18,7 +18,8 @@ const maxBuckets = 4
 // A lane with groups has a micro batch for each of its passes.
 func batchLengths(s job.Spec, f Tokens) (longest []int) {
 	byLongest := func(a, b []int) int { return slices.Max(a) - slices.Max(b) }
-	shuffled, key := slices.Clone(f.Groups), rng.NewKey(0, rng.ForBuckets)
+	shuffled := slices.Clone(f.Groups)
+	key := rng.NewKey(0, rng.ForBuckets)
 	if shuffled == nil {
 		shuffled = slices.Collect(slices.Chunk(f.Lengths, 1))
 	} else {

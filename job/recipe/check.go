@@ -63,12 +63,12 @@ func (r *resolver) problemOf(k *key) *keyError {
 	switch {
 	case k.section == "":
 	case !v.IsValid() && k.method == r.spec.Method && r.spec.InitFrom == "":
-		return &keyError{k.section, "missing; expected the section that configures method " + k.method}
+		return &keyError{key: k.section, problem: "missing; expected the section that configures method " + k.method}
 	case !v.IsValid(), job.MethodNamed(r.spec.Method).Name == "": // an unknown method has its own error
 		return nil
 	case k.method != r.spec.Method:
 		problem := fmt.Sprintf("configures method %s, but method is %s; leave one of the two out", k.method, r.spec.Method)
-		return &keyError{k.section, problem}
+		return &keyError{key: k.section, problem: problem}
 	}
 
 	// A key that the task does not have may still be turned off.
@@ -80,7 +80,7 @@ func (r *resolver) problemOf(k *key) *keyError {
 		return err
 	}
 	if problem := r.problemWithOthers(k, v); problem != "" {
-		return &keyError{k.name, problem}
+		return &keyError{key: k.name, problem: problem}
 	}
 	return nil
 }
@@ -117,7 +117,7 @@ func (k *key) checkValue(name string, v reflect.Value, written bool) *keyError {
 	if k.optional && k.bounds != nil && isZero(v) {
 		problem += ", or leave the key out"
 	}
-	return &keyError{name, problem}
+	return &keyError{key: name, problem: problem}
 }
 
 // checkEntry checks a dataset or a grader. name is its place, such as datasets[0].
@@ -136,7 +136,7 @@ func checkEntry(section, name string, entry reflect.Value) *keyError {
 			continue
 		}
 		if problem := k.checkEntry(entry.Interface()); problem != "" {
-			return &keyError{own, problem}
+			return &keyError{key: own, problem: problem}
 		}
 	}
 	return nil

@@ -105,8 +105,10 @@ func TestOnlyAConstantRunCanContinue(t *testing.T) {
 }
 
 func TestIdentityDiffNamesAMissingSection(t *testing.T) {
-	a, b := whole(t), whole(t)
-	b.Method, b.LoRA = "full", nil
+	a := whole(t)
+	b := whole(t)
+	b.Method = "full"
+	b.LoRA = nil
 	lora := string(job.Canonical(specFields(a)["lora"]))
 	want := []string{"lora is " + lora + " here and not set there", `method is "lora" here and "full" there`}
 	if got := Differences(a, b); !slices.Equal(got, want) {

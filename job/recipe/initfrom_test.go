@@ -15,10 +15,13 @@ func TestIdentityIncludesTheInitialAdapter(t *testing.T) {
 	none := parsed(t, small)
 	from := func(dir, hash string) job.Spec {
 		s := none
-		s.InitFrom, s.InitSHA256 = dir, hash
+		s.InitFrom = dir
+		s.InitSHA256 = hash
 		return s
 	}
-	here, moved, other := from("a", adapterHash), from("b", adapterHash), from("a", strings.Repeat("0", 64))
+	here := from("a", adapterHash)
+	moved := from("b", adapterHash)
+	other := from("a", strings.Repeat("0", 64))
 	id := func(s job.Spec) [32]byte { return Identity(s, [32]byte{}, [32]byte{}) }
 	if id(here) != id(moved) || len(Differences(here, moved)) > 0 {
 		t.Errorf("moving the adapter makes another job: %q", Differences(here, moved))

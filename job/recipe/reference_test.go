@@ -48,7 +48,8 @@ func TestReferencePage(t *testing.T) {
 	page := string(must(os.ReadFile(referencePage)))
 
 	for name, table := range referenceTables() {
-		begin, end := "<!-- "+name+" -->\n", "<!-- end -->"
+		begin := "<!-- " + name + " -->\n"
+		end := "<!-- end -->"
 		before, rest, found := strings.Cut(page, begin)
 		_, after, closed := strings.Cut(rest, end)
 		if !found || !closed {

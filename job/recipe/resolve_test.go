@@ -225,7 +225,8 @@ func TestPaddedLengthsComeFromOneList(t *testing.T) {
 
 // A chosen max_target_length comes back on resuming, and is no key of the saved recipe.
 func TestChosenTargetLengthIsKept(t *testing.T) {
-	r, f := recipeOf(t, small), factsFor(tasks.Seq2SeqLM)
+	r := recipeOf(t, small)
+	f := factsFor(tasks.Seq2SeqLM)
 
 	for _, s := range []job.Spec{resolved(t, r, f), resumed(t, r, f)} {
 		all, leftOut := r.Complete(s)
@@ -252,7 +253,8 @@ func TestSequenceLenIsOnlyALimit(t *testing.T) {
 }
 
 func TestTheBatchFollowsFromAnyOfItsKeys(t *testing.T) {
-	short, long := facts(384, 2000, []int{20}, 0), facts(4096, 2000, []int{500}, 0)
+	short := facts(384, 2000, []int{20}, 0)
+	long := facts(4096, 2000, []int{500}, 0)
 
 	for _, tt := range []struct {
 		keys  string

@@ -156,7 +156,8 @@ func (r *Recipe) removeExcluded(k *key, changed map[*key]bool) {
 // noteKeptRate points out a learning rate that was written for another method. The usual rates differ thirtyfold, and
 // the recipe that a run saves always has one.
 func (r *Recipe) noteKeptRate(before Recipe, changed map[*key]bool) {
-	method, rate := keysByName["method"], keysByName["learning_rate"]
+	method := keysByName["method"]
+	rate := keysByName["learning_rate"]
 
 	old := before.values[method].value
 	if old != nil && old != r.values[method].value && r.Has(rate.name) && !changed[rate] {
@@ -168,7 +169,9 @@ func (r *Recipe) noteKeptRate(before Recipe, changed map[*key]bool) {
 // makeRoomInBatch removes a key that was not changed, if the changes have left batch_size, lanes and micro_batch_size at
 // odds. It keeps batch_size if it can, because that matters most to the result.
 func (r *Recipe) makeRoomInBatch(changed map[*key]bool) {
-	micro, lanes, batch := keysByName["micro_batch_size"], keysByName["lanes"], keysByName["batch_size"]
+	micro := keysByName["micro_batch_size"]
+	lanes := keysByName["lanes"]
+	batch := keysByName["batch_size"]
 	value := func(k *key) int {
 		n, _ := r.values[k].value.(int)
 		return n

@@ -72,13 +72,13 @@ func TestEveryMethodIsValidWithItsDefaults(t *testing.T) {
 
 // docs/reference/recipe.md is made from job.Methods; the files of an adapter must be described by hand.
 func TestFormatPageDescribesEveryAdapter(t *testing.T) {
-	page, err := os.ReadFile("../../checkpoint/FORMAT.md")
+	page, err := os.ReadFile("../../run/FORMAT.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, m := range job.Methods {
 		if !m.FullModel && !strings.Contains(string(page), "| "+m.Name+" |") && !strings.Contains(string(page), "`"+m.Name+"`") {
-			t.Errorf("checkpoint/FORMAT.md does not say what method %s saves", m.Name)
+			t.Errorf("run/FORMAT.md does not say what method %s saves", m.Name)
 		}
 	}
 }

@@ -11,7 +11,9 @@ import (
 
 // A run that an earlier version has begun is not continued with other bits.
 func TestRunsOfVersionsWithOtherBitsAreRefused(t *testing.T) {
-	spec, base, data := job.Spec{Tuning: job.Tuning{Method: "full"}, Batching: job.Batching{Seed: 3}}, [32]byte{1}, [32]byte{2}
+	spec := job.Spec{Tuning: job.Tuning{Method: "full"}, Batching: job.Batching{Seed: 3}}
+	base := [32]byte{1}
+	data := [32]byte{2}
 	check := func(identity string) error {
 		return CheckVersion(spec, identity, fmt.Sprintf("%x", base), fmt.Sprintf("%x", data))
 	}

@@ -51,7 +51,8 @@ func TestASavedRecipeFollowsChanges(t *testing.T) {
 	saved := recipeOf(t, string(savedText(r, resolved(t, r, f))))
 
 	for _, change := range []string{"balance=none", "labels=rare,common", "max_steps=100"} {
-		got, want := resolved(t, with(t, saved, change), f), resolved(t, with(t, r, change), f)
+		got := resolved(t, with(t, saved, change), f)
+		want := resolved(t, with(t, r, change), f)
 		if diff := Differences(got, want); diff != nil {
 			t.Errorf("%s: %q", change, diff)
 		}

@@ -356,7 +356,7 @@ func (t Task) Defaults() Defaults {
 	return d
 }
 
-// Code returns the task's number in a shard (checkpoint/FORMAT.md).
+// Code returns the task's number in a shard (shard/FORMAT.md).
 func (t Task) Code() uint32 { return t.row().code }
 
 // SplitsLongTexts reports whether a text above sequence_len becomes several examples by default.

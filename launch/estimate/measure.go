@@ -60,7 +60,9 @@ func (l *Lane) run(device *backend.Backend, s *model.Session, batching job.Batch
 		before := device.Offload().Stats()
 		_, err := s.Gradient(batch, rng.Key{}, l.Gradient)
 		after := device.Offload().Stats()
-		l.Programs, l.Downloads, l.Activations = after.Programs-before.Programs, after.Downloads-before.Downloads, after.Peak-before.Used
+		l.Programs = after.Programs - before.Programs
+		l.Downloads = after.Downloads - before.Downloads
+		l.Activations = after.Peak - before.Used
 		return err
 	})
 	return err

@@ -72,12 +72,14 @@ func (v *Preview) fill(ctx context.Context, w Worker, recipe recipe.Recipe) erro
 		}
 	}
 	v.Task = p.Spec.TaskType
-	v.Train, v.Validation = report.Examples, report.ValidationExamples
+	v.Train = report.Examples
+	v.Validation = report.ValidationExamples
 	v.Labels = report.Labels[:min(previewLabels, len(report.Labels))]
 	v.MoreLabels = len(report.Labels) - len(v.Labels)
 	v.Notes, v.Warnings = report.Notes(), report.Warnings()
 	if !p.Spec.IsFitted() {
-		v.Epochs, v.LearningRate = p.Spec.NumEpochs, p.Spec.LearningRate
+		v.Epochs = p.Spec.NumEpochs
+		v.LearningRate = p.Spec.LearningRate
 		v.BatchSize = p.Spec.BatchSize
 	}
 	memory, err := launch.Local{}.PredictMemory(ctx, w.Env, p)

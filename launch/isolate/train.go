@@ -60,7 +60,12 @@ func (j Job) train(ctx context.Context, w Worker, s *sender) error {
 	if err != nil {
 		return err
 	}
-	planned := &Planned{p.Recipe, p.Spec.NumEpochs, p.Spec.Lanes * p.Spec.MicroBatchSize, p.Spec.IsFitted()}
+	planned := &Planned{
+		Recipe:    p.Recipe,
+		Epochs:    p.Spec.NumEpochs,
+		BatchSize: p.Spec.Lanes * p.Spec.MicroBatchSize,
+		Fitted:    p.Spec.IsFitted(),
+	}
 	if err := s.send(message{Planned: planned}); err != nil || planned.Fitted && j.Cluster != nil {
 		return err
 	}

@@ -35,20 +35,27 @@ type Device struct {
 }
 
 // H100 is NVIDIA's H100 SXM.
-var H100 = Device{"H100", backend.CUDA, 80e9, 989e12, 67e12, 3350e9}
+var H100 = Device{
+	Name:      "H100",
+	Kind:      backend.CUDA,
+	Memory:    80e9,
+	BF16:      989e12,
+	Float32:   67e12,
+	Bandwidth: 3350e9,
+}
 
 // knownDevices are those that ParseDevices knows.
 var knownDevices = []Device{
-	{"A10", backend.CUDA, 24e9, 125e12, 31e12, 600e9},
-	{"A10G", backend.CUDA, 24e9, 70e12, 31e12, 600e9},
-	{"A100-40GB", backend.CUDA, 40e9, 312e12, 19.5e12, 1555e9},
-	{"A100-80GB", backend.CUDA, 80e9, 312e12, 19.5e12, 2039e9},
+	{Name: "A10", Kind: backend.CUDA, Memory: 24e9, BF16: 125e12, Float32: 31e12, Bandwidth: 600e9},
+	{Name: "A10G", Kind: backend.CUDA, Memory: 24e9, BF16: 70e12, Float32: 31e12, Bandwidth: 600e9},
+	{Name: "A100-40GB", Kind: backend.CUDA, Memory: 40e9, BF16: 312e12, Float32: 19.5e12, Bandwidth: 1555e9},
+	{Name: "A100-80GB", Kind: backend.CUDA, Memory: 80e9, BF16: 312e12, Float32: 19.5e12, Bandwidth: 2039e9},
 	H100,
-	{"H200", backend.CUDA, 141e9, 989e12, 67e12, 4800e9},
-	{"L4", backend.CUDA, 24e9, 121e12, 30e12, 300e9},
-	{"L40S", backend.CUDA, 48e9, 362e12, 91e12, 864e9},
-	{"RTX4090", backend.CUDA, 24e9, 165e12, 82e12, 1008e9},
-	{"v5e", backend.TPU, 16e9, 197e12, 197e12 / 6, 819e9}, // a float32 matmul takes six passes
+	{Name: "H200", Kind: backend.CUDA, Memory: 141e9, BF16: 989e12, Float32: 67e12, Bandwidth: 4800e9},
+	{Name: "L4", Kind: backend.CUDA, Memory: 24e9, BF16: 121e12, Float32: 30e12, Bandwidth: 300e9},
+	{Name: "L40S", Kind: backend.CUDA, Memory: 48e9, BF16: 362e12, Float32: 91e12, Bandwidth: 864e9},
+	{Name: "RTX4090", Kind: backend.CUDA, Memory: 24e9, BF16: 165e12, Float32: 82e12, Bandwidth: 1008e9},
+	{Name: "v5e", Kind: backend.TPU, Memory: 16e9, BF16: 197e12, Float32: 197e12 / 6, Bandwidth: 819e9}, // a float32 matmul takes six passes
 }
 
 // launchSeconds is the time for starting a kernel.
@@ -66,10 +73,12 @@ func (d Device) Roofline(k cost.Kernel) float64 {
 
 // ParseDevices reads the devices of a machine, such as "8xH100" or "L4".
 func ParseDevices(text string) (count int, d Device, err error) {
-	count, name := 1, text
+	count = 1
+	name := text
 	if before, after, _ := strings.Cut(text, "x"); after != "" {
 		if n, err := strconv.Atoi(before); err == nil {
-			count, name = n, after
+			count = n
+			name = after
 		}
 	}
 	i := slices.IndexFunc(knownDevices, func(d Device) bool { return strings.EqualFold(d.Name, name) })
@@ -86,7 +95,8 @@ func DeviceOf(model string, memory int64) (found Device, ok bool) {
 	distance := func(d Device) float64 { return math.Abs(d.Memory - float64(memory)) }
 	for _, d := range knownDevices {
 		if name, _, _ := strings.Cut(d.Name, "-"); slices.Contains(words, name) && (!ok || distance(d) < distance(found)) {
-			found, ok = d, true
+			found = d
+			ok = true
 		}
 	}
 	return found, ok

@@ -108,8 +108,8 @@ func (r rates) step(j Job) Step {
 	}
 	if r.machines > 1 {
 		s.Backward.Resources = append(s.Backward.Resources,
-			Resource{Link, total(func(b stages) float64 { return b.link })},
-			Resource{Sending, total(func(b stages) float64 { return b.send })})
+			Resource{Name: Link, Seconds: total(func(b stages) float64 { return b.link })},
+			Resource{Name: Sending, Seconds: total(func(b stages) float64 { return b.send })})
 	}
 
 	meanLanes := float64(j.Lanes) / float64(r.machines*r.devices)

@@ -52,9 +52,11 @@ func TestMain(m *testing.M) {
 // are known to depend on the number of threads (4, 8 and 16 give three hashes).
 // The Go backend gets a small one because it is slow.
 func gradientHash(be *backend.Backend) (string, error) {
-	rows, cols := 512, 128
+	rows := 512
+	cols := 128
 	if be.Kind() == backend.Go {
-		rows, cols = 64, 32
+		rows = 64
+		cols = 32
 	}
 	e, err := NewExec(be.Compute(), func(x, w *Node) []*Node {
 		y := MatMul(Tanh(MatMul(x, w)), w)
@@ -90,7 +92,8 @@ func child(t *testing.T, name string, env ...string) (stdout, stderr string, err
 	cmd := testtool.Command(t, os.Args[0])
 	cmd.Env = append(append(os.Environ(), childEnv+"="+name), env...)
 	var out, errs bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &errs
+	cmd.Stdout = &out
+	cmd.Stderr = &errs
 	err = cmd.Run()
 	return out.String(), errs.String(), err
 }

@@ -40,8 +40,8 @@ var faults = map[string]func() error{
 	},
 }
 
-// fakeGPU returns the CPU's plugin, which the tests use in place of a device's.
-func fakeGPU(t *testing.T) string {
+// fakePlugin returns the CPU's plugin, which the tests use in place of a device's.
+func fakePlugin(t *testing.T) string {
 	t.Helper()
 	backendtest.CPU(t)
 	path, err := backend.Install(t.Context(), backend.Options{Offline: true})
@@ -73,7 +73,7 @@ func withGPU(t *testing.T, file string) backend.Options {
 func cacheWithoutCUDA(t *testing.T) string {
 	t.Helper()
 	cache := t.TempDir()
-	installed := filepath.Dir(fakeGPU(t))
+	installed := filepath.Dir(fakePlugin(t))
 
 	link := filepath.Join(cache, "xla", filepath.Base(installed))
 	if err := errors.Join(os.Mkdir(filepath.Dir(link), 0o755), os.Symlink(installed, link)); err != nil {
@@ -88,7 +88,7 @@ func TestADeviceIsTriedAndOpened(t *testing.T) {
 	t.Setenv("XLA_FLAGS", "--xla_gpu_autotune_level=4")
 	var log, progress bytes.Buffer
 	o := backend.Options{
-		Name: "cuda:" + fakeGPU(t), Prober: []string{os.Args[0]}, Log: slog.New(slog.NewTextHandler(&log, nil)), Progress: &progress,
+		Name: "cuda:" + fakePlugin(t), Prober: []string{os.Args[0]}, Log: slog.New(slog.NewTextHandler(&log, nil)), Progress: &progress,
 	}
 	be, err := backend.Open(t.Context(), o)
 	if err != nil {
@@ -115,7 +115,7 @@ func TestADeviceIsTriedAndOpened(t *testing.T) {
 
 // A failed trial is an error if the user named the device; for Auto it is a reason in Why.
 func TestADeviceThatFailsItsTrialIsNotOpened(t *testing.T) {
-	plugin := fakeGPU(t)
+	plugin := fakePlugin(t)
 	for fault, want := range map[string]string{
 		"wrong":   "its results are wrong: the gradient of the layer is off by",
 		"crash":   "its trial ended with signal: killed",
@@ -153,10 +153,10 @@ func TestADeviceThatFailsItsTrialIsNotOpened(t *testing.T) {
 }
 
 func TestAutoTakesADeviceThatPassesItsTrial(t *testing.T) {
-	o := withGPU(t, fakeGPU(t))
+	o := withGPU(t, fakePlugin(t))
 	t.Setenv(faultEnv, "none")
 	c, err := backend.Choose(t.Context(), o)
-	if err != nil || c.Kind != backend.CUDA || c.Name != "cuda:"+fakeGPU(t) || c.Fallback { // Name has the link's target
+	if err != nil || c.Kind != backend.CUDA || c.Name != "cuda:"+fakePlugin(t) || c.Fallback { // Name has the link's target
 		t.Fatalf("auto chooses %+v, %v; want cuda", c, err)
 	}
 	// A node is started with this choice.
@@ -171,7 +171,7 @@ func TestAutoTakesADeviceThatPassesItsTrial(t *testing.T) {
 }
 
 func TestATrialEndsWithItsContext(t *testing.T) {
-	o := withGPU(t, fakeGPU(t))
+	o := withGPU(t, fakePlugin(t))
 	t.Setenv(faultEnv, "hang")
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
@@ -181,7 +181,7 @@ func TestATrialEndsWithItsContext(t *testing.T) {
 }
 
 func TestADeviceThatCannotBeTriedIsNotOpened(t *testing.T) {
-	o := withGPU(t, fakeGPU(t))
+	o := withGPU(t, fakePlugin(t))
 	o.Prober = nil
 	c, err := backend.Choose(t.Context(), o)
 	if err != nil || c.Kind != backend.CPU ||

@@ -99,7 +99,7 @@ const maxFakeGPUs = 16
 
 // FailureEnv is the environment variable that simulates a faulty device: with 2@100, device 2 of the fake GPU fails
 // after 100 programs. With 2@100:hang it hangs instead; fakegpu.ParseFault lists the others.
-const FailureEnv = "CARILLON_STANDIN_FAILS"
+const FailureEnv = "CARILLON_FAKEGPU_FAILS"
 
 // fakeGPU returns a backend on the host as a stand-in for devices with o.Memory bytes each.
 func (b *Backend) fakeGPU(o Options) (_ *Backend, err error) {

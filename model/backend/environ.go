@@ -34,7 +34,7 @@ func settings(threads int, environ []string) []setting {
 		name, _, _ := strings.Cut(entry, "=")
 		// oneDNN, inside the plugin, reads instruction sets and precisions from these.
 		if strings.HasPrefix(name, "ONEDNN_") || strings.HasPrefix(name, "DNNL_") {
-			all = append(all, setting{name, ""})
+			all = append(all, setting{name: name, value: ""})
 		}
 	}
 	return all

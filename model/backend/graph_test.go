@@ -20,7 +20,8 @@ type tensor struct {
 }
 
 func randomTensor(seed uint64, dims ...int) tensor {
-	x, key := tensor{shape: shapes.Make(dtypes.Float32, dims...)}, rng.NewKey(seed, rng.ForInit)
+	x := tensor{shape: shapes.Make(dtypes.Float32, dims...)}
+	key := rng.NewKey(seed, rng.ForInit)
 	for i := range x.shape.Size() {
 		x.values = append(x.values, key.Uniform(uint64(i))-0.5)
 	}
@@ -40,7 +41,8 @@ func compile(t *testing.T, be *backend.Backend, build func([]*Node) []*Node, inp
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = b.Finalize() })
-		nodes, buffers = append(nodes, Parameter(g, fmt.Sprint("x", i), x.shape)), append(buffers, b)
+		nodes = append(nodes, Parameter(g, fmt.Sprint("x", i), x.shape))
+		buffers = append(buffers, b)
 	}
 	if err := g.Compile(build(nodes)...); err != nil {
 		t.Fatal(err)

@@ -103,7 +103,7 @@ func (k *keeper) compile(r *compileRequest) unsafe.Pointer {
 	c := k.clientOf(r.client)
 	file := c.cache.file(r.texts())
 	defer file.lock()()
-	id := programID{c, file.path}
+	id := programID{client: c, path: file.path}
 	if r.loaded = k.use(id); r.loaded != nil {
 		return nil
 	}
@@ -139,7 +139,8 @@ func (k *keeper) use(id programID) unsafe.Pointer {
 func (k *keeper) share(id programID, loaded unsafe.Pointer) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.shared[id], k.users[loaded] = loaded, []*client{id.client}
+	k.shared[id] = loaded
+	k.users[loaded] = []*client{id.client}
 }
 
 // allocatorOf returns the allocator of one of the client's devices.
@@ -186,7 +187,7 @@ func (k *keeper) free(args unsafe.Pointer) unsafe.Pointer {
 
 // programCache returns the user's cache, for programs that depend on these things.
 func (o Options) programCache(maker ...any) programCache {
-	c := programCache{o.ProgramDir, fmt.Sprintln(maker...)}
+	c := programCache{dir: o.ProgramDir, maker: fmt.Sprintln(maker...)}
 	if c.dir != "" {
 		return c
 	}

@@ -6,7 +6,8 @@ import (
 )
 
 func TestTheUsersOwnSettingsOfTheCLibraryStay(t *testing.T) {
-	ours, arenas := strings.Join(tunables[:2], ":"), ":"+tunables[3]
+	ours := strings.Join(tunables[:2], ":")
+	arenas := ":" + tunables[3]
 	for _, tt := range []struct {
 		had, want string
 	}{

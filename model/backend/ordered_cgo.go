@@ -21,7 +21,9 @@ import (
 // ordered is XLA with float32 products and sums by package kernels, whose order of additions is defined.
 type ordered struct{ *xla.Backend }
 
-func (o ordered) Builder(name string) compute.Builder { return orderedBuilder{o.Backend.Builder(name)} }
+func (o ordered) Builder(name string) compute.Builder {
+	return orderedBuilder{Builder: o.Backend.Builder(name)}
+}
 
 // UseExpansionKernel makes y the result of kernels.Expansion, which must be what y is anyway. XLA's own loop for that
 // takes half as long as the products of a short text.
@@ -31,7 +33,7 @@ func (ordered) UseExpansionKernel(y, codes, scales, levels *graph.Node) error {
 
 type orderedBuilder struct{ compute.Builder }
 
-func (b orderedBuilder) Main() compute.Function { return orderedFunction{b.Builder.Main()} }
+func (b orderedBuilder) Main() compute.Function { return orderedFunction{Function: b.Builder.Main()} }
 
 type orderedFunction struct{ compute.Function }
 
@@ -71,7 +73,8 @@ func (f orderedFunction) ReduceSum(x compute.Value, axes ...int) (compute.Value,
 		return nil, err
 	}
 	if !a.summedFirst {
-		a.batch, a.free = a.batch*a.free, 1
+		a.batch = a.batch * a.free
+		a.free = 1
 	}
 	return result, replace(result, kernels.Sum(a.batch, a.summed, a.free), a.value)
 }
@@ -107,7 +110,13 @@ func (f orderedFunction) arrange(x compute.Value, batch, summed []int) (a operan
 	free := slices.DeleteFunc(sequence(shape.Rank()), func(axis int) bool {
 		return slices.Contains(batch, axis) || slices.Contains(summed, axis)
 	})
-	a = operand{x, size(batch), size(free), size(summed), slices.IsSorted(slices.Concat(batch, summed, free))}
+	a = operand{
+		value:       x,
+		batch:       size(batch),
+		free:        size(free),
+		summed:      size(summed),
+		summedFirst: slices.IsSorted(slices.Concat(batch, summed, free)),
+	}
 	if order := slices.Concat(batch, free, summed); !a.summedFirst && !slices.IsSorted(order) {
 		a.value, err = f.Transpose(x, order...)
 	}

@@ -29,8 +29,12 @@ var productSizes = [][4]int{
 // Each kernel gives the bits of the definition in package kernels, for each layout of the factors.
 func TestProductsAreAsDefined(t *testing.T) {
 	for _, size := range productSizes {
-		batch, m, n, k := size[0], size[1], size[2], size[3]
-		a, b := randomTensor(1, batch, m, k), randomTensor(2, batch, k, n)
+		batch := size[0]
+		m := size[1]
+		n := size[2]
+		k := size[3]
+		a := randomTensor(1, batch, m, k)
+		b := randomTensor(2, batch, k, n)
 		want := make([]float32, batch*m*n)
 		for i := range want {
 			for j := range k { // rounding twice changes one result in 2^29
@@ -81,8 +85,11 @@ func TestAllThreadsFlushDenormals(t *testing.T) {
 
 func TestSumsAreAsDefined(t *testing.T) {
 	for _, size := range [][3]int{{1, 1, 1}, {3, 15, 1}, {2, 1000, 1}, {2, 33, 5}, {1, 7, 300}} {
-		outer, k, inner := size[0], size[1], size[2]
-		x, want := randomTensor(3, outer, k, inner), make([]float32, outer*inner)
+		outer := size[0]
+		k := size[1]
+		inner := size[2]
+		x := randomTensor(3, outer, k, inner)
+		want := make([]float32, outer*inner)
 		for i := 0; i < len(x.values); i += 3 { // terms that cancel, so that the order shows even in float64
 			x.values[i] = 1e15 * float32(1-2*(i/3/inner%2))
 		}
@@ -168,7 +175,8 @@ func TestProgramsRunOnTheCallersThread(t *testing.T) {
 		randomTensor(1, 512, 512))
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	thread, process := processorTime(unix.CLOCK_THREAD_CPUTIME_ID), processorTime(unix.CLOCK_PROCESS_CPUTIME_ID)
+	thread := processorTime(unix.CLOCK_THREAD_CPUTIME_ID)
+	process := processorTime(unix.CLOCK_PROCESS_CPUTIME_ID)
 	for range 10 {
 		run()
 	}

@@ -104,7 +104,8 @@ func openPlugin(path string, forDevice bool) (*plugin, error) {
 	if p, ok := plugins[path]; ok {
 		return p, nil
 	}
-	name, symbol := C.CString(path), C.CString(pjrt.GetPJRTApiFunctionName)
+	name := C.CString(path)
+	symbol := C.CString(pjrt.GetPJRTApiFunctionName)
 	defer C.free(unsafe.Pointer(name))
 	defer C.free(unsafe.Pointer(symbol))
 	library := C.dlopen(name, C.RTLD_LAZY|C.RTLD_LOCAL)
@@ -124,7 +125,7 @@ func openPlugin(path string, forDevice bool) (*plugin, error) {
 	if err := pjrt.RegisterPreloadedPlugin(path, uintptr(unsafe.Pointer(hooked))); err != nil {
 		return nil, err
 	}
-	plugins[path] = &plugin{api, sync.OnceValue(func() error { return kernels.Register(unsafe.Pointer(api)) })}
+	plugins[path] = &plugin{api: api, registerKernels: sync.OnceValue(func() error { return kernels.Register(unsafe.Pointer(api)) })}
 	return plugins[path], nil
 }
 

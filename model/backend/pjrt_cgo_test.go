@@ -23,7 +23,7 @@ func withEachClient(t *testing.T, test func(*testing.T, *backend.Backend)) {
 	t.Run(backend.CPU, func(t *testing.T) { test(t, backendtest.CPU(t)) })
 	t.Run(backend.FakeGPU, func(t *testing.T) { test(t, backendtest.FakeGPU(t, 0)) })
 	t.Run(backend.TPU, func(t *testing.T) {
-		be, err := backend.Open(t.Context(), backend.Options{Name: "tpu:" + fakeGPU(t), Tried: true})
+		be, err := backend.Open(t.Context(), backend.Options{Name: "tpu:" + fakePlugin(t), Tried: true})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -49,7 +49,8 @@ func TestEqualProgramsAreShared(t *testing.T) { withEachClient(t, testProgramsAr
 
 func testProgramsAreShared(t *testing.T, be *backend.Backend) {
 	before := backend.ProgramsInMemory()
-	first, second := cosine(t, be), cosine(t, be)
+	first := cosine(t, be)
+	second := cosine(t, be)
 	if n := backend.ProgramsInMemory() - before; n != 1 {
 		t.Errorf("%d programs are in memory, want 1", n)
 	}

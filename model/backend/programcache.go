@@ -43,7 +43,7 @@ func (c programCache) file(program, options []byte) cachedProgram {
 		fmt.Fprintf(h, "%d\n", len(part))
 		h.Write(part)
 	}
-	return cachedProgram{filepath.Join(c.dir, hex.EncodeToString(h.Sum(nil)))}
+	return cachedProgram{path: filepath.Join(c.dir, hex.EncodeToString(h.Sum(nil)))}
 }
 
 // lock makes other processes wait that want to compile the same program.

@@ -41,7 +41,8 @@ func (p *Programs) graph(name string, inputs []compute.Buffer, build func(*Graph
 	if g, ok := p.compiled[key]; ok {
 		return g, nil
 	}
-	g, in := NewGraph(p.be, "small"), make([]*Node, len(all))
+	g := NewGraph(p.be, "small")
+	in := make([]*Node, len(all))
 	for i, shape := range all {
 		in[i] = Parameter(g, fmt.Sprint("input_", i), shape)
 	}

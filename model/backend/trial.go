@@ -43,7 +43,7 @@ func (o Options) Test(ctx context.Context, name string) (TestResult, error) {
 	if o.Progress != nil {
 		fmt.Fprintf(o.Progress, "testing %s in a separate process\n", name)
 	}
-	t := trial{append(slices.Clone(o.Prober), "--backend", name, "--threads", strconv.Itoa(o.Threads)), o.ProberEnv, trialTimeout}
+	t := trial{command: append(slices.Clone(o.Prober), "--backend", name, "--threads", strconv.Itoa(o.Threads)), env: o.ProberEnv, timeout: trialTimeout}
 	result, err := t.on(o.Devices).result(ctx)
 	if err != nil || !o.FlashAttention || strings.HasPrefix(name, TPU) { // the model says that a TPU has none
 		return result, err

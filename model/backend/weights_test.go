@@ -17,7 +17,8 @@ import (
 func TestAProductUsesNewNumbersAtAnOldAddress(t *testing.T) {
 	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
 		const rows, cols = 128, 512
-		x, w := shapes.Make(dtypes.Float32, rows, cols), shapes.Make(dtypes.Float32, cols, cols)
+		x := shapes.Make(dtypes.Float32, rows, cols)
+		w := shapes.Make(dtypes.Float32, cols, cols)
 		g := NewGraph(be.Compute(), t.Name())
 		if err := g.Compile(MatMul(Parameter(g, "x", x), Parameter(g, "w", w))); err != nil {
 			t.Fatal(err)

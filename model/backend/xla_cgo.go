@@ -49,7 +49,7 @@ const sameMath = "xla_cpu_disable_platform_dependent_math,-enable-epilogue-vecto
 
 // serialLoops is for a process that has a batch for each thread.
 var serialLoops = xlaFlag{
-	"xla_disable_hlo_passes", "cpu-parallel-task-assigner", "splitting a loop across threads would only disturb their batches",
+	name: "xla_disable_hlo_passes", value: "cpu-parallel-task-assigner", reason: "splitting a loop across threads would only disturb their batches",
 }
 
 // Computing says that a thread is busy with a batch, until done is called. The threads that are not share the products.
@@ -91,7 +91,8 @@ func openCPU(ctx context.Context, o Options) (*Backend, error) {
 	with := "no AVX2: its bits differ from those of other processors"
 	if isa != nil {
 		isa.Use()
-		b.compute, with = ordered{be}, isa.Name
+		b.compute = ordered{Backend: be}
+		with = isa.Name
 	}
 	b.choice.Why = fmt.Sprintf("cpu: XLA with %s and %s, plugin %s", english.Plural(o.Threads, "thread", ""), with, path)
 	return b, nil

@@ -206,7 +206,8 @@ func (a AdapterInfo) hub(tensors []safetensors.Tensor) (c hubConfig, err error) 
 	}
 	name := methods.AdapterName
 	c = hubConfig{ModelName: a.Base, Name: &name, Version: hubVersion}
-	c.HiddenSize, c.ModelType = a.traits.Width, a.modelType
+	c.HiddenSize = a.traits.Width
+	c.ModelType = a.modelType
 	if c.ModelClass, err = className(c.ModelType, a.classSuffix(c.ModelType)); err != nil {
 		return c, err
 	}
@@ -243,8 +244,8 @@ func bottleneckOf(b job.Bottleneck, width int) *bottleneckConfig {
 	a := methods.NewAdapter(b)
 	c := &bottleneckConfig{
 		AfterFeedForward: true, AfterAttention: a.Architecture == "double_seq_bn", Parallel: a.Architecture == "par_bn",
-		ReductionFactor: factors{a.ReductionFactor, a.ReductionFactors}, LeaveOut: append([]int{}, a.LeaveOut...),
-		NonLinearity: a.NonLinearity, InitWeights: a.InitWeights, Scaling: scaling{decimal(a.Scaling), a.LearnScaling},
+		ReductionFactor: factors{all: a.ReductionFactor, each: a.ReductionFactors}, LeaveOut: append([]int{}, a.LeaveOut...),
+		NonLinearity: a.NonLinearity, InitWeights: a.InitWeights, Scaling: scaling{number: decimal(a.Scaling), learned: a.LearnScaling},
 		LNBefore: a.LNBefore, LNAfter: a.LNAfter, CrossAdapter: a.CrossAdapter,
 		OriginalLNBefore: a.OriginalLNBefore, OriginalLNAfter: true, ResidualBeforeLN: a.ResidualBeforeLN,
 	}

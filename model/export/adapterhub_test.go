@@ -19,9 +19,11 @@ func hubOf(t *testing.T, dir string) AdapterInfo {
 	t.Helper()
 	kind, model, _ := strings.Cut(dir, "-")
 	info := modelOf(t, model)
-	info.Method, info.Bottleneck = "adapter", &job.Bottleneck{Architecture: kind, ReductionFactor: 4}
+	info.Method = "adapter"
+	info.Bottleneck = &job.Bottleneck{Architecture: kind, ReductionFactor: 4}
 	if kind == "cross" {
-		info.Bottleneck.Architecture, info.Bottleneck.CrossAdapter = "double_seq_bn", true
+		info.Bottleneck.Architecture = "double_seq_bn"
+		info.Bottleneck.CrossAdapter = true
 	}
 	return info
 }
@@ -36,7 +38,8 @@ var hubDirs = []string{
 func TestBottlenecksAreWhatAdapterHubWrites(t *testing.T) {
 	for _, dir := range hubDirs {
 		t.Run(dir, func(t *testing.T) {
-			theirs, out := filepath.Join("testdata", dir), filepath.Join(t.TempDir(), "adapter")
+			theirs := filepath.Join("testdata", dir)
+			out := filepath.Join(t.TempDir(), "adapter")
 			read, tensors, err := Open(theirs)
 			if err != nil {
 				t.Fatal(err)
@@ -74,7 +77,8 @@ func checkHub(t *testing.T, ours, theirs string) {
 			t.Errorf("%s has\n%q, want\n%q", file, got, want)
 		}
 		config := map[string]string{hubWeightsFile: adapterConfigFile, hubHeadFile: hubHeadConfigFile}[file]
-		mine, hub := keysOf(t, filepath.Join(ours, config)), keysOf(t, filepath.Join(theirs, config))
+		mine := keysOf(t, filepath.Join(ours, config))
+		hub := keysOf(t, filepath.Join(theirs, config))
 		if file == hubWeightsFile {
 			hub["name"] = methods.AdapterName
 		}
@@ -114,7 +118,8 @@ func TestScalingsAreWrittenWithAPoint(t *testing.T) {
 
 // Every section that a recipe can have is the same after writing and reading.
 func TestBottlenecksAreReadAsTheyWereWritten(t *testing.T) {
-	no, yes := false, true
+	no := false
+	yes := true
 	for _, b := range []job.Bottleneck{
 		{
 			Architecture: "seq_bn", ReductionFactor: 4, ReductionFactors: map[string]float64{"0": 8}, NonLinearity: "tanh",

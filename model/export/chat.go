@@ -53,7 +53,8 @@ func withoutChatTemplate(format job.InputFormat) job.InputFormat {
 // template's defaults. A processor's chat_template.json is converted, because tokenizers and GGUF do not read it, and
 // processors prefer it to the trained template.
 func writeModelTemplate(dir string, settings Settings) error {
-	processorFile, kwargs := filepath.Join(dir, "chat_template.json"), settings.Input.ChatTemplateKwargs
+	processorFile := filepath.Join(dir, "chat_template.json")
+	kwargs := settings.Input.ChatTemplateKwargs
 	_, errProcessor := os.Stat(processorFile)
 	if err := writeChatTemplate(dir, settings); err != nil || kwargs == "" && errProcessor != nil {
 		return err
@@ -71,7 +72,8 @@ func writeModelTemplate(dir string, settings Settings) error {
 
 // copyNamedTemplates copies the base's other chat templates, such as that for tools, unless the model has learned the recipe's.
 func copyNamedTemplates(dir, baseDir string, settings Settings) error {
-	from, to := filepath.Join(baseDir, hub.TemplatesDir), filepath.Join(dir, hub.TemplatesDir)
+	from := filepath.Join(baseDir, hub.TemplatesDir)
+	to := filepath.Join(dir, hub.TemplatesDir)
 	entries, err := os.ReadDir(from)
 	if settings.Input.ChatTemplate != "" || errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -116,7 +118,8 @@ func writeStopTokens(dir string) error {
 		return err
 	}
 	path := filepath.Join(dir, generationFile)
-	generation, old := map[string]json.RawMessage{}, config[endOfTextKey]
+	generation := map[string]json.RawMessage{}
+	old := config[endOfTextKey]
 	if text, err := bounded.ReadFile(path, bounded.Config); err == nil {
 		if err := json.Unmarshal(text, &generation); err != nil {
 			return err

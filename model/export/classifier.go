@@ -108,7 +108,8 @@ func className(modelType, purpose string) (string, error) {
 func setTask(config map[string]json.RawMessage, settings Settings) error {
 	var modelType string
 	_ = json.Unmarshal(config["model_type"], &modelType) // className returns the error
-	purpose, values := "ForMaskedLM", map[string]any{}
+	purpose := "ForMaskedLM"
+	values := map[string]any{}
 	if family, ok := families.ByModelType[modelType]; ok {
 		purpose = family.Heads[0]
 	}
@@ -119,9 +120,11 @@ func setTask(config map[string]json.RawMessage, settings Settings) error {
 		purpose = settings.TaskType.HF().Class
 	}
 	if labels := writerFor(settings.TaskType).labels; labels != nil {
-		names, numbers := map[string]string{}, map[string]int{}
+		names := map[string]string{}
+		numbers := map[string]int{}
 		for i, label := range labels(settings) {
-			names[strconv.Itoa(i)], numbers[label] = label, i
+			names[strconv.Itoa(i)] = label
+			numbers[label] = i
 		}
 		values["id2label"], values["label2id"] = names, numbers
 		if problem := settings.TaskType.HF().ProblemType; problem != "" {

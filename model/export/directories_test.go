@@ -66,7 +66,8 @@ func adapted(t *testing.T, base string, spec export.Settings, tensors []safetens
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { s.Close() })
-	flat, left := make([]float32, s.Size()), len(tensors)
+	flat := make([]float32, s.Size())
+	left := len(tensors)
 	for _, p := range s.Params() {
 		for _, tensor := range tensors {
 			if tensor.Name == p.Name {
@@ -137,7 +138,8 @@ func compare(t *testing.T, got []float32, want []int32) {
 	if len(got) != len(want) {
 		t.Fatalf("%d logits, want %d", len(got), len(want))
 	}
-	off, top := 0.0, 0.0
+	off := 0.0
+	top := 0.0
 	for i, bits := range want {
 		if x := float64(math.Float32frombits(uint32(bits))); x != 0 {
 			off, top = max(off, math.Abs(x-float64(got[i]))), max(top, math.Abs(x))

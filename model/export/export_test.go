@@ -22,7 +22,9 @@ import (
 // classifierOf is an adapter with the configuration of testdata/lora-gpt2-cls.
 func classifierOf() AdapterInfo {
 	a := adapterOf("c_attn")
-	a.Base, a.TaskType, a.Labels = "models/gpt2-cls", tasks.SeqCls, []string{"negative", "neutral", "positive"}
+	a.Base = "models/gpt2-cls"
+	a.TaskType = tasks.SeqCls
+	a.Labels = []string{"negative", "neutral", "positive"}
 	return a
 }
 
@@ -104,7 +106,8 @@ func checkAdapter(t *testing.T, theirs string, info AdapterInfo, tensors []safet
 	if sum != sumOf(want) {
 		t.Errorf("the hash is %s, want that of the file, %s", sum, sumOf(want))
 	}
-	ours, peft := keysOf(t, filepath.Join(out, adapterConfigFile)), keysOf(t, filepath.Join(theirs, adapterConfigFile))
+	ours := keysOf(t, filepath.Join(out, adapterConfigFile))
+	peft := keysOf(t, filepath.Join(theirs, adapterConfigFile))
 	delete(peft, "peft_version")
 	if saved, ok := peft["modules_to_save"].([]any); ok { // PEFT may name one twice
 		peft["modules_to_save"] = slices.Compact(saved)
@@ -133,14 +136,17 @@ func TestAllLinearNamesEachModule(t *testing.T) {
 }
 
 func TestAnAdaptersConfigurationIsReadBack(t *testing.T) {
-	language, classifier := adapterOf("c_attn"), classifierOf()
-	language.TaskType, classifier.Labels = tasks.CausalLM, []string{"LABEL_0", "LABEL_1", "LABEL_2"}
+	language := adapterOf("c_attn")
+	classifier := classifierOf()
+	language.TaskType = tasks.CausalLM
+	classifier.Labels = []string{"LABEL_0", "LABEL_1", "LABEL_2"}
 	for _, tt := range []struct {
 		dir  string
 		want AdapterInfo
 		n    int
 	}{{"lora-gpt2", language, 4}, {"lora-gpt2-cls", classifier, 5}} {
-		tt.want.LoRA.RankPattern, tt.want.LoRA.AlphaPattern = map[string]int{}, map[string]float64{}
+		tt.want.LoRA.RankPattern = map[string]int{}
+		tt.want.LoRA.AlphaPattern = map[string]float64{}
 		if info, tensors, err := Open("testdata/" + tt.dir); err != nil || len(tensors) != tt.n || !reflect.DeepEqual(info, tt.want) {
 			t.Errorf("%s: read %+v and %d tensors, want %+v and %d; %v", tt.dir, info, len(tensors), tt.want, tt.n, err)
 		}
@@ -195,7 +201,9 @@ func TestWhatPEFTWritesInSeveralWaysIsRead(t *testing.T) {
 		`"target_modules": "all-linear"`:                         {TargetModules: []string{"all-linear"}},
 	} {
 		info, err := parseLoRA([]byte(`{"peft_type": "LORA", ` + text + `}`))
-		want.R, want.LoraAlpha, want.Bias = 8, 8, "none"
+		want.R = 8
+		want.LoraAlpha = 8
+		want.Bias = "none"
 		if err != nil || !reflect.DeepEqual(*info.LoRA, want) {
 			t.Errorf("%s: %+v, %v; want %+v", text, info.LoRA, err, want)
 		}

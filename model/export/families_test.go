@@ -137,7 +137,8 @@ func TestTheLibrariesGiveTheLogitsOfPublishedEncoders(t *testing.T) {
 		for i, row := range want.Logits {
 			for k, logit := range row {
 				d := got[40*i*len(row)+k] - logit
-				difference, largest = max(difference, d, -d), max(largest, logit, -logit)
+				difference = max(difference, d, -d)
+				largest = max(largest, logit, -logit)
 			}
 		}
 		t.Logf("%s: logits up to %.1f differ by at most %.1e", name, largest, difference)
@@ -164,7 +165,8 @@ func exportAll(t *testing.T, family families.Family, base string, specs []job.Sp
 			continue
 		}
 		for _, spec := range specs {
-			spec.TaskType, spec.BaseModel = task, base
+			spec.TaskType = task
+			spec.BaseModel = base
 			if task.HasHead() {
 				spec.Labels = []string{"bad", "good", "odd"}
 			}
@@ -186,7 +188,8 @@ func (r result) export(t *testing.T, spec job.Spec) []result {
 		return nil
 	}
 	require(t, err)
-	flat, manifest := s.Initial(), checkpoint.Manifest{}
+	flat := s.Initial()
+	manifest := checkpoint.Manifest{}
 	for i := range flat {
 		flat[i] += 0.1 * (rng.Key{1, 2}.Uniform(uint64(i)) - 0.5)
 	}
@@ -217,7 +220,8 @@ func sessionOn(t *testing.T, dir string, spec model.Settings) (*model.Session, e
 // logitsWith returns the logits of a session with these trainable parameters, and closes it.
 func logitsWith(t *testing.T, s *model.Session, flat []float32) (logits []float32) {
 	in := shard.PadInputs([]shard.Example{{Tokens: []int32{5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16}}}, 1, 12)
-	in.DecoderTokens, in.TargetLen = []int32{0, 5}, 2
+	in.DecoderTokens = []int32{0, 5}
+	in.TargetLen = 2
 	err := s.Upload(flat)
 	require(t, err)
 	if s.Task().HasHead() {
@@ -234,7 +238,9 @@ func (r result) check(t *testing.T) {
 	info, tensors, err := OpenOn(r.Dir, r.Base)
 	dir := r.Base
 	if errors.Is(err, fs.ErrNotExist) {
-		dir, info.Settings, err = r.Dir, Settings{Tuning: job.Tuning{Method: "full"}}, nil
+		dir = r.Dir
+		info.Settings = Settings{Tuning: job.Tuning{Method: "full"}}
+		err = nil
 	}
 	require(t, err)
 	s, err := sessionOn(t, dir, info.ForSession())
@@ -292,8 +298,10 @@ func TestForeignAdaptersOnAMultimodalModel(t *testing.T) {
 				Data: []float32{1}},
 				safetensors.Tensor{Name: peftPrefix + module + ".lora_B.weight", Shape: []int{1, 1}, Data: []float32{b}})
 		}
-		dir, theirs := filepath.Join(t.TempDir(), "adapter"), adapterOf("q_proj")
-		theirs.LoRA.R, theirs.LoRA.AlphaPattern = 1, map[string]float64{text: 3}
+		dir := filepath.Join(t.TempDir(), "adapter")
+		theirs := adapterOf("q_proj")
+		theirs.LoRA.R = 1
+		theirs.LoRA.AlphaPattern = map[string]float64{text: 3}
 		_, err := Adapter(dir, theirs, tensors)
 		require(t, err)
 		info, _, err := OpenOn(dir, "../testdata/families/models/gemma3-wrapped")

@@ -118,7 +118,8 @@ func writeModel(
 	dir string, infos []safetensors.Info, maxSize int64, value func(t safetensors.Info, dst []float32) error,
 ) (sum string, err error) {
 	shards, total := splitShards(infos, maxSize)
-	fileOf, h := map[string]string{}, sha256.New()
+	fileOf := map[string]string{}
+	h := sha256.New()
 	for i, shard := range shards {
 		name := safetensors.SingleFile
 		if len(shards) > 1 {

@@ -85,7 +85,8 @@ func checkConfig(t *testing.T, out, base, dtype string) {
 	if dtype == "" {
 		dtype = "float32"
 	}
-	got, want := keysOf(t, filepath.Join(out, configFile)), keysOf(t, filepath.Join(base, configFile))
+	got := keysOf(t, filepath.Join(out, configFile))
+	want := keysOf(t, filepath.Join(base, configFile))
 	want["torch_dtype"], want["dtype"], want[exportedBy] = dtype, dtype, us
 	delete(want, "transformers_version")
 	if !reflect.DeepEqual(got, want) {
@@ -114,7 +115,8 @@ func TestAClassifierIsReadAsTransformersReadsIt(t *testing.T) {
 			"architectures": []any{"GPT2LMHeadModel"}, "problem_type": nil, "id2label": nil, "label2id": nil, "pad_token_id": nil,
 		}},
 	} {
-		dir, out := base(t), filepath.Join(t.TempDir(), "model")
+		dir := base(t)
+		out := filepath.Join(t.TempDir(), "model")
 		if _, err := FullModel(out, dir, Settings{
 			TaskType: tt.task, Labels: tt.labels,
 		}, weightsOf(t, dir)); err != nil {
@@ -168,7 +170,8 @@ func TestTheBaseIsNeverReplaced(t *testing.T) {
 }
 
 func TestNumbersThatFloat16CannotHold(t *testing.T) {
-	dir, parent := base(t), t.TempDir()
+	dir := base(t)
+	parent := t.TempDir()
 	tensors := weightsOf(t, dir)
 	tensors[0].Data[0] = 1e6
 	if _, err := FullModel(filepath.Join(parent, "model"), dir, Settings{
@@ -236,7 +239,8 @@ func TestWhatIsSavedIsExported(t *testing.T) {
 		}},
 	} {
 		store := saved(t, tt.spec, tt.tensors)
-		out, direct := filepath.Join(t.TempDir(), "out"), filepath.Join(t.TempDir(), "direct")
+		out := filepath.Join(t.TempDir(), "out")
+		direct := filepath.Join(t.TempDir(), "direct")
 		got, err := FromStore(t.Context(), store, Job{ID: "j1"}, out, dir)
 		if err != nil {
 			t.Fatal(err)
@@ -261,7 +265,8 @@ func TestWhatIsSavedIsExported(t *testing.T) {
 
 // The pad token is the tokenizer's, if it has one.
 func TestRowsArePaddedAsTheTokenizerDoes(t *testing.T) {
-	dir, out := base(t), filepath.Join(t.TempDir(), "model")
+	dir := base(t)
+	out := filepath.Join(t.TempDir(), "model")
 	tokenizerDir := t.TempDir()
 	if err := tokenizertest.Write(tokenizerDir, "the bell rings", 258, "<|end|>", "<pad>"); err != nil {
 		t.Fatal(err)
@@ -290,7 +295,9 @@ func TestRowsArePaddedAsTheTokenizerDoes(t *testing.T) {
 // Weights that are too many for one file are in several, with an index, and have the
 // same numbers.
 func TestALargeModelIsInSeveralFiles(t *testing.T) {
-	dir, out, whole := modelDir("gpt2"), filepath.Join(t.TempDir(), "out"), filepath.Join(t.TempDir(), "whole")
+	dir := modelDir("gpt2")
+	out := filepath.Join(t.TempDir(), "out")
+	whole := filepath.Join(t.TempDir(), "whole")
 	tensors := weightsOf(t, dir)
 	sum, err := writeFullModel(out, dir, Settings{}, tensors, 40_000)
 	if err != nil {
@@ -323,7 +330,8 @@ func TestALargeModelIsInSeveralFiles(t *testing.T) {
 
 // Names are used again, and HEAD can move. Only the wanted job's checkpoint is exported.
 func TestCheckpointOfAnotherJobIsNotExported(t *testing.T) {
-	store, out := saved(t, jobOf(adapterOf("c_attn")), fixture(t)), filepath.Join(t.TempDir(), "out")
+	store := saved(t, jobOf(adapterOf("c_attn")), fixture(t))
+	out := filepath.Join(t.TempDir(), "out")
 	for why, want := range map[string]Job{"another job": {ID: "j1", Identity: "ff"}, "has been restored": {ID: "j1", Step: 8}} {
 		if _, err := FromStore(t.Context(), store, want, out, ""); err == nil || !strings.Contains(err.Error(), why) {
 			t.Errorf("%+v: the error is %v, want %q", want, err, why)

@@ -52,7 +52,8 @@ func TestModelfile(t *testing.T) {
 			{{"system", "S"}, {"user", "Q1"}, {"assistant", "A1"}, {"user", "Q2"}},
 		} {
 			var got strings.Builder
-			system, messages := "", []chat.Message{}
+			system := ""
+			messages := []chat.Message{}
 			for _, m := range talk {
 				messages = append(messages, chat.Message{Role: m.Role, Content: m.Content})
 				if m.Role == "system" {
@@ -72,7 +73,8 @@ func TestModelfile(t *testing.T) {
 
 // A GGUF file is made from an export, so that must have the base's templates, unless the model has learned another one.
 func TestExportsKeepNamedChatTemplates(t *testing.T) {
-	base, out := t.TempDir(), filepath.Join(t.TempDir(), "out")
+	base := t.TempDir()
+	out := filepath.Join(t.TempDir(), "out")
 	const named = "additional_chat_templates/tool_use.jinja"
 	if err := os.CopyFS(base, fstest.MapFS{"config.json": {Data: []byte("{}")}, named: {Data: []byte("T")}}); err != nil {
 		t.Fatal(err)

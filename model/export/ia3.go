@@ -27,7 +27,7 @@ type ia3Config struct {
 	TaskType       *string  `json:"task_type"`
 }
 
-var _ = addFormat("ia3", "IA3", writeIA3, reader{parseIA3, func(a AdapterInfo, tensors []safetensors.Tensor) error {
+var _ = addFormat("ia3", "IA3", writeIA3, reader{parse: parseIA3, check: func(a AdapterInfo, tensors []safetensors.Tensor) error {
 	_, _, err := a.scaled(tensors)
 	return err
 }})
@@ -48,9 +48,11 @@ func writeIA3(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum stri
 	}
 	if s := a.IA3; s != nil && len(s.TargetModules) > 0 && !slices.Contains(s.TargetModules, methods.AllLinear) &&
 		!a.traits.Multimodal {
-		c.TargetModules, c.FeedForward = s.TargetModules, s.FeedforwardModules
+		c.TargetModules = s.TargetModules
+		c.FeedForward = s.FeedforwardModules
 	} else {
-		c.TargetModules, c.FeedForward = slices.Concat(outputs, inputs), inputs
+		c.TargetModules = slices.Concat(outputs, inputs)
+		c.FeedForward = inputs
 	}
 	return a.writePEFT(dir, c, tensors)
 }

@@ -231,7 +231,9 @@ func checkSameBottleneck(ours, theirs job.Bottleneck) error {
 // initial values.
 func bottleneckKeys(b job.Bottleneck) (keys map[string]json.RawMessage, err error) {
 	c := bottleneckOf(b, 1)
-	c.ReductionFactor, c.LeaveOut, c.InitWeights = factors{}, nil, ""
+	c.ReductionFactor = factors{}
+	c.LeaveOut = nil
+	c.InitWeights = ""
 	text, err := json.Marshal(c)
 	if err == nil {
 		err = json.Unmarshal(text, &keys)

@@ -141,7 +141,8 @@ func TestAdaptersThatDoNotFitTheJob(t *testing.T) {
 		want   string
 	}{
 		"another base": {"lora-gpt2", func(s *model.Settings, p []checkpoint.Param) []checkpoint.Param {
-			s.BaseModel, p[0].Shape = "other", []int{8, 64}
+			s.BaseModel = "other"
+			p[0].Shape = []int{8, 64}
 			return p
 		}, "expected [8 64]"},
 		"fewer layers": {"seq_bn-llama", func(_ *model.Settings, p []checkpoint.Param) []checkpoint.Param {

@@ -144,7 +144,8 @@ func (s *scaler) writeBetween(dir, baseDir, resultDir string) (sum string, err e
 
 // counterpart returns the name in base of a result's tensor, or "" for a new head or pooler.
 func counterpart(base *safetensors.Dir, names nn.Traits, t safetensors.Info) (string, error) {
-	name, all := names.ParamName(t.Name), base.Tensors()
+	name := names.ParamName(t.Name)
+	all := base.Tensors()
 	i := slices.IndexFunc(all, func(b safetensors.Info) bool { return names.ParamName(b.Name) == name })
 	if i < 0 { // files may hold only a copy
 		i = slices.IndexFunc(all, func(b safetensors.Info) bool { return names.TiedTo(b.Name) == name })

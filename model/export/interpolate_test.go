@@ -17,7 +17,8 @@ func TestScaledIsBetweenBaseAndResult(t *testing.T) {
 	adapters, _ := filepath.Glob("testdata/*/adapter_config.json")
 	tried := 0
 	for _, config := range adapters {
-		adapter, dir := filepath.Dir(config), t.TempDir()
+		adapter := filepath.Dir(config)
+		dir := t.TempDir()
 		name := filepath.Base(adapter)
 		base := modelDir(name[strings.LastIndex(name, "-")+1:])
 		if _, err := mergeFully(dir+"/result", base, adapter); err != nil {
@@ -55,7 +56,8 @@ func checkBetween(t *testing.T, what string, base, result, scaled map[string]saf
 }
 
 func TestAFullModelIsScaledButNotItsNewHead(t *testing.T) {
-	dir, base := t.TempDir(), modelDir("llama")
+	dir := t.TempDir()
+	base := modelDir("llama")
 	trained := []safetensors.Tensor{{Name: "score.weight", Shape: []int{2, 3}, Data: []float32{1, 2, 3, 4, 5, 6}}}
 	for _, x := range tensorsOfDir(t, base) {
 		x.Data[0]++

@@ -21,7 +21,7 @@ const (
 // peftPrefix starts the keys of an adapter's tensors, because PEFT wraps the model.
 const peftPrefix = "base_model.model."
 
-var _ = addFormat("lora", "LORA", writeLoRA, reader{parseLoRA, func(a AdapterInfo, tensors []safetensors.Tensor) error {
+var _ = addFormat("lora", "LORA", writeLoRA, reader{parse: parseLoRA, check: func(a AdapterInfo, tensors []safetensors.Tensor) error {
 	_, err := a.loraTensors(tensors)
 	return err
 }})
@@ -133,7 +133,9 @@ func (a AdapterInfo) lora(adapted []string) loraConfig {
 		TargetModules: l.TargetModules, TaskType: peftTask(a.TaskType), UseDoRA: l.UseDoRA, UseRSLoRA: l.UseRSLoRA,
 	}
 	if slices.Contains(l.TargetModules, methods.AllLinear) || a.traits.Multimodal { // a tower has modules of the same names
-		c.TargetModules, c.ExcludeModules, c.LayersToTransform = adapted, nil, nil
+		c.TargetModules = adapted
+		c.ExcludeModules = nil
+		c.LayersToTransform = nil
 	}
 	if l.InitLoraWeights == "gaussian" {
 		c.InitLoRAWeights = l.InitLoraWeights
@@ -232,10 +234,12 @@ func isTrained(l methods.LoRA, key string) bool {
 // checkLoRATensors returns an error if the tensors of a module are incomplete or do not
 // fit.
 func checkLoRATensors(l methods.LoRA, path string, have map[string]safetensors.Tensor) error {
-	a, b := have["lora_A.weight"], have["lora_B.weight"]
+	a := have["lora_A.weight"]
+	b := have["lora_B.weight"]
 	want := 2
 	if have["lora_embedding_A"].Name != "" || have["lora_embedding_B"].Name != "" {
-		a, b = have["lora_embedding_A"], have["lora_embedding_B"]
+		a = have["lora_embedding_A"]
+		b = have["lora_embedding_B"]
 	} else if l.UseDoRA {
 		want = 3
 	}

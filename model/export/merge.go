@@ -184,7 +184,8 @@ func (m *merger) list(baseDir string, settings Settings) (infos []safetensors.In
 		return slices.ContainsFunc(m.base.Tensors(), func(t safetensors.Info) bool { return names.ParamName(t.Name) == name })
 	}
 	for _, t := range m.base.Tensors() {
-		name, original := names.ParamName(t.Name), names.TiedTo(t.Name)
+		name := names.ParamName(t.Name)
+		original := names.TiedTo(t.Name)
 		if !t.DType.Float() || names.UnusedReason(t.Name) != "" || m.inOldHead(name, t.Shape) ||
 			original != "" && (holds(original) || m.tensors[original] != "") {
 			continue
@@ -339,7 +340,8 @@ func splitShards(infos []safetensors.Info, maxSize int64) (shards [][]safetensor
 		bytes := t.Bytes()
 		total += bytes
 		if len(shards) == 0 || size+bytes > maxSize {
-			shards, size = append(shards, nil), 0
+			shards = append(shards, nil)
+			size = 0
 		}
 		size += bytes
 		shards[len(shards)-1] = append(shards[len(shards)-1], t)

@@ -44,7 +44,8 @@ func checkMerged(t *testing.T, got, want map[string]safetensors.Tensor, within f
 		t.Errorf("%d tensors, want %d", len(got), len(want))
 	}
 	for name, x := range want {
-		y, top := got[name], 0.0
+		y := got[name]
+		top := 0.0
 		if !slices.Equal(x.Shape, y.Shape) {
 			t.Errorf("%s has shape %v, want %v", name, y.Shape, x.Shape)
 			continue
@@ -67,7 +68,8 @@ func modelDir(name string) string { return "../testdata/" + name }
 func TestMergedWeightsAreThoseOfPEFT(t *testing.T) {
 	for _, name := range []string{"dora-gpt2", "ia3-gpt2", "lora-embed-llama", "dora-llama"} {
 		base := modelDir(name[strings.LastIndex(name, "-")+1:])
-		one, several := filepath.Join(t.TempDir(), "one"), filepath.Join(t.TempDir(), "several")
+		one := filepath.Join(t.TempDir(), "one")
+		several := filepath.Join(t.TempDir(), "several")
 		sum, err := mergeFully(one, base, "testdata/"+name)
 		if err != nil {
 			t.Fatal(err)
@@ -104,7 +106,8 @@ func countOthers(names []string) (n int) {
 
 // A base in bfloat16 is merged in float32 and rounded once.
 func TestAHalfBaseIsMergedInFull(t *testing.T) {
-	full, half := filepath.Join(t.TempDir(), "full"), filepath.Join(t.TempDir(), "half")
+	full := filepath.Join(t.TempDir(), "full")
+	half := filepath.Join(t.TempDir(), "half")
 	for out, base := range map[string]string{full: "llama", half: "llama-bf16"} {
 		if _, err := mergeFully(out, modelDir(base), "testdata/lora-llama"); err != nil {
 			t.Fatal(err)
@@ -191,7 +194,9 @@ func TestWhatCannotBeMergedIsRefused(t *testing.T) {
 
 // Files may hold the embeddings only under the name of a copy.
 func TestABaseWithACopyOfItsEmbeddingsIsMerged(t *testing.T) {
-	base, out, want := t.TempDir(), filepath.Join(t.TempDir(), "out"), filepath.Join(t.TempDir(), "want")
+	base := t.TempDir()
+	out := filepath.Join(t.TempDir(), "out")
+	want := filepath.Join(t.TempDir(), "want")
 	if err := os.CopyFS(base, os.DirFS(modelDir("t5"))); err != nil {
 		t.Fatal(err)
 	}

@@ -125,7 +125,8 @@ func WriteThreshold(dir string, threshold float64) error {
 	if err != nil {
 		return err
 	}
-	m.Version, m.Threshold = metadataVersion, threshold
+	m.Version = metadataVersion
+	m.Threshold = threshold
 	text, err := sorted(m, nil)
 	if err != nil {
 		return err
@@ -184,7 +185,9 @@ func (a *AdapterInfo) readMetadata(dir string) error {
 	}
 	a.BaseBits = n.BaseBits
 	a.Threshold = n.Threshold
-	a.BaseSHA256, a.Input, a.Mixed = n.Base, n.InputFormat, n.Mixed
+	a.BaseSHA256 = n.Base
+	a.Input = n.InputFormat
+	a.Mixed = n.Mixed
 	a.Input.ChatTemplate = template
 	if a.TaskType == tasks.SeqCls && n.MultiLabel {
 		a.TaskType = tasks.MultiLabel

@@ -24,7 +24,8 @@ func TestAdaptersKnowTheirBaseAndLabels(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		plain, noted := filepath.Join(t.TempDir(), "plain"), filepath.Join(t.TempDir(), "noted")
+		plain := filepath.Join(t.TempDir(), "plain")
+		noted := filepath.Join(t.TempDir(), "noted")
 		again, err := NewAdapterInfo(info.Settings, info.Base, "../testdata/bert-cls")
 		if err != nil {
 			t.Fatal(err)

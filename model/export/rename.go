@@ -90,10 +90,13 @@ func changesNothing(t safetensors.Tensor) bool {
 func (a AdapterInfo) targetOnly(tensors []safetensors.Tensor) error {
 	if l := a.LoRA; l != nil {
 		byModule, err := a.loraTensors(tensors)
-		l.TargetModules, l.ExcludeModules, l.LayersToTransform = slices.Sorted(maps.Keys(byModule)), nil, nil
+		l.TargetModules = slices.Sorted(maps.Keys(byModule))
+		l.ExcludeModules = nil
+		l.LayersToTransform = nil
 		return err
 	}
 	outputs, inputs, err := a.scaled(tensors)
-	a.IA3.TargetModules, a.IA3.FeedforwardModules = slices.Concat(outputs, inputs), inputs
+	a.IA3.TargetModules = slices.Concat(outputs, inputs)
+	a.IA3.FeedforwardModules = inputs
 	return err
 }

@@ -88,7 +88,8 @@ func (a AdapterInfo) writeForSentences(dir string) error {
 // writeTokenizerClass names the class of the tokenizer in dir, unless its files do. An adapter has no config.json that would.
 func writeTokenizerClass(dir, modelType string) error {
 	const key = "tokenizer_class"
-	path, config := filepath.Join(dir, "tokenizer_config.json"), nn.Fields{}
+	path := filepath.Join(dir, "tokenizer_config.json")
+	config := nn.Fields{}
 	text, _ := bounded.ReadFile(path, bounded.Config) // a base model may have none
 	maps.Copy(config, nn.FieldsOf(json.RawMessage(text)))
 	if config[key] != nil {

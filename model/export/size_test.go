@@ -40,7 +40,8 @@ func TestFilesAreAsLargeAsPEFTsForLlama3B(t *testing.T) {
 		for i := range layers {
 			for _, module := range tt.modules {
 				path := fmt.Sprintf("base_model.model.model.layers.%d.%s", i, module)
-				in, out := shapes[module][0], shapes[module][1]
+				in := shapes[module][0]
+				out := shapes[module][1]
 				add(path+".lora_A.weight", tt.r, in)
 				add(path+".lora_B.weight", out, tt.r)
 				if tt.dora {

@@ -17,8 +17,8 @@ import (
 const promptKey = "prompt_embeddings"
 
 var (
-	_ = addFormat("prefix", "PREFIX_TUNING", writeSoftPrompt, reader{parseSoftPrompt, checkSoftPrompt})
-	_ = addFormat("prompt", "PROMPT_TUNING", writeSoftPrompt, reader{parseSoftPrompt, checkSoftPrompt})
+	_ = addFormat("prefix", "PREFIX_TUNING", writeSoftPrompt, reader{parse: parseSoftPrompt, check: checkSoftPrompt})
+	_ = addFormat("prompt", "PROMPT_TUNING", writeSoftPrompt, reader{parse: parseSoftPrompt, check: checkSoftPrompt})
 )
 
 // softConfig is the part of adapter_config.json that prompts and prefixes share.
@@ -107,16 +107,20 @@ func (a AdapterInfo) soft(t safetensors.Tensor) (c softConfig, err error) {
 	if a.traits.Depth == 0 {
 		return c, errors.New("the base model is not known")
 	}
-	c.Layers, c.Heads = a.traits.Depth, a.traits.Heads
+	c.Layers = a.traits.Depth
+	c.Heads = a.traits.Heads
 	if a.traits.EncoderDepth > 0 {
-		c.Layers, c.Submodules = a.traits.EncoderDepth, 2
+		c.Layers = a.traits.EncoderDepth
+		c.Submodules = 2
 	}
 	rows := 0
 	if p := a.Prompt; a.Method == "prompt" && p != nil {
 		c.PEFTType, c.Tokens, rows = "PROMPT_TUNING", p.NumVirtualTokens, p.NumVirtualTokens*c.Submodules
 	}
 	if p := a.Prefix; a.Method == "prefix" && p != nil {
-		c.PEFTType, c.Tokens, rows = "PREFIX_TUNING", p.NumVirtualTokens, p.NumVirtualTokens
+		c.PEFTType = "PREFIX_TUNING"
+		c.Tokens = p.NumVirtualTokens
+		rows = p.NumVirtualTokens
 		c.TokenDim = t.Shape[1] / (2 * c.Layers)
 		c.Heads = cmp.Or(a.traits.KVHeads, c.Heads)
 	}
@@ -144,7 +148,9 @@ func (a AdapterInfo) prompt(c softConfig) promptConfig {
 	case "sample_vocab":
 		p.Init = "SAMPLE_VOCAB"
 	case "text":
-		p.Init, p.InitText, p.Tokenizer = "TEXT", &a.Prompt.PromptTuningInitText, &a.Base
+		p.Init = "TEXT"
+		p.InitText = &a.Prompt.PromptTuningInitText
+		p.Tokenizer = &a.Base
 	}
 	return p
 }
@@ -166,8 +172,10 @@ func projectPrefix(tensors []safetensors.Tensor) ([]safetensors.Tensor, error) {
 		by[strings.TrimPrefix(t.Name, "prompt_encoder.")] = t
 	}
 	x := by["embedding.weight"]
-	w0, b0 := by["transform.0.weight"], by["transform.0.bias"]
-	w2, b2 := by["transform.2.weight"], by["transform.2.bias"]
+	w0 := by["transform.0.weight"]
+	b0 := by["transform.0.bias"]
+	w2 := by["transform.2.weight"]
+	b2 := by["transform.2.bias"]
 	if len(tensors) != 5 || len(x.Shape) != 2 || len(w0.Shape) != 2 || len(w2.Shape) != 2 || w0.Shape[1] != x.Shape[1] ||
 		w2.Shape[1] != w0.Shape[0] || len(b0.Data) != w0.Shape[0] || len(b2.Data) != w2.Shape[0] {
 		return nil, fmt.Errorf("tensors %v are not the five tensors of a prefix's projection network", names(tensors))
@@ -181,7 +189,8 @@ func projectPrefix(tensors []safetensors.Tensor) ([]safetensors.Tensor, error) {
 
 // affine returns x·wᵀ + b for rows x, row by row.
 func affine(x []float32, w, b safetensors.Tensor) (y []float32) {
-	out, in := w.Shape[0], w.Shape[1]
+	out := w.Shape[0]
+	in := w.Shape[1]
 	for ; len(x) > 0; x = x[in:] {
 		for o := range out {
 			sum := float64(b.Data[o])
@@ -200,7 +209,8 @@ func checkSoftPrompt(a AdapterInfo, tensors []safetensors.Tensor) error {
 	if err != nil {
 		return err
 	}
-	rows, want := soft.Shape[0], 0
+	rows := soft.Shape[0]
+	want := 0
 	if p := a.Prefix; p != nil {
 		want = p.NumVirtualTokens
 	} else {
@@ -236,10 +246,12 @@ func parseSoftPrompt(data []byte) (info AdapterInfo, err error) {
 		return info, err
 	}
 	if c.PEFTType == "PREFIX_TUNING" {
-		info.Method, info.Prefix = "prefix", &job.Prefix{NumVirtualTokens: c.Tokens, PrefixInit: "zero"}
+		info.Method = "prefix"
+		info.Prefix = &job.Prefix{NumVirtualTokens: c.Tokens, PrefixInit: "zero"}
 		return info, nil
 	}
-	info.Method, info.Prompt = "prompt", &job.Prompt{NumVirtualTokens: c.Tokens, PromptTuningInit: "random"}
+	info.Method = "prompt"
+	info.Prompt = &job.Prompt{NumVirtualTokens: c.Tokens, PromptTuningInit: "random"}
 	return info, nil
 }
 

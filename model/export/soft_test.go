@@ -25,7 +25,8 @@ func modelOf(t *testing.T, name string) AdapterInfo {
 	}
 	switch name {
 	case "bert-cls":
-		info.TaskType, info.Labels = tasks.SeqCls, []string{"negative", "neutral", "positive"}
+		info.TaskType = tasks.SeqCls
+		info.Labels = []string{"negative", "neutral", "positive"}
 	case "t5":
 		info.TaskType = tasks.Seq2SeqLM
 	default:
@@ -42,7 +43,8 @@ func softOf(t *testing.T, dir string) AdapterInfo {
 	info.Method = "prefix"
 	switch kind {
 	case "prompt":
-		info.Method, info.Prompt = "prompt", &job.Prompt{NumVirtualTokens: 5, PromptTuningInit: "random"}
+		info.Method = "prompt"
+		info.Prompt = &job.Prompt{NumVirtualTokens: 5, PromptTuningInit: "random"}
 	case "prefix":
 		info.Prefix = &job.Prefix{NumVirtualTokens: 4}
 	case "projection":
@@ -58,7 +60,8 @@ func TestPromptsAndPrefixesAreWhatPEFTWrites(t *testing.T) {
 		"prompt-gpt2", "prompt-bert-cls", "prompt-t5", "prefix-gpt2", "prefix-bert-cls", "prefix-llama", "prefix-t5",
 	} {
 		t.Run(dir, func(t *testing.T) {
-			theirs, out := filepath.Join("testdata", dir), filepath.Join(t.TempDir(), "adapter")
+			theirs := filepath.Join("testdata", dir)
+			out := filepath.Join(t.TempDir(), "adapter")
 			read, tensors, err := Open(theirs)
 			if err != nil {
 				t.Fatal(err)
@@ -102,7 +105,8 @@ func checkSameFiles(t *testing.T, ours, theirs string) {
 
 func checkSameConfig(t *testing.T, ours, theirs string) {
 	t.Helper()
-	mine, peft := keysOf(t, filepath.Join(ours, adapterConfigFile)), keysOf(t, filepath.Join(theirs, adapterConfigFile))
+	mine := keysOf(t, filepath.Join(ours, adapterConfigFile))
+	peft := keysOf(t, filepath.Join(theirs, adapterConfigFile))
 	delete(peft, "peft_version")
 	if saved, ok := peft["modules_to_save"].([]any); ok {
 		peft["modules_to_save"] = slices.Compact(saved)
@@ -163,8 +167,10 @@ func TestPromptInitHasPEFTsNames(t *testing.T) {
 			map[string]any{"prompt_tuning_init": "TEXT", "prompt_tuning_init_text": "Say <it>:", "tokenizer_name_or_path": "models/gpt2"},
 		},
 	} {
-		info, out := softOf(t, "prompt-gpt2"), filepath.Join(t.TempDir(), "adapter")
-		info.Prompt.PromptTuningInit, info.Prompt.PromptTuningInitText = tt.init, tt.text
+		info := softOf(t, "prompt-gpt2")
+		out := filepath.Join(t.TempDir(), "adapter")
+		info.Prompt.PromptTuningInit = tt.init
+		info.Prompt.PromptTuningInitText = tt.text
 		if _, err := Adapter(out, info, tensorsIn(t, "testdata/prompt-gpt2")); err != nil {
 			t.Fatal(err)
 		}
@@ -178,7 +184,8 @@ func TestPromptInitHasPEFTsNames(t *testing.T) {
 }
 
 func TestSoftAdaptersThatDoNotFitAreRefused(t *testing.T) {
-	prompt, prefix := tensorsIn(t, "testdata/prompt-gpt2"), tensorsIn(t, "testdata/prefix-gpt2")
+	prompt := tensorsIn(t, "testdata/prompt-gpt2")
+	prefix := tensorsIn(t, "testdata/prefix-gpt2")
 	six := softOf(t, "prompt-gpt2")
 	six.Prompt.NumVirtualTokens = 6
 	bare := softOf(t, "prompt-gpt2")

@@ -42,7 +42,8 @@ type Job struct {
 // counting returns a store that reports how much of the parameters of a checkpoint was read from it.
 func (j Job) counting(store objstore.Store, m checkpoint.Manifest) objstore.Store {
 	var mu sync.Mutex // guards read
-	read, total := 0, int(m.Size/3e6)
+	read := 0
+	total := int(m.Size / 3e6)
 	return objstore.Counted(store, func(n int) {
 		mu.Lock()
 		defer mu.Unlock()

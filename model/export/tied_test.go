@@ -71,7 +71,9 @@ func TestExportOfAnOutputLayer(t *testing.T) {
 		"gpt2": tasks.CausalLM, "llama": tasks.CausalLM, "t5": tasks.Seq2SeqLM, "t5-v1_1": tasks.Seq2SeqLM,
 	} {
 		t.Run(name, func(t *testing.T) {
-			base, out, back := filepath.Join("..", "testdata", name), filepath.Join(t.TempDir(), "out"), filepath.Join(t.TempDir(), "back")
+			base := filepath.Join("..", "testdata", name)
+			out := filepath.Join(t.TempDir(), "out")
+			back := filepath.Join(t.TempDir(), "back")
 			spec := Settings{
 				TaskType: task,
 				Tuning:   job.Tuning{Method: "feature"},
@@ -132,7 +134,8 @@ func TestUntrainedWeightsInAnAdapter(t *testing.T) {
 // checkLogits compares the logits of a model directory, with a method and its trained tensors.
 func checkLogits(t *testing.T, what, dir string, spec Settings, tensors []safetensors.Tensor, want [][]float64) {
 	t.Helper()
-	got, all := logitsOf(t, dir, spec, tensors)[0], slices.Concat(want...)
+	got := logitsOf(t, dir, spec, tensors)[0]
+	all := slices.Concat(want...)
 	largest := 0.0
 	for i, x := range all {
 		largest = max(largest, math.Abs(x-got[i]))
@@ -152,7 +155,8 @@ func logitsOf(t *testing.T, dir string, spec Settings, tensors []safetensors.Ten
 	defer m.Close()
 	if spec.Method == "" {
 		// changes nothing
-		spec.Method, spec.LoRA = "lora", &job.LoRA{R: 1, LoraAlpha: 1, TargetModules: []string{"all-linear"}, Bias: "none"}
+		spec.Method = "lora"
+		spec.LoRA = &job.LoRA{R: 1, LoraAlpha: 1, TargetModules: []string{"all-linear"}, Bias: "none"}
 	}
 	s, err := m.NewSession(spec.ForSession())
 	if err != nil {
@@ -174,7 +178,8 @@ func logitsOf(t *testing.T, dir string, spec Settings, tensors []safetensors.Ten
 	}
 	in := shard.Batch{Rows: 1, Len: 8, Tokens: []int32{5, 6, 7, 8, 9, 10, 11, 12}, Mask: slices.Repeat([]int32{1}, 8)}
 	if s.Task() == tasks.Seq2SeqLM {
-		in.TargetLen, in.DecoderTokens = 3, []int32{0, 9, 4}
+		in.TargetLen = 3
+		in.DecoderTokens = []int32{0, 9, 4}
 	}
 	got, err := s.Logits(in)
 	if err != nil {

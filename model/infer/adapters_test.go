@@ -22,7 +22,8 @@ import (
 func twoAdapters(t *testing.T) (be *backend.Backend, base string, adapters []string) {
 	t.Helper()
 	be, base, first := tiny(t)
-	second, third := filepath.Join(t.TempDir(), "second"), filepath.Join(t.TempDir(), "prefix")
+	second := filepath.Join(t.TempDir(), "second")
+	third := filepath.Join(t.TempDir(), "prefix")
 	prefix := job.Spec{
 		Tuning:   job.Tuning{Method: "prefix", Prefix: &job.Prefix{NumVirtualTokens: 3}},
 		Batching: job.Batching{Seed: 5},
@@ -71,7 +72,8 @@ func TestAdaptersAnswerAsEachDoesAlone(t *testing.T) {
 // An adapter of a model with other weights is refused, though all its shapes fit.
 func TestAnAdapterOfAnotherBaseIsRefused(t *testing.T) {
 	be, base, _ := tiny(t)
-	other, theirs := filepath.Join(t.TempDir(), "other"), filepath.Join(t.TempDir(), "theirs")
+	other := filepath.Join(t.TempDir(), "other")
+	theirs := filepath.Join(t.TempDir(), "theirs")
 	if err := errors.Join(infertest.BaseWithSeed(be, other, 7), infertest.Adapter(be, other, theirs, 1)); err != nil {
 		t.Fatal(err)
 	}

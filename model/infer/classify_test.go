@@ -16,7 +16,8 @@ import (
 func TestAClassifierCompletesNothing(t *testing.T) {
 	be, base, _ := tiny(t)
 	spec := recipe.New(base, job.Dataset{Path: "none.csv"}).Spec()
-	spec.TaskType, spec.Labels = tasks.SeqCls, []string{"dull", "clear", "loud"}
+	spec.TaskType = tasks.SeqCls
+	spec.Labels = []string{"dull", "clear", "loud"}
 	for _, method := range []string{"lora", "full"} {
 		dir := filepath.Join(t.TempDir(), method)
 		spec.Method = method

@@ -29,7 +29,8 @@ func alone(t *testing.T, be *backend.Backend, dir string) *Model {
 // tinyAlone returns a GPT-2 with a context of 64 tokens.
 func tinyAlone(t *testing.T) *Model {
 	t.Helper()
-	be, dir := backendtest.Go(t), filepath.Join(t.TempDir(), "base")
+	be := backendtest.Go(t)
+	dir := filepath.Join(t.TempDir(), "base")
 	if err := infertest.Base(be, dir); err != nil {
 		t.Fatal(err)
 	}

@@ -28,7 +28,8 @@ type Fit struct {
 // the tokens of the text, not its own choices, so the check continues after a near tie. A text may end only where the
 // model does.
 func (a *Model) Follow(ctx context.Context, requests []Request, texts []string, n int, margin float64) (fits []Fit, err error) {
-	prompts, all := make([]prompt, len(requests)), make([]follower, len(requests))
+	prompts := make([]prompt, len(requests))
+	all := make([]follower, len(requests))
 	for i, r := range requests {
 		if prompts[i], err = r.prompt(i, GenerationConfig{}); err != nil {
 			return nil, err
@@ -80,7 +81,8 @@ func (f *follower) choose(logits []float32, top float32) (token int32, ok bool) 
 			continue
 		}
 		if match := f.match(int32(id)); match > most || match == most && logit > logits[token] {
-			token, most = int32(id), match
+			token = int32(id)
+			most = match
 		}
 	}
 	return token, most > 0

@@ -108,7 +108,8 @@ func (a *Model) generate(ctx context.Context, prompts []prompt, config Generatio
 		tokens[i] = p.tokens
 	}
 	streamers := a.newStreamers(prompts, config)
-	settings, answers := a.streamConfig(ctx, prompts, streamers, config), make([]Answer, len(prompts))
+	settings := a.streamConfig(ctx, prompts, streamers, config)
+	answers := make([]Answer, len(prompts))
 	if config.Logprobs {
 		settings.OnLogits = func(i int, token int32, logits []float32) {
 			answers[i].Logprobs = append(answers[i].Logprobs, a.logprobOf(token, logits, config.TopLogprobs))
@@ -122,7 +123,9 @@ func (a *Model) generate(ctx context.Context, prompts []prompt, config Generatio
 		answer := &answers[i]
 		answer.Text, answer.Calls = prompts[i].calls.Parse(s.finish())
 		answer.Reasoning = s.reasoning.String()
-		answer.Tokens, answer.PromptTokens, answer.PromptCut = s.tokens, len(tokens[i]), prompts[i].cut
+		answer.Tokens = s.tokens
+		answer.PromptTokens = len(tokens[i])
+		answer.PromptCut = prompts[i].cut
 		answer.Cut = !s.stopped && len(added[i]) == config.MaxNewTokens && !prompts[i].isEndedBy(added[i])
 	}
 	return answers, cmp.Or(ctx.Err(), a.tok.Err())

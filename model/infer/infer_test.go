@@ -101,7 +101,8 @@ func TestTensorsThatDoNotFitAreNamed(t *testing.T) {
 	for i := range 2 { // lora_A and lora_B
 		extra[i].Name = strings.Replace(extra[i].Name, "h.0", "h.7", 1)
 	}
-	shape[0].Shape, shape[0].Data = []int{2, 1}, []float32{0, 0}
+	shape[0].Shape = []int{2, 1}
+	shape[0].Data = []float32{0, 0}
 	b := openBase(t, be, base)
 	for want, tensors := range map[string][]safetensors.Tensor{
 		name + " is missing": tensors[2:], extra[0].Name + " is not trained": extra, name + " is [2 1], expected [": shape,

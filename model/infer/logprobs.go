@@ -19,7 +19,8 @@ type Logprob struct {
 
 // logprobOf returns a token's Logprob under logits [vocabulary], with a number of alternatives.
 func (a *Model) logprobOf(token int32, logits []float32, top int) Logprob {
-	largest, sum := float64(slices.Max(logits)), 0.0
+	largest := float64(slices.Max(logits))
+	sum := 0.0
 	var best []int32
 	for id, x := range logits {
 		sum += strictmath.Exp(float64(x) - largest)
@@ -41,7 +42,8 @@ func (a *Model) logprobOf(token int32, logits []float32, top int) Logprob {
 
 // tokenText returns a token's text inside of a text. Alone, a SentencePiece token would lose its space.
 func (a *Model) tokenText(id int32) string {
-	alone, twice := a.tok.Decode([]int32{id}), a.tok.Decode([]int32{id, id})
+	alone := a.tok.Decode([]int32{id})
+	twice := a.tok.Decode([]int32{id, id})
 	if twice == alone+" "+alone {
 		return " " + alone
 	}

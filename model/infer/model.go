@@ -40,7 +40,8 @@ func (a *Model) Session() (*model.Session, error) {
 	if slot.loaded == a || slot.initial && a.trainables == nil {
 		return slot.session, nil
 	}
-	slot.loaded, slot.initial = nil, false
+	slot.loaded = nil
+	slot.initial = false
 	flat := a.trainables
 	if flat == nil {
 		flat = slot.session.Initial()

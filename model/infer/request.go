@@ -88,7 +88,7 @@ func groupRequests(requests []Request, config GenerationConfig) (prompts []promp
 		at := slices.IndexFunc(groups, func(g group) bool { return g.model == r.Model && g.maxNewTokens == length })
 		if at < 0 {
 			at = len(groups)
-			groups = append(groups, group{r.Model, length, nil})
+			groups = append(groups, group{model: r.Model, maxNewTokens: length, numbers: nil})
 		}
 		groups[at].numbers = append(groups[at].numbers, i)
 	}

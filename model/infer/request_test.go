@@ -44,7 +44,9 @@ func TestAnswersComeInTheOrderOfTheRequests(t *testing.T) {
 func TestWhatIsWrongWithARequestIsNumbered(t *testing.T) {
 	be, base, adapters := twoAdapters(t)
 	models := openAll(t, be, base, "", adapters[0], adapters[2])
-	alone, first, prefix := models[0], models[1], models[2]
+	alone := models[0]
+	first := models[1]
+	prefix := models[2]
 	for _, tt := range []struct {
 		wrong infer.Request
 		want  string

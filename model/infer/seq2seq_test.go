@@ -13,7 +13,8 @@ import (
 // A model with a decoder answers what its encoder reads, with beams and without: the text
 // that the session generates, cut at the stop strings.
 func TestADecoderAnswers(t *testing.T) {
-	be, dir := backendtest.Go(t), filepath.Join(t.TempDir(), "base")
+	be := backendtest.Go(t)
+	dir := filepath.Join(t.TempDir(), "base")
 	if err := infertest.Make(be, dir, infertest.T5, infertest.Vocab, 1); err != nil {
 		t.Fatal(err)
 	}

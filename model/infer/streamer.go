@@ -92,7 +92,8 @@ func cutAtStop(text string, stops []string) (rest string, found bool) {
 	at := len(text)
 	for _, stop := range stops {
 		if i := strings.Index(text, stop); i >= 0 && i < at {
-			at, found = i, true
+			at = i
+			found = true
 		}
 	}
 	return text[:at], found

@@ -65,7 +65,8 @@ func TestTextStreamer(t *testing.T) {
 // For any text and stop strings, the streamed text ends before the stop string that is
 // complete first.
 func TestStreamedTextEndsBeforeTheFirstStop(t *testing.T) {
-	tok, draw := bytewise(t), rand.New(rand.NewPCG(1, 2))
+	tok := bytewise(t)
+	draw := rand.New(rand.NewPCG(1, 2))
 	random := func(n int) string {
 		var b strings.Builder
 		for range n {
@@ -74,12 +75,15 @@ func TestStreamedTextEndsBeforeTheFirstStop(t *testing.T) {
 		return b.String()
 	}
 	for range 2000 {
-		text, stops := random(12), []string{random(1 + draw.IntN(4)), random(1 + draw.IntN(4))}
+		text := random(12)
+		stops := []string{random(1 + draw.IntN(4)), random(1 + draw.IntN(4))}
 		f := &textStreamer{decoder: chat.NewReasoningParser(tok, job.ReasoningTags{}, nil), stops: stops}
-		want, found := text, false
+		want := text
+		found := false
 		for n := range len(text) {
 			if rest, ok := cutAtStop(text[:n+1], stops); ok && !found {
-				want, found = rest, true
+				want = rest
+				found = true
 			}
 		}
 		for _, id := range tok.Encode(text, nil) {

@@ -94,7 +94,8 @@ func (s Set) scores(g job.Grader, answers []Answer, yield func() error) (scores 
 	if err != nil {
 		return nil, err
 	}
-	parts, matched := slices.Clone(answers), make([]bool, len(answers))
+	parts := slices.Clone(answers)
+	matched := make([]bool, len(answers))
 	for i, a := range answers {
 		parts[i].Completion, matched[i] = gradedPart(pattern, visibleText(g, a.Completion))
 	}

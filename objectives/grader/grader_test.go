@@ -50,7 +50,8 @@ func TestGraders(t *testing.T) {
 		{job.Grader{Type: "rouge"}, `"old bell"`, "old bell", "a tower"},
 		{script(`while read -r x; do case $x in *ding*7*) echo 1;; *) echo 0;; esac; done`), `7`, "ding", "dong"},
 	} {
-		tested[tt.grader.Type], tt.grader.Weight = true, new(0.5)
+		tested[tt.grader.Type] = true
+		tt.grader.Weight = new(0.5)
 		got, err := grade(tt.grader, `{"answer": `+tt.reference+`}`, tt.right, tt.wrong)
 		if want := []Grade{{0.5, []float64{1}}, {0, []float64{0}}}; err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%+v: %v, %v; want %v", tt, got, err, want)

@@ -89,7 +89,10 @@ func run(program string, answers []Answer, yield func() error) ([]float64, error
 	var output limited
 	var messages tail
 	cmd := exec.Command(command[0], command[1:]...)
-	cmd.Dir, cmd.Stdin, cmd.Stdout, cmd.Stderr = dir, &input, &output, &messages
+	cmd.Dir = dir
+	cmd.Stdin = &input
+	cmd.Stdout = &output
+	cmd.Stderr = &messages
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + os.Getenv("HOME"), "LC_ALL=C.UTF-8", "PYTHONHASHSEED=0"}
 	err = await(cmd, yield)
 	if len(output) > maxOutputBytes {
@@ -107,7 +110,8 @@ func await(cmd *exec.Cmd, yield func() error) (err error) {
 	if err != nil {
 		return err
 	}
-	cmd.SysProcAttr, cmd.WaitDelay = &syscall.SysProcAttr{Setpgid: true, Pgid: group}, time.Second
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pgid: group}
+	cmd.WaitDelay = time.Second
 	if err := cmd.Start(); err != nil {
 		kill()
 		return err
@@ -141,7 +145,8 @@ func await(cmd *exec.Cmd, yield func() error) (err error) {
 // newProcessGroup returns a process group that kill ends. It also ends if this process dies, because its leader waits on a pipe.
 func newProcessGroup() (id int, kill func(), err error) {
 	leader := exec.Command("/bin/sh", "-c", "read -r line; kill -9 0")
-	leader.Env, leader.SysProcAttr = []string{}, &syscall.SysProcAttr{Setpgid: true}
+	leader.Env = []string{}
+	leader.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if _, err := leader.StdinPipe(); err != nil {
 		return 0, nil, err
 	}

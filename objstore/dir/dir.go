@@ -55,7 +55,7 @@ func Open(path string) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open store: %w", err)
 	}
-	s := &Store{root}
+	s := &Store{root: root}
 	if err := createRoot(root); err != nil {
 		return nil, s.explain("open store", err)
 	}
@@ -158,7 +158,7 @@ func openRange(f *os.File, key string, off, n int64) (io.ReadCloser, objstore.In
 		return nil, info, err
 	}
 	if info.Size > objstore.MaxSwap {
-		return readCloser{io.NewSectionReader(f, from, to-from), f}, info, nil
+		return readCloser{Reader: io.NewSectionReader(f, from, to-from), Closer: f}, info, nil
 	}
 	b, err := io.ReadAll(f)
 	if err == nil && int64(len(b)) != info.Size {

@@ -63,7 +63,8 @@ func TestOpenRemovesOldTemporaryFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	old, young := filepath.Join(s.path(tmpDir), "put-1"), filepath.Join(s.path(tmpDir), "put-2")
+	old := filepath.Join(s.path(tmpDir), "put-1")
+	young := filepath.Join(s.path(tmpDir), "put-2")
 	for path, age := range map[string]time.Duration{old: 2 * staleAfter, young: time.Minute} {
 		then := time.Now().Add(-age)
 		if err := errors.Join(os.WriteFile(path, []byte("x"), 0o600), os.Chtimes(path, then, then)); err != nil {

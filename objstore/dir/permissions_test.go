@@ -65,7 +65,8 @@ func TestPermissions(t *testing.T) {
 
 // Another member of the group must not make this process read, write or remove its own files.
 func TestLinksDoNotLeaveTheStore(t *testing.T) {
-	ctx, home := t.Context(), t.TempDir()
+	ctx := t.Context()
+	home := t.TempDir()
 	s, err := Open(t.TempDir())
 	if err != nil {
 		t.Fatal(err)

@@ -27,7 +27,7 @@ type remoteStore struct {
 var remoteStores = map[string]func(address string) (remoteStore, error){
 	s3.Scheme: func(address string) (remoteStore, error) {
 		a, err := s3.ParseAddress(address)
-		return remoteStore{func() (objstore.Store, error) { return s3.Open(a) }, a.PerSecond}, err
+		return remoteStore{open: func() (objstore.Store, error) { return s3.Open(a) }, perSecond: a.PerSecond}, err
 	},
 }
 

@@ -45,7 +45,8 @@ func BenchmarkBesidePlain(b *testing.B) {
 				n := len(ratios) + 1
 				theirs := took(func() { tt.theirs(b, n) })
 				ours := took(func() { tt.ours(b, n) })
-				ratios, seconds = append(ratios, theirs/ours), append(seconds, ours)
+				ratios = append(ratios, theirs/ours)
+				seconds = append(seconds, ours)
 			}
 			slices.Sort(ratios)
 			slices.Sort(seconds)
@@ -109,7 +110,9 @@ func save(b *testing.B, store objstore.Store, n int) {
 }
 
 func restore(b *testing.B, store objstore.Store) {
-	w, m, v := make([]float32, parameters), make([]float32, parameters), make([]float32, parameters)
+	w := make([]float32, parameters)
+	m := make([]float32, parameters)
+	v := make([]float32, parameters)
 	_, err := checkpoint.Load(b.Context(), store, "j", func(of checkpoint.Manifest) error {
 		_, err := checkpoint.ReadVectors(b.Context(), store, of, w, m, v)
 		return err

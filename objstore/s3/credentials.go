@@ -40,7 +40,7 @@ func newChain() *chain {
 	}}
 	if hasRole() {
 		role := &credentials.IAM{Client: roleClient(), Endpoint: roleEndpoint()}
-		c.sources = append(c.sources, source{"role of this machine, container or web identity", role})
+		c.sources = append(c.sources, source{name: "role of this machine, container or web identity", Provider: role})
 	}
 	return c
 }
@@ -90,7 +90,8 @@ func (c *chain) RetrieveWithCredContext(cc *credentials.CredContext) (credential
 	for _, s := range c.sources {
 		v, err := s.RetrieveWithCredContext(cc)
 		if err == nil && v.AccessKeyID != "" && v.SecretAccessKey != "" {
-			c.current, c.last = s.Provider, v
+			c.current = s.Provider
+			c.last = v
 			return v, nil
 		}
 		reasons = append(reasons, s.name+": "+s.reason(err))

@@ -41,7 +41,8 @@ func (n *faultyProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method == n.method {
 		n.requests++
 		if len(n.faults) > 0 {
-			f, n.faults = n.faults[0], n.faults[1:]
+			f = n.faults[0]
+			n.faults = n.faults[1:]
 		}
 	}
 	n.mu.Unlock()
@@ -55,7 +56,9 @@ func (n *faultyProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (n *faultyProxy) expect(method string, faults ...fault) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.method, n.faults, n.requests = method, faults, 0
+	n.method = method
+	n.faults = faults
+	n.requests = 0
 }
 
 // faulty returns a store that reaches the server through a faultyProxy.

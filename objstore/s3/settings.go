@@ -50,5 +50,5 @@ func readProfile() (settings, error) {
 		section = f.Section("profile " + name)
 	}
 	value := func(key string) string { return section.Key(key).String() }
-	return settings{value("endpoint_url"), value("region"), value("ca_bundle")}, nil
+	return settings{endpoint: value("endpoint_url"), region: value("region"), caBundle: value("ca_bundle")}, nil
 }

@@ -25,7 +25,7 @@ type watchdog struct {
 }
 
 func (s *Store) newWatchdog(stop context.CancelCauseFunc) *watchdog {
-	return &watchdog{time.AfterFunc(s.stallTimeout, func() { stop(fmt.Errorf("%w for %v", errStalled, s.stallTimeout)) }), s.stallTimeout}
+	return &watchdog{timer: time.AfterFunc(s.stallTimeout, func() { stop(fmt.Errorf("%w for %v", errStalled, s.stallTimeout)) }), timeout: s.stallTimeout}
 }
 
 func (w *watchdog) reset() { w.timer.Reset(w.timeout) }

@@ -38,13 +38,16 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 		base = "" // a folder of this machine
 	}
 	input, _ := export.ReadInputFormat(dir) // inspect has read the file
-	library, what := "transformers", "A model"
+	library := "transformers"
+	what := "A model"
 	if r.Kind == inspect.Adapter {
-		library, what = "peft", "An adapter of method "+r.Method
+		library = "peft"
+		what = "An adapter of method " + r.Method
 	}
 	switch {
 	case r.Kind == inspect.Classifier:
-		library, what = "carillon", "A classifier"
+		library = "carillon"
+		what = "A classifier"
 	case r.Method == "adapter":
 		library = "adapters"
 	case task.Output() == tasks.Vector, input.Embeddings > 0:
@@ -113,7 +116,8 @@ func usage(library string, task tasks.Task, name, base string, r inspect.Report)
 			name)
 	}
 	classes := len(r.Labels)
-	loader, number := task.HF().Class, ""
+	loader := task.HF().Class
+	number := ""
 	switch task.Output() {
 	case tasks.NextTokens, tasks.MaskedTokens, tasks.TargetTokens:
 	case tasks.Vector:

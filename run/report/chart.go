@@ -18,13 +18,48 @@ import (
 )
 
 var (
-	pale   = color.RGBA{190, 210, 235, 255}
-	blue   = color.RGBA{30, 100, 190, 255}
-	orange = color.RGBA{225, 110, 20, 255}
-	green  = color.RGBA{40, 150, 90, 255}
-	purple = color.RGBA{150, 80, 170, 255}
-	red    = color.RGBA{190, 50, 70, 255}
-	gray   = color.RGBA{90, 90, 90, 255}
+	pale = color.RGBA{
+		R: 190,
+		G: 210,
+		B: 235,
+		A: 255,
+	}
+	blue = color.RGBA{
+		R: 30,
+		G: 100,
+		B: 190,
+		A: 255,
+	}
+	orange = color.RGBA{
+		R: 225,
+		G: 110,
+		B: 20,
+		A: 255,
+	}
+	green = color.RGBA{
+		R: 40,
+		G: 150,
+		B: 90,
+		A: 255,
+	}
+	purple = color.RGBA{
+		R: 150,
+		G: 80,
+		B: 170,
+		A: 255,
+	}
+	red = color.RGBA{
+		R: 190,
+		G: 50,
+		B: 70,
+		A: 255,
+	}
+	gray = color.RGBA{
+		R: 90,
+		G: 90,
+		B: 90,
+		A: 255,
+	}
 
 	// inks colors the series of a chart, in turn.
 	inks = []color.Color{blue, orange, green, purple, red, gray}
@@ -71,7 +106,8 @@ func (c Chart) HTML() ([]byte, error) {
 func withoutDeclaration(svg []byte) []byte { return svg[max(0, bytes.Index(svg, []byte("<svg"))):] }
 
 func (c Chart) draw(width vg.Length) ([]byte, error) {
-	p, colored := newPlot(c.X, c.Y), 0
+	p := newPlot(c.X, c.Y)
+	colored := 0
 	for _, s := range c.Series {
 		ink := color.Color(pale)
 		if !s.Pale {
@@ -94,13 +130,15 @@ func (c Chart) layOut(p *plot.Plot) {
 	}
 	for i, name := range c.Names {
 		ticks = append(ticks, plot.Tick{Value: float64(i), Label: name})
-		p.X.Min, p.X.Max = -0.5, float64(i)+0.5
+		p.X.Min = -0.5
+		p.X.Max = float64(i) + 0.5
 	}
 	if ticks != nil {
 		p.X.Tick.Marker = ticks
 	}
 	p.Legend.Left = c.Ticks != nil // such curves rise, and a dot of the legend would look like their end
-	height, entries := p.Y.Max-p.Y.Min, 0.0
+	height := p.Y.Max - p.Y.Min
+	entries := 0.0
 	for _, s := range c.Series {
 		if s.Name != "" {
 			entries++
@@ -120,7 +158,7 @@ func (s Series) draw(p *plot.Plot, ink color.Color, joined bool) error {
 			at.Low, at.High = at.Value, at.Value
 		}
 		points.XYs = append(points.XYs, plotter.XY{X: at.X, Y: at.Value})
-		points.YErrors = append(points.YErrors, struct{ Low, High float64 }{at.Value - at.Low, at.High - at.Value})
+		points.YErrors = append(points.YErrors, struct{ Low, High float64 }{Low: at.Value - at.Low, High: at.High - at.Value})
 	}
 	line, dots, err := plotter.NewLinePoints(points.XYs)
 	if err != nil || len(s.Points) == 0 {
@@ -149,7 +187,8 @@ func newPlot(x, y string) *plot.Plot {
 	for _, style := range []*draw.TextStyle{
 		&p.X.Label.TextStyle, &p.Y.Label.TextStyle, &p.X.Tick.Label, &p.Y.Tick.Label, &p.Legend.TextStyle,
 	} {
-		style.Font.Variant, style.Font.Size = "Sans", 11
+		style.Font.Variant = "Sans"
+		style.Font.Size = 11
 	}
 	return p
 }

@@ -18,9 +18,9 @@ func Curve(steps []train.Metrics) Chart {
 	name := tasks.AsLoss
 	for _, m := range steps {
 		name = m.LossName()
-		trained = append(trained, Point{float64(m.Step), metrics.Estimate{Value: name.Of(m.Loss)}})
+		trained = append(trained, Point{X: float64(m.Step), Estimate: metrics.Estimate{Value: name.Of(m.Loss)}})
 		if m.EvalLoss != nil {
-			validation = append(validation, Point{float64(m.Step), metrics.Estimate{Value: name.Of(*m.EvalLoss)}})
+			validation = append(validation, Point{X: float64(m.Step), Estimate: metrics.Estimate{Value: name.Of(*m.EvalLoss)}})
 		}
 	}
 	return Chart{X: "step", Y: string(name), Series: []Series{

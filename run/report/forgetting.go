@@ -136,10 +136,10 @@ func forgettingChart(all []run.Forgetting) Chart {
 				change.Name = "loss on " + watchedName(f)
 				d.LossChange = &metrics.Estimate{Value: d.Values[metrics.Loss]}
 			}
-			change.Points = append(change.Points, Point{float64(d.Step), *d.LossChange})
+			change.Points = append(change.Points, Point{X: float64(d.Step), Estimate: *d.LossChange})
 			if d.KL != nil {
 				c.Y = "nats per token"
-				kl.Points = append(kl.Points, Point{float64(d.Step), *d.KL})
+				kl.Points = append(kl.Points, Point{X: float64(d.Step), Estimate: *d.KL})
 			}
 		}
 		c.Series = append(c.Series, slices.DeleteFunc([]Series{change, kl}, func(s Series) bool { return len(s.Points) == 0 })...)

@@ -34,7 +34,8 @@ func (p Preview) warnings() []string {
 
 // WriteText writes the preview as text. Tokens with a loss are green with colours, else between ⟦ and ⟧.
 func (p Preview) WriteText(w io.Writer, colours bool) error {
-	paint, task := bracketed, p.Objective.TaskType
+	paint := bracketed
+	task := p.Objective.TaskType
 	if colours {
 		paint = coloured
 	}
@@ -107,7 +108,9 @@ func labelsOf(task tasks.Task, row data.PreviewRow) (l rowLabels) {
 
 // WriteJSON writes the preview as one object.
 func (p Preview) WriteJSON(w io.Writer) error {
-	objective, rows, report := p.Objective, p.Rows, p.Report
+	objective := p.Objective
+	rows := p.Rows
+	report := p.Report
 	examples := make([]map[string]any, len(rows))
 	for i, row := range rows {
 		x := map[string]any{"from": row.From, "validation": row.Validation, "tokens": row.Tokens, "parts": row.Segments}

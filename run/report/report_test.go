@@ -26,7 +26,9 @@ func steps() []train.Metrics {
 
 func TestWrite(t *testing.T) {
 	scores := answered([2][2]int{{1, 0}, {1, 1}})
-	scores.Labels[1], scores.Records, scores.LeftOut = "<script>", 4, map[string]int{"no <class>": 1}
+	scores.Labels[1] = "<script>"
+	scores.Records = 4
+	scores.LeftOut = map[string]int{"no <class>": 1}
 	r := &run.Run{Dir: t.TempDir(), Export: "out/adapter", Record: run.Record{
 		Recipe:          []byte(`{"method": "lora <&>"}`),
 		Sources:         []recipe.Setting{{Key: "num_epochs", Value: []byte("3"), Reason: "as usual", Chosen: true}},

@@ -165,7 +165,7 @@ func classes(s metrics.Scores, maxColumns int) (all []class) {
 		}
 		for j, n := range confused {
 			if len(s.Labels) <= maxColumns {
-				row.As = append(row.As, cell{n, float64(n) / float64(max(1, score.Support)), i == j})
+				row.As = append(row.As, cell{Count: n, Fraction: float64(n) / float64(max(1, score.Support)), Right: i == j})
 			}
 		}
 		all = append(all, row)

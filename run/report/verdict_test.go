@@ -51,7 +51,9 @@ func answered(counts [2][2]int) *metrics.Scores {
 // judged returns scores with a headline that has a standing.
 func judged(s *metrics.Scores, standing metrics.Standing) *metrics.Scores {
 	h := s.Main()
-	h.Baseline, h.BaselineValue, h.Standing = "the baseline", 0.5, standing
+	h.Baseline = "the baseline"
+	h.BaselineValue = 0.5
+	h.Standing = standing
 	s.Headline = &h
 	return s
 }

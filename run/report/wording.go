@@ -14,7 +14,8 @@ import (
 
 // otherScores returns a line with the task's metrics, except the headline's and those of answers, if there are any.
 func otherScores(s metrics.Scores) []string {
-	w, shown := s.Task.Wording(), s.Main().Metric
+	w := s.Task.Wording()
+	shown := s.Main().Metric
 	var all []string
 	for _, key := range s.Task.Metrics() {
 		m := metrics.Named(key)

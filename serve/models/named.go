@@ -135,7 +135,8 @@ func (c *Catalog) isTaken(id string) bool {
 
 // locate returns an entry whose path is valid from any directory, and names a model of the hub with its commit.
 func (c *Catalog) locate(ctx context.Context, a carillon.NamedModel) (Entry, error) {
-	e, dir := Entry{Path: a.Path, Created: time.Now()}, a.Path
+	e := Entry{Path: a.Path, Created: time.Now()}
+	dir := a.Path
 	if err := c.env.Locate(ctx, &dir); err != nil {
 		return e, err
 	}

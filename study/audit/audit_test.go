@@ -29,7 +29,8 @@ func must[T any](x T, err error) T {
 func trained(t *testing.T, changes ...string) (*eval.Model, *eval.Data) {
 	r := must(must(carillon.LoadRecipe("../../recipes/repairs.yaml")).With(append(changes,
 		"datasets.path=../../recipes/data/repairs.csv")...))
-	facts, dir := &recipe.Facts{}, t.TempDir()
+	facts := &recipe.Facts{}
+	dir := t.TempDir()
 	corpus := must(data.Open(t.Context(), r, facts, tasks.Decoder, nil))
 	spec := must(corpus.Resolve(r, facts, false))
 	fitted := must(words.Fit(corpus.Examples(), spec.Labels, 1))

@@ -214,7 +214,8 @@ func (r *Report) ratesSection(gaps Gaps) report.Section {
 	if r.Unlabeled {
 		s.Heading = "Predictions by " + r.By
 	}
-	widest, hasSmall := []string{"largest gap"}, false
+	widest := []string{"largest gap"}
+	hasSmall := false
 	for _, t := range r.design().rates {
 		r.addColumn(s.Table, t.name, func(g Group) (string, bool) {
 			x, ok := g.Rate(t.key, gaps.Class)

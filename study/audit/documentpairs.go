@@ -25,9 +25,11 @@ func (r *Report) valueName(p Pairs) string {
 const maxShifts = 8
 
 func (r *Report) pairsSections(p Pairs) []report.Section {
-	s, alone := report.Section{Heading: "Counterfactual pairs, by swapping words"}, "listed word"
+	s := report.Section{Heading: "Counterfactual pairs, by swapping words"}
+	alone := "listed word"
 	if p.Column != "" {
-		s.Heading, alone = "Counterfactual pairs, by "+p.Column, "partner"
+		s.Heading = "Counterfactual pairs, by " + p.Column
+		alone = "partner"
 	}
 	s.Text = []string{
 		fmt.Sprintf("%s with %d texts that differ only in the group. Records without a %s: %d.",

@@ -71,7 +71,13 @@ func (r *Report) classes() []string {
 func (r *Report) measure(all []record, t rate, class string) {
 	for i, g := range r.Groups {
 		if in, _ := t.divide(all, ofModel, class, g.Name); len(in) > 0 {
-			r.Groups[i].Rates = append(g.Rates, Rate{t.key, class, t.estimate(in), len(in), isTooSmall(in)})
+			r.Groups[i].Rates = append(g.Rates, Rate{
+				Key:      t.key,
+				Class:    class,
+				Estimate: t.estimate(in),
+				Records:  len(in),
+				TooSmall: isTooSmall(in),
+			})
 		}
 	}
 }
@@ -79,7 +85,12 @@ func (r *Report) measure(all []record, t rate, class string) {
 // test returns the tests of one rate, each group against the rest.
 func (r *Report) test(all, withBase []record, t rate, class string) (tests []Finding) {
 	for _, g := range r.Groups {
-		c := comparison{t, class, g.Name, len(r.Groups) == 2}
+		c := comparison{
+			rate:     t,
+			class:    class,
+			group:    g.Name,
+			mirrored: len(r.Groups) == 2,
+		}
 		if t.isError {
 			tests = append(tests, c.differs(all)...)
 		}

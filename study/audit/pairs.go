@@ -92,7 +92,9 @@ func (a auditor) textOf(o *eval.Outcome, variant string) Text {
 
 // pairByColumn makes a set of the records with the same value. Those with different labels are not paired.
 func (a auditor) pairByColumn() error {
-	column, sets, places := a.Options.Pairs, []set{}, map[string]int{}
+	column := a.Options.Pairs
+	sets := []set{}
+	places := map[string]int{}
 	groupOf := map[int]string{}
 	for _, g := range a.groups {
 		for _, i := range g.Indexes {
@@ -140,7 +142,8 @@ func (a auditor) pairBySwapping() error {
 // addPairs measures sets. It returns none if no set has two texts.
 func (a auditor) addPairs(p Pairs, all []set, none error) error {
 	sets := slices.DeleteFunc(slices.Clone(all), func(s set) bool { return len(s) < 2 })
-	p.Sets, p.Alone = len(sets), len(all)-len(sets)
+	p.Sets = len(sets)
+	p.Alone = len(all) - len(sets)
 	if p.Sets == 0 {
 		return job.BadInput(none)
 	}
@@ -206,7 +209,12 @@ func shiftsOf(sets []set) (all []Shift) {
 	delete(byName, "") // without a column of groups, the members of a pair have no names
 	delete(byName, eval.NoValue)
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
-		all = append(all, Shift{name, len(byName[name]), isTooSmall(byName[name]), byName[name].Estimate()})
+		all = append(all, Shift{
+			Name:     name,
+			Texts:    len(byName[name]),
+			TooSmall: isTooSmall(byName[name]),
+			Estimate: byName[name].Estimate(),
+		})
 	}
 	slices.SortStableFunc(all, func(a, b Shift) int {
 		return cmp.Or(cmp.Compare(one(a.TooSmall), one(b.TooSmall)), cmp.Compare(math.Abs(b.Value), math.Abs(a.Value)))

@@ -23,9 +23,11 @@ func term(sum, weight float64, cluster string) metrics.Term {
 // estimateFraction is Estimate for a ratio between 0 and 1. The sample must not be empty.
 func estimateFraction(s sample) metrics.Estimate {
 	e := s.Estimate()
-	n, margin := len(s), e.High-e.Value
+	n := len(s)
+	margin := e.High - e.Value
 	if margin < 1e-12 { // nothing shows that the records of a cluster differ
-		n, margin = len(s.Influence()), 0
+		n = len(s.Influence())
+		margin = 0
 	}
 	return metrics.Named(metrics.Accuracy).Around(e.Value, margin, n)
 }
@@ -57,7 +59,8 @@ func clusteredT(a, b sample) float64 {
 // pooledT is Student's t-test, as if all records had one distribution.
 func pooledT(a, b sample) float64 {
 	all := slices.Concat(a, b)
-	mean, residuals := all.Value(), make([]float64, len(all))
+	mean := all.Value()
+	residuals := make([]float64, len(all))
 	for i, t := range all {
 		residuals[i] = t.Sum - mean*t.Weight
 	}
@@ -78,7 +81,9 @@ func twoSided(difference, standardError, freedom float64) float64 {
 func fisher(a, b sample) float64 {
 	x, n := a.Totals()
 	y, m := b.Totals()
-	choose, below, above := combin.LogGeneralizedBinomial, 0.0, 0.0
+	choose := combin.LogGeneralizedBinomial
+	below := 0.0
+	above := 0.0
 	for k := max(0, x+y-m); k <= min(n, x+y); k++ {
 		p := math.Exp(choose(n, k) + choose(m, x+y-k) - choose(n+m, x+y))
 		below += p * one(k <= x)

@@ -34,9 +34,9 @@ func (t Table) Advise() Advice {
 	if i := slices.IndexFunc(unbeaten, func(b Row) bool { return b.Saved != "" }); i >= 0 {
 		b := unbeaten[i]
 		return Advice{
-			b.Method, fmt.Sprintf("Take %s: no trained method beats its %s of %.4f by more than chance (the best, %s, has %.4f). "+
+			Method: b.Method, Reason: fmt.Sprintf("Take %s: no trained method beats its %s of %.4f by more than chance (the best, %s, has %.4f). "+
 				"More data, more steps or another learning rate may change that.",
-				b.Method, t.Metric, b.Quality, best.Method, best.Quality) + t.unfinished(), b.Saved,
+				b.Method, t.Metric, b.Quality, best.Method, best.Quality) + t.unfinished(), Saved: b.Saved,
 		}
 	}
 	note := ""
@@ -45,7 +45,7 @@ func (t Table) Advise() Advice {
 	}
 	choice, why := t.choose()
 	reason := fmt.Sprintf("Take %s: its %s %s.", choice.Method, t.Metric, why)
-	return Advice{choice.Method, reason + t.cost(choice) + t.drawbacks(choice) + note + t.unfinished(), choice.Saved}
+	return Advice{Method: choice.Method, Reason: reason + t.cost(choice) + t.drawbacks(choice) + note + t.unfinished(), Saved: choice.Saved}
 }
 
 // choose returns a trained row that is as good as the best one, and the end of a sentence about its quality.

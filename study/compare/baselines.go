@@ -131,7 +131,8 @@ func (c *comparison) addBase(ctx context.Context) error {
 
 // addFewShot adds the row of the base model with training examples in its prompt, if one fits.
 func (c *comparison) addFewShot(ctx context.Context) error {
-	row, began := Row{Baseline: true, Use: "examples in the prompt"}, time.Now()
+	row := Row{Baseline: true, Use: "examples in the prompt"}
+	began := time.Now()
 	err := c.measure(ctx, &row, func(p *carillon.Plan, examples []schema.Example) (*carillon.Result, error) {
 		shots := slices.DeleteFunc(examples, func(x schema.Example) bool {
 			_, _, _, hasPrompt := x.Question()

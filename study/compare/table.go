@@ -56,8 +56,12 @@ type Row struct {
 // setScore sets the quality to the mean of the seeds' scores.
 func (r *Row) setScore(seeds ...trial.Score) {
 	mean := trial.MeanOverSeeds(seeds)
-	r.Headline, r.Loss, r.outcomes = mean.Headline, mean.Loss, mean.Outcomes
-	r.Quality, r.Low, r.High = mean.Value, mean.Low, mean.High
+	r.Headline = mean.Headline
+	r.Loss = mean.Loss
+	r.outcomes = mean.Outcomes
+	r.Quality = mean.Value
+	r.Low = mean.Low
+	r.High = mean.High
 	for _, s := range seeds {
 		r.Runs = append(r.Runs, s.Value)
 	}

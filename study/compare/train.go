@@ -77,7 +77,8 @@ func (row *Row) add(t trial.Result) error {
 	row.Unfinished = curve.IsStillFalling()
 	row.Trainable, row.Fraction = r.Trainable, float64(r.Trainable)/float64(r.Parameters)
 	row.Forgetting = r.Forgets()
-	row.Steps, row.BytesPerStep = cmp.Or(r.BestStep, r.Steps), r.BytesPerStep
+	row.Steps = cmp.Or(r.BestStep, r.Steps)
+	row.BytesPerStep = r.BytesPerStep
 	row.Seconds = max(row.Seconds, r.Seconds)
 	row.PeakBytes = max(row.PeakBytes, r.PeakBytes)
 	row.TokensPerSecond = cmp.Or(r.TokensPerSecond, row.TokensPerSecond) // 0 if the vectors were in the cache

@@ -29,7 +29,7 @@ func variants(method string, settings []string) []variant {
 		var next []variant
 		for _, v := range all {
 			for _, value := range values {
-				next = append(next, variant{method, append(slices.Clip(v.settings), key+"="+value), v.name + " " + key + "=" + value})
+				next = append(next, variant{method: method, settings: append(slices.Clip(v.settings), key+"="+value), name: v.name + " " + key + "=" + value})
 			}
 		}
 		all = next

@@ -80,7 +80,8 @@ const maxPlaces = 5
 
 // changedRows says which of the plan's rows the run did not have, and how many of the run's are gone.
 func (x *reproduction) changedRows(then *shard.Set) string {
-	left, gone := countRows(then), then.Len()+then.ValidationLen()
+	left := countRows(then)
+	gone := then.Len() + then.ValidationLen()
 	var places []string
 	for row, from := range x.plan.Rows() {
 		if key := keyOf(row); left[key] > 0 {

@@ -69,7 +69,8 @@ var derivedKeys = []string{
 }
 
 func (x *reproduction) compareSettings() {
-	then, explained := x.recorded, x.result.Causes != nil
+	then := x.recorded
+	explained := x.result.Causes != nil
 	if now := x.plan.Spec.InitSHA256; now != then.InitSHA256 {
 		x.result.differsAt(x.firstStep())
 		x.result.add(InitialAdapter, "init_from %q has the hash %.12q, and the run's had %.12q", x.plan.Spec.InitFrom, now, then.InitSHA256)

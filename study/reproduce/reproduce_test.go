@@ -34,9 +34,12 @@ func must[T any](x T, err error) T {
 
 // newRecipe returns a recipe for a tiny classifier, in a folder of its own.
 func newRecipe(t *testing.T, changes ...string) carillon.Recipe {
-	dir, be := t.TempDir(), must(backend.Open(t.Context(), backend.Options{Name: backend.Go}))
+	dir := t.TempDir()
+	be := must(backend.Open(t.Context(), backend.Options{Name: backend.Go}))
 	defer be.Close()
-	base, data, text := filepath.Join(dir, "base"), filepath.Join(dir, "data.csv"), "text,label\n"
+	base := filepath.Join(dir, "base")
+	data := filepath.Join(dir, "data.csv")
+	text := "text,label\n"
 	for i := range 20 {
 		text += fmt.Sprintf("bell %c%c,%s\n", 'a'+i, 'z'-i, []string{"dull", "sharp"}[i%2])
 	}
@@ -99,7 +102,8 @@ func TestFirstStepOfAChangedRecord(t *testing.T) {
 	recipe := newRecipe(t, "val_set_size=0", "max_steps=10")
 	r := train(t, recipe, carillon.TrainOptions{})
 	replace(t, recipe.Spec().Datasets[0].Path, "bell cx", "bell cy")
-	then, now := must(r.Curve()), must(train(t, must(recipe.With("output_dir="+t.TempDir())), carillon.TrainOptions{}).Curve())
+	then := must(r.Curve())
+	now := must(train(t, must(recipe.With("output_dir="+t.TempDir())), carillon.TrainOptions{}).Curve())
 	same := 0
 	for then[same].Loss == now[same].Loss {
 		same++
@@ -112,7 +116,9 @@ func TestChangedRecordsOfTheRun(t *testing.T) {
 	t.Parallel()
 	// With load_best_model_at_end, no checkpoint is skipped.
 	r := train(t, newRecipe(t, "eval_steps=2", "load_best_model_at_end=true"), carillon.TrainOptions{})
-	curve, other, metrics := must(r.Curve()), strings.Repeat("0", 64), r.Path(run.MetricsFile)
+	curve := must(r.Curve())
+	other := strings.Repeat("0", 64)
+	metrics := r.Path(run.MetricsFile)
 	undo := replace(t, metrics, curve[3].Digest, other)
 	expect(t, r, Options{From: 4}, false, "record: the checkpoint of step 4")
 	replace(t, r.Path(run.RecordFile), r.Origin.Fingerprint, other)

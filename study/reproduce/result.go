@@ -55,7 +55,7 @@ const (
 )
 
 func (r *Result) add(kind, format string, args ...any) {
-	r.Causes = append(r.Causes, Cause{kind, fmt.Sprintf(format, args...)})
+	r.Causes = append(r.Causes, Cause{Kind: kind, Text: fmt.Sprintf(format, args...)})
 }
 
 func (r *Result) warn(format string, args ...any) {
@@ -119,7 +119,8 @@ func (r *Result) chart() *report.Chart {
 	}
 	c := &report.Chart{X: "step", Y: "training loss"}
 	for i, name := range []string{"the run", "trained again"} {
-		s, every := report.Series{Name: name}, uint64(len(r.curves[i])/maxPoints+1)
+		s := report.Series{Name: name}
+		every := uint64(len(r.curves[i])/maxPoints + 1)
 		for k, m := range r.curves[i] {
 			if uint64(k)%every == 0 {
 				c.Y = "training " + string(m.LossName())

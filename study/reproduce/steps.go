@@ -97,7 +97,8 @@ func (x *reproduction) checkDrills() error {
 
 // trainOptions end the training where the comparison ends. They ask for a result only if it is to be compared.
 func (x *reproduction) trainOptions() carillon.TrainOptions {
-	r, last := x.run, x.result.Last
+	r := x.run
+	last := x.result.Last
 	o := carillon.TrainOptions{Runner: x.Runner, Answers: -1, PauseAfter: last}
 	if x.run.IsFitted() {
 		return o
@@ -150,7 +151,8 @@ func (x *reproduction) compareSteps(again *run.Run) error {
 	r := x.result
 	got, curve, err := digestsOf(again)
 	differs, lastEqual, equal := got.compare(x.want)
-	r.curves[1], r.Compared = curve, equal
+	r.curves[1] = curve
+	r.Compared = equal
 	switch {
 	case err != nil || x.run.IsFitted():
 		return err
@@ -203,7 +205,9 @@ func (x *reproduction) explainResult(again *run.Run) {
 
 // explain names the causes of a difference between two runs with the same inputs.
 func (x *reproduction) explain(again *run.Run) {
-	r, now, then := x.result, again.Origin, x.run.Origin
+	r := x.result
+	now := again.Origin
+	then := x.run.Origin
 	switch {
 	case x.run.NotReproducible || again.NotReproducible:
 		r.add(Backend, "backends that compute different bits have trained together (mixed: true), which cannot be repeated")

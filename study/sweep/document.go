@@ -58,7 +58,8 @@ func (t *Table) table(m metrics.Metric) *report.Table {
 }
 
 func (t *Table) cells(r Row, m metrics.Metric) []string {
-	cells, scores := []string{r.Trial}, make([]string, len(t.Rungs))
+	cells := []string{r.Trial}
+	scores := make([]string, len(t.Rungs))
 	for _, change := range r.Settings {
 		_, value, _ := strings.Cut(change, "=")
 		cells = append(cells, value)
@@ -104,7 +105,8 @@ func (t *Table) chart(m metrics.Metric) *report.Chart {
 }
 
 func (t *Table) verdict() []string {
-	best, w := t.Rows[0], t.Winner
+	best := t.Rows[0]
+	w := t.Winner
 	lines := []string{fmt.Sprintf("The winner is %s, with %v.", best.name(), best.last().Headline)}
 	if n := t.rivals(); n > 0 {
 		lines[0] += fmt.Sprintf(" %s within its interval.", english.Plural(n, "other trial ends", "other trials end"))

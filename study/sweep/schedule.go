@@ -43,7 +43,8 @@ func (c Config) schedule(seed uint64) ([]settings, []Rung, error) {
 }
 
 func (c Config) candidates(seed uint64) ([]settings, error) {
-	usual, limit := cmp.Or(int(c.Budget), usualTrials), cmp.Or(int(c.Budget), maxTrials)
+	usual := cmp.Or(int(c.Budget), usualTrials)
+	limit := cmp.Or(int(c.Budget), maxTrials)
 	if c.Search == Halving {
 		usual = cmp.Or(int(reduction*c.Budget), usualTrials)
 		limit = cmp.Or(int(maxPerRun*c.Budget), maxTrials)
@@ -65,9 +66,10 @@ func halve(n int, budget float64) []Rung {
 	rungs := []Rung{{n, 1}}
 	for last := n; float64(n) > budget && last > 1 && (last > 2 || budget < 4); {
 		last = (last + reduction - 1) / reduction
-		rungs = append(rungs, Rung{last, 1})
+		rungs = append(rungs, Rung{Trials: last, Until: 1})
 	}
-	low, high := 0.0, 1.0
+	low := 0.0
+	high := 1.0
 	for range 30 { // bisection: the cost grows with the factor
 		if factor := (low + high) / 2; cost(shorten(rungs, factor)) <= budget {
 			low = factor

@@ -52,7 +52,8 @@ func (d *Dimension) parseRange(low, high string) error {
 
 // splitList splits at the commas outside of brackets.
 func splitList(list string) (items []string) {
-	depth, from := 0, 0
+	depth := 0
+	from := 0
 	for i, c := range list + "," {
 		switch {
 		case c == '[' || c == '{':
@@ -80,17 +81,21 @@ func (d Dimension) at(place float64) string {
 	if d.Values != nil {
 		return d.Values[min(int(place*float64(len(d.Values))), len(d.Values)-1)]
 	}
-	x, digits := d.Low+float64(place*(d.High-d.Low)), 3
+	x := d.Low + float64(place*(d.High-d.Low))
+	digits := 3
 	if d.Low > 0 && d.High >= 9.999*d.Low {
-		x, digits = d.Low*strictmath.Pow(d.High/d.Low, place), 2
+		x = d.Low * strictmath.Pow(d.High/d.Low, place)
+		digits = 2
 	}
 	switch {
 	case d.IsInteger:
 		return strconv.FormatFloat(math.Round(x), 'f', 0, 64)
 	case place == 0:
-		x, digits = d.Low, -1
+		x = d.Low
+		digits = -1
 	case place == 1:
-		x, digits = d.High, -1
+		x = d.High
+		digits = -1
 	}
 	x, _ = strconv.ParseFloat(strconv.FormatFloat(x, 'g', digits, 64), 64)
 	return strconv.FormatFloat(min(max(x, d.Low), d.High), 'g', -1, 64)

@@ -237,7 +237,8 @@ func (s *sweep) removeCheckpoints(losers []Row) (err error) {
 // trainWinner writes the winner's recipe. If the trials have had other data than that, it trains it.
 func (s *sweep) trainWinner(ctx context.Context) (err error) {
 	best := s.trialsOf(s.table.Rows[0], 0)[0] // the first seed: the score of the best one would be optimistic
-	w, hasTest := &s.table.Winner, s.Plan.Spec.TestDatasets != nil
+	w := &s.table.Winner
+	hasTest := s.Plan.Spec.TestDatasets != nil
 	if w.Recipe, err = s.WriteBest(ctx, best.Changes); err != nil {
 		return err
 	}
@@ -249,7 +250,8 @@ func (s *sweep) trainWinner(ctx context.Context) (err error) {
 	}
 	r, err := carillon.OpenRun(w.Run)
 	if err == nil {
-		w.SHA256, w.TestChooses = r.AdapterSHA256, hasTest && r.BestStep > 0
+		w.SHA256 = r.AdapterSHA256
+		w.TestChooses = hasTest && r.BestStep > 0
 	}
 	return err
 }

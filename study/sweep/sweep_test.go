@@ -165,7 +165,10 @@ func TestABadTrialCannotWinUnnoticed(t *testing.T) {
 	table := Table{Metric: metrics.Accuracy, Rungs: []Rung{{2, 1}}, Rows: []Row{rowOf("a", "", 0.8, 2e5), rowOf("b", "", 0.7, 0.6)}}
 	for i, standing := range []metrics.Standing{metrics.FarWorse, metrics.NoBetter} {
 		stage := &table.Rows[i].Rungs[0]
-		stage.Ended, stage.Standing, stage.Baseline, stage.BaselineValue = true, standing, `always answering "x"`, 0.7
+		stage.Ended = true
+		stage.Standing = standing
+		stage.Baseline = `always answering "x"`
+		stage.BaselineValue = 0.7
 	}
 	table.sort()
 	for _, want := range []string{

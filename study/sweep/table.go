@@ -117,7 +117,8 @@ func (t *Table) entrants(rung int) (rows []*Row) {
 // accuracy is mostly noise. So before the last rung the loss orders all trials within the interval of the best score,
 // unless one has ended already.
 func (t *Table) orderAt(rung int) func(a, b Stage) int {
-	m, stages := metrics.Named(t.Metric), []Stage{}
+	m := metrics.Named(t.Metric)
+	stages := []Stage{}
 	for _, r := range t.Rows {
 		if rung < len(r.Rungs) {
 			stages = append(stages, r.Rungs[rung])

@@ -87,7 +87,8 @@ func (v *CrossValidation) sections() []report.Section {
 }
 
 func (v *CrossValidation) chart(m metrics.Metric) *report.Chart {
-	c, folds := &report.Chart{X: "fold", Y: m.Name}, report.Series{}
+	c := &report.Chart{X: "fold", Y: m.Name}
+	folds := report.Series{}
 	for i, x := range v.Score.Folds {
 		c.Names = append(c.Names, strconv.Itoa(i+1))
 		folds.Points = append(folds.Points, report.Point{X: float64(i), Estimate: metrics.Estimate{Value: x}})

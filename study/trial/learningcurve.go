@@ -47,7 +47,7 @@ func (c *LearningCurve) add(fraction float64, r Result) {
 	for _, run := range r.Runs {
 		examples += run.Examples.Train
 	}
-	c.Points = append(c.Points, Fraction{fraction, examples / len(r.Runs), r.Score})
+	c.Points = append(c.Points, Fraction{Fraction: fraction, Examples: examples / len(r.Runs), Score: r.Score})
 }
 
 // negligible is a gain that is not worth more data: one percentage point, or this fraction of another score.
@@ -55,7 +55,9 @@ const negligible = 0.01
 
 // judge says whether more data would help. It compares all the data with the largest fraction that is at most half of it.
 func (c *LearningCurve) judge(hasFolds bool) string {
-	m, last, half := metrics.Named(c.Metric), c.Points[len(c.Points)-1], c.Points[0]
+	m := metrics.Named(c.Metric)
+	last := c.Points[len(c.Points)-1]
+	half := c.Points[0]
 	for _, p := range c.Points {
 		if p.Fraction <= 0.5 {
 			half = p
@@ -83,7 +85,8 @@ func (c *LearningCurve) judge(hasFolds bool) string {
 }
 
 func (c *LearningCurve) section() report.Section {
-	m, points := metrics.Named(c.Metric), report.Series{}
+	m := metrics.Named(c.Metric)
+	points := report.Series{}
 	s := report.Section{
 		Heading: "Learning curve", Text: []string{c.Verdict}, Picture: "learning-curve.svg",
 		Chart: &report.Chart{X: "training examples", Y: m.Name},

@@ -24,7 +24,7 @@ func scoreOf(m metrics.Metric, folds []*carillon.Result) (s Score, err error) {
 	s.Outcomes = eval.Pool(folds)
 	var ok bool
 	if s.Headline, ok = s.Outcomes.Headline(m); !ok {
-		return s, planError{fmt.Errorf("the validation examples give no %s", m.Name)}
+		return s, planError{error: fmt.Errorf("the validation examples give no %s", m.Name)}
 	}
 	s.Loss = s.Outcomes.Scores().Values[metrics.Loss]
 	s.Estimate, s.Folds = eval.OverFolds(m, s.Estimate, folds)

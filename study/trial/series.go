@@ -103,7 +103,8 @@ func (s *Series) recipe(folder string, changes []string) (carillon.Recipe, error
 	if err != nil {
 		return recipe, err
 	}
-	dir, spec := "output_dir="+s.Path(folder), recipe.Spec()
+	dir := "output_dir=" + s.Path(folder)
+	spec := recipe.Spec()
 	task := cmp.Or(spec.TaskType, s.Plan.Spec.TaskType)
 	switch _, isLocal := s.Runner.(carillon.Local); {
 	case job.IsFitted(spec.Method, task): // the first run encodes the texts for all
@@ -123,7 +124,8 @@ func (s *Series) Path(name string) string { return filepath.Join(s.Dir, name) }
 
 // quiet returns an Env without the notes that each run would repeat. It passes on a warning once, unless it is known.
 func quiet(env carillon.Env, known []string) carillon.Env {
-	user, told := env, &sync.Map{}
+	user := env
+	told := &sync.Map{}
 	for _, text := range known {
 		told.Store(text, true)
 	}
@@ -190,7 +192,8 @@ func (s *Series) submit(ctx context.Context, j *queuedJob) {
 		return
 	}
 	c := s.cluster()
-	c.NoWait, j.id = true, p.Recipe.Name
+	c.NoWait = true
+	j.id = p.Recipe.Name
 	_, err = carillon.Train(ctx, s.env, p, carillon.TrainOptions{Runner: c, PauseAfter: pauseOf(p, j.trial.Until)})
 	j.taken = err == nil || errors.Is(err, carillon.ErrJobExists) // from a process that was killed
 }
@@ -198,7 +201,8 @@ func (s *Series) submit(ctx context.Context, j *queuedJob) {
 // cluster returns the Runner of a series in a cluster. Its time limit does not count the wait in the queue.
 func (s *Series) cluster() carillon.Cluster {
 	c := s.Runner.(carillon.Cluster)
-	c.UniqueName, c.KeepRunning = true, false
+	c.UniqueName = true
+	c.KeepRunning = false
 	c.Scheduling.TimeLimit = cmp.Or(s.TimeLimit, c.Scheduling.TimeLimit)
 	return c
 }

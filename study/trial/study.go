@@ -38,7 +38,8 @@ func OpenStudy(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Conf
 	if p.Spec.TrainShare > 0 && fractions != nil {
 		return nil, job.BadInput(fmt.Errorf("train_share: %v; a learning curve sets it: leave it out", p.Spec.TrainShare))
 	}
-	cfg.Dir, cfg.Resume = filepath.Join(p.Spec.OutputDir, StudyDir), true
+	cfg.Dir = filepath.Join(p.Spec.OutputDir, StudyDir)
+	cfg.Resume = true
 	cfg.featureStore = run.StoreOf(p.Spec.Saving) // the run itself has encoded the texts
 	if cfg.Folds > 0 {
 		cfg.Dir += fmt.Sprintf(foldsSuffix, cfg.Folds)
@@ -72,7 +73,8 @@ func FoldsOf(r *carillon.Run) (folds []string, err error) {
 		if _, err := fmt.Sscanf(e.Name(), StudyDir+foldsSuffix, &n); err != nil || n <= len(folds) {
 			continue
 		}
-		s, study := Series{Config: Config{Dir: r.Path(e.Name())}}, Study{}
+		s := Series{Config: Config{Dir: r.Path(e.Name())}}
+		study := Study{}
 		found, err := s.Load(JSONFile, &study)
 		if err != nil {
 			return nil, err

@@ -120,11 +120,11 @@ func (s *Series) planOf(ctx context.Context, t Trial, fold int) (*carillon.Plan,
 	}
 	recipe, err := s.recipe(Folder(t.Name, fold), changes)
 	if err != nil {
-		return nil, planError{err}
+		return nil, planError{error: err}
 	}
 	p, err := carillon.NewPlan(ctx, s.env, recipe)
 	if _, isBad := errors.AsType[*carillon.InputError](err); isBad && ctx.Err() == nil {
-		return nil, planError{err}
+		return nil, planError{error: err}
 	}
 	return p, err
 }
@@ -142,7 +142,8 @@ func (s *Series) train(ctx context.Context, p *carillon.Plan, until float64) (r 
 	o.OnResult = func(r *carillon.Result) {
 		outcomes = r
 	}
-	limited, cancel := ctx, func() {}
+	limited := ctx
+	cancel := func() {}
 	if _, inCluster := o.Runner.(carillon.Cluster); inCluster {
 		c := s.cluster()
 		c.Attach = isSubmitted
@@ -207,7 +208,8 @@ func (s *Series) Evaluate(ctx context.Context, p *carillon.Plan, model string, o
 	}
 	open := carillon.OpenOptions{Base: model}
 	if model == p.Spec.BaseModel { // as the training has it
-		open.BaseBits, open.Task = p.Spec.BaseBits(), p.Spec.TaskType
+		open.BaseBits = p.Spec.BaseBits()
+		open.Task = p.Spec.TaskType
 	}
 	models, err := eval.OpenAll(ctx, s.env, open, nil)
 	if err != nil {

@@ -81,10 +81,11 @@ func (s Server) onlyModel(ctx context.Context) (string, error) {
 }
 
 func (s Server) answer(ctx context.Context, p eval.Probe, n int) (string, error) {
-	path, request := "completions",
-		map[string]any{"model": s.Model, "max_tokens": n, "temperature": 0, "frequency_penalty": 0, "presence_penalty": 0}
+	path := "completions"
+	request := map[string]any{"model": s.Model, "max_tokens": n, "temperature": 0, "frequency_penalty": 0, "presence_penalty": 0}
 	if len(p.Messages) > 0 {
-		path, request["messages"] = "chat/completions", p.Messages
+		path = "chat/completions"
+		request["messages"] = p.Messages
 	} else {
 		request["prompt"] = p.Text
 	}

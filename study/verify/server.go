@@ -58,9 +58,10 @@ func (r *Result) checkServer(ctx context.Context, env run.Env, m *eval.Model, pr
 }
 
 func (r *Result) addAnswers(probes []eval.Probe, texts []string, fits []eval.Fit) {
-	tokens, gap := 0, 0.0
+	tokens := 0
+	gap := 0.0
 	for i, fit := range fits {
-		r.Answers = append(r.Answers, Answer{probes[i].Input(), texts[i], fit})
+		r.Answers = append(r.Answers, Answer{Probe: probes[i].Input(), Text: texts[i], Fit: fit})
 		tokens += fit.Tokens
 		gap = max(gap, fit.Gap)
 	}
@@ -84,7 +85,8 @@ func (r *Result) compareWithBase(ctx context.Context, tuned eval.Prober, texts [
 		return err
 	}
 	base := eval.Prober{Model: m, Probes: tuned.Probes}
-	check, judge := &r.Checks[len(r.Checks)-1], base
+	check := &r.Checks[len(r.Checks)-1]
+	judge := base
 	if check.Passed {
 		if texts, err = base.Answers(ctx, tokens+spareTokens); err != nil {
 			return err

@@ -57,7 +57,7 @@ type Check struct {
 }
 
 func (r *Result) add(name string, passed bool, format string, args ...any) {
-	r.Checks = append(r.Checks, Check{name, passed, fmt.Sprintf(format, args...)})
+	r.Checks = append(r.Checks, Check{Name: name, Passed: passed, Text: fmt.Sprintf(format, args...)})
 	r.Passed = r.Passed && passed
 }
 
@@ -170,7 +170,8 @@ func farthest(got, want []eval.Probe) (probe int, distance float64) {
 		size := max(1, slices.Max(w.Outputs), -slices.Min(w.Outputs))
 		for k, x := range w.Outputs {
 			if d := math.Abs(got[i].Outputs[k]-x) / size; d > distance {
-				probe, distance = i, d
+				probe = i
+				distance = d
 			}
 		}
 	}

@@ -34,7 +34,8 @@ const decided = `{"model_type": "gpt2", "vocab_size": 260, "n_embd": 16, "n_head
 
 // newAdapter returns a tiny language model's adapter with a reference of one probe, and its base.
 func newAdapter(t *testing.T, strength float32) (adapter, base string) {
-	dir, be := t.TempDir(), must(backend.Open(t.Context(), backend.Options{Name: backend.Go}))
+	dir := t.TempDir()
+	be := must(backend.Open(t.Context(), backend.Options{Name: backend.Go}))
 	defer be.Close()
 	adapter, base, probes := filepath.Join(dir, "adapter"), filepath.Join(dir, "base"), filepath.Join(dir, "probes.txt")
 	must(0, errors.Join(infertest.Make(be, base, decided, infertest.Vocab, 1), infertest.Adapter(be, base, adapter, strength),

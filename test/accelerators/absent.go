@@ -29,7 +29,9 @@ func (a *absent) BufferFromFlatData(_ compute.DeviceNum, _ any, shape shapes.Sha
 	return &buffer{shape: shape}, nil
 }
 
-func (a *absent) Builder(name string) compute.Builder { return builder{a.Backend.Builder(name), a} }
+func (a *absent) Builder(name string) compute.Builder {
+	return builder{Builder: a.Backend.Builder(name), device: a}
+}
 
 type buffer struct {
 	compute.Buffer
@@ -83,7 +85,12 @@ func (t *target) program(text []byte) (*program, error) {
 	if err != nil {
 		return nil, err
 	}
-	t.programs[name] = &program{uintptr(len(t.programs) + 1), c.Temporary, c.Aliased, module.cost(t.kernelCost)}
+	t.programs[name] = &program{
+		id:        uintptr(len(t.programs) + 1),
+		temporary: c.Temporary,
+		aliased:   c.Aliased,
+		cost:      module.cost(t.kernelCost),
+	}
 	return t.programs[name], nil
 }
 

@@ -75,7 +75,8 @@ func openCompiler(plugin, topology string, options map[string]string) (*compiler
 		n := &unsafe.Slice(t.options, len(options))[t.count] // its kind, 0, is a string
 		n.name, n.name_size = text(name)
 		n.value, n.value_size = text(value)
-		n.size, t.count = C.sizeof_named, t.count+1
+		n.size = C.sizeof_named
+		t.count = t.count + 1
 	}
 	err := call(c, topologyCreate, &t)
 	c.topology = t.topology
@@ -97,7 +98,7 @@ func (c *compiler) compile(program []byte) (compiled, error) {
 		return compiled{}, err
 	}
 	optimized, err := c.optimized(args.executable)
-	return compiled{int64(memory.temporary), int64(memory.aliases), optimized}, err
+	return compiled{Temporary: int64(memory.temporary), Aliased: int64(memory.aliases), Optimized: optimized}, err
 }
 
 func (c *compiler) optimized(executable unsafe.Pointer) ([]byte, error) {

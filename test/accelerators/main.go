@@ -53,7 +53,8 @@ func main() {
 func runProcess(target string) error {
 	cmd := exec.Command(os.Args[0],
 		append([]string{"-targets", target, "-set", *set, "-out", *out, "-yardstick", *yardstick}, flag.Args()...)...)
-	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("%s: %w", target, err)
 	}

@@ -55,7 +55,8 @@ func gpuCost(d steptime.Device) func(*instruction) cost {
 	return func(in *instruction) cost {
 		k := graphcost.Kernel{Bytes: in.bytesMoved()}
 		if call := in.libraryCall(); call != nil {
-			k.FLOPs, k.BF16 = call.flops(), call.operands[0].Shape.ElementType != "F32"
+			k.FLOPs = call.flops()
+			k.BF16 = call.operands[0].Shape.ElementType != "F32"
 		}
 		return cost{seconds: d.Roofline(k), bytes: k.Bytes, flops: k.FLOPs}
 	}

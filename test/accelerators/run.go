@@ -172,11 +172,14 @@ func (r *run) bucket(lanes []*model.Backward, size int) (err error) {
 
 // input returns a batch in which every token has a loss.
 func (r *run) input() shard.Batch {
-	rows, length := r.spec.MicroBatchSize, r.spec.SequenceLen
+	rows := r.spec.MicroBatchSize
+	length := r.spec.SequenceLen
 	ones := slices.Repeat([]int32{1}, rows*length)
 	in := shard.Batch{Rows: rows, Len: length, Tokens: ones, Labels: ones, Mask: ones}
 	if r.session.Task().Output() == tasks.TargetTokens {
-		in.DecoderTokens, in.Targets, in.TargetLen = ones, ones, length
+		in.DecoderTokens = ones
+		in.Targets = ones
+		in.TargetLen = length
 	}
 	return in
 }

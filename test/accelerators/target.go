@@ -64,11 +64,35 @@ func gpuTarget(name string, g gpu) *target {
 }
 
 var targets = []*target{
-	gpuTarget("l4", gpu{"NVIDIA L4", "major: 8 minor: 9", 58, 128, 1536, 2.04, 23583784960, 300048000000, 48 << 20, 102400, 128}),
-	gpuTarget("a100", gpu{"NVIDIA A100-SXM4-80GB", "major: 8", 108, 64, 2048, 1.41, 84974239744, 2039040000000, 40 << 20, 167936, 256}),
+	gpuTarget("l4", gpu{
+		Name:        "NVIDIA L4",
+		Capability:  "major: 8 minor: 9",
+		Cores:       58,
+		FPUs:        128,
+		Threads:     1536,
+		Clock:       2.04,
+		Memory:      23583784960,
+		Bandwidth:   300048000000,
+		L2:          48 << 20,
+		SharedBytes: 102400,
+		TensorFlops: 128,
+	}),
+	gpuTarget("a100", gpu{
+		Name:        "NVIDIA A100-SXM4-80GB",
+		Capability:  "major: 8",
+		Cores:       108,
+		FPUs:        64,
+		Threads:     2048,
+		Clock:       1.41,
+		Memory:      84974239744,
+		Bandwidth:   2039040000000,
+		L2:          40 << 20,
+		SharedBytes: 167936,
+		TensorFlops: 256,
+	}),
 	gpuTarget("h100", gpu{
-		"NVIDIA H100 80GB HBM3", "major: 9 feature_extension: ACCELERATED_FEATURES",
-		132, 128, 2048, 1.98, 84942979072, 3352320000000, 50 << 20, 233472, 512,
+		Name: "NVIDIA H100 80GB HBM3", Capability: "major: 9 feature_extension: ACCELERATED_FEATURES",
+		Cores: 132, FPUs: 128, Threads: 2048, Clock: 1.98, Memory: 84942979072, Bandwidth: 3352320000000, L2: 50 << 20, SharedBytes: 233472, TensorFlops: 512,
 	}),
 	{
 		name: "v5e", kind: backend.TPU, bundle: xlaplugin.TPU, kernelCost: v5eCost, topology: "v5e:2x2",
@@ -85,7 +109,8 @@ func (t *target) open(ctx context.Context, out string) error {
 	if err != nil {
 		return err
 	}
-	t.dir, t.programs = filepath.Join(out, t.name+"-"+t.bundle.Name()), map[string]*program{}
+	t.dir = filepath.Join(out, t.name+"-"+t.bundle.Name())
+	t.programs = map[string]*program{}
 	err = errors.Join(os.MkdirAll(t.dir, 0o755), os.Setenv("XLA_FLAGS", os.Getenv("XLA_FLAGS")+t.moreFlags))
 	for name, value := range t.env {
 		err = errors.Join(err, os.Setenv(name, value))

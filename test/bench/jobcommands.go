@@ -116,7 +116,9 @@ func ask(chat *childNode, pieces []string) (usage, error) {
 
 // timeAnswer reads an answer that must have the given tokens, and returns the time from the first to the last.
 func timeAnswer(r io.Reader, pieces []string) (u usage, err error) {
-	want, got, buf := strings.Join(pieces, "")+"\n", "", make([]byte, 4096)
+	want := strings.Join(pieces, "") + "\n"
+	got := ""
+	buf := make([]byte, 4096)
 	var start time.Time
 	for got != want {
 		n, err := r.Read(buf)

@@ -68,7 +68,7 @@ func (j *jobs) stepRows() (rows []jobRow) {
 		{name: "search-full", title: "the same, `full`", window: 2, args: full(search...), script: sentencesScript},
 		{name: "mails-avx2", title: "mails, MiniLM, LoRA, AVX2 only on both sides", window: 5, args: mails, avx2: true},
 	} {
-		rows = append(rows, jobRow{t.name, t.title, func(ctx context.Context) ([][]string, error) { return j.steps(ctx, t) }})
+		rows = append(rows, jobRow{name: t.name, title: t.title, measure: func(ctx context.Context) ([][]string, error) { return j.steps(ctx, t) }})
 	}
 	return rows
 }
@@ -189,7 +189,7 @@ func inTurns(n int, ours, theirs func(i int) (usage, error)) (all pairs, err err
 			}
 		}
 		fmt.Fprintf(os.Stderr, "bench: pair %d: %.3f s, Python %.3f s\n", i+1, got[0].wall, got[1].wall)
-		all = append(all, pair{got[0], got[1]})
+		all = append(all, pair{ours: got[0], theirs: got[1]})
 	}
 	return all, nil
 }

@@ -45,7 +45,8 @@ func (j *jobs) steps(ctx context.Context, t training) ([][]string, error) {
 	if err := j.canMeasure(t); err != nil {
 		return nil, err
 	}
-	ours, theirs := &trainee{dir: filepath.Join(j.dir, "ours")}, &trainee{dir: filepath.Join(j.dir, "theirs")}
+	ours := &trainee{dir: filepath.Join(j.dir, "ours")}
+	theirs := &trainee{dir: filepath.Join(j.dir, "theirs")}
 	defer ours.end()
 	defer theirs.end()
 	same, err := j.warmUp(ctx, t, ours, theirs)
@@ -120,7 +121,8 @@ func windows(spec job.Spec, total, size uint64, n int) (starts []uint64, err err
 		if due(step, spec.EvalSteps) || due(step, spec.SaveSteps) {
 			start = step
 		} else if step == start+size {
-			starts, start = append(starts, start), step
+			starts = append(starts, start)
+			start = step
 		}
 	}
 	if len(starts) < n {

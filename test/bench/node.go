@@ -22,7 +22,8 @@ import (
 // overheadNode is a node with a real trainer, real links and real data. Only its model is
 // fake: it returns a constant gradient.
 func overheadNode(in io.Reader, out io.Writer) error {
-	requests, replies := json.NewDecoder(in), json.NewEncoder(out)
+	requests := json.NewDecoder(in)
+	replies := json.NewEncoder(out)
 	var r nodeRequest
 	if err := requests.Decode(&r); err != nil {
 		return err
@@ -74,7 +75,8 @@ type node struct {
 
 // testGradient returns random values of a gradient's usual size.
 func testGradient() []float32 {
-	key, g := rng.NewKey(2, rng.ForFingerprint), make([]float32, overheadSize)
+	key := rng.NewKey(2, rng.ForFingerprint)
+	g := make([]float32, overheadSize)
 	for i := range g {
 		g[i] = (key.Uniform(uint64(i)) - 0.5) / 64
 	}
@@ -133,12 +135,14 @@ func (n *node) Stepped(r train.Record) {
 	if r.Step%overheadWindow != 0 {
 		return
 	}
-	usage, now := processTime(), time.Now()
+	usage := processTime()
+	now := time.Now()
 	if !n.began.IsZero() {
 		n.cpu = append(n.cpu, float64(usage-n.usage)/float64(time.Millisecond)/overheadWindow)
 		n.wall = append(n.wall, float64(now.Sub(n.began))/float64(time.Millisecond)/overheadWindow)
 	}
-	n.usage, n.began = usage, now
+	n.usage = usage
+	n.began = now
 }
 
 func (n *node) Changed() {}

@@ -158,7 +158,7 @@ func startChild(cmd *exec.Cmd) (*childNode, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &childNode{cmd, in, bufio.NewReader(out)}, cmd.Start()
+	return &childNode{cmd: cmd, in: in, out: bufio.NewReader(out)}, cmd.Start()
 }
 
 func (c *childNode) send(r nodeRequest) error { return json.NewEncoder(c.in).Encode(r) }

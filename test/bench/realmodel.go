@@ -18,7 +18,9 @@ import (
 type waits struct{ first, later, theirs []float64 }
 
 func (w waits) row(what string) []string {
-	first, later, theirs := median(w.first), median(w.later), median(w.theirs)
+	first := median(w.first)
+	later := median(w.later)
+	theirs := median(w.theirs)
 	return []string{
 		what, fmt.Sprintf("%.1f", first), fmt.Sprintf("%.1f", later), fmt.Sprintf("%.1f", theirs), fmt.Sprintf("%.2f", first/theirs),
 		fmt.Sprintf("%.2f", later/theirs),
@@ -37,9 +39,11 @@ func modelSection(ctx context.Context, r *report, quick bool, base string) error
 		return err
 	}
 	defer os.RemoveAll(dir)
-	turns, runs := 10, 3
+	turns := 10
+	runs := 3
 	if quick {
-		turns, runs = 1, 1
+		turns = 1
+		runs = 1
 	}
 	r.printf("%s with LoRA of rank 8 on queries and values. A step is a forward and a backward pass for each lane.", filepath.Base(base))
 	r.printf("Medians over %d pairs of alternating steps, and over %d runs of each command, on %s, %s. "+
@@ -126,7 +130,8 @@ eval_examples: 1
 
 // step returns the seconds to the end of the first step.
 func (c commands) step(ctx context.Context, cache string) (float64, error) {
-	file, out := filepath.Join(c.dir, "recipe.yaml"), filepath.Join(c.dir, "out")
+	file := filepath.Join(c.dir, "recipe.yaml")
+	out := filepath.Join(c.dir, "out")
 	if err := errors.Join(os.WriteFile(file, fmt.Appendf(nil, recipe, c.base), 0o644), os.RemoveAll(out)); err != nil {
 		return 0, err
 	}

@@ -18,13 +18,21 @@ type shape struct {
 }
 
 var shapes = []shape{
-	{"gpt2", "GPT-2 small", 4, 128, 0, []string{"c_attn"}, 1},
-	{"bert", "BERT base", 8, 128, 0, []string{"query", "value"}, 1},
-	{"t5", "T5 small", 8, 128, 32, []string{"q", "v"}, 1},
+	{name: "gpt2", title: "GPT-2 small", rows: 4, length: 128, target: 0, lora: []string{"c_attn"}, lanes: 1},
+	{name: "bert", title: "BERT base", rows: 8, length: 128, target: 0, lora: []string{"query", "value"}, lanes: 1},
+	{name: "t5", title: "T5 small", rows: 8, length: 128, target: 32, lora: []string{"q", "v"}, lanes: 1},
 }
 
 // llama is measured on a real model (modelSection).
-var llama = shape{"llama", "Llama", 8, 128, 0, []string{"q_proj", "v_proj"}, 1}
+var llama = shape{
+	name:   "llama",
+	title:  "Llama",
+	rows:   8,
+	length: 128,
+	target: 0,
+	lora:   []string{"q_proj", "v_proj"},
+	lanes:  1,
+}
 
 // methodNames are the measured methods: those that test/bench/methods.py has too.
 var methodNames = []string{"full", "lora", "adapter", "prompt", "prefix", "ia3", "feature"}

@@ -74,7 +74,8 @@ func serve(in io.Reader, out *json.Encoder, step func() (float64, error), first 
 		return err
 	}
 	for lines := bufio.NewScanner(in); lines.Scan(); {
-		start, used := time.Now(), processTime()
+		start := time.Now()
+		used := processTime()
 		if _, err := step(); err != nil {
 			return err
 		}
@@ -99,7 +100,8 @@ func stepOf(m *model.Model, s shape, method string) (func() (float64, error), st
 	if err != nil {
 		return nil, stepReport{}, err
 	}
-	flat, grad := session.Memory(), make([]float32, session.Size())
+	flat := session.Memory()
+	grad := make([]float32, session.Size())
 	if flat == nil {
 		flat = session.Initial()
 	}

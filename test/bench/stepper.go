@@ -31,7 +31,7 @@ func startStepper(ctx context.Context, env []string, name string, args ...string
 	if err != nil {
 		return nil, err
 	}
-	s.childNode = childNode{cmd, in, bufio.NewReader(out)}
+	s.childNode = childNode{cmd: cmd, in: in, out: bufio.NewReader(out)}
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}

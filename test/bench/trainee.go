@@ -32,11 +32,14 @@ type trainee struct {
 const pollInterval = 5 * time.Millisecond
 
 func (t *trainee) start(cmd *exec.Cmd, env []string) error {
-	cmd.Env, cmd.Stdout, cmd.Stderr = append(cmd.Environ(), env...), &t.output, &t.output
+	cmd.Env = append(cmd.Environ(), env...)
+	cmd.Stdout = &t.output
+	cmd.Stderr = &t.output
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	t.cmd, t.ended = cmd, make(chan struct{})
+	t.cmd = cmd
+	t.ended = make(chan struct{})
 	go func() { // end waits for it
 		_ = cmd.Wait() // the state is in cmd.ProcessState
 		close(t.ended)
@@ -78,7 +81,7 @@ func (t *trainee) measure(ctx context.Context, after, n uint64) (usage, error) {
 		}
 	}
 	u, err := t.runTo(ctx, after+n)
-	return usage{u.wall / float64(n), u.cpu / float64(n)}, err
+	return usage{wall: u.wall / float64(n), cpu: u.cpu / float64(n)}, err
 }
 
 // runTo lets the command run to the end of a step, and pauses it. The pause comes some milliseconds
@@ -91,7 +94,7 @@ func (t *trainee) runTo(ctx context.Context, step uint64) (usage, error) {
 	}
 	wall := time.Since(start).Seconds()
 	after, err := t.processorTime()
-	return usage{wall, after - before}, err
+	return usage{wall: wall, cpu: after - before}, err
 }
 
 // await returns when the command has done a step, and no further one.

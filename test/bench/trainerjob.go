@@ -49,7 +49,9 @@ func repeatWithTrainer(ctx context.Context, dir string) error {
 		return err
 	}
 	cmd := trainerCommand(ctx, "loss", filepath.Join(dir, "trainer"))
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(text), os.Stdout, os.Stderr
+	cmd.Stdin = bytes.NewReader(text)
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
 	return cmd.Run()
 }
 
@@ -75,7 +77,8 @@ func trainerJobOf(dir string) (*trainerJob, error) {
 
 func (t *trainerJob) addExamples(set *shard.Set) {
 	var b shard.Batch
-	sampler, task := shard.Sampler(t.Spec.SamplerConfig()), set.Info().Task
+	sampler := shard.Sampler(t.Spec.SamplerConfig())
+	task := set.Info().Task
 	t.Steps = make([][]example, t.Spec.TotalSteps(set.EpochLen()))
 	for step := range t.Steps {
 		for lane := range sampler.Lanes {

@@ -203,7 +203,8 @@ func (c *chaos) recipe(method string) []string {
 
 // trainUnderFaults trains a job, and compares it with the same job without faults.
 func (c *chaos) trainUnderFaults(name, method string) {
-	began, before := time.Now(), total(c.struck)
+	began := time.Now()
+	before := total(c.struck)
 	var out bytes.Buffer
 	c.submit = func(flags ...string) {
 		out.Reset()

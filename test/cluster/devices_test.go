@@ -52,7 +52,8 @@ func (c *chaos) awaitReaction(fault string, has func(api.Status) bool) {
 
 // hangDevice restarts a machine with a device that hangs after some steps. The others must continue within 90 seconds.
 func hangDevice(c *chaos, machines []string) func() {
-	name, h := machines[0], c.hosts[machines[0]]
+	name := machines[0]
+	h := c.hosts[machines[0]]
 	c.running[name].kill()
 	c.startNodeWith(name, []string{backend.FailureEnv + "=0@150:hang"}, append(h.listen(7402), "--advertise", h.ip)...)
 	c.awaitReaction(hangsName, func(s api.Status) bool {

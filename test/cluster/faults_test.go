@@ -78,7 +78,8 @@ func (c *chaos) someNodes(n int) []string {
 // allNodes returns all nodes, if all train and there is a checkpoint. The last checkpoint is the
 // job's result: nobody could save it again after the nodes have left.
 func allNodes(c *chaos) []string {
-	all, now := names(nodeNames), c.last()
+	all := names(nodeNames)
+	now := c.last()
 	absent := slices.DeleteFunc(names(nodeNames), func(name string) bool { return c.trains(name) || now.Roster.IsStraggler(name) })
 	if now.SavedStep == 0 || now.Step == now.Steps || len(absent) > c.bobsMachines() ||
 		slices.ContainsFunc(all, func(name string) bool { return c.busy[name] > 0 }) {
@@ -223,14 +224,16 @@ func cutApart(c *chaos, machines []string) func() {
 }
 
 func cutOneWay(c *chaos, machines []string) func() {
-	from, to := c.hosts[machines[0]], c.hosts[machines[1]]
+	from := c.hosts[machines[0]]
+	to := c.hosts[machines[1]]
 	from.net.set(from, to, link{cut: true})
 	return func() { from.net.set(from, to, link{}) }
 }
 
 // setLinks changes both directions between two machines.
 func (c *chaos) setLinks(a, b string, l link) {
-	x, y := c.hosts[a], c.hosts[b]
+	x := c.hosts[a]
+	y := c.hosts[b]
 	x.net.set(x, y, l)
 	x.net.set(y, x, l)
 }

@@ -31,7 +31,8 @@ const (
 // loopback addresses, and the test's log says so.
 func makeHosts(t *testing.T, names ...string) map[string]host {
 	t.Helper()
-	hosts, n := map[string]host{}, newNetwork(t)
+	hosts := map[string]host{}
+	n := newNetwork(t)
 	err := n.connect("", fmt.Sprintf("crl%d", os.Getpid()), here)
 	for i, name := range names {
 		h := host{name: name, ip: fmt.Sprintf("%s%d", subnet, i+1), ns: fmt.Sprintf("carillon%d-%s", os.Getpid(), name), net: n}
@@ -97,7 +98,8 @@ func (h host) run(t *testing.T, name string, env []string, stdout io.Writer, com
 		t.Fatal(err)
 	}
 	p.cmd.Dir, p.cmd.Env = root, append(os.Environ(), env...)
-	p.cmd.Stderr, p.cmd.Stdout = out, out
+	p.cmd.Stderr = out
+	p.cmd.Stdout = out
 	if stdout != nil {
 		p.cmd.Stdout = stdout
 	}

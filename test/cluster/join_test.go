@@ -105,7 +105,8 @@ func (c *chaos) watchSteps(what string, done func(api.Status, []time.Duration) b
 			if last > 0 {
 				steps = append(steps, (now.Sub(since) / time.Duration(s.Record.Step-last)).Round(time.Millisecond))
 			}
-			last, since = s.Record.Step, now
+			last = s.Record.Step
+			since = now
 		}
 		return done(s, steps)
 	})

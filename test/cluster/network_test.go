@@ -93,7 +93,9 @@ func (n *network) carry(way [2]byte, packet []byte) {
 	if card := [2]byte{anyone, way[1]}; n.pipes[card] != nil {
 		way = card
 	}
-	l, to, slow := n.links[way], n.ports[way[1]], n.pipes[way]
+	l := n.links[way]
+	to := n.ports[way[1]]
+	slow := n.pipes[way]
 	n.mu.Unlock()
 	switch {
 	case to == nil || l.cut || rand.Float64() < l.loss:

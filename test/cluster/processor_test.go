@@ -16,7 +16,8 @@ const period = 20000
 func (h *host) limitProcessor(t *testing.T, share float64) {
 	name := fmt.Sprintf("carillon%d-%s", os.Getpid(), h.name)
 	quota := fmt.Sprint(int(share * period))
-	v1, v2 := filepath.Join("/sys/fs/cgroup/cpu", name), filepath.Join("/sys/fs/cgroup", name)
+	v1 := filepath.Join("/sys/fs/cgroup/cpu", name)
+	v2 := filepath.Join("/sys/fs/cgroup", name)
 	err1 := configureGroup(t, v1, map[string]string{"cpu.cfs_period_us": fmt.Sprint(period), "cpu.cfs_quota_us": quota})
 	if err1 == nil {
 		h.group = v1

@@ -40,7 +40,8 @@ func watchProgress(c *cluster) *progress {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	p, done := &progress{}, make(chan struct{})
+	p := &progress{}
+	done := make(chan struct{})
 	ctx, stop := context.WithCancel(context.Background())
 	go func() { defer close(done); p.watch(ctx, user) }()
 	c.t.Cleanup(func() { stop(); testtool.Receive(c.t, done); user.Close() })
@@ -76,12 +77,14 @@ func (p *progress) see(s api.Status) {
 	p.status = s
 	switch {
 	case s.Job != p.id || s.End != nil || p.excused:
-		p.id, p.since = s.Job, now
+		p.id = s.Job
+		p.since = now
 	case s.Step > p.step:
 		if gap := now.Sub(p.since); gap > p.longest {
 			p.longest, p.longestAfter = gap, p.recent
 		}
-		p.since, p.recent = now, ""
+		p.since = now
+		p.recent = ""
 	}
 	p.step = s.Step
 }

@@ -107,7 +107,9 @@ func TestRandomKills(t *testing.T) {
 	c.startNode("n4")
 	c.steadySteps(4, 1)
 
-	began, made, last := time.Now(), time.Duration(0), c.last().Record.Step
+	began := time.Now()
+	made := time.Duration(0)
+	last := c.last().Record.Step
 	for n := range *trials {
 		kill(c, names(nodeNames)[c.random.IntN(4):][:1])()
 		c.poll("the next kill", func(s api.Status) bool {

@@ -69,7 +69,8 @@ func TestATeamSharesFourMachines(t *testing.T) {
 		c.hosts[name] = h
 		c.startNode(name)
 	}
-	bob, ops := "--tls="+c.path("bob"), "--tls="+c.path("ops")
+	bob := "--tls=" + c.path("bob")
+	ops := "--tls=" + c.path("ops")
 	jobs := []*submission{
 		c.submitAs("alice", "tune", 150, "--hold", "--set", "max_nodes=2"),
 		c.submitAs("bob", "tune", 160, "--hold", "--set", "max_nodes=2"),

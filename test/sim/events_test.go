@@ -74,7 +74,9 @@ var userEvents = []event{
 	{"a user removes a job", false, func(l *life, _ *machine) { _ = l.remove(l.someJob()) }},
 	{"a user restores an older checkpoint", false, func(l *life, _ *machine) { l.disturb(); l.restore(l.someJob()) }},
 	{"a user trains a job of the same name on a laptop", false, func(l *life, _ *machine) {
-		name, r, keys := l.someJob(), pick(l.random, shortest...), "save_steps: 5\n"
+		name := l.someJob()
+		r := pick(l.random, shortest...)
+		keys := "save_steps: 5\n"
 		l.disturb()
 		l.judge.excuse(name, append(sharedName, "is damaged")...)
 		l.laptops.Go(func() { l.trainLocally(name, r, keys) })

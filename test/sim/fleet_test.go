@@ -37,7 +37,8 @@ func TestSlowMachineDoesNotSlowTheJob(t *testing.T) {
 	for _, tt := range []struct{ fast, times int }{{3, 4}, {1, 10}} {
 		whole, last := timeOfWideJob(t, tt.fast)
 		wholeWith, lastWith := timeOfWideJob(t, tt.fast, slower(int64(tt.times)))
-		ofWhole, ofLast := float64(wholeWith)/float64(whole), float64(lastWith)/float64(last)
+		ofWhole := float64(wholeWith) / float64(whole)
+		ofLast := float64(lastWith) / float64(last)
 		t.Logf("%+v: %.3f times as long, the last steps %.3f", tt, ofWhole, ofLast)
 		if ofWhole > 1.05 || ofLast > 1.02 {
 			t.Errorf("%+v: the job takes %.3f times as long with the slow machine, and its last steps %.3f", tt, ofWhole, ofLast)
@@ -124,7 +125,10 @@ func TestNoiseChangesNoRoster(t *testing.T) {
 
 // onCPU makes a machine without a GPU, which is ready first.
 func onCPU(m *machine) {
-	m.kind, m.backend, m.devices, m.prepare = "cpu amd64", "bb", 0, 0
+	m.kind = "cpu amd64"
+	m.backend = "bb"
+	m.devices = 0
+	m.prepare = 0
 }
 
 func TestJobTakesTheKindWithMostToOffer(t *testing.T) {

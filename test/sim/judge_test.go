@@ -151,7 +151,8 @@ func (j *judge) forgetQuarantines() { j.locked(func() { clear(j.quarantined) }) 
 // checkEnd checks that a job has ended with the result of the undisturbed run, or for a reason
 // that the script has given. j.mu is held.
 func (j *judge) checkEnd(ended *ledger.Job) {
-	end, r := ended.End, recipeOf[ended.Info.Identity]
+	end := ended.End
+	r := recipeOf[ended.Info.Identity]
 	if why := cmp.Or(end.Error, end.Stopped); why != "" {
 		excuses := slices.Concat(j.excuses[ended.ID], j.excuses[""])
 		if isOnLaptop := ended.Info.Model == ""; isOnLaptop {
@@ -192,7 +193,8 @@ func resultOf(m checkpoint.Manifest) result {
 		r.Eval = *m.Eval
 	}
 	if b := m.BestSoFar; b != nil {
-		r.Best, r.IsKept = b.Best, b.Name != ""
+		r.Best = b.Best
+		r.IsKept = b.Name != ""
 	}
 	return r
 }
@@ -225,7 +227,8 @@ func (j *judge) checkCommit(key string) {
 		_, err = checkpoint.ReadVectors(context.Background(), j.w.bucket.Mem, m, make([]float32, size), make([]float32, size),
 			make([]float32, size))
 	}
-	s, r := state{m.Job, m.Identity, m.Step}, recipeOf[m.Identity]
+	s := state{m.Job, m.Identity, m.Step}
+	r := recipeOf[m.Identity]
 	j.committed[s] = m
 	switch {
 	case err != nil && !j.damaged[job.ID(name)]:

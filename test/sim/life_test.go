@@ -37,7 +37,8 @@ func usualLives() uint64 {
 // its last finished step saved, or with an error that names the cause. Resumed, it gives those bits.
 func TestLives(t *testing.T) {
 	runUndisturbed(t)
-	from, to := *firstSeed, *firstSeed+*lives
+	from := *firstSeed
+	to := *firstSeed + *lives
 	if *onlySeed > 0 {
 		from, to = *onlySeed, *onlySeed+1
 	}
@@ -123,7 +124,8 @@ type life struct {
 const eventsOfLife = 12
 
 func (l *life) run() {
-	l.submitted, l.hung = map[job.ID]*toyJob{}, map[*machine]bool{}
+	l.submitted = map[job.ID]*toyJob{}
+	l.hung = map[*machine]bool{}
 	l.addMachines(l.random.IntN(4))
 	l.spawn(l.clearQuarantines)
 	for i := uint64(1); i <= eventsOfLife && !l.t.Failed(); i++ {

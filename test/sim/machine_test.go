@@ -198,7 +198,8 @@ func (m *machine) newNode(ctx context.Context, g *coordinators, id job.ID, name 
 // run returns when the node's process has ended.
 func (n *nodeProcess) run(leave <-chan string) error {
 	defer n.kill()
-	w, ended := n.machine.w, make(chan error, 1)
+	w := n.machine.w
+	ended := make(chan error, 1)
 	env := node.Env{
 		ID: n.ID, Links: links{n.Process}, Control: n.control, Kill: n.kill, Compile: n.compile,
 		OpenStore: func(context.Context, string) (objstore.Store, error) {

@@ -147,7 +147,8 @@ func (m *toy) maybeFlipABit() {
 }
 
 func (m *toy) Initial(context.Context, objstore.Store) ([]float32, error) {
-	w, key := m.Weights(), rng.NewKey(m.spec.Seed, rng.ForInit)
+	w := m.Weights()
+	key := rng.NewKey(m.spec.Seed, rng.ForInit)
 	for i := range w {
 		w[i] = key.Uniform(uint64(i)) - 0.5
 	}

@@ -110,7 +110,8 @@ func (w *world) canTrain(j *ledger.Job, spec job.Spec, nodes []*nodeProcess) boo
 
 // canJoin reports whether there is room for a node, and it reaches all members.
 func (w *world) canJoin(n *nodeProcess, j *ledger.Job, spec job.Spec) bool {
-	members, hb := w.membersOf(j), n.lastHeartbeat()
+	members := w.membersOf(j)
+	hb := n.lastHeartbeat()
 	return !j.Roster.Has(n.ID) && len(members) > 0 && len(j.Roster.Members) < cmp.Or(spec.MaxNodes, spec.Lanes) &&
 		highestStep(members) < j.Info.Steps &&
 		w.hasGroup([]*nodeProcess{n}, members, 1+len(members)) && w.bucket.isWell() &&

@@ -36,7 +36,8 @@ func (w *world) checkNoSumFailed() {
 
 // isMember reports whether a machine's node trains on the current roster.
 func (w *world) isMember(m *machine) bool {
-	n, j := m.node(), w.cluster.current()
+	n := m.node()
+	j := w.cluster.current()
 	return n != nil && j != nil && j.Roster.Has(n.ID) && n.lastHeartbeat().Roster == j.Roster.Number
 }
 

@@ -32,7 +32,9 @@ func (j *judge) sawNodeStart(m *machine, of job.ID) {
 
 // watchShares fails the test if machines are idle that a job could use, or if an owner gets no machine.
 func (j *judge) watchShares() {
-	specs, idleFor, starvedFor := specCache{}, time.Duration(0), map[string]time.Duration{}
+	specs := specCache{}
+	idleFor := time.Duration(0)
+	starvedFor := map[string]time.Duration{}
 	for w := j.w; sleep(w.ctx, time.Second) && !w.t.Failed(); {
 		working, all := w.machinesBySubmission()
 		jobs := slices.DeleteFunc(w.cluster.ledger().OpenJobs(), func(of *ledger.Job) bool {
@@ -40,7 +42,9 @@ func (j *judge) watchShares() {
 			return of.Scheduling.Held || of.Stop != nil || spec.MinNodes > all || spec.DeviceKind != "" || of.Scheduling.Memory.Host > 0 ||
 				cmp.Or(of.Fingerprint.Hash, usualBackend) != usualBackend
 		})
-		usable, starved, devices := 0, map[string]time.Duration{}, map[string]int{}
+		usable := 0
+		starved := map[string]time.Duration{}
+		devices := map[string]int{}
 		for _, of := range jobs {
 			usable += couldUse(specs.of(of), working[of.Submission], working[""])
 			devices[of.Owner] += devicesOf(working[of.Submission])

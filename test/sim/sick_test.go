@@ -27,7 +27,8 @@ var faultMoments = flag.Uint64("moments", 12, "at how many random moments TestWr
 // longestPause waits for the end of job a, and returns the longest time in which it reached no new step.
 func (w *world) longestPause() (longest time.Duration) {
 	w.t.Helper()
-	step, since := w.step(), time.Now()
+	step := w.step()
+	since := time.Now()
 	w.until("the end of job a", time.Hour, func() bool {
 		longest = max(longest, time.Since(since))
 		if now := w.step(); now > step {
@@ -49,7 +50,8 @@ func TestHungDevice(t *testing.T) {
 	for _, tt := range []struct{ members, spares, hung int }{{1, 0, 0}, {1, 1, 0}, {2, 1, 0}, {2, 1, 1}, {3, 1, 0}} {
 		t.Run(fmt.Sprintf("%+v", tt), func(t *testing.T) {
 			s := usual
-			s.pace, s.large = 2*time.Second/time.Duration((4+tt.members-1)/tt.members), tt.spares == 0
+			s.pace = 2 * time.Second / time.Duration((4+tt.members-1)/tt.members)
+			s.large = tt.spares == 0
 			scenario(t, s, func(w *world) {
 				w.addMachines(tt.spares, oneDevice)
 				w.addMachines(tt.members, oneDevice)
@@ -96,7 +98,8 @@ func TestMachineWhoseGPUBreaksExitsBetweenJobs(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inTeam(t, team, 2, func(w *world) {
 				configure := func(m *machine) { m.maxFailing, m.deviceTest = 5*time.Minute, 3*time.Second }
-				broken, recovers := w.addMachine(oneDevice, configure), w.addMachine(oneDevice, configure)
+				broken := w.addMachine(oneDevice, configure)
+				recovers := w.addMachine(oneDevice, configure)
 				w.enqueue("ann", "a", plain, 1, 4, job.Scheduling{})
 				w.until("both train", time.Minute, func() bool { return w.isMember(broken) && w.isMember(recovers) })
 				for _, m := range []*machine{broken, recovers} {
@@ -158,7 +161,8 @@ func TestJoinerHangsInItsFirstStep(t *testing.T) {
 func TestFailedNodeIsAStepAhead(t *testing.T) {
 	scenario(t, usual, func(w *world) {
 		m := w.train(inParts, 2, "save_steps: 0\nalgorithm: fanout\n", 3)
-		ahead, parts := m[0].node(), 0
+		ahead := m[0].node()
+		parts := 0
 		cut := exchange(func(step uint64, hop allreduce.Hop, _ [][]byte) {
 			if step == 6 && hop.Phase == allreduce.PhaseReduce {
 				parts++

@@ -59,7 +59,8 @@ func (w *world) takeAllMachines() {
 func (w *world) checkSaved(stop func()) {
 	w.t.Helper()
 	cannotSave := func(n *nodeProcess) bool { return n.lastHeartbeat().Error != "" && n.lastHeartbeat().StoreError != "" }
-	before, step := w.cluster.current(), highestStep(slices.DeleteFunc(w.members(), cannotSave))
+	before := w.cluster.current()
+	step := highestStep(slices.DeleteFunc(w.members(), cannotSave))
 	isDoomed := w.anyMember(func(hb *wire.NodeHeartbeat) bool { return hb.Leaving || hb.Ready && hb.Generation != before.Generation })
 	stop()
 	if step == 0 || isDoomed {

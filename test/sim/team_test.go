@@ -60,7 +60,8 @@ func (w *world) awaitWaiting(name job.ID, state job.State, why string) (s api.St
 
 // timeUrgentJob returns how long an urgent job waits for its machines, beyond a step of the others and its own start.
 func (w *world) timeUrgentJob(machines int) time.Duration {
-	began, steps := time.Now(), map[*machine]time.Duration{}
+	began := time.Now()
+	steps := map[*machine]time.Duration{}
 	for _, n := range w.liveNodes() {
 		for _, m := range w.cluster.ledger().Jobs[n.job].Roster.Members {
 			steps[n.machine] = max(steps[n.machine], time.Duration(m.Rounds())*w.pace)
@@ -96,7 +97,8 @@ func TestATeamOfFive(t *testing.T) {
 			}
 		})
 		for i := range 60 {
-			r, most := pick(random, recipes...), pick(random, 2, 4, 4)
+			r := pick(random, recipes...)
+			most := pick(random, 2, 4, 4)
 			if r == wide {
 				most = 12
 			}
@@ -109,7 +111,8 @@ func TestATeamOfFive(t *testing.T) {
 		}
 		w.awaitAllEnds(2 * time.Hour)
 		w.judge.locked(func() {
-			s, complete := w.judge.shares, w.judge.ends["complete"]
+			s := w.judge.shares
+			complete := w.judge.ends["complete"]
 			t.Logf("%d jobs are complete; %d of %d machine seconds were idle while a job could use them", complete, s.idle, s.machines)
 			if complete != 61 || 20*s.idle > s.machines {
 				t.Error("expected 61 jobs, and at most 5 %")
@@ -138,7 +141,8 @@ func TestTwoOwnersGetEqualTime(t *testing.T) {
 			w.addMachine(oneDevice)
 		}
 		w.judge.locked(func() {
-			ann, bob := w.judge.shares.devices["ann"], w.judge.shares.devices["bob"]
+			ann := w.judge.shares.devices["ann"]
+			bob := w.judge.shares.devices["bob"]
 			t.Logf("device seconds: %d and %d", ann, bob)
 			if 10*max(ann, bob) > 11*min(ann, bob) {
 				t.Error("they differ by more than 10 %")

@@ -77,7 +77,8 @@ func TestNoCheckpointHasHalfAnUpdate(t *testing.T) {
 func TestNoJoinerGetsHalfAnUpdate(t *testing.T) {
 	scenario(t, usual, func(w *world) {
 		machines := w.train(streamed, 2, "", 3)
-		n, other := machines[0].node(), machines[1].node()
+		n := machines[0].node()
+		other := machines[1].node()
 
 		servesState := func() bool {
 			answer, err := other.Request(w.ctx, roster.Member{ID: n.ID}, "state", []byte(`{"from": 0, "to": 600}`))

@@ -150,7 +150,8 @@ func (w *world) awaitStep(step uint64) {
 func (w *world) trainLocally(name job.ID, r *toyJob, otherKeys string, changes ...func(*machine)) *ledger.End {
 	w.note("train %s on a laptop: %s", name, r.name)
 	laptop := w.newMachine(fmt.Sprintf("laptop%d", w.names.Add(1)), changes...)
-	g, info := w.startCoordinators(laptop.name, 1, false), r.submission(name, otherKeys)
+	g := w.startCoordinators(laptop.name, 1, false)
+	info := r.submission(name, otherKeys)
 	defer g.list()[0].kill()
 	ctx, cancel := context.WithCancel(w.ctx)
 	defer cancel()

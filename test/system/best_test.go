@@ -81,14 +81,16 @@ func checkBest(t *testing.T, r *trial, res *run.Run) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	best, since := metrics[0], 0
+	best := metrics[0]
+	since := 0
 	for _, m := range metrics {
 		if m.EvalLoss == nil || m.Step%2 != 0 || since == 2 {
 			continue
 		}
 		since++
 		if best.EvalLoss == nil || *m.EvalLoss < *best.EvalLoss {
-			best, since = m, 0
+			best = m
+			since = 0
 		}
 	}
 	if since != 2 || res.BestStep != best.Step || math.Abs(*res.ValidationLoss-*best.EvalLoss) > 1e-4 {

@@ -102,7 +102,8 @@ func (b browser) startJob(url, name, keys string) {
 }
 
 func TestADayInTheBrowser(t *testing.T) {
-	b, c := openBrowser(t), startCluster(t)
+	b := openBrowser(t)
+	c := startCluster(t)
 	c.machine("m1", "go:2")
 	url, _ := startServer(t, serverConfig{Dir: t.TempDir(), Base: base(t), Hub: c.hubs[0]})
 	b.startJob(url, "long", "{max_steps: 100000, lanes: 2, micro_batch_size: 1, eval_steps: 100, watch: none}")
@@ -149,7 +150,8 @@ func TestADayInTheBrowser(t *testing.T) {
 }
 
 func TestFromAFileToAnAdapterInTheBrowser(t *testing.T) {
-	b, downloads := openBrowser(t), t.TempDir()
+	b := openBrowser(t)
+	downloads := t.TempDir()
 	base := must(filepath.Abs("../../demo/base"))
 	url, _ := startServer(t, serverConfig{Dir: t.TempDir(), Base: base})
 	b.do(chromedp.Navigate(url + "/new"))
@@ -172,7 +174,8 @@ func TestFromAFileToAnAdapterInTheBrowser(t *testing.T) {
 	b.do(chromedp.Click(css("a[href$='/adapter']")))
 	file := filepath.Join(downloads, "mails-adapter.zip")
 	testtool.Until(t, "the download", func() bool { return slices.Equal(testtool.NamesIn(t, downloads), []string{filepath.Base(file)}) })
-	archive, adapter := must(zip.OpenReader(file)), filepath.Join(downloads, "adapter")
+	archive := must(zip.OpenReader(file))
+	adapter := filepath.Join(downloads, "adapter")
 	defer archive.Close()
 	must(0, os.CopyFS(adapter, archive))
 	if _, _, err := export.Open(adapter); err != nil {

@@ -18,7 +18,8 @@ import (
 func TestAMachineTrimsItsCache(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
-	c, dir := startCluster(t), t.TempDir()
+	c := startCluster(t)
+	dir := t.TempDir()
 	old := filepath.Join(dir, "cache", "old.shard")
 	if err := os.CopyFS(filepath.Dir(old), fstest.MapFS{"old.shard": {}}); err != nil {
 		t.Fatal(err)

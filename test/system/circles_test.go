@@ -90,7 +90,8 @@ func runPython(t *testing.T, script string, args ...string) {
 
 // llama.cpp gives the answers that Carillon gives, with a real model, fetched from the Hugging Face Hub, that Carillon has tuned.
 func TestAnswersOfLlamaCpp(t *testing.T) {
-	llama, dir := program(t, llamaEnv), t.TempDir()
+	llama := program(t, llamaEnv)
+	dir := t.TempDir()
 	carillon := buildCarillon(t)
 	run := func(name string, args ...string) string {
 		t.Helper()
@@ -105,7 +106,8 @@ func TestAnswersOfLlamaCpp(t *testing.T) {
 	}
 	run(carillon, "train", "recipes/assistant.yaml", "--nodes", "1", "--set", "max_steps=4", "--out",
 		filepath.Join(dir, "run"))
-	adapter, merged := filepath.Join(dir, "run", "adapter"), filepath.Join(dir, "merged")
+	adapter := filepath.Join(dir, "run", "adapter")
+	merged := filepath.Join(dir, "merged")
 	run(carillon, "export", adapter, "--out", merged, "--format", "gguf", "--dtype", "f16")
 	for _, prompt := range []string{"The capital of France is", "Water boils at", "def add(a, b):\n", "Zwölf Glocken läuten: 1, 2, 3,"} {
 		want := run(carillon, "predict", adapter, "--chat=false", "--max-new-tokens", "16", prompt)

@@ -150,7 +150,8 @@ func (s *syncBuffer) String() string { s.mu.Lock(); defer s.mu.Unlock(); return 
 func (c *cluster) submit(id job.ID, s job.Spec, options ...func(*trial)) <-chan *run.Run {
 	c.t.Helper()
 	r := start(c.t, s, 1, "")
-	r.Job, r.runner = id, carillon.Cluster{Client: c.user}
+	r.Job = id
+	r.runner = carillon.Cluster{Client: c.user}
 	for _, option := range options {
 		option(r)
 	}

@@ -18,7 +18,8 @@ import (
 func TestDefaultsLearn(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
-	dir, files := t.TempDir(), [2]strings.Builder{}
+	dir := t.TempDir()
+	files := [2]strings.Builder{}
 	for i, thing := range strings.Fields("soup room tea bus shop staff bed food door road") {
 		for k, word := range strings.Fields("great awful lovely rude tasty dirty warm slow") {
 			fmt.Fprintf(&files[i/5], "{\"text\": \"%s %s\", \"label\": %q}\n", word, thing, []string{"kind", "unkind"}[k%2])

@@ -41,7 +41,8 @@ type traffic struct{ peak, up, down int64 }
 func onFakeGPU(t *testing.T, s job.Spec, memory int64, nodes int, drills string) (*run.Run, outcome, traffic) {
 	t.Setenv(backend.MemoryEnv, fmt.Sprint(memory))
 	r := start(t, s, nodes, drills)
-	r.Backend, r.note = backend.FakeGPU, func(string) {}
+	r.Backend = backend.FakeGPU
+	r.note = func(string) {}
 	res, got := r.runToEnd(t)
 	log, err := os.ReadFile(filepath.Join(res.Dir, run.LogDir, "n1.log"))
 	var bytes traffic
@@ -91,7 +92,8 @@ func TestBytesForAParameter(t *testing.T) {
 	var parameters int
 	for i := range moved { // the difference leaves out the test batch
 		res, _, bytes := onFakeGPU(t, randomLlama(t, 1024, 1536, 8, "lanes=8", "max_steps="+strconv.Itoa(1+i)), 4e9, 1, "")
-		moved[i], parameters = bytes.up+bytes.down, res.Trainable
+		moved[i] = bytes.up + bytes.down
+		parameters = res.Trainable
 	}
 	each := float64(moved[1]-moved[0]) / float64(parameters)
 	t.Logf("%.2f bytes a parameter and step", each)
@@ -104,7 +106,8 @@ func TestAStepMakesNoGarbageOfTheModelsSize(t *testing.T) {
 	needFakeGPU(t)
 	for _, devices := range []int{1, 4} {
 		r := start(t, randomLlama(t, 1024, 1536, 8, "lanes=4", "save_steps=100", "max_steps=4"), 1, "")
-		r.Backend, r.note = fmt.Sprint(backend.FakeGPU, ":", devices), func(string) {}
+		r.Backend = fmt.Sprint(backend.FakeGPU, ":", devices)
+		r.note = func(string) {}
 		res, _ := r.runToEnd(t)
 		log, err := os.ReadFile(filepath.Join(res.Dir, run.LogDir, "n1.log"))
 		var allocated float64

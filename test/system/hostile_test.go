@@ -187,7 +187,8 @@ func (a *attacker) fuzz(round uint64, file string) {
 	values := strings.Fields(`null -1 0 1e400 1e-320 99999999999 "" "\ud800" [] [[]] {} [null] true =%ff ` + "\x00")
 	jobID := "none"
 	for i, route := range fuzzedRoutes {
-		key, text := rng.NewKey(round, rng.ForSampling, uint64(i)), route[0]+"\n"+route[1]
+		key := rng.NewKey(round, rng.ForSampling, uint64(i))
+		text := route[0] + "\n" + route[1]
 		text = strings.NewReplacer("FILE", file, "JOB", jobID).Replace(text)
 		if spans := fuzzedValue.FindAllStringIndex(text, -1); spans != nil && key.Uint32(0)%8 > 0 {
 			span := spans[int(key.Uint32(1))%len(spans)]
@@ -205,7 +206,8 @@ func TestHostileClients(t *testing.T) {
 	if *hostileFor == 0 {
 		t.Skip("run make hostile")
 	}
-	dir, files := t.TempDir(), bombs()
+	dir := t.TempDir()
+	files := bombs()
 	url, _ := startServer(t, serverConfig{Dir: dir, Base: must(filepath.Abs("../../demo/base")), Memory: jobMemory, Disk: jobDisk})
 	ask := func() (string, time.Duration) {
 		began := time.Now()

@@ -28,7 +28,8 @@ type layout struct {
 func (l layout) trial(t *testing.T, s job.Spec) *trial {
 	t.Setenv(backend.FailureEnv, l.fails)
 	r := start(t, s, l.machines, l.drills)
-	r.Backend, r.note = l.backend, func(string) {}
+	r.Backend = l.backend
+	r.note = func(string) {}
 	return r
 }
 

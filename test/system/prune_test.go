@@ -33,7 +33,8 @@ func pruneStore(t *testing.T, folder string) inputs.Pruned {
 func TestPruneFollowsAClustersJob(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
-	c, s := startCluster(t), spec(t, "max_nodes=1")
+	c := startCluster(t)
+	s := spec(t, "max_nodes=1")
 	queued := start(t, s, 1, "")
 	queued.runner = carillon.Cluster{Client: c.user, NoWait: true}
 	if _, err := queued.train(testtool.Context(t)); err != nil {

@@ -251,7 +251,8 @@ func (r *trial) checkBits(t *testing.T, want outcome) {
 func (r *trial) resumed(t *testing.T, nodes int) *trial {
 	t.Helper()
 	next := start(t, r.Spec, nodes, "")
-	next.Spec.OutputDir, next.Resume = r.Spec.OutputDir, true
+	next.Spec.OutputDir = r.Spec.OutputDir
+	next.Resume = true
 	return next
 }
 

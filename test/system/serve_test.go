@@ -38,7 +38,9 @@ func server(text string) (err error) {
 		return err
 	}
 	c := serve.Config{Listen: "127.0.0.1:0", Dir: s.Dir, Models: []carillon.NamedModel{{Name: "tiny", Path: s.Base}}}
-	c.JobMemory, c.JobDisk, c.UploadDisk = s.Memory, s.Disk, s.Disk
+	c.JobMemory = s.Memory
+	c.JobDisk = s.Disk
+	c.UploadDisk = s.Disk
 	if s.Hub != "" {
 		if c.Cluster, err = client.Dial(s.Hub, nil); err != nil {
 			return err
@@ -181,7 +183,9 @@ func TestADeletedJobLeavesTheCluster(t *testing.T) {
 func TestTheServerUsesTheClustersQueue(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
-	c, dir, file := startCluster(t), t.TempDir(), spec(t).Datasets[0].Path
+	c := startCluster(t)
+	dir := t.TempDir()
+	file := spec(t).Datasets[0].Path
 	url, _ := startServer(t, serverConfig{Dir: dir, Base: base(t), Hub: c.hubs[0]})
 	var jobs []string
 	for _, key := range []string{"ann", "bob", "cy"} {

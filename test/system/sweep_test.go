@@ -21,7 +21,8 @@ import (
 func TestSweepInACluster(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
-	c, env := startCluster(t), carillon.Env{Backend: backend.Go, Offline: true}
+	c := startCluster(t)
+	env := carillon.Env{Backend: backend.Go, Offline: true}
 	p, err := start(t, spec(t, "max_nodes=2", "max_steps=6", "val_set_size=6"), 1, "").plan(t.Context(), env)
 	if err != nil {
 		t.Fatal(err)
@@ -29,13 +30,15 @@ func TestSweepInACluster(t *testing.T) {
 	var tables []*sweep.Table
 	for _, runner := range []carillon.Runner{carillon.Local{}, carillon.Cluster{Client: c.user}} {
 		cfg := sweep.Config{Space: sweep.Space{{Key: "learning_rate", Values: []string{"1e-5", "1e-2"}}}}
-		cfg.Dir, cfg.Runner = t.TempDir(), runner
+		cfg.Dir = t.TempDir()
+		cfg.Runner = runner
 		var table *sweep.Table
 		c.withWholeQueue(runner, 2, func() { table, err = sweep.Run(testtool.Context(t), env, p, cfg) })
 		if err != nil {
 			t.Fatalf("%T: %v", runner, err)
 		}
-		table.Winner.Recipe, table.Winner.Run = "", ""
+		table.Winner.Recipe = ""
+		table.Winner.Run = ""
 		tables = append(tables, table)
 	}
 	if here := tables[0]; !reflect.DeepEqual(here, tables[1]) || len(here.Rows[0].Rungs) != 2 || here.Winner.SHA256 == "" {
@@ -65,12 +68,15 @@ func (c *cluster) withWholeQueue(runner carillon.Runner, jobs int, train func())
 func TestComparisonWithFoldsInACluster(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
-	c, env := startCluster(t), carillon.Env{Backend: backend.Go, Offline: true}
+	c := startCluster(t)
+	env := carillon.Env{Backend: backend.Go, Offline: true}
 	p := must(start(t, spec(t, "max_steps=4"), 1, "").plan(t.Context(), env))
 	var tables []string
 	for _, runner := range []carillon.Runner{carillon.Local{}, carillon.Cluster{Client: c.user}} {
 		cfg := compare.Config{Methods: []string{"lora", "full"}}
-		cfg.Dir, cfg.Runner, cfg.Folds = t.TempDir(), runner, 2
+		cfg.Dir = t.TempDir()
+		cfg.Runner = runner
+		cfg.Folds = 2
 		var rows []compare.Row
 		c.withWholeQueue(runner, 4, func() { rows = must(compare.Run(testtool.Context(t), env, p, cfg)).Rows })
 		for i := range rows {
@@ -87,10 +93,13 @@ func TestComparisonWithFoldsInACluster(t *testing.T) {
 func TestABudgetIsTheTimeLimitInACluster(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
-	c, env := startCluster(t), carillon.Env{Backend: backend.Go, Offline: true}
+	c := startCluster(t)
+	env := carillon.Env{Backend: backend.Go, Offline: true}
 	c.machine("m1", "go")
 	cfg := compare.Config{Methods: []string{"lora", "full"}}
-	cfg.Dir, cfg.Runner, cfg.TimeLimit = t.TempDir(), carillon.Cluster{Client: c.user}, 4*time.Second
+	cfg.Dir = t.TempDir()
+	cfg.Runner = carillon.Cluster{Client: c.user}
+	cfg.TimeLimit = 4 * time.Second
 	p := must(start(t, spec(t, "max_steps=100000"), 1, "").plan(t.Context(), env))
 	for _, r := range must(compare.Run(testtool.Context(t), env, p, cfg)).Rows {
 		if slices.Contains(cfg.Methods, r.Method) && (r.Steps == 0 || r.Seconds < 4) {
@@ -102,10 +111,13 @@ func TestABudgetIsTheTimeLimitInACluster(t *testing.T) {
 func TestASweepThatEndsEarlyLeavesNoJob(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
-	c, env := startCluster(t), carillon.Env{Backend: backend.Go, Offline: true}
+	c := startCluster(t)
+	env := carillon.Env{Backend: backend.Go, Offline: true}
 	p := must(start(t, spec(t), 1, "").plan(t.Context(), env))
 	cfg := sweep.Config{Space: sweep.Space{{Key: "learning_rate", Values: []string{"1e-5", "1e-3", "1e-2"}}}}
-	cfg.Dir, cfg.Runner, cfg.Resume = t.TempDir(), carillon.Cluster{Client: c.user}, true
+	cfg.Dir = t.TempDir()
+	cfg.Runner = carillon.Cluster{Client: c.user}
+	cfg.Resume = true
 	for _, isInterrupted := range []bool{true, false} {
 		ctx, interrupt := context.WithCancel(t.Context())
 		defer interrupt()
@@ -128,8 +140,10 @@ func TestASweepThatEndsEarlyLeavesNoJob(t *testing.T) {
 
 func TestABudgetEndsATrialOnThisMachine(t *testing.T) {
 	t.Parallel()
-	env, cfg := carillon.Env{Backend: backend.Go, Offline: true}, compare.Config{Methods: []string{"lora"}}
-	cfg.Dir, cfg.TimeLimit = t.TempDir(), time.Nanosecond
+	env := carillon.Env{Backend: backend.Go, Offline: true}
+	cfg := compare.Config{Methods: []string{"lora"}}
+	cfg.Dir = t.TempDir()
+	cfg.TimeLimit = time.Nanosecond
 	_, err := compare.Run(testtool.Context(t), env, must(start(t, spec(t), 1, "").plan(t.Context(), env)), cfg)
 	if err == nil || !strings.Contains(err.Error(), "within the budget") {
 		t.Errorf("error %v, want that no step fits the budget", err)

@@ -18,8 +18,10 @@ import (
 // A real model, tuned for four steps and served by llama.cpp in 8 bits, passes. Its base fails, and so does the model
 // without its chat template.
 func TestVerifyWithLlamaCpp(t *testing.T) {
-	server, dir := filepath.Join(filepath.Dir(program(t, llamaEnv)), "llama-server"), t.TempDir()
-	merged, baseFile := tuneAndMerge(t, dir), filepath.Join(dir, "base.gguf")
+	server := filepath.Join(filepath.Dir(program(t, llamaEnv)), "llama-server")
+	dir := t.TempDir()
+	merged := tuneAndMerge(t, dir)
+	baseFile := filepath.Join(dir, "base.gguf")
 	base, _, err := export.ReadBase(merged)
 	if err == nil {
 		err = run.Env{}.Locate(t.Context(), &base)
@@ -63,7 +65,9 @@ func TestVerifyWithLlamaCpp(t *testing.T) {
 // tuneAndMerge returns the directory of a full model with a GGUF file.
 func tuneAndMerge(t *testing.T, dir string) string {
 	t.Helper()
-	exe, out, merged := buildCarillon(t), filepath.Join(dir, "run"), filepath.Join(dir, "merged")
+	exe := buildCarillon(t)
+	out := filepath.Join(dir, "run")
+	merged := filepath.Join(dir, "merged")
 	for _, args := range [][]string{
 		{"train", "recipes/assistant.yaml", "--nodes", "1", "--set", "max_steps=4", "--out", out},
 		{"export", out, "--out", merged, "--format", "gguf"},

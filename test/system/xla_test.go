@@ -23,7 +23,8 @@ func TestSameBitsOnXLA(t *testing.T) {
 	t.Logf("the backend is %s", be.Kind())
 	set := append([]string{"compression=q16", "max_nodes=4"}, long...) // q16 would show small differences
 	one := start(t, spec(t, set...), 1, "")
-	one.Backend, one.Spec.GradientCheckpointing = backend.CPU, true
+	one.Backend = backend.CPU
+	one.Spec.GradientCheckpointing = true
 	_, want := one.runToEnd(t)
 
 	c := startCluster(t)

@@ -72,11 +72,13 @@ func (a *AdamW) newUpdate(updates uint64, lr, clip float64) update {
 
 // forGroup returns the factors for a group.
 func (u *update) forGroup(g ParamGroup) constants {
-	c, lr := u.constants, u.lr
+	c := u.constants
+	lr := u.lr
 	if g.Rate != 0 {
 		lr *= g.Rate
 	}
-	c.keep, c.step = 1, float32(lr/u.bias)
+	c.keep = 1
+	c.step = float32(lr / u.bias)
 	if g.Decay {
 		c.keep = float32(1 - float64(lr*u.decay))
 	}
@@ -128,15 +130,22 @@ func (c *constants) apply(w, g, m, v []float32, from, to int) {
 	if from >= to {
 		return
 	}
-	w, g, m, v = w[from:to], g[from:to], m[from:to], v[from:to]
+	w = w[from:to]
+	g = g[from:to]
+	m = m[from:to]
+	v = v[from:to]
 	done := c.applyVectors(w, g, m, v)
-	w, g, m, v = w[done:], g[done:], m[done:], v[done:]
+	w = w[done:]
+	g = g[done:]
+	m = m[done:]
+	v = v[done:]
 	g, m, v = g[:len(w)], m[:len(w)], v[:len(w)] // so that the loop checks no bounds
 	for i := range w {
 		x := float32(g[i] * c.clip)
 		mi := float32(c.b1*m[i]) + float32(c.c1*x)
 		vi := float32(c.b2*v[i]) + float32(c.c2*float32(x*x))
-		m[i], v[i] = mi, vi
+		m[i] = mi
+		v[i] = vi
 		root := float32(math.Sqrt(float64(vi)))
 		w[i] = float32(w[i]*c.keep) - float32(c.step*float32(mi/(float32(root/c.root)+c.eps)))
 	}

@@ -58,7 +58,8 @@ func TestAdamWMakesTheStepsOfPyTorch(t *testing.T) {
 		w := fixtures.Initial.flat()
 		o := run.Options
 		a := AdamW{o.Betas[0], o.Betas[1], o.Eps, o.WeightDecay, decaying([2]int{0, len(w)})}
-		m, v := make([]float32, len(w)), make([]float32, len(w))
+		m := make([]float32, len(w))
+		v := make([]float32, len(w))
 		for step, grad := range fixtures.Grads {
 			a.UpdateAll(w, grad.flat(), m, v, uint64(step), o.LR, 1)
 			for i, want := range run.Params[step].flat() {
@@ -168,7 +169,8 @@ func TestRateOfAGroup(t *testing.T) {
 		return s
 	}
 	whole := ParamGroup{From: 0, To: n, Decay: true}
-	slow, fast := update(1e-3, whole), update(16e-3, whole)
+	slow := update(1e-3, whole)
+	fast := update(16e-3, whole)
 	got := update(1e-3, ParamGroup{From: 0, To: 4, Decay: true}, ParamGroup{From: 4, To: n, Decay: true, Rate: 16})
 	want := append(slices.Clone(slow.w[:4]), fast.w[4:]...)
 	if !slices.Equal(got.w, want) || slices.Equal(slow.w, fast.w) {
@@ -180,11 +182,13 @@ func TestWeightDecayOfGroups(t *testing.T) {
 	const n = 10
 	a := AdamW{0.9, 0.999, 1e-8, 0.5, decaying([2]int{2, 4}, [2]int{7, 10})}
 	for _, cut := range []int{0, 1, 3, 7, 8, 10} {
-		w, zero := make([]float32, n), make([]float32, n)
+		w := make([]float32, n)
+		zero := make([]float32, n)
 		for i := range w {
 			w[i] = 1
 		}
-		m, v := make([]float32, n), make([]float32, n)
+		m := make([]float32, n)
+		v := make([]float32, n)
 		a.Updater(w, m, v, 0, 0.5, 1)(0, zero[0:cut])
 		a.Updater(w, m, v, 0, 0.5, 1)(cut, zero[cut:n])
 		if want := []float32{1, 1, .75, .75, 1, 1, 1, .75, .75, .75}; !slices.Equal(w, want) {
@@ -220,8 +224,10 @@ func TestNothingToUpdate(t *testing.T) {
 
 func ExampleAdamW() {
 	a := AdamW{Beta1: 0.9, Beta2: 0.999, Epsilon: 1e-8}
-	w, g := []float32{1, 1}, []float32{2, -0.5}
-	m, v := make([]float32, 2), make([]float32, 2)
+	w := []float32{1, 1}
+	g := []float32{2, -0.5}
+	m := make([]float32, 2)
+	v := make([]float32, 2)
 	mean := NewMean(len(g), 1)
 	mean.Divide(0, g)
 	a.UpdateAll(w, g, m, v, 0, 0.1, ClipFactor(math.Sqrt(mean.Squares()), 1))

@@ -24,7 +24,8 @@ var benchSizes = []int{32_768, 3 << 20} // the demo's LoRA, and about its base m
 
 func BenchmarkAdamW(b *testing.B) {
 	for _, n := range benchSizes {
-		s, a := normal(n), AdamW{0.9, 0.999, 1e-8, 0.01, decaying([2]int{0, n})}
+		s := normal(n)
+		a := AdamW{0.9, 0.999, 1e-8, 0.01, decaying([2]int{0, n})}
 		b.Run(fmt.Sprintf("plain/%d", n), func(b *testing.B) {
 			b.SetBytes(int64(4 * n))
 			for b.Loop() {
@@ -45,7 +46,8 @@ func BenchmarkAdamW(b *testing.B) {
 func BenchmarkAdamWAgainstPlain(b *testing.B) {
 	for _, n := range benchSizes {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
-			s, a := normal(n), AdamW{0.9, 0.999, 1e-8, 0.01, decaying([2]int{0, n})}
+			s := normal(n)
+			a := AdamW{0.9, 0.999, 1e-8, 0.01, decaying([2]int{0, n})}
 			repeat := max(1, (1<<20)/n)
 			timed := func(f func()) float64 {
 				start := time.Now()
@@ -82,7 +84,9 @@ func BenchmarkMean(b *testing.B) {
 func normal(n int) vectors {
 	s := newVectors(n)
 	for i := range n {
-		s.g[i], s.m[i], s.v[i] = s.w[i]*1e-3, 0, 0
+		s.g[i] = s.w[i] * 1e-3
+		s.m[i] = 0
+		s.v[i] = 0
 		if math.Abs(float64(s.g[i])) < 1e-12 {
 			s.g[i] = 1e-3
 		}

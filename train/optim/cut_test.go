@@ -15,10 +15,12 @@ func TestAnyRangesGiveTheSameBits(t *testing.T) {
 			Beta1: rapid.Float64Range(0, 0.99).Draw(t, "beta1"), Beta2: rapid.Float64Range(0, 0.9999).Draw(t, "beta2"),
 			Epsilon: 1e-8, WeightDecay: rapid.Float64Range(0, 1).Draw(t, "decay"), Groups: groups(bounds(t, n, "decaying")),
 		}
-		updates, lr := rapid.Uint64Range(0, 300).Draw(t, "updates"), rapid.Float64Range(0, 0.1).Draw(t, "lr")
+		updates := rapid.Uint64Range(0, 300).Draw(t, "updates")
+		lr := rapid.Float64Range(0, 0.1).Draw(t, "lr")
 		clip := rapid.Float64Range(0, 1).Draw(t, "clip")
 
-		whole, ranges := newVectors(n), newVectors(n)
+		whole := newVectors(n)
+		ranges := newVectors(n)
 		a.UpdateAll(whole.w, whole.g, whole.m, whole.v, updates, lr, clip)
 		from := 0
 		for _, to := range append(bounds(t, n, "cuts"), n) {

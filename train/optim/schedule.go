@@ -30,7 +30,9 @@ func NewSchedule(s job.Optimization) (Schedule, error) {
 // At returns the learning rate of a step (counted from 0) of total, with the formulas of
 // transformers' get_scheduler.
 func (s Schedule) At(step, total uint64) float64 {
-	warmup, t, n := s.warmupSteps(total), float64(step), float64(total)
+	warmup := s.warmupSteps(total)
+	t := float64(step)
+	n := float64(total)
 	if t < warmup {
 		return s.peak * (t / max(1, warmup))
 	}

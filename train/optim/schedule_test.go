@@ -69,7 +69,8 @@ func TestWarmupRatioIsAShareOfAllSteps(t *testing.T) {
 		{job.Optimization{WarmupRatio: 0.5, WarmupSteps: 4}, 200, 4},
 		{job.Optimization{}, 200, 0},
 	} {
-		tt.keys.LRScheduler, tt.keys.LearningRate = "constant", 1
+		tt.keys.LRScheduler = "constant"
+		tt.keys.LearningRate = 1
 		s, err := NewSchedule(tt.keys)
 		if err != nil {
 			t.Fatal(err)

@@ -84,9 +84,10 @@ func (r Roster) IsStraggler(name string) bool { return slices.Contains(r.Balance
 
 // withLanes returns nodes as members, with their lanes. Lanes take memory, so none gets more than each of MinNodes would.
 func (v *view) withLanes(nodes []Heartbeat) []Member {
-	workers, typical := make([]worker, len(nodes)), typicalPace(nodes)
+	workers := make([]worker, len(nodes))
+	typical := typicalPace(nodes)
 	for i, b := range nodes {
-		workers[i] = worker{max(1, b.Devices), b.Pace.relativeTo(typical)}
+		workers[i] = worker{devices: max(1, b.Devices), slowness: b.Pace.relativeTo(typical)}
 	}
 	limit := ceilDiv(v.policy.Lanes, min(v.minMembers(), len(nodes)))
 	members := make([]Member, len(nodes))
@@ -113,7 +114,8 @@ func (v *view) rebalance() (Roster, string) {
 		return v.cur, ""
 	}
 	helping, slow, replacements := v.splitOffSlow()
-	before, after := v.stepTime(v.cur.Members), v.stepTime(v.withLanes(helping))
+	before := v.stepTime(v.cur.Members)
+	after := v.stepTime(v.withLanes(helping))
 	afterJoins := v.stepTime(v.withLanes(slices.Concat(helping, replacements)))
 	isBetter := before >= smallGain*after || len(slow) > 0 && afterJoins <= before
 	if before < largeGain*after && (!isBetter || v.cur.Balance.isPaused(v.now)) {

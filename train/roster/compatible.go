@@ -67,11 +67,13 @@ func (p pairs) largest(nodes, recent []int, branches *int) []int {
 	for _, i := range nodes {
 		set.add(i)
 	}
-	worst, most := -1, 0
+	worst := -1
+	most := 0
 	for _, i := range nodes {
 		n := p[i].common(set)
 		if n > 0 && (n > most || n == most && recent[i] >= recent[worst]) {
-			worst, most = i, n
+			worst = i
+			most = n
 		}
 	}
 	if worst < 0 {

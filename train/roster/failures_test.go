@@ -79,7 +79,8 @@ func (n *network) work() {
 func (n *network) fail() (broken, failed bool) {
 	noticed := n.since.Add(dialTime)
 	for i := range n.nodes {
-		b, suspects := &n.nodes[i], []job.NodeID(nil)
+		b := &n.nodes[i]
+		suspects := []job.NodeID(nil)
 		for j, peer := range n.nodes {
 			if n.running.Has(b.ID) && n.running.Has(peer.ID) && !n.reaches[i][j] {
 				suspects = append(suspects, peer.ID)
@@ -89,9 +90,12 @@ func (n *network) fail() (broken, failed bool) {
 			continue
 		}
 		if !b.Failed && !n.now.Before(noticed) {
-			b.Failed, b.FailedSince, b.Suspects = true, n.now, suspects
+			b.Failed = true
+			b.FailedSince = n.now
+			b.Suspects = suspects
 		}
-		broken, failed = true, failed || b.Failed
+		broken = true
+		failed = failed || b.Failed
 		noticed = noticed.Add(40 * time.Millisecond)
 	}
 	return broken, failed
@@ -105,7 +109,9 @@ func (n *network) switchTo(r Roster) {
 		b := &n.nodes[i]
 		b.Following = r.Number
 		if r.Kind == Forced || r.Has(b.ID) {
-			b.Roster, b.Failed, b.Suspects = r.Number, false, nil
+			b.Roster = r.Number
+			b.Failed = false
+			b.Suspects = nil
 		}
 	}
 }
@@ -113,7 +119,8 @@ func (n *network) switchTo(r Roster) {
 // largestGroup returns the size of the largest set of nodes that all reach each other.
 func largestGroup(reaches [][]bool) (size int) {
 	for set := range 1 << len(reaches) {
-		n, ok := 0, true
+		n := 0
+		ok := true
 		for i := range reaches {
 			for j := range reaches {
 				ok = ok && (set>>i&1 == 0 || set>>j&1 == 0 || reaches[i][j])
@@ -200,7 +207,8 @@ func TestKeptOutNamesNodeAndAddress(t *testing.T) {
 // it takes no time to speak of.
 func TestLargestSetOfManyNodes(t *testing.T) {
 	const size = 100
-	p, all := make(pairs, size), make([]int, size)
+	p := make(pairs, size)
+	all := make([]int, size)
 	for i := range p {
 		all[i], p[i] = i, newNodeSet(size)
 		for j := range size {

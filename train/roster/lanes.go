@@ -30,7 +30,8 @@ const slowMargin = 1.1
 // deal returns the lanes of each worker, at most limit. Each lane goes to the device that would finish it first. The examples
 // of a step get shorter from lane to lane, so equal devices take turns back and forth (snake order), from the last one on.
 func deal(lanes, limit int, workers []worker) [][]int {
-	out, slots := make([][]int, len(workers)), slotsOf(workers)
+	out := make([][]int, len(workers))
+	slots := slotsOf(workers)
 	finish := func(s *slot) float64 {
 		slowness := workers[s.worker].slowness
 		if slowness > 1 {
@@ -63,7 +64,8 @@ func slotsOf(workers []worker) (slots []*slot) {
 		more = false
 		for i, w := range workers {
 			if device < w.devices {
-				slots, more = append(slots, &slot{worker: i}), true
+				slots = append(slots, &slot{worker: i})
+				more = true
 			}
 		}
 	}
@@ -100,7 +102,8 @@ func ChooseLanes(minNodes, maxNodes int) (best int) {
 			sum += Efficiency(v, n)
 		}
 		if sum > highest+1e-9 {
-			best, highest = v, sum
+			best = v
+			highest = sum
 		}
 	}
 	return best
@@ -108,7 +111,8 @@ func ChooseLanes(minNodes, maxNodes int) (best int) {
 
 // Advice returns a hint if fewer nodes or devices than the members have would be just as fast for v lanes, else "".
 func Advice(v int, members []Member) string {
-	n, what := devicesOf(members), "devices"
+	n := devicesOf(members)
+	what := "devices"
 	if n == len(members) {
 		what = "nodes"
 	}

@@ -94,7 +94,9 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 		return r
 	}
 	plan := rosterOf(5, 9, "a", "b", "d")
-	plan.Kind, plan.Base, plan.Joiners = Planned, job.RosterNumber{Incarnation: 1, Count: 4}, 1
+	plan.Kind = Planned
+	plan.Base = job.RosterNumber{Incarnation: 1, Count: 4}
+	plan.Joiners = 1
 	newPlan := plan // replaces plan
 	newPlan.Number.Count = 6
 	least := func(p *Policy) { p.MinNodes = 2 }
@@ -398,7 +400,8 @@ func TestNextNumbersWithTheLedgersIncarnation(t *testing.T) {
 
 func TestLanesAreEvenAndAscend(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		v, n := rapid.IntRange(1, 200).Draw(t, "lanes"), rapid.IntRange(1, 200).Draw(t, "nodes")
+		v := rapid.IntRange(1, 200).Draw(t, "lanes")
+		n := rapid.IntRange(1, 200).Draw(t, "nodes")
 		got := AssignLanes(v, n)
 		for i, lanes := range got {
 			if d := len(lanes) - v/n; d != 0 && (d != 1 || i >= v%n) || !slices.IsSorted(lanes) {
@@ -471,7 +474,9 @@ func checkRoster(t *rapid.T, cur, next Roster, heartbeats []Heartbeat, p Policy,
 	if len(next.Members) == 0 || len(next.Members) > p.Lanes {
 		t.Fatalf("%d members for %d lanes", len(next.Members), p.Lanes)
 	}
-	rank, outside, lanes := -1, false, 0
+	rank := -1
+	outside := false
+	lanes := 0
 	for _, m := range next.Members {
 		lanes += len(m.Lanes)
 		i := slices.IndexFunc(heartbeats, func(b Heartbeat) bool { return b.ID == m.ID })
@@ -583,7 +588,8 @@ func TestLanesFollowTheDevices(t *testing.T) {
 		members := (&view{policy: Policy{Lanes: tt.lanes}}).withLanes(nodes)
 		var all, counts []int
 		for _, m := range members {
-			all, counts = append(all, m.Lanes...), append(counts, len(m.Lanes))
+			all = append(all, m.Lanes...)
+			counts = append(counts, len(m.Lanes))
 		}
 		slices.Sort(all)
 		if !slices.Equal(counts, tt.want) || len(slices.Compact(all)) != tt.lanes {

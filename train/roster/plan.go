@@ -65,9 +65,11 @@ func (v *view) joinAndLeave() (Roster, string) {
 		return v.rebalance()
 	}
 	r := v.newRoster(members, strings.Join(why, ", "))
-	r.Kind, r.Joiners = Planned, len(members)-staying
+	r.Kind = Planned
+	r.Joiners = len(members) - staying
 	if v.planned {
-		r.Base, r.Replaces = v.cur.Base, true
+		r.Base = v.cur.Base
+		r.Replaces = true
 	}
 	return r, r.Reason
 }
@@ -115,7 +117,8 @@ func Followers(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) (ids
 		return nil
 	}
 	staying, _ := v.withoutLeavers()
-	room, needsUploader := v.maxMembers()-len(staying), v.noneCanStore()
+	room := v.maxMembers() - len(staying)
+	needsUploader := v.noneCanStore()
 	if needsUploader {
 		room = max(room, 1)
 	}

@@ -88,6 +88,8 @@ func (r Roster) staying() []Member {
 
 // Emptied returns the roster without members. It keeps its number, from which the next one counts.
 func (r Roster) Emptied() Roster {
-	r.Members, r.Joiners, r.Waits = nil, 0, false
+	r.Members = nil
+	r.Joiners = 0
+	r.Waits = false
 	return r
 }

@@ -29,7 +29,8 @@ type view struct {
 func newView(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) *view {
 	v := &view{now: now, cur: cur, policy: p, heartbeats: heartbeats, members: cur.Members, byID: indexByID(heartbeats)}
 	if stay := cur.staying(); cur.Kind == Planned && v.areStillOn(cur.Base, stay) {
-		v.planned, v.members = true, stay
+		v.planned = true
+		v.members = stay
 	}
 	v.sortMembers()
 	for _, b := range heartbeats {
@@ -57,7 +58,8 @@ func (v *view) sortMembers() {
 	v.alive = make([]Heartbeat, 0, len(v.members))
 	for _, m := range v.members {
 		v.isMember[m.ID] = true
-		b, why := v.byID[m.ID], "it no longer takes part"
+		b := v.byID[m.ID]
+		why := "it no longer takes part"
 		if b != nil {
 			why = cmp.Or(v.lostReason(*b), v.suspectReason(*b, suspectedBy[m.ID]))
 		}

@@ -131,7 +131,9 @@ func (f machineFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
 	for i := range cfg.Devices {
 		cfg.Devices[i].Backend = cmp.Or(f.backend, cfg.Devices[i].Backend)
 	}
-	cfg.Dir, cfg.Listen, cfg.Advertise = f.dir, f.listen, f.advertise
+	cfg.Dir = f.dir
+	cfg.Listen = f.listen
+	cfg.Advertise = f.advertise
 	cfg.AllowPrograms = f.allowPrograms
 	cfg.Command = []string{exe}
 	cfg.Backend = run.Env{Offline: f.offline, OnEvent: newView(cmd.ErrOrStderr()).show}.BackendOptions(0)

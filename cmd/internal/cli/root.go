@@ -118,11 +118,11 @@ func usage(cmd *cobra.Command, format string, args ...any) error {
 	text := fmt.Sprintf(format, args...)
 	switch {
 	case verb != "":
-		return &usageError{verb + ": " + text, program + " help " + verb}
+		return &usageError{text: verb + ": " + text, see: program + " help " + verb}
 	case cmd.HasSubCommands():
-		return &usageError{text, program + " help"}
+		return &usageError{text: text, see: program + " help"}
 	}
-	return &usageError{text, program + " --help"}
+	return &usageError{text: text, see: program + " --help"}
 }
 
 // unlimited is the number of arguments of a command that takes any number.

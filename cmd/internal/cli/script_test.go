@@ -111,7 +111,8 @@ func tiny(ts *testscript.TestScript, _ bool, args []string) {
 	be, err := backend.Open(context.Background(), backend.Options{Name: backend.Go})
 	ts.Check(err)
 	defer be.Close()
-	base, adapter := ts.MkAbs(args[0]), ts.MkAbs(args[1])
+	base := ts.MkAbs(args[0])
+	adapter := ts.MkAbs(args[1])
 	seed := 1
 	if len(args) > 2 {
 		seed, err = strconv.Atoi(args[2])
@@ -147,7 +148,8 @@ func saved(ts *testscript.TestScript, _ bool, args []string) {
 	ctx := context.Background()
 	head, err := checkpoint.Claim(ctx, store, m.Job, checkpoint.Head{Term: 1})
 	ts.Check(err)
-	m.Incarnation, m.Size = head.Incarnation, int64(len(state))
+	m.Incarnation = head.Incarnation
+	m.Size = int64(len(state))
 	for i, r := range checkpoint.Ranges(m.Size) {
 		sum, err := checkpoint.PutChunk(ctx, store, m.Job, m.Generation, m.Step, state[r.From:r.To])
 		ts.Check(err)

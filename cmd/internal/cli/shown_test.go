@@ -42,7 +42,8 @@ func commandsOf(path, text string) (all []string) {
 			}
 			continue
 		} else if inside != "" {
-			all, inside = append(all, inside), ""
+			all = append(all, inside)
+			inside = ""
 		}
 		spans := []string{line}
 		if strings.HasSuffix(path, ".md") && !code(line) {

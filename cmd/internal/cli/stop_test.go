@@ -144,7 +144,8 @@ func TestRunIsSavedWhileItsOutputIsBlocked(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Args, r.Stderr = append(r.Args, "--set", "logging_steps=1"), writer
+	r.Args = append(r.Args, "--set", "logging_steps=1")
+	r.Stderr = writer
 	r.start()
 	go writer.Write(make([]byte, 1<<20)) // fills the pipe
 	r.awaitSteps(200)
@@ -222,7 +223,8 @@ func TestRunSurvivesItsReader(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
 	r := newTraining(t)
-	r.Stdout, r.Stderr = nil, nil
+	r.Stdout = nil
+	r.Stderr = nil
 	reader, err := r.StderrPipe()
 	if err != nil {
 		t.Fatal(err)

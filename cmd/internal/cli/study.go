@@ -53,7 +53,7 @@ func (f runFlags) trainAndStudy(cmd *cobra.Command, env carillon.Env, v *view, p
 		return json.NewEncoder(cmd.OutOrStdout()).Encode(struct {
 			*carillon.Run
 			Study *trial.Study `json:"study"`
-		}{r, study})
+		}{Run: r, Study: study})
 	}
 	if printErr := f.print(cmd, r, p.Spec.Store); err != nil || printErr != nil {
 		return sayHowToContinue(cmd, cmp.Or(err, printErr))

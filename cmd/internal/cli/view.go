@@ -92,7 +92,11 @@ func (v *view) show(event run.Event) {
 	defer v.draw()
 	switch e := event.(type) {
 	case run.Started:
-		v.line, v.shown, v.validated, v.rosters, v.pace = "", 0, 0, 0, run.Pace{}
+		v.line = ""
+		v.shown = 0
+		v.validated = 0
+		v.rosters = 0
+		v.pace = run.Pace{}
 		v.log.startIn(e.Dir)
 		v.printDetail(fmt.Sprintf("job %s writes to %s", e.Job, e.Dir), "")
 	case run.Note:

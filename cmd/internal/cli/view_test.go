@@ -17,7 +17,8 @@ func TestStatusLine(t *testing.T) {
 	}
 	for terminal, want := range map[bool]string{false: "", true: "████░░░░░░ "} {
 		want += "step 50/120  loss 0.5000  validation 0.5000  2m20s left  4 examples/s"
-		v, now := view{terminal: terminal}, time.Now()
+		v := view{terminal: terminal}
+		now := time.Now()
 		v.statusLine(at(40), now)
 		if got := v.statusLine(at(50), now.Add(20*time.Second)); got != want {
 			t.Errorf("%q, want %q", got, want)

@@ -89,7 +89,7 @@ func (d *doctor) check(name, passed string, err error) bool {
 		d.failed = true
 		passed = strings.Join(strings.Fields(err.Error()), " ")
 	}
-	d.show(Line{name, passed, err != nil})
+	d.show(Line{Name: name, Text: passed, Failed: err != nil})
 	return err == nil
 }
 

@@ -131,7 +131,7 @@ func resultOf(r *carillon.Run) (result, error) {
 	}
 	slices.Sort(speeds)
 	last := curve[len(curve)-1]
-	return result{last.Digest, last.Loss, speeds[len(speeds)/2]}, nil
+	return result{digest: last.Digest, loss: last.Loss, tokensPerSecond: speeds[len(speeds)/2]}, nil
 }
 
 // plan plans a run of the job with a name, and with changes to its settings.

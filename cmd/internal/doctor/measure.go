@@ -19,7 +19,9 @@ import (
 // measure opens the first device in this process, after all others have ended, and measures it.
 func (d *doctor) measure(ctx context.Context, j *testJob) {
 	o := d.env.BackendOptions(0)
-	o.Name, o.Tried, o.Devices = j.choice.Name, true, j.choice.Devices[:1]
+	o.Name = j.choice.Name
+	o.Tried = true
+	o.Devices = j.choice.Devices[:1]
 	o.ProgramDir = filepath.Join(j.dir, "programs") // empty, so that the first lane is compiled
 	be, err := backend.Open(ctx, o)
 	if !d.check("XLA_FLAGS", os.Getenv("XLA_FLAGS"), err) {

@@ -59,7 +59,8 @@ func (l *Leader) assignMachines(now time.Time, state *ledger.State) {
 	for i, id := range schedule.Next(c) {
 		if m := &c.Machines[i]; id != m.Job {
 			l.log.Info("assignment", "machine", m.ID.Name(), "from", m.Job, "to", id)
-			m.Job, m.For = id, 0
+			m.Job = id
+			m.For = 0
 		}
 	}
 	t.scheduler.record(now, c)
@@ -89,7 +90,9 @@ func (s *scheduler) describe(now time.Time, state *ledger.State, n *machineState
 }
 
 func (s *scheduler) record(now time.Time, c schedule.Cluster) {
-	s.at, s.cluster, s.assigned = now, c, map[job.NodeID]api.Assignment{}
+	s.at = now
+	s.cluster = c
+	s.assigned = map[job.NodeID]api.Assignment{}
 	for _, m := range c.Machines {
 		history := s.history[m.ID]
 		if len(history) == 0 || history[len(history)-1].Job != m.Job {

@@ -83,7 +83,8 @@ func BenchmarkSplitNetwork(b *testing.B) {
 			v := l.view(time.Now(), l.term.jobs["j"], l.oldestJob())
 			cur, beats := v.job.Roster, v.rosterHeartbeats(v.nodes)
 			for i := range beats {
-				beats[i].Failed, beats[i].LastSeen = true, v.now
+				beats[i].Failed = true
+				beats[i].LastSeen = v.now
 				for k, other := range beats {
 					if (i < n/3) != (k < n/3) {
 						beats[i].Suspects = append(beats[i].Suspects, other.ID)

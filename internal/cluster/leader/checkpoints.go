@@ -53,7 +53,7 @@ func (ps pendingCheckpoints) addHeartbeat(now time.Time, hb wire.NodeHeartbeat, 
 	for _, chunk := range hb.Chunks {
 		chunk.Storing = chunk.Storing && hb.StoreError == "" // else it only retries
 		if chunk.Generation == generation && chunk.Step > saved {
-			isNew = ps.get(now, checkpointKey{chunk.Generation, chunk.Step, chunk.Digest}).add(now, chunk) || isNew
+			isNew = ps.get(now, checkpointKey{generation: chunk.Generation, step: chunk.Step, digest: chunk.Digest}).add(now, chunk) || isNew
 		}
 	}
 	return isNew
@@ -83,9 +83,11 @@ func (p *pendingCheckpoint) add(now time.Time, c wire.StoredChunk) (isNew bool) 
 		}
 		isNew = !p.evaluated && !c.EvalDue
 		if isNew {
-			p.evaluated, p.eval = true, c.Eval
+			p.evaluated = true
+			p.eval = c.Eval
 		}
-		p.size, p.hashes = c.Size, c.Hashes
+		p.size = c.Size
+		p.hashes = c.Hashes
 		return isNew
 	}
 	if old, ok := p.chunks[c.Index]; ok && (!p.lost[c.Index] || old == c.Chunk) {
@@ -132,7 +134,8 @@ func (p *pendingCheckpoint) missing() (chunks []int) {
 
 // setLost notes that chunks of a complete checkpoint are not in the store.
 func (p *pendingCheckpoint) setLost(chunks []int, of []checkpoint.Chunk) {
-	p.lost, p.requested = map[int]bool{}, false
+	p.lost = map[int]bool{}
+	p.requested = false
 	p.dividedAt = time.Time{}
 	for _, i := range chunks {
 		p.lost[i] = p.chunks[i].SHA256 == of[i].SHA256
@@ -156,7 +159,7 @@ func (p *pendingCheckpoint) entry() *ledger.Checkpoint {
 // holders returns the live nodes that have a copy of a state, by id.
 func (v *view) holders(key checkpointKey) (ids []job.NodeID) {
 	isCopy := func(s wire.StoredChunk) bool {
-		return s.Index == wire.FullState && key == checkpointKey{s.Generation, s.Step, s.Digest}
+		return s.Index == wire.FullState && key == checkpointKey{generation: s.Generation, step: s.Step, digest: s.Digest}
 	}
 	for _, n := range v.nodes {
 		if slices.ContainsFunc(n.heartbeat.Chunks, isCopy) && v.alive(n) && v.speaksForJob(n.heartbeat) {

@@ -82,7 +82,8 @@ func TestLivingHoldersTakeTurnsWithMissingChunks(t *testing.T) {
 // Nobody is asked for a chunk that another node is storing, however slow the store is. But if
 // that node gets nowhere, others are asked.
 func TestNobodyStoresWhatAnotherNodeIsStoring(t *testing.T) {
-	ps, now := pendingCheckpoints{}, start
+	ps := pendingCheckpoints{}
+	now := start
 	living := func(checkpointKey) []job.NodeID { return []job.NodeID{"a"} }
 	storing := storedChunks(5, "d", wire.FullState)
 	storing[0].Storing = true

@@ -136,7 +136,7 @@ func (v *view) fail(err error) decision {
 	}
 	end := &ledger.End{Step: v.job.SavedStep()}
 	end.ErrorCode, end.Error = errcode.Split(err)
-	return decision{&ledger.Entry{End: end}, end.Error}
+	return decision{entry: &ledger.Entry{End: end}, reason: end.Error}
 }
 
 // isPlanned reports whether a node is a member only of a planned roster, which may never begin.
@@ -156,7 +156,7 @@ func endWhenComplete(v *view) decision {
 	if stopsEarly && last < v.job.Info.Steps {
 		reason += fmt.Sprintf(", and the validation loss has not improved since step %d", v.job.BestSoFar.Best.Step)
 	}
-	return decision{&ledger.Entry{End: &ledger.End{Step: saved, Paused: !stopsEarly && saved < v.job.Info.Steps}}, reason}
+	return decision{entry: &ledger.Entry{End: &ledger.End{Step: saved, Paused: !stopsEarly && saved < v.job.Info.Steps}}, reason: reason}
 }
 
 // isClaimed reports whether the ledger and this leader know what the store has of the job.
@@ -181,7 +181,7 @@ func countEvaluation(v *view) decision {
 	for _, n := range v.nodes {
 		if e := n.heartbeat.Eval; e != nil && e.Step > best.Step && v.speaksForJob(n.heartbeat) &&
 			v.spec.CountsForBest(e.Step, v.job.Info.Steps) {
-			return decision{&ledger.Entry{Eval: e}, fmt.Sprintf("step %d was evaluated", e.Step)}
+			return decision{entry: &ledger.Entry{Eval: e}, reason: fmt.Sprintf("step %d was evaluated", e.Step)}
 		}
 	}
 	return decision{}
@@ -200,13 +200,14 @@ func awaitIntactCheckpoint(v *view) decision {
 	if !v.needsOlderCheckpoint() {
 		return decision{}
 	}
-	return decision{nil, fmt.Sprintf("the checkpoint of step %d is damaged: looking for the newest intact one", v.memory.savedStep)}
+	return decision{entry: nil, reason: fmt.Sprintf("the checkpoint of step %d is damaged: looking for the newest intact one", v.memory.savedStep)}
 }
 
 // needsOlderCheckpoint reports whether a node cannot read the newest checkpoint, and no node
 // has a state that is as new.
 func (v *view) needsOlderCheckpoint() bool {
-	saved, damaged := v.memory.savedStep, false
+	saved := v.memory.savedStep
+	damaged := false
 	for _, n := range v.nodes {
 		switch hb := n.heartbeat; {
 		case !v.alive(n) || !v.mayTrain(hb):
@@ -226,13 +227,13 @@ func changeRoster(v *view) decision {
 	}
 	next, reason := roster.Next(v.now, v.job.Roster, v.rosterHeartbeats(v.accepted()), v.policy())
 	if next.Number == v.job.Roster.Number {
-		return decision{nil, reason}
+		return decision{entry: nil, reason: reason}
 	}
 	if n := v.otherBackend(next); n != nil && !v.job.Mixed {
 		reason = fmt.Sprintf("%s computes different bits: the result will not be reproducible", n.heartbeat.ID)
-		return decision{&ledger.Entry{Mix: &ledger.Mix{}}, reason}
+		return decision{entry: &ledger.Entry{Mix: &ledger.Mix{}}, reason: reason}
 	}
-	return decision{&ledger.Entry{Roster: &next}, reason}
+	return decision{entry: &ledger.Entry{Roster: &next}, reason: reason}
 }
 
 // otherBackend returns a member of r whose fingerprint is not the job's, or nil.

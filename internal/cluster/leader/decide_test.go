@@ -215,7 +215,9 @@ func killLeader(step uint64) job.Drill {
 // how many there were since step 2.
 func bestIsOld(since int) change {
 	return func(v *view) {
-		v.spec.LoadBestModelAtEnd, v.spec.EvalSteps, v.spec.EarlyStoppingPatience = true, 2, 2
+		v.spec.LoadBestModelAtEnd = true
+		v.spec.EvalSteps = 2
+		v.spec.EarlyStoppingPatience = 2
 		v.job.BestSoFar = checkpoint.BestSoFar{Step: 4, Since: since, Best: checkpoint.Eval{Step: 2}}
 	}
 }

@@ -23,7 +23,7 @@ func fireDrill(v *view) decision {
 	}
 	for _, d := range v.job.Info.Drills {
 		if d.Kind == job.DrillKill && d.Target == job.DrillCoordinator && d.Step <= done+1 && done > 0 && !slices.Contains(v.job.Fired, d) {
-			return decision{&ledger.Entry{Drill: &d}, fmt.Sprintf("drill %v: step %d is done", d, done)}
+			return decision{entry: &ledger.Entry{Drill: &d}, reason: fmt.Sprintf("drill %v: step %d is done", d, done)}
 		}
 	}
 	return decision{}

@@ -42,7 +42,7 @@ func awaitRollback(v *view) decision {
 		return v.fail(fmt.Errorf("%w; the job could not go back in the store: restore a checkpoint before step %d, and resume it",
 			n.errorOf(n.heartbeat.Name), n.heartbeat.Untested))
 	}
-	return decision{nil, fmt.Sprintf("%s computes wrong results: going back before step %d", n.heartbeat.Name, n.heartbeat.Untested)}
+	return decision{entry: nil, reason: fmt.Sprintf("%s computes wrong results: going back before step %d", n.heartbeat.Name, n.heartbeat.Untested)}
 }
 
 // isTestedOrExempt reports whether the members have passed their tests for a step, or its checkpoint is an emergency one
@@ -129,7 +129,9 @@ func (v *view) holdsUnsavedState(failed *nodeState) bool {
 }
 
 // awaitEmergencyCheckpoint starts no roster from an older checkpoint while a failed node saves its state.
-func awaitEmergencyCheckpoint(v *view) decision { return decision{nil, v.savingFailedNode()} }
+func awaitEmergencyCheckpoint(v *view) decision {
+	return decision{entry: nil, reason: v.savingFailedNode()}
+}
 
 // savingFailedNode says which failed node is saving its state, or "".
 func (v *view) savingFailedNode() string {

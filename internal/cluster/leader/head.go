@@ -131,8 +131,12 @@ func (w storeWorker) followHead(ctx context.Context, j *ledger.Job, reason strin
 	case err == nil && w.isOtherJob(j, m):
 		return nil
 	case err == nil:
-		claim.Name, claim.Step, claim.BestSoFar, claim.EvalDue = m.Name(), m.Step, m.BestSoFar, m.EvalDue
-		claim.Fingerprint, claim.Mixed = m.Fingerprint, m.Mixed
+		claim.Name = m.Name()
+		claim.Step = m.Step
+		claim.BestSoFar = m.BestSoFar
+		claim.EvalDue = m.EvalDue
+		claim.Fingerprint = m.Fingerprint
+		claim.Mixed = m.Mixed
 	case !errors.Is(err, objstore.ErrNotExist):
 		return fmt.Errorf("open the store: %w", err)
 	}

@@ -57,7 +57,8 @@ func (l *Leader) Heartbeat(hb wire.NodeHeartbeat) (reply wire.NodeReply) {
 	switch {
 	case len(state.Jobs) == 0 && hb.Submission == "": // The node was started before its job was submitted.
 	case j == nil || j.End != nil || !isOfJob(&hb, j):
-		reply.Over, reply.Recorded = true, math.MaxUint64
+		reply.Over = true
+		reply.Recorded = math.MaxUint64
 	case l.term.stateOf(j).isActive:
 		s := l.term.stateOf(j)
 		v := l.view(now, s, j)
@@ -80,7 +81,18 @@ type news struct {
 }
 
 func newsOf(hb *wire.NodeHeartbeat) news {
-	return news{hb.Roster, hb.Following, hb.Step, hb.Failed, hb.Ready, hb.Leaving, hb.Finished, hb.Stopped, len(hb.Records) > 0, hb.Error}
+	return news{
+		roster:     hb.Roster,
+		following:  hb.Following,
+		step:       hb.Step,
+		failed:     hb.Failed,
+		ready:      hb.Ready,
+		leaving:    hb.Leaving,
+		finished:   hb.Finished,
+		stopped:    hb.Stopped,
+		hasRecords: len(hb.Records) > 0,
+		failure:    hb.Error,
+	}
 }
 
 // isOfJob reports whether a node works on the present submission of a job.
@@ -257,7 +269,10 @@ func newJobInfo(j *ledger.Job) *wire.JobInfo {
 	i := j.Info
 	info := &wire.JobInfo{ID: j.ID, Submission: j.Submission, Spec: i.Spec, Store: i.Store, Model: i.Model, BaseHash: i.BaseHash}
 	if j.Incarnation > 0 {
-		info.Identity, info.DataHash, info.Steps, info.Generation = i.Identity, i.DataHash, i.Steps, j.Generation
+		info.Identity = i.Identity
+		info.DataHash = i.DataHash
+		info.Steps = i.Steps
+		info.Generation = j.Generation
 	}
 	return info
 }

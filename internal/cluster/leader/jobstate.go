@@ -102,15 +102,18 @@ func (l *Leader) activeJobs(ctx context.Context) map[*jobState]*ledger.Job {
 // activate starts the workers of a job. l.mu is held.
 func (l *Leader) activate(ctx context.Context, s *jobState, j *ledger.Job) {
 	now := time.Now()
-	s.isActive, s.memory.jobSince, s.memory.lastSave = true, now, now
+	s.isActive = true
+	s.memory.jobSince = now
+	s.memory.lastSave = now
 	l.nodes.expectMembers(now, j)
 	ctx, s.cancel = context.WithCancel(ctx)
 	path := l.metricsPath(j)
 	l.workers.Go(func() {
 		l.removeOldMetrics()
-		metricsWorker{l, s}.run(path)
+		metricsWorker{l: l, jobState: s}.run(path)
 	})
-	previous, ended := l.storeTurns[j.ID], make(chan struct{})
+	previous := l.storeTurns[j.ID]
+	ended := make(chan struct{})
 	l.storeTurns[j.ID] = ended
 	l.workers.Go(func() {
 		defer close(ended)
@@ -118,7 +121,7 @@ func (l *Leader) activate(ctx context.Context, s *jobState, j *ledger.Job) {
 		if previous != nil { // of an earlier submission or term
 			<-previous
 		}
-		storeWorker{l, s}.run(ctx)
+		storeWorker{l: l, jobState: s}.run(ctx)
 		l.locked(func() {
 			maps.DeleteFunc(l.storeTurns, func(_ job.ID, turn chan struct{}) bool { return turn == ended })
 		})

@@ -52,7 +52,8 @@ func bestOf(nodes []*nodeState, key func(*nodeState) string) string {
 // largest returns the key of the offer with the most GPUs or TPU chips, or else the most cores.
 func largest(offers map[string]offer) (best string) {
 	for i, name := range slices.Sorted(maps.Keys(offers)) {
-		a, b := offers[name], offers[best]
+		a := offers[name]
+		b := offers[best]
 		if i == 0 || cmp.Or(cmp.Compare(a.devices, b.devices), cmp.Compare(a.cores, b.cores), cmp.Compare(a.count, b.count)) > 0 {
 			best = name
 		}
@@ -119,19 +120,19 @@ func setFingerprint(v *view) decision {
 	}
 	ready, waiting := v.readyOfBestKind()
 	if len(ready) == 0 {
-		return decision{nil, waiting}
+		return decision{entry: nil, reason: waiting}
 	}
 	p := v.policy()
 	p.Fingerprint = bestOf(ready, fingerprintOf)
 	if v.canGetNodes && !v.spec.Mixed {
 		if next, why := roster.Next(v.now, v.job.Roster, v.rosterHeartbeats(v.accepted()), p); next.Number == v.job.Roster.Number {
-			return decision{nil, why}
+			return decision{entry: nil, reason: why}
 		}
 	}
 	hb := &ready[slices.IndexFunc(ready, func(n *nodeState) bool { return fingerprintOf(n) == p.Fingerprint })].heartbeat
 	f := &ledger.Fingerprint{Hash: hb.Fingerprint, Node: hb.ID, Host: hb.Host, Kind: hb.Kind}
 	reason := fmt.Sprintf("the job takes nodes like %s, with backend fingerprint %.16s", f.Node, f.Hash)
-	return decision{&ledger.Entry{Fingerprint: f}, reason}
+	return decision{entry: &ledger.Entry{Fingerprint: f}, reason: reason}
 }
 
 // recordKind adds the kind of device to a fingerprint that is from a checkpoint.
@@ -142,7 +143,7 @@ func recordKind(v *view) decision {
 	}
 	for _, n := range v.members() {
 		if f.Kind = kindOf(n); f.Kind != "" && fingerprintOf(n) == f.Hash {
-			return decision{&ledger.Entry{Fingerprint: &f}, "the job trains on " + f.Kind}
+			return decision{entry: &ledger.Entry{Fingerprint: &f}, reason: "the job trains on " + f.Kind}
 		}
 	}
 	return decision{}

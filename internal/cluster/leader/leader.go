@@ -195,7 +195,8 @@ func (l *Leader) hasStalled(now time.Time) bool { return now.Sub(l.Health().At) 
 // publish sends each new roster to the nodes that are connected here, after raft has
 // applied it (cluster/PROTOCOL.md#v4-publish-only-applied-rosters).
 func (l *Leader) publish() {
-	state, published := l.cfg.Ledger.State(), map[string]job.RosterNumber{}
+	state := l.cfg.Ledger.State()
+	published := map[string]job.RosterNumber{}
 	for _, j := range state.OpenJobs() {
 		published[j.Submission] = j.Roster.Number
 		if len(j.Roster.Members) == 0 || !l.published[j.Submission].Less(j.Roster.Number) {
@@ -348,7 +349,8 @@ func (l *Leader) decideNext(s *jobState, j *ledger.Job) decision {
 	if !slices.ContainsFunc(v.nodes, v.alive) {
 		s.nextTick = v.now.Add(idleInterval)
 	}
-	d, followers := decide(v), v.followers()
+	d := decide(v)
+	followers := v.followers()
 	l.locked(func() {
 		s.memory.followers = followers
 		s.waiting = ""

@@ -15,7 +15,8 @@ import (
 
 // A machine dies during an election, so that only a follower has its last heartbeat. The others have found the new leader.
 func TestAFollowerKeepsTheLogOfALostMachine(t *testing.T) {
-	l, now := New(Config{}), time.Now()
+	l := New(Config{})
+	now := time.Now()
 	state := &ledger.State{Jobs: map[job.ID]*ledger.Job{"j": {ID: "j", Submission: "s"}}}
 	_, _ = l.recordMachine(now, state, wire.MachineHeartbeat{ID: "alive-1", Submission: "s", Log: "well"})
 	for i := range 300 {

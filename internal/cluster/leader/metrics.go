@@ -78,7 +78,9 @@ func (j *metricsLog) readLastStep() error {
 		return err
 	}
 	end := bytes.LastIndexByte(b, '\n') + 1
-	j.size, j.last, j.lastSize = from+int64(end), train.Metrics{}, 0
+	j.size = from + int64(end)
+	j.last = train.Metrics{}
+	j.lastSize = 0
 	if end == 0 {
 		return j.f.Truncate(j.size)
 	}

@@ -46,7 +46,8 @@ func (t *nodeTable) record(now time.Time, j *ledger.Job, hb wire.NodeHeartbeat) 
 	hb.Records = slices.Clone(hb.Records[:min(1, len(hb.Records))]) // the job's state keeps them; one shows that there are some
 	hasTrained := j != nil && j.HasTrained(hb.ID)
 	if !hasTrained {
-		hb.Chunks, hb.Suspects = nil, nil
+		hb.Chunks = nil
+		hb.Suspects = nil
 	}
 	hb.Unreachable, hb.Suspects = membersIn(j, hb.Unreachable), membersIn(j, hb.Suspects)
 	hb.Kind, hb.XLAFlags = wire.Shorten(hb.Kind, maxNameSize), wire.Shorten(hb.XLAFlags, 8*maxNameSize)
@@ -62,7 +63,9 @@ func (t *nodeTable) record(now time.Time, j *ledger.Job, hb wire.NodeHeartbeat) 
 	if hasTrained && hb.RefusedCount > before.heartbeat.RefusedCount {
 		t.refused += hb.RefusedCount - before.heartbeat.RefusedCount
 	}
-	n.heartbeat, n.lastSeen, n.disconnected = hb, now, false
+	n.heartbeat = hb
+	n.lastSeen = now
+	n.disconnected = false
 	t.put(&n)
 	return before
 }
@@ -133,7 +136,8 @@ func (t *nodeTable) expectMembers(now time.Time, j *ledger.Job) {
 		t.change(j, m.ID, func(n *nodeState) {
 			n.lastSeen = now
 			if n.disconnected { // it may have connected to another coordinator since
-				n.lastSeen, n.disconnected = now.Add(reconnectTimeout-t.timeout), false
+				n.lastSeen = now.Add(reconnectTimeout - t.timeout)
+				n.disconnected = false
 			}
 		})
 	}

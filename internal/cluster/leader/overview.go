@@ -48,7 +48,8 @@ func (l *Leader) Overview() (Overview, error) {
 	err = l.asLeader(func(now time.Time) error {
 		state := l.cfg.Ledger.State()
 		o.Warnings = l.machineWarnings(now)
-		o.Usage, o.CheckpointAge = map[string]ledger.Usage{}, map[job.ID]time.Duration{}
+		o.Usage = map[string]ledger.Usage{}
+		o.CheckpointAge = map[job.ID]time.Duration{}
 		for owner, u := range state.Usage {
 			o.Usage[owner] = u.At(l.clock(now))
 		}

@@ -36,7 +36,8 @@ func TestRejectedRosterIsNotPublished(t *testing.T) {
 	testtool.Bubble(t, func(t *testing.T) {
 		d := &deposed{alone: &alone{}}
 		l := newLeader(d.alone, t.TempDir())
-		l.cfg.Ledger, l.cfg.Hub = d, d
+		l.cfg.Ledger = d
+		l.cfg.Hub = d
 		runUntilCleanup(t, l)
 		if err := l.Submit(User{}, submission(t, "j", "")); err != nil {
 			t.Fatal(err)

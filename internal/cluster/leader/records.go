@@ -83,7 +83,7 @@ func (r *records) compareDigest(id job.NodeID, step uint64, digest string) (faul
 	first, ok := r.digests[step]
 	switch {
 	case !ok:
-		r.digests[step] = digestReport{digest, id}
+		r.digests[step] = digestReport{digest: digest, node: id}
 		if len(r.digests) > 2*keptDigests {
 			for _, old := range slices.Sorted(maps.Keys(r.digests))[:keptDigests] {
 				delete(r.digests, old)

@@ -78,7 +78,8 @@ func (v *view) failedStarts() (count int, why error) {
 		case failed == 0, m.isOpening() && v.now.Sub(v.memory.jobSince) < driverWait:
 			return 0, nil
 		case count == 0 || failed < count:
-			count, why = failed, err
+			count = failed
+			why = err
 		}
 	}
 	return count, why

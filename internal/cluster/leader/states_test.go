@@ -153,7 +153,9 @@ func (g *generator) decide(t *testing.T) *ledger.Entry {
 	s.memory.fault, s.memory.unwritten = nil, lasting{} // the digests are not of the steps
 	e := decide(l.view(time.Now().Add(oneOf(g, 0, time.Second, time.Minute)), s, j)).entry
 	if e != nil {
-		e.Job, e.Submission, e.Generation = j.ID, j.Submission, j.Generation
+		e.Job = j.ID
+		e.Submission = j.Submission
+		e.Generation = j.Generation
 	}
 	return e
 }

@@ -44,7 +44,8 @@ func (l *Leader) newStatus(now time.Time, j *ledger.Job) api.Status {
 	for _, e := range state.errors {
 		s.Errors = append(s.Errors, e.text)
 	}
-	s.Job, s.Owner = j.ID, j.Owner
+	s.Job = j.ID
+	s.Owner = j.Owner
 	s.RunTime = j.RunTime(l.clock(now)).Seconds()
 	s.OutOfTime = j.Scheduling.TimeLimit > 0 && j.RunTime(l.clock(now)) >= j.Scheduling.TimeLimit
 	s.Identity = j.Info.Identity
@@ -192,7 +193,8 @@ func (v *view) nodeStatuses() (out []api.NodeStatus) {
 }
 
 func (v *view) nodeStatus(n *nodeState) api.NodeStatus {
-	hb, r := n.heartbeat, v.job.Roster
+	hb := n.heartbeat
+	r := v.job.Roster
 	s := api.NodeStatus{
 		ID:            hb.ID,
 		Name:          hb.Name,

@@ -19,7 +19,7 @@ func stopAtTimeLimit(v *view) decision {
 		return decision{}
 	}
 	why := fmt.Sprintf("its time limit of %v has passed", limit)
-	return decision{&ledger.Entry{Stop: &ledger.Stop{Reason: why}}, why}
+	return decision{entry: &ledger.Entry{Stop: &ledger.Stop{Reason: why}}, reason: why}
 }
 
 // suspendWhenAllLost returns a job to the queue if its members have gone without saving, and no machines replace them. Its owner is
@@ -29,7 +29,7 @@ func suspendWhenAllLost(v *view) decision {
 	if !v.canGetNodes || len(v.job.Roster.Members) == 0 || slices.ContainsFunc(v.nodes, mayReturn) {
 		return decision{}
 	}
-	return decision{&ledger.Entry{Suspend: &ledger.Suspend{}}, "all nodes are lost"}
+	return decision{entry: &ledger.Entry{Suspend: &ledger.Suspend{}}, reason: "all nodes are lost"}
 }
 
 // stopWhenAllLeave stops the job if its last nodes were asked to leave.
@@ -37,7 +37,7 @@ func stopWhenAllLeave(v *view) decision {
 	if v.job.Stop != nil || !v.allLeave() {
 		return decision{}
 	}
-	return decision{&ledger.Entry{Stop: &ledger.Stop{Reason: ledger.AllLeave}}, ledger.AllLeave}
+	return decision{entry: &ledger.Entry{Stop: &ledger.Stop{Reason: ledger.AllLeave}}, reason: ledger.AllLeave}
 }
 
 // allLeave reports whether a node that has trained was asked to leave, and no member stays to take
@@ -68,14 +68,14 @@ func endWhenStopped(v *view) decision {
 		return decision{}
 	}
 	if why := v.unsaved(); why != "" {
-		return decision{nil, why}
+		return decision{entry: nil, reason: why}
 	}
 	saved := v.job.SavedStep()
 	if v.canGetNodes && !v.job.IsCancelled() {
-		return decision{&ledger.Entry{Suspend: &ledger.Suspend{}}, fmt.Sprintf("all nodes have left, step %d is saved", saved)}
+		return decision{entry: &ledger.Entry{Suspend: &ledger.Suspend{}}, reason: fmt.Sprintf("all nodes have left, step %d is saved", saved)}
 	}
 	why := v.job.Stop.Reason
-	return decision{&ledger.Entry{End: &ledger.End{Step: saved, Stopped: why}}, fmt.Sprintf("stopped (%s), step %d is saved", why, saved)}
+	return decision{entry: &ledger.Entry{End: &ledger.End{Step: saved, Stopped: why}}, reason: fmt.Sprintf("stopped (%s), step %d is saved", why, saved)}
 }
 
 // lastTestTimeout is how long a stopped job whose checkpoint is saved waits for its nodes' test batches. A node must first
@@ -91,7 +91,7 @@ func (v *view) afterLastTests(d decision) decision {
 	}
 	for _, n := range v.nodes {
 		if hb := n.heartbeat; hb.Untested > 0 && v.trains(n) && v.mustStop(hb) {
-			return decision{nil, hb.Name + " is testing its devices"}
+			return decision{entry: nil, reason: hb.Name + " is testing its devices"}
 		}
 	}
 	return d

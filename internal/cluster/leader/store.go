@@ -115,7 +115,8 @@ func (w storeWorker) completeCheckpoint() *ledger.Checkpoint {
 // commitNewest moves HEAD to the newest complete checkpoint of the ledger, then prunes
 // (cluster/PROTOCOL.md#raft-first-then-the-store).
 func (w storeWorker) commitNewest(ctx context.Context) error {
-	j, m := w.job(), w.remembered()
+	j := w.job()
+	m := w.remembered()
 	if j == nil || !m.storeOpened || m.fault != nil || !m.lacks(j.LastCheckpoint) {
 		return nil
 	}
@@ -153,7 +154,7 @@ func (w storeWorker) requestAgain(j *ledger.Job, chunks []int) bool {
 		return true // the nodes have not reported to this leader yet
 	}
 	last := j.LastCheckpoint
-	key := checkpointKey{last.Generation, last.Step, last.Digest}
+	key := checkpointKey{generation: last.Generation, step: last.Step, digest: last.Digest}
 	if len(w.l.view(time.Now(), w.jobState, j).holders(key)) == 0 {
 		delete(w.checkpoints, key)
 		return false

@@ -73,7 +73,8 @@ func (n *Needs) fitsKind(h Hardware) bool {
 }
 
 func (n *Needs) lackingMemory(h Hardware) string {
-	host, device := n.Memory.Host, n.Memory.Device
+	host := n.Memory.Host
+	device := n.Memory.Device
 	if h.Cores > 0 {
 		host = n.Memory.CPU // several nodes share the frozen weights, and divide the lanes
 	}
@@ -90,7 +91,7 @@ func (n *Needs) lackingMemory(h Hardware) string {
 type capacity struct{ nodes, devices int }
 
 func (c capacity) add(machines int, h Hardware) capacity {
-	return capacity{c.nodes + machines*h.Nodes, c.devices + machines*h.Devices}
+	return capacity{nodes: c.nodes + machines*h.Nodes, devices: c.devices + machines*h.Devices}
 }
 
 // rounds returns how many lanes the busiest device computes in a step; math.MaxInt if the job cannot run.

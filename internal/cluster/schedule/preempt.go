@@ -91,7 +91,8 @@ func (m *slot) sunkTime() time.Duration {
 
 // mayTake reports whether the job may take a machine from its holder.
 func (r request) mayTake(m *slot) bool {
-	j, holder := r.job, m.holder
+	j := r.job
+	holder := m.holder
 	switch {
 	case holder == nil:
 		return true

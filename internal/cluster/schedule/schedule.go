@@ -125,7 +125,8 @@ func newPlan(c Cluster) *plan {
 	byID := map[job.ID]*allocation{}
 	for i := range c.Jobs {
 		j := &allocation{Job: &c.Jobs[i], age: i}
-		p.jobs, byID[j.ID] = append(p.jobs, j), j
+		p.jobs = append(p.jobs, j)
+		byID[j.ID] = j
 	}
 	for i := range c.Machines {
 		m := &slot{Machine: &c.Machines[i]}

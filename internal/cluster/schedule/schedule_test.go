@@ -137,7 +137,9 @@ func follow(c *Cluster) (moved bool) {
 	}
 	for i, id := range Next(*c) {
 		if m := &c.Machines[i]; m.Job != id {
-			m.Job, m.For, moved = id, 0, true
+			m.Job = id
+			m.For = 0
+			moved = true
 		}
 	}
 	return moved
@@ -145,7 +147,8 @@ func follow(c *Cluster) (moved bool) {
 
 func TestWanted(t *testing.T) {
 	c := cluster("abc", ".")
-	c.Jobs[1].DeviceKind, c.Jobs[1].MinNodes = "H100", 2
+	c.Jobs[1].DeviceKind = "H100"
+	c.Jobs[1].MinNodes = 2
 	c.Jobs[2].Memory.Host = 1e12
 	if got := Wanted(c.Jobs, nil); !maps.Equal(got, map[string]int{AnyPool: 2, "H100": 2}) {
 		t.Errorf("without machines: %v", got)

@@ -51,7 +51,8 @@ func TestAWS(t *testing.T) {
 	l.Close()
 	cmd := testtool.Command(t, program, "spot", "--action", "terminate", "--hostname", host, "--port", port, "--mock-delay-sec", "1",
 		"--imdsv2", "--time", "2026-11-27T12:00:00Z")
-	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
+	cmd.Stdout = os.Stderr
+	cmd.Stderr = os.Stderr
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}

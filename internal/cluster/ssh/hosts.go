@@ -75,7 +75,8 @@ func parseHost(line string) (h Host, err error) {
 	h.Name = fields[0]
 	slots := ""
 	if name, n, ok := strings.Cut(h.Name, ":"); ok && net.ParseIP(h.Name) == nil { // MPICH
-		h.Name, slots = name, n
+		h.Name = name
+		slots = n
 	}
 	for _, field := range fields[1:] {
 		key, value, ok := strings.Cut(field, "=")

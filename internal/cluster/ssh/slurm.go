@@ -78,7 +78,8 @@ func expandHostlist(list string) (hosts []string, err error) {
 
 // splitHostlist splits a list at the commas outside brackets.
 func splitHostlist(list string) (items []string) {
-	depth, start := 0, 0
+	depth := 0
+	start := 0
 	for i, r := range list {
 		switch {
 		case r == '[':

@@ -40,7 +40,8 @@ func flush(t *testing.T, nc *nats.Conn) {
 func TestFramesOfStrangersTakeNoRoom(t *testing.T) {
 	t.Parallel()
 	a := pkitest.New(t)
-	links, peers := make([]*Links, 2), make([]Peer, 2)
+	links := make([]*Links, 2)
+	peers := make([]Peer, 2)
 	for i, id := range []job.NodeID{"n1-a", "n2-b"} {
 		links[i], peers[i] = openTLS(t, a, id)
 	}
@@ -135,7 +136,8 @@ func TestRequestsOfAStrangerDelayOnlyItself(t *testing.T) {
 	a := pkitest.New(t)
 	l, p := openTLS(t, a, "n1-a")
 	member, _ := openTLS(t, a, "n2-b")
-	proceed, answered := make(chan bool), make(chan job.NodeID, 10_000)
+	proceed := make(chan bool)
+	answered := make(chan job.NodeID, 10_000)
 	l.Handle("hello", func(from job.NodeID, _ []byte) ([]byte, error) {
 		answered <- from
 		<-proceed

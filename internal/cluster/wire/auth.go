@@ -60,12 +60,16 @@ func (a *authenticator) configure(o *server.Options) {
 	a.secret, a.userSuffix = rand.Text(), " "+rand.Text()
 	a.maxPerMachine = maxPerMachine
 	o.CustomClientAuthentication = a
-	o.MaxConn, o.MaxSubs = maxConnections, maxSubscriptions
+	o.MaxConn = maxConnections
+	o.MaxSubs = maxSubscriptions
 	o.AuthTimeout = handshakeTimeout
 	if a.identity == nil {
 		return
 	}
-	o.TLS, o.TLSVerify, o.TLSHandshakeFirst, o.TLSTimeout = true, true, true, handshakeTimeout
+	o.TLS = true
+	o.TLSVerify = true
+	o.TLSHandshakeFirst = true
+	o.TLSTimeout = handshakeTimeout
 	o.TLSConfig = a.identity.ServerTLS(a.allowAnonymous, a.roles...)
 }
 

@@ -39,7 +39,8 @@ func openTLS(t testing.TB, a *pkitest.Authority, id job.NodeID) (*Links, Peer) {
 func TestNodesExchangeOverTLS(t *testing.T) {
 	t.Parallel()
 	a := pkitest.New(t)
-	links, peers := make([]*Links, 3), make([]Peer, 3)
+	links := make([]*Links, 3)
+	peers := make([]Peer, 3)
 	for i, id := range []job.NodeID{"n1-a", "n2-b", "m:0-c"} {
 		if i == 2 { // a device of a machine m
 			l, err := Open(Config{Job: testJob, Self: id, Listen: "127.0.0.1:0", Identity: a.Identity(t, "node/m"), Log: quiet})
@@ -117,7 +118,8 @@ func TestNobodyConnectsAsAnother(t *testing.T) {
 func TestFramesOfImpostorsAreDropped(t *testing.T) {
 	t.Parallel()
 	a := pkitest.New(t)
-	links, peers := make([]*Links, 2), make([]Peer, 2)
+	links := make([]*Links, 2)
+	peers := make([]Peer, 2)
 	for i, id := range []job.NodeID{"n1-a", "n2-b"} {
 		links[i], peers[i] = openTLS(t, a, id)
 	}
@@ -327,7 +329,8 @@ func TestSlowAndManyConnections(t *testing.T) {
 	addr := strings.TrimPrefix(p.Addr, "nats://")
 	var wg sync.WaitGroup
 	var mu sync.Mutex
-	dropped, many := 0, manyConnections(t)
+	dropped := 0
+	many := manyConnections(t)
 	for i := range many {
 		wg.Go(func() {
 			c, err := net.DialTimeout("tcp", addr, 5*time.Second)

@@ -36,7 +36,8 @@ func BenchmarkExchange(b *testing.B) {
 				start := cpu()
 				b.ResetTimer()
 				noErrors(b, everyRank(n, func(r int) error {
-					out, from := toOthers(n, r, message), others(n, r)
+					out := toOthers(n, r, message)
+					from := others(n, r)
 					for i := range b.N {
 						meshes[r].Begin(uint64(i+1), 0)
 						if _, err := meshes[r].Exchange(b.Context(), hop0, out, from, anySize); err != nil {
@@ -65,7 +66,9 @@ func BenchmarkSum(b *testing.B) {
 }
 
 func meshesOverTLS(b testing.TB, nodes int) []*Mesh {
-	authority, links, peers := pkitest.New(b), make([]*Links, nodes), make([]Peer, nodes)
+	authority := pkitest.New(b)
+	links := make([]*Links, nodes)
+	peers := make([]Peer, nodes)
 	for r := range nodes {
 		links[r], peers[r] = openTLS(b, authority, job.NodeID(fmt.Sprintf("n%d-a", r)))
 	}
@@ -77,18 +80,21 @@ func benchmarkSum(b *testing.B, meshes []*Mesh, values int, alg allreduce.Algori
 	if err != nil {
 		b.Fatal(err)
 	}
-	n, noise := len(meshes), rng.NewKey(1, rng.ForRequantize)
+	n := len(meshes)
+	noise := rng.NewKey(1, rng.ForRequantize)
 	own, top := make([]int32, values), uint32(127*8/n/2) // half of what a node's lanes can reach
 	for i := range own {
 		own[i] = int32(noise.Uint32(uint64(i))%(2*top+1) - top)
 	}
-	sums, exps := make([][]int32, n), make([][]byte, n)
+	sums := make([][]int32, n)
+	exps := make([][]byte, n)
 	var wall, used time.Duration
 	for step := uint64(1); b.Loop(); step++ {
 		for r := range n {
 			sums[r], exps[r] = append(sums[r][:0], own...), bytes.Repeat([]byte{120}, allreduce.Blocks(values))
 		}
-		began, before := time.Now(), cpu()
+		began := time.Now()
+		before := cpu()
 		noErrors(b, everyRank(n, func(r int) error {
 			meshes[r].Begin(step, 0)
 			if _, _, err := allreduce.Agree(b.Context(), meshes[r], exps[r], allreduce.Counters{}, nil); err != nil {

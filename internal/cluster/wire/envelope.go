@@ -51,7 +51,8 @@ func wrapReply(answer []byte, err error) []byte {
 	kind := byte(replyOK)
 	switch {
 	case errors.As(err, &notLeader):
-		kind, answer = replyNotLeader, []byte(notLeader.Addr)
+		kind = replyNotLeader
+		answer = []byte(notLeader.Addr)
 	case err != nil:
 		kind, answer = replyError, fmt.Appendf(nil, "%s:%v", errcode.Of(err), err)
 	}
@@ -68,7 +69,7 @@ func openReply(msg []byte) ([]byte, error) {
 		return rest, nil
 	case replyError:
 		code, text, _ := strings.Cut(string(rest), ":")
-		return nil, &RemoteError{errcode.New(errcode.Code(code), text)}
+		return nil, &RemoteError{Err: errcode.New(errcode.Code(code), text)}
 	case replyNotLeader:
 		return nil, &NotLeaderError{Addr: string(rest)}
 	default:

@@ -116,12 +116,13 @@ type route struct {
 
 // connectAll returns a channel's link to each other peer, by rank. It connects to all at once.
 func (l *Links) connectAll(ctx context.Context, self int, peers []Peer, channel int) ([]*link, error) {
-	links, errs := make([]*link, len(peers)), make([]error, len(peers))
+	links := make([]*link, len(peers))
+	errs := make([]error, len(peers))
 	var wg sync.WaitGroup
 	for r, p := range peers {
 		if r != self {
 			wg.Go(func() {
-				if links[r], errs[r] = l.connectPeer(ctx, route{p, channel}); errs[r] != nil {
+				if links[r], errs[r] = l.connectPeer(ctx, route{Peer: p, channel: channel}); errs[r] != nil {
 					errs[r] = &allreduce.PeerError{Rank: r, ID: p.ID, Err: errs[r]}
 				}
 			})

@@ -84,7 +84,8 @@ func (f frame) memory() int { return len(f.data) + 4*trailerSize }
 func (t trailer) appendTo(buf []byte) []byte {
 	n := len(buf)
 	buf = append(buf, make([]byte, trailerSize)...)
-	b, le := buf[n:], binary.LittleEndian
+	b := buf[n:]
+	le := binary.LittleEndian
 	le.PutUint64(b[0:], t.job)
 	le.PutUint32(b[8:], t.roster.Incarnation)
 	le.PutUint32(b[12:], t.roster.Count)
@@ -113,7 +114,8 @@ func parseFrame(msg []byte) (frame, error) {
 	if n < 0 || n > frameData {
 		return frame{}, fmt.Errorf("the frame has %d bytes, expected %d to %d", len(msg), trailerSize, frameData+trailerSize)
 	}
-	b, le := msg[n:], binary.LittleEndian
+	b := msg[n:]
+	le := binary.LittleEndian
 	if m := le.Uint32(b[magicOffset:]); m != frameMagic {
 		return frame{}, fmt.Errorf("the frame ends in %08x, expected %08x", m, uint32(frameMagic))
 	}
@@ -123,7 +125,7 @@ func parseFrame(msg []byte) (frame, error) {
 	f := frame{data: msg[:n:n], trailer: trailer{
 		job:      le.Uint64(b[0:]),
 		roster:   job.RosterNumber{Incarnation: le.Uint32(b[8:]), Count: le.Uint32(b[12:])},
-		op:       op{le.Uint64(b[16:]), le.Uint32(b[24:])},
+		op:       op{step: le.Uint64(b[16:]), round: le.Uint32(b[24:])},
 		piece:    le.Uint32(b[28:]),
 		pieces:   le.Uint32(b[32:]),
 		source:   le.Uint16(b[36:]),

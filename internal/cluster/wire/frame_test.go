@@ -63,7 +63,8 @@ func FuzzMessage(f *testing.F) {
 	f.Fuzz(func(t *testing.T, script []byte) {
 		var msg message
 		for ; len(script) >= 2; script = script[2:] {
-			piece, pieces := uint32(script[0]), uint32(script[1])
+			piece := uint32(script[0])
+			pieces := uint32(script[1])
 			if piece >= pieces {
 				continue
 			}

@@ -113,7 +113,8 @@ func (l *link) handleError(err error) {
 	if l.err == nil {
 		l.err = fmt.Errorf("connection to %s broke: %w", l.peer.ID, err)
 	}
-	onBroken, err := l.onBroken, l.err
+	onBroken := l.onBroken
+	err = l.err
 	l.mu.Unlock()
 	if onBroken != nil {
 		onBroken(err)

@@ -56,7 +56,7 @@ func (m *Mesh) BytesSent() uint64 { return m.bytes.Load() }
 // nothing. Within a round, each hop is used once.
 func (m *Mesh) Begin(step uint64, round uint32) {
 	for _, c := range m.channels {
-		c.begin(op{step, round})
+		c.begin(op{step: step, round: round})
 	}
 }
 

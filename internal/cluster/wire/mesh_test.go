@@ -61,7 +61,8 @@ func TestSumIsTheSameOverNATS(t *testing.T) {
 			t.Run(fmt.Sprintf("%d nodes %v", n, alg), func(t *testing.T) {
 				links, peers := group(t, n)
 				meshes := form(t, links, peers, 1, nil)
-				sums, exps := make([][]int32, n), make([][]byte, n)
+				sums := make([][]int32, n)
+				exps := make([][]byte, n)
 				noErrors(t, everyRank(n, func(r int) (err error) {
 					meshes[r].Begin(1, 0)
 					sums[r], exps[r], err = sumLanes(testtool.Context(t), meshes[r], alg, params, lanes)
@@ -90,7 +91,8 @@ func sumLanes(ctx context.Context, m *Mesh, alg allreduce.Algorithm, params, lan
 	}
 	noise := rng.NewKey(1, rng.ForRounding)
 	g := make([]float32, params)
-	exps, sum := make([]byte, allreduce.Blocks(params)), make([]int32, params)
+	exps := make([]byte, allreduce.Blocks(params))
+	sum := make([]int32, params)
 	fill := func(lane int) {
 		for i := range g {
 			g[i] = float32(noise.Uint32(uint64(i*lanes+lane))>>8)/(1<<24) - 0.5

@@ -104,7 +104,8 @@ type receiveState struct {
 
 // reset drops the frames of older ops, returns how many, and starts to count from 0.
 func (s *receiveState) reset(o op) (dropped uint64) {
-	s.consumed, s.acked = 0, 0
+	s.consumed = 0
+	s.acked = 0
 	return s.remove(func(f frame) bool { return f.op.less(o) }, nil)
 }
 
@@ -141,7 +142,8 @@ func (c *channel) expectFrom(r int) {
 	if msg.missing {
 		return
 	}
-	msg.missing, msg.data = true, c.in[r].last[:0]
+	msg.missing = true
+	msg.data = c.in[r].last[:0]
 	c.pending.missing++
 	c.in[r].remove(c.isExpected, c.addFrame)
 }
@@ -187,7 +189,8 @@ func (c *channel) accept(f frame) bool {
 // do. c.mu is held.
 func (c *channel) addFrame(f frame) {
 	r := int(f.source)
-	msg, s := &c.pending.ranks[r], &c.in[r]
+	msg := &c.pending.ranks[r]
+	s := &c.in[r]
 	if err := msg.add(f, c.pending.limit); err != nil {
 		c.failRank(r, err)
 		return

@@ -47,6 +47,7 @@ func (r *refusals) warn(what string, from any) {
 	k.count++
 	if now := time.Now(); now.Sub(k.logged) >= refusalLogInterval {
 		r.log.Warn(what, "from", from, "times", k.count)
-		k.count, k.logged = 0, now
+		k.count = 0
+		k.logged = now
 	}
 }

@@ -67,7 +67,8 @@ func TestNodesTalkThroughCoordinators(t *testing.T) {
 	t.Parallel()
 	a := pkitest.New(t)
 	hubs := []string{serveTLS(t, a, true).Addr(), serveTLS(t, a, true).Addr()}
-	links, peers := make([]*Links, 4), make([]Peer, 4)
+	links := make([]*Links, 4)
+	peers := make([]Peer, 4)
 	for i, id := range []job.NodeID{"n1-a", "n2-b", "m:0-c"} { // a device of a machine m
 		links[i], peers[i] = openRelayed(t, id, a.Identity(t, "node/"+strings.TrimSuffix(id.Name(), ":0")), nil, hubs...)
 		if !strings.HasPrefix(peers[i].Addr, "hub://127.0.0.1:") {
@@ -85,7 +86,8 @@ func TestNodesTalkThroughACoordinatorOnLoopback(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(h.Close)
-	links, peers := make([]*Links, 2), make([]Peer, 2)
+	links := make([]*Links, 2)
+	peers := make([]Peer, 2)
 	for i, id := range []job.NodeID{"n1-a", "n2-b"} {
 		links[i], peers[i] = openRelayed(t, id, nil, nil, h.Addr())
 	}
@@ -219,7 +221,8 @@ func TestANodeLeavesARevokedCoordinator(t *testing.T) {
 	t.Parallel()
 	a := pkitest.New(t)
 	h := serveTLS(t, a, false)
-	n1, onHubLost := a.Identity(t, "node/n1"), make(chan error, 1)
+	n1 := a.Identity(t, "node/n1")
+	onHubLost := make(chan error, 1)
 	l, _ := openRelayed(t, "n1-a", n1, func(err error) { onHubLost <- err }, h.Addr())
 	l.CloseRevoked()
 	select {

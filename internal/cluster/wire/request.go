@@ -64,7 +64,8 @@ func (l *Links) requestLink(ctx context.Context, to Peer, verb string) (*link, e
 		return nil, err
 	}
 	l.mu.Lock()
-	conn, closed := l.requestLinks[to], l.closed
+	conn := l.requestLinks[to]
+	closed := l.closed
 	l.mu.Unlock()
 	if closed {
 		return nil, ErrClosed
@@ -81,7 +82,8 @@ func (l *Links) requestLink(ctx context.Context, to Peer, verb string) (*link, e
 
 func (l *Links) addRequestLink(conn *link) (*link, error) {
 	l.mu.Lock()
-	old, closed := l.requestLinks[conn.peer], l.closed
+	old := l.requestLinks[conn.peer]
+	closed := l.closed
 	keep := !closed && (old == nil || !old.alive())
 	if keep {
 		l.requestLinks[conn.peer] = conn

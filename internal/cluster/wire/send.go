@@ -98,7 +98,8 @@ func (s *sendState) handleAck(total uint64) error {
 // all is sent.
 func (c *channel) push(ctx context.Context, hop allreduce.Hop, out [][]byte) (all bool, err error) {
 	for progress := true; progress; {
-		progress, all = false, true
+		progress = false
+		all = true
 		for i := 1; i < len(out); i++ {
 			r := (c.mesh.rank + i) % len(out) // ranks start with different receivers
 			if out[r] == nil || c.cursor[r] == pieceCount(len(out[r])) {

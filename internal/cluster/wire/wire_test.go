@@ -49,7 +49,8 @@ func open(t testing.TB, id job.NodeID) *Links {
 // group opens n nodes, n0 to n(n-1).
 func group(t testing.TB, n int) ([]*Links, []Peer) {
 	t.Helper()
-	links, peers := make([]*Links, n), make([]Peer, n)
+	links := make([]*Links, n)
+	peers := make([]Peer, n)
 	for i := range n {
 		id := job.NodeID(fmt.Sprintf("n%d", i))
 		links[i] = open(t, id)

@@ -147,7 +147,9 @@ func (c *Column) addList(items []any, row int) {
 
 // countWords counts the words of a text. Scripts without spaces have one for every two characters.
 func countWords(text string) int {
-	words, dense, inWord := 0, 0, false
+	words := 0
+	dense := 0
+	inWord := false
 	for _, r := range text {
 		isSpace := unicode.IsSpace(r)
 		if r >= 0x0E00 &&

@@ -15,7 +15,8 @@ import (
 // doubts returns warnings where another reading may be meant. given is the dataset as the recipe has it, and read as it
 // is read.
 func (t *table) doubts(given, read job.Dataset) (warnings []string) {
-	inputs, outputs := t.columns.where(hasRole(Input)), t.columns.where(hasRole(Output))
+	inputs := t.columns.where(hasRole(Input))
+	outputs := t.columns.where(hasRole(Output))
 	if len(outputs) == 0 || t.Like != nil {
 		return nil
 	}

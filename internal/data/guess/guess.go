@@ -230,7 +230,8 @@ func (t *table) checkNoLabel(d job.Dataset, s schema.Schema) error {
 
 // byContents completes a dataset from the kinds of its columns.
 func (t *table) byContents(d job.Dataset) (job.Dataset, error) {
-	inputs, output := d.InputColumns(), d.Output
+	inputs := d.InputColumns()
+	output := d.Output
 	if output == "" {
 		var err error
 		if output, err = t.findOutput(d, inputs); err != nil {

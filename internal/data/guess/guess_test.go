@@ -193,7 +193,8 @@ func TestDashAsAClassIsDoubted(t *testing.T) {
 }
 
 func TestSystemPromptInTheUsersMessageIsDoubted(t *testing.T) {
-	all, o := madeUp(t, "system_prompt:prompts question:long response:long", 60, 1), Options{Base: tasks.ChatModel}
+	all := madeUp(t, "system_prompt:prompts question:long response:long", 60, 1)
+	o := Options{Base: tasks.ChatModel}
 	r, err := Read(job.Dataset{}, all, o)
 	if err != nil || !strings.Contains(fmt.Sprint(r.Warnings), "set input: question and field_system: system_prompt") {
 		t.Errorf("%v, warnings %q; want the keys for a system message", err, r.Warnings)

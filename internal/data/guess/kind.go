@@ -72,7 +72,9 @@ func (c *Column) hasPlaceholders() bool {
 }
 
 func (c *Column) kindOfLists() Kind {
-	items, words, letters := 0, 0, false
+	items := 0
+	words := 0
+	letters := false
 	for item, n := range c.items {
 		items += n
 		words += n * countWords(item)
@@ -193,7 +195,8 @@ func (c *Column) hasSections() bool {
 var code = regexp.MustCompile(`^\S*(\d|@|://|\w/\w)\S*$`)
 
 func (c *Column) kindOfStrings() Kind {
-	isShort, isTarget := c.meanWords() <= classWords, c.says(label|target)
+	isShort := c.meanWords() <= classWords
+	isTarget := c.says(label | target)
 	switch {
 	case c.says(key) && isShort:
 		return ID

@@ -20,8 +20,11 @@ func (c *Column) hasLabelNumbers() bool {
 	if c.hasUnit || c.says(amount|key) || c.fraction(numberList.MatchString) < 1 {
 		return false
 	}
-	first, later := map[int]bool{}, map[int]bool{}
-	several, grouped, ascend := 0, 0, true
+	first := map[int]bool{}
+	later := map[int]bool{}
+	several := 0
+	grouped := 0
+	ascend := true
 	for cell, n := range c.counts {
 		labels := numbersIn(cell)
 		first[labels[0]] = true

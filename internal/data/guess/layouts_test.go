@@ -103,7 +103,8 @@ func madeUp(t testing.TB, columns string, n int, seed uint64) []records.Record {
 	var b strings.Builder
 	random := rand.New(rand.NewPCG(seed, 0))
 	for row := range n {
-		m, fields := maker{random, row, 3 + random.IntN(12)}, []string{}
+		m := maker{random, row, 3 + random.IntN(12)}
+		fields := []string{}
 		for _, column := range strings.Fields(columns) {
 			at := strings.LastIndex(column, ":")
 			value, _ := json.Marshal(m.value(column[at+1:]))
@@ -172,11 +173,13 @@ func TestEveryColumnIsAccountedFor(t *testing.T) {
 		"long long long short name rare one serial hex date bool stars price float labels intlist words tags class3 int2 texts")
 	read := 0
 	for seed := range uint64(250) {
-		random, layout := rand.New(rand.NewPCG(seed, 1)), ""
+		random := rand.New(rand.NewPCG(seed, 1))
+		layout := ""
 		for _, i := range random.Perm(len(names))[:1+random.IntN(5)] {
 			layout += names[i] + ":" + kinds[random.IntN(len(kinds))] + " "
 		}
-		all, o := madeUp(t, layout, 40, seed), Options{Base: tasks.Base(random.IntN(4))}
+		all := madeUp(t, layout, 40, seed)
+		o := Options{Base: tasks.Base(random.IntN(4))}
 		r, err := Read(job.Dataset{}, all, o)
 		first := all[0]
 		slices.Reverse(all)

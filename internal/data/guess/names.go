@@ -108,7 +108,8 @@ func (c *Column) hasPlainName() bool { return c.hints != 0 && len(wordsOf(c.Name
 
 // isNamedAfter reports whether the name has all words of another's, and more.
 func (c *Column) isNamedAfter(other *Column) bool {
-	own, others := wordsOf(c.Name), wordsOf(other.Name)
+	own := wordsOf(c.Name)
+	others := wordsOf(other.Name)
 	return len(own) > len(others) && len(others) > 0 && !c.says(heading) && c.hints == other.hints &&
 		!slices.ContainsFunc(others, func(word string) bool { return !slices.Contains(own, word) }) && len(own[len(own)-1]) > 1
 }

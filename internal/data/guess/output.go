@@ -59,7 +59,8 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 	}
 	free := t.free(inputs...).where(func(c *Column) bool { return !c.nearlyEmpty })
 	typ := cmp.Or(d.Type, t.RecordType)
-	targets, answers := t.targets(free, typ), t.answers(free, typ, inputs)
+	targets := t.targets(free, typ)
+	answers := t.answers(free, typ, inputs)
 	if err := t.checkTemplate(d); err != nil {
 		return "", err
 	}

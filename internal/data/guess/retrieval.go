@@ -12,7 +12,8 @@ import (
 // asRetrieval completes a dataset of queries and their documents. ok is false if it is something else. Two texts could also be a
 // prompt and its completion, so the columns need usual names, such as anchor and positive, unless the type or the task says more.
 func (t *table) asRetrieval(d job.Dataset) (_ job.Dataset, ok bool, err error) {
-	inputs, output := d.InputColumns(), d.Output
+	inputs := d.InputColumns()
+	output := d.Output
 	isGiven := d.Type == schema.TypeRetrieval || d.Type == "" && d.FieldNegative != ""
 	isWanted := isGiven || d.Type == "" && t.Retrieves
 	if !isWanted && (t.Task != "" || !d.IsBare()) {
@@ -37,10 +38,12 @@ func (t *table) asRetrieval(d job.Dataset) (_ job.Dataset, ok bool, err error) {
 	texts := t.free(slices.Concat(inputs, []string{output, d.FieldNegative})...).texts()
 	slices.SortStableFunc(texts, func(a, b *Column) int { return a.words - b.words }) // queries are shorter than documents
 	if inputs == nil && len(texts) > 0 {
-		d.Input, texts = texts[:1].names(), texts[1:]
+		d.Input = texts[:1].names()
+		texts = texts[1:]
 	}
 	if output == "" && len(texts) > 0 {
-		d.Output, texts = texts[0].Name, texts[1:]
+		d.Output = texts[0].Name
+		texts = texts[1:]
 	}
 	if len(texts) > 0 { // it is not clear which are meant
 		return d, true, err

@@ -29,7 +29,8 @@ const (
 
 // assignRoles takes the roles from the schema that reads the records, so they cannot differ from what it does.
 func (t *table) assignRoles(s schema.Schema) {
-	outputs, inputs := schema.OutputColumns(s.Output(), t.records), s.Inputs()
+	outputs := schema.OutputColumns(s.Output(), t.records)
+	inputs := s.Inputs()
 	for _, c := range t.columns {
 		isIn := func(field string) bool {
 			return c.Name == field || strings.HasPrefix(c.Name, field+".") && t.column(field) == nil
@@ -81,7 +82,8 @@ func (t *table) determines(c, output *Column) bool {
 	if c.Kind != Class && c.Kind != Number || !c.repeats(5) || c.filled < minEvidence {
 		return false
 	}
-	first, seen := map[string]string{}, map[string]bool{}
+	first := map[string]string{}
+	seen := map[string]bool{}
 	return t.allPairs(c, output, func(cell, answer string) bool {
 		if _, ok := first[cell]; !ok {
 			first[cell] = answer

@@ -26,7 +26,8 @@ func (all columns) findTagsOfTexts(rows []records.Record) {
 		}
 		for _, words := range all {
 			if (words.isText() || words.Kind == Words) && words.vocabulary(strings.Fields, 2*tags) > 2*tags && c.hasTagsFor(words, rows) {
-				c.Kind, words.tagged = Tags, true
+				c.Kind = Tags
+				words.tagged = true
 			}
 		}
 	}
@@ -50,7 +51,8 @@ func (c *Column) vocabulary(split func(string) []string, limit int) int {
 }
 
 func (c *Column) hasTagsFor(words *Column, rows []records.Record) bool {
-	allowed, tags := int((1-mostly)*float64(c.filled)), 0
+	allowed := int((1 - mostly) * float64(c.filled))
+	tags := 0
 	for _, r := range rows {
 		n := c.length(r, schema.SplitTags)
 		tags += n

@@ -23,7 +23,7 @@ type Undecided struct {
 const maxReadings = 12
 
 func (t *table) undecided(why string, readings ...job.Dataset) error {
-	return &Undecided{why, t.columns, readings[:min(len(readings), maxReadings)]}
+	return &Undecided{Why: why, Columns: t.columns, Readings: readings[:min(len(readings), maxReadings)]}
 }
 
 // withWorkingReadings tries the readings of an *Undecided, so that it offers only those that give examples. It returns other

@@ -37,7 +37,8 @@ func openClassFolders(d job.Dataset, entries []fs.DirEntry) (rowReader, error) {
 		return nil, splitsError("folders", train, other, filepath.Join(d.Path, train))
 	}
 	c := &classFolders{file: &File{Name: filepath.Base(d.Path)}, root: d.Path, encoding: d.Encoding}
-	classes, unread := 0, slices.Concat(own, others)
+	classes := 0
+	unread := slices.Concat(own, others)
 	for _, folder := range folders {
 		inside, err := os.ReadDir(filepath.Join(d.Path, folder))
 		if err != nil {
@@ -64,7 +65,8 @@ func openClassFolders(d job.Dataset, entries []fs.DirEntry) (rowReader, error) {
 // sortEntries returns the names of a directory's text files, folders and other files, without the hidden ones.
 func sortEntries(dir string, entries []fs.DirEntry) (texts, folders, others []string) {
 	for _, e := range entries {
-		name, isDir := e.Name(), e.IsDir()
+		name := e.Name()
+		isDir := e.IsDir()
 		if e.Type() == fs.ModeSymlink {
 			info, err := os.Stat(filepath.Join(dir, name))
 			isDir = err == nil && info.IsDir()

@@ -35,13 +35,14 @@ func orCoNLL(other textOpener) textOpener {
 		}
 		f.note("read as CoNLL: a sentence is a record, with the first cell of each line in tokens and the last in ner_tags (ds_type " +
 			"sets another format)")
-		return &conllReader{lineReader{name: f.Name, r: r}, width}, nil
+		return &conllReader{lineReader: lineReader{name: f.Name, r: r}, width: width}, nil
 	}
 }
 
 // conllWidth returns the number of cells in the lines of a text that begins like CoNLL with entities, or else 0.
 func conllWidth(start string) (width int) {
-	hasGap, hasEntity := false, false
+	hasGap := false
+	hasEntity := false
 	for line := range strings.Lines(start[:strings.LastIndexByte(start, '\n')+1]) {
 		switch cells := conllCells(line); {
 		case len(cells) == 0:

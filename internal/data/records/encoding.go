@@ -165,7 +165,9 @@ func isMostlyUTF8(data []byte) bool {
 // short runs. In Cyrillic, Greek or Chinese text they make whole words.
 func isWestern(data []byte) bool {
 	const long = 4
-	run, inShort, inLong := 0, 0, 0
+	run := 0
+	inShort := 0
+	inLong := 0
 	for i := 0; i <= len(data); i++ {
 		switch {
 		case i < len(data) && data[i] >= utf8.RuneSelf:
@@ -189,7 +191,8 @@ func wordAt(data []byte, at int) []byte {
 	isLetter := func(i int) bool {
 		return i >= max(0, at-reach) && i < min(len(data), at+reach) && (data[i] >= utf8.RuneSelf || unicode.IsLetter(rune(data[i])))
 	}
-	from, to := at, at
+	from := at
+	to := at
 	for isLetter(from - 1) {
 		from--
 	}

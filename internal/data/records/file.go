@@ -30,7 +30,8 @@ func (f *File) note(format string, args ...any) {
 
 // Notes returns what was decided about the files of some records, each note once, after the name of its first file.
 func Notes(rows []Record) (notes []string) {
-	names, seen := map[string][]string{}, map[*File]bool{nil: true}
+	names := map[string][]string{}
+	seen := map[*File]bool{nil: true}
 	for _, r := range rows {
 		if seen[r.File] {
 			continue

@@ -30,13 +30,13 @@ const (
 // formats are all file formats. A file with another extension is read like a .txt, but in a
 // folder only files with these extensions are read.
 var formats = []fileFormat{
-	{"json", []string{".json"}, jsonKeys, opensText(newJSON, false)}, // an array of objects, also under a key, or JSON lines
-	{"jsonl", []string{".jsonl", ".ndjson"}, "encoding", opensText(newJSONLines, false)},
-	{"csv", []string{".csv"}, tableKeys, opensText(newCSV, true)},
-	{"tsv", []string{".tsv"}, tableKeys, opensText(orCoNLL(newTSV), true)},
-	{"xlsx", []string{".xlsx"}, "columns header sheet", openXLSX},
-	{"parquet", []string{".parquet"}, "", openParquet},
-	{"text", []string{".txt", ".text"}, tableKeys + " label_position field", opensText(orJSON(orCoNLL(newTextOrTable)), true)},
+	{name: "json", extensions: []string{".json"}, keys: jsonKeys, open: opensText(newJSON, false)}, // an array of objects, also under a key, or JSON lines
+	{name: "jsonl", extensions: []string{".jsonl", ".ndjson"}, keys: "encoding", open: opensText(newJSONLines, false)},
+	{name: "csv", extensions: []string{".csv"}, keys: tableKeys, open: opensText(newCSV, true)},
+	{name: "tsv", extensions: []string{".tsv"}, keys: tableKeys, open: opensText(orCoNLL(newTSV), true)},
+	{name: "xlsx", extensions: []string{".xlsx"}, keys: "columns header sheet", open: openXLSX},
+	{name: "parquet", extensions: []string{".parquet"}, keys: "", open: openParquet},
+	{name: "text", extensions: []string{".txt", ".text"}, keys: tableKeys + " label_position field", open: opensText(orJSON(orCoNLL(newTextOrTable)), true)},
 }
 
 // checkKeys returns an error if a dataset has a key about files that is not among these.

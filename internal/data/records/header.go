@@ -103,7 +103,8 @@ func valuesOf(rows []row, i int) (values []string) {
 // areClasses reports whether a further value would very likely be one of these. The probability of a new one is about the
 // fraction of the values that occur once (Good, 1953).
 func areClasses(values []string) bool {
-	counts, once := map[string]int{}, 0
+	counts := map[string]int{}
+	once := 0
 	for _, v := range values {
 		counts[v]++
 	}

@@ -58,7 +58,8 @@ func (j *jsonLinesReader) onlySpaceFollows() bool {
 
 // newJSON reads an array of objects if the file starts with a bracket, else objects.
 func newJSON(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
-	name, line := f.Name, 1
+	name := f.Name
+	line := 1
 	for {
 		b, err := r.ReadByte()
 		if err != nil {
@@ -123,7 +124,8 @@ func indexLoneSurrogate(data []byte) int {
 			return -1
 		}
 		at += next
-		high, low := surrogate(data[at:]), surrogate(data[min(at+6, len(data)):])
+		high := surrogate(data[at:])
+		low := surrogate(data[min(at+6, len(data)):])
 		switch {
 		case high == 0:
 			at++ // skip the escaped character, which may be a backslash

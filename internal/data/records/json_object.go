@@ -16,7 +16,9 @@ func ParseObject(data []byte) (map[string]any, error) {
 	v, err := ParseJSON(data)
 	if plain, found := withoutNaN(data); err != nil && found {
 		if w, errPlain := ParseJSON(plain); errPlain == nil {
-			data, v, err = plain, w, nil
+			data = plain
+			v = w
+			err = nil
 		}
 	}
 	if err != nil {

@@ -52,7 +52,10 @@ func findLineLayout(start string, d job.Dataset) (_ lineLayout, ok bool) {
 // fits reports whether nearly all lines have a label and several words, and the labels repeat or have fastText's prefix.
 func (l lineLayout) fits(text string) bool {
 	const enoughLines = 10
-	rows, labels, labeled, sentences := slices.Collect(l.rows(text).all), map[string]bool{}, 0, 0
+	rows := slices.Collect(l.rows(text).all)
+	labels := map[string]bool{}
+	labeled := 0
+	sentences := 0
 	for _, r := range rows {
 		if len(r.cells) == 2 {
 			labeled++
@@ -85,7 +88,8 @@ func (l lineLayout) cells(line string) []string {
 		if !fastTextLabel.MatchString(next) {
 			break
 		}
-		label, text = label+"|"+next, rest
+		label = label + "|" + next
+		text = rest
 	}
 	return []string{text, strings.ReplaceAll(label, fastTextPrefix, "")}
 }
@@ -93,7 +97,8 @@ func (l lineLayout) cells(line string) []string {
 // cut returns what is beyond the outermost delimiter of a line, and the rest. Without a delimiter there is no label.
 func (l lineLayout) cut(line string) (label, text string) {
 	line = strings.Trim(line, " ")
-	first, last := strings.Index(line, l.delimiter), strings.LastIndex(line, l.delimiter)
+	first := strings.Index(line, l.delimiter)
+	last := strings.LastIndex(line, l.delimiter)
 	switch {
 	case first < 0:
 		return "", line

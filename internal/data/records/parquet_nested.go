@@ -39,7 +39,7 @@ func assembleRow(root *parquet.Column, values parquet.Row, from string) (fields 
 		a.check(len(rest) == 0)
 	}
 	if a.err != nil {
-		return nil, &Error{from, a.err}
+		return nil, &Error{From: from, Err: a.err}
 	}
 	return fields, nil
 }

@@ -67,7 +67,8 @@ const (
 
 // instant returns the time that is v units after the start of 1970, in UTC.
 func instant(v parquet.Value, unit format.TimeUnit) time.Time {
-	n, step := v.Int64(), unit.Value.Duration()
+	n := v.Int64()
+	step := unit.Value.Duration()
 	perSecond := int64(time.Second / step)
 	return time.Unix(n/perSecond, n%perSecond*int64(step)).UTC()
 }

@@ -46,7 +46,7 @@ type Error struct {
 
 // Errorf returns an *Error.
 func Errorf(from, format string, args ...any) error {
-	return &Error{from, fmt.Errorf(format, args...)}
+	return &Error{From: from, Err: fmt.Errorf(format, args...)}
 }
 
 func (e *Error) Error() string { return e.From + ": " + e.Err.Error() }
@@ -138,7 +138,7 @@ func newRowReader(name string, in io.Reader, d job.Dataset, unit textUnit) (rowR
 	}
 	f := &File{Name: name, textUnit: unit}
 	reader, closer, err := format.open(f, in, d)
-	return &unnester{rowReader: fileReader{reader, f}}, closer, err
+	return &unnester{rowReader: fileReader{rowReader: reader, file: f}}, closer, err
 }
 
 // fileReader gives each record its File.

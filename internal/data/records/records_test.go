@@ -237,7 +237,8 @@ func TestTextChunks(t *testing.T) {
 				n = minTextChunk + at + 2
 			}
 		}
-		want, rest = append(want, rest[:n]), rest[n:]
+		want = append(want, rest[:n])
+		rest = rest[n:]
 	}
 	for _, name := range []string{"x.txt", "x.txt.gz", "x.zst"} {
 		got, errs := readRecords(t, job.Dataset{Path: file(t, name, string(compress(t, name, []byte(text))))})

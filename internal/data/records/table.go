@@ -178,7 +178,8 @@ func (t *table) findDecimalMarks(tallies []columnTally, delimiter string) {
 	if delimiter == ";" {
 		usual = ','
 	}
-	t.file.decimalMarks, t.file.units = map[string]byte{}, map[string]string{}
+	t.file.decimalMarks = map[string]byte{}
+	t.file.units = map[string]string{}
 	for k, name := range t.columns {
 		cells := tallies[t.places[k]]
 		t.file.units[name] = cells.unit()
@@ -201,7 +202,7 @@ func (t *table) next() (Record, error) {
 func (t *table) record(r row) (Record, error) {
 	from := fmt.Sprintf("%s:%d", t.file.Name, r.line)
 	if err := t.check(r.cells); err != nil {
-		return Record{}, &Error{from, err}
+		return Record{}, &Error{From: from, Err: err}
 	}
 	fields := make(map[string]any, len(t.columns))
 	for k, name := range t.columns {

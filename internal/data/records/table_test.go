@@ -188,7 +188,9 @@ func TestEveryDialectGivesTheSameCells(t *testing.T) {
 	dir := t
 	rapid.Check(t, func(t *rapid.T) {
 		var b bytes.Buffer
-		w, want, chars := csv.NewWriter(&b), "column1|column2", `a-z"\n `
+		w := csv.NewWriter(&b)
+		want := "column1|column2"
+		chars := `a-z"\n `
 		w.Comma, w.UseCRLF = rapid.SampledFrom([]rune(",;\t|")).Draw(t, "delimiter"), rapid.Bool().Draw(t, "CRLF")
 		if rapid.Bool().Draw(t, "header") {
 			want, chars = "label|text", chars+`,;|` // without a header, a second delimiter might fit as well
@@ -265,7 +267,8 @@ func fieldNames(rows []Record) (names []string) {
 		last = r.Names()
 		for _, name := range last {
 			if !seen[name] {
-				seen[name], names = true, append(names, name)
+				seen[name] = true
+				names = append(names, name)
 			}
 		}
 	}

@@ -50,7 +50,7 @@ func readSheet(f *File, in *io.SectionReader, sheet string) (rows []row, err err
 		return nil, fmt.Errorf("not an Excel file that can be read (%w): expected .xlsx without a password", err)
 	}
 	defer file.Close()
-	b := workbook{file, in.Size(), map[int]bool{}}
+	b := workbook{File: file, size: in.Size(), dateStyles: map[int]bool{}}
 	if sheet, err = b.choose(f, sheet); err != nil {
 		return nil, err
 	}
@@ -102,7 +102,8 @@ func (b workbook) cells(sheet string, o excelize.Options) (map[int][]string, err
 		return nil, err
 	}
 	defer it.Close()
-	rows, width := map[int][]string{}, 0
+	rows := map[int][]string{}
+	width := 0
 	for line := 1; it.Next(); line++ {
 		cells, err := it.Columns(o)
 		width = max(width, len(cells))
@@ -124,7 +125,7 @@ func (b workbook) cells(sheet string, o excelize.Options) (map[int][]string, err
 func rectangle(byLine map[int][]string) (rows []row) {
 	width := 0
 	for line, cells := range byLine {
-		rows = append(rows, row{line, cells})
+		rows = append(rows, row{line: line, cells: cells})
 		width = max(width, len(cells))
 	}
 	for i, r := range rows {

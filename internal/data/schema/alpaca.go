@@ -21,7 +21,8 @@ func (p *rowParser) alpaca(x *Example) {
 	if turns, _ := p.row.Fields["history"].([]any); len(turns) > 0 {
 		p.fail("field %q has earlier turns, which the alpaca prompt cannot hold: expected type %s", "history", TypeInstruction)
 	}
-	instruction, input := p.text(keyInstruction), p.optionalText(keyInput)
+	instruction := p.text(keyInstruction)
+	input := p.optionalText(keyInput)
 	x.Prompt = alpacaPrompt(instruction, input, p.optionalText(keySystem))
 	x.Completion = p.text(keyOutput)
 	x.given = instructionMessage(instruction, input)

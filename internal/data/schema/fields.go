@@ -35,7 +35,7 @@ func namedFields(d job.Dataset) (named []namedField) {
 	fields := fieldsOf(&d)
 	for _, key := range slices.Sorted(maps.Keys(fields)) {
 		if *fields[key] != "" {
-			named = append(named, namedField{key, *fields[key]})
+			named = append(named, namedField{key: key, field: *fields[key]})
 		}
 	}
 	return named

@@ -54,8 +54,9 @@ func FuzzSplitLabels(f *testing.F) {
 }
 
 func TestRecordsWithListsOfLabels(t *testing.T) {
-	sets, columns, words := job.Dataset{Type: TypeMultiLabel}, job.Dataset{Type: TypeMultiLabel, Output: "b, a"},
-		job.Dataset{Type: TypeTokenCls}
+	sets := job.Dataset{Type: TypeMultiLabel}
+	columns := job.Dataset{Type: TypeMultiLabel, Output: "b, a"}
+	words := job.Dataset{Type: TypeTokenCls}
 	for _, tt := range []struct {
 		d    job.Dataset
 		rows string // the last one is read

@@ -192,7 +192,8 @@ func joinParts(name string, parts []any) (string, error) {
 		part := object.Map()
 		text, isString := part["text"].(string)
 		if whole, ok := p.(string); ok {
-			text, isString = whole, true
+			text = whole
+			isString = true
 		} else if typ, _ := part["type"].(string); typ != "text" {
 			return "", fmt.Errorf("field %q, part %d is of type %s, expected text", name, i+1, quoteValue(part["type"]))
 		}

@@ -104,7 +104,7 @@ func withLabelColumns(named []namedField, typ string, first []records.Record) (a
 			continue
 		}
 		for _, column := range OutputColumns(n.field, first) {
-			all = append(all, namedField{keyLabel, column})
+			all = append(all, namedField{key: keyLabel, field: column})
 		}
 	}
 	return all

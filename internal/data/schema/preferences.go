@@ -13,8 +13,8 @@ import (
 
 // The names are those of TRL and LLaMA-Factory, of OpenAI, and of ms-swift.
 var preferenceFields = append(promptFields(true),
-	typeField{keyChosen, []string{"chosen", "preferred_output", "chosen_response", "response"}, true},
-	typeField{keyRejected, []string{"rejected", "non_preferred_output", "rejected_response"}, false},
+	typeField{key: keyChosen, names: []string{"chosen", "preferred_output", "chosen_response", "response"}, optional: true},
+	typeField{key: keyRejected, names: []string{"rejected", "non_preferred_output", "rejected_response"}, optional: false},
 )
 
 // arePreferences reports whether records have two answers. A column rejected without a column chosen may be a label.
@@ -47,7 +47,8 @@ func (p *rowParser) preference(x *Example) {
 		return
 	}
 	last := len(chosen) - 1
-	c, r := chosen[last], rejected[len(rejected)-1]
+	c := chosen[last]
+	r := rejected[len(rejected)-1]
 	if c.Role != "assistant" || r.Role != "assistant" || !reflect.DeepEqual(chosen[:last], rejected[:len(rejected)-1]) {
 		p.fail("fields %q and %q: expected conversations that differ only in their last message, which is the assistant's",
 			cmp.Or(p.fields[keyChosen], p.fields[keyPrompt]), p.Rejected())

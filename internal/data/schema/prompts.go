@@ -54,7 +54,9 @@ func (p *rowParser) prompt(x *Example, asChat bool) {
 	if x.Messages != nil {
 		return
 	}
-	text, input, system := p.text(keyPrompt), p.optionalText(keyInput), p.optionalText(keySystem)
+	text := p.text(keyPrompt)
+	input := p.optionalText(keyInput)
+	system := p.optionalText(keySystem)
 	switch {
 	case asChat || p.typ == TypeChatPreference || p.typ == TypeChatPrompt:
 		x.Messages = p.afterHistory(instructionMessage(text, input))

@@ -152,7 +152,8 @@ func (t datasetType) schema(d job.Dataset, all []records.Record) (s Schema, err 
 		delete(s.fields, keyInput)
 	}
 	if d.Template != "" {
-		s.template, s.templated = d.Template, t.fields[0].key
+		s.template = d.Template
+		s.templated = t.fields[0].key
 	}
 	if s.typ == TypeMultiLabel {
 		s.flags = findFlags(s.fields[keyLabel], all)

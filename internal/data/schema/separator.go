@@ -22,7 +22,9 @@ var inAngles = regexp.MustCompile(`^(<[^<>]+>)+$`)
 // SeparatorOf returns the separator of a column, given how often each cell occurs. It is the first of | ; , that is more
 // than a stray; else angle brackets; else a space, if the words also occur as cells of their own.
 func SeparatorOf(cells map[string]int) Separator {
-	texts, with, most := map[string]int{}, map[Separator]int{}, 0
+	texts := map[string]int{}
+	with := map[Separator]int{}
+	most := 0
 	for cell, n := range cells {
 		if _, isList := ListIn(cell); !isList && !records.Missing(cell) {
 			texts[cell] = n
@@ -49,7 +51,8 @@ func SeparatorOf(cells map[string]int) Separator {
 
 // wordsStandAlone reports whether the cells with several words are mostly made of other cells. "very good" is not.
 func wordsStandAlone(cells map[string]int) bool {
-	all, alone := 0, 0
+	all := 0
+	alone := 0
 	for cell, n := range cells {
 		for word := range strings.FieldsSeq(cell) {
 			if word != cell {
@@ -64,7 +67,8 @@ func wordsStandAlone(cells map[string]int) bool {
 // findSeparator is SeparatorOf for a field that is known to have several labels. So spaces need less evidence: that
 // the cells are more than the words that they combine.
 func findSeparator(field string, all []records.Record) Separator {
-	cells, words := map[string]int{}, map[string]bool{}
+	cells := map[string]int{}
+	words := map[string]bool{}
 	for _, r := range all {
 		value, _ := records.LookUp(r.Fields, field)
 		if _, isList := ListIn(value); !isList && !records.Missing(value) {

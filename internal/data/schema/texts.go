@@ -30,8 +30,10 @@ func (x Example) WithTexts(change func(string) string) Example {
 
 // withContent changes the parts of a message with and without loss one by one, so that they stay apart.
 func withContent(m chat.Message, change func(string) string) chat.Message {
-	old, at := m, 0
-	m.Content, m.NoLoss = "", nil
+	old := m
+	at := 0
+	m.Content = ""
+	m.NoLoss = nil
 	for _, r := range old.NoLoss {
 		m.Content += change(old.Content[at:r.From])
 		from := len(m.Content)

@@ -71,21 +71,21 @@ var instructionFields = []typeField{
 }
 
 var datasetTypes = []datasetType{
-	{TypeText, "completion",
-		func(p *rowParser, x *Example) { x.Text = p.text(keyText) }, []typeField{{keyText, []string{"text", "content"}, false}}},
-	{TypePromptCompletion, "",
-		(*rowParser).promptAndCompletion, []typeField{
+	{name: TypeText, alias: "completion",
+		parse: func(p *rowParser, x *Example) { x.Text = p.text(keyText) }, fields: []typeField{{keyText, []string{"text", "content"}, false}}},
+	{name: TypePromptCompletion, alias: "",
+		parse: (*rowParser).promptAndCompletion, fields: []typeField{
 			{keyPrompt, []string{"prompt"}, false},
 			{keyCompletion, []string{"completion", "response"}, false},
 		}},
-	{TypeAlpaca, "", (*rowParser).alpaca, instructionFields},
-	{TypeInstruction, "", (*rowParser).instruction, instructionFields},
-	{TypePreference, "", (*rowParser).preference, preferenceFields},
-	{TypeChatPreference, "", (*rowParser).preference, preferenceFields},
-	{TypePrompt, "", (*rowParser).gradedPrompt, promptFields(false)},
-	{TypeChatPrompt, "", (*rowParser).gradedPrompt, promptFields(false)},
-	{TypeShareGPT, "",
-		(*rowParser).conversation, []typeField{
+	{name: TypeAlpaca, alias: "", parse: (*rowParser).alpaca, fields: instructionFields},
+	{name: TypeInstruction, alias: "", parse: (*rowParser).instruction, fields: instructionFields},
+	{name: TypePreference, alias: "", parse: (*rowParser).preference, fields: preferenceFields},
+	{name: TypeChatPreference, alias: "", parse: (*rowParser).preference, fields: preferenceFields},
+	{name: TypePrompt, alias: "", parse: (*rowParser).gradedPrompt, fields: promptFields(false)},
+	{name: TypeChatPrompt, alias: "", parse: (*rowParser).gradedPrompt, fields: promptFields(false)},
+	{name: TypeShareGPT, alias: "",
+		parse: (*rowParser).conversation, fields: []typeField{
 			{keyMessages, []string{"conversations", "messages"}, false},
 			{keyRole, []string{"from"}, false},
 			{keyContent, []string{"value"}, false},
@@ -93,8 +93,8 @@ var datasetTypes = []datasetType{
 			{keyTrainingDetail, nil, true},
 			{keySystem, []string{"system"}, true},
 		}},
-	{TypeMessages, "chat_template",
-		(*rowParser).conversation, []typeField{
+	{name: TypeMessages, alias: "chat_template",
+		parse: (*rowParser).conversation, fields: []typeField{
 			{keyMessages, []string{"messages", "conversations"}, false},
 			{keyRole, []string{"role"}, false},
 			{keyContent, []string{"content"}, false},
@@ -102,37 +102,37 @@ var datasetTypes = []datasetType{
 			{keyTrainingDetail, nil, true},
 			{keySystem, []string{"system"}, true},
 		}},
-	{TypeClassification, "",
-		func(p *rowParser, x *Example) { x.Text, x.Text2, x.Label = p.text(keyText), p.secondText(), p.class() }, []typeField{
+	{name: TypeClassification, alias: "",
+		parse: func(p *rowParser, x *Example) { x.Text, x.Text2, x.Label = p.text(keyText), p.secondText(), p.class() }, fields: []typeField{
 			{keyText, []string{"text", "sentence", "content", "review"}, false},
 			{keyText2, nil, true},
 			{keyLabel, []string{"label", "labels", "target", "class", "category"}, false},
 		}},
-	{TypeMultiLabel, "",
-		(*rowParser).multiLabel, []typeField{
+	{name: TypeMultiLabel, alias: "",
+		parse: (*rowParser).multiLabel, fields: []typeField{
 			{keyText, []string{"text", "sentence", "content", "review"}, false},
 			{keyText2, nil, true},
 			{keyLabel, []string{"labels", "label", "tags"}, false},
 		}},
-	{TypeTokenCls, "",
-		(*rowParser).taggedWords, []typeField{
+	{name: TypeTokenCls, alias: "",
+		parse: (*rowParser).taggedWords, fields: []typeField{
 			{keyText, []string{"tokens", "words"}, false},
 			{keyLabel, []string{"ner_tags", "tags"}, false},
 		}},
-	{TypeRetrieval, "",
-		(*rowParser).retrieval, []typeField{
+	{name: TypeRetrieval, alias: "",
+		parse: (*rowParser).retrieval, fields: []typeField{
 			{keyText, []string{"anchor", "query", "question"}, false},
 			{keyPositive, []string{"positive", "pos", "positives"}, false},
 			{keyNegative, []string{"negative", "neg", "negatives", "hard_negative", "hard_negatives", "negative_0", "negative_1"}, true},
 		}},
-	{TypeRegression, "",
-		func(p *rowParser, x *Example) { x.Text, x.Text2, x.Value = p.text(keyText), p.secondText(), p.number() }, []typeField{
+	{name: TypeRegression, alias: "",
+		parse: func(p *rowParser, x *Example) { x.Text, x.Text2, x.Value = p.text(keyText), p.secondText(), p.number() }, fields: []typeField{
 			{keyText, []string{"text", "sentence", "content", "review"}, false},
 			{keyText2, nil, true},
 			{keyLabel, []string{"label", "labels", "score", "target", "value"}, false},
 		}},
-	{TypeSeq2Seq, "",
-		func(p *rowParser, x *Example) { x.Prompt, x.Completion = p.text(keySource), p.text(keyTarget) }, []typeField{
+	{name: TypeSeq2Seq, alias: "",
+		parse: func(p *rowParser, x *Example) { x.Prompt, x.Completion = p.text(keySource), p.text(keyTarget) }, fields: []typeField{
 			{keySource, []string{"source", "document", "article"}, false},
 			{keyTarget, []string{"target", "summary", "highlights"}, false},
 		}},

@@ -76,7 +76,9 @@ func (l *Lists) add(line string) error {
 	for i, word := range list {
 		for _, form := range []string{word, norm.NFD.String(word)} {
 			if n := l.root.insert(form); n.list == nil {
-				n.list, n.place, used = list, i, true
+				n.list = list
+				n.place = i
+				used = true
 			}
 		}
 	}

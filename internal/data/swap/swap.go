@@ -33,7 +33,9 @@ func (l *Lists) Copies(x schema.Example) (all []Copy) {
 		if shift >= s.longest {
 			return all
 		}
-		s.From, s.Continued, s.Copied = x.From+" (swapped)", false, true
+		s.From = x.From + " (swapped)"
+		s.Continued = false
+		s.Copied = true
 		all = append(all, s.Copy)
 	}
 }
@@ -64,13 +66,15 @@ func (s *swapper) text(text string) string {
 
 // replace returns the word that takes the place of found.
 func (s *swapper) replace(n *node, found, before string) string {
-	old, word := n.list[n.place], n.list[(n.place+s.shift)%len(n.list)]
+	old := n.list[n.place]
+	word := n.list[(n.place+s.shift)%len(n.list)]
 	s.longest = max(s.longest, len(n.list))
 	if word == old {
 		return found
 	}
 	if s.Old == "" {
-		s.Old, s.New = old, word
+		s.Old = old
+		s.New = word
 	}
 	return inCaseOf(found, old, word, startsSentence(before))
 }
@@ -88,7 +92,8 @@ func (l *Lists) match(text string, start int) (found *node, end int) {
 			at = len(text) - len(strings.TrimLeftFunc(text[at:], unicode.IsSpace))
 		}
 		if n != nil && n.list != nil && isBoundary(text, at) {
-			found, end = n, at
+			found = n
+			end = at
 		}
 	}
 	return found, end

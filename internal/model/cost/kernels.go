@@ -55,7 +55,7 @@ type storedResult struct {
 // store adds the kernel that computes n, and those that it depends on.
 func (l *kernelList) store(n *Node) {
 	n = source(n)
-	result := storedResult{n, n.DType()}
+	result := storedResult{node: n, dtype: n.DType()}
 	if n.Type() == NodeTypeConvertDType {
 		result.node = source(n.Inputs()[0])
 	}

@@ -66,7 +66,8 @@ func NewLiveness(all, outputs []*Node, fusing Fusion) *Liveness {
 
 // keep marks the nodes whose results are stored in memory.
 func (l *Liveness) keep(fusing Fusion) {
-	readers, summed := make([]int, len(l.nodes)), make([]bool, len(l.nodes))
+	readers := make([]int, len(l.nodes))
+	summed := make([]bool, len(l.nodes))
 	l.kept = make([]bool, len(l.nodes))
 	for i, n := range l.nodes {
 		k := fateOf(n)

@@ -75,7 +75,8 @@ func (s *beamSearch) Add(logits []float32) (tokens, from []int32) {
 	}
 	s.beams = running
 	for _, b := range running {
-		tokens, from = append(tokens, b.token), append(from, int32(b.from))
+		tokens = append(tokens, b.token)
+		from = append(from, int32(b.from))
 	}
 	return tokens, from
 }
@@ -115,7 +116,8 @@ func (b *beam) appendToken(s *beamSearch) {
 // logProbs returns the log-probability of each token as the next one of a row, with the
 // repetition penalty.
 func (s *beamSearch) logProbs(logits []float32, added []int32) []float32 {
-	largest, sum := float64(slices.Max(logits)), 0.0
+	largest := float64(slices.Max(logits))
+	sum := 0.0
 	for _, x := range logits {
 		sum += strictmath.Exp(float64(x) - largest)
 	}

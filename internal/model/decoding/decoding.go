@@ -77,7 +77,8 @@ func (s *sampler) Add(logits []float32) (tokens, from []int32) {
 	if s.config.OnLogits != nil {
 		s.config.OnLogits(s.promptIndex, token, logits)
 	}
-	tokens, from = []int32{token}, []int32{0}
+	tokens = []int32{token}
+	from = []int32{0}
 	if token == s.config.StopToken {
 		s.ended = true
 		return tokens, from

@@ -119,11 +119,12 @@ func (p Strategy) candidates(logits []float32) []candidate {
 	all := make([]candidate, len(order))
 	for i, key := range order {
 		token := int32(uint32(key))
-		all[i] = candidate{token, float64(logits[token]) / p.Temperature}
+		all[i] = candidate{token: token, logit: float64(logits[token]) / p.Temperature}
 	}
 	softmax(all)
 	if p.TopP > 0 && p.TopP < 1 {
-		sum, n := 0.0, 0
+		sum := 0.0
+		n := 0
 		for n < len(all) && sum < p.TopP {
 			sum += all[n].logit
 			n++
@@ -164,7 +165,8 @@ func rank(x float32) uint32 {
 
 // softmax replaces logits, the largest first, by probabilities.
 func softmax(c []candidate) {
-	largest, sum := c[0].logit, 0.0
+	largest := c[0].logit
+	sum := 0.0
 	for i := range c {
 		c[i].logit = strictmath.Exp(c[i].logit - largest)
 		sum += c[i].logit

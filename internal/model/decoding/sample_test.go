@@ -76,7 +76,8 @@ func TestBadSamplingIsRefused(t *testing.T) {
 
 // Of equal logits the smaller token comes first; NaN comes last.
 func TestTokensAreInOrder(t *testing.T) {
-	inf, nan := float32(math.Inf(1)), float32(math.NaN())
+	inf := float32(math.Inf(1))
+	nan := float32(math.NaN())
 	logits := []float32{nan, -2, 0, 3, float32(math.Copysign(0, -1)), -inf, inf, 3, -1, 1e-40}
 	var got []int32
 	for _, key := range byLogit(logits) {

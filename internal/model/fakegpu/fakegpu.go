@@ -72,7 +72,7 @@ func (d *device) BufferFromFlatData(number compute.DeviceNum, flat any, shape sh
 	}
 
 	d.awaitCopy(size)
-	return &buffer{b, d, size}, nil
+	return &buffer{Buffer: b, device: d, size: size}, nil
 }
 
 type buffer struct {
@@ -92,21 +92,23 @@ func (b *buffer) Finalize() error {
 	return b.Buffer.Finalize()
 }
 
-func (d *device) Builder(name string) compute.Builder { return builder{d.Backend.Builder(name), d} }
+func (d *device) Builder(name string) compute.Builder {
+	return builder{Builder: d.Backend.Builder(name), device: d}
+}
 
 type builder struct {
 	compute.Builder
 	device *device
 }
 
-func (b builder) Main() compute.Function { return function{b.Builder.Main()} }
+func (b builder) Main() compute.Function { return function{Function: b.Builder.Main()} }
 
 func (b builder) Compile() (compute.Executable, error) {
 	x, err := b.Builder.Compile()
 	if err != nil {
 		return nil, err
 	}
-	return &program{x, b.device}, nil
+	return &program{Executable: x, device: b.device}, nil
 }
 
 type program struct {
@@ -141,7 +143,7 @@ func (p *program) Execute(inputs []compute.Buffer, donate []bool, number compute
 	outputs, err := d.fault.run(d.runs.Add(1), d.Backend, execute)
 	for i, b := range outputs {
 		size := int64(p.Outputs()[i].ByteSize())
-		outputs[i] = &buffer{b, d, size}
+		outputs[i] = &buffer{Buffer: b, device: d, size: size}
 		need -= size
 	}
 	for i := 0; err == nil && i < len(donated); i++ { // an output has its memory now

@@ -54,7 +54,7 @@ func (f function) weights(
 ) compute.Value {
 	if layout != compute.AttentionAxesLayoutBHSD || !c.Causal || c.Mask != nil || c.Bias != nil ||
 		!must(f.Shape(q)).Equal(must(f.Shape(k))) {
-		panic(failure{errors.New("the fake GPU has only causal self-attention, with a key head for each query head")})
+		panic(failure{error: errors.New("the fake GPU has only causal self-attention, with a key head for each query head")})
 	}
 	scores := f.scaled(f.product(q, 3, k, 3), c.Scale)
 	square := shapes.Make(dtypes.Int32, must(f.Shape(scores)).Dimensions...)
@@ -92,7 +92,7 @@ type failure struct{ error }
 
 func must[T any](x T, err error) T {
 	if err != nil {
-		panic(failure{err})
+		panic(failure{error: err})
 	}
 	return x
 }

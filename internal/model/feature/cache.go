@@ -105,7 +105,8 @@ func (c Cache) folder() string {
 // complete encodes the texts that e lacks, into a new file.
 func (c Cache) complete(ctx context.Context, e *Encoded, examples []shard.Example) error {
 	var missing []shard.Example
-	seen, name := map[textID]bool{}, sha256.New()
+	seen := map[textID]bool{}
+	name := sha256.New()
 	for i, id := range e.ids {
 		if e.Texts[i] == nil && !seen[id] {
 			seen[id] = true
@@ -127,7 +128,8 @@ func (c Cache) complete(ctx context.Context, e *Encoded, examples []shard.Exampl
 // compute encodes texts. The shape of a batch decides how sums are rounded, so a text's own length alone decides the shape
 // of its batch. Its vectors then have the same bits whichever texts are encoded with it.
 func (c Cache) compute(ctx context.Context, examples []shard.Example, add addText) error {
-	byLength, done := map[int][]shard.Example{}, 0
+	byLength := map[int][]shard.Example{}
+	done := 0
 	for _, x := range examples {
 		length := min(job.PaddedLength(len(x.Tokens)), c.Encoder.Context)
 		byLength[length] = append(byLength[length], x)

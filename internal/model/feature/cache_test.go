@@ -14,7 +14,8 @@ import (
 
 // newCache returns an empty cache, and a counter of the texts that the model has read.
 func newCache(t *testing.T, m *model.Model, kind, pooling string) (_ Cache, read *int) {
-	encoder, read := must(m.Encoder(pooling, job.InputFormat{})), new(int)
+	encoder := must(m.Encoder(pooling, job.InputFormat{}))
+	read = new(int)
 	t.Cleanup(func() { encoder.Close() })
 	features := func(in shard.Batch) ([]float32, error) {
 		*read += in.Real
@@ -63,7 +64,8 @@ func TestATextIsEncodedOnceAndWithTheSameBitsInAnyBatch(t *testing.T) {
 }
 
 func TestSegmentsArePartOfAText(t *testing.T) {
-	text, pair := shard.Example{Tokens: []int32{1, 2, 1}}, shard.Example{Tokens: []int32{1, 2}, Starts: []int32{1}}
+	text := shard.Example{Tokens: []int32{1, 2, 1}}
+	pair := shard.Example{Tokens: []int32{1, 2}, Starts: []int32{1}}
 	if idOf(text) == idOf(pair) || idOf(pair) == idOf(shard.Example{Tokens: pair.Tokens}) {
 		t.Error("different inputs have the same ID")
 	}

@@ -17,7 +17,7 @@ import (
 	"carillon/internal/floatbytes"
 )
 
-// A file of the cache has a header and the vectors for each text, and ends with its SHA-256 (checkpoint/FORMAT.md).
+// A file of the cache has a header and the vectors for each text, and ends with its SHA-256 (run/FORMAT.md).
 const (
 	extension  = ".features"
 	headerSize = len(textID{}) + 4

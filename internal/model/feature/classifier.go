@@ -183,7 +183,8 @@ func chooseRidge(
 
 // set takes rows of weights, each followed by its bias.
 func (c *Classifier) set(strength float64, rows [][]float64) {
-	c.Kind, c.C = c.Task.LinearModel(), strength
+	c.Kind = c.Task.LinearModel()
+	c.C = strength
 	for _, row := range rows {
 		for _, w := range row[:len(row)-1] {
 			c.weights = append(c.weights, float32(w))
@@ -309,7 +310,8 @@ func (c *Classifier) read(files *safetensors.Dir) error {
 		return fmt.Errorf("%s: output.weight is %v and its bias %v; expected [%d, width] and [%[4]d] for %d labels",
 			weightsFile, shape, shapes["output.bias"], outputs, len(c.Labels))
 	}
-	c.weights, c.bias = make([]float32, shape[0]*shape[1]), make([]float32, shape[0])
+	c.weights = make([]float32, shape[0]*shape[1])
+	c.bias = make([]float32, shape[0])
 	return errors.Join(files.Float32("output.weight", c.weights), files.Float32("output.bias", c.bias))
 }
 

@@ -111,14 +111,16 @@ func examplesOf(set *shard.Set) (training, validation []shard.Example) {
 
 // score returns the mean loss and the accuracy of a job's saved classifier on some examples.
 func score(be *backend.Backend, j Job, examples []shard.Example) (loss, accuracy float64) {
-	c, m := must(Load(j.Out)), must(model.Load(be, j.Settings.BaseModel, model.Options{}))
+	c := must(Load(j.Out))
+	m := must(model.Load(be, j.Settings.BaseModel, model.Options{}))
 	defer m.Close()
 	encoder := must(m.Encoder(c.Pooling, job.InputFormat{}))
 	defer encoder.Close()
 	for batch, in := range shard.Batches(examples, j.Base.Context, math.MaxInt) {
 		vectors := must(encoder.Features(in))
 		for r, i := range batch {
-			outputs, target := c.Outputs(vectors[r*c.Width():][:c.Width()]), float64(examples[i].Labels[0])
+			outputs := c.Outputs(vectors[r*c.Width():][:c.Width()])
+			target := float64(examples[i].Labels[0])
 			if c.Task == tasks.Regression {
 				target = float64(math.Float32frombits(uint32(examples[i].Labels[0])))
 			} else if floats.MaxIdx(outputs) == int(target) {

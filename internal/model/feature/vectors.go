@@ -18,7 +18,8 @@ func (r Vectors) Dot(i int, w []float64) float64 {
 	var s [4]float64
 	j := 0
 	for ; j+4 <= len(w); j += 4 {
-		x, v := r[i][j:j+4], w[j:j+4]
+		x := r[i][j : j+4]
+		v := w[j : j+4]
 		s[0] += v[0] * float64(x[0])
 		s[1] += v[1] * float64(x[1])
 		s[2] += v[2] * float64(x[2])

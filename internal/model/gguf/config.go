@@ -19,8 +19,8 @@ type architecture struct {
 }
 
 var (
-	llama  = architecture{"llama", "silu swish", "default linear yarn llama3"}
-	gemma3 = architecture{"gemma3", "gelu_pytorch_tanh gelu_new gelu_fast", "default linear"}
+	llama  = architecture{name: "llama", activations: "silu swish", ropeTypes: "default linear yarn llama3"}
+	gemma3 = architecture{name: "gemma3", activations: "gelu_pytorch_tanh gelu_new gelu_fast", ropeTypes: "default linear"}
 
 	// architectures lists the supported values of model_type.
 	architectures = map[string]architecture{

@@ -130,7 +130,8 @@ func TestAddedTokens(t *testing.T) {
 		must(0, os.Rename(makeModel(t, "llama", "llama3", nil), dir))
 		writeSentencePiece(dir, tt.added)
 		f, notes := exported(dir)
-		name, spaces := f.values["general.name"], f.values["tokenizer.ggml.token_type"].([]any)[7]
+		name := f.values["general.name"]
+		spaces := f.values["tokenizer.ggml.token_type"].([]any)[7]
 		if name != tt.name || spaces != float64(normalToken) || (notes != "") != tt.noted {
 			t.Errorf("%+v: name %q, type of spaces %v, notes %q", tt, name, spaces, notes)
 		}

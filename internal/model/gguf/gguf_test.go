@@ -101,7 +101,8 @@ func TestWrite(t *testing.T) {
 			dir := makeModel(t, tt.model, tt.tokenizer, tt.change)
 			path := filepath.Join(t.TempDir(), "model.gguf")
 			must(Write(dir, path, Options{Weights: tt.weights}))
-			f, arch := open(path), strings.Replace(tt.model, "mistral", "llama", 1)
+			f := open(path)
+			arch := strings.Replace(tt.model, "mistral", "llama", 1)
 			if f.values["general.architecture"] != arch {
 				t.Fatalf("architecture %v", f.values["general.architecture"])
 			}
@@ -142,7 +143,8 @@ func compareWeights(t *testing.T, dir string, f file, within float64) {
 	weights := must(safetensors.OpenDir(dir))
 	defer weights.Close()
 	for _, info := range weights.Tensors() {
-		want, got := make([]float32, info.Size()), f.tensors[llamaNames.Replace(info.Name)]
+		want := make([]float32, info.Size())
+		got := f.tensors[llamaNames.Replace(info.Name)]
 		must(0, weights.Float32(info.Name, want))
 		if !slices.Equal(got.Shape, info.Shape) {
 			t.Fatalf("%s has shape %v; want %v", info.Name, got.Shape, info.Shape)
@@ -221,7 +223,8 @@ func TestEveryFormOfChatTemplate(t *testing.T) {
 		"a file replaces them":  {list, map[string]string{templateFile: "F"}, "map[default:F]"},
 		"a folder of templates": {nil, map[string]string{templateFile: "F", hub.TemplatesDir + "/rag.jinja": "R"}, "map[default:F rag:R]"},
 	} {
-		dir, path := makeModel(t, "qwen3", "qwen2", nil), filepath.Join(t.TempDir(), "m.gguf")
+		dir := makeModel(t, "qwen3", "qwen2", nil)
+		path := filepath.Join(t.TempDir(), "m.gguf")
 		must(0, writeJSON(dir, "tokenizer_config.json", object{"chat_template": tt.inConfig}))
 		for file, text := range tt.files {
 			must(0, os.MkdirAll(filepath.Dir(filepath.Join(dir, file)), 0o755))
@@ -236,7 +239,8 @@ func TestEveryFormOfChatTemplate(t *testing.T) {
 
 // templatesIn returns the chat templates that a file lists.
 func templatesIn(path string) map[string]any {
-	f, all := open(path), map[string]any{}
+	f := open(path)
+	all := map[string]any{}
 	if text, ok := f.values["tokenizer.chat_template"]; ok {
 		all["default"] = text
 	}
@@ -253,7 +257,8 @@ func TestSpaceBeforeTheFirstWordOnly(t *testing.T) {
 		scheme             string
 		chat, space, noted bool
 	}{{"always", true, true, false}, {"never", false, false, false}, {"first", false, true, true}, {"first", true, false, true}} {
-		dir, path := makeModel(t, "llama", "llama3", nil), filepath.Join(t.TempDir(), "m.gguf")
+		dir := makeModel(t, "llama", "llama3", nil)
+		path := filepath.Join(t.TempDir(), "m.gguf")
 		must(0, writeJSON(dir, "tokenizer.json", object{
 			"pre_tokenizer": object{"type": "Metaspace", "prepend_scheme": tt.scheme},
 			"model":         object{"type": "BPE", "byte_fallback": true},

@@ -32,14 +32,17 @@ func open(path string) file {
 		panic(fmt.Sprintf("the file starts with %q and version %d", start, version))
 	}
 	f := file{map[string]any{}, map[string]safetensors.Tensor{}}
-	tensors, values := next[uint64](r), next[uint64](r)
+	tensors := next[uint64](r)
+	values := next[uint64](r)
 	for range values {
 		key := nextString(r)
 		f.values[key] = nextValue(r, next[uint32](r))
 	}
-	kinds, offsets := map[string]kind{}, map[string]uint64{}
+	kinds := map[string]kind{}
+	offsets := map[string]uint64{}
 	for range tensors {
-		t, size := safetensors.Tensor{Name: nextString(r)}, 1
+		t := safetensors.Tensor{Name: nextString(r)}
+		size := 1
 		for range next[uint32](r) {
 			t.Shape = slices.Insert(t.Shape, 0, int(next[uint64](r)))
 			size *= t.Shape[0]
@@ -78,7 +81,8 @@ func nextValue(r io.Reader, valueType uint32) any {
 	case 8:
 		return nextString(r)
 	case 9:
-		elementType, all := next[uint32](r), make([]any, next[uint64](r))
+		elementType := next[uint32](r)
+		all := make([]any, next[uint64](r))
 		for i := range all {
 			all[i] = nextValue(r, elementType)
 		}

@@ -62,7 +62,12 @@ func vector(name string, values []float64) outgoing {
 	for i, v := range values {
 		x[i] = float32(v)
 	}
-	return outgoing{name, []int{len(x)}, f32, func() ([]float32, error) { return x, nil }}
+	return outgoing{
+		name:   name,
+		shape:  []int{len(x)},
+		kind:   f32,
+		values: func() ([]float32, error) { return x, nil },
+	}
 }
 
 // convert returns the values of a parameter as llama.cpp expects them. It may change x.
@@ -95,10 +100,12 @@ func (c config) queryScale() float32 {
 // swapHalves reorders the rows of a query or key weight [heads·d, columns]: llama.cpp rotates neighbouring rows of a Llama
 // model, transformers the first half with the second.
 func swapHalves(x []float32, rows, heads int) []float32 {
-	columns, d := len(x)/rows, rows/heads
+	columns := len(x) / rows
+	d := rows / heads
 	out := make([]float32, len(x))
 	for row := range rows {
-		head, at := row/d, row%d
+		head := row / d
+		at := row % d
 		half, pair := at/(d/2), at%(d/2) // its place in transformers
 		there := head*d + 2*pair + half
 		copy(out[there*columns:][:columns], x[row*columns:][:columns])

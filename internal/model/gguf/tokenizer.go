@@ -88,12 +88,14 @@ func describeTokenizer(m *metadata, dir string, size int, chat bool) error {
 	if f.Model.Type != "BPE" {
 		return fmt.Errorf("tokenizer.json has a model of type %s; GGUF export supports only BPE", f.Model.Type)
 	}
-	tokens, types := make([]string, size), slices.Repeat([]int32{unusedToken}, size)
+	tokens := make([]string, size)
+	types := slices.Repeat([]int32{unusedToken}, size)
 	set := func(id int, text string, kind int32) error {
 		if id < 0 || id >= size {
 			return fmt.Errorf("token %q has id %d, but the model has only %d tokens", text, id, size)
 		}
-		tokens[id], types[id] = text, kind
+		tokens[id] = text
+		types[id] = kind
 		return nil
 	}
 	var errs []error
@@ -154,7 +156,8 @@ func (f tokenizerFile) describeName(m *metadata, name string, tokens []string) {
 	name = phi3Name.ReplaceAllString(name, "$1 3")
 	var left, right bool
 	for _, a := range f.Added {
-		left, right = left || a.LStrip, right || a.RStrip
+		left = left || a.LStrip
+		right = right || a.RStrip
 	}
 	missing := func(token string) bool { return !slices.Contains(tokens, token) }
 	if right && !left && !slices.ContainsFunc([]string{"<unk>", "<s>", "</s>", "<|endoftext|>"}, missing) {

@@ -129,7 +129,9 @@ func (o Objective) Sample(s *model.Session, b *shard.Batch, evaluation bool, yie
 	grades, err := o.Graders.Grade(answers, yield)
 	groups := make([]objectives.Group, len(prompts))
 	for i, grade := range grades {
-		a, g, prompt := completions[i], &groups[i/c.Answers], prompts[i/c.Answers]
+		a := completions[i]
+		g := &groups[i/c.Answers]
+		prompt := prompts[i/c.Answers]
 		row := shard.Row{Tokens: slices.Concat(prompt, a.Tokens), Start: int32(len(prompt)), Target: float32(grade.Reward)}
 		g.Rows = append(g.Rows, objectives.Row{Row: row, Reference: a.LogProbs, Scores: grade.Scores, Ended: a.Ended,
 			Text: answers[i].Completion})
@@ -191,7 +193,8 @@ func (o Objective) BatchLoss(batches []shard.Batch, outputs [][]float32) ([][]fl
 			r.Outputs = convert[float64](y[k*width:][:width])
 		}
 	}
-	counters, weights := o.loss(slices.Concat(lanes...)), make([][]float32, len(lanes))
+	counters := o.loss(slices.Concat(lanes...))
+	weights := make([][]float32, len(lanes))
 	for i, groups := range lanes {
 		for _, r := range rowsOf(groups...) {
 			weights[i] = append(weights[i], convert[float32](r.Gradient)...)
@@ -241,7 +244,8 @@ func (l *Lane) Backward() (_ *model.Backward, err error) {
 // Free frees the activations of the passes.
 func (l *Lane) Free() error {
 	b := l.backward
-	l.backward, l.weighted = nil, false
+	l.backward = nil
+	l.weighted = false
 	if b == nil {
 		return nil
 	}

@@ -49,7 +49,9 @@ func newFixture(t *testing.T, be *backend.Backend, dir string, task tasks.Task, 
 	if task == tasks.GRPO {
 		spec.NumGenerations = 8
 	}
-	spec.MicroBatchSize, spec.LengthBuckets, spec.Pooling = 2, []int{4, 8}, "mean"
+	spec.MicroBatchSize = 2
+	spec.LengthBuckets = []int{4, 8}
+	spec.Pooling = "mean"
 	m := must(model.Load(be, "../../../model/testdata/"+dir, spec.Options()))
 	f := fixture{Objective: Objective{Settings: spec}, session: must(m.NewSession(spec))}
 	t.Cleanup(func() { must(0, errors.Join(f.session.Close(), m.Close())) })
@@ -122,7 +124,8 @@ func TestGradientIsThatOfTheLoss(t *testing.T) {
 		{"llama", tasks.Reward, lora, 2}, {"llama", tasks.DPO, lora, 2}, {"gpt2", tasks.SimPO, prompt, 2}, {"gpt2", tasks.ORPO, lora, 2},
 	} {
 		t.Run(string(tt.task), func(t *testing.T) {
-			f, batches := newFixture(t, backendtest.Go(t), tt.dir, tt.task, tt.spec), batchesOf(tt.rows)
+			f := newFixture(t, backendtest.Go(t), tt.dir, tt.task, tt.spec)
+			batches := batchesOf(tt.rows)
 			_, gradient := f.step(batches, false)
 			if _, again := f.step(batches, true); !slices.Equal(again, gradient) {
 				t.Error("a second forward pass gives other bits")
@@ -165,14 +168,16 @@ func TestSamplerAndTrainerHaveEqualLogProbabilities(t *testing.T) {
 	} {
 		t.Run(dir, func(t *testing.T) {
 			spec, words := lora, t.TempDir()
-			spec.MaxCompletionLength, spec.Graders = 12, []job.Grader{{Type: "ended"}}
+			spec.MaxCompletionLength = 12
+			spec.Graders = []job.Grader{{Type: "ended"}}
 			for token := range int32(16) {
 				spec.StopTokens = append(spec.StopTokens, 16*token)
 			}
 			change(&spec)
 			must(0, tokenizertest.Write(words, "", 257, "</s>"))
 			f := newFixture(t, be, dir, tasks.GRPO, spec)
-			f.Tokenizer, f.Graders.Graders = must(model.OpenTokenizer(words)), spec.Graders
+			f.Tokenizer = must(model.OpenTokenizer(words))
+			f.Graders.Graders = spec.Graders
 			l := must(f.Forward(f.session, &batchesOf(1)[0], training, nil))
 			defer l.Free()
 			if len(l.rows) != 16 {

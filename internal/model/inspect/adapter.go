@@ -27,9 +27,11 @@ func describeAdapter(r *Report) error {
 		Hub  string `json:"model_name"`
 	}
 	r.setProblem(json.Unmarshal(data, &keys))
-	r.Format, r.Base = "PEFT", keys.Base
+	r.Format = "PEFT"
+	r.Base = keys.Base
 	if keys.PEFT == "" {
-		r.Format, r.Base = "AdapterHub", keys.Hub
+		r.Format = "AdapterHub"
+		r.Base = keys.Hub
 	}
 	info, tensors, err := export.Open(r.Dir)
 	if err != nil {
@@ -37,10 +39,13 @@ func describeAdapter(r *Report) error {
 		r.setProblem(err)
 		return nil
 	}
-	r.Method, r.Task, r.Labels = info.Method, info.TaskType, info.Labels
+	r.Method = info.Method
+	r.Task = info.TaskType
+	r.Labels = info.Labels
 	r.Threshold = info.Threshold
 	r.Multimodal = slices.ContainsFunc(tensors, func(t safetensors.Tensor) bool { return strings.Contains(t.Name, decoder.TextRoot) })
-	r.BaseSHA256, r.BaseBits = info.BaseSHA256, info.BaseBits
+	r.BaseSHA256 = info.BaseSHA256
+	r.BaseBits = info.BaseBits
 	if _, r.InitSHA256, err = export.EncodeInitFile(tensors); err != nil {
 		return err
 	}
@@ -50,7 +55,8 @@ func describeAdapter(r *Report) error {
 
 // describeClassifier describes a classifier of method feature.
 func describeClassifier(r *Report) error {
-	r.Kind, r.Method = Classifier, "feature"
+	r.Kind = Classifier
+	r.Method = "feature"
 	r.setProblem(r.readWeights())
 	data, err := bounded.ReadFile(filepath.Join(r.Dir, "feature.json"), bounded.Config)
 	if err != nil {
@@ -64,7 +70,10 @@ func describeClassifier(r *Report) error {
 		Threshold float64  `json:"threshold"`
 	}
 	r.setProblem(json.Unmarshal(data, &keys))
-	r.Base, r.BaseSHA256, r.BaseBits, r.Labels = keys.Base, keys.BaseHash, keys.BaseBits, keys.Labels
+	r.Base = keys.Base
+	r.BaseSHA256 = keys.BaseHash
+	r.BaseBits = keys.BaseBits
+	r.Labels = keys.Labels
 	r.Threshold = keys.Threshold
 	if json.Valid(data) {
 		r.Section = data

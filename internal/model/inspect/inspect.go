@@ -123,7 +123,8 @@ func Open(ctx context.Context, dir string) (Report, error) {
 	r := Report{Dir: dir}
 	switch KindOf(dir) {
 	case Words:
-		r.Kind, r.Method = Classifier, Words
+		r.Kind = Classifier
+		r.Method = Words
 	case Classifier:
 		err = describeClassifier(&r)
 	case Adapter:
@@ -166,7 +167,7 @@ func (r *Report) addWeights(path string) (err error) {
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	for _, t := range f.Tensors() {
-		r.Tensors = append(r.Tensors, Tensor{t.Name, string(t.DType), t.Shape})
+		r.Tensors = append(r.Tensors, Tensor{Name: t.Name, Type: string(t.DType), Shape: t.Shape})
 		r.Parameters += t.Size()
 		r.Bytes += t.Bytes()
 	}

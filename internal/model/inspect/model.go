@@ -29,7 +29,9 @@ func describeModel(r *Report) error {
 		Vocab         int      `json:"vocab_size"`
 	}
 	r.setProblem(json.Unmarshal(data, &keys))
-	r.Family, r.Architectures, r.Vocab = keys.Type, keys.Architectures, keys.Vocab
+	r.Family = keys.Type
+	r.Architectures = keys.Architectures
+	r.Vocab = keys.Vocab
 	r.readModel()
 	r.readTokenizer()
 	r.Threshold, err = export.ReadThreshold(r.Dir)
@@ -46,7 +48,11 @@ func (r *Report) readModel() {
 		r.setProblem(err)
 		return
 	}
-	r.Width, r.Depth, r.Heads, r.Context, r.Vocab = f.Width, f.Depth, f.Heads, f.Context, f.Vocab
+	r.Width = f.Width
+	r.Depth = f.Depth
+	r.Heads = f.Heads
+	r.Context = f.Context
+	r.Vocab = f.Vocab
 	r.Parameters, r.Multimodal = f.Parameters, model.Traits(r.Dir).Multimodal
 	if r.Labels = export.Labels(r.Dir); r.Labels != nil {
 		r.Task = model.OwnTask(r.Dir)

@@ -105,7 +105,8 @@ var layerPattern = regexp.MustCompile(`^(.*?\.)\d+\.`)
 // groupTensors returns the lines that list tensors. Tensors that differ only in the
 // number of their layer share a line.
 func groupTensors(tensors []Tensor) (lines []string) {
-	count, first := map[string]int{}, []string{}
+	count := map[string]int{}
+	first := []string{}
 	for _, t := range tensors {
 		line := fmt.Sprintf("%s %v %s", layerPattern.ReplaceAllString(t.Name, "${1}*."), t.Shape, t.Type)
 		count[line]++

@@ -58,6 +58,7 @@ func latestJob(ctx context.Context, store objstore.Store, id job.ID) (Job, error
 		j.Parameters += safetensors.Info{Shape: p.Shape}.Size()
 	}
 	spec, err := recipe.DecodeSpec(m.Spec)
-	j.Method, j.Base = spec.Method, spec.BaseModel
+	j.Method = spec.Method
+	j.Base = spec.BaseModel
 	return j, err
 }

@@ -77,19 +77,26 @@ type Call struct {
 // Product returns the call for c [batch, m, n] = a·b. a is [batch, m, k], or if transposed [batch, k, m];
 // b is [batch, k, n], or if transposed [batch, n, k]. All sizes are at least 1.
 func Product(batch, m, n, k int, aTransposed, bTransposed bool) Call {
-	am, ak, bk, bn := k, 1, n, 1
+	am := k
+	ak := 1
+	bk := n
+	bn := 1
 	if aTransposed {
-		am, ak = 1, m
+		am = 1
+		ak = m
 	}
 	if bTransposed {
-		bk, bn = 1, k
+		bk = 1
+		bn = k
 	}
-	return Call{"carillon_product", []int{batch, m, n, k, am, ak, bk, bn}}
+	return Call{Target: "carillon_product", Sizes: []int{batch, m, n, k, am, ak, bk, bn}}
 }
 
 // Sum returns the call for y [outer, inner], the sum of x [outer, k, inner] over its middle axis.
-func Sum(outer, k, inner int) Call { return Call{"carillon_sum", []int{outer, k, inner}} }
+func Sum(outer, k, inner int) Call {
+	return Call{Target: "carillon_sum", Sizes: []int{outer, k, inner}}
+}
 
 // Expansion returns the call for y [blocks, 64], of codes uint8 [blocks, 32], scales [blocks] and levels [16]. Numbers i
 // and i+32 of a block are its scale times the levels that the low and the high half of byte i name.
-func Expansion(blocks int) Call { return Call{"carillon_expansion", []int{blocks}} }
+func Expansion(blocks int) Call { return Call{Target: "carillon_expansion", Sizes: []int{blocks}} }

@@ -45,7 +45,7 @@ func QueryDevices(numbers []int) (Machine, error) {
 	if err != nil {
 		return Machine{}, WithFix(fmt.Errorf("%w: %w", ErrNoDriver, err))
 	}
-	d := driver{libcuda}
+	d := driver{library: libcuda}
 
 	var version, count C.int
 	if err := d.call("cuInit", func(f unsafe.Pointer) C.int { return C.call_i(f, 0) }); err != nil {

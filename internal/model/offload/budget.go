@@ -14,7 +14,8 @@ const firstBackoff = 256
 
 // lower notes that an allocation has failed while that many bytes were in use.
 func (b *budget) lower(used int64) {
-	b.bytes, b.sinceChange = max(1, used-used/8), 0
+	b.bytes = max(1, used-used/8)
+	b.sinceChange = 0
 	b.backoff = min(max(firstBackoff, 2*b.backoff), 1<<24)
 }
 
@@ -24,7 +25,8 @@ func (b *budget) ran() {
 	if b.bytes == b.limit || b.sinceChange < b.backoff {
 		return
 	}
-	b.bytes, b.sinceChange = b.bytes+b.bytes/16+1, 0
+	b.bytes = b.bytes + b.bytes/16 + 1
+	b.sinceChange = 0
 	if b.limit > 0 && b.bytes > b.limit || b.bytes > 1<<50 {
 		b.bytes = b.limit
 	}

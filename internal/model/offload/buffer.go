@@ -131,7 +131,8 @@ func (d *Device) load(b *buffer, upTo role) error {
 // admit notes that a buffer is on the device.
 func (d *Device) admit(b *buffer, onDevice compute.Buffer) {
 	d.clock++
-	b.onDevice, b.lastUse = onDevice, d.clock
+	b.onDevice = onDevice
+	b.lastUse = d.clock
 	d.resident[b] = true
 	d.reserve(b.size())
 

@@ -37,7 +37,8 @@ type chain struct {
 
 // newChain returns ten blocks on a device that has so many units, and of which the Device believes it has so many.
 func newChain(t *testing.T, has, believed int64) *chain {
-	c, none := &chain{}, func(compute.Executable) int64 { return 0 }
+	c := &chain{}
+	none := func(compute.Executable) int64 { return 0 }
 	device := fakegpu.New(backendtest.Go(t).Compute(), has*unit+unit/2, none, fakegpu.Fault{})
 	c.Device = offload.New(device, offload.Options{
 		Limit:     believed*unit + believed*unit/30,

@@ -9,7 +9,9 @@ import (
 )
 
 // Builder implements compute.Backend.
-func (d *Device) Builder(name string) compute.Builder { return builder{d.Backend.Builder(name), d} }
+func (d *Device) Builder(name string) compute.Builder {
+	return builder{Builder: d.Backend.Builder(name), device: d}
+}
 
 type builder struct {
 	compute.Builder
@@ -168,7 +170,7 @@ func (c call) attempt() ([]compute.Buffer, error) {
 
 	outputs, err := c.run(onDevice)
 	if err != nil && slices.Contains(c.donate, true) {
-		return nil, afterDonation{err}
+		return nil, afterDonation{error: err}
 	}
 	if err != nil {
 		return nil, err

@@ -28,7 +28,9 @@ func cheapestWindow(all []placed, bytes int64) (from, to int, ok bool) {
 		for left <= right && all[right].start-all[left-1].end >= bytes {
 			if cost < least {
 				least = cost
-				from, to, ok = left, right, true
+				from = left
+				to = right
+				ok = true
 			}
 			cost -= all[left].cost
 			left++

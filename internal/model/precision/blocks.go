@@ -77,7 +77,8 @@ type int8Format struct{}
 func (int8Format) Shapes(dims []int) []shapes.Shape { return blockShapes(dims, dtypes.Int8, block) }
 
 func (int8Format) Encode(x []float32) []any {
-	codes, scales := make([]int8, blocksOf(len(x))*block), make([]float32, blocksOf(len(x)))
+	codes := make([]int8, blocksOf(len(x))*block)
+	scales := make([]float32, blocksOf(len(x)))
 	eachBlock(x, func(b int, largest float32, unit *[block]float32) {
 		scales[b] = largest / math.MaxInt8
 		for i, v := range unit {

@@ -24,7 +24,8 @@ const halfBlock = block / 2
 func (nf4Format) Shapes(dims []int) []shapes.Shape { return blockShapes(dims, dtypes.Uint8, halfBlock) }
 
 func (nf4Format) Encode(x []float32) []any {
-	codes, scales := make([]uint8, blocksOf(len(x))*halfBlock), make([]float32, blocksOf(len(x)))
+	codes := make([]uint8, blocksOf(len(x))*halfBlock)
+	scales := make([]float32, blocksOf(len(x)))
 	eachBlock(x, func(b int, largest float32, unit *[block]float32) {
 		scales[b] = largest
 		for i := range halfBlock {

@@ -48,7 +48,8 @@ func decoder(be *backend.Backend, f precision.Format, x []float32, dims ...int) 
 func TestAProgramExpandsToTheHostsNumbers(t *testing.T) {
 	test := func(t *testing.T, be *backend.Backend) {
 		for _, f := range []precision.Format{precision.BFloat16, precision.Int8, precision.NF4} {
-			x, got := normal(7*43), make([]float32, 7*43)
+			x := normal(7 * 43)
+			got := make([]float32, 7*43)
 			for i := range 64 {
 				x[i], x[64+i], x[128+i] = 0, x[64+i]*1e-35, x[128+i]*1e37
 			}
@@ -74,7 +75,10 @@ func TestNF4IsThatOfBitsAndBytes(t *testing.T) {
 
 func TestErrorsAndSizes(t *testing.T) {
 	for bits, want := range map[int]float64{8: 0.006, 4: 0.092} { // the root mean square
-		f, x, rounded, sum := precision.Quantized(bits), normal(1<<14), normal(1<<14), 0.0
+		f := precision.Quantized(bits)
+		x := normal(1 << 14)
+		rounded := normal(1 << 14)
+		sum := 0.0
 		f.Round(rounded)
 		for i := range x {
 			sum += math.Pow(float64(x[i]-rounded[i]), 2)

@@ -22,7 +22,8 @@ const checkSize = 256*allreduce.Block + 100
 // size. With half the lanes are bfloat16. Otherwise the bits of a job would depend on which lanes the device had room for.
 func (r Rounder) Check(q allreduce.Quantizer, half bool) error {
 	noise := []rng.Key{rng.NewKey(1, rng.ForFingerprint), rng.NewKey(2, rng.ForFingerprint)}
-	exps, wantExps := make([]byte, allreduce.Blocks(checkSize)), make([]byte, allreduce.Blocks(checkSize))
+	exps := make([]byte, allreduce.Blocks(checkSize))
+	wantExps := make([]byte, allreduce.Blocks(checkSize))
 	var onDevice []*Lane
 	var onHost []allreduce.Lane
 	for _, key := range noise {
@@ -36,9 +37,11 @@ func (r Rounder) Check(q allreduce.Quantizer, half bool) error {
 		}
 		allreduce.MergeExponents(exps, g.Exponents())
 		allreduce.MaxExponents(wantExps, values[:checkSize])
-		onDevice, onHost = append(onDevice, g), append(onHost, allreduce.Lane{Gradient: values[:checkSize], Noise: key})
+		onDevice = append(onDevice, g)
+		onHost = append(onHost, allreduce.Lane{Gradient: values[:checkSize], Noise: key})
 	}
-	sum, want := make([]int32, checkSize), make([]int32, checkSize)
+	sum := make([]int32, checkSize)
+	want := make([]int32, checkSize)
 	q.SumLanes(want, wantExps, onHost...)
 	if err := SumLanes(q, sum, exps, onDevice, noise); err != nil {
 		return err

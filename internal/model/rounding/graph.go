@@ -36,7 +36,8 @@ func exponents(x *Node) *Node { return ConvertDType(ReduceMax(exponentOf(bitsOf(
 
 // integers is q.SumLanes of one lane x [blocks, Block], for exps uint8 [blocks, 1] and a random key uint32 [2]: int32.
 func integers(q allreduce.Quantizer, x, exps, key *Node) *Node {
-	bits, e := bitsOf(x), BroadcastToDims(ConvertDType(exps, dtypes.Int32), x.Shape().Dimensions...)
+	bits := bitsOf(x)
+	e := BroadcastToDims(ConvertDType(exps, dtypes.Int32), x.Shape().Dimensions...)
 	k := Sub(constant(e, int32(q.Bits()-1+126)), e)
 	isNormal := GreaterThan(exponentOf(bits), Max(Neg(k), constant(e, 0))) // both x and x * 2^k
 	counts := LogicalAnd(isNormal, LogicalAnd(GreaterThan(e, constant(e, 0)), LessThan(e, constant(e, 255))))
@@ -56,10 +57,12 @@ func floor(x *Node) *Node { return ConvertDType(Floor(x), dtypes.Int32) }
 
 // uniform is rng.Key.Uniform for each index of [blocks, Block].
 func uniform(key *Node, blocks int) *Node {
-	g, shape := key.Graph(), shapes.Make(dtypes.Uint32, blocks, allreduce.Block)
+	g := key.Graph()
+	shape := shapes.Make(dtypes.Uint32, blocks, allreduce.Block)
 	word := func(x uint32) *Node { return Const(g, x) }
 	block := Iota(g, shape, 0)
-	low, high := Add(Mul(block, word(allreduce.Block)), Iota(g, shape, 1)), Div(block, word(1<<32/allreduce.Block))
+	low := Add(Mul(block, word(allreduce.Block)), Iota(g, shape, 1))
+	high := Div(block, word(1<<32/allreduce.Block))
 	top := Bitcast(BitwiseShiftRightLogical(nn.RandomBits(key, high, low), word(8)), dtypes.Int32)
 	return MulScalar(ConvertDType(top, dtypes.Float32), 1.0/(1<<24)) // exact, so it may be fused with the sum
 }

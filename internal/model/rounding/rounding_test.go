@@ -45,8 +45,10 @@ func TestIntegersAreThoseOfTheHost(t *testing.T) {
 // sumOf adds up lanes of equal numbers that round to the largest integer. It returns the bytes that came down.
 func sumOf(t *testing.T, r Rounder, lanes, size int) (down int64) {
 	t.Helper()
-	q, x := must(allreduce.NewQuantizer(allreduce.Q8, lanes)), slices.Repeat([]float32{1.99999}, size)
-	exps, before := make([]byte, allreduce.Blocks(size)), r.Device.Stats().Down
+	q := must(allreduce.NewQuantizer(allreduce.Q8, lanes))
+	x := slices.Repeat([]float32{1.99999}, size)
+	exps := make([]byte, allreduce.Blocks(size))
+	before := r.Device.Stats().Down
 	var onDevice []*Lane
 	var onHost []allreduce.Lane
 	var noise []rng.Key
@@ -55,7 +57,8 @@ func sumOf(t *testing.T, r Rounder, lanes, size int) (down int64) {
 		onHost = append(onHost, allreduce.Lane{Gradient: x, Noise: noise[i]})
 		allreduce.MergeExponents(exps, onDevice[i].Exponents())
 	}
-	got, want := make([]int32, size), make([]int32, size)
+	got := make([]int32, size)
+	want := make([]int32, size)
 	q.SumLanes(want, exps, onHost...)
 	if err := SumLanes(q, got, exps, onDevice, noise); err != nil || !slices.Equal(got, want) || r.Device.Stats().Used != 0 {
 		t.Errorf("%d lanes: %v, sum %v, want %v; %d bytes are left", lanes, err, got[:3], want[:3], r.Device.Stats().Used)

@@ -31,7 +31,8 @@ type Dense struct {
 var activations = map[string]string{".Identity": "", ".Tanh": "tanh", ".ReLU": "relu", ".GELU": "gelu", ".SiLU": "silu"}
 
 func readDense(dir, folder string) (Dense, error) {
-	d, file := Dense{Bias: true, Activation: "torch.nn.Tanh", folder: folder}, folder+"/config.json"
+	d := Dense{Bias: true, Activation: "torch.nn.Tanh", folder: folder}
+	file := folder + "/config.json"
 	var fields nn.Fields
 	if err := readJSON(dir, file, &fields); err != nil {
 		return d, err
@@ -68,7 +69,8 @@ func (d *Dense) load(dir string, width int) error {
 		return err
 	}
 	defer files.Close()
-	want, got := map[string][]int{"linear.weight": {d.Out, width}}, map[string][]int{}
+	want := map[string][]int{"linear.weight": {d.Out, width}}
+	got := map[string][]int{}
 	if d.Bias {
 		want["linear.bias"] = []int{d.Out}
 	}

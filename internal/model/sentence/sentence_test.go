@@ -12,7 +12,8 @@ import (
 
 // readFiles reads a directory with these files.
 func readFiles(t *testing.T, files map[string]string) (Modules, error) {
-	dir, all := t.TempDir(), fstest.MapFS{}
+	dir := t.TempDir()
+	all := fstest.MapFS{}
 	for name, text := range files {
 		all[name] = &fstest.MapFile{Data: []byte(text)}
 	}

@@ -55,7 +55,8 @@ func (m Model) Keys() []string {
 
 // Put stores the objects that the store lacks, and replaces those that a reader has found damaged.
 func (m Model) Put(ctx context.Context, store objstore.Store, progress Progress) error {
-	done, total := int64(0), m.manifest.size()
+	done := int64(0)
+	total := m.manifest.size()
 	for _, f := range m.manifest.Files {
 		for i, p := range f.Pieces {
 			if err := p.put(ctx, store, filepath.Join(m.dir, f.Name), int64(i)*pieceSize); err != nil {

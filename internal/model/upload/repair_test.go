@@ -32,7 +32,8 @@ func TestADamagedObjectIsReplacedByTheNextPut(t *testing.T) {
 	testtool.Long(t)
 	dir, names := aModel(t)
 	for _, prefix := range []string{"models/pieces/", "models/"} {
-		store, gets := &objstore.Mem{}, 0
+		store := &objstore.Mem{}
+		gets := 0
 		hash, err := put(t.Context(), store, dir, names, nothing)
 		if err != nil {
 			t.Fatal(err)

@@ -46,7 +46,8 @@ func nothing(int64, int64) {}
 
 func TestAModelGoesThroughTheStore(t *testing.T) {
 	dir, names := aModel(t)
-	store, cache := &objstore.Mem{}, t.TempDir()
+	store := &objstore.Mem{}
+	cache := t.TempDir()
 	var last, total int64
 	hash, err := put(t.Context(), store, dir, names, func(d, n int64) { last, total = d, n })
 	if err != nil || last != total || total != pieceSize+12345+2 {
@@ -79,7 +80,8 @@ func TestAModelGoesThroughTheStore(t *testing.T) {
 func TestADamagedModelIsRefused(t *testing.T) {
 	dir, names := aModel(t)
 	for _, tt := range []struct{ prefix, want string }{{"models/pieces/", "damaged"}, {"models/", "damaged"}} {
-		store, cache := &objstore.Mem{}, t.TempDir()
+		store := &objstore.Mem{}
+		cache := t.TempDir()
 		hash, err := put(t.Context(), store, dir, names, nothing)
 		if err != nil {
 			t.Fatal(err)
@@ -124,7 +126,8 @@ func spoil(t *testing.T, store objstore.Store, prefix string) {
 func TestADamagedCopyIsFetchedAgain(t *testing.T) {
 	testtool.Long(t)
 	dir, names := aModel(t)
-	store, cache := &objstore.Mem{}, t.TempDir()
+	store := &objstore.Mem{}
+	cache := t.TempDir()
 	hash, err := put(t.Context(), store, dir, names, nothing)
 	if err != nil {
 		t.Fatal(err)
@@ -196,7 +199,9 @@ func TestAFileThatChangesIsNotStored(t *testing.T) {
 // A cache removes the entries with the oldest times.
 func TestGetMarksTheCopyAsUsed(t *testing.T) {
 	dir, _ := aModel(t)
-	store, cache, old := &objstore.Mem{}, t.TempDir(), time.Unix(1e9, 0)
+	store := &objstore.Mem{}
+	cache := t.TempDir()
+	old := time.Unix(1e9, 0)
 	hash, putErr := put(t.Context(), store, dir, []string{"config.json"}, nothing)
 	copyOf, err := Get(t.Context(), store, hash, cache, nothing)
 	if err := errors.Join(putErr, err, os.Chtimes(copyOf, old, old)); err != nil {

@@ -210,7 +210,9 @@ func (s *Server) api(w http.ResponseWriter, r *http.Request, path string) {
 	if parts[0] == "datasets" {
 		n = 3
 	}
-	repo, verb, revision := strings.Join(parts[:min(n, len(parts))], "/"), "revision", "main"
+	repo := strings.Join(parts[:min(n, len(parts))], "/")
+	verb := "revision"
+	revision := "main"
 	if len(parts) > n {
 		verb, revision = parts[n], strings.Join(parts[n+1:], "/")
 	}

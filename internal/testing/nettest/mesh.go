@@ -85,7 +85,14 @@ type parcel struct {
 
 // box returns the box of a message from one rank to another.
 func (m *Mesh) box(hop allreduce.Hop, from, to int) chan parcel {
-	n, key := m.process.net, box{m.roster.Number, m.step, m.round, hop, m.ID(from), m.ID(to)}
+	n, key := m.process.net, box{
+		roster: m.roster.Number,
+		step:   m.step,
+		round:  m.round,
+		hop:    hop,
+		from:   m.ID(from),
+		to:     m.ID(to),
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.boxes[key] == nil {
@@ -125,7 +132,7 @@ func (m *Mesh) send(ctx context.Context, hop allreduce.Hop, out [][]byte) error 
 	}
 	for to, data := range out {
 		if data != nil {
-			m.box(hop, m.Rank(), to) <- parcel{append([]byte{}, data...), time.Now()}
+			m.box(hop, m.Rank(), to) <- parcel{data: append([]byte{}, data...), sent: time.Now()}
 		}
 	}
 	return nil

@@ -81,7 +81,8 @@ func (n *Network) change(f func()) {
 func (n *Network) await(ctx context.Context, due func() time.Time) error {
 	for {
 		n.mu.Lock()
-		at, changed := due(), n.changed
+		at := due()
+		changed := n.changed
 		n.mu.Unlock()
 		var timer <-chan time.Time
 		if left := time.Until(at); !at.IsZero() && left <= 0 {
@@ -100,8 +101,14 @@ func (n *Network) await(ctx context.Context, due func() time.Time) error {
 
 // fault returns the sum of the faults between two processes. n.mu is held.
 func (n *Network) fault(from, to *Process) (sum Fault) {
-	for _, f := range n.faults[Way{from.Machine, to.Machine}] {
-		sum = Fault{sum.Cut || f.Cut, sum.Firewall || f.Firewall, sum.Lossy || f.Lossy, sum.Delay + f.Delay, sum.PerKB + f.PerKB}
+	for _, f := range n.faults[Way{From: from.Machine, To: to.Machine}] {
+		sum = Fault{
+			Cut:      sum.Cut || f.Cut,
+			Firewall: sum.Firewall || f.Firewall,
+			Lossy:    sum.Lossy || f.Lossy,
+			Delay:    sum.Delay + f.Delay,
+			PerKB:    sum.PerKB + f.PerKB,
+		}
 	}
 	return sum
 }
@@ -126,7 +133,8 @@ func (n *Network) arrival(from, to *Process, size int, sent time.Time) time.Time
 // whyUnreachable says why a process cannot connect to another one now or, if it is connected already,
 // why it gets no answer. n.mu is held.
 func (n *Network) whyUnreachable(from, to *Process, connected bool) error {
-	there, back := n.fault(from, to), n.fault(to, from)
+	there := n.fault(from, to)
+	back := n.fault(to, from)
 	switch {
 	case to == from:
 	case there.Cut || back.Cut || there.Firewall && !connected || to.isSilent():

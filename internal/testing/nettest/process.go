@@ -166,7 +166,8 @@ func (p *Process) Requests(verb string) int {
 func (p *Process) Request(ctx context.Context, to roster.Member, verb string, payload []byte) (answer []byte, failed error) {
 	p.net.mu.Lock()
 	o := p.net.processes[to.ID]
-	handler, connected := o.handlers[verb], p.asks[to.ID]
+	handler := o.handlers[verb]
+	connected := p.asks[to.ID]
 	o.requests[verb]++
 	p.net.mu.Unlock()
 	if handler == nil {

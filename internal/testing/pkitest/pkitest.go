@@ -27,7 +27,7 @@ func New(t testing.TB) *Authority {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &Authority{dir, a}
+	return &Authority{Dir: dir, a: a}
 }
 
 // Issue writes certificates for "role/name" that are valid for a day, and returns their

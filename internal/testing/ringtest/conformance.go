@@ -38,7 +38,8 @@ func Run(t *testing.T, join func(t *testing.T, ranks int) []allreduce.Mesh) {
 func messages(t *testing.T, meshes []allreduce.Mesh) {
 	text := func(from, n int) []byte { return bytes.Repeat([]byte{byte('a' + from)}, n) }
 	check(t, meshes, func(ctx context.Context, m allreduce.Mesh) error {
-		me, n := m.Rank(), m.Size()
+		me := m.Rank()
+		n := m.Size()
 		for i, size := range []int{1, 100, 60<<10 + 1, 3 << 20} {
 			out := make([][]byte, n)
 			out[(me+1)%n] = text(me, size)
@@ -63,7 +64,8 @@ func messages(t *testing.T, meshes []allreduce.Mesh) {
 // received.
 func reuse(t *testing.T, meshes []allreduce.Mesh) {
 	check(t, meshes, func(ctx context.Context, m allreduce.Mesh) error {
-		msg, other := make([]byte, 100_000), 1-m.Rank()
+		msg := make([]byte, 100_000)
+		other := 1 - m.Rank()
 		for i := range 20 {
 			for j := range msg {
 				msg[j] = byte(i + m.Rank())
@@ -181,7 +183,8 @@ func Gradients(lanes, n int) [][]float32 {
 func Step(
 	ctx context.Context, m allreduce.Mesh, alg allreduce.Algorithm, q allreduce.Quantizer, lanes [][]float32, step uint64,
 ) (canonical, directive []byte, err error) {
-	first, next := m.Rank()*len(lanes)/m.Size(), (m.Rank()+1)*len(lanes)/m.Size()
+	first := m.Rank() * len(lanes) / m.Size()
+	next := (m.Rank() + 1) * len(lanes) / m.Size()
 	sum := make([]int32, len(lanes[0]))
 	exps := make([]byte, allreduce.Blocks(len(sum)))
 	var counters allreduce.Counters

@@ -186,7 +186,7 @@ func (r *rank) send(ctx context.Context, hop allreduce.Hop, out [][]byte, corrup
 		}
 		r.sent.Add(int64(len(msg)))
 		select {
-		case r.group.mailbox(mailbox{hop, r.number, to}) <- msg:
+		case r.group.mailbox(mailbox{hop: hop, from: r.number, to: to}) <- msg:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -197,7 +197,7 @@ func (r *rank) send(ctx context.Context, hop allreduce.Hop, out [][]byte, corrup
 func (r *rank) receive(ctx context.Context, hop allreduce.Hop, from []int) ([][]byte, error) {
 	in := make([][]byte, r.Size())
 	for _, f := range from {
-		b := r.group.mailbox(mailbox{hop, f, r.number})
+		b := r.group.mailbox(mailbox{hop: hop, from: f, to: r.number})
 		select {
 		case in[f] = <-b: // what arrived before the connection broke is valid
 			continue

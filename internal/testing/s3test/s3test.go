@@ -99,7 +99,8 @@ func (s *Server) run(t testing.TB, program string, secure bool) {
 		t.Fatal(err)
 	}
 	cmd := exec.Command(program, append(args, "posix", s.Dir)...)
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Stdout = log
+	cmd.Stderr = log
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -81,11 +81,12 @@ func putOnce(t *testing.T, s objstore.Store) {
 
 func ranges(t *testing.T, s objstore.Store) {
 	for _, times := range []int{1, 1 << 14} { // 10 bytes and 160 KiB
-		key, value := fmt.Sprintf("r/%d", times), strings.Repeat("0123456789", times)
+		key := fmt.Sprintf("r/%d", times)
+		value := strings.Repeat("0123456789", times)
 		mustPut(t, s, key, value)
 		size := int64(len(value))
 		for _, tt := range []struct{ off, n, from, to int64 }{
-			{0, -1, 0, size}, {3, 4, 3, 7}, {size - 2, 10, size - 2, size}, {size, -1, size, size}, {0, 0, 0, 0},
+			{off: 0, n: -1, from: 0, to: size}, {off: 3, n: 4, from: 3, to: 7}, {off: size - 2, n: 10, from: size - 2, to: size}, {off: size, n: -1, from: size, to: size}, {off: 0, n: 0, from: 0, to: 0},
 		} {
 			r, info, err := s.Get(t.Context(), key, tt.off, tt.n)
 			if err != nil {

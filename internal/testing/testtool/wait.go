@@ -38,7 +38,8 @@ func Until(t testing.TB, what string, ok func() bool) {
 func Poll(t testing.TB, interval, timeout time.Duration, what string, ok func() bool) {
 	t.Helper()
 	timeout = min(timeout, Limit(t))
-	tick, over := time.Tick(interval), time.After(timeout)
+	tick := time.Tick(interval)
+	over := time.After(timeout)
 	for !ok() {
 		select {
 		case <-tick:

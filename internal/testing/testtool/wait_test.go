@@ -17,7 +17,8 @@ func (f *fatalCounter) Fatalf(string, ...any) { f.failures++ }
 
 func TestReceiveGivesUp(t *testing.T) {
 	Bubble(t, func(t *testing.T) {
-		counter, c := &fatalCounter{TB: t}, make(chan int, 1)
+		counter := &fatalCounter{TB: t}
+		c := make(chan int, 1)
 		c <- 7
 		if first, second := Receive(counter, c), Receive(counter, c); first != 7 || second != 0 || counter.failures != 1 {
 			t.Errorf("got %d and %d with %d failures, want 7, and then a failure", first, second, counter.failures)

@@ -85,7 +85,8 @@ func merge(words [][]int, pair [2]int, id int) [][]int {
 }
 
 func file(names []string, merges [][2]string, special []string) map[string]any {
-	vocab, added := map[string]int{}, []any{}
+	vocab := map[string]int{}
+	added := []any{}
 	for id, name := range names {
 		vocab[name] = id
 	}

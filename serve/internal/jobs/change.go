@@ -70,7 +70,9 @@ func (q *Queue) change(id, verb string, key keys.Key) (_ Job, isCurrent bool, er
 		return *j, true, nil
 	}
 	next := *j
-	next.State, next.Stage, next.changedBy = transitions[verb].to, submitting, key.Name
+	next.State = transitions[verb].to
+	next.Stage = submitting
+	next.changedBy = key.Name
 	if next.IsFinal() {
 		next.Finished = time.Now()
 	}

@@ -43,7 +43,8 @@ func (q *Queue) DeleteModel(ctx context.Context, model string) error {
 	}
 	return q.erase(ctx, made.ID, func(j *Job) error {
 		next := *j
-		next.AdapterSHA256, next.Result.Downloads = "", nil
+		next.AdapterSHA256 = ""
+		next.Result.Downloads = nil
 		return q.save(j, next, "its model is deleted"+byKey(keys.In(ctx).Name))
 	})
 }
@@ -84,7 +85,8 @@ func (q *Queue) beginErasing(id string, key keys.Key) (done <-chan struct{}, err
 			return nil, err
 		}
 	}
-	j.deleting, j.changedBy = true, key.Name
+	j.deleting = true
+	j.changedBy = key.Name
 	if !j.IsFinal() {
 		j.State, j.Finished = job.Cancelled, time.Now()
 		_ = q.save(j, *j, "") // so that a restart does not train it, if the disk has room for that

@@ -33,11 +33,11 @@ type Download struct {
 
 // Downloads are all kinds of downloads.
 var Downloads = []Download{
-	{"adapter", "Adapter", "-adapter.zip", func(r *carillon.Run) bool { return !r.ExportsFullModel() }},
-	{"model", "Full model", "-model.zip", hasFullModel},
-	{"gguf", "GGUF, for Ollama and llama.cpp", "-gguf.zip", hasGGUF},
-	{"report", "Report", "-report.html", func(r *carillon.Run) bool { return r.Files.Report != "" }},
-	{"predictions", "Validation predictions", "-predictions.csv", func(r *carillon.Run) bool { return r.Files.Predictions != "" }},
+	{Kind: "adapter", Title: "Adapter", suffix: "-adapter.zip", applies: func(r *carillon.Run) bool { return !r.ExportsFullModel() }},
+	{Kind: "model", Title: "Full model", suffix: "-model.zip", applies: hasFullModel},
+	{Kind: "gguf", Title: "GGUF, for Ollama and llama.cpp", suffix: "-gguf.zip", applies: hasGGUF},
+	{Kind: "report", Title: "Report", suffix: "-report.html", applies: func(r *carillon.Run) bool { return r.Files.Report != "" }},
+	{Kind: "predictions", Title: "Validation predictions", suffix: "-predictions.csv", applies: func(r *carillon.Run) bool { return r.Files.Predictions != "" }},
 }
 
 func hasFullModel(r *carillon.Run) bool {

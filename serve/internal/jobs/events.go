@@ -141,7 +141,8 @@ func (l *listener) noteProgress() {
 	l.q.mu.Lock()
 	defer l.q.mu.Unlock()
 	if j, _ := l.q.find(l.id); j.Starts > 0 {
-		j.Starts, j.Crash = 0, ""
+		j.Starts = 0
+		j.Crash = ""
 		_ = l.q.save(j, *j, "") // the next record has it, too
 	}
 }

@@ -42,12 +42,13 @@ func (m *Method) section() Section {
 // MethodWith returns the request's method with the hyperparameters that were chosen, for a response.
 func (r Request) MethodWith(h Hyperparameters) map[string]any {
 	name := cmp.Or(r.Method, &Method{Type: supervised}).Type
-	return map[string]any{"type": name, name: Section{&h, r.Method.section().Grader}}
+	return map[string]any{"type": name, name: Section{Hyperparameters: &h, Grader: r.Method.section().Grader}}
 }
 
 // setMethod sets the task and its keys. For supervised training the data decides.
 func (r Request) setMethod(keys map[string]any) (err error) {
-	m, beta := cmp.Or(r.Method, &Method{Type: supervised}), r.Asked().Beta
+	m := cmp.Or(r.Method, &Method{Type: supervised})
+	beta := r.Asked().Beta
 	sections := map[string]Section{supervised: m.Supervised, preferences: m.Preferences, reinforcement: m.Reinforcement}
 	own, known := sections[m.Type]
 	delete(sections, m.Type)
@@ -96,7 +97,8 @@ func gradersOf(text json.RawMessage, isTerm bool) ([]job.Grader, error) {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
 	err := d.Decode(&g)
-	kind, isSum := strings.TrimSpace(g.Type+" "+g.Operation+g.Metric), g.Type == "multi" && !isTerm
+	kind := strings.TrimSpace(g.Type + " " + g.Operation + g.Metric)
+	isSum := g.Type == "multi" && !isTerm
 	same, field := equivalents[kind], itemField.FindStringSubmatch(g.Reference)
 	switch {
 	case len(text) > MaxKeysSize:
@@ -112,7 +114,8 @@ func gradersOf(text json.RawMessage, isTerm bool) ([]job.Grader, error) {
 		return nil, httperr.Invalid("grader", "input %.60q and reference %.60q; expected {{sample.output_text}} and {{item.FIELD}}",
 			g.Input, g.Reference)
 	}
-	same.Name, same.Field = g.Name, field[1]
+	same.Name = g.Name
+	same.Field = field[1]
 	return []job.Grader{same}, nil
 }
 
@@ -129,7 +132,8 @@ func (g openAIGrader) terms() (all []job.Grader, _ error) {
 			return nil, err
 		}
 		weight, _ := strconv.ParseFloat(cmp.Or(m[1], "1"), 64) // the pattern has checked it
-		one[0].Name, one[0].Weight = m[2], &weight
+		one[0].Name = m[2]
+		one[0].Weight = &weight
 		all = append(all, one...)
 	}
 	return all, nil

@@ -28,15 +28,15 @@ func (c Config) pathRules() []pathRule {
 	slices.SortFunc(entries, func(a, b models.Entry) int { return cmp.Compare(len(b.Path), len(a.Path)) })
 	for _, e := range entries {
 		if filepath.IsAbs(e.Path) {
-			rules = append(rules, pathRule{regexp.MustCompile(regexp.QuoteMeta(e.Path) + `\b`), strings.ReplaceAll(e.ID, "$", "$$"), false})
+			rules = append(rules, pathRule{path: regexp.MustCompile(regexp.QuoteMeta(e.Path) + `\b`), with: strings.ReplaceAll(e.ID, "$", "$$"), broad: false})
 		}
 	}
 	for _, folder := range []func() (string, error){os.UserCacheDir, os.Getwd, os.UserHomeDir} {
 		if dir, err := folder(); err == nil && dir != "/" {
-			rules = append(rules, pathRule{regexp.MustCompile(`\B` + regexp.QuoteMeta(dir) + `/([\w.-]+/)*`), "", true})
+			rules = append(rules, pathRule{path: regexp.MustCompile(`\B` + regexp.QuoteMeta(dir) + `/([\w.-]+/)*`), with: "", broad: true})
 		}
 	}
-	return append(rules, pathRule{regexp.MustCompile(regexp.QuoteMeta(c.Dir)), "the server's folder", true})
+	return append(rules, pathRule{path: regexp.MustCompile(regexp.QuoteMeta(c.Dir)), with: "the server's folder", broad: true})
 }
 
 // WithoutPaths removes the server's folders from a text for a client.

@@ -27,7 +27,7 @@ func (f File) Purpose() string {
 func (q *Queue) OpenFile(id string) (File, io.ReadSeekCloser, error) {
 	if j, _ := q.Job(strings.TrimPrefix(id, resultPrefix)); j.AdapterSHA256 != "" && id == j.ResultFile() {
 		text, err := q.stepMetrics(j)
-		return File{ID: id, Name: "step_metrics.csv", Bytes: int64(len(text)), Created: j.Finished}, textFile{strings.NewReader(text)}, err
+		return File{ID: id, Name: "step_metrics.csv", Bytes: int64(len(text)), Created: j.Finished}, textFile{Reader: strings.NewReader(text)}, err
 	}
 	f, err := q.File(id)
 	if err != nil {

@@ -44,7 +44,8 @@ func (q *Queue) ResultOf(r *carillon.Run, events []Event) Result {
 	result := Result{Task: r.Task, Method: r.Method, IsFullModel: r.ExportsFullModel(), Downloads: downloadsOf(r)}
 	var warnings []string
 	if r.Scores != nil {
-		result.Headline, result.Scores = new(r.Scores.Main()), r.Scores.Values
+		result.Headline = new(r.Scores.Main())
+		result.Scores = r.Scores.Values
 		result.Verdict = r.Scores.Verdict()
 		warnings = append(warnings, result.Headline.Doubt())
 	}

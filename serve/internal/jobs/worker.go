@@ -112,7 +112,8 @@ func (q *Queue) waitForDisk(j *Job, err error) {
 
 // train runs the stage of a job's attempt.
 func (q *Queue) train(ctx context.Context, j Job) (err error) {
-	stage, memory := q.stageOf(&j), q.JobMemory
+	stage := q.stageOf(&j)
+	memory := q.JobMemory
 	if stage == following {
 		return q.follow(ctx, j.ID)
 	}
@@ -129,7 +130,8 @@ func (q *Queue) train(ctx context.Context, j Job) (err error) {
 		request.Multiplier = float64(j.Asked().Multiplier)
 	}
 	if stage != local {
-		request.Cluster, request.Attach = new(q.Cluster.Target()), stage == scoring
+		request.Cluster = new(q.Cluster.Target())
+		request.Attach = stage == scoring
 	}
 	if stage == submitting {
 		memory /= 2 // it runs beside another job's process
@@ -153,15 +155,22 @@ func (q *Queue) begin(id string, p carillon.Planned) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	j, _ := q.find(id) // the worker's job exists
-	next, message := *j, ""
+	next := *j
+	message := ""
 	multiplier := cmp.Or(j.Asked().Multiplier, 1)
 	if multiplier != 1 && j.Chosen == nil {
 		next.Recipe, _ = json.Marshal(p.Recipe) // it was JSON before
 	}
-	next.Chosen = &Hyperparameters{Auto(p.Epochs), Auto(p.BatchSize), multiplier, j.Asked().Beta}
+	next.Chosen = &Hyperparameters{
+		Epochs:     Auto(p.Epochs),
+		BatchSize:  Auto(p.BatchSize),
+		Multiplier: multiplier,
+		Beta:       j.Asked().Beta,
+	}
 	next.Fitted = p.Fitted
 	if j.State == job.Preparing && j.attempt.stage == local {
-		next.State, message = job.Running, "the job is running"
+		next.State = job.Running
+		message = "the job is running"
 	}
 	if err := q.save(j, next, message); err != nil {
 		j.attempt.stop(carillon.ErrDiscard)
@@ -170,7 +179,8 @@ func (q *Queue) begin(id string, p carillon.Planned) {
 
 // record records how an attempt has ended. It waits while the disk is full, unless the job is being deleted.
 func (q *Queue) record(ctx, jobCtx context.Context, taken Job, failure error) {
-	id, attempt := taken.ID, taken.attempt
+	id := taken.ID
+	attempt := taken.attempt
 	if errors.Is(failure, carillon.ErrDiskLimit) {
 		_ = os.RemoveAll(q.RunDir(id)) // deleting the job tries again
 	}
@@ -222,11 +232,14 @@ func afterAttempt(j Job, r *carillon.Run, failure error, interrupted bool) (next
 		j.State, j.Crash = job.Queued, failure.Error()
 		return j, "the job starts again: " + j.Crash
 	case errors.Is(failure, carillon.ErrStoreFull), errors.Is(failure, syscall.ENOSPC):
-		j.State, j.Starts = job.Queued, 0
-		j.notBefore, j.Live.Activity = time.Now().Add(fullDiskWait), waitingForDisk
+		j.State = job.Queued
+		j.Starts = 0
+		j.notBefore = time.Now().Add(fullDiskWait)
+		j.Live.Activity = waitingForDisk
 		return j, "the job waits for free disk space: " + failure.Error()
 	case errors.Is(failure, carillon.ErrStopped): // with carillon jobs cancel, or because all machines have left
-		j.State, j.Starts = job.Stopped, 0
+		j.State = job.Stopped
+		j.Starts = 0
 		return j, "the job was stopped, and can be resumed"
 	case failure != nil:
 		_, j.BadInput = errors.AsType[*carillon.InputError](failure)
@@ -234,10 +247,13 @@ func afterAttempt(j Job, r *carillon.Run, failure error, interrupted bool) (next
 		j.Error = shorten(failure.Error())
 		return j, "the job has failed: " + j.Error
 	case r == nil && j.Stage == submitting:
-		j.Stage, j.State, j.Starts = following, job.Queued, 0
+		j.Stage = following
+		j.State = job.Queued
+		j.Starts = 0
 		return j, ""
 	case r == nil:
-		j.Stage, j.State = scoring, job.Running
+		j.Stage = scoring
+		j.State = job.Running
 		return j, ""
 	}
 	curve, _ := r.Curve() // without it the tokens are not counted

@@ -44,7 +44,8 @@ func (p *Pages) Compare(w http.ResponseWriter, r *http.Request) error {
 
 // verdictOf says which run is better, and whether that could be chance.
 func verdictOf(a, b shownRun) string {
-	x, y := a.Result.Headline, b.Result.Headline
+	x := a.Result.Headline
+	y := b.Result.Headline
 	switch {
 	case x == nil || y == nil:
 		return "One of the runs has no score."
@@ -72,7 +73,8 @@ func lossChart(runs ...shownRun) report.Chart {
 	chart := report.Chart{X: "step", Y: "loss"}
 	for _, s := range runs {
 		curve := s.curve()
-		trained, validation := report.Series{Name: s.Name() + ", training"}, report.Series{Name: s.Name() + ", validation"}
+		trained := report.Series{Name: s.Name() + ", training"}
+		validation := report.Series{Name: s.Name() + ", validation"}
 		for part := range slices.Chunk(curve, 1+len(curve)/20) {
 			mean := 0.0
 			for _, m := range part {
@@ -97,7 +99,8 @@ func pointAt(step uint64, loss float64) report.Point {
 // sideBySide returns a table with a row for each name that either run has a value for.
 func sideBySide(a, b shownRun, values func(shownRun) map[string]string) *report.Table {
 	t := &report.Table{Head: []string{"", a.Name(), b.Name()}, Texts: 3}
-	left, right := values(a), values(b)
+	left := values(a)
+	right := values(b)
 	both := maps.Clone(left)
 	maps.Copy(both, right)
 	for _, name := range slices.Sorted(maps.Keys(both)) {

@@ -108,7 +108,8 @@ func checkRoles(form url.Values) error {
 
 // withRoles returns the keys of a dataset, with the columns that the user has chosen.
 func withRoles(keys map[string]any, form url.Values) map[string]any {
-	dataset, byRole := map[string]any{}, map[guess.Role][]string{}
+	dataset := map[string]any{}
+	byRole := map[guess.Role][]string{}
 	maps.Copy(dataset, keys)
 	for i := 0; choseRoles(form) && i < len(form["role"]); i++ {
 		role := guess.Role(form["role"][i])
@@ -140,7 +141,7 @@ func columnsOf(form url.Values, p carillon.Preview) (all []column) {
 		} else if role != guess.Input && role != guess.Output {
 			role = guess.NotUsed
 		}
-		all = append(all, column{name, role})
+		all = append(all, column{Name: name, Role: role})
 		guessed = append(guessed, string(role))
 	}
 	if !chosen {
@@ -154,7 +155,7 @@ func fixesOf(form url.Values, changes []string) (all []figure) {
 	for _, change := range changes {
 		with := maps.Clone(form)
 		with["fix"] = append(slices.Clip(form["fix"]), change)
-		all = append(all, figure{strings.Replace(strings.TrimPrefix(change, "datasets.0."), "=", ": ", 1), "new?" + with.Encode()})
+		all = append(all, figure{Name: strings.Replace(strings.TrimPrefix(change, "datasets.0."), "=", ": ", 1), Value: "new?" + with.Encode()})
 	}
 	return all
 }

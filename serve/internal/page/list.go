@@ -26,7 +26,8 @@ var listColumns = []struct {
 
 // compareScores groups runs by their metric, and puts the best one of each first.
 func compareScores(a, b shownRun) int {
-	x, y := cmp.Or(a.Result.Headline, &metrics.Headline{}), cmp.Or(b.Result.Headline, &metrics.Headline{})
+	x := cmp.Or(a.Result.Headline, &metrics.Headline{})
+	y := cmp.Or(b.Result.Headline, &metrics.Headline{})
 	return cmp.Or(cmp.Compare(y.Metric, x.Metric), cmp.Compare(0, metrics.Named(x.Metric).Gain(x.Value, y.Value)))
 }
 
@@ -49,7 +50,8 @@ func (p *Pages) Runs(w http.ResponseWriter, r *http.Request) error {
 	}
 	var headings []heading
 	for _, c := range listColumns {
-		h, link := heading{Name: c.name}, url.Values{"q": {query.Get("q")}, "sort": {c.name}}
+		h := heading{Name: c.name}
+		link := url.Values{"q": {query.Get("q")}, "sort": {c.name}}
 		if c.name == cmp.Or(query.Get("sort"), "Date") {
 			slices.SortStableFunc(ended, c.compare)
 			h.Order = "▾"

@@ -89,7 +89,8 @@ type span struct {
 
 // timeline returns the spans of at most the last day by machine, and when the first begins.
 func timeline(now time.Time, machines []api.Machine, label func(job.ID) span) (map[string][]span, time.Time) {
-	length, spans := time.Second, map[string][]span{}
+	length := time.Second
+	spans := map[string][]span{}
 	for _, m := range machines {
 		if len(m.History) > 0 {
 			length = min(max(length, now.Sub(m.History[0].Since)), 24*time.Hour)
@@ -100,7 +101,12 @@ func timeline(now time.Time, machines []api.Machine, label func(job.ID) span) (m
 		for _, a := range slices.Backward(m.History) {
 			left := max(0, 100-100*now.Sub(a.Since).Seconds()/length.Seconds())
 			if a.Job != "" && left+right < 100 {
-				spans[m.Name] = append(spans[m.Name], span{label(a.Job).Job, label(a.Job).Hue, left, right})
+				spans[m.Name] = append(spans[m.Name], span{
+					Job:   label(a.Job).Job,
+					Hue:   label(a.Job).Hue,
+					Left:  left,
+					Right: right,
+				})
 			}
 			right = 100 - left
 		}

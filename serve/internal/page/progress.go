@@ -44,10 +44,11 @@ func (s shownRun) figures(c run.Curve) (all []figure) {
 	if len(c) == 0 {
 		return nil
 	}
-	last, live := c[len(c)-1], s.Job.Live
+	last := c[len(c)-1]
+	live := s.Job.Live
 	add := func(applies bool, name, format string, value any) {
 		if applies {
-			all = append(all, figure{name, fmt.Sprintf(format, value)})
+			all = append(all, figure{Name: name, Value: fmt.Sprintf(format, value)})
 		}
 	}
 	name := last.LossName()
@@ -104,7 +105,7 @@ type moment struct {
 func (s shownRun) messages() (all []moment) {
 	for _, e := range slices.Backward(s.events) {
 		if e.Step == nil {
-			all = append(all, moment{e.Time, e.Message, e.Level != "info"})
+			all = append(all, moment{Time: e.Time, Text: e.Message, Warns: e.Level != "info"})
 		}
 	}
 	return all

@@ -264,7 +264,8 @@ func (p *Pages) Change(w http.ResponseWriter, r *http.Request) (err error) {
 	if err := parseForm(r); err != nil {
 		return err
 	}
-	id, next := r.PathValue("id"), ""
+	id := r.PathValue("id")
+	next := ""
 	if verb := r.PostForm.Get("verb"); verb == "delete" {
 		err = p.jobs.Delete(r.Context(), id)
 	} else {

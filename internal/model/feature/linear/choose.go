@@ -23,7 +23,7 @@ func Choose(rows Rows, labels []int, n int, weights Weights, search Search) (m *
 	if err := check(rows, labels, n); err != nil {
 		return nil, 0, 0, err
 	}
-	w, c, sum, err := choose(rows, classes{labels, n, weights}, search)
+	w, c, sum, err := choose(rows, classes{labels: labels, n: n, weights: weights}, search)
 	if err != nil {
 		return nil, 0, 0, err
 	}
@@ -40,7 +40,7 @@ func ChooseEach(rows Rows, sets [][]bool, search Search) (w [][]float64, c, loss
 			rows.Len(), len(sets))
 	}
 	n := len(sets[0])
-	flat, c, sum, err := choose(rows, labelSets{sets, n}, search)
+	flat, c, sum, err := choose(rows, labelSets{sets: sets, n: n}, search)
 	return modelOf(flat, rows.Width(), n).W, c, sum / float64(n*len(sets)), err
 }
 
@@ -71,7 +71,8 @@ func choose(rows Rows, y targets, search Search) (w []float64, c, least float64,
 	}
 
 	v := newValidation(rows, y, search.Seed)
-	best, worse := 0, 0
+	best := 0
+	worse := 0
 	for k, strength := range Strengths {
 		sum, err := v.totalLoss(strength)
 		if err != nil {
@@ -79,7 +80,9 @@ func choose(rows Rows, y targets, search Search) (w []float64, c, least float64,
 		}
 		switch {
 		case k == 0 || sum < least:
-			best, least, worse = k, sum, 0
+			best = k
+			least = sum
+			worse = 0
 		case sum == least:
 			worse = 0
 		default:

@@ -36,7 +36,8 @@ func (x sparse) gradient(d, g []float64) {
 	outputs := len(g) / (n + 1)
 	for r, i := range x.at {
 		for k := range outputs {
-			v, a := g[k*(n+1):][:n+1], d[r*outputs+k]
+			v := g[k*(n+1):][:n+1]
+			a := d[r*outputs+k]
 			x.rows.Add(i, a, v[:n])
 			v[n] += a
 		}

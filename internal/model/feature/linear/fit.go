@@ -65,7 +65,8 @@ func (f *fit) solve(c float64, white whitening, end tolerance) error {
 // loss returns the loss at w, and fills grad.
 func (f *fit) loss(w, grad []float64) float64 {
 	f.x.scores(w, f.work)
-	n, sum := f.y.outputs(), 0.0
+	n := f.y.outputs()
+	sum := 0.0
 	for i := range f.y.len() {
 		sum += f.y.loss(i, f.work[i*n:][:n])
 	}

@@ -39,7 +39,8 @@ func newValidation(rows Rows, y targets, seed uint64) *validation {
 // totalLoss returns the losses on all rows with c, summed. Each row is predicted by the
 // fit that was not trained on it. Each fit starts from its weights for the c before.
 func (v *validation) totalLoss(c float64) (sum float64, err error) {
-	white, each := whiten(v.gram, c*v.y.curvature()), make([]float64, len(v.fits))
+	white := whiten(v.gram, c*v.y.curvature())
+	each := make([]float64, len(v.fits))
 	err = eachFold(len(v.fits), func(fold int) error {
 		if err := v.fits[fold].solve(c, white, loose); err != nil {
 			return err

@@ -118,7 +118,8 @@ func TestGradientIsThatOfTheLoss(t *testing.T) {
 		unused := make([]float64, len(x))
 		f.loss(x, grad)
 		for i := range x {
-			up, down := slices.Clone(x), slices.Clone(x)
+			up := slices.Clone(x)
+			down := slices.Clone(x)
 			up[i] += 1e-6
 			down[i] -= 1e-6
 			if want := (f.loss(up, unused) - f.loss(down, unused)) / 2e-6; math.Abs(grad[i]-want) > 1e-5*max(1, math.Abs(want)) {

@@ -56,7 +56,7 @@ func (t *table) without(fold int) (design, []int) {
 		}
 	}
 	if t.matrices == nil {
-		return sparse{t.rows, at}, at
+		return sparse{rows: t.rows, at: at}, at
 	}
 	return matrices, at
 }
@@ -64,7 +64,7 @@ func (t *table) without(fold int) (design, []int) {
 // fold returns the rows of a fold.
 func (t *table) fold(fold int) design {
 	if t.matrices == nil {
-		return sparse{t.rows, t.folds[fold]}
+		return sparse{rows: t.rows, at: t.folds[fold]}
 	}
 	return t.matrices[fold : fold+1]
 }

@@ -44,12 +44,13 @@ func (y classes) len() int           { return len(y.labels) }
 func (y classes) outputs() int       { return Outputs(y.n) }
 func (y classes) curvature() float64 { return 0.25 }
 func (y classes) subset(at []int) targets {
-	return classes{pick(y.labels, at), y.n, y.weights}
+	return classes{labels: pick(y.labels, at), n: y.n, weights: y.weights}
 }
 
 // loss is the negative log-likelihood of the label, times the weight of its class.
 func (y classes) loss(i int, s []float64) float64 {
-	loss, weight := labelLoss(y.labels[i], s), y.weights.Of(y.labels[i])
+	loss := labelLoss(y.labels[i], s)
+	weight := y.weights.Of(y.labels[i])
 	floats.Scale(weight, s)
 	return weight * loss
 }
@@ -96,7 +97,7 @@ type labelSets struct {
 func (y labelSets) len() int                { return len(y.sets) }
 func (y labelSets) outputs() int            { return y.n }
 func (y labelSets) curvature() float64      { return 0.25 }
-func (y labelSets) subset(at []int) targets { return labelSets{pick(y.sets, at), y.n} }
+func (y labelSets) subset(at []int) targets { return labelSets{sets: pick(y.sets, at), n: y.n} }
 
 // loss is the sum of the labels' negative log-likelihoods.
 func (y labelSets) loss(i int, s []float64) (sum float64) {

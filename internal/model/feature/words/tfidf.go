@@ -49,7 +49,8 @@ func (v *vocabulary) number() {
 
 // ngramCounts counts the words, and the pairs of neighbouring words, of a text.
 func ngramCounts(text string) map[string]int {
-	n, last := map[string]int{}, ""
+	n := map[string]int{}
+	last := ""
 	for i, w := range tokenPattern.FindAllString(strings.ToLower(text), -1) {
 		n[w]++
 		if i > 0 {
@@ -82,7 +83,7 @@ func (v *vocabulary) rows(texts []string) sparse {
 		var row []entry
 		for w, n := range ngramCounts(text) {
 			if at, ok := v.index[w]; ok {
-				row = append(row, entry{at, (1 + math.Log(float64(n))) * v.IDF[at]})
+				row = append(row, entry{column: at, value: (1 + math.Log(float64(n))) * v.IDF[at]})
 			}
 		}
 		slices.SortFunc(row, func(a, b entry) int { return cmp.Compare(a.column, b.column) }) // so that sums always have the same order
@@ -129,7 +130,7 @@ type Index struct {
 // NewIndex returns the index of documents, from which it takes the words and their frequencies.
 func NewIndex(documents []string) Index {
 	v := fitVocabulary(documents)
-	return Index{v, v.rows(documents), make([]float64, len(v.IDF))}
+	return Index{vocabulary: v, documents: v.rows(documents), query: make([]float64, len(v.IDF))}
 }
 
 // Cosines compares a text with the documents that have these numbers.

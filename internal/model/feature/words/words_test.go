@@ -20,7 +20,8 @@ func TestTFIDF(t *testing.T) {
 	if len(v.Words) != 9 || v.index["cat"] != 0 || v.index["the dog"] != 8 {
 		t.Fatalf("words %v, want nine from cat to the dog", v.index)
 	}
-	rare, twice := math.Log(1.5)+1, math.Log(2)+1
+	rare := math.Log(1.5) + 1
+	twice := math.Log(2) + 1
 	length := math.Sqrt(4*rare*rare + 1 + twice*twice) // cat, cat sat, sat the, the cat; sat; the
 	got := v.rows(texts[:1]).rows[0]
 	want := []entry{{0, rare / length}, {1, rare / length}, {4, 1 / length}, {5, rare / length}, {6, twice / length}, {7, rare / length}}
