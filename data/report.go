@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"carillon/internal/data/guess"
 	"carillon/internal/data/records"
+	"carillon/internal/texttable"
 
 	"github.com/dustin/go-humanize/english"
 
@@ -150,13 +150,14 @@ func (r Report) format(lines [][2]string) string {
 	for _, note := range r.Notes() {
 		fmt.Fprintln(&b, note)
 	}
-	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+
+	var rows strings.Builder
 	for _, line := range lines {
 		if line[1] != "" {
-			fmt.Fprintf(w, "%s\t%s\n", line[0], line[1])
+			fmt.Fprintf(&rows, "%s\t%s\n", line[0], line[1])
 		}
 	}
-	w.Flush()
+	b.WriteString(texttable.Align(rows.String()))
 	return strings.TrimSuffix(b.String(), "\n")
 }
 

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
+	"carillon/internal/texttable"
 	"carillon/job/recipe"
 	"carillon/run"
 )
@@ -61,15 +61,13 @@ func (p *Plan) DescribeSettings() string {
 
 // table returns the rows in aligned columns. Each is indented, and begins a new line.
 func table(rows [][]string) string {
-	var aligned strings.Builder
-	w := tabwriter.NewWriter(&aligned, 0, 0, 2, ' ', 0)
+	var cells strings.Builder
 	for _, row := range rows {
-		fmt.Fprintf(w, "  %s\n", strings.Join(row, "\t"))
+		fmt.Fprintf(&cells, "  %s\n", strings.Join(row, "\t"))
 	}
-	_ = w.Flush() // a Builder cannot fail
 
 	var text strings.Builder
-	for line := range strings.Lines(aligned.String()) {
+	for line := range strings.Lines(texttable.Align(cells.String())) {
 		text.WriteString("\n" + strings.TrimRight(line, " \n"))
 	}
 	return text.String()

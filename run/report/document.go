@@ -7,10 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jedib0t/go-pretty/v6/table"
-	"github.com/jedib0t/go-pretty/v6/text"
-
 	"carillon/internal/durable"
+	"carillon/internal/texttable"
 )
 
 // Document is a human-readable result, such as that of a sweep or an audit. A terminal and a page show the same words.
@@ -54,34 +52,13 @@ func (t Table) WithoutEmptyColumns() *Table {
 	return &t
 }
 
-// maxCell is the widest cell of a terminal's table; longer ones are wrapped.
-const maxCell = 60
-
 // String draws the table for a terminal.
 func (t *Table) String() string {
-	out := table.NewWriter()
-	out.SetStyle(table.StyleLight)
-	out.Style().Format.Header = text.FormatDefault
-	out.AppendHeader(rowOf(t.Head))
-	for _, cells := range t.Rows {
-		out.AppendRow(rowOf(cells))
+	var columns []texttable.Column
+	for i, heading := range t.Head {
+		columns = append(columns, texttable.Column{Heading: heading, AlignRight: !t.IsText(i)})
 	}
-	var columns []table.ColumnConfig
-	for i := range t.Head {
-		columns = append(columns, table.ColumnConfig{Number: i + 1, WidthMax: maxCell, WidthMaxEnforcer: text.WrapSoft})
-		if !t.IsText(i) {
-			columns[i].Align = text.AlignRight
-		}
-	}
-	out.SetColumnConfigs(columns)
-	return out.Render()
-}
-
-func rowOf(cells []string) (row table.Row) {
-	for _, cell := range cells {
-		row = append(row, cell)
-	}
-	return row
+	return texttable.Bordered(columns, t.Rows)
 }
 
 // String returns the document for a terminal.

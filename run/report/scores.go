@@ -6,12 +6,13 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/dustin/go-humanize/english"
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/jedib0t/go-pretty/v6/text"
 
+	"carillon/internal/texttable"
 	"carillon/metrics"
 	"carillon/run"
 )
@@ -119,22 +120,27 @@ const maxColumns = 12
 
 // classTable returns a row for each class: how well it is predicted, and as what.
 func classTable(s metrics.Scores) string {
-	out := table.NewWriter()
-	out.SetStyle(table.StyleLight)
-	out.Style().Format.Header = text.FormatDefault
-	head := table.Row{"class", "examples", "precision", "recall", "F1"}
+	columns := []texttable.Column{
+		{Heading: "class"},
+		{Heading: "examples", AlignRight: true},
+		{Heading: "precision"},
+		{Heading: "recall"},
+		{Heading: "F1"},
+	}
+
+	var rows [][]string
 	for _, c := range classes(s, maxColumns) {
-		row := table.Row{c.Name, c.Support, c.Precision, c.Recall, c.F1}
+		row := []string{c.Name, strconv.Itoa(c.Support), c.Precision, c.Recall, c.F1}
 		for _, as := range c.As {
-			row = append(row, as.Count)
+			row = append(row, strconv.Itoa(as.Count))
 		}
-		out.AppendRow(row)
+		rows = append(rows, row)
+
 		if c.As != nil {
-			head = append(head, "as "+c.Name)
+			columns = append(columns, texttable.Column{Heading: "as " + c.Name, AlignRight: true})
 		}
 	}
-	out.AppendHeader(head)
-	return out.Render()
+	return texttable.Bordered(columns, rows)
 }
 
 // class is a row of a table of classes.

@@ -29,6 +29,7 @@ var importers = []struct {
 	{"github.com/xuri/", "internal/data/records", "one place knows what users' files look like"},
 	{"github.com/klauspost/compress", "internal/data/records", "one place knows what users' files look like"},
 	{"github.com/google/renameio", "internal/durable", "it does not sync the folder after the renaming"},
+	{"github.com/jedib0t/go-pretty/v6/table", "internal/texttable", "the program has one table writer"},
 	{"carillon/internal/jinja", "data/chat", "a template is somebody else's program, and one package runs it; records use internal/data/ordered"},
 }
 
@@ -41,6 +42,7 @@ var forbidden = []struct {
 	{"github.com/gomlx/gomlx/ml/train", "its optimizers and loops live on the device; ours are bits on the host"},
 	{"math/rand", "use rng.Key"},
 	{"math/rand/v2", "use rng.Key"},
+	{"text/tabwriter", "use texttable.Align"},
 }
 
 // randomAllowed may use math/rand for what never touches a job's bits.

@@ -5,9 +5,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"text/tabwriter"
 
 	"carillon/internal/testing/backendtest"
+	"carillon/internal/texttable"
 	"carillon/job"
 )
 
@@ -19,9 +19,8 @@ func TestBits(t *testing.T) {
 	}
 	be := backendtest.Open(t).Kind()
 	var table strings.Builder
-	tw := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
-	defer func() { tw.Flush(); t.Logf("recipes/demo.yaml on %s:\n%s", be, table.String()) }()
-	fmt.Fprintln(tw, "nodes\talgorithm\twhat happens\tadapter_sha256\tseconds")
+	defer func() { t.Logf("recipes/demo.yaml on %s:\n%s", be, texttable.Align(table.String())) }()
+	fmt.Fprintln(&table, "nodes\talgorithm\twhat happens\tadapter_sha256\tseconds")
 
 	var want string
 	row := func(r *trial, what string) {
@@ -34,7 +33,7 @@ func TestBits(t *testing.T) {
 			t.Errorf("%d nodes, %s, %s: adapter %s after %d steps, want %s after %d",
 				r.Spec.Nodes, r.Spec.Algorithm, what, got.adapter, res.Steps, want, r.Spec.MaxSteps)
 		}
-		fmt.Fprintf(tw, "%d\t%s\t%s\t%s\t%.0f\n", r.Spec.Nodes, r.Spec.Algorithm, what, got.adapter, res.Seconds)
+		fmt.Fprintf(&table, "%d\t%s\t%s\t%s\t%.0f\n", r.Spec.Nodes, r.Spec.Algorithm, what, got.adapter, res.Seconds)
 	}
 	newTrial := func(nodes int, algorithm, drills string) *trial {
 		t.Helper()

@@ -5,9 +5,10 @@ import (
 	"io"
 	"os"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
+
+	"carillon/internal/texttable"
 )
 
 func jsonFlag(cmd *cobra.Command) {
@@ -42,10 +43,8 @@ func printValue(cmd *cobra.Command, name, value string) error {
 // aligned returns what write prints for v, with its tab-separated cells aligned in columns.
 func aligned[T any](write func(io.Writer, T), v T) string {
 	var b strings.Builder
-	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	write(w, v)
-	_ = w.Flush() // a Builder cannot fail
-	return b.String()
+	write(&b, v)
+	return texttable.Align(b.String())
 }
 
 // printList prints a line for each item, or a JSON array.

@@ -5,10 +5,10 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"carillon/internal/data/records"
 	"carillon/internal/data/schema"
+	"carillon/internal/texttable"
 	"carillon/job"
 	"carillon/objectives/grader"
 )
@@ -147,7 +147,6 @@ var trailingSpace = regexp.MustCompile(` +\n`)
 // Table returns an indented row for each column: its name, its kind and its role.
 func Table(all []*Column) string {
 	var b strings.Builder
-	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	unused := 0
 	for _, c := range all {
 		if c.Role == NotUsed || c.Role == "" {
@@ -156,13 +155,14 @@ func Table(all []*Column) string {
 				continue
 			}
 		}
-		fmt.Fprintf(w, "  %q\t%s\t%s\n", c.Name, c.describe(), strings.TrimSuffix(string(c.Role)+"; "+c.Note, "; "))
+		fmt.Fprintf(&b, "  %q\t%s\t%s\n", c.Name, c.describe(), strings.TrimSuffix(string(c.Role)+"; "+c.Note, "; "))
 	}
-	w.Flush()
 	if unused > maxRows {
 		fmt.Fprintf(&b, "  %d more columns are not used\n", unused-maxRows)
 	}
-	return strings.TrimSuffix(trailingSpace.ReplaceAllString(b.String(), "\n"), "\n")
+
+	aligned := texttable.Align(b.String())
+	return strings.TrimSuffix(trailingSpace.ReplaceAllString(aligned, "\n"), "\n")
 }
 
 // Column returns the column with a name, or nil.

@@ -7,14 +7,15 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"text/tabwriter"
+
+	"carillon/internal/texttable"
 )
 
 // Print writes the report as text, one line for each known fact.
 func (r Report) Print(out io.Writer) error {
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	line := func(name, format string, a ...any) { fmt.Fprintf(w, "%s\t%s\n", name, fmt.Sprintf(format, a...)) }
-	fmt.Fprintf(w, "%s\t%s\n", r.Kind, r.Dir)
+	var b strings.Builder
+	line := func(name, format string, a ...any) { fmt.Fprintf(&b, "%s\t%s\n", name, fmt.Sprintf(format, a...)) }
+	fmt.Fprintf(&b, "%s\t%s\n", r.Kind, r.Dir)
 	known := func(name, value string) {
 		if value != "" {
 			line(name, "%s", value)
@@ -54,7 +55,9 @@ func (r Report) Print(out io.Writer) error {
 		line("", "%s", t)
 	}
 	known("problem", r.Problem)
-	return w.Flush()
+
+	_, err := io.WriteString(out, texttable.Align(b.String()))
+	return err
 }
 
 // maxItems is how many items of a list are printed.

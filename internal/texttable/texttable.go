@@ -1,0 +1,91 @@
+// Package texttable lays out tables for a terminal, with or without borders. It measures cells by their width on
+// the screen, so tables with Chinese or Japanese text line up too.
+package texttable
+
+import (
+	"strings"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/jedib0t/go-pretty/v6/text"
+)
+
+const (
+	gap          = 2  // spaces between the columns of a table without borders
+	maxCellWidth = 60 // width at which a table with borders wraps a cell
+)
+
+// Align replaces the tabs in s with spaces, so that the cells of adjacent lines form columns.
+//
+// Lines may have different numbers of cells. The text after a line's last tab belongs to no column, so a long
+// remark does not widen the table.
+func Align(s string) string {
+	var rows [][]string
+	for line := range strings.Lines(s) {
+		rows = append(rows, strings.Split(line, "\t"))
+	}
+
+	var out strings.Builder
+	var widths []int
+	for i, row := range rows {
+		last := len(row) - 1
+
+		// End the columns that this row lacks, and measure those that it begins.
+		widths = widths[:min(len(widths), last)]
+		for column := len(widths); column < last; column++ {
+			widths = append(widths, columnWidth(rows[i:], column))
+		}
+
+		for column, width := range widths {
+			out.WriteString(text.Pad(row[column], width+gap, ' '))
+		}
+		out.WriteString(row[last])
+	}
+	return out.String()
+}
+
+// columnWidth returns the width of the widest cell in a column, which ends at the first row that lacks it.
+func columnWidth(rows [][]string, column int) int {
+	width := 0
+	for _, row := range rows {
+		if column >= len(row)-1 {
+			break
+		}
+		width = max(width, text.StringWidthWithoutEscSequences(row[column]))
+	}
+	return width
+}
+
+// Column describes a column of a table with borders.
+type Column struct {
+	Heading    string
+	AlignRight bool
+}
+
+// Bordered draws a table with headings and borders, and wraps long cells. The result has no final newline.
+func Bordered(columns []Column, rows [][]string) string {
+	w := table.NewWriter()
+	w.SetStyle(table.StyleLight)
+	w.Style().Format.Header = text.FormatDefault
+
+	var headings table.Row
+	var configs []table.ColumnConfig
+	for i, column := range columns {
+		config := table.ColumnConfig{Number: i + 1, WidthMax: maxCellWidth, WidthMaxEnforcer: text.WrapSoft}
+		if column.AlignRight {
+			config.Align = text.AlignRight
+		}
+		configs = append(configs, config)
+		headings = append(headings, column.Heading)
+	}
+	w.AppendHeader(headings)
+	w.SetColumnConfigs(configs)
+
+	for _, cells := range rows {
+		var row table.Row
+		for _, cell := range cells {
+			row = append(row, cell)
+		}
+		w.AppendRow(row)
+	}
+	return w.Render()
+}
