@@ -2,6 +2,7 @@ package subprocess
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -10,7 +11,6 @@ import (
 	"regexp"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"carillon/internal/errcode"
@@ -22,35 +22,54 @@ type Process struct {
 	Started time.Time
 
 	cmd   *exec.Cmd
-	stdin io.WriteCloser
-	done  chan struct{} // closed when the child has ended
-	err   error         // why it ended; read only after done is closed
-	tail  tailBuffer    // the end of its output
+	stdin io.WriteCloser // nil if Command.Stdin is set
+	log   io.Closer      // closed when the child has ended; may be nil
+	tail  Tail           // the end of the log
+
+	killGroup    func() // does nothing unless the child is in a GuardedGroup
+	abandonAfter time.Duration
+
+	done chan struct{} // closed when the child has ended
+	err  error         // why the child ended; read only after done is closed
 }
 
-// Start runs command as a child. Its environment is this process's plus env. Its output
-// goes to out, which is closed when the child has ended. The child gets its own process
-// group, so that Ctrl-C at the terminal reaches only this process.
-func Start(name string, command, env []string, out io.WriteCloser) (*Process, error) {
-	p := &Process{Name: name, Started: time.Now(), done: make(chan struct{})}
-	p.cmd = exec.Command(command[0], command[1:]...)
-	p.cmd.Env = append(p.cmd.Environ(), env...)
-	output := io.MultiWriter(out, &p.tail)
-	p.cmd.Stdout = output
-	p.cmd.Stderr = output
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	var err error
-	if p.stdin, err = p.cmd.StdinPipe(); err == nil {
-		err = p.cmd.Start()
+// Wait returns nil once the child has ended by itself; Err then says whether it succeeded. Meanwhile Wait
+// calls poll every second, unless poll is nil. If ctx ends or poll fails first, Wait kills the child, and
+// returns the context's cause or poll's error.
+func (p *Process) Wait(ctx context.Context, poll func() error) error {
+	defer p.killOrAbandon()
+
+	for {
+		select {
+		case <-p.done:
+			return nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(time.Second):
+		}
+
+		if poll != nil {
+			if err := poll(); err != nil {
+				return err
+			}
+		}
 	}
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("start %s: %w", name, err), out.Close())
+}
+
+// killOrAbandon kills the child if it still runs, and waits for its end as long as Command.AbandonAfter allows.
+func (p *Process) killOrAbandon() {
+	p.killGroup()
+	p.Signal(os.Kill)
+
+	var abandon <-chan time.Time
+	if p.abandonAfter > 0 {
+		abandon = time.After(p.abandonAfter)
 	}
-	go func() { // returns when the child has ended
-		p.err = errors.Join(p.cmd.Wait(), out.Close())
-		close(p.done)
-	}()
-	return p, nil
+	select {
+	case <-p.done:
+	case <-abandon:
+		p.CloseStdin()
+	}
 }
 
 // Done is closed when the child has ended.
@@ -102,14 +121,18 @@ func (p *Process) Kill() error {
 	return nil
 }
 
-// WriteStdin writes to the child's standard input.
+// WriteStdin writes to the child's standard input. Command.Stdin must have been nil.
 func (p *Process) WriteStdin(text string) error {
 	_, err := io.WriteString(p.stdin, text)
 	return err
 }
 
 // CloseStdin asks the child to end: Context in the child sees the end of its input.
-func (p *Process) CloseStdin() { p.stdin.Close() }
+func (p *Process) CloseStdin() {
+	if p.stdin != nil {
+		p.stdin.Close()
+	}
+}
 
 // Stop asks the child to end and kills it after timeout.
 func (p *Process) Stop(timeout time.Duration) {
@@ -147,16 +170,17 @@ func (p *Process) ExitError() error {
 	return errors.New("exit status 0")
 }
 
-// tailBuffer is a writer that keeps the end of what is written to it.
-type tailBuffer struct {
+// Tail is a writer that keeps the end of what is written to it.
+type Tail struct {
 	mu  sync.Mutex // guards buf
 	buf []byte
 }
 
-// tailSize is the number of bytes that a tailBuffer keeps at least.
+// tailSize is the number of bytes that a Tail keeps at least.
 const tailSize = 8 << 10
 
-func (t *tailBuffer) Write(b []byte) (int, error) {
+// Write implements io.Writer. It never fails.
+func (t *Tail) Write(b []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.buf = append(t.buf, b...)
@@ -166,7 +190,8 @@ func (t *tailBuffer) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (t *tailBuffer) String() string {
+// String returns the end of the text: at least its last 8 KiB.
+func (t *Tail) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return string(t.buf)

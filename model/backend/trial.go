@@ -7,12 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"carillon/internal/subprocess"
 )
 
 // trialTimeout limits a trial. From a cold disk, a GPU's plugin needs a minute to load its
@@ -87,40 +88,26 @@ type trial struct {
 // run waits until the process ends, or kills it after the timeout or when ctx ends.
 func (t trial) run(ctx context.Context) (TestResult, error) {
 	var stdout, stderr bytes.Buffer
-	cmd := exec.Command(t.command[0], t.command[1:]...)
-	cmd.Stdout, cmd.Stderr, cmd.Env = &stdout, &stderr, append(os.Environ(), t.env...)
-	stdin, err := cmd.StdinPipe() // closes with this process, which ends the trial too
-	if err == nil {
-		err = cmd.Start()
+	command := subprocess.Command{
+		Args:   t.command,
+		Env:    append(os.Environ(), t.env...),
+		Stdout: &stdout,
+		Stderr: &stderr,
+
+		// A process that hangs in the driver cannot be killed.
+		AbandonAfter: 5 * time.Second,
 	}
+	child, err := command.Start()
 	if err != nil {
 		return TestResult{}, fmt.Errorf("start its trial: %w", err)
 	}
-	defer stdin.Close()
-	ended := make(chan error, 1)
-	go func() { ended <- cmd.Wait() }()
-	timeout := time.NewTimer(t.timeout)
-	defer timeout.Stop()
-	select {
-	case err = <-ended:
-		return parseTrialResult(stdout.Bytes(), stderr.Bytes(), err)
-	case <-timeout.C:
-		err = fmt.Errorf("its trial took longer than %s", t.timeout)
-	case <-ctx.Done():
-		err = context.Cause(ctx)
-	}
-	kill(cmd, ended)
-	return TestResult{}, err
-}
 
-// kill kills the process. One that hangs in the driver cannot be killed: it is left
-// behind, with the goroutine that waits for it.
-func kill(cmd *exec.Cmd, ended <-chan error) {
-	_ = cmd.Process.Kill()
-	select {
-	case <-ended:
-	case <-time.After(5 * time.Second):
+	ctx, cancel := context.WithTimeoutCause(ctx, t.timeout, fmt.Errorf("its trial took longer than %s", t.timeout))
+	defer cancel()
+	if err := child.Wait(ctx, nil); err != nil {
+		return TestResult{}, err
 	}
+	return parseTrialResult(stdout.Bytes(), stderr.Bytes(), child.Err())
 }
 
 // parseTrialResult returns the result that an ended trial printed. If there is none, the

@@ -2,20 +2,20 @@ package grader
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"math"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 	"unicode/utf8"
 
 	"carillon/internal/bounded"
+	"carillon/internal/subprocess"
 	"carillon/job"
 )
 
@@ -84,79 +84,46 @@ func run(program string, answers []Answer, yield func() error) ([]float64, error
 	if err := os.WriteFile(filepath.Join(dir, script), []byte(program), 0o600); err != nil {
 		return nil, err
 	}
-	firstLine, _, _ := strings.Cut(strings.TrimPrefix(program, "#!"), "\n")
-	command := append(strings.Fields(firstLine), script) // the directory may not allow executing files
-	var output limited
-	var messages tail
-	cmd := exec.Command(command[0], command[1:]...)
-	cmd.Dir = dir
-	cmd.Stdin = &input
-	cmd.Stdout = &output
-	cmd.Stderr = &messages
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + os.Getenv("HOME"), "LC_ALL=C.UTF-8", "PYTHONHASHSEED=0"}
-	err = await(cmd, yield)
-	if len(output) > maxOutputBytes {
+
+	// The interpreter is called directly, because the directory may not allow executing files.
+	interpreter, _, _ := strings.Cut(strings.TrimPrefix(program, "#!"), "\n")
+	var stdout limited
+	var stderr subprocess.Tail
+	command := subprocess.Command{
+		Args:   append(strings.Fields(interpreter), script),
+		Dir:    dir,
+		Env:    []string{"PATH=" + os.Getenv("PATH"), "HOME=" + os.Getenv("HOME"), "LC_ALL=C.UTF-8", "PYTHONHASHSEED=0"},
+		Stdin:  &input,
+		Stdout: &stdout,
+		Stderr: &stderr,
+		Group:  subprocess.GuardedGroup,
+	}
+
+	err = runWithTimeout(command, yield)
+	if len(stdout) > maxOutputBytes {
 		return nil, errTooMuchOutput
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w: %s", err, bytes.TrimSpace(messages[max(0, len(messages)-400):]))
+		messages := stderr.String()
+		return nil, fmt.Errorf("%w: %s", err, strings.TrimSpace(messages[max(0, len(messages)-400):]))
 	}
-	return parseScores(string(output), len(answers))
+	return parseScores(string(stdout), len(answers))
 }
 
-// await runs a command, and then ends whatever it has started.
-func await(cmd *exec.Cmd, yield func() error) (err error) {
-	group, kill, err := newProcessGroup()
+// runWithTimeout runs a command until it ends, programTimeout passes or yield fails.
+func runWithTimeout(command subprocess.Command, yield func() error) error {
+	child, err := command.Start()
 	if err != nil {
 		return err
 	}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pgid: group}
-	cmd.WaitDelay = time.Second
-	if err := cmd.Start(); err != nil {
-		kill()
+
+	tooSlow := fmt.Errorf("it has not ended within %v", programTimeout)
+	ctx, cancel := context.WithTimeoutCause(context.Background(), programTimeout, tooSlow)
+	defer cancel()
+	if err := child.Wait(ctx, yield); err != nil {
 		return err
 	}
-	var exit error
-	done := make(chan struct{})
-	go func() {
-		exit = cmd.Wait()
-		close(done)
-	}()
-	defer func() {
-		kill()
-		_ = cmd.Process.Kill() // in case it has left the group
-		<-done
-	}()
-	for deadline := time.After(programTimeout); err == nil; {
-		select {
-		case <-done:
-			return exit
-		case <-deadline:
-			return fmt.Errorf("it has not ended within %v", programTimeout)
-		case <-time.After(time.Second):
-			if yield != nil {
-				err = yield()
-			}
-		}
-	}
-	return err
-}
-
-// newProcessGroup returns a process group that kill ends. It also ends if this process dies, because its leader waits on a pipe.
-func newProcessGroup() (id int, kill func(), err error) {
-	leader := exec.Command("/bin/sh", "-c", "read -r line; kill -9 0")
-	leader.Env = []string{}
-	leader.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if _, err := leader.StdinPipe(); err != nil {
-		return 0, nil, err
-	}
-	if err := leader.Start(); err != nil {
-		return 0, nil, err
-	}
-	return leader.Process.Pid, func() {
-		_ = syscall.Kill(-leader.Process.Pid, syscall.SIGKILL) // it exists until Wait
-		_ = leader.Wait()                                      // it reports the signal
-	}, nil
+	return child.Err()
 }
 
 var errTooMuchOutput = fmt.Errorf("it printed more than %d bytes; expected a line for each answer", maxOutputBytes)
@@ -169,15 +136,6 @@ func (l *limited) Write(p []byte) (int, error) {
 	if len(*l) > maxOutputBytes {
 		return 0, errTooMuchOutput
 	}
-	return len(p), nil
-}
-
-// tail keeps the last maxOutputBytes that are written to it.
-type tail []byte
-
-func (t *tail) Write(p []byte) (int, error) {
-	*t = append(*t, p...)
-	*t = (*t)[max(0, len(*t)-maxOutputBytes):]
 	return len(p), nil
 }
 
