@@ -114,7 +114,7 @@ var (
 	decoders = []string{"Model", nn.ForSequences, nn.ForTokens}
 )
 
-// otherTokenizers are the tokenizer classes of families whose weights are not read; make interop compares their tokens.
+// otherTokenizers are the tokenizer classes of families whose weights are not read; make e2e SUITE=interop compares their tokens.
 var otherTokenizers = map[string]string{
 	"electra": "ElectraTokenizer", "gemma": "GemmaTokenizer", "gpt_neox": "GPTNeoXTokenizer",
 	"mixtral": "LlamaTokenizer", "mt5": "T5Tokenizer",

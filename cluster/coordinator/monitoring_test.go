@@ -26,7 +26,7 @@ import (
 	"carillon/job"
 )
 
-var withPrometheus = flag.Bool("prometheus", false, "run the program prometheus (make monitoring)")
+var withPrometheus = flag.Bool("prometheus", false, "run the program prometheus (make e2e SUITE=monitoring)")
 
 const monitoringDir = "../../deploy/monitoring/"
 
@@ -68,7 +68,7 @@ func TestDeploymentsNameOnlyMetricsThatExist(t *testing.T) {
 // Every query of the dashboard has data, and KEDA's has none without a leader.
 func TestPrometheusScrapesACoordinator(t *testing.T) {
 	if !*withPrometheus {
-		t.Skip("with -prometheus only (make monitoring)")
+		t.Skip("with -prometheus only (make e2e SUITE=monitoring)")
 	}
 	c := newTestCluster(t, nil, "c1")
 	id := job.NewNodeID("n1")

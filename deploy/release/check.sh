@@ -1,5 +1,5 @@
 #!/bin/sh
-# make release-check: tests what make release has built, as root. The wheel must train with XLA as nobody, with a read-only home
+# make e2e SUITE=release: tests what make release has built, as root. The wheel must train with XLA as nobody, with a read-only home
 # and without a network, and give the bits of a plain go build.
 set -eu
 dir=$(mktemp -d)

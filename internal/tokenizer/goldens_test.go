@@ -10,7 +10,7 @@ import (
 )
 
 // fixtureNames are the tokenizers with golden values from the reference implementation. All have
-// small vocabularies of our own; testdata/small.py makes some. make interop tests published ones.
+// small vocabularies of our own; testdata/small.py makes some. make e2e SUITE=interop tests published ones.
 var fixtureNames = []string{
 	"small-gpt2", "llama3", "qwen2", "bert-uncased", "bert-cased", "t5", "t5-nonlegacy", "small-llama2", "small-llama2-nonlegacy",
 }

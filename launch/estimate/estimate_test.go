@@ -75,7 +75,7 @@ func TestFLOPsAreThoseOfTheLiterature(t *testing.T) {
 	checkNear(t, "FLOPs", flops, 6*1.2358e9*2048+16*9*2048*2048*2048, 0.01)
 }
 
-// make accelerators gives 26.9 ms for the compiled programs of this lane.
+// make e2e SUITE=accelerators gives 26.9 ms for the compiled programs of this lane.
 func TestDeviceTimeIsNearTheCompilers(t *testing.T) {
 	testtool.Long(t)
 	e := estimate(t, llama1B(t, "method=lora", "lora.r=8", "lora.target_modules=all-linear", "lanes=1"),

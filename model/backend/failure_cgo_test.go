@@ -18,7 +18,7 @@ import (
 // A program's output fits into the pool, and its temporary memory does not. XLA would allocate the first, and never free it.
 func TestAFailedProgramKeepsNoMemory(t *testing.T) {
 	if os.Getenv(backendtest.DeviceEnv) != backend.CUDA {
-		t.Skip("it needs XLA's allocator for GPUs (make test-gpu)")
+		t.Skip("it needs XLA's allocator for GPUs (make e2e SUITE=gpu)")
 	}
 
 	const (

@@ -1,4 +1,4 @@
-"""answers.py DIR <JOB: the steps of DPO or GRPO with TRL, for make bench-jobs. See jobs.py for JOB.
+"""answers.py DIR <JOB: the steps of DPO or GRPO with TRL, for make bench SUITE=jobs. See jobs.py for JOB.
 
 GRPO gets the same prompts, and the graders of recipes/sums.yaml. Each side samples its own answers.
 """

@@ -120,7 +120,7 @@ func (j *jobs) check(ctx context.Context) (versions string, err error) {
 }
 
 func (r *report) describeJobs(pairs int, versions string) {
-	r.printf("Measured with `make bench-jobs SMS=FILE` on %s, on %s; %s.", today(), machine(), versions)
+	r.printf("Measured with `make bench SUITE=jobs SMS=FILE` on %s, on %s; %s.", today(), machine(), versions)
 	r.printf("FILE is the [SMS Spam Collection](https://archive.ics.uci.edu/dataset/228/sms+spam+collection): " +
 		"the file `SMSSpamCollection`, or a CSV file of it.")
 	r.printf("All figures are wall times, and medians over %d pairs of alternating runs.\n", pairs)

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The other side of make bench-jobs (test/bench/jobs.go): transformers and PEFT, with their defaults.
+"""The other side of make bench SUITE=jobs (test/bench/jobs.go): transformers and PEFT, with their defaults.
 
     pip install torch transformers==4.57.6 peft
     python3 test/bench/jobs.py whole DIR <JOB        repeats a run of Carillon with Trainer

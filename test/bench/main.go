@@ -6,7 +6,7 @@
 // median of the ratios. So it does not matter if the machine is busy for a while.
 // Absolute times depend on the processor, which is named next to them.
 //
-//   - default jobs beside Trainer (make bench-jobs): a built carillon, in 5 pairs, because a pair takes up to
+//   - default jobs beside Trainer (make bench SUITE=jobs): a built carillon, in 5 pairs, because a pair takes up to
 //     a minute (jobs.go, test/bench/jobs.py)
 //   - gradient and optimizer: the benchmarks of their packages (gotest.go)
 //   - the rest of a step: processes that do everything in a step except the gradient (overhead.go)

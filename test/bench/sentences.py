@@ -1,4 +1,4 @@
-"""sentences.py DIR <JOB: the steps of an embedding model with sentence-transformers, for make bench-jobs. See jobs.py for JOB.
+"""sentences.py DIR <JOB: the steps of an embedding model with sentence-transformers, for make bench SUITE=jobs. See jobs.py for JOB.
 
 The loop does the work of a step of SentenceTransformerTrainer, except for tokenizing and logging.
 """

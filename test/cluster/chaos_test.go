@@ -22,7 +22,7 @@ import (
 )
 
 var (
-	minutes = flag.Float64("minutes", 0, "train under random faults for so many minutes (make chaos)")
+	minutes = flag.Float64("minutes", 0, "train under random faults for so many minutes (make e2e SUITE=chaos)")
 	seed    = flag.Uint64("seed", 1, "with -minutes: which faults strike, and in which order")
 	pause   = flag.Duration("pause", 30*time.Second, "with -minutes: the longest time without a step that a cluster may need to recover")
 )
@@ -70,7 +70,7 @@ const (
 // majority of the coordinators and min_nodes machines are healthy.
 func TestChaos(t *testing.T) {
 	if *minutes == 0 {
-		t.Skip("with -minutes only (make chaos)")
+		t.Skip("with -minutes only (make e2e SUITE=chaos)")
 	}
 	c := startChaos(t)
 	c.end = time.Now().Add(time.Duration(*minutes * float64(time.Minute)))

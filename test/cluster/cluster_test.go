@@ -264,7 +264,7 @@ func (c *cluster) awaitStep(step uint64) api.Status {
 // node leaves after a spot notice, one is killed, and one joins that accepts no connections.
 func TestClusterMakesTheSameBits(t *testing.T) {
 	if !*full {
-		t.Skip("with -cluster only (make cluster-test)")
+		t.Skip("with -cluster only (make e2e SUITE=cluster)")
 	}
 	c := start(t)
 	mock := testtool.Build(t, "github.com/aws/amazon-ec2-metadata-mock", "cmd/ec2-metadata-mock")

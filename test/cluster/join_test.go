@@ -31,7 +31,7 @@ const cardSpeed = 50e6
 // -layers), and whether the others' steps take longer meanwhile, for docs/cluster/fault-tolerance.md.
 func TestJoining(t *testing.T) {
 	if *trials == 0 {
-		t.Skip("with -trials only (make resilience)")
+		t.Skip("with -trials only (make bench SUITE=recovery)")
 	}
 	c := createChaos(t, fmt.Sprintf(largeLayers, *layers), 0.4)
 	for _, name := range names(nodeNames)[:4] {

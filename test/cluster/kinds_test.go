@@ -14,7 +14,7 @@ import (
 // Three nodes, of which one uses AVX2 alone on one core and one is killed, make the bits of one undisturbed node.
 func TestMachinesOfTwoKinds(t *testing.T) {
 	if !*full || runtime.GOARCH != "amd64" {
-		t.Skip("with -cluster only (make cluster-test), on x86-64")
+		t.Skip("with -cluster only (make e2e SUITE=cluster), on x86-64")
 	}
 	c := start(t)
 	recipe := []string{"recipes/demo.yaml", "--json", "--set", "max_steps=60"}

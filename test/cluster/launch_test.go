@@ -24,7 +24,7 @@ const launchSteps = 24
 // hosts are loopback addresses.
 func setupLaunch(t *testing.T) (c *cluster, recipe []string) {
 	if !*full {
-		t.Skip("with -cluster only (make cluster-test)")
+		t.Skip("with -cluster only (make e2e SUITE=cluster)")
 	}
 	c = &cluster{t: t, dir: t.TempDir(), running: map[string]*process{}}
 	c.bin = c.path("carillon")

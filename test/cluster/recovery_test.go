@@ -12,12 +12,12 @@ import (
 	"carillon/cluster/api"
 )
 
-var trials = flag.Int("trials", 0, "measure so many times how long a cluster needs to recover (make resilience)")
+var trials = flag.Int("trials", 0, "measure so many times how long a cluster needs to recover (make bench SUITE=recovery)")
 
 // TestRecovery measures how long the others need after a SIGKILL, for docs/cluster/fault-tolerance.md.
 func TestRecovery(t *testing.T) {
 	if *trials == 0 {
-		t.Skip("with -trials only (make resilience)")
+		t.Skip("with -trials only (make bench SUITE=recovery)")
 	}
 	c := startChaos(t)
 	c.submitEndless()
@@ -96,7 +96,7 @@ const minShare = 0.8
 // them is killed again and again, and started at once, for docs/cluster/fault-tolerance.md.
 func TestRandomKills(t *testing.T) {
 	if *trials == 0 {
-		t.Skip("with -trials only (make resilience)")
+		t.Skip("with -trials only (make bench SUITE=recovery)")
 	}
 	c := startChaos(t)
 	c.submitEndless()

@@ -58,7 +58,7 @@ func (c *cluster) awaitOutput(pattern string, args ...string) string {
 // Two users' jobs of one name share four machines. An urgent job takes three of them, and then the leader and a machine are killed.
 func TestATeamSharesFourMachines(t *testing.T) {
 	if !*full {
-		t.Skip("with -cluster only (make cluster-test)")
+		t.Skip("with -cluster only (make e2e SUITE=cluster)")
 	}
 	c := &chaos{cluster: start(t), backend: backend.Go}
 	c.devices = []string{"--devices", c.backend}

@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	enabled = flag.Bool("gpu", false, "run the tests on NVIDIA GPUs, or on emulated ones (make test-gpu)")
+	enabled = flag.Bool("gpu", false, "run the tests on NVIDIA GPUs, or on emulated ones (make e2e SUITE=gpu)")
 	program = flag.String("carillon", "", "the `path` of the carillon program to test (default: build it)")
 )
 
@@ -133,7 +133,7 @@ func whichGPUs() string {
 func begin(t *testing.T) {
 	t.Helper()
 	if !*enabled {
-		t.Skip("it needs -gpu (make test-gpu)")
+		t.Skip("it needs -gpu (make e2e SUITE=gpu)")
 	}
 	if emulated {
 		t.Parallel()
@@ -148,7 +148,7 @@ func needEmulator(t *testing.T) {
 	}
 }
 
-// notInShort leaves a test out of make test-gpu SHORT=1.
+// notInShort leaves a test out of make e2e SUITE=gpu SHORT=1.
 func notInShort(t *testing.T) {
 	t.Helper()
 	if testing.Short() {

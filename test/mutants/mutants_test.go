@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	run    = flag.Bool("mutants", false, "compile each mutant, and run its tests (make mutants)")
+	run    = flag.Bool("mutants", false, "compile each mutant, and run its tests (make e2e SUITE=mutants)")
 	update = flag.Bool("update", false, "write the table of test/mutants/README.md")
 )
 

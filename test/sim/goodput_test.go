@@ -15,13 +15,13 @@ import (
 // These tests measure goodput for docs/cluster/spot.md: the time of the lanes of all kept steps, over the time of all machines.
 
 var (
-	spotTraces = flag.String("traces", "", "a pattern of preemption traces in SkyPilot's format, for make goodput")
+	spotTraces = flag.String("traces", "", "a pattern of preemption traces in SkyPilot's format, for make bench SUITE=goodput")
 	traceHours = flag.Int("hours", 4, "how many hours of each trace are simulated")
 )
 
 func needsTraces(t *testing.T) {
 	if *spotTraces == "" {
-		t.Skip("a measurement: run make goodput")
+		t.Skip("a measurement: run make bench SUITE=goodput")
 	}
 }
 

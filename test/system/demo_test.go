@@ -11,11 +11,11 @@ import (
 	"carillon/job"
 )
 
-// TestBits is what make bits runs: it checks the same bits for the demo's recipe and base model,
+// TestBits is what make e2e SUITE=determinism runs: it checks the same bits for the demo's recipe and base model,
 // on the best available backend, and prints a table of hashes.
 func TestBits(t *testing.T) {
 	if !*bits {
-		t.Skip("takes ten minutes; run make bits")
+		t.Skip("takes ten minutes; run make e2e SUITE=determinism")
 	}
 	be := backendtest.Open(t).Kind()
 	var table strings.Builder

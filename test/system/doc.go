@@ -9,5 +9,5 @@
 // adapter's SHA-256 must be the same, every step must be recorded once with the same
 // digest, and every drill must have fired.
 //
-// With -bits (make bits) it does the same with recipes/demo.yaml and the demo's base model.
+// With -bits (make e2e SUITE=determinism) it does the same with recipes/demo.yaml and the demo's base model.
 package system

@@ -17,7 +17,7 @@ import (
 	"carillon/run"
 )
 
-var fakeGPU = flag.Bool("fakegpu", false, "run all tests on the stand-in for a device (make fakegpu)")
+var fakeGPU = flag.Bool("fakegpu", false, "run all tests on the stand-in for a device (make e2e SUITE=fakegpu)")
 
 // randomLlama returns a job that trains a Llama from random weights in bf16. Its tokens are bytes.
 func randomLlama(t *testing.T, width, hidden, layers int, set ...string) job.Spec {

@@ -204,7 +204,7 @@ func (a *attacker) fuzz(round uint64, file string) {
 
 func TestHostileClients(t *testing.T) {
 	if *hostileFor == 0 {
-		t.Skip("run make hostile")
+		t.Skip("run make e2e SUITE=hostile")
 	}
 	dir := t.TempDir()
 	files := bombs()

@@ -1,4 +1,4 @@
-// Package mlflowtest is a tracking server for tests that cannot depend on Python. make interop uses the real one.
+// Package mlflowtest is a tracking server for tests that cannot depend on Python. make e2e SUITE=interop uses the real one.
 package mlflowtest
 
 import (

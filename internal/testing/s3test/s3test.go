@@ -38,7 +38,7 @@ type Server struct {
 }
 
 // EndpointEnv names the variable with the URL of a running server, which Start then uses for tests without TLS. The server must
-// have the credentials above, and a bucket named "bucket". make infrastructure sets it for MinIO and SeaweedFS.
+// have the credentials above, and a bucket named "bucket". make e2e SUITE=infrastructure sets it for MinIO and SeaweedFS.
 const EndpointEnv = "CARILLON_TEST_S3"
 
 // Address returns the address of a prefix in the server's bucket.
