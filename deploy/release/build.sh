@@ -6,7 +6,8 @@ umask 022
 [ -z "$(git status --porcelain)" ] || { echo "commit or remove your changes first: a release is built from a commit" >&2 && exit 1; }
 tools=${RELEASE_TOOLS:-$PWD/out/release-tools}
 [ -d "$tools" ] || micromamba create --yes --quiet --prefix "$tools" --file deploy/release/environment.yml
-tag=$(git describe --tags --exact-match --match 'v*' 2>/dev/null) || tag=v0.0.0+g$(git rev-parse --short=12 HEAD)
+release=v$(sed -n 's/^const release = "\(.*\)"$/\1/p' internal/version/version.go)
+tag=$(git describe --tags --exact-match --match "$release" 2>/dev/null) || tag=$release+$(git rev-parse --short=12 HEAD)
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 export PATH="$tools/bin:$PATH" VERSION="${tag#v}" SOURCE_DATE_EPOCH TZ=UTC SYFT_CHECK_FOR_APP_UPDATE=false
 export SYFT_GOLANG_SEARCH_LOCAL_MOD_CACHE_LICENSES=true SYFT_GOLANG_LOCAL_MOD_CACHE_DIR="$(go env GOMODCACHE)"

@@ -1,22 +1,42 @@
-// Package version names the version of Carillon in this program, as Go has recorded it at the build.
+// Package version names the version of Carillon in this program.
 package version
 
 import (
 	"runtime/debug"
-	"slices"
+	"strings"
 	"sync"
 )
 
-// Program returns the version, which names the commit that the program was built from. It is "(devel)" if Go has not
-// recorded one.
+// release is the newest version in CHANGELOG.md. deploy/release/build.sh reads this line.
+const release = "0.1.0"
+
+// Program returns the version. It is "0.1.0" only for a build of that tag. Other builds add their commit, as in
+// "0.1.0+525a634d01ab", or "+dev" if Go has not recorded one.
 func Program() string { return program() }
 
 var program = sync.OnceValue(func() string {
-	if info, ok := debug.ReadBuildInfo(); ok {
-		modules := append([]*debug.Module{&info.Main}, info.Deps...)
-		if i := slices.IndexFunc(modules, func(m *debug.Module) bool { return m.Path == "carillon" && m.Version != "" }); i >= 0 {
-			return modules[i].Version
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		return fromModule("")
+	}
+
+	for _, dependency := range info.Deps {
+		if dependency.Path == "carillon" {
+			return fromModule(dependency.Version)
 		}
 	}
-	return "(devel)"
+	return fromModule(info.Main.Version)
 })
+
+// fromModule converts the module version that Go has recorded. A pseudo-version ends with a hyphen and the commit.
+func fromModule(recorded string) string {
+	if strings.TrimSuffix(recorded, "+dirty") == "v"+release {
+		return strings.TrimPrefix(recorded, "v")
+	}
+
+	i := strings.LastIndex(recorded, "-")
+	if i < 0 {
+		return release + "+dev"
+	}
+	return release + "+" + strings.ReplaceAll(recorded[i+1:], "+", ".")
+}

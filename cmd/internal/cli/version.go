@@ -8,6 +8,7 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/internal/cluster/wire"
+	"carillon/internal/version"
 	"carillon/model/backend"
 	steps "carillon/train" // train is a verb here
 )
@@ -23,7 +24,7 @@ func versionText() string {
 		xla = "with XLA"
 	}
 	return fmt.Sprintf("carillon %s\nrevision %s\n%s %s/%s, %s\nformats: checkpoint %d, messages %d, training protocol %d\n",
-		cmp.Or(info.Main.Version, "(unknown)"), revision(info), cmp.Or(info.GoVersion, "go (unknown)"), runtime.GOOS, runtime.GOARCH, xla,
+		version.Program(), revision(info), cmp.Or(info.GoVersion, "go (unknown)"), runtime.GOOS, runtime.GOARCH, xla,
 		checkpoint.Version, wire.Version, steps.Protocol)
 }
 
