@@ -1,4 +1,4 @@
-package carillon_test
+package training
 
 import (
 	"encoding/json"
@@ -20,7 +20,7 @@ import (
 
 // defaultsFile has the settings of jobs whose recipes leave nearly everything to the defaults. The jobs in pinsFile set
 // their learning rate, lanes and steps, so they would not notice a changed default.
-const defaultsFile = "test/defaults.tsv"
+const defaultsFile = "defaults.tsv"
 
 // defaultsCase is a recipe with a base model, a dataset, a method and little else.
 type defaultsCase struct {

@@ -1,4 +1,4 @@
-package carillon_test
+package training
 
 import (
 	"flag"
@@ -24,7 +24,7 @@ var update = flag.Bool("update", false, "rewrite "+pinsFile+" with the hashes th
 
 // pinsFile has a line for each of pinnedJobs. Its hashes hold on every x86-64 processor with AVX2 and FMA and, except for
 // fitted classifiers, on arm64.
-const pinsFile = "test/pins.tsv"
+const pinsFile = "pins.tsv"
 
 const llama = `{"model_type": "llama", "architectures": ["LlamaForCausalLM"], "vocab_size": 260, "hidden_size": 64, "intermediate_size": 64,
 "num_hidden_layers": 1, "num_attention_heads": 2, "num_key_value_heads": 1, "max_position_embeddings": 64, "eos_token_id": 259}`

@@ -1,4 +1,4 @@
-package carillon_test
+package training
 
 import (
 	"fmt"
