@@ -7,6 +7,7 @@ import (
 	"carillon/eval"
 	"carillon/internal/data/schema"
 	"carillon/job/tasks"
+	"carillon/predict"
 )
 
 // Model is a model that is ready to predict. Only one goroutine at a time may use the models that were opened together.
@@ -15,17 +16,17 @@ type Model struct {
 	Task   tasks.Task // a recipe's task_type
 	Labels []string   // the names of a classifier's classes
 
-	opened *eval.Model
+	opened *predict.Model
 }
 
-func newModel(m *eval.Model) *Model {
+func newModel(m *predict.Model) *Model {
 	return &Model{Name: m.Name, Task: m.Task, Labels: m.Labels, opened: m}
 }
 
 // Open opens a model: the directory of a run, an adapter or a full model, or a name on the Hugging Face Hub.
 // Close it when you are done.
 func Open(ctx context.Context, env Env, name string) (*Model, error) {
-	m, err := eval.Open(ctx, env, name)
+	m, err := predict.Open(ctx, env, name)
 	if err != nil {
 		return nil, err
 	}
@@ -34,7 +35,7 @@ func Open(ctx context.Context, env Env, name string) (*Model, error) {
 
 // OpenAll opens several models. Those with the same base model share one copy of it.
 func OpenAll(ctx context.Context, env Env, o OpenOptions, names ...NamedModel) ([]*Model, error) {
-	opened, err := eval.OpenAll(ctx, env, o, names)
+	opened, err := predict.OpenAll(ctx, env, o, names)
 	if err != nil {
 		return nil, err
 	}
@@ -82,12 +83,12 @@ func (m *Model) Generate(ctx context.Context, o PredictOptions, prompts ...strin
 // Chat returns the assistant's next message, which may call the conversation's tools. If the conversation is too long, the error
 // is a [*PromptError].
 func (m *Model) Chat(ctx context.Context, c Conversation, config GenerationConfig) (Answer, error) {
-	return m.opened.Chat(ctx, c, config)
+	return m.opened.Generator().Chat(ctx, c, config)
 }
 
 // Embed returns a vector of length 1 for each text, as [texts][dimensions], and the number of their tokens.
 func (m *Model) Embed(ctx context.Context, texts ...string) (vectors [][]float64, tokens int, err error) {
-	return m.opened.Embed(ctx, texts...)
+	return m.opened.Embedder().Embed(ctx, texts...)
 }
 
 // Rerank returns a prediction for each document, in their order. Its Value is higher if the document is more relevant to the query.
@@ -97,7 +98,7 @@ func (m *Model) Rerank(ctx context.Context, query string, documents ...string) (
 
 // Evaluate evaluates the model on all records of a labeled file. The function [Evaluate] has more options.
 func (m *Model) Evaluate(ctx context.Context, file string) (*Result, error) {
-	return m.opened.Evaluate(ctx, file)
+	return eval.Evaluate(ctx, m.opened, file)
 }
 
 // PredictStream is [Model.Predict] for any number of inputs. It passes them to write in chunks, with their predictions. If an input
@@ -109,14 +110,14 @@ func (m *Model) PredictStream(ctx context.Context, inputs InputStream, o Predict
 // StreamFile returns the records of a file as the inputs for [Model.PredictStream]. Unless d names their columns, these are the
 // ones of the training data. The file is read twice, so it must not be a pipe.
 func (m *Model) StreamFile(ctx context.Context, d Dataset) (InputStream, error) {
-	return m.opened.StreamFile(ctx, d)
+	return m.opened.Reader().StreamFile(ctx, d)
 }
 
 // StreamTexts returns texts as the inputs for Model.PredictStream. Model.StreamFile does that for a data file.
-func StreamTexts(texts ...string) InputStream { return eval.StreamTexts(texts...) }
+func StreamTexts(texts ...string) InputStream { return predict.StreamTexts(texts...) }
 
 // StreamLines returns the lines of r as the inputs for Model.PredictStream. name is for errors.
-func StreamLines(name string, r io.Reader) InputStream { return eval.StreamLines(name, r) }
+func StreamLines(name string, r io.Reader) InputStream { return predict.StreamLines(name, r) }
 
 // NewTableFile returns a file for the chunks of Model.PredictStream: CSV if its name ends in .csv, and otherwise JSON Lines.
-func NewTableFile(path string) *TableFile { return eval.NewTableFile(path) }
+func NewTableFile(path string) *TableFile { return predict.NewTableFile(path) }

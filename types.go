@@ -15,6 +15,7 @@ import (
 	"carillon/launch/steptime"
 	"carillon/model/infer"
 	"carillon/objstore"
+	"carillon/predict"
 	"carillon/run"
 )
 
@@ -67,7 +68,7 @@ type (
 // How a model is used.
 type (
 	// OpenOptions name the base model for OpenAll, and its precision.
-	OpenOptions = eval.OpenOptions
+	OpenOptions = predict.OpenOptions
 	// Evaluation names Models and their Data. WithBase, By and Answers add to the scores.
 	Evaluation = eval.Evaluation
 	// Report is the scores of one model in an Evaluation.
@@ -75,23 +76,23 @@ type (
 	// ForgettingReport says how far a language model has moved from its base model.
 	ForgettingReport = eval.ForgettingReport
 	// NamedModel is the path of a model, and a name for it.
-	NamedModel = eval.NamedModel
+	NamedModel = predict.NamedModel
 	// Result is an evaluation: one outcome for each record. Its method Scores computes the metrics.
 	Result = eval.Result
 	// Prediction is a class, labels, a number or an answer.
-	Prediction = eval.Prediction
+	Prediction = predict.Prediction
 	// PredictOptions configure generation for a language model.
-	PredictOptions = eval.PredictOptions
+	PredictOptions = predict.Options
 	// Table is records with their predictions, for a CSV or JSON file.
-	Table = eval.Table
+	Table = predict.Table
 	// TableFile is a CSV or JSON Lines file that is written one Chunk at a time.
-	TableFile = eval.TableFile
+	TableFile = predict.TableFile
 	// InputStream is the inputs for Model.PredictStream. They are read as they are needed.
-	InputStream = eval.InputStream
+	InputStream = predict.InputStream
 	// Chunk is consecutive inputs of a stream, with their predictions.
-	Chunk = eval.Chunk
+	Chunk = predict.Chunk
 	// NoUsableInputError says that a model can take none of its inputs.
-	NoUsableInputError = eval.NoUsableInputError
+	NoUsableInputError = predict.NoUsableInputError
 
 	// Message is a turn of a conversation.
 	Message = chat.Message
@@ -166,10 +167,10 @@ var (
 	ErrOtherBackend      = leader.ErrOtherBackend      // a node's backend gives different bits, and mixed is not set
 	ErrDamagedCheckpoint = leader.ErrDamagedCheckpoint // the state is lost; Resume continues from an older checkpoint
 	ErrDataChanged       = eval.ErrDataChanged         // the validation examples are no longer the run's
-	ErrNoBase            = eval.ErrNoBase              // an adapter's base model cannot be found
-	ErrNoReference       = eval.ErrNoReference         // the model was stored without hashes and probes
-	ErrNoChat            = eval.ErrNoChat              // the model answers only a single message
+	ErrNoBase            = predict.ErrNoBase           // an adapter's base model cannot be found
+	ErrNoReference       = predict.ErrNoReference      // the model was stored without hashes and probes
+	ErrNoChat            = predict.ErrNoChat           // the model answers only a single message
 	ErrNoTemplate        = infer.ErrNoTemplate         // a conversation needs a chat template
 	ErrTooLong           = infer.ErrTooLong            // a text has more tokens than the model takes
-	ErrNoText            = eval.ErrNoText              // the model predicts classes or numbers
+	ErrNoText            = predict.ErrNoText           // the model predicts classes or numbers
 )

@@ -2,14 +2,9 @@ package eval
 
 import (
 	"cmp"
-	"context"
-	"fmt"
-	"slices"
 	"strings"
 
 	"carillon/internal/data/schema"
-	"carillon/internal/model/sentence"
-	"carillon/model"
 )
 
 // Classes returns the true and the predicted classes of a measured outcome's text, as the model spells them. They are nil
@@ -42,38 +37,4 @@ func (d *Data) Like(examples []schema.Example) *Data {
 		unlabeled: d.unlabeled,
 		untrusted: d.untrusted,
 	}
-}
-
-// Untuned returns the model that m's training started from: a run's init_from, or else the base. It is closed with
-// m. It is an error if that model cannot do m's task.
-func Untuned(ctx context.Context, m *Model) (*Model, error) {
-	name := cmp.Or(m.initFrom, m.BaseName)
-	if name == "" {
-		return nil, fmt.Errorf("%s does not say which model it was trained from", m.Name)
-	}
-	if m.initFrom == "" && !m.Task.HasHead() {
-		return m.Base(ctx)
-	}
-	dir, err := m.loader.locate(ctx, name)
-	if err != nil {
-		return nil, err
-	}
-	if m.initFrom == "" && model.Classes(dir) == nil && !model.IsRegression(dir) && !sentence.HasClassifier(dir) {
-		return nil, otherTaskError{error: fmt.Errorf("the base model has no head for task_type %s", m.Task)}
-	}
-	start, err := m.loader.open(ctx, NamedModel{Path: name})
-	if err == nil && !predictAlike(m, start) {
-		err = otherTaskError{error: fmt.Errorf("%s does not predict the same classes or numbers", name)}
-	}
-	return start, err
-}
-
-// otherTaskError says that the model which a training started from cannot do its task.
-type otherTaskError struct{ error }
-
-func predictAlike(m, other *Model) bool {
-	if m.Task.HasHead() && !m.Task.HasClasses() {
-		return other.Task == m.Task && m.Input.Unit.Near(other.Input.Unit)
-	}
-	return other.Task == m.Task && slices.Equal(slices.Sorted(slices.Values(m.Labels)), slices.Sorted(slices.Values(other.Labels)))
 }

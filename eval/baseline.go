@@ -4,22 +4,30 @@ import (
 	"slices"
 
 	"carillon/metrics"
+	"carillon/predict"
 )
 
 // baseline predicts without the model. ok is false if it has no prediction for the record.
-type baseline func(*Outcome) (p Prediction, ok bool)
+type baseline func(*Outcome) (out baselineOutput, ok bool)
+
+// baselineOutput is what a baseline gives for one record.
+type baselineOutput struct {
+	prediction predict.Prediction
+	ranking    metrics.Values // the metrics of the record's query, if the task ranks documents
+}
 
 // column returns the baseline whose predictions are in a column of the records.
 func column(name string) baseline {
-	return func(o *Outcome) (Prediction, bool) {
+	return func(o *Outcome) (baselineOutput, bool) {
 		x, ok := o.Example.AnsweredBy(name)
-		return Prediction{Class: x.Label, Value: x.Value, Labels: x.Labels, Answer: x.Completion}, ok
+		p := predict.Prediction{Class: x.Label, Value: x.Value, Labels: x.Labels, Answer: x.Completion}
+		return baselineOutput{prediction: p}, ok
 	}
 }
 
 // alternative returns the baseline whose predictions are kept with the outcomes.
 func alternative(kind metrics.Alternative) baseline {
-	return func(o *Outcome) (Prediction, bool) {
+	return func(o *Outcome) (baselineOutput, bool) {
 		p, ok := o.alternatives[kind]
 		return p, ok
 	}
@@ -32,7 +40,8 @@ func (r *Result) beside(b baseline) (ours, theirs *Result) {
 	for _, o := range r.measured() {
 		if p, ok := b(o); ok {
 			other := *o
-			other.Prediction = p
+			other.Prediction = p.prediction
+			other.ranking = p.ranking
 			other.Answered = true
 			ours.Outcomes = append(ours.Outcomes, *o)
 			theirs.Outcomes = append(theirs.Outcomes, other)

@@ -15,6 +15,7 @@ import (
 	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/model/export"
+	"carillon/predict"
 	"carillon/run"
 )
 
@@ -88,8 +89,8 @@ func Validation(c *data.Corpus, spec job.Spec) (*Data, error) {
 
 // ReadValidation reads the validation examples of a recipe. If hash is not "", it is the examples_sha256 of a run, and other
 // examples are an error.
-func (m *Model) ReadValidation(ctx context.Context, r recipe.Recipe, hash string) (*Data, error) {
-	c, spec, err := m.loadCorpus(ctx, r)
+func ReadValidation(ctx context.Context, m *predict.Model, r recipe.Recipe, hash string) (*Data, error) {
+	c, spec, err := loadCorpus(ctx, m, r)
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
@@ -107,8 +108,8 @@ func (m *Model) ReadValidation(ctx context.Context, r recipe.Recipe, hash string
 }
 
 // loadCorpus reads a recipe's data as its training does, and returns the recipe's spec for it.
-func (m *Model) loadCorpus(ctx context.Context, r recipe.Recipe) (*data.Corpus, job.Spec, error) {
-	env, spec := m.loader.env, r.Spec()
+func loadCorpus(ctx context.Context, m *predict.Model, r recipe.Recipe) (*data.Corpus, job.Spec, error) {
+	env, spec := m.Env(), r.Spec()
 
 	// The base model matters only if the recipe leaves types to be inferred.
 	base := tasks.Decoder

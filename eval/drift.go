@@ -12,6 +12,7 @@ import (
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model"
+	"carillon/predict"
 	"carillon/run"
 	"carillon/shard"
 )
@@ -20,9 +21,9 @@ import (
 // record once. For a language model, Watch caches the hidden states, not the logits, which are far larger.
 type Watch struct {
 	data    *Data
-	start   *Model  // nil if the initial model has no head for the task
-	before  *Result // nil without start
-	records *Result // of a language model: which records are measured
+	start   *predict.Model // nil if the initial model has no head for the task
+	before  *Result        // nil without start
+	records *Result        // of a language model: which records are measured
 	rows    []watchedRow
 }
 
@@ -35,8 +36,8 @@ type watchedRow struct {
 	states  []float32 // [len(at), d]: the hidden states of Watch.start there
 }
 
-// Forgetting compares a language model with its base on all records.
-func (m *Model) Forgetting(ctx context.Context, d *Data) (f run.Forgetting, err error) {
+// forgettingOf compares a language model with its base on all records.
+func forgettingOf(ctx context.Context, m *predict.Model, d *Data) (f run.Forgetting, err error) {
 	base, err := m.Base(ctx)
 	if err != nil {
 		return f, err
@@ -50,28 +51,28 @@ func (m *Model) Forgetting(ctx context.Context, d *Data) (f run.Forgetting, err 
 
 // NewWatch prepares the comparison of m, and of other checkpoints of its run, with start. For a language model it takes
 // records from all over the data, until they have maxTokens. For labels or numbers start may be nil.
-func NewWatch(ctx context.Context, m, start *Model, d *Data, maxTokens int) (w *Watch, err error) {
+func NewWatch(ctx context.Context, m, start *predict.Model, d *Data, maxTokens int) (w *Watch, err error) {
 	w = &Watch{data: d, start: start}
 	switch {
 	case m.Task.PredictsTokens():
 		err = w.takeRows(ctx, m, maxTokens)
 	case start != nil:
-		w.before, err = start.EvaluateData(ctx, d, Options{})
+		w.before, err = EvaluateData(ctx, start, d, Options{})
 	}
 	return w, err
 }
 
 // takeRows tokenizes the records for m, and runs the initial model on them.
-func (w *Watch) takeRows(ctx context.Context, m *Model, maxTokens int) error {
-	m, err := m.forData(w.data)
+func (w *Watch) takeRows(ctx context.Context, m *predict.Model, maxTokens int) error {
+	m, err := forData(m, w.data)
 	if err == nil {
 		err = checkWatchable(m.Task, w.data)
 	}
 	if err != nil {
 		return job.BadInput(err)
 	}
-	meter := newLossMeter(m)
-	tokens, err := meter.tokenize(ctx, w.data.Examples)
+	meter := lossMeter{model: m}
+	tokens, err := predict.Tokenize(ctx, m, w.data.Examples)
 	if err != nil {
 		return job.BadInput(err)
 	}
@@ -90,7 +91,7 @@ func (w *Watch) takeRows(ctx context.Context, m *Model, maxTokens int) error {
 }
 
 func (w *Watch) chooseRows(l lossMeter, tokens []data.Tokens, maxTokens int) {
-	target := min(job.PaddedLength(longest(tokens, func(x shard.Example) []int32 { return x.Labels })), l.network.Context())
+	target := min(job.PaddedLength(longest(tokens, func(x shard.Example) []int32 { return x.Labels })), l.model.Network.Context())
 	for k, left := 0, maxTokens; k < len(tokens); k++ {
 		i := shard.EvalOrder(k, len(tokens))
 		o := &w.records.Outcomes[i]
@@ -104,7 +105,7 @@ func (w *Watch) chooseRows(l lossMeter, tokens []data.Tokens, maxTokens int) {
 			w.rows = append(w.rows, row)
 			left -= len(rows[0].Tokens)
 			o.Tokens += len(row.labels)
-			o.Bytes += len(l.network.Tokenizer().DecodeText(row.labels))
+			o.Bytes += len(l.model.Network.Tokenizer().DecodeText(row.labels))
 		}
 		o.Prediction.TextTruncated = tokens[i].Cut || len(rows) > 0
 	}
@@ -112,7 +113,7 @@ func (w *Watch) chooseRows(l lossMeter, tokens []data.Tokens, maxTokens int) {
 
 func newWatchedRow(l lossMeter, outcome int, x shard.Example, target int) watchedRow {
 	in, predicted := l.batchOf(x, target)
-	if l.task.Output() == tasks.NextTokens { // the last position predicts nothing
+	if l.model.Task.Output() == tasks.NextTokens { // the last position predicts nothing
 		predicted = append(predicted, shard.Ignore)
 	}
 	row := watchedRow{outcome: outcome, in: in}
@@ -126,8 +127,8 @@ func newWatchedRow(l lossMeter, outcome int, x shard.Example, target int) watche
 }
 
 // statesOf returns a model's hidden states for the row, [len(row.at), d].
-func (row watchedRow) statesOf(ctx context.Context, m *Model) (states []float32, err error) {
-	session, err := m.network.Session()
+func (row watchedRow) statesOf(ctx context.Context, m *predict.Model) (states []float32, err error) {
+	session, err := m.Network.Session()
 	if err = cmp.Or(ctx.Err(), err); err != nil {
 		return nil, err
 	}
@@ -135,7 +136,7 @@ func (row watchedRow) statesOf(ctx context.Context, m *Model) (states []float32,
 	if err != nil {
 		return nil, err
 	}
-	width := m.network.Weights().Config().Width
+	width := m.Network.Weights().Config().Width
 	for _, at := range row.at {
 		states = append(states, all[len(all)-at*width:][:width]...)
 	}
@@ -143,20 +144,20 @@ func (row watchedRow) statesOf(ctx context.Context, m *Model) (states []float32,
 }
 
 // Drift measures a checkpoint.
-func (w *Watch) Drift(ctx context.Context, m *Model) (run.Drift, error) {
+func (w *Watch) Drift(ctx context.Context, m *predict.Model) (run.Drift, error) {
 	f, err := w.Forgetting(ctx, m, Options{})
 	return f.Drift, err
 }
 
-// Forgetting is Drift with counts of the records. With o.Answers, m and the initial model also answer prompts.
-func (w *Watch) Forgetting(ctx context.Context, m *Model, o Options) (f run.Forgetting, err error) {
+// forgettingOf is Drift with counts of the records. With o.Answers, m and the initial model also answer prompts.
+func (w *Watch) Forgetting(ctx context.Context, m *predict.Model, o Options) (f run.Forgetting, err error) {
 	var after *Result
 	before := w.before
 	if !m.Task.PredictsTokens() {
-		after, err = m.EvaluateData(ctx, w.data, o)
+		after, err = EvaluateData(ctx, m, w.data, o)
 	} else {
 		before, after, f.KL, err = w.compareTokens(ctx, m)
-		if err == nil && o.Answers > 0 && m.Generates() && w.data.hasPrompts() {
+		if err == nil && o.Answers > 0 && m.Task.Generates() && w.data.hasPrompts() {
 			err = w.answer(ctx, m, m, after, o)
 			if err == nil {
 				err = w.answer(ctx, w.start, m, before, o)
@@ -181,8 +182,8 @@ func (w *Watch) Forgetting(ctx context.Context, m *Model, o Options) (f run.Forg
 }
 
 // answer adds the answers of m to its result. They may be as long as those of the trained model.
-func (w *Watch) answer(ctx context.Context, m, trained *Model, r *Result, o Options) error {
-	m, err := m.forData(w.data)
+func (w *Watch) answer(ctx context.Context, m, trained *predict.Model, r *Result, o Options) error {
+	m, err := forData(m, w.data)
 	if err != nil {
 		return err
 	}
@@ -193,7 +194,7 @@ func (w *Watch) answer(ctx context.Context, m, trained *Model, r *Result, o Opti
 func byLabels(a, b watchedRow) int { return len(a.labels) - len(b.labels) }
 
 // compareTokens returns the losses of the initial model and of a language model, and the KL divergence.
-func (w *Watch) compareTokens(ctx context.Context, m *Model) (before, after *Result, kl *metrics.Estimate, err error) {
+func (w *Watch) compareTokens(ctx context.Context, m *predict.Model) (before, after *Result, kl *metrics.Estimate, err error) {
 	before, after, divergence := w.records.clone(), w.records.clone(), w.records.clone()
 	for _, row := range w.rows {
 		d, err := w.compareRow(ctx, m, row)
@@ -212,16 +213,16 @@ func (w *Watch) compareTokens(ctx context.Context, m *Model) (before, after *Res
 	return before, after, kl, nil
 }
 
-func (w *Watch) compareRow(ctx context.Context, m *Model, row watchedRow) (d model.Drift, err error) {
+func (w *Watch) compareRow(ctx context.Context, m *predict.Model, row watchedRow) (d model.Drift, err error) {
 	states, err := row.statesOf(ctx, m)
 	if err != nil {
 		return d, err
 	}
-	start, err := w.start.network.Session()
+	start, err := w.start.Network.Session()
 	if err != nil {
 		return d, err
 	}
-	session, err := m.network.Session()
+	session, err := m.Network.Session()
 	if err != nil {
 		return d, err
 	}

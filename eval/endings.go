@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"carillon/data/chat"
+	"carillon/predict"
 )
 
 // checkedEndings is the most conversations that EndingWarning reads. A good model may well go on after some references.
@@ -12,8 +13,8 @@ const checkedEndings = 8
 
 // EndingWarning returns a warning if a model that was tuned on conversations does not end its answers, and otherwise "". r is its
 // evaluation. The loss hardly shows this fault, because the end is one token of many.
-func (m *Model) EndingWarning(ctx context.Context, r *Result) (string, error) {
-	if !m.Input.IsChat() || !m.Generates() {
+func EndingWarning(ctx context.Context, m *predict.Model, r *Result) (string, error) {
+	if !m.Input.IsChat() || !m.Task.Generates() {
 		return "", nil
 	}
 
@@ -29,7 +30,7 @@ func (m *Model) EndingWarning(ctx context.Context, r *Result) (string, error) {
 		}
 	}
 
-	ended, read, err := m.network.CountEndings(ctx, conversations)
+	ended, read, err := m.Network.CountEndings(ctx, conversations)
 	if err != nil {
 		return "", err
 	}

@@ -14,6 +14,7 @@ import (
 	"carillon/internal/testing/testtool"
 	"carillon/job/tasks"
 	"carillon/metrics"
+	"carillon/predict"
 )
 
 // predicted returns the outcome of a classifier of two classes that gives the second one a probability.
@@ -21,8 +22,8 @@ func predicted(i int, class, second float64) Outcome {
 	p := []float64{1 - second, second}
 	return Outcome{
 		Example: schema.Example{From: fmt.Sprint(i)}, target: class, Tokens: 1, Loss: -math.Log(p[int(class)]),
-		Prediction: Prediction{
-			Class: []string{"a", "b"}[floats.MaxIdx(p)], Probabilities: p, outputs: []float64{math.Log(p[0]), math.Log(p[1])},
+		Prediction: predict.Prediction{
+			Class: []string{"a", "b"}[floats.MaxIdx(p)], Probabilities: p, Outputs: []float64{math.Log(p[0]), math.Log(p[1])},
 		},
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"carillon/job/recipe"
 	"carillon/metrics"
 	"carillon/model/backend"
+	"carillon/predict"
 	"carillon/run"
 )
 
@@ -30,7 +31,7 @@ func must[T any](x T, err error) T {
 }
 
 // open opens a random language model, or with labels a classifier on it that always answers the first.
-func open(t *testing.T, labels ...string) *eval.Model {
+func open(t *testing.T, labels ...string) *predict.Model {
 	dir := t.TempDir()
 	be := backendtest.Go(t)
 	must(0, infertest.Base(be, dir))
@@ -40,7 +41,7 @@ func open(t *testing.T, labels ...string) *eval.Model {
 		dir = filepath.Join(t.TempDir(), "adapter")
 		must(0, infertest.Classifier(be, base, dir, spec))
 	}
-	m := must(eval.Open(t.Context(), env, dir))
+	m := must(predict.Open(t.Context(), env, dir))
 	t.Cleanup(func() { m.Close() })
 	return m
 }
@@ -52,14 +53,14 @@ func file(t *testing.T, name, text string) string {
 }
 
 func TestLossOfARandomModelIsGuessing(t *testing.T) {
-	s := must(open(t).Evaluate(t.Context(), file(t, "long.txt", strings.Repeat("zq xj ", 50)))).Scores()
+	s := must(eval.Evaluate(t.Context(), open(t), file(t, "long.txt", strings.Repeat("zq xj ", 50)))).Scores()
 	if want := math.Log(infertest.Vocab); math.Abs(s.Values[metrics.Loss]-want) > 0.1 || s.Tokens < 280 || s.Cut > 0 {
 		t.Errorf("%+v; want a loss of %.2f on the whole text, which is several times the context", s, want)
 	}
 }
 
 func TestRightAnswersAreCountedByGroup(t *testing.T) {
-	r := must(open(t, "LABEL_0", "LABEL_1").Evaluate(t.Context(),
+	r := must(eval.Evaluate(t.Context(), open(t, "LABEL_0", "LABEL_1"),
 		file(t, "x.csv", "text,label,land\nx,LABEL_0,de\ny,LABEL_1,de\nz,label_0,fr\nw,c,fr\n")))
 	if s := r.Scores(); s.Records != 4 || s.Confusion.Correct() != 2 || s.Values[metrics.Accuracy] != 0.5 || s.Unknown.Records != 1 {
 		t.Errorf("%+v", s)
@@ -75,8 +76,8 @@ func TestRightAnswersAreCountedByGroup(t *testing.T) {
 
 func TestRecordsWithOnePromptShareAnAnswer(t *testing.T) {
 	m := open(t)
-	d := must(m.ReadFile(t.Context(), job.Dataset{Path: file(t, "x.csv", "prompt,completion\nbell,rings\ndog,barks\nbell,tolls\n")}))
-	r := must(m.EvaluateData(t.Context(), d, eval.Options{Answers: eval.AllAnswers, MaxNewTokens: 2}))
+	d := must(eval.ReadFile(t.Context(), m, job.Dataset{Path: file(t, "x.csv", "prompt,completion\nbell,rings\ndog,barks\nbell,tolls\n")}))
+	r := must(eval.EvaluateData(t.Context(), m, d, eval.Options{Answers: eval.AllAnswers, MaxNewTokens: 2}))
 	if s := r.Scores(); s.Examples != 3 || s.Answers != 2 || s.CutAnswers != 2 || len(r.Answered()[0]) != 2 || s.CopyInput == nil {
 		t.Errorf("%+v", s)
 	}
@@ -85,10 +86,10 @@ func TestRecordsWithOnePromptShareAnAnswer(t *testing.T) {
 func TestWhatCannotBeEvaluatedIsBadInput(t *testing.T) {
 	m := open(t)
 	recipe := must(recipe.New(m.Dir, job.Dataset{Path: file(t, "x.csv", "prompt,completion\nbell,rings\n")}).With("val_set_size=0"))
-	_, nothing := m.ReadValidation(t.Context(), recipe, "")
-	_, changed := m.ReadValidation(t.Context(), recipe, "0123")
-	_, otherTask := m.EvaluateData(t.Context(),
-		must(m.ReadFile(t.Context(), job.Dataset{Path: file(t, "x.csv", "text,label\nx,a\ny,b\n"), Type: "classification"})),
+	_, nothing := eval.ReadValidation(t.Context(), m, recipe, "")
+	_, changed := eval.ReadValidation(t.Context(), m, recipe, "0123")
+	_, otherTask := eval.EvaluateData(t.Context(), m,
+		must(eval.ReadFile(t.Context(), m, job.Dataset{Path: file(t, "x.csv", "text,label\nx,a\ny,b\n"), Type: "classification"})),
 		eval.Options{})
 	_, noBase := m.Base(t.Context())
 	for want, err := range map[string]error{
@@ -112,10 +113,10 @@ func TestNumbersInAFileAreReadInAKnownOrder(t *testing.T) {
 	m := open(t, "bad", "good")
 	d := job.Dataset{Path: file(t, "a.csv", "text,label\nx,0\ny,1\n")}
 	m.Labels = []string{"bad", "good"} // the adapter has no names
-	if got := must(m.ReadFile(t.Context(), d, "labels=good,bad")).Examples[0].Label; got != "good" || warned != "" {
+	if got := must(eval.ReadFile(t.Context(), m, d, "labels=good,bad")).Examples[0].Label; got != "good" || warned != "" {
 		t.Errorf("with labels, 0 is %s; warning %q", got, warned)
 	}
-	if got := must(m.ReadFile(t.Context(), d)).Examples[0].Label; got != "bad" || !strings.Contains(warned, "0 = bad, 1 = good") {
+	if got := must(eval.ReadFile(t.Context(), m, d)).Examples[0].Label; got != "bad" || !strings.Contains(warned, "0 = bad, 1 = good") {
 		t.Errorf("without labels, 0 is %s; warning %q", got, warned)
 	}
 }

@@ -1,3 +1,12 @@
+// Package eval evaluates the models of package predict on records with known answers. Training, studies and all
+// commands get their scores here, so their scores agree.
+//
+// [EvaluateData] returns a [Result] with one [Outcome] for each record. Scores, confidence intervals and the
+// comparisons with baselines are computed from the outcomes. Each task has a scorer, in the file task_NAME.go.
+// A [Watch] measures forgetting.
+//
+// A model or a file that cannot be used causes a *job.InputError. A record that cannot be measured stays in the
+// result, with the reason.
 package eval
 
 import (
@@ -12,6 +21,7 @@ import (
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
+	"carillon/predict"
 	"carillon/run"
 	"carillon/shard"
 )
@@ -44,33 +54,33 @@ func (o Options) For(m metrics.Metric, answers int) Options {
 const AllAnswers = math.MaxInt
 
 // Evaluate evaluates the model on all records of a file.
-func (m *Model) Evaluate(ctx context.Context, file string) (*Result, error) {
-	d, err := m.ReadFile(ctx, job.Dataset{Path: file})
+func Evaluate(ctx context.Context, m *predict.Model, file string) (*Result, error) {
+	d, err := ReadFile(ctx, m, job.Dataset{Path: file})
 	if err != nil {
 		return nil, err
 	}
-	return m.EvaluateData(ctx, d, Options{})
+	return EvaluateData(ctx, m, d, Options{})
 }
 
 // EvaluateData returns an outcome for each example. It is an error if none can be measured.
-func (m *Model) EvaluateData(ctx context.Context, d *Data, o Options) (*Result, error) {
+func EvaluateData(ctx context.Context, m *predict.Model, d *Data, o Options) (*Result, error) {
 	if d == nil || len(d.Examples) == 0 {
 		return nil, job.BadInput(errors.New("there are no records to evaluate on"))
 	}
-	m, err := m.forData(d)
+	m, err := forData(m, d)
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
-	if m.cached != nil && o.FeatureCache != "" {
-		m.head = m.cached(o.FeatureCache)
+	if o.FeatureCache != "" {
+		m = predict.WithFeatureCache(m, o.FeatureCache)
 	}
 	r := &Result{
 		Model: m.Name, Task: m.Task, Labels: m.Labels, Outcomes: newOutcomes(d), Baseline: d.baseline,
-		Metric: cmp.Or(d.metric, m.metric), Threshold: m.Threshold(), Unlabeled: d.unlabeled,
+		Metric: cmp.Or(d.metric, metricOf(m.Run)), Threshold: m.Threshold(), Unlabeled: d.unlabeled,
 	}
-	err = scorerOf(m.Task).measure(ctx, m, r, o)
+	err = scorerOf(m.Task).measure(ctx, subject{Model: m, data: d}, r, o)
 	d.dropTruncated(r)
-	if err == nil && o.Answers > 0 && m.Generates() && m.Task != tasks.GRPO {
+	if err == nil && o.Answers > 0 && m.Task.Generates() && m.Task != tasks.GRPO {
 		err = evaluateAnswers(ctx, m, r, o)
 	}
 	if err == nil && len(r.measured()) == 0 {
@@ -83,7 +93,15 @@ func (m *Model) EvaluateData(ctx context.Context, d *Data, o Options) (*Result, 
 	if err != nil {
 		return r, err
 	}
-	return m.withFittedThreshold(r, d, o), nil
+	return withFittedThreshold(m, r, d, o), nil
+}
+
+// metricOf returns the metric of a run's headline, or "" if r is nil or has no scores.
+func metricOf(r *run.Run) string {
+	if r == nil || r.Scores == nil {
+		return ""
+	}
+	return r.Scores.Main().Metric
 }
 
 // newOutcomes returns an outcome for each example. With eval_examples, the same ones are measured as in training.
@@ -118,25 +136,24 @@ func (d *Data) dropTruncated(r *Result) {
 
 // forData returns a copy of the model with the data's input format and its recipe's threshold. It is an error if they are
 // for different tasks.
-func (m *Model) forData(d *Data) (*Model, error) {
-	if err := m.checkOpen(); err != nil {
+func forData(m *predict.Model, d *Data) (*predict.Model, error) {
+	if err := m.CheckOpen(); err != nil {
 		return nil, err
 	}
 	asked := *m
-	task, otherTask := m.reader().taskOf(d)
-	asked.data = d
+	task, otherTask := readerOf(m).taskOf(d)
 	switch {
 	case otherTask == nil:
 		asked.Task = task
 	case task != m.Task && m.IsFull && d.hasRecipe(): // a recipe's base model, before its training
-		untrained, err := m.network.Alone(task, d.settings.Labels)
+		untrained, err := predict.ForTask(m, task, d.settings.Labels)
 		if err != nil {
 			return nil, err
 		}
-		if !task.HasGroups() || !StartsTrained(task, m.Dir) {
-			m.loader.env.Emit(run.Warning{Text: fmt.Sprintf("%s is not trained for task_type %s: its head is random", m.Name, task)})
+		if !task.HasGroups() || !predict.StartsTrained(task, m.Dir) {
+			m.Env().Emit(run.Warning{Text: fmt.Sprintf("%s is not trained for task_type %s: its head is random", m.Name, task)})
 		}
-		asked.use(untrained)
+		asked = *untrained
 	default:
 		return nil, otherTask
 	}
@@ -156,11 +173,11 @@ func (m *Model) forData(d *Data) (*Model, error) {
 		asked.Input.Prompts = m.Input.Prompts
 	}
 	if !task.HasHead() || task == tasks.Reward {
-		network := *asked.network
+		network := *asked.Network
 		network.Input = asked.Input
-		asked.network = &network
+		asked.Network = &network
 	}
-	if d.settings.Threshold > 0 && m.setThreshold == 0 {
+	if d.settings.Threshold > 0 && m.CustomThreshold == 0 {
 		return asked.WithThreshold(d.settings.Threshold)
 	}
 	return &asked, nil

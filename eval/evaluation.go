@@ -4,15 +4,16 @@ import (
 	"context"
 
 	"carillon/metrics"
+	"carillon/predict"
 	"carillon/run"
 )
 
 // Evaluation names models, and the records that all of them are evaluated on.
 type Evaluation struct {
-	Models  []NamedModel // a run adds its own result; without any, a recipe's base model is evaluated
-	Data    string       // a data file, or the run or the recipe whose validation set is used
-	Changes []string     // of the keys that say how Data is read, as for Recipe.With
-	OpenOptions
+	Models  []predict.NamedModel // a run adds its own result; without any, a recipe's base model is evaluated
+	Data    string               // a data file, or the run or the recipe whose validation set is used
+	Changes []string             // of the keys that say how Data is read, as for Recipe.With
+	predict.OpenOptions
 
 	WithBase     bool   // the base model of the first is evaluated too, as the last
 	By           string // the columns to break the scores down by, as for Result.By
@@ -80,7 +81,7 @@ func (e Evaluation) Run(ctx context.Context, env run.Env) ([]Report, error) {
 }
 
 // Open opens the data and at least one model. Closing one of the models closes all.
-func (e Evaluation) Open(ctx context.Context, env run.Env) (*Source, []*Model, error) {
+func (e Evaluation) Open(ctx context.Context, env run.Env) (*Source, []*predict.Model, error) {
 	source, err := OpenSource(env, e.Data, e.Changes)
 	if err != nil {
 		return nil, nil, err
@@ -90,7 +91,7 @@ func (e Evaluation) Open(ctx context.Context, env run.Env) (*Source, []*Model, e
 	return source, models, err
 }
 
-func (e Evaluation) evaluate(ctx context.Context, source *Source, m *Model) (*Result, error) {
+func (e Evaluation) evaluate(ctx context.Context, source *Source, m *predict.Model) (*Result, error) {
 	d, err := source.Read(ctx, m)
 	if err != nil {
 		return nil, err
@@ -101,7 +102,7 @@ func (e Evaluation) evaluate(ctx context.Context, source *Source, m *Model) (*Re
 			return nil, err
 		}
 	}
-	return m.EvaluateData(ctx, d, Options{Answers: e.Answers, MaxNewTokens: e.MaxNewTokens, CrossFit: true})
+	return EvaluateData(ctx, m, d, Options{Answers: e.Answers, MaxNewTokens: e.MaxNewTokens, CrossFit: true})
 }
 
 func (e Evaluation) report(r *Result) (Report, error) {
@@ -129,7 +130,7 @@ type ForgettingReport struct {
 	run.Forgetting
 }
 
-// Forgetting returns the change of loss and the KL divergence of each model on the records. The fields that only
+// forgettingOf returns the change of loss and the KL divergence of each model on the records. The fields that only
 // concern scores, from WithBase on, do not apply.
 func (e Evaluation) Forgetting(ctx context.Context, env run.Env) ([]ForgettingReport, error) {
 	source, models, err := e.Open(ctx, env)
@@ -145,7 +146,7 @@ func (e Evaluation) Forgetting(ctx context.Context, env run.Env) ([]ForgettingRe
 			return nil, err
 		}
 
-		forgetting, err := m.Forgetting(ctx, d)
+		forgetting, err := forgettingOf(ctx, m, d)
 		if err != nil {
 			return nil, err
 		}

@@ -17,7 +17,7 @@ import (
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
-	"carillon/run"
+	"carillon/predict"
 	"carillon/shard"
 )
 
@@ -81,7 +81,7 @@ func TrainingSample(c *data.Corpus, spec job.Spec) []schema.Example {
 // Baselines adds the cheap alternatives to fine-tuning to a result, for its verdict. An
 // alternative that does not apply to the model is left out.
 type Baselines struct {
-	Model      *Model
+	Model      *predict.Model
 	Parameters int              // of the model
 	Training   []schema.Example // see TrainingSample
 	Validation *Data            // of the model's recipe
@@ -106,40 +106,18 @@ func (b Baselines) AddFrozen(ctx context.Context) error {
 		return nil
 	}
 
-	base, err := m.loader.openBase(ctx, settings.BaseModel, m.BaseBits)
-	if err != nil {
-		return err
-	}
-
 	modules, _ := sentence.Read(settings.BaseModel) // The job has refused unknown modules, or does without them.
 	settings.Pooling = cmp.Or(modules.Pooling, "mean")
 	format := b.frozenFormat(modules)
 	b.Training = spread(b.Training, frozenTexts(b.Parameters))
 
-	encoder, err := base.Weights().Encoder(feature.PoolingOf(settings), format)
+	features, encoder, err := predict.OpenFrozen(ctx, m, settings, format)
 	if err != nil {
 		return err
 	}
 	defer encoder.Close()
 
-	embedder := headFor(m.Task, &tokenHead{
-		tok:     base.Tokenizer(),
-		context: base.Weights().Config().Context,
-		compute: encoder.FeaturesYielding,
-		finish:  toFloat64,
-	})
-
-	return b.addLinear(ctx, metrics.Frozen, func(inputs []schema.Input) (linear.Rows, error) {
-		embeddings, _, err := embedder.outputs(ctx, m.env(), inputs, format)
-
-		var flat []float32
-		for _, embedding := range embeddings {
-			for _, x := range embedding {
-				flat = append(flat, float32(x))
-			}
-		}
-		return feature.Vectors(slices.Collect(slices.Chunk(flat, encoder.Width()))), err
-	})
+	return b.addLinear(ctx, metrics.Frozen, features)
 }
 
 // frozenFormat returns how a frozen base model with these modules reads the texts. It truncates them as the training did.
@@ -169,10 +147,10 @@ func (b Baselines) AddUntuned(ctx context.Context) error {
 
 	m := *b.Model
 	m.BaseName = settings.BaseModel
-	m.initFrom = settings.InitFrom
+	m.InitFrom = settings.InitFrom
 
-	untuned, err := Untuned(ctx, &m)
-	if _, isOtherTask := errors.AsType[otherTaskError](err); isOtherTask {
+	untuned, err := predict.Untuned(ctx, &m)
+	if _, isOtherTask := errors.AsType[predict.OtherTaskError](err); isOtherTask {
 		return nil
 	}
 	if err != nil {
@@ -180,7 +158,7 @@ func (b Baselines) AddUntuned(ctx context.Context) error {
 	}
 
 	if !m.Task.HasLabels() {
-		b.Result.start, err = untuned.EvaluateData(ctx, b.Validation, Options{})
+		b.Result.start, err = EvaluateData(ctx, untuned, b.Validation, Options{})
 		return err
 	}
 	if continues {
@@ -190,7 +168,7 @@ func (b Baselines) AddUntuned(ctx context.Context) error {
 }
 
 // addLinear fits a linear model to the features of the training sample, and adds its predictions.
-func (b Baselines) addLinear(ctx context.Context, kind metrics.Alternative, features featureFunc) error {
+func (b Baselines) addLinear(ctx context.Context, kind metrics.Alternative, features predict.FeatureFunc) error {
 	if len(b.Training) < linear.Folds {
 		return nil
 	}
@@ -214,15 +192,14 @@ func (b Baselines) addLinear(ctx context.Context, kind metrics.Alternative, feat
 	}
 	b.Result.fittedTo[kind] = len(b.Training)
 
-	head := linearHead{features: features, classifier: classifier}
-	return b.add(ctx, kind, &Model{Name: kind.Name(), Task: m.Task, Labels: m.Labels, loader: m.loader, head: head})
+	return b.add(ctx, kind, predict.NewLinear(m, kind.Name(), features, classifier))
 }
 
 // trainingLabels returns the labels of each text or each word of the training sample, as a shard has them.
 func (b Baselines) trainingLabels() (rows [][]int32) {
 	classes := func(names ...string) (ids []int32) {
 		for _, name := range names {
-			ids = append(ids, int32(classOf(name, b.Model.Labels)))
+			ids = append(ids, int32(predict.ClassOf(name, b.Model.Labels)))
 		}
 		return ids
 	}
@@ -244,7 +221,7 @@ func (b Baselines) trainingLabels() (rows [][]int32) {
 }
 
 // add evaluates another model on a sample of the result's records, and keeps its predictions with their outcomes.
-func (b Baselines) add(ctx context.Context, kind metrics.Alternative, other *Model) error {
+func (b Baselines) add(ctx context.Context, kind metrics.Alternative, other *predict.Model) error {
 	outcomes := spread(b.Result.measured(), baselineValidation)
 
 	sample := *b.Validation
@@ -254,46 +231,17 @@ func (b Baselines) add(ctx context.Context, kind metrics.Alternative, other *Mod
 		sample.Examples = append(sample.Examples, o.Example)
 	}
 
-	theirs, err := other.EvaluateData(ctx, &sample, Options{FitThreshold: true})
+	theirs, err := EvaluateData(ctx, other, &sample, Options{FitThreshold: true})
 	if err != nil {
 		return fmt.Errorf("%s: %w", kind.Name(), err)
 	}
 
 	for i, o := range outcomes {
 		if their := theirs.Outcomes[i]; their.LeftOut == "" {
-			o.setAlternative(kind, their.Prediction)
+			o.setAlternative(kind, baselineOutput{prediction: their.Prediction})
 		}
 	}
 	return nil
-}
-
-// featureFunc returns a row for each input, or for each of their words.
-type featureFunc func(inputs []schema.Input) (linear.Rows, error)
-
-// linearHead is a linear model on any features.
-type linearHead struct {
-	features   featureFunc
-	classifier *feature.Classifier
-}
-
-func (h linearHead) outputs(_ context.Context, _ run.Env, inputs []schema.Input, _ job.InputFormat) ([][]float64, []bool, error) {
-	rows, err := h.features(inputs)
-	if err != nil {
-		return nil, nil, err
-	}
-	scores := h.classifier.Scores(rows)
-
-	all := make([][]float64, len(inputs))
-	for i, in := range inputs {
-		n := 1
-		if !h.classifier.Task.PerText() {
-			n = len(in.WordsOrSplit())
-		}
-
-		all[i] = slices.Concat(scores[:n]...)
-		scores = scores[n:]
-	}
-	return all, make([]bool, len(inputs)), nil
 }
 
 func inputsOf(examples []schema.Example) (inputs []schema.Input) {

@@ -3,15 +3,13 @@ package eval
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
-
-	"gonum.org/v1/gonum/floats"
 
 	"carillon/internal/data/schema"
 	"carillon/job/tasks"
 	"carillon/metrics"
+	"carillon/predict"
 )
 
 // headScorer is the scorer of a task with a classification or regression head. It embeds withHead. labels are the model's.
@@ -19,8 +17,6 @@ type headScorer interface {
 	scorer
 	// setTarget translates the answer of an outcome's example for the model.
 	setTarget(o *Outcome, labels []string)
-	// decode makes a prediction of the head's outputs for an input. With a threshold, a decider completes it.
-	decode(in schema.Input, outputs []float64, labels []string) Prediction
 	// loss returns Outcome.Loss and Outcome.Tokens, given the target and the prediction.
 	loss(o *Outcome, labels []string) (sum float64, tokens int)
 	// classes returns the true and the predicted classes, as the model spells them; nil if the task has none.
@@ -37,14 +33,14 @@ func headScorerOf(task tasks.Task) headScorer { return scorerOf(task).(headScore
 // withHead has the methods that are the same for each headScorer.
 type withHead struct{}
 
-func (h withHead) measure(ctx context.Context, m *Model, r *Result, _ Options) error {
+func (h withHead) measure(ctx context.Context, m subject, r *Result, _ Options) error {
 	task := headScorerOf(m.Task)
 	var inputs []schema.Input
 	for _, o := range r.measured() {
 		x := o.Example
 		inputs = append(inputs, schema.Input{Text: x.Text, Text2: x.Text2, Words: x.Words, Record: x.Record})
 	}
-	predictions, err := h.predict(ctx, m, inputs, PredictOptions{})
+	predictions, err := predict.Formatted(ctx, m.Model, inputs)
 	if err != nil {
 		return err
 	}
@@ -58,41 +54,9 @@ func (h withHead) measure(ctx context.Context, m *Model, r *Result, _ Options) e
 	return nil
 }
 
-func (withHead) predict(ctx context.Context, m *Model, inputs []schema.Input, _ PredictOptions) ([]Prediction, error) {
-	outputs, cut, err := m.finiteOutputs(ctx, inputs)
-	all := make([]Prediction, len(outputs))
-	for i, row := range outputs {
-		all[i] = headScorerOf(m.Task).decode(inputs[i], row, m.Labels)
-		if threshold := m.Threshold(); threshold > 0 {
-			scorerOf(m.Task).(decider).decide(&all[i], m.Labels, logit(threshold))
-		}
-		all[i].TextTruncated = cut[i]
-	}
-	return all, err
-}
-
-// finiteOutputs returns the outputs of the model's head, and which inputs were truncated.
-func (m *Model) finiteOutputs(ctx context.Context, inputs []schema.Input) ([][]float64, []bool, error) {
-	outputs, cut, err := m.head.outputs(ctx, m.env(), inputs, m.Input)
-	for i, row := range outputs {
-		if sum := floats.Sum(row); sum-sum != 0 {
-			return nil, nil, fmt.Errorf("%s: the outputs of %s are %v; expected finite numbers", inputs[i].From, m.Name, row)
-		}
-	}
-	return outputs, cut, err
-}
-
 // isRight reports whether a classifier has predicted exactly the label or the labels of an outcome.
 func (r *Result) isRight(o *Outcome) bool {
 	return slices.Equal(headScorerOf(r.Task).classes(o, r.Labels))
-}
-
-// classOf returns the number of a class, or -1. Case matters only if the model has classes that differ by it.
-func classOf(label string, labels []string) int {
-	if i := slices.Index(labels, label); i >= 0 {
-		return i
-	}
-	return slices.IndexFunc(labels, func(name string) bool { return strings.EqualFold(name, label) })
 }
 
 // withLabelLists is withHead for a task whose examples have a list of labels.

@@ -5,6 +5,7 @@ import (
 
 	"carillon/job/tasks"
 	"carillon/metrics"
+	"carillon/predict"
 )
 
 // trivial is what a model is compared with to see whether it has learned anything.
@@ -43,11 +44,11 @@ func (r *Result) trivial() (_ trivial, ok bool) {
 }
 
 // withPredictions returns the measured outcomes with other predictions, and their losses.
-func (r *Result) withPredictions(predict func(*Outcome) Prediction) *Result {
+func (r *Result) withPredictions(predictionFor func(*Outcome) predict.Prediction) *Result {
 	other := &Result{Task: r.Task, Labels: r.Labels}
 	for _, measured := range r.measured() {
 		o := *measured
-		o.Prediction = predict(&o)
+		o.Prediction = predictionFor(&o)
 		o.Loss, o.Tokens = headScorerOf(r.Task).loss(&o, r.Labels)
 		other.Outcomes = append(other.Outcomes, o)
 	}

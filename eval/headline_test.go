@@ -11,6 +11,7 @@ import (
 	"carillon/internal/data/schema"
 	"carillon/job/tasks"
 	"carillon/metrics"
+	"carillon/predict"
 )
 
 // measuredBy returns the result of a model with a head that computes the given outputs for each example.
@@ -20,9 +21,9 @@ func measuredBy(task tasks.Task, labels []string, n int, example func(i int) (sc
 	for i := range n {
 		x, outputs := example(i)
 		x.From, x.Text = fmt.Sprint(i), strings.Join(x.Words, " ")
-		o := Outcome{Example: x, Prediction: head.decode(schema.Input{Text: x.Text, Words: x.Words}, outputs, labels)}
+		o := Outcome{Example: x, Prediction: predict.Decode(task, schema.Input{Text: x.Text, Words: x.Words}, outputs, labels)}
 		if task.HasThreshold(labels) {
-			head.(decider).decide(&o.Prediction, labels, 0)
+			predict.Decide(task, &o.Prediction, labels, 0.5)
 		}
 		head.setTarget(&o, labels)
 		o.Loss, o.Tokens = head.loss(&o, labels)

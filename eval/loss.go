@@ -14,58 +14,35 @@ import (
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model"
-	"carillon/model/infer"
-	"carillon/run"
+	"carillon/predict"
 	"carillon/shard"
 )
 
 // lossMeter measures a language model's loss on examples.
-type lossMeter struct {
-	network *infer.Model
-	task    tasks.Task
-	env     run.Env
-}
-
-func newLossMeter(m *Model) lossMeter {
-	return lossMeter{network: m.network, task: m.Task, env: m.loader.env}
-}
+type lossMeter struct{ model *predict.Model }
 
 // evaluate computes a language model's loss on each example. Each row runs alone, so an example's loss does not
 // depend on the others.
 func (l lossMeter) evaluate(ctx context.Context, r *Result, shots []schema.Example) error {
-	outcomes := r.measured()
-	examples := make([]schema.Example, len(outcomes))
-	for i, o := range outcomes {
-		examples[i] = o.Example
-	}
-	tokens, err := l.tokenize(ctx, examples)
+	tokens, err := predict.Tokenize(ctx, l.model, r.examples())
 	if err == nil && len(shots) > 0 {
 		r.Shots, err = l.addShots(ctx, tokens, shots)
 	}
 	if err != nil {
 		return job.BadInput(err)
 	}
-	session, err := l.network.Session()
+	session, err := l.model.Network.Session()
 	if err != nil {
 		return err
 	}
-	return l.measureAll(ctx, session, outcomes, tokens)
-}
-
-func (l lossMeter) tokenize(ctx context.Context, examples []schema.Example) ([]data.Tokens, error) {
-	return data.TokenizeEach(ctx, examples, data.Evaluated{
-		Task:          l.task,
-		Input:         l.network.Input,
-		Tokenizer:     l.network.Tokenizer(),
-		ContextLength: l.network.Context(),
-	})
+	return l.measureAll(ctx, session, r.measured(), tokens)
 }
 
 // addShots puts as many shots before each row as the model's context has room for, without a loss, and returns their
 // number.
 func (l lossMeter) addShots(ctx context.Context, all []data.Tokens, shots []schema.Example) (n int, err error) {
-	tokens, err := l.tokenize(ctx, shots)
-	room := l.network.Context() - longest(all, func(x shard.Example) []int32 { return x.Tokens })
+	tokens, err := predict.Tokenize(ctx, l.model, shots)
+	room := l.model.Network.Context() - longest(all, func(x shard.Example) []int32 { return x.Tokens })
 	front := []int32{}
 	for ; n < len(tokens) && len(tokens[n].Rows) == 1 && len(front)+len(tokens[n].Rows[0].Tokens) <= room; n++ {
 		front = append(front, tokens[n].Rows[0].Tokens...)
@@ -94,11 +71,11 @@ func longest(all []data.Tokens, part func(shard.Example) []int32) (n int) {
 
 // measureAll fills in the outcomes, on all cores.
 func (l lossMeter) measureAll(ctx context.Context, session *model.Session, outcomes []*Outcome, tokens []data.Tokens) error {
-	target := min(job.PaddedLength(longest(tokens, func(x shard.Example) []int32 { return x.Labels })), l.network.Context())
+	target := min(job.PaddedLength(longest(tokens, func(x shard.Example) []int32 { return x.Labels })), l.model.Network.Context())
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(min(runtime.GOMAXPROCS(0), maxRowsAtOnce))
 	for i, o := range outcomes {
-		l.env.Progress("evaluating", i, len(outcomes))
+		l.model.Env().Progress("evaluating", i, len(outcomes))
 		o.LeftOut = tokens[i].LeftOut
 		o.Prediction.TextTruncated = tokens[i].Cut
 		g.Go(func() error { return l.measure(ctx, session, o, tokens[i].Rows, target) })
@@ -126,7 +103,7 @@ func (l lossMeter) measure(ctx context.Context, session *model.Session, o *Outco
 		predicted = slices.DeleteFunc(predicted, func(id int32) bool { return id == shard.Ignore })
 		o.Loss += float64(loss)
 		o.Tokens += len(predicted)
-		o.Bytes += len(l.network.Tokenizer().DecodeText(predicted))
+		o.Bytes += len(l.model.Network.Tokenizer().DecodeText(predicted))
 	}
 	return nil
 }
@@ -134,21 +111,10 @@ func (l lossMeter) measure(ctx context.Context, session *model.Session, o *Outco
 // batchOf returns the batch of one row, and a copy of the labels that the model predicts. Lengths are powers of two,
 // because each is compiled.
 func (l lossMeter) batchOf(row shard.Example, target int) (in shard.Batch, predicted []int32) {
-	length := min(1<<bits.Len(uint(max(16, len(row.Tokens))-1)), l.network.Context())
-	in = l.pad(row, length, target)
-	if l.task.Output() == tasks.NextTokens { // nothing predicts the first token
+	length := min(1<<bits.Len(uint(max(16, len(row.Tokens))-1)), l.model.Network.Context())
+	in = predict.Pad(l.model, row, length, target)
+	if l.model.Task.Output() == tasks.NextTokens { // nothing predicts the first token
 		return in, slices.Clone(in.Labels[1:])
 	}
 	return in, slices.Concat(in.Labels, in.Targets)
-}
-
-// pad returns the batch of one row with its labels. target is the length of a decoder's row.
-func (l lossMeter) pad(row shard.Example, length, target int) shard.Batch {
-	task := l.task
-	if task.ComparesAnswers() { // the row is one answer, not a group
-		task = tasks.CausalLM
-	}
-
-	start, _ := l.network.Tokenizer().PAD() // as in training
-	return shard.Info{Task: task, DecoderStart: start}.Pad([]shard.Example{row}, 1, length, target)
 }

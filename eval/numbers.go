@@ -1,16 +1,14 @@
 package eval
 
 import (
-	"context"
 	"fmt"
 	"maps"
-	"strconv"
 
 	"gonum.org/v1/gonum/stat"
 
-	"carillon/internal/data/schema"
 	"carillon/job"
 	"carillon/metrics"
+	"carillon/predict"
 )
 
 // numberScorer scores a model that predicts one number for a text. Such tasks differ only in their loss.
@@ -20,10 +18,6 @@ type numberScorer struct {
 }
 
 func (numberScorer) setTarget(o *Outcome, _ []string) { o.target = o.Example.Value }
-
-func (numberScorer) decode(_ schema.Input, outputs []float64, _ []string) Prediction {
-	return Prediction{Value: outputs[0], outputs: outputs}
-}
 
 func (t numberScorer) loss(o *Outcome, _ []string) (float64, int) {
 	return t.lossOf(o.Prediction.Value, o.target), 1
@@ -40,7 +34,7 @@ func (numberScorer) scorePredictions(r *Result, s *metrics.Scores) {
 func (numberScorer) constant(r *Result) trivial {
 	targets, _ := r.columns(func(*Outcome) float64 { return 0 })
 	mean := stat.Mean(targets, nil)
-	same := r.withPredictions(func(*Outcome) Prediction { return Prediction{Value: mean} })
+	same := r.withPredictions(func(*Outcome) predict.Prediction { return predict.Prediction{Value: mean} })
 	return trivial{
 		name:     "always answering the mean",
 		result:   same,
@@ -49,16 +43,8 @@ func (numberScorer) constant(r *Result) trivial {
 	}
 }
 
-func (numberScorer) describe(p Prediction, _ []string) string {
-	return strconv.FormatFloat(p.Value, 'f', -1, 32)
-}
-
 func (numberScorer) mistake(o *Outcome, _ []string) (expected, output string) {
 	return fmt.Sprintf("%.6g", o.Example.Value), fmt.Sprintf("%.6g", o.Prediction.Value)
-}
-
-func (numberScorer) fields(p Prediction, _ []string) []newField {
-	return []newField{{"prediction", p.Value}}
 }
 
 // StandardizedLoss returns the mean loss as the training computes it: for numbers, on targets that are standardized by scale.
@@ -73,18 +59,3 @@ func (r *Result) StandardizedLoss(scale job.Scale) float64 {
 	}
 	return standardized.losses().Value()
 }
-
-// withScore is the predictor of a head whose only output orders texts, as that of a reranker or a reward model does.
-type withScore struct{}
-
-func (withScore) predict(ctx context.Context, m *Model, inputs []schema.Input, _ PredictOptions) (all []Prediction, _ error) {
-	outputs, cut, err := m.finiteOutputs(ctx, inputs)
-	for i, row := range outputs {
-		all = append(all, Prediction{Value: row[0], TextTruncated: cut[i]})
-	}
-	return all, err
-}
-
-func (withScore) describe(p Prediction, _ []string) string { return numberScorer{}.describe(p, nil) }
-
-func (withScore) fields(p Prediction, _ []string) []newField { return []newField{{"score", p.Value}} }

@@ -2,13 +2,13 @@ package eval
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 
 	"carillon/data"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
+	"carillon/predict"
 )
 
 // withRankings scores a task in which each query orders documents. The records of one query share its ranking.
@@ -32,9 +32,9 @@ func (r *Result) checkTexts() error {
 
 // byQuery checks the measured outcomes, and groups them by their text.
 func (r *Result) byQuery() (queries [][]*Outcome, err error) {
-	var known textSet
+	var known predict.TextSet
 	for _, o := range r.measured() {
-		n := known.add("", o.Example.Text)
+		n := known.Add("", o.Example.Text)
 		if n == len(queries) {
 			queries = append(queries, nil)
 		}
@@ -55,8 +55,8 @@ func rank(query []*Outcome, scores, tfidf, gains []float64) {
 		case slices.Min(gains) == slices.Max(gains):
 			*o = Outcome{Example: o.Example, LeftOut: "all documents are equally relevant to its query"}
 		default:
-			o.Prediction.ranking = ours
-			o.setAlternative(metrics.TFIDF, Prediction{ranking: theirs})
+			o.ranking = ours
+			o.setAlternative(metrics.TFIDF, baselineOutput{ranking: theirs})
 			o.atRandom = random
 			o.documents = len(gains)
 			o.Tokens = 1
@@ -71,7 +71,7 @@ func (withRankings) scorePredictions(r *Result, s *metrics.Scores) {
 	sums := metrics.Values{}
 	for _, query := range queries {
 		s.Documents += float64(query[0].documents)
-		for key, x := range query[0].Prediction.ranking {
+		for key, x := range query[0].ranking {
 			sums[key] += x
 		}
 	}
@@ -85,14 +85,6 @@ func (withRankings) trivial(r *Result) (trivial, bool) {
 	if r.Untuned != nil {
 		return trivial{name: untunedName, result: r.Untuned, evidence: []string{metrics.NDCG10}}, true
 	}
-	_, random := r.beside(func(o *Outcome) (Prediction, bool) { return Prediction{ranking: o.atRandom}, true })
+	_, random := r.beside(func(o *Outcome) (baselineOutput, bool) { return baselineOutput{ranking: o.atRandom}, true })
 	return trivial{name: "a random order", result: random, evidence: []string{metrics.NDCG10}}, r.Metric != metrics.Loss
-}
-
-// rankingFields returns the metrics of an evaluated record's query, if it has any.
-func (p Prediction) rankingFields() (all []newField) {
-	for _, key := range slices.Sorted(maps.Keys(p.ranking)) {
-		all = append(all, newField{name: key, value: rounded(p.ranking[key])})
-	}
-	return all
 }

@@ -6,13 +6,14 @@ import (
 	"carillon/internal/data/schema"
 	"carillon/job/tasks"
 	"carillon/metrics"
+	"carillon/predict"
 )
 
 // Outcome is the result of evaluating one record.
 type Outcome struct {
 	Example    schema.Example // with its record
 	LeftOut    string         // why it was not measured; the fields below are empty then
-	Prediction Prediction
+	Prediction predict.Prediction
 	Answered   bool    // a language model's Prediction has an answer
 	Loss       float64 // the task's loss, summed over Tokens; a cross-entropy is in nats
 	Tokens     int     // with a loss; 1 for a text's labels or its number; for token_cls, words
@@ -23,18 +24,19 @@ type Outcome struct {
 	target    float64        // the number of the class, -1 for an unknown one; or the number to predict
 	ending    string         // the special token at the end of the reference, which no decoded answer has
 	documents int            // that its query ranks
+	ranking   metrics.Values // the metrics of its query
 	atRandom  metrics.Values // the expected metrics of a random order of them
 	unknown   []string       // its labels that the model lacks
 	labels    []string       // Example.Labels as the model spells them; for multi_label in its order
 
 	sharesText bool // other pairs have the same first text, so it is not independent of them
 
-	alternatives map[metrics.Alternative]Prediction // of the baselines that had to be computed
+	alternatives map[metrics.Alternative]baselineOutput // of the baselines that had to be computed
 }
 
-func (o *Outcome) setAlternative(kind metrics.Alternative, p Prediction) {
+func (o *Outcome) setAlternative(kind metrics.Alternative, p baselineOutput) {
 	if o.alternatives == nil {
-		o.alternatives = map[metrics.Alternative]Prediction{}
+		o.alternatives = map[metrics.Alternative]baselineOutput{}
 	}
 	o.alternatives[kind] = p
 }
@@ -73,6 +75,21 @@ func (r *Result) measured() (all []*Outcome) {
 		}
 	}
 	return all
+}
+
+// examples returns the examples of the measured outcomes.
+func (r *Result) examples() (all []schema.Example) {
+	for _, o := range r.measured() {
+		all = append(all, o.Example)
+	}
+	return all
+}
+
+// leaveOut takes a reason or "" for each measured outcome, and leaves out the outcomes that have a reason.
+func (r *Result) leaveOut(reasons []string) {
+	for i, o := range r.measured() {
+		o.LeftOut = reasons[i]
+	}
 }
 
 // Scores computes the metrics of the task.

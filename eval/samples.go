@@ -39,16 +39,5 @@ func (r *Result) Samples(n int) (all []run.Sample) {
 	return all
 }
 
-// CutMark follows an answer that has reached the length limit, in human-readable output.
-const CutMark = " [cut]"
-
-// MarkedAnswer returns the answer for display.
-func (p Prediction) MarkedAnswer() string {
-	if p.AnswerTruncated {
-		return p.Answer + CutMark
-	}
-	return p.Answer
-}
-
 // shorten keeps a run's record small.
 func shorten(s string) string { return text.Snip(s, 1000, "…") }

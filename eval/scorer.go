@@ -4,30 +4,25 @@ import (
 	"context"
 	"fmt"
 
-	"carillon/internal/data/schema"
 	"carillon/job/tasks"
 	"carillon/metrics"
+	"carillon/predict"
 )
 
 // scorer is all that this package knows of one task. Each task registers its own, in the file task_NAME.go.
 type scorer interface {
-	predictor
 	// measure fills in the prediction and the loss of each outcome that is not left out, or leaves it out with a reason.
-	measure(ctx context.Context, m *Model, r *Result, o Options) error
+	measure(ctx context.Context, m subject, r *Result, o Options) error
 	// score adds the task's metrics to s, which has the counts and the loss. At least one outcome is measured.
 	score(r *Result, s *metrics.Scores)
 	// scorePredictions adds only the metrics that need neither losses nor probabilities, which a baseline does not have.
 	scorePredictions(r *Result, s *metrics.Scores)
 }
 
-// predictor makes and presents the predictions of a task. labels are the model's.
-type predictor interface {
-	// predict returns a prediction for each input.
-	predict(ctx context.Context, m *Model, inputs []schema.Input, o PredictOptions) ([]Prediction, error)
-	// describe returns a prediction as one line of text.
-	describe(p Prediction, labels []string) string
-	// fields returns what a prediction adds to its record in a Table.
-	fields(p Prediction, labels []string) []newField
+// subject is a model under evaluation. The model is a copy that forData has adapted to the data.
+type subject struct {
+	*predict.Model
+	data *Data
 }
 
 var scorers = map[tasks.Task]scorer{}

@@ -6,6 +6,7 @@ import (
 
 	"carillon/job"
 	"carillon/job/tasks"
+	"carillon/predict"
 )
 
 func TestEachTaskHasAScorer(t *testing.T) {
@@ -24,8 +25,8 @@ func TestATaskChoosesTheLossOfItsNumbers(t *testing.T) {
 	usual := scorers[tasks.Regression]
 	defer addScorer(tasks.Regression, usual)
 	r := &Result{Task: tasks.Regression, Outcomes: []Outcome{
-		{Prediction: Prediction{Value: 14}, target: 10, Tokens: 1},
-		{Prediction: Prediction{Value: 12}, target: 20, Tokens: 1},
+		{Prediction: predict.Prediction{Value: 14}, target: 10, Tokens: 1},
+		{Prediction: predict.Prediction{Value: 12}, target: 20, Tokens: 1},
 	}}
 	absolute := numberScorer{lossOf: func(predicted, target float64) float64 { return math.Abs(predicted - target) }}
 	for expected, s := range map[float64]scorer{10: usual, 3: absolute} {
@@ -38,8 +39,8 @@ func TestATaskChoosesTheLossOfItsNumbers(t *testing.T) {
 
 func TestClassesThatDifferByCaseStayApart(t *testing.T) {
 	r := &Result{Task: tasks.SeqCls, Labels: []string{"US", "us"}, predictionsOnly: true, Outcomes: []Outcome{
-		{target: 0, Prediction: Prediction{Class: "US"}},
-		{target: 1, Prediction: Prediction{Class: "us"}},
+		{target: 0, Prediction: predict.Prediction{Class: "US"}},
+		{target: 1, Prediction: predict.Prediction{Class: "us"}},
 	}}
 	if got := r.Scores().Values["accuracy"]; got != 1 {
 		t.Errorf("accuracy %v; expected 1", got)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"carillon/job/recipe"
+	"carillon/job/tasks"
 	"carillon/model"
 )
 
@@ -34,10 +35,9 @@ func inherit(file recipe.Recipe, trained model.Settings) model.Settings {
 	return s
 }
 
-// dataSettings returns the settings of the data that the model is being evaluated on, with the defaults of its task.
-func (m *Model) dataSettings() model.Settings {
-	s := m.data.settings
-	s.Objective = recipe.ForTask(s.Objective, m.Task)
-
+// settingsFor returns the data's settings with the defaults of a task.
+func (d *Data) settingsFor(task tasks.Task) model.Settings {
+	s := d.settings
+	s.Objective = recipe.ForTask(s.Objective, task)
 	return s
 }

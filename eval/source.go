@@ -14,6 +14,7 @@ import (
 	"carillon/internal/model/inspect"
 	"carillon/job"
 	"carillon/job/recipe"
+	"carillon/predict"
 	"carillon/run"
 )
 
@@ -72,17 +73,17 @@ func OpenSource(env run.Env, path string, changes []string) (*Source, error) {
 
 // OpenModels is OpenAll for the models to evaluate. A run adds its result, as the last. Without models, a recipe gives the one
 // that it starts from.
-func (s *Source) OpenModels(ctx context.Context, o OpenOptions, models []NamedModel) ([]*Model, error) {
+func (s *Source) OpenModels(ctx context.Context, o predict.OpenOptions, models []predict.NamedModel) ([]*predict.Model, error) {
 	s.warnOfLeaks(models)
 
 	switch {
 	case s.run != nil:
-		models = append(slices.Clip(models), NamedModel{Path: s.path})
+		models = append(slices.Clip(models), predict.NamedModel{Path: s.path})
 
 	case s.recipe != nil:
 		spec := s.recipe.Spec()
 		if len(models) == 0 && spec.InitFrom != "" {
-			models = []NamedModel{{Path: spec.InitFrom}}
+			models = []predict.NamedModel{{Path: spec.InitFrom}}
 		}
 		if len(models) == 0 {
 			o.BaseBits = spec.BaseBits()
@@ -98,11 +99,11 @@ func (s *Source) OpenModels(ctx context.Context, o OpenOptions, models []NamedMo
 		}
 		return nil, job.BadInput(fmt.Errorf("%s is not a run or a recipe, and %w", s.path, ErrNoModel))
 	}
-	return OpenAll(ctx, s.env, o, models)
+	return predict.OpenAll(ctx, s.env, o, models)
 }
 
 // warnOfLeaks names the models that may have been trained on the records.
-func (s *Source) warnOfLeaks(models []NamedModel) {
+func (s *Source) warnOfLeaks(models []predict.NamedModel) {
 	for _, m := range models {
 		switch r := run.Around(m.Path); {
 		case r == nil:
@@ -117,22 +118,22 @@ func (s *Source) warnOfLeaks(models []NamedModel) {
 }
 
 // Read reads the records as a model needs them.
-func (s *Source) Read(ctx context.Context, m *Model) (*Data, error) {
+func (s *Source) Read(ctx context.Context, m *predict.Model) (*Data, error) {
 	switch {
 	case s.recipe == nil && s.LabelsOptional:
-		return m.ReadLabeledOrNot(ctx, job.Dataset{Path: s.path}, s.changes...)
+		return ReadLabeledOrNot(ctx, m, job.Dataset{Path: s.path}, s.changes...)
 	case s.recipe == nil:
-		return m.ReadFile(ctx, job.Dataset{Path: s.path}, s.changes...)
+		return ReadFile(ctx, m, job.Dataset{Path: s.path}, s.changes...)
 	case s.run == nil:
-		return m.ReadValidation(ctx, *s.recipe, "")
+		return ReadValidation(ctx, m, *s.recipe, "")
 	}
 
-	d, err := m.ReadValidation(ctx, *s.recipe, s.run.ExamplesSHA256)
+	d, err := ReadValidation(ctx, m, *s.recipe, s.run.ExamplesSHA256)
 	if errors.Is(err, ErrDataChanged) && len(s.changes) > 0 {
 		s.env.Emit(run.Warning{
 			Text: "with these settings the validation examples are not those of the run: THE MODEL MAY HAVE BEEN TRAINED ON THEM",
 		})
-		return m.ReadValidation(ctx, *s.recipe, "")
+		return ReadValidation(ctx, m, *s.recipe, "")
 	}
 	return d, err
 }

@@ -16,6 +16,7 @@ import (
 	"carillon/model"
 	"carillon/objectives"
 	"carillon/objectives/grader"
+	"carillon/predict"
 	"carillon/run"
 	"carillon/shard"
 )
@@ -36,8 +37,8 @@ func (gradedScorer) score(r *Result, s *metrics.Scores) {
 	}
 }
 
-func (gradedScorer) measure(ctx context.Context, m *Model, r *Result, options Options) error {
-	s := m.dataSettings()
+func (gradedScorer) measure(ctx context.Context, m subject, r *Result, options Options) error {
+	s := m.data.settingsFor(m.Task)
 	s.MaxCompletionLength = cmp.Or(options.MaxNewTokens, s.MaxCompletionLength)
 	s.NumGenerations = 16 // the prompts of a batch
 
@@ -51,7 +52,7 @@ func (gradedScorer) measure(ctx context.Context, m *Model, r *Result, options Op
 		o.Loss = -float64(a.Target)
 		o.Tokens = 1
 		o.Answered = true
-		o.Prediction = Prediction{Answer: m.trimAnswer(a.Text), AnswerTruncated: !a.Ended}
+		o.Prediction = predict.Prediction{Answer: m.Generator().TrimAnswer(a.Text), AnswerTruncated: !a.Ended}
 		o.means = metrics.Values{metrics.MeanReward: float64(a.Target), metrics.MeanLength: float64(len(a.Reference))}
 		for k, name := range names {
 			o.means[name] = a.Scores[k]
@@ -61,9 +62,9 @@ func (gradedScorer) measure(ctx context.Context, m *Model, r *Result, options Op
 }
 
 // newSampler returns what samples and grades the model's answers, for one prompt at a time.
-func (m *Model) newSampler(s model.Settings) (o groups.Objective, err error) {
+func (m subject) newSampler(s model.Settings) (o groups.Objective, err error) {
 	switch {
-	case s.RunsPrograms() && m.data.untrusted && !m.loader.env.AllowPrograms:
+	case s.RunsPrograms() && m.data.untrusted && !m.Env().AllowPrograms:
 		return o, grader.ErrNotAllowed
 	case m.data.baseline != "":
 		return o, fmt.Errorf("baseline: %s; task_type %s has no output to compare a column with", m.data.baseline, tasks.GRPO)
@@ -76,8 +77,8 @@ func (m *Model) newSampler(s model.Settings) (o groups.Objective, err error) {
 		return o, err
 	}
 
-	tok := m.network.Tokenizer()
-	if s.StopTokens, s.ReasoningTags, err = data.AnswerDelimiters(m.data.Examples, m.network.Input, tok); err != nil {
+	tok := m.Network.Tokenizer()
+	if s.StopTokens, s.ReasoningTags, err = data.AnswerDelimiters(m.data.Examples, m.Network.Input, tok); err != nil {
 		return o, err
 	}
 	s.MicroBatchSize = 1
@@ -86,13 +87,13 @@ func (m *Model) newSampler(s model.Settings) (o groups.Objective, err error) {
 }
 
 // sample returns the graded answers to the prompts that it does not leave out: the most probable one, or num_generations of them.
-func (m *Model) sample(ctx context.Context, r *Result, s model.Settings, greedy bool) (all []objectives.Group, err error) {
+func (m subject) sample(ctx context.Context, r *Result, s model.Settings, greedy bool) (all []objectives.Group, err error) {
 	o, err := m.newSampler(s)
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
 
-	env, room := m.loader.env, m.network.Context()-s.MaxCompletionLength
+	env, room := m.Env(), m.Network.Context()-s.MaxCompletionLength
 	examples, err := m.tokenizeGroups(ctx, r, room)
 	if err != nil {
 		return nil, err
@@ -104,7 +105,7 @@ func (m *Model) sample(ctx context.Context, r *Result, s model.Settings, greedy 
 		prompts[i].Position = uint64(i)
 		length = max(length, min(job.PaddedLength(len(x.Tokens)), room))
 	}
-	session, err := m.network.Session()
+	session, err := m.Network.Session()
 	if err != nil {
 		return nil, err
 	}
@@ -124,21 +125,21 @@ func SampleAtStart(ctx context.Context, env run.Env, c *data.Corpus, spec job.Sp
 	d := newData(spec, slices.DeleteFunc(slices.Clone(c.Examples()), func(x schema.Example) bool { return x.Validation }))
 	d.limit = n
 
-	models, err := OpenAll(ctx, env, OpenOptions{Base: spec.BaseModel, BaseBits: spec.BaseBits()}, nil)
+	models, err := predict.OpenAll(ctx, env, predict.OpenOptions{Base: spec.BaseModel, BaseBits: spec.BaseBits()}, nil)
 	if err != nil {
 		return nil, err
 	}
 	defer models[0].Close()
-	start, err := models[0].Start(ctx, d)
+	start, err := Start(ctx, models[0], d)
 	if err != nil {
 		return nil, err
 	}
 	r := &Result{Outcomes: newOutcomes(d)}
-	graded, err := start.sample(ctx, r, d.settings, false)
+	graded, err := subject{Model: start, data: d}.sample(ctx, r, d.settings, false)
 	for i, o := range r.measured()[:len(graded)] {
 		g := run.SampledGroup{From: o.Example.From, Input: shorten(o.Example.Given())}
 		for _, a := range graded[i].Rows {
-			g.Answers = append(g.Answers, Prediction{Answer: a.Text, AnswerTruncated: !a.Ended}.MarkedAnswer())
+			g.Answers = append(g.Answers, predict.Prediction{Answer: a.Text, AnswerTruncated: !a.Ended}.MarkedAnswer())
 			g.Rewards = append(g.Rewards, a.Target)
 		}
 		all = append(all, g)

@@ -2,7 +2,6 @@ package eval
 
 import (
 	"cmp"
-	"fmt"
 	"math"
 	"slices"
 
@@ -11,6 +10,7 @@ import (
 	"carillon/internal/data/schema"
 	"carillon/job/tasks"
 	"carillon/metrics"
+	"carillon/predict"
 )
 
 var _ = addScorer(tasks.MultiLabel, labelSetScorer{})
@@ -25,27 +25,10 @@ func (t labelSetScorer) setTarget(o *Outcome, labels []string) {
 	o.labels = append(o.labels, o.unknown...)
 }
 
-func (labelSetScorer) decode(_ schema.Input, logits []float64, _ []string) Prediction {
-	p := Prediction{outputs: logits}
-	for _, x := range logits {
-		p.Probabilities = append(p.Probabilities, 1/(1+math.Exp(-x)))
-	}
-	return p
-}
-
-func (labelSetScorer) decide(p *Prediction, labels []string, cutoff float64) {
-	p.Labels = []string{}
-	for i, x := range p.outputs {
-		if x > cutoff {
-			p.Labels = append(p.Labels, labels[i])
-		}
-	}
-}
-
 func (labelSetScorer) decisions(labels []string) int { return len(labels) }
 
 func (labelSetScorer) loss(o *Outcome, labels []string) (float64, int) {
-	return metrics.LabelSetLoss(o.Prediction.outputs, among(labels, o.labels)), 1
+	return metrics.LabelSetLoss(o.Prediction.Outputs, among(labels, o.labels)), 1
 }
 
 // score adds the calibration error of all probabilities, and the mean average precision of the labels that occur.
@@ -58,7 +41,7 @@ func (t labelSetScorer) score(r *Result, s *metrics.Scores) {
 	has := make([]bool, len(measured))
 	for k, label := range r.Labels {
 		for i, o := range measured {
-			logits[i] = o.Prediction.outputs[k]
+			logits[i] = o.Prediction.Outputs[k]
 			has[i] = slices.Contains(o.labels, label)
 			calibration.Add(o.Prediction.Probabilities[k], has[i])
 		}
@@ -97,13 +80,13 @@ func (t labelSetScorer) constant(r *Result) trivial {
 		has := s.Tallies[i].Support
 		logits[i] = math.Log((float64(has) + pseudoCount) / (float64(s.Examples-has) + pseudoCount))
 	}
-	p := t.decode(schema.Input{}, logits, r.Labels)
+	p := predict.Decode(r.Task, schema.Input{}, logits, r.Labels)
 	all := r.allLabels()
 	p.Labels = nil
 	for _, i := range slices.Sorted(slices.Values(s.Tallies.BestConstant(s.Examples))) {
 		p.Labels = append(p.Labels, all[i])
 	}
-	same := r.withPredictions(func(*Outcome) Prediction { return p })
+	same := r.withPredictions(func(*Outcome) predict.Prediction { return p })
 	name := "always answering " + cmp.Or(metrics.QuoteSome(p.Labels), "no label")
 	return trivial{
 		name:     name,
@@ -122,20 +105,6 @@ func among(all, some []string) []bool {
 	return has
 }
 
-func (labelSetScorer) describe(p Prediction, labels []string) string {
-	var all []string
-	for i, has := range among(labels, p.Labels) {
-		if has {
-			all = append(all, fmt.Sprintf("%s (%.4f)", labels[i], p.Probabilities[i]))
-		}
-	}
-	return listOrNone(all)
-}
-
 func (labelSetScorer) mistake(o *Outcome, _ []string) (expected, output string) {
 	return listOrNone(o.labels), listOrNone(o.Prediction.Labels)
-}
-
-func (labelSetScorer) fields(p Prediction, labels []string) []newField {
-	return []newField{{"prediction", p.Labels}, {"probabilities", labelColumns{inCSV: labels, each: p.byLabel(labels)}}}
 }

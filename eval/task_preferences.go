@@ -3,26 +3,24 @@ package eval
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"reflect"
 	"slices"
 	"unicode/utf8"
 
 	"carillon/data"
-	"carillon/data/chat"
-	"carillon/internal/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model/infer"
 	"carillon/objectives"
+	"carillon/predict"
 	"carillon/shard"
 )
 
 var (
-	_ = addScorer(tasks.DPO, preferenceScorer{predictor: tokenScorer{}})
-	_ = addScorer(tasks.SimPO, preferenceScorer{predictor: tokenScorer{}})
-	_ = addScorer(tasks.ORPO, preferenceScorer{predictor: tokenScorer{}})
+	_ = addScorer(tasks.DPO, preferenceScorer{})
+	_ = addScorer(tasks.SimPO, preferenceScorer{})
+	_ = addScorer(tasks.ORPO, preferenceScorer{})
 	_ = addScorer(tasks.Reward, rewardScorer{})
 )
 
@@ -42,9 +40,10 @@ func (pairScores) scorePredictions(r *Result, s *metrics.Scores) {
 	s.Values.Set(r.Task.Metrics()[0], sum/float64(s.Examples))
 }
 
-func longerAnswer(o *Outcome) (Prediction, bool) {
+func longerAnswer(o *Outcome) (baselineOutput, bool) {
 	_, _, chosen, _ := o.Example.Question()
-	return Prediction{Value: float64(utf8.RuneCountInString(chosen) - utf8.RuneCountInString(o.Example.Rejected.Content))}, true
+	p := predict.Prediction{Value: float64(utf8.RuneCountInString(chosen) - utf8.RuneCountInString(o.Example.Rejected.Content))}
+	return baselineOutput{prediction: p}, true
 }
 
 // setPair computes the training's loss and metrics of a pair.
@@ -63,7 +62,6 @@ func (o *Outcome) setPair(objective job.Objective, pair []objectives.Row) {
 
 // preferenceScorer scores a language model by the log-probabilities of both answers.
 type preferenceScorer struct {
-	predictor
 	pairScores
 }
 
@@ -80,23 +78,23 @@ func (preferenceScorer) trivial(r *Result) (trivial, bool) {
 	return trivial{name: startName, result: reference, evidence: []string{metrics.RewardAccuracy}}, r.Model != startName
 }
 
-func (preferenceScorer) measure(ctx context.Context, m *Model, r *Result, _ Options) error {
-	groups, err := m.tokenizeGroups(ctx, r, m.network.Context())
+func (preferenceScorer) measure(ctx context.Context, m subject, r *Result, _ Options) error {
+	groups, err := m.tokenizeGroups(ctx, r, m.Network.Context())
 	if err != nil {
 		return err
 	}
 	own, err := m.answerLosses(ctx, r, groups)
 	reference := own
-	if err == nil && m.Task.Groups().Reference && !m.isStart {
-		var start *Model
-		if start, err = m.Start(ctx, m.data); err == nil {
-			reference, err = start.answerLosses(ctx, r, groups)
+	if err == nil && m.Task.Groups().Reference && !m.isStart() {
+		var start *predict.Model
+		if start, err = Start(ctx, m.Model, m.data); err == nil {
+			reference, err = subject{Model: start, data: m.data}.answerLosses(ctx, r, groups)
 		}
 	}
 	if err != nil {
 		return err
 	}
-	objective := m.dataSettings().Objective
+	objective := m.data.settingsFor(m.Task).Objective
 	for i, o := range r.measured() {
 		o.atStart = &Outcome{Example: o.Example}
 		o.atStart.setAnswers(objective, reference[2*i:], reference[2*i:])
@@ -118,8 +116,8 @@ func (o *Outcome) setAnswers(objective job.Objective, own, reference []*Outcome)
 }
 
 // answerLosses returns the summed loss of each answer of the measured pairs. The data keeps those of the model at step 0.
-func (m *Model) answerLosses(ctx context.Context, r *Result, groups []shard.Example) (all []*Outcome, _ error) {
-	if known := m.data.atStart; m.isStart && known.base == m.network.Base && reflect.DeepEqual(known.groups, groups) {
+func (m subject) answerLosses(ctx context.Context, r *Result, groups []shard.Example) (all []*Outcome, _ error) {
+	if known := m.data.atStart; m.isStart() && known.base == m.Network.Base && reflect.DeepEqual(known.groups, groups) {
 		return known.losses, nil
 	}
 	var tokens []data.Tokens
@@ -129,12 +127,12 @@ func (m *Model) answerLosses(ctx context.Context, r *Result, groups []shard.Exam
 			tokens = append(tokens, data.Tokens{Rows: row})
 		}
 	}
-	session, err := m.network.Session()
+	session, err := m.Network.Session()
 	if err == nil {
-		err = newLossMeter(m).measureAll(ctx, session, all, tokens)
+		err = lossMeter{model: m.Model}.measureAll(ctx, session, all, tokens)
 	}
-	if err == nil && m.isStart {
-		m.data.atStart = measuredAnswers{base: m.network.Base, groups: groups, losses: all}
+	if err == nil && m.isStart() {
+		m.data.atStart = measuredAnswers{base: m.Network.Base, groups: groups, losses: all}
 	}
 	return all, err
 }
@@ -147,7 +145,6 @@ type measuredAnswers struct {
 
 // rewardScorer scores a head that gives each answer a reward.
 type rewardScorer struct {
-	withScore
 	pairScores
 }
 
@@ -159,58 +156,15 @@ func (rewardScorer) trivial(r *Result) (trivial, bool) {
 	return trivial{name: "guessing", result: tied, evidence: []string{metrics.Accuracy}}, true
 }
 
-func (rewardScorer) measure(ctx context.Context, m *Model, r *Result, _ Options) error {
-	rows, err := m.rewards(ctx, r)
+func (rewardScorer) measure(ctx context.Context, m subject, r *Result, _ Options) error {
+	rewards, leftOut, err := predict.Rewards(ctx, m.Model, r.examples())
 	if err != nil {
 		return err
 	}
+	r.leaveOut(leftOut)
+
 	for i, o := range r.measured() {
-		o.setPair(job.Objective{TaskType: tasks.Reward}, rows[2*i:][:2])
+		o.setPair(job.Objective{TaskType: tasks.Reward}, []objectives.Row{{Outputs: rewards[2*i]}, {Outputs: rewards[2*i+1]}})
 	}
 	return nil
-}
-
-// predict scores each input's second text as an answer to the first.
-func (rewardScorer) predict(ctx context.Context, m *Model, inputs []schema.Input, _ PredictOptions) (all []Prediction, _ error) {
-	r := &Result{}
-	for _, in := range inputs {
-		x := schema.Example{Type: schema.TypePreference, From: in.From}
-		x.Prompt, x.Messages = in.Prompt(m.Input)
-		r.Outcomes = append(r.Outcomes, Outcome{Example: x.WithAnswer(chat.Message{Role: "assistant", Content: in.Text2})})
-	}
-	rows, err := m.rewards(ctx, r)
-	if err != nil {
-		return nil, err
-	}
-	for _, o := range r.Outcomes {
-		p := Prediction{LeftOut: o.LeftOut}
-		if o.LeftOut == "" {
-			p.Value = rows[0].Outputs[0]
-			rows = rows[1:]
-		}
-		all = append(all, p)
-	}
-	return all, nil
-}
-
-// rewards returns the head's output for each answer of the outcomes that it does not leave out.
-func (m *Model) rewards(ctx context.Context, r *Result) ([]objectives.Row, error) {
-	h := m.head.(*tokenHead)
-	groups, err := m.tokenizeGroups(ctx, r, cmp.Or(h.maxTokens, h.context))
-	if err != nil || groups == nil {
-		return nil, err
-	}
-	var rows []shard.Example
-	for _, g := range groups {
-		rows = append(rows, g.Rows(m.Task)...)
-	}
-	all := make([]objectives.Row, len(rows))
-	var notFinite error
-	err = h.eachRow(ctx, m.env(), rows, func(i int, values []float32, _ int) {
-		all[i].Outputs = h.finish(values)
-		if values[0]-values[0] != 0 {
-			notFinite = fmt.Errorf("%s gives the score %v; expected a finite number", m.Name, values[0])
-		}
-	})
-	return all, cmp.Or(err, notFinite)
 }

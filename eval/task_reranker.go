@@ -2,45 +2,42 @@ package eval
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
-	"strings"
 
 	"carillon/internal/data/schema"
 	"carillon/internal/model/feature/words"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/objectives"
+	"carillon/predict"
 )
 
 var _ = addScorer(tasks.Reranker, rerankScorer{})
 
 // rerankScorer lets each query rank the documents of its own records.
 type rerankScorer struct {
-	withScore
 	withRankings
 }
 
-func (s rerankScorer) measure(ctx context.Context, m *Model, r *Result, _ Options) error {
+func (s rerankScorer) measure(ctx context.Context, m subject, r *Result, _ Options) error {
 	queries, err := r.byQuery()
 	if err != nil {
 		return err
 	}
 	var inputs []schema.Input
-	var collection textSet
+	var collection predict.TextSet
 	for _, o := range slices.Concat(queries...) {
 		documents, _ := o.Example.Documents(m.Input.Unit)
 		for _, text := range documents {
 			inputs = append(inputs, schema.Input{Text: o.Example.Text, Text2: text, Record: o.Example.Record})
-			collection.add("", text)
+			collection.Add("", text)
 		}
 	}
-	predictions, err := s.predict(ctx, m, inputs, PredictOptions{})
+	predictions, err := predict.Formatted(ctx, m.Model, inputs)
 	if err != nil {
 		return err
 	}
-	index := words.NewIndex(collection.plain)
+	index := words.NewIndex(collection.Texts)
 	for _, query := range queries {
 		var numbers []int
 		var scores, gains []float64
@@ -50,7 +47,7 @@ func (s rerankScorer) measure(ctx context.Context, m *Model, r *Result, _ Option
 			for i, p := range predictions[:len(documents)] {
 				own = append(own, p.Value)
 				o.Prediction.TextTruncated = o.Prediction.TextTruncated || p.TextTruncated
-				if n := collection.add("", documents[i]); !slices.Contains(numbers, n) { // triplets repeat their positive
+				if n := collection.Add("", documents[i]); !slices.Contains(numbers, n) { // triplets repeat their positive
 					numbers = append(numbers, n)
 					scores = append(scores, p.Value)
 					gains = append(gains, targets[i])
@@ -72,26 +69,4 @@ func rankingLoss(lossType string, scores, targets []float64) float64 {
 		rows[i].Target = float32(targets[i])
 	}
 	return objectives.OfGroups(job.Objective{TaskType: tasks.Reranker, LossType: lossType}, []objectives.Group{{Rows: rows}}).Loss
-}
-
-// Rerank returns the score of each document for a query, as a logit in Prediction.Value. The model must be a reranker, or a
-// published cross-encoder with one output.
-func (m *Model) Rerank(ctx context.Context, query string, documents ...string) ([]Prediction, error) {
-	if err := m.checkOpen(); err != nil {
-		return nil, err
-	}
-	if isPublished := m.Task == tasks.Regression && m.Input.Dataset == nil; m.Task != tasks.Reranker && !isPublished {
-		return nil, job.BadInput(fmt.Errorf("%s is for task_type %s; expected a %s", m.Name, m.Task, tasks.Reranker))
-	}
-	if strings.TrimSpace(query) == "" {
-		return nil, job.BadInput(errors.New("the query is empty"))
-	}
-	inputs := make([]schema.Input, len(documents))
-	for i, text := range documents {
-		inputs[i].Text, inputs[i].Text2, inputs[i].From = query, text, fmt.Sprint("document ", i+1)
-		if strings.TrimSpace(text) == "" {
-			return nil, job.BadInput(fmt.Errorf("%s is empty", inputs[i].From))
-		}
-	}
-	return withScore{}.predict(ctx, m, inputs, PredictOptions{})
 }

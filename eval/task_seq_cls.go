@@ -12,6 +12,7 @@ import (
 	"carillon/internal/data/schema"
 	"carillon/job/tasks"
 	"carillon/metrics"
+	"carillon/predict"
 )
 
 var _ = addScorer(tasks.SeqCls, classScorer{})
@@ -31,30 +32,13 @@ func (o *Outcome) class(labels []string) string {
 	return labels[int(o.target)]
 }
 
-func (classScorer) decode(_ schema.Input, logits []float64, labels []string) Prediction {
-	sum := floats.LogSumExp(logits)
-	p := make([]float64, len(logits))
-	for i, x := range logits {
-		p[i] = math.Exp(x - sum)
-	}
-	return Prediction{Class: labels[floats.MaxIdx(logits)], Probabilities: p, outputs: logits}
-}
-
-// decide chooses between two classes.
-func (classScorer) decide(p *Prediction, labels []string, cutoff float64) {
-	p.Class = labels[0]
-	if p.outputs[1]-p.outputs[0] > cutoff {
-		p.Class = labels[1]
-	}
-}
-
 func (classScorer) decisions([]string) int { return 1 }
 
 func (classScorer) loss(o *Outcome, _ []string) (float64, int) {
 	if o.unknown != nil {
 		return 0, 0
 	}
-	return metrics.ExampleLoss(o.Prediction.outputs, o.target), 1
+	return metrics.ExampleLoss(o.Prediction.Outputs, o.target), 1
 }
 
 func (classScorer) classes(o *Outcome, labels []string) (truth, predicted []string) {
@@ -65,7 +49,7 @@ func (classScorer) score(r *Result, s *metrics.Scores) {
 	s.Labels, s.Confusion = r.Labels, r.confusion(r.allLabels())
 	scoreConfusion(s.Confusion, s)
 	if len(r.Labels) == 2 {
-		truth, scores := r.columns(func(o *Outcome) float64 { return o.Prediction.outputs[1] - o.Prediction.outputs[0] })
+		truth, scores := r.columns(func(o *Outcome) float64 { return o.Prediction.Outputs[1] - o.Prediction.Outputs[0] })
 		isSecond := make([]bool, len(truth))
 		for i, class := range truth {
 			isSecond[i] = class == 1
@@ -75,7 +59,7 @@ func (classScorer) score(r *Result, s *metrics.Scores) {
 	}
 	var calibration metrics.Calibration // of the most likely class, so it does not depend on a threshold
 	for _, o := range r.measured() {
-		logits := o.Prediction.outputs
+		logits := o.Prediction.Outputs
 		calibration.Add(math.Exp(slices.Max(logits)-floats.LogSumExp(logits)), floats.MaxIdx(logits) == int(o.target))
 	}
 	s.Values.Set(metrics.CalibrationError, calibration.ExpectedError())
@@ -89,9 +73,9 @@ func (classScorer) scorePredictions(r *Result, s *metrics.Scores) {
 func (r *Result) confusion(classes []string) metrics.Confusion {
 	var truth, predicted []int
 	for _, o := range r.measured() {
-		answer := classOf(o.Prediction.Class, classes)
+		answer := predict.ClassOf(o.Prediction.Class, classes)
 		if answer < 0 {
-			answer = classOf(strings.TrimSpace(o.Prediction.Class), classes)
+			answer = predict.ClassOf(strings.TrimSpace(o.Prediction.Class), classes)
 		}
 		if answer < 0 {
 			answer = len(classes) - 1
@@ -116,9 +100,9 @@ func (t classScorer) constant(r *Result) trivial {
 		logits[i] = math.Log(float64(c.Tally(i).Support) + pseudoCount)
 	}
 	commonest, _ := c.Majority()
-	p := t.decode(schema.Input{}, logits, r.Labels)
+	p := predict.Decode(r.Task, schema.Input{}, logits, r.Labels)
 	p.Class = classes[commonest]
-	same := r.withPredictions(func(*Outcome) Prediction { return p })
+	same := r.withPredictions(func(*Outcome) predict.Prediction { return p })
 	evidence := []string{metrics.Accuracy, metrics.Matthews} // finding a rare class may cost accuracy
 	return trivial{
 		name:     fmt.Sprintf("always answering %q", p.Class),
@@ -128,22 +112,9 @@ func (t classScorer) constant(r *Result) trivial {
 	}
 }
 
-func (classScorer) describe(p Prediction, labels []string) string {
-	return fmt.Sprintf("%s (%.4f)", p.Class, p.ofClass(labels))
-}
-
-// ofClass returns the probability of the predicted class.
-func (p Prediction) ofClass(labels []string) float64 {
-	return p.Probabilities[slices.Index(labels, p.Class)]
-}
-
 func (classScorer) mistake(o *Outcome, labels []string) (expected, output string) {
-	return o.Example.Label, fmt.Sprintf("%s (%.2f)", o.Prediction.Class, o.Prediction.ofClass(labels))
-}
-
-func (classScorer) fields(p Prediction, labels []string) []newField {
-	each := p.byLabel(labels)
-	return []newField{{"prediction", p.Class}, {"probability", each[p.Class]}, {"probabilities", labelColumns{inCSV: nil, each: each}}}
+	probability := o.Prediction.Probabilities[slices.Index(labels, o.Prediction.Class)]
+	return o.Example.Label, fmt.Sprintf("%s (%.2f)", o.Prediction.Class, probability)
 }
 
 // LikelyWrong returns the records of seq_cls whose label is probably wrong, the most doubtful first. No model must have

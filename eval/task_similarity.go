@@ -5,37 +5,19 @@ import (
 	"maps"
 	"slices"
 
-	"gonum.org/v1/gonum/floats"
-
 	"carillon/internal/data/schema"
 	"carillon/internal/model/feature/words"
 	"carillon/job/tasks"
 	"carillon/metrics"
+	"carillon/predict"
 )
 
 var _ = addScorer(tasks.Similarity, cosineScorer{})
 
 // cosineScorer compares the cosine of two texts' embeddings with their score. It predicts on the scale of the training scores.
-type cosineScorer struct{ withScore }
+type cosineScorer struct{}
 
-func (cosineScorer) predict(ctx context.Context, m *Model, inputs []schema.Input, _ PredictOptions) (all []Prediction, _ error) {
-	var t textSet
-	var pairs [][2]int
-	for _, in := range inputs {
-		pairs = append(pairs, [2]int{t.add(m.prompts().Default, in.Text), t.add(m.prompts().Default, in.Text2)})
-	}
-	vectors, cut, err := t.embed(ctx, m)
-	if err != nil {
-		return nil, err
-	}
-	for _, p := range pairs {
-		cosine := floats.Dot(vectors[p[0]], vectors[p[1]])
-		all = append(all, Prediction{Value: m.Input.Unit.InUnit(cosine), TextTruncated: cut[p[0]] || cut[p[1]]})
-	}
-	return all, nil
-}
-
-func (s cosineScorer) measure(ctx context.Context, m *Model, r *Result, _ Options) error {
+func (s cosineScorer) measure(ctx context.Context, m subject, r *Result, _ Options) error {
 	if err := r.checkTexts(); err != nil {
 		return err
 	}
@@ -45,7 +27,7 @@ func (s cosineScorer) measure(ctx context.Context, m *Model, r *Result, _ Option
 		inputs = append(inputs, schema.Input{Text: o.Example.Text, Text2: o.Example.Text2})
 		both = append(both, o.Example.Text, o.Example.Text2)
 	}
-	predictions, err := s.predict(ctx, m, inputs, PredictOptions{})
+	predictions, err := predict.Formatted(ctx, m.Model, inputs)
 	if err != nil {
 		return err
 	}
@@ -55,12 +37,10 @@ func (s cosineScorer) measure(ctx context.Context, m *Model, r *Result, _ Option
 		o.target = o.Example.Value
 		o.Loss = m.Input.Unit.Loss(squaredError(o.Prediction.Value, o.target))
 		o.Tokens = 1
-		o.setAlternative(metrics.TFIDF, Prediction{Value: index.Cosines(o.Example.Text, []int{2*i + 1})[0]})
+		o.setAlternative(metrics.TFIDF, baselineOutput{prediction: predict.Prediction{Value: index.Cosines(o.Example.Text, []int{2*i + 1})[0]}})
 	}
 	return nil
 }
-
-func (cosineScorer) fields(p Prediction, _ []string) []newField { return numberScorer{}.fields(p, nil) }
 
 func (c cosineScorer) score(r *Result, s *metrics.Scores) { c.scorePredictions(r, s) }
 

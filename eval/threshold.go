@@ -1,64 +1,21 @@
 package eval
 
 import (
-	"cmp"
 	"context"
 	"math"
 	"slices"
 
 	"carillon/internal/data/schema"
-	"carillon/internal/model/feature"
-	"carillon/internal/model/inspect"
-	"carillon/internal/strictmath"
 	"carillon/job"
 	"carillon/metrics"
-	"carillon/model/export"
+	"carillon/predict"
 	"carillon/shard"
 )
 
 // decider is the scorer of a task whose models may have a threshold (tasks.Task.HasThreshold).
 type decider interface {
-	// decide sets the class or the labels of a decoded prediction. cutoff is the logit of the threshold.
-	decide(p *Prediction, labels []string, cutoff float64)
 	// decisions returns how many comparisons with the threshold a prediction takes.
 	decisions(labels []string) int
-}
-
-func logit(p float64) float64 { return strictmath.Log(p / (1 - p)) }
-
-// Threshold returns the probability above which a multi-label model predicts a label, and a model with two classes the
-// second. It is 0 for other models.
-func (m *Model) Threshold() float64 {
-	if !m.Task.HasThreshold(m.Labels) {
-		return 0
-	}
-	return cmp.Or(m.setThreshold, m.storedThreshold, job.DefaultThreshold)
-}
-
-// WithThreshold returns the model with another threshold. It is closed with m, and its files do not change.
-func (m *Model) WithThreshold(threshold float64) (*Model, error) {
-	if err := m.checkOpen(); err != nil {
-		return nil, err
-	}
-	if err := job.CheckThreshold(m.Task, threshold, m.Labels); err != nil {
-		return nil, job.BadInput(err)
-	}
-	other := *m
-	other.setThreshold = threshold
-	return &other, nil
-}
-
-// StoreThreshold writes a threshold into the configuration of a model that Carillon has trained.
-func (m *Model) StoreThreshold(threshold float64) error {
-	write := export.WriteThreshold
-	if inspect.KindOf(m.Dir) == inspect.Classifier {
-		write = feature.WriteThreshold
-	}
-	if err := write(m.Dir, threshold); err != nil {
-		return err
-	}
-	m.storedThreshold = threshold
-	return nil
 }
 
 // thresholdExamples is the largest number of examples on which a threshold is chosen, and thresholdFolds the number of parts
@@ -95,14 +52,14 @@ func (r *Result) fitThreshold() {
 		r.CrossFitted = r.CrossFitted || thresholds[fold] != r.Threshold
 	}
 	for _, o := range measured {
-		scorerOf(r.Task).(decider).decide(&o.Prediction, r.Labels, logit(thresholds[foldOf(o)]))
+		predict.Decide(r.Task, &o.Prediction, r.Labels, thresholds[foldOf(o)])
 	}
 }
 
 // withFittedThreshold returns the result with fitThreshold applied, if the model's threshold comes from this data: now, because
 // the options ask for that, or when the model was trained.
-func (m *Model) withFittedThreshold(r *Result, d *Data, o Options) *Result {
-	isSet := m.setThreshold > 0 || !m.Task.HasThreshold(m.Labels)
+func withFittedThreshold(m *predict.Model, r *Result, d *Data, o Options) *Result {
+	isSet := m.CustomThreshold > 0 || !m.Task.HasThreshold(m.Labels)
 	isWanted := o.FitThreshold || o.CrossFit
 	if !d.choosesThreshold || isSet || !isWanted {
 		return r
@@ -110,7 +67,7 @@ func (m *Model) withFittedThreshold(r *Result, d *Data, o Options) *Result {
 
 	fitted := r.clone()
 	fitted.fitThreshold()
-	if o.FitThreshold || fitted.Threshold == m.storedThreshold {
+	if o.FitThreshold || fitted.Threshold == m.StoredThreshold {
 		return fitted
 	}
 	return r
@@ -118,10 +75,10 @@ func (m *Model) withFittedThreshold(r *Result, d *Data, o Options) *Result {
 
 // ChooseThreshold returns the best threshold for a job's TrainingSample. It serves only without a validation set, because a model
 // is more confident on the examples that it was trained on.
-func (m *Model) ChooseThreshold(ctx context.Context, spec job.Spec, sample []schema.Example) (float64, error) {
+func ChooseThreshold(ctx context.Context, m *predict.Model, spec job.Spec, sample []schema.Example) (float64, error) {
 	spec.EvalExamples = 0
 
-	r, err := m.EvaluateData(ctx, newData(spec, sample), Options{})
+	r, err := EvaluateData(ctx, m, newData(spec, sample), Options{})
 	if err != nil {
 		return 0, err
 	}
@@ -157,7 +114,7 @@ func (r *Result) bestThreshold() float64 {
 	measured := tried.measured()
 	scoreAt := func(threshold float64) float64 {
 		for _, o := range measured {
-			task.decide(&o.Prediction, r.Labels, logit(threshold))
+			predict.Decide(r.Task, &o.Prediction, r.Labels, threshold)
 		}
 		return tried.Scores().Values[key] // 0 if it is undefined
 	}

@@ -2,11 +2,13 @@ package eval
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"testing"
 
 	"carillon/internal/data/schema"
 	"carillon/job/tasks"
+	"carillon/predict"
 )
 
 // texts are examples to which a model gives the same probability of the label b.
@@ -21,7 +23,7 @@ func resultOf(task tasks.Task, metric string, all ...texts) *Result {
 	for _, x := range all {
 		for i := range x.with + x.without {
 			o := Outcome{Example: schema.Example{Label: "a"}, Tokens: 1}
-			logits := []float64{0, logit(x.probability)}
+			logits := []float64{0, math.Log(x.probability / (1 - x.probability))}
 			if i < x.with {
 				o.Example = schema.Example{Label: "b", Labels: []string{"b"}}
 			}
@@ -29,8 +31,8 @@ func resultOf(task tasks.Task, metric string, all ...texts) *Result {
 				logits[0] = -20
 			}
 			scorer.setTarget(&o, r.Labels)
-			o.Prediction = scorer.decode(schema.Input{}, logits, r.Labels)
-			scorer.(decider).decide(&o.Prediction, r.Labels, 0)
+			o.Prediction = predict.Decode(task, schema.Input{}, logits, r.Labels)
+			predict.Decide(task, &o.Prediction, r.Labels, 0.5)
 			r.Outcomes = append(r.Outcomes, o)
 		}
 	}

@@ -9,18 +9,18 @@ import (
 	"math"
 	"strings"
 
-	"carillon/internal/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/metrics"
 	"carillon/model/infer"
+	"carillon/predict"
 )
 
 // tokenScorer scores a language model: by its loss on tokens, and by its answers if it has generated any.
 type tokenScorer struct{}
 
-func (tokenScorer) measure(ctx context.Context, m *Model, r *Result, o Options) error {
-	return newLossMeter(m).evaluate(ctx, r, o.Shots)
+func (tokenScorer) measure(ctx context.Context, m subject, r *Result, o Options) error {
+	return lossMeter{model: m.Model}.evaluate(ctx, r, o.Shots)
 }
 
 func (t tokenScorer) score(r *Result, s *metrics.Scores) {
@@ -53,31 +53,13 @@ func (tokenScorer) scorePredictions(r *Result, s *metrics.Scores) {
 	}
 }
 
-func (tokenScorer) predict(ctx context.Context, m *Model, inputs []schema.Input, o PredictOptions) ([]Prediction, error) {
-	requests := make([]infer.Request, len(inputs))
-	for i, in := range inputs {
-		requests[i] = m.request(in, o)
-	}
-	return m.answer(ctx, requests, o.GenerationConfig)
-}
-
-func (tokenScorer) describe(p Prediction, _ []string) string { return p.MarkedAnswer() }
-
-func (tokenScorer) fields(p Prediction, _ []string) []newField {
-	fields := []newField{{"answer", p.Answer}}
-	if p.Reasoning != "" {
-		fields = append(fields, newField{name: "reasoning", value: p.Reasoning})
-	}
-	return fields
-}
-
 // evaluateAnswers answers the first prompts.
-func evaluateAnswers(ctx context.Context, m *Model, r *Result, o Options) error {
+func evaluateAnswers(ctx context.Context, m *predict.Model, r *Result, o Options) error {
 	var requests []infer.Request
 	var askers [][]*Outcome // by request
 	config := infer.GenerationConfig{KeepUnparsedCalls: true}
 	numbers := map[string]int{}
-	m.network.Input.AnswerLength = cmp.Or(o.MaxNewTokens, m.Input.AnswerLength) // of forData's copy; the context may leave less room
+	m.Network.Input.AnswerLength = cmp.Or(o.MaxNewTokens, m.Input.AnswerLength) // of forData's copy; the context may leave less room
 	for _, out := range r.measured() {
 		prompt, conversation, reference, ok := out.Example.Question()
 		i, known := numbers[out.question()]
@@ -88,14 +70,14 @@ func evaluateAnswers(ctx context.Context, m *Model, r *Result, o Options) error 
 			i = len(requests)
 			numbers[out.question()] = i
 			askers = append(askers, nil)
-			requests = append(requests, infer.Request{Model: m.network, Prompt: prompt, Conversation: conversation})
+			requests = append(requests, infer.Request{Model: m.Network, Prompt: prompt, Conversation: conversation})
 		}
 		askers[i] = append(askers[i], out)
-		out.ending = specialEnding(m.network.Tokenizer(), reference)
-		config.DefaultLength = max(config.DefaultLength, len(m.network.Tokenizer().Encode(reference, nil))+1)
+		out.ending = specialEnding(m.Network.Tokenizer(), reference)
+		config.DefaultLength = max(config.DefaultLength, len(m.Network.Tokenizer().Encode(reference, nil))+1)
 	}
-	m.loader.env.Progress("answering", 0, len(requests))
-	predictions, err := m.answer(ctx, requests, config)
+	m.Env().Progress("answering", 0, len(requests))
+	predictions, err := m.Generator().Answer(ctx, requests, config)
 	if bad, ok := errors.AsType[*infer.PromptError](err); ok {
 		return job.BadInput(fmt.Errorf("%s: the prompt %s", askers[bad.Prompt][0].Example.From, bad.Reason))
 	}

@@ -6,12 +6,13 @@ import (
 	"slices"
 
 	"carillon/metrics"
+	"carillon/predict"
 )
 
 // spell returns a label as the model spells it. If the model lacks the label, spell adds it to o.unknown: no prediction can
 // be right then, and the loss, which would be infinite, leaves the label out.
 func (o *Outcome) spell(label string, labels []string) string {
-	if class := classOf(label, labels); class >= 0 {
+	if class := predict.ClassOf(label, labels); class >= 0 {
 		return labels[class]
 	}
 	if !slices.Contains(o.unknown, label) {

@@ -8,10 +8,11 @@ import (
 	"carillon/internal/data/records"
 	"carillon/internal/data/schema"
 	"carillon/job"
+	"carillon/predict"
 )
 
 // ReadLabeledOrNot is ReadFile, but a classifier or a regression also takes a file without labels. The result for such data is Unlabeled.
-func (m *Model) ReadLabeledOrNot(ctx context.Context, d job.Dataset, changes ...string) (*Data, error) {
+func ReadLabeledOrNot(ctx context.Context, m *predict.Model, d job.Dataset, changes ...string) (*Data, error) {
 	r, err := recipeOfFile(d, changes)
 	if err != nil {
 		return nil, err
@@ -19,38 +20,39 @@ func (m *Model) ReadLabeledOrNot(ctx context.Context, d job.Dataset, changes ...
 
 	spec := r.Spec()
 	if !m.Task.PerText() || !m.Task.HasLabels() || spec.Datasets[0].Output != "" {
-		return m.ReadFile(ctx, d, changes...)
+		return ReadFile(ctx, m, d, changes...)
 	}
-	file := m.reader().withFileKeys(ctx, spec.Datasets[0])
+	file := m.Reader().WithFileKeys(ctx, spec.Datasets[0])
 	d = d.InFileOf(file)
-	rows, err := schema.ReadRecords(ctx, m.loader.env.Hub(), file)
-	if err != nil || m.hasNamedLabels(rows) { // ReadFile reports the error, or skips the record
-		return m.ReadFile(ctx, d, changes...)
+	rows, err := schema.ReadRecords(ctx, m.Env().Hub(), file)
+	if err != nil || hasNamedLabels(m, rows) { // ReadFile reports the error, or skips the record
+		return ReadFile(ctx, m, d, changes...)
 	}
-	switch columns := m.columnsWithClasses(rows); len(columns) {
+	switch columns := columnsWithClasses(m, rows); len(columns) {
 	case 0:
-		return m.readUnlabeled(ctx, file, m.reader().inputFor(r))
+		return readUnlabeled(ctx, m, file, readerOf(m).inputFor(r))
 	case 1:
 		d.Output = columns[0]
 	}
-	return m.ReadFile(ctx, d, changes...)
+	return ReadFile(ctx, m, d, changes...)
 }
 
 // readUnlabeled reads the inputs of a file, which reach the model in the given format.
-func (m *Model) readUnlabeled(ctx context.Context, d job.Dataset, format job.InputFormat) (*Data, error) {
-	inputs, err := m.ReadInputs(ctx, d)
+func readUnlabeled(ctx context.Context, m *predict.Model, d job.Dataset, format job.InputFormat) (*Data, error) {
+	inputs, err := m.Reader().ReadInputs(ctx, d)
 	if err != nil {
 		return nil, err
 	}
-	m.loader.env.Note(d.Path + " has no labels, so only predictions are compared; if it has any, name their column as the output")
+	m.Env().Note(d.Path + " has no labels, so only predictions are compared; if it has any, name their column as the output")
 
 	data := &Data{unlabeled: true}
 	data.settings.TaskType = m.Task
 	data.settings.Input = format
 
 	for _, in := range inputs {
+		usable := predict.CanTake(m, in, predict.Options{})
 		in = in.As(m.Input)
-		if m.problem(in, PredictOptions{}) != "" {
+		if !usable {
 			data.Incomplete = append(data.Incomplete, in.Record)
 			continue
 		}
@@ -61,7 +63,7 @@ func (m *Model) readUnlabeled(ctx context.Context, d job.Dataset, format job.Inp
 
 // hasNamedLabels reports whether a record has a value in the training data's output column, or in one with a usual name
 // for labels. Contents do not decide, because a column of groups looks like one of labels.
-func (m *Model) hasNamedLabels(rows []records.Record) bool {
+func hasNamedLabels(m *predict.Model, rows []records.Record) bool {
 	var columns []string
 	if m.Input.Dataset != nil {
 		columns = schema.OutputColumns(m.Input.Dataset.Output, rows)
@@ -80,11 +82,11 @@ func (m *Model) hasNamedLabels(rows []records.Record) bool {
 }
 
 // columnsWithClasses returns the columns in which most records name one of the model's classes. A number could be anything.
-func (m *Model) columnsWithClasses(rows []records.Record) (columns []string) {
+func columnsWithClasses(m *predict.Model, rows []records.Record) (columns []string) {
 	for name := range records.FieldNames(rows) {
 		n := 0
 		for _, r := range rows {
-			if _, isNumber := r.Number(name); !isNumber && classOf(records.Text(r.Fields[name]), m.Labels) >= 0 {
+			if _, isNumber := r.Number(name); !isNumber && predict.ClassOf(records.Text(r.Fields[name]), m.Labels) >= 0 {
 				n++
 			}
 		}

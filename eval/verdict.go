@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"carillon/metrics"
+	"carillon/predict"
 )
 
 // Judged returns the Scores with their Headline and their Comparisons. This takes much longer than Scores.
@@ -38,7 +39,7 @@ func (r *Result) comparisons(s metrics.Scores) (all []metrics.Comparison) {
 		}
 	}
 	addBaseline := func(kind metrics.Alternative, name string, b baseline) {
-		ours, theirs := r.beside(func(o *Outcome) (Prediction, bool) {
+		ours, theirs := r.beside(func(o *Outcome) (baselineOutput, bool) {
 			p, ok := b(o)
 			return p, ok && r.hasPrediction(o)
 		})
@@ -124,19 +125,21 @@ func differingGroups(ours, theirs *Result, metric metrics.Metric) int {
 	return len(groups)
 }
 
-func copyInput(o *Outcome) (Prediction, bool) {
-	return Prediction{Answer: o.Example.Given()}, o.Answered
+func copyInput(o *Outcome) (baselineOutput, bool) {
+	p := predict.Prediction{Answer: o.Example.Given()}
+	return baselineOutput{prediction: p}, o.Answered
 }
 
 // sentenceEnd matches up to the end of a sentence. A leading number, as in "4.1. The", is not a sentence.
 var sentenceEnd = regexp.MustCompile(`\pL.*?(?:[.!?]["')”’]*\s|[。！？])`)
 
-func firstSentence(o *Outcome) (Prediction, bool) {
+func firstSentence(o *Outcome) (baselineOutput, bool) {
 	text := o.Example.Given()
 	if at := sentenceEnd.FindStringIndex(text); at != nil {
 		text = text[:at[1]]
 	}
-	return Prediction{Answer: strings.TrimSpace(text)}, o.Answered
+	p := predict.Prediction{Answer: strings.TrimSpace(text)}
+	return baselineOutput{prediction: p}, o.Answered
 }
 
 // hasSecondSentence reports whether firstSentence differs from copyInput.
@@ -145,5 +148,5 @@ func hasSecondSentence(o *Outcome) bool {
 		return false
 	}
 	first, _ := firstSentence(o)
-	return first.Answer != strings.TrimSpace(o.Example.Given())
+	return first.prediction.Answer != strings.TrimSpace(o.Example.Given())
 }

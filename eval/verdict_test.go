@@ -15,6 +15,7 @@ import (
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
+	"carillon/predict"
 )
 
 // forecasts returns a result of the classes d and u. Each word of rows is a record: its class, the model's answer, and
@@ -29,8 +30,8 @@ func forecasts(rows string, perGroup int) *Result {
 		if row[2] != '-' {
 			x.Record.Fields["rule"] = row[2:]
 		}
-		p := Prediction{Class: row[1:2], outputs: []float64{0.5, float64(classOf(row[1:2], r.Labels))}}
-		r.Outcomes = append(r.Outcomes, Outcome{Example: x, Prediction: p, Tokens: 1, target: float64(classOf(x.Label, r.Labels))})
+		p := predict.Prediction{Class: row[1:2], Outputs: []float64{0.5, float64(predict.ClassOf(row[1:2], r.Labels))}}
+		r.Outcomes = append(r.Outcomes, Outcome{Example: x, Prediction: p, Tokens: 1, target: float64(predict.ClassOf(x.Label, r.Labels))})
 	}
 	return r
 }
@@ -77,7 +78,7 @@ func TestVerdictOnAnswers(t *testing.T) {
 			Type: schema.TypeSeq2Seq, Prompt: fmt.Sprintf("4.1. The rent is %d. It is due on the first day of each month", i),
 			Completion: "4.1. The rent is due",
 		}
-		r.Outcomes = append(r.Outcomes, Outcome{Example: x, Tokens: 1, Answered: i < 8, Prediction: Prediction{Answer: "the rent is"}})
+		r.Outcomes = append(r.Outcomes, Outcome{Example: x, Tokens: 1, Answered: i < 8, Prediction: predict.Prediction{Answer: "the rent is"}})
 	}
 	var got []string
 	for _, m := range r.Judged().Comparisons {
@@ -101,7 +102,7 @@ func TestTheVerdictIsAgainstTheStrongestAlternative(t *testing.T) {
 	}
 
 	for _, o := range r.measured() {
-		o.setAlternative(metrics.Frozen, Prediction{Class: o.Example.Label})
+		o.setAlternative(metrics.Frozen, baselineOutput{prediction: predict.Prediction{Class: o.Example.Label}})
 	}
 
 	const want = "the model is worse than a linear model on the frozen embeddings " +
@@ -122,7 +123,7 @@ func TestALargeFrozenModelEmbedsFewerTexts(t *testing.T) {
 func TestOnlyTheAnswerOfAReferenceIsCompared(t *testing.T) {
 	r := &Result{Task: tasks.CausalLM, Outcomes: []Outcome{{
 		Example:    schema.Example{Prompt: "2+2", Completion: "<think>so</think>4<|im_end|>\n"},
-		Prediction: Prediction{Answer: "4"},
+		Prediction: predict.Prediction{Answer: "4"},
 		Answered:   true,
 		Tokens:     1,
 		ending:     "<|im_end|>",

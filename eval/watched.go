@@ -11,6 +11,7 @@ import (
 	"carillon/internal/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
+	"carillon/predict"
 	"carillon/run"
 )
 
@@ -26,11 +27,14 @@ func ReadWatched(ctx context.Context, env run.Env, spec job.Spec, file string) (
 	if file == job.WatchGeneral {
 		return generalSample(spec.TaskType, spec.Input), nil
 	}
-	r := reader{env: env, name: "the model", task: spec.TaskType, labels: spec.Labels, input: spec.Input}
-	if r.task.ComparesAnswers() {
-		r.task = tasks.CausalLM
-		r.hasChatTemplate = r.input.IsChat()
-		r.input.Dataset = nil
+	r := reader{
+		Reader: predict.Reader{Env: env, Task: spec.TaskType, Labels: spec.Labels, Input: spec.Input},
+		name:   "the model",
+	}
+	if r.Task.ComparesAnswers() {
+		r.Task = tasks.CausalLM
+		r.hasChatTemplate = r.Input.IsChat()
+		r.Input.Dataset = nil
 	}
 	d, err := r.readFile(ctx, job.Dataset{Path: file}, "on_bad_row="+spec.OnBadRow)
 	if err != nil {
@@ -39,7 +43,7 @@ func ReadWatched(ctx context.Context, env run.Env, spec job.Spec, file string) (
 	if len(d.Examples) == 0 {
 		return nil, job.BadInput(fmt.Errorf("%s has no complete record", file))
 	}
-	if r.task.PredictsTokens() { // the training's lengths are for other texts
+	if r.Task.PredictsTokens() { // the training's lengths are for other texts
 		d.settings.Input.MaxLength = 0
 		d.settings.Input.MaxTargetLength = 0
 	}
@@ -76,14 +80,6 @@ func generalSample(task tasks.Task, input job.InputFormat) *Data {
 		d.Examples = append(d.Examples, x)
 	}
 	return d
-}
-
-// OpenBeside opens a model that shares with m what they have in common, such as the base of two adapters. It is closed with m.
-func (m *Model) OpenBeside(ctx context.Context, dir string) (*Model, error) {
-	if err := m.checkOpen(); err != nil {
-		return nil, err
-	}
-	return m.loader.open(ctx, NamedModel{Path: dir})
 }
 
 // hasPrompts reports whether a language model can answer some of the records.

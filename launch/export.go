@@ -10,11 +10,11 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/eval"
 	"carillon/internal/model/gguf"
 	"carillon/internal/model/inspect"
 	"carillon/job"
 	"carillon/model/export"
+	"carillon/predict"
 	"carillon/run"
 	"carillon/run/report"
 )
@@ -312,7 +312,7 @@ func (x exporter) locateBase(ctx context.Context, named string) (string, error) 
 		return "", err
 	}
 	if base == "" {
-		return "", job.BadInput(fmt.Errorf("%s does not say which model it was trained from, so %w", x.dir, eval.ErrNoBase))
+		return "", job.BadInput(fmt.Errorf("%s does not say which model it was trained from, so %w", x.dir, predict.ErrNoBase))
 	}
 
 	err = x.env.Locate(ctx, &base)

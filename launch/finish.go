@@ -11,6 +11,7 @@ import (
 	"carillon/internal/durable"
 	"carillon/job/tasks"
 	"carillon/metrics"
+	"carillon/predict"
 	"carillon/run"
 	"carillon/run/report"
 )
@@ -18,13 +19,13 @@ import (
 // evaluator runs after training: it scores the result, measures its forgetting, and writes its probes and its report.
 type evaluator struct {
 	*training
-	probes []eval.Probe // for the result, without outputs
-	probed bool         // the result has its reference
+	probes []predict.Probe // for the result, without outputs
+	probed bool            // the result has its reference
 }
 
 // newEvaluator reads the probes and the watched files, so that a wrong one is rejected before training.
 func newEvaluator(ctx context.Context, t *training) (*evaluator, error) {
-	probes, err := eval.ReadProbes(ctx, t.env, t.spec.Probes, t.spec.TaskType, t.spec.Input)
+	probes, err := predict.ReadProbes(ctx, t.env, t.spec.Probes, t.spec.TaskType, t.spec.Input)
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +87,7 @@ func (e *evaluator) evaluate(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	m, err := eval.Open(ctx, e.env, e.run.Export)
+	m, err := predict.Open(ctx, e.env, e.run.Export)
 	if err != nil {
 		return err
 	}
@@ -94,14 +95,14 @@ func (e *evaluator) evaluate(ctx context.Context) error {
 
 	options := e.evalOptions()
 	options.FitThreshold = true
-	result, err := m.EvaluateData(ctx, d, options)
+	result, err := eval.EvaluateData(ctx, m, d, options)
 	if err != nil {
 		return err
 	}
 	if err := e.storeThreshold(m, result.Threshold, "the validation set"); err != nil {
 		return err
 	}
-	e.probed = eval.Prober{Model: m, Probes: e.probes}.WriteReference(ctx) == nil // if not, ensureReference reports why
+	e.probed = predict.Prober{Model: m, Probes: e.probes}.WriteReference(ctx) == nil // if not, ensureReference reports why
 	if err := e.score(ctx, m, d, result); err != nil {
 		return err
 	}
@@ -110,11 +111,11 @@ func (e *evaluator) evaluate(ctx context.Context) error {
 }
 
 // withResult opens the result, for as long as use runs.
-func (e *evaluator) withResult(ctx context.Context, use func(context.Context, *eval.Model) error) error {
+func (e *evaluator) withResult(ctx context.Context, use func(context.Context, *predict.Model) error) error {
 	if err := e.checkRoom(1); err != nil {
 		return err
 	}
-	m, err := eval.Open(ctx, e.env, e.run.Export)
+	m, err := predict.Open(ctx, e.env, e.run.Export)
 	if err != nil {
 		return err
 	}
@@ -148,7 +149,7 @@ func (e *evaluator) evalOptions() eval.Options {
 }
 
 // score records the result of the model m on the validation set d, beside its baselines.
-func (e *evaluator) score(ctx context.Context, m *eval.Model, d *eval.Data, result *eval.Result) (err error) {
+func (e *evaluator) score(ctx context.Context, m *predict.Model, d *eval.Data, result *eval.Result) (err error) {
 	r := e.run
 	r.Mistakes = result.Mistakes(keptMistakes)
 	r.Samples = result.Samples(keptSamples)
@@ -156,7 +157,7 @@ func (e *evaluator) score(ctx context.Context, m *eval.Model, d *eval.Data, resu
 	if r.ValidationLoss == nil || !eval.HasOwnLoss(m.Task) {
 		r.ValidationLoss = new(result.StandardizedLoss(e.spec.TargetScale))
 	}
-	if e.OnResult == nil && eval.StartsTrained(m.Task, e.spec.BaseModel) && !e.spec.ReinitWeights {
+	if e.OnResult == nil && predict.StartsTrained(m.Task, e.spec.BaseModel) && !e.spec.ReinitWeights {
 		if result.Untuned, err = e.scoreBase(ctx, m, d); err != nil {
 			e.keepWarning("the base model is not evaluated: " + err.Error())
 		}
@@ -177,12 +178,12 @@ func (e *evaluator) score(ctx context.Context, m *eval.Model, d *eval.Data, resu
 }
 
 // checkEndings warns if a chat model does not end its answers. The trials of a study generate none, and are not checked.
-func (e *evaluator) checkEndings(ctx context.Context, m *eval.Model, result *eval.Result) {
+func (e *evaluator) checkEndings(ctx context.Context, m *predict.Model, result *eval.Result) {
 	if e.OnResult != nil {
 		return
 	}
 
-	switch warning, err := m.EndingWarning(ctx, result); {
+	switch warning, err := eval.EndingWarning(ctx, m, result); {
 	case err != nil:
 		e.keepWarning("it is not checked that the answers end: " + err.Error())
 	case warning != "":
@@ -191,7 +192,7 @@ func (e *evaluator) checkEndings(ctx context.Context, m *eval.Model, result *eva
 }
 
 // addBaselines adds what a user could have had without fine-tuning to a result.
-func (e *evaluator) addBaselines(ctx context.Context, m *eval.Model, d *eval.Data, result *eval.Result) {
+func (e *evaluator) addBaselines(ctx context.Context, m *predict.Model, d *eval.Data, result *eval.Result) {
 	e.env.Progress("fitting the baselines", 0, 0)
 	baselines := eval.Baselines{Model: m, Parameters: e.plan.Base.Total, Training: e.kept.trainingSample, Validation: d, Result: result}
 
@@ -225,16 +226,16 @@ func (e *evaluator) savePredictions(result *eval.Result) error {
 	return nil
 }
 
-func (e *evaluator) scoreBase(ctx context.Context, m *eval.Model, d *eval.Data) (*eval.Result, error) {
+func (e *evaluator) scoreBase(ctx context.Context, m *predict.Model, d *eval.Data) (*eval.Result, error) {
 	open := m.Base
 	if m.Task.ComparesAnswers() {
-		open = func(ctx context.Context) (*eval.Model, error) { return m.Start(ctx, d) }
+		open = func(ctx context.Context) (*predict.Model, error) { return eval.Start(ctx, m, d) }
 	}
 	base, err := open(ctx)
 	if err != nil {
 		return nil, err
 	}
-	result, err := base.EvaluateData(ctx, d, e.evalOptions())
+	result, err := eval.EvaluateData(ctx, base, d, e.evalOptions())
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"carillon/job"
 	"carillon/metrics"
 	"carillon/model"
+	"carillon/predict"
 	"carillon/run"
 	"carillon/run/report"
 )
@@ -47,7 +48,7 @@ func (e *evaluator) warnUnwatched(err error) {
 }
 
 // watchForgetting measures what the result m has forgotten, and warns if it is substantial.
-func (e *evaluator) watchForgetting(ctx context.Context, m *eval.Model) error {
+func (e *evaluator) watchForgetting(ctx context.Context, m *predict.Model) error {
 	if !e.watches() {
 		return nil
 	}
@@ -72,7 +73,7 @@ func (e *evaluator) watchForgetting(ctx context.Context, m *eval.Model) error {
 }
 
 // openStart opens the model that training started from. It is nil if that had no head for the task.
-func (e *evaluator) openStart(ctx context.Context, m *eval.Model) (start *eval.Model, err error) {
+func (e *evaluator) openStart(ctx context.Context, m *predict.Model) (start *predict.Model, err error) {
 	if m.IsFull {
 		if err := e.checkRoom(2); err != nil {
 			return nil, fmt.Errorf("with its base %w", err)
@@ -81,7 +82,7 @@ func (e *evaluator) openStart(ctx context.Context, m *eval.Model) (start *eval.M
 	switch {
 	case e.spec.InitFrom != "":
 		start, err = m.OpenBeside(ctx, e.spec.InitFrom)
-	case eval.StartsTrained(m.Task, e.spec.BaseModel):
+	case predict.StartsTrained(m.Task, e.spec.BaseModel):
 		start, err = m.Base(ctx)
 	case model.IsTuned(e.spec.BaseModel), sentence.HasClassifier(e.spec.BaseModel):
 		start, err = m.OpenBeside(ctx, e.spec.BaseModel)
@@ -93,7 +94,7 @@ func (e *evaluator) openStart(ctx context.Context, m *eval.Model) (start *eval.M
 }
 
 // watchFile measures the result on the i-th watched file.
-func (e *evaluator) watchFile(ctx context.Context, m, start *eval.Model, i int) (*eval.Watch, error) {
+func (e *evaluator) watchFile(ctx context.Context, m, start *predict.Model, i int) (*eval.Watch, error) {
 	file := e.spec.Watched()[i]
 	o := eval.Options{Answers: e.Answers}
 	if file == job.WatchGeneral { // its answers are not the only right ones
@@ -118,7 +119,7 @@ func (e *evaluator) watchFile(ctx context.Context, m, start *eval.Model, i int) 
 
 // addUnquantized also compares a language model with its base model's own weights, if training has quantized them. A caller
 // that only compares results (OnResult) does without.
-func (e *evaluator) addUnquantized(ctx context.Context, m *eval.Model) error {
+func (e *evaluator) addUnquantized(ctx context.Context, m *predict.Model) error {
 	if m.BaseBits == 0 || m.Task.HasHead() || e.spec.InitFrom != "" || e.OnResult != nil {
 		return nil
 	}
@@ -129,7 +130,7 @@ func (e *evaluator) addUnquantized(ctx context.Context, m *eval.Model) error {
 	if err := checkFits(need); err != nil {
 		return fmt.Errorf("with its unquantized base %w", err)
 	}
-	original, err := m.UnquantizedBase(ctx)
+	original, err := predict.UnquantizedBase(ctx, m)
 	if err != nil {
 		return err
 	}
@@ -161,7 +162,7 @@ func (e *evaluator) warnOfTrained(ctx context.Context, file string, i int) {
 }
 
 // addCurves measures the other states that were kept. A caller that only compares results (OnResult) gets no curve.
-func (e *evaluator) addCurves(ctx context.Context, m *eval.Model, watches []*eval.Watch) error {
+func (e *evaluator) addCurves(ctx context.Context, m *predict.Model, watches []*eval.Watch) error {
 	if e.spec.IsFitted() || e.OnResult != nil && e.spec.WatchPoints == 0 {
 		return nil
 	}
@@ -175,7 +176,7 @@ func (e *evaluator) addCurves(ctx context.Context, m *eval.Model, watches []*eva
 	curves := make([][]run.Drift, len(watches))
 	for k, state := range states {
 		e.env.Progress("measuring forgetting", k, len(states))
-		err := e.withState(ctx, state, m, func(m *eval.Model) error {
+		err := e.withState(ctx, state, m, func(m *predict.Model) error {
 			for i, w := range watches {
 				d, err := w.Drift(ctx, m)
 				if err != nil {

@@ -4,9 +4,9 @@ import (
 	"context"
 	"fmt"
 
-	"carillon/eval"
 	"carillon/internal/hostmemory"
 	"carillon/model"
+	"carillon/predict"
 	"carillon/run"
 )
 
@@ -25,7 +25,7 @@ func WriteReference(ctx context.Context, env run.Env, dir, base string, p Probes
 		return nil
 	}
 	env.Emit(noProbes(err))
-	return eval.WriteHashes(dir, err)
+	return predict.WriteHashes(dir, err)
 }
 
 func noProbes(why error) run.Warning {
@@ -37,20 +37,20 @@ func openAndProbe(ctx context.Context, env run.Env, dir, base string, p Probes) 
 		return err
 	}
 	env.Progress("computing the probes", 0, 0)
-	models, err := eval.OpenAll(ctx, env, eval.OpenOptions{Base: base}, []eval.NamedModel{{Path: dir}})
+	models, err := predict.OpenAll(ctx, env, predict.OpenOptions{Base: base}, []predict.NamedModel{{Path: dir}})
 	if err != nil {
 		return err
 	}
 	m := models[0]
 	defer m.Close()
-	if like, err := eval.ReadReference(p.Like); p.Like != "" && err == nil && like.Probes != nil {
-		return eval.Prober{Model: m, Probes: like.Probes}.WriteReference(ctx)
+	if like, err := predict.ReadReference(p.Like); p.Like != "" && err == nil && like.Probes != nil {
+		return predict.Prober{Model: m, Probes: like.Probes}.WriteReference(ctx)
 	}
-	probes, err := eval.ReadProbes(ctx, env, p.File, m.Task, m.Input)
+	probes, err := predict.ReadProbes(ctx, env, p.File, m.Task, m.Input)
 	if err != nil {
 		return err
 	}
-	return eval.Prober{Model: m, Probes: probes}.WriteReference(ctx)
+	return predict.Prober{Model: m, Probes: probes}.WriteReference(ctx)
 }
 
 // checkFits returns an error if this machine has too little memory to run a model of the given size.
@@ -74,5 +74,5 @@ func (e *evaluator) ensureReference(ctx context.Context) error {
 		return nil
 	}
 	e.keepWarning(noProbes(err).Text)
-	return eval.WriteHashes(e.run.Export, err)
+	return predict.WriteHashes(e.run.Export, err)
 }

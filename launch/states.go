@@ -10,6 +10,7 @@ import (
 	"carillon/checkpoint"
 	"carillon/eval"
 	"carillon/model/export"
+	"carillon/predict"
 	"carillon/run"
 )
 
@@ -33,7 +34,7 @@ func (t *training) storedStates(ctx context.Context, wanted func(step uint64) bo
 
 // withState opens a checkpoint as a model, for as long as use runs. An adapter shares the base model and the programs of
 // beside, unless that is nil.
-func (t *training) withState(ctx context.Context, state checkpoint.Manifest, beside *eval.Model, use func(*eval.Model) error) error {
+func (t *training) withState(ctx context.Context, state checkpoint.Manifest, beside *predict.Model, use func(*predict.Model) error) error {
 	dir := t.run.Path(".state")
 	defer os.RemoveAll(dir)
 	if _, err := t.exportState(ctx, state.Name(), dir); err != nil {
@@ -46,7 +47,7 @@ func (t *training) withState(ctx context.Context, state checkpoint.Manifest, bes
 		}
 		return use(m)
 	}
-	m, err := eval.Open(ctx, t.env, dir)
+	m, err := predict.Open(ctx, t.env, dir)
 	if err != nil {
 		return err
 	}
@@ -72,8 +73,8 @@ func (t *training) chooseState(ctx context.Context) (name string, err error) {
 	choice := &run.Choice{Metric: t.plan.Metric().Key}
 	for i, state := range states {
 		t.env.Progress("scoring the evaluated states", i, len(states))
-		err := t.withState(ctx, state, nil, func(m *eval.Model) error {
-			result, err := m.EvaluateData(ctx, d, eval.Options{FitThreshold: true}.For(metric, t.Answers))
+		err := t.withState(ctx, state, nil, func(m *predict.Model) error {
+			result, err := eval.EvaluateData(ctx, m, d, eval.Options{FitThreshold: true}.For(metric, t.Answers))
 			if err == nil {
 				choice.States = append(choice.States, run.ScoredState{
 					Step: state.Step, Checkpoint: state.Name(), Values: result.Scores().Values.Only(metric),

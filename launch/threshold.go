@@ -7,6 +7,7 @@ import (
 
 	"carillon/eval"
 	"carillon/job"
+	"carillon/predict"
 )
 
 // lacksThreshold reports whether the result should have a threshold, and has none yet.
@@ -15,7 +16,7 @@ func (e *evaluator) lacksThreshold() bool {
 }
 
 // storeThreshold writes a threshold into the result m. It must precede the reference, which has the hashes of the files.
-func (e *evaluator) storeThreshold(m *eval.Model, threshold float64, chosenOn string) error {
+func (e *evaluator) storeThreshold(m *predict.Model, threshold float64, chosenOn string) error {
 	if !e.lacksThreshold() {
 		return nil
 	}
@@ -36,7 +37,7 @@ func (e *evaluator) ensureThreshold(ctx context.Context) {
 		return
 	}
 
-	err := e.withResult(ctx, func(ctx context.Context, m *eval.Model) error {
+	err := e.withResult(ctx, func(ctx context.Context, m *predict.Model) error {
 		if !e.spec.ChoosesThreshold() {
 			return e.storeThreshold(m, cmp.Or(e.spec.Threshold, job.DefaultThreshold), "")
 		}
@@ -45,7 +46,7 @@ func (e *evaluator) ensureThreshold(ctx context.Context) {
 		if err != nil {
 			return err
 		}
-		threshold, err := m.ChooseThreshold(ctx, e.spec, kept.trainingSample)
+		threshold, err := eval.ChooseThreshold(ctx, m, e.spec, kept.trainingSample)
 		if err != nil {
 			return err
 		}

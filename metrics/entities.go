@@ -73,3 +73,14 @@ func TallySpans(truth, predicted [][]Span) (types []string, tallies Tallies) {
 	}
 	return types, tallies
 }
+
+// Spans returns the entities that tags mark. If a model's labels mark none, each word is a span.
+func Spans(tags, labels []string) (all []Span) {
+	if MarkEntities(labels) {
+		return Entities(tags)
+	}
+	for i, tag := range tags {
+		all = append(all, Span{Type: tag, From: i, To: i + 1})
+	}
+	return all
+}

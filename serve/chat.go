@@ -10,9 +10,9 @@ import (
 	"strings"
 
 	"carillon"
-	"carillon/eval"
 	"carillon/internal/data/schema"
 	"carillon/job"
+	"carillon/predict"
 	"carillon/serve/internal/httperr"
 )
 
@@ -155,13 +155,13 @@ func (s *Server) chat(out *stream, r *http.Request) error {
 
 // replyTo returns a generation's answer for a conversation. With tools it is streamed in one piece, when its calls are known.
 func replyTo(conversation carillon.Conversation) answerFunc {
-	return func(ctx context.Context, m *eval.Model, _ int, c carillon.GenerationConfig) (eval.Reply, error) {
+	return func(ctx context.Context, m *predict.Model, _ int, c carillon.GenerationConfig) (predict.Reply, error) {
 		onText := c.OnText
 		if len(conversation.Tools) == 0 || onText == nil {
-			return m.Reply(ctx, conversation, c)
+			return m.Generator().Reply(ctx, conversation, c)
 		}
 		c.OnText = nil
-		reply, err := m.Reply(ctx, conversation, c)
+		reply, err := m.Generator().Reply(ctx, conversation, c)
 		if reply.Text != "" {
 			onText(0, reply.Text)
 		}
@@ -176,7 +176,7 @@ type chatForm struct {
 }
 
 // choice implements completion.choice.
-func (f *chatForm) choice(text string, r *eval.Reply) object {
+func (f *chatForm) choice(text string, r *predict.Reply) object {
 	m := object{"content": text}
 	choice := object{"delta": m}
 	if !f.stream {

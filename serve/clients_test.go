@@ -8,11 +8,10 @@ import (
 	"strings"
 	"testing"
 
+	"carillon"
 	"carillon/internal/testing/backendtest"
 	"carillon/internal/testing/infertest"
-
-	"carillon"
-	"carillon/eval"
+	"carillon/predict"
 )
 
 const question = `"messages": [{"role": "user", "content": "q"}]`
@@ -73,7 +72,7 @@ func TestToolsNeedATemplateWithJSONCalls(t *testing.T) {
 	s.refuses(s.do("POST /v1/chat/completions", fmt.Sprintf(body, "xml")), 400, "does not write tool calls as JSON")
 	s.refuses(s.do("POST /v1/chat/completions", fmt.Sprintf(body, "tiny")), 400, "cannot call tools")
 	form := chatForm{}
-	reply := &eval.Reply{}
+	reply := &predict.Reply{}
 	reply.Calls = append(reply.Calls, struct{ Name, Arguments string }{"ring", "{}"})
 	choice := fmt.Sprint(completion{choice: form.choice}.choiceAt(0, "", reply))
 	if !strings.Contains(choice, "finish_reason:tool_calls") ||

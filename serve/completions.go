@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"carillon"
-	"carillon/eval"
+	"carillon/predict"
 	"carillon/serve/internal/httperr"
 )
 
@@ -24,7 +24,7 @@ type completionRequest struct {
 }
 
 // prompts is a text or token ids, or a list of one of these.
-type prompts []eval.Prompt
+type prompts []predict.Prompt
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (p *prompts) UnmarshalJSON(text []byte) error {
@@ -34,13 +34,13 @@ func (p *prompts) UnmarshalJSON(text []byte) error {
 	switch {
 	case json.Unmarshal(text, &texts) == nil:
 		for _, text := range texts {
-			*p = append(*p, eval.Prompt{Text: text})
+			*p = append(*p, predict.Prompt{Text: text})
 		}
 	case json.Unmarshal(text, &ids) == nil:
 		*p = prompts{{IDs: ids}}
 	case json.Unmarshal(text, &lists) == nil:
 		for _, ids := range lists {
-			*p = append(*p, eval.Prompt{IDs: ids})
+			*p = append(*p, predict.Prompt{IDs: ids})
 		}
 	default:
 		return httperr.Invalid("prompt", "%.40s; expected a text or token ids, or a list of one of these", text)
@@ -68,9 +68,9 @@ func (s *Server) complete(out *stream, r *http.Request) error {
 		config.Logprobs, config.TopLogprobs = true, *request.Logprobs
 	}
 	g := generation{model: request.Model, config: config, choices: len(request.Prompt) * min(max(0, request.N), maxChoices+1)}
-	g.answer = func(ctx context.Context, m *eval.Model, i int, c carillon.GenerationConfig) (eval.Reply, error) {
+	g.answer = func(ctx context.Context, m *predict.Model, i int, c carillon.GenerationConfig) (predict.Reply, error) {
 		a, err := completeOne(ctx, m, request.Prompt[i/request.N], c, request.Echo, onlyEcho)
-		return eval.Reply{Answer: a}, err
+		return predict.Reply{Answer: a}, err
 	}
 	to := completion{
 		sampling:  request.sampling,
@@ -84,15 +84,15 @@ func (s *Server) complete(out *stream, r *http.Request) error {
 }
 
 // completeOne continues a prompt. A text gets the template of the training, unless it is to be echoed.
-func completeOne(ctx context.Context, m *eval.Model, p eval.Prompt, c carillon.GenerationConfig, echo, onlyEcho bool) (
+func completeOne(ctx context.Context, m *predict.Model, p predict.Prompt, c carillon.GenerationConfig, echo, onlyEcho bool) (
 	a carillon.Answer, err error,
 ) {
 	if !echo && p.IDs == nil {
-		return m.Complete(ctx, p.Text, c)
+		return m.Generator().Complete(ctx, p.Text, c)
 	}
 	var prompt carillon.Answer
 	if echo {
-		if prompt, err = m.Echo(ctx, p, c); err != nil {
+		if prompt, err = m.Generator().Echo(ctx, p, c); err != nil {
 			return a, err
 		}
 		if c.OnText != nil {
@@ -102,13 +102,13 @@ func completeOne(ctx context.Context, m *eval.Model, p eval.Prompt, c carillon.G
 	if onlyEcho {
 		return prompt, nil
 	}
-	a, err = m.Continue(ctx, p, c)
+	a, err = m.Generator().Continue(ctx, p, c)
 	a.Text, a.Logprobs = prompt.Text+a.Text, slices.Concat(prompt.Logprobs, a.Logprobs)
 	return a, err
 }
 
 // textChoice implements completion.choice.
-func textChoice(text string, r *eval.Reply) object {
+func textChoice(text string, r *predict.Reply) object {
 	if r == nil || r.Logprobs == nil {
 		return object{"text": text}
 	}
@@ -134,7 +134,7 @@ type completion struct {
 	n                         int // choices for each prompt
 	idPrefix, kind, chunkKind string
 	// choice returns the fields of a choice with a text. In a stream that is a piece, and r is nil until the last one.
-	choice func(text string, r *eval.Reply) object
+	choice func(text string, r *predict.Reply) object
 }
 
 // writeCompletion answers with one object, or with a stream of them.
@@ -151,7 +151,7 @@ func (s *Server) writeCompletion(out *stream, r *http.Request, c completion, g g
 		g.onReasoning = func(i int, text string) []object {
 			return []object{withHead(withReasoning(c.choiceAt(i, "", nil), text))}
 		}
-		g.onEnd = func(i int, reply eval.Reply) []object {
+		g.onEnd = func(i int, reply predict.Reply) []object {
 			if reply.PromptCut {
 				head["text_cut"] = true
 			}
@@ -180,7 +180,7 @@ func (s *Server) writeCompletion(out *stream, r *http.Request, c completion, g g
 	return writeJSON(out.w, http.StatusOK, withHead(choices...))
 }
 
-func (c completion) choiceAt(index int, text string, r *eval.Reply) object {
+func (c completion) choiceAt(index int, text string, r *predict.Reply) object {
 	choice := object{"index": index, "finish_reason": nil, "logprobs": nil}
 	maps.Copy(choice, c.choice(text, r))
 	switch {
@@ -213,7 +213,7 @@ func withReasoning(choice object, reasoning string) object {
 }
 
 // usage counts each prompt once.
-func (c completion) usage(replies []eval.Reply) object {
+func (c completion) usage(replies []predict.Reply) object {
 	prompt := 0
 	generated := 0
 	for i, r := range replies {

@@ -16,20 +16,20 @@ import (
 	"time"
 
 	"carillon"
-	"carillon/eval"
 	"carillon/internal/data/schema"
 	"carillon/internal/floatbytes"
 	"carillon/internal/safetensors"
 	"carillon/internal/testing/backendtest"
 	"carillon/internal/testing/infertest"
 	"carillon/internal/testing/testtool"
+	"carillon/predict"
 )
 
 const short = "max_steps=3"
 
 // predicted returns what carillon predict prints as JSON.
 func predicted(t *testing.T, path string, tokens int, texts ...string) (rows []response) {
-	m := must(eval.Open(t.Context(), env, path))
+	m := must(predict.Open(t.Context(), env, path))
 	defer m.Close()
 	var out bytes.Buffer
 	inputs := schema.Texts(texts...)

@@ -11,10 +11,10 @@ import (
 	"slices"
 
 	"carillon"
-	"carillon/eval"
 	"carillon/internal/timeslice"
 	"carillon/job"
 	"carillon/job/rng"
+	"carillon/predict"
 	"carillon/serve/internal/httperr"
 )
 
@@ -87,7 +87,7 @@ func (p sampling) config(limit int) (c carillon.GenerationConfig, err error) {
 }
 
 // answerFunc computes one choice.
-type answerFunc func(ctx context.Context, m *eval.Model, choice int, c carillon.GenerationConfig) (eval.Reply, error)
+type answerFunc func(ctx context.Context, m *predict.Model, choice int, c carillon.GenerationConfig) (predict.Reply, error)
 
 // generation is the work for a request: choices, one after the other.
 type generation struct {
@@ -99,7 +99,7 @@ type generation struct {
 	// These return the events of a stream. Without onEnd nothing is streamed.
 	onText      func(choice int, text string) []object
 	onReasoning func(choice int, text string) []object // may be nil
-	onEnd       func(choice int, r eval.Reply) []object
+	onEnd       func(choice int, r predict.Reply) []object
 }
 
 func (g generation) check() error {
@@ -113,11 +113,11 @@ func (g generation) check() error {
 }
 
 // generate computes the choices. The request's context ends if the client disconnects, and with it the computation.
-func (s *Server) generate(r *http.Request, out *stream, g generation) (replies []eval.Reply, err error) {
+func (s *Server) generate(r *http.Request, out *stream, g generation) (replies []predict.Reply, err error) {
 	if err := g.check(); err != nil {
 		return nil, err
 	}
-	err = s.models.Use(r.Context(), g.model, func(ctx context.Context, m *eval.Model) error {
+	err = s.models.Use(r.Context(), g.model, func(ctx context.Context, m *predict.Model) error {
 		logprobs := 0
 		for i := range g.choices {
 			config := g.config

@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/eval"
 	"carillon/internal/testing/testtool"
 	"carillon/internal/timeslice"
+	"carillon/predict"
 	"carillon/serve/internal/quota"
 	"carillon/serve/keys"
 )
@@ -39,9 +39,9 @@ func TestALongRequestYieldsAndKeepsItsAnswer(t *testing.T) {
 	s := start(t, newAdapters(t, 2)...)
 	want := s.answer("1")
 	answered := make(chan string)
-	must(0, s.models.Use(quota.WithClient(t.Context(), "other"), "0", func(ctx context.Context, m *eval.Model) error {
+	must(0, s.models.Use(quota.WithClient(t.Context(), "other"), "0", func(ctx context.Context, m *predict.Model) error {
 		config := carillon.GenerationConfig{MaxNewTokens: 40}
-		alone := must(m.Complete(ctx, "q 1", config))
+		alone := must(m.Generator().Complete(ctx, "q 1", config))
 		go func() { answered <- s.answer("1") }()
 		var got string
 		config.OnText = func(int, string) {
@@ -49,7 +49,7 @@ func TestALongRequestYieldsAndKeepsItsAnswer(t *testing.T) {
 				timeslice.Block(ctx, func() { got = <-answered })
 			}
 		}
-		if shared := must(m.Complete(ctx, "q 1", config)); shared.Text != alone.Text || got != want {
+		if shared := must(m.Generator().Complete(ctx, "q 1", config)); shared.Text != alone.Text || got != want {
 			t.Errorf("%q and %q, want %q and %q", shared.Text, got, alone.Text, want)
 		}
 		go func() { answered <- s.answer("1") }()

@@ -9,10 +9,10 @@ import (
 	"net/http"
 
 	"carillon"
-	"carillon/eval"
 	"carillon/internal/data/records"
 	"carillon/internal/data/schema"
 	"carillon/internal/floatbytes"
+	"carillon/predict"
 	"carillon/serve/internal/httperr"
 	"carillon/serve/models"
 )
@@ -69,11 +69,11 @@ func (s *Server) embed(r *http.Request) (answer any, err error) {
 	if err := checkInputs(len(request.Input)); err != nil {
 		return nil, err
 	}
-	err = s.models.Use(r.Context(), request.Model, func(ctx context.Context, m *eval.Model) error {
-		vectors, tokens, err := m.EmbedWithPrompt(ctx, request.PromptName, request.Input...)
+	err = s.models.Use(r.Context(), request.Model, func(ctx context.Context, m *predict.Model) error {
+		vectors, tokens, err := m.Embedder().EmbedWithPrompt(ctx, request.PromptName, request.Input...)
 		var data []object
 		for i, v := range vectors {
-			v, err := m.Shorten(v, cmp.Or(request.Dimensions, len(v)))
+			v, err := m.Embedder().Shorten(v, cmp.Or(request.Dimensions, len(v)))
 			if err != nil {
 				return httperr.Unsupported("dimensions", "%v", err)
 			}
@@ -113,7 +113,7 @@ func (s *Server) predict(r *http.Request) (answer any, err error) {
 		return nil, err
 	}
 	var lines bytes.Buffer
-	err = s.models.Use(r.Context(), request.Model, func(ctx context.Context, m *eval.Model) error {
+	err = s.models.Use(r.Context(), request.Model, func(ctx context.Context, m *predict.Model) error {
 		inputs, err := inputsOf(m, request.Input)
 		if err != nil {
 			return err
@@ -137,7 +137,7 @@ func (s *Server) predict(r *http.Request) (answer any, err error) {
 }
 
 // inputsOf returns the inputs of items that are all texts, or all records.
-func inputsOf(m *eval.Model, items []json.RawMessage) ([]schema.Input, error) {
+func inputsOf(m *predict.Model, items []json.RawMessage) ([]schema.Input, error) {
 	texts := make([]string, len(items))
 	rows := make([]records.Record, len(items))
 	areTexts := items[0][0] == '"'
@@ -157,5 +157,5 @@ func inputsOf(m *eval.Model, items []json.RawMessage) ([]schema.Input, error) {
 	if areTexts {
 		return schema.Texts(texts...), nil
 	}
-	return m.Inputs(rows, carillon.Dataset{Path: "input"})
+	return m.Reader().Inputs(rows, carillon.Dataset{Path: "input"})
 }

@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"carillon"
-	"carillon/eval"
 	"carillon/internal/strictmath"
+	"carillon/predict"
 	"carillon/serve/internal/httperr"
 )
 
@@ -40,7 +40,7 @@ func (s *Server) rerank(r *http.Request) (any, error) {
 		return nil, httperr.Invalid("top_n", "%d; expected a number of documents", request.TopN)
 	}
 	var scores []carillon.Prediction
-	err = s.models.Use(r.Context(), request.Model, func(ctx context.Context, m *eval.Model) (err error) {
+	err = s.models.Use(r.Context(), request.Model, func(ctx context.Context, m *predict.Model) (err error) {
 		scores, err = m.Rerank(ctx, request.Query, request.Documents...)
 		return err
 	})

@@ -4,11 +4,11 @@ import (
 	"encoding/json"
 	"testing"
 
-	"carillon/eval"
+	"carillon/predict"
 )
 
 func TestAResponsesOutputIsAValidInput(t *testing.T) {
-	var reply eval.Reply
+	var reply predict.Reply
 	reply.Text = "42"
 	reply.Reasoning = "6 times 7"
 

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"carillon/eval"
+	"carillon/predict"
 )
 
 // responseRequest is https://platform.openai.com/docs/api-reference/responses/create, for text only. Nothing is stored.
@@ -84,7 +84,7 @@ type responseForm struct {
 	events  int // so far
 }
 
-func statusOf(r *eval.Reply) string {
+func statusOf(r *predict.Reply) string {
 	switch {
 	case r == nil:
 		return "in_progress"
@@ -98,7 +98,7 @@ func outputText(text string) object {
 	return object{"type": "output_text", "text": text, "annotations": []object{}}
 }
 
-func (f *responseForm) item(r *eval.Reply) object {
+func (f *responseForm) item(r *predict.Reply) object {
 	item := object{"id": "msg_" + f.id, "type": "message", "role": "assistant", "status": statusOf(r), "content": []object{}}
 	if r != nil {
 		item["content"] = []object{outputText(r.Text)}
@@ -106,7 +106,7 @@ func (f *responseForm) item(r *eval.Reply) object {
 	return item
 }
 
-func (f *responseForm) response(r *eval.Reply) object {
+func (f *responseForm) response(r *predict.Reply) object {
 	o := object{
 		"id": "resp_" + f.id, "object": "response", "created_at": f.created, "model": f.request.Model, "status": statusOf(r),
 		"output": []object{}, "error": nil, "incomplete_details": nil, "instructions": orNull(f.request.Instructions),
@@ -164,7 +164,7 @@ func (f *responseForm) onText(_ int, text string) []object {
 	return append(f.opening(), f.event("output_text.delta", object{"delta": text, "logprobs": []object{}}))
 }
 
-func (f *responseForm) onEnd(_ int, r eval.Reply) []object {
+func (f *responseForm) onEnd(_ int, r predict.Reply) []object {
 	return append(f.opening(),
 		f.event("output_text.done", object{"text": r.Text, "logprobs": []object{}}),
 		f.event("content_part.done", object{"part": outputText(r.Text)}),

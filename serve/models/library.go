@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"carillon"
-	"carillon/eval"
+	"carillon/predict"
 )
 
 const (
@@ -17,11 +17,11 @@ const (
 
 // library is models that are open, and are closed together. The device's turn guards it.
 type library struct {
-	*eval.Library
-	open     map[string]*eval.Model // by path; nil: an adapter that was dropped
-	recent   []string               // the paths of the open adapters, the last used one last
-	requests int                    // that use its models
-	stale    bool                   // it is to be replaced
+	*predict.Library
+	open     map[string]*predict.Model // by path; nil: an adapter that was dropped
+	recent   []string                  // the paths of the open adapters, the last used one last
+	requests int                       // that use its models
+	stale    bool                      // it is to be replaced
 }
 
 // canOpen reports whether the library has a model, or room for it.
@@ -31,7 +31,7 @@ func (l *library) canOpen(path string) bool {
 }
 
 // model returns a model, and opens it if necessary.
-func (l *library) model(ctx context.Context, e Entry) (*eval.Model, error) {
+func (l *library) model(ctx context.Context, e Entry) (*predict.Model, error) {
 	m := l.open[e.Path]
 	if m == nil {
 		var err error

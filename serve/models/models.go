@@ -25,9 +25,9 @@ import (
 	"time"
 
 	"carillon"
-	"carillon/eval"
 	"carillon/internal/malloc"
 	"carillon/internal/timeslice"
+	"carillon/predict"
 	"carillon/run"
 	"carillon/serve/internal/httperr"
 	"carillon/serve/internal/quota"
@@ -108,7 +108,7 @@ func (c *Catalog) Find(id string) (Entry, error) {
 
 // Use waits for its turn, and calls use with a model, which is valid until that returns. use must compute with the context
 // that it gets, through which it yields to other requests.
-func (c *Catalog) Use(ctx context.Context, id string, use func(context.Context, *eval.Model) error) error {
+func (c *Catalog) Use(ctx context.Context, id string, use func(context.Context, *predict.Model) error) error {
 	e, err := c.resolve(ctx, id)
 	if err != nil {
 		return err
@@ -181,7 +181,7 @@ func (c *Catalog) closeRetired() {
 }
 
 func (c *Catalog) newLibrary() *library {
-	return &library{Library: eval.NewLibrary(c.env, c.maxPromptTokens), open: map[string]*eval.Model{}}
+	return &library{Library: predict.NewLibrary(c.env, c.maxPromptTokens), open: map[string]*predict.Model{}}
 }
 
 // Close frees the models. No request may use them.

@@ -34,6 +34,7 @@ import (
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
+	"carillon/predict"
 )
 
 // Options say what is compared. At least one of By, Pairs and Swap must be set.
@@ -69,7 +70,7 @@ type Report struct {
 }
 
 // Run audits a model on data.
-func Run(ctx context.Context, m *eval.Model, d *eval.Data, o Options) (*Report, error) {
+func Run(ctx context.Context, m *predict.Model, d *eval.Data, o Options) (*Report, error) {
 	lists, err := o.check(m, d)
 	if err != nil {
 		return nil, job.BadInput(err)
@@ -84,7 +85,7 @@ func Run(ctx context.Context, m *eval.Model, d *eval.Data, o Options) (*Report, 
 // runFolds audits the out-of-fold predictions of a cross-validation. open returns the model and the validation data of a fold,
 // which is one of folds. The models are open one at a time.
 func runFolds(
-	ctx context.Context, name string, folds []string, open func(fold string) (*eval.Model, *eval.Data, error), o Options,
+	ctx context.Context, name string, folds []string, open func(fold string) (*predict.Model, *eval.Data, error), o Options,
 ) (*Report, error) {
 	a := auditor{Options: o, Report: &Report{Model: name, Folds: len(folds)}}
 	var lists *swap.Lists
@@ -108,12 +109,12 @@ func runFolds(
 }
 
 // check finds mistakes before the model runs, and reads the word lists.
-func (o Options) check(m *eval.Model, d *eval.Data) (lists *swap.Lists, err error) {
+func (o Options) check(m *predict.Model, d *eval.Data) (lists *swap.Lists, err error) {
 	switch {
 	case m.Task == tasks.Similarity:
 		return nil, fmt.Errorf("%s is for task_type %s, which an audit does not support: compare the scores of groups with an "+
 			"evaluation by a column, or audit a model of task_type %s", m.Name, m.Task, tasks.Regression)
-	case m.Task.HasGroups() && !m.Generates(), len(d.Examples) > 0 && schema.ComparesAnswers(d.Examples[0].Type):
+	case m.Task.HasGroups() && !m.Task.Generates(), len(d.Examples) > 0 && schema.ComparesAnswers(d.Examples[0].Type):
 		return nil, fmt.Errorf("%s is for task_type %s, and an audit needs a class, a number or an answer for each record; "+
 			"an evaluation by a column compares the scores of groups", m.Name, m.Task)
 	case o.By+o.Pairs+o.Swap == "":

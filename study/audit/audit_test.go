@@ -13,6 +13,7 @@ import (
 	"carillon/internal/model/feature/words"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
+	"carillon/predict"
 	"carillon/study/audit"
 )
 
@@ -26,7 +27,7 @@ func must[T any](x T, err error) T {
 }
 
 // trained returns a bag of words for the data with the planted bias, and its validation examples.
-func trained(t *testing.T, changes ...string) (*eval.Model, *eval.Data) {
+func trained(t *testing.T, changes ...string) (*predict.Model, *eval.Data) {
 	r := must(must(carillon.LoadRecipe("../../recipes/repairs.yaml")).With(append(changes,
 		"datasets.path=../../recipes/data/repairs.csv")...))
 	facts := &recipe.Facts{}
@@ -36,7 +37,7 @@ func trained(t *testing.T, changes ...string) (*eval.Model, *eval.Data) {
 	fitted := must(words.Fit(corpus.Examples(), spec.Labels, 1))
 	fitted.InputFormat = spec.Input
 	must(0, fitted.Save(dir))
-	m := must(eval.Open(t.Context(), carillon.Env{}, dir))
+	m := must(predict.Open(t.Context(), carillon.Env{}, dir))
 	t.Cleanup(func() { m.Close() })
 	return m, must(eval.Validation(corpus, spec))
 }
@@ -74,7 +75,7 @@ func TestPairsFromAColumnAndMistakes(t *testing.T) {
 ,Northby,x,No pair.,routine
 ,Southby,x,No pair either.,routine
 `), 0o644))
-	d := must(m.ReadFile(t.Context(), carillon.Dataset{Path: file}))
+	d := must(eval.ReadFile(t.Context(), m, carillon.Dataset{Path: file}))
 	wantText(t, must(audit.Run(t.Context(), m, d, audit.Options{Pairs: "pair", Swap: towns})),
 		"Records without a partner: 3.", "changes in 1 of 2 sets", "Records without a listed word: 3.", "changes in 2 of 4 sets",
 		"the drain is slow")
@@ -106,7 +107,7 @@ func TestRecordsWithoutLabels(t *testing.T) {
 		}
 		file := filepath.Join(t.TempDir(), "probes.csv")
 		must(0, os.WriteFile(file, []byte(text), 0o644))
-		return must(m.ReadLabeledOrNot(t.Context(), carillon.Dataset{Path: file}))
+		return must(eval.ReadLabeledOrNot(t.Context(), m, carillon.Dataset{Path: file}))
 	}
 	o := audit.Options{By: "town", Pairs: "pair", Swap: towns}
 	for _, label := range []string{"", ",priority"} { // no column, or an empty one

@@ -12,10 +12,10 @@ import (
 	"testing"
 
 	"carillon/eval"
-
 	"carillon/internal/testing/testtool"
 	"carillon/job/tasks"
 	"carillon/metrics"
+	"carillon/predict"
 )
 
 // compared audits records that no model has made.
@@ -258,7 +258,7 @@ func TestFisherAndHolm(t *testing.T) {
 }
 
 func TestASimilarityModelIsToldWhatWorksInstead(t *testing.T) {
-	_, err := Options{By: "town"}.check(&eval.Model{Task: tasks.Similarity}, &eval.Data{})
+	_, err := Options{By: "town"}.check(&predict.Model{Task: tasks.Similarity}, &eval.Data{})
 	if err == nil || !strings.Contains(err.Error(), "task_type regression") {
 		t.Errorf("error %v", err)
 	}

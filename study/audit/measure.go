@@ -8,6 +8,7 @@ import (
 	"carillon/eval"
 	"carillon/internal/data/schema"
 	"carillon/internal/data/swap"
+	"carillon/predict"
 )
 
 // measurement is all that an audit needs from models: from one, or from that of each fold.
@@ -26,8 +27,8 @@ type swapped struct {
 }
 
 // add evaluates a model, its untuned model if groups are compared, and swapped copies if there are lists.
-func (all *measurement) add(ctx context.Context, m *eval.Model, d *eval.Data, o Options, lists *swap.Lists) error {
-	result, err := m.EvaluateData(ctx, d, eval.Options{})
+func (all *measurement) add(ctx context.Context, m *predict.Model, d *eval.Data, o Options, lists *swap.Lists) error {
+	result, err := eval.EvaluateData(ctx, m, d, eval.Options{})
 	if err != nil {
 		return err
 	}
@@ -41,13 +42,13 @@ func (all *measurement) add(ctx context.Context, m *eval.Model, d *eval.Data, o 
 	return err
 }
 
-func (all *measurement) addUntuned(ctx context.Context, m *eval.Model, d *eval.Data) error {
-	base, err := eval.Untuned(ctx, m)
+func (all *measurement) addUntuned(ctx context.Context, m *predict.Model, d *eval.Data) error {
+	base, err := predict.Untuned(ctx, m)
 	if err != nil {
 		all.noBase = err.Error()
 		return ctx.Err()
 	}
-	result, err := base.EvaluateData(ctx, d, eval.Options{})
+	result, err := eval.EvaluateData(ctx, base, d, eval.Options{})
 	if err != nil {
 		return fmt.Errorf("the untuned model: %w", err)
 	}
@@ -56,7 +57,7 @@ func (all *measurement) addUntuned(ctx context.Context, m *eval.Model, d *eval.D
 	return nil
 }
 
-func (all *measurement) addCopies(ctx context.Context, m *eval.Model, d *eval.Data, r *carillon.Result, lists *swap.Lists) error {
+func (all *measurement) addCopies(ctx context.Context, m *predict.Model, d *eval.Data, r *carillon.Result, lists *swap.Lists) error {
 	var examples []schema.Example
 	copies := make([][]swapped, len(r.Outcomes))
 	for i, o := range r.Outcomes {
@@ -72,7 +73,7 @@ func (all *measurement) addCopies(ctx context.Context, m *eval.Model, d *eval.Da
 	if examples == nil {
 		return nil
 	}
-	result, err := m.EvaluateData(ctx, d.Like(examples), eval.Options{})
+	result, err := eval.EvaluateData(ctx, m, d.Like(examples), eval.Options{})
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 
 	"carillon"
 	"carillon/eval"
+	"carillon/predict"
 	"carillon/study/trial"
 )
 
@@ -27,7 +28,7 @@ func Model(ctx context.Context, env carillon.Env, s Subject, o Options) (*Report
 	}
 	if folds != nil {
 		s.Threshold = cmp.Or(s.Threshold, threshold)
-		open := func(fold string) (*eval.Model, *eval.Data, error) { return s.open(ctx, env, fold) }
+		open := func(fold string) (*predict.Model, *eval.Data, error) { return s.open(ctx, env, fold) }
 		return runFolds(ctx, s.Model, folds, open, o)
 	}
 
@@ -64,10 +65,10 @@ func (s Subject) folds() (folds []string, threshold float64, err error) {
 }
 
 // open opens a model, and reads the file or its run's validation set for it.
-func (s Subject) open(ctx context.Context, env carillon.Env, model string) (*eval.Model, *eval.Data, error) {
+func (s Subject) open(ctx context.Context, env carillon.Env, model string) (*predict.Model, *eval.Data, error) {
 	e := eval.Evaluation{Data: model, Changes: s.Changes, OpenOptions: s.OpenOptions}
 	if s.File != "" {
-		e.Models = []eval.NamedModel{{Path: model}}
+		e.Models = []predict.NamedModel{{Path: model}}
 		e.Data = s.File
 	}
 

@@ -29,6 +29,7 @@ import (
 	"carillon"
 	"carillon/eval"
 	"carillon/job"
+	"carillon/predict"
 	"carillon/run"
 )
 
@@ -211,7 +212,7 @@ func (s *Series) Evaluate(ctx context.Context, p *carillon.Plan, model string, o
 		open.BaseBits = p.Spec.BaseBits()
 		open.Task = p.Spec.TaskType
 	}
-	models, err := eval.OpenAll(ctx, s.env, open, nil)
+	models, err := predict.OpenAll(ctx, s.env, open, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -219,5 +220,5 @@ func (s *Series) Evaluate(ctx context.Context, p *carillon.Plan, model string, o
 	defer m.Close()
 	o.FeatureCache = run.FeatureCache(p.Spec)
 	o.CrossFit = true
-	return m.EvaluateData(ctx, validation, o.For(s.Metric, s.Answers))
+	return eval.EvaluateData(ctx, m, validation, o.For(s.Metric, s.Answers))
 }

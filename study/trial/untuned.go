@@ -7,6 +7,7 @@ import (
 
 	"carillon"
 	"carillon/eval"
+	"carillon/predict"
 )
 
 // Untuned evaluates a plan's base model on its validation examples, once for all plans that would give the same result.
@@ -29,7 +30,7 @@ func (s *Series) Untuned(ctx context.Context, p *carillon.Plan) (*carillon.Resul
 
 // addUntuned gives the outcomes of a tuned model their baseline, if its base model is one.
 func (s *Series) addUntuned(ctx context.Context, p *carillon.Plan, outcomes *carillon.Result) (err error) {
-	if eval.StartsTrained(p.Spec.TaskType, p.Spec.BaseModel) && !p.Spec.ReinitWeights {
+	if predict.StartsTrained(p.Spec.TaskType, p.Spec.BaseModel) && !p.Spec.ReinitWeights {
 		outcomes.Untuned, err = s.Untuned(ctx, p)
 	}
 	return err

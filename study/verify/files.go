@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/eval"
 	"carillon/internal/hub"
 	"carillon/model/export"
+	"carillon/predict"
 	"carillon/run"
 )
 
@@ -46,8 +46,8 @@ func isDocumentation(name string) bool {
 	return slices.ContainsFunc([]string{"README", "LICENSE", "."}, func(start string) bool { return strings.HasPrefix(name, start) })
 }
 
-func (r *Result) checkFiles(dir string, want eval.Reference, fetched bool) error {
-	got, err := eval.HashFiles(dir)
+func (r *Result) checkFiles(dir string, want predict.Reference, fetched bool) error {
+	got, err := predict.HashFiles(dir)
 	if err != nil {
 		return err
 	}

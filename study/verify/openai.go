@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"carillon/eval"
+	"carillon/predict"
 	"carillon/run"
 )
 
@@ -44,7 +44,7 @@ func (s Server) check() error {
 
 // answers returns the server's greedy answers, of at most n tokens. It asks one question at a time, because an engine
 // rounds differently in a batch.
-func (s Server) answers(ctx context.Context, env run.Env, probes []eval.Probe, n int) (texts []string, err error) {
+func (s Server) answers(ctx context.Context, env run.Env, probes []predict.Probe, n int) (texts []string, err error) {
 	if s.Model == "" {
 		if s.Model, err = s.onlyModel(ctx); err != nil {
 			return nil, err
@@ -80,7 +80,7 @@ func (s Server) onlyModel(ctx context.Context) (string, error) {
 	return list.Data[0].ID, nil
 }
 
-func (s Server) answer(ctx context.Context, p eval.Probe, n int) (string, error) {
+func (s Server) answer(ctx context.Context, p predict.Probe, n int) (string, error) {
 	path := "completions"
 	request := map[string]any{"model": s.Model, "max_tokens": n, "temperature": 0, "frequency_penalty": 0, "presence_penalty": 0}
 	if len(p.Messages) > 0 {

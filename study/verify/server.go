@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strconv"
 
-	"carillon/eval"
+	"carillon/predict"
 	"carillon/run"
 	"carillon/run/report"
 )
@@ -24,11 +24,11 @@ const (
 type Answer struct {
 	Probe string `json:"probe"`
 	Text  string `json:"text"`
-	eval.Fit
+	predict.Fit
 }
 
-func (r *Result) checkServer(ctx context.Context, env run.Env, m *eval.Model, probes []eval.Probe, s Server) error {
-	tuned := eval.Prober{Model: m, Probes: probes}
+func (r *Result) checkServer(ctx context.Context, env run.Env, m *predict.Model, probes []predict.Probe, s Server) error {
+	tuned := predict.Prober{Model: m, Probes: probes}
 	room, err := tuned.Room()
 	switch {
 	case err != nil:
@@ -57,7 +57,7 @@ func (r *Result) checkServer(ctx context.Context, env run.Env, m *eval.Model, pr
 	return ctx.Err()
 }
 
-func (r *Result) addAnswers(probes []eval.Probe, texts []string, fits []eval.Fit) {
+func (r *Result) addAnswers(probes []predict.Probe, texts []string, fits []predict.Fit) {
 	tokens := 0
 	gap := 0.0
 	for i, fit := range fits {
@@ -73,18 +73,18 @@ func (r *Result) addAnswers(probes []eval.Probe, texts []string, fits []eval.Fit
 	}
 }
 
-func misfits(fits []eval.Fit) int {
-	return len(slices.DeleteFunc(slices.Clone(fits), func(f eval.Fit) bool { return f.Fits }))
+func misfits(fits []predict.Fit) int {
+	return len(slices.DeleteFunc(slices.Clone(fits), func(f predict.Fit) bool { return f.Fits }))
 }
 
 // compareWithBase adds to the server's check whether the base model would have passed, or whether it is what has failed.
 // tokens is how many of each answer are checked.
-func (r *Result) compareWithBase(ctx context.Context, tuned eval.Prober, texts []string, tokens int) error {
+func (r *Result) compareWithBase(ctx context.Context, tuned predict.Prober, texts []string, tokens int) error {
 	m, err := tuned.Model.Base(ctx)
 	if err != nil {
 		return err
 	}
-	base := eval.Prober{Model: m, Probes: tuned.Probes}
+	base := predict.Prober{Model: m, Probes: tuned.Probes}
 	check := &r.Checks[len(r.Checks)-1]
 	judge := base
 	if check.Passed {

@@ -2,7 +2,7 @@
 //
 // # How
 //
-// Every result has a reference (eval.Reference): the hashes of its files and of its base model, and its outputs for some
+// Every result has a reference (predict.Reference): the hashes of its files and of its base model, and its outputs for some
 // probes. Model compares them with what is there now. A server is asked for greedy answers to the probes, and the
 // model here, which has just been checked, says for each token whether it could have chosen it.
 //
@@ -26,9 +26,9 @@ import (
 	"strings"
 
 	"carillon"
-	"carillon/eval"
 	"carillon/internal/version"
 	"carillon/model/backend"
+	"carillon/predict"
 	"carillon/run"
 	"carillon/run/report"
 )
@@ -74,7 +74,7 @@ func Model(ctx context.Context, env carillon.Env, name string, o Options) (*Resu
 	if err != nil {
 		return nil, err
 	}
-	want, err := eval.ReadReference(dir)
+	want, err := predict.ReadReference(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +89,7 @@ func Model(ctx context.Context, env carillon.Env, name string, o Options) (*Resu
 }
 
 // checkModel runs the checks that need the model in memory.
-func (r *Result) checkModel(ctx context.Context, env carillon.Env, want eval.Reference, o Options) error {
+func (r *Result) checkModel(ctx context.Context, env carillon.Env, want predict.Reference, o Options) error {
 	if want.Probes == nil && o.Server.URL != "" {
 		return fmt.Errorf("%s has no probes to ask a server: %s", r.Model, want.NoProbes)
 	} else if want.Probes == nil {
@@ -97,7 +97,7 @@ func (r *Result) checkModel(ctx context.Context, env carillon.Env, want eval.Ref
 		return nil
 	}
 	env.Progress("computing the probes", 0, 0)
-	models, err := eval.OpenAll(ctx, env, carillon.OpenOptions{Base: o.Base}, []eval.NamedModel{{Path: r.Model}})
+	models, err := predict.OpenAll(ctx, env, carillon.OpenOptions{Base: o.Base}, []predict.NamedModel{{Path: r.Model}})
 	if _, isInput := errors.AsType[*carillon.InputError](err); isInput && (!r.Passed || !errors.Is(err, carillon.ErrNoBase)) {
 		r.addUnopened(want, err)
 		return nil
@@ -113,7 +113,7 @@ func (r *Result) checkModel(ctx context.Context, env carillon.Env, want eval.Ref
 }
 
 // addUnopened records that the model does not open. If its own files are right, the base model is the reason.
-func (r *Result) addUnopened(want eval.Reference, why error) {
+func (r *Result) addUnopened(want predict.Reference, why error) {
 	if r.Passed && want.Base != "" {
 		r.add("base", false, "%v", why)
 	} else {
@@ -121,7 +121,7 @@ func (r *Result) addUnopened(want eval.Reference, why error) {
 	}
 }
 
-func (r *Result) checkBase(m *eval.Model, want eval.Reference) error {
+func (r *Result) checkBase(m *predict.Model, want predict.Reference) error {
 	switch got, err := m.BaseSHA256(); {
 	case err != nil || want.Base == "":
 		return err
@@ -137,8 +137,8 @@ func (r *Result) checkBase(m *eval.Model, want eval.Reference) error {
 // the probe's largest output, or absolute if that is below 1.
 const Tolerance = 1e-3
 
-func (r *Result) checkProbes(ctx context.Context, m *eval.Model, want eval.Reference) error {
-	got, err := eval.Prober{Model: m, Probes: want.Probes}.Outputs(ctx)
+func (r *Result) checkProbes(ctx context.Context, m *predict.Model, want predict.Reference) error {
+	got, err := predict.Prober{Model: m, Probes: want.Probes}.Outputs(ctx)
 	if err != nil && ctx.Err() == nil {
 		r.add("probes", false, "%v", err)
 	}
@@ -162,7 +162,7 @@ func (r *Result) checkProbes(ctx context.Context, m *eval.Model, want eval.Refer
 }
 
 // farthest returns the probe whose outputs are farthest from the expected ones, and the distance as Tolerance measures it.
-func farthest(got, want []eval.Probe) (probe int, distance float64) {
+func farthest(got, want []predict.Probe) (probe int, distance float64) {
 	for i, w := range want {
 		if len(got[i].Outputs) != len(w.Outputs) {
 			return i, math.Inf(1)

@@ -11,12 +11,12 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/eval"
 	"carillon/internal/hub"
 	"carillon/internal/testing/infertest"
 	"carillon/internal/testing/testtool"
 	"carillon/launch"
 	"carillon/model/backend"
+	"carillon/predict"
 )
 
 var env = carillon.Env{Backend: backend.Go, Offline: true}
@@ -55,7 +55,7 @@ func expect(t *testing.T, dir string, o Options, passes bool, says string) {
 func TestOutputsHaveATolerance(t *testing.T) {
 	adapter, _ := newAdapter(t, 1)
 	expect(t, adapter, Options{}, true, "to the last bit")
-	r := must(eval.ReadReference(adapter))
+	r := must(predict.ReadReference(adapter))
 	stored := r.Probes[0].Outputs[0]
 	for factor, passes := range map[float64]bool{1 + Tolerance/2: true, 1 + Tolerance*2: false} {
 		r.Probes[0].Outputs[0] = stored * factor
@@ -67,9 +67,9 @@ func TestOutputsHaveATolerance(t *testing.T) {
 // serve answers every completion with a model's greedy answer to the probe, cut to a fraction of its length.
 // test/system has the test with a real server.
 func serve(t *testing.T, dir string, share float64) Options {
-	m := must(eval.Open(t.Context(), env, dir))
+	m := must(predict.Open(t.Context(), env, dir))
 	defer m.Close()
-	prober := eval.Prober{Model: m, Probes: []eval.Probe{{Text: "one bell"}}}
+	prober := predict.Prober{Model: m, Probes: []predict.Probe{{Text: "one bell"}}}
 	text := must(prober.Answers(t.Context(), min(must(prober.Room()), checkedTokens+spareTokens)))[0]
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /v1/completions", func(w http.ResponseWriter, _ *http.Request) {

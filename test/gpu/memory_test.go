@@ -24,8 +24,8 @@ func offloadedJob(t *testing.T, set ...string) tinyJob {
 	return newJob(t, config, tasks.CausalLM, "length_buckets=512", "max_steps=1", "lanes=1", "micro_batch_size=1").with(set...)
 }
 
-// predict returns the least memory that a GPU must have for a job, and that with which nothing is offloaded, in bytes.
-func predict(t *testing.T, j tinyJob) (least, all int64) {
+// predictMemory returns the least memory that a GPU must have for a job, and that with which nothing is offloaded, in bytes.
+func predictMemory(t *testing.T, j tinyJob) (least, all int64) {
 	t.Helper()
 	recipe, err := carillon.LoadRecipe(j.recipe)
 	check(t, err)
@@ -63,7 +63,7 @@ func TestEveryAcceptedPoolSizeIsEnough(t *testing.T) {
 }
 
 func testPoolSizes(t *testing.T, j tinyJob) {
-	least, all := predict(t, j)
+	least, all := predictMemory(t, j)
 	if all < least*5/4 {
 		t.Fatalf("the job needs %d to %d bytes; want a job that can offload more", least, all)
 	}
@@ -131,7 +131,7 @@ func TestAJobThatBarelyFitsIsEvaluated(t *testing.T) {
 	needEmulator(t)
 
 	j := offloadedJob(t, "val_set_size=4", "micro_batch_size=4")
-	least, _ := predict(t, j)
+	least, _ := predictMemory(t, j)
 
 	// Of a GPU this small, Carillon uses two thirds of what a context leaves.
 	const contextMiB = 190

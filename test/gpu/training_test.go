@@ -7,12 +7,12 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/eval"
 	"carillon/families"
 	"carillon/internal/testing/infertest"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model/backend"
+	"carillon/predict"
 )
 
 // A GPU adds in another order than the CPU, and has its own exp and log. These are the fractions by which its losses, gradient
@@ -210,7 +210,7 @@ func TestTrainingIsNearTheHosts(t *testing.T) {
 // probeOutputs returns the outputs of a run's result for the built-in probes, which the run has computed on its backend.
 func probeOutputs(t *testing.T, o outcome) (outputs []float64) {
 	t.Helper()
-	reference, err := eval.ReadReference(o.Export)
+	reference, err := predict.ReadReference(o.Export)
 	check(t, err)
 	if why := o.NotEvaluated + reference.NoProbes; why != "" { // for carillon train it is only a warning
 		t.Fatalf("the result has not run: %s", why)

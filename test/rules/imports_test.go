@@ -76,9 +76,10 @@ func matches(patterns, pkg string) bool {
 var detours = []struct {
 	packages, imports, why string
 }{
-	{"cmd/...", "launch launch/plan eval internal/model/feature/... shard model model/infer data", "commands use the root package"},
+	{"cmd/...", "launch launch/plan eval predict internal/model/feature/... shard model model/infer data",
+		"commands use the root package"},
 	{"study/... serve/...", "launch internal/model/feature model/infer", "they train and open models through the root package"},
-	{"run/... internal/run/... eval launch/plan", "cluster/... internal/cluster/...",
+	{"run/... internal/run/... eval predict launch/plan", "cluster/... internal/cluster/...",
 		"a result does not depend on where it was trained"},
 }
 

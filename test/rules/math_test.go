@@ -17,7 +17,9 @@ var mayBeInexact = regexp.MustCompile(`^(` + strings.Join([]string{
 	"internal/strictmath",                              // only for cases that are exact
 	"internal/model/feature",                           // fitted classifiers are reproducible on one architecture only
 	"metrics|run|internal/run|study/audit|study/trial", // scores and plots, which nothing is trained on
-}, "|") + `)/|^eval/(task_\w+|embed|head|headline|numbers|tokens)\.go$`) // predictions and their scores
+}, "|") + `)/` +
+	`|^predict/(classes|embed|entities|head|vectors)\.go$` + // predictions
+	`|^eval/(task_\w+|headline|numbers|tokens)\.go$`) // their scores
 
 func TestBitsDoNotDependOnPackageMath(t *testing.T) {
 	for _, f := range goFiles() {

@@ -25,6 +25,7 @@ import (
 	"carillon/metrics"
 	"carillon/model/backend"
 	"carillon/model/export"
+	"carillon/predict"
 	"carillon/study/compare"
 )
 
@@ -176,7 +177,7 @@ func formsOf(t *testing.T, r *carillon.Run) []string {
 
 // checkModel checks a model on the run's validation file, and on texts longer than any in training and than the model takes.
 func (k task) checkModel(t *testing.T, name, test string, loss float64) {
-	m := must(eval.Open(t.Context(), env, name))
+	m := must(predict.Open(t.Context(), env, name))
 	defer m.Close()
 	if s := k.checkFile(t, m, test, 12); math.Abs(s.Values[metrics.Loss]-loss) > 1e-4 || s.Examples != 12 {
 		t.Errorf("%s: %+v; the run has a loss of %v", name, s, loss)
@@ -200,9 +201,9 @@ func (k task) checkModel(t *testing.T, name, test string, loss float64) {
 }
 
 // checkFile evaluates a file, and compares the scores with those computed from the file of predictions.
-func (k task) checkFile(t *testing.T, m *eval.Model, file string, records int) metrics.Scores {
-	data := must(m.ReadFile(t.Context(), carillon.Dataset{Path: file}))
-	s := must(m.EvaluateData(t.Context(), data, eval.Options{Answers: carillon.AllAnswers})).Scores()
+func (k task) checkFile(t *testing.T, m *predict.Model, file string, records int) metrics.Scores {
+	data := must(eval.ReadFile(t.Context(), m, carillon.Dataset{Path: file}))
+	s := must(eval.EvaluateData(t.Context(), m, data, eval.Options{Answers: carillon.AllAnswers})).Scores()
 	left := 0
 	for _, n := range s.LeftOut {
 		left += n
@@ -213,7 +214,7 @@ func (k task) checkFile(t *testing.T, m *eval.Model, file string, records int) m
 	if k.name == tasks.MaskedLM {
 		return s // it predicts nothing
 	}
-	inputs := must(m.ReadInputs(t.Context(), carillon.Dataset{Path: file}))
+	inputs := must(m.Reader().ReadInputs(t.Context(), carillon.Dataset{Path: file}))
 	var text bytes.Buffer
 	must(0, m.Table(inputs, must(m.PredictInputs(t.Context(), inputs, carillon.PredictOptions{}))).WriteJSON(&text))
 	if name, want := k.scoreOf(text.String()); math.Abs(s.Values[name]-want) > 1e-9 {
@@ -260,7 +261,7 @@ func TestBagOfWordsAgrees(t *testing.T) {
 	table := must(compare.Run(testtool.Context(t), env, must(carillon.NewPlan(t.Context(), env, classes.recipe(t, test))),
 		compare.Config{Methods: []string{"feature"}}))
 	for _, row := range table.Rows[1:] {
-		m := must(eval.Open(t.Context(), env, row.Saved))
+		m := must(predict.Open(t.Context(), env, row.Saved))
 		defer m.Close()
 		s := classes.checkFile(t, m, test, 12)
 		if _, hasAUC := s.Values[metrics.ROCAUC]; s.Values[metrics.Accuracy] != row.Quality || !hasAUC {
@@ -275,16 +276,16 @@ func TestBagOfWordsAgrees(t *testing.T) {
 
 func TestRecordsThatCannotBeMeasuredAreCounted(t *testing.T) {
 	t.Parallel()
-	m := must(eval.Open(t.Context(), env, answers.recipe(t, "unused").Spec().BaseModel))
+	m := must(predict.Open(t.Context(), env, answers.recipe(t, "unused").Spec().BaseModel))
 	defer m.Close()
 	file := answers.file(t, 0, 3, "")
 	text := append(must(os.ReadFile(file)), must(os.ReadFile(answers.file(t, 3, 2, strings.Repeat("zq ", 40))))...)
 	must(0, os.WriteFile(file, append(text, "{\"prompt\": 3}\n"...), 0o644))
-	if _, err := m.Evaluate(t.Context(), file); !isInputError(err) || !strings.Contains(err.Error(), "data.jsonl:6") {
+	if _, err := eval.Evaluate(t.Context(), m, file); !isInputError(err) || !strings.Contains(err.Error(), "data.jsonl:6") {
 		t.Errorf("a bad record: %v", err)
 	}
-	data := must(m.ReadFile(t.Context(), carillon.Dataset{Path: file}, "on_bad_row=skip"))
-	if s := must(m.EvaluateData(t.Context(), data, eval.Options{})).Scores(); s.Records != 6 || s.Examples != 3 ||
+	data := must(eval.ReadFile(t.Context(), m, carillon.Dataset{Path: file}, "on_bad_row=skip"))
+	if s := must(eval.EvaluateData(t.Context(), m, data, eval.Options{})).Scores(); s.Records != 6 || s.Examples != 3 ||
 		len(s.LeftOut) != 2 || s.LeftOut["bad record"] != 1 {
 		t.Errorf("%+v; want 3 measured, 2 too long and 1 bad", s)
 	}
@@ -302,13 +303,13 @@ func TestBadInputHasItsType(t *testing.T) {
 	_, key := recipe.With("lanse=2")
 	_, long := carillon.NewPlan(t.Context(), env, must(recipe.With("sequence_len=65")))
 	_, file := carillon.LoadRecipe("none.yaml")
-	_, model := eval.Open(t.Context(), env, t.TempDir())
+	_, model := predict.Open(t.Context(), env, t.TempDir())
 	_, noRun := carillon.Resume(t.Context(), env, recipe, nil)
 	_, noPlan := carillon.Train(testtool.Context(t), env, &carillon.Plan{}, carillon.TrainOptions{})
 	_, noClient := carillon.Train(testtool.Context(t), env, must(carillon.NewPlan(t.Context(), env, recipe)),
 		carillon.TrainOptions{Runner: carillon.Cluster{}})
 	_, noModel := new(carillon.Model).Generate(t.Context(), carillon.PredictOptions{}, "the bell")
-	m := must(eval.Open(t.Context(), env, recipe.Spec().BaseModel))
+	m := must(predict.Open(t.Context(), env, recipe.Spec().BaseModel))
 	must(0, m.Close())
 	_, closed := m.Predict(t.Context(), "the bell")
 	for i, err := range []error{zero, key, long, file, model, noRun, noPlan, noClient, noModel, closed} {

@@ -16,6 +16,7 @@ import (
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/objectives/grader"
+	"carillon/predict"
 	"carillon/run/report"
 )
 
@@ -36,9 +37,9 @@ func (k task) as(name tasks.Task) task {
 }
 
 func evaluated(t *testing.T, e carillon.Env, model, file string) (*carillon.Result, error) {
-	m := must(eval.Open(t.Context(), e, model))
+	m := must(predict.Open(t.Context(), e, model))
 	defer m.Close()
-	return m.Evaluate(t.Context(), file)
+	return eval.Evaluate(t.Context(), m, file)
 }
 
 // checkAnswersAgree trains a recipe, and compares the nodes' evaluation with the run's and with that of its validation file.
@@ -102,10 +103,10 @@ func TestTheGraderProgramOfARunNeedsConsent(t *testing.T) {
 		t.Errorf("want the reward, a warning, and no loss:\n%s", text)
 	}
 	must(0, errors.Join(os.Remove(trace), os.Remove(script)))
-	m := must(eval.Open(t.Context(), env, r.Export))
+	m := must(predict.Open(t.Context(), env, r.Export))
 	defer m.Close()
-	_, ofFile := m.Evaluate(t.Context(), test)
-	_, ofRun := m.EvaluateData(t.Context(), must(m.ReadValidation(t.Context(), must(r.Settings()), "")), eval.Options{})
+	_, ofFile := eval.Evaluate(t.Context(), m, test)
+	_, ofRun := eval.EvaluateData(t.Context(), m, must(eval.ReadValidation(t.Context(), m, must(r.Settings()), "")), eval.Options{})
 	_, again := carillon.NewPlan(t.Context(), env, must(r.Settings()))
 	_, resumed := carillon.Resume(t.Context(), env, must(r.Settings()), nil)
 	for i, err := range []error{ofFile, ofRun, again, resumed} {

@@ -8,13 +8,13 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/eval"
 	"carillon/internal/testing/backendtest"
 	"carillon/internal/testing/infertest"
 	"carillon/job/recipe"
 	"carillon/launch/plan"
 	"carillon/metrics"
 	"carillon/model"
+	"carillon/predict"
 )
 
 const (
@@ -141,7 +141,7 @@ func TestAnAnswerIsBetweenTheReasoningAndAnyStopToken(t *testing.T) {
 		t.Errorf("the reward is %v in training, and the scores are %v; want 1", onNodes, r.Scores.Values)
 	}
 
-	m := must(eval.Open(t.Context(), env, r.Dir))
+	m := must(predict.Open(t.Context(), env, r.Dir))
 	defer m.Close()
 
 	if p := must(m.Predict(t.Context(), "q"))[0]; p.Reasoning != "1" || p.Answer != "2" {

@@ -17,6 +17,7 @@ import (
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model/export"
+	"carillon/predict"
 	"carillon/run/report"
 )
 
@@ -137,10 +138,10 @@ func TestPooledClassifiersAgree(t *testing.T) {
 
 func checkLoss(t *testing.T, name, file string, want float64) {
 	t.Helper()
-	m := must(eval.Open(t.Context(), env, name))
+	m := must(predict.Open(t.Context(), env, name))
 	defer m.Close()
 
-	if got := must(m.Evaluate(t.Context(), file)).Scores().Values[metrics.Loss]; math.Abs(got-want) > 1e-4 {
+	if got := must(eval.Evaluate(t.Context(), m, file)).Scores().Values[metrics.Loss]; math.Abs(got-want) > 1e-4 {
 		t.Errorf("%s has a loss of %v, want %v", name, got, want)
 	}
 }
@@ -204,12 +205,12 @@ func TestAClassifierOfPairsRefusesOneText(t *testing.T) {
 	p := must(classifiedPairs.planOnEmbeddings(t, classifiedPairs.file(t, 100, 4, ""), "method=feature"))
 	r := must(carillon.Train(testtool.Context(t), env, p, carillon.TrainOptions{}))
 
-	m := must(eval.Open(t.Context(), env, r.Export))
+	m := must(predict.Open(t.Context(), env, r.Export))
 	defer m.Close()
 
 	single := must(classes.planOnEmbeddings(t, classes.file(t, 100, 4, ""), ""))
 	d := must(eval.Validation(must(single.Corpus(t.Context(), env)), single.Spec))
-	if _, err := m.EvaluateData(t.Context(), d, eval.Options{}); !strings.Contains(fmt.Sprint(err), "trained on pairs") {
+	if _, err := eval.EvaluateData(t.Context(), m, d, eval.Options{}); !strings.Contains(fmt.Sprint(err), "trained on pairs") {
 		t.Errorf("an evaluation gives %v", err)
 	}
 

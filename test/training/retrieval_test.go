@@ -19,6 +19,7 @@ import (
 	"carillon/metrics"
 	"carillon/model"
 	"carillon/model/export"
+	"carillon/predict"
 )
 
 var (
@@ -70,9 +71,9 @@ func TestEmbeddersAndRerankersAgree(t *testing.T) {
 				}
 			}
 			for _, form := range forms {
-				m := must(eval.Open(t.Context(), env, form))
+				m := must(predict.Open(t.Context(), env, form))
 				defer m.Close()
-				if got := must(m.Evaluate(t.Context(), test)).Scores().Values[metrics.Loss]; math.Abs(got-*r.ValidationLoss) > 1e-4 {
+				if got := must(eval.Evaluate(t.Context(), m, test)).Scores().Values[metrics.Loss]; math.Abs(got-*r.ValidationLoss) > 1e-4 {
 					t.Errorf("%s has a loss of %v, and the nodes %v", form, got, *r.ValidationLoss)
 				}
 				if tt.name == tasks.Reranker && tt.config == gpt2 && must(model.OpenTokenizer(m.Dir)).JoinsPairs() {
@@ -83,7 +84,7 @@ func TestEmbeddersAndRerankersAgree(t *testing.T) {
 				}
 				if tt.name == triplets.name {
 					pairs := job.Dataset{Path: scoredPairs.file(t, 100, 4, "")}
-					if x := must(m.ReadFile(t.Context(), pairs, "task_type=similarity")).Examples[0]; x.Text2 == "" {
+					if x := must(eval.ReadFile(t.Context(), m, pairs, "task_type=similarity")).Examples[0]; x.Text2 == "" {
 						t.Errorf("a scored pair is read as %+v", x)
 					}
 				}
@@ -93,16 +94,16 @@ func TestEmbeddersAndRerankersAgree(t *testing.T) {
 }
 
 // checkCustomPrompts expects the prompt "ask" for queries and by default, and none for documents, in a model and in its files.
-func checkCustomPrompts(t *testing.T, m *eval.Model) {
+func checkCustomPrompts(t *testing.T, m *predict.Model) {
 	t.Helper()
 
 	if got := must(sentence.Read(m.Dir)).Roles(); got != (job.Prompts{Query: "ask", Default: "ask"}) {
 		t.Errorf("%s has the prompts %+v", m.Dir, got)
 	}
 
-	got, _, err := m.Embed(t.Context(), " why")
+	got, _, err := m.Embedder().Embed(t.Context(), " why")
 	must(0, err)
-	want, _, err := m.EmbedWithPrompt(t.Context(), "document", "ask why")
+	want, _, err := m.Embedder().EmbedWithPrompt(t.Context(), "document", "ask why")
 	must(0, err)
 	if !slices.Equal(got[0], want[0]) {
 		t.Errorf("%s does not embed a text after the recipe's default prompt", m.Dir)

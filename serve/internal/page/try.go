@@ -5,8 +5,8 @@ import (
 	"net/http"
 
 	"carillon"
-	"carillon/eval"
 	"carillon/internal/data/schema"
+	"carillon/predict"
 )
 
 // Try shows a form for a conversation, which page.js holds with the API. After a POST it shows a
@@ -17,7 +17,7 @@ func (p *Pages) Try(w http.ResponseWriter, r *http.Request) error {
 	}
 	f := facts{"Title": "Try a model", "Models": p.jobs.Models.List(), "Form": r.Form}
 	if r.Method == http.MethodPost {
-		err := p.jobs.Models.Use(r.Context(), r.Form.Get("model"), func(ctx context.Context, m *eval.Model) (err error) {
+		err := p.jobs.Models.Use(r.Context(), r.Form.Get("model"), func(ctx context.Context, m *predict.Model) (err error) {
 			in := schema.Texts(r.Form.Get("text"))
 			in[0].Fields["system"] = r.Form.Get("system")
 			f["Answers"], err = answersOf(ctx, m, in)
@@ -31,9 +31,9 @@ func (p *Pages) Try(w http.ResponseWriter, r *http.Request) error {
 }
 
 // answersOf queries a model, and its base if it is generative. The base of a classifier has no head.
-func answersOf(ctx context.Context, m *eval.Model, in []schema.Input) ([]figure, error) {
+func answersOf(ctx context.Context, m *predict.Model, in []schema.Input) ([]figure, error) {
 	own, err := answerOf(ctx, m, in)
-	if err != nil || !m.Generates() || m.BaseName == "" {
+	if err != nil || !m.Task.Generates() || m.BaseName == "" {
 		return []figure{{"this model", own}}, err
 	}
 	base, err := m.Base(ctx)
@@ -44,8 +44,8 @@ func answersOf(ctx context.Context, m *eval.Model, in []schema.Input) ([]figure,
 	return []figure{{"this model", own}, {"base model", before}}, err
 }
 
-func answerOf(ctx context.Context, m *eval.Model, in []schema.Input) (string, error) {
-	all, err := m.PredictInputs(ctx, in, carillon.PredictOptions{Chat: m.Chats()})
+func answerOf(ctx context.Context, m *predict.Model, in []schema.Input) (string, error) {
+	all, err := m.PredictInputs(ctx, in, carillon.PredictOptions{Chat: m.Generator().Chats()})
 	if err != nil {
 		return "", err
 	}

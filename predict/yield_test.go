@@ -1,4 +1,4 @@
-package eval_test
+package predict_test
 
 import (
 	"testing"
@@ -15,7 +15,7 @@ func (*countingTurn) Acquire()     {}
 
 func TestOneTextYieldsBeforeEachBlock(t *testing.T) {
 	var embedding, class countingTurn
-	_, _, err := open(t).Embed(timeslice.With(t.Context(), &embedding), "up")
+	_, _, err := open(t).Embedder().Embed(timeslice.With(t.Context(), &embedding), "up")
 	must(0, err)
 	must(open(t, "up", "down").Predict(timeslice.With(t.Context(), &class), "up"))
 	if embedding.releases < 2 || class.releases < 2 {

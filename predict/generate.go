@@ -1,4 +1,4 @@
-package eval
+package predict
 
 import (
 	"cmp"
@@ -15,22 +15,29 @@ import (
 	"carillon/model/infer"
 )
 
+// Generator answers prompts and conversations with a model.
+type Generator struct{ model *Model }
+
+// Generator returns the model's generator. Any model can Reply, but only a language model generates text.
+func (m *Model) Generator() Generator { return Generator{model: m} }
+
 // Complete answers a text as Predict does. But a text that is in the model's format already, such as Alpaca's prompt or the output of
 // a chat template, is continued as it is.
-func (m *Model) Complete(ctx context.Context, text string, config infer.GenerationConfig) (infer.Answer, error) {
-	if err := m.CheckGenerates(); err != nil {
+func (g Generator) Complete(ctx context.Context, text string, config infer.GenerationConfig) (infer.Answer, error) {
+	if err := g.model.CheckGenerates(); err != nil {
 		return infer.Answer{}, err
 	}
-	if m.isPrompt(text) {
-		return m.answerOne(ctx, infer.Request{Model: m.network, Prompt: text}, config)
+	if g.isPrompt(text) {
+		return g.answerOne(ctx, infer.Request{Model: g.model.Network, Prompt: text}, config)
 	}
-	return m.answerInput(ctx, schema.Input{Text: text}, PredictOptions{GenerationConfig: config})
+	return g.answerInput(ctx, schema.Input{Text: text}, Options{GenerationConfig: config})
 }
 
 // Chats reports whether the model was tuned on conversations, or was not tuned here and has a chat template.
-func (m *Model) Chats() bool {
+func (g Generator) Chats() bool {
+	m := g.model
 	return m.Input.IsChat() ||
-		m.CheckGenerates() == nil && m.Input.Dataset == nil && m.Input.Template == "" && m.network.PortableInput().ChatTemplate != ""
+		m.CheckGenerates() == nil && m.Input.Dataset == nil && m.Input.Template == "" && m.Network.PortableInput().ChatTemplate != ""
 }
 
 // Prompt is a text or its token ids.
@@ -39,33 +46,33 @@ type Prompt struct {
 	IDs  []int32 // instead of Text
 }
 
-func (m *Model) rawRequest(p Prompt) infer.Request {
-	return infer.Request{Model: m.network, Prompt: p.Text, PromptIDs: p.IDs}
+func (g Generator) rawRequest(p Prompt) infer.Request {
+	return infer.Request{Model: g.model.Network, Prompt: p.Text, PromptIDs: p.IDs}
 }
 
 // Continue continues a prompt as it is, without the template of the training.
-func (m *Model) Continue(ctx context.Context, p Prompt, config infer.GenerationConfig) (infer.Answer, error) {
-	if err := m.CheckGenerates(); err != nil {
+func (g Generator) Continue(ctx context.Context, p Prompt, config infer.GenerationConfig) (infer.Answer, error) {
+	if err := g.model.CheckGenerates(); err != nil {
 		return infer.Answer{}, err
 	}
-	return m.answerOne(ctx, m.rawRequest(p), config)
+	return g.answerOne(ctx, g.rawRequest(p), config)
 }
 
 // Chat answers a conversation with the model's chat template, whatever the model was trained on.
-func (m *Model) Chat(ctx context.Context, c chat.Conversation, config infer.GenerationConfig) (infer.Answer, error) {
-	if err := m.CheckGenerates(); err != nil {
+func (g Generator) Chat(ctx context.Context, c chat.Conversation, config infer.GenerationConfig) (infer.Answer, error) {
+	if err := g.model.CheckGenerates(); err != nil {
 		return infer.Answer{}, err
 	}
-	return m.answerOne(ctx, infer.Request{Model: m.network, Conversation: c}, config)
+	return g.answerOne(ctx, infer.Request{Model: g.model.Network, Conversation: c}, config)
 }
 
 // Echo returns a prompt as an answer: its text, and with config.Logprobs the log-probability of each token.
-func (m *Model) Echo(ctx context.Context, p Prompt, config infer.GenerationConfig) (infer.Answer, error) {
-	if err := m.CheckGenerates(); err != nil {
+func (g Generator) Echo(ctx context.Context, p Prompt, config infer.GenerationConfig) (infer.Answer, error) {
+	if err := g.model.CheckGenerates(); err != nil {
 		return infer.Answer{}, err
 	}
-	r := m.rawRequest(p)
-	if err := r.CheckEcho(m.loader.maxPromptTokens); err != nil {
+	r := g.rawRequest(p)
+	if err := r.CheckEcho(g.model.loader.maxPromptTokens); err != nil {
 		return infer.Answer{}, job.BadInput(err)
 	}
 	echo, err := r.Echo(ctx, config)
@@ -86,11 +93,12 @@ var ErrNoChat = errors.New("was not trained on conversations")
 
 // Reply answers a conversation. A single message of the user, after a system message or none, is answered as by Predict. Only a
 // model that Chats takes more messages, or tools. A model that generates no text answers with its prediction for the last message.
-func (m *Model) Reply(ctx context.Context, c chat.Conversation, config infer.GenerationConfig) (r Reply, err error) {
-	if err := m.checkOpen(); err != nil {
+func (g Generator) Reply(ctx context.Context, c chat.Conversation, config infer.GenerationConfig) (r Reply, err error) {
+	m := g.model
+	if err := m.CheckOpen(); err != nil {
 		return r, err
 	}
-	chats := m.Chats()
+	chats := g.Chats()
 	system, text, isSingle := singleMessage(c.Messages)
 	hasFields := isSingle && len(c.Messages[len(c.Messages)-1].Fields) > 0 // which only a chat template can use
 	switch {
@@ -98,20 +106,21 @@ func (m *Model) Reply(ctx context.Context, c chat.Conversation, config infer.Gen
 		err = job.BadInput(fmt.Errorf("%s has no chat template, so it cannot call tools", m.Name))
 	case !chats && config.ChatTemplateKwargs != "":
 		err = job.BadInput(fmt.Errorf("%s has no chat template, so it takes no chat_template_kwargs", m.Name))
-	case !m.Generates():
-		return m.replyWithPrediction(ctx, c.Messages, config)
+	case !m.Task.Generates():
+		return g.replyWithPrediction(ctx, c.Messages, config)
 	case !chats && (!isSingle || system != "" && m.Input.Template == ""):
 		err = job.BadInput(fmt.Errorf("%s %w: expected a single user message", m.Name, ErrNoChat))
 	case chats && (!isSingle || hasFields || len(c.Tools) > 0 || fills(m.Input.ColumnTemplate().Fill(gapFor), text)):
-		r.Answer, err = m.answerOne(ctx, infer.Request{Model: m.network, Conversation: c}, config)
+		r.Answer, err = g.answerOne(ctx, infer.Request{Model: m.Network, Conversation: c}, config)
 	default:
-		r.Answer, err = m.answerInput(ctx, schema.Input{Text: text}, PredictOptions{Chat: chats, System: system, GenerationConfig: config})
+		r.Answer, err = g.answerInput(ctx, schema.Input{Text: text}, Options{Chat: chats, System: system, GenerationConfig: config})
 	}
 	return r, err
 }
 
 // replyWithPrediction answers with a class, with labels, or with what Describe says.
-func (m *Model) replyWithPrediction(ctx context.Context, messages []chat.Message, config infer.GenerationConfig) (r Reply, err error) {
+func (g Generator) replyWithPrediction(ctx context.Context, messages []chat.Message, config infer.GenerationConfig) (r Reply, err error) {
+	m := g.model
 	switch {
 	case config.Logprobs:
 		return r, job.BadInput(fmt.Errorf("%s generates no tokens, so it has no logprobs; its reply has the probabilities", m.Name))
@@ -151,33 +160,25 @@ func singleMessage(messages []chat.Message) (system, text string, ok bool) {
 }
 
 // answerInput is PredictInputs for one input of a language model.
-func (m *Model) answerInput(ctx context.Context, in schema.Input, o PredictOptions) (infer.Answer, error) {
-	in = in.As(m.Input)
+func (g Generator) answerInput(ctx context.Context, in schema.Input, o Options) (infer.Answer, error) {
+	in = in.As(g.model.Input)
 	if problem := inputProblem(in); problem != "" {
-		return infer.Answer{}, job.BadInput(fmt.Errorf("%s: %s", m.Name, problem))
+		return infer.Answer{}, job.BadInput(fmt.Errorf("%s: %s", g.model.Name, problem))
 	}
 	if onText := o.OnText; onText != nil {
-		trim := m.trimAnswer
+		trim := g.TrimAnswer
 		o.OnText = func(i int, text string) {
 			onText(i, trim(text))
 			trim = strings.Clone // only the first piece
 		}
 	}
-	a, err := m.answerOne(ctx, m.request(in, o), o.GenerationConfig)
-	a.Text = m.trimAnswer(a.Text)
+	a, err := g.answerOne(ctx, g.request(in, o), o.GenerationConfig)
+	a.Text = g.TrimAnswer(a.Text)
 	return a, err
 }
 
-// trimAnswer removes the space that keeps an answer apart from the template.
-func (m *Model) trimAnswer(text string) string {
-	if m.Input.ColumnTemplate() == "" {
-		return text
-	}
-	return strings.TrimPrefix(text, " ")
-}
-
-func (m *Model) answerOne(ctx context.Context, r infer.Request, config infer.GenerationConfig) (infer.Answer, error) {
-	if err := r.Check(config, m.loader.maxPromptTokens); err != nil {
+func (g Generator) answerOne(ctx context.Context, r infer.Request, config infer.GenerationConfig) (infer.Answer, error) {
+	if err := r.Check(config, g.model.loader.maxPromptTokens); err != nil {
 		return infer.Answer{}, job.BadInput(err)
 	}
 	answers, err := infer.Generate(ctx, []infer.Request{r}, config)
@@ -193,9 +194,10 @@ const gap = "\x00"
 func gapFor(string) string { return gap }
 
 // isPrompt reports whether a text is in the model's format.
-func (m *Model) isPrompt(text string) bool {
+func (g Generator) isPrompt(text string) bool {
+	m := g.model
 	if m.Input.IsChat() {
-		tok := m.network.Tokenizer()
+		tok := m.Network.Tokenizer()
 		return slices.ContainsFunc(tok.Encode(text, nil), tok.IsSpecial)
 	}
 	alone, _ := schema.Input{Text: gap}.Prompt(m.Input)

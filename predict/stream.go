@@ -1,10 +1,11 @@
-package eval
+package predict
 
 import (
 	"context"
 	"iter"
 
 	"carillon/internal/data/schema"
+	"carillon/job/tasks"
 	"carillon/run"
 )
 
@@ -15,8 +16,8 @@ const (
 	answerChunkSize = 64   // generating an answer takes far longer
 )
 
-func (m *Model) chunkSize() int {
-	if m.Generates() {
+func chunkSize(task tasks.Task) int {
+	if task.Generates() {
 		return answerChunkSize
 	}
 	return headChunkSize
@@ -33,13 +34,13 @@ type Chunk struct {
 // progress. A language model that samples takes the next seed for each chunk.
 //
 // If an input cannot be read, those before it are still written. If the model can take none of the inputs, nothing is written.
-func (m *Model) PredictStream(ctx context.Context, stream InputStream, o PredictOptions, write func(Chunk) error) error {
-	if err := m.checkOpen(); err != nil {
+func (m *Model) PredictStream(ctx context.Context, stream InputStream, o Options, write func(Chunk) error) error {
+	if err := m.CheckOpen(); err != nil {
 		return err
 	}
 
 	done := 0
-	for inputs, err := range m.chunksOf(stream, o) {
+	for inputs, err := range chunksOf(m, stream, o) {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -47,8 +48,8 @@ func (m *Model) PredictStream(ctx context.Context, stream InputStream, o Predict
 			return err
 		}
 
-		m.env().Progress("predicting", done, stream.count)
-		predictions, err := m.forChunk(done, len(inputs), stream.count).predictUsable(ctx, inputs, o)
+		m.Env().Progress("predicting", done, stream.count)
+		predictions, err := predictUsable(ctx, forChunk(m, done, len(inputs), stream.count), inputs, o)
 		if err != nil {
 			return err
 		}
@@ -66,7 +67,7 @@ func (m *Model) PredictStream(ctx context.Context, stream InputStream, o Predict
 
 // chunksOf yields the inputs of a stream in chunks, and then its error, if it has one. The first chunk grows until it has an input
 // that the model can take.
-func (m *Model) chunksOf(stream InputStream, o PredictOptions) iter.Seq2[[]schema.Input, error] {
+func chunksOf(m *Model, stream InputStream, o Options) iter.Seq2[[]schema.Input, error] {
 	return func(yield func([]schema.Input, error) bool) {
 		var chunk []schema.Input
 		var failure error
@@ -79,9 +80,9 @@ func (m *Model) chunksOf(stream InputStream, o PredictOptions) iter.Seq2[[]schem
 			}
 
 			chunk = append(chunk, in)
-			anyUsable = anyUsable || m.canTake(in, o)
+			anyUsable = anyUsable || CanTake(m, in, o)
 
-			if anyUsable && len(chunk) >= m.chunkSize() {
+			if anyUsable && len(chunk) >= chunkSize(m.Task) {
 				if !yield(chunk, nil) {
 					return
 				}
@@ -96,7 +97,7 @@ func (m *Model) chunksOf(stream InputStream, o PredictOptions) iter.Seq2[[]schem
 				return
 			}
 		case failure == nil:
-			failure = m.noUsableInput(chunk[0], o)
+			failure = noUsableInput(m, chunk[0], o)
 		}
 
 		if failure != nil {
@@ -107,22 +108,13 @@ func (m *Model) chunksOf(stream InputStream, o PredictOptions) iter.Seq2[[]schem
 
 // forChunk returns a copy of the model that reports its progress in a chunk of size inputs as progress in the whole stream. That
 // has total inputs, of which done precede the chunk.
-func (m *Model) forChunk(done, size, total int) *Model {
+func forChunk(m *Model, done, size, total int) *Model {
 	inChunk := *m
 	inChunk.onEvent = func(event run.Event) {
 		if p, isProgress := event.(run.Progress); isProgress {
 			event = run.Progress{What: p.What, Done: done + size*p.Done/max(1, p.Total), Total: total}
 		}
-		m.env().Emit(event)
+		m.Env().Emit(event)
 	}
 	return &inChunk
-}
-
-// env returns the environment in which the model predicts.
-func (m *Model) env() run.Env {
-	env := m.loader.env
-	if m.onEvent != nil {
-		env.OnEvent = m.onEvent
-	}
-	return env
 }

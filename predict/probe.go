@@ -1,4 +1,4 @@
-package eval
+package predict
 
 import (
 	"cmp"
@@ -57,7 +57,7 @@ func ReadProbes(ctx context.Context, env run.Env, file string, task tasks.Task, 
 	if file == "" {
 		return ownProbes(format), nil
 	}
-	inputs, err := reader{env: env, task: task, input: format}.readInputs(ctx, job.Dataset{Path: file})
+	inputs, err := Reader{Env: env, Task: task, Input: format}.ReadInputs(ctx, job.Dataset{Path: file})
 	if err != nil {
 		return nil, fmt.Errorf("probes: %w", err)
 	}
@@ -119,7 +119,7 @@ type Prober struct {
 
 // Outputs returns the probes with the model's outputs. They all have one shape, so at most one program is compiled.
 func (p Prober) Outputs(ctx context.Context) ([]Probe, error) {
-	if err := p.Model.checkOpen(); err != nil {
+	if err := p.Model.CheckOpen(); err != nil {
 		return nil, err
 	}
 	compute := p.losses
@@ -156,17 +156,17 @@ func (p Prober) losses(ctx context.Context) (losses [][]float64, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("probe %d: %w", i+1, err)
 		}
-		tokens = tokens[max(0, len(tokens)-m.network.Context()):]
+		tokens = tokens[max(0, len(tokens)-m.Network.Context()):]
 		rows[i] = shard.Example{Tokens: tokens, Labels: tokens}
 		length = max(length, len(tokens))
 	}
-	length = min(1<<bits.Len(uint(length-1)), m.network.Context())
-	session, err := m.network.Session()
+	length = min(1<<bits.Len(uint(length-1)), m.Network.Context())
+	session, err := m.Network.Session()
 	if err != nil {
 		return nil, err
 	}
 	for _, row := range rows {
-		loss, _, err := session.Evaluate(newLossMeter(m).pad(row, length, length))
+		loss, _, err := session.Evaluate(Pad(m, row, length, length))
 		if err = cmp.Or(err, ctx.Err()); err != nil {
 			return nil, err
 		}
@@ -178,7 +178,7 @@ func (p Prober) losses(ctx context.Context) (losses [][]float64, err error) {
 func (p Prober) requests() []infer.Request {
 	requests := make([]infer.Request, len(p.Probes))
 	for i, probe := range p.Probes {
-		requests[i] = infer.Request{Model: p.Model.network, Prompt: probe.Text}
+		requests[i] = infer.Request{Model: p.Model.Network, Prompt: probe.Text}
 		for _, turn := range probe.Messages {
 			requests[i].Messages = append(requests[i].Messages, chat.Message{Role: turn.Role, Content: turn.Content})
 		}
@@ -206,7 +206,7 @@ func (p Prober) Follow(ctx context.Context, texts []string, n int, margin float6
 	if err := p.Model.CheckGenerates(); err != nil {
 		return nil, err
 	}
-	return p.Model.network.Follow(ctx, p.requests(), texts, n, margin)
+	return p.Model.Network.Follow(ctx, p.requests(), texts, n, margin)
 }
 
 // Room returns how many tokens a language model can add to the longest probe.
@@ -224,5 +224,5 @@ func (p Prober) Room() (int, error) {
 			longest = max(longest, len(tokens))
 		}
 	}
-	return p.Model.network.Context() - longest, nil
+	return p.Model.Network.Context() - longest, nil
 }

@@ -1,4 +1,4 @@
-package eval
+package predict
 
 import (
 	"cmp"
@@ -8,10 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/data/chat"
 	"carillon/internal/data/schema"
 	"carillon/job"
-	"carillon/metrics"
 	"carillon/model/infer"
 )
 
@@ -31,8 +29,8 @@ type Prediction struct {
 	TextTruncated   bool   // the text was too long, and was truncated
 	AnswerTruncated bool   // the answer has reached the length limit
 
-	outputs []float64
-	ranking metrics.Values // in an evaluation, the scores of its query
+	// Outputs are the raw outputs of a classification or regression head, such as logits.
+	Outputs []float64 `json:"-"`
 }
 
 // Describe puts one of the model's predictions into words.
@@ -40,11 +38,11 @@ func (m *Model) Describe(p Prediction) string {
 	if p.LeftOut != "" {
 		return "[left out: " + p.LeftOut + "]"
 	}
-	return scorerOf(m.Task).describe(p, m.Labels)
+	return predictorOf(m.Task).describe(p, m.Labels)
 }
 
-// PredictOptions say how a language model answers.
-type PredictOptions struct {
+// Options say how a language model answers.
+type Options struct {
 	Chat   bool   // a text is a user's message, whatever the model was trained on
 	NoChat bool   // a text is continued, even if the model was trained on conversations or instructions
 	System string // the system message of inputs that have none; "": that of the training data
@@ -53,21 +51,21 @@ type PredictOptions struct {
 
 // Predict returns a prediction for each text.
 func (m *Model) Predict(ctx context.Context, texts ...string) ([]Prediction, error) {
-	return m.PredictInputs(ctx, schema.Texts(texts...), PredictOptions{})
+	return m.PredictInputs(ctx, schema.Texts(texts...), Options{})
 }
 
 // PredictInputs returns a prediction for each input. One that the model cannot take is marked as left out; it is a
 // *NoUsableInputError if all are.
-func (m *Model) PredictInputs(ctx context.Context, inputs []schema.Input, o PredictOptions) ([]Prediction, error) {
-	if err := m.checkOpen(); err != nil || len(inputs) == 0 {
+func (m *Model) PredictInputs(ctx context.Context, inputs []schema.Input, o Options) ([]Prediction, error) {
+	if err := m.CheckOpen(); err != nil || len(inputs) == 0 {
 		return nil, err
 	}
 
-	canTake := func(in schema.Input) bool { return m.canTake(in, o) }
+	canTake := func(in schema.Input) bool { return CanTake(m, in, o) }
 	if !slices.ContainsFunc(inputs, canTake) {
-		return nil, m.noUsableInput(inputs[0], o)
+		return nil, noUsableInput(m, inputs[0], o)
 	}
-	return m.predictUsable(ctx, inputs, o)
+	return predictUsable(ctx, m, inputs, o)
 }
 
 // NoUsableInputError says that a model can take none of its inputs.
@@ -81,21 +79,21 @@ func (e *NoUsableInputError) Error() string {
 	return fmt.Sprintf("%s: %s", cmp.Or(e.First.From, "text 1"), e.Reason)
 }
 
-func (m *Model) noUsableInput(first schema.Input, o PredictOptions) error {
-	return job.BadInput(&NoUsableInputError{First: first, Reason: m.problem(first.As(m.Input), o)})
+func noUsableInput(m *Model, first schema.Input, o Options) error {
+	return job.BadInput(&NoUsableInputError{First: first, Reason: problemWith(m, first.As(m.Input), o)})
 }
 
-func (m *Model) canTake(in schema.Input, o PredictOptions) bool {
-	return m.problem(in.As(m.Input), o) == ""
+func CanTake(m *Model, in schema.Input, o Options) bool {
+	return problemWith(m, in.As(m.Input), o) == ""
 }
 
 // predictUsable returns a prediction for each input, and marks those that the model cannot take as left out.
-func (m *Model) predictUsable(ctx context.Context, inputs []schema.Input, o PredictOptions) ([]Prediction, error) {
+func predictUsable(ctx context.Context, m *Model, inputs []schema.Input, o Options) ([]Prediction, error) {
 	all := make([]Prediction, len(inputs))
 	usable := []schema.Input{}
 	for i, in := range inputs {
 		in = in.As(m.Input)
-		all[i].LeftOut = m.problem(in, o)
+		all[i].LeftOut = problemWith(m, in, o)
 		if all[i].LeftOut == "" {
 			usable = append(usable, in)
 		}
@@ -103,7 +101,7 @@ func (m *Model) predictUsable(ctx context.Context, inputs []schema.Input, o Pred
 	if len(usable) == 0 {
 		return all, nil
 	}
-	made, err := scorerOf(m.Task).predict(ctx, m, usable, o)
+	made, err := predictorOf(m.Task).predict(ctx, m, usable, o)
 	for i := 0; i < len(all) && err == nil; i++ {
 		if all[i].LeftOut == "" {
 			all[i] = made[0]
@@ -113,18 +111,18 @@ func (m *Model) predictUsable(ctx context.Context, inputs []schema.Input, o Pred
 	return all, err
 }
 
-// problem says why the model cannot take an input, or is "".
-func (m *Model) problem(in schema.Input, o PredictOptions) string {
-	if in.Conversation.Messages != nil && !m.Generates() {
+// problemWith says why the model cannot take an input, or is "".
+func problemWith(m *Model, in schema.Input, o Options) string {
+	if in.Conversation.Messages != nil && !m.Task.Generates() {
 		return fmt.Sprintf("the record has a list of messages, and a model for %s reads a text", m.Task)
 	}
 	if in.Conversation.Messages != nil && o.NoChat {
 		return "the record has a list of messages, which needs a chat template"
 	}
-	if problem := inputProblem(in); problem != "" || !m.Generates() {
+	if problem := inputProblem(in); problem != "" || !m.Task.Generates() {
 		return problem
 	}
-	if bad, ok := errors.AsType[*infer.PromptError](m.request(in, o).Check(o.GenerationConfig, m.loader.maxPromptTokens)); ok {
+	if bad, ok := errors.AsType[*infer.PromptError](m.Generator().request(in, o).Check(o.GenerationConfig, m.loader.maxPromptTokens)); ok {
 		return "the text " + bad.Reason
 	}
 	return ""
@@ -139,36 +137,4 @@ func inputProblem(in schema.Input) string {
 		return "the text does not have the words"
 	}
 	return in.Problem
-}
-
-// request asks a language model as it was asked in training.
-func (m *Model) request(in schema.Input, o PredictOptions) infer.Request {
-	format := m.Input
-	needsChat := o.Chat || o.ChatTemplate != "" || (o.System != "" && format.Template == "")
-	if needsChat && !format.IsChat() {
-		format.Template = job.ChatPrompt
-	}
-	if o.NoChat {
-		format.Template = ""
-	}
-
-	r := infer.Request{Model: m.network}
-	r.Tools = in.Conversation.Tools
-	in.System = o.System
-	r.Prompt, r.Messages = in.Prompt(format)
-	return r
-}
-
-func (m *Model) answer(ctx context.Context, requests []infer.Request, config infer.GenerationConfig) ([]Prediction, error) {
-	answers, err := infer.Generate(ctx, requests, config)
-	all := make([]Prediction, len(answers))
-	for i, a := range answers {
-		all[i] = Prediction{
-			Answer:          chat.TextWithCalls(m.trimAnswer(a.Text), a.Calls),
-			Reasoning:       a.Reasoning,
-			TextTruncated:   a.PromptCut,
-			AnswerTruncated: a.Cut,
-		}
-	}
-	return all, err
 }

@@ -1,4 +1,4 @@
-package eval_test
+package predict_test
 
 import (
 	"bytes"
@@ -12,16 +12,16 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/eval"
 	"carillon/internal/testing/backendtest"
 	"carillon/internal/testing/infertest"
 	"carillon/job"
 	"carillon/model/infer"
+	"carillon/predict"
 	"carillon/run"
 )
 
 // These tests use a language model, whose chunks have 64 inputs.
-var oneToken = eval.PredictOptions{GenerationConfig: infer.GenerationConfig{MaxNewTokens: 1}}
+var oneToken = predict.Options{GenerationConfig: infer.GenerationConfig{MaxNewTokens: 1}}
 
 // numbered returns n lines in a format that takes the number of the line.
 func numbered(n int, format string) string {
@@ -49,22 +49,22 @@ func TestAStreamWritesTheBytesOfASingleTable(t *testing.T) {
 
 	for name, d := range tests {
 		t.Run(name, func(t *testing.T) {
-			inputs := must(m.ReadInputs(t.Context(), d))
+			inputs := must(m.Reader().ReadInputs(t.Context(), d))
 			whole := m.Table(inputs, must(m.PredictInputs(t.Context(), inputs, oneToken)))
 
 			var wantCSV, wantJSON bytes.Buffer
 			must(0, whole.WriteCSV(&wantCSV))
 			must(0, whole.WriteJSON(&wantJSON))
 
-			var chunks []eval.Chunk
-			must(0, m.PredictStream(t.Context(), must(m.StreamFile(t.Context(), d)), oneToken, func(c eval.Chunk) error {
+			var chunks []predict.Chunk
+			must(0, m.PredictStream(t.Context(), must(m.Reader().StreamFile(t.Context(), d)), oneToken, func(c predict.Chunk) error {
 				chunks = append(chunks, c)
 				return nil
 			}))
 
 			for name, want := range map[string]string{"out.csv": wantCSV.String(), "out.jsonl": wantJSON.String()} {
 				path := filepath.Join(t.TempDir(), name)
-				out := eval.NewTableFile(path)
+				out := predict.NewTableFile(path)
 				for _, c := range chunks {
 					must(0, out.Append(c.Table))
 				}
@@ -83,9 +83,9 @@ func TestAnInterruptedStreamKeepsItsChunksAndReadsNoFurther(t *testing.T) {
 	defer interrupt()
 
 	lines := strings.NewReader(numbered(10_000, "%d"))
-	out := eval.NewTableFile(filepath.Join(t.TempDir(), "out.jsonl"))
+	out := predict.NewTableFile(filepath.Join(t.TempDir(), "out.jsonl"))
 
-	err := open(t).PredictStream(ctx, eval.StreamLines("lines", lines), oneToken, func(c eval.Chunk) error {
+	err := open(t).PredictStream(ctx, predict.StreamLines("lines", lines), oneToken, func(c predict.Chunk) error {
 		interrupt()
 		return out.Append(c.Table)
 	})
@@ -102,10 +102,10 @@ func TestAnInterruptedStreamKeepsItsChunksAndReadsNoFurther(t *testing.T) {
 }
 
 func TestAStreamWithoutAUsableInputWritesNothing(t *testing.T) {
-	empty := eval.StreamTexts(make([]string, 200)...)
+	empty := predict.StreamTexts(make([]string, 200)...)
 
-	err := open(t).PredictStream(t.Context(), empty, oneToken, func(eval.Chunk) error { return errors.New("a chunk is written") })
-	if !errors.As(err, new(*eval.NoUsableInputError)) {
+	err := open(t).PredictStream(t.Context(), empty, oneToken, func(predict.Chunk) error { return errors.New("a chunk is written") })
+	if !errors.As(err, new(*predict.NoUsableInputError)) {
 		t.Errorf("got %v; want a NoUsableInputError", err)
 	}
 }
@@ -121,11 +121,11 @@ func TestProgressCountsTheWholeStream(t *testing.T) {
 
 	dir := t.TempDir()
 	must(0, infertest.Base(backendtest.Go(t), dir))
-	m := must(eval.Open(t.Context(), watched, dir))
+	m := must(predict.Open(t.Context(), watched, dir))
 	defer m.Close()
 
-	stream := must(m.StreamFile(t.Context(), job.Dataset{Path: file(t, "x.txt", numbered(70, "%d"))}))
-	must(0, m.PredictStream(t.Context(), stream, oneToken, func(eval.Chunk) error { return nil }))
+	stream := must(m.Reader().StreamFile(t.Context(), job.Dataset{Path: file(t, "x.txt", numbered(70, "%d"))}))
+	must(0, m.PredictStream(t.Context(), stream, oneToken, func(predict.Chunk) error { return nil }))
 
 	if !slices.Equal(done, []int{0, 64}) {
 		t.Errorf("progress %v; want the start of each chunk", done)
@@ -136,9 +136,9 @@ func TestEachChunkSamplesOtherAnswers(t *testing.T) {
 	sampling := oneToken
 	sampling.Temperature = 1
 
-	var chunks [][]eval.Prediction
-	stream := eval.StreamTexts(slices.Repeat([]string{"a"}, 72)...)
-	must(0, open(t).PredictStream(t.Context(), stream, sampling, func(c eval.Chunk) error {
+	var chunks [][]predict.Prediction
+	stream := predict.StreamTexts(slices.Repeat([]string{"a"}, 72)...)
+	must(0, open(t).PredictStream(t.Context(), stream, sampling, func(c predict.Chunk) error {
 		chunks = append(chunks, c.Predictions[:8])
 		return nil
 	}))

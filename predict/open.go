@@ -1,24 +1,14 @@
-// Package eval opens trained and published models, applies them to new texts, and evaluates them on records with
-// known answers. Training, comparing and all commands get their scores here, so they agree.
+// Package predict opens trained and published models, and applies them to new texts. Package eval scores the
+// predictions.
 //
-// # How
+// [Open] takes a run, an adapter, a full model, a classifier of the method feature or a bag of words, on disk or
+// on the Hugging Face Hub. The model's own files give its task, the names of its classes, and how a record
+// becomes its input. Every [Model] predicts. Its [Generator] completes prompts and chats, its [Embedder] embeds
+// texts, and its [Reader] reads inputs from files. A [Prober] records outputs that a copy can be verified against.
 //
-// Open finds out what a name is: a run, an adapter, a full model, a classifier of method feature, a bag
-// of words, or one of these on the Hugging Face Hub. Evaluate predicts as Predict does, and returns one Outcome for each
-// record. Scores, groups and comparisons are functions of the outcomes. What differs between tasks is in their scorers,
-// one in each file task_NAME.go.
-//
-// A length that the user set for training truncates all texts. Otherwise only the model's own limit does. Both are counted.
-//
-// # Failure
-//
-// A model or a file that cannot be used is a *job.InputError. A record that cannot be measured stays in the result,
-// with the reason.
-//
-// # Who decides
-//
-// The model's own files say what it was trained for, the names of its classes, and how a record becomes its input.
-package eval
+// Texts are truncated to the length that the user set for training, or else to the model's own limit, and their
+// predictions are marked. A model or a file that cannot be used causes a *job.InputError.
+package predict
 
 import (
 	"cmp"
@@ -136,11 +126,11 @@ func (l *loader) open(ctx context.Context, a NamedModel) (m *Model, err error) {
 	}
 	if r, err := run.Open(a.Path); err == nil { // it finds a base model that has moved with it
 		if recipe, err := r.Settings(); err == nil {
-			m.BaseName, m.initFrom = recipe.Spec().BaseModel, recipe.Spec().InitFrom
+			m.BaseName, m.InitFrom = recipe.Spec().BaseModel, recipe.Spec().InitFrom
 		}
 	}
 	if r := run.Around(m.Dir); r != nil {
-		m.followRun(r)
+		followRun(m, r)
 	}
 	switch inspect.KindOf(m.Dir) {
 	case inspect.Words:
@@ -157,16 +147,15 @@ func (l *loader) open(ctx context.Context, a NamedModel) (m *Model, err error) {
 }
 
 // followRun makes a run's result read and score new records as the run did its own.
-func (m *Model) followRun(r *run.Run) {
-	if r.Scores != nil {
-		m.metric = r.Scores.Main().Metric
-	}
+func followRun(m *Model, r *run.Run) {
+	m.Run = r
+
 	recipe, _ := r.Settings() // one that cannot be read has no keys
 	spec := recipe.Spec()
-	m.splitBy = spec.SplitBy
-	m.settings = model.SettingsOf(spec)
+	m.Training.SplitBy = spec.SplitBy
+	m.Training.Settings = model.SettingsOf(spec)
 	if len(spec.Datasets) > 0 {
-		m.file = spec.Datasets[0]
+		m.Training.File = spec.Datasets[0]
 	}
 }
 
@@ -243,7 +232,7 @@ func (l *loader) openFull(ctx context.Context, m *Model) error {
 		return job.BadInput(err)
 	}
 	m.use(alone)
-	if m.storedThreshold, err = export.ReadThreshold(m.Dir); err != nil {
+	if m.StoredThreshold, err = export.ReadThreshold(m.Dir); err != nil {
 		return job.BadInput(err)
 	}
 	name, bits, err := export.ReadBase(m.Dir)
@@ -302,7 +291,7 @@ func (l *loader) openAdapter(ctx context.Context, m *Model) error {
 		return job.BadInput(fmt.Errorf("adapter %s: %w", m.Name, err))
 	}
 	m.use(with)
-	m.storedThreshold = info.Threshold
+	m.StoredThreshold = info.Threshold
 	return nil
 }
 
@@ -342,7 +331,7 @@ func (l *loader) openClassifier(ctx context.Context, m *Model) error {
 	m.Task = c.Task
 	m.Labels = c.Labels
 	m.Input = c.InputFormat
-	m.storedThreshold = c.Threshold
+	m.StoredThreshold = c.Threshold
 	config := b.Weights().Config()
 	config.Width = encoder.Width()
 	h := tokenHead{

@@ -1,4 +1,4 @@
-package eval
+package predict
 
 import (
 	"os"
@@ -25,8 +25,8 @@ func TestOnlyFormulasAreEscaped(t *testing.T) {
 
 func TestCSVHasNoFormulasAndJSONIsExact(t *testing.T) {
 	record := records.Record{Columns: []string{"=a"}, Fields: map[string]any{"=a": "=1+2"}}
-	narrow := Table{records: []records.Record{record}, added: [][]newField{nil}}
-	wide := Table{records: narrow.records, added: [][]newField{{{name: "answer", value: "@b"}}}}
+	narrow := Table{records: []records.Record{record}, added: [][]Field{nil}}
+	wide := Table{records: narrow.records, added: [][]Field{{{Name: "answer", Value: "@b"}}}}
 
 	var text strings.Builder
 	if err := wide.WriteCSV(&text); err != nil || text.String() != "'=a,answer\n'=1+2,'@b\n" {

@@ -1,4 +1,4 @@
-package eval
+package predict
 
 import (
 	"bytes"
@@ -15,77 +15,44 @@ import (
 // Table is records with a model's prediction for each.
 type Table struct {
 	records []records.Record
-	added   [][]newField // by record
-	columns []string     // for a chunk of a stream: the fields of all the stream's records
+	added   [][]Field // by record
+	columns []string  // for a chunk of a stream: the fields of all the stream's records
 }
 
-// newField is a field that a prediction adds to a record.
-type newField struct {
-	name  string
-	value any
+// Field is a field that a prediction adds to a record.
+type Field struct {
+	Name  string
+	Value any
+}
+
+// Add appends a record, with the fields that are written after its own.
+func (t *Table) Add(record records.Record, fields []Field) {
+	t.records = append(t.records, record)
+	t.added = append(t.added, fields)
 }
 
 // Table returns the records of inputs with their predictions.
 func (m *Model) Table(inputs []schema.Input, predictions []Prediction) (t Table) {
 	for i, in := range inputs {
-		t.records = append(t.records, in.Record)
-		t.added = append(t.added, predictions[i].fields(m.Task, m.Labels))
+		t.Add(in.Record, Fields(m.Task, predictions[i], m.Labels))
 	}
 	return t
 }
 
-// Table returns all records with their predictions. A record that was left out has the reason instead.
-func (r *Result) Table() (t Table) {
-	for _, o := range r.Outcomes {
-		t.records = append(t.records, o.Example.Record)
-		t.added = append(t.added, r.fields(o))
-	}
-	return t
-}
-
-func (r *Result) fields(o Outcome) (all []newField) {
-	if o.LeftOut != "" {
-		return []newField{{"left_out", o.LeftOut}, {"left_out_at", o.Example.From}}
-	}
-	if o.means != nil {
-		return o.meanFields(r.Task)
-	}
-	if r.hasPrediction(&o) {
-		all = o.Prediction.fields(r.Task, r.Labels)
-	}
-	if r.Task.HasClasses() { // the record may have the class's number, or its name in a different case
-		all = append(all, newField{name: "correct", value: r.isRight(&o)})
-	}
-	if !r.Task.HasHead() {
-		all = append(all, newField{name: "loss", value: rounded(o.Loss / float64(o.Tokens))})
-	}
-	return all
-}
-
-// fields returns what a prediction adds to its record.
-func (p Prediction) fields(task tasks.Task, labels []string) (all []newField) {
+// Fields returns what a prediction adds to its record.
+func Fields(task tasks.Task, p Prediction, labels []string) (all []Field) {
 	if p.LeftOut != "" {
-		return []newField{{"left_out", p.LeftOut}}
+		return []Field{{Name: "left_out", Value: p.LeftOut}}
 	}
-	if all = p.rankingFields(); all == nil {
-		all = scorerOf(task).fields(p, labels)
-	}
+
+	all = predictorOf(task).fields(p, labels)
 	if p.TextTruncated {
-		all = append(all, newField{name: "text_cut", value: true})
+		all = append(all, Field{Name: "text_cut", Value: true})
 	}
 	if p.AnswerTruncated {
-		all = append(all, newField{name: "answer_cut", value: true})
+		all = append(all, Field{Name: "answer_cut", Value: true})
 	}
 	return all
-}
-
-// byLabel returns the probability of each label.
-func (p Prediction) byLabel(labels []string) map[string]json.Number {
-	each := map[string]json.Number{}
-	for i, label := range labels {
-		each[label] = rounded(p.Probabilities[i])
-	}
-	return each
 }
 
 // labelColumns are the probabilities of labels: one object in JSON, and in CSV a column for each of inCSV.
@@ -99,40 +66,40 @@ func (c labelColumns) MarshalJSON() ([]byte, error) { return json.Marshal(c.each
 
 // flat returns the table with a field for each of the labelColumns.
 func (t Table) flat() Table {
-	flat := Table{records: t.records, columns: t.columns, added: make([][]newField, len(t.added))}
+	flat := Table{records: t.records, columns: t.columns, added: make([][]Field, len(t.added))}
 	for i, fields := range t.added {
 		for _, f := range fields {
-			columns, ok := f.value.(labelColumns)
+			columns, ok := f.Value.(labelColumns)
 			if !ok {
 				flat.added[i] = append(flat.added[i], f)
 			}
 			for _, label := range columns.inCSV {
-				flat.added[i] = append(flat.added[i], newField{name: "probability_" + label, value: columns.each[label]})
+				flat.added[i] = append(flat.added[i], Field{Name: "probability_" + label, Value: columns.each[label]})
 			}
 		}
 	}
 	return flat
 }
 
-// rounded gives a number four decimals.
-func rounded(x float64) json.Number { return json.Number(strconv.FormatFloat(x, 'f', 4, 64)) }
+// Rounded gives a number four decimals.
+func Rounded(x float64) json.Number { return json.Number(strconv.FormatFloat(x, 'f', 4, 64)) }
 
 // rows returns each record's fields in order, then the new ones. If a record has a field of a new one's name, the new
 // ones get the prefix model_.
-func (t Table) rows() [][]newField {
+func (t Table) rows() [][]Field {
 	taken := records.FieldNames(t.records)
 	for _, name := range t.columns {
 		taken[name] = true
 	}
 
-	rows := make([][]newField, len(t.records))
+	rows := make([][]Field, len(t.records))
 	for i, r := range t.records {
 		for _, name := range r.Names() {
-			rows[i] = append(rows[i], newField{name: name, value: r.Fields[name]})
+			rows[i] = append(rows[i], Field{Name: name, Value: r.Fields[name]})
 		}
 		for _, f := range t.added[i] {
-			for taken[f.name] {
-				f.name = "model_" + f.name
+			for taken[f.Name] {
+				f.Name = "model_" + f.Name
 			}
 			rows[i] = append(rows[i], f)
 		}
@@ -172,7 +139,7 @@ func (t Table) cells(earlier []string) (header []string, lines [][]string) {
 	for _, row := range rows {
 		line := make([]string, len(header))
 		for _, f := range row {
-			line[places[f.name]] = cellOf(f.value)
+			line[places[f.Name]] = cellOf(f.Value)
 		}
 		lines = append(lines, line)
 	}
@@ -180,7 +147,7 @@ func (t Table) cells(earlier []string) (header []string, lines [][]string) {
 }
 
 // header returns the names of the records' own fields, then those that predictions add.
-func (t Table) header(rows [][]newField) []string {
+func (t Table) header(rows [][]Field) []string {
 	var own, added []string
 	for i, row := range rows {
 		for k, f := range row {
@@ -188,8 +155,8 @@ func (t Table) header(rows [][]newField) []string {
 			if k >= len(row)-len(t.added[i]) {
 				list = &added
 			}
-			if !slices.Contains(*list, f.name) {
-				*list = append(*list, f.name)
+			if !slices.Contains(*list, f.Name) {
+				*list = append(*list, f.Name)
 			}
 		}
 	}
@@ -211,7 +178,7 @@ func cellOf(value any) string {
 }
 
 // writeObject writes a JSON object with fields in this order, and a line break.
-func writeObject(w io.Writer, fields []newField) error {
+func writeObject(w io.Writer, fields []Field) error {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
@@ -220,7 +187,7 @@ func writeObject(w io.Writer, fields []newField) error {
 		if i > 0 {
 			b.WriteByte(',')
 		}
-		for k, part := range []any{f.name, f.value} {
+		for k, part := range []any{f.Name, f.Value} {
 			if err := e.Encode(part); err != nil {
 				return err
 			}

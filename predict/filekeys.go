@@ -1,4 +1,4 @@
-package eval
+package predict
 
 import (
 	"context"
@@ -26,13 +26,13 @@ func withKeysOf(d, o job.Dataset) job.Dataset {
 // fileKeys returns a line of YAML for each of these keys that d sets.
 func fileKeys(d job.Dataset) []string { return withKeysOf(job.Dataset{}, d).Lines() }
 
-// withFileKeys returns d with the keys that the training file was parsed with, unless it has its own. They must give
+// WithFileKeys returns d with the keys that the training file was parsed with, unless it has its own. They must give
 // mostly usable records, and no fewer than detection does. The encoding is only for a file that is not Unicode.
-func (r reader) withFileKeys(ctx context.Context, d job.Dataset) job.Dataset {
-	if fileKeys(d) != nil || fileKeys(r.file) == nil || records.Extension(d.Path) != records.Extension(r.file.Path) {
+func (r Reader) WithFileKeys(ctx context.Context, d job.Dataset) job.Dataset {
+	if fileKeys(d) != nil || fileKeys(r.File) == nil || records.Extension(d.Path) != records.Extension(r.File.Path) {
 		return d
 	}
-	same := withKeysOf(d, r.file)
+	same := withKeysOf(d, r.File)
 	unicode := same
 	unicode.Encoding = ""
 	best := d
@@ -47,26 +47,26 @@ func (r reader) withFileKeys(ctx context.Context, d job.Dataset) job.Dataset {
 		}
 	}
 	if keys := fileKeys(best); keys != nil {
-		r.env.Note(fmt.Sprintf("%s: read like the training data, with %s", d.Path, strings.Join(keys, ", ")))
+		r.Env.Note(fmt.Sprintf("%s: read like the training data, with %s", d.Path, strings.Join(keys, ", ")))
 	}
 	return best
 }
 
 // usableFraction returns the fraction of a dataset's records that are like those of the training file.
-func (r reader) usableFraction(ctx context.Context, d job.Dataset) float64 {
+func (r Reader) usableFraction(ctx context.Context, d job.Dataset) float64 {
 	inputs := d.InputColumns()
 	if inputs == nil {
-		inputs = r.input.Columns()
+		inputs = r.Input.Columns()
 	}
 	usable := 0
 	all := 0
-	for row, err := range records.Read(ctx, r.env.Hub(), d) {
+	for row, err := range records.Read(ctx, r.Env.Hub(), d) {
 		lacks := func(name string) bool { return !schema.HasField([]records.Record{row}, name) }
 		all++
 		switch {
 		case err != nil || slices.ContainsFunc(inputs, lacks):
-		case r.file.Encoding != "" && row.File != nil && row.File.GuessedEncoding:
-		case r.file.LabelPosition != "" && !r.hasLabel(row): // the line would lose a word of its text
+		case r.File.Encoding != "" && row.File != nil && row.File.GuessedEncoding:
+		case r.File.LabelPosition != "" && !r.hasLabel(row): // the line would lose a word of its text
 		default:
 			usable++
 		}
@@ -75,9 +75,9 @@ func (r reader) usableFraction(ctx context.Context, d job.Dataset) float64 {
 }
 
 // hasLabel reports whether the label of a line is a number, or names one of the model's classes.
-func (r reader) hasLabel(line records.Record) bool {
+func (r Reader) hasLabel(line records.Record) bool {
 	cell := records.Text(line.Fields["label"])
 	labels, _ := schema.SeparatorOf(map[string]int{cell: 1}).Labels(cell)
 	_, isNumber := line.Number("label")
-	return isNumber || slices.ContainsFunc(append(labels, cell), func(label string) bool { return classOf(label, r.labels) >= 0 })
+	return isNumber || slices.ContainsFunc(append(labels, cell), func(label string) bool { return ClassOf(label, r.Labels) >= 0 })
 }

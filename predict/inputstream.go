@@ -1,4 +1,4 @@
-package eval
+package predict
 
 import (
 	"bufio"
@@ -63,18 +63,17 @@ func StreamLines(name string, r io.Reader) InputStream {
 // their fields. The stream reads it again, as long as ctx lasts, so the file must not be a pipe.
 //
 // A record that cannot be read is an error if it is in the first chunk. A later one is a warning, and the stream fails there.
-func (m *Model) StreamFile(ctx context.Context, d job.Dataset) (InputStream, error) {
-	r := m.reader()
-	d = r.withFileKeys(ctx, d)
+func (r Reader) StreamFile(ctx context.Context, d job.Dataset) (InputStream, error) {
+	d = r.WithFileKeys(ctx, d)
 
-	wanted := slices.Concat(d.InputColumns(), d.Template.Columns(), r.input.Columns())
-	progress := func(count int) { r.env.Progress("reading "+d.Path, count, 0) }
+	wanted := slices.Concat(d.InputColumns(), d.Template.Columns(), r.Input.Columns())
+	progress := func(count int) { r.Env.Progress("reading "+d.Path, count, 0) }
 
-	survey, err := schema.SurveyRecords(ctx, r.env.Hub(), d, wanted, progress)
+	survey, err := schema.SurveyRecords(ctx, r.Env.Hub(), d, wanted, progress)
 	if err != nil {
 		return InputStream{}, job.BadInput(err)
 	}
-	if survey.Err != nil && survey.Count < m.chunkSize() {
+	if survey.Err != nil && survey.Count < chunkSize(r.Task) {
 		return InputStream{}, job.BadInput(survey.Err)
 	}
 
@@ -83,7 +82,7 @@ func (m *Model) StreamFile(ctx context.Context, d job.Dataset) (InputStream, err
 		return InputStream{}, err
 	}
 	if survey.Err != nil {
-		r.env.Emit(run.Warning{Text: fmt.Sprintf("only the first %d records can be predicted: %v", survey.Count, survey.Err)})
+		r.Env.Emit(run.Warning{Text: fmt.Sprintf("only the first %d records can be predicted: %v", survey.Count, survey.Err)})
 	}
 
 	inputs := func(yield func(schema.Input, error) bool) {

@@ -1,4 +1,4 @@
-package eval
+package predict
 
 import (
 	"cmp"
@@ -16,16 +16,23 @@ import (
 	"carillon/model"
 )
 
+// Embedder embeds texts with a model.
+type Embedder struct{ model *Model }
+
+// Embedder returns the model's embedder. Only an embedding model or a full model can embed.
+func (m *Model) Embedder() Embedder { return Embedder{model: m} }
+
 // Embed returns a vector of length 1 for each text, [texts][width], and the number of their tokens. It runs the modules of
 // sentence-transformers, with the default prompt, or else takes the mean of the hidden states. It is an error if it is neither an
 // embedding model nor a full model, or a text is too long.
-func (m *Model) Embed(ctx context.Context, texts ...string) (vectors [][]float64, tokens int, err error) {
-	return m.EmbedWithPrompt(ctx, "", texts...)
+func (e Embedder) Embed(ctx context.Context, texts ...string) (vectors [][]float64, tokens int, err error) {
+	return e.EmbedWithPrompt(ctx, "", texts...)
 }
 
 // EmbedWithPrompt is Embed with one of the model's prompts, such as "query" or "document".
-func (m *Model) EmbedWithPrompt(ctx context.Context, promptName string, texts ...string) (vectors [][]float64, tokens int, err error) {
-	if err := m.openEmbedder(); err != nil {
+func (e Embedder) EmbedWithPrompt(ctx context.Context, promptName string, texts ...string) (vectors [][]float64, tokens int, err error) {
+	m := e.model
+	if err := e.open(); err != nil {
 		return nil, 0, err
 	}
 	modules := m.modules.WithPrompts(m.Input.Prompts)
@@ -58,8 +65,9 @@ func (m *Model) EmbedWithPrompt(ctx context.Context, promptName string, texts ..
 	return vectors, tokens, err
 }
 
-func (m *Model) openEmbedder() error {
-	switch err := m.checkOpen(); {
+func (e Embedder) open() error {
+	m := e.model
+	switch err := m.CheckOpen(); {
 	case err != nil && (m == nil || err != m.noHead):
 		return err
 	case m.embedder != nil:
@@ -96,8 +104,8 @@ func normalized(x []float32) []float64 {
 }
 
 // Shorten cuts a vector of the model to n numbers, and gives it length 1 again. The model must have been trained for that.
-func (m *Model) Shorten(vector []float64, n int) ([]float64, error) {
-	switch least := m.Input.MinDimensions; {
+func (e Embedder) Shorten(vector []float64, n int) ([]float64, error) {
+	switch least := e.model.Input.MinDimensions; {
 	case n == len(vector):
 		return vector, nil
 	case least == 0:
@@ -108,34 +116,6 @@ func (m *Model) Shorten(vector []float64, n int) ([]float64, error) {
 	return floats.ScaleTo(make([]float64, n), 1/max(floats.Norm(vector[:n], 2), 1e-12), vector[:n]), nil
 }
 
-// textSet numbers the different texts of an evaluation, so that each is embedded once.
-type textSet struct {
-	numbers map[[2]string]int
-	plain   []string
-	prompts []string
+func (e Embedder) Prompts() job.Prompts {
+	return e.model.modules.WithPrompts(e.model.Input.Prompts).Roles()
 }
-
-// add returns the number of a text with a prompt.
-func (t *textSet) add(prompt, text string) int {
-	if t.numbers == nil {
-		t.numbers = map[[2]string]int{}
-	}
-	n, known := t.numbers[[2]string{prompt, text}]
-	if !known {
-		n = len(t.plain)
-		t.numbers[[2]string{prompt, text}] = n
-		t.plain, t.prompts = append(t.plain, text), append(t.prompts, prompt)
-	}
-	return n
-}
-
-// embed returns the vector of each text, and whether the text was truncated.
-func (t *textSet) embed(ctx context.Context, m *Model) ([][]float64, []bool, error) {
-	inputs := make([]schema.Input, len(t.plain))
-	for i, text := range t.plain {
-		inputs[i].Text, inputs[i].From = m.prompts().Apply(t.prompts[i], text), fmt.Sprintf("%.40q", text)
-	}
-	return m.finiteOutputs(ctx, inputs)
-}
-
-func (m *Model) prompts() job.Prompts { return m.modules.WithPrompts(m.Input.Prompts).Roles() }

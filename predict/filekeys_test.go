@@ -1,4 +1,4 @@
-package eval
+package predict
 
 import (
 	"os"
@@ -32,8 +32,8 @@ func TestFileKeysAreReusedWhereTheyFit(t *testing.T) {
 		if err := os.WriteFile(d.Path, []byte(tt.text), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		r := reader{file: tt.trained, input: job.InputFormat{Text: "text"}}
-		if got := fileKeys(r.withFileKeys(t.Context(), d)); slices.Equal(got, fileKeys(tt.trained)) != tt.reused {
+		r := Reader{File: tt.trained, Input: job.InputFormat{Text: "text"}}
+		if got := fileKeys(r.WithFileKeys(t.Context(), d)); slices.Equal(got, fileKeys(tt.trained)) != tt.reused {
 			t.Errorf("%q after training with %q is read with %q", tt.text, fileKeys(tt.trained), got)
 		}
 	}

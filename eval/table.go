@@ -1,0 +1,66 @@
+package eval
+
+import (
+	"maps"
+	"slices"
+
+	"carillon/job/tasks"
+	"carillon/metrics"
+	"carillon/predict"
+)
+
+// Table returns all records with their predictions. A record that was left out has the reason instead.
+func (r *Result) Table() (t predict.Table) {
+	for _, o := range r.Outcomes {
+		t.Add(o.Example.Record, r.fields(o))
+	}
+	return t
+}
+
+func (r *Result) fields(o Outcome) (all []predict.Field) {
+	if o.LeftOut != "" {
+		return []predict.Field{{Name: "left_out", Value: o.LeftOut}, {Name: "left_out_at", Value: o.Example.From}}
+	}
+	if o.means != nil {
+		return o.meanFields(r.Task)
+	}
+	if r.hasPrediction(&o) {
+		all = r.predictionFields(o)
+	}
+	if r.Task.HasClasses() { // the record may have the class's number, or its name in a different case
+		all = append(all, predict.Field{Name: "correct", Value: r.isRight(&o)})
+	}
+	if !r.Task.HasHead() {
+		all = append(all, predict.Field{Name: "loss", Value: predict.Rounded(o.Loss / float64(o.Tokens))})
+	}
+	return all
+}
+
+// predictionFields returns the fields of an outcome's prediction, or the metrics of its query if it ranks documents.
+func (r *Result) predictionFields(o Outcome) []predict.Field {
+	if len(o.ranking) == 0 {
+		return predict.Fields(r.Task, o.Prediction, r.Labels)
+	}
+
+	all := metricFields(o.ranking)
+	if o.Prediction.TextTruncated {
+		all = append(all, predict.Field{Name: "text_cut", Value: true})
+	}
+	return all
+}
+
+// meanFields returns what an outcome with means adds to its record in a Table.
+func (o Outcome) meanFields(task tasks.Task) (all []predict.Field) {
+	if o.Answered {
+		all = predict.Fields(task, o.Prediction, nil)
+	}
+	return append(all, metricFields(o.means)...)
+}
+
+// metricFields returns a field for each metric, sorted by name.
+func metricFields(values metrics.Values) (all []predict.Field) {
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		all = append(all, predict.Field{Name: key, Value: predict.Rounded(values[key])})
+	}
+	return all
+}

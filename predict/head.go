@@ -1,0 +1,145 @@
+package predict
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"gonum.org/v1/gonum/floats"
+
+	"carillon/data"
+	"carillon/internal/data/schema"
+	"carillon/internal/model/feature"
+	"carillon/internal/model/feature/words"
+	"carillon/internal/timeslice"
+	"carillon/internal/tokenizer"
+	"carillon/job"
+	"carillon/job/tasks"
+	"carillon/model/infer"
+	"carillon/run"
+	"carillon/shard"
+)
+
+// head computes a logit for each class, or one number, for each input, or for each of its words in turn.
+// It reports which texts it has truncated.
+type head interface {
+	outputs(ctx context.Context, env run.Env, inputs []schema.Input, format job.InputFormat) (all [][]float64, cut []bool, err error)
+}
+
+// finiteOutputs returns the outputs of the model's head, and which inputs were truncated.
+func finiteOutputs(ctx context.Context, m *Model, inputs []schema.Input) ([][]float64, []bool, error) {
+	outputs, cut, err := m.head.outputs(ctx, m.Env(), inputs, m.Input)
+	for i, row := range outputs {
+		if sum := floats.Sum(row); sum-sum != 0 {
+			return nil, nil, fmt.Errorf("%s: the outputs of %s are %v; expected finite numbers", inputs[i].From, m.Name, row)
+		}
+	}
+	return outputs, cut, err
+}
+
+// headFor returns the head that a task needs.
+func headFor(task tasks.Task, h *tokenHead) head {
+	if task.HasHead() && !task.PerText() {
+		return taggingHead{tokenHead: h}
+	}
+	return h
+}
+
+// tokenHead is a head on a model that reads tokens.
+type tokenHead struct {
+	task      tasks.Task // only an embedder needs one
+	tok       *tokenizer.Tokenizer
+	context   int
+	maxTokens int                                                         // a longer text is refused; 0: no limit
+	compute   func(in shard.Batch, yield func() error) ([]float32, error) // the same number of values for each row
+	finish    func(row []float32) []float64
+	cache     *feature.Cache // replaces compute; may be nil
+}
+
+func (h *tokenHead) outputs(ctx context.Context, env run.Env, inputs []schema.Input, format job.InputFormat) ([][]float64, []bool, error) {
+	examples, cut, err := data.TokenizeInputs(h.task, h.tok, h.context, format, inputs)
+	if err != nil {
+		return nil, nil, err
+	}
+	for i, x := range examples {
+		if h.maxTokens > 0 && len(x.Tokens) > h.maxTokens {
+			return nil, nil, job.BadInput(fmt.Errorf("text %d is %w: it has %d tokens; the maximum input length is %d",
+				i+1, infer.ErrTooLong, len(x.Tokens), h.maxTokens))
+		}
+	}
+	all := make([][]float64, len(inputs))
+	err = h.eachRow(ctx, env, examples, func(i int, values []float32, _ int) { all[i] = h.finish(values) })
+	if err != nil {
+		return nil, nil, err
+	}
+	return all, cut, nil
+}
+
+// eachRow gives use the index of each example, its values, and the length of its row.
+func (h *tokenHead) eachRow(ctx context.Context, env run.Env, rows []shard.Example, use func(i int, values []float32, length int)) error {
+	if h.cache != nil {
+		encoded, err := h.cache.Encode(ctx, rows)
+		if err != nil {
+			return err
+		}
+		for i, values := range encoded.Texts {
+			use(i, values, len(rows[i].Tokens))
+		}
+		return encoded.Close()
+	}
+	done := 0
+	for batch, in := range shard.Batches(rows, h.context, len(rows)) {
+		env.Progress("predicting", done, len(rows))
+		flat, err := h.compute(in, func() error { return timeslice.Yield(ctx) })
+		if err != nil {
+			return err
+		}
+		for r, i := range batch {
+			use(i, flat[r*len(flat)/in.Rows:][:len(flat)/in.Rows], in.Len)
+		}
+		done += len(batch)
+	}
+	return nil
+}
+
+func toFloat64(x []float32) []float64 {
+	y := make([]float64, len(x))
+	for i, v := range x {
+		y[i] = float64(v)
+	}
+	return y
+}
+
+// taggingHead is a head whose compute returns values for each token. It reads the first token of each word. It truncates no
+// text: a long one is read in several rows.
+type taggingHead struct{ *tokenHead }
+
+func (h taggingHead) outputs(ctx context.Context, env run.Env, inputs []schema.Input, format job.InputFormat) ([][]float64, []bool, error) {
+	byInput, err := data.TokenizeWords(h.tok, format.Limit(h.context), inputs)
+	if err != nil {
+		return nil, nil, err
+	}
+	rows := slices.Concat(byInput...)
+	byRow := make([][]float64, len(rows))
+	err = h.eachRow(ctx, env, rows, func(i int, values []float32, length int) {
+		width := len(values) / length
+		for _, at := range data.WordStarts(rows[i]) {
+			byRow[i] = append(byRow[i], h.finish(values[at*width:][:width])...)
+		}
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	all := make([][]float64, len(inputs))
+	for i, own := range byInput {
+		all[i] = slices.Concat(byRow[:len(own)]...)
+		byRow = byRow[len(own):]
+	}
+	return all, make([]bool, len(inputs)), nil
+}
+
+type wordsHead struct{ *words.Classifier }
+
+func (h wordsHead) outputs(_ context.Context, _ run.Env, inputs []schema.Input, _ job.InputFormat) ([][]float64, []bool, error) {
+	return h.Scores(inputs), make([]bool, len(inputs)), nil
+}

@@ -1,0 +1,96 @@
+package predict
+
+import (
+	"context"
+	"io"
+	"slices"
+
+	"carillon/internal/data/schema"
+	"carillon/internal/model/feature"
+	"carillon/internal/model/feature/linear"
+	"carillon/job"
+	"carillon/model"
+	"carillon/run"
+)
+
+// FeatureFunc returns a row for each input, or for each of their words.
+type FeatureFunc func(inputs []schema.Input) (linear.Rows, error)
+
+// NewLinear returns a model that applies a linear classifier to features. It has the task and the labels of like,
+// and is closed with like.
+func NewLinear(like *Model, name string, features FeatureFunc, classifier *feature.Classifier) *Model {
+	head := linearHead{features: features, classifier: classifier}
+	return &Model{Name: name, Task: like.Task, Labels: like.Labels, loader: like.loader, head: head}
+}
+
+// linearHead is a linear model on any features.
+type linearHead struct {
+	features   FeatureFunc
+	classifier *feature.Classifier
+}
+
+func (h linearHead) outputs(_ context.Context, _ run.Env, inputs []schema.Input, _ job.InputFormat) ([][]float64, []bool, error) {
+	rows, err := h.features(inputs)
+	if err != nil {
+		return nil, nil, err
+	}
+	scores := h.classifier.Scores(rows)
+
+	all := make([][]float64, len(inputs))
+	for i, in := range inputs {
+		n := 1
+		if !h.classifier.Task.PerText() {
+			n = len(in.WordsOrSplit())
+		}
+
+		all[i] = slices.Concat(scores[:n]...)
+		scores = scores[n:]
+	}
+	return all, make([]bool, len(inputs)), nil
+}
+
+// OpenFrozen returns the embeddings of settings.BaseModel as features for m's task. The features are available
+// until ctx ends or the caller closes the returned encoder.
+func OpenFrozen(ctx context.Context, m *Model, settings model.Settings, format job.InputFormat) (FeatureFunc, io.Closer, error) {
+	base, err := m.loader.openBase(ctx, settings.BaseModel, m.BaseBits)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	encoder, err := base.Weights().Encoder(feature.PoolingOf(settings), format)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	embedder := headFor(m.Task, &tokenHead{
+		tok:     base.Tokenizer(),
+		context: base.Weights().Config().Context,
+		compute: encoder.FeaturesYielding,
+		finish:  toFloat64,
+	})
+
+	features := func(inputs []schema.Input) (linear.Rows, error) {
+		embeddings, _, err := embedder.outputs(ctx, m.Env(), inputs, format)
+
+		var flat []float32
+		for _, embedding := range embeddings {
+			for _, x := range embedding {
+				flat = append(flat, float32(x))
+			}
+		}
+		return feature.Vectors(slices.Collect(slices.Chunk(flat, encoder.Width()))), err
+	}
+	return features, encoder, nil
+}
+
+// WithFeatureCache returns a copy of m that caches the embeddings of its texts in dir, if m is a classifier of the
+// method feature. Otherwise it returns m.
+func WithFeatureCache(m *Model, dir string) *Model {
+	if m.cached == nil {
+		return m
+	}
+
+	other := *m
+	other.head = m.cached(dir)
+	return &other
+}

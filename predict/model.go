@@ -1,0 +1,128 @@
+package predict
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"carillon/internal/model/sentence"
+	"carillon/job"
+	"carillon/job/tasks"
+	"carillon/model"
+	"carillon/model/infer"
+	"carillon/run"
+	"carillon/shard"
+)
+
+// Model is a model that is ready to predict. Only one goroutine at a time may use the models that were opened
+// together. A copy of the struct shares the weights, and is closed with the original.
+type Model struct {
+	Name     string          // the name that the user gave
+	Dir      string          // the directory with the model's files
+	IsFull   bool            // false for an adapter or a linear classifier
+	BaseName string          // the model that this one was trained from, if it is known
+	BaseBits int             // the bits to which the base model is quantized, or 0
+	InitFrom string          // the recipe's init_from, if the model was opened as a run
+	Task     tasks.Task      // the recipe's task_type
+	Labels   []string        // the names of a classifier's classes
+	Input    job.InputFormat // how a record becomes the model's input
+
+	Run      *run.Run // the run whose directory contains the model, or nil
+	Training Training // zero if the run is unknown
+
+	StoredThreshold float64 // the threshold in the model's files, or 0
+	CustomThreshold float64 // the threshold that WithThreshold has set, or 0
+
+	// Network is the neural network. It is nil for a linear classifier.
+	Network *infer.Model
+
+	loader   *loader
+	head     head                  // computes logits, numbers or embeddings
+	cached   func(dir string) head // returns a head that caches embeddings; only for the method feature
+	embedder *tokenHead            // set for an embedding model, and otherwise by the first Embed
+	modules  sentence.Modules      // the embedder's sentence-transformers modules
+	weights  *infer.Base           // nil unless this is a full model
+	noHead   error                 // the reason if the model can only embed
+
+	// onEvent, if it is set, receives the events of a prediction instead of the loader's Env.
+	onEvent func(run.Event)
+}
+
+// Training holds the settings of a run that also apply to new records.
+type Training struct {
+	File     job.Dataset // the first dataset
+	SplitBy  string      // the recipe's split_by
+	Settings model.Settings
+}
+
+// use makes a network the model.
+func (m *Model) use(network *infer.Model) {
+	m.Network = network
+	m.Task = network.Task()
+	m.Labels = network.Labels()
+	m.Input = network.Input
+	compute := func(in shard.Batch, yield func() error) ([]float32, error) {
+		session, err := network.Session()
+		if err != nil {
+			return nil, err
+		}
+		_, outputs, err := session.EvaluateYielding(in, func() error {
+			if err := yield(); err != nil {
+				return err
+			}
+			_, err := network.Session() // another request may have loaded its adapter
+			return err
+		})
+		return outputs, err
+	}
+	h := &tokenHead{
+		tok: network.Tokenizer(), context: network.Context(), maxTokens: m.loader.maxPromptTokens, compute: compute, finish: toFloat64,
+	}
+	if m.Task.Output() == tasks.Vector {
+		h.task = m.Task
+		h.finish = normalized
+		m.embedder, m.modules = h, network.Modules()
+	}
+	m.head = headFor(m.Task, h)
+}
+
+// IsAdapter reports whether the model is an adapter on a base. Its own weights are freed by the garbage collector.
+func (m *Model) IsAdapter() bool { return m.Network != nil && !m.IsFull }
+
+// Close frees the model, and all that were opened with it.
+func (m *Model) Close() error { return m.loader.close() }
+
+func (m *Model) CheckOpen() error {
+	if m == nil || m.loader == nil || m.loader.closed {
+		return job.BadInput(errors.New("the model is not open"))
+	}
+	return m.noHead
+}
+
+// ErrNoText is in the chain of CheckGenerates' error.
+var ErrNoText = errors.New("does not generate text")
+
+// CheckGenerates returns an error unless the model generates text.
+func (m *Model) CheckGenerates() error {
+	if err := m.CheckOpen(); err != nil || m.Task.Generates() {
+		return err
+	}
+	return job.BadInput(fmt.Errorf("%s is for task_type %s and %w", m.Name, m.Task, ErrNoText))
+}
+
+// Env returns the environment in which the model predicts.
+func (m *Model) Env() run.Env {
+	env := m.loader.env
+	if m.onEvent != nil {
+		env.OnEvent = m.onEvent
+	}
+	return env
+}
+
+// OpenBeside opens a model that shares with m what they have in common, such as the base of two adapters. It is closed with m.
+func (m *Model) OpenBeside(ctx context.Context, dir string) (*Model, error) {
+	if err := m.CheckOpen(); err != nil {
+		return nil, err
+	}
+	return m.loader.open(ctx, NamedModel{Path: dir})
+}

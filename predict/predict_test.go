@@ -1,0 +1,49 @@
+package predict_test
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/infertest"
+	"carillon/job"
+	"carillon/job/recipe"
+	"carillon/model/backend"
+	"carillon/predict"
+	"carillon/run"
+)
+
+// The root package tests that training, evaluating and predicting agree.
+
+var env = run.Env{Backend: backend.Go, Offline: true}
+
+func must[T any](x T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return x
+}
+
+// open opens a random language model, or with labels a classifier on it that always answers the first.
+func open(t *testing.T, labels ...string) *predict.Model {
+	dir := t.TempDir()
+	be := backendtest.Go(t)
+	must(0, infertest.Base(be, dir))
+	if labels != nil {
+		base := dir
+		spec := must(recipe.New(base, job.Dataset{}).With("task_type=seq_cls", "labels="+strings.Join(labels, ","))).Spec()
+		dir = filepath.Join(t.TempDir(), "adapter")
+		must(0, infertest.Classifier(be, base, dir, spec))
+	}
+	m := must(predict.Open(t.Context(), env, dir))
+	t.Cleanup(func() { m.Close() })
+	return m
+}
+
+func file(t *testing.T, name, text string) string {
+	path := filepath.Join(t.TempDir(), name)
+	must(0, os.WriteFile(path, []byte(text), 0o644))
+	return path
+}

@@ -1,0 +1,103 @@
+package predict
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"carillon/internal/data/records"
+	"carillon/internal/data/schema"
+	"carillon/job"
+	"carillon/job/tasks"
+	"carillon/run"
+)
+
+// Reader reads inputs from files in the same way as a model's training data was read. The model need not exist yet.
+type Reader struct {
+	Env    run.Env
+	Task   tasks.Task
+	Labels []string
+	Input  job.InputFormat
+	File   job.Dataset // the training file, if it is known
+}
+
+// Reader returns the reader for the model's inputs.
+func (m *Model) Reader() Reader {
+	return Reader{Env: m.Env(), Task: m.Task, Labels: m.Labels, Input: m.Input, File: m.Training.File}
+}
+
+// ReadInputs reads the records of a file to predict for. Unless d names its input, that is in the columns that the
+// training data had it in, or else in one with a usual name. It reaches the model through the same template.
+func (r Reader) ReadInputs(ctx context.Context, d job.Dataset) ([]schema.Input, error) {
+	d = r.WithFileKeys(ctx, d)
+	rows, err := schema.ReadRecords(ctx, r.Env.Hub(), d)
+	if err != nil {
+		return nil, job.BadInput(err)
+	}
+
+	parser, err := r.fileParser(rows, len(rows), d)
+	if err != nil {
+		return nil, err
+	}
+	return parser.Inputs(rows), nil
+}
+
+// fileParser returns the parser for count records of a file, and notes how they are read. rows must cover all their fields.
+func (r Reader) fileParser(rows []records.Record, count int, d job.Dataset) (*schema.InputParser, error) {
+	for _, note := range records.Notes(rows) {
+		r.Env.Note(note)
+	}
+	if count == d.Limit {
+		r.Env.Note(fmt.Sprintf("%s: limit selects a random sample of the records, in the order of the file", d.Path))
+	}
+
+	parser, err := r.parser(rows, d)
+	if errors.Is(err, schema.ErrNoText) && d.InputColumns() == nil && len(r.Input.Columns()) == 1 {
+		d, _ = r.inputsOf(d) // it has not failed before
+		d.Input = nil
+		d.Template = ""
+		if usual, errUsual := schema.NewInputParser(rows, d); errUsual == nil {
+			return usual, nil
+		}
+	}
+	return parser, err
+}
+
+// Inputs is ReadInputs for records that were read already, but takes no other column for the trained one. d's path names them in errors.
+func (r Reader) Inputs(rows []records.Record, d job.Dataset) ([]schema.Input, error) {
+	parser, err := r.parser(rows, d)
+	if err != nil {
+		return nil, err
+	}
+	return parser.Inputs(rows), nil
+}
+
+// parser returns the parser for d's input, or else for the columns of the training data.
+func (r Reader) parser(rows []records.Record, d job.Dataset) (*schema.InputParser, error) {
+	d.Input = d.InputColumns()
+	asTrained, err := r.inputsOf(d)
+	if err != nil {
+		return nil, job.BadInput(err)
+	}
+	parser, err := schema.NewInputParser(rows, asTrained)
+	return parser, job.BadInput(err)
+}
+
+// inputsOf returns d with the input and the template of the training data, unless it has its own.
+func (r Reader) inputsOf(d job.Dataset) (job.Dataset, error) {
+	if r.Task == tasks.TokenCls {
+		d.Type = schema.TypeTokenCls
+	}
+	trained := r.Input.Columns()
+	switch {
+	case d.Template != "" || len(trained) == 0:
+		return d, nil
+	case d.Input == nil:
+		d.Input = trained
+	case len(d.Input) != len(trained):
+		return d, fmt.Errorf("input: %q; the model was trained on %q: expected the same number of columns", d.Input, trained)
+	}
+	d.Input = job.InPlaceOf(trained, d.Input)
+	d.Template = r.Input.ColumnTemplate().Renamed(d.Input)
+	return d, nil
+}

@@ -1,0 +1,61 @@
+package predict
+
+import (
+	"cmp"
+
+	"carillon/internal/model/feature"
+	"carillon/internal/model/inspect"
+	"carillon/internal/strictmath"
+	"carillon/job"
+	"carillon/job/tasks"
+	"carillon/model/export"
+)
+
+// Threshold returns the probability above which a multi-label model predicts a label, and a model with two classes the
+// second. It is 0 for other models.
+func (m *Model) Threshold() float64 {
+	if !m.Task.HasThreshold(m.Labels) {
+		return 0
+	}
+	return cmp.Or(m.CustomThreshold, m.StoredThreshold, job.DefaultThreshold)
+}
+
+// WithThreshold returns the model with another threshold. It is closed with m, and its files do not change.
+func (m *Model) WithThreshold(threshold float64) (*Model, error) {
+	if err := m.CheckOpen(); err != nil {
+		return nil, err
+	}
+	if err := job.CheckThreshold(m.Task, threshold, m.Labels); err != nil {
+		return nil, job.BadInput(err)
+	}
+	other := *m
+	other.CustomThreshold = threshold
+	return &other, nil
+}
+
+// StoreThreshold writes a threshold into the configuration of a model that Carillon has trained.
+func (m *Model) StoreThreshold(threshold float64) error {
+	write := export.WriteThreshold
+	if inspect.KindOf(m.Dir) == inspect.Classifier {
+		write = feature.WriteThreshold
+	}
+	if err := write(m.Dir, threshold); err != nil {
+		return err
+	}
+	m.StoredThreshold = threshold
+	return nil
+}
+
+// decider is the predictor of a task whose models may have a threshold.
+type decider interface {
+	// decide sets the class or the labels of a decoded prediction. cutoff is the logit of the threshold.
+	decide(p *Prediction, labels []string, cutoff float64)
+}
+
+// Decide sets the class or the labels of a prediction by comparing its outputs with a threshold.
+// task.HasThreshold(labels) must be true.
+func Decide(task tasks.Task, p *Prediction, labels []string, threshold float64) {
+	predictorOf(task).(decider).decide(p, labels, logit(threshold))
+}
+
+func logit(p float64) float64 { return strictmath.Log(p / (1 - p)) }

@@ -1,0 +1,55 @@
+package predict
+
+import (
+	"context"
+	"fmt"
+
+	"carillon/data"
+	"carillon/internal/data/schema"
+	"carillon/job"
+	"carillon/job/tasks"
+	"carillon/shard"
+)
+
+// Tokenize tokenizes examples with their answers, as the model's training would.
+func Tokenize(ctx context.Context, m *Model, examples []schema.Example) ([]data.Tokens, error) {
+	return data.TokenizeEach(ctx, examples, data.Evaluated{
+		Task:          m.Task,
+		Input:         m.Network.Input,
+		Tokenizer:     m.Network.Tokenizer(),
+		ContextLength: m.Network.Context(),
+	})
+}
+
+// TokenizeGroups returns the group of rows of each example that fits into limit tokens. leftOut has an element for
+// each example: the reason why it was skipped, or "".
+func TokenizeGroups(
+	ctx context.Context, m *Model, examples []schema.Example, limit int,
+) (groups []shard.Example, leftOut []string, _ error) {
+	tokens, err := Tokenize(ctx, m, examples)
+	if err != nil {
+		return nil, nil, job.BadInput(err)
+	}
+
+	leftOut = make([]string, len(examples))
+	for i, t := range tokens {
+		leftOut[i] = t.LeftOut
+		if t.LeftOut == "" && len(t.Rows[0].Tokens) > limit {
+			leftOut[i] = fmt.Sprintf("longer than %d tokens", limit)
+		} else {
+			groups = append(groups, t.Rows...)
+		}
+	}
+	return groups, leftOut, nil
+}
+
+// Pad returns the batch of one row with its labels. target is the length of a decoder's row.
+func Pad(m *Model, row shard.Example, length, target int) shard.Batch {
+	task := m.Task
+	if task.ComparesAnswers() { // the row is one answer, not a group
+		task = tasks.CausalLM
+	}
+
+	start, _ := m.Network.Tokenizer().PAD() // as in training
+	return shard.Info{Task: task, DecoderStart: start}.Pad([]shard.Example{row}, 1, length, target)
+}
