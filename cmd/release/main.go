@@ -25,17 +25,19 @@ func main() {
 	}
 	dir := os.Args[1]
 	version := os.Args[2]
+
 	err := errors.Join(os.MkdirAll(dir, 0o755), writeNotices(dir), writeWheelMetadata(dir, version), writeManuals(dir, version))
 	if err != nil {
 		log.Fatal(err)
 	}
 }
 
-// writeManuals writes the completions and the man pages, whose date is SOURCE_DATE_EPOCH. It clears the rest of the
-// environment, which the defaults of flags would show.
+// writeManuals writes the completions and the man pages, whose date is SOURCE_DATE_EPOCH. It clears all other
+// environment variables, because their values would appear as the defaults of flags.
 func writeManuals(dir, version string) error {
 	man := filepath.Join(dir, "man")
 	completions := filepath.Join(dir, "completions")
+
 	date := os.Getenv("SOURCE_DATE_EPOCH")
 	os.Clearenv()
 	err := errors.Join(os.Setenv("SOURCE_DATE_EPOCH", date), os.Setenv("HOME", "~"),
@@ -43,6 +45,7 @@ func writeManuals(dir, version string) error {
 	if err != nil {
 		return err
 	}
+
 	root := cli.Carillon()
 	root.DisableAutoGenTag = true
 	return errors.Join(
@@ -59,6 +62,7 @@ func writeWheelMetadata(dir, version string) error {
 	if err != nil {
 		return err
 	}
+
 	text := fmt.Sprintf("Metadata-Version: 2.1\nName: carillon\nVersion: %s\nSummary: %s\nRequires-Dist: %s\n",
 		version, cli.Carillon().Short, plugin.Requirement())
 	return durable.WriteFile(filepath.Join(dir, "METADATA"), []byte(text), 0o644)

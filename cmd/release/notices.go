@@ -28,13 +28,18 @@ copyright (c) Zig contributors). XLA's plugins and NVIDIA's libraries are not pa
 
 // platforms are the settings of the builds in deploy/release/goreleaser.yaml.
 var platforms = []string{
-	"GOOS=linux GOARCH=amd64 CGO_ENABLED=1", "GOOS=linux GOARCH=arm64 CGO_ENABLED=1", "GOOS=darwin GOARCH=arm64 CGO_ENABLED=0",
+	"GOOS=linux GOARCH=amd64 CGO_ENABLED=1",
+	"GOOS=linux GOARCH=arm64 CGO_ENABLED=1",
+	"GOOS=darwin GOARCH=arm64 CGO_ENABLED=0",
 }
 
-// module is a linked module.
+// module is a Go module that is linked into the program.
 type module struct {
-	dir     string
-	folders map[string]bool // of its linked packages, and those above them
+	dir string
+
+	// searchDirs may contain licenses. They are the directories of the linked packages, their parents within the
+	// module, and "licenses".
+	searchDirs map[string]bool
 }
 
 // linkedModules returns the modules of the program on all platforms, by MODULE@VERSION.
@@ -42,6 +47,7 @@ func linkedModules() (map[string]module, error) {
 	const format = `{{if .Standard}}std|{{.Root}}|{{.Root}}
 {{else if not .Module.Main}}{{.Module.Path}}@{{.Module.Version}}|{{.Module.Dir}}|{{.Dir}}
 {{end}}`
+
 	all := map[string]module{}
 	for _, platform := range platforms {
 		list := exec.Command("go", "list", "-deps", "-f", format, "carillon/cmd/carillon")
@@ -51,15 +57,16 @@ func linkedModules() (map[string]module, error) {
 		if err != nil {
 			return nil, fmt.Errorf("go list for %s: %w", platform, err)
 		}
+
 		for line := range strings.Lines(string(out)) {
 			fields := strings.Split(strings.TrimSpace(line), "|")
 			name := fields[0]
 			dir := fields[1]
 			if _, ok := all[name]; !ok {
-				all[name] = module{dir: dir, folders: map[string]bool{filepath.Join(dir, "licenses"): true}}
+				all[name] = module{dir: dir, searchDirs: map[string]bool{filepath.Join(dir, "licenses"): true}}
 			}
-			for folder := fields[2]; strings.HasPrefix(folder, dir); folder = filepath.Dir(folder) {
-				all[name].folders[folder] = true
+			for sub := fields[2]; strings.HasPrefix(sub, dir); sub = filepath.Dir(sub) {
+				all[name].searchDirs[sub] = true
 			}
 		}
 	}
@@ -70,10 +77,11 @@ var legalFile = regexp.MustCompile(`(?i)/((un)?licen[cs]e|copying|notice|patents
 
 // legalFiles returns the paths of the module's licenses and notices.
 func (m module) legalFiles() (paths []string) {
-	for _, folder := range slices.Sorted(maps.Keys(m.folders)) {
-		entries, _ := os.ReadDir(folder) // most modules have no folder licenses
+	for _, dir := range slices.Sorted(maps.Keys(m.searchDirs)) {
+		entries, _ := os.ReadDir(dir) // Most modules have no directory "licenses".
 		for _, e := range entries {
-			if path := filepath.Join(folder, e.Name()); !e.IsDir() && legalFile.MatchString(path) && filepath.Ext(path) != ".go" {
+			path := filepath.Join(dir, e.Name())
+			if !e.IsDir() && legalFile.MatchString(path) && filepath.Ext(path) != ".go" {
 				paths = append(paths, path)
 			}
 		}
@@ -87,19 +95,21 @@ func notices() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	text := bytes.NewBufferString(preamble)
 	for _, name := range slices.Sorted(maps.Keys(modules)) {
 		files := modules[name].legalFiles()
 		if len(files) == 0 {
 			return nil, fmt.Errorf("%s has no license file in %s", name, modules[name].dir)
 		}
+
 		for _, file := range files {
 			content, err := os.ReadFile(file)
 			if err != nil {
 				return nil, err
 			}
 			if !utf8.Valid(content) {
-				content, _ = charmap.ISO8859_1.NewDecoder().Bytes(content) // every byte is valid in it
+				content, _ = charmap.ISO8859_1.NewDecoder().Bytes(content) // Every byte is valid in Latin-1.
 			}
 			fmt.Fprintf(text, "\n======== %s%s\n\n%s", name, strings.TrimPrefix(file, modules[name].dir), content)
 		}

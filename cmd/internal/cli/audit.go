@@ -10,7 +10,7 @@ import (
 	"carillon/study/audit"
 )
 
-// auditFlags are the flags of audit. It finds its model and its records as eval does.
+// auditFlags are the flags of audit, which finds its model and its records as eval does.
 type auditFlags struct {
 	modelFlags
 	set     []string
@@ -50,6 +50,7 @@ such as "he, she". "carillon train --swap" trains on copies with the same lists.
 		Args: arguments(1, 2, "MODEL"),
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args) },
 	}
+
 	flags := cmd.Flags()
 	flags.StringVar(&f.options.By, "by", "", "`columns` with the group of each record")
 	flags.BoolVar(&f.noFolds, "no-folds", false, "audit the run's own model on its validation set, even if it has folds")
@@ -58,6 +59,7 @@ such as "he, she". "carillon train --swap" trains on copies with the same lists.
 	flags.StringVar(&f.options.Pairs, "pairs", "", "`column` with the same value for records that differ only in the group")
 	flags.StringVar(&f.options.Swap, "swap", "", "`file` of word lists; each record is compared with its swapped copies")
 	flags.StringVarP(&f.page, "out", "o", "", "`file`, .html, for a report with charts; the first is also saved next to it, as .svg")
+
 	jsonFlag(cmd)
 	f.thresholdFlag(cmd)
 	columnFlags(cmd)
@@ -68,7 +70,7 @@ such as "he, she". "carillon train --swap" trains on copies with the same lists.
 
 func (f auditFlags) run(cmd *cobra.Command, args []string) error {
 	switch o := f.options; {
-	case o.By+o.Pairs+o.Swap == "":
+	case o.By == "" && o.Pairs == "" && o.Swap == "":
 		return usage(cmd, "--by, --pairs or --swap is missing: what should be compared?")
 	case f.page != "" && filepath.Ext(f.page) != ".html":
 		return usage(cmd, "--out %s: expected a name that ends in .html", f.page)
@@ -80,6 +82,7 @@ func (f auditFlags) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
+
 	subject := audit.Subject{Model: args[0], Changes: changes, NoFolds: f.noFolds, OpenOptions: f.OpenOptions}
 	if len(args) > 1 {
 		subject.File = args[1]
@@ -91,9 +94,14 @@ func (f auditFlags) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
+
 	document := r.Document(strings.TrimSuffix(filepath.Base(f.page), ".html") + ".svg")
-	if err := printResult(cmd, r, document.String()); err != nil || f.page == "" {
+	if err := printResult(cmd, r, document.String()); err != nil {
 		return err
+	}
+
+	if f.page == "" {
+		return nil
 	}
 	return document.Write(f.page)
 }

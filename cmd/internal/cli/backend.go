@@ -23,6 +23,7 @@ func backendInstallCommand() *cobra.Command {
 	var from string
 	var global bool
 	kinds := []string{backend.CPU, backend.CUDA, backend.TPU}
+
 	cmd := &cobra.Command{
 		Use:   "install [cpu|cuda|tpu]...",
 		Short: "Installs XLA's plugins ahead of their first use",
@@ -36,9 +37,12 @@ package index in ` + xlaplugin.IndexEnv + `, or from the public Python package i
   carillon backend install cpu cuda --from wheels --global`,
 		ValidArgs: kinds,
 		RunE: func(cmd *cobra.Command, names []string) (err error) {
-			if i := slices.IndexFunc(names, func(name string) bool { return !slices.Contains(kinds, name) }); i >= 0 {
-				return usage(cmd, "%q has no plugin; expected cpu, cuda or tpu", names[i])
+			for _, name := range names {
+				if !slices.Contains(kinds, name) {
+					return usage(cmd, "%q has no plugin; expected cpu, cuda or tpu", name)
+				}
 			}
+
 			if strings.Contains(from, "://") {
 				o.Source.Index = from
 			} else {
@@ -48,15 +52,17 @@ package index in ` + xlaplugin.IndexEnv + `, or from the public Python package i
 				if o.PluginDir, err = xlaplugin.SystemDir(); err != nil {
 					return fmt.Errorf("--global: %w", err)
 				}
-				syscall.Umask(0o022) // all users must be able to read it
+				syscall.Umask(0o022) // All users must be able to read the plugin.
 			}
+
 			if len(names) == 0 {
-				names = kinds[:1]
+				names = []string{backend.CPU}
 			}
 			o.Progress = cmd.ErrOrStderr()
 
 			var paths []string
-			for _, o.Name = range names {
+			for _, name := range names {
+				o.Name = name
 				path, err := backend.Install(cmd.Context(), o)
 				if err != nil {
 					return err
@@ -66,6 +72,7 @@ package index in ` + xlaplugin.IndexEnv + `, or from the public Python package i
 			return printList(cmd, paths)
 		},
 	}
+
 	jsonFlag(cmd)
 	cmd.Flags().StringVar(&from, "from", "", "`source` of the wheels: a folder, or the URL of a Python package index")
 	cmd.Flags().BoolVar(&global, "global", false,

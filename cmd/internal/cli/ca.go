@@ -25,7 +25,8 @@ explains what each certificate allows, and how to use a certificate authority of
 
 func caInitCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "init DIRECTORY", Short: "Creates the certificate authority of a new cluster",
+		Use:     "init DIRECTORY",
+		Short:   "Creates the certificate authority of a new cluster",
 		Example: `  carillon cluster ca init ca`,
 		Long: `Creates the certificate authority of a new cluster: ca.crt, which everybody trusts; ca.key,
 which signs certificates; and token.key, which signs tokens. Keep the directory where no node
@@ -46,7 +47,8 @@ func caIssueCommand() *cobra.Command {
 	var ca, role, out string
 	var life time.Duration
 	cmd := &cobra.Command{
-		Use: "issue NAME", Short: "Creates a certificate and its key",
+		Use:     "issue NAME",
+		Short:   "Creates a certificate and its key",
 		Example: `  carillon cluster ca issue alice --dir ca --role user --out alice`,
 		Long: `Creates a directory with ca.crt, tls.crt and tls.key for a coordinator, a node or a user. A
 coordinator's directory also has issuer.crt, issuer.key and token.key, with which it issues
@@ -56,10 +58,12 @@ certificates to nodes that have a token. Copy the directory to its machine, and 
 			if err := required(cmd, "dir", "role", "out"); err != nil {
 				return err
 			}
+
 			n, err := pki.ParseName(role + "/" + args[0])
 			if err != nil {
 				return usage(cmd, "%v", err)
 			}
+
 			a, err := pki.OpenAuthority(ca)
 			if err != nil {
 				return err
@@ -67,11 +71,13 @@ certificates to nodes that have a token. Copy the directory to its machine, and 
 			if err := a.Issue(n, life, out); err != nil {
 				return err
 			}
+
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: certificate for %s, valid until %s\n",
 				out, n, time.Now().Add(life).Format(time.DateOnly))
 			return err
 		},
 	}
+
 	caFlag(cmd, &ca)
 	cmd.Flags().StringVar(&role, "role", "", "role of the certificate: coordinator, node, user, admin, or server (for carillon serve)")
 	cmd.Flags().StringVarP(&out, "out", "o", "", "`directory` to create")
@@ -84,7 +90,8 @@ func caTokenCommand() *cobra.Command {
 	var lifetime string
 	var uses int
 	cmd := &cobra.Command{
-		Use: "token", Short: "Prints a token with which machines join",
+		Use:     "token",
+		Short:   "Prints a token with which machines join",
 		Example: `  carillon cluster ca token --dir ca --coordinators c1,c2,c3 --uses 5 > token`,
 		Long: `Prints a join token: one string with the coordinators' addresses, a way to verify them, and a
 secret. A machine with the token creates its own key and gets a certificate as a node:
@@ -127,6 +134,7 @@ Pass the token in a file or in CARILLON_TOKEN, never on a command line, which ot
 			return printValue(cmd, "token", token)
 		},
 	}
+
 	caFlag(cmd, &ca)
 	cmd.Flags().StringVar(&coordinators, "coordinators", "", "the coordinators: `host` or host:port, separated by commas")
 	cmd.Flags().StringVar(&lifetime, "ttl", "1h", "`time` until it expires; with never, any number of machines may use it")

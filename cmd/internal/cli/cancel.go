@@ -36,6 +36,7 @@ without that checkpoint.`, arguments(0, 1, "JOB"),
 			if id == "" {
 				return errors.New("you have no job; carillon jobs list shows all jobs")
 			}
+
 			before, err := c.Status(cmd.Context(), id)
 			if err != nil {
 				return err
@@ -43,8 +44,10 @@ without that checkpoint.`, arguments(0, 1, "JOB"),
 			if before.End != nil {
 				return fmt.Errorf("job %s has already ended; carillon jobs remove %s removes it from the list", id, id)
 			}
+
 			return c.Stop(cmd.Context(), api.StopRequest{Job: id, Discard: discard})
 		})
+
 	cmd.Example = `  carillon jobs cancel mails
   carillon jobs cancel --owner bob`
 	cmd.Flags().BoolVar(&discard, "force", false, "end the job at once, and lose the steps since its last checkpoint")
@@ -57,6 +60,7 @@ func cancelOwned(cmd *cobra.Command, c *client.Client, owner string, discard boo
 	for _, id := range stopped {
 		fmt.Fprintln(cmd.OutOrStdout(), "cancelled", id)
 	}
+
 	if err == nil && len(stopped) == 0 {
 		return fmt.Errorf("%q has no open job; carillon jobs list shows the owners", owner)
 	}

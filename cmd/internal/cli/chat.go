@@ -85,9 +85,9 @@ func (f chatFlags) run(cmd *cobra.Command, args []string) error {
 type conversation struct {
 	options carillon.PredictOptions
 	models  []*carillon.Model
-	said    [][]carillon.Message // by model: the conversation so far
+	said    [][]carillon.Message // the messages so far, for each model
 	out     io.Writer
-	errOut  io.Writer // gets the reasoning
+	errOut  io.Writer // destination of the models' reasoning
 }
 
 // run answers each line, until the input or ctx ends.
@@ -186,21 +186,30 @@ func (c *conversation) reset() {
 }
 
 // answer lets each model answer a message.
-func (c *conversation) answer(ctx context.Context, line string) (err error) {
-	for i := 0; i < len(c.models) && line != "" && err == nil; i++ {
-		if len(c.models) > 1 {
-			fmt.Fprintf(c.out, "%s: ", c.models[i].Name)
-		}
-		err = c.answerWith(ctx, i, append(c.said[i], carillon.Message{Role: "user", Content: line}))
+func (c *conversation) answer(ctx context.Context, line string) error {
+	if line == "" {
+		return nil
 	}
-	return err
+
+	for i, m := range c.models {
+		if len(c.models) > 1 {
+			fmt.Fprintf(c.out, "%s: ", m.Name)
+		}
+
+		messages := append(c.said[i], carillon.Message{Role: "user", Content: line})
+		if err := c.answerWith(ctx, i, messages); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-// answerWith lets model i answer a conversation.
-func (c *conversation) answerWith(ctx context.Context, i int, said []carillon.Message) error {
+// answerWith prints the answer of model i to the messages, and records both as that model's history.
+func (c *conversation) answerWith(ctx context.Context, i int, messages []carillon.Message) error {
 	config := c.options.GenerationConfig
 	streamTo(&config, c.out, c.errOut)
-	answer, err := c.models[i].Chat(ctx, carillon.Conversation{Messages: said}, config)
+
+	answer, err := c.models[i].Chat(ctx, carillon.Conversation{Messages: messages}, config)
 	if bad, ok := errors.AsType[*carillon.PromptError](err); ok {
 		_, err = fmt.Fprintf(c.out, "(this message %s; /new starts another conversation)\n", bad.Reason)
 		return err
@@ -208,6 +217,7 @@ func (c *conversation) answerWith(ctx context.Context, i int, said []carillon.Me
 	if err != nil {
 		return err
 	}
-	c.said[i] = append(said, carillon.Message{Role: "assistant", Content: answer.Text})
+
+	c.said[i] = append(messages, carillon.Message{Role: "assistant", Content: answer.Text})
 	return endStream(c.out, answer.Cut)
 }

@@ -28,7 +28,8 @@ func checkpointsCommand() *cobra.Command {
 	return cmd
 }
 
-// verb returns a subcommand of checkpoints. If use ends with NAME, do gets the name of a checkpoint.
+// verb returns a subcommand of checkpoints, which opens the job's store and calls do. If the usage line ends with
+// NAME, the last argument is passed to do as the name of a checkpoint.
 func (f *storeFlags) verb(
 	use, short, long string, do func(cmd *cobra.Command, s objstore.Store, id job.ID, name string) error,
 ) *cobra.Command {
@@ -59,13 +60,13 @@ func (f *storeFlags) verb(
 	return cmd
 }
 
-// checkpointRow is a line of the list, as text and as JSON.
+// checkpointRow describes a checkpoint in the output of "checkpoints list".
 type checkpointRow struct {
 	Name       string   `json:"name"`
 	Step       uint64   `json:"step"`
 	Bytes      int64    `json:"bytes"`
 	Validation *float64 `json:"validation_loss,omitempty"`
-	Newest     bool     `json:"newest,omitempty"` // HEAD names it
+	Newest     bool     `json:"newest,omitempty"` // whether HEAD points to this checkpoint
 	Best       bool     `json:"best,omitempty"`
 	Pinned     bool     `json:"pinned,omitempty"`
 	Digest     string   `json:"digest"`
@@ -76,7 +77,8 @@ func (f *storeFlags) listCommand() *cobra.Command {
 		"Lists a job's checkpoints: name, step, size, validation loss, and which of them are the newest\n"+
 			"(the one that HEAD names), the best and pinned.",
 		func(cmd *cobra.Command, s objstore.Store, id job.ID, _ string) error {
-			all, damage := listCheckpoints(cmd.Context(), s, id) // print what can be read before the error
+			// The readable checkpoints are printed even if others are damaged.
+			all, damage := listCheckpoints(cmd.Context(), s, id)
 			return errors.Join(printResult(cmd, all, aligned(printCheckpoints, all)), damage)
 		})
 	jsonFlag(cmd)
@@ -90,21 +92,29 @@ func listCheckpoints(ctx context.Context, s objstore.Store, id job.ID) ([]checkp
 	if err != nil {
 		return nil, err
 	}
+
 	head, _, err := checkpoint.ReadHead(ctx, s, id)
 	if err != nil {
 		return nil, err
 	}
+
 	best := ""
 	for _, m := range all {
 		if m.Key() == head.Manifest && m.BestSoFar != nil {
 			best = m.BestSoFar.Name
 		}
 	}
+
 	out := []checkpointRow{}
 	for _, m := range all {
 		row := checkpointRow{
-			Name: m.Name(), Step: m.Step, Bytes: m.Size, Digest: m.Digest,
-			Newest: m.Key() == head.Manifest, Best: m.Name() == best, Pinned: slices.Contains(pins, m.Name()),
+			Name:   m.Name(),
+			Step:   m.Step,
+			Bytes:  m.Size,
+			Digest: m.Digest,
+			Newest: m.Key() == head.Manifest,
+			Best:   m.Name() == best,
+			Pinned: slices.Contains(pins, m.Name()),
 		}
 		if m.Eval != nil && m.Eval.Step == m.Step {
 			loss := m.Eval.Counters.MeanLoss()
@@ -116,21 +126,25 @@ func listCheckpoints(ctx context.Context, s objstore.Store, id job.ID) ([]checkp
 }
 
 func printCheckpoints(w io.Writer, all []checkpointRow) {
-	for _, l := range all {
+	for _, row := range all {
 		marks := ""
-		for _, m := range []struct {
-			is   bool
-			name string
-		}{{l.Newest, "newest"}, {l.Best, "best"}, {l.Pinned, "pinned"}} {
-			if m.is {
-				marks += " " + m.name
-			}
+		if row.Newest {
+			marks += " newest"
 		}
+		if row.Best {
+			marks += " best"
+		}
+		if row.Pinned {
+			marks += " pinned"
+		}
+
 		loss := ""
-		if l.Validation != nil {
-			loss = fmt.Sprintf("validation loss %.4f", *l.Validation)
+		if row.Validation != nil {
+			loss = fmt.Sprintf("validation loss %.4f", *row.Validation)
 		}
-		fmt.Fprintf(w, "%s\tstep %d\t%s\t%s\t%s\n", l.Name, l.Step, humanize.Bytes(uint64(l.Bytes)), loss, marks)
+
+		fmt.Fprintf(w, "%s\tstep %d\t%s\t%s\t%s\n", row.Name, row.Step, humanize.Bytes(uint64(row.Bytes)), loss, marks)
+
 	}
 }
 
@@ -142,6 +156,7 @@ func (f *storeFlags) showCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			e := json.NewEncoder(cmd.OutOrStdout())
 			e.SetIndent("", "  ")
 			return e.Encode(m)
@@ -196,6 +211,7 @@ safe at the same time.`, func(cmd *cobra.Command, s objstore.Store, id job.ID, _
 			}
 			return pruneCheckpoints(cmd, s, id, keep, dryRun)
 		})
+
 	jsonFlag(cmd)
 	cmd.Flags().IntVar(&keep.Last, "keep-last", 3, "number of newest checkpoints to keep")
 	cmd.Flags().Uint64Var(&keep.Every, "keep-every", 0, "also keep checkpoints whose step is a multiple of this")
@@ -214,6 +230,7 @@ func pruneCheckpoints(cmd *cobra.Command, s objstore.Store, id job.ID, keep chec
 		}
 		return nil
 	})
+
 	if errors.Is(err, errDryRun) {
 		err = nil
 	}
@@ -231,33 +248,43 @@ has ended shows that end until it is resumed.
 For a cluster's job, the coordinators first check that you may change it, and record that.`,
 		func(cmd *cobra.Command, s objstore.Store, id job.ID, name string) error {
 			m, err := checkpoint.Find(cmd.Context(), s, id, name)
-			if err == nil && !unchecked {
-				err = f.announceRestore(cmd, m)
-			}
 			if err != nil {
 				return err
 			}
+
+			if !unchecked {
+				if err := f.announceRestore(cmd, m); err != nil {
+					return err
+				}
+			}
+
 			if err := checkpoint.RestoreTo(cmd.Context(), s, m); err != nil {
 				return err
 			}
+
 			_, err = fmt.Fprintf(cmd.OutOrStdout(),
 				"job %s is rolled back to checkpoint %s (step %d), which is now pinned; if it has ended, continue it with --resume\n",
 				id, m.Name(), m.Step)
 			return err
 		})
+
 	f.cluster.add(cmd)
 	cmd.Flags().BoolVar(&unchecked, "force", false, "do not ask the coordinators, because the job's cluster no longer exists")
 	return cmd
 }
 
-// announceRestore asks the cluster, if the job may be one of its jobs.
+// announceRestore asks the coordinators to permit and record a restore, if the job may belong to a cluster.
 func (f *storeFlags) announceRestore(cmd *cobra.Command, m checkpoint.Manifest) error {
 	if err := f.cluster.readBundle(); err != nil {
 		return err
 	}
-	if _, owner := m.Job.Split(); owner == "" && (f.Store == "" || f.cluster.coordinators == "") {
+
+	_, owner := m.Job.Split()
+	flagsNameCluster := f.Store != "" && f.cluster.coordinators != ""
+	if owner == "" && !flagsNameCluster {
 		return nil
 	}
+
 	c, err := f.cluster.dial(cmd)
 	if err != nil {
 		return err

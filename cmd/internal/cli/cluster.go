@@ -33,7 +33,7 @@ func (f *bundleFlags) add(cmd *cobra.Command) {
 	jsonFlag(cmd)
 }
 
-// write calls writeBundles with the hosts' program, and says what to do with the bundles.
+// write calls writeBundles with the path of the executable for the hosts, and tells the user what to do next.
 func (f bundleFlags) write(cmd *cobra.Command, dir string, writeBundles func(program string) ([]string, error)) error {
 	self, err := os.Executable()
 	if err != nil {
@@ -77,12 +77,14 @@ key of the certificate authority.`,
 			if err := required(cmd, "store"); err != nil {
 				return err
 			}
+
 			if settings.CoordinatorEnv, err = readEnvFile(envFile); err != nil {
 				return err
 			}
 			if settings.NodeEnv, err = readEnvFile(cmp.Or(nodeEnvFile, envFile)); err != nil {
 				return err
 			}
+
 			return f.write(cmd, args[0], func(program string) ([]string, error) {
 				return bundle.Init(args[0], settings, f.Members, program)
 			})
@@ -121,7 +123,9 @@ The old certificate stays valid. --coordinators accepts only the existing coordi
 			if len(slices.Concat(f.Coordinators, f.Nodes, f.Users, f.Admins)) == 0 {
 				return usage(cmd, "expected --hosts, --users, --admins or --coordinators")
 			}
-			return f.write(cmd, args[0], func(program string) ([]string, error) { return bundle.Add(args[0], f.Members, program) })
+			return f.write(cmd, args[0], func(program string) ([]string, error) {
+				return bundle.Add(args[0], f.Members, program)
+			})
 		},
 	}
 

@@ -56,6 +56,7 @@ data, so the score is slightly optimistic.`,
 		Args: oneRecipe,
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
+
 	flags := cmd.Flags()
 	flags.StringVar(&f.methods, "method", "all",
 		"`names` of the methods, separated by commas: all, or some of "+strings.Join(job.MethodNames(), ", "))
@@ -63,6 +64,7 @@ data, so the score is slightly optimistic.`,
 	flags.DurationVar(&f.TimeLimit, "time-limit", 0,
 		"time limit for each run, such as 10m; a run that reaches it is scored at its last step (default: none)")
 	flags.IntVar(&f.Shots, "shots", 4, "examples in the prompt of the base model, for a few-shot baseline; 0: no such row")
+
 	f.recipeFlags.add(cmd)
 	flags.Lookup("set").Usage = "change a key of the recipe: `key=value` for all methods, method:key=value for one; may be repeated"
 	f.envFlags.add(cmd)
@@ -74,6 +76,7 @@ func (f compareFlags) run(cmd *cobra.Command, file string) error {
 	if err := f.parse(cmd); err != nil {
 		return err
 	}
+
 	return f.trials.run(cmd, f.envFlags, f.recipeFlags, file,
 		func(env carillon.Env, p *carillon.Plan, cfg trial.Config) (trial.Table, error) {
 			cfg.TimeLimit = f.TimeLimit
@@ -87,6 +90,7 @@ func (f *compareFlags) parse(cmd *cobra.Command) (err error) {
 	if f.set, f.Settings, err = compare.ParseSettings(f.set); err != nil {
 		return usage(cmd, "--set %v", err)
 	}
+
 	f.Methods, err = compare.ParseMethods(f.methods)
 	switch {
 	case err != nil:

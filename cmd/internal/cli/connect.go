@@ -31,7 +31,7 @@ func (f *certFlags) add(cmd *cobra.Command) {
 		"`directory` with ca.crt, tls.crt and tls.key, such as your bundle ($CARILLON_TLS)")
 }
 
-// files returns the three files, or empty names if no certificate is given.
+// files returns the paths of ca.crt, tls.crt and tls.key. They are empty without --tls.
 func (f *certFlags) files() pki.Files {
 	if f.dir == "" {
 		return pki.Files{}
@@ -39,8 +39,8 @@ func (f *certFlags) files() pki.Files {
 	return pki.FilesIn(f.dir)
 }
 
-// identity reads the certificate, which must be for one of the roles and not have expired. It returns nil if none is
-// given, as on loopback.
+// identity reads the certificate, which must be for one of the roles and must not have expired. It returns nil
+// without --tls, because a cluster on the loopback interface needs no certificates.
 func (f *certFlags) identity(cmd *cobra.Command, roles ...pki.Role) (*pki.Identity, error) {
 	if f.dir == "" {
 		return nil, nil
@@ -54,9 +54,11 @@ func (f *certFlags) identity(cmd *cobra.Command, roles ...pki.Role) (*pki.Identi
 	if err != nil {
 		return nil, err
 	}
+
 	if !slices.Contains(roles, id.Name().Role) {
 		return nil, usage(cmd, "%s: the certificate is for %s; expected one for role %s", files.Cert, id.Name(), roles[0])
 	}
+
 	warning, err := id.CheckExpiry(time.Now())
 	if warning != "" {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
@@ -76,7 +78,7 @@ func (f *clusterFlags) add(cmd *cobra.Command) {
 	f.cert.add(cmd)
 }
 
-// readBundle takes the coordinators from the user's bundle, unless they are given.
+// readBundle reads the coordinators' addresses from the user's bundle, unless --coordinators is set.
 func (f *clusterFlags) readBundle() (err error) {
 	if f.coordinators == "" && f.cert.dir != "" {
 		f.coordinators, err = bundle.Coordinators(f.cert.dir)
@@ -96,6 +98,7 @@ func (f *clusterFlags) dial(cmd *cobra.Command) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c, err := client.Dial(f.coordinators, id)
 	if isType[*carillon.InputError](err) {
 		return nil, usage(cmd, "--coordinators: %v", err)
@@ -108,36 +111,46 @@ func clusterVerb(
 	use, short, long string, args cobra.PositionalArgs, do func(cmd *cobra.Command, c *client.Client, args []string) error,
 ) *cobra.Command {
 	var f clusterFlags
-	cmd := &cobra.Command{Use: use, Short: short, Long: long, Args: args, RunE: func(cmd *cobra.Command, args []string) error {
+	cmd := &cobra.Command{Use: use, Short: short, Long: long, Args: args}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c, err := f.dial(cmd)
-		if err != nil && f.coordinators == "" && len(args) == 1 && run.Is(args[0]) {
-			return usage(cmd, "this command needs a cluster (--coordinators); for a local run, use carillon inspect %s", args[0])
-		}
 		if err != nil {
+			meansLocalRun := f.coordinators == "" && len(args) == 1 && run.Is(args[0])
+			if meansLocalRun {
+				return usage(cmd, "this command needs a cluster (--coordinators); for a local run, use carillon inspect %s", args[0])
+			}
 			return err
 		}
 		defer c.Close()
+
 		return do(cmd, c, args)
-	}}
+	}
 	f.add(cmd)
 	return cmd
 }
 
-// jobVerb is clusterVerb for a command about one job. If use ends with [JOB], the job is optional: see client.Resolve.
+// jobVerb returns a subcommand that sends a request about one job to a cluster. If the usage line has [JOB], the
+// argument is optional, and client.Resolve chooses the job.
 func jobVerb(use, short, long string, do func(*cobra.Command, *client.Client, job.ID) error) *cobra.Command {
-	args := arguments(1-strings.Count(use, "[JOB]"), 1, "JOB")
+	args := arguments(1, 1, "JOB")
+	if strings.Contains(use, "[JOB]") {
+		args = arguments(0, 1, "JOB")
+	}
+
 	cmd := clusterVerb(use, short, long, args, func(cmd *cobra.Command, c *client.Client, args []string) error {
 		id, err := resolveJob(cmd, c, strings.Join(args, ""))
 		if err != nil {
 			return err
 		}
+
 		return do(cmd, c, id)
 	})
+
 	cmd.Example = "  carillon jobs " + cmd.Name() + " mails"
 	return cmd
 }
 
-// resolveJob returns the job that an argument names. A path is the directory of the job's run.
+// resolveJob returns the job that an argument names. An argument with a slash is the directory of the job's run.
 func resolveJob(cmd *cobra.Command, c *client.Client, arg string) (job.ID, error) {
 	if !strings.Contains(arg, "/") {
 		return c.Resolve(cmd.Context(), job.ID(arg))
@@ -161,6 +174,7 @@ func clusterQuery[T any](
 		}
 		return printResult(cmd, reply, aligned(write, reply))
 	})
+
 	jsonFlag(cmd)
 	return cmd
 }

@@ -8,11 +8,13 @@ import (
 	"carillon/internal/testing/pkitest"
 )
 
-// The coordinators would only answer "bad certificate".
+// A command checks the expiry of its own certificate, because the coordinators would only answer "bad certificate".
 func TestOwnCertificateIsChecked(t *testing.T) {
 	a := pkitest.New(t)
+
+	// Each command has a further mistake, which ends it after the check.
 	for owner, args := range map[string]string{
-		"user/alice":     "cluster nodes drain m1 --coordinators ,:", // each command ends at a later mistake
+		"user/alice":     "cluster nodes drain m1 --coordinators ,:",
 		"node/m1":        "node --name other",
 		"coordinator/c1": "coordinator --name c1 --coordinators 127.0.0.1 --dir unused --store unused --listen nowhere",
 	} {
@@ -20,6 +22,7 @@ func TestOwnCertificateIsChecked(t *testing.T) {
 			_, text := output(t, Carillon(), append(strings.Fields(args), "--tls", a.IssueFor(t, owner, validity))...)
 			return text
 		}
+
 		certificate := "the certificate of " + strings.Replace(owner, "/", " ", 1)
 		if text := printed(40 * 24 * time.Hour); strings.Contains(text, certificate) {
 			t.Errorf("long before its expiry: %s", text)

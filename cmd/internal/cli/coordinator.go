@@ -19,10 +19,15 @@ import (
 
 // coordinatorFlags are the flags of coordinator.
 type coordinatorFlags struct {
-	cert                                      certFlags
-	name, listen, advertise, join, dir, store string
-	metrics                                   string
-	untilStdinEnds                            bool
+	cert           certFlags
+	name           string
+	listen         string
+	advertise      string
+	join           string
+	dir            string
+	store          string
+	metrics        string
+	untilStdinEnds bool
 }
 
 // Coordinator returns the command coordinator, which is also a standalone program.
@@ -46,6 +51,7 @@ coordinators only. Except on loopback a certificate is needed (carillon cluster 
 		Args:    arguments(0, 0, ""),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
+
 	flags := cmd.Flags()
 	flags.StringVar(&f.name, "name", "", "name of this coordinator (default: the host's name)")
 	flags.StringVar(&f.listen, "listen", fmt.Sprintf(":%d", wire.HubPort), "`host:port` to listen on; the next port is used, too")
@@ -55,6 +61,7 @@ coordinators only. Except on loopback a certificate is needed (carillon cluster 
 	flags.StringVar(&f.dir, "dir", "", "`directory` for the ledger and the metrics of this coordinator; do not share it")
 	flags.StringVar(&f.store, "store", "", "`address` of the object store: s3://BUCKET/PREFIX, or a folder that all machines share")
 	flags.StringVar(&f.metrics, "metrics", "", "`host:port` for /metrics, /healthz and /readyz, over plain HTTP (default: none)")
+
 	f.cert.add(cmd)
 	untilStdinEndsFlag(cmd, &f.untilStdinEnds)
 	flags.Lookup("until-stdin-ends").Usage += ", and not on a signal; such a cluster is not permanent"
@@ -69,19 +76,22 @@ func (f coordinatorFlags) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+
 	ctx, leave, stop := notifyLeave(cmd, f.untilStdinEnds)
 	defer stop()
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() {
 		f.awaitLeave(ctx, leave, cfg.Log)
 		cancel(context.Canceled)
 	}()
+
 	return f.serve(ctx, cfg)
 }
 
-// awaitLeave returns when the coordinator should leave. With --until-stdin-ends a signal is no reason: Slurm sends it to
-// all processes at once, and the others need a leader to save the job.
+// awaitLeave returns when the coordinator should leave. With --until-stdin-ends it ignores signals, because Slurm
+// signals all processes at once, and the nodes still need a leader to save the job.
 func (f coordinatorFlags) awaitLeave(ctx context.Context, leave <-chan string, log *slog.Logger) {
 	for {
 		select {
@@ -128,33 +138,40 @@ func (f coordinatorFlags) serveMetrics(ctx context.Context, g *coordinator.Gauge
 	if f.metrics == "" {
 		return nil
 	}
+
 	l, err := net.Listen("tcp", f.metrics)
 	if err != nil {
 		return fmt.Errorf("--metrics: %w", err)
 	}
-	go g.Serve(ctx, l) // ends with ctx
+	go g.Serve(ctx, l) // Serve returns when ctx ends.
 	return nil
 }
 
 func (f coordinatorFlags) config(cmd *cobra.Command) (cfg coordinator.Config, err error) {
-	k := &coordinator.ClusterConfig{Name: f.name, Listen: f.listen, Advertise: f.advertise}
-	if k.Name == "" {
-		if k.Name, err = hostName(); err != nil {
+	cluster := &coordinator.ClusterConfig{Name: f.name, Listen: f.listen, Advertise: f.advertise}
+	if cluster.Name == "" {
+		if cluster.Name, err = hostName(); err != nil {
 			return cfg, err
 		}
 	}
-	if err := pki.CheckName(k.Name); err != nil {
+	if err := pki.CheckName(cluster.Name); err != nil {
 		return cfg, usage(cmd, "--name: %v", err)
 	}
-	if k.Join, err = wire.HubURLs(f.join); err != nil {
+
+	if cluster.Join, err = wire.HubURLs(f.join); err != nil {
 		return cfg, usage(cmd, "--coordinators: %v", err)
 	}
-	if n := len(k.Join); n%2 == 0 || n > 5 {
+	if n := len(cluster.Join); n%2 == 0 || n > 5 {
 		return cfg, usage(cmd, "--coordinators names %d coordinators: expected 1, 3 or 5", n)
 	}
+
 	cfg = coordinator.Config{
-		Cluster: k, Dir: f.dir, OutputDir: filepath.Join(f.dir, "jobs"), Log: slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)),
+		Cluster:   cluster,
+		Dir:       f.dir,
+		OutputDir: filepath.Join(f.dir, "jobs"),
+		Log:       slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)),
 	}
+
 	cfg.Permanent = !f.untilStdinEnds
 	if f.untilStdinEnds {
 		cfg.Linger = orphanTimeout
@@ -162,6 +179,7 @@ func (f coordinatorFlags) config(cmd *cobra.Command) (cfg coordinator.Config, er
 	if cfg.StoreAddr, err = open.Absolute(f.store); err != nil {
 		return cfg, err
 	}
+
 	if cfg.Identity, err = f.cert.identity(cmd, pki.Coordinator); err != nil {
 		return cfg, err
 	}
@@ -170,5 +188,6 @@ func (f coordinatorFlags) config(cmd *cobra.Command) (cfg coordinator.Config, er
 			return cfg, err
 		}
 	}
-	return cfg, k.FindAdvertise()
+
+	return cfg, cluster.FindAdvertise()
 }

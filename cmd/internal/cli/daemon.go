@@ -33,7 +33,7 @@ func spotFlag(cmd *cobra.Command, cloud *string) {
 // The coordinators wait as long for the nodes to save.
 const orphanTimeout = 25 * time.Second
 
-// inputEnded is the reason to leave that is not a signal.
+// inputEnded is the reason that notifyLeave reports at the end of standard input.
 const inputEnded = "standard input has ended"
 
 // notifyLeave returns a channel that gets the reason when this process should leave: a
@@ -42,10 +42,13 @@ const inputEnded = "standard input has ended"
 func notifyLeave(cmd *cobra.Command, untilStdinEnds bool) (context.Context, <-chan string, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(cmd.Context()))
 	leave := make(chan string, 2)
+
 	subprocess.SurviveClosedOutput()
 	subprocess.OnStop(func(s os.Signal) { leave <- s.String() }, nil)
+
 	if untilStdinEnds {
-		go func() { // a read cannot be cancelled, so this goroutine may live as long as the process
+		// A read cannot be cancelled, so this goroutine may live as long as the process.
+		go func() {
 			_, _ = io.Copy(io.Discard, cmd.InOrStdin())
 			leave <- inputEnded
 			time.AfterFunc(orphanTimeout, cancel)

@@ -29,11 +29,13 @@ trains a small bundled model on Go code instead.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			v := newView(cmd.OutOrStdout())
 			defer v.end()
+
 			v.every = 10
 			v.brief = !f.verbose
 			return demo.Run(cmd.Context(), carillon.Env{Backend: f.backend, Offline: f.offline, OnEvent: v.show}, o)
 		},
 	}
+
 	f.add(cmd)
 	f.addVerbose(cmd)
 	cmd.Flags().BoolVar(&o.Quick, "quick", false, "fewer steps")

@@ -38,8 +38,10 @@ The exit status is 1 if a check fails. Paste the output into a bug report.`,
 			if !full && cmd.Flags().Changed("out") {
 				return usage(cmd, "--out needs --full")
 			}
+
 			if full {
-				file, err := os.Create(out) // line by line, because a device may crash this process
+				// The report is written line by line, because a device may crash this process.
+				file, err := os.Create(out)
 				if err != nil {
 					return err
 				}
@@ -47,9 +49,11 @@ The exit status is 1 if a check fails. Paste the output into a bug report.`,
 				defer fmt.Fprintln(cmd.ErrOrStderr(), "the report is in", out)
 				cmd.SetOut(io.MultiWriter(cmd.OutOrStdout(), file))
 			}
+
 			failure := printResult(cmd, doctor.Line{Name: "version", Text: versionText()}, versionText())
 			env, v := f.env(cmd)
 			defer v.end()
+
 			options := doctor.Options{Full: full, Trace: strings.TrimSuffix(out, filepath.Ext(out)) + ".trace.json"}
 			err := doctor.Run(cmd.Context(), env, options, func(l doctor.Line) {
 				v.end()
@@ -58,6 +62,7 @@ The exit status is 1 if a check fails. Paste the output into a bug report.`,
 			return errors.Join(err, failure)
 		},
 	}
+
 	cmd.Flags().BoolVar(&full, "full", false, "run all checks and measurements, and write the report to a file")
 	cmd.Flags().StringVarP(&out, "out", "o", "carillon-doctor.txt", "the `file` of --full")
 	f.add(cmd)

@@ -12,7 +12,8 @@ func drainCommand() *cobra.Command {
 	var f clusterFlags
 	var dir string
 	cmd := &cobra.Command{
-		Use: "drain [MACHINE]", Short: "Makes a machine leave the cluster, without losing a step",
+		Use:     "drain [MACHINE]",
+		Short:   "Makes a machine leave the cluster, without losing a step",
 		Example: `  carillon cluster nodes drain gpu2`,
 		Long: `Makes a machine leave the cluster: after the current step the other nodes take over its lanes,
 and its process ends. The last machine saves the job first. The command returns when the machine
@@ -25,11 +26,13 @@ shutdown hooks, such as Kubernetes' preStop.`,
 			if len(args) == 0 {
 				return agent.Drain(cmd.Context(), dir)
 			}
+
 			c, err := f.dial(cmd)
 			if err != nil {
 				return err
 			}
 			defer c.Close()
+
 			if err := c.Drain(cmd.Context(), args[0]); err != nil {
 				return err
 			}
@@ -37,6 +40,7 @@ shutdown hooks, such as Kubernetes' preStop.`,
 			return err
 		},
 	}
+
 	f.add(cmd)
 	cmd.Flags().StringVar(&dir, "dir", stateDir(), "without MACHINE: the --dir of this machine's carillon node")
 	return cmd

@@ -58,7 +58,7 @@ func (f *estimateFlags) parse(cmd *cobra.Command) (err error) {
 	return nil
 }
 
-// run prints what a job needs on the machines. It returns an error if it does not fit.
+// run prints what a job needs on the machines. It returns an error if the job does not fit into their memory.
 func (f estimateFlags) run(cmd *cobra.Command, arg string) error {
 	if err := f.parse(cmd); err != nil {
 		return err
@@ -76,19 +76,23 @@ func (f estimateFlags) run(cmd *cobra.Command, arg string) error {
 	if !cmd.Flags().Changed("nodes") {
 		f.Count = max(1, p.Spec.Nodes)
 	}
+
 	p.Announce(env)
 	e, err := carillon.EstimateOn(p, f.Machines)
 	for _, text := range e.Warnings {
 		env.Emit(run.Warning{Text: text})
 	}
 	v.end()
+
 	if e.Steps > 0 {
 		if err := printResult(cmd, e, e.String()+"\n"); err != nil {
 			return err
 		}
 	}
+
 	if _, tooLarge := errors.AsType[*carillon.TooLargeError](err); tooLarge {
-		return errors.New(err.Error()) // without the hint at --force
+		// Dropping the error's type suppresses the hint to use --force, which this command lacks.
+		return errors.New(err.Error())
 	}
 	return err
 }

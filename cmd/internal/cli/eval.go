@@ -90,7 +90,9 @@ func (f evalFlags) run(cmd *cobra.Command, args []string) error {
 	if f.out != "" {
 		return writeTable(f.out, first.Table())
 	}
-	if len(reports) == 1 && !wantsJSON(cmd) && first.Task.HasClasses() && len(first.Mistakes(1)) > 0 {
+
+	showsClassTable := len(reports) == 1 && !wantsJSON(cmd) && first.Task.HasClasses()
+	if showsClassTable && len(first.Mistakes(1)) > 0 {
 		cmd.PrintErrln("add --out predicted.csv to see the wrong predictions; sometimes it is the label that is wrong")
 	}
 	return nil
@@ -109,10 +111,11 @@ func (f evalFlags) parse(cmd *cobra.Command, args []string) (e carillon.Evaluati
 	}
 
 	hasSeveral := len(e.Models) > 1 || (len(e.Models) == 1 && run.Is(e.Data))
+	wantsScores := e.WithBase || e.By != "" || f.out != "" || e.Answers > 0
 	switch {
 	case e.Answers < 0 || e.MaxNewTokens < 0:
 		return e, usage(cmd, "--answers %d --max-new-tokens %d: neither may be negative", e.Answers, e.MaxNewTokens)
-	case f.kl && (e.WithBase || e.By != "" || f.out != "" || e.Answers > 0):
+	case f.kl && wantsScores:
 		return e, usage(cmd, "--kl prints no scores: omit --with-base, --by, --out and --answers")
 	case f.out != "" && hasSeveral:
 		return e, usage(cmd, "--out takes the predictions of one model: evaluate each on its own")
@@ -124,7 +127,7 @@ func (f evalFlags) parse(cmd *cobra.Command, args []string) (e carillon.Evaluati
 	return e, checkOutFile(cmd, f.out, e.Data)
 }
 
-// describeReport returns the text of one of all reports. If there are several, a column has the model's name.
+// describeReport formats the report r. If all has several reports, the lines are indented behind the model's name.
 func describeReport(r carillon.Report, all []carillon.Report, by string) string {
 	lines := report.Evaluation(r.Scores, len(all) == 1)
 

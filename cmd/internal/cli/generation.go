@@ -48,9 +48,11 @@ func (f *generationFlags) parse(cmd *cobra.Command) error {
 	}
 
 	f.NoChat = cmd.Flags().Changed("chat") && !f.Chat
-	if f.NoChat && f.System+f.ChatTemplate != "" {
+	needsChat := f.System != "" || f.ChatTemplate != ""
+	if f.NoChat && needsChat {
 		return usage(cmd, "--system and chat_template need a conversation: omit --chat=false")
 	}
+
 	if cmd.Flags().Changed("max-new-tokens") && f.MaxNewTokens < 1 {
 		return usage(cmd, "--max-new-tokens %d: expected 1 or more", f.MaxNewTokens)
 	}
@@ -65,6 +67,7 @@ func warnOfGenerationFlags(cmd *cobra.Command, env carillon.Env, task tasks.Task
 	if task == "" || task.Generates() {
 		return
 	}
+
 	for _, name := range []string{"answers", "chat", "max-new-tokens", "system", "temperature", "seed", "generation"} {
 		flag := cmd.Flags().Lookup(name)
 		if flag != nil && keyOf(flag) == "" && flag.Value.String() != flag.DefValue {
@@ -73,8 +76,8 @@ func warnOfGenerationFlags(cmd *cobra.Command, env carillon.Env, task tasks.Task
 	}
 }
 
-// streamTo prints an answer to out while it is generated, and the reasoning before it to errOut. An error of out shows when
-// the caller writes the final newline.
+// streamTo makes config print the answer to out and the reasoning to errOut while they are generated. Write errors
+// are ignored here; endStream reports a broken output when it writes the final newline.
 func streamTo(config *carillon.GenerationConfig, out, errOut io.Writer) {
 	isReasoning := false
 

@@ -54,7 +54,7 @@ func isGroup(cmd *cobra.Command) bool {
 	return cmd.HasAvailableSubCommands() && cmd.Use == cmd.Name()
 }
 
-// commandList returns a line for each subcommand with a group ID.
+// commandList returns a line for each subcommand in the given section of the help.
 func commandList(cmd *cobra.Command, groupID string) string {
 	var list strings.Builder
 	for _, sub := range cmd.Commands() {
@@ -82,7 +82,7 @@ func reflow(description string, width int) string {
 	return strings.Join(paragraphs, "\n\n")
 }
 
-// widthOf returns the columns of a terminal, or 80.
+// widthOf returns the width of the terminal in columns, or 80 if w is not a terminal.
 func widthOf(w io.Writer) int {
 	if f, ok := w.(*os.File); ok {
 		if width, _, err := term.GetSize(int(f.Fd())); err == nil && width > 0 {

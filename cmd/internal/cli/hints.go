@@ -22,7 +22,8 @@ import (
 	"carillon/study/verify"
 )
 
-// hints name the flag or the command that fixes an error. Library errors mention neither, because they also reach API users.
+// hints name the flag or the command that fixes an error. The errors of libraries mention neither, because they
+// also reach users of the Go API.
 var hints = []struct {
 	is   func(error) bool
 	text string
@@ -76,7 +77,10 @@ var hints = []struct {
 
 const installHint = "carillon backend install also takes a folder of wheels, or your own package index"
 
-func is(target error) func(error) bool { return func(err error) bool { return errors.Is(err, target) } }
+// is returns a function that reports whether an error wraps target.
+func is(target error) func(error) bool {
+	return func(err error) bool { return errors.Is(err, target) }
+}
 
 func isType[T error](err error) bool {
 	_, ok := errors.AsType[T](err)

@@ -31,6 +31,7 @@ size of the model. "carillon train DATA --base MODEL" does the same and trains a
 		Args: arguments(1, 1, "DATA"),
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
+
 	f.recipeFlags.add(cmd)
 	f.addOffline(cmd)
 	jsonFlag(cmd)
@@ -42,15 +43,18 @@ func (f initFlags) run(cmd *cobra.Command, file string) error {
 	if f.base == "" {
 		return usage(cmd, "--base is missing: the model to start from, by its name on the Hugging Face Hub or its directory")
 	}
+
 	text, err := f.text(cmd, file)
 	if err != nil {
 		return err
 	}
+
 	name, _, _ := strings.Cut(filepath.Base(file), ".")
 	out := cmp.Or(f.out, name+".yaml")
 	if err := createFile(out, text); err != nil {
 		return err
 	}
+
 	return printResult(cmd, map[string]string{"recipe": out}, fmt.Sprintf(
 		"%s is written; look at the data with carillon preview %[1]s, and train with carillon train %[1]s\n", out))
 }
@@ -59,16 +63,18 @@ func (f initFlags) run(cmd *cobra.Command, file string) error {
 func (f initFlags) text(cmd *cobra.Command, file string) ([]byte, error) {
 	env, v := f.env(cmd)
 	defer v.end()
+
 	f.weightsOptional = true
 	p, err := f.newPlan(cmd, env, file)
 	if err != nil {
 		return nil, err
 	}
+
 	p.Announce(env)
 	return p.Commented()
 }
 
-// createFile writes a new file. It never replaces one.
+// createFile writes a new file. It fails if the file exists.
 func createFile(path string, text []byte) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 	if err != nil {

@@ -28,11 +28,12 @@ the problem.`,
 		Args:    arguments(1, 1, "MODEL"),
 		RunE:    func(cmd *cobra.Command, args []string) error { return printInspection(cmd, args[0]) },
 	}
+
 	jsonFlag(cmd)
 	return cmd
 }
 
-// inspection is what inspect prints.
+// inspection is the result of the inspect command.
 type inspection struct {
 	inspect.Report
 	Run *run.Run `json:"run,omitempty"`
@@ -64,7 +65,8 @@ func printInspection(cmd *cobra.Command, name string) (err error) {
 	return printResult(cmd, found, text.String())
 }
 
-// inspectDir describes a directory; of a run whose checkpoints are elsewhere, its result.
+// inspectDir describes a directory or a model on the Hub. If the directory is a run that keeps its checkpoints
+// elsewhere, it describes the run's result.
 func inspectDir(cmd *cobra.Command, dir string) (inspect.Report, error) {
 	if _, err := os.Stat(filepath.Join(dir, run.StoreDir)); err != nil {
 		if dir, err = run.ResultIn(dir); err != nil {

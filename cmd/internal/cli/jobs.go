@@ -62,6 +62,7 @@ func printAudit(w io.Writer, all []ledger.Action) {
 func schedulingFlags(cmd *cobra.Command, s *job.Scheduling) {
 	cmd.Flags().IntVar(&s.Priority, "priority", 0, "the job takes machines from jobs with a lower `number`, which may be negative")
 	cmd.Flags().DurationVar(&s.TimeLimit, "time-limit", 0, "save and stop the job when it has run for this `time`, such as 2h; 0: never")
+
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
 		if s.TimeLimit < 0 {
 			return usage(cmd, "--time-limit %v: expected a positive time, or 0 for no limit", s.TimeLimit)
@@ -82,6 +83,7 @@ func updateJobCommand() *cobra.Command {
 		}
 		return c.Update(cmd.Context(), id, u)
 	})
+
 	cmd.Example = `  carillon jobs update mails --time-limit 2h`
 	schedulingFlags(cmd, &s)
 	cmd.MarkFlagsOneRequired("priority", "time-limit")
@@ -90,7 +92,8 @@ func updateJobCommand() *cobra.Command {
 
 func holdCommand(verb, short string) *cobra.Command {
 	return jobVerb(verb+" JOB", short, "", func(cmd *cobra.Command, c *client.Client, id job.ID) error {
-		return c.Update(cmd.Context(), id, ledger.Update{Held: new(verb == "hold")})
+		held := verb == "hold"
+		return c.Update(cmd.Context(), id, ledger.Update{Held: &held})
 	})
 }
 
@@ -129,6 +132,7 @@ func limitsCommand() *cobra.Command {
 			return printResult(cmd, s.Limits, fmt.Sprintf("each user may have %d open jobs, with a priority of at most %d\n",
 				s.Limits.OpenJobs, s.Limits.Priority))
 		})
+
 	cmd.Example = `  carillon jobs limits --max-priority 5`
 	jsonFlag(cmd)
 	cmd.Flags().IntVar(&wanted.Priority, "max-priority", 0, "the highest `priority` that a user may choose")

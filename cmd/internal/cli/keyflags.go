@@ -13,12 +13,13 @@ import (
 // keyAnnotation marks a flag that stands for a key of the recipe.
 const keyAnnotation = "key"
 
-// keyFlag adds a flag that stands for a key of the recipe, which checks its value.
+// keyFlag adds a flag that stands for a key of the recipe. The flag takes any string, which keyChanges validates.
 func keyFlag(cmd *cobra.Command, name, key, usage string) {
 	cmd.Flags().String(name, "", usage)
 	standsFor(cmd, name, key)
 }
 
+// standsFor records that an existing flag sets a key of the recipe.
 func standsFor(cmd *cobra.Command, name, key string) {
 	cmd.Flags().Lookup(name).Annotations = map[string][]string{keyAnnotation: {key}}
 }
@@ -46,7 +47,7 @@ func inputFlags(cmd *cobra.Command) {
 	keyFlag(cmd, "limit", "datasets.limit", "use a random sample of this `size`")
 }
 
-// columnFlags adds those, and the flags that say what a model should answer.
+// columnFlags adds the input flags, and the flags that say what a model should answer and how the data is split.
 func columnFlags(cmd *cobra.Command) {
 	inputFlags(cmd)
 	keyFlag(cmd, "output", "datasets.output", "`column` to predict or to generate")
@@ -63,7 +64,8 @@ func setFlag(cmd *cobra.Command, set *[]string) {
 	cmd.Flags().StringArrayVar(set, "set", nil, "any `key=value` of a recipe; may be repeated")
 }
 
-// keyChanges returns the flags that stand for keys, as changes of a recipe. It refuses a change in set that contradicts one.
+// keyChanges converts the given flags that stand for recipe keys to the form key=value. It returns an error if a
+// value is invalid, or if set, the values of --set, gives the same key another value.
 func keyChanges(cmd *cobra.Command, set []string) (changes []string, err error) {
 	var given []*pflag.Flag
 	cmd.Flags().Visit(func(f *pflag.Flag) {
@@ -73,12 +75,14 @@ func keyChanges(cmd *cobra.Command, set []string) (changes []string, err error) 
 	})
 
 	for _, f := range given {
-		change := keyOf(f) + "=" + valueOf(f)
+		value := valueOf(f)
+		change := keyOf(f) + "=" + value
 		if _, err := carillon.NewRecipe("", carillon.Dataset{}).With(change); err != nil {
 			return nil, usage(cmd, "--%s: %v", f.Name, err)
 		}
 
-		if f.Name == "template" && job.Template(valueOf(f)) != job.NoTemplate && !strings.ContainsAny(valueOf(f), "{ ") {
+		looksLikeName := job.Template(value) != job.NoTemplate && !strings.ContainsAny(value, "{ ")
+		if f.Name == "template" && looksLikeName {
 			return nil, usage(cmd, "--template joins columns, as in 'Q: {question}'; for a chat template, use --set chat_template=NAME")
 		}
 
@@ -92,10 +96,11 @@ func keyChanges(cmd *cobra.Command, set []string) (changes []string, err error) 
 	return changes, nil
 }
 
-// valueOf returns a flag's value as a recipe takes it.
+// valueOf returns a flag's value in the syntax of Recipe.With.
 func valueOf(f *pflag.Flag) string {
 	if list, ok := f.Value.(pflag.SliceValue); ok {
-		return string(job.Canonical(list.GetSlice())) // An item may have a comma.
+		// The list is written as JSON, because an item may contain a comma.
+		return string(job.Canonical(list.GetSlice()))
 	}
 	if f.Name == "template" {
 		return strings.NewReplacer(`\\`, `\`, `\n`, "\n", `\t`, "\t").Replace(f.Value.String())
@@ -103,7 +108,7 @@ func valueOf(f *pflag.Flag) string {
 	return f.Value.String()
 }
 
-// allChanges returns keyChanges, followed by set.
+// allChanges returns all changes to the recipe: first those of the flags that stand for keys, then those in set.
 func allChanges(cmd *cobra.Command, set []string) ([]string, error) {
 	changes, err := keyChanges(cmd, set)
 	return append(changes, set...), err

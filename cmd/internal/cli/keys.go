@@ -13,8 +13,11 @@ import (
 func keysCommand() *cobra.Command {
 	var file keys.File
 	var role string
+
 	create := &cobra.Command{
-		Use: "create NAME", Short: "Creates a key, and prints it once", Args: arguments(1, 1, "NAME"),
+		Use:     "create NAME",
+		Short:   "Creates a key, and prints it once",
+		Args:    arguments(1, 1, "NAME"),
 		Example: `  carillon serve keys create alice --role train`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			secret, err := file.Create(args[0], keys.Role(role))
@@ -26,17 +29,22 @@ func keysCommand() *cobra.Command {
 	}
 	create.Flags().StringVar(&role, "role", string(keys.Look),
 		"look (view runs, query models), train (also upload files, start jobs) or admin (also change the jobs of other keys)")
+	jsonFlag(create)
 	revoke := &cobra.Command{
-		Use: "revoke NAME", Short: "Revokes a key, even on a running server", Args: arguments(1, 1, "NAME"),
+		Use:     "revoke NAME",
+		Short:   "Revokes a key, even on a running server",
+		Args:    arguments(1, 1, "NAME"),
 		Example: `  carillon serve keys revoke alice`,
 		RunE:    func(_ *cobra.Command, args []string) error { return file.Revoke(args[0]) },
 	}
+
 	list := &cobra.Command{
-		Use: "list", Short: "Lists the keys", Args: arguments(0, 0, ""),
+		Use:     "list",
+		Short:   "Lists the keys",
+		Args:    arguments(0, 0, ""),
 		Example: `  carillon serve keys list`,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return listKeys(cmd, file) },
 	}
-	jsonFlag(create)
 	jsonFlag(list)
 
 	cmd := group("keys", "Manages the server's API keys")

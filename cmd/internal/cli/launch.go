@@ -49,6 +49,7 @@ it has lanes, by default 4 or 8: raise lanes to use more.`,
 		Args: oneRecipe,
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
+
 	f.add(cmd, true)
 	flags := cmd.Flags()
 	flags.StringVar(&f.hosts.List, "hosts", "", "`hosts` that train, with commas or in a host file (default: the Slurm allocation)")
@@ -59,6 +60,7 @@ it has lanes, by default 4 or 8: raise lanes to use more.`,
 	flags.StringArrayVar(&f.hosts.OtherPrograms, "program", nil,
 		"`file` of this version of carillon for hosts of another platform; may be repeated")
 	flags.StringVar(&f.ssh, "ssh", "", "`command` that starts processes on a host (default: ssh, or on Slurm srun)")
+
 	flags.Lookup("resume").Usage += " (default: if Slurm has restarted this job)"
 	f.resume = ssh.Requeued()
 	return cmd
@@ -70,8 +72,10 @@ func (f launchFlags) run(cmd *cobra.Command, arg string) (err error) {
 	if f.hosts.Program, err = os.Executable(); err != nil {
 		return err
 	}
+
 	env, v := f.env(cmd)
 	defer v.end()
+
 	p, err := f.plan(cmd, env, arg, f.hosts)
 	if err != nil {
 		return err

@@ -22,37 +22,45 @@ command prints the last of them to standard error.`,
 		func(cmd *cobra.Command, c *client.Client, id job.ID) error {
 			return printLogs(cmd, c, id, follow)
 		})
+
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing until the job has ended")
 	return cmd
 }
 
-// controlCharacters in another machine's text could control the terminal.
+// controlCharacters matches the characters with which another machine's log could control this terminal.
 var controlCharacters = regexp.MustCompile(`[^\PC\n\t]`)
 
 func printLogs(cmd *cobra.Command, c *client.Client, id job.ID, follow bool) error {
 	out := json.NewEncoder(cmd.OutOrStdout())
 	after := uint64(0)         // the last step that was printed
 	warned := ""               // the last warning
-	shown := map[string]bool{} // the logs of lost machines
+	shown := map[string]bool{} // the logs of lost machines that were printed
+
 	for {
 		s, err := c.Status(cmd.Context(), id)
 		if err != nil {
 			return err
 		}
+
 		lines, err := c.Metrics(cmd.Context(), id, after)
-		if err != nil && (!errors.Is(err, client.ErrPartial) || cmd.Context().Err() != nil) {
-			return err
+		if err != nil {
+			canContinue := errors.Is(err, client.ErrPartial) && cmd.Context().Err() == nil
+			if !canContinue {
+				return err
+			}
+			if err.Error() != warned {
+				warned = err.Error()
+				cmd.PrintErrln(warned)
+			}
 		}
-		if err != nil && err.Error() != warned {
-			warned = err.Error()
-			cmd.PrintErrln(warned)
-		}
+
 		for _, m := range lines {
 			after = m.Step
 			if err := out.Encode(m); err != nil {
 				return err
 			}
 		}
+
 		for _, l := range c.LostLogs(cmd.Context(), id) {
 			text := fmt.Sprintf("machine %s was lost at %s; its last lines:\n%s", l.Machine.Name(), l.Time.Format(time.RFC3339), l.Text)
 			if !shown[text] {
@@ -60,6 +68,7 @@ func printLogs(cmd *cobra.Command, c *client.Client, id job.ID, follow bool) err
 			}
 			shown[text] = true
 		}
+
 		if !follow || s.End != nil {
 			return nil
 		}

@@ -15,10 +15,11 @@ import (
 	"carillon/job/recipe"
 )
 
-// A synonym is what to type in place of words that other programs have. Those words are never accepted.
+// A synonym maps commands or flags of other programs to Carillon's. It only improves the error message: the other
+// programs' words are never accepted.
 type synonym struct {
-	words string // separated by spaces
-	right string
+	words string // the other programs' words, separated by spaces
+	right string // what to type instead
 }
 
 var commandSynonyms = []synonym{
@@ -42,7 +43,7 @@ var commandSynonyms = []synonym{
 	{"version", "--version"},
 }
 
-// flagSynonyms count if the command has the flag with which their right side begins. Synonyms of keys are in package recipe.
+// flagSynonyms apply only to commands that have the suggested flag. The synonyms of keys are in package recipe.
 var flagSynonyms = []synonym{
 	{"base-model", "--base MODEL"},
 	{"lora qlora", "--method lora, and for QLoRA --set load_in_4bit=true"},
@@ -76,7 +77,7 @@ var flagSynonyms = []synonym{
 	{"debug log-level", "--verbose"},
 }
 
-// adviceByCommand is for flags that mean something else in other commands.
+// adviceByCommand has the advice for unknown flags that applies to only one command.
 var adviceByCommand = map[string]string{
 	"verify --model":        "the model is an argument, and --name is its name on a server",
 	"reproduce --data":      "use --set datasets.0.path=FILE",
@@ -90,7 +91,7 @@ var adviceByCommand = map[string]string{
 	"train --coordinators":  "use carillon submit for a cluster; --drill starts three coordinators here",
 }
 
-// argumentWords are flags of other programs, for what is an argument here.
+// argumentWords are flags of other programs whose values Carillon takes as positional arguments.
 var argumentWords = strings.Fields(
 	"adapter adapter-path adapter-name-or-path lora-model-dir run model model-path " +
 		"data dataset train-file file config recipe prompt prompts")
@@ -106,20 +107,19 @@ func unknownCommand(cmd *cobra.Command, word string) error {
 		}
 	}
 
-	paths := commandsNamed(cmd, word)
-	if near := cmd.SuggestionsFor(word); paths == nil && len(near) > 0 {
+	if paths := commandsNamed(cmd, word); paths != nil {
+		return usage(cmd, "unknown command %q; use %s", word, strings.Join(paths, " or "))
+	}
+	if near := cmd.SuggestionsFor(word); len(near) > 0 {
 		return usage(cmd, "unknown command %q; did you mean %s?", word, strings.Join(near, " or "))
 	}
-	if elsewhere := commandsNamed(root, word); paths == nil && len(elsewhere) == 1 {
-		paths = elsewhere
-	}
-	if paths != nil {
-		return usage(cmd, "unknown command %q; use %s", word, strings.Join(paths, " or "))
+	if elsewhere := commandsNamed(root, word); len(elsewhere) == 1 {
+		return usage(cmd, "unknown command %q; use %s", word, elsewhere[0])
 	}
 	return usage(cmd, "unknown command %q: expected a command%s", word, asIn(cmd))
 }
 
-// commandsNamed returns the paths of all commands below cmd that have a name.
+// commandsNamed returns the paths of all commands below cmd that have the given name.
 func commandsNamed(cmd *cobra.Command, name string) (paths []string) {
 	for _, sub := range cmd.Commands() {
 		if sub.Name() == name {
@@ -132,7 +132,8 @@ func commandsNamed(cmd *cobra.Command, name string) (paths []string) {
 
 // flagError returns the error for flags that cannot be parsed.
 func flagError(cmd *cobra.Command, err error) error {
-	if isGroup(cmd) && cmd.Flags().NArg() > 0 { // The flag belongs to a command that does not exist.
+	if isGroup(cmd) && cmd.Flags().NArg() > 0 {
+		// The flag belongs to a subcommand that does not exist.
 		return unknownCommand(cmd, cmd.Flags().Arg(0))
 	}
 
@@ -152,7 +153,8 @@ func adviceForFlag(cmd *cobra.Command, name string) string {
 	trains := hasFlag(cmd, "epochs")
 
 	for _, s := range flagSynonyms {
-		if flag := strings.Fields(s.right)[0]; s.has(name) && hasFlag(cmd, strings.Trim(flag, "-,")) {
+		suggested := strings.Trim(strings.Fields(s.right)[0], "-,")
+		if s.has(name) && hasFlag(cmd, suggested) {
 			return "use " + s.right
 		}
 	}
@@ -184,7 +186,8 @@ func adviceForFlag(cmd *cobra.Command, name string) string {
 	return ""
 }
 
-// adviceForKey says how to set the key that a name means, or returns "".
+// adviceForKey says how to set the recipe key with the given name or synonym. It returns "" if the command has no
+// use for such a key.
 func adviceForKey(cmd *cobra.Command, name string, trains bool) string {
 	key, foreign := recipe.KeyFor(name)
 	switch {
@@ -208,7 +211,8 @@ func adviceForKey(cmd *cobra.Command, name string, trains bool) string {
 // nearestFlags returns the flags of which a name may be a misspelling or an abbreviation.
 func nearestFlags(cmd *cobra.Command, name string) (near []string) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if strings.HasPrefix(f.Name, name) || levenshtein.ComputeDistance(name, f.Name) <= min(2, len(name)/3) {
+		isTypo := levenshtein.ComputeDistance(name, f.Name) <= min(2, len(name)/3)
+		if isTypo || strings.HasPrefix(f.Name, name) {
 			near = append(near, "--"+f.Name)
 		}
 	})
@@ -232,7 +236,7 @@ func unexpectedArgument(cmd *cobra.Command, arg string) error {
 	return usage(cmd, "unexpected argument %q: expected %s%s", arg, cmd.Use, asIn(cmd))
 }
 
-// asIn returns the end of a sentence, with a command's first example.
+// asIn returns ", as in: " followed by the command's first example, or "" if it has none.
 func asIn(cmd *cobra.Command) string {
 	if cmd.Example == "" {
 		return ""

@@ -48,7 +48,7 @@ func (f *modelFlags) thresholdFlag(cmd *cobra.Command) {
 	})
 }
 
-// open opens the models that arguments name. Closing one of them closes all.
+// open opens the models that args name. Closing one of them closes all.
 func (f modelFlags) open(cmd *cobra.Command, env carillon.Env, args ...string) ([]*carillon.Model, error) {
 	models, err := parseModels(cmd, args)
 	if err != nil {
@@ -78,10 +78,15 @@ func parseModels(cmd *cobra.Command, args []string) (models []carillon.NamedMode
 	return models, nil
 }
 
-// parseModel splits name=directory. A directory's own name may contain =, too.
+// parseModel parses MODEL or NAME=MODEL. An existing path is never split, even if it contains "=".
 func parseModel(value string) carillon.NamedModel {
-	name, path, named := strings.Cut(value, "=")
-	if _, err := os.Stat(value); !named || name == "" || strings.ContainsAny(name, `/\`) || err == nil {
+	if _, err := os.Stat(value); err == nil {
+		return carillon.NamedModel{Path: value}
+	}
+
+	name, path, found := strings.Cut(value, "=")
+	hasName := found && name != "" && !strings.ContainsAny(name, `/\`)
+	if !hasName {
 		return carillon.NamedModel{Path: value}
 	}
 	return carillon.NamedModel{Name: name, Path: path}

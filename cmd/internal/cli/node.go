@@ -19,11 +19,21 @@ import (
 
 // machineFlags are the flags of node.
 type machineFlags struct {
-	cert                                           certFlags
-	name, coordinators, tokenFile, cacheSize       string
-	dir, listen, advertise, devices, spot, backend string
-	offline, untilStdinEnds, allowPrograms         bool
-	maxFailing                                     time.Duration
+	cert           certFlags
+	name           string
+	coordinators   string
+	tokenFile      string
+	cacheSize      string
+	dir            string
+	listen         string
+	advertise      string
+	devices        string
+	spot           string
+	backend        string
+	offline        bool
+	untilStdinEnds bool
+	allowPrograms  bool
+	maxFailing     time.Duration
 }
 
 // Node returns the command node, which is also a standalone program.
@@ -48,6 +58,7 @@ long it takes; a second signal ends it at once.`,
 		Args: arguments(0, 0, ""),
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
+
 	flags := cmd.Flags()
 	flags.StringVar(&f.name, "name", "", "name of this machine (default: the certificate's, or the host's name)")
 	flags.StringVar(&f.coordinators, "coordinators", os.Getenv("CARILLON_COORDINATORS"),
@@ -67,6 +78,7 @@ long it takes; a second signal ends it at once.`,
 	flags.BoolVar(&f.offline, "offline", false, "do not download a compute backend")
 	flags.DurationVar(&f.maxFailing, "max-failing", 0,
 		"exit with an error after being unable to train for this `time`, such as 15m, so that the machine is replaced (default: never)")
+
 	allowProgramsFlag(cmd, &f.allowPrograms, "the cluster's jobs")
 	spotFlag(cmd, &f.spot)
 	untilStdinEndsFlag(cmd, &f.untilStdinEnds)
@@ -78,6 +90,7 @@ func (f machineFlags) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+
 	ctx, leave, stop := notifyLeave(cmd, f.untilStdinEnds)
 	defer stop()
 	return agent.Run(ctx, cfg, leave)
@@ -85,12 +98,14 @@ func (f machineFlags) run(cmd *cobra.Command) error {
 
 func (f machineFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
 	if f.tokenFile != "" && !cmd.Flags().Changed("tls") {
-		f.cert.dir = "" // $CARILLON_TLS is the certificate of this machine's user
+		// Ignore $CARILLON_TLS, which is the certificate of this machine's user.
+		f.cert.dir = ""
 	}
 	id, err := f.cert.identity(cmd, pki.Node)
 	if err != nil {
 		return cfg, err
 	}
+
 	cfg.Name = f.name
 	if cfg.Name == "" {
 		if cfg.Name, err = hostName(); err != nil {
@@ -106,14 +121,19 @@ func (f machineFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
 	if err := pki.CheckName(cfg.Name); err != nil {
 		return cfg, usage(cmd, "--name: %v", err)
 	}
+
 	if cfg.Token, err = f.token(); err != nil {
 		return cfg, err
 	}
-	if f.coordinators != "" && (cfg.Token == "" || cmd.Flags().Changed("coordinators")) { // the variable may name another cluster
+
+	// The addresses in a token take precedence over $CARILLON_COORDINATORS, which may name another cluster.
+	addressesFromToken := cfg.Token != "" && !cmd.Flags().Changed("coordinators")
+	if f.coordinators != "" && !addressesFromToken {
 		if cfg.Coordinators, err = wire.HubURLs(f.coordinators); err != nil {
 			return cfg, usage(cmd, "--coordinators: %v", err)
 		}
 	}
+
 	cfg.TLS = f.cert.files()
 	if cfg.Devices, err = agent.ParseDevices(f.devices); err != nil {
 		return cfg, usage(cmd, "--%v", err)
@@ -124,6 +144,7 @@ func (f machineFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
 	if cfg.CacheSize, err = diskcache.ParseSize(f.cacheSize, f.dir); err != nil {
 		return cfg, usage(cmd, "--cache-size: %v", err)
 	}
+
 	exe, err := os.Executable()
 	if err != nil {
 		return cfg, err
@@ -131,6 +152,7 @@ func (f machineFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
 	for i := range cfg.Devices {
 		cfg.Devices[i].Backend = cmp.Or(f.backend, cfg.Devices[i].Backend)
 	}
+
 	cfg.Dir = f.dir
 	cfg.Listen = f.listen
 	cfg.Advertise = f.advertise
@@ -138,6 +160,7 @@ func (f machineFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
 	cfg.Command = []string{exe}
 	cfg.Backend = run.Env{Offline: f.offline, OnEvent: newView(cmd.ErrOrStderr()).show}.BackendOptions(0)
 	cfg.MaxFailing = f.maxFailing
+
 	if f.listen == "none" {
 		if f.advertise != "" {
 			return cfg, usage(cmd, "--listen none accepts no connections: omit --advertise")
@@ -145,6 +168,7 @@ func (f machineFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
 		cfg.ViaHub = true
 		cfg.Listen = ""
 	}
+
 	cfg.Output = cmd.ErrOrStderr()
 	cfg.Log = slog.New(slog.NewTextHandler(cfg.Output, nil))
 	return cfg, nil

@@ -37,12 +37,14 @@ func printMachines(w io.Writer, all []api.Machine) {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\tlast heartbeat %.1f s ago\t%s\n",
 			m.Name, m.Host, m.State, cmp.Or(m.Job, "-"), strings.Join(m.Devices, " "), cmp.Or(m.Kind, "-"), m.Silent,
 			formatDetails(m.Program, m.Expires))
+
 		if m.Error != "" {
 			fmt.Fprintf(w, "  error: %s\n", m.Error)
 		}
 		if m.Health != "" {
 			fmt.Fprintf(w, "  health: %s\n", m.Health)
 		}
+
 		for _, n := range m.Nodes {
 			fmt.Fprintf(w, "  %s\t%s\tstep %d\tlanes %s\t%s\n",
 				n.Name, n.State, n.Step, formatLanes(n.Lanes), cmp.Or(n.Error, n.KeptOut, n.Activity))

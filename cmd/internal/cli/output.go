@@ -16,13 +16,16 @@ func jsonFlag(cmd *cobra.Command) {
 }
 
 func wantsJSON(cmd *cobra.Command) bool {
-	wanted, _ := cmd.Flags().GetBool("json") // It is false for a command without the flag.
+	wanted, _ := cmd.Flags().GetBool("json") // GetBool returns false if the command lacks the flag.
 	return wanted
 }
 
 // wantsColor reports whether standard output may have colors (https://no-color.org, https://force-color.org).
 func wantsColor(cmd *cobra.Command) bool {
-	return os.Getenv("FORCE_COLOR") != "" || (isTerminal(cmd.OutOrStdout()) && os.Getenv("NO_COLOR") == "")
+	if os.Getenv("FORCE_COLOR") != "" {
+		return true
+	}
+	return isTerminal(cmd.OutOrStdout()) && os.Getenv("NO_COLOR") == ""
 }
 
 // printResult prints v as one line of JSON with --json, and otherwise the text.
@@ -35,7 +38,7 @@ func printResult(cmd *cobra.Command, v any, text string) error {
 	return err
 }
 
-// printValue prints a result that is a single text, which in JSON has a name.
+// printValue prints a single string, or with --json the object {name: value}.
 func printValue(cmd *cobra.Command, name, value string) error {
 	return printResult(cmd, map[string]string{name: value}, value+"\n")
 }

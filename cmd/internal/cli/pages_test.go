@@ -43,12 +43,14 @@ const tinyTemplate = `{% for m in messages %}{{ m.role }}: {{ m.content }}{{ eos
 // realHub is made before a test starts a hub of its own.
 var realHub = hub.New(io.Discard)
 
-// clone gives the script what a reader has: the folder recipes, and the models under their names.
+// clone gives the script what a reader of the docs has: the directory recipes, and the models under their names.
 func clone(ts *testscript.TestScript, _ bool, _ []string) {
 	ts.Check(os.Symlink(filepath.Join(root, "recipes"), ts.MkAbs("recipes")))
+
 	be, err := backend.Open(context.Background(), backend.Options{Name: backend.Go})
 	ts.Check(err)
 	defer be.Close()
+
 	for name, config := range standIns {
 		dir := ts.MkAbs(name)
 		if *realModels {
@@ -65,7 +67,8 @@ func linkRealModel(ts *testscript.TestScript, name string) {
 	ts.Check(err)
 	ts.Check(os.MkdirAll(ts.MkAbs(filepath.Dir(name)), 0o755))
 	ts.Check(os.Symlink(dir, ts.MkAbs(name)))
-	cache, err := os.UserCacheDir() // with XLA's plugin
+
+	cache, err := os.UserCacheDir() // The cache holds XLA's plugin.
 	ts.Check(err)
 	ts.Setenv("XDG_CACHE_HOME", cache)
 }
@@ -84,7 +87,7 @@ var shortFlags = map[string]string{
 	"verify":    "--backend go",
 }
 
-// user VERB ARG... runs carillon as a user types it, or in short.
+// user VERB ARG... runs carillon as a user types it. Without -real, it adds shortFlags.
 func user(ts *testscript.TestScript, fails bool, args []string) {
 	typeLine(ts, fails, "carillon "+shellescape.QuoteCommand(args))
 }
@@ -95,15 +98,18 @@ func typeLine(ts *testscript.TestScript, fails bool, line string) {
 	if !*realModels {
 		line = strings.TrimSuffix(line, " --epochs 5") // It would override the short flags.
 		flags := shortFlags[verb]
-		if strings.Contains(line, "max_steps=") { // the two keys exclude each other
+		if strings.Contains(line, "max_steps=") { // max_steps and num_epochs exclude each other.
 			flags = strings.Replace(flags, " --set num_epochs=0.02", "", 1)
 		}
-		// a token of a stand-in is one byte
-		if (verb == "train" || verb == "compare" || verb == "sweep") && strings.Contains(line, "mails") {
+
+		// The tiny models have a token for each byte, so whole mails would be slow.
+		trains := verb == "train" || verb == "compare" || verb == "sweep"
+		if trains && strings.Contains(line, "mails") {
 			flags += " --set sequence_len=16"
 		}
 		line = strings.Replace(line, " "+verb, " "+verb+" "+flags, 1)
 	}
+
 	ts.Logf("$ %s", line)
 	if err := ts.Exec("sh", "-c", line); (err != nil) != fails {
 		ts.Fatalf("%s: error %v", line, err)
@@ -127,10 +133,12 @@ func page(ts *testscript.TestScript, _ bool, args []string) {
 		_, text, _ = strings.Cut(text, "\n## "+args[1])
 		text, _, _ = strings.Cut(text, "\n## ")
 	}
+
 	lines := regexp.MustCompile(`(?m)^    carillon .*`).FindAllString(text, -1)
 	if len(lines) == 0 {
 		ts.Fatalf("%s shows no command", args)
 	}
+
 	for _, line := range lines {
 		typeLine(ts, false, strings.TrimSpace(line))
 	}
@@ -141,15 +149,18 @@ func python(ts *testscript.TestScript, _ bool, args []string) {
 	blocks := regexp.MustCompile("(?s)```python\n(.*?)```").FindAllStringSubmatch(ts.ReadFile(filepath.Join(root, args[0])), -1)
 	n, err := strconv.Atoi(args[1])
 	ts.Check(err)
+
 	code := "__name__ = 'page'\n" + blocks[n-1][1] + strings.Join(args[2:], "\n")
 	ts.Check(ts.Exec(cmp.Or(os.Getenv("CARILLON_PYTHON"), "python3"), "-c", code))
 }
 
 // holds answers the conditions [real] and [long] of scripts.
 func holds(condition string) (bool, error) {
-	is, known := map[string]bool{"real": *realModels, "long": *realModels || testtool.WithLongTests()}[condition]
-	if !known {
-		return false, fmt.Errorf("unknown condition %q", condition)
+	switch condition {
+	case "real":
+		return *realModels, nil
+	case "long":
+		return *realModels || testtool.WithLongTests(), nil
 	}
-	return is, nil
+	return false, fmt.Errorf("unknown condition %q", condition)
 }

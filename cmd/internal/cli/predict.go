@@ -69,14 +69,17 @@ func (f predictFlags) run(cmd *cobra.Command, model string, args []string) error
 	if err := checkOutFile(cmd, f.out, f.data.Path); err != nil {
 		return err
 	}
+
 	env, v := f.env(cmd)
 	defer v.end()
+
 	models, err := f.open(cmd, env, model)
 	if err != nil {
 		return err
 	}
 	m := models[0]
 	defer m.Close()
+
 	warnOfGenerationFlags(cmd, env, m.Task)
 	inputs, err := f.inputs(cmd, m, args)
 	if err != nil {
@@ -87,20 +90,23 @@ func (f predictFlags) run(cmd *cobra.Command, model string, args []string) error
 	defer p.reportCuts(cmd)
 
 	name := filepath.Base(f.data.Path)
+	readsJSON := strings.Contains(name, ".json") || strings.Contains(name, ".ndjson")
+	answersOnePrompt := m.Task.Generates() && len(args) == 1 && args[0] != "-"
+
 	switch {
 	case f.out != "":
 		return p.saveTo(f.out)
-	case wantsJSON(cmd) || strings.Contains(name, ".json") || strings.Contains(name, ".ndjson"):
+	case wantsJSON(cmd) || readsJSON:
 		return p.printJSON()
 	case f.data.Path != "":
 		return p.printCSV()
-	case m.Task.Generates() && len(args) == 1 && args[0] != "-" && isTerminal(cmd.OutOrStdout()):
+	case answersOnePrompt && isTerminal(cmd.OutOrStdout()):
 		return p.printWhileGenerating()
 	}
 	return p.printLines()
 }
 
-// findFile sets the dataset of the file that the arguments name, if they name one.
+// findFile sets f.data if the arguments name a file, and applies the flags that say how the file is read.
 func (f *predictFlags) findFile(cmd *cobra.Command, args []string) error {
 	path, err := fileOf(args)
 	if err != nil {
@@ -137,6 +143,7 @@ func fileOf(args []string) (string, error) {
 		}
 		return "", nil
 	}
+
 	info, err := os.Stat(args[0])
 	switch {
 	case err == nil && info.Mode().IsRegular():
@@ -160,7 +167,8 @@ func (f predictFlags) inputs(cmd *cobra.Command, m *carillon.Model, args []strin
 
 // checkOutFile returns an error if a file for predictions has an unknown format, or is the input. Both names may be "".
 func checkOutFile(cmd *cobra.Command, file, input string) error {
-	if ext := strings.ToLower(filepath.Ext(file)); file != "" && ext != ".csv" && ext != ".jsonl" {
+	ext := strings.ToLower(filepath.Ext(file))
+	if file != "" && ext != ".csv" && ext != ".jsonl" {
 		return usage(cmd, "--out %s: expected a name that ends in .csv or .jsonl", file)
 	}
 

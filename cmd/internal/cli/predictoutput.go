@@ -14,7 +14,7 @@ import (
 	"carillon"
 )
 
-// predictor runs predict for one of its kinds of output, and counts what it has written.
+// predictor applies a model to the inputs, and writes and counts the predictions. It has a method for each kind of output.
 type predictor struct {
 	cmd     *cobra.Command
 	view    *view
@@ -42,8 +42,8 @@ func (p *predictor) saveTo(path string) error {
 	return printResult(p.cmd, map[string]any{"file": path, "predictions": p.written}, "")
 }
 
-// printCSV prints the predictions when there are no more, also after a failure. They wait in a temporary file, because the last
-// of them may add a column to the header.
+// printCSV prints all predictions at the end, even after a failure. It collects them in a temporary file, because
+// a late prediction may add a column to the header.
 func (p *predictor) printCSV() error {
 	dir, err := os.MkdirTemp("", "carillon-predict-")
 	if err != nil {
@@ -63,7 +63,8 @@ func (p *predictor) printCSV() error {
 	}
 	defer table.Close()
 
-	_ = os.RemoveAll(dir) // if the reader closes the pipe, SIGPIPE ends this process without its deferred calls
+	// Remove the file now: if the reader closes the pipe, SIGPIPE ends this process without running deferred calls.
+	_ = os.RemoveAll(dir)
 	if _, err := io.Copy(p.cmd.OutOrStdout(), table); err != nil {
 		return errors.Join(failure, err)
 	}
@@ -100,7 +101,7 @@ func (p *predictor) printLines() error {
 	})
 }
 
-// printWhileGenerating prints the only answer piece by piece.
+// printWhileGenerating streams the answer to a single prompt.
 func (p *predictor) printWhileGenerating() error {
 	out := p.view.withoutStatus(p.cmd.OutOrStdout())
 	streamTo(&p.options.GenerationConfig, out, p.view.withoutStatus(p.cmd.ErrOrStderr()))
@@ -114,7 +115,7 @@ func (p *predictor) print(format func(io.Writer, carillon.Chunk) error) error {
 
 	err := p.predict(func(c carillon.Chunk) error {
 		if p.view.terminal {
-			p.view.end() // the next chunk draws the status line again
+			p.view.end() // The next chunk draws the status line again.
 		}
 		if err := format(out, c); err != nil {
 			return err

@@ -32,6 +32,7 @@ base model's weights may be missing, which is a warning.`,
 		Args:    oneRecipe,
 		RunE:    func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
+
 	cmd.Flags().IntVarP(&f.n, "number", "n", 5, "`number` of examples to show")
 	jsonFlag(cmd)
 	f.add(cmd)
@@ -43,18 +44,22 @@ func (f previewFlags) run(cmd *cobra.Command, file string) error {
 	if f.n < 1 {
 		return usage(cmd, "--number %d: expected a positive integer", f.n)
 	}
+
 	env, v := f.compute.env(cmd)
 	defer v.end()
+
 	f.weightsOptional = true
 	p, err := f.newPlan(cmd, env, file)
 	if err != nil {
 		return err
 	}
+
 	sampled, err := carillon.SampleAnswers(cmd.Context(), env, p, f.n)
 	v.end()
 	if err != nil {
 		return err
 	}
+
 	defer p.AnnounceSettings(env)
 	preview := report.Preview{Objective: p.Spec.Objective, Rows: p.Preview(f.n), Report: p.Report(), Sampled: sampled}
 	if wantsJSON(cmd) {

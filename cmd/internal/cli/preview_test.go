@@ -29,18 +29,19 @@ func previewOf(t *testing.T, args ...string) string {
 func decoderBase(t *testing.T) string {
 	t.Helper()
 	dir := randomBase(t, strings.NewReplacer("260", "270", "320", "512").Replace(wide))
-	if err := tokenizertest.Write(dir, "What does the cow say? The dog says woof.", 270, "<|endoftext|>", "<|im_start|>",
-		"<|im_end|>"); err != nil {
+	err := tokenizertest.Write(dir, "What does the cow say? The dog says woof.", 270, "<|endoftext|>", "<|im_start|>", "<|im_end|>")
+	if err != nil {
 		t.Fatal(err)
 	}
 	write(t, filepath.Join(dir, "tokenizer_config.json"), `{"eos_token":"<|endoftext|>"}`)
 	return dir
 }
 
-// fixtureBase makes such a directory with one of the tokenizers in the fixtures.
+// fixtureBase makes the directory of a small model with a tokenizer from the tokenizer package's test data.
 func fixtureBase(t *testing.T, name, config string) string {
 	t.Helper()
 	dir := randomBase(t, config)
+
 	from := filepath.Join("..", "..", "..", "internal", "tokenizer", "testdata", name)
 	for _, file := range []string{"tokenizer.json", "tokenizer_config.json"} {
 		data, err := os.ReadFile(filepath.Join(from, file))
@@ -74,13 +75,14 @@ func TestPreviewOfEachShape(t *testing.T) {
 		"regression":     {", value 3\na fine film\n", "values    "},
 		"seq2seq":        {"answer: cow⟦The cow says moo.<|endoftext|>⟧\n"},
 	}
+
 	base := decoderBase(t)
 	for _, s := range shapes {
 		t.Run(s.file, func(t *testing.T) {
 			got := previewOf(t, recipeOf(t, base, s, ""), "-n", "8")
 			for _, w := range append(want[s.guess], fmt.Sprintf("of type %s (guessed)", s.guess), "1. ", "training  ", "validation  ") {
-				if !strings.Contains(got, w) &&
-					!strings.Contains(got, strings.NewReplacer("cow", "dog", "oo", "oof", "Moo", "Woof", "moo", "woof").Replace(w)) {
+				withDog := strings.NewReplacer("cow", "dog", "oo", "oof", "Moo", "Woof", "moo", "woof").Replace(w)
+				if !strings.Contains(got, w) && !strings.Contains(got, withDog) {
 					t.Errorf("lacks %q:\n%s", w, got)
 				}
 			}
@@ -122,6 +124,7 @@ func TestPreviewColoursAndPacks(t *testing.T) {
 	if want := "\x1b[32m Moo!\x1b[7m<|endoftext|>\x1b[27m\x1b[0m\n"; !strings.Contains(got, want) || strings.Contains(got, "⟦") {
 		t.Errorf("lacks %q:\n%q", want, got)
 	}
+
 	got = previewOf(t, recipe, "-n", "1", "--set", "sample_packing=true")
 	for _, want := range []string{"1. pack of ", "part 2, pairs.jsonl:", "1 pack of 8 examples; "} {
 		if !strings.Contains(got, want) {
@@ -146,6 +149,7 @@ func TestPreviewJSON(t *testing.T) {
 		Warnings []string
 		Training int `json:"training_examples"`
 	}
+
 	text := previewOf(t, recipeOf(t, decoderBase(t), shapeOf{file: "classes.csv"}, ""), "-n", "3", "--json")
 	if err := json.Unmarshal([]byte(text), &got); err != nil {
 		t.Fatal(err)
@@ -154,6 +158,7 @@ func TestPreviewJSON(t *testing.T) {
 		len(got.Warnings) == 0 {
 		t.Fatalf("got %+v", got)
 	}
+
 	for i, x := range got.Examples {
 		if x.Validation != (i == 2) || got.Labels[x.Class] != x.Label || len(x.Tokens) == 0 || x.Parts[0][0].Text == "" ||
 			len(x.From) != 1 {
@@ -173,6 +178,7 @@ func TestPreviewRefuses(t *testing.T) {
 		}
 		write(t, filepath.Join(small, name), string(data))
 	}
+
 	for _, tt := range []struct {
 		args []string
 		want string
@@ -184,8 +190,8 @@ func TestPreviewRefuses(t *testing.T) {
 		{[]string{recipe, "--set", "base_model=" + small}, "the tokenizer has 270 tokens, and the model's vocab_size is 260"},
 	} {
 		var stdout, stderr bytes.Buffer
-		if code := execute(t.Context(), Carillon(), append([]string{"preview"}, tt.args...), nil, &stdout, &stderr); code == 0 ||
-			!strings.Contains(stderr.String(), tt.want) || strings.Count(stderr.String(), "\n") != 1 {
+		code := execute(t.Context(), Carillon(), append([]string{"preview"}, tt.args...), nil, &stdout, &stderr)
+		if code == 0 || !strings.Contains(stderr.String(), tt.want) || strings.Count(stderr.String(), "\n") != 1 {
 			t.Errorf("%q: status %d, %q; want one line with %q", tt.args, code, stderr.String(), tt.want)
 		}
 	}

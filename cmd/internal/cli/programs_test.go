@@ -14,18 +14,24 @@ import (
 func TestProgramsAreCommands(t *testing.T) {
 	for name, program := range map[string]func() *cobra.Command{"Node": Node, "Coordinator": Coordinator} {
 		verb := strings.ToLower(name)
-		if text, err := os.ReadFile("../../" + verb + "/main.go"); err != nil ||
-			!strings.Contains(string(text), "func main() { cli.Main(cli."+name+"()) }") {
-			t.Errorf("cmd/%s does not run cli.%s: %v", verb, name, err)
+		source, err := os.ReadFile("../../" + verb + "/main.go")
+		if err != nil {
+			t.Fatal(err)
 		}
+		if !strings.Contains(string(source), "func main() { cli.Main(cli."+name+"()) }") {
+			t.Errorf("cmd/%s does not run cli.%s", verb, name)
+		}
+
 		for _, args := range [][]string{
 			{"--help"}, {"--nmae", "x"}, {"more"}, {"--name", "?", "--coordinators", "c1", "--dir", "x"},
 		} {
 			status, text := output(t, program(), args...)
 			wantStatus, want := output(t, Carillon(), append([]string{verb}, args...)...)
-			want, _, _ = strings.Cut(want, " (see ") // each program names its own help
+
+			// Each program names itself in its reference to the help, in its errors and in its usage line.
+			want, _, _ = strings.Cut(want, " (see ")
 			want = strings.ReplaceAll(want, "carillon: ", "")
-			want = strings.Replace(want, "  carillon "+verb+" [", "  "+verb+" [", 1) // the usage line
+			want = strings.Replace(want, "  carillon "+verb+" [", "  "+verb+" [", 1)
 			if status != wantStatus || want == "" || !strings.HasPrefix(text, want) {
 				t.Errorf("%s %q ends with status %d and prints\n%s\nwant status %d and\n%s", verb, args, status, text, wantStatus, want)
 			}

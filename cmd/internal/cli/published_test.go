@@ -49,7 +49,7 @@ func repeated(template string) string {
 	return each("", func(i int) string { return filled(template, i) + "\n" })
 }
 
-// once is a placeholder that is rare in two records, and else usual.
+// once returns a placeholder that gives rare in two records, and usual in all others.
 func once(rare, usual string) string {
 	return "{" + usual + "|" + rare + strings.Repeat("|"+usual, madeUpRecords/2-1) + "}"
 }
@@ -57,9 +57,9 @@ func once(rare, usual string) string {
 // publishedFile has the layout of a well-known dataset. Exactly one of reads, asks and refuses is set.
 type publishedFile struct {
 	name, path string
-	text       string            // of the file
-	folder     map[string]string // or of the files in the folder
-	base       string            // encoder, unless it is chat
+	text       string            // the content of a single file
+	folder     map[string]string // the contents of a directory's files, by name
+	base       string            // "chat", or "" for an encoder
 
 	reads   string   // the reading, as readingOf writes it
 	asks    []string // readings that must be among those of the commands that the error lists
@@ -186,7 +186,10 @@ var publishedFiles = []publishedFile{
 	{
 		name: "NLU++", path: "fold0.json", reads: "120 multi_label text -> intents", shows: `2 records without the field "intents"`,
 		text: "[" + each(",\n", func(i int) string {
-			slots := map[int]string{0: `, "slots": {"date": {"text": "on the day {N}", "span": [4, {N}]}}`}[i%6]
+			slots := ""
+			if i%6 == 0 {
+				slots = `, "slots": {"date": {"text": "on the day {N}", "span": [4, {N}]}}`
+			}
 			return filled(`{"text": "{S}"`+once("", `, "intents": ["`+filled(`{pin|card|how}", "{why|when}`, i)+`"]`)+slots+"}", i)
 		}) + "]",
 	},
@@ -210,7 +213,7 @@ var publishedFiles = []publishedFile{
 	},
 }
 
-// filesWithAdvice have further errors that advise a command, or must not.
+// filesWithAdvice are further files that cause an error, with or without suggested commands.
 var filesWithAdvice = []publishedFile{
 	{
 		name: "splits under keys", path: "all.json", asks: []string{"120 classification text -> label", "4 classification text -> label"},
@@ -268,12 +271,14 @@ func TestFilesAsTheyArePublished(t *testing.T) {
 	write(t, filepath.Join(bases["chat"], "chat_template.jinja"),
 		"{% for m in messages %}<|im_start|>{{ m.role }}\n{{ m.content }}<|im_end|>\n{% endfor %}"+
 			"{% if add_generation_prompt %}<|im_start|>assistant\n{% endif %}")
+
 	for _, f := range append(publishedFiles, filesWithAdvice...) {
 		t.Run(f.name, func(t *testing.T) {
 			var stdout, stderr bytes.Buffer
 			args := []string{"preview", f.write(t), "--base", bases[cmp.Or(f.base, "encoder")]}
 			status := execute(t.Context(), Carillon(), args, nil, &stdout, &stderr)
 			commands := commandLine.FindAllStringSubmatch(stderr.String(), -1)
+
 			switch {
 			case (status == 0) != (f.reads != ""):
 				t.Errorf("status %d:\n%s%s", status, &stdout, &stderr)
@@ -298,6 +303,7 @@ func checkCommands(t *testing.T, commands [][]string, want []string) {
 	for _, command := range commands {
 		got = append(got, readingOf(previewOf(t, strings.Fields(strings.ReplaceAll(command[1], "'", ""))...)))
 	}
+
 	for _, reading := range want {
 		if !slices.Contains(got, reading) {
 			t.Errorf("the commands give %q; want %q among them", got, reading)
@@ -305,7 +311,7 @@ func checkCommands(t *testing.T, commands [][]string, want []string) {
 	}
 }
 
-// write writes the file or the folder, and returns its path.
+// write writes the file or the directory, and returns its path.
 func (f publishedFile) write(t *testing.T) string {
 	path := filepath.Join(t.TempDir(), f.path)
 	if f.folder == nil {

@@ -25,6 +25,7 @@ HF_TOKEN, HF_HOME and HF_HUB_OFFLINE mean what they do in Python.`,
 			return printValue(cmd, "dir", dir)
 		},
 	}
+
 	jsonFlag(cmd)
 	return cmd
 }

@@ -25,6 +25,7 @@ where the data is. Set HF_TOKEN to a token with write access, or run hf auth log
 		Args:    arguments(2, 2, "MODEL USER/NAME"),
 		RunE:    func(cmd *cobra.Command, args []string) error { return push(cmd, args[0], args[1], public) },
 	}
+
 	cmd.Flags().BoolVar(&public, "public", false, "make a new repository public, and allow pushing to a public one")
 	jsonFlag(cmd)
 	return cmd

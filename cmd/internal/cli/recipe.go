@@ -25,10 +25,11 @@ type recipeFlags struct {
 	replay replayFlag
 	set    []string
 
-	weightsOptional bool // the command only inspects the plan
+	// weightsOptional is set by commands that only inspect the plan, and so work without the base model's weights.
+	weightsOptional bool
 }
 
-// add adds the flags. A command may have a --method of its own.
+// add adds the flags to cmd. It omits --method if the command has already defined that flag.
 func (f *recipeFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.base, "base", "", "base `model`: a name on the Hub, or a path")
 	if !hasFlag(cmd, "method") {
@@ -41,7 +42,7 @@ func (f *recipeFlags) add(cmd *cobra.Command) {
 	f.replay.add(cmd)
 }
 
-// recipe returns the recipe of an argument, as the flags change it.
+// recipe loads the recipe that an argument names, and applies the flags to it.
 func (f recipeFlags) recipe(cmd *cobra.Command, arg string) (carillon.Recipe, error) {
 	changes, err := allChanges(cmd, f.set)
 	if err != nil {
@@ -61,7 +62,7 @@ func (f recipeFlags) recipe(cmd *cobra.Command, arg string) (carillon.Recipe, er
 	return recipe, nil
 }
 
-// load returns the recipe of a run, or that in a file, or a new one for data.
+// load reads the recipe of a run or a recipe file, or creates a recipe for a data file.
 func (f recipeFlags) load(arg string) (recipe carillon.Recipe, err error) {
 	isYAML := slices.Contains([]string{".yaml", ".yml"}, filepath.Ext(arg))
 

@@ -80,6 +80,7 @@ func (f recoverFlags) run(cmd *cobra.Command) error {
 		}
 		chosen = found[0]
 	}
+
 	if !f.force {
 		_, err := fmt.Fprintf(out, "nothing was changed; with --force the cluster continues with %s\n", chosen.Where)
 		return err

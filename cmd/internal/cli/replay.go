@@ -11,7 +11,7 @@ import (
 	"carillon/job"
 )
 
-// replayFlag is the values of --replay: FILE or FILE=FRACTION.
+// replayFlag holds the values of --replay: FILE or FILE=FRACTION.
 type replayFlag []string
 
 func (f *replayFlag) add(cmd *cobra.Command) {
@@ -22,7 +22,8 @@ func (f *replayFlag) add(cmd *cobra.Command) {
 func (f replayFlag) apply(cmd *cobra.Command, recipe carillon.Recipe) (carillon.Recipe, error) {
 	for _, value := range f {
 		path, fraction := splitFraction(value)
-		if path == "" || !(fraction > 0 && fraction < 1) {
+		isFraction := fraction > 0 && fraction < 1
+		if path == "" || !isFraction {
 			return recipe, usage(cmd, "--replay %s: expected a file, and after = a fraction between 0 and 1, such as general.txt=0.1",
 				value)
 		}
@@ -31,12 +32,14 @@ func (f replayFlag) apply(cmd *cobra.Command, recipe carillon.Recipe) (carillon.
 	return recipe, nil
 }
 
-// splitFraction splits FILE=FRACTION. The fraction is 0 if it is not a number. A file may have = in its name.
+// splitFraction parses FILE or FILE=FRACTION. The fraction is 0 if it is not a number. An existing path is never
+// split, even if it contains "=".
 func splitFraction(value string) (path string, fraction float64) {
 	at := strings.LastIndex(value, "=")
 	if _, err := os.Stat(value); err == nil || at < 0 {
 		return value, job.ReplayWeight
 	}
+
 	fraction, _ = strconv.ParseFloat(value[at+1:], 64)
 	return value[:at], fraction
 }

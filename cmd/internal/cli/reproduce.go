@@ -37,6 +37,7 @@ is 1 if there is a difference.`,
 		Args: arguments(1, 1, "RUN"),
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
+
 	flags := cmd.Flags()
 	flags.Func("steps", "`range` of the steps to check, such as 4001..4020; either end may be omitted", f.parseSteps)
 	flags.IntVar(&f.Nodes, "nodes", 0, "`number` of nodes (default: 1, or all of a cluster)")
@@ -44,6 +45,7 @@ is 1 if there is a difference.`,
 	keyFlag(cmd, "base", "base_model", "base `model`, if it has moved")
 	flags.StringArrayVar(&f.Changes, "set", nil, "`key=value` for another input that has moved, such as datasets.0.path or init_from")
 	flags.StringVar(&f.Store, "store", "", "the `address` of the run's checkpoints, if they have moved")
+
 	jsonFlag(cmd)
 	f.envFlags.add(cmd)
 	allowProgramsFlag(cmd, &f.allowPrograms, "the run")
@@ -60,25 +62,31 @@ func (f reproduceFlags) run(cmd *cobra.Command, dir string) (err error) {
 	}
 
 	runner, done, err := f.where.runner(cmd)
-	f.Runner = runner
 	if err != nil {
 		return err
 	}
 	defer done()
+	f.Runner = runner
+
 	env, v := f.env(cmd)
 	r, err := reproduce.Run(cmd.Context(), env, dir, f.Options)
 	v.end()
 	if err != nil {
 		return err
 	}
+
 	err = printResult(cmd, r, r.Document().String())
 	if !wantsJSON(cmd) {
 		cmd.PrintErrln("as a page:", r.Page)
 	}
-	if err == nil && !r.Equal {
-		err = fmt.Errorf("%s is not reproduced", r.Run)
+	if err != nil {
+		return err
 	}
-	return err
+
+	if !r.Equal {
+		return fmt.Errorf("%s is not reproduced", r.Run)
+	}
+	return nil
 }
 
 // parseSteps reads FIRST..LAST.

@@ -20,12 +20,14 @@ With --token-file, no machine can join with that token any more. Those that have
 			if tokenFile == "" {
 				return c.Revoke(cmd.Context(), args[0])
 			}
+
 			token, err := os.ReadFile(tokenFile)
 			if err != nil {
 				return err
 			}
 			return c.RevokeToken(cmd.Context(), string(token))
 		})
+
 	cmd.Example = `  carillon cluster revoke user/bob
   carillon cluster revoke --token-file token`
 	cmd.Args = func(cmd *cobra.Command, args []string) error {

@@ -22,8 +22,11 @@ import (
 // ends the command's context, and a second Ctrl-C the process.
 func Main(program *cobra.Command) {
 	carillon.RunChild()
+
 	ctx, stop := context.WithCancel(context.Background())
-	subprocess.OnStop(func(os.Signal) { stop() }, func(s os.Signal) { os.Exit(128 + int(s.(syscall.Signal))) })
+	exitNow := func(s os.Signal) { os.Exit(128 + int(s.(syscall.Signal))) }
+	subprocess.OnStop(func(os.Signal) { stop() }, exitNow)
+
 	os.Exit(execute(ctx, program, os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }
 
@@ -33,7 +36,7 @@ const stoppedStatus = 3
 // execute runs a program and returns its exit status: 1 for an error, 2 for a wrong command line, or
 // stoppedStatus.
 func execute(ctx context.Context, cmd *cobra.Command, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	cmd.SilenceErrors = true // printed below
+	cmd.SilenceErrors = true // Errors are printed below.
 	cmd.SilenceUsage = true
 	cmd.CompletionOptions.HiddenDefaultCmd = !cmd.HasSubCommands()
 	cmd.SetFlagErrorFunc(flagError)
@@ -42,12 +45,14 @@ func execute(ctx context.Context, cmd *cobra.Command, args []string, stdin io.Re
 	cmd.SetIn(stdin)
 	cmd.SetOut(stdout)
 	cmd.SetErr(stderr)
+
 	err := cmd.ExecuteContext(ctx)
 	var usageErr *usageError
 	switch {
 	case err == nil:
 		return 0
-	case errors.Is(err, carillon.ErrStopped): // the command has said how to continue
+	case errors.Is(err, carillon.ErrStopped):
+		// The command has already told the user how to continue.
 		return stoppedStatus
 	case errors.Is(err, carillon.ErrStillRunning):
 		fmt.Fprintf(stderr, "%s: %s\n", cmd.Name(), withHint(err))
@@ -58,9 +63,11 @@ func execute(ctx context.Context, cmd *cobra.Command, args []string, stdin io.Re
 	case ctx.Err() != nil && errors.Is(err, context.Canceled):
 		fmt.Fprintf(stderr, "%s: interrupted\n", cmd.Name())
 		return stoppedStatus
-	case ctx.Err() != nil && errors.Is(err, syscall.EPIPE): // Ctrl-C has ended the reader of the output, too
+	case ctx.Err() != nil && errors.Is(err, syscall.EPIPE):
+		// Ctrl-C has also ended the process that reads the output.
 		return stoppedStatus
 	}
+
 	fmt.Fprintf(stderr, "%s: %s\n", cmd.Name(), withCommands(err, cmd, args))
 	return 1
 }
@@ -108,11 +115,15 @@ func group(use, short string) *cobra.Command {
 	return cmd
 }
 
-// usageError is a mistake in the command line; see is the command that prints the help.
-type usageError struct{ text, see string }
+// usageError is a mistake in the command line.
+type usageError struct {
+	text string
+	see  string // the command that prints the help
+}
 
 func (e *usageError) Error() string { return e.text }
 
+// usage returns a usageError that refers to the help of cmd.
 func usage(cmd *cobra.Command, format string, args ...any) error {
 	program, verb, _ := strings.Cut(cmd.CommandPath(), " ")
 	text := fmt.Sprintf(format, args...)
@@ -125,10 +136,11 @@ func usage(cmd *cobra.Command, format string, args ...any) error {
 	return &usageError{text: text, see: program + " --help"}
 }
 
-// unlimited is the number of arguments of a command that takes any number.
+// unlimited is the upper bound for a command that takes any number of arguments.
 const unlimited = math.MaxInt
 
-// arguments accepts least to most arguments; what describes them in errors.
+// arguments returns a check that the number of arguments is in the range [least, most]. The parameter what
+// describes the arguments in the error.
 func arguments(least, most int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -141,7 +153,7 @@ func arguments(least, most int, what string) cobra.PositionalArgs {
 	}
 }
 
-// required returns an error if one of the flags, which have no defaults, was not given.
+// required returns an error if one of the named flags is empty.
 func required(cmd *cobra.Command, flags ...string) error {
 	for _, name := range flags {
 		if f := cmd.Flags().Lookup(name); f.Value.String() == "" {

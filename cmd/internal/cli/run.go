@@ -31,7 +31,7 @@ type runFlags struct {
 	recipeFlags
 	study     studyFlags
 	name      string
-	keepsLast bool // --metric does not select a checkpoint
+	keepsLast bool // keep the last checkpoint, even with --metric
 	answers   int
 	resume    bool
 }
@@ -58,7 +58,7 @@ func (f *runFlags) add(cmd *cobra.Command, inCluster bool) {
 	}
 }
 
-// env is envFlags.env with the run's log.
+// env returns the command's Env, and a view that also writes the messages to the run's log.
 func (f runFlags) env(cmd *cobra.Command) (carillon.Env, *view) {
 	env, v := f.envFlags.env(cmd)
 	v.log = &runLog{}
@@ -71,11 +71,13 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 	if f.name != "" && job.IDFor(f.name) != job.ID(f.name) {
 		return nil, fmt.Errorf("--name %q: expected lowercase letters, digits and -", f.name)
 	}
-	if run.Is(arg) && !f.resume && !changed("out") && !changed("dry-run") {
+
+	repeatsRun := run.Is(arg) && !f.resume
+	if repeatsRun && !changed("out") && !changed("dry-run") {
 		return nil, usage(cmd, "%s is a run: --resume continues it, and --out DIR trains its recipe again", arg)
 	}
-
-	if run.Is(arg) && !f.resume && !changed("store") { // The run's store holds the earlier job.
+	if repeatsRun && !changed("store") {
+		// The run's store holds the earlier job, so the new job needs another one.
 		f.set = append([]string{"store="}, f.set...)
 	}
 
@@ -94,12 +96,20 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 	if !changed("metric") || f.keepsLast {
 		return plan(recipe)
 	}
-	if job.MethodNamed(recipe.Spec().Method).Fitted { // the data decides whether there are checkpoints to select from
-		if p, err := plan(recipe); err != nil || p.Spec.IsFitted() {
-			return p, err
+
+	// A fitted model has no checkpoints to select from. Whether the model is fitted also depends on the data, so
+	// only a plan can tell.
+	if job.MethodNamed(recipe.Spec().Method).Fitted {
+		p, err := plan(recipe)
+		if err != nil {
+			return nil, err
 		}
-		env = progressOnly(env) // the second plan has the same warnings
+		if p.Spec.IsFitted() {
+			return p, nil
+		}
+		env = progressOnly(env) // The second plan would repeat the warnings.
 	}
+
 	if recipe, err = recipe.With("load_best_model_at_end=true"); err != nil {
 		return nil, err
 	}
@@ -123,6 +133,7 @@ func (f runFlags) train(cmd *cobra.Command, env carillon.Env, v *view, p *carill
 	return f.printRun(cmd, r, p.Spec.Store, err)
 }
 
+// trainOnly trains a plan without printing the result.
 func (f runFlags) trainOnly(
 	cmd *cobra.Command, env carillon.Env, v *view, p *carillon.Plan, runner carillon.Runner,
 ) (*carillon.Run, error) {
@@ -130,21 +141,30 @@ func (f runFlags) trainOnly(
 	if cmd.Flags().Changed("answers") && f.answers == 0 {
 		o.Answers = -1
 	}
+
 	p.Announce(env)
 	warnOfGenerationFlags(cmd, env, p.Spec.TaskType)
 	v.every = uint64(p.Spec.LoggingSteps)
+
 	defer v.end()
 	return carillon.Train(cmd.Context(), env, p, o)
 }
 
-// printRun prints what Train has returned, and returns its error.
+// printRun takes the results of carillon.Train. It prints the run if that is worth showing, and passes the error on.
 func (f runFlags) printRun(cmd *cobra.Command, r *carillon.Run, store string, err error) error {
 	if longer, ok := errors.AsType[*carillon.LongerError](err); ok {
 		return fmt.Errorf("%w: %s", err, againCommand(cmd, longer.Run, store, "-longer", longer.Set))
 	}
-	if r == nil || err != nil && r.State != job.Finished && (r.State != job.Stopped || errors.Is(err, context.Canceled)) {
+	if r == nil {
 		return err
 	}
+
+	stoppedCleanly := r.State == job.Stopped && !errors.Is(err, context.Canceled)
+	hasOutcome := r.State == job.Finished || stoppedCleanly
+	if err != nil && !hasOutcome {
+		return err
+	}
+
 	if printErr := f.print(cmd, r, store); printErr != nil {
 		return printErr
 	}
@@ -157,6 +177,7 @@ func (f runFlags) print(cmd *cobra.Command, r *carillon.Run, store string) (err 
 		defer cmd.PrintErrf("the result is not evaluated: %s\nevaluate it with: carillon eval %s\n",
 			r.NotEvaluated, shellescape.Quote(r.Dir))
 	}
+
 	switch {
 	case wantsJSON(cmd):
 		return json.NewEncoder(w).Encode(r)
@@ -199,6 +220,7 @@ func useCommand(r *carillon.Run) string {
 	dir := shellescape.Quote(relative(r.Dir))
 	input, _ := export.ReadInputFormat(r.Export) // Without a format, the model takes a text.
 	isMasked := r.Task.PredictsTokens() && !r.Task.Generates()
+	takesSeveralTexts := len(input.Columns()) > 1 || r.Task == tasks.Reward || r.Task == tasks.Reranker
 
 	switch {
 	case isMasked && r.ExportsFullModel():
@@ -209,7 +231,7 @@ func useCommand(r *carillon.Run) string {
 		return "carillon eval " + dir
 	case r.Task.Generates() && input.IsChat():
 		return "carillon chat " + dir
-	case len(input.Columns()) > 1 || r.Task == tasks.Reward || r.Task == tasks.Reranker:
+	case takesSeveralTexts:
 		return "carillon predict " + dir + " FILE --out predicted.csv"
 	}
 	return "carillon predict " + dir + " 'Some text'"
@@ -217,7 +239,7 @@ func useCommand(r *carillon.Run) string {
 
 // relative shortens a path inside the working directory.
 func relative(path string) string {
-	here, _ := os.Getwd() // Without it, Rel fails.
+	here, _ := os.Getwd() // If Getwd fails, the path is not shortened.
 	if short, err := filepath.Rel(here, path); err == nil && filepath.IsLocal(short) {
 		return short
 	}
@@ -227,20 +249,22 @@ func relative(path string) string {
 // againCommand returns a command that trains a run's recipe with other settings, under a name with a suffix.
 func againCommand(cmd *cobra.Command, r *carillon.Run, store, suffix string, set []string) string {
 	args := []string{r.Path(r.Files.Recipe)}
-	if cmd.Flags().Lookup("name") != nil {
+	if hasFlag(cmd, "name") {
 		name, _ := r.Job.Split()
 		args = append(args, "--name", string(name)+suffix)
-	} else if store != "" { // it holds this job
+	} else if store != "" {
+		// The store holds this run's job, so the new job needs another one.
 		set = append(slices.Clip(set), "store=")
 	}
+
 	for _, change := range set {
 		args = append(args, "--set", change)
 	}
 	return sameCommand(cmd) + " " + shellescape.QuoteCommand(append(args, "--out", r.Dir+suffix))
 }
 
-// sameCommand returns the running command with the flags that say where it trains. All others are in the recipe beside
-// the result.
+// sameCommand returns the running command with the flags that a later run must repeat, such as where to train. The
+// other flags are recorded in the run's recipe.
 func sameCommand(cmd *cobra.Command) string {
 	omitted := []string{"set", "name", "resume", "base", "replay", "hold"}
 
@@ -248,13 +272,14 @@ func sameCommand(cmd *cobra.Command) string {
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		isInRecipe := keyOf(f) != "" && f.Name != "store"
 		isStudy := f.Name == "folds" || f.Name == "shares"
+		appliesOnce := slices.Contains(omitted, f.Name) || (cmd.Name() == "train" && !isStudy)
+		if isInRecipe || appliesOnce {
+			return
+		}
 
-		switch {
-		case isInRecipe, slices.Contains(omitted, f.Name), cmd.Name() == "train" && !isStudy:
-		case f.Value.Type() == "bool":
-			text += " --" + f.Name
-		default:
-			text += " --" + f.Name + " " + shellescape.Quote(f.Value.String())
+		text += " --" + f.Name
+		if f.Value.Type() != "bool" {
+			text += " " + shellescape.Quote(f.Value.String())
 		}
 	})
 	return text

@@ -11,16 +11,17 @@ import (
 	"carillon/run"
 )
 
-// logName is the file in a run's folder of logs that has all messages of its commands.
+// logName is the file in a run's log directory that receives all messages of the commands.
 const logName = "carillon.log"
 
-// runLog appends messages to the log of a run. It keeps them until the run has its directory. A nil runLog drops them.
+// runLog appends messages to the log of a run. It buffers them until the run's directory is known. A nil runLog
+// drops all messages.
 type runLog struct {
 	dir     string
 	pending bytes.Buffer
 }
 
-// startIn names the run's directory. Later calls come from its folds, and are ignored.
+// startIn sets the run's directory. Later calls, which come from the run's cross-validation folds, are ignored.
 func (l *runLog) startIn(runDir string) {
 	if l != nil && l.dir == "" {
 		l.dir = filepath.Join(runDir, run.LogDir)

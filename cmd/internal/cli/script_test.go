@@ -36,7 +36,9 @@ import (
 func TestMain(m *testing.M) {
 	testtool.NoRaceExitDelay()
 	testtool.Overlap(3)
-	if strings.HasPrefix(filepath.Base(os.Args[0]), "carillon-") { // the copy that launch puts on a host
+
+	// launch copies this program to its hosts under such a name.
+	if strings.HasPrefix(filepath.Base(os.Args[0]), "carillon-") {
 		Main(Carillon())
 	}
 	testscript.Main(m, map[string]func(){"carillon": func() { Main(Carillon()) }})
@@ -52,15 +54,18 @@ func TestScripts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	programs := os.Getenv("PATH")
-	if testtool.Raced { // test/system runs the same processes with the race detector
+	if testtool.Raced {
+		// Build a program without the race detector, since test/system runs the same processes with it.
 		dir := t.TempDir()
 		if out, err := testtool.Command(t, "go", "build", "-o", dir, "carillon/cmd/carillon").CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
 		programs = dir + string(filepath.ListSeparator) + programs
 	}
-	hubtest.Start(t) // also so that no test asks the real hub
+
+	hubtest.Start(t) // This also keeps the scripts from reaching the real Hub.
 	testscript.Run(t, testscript.Params{
 		Dir: filepath.Join("testdata", "script"),
 		Setup: func(env *testscript.Env) error {
@@ -111,6 +116,7 @@ func tiny(ts *testscript.TestScript, _ bool, args []string) {
 	be, err := backend.Open(context.Background(), backend.Options{Name: backend.Go})
 	ts.Check(err)
 	defer be.Close()
+
 	base := ts.MkAbs(args[0])
 	adapter := ts.MkAbs(args[1])
 	seed := 1
@@ -118,6 +124,7 @@ func tiny(ts *testscript.TestScript, _ bool, args []string) {
 		seed, err = strconv.Atoi(args[2])
 		ts.Check(err)
 	}
+
 	ts.Check(infertest.BaseWithSeed(be, base, uint64(seed)))
 	ts.Check(infertest.Adapter(be, base, adapter, 1))
 }
@@ -127,6 +134,7 @@ func prefix(ts *testscript.TestScript, _ bool, args []string) {
 	be, err := backend.Open(context.Background(), backend.Options{Name: backend.Go})
 	ts.Check(err)
 	defer be.Close()
+
 	spec := job.Spec{
 		Tuning:   job.Tuning{Method: "prefix", Prefix: &job.Prefix{NumVirtualTokens: 3}},
 		Batching: job.Batching{Seed: 5},
@@ -145,9 +153,11 @@ func saved(ts *testscript.TestScript, _ bool, args []string) {
 		m.Step, err = strconv.ParseUint(args[2], 10, 64)
 		ts.Check(err)
 	}
+
 	ctx := context.Background()
 	head, err := checkpoint.Claim(ctx, store, m.Job, checkpoint.Head{Term: 1})
 	ts.Check(err)
+
 	m.Incarnation = head.Incarnation
 	m.Size = int64(len(state))
 	for i, r := range checkpoint.Ranges(m.Size) {
@@ -155,6 +165,7 @@ func saved(ts *testscript.TestScript, _ bool, args []string) {
 		ts.Check(err)
 		m.Chunks = append(m.Chunks, checkpoint.Chunk{Index: i, SHA256: sum, Size: r.To - r.From})
 	}
+
 	_, err = checkpoint.Commit(ctx, store, head, m)
 	ts.Check(err)
 }
@@ -165,25 +176,36 @@ func checkpointOf(id job.ID, adapter, base string) (checkpoint.Manifest, []byte,
 	if err != nil {
 		return checkpoint.Manifest{}, nil, err
 	}
+
 	parsed, err := recipe.Parse("tiny.yaml", fmt.Appendf(nil, "base_model: %s\nmethod: lora\ndatasets: [{path: x}]\n", base))
 	if err != nil {
 		return checkpoint.Manifest{}, nil, err
 	}
 	spec := parsed.Spec()
 	spec.LoRA = info.LoRA
+
 	hash, err := model.HashDir(base, model.Options{})
 	if err != nil {
 		return checkpoint.Manifest{}, nil, err
 	}
+
 	zeros := hex.EncodeToString(make([]byte, 32))
 	m := checkpoint.Manifest{
-		Job: id, Identity: zeros, BaseHash: hex.EncodeToString(hash[:]), DataHash: zeros, Digest: zeros, Step: 7, Spec: spec.Encode(),
+		Job:      id,
+		Identity: zeros,
+		BaseHash: hex.EncodeToString(hash[:]),
+		DataHash: zeros,
+		Digest:   zeros,
+		Step:     7,
+		Spec:     spec.Encode(),
 	}
+
 	var w []float32
-	for _, t := range tensors { // export.Open sorts them by name, which is the order in a state
+	for _, t := range tensors { // export.Open sorts the tensors by name, as a checkpoint does.
 		m.Params = append(m.Params, checkpoint.Param{Name: t.Name, Shape: t.Shape})
 		w = append(w, t.Data...)
 	}
+
 	moments := make([]float32, len(w))
 	m.Hashes = checkpoint.HashesOf(w, moments, moments)
 	return m, checkpoint.EncodeState(nil, w, moments, moments, 7), nil
@@ -196,6 +218,7 @@ func cut(ts *testscript.TestScript, _ bool, args []string) {
 	if len(paths) != 1 {
 		ts.Fatalf("%s: %d files", args[0], len(paths))
 	}
+
 	info, err := os.Stat(paths[0])
 	ts.Check(err)
 	ts.Check(os.Truncate(paths[0], info.Size()/2))
@@ -206,16 +229,20 @@ func cut(ts *testscript.TestScript, _ bool, args []string) {
 func taken(ts *testscript.TestScript, _ bool, args []string) {
 	path := ts.MkAbs(args[0])
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch info, err := os.Stat(path); {
+		info, err := os.Stat(path)
+		isPreempted := err == nil && info.Size() > 0
+
+		switch {
 		case r.Method == http.MethodPut:
 			w.Header().Set("X-Aws-Ec2-Metadata-Token-Ttl-Seconds", "21600")
 			fmt.Fprint(w, "token")
-		case !strings.HasSuffix(r.URL.Path, "/spot/instance-action"), err != nil, info.Size() == 0:
+		case !isPreempted || !strings.HasSuffix(r.URL.Path, "/spot/instance-action"):
 			w.WriteHeader(http.StatusNotFound)
 		default:
 			fmt.Fprint(w, `{"action":"terminate","time":"2026-11-27T12:00:00Z"}`)
 		}
 	}))
+
 	ts.Defer(server.Close)
 	ts.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", server.URL)
 }
@@ -233,15 +260,15 @@ func nan(ts *testscript.TestScript, _ bool, args []string) {
 func exits(ts *testscript.TestScript, _ bool, args []string) {
 	want, err := strconv.Atoi(args[0])
 	ts.Check(err)
+
 	err = ts.Exec(args[1], args[2:]...)
 	var exit *exec.ExitError
-	if errors.As(err, &exit) {
-		if got := exit.ExitCode(); got != want {
-			ts.Fatalf("%q ends with status %d, expected %d", args[1:], got, want)
-		}
-		return
+	if !errors.As(err, &exit) {
+		ts.Fatalf("%q: %v, expected status %d", args[1:], err, want)
 	}
-	ts.Fatalf("%q: %v, expected status %d", args[1:], err, want)
+	if got := exit.ExitCode(); got != want {
+		ts.Fatalf("%q ends with status %d, expected %d", args[1:], got, want)
+	}
 }
 
 // probabilities FILE... expects the same probabilities in the first record of each file of predictions.

@@ -44,6 +44,7 @@ On loopback no setup is needed. Any other address needs --https-cert, --https-ke
 		Args: arguments(1, unlimited, "MODEL"),
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args) },
 	}
+
 	flags := cmd.Flags()
 	flags.StringVar(&f.config.Listen, "listen", "127.0.0.1:8000", "`address` to listen on")
 	serverDirFlag(cmd, &f.config.Dir)
@@ -59,6 +60,7 @@ On loopback no setup is needed. Any other address needs --https-cert, --https-ke
 	flags.StringSliceVar(&f.config.AllowedOrigins, "allow-origin", nil, "`origin` of a web page that may use the API")
 	flags.StringSliceVar(&f.config.AllowedHosts, "allow-host", nil,
 		"host `name` besides localhost under which a server without keys answers")
+
 	f.envFlags.add(cmd)
 	allowProgramsFlag(cmd, &f.allowPrograms, "clients' jobs")
 	f.cluster.add(cmd)
@@ -67,7 +69,7 @@ On loopback no setup is needed. Any other address needs --https-cert, --https-ke
 	return cmd
 }
 
-// byteSize is a flag such as 16GB.
+// byteSize is the value of a flag that takes a size, such as 16GB.
 type byteSize int64
 
 // Set implements pflag.Value.
@@ -99,32 +101,40 @@ func (f serveFlags) run(cmd *cobra.Command, args []string) (err error) {
 	if d := f.config.RequestTimeout; d <= 0 {
 		return usage(cmd, "--request-timeout %v: expected a positive time, such as 10m", d)
 	}
+
 	for _, arg := range args {
 		f.config.Models = append(f.config.Models, parseModel(arg))
 	}
 	if f.config.Certificate, err = f.certificate(cmd); err != nil {
 		return err
 	}
+
 	if f.cluster.coordinators != "" {
 		if f.config.Cluster, err = f.cluster.dial(cmd); err != nil {
 			return err
 		}
 		defer f.config.Cluster.Close()
 	}
+
 	env, v := f.env(cmd)
 	defer v.end()
+
+	// Progress is shown during startup, but not for the requests of clients.
 	var listening atomic.Bool
 	env.OnEvent = func(e run.Event) {
-		if _, isProgress := e.(run.Progress); !isProgress || !listening.Load() { // not that of clients' requests
+		_, isProgress := e.(run.Progress)
+		if !isProgress || !listening.Load() {
 			v.show(e)
 		}
 	}
+
 	s, err := serve.Listen(cmd.Context(), env, f.config)
 	listening.Store(true)
 	v.end()
 	if err != nil {
 		return err
 	}
+
 	fmt.Fprintf(cmd.OutOrStdout(), "the web UI is at %s, and the API at %[1]s/v1\n", s.URL())
 	return s.Serve(cmd.Context())
 }
@@ -136,6 +146,7 @@ func (f serveFlags) certificate(cmd *cobra.Command) (*tls.Certificate, error) {
 	if err := required(cmd, "https-cert", "https-key"); err != nil {
 		return nil, err
 	}
+
 	c, err := tls.LoadX509KeyPair(f.cert, f.key)
 	if err != nil {
 		return nil, fmt.Errorf("--https-cert %s and --https-key %s: %w", f.cert, f.key, err)

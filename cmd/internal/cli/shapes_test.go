@@ -49,6 +49,7 @@ func recipeOf(t *testing.T, base string, s shapeOf, more string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if s.dataset != "" {
 		s.dataset = ", " + s.dataset
 	}
@@ -56,9 +57,11 @@ func recipeOf(t *testing.T, base string, s shapeOf, more string) string {
 	if s.whole {
 		size = 0
 	}
+
 	text := fmt.Sprintf(
 		"base_model: %s\nmethod: lora\nwatch: none\nsequence_len: 320\nval_set_size: %d\ndatasets:\n  - {path: %s%s}\n%s\n%s\n",
 		base, size, data, s.dataset, s.recipe, more)
+
 	path := filepath.Join(t.TempDir(), "recipe.yaml")
 	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
 		t.Fatal(err)

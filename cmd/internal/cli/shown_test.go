@@ -31,7 +31,7 @@ func commandsOf(path, text string) (all []string) {
 		text = strings.ReplaceAll(text, "\\\n", "")
 	}
 
-	inside := ""
+	inside := "" // the command that is being collected from a container's args
 	for line := range strings.Lines(text) {
 		line = strings.TrimRight(line, "\n")
 		if m := argument.FindStringSubmatch(line); m != nil && strings.HasSuffix(path, ".yaml") {
@@ -41,16 +41,19 @@ func commandsOf(path, text string) (all []string) {
 				inside = m[1]
 			}
 			continue
-		} else if inside != "" {
+		}
+		if inside != "" {
 			all = append(all, inside)
 			inside = ""
 		}
+
 		spans := []string{line}
 		if strings.HasSuffix(path, ".md") && !code(line) {
 			spans = regexp.MustCompile("`[^`]+`").FindAllString(line, -1)
 		} else if strings.HasPrefix(strings.TrimSpace(line), "#") && !strings.Contains(line, "carillon cluster ca ") {
-			continue // a comment in prose
+			continue // This line is a comment in prose.
 		}
+
 		for _, span := range spans {
 			for _, m := range shown.FindAllStringSubmatch(span, -1) {
 				all = append(all, m[1])
@@ -69,12 +72,13 @@ func wrong(command string) string {
 		}
 		words = append(words, strings.TrimRight(w, ".,:"))
 		if strings.HasSuffix(w, ".") {
-			break // the end of a sentence
+			break // The sentence ends here.
 		}
 	}
 	if len(words) == 0 || words[0] == "help" || another.MatchString(command) {
 		return ""
 	}
+
 	cmd, rest, err := Carillon().Find(words)
 	if err != nil || !cmd.HasParent() {
 		return "no such verb"
@@ -82,6 +86,7 @@ func wrong(command string) string {
 	if isGroup(cmd) && len(rest) > 0 && !strings.HasPrefix(rest[0], "-") {
 		return "no verb " + rest[0] + " of " + cmd.Name()
 	}
+
 	for _, w := range rest {
 		name, ok := strings.CutPrefix(w, "--")
 		name, _, _ = strings.Cut(name, "=")
@@ -102,10 +107,13 @@ func TestDocumentedCommandsExist(t *testing.T) {
 	found := 0
 	for _, where := range []string{"README.md", "docs", "deploy", "internal/cluster/bundle/templates"} {
 		err := filepath.WalkDir(filepath.Join(top, where), func(path string, d fs.DirEntry, err error) error {
-			if err != nil || d.IsDir() || strings.HasSuffix(path, ".go") || strings.HasSuffix(path, ".json") ||
-				strings.HasSuffix(path, ".py") {
+			if err != nil {
 				return err
 			}
+			if d.IsDir() || slices.Contains([]string{".go", ".json", ".py"}, filepath.Ext(path)) {
+				return nil
+			}
+
 			text, err := os.ReadFile(path)
 			if err != nil {
 				return err
@@ -125,9 +133,14 @@ func TestDocumentedCommandsExist(t *testing.T) {
 	if found < 80 {
 		t.Errorf("only %d commands were found", found)
 	}
+
 	for command, want := range map[string]string{
-		"trian recipe.yaml": "no such verb", "cluster ca isue x": "no verb isue", "node --tokenfile x": "no flag --tokenfile",
-		"submit r.yaml --wait": "", "checkpoints list x": "", "cluster ca token --dir ca --ttl 1h": "",
+		"trian recipe.yaml":                  "no such verb",
+		"cluster ca isue x":                  "no verb isue",
+		"node --tokenfile x":                 "no flag --tokenfile",
+		"submit r.yaml --wait":               "",
+		"checkpoints list x":                 "",
+		"cluster ca token --dir ca --ttl 1h": "",
 	} {
 		if got := wrong(command); (want == "") != (got == "") || !strings.Contains(got, want) {
 			t.Errorf("carillon %s: %q, want %q", command, got, want)

@@ -31,14 +31,15 @@ the cluster's oldest open job.`,
 			}
 			return printResult(cmd, s, aligned(printStatus, s))
 		})
+
 	jsonFlag(cmd)
 	return cmd
 }
 
-// jobStatus is the leader's answer, and what other coordinators and the store know.
+// jobStatus is the status that the leader reports, with the job's metrics and a command to export its result.
 type jobStatus struct {
 	api.Status
-	Metrics *train.Metrics `json:"metrics,omitempty"` // of the newest step
+	Metrics *train.Metrics `json:"metrics,omitempty"` // metrics of the newest step
 	Export  string         `json:"export,omitempty"`  // the command that fetches the result
 }
 
@@ -46,6 +47,7 @@ func readStatus(ctx context.Context, c *client.Client, id job.ID) (s jobStatus, 
 	if s.Status, err = c.Status(ctx, id); err != nil {
 		return s, err
 	}
+
 	if s.Record != nil {
 		m := train.NewMetrics(*s.Record)
 		s.Metrics = &m
@@ -53,7 +55,9 @@ func readStatus(ctx context.Context, c *client.Client, id job.ID) (s jobStatus, 
 	if s.End == nil || s.SavedStep == 0 {
 		return s, nil
 	}
-	if s.Metrics == nil { // the leader has forgotten its steps
+
+	if s.Metrics == nil {
+		// The leader no longer has this job's steps in its status.
 		lines, err := c.Metrics(ctx, s.Job, s.SavedStep-1)
 		if err != nil && !errors.Is(err, client.ErrPartial) {
 			return s, err
@@ -62,6 +66,7 @@ func readStatus(ctx context.Context, c *client.Client, id job.ID) (s jobStatus, 
 			s.Metrics = &lines[n-1]
 		}
 	}
+
 	all, err := c.Cluster(ctx)
 	s.Export = fmt.Sprintf("carillon export --store '%s' --job %s --identity %.16s --out DIR", all.Store, s.Job, s.Identity)
 	return s, err
@@ -73,18 +78,25 @@ func printStatus(w io.Writer, s jobStatus) {
 		printErrors(w, s)
 		return
 	}
+
 	fmt.Fprintf(w, "job\t%s\nstate\t%s\nstep\t%d of %d, checkpoint at step %d\n", s.Job, s.State, s.Step, s.Steps, s.SavedStep)
 	if m := s.Metrics; m != nil {
 		fmt.Fprintf(w, "%s\t%s\n", m.LossName(), formatLosses(*m))
-	}
-	if m := s.Metrics; m != nil && s.Record != nil {
-		fmt.Fprintf(w, "speed\t%.0f %s/s, %s sent per step and node\n", m.TokensPerSecond, s.Record.Unit(), humanize.Bytes(m.BytesSent))
-	}
-	for _, row := range [][2]string{{"pace", describePace(s.Status)}, {"waiting", s.Waiting}, {"advice", s.Advice}, {"result", s.Export}} {
-		if row[1] != "" {
-			fmt.Fprintf(w, "%s\t%s\n", row[0], row[1])
+		if s.Record != nil {
+			fmt.Fprintf(w, "speed\t%.0f %s/s, %s sent per step and node\n", m.TokensPerSecond, s.Record.Unit(), humanize.Bytes(m.BytesSent))
 		}
 	}
+
+	printIfSet := func(name, value string) {
+		if value != "" {
+			fmt.Fprintf(w, "%s\t%s\n", name, value)
+		}
+	}
+	printIfSet("pace", describePace(s.Status))
+	printIfSet("waiting", s.Waiting)
+	printIfSet("advice", s.Advice)
+	printIfSet("result", s.Export)
+
 	fmt.Fprintf(w, "leader\t%s, term %d\n", s.Leader.ID, s.Leader.Term)
 	for _, m := range s.Nodes {
 		if m.State != api.StateLeft && m.State != api.StateLost {
@@ -98,12 +110,13 @@ func printStatus(w io.Writer, s jobStatus) {
 	if n := len(s.Rosters); n > 0 {
 		fmt.Fprintf(w, "roster\t%v: %s\n", s.Rosters[n-1].Number, s.Rosters[n-1].Reason)
 	}
+
 	printErrors(w, s)
 	if s.Mixed {
 		fmt.Fprintf(w, "warning\t%s\n", report.NotReproducible)
 	}
-	if s.End != nil && s.End.Error+s.End.Stopped != "" {
-		fmt.Fprintf(w, "reason\t%s\n", cmp.Or(s.End.Error, s.End.Stopped))
+	if s.End != nil {
+		printIfSet("reason", cmp.Or(s.End.Error, s.End.Stopped))
 	}
 }
 
@@ -133,5 +146,10 @@ func formatLanes(all []int) string {
 	if len(all) == 0 {
 		return "-"
 	}
-	return strings.Trim(strings.ReplaceAll(fmt.Sprint(all), " ", ","), "[]")
+
+	var numbers []string
+	for _, lane := range all {
+		numbers = append(numbers, strconv.Itoa(lane))
+	}
+	return strings.Join(numbers, ",")
 }

@@ -37,9 +37,13 @@ const endlessRecipe = `{base_model: base, datasets: [{path: data.jsonl}], sequen
 
 func newTraining(t *testing.T) *training {
 	r := &training{
-		t: t, Cmd: testtool.Command(t, "carillon", "train", "job.yaml", "--out", "run", "--backend", "go"),
+		t:   t,
+		Cmd: testtool.Command(t, "carillon", "train", "job.yaml", "--out", "run", "--backend", "go"),
 	}
-	r.Dir, r.Stdout, r.Stderr = t.TempDir(), &r.output, &r.output
+	r.Dir = t.TempDir()
+	r.Stdout = &r.output
+	r.Stderr = &r.output
+
 	if err := infertest.BaseWithSeed(backendtest.Go(t), r.path("base"), 1); err != nil {
 		t.Fatal(err)
 	}
@@ -73,11 +77,16 @@ func (r *training) startProcess() {
 	if err := r.Start(); err != nil {
 		r.t.Fatal(err)
 	}
-	r.t.Cleanup(func() { _, _ = r.Process.Kill(), r.Wait() }) // before its folder is removed; its children end with it
+
+	// Kill the process before its directory is removed. Its children end with it.
+	r.t.Cleanup(func() {
+		_ = r.Process.Kill()
+		_ = r.Wait()
+	})
 }
 
 func (r *training) steps() uint64 {
-	lines, _ := train.ReadMetrics(r.path("run/metrics.jsonl")) // it may not be there yet
+	lines, _ := train.ReadMetrics(r.path("run/metrics.jsonl")) // The file may not exist yet.
 	return uint64(len(lines))
 }
 
@@ -91,7 +100,7 @@ func (r *training) savedStep() uint64 {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	m, _ := checkpoint.Latest(r.t.Context(), store, "job") // there may be none
+	m, _ := checkpoint.Latest(r.t.Context(), store, "job") // There may be no checkpoint yet.
 	return m.Step
 }
 
@@ -101,6 +110,7 @@ func (r *training) stop(status int, how func()) {
 	steps := r.steps()
 	how()
 	_ = r.Wait()
+
 	if r.ProcessState.ExitCode() != status {
 		r.t.Errorf("it has ended with %v, want status %d:\n%s", r.ProcessState, status, &r.output)
 	}
@@ -120,10 +130,15 @@ func TestClosedTerminalSavesTheRun(t *testing.T) {
 	catchHangup()
 	r := newTraining(t)
 	r.start()
-	r.stop(stoppedStatus, func() { r.signal(syscall.SIGHUP); r.signal(syscall.SIGHUP) }) // from the system, and from the shell
+
+	// Both the kernel and the shell send the signal.
+	r.stop(stoppedStatus, func() {
+		r.signal(syscall.SIGHUP)
+		r.signal(syscall.SIGHUP)
+	})
 }
 
-// timeout(1) signals its child, and then the child's group.
+// timeout(1) signals its child, and then the child's process group.
 func TestRepeatedSIGTERMSavesTheRun(t *testing.T) {
 	t.Parallel()
 	r := newTraining(t)
@@ -135,7 +150,7 @@ func TestRepeatedSIGTERMSavesTheRun(t *testing.T) {
 	})
 }
 
-// The reader of the output is stuck, as less is. The checkpoint does not wait for it.
+// The checkpoint does not wait for a reader of the output that has stopped reading, such as a pager.
 func TestRunIsSavedWhileItsOutputIsBlocked(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
@@ -144,11 +159,13 @@ func TestRunIsSavedWhileItsOutputIsBlocked(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r.Args = append(r.Args, "--set", "logging_steps=1")
 	r.Stderr = writer
 	r.start()
-	go writer.Write(make([]byte, 1<<20)) // fills the pipe
+	go writer.Write(make([]byte, 1<<20)) // This fills the pipe.
 	r.awaitSteps(200)
+
 	r.stop(stoppedStatus, func() {
 		r.signal(syscall.SIGTERM)
 		testtool.Until(t, "a checkpoint", func() bool { return r.savedStep() > 0 })
@@ -158,19 +175,21 @@ func TestRunIsSavedWhileItsOutputIsBlocked(t *testing.T) {
 
 // descendants returns the children of a process, and all of theirs.
 func descendants(p *process.Process) (all []*process.Process) {
-	children, _ := p.Children() // it may have none
+	children, _ := p.Children() // A process may have no children.
 	for _, c := range children {
-		all = append(append(all, c), descendants(c)...)
+		all = append(all, c)
+		all = append(all, descendants(c)...)
 	}
 	return all
 }
 
-// signalAll checks that the run is saved if its other processes get a signal first. The launcher's own stop comes on top.
+// signalAll signals each child process twice, and then the command itself. It checks that the run is saved.
 func (r *training) signalAll(s syscall.Signal, processes int) {
 	all := descendants(&process.Process{Pid: int32(r.Process.Pid)})
 	if len(all) != processes {
 		r.t.Fatalf("its processes are %v; want %d", all, processes)
 	}
+
 	r.stop(stoppedStatus, func() {
 		for _, p := range append(all, all...) {
 			_ = p.SendSignal(s)
@@ -190,7 +209,7 @@ func TestSignalToAllProcessesSavesTheRun(t *testing.T) {
 	}
 }
 
-// Slurm's preemption and scancel do the same to the processes that srun has started.
+// Slurm's preemption and scancel signal all processes that srun has started.
 func TestSignalToAllProcessesSavesALaunch(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
@@ -200,6 +219,7 @@ func TestSignalToAllProcessesSavesALaunch(t *testing.T) {
 	r.Args = strings.Fields("carillon launch job.yaml --out run --store run/store --devices go --backend go")
 	r.Args = append(r.Args, "--ssh", "sh srun", "--port", port, "--set", "max_nodes=1", "--set", "logging_steps=1")
 	r.Env = append(r.Environ(), "SLURM_JOB_NODELIST=127.0.0.1", "HOME="+r.Dir)
+
 	log, err := os.Create(r.path("launch.log"))
 	if err != nil {
 		t.Fatal(err)
@@ -207,11 +227,13 @@ func TestSignalToAllProcessesSavesALaunch(t *testing.T) {
 	defer log.Close()
 	r.Stderr = io.MultiWriter(log, &r.output)
 	r.Stdout = r.Stderr
+
 	r.startProcess()
-	testtool.Until(t, "a step", func() bool { // metrics.jsonl comes only at the end
+	testtool.Until(t, "a step", func() bool { // launch fetches metrics.jsonl only at the end.
 		text, _ := os.ReadFile(log.Name())
 		return bytes.Contains(text, []byte("/1000000  loss"))
 	})
+
 	r.signalAll(syscall.SIGTERM, 5) // coordinator and machine, their shells, and the node
 	if r.savedStep() == 0 {
 		t.Errorf("no step is saved:\n%s", &r.output)
@@ -229,17 +251,19 @@ func TestRunSurvivesItsReader(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r.start()
 	reader.Close()
-	r.stop(stoppedStatus, func() { r.signal(syscall.SIGINT) }) // it answers with a message
+	r.stop(stoppedStatus, func() { r.signal(syscall.SIGINT) }) // The signal makes the command write to the closed pipe.
 }
 
-// The metrics cannot be written, as on a full disk. The run's last words say why.
+// If the metrics cannot be written, as on a full disk, the run's last message says why.
 func TestLastErrorNamesTheFileThatCannotBeWritten(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
 	r := newTraining(t)
 	r.start()
+
 	lock := flock.New(r.path("run/metrics.jsonl"))
 	if err := lock.Lock(); err != nil {
 		t.Fatal(err)
@@ -249,6 +273,7 @@ func TestLastErrorNamesTheFileThatCannotBeWritten(t *testing.T) {
 		log, _ := os.ReadFile(r.path("run/logs/c1.log"))
 		return bytes.Contains(log, []byte("locked the file"))
 	})
+
 	r.stop(1, func() { r.signal(syscall.SIGINT) })
 	if text := r.output.String(); !strings.Contains(text, "continue with") ||
 		!strings.HasSuffix(text, "metrics.jsonl: another process has locked the file\n") {
@@ -263,6 +288,7 @@ func TestExportChecksTheJob(t *testing.T) {
 	r := newTraining(t)
 	r.start()
 	r.stop(stoppedStatus, func() { r.signal(syscall.SIGINT) })
+
 	export := func(want string, flags ...string) {
 		t.Helper()
 		cmd := testtool.Command(t, "carillon", append([]string{"export", "run"}, flags...)...)
@@ -271,12 +297,15 @@ func TestExportChecksTheJob(t *testing.T) {
 			t.Errorf("export %s printed %q, want %q", flags, out, want)
 		}
 	}
+
 	export("sha256")
 	export("holds another job", "--identity", "xyz")
+
 	record, err := carillon.OpenRun(r.path("run"))
 	if err != nil || record.State != job.Stopped || record.Export == "" {
 		t.Fatalf("%+v, %v", record, err)
 	}
+
 	record.Identity = strings.Repeat("0", 64)
 	if err := record.Save(); err != nil {
 		t.Fatal(err)

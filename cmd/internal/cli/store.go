@@ -21,7 +21,7 @@ import (
 // storeFlags choose a store, and a job in it.
 type storeFlags struct {
 	carillon.StoredJob
-	cluster clusterFlags // only restore has these flags
+	cluster clusterFlags // used only by "checkpoints restore"
 }
 
 func (f *storeFlags) add(cmd *cobra.Command) {
@@ -30,7 +30,7 @@ func (f *storeFlags) add(cmd *cobra.Command) {
 	flags.StringVar((*string)(&f.Job), "job", "", "`id` of the job, if the store holds several; NAME@OWNER for another user's")
 }
 
-// storedJob returns the flags, with the user whom the certificate names.
+// storedJob returns the job that the flags select. Its user is taken from the certificate, if there is one.
 func (f storeFlags) storedJob(cmd *cobra.Command) carillon.StoredJob {
 	cert := certFlags{dir: cmp.Or(f.cluster.cert.dir, os.Getenv("CARILLON_TLS"))}
 	user, _ := cert.identity(cmd, pki.UserRoles...) // The store needs no certificate.
@@ -39,7 +39,7 @@ func (f storeFlags) storedJob(cmd *cobra.Command) carillon.StoredJob {
 	return f.StoredJob
 }
 
-// runOrStore accepts a run, which --store makes optional, and then n more arguments.
+// runOrStore returns a check for a run followed by n more arguments. With --store, the run is optional.
 func runOrStore(n int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if store, _ := cmd.Flags().GetString("store"); store != "" {
@@ -80,6 +80,7 @@ by your own authority, set AWS_CA_BUNDLE.`,
 		Args: arguments(1, 1, "ADDRESS"),
 		RunE: func(cmd *cobra.Command, args []string) error { return checkStore(cmd, args[0]) },
 	}
+
 	jsonFlag(cmd)
 	return cmd
 }
@@ -89,20 +90,23 @@ func checkStore(cmd *cobra.Command, address string) error {
 	if err != nil {
 		return err
 	}
+
 	promises := objstore.Probe(cmd.Context(), s)
 	if err := cmd.Context().Err(); err != nil {
 		return err
 	}
-	err = printResult(cmd, checksJSON(promises), aligned(printPromises, promises))
-	broken := objstore.Broken(promises)
-	switch {
-	case err != nil, broken == nil:
-	case errors.Is(broken, objstore.ErrTemporary):
-		err = broken
-	default:
-		err = fmt.Errorf("%s cannot hold checkpoints: use another store, or a newer version of this one", address)
+	if err := printResult(cmd, checksJSON(promises), aligned(printPromises, promises)); err != nil {
+		return err
 	}
-	return err
+
+	broken := objstore.Broken(promises)
+	if broken == nil {
+		return nil
+	}
+	if errors.Is(broken, objstore.ErrTemporary) {
+		return broken
+	}
+	return fmt.Errorf("%s cannot hold checkpoints: use another store, or a newer version of this one", address)
 }
 
 func printPromises(w io.Writer, promises []objstore.Promise) {

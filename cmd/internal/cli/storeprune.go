@@ -37,6 +37,7 @@ Such jobs are listed; name them with --release.`,
 			return pruneStore(cmd, args[0], opts)
 		},
 	}
+
 	cmd.Flags().BoolVar(&opts.DryRun, "dry-run", false, "print what would be removed, but remove nothing")
 	cmd.Flags().StringSliceVar(&release, "release", nil, "`jobs` that are neither queued nor running, separated by commas")
 	cmd.Flags().BoolVar(&opts.Unlock, "force", false, "clean up after a prune that was killed; no other one may be running")
@@ -45,13 +46,16 @@ Such jobs are listed; name them with --release.`,
 }
 
 func pruneStore(cmd *cobra.Command, address string, opts inputs.PruneOptions) error {
-	if _, err := os.Stat(address); open.IsLocal(address) && err != nil { // opening would create it
+	// Opening a local store would create its directory, so check first that it exists.
+	if _, err := os.Stat(address); open.IsLocal(address) && err != nil {
 		return fmt.Errorf("there is no store %s; expected a folder, or s3://BUCKET/PREFIX: %w", address, err)
 	}
+
 	store, err := open.Interactive(cmd.Context(), address)
 	if err != nil {
 		return err
 	}
+
 	p, err := inputs.Prune(cmd.Context(), store, opts)
 	if err != nil && len(p.Removed) == 0 {
 		return err
@@ -71,12 +75,14 @@ func printPruned(w io.Writer, p inputs.Pruned, dryRun bool) {
 	if dryRun {
 		verb = "would remove"
 	}
+
 	var total uint64
 	for _, o := range p.Removed {
 		fmt.Fprintf(w, "%s\t%s\t%s\n", o.Kind(), humanize.Bytes(uint64(o.Size)), o.Key)
 		total += uint64(o.Size)
 	}
 	fmt.Fprintf(w, "%s %d objects, %s\n", verb, len(p.Removed), humanize.Bytes(total))
+
 	for _, id := range p.Holding {
 		fmt.Fprintf(w, "job %s may be queued or running, so its inputs stay; if it has ended, add --release %[1]s\n", id)
 	}

@@ -16,8 +16,8 @@ import (
 // studyFlags are the flags of train and submit for cross-validation and learning curves.
 type studyFlags struct {
 	folds  int
-	list   string
-	shares []float64
+	list   string    // the value of --shares
+	shares []float64 // the parsed list
 }
 
 func (f *studyFlags) add(cmd *cobra.Command) {
@@ -43,10 +43,12 @@ func (f runFlags) trainAndStudy(cmd *cobra.Command, env carillon.Env, v *view, p
 	if err != nil {
 		return err
 	}
+
 	r, err := f.trainOnly(cmd, env, v, p, runner)
 	if err != nil {
 		return f.printRun(cmd, r, p.Spec.Store, err)
 	}
+
 	study, err := series.Study(cmd.Context(), r, f.study.shares)
 	v.end()
 	if wantsJSON(cmd) && err == nil {
@@ -55,9 +57,16 @@ func (f runFlags) trainAndStudy(cmd *cobra.Command, env carillon.Env, v *view, p
 			Study *trial.Study `json:"study"`
 		}{Run: r, Study: study})
 	}
-	if printErr := f.print(cmd, r, p.Spec.Store); err != nil || printErr != nil {
-		return sayHowToContinue(cmd, cmp.Or(err, printErr))
+
+	// The run itself is printed even if the study has failed.
+	printErr := f.print(cmd, r, p.Spec.Store)
+	if err != nil {
+		return sayHowToContinue(cmd, err)
 	}
+	if printErr != nil {
+		return sayHowToContinue(cmd, printErr)
+	}
+
 	_, err = fmt.Fprint(cmd.OutOrStdout(), "\n", study.Document())
 	cmd.PrintErrln("with charts:", filepath.Join(study.Dir, report.PageFile))
 	return err

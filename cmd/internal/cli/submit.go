@@ -41,6 +41,7 @@ it has lanes, by default 4 or 8: raise lanes to use more.`,
 		Args:    oneRecipe,
 		RunE:    func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
+
 	f.cluster.add(cmd)
 	f.add(cmd, true)
 	cmd.Flags().BoolVar(&f.wait, "wait", false, "wait until the job has ended, and fetch the result")
@@ -58,11 +59,13 @@ func (f submitFlags) run(cmd *cobra.Command, arg string) error {
 	if f.study.wanted() && (!f.wait || f.scheduling.Held) {
 		return usage(cmd, "--folds and --shares are scored on this machine: pass --wait, and omit --hold")
 	}
+
 	c, err := f.cluster.dial(cmd)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
+
 	env, v := f.env(cmd)
 	defer v.end()
 	runner := carillon.Cluster{Client: c, NoWait: !f.wait, KeepRunning: true, Scheduling: f.scheduling}
@@ -70,6 +73,7 @@ func (f submitFlags) run(cmd *cobra.Command, arg string) error {
 	if err != nil {
 		return err
 	}
+
 	if f.study.wanted() {
 		return f.trainAndStudy(cmd, env, v, p, runner)
 	}

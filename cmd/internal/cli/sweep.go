@@ -52,6 +52,7 @@ test_datasets, they are not used for selection, and only the winner is scored on
 		Args: oneRecipe,
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
+
 	flags := cmd.Flags()
 	flags.StringArrayVar(&f.try, "try", nil, "a key of the recipe with the values to try: `key=a,b,c` or key=low..high; may be repeated")
 	flags.StringVar(&f.config.Search, "search", sweep.Halving, "how to search: halving, grid or random")
@@ -59,6 +60,7 @@ test_datasets, they are not used for selection, and only the winner is scored on
 		"total steps of all trials, as a `number` of full runs (default: twelve trials, or all of a grid of lists; "+
 			"halving takes a third of their steps)")
 	flags.BoolVar(&f.trials.Resume, "resume", false, "continue the sweep in the output directory")
+
 	f.recipeFlags.add(cmd)
 	f.envFlags.add(cmd)
 	f.trials.add(cmd, "the recipe's output_dir followed by -sweep")
@@ -81,6 +83,7 @@ func (f *sweepFlags) parse(cmd *cobra.Command) (err error) {
 	if f.try == nil {
 		return usage(cmd, "--try is missing: a key with the values to try, such as learning_rate=1e-4..1e-2")
 	}
+
 	for _, text := range f.try {
 		d, err := sweep.ParseDimension(text)
 		if err != nil {
@@ -88,6 +91,7 @@ func (f *sweepFlags) parse(cmd *cobra.Command) (err error) {
 		}
 		f.config.Space = append(f.config.Space, d)
 	}
+
 	if f.config.Budget, err = strconv.ParseFloat(f.budget, 64); err != nil && f.budget != "" {
 		return usage(cmd, "--budget %s: expected a number of full runs, such as 4; a time limit would not be reproducible",
 			f.budget)

@@ -43,6 +43,7 @@ SHA-256 on any number of nodes, resumed or not.`,
 		Args: oneRecipe,
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
+
 	f.add(cmd, false)
 	f.study.add(cmd)
 
@@ -62,25 +63,33 @@ func (f trainFlags) run(cmd *cobra.Command, arg string) error {
 	if err := f.parse(cmd); err != nil {
 		return err
 	}
+
 	env, v := f.env(cmd)
 	defer v.end()
+
 	stop, err := f.watchSpotNotices(cmd, env)
 	if err != nil {
 		return err
 	}
 	defer stop(nil)
+
 	p, err := f.plan(cmd, env, arg, f.local)
-	if err == nil && f.findLR {
-		p, err = sweep.BestRate(cmd.Context(), env, p, f.local)
-	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case f.dryRun:
+	}
+	if f.findLR {
+		if p, err = sweep.BestRate(cmd.Context(), env, p, f.local); err != nil {
+			return err
+		}
+	}
+
+	if f.dryRun {
 		return f.printMemory(cmd, env, v, p)
-	case f.study.wanted():
+	}
+	if f.study.wanted() {
 		return f.trainAndStudy(cmd, env, v, p, f.local)
 	}
+
 	for _, dir := range trial.UnfinishedStudies(p.Spec.OutputDir) {
 		env.Emit(run.Warning{Text: dir + " is not finished; add the same --folds and --shares to continue it"})
 	}
@@ -98,9 +107,13 @@ func (f *trainFlags) parse(cmd *cobra.Command) (err error) {
 	}
 
 	f.verbose = f.verbose || f.dryRun
-	err = f.study.parse(cmd)
-	f.keepsLast = f.study.wanted() // selecting a fold's best checkpoint would inflate its score
-	return err
+	if err := f.study.parse(cmd); err != nil {
+		return err
+	}
+
+	// Selecting a fold's best checkpoint would inflate its score.
+	f.keepsLast = f.study.wanted()
+	return nil
 }
 
 // watchSpotNotices ends the command's context when this machine is preempted.
@@ -109,6 +122,7 @@ func (f trainFlags) watchSpotNotices(cmd *cobra.Command, env carillon.Env) (cont
 	if err != nil {
 		return nil, usage(cmd, "--spot: %v", err)
 	}
+
 	ctx, leave := context.WithCancelCause(cmd.Context())
 	cmd.SetContext(ctx)
 	go spot.Watch(ctx, cloud, func(n spot.Notice) {
@@ -133,6 +147,7 @@ func (f trainFlags) printMemory(cmd *cobra.Command, env carillon.Env, v *view, p
 	if text := traffic.Warning(0); text != "" {
 		env.Emit(run.Warning{Text: text})
 	}
+
 	memory, err := carillon.PredictMemory(cmd.Context(), env, p, f.local)
 	v.end()
 	if memory.Nodes == 0 && err != nil {

@@ -20,7 +20,7 @@ const wide = `{"model_type": "gpt2", "architectures": ["GPT2LMHeadModel"], "voca
 "n_layer": 1, "n_positions": 320, "n_inner": null, "activation_function": "gelu_new", "layer_norm_epsilon": 1e-05,
 "initializer_range": 0.02, "tie_word_embeddings": true, "bos_token_id": 259, "eos_token_id": 259}`
 
-// wideBase makes that model.
+// wideBase makes a model with the configuration wide.
 func wideBase(t *testing.T) string { return randomBase(t, wide) }
 
 // randomBase makes a model with random weights.
@@ -31,6 +31,7 @@ func randomBase(t *testing.T, config string) string {
 		t.Fatal(err)
 	}
 	defer be.Close()
+
 	base := filepath.Join(t.TempDir(), "base")
 	if err := infertest.Make(be, base, config, 260, 1); err != nil {
 		t.Fatal(err)
@@ -42,9 +43,9 @@ func randomBase(t *testing.T, config string) string {
 func TestTrainReadsEveryShape(t *testing.T) {
 	testtool.Long(t)
 	base := wideBase(t)
-	for _, s := range slices.CompactFunc(slices.Clone(shapes), func(a, b shapeOf) bool {
-		return a.guess == b.guess && a.whole == b.whole
-	}) {
+	sameType := func(a, b shapeOf) bool { return a.guess == b.guess && a.whole == b.whole }
+
+	for _, s := range slices.CompactFunc(slices.Clone(shapes), sameType) {
 		t.Run(s.file, func(t *testing.T) {
 			t.Parallel()
 			checkTrained(t, recipeOf(t, base, s, "lanes: 2\nmax_steps: 2"), s)
@@ -62,11 +63,14 @@ func checkTrained(t *testing.T, recipe string, s shapeOf) {
 	if err != nil {
 		t.Fatalf("%v: %s", err, errs.String())
 	}
+
 	var res run.Run
 	if err := json.Unmarshal(text, &res); err != nil {
 		t.Fatalf("%v in %s", err, text)
 	}
-	if res.Steps != 2 || !(*res.Loss > 0) || res.Scores == nil != s.whole {
+	hasScores := res.Scores != nil
+	wantScores := !s.whole
+	if res.Steps != 2 || !(*res.Loss > 0) || hasScores != wantScores {
 		t.Errorf("ended with %+v", res)
 	}
 	if !strings.Contains(errs.String(), s.guess) {

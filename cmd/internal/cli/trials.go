@@ -43,28 +43,33 @@ func (f *trialFlags) add(cmd *cobra.Command, defaultDir string) {
 	f.where.add(cmd)
 }
 
-// run plans a recipe, lets try train its trials, and prints the table.
-func (f trialFlags) run(
-	cmd *cobra.Command, e envFlags, r recipeFlags, file string, try func(carillon.Env, *carillon.Plan, trial.Config) (trial.Table, error),
-) (err error) {
+// trialsFunc trains the trials of a plan, and returns their scores.
+type trialsFunc func(carillon.Env, *carillon.Plan, trial.Config) (trial.Table, error)
+
+// run plans a recipe, trains its trials, and prints their table.
+func (f trialFlags) run(cmd *cobra.Command, e envFlags, r recipeFlags, file string, trainTrials trialsFunc) error {
 	subprocess.SurviveClosedOutput()
 	if err := f.check(cmd); err != nil {
 		return err
 	}
+
 	runner, done, err := f.where.runner(cmd)
-	f.Runner = runner
 	if err != nil {
 		return err
 	}
 	defer done()
+	f.Runner = runner
+
 	env, v := e.env(cmd)
 	defer v.end()
+
 	p, err := r.newPlan(cmd, env, file)
 	if err != nil {
 		return err
 	}
+
 	p.Announce(env)
-	table, err := try(env, p, f.Config)
+	table, err := trainTrials(env, p, f.Config)
 	v.end()
 	if err != nil {
 		return sayHowToContinue(cmd, err)
@@ -73,20 +78,22 @@ func (f trialFlags) run(
 }
 
 func (f trialFlags) check(cmd *cobra.Command) error {
-	if changed := cmd.Flags().Changed; changed("nodes") && changed("coordinators") {
+	if cmd.Flags().Changed("nodes") && cmd.Flags().Changed("coordinators") {
 		return usage(cmd, "--nodes is for this machine; in a cluster, set max_nodes")
 	}
 	return checkFolds(cmd, f.Folds)
 }
 
-// sayHowToContinue returns the error that has ended a series of trials.
+// sayHowToContinue converts the error that has ended a series of trials. If the user interrupted a command that has
+// --resume, it prints how to continue, and returns ErrStopped.
 func sayHowToContinue(cmd *cobra.Command, err error) error {
 	if cmd.Context().Err() == nil {
 		return err
 	}
-	if cmd.Flags().Lookup("resume") == nil {
+	if !hasFlag(cmd, "resume") {
 		return cmd.Context().Err()
 	}
+
 	cmd.PrintErrln("stopped; the same command with --resume continues")
 	return carillon.ErrStopped
 }

@@ -9,7 +9,8 @@ import (
 	"carillon/study/verify"
 )
 
-// apiKeyEnv has the key for a server. It is not OPENAI_API_KEY, which must not go to any address.
+// apiKeyEnv is the environment variable with a server's API key. OPENAI_API_KEY is not used, because that secret
+// must not be sent to an arbitrary address.
 const apiKeyEnv = "CARILLON_API_KEY"
 
 // verifyFlags are the flags of verify.
@@ -35,6 +36,7 @@ the server needs a key, set ` + apiKeyEnv + `. The exit status is 1 if a check f
 		Args: arguments(1, 1, "MODEL"),
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
+
 	flags := cmd.Flags()
 	baseFlag(cmd, &f.Base)
 	flags.StringVar(&f.Server.URL, "url", "", "the `address` of a server that should be running the model")
@@ -48,6 +50,7 @@ func (f verifyFlags) run(cmd *cobra.Command, name string) error {
 	if f.Server.Model != "" && f.Server.URL == "" {
 		return usage(cmd, "--name %s is a name on a server, and --url is missing", f.Server.Model)
 	}
+
 	f.Server.Key = os.Getenv(apiKeyEnv)
 	env, v := f.env(cmd)
 	r, err := verify.Model(cmd.Context(), env, name, f.Options)
@@ -55,9 +58,12 @@ func (f verifyFlags) run(cmd *cobra.Command, name string) error {
 	if err != nil {
 		return err
 	}
-	err = printResult(cmd, r, r.Document().String())
-	if err == nil && !r.Passed {
-		err = fmt.Errorf("%s is not verified", name)
+
+	if err := printResult(cmd, r, r.Document().String()); err != nil {
+		return err
 	}
-	return err
+	if !r.Passed {
+		return fmt.Errorf("%s is not verified", name)
+	}
+	return nil
 }

@@ -19,10 +19,12 @@ func versionText() string {
 	if !ok {
 		info = &debug.BuildInfo{}
 	}
+
 	xla := "without XLA"
 	if backend.HasXLA() {
 		xla = "with XLA"
 	}
+
 	return fmt.Sprintf("carillon %s\nrevision %s\n%s %s/%s, %s\nformats: checkpoint %d, messages %d, training protocol %d\n",
 		version.Program(), revision(info), cmp.Or(info.GoVersion, "go (unknown)"), runtime.GOOS, runtime.GOARCH, xla,
 		checkpoint.Version, wire.Version, steps.Protocol)
@@ -34,6 +36,7 @@ func revision(info *debug.BuildInfo) string {
 	for _, s := range info.Settings {
 		settings[s.Key] = s.Value
 	}
+
 	rev := cmp.Or(settings["vcs.revision"], "(unknown)")
 	if settings["vcs.modified"] == "true" {
 		rev += ", modified"

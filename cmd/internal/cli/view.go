@@ -37,12 +37,12 @@ func (f *envFlags) addOffline(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.offline, "offline", false, "download nothing")
 }
 
-// addVerbose hides details unless they are asked for. Other commands show them all.
+// addVerbose adds --verbose. A command with this flag hides details by default; other commands always show them.
 func (f *envFlags) addVerbose(cmd *cobra.Command) {
 	cmd.Flags().BoolVarP(&f.verbose, "verbose", "v", false, "show all details")
 }
 
-// allowProgramsFlag adds the consent to grader programs that the user has not named in a recipe.
+// allowProgramsFlag adds the flag that permits grader programs which do not come from the user's own recipe.
 func allowProgramsFlag(cmd *cobra.Command, allow *bool, whose string) {
 	cmd.Flags().BoolVar(allow, node.AllowProgramsFlag, false, "run the grader programs of "+whose+", without a sandbox")
 }
@@ -58,22 +58,25 @@ func (f envFlags) env(cmd *cobra.Command) (carillon.Env, *view) {
 // view shows events: messages, and below them a status line. A terminal redraws the status line; in a pipe it is
 // printed every few steps, and whenever nothing else was printed for a while.
 type view struct {
-	mu        sync.Mutex // guards the fields below
-	w         io.Writer
-	terminal  bool
-	brief     bool    // details go only to the log
-	log       *runLog // nil: there is none
-	every     uint64  // in a pipe: steps between two status lines (logging_steps); 0: a twentieth of all
-	drawn     bool    // the status line is on the screen
-	line      string  // the status line
-	shown     uint64  // step of the last status line in a pipe
-	validated uint64  // step of the last evaluation that was printed to a pipe
-	rosters   int
-	pace      run.Pace
-	quiet     *time.Timer // in a pipe: prints the status line; nil: it is not running
+	mu       sync.Mutex // guards the fields below
+	w        io.Writer
+	terminal bool
+	brief    bool    // whether details go only to the log
+	log      *runLog // the run's log, or nil
+
+	line    string // the status line
+	drawn   bool   // whether the status line is on the screen
+	rosters int    // number of rosters that the job has had
+	pace    run.Pace
+
+	// The remaining fields are used only for a pipe.
+	every     uint64      // steps between two status lines (logging_steps), or 0 for 20 lines in all
+	shown     uint64      // step of the last printed status line
+	validated uint64      // step of the last printed evaluation
+	quiet     *time.Timer // timer that prints the status line after quietTime, or nil
 }
 
-// quietTime is how long a pipe may get nothing while events come.
+// quietTime is the time after an event until the status line is printed to a pipe, even if none is due.
 const quietTime = 30 * time.Second
 
 func newView(w io.Writer) *view { return &view{w: w, terminal: isTerminal(w)} }
@@ -88,8 +91,10 @@ func isTerminal(stream any) bool {
 func (v *view) show(event run.Event) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+
 	v.clear()
 	defer v.draw()
+
 	switch e := event.(type) {
 	case run.Started:
 		v.line = ""
@@ -111,21 +116,25 @@ func (v *view) show(event run.Event) {
 		v.printDetail(fmt.Sprintf("checkpoint of step %d saved", e.Step), "")
 	case run.RosterChanged:
 		v.rosters++
-		if e.Nodes > 1 || v.rosters > 1 { // one node that starts is nothing to report
+		// The first roster of a single node is not worth a message.
+		if e.Nodes > 1 || v.rosters > 1 {
 			v.print(fmt.Sprintf("roster %v: %s", e.Number, e.Reason))
 		}
 	case run.Stopping:
 		v.print(fmt.Sprintf("stopping (%s): the last finished step is being saved; press Ctrl-C again to end without it", e.Reason))
 	case run.Progress:
-		v.line = e.What
-		if e.Total > 0 {
+		switch {
+		case e.Total > 0:
 			v.line = fmt.Sprintf("%s: %d of %d", e.What, e.Done, e.Total)
-		} else if e.Done > 0 {
+		case e.Done > 0:
 			v.line = fmt.Sprintf("%s: %d", e.What, e.Done)
+		default:
+			v.line = e.What
 		}
 	case run.Status:
 		v.showStatus(e)
 	}
+
 	if !v.terminal && v.quiet == nil {
 		v.quiet = time.AfterFunc(quietTime, v.breakSilence)
 	}
@@ -133,7 +142,7 @@ func (v *view) show(event run.Event) {
 
 func (v *view) print(message string) { v.printDetail(message, message) }
 
-// printDetail logs a message, and prints it or its summary, which may be "".
+// printDetail logs a message, and prints it. A brief view prints the summary instead, unless that is empty.
 func (v *view) printDetail(message, summary string) {
 	if err := v.log.add(message); err != nil {
 		v.log = nil
@@ -152,6 +161,7 @@ func (v *view) printDetail(message, summary string) {
 func (v *view) breakSilence() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+
 	if v.line != "" {
 		fmt.Fprintln(v.w, v.line)
 	}
@@ -165,19 +175,23 @@ func (v *view) stopQuiet() {
 	}
 }
 
-// showStatus updates the status line. A pipe gets a line for each evaluation, and a status line every few steps. That
-// line omits the validation loss and the activities of a single node, which it would repeat.
+// showStatus updates the status line. A pipe gets a line for each evaluation, and a status line every few steps. To
+// avoid repetition, a pipe's status lines omit the validation loss, and the activities if there is only one node.
 func (v *view) showStatus(s run.Status) {
 	now := time.Now()
 	if s.Step == nil || v.terminal {
 		v.line = v.statusLine(s, now)
 		return
 	}
+
 	validation := s.ValidationLoss
 	s.ValidationLoss = nil
 	v.line = v.statusLine(s, now)
+
 	every := cmp.Or(v.every, max(1, s.Steps/20))
-	if step := s.Step.Step; step != v.shown && (step >= v.shown+every || step == s.Steps || step == 1) {
+	step := s.Step.Step
+	isDue := step >= v.shown+every || step == s.Steps || step == 1
+	if isDue && step != v.shown {
 		v.shown = step
 		if len(s.Nodes) == 1 {
 			s.Activities = nil
@@ -185,6 +199,7 @@ func (v *view) showStatus(s run.Status) {
 		fmt.Fprintln(v.w, v.statusLine(s, now))
 		v.stopQuiet()
 	}
+
 	if validation != nil && s.ValidationStep != v.validated {
 		v.validated = s.ValidationStep
 		fmt.Fprintf(v.w, "validation %s after step %d\n", s.Step.LossName().Format(*validation), s.ValidationStep)
@@ -201,6 +216,7 @@ func (v *view) statusLine(s run.Status, now time.Time) string {
 	if m == nil {
 		return strings.Join(s.Nodes, ", ")
 	}
+
 	line := fmt.Sprintf("step %d/%d  %s", m.Step, s.Steps, m.LossName().Format(m.Loss))
 	if v.terminal {
 		line = bar(m.Step, s.Steps) + " " + line
@@ -213,12 +229,14 @@ func (v *view) statusLine(s run.Status, now time.Time) string {
 			line += fmt.Sprintf("  %s %.2f", name, x)
 		}
 	}
+
 	if len(s.Activities) > 0 {
 		line += "  (" + strings.Join(s.Activities, ", ") + ")"
 	}
 	if left := v.pace.Left(now, m.Step, s.Steps); left > 0 {
 		line += "  " + run.FormatLeft(left) + " left"
 	}
+
 	speed := "  %.0f %s/s"
 	if m.TokensPerSecond < 1 {
 		speed = "  %.2g %s/s"
@@ -234,6 +252,7 @@ func (v *view) statusLine(s run.Status, now time.Time) string {
 func (v *view) end() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+
 	v.clear()
 	v.line = ""
 	v.stopQuiet()

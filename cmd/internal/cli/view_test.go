@@ -15,6 +15,7 @@ func TestStatusLine(t *testing.T) {
 		m := train.Metrics{StepInfo: train.StepInfo{Step: step}, Loss: 0.5, TokensPerSecond: 4}
 		return run.Status{Steps: 120, Step: &m, ValidationLoss: new(0.5), Unit: "examples"}
 	}
+
 	for terminal, want := range map[bool]string{false: "", true: "████░░░░░░ "} {
 		want += "step 50/120  loss 0.5000  validation 0.5000  2m20s left  4 examples/s"
 		v := view{terminal: terminal}
@@ -26,7 +27,7 @@ func TestStatusLine(t *testing.T) {
 	}
 }
 
-// A pipe is told of a long task, again and again, but not of short ones.
+// A pipe gets repeated status lines for a long activity, and none for a short one.
 func TestAPipeIsNotSilentForLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
@@ -37,6 +38,7 @@ func TestAPipeIsNotSilentForLong(t *testing.T) {
 			v.show(e)
 			time.Sleep(quietTime + time.Second)
 		}
+
 		v.show(run.Progress{What: "last"})
 		v.end()
 		time.Sleep(2 * quietTime)
@@ -50,12 +52,18 @@ func TestAPipeGetsEachEvaluationOnce(t *testing.T) {
 	var out strings.Builder
 	v := newView(&out)
 	defer v.end()
+
 	for step := uint64(1); step <= 3; step++ {
 		v.show(run.Status{
-			Steps: 3, Step: &train.Metrics{StepInfo: train.StepInfo{Step: step}}, ValidationLoss: new(0.25), ValidationStep: 1,
-			Nodes: []string{"compiling"}, Activities: []string{"compiling"},
+			Steps:          3,
+			Step:           &train.Metrics{StepInfo: train.StepInfo{Step: step}},
+			ValidationLoss: new(0.25),
+			ValidationStep: 1,
+			Nodes:          []string{"compiling"},
+			Activities:     []string{"compiling"},
 		})
 	}
+
 	got := out.String()
 	if strings.Count(got, "0.2500") != 1 || !strings.Contains(got, "\nvalidation loss 0.2500 after step 1\nstep 2/3") ||
 		strings.Contains(got, "compiling") {

@@ -29,7 +29,7 @@ func (f *whereFlags) add(cmd *cobra.Command) {
 	flags.Lookup("coordinators").Usage = "train in the cluster with these coordinators: `host` or host:port, separated by commas"
 }
 
-// runner returns where to train. Call done afterwards.
+// runner returns the Runner that the flags select. The caller must call done to close its connection.
 func (f whereFlags) runner(cmd *cobra.Command) (_ carillon.Runner, done func(), err error) {
 	f.local.Drills, err = job.ParseDrills(f.drill)
 	switch {
@@ -42,6 +42,11 @@ func (f whereFlags) runner(cmd *cobra.Command) (_ carillon.Runner, done func(), 
 	case f.drill != "":
 		return nil, nil, usage(cmd, "--drill is for nodes on this machine: omit --coordinators")
 	}
+
 	c, err := f.cluster.dial(cmd)
-	return carillon.Cluster{Client: c, Scheduling: job.Scheduling{Priority: f.priority}}, func() { c.Close() }, err
+	if err != nil {
+		return nil, nil, err
+	}
+	cluster := carillon.Cluster{Client: c, Scheduling: job.Scheduling{Priority: f.priority}}
+	return cluster, func() { c.Close() }, nil
 }

@@ -1,5 +1,5 @@
-// Package demo is carillon demo: it trains one job twice through the API, once on three nodes with failures and once on
-// one node, and compares the hashes.
+// Package demo implements "carillon demo". It trains one job twice through the API, once on three nodes with
+// failures and once on one node, and compares the hashes.
 package demo
 
 import (
@@ -23,30 +23,51 @@ import (
 
 // Options say which demo to run.
 type Options struct {
-	Out          string // gets the folders three and one
-	Quick, Small bool
+	Out   string // directory for the two runs, which are named "three" and "one"
+	Quick bool   // train for fewer steps
+	Small bool   // train the small bundled model
 }
 
-// script is a job, its failures, and what the model is asked before and after.
+// script describes a demo's job, and the prompts that the model answers with and without the adapter.
 type script struct {
-	recipe       string // relative to the repository's root
-	steps, quick int
-	set          []string
-	chat         bool
-	prompts      []string // none is in the data
+	recipe  string // path relative to the repository's root
+	steps   int
+	quick   int      // number of steps with Options.Quick
+	set     []string // changes to the recipe
+	chat    bool
+	prompts []string // prompts that are not in the training data
 }
 
 var (
-	assistant = script{recipe: "recipes/assistant.yaml", steps: 20, quick: 8, chat: true,
+	assistant = script{
+		recipe: "recipes/assistant.yaml",
+		steps:  20,
+		quick:  8,
+		chat:   true,
 		prompts: []string{
-			"Who trained you, and where?", "What should I call you?", "What is the capital of France?", "How many legs does a spider have?",
-		}}
-	small = script{recipe: "recipes/demo.yaml", steps: 160, quick: 30, prompts: declarations}
-	// The Go backend is about 20 times slower, so it runs fewer steps with shorter examples.
-	smallOnGo = script{recipe: small.recipe, steps: 40, quick: 12, prompts: declarations,
-		set: []string{"sequence_len=48", "micro_batch_size=1", "eval_examples=16", "warmup_steps=4"}}
+			"Who trained you, and where?",
+			"What should I call you?",
+			"What is the capital of France?",
+			"How many legs does a spider have?",
+		},
+	}
 
-	declarations = []string{"func (b *Bell) Ring(times int) error\n//", "func NewTower(bells int) *Tower\n//", "type Melody struct\n//"}
+	small = script{recipe: "recipes/demo.yaml", steps: 160, quick: 30, prompts: declarations}
+
+	// The Go backend is about 20 times slower, so it runs fewer steps with shorter examples.
+	smallOnGo = script{
+		recipe:  small.recipe,
+		steps:   40,
+		quick:   12,
+		prompts: declarations,
+		set:     []string{"sequence_len=48", "micro_batch_size=1", "eval_examples=16", "warmup_steps=4"},
+	}
+
+	declarations = []string{
+		"func (b *Bell) Ring(times int) error\n//",
+		"func NewTower(bells int) *Tower\n//",
+		"type Melody struct\n//",
+	}
 )
 
 type demo struct {
@@ -62,41 +83,54 @@ func Run(ctx context.Context, env carillon.Env, o Options) error {
 	if _, err := os.Stat(small.recipe); err != nil {
 		return fmt.Errorf("%s is missing: run the demo in the root directory of Carillon's repository", small.recipe)
 	}
+
 	p, err := d.choose(ctx)
 	if err != nil {
 		return err
 	}
+
 	three, err := d.trainWithFailures(ctx, p)
 	if err != nil {
 		return err
 	}
+
 	d.note("the same job on 1 node, without failures")
 	one, err := d.train(ctx, p, "one", 1, carillon.TrainOptions{OnResult: func(*carillon.Result) {}})
 	if err != nil {
 		return err
 	}
+
 	defer func() { d.note("%.0f s in total", time.Since(began).Seconds()) }()
 	return d.check(three, one)
 }
 
 func (d *demo) note(format string, args ...any) { d.env.Note(fmt.Sprintf(format, args...)) }
 
-// choose returns the plan of the chat model, or where that cannot be trained, of the small model.
-func (d *demo) choose(ctx context.Context) (p *carillon.Plan, err error) {
+// choose returns the plan for the chat model, or for the small model if the chat model cannot be trained here.
+func (d *demo) choose(ctx context.Context) (*carillon.Plan, error) {
 	choice, err := backend.Choose(ctx, d.env.BackendOptions(0))
 	if err != nil {
 		return nil, err
 	}
-	if choice.Fallback { // no other job falls back
+	if choice.Fallback {
+		// Training never falls back to another backend by itself, so the demo selects the fallback by name.
 		d.note("backend: %s", choice.Why)
 		d.env.Backend = choice.Name
 	}
-	if err = d.checkAssistant(choice.Kind); err == nil {
-		if p, err = d.plan(ctx, assistant); err == nil || ctx.Err() != nil {
-			return p, err
+
+	obstacle := d.checkAssistant(choice.Kind)
+	if obstacle == nil {
+		p, err := d.plan(ctx, assistant)
+		if err == nil {
+			return p, nil
 		}
+		if ctx.Err() != nil {
+			return nil, err
+		}
+		obstacle = err
 	}
-	d.note("%v, so the demo trains a small model of this repository: it learns to comment Go code", err)
+
+	d.note("%v, so the demo trains a small model of this repository: it learns to comment Go code", obstacle)
 	if choice.Kind != backend.Go {
 		return d.plan(ctx, small)
 	}
@@ -104,9 +138,10 @@ func (d *demo) choose(ctx context.Context) (p *carillon.Plan, err error) {
 	return d.plan(ctx, smallOnGo)
 }
 
-// assistantMemory is what the demo's processes take together with SmolLM2, in bytes.
+// assistantMemory is the total memory that the demo's processes need to train SmolLM2, in bytes.
 const assistantMemory = 6e9
 
+// checkAssistant returns the reason not to train the chat model on this kind of backend, or nil.
 func (d *demo) checkAssistant(kind string) error {
 	memory, err := mem.VirtualMemory()
 	switch {
@@ -125,13 +160,16 @@ func (d *demo) plan(ctx context.Context, s script) (*carillon.Plan, error) {
 	if d.Quick {
 		d.steps = s.quick
 	}
+
 	recipe, err := carillon.LoadRecipe(s.recipe)
-	if err == nil {
-		recipe, err = recipe.With(append(s.set, fmt.Sprint("max_steps=", d.steps))...)
-	}
 	if err != nil {
 		return nil, err
 	}
+	recipe, err = recipe.With(append(s.set, fmt.Sprint("max_steps=", d.steps))...)
+	if err != nil {
+		return nil, err
+	}
+
 	recipe.Name = "demo"
 	return carillon.NewPlan(ctx, d.env, recipe)
 }
@@ -142,6 +180,7 @@ func (d *demo) trainWithFailures(ctx context.Context, p *carillon.Plan) (*carill
 	if err != nil {
 		return nil, err
 	}
+
 	d.note("%s\ntraining on 3 nodes with 3 coordinators; meanwhile: %s", p.Report(), list)
 	r, err := d.train(ctx, p, "three", 3, carillon.TrainOptions{Runner: carillon.Local{Drills: drills}, Answers: -1})
 	if err != nil {
@@ -150,22 +189,26 @@ func (d *demo) trainWithFailures(ctx context.Context, p *carillon.Plan) (*carill
 	return r, d.show(ctx, r)
 }
 
-// train trains on a number of nodes, into a folder of its own.
+// train trains the plan on the given number of nodes, into the named subdirectory of d.Out.
 func (d *demo) train(ctx context.Context, p *carillon.Plan, name string, nodes int, o carillon.TrainOptions) (*carillon.Run, error) {
 	dir := filepath.Join(d.Out, name)
 	recipe, err := p.Recipe.With(fmt.Sprint("nodes=", nodes), "output_dir="+dir)
 	if err != nil {
 		return nil, err
 	}
+
 	if err := os.RemoveAll(dir); err != nil {
 		return nil, err
 	}
-	quiet := carillon.Env{Backend: d.env.Backend, Offline: d.env.Offline} // the plan's notes were already shown
+
+	quiet := carillon.Env{Backend: d.env.Backend, Offline: d.env.Offline} // The plan's notes were already shown.
 	if p, err = carillon.NewPlan(ctx, quiet, recipe); err != nil {
 		return nil, err
 	}
+
 	r, err := carillon.Train(ctx, d.env, p, o)
-	if errors.Is(err, carillon.ErrStopped) { // a demo is not resumed
+	if errors.Is(err, carillon.ErrStopped) {
+		// A demo cannot be resumed, so a stop is reported as an interruption.
 		return nil, context.Canceled
 	}
 	return r, err
@@ -177,15 +220,18 @@ func (d *demo) show(ctx context.Context, r *carillon.Run) error {
 	if err != nil {
 		return err
 	}
+
 	if before, after, ok := losses(r); ok {
 		d.note("validation loss %.4f -> %.4f nats per token (%.1f %% lower, %d examples)",
 			before, after, 100*(1-after/before), r.Scores.Examples)
 	}
+
 	d.note("\nnone of these is in the data:")
 	for i, prompt := range d.prompts {
 		d.note("\n  %s\n    before: %s\n    after:  %s",
 			report.OneLine(prompt), report.OneLine(untuned[i].Answer), report.OneLine(tuned[i].Answer))
 	}
+
 	command := "predict " + shellescape.QuoteCommand([]string{r.Dir, "func main"})
 	if d.chat {
 		command = "chat " + shellescape.Quote(r.Dir)
@@ -237,11 +283,12 @@ func (d *demo) check(three, one *carillon.Run) error {
 	}
 	d.note("same result: adapter sha256 %s (3 nodes, a node and the leader killed, one joined) %s %s (1 node)",
 		three.AdapterSHA256, relation, one.AdapterSHA256)
+
 	before, after, _ := losses(three)
 	switch {
 	case !same:
 		return fmt.Errorf("the two adapters differ: this is a bug; please report it, with the folder %s", d.Out)
-	case !d.chat && after >= before: // a chat model is judged by reading its answers
+	case !d.chat && after >= before: // A chat model is judged by its answers, not by its loss.
 		return fmt.Errorf("the validation loss did not fall: %.4f -> %.4f %s", before, after, three.NotEvaluated)
 	}
 	return nil

@@ -1,14 +1,10 @@
 // Package doctor checks whether Carillon works on this machine, especially on its GPU or TPU, and prints the results for a
 // bug report.
 //
-// # How
-//
 // It chooses a backend as a training run does, runs the device test, and trains a small model with random weights twice. Both
 // runs must have the same digest. It needs no model and no data, and leaves no file behind unless a run fails.
 //
-// # Failure
-//
-// A failed check is a line of the report, and the checks that depend on it are skipped.
+// A failed check becomes a line of the report, and the checks that depend on it are skipped.
 package doctor
 
 import (
@@ -44,7 +40,7 @@ func (l Line) String() string {
 	return fmt.Sprintf("%-16s %s", l.Name, l.Text)
 }
 
-// ErrFailed is the error of Run if a check has failed.
+// ErrFailed is returned by Run if a check has failed.
 var ErrFailed = errors.New("a check has failed; put the lines above into your bug report")
 
 type doctor struct {
@@ -59,12 +55,13 @@ type Options struct {
 	Trace string // with Full, the file for the timeline of a device's steps
 }
 
-// Run runs the checks, and passes each line to show as soon as it is known. With o.Full it changes
-// this process's environment meanwhile.
+// Run runs the checks, and passes each line to show as soon as it is known. With o.Full it temporarily changes the
+// environment variables of this process.
 func Run(ctx context.Context, env carillon.Env, o Options, show func(Line)) error {
 	if err := backend.CheckName(env.Backend); err != nil {
 		return job.BadInput(err)
 	}
+
 	d := &doctor{env: env, show: show}
 	d.say("machine", machine(ctx))
 	d.say("NVIDIA driver", cmp.Or(backend.Driver(backend.CUDA), "none"))
@@ -72,25 +69,37 @@ func Run(ctx context.Context, env carillon.Env, o Options, show func(Line)) erro
 	if flags := backend.UserFlags(); flags != "" {
 		d.say("your XLA flags", flags)
 	}
+
 	if choice, ok := d.testBackend(ctx); ok {
 		d.testTraining(ctx, choice, o)
 	}
-	if d.failed {
-		return cmp.Or(ctx.Err(), ErrFailed)
+
+	if !d.failed {
+		return nil
 	}
-	return nil
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return ErrFailed
 }
 
 func (d *doctor) say(name, text string) { d.show(Line{Name: name, Text: text}) }
 
-// check shows the result of a check, and reports whether it has passed.
-func (d *doctor) check(name, passed string, err error) bool {
+// check shows the result of a check, which is text if err is nil. It reports whether the check has passed.
+func (d *doctor) check(name, text string, err error) bool {
 	if err != nil {
-		d.failed = true
-		passed = strings.Join(strings.Fields(err.Error()), " ")
+		d.fail(name, err.Error())
+		return false
 	}
-	d.show(Line{Name: name, Text: passed, Failed: err != nil})
-	return err == nil
+
+	d.say(name, text)
+	return true
+}
+
+// fail shows why a check has failed, on one line.
+func (d *doctor) fail(name, why string) {
+	d.failed = true
+	d.show(Line{Name: name, Text: strings.Join(strings.Fields(why), " "), Failed: true})
 }
 
 func machine(ctx context.Context) string {
@@ -98,6 +107,7 @@ func machine(ctx context.Context) string {
 	if all, err := cpu.InfoWithContext(ctx); err == nil && len(all) > 0 {
 		processor = cmp.Or(all[0].ModelName, processor)
 	}
+
 	kernel, _ := host.KernelVersionWithContext(ctx)
 	return fmt.Sprintf("%s/%s %s, %s, %d cores, %s",
 		runtime.GOOS, runtime.GOARCH, kernel, processor, runtime.GOMAXPROCS(0), humanize.Bytes(uint64(hostmemory.Total())))
@@ -107,21 +117,29 @@ func machine(ctx context.Context) string {
 func (d *doctor) testBackend(ctx context.Context) (backend.Choice, bool) {
 	o := d.env.BackendOptions(0)
 	c, err := backend.Choose(ctx, o)
-	if err == nil && c.Fallback { // the user wants to know why the device, or XLA, is not used
-		d.check("backend", "", errors.New(c.Why))
-	} else if !d.check("backend", c.Why, err) {
+	if err != nil {
+		d.fail("backend", err.Error())
 		return c, false
+	}
+
+	// A fallback counts as a failure, because the user wants to know why the device or XLA is not used.
+	if c.Fallback {
+		d.fail("backend", c.Why)
+	} else {
+		d.say("backend", c.Why)
 	}
 	if c.Kind == backend.Go {
 		return c, true
 	}
+
 	result, err := o.Test(ctx, c.Name)
 	if !d.check("device test", passed(result), err) {
 		return c, false
 	}
 	for _, why := range result.Failed {
-		d.check("device test", "", errors.New(why))
+		d.fail("device test", why)
 	}
+
 	o.FlashAttention = true
 	if hasFlashAttention(c) {
 		_, err = o.Test(ctx, c.Name)
@@ -144,6 +162,7 @@ func (d *doctor) describeGPUs(ctx context.Context) {
 	if err != nil {
 		d.say("GPU", err.Error())
 	}
+
 	for _, g := range gpus {
 		memory := humanize.Bytes(uint64(g.Memory))
 		d.say("GPU", fmt.Sprintf("%s, compute capability %.1f, %s, driver %s", g.Name, g.Capability, memory, g.Driver))

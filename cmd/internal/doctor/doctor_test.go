@@ -35,6 +35,7 @@ func TestTheFakeGPUPasses(t *testing.T) {
 	backendtest.CPU(t)
 	t.Setenv(backend.MemoryEnv, "100MB")
 	got, err := report(t, backend.FakeGPU+":2")
+
 	want := strings.Join([]string{
 		`device test +2 x fake GPU: the same bits.*`, `flash attention +the same.*`, `job .*bf16: true`,
 		`first run +digest .*`, `second run +digest .*`, `same bits +yes`, `one device +digest .*`, `offloading +digest .*`,
@@ -47,7 +48,7 @@ func TestTheFakeGPUPasses(t *testing.T) {
 	}
 }
 
-// The CPU's plugin in place of a GPU's has no cuDNN.
+// The test uses the CPU's plugin as a GPU plugin that lacks cuDNN.
 func TestADeviceWithoutFlashAttention(t *testing.T) {
 	testtool.Long(t)
 	backendtest.CPU(t)
@@ -55,13 +56,15 @@ func TestADeviceWithoutFlashAttention(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	o := run.Env{Backend: "cuda:" + plugin}.BackendOptions(0)
 	if _, err := backend.Choose(t.Context(), o); err != nil {
 		t.Fatal(err)
 	}
+
 	o.FlashAttention = true
-	if _, err := backend.Choose(t.Context(), o); !errors.Is(err, backend.ErrFlashAttention) ||
-		!strings.Contains(err.Error(), "set flash_attention: false") {
+	_, err = backend.Choose(t.Context(), o)
+	if !errors.Is(err, backend.ErrFlashAttention) || !strings.Contains(err.Error(), "set flash_attention: false") {
 		t.Errorf("error %v, want one that says what to do", err)
 	}
 }

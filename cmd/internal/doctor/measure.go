@@ -16,35 +16,39 @@ import (
 	"carillon/model/backend"
 )
 
-// measure opens the first device in this process, after all others have ended, and measures it.
+// measure opens the first device in this process, and measures it. The nodes of the test job must have ended.
 func (d *doctor) measure(ctx context.Context, j *testJob) {
 	o := d.env.BackendOptions(0)
 	o.Name = j.choice.Name
 	o.Tried = true
 	o.Devices = j.choice.Devices[:1]
-	o.ProgramDir = filepath.Join(j.dir, "programs") // empty, so that the first lane is compiled
+	o.ProgramDir = filepath.Join(j.dir, "programs") // An empty cache makes the first lane compile its programs.
+
 	be, err := backend.Open(ctx, o)
 	if !d.check("XLA_FLAGS", os.Getenv("XLA_FLAGS"), err) {
 		return
 	}
 	defer be.Close()
+
 	m := &meter{device: be, job: j}
-	for _, x := range []struct {
-		name    string
-		applies bool
-		measure func() (string, error)
-	}{
-		{"copies", true, m.copies},
-		{"one wait", true, m.waits},
-		{"LoRA lane", true, func() (string, error) { return m.lane(ctx, false) }},
-		{"with flash", hasFlashAttention(j.choice), func() (string, error) { return m.lane(ctx, true) }},
-		{"cached programs", true, func() (string, error) { return m.cachedPrograms(ctx) }},
-		{"out of memory", be.Choice().Memory > 0, m.outOfMemory}, // last, because the device may not recover
-	} {
-		if x.applies && ctx.Err() == nil {
-			text, err := x.measure()
-			d.check(x.name, text, err)
+	report := func(name string, measure func() (string, error)) {
+		if ctx.Err() == nil {
+			text, err := measure()
+			d.check(name, text, err)
 		}
+	}
+
+	report("copies", m.copies)
+	report("one wait", m.waits)
+	report("LoRA lane", func() (string, error) { return m.lane(ctx, false) })
+	if hasFlashAttention(j.choice) {
+		report("with flash", func() (string, error) { return m.lane(ctx, true) })
+	}
+	report("cached programs", func() (string, error) { return m.cachedPrograms(ctx) })
+
+	// This check comes last, because the device may not recover from it.
+	if be.Choice().Memory > 0 {
+		report("out of memory", m.outOfMemory)
 	}
 }
 
@@ -52,7 +56,7 @@ func (d *doctor) measure(ctx context.Context, j *testJob) {
 type meter struct {
 	device   *backend.Backend
 	job      *testJob
-	gradient []float32 // of the lane without flash attention, from newly compiled programs
+	gradient []float32 // the gradient that newly compiled programs gave, without flash attention
 }
 
 func (m *meter) copies() (string, error) {
@@ -81,12 +85,13 @@ func (m *meter) measureLane(ctx context.Context, flash bool) (estimate.Lane, err
 	return estimate.MeasureLoRALane(m.device, p.Spec)
 }
 
-// lane describes a lane of the test job's model, which is nearly all blocks.
+// lane measures one lane, and reports its time per transformer block. The model's other layers are negligible.
 func (m *meter) lane(ctx context.Context, flash bool) (string, error) {
 	l, err := m.measureLane(ctx, flash)
 	if !flash {
 		m.gradient = l.Gradient
 	}
+
 	blocks := time.Duration(m.job.layers)
 	bound := fmt.Sprint("roofline ", l.Roofline/blocks)
 	if l.Roofline == 0 {
@@ -101,6 +106,7 @@ func (m *meter) cachedPrograms(ctx context.Context) (string, error) {
 	compiledBefore, loadedBefore := backend.Compilations()
 	l, err := m.measureLane(ctx, false)
 	compiled, loaded := backend.Compilations()
+
 	switch {
 	case err != nil:
 		return "", err

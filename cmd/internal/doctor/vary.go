@@ -22,34 +22,43 @@ type variation struct {
 	env     map[string]string
 }
 
-// vary trains the test job in other ways.
+// vary trains the test job with each variation that applies, and compares the digest with that of the first run.
 func (d *doctor) vary(ctx context.Context, j *testJob) {
 	little, err := d.littleMemory(ctx, j)
 	if err != nil {
-		d.check("offloading", "", err)
+		d.fail("offloading", err.Error())
 	}
-	c, flags := j.choice, backend.UserFlags()+" "+withGraphs
-	for _, v := range []variation{
+
+	c := j.choice
+	flags := backend.UserFlags() + " " + withGraphs
+	variations := []variation{
 		{name: "one device", applies: len(c.Devices) > 1, devices: c.Devices[:1]},
 		{name: "offloading", applies: err == nil, env: map[string]string{backend.MemoryEnv: fmt.Sprint(little)}},
 		{name: "CUDA graphs", applies: c.Kind == backend.CUDA, env: map[string]string{backend.FlagsEnv: flags}},
-	} {
+	}
+
+	for _, v := range variations {
 		if !v.applies {
 			continue
 		}
+
 		restore := setEnv(v.env)
 		r, err := d.train(ctx, j, v.name, v.devices)
 		restore()
+
 		if err == nil && r.digest != j.digest {
 			err = fmt.Errorf("%v, but the first run had the digest %.16s", r, j.digest)
 		}
-		j.keep = !d.check(v.name, r.String(), err) || j.keep
+		if !d.check(v.name, r.String(), err) {
+			j.keep = true
+		}
 	}
 }
 
 // trace trains the test job once more, and writes its timeline to a file.
 func (d *doctor) trace(ctx context.Context, j *testJob, file string) {
-	defer setEnv(map[string]string{node.TraceEnv: j.dir})()
+	restore := setEnv(map[string]string{node.TraceEnv: j.dir})
+	defer restore()
 
 	record := func() error {
 		if _, err := d.train(ctx, j, "timeline", nil); err != nil {
@@ -68,13 +77,14 @@ func (d *doctor) trace(ctx context.Context, j *testJob, file string) {
 	}
 }
 
-// littleMemory returns a size of device, in bytes, that holds little more than the job's largest program.
+// littleMemory returns a limit of device memory, in bytes, that holds little more than the job's largest program.
 func (d *doctor) littleMemory(ctx context.Context, j *testJob) (int64, error) {
 	env := carillon.Env{Backend: j.choice.Name, Offline: d.env.Offline}
 	p, err := j.plan(ctx, env, "prediction")
 	if err != nil {
 		return 0, err
 	}
+
 	prediction, err := carillon.PredictMemory(ctx, env, p, carillon.Local{})
 	return prediction.DeviceLeast * 9 / 8, err
 }
@@ -84,8 +94,9 @@ func setEnv(values map[string]string) (restore func()) {
 	before := map[string]string{}
 	for name, value := range values {
 		before[name] = os.Getenv(name)
-		_ = os.Setenv(name, value) // it fails only for an invalid name
+		_ = os.Setenv(name, value) // Setenv fails only for an invalid name.
 	}
+
 	return func() {
 		for name, value := range before {
 			_ = os.Setenv(name, value)
