@@ -12,20 +12,23 @@ import (
 	"gonum.org/v1/gonum/stat"
 )
 
-// Curve is the steps of a run, in order.
+// Curve holds the metrics of a run's steps, in order.
 type Curve []train.Metrics
 
-// meanLoss returns the mean loss between two fractions of the steps, and of one step at least.
+// meanLoss returns the mean loss over a range of steps, whose ends are given as fractions of the curve's length.
+// The range includes at least one step.
 func (c Curve) meanLoss(from, to float64) (sum float64) {
 	first := min(int(from*float64(len(c))), len(c)-1)
-	part := c[first:max(first+1, int(to*float64(len(c))))]
+	end := max(first+1, int(to*float64(len(c))))
+	part := c[first:end]
+
 	for _, m := range part {
 		sum += m.Loss
 	}
 	return sum / float64(len(part))
 }
 
-// Ends returns the mean loss of the first and of the last tenth of the steps; 0 without steps.
+// Ends returns the mean losses of the first and of the last tenth of the steps. Both are 0 for an empty curve.
 func (c Curve) Ends() (first, last float64) {
 	if len(c) == 0 {
 		return 0, 0
@@ -36,22 +39,25 @@ func (c Curve) Ends() (first, last float64) {
 // HasRisen reports whether the model is much worse at the end than at its start.
 func (c Curve) HasRisen() bool {
 	first, last := c.Ends()
-	return last-first > (muchHigher-1)*math.Abs(first) // minus a reward is negative
+	return last-first > (muchHigher-1)*math.Abs(first) // The loss can be negative if it is a negated reward.
 }
 
 // Collapse describes a run whose model has lost much of what it had learned.
 type Collapse struct {
-	Step       uint64  // of the evaluation with the lowest loss; 0 if no evaluation has seen the model at its best
-	Best, Last float64 // the validation losses, or without a Step the training losses
+	// Step is the step with the lowest validation loss, or 0 if no evaluation has seen the model at its best.
+	Step uint64
+	// Best and Last are validation losses, or training losses if Step is 0.
+	Best, Last float64
 }
 
-// Collapse reports whether the training loss has fallen and then risen again. A rising validation loss alone is no evidence,
-// because a classifier that grows confident has one, too. But it confirms a rise that could be the noise of a few batches.
+// Collapse reports whether the training loss has fallen and then risen again. A rising validation loss alone is no
+// evidence, because it also rises when a classifier grows confident. It is only used to confirm a rise of the
+// training loss, which could be the noise of a few batches.
 func (c Curve) Collapse() (Collapse, bool) {
 	const (
-		startSteps = 5    // A model learns little in these.
-		clearRise  = 0.25 // times the first loss
-		learned    = 0.8  // times the first loss
+		startSteps = 5    // the first steps, in which a model learns little
+		clearRise  = 0.25 // a rise that counts, relative to the first loss
+		learned    = 0.8  // the loss of a model that has learned, relative to the first loss
 	)
 
 	if len(c) == 0 {
@@ -90,9 +96,13 @@ func (c Curve) Collapse() (Collapse, bool) {
 	return Collapse{Best: lowest, Last: last}, isBeyondNoise && !endsWell
 }
 
-// IsStillFalling reports whether the run has ended too early: its loss fell by a tenth in the last fifth of the steps,
-// or it had hardly any. It has not if its validation loss has risen.
+// IsStillFalling reports whether the run has ended too early: its loss fell by a tenth in the last fifth of the
+// steps, or it had fewer than 50 steps. It returns false if the validation loss has risen from its minimum.
 func (c Curve) IsStillFalling() bool {
+	if len(c) == 0 {
+		return false
+	}
+
 	var validation []float64
 	for _, m := range c {
 		if m.EvalLoss != nil {
@@ -102,10 +112,51 @@ func (c Curve) IsStillFalling() bool {
 	if n := len(validation); n > 0 && validation[n-1] > slices.Min(validation) {
 		return false
 	}
-	return len(c) > 0 && (len(c) < 50 || c.meanLoss(0.8, 1) < 0.9*c.meanLoss(0.6, 0.8))
+
+	return len(c) < 50 || c.meanLoss(0.8, 1) < 0.9*c.meanLoss(0.6, 0.8)
 }
 
-// Of returns the warnings about all steps of a job of the given length.
+// Health monitors the losses of a training run, and warns when they go wrong. It gives each warning only once.
+type Health struct {
+	// Weighted means that the classes have weights, so a step's loss varies with its number of rare examples.
+	Weighted bool
+	// Classifies means that a rising validation loss shows no overfitting: see tasks.Task.IsJudgedByLoss.
+	Classifies bool
+	// ExportsBest means that the result is the best checkpoint, at least if the last one is clearly worse.
+	ExportsBest bool
+
+	step        uint64    // last step seen
+	recent      []float64 // sliding window of training losses
+	first       float64   // mean loss of the first window
+	firstUntil  uint64    // last step of the first window
+	lowest      float64   // lowest mean loss of any window
+	jumped      bool      // whether a rise of the loss was reported
+	checkedFlat bool      // whether the check for a flat loss has run
+
+	evaluated uint64  // step of the last evaluation seen
+	best      float64 // lowest validation loss
+	bestStep  uint64  // step with that loss, or 0 before the first evaluation
+	rising    int     // number of clearly worse evaluations since bestStep
+}
+
+const (
+	// healthWindow is the number of steps over which the training loss is averaged.
+	healthWindow = 20
+
+	// These thresholds are relative to the first training loss.
+	muchHigher  = 1.3  // Above this loss, the model is worse than at its start.
+	jump        = 0.6  // After this rise from the lowest loss, most of what was learned is lost.
+	hardlyLower = 0.95 // Above this loss, the curve is flat.
+
+	// A model overfits after risingTooLong evaluations above clearlyWorse times its lowest validation loss.
+	clearlyWorse  = 1.1
+	risingTooLong = 3
+
+	// minReward is the smallest scale against which a falling reward is judged. Smaller changes are mostly noise.
+	minReward = 0.25
+)
+
+// Of returns all warnings about a curve. steps is the job's total number of steps.
 func (h Health) Of(c Curve, steps uint64) (all []string) {
 	for _, m := range c {
 		all = append(all, h.SeeStep(m, steps))
@@ -116,57 +167,32 @@ func (h Health) Of(c Curve, steps uint64) (all []string) {
 	return slices.DeleteFunc(all, func(text string) bool { return text == "" })
 }
 
-// Health notices when a training run goes wrong. Each warning comes once.
-type Health struct {
-	Weighted bool // classes have weights, so a step's loss depends much on how many rare examples it has
-	// Classifies means that a rising validation loss shows no overfitting: see tasks.Task.IsJudgedByLoss.
-	Classifies bool
-	// ExportsBest means that the result is the best checkpoint, at least if the last one is clearly worse.
-	ExportsBest bool
-
-	step                uint64    // the last one seen
-	firstUntil          uint64    // the last step in the mean that is first
-	recent              []float64 // losses of the last steps seen
-	first, lowest       float64   // mean of recent
-	jumped, checkedFlat bool
-
-	evaluated uint64  // step of the last evaluation seen
-	best      float64 // lowest validation loss
-	bestStep  uint64  // 0: there was none
-	rising    int     // evaluations since then that were clearly worse
-}
-
-const (
-	healthWindow  = 20   // steps whose mean loss is compared
-	muchHigher    = 1.3  // times the first loss: the model is worse than at its start
-	jump          = 0.6  // times the first loss, above the lowest: most of what was learned is lost
-	hardlyLower   = 0.95 // times the first loss
-	clearlyWorse  = 1.1  // times the lowest validation loss
-	minReward     = 0.25 // the changes of a smaller reward are mostly noise
-	risingTooLong = 3    // evaluations
-)
-
 // SeeStep takes the metrics of one of a job's steps, and returns a warning or "".
 func (h *Health) SeeStep(m train.Metrics, steps uint64) string {
 	if m.Step <= h.step {
 		return ""
 	}
+
 	h.step = m.Step
 	h.recent = append(h.recent, m.Loss)
 	if len(h.recent) < h.window() {
 		return ""
 	}
+
 	mean := stat.Mean(h.recent, nil)
 	h.recent = h.recent[1:]
-	h.first, h.firstUntil = cmp.Or(h.first, mean), cmp.Or(h.firstUntil, m.Step)
+	h.first = cmp.Or(h.first, mean)
+	h.firstUntil = cmp.Or(h.firstUntil, m.Step)
 	h.lowest = min(cmp.Or(h.lowest, mean), mean)
+
 	if m.LossName() == tasks.AsReward {
 		return h.judgeReward(-mean)
 	}
 	return h.judge(mean, steps)
 }
 
-// judgeReward is judge for a mean reward, which may have any sign.
+// judgeReward returns a warning if the mean reward of the last steps is far below the highest one, and otherwise "".
+// Rewards may be negative.
 func (h *Health) judgeReward(mean float64) string {
 	highest := -h.lowest
 	if h.jumped || highest-mean <= jump*max(math.Abs(highest), minReward) {
@@ -176,7 +202,8 @@ func (h *Health) judgeReward(mean float64) string {
 	return fmt.Sprintf("the reward has fallen from %.4f to %.4f: try a third of the learning rate", highest, mean)
 }
 
-// window returns the number of steps whose mean loss is compared. With one rare example in ten, weights triple the variance.
+// window returns the number of steps over which the loss is averaged. It is longer with class weights, which triple
+// the variance if one example in ten is rare.
 func (h *Health) window() int {
 	if h.Weighted {
 		return 3 * healthWindow
@@ -186,13 +213,19 @@ func (h *Health) window() int {
 
 // judge returns a warning about the mean loss of the last steps, or "".
 func (h *Health) judge(mean float64, steps uint64) string {
+	// The first loss is unknown if the run was resumed, or if only some of its steps are seen.
+	missedStart := h.firstUntil > 2*uint64(h.window())
+	if h.jumped || missedStart {
+		return ""
+	}
+
 	switch {
-	case h.jumped, h.firstUntil > 2*uint64(h.window()): // a resumed run has no first loss, nor one of which only some steps are seen
 	case mean > min(muchHigher*h.first, h.lowest+jump*h.first):
 		h.jumped = true
 		return fmt.Sprintf("the loss has risen from %.4f to %.4f: try a third of the learning rate", h.lowest, mean)
+
 	case !h.checkedFlat && h.step >= max(steps*2/3, 3*uint64(h.window())):
-		h.checkedFlat = true // once, for noise would sooner or later look flat
+		h.checkedFlat = true // A repeated check would sooner or later take noise for a flat loss.
 		if mean < hardlyLower*h.first {
 			return ""
 		}
@@ -201,11 +234,12 @@ func (h *Health) judge(mean float64, steps uint64) string {
 	return ""
 }
 
-// SeeValidation is SeeStep for a step with an evaluation.
+// SeeValidation takes the metrics of a step with an evaluation, and returns a warning about overfitting or "".
 func (h *Health) SeeValidation(m train.Metrics) string {
 	if h.Classifies || m.Step <= h.evaluated || h.rising == risingTooLong {
 		return ""
 	}
+
 	h.evaluated = m.Step
 	switch {
 	case h.bestStep == 0 || *m.EvalLoss < h.best:
@@ -218,8 +252,12 @@ func (h *Health) SeeValidation(m train.Metrics) string {
 	if h.rising < risingTooLong {
 		return ""
 	}
+
 	name := m.LossName()
-	best := map[tasks.LossName]string{tasks.AsLoss: "lowest", tasks.AsReward: "highest"}[name]
+	best := "lowest"
+	if name == tasks.AsReward {
+		best = "highest"
+	}
 
 	remedy := "train for fewer epochs"
 	if !h.ExportsBest {

@@ -36,13 +36,14 @@ func TestHealth(t *testing.T) {
 				if tt.validation != nil && step%10 == 0 {
 					m.EvalLoss = new(tt.validation(float64(step)))
 				}
-				for range 2 { // a status may be seen twice
+				for range 2 { // A status may be seen twice.
 					got = append(got, h.SeeStep(m, 60))
 					if m.EvalLoss != nil {
 						got = append(got, h.SeeValidation(m))
 					}
 				}
 			}
+
 			got = slices.DeleteFunc(got, func(warning string) bool { return warning == "" })
 			if all := strings.Join(got, "\n"); len(got) > 1 || (tt.want == "") != (all == "") || !strings.Contains(all, tt.want) {
 				t.Errorf("%q, want one with %q", got, tt.want)

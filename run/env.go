@@ -12,15 +12,15 @@ import (
 
 // Env is the environment that a program gives to Carillon. The zero value works, and prints nothing.
 type Env struct {
-	// Backend is the compute backend: cuda, tpu, cpu (XLA) or go. "" takes the best one that works.
+	// Backend is the compute backend: cuda, tpu, cpu (XLA) or go. If it is empty, the best one that works is used.
 	Backend string
-	// Devices are the numbers of the GPUs or TPU chips to use; nil: all that pass the device test.
+	// Devices are the numbers of the GPUs or TPU chips to use. If it is nil, all that pass the device test are used.
 	Devices []int `json:",omitempty"`
 	// Offline uses only the models, datasets and XLA plugins that are on this machine.
 	Offline bool
 	// AllowPrograms runs the grader programs that a run or a server's client names. Those of the user's own recipe always run.
 	AllowPrograms bool `json:",omitempty"`
-	// OnEvent gets the progress, unless it is nil. Several goroutines may call it at once.
+	// OnEvent receives the events, and may be nil. Several goroutines may call it at once.
 	OnEvent func(Event) `json:"-"`
 }
 
@@ -34,8 +34,10 @@ func (e Env) Emit(event Event) {
 // Note emits a Note.
 func (e Env) Note(text string) { e.Emit(Note{Text: text}) }
 
-// Detail emits a Note that is a detail. summary may be "".
-func (e Env) Detail(text, summary string) { e.Emit(Note{Text: text, IsDetail: true, Summary: summary}) }
+// Detail emits a Note for logs and verbose output. Other output shows only the summary, which may be empty.
+func (e Env) Detail(text, summary string) {
+	e.Emit(Note{Text: text, IsDetail: true, Summary: summary})
+}
 
 // Progress emits a Progress.
 func (e Env) Progress(what string, done, total int) {
@@ -48,8 +50,8 @@ func (e Env) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// Hub returns the client of the Hugging Face Hub, with the settings of Python's libraries. It fetches no model that
-// is not supported.
+// Hub returns a client for the Hugging Face Hub, with the same settings as Python's libraries. The client refuses
+// to download an unsupported model.
 func (e Env) Hub() hub.Client {
 	client := hub.New(e)
 	client.Offline = client.Offline || e.Offline
@@ -57,17 +59,22 @@ func (e Env) Hub() hub.Client {
 	return client
 }
 
-// Locate replaces each name of a model by the folder of its files, which it fetches if necessary. "" and folders stay.
+// Locate replaces each model name by the directory of the model's files, which it downloads if necessary. Empty
+// names and directories are left unchanged.
 func (e Env) Locate(ctx context.Context, names ...*string) (err error) {
 	for _, name := range names {
-		if *name != "" && err == nil {
-			*name, err = e.Hub().Locate(ctx, *name)
+		if *name == "" {
+			continue
+		}
+		if *name, err = e.Hub().Locate(ctx, *name); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
-// TrainingOptions is BackendOptions for a backend that decides the bits of a job.
+// TrainingOptions returns the options for a backend that trains. They forbid a silent fallback to another backend,
+// which would give a job other bits.
 func (e Env) TrainingOptions(threads int) backend.Options {
 	o := e.BackendOptions(threads)
 	o.RequireXLA = true
@@ -77,7 +84,9 @@ func (e Env) TrainingOptions(threads int) backend.Options {
 // BackendOptions returns the options for a backend with the given number of threads; 0 is the default.
 func (e Env) BackendOptions(threads int) backend.Options {
 	o := backend.Options{Name: e.Backend, Threads: threads, Devices: e.Devices, Offline: e.Offline, Progress: e}
-	if self, err := subprocess.Self(); err == nil { // else no GPU or TPU is tried, and the backend says so
+
+	// Without a prober, the backend tries no GPU or TPU, and reports why.
+	if self, err := subprocess.Self(); err == nil {
 		o.Prober = []string{self, "probe"}
 	}
 	return o

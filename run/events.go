@@ -5,14 +5,15 @@ import (
 	"carillon/train"
 )
 
-// Event reports on a plan, a run or an evaluation: one of the types in this file.
+// Event reports the progress of a plan, a run or an evaluation. It is a Note, Warning, Progress, Started, Status,
+// Saved, RosterChanged or Stopping.
 type Event interface{ isEvent() }
 
 // Note is a human-readable message: a line, or a table.
 type Note struct {
 	Text     string
-	IsDetail bool   // only a log, or a user who asks for details, needs Text
-	Summary  string // what other users see of a detail; "": nothing
+	IsDetail bool   // whether Text is only for logs and verbose output
+	Summary  string // what other output shows instead of a detail, if anything
 }
 
 // Warning says that the result may not be what the user wants. A run keeps its warnings in its Record.
@@ -24,30 +25,30 @@ type Progress struct {
 	Done, Total int
 }
 
-// Started says that a run has its directory, and begins.
+// Started says that a run's directory exists, and that training begins.
 type Started struct {
 	Job job.ID
 	Dir string
 }
 
-// Status is the state of a run on nodes. It comes several times a second, also if nothing has changed.
+// Status is the state of a run that trains on nodes. It is emitted several times a second, even without a change.
 type Status struct {
 	State          job.State
-	Waiting        string         // what it waits for
-	Steps          uint64         // of the entire job
+	Waiting        string         // what the job is waiting for
+	Steps          uint64         // total number of steps of the job
 	Step           *train.Metrics // the newest step; nil before the first
-	ValidationLoss *float64       // of the newest evaluation
-	ValidationStep uint64         // after which that was
+	ValidationLoss *float64       // loss of the newest evaluation
+	ValidationStep uint64         // step of the newest evaluation
 	Unit           string         // what Step counts as tokens: "tokens", or "examples" if each has one label
 	Members        []string       // the nodes that train
-	Nodes          []string       // all nodes, each with its state; a single one without its name
+	Nodes          []string       // name and state of each node, or only the state if there is one node
 	Activities     []string       // the nodes that evaluate, save, or fetch the state, each with its progress
 }
 
 // Saved says that a checkpoint is complete.
 type Saved struct{ Step uint64 }
 
-// RosterChanged says why other nodes train from now on.
+// RosterChanged says that a new roster of nodes trains from now on, and why.
 type RosterChanged struct {
 	Number job.RosterNumber
 	Nodes  int

@@ -29,12 +29,14 @@ func (c Curve) LacksSignal() (fraction float64, lacks bool) {
 	return fraction, fraction > 0.95
 }
 
-// ObjectiveWarnings warns if sampled answers gave hardly any signal, or if the chosen answers have become less likely. For that it
-// compares the validation scores, or else the steps, whose examples differ.
+// ObjectiveWarnings warns if sampled answers gave hardly any signal, or if the chosen answers have become less
+// likely. It compares the validation scores before and after training if both exist. Otherwise it compares the first
+// and the last steps, with a wider margin because their examples differ.
 func (r Record) ObjectiveWarnings(c Curve) []string {
 	if withoutSignal, lacks := c.LacksSignal(); lacks {
 		return []string{fmt.Sprintf("for %.0f %% of the prompts, %s", 100*withoutSignal, NoSignal)}
 	}
+
 	before, after := c.ObjectiveMeans(metrics.ChosenLogP)
 	hasFallen := len(c) >= healthWindow && after < muchHigher*before
 	if r.Scores != nil && r.BaseScores != nil {
@@ -45,6 +47,7 @@ func (r Record) ObjectiveWarnings(c Curve) []string {
 	if !hasFallen {
 		return nil
 	}
+
 	advice := "lower the learning rate"
 	if r.Task == tasks.DPO {
 		advice += " or set rpo_alpha: 1"

@@ -14,6 +14,7 @@ func TestLessLikelyChosenAnswersGetAWarning(t *testing.T) {
 		for i := range c {
 			c[i].Objective = map[string]float64{metrics.ChosenLogP: []float64{-30, last}[i/10]}
 		}
+
 		bySteps := Record{}.ObjectiveWarnings(c)
 		byScores := Record{BaseScores: scores(-30), Scores: scores(last)}.ObjectiveWarnings(nil)
 		if len(bySteps) != want || len(byScores) != want {
@@ -30,6 +31,7 @@ func TestOnlyAFallingRewardGetsAWarning(t *testing.T) {
 			c[i].Loss = -rewards[i/40]
 			c[i].Objective = map[string]float64{metrics.MeanReward: rewards[i/40]}
 		}
+
 		got := strings.Join(Health{}.Of(c, 80), "")
 		if strings.Contains(got, "the reward has fallen") != falls || strings.Contains(got, "loss") || c.HasRisen() != falls {
 			t.Errorf("%v: %q, worse: %v", rewards, got, c.HasRisen())

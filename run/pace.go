@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Pace predicts how long a job still takes, from the time since the first step that was seen.
+// Pace estimates a job's remaining time from its speed since the first step that was seen.
 type Pace struct {
 	since time.Time
 	from  uint64
@@ -22,7 +22,7 @@ func (p *Pace) Left(now time.Time, step, steps uint64) time.Duration {
 	return now.Sub(p.since) / time.Duration(step-p.from) * time.Duration(steps-step)
 }
 
-// FormatLeft writes a time with its two largest units: 3h20m, 2m5s, 40s.
+// FormatLeft formats a duration with its two largest units: 3h20m, 2m5s, 40s.
 func FormatLeft(d time.Duration) string {
 	if d >= time.Hour {
 		return strings.TrimSuffix(d.Round(time.Minute).String(), "0s")

@@ -11,13 +11,13 @@ import (
 	"carillon/metrics"
 )
 
-// Record is the content of run.json, for all methods (run/FORMAT.md#runjson-version-1). What does not apply, or is not
-// known yet, is left out.
+// Record is the content of run.json, for all methods (run/FORMAT.md#runjson-version-1). Fields that do not apply,
+// or are not known yet, are omitted.
 type Record struct {
 	Version int             `json:"version"`
 	Job     job.ID          `json:"job"`
 	State   job.State       `json:"state"`
-	Error   string          `json:"error,omitempty"` // why it has failed
+	Error   string          `json:"error,omitempty"` // why the run has failed
 	Task    tasks.Task      `json:"task_type"`
 	Method  string          `json:"method"`
 	Recipe  json.RawMessage `json:"recipe"` // the keys that the user has set
@@ -33,18 +33,18 @@ type Record struct {
 	ExamplesSHA256  string `json:"examples_sha256,omitempty"`  // the texts, and the validation split
 	AdapterSHA256   string `json:"adapter_sha256,omitempty"`   // the exported weights
 	Digest          string `json:"digest,omitempty"`           // the final training state
-	NotReproducible bool   `json:"not_reproducible,omitempty"` // backends that compute different bits have trained it
+	NotReproducible bool   `json:"not_reproducible,omitempty"` // whether the run mixed backends that compute different bits
 
 	Examples   *Examples `json:"examples,omitempty"`
 	Trainable  int       `json:"trainable_parameters"`
-	Parameters int       `json:"parameters"` // trained or not
+	Parameters int       `json:"parameters"` // all parameters, including the frozen ones
 
-	Steps        uint64   `json:"steps"`                   // done and saved
+	Steps        uint64   `json:"steps"`                   // number of finished and saved steps
 	EarlyStopped bool     `json:"early_stopped,omitempty"` // the validation loss stopped improving
-	BestStep     uint64   `json:"best_step,omitempty"`     // the exported state, if the validation set chose it
-	Choice       *Choice  `json:"choice,omitempty"`        // if a metric other than the loss selected it
+	BestStep     uint64   `json:"best_step,omitempty"`     // the exported step, if the validation set chose it
+	Choice       *Choice  `json:"choice,omitempty"`        // the candidates, if a metric other than the loss chose BestStep
 	Loss         *float64 `json:"loss,omitempty"`          // training loss per token or example, in the last step
-	Threshold    float64  `json:"threshold,omitempty"`     // the one that the export stores
+	Threshold    float64  `json:"threshold,omitempty"`     // decision threshold that the export stores
 	// ValidationLoss is the loss in Scores. If the result was not evaluated, or is an embedding model or a
 	// reranker, it is the nodes' own measurement.
 	ValidationLoss *float64 `json:"validation_loss,omitempty"`
@@ -55,7 +55,7 @@ type Record struct {
 	Forgetting   []Forgetting    `json:"forgetting,omitempty"`    // one for each watched file
 	Samples      []Sample        `json:"samples,omitempty"`       // a language model's answers
 	Mistakes     []Sample        `json:"mistakes,omitempty"`      // the worst predictions of a classifier or a regression
-	Advice       *Advice         `json:"advice,omitempty"`        // if the model has not learned
+	Advice       *Advice         `json:"advice,omitempty"`        // what to try if the model has not learned
 	Alternative  *Advice         `json:"alternative,omitempty"`   // how to get a baseline that scores better
 	Warnings     []string        `json:"warnings,omitempty"`
 
@@ -63,23 +63,23 @@ type Record struct {
 	CrossValidation *metrics.Headline `json:"cross_validation,omitempty"`
 
 	Ended           time.Time `json:"ended,omitzero"`
-	Seconds         float64   `json:"seconds"` // from the start to the export
+	Seconds         float64   `json:"seconds"` // time from the start to the export
 	FirstStep       float64   `json:"first_step_seconds,omitempty"`
-	TokensPerSecond float64   `json:"tokens_per_second,omitempty"` // examples, if each has one label
-	BytesPerStep    float64   `json:"bytes_per_step,omitempty"`    // sent by one node, on average
+	TokensPerSecond float64   `json:"tokens_per_second,omitempty"` // tokens, or examples if each has one label
+	BytesPerStep    float64   `json:"bytes_per_step,omitempty"`    // mean traffic that one node sends
 	PeakBytes       int64     `json:"peak_bytes,omitempty"`        // highest peak memory of a node
-	Rosters         []string  `json:"rosters,omitempty"`           // why each was formed
+	Rosters         []string  `json:"rosters,omitempty"`           // the reason for each roster
 
 	Origin Origin `json:"origin,omitzero"`
 	Files  Files  `json:"files"`
 }
 
-// Origin is what a run was made of, beyond its hashes. It explains why another run differs.
+// Origin records the program, the backend and the inputs of a run. It helps to explain why two runs differ.
 type Origin struct {
-	Programs    []string          `json:"programs,omitempty"`    // the versions that began and resumed it; see Program
-	Backend     string            `json:"backend,omitempty"`     // such as cpu/amd64, if it was trained on this machine
-	Fingerprint string            `json:"fingerprint,omitempty"` // of the backend that began it, if it had nodes
-	XLAFlags    string            `json:"xla_flags,omitempty"`   // the user's, see backend.FlagsEnv
+	Programs    []string          `json:"programs,omitempty"`    // versions of the program that began and resumed the run
+	Backend     string            `json:"backend,omitempty"`     // the backend of a local run, such as cpu/amd64
+	Fingerprint string            `json:"fingerprint,omitempty"` // fingerprint of the first nodes' backend
+	XLAFlags    string            `json:"xla_flags,omitempty"`   // the user's XLA flags (backend.FlagsEnv)
 	DataFiles   map[string]string `json:"data_files,omitempty"`  // the SHA-256 of each file's examples, by its path
 	Spec        json.RawMessage   `json:"spec,omitempty"`        // job.Spec: all settings, also the derived ones
 }
@@ -88,14 +88,14 @@ type Origin struct {
 type Examples struct {
 	Train      int `json:"train"`
 	Validation int `json:"validation"`
-	Dropped    int `json:"dropped"`   // for whatever reason
-	Truncated  int `json:"truncated"` // among Train and Validation
+	Dropped    int `json:"dropped"`   // examples that were dropped for any reason
+	Truncated  int `json:"truncated"` // truncated examples among Train and Validation
 }
 
-// Choice is the checkpoints that metric_for_best_model has selected from.
+// Choice lists the checkpoints from which metric_for_best_model has selected the result.
 type Choice struct {
 	Metric string        `json:"metric"`
-	States []ScoredState `json:"states"` // by step; at least one
+	States []ScoredState `json:"states"` // at least one checkpoint, sorted by step
 }
 
 // ScoredState is an evaluated checkpoint.
@@ -105,9 +105,10 @@ type ScoredState struct {
 	Values     metrics.Values `json:"metrics"` // the metric and the loss
 }
 
-// Best returns the best state; of equal ones the earliest.
+// Best returns the checkpoint with the best score. The earliest one wins a tie.
 func (c *Choice) Best() ScoredState {
-	return slices.MaxFunc(c.States, func(a, b ScoredState) int { return metrics.Named(c.Metric).Compare(a.Values, b.Values) })
+	metric := metrics.Named(c.Metric)
+	return slices.MaxFunc(c.States, func(a, b ScoredState) int { return metric.Compare(a.Values, b.Values) })
 }
 
 // Sample is a validation example, with the model's output.
@@ -119,7 +120,7 @@ type Sample struct {
 	Base     string `json:"base_output,omitempty"`
 }
 
-// SampledGroup is the answers that a model has sampled for a prompt, with their rewards.
+// SampledGroup holds the answers that a model has sampled for a prompt, with their rewards.
 type SampledGroup struct {
 	From    string    `json:"from"` // file and line
 	Input   string    `json:"input"`
@@ -135,17 +136,17 @@ type Advice struct {
 	Command []string `json:"command,omitempty"`
 }
 
-// AllAdvice returns the run's Advice and its Alternative, as far as it has them.
+// AllAdvice returns all advice that the record has: on training again, and on getting a better baseline.
 func (r Record) AllAdvice() []*Advice {
 	return slices.DeleteFunc([]*Advice{r.Advice, r.Alternative}, func(a *Advice) bool { return a == nil })
 }
 
 // Files names a run's files, relative to its directory.
 type Files struct {
-	Recipe  string `json:"recipe"`           // with all settings
+	Recipe  string `json:"recipe"`           // the recipe with all settings
 	Export  string `json:"export,omitempty"` // the adapter or the model
 	Metrics string `json:"metrics,omitempty"`
 	Report  string `json:"report,omitempty"`
 
-	Predictions string `json:"predictions,omitempty"` // for the validation records
+	Predictions string `json:"predictions,omitempty"` // the predictions for the validation set
 }

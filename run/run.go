@@ -1,17 +1,9 @@
-// Package run is the directory of a training run: its files, its record (run.json), and the events that it emits.
+// Package run describes a training run: the files in its directory, its record (run.json), and the events that it
+// emits. It also detects signs of trouble in a run's loss curve.
 //
-// # How
-//
-// Package launch writes the record when a run begins and when it ends. Everything else learns about a run from it, and
-// guesses nothing from the names of files.
-//
-// # Failure
-//
-// A directory without run.json is not a run. The file is replaced atomically.
-//
-// # Who decides
-//
-// Nothing is decided here, except what a loss curve says about the training.
+// Package launch writes the record when a run begins and when it ends, and replaces the file atomically. All other
+// code learns about a run from the record, and guesses nothing from the names of files. A directory without run.json
+// is not a run.
 package run
 
 import (
@@ -32,7 +24,7 @@ import (
 	"carillon/train"
 )
 
-// Folders and files of a run's directory.
+// The names of the files and subdirectories in a run's directory.
 const (
 	RecordFile      = "run.json"
 	MetricsFile     = "metrics.jsonl"
@@ -47,14 +39,14 @@ const (
 // version is the version of run.json.
 const version = 2
 
-// Run is a run and its directory.
+// Run is a training run: its directory and its record.
 type Run struct {
 	Dir    string `json:"output_dir"`
 	Export string `json:"export,omitempty"` // the directory of the result; "" if the run has no result
 	Record
 }
 
-// ExportDir returns the name of the folder for a job's result.
+// ExportDir returns the name of the subdirectory for a job's result.
 func ExportDir(spec job.Spec) string {
 	if spec.ExportsFullModel() {
 		return "model"
@@ -67,7 +59,8 @@ func StoreOf(saving job.Saving) string {
 	return cmp.Or(saving.Store, filepath.Join(saving.OutputDir, StoreDir))
 }
 
-// FeatureCache returns the folder for the vectors of a classifier of method feature, and "" for other jobs.
+// FeatureCache returns the directory in which a classifier of the method "feature" caches its vectors. It returns
+// "" for other jobs.
 func FeatureCache(spec job.Spec) string {
 	if !spec.IsFitted() {
 		return ""
@@ -101,20 +94,24 @@ func Open(dir string) (*Run, error) {
 		}
 		return nil, job.BadInput(fmt.Errorf("%s is not the directory of a run: it has no %s", dir, RecordFile))
 	}
-	if err == nil {
-		err = r.parse(text)
-	}
 	if err != nil {
 		return nil, job.BadInput(fmt.Errorf("%s: %w", r.Path(RecordFile), err))
 	}
+
+	if err := r.parse(text); err != nil {
+		return nil, job.BadInput(fmt.Errorf("%s: %w", r.Path(RecordFile), err))
+	}
+
 	r.SetExport(r.Files.Export)
 	return r, nil
 }
 
 func (r *Run) parse(text []byte) error {
-	switch err := json.Unmarshal(text, &r.Record); {
-	case err != nil:
+	if err := json.Unmarshal(text, &r.Record); err != nil {
 		return err
+	}
+
+	switch {
 	case r.Version != version:
 		return fmt.Errorf("version %d; this program reads %d", r.Version, version)
 	case r.Choice != nil && len(r.Choice.States) == 0:
@@ -134,23 +131,27 @@ func (r *Run) Save() error {
 // Path returns the path of a file in the run's directory.
 func (r *Run) Path(name string) string { return filepath.Join(r.Dir, name) }
 
-// SetExport names the folder of the result, or none.
+// SetExport records the subdirectory that holds the result. An empty name means that there is no result.
 func (r *Run) SetExport(name string) {
-	r.Files.Export, r.Export = name, ""
+	r.Files.Export = name
+	r.Export = ""
 	if name != "" {
 		r.Export = r.Path(name)
 	}
 }
 
-// RecordExport makes dir the result of the run that it is in, if there is one. The scores of other weights are removed.
+// RecordExport makes dir the result of the run in its parent directory, if there is such a run. If the hash of the
+// weights has changed, it removes the scores of the earlier result.
 func RecordExport(dir, sha256 string) error {
 	if !Is(filepath.Dir(dir)) {
 		return nil
 	}
+
 	r, err := Open(filepath.Dir(dir))
 	if err != nil {
 		return err
 	}
+
 	r.SetExport(filepath.Base(dir))
 	if r.AdapterSHA256 != sha256 {
 		r.AdapterSHA256 = sha256
@@ -168,23 +169,26 @@ func RecordExport(dir, sha256 string) error {
 
 // Result returns the directory of the adapter or the model. It is an error if the run has none.
 func (r *Run) Result() (string, error) {
-	switch _, err := os.Stat(r.Export); {
-	case r.Export != "" && err != nil:
-		return "", job.BadInput(fmt.Errorf("%s: %w: its folder %s is gone", r.Dir, ErrNoResult, r.Files.Export))
-	case r.Export != "":
+	if r.Export != "" {
+		if _, err := os.Stat(r.Export); err != nil {
+			return "", job.BadInput(fmt.Errorf("%s: %w: its folder %s is gone", r.Dir, ErrNoResult, r.Files.Export))
+		}
 		return r.Export, nil
-	case r.State == job.Failed:
+	}
+
+	if r.State == job.Failed {
 		return "", job.BadInput(fmt.Errorf("%s: the run has failed: %s", r.Dir, r.Error))
-	case r.State == job.Running:
+	}
+	if r.State == job.Running {
 		return "", job.BadInput(fmt.Errorf("%s: %w: it is still running, or was killed", r.Dir, ErrNoResult))
 	}
 	return "", job.BadInput(fmt.Errorf("%s: %w: it was stopped after step %d", r.Dir, ErrNoResult, r.Steps))
 }
 
-// ErrNoResult is in the chain of Result's error.
+// ErrNoResult means that a run has not finished, or that its result was deleted.
 var ErrNoResult = errors.New("the run has no result")
 
-// ResultIn returns the result of the run in dir, and any other name unchanged.
+// ResultIn returns the directory of the result if dir is a run. Otherwise it returns dir unchanged.
 func ResultIn(dir string) (string, error) {
 	if !Is(dir) {
 		return dir, nil
@@ -196,7 +200,7 @@ func ResultIn(dir string) (string, error) {
 	return r.Result()
 }
 
-// Settings returns the run's recipe with all settings. It trains into the run's directory, wherever that is now.
+// Settings returns the run's recipe with all settings. Its output_dir is the run's current directory.
 func (r *Run) Settings() (recipe.Recipe, error) {
 	saved, err := recipe.Load(r.Path(r.Files.Recipe))
 	if err != nil {
@@ -209,8 +213,8 @@ func (r *Run) Settings() (recipe.Recipe, error) {
 	return saved.With(append(r.movedPaths(saved.Spec()), "output_dir="+r.Dir)...)
 }
 
-// movedPaths returns changes that put the paths as the user wrote them in the place of those that are gone, as they
-// are when a project's folder has moved.
+// movedPaths returns recipe changes for the absolute paths that no longer exist, as after moving a project. Each
+// change restores the path as the user wrote it.
 func (r *Run) movedPaths(saved job.Spec) (changes []string) {
 	var written struct {
 		Base  string          `json:"base_model"`
@@ -220,12 +224,14 @@ func (r *Run) movedPaths(saved job.Spec) (changes []string) {
 		Store string          `json:"store"`
 		Watch string          `json:"watch"`
 	}
-	_ = json.Unmarshal(r.Recipe, &written) // without it nothing changes
+	_ = json.Unmarshal(r.Recipe, &written) // An unreadable recipe gives no changes.
+
 	add := func(key, value string, saved ...job.Dataset) {
 		if value != "" && slices.ContainsFunc(saved, isGone) {
 			changes = append(changes, key+"="+value)
 		}
 	}
+
 	add("base_model", written.Base, job.Dataset{Path: saved.BaseModel})
 	add("init_from", written.Init, job.Dataset{Path: saved.InitFrom})
 	add("store", written.Store, job.Dataset{Path: saved.Store})
@@ -240,7 +246,7 @@ func isGone(d job.Dataset) bool {
 	return filepath.IsAbs(d.Path) && len(matches) == 0
 }
 
-// Curve returns the steps in metrics.jsonl; none if there is no such file.
+// Curve reads the steps in metrics.jsonl. The curve is empty if that file does not exist.
 func (r *Run) Curve() (Curve, error) {
 	steps, err := train.ReadMetrics(r.Path(MetricsFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -255,8 +261,8 @@ func RecipeFile(id job.ID) string {
 	return string(cmp.Or(name, id)) + ".yaml"
 }
 
-// WriteRecipe writes a recipe with all settings to dir, and returns the file's name. spec was resolved from r. The paths
-// work from any directory.
+// WriteRecipe writes a recipe with all settings to dir, and returns the file's name. spec must have been resolved
+// from r. The paths in the file work from any directory.
 func WriteRecipe(dir string, id job.ID, r recipe.Recipe, spec job.Spec) (name string, err error) {
 	all, chosen := r.Complete(spec)
 
@@ -288,8 +294,12 @@ func WriteRecipe(dir string, id job.ID, r recipe.Recipe, spec job.Spec) (name st
 
 // absoluteDir returns the absolute path of a directory that exists, and any other name or address unchanged.
 func absoluteDir(name string) string {
+	if _, err := os.Stat(name); err != nil {
+		return name
+	}
+
 	path, err := filepath.Abs(name)
-	if _, missing := os.Stat(name); err != nil || missing != nil {
+	if err != nil {
 		return name
 	}
 	return path
@@ -298,7 +308,7 @@ func absoluteDir(name string) string {
 func withAbsolutePaths(datasets []job.Dataset) []job.Dataset {
 	datasets = slices.Clone(datasets)
 	for i, d := range datasets {
-		matches, _ := filepath.Glob(d.Path) // without any, it is a name on the hub
+		matches, _ := filepath.Glob(d.Path) // A path without matches may be a name on the Hub.
 		if path, err := filepath.Abs(d.Path); err == nil && len(matches) > 0 {
 			datasets[i].Path = path
 		}
@@ -306,7 +316,7 @@ func withAbsolutePaths(datasets []job.Dataset) []job.Dataset {
 	return datasets
 }
 
-// Around returns the run in a directory, or the one whose result that is, or nil.
+// Around returns the run in dir, or else the run in the parent of dir. It returns nil if there is neither.
 func Around(dir string) *Run {
 	if r, err := Open(dir); err == nil {
 		return r
@@ -317,10 +327,14 @@ func Around(dir string) *Run {
 
 // TrainedOn reports whether a file is one of the run's datasets.
 func (r *Run) TrainedOn(file string) bool {
-	recipe, _ := r.Settings() // one that cannot be read has no datasets
 	info, err := os.Stat(file)
-	return err == nil && slices.ContainsFunc(recipe.Spec().Datasets, func(d job.Dataset) bool {
-		its, err := os.Stat(d.Path)
-		return err == nil && os.SameFile(info, its)
+	if err != nil {
+		return false
+	}
+
+	settings, _ := r.Settings() // An unreadable recipe has no datasets.
+	return slices.ContainsFunc(settings.Spec().Datasets, func(d job.Dataset) bool {
+		datasetInfo, err := os.Stat(d.Path)
+		return err == nil && os.SameFile(info, datasetInfo)
 	})
 }

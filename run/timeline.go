@@ -22,7 +22,7 @@ type Incident struct {
 	Step uint64       `json:"step"` // the number of steps that were finished
 	Time time.Time    `json:"time"`
 
-	Roster job.RosterNumber `json:"roster,omitzero"` // the roster with which it takes effect, if any
+	Roster job.RosterNumber `json:"roster,omitzero"` // the roster with which the event takes effect, if any
 	Node   job.NodeID       `json:"node,omitempty"`
 	Name   string           `json:"name,omitempty"` // the node's name, which it keeps when it is restarted
 	Text   string           `json:"text,omitempty"` // a sentence about a roster or a leader
@@ -35,12 +35,12 @@ type IncidentKind string
 const (
 	RosterFormed    IncidentKind = "roster"
 	NodeJoined      IncidentKind = "joined"
-	NodeLeft        IncidentKind = "left" // in an orderly way, so that no step was repeated
-	NodeLost        IncidentKind = "lost" // it died, hung or could not be reached
+	NodeLeft        IncidentKind = "left" // The node left in an orderly way, so no step was repeated.
+	NodeLost        IncidentKind = "lost" // The node died, hung or could not be reached.
 	LeaderKilled    IncidentKind = "leader_killed"
 	LeaderElected   IncidentKind = "leader_elected"
 	CheckpointSaved IncidentKind = "checkpoint"
-	JobEnded        IncidentKind = "ended" // all nodes stop; the job may be resumed later
+	JobEnded        IncidentKind = "ended" // All nodes stop. The job may be resumed later.
 )
 
 // Members returns the NodeJoined incidents of the nodes that still train at the end of the timeline.
@@ -60,8 +60,9 @@ func (t Timeline) Members() []Incident {
 	return members
 }
 
-// AlignedWith returns a copy in which each roster begins where the curve says. The leader announces a planned roster some steps
-// before that. A roster keeps its step if the curve lacks its beginning.
+// AlignedWith returns a copy of the timeline in which each roster's events have the step at which the roster really
+// began to train, because the leader announces a planned roster some steps early. Events keep their step if the curve
+// lacks the beginning of their roster.
 func (t Timeline) AlignedWith(curve Curve) Timeline {
 	begins := map[job.RosterNumber]uint64{}
 	for i := 1; i < len(curve); i++ {
@@ -108,7 +109,8 @@ func (r *Run) AppendToTimeline(incidents []Incident) error {
 	}
 
 	var text bytes.Buffer
-	if endsInsideLine(file) { // A crash has truncated it.
+	if endsInsideLine(file) {
+		// A crash has truncated the last line.
 		text.WriteByte('\n')
 	}
 	for _, incident := range incidents {
@@ -122,8 +124,8 @@ func (r *Run) AppendToTimeline(incidents []Incident) error {
 }
 
 func endsInsideLine(file *os.File) bool {
-	if _, err := file.Seek(-1, io.SeekEnd); err != nil { // It is empty.
-		return false
+	if _, err := file.Seek(-1, io.SeekEnd); err != nil {
+		return false // The file is empty.
 	}
 
 	last, _ := io.ReadAll(file)

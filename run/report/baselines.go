@@ -12,8 +12,8 @@ import (
 	"carillon/run"
 )
 
-// alternativeLines returns the scores of a classifier's or a regression's cheap alternatives, or says which of them
-// are missing.
+// alternativeLines returns the scores of the baselines that were fitted for a classifier or a regression, or says
+// which baselines are missing from the comparison.
 func alternativeLines(s metrics.Scores) []string {
 	hasColumn := s.Baseline != nil && s.Baseline.Examples > 0
 	isColumn := func(c metrics.Comparison) bool { return c.Alternative == metrics.Column }
@@ -26,7 +26,7 @@ func alternativeLines(s metrics.Scores) []string {
 		return fittedLines(s)
 	}
 
-	// Only a win claims too much without them.
+	// Missing baselines matter only if the verdict says that the model wins.
 	if s.Task.LabelsTexts() && s.Strongest().Standing == metrics.Better {
 		return []string{"the verdict leaves out TF-IDF and the frozen embeddings: only a single run's validation set is scored with them"}
 	}
@@ -50,7 +50,9 @@ func fittedLines(s metrics.Scores) []string {
 	}
 
 	lines := []string{strings.Join(scores, ", and ")}
-	if c := s.Strongest(); c.Alternative == metrics.TFIDF && c.Gain() < 0 && !canSaveTFIDF(s.Task) {
+	strongest := s.Strongest()
+	tfidfWins := strongest.Alternative == metrics.TFIDF && strongest.Gain() < 0
+	if tfidfWins && !canSaveTFIDF(s.Task) {
 		lines = append(lines, "TF-IDF cannot be saved for this task; to use it, fit a linear model on scikit-learn's TfidfVectorizer")
 	}
 	return lines
@@ -66,7 +68,8 @@ func verdictLines(s metrics.Scores) []string {
 	return []string{s.Verdict()}
 }
 
-// AdviseAlternative says how to get the strongest alternative, if it has a better score than the model. Otherwise it returns nil.
+// AdviseAlternative says how to get the strongest baseline if that scores better than the model, and otherwise
+// returns nil.
 func (t Training) AdviseAlternative() *run.Advice {
 	if t.Scores == nil || t.Scores.Strongest().Gain() >= 0 {
 		return nil

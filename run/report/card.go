@@ -19,25 +19,28 @@ import (
 	"carillon/run"
 )
 
-// Card returns the page that describes a result on the Hugging Face Hub (https://huggingface.co/docs/hub/model-cards). name is
-// the repository's, and dir an adapter or a model. If it is in a run's output directory, the card has the run's settings
-// and scores, but not where the data is.
+// Card returns a model card for the Hugging Face Hub (https://huggingface.co/docs/hub/model-cards). name is the name
+// of the repository, and dir holds an adapter or a model. If dir is part of a run, the card includes the run's
+// settings and scores, but not the paths of its data.
 func Card(ctx context.Context, name, dir string) (string, error) {
 	r, err := inspect.Open(ctx, dir)
 	if err != nil {
 		return "", err
 	}
+
 	saved, scores := ofRun(filepath.Dir(filepath.Clean(dir)))
 	spec := saved.Spec()
 	task := cmp.Or(r.Task, spec.TaskType)
+
 	base, revision := hub.SplitRevision(r.Base)
 	if base == "" {
 		base, revision = hub.SplitRevision(hub.Portable(spec.BaseModel))
 	}
 	if _, ok := hub.ParseName(hub.Model, base); !ok {
-		base = "" // a folder of this machine
+		base = "" // The base model is a local directory, which is of no use to readers.
 	}
-	input, _ := export.ReadInputFormat(dir) // inspect has read the file
+
+	input, _ := export.ReadInputFormat(dir) // inspect.Open has already read this file.
 	library := "transformers"
 	what := "A model"
 	if r.Kind == inspect.Adapter {
@@ -53,6 +56,7 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 	case task.Output() == tasks.Vector, input.Embeddings > 0:
 		library = "sentence-transformers"
 	}
+
 	facts := map[string]any{"library_name": library, "tags": []string{"carillon", "fine-tuned"}}
 	if base != "" {
 		facts["base_model"] = base
@@ -65,8 +69,11 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	var b strings.Builder
-	fmt.Fprintf(&b, "---\n%s---\n\n# %s\n\n%s, trained with Carillon.\n\n", head, name[strings.Index(name, "/")+1:], what)
+	shortName := name[strings.Index(name, "/")+1:]
+	fmt.Fprintf(&b, "---\n%s---\n\n# %s\n\n%s, trained with Carillon.\n\n", head, shortName, what)
+
 	row := func(name, value string) {
 		if value != "" {
 			fmt.Fprintf(&b, "| %s | %s |\n", name, value)
@@ -82,18 +89,22 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 	row("scores", scores)
 	row("parameters", fmt.Sprint(r.Parameters))
 	row("SHA-256 of the weights", "`"+r.SHA256+"`")
-	if r.Kind == inspect.Classifier {
+
+	switch {
+	case r.Kind == inspect.Classifier:
 		fmt.Fprintf(&b, "\n## Use it\n\n    carillon predict %s 'Some text'\n", name)
-	} else if input.Embeddings > 0 {
+	case input.Embeddings > 0:
 		fmt.Fprintf(&b, "\n## Use it\n\n```python\n%s```\n", pooledUsage(name, r, input))
-	} else if task.HF().Class != "" {
+	case task.HF().Class != "":
 		fmt.Fprintf(&b, "\n## Use it\n\n```python\n%s```\n", usage(library, task, name, base, r))
 		b.WriteString(thresholdUsage(r, name, base))
 	}
+
 	if input.ChatTemplateKwargs != "" {
 		fmt.Fprintf(&b, "\nPass these variables to `apply_chat_template`, or as `chat_template_kwargs` to a server:\n\n    %s\n",
 			input.ChatTemplateKwargs)
 	}
+
 	if spec.Method != "" {
 		settings, err := settingsOf(saved)
 		if err != nil {
@@ -107,7 +118,8 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 
 // usage returns the lines of Python that open a result with its library.
 func usage(library string, task tasks.Task, name, base string, r inspect.Report) string {
-	if r.Multimodal && !task.HasHead() { // AutoModelForCausalLM may make a class whose modules have other names
+	if r.Multimodal && !task.HasHead() {
+		// AutoModelForCausalLM may choose a class whose modules have other names.
 		const load = "from transformers import AutoModelForImageTextToText\n\nmodel = AutoModelForImageTextToText.from_pretrained(%q)\n"
 		if library != "peft" {
 			return fmt.Sprintf(load, name)
@@ -115,6 +127,7 @@ func usage(library string, task tasks.Task, name, base string, r inspect.Report)
 		return fmt.Sprintf("from peft import PeftModel\n"+load+"model = PeftModel.from_pretrained(model, %q)\n", cmp.Or(base, "BASE MODEL"),
 			name)
 	}
+
 	classes := len(r.Labels)
 	loader := task.HF().Class
 	number := ""
@@ -128,10 +141,12 @@ func usage(library string, task tasks.Task, name, base string, r inspect.Report)
 		number = fmt.Sprintf(", num_labels=%d", classes)
 	case tasks.Number:
 		number = ", num_labels=1"
-		if task == tasks.Reranker && (r.Kind != inspect.Adapter || job.MethodNamed(r.Method).Merges) {
+		canMerge := r.Kind != inspect.Adapter || job.MethodNamed(r.Method).Merges
+		if task == tasks.Reranker && canMerge {
 			return fmt.Sprintf("from sentence_transformers import CrossEncoder\n\nmodel = CrossEncoder(%q%s)\n", name, number)
 		}
 	}
+
 	switch library {
 	case "peft":
 		return fmt.Sprintf("from peft import AutoPeftModel%s\n\nmodel = AutoPeftModel%[1]s.from_pretrained(%q%s)\n", loader, name, number)
@@ -143,7 +158,7 @@ func usage(library string, task tasks.Task, name, base string, r inspect.Report)
 	return fmt.Sprintf("from transformers import AutoModel%s\n\nmodel = AutoModel%[1]s.from_pretrained(%q)\n", loader, name)
 }
 
-// ofRun returns the recipe of the run in dir, and its scores as text; nothing if dir is not a run.
+// ofRun returns the recipe of the run in dir, and its scores as text. Both are empty if dir is not a run.
 func ofRun(dir string) (saved recipe.Recipe, scores string) {
 	r, err := run.Open(dir)
 	if err != nil {
@@ -154,7 +169,8 @@ func ofRun(dir string) (saved recipe.Recipe, scores string) {
 		saved = settings
 	}
 	if trained, err := recipe.DecodeSpec(r.Origin.Spec); err == nil && trained.HeadLearningRate > 0 {
-		// The recipe has a chosen rate only as a comment. A rate that was trained with is valid.
+		// The saved recipe has an automatically chosen rate only as a comment. With cannot fail, because the run
+		// has trained with this rate.
 		saved, _ = saved.With(fmt.Sprint("head_learning_rate=", trained.HeadLearningRate))
 	}
 
@@ -180,10 +196,10 @@ func settingsOf(r recipe.Recipe) (string, error) {
 	return string(text), err
 }
 
-// CardFile is the name of a card.
+// CardFile is the file name of a model card.
 const CardFile = "README.md"
 
-// HasCard reports whether somebody has written a card already.
+// HasCard reports whether dir already has a model card.
 func HasCard(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, CardFile))
 	return err == nil

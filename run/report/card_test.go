@@ -16,6 +16,7 @@ func TestACardNamesNoLocalFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	settings, err := settingsOf(recipe)
 	if err != nil || strings.Contains(settings, "/home/ann") {
 		t.Errorf("error %v; the card has these settings:\n%s", err, settings)

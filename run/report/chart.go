@@ -2,7 +2,6 @@ package report
 
 import (
 	"bytes"
-	"cmp"
 	"image/color"
 	"math"
 	"slices"
@@ -18,71 +17,36 @@ import (
 )
 
 var (
-	pale = color.RGBA{
-		R: 190,
-		G: 210,
-		B: 235,
-		A: 255,
-	}
-	blue = color.RGBA{
-		R: 30,
-		G: 100,
-		B: 190,
-		A: 255,
-	}
-	orange = color.RGBA{
-		R: 225,
-		G: 110,
-		B: 20,
-		A: 255,
-	}
-	green = color.RGBA{
-		R: 40,
-		G: 150,
-		B: 90,
-		A: 255,
-	}
-	purple = color.RGBA{
-		R: 150,
-		G: 80,
-		B: 170,
-		A: 255,
-	}
-	red = color.RGBA{
-		R: 190,
-		G: 50,
-		B: 70,
-		A: 255,
-	}
-	gray = color.RGBA{
-		R: 90,
-		G: 90,
-		B: 90,
-		A: 255,
-	}
+	pale   = color.RGBA{R: 190, G: 210, B: 235, A: 255}
+	blue   = color.RGBA{R: 30, G: 100, B: 190, A: 255}
+	orange = color.RGBA{R: 225, G: 110, B: 20, A: 255}
+	green  = color.RGBA{R: 40, G: 150, B: 90, A: 255}
+	purple = color.RGBA{R: 150, G: 80, B: 170, A: 255}
+	red    = color.RGBA{R: 190, G: 50, B: 70, A: 255}
+	gray   = color.RGBA{R: 90, G: 90, B: 90, A: 255}
 
 	// inks colors the series of a chart, in turn.
 	inks = []color.Color{blue, orange, green, purple, red, gray}
 )
 
-// font is the one that the layout is made for. Few machines have it, but Arial and Helvetica are as wide.
+// font is the typeface that the layout is computed for. Few machines have it, but Arial and Helvetica are as wide.
 const font = "Liberation Sans"
 
 // Chart is a plot of measurements.
 type Chart struct {
-	X, Y   string    // what the axes show
-	Ticks  []float64 // the values of X that are marked; nil: round numbers
-	Names  []string  // instead of Ticks: the names of the places X = 0, 1, ...; the points are then not joined
+	X, Y   string    // labels of the axes
+	Ticks  []float64 // positions of the ticks on the X axis, or nil for round numbers
+	Names  []string  // labels for X = 0, 1, ... on a categorical axis, whose points are not joined
 	Series []Series
 
 	machines machinePanel
 }
 
-// Series is points of one color, joined by a line.
+// Series is a sequence of points of one color, joined by a line.
 type Series struct {
-	Name   string // in the legend; "": not in it
-	Pale   bool   // it is only the background of the others
-	Dense  bool   // it has too many points to mark, so only its line is drawn
+	Name   string // label in the legend, or "" for none
+	Pale   bool   // draw the series as a background for the others
+	Dense  bool   // draw only the line, because there are too many points to mark
 	Points []Point
 }
 
@@ -95,15 +59,27 @@ type Point struct {
 // SVG draws the chart.
 func (c Chart) SVG() ([]byte, error) { return c.draw(18 * vg.Centimeter) }
 
-// HTML draws the chart twice, for wide screens and for phones. The style of the template head shows one of them.
+// HTML draws the chart twice, for wide screens and for phones. The CSS in the template "head" shows one of them.
 func (c Chart) HTML() ([]byte, error) {
-	wide, err1 := c.SVG()
-	narrow, err2 := c.draw(9 * vg.Centimeter)
-	return slices.Concat(withoutDeclaration(wide), withoutDeclaration(narrow)), cmp.Or(err1, err2)
+	wide, err := c.SVG()
+	if err != nil {
+		return nil, err
+	}
+
+	narrow, err := c.draw(9 * vg.Centimeter)
+	if err != nil {
+		return nil, err
+	}
+	return slices.Concat(withoutDeclaration(wide), withoutDeclaration(narrow)), nil
 }
 
 // withoutDeclaration removes the XML declaration of an SVG file.
-func withoutDeclaration(svg []byte) []byte { return svg[max(0, bytes.Index(svg, []byte("<svg"))):] }
+func withoutDeclaration(svg []byte) []byte {
+	if start := bytes.Index(svg, []byte("<svg")); start >= 0 {
+		return svg[start:]
+	}
+	return svg
+}
 
 func (c Chart) draw(width vg.Length) ([]byte, error) {
 	p := newPlot(c.X, c.Y)
@@ -118,6 +94,7 @@ func (c Chart) draw(width vg.Length) ([]byte, error) {
 			return nil, err
 		}
 	}
+
 	c.layOut(p)
 	return c.render(p, width)
 }
@@ -136,7 +113,10 @@ func (c Chart) layOut(p *plot.Plot) {
 	if ticks != nil {
 		p.X.Tick.Marker = ticks
 	}
-	p.Legend.Left = c.Ticks != nil // such curves rise, and a dot of the legend would look like their end
+
+	// Charts with their own ticks show rising curves. On the right, a dot of the legend would look like a curve's end.
+	p.Legend.Left = c.Ticks != nil
+
 	height := p.Y.Max - p.Y.Min
 	entries := 0.0
 	for _, s := range c.Series {
@@ -149,6 +129,10 @@ func (c Chart) layOut(p *plot.Plot) {
 }
 
 func (s Series) draw(p *plot.Plot, ink color.Color, joined bool) error {
+	if len(s.Points) == 0 {
+		return nil
+	}
+
 	var points struct {
 		plotter.XYs
 		plotter.YErrors
@@ -160,12 +144,17 @@ func (s Series) draw(p *plot.Plot, ink color.Color, joined bool) error {
 		points.XYs = append(points.XYs, plotter.XY{X: at.X, Y: at.Value})
 		points.YErrors = append(points.YErrors, struct{ Low, High float64 }{Low: at.Value - at.Low, High: at.High - at.Value})
 	}
+
 	line, dots, err := plotter.NewLinePoints(points.XYs)
-	if err != nil || len(s.Points) == 0 {
+	if err != nil {
 		return err
 	}
 	bars := &plotter.YErrorBars{XYs: points.XYs, YErrors: points.YErrors, LineStyle: draw.LineStyle{Color: ink, Width: 1}}
-	line.Color, line.Width, dots.Color, dots.Shape = ink, 1.5, ink, draw.CircleGlyph{}
+	line.Color = ink
+	line.Width = 1.5
+	dots.Color = ink
+	dots.Shape = draw.CircleGlyph{}
+
 	var symbol plot.Thumbnailer = line
 	if !s.Dense {
 		p.Add(bars, dots)
@@ -175,31 +164,36 @@ func (s Series) draw(p *plot.Plot, ink color.Color, joined bool) error {
 		p.Add(line)
 	}
 	if s.Name != "" {
-		p.Legend.Add(s.Name+"  ", symbol) // the spaces keep a wider font off the symbol
+		p.Legend.Add(s.Name+"  ", symbol) // The spaces keep a wider font from touching the symbol.
 	}
 	return nil
 }
 
 func newPlot(x, y string) *plot.Plot {
 	p := plot.New()
-	p.X.Label.Text, p.Y.Label.Text, p.Legend.Top, p.Legend.Padding = x, y, true, 2
-	p.X.Tick.Marker, p.Y.Tick.Marker = plainTicks{}, plainTicks{}
-	for _, style := range []*draw.TextStyle{
-		&p.X.Label.TextStyle, &p.Y.Label.TextStyle, &p.X.Tick.Label, &p.Y.Tick.Label, &p.Legend.TextStyle,
-	} {
+	p.X.Label.Text = x
+	p.Y.Label.Text = y
+	p.X.Tick.Marker = plainTicks{}
+	p.Y.Tick.Marker = plainTicks{}
+	p.Legend.Top = true
+	p.Legend.Padding = 2
+
+	styles := []*draw.TextStyle{&p.X.Label.TextStyle, &p.Y.Label.TextStyle, &p.X.Tick.Label, &p.Y.Tick.Label, &p.Legend.TextStyle}
+	for _, style := range styles {
 		style.Font.Variant = "Sans"
 		style.Font.Size = 11
 	}
 	return p
 }
 
-// plainTicks are the usual ticks, without zeros after the point.
+// plainTicks places the default ticks, and labels them without trailing zeros.
 type plainTicks struct{}
 
 func (plainTicks) Ticks(low, high float64) []plot.Tick {
 	ticks := plot.DefaultTicks{}.Ticks(low, high)
 	for i, t := range ticks {
-		if !t.IsMinor() { // the usual label may have too few digits to differ from the next
+		if !t.IsMinor() {
+			// The default label may have too few digits to differ from the next one.
 			ticks[i].Label = strconv.FormatFloat(math.Round(t.Value*1e12)/1e12, 'g', 7, 64)
 		}
 	}
@@ -208,7 +202,7 @@ func (plainTicks) Ticks(low, high float64) []plot.Tick {
 
 func (c Chart) render(p *plot.Plot, width vg.Length) ([]byte, error) {
 	canvas := vgsvg.New(width, 7*vg.Centimeter+c.machines.height())
-	area := draw.Crop(draw.New(canvas), 0, -2*vg.Millimeter, 0, 0) // a wider font needs room for the last tick
+	area := draw.Crop(draw.New(canvas), 0, -2*vg.Millimeter, 0, 0) // A wider font needs room for the last tick's label.
 
 	if len(c.machines.rows) == 0 {
 		p.Draw(area)

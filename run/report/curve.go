@@ -11,8 +11,8 @@ import (
 	"carillon/train"
 )
 
-// Curve is the chart of the losses of all steps. The training loss is overlaid with its moving average, because small batches
-// are noisy.
+// Curve returns the chart of the losses of all steps. The training loss is overlaid with its moving average, because
+// small batches are noisy.
 func Curve(steps []train.Metrics) Chart {
 	var trained, validation []Point
 	name := tasks.AsLoss
@@ -23,6 +23,7 @@ func Curve(steps []train.Metrics) Chart {
 			validation = append(validation, Point{X: float64(m.Step), Estimate: metrics.Estimate{Value: name.Of(*m.EvalLoss)}})
 		}
 	}
+
 	return Chart{X: "step", Y: string(name), Series: []Series{
 		{Pale: true, Dense: true, Points: trained},
 		{Name: "training", Dense: true, Points: movingMean(trained, min(100, len(trained)/20))},
@@ -30,8 +31,7 @@ func Curve(steps []train.Metrics) Chart {
 	}}
 }
 
-// WithMachines returns a chart of Curve with a row under it for each node, for the leader and for the checkpoints. There must
-// be at least one step.
+// WithMachines adds rows for the nodes, the leader and the checkpoints under a loss chart. steps must not be empty.
 func (c Chart) WithMachines(steps run.Curve, timeline run.Timeline) Chart {
 	c.machines = newMachinePanel(timeline.AlignedWith(steps), steps[len(steps)-1].Step)
 	return c
@@ -55,6 +55,7 @@ func objectiveLines(steps run.Curve) (lines []string) {
 	if len(steps) == 0 {
 		return nil
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(steps[0].Objective)) {
 		first, last := steps.ObjectiveMeans(name)
 		lines = append(lines, fmt.Sprintf("%s: from %.4f to %.4f", name, first, last))

@@ -11,9 +11,10 @@ import (
 	"carillon/internal/texttable"
 )
 
-// Document is a human-readable result, such as that of a sweep or an audit. A terminal and a page show the same words.
+// Document is a human-readable result, such as that of a sweep or an audit. It can be printed to a terminal, or
+// written as an HTML page.
 type Document struct {
-	Title    string // only on the page
+	Title    string // shown only on the HTML page
 	Sections []Section
 }
 
@@ -22,20 +23,20 @@ type Section struct {
 	Heading  string
 	Text     []string // paragraphs
 	Warnings []string
-	Chart    *Chart // only on the page
+	Chart    *Chart // shown only on the HTML page
 	Picture  string // the name of a file for the Chart, beside the page
 	Table    *Table
 	Notes    []string // footnotes
 }
 
-// Table is rows of cells. The first Texts columns are words, the others numbers.
+// Table is a table with headings. Its first Texts columns hold text, and the others hold numbers.
 type Table struct {
 	Head  []string
 	Rows  [][]string
 	Texts int
 }
 
-// IsText reports whether a column has words.
+// IsText reports whether a column holds text instead of numbers.
 func (t *Table) IsText(column int) bool { return column < t.Texts }
 
 // WithoutEmptyColumns returns the table without the columns of numbers that no row fills.
@@ -44,7 +45,9 @@ func (t Table) WithoutEmptyColumns() *Table {
 		if slices.ContainsFunc(t.Rows, func(row []string) bool { return row[i] != "" }) {
 			continue
 		}
-		t.Head, t.Rows = slices.Concat(t.Head[:i], t.Head[i+1:]), slices.Clone(t.Rows)
+
+		t.Head = slices.Concat(t.Head[:i], t.Head[i+1:])
+		t.Rows = slices.Clone(t.Rows)
 		for k, row := range t.Rows {
 			t.Rows[k] = slices.Concat(row[:i], row[i+1:])
 		}
@@ -72,6 +75,7 @@ func (d Document) String() string {
 		if s.Table != nil {
 			lines = append(lines, s.Table.String())
 		}
+
 		lines = slices.DeleteFunc(append(lines, s.Notes...), func(line string) bool { return line == "" })
 		if len(lines) > 0 {
 			sections = append(sections, strings.Join(lines, "\n")+"\n")
@@ -86,13 +90,16 @@ func (d Document) Write(path string) error {
 	if err := pages.ExecuteTemplate(&page, "document.html", d); err != nil {
 		return err
 	}
+
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
+
 	for _, s := range d.Sections {
 		if s.Chart == nil || s.Picture == "" {
 			continue
 		}
+
 		svg, err := s.Chart.SVG()
 		if err != nil {
 			return err
@@ -101,5 +108,6 @@ func (d Document) Write(path string) error {
 			return err
 		}
 	}
+
 	return durable.WriteFile(path, page.Bytes(), 0o644)
 }

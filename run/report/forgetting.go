@@ -13,7 +13,7 @@ import (
 	"carillon/run"
 )
 
-// forgettingLines has a line for each watched file.
+// forgettingLines returns a line for each watched file.
 func forgettingLines(r run.Record) (lines []string) {
 	for _, f := range r.Forgetting {
 		lines = append(lines, fmt.Sprintf("forgetting on %s: %s", watchedName(f), Forgotten(f)))
@@ -28,7 +28,7 @@ func watchedName(f run.Forgetting) string {
 	return filepath.Base(f.File)
 }
 
-// ownScores are the scores of a watched task that are shown. A file has those of its task.
+// ownScores are the metrics besides the loss that are shown for a watched file, if its task has them.
 var ownScores = []string{metrics.Accuracy, metrics.MacroF1, metrics.EntityF1, metrics.MAE, metrics.ExactMatch, metrics.RougeL}
 
 // Forgotten says in one line how a model has changed on a watched file.
@@ -39,11 +39,13 @@ func Forgotten(f run.Forgetting) string {
 			parts = append(parts, metrics.Named(key).Name+" "+beforeAndAfter(key, f))
 		}
 	}
+
 	loss := "loss " + beforeAndAfter(metrics.Loss, f)
 	if f.LossChange != nil {
 		loss += " (" + signedChange(*f.LossChange) + ")"
 	}
 	parts = append(parts, loss)
+
 	if f.KL != nil {
 		parts = append(parts, fmt.Sprintf("KL divergence %.3f nats per token", f.KL.Value))
 	}
@@ -95,12 +97,14 @@ func notWatched(f run.Forgetting) (text string) {
 // job's watch_limit, and otherwise "".
 func ForgettingWarning(objective job.Objective, tuning job.Tuning, watchLimit float64, f run.Forgetting) string {
 	limit := watchLimit
-	if objective.TaskType.HasHead() && !objective.TaskType.HasClasses() { // its loss has the targets' unit
+	if objective.TaskType.HasHead() && !objective.TaskType.HasClasses() {
+		// This loss depends on the scale of the targets, so the limit is relative to the earlier loss.
 		limit *= f.Before[metrics.Loss]
 	}
 	if f.LossChange == nil || f.LossChange.Value <= limit {
 		return ""
 	}
+
 	return fmt.Sprintf("the model forgets: its loss on %s has grown by %.3g, above watch_limit %v; if it must keep that skill, %s",
 		watchedName(f), f.LossChange.Value, watchLimit, strings.Join(remedies(objective, tuning), ", or "))
 }
@@ -111,7 +115,9 @@ func remedies(objective job.Objective, tuning job.Tuning) (all []string) {
 	} else if recipe.Accepts(objective.TaskType, "kl_weight") {
 		all = append(all, "set kl_weight: 1")
 	}
-	if objective.TaskType.ComparesAnswers() { // it can only replay records like its own
+
+	if objective.TaskType.ComparesAnswers() {
+		// These tasks can replay only records of their own kind.
 		all = append(all, "lower the learning rate")
 	} else {
 		all = append(all, "replay such data during training")
@@ -124,25 +130,32 @@ func remedies(objective job.Objective, tuning job.Tuning) (all []string) {
 	return all
 }
 
-// forgettingChart draws the curves of the watched files. It has no series if none has a curve.
+// forgettingChart returns the chart of the watched files' losses by step. It omits files without a curve.
 func forgettingChart(all []run.Forgetting) Chart {
 	c := Chart{X: "step", Y: "change of loss"}
 	for _, f := range all {
 		change := Series{Name: "change of loss on " + watchedName(f)}
 		kl := Series{Name: "KL divergence on " + watchedName(f)}
 		for _, d := range f.Curve {
-			if d.LossChange == nil { // nothing came before
+			if d.LossChange == nil {
+				// There is no earlier loss to compare with, so the chart shows the loss itself.
 				c.Y = "loss"
 				change.Name = "loss on " + watchedName(f)
 				d.LossChange = &metrics.Estimate{Value: d.Values[metrics.Loss]}
 			}
+
 			change.Points = append(change.Points, Point{X: float64(d.Step), Estimate: *d.LossChange})
 			if d.KL != nil {
 				c.Y = "nats per token"
 				kl.Points = append(kl.Points, Point{X: float64(d.Step), Estimate: *d.KL})
 			}
 		}
-		c.Series = append(c.Series, slices.DeleteFunc([]Series{change, kl}, func(s Series) bool { return len(s.Points) == 0 })...)
+
+		for _, s := range []Series{change, kl} {
+			if len(s.Points) > 0 {
+				c.Series = append(c.Series, s)
+			}
+		}
 	}
 	return c
 }

@@ -13,11 +13,14 @@ import (
 
 func TestForgettingWarning(t *testing.T) {
 	f := run.Forgetting{
-		File: "data/old.csv", Before: metrics.Values{metrics.Loss: 5}, Drift: run.Drift{LossChange: &metrics.Estimate{Value: 0.3}},
+		File:   "data/old.csv",
+		Before: metrics.Values{metrics.Loss: 5},
+		Drift:  run.Drift{LossChange: &metrics.Estimate{Value: 0.3}},
 	}
+
 	for _, tt := range []struct {
 		spec job.Spec
-		end  string // "": no warning
+		end  string // the end of the warning, or "" for no warning
 	}{
 		{
 			job.Spec{Objective: job.Objective{TaskType: tasks.CausalLM}, Tuning: job.Tuning{Method: "lora"}},
@@ -39,7 +42,7 @@ func TestForgettingWarning(t *testing.T) {
 		{job.Spec{
 			Objective: job.Objective{TaskType: tasks.Regression},
 			Tuning:    job.Tuning{Method: "lora"},
-		}, ""}, // 6 % of the error before
+		}, ""}, // A regression's limit is relative, and its loss has grown by only 6 %.
 	} {
 		got := ForgettingWarning(tt.spec.Objective, tt.spec.Tuning, cmp.Or(tt.spec.WatchLimit, 0.1), f)
 		if !strings.HasSuffix(got, tt.end) || (got == "") != (tt.end == "") {

@@ -15,22 +15,22 @@ import (
 
 // machinePanel is the part of a chart that shows the machines of a run. It is drawn under the loss, over the same steps.
 type machinePanel struct {
-	rows []*machineRow // from the top
+	rows []*machineRow // the rows from top to bottom
 }
 
 // machineRow shows a node, the leader, or the checkpoints.
 type machineRow struct {
 	name  string
 	spans []stepSpan     // the steps that the node has trained
-	marks []run.Incident // each is drawn with the symbol of its kind
+	marks []run.Incident // the events, each drawn with the symbol of its kind
 }
 
-// stepSpan is the steps after from, up to and including to.
+// stepSpan is the range of steps (from, to].
 type stepSpan struct{ from, to uint64 }
 
 const (
-	maxNodeRows   = 32 // further nodes share one row
-	maxNameLength = 16 // characters
+	maxNodeRows   = 32 // Further nodes share one row.
+	maxNameLength = 16 // Names with more characters are shortened.
 	rowHeight     = vg.Length(16)
 )
 
@@ -190,7 +190,7 @@ func glyph(ink color.Color, shape draw.GlyphDrawer) draw.GlyphStyle {
 	return draw.GlyphStyle{Color: ink, Shape: shape, Radius: 4}
 }
 
-// boldCross is draw.CrossGlyph with thick lines.
+// boldCross draws a cross with thicker lines than draw.CrossGlyph.
 type boldCross struct{}
 
 // DrawGlyph implements draw.GlyphDrawer.
@@ -217,7 +217,8 @@ func MachineChanges(steps run.Curve, timeline run.Timeline) []string {
 		lines = append(lines, when+", "+strings.Replace(incident.Text, " -> ", " → ", 1))
 	}
 
-	if len(lines) == 1 { // This is the first roster.
+	// A single line describes the first roster, which is not a change.
+	if len(lines) == 1 {
 		return nil
 	}
 	return lines

@@ -62,14 +62,16 @@ func decisionInPython(r inspect.Report) string {
 	return fmt.Sprintf("labels = [%s]\nprint(%s)\n", strings.Join(labels, ", "), decision)
 }
 
-// PooledNote tells the users of transformers' pipeline what the export in dir is. It is "" unless that has a pooled head.
+// PooledNote says how to use the export in dir from Python if it is a classifier on pooled embeddings, which
+// transformers' pipeline cannot load. It returns "" for other exports.
 func PooledNote(dir string) string {
 	if !sentence.HasClassifier(dir) {
 		return ""
 	}
 
 	const forPipeline = "; for transformers' pipeline, train with pooling: none"
-	if input, _ := export.ReadInputFormat(dir); input.ReadsPairs() { // Whoever loads the model reports an error.
+	input, _ := export.ReadInputFormat(dir) // An unreadable format is reported when the model is loaded.
+	if input.ReadsPairs() {
 		return fmt.Sprintf("in Python, sentence-transformers gives only the embeddings u and v of a pair; for the logits, apply "+
 			"the Dense module in %s/ to %s", hub.ClassifierDir, sentence.PairFeaturesInPython) + forPipeline
 	}

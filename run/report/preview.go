@@ -14,15 +14,15 @@ import (
 	"carillon/run"
 )
 
-// Preview is some training examples as the model will see them, and a report on all.
+// Preview shows some training examples as the model will see them, and a report on all the data.
 type Preview struct {
 	Objective job.Objective
 	Rows      []data.PreviewRow
 	Report    data.Report
-	Sampled   []run.SampledGroup // for a task with graders
+	Sampled   []run.SampledGroup // graded answers, if the task has graders
 }
 
-// warnings adds one to the report's if no sampled answer is better than another to its prompt.
+// warnings returns the warnings about the data, and one more if all answers to each prompt have the same reward.
 func (p Preview) warnings() []string {
 	all := append([]string{}, p.Report.Warnings()...)
 	hasSignal := func(g run.SampledGroup) bool { return slices.Min(g.Rewards) < slices.Max(g.Rewards) }
@@ -32,17 +32,20 @@ func (p Preview) warnings() []string {
 	return append(all, fmt.Sprintf("for each of %d prompts, %s", len(p.Sampled), run.NoSignal))
 }
 
-// WriteText writes the preview as text. Tokens with a loss are green with colours, else between ⟦ and ⟧.
-func (p Preview) WriteText(w io.Writer, colours bool) error {
-	paint := bracketed
+// WriteText writes the preview as text. Tokens with a loss are green if useColor is set, and otherwise between ⟦ and ⟧.
+func (p Preview) WriteText(w io.Writer, useColor bool) error {
 	task := p.Objective.TaskType
-	if colours {
-		paint = coloured
+	paint := bracketed
+	if useColor {
+		paint = colored
 	}
+
 	var b strings.Builder
 	for i, row := range p.Rows {
-		fmt.Fprintf(&b, "%s\n%s\n", paint.head(fmt.Sprintf("%d. %s", i+1, rowHead(task, row))), paint.row(task, row))
+		heading := fmt.Sprintf("%d. %s", i+1, rowHead(task, row))
+		fmt.Fprintf(&b, "%s\n%s\n", paint.head(heading), paint.row(task, row))
 	}
+
 	for _, g := range p.Sampled {
 		fmt.Fprintln(&b, paint.head(fmt.Sprintf("rewards of sampled answers to %s: %.200q", g.From, g.Input)))
 		for i, answer := range g.Answers {
@@ -50,6 +53,7 @@ func (p Preview) WriteText(w io.Writer, colours bool) error {
 		}
 		fmt.Fprintln(&b)
 	}
+
 	fmt.Fprintln(&b, p.Report)
 	for _, text := range p.warnings() {
 		fmt.Fprintln(&b, "warning:", text)
@@ -72,9 +76,9 @@ func rowHead(task tasks.Task, row data.PreviewRow) string {
 
 // rowLabels is what a preview shows of a row's labels.
 type rowLabels struct {
-	summary    string         // in the row's heading
-	json       map[string]any // fields of its JSON object
-	inText     bool           // the tokens of the row's text may have a loss
+	summary    string         // the end of the row's heading
+	json       map[string]any // fields for the row's JSON object
+	inText     bool           // whether the tokens of the row's text may have a loss
 	targetName string         // the heading of PreviewRow.Target
 }
 
@@ -82,8 +86,10 @@ func labelsOf(task tasks.Task, row data.PreviewRow) (l rowLabels) {
 	if task.HasGroups() {
 		return rowLabels{summary: " in its longest row", json: map[string]any{"headings": row.Headings}, inText: task.Generates()}
 	}
+
 	withLoss := func() string { return fmt.Sprintf(", %d with loss", row.TrainedTokens()) }
 	withTarget := map[string]any{"target": row.Target, "labels": row.Labels}
+
 	switch task.Output() {
 	case tasks.NextTokens:
 		l = rowLabels{summary: withLoss(), json: map[string]any{"labels": row.Labels}, inText: true}
@@ -101,7 +107,8 @@ func labelsOf(task tasks.Task, row data.PreviewRow) (l rowLabels) {
 		l.json = map[string]any{"classes": append([]int32{}, row.Labels...), "labels": append([]string{}, row.Names...)}
 	case tasks.Number:
 		l = rowLabels{summary: fmt.Sprintf(", value %g", float32(row.Value)), json: map[string]any{"value": row.Value}}
-	case tasks.Vector: // all such tasks have groups
+	case tasks.Vector:
+		// All these tasks have groups, which are handled above.
 	}
 	return l
 }
@@ -111,14 +118,14 @@ func (p Preview) WriteJSON(w io.Writer) error {
 	objective := p.Objective
 	rows := p.Rows
 	report := p.Report
+
 	examples := make([]map[string]any, len(rows))
 	for i, row := range rows {
 		x := map[string]any{"from": row.From, "validation": row.Validation, "tokens": row.Tokens, "parts": row.Segments}
 		maps.Copy(x, labelsOf(objective.TaskType, row).json)
 		examples[i] = x
 	}
-	e := json.NewEncoder(w)
-	e.SetEscapeHTML(false)
+
 	all := map[string]any{
 		"task_type":           objective.TaskType,
 		"labels":              objective.Labels,
@@ -138,6 +145,7 @@ func (p Preview) WriteJSON(w io.Writer) error {
 		"duplicates":          report.Duplicates,
 		"overlap":             report.Overlap,
 	}
+
 	if p.Sampled != nil {
 		all["sampled"] = p.Sampled
 	}
@@ -147,28 +155,37 @@ func (p Preview) WriteJSON(w io.Writer) error {
 	if fill, known := report.Fill(); known {
 		all["fill"] = fill
 	}
+
+	e := json.NewEncoder(w)
+	e.SetEscapeHTML(false)
 	return e.Encode(all)
 }
 
-// palette has the marks that a preview puts before and after a span of tokens: tokens
-// with a loss, tokens without, special tokens, and headings. Texts without a loss per token
-// (to be classified, for example) are not marked.
+// marks are the strings before and after a span of text.
+type marks struct{ before, after string }
+
+func (m marks) around(text string) string { return m.before + text + m.after }
+
+// palette says how a preview marks its text.
 type palette struct {
-	trained, ignored, special, heading [2]string
+	trained marks // tokens with a loss
+	ignored marks // tokens without a loss
+	special marks // special tokens
+	heading marks
 }
 
-// coloured is for terminals: green, dim, reverse and bold.
-var coloured = palette{
-	trained: [2]string{"\x1b[32m", "\x1b[0m"},
-	ignored: [2]string{"\x1b[2m", "\x1b[0m"},
-	special: [2]string{"\x1b[7m", "\x1b[27m"},
-	heading: [2]string{"\x1b[1m", "\x1b[0m"},
+// colored is the palette for terminals.
+var colored = palette{
+	trained: marks{before: "\x1b[32m", after: "\x1b[0m"}, // green
+	ignored: marks{before: "\x1b[2m", after: "\x1b[0m"},  // dim
+	special: marks{before: "\x1b[7m", after: "\x1b[27m"}, // reverse video
+	heading: marks{before: "\x1b[1m", after: "\x1b[0m"},  // bold
 }
 
-// bracketed is for everything else.
-var bracketed = palette{trained: [2]string{"⟦", "⟧"}}
+// bracketed is the palette for output without colors.
+var bracketed = palette{trained: marks{before: "⟦", after: "⟧"}}
 
-func (p palette) head(text string) string { return p.heading[0] + text + p.heading[1] }
+func (p palette) head(text string) string { return p.heading.around(text) }
 
 // row returns the segments of a row as text, each with a heading if there are several.
 func (p palette) row(task tasks.Task, row data.PreviewRow) string {
@@ -185,33 +202,38 @@ func (p palette) row(task tasks.Task, row data.PreviewRow) string {
 		}
 		b.WriteString(p.text(segment, labels.inText))
 	}
+
 	if row.Target != nil {
 		fmt.Fprintf(&b, "%s\n%s", p.head(labels.targetName), p.text(row.Target, true))
 	}
 	return b.String()
 }
 
-// text returns a segment as text. marked says that its tokens may have a loss. Neighbours
-// that both have one, special or not, share one pair of marks.
-func (p palette) text(segment data.Segment, marked bool) string {
+// text returns a segment as text. With showLoss, it marks the spans of tokens with and without a loss. That is not
+// wanted for a text without a loss per token, such as one that is classified.
+func (p palette) text(segment data.Segment, showLoss bool) string {
 	var b strings.Builder
 	for i := 0; i < len(segment); {
-		mark := p.ignored
-		if segment[i].Trained {
-			mark = p.trained
-		}
-		if !marked {
-			mark = [2]string{}
-		}
-		b.WriteString(mark[0])
-		for trained := segment[i].Trained; i < len(segment) && segment[i].Trained == trained; i++ {
+		trained := segment[i].Trained
+
+		var span strings.Builder
+		for ; i < len(segment) && segment[i].Trained == trained; i++ {
 			text := visible(segment[i].Text)
 			if segment[i].Special {
-				text = p.special[0] + text + p.special[1]
+				text = p.special.around(text)
 			}
-			b.WriteString(text)
+			span.WriteString(text)
 		}
-		b.WriteString(mark[1])
+
+		switch {
+		case !showLoss:
+			b.WriteString(span.String())
+		case trained:
+			b.WriteString(p.trained.around(span.String()))
+		default:
+			b.WriteString(p.ignored.around(span.String()))
+		}
+
 	}
 	return b.String() + "\n"
 }

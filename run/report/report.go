@@ -1,17 +1,11 @@
 // Package report puts results into words and pictures: scores for a terminal, a run's page, its loss curve,
 // a model card, and a preview of the training examples.
 //
-// # How
+// Write computes everything from the run's record, its metrics and its timeline, and replaces its files atomically.
+// The page is one file and needs no network. A run without steps, such as one of the method "feature", has no loss
+// curve.
 //
-// Write computes everything from the run's record, its metrics and its timeline. The page is one file and needs no network.
-//
-// # Failure
-//
-// A run without steps, such as one of method feature, gets only the page. The files are replaced atomically.
-//
-// # Who decides
-//
-// The caller evaluates the model. Training.Advise, a pure function, says what to try if it has not learned.
+// The package evaluates no model itself. Training.Advise says what to try if a model has not learned.
 package report
 
 import (
@@ -37,7 +31,7 @@ const (
 	PageFile       = "report.html"
 )
 
-// Write writes the files into the directory of a finished run.
+// Write writes the report page and its charts into the directory of a finished run.
 func Write(r *run.Run, steps run.Curve) error {
 	timeline, err := r.Timeline()
 	if err != nil {
@@ -47,7 +41,8 @@ func Write(r *run.Run, steps run.Curve) error {
 	files := map[string][]byte{}
 	var curve, forgetting []byte
 	if len(steps) > 0 {
-		if files[CurveFile], curve, err = drawTwice(Curve(steps).WithMachines(steps, timeline)); err != nil {
+		chart := Curve(steps).WithMachines(steps, timeline)
+		if files[CurveFile], curve, err = drawTwice(chart); err != nil {
 			return err
 		}
 	}
@@ -59,6 +54,7 @@ func Write(r *run.Run, steps run.Curve) error {
 	if files[PageFile], err = page(r, steps, timeline, curve, forgetting); err != nil {
 		return err
 	}
+
 	for name, data := range files {
 		if err := os.MkdirAll(filepath.Dir(r.Path(name)), 0o755); err != nil {
 			return err
@@ -70,11 +66,13 @@ func Write(r *run.Run, steps run.Curve) error {
 	return nil
 }
 
-// drawTwice draws a chart as a file, and for a page.
+// drawTwice draws a chart as an SVG file, and as a part of an HTML page.
 func drawTwice(c Chart) (file, html []byte, err error) {
-	if file, err = c.SVG(); err == nil {
-		html, err = c.HTML()
+	if file, err = c.SVG(); err != nil {
+		return nil, nil, err
 	}
+
+	html, err = c.HTML()
 	return file, html, err
 }
 
@@ -83,17 +81,23 @@ var templates embed.FS
 
 var pages = Templates()
 
-// Templates returns new copies of the templates, for other pages to build on: head, which takes a title, table, which takes a
-// *Table, and advice, which takes a list of run.Advice. Their function svg shows a chart, and value dereferences a *float64.
+// Templates returns new copies of the templates, for other pages to build on:
+//
+//   - "head" takes a title.
+//   - "table" takes a *Table.
+//   - "advice" takes a list of run.Advice.
+//
+// The template function svg shows a chart, and value dereferences a *float64.
 func Templates() *template.Template {
-	return template.Must(template.New("").Funcs(template.FuncMap{
+	funcs := template.FuncMap{
 		"quote": shellescape.QuoteCommand,
 		"value": func(x *float64) float64 { return *x },
 		"svg":   func(svg []byte) template.HTML { return template.HTML(withoutDeclaration(svg)) },
-	}).ParseFS(templates, "*.html"))
+	}
+	return template.Must(template.New("").Funcs(funcs).ParseFS(templates, "*.html"))
 }
 
-// maxPageColumns is the largest number of classes whose confusion the page shows.
+// maxPageColumns is the largest number of classes for which the page shows a confusion matrix.
 const maxPageColumns = 30
 
 func page(r *run.Run, steps run.Curve, timeline run.Timeline, svg, forgetting []byte) ([]byte, error) {
@@ -112,8 +116,10 @@ func page(r *run.Run, steps run.Curve, timeline run.Timeline, svg, forgetting []
 		"Took":            time.Duration(r.Seconds * float64(time.Second)).Round(time.Second),
 		"Ended":           r.Ended.Format("2006-01-02 15:04"),
 	}
+
 	if s := r.Scores; s != nil {
-		facts["Classes"], facts["Scores"] = classes(*s, maxPageColumns), slices.Concat(otherScores(*s), answerLines(*s), Remarks(*s))
+		facts["Classes"] = classes(*s, maxPageColumns)
+		facts["Scores"] = slices.Concat(otherScores(*s), answerLines(*s), Remarks(*s))
 		facts["Headline"] = s.Main()
 		facts["Verdict"] = s.Verdict()
 		facts["BeatsAll"] = s.Strongest().Standing == metrics.Better
@@ -121,6 +127,7 @@ func page(r *run.Run, steps run.Curve, timeline run.Timeline, svg, forgetting []
 	if s := r.BaseScores; s != nil {
 		facts["Base"] = append([]string{s.Main().String()}, answerLines(*s)...)
 	}
+
 	var out bytes.Buffer
 	err := pages.ExecuteTemplate(&out, "page.html", facts)
 	return out.Bytes(), err

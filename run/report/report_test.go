@@ -29,21 +29,33 @@ func TestWrite(t *testing.T) {
 	scores.Labels[1] = "<script>"
 	scores.Records = 4
 	scores.LeftOut = map[string]int{"no <class>": 1}
+
 	r := &run.Run{Dir: t.TempDir(), Export: "out/adapter", Record: run.Record{
 		Recipe:          []byte(`{"method": "lora <&>"}`),
 		Sources:         []recipe.Setting{{Key: "num_epochs", Value: []byte("3"), Reason: "as usual", Chosen: true}},
 		CrossValidation: &metrics.Headline{Metric: metrics.Accuracy, Estimate: metrics.Estimate{Value: 0.757}, Examples: 700},
-		Job:             "train", Task: tasks.SeqCls, ValidationLoss: new(1.75), Scores: scores, Ended: time.Now(),
-		Files: run.Files{Recipe: "mails.yaml"}, NotReproducible: true,
-		Samples:  []run.Sample{{Input: "What is <b>?", Expected: "bold", Base: "no idea", Output: "a tag"}},
-		Mistakes: []run.Sample{{From: "mails.csv:7", Input: "Pay <now>", Expected: "good", Output: "bad (0.93)"}},
-		Warnings: []string{"few <examples>"}, Examples: &run.Examples{Train: 9, Validation: 3, Dropped: 2},
+		Job:             "train",
+		Task:            tasks.SeqCls,
+		ValidationLoss:  new(1.75),
+		Scores:          scores,
+		Ended:           time.Now(),
+		Files:           run.Files{Recipe: "mails.yaml"},
+		NotReproducible: true,
+		Samples:         []run.Sample{{Input: "What is <b>?", Expected: "bold", Base: "no idea", Output: "a tag"}},
+		Mistakes:        []run.Sample{{From: "mails.csv:7", Input: "Pay <now>", Expected: "good", Output: "bad (0.93)"}},
+		Warnings:        []string{"few <examples>"},
+		Examples:        &run.Examples{Train: 9, Validation: 3, Dropped: 2},
 	}}
+
 	const recipe = "base_model: b\nmethod: lora\ndatasets: [{path: /data/mails/train.csv}]"
 	if err := errors.Join(os.WriteFile(r.Path("mails.yaml"), []byte(recipe), 0o644), Write(r, steps())); err != nil {
 		t.Fatal(err)
 	}
+
 	page, err := os.ReadFile(r.Path(PageFile))
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, want := range []string{
 		"<svg", "<dd>1.7500</dd>", `"headline">accuracy 0.6667 (3 examples)`,
 		"&lt;script&gt;", "rgb(var(--good) / 1.00)", "macro F1 0.6667",
@@ -53,9 +65,10 @@ func TestWrite(t *testing.T) {
 		"1 of 4 records left out: no &lt;class&gt;", "NOT REPRODUCIBLE",
 	} {
 		if !strings.Contains(string(page), want) {
-			t.Errorf("the page has no %q (%v)", want, err)
+			t.Errorf("the page has no %q", want)
 		}
 	}
+
 	if _, err := os.Stat(r.Path(CurveFile)); err != nil {
 		t.Error(err)
 	}
@@ -73,8 +86,10 @@ func TestUndefinedScoresAreNoNumbers(t *testing.T) {
 
 func TestUnknownClassesTakeOneLine(t *testing.T) {
 	s := answered([2][2]int{{5, 0}, {0, 5}})
-	s.Records, s.Unknown = 13, metrics.Unknown{Records: 3, Labels: []string{"odd"}}
+	s.Records = 13
+	s.Unknown = metrics.Unknown{Records: 3, Labels: []string{"odd"}}
 	s.Confusion = metrics.Confusion{{5, 0, 0}, {0, 5, 0}, {3, 0, 0}}
+
 	text := strings.Join(Evaluation(*s, true), "\n")
 	if strings.Count(text, "odd") != 1 || !strings.Contains(text, "3 of 13 records have a class that the model lacks") ||
 		!strings.Contains(text, "│ good  │        5 │ 0.625") {

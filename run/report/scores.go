@@ -26,7 +26,7 @@ var (
 	}, answerMetrics...)
 )
 
-// list writes the metrics that are defined.
+// list formats the metrics with the given keys, and skips those that have no value.
 func list(keys []string, values metrics.Values) string {
 	var all []string
 	for _, key := range keys {
@@ -41,6 +41,7 @@ func answerLines(s metrics.Scores) []string {
 	if s.Answers == 0 {
 		return nil
 	}
+
 	lines := []string{
 		english.Plural(s.Answers, "answer", "") + ": " + list(answerMetrics, s.Values),
 		metrics.CopyInput.Name() + ": " + list(answerMetrics, s.CopyInput),
@@ -51,12 +52,13 @@ func answerLines(s metrics.Scores) []string {
 	return lines
 }
 
-// baselineLine returns the scores of the column that stands beside the model.
+// baselineLine returns the scores of the user's own baseline, whose predictions are a column of the data.
 func baselineLine(s metrics.Scores) string {
 	b := s.Baseline
 	if b.Examples == 0 {
 		return fmt.Sprintf("the column %q has no prediction for these records", b.Column)
 	}
+
 	line := fmt.Sprintf("the column %q gives %s", b.Column, list(baselineMetrics, b.Values))
 	if b.Examples < s.Examples {
 		line += fmt.Sprintf(" (on the %d of %d records that have a value)", b.Examples, s.Examples)
@@ -77,6 +79,7 @@ func Remarks(s metrics.Scores) (lines []string) {
 	}
 	lines = append(lines, alternativeLines(s)...)
 	lines = append(lines, thresholdLines(s)...)
+
 	for _, why := range slices.Sorted(maps.Keys(s.LeftOut)) {
 		lines = append(lines, fmt.Sprintf("%d of %d records left out: %s", s.LeftOut[why], s.Records, why))
 	}
@@ -90,21 +93,22 @@ func Remarks(s metrics.Scores) (lines []string) {
 	return lines
 }
 
-// Evaluation returns the lines of an evaluation. If it is the only one, they include the scores of each class.
-func Evaluation(s metrics.Scores, only bool) []string {
+// Evaluation returns the lines that describe a model's scores. withClasses adds a table of a classifier's classes.
+func Evaluation(s metrics.Scores, withClasses bool) []string {
 	lines := append([]string{s.Main().String()}, Details(s)...)
-	if only && s.Task.HasClasses() {
+	if withClasses && s.Task.HasClasses() {
 		return append(lines, classTable(s))
 	}
 	return lines
 }
 
-// Groups returns a line for each of a field's values.
+// Groups returns a line of scores for each subgroup, which consists of the records with one value of a field.
 func Groups(field string, values []string, byValue map[string]metrics.Scores) (lines []string) {
 	width := 0
 	for _, value := range values {
 		width = max(width, len(value))
 	}
+
 	for _, value := range values {
 		line := fmt.Sprintf("  %s %-*s  %s", field, width, value, byValue[value].Main())
 		if s := byValue[value]; s.Answers > 0 {
@@ -115,10 +119,10 @@ func Groups(field string, values []string, byValue map[string]metrics.Scores) (l
 	return lines
 }
 
-// maxColumns is the largest number of classes whose confusion is shown on a terminal.
+// maxColumns is the largest number of classes for which a terminal shows a confusion matrix.
 const maxColumns = 12
 
-// classTable returns a row for each class: how well it is predicted, and as what.
+// classTable returns a table with the scores of each class, and the confusion matrix.
 func classTable(s metrics.Scores) string {
 	columns := []texttable.Column{
 		{Heading: "class"},
@@ -148,17 +152,17 @@ type class struct {
 	Name                  string
 	Support               int
 	Precision, Recall, F1 string
-	As                    []cell
+	As                    []cell // the class's row of the confusion matrix
 }
 
-// cell is how often a class was predicted as another one.
+// cell is an entry of the confusion matrix: how often one class was predicted as another.
 type cell struct {
 	Count    int
-	Fraction float64 // of the class's examples, 0 to 1
-	Right    bool
+	Fraction float64 // Count divided by the number of the class's examples
+	Right    bool    // whether the cell is on the diagonal
 }
 
-// classes returns how well each class is predicted, and as what if there are at most maxColumns.
+// classes returns the scores of each class. It includes the confusion matrix if there are at most maxColumns classes.
 func classes(s metrics.Scores, maxColumns int) (all []class) {
 	for i, name := range s.Labels {
 		score, confused := s.Class(i)
@@ -169,9 +173,11 @@ func classes(s metrics.Scores, maxColumns int) (all []class) {
 			Recall:    formatFraction(score.Recall),
 			F1:        formatFraction(score.F1),
 		}
-		for j, n := range confused {
-			if len(s.Labels) <= maxColumns {
-				row.As = append(row.As, cell{Count: n, Fraction: float64(n) / float64(max(1, score.Support)), Right: i == j})
+
+		if len(s.Labels) <= maxColumns {
+			for j, n := range confused {
+				fraction := float64(n) / float64(max(1, score.Support))
+				row.As = append(row.As, cell{Count: n, Fraction: fraction, Right: i == j})
 			}
 		}
 		all = append(all, row)
@@ -186,9 +192,10 @@ func formatFraction(x float64) string {
 	return fmt.Sprintf("%.3f", x)
 }
 
-// Answers returns samples for a terminal.
+// Answers formats sample answers for a terminal.
 func Answers(samples []run.Sample) string {
 	const width = 200
+
 	var b strings.Builder
 	for _, s := range samples {
 		fmt.Fprintf(&b, "\n  %s\n    expected: %s\n    answer:   %s\n",

@@ -14,7 +14,7 @@ import (
 // NotReproducible is the warning for a result with Record.NotReproducible.
 const NotReproducible = "backends that compute different bits have trained this job (mixed: true): its result is NOT REPRODUCIBLE"
 
-// Summary returns lines about a finished run: what it has made, its headline, and the Details.
+// Summary returns lines about a finished run: its duration, the path and the hash of its result, and its scores.
 func Summary(r *run.Run) []string {
 	lines := []string{effort(r.Record), r.Export, "sha256 " + r.AdapterSHA256}
 	if note := PooledNote(r.Export); note != "" {
@@ -29,7 +29,7 @@ func Summary(r *run.Run) []string {
 	return append(lines, forgettingLines(r.Record)...)
 }
 
-// State says how far a run is, and what a finished one has scored.
+// State says whether a run has finished, and if so, what it has scored.
 func State(r *run.Run) string {
 	switch {
 	case r.State == job.Failed:
@@ -47,18 +47,20 @@ func State(r *run.Run) string {
 	return text
 }
 
-// effort says how long a run has trained, and to which losses.
+// effort describes a run's duration and its final losses.
 func effort(r run.Record) string {
 	line := fmt.Sprintf("%d steps in %.1f s", r.Steps, r.Seconds)
 	if r.IsFitted() {
 		line = fmt.Sprintf("fitted in %.1f s", r.Seconds)
 	}
+
 	if r.Loss != nil {
 		line += ", " + r.Task.LossName().Format(*r.Loss)
 	}
 	if r.ValidationLoss != nil {
 		line += ", validation " + r.Task.LossName().Format(*r.ValidationLoss)
 	}
+
 	if r.Choice != nil {
 		line += fmt.Sprintf(" (after step %d, which has the best %s)", r.BestStep, metrics.Named(r.Choice.Metric).Name)
 	} else if r.BestStep > 0 {
@@ -74,15 +76,16 @@ func effort(r run.Record) string {
 type Training struct {
 	run.Record
 	Spec       job.Spec
-	Width      int // of the base model
+	Width      int // hidden size of the base model
 	Curve      run.Curve
-	RecipePath string // of the recipe in the run's directory
+	RecipePath string // path of the recipe in the run's directory
 }
 
 // Advise says what to try if the model has collapsed, is no better than the trivial baseline, or misses a rare class.
 // Otherwise it returns nil.
 func (t Training) Advise() *run.Advice {
-	if _, lacks := t.Curve.LacksSignal(); lacks { // neither steps nor rates help, and run.NoSignal says what does
+	// Without a reward signal, neither more steps nor another learning rate help. run.NoSignal has the advice.
+	if _, lacks := t.Curve.LacksSignal(); lacks {
 		return nil
 	}
 
@@ -97,8 +100,11 @@ func (t Training) Advise() *run.Advice {
 			text += fmt.Sprintf("Make sure that %q is the field to predict. ", field)
 		}
 	}
+
 	try := func(what string, set ...string) *run.Advice { return &run.Advice{Text: text + what, Set: set} }
-	switch class, missed := t.missedClass(); {
+	class, missed := t.missedClass()
+
+	switch {
 	case missed:
 		return try(fmt.Sprintf("The model misses most examples of the rare class %q. Give it more weight", class), "balance=weights")
 	case text == "":
@@ -106,7 +112,8 @@ func (t Training) Advise() *run.Advice {
 	case t.Spec.IsFitted():
 		rate := recipe.LearningRate(job.Tuning{Method: "lora"}, t.Spec.TaskType, t.Width)
 		set := []string{"method=lora", fmt.Sprintf("learning_rate=%g", rate)}
-		if slices.ContainsFunc(t.Sources, func(s recipe.Setting) bool { return s.Key == "pooling" && s.Source != recipe.FromDefault }) {
+		setsPooling := func(s recipe.Setting) bool { return s.Key == "pooling" && s.Source != recipe.FromDefault }
+		if slices.ContainsFunc(t.Sources, setsPooling) {
 			set = append(set, "pooling=")
 		}
 		return try("Try a method that trains the model itself", set...)
@@ -116,8 +123,8 @@ func (t Training) Advise() *run.Advice {
 	return try("Try another learning rate", fmt.Sprintf("learning_rate=%.2g", t.otherRate()))
 }
 
-// adviseAfterCollapse returns nil unless the result is a collapsed model. A task that is judged by its loss has
-// max_loss_increase instead.
+// adviseAfterCollapse returns nil unless the result is a collapsed model. Tasks that are judged by their loss get no
+// such advice, because max_loss_increase already exports their best checkpoint.
 func (t Training) adviseAfterCollapse() *run.Advice {
 	collapse, ok := t.Curve.Collapse()
 	if !ok || t.Spec.TaskType.IsJudgedByLoss() || t.Spec.LoadBestModelAtEnd {
@@ -142,10 +149,11 @@ func (t Training) adviseAfterCollapse() *run.Advice {
 	}
 }
 
-// fewSteps are too few to expect that the loss falls.
+// fewSteps is the number of steps below which the loss is not expected to fall.
 const fewSteps = 20
 
-// doubt says that the model is not clearly better than its baseline, or without one that its loss has not fallen. Else it is "".
+// doubt returns a sentence if the model is not clearly better than its baseline, and otherwise "". A model without a
+// baseline is in doubt if its training loss has not fallen.
 func (t Training) doubt() string {
 	if t.Scores != nil && t.Scores.Main().Baseline != "" {
 		headline := t.Scores.Main()
@@ -154,7 +162,9 @@ func (t Training) doubt() string {
 		}
 		return headline.Doubt()
 	}
-	if first, last := t.Curve.Ends(); len(t.Curve) >= fewSteps && last >= first {
+
+	first, last := t.Curve.Ends()
+	if len(t.Curve) >= fewSteps && last >= first {
 		if t.Task == tasks.GRPO {
 			return "the model has learned nothing: its reward has not risen"
 		}
@@ -165,20 +175,28 @@ func (t Training) doubt() string {
 
 // hasDiverged reports whether the model is much worse than at its start.
 func (t Training) hasDiverged() bool {
-	return t.Curve.HasRisen() || t.Scores != nil && t.Scores.Main().Standing == metrics.FarWorse
+	if t.Curve.HasRisen() {
+		return true
+	}
+	return t.Scores != nil && t.Scores.Main().Standing == metrics.FarWorse
 }
 
-// missedClass returns a rare class of which less than half is found, unless the classes are balanced already.
+// missedClass returns a rare class with a recall below 0.5, if class weights could help it.
 func (t Training) missedClass() (label string, missed bool) {
-	const enough = 5 // examples
+	const minSupport = 5 // The recall of fewer examples says too little.
+
+	canBalance := t.Scores != nil && recipe.Accepts(t.Scores.Task, "balance")
 	isBalanced := t.Spec.Balance != "none" || len(t.Spec.ClassWeights) > 0
-	if t.Scores == nil || !recipe.Accepts(t.Scores.Task, "balance") || isBalanced || t.rateIsFarTooLow() {
+	if !canBalance || isBalanced || t.rateIsFarTooLow() {
 		return "", false
 	}
+
 	c := t.Scores.Confusion
 	common, _ := c.Majority()
 	for i, label := range t.Scores.Labels {
-		if s := c.Class(i); s.Recall < 0.5 && s.Support >= enough && job.IsRare(s.Support, c.Class(common).Support) {
+		s := c.Class(i)
+		isMissed := s.Recall < 0.5 && s.Support >= minSupport
+		if isMissed && job.IsRare(s.Support, c.Class(common).Support) {
 			return label, true
 		}
 	}
@@ -188,8 +206,12 @@ func (t Training) missedClass() (label string, missed bool) {
 // wasTooShort reports whether the run had too few steps to judge its learning rate. A rate near the default needs
 // recipe.MinSteps.
 func (t Training) wasTooShort() bool {
-	usual := t.Spec.LearningRate < 2.5*t.defaultRate() // with little data the default is doubled
-	return !t.rateIsFarTooLow() && !t.hasDiverged() && (t.Steps < fewSteps || usual && t.Steps < recipe.MinSteps)
+	if t.rateIsFarTooLow() || t.hasDiverged() {
+		return false
+	}
+
+	hasUsualRate := t.Spec.LearningRate < 2.5*t.defaultRate() // With little data, the default rate is doubled.
+	return t.Steps < fewSteps || (hasUsualRate && t.Steps < recipe.MinSteps)
 }
 
 func (t Training) defaultRate() float64 {
@@ -198,8 +220,8 @@ func (t Training) defaultRate() float64 {
 
 func (t Training) rateIsFarTooLow() bool { return t.Spec.LearningRate < t.defaultRate()/2 }
 
-// otherRate returns the learning rate to try if nothing was learned: the default if the recipe's is far
-// below it, unless the loss has clearly risen; otherwise a third of the recipe's, at most the default.
+// otherRate returns the learning rate to try if nothing was learned. That is the default if the recipe's rate is far
+// below it and the model has not diverged, and otherwise a lower rate.
 func (t Training) otherRate() float64 {
 	if t.rateIsFarTooLow() && !t.hasDiverged() {
 		return t.defaultRate()

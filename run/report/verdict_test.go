@@ -40,8 +40,11 @@ func TestOtherRate(t *testing.T) {
 func answered(counts [2][2]int) *metrics.Scores {
 	c := metrics.Confusion{counts[0][:], counts[1][:]}
 	s := &metrics.Scores{
-		Task: tasks.SeqCls, Labels: []string{"good", "bad"}, Confusion: c, Examples: c.Examples(),
-		Values: metrics.Values{metrics.Accuracy: c.Accuracy()},
+		Task:      tasks.SeqCls,
+		Labels:    []string{"good", "bad"},
+		Confusion: c,
+		Examples:  c.Examples(),
+		Values:    metrics.Values{metrics.Accuracy: c.Accuracy()},
 	}
 	s.Values.Set(metrics.MacroF1, c.MacroF1())
 	s.Values.Set(metrics.Matthews, c.Matthews())
@@ -74,6 +77,7 @@ func TestAdvice(t *testing.T) {
 	constant := func(standing metrics.Standing) *metrics.Scores {
 		return judged(answered([2][2]int{{30, 0}, {30, 0}}), standing)
 	}
+
 	for _, tt := range []struct {
 		name, method string
 		record       run.Record
@@ -97,6 +101,7 @@ func TestAdvice(t *testing.T) {
 		if tt.record.Scores != nil {
 			r, err = r.With("task_type=" + string(tt.record.Scores.Task))
 		}
+
 		summary := strings.Join(Summary(&run.Run{Record: tt.record}), "\n")
 		got := fmt.Sprint(summary, " ", Training{Record: tt.record, Spec: r.Spec(), Curve: steps()}.Advise())
 		if !regexp.MustCompile(tt.want).MatchString(got) {
@@ -108,7 +113,7 @@ func TestAdvice(t *testing.T) {
 func TestACollapseIsToldFromOverconfidence(t *testing.T) {
 	for _, tt := range []struct {
 		name                 string
-		training, validation []float64 // of each epoch
+		training, validation []float64 // the losses of each epoch
 		want                 string
 	}{
 		{"collapsed", []float64{0.7, 0.1, 0.7}, []float64{0.5, 0.2, 0.7}, `collapsed.*after step 40.*\[load_best_model_at_end=true\]`},

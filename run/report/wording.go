@@ -12,17 +12,23 @@ import (
 	"carillon/metrics"
 )
 
-// otherScores returns a line with the task's metrics, except the headline's and those of answers, if there are any.
+// otherScores returns a line with the task's metrics, except the main one and those of generated answers. It returns
+// nil if no metrics remain.
 func otherScores(s metrics.Scores) []string {
 	w := s.Task.Wording()
 	shown := s.Main().Metric
+
 	var all []string
 	for _, key := range s.Task.Metrics() {
 		m := metrics.Named(key)
 		x, ok := s.Values[key]
+		if !ok || key == shown || m.OfAnswers {
+			continue
+		}
+
 		switch {
-		case !ok || key == shown || m.OfAnswers:
-		case key == metrics.Loss && w.LossPer == "": // it is an error, or minus the reward
+		case key == metrics.Loss && w.LossPer == "":
+			// This loss is a regression error or a negated reward instead of a cross-entropy, and is not shown.
 		case key == metrics.Loss:
 			all = append(all, fmt.Sprintf("%s %s nats per %s", m.Name, m.Format(x), w.LossPer))
 		case key == metrics.Accuracy && w.Accuracy != "":
@@ -31,14 +37,17 @@ func otherScores(s metrics.Scores) []string {
 			all = append(all, m.Name+" "+m.Format(x))
 		}
 	}
+
+	// Add the mean reward of each grader.
 	for _, key := range slices.Sorted(maps.Keys(s.Values)) {
-		if strings.HasSuffix(key, "/mean") { // a grader's
+		if strings.HasSuffix(key, "/mean") {
 			all = append(all, list([]string{key}, s.Values))
 		}
 	}
 	if all == nil {
 		return nil
 	}
+
 	line := strings.Join(all, ", ")
 	if s.Tokens > 0 && w.LossPer != "" {
 		line += " (" + english.Plural(s.Tokens, w.LossPer, "") + ")"

@@ -30,7 +30,7 @@ type mlflowRun struct {
 	settings []recipe.Setting
 	tags     mlflow.Pairs
 
-	runID string // MLflow's; open sets it
+	runID string // MLflow's own id for the run, set by open
 }
 
 func newMLflow(env run.Env, r *run.Run, config *mlflow.Config) *mlflowRun {
@@ -100,8 +100,8 @@ func (m *mlflowRun) open(ctx context.Context) (lastSteps, error) {
 	return steps, nil
 }
 
-// find returns the run that the configuration leads to. If it names a run that another one has taken, as the first trial
-// of a sweep does, this run is nested in it.
+// find returns the MLflow run to report to, and creates it if necessary. If the configuration names an MLflow run that
+// is already used, for example by the first trial of a sweep, find nests a run inside it.
 func (m *mlflowRun) find(ctx context.Context) (mlflow.Run, error) {
 	config := m.config
 
@@ -143,7 +143,8 @@ func (m *mlflowRun) compareParams(logged mlflow.Pairs) (params, tags mlflow.Pair
 	for _, setting := range m.settings {
 		value := shorten(setting.Text())
 
-		switch earlier, isLogged := logged.Get(setting.Key); {
+		earlier, isLogged := logged.Get(setting.Key)
+		switch {
 		case !isLogged:
 			params = append(params, mlflow.Pair{Key: setting.Key, Value: value})
 		case earlier != value:

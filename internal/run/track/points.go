@@ -37,8 +37,8 @@ func (l lastSteps) advance(points []point) (later []point) {
 	return later
 }
 
-// stepPoints returns the metrics of steps, under the names that transformers' Trainer gives them in TensorBoard. A step
-// has a duration but no date, so the times are counted back from now, but not beyond earliest.
+// stepPoints returns the metrics of steps, under the names that transformers' Trainer gives them in TensorBoard. A
+// step records only its duration, so its time is counted back from now. No time is before earliest.
 func stepPoints(steps []train.Metrics, earliest, now time.Time) (points []point) {
 	var secondsAgo float64
 	for _, m := range steps {
@@ -74,8 +74,8 @@ func stepPoints(steps []train.Metrics, earliest, now time.Time) (points []point)
 	return points
 }
 
-// scorePoints returns the task's metrics. Those of the result have their own prefix, because the result need not be the
-// last checkpoint, and trackers compare runs by the last value of a metric.
+// scorePoints returns the task's metrics. The result's metrics have their own prefix, because the result need not be
+// the last checkpoint, and trackers compare runs by the last value of a metric.
 func scorePoints(r run.Record, now time.Time) (points []point) {
 	add := func(prefix string, step uint64, values metrics.Values) {
 		for _, key := range slices.Sorted(maps.Keys(values)) {
@@ -86,7 +86,7 @@ func scorePoints(r run.Record, now time.Time) (points []point) {
 	if r.Choice != nil {
 		for _, state := range r.Choice.States {
 			values := maps.Clone(state.Values)
-			delete(values, metrics.Loss) // The nodes have measured it during training.
+			delete(values, metrics.Loss) // The validation loss was already reported during training.
 			add("eval/", state.Step, values)
 		}
 	}

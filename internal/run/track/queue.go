@@ -17,7 +17,8 @@ import (
 type tracker interface {
 	// name returns the tracker's name for messages.
 	name() string
-	// open finds the record, or creates it with the hyperparameters, and returns what it has. The map is not nil.
+	// open finds the record, or creates it with the hyperparameters. It returns the last stored step of each metric,
+	// in a map that is not nil.
 	open(ctx context.Context) (lastSteps, error)
 	// write appends points.
 	write(ctx context.Context, points []point) error
@@ -46,12 +47,12 @@ var errTooSlow = errors.New("it has not answered in time")
 type queue struct {
 	env     run.Env
 	tracker tracker
-	written lastSteps // nil: the tracker must be opened
+	written lastSteps // the steps that the tracker has, or nil if it must be opened
 
 	mu      sync.Mutex
 	pending []point
 
-	isWorking atomic.Bool // the last call has succeeded
+	isWorking atomic.Bool // whether the last call has succeeded
 	ended     chan run.Record
 	abandon   context.CancelCauseFunc
 	done      chan struct{}
@@ -72,7 +73,7 @@ func (q *queue) add(points []point) {
 	q.pending = append(q.pending, points...)
 }
 
-// nextBatch removes the given number of confirmed points, and returns the first of those that are left.
+// nextBatch removes the given number of confirmed points, and returns up to batchSize of the remaining ones.
 func (q *queue) nextBatch(confirmed int) []point {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -121,7 +122,8 @@ func (q *queue) flushUntilEnd(ctx context.Context) run.Record {
 	hasWarned := false
 
 	for {
-		switch err := q.flush(ctx); {
+		err := q.flush(ctx)
+		switch {
 		case err == nil:
 			pause = minPause
 		case !hasWarned && ctx.Err() == nil:
@@ -162,7 +164,8 @@ func (q *queue) flush(ctx context.Context) error {
 	return nil
 }
 
-// call runs one call to the tracker. After an error, only the tracker knows what it has.
+// call runs one call to the tracker, with a timeout. After an error it is unknown which points were stored, so the
+// next flush opens the tracker again.
 func (q *queue) call(ctx context.Context, do func(context.Context) error) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, callTimeout, errTooSlow)
 	defer cancel()

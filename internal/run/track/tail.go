@@ -12,12 +12,12 @@ import (
 // tail follows a metrics file that another process writes.
 type tail struct {
 	path   string
-	offset int64  // of the last line that was read
-	step   uint64 // of that line
+	offset int64  // start of the last line that was read
+	step   uint64 // step in that line
 }
 
-// read returns the lines from the last one that it has returned before, because the leader may have added a validation
-// loss to that one. If the file was truncated or replaced, it returns all lines.
+// read returns the new lines. It also repeats the last line of the previous call, because the leader may have added a
+// validation loss to it. If the file was truncated or replaced, read returns all lines.
 func (t *tail) read() []train.Metrics {
 	lines, last := readLines(t.path, t.offset)
 

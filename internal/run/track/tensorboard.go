@@ -13,8 +13,8 @@ import (
 	"carillon/run"
 )
 
-// tensorBoard appends to the event file in a run's directory. It does not sync what it appends, because a resumed run restores
-// a lost end from metrics.jsonl.
+// tensorBoard appends to the event file in a run's directory. It does not sync the file, because a resumed run
+// restores any lost events from metrics.jsonl.
 type tensorBoard struct {
 	path     string
 	id       string

@@ -99,11 +99,11 @@ func newEvent(at time.Time, step uint64) message {
 	return event.withVarint(eventStep, step)
 }
 
-// eventFile is what an event file has, up to its first incomplete or damaged record.
+// eventFile summarizes an event file, up to its first incomplete or damaged record.
 type eventFile struct {
-	id    string // as given to encodeHyperparameters
+	id    string // the run's TrackingID
 	steps lastSteps
-	size  int // in bytes
+	size  int // size of the intact records, in bytes
 }
 
 func scanEvents(data []byte) eventFile {
@@ -127,7 +127,7 @@ func scanEvents(data []byte) eventFile {
 	}
 }
 
-// A TFRecord is its length and its data, each followed by a checksum
+// A TFRecord consists of its length and its data, each followed by a checksum
 // (https://www.tensorflow.org/tutorials/load_data/tfrecord#tfrecords_format_details).
 const (
 	checksumBytes = 4
@@ -136,8 +136,11 @@ const (
 
 func appendRecord(dst, data []byte) []byte {
 	length := binary.LittleEndian.AppendUint64(nil, uint64(len(data)))
-	dst = binary.LittleEndian.AppendUint32(append(dst, length...), maskedCRC(length))
-	return binary.LittleEndian.AppendUint32(append(dst, data...), maskedCRC(data))
+	dst = append(dst, length...)
+	dst = binary.LittleEndian.AppendUint32(dst, maskedCRC(length))
+
+	dst = append(dst, data...)
+	return binary.LittleEndian.AppendUint32(dst, maskedCRC(data))
 }
 
 // firstRecord returns the data of the first record, and whether that record is intact.

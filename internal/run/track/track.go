@@ -1,17 +1,11 @@
 // Package track shows a run in experiment trackers while it trains: always in TensorBoard, and in MLflow on request.
 //
-// # How
-//
 // A Reporter follows the run's metrics.jsonl, turns its lines into points, and queues them for each tracker. A goroutine
 // per tracker writes them. It first asks the tracker for the last step of each metric, and writes only later ones. Steps
 // that a resumed job repeats have the same bits, unless it mixes backends, so nothing is taken back.
 //
-// # Failure
-//
 // A tracker's error is a warning, and the writing is tried again. Training never waits for a tracker, and Finish waits
 // for a limited time. A resumed run writes what is still missing.
-//
-// # Who decides
 //
 // Only the process that waits for a job reports it, with its own credentials. Nodes and coordinators know no tracker.
 package track
@@ -33,8 +27,8 @@ import (
 // pollInterval is the time between two reads of metrics.jsonl.
 const pollInterval = time.Second
 
-// NewID returns a TrackingID for a run that has its Identity. A job with a store of its own can be resumed without its
-// directory, so its id follows from its place in that store. Any other id is random.
+// NewID returns a TrackingID for a run, whose Identity must be set. A job with a store of its own can be resumed
+// without its directory, so its id is derived from the store, its name and its identity. Any other id is random.
 func NewID(r run.Record, spec job.Spec) string {
 	seed := rand.Text()
 	if spec.Store != "" && !r.IsFitted() {

@@ -55,7 +55,8 @@ func curve(n uint64, evaluated ...uint64) (lines []train.Metrics) {
 func writeCurve(r *run.Run, lines []train.Metrics) {
 	var text []byte
 	for _, line := range lines {
-		text = append(append(text, job.Canonical(line)...), '\n')
+		text = append(text, job.Canonical(line)...)
+		text = append(text, '\n')
 	}
 	must(0, os.WriteFile(r.Path(run.MetricsFile), append(text, `{"step":9`...), 0o644))
 }
