@@ -12,7 +12,6 @@ import (
 
 	"carillon/internal/hub"
 	"carillon/internal/model/inspect"
-	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/model/export"
@@ -114,48 +113,6 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 			settings)
 	}
 	return b.String(), nil
-}
-
-// usage returns the lines of Python that open a result with its library.
-func usage(library string, task tasks.Task, name, base string, r inspect.Report) string {
-	if r.Multimodal && !task.HasHead() {
-		// AutoModelForCausalLM may choose a class whose modules have other names.
-		const load = "from transformers import AutoModelForImageTextToText\n\nmodel = AutoModelForImageTextToText.from_pretrained(%q)\n"
-		if library != "peft" {
-			return fmt.Sprintf(load, name)
-		}
-		return fmt.Sprintf("from peft import PeftModel\n"+load+"model = PeftModel.from_pretrained(model, %q)\n", cmp.Or(base, "BASE MODEL"),
-			name)
-	}
-
-	classes := len(r.Labels)
-	loader := task.HF().Class
-	number := ""
-	switch task.Output() {
-	case tasks.NextTokens, tasks.MaskedTokens, tasks.TargetTokens:
-	case tasks.Vector:
-		return fmt.Sprintf("from sentence_transformers import SentenceTransformer\n\nmodel = SentenceTransformer(%q)\n", name)
-	case tasks.ClassSet:
-		number = fmt.Sprintf(`, num_labels=%d, problem_type=%q`, classes, task.HF().ProblemType)
-	case tasks.OneClass, tasks.TokenClasses:
-		number = fmt.Sprintf(", num_labels=%d", classes)
-	case tasks.Number:
-		number = ", num_labels=1"
-		canMerge := r.Kind != inspect.Adapter || job.MethodNamed(r.Method).Merges
-		if task == tasks.Reranker && canMerge {
-			return fmt.Sprintf("from sentence_transformers import CrossEncoder\n\nmodel = CrossEncoder(%q%s)\n", name, number)
-		}
-	}
-
-	switch library {
-	case "peft":
-		return fmt.Sprintf("from peft import AutoPeftModel%s\n\nmodel = AutoPeftModel%[1]s.from_pretrained(%q%s)\n", loader, name, number)
-	case "adapters":
-		return fmt.Sprintf("import adapters\nfrom transformers import AutoModel%s\n\nmodel = AutoModel%[1]s.from_pretrained(%q%s)\n"+
-			"adapters.init(model)\nmodel.load_adapter(%q, set_active=True, use_safetensors=True)\n",
-			loader, cmp.Or(base, "BASE MODEL"), number, name)
-	}
-	return fmt.Sprintf("from transformers import AutoModel%s\n\nmodel = AutoModel%[1]s.from_pretrained(%q)\n", loader, name)
 }
 
 // ofRun returns the recipe of the run in dir, and its scores as text. Both are empty if dir is not a run.

@@ -233,7 +233,6 @@ func (p palette) text(segment data.Segment, showLoss bool) string {
 		default:
 			b.WriteString(p.ignored.around(span.String()))
 		}
-
 	}
 	return b.String() + "\n"
 }

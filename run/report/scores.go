@@ -13,6 +13,7 @@ import (
 	"github.com/jedib0t/go-pretty/v6/text"
 
 	"carillon/internal/texttable"
+	"carillon/job"
 	"carillon/metrics"
 	"carillon/run"
 )
@@ -206,3 +207,80 @@ func Answers(samples []run.Sample) string {
 
 // OneLine joins the words of a text with spaces.
 func OneLine(s string) string { return strings.Join(strings.Fields(s), " ") }
+
+// otherScores returns a line with the task's metrics, except the main one and those of generated answers. It returns
+// nil if no metrics remain.
+func otherScores(s metrics.Scores) []string {
+	w := s.Task.Wording()
+	shown := s.Main().Metric
+
+	var all []string
+	for _, key := range s.Task.Metrics() {
+		m := metrics.Named(key)
+		x, ok := s.Values[key]
+		if !ok || key == shown || m.OfAnswers {
+			continue
+		}
+
+		switch {
+		case key == metrics.Loss && w.LossPer == "":
+			// This loss is a regression error or a negated reward instead of a cross-entropy, and is not shown.
+		case key == metrics.Loss:
+			all = append(all, fmt.Sprintf("%s %s nats per %s", m.Name, m.Format(x), w.LossPer))
+		case key == metrics.Accuracy && w.Accuracy != "":
+			all = append(all, w.Accuracy+" "+m.Format(x))
+		default:
+			all = append(all, m.Name+" "+m.Format(x))
+		}
+	}
+
+	// Add the mean reward of each grader.
+	for _, key := range slices.Sorted(maps.Keys(s.Values)) {
+		if strings.HasSuffix(key, "/mean") {
+			all = append(all, list([]string{key}, s.Values))
+		}
+	}
+	if all == nil {
+		return nil
+	}
+
+	line := strings.Join(all, ", ")
+	if s.Tokens > 0 && w.LossPer != "" {
+		line += " (" + english.Plural(s.Tokens, w.LossPer, "") + ")"
+	}
+	if s.Documents > 0 {
+		line += fmt.Sprintf(" (among %v documents)", math.Round(10*s.Documents)/10)
+	}
+	return []string{line}
+}
+
+// unknownLine sums up the records with a class or label that the model lacks.
+func unknownLine(s metrics.Scores) string {
+	label := s.Task.Wording().Label
+	return fmt.Sprintf("%d of %d records have a %s that the model lacks, which counts as a mistake and has no loss (%s: %s)",
+		s.Unknown.Records, s.Records, label, english.Plural(len(s.Unknown.Labels), label, ""), metrics.QuoteSome(s.Unknown.Labels))
+}
+
+// Details returns the lines that follow a headline: the other scores, what they leave out, and the verdict.
+func Details(s metrics.Scores) []string {
+	return slices.Concat(otherScores(s), answerLines(s), Remarks(s), verdictLines(s))
+}
+
+// thresholdLines describes the model's decision threshold, unless that is the default.
+func thresholdLines(s metrics.Scores) []string {
+	isUsual := s.Threshold == job.DefaultThreshold && !s.CrossFitted
+	if s.Threshold == 0 || isUsual || len(s.Labels) < 2 {
+		return nil
+	}
+
+	what := "a label"
+	if !s.Task.HasLabelLists() {
+		what = strconv.Quote(s.Labels[1])
+	}
+
+	line := fmt.Sprintf("%s is predicted if its probability is above the threshold %g", what, s.Threshold)
+	if s.CrossFitted {
+		line += "; the validation set chose it, so the scores are cross-fitted"
+	}
+	return []string{line}
+}

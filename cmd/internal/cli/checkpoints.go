@@ -144,7 +144,6 @@ func printCheckpoints(w io.Writer, all []checkpointRow) {
 		}
 
 		fmt.Fprintf(w, "%s\tstep %d\t%s\t%s\t%s\n", row.Name, row.Step, humanize.Bytes(uint64(row.Bytes)), loss, marks)
-
 	}
 }
 

@@ -11,67 +11,6 @@ import (
 	"carillon/run"
 )
 
-// NotReproducible is the warning for a result with Record.NotReproducible.
-const NotReproducible = "backends that compute different bits have trained this job (mixed: true): its result is NOT REPRODUCIBLE"
-
-// Summary returns lines about a finished run: its duration, the path and the hash of its result, and its scores.
-func Summary(r *run.Run) []string {
-	lines := []string{effort(r.Record), r.Export, "sha256 " + r.AdapterSHA256}
-	if note := PooledNote(r.Export); note != "" {
-		lines = append(lines, note)
-	}
-	if r.NotReproducible {
-		lines = append(lines, NotReproducible)
-	}
-	if s := r.Scores; s != nil {
-		lines = slices.Concat(lines, []string{s.Main().String()}, Details(*s))
-	}
-	return append(lines, forgettingLines(r.Record)...)
-}
-
-// State says whether a run has finished, and if so, what it has scored.
-func State(r *run.Run) string {
-	switch {
-	case r.State == job.Failed:
-		return "the run has failed: " + r.Error
-	case r.State == job.Stopped:
-		return fmt.Sprintf("the run was stopped after step %d", r.Steps)
-	case r.State != job.Finished:
-		return "the run is still running, or was killed"
-	}
-
-	text := "the run has finished: " + effort(r.Record)
-	if r.Scores != nil {
-		text += "\n" + r.Scores.Main().String()
-	}
-	return text
-}
-
-// effort describes a run's duration and its final losses.
-func effort(r run.Record) string {
-	line := fmt.Sprintf("%d steps in %.1f s", r.Steps, r.Seconds)
-	if r.IsFitted() {
-		line = fmt.Sprintf("fitted in %.1f s", r.Seconds)
-	}
-
-	if r.Loss != nil {
-		line += ", " + r.Task.LossName().Format(*r.Loss)
-	}
-	if r.ValidationLoss != nil {
-		line += ", validation " + r.Task.LossName().Format(*r.ValidationLoss)
-	}
-
-	if r.Choice != nil {
-		line += fmt.Sprintf(" (after step %d, which has the best %s)", r.BestStep, metrics.Named(r.Choice.Metric).Name)
-	} else if r.BestStep > 0 {
-		line += fmt.Sprintf(" (the best, after step %d)", r.BestStep)
-	}
-	if r.EarlyStopped {
-		line += "; stopped early"
-	}
-	return line
-}
-
 // Training is a finished run, with what is needed to judge it.
 type Training struct {
 	run.Record

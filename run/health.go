@@ -1,0 +1,164 @@
+package run
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+
+	"gonum.org/v1/gonum/stat"
+
+	"carillon/job/tasks"
+	"carillon/train"
+)
+
+// Health monitors the losses of a training run, and warns when they go wrong. It gives each warning only once.
+type Health struct {
+	// Weighted means that the classes have weights, so a step's loss varies with its number of rare examples.
+	Weighted bool
+	// Classifies means that a rising validation loss shows no overfitting: see tasks.Task.IsJudgedByLoss.
+	Classifies bool
+	// ExportsBest means that the result is the best checkpoint, at least if the last one is clearly worse.
+	ExportsBest bool
+
+	step        uint64    // last step seen
+	recent      []float64 // sliding window of training losses
+	first       float64   // mean loss of the first window
+	firstUntil  uint64    // last step of the first window
+	lowest      float64   // lowest mean loss of any window
+	jumped      bool      // whether a rise of the loss was reported
+	checkedFlat bool      // whether the check for a flat loss has run
+
+	evaluated uint64  // step of the last evaluation seen
+	best      float64 // lowest validation loss
+	bestStep  uint64  // step with that loss, or 0 before the first evaluation
+	rising    int     // number of clearly worse evaluations since bestStep
+}
+
+const (
+	// healthWindow is the number of steps over which the training loss is averaged.
+	healthWindow = 20
+
+	// These thresholds are relative to the first training loss.
+	muchHigher  = 1.3  // Above this loss, the model is worse than at its start.
+	jump        = 0.6  // After this rise from the lowest loss, most of what was learned is lost.
+	hardlyLower = 0.95 // Above this loss, the curve is flat.
+
+	// A model overfits after risingTooLong evaluations above clearlyWorse times its lowest validation loss.
+	clearlyWorse  = 1.1
+	risingTooLong = 3
+
+	// minReward is the smallest scale against which a falling reward is judged. Smaller changes are mostly noise.
+	minReward = 0.25
+)
+
+// Of returns all warnings about a curve. steps is the job's total number of steps.
+func (h Health) Of(c Curve, steps uint64) (all []string) {
+	for _, m := range c {
+		all = append(all, h.SeeStep(m, steps))
+		if m.EvalLoss != nil {
+			all = append(all, h.SeeValidation(m))
+		}
+	}
+	return slices.DeleteFunc(all, func(text string) bool { return text == "" })
+}
+
+// SeeStep takes the metrics of one of a job's steps, and returns a warning or "".
+func (h *Health) SeeStep(m train.Metrics, steps uint64) string {
+	if m.Step <= h.step {
+		return ""
+	}
+
+	h.step = m.Step
+	h.recent = append(h.recent, m.Loss)
+	if len(h.recent) < h.window() {
+		return ""
+	}
+
+	mean := stat.Mean(h.recent, nil)
+	h.recent = h.recent[1:]
+	h.first = cmp.Or(h.first, mean)
+	h.firstUntil = cmp.Or(h.firstUntil, m.Step)
+	h.lowest = min(cmp.Or(h.lowest, mean), mean)
+
+	if m.LossName() == tasks.AsReward {
+		return h.judgeReward(-mean)
+	}
+	return h.judge(mean, steps)
+}
+
+// judgeReward returns a warning if the mean reward of the last steps is far below the highest one, and otherwise "".
+// Rewards may be negative.
+func (h *Health) judgeReward(mean float64) string {
+	highest := -h.lowest
+	if h.jumped || highest-mean <= jump*max(math.Abs(highest), minReward) {
+		return ""
+	}
+	h.jumped = true
+	return fmt.Sprintf("the reward has fallen from %.4f to %.4f: try a third of the learning rate", highest, mean)
+}
+
+// window returns the number of steps over which the loss is averaged. It is longer with class weights, which triple
+// the variance if one example in ten is rare.
+func (h *Health) window() int {
+	if h.Weighted {
+		return 3 * healthWindow
+	}
+	return healthWindow
+}
+
+// judge returns a warning about the mean loss of the last steps, or "".
+func (h *Health) judge(mean float64, steps uint64) string {
+	// The first loss is unknown if the run was resumed, or if only some of its steps are seen.
+	missedStart := h.firstUntil > 2*uint64(h.window())
+	if h.jumped || missedStart {
+		return ""
+	}
+
+	switch {
+	case mean > min(muchHigher*h.first, h.lowest+jump*h.first):
+		h.jumped = true
+		return fmt.Sprintf("the loss has risen from %.4f to %.4f: try a third of the learning rate", h.lowest, mean)
+
+	case !h.checkedFlat && h.step >= max(steps*2/3, 3*uint64(h.window())):
+		h.checkedFlat = true // A repeated check would sooner or later take noise for a flat loss.
+		if mean < hardlyLower*h.first {
+			return ""
+		}
+		return fmt.Sprintf("the loss is flat (%.4f at first, %.4f after step %d): try other learning rates", h.first, mean, h.step)
+	}
+	return ""
+}
+
+// SeeValidation takes the metrics of a step with an evaluation, and returns a warning about overfitting or "".
+func (h *Health) SeeValidation(m train.Metrics) string {
+	if h.Classifies || m.Step <= h.evaluated || h.rising == risingTooLong {
+		return ""
+	}
+
+	h.evaluated = m.Step
+	switch {
+	case h.bestStep == 0 || *m.EvalLoss < h.best:
+		h.best = *m.EvalLoss
+		h.bestStep = m.Step
+		h.rising = 0
+	case *m.EvalLoss-h.best > (clearlyWorse-1)*math.Abs(h.best):
+		h.rising++
+	}
+	if h.rising < risingTooLong {
+		return ""
+	}
+
+	name := m.LossName()
+	best := "lowest"
+	if name == tasks.AsReward {
+		best = "highest"
+	}
+
+	remedy := "train for fewer epochs"
+	if !h.ExportsBest {
+		remedy += ", or set load_best_model_at_end: true to export the best checkpoint instead of the last"
+	}
+	return fmt.Sprintf("the model overfits: its validation %s was %s after step %d (%.4f), and %.4f after step %d; %s",
+		name, best, h.bestStep, name.Of(h.best), name.Of(*m.EvalLoss), m.Step, remedy)
+}
