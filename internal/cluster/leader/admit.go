@@ -18,12 +18,12 @@ func (v *view) speaksForJob(hb wire.NodeHeartbeat) bool {
 	return v.job.HasTrained(hb.ID) && !v.isOutdated(hb) && v.refusal(hb) == nil
 }
 
-// isOver reports whether a node has to end, although nothing is wrong with it. A new one may follow.
+// isOver reports whether a node has to exit, although nothing is wrong with it. Its machine may start a new node.
 func (v *view) isOver(hb wire.NodeHeartbeat) bool {
-	return v.isOutdated(hb) || hb.Stopped && v.job.Stop == nil
+	return v.isOutdated(hb) || (hb.Stopped && v.job.Stop == nil)
 }
 
-// isOutdated reports whether the job has gone back since a node loaded its state.
+// isOutdated reports whether the job has gone back to an older checkpoint since a node loaded its state.
 func (v *view) isOutdated(hb wire.NodeHeartbeat) bool {
 	return hb.Ready && hb.Generation != v.job.Generation
 }
@@ -33,14 +33,20 @@ func (v *view) refusal(hb wire.NodeHeartbeat) error {
 	if err := v.leftOutError(hb); err != nil {
 		return err
 	}
-	switch j, first := v.job, v.job.Fingerprint; {
+
+	j := v.job
+	first := j.Fingerprint
+	hasOtherIdentity := hb.Identity != "" && j.Info.Identity != "" && hb.Identity != j.Info.Identity
+	fingerprintsKnown := j.Incarnation > 0 && first.Hash != "" && hb.Fingerprint != ""
+
+	switch {
 	case !v.fitsRecipe(hb.Kind):
 		return fmt.Errorf("%s on %s is of the kind %q, and device_kind is %q; change the key, or use another machine",
 			hb.ID, hb.Host, hb.Kind, v.spec.DeviceKind)
-	case hb.Identity != "" && j.Info.Identity != "" && hb.Identity != j.Info.Identity:
+	case hasOtherIdentity:
 		return fmt.Errorf("%s does not have this job's recipe, base model or data (identity %.16s, expected %.16s); "+
 			"start it with the same ones", hb.ID, hb.Identity, j.Info.Identity)
-	case j.Incarnation == 0 || first.Hash == "" || hb.Fingerprint == "" || hb.Fingerprint == first.Hash || v.spec.Mixed:
+	case !fingerprintsKnown || hb.Fingerprint == first.Hash || v.spec.Mixed:
 		return nil
 	case first.Node == "":
 		return fmt.Errorf("the compute backend of %s on %s gives different bits than the one that began this job "+

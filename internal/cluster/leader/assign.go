@@ -15,11 +15,14 @@ import (
 
 // scheduler is a leader's memory of which machine works for which job. Leader.mu guards it.
 type scheduler struct {
-	at       time.Time
-	cluster  schedule.Cluster                // as it was last scheduled
-	history  map[job.NodeID][]api.Assignment // the last maxAssignments of each machine
-	assigned map[job.NodeID]api.Assignment   // of the live machines; replaced, never modified, so that a view can refer to it
-	hardware []schedule.Hardware             // of all machines of this term, the newest first
+	at      time.Time                       // time of the last schedule
+	cluster schedule.Cluster                // the jobs and machines of the last schedule
+	history map[job.NodeID][]api.Assignment // the last maxAssignments assignments of each machine
+
+	// assigned has the assignments of the live machines. It is replaced, never modified, so that a view can refer to it.
+	assigned map[job.NodeID]api.Assignment
+	// hardware lists the different hardware that this term has seen, the newest first.
+	hardware []schedule.Hardware
 }
 
 const (
@@ -29,33 +32,44 @@ const (
 	maxHardware      = 64
 )
 
-// assignMachines follows schedule.Next. A new leader first waits for the machines of running jobs to report. l.mu is held.
+// assignMachines assigns the machines to jobs with schedule.Next. A new leader first waits for the machines of
+// running jobs to report. l.mu is held.
 func (l *Leader) assignMachines(now time.Time, state *ledger.State) {
 	t := l.term
-	hasRoster := func(j *ledger.Job) bool { return len(j.Roster.Members) > 0 }
 	open := state.OpenJobs()
-	if now.Sub(t.scheduler.at) < scheduleInterval || now.Sub(t.since) < l.cfg.HeartbeatTimeout && t.scheduler.at.IsZero() &&
-		slices.ContainsFunc(open, hasRoster) || now.Sub(l.wokeAt) < deposeTime {
+	if now.Sub(t.scheduler.at) < scheduleInterval || now.Sub(l.wokeAt) < deposeTime {
 		return
 	}
+
+	isNewLeader := t.scheduler.at.IsZero() && now.Sub(t.since) < l.cfg.HeartbeatTimeout
+	hasRoster := func(j *ledger.Job) bool { return len(j.Roster.Members) > 0 }
+	if isNewLeader && slices.ContainsFunc(open, hasRoster) {
+		return
+	}
+
 	c := schedule.Cluster{Usage: map[string]float64{}}
 	for owner, u := range state.Usage {
 		c.Usage[owner] = u.At(l.clock(now)).Recent
 	}
+
 	for _, j := range open {
 		s := t.stateOf(j)
 		v := l.view(now, s, j)
 		s.memory.machines = v.observeMachines()
 		v.memory = s.memory
-		if !j.Scheduling.Held && !j.IsCancelled() && s.whyUnclaimed(j) == "" && v.spec.Lanes > 0 {
+
+		mayRun := !j.Scheduling.Held && !j.IsCancelled() && s.whyUnclaimed(j) == ""
+		if mayRun && v.spec.Lanes > 0 {
 			c.Jobs = append(c.Jobs, v.forScheduler(s.records.stepSeconds))
 		}
 	}
+
 	for _, m := range l.liveMachines(now) {
 		if m.isPresent(now) && !m.isOpening() && !healthOf(state.Strikes, m).isQuarantined {
 			c.Machines = append(c.Machines, t.scheduler.describe(now, state, m))
 		}
 	}
+
 	for i, id := range schedule.Next(c) {
 		if m := &c.Machines[i]; id != m.Job {
 			l.log.Info("assignment", "machine", m.ID.Name(), "from", m.Job, "to", id)
@@ -63,44 +77,61 @@ func (l *Leader) assignMachines(now time.Time, state *ledger.State) {
 			m.For = 0
 		}
 	}
+
 	t.scheduler.record(now, c)
 	maps.DeleteFunc(t.scheduler.history, func(id job.NodeID, _ []api.Assignment) bool { return l.machines.byID(id) == nil })
 }
 
-// jobOf returns the job that a machine should work for, or nil. One that has not been scheduled yet keeps its own.
+// jobOf returns the job that a machine should work for, or nil. A machine that has not been scheduled yet keeps
+// the job that it reports.
 func (s *scheduler) jobOf(state *ledger.State, hb *wire.MachineHeartbeat) *ledger.Job {
 	a, isKnown := s.assigned[hb.ID]
 	if !isKnown {
 		return state.BySubmission(hb.Submission)
 	}
+
 	if j := state.Jobs[a.Job]; j != nil && j.End == nil {
 		return j
 	}
 	return nil
 }
 
+// describe converts the state of a machine for schedule.Next.
 func (s *scheduler) describe(now time.Time, state *ledger.State, n *machineState) schedule.Machine {
 	health := healthOf(state.Strikes, n)
-	m := schedule.Machine{ID: n.heartbeat.ID, Hardware: n.heartbeat.Offer.Hardware(len(health.devices)), Unreliable: health.failures != ""}
+	m := schedule.Machine{
+		ID:         n.heartbeat.ID,
+		Hardware:   n.heartbeat.Offer.Hardware(len(health.devices)),
+		Unreliable: health.failures != "",
+	}
+
 	if j := s.jobOf(state, &n.heartbeat); j != nil {
-		m.Job, m.Trains = j.ID, hasMemberOn(j, n.name)
+		m.Job = j.ID
+		m.Trains = hasMemberOn(j, n.name)
 		m.For = now.Sub(cmp.Or(s.assigned[m.ID].Since, now))
 	}
+
 	return m
 }
 
+// record stores a new schedule, and adds it to the history of each machine.
 func (s *scheduler) record(now time.Time, c schedule.Cluster) {
 	s.at = now
 	s.cluster = c
 	s.assigned = map[job.NodeID]api.Assignment{}
+
 	for _, m := range c.Machines {
 		history := s.history[m.ID]
 		if len(history) == 0 || history[len(history)-1].Job != m.Job {
-			history = append(history[max(0, len(history)+1-maxAssignments):], api.Assignment{Job: m.Job, Since: now})
+			kept := history[max(0, len(history)+1-maxAssignments):]
+			history = append(kept, api.Assignment{Job: m.Job, Since: now})
 		}
-		s.history[m.ID], s.assigned[m.ID] = history, history[len(history)-1]
+		s.history[m.ID] = history
+		s.assigned[m.ID] = history[len(history)-1]
+
 		if !slices.Contains(s.hardware, m.Hardware) {
-			s.hardware = slices.Insert(s.hardware[:min(len(s.hardware), maxHardware-1)], 0, m.Hardware)
+			kept := s.hardware[:min(len(s.hardware), maxHardware-1)]
+			s.hardware = slices.Insert(kept, 0, m.Hardware)
 		}
 	}
 }

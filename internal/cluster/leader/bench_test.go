@@ -14,7 +14,7 @@ import (
 	"carillon/train/roster"
 )
 
-// trainingOn returns a leader whose job has n members, and the heartbeats of these and of their machines.
+// trainingOn returns a leader whose job has n members, and the heartbeats of the members and of their machines.
 func trainingOn(b *testing.B, n int) (l *Leader, nodes []wire.NodeHeartbeat, machines []wire.MachineHeartbeat) {
 	ctx, cancel := context.WithCancel(b.Context())
 	l = newLeader(&alone{}, b.TempDir())
@@ -23,10 +23,12 @@ func trainingOn(b *testing.B, n int) (l *Leader, nodes []wire.NodeHeartbeat, mac
 		l.stepDown()
 		l.Wait()
 	})
+
 	l.lead(ctx)
 	if err := l.Submit(User{}, submission(b, "j", fmt.Sprintf("lanes: %d\nnodes: %[1]d\n", n))); err != nil {
 		b.Fatal(err)
 	}
+
 	for i := range n {
 		name := fmt.Sprintf("gpu-%03d", i)
 		pace := roster.Pace{Lane: 1 + float64(i)/1e4, Token: 0.001}
@@ -35,6 +37,7 @@ func trainingOn(b *testing.B, n int) (l *Leader, nodes []wire.NodeHeartbeat, mac
 		})
 		machines = append(machines, wire.MachineHeartbeat{ID: job.NewNodeID(name), Offer: schedule.Offer{Kind: "cuda", Accelerators: 1}})
 	}
+
 	for len(l.oldestJob().Roster.Members) == 0 {
 		send(l.Heartbeat, nodes)
 		send(l.MachineHeartbeat, machines)
@@ -66,7 +69,7 @@ func BenchmarkLeader(b *testing.B) {
 					if turn%10 == 0 {
 						send(l.MachineHeartbeat, machines)
 					}
-					l.tidy(time.Now())
+					l.housekeep(time.Now())
 					l.lead(b.Context())
 				}
 			}
@@ -91,6 +94,7 @@ func BenchmarkSplitNetwork(b *testing.B) {
 					}
 				}
 			}
+
 			var next roster.Roster
 			for len(next.Members) != n-n/3 {
 				if len(next.Members) > 0 {
@@ -101,9 +105,11 @@ func BenchmarkSplitNetwork(b *testing.B) {
 				}
 				next, _ = roster.Next(v.now, cur, beats, v.policy())
 			}
+
 			for b.Loop() {
 				roster.Next(v.now, cur, beats, v.policy())
 			}
+
 			text, _ := json.Marshal(ledger.Entry{Roster: &next})
 			b.ReportMetric(float64(len(text))/1e3, "kB/roster")
 		})

@@ -12,16 +12,16 @@ import (
 	"carillon/job"
 )
 
-// This file tells a bad job from bad machines (cluster/PROTOCOL.md#a-permanent-cluster-waits). Its rules are pure, like those
-// in decide.go.
+// This file distinguishes a faulty job from faulty machines (cluster/PROTOCOL.md#a-permanent-cluster-waits). Its
+// rules are pure, like those in decide.go.
 
-// cause is what an error of a node says about its origin.
+// cause classifies the error of a node by its origin.
 type cause int
 
 const (
 	causeJob            cause = iota // the recipe, the data or the base model
 	causeInfrastructure              // the machine or the store
-	causeUnclear                     // either; it is the job if machinesToBlameJob machines fail
+	causeUnclear                     // the job or the infrastructure; see machinesToBlameJob
 )
 
 // machinesToBlameJob is how many machines must fail before an unclear error counts as the job's.
@@ -55,13 +55,18 @@ func (v *view) evidenceAgainstJob(machines machineTable) machineTable {
 	return machines.where(func(m *machineState) bool { return causeOn(m) == causeJob })
 }
 
-// failOnRepeatedFault ends a job on which the devices of machinesToBlameJob machines have failed in the same way, while none got further.
-// It withdraws these strikes, so that a bad job does not quarantine one machine after another.
+// failOnRepeatedFault ends a job if the devices of machinesToBlameJob machines have failed in the same way, and
+// the job has made no progress since. It withdraws these strikes, so that a faulty job does not quarantine one
+// machine after another.
 func failOnRepeatedFault(v *view) decision {
-	if len(v.strikes) < machinesToBlameJob || !v.isClaimed() || slices.ContainsFunc(v.members(), v.trains) || v.savingFailedNode() != "" {
+	if len(v.strikes) < machinesToBlameJob || !v.isClaimed() {
+		return decision{}
+	}
+	if slices.ContainsFunc(v.members(), v.trains) || v.savingFailedNode() != "" {
 		return decision{}
 	}
 
+	// Collect the strikes at steps that the job has not got past.
 	var unpassed []ledger.Strike
 	for _, machine := range slices.Sorted(maps.Keys(v.strikes)) {
 		for _, s := range v.strikes[machine] {
@@ -108,7 +113,8 @@ func failOnFullStore(v *view) decision {
 	return decision{}
 }
 
-// failWithoutMachines ends a job that has saved what it can, and has too few machines left. A permanent cluster waits for others.
+// failWithoutMachines ends a job that has saved what it can, and has too few machines left. A permanent cluster
+// waits for new machines instead.
 func failWithoutMachines(v *view) decision {
 	isStarting := len(v.job.History) == 0 && v.now.Sub(v.memory.jobSince) < driverWait
 	if v.permanent || len(v.machines) == 0 || isStarting {
@@ -118,7 +124,8 @@ func failWithoutMachines(v *view) decision {
 	nodes := 0
 	for _, m := range v.fittingMachines() {
 		failed, _ := v.failedStartsOf(m)
-		isThere := m.isPresent(v.now) || v.now.Sub(m.lastSeen) < returnTimeout // The signal that ends it may also stop the job.
+		// A machine that has just left still counts, because the signal that ended it may also stop the job.
+		isThere := m.isPresent(v.now) || v.now.Sub(m.lastSeen) < returnTimeout
 		if isThere && failed < maxFailedStarts {
 			nodes += max(m.hardware().Nodes, len(m.heartbeat.Devices))
 		}

@@ -12,16 +12,15 @@ import (
 	"carillon/job"
 )
 
-// If chunks of a checkpoint are missing, although no node has been storing any for
-// holderTimeout, the leader divides them among the nodes that hold a copy. It does so, too,
-// if no chunk has been stored for storingTimeout: the store may not answer the node that stores.
+// If chunks of a checkpoint are missing, and no node has been uploading for holderTimeout, the leader divides
+// them among the holders: the nodes that have a copy of the state. It does the same if no upload has finished
+// for storingTimeout, because the store may not be answering the node that uploads.
 const (
 	holderTimeout  = 2 * time.Second
 	storingTimeout = time.Minute
 )
 
-// checkpointKey names a state that is being saved. Chunks belong together only if all
-// three are equal.
+// checkpointKey identifies a state that is being saved. Chunks belong together only if all three fields are equal.
 type checkpointKey struct {
 	generation, step uint64
 	digest           string
@@ -31,29 +30,36 @@ type checkpointKey struct {
 type pendingCheckpoint struct {
 	checkpointKey
 	size      int64                    // the state's size in bytes; 0: not known yet
-	hashes    checkpoint.Hashes        // known with size
-	evaluated bool                     // a node has its evaluation, or none is due
-	eval      *checkpoint.Eval         // nil: it has none
+	hashes    checkpoint.Hashes        // the state's hashes, which are reported with its size
+	evaluated bool                     // whether a node has evaluated the state, or no evaluation is due
+	eval      *checkpoint.Eval         // the state's evaluation, or nil
 	chunks    map[int]checkpoint.Chunk // the chunks that nodes have stored, by index
 	lost      map[int]bool             // reported chunks that are not in the store
-	requested bool                     // a node was asked for the lost ones
-	firstSeen time.Time                // when it was first reported
+	requested bool                     // whether nodes were asked to store the lost chunks again
+	firstSeen time.Time                // when a node first reported the checkpoint
 	storedAt  time.Time                // when the last new chunk was reported
-	idleSince time.Time                // when a node last said that it stores chunks
+	idleSince time.Time                // when a node last reported an upload in progress
 	shares    map[job.NodeID][]int     // the missing chunks that each holder has yet to be asked for
-	dividedAt time.Time                // when shares was made
+	dividedAt time.Time                // when the missing chunks were last divided into shares
 }
 
-// pendingCheckpoints are the checkpoints above the last saved one.
+// pendingCheckpoints are the checkpoints that are newer than the last saved one.
 type pendingCheckpoints map[checkpointKey]*pendingCheckpoint
 
-// addHeartbeat adds the chunks that a heartbeat reports, if they belong to this generation
-// and above the saved step. It reports whether anything is new.
+// addHeartbeat adds the chunks that a heartbeat reports, if they belong to this generation and to a step after
+// the saved one. It reports whether anything is new.
 func (ps pendingCheckpoints) addHeartbeat(now time.Time, hb wire.NodeHeartbeat, generation, saved uint64) (isNew bool) {
 	for _, chunk := range hb.Chunks {
-		chunk.Storing = chunk.Storing && hb.StoreError == "" // else it only retries
-		if chunk.Generation == generation && chunk.Step > saved {
-			isNew = ps.get(now, checkpointKey{generation: chunk.Generation, step: chunk.Step, digest: chunk.Digest}).add(now, chunk) || isNew
+		if chunk.Generation != generation || chunk.Step <= saved {
+			continue
+		}
+
+		// A node with a store error is only retrying, which does not count as an upload in progress.
+		chunk.Storing = chunk.Storing && hb.StoreError == ""
+
+		key := checkpointKey{generation: chunk.Generation, step: chunk.Step, digest: chunk.Digest}
+		if ps.get(now, key).add(now, chunk) {
+			isNew = true
 		}
 	}
 	return isNew
@@ -63,15 +69,25 @@ func (ps pendingCheckpoints) addHeartbeat(now time.Time, hb wire.NodeHeartbeat, 
 // becomes complete.
 const maxPending = 16
 
-// get returns a checkpoint, and adds it if it is new. That may drop the one of the lowest step.
+// get returns a checkpoint, and adds it if it is new. If there are too many, it drops the one with the lowest step.
 func (ps pendingCheckpoints) get(now time.Time, key checkpointKey) *pendingCheckpoint {
 	if ps[key] != nil {
 		return ps[key]
 	}
+
 	if len(ps) >= maxPending {
-		delete(ps, slices.MinFunc(slices.Collect(maps.Keys(ps)), func(a, b checkpointKey) int { return cmp.Compare(a.step, b.step) }))
+		byStep := func(a, b checkpointKey) int { return cmp.Compare(a.step, b.step) }
+		oldest := slices.MinFunc(slices.Collect(maps.Keys(ps)), byStep)
+		delete(ps, oldest)
 	}
-	ps[key] = &pendingCheckpoint{checkpointKey: key, chunks: map[int]checkpoint.Chunk{}, firstSeen: now, storedAt: now, idleSince: now}
+
+	ps[key] = &pendingCheckpoint{
+		checkpointKey: key,
+		chunks:        map[int]checkpoint.Chunk{},
+		firstSeen:     now,
+		storedAt:      now,
+		idleSince:     now,
+	}
 	return ps[key]
 }
 
@@ -86,13 +102,18 @@ func (p *pendingCheckpoint) add(now time.Time, c wire.StoredChunk) (isNew bool) 
 			p.evaluated = true
 			p.eval = c.Eval
 		}
+
 		p.size = c.Size
 		p.hashes = c.Hashes
 		return isNew
 	}
-	if old, ok := p.chunks[c.Index]; ok && (!p.lost[c.Index] || old == c.Chunk) {
+
+	old, isKnown := p.chunks[c.Index]
+	replacesLost := p.lost[c.Index] && old != c.Chunk
+	if isKnown && !replacesLost {
 		return false
 	}
+
 	p.chunks[c.Index] = c.Chunk
 	p.storedAt = now
 	delete(p.lost, c.Index)
@@ -132,13 +153,14 @@ func (p *pendingCheckpoint) missing() (chunks []int) {
 	return chunks
 }
 
-// setLost notes that chunks of a complete checkpoint are not in the store.
-func (p *pendingCheckpoint) setLost(chunks []int, of []checkpoint.Chunk) {
+// setLost notes that the chunks with some indices are not in the store. recorded has all chunks as the ledger
+// lists them. A chunk that a node has replaced since does not count as lost.
+func (p *pendingCheckpoint) setLost(chunks []int, recorded []checkpoint.Chunk) {
 	p.lost = map[int]bool{}
 	p.requested = false
 	p.dividedAt = time.Time{}
 	for _, i := range chunks {
-		p.lost[i] = p.chunks[i].SHA256 == of[i].SHA256
+		p.lost[i] = p.chunks[i].SHA256 == recorded[i].SHA256
 	}
 }
 
@@ -147,20 +169,28 @@ func (p *pendingCheckpoint) isComplete() bool { return p.size > 0 && len(p.missi
 // entry returns the ledger entry of a complete checkpoint.
 func (p *pendingCheckpoint) entry() *ledger.Checkpoint {
 	c := &ledger.Checkpoint{
-		Name: checkpoint.Name(p.generation, p.step), Generation: p.generation, Step: p.step, Digest: p.digest, Size: p.size,
-		Eval: p.eval, EvalDue: !p.evaluated, Hashes: p.hashes,
+		Name:       checkpoint.Name(p.generation, p.step),
+		Generation: p.generation,
+		Step:       p.step,
+		Digest:     p.digest,
+		Size:       p.size,
+		Eval:       p.eval,
+		EvalDue:    !p.evaluated,
+		Hashes:     p.hashes,
 	}
+
 	for i := range checkpoint.Ranges(p.size) {
 		c.Chunks = append(c.Chunks, p.chunks[i])
 	}
 	return c
 }
 
-// holders returns the live nodes that have a copy of a state, by id.
+// holders returns the live nodes that have a copy of a state, sorted by id.
 func (v *view) holders(key checkpointKey) (ids []job.NodeID) {
 	isCopy := func(s wire.StoredChunk) bool {
 		return s.Index == wire.FullState && key == checkpointKey{generation: s.Generation, step: s.Step, digest: s.Digest}
 	}
+
 	for _, n := range v.nodes {
 		if slices.ContainsFunc(n.heartbeat.Chunks, isCopy) && v.alive(n) && v.speaksForJob(n.heartbeat) {
 			ids = append(ids, n.heartbeat.ID)
@@ -169,7 +199,7 @@ func (v *view) holders(key checkpointKey) (ids []job.NodeID) {
 	return ids
 }
 
-// uploaders returns the holders of a state that report no error of the store, or else all of them.
+// uploaders returns the holders of a state that report no store error. If there are none, it returns all holders.
 func (v *view) uploaders(key checkpointKey) []job.NodeID {
 	failing := map[job.NodeID]bool{}
 	for _, n := range v.nodes {
@@ -177,20 +207,23 @@ func (v *view) uploaders(key checkpointKey) []job.NodeID {
 	}
 
 	all := v.holders(key)
-	if working := slices.DeleteFunc(slices.Clone(all), func(id job.NodeID) bool { return failing[id] }); len(working) > 0 {
+	working := slices.DeleteFunc(slices.Clone(all), func(id job.NodeID) bool { return failing[id] })
+	if len(working) > 0 {
 		return working
 	}
 	return all
 }
 
-// wanted lists the chunks that node id must store, because the nodes that they are assigned
-// to have not, or because the store has lost them. They belong to the newest state of which
-// there are holders, who share them. A lost chunk is requested once after each setLost.
+// wanted lists the chunks that node id must store, because their own nodes have not stored them, or because the
+// store has lost them. The chunks belong to the newest state that has holders, and are divided among these. A
+// lost chunk is requested once after each setLost.
 func (ps pendingCheckpoints) wanted(now time.Time, id job.NodeID, holders func(checkpointKey) []job.NodeID) (step uint64, chunks []int) {
 	isStuck := func(p *pendingCheckpoint) bool {
 		return min(now.Sub(p.idleSince), now.Sub(p.dividedAt)) >= holderTimeout
 	}
-	if ps.newest(isStuck) != nil { // most heartbeats should not look at all nodes
+
+	// This test comes first, so that most heartbeats need not scan all nodes for holders.
+	if ps.newest(isStuck) != nil {
 		p := ps.newest(func(p *pendingCheckpoint) bool { return len(holders(p.checkpointKey)) > 0 })
 		if p != nil && p.size > 0 && isStuck(p) {
 			p.divide(now, holders(p.checkpointKey))
@@ -207,8 +240,8 @@ func (ps pendingCheckpoints) wanted(now time.Time, id job.NodeID, holders func(c
 	return p.step, chunks
 }
 
-// divide divides the missing and the lost chunks among some holders. These take turns with the first chunk, so that a holder that
-// stores nothing cannot hold up the checkpoint.
+// divide divides the missing and the lost chunks among some holders. The assignment rotates over time, so that a
+// holder that stores nothing cannot hold up the checkpoint.
 func (p *pendingCheckpoint) divide(now time.Time, holders []job.NodeID) {
 	chunks := p.missing()
 	for i, lost := range p.lost {

@@ -36,6 +36,7 @@ func TestCheckpointIsCompleteWithAllChunksOfOneState(t *testing.T) {
 	if p := ps.newest((*pendingCheckpoint).isComplete); p != nil {
 		t.Fatalf("chunks of two states were combined: %+v", p)
 	}
+
 	if !ps.addHeartbeat(start, wire.NodeHeartbeat{ID: "c", Chunks: storedChunks(5, "d", 1)}, 0, 0) {
 		t.Error("a new chunk does not count as new")
 	}
@@ -43,15 +44,18 @@ func TestCheckpointIsCompleteWithAllChunksOfOneState(t *testing.T) {
 	if p == nil {
 		t.Fatal("the checkpoint is not complete")
 	}
+
 	e := p.entry()
 	if e.Step != 5 || e.Digest != "d" || e.Size != twoChunks || len(e.Chunks) != 2 || e.Chunks[1].Size != 10 ||
 		e.Name != checkpoint.Name(0, 5) {
 		t.Errorf("entry %+v", e)
 	}
+
 	if ps.addHeartbeat(start, wire.NodeHeartbeat{ID: "c", Chunks: storedChunks(5, "d", 0, 1)}, 0, 5) ||
 		ps.addHeartbeat(start, wire.NodeHeartbeat{ID: "c", Chunks: storedChunks(6, "d", 0)}, 1, 5) {
 		t.Error("a chunk of a saved step or of another generation counts as new")
 	}
+
 	ps.removeThrough(5)
 	if len(ps) != 0 {
 		t.Errorf("%d checkpoints are left", len(ps))
@@ -66,13 +70,16 @@ func TestLivingHoldersTakeTurnsWithMissingChunks(t *testing.T) {
 	}
 	ps.addHeartbeat(start, wire.NodeHeartbeat{ID: "a", Chunks: storedChunks(5, "d", 0)}, 0, 0)
 	living := func(checkpointKey) []job.NodeID { return []job.NodeID{"a", "c"} }
+
 	for _, tt := range []struct {
 		after time.Duration
 		asked job.NodeID
 	}{{0, ""}, {holderTimeout, "a"}, {2 * holderTimeout, "c"}, {3 * holderTimeout, "a"}} {
 		for _, id := range []job.NodeID{"a", "b", "c"} {
 			step, chunks := ps.wanted(start.Add(tt.after), id, living)
-			if want := id == tt.asked; want != (step == 5 && slices.Equal(chunks, []int{1})) || !want && len(chunks) > 0 {
+			want := id == tt.asked
+			isAsked := step == 5 && slices.Equal(chunks, []int{1})
+			if isAsked != want || (!want && len(chunks) > 0) {
 				t.Errorf("after %v %s is asked for %d of step %d, want %s to be asked", tt.after, id, chunks, step, tt.asked)
 			}
 		}
@@ -80,7 +87,7 @@ func TestLivingHoldersTakeTurnsWithMissingChunks(t *testing.T) {
 }
 
 // Nobody is asked for a chunk that another node is storing, however slow the store is. But if
-// that node gets nowhere, others are asked.
+// that node makes no progress, other nodes are asked.
 func TestNobodyStoresWhatAnotherNodeIsStoring(t *testing.T) {
 	ps := pendingCheckpoints{}
 	now := start
@@ -96,9 +103,11 @@ func TestNobodyStoresWhatAnotherNodeIsStoring(t *testing.T) {
 		}
 		return false
 	}
+
 	if isAskedWithin(storingTimeout) {
 		t.Error("a is asked for what b is storing")
 	}
+
 	storing = append(storing, storedChunks(5, "d", 0)...)
 	if isAskedWithin(storingTimeout) {
 		t.Error("a is asked although b has just stored a chunk")
@@ -115,6 +124,7 @@ func TestLostChunkIsRequestedAgain(t *testing.T) {
 	ps.addHeartbeat(start, wire.NodeHeartbeat{ID: "a", Chunks: storedChunks(5, "d", wire.FullState, 0, 1)}, 0, 0)
 	p := ps.newest((*pendingCheckpoint).isComplete)
 	living := func(checkpointKey) []job.NodeID { return []job.NodeID{"a"} }
+
 	for range 2 {
 		p.setLost([]int{1}, p.entry().Chunks)
 		for _, want := range [][]int{{1}, nil} {
@@ -123,6 +133,7 @@ func TestLostChunkIsRequestedAgain(t *testing.T) {
 			}
 		}
 	}
+
 	other := storedChunks(5, "d", 1)
 	other[0].SHA256 = "other"
 	if !ps.addHeartbeat(start, wire.NodeHeartbeat{ID: "b", Chunks: other}, 0, 0) || p.entry().Chunks[1].SHA256 != "other" {
@@ -130,7 +141,7 @@ func TestLostChunkIsRequestedAgain(t *testing.T) {
 	}
 }
 
-// Each holder gets a part of the missing chunks, also after another one has begun with its part.
+// Each holder gets a share of the missing chunks, even after another holder has begun to store its share.
 func TestHoldersShareTheMissingChunks(t *testing.T) {
 	ps := pendingCheckpoints{}
 	header := storedChunks(5, "d", wire.FullState)

@@ -14,7 +14,7 @@ import (
 
 // This file holds the leader's rules. They are pure: no clock, no lock, no log. To add
 // one, write a function, name it in rules, and add a row to the table of decide_test.go.
-// What the leader only answers to a heartbeat, and does not record, is in heartbeat.go.
+// The orders that the leader gives in its replies to heartbeats, and does not record, are in heartbeat.go.
 
 // view is all that a decision depends on. The rules do not modify it.
 type view struct {
@@ -22,43 +22,49 @@ type view struct {
 	job              *ledger.Job
 	spec             job.Spec // zero: the recipe is not known yet
 	memory           leaderMemory
-	nodes            []*nodeState // the job's, by id
+	nodes            []*nodeState // the job's nodes, sorted by id
 	machines         machineTable
-	strikes          map[string][]ledger.Strike    // by machine
+	strikes          map[string][]ledger.Strike    // keyed by the machine's name
 	clock            time.Time                     // now, on the ledger's clock
 	permanent        bool                          // see Config
-	canGetNodes      bool                          // a machine could start another node, now or later
-	assigned         map[job.NodeID]api.Assignment // by machine
+	canGetNodes      bool                          // whether a machine could start another node, now or later
+	assigned         map[job.NodeID]api.Assignment // keyed by the machine's id
 	heartbeatTimeout time.Duration
 }
 
 // leaderMemory is what the leader knows of a job that is neither in the ledger
 // nor in a heartbeat. The next leader rebuilds it.
 type leaderMemory struct {
-	jobSince      time.Time    // when its workers began
-	storeOpened   bool         // HEAD was read, and this ledger has claimed the store
-	headRead      time.Time    // when HEAD was read last
-	headChanged   time.Time    // when this leader first saw HEAD name savedStep
-	savedStep     uint64       // HEAD names the checkpoint of this step
-	evalDue       bool         // the checkpoint of savedStep lacks its evaluation
-	verifiedStep  uint64       // the leader has verified the checkpoint of this step
-	lastSave      time.Time    // when a checkpoint was last requested or saved
-	saveFrom      uint64       // rank 0 is asked for a checkpoint of this step or a later one
-	emergencyFrom uint64       // saveFrom or saveNow, if machines are about to go
-	saveNow       uint64       // all members are asked to save this step at once
-	lastNotice    time.Time    // when a member with a large state was last asked to leave
-	rollback      lasting      // a node computes wrongly, and the job has not gone back yet
-	followers     []job.NodeID // see roster.Followers
-	stopping      lasting      // the job is being stopped
-	unwritten     lasting      // there are steps that metrics.jsonl lacks
-	machines      machineHistory
-	struck        []job.NodeID // the last strikes that this leader has recorded, which may have been cleared since
-	hasLostHead   bool         // with fault: the checkpoints are another run's, so this job cannot go back in them
-	fault         error        // why the job must end; nil: it can continue
+	jobSince time.Time // when the job's workers started
+
+	storeOpened  bool      // whether HEAD was read, and this ledger has claimed the store
+	headRead     time.Time // when HEAD was read last
+	headChanged  time.Time // when this leader first saw HEAD at savedStep
+	savedStep    uint64    // step of the checkpoint that HEAD names
+	evalDue      bool      // whether the checkpoint of savedStep lacks its evaluation
+	verifiedStep uint64    // step of the checkpoint that the leader has verified last
+
+	lastSave      time.Time // when a checkpoint was last requested or saved
+	saveFrom      uint64    // Rank 0 is asked for a checkpoint of this step or a later one.
+	emergencyFrom uint64    // first step whose checkpoint is urgent, because machines are about to go
+	saveNow       uint64    // All members are asked to save this step at once.
+	lastNotice    time.Time // when a member with a large state was last asked to leave
+
+	rollback  lasting      // A node computes wrong results, and the job has not gone back yet.
+	followers []job.NodeID // see roster.Followers
+	stopping  lasting      // The job is being stopped.
+	unwritten lasting      // Some steps are not in metrics.jsonl yet.
+	machines  machineHistory
+	struck    []job.NodeID // the last strikes that this leader has recorded, which may have been cleared since
+
+	// hasLostHead is set together with fault if the checkpoints belong to another run, so that no rollback is possible.
+	hasLostHead bool
+	// fault says why the job must end. It is nil if the job can continue.
+	fault error
 }
 
-// settledStep returns the newest step that is saved with all that belongs to it. Nodes are told
-// only this step, so they evaluate a checkpoint that lacks its evaluation, and save it again.
+// settledStep returns savedStep, or the step before it if that checkpoint lacks its evaluation. Nodes are told
+// only this step, so they evaluate such a checkpoint, and save it again.
 func (m leaderMemory) settledStep() uint64 {
 	if m.evalDue {
 		return m.savedStep - 1
@@ -102,6 +108,7 @@ func decide(v *view) decision {
 	if v.job.End != nil {
 		return decision{}
 	}
+
 	for _, rule := range rules {
 		if d := rule(v); d != (decision{}) {
 			return v.afterMetrics(v.afterLastTests(d))
@@ -115,8 +122,8 @@ const metricsTimeout = 5 * time.Second
 
 const waitingForMetrics = "the last steps are being written to metrics.jsonl"
 
-// afterMetrics delays the end of the job until metrics.jsonl has all steps, but not forever:
-// its disk may hang.
+// afterMetrics delays the end of the job until metrics.jsonl has all steps. It waits at most metricsTimeout,
+// because the disk may hang.
 func (v *view) afterMetrics(d decision) decision {
 	ends := d.entry != nil && d.entry.End != nil
 	if ends && v.memory.unwritten.holds() && v.memory.unwritten.duration(v.now) < metricsTimeout {
@@ -129,11 +136,12 @@ func (v *view) afterMetrics(d decision) decision {
 // or another ledger has claimed its checkpoints.
 func failOnFault(v *view) decision { return v.fail(v.memory.fault) }
 
-// fail ends the job with an error, unless that is nil.
+// fail returns the decision to end the job with err. If err is nil, it decides nothing.
 func (v *view) fail(err error) decision {
 	if err == nil {
 		return decision{}
 	}
+
 	end := &ledger.End{Step: v.job.SavedStep()}
 	end.ErrorCode, end.Error = errcode.Split(err)
 	return decision{entry: &ledger.Entry{End: end}, reason: end.Error}
@@ -147,19 +155,23 @@ func (v *view) isPlanned(n *nodeState) bool {
 
 // endWhenComplete ends the job when its last step is saved.
 func endWhenComplete(v *view) decision {
-	saved, last := v.memory.savedStep, v.lastStep()
+	saved := v.memory.savedStep
+	last := v.lastStep()
 	if !v.isClaimed() || last == 0 || v.memory.settledStep() < last {
 		return decision{}
 	}
+
 	reason := fmt.Sprintf("step %d of %d is saved", saved, v.job.Info.Steps)
 	stopsEarly := v.spec.StopsEarly(v.job.BestSoFar.Since)
 	if stopsEarly && last < v.job.Info.Steps {
 		reason += fmt.Sprintf(", and the validation loss has not improved since step %d", v.job.BestSoFar.Best.Step)
 	}
-	return decision{entry: &ledger.Entry{End: &ledger.End{Step: saved, Paused: !stopsEarly && saved < v.job.Info.Steps}}, reason: reason}
+
+	end := &ledger.End{Step: saved, Paused: !stopsEarly && saved < v.job.Info.Steps}
+	return decision{entry: &ledger.Entry{End: end}, reason: reason}
 }
 
-// isClaimed reports whether the ledger and this leader know what the store has of the job.
+// isClaimed reports whether the ledger has claimed the job's HEAD, and this leader has read it.
 func (v *view) isClaimed() bool { return v.job.Incarnation > 0 && v.memory.storeOpened }
 
 // lastStep returns the step after which the job is complete; 0 if that is not known yet. Early
@@ -171,16 +183,18 @@ func (v *view) lastStep() uint64 {
 	return v.spec.LastStep(v.job.Info.Steps)
 }
 
-// countEvaluation records the next evaluation, from which the best state is
-// chosen. After an early stop none counts.
+// countEvaluation records the next evaluation that counts for choosing the best state. No evaluation counts
+// after an early stop.
 func countEvaluation(v *view) decision {
 	best := v.job.BestSoFar
 	if v.job.Incarnation == 0 || v.spec.StopsEarly(best.Since) {
 		return decision{}
 	}
+
 	for _, n := range v.nodes {
-		if e := n.heartbeat.Eval; e != nil && e.Step > best.Step && v.speaksForJob(n.heartbeat) &&
-			v.spec.CountsForBest(e.Step, v.job.Info.Steps) {
+		e := n.heartbeat.Eval
+		isNew := e != nil && e.Step > best.Step
+		if isNew && v.speaksForJob(n.heartbeat) && v.spec.CountsForBest(e.Step, v.job.Info.Steps) {
 			return decision{entry: &ledger.Entry{Eval: e}, reason: fmt.Sprintf("step %d was evaluated", e.Step)}
 		}
 	}
@@ -188,7 +202,7 @@ func countEvaluation(v *view) decision {
 }
 
 // canCommit reports whether HEAD may move to the checkpoint of an evaluated step. If the evaluation
-// counts for the best state, the ledger must have it before. A new leader gets it soon:
+// counts for the best state, the ledger must record it first. That does not delay a new leader for long, because
 // each heartbeat contains the node's last evaluation.
 func canCommit(j *ledger.Job, s job.Spec, step uint64) bool {
 	return !s.CountsForBest(step, j.Info.Steps) || j.BestSoFar.Step >= step
@@ -200,7 +214,7 @@ func awaitIntactCheckpoint(v *view) decision {
 	if !v.needsOlderCheckpoint() {
 		return decision{}
 	}
-	return decision{entry: nil, reason: fmt.Sprintf("the checkpoint of step %d is damaged: looking for the newest intact one", v.memory.savedStep)}
+	return decision{reason: fmt.Sprintf("the checkpoint of step %d is damaged: looking for the newest intact one", v.memory.savedStep)}
 }
 
 // needsOlderCheckpoint reports whether a node cannot read the newest checkpoint, and no node
@@ -208,27 +222,35 @@ func awaitIntactCheckpoint(v *view) decision {
 func (v *view) needsOlderCheckpoint() bool {
 	saved := v.memory.savedStep
 	damaged := false
+
 	for _, n := range v.nodes {
-		switch hb := n.heartbeat; {
-		case !v.alive(n) || !v.mayTrain(hb):
-		case hb.Ready && hb.Step >= saved:
+		hb := n.heartbeat
+		if !v.alive(n) || !v.mayTrain(hb) {
+			continue
+		}
+		if hb.Ready && hb.Step >= saved {
 			return false
-		case hb.DamagedStep == saved:
+		}
+		if hb.DamagedStep == saved {
 			damaged = true
 		}
 	}
-	return damaged && saved > 0 && saved != v.memory.verifiedStep && v.job.End == nil
+
+	isUnverified := saved > 0 && saved != v.memory.verifiedStep
+	return damaged && isUnverified && v.job.End == nil
 }
 
-// changeRoster follows roster.Next. Nodes that are refused do not take part.
+// changeRoster records the roster that roster.Next chooses. Nodes that are refused do not take part.
 func changeRoster(v *view) decision {
-	if v.job.Incarnation == 0 || v.spec.Lanes == 0 { // the store or the recipe is not known yet
+	if v.job.Incarnation == 0 || v.spec.Lanes == 0 { // The store or the recipe is not known yet.
 		return decision{}
 	}
+
 	next, reason := roster.Next(v.now, v.job.Roster, v.rosterHeartbeats(v.accepted()), v.policy())
 	if next.Number == v.job.Roster.Number {
-		return decision{entry: nil, reason: reason}
+		return decision{reason: reason}
 	}
+
 	if n := v.otherBackend(next); n != nil && !v.job.Mixed {
 		reason = fmt.Sprintf("%s computes different bits: the result will not be reproducible", n.heartbeat.ID)
 		return decision{entry: &ledger.Entry{Mix: &ledger.Mix{}}, reason: reason}
@@ -255,10 +277,17 @@ func (v *view) accepted() []*nodeState {
 func (v *view) policy() roster.Policy {
 	s := v.spec
 	p := roster.Policy{
-		Incarnation: v.job.Incarnation, Lanes: s.Lanes, Nodes: s.Nodes, MinNodes: s.MinNodes, MaxNodes: s.MaxNodes,
-		HeartbeatTimeout: v.heartbeatTimeout, SuspectTimeout: min(suspectTimeout, v.heartbeatTimeout), JoinWait: joinWait,
-		Saved: v.memory.settledStep(),
+		Incarnation:      v.job.Incarnation,
+		Lanes:            s.Lanes,
+		Nodes:            s.Nodes,
+		MinNodes:         s.MinNodes,
+		MaxNodes:         s.MaxNodes,
+		HeartbeatTimeout: v.heartbeatTimeout,
+		SuspectTimeout:   min(suspectTimeout, v.heartbeatTimeout),
+		JoinWait:         joinWait,
+		Saved:            v.memory.settledStep(),
 	}
+
 	if n := v.assignedNodes(); n > 0 {
 		p.Nodes = max(s.MinNodes, min(s.Nodes, n))
 	}

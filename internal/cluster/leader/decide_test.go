@@ -17,7 +17,7 @@ import (
 	"carillon/train/roster"
 )
 
-// A change makes a view different from that of newView.
+// A change modifies the default view of newView.
 type change = func(*view)
 
 // newView returns the view of a leader whose job needs nothing: n1 and n2 have done step
@@ -25,17 +25,20 @@ type change = func(*view)
 func newView(changes ...change) *view {
 	number := job.RosterNumber{Incarnation: 1, Count: 1}
 	v := &view{
-		now: start, spec: job.Spec{
+		now: start,
+		spec: job.Spec{
 			Batching:  job.Batching{Lanes: 8},
 			Placement: job.Placement{Nodes: 2},
-		}, heartbeatTimeout: 2 * time.Second,
-		memory: leaderMemory{storeOpened: true, savedStep: 4, jobSince: start.Add(-time.Hour), lastSave: start},
+		},
+		heartbeatTimeout: 2 * time.Second,
+		memory:           leaderMemory{storeOpened: true, savedStep: 4, jobSince: start.Add(-time.Hour), lastSave: start},
 		job: &ledger.Job{
 			ID: "j", Info: ledger.Submit{Steps: 20, Identity: "ee"}, Incarnation: 1,
 			Fingerprint: ledger.Fingerprint{Hash: "aa", Kind: "cpu"},
 			Roster:      roster.Roster{Number: number, Members: []roster.Member{{ID: "n1", Name: "n1"}, {ID: "n2", Name: "n2"}}},
 		},
 	}
+
 	for _, name := range []string{"n1", "n2"} {
 		v.nodes = append(v.nodes, newNode(name, func(hb *wire.NodeHeartbeat) { hb.Roster, hb.Step = number, 5 }))
 	}
@@ -71,7 +74,10 @@ func node(name string, report func(*wire.NodeHeartbeat)) change {
 }
 
 func both(report func(*wire.NodeHeartbeat)) change {
-	return func(v *view) { node("n1", report)(v); node("n2", report)(v) }
+	return func(v *view) {
+		node("n1", report)(v)
+		node("n2", report)(v)
+	}
 }
 
 func failed(hb *wire.NodeHeartbeat)    { hb.Error, hb.Ready = "no driver", false }
@@ -84,7 +90,7 @@ func otherBits(hb *wire.NodeHeartbeat) { hb.Fingerprint = "bb" }
 
 func hasStopped(hb *wire.NodeHeartbeat) { hb.Stopped = true }
 
-// machine adds a machine whose nodes have failed so often.
+// machine adds a machine with the given number of failed starts.
 func machine(name string, failures int, reports ...func(*wire.MachineHeartbeat)) change {
 	return func(v *view) {
 		m := newMachineState(start, wire.MachineHeartbeat{
@@ -158,7 +164,9 @@ func evaluated(step uint64) func(*wire.NodeHeartbeat) {
 // n2Joins plans a roster with n2, which n1 has not switched to yet.
 func n2Joins(v *view) {
 	r := &v.job.Roster
-	r.Kind, r.Joiners, r.Base = roster.Planned, 1, r.Number
+	r.Kind = roster.Planned
+	r.Joiners = 1
+	r.Base = r.Number
 	r.Number.Count++
 }
 
@@ -175,11 +183,13 @@ func inCluster(v *view) {
 
 func launched(v *view) { v.canGetNodes = true }
 func fault(v *view)    { v.memory.fault = objstore.ErrFull }
+
 func disconnected(v *view) {
 	for _, n := range v.nodes {
 		n.disconnected = true
 	}
 }
+
 func silent(v *view)         { v.now = start.Add(3 * time.Second) }
 func noFingerprint(v *view)  { v.job.Fingerprint.Hash = "" }
 func notClaimed(v *view)     { v.job.Incarnation = 0 }
@@ -189,20 +199,25 @@ func storeNotOpened(v *view) { v.memory.storeOpened = false }
 func notStarted(v *view) { v.job.Roster, v.nodes = roster.Roster{}, nil }
 
 func saved(step uint64) change { return func(v *view) { v.memory.savedStep = step } }
+
 func unwritten(since time.Duration) change {
 	return func(v *view) { v.memory.unwritten = lasting{start.Add(-since)} }
 }
+
 func complete(step uint64) change {
 	return func(v *view) {
 		v.job.LastCheckpoint = &ledger.Checkpoint{Step: step, Chunks: make([]checkpoint.Chunk, 1)}
 	}
 }
+
 func stopped(reason string) change {
 	return func(v *view) { v.job.Stop = &ledger.Stop{Reason: reason} }
 }
+
 func drillAt(step uint64) change {
 	return func(v *view) { v.job.Info.Drills = []job.Drill{killLeader(step)} }
 }
+
 func drillFired(step uint64) change {
 	return func(v *view) { v.job.Fired = []job.Drill{killLeader(step)} }
 }
@@ -211,8 +226,8 @@ func killLeader(step uint64) job.Drill {
 	return job.Drill{Kind: job.DrillKill, Target: job.DrillCoordinator, Step: step}
 }
 
-// bestIsOld asks for an early stop after two evaluations without a better one, and says
-// how many there were since step 2.
+// bestIsOld sets an early stopping patience of two evaluations. The best evaluation is that of step 2, and since
+// is the number of evaluations after it.
 func bestIsOld(since int) change {
 	return func(v *view) {
 		v.spec.LoadBestModelAtEnd = true
@@ -263,8 +278,8 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 	for _, tt := range []struct {
 		rule    string
 		changes []change
-		entry   string // as describe says it
-		reason  string // part of it
+		entry   string // the result of describe
+		reason  string // a substring of the decision's reason
 	}{
 		{"nothing to do", nil, "", ""},
 		{
@@ -502,14 +517,15 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 	} {
 		t.Run(tt.rule, func(t *testing.T) {
 			d := decide(newView(tt.changes...))
-			if got := describe(d.entry); got != tt.entry || !strings.Contains(d.reason, tt.reason) || tt.reason == "" && d.reason != "" {
+			hasReason := strings.Contains(d.reason, tt.reason) && (tt.reason != "" || d.reason == "")
+			if got := describe(d.entry); got != tt.entry || !hasReason {
 				t.Errorf("got %q because %q, want %q because %q", got, d.reason, tt.entry, tt.reason)
 			}
 		})
 	}
 }
 
-// The ledger must have an evaluation that counts before the checkpoint of its step.
+// An evaluation that counts for the best state must reach the ledger before the checkpoint of its step.
 func TestCheckpointWaitsForItsEvaluation(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
@@ -556,6 +572,7 @@ func TestDrillHoldsRankZeroForAJoiner(t *testing.T) {
 	member := func(v *view) {
 		v.job.Roster.Members = append(v.job.Roster.Members, roster.Member{ID: "n3", Name: "n3"})
 	}
+
 	for _, tt := range []struct {
 		name    string
 		changes []change

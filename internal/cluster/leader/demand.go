@@ -16,9 +16,9 @@ import (
 
 // machineHistory is what the leader has seen of a job's machines. Its map is replaced, never modified.
 type machineHistory struct {
-	problems map[job.NodeID]problem // also of machines that have moved on
-	startup  time.Duration          // the longest that one of its nodes took to become ready; 0: not measured
-	lastHad  time.Time              // when it last had min_nodes, on the ledger's clock
+	problems map[job.NodeID]problem // keyed by machine, including machines that now work for other jobs
+	startup  time.Duration          // the longest time that a node of the job took to become ready; 0: not measured
+	lastHad  time.Time              // when the job last had min_nodes nodes, on the ledger's clock
 }
 
 // startError says why a machine has failed to start the job, or returns "".
@@ -31,23 +31,24 @@ func (h machineHistory) startError() string {
 	return ""
 }
 
-// problem is the last one that a machine had with a job.
+// problem describes the last trouble that a machine had with a job.
 type problem struct {
 	kind   schedule.Problem
 	at     time.Time
 	starts int   // see wire.MachineHeartbeat.FailedStarts
-	err    error // of the last start
+	err    error // error of the last start
 }
 
 const (
 	// problemTimeout is how long a job avoids a machine.
 	problemTimeout = 10 * time.Minute
-	// minStartup is the least that a move costs, and unknownStartup what it is taken to cost until it is measured.
-	minStartup     = 3 * time.Second
+	// minStartup is the least time that moving a machine to another job costs.
+	minStartup = 3 * time.Second
+	// unknownStartup is the assumed cost of a move until the job's startup time is measured.
 	unknownStartup = 10 * time.Minute
 )
 
-// isAssigned reports whether a machine works for the job, or is on its way there.
+// isAssigned reports whether the scheduler has given a machine to the job. The machine may not have started it yet.
 func (v *view) isAssigned(m *machineState) bool { return v.assigned[m.heartbeat.ID].Job == v.job.ID }
 
 // assignedNodes returns how many nodes the job can expect from its machines.
@@ -60,15 +61,16 @@ func (v *view) assignedNodes() (n int) {
 	return n
 }
 
-// observeMachines returns the next leaderMemory.machines.
+// observeMachines returns the history of the job's machines, updated with the last heartbeats.
 func (v *view) observeMachines() machineHistory {
 	seen := v.memory.machines
 	seen.problems = map[job.NodeID]problem{}
+
 	for _, m := range v.machines {
-		p, had := v.memory.machines.problems[m.heartbeat.ID]
+		p, hasProblem := v.memory.machines.problems[m.heartbeat.ID]
 		if v.isAssigned(m) {
 			kind, isReady := v.problemOf(m)
-			had = kind != 0 || had && !isReady
+			hasProblem = kind != 0 || (hasProblem && !isReady)
 			if kind != 0 {
 				p = problem{kind: kind, at: v.now}
 			}
@@ -76,37 +78,44 @@ func (v *view) observeMachines() machineHistory {
 				p.starts, p.err = v.failedStartsOf(m)
 			}
 		}
-		if had {
+
+		if hasProblem {
 			seen.problems[m.heartbeat.ID] = p
 		}
 	}
+
 	for _, n := range v.nodes {
 		if n.heartbeat.Ready {
 			seen.startup = max(seen.startup, minStartup, n.heartbeat.Startup)
 		}
 	}
+
 	if v.assignedNodes() >= v.needs().MinNodes {
 		seen.lastHad = v.clock
 	}
 	return seen
 }
 
-// problemOf says whether an assigned machine helps the job.
+// problemOf returns the problem of an assigned machine, or 0 if it has none, and whether it has a node that is ready.
 func (v *view) problemOf(m *machineState) (_ schedule.Problem, isReady bool) {
-	failsAgain := v.isFailing(m) && m.heartbeat.Failures >= maxFailures // One crash must not give the machine to another job.
+	// A single crash must not give the machine to another job.
+	failsAgain := v.isFailing(m) && m.heartbeat.Failures >= maxFailures
 	neverStarts := v.machineError(m) != "" && m.heartbeat.FailedStarts >= maxFailedStarts
 	if failsAgain || neverStarts {
 		return schedule.Failing, false
 	}
+
 	i := slices.IndexFunc(v.nodes, func(n *nodeState) bool {
 		return n.machine() == m.name && n.heartbeat.Ready && v.trains(n) && v.mayTrain(n.heartbeat)
 	})
 	if i < 0 {
-		if v.now.Sub(v.lastSignOf(m)) > max(time.Minute, 3*cmp.Or(v.memory.machines.startup, unknownStartup)) {
+		patience := max(time.Minute, 3*cmp.Or(v.memory.machines.startup, unknownStartup))
+		if v.now.Sub(v.lastSignOf(m)) > patience {
 			return schedule.Degraded, false
 		}
 		return 0, false
 	}
+
 	b := v.rosterHeartbeat(v.nodes[i])
 	outpaces := func(n *nodeState) bool { return v.trains(n) && b.Pace.IsMuchSlowerThan(n.heartbeat.Pace) }
 	switch {
@@ -129,21 +138,26 @@ func (v *view) lastSignOf(m *machineState) time.Time {
 	return last
 }
 
-// needs returns what the job needs, of any pool.
+// needs returns the job's requirements for machines, without restricting the pool.
 func (v *view) needs() schedule.Needs {
 	s := &v.spec
 	most := max(1, roster.MaxMembers(s.Lanes, s.MaxNodes))
 	return schedule.Needs{
-		Lanes: s.Lanes, MinNodes: max(1, min(s.MinNodes, most)), MaxNodes: most, DeviceKind: s.DeviceKind, Memory: v.job.Scheduling.Memory,
+		Lanes:      s.Lanes,
+		MinNodes:   max(1, min(s.MinNodes, most)),
+		MaxNodes:   most,
+		DeviceKind: s.DeviceKind,
+		Memory:     v.job.Scheduling.Memory,
 	}
 }
 
-// pool returns the pool that has trained the job, or else the best one. That does not depend on which machines are idle or silent,
-// because the job's bits depend on it.
+// pool returns the pool of machines that has trained the job, or the best pool for a new job. The choice
+// determines the job's bits, so it does not depend on which machines are idle or silent.
 func (v *view) pool() string {
 	if v.spec.Mixed {
 		return ""
 	}
+
 	kind := v.job.Fingerprint.Kind
 	if kind == "" && len(v.job.Roster.Members) == 0 {
 		kind = bestKind(slices.DeleteFunc(v.workingMachines(), (*machineState).isOpening))
@@ -151,16 +165,22 @@ func (v *view) pool() string {
 	return schedule.Pool(kind)
 }
 
+// forScheduler describes the job for schedule.Next.
 func (v *view) forScheduler(stepSeconds float64) schedule.Job {
 	seen := v.memory.machines
+	stepsLeft := max(1, float64(v.lastStep())-float64(v.step()))
 	j := schedule.Job{
-		ID: v.job.ID, Owner: v.job.Owner, Priority: v.job.Scheduling.Priority, Needs: v.needs(),
+		ID:        v.job.ID,
+		Owner:     v.job.Owner,
+		Priority:  v.job.Scheduling.Priority,
+		Needs:     v.needs(),
 		Startup:   cmp.Or(seen.startup, unknownStartup),
-		Remaining: time.Duration(stepSeconds * max(1, float64(v.lastStep())-float64(v.step())) * float64(time.Second)),
+		Remaining: time.Duration(stepSeconds * stepsLeft * float64(time.Second)),
 		Waited:    v.clock.Sub(cmp.Or(seen.lastHad, v.job.Resized)),
 		Problems:  map[job.NodeID]schedule.Problem{},
 	}
 	j.Pool = v.pool()
+
 	for id, p := range seen.problems {
 		if v.now.Sub(p.at) < problemTimeout {
 			j.Problems[id] = p.kind

@@ -1,9 +1,8 @@
 // Package leader runs a cluster's jobs: it receives the nodes' heartbeats, decides, and moves HEAD. It knows
 // neither raft nor NATS, so package coordinator runs it on real ones, and test/sim in memory.
-// Its decisions are pure functions, which decide.go lists. More rules are elsewhere: who trains next in
-// roster, what was agreed on in ledger, and in which order a checkpoint is written in checkpoint.
-//
-// # How
+// Its decisions are pure functions, which decide.go lists. Other packages have further rules: roster
+// decides which nodes train next, schedule shares the machines among the jobs, ledger validates the
+// decisions, and checkpoint defines the order of writes.
 //
 // Each coordinator runs a Leader, which only listens until raft elects that coordinator. All
 // nodes send heartbeats to the elected one, which answers each from memory. At every event, and
@@ -12,18 +11,15 @@
 // applied it. Every coordinator that applies a roster publishes it. The work at the object store
 // (storeWorker) and at the metrics file (metricsWorker) may hang, so each has its own goroutine.
 //
+// carillon train, carillon launch and a permanent cluster run the same rules. With Config.Permanent, jobs wait
+// for repairs, and drills are refused.
+//
 // # Failure
 //
 // Heartbeats are kept in memory only. Each is a full report, so a new leader knows all nodes
-// after one round of them; until then it takes the roster's members to be alive. While there is
-// no leader, the nodes continue training, but nobody joins and no checkpoint counts. The next leader
-// finishes what the last one left: a complete checkpoint that HEAD does not name yet is in the
-// ledger, and everything else comes again with the heartbeats. A deposed leader that does not
+// after one round of them; until then it assumes that the roster's members are alive. While there is
+// no leader, the nodes continue training, but no node joins and no checkpoint is committed. The next leader
+// finishes the work of the last one: a complete checkpoint that HEAD does not name yet is in the
+// ledger, and the heartbeats repeat everything else. A deposed leader that does not
 // know it yet cannot do harm: HEAD only moves forward, and the metrics file is locked.
-//
-// # Who decides
-//
-// The elected leader alone, and only through the ledger. carillon train, carillon launch and a permanent cluster run
-// the same rules; Config.Permanent says whether jobs wait for repairs, and drills are refused. Package schedule shares the
-// machines among the jobs.
 package leader

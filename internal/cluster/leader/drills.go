@@ -11,18 +11,22 @@ import (
 
 // This file holds the leader's rules for drills, which rehearse failures.
 
-// fireDrill records that a drill is due. The leader then kills itself. It is due when the
-// step before the drill's is done, so that the leader dies during the drill's step.
+// fireDrill records that a drill that kills the coordinator is due. The leader then kills itself. A drill is due
+// as soon as the preceding step is done, so that the leader dies during the drill's step.
 func fireDrill(v *view) decision {
 	if len(v.job.Info.Drills) == 0 {
 		return decision{}
 	}
+
 	done := uint64(0)
 	for _, n := range v.nodes {
 		done = max(done, v.stepOf(&n.heartbeat))
 	}
+
 	for _, d := range v.job.Info.Drills {
-		if d.Kind == job.DrillKill && d.Target == job.DrillCoordinator && d.Step <= done+1 && done > 0 && !slices.Contains(v.job.Fired, d) {
+		killsLeader := d.Kind == job.DrillKill && d.Target == job.DrillCoordinator
+		isDue := done > 0 && d.Step <= done+1
+		if killsLeader && isDue && !slices.Contains(v.job.Fired, d) {
 			return decision{entry: &ledger.Entry{Drill: &d}, reason: fmt.Sprintf("drill %v: step %d is done", d, done)}
 		}
 	}
@@ -48,9 +52,9 @@ func hasMemberNamed(r roster.Roster, name string) bool {
 	return slices.ContainsFunc(r.Members, func(m roster.Member) bool { return m.Name == name })
 }
 
-// holdsForJoiner reports whether rank 0 must keep waiting after a step of a drill: a node
-// that is to join after this step is neither a member nor, if all lanes are taken, ready
-// as a spare. If the step is repeated after that node has joined and died, nobody waits for it.
+// holdsForJoiner reports whether rank 0 must keep waiting for a node that a drill adds after a step. The wait
+// ends when that node is a member or, if all lanes are taken, is ready as a spare. If the step is repeated after
+// the node has joined and died, rank 0 does not wait for it again.
 func (v *view) holdsForJoiner(step uint64) bool {
 	var names []string
 	for _, d := range v.job.Info.Drills {
@@ -58,19 +62,25 @@ func (v *view) holdsForJoiner(step uint64) bool {
 			names = append(names, d.Target)
 		}
 	}
+
 	ready := map[string]bool{}
 	for _, n := range v.nodes {
 		if n.heartbeat.JoinAfter == step {
 			names = append(names, n.heartbeat.Name)
 		}
-		ready[n.heartbeat.Name] = ready[n.heartbeat.Name] || n.heartbeat.Ready && v.alive(n)
+		if n.heartbeat.Ready && v.alive(n) {
+			ready[n.heartbeat.Name] = true
+		}
 	}
+
 	full := len(v.job.Roster.Members) >= v.spec.Lanes
 	for _, name := range names {
 		died := hadMemberNamed(v.job, name) && !ready[name]
-		if !hasMemberNamed(v.job.Roster, name) && !(full && ready[name]) && !died {
+		isSpare := full && ready[name]
+		if !hasMemberNamed(v.job.Roster, name) && !isSpare && !died {
 			return true
 		}
 	}
+
 	return len(names) == 0
 }

@@ -11,10 +11,10 @@ import (
 
 // This file holds the leader's rules for devices that fail, hang or compute wrongly. They are pure, like those in decide.go.
 
-// trains reports whether a member works.
+// trains reports whether a node is alive and has not failed.
 func (v *view) trains(n *nodeState) bool { return v.alive(n) && n.heartbeat.Error == "" }
 
-// wrongNode returns the node with the earliest step that may be wrong, or nil.
+// wrongNode returns the node that may have corrupted the earliest step, or nil.
 func (v *view) wrongNode() (first *nodeState) {
 	for _, n := range v.nodes {
 		if hb := &n.heartbeat; v.mayHaveCorrupted(hb) && (first == nil || hb.Untested < first.heartbeat.Untested) {
@@ -29,7 +29,8 @@ func (v *view) mayHaveCorrupted(hb *wire.NodeHeartbeat) bool {
 	return hb.ErrorCode == errcode.WrongResults && hb.Untested > 0 && v.speaksForJob(*hb)
 }
 
-// rollbackTimeout is how long a rollback may take, unless the cluster is permanent. The leader reads the checkpoint to which it goes back.
+// rollbackTimeout is how long a rollback may take, unless the cluster is permanent. It is long, because the leader
+// reads the checkpoint to which the job goes back.
 const rollbackTimeout = 15 * time.Minute
 
 // awaitRollback decides nothing while the storeWorker moves HEAD back before a step that may be wrong.
@@ -42,7 +43,7 @@ func awaitRollback(v *view) decision {
 		return v.fail(fmt.Errorf("%w; the job could not go back in the store: restore a checkpoint before step %d, and resume it",
 			n.errorOf(n.heartbeat.Name), n.heartbeat.Untested))
 	}
-	return decision{entry: nil, reason: fmt.Sprintf("%s computes wrong results: going back before step %d", n.heartbeat.Name, n.heartbeat.Untested)}
+	return decision{reason: fmt.Sprintf("%s computes wrong results: going back before step %d", n.heartbeat.Name, n.heartbeat.Untested)}
 }
 
 // isTestedOrExempt reports whether the members have passed their tests for a step, or its checkpoint is an emergency one
@@ -51,6 +52,7 @@ func (v *view) isTestedOrExempt(step uint64) bool {
 	if v.wrongNode() != nil {
 		return false
 	}
+
 	isOffered := func(n *nodeState) bool { return n.heartbeat.Step == step && v.holdsUnsavedState(n) }
 	return v.isEmergency(step) || slices.ContainsFunc(v.nodes, isOffered) || v.havePassed(step)
 }
@@ -59,17 +61,22 @@ func (v *view) isTestedOrExempt(step uint64) bool {
 func (v *view) havePassed(step uint64) bool {
 	return !slices.ContainsFunc(v.members(), func(n *nodeState) bool {
 		hb := &n.heartbeat
-		return v.trains(n) && (hb.Step < step || hb.Untested > 0 && hb.Untested <= step)
+		isUntested := hb.Untested > 0 && hb.Untested <= step
+		return v.trains(n) && (hb.Step < step || isUntested)
 	})
 }
 
 // isEmergency reports whether the checkpoint of a step saves the work of machines that are about to go.
 func (v *view) isEmergency(step uint64) bool {
+	if v.job.Stop != nil {
+		return true
+	}
+
 	from := v.memory.emergencyFrom
-	return v.job.Stop != nil || from > v.memory.savedStep && step >= from && step < v.lastStep()
+	return from > v.memory.savedStep && step >= from && step < v.lastStep()
 }
 
-// members returns the nodes of the roster, without those of a plan that may never begin.
+// members returns the nodes of the roster, except the joiners of a planned roster, which may never begin.
 func (v *view) members() []*nodeState {
 	isMember := memberSet(v.job)
 	return slices.DeleteFunc(slices.Clone(v.nodes), func(n *nodeState) bool { return !isMember[n.heartbeat.ID] || v.isPlanned(n) })
@@ -88,7 +95,7 @@ func failOnMemberError(v *view) decision {
 	return decision{}
 }
 
-// canContinueAfter reports whether the error of a member may not come again. Its machine may be at fault, so
+// canContinueAfter reports whether the job can go on after a member has failed. Its machine may be at fault, so
 // members on other machines first repeat the step without it. If the job is at fault, they soon fail, too.
 func (v *view) canContinueAfter(failed *nodeState) bool {
 	continues := func(n *nodeState) bool { return v.trains(n) && n.machine() != failed.machine() }
@@ -106,7 +113,7 @@ func (v *view) canContinueAfter(failed *nodeState) bool {
 	}
 }
 
-// hasUntriedMachine reports whether a machine could take over whose device has not failed after this step.
+// hasUntriedMachine reports whether another machine could take over: one whose device has not failed at this step.
 func (v *view) hasUntriedMachine(step uint64) bool {
 	tried := map[string]bool{}
 	for _, n := range v.nodes {
@@ -114,23 +121,30 @@ func (v *view) hasUntriedMachine(step uint64) bool {
 			tried[n.machine()] = true
 		}
 	}
+
 	return slices.ContainsFunc(v.eligibleMachines(), func(m *machineState) bool { return !tried[m.name] && v.machineError(m) == "" })
 }
 
 // holdsUnsavedState reports whether a node whose device has failed offers a state that neither HEAD nor a healthy node has.
 func (v *view) holdsUnsavedState(failed *nodeState) bool {
 	hb := &failed.heartbeat
-	offers := func(c wire.StoredChunk) bool { return c.Index == wire.FullState && c.Step == hb.Step }
-	hasIt := func(n *nodeState) bool {
+	canSaveNewStep := hb.StoreError == "" && hb.Step > v.memory.savedStep
+	if hb.Error == "" || !canSaveNewStep {
+		return false
+	}
+
+	isLastState := func(c wire.StoredChunk) bool { return c.Index == wire.FullState && c.Step == hb.Step }
+	offersState := slices.ContainsFunc(hb.Chunks, isLastState) && v.alive(failed) && v.speaksForJob(*hb)
+
+	isHealthyHolder := func(n *nodeState) bool {
 		return n.heartbeat.Step >= hb.Step && v.trains(n) && v.speaksForJob(n.heartbeat)
 	}
-	return hb.Error != "" && hb.StoreError == "" && hb.Step > v.memory.savedStep && slices.ContainsFunc(hb.Chunks, offers) &&
-		v.alive(failed) && v.speaksForJob(*hb) && !slices.ContainsFunc(v.nodes, hasIt)
+	return offersState && !slices.ContainsFunc(v.nodes, isHealthyHolder)
 }
 
 // awaitEmergencyCheckpoint starts no roster from an older checkpoint while a failed node saves its state.
 func awaitEmergencyCheckpoint(v *view) decision {
-	return decision{entry: nil, reason: v.savingFailedNode()}
+	return decision{reason: v.savingFailedNode()}
 }
 
 // savingFailedNode says which failed node is saving its state, or "".
@@ -139,6 +153,7 @@ func (v *view) savingFailedNode() string {
 	if i < 0 {
 		return ""
 	}
+
 	hb := &v.nodes[i].heartbeat
 	return fmt.Sprintf("step %d of %s is being saved", hb.Step, hb.Name)
 }

@@ -49,14 +49,20 @@ func (a *alone) Refuse(what string, _ job.NodeID) {
 
 func newLeader(a *alone, dir string) *Leader {
 	return New(Config{
-		ID: "c1", Ledger: a, Hub: a, Store: &objstore.Mem{}, Permanent: true, OutputDir: dir,
+		ID:         "c1",
+		Ledger:     a,
+		Hub:        a,
+		Store:      &objstore.Mem{},
+		Permanent:  true,
+		OutputDir:  dir,
 		LeaderAddr: func() string { return "" },
 		Kill:       func() {},
-		Patience:   time.Second, Log: slog.New(slog.DiscardHandler),
+		Patience:   time.Second,
+		Log:        slog.New(slog.DiscardHandler),
 	})
 }
 
-// runLeader runs an elected leader until the test ends. Call it in a bubble.
+// runLeader runs an elected leader until the test ends. Call it in a synctest bubble.
 func runLeader(t *testing.T) (*Leader, *alone) {
 	a := &alone{}
 	l := newLeader(a, t.TempDir())
@@ -66,8 +72,14 @@ func runLeader(t *testing.T) (*Leader, *alone) {
 
 func runUntilCleanup(t *testing.T, l *Leader) {
 	done := make(chan struct{})
-	go func() { defer close(done); l.Run(t.Context()) }()
-	t.Cleanup(func() { <-done; l.Wait() })
+	go func() {
+		defer close(done)
+		l.Run(t.Context())
+	}()
+	t.Cleanup(func() {
+		<-done
+		l.Wait()
+	})
 	synctest.Wait()
 }
 
@@ -87,6 +99,7 @@ func startJob(t *testing.T, l *Leader) wire.NodeHeartbeat {
 	if err := l.Submit(User{}, submission(t, "j", "")); err != nil {
 		t.Fatal(err)
 	}
+
 	hb := wire.NodeHeartbeat{Job: "j", ID: job.NewNodeID("n1"), Ready: true, Fingerprint: "aa"}
 	for range 10 {
 		if r := l.Heartbeat(hb).Roster; r != nil {

@@ -12,18 +12,19 @@ import (
 	"carillon/objstore"
 )
 
-// This file keeps the ledger and HEAD together. The leader moves HEAD forward. A user, another
+// This file keeps the ledger consistent with HEAD. The leader moves HEAD forward. A user, another
 // ledger, or a damaged checkpoint may also move it: cluster/PROTOCOL.md#the-ledger-follows-head.
 
 // headInterval is how often the leader reads HEAD.
 const headInterval = 2 * time.Second
 
-// syncHead claims HEAD for this ledger after a submission. Later it polls
-// HEAD, and goes back if the newest checkpoint is damaged and no node has a newer state, or if a node computes wrongly.
+// syncHead claims HEAD for this ledger after a submission, and polls it from then on. It moves HEAD back if the
+// newest checkpoint is damaged and no node has a newer state, or if a node computes wrong results.
 func (w storeWorker) syncHead(ctx context.Context, j *ledger.Job) error {
 	if j.Incarnation == 0 {
 		return w.claimHead(ctx, j)
 	}
+
 	v := w.view(j)
 	wrong := v.wrongNode()
 	if wrong == nil && v.needsOlderCheckpoint() {
@@ -32,16 +33,19 @@ func (w storeWorker) syncHead(ctx context.Context, j *ledger.Job) error {
 	if wrong == nil && v.memory.storeOpened && v.now.Sub(v.memory.headRead) < headInterval {
 		return nil
 	}
+
 	head, err := w.readHead(ctx, j)
 	if err != nil {
 		return err
 	}
+
 	if w.hasMoved(j, head) {
 		return w.headMoved(ctx, j, head)
 	}
 	if wrong != nil {
 		return w.rollBack(ctx, j, head, wrong)
 	}
+
 	w.setHead(head)
 	return nil
 }
@@ -69,6 +73,7 @@ func (w storeWorker) headMoved(ctx context.Context, j *ledger.Job, head checkpoi
 	if !head.IsClaimedByOther(w.writer(j).Ledger) {
 		return w.followHead(ctx, j, "")
 	}
+
 	w.loseHead(fmt.Errorf("another run has claimed this job's checkpoints (HEAD has incarnation %d, this run %d); "+
 		"to continue here, end that run, then resume the job", head.Incarnation, j.Incarnation))
 	return nil
@@ -85,23 +90,26 @@ func (w storeWorker) writer(j *ledger.Job) checkpoint.Head {
 	return checkpoint.Head{Ledger: w.l.cfg.Ledger.State().ID, Incarnation: uint64(j.Incarnation), Term: w.term}
 }
 
-// claimHead takes over HEAD from the ledger that had the job before, if any. It leaves another
-// job's HEAD alone, because that one may be running.
+// claimHead takes over HEAD from the ledger that had the job before, if any. It does not claim the HEAD of a
+// different job with the same name, because that job may be running.
 func (w storeWorker) claimHead(ctx context.Context, j *ledger.Job) error {
-	if m, err := checkpoint.Latest(ctx, w.l.cfg.Store, j.ID); err == nil && w.isOtherJob(j, m) {
-		return nil
-	} else if errors.Is(err, objstore.ErrTemporary) {
+	m, err := checkpoint.Latest(ctx, w.l.cfg.Store, j.ID)
+	if errors.Is(err, objstore.ErrTemporary) {
 		return fmt.Errorf("open the store: %w", err)
 	}
+	if err == nil && w.isOtherJob(j, m) {
+		return nil
+	}
+
 	by := w.writer(j)
-	by.Incarnation = uint64(j.Roster.Number.Incarnation) // a reopened job continues its roster numbers
+	by.Incarnation = uint64(j.Roster.Number.Incarnation) // A reopened job continues its roster numbers.
 	if _, err := checkpoint.Claim(ctx, w.l.cfg.Store, j.ID, by); err != nil {
 		return fmt.Errorf("claim the store: %w", err)
 	}
 	return w.followHead(ctx, j, "")
 }
 
-// isOtherJob reports whether a checkpoint is not the job's, and if so ends the job
+// isOtherJob reports whether a checkpoint belongs to a different job, and if so ends this job
 // (cluster/PROTOCOL.md#a-checkpoint-belongs-to-one-job).
 func (w storeWorker) isOtherJob(j *ledger.Job, m checkpoint.Manifest) bool {
 	err := m.CheckIdentity(j.Info.Identity)
@@ -111,8 +119,8 @@ func (w storeWorker) isOtherJob(j *ledger.Job, m checkpoint.Manifest) bool {
 	return err != nil
 }
 
-// followHead makes the ledger continue from what HEAD names. If that cannot be read, HEAD
-// goes back first.
+// followHead makes the ledger continue from the checkpoint that HEAD names. If that checkpoint is damaged, HEAD
+// first goes back to an intact one.
 func (w storeWorker) followHead(ctx context.Context, j *ledger.Job, reason string) error {
 	head, err := w.readHead(ctx, j)
 	if err != nil {
@@ -121,7 +129,13 @@ func (w storeWorker) followHead(ctx context.Context, j *ledger.Job, reason strin
 	if head.IsClaimedByOther(w.writer(j).Ledger) {
 		return w.headMoved(ctx, j, head)
 	}
-	claim := ledger.Claim{Incarnation: uint32(head.Incarnation), Generation: head.Generation, Moved: j.Incarnation > 0, Reason: reason}
+
+	claim := ledger.Claim{
+		Incarnation: uint32(head.Incarnation),
+		Generation:  head.Generation,
+		Moved:       j.Incarnation > 0,
+		Reason:      reason,
+	}
 	m, err := checkpoint.Latest(ctx, w.l.cfg.Store, j.ID)
 	switch {
 	case errors.Is(err, checkpoint.ErrDamaged):
@@ -140,14 +154,17 @@ func (w storeWorker) followHead(ctx context.Context, j *ledger.Job, reason strin
 	case !errors.Is(err, objstore.ErrNotExist):
 		return fmt.Errorf("open the store: %w", err)
 	}
-	w.setHead(head) // first, because the rules trust it once the ledger has the claim
+
+	// Record HEAD first, because the rules rely on it as soon as the ledger has the claim.
+	w.setHead(head)
 	if !w.l.propose(ctx, w.jobState, ledger.Entry{Claim: &claim}) {
 		return errors.New("the ledger did not accept the claim of the store")
 	}
-	if now := w.job(); now != nil && now.WentBack != j.WentBack {
-		w.log.Error(now.WentBack)
+
+	if claimed := w.job(); claimed != nil && claimed.WentBack != j.WentBack {
+		w.log.Error(claimed.WentBack)
 	}
-	w.l.locked(w.forgetChunks) // the next heartbeats repeat what still counts
+	w.l.locked(w.forgetChunks) // The next heartbeats repeat the chunks that are still valid.
 	return nil
 }
 
@@ -162,6 +179,7 @@ func (w storeWorker) goBack(ctx context.Context, j *ledger.Job) error {
 		w.fail(ErrDamagedCheckpoint)
 		return nil
 	}
+
 	back, err := checkpoint.Recover(ctx, w.l.cfg.Store, j.ID)
 	if err != nil {
 		return fmt.Errorf("look for the newest intact checkpoint: %w", err)
@@ -170,21 +188,25 @@ func (w storeWorker) goBack(ctx context.Context, j *ledger.Job) error {
 		w.l.locked(func() { w.memory.verifiedStep = w.memory.savedStep })
 		return nil
 	}
+
 	return w.followHead(ctx, j, back.Damage.Error())
 }
 
-// setHead records what HEAD names.
+// setHead updates the leader's memory from HEAD.
 func (w storeWorker) setHead(head checkpoint.Head) {
 	w.l.mu.Lock()
 	defer w.l.mu.Unlock()
+
 	if !w.memory.storeOpened || head.Step != w.memory.savedStep {
 		w.memory.lastSave = time.Now()
 		w.memory.headChanged = w.memory.lastSave
 	}
+
 	w.memory.storeOpened = true
 	w.memory.savedStep = head.Step
 	w.memory.evalDue = head.EvalDue && head.Step > 0
 	w.memory.headRead = time.Now()
+
 	w.checkpoints.removeThrough(w.memory.settledStep())
 	w.l.wakeFor(w.jobState)
 }

@@ -10,14 +10,14 @@ import (
 // Health is the leader's state at the last iteration of its loop.
 type Health struct {
 	At    time.Time
-	Fault string   // why this leader cannot serve; "": it can, or it is not elected
+	Fault string   // why this leader cannot serve; empty if it can, or is not elected
 	Heard []string // machines that have sent heartbeats lately, sorted
 }
 
-// Health takes no lock, because a lock may be what hangs.
+// Health returns the leader's last known state. It takes no lock, because the leader may be hanging with a lock held.
 func (l *Leader) Health() Health { return *l.health.Load() }
 
-// storePatience is how long a leader may fail at the object store.
+// storePatience is how long a leader's requests to the object store may fail before it reports a fault.
 const storePatience = 15 * time.Second
 
 // fault returns why this leader cannot serve, or "". l.mu is held.
@@ -25,6 +25,7 @@ func (l *Leader) fault(now time.Time) string {
 	if l.term == nil {
 		return ""
 	}
+
 	var faults, storeFaults []string
 	storeWorks := false
 	for _, s := range l.term.jobs {
@@ -33,24 +34,31 @@ func (l *Leader) fault(now time.Time) string {
 			continue
 		}
 		faults = append(faults, l.faultWith(now, s))
+
 		e, failed := s.errors[topicStore]
-		storeWorks = storeWorks || !failed && j.Devices > 0
+		if !failed && j.Devices > 0 {
+			storeWorks = true
+		}
 		if failed && now.Sub(e.since) > storePatience {
 			storeFaults = append(storeFaults, e.text)
 		}
 	}
-	if !storeWorks { // else a job's own objects are at fault
+
+	// If the store works for one job, the errors of the others are caused by their own objects.
+	if !storeWorks {
 		faults = append(faults, storeFaults...)
 	}
 	return cmp.Or(faults...)
 }
 
-// faultWith returns what is wrong with this coordinator's ledger or disk, as a job has found it. l.mu is held.
+// faultWith returns the error that the work for a job has had with this coordinator's ledger or disk, or "".
+// l.mu is held.
 func (l *Leader) faultWith(now time.Time, s *jobState) string {
 	l.noteHangingWork(now, s)
 	if e, failed := s.errors[topicLedger]; failed {
 		return e.text
 	}
+
 	if l.cfg.MetricsFile != "" { // Another coordinator would write to the same file.
 		return ""
 	}
@@ -65,15 +73,19 @@ func (l *Leader) noteHangingWork(now time.Time, s *jobState) {
 	if s.memory.unwritten.duration(now) > gapTimeout+l.cfg.Patience {
 		s.setError(topicMetrics, errors.New("the file in "+l.cfg.OutputDir+" cannot be written; is the disk full or too slow?"))
 	}
+
 	j := l.jobByID(s.id)
-	s.noStore.update(now, j != nil && j.End == nil && j.Info.Identity != "" && !s.memory.storeOpened && s.memory.fault == nil)
+	needsStore := j != nil && j.End == nil && j.Info.Identity != ""
+	s.noStore.update(now, needsStore && !s.memory.storeOpened && s.memory.fault == nil)
 	if s.noStore.duration(now) > storePatience {
 		s.setError(topicStore, errors.New("it does not answer"))
 	}
 }
 
 // lasting measures for how long a condition has held.
-type lasting struct{ since time.Time } // zero: it does not hold
+type lasting struct {
+	since time.Time // zero while the condition does not hold
+}
 
 func (l *lasting) update(now time.Time, holds bool) {
 	switch {

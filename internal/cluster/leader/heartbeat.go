@@ -16,18 +16,20 @@ import (
 // Disconnected records that a node's or a machine's connection to this coordinator broke.
 func (l *Leader) Disconnected(id job.NodeID) {
 	state := l.cfg.Ledger.State()
-	var of *ledger.Job
+	var memberOf *ledger.Job
 	for _, j := range state.OpenJobs() {
 		if j.Roster.Has(id) {
-			of = j
+			memberOf = j
 		}
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.nodes.change(of, id, func(n *nodeState) { n.disconnected = true })
+
+	l.nodes.change(memberOf, id, func(n *nodeState) { n.disconnected = true })
 	l.machines.change(id, func(m *machineState) { m.disconnected = true })
-	if of != nil && l.term != nil && l.term.jobs[of.ID] != nil {
-		l.wakeFor(l.term.jobs[of.ID])
+	if memberOf != nil && l.term != nil && l.term.jobs[memberOf.ID] != nil {
+		l.wakeFor(l.term.jobs[memberOf.ID])
 	}
 }
 
@@ -36,6 +38,7 @@ func (l *Leader) Disconnected(id job.NodeID) {
 func (l *Leader) Heartbeat(hb wire.NodeHeartbeat) (reply wire.NodeReply) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	now := time.Now()
 	state := l.cfg.Ledger.State()
 	j := state.Jobs[hb.Job]
@@ -50,10 +53,11 @@ func (l *Leader) Heartbeat(hb wire.NodeHeartbeat) (reply wire.NodeReply) {
 
 	mayHaveMissedJob := hb.Submission != "" && l.mayBeDeposed(now) && state.BySubmission(hb.Submission) == nil
 	reply.Leader = l.isElected() && !mayHaveMissedJob
-	if !reply.Leader { // its ledger may be behind
+	if !reply.Leader { // This coordinator's ledger may be behind.
 		reply.LeaderAddr = l.cfg.LeaderAddr()
 		return reply
 	}
+
 	switch {
 	case len(state.Jobs) == 0 && hb.Submission == "": // The node was started before its job was submitted.
 	case j == nil || j.End != nil || !isOfJob(&hb, j):
@@ -71,7 +75,7 @@ func (l *Leader) Heartbeat(hb wire.NodeHeartbeat) (reply wire.NodeReply) {
 	return reply
 }
 
-// news is the part of a heartbeat whose change the leader decides on at once. The rest can wait for the next tick.
+// news has the fields of a heartbeat whose change wakes the leader at once. The others can wait for the next tick.
 type news struct {
 	roster, following                         job.RosterNumber
 	step                                      uint64
@@ -118,7 +122,9 @@ func hasMemberOn(j *ledger.Job, machine string) bool {
 // l.mu is held.
 func (l *Leader) addReport(v *view, s *jobState, before, hb wire.NodeHeartbeat, reply *wire.NodeReply) {
 	if !v.speaksForJob(hb) {
-		if len(hb.Records)+len(hb.Chunks) > 0 && !v.job.HasTrained(hb.ID) && !hb.Stopped { // a suspension forgets the members
+		// A stopped node is exempt, because it may have been a member of a roster that was emptied since.
+		hasReport := len(hb.Records)+len(hb.Chunks) > 0
+		if hasReport && !v.job.HasTrained(hb.ID) && !hb.Stopped {
 			l.cfg.Hub.Refuse("steps and checkpoints of nodes that never trained the job", hb.ID)
 		}
 		return
@@ -137,9 +143,11 @@ func (l *Leader) addReport(v *view, s *jobState, before, hb wire.NodeHeartbeat, 
 	if len(hb.Records) > 0 || s.records.eval.Step > s.records.evalAdded {
 		wake(s.metricsCh)
 	}
+
 	if !s.memory.storeOpened {
 		return
 	}
+
 	reply.ChunkEpoch = s.chunkEpoch
 	isNew := s.checkpoints.addHeartbeat(v.now, hb, v.job.Generation, s.memory.settledStep())
 	mayBeTested := len(s.checkpoints) > 0 && (hb.Untested != before.Untested || hb.Step != before.Step)
@@ -157,27 +165,35 @@ func (l *Leader) fillOrders(v *view, s *jobState, hb wire.NodeHeartbeat, reply *
 	reply.Recorded = s.records.written
 	reply.StepSeconds = s.records.stepSeconds
 	if v.isClaimed() {
-		reply.SavedStep, reply.LastStep = s.memory.settledStep(), v.lastStep()
+		reply.SavedStep = s.memory.settledStep()
+		reply.LastStep = v.lastStep()
 	}
+
 	if !hb.Ready {
 		reply.Job = newJobInfo(j)
 		reply.Job.Fingerprint = j.Fingerprint.Hash
 		reply.Job.LeftOut, _ = v.leftOut(hb.Name)
 	}
+
 	if hb.Roster.Less(j.Roster.Number) && len(j.Roster.Members) > 0 {
 		reply.Roster = &j.Roster // cluster/PROTOCOL.md#v2-repeat-a-lost-roster
 	}
-	// A roster of an earlier ledger is not foreign: the next one replaces it.
+
+	// A roster is foreign if it is ahead of the ledger's. That of an earlier incarnation is not: the next roster
+	// replaces it.
 	reply.Foreign = j.Incarnation > 0 && hb.Roster.Incarnation >= j.Incarnation && j.Roster.Number.Less(hb.Roster)
 	reply.KeptOut = roster.KeptOut(v.now, j.Roster, v.rosterHeartbeat(l.nodes.byID[hb.ID]))
 	reply.Released = v.isReleased(l.nodes.byID[hb.ID])
 	reply.Follow = slices.Contains(s.memory.followers, hb.ID)
+
 	reply.TestThrough = s.checkpoints.testThrough(v.isEmergency)
 	reply.WantStep, reply.WantChunks = s.checkpoints.wanted(v.now, hb.ID, v.uploaders)
+
 	if hb.Holding > 0 {
 		reply.HoldAfter = hb.Holding
 		reply.Hold = v.holdsForJoiner(hb.Holding)
 	}
+
 	if v.saveDue() && j.Roster.Rank(hb.ID) == 0 {
 		s.memory.saveFrom = hb.Step + 1
 		s.memory.lastSave = v.now
@@ -195,7 +211,9 @@ func (v *view) isReleased(n *nodeState) bool {
 		return !v.holdsUnsavedState(n) && !v.mayHaveCorrupted(&hb)
 	case !hb.Leaving || v.job.Roster.Has(hb.ID):
 		return false
-	case !v.job.HasTrained(hb.ID), hb.Step <= v.memory.savedStep && !slices.ContainsFunc(v.members(), v.trains):
+	case !v.job.HasTrained(hb.ID):
+		return true
+	case hb.Step <= v.memory.savedStep && !slices.ContainsFunc(v.members(), v.trains):
 		return true
 	}
 	return v.job.Stop == nil && !v.allLeave() && roster.Released(hb.ID, v.job.Roster, v.rosterHeartbeats(v.nodes))
@@ -212,7 +230,7 @@ func (v *view) saveDue() bool {
 	return every > 0 && v.now.Sub(v.memory.lastSave) >= every
 }
 
-// stepOf returns the last step that a node has done. One that never trained can have no newer
+// stepOf returns the last step that a node has done. A node that never trained can have no newer
 // state than the last checkpoint.
 func (v *view) stepOf(hb *wire.NodeHeartbeat) uint64 {
 	if hb.Step <= v.memory.savedStep || v.job.HasTrained(hb.ID) {
@@ -257,6 +275,7 @@ func (v *view) rosterHeartbeat(n *nodeState) roster.Heartbeat {
 		Stalled:      hb.Stalled,
 		CannotStore:  hb.AwaitsSave && hb.StoreError != "",
 	}
+
 	if v.canGetNodes { // Otherwise the nodes share one host, and moving lanes does not help.
 		b.Pace = hb.Pace
 	}
@@ -267,7 +286,15 @@ func (v *view) rosterHeartbeat(n *nodeState) roster.Heartbeat {
 // checkpoints, that is only enough to compile.
 func newJobInfo(j *ledger.Job) *wire.JobInfo {
 	i := j.Info
-	info := &wire.JobInfo{ID: j.ID, Submission: j.Submission, Spec: i.Spec, Store: i.Store, Model: i.Model, BaseHash: i.BaseHash}
+	info := &wire.JobInfo{
+		ID:         j.ID,
+		Submission: j.Submission,
+		Spec:       i.Spec,
+		Store:      i.Store,
+		Model:      i.Model,
+		BaseHash:   i.BaseHash,
+	}
+
 	if j.Incarnation > 0 {
 		info.Identity = i.Identity
 		info.DataHash = i.DataHash

@@ -15,11 +15,11 @@ import (
 // machineState is what a coordinator knows of a machine. Like a nodeState it is never modified, only replaced.
 type machineState struct {
 	name         string
-	heartbeat    wire.MachineHeartbeat // the newest
+	heartbeat    wire.MachineHeartbeat // the newest heartbeat
 	lastSeen     time.Time
-	disconnected bool // its connection broke after lastSeen
-	unheard      bool // only the ledger knows of it, and lastSeen is the start of the term
-	draining     bool // a user has told it to leave
+	disconnected bool // The connection broke after lastSeen.
+	unheard      bool // Only the ledger lists the machine, and lastSeen is when the leader began to expect it.
+	draining     bool // A user has told the machine to leave.
 }
 
 func newMachineState(now time.Time, hb wire.MachineHeartbeat) *machineState {
@@ -39,7 +39,7 @@ func (m *machineState) isPresent(now time.Time) bool {
 	return !m.heartbeat.Leaving && !m.draining && now.Sub(m.lastSeen) < absenceTimeout
 }
 
-// isOpening reports whether a machine does not know its kind yet.
+// isOpening reports whether a machine is still opening its devices, and so does not know its kind yet.
 func (m *machineState) isOpening() bool { return m.heartbeat.Offer.Kind == "" }
 
 // hardware returns what the machine has, including quarantined devices.
@@ -104,18 +104,19 @@ func (t *machineTable) expect(now time.Time, inventory map[job.NodeID]schedule.O
 		m := newMachineState(now, wire.MachineHeartbeat{ID: id, Offer: offer})
 		m.unheard = true
 
-		if known := t.named(m.name); known == nil || now.Sub(known.lastSeen) > DefaultHeartbeatTimeout {
+		if known := t.named(m.name); known == nil || now.Sub(known.lastSeen) > defaultHeartbeatTimeout {
 			t.put(m)
 		}
 	}
 }
 
-// changesTo returns what the ledger's inventory lacks, or nil.
+// changesTo returns the changes that bring the ledger's inventory up to date, or nil.
 func (t machineTable) changesTo(now time.Time, inventory map[job.NodeID]schedule.Offer) *ledger.Inventory {
 	change := &ledger.Inventory{Joined: map[job.NodeID]schedule.Offer{}}
 	for _, m := range t {
 		_, isListed := inventory[m.heartbeat.ID]
-		if !isListed && !m.isOpening() && m.isPresent(now) && m.alive(now, DefaultHeartbeatTimeout) {
+		isAvailable := !m.isOpening() && m.isPresent(now) && m.alive(now, defaultHeartbeatTimeout)
+		if isAvailable && !isListed {
 			change.Joined[m.heartbeat.ID] = m.heartbeat.Offer
 		}
 	}

@@ -15,15 +15,15 @@ import (
 	"carillon/objstore"
 )
 
-// jobState is what a leader remembers of a job. Another submission, or another term, has a new
-// one, so work that ends late changes nothing that still counts.
+// jobState is what a leader remembers of a job. Each submission and each term gets a new jobState, so a worker
+// that finishes late modifies only a state that is no longer used.
 type jobState struct {
 	id         job.ID
 	submission string
 	term       uint64
 	log        *slog.Logger
 	done       chan struct{}      // closed by end
-	end        func()             // lets the workers finish what they are doing, and end
+	end        func()             // lets the workers finish their current work, and then return
 	cancel     context.CancelFunc // ends the workers at once
 	storeCh    chan struct{}      // wakes the storeWorker
 	metricsCh  chan struct{}      // wakes the metricsWorker
@@ -34,18 +34,18 @@ type jobState struct {
 	nextTick  time.Time
 
 	// Leader.mu guards the fields below.
-	isActive    bool    // it has workers
-	noStore     lasting // the leader has not read HEAD yet
+	isActive    bool    // whether the job's workers were started
+	noStore     lasting // The leader is waiting for its first read of HEAD.
 	memory      leaderMemory
 	checkpoints pendingCheckpoints
-	chunkEpoch  uint64 // when checkpoints was made; see wire.NodeReply
+	chunkEpoch  uint64 // changes whenever checkpoints is reset; see wire.NodeReply
 	records     records
 	limits      reportLimits
 	errors      map[string]currentError // by topic
 	waiting     string                  // what the leader waits for, from decide
 }
 
-// stateOf returns the state of a job as the ledger has it now. Leader.mu is held.
+// stateOf returns the state of the job's present submission, and creates it if needed. Leader.mu is held.
 func (t *term) stateOf(j *ledger.Job) *jobState {
 	old := t.jobs[j.ID]
 	if old != nil && old.isOf(j) {
@@ -54,6 +54,7 @@ func (t *term) stateOf(j *ledger.Job) *jobState {
 	if old != nil {
 		old.end()
 	}
+
 	s := &jobState{
 		id:         j.ID,
 		submission: j.Submission,
@@ -68,16 +69,19 @@ func (t *term) stateOf(j *ledger.Job) *jobState {
 	}
 	s.end = sync.OnceFunc(func() { close(s.done) })
 	s.forgetChunks()
+
 	t.jobs[j.ID] = s
 	return s
 }
 
-// activeJobs assigns the machines, and returns the jobs for which there may be something to decide. A job that has never run
-// costs no request to the store, except the oldest.
+// activeJobs assigns the machines, and returns the jobs for which there may be something to decide. Queued jobs
+// that have never run stay inactive, except the oldest, so they cause no requests to the store.
 func (l *Leader) activeJobs(ctx context.Context) map[*jobState]*ledger.Job {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	t, state := l.term, l.cfg.Ledger.State()
+
+	t := l.term
+	state := l.cfg.Ledger.State()
 	for id, s := range t.jobs {
 		if j := state.Jobs[id]; j == nil || j.End != nil {
 			s.end()
@@ -85,11 +89,14 @@ func (l *Leader) activeJobs(ctx context.Context) map[*jobState]*ledger.Job {
 		}
 	}
 	maps.DeleteFunc(t.jobs, func(id job.ID, _ *jobState) bool { return state.Jobs[id] == nil })
+
 	l.assignMachines(time.Now(), &state)
+
 	active := map[*jobState]*ledger.Job{}
 	for i, j := range state.OpenJobs() {
 		s := t.stateOf(j)
-		if !s.isActive && (i == 0 || j.Incarnation > 0 || j.Stop != nil || t.scheduler.hasMachines(j.ID)) {
+		needsWorkers := i == 0 || j.Incarnation > 0 || j.Stop != nil
+		if !s.isActive && (needsWorkers || t.scheduler.hasMachines(j.ID)) {
 			l.activate(ctx, s, j)
 		}
 		if s.isActive {
@@ -106,19 +113,23 @@ func (l *Leader) activate(ctx context.Context, s *jobState, j *ledger.Job) {
 	s.memory.jobSince = now
 	s.memory.lastSave = now
 	l.nodes.expectMembers(now, j)
+
 	ctx, s.cancel = context.WithCancel(ctx)
 	path := l.metricsPath(j)
 	l.workers.Go(func() {
 		l.removeOldMetrics()
 		metricsWorker{l: l, jobState: s}.run(path)
 	})
+
 	previous := l.storeTurns[j.ID]
 	ended := make(chan struct{})
 	l.storeTurns[j.ID] = ended
 	l.workers.Go(func() {
 		defer close(ended)
 		defer s.cancel()
-		if previous != nil { // of an earlier submission or term
+
+		// Wait for the storeWorker of an earlier submission or term.
+		if previous != nil {
 			<-previous
 		}
 		storeWorker{l: l, jobState: s}.run(ctx)
@@ -134,8 +145,7 @@ func (s *jobState) forgetChunks() {
 	s.chunkEpoch = max(s.chunkEpoch+1, uint64(time.Now().UnixNano()))
 }
 
-// isOf reports whether s is the state of j. A job that was reopened is a new one: its old faults
-// do not count.
+// isOf reports whether s is the state of j. A reopened job counts as a new job, so its old faults are forgotten.
 func (s *jobState) isOf(j *ledger.Job) bool {
 	return s.id == j.ID && s.submission == j.Submission
 }
@@ -147,6 +157,7 @@ func (s *jobState) awaitWork(ch <-chan struct{}, tick <-chan time.Time) bool {
 	case <-ch:
 	case <-tick:
 	}
+
 	select {
 	case <-s.done:
 		return false
@@ -159,7 +170,7 @@ func (s *jobState) awaitWork(ch <-chan struct{}, tick <-chan time.Time) bool {
 type currentError struct {
 	text     string
 	since    time.Time
-	isOutage bool // the store is down or full, for all jobs
+	isOutage bool // whether the store is down or full for all jobs
 }
 
 // The topics of a leader's errors.
@@ -177,8 +188,9 @@ func (s *jobState) setError(topic string, err error) {
 		return
 	}
 	if _, known := s.errors[topic]; known {
-		return // messages are not compared: they may name temporary files
+		return // The messages are not compared, because they may name temporary files.
 	}
+
 	s.log.Error(topic, "error", err)
 	s.errors[topic] = currentError{
 		text:     fmt.Sprintf("%s: %v", topic, err),
@@ -187,7 +199,8 @@ func (s *jobState) setError(topic string, err error) {
 	}
 }
 
-// whyUnclaimed says what is wrong with a job's own objects in the store, if it cannot start because of that. Leader.mu is held.
+// whyUnclaimed returns the error that keeps the ledger from claiming a job's HEAD, or "". An outage of the whole
+// store does not count. Leader.mu is held.
 func (s *jobState) whyUnclaimed(j *ledger.Job) string {
 	if e := s.errors[topicStore]; j.Incarnation == 0 && !e.isOutage {
 		return e.text

@@ -20,19 +20,19 @@ import (
 // kindWait is how long a new job waits for a node of the best kind of machine, while one of another kind is ready.
 const kindWait = 5 * time.Minute
 
-// offer is what some machines or nodes have together.
+// offer is the total capacity of some machines or nodes.
 type offer struct{ devices, cores, count int }
 
 func (o offer) plus(devices, cores int) offer {
 	return offer{devices: o.devices + devices, cores: o.cores + cores, count: o.count + 1}
 }
 
-// bestKind returns the kind of the machines that have most to offer.
+// bestKind returns the kind of machine with the largest total capacity.
 func bestKind(machines machineTable) string {
 	offers := map[string]offer{}
 	for _, m := range machines {
 		o := m.heartbeat.Offer
-		if m.isOpening() { // It may have a GPU.
+		if m.isOpening() { // The machine may turn out to have a GPU.
 			o.Accelerators = 1
 		}
 		offers[o.Kind] = offers[o.Kind].plus(o.Accelerators, o.Cores)
@@ -40,7 +40,7 @@ func bestKind(machines machineTable) string {
 	return largest(offers)
 }
 
-// bestOf groups nodes by a key, and returns the key of the group that has most to offer.
+// bestOf partitions nodes by a key, and returns the key with the largest total capacity.
 func bestOf(nodes []*nodeState, key func(*nodeState) string) string {
 	offers := map[string]offer{}
 	for _, n := range nodes {
@@ -49,12 +49,13 @@ func bestOf(nodes []*nodeState, key func(*nodeState) string) string {
 	return largest(offers)
 }
 
-// largest returns the key of the offer with the most GPUs or TPU chips, or else the most cores.
+// largest returns the key of the offer with the most GPUs or TPU chips. Cores break a tie, and then the count.
 func largest(offers map[string]offer) (best string) {
 	for i, name := range slices.Sorted(maps.Keys(offers)) {
 		a := offers[name]
 		b := offers[best]
-		if i == 0 || cmp.Or(cmp.Compare(a.devices, b.devices), cmp.Compare(a.cores, b.cores), cmp.Compare(a.count, b.count)) > 0 {
+		order := cmp.Or(cmp.Compare(a.devices, b.devices), cmp.Compare(a.cores, b.cores), cmp.Compare(a.count, b.count))
+		if i == 0 || order > 0 {
 			best = name
 		}
 	}
@@ -65,7 +66,8 @@ func kindOf(n *nodeState) string        { return n.heartbeat.Kind }
 func poolOf(n *nodeState) string        { return schedule.Pool(n.heartbeat.Kind) }
 func fingerprintOf(n *nodeState) string { return n.heartbeat.Fingerprint }
 
-// fittingMachines returns the machines that are not quarantined, and that the job fits, as far as that is known.
+// fittingMachines returns the machines that fit the job and are not quarantined. A machine whose kind is not
+// known yet is assumed to fit.
 func (v *view) fittingMachines() machineTable {
 	needs := v.needs()
 	if !v.spec.Mixed {
@@ -78,17 +80,18 @@ func (v *view) fittingMachines() machineTable {
 	})
 }
 
-// eligibleMachines returns the fitting machines that are alive, and stay.
+// eligibleMachines returns the fitting machines that are alive and not leaving.
 func (v *view) eligibleMachines() machineTable {
 	return v.fittingMachines().where(func(m *machineState) bool { return m.isPresent(v.now) && m.alive(v.now, v.heartbeatTimeout) })
 }
 
-// workingMachines returns the fitting machines that have not failed to start the job, also if they are silent at the moment. If
-// some pools have min_nodes, it returns only theirs.
+// workingMachines returns the fitting machines that have not failed to start the job, even if they are silent at
+// the moment. If some pools have at least min_nodes nodes, it returns only the machines of these pools.
 func (v *view) workingMachines() machineTable {
 	working := v.fittingMachines().where(func(m *machineState) bool {
 		count, err := v.failedStartsOf(m)
-		awaitsRepair := v.permanent && causeOf(errcode.Of(err)) != causeJob // A full disk must not change the job's bits.
+		// A fault such as a full disk must not move the job to another pool, which would change its bits.
+		awaitsRepair := v.permanent && causeOf(errcode.Of(err)) != causeJob
 		hasFailed := (count >= maxFailedStarts && !awaitsRepair) || (count > 0 && m.isOpening())
 		return !hasFailed && m.isPresent(v.now)
 	})
@@ -118,18 +121,23 @@ func setFingerprint(v *view) decision {
 	if v.job.Fingerprint.Hash != "" || v.job.Incarnation == 0 || v.spec.Lanes == 0 {
 		return decision{}
 	}
+
 	ready, waiting := v.readyOfBestKind()
 	if len(ready) == 0 {
-		return decision{entry: nil, reason: waiting}
+		return decision{reason: waiting}
 	}
+
 	p := v.policy()
 	p.Fingerprint = bestOf(ready, fingerprintOf)
 	if v.canGetNodes && !v.spec.Mixed {
-		if next, why := roster.Next(v.now, v.job.Roster, v.rosterHeartbeats(v.accepted()), p); next.Number == v.job.Roster.Number {
-			return decision{entry: nil, reason: why}
+		next, why := roster.Next(v.now, v.job.Roster, v.rosterHeartbeats(v.accepted()), p)
+		if next.Number == v.job.Roster.Number {
+			return decision{reason: why}
 		}
 	}
-	hb := &ready[slices.IndexFunc(ready, func(n *nodeState) bool { return fingerprintOf(n) == p.Fingerprint })].heartbeat
+
+	i := slices.IndexFunc(ready, func(n *nodeState) bool { return fingerprintOf(n) == p.Fingerprint })
+	hb := &ready[i].heartbeat
 	f := &ledger.Fingerprint{Hash: hb.Fingerprint, Node: hb.ID, Host: hb.Host, Kind: hb.Kind}
 	reason := fmt.Sprintf("the job takes nodes like %s, with backend fingerprint %.16s", f.Node, f.Hash)
 	return decision{entry: &ledger.Entry{Fingerprint: f}, reason: reason}
@@ -141,16 +149,18 @@ func recordKind(v *view) decision {
 	if f.Kind != "" || f.Hash == "" {
 		return decision{}
 	}
+
 	for _, n := range v.members() {
-		if f.Kind = kindOf(n); f.Kind != "" && fingerprintOf(n) == f.Hash {
+		f.Kind = kindOf(n)
+		if f.Kind != "" && fingerprintOf(n) == f.Hash {
 			return decision{entry: &ledger.Entry{Fingerprint: &f}, reason: "the job trains on " + f.Kind}
 		}
 	}
 	return decision{}
 }
 
-// readyOfBestKind returns the ready nodes of the kind of machine that has most to offer. If there are none, it may say what
-// the job waits for.
+// readyOfBestKind returns the ready nodes of the best kind of machine. If only nodes of other kinds are ready, it
+// returns a reason to wait. After kindWait it settles for the best of those.
 func (v *view) readyOfBestKind() (ready []*nodeState, waiting string) {
 	ready = slices.DeleteFunc(v.accepted(), func(n *nodeState) bool {
 		hb := &n.heartbeat
@@ -159,15 +169,18 @@ func (v *view) readyOfBestKind() (ready []*nodeState, waiting string) {
 	if len(ready) == 0 {
 		return nil, ""
 	}
+
 	working := v.workingMachines()
 	best := bestKind(working)
 	isBest := func(n *nodeState) bool { return poolOf(n) == schedule.Pool(best) }
 	if !slices.ContainsFunc(ready, isBest) {
-		if len(working) > 0 && !v.spec.Mixed && v.now.Sub(slices.MinFunc(ready, readyFirst).readySince) < kindWait {
+		waited := v.now.Sub(slices.MinFunc(ready, readyFirst).readySince)
+		if len(working) > 0 && !v.spec.Mixed && waited < kindWait {
 			return nil, fmt.Sprintf("the machines with the most GPUs or cores (%s) are not ready yet", cmp.Or(best, "of unknown kind"))
 		}
 		best = bestOf(ready, kindOf)
 	}
+
 	return slices.DeleteFunc(ready, func(n *nodeState) bool { return !isBest(n) }), ""
 }
 

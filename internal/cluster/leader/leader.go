@@ -40,44 +40,44 @@ type Config struct {
 	Hub    Hub
 	Store  objstore.Store
 
-	// Permanent says that machines come and get repaired, and that the users are not trusted. Jobs then wait out every fault of a
-	// machine or the store. Otherwise they end with the cause once no machine can continue.
+	// Permanent says that machines are added and repaired over time, and that the users are not trusted. Jobs then
+	// wait out every fault of a machine or the store. Otherwise a job fails once no machine can continue it.
 	Permanent bool
 
 	StoreAddr   string // the store's address for the nodes; "": the one in the submission
-	OutputDir   string // for the jobs' metrics
+	OutputDir   string // directory of the jobs' metrics files
 	MetricsFile string // the name of the metrics file, if there is only one job; "": each job has its own
 
 	LeaderAddr       func() string // returns the URL of the elected coordinator's hub, or ""
 	Kill             func()        // how a drill kills this coordinator
-	HeartbeatTimeout time.Duration // a node that is silent for longer is lost; 0: DefaultHeartbeatTimeout
+	HeartbeatTimeout time.Duration // a node that is silent for longer is lost; 0: defaultHeartbeatTimeout
 	Patience         time.Duration // how long the ledger and the disk may take to answer
 	Log              *slog.Logger
 }
 
 const (
-	// DefaultHeartbeatTimeout is how long a node may be silent. Heartbeats come every
+	// defaultHeartbeatTimeout is how long a node may be silent. Heartbeats come every
 	// 100 ms; on a machine whose cores are all busy, one may be several intervals late.
-	DefaultHeartbeatTimeout = 2 * time.Second
-	// suspectTimeout replaces DefaultHeartbeatTimeout for a member that another member suspects.
+	defaultHeartbeatTimeout = 2 * time.Second
+	// suspectTimeout replaces defaultHeartbeatTimeout for a member that another member suspects.
 	suspectTimeout = time.Second
 	// joinWait is how long an incomplete set of nodes waits for more.
 	joinWait = 10 * time.Second
 	// tickInterval is how often the leader decides when nothing happens.
 	tickInterval = 50 * time.Millisecond
-	// idleInterval replaces it on a coordinator that has nothing to decide.
+	// idleInterval replaces tickInterval on a coordinator that has nothing to decide.
 	idleInterval = 250 * time.Millisecond
 	// deposeTime is how long a leader that was replaced may still believe that it leads: raft's lease.
 	deposeTime = time.Second
 )
 
-// Leader is a coordinator's work for jobs. Call Run once. The other methods are safe for
+// Leader is the part of a coordinator that runs jobs. Call Run once. The other methods are safe for
 // concurrent use.
 type Leader struct {
 	cfg       Config
 	log       *slog.Logger
 	wakeCh    chan struct{}
-	published map[string]job.RosterNumber // by submission; used only by Run
+	published map[string]job.RosterNumber // the last published roster of each submission; used only by Run
 	specs     specCache
 	health    atomic.Pointer[Health]
 	clockBase atomic.Pointer[clockBase] // nil before the first term
@@ -92,7 +92,7 @@ type Leader struct {
 	wokeAt     time.Time // when the loop last resumed after a stall
 }
 
-// term is a time in which this coordinator is elected.
+// term is the leader's state for one raft term in which this coordinator is elected.
 type term struct {
 	number    uint64
 	since     time.Time
@@ -110,27 +110,33 @@ func newTerm(number uint64, log *slog.Logger) *term {
 
 // New returns a Leader that knows no node yet.
 func New(cfg Config) *Leader {
-	cfg.HeartbeatTimeout = cmp.Or(cfg.HeartbeatTimeout, DefaultHeartbeatTimeout)
+	cfg.HeartbeatTimeout = cmp.Or(cfg.HeartbeatTimeout, defaultHeartbeatTimeout)
 	l := &Leader{
-		cfg: cfg, log: cfg.Log, wakeCh: make(chan struct{}, 1), storeTurns: map[job.ID]chan struct{}{},
-		nodes: newNodeTable(cfg.HeartbeatTimeout),
+		cfg:        cfg,
+		log:        cfg.Log,
+		wakeCh:     make(chan struct{}, 1),
+		storeTurns: map[job.ID]chan struct{}{},
+		nodes:      newNodeTable(cfg.HeartbeatTimeout),
 	}
 	l.health.Store(&Health{At: time.Now()})
 	return l
 }
 
-// Run decides until ctx ends. It does not wait for work that may hang: see Wait.
+// Run makes decisions until ctx ends. It does not wait for the workers, which may hang: see Wait.
 func (l *Leader) Run(ctx context.Context) {
 	defer l.stepDown()
 	tick := time.NewTicker(tickInterval)
 	defer tick.Stop()
+
 	for ctx.Err() == nil {
-		l.tidy(time.Now())
+		l.housekeep(time.Now())
 		l.publish()
+
 		tick.Reset(idleInterval)
 		if l.lead(ctx) {
 			tick.Reset(tickInterval)
 		}
+
 		select {
 		case <-ctx.Done():
 		case <-tick.C:
@@ -140,39 +146,42 @@ func (l *Leader) Run(ctx context.Context) {
 	}
 }
 
-// Wait waits for the work at the store and the disk, after Run has returned.
+// Wait waits for the workers that write to the store and the disk. Call it after Run has returned.
 func (l *Leader) Wait() { l.workers.Wait() }
 
 // wake makes Run decide at once.
 func (l *Leader) wake() { wake(l.wakeCh) }
 
-// wakeFor is wake for news about a job that is not in the ledger.
+// wakeFor makes Run decide on a job at once, even if the ledger has not changed.
 func (l *Leader) wakeFor(s *jobState) {
 	s.hasNews.Store(true)
 	l.wake()
 }
 
-// wake lets the loop that reads ch, which has room for one value, look for work.
+// wake signals the loop that reads ch, without blocking. ch must have room for one value.
 func wake(ch chan struct{}) {
 	select {
 	case ch <- struct{}{}:
-	default: // it was woken already
+	default: // A signal is already pending.
 	}
 }
 
-// locked changes what l.mu guards.
+// locked calls change with l.mu held.
 func (l *Leader) locked(change func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	change()
 }
 
-// tidy records that the loop is running, and forgets old nodes.
-func (l *Leader) tidy(now time.Time) {
+// housekeep records that the loop is running, and forgets old nodes.
+func (l *Leader) housekeep(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	state := l.cfg.Ledger.State()
-	if now.Sub(l.Health().At) > l.cfg.HeartbeatTimeout { // the machine has slept, maybe with all nodes
+
+	// After a long pause, such as a suspended host, the nodes and machines get time to report again.
+	if now.Sub(l.Health().At) > l.cfg.HeartbeatTimeout {
 		for _, j := range state.OpenJobs() {
 			l.nodes.expectMembers(now, j)
 		}
@@ -180,10 +189,12 @@ func (l *Leader) tidy(now time.Time) {
 	if now.Sub(l.Health().At) > returnTimeout {
 		l.machines.expect(now, state.Machines)
 	}
+
 	if l.hasStalled(now) {
 		l.wokeAt = now
 	}
 	l.health.Store(&Health{At: now, Fault: l.fault(now), Heard: l.heardMachines(now)})
+
 	l.keepLostLogs(now, &state)
 	l.nodes.removeStale(now, state.Jobs)
 	l.machines = l.machines.where(func(m *machineState) bool { return now.Sub(m.lastSeen) <= staleNodeTimeout })
@@ -198,12 +209,14 @@ func (l *Leader) publish() {
 	state := l.cfg.Ledger.State()
 	published := map[string]job.RosterNumber{}
 	for _, j := range state.OpenJobs() {
+
 		published[j.Submission] = j.Roster.Number
 		if len(j.Roster.Members) == 0 || !l.published[j.Submission].Less(j.Roster.Number) {
 			continue
 		}
+
 		if err := l.cfg.Hub.PublishRoster(j.ID, j.Roster); err != nil {
-			l.log.Warn("publish", "error", err) // nodes get it with the next heartbeat's reply, too
+			l.log.Warn("publish", "error", err) // The nodes also get the roster in the reply to their next heartbeat.
 		}
 	}
 	l.published = published
@@ -216,12 +229,14 @@ func (l *Leader) lead(ctx context.Context) (busy bool) {
 	if l.term != nil && l.term.number != number {
 		l.stepDown()
 	}
+
 	if number == 0 {
 		return false
 	}
 	if l.term == nil {
 		l.beginTerm(number)
 	}
+
 	var proposals sync.WaitGroup
 	defer proposals.Wait()
 	if e := l.upkeep(); e != nil {
@@ -230,7 +245,8 @@ func (l *Leader) lead(ctx context.Context) (busy bool) {
 
 	for s, j := range l.activeJobs(ctx) {
 		busy = true
-		if !s.hasNews.Swap(false) && s.decidedOn == j && time.Now().Before(s.nextTick) {
+		isUnchanged := !s.hasNews.Swap(false) && s.decidedOn == j
+		if isUnchanged && time.Now().Before(s.nextTick) {
 			continue
 		}
 		if d := l.decideNext(s, j); d.entry != nil {
@@ -244,6 +260,7 @@ func (l *Leader) lead(ctx context.Context) (busy bool) {
 func (l *Leader) beginTerm(number uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	now := time.Now()
 	state := l.cfg.Ledger.State()
 
@@ -258,20 +275,21 @@ type clockBase struct{ began, clock time.Time }
 
 // clock converts a time to the ledger's clock (see ledger.State.Clock).
 func (l *Leader) clock(now time.Time) time.Time {
-	e := l.clockBase.Load()
-	if e == nil {
+	base := l.clockBase.Load()
+	if base == nil {
 		return time.Time{}
 	}
-	return e.clock.Add(now.Sub(e.began))
+	return base.clock.Add(now.Sub(base.began))
 }
 
 // clockInterval is how often the leader records the ledger's clock. An election loses at most this much of a job's run time.
 const clockInterval = 30 * time.Second
 
-// upkeep returns the next entry that is about no job, or nil.
+// upkeep returns the next entry that advances the ledger's clock or updates its inventory, or nil.
 func (l *Leader) upkeep() *ledger.Entry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	now := time.Now()
 	state := l.cfg.Ledger.State()
 
@@ -291,6 +309,7 @@ func (l *Leader) stepDown() {
 	if t == nil {
 		return
 	}
+
 	l.locked(func() { l.term = nil })
 	for _, s := range t.jobs {
 		s.end()
@@ -299,7 +318,7 @@ func (l *Leader) stepDown() {
 	l.log.Info("this coordinator is no longer the leader", "term", t.number)
 }
 
-// oldestJob returns the oldest open job, or else the last one, or nil.
+// oldestJob returns the oldest open job. If all jobs have ended it returns the last one, and without jobs nil.
 func (l *Leader) oldestJob() *ledger.Job {
 	s := l.cfg.Ledger.State()
 	return s.Oldest()
@@ -316,21 +335,22 @@ func (l *Leader) view(now time.Time, s *jobState, j *ledger.Job) *view {
 		job:              j,
 		spec:             l.specs.get(j),
 		memory:           s.memory,
-		nodes:            l.nodes.of(j),
+		nodes:            l.nodes.forJob(j),
 		machines:         l.machines,
 		strikes:          l.cfg.Ledger.State().Strikes,
 		permanent:        l.cfg.Permanent,
 		canGetNodes:      l.canGetNodes(now),
 		heartbeatTimeout: l.cfg.HeartbeatTimeout,
 	}
+
 	if l.term != nil {
 		v.assigned = l.term.scheduler.assigned
 	}
 	return v
 }
 
-// canGetNodes reports whether a machine could start nodes, now or later. carillon train starts its own, and has no machines.
-// l.mu is held.
+// canGetNodes reports whether a machine could start nodes, now or later. That is false for carillon train, which
+// starts its nodes itself, and has no machines. l.mu is held.
 func (l *Leader) canGetNodes(now time.Time) bool {
 	return l.cfg.Permanent || slices.ContainsFunc(l.machines, func(m *machineState) bool { return m.isPresent(now) })
 }
@@ -345,12 +365,16 @@ func (l *Leader) decideNext(s *jobState, j *ledger.Job) decision {
 		s.memory.stopping.update(v.now, j.Stop != nil)
 		v.memory = s.memory
 	})
-	s.decidedOn, s.nextTick = j, v.now.Add(tickInterval)
+
+	s.decidedOn = j
+	s.nextTick = v.now.Add(tickInterval)
 	if !slices.ContainsFunc(v.nodes, v.alive) {
 		s.nextTick = v.now.Add(idleInterval)
 	}
+
 	d := decide(v)
 	followers := v.followers()
+
 	l.locked(func() {
 		s.memory.followers = followers
 		s.waiting = ""
@@ -366,6 +390,7 @@ func (l *Leader) carryOut(ctx context.Context, s *jobState, d decision) {
 	if !l.propose(ctx, s, *d.entry) {
 		return
 	}
+
 	log := s.log
 	if r := d.entry.Roster; r != nil {
 		log = log.With(job.LogRoster, r.Number.String(), "kind", r.Kind)
@@ -378,7 +403,7 @@ func (l *Leader) carryOut(ctx context.Context, s *jobState, d decision) {
 func (l *Leader) followUp(s *jobState, e *ledger.Entry) {
 	switch {
 	case e.Eval != nil:
-		wake(s.storeCh) // a checkpoint may have waited for this entry
+		wake(s.storeCh) // A checkpoint may have waited for this entry.
 	case e.Strike != nil:
 		l.locked(func() {
 			kept := s.memory.struck[max(0, len(s.memory.struck)+1-maxStruck):]
@@ -396,11 +421,14 @@ func (l *Leader) followUp(s *jobState, e *ledger.Entry) {
 func (l *Leader) propose(ctx context.Context, s *jobState, e ledger.Entry) bool {
 	e.Job = s.id
 	e.Submission = s.submission
+
 	err := l.commit(ctx, e)
-	if err != nil && (errors.Is(err, ledger.ErrVoid) || errors.Is(err, ledger.ErrNotLeader) || ctx.Err() != nil) {
+	isTooLate := errors.Is(err, ledger.ErrVoid) || errors.Is(err, ledger.ErrNotLeader) || ctx.Err() != nil
+	if err != nil && isTooLate {
 		l.log.Debug("proposal", "error", err)
 		return false
 	}
+
 	l.locked(func() { s.setError(topicLedger, err) })
 	l.wake()
 	return err == nil
@@ -424,20 +452,23 @@ func (l *Leader) stamped(e ledger.Entry) ledger.Entry {
 // specCache keeps decoded recipes.
 type specCache struct {
 	mu    sync.Mutex           // guards specs
-	specs map[string]*job.Spec // by their JSON
+	specs map[string]*job.Spec // keyed by the recipe's JSON
 }
 
 // get returns the job's recipe, or the zero Spec if it is not known yet.
 func (s *specCache) get(j *ledger.Job) job.Spec {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if spec := s.specs[string(j.Info.Spec)]; spec != nil {
 		return *spec
 	}
+
 	spec, err := recipe.DecodeSpec(j.Info.Spec)
 	if err != nil {
 		return job.Spec{}
 	}
+
 	if s.specs == nil || len(s.specs) > ledger.MaxOpenJobs+ledger.MaxEndedJobs {
 		s.specs = map[string]*job.Spec{}
 	}

@@ -27,33 +27,51 @@ const maxStateSize = 1 << 40
 
 // check returns which kind of report in a heartbeat is invalid, or "".
 func (l *reportLimits) check(j *ledger.Job, hb wire.NodeHeartbeat) string {
-	if hb.Step > j.Info.Steps || slices.ContainsFunc(hb.Records, func(r train.Record) bool { return r.Step > j.Info.Steps }) {
+	isBeyondEnd := func(r train.Record) bool { return r.Step > j.Info.Steps }
+	if hb.Step > j.Info.Steps || slices.ContainsFunc(hb.Records, isBeyondEnd) {
 		return "steps beyond the job's last one"
 	}
+
 	if len(hb.Chunks) > 0 && l.stateSize == 0 {
 		l.stateSize = stateSize(j)
 	}
-	maxSize := cmp.Or(l.stateSize, maxStateSize)
-	isWrong := func(c wire.StoredChunk) bool {
-		if c.Index == wire.FullState {
-			return c.Size <= 0 || c.Size > maxSize || l.stateSize > 0 && c.Size != l.stateSize ||
-				len(c.Hashes.State)+len(c.Hashes.Weights) > 4*sha256.Size
+
+	for _, c := range hb.Chunks {
+		if !l.isValidChunk(j, c) {
+			return "chunks that do not belong to the job's state"
 		}
-		return c.Index < 0 || int64(c.Index) > maxSize/checkpoint.ChunkSize || !job.IsSHA256(c.SHA256)
-	}
-	isForeign := func(c wire.StoredChunk) bool { return c.Step > j.Info.Steps || !job.IsSHA256(c.Digest) || isWrong(c) }
-	if slices.ContainsFunc(hb.Chunks, isForeign) {
-		return "chunks that do not belong to the job's state"
 	}
 	return ""
+}
+
+// isValidChunk reports whether a reported chunk can belong to a state of the job.
+func (l *reportLimits) isValidChunk(j *ledger.Job, c wire.StoredChunk) bool {
+	if c.Step > j.Info.Steps || !job.IsSHA256(c.Digest) {
+		return false
+	}
+
+	maxSize := cmp.Or(l.stateSize, maxStateSize)
+	if c.Index != wire.FullState {
+		return c.Index >= 0 && int64(c.Index) <= maxSize/checkpoint.ChunkSize && job.IsSHA256(c.SHA256)
+	}
+
+	if l.stateSize > 0 && c.Size != l.stateSize {
+		return false
+	}
+	hashesFit := len(c.Hashes.State)+len(c.Hashes.Weights) <= 4*sha256.Size
+	return c.Size > 0 && c.Size <= maxSize && hashesFit
 }
 
 // stateSize returns the size of the job's encoded state in bytes; 0 if it lists no parameters.
 func stateSize(j *ledger.Job) int64 {
 	var params []checkpoint.Param
-	if json.Unmarshal(j.Info.Params, &params) != nil || len(params) == 0 {
+	if err := json.Unmarshal(j.Info.Params, &params); err != nil {
 		return 0
 	}
+	if len(params) == 0 {
+		return 0
+	}
+
 	total := 0
 	for _, p := range params {
 		total += safetensors.Info{Shape: p.Shape}.Size()
@@ -74,8 +92,9 @@ const (
 func fit[T any](list []T) (kept []T, more int) {
 	size := 0
 	for i, element := range list {
-		text, _ := json.Marshal(element) // the whole answer is encoded later, with any error
-		if size += len(text); size > maxListSize {
+		text, _ := json.Marshal(element) // An error shows up later, when the whole answer is encoded.
+		size += len(text)
+		if size > maxListSize {
 			return list[:i], len(list) - i
 		}
 	}

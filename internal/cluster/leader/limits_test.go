@@ -20,7 +20,7 @@ import (
 // maxAnswer is the size of a message, less room for the coordinators' own errors.
 const maxAnswer = 2<<20 - 64<<10
 
-// hostile is a text that JSON writes in six times its size.
+// hostile returns a text that JSON escaping makes six times as long.
 func hostile(size int) string { return strings.Repeat("<", size) }
 
 func checkSize(t *testing.T, what string, answer any, err error) {
@@ -35,6 +35,7 @@ func TestAnswersAboutNodesFitIntoAMessage(t *testing.T) {
 	testtool.Bubble(t, func(t *testing.T) {
 		l, a := runLeader(t)
 		member := startJob(t, l)
+
 		const machines = 150
 		for i := range machines * 3 {
 			hb := wire.NodeHeartbeat{
@@ -50,6 +51,7 @@ func TestAnswersAboutNodesFitIntoAMessage(t *testing.T) {
 			}
 			l.Heartbeat(hb)
 		}
+
 		s, err := l.Status("")
 		checkSize(t, "the status", s, err)
 		if s.Nodes[0].ID != member.ID || len(s.Nodes)+s.MoreNodes != 1+2*machines ||
@@ -57,11 +59,16 @@ func TestAnswersAboutNodesFitIntoAMessage(t *testing.T) {
 			t.Errorf("the status lists %d nodes, from %s, and counts %d more; its last error is %q",
 				len(s.Nodes), s.Nodes[0].ID, s.MoreNodes, s.Errors[len(s.Errors)-1])
 		}
+
 		listed := 0
-		for page, err := l.Machines(api.MachinesRequest{}); len(page) > 0; page, err = l.Machines(api.MachinesRequest{
-			After: page[len(page)-1].Name,
-		}) {
+		var request api.MachinesRequest
+		for {
+			page, err := l.Machines(request)
 			checkSize(t, "a page of machines", page, err)
+			if len(page) == 0 {
+				break
+			}
+			request.After = page[len(page)-1].Name
 			listed += len(page)
 		}
 		if listed != machines {
@@ -79,6 +86,7 @@ func TestTheListOfJobsFitsIntoAMessage(t *testing.T) {
 			_ = a.state.Apply(ledger.Entry{Job: id, End: &ledger.End{Error: hostile(8000)}})
 		}
 	}
+
 	l := newLeader(a, "")
 	l.term = newTerm(1, l.log)
 	jobs, err := l.Jobs()
@@ -95,6 +103,7 @@ func TestReportsOfAMemberHaveBounds(t *testing.T) {
 			{Step: step, Digest: digestAt(step), Chunk: checkpoint.Chunk{Index: index, Size: size, SHA256: digestAt(0)}},
 		}
 	}
+
 	for name, report := range map[string]func(*wire.NodeHeartbeat){
 		"a huge state":         func(hb *wire.NodeHeartbeat) { hb.Chunks = chunk(1, wire.FullState, 1<<62) },
 		"a smaller state":      func(hb *wire.NodeHeartbeat) { hb.Chunks = chunk(1, wire.FullState, 1) },
@@ -134,7 +143,7 @@ func TestMetricsLeaveWithTheirJob(t *testing.T) {
 			for _, request := range []func() error{
 				func() error { return l.Submit(User{}, submission(t, id, "")) },
 				func() error { return l.Stop(User{}, api.StopRequest{Job: id}) },
-				func() error { return l.Forget(User{}, id[:1]) }, // no job is named k
+				func() error { return l.Forget(User{}, id[:1]) }, // This spares "kept", because no job is named k.
 			} {
 				if err := request(); err != nil {
 					t.Fatal(err)
@@ -142,6 +151,7 @@ func TestMetricsLeaveWithTheirJob(t *testing.T) {
 				synctest.Wait()
 			}
 		}
+
 		if files, err := os.ReadDir(l.cfg.OutputDir); err != nil || len(files) != 2 || !strings.HasPrefix(files[1].Name(), "kept.") {
 			t.Errorf("the folder has %v, %v; want the files of the last job and the listed one", files, err)
 		}

@@ -9,6 +9,7 @@ import (
 
 	"carillon/cluster/api"
 	"carillon/cluster/ledger"
+	"carillon/cluster/pki"
 	"carillon/internal/cluster/wire"
 	"carillon/job"
 )
@@ -17,6 +18,7 @@ import (
 func (l *Leader) MachineHeartbeat(hb wire.MachineHeartbeat) wire.MachineReply {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	now := time.Now()
 	state := l.cfg.Ledger.State()
 
@@ -52,7 +54,8 @@ func (l *Leader) MachineHeartbeat(hb wire.MachineHeartbeat) wire.MachineReply {
 		reply.NameTaken = true
 	case health.isQuarantined:
 		reply.Refused = health.quarantine
-	case j != nil && j.Incarnation > 0: // The store has answered, so the queue waits for a store that is down.
+	case j != nil && j.Incarnation > 0:
+		// A machine gets its job only after the claim of the store, so the queue waits while the store is down.
 		reply.Job = newJobInfo(j)
 	}
 	return reply
@@ -69,7 +72,7 @@ func (l *Leader) recordMachine(now time.Time, state *ledger.State, hb wire.Machi
 	case old == nil:
 	case old.heartbeat.ID == hb.ID:
 		m.draining = old.draining
-	case !old.disconnected && now.Sub(old.lastSeen) <= DefaultHeartbeatTimeout:
+	case !old.disconnected && now.Sub(old.lastSeen) <= defaultHeartbeatTimeout:
 		return m, fmt.Errorf("another machine has the name %s; give each machine its own name", m.name)
 	default:
 		l.keepLog(state, old)
@@ -97,7 +100,7 @@ func (v *view) describeWork(m *machineState, reply *wire.MachineReply) {
 	}
 }
 
-// Machines lists machines by name, as many as fit into an answer. The last answer is empty.
+// Machines returns one page of the machines, sorted by name. The page after the last machine is empty.
 func (l *Leader) Machines(r api.MachinesRequest) ([]api.Machine, error) {
 	out := []api.Machine{}
 	err := l.asLeader(func(now time.Time) error {
@@ -110,6 +113,7 @@ func (l *Leader) Machines(r api.MachinesRequest) ([]api.Machine, error) {
 		return nil
 	})
 
+	// A page has at least one machine, however large, because an empty page ends the list.
 	kept, _ := fit(out)
 	return out[:max(len(kept), min(1, len(out)))], err
 }
@@ -170,6 +174,22 @@ func (l *Leader) machineWarnings(now time.Time) []string {
 	return warnings
 }
 
+// expiringMachines warns of machine certificates that expire soon. It names the first machine and only counts
+// the others, because certificates that were issued together expire together. l.mu is held.
+func (l *Leader) expiringMachines(now time.Time) []string {
+	machines := l.liveMachines(now).where(func(m *machineState) bool { return pki.ExpiresSoon(m.heartbeat.Expires, now) })
+	if len(machines) == 0 {
+		return nil
+	}
+
+	first := slices.MinFunc(machines, func(a, b *machineState) int { return a.heartbeat.Expires.Compare(b.heartbeat.Expires) })
+	text := pki.ExpiryWarning(pki.Name{Role: pki.Node, Name: first.name}, first.heartbeat.Expires, now)
+	if len(machines) > 1 {
+		text += fmt.Sprintf(" (and %d more within a month; carillon cluster nodes list has the dates)", len(machines)-1)
+	}
+	return []string{text}
+}
+
 func noMachineError(name string, known machineTable) error {
 	var names []string
 	for _, m := range known {
@@ -180,7 +200,7 @@ func noMachineError(name string, known machineTable) error {
 
 // Drain tells a machine to leave, with the reply to its next heartbeat.
 func (l *Leader) Drain(u User, name string) error {
-	isNew := false // clients repeat the request
+	isNew := false // Clients repeat the request, and only the first one is recorded.
 	err := l.asLeader(func(now time.Time) error {
 		live := l.liveMachines(now)
 		m := live.named(name)
@@ -225,6 +245,7 @@ func (l *Leader) keepLostLogs(now time.Time, state *ledger.State) {
 // maxLostLogs is how many logs of lost machines a coordinator keeps.
 const maxLostLogs = 256
 
+// keepLog keeps the log in the last heartbeat of a lost machine. l.mu is held.
 func (l *Leader) keepLog(state *ledger.State, m *machineState) {
 	hb := &m.heartbeat
 	j := state.BySubmission(hb.Submission)
@@ -234,10 +255,11 @@ func (l *Leader) keepLog(state *ledger.State, m *machineState) {
 	}
 
 	kept := slices.DeleteFunc(l.lostLogs, func(old api.LostLog) bool { return old.Machine == hb.ID && old.Job == j.ID })
-	l.lostLogs = append(kept[max(0, len(kept)+1-maxLostLogs):], api.LostLog{Job: j.ID, Machine: hb.ID, Time: m.lastSeen, Text: hb.Log})
+	kept = kept[max(0, len(kept)+1-maxLostLogs):]
+	l.lostLogs = append(kept, api.LostLog{Job: j.ID, Machine: hb.ID, Time: m.lastSeen, Text: hb.Log})
 }
 
-// LostLogs returns what this coordinator has kept of a job, the newest first.
+// LostLogs returns the logs that this coordinator has kept of a job's lost machines, the newest first.
 func (l *Leader) LostLogs(id job.ID) (logs []api.LostLog) {
 	l.locked(func() { logs = slices.Clone(l.lostLogs) })
 	slices.Reverse(logs)

@@ -24,6 +24,7 @@ func TestAFollowerKeepsTheLogOfALostMachine(t *testing.T) {
 		_, _ = l.recordMachine(now, state, wire.MachineHeartbeat{ID: id, Submission: "s", Log: "last"})
 		l.machines.change(id, func(n *machineState) { n.disconnected = true })
 	}
+
 	l.keepLostLogs(now, state)
 	l.keepLostLogs(now.Add(time.Minute), state)
 	if got := l.LostLogs("j"); len(got) != 256 || got[0].Machine != "m-299" || got[0].Text != "last" || len(l.LostLogs("other")) > 0 {

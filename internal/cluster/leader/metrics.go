@@ -16,13 +16,13 @@ import (
 )
 
 // metricsLog writes metrics.jsonl: one line per step, in order, each step once. A
-// deposed leader may not know it yet, so two could write: each locks the file, and reads
-// its end again if it has changed.
+// deposed leader may not know it yet, so two leaders could write. Each locks the file, and reads
+// the last line again if the file has changed.
 type metricsLog struct {
 	f        *os.File
-	size     int64         // after this leader's last write
+	size     int64         // size of the file after this leader's last write
 	last     train.Metrics // the last line; zero if the file is empty
-	lastSize int64         // its length in bytes
+	lastSize int64         // length of the last line in bytes
 }
 
 // openMetricsLog opens the file to append to it. It truncates an incomplete last line, left
@@ -35,12 +35,13 @@ func openMetricsLog(path string) (*metricsLog, error) {
 	if err != nil {
 		return nil, err
 	}
-	j := &metricsLog{f: f}
-	if err := j.withLock(j.readLastStep); err != nil {
+
+	l := &metricsLog{f: f}
+	if err := l.withLock(l.readLastStep); err != nil {
 		f.Close()
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	return j, nil
+	return l, nil
 }
 
 // lockTimeout is how long another leader may take to write.
@@ -48,8 +49,8 @@ const lockTimeout = time.Second
 
 // withLock calls fn while no other process can write. It does not wait forever: a process
 // that was stopped keeps its lock.
-func (j *metricsLog) withLock(fn func() error) error {
-	fd := int(j.f.Fd())
+func (l *metricsLog) withLock(fn func() error) error {
+	fd := int(l.f.Fd())
 	for began := time.Now(); ; time.Sleep(lockTimeout / 100) {
 		switch err := syscall.Flock(fd, syscall.LOCK_EX|syscall.LOCK_NB); {
 		case err == nil:
@@ -67,66 +68,76 @@ func (j *metricsLog) withLock(fn func() error) error {
 const lastLineSize = 64 << 10
 
 // readLastStep reads the last complete line, and truncates the file after it.
-func (j *metricsLog) readLastStep() error {
-	info, err := j.f.Stat()
+func (l *metricsLog) readLastStep() error {
+	info, err := l.f.Stat()
 	if err != nil {
 		return err
 	}
+
 	from := max(0, info.Size()-lastLineSize)
-	b, err := io.ReadAll(io.NewSectionReader(j.f, from, info.Size()-from))
+	b, err := io.ReadAll(io.NewSectionReader(l.f, from, info.Size()-from))
 	if err != nil {
 		return err
 	}
+
 	end := bytes.LastIndexByte(b, '\n') + 1
-	j.size = from + int64(end)
-	j.last = train.Metrics{}
-	j.lastSize = 0
+	l.size = from + int64(end)
+	l.last = train.Metrics{}
+	l.lastSize = 0
 	if end == 0 {
-		return j.f.Truncate(j.size)
+		return l.f.Truncate(l.size)
 	}
-	line := b[bytes.LastIndexByte(b[:end-1], '\n')+1 : end]
-	if err := json.Unmarshal(line, &j.last); err != nil {
+
+	start := bytes.LastIndexByte(b[:end-1], '\n') + 1
+	line := b[start:end]
+	if err := json.Unmarshal(line, &l.last); err != nil {
 		return fmt.Errorf("the last line %.80q is not a step: %w; move the file away", line, err)
 	}
-	j.lastSize = int64(len(line))
-	return j.f.Truncate(j.size)
+
+	l.lastSize = int64(len(line))
+	return l.f.Truncate(l.size)
 }
 
 // lacks reports whether the last line is for the evaluation's step but lacks its loss.
-func (j *metricsLog) lacks(e checkpoint.Eval) bool {
-	return e.Step > 0 && j.last.Step == e.Step && j.last.EvalLoss == nil
+func (l *metricsLog) lacks(e checkpoint.Eval) bool {
+	return e.Step > 0 && l.last.Step == e.Step && l.last.EvalLoss == nil
 }
 
 // append writes the records of steps that are not in the file yet, and returns the
 // file's last step. It adds the evaluation to its step's line, if that is the last one or a new one.
-func (j *metricsLog) append(records []train.Record, e checkpoint.Eval) (uint64, error) {
-	err := j.withLock(func() error {
-		if info, err := j.f.Stat(); err != nil || info.Size() != j.size {
-			if err := j.readLastStep(); err != nil { // another leader has written
+func (l *metricsLog) append(records []train.Record, e checkpoint.Eval) (uint64, error) {
+	err := l.withLock(func() error {
+		// If the size has changed, another leader has written to the file.
+		info, err := l.f.Stat()
+		isUnchanged := err == nil && info.Size() == l.size
+		if !isUnchanged {
+			if err := l.readLastStep(); err != nil {
 				return err
 			}
 		}
+
 		var lines []train.Metrics
-		at := j.size
-		if j.lacks(e) {
-			lines = append(lines, j.last)
-			at = j.size - j.lastSize
+		at := l.size
+		if l.lacks(e) {
+			lines = append(lines, l.last)
+			at = l.size - l.lastSize
 		}
 		for _, r := range records {
-			if r.Step > j.last.Step {
+			if r.Step > l.last.Step {
 				lines = append(lines, train.NewMetrics(r))
 			}
 		}
-		return j.write(at, lines, e)
+		return l.write(at, lines, e)
 	})
+
 	if err != nil {
-		err = fmt.Errorf("%s: %w", j.f.Name(), err)
+		err = fmt.Errorf("%s: %w", l.f.Name(), err)
 	}
-	return j.last.Step, err
+	return l.last.Step, err
 }
 
-// write replaces the end of the file, from an offset, by lines.
-func (j *metricsLog) write(at int64, lines []train.Metrics, e checkpoint.Eval) error {
+// write writes lines at an offset of the file. The line of the evaluation's step gets its loss.
+func (l *metricsLog) write(at int64, lines []train.Metrics, e checkpoint.Eval) error {
 	var text bytes.Buffer
 	for _, m := range lines {
 		if m.Step == e.Step {
@@ -136,23 +147,28 @@ func (j *metricsLog) write(at int64, lines []train.Metrics, e checkpoint.Eval) e
 			return fmt.Errorf("step %d: %w", m.Step, err)
 		}
 	}
-	if _, err := j.f.WriteAt(text.Bytes(), at); err != nil {
+
+	if _, err := l.f.WriteAt(text.Bytes(), at); err != nil {
 		return err
 	}
-	return j.readLastStep()
+	return l.readLastStep()
 }
 
 // truncateAfter removes the lines of later steps.
-func (j *metricsLog) truncateAfter(step uint64) error {
-	return j.withLock(func() error {
-		err := j.readLastStep()
-		for err == nil && j.last.Step > step {
-			if err = j.f.Truncate(j.size - j.lastSize); err == nil {
-				err = j.readLastStep()
+func (l *metricsLog) truncateAfter(step uint64) error {
+	return l.withLock(func() error {
+		for {
+			if err := l.readLastStep(); err != nil {
+				return err
+			}
+			if l.last.Step <= step {
+				return nil
+			}
+			if err := l.f.Truncate(l.size - l.lastSize); err != nil {
+				return err
 			}
 		}
-		return err
 	})
 }
 
-func (j *metricsLog) close() error { return j.f.Close() }
+func (l *metricsLog) close() error { return l.f.Close() }

@@ -57,10 +57,12 @@ func TestMetricsLogOfTwoLeadersHoldsEachStepOnce(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "out", "metrics.jsonl")
 	old := mustOpen(t, path)
 	appendSteps(t, old, 1, 3)
+
 	successor := mustOpen(t, path)
 	if successor.last.Step != 3 {
 		t.Fatalf("the new leader goes on after step %d, want 3", successor.last.Step)
 	}
+
 	appendSteps(t, successor, 4, 6)
 	if step := appendSteps(t, old, 4, 7); step != 7 {
 		t.Errorf("the file ends with step %d, want 7", step)
@@ -83,9 +85,12 @@ func TestMetricsLogCutsOffAnUnfinishedLine(t *testing.T) {
 			t.Fatal(err)
 		}
 		f.Close()
-		if got := readSteps(t, path); !slices.Equal(got, []uint64{1, 2}) { // as after a full disk
+
+		// A full disk also leaves an unfinished line, which readers must skip.
+		if got := readSteps(t, path); !slices.Equal(got, []uint64{1, 2}) {
 			t.Errorf("a reader gets steps %d", got)
 		}
+
 		appendSteps(t, mustOpen(t, path), 3, 3)
 		if got := readSteps(t, path); !slices.Equal(got, []uint64{1, 2, 3}) {
 			t.Errorf("the file holds steps %d", got)
@@ -116,11 +121,11 @@ func TestMetricsAreMeansPerToken(t *testing.T) {
 func TestMetricsLogAddsALateEvaluation(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "metrics.jsonl")
 	appendSteps(t, mustOpen(t, path), 1, 2)
-	if _, err := mustOpen(t, path).append([]train.Record{record(3)}, checkpoint.Eval{
-		Step: 2, Counters: allreduce.Counters{2, 1, 3 << 20},
-	}); err != nil {
+	eval := checkpoint.Eval{Step: 2, Counters: allreduce.Counters{2, 1, 3 << 20}}
+	if _, err := mustOpen(t, path).append([]train.Record{record(3)}, eval); err != nil {
 		t.Fatal(err)
 	}
+
 	lines, err := train.ReadMetrics(path)
 	if err != nil || len(lines) != 3 || lines[1].Loss != 2.5 || lines[1].EvalLoss == nil || *lines[1].EvalLoss != 1.5 ||
 		lines[2].EvalLoss != nil {
@@ -129,7 +134,7 @@ func TestMetricsLogAddsALateEvaluation(t *testing.T) {
 }
 
 // A heartbeat has room for only some records. The end of a job waits for the others, and for an
-// evaluation that comes without one.
+// evaluation that comes without a record.
 func TestMetricsAreBehindWhileANodeHasMore(t *testing.T) {
 	testtool.Bubble(t, func(t *testing.T) {
 		l, a := runLeader(t)
@@ -143,10 +148,12 @@ func TestMetricsAreBehindWhileANodeHasMore(t *testing.T) {
 			})
 			return is
 		}
+
 		hb.Step, hb.Digest = 2, record(2).Digest
 		if !isBehind(record(1)) || isBehind(record(2)) {
 			t.Error("want the file behind after the first of two records, and not after the second")
 		}
+
 		var r records
 		r.addHeartbeat(wire.NodeHeartbeat{Eval: &checkpoint.Eval{Step: 2}})
 		if !r.isBehind(&view{}) {

@@ -14,11 +14,11 @@ import (
 // nodeState is what a coordinator knows of a node. It is never modified, only
 // replaced, so that a view can refer to it.
 type nodeState struct {
-	heartbeat    wire.NodeHeartbeat // the newest
-	lastSeen     time.Time          // when it came
+	heartbeat    wire.NodeHeartbeat // the newest heartbeat
+	lastSeen     time.Time          // when that heartbeat arrived
 	readySince   time.Time
 	failedSince  time.Time
-	disconnected bool // its connection broke after lastSeen
+	disconnected bool // The connection broke after lastSeen.
 }
 
 // alive reports whether a node is connected and has sent a heartbeat lately.
@@ -32,7 +32,7 @@ func (n *nodeState) machine() string { return wire.MachineOf(n.heartbeat.Name) }
 // nodeTable has the nodes that have sent heartbeats to this coordinator.
 type nodeTable struct {
 	byID    map[job.NodeID]*nodeState
-	sorted  []*nodeState  // the same, by id
+	sorted  []*nodeState  // the same nodes, sorted by id
 	timeout time.Duration // Config.HeartbeatTimeout
 	refused uint64        // connections and messages that members have reported as refused
 }
@@ -43,26 +43,34 @@ func newNodeTable(timeout time.Duration) nodeTable {
 
 // record stores a node's newest heartbeat, and returns the node's state before it. j may be nil.
 func (t *nodeTable) record(now time.Time, j *ledger.Job, hb wire.NodeHeartbeat) (before nodeState) {
-	hb.Records = slices.Clone(hb.Records[:min(1, len(hb.Records))]) // the job's state keeps them; one shows that there are some
+	// The jobState keeps the records. The table keeps only one, to show that the node has some to report.
+	hb.Records = slices.Clone(hb.Records[:min(1, len(hb.Records))])
 	hasTrained := j != nil && j.HasTrained(hb.ID)
 	if !hasTrained {
 		hb.Chunks = nil
 		hb.Suspects = nil
 	}
-	hb.Unreachable, hb.Suspects = membersIn(j, hb.Unreachable), membersIn(j, hb.Suspects)
-	hb.Kind, hb.XLAFlags = wire.Shorten(hb.Kind, maxNameSize), wire.Shorten(hb.XLAFlags, 8*maxNameSize)
-	hb.Host, hb.State = wire.Shorten(hb.Host, maxNameSize), wire.Shorten(hb.State, maxNameSize)
+
+	hb.Unreachable = membersIn(j, hb.Unreachable)
+	hb.Suspects = membersIn(j, hb.Suspects)
+	hb.Kind = wire.Shorten(hb.Kind, maxNameSize)
+	hb.XLAFlags = wire.Shorten(hb.XLAFlags, 8*maxNameSize)
+	hb.Host = wire.Shorten(hb.Host, maxNameSize)
+	hb.State = wire.Shorten(hb.State, maxNameSize)
+
 	before, _ = t.lookup(nil, hb.ID)
 	n := before
 	if hb.Ready && !before.heartbeat.Ready {
 		n.readySince = now
 	}
-	if hb.Failed && !(before.heartbeat.Failed && before.heartbeat.Roster == hb.Roster) {
+	hadFailed := before.heartbeat.Failed && before.heartbeat.Roster == hb.Roster
+	if hb.Failed && !hadFailed {
 		n.failedSince = now
 	}
 	if hasTrained && hb.RefusedCount > before.heartbeat.RefusedCount {
 		t.refused += hb.RefusedCount - before.heartbeat.RefusedCount
 	}
+
 	n.heartbeat = hb
 	n.lastSeen = now
 	n.disconnected = false
@@ -73,6 +81,7 @@ func (t *nodeTable) record(now time.Time, j *ledger.Job, hb wire.NodeHeartbeat) 
 // put adds a node, or replaces its state.
 func (t *nodeTable) put(n *nodeState) {
 	t.byID[n.heartbeat.ID] = n
+
 	i, found := slices.BinarySearchFunc(t.sorted, n, func(a, b *nodeState) int { return cmp.Compare(a.heartbeat.ID, b.heartbeat.ID) })
 	if found {
 		t.sorted[i] = n
@@ -81,12 +90,13 @@ func (t *nodeTable) put(n *nodeState) {
 	}
 }
 
-// membersIn returns the members of the job's roster in a list that any node may have sent, of any
-// length. j may be nil.
+// membersIn returns those ids that are members of the job's roster. Any node may have sent the list, so no more
+// ids are read than the roster has members. j may be nil.
 func membersIn(j *ledger.Job, ids []job.NodeID) (members []job.NodeID) {
 	if j == nil || len(ids) == 0 {
 		return nil
 	}
+
 	isMember := memberSet(j)
 	for _, id := range ids[:min(len(ids), len(j.Roster.Members))] {
 		if isMember[id] {
@@ -113,8 +123,10 @@ func (t *nodeTable) lookup(j *ledger.Job, id job.NodeID) (n nodeState, known boo
 	if j == nil || !j.Roster.Has(id) {
 		return n, false
 	}
+
 	m := j.Roster.Members[j.Roster.Rank(id)]
-	return nodeState{heartbeat: wire.NodeHeartbeat{Job: j.ID, Submission: j.Submission, ID: m.ID, Name: m.Name, Addr: m.Addr}}, true
+	n.heartbeat = wire.NodeHeartbeat{Job: j.ID, Submission: j.Submission, ID: m.ID, Name: m.Name, Addr: m.Addr}
+	return n, true
 }
 
 // change replaces the state of a node, if lookup knows it.
@@ -135,7 +147,7 @@ func (t *nodeTable) expectMembers(now time.Time, j *ledger.Job) {
 	for _, m := range j.Roster.Members {
 		t.change(j, m.ID, func(n *nodeState) {
 			n.lastSeen = now
-			if n.disconnected { // it may have connected to another coordinator since
+			if n.disconnected { // The node may have connected to another coordinator since.
 				n.lastSeen = now.Add(reconnectTimeout - t.timeout)
 				n.disconnected = false
 			}
@@ -143,8 +155,8 @@ func (t *nodeTable) expectMembers(now time.Time, j *ledger.Job) {
 	}
 }
 
-// of returns the nodes of a job, sorted by id.
-func (t *nodeTable) of(j *ledger.Job) []*nodeState {
+// forJob returns the nodes forJob a job, sorted by id.
+func (t *nodeTable) forJob(j *ledger.Job) []*nodeState {
 	nodes := make([]*nodeState, 0, len(t.sorted))
 	for _, n := range t.sorted {
 		if isOfJob(&n.heartbeat, j) {
@@ -170,6 +182,7 @@ func (t *nodeTable) removeStale(now time.Time, jobs map[job.ID]*ledger.Job) {
 		return j != nil && j.End == nil && j.Roster.Has(n.heartbeat.ID)
 	}
 	t.forgetIf(func(n *nodeState) bool { return now.Sub(n.lastSeen) > staleNodeTimeout && !isMember(n) })
+
 	count := map[string]int{}
 	for _, n := range t.sorted {
 		count[n.machine()]++
@@ -177,6 +190,7 @@ func (t *nodeTable) removeStale(now time.Time, jobs map[job.ID]*ledger.Job) {
 	if !slices.ContainsFunc(t.sorted, func(n *nodeState) bool { return count[n.machine()] > maxNodesPerMachine }) {
 		return
 	}
+
 	clear(count)
 	excess := map[*nodeState]bool{}
 	for _, n := range slices.SortedFunc(maps.Values(t.byID), newestFirst) {

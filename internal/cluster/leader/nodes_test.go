@@ -9,7 +9,7 @@ import (
 	"carillon/job"
 )
 
-// A coordinator keeps the last heartbeat of each node. Any node may say whom it does not reach.
+// A coordinator keeps the last heartbeat of each node, in which any node may list unreachable nodes.
 func TestListsOfAStrangerTakeNoRoom(t *testing.T) {
 	table := newNodeTable(time.Second)
 	hb := wire.NodeHeartbeat{Job: "j", ID: "odd", Unreachable: slices.Repeat([]job.NodeID{"odd"}, 5_000)}

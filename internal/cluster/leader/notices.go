@@ -2,8 +2,8 @@ package leader
 
 import "time"
 
-// The last machines of a fleet cannot store a large state within their notice, so all members begin when the second one leaves
-// (cluster/PROTOCOL.md#a-second-notice-saves).
+// The last machines of a fleet cannot store a large state within their termination notice. So all members begin
+// to save when a second machine gets its notice (cluster/PROTOCOL.md#a-second-notice-saves).
 
 // noticeWindow is the longest notice that a cloud gives. Two notices within this time may begin the loss of all machines.
 const noticeWindow = 2 * time.Minute
@@ -23,7 +23,8 @@ func (m *leaderMemory) noteNotice(now time.Time, step uint64) {
 	}
 }
 
-// urgentStep returns NodeReply.SaveNow. The order may reach some members after their next update. Then all must save that step.
+// urgentStep returns the step that all members must save at once (NodeReply.SaveNow), or 0. The order may reach
+// some members only after their next update. All members must then save that later step.
 func (m leaderMemory) urgentStep(now time.Time, pending pendingCheckpoints) uint64 {
 	if m.saveNow <= m.savedStep || now.Sub(m.lastNotice) >= noticeWindow {
 		return 0

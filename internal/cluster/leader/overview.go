@@ -9,16 +9,16 @@ import (
 	"carillon/job"
 )
 
-// Overview counts what a cluster has, for monitoring.
+// Overview summarizes a cluster for monitoring.
 type Overview struct {
 	Jobs     map[job.State]int       // the listed jobs, by state
 	Machines map[string]int          // the listed machines, by state
 	Wanted   map[string]int          // see schedule.Wanted; nil until this leader has heard from the machines
 	Usage    map[string]ledger.Usage // by owner
-	Warnings []string                // about machines
+	Warnings []string                // warnings about machines
 
-	// CheckpointAge is how long each running job's newest checkpoint has been the newest, but at most since
-	// this coordinator has led the job.
+	// CheckpointAge is the time since each running job's newest checkpoint, or since this coordinator began to lead
+	// the job if that is shorter.
 	CheckpointAge map[job.ID]time.Duration
 }
 
@@ -32,7 +32,9 @@ func (l *Leader) Overview() (Overview, error) {
 	for _, j := range jobs {
 		o.Jobs[j.State]++
 	}
-	for r := (api.MachinesRequest{}); ; {
+
+	var r api.MachinesRequest
+	for {
 		page, err := l.Machines(r)
 		if err != nil {
 			return o, err
@@ -45,19 +47,23 @@ func (l *Leader) Overview() (Overview, error) {
 			r.After = m.Name
 		}
 	}
+
 	err = l.asLeader(func(now time.Time) error {
 		state := l.cfg.Ledger.State()
 		o.Warnings = l.machineWarnings(now)
+
 		o.Usage = map[string]ledger.Usage{}
 		o.CheckpointAge = map[job.ID]time.Duration{}
 		for owner, u := range state.Usage {
 			o.Usage[owner] = u.At(l.clock(now))
 		}
+
 		for _, j := range state.OpenJobs() {
 			if s := l.term.stateOf(j); s.isActive && j.Devices > 0 {
 				o.CheckpointAge[j.ID] = min(now.Sub(s.memory.jobSince), now.Sub(s.memory.headChanged))
 			}
 		}
+
 		if s := &l.term.scheduler; !s.at.IsZero() {
 			o.Wanted = schedule.Wanted(s.cluster.Jobs, s.hardware)
 		}

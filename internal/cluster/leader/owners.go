@@ -1,7 +1,6 @@
 package leader
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -15,7 +14,7 @@ import (
 // User is the authenticated sender of a request.
 type User struct {
 	Name  string
-	Admin bool   // may change the jobs of others
+	Admin bool   // whether the user may change the jobs of others
 	Via   string // the server that speaks for the user, if any
 }
 
@@ -25,6 +24,7 @@ func (u User) mayChange(id job.ID, j *ledger.Job) error {
 	if name == "" && id != "" {
 		return noJobError(id)
 	}
+
 	if owner == "" && j != nil {
 		owner = j.Owner
 	}
@@ -34,24 +34,33 @@ func (u User) mayChange(id job.ID, j *ledger.Job) error {
 	return fmt.Errorf("job %s belongs to %s; only its owner or an administrator may change it", id, owner)
 }
 
-// ProposeFor adds a user's entry to the ledger, and the action to the audit log. If it is about a job, that must be the user's.
+// ProposeFor adds a user's entry to the ledger, and the action to the audit log. If the entry is about a job, the
+// user must be its owner or an administrator.
 func (l *Leader) ProposeFor(u User, action string, e ledger.Entry) error {
-	if err := cmp.Or(l.checkElected(), u.mayChange(e.Job, l.jobByID(e.Job))); err != nil {
+	if err := l.checkElected(); err != nil {
 		return err
 	}
-	e.User, e.Action = u.Name, wire.Shorten(action, maxNameSize)
-	e.Admin = u.Admin && u.Via == "" // The users of a server have the limits of all users.
+	if err := u.mayChange(e.Job, l.jobByID(e.Job)); err != nil {
+		return err
+	}
+
+	e.User = u.Name
+	e.Action = wire.Shorten(action, maxNameSize)
+	e.Admin = u.Admin && u.Via == "" // The limits also bind users who come through a server.
 	if u.Via != "" {
 		e.Action += ", through " + u.Via
 	}
+
 	if err := l.Propose(e); err != nil {
 		return err
 	}
+
 	l.log.Info("request", "user", u.Name, "job", e.Job, "action", e.Action)
 	return nil
 }
 
-// Record is ProposeFor for an action that is carried out outside the ledger. id may be "".
+// Record adds an action that is carried out outside the ledger to the audit log. id may be "". Otherwise the
+// user must be allowed to change that job.
 func (l *Leader) Record(u User, id job.ID, action string) error {
 	return l.ProposeFor(u, action, ledger.Entry{Job: id, Note: &struct{}{}})
 }
@@ -61,12 +70,14 @@ func (l *Leader) Update(u User, r api.UpdateRequest) error {
 	if err := l.checkElected(); err != nil {
 		return err
 	}
+
 	switch j := l.jobByID(r.Job); {
 	case j == nil:
 		return noJobError(r.Job)
 	case j.End != nil && !j.IsRestricted():
 		return fmt.Errorf("job %s has ended; only an open job can be changed", r.Job)
 	}
+
 	var actions []string
 	if r.Priority != nil {
 		actions = append(actions, fmt.Sprint("priority ", *r.Priority))
@@ -75,8 +86,13 @@ func (l *Leader) Update(u User, r api.UpdateRequest) error {
 		actions = append(actions, fmt.Sprint("time limit ", *r.TimeLimit))
 	}
 	if r.Held != nil {
-		actions = append(actions, map[bool]string{true: "hold", false: "release"}[*r.Held])
+		action := "release"
+		if *r.Held {
+			action = "hold"
+		}
+		actions = append(actions, action)
 	}
+
 	return l.ProposeFor(u, strings.Join(actions, ", "), ledger.Entry{Job: r.Job, Update: &r.Update})
 }
 

@@ -39,10 +39,12 @@ func TestRejectedRosterIsNotPublished(t *testing.T) {
 		l.cfg.Ledger = d
 		l.cfg.Hub = d
 		runUntilCleanup(t, l)
+
 		if err := l.Submit(User{}, submission(t, "j", "")); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
+
 		l.Heartbeat(wire.NodeHeartbeat{Job: "j", ID: job.NewNodeID("n1"), Ready: true, Fingerprint: "aa"})
 		synctest.Wait()
 		if d.proposed.Load() == 0 || d.published.Load() > 0 {

@@ -18,18 +18,24 @@ import (
 	"carillon/train"
 )
 
-// records are the reported steps on their way to metrics.jsonl.
+// records buffers the steps that nodes have reported until they are written to metrics.jsonl.
 type records struct {
-	written      uint64                  // the file is complete through this step
-	pending      map[uint64]train.Record // records of later steps
-	gapSince     time.Time               // since when the next record is missing; zero: it is not
-	last         *train.Record           // the record of the highest step
-	evaluated    *train.Record           // the record of the highest step with an evaluation
-	eval         checkpoint.Eval         // the newest; it comes without a record if a stopped job had dropped it
-	evalAdded    uint64                  // the step of the newest evaluation that the file has, or cannot take
-	stepSeconds  float64                 // the time of a recent step
-	discardAfter *uint64                 // the steps after this one may be wrong, and must leave the file; nil: none
-	digests      map[uint64]digestReport // state digests of at least the last keptDigests steps
+	written   uint64                  // step through which the file is complete
+	pending   map[uint64]train.Record // records of later steps
+	gapSince  time.Time               // since when the next record has been missing; zero if there is no gap
+	last      *train.Record           // the record of the highest step
+	evaluated *train.Record           // the record of the highest step with an evaluation
+
+	// eval is the newest evaluation. It arrives without a record if the job was stopped before it had evaluated that step.
+	eval checkpoint.Eval
+	// evalAdded is the step of the newest evaluation that the metricsWorker has handled.
+	evalAdded uint64
+	// stepSeconds is the duration of a recent step.
+	stepSeconds float64
+	// discardAfter is set by a rollback. The steps after it may be wrong, and must be removed from the file.
+	discardAfter *uint64
+	// digests has the state digests of at least the last keptDigests steps.
+	digests map[uint64]digestReport
 }
 
 // digestReport is the first digest that was reported for a step.
@@ -41,7 +47,7 @@ type digestReport struct {
 const (
 	// keptDigests is the number of steps for which digests are compared.
 	keptDigests = 1024
-	// maxPendingRecords is how many records wait for the file. Nodes repeat the others.
+	// maxPendingRecords is how many records may wait to be written. Nodes send the dropped ones again.
 	maxPendingRecords = 10_000
 	// gapTimeout is how long to wait for a missing record. It is lost if the only nodes
 	// that had done the step died before they reported it.
@@ -56,9 +62,11 @@ func newRecords() records {
 // different digests for the same step.
 func (r *records) addHeartbeat(hb wire.NodeHeartbeat) (fault error) {
 	for _, rec := range hb.Records {
-		if _, known := r.pending[rec.Step]; rec.Step > r.written && !known && len(r.pending) < maxPendingRecords {
+		_, isPending := r.pending[rec.Step]
+		if rec.Step > r.written && !isPending && len(r.pending) < maxPendingRecords {
 			r.pending[rec.Step] = rec
 		}
+
 		if r.last == nil || rec.Step > r.last.Step {
 			r.last = &rec
 		}
@@ -66,10 +74,12 @@ func (r *records) addHeartbeat(hb wire.NodeHeartbeat) (fault error) {
 		if rec.EvalCounters != nil && (r.evaluated == nil || rec.Step > r.evaluated.Step) {
 			r.evaluated = &rec
 		}
+
 		if err := r.compareDigest(hb.ID, rec.Step, rec.Digest); err != nil {
 			return err
 		}
 	}
+
 	if hb.Eval != nil && hb.Eval.Step > r.eval.Step {
 		r.eval = *hb.Eval
 	}
@@ -99,9 +109,12 @@ func (r *records) compareDigest(id job.NodeID, step uint64, digest string) (faul
 // next returns the records to write now: those that follow the file's last step.
 func (r *records) next(now time.Time) (out []train.Record) {
 	at := r.written + 1
-	if !r.gapSince.IsZero() && now.Sub(r.gapSince) >= gapTimeout && len(r.pending) > 0 {
-		at = slices.Min(slices.Collect(maps.Keys(r.pending))) // skip the lost records
+	gapHasExpired := !r.gapSince.IsZero() && now.Sub(r.gapSince) >= gapTimeout
+	if gapHasExpired && len(r.pending) > 0 {
+		// Skip the lost records.
+		at = slices.Min(slices.Collect(maps.Keys(r.pending)))
 	}
+
 	for ; ; at++ {
 		rec, ok := r.pending[at]
 		if !ok {
@@ -109,6 +122,7 @@ func (r *records) next(now time.Time) (out []train.Record) {
 		}
 		out = append(out, rec)
 	}
+
 	switch {
 	case len(out) > 0 || len(r.pending) == 0:
 		r.gapSince = time.Time{}
@@ -118,14 +132,15 @@ func (r *records) next(now time.Time) (out []train.Record) {
 	return out
 }
 
-// isBehind reports whether the file lacks an evaluation, or steps that a living node has or will
-// report: a heartbeat has room for only some.
+// isBehind reports whether the file lacks an evaluation or steps. That includes steps that a live node has yet to
+// report, because a heartbeat has room for only some records.
 func (r *records) isBehind(v *view) bool {
 	hasMore := func(n *nodeState) bool {
 		hb := n.heartbeat
 		return len(hb.Records) > 0 && hb.Step > r.written && v.alive(n) && v.speaksForJob(hb)
 	}
-	return r.discardAfter != nil || len(r.pending) > 0 || r.eval.Step > r.evalAdded || slices.ContainsFunc(v.nodes, hasMore)
+	hasWork := r.discardAfter != nil || len(r.pending) > 0 || r.eval.Step > r.evalAdded
+	return hasWork || slices.ContainsFunc(v.nodes, hasMore)
 }
 
 // markWritten records that the file is complete through step.
@@ -144,20 +159,28 @@ type metricsWorker struct {
 func (w metricsWorker) run(path string) {
 	tick := time.NewTicker(gapTimeout / 8)
 	defer tick.Stop()
+
 	file, err := openMetricsLog(path)
-	for ; err != nil; file, err = openMetricsLog(path) {
+	for err != nil {
 		w.note(0, err)
 		if !w.awaitWork(nil, tick.C) {
 			return
 		}
+		file, err = openMetricsLog(path)
 	}
 	defer file.close()
 	w.note(file.last.Step, nil)
+
 	for w.awaitWork(w.metricsCh, tick.C) {
 		w.discardWrongSteps(file)
+
 		var due []train.Record
 		var eval checkpoint.Eval
-		w.l.locked(func() { due, eval = w.records.next(time.Now()), w.records.eval })
+		w.l.locked(func() {
+			due = w.records.next(time.Now())
+			eval = w.records.eval
+		})
+
 		if len(due) > 0 || file.lacks(eval) {
 			w.note(file.append(due, eval))
 		}
@@ -169,6 +192,7 @@ func (w metricsWorker) run(path string) {
 func (w metricsWorker) note(written uint64, err error) {
 	w.l.mu.Lock()
 	defer w.l.mu.Unlock()
+
 	w.setError(topicMetrics, err)
 	if written > w.records.written {
 		w.memory.unwritten = lasting{}
@@ -177,8 +201,8 @@ func (w metricsWorker) note(written uint64, err error) {
 	w.l.wakeFor(w.jobState)
 }
 
-// metricsPath returns the path of a job's metrics file. By default it has the job's first
-// submission, because names are used again.
+// metricsPath returns the path of a job's metrics file. The default name includes the job's first submission,
+// because the names of jobs can be reused.
 func (l *Leader) metricsPath(j *ledger.Job) string {
 	if l.cfg.MetricsFile != "" {
 		return filepath.Join(l.cfg.OutputDir, l.cfg.MetricsFile)
@@ -189,17 +213,17 @@ func (l *Leader) metricsPath(j *ledger.Job) string {
 // removeOldMetrics removes the files of the jobs that have left a cluster's list. Only an elected
 // coordinator writes such files, and only it knows the whole list.
 func (l *Leader) removeOldMetrics() {
-	if l.cfg.MetricsFile != "" { // The directory is a user's.
+	if l.cfg.MetricsFile != "" { // The directory belongs to a user.
 		return
 	}
 
-	files, _ := fs.Glob(os.DirFS(l.cfg.OutputDir), "*.*.jsonl") // the pattern is valid
+	files, _ := fs.Glob(os.DirFS(l.cfg.OutputDir), "*.*.jsonl") // The pattern is valid.
 	for _, name := range files {
 		stem := strings.TrimSuffix(name, ".jsonl")
-		id := strings.TrimSuffix(stem, filepath.Ext(stem)) // the owner's name may have dots
+		id := strings.TrimSuffix(stem, filepath.Ext(stem)) // The owner's name may have dots.
 		path := filepath.Join(l.cfg.OutputDir, name)
 		if j := l.jobByID(job.ID(id)); j == nil || l.metricsPath(j) != path {
-			_ = os.Remove(path) // the next job tries again
+			_ = os.Remove(path) // After an error, the next job tries again.
 		}
 	}
 }

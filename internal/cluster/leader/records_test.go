@@ -40,9 +40,11 @@ func TestRecordsComeOutOnceAndInOrder(t *testing.T) {
 			t.Fatal(fault)
 		}
 	}
+
 	if got := steps(r.next(start)); !slices.Equal(got, []uint64{1, 2, 3}) {
 		t.Fatalf("steps %d came out, want 1 2 3", got)
 	}
+
 	r.markWritten(3)
 	r.addHeartbeat(wire.NodeHeartbeat{ID: "c", Records: []train.Record{record(3)}})
 	if got := r.next(start); len(got) > 0 {

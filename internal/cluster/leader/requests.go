@@ -46,18 +46,20 @@ func (l *Leader) Propose(e ledger.Entry) error {
 	if l.cfg.Ledger.Term() == 0 {
 		return &wire.NotLeaderError{Addr: l.cfg.LeaderAddr()}
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), proposeTimeout)
 	defer cancel()
 	defer l.wake()
+
 	e.Ledger = rand.Text()
 	err := l.cfg.Ledger.Propose(ctx, l.stamped(e))
 	if errors.Is(err, ledger.ErrNotLeader) {
-		return &wire.NotLeaderError{} // the new leader is not known yet
+		return &wire.NotLeaderError{} // The new leader is not known yet.
 	}
 	return err
 }
 
-// listedJob returns a job, or nil; "" means the oldest open one, or else the last.
+// listedJob returns a job, or nil. An empty id means the oldest open job, or the last job if all have ended.
 func (l *Leader) listedJob(id job.ID) *ledger.Job {
 	if id == "" {
 		return l.oldestJob()
@@ -74,10 +76,12 @@ func (l *Leader) Submit(u User, info wire.JobInfo) error {
 	if err := l.checkSubmission(info); err != nil {
 		return err
 	}
+
 	info.Store = cmp.Or(l.cfg.StoreAddr, info.Store)
 	before := l.jobByID(info.ID)
+	hasEnded := before != nil && before.End != nil
 	s := &ledger.Submit{
-		NewSteps: before != nil && before.End != nil && info.Steps > 0 && info.Steps != before.Info.Steps,
+		NewSteps: hasEnded && info.Steps > 0 && info.Steps != before.Info.Steps,
 		Spec:     info.Spec,
 		Identity: info.Identity,
 		DataHash: info.DataHash,
@@ -103,9 +107,11 @@ func (l *Leader) open(u User, action string, id job.ID, s *ledger.Submit) error 
 
 	l.locked(func() {
 		if l.term != nil && l.term.jobs[id] != nil {
-			wake(l.term.jobs[id].storeCh) // the job may have its identity now
+			wake(l.term.jobs[id].storeCh) // The job may have its identity now.
 		}
-		if before != nil && before.End != nil { // these nodes are from an earlier time, and have not learned which
+
+		// Forget the nodes of an earlier run that never learned their submission. They would count for the new one.
+		if before != nil && before.End != nil {
 			l.nodes.forgetIf(func(n *nodeState) bool { return n.heartbeat.Job == id && n.heartbeat.Submission == "" })
 		}
 	})
@@ -126,16 +132,19 @@ func (l *Leader) checkSubmission(info wire.JobInfo) error {
 			cur.ID, l.cfg.OutputDir, info.ID)
 	}
 
-	for _, hash := range []string{info.Identity, info.DataHash, info.BaseHash, info.Model} { // Machines use them in paths.
+	// Machines use these hashes in paths.
+	for _, hash := range []string{info.Identity, info.DataHash, info.BaseHash, info.Model} {
 		if strings.Trim(hash, "0123456789abcdef") != "" {
 			return fmt.Errorf("submission: hash %q: expected lowercase hexadecimal digits", hash)
 		}
 	}
+
 	if len(info.Params) > 0 {
 		if err := json.Unmarshal(info.Params, new([]checkpoint.Param)); err != nil {
 			return fmt.Errorf("submission: params: %w", err)
 		}
 	}
+
 	if len(info.Spec) > 0 {
 		_, err := recipe.DecodeSpec(info.Spec)
 		return err
@@ -143,29 +152,37 @@ func (l *Leader) checkSubmission(info wire.JobInfo) error {
 	return nil
 }
 
-// Stop ends a job as soon as its last finished step is saved. One that has not begun ends at once.
+// Stop ends a job as soon as its last finished step is saved. A job that has not begun ends at once.
 func (l *Leader) Stop(u User, r api.StopRequest) error {
 	if err := l.checkElected(); err != nil {
 		return err
 	}
+
 	j := l.listedJob(r.Job)
 	reason := wire.Shorten(cmp.Or(r.Reason, "cancelled by "+cmp.Or(u.Name, "a user")), maxDetailSize)
 	switch {
-	case reason == ledger.AllLeave: // It would only suspend the job.
+	case reason == ledger.AllLeave: // This reason would only suspend the job.
 		return fmt.Errorf("the reason %q is reserved", reason)
 	case r.Job != "" && j == nil:
 		return noJobError(r.Job)
-	case j == nil || j.End != nil || j.IsCancelled() && !r.Discard:
+	case j == nil || j.End != nil:
+		return nil
+	case j.IsCancelled() && !r.Discard:
 		return nil
 	}
-	e := ledger.Entry{Job: j.ID, Stop: &ledger.Stop{Reason: reason}}
+
+	e := ledger.Entry{Job: j.ID}
 	if r.Discard {
-		e.Stop, e.End = nil, &ledger.End{Step: j.SavedStep(), Stopped: reason}
+		e.End = &ledger.End{Step: j.SavedStep(), Stopped: reason}
+	} else {
+		e.Stop = &ledger.Stop{Reason: reason}
 	}
-	if err := l.ProposeFor(u, "cancel", e); !errors.Is(err, ledger.ErrVoid) { // void: it has ended, or was stopped, meanwhile
-		return err
+
+	err := l.ProposeFor(u, "cancel", e)
+	if errors.Is(err, ledger.ErrVoid) { // The job has ended, or was stopped, in the meantime.
+		return nil
 	}
-	return nil
+	return err
 }
 
 // Retry returns a job that has failed or was stopped to the queue. It continues from its last checkpoint. An open job is not an
@@ -193,12 +210,14 @@ func (l *Leader) Forget(u User, id job.ID) error {
 	if err := l.checkElected(); err != nil {
 		return err
 	}
+
 	switch j := l.jobByID(id); {
 	case j == nil:
 		return nil
 	case j.End == nil:
 		return fmt.Errorf("job %s has not ended; end it with carillon jobs cancel %s", id, id)
 	}
+
 	return l.ProposeFor(u, "remove", ledger.Entry{Job: id, Forget: &ledger.Forget{}})
 }
 
@@ -217,32 +236,44 @@ func (l *Leader) Jobs() ([]api.JobSummary, error) {
 
 func (l *Leader) summarize(now time.Time, j *ledger.Job) api.JobSummary {
 	s := api.JobSummary{
-		ID: j.ID, Submitted: j.Submitted, Steps: j.Info.Steps, Nodes: len(j.Roster.Members),
-		SavedStep: j.SavedStep(), Owner: j.Owner, Priority: j.Scheduling.Priority, RunTime: j.RunTime(l.clock(now)).Seconds(),
+		ID:        j.ID,
+		Submitted: j.Submitted,
+		Steps:     j.Info.Steps,
+		Nodes:     len(j.Roster.Members),
+		SavedStep: j.SavedStep(),
+		Owner:     j.Owner,
+		Priority:  j.Scheduling.Priority,
+		RunTime:   j.RunTime(l.clock(now)).Seconds(),
 		TimeLimit: j.Scheduling.TimeLimit.Seconds(),
 	}
+
 	state, why := l.stateAndReason(j)
 	s.State = state
 	if j.End == nil && j.Devices == 0 {
-		s.Waiting, s.Waited = wire.Shorten(why, maxDetailSize), l.clock(now).Sub(j.Resized).Seconds()
+		s.Waiting = wire.Shorten(why, maxDetailSize)
+		s.Waited = l.clock(now).Sub(j.Resized).Seconds()
 	}
+
 	if state == job.Running || state == job.Stopping {
-		for _, n := range l.nodes.of(j) {
+		for _, n := range l.nodes.forJob(j) {
 			if n.heartbeat.StoreError != "" && n.alive(now, l.cfg.HeartbeatTimeout) {
 				s.Waiting = wire.Shorten(n.heartbeat.StoreError, maxDetailSize)
 			}
 		}
 	}
+
 	if state == job.Running && j.Scheduling.Held {
 		s.Waiting = "it will be held when its nodes have saved and left"
 	}
 	if j.End != nil {
-		s.Nodes, s.Stopped, s.Error = 0, j.End.Stopped, wire.Shorten(j.End.Error, maxDetailSize)
+		s.Nodes = 0
+		s.Stopped = j.End.Stopped
+		s.Error = wire.Shorten(j.End.Error, maxDetailSize)
 	}
 	return s
 }
 
-// maxMetricsBytes limits one answer.
+// maxMetricsBytes limits the size of one answer of Metrics.
 const maxMetricsBytes = 512 << 10
 
 // Metrics returns the lines that this coordinator has written while it was elected. It need not
@@ -252,6 +283,7 @@ func (l *Leader) Metrics(r api.MetricsRequest) ([]byte, error) {
 	if j == nil {
 		return nil, noJobError(r.Job)
 	}
+
 	f, err := os.Open(l.metricsPath(j))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -260,11 +292,14 @@ func (l *Leader) Metrics(r api.MetricsRequest) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
+
 	var out []byte
-	for lines := bufio.NewScanner(f); lines.Scan() && len(out) < maxMetricsBytes; {
+	lines := bufio.NewScanner(f)
+	for lines.Scan() && len(out) < maxMetricsBytes {
 		var m train.Metrics
 		if json.Unmarshal(lines.Bytes(), &m) == nil && m.Step > r.After {
-			out = append(append(out, lines.Bytes()...), '\n')
+			out = append(out, lines.Bytes()...)
+			out = append(out, '\n')
 		}
 	}
 	return out, nil

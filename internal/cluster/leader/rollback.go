@@ -17,6 +17,7 @@ func (w storeWorker) rollBack(ctx context.Context, j *ledger.Job, head checkpoin
 	if err != nil {
 		return fmt.Errorf("go back before step %d: %w", hb.Untested, err)
 	}
+
 	canGetNodes := w.view(j).canGetNodes
 	why := wrong.errorOf(hb.Name)
 	w.l.locked(func() {
@@ -25,14 +26,20 @@ func (w storeWorker) rollBack(ctx context.Context, j *ledger.Job, head checkpoin
 			w.memory.fault = fmt.Errorf("%w; the job has gone back to step %d: resume it without that device", why, step)
 		}
 	})
+
 	return w.followHead(ctx, j, why.Error())
 }
 
-// discardWrongSteps removes the steps that a rollback has made void, once no node may report them any more.
+// discardWrongSteps removes the steps that a rollback has undone from the file, once no node can report them again.
 func (w metricsWorker) discardWrongSteps(file *metricsLog) {
 	var after *uint64
 	w.l.locked(func() {
-		if j := w.l.jobByID(w.id); w.records.discardAfter != nil && j != nil && w.l.view(time.Now(), w.jobState, j).wrongNode() == nil {
+		j := w.l.jobByID(w.id)
+		if w.records.discardAfter == nil || j == nil {
+			return
+		}
+
+		if w.l.view(time.Now(), w.jobState, j).wrongNode() == nil {
 			after = w.records.discardAfter
 			w.records = newRecords()
 			w.records.discardAfter = after
@@ -41,6 +48,7 @@ func (w metricsWorker) discardWrongSteps(file *metricsLog) {
 	if after == nil {
 		return
 	}
+
 	err := file.truncateAfter(*after)
 	if err == nil {
 		w.l.locked(func() { w.records.discardAfter = nil })

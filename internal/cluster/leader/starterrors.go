@@ -11,9 +11,10 @@ import (
 const (
 	// maxFailedStarts is how often the nodes of each machine must fail before a cluster gives up a job.
 	maxFailedStarts = 3
-	// A job that has trained waits for better machines: for maxFailedRestarts failures, which take about an hour.
+	// maxFailedRestarts is that limit for a job that has already trained. So many failures take about an hour, in
+	// which better machines may come.
 	maxFailedRestarts = 100
-	// maxFailedMachines is how many machines must fail in a large cluster.
+	// maxFailedMachines is how many failing machines are enough to give up a job, even if the cluster has more.
 	maxFailedMachines = 8
 	// driverWait is how long a job waits for a machine whose devices do not open: its driver may load late.
 	driverWait = time.Minute
@@ -25,9 +26,10 @@ func failOnStartErrors(v *view) decision {
 	if !v.canGetNodes {
 		return v.fail(v.firstStartError())
 	}
+
 	count, why := v.failedStarts()
 	hasTrained := v.job.LastCheckpoint != nil && len(v.job.History) > 0
-	if count < maxFailedStarts || hasTrained && count < maxFailedRestarts {
+	if count < maxFailedStarts || (hasTrained && count < maxFailedRestarts) {
 		return decision{}
 	}
 
@@ -47,6 +49,7 @@ func (v *view) firstStartError() error {
 	if len(v.job.Roster.Members) > 0 {
 		return nil
 	}
+
 	for _, n := range v.nodes {
 		if n.heartbeat.Error != "" {
 			return n.errorOf(string(n.heartbeat.ID))
@@ -70,14 +73,19 @@ func (v *view) failedStarts() (count int, why error) {
 		failed, err := v.failedStartsOf(m)
 		return failed < maxFailedStarts || m.isOpening() || errors.Is(err, ErrOtherBackend)
 	})
-	if len(givenUp) >= maxFailedMachines && v.memory.machines.startup == 0 { // no node has ever been ready
+	wasNeverReady := v.memory.machines.startup == 0
+	if len(givenUp) >= maxFailedMachines && wasNeverReady {
 		machines = givenUp
 	}
+
 	for _, m := range machines {
-		switch failed, err := v.failedStartsOf(m); {
-		case failed == 0, m.isOpening() && v.now.Sub(v.memory.jobSince) < driverWait:
+		failed, err := v.failedStartsOf(m)
+		awaitsDriver := m.isOpening() && v.now.Sub(v.memory.jobSince) < driverWait
+		if failed == 0 || awaitsDriver {
 			return 0, nil
-		case count == 0 || failed < count:
+		}
+
+		if count == 0 || failed < count {
 			count = failed
 			why = err
 		}
@@ -85,7 +93,8 @@ func (v *view) failedStarts() (count int, why error) {
 	return count, why
 }
 
-// failedStartsOf returns how often a machine has failed to start the job, also if it has moved on since, and why.
+// failedStartsOf returns how often a machine has failed to start the job, and why. The machine may work for
+// another job by now.
 func (v *view) failedStartsOf(m *machineState) (count int, why error) {
 	p := v.memory.machines.problems[m.heartbeat.ID]
 	if v.machineError(m) != "" && m.heartbeat.FailedStarts >= p.starts {
@@ -94,13 +103,15 @@ func (v *view) failedStartsOf(m *machineState) (count int, why error) {
 	return p.starts, p.err
 }
 
-// machineError returns why a machine's devices do not open, or why its nodes of this job have failed,
-// unless one is ready now.
+// machineError returns why a machine's devices do not open, or why its nodes of this job have failed. It returns
+// "" if one of these nodes is ready now.
 func (v *view) machineError(m *machineState) string {
 	works := func(n *nodeState) bool {
 		hb := n.heartbeat
-		return n.machine() == m.name && v.alive(n) && hb.Ready && hb.Error == "" && v.mayTrain(hb)
+		isReady := v.alive(n) && hb.Ready && hb.Error == ""
+		return n.machine() == m.name && isReady && v.mayTrain(hb)
 	}
+
 	if m.heartbeat.Error == "" || m.isOpening() {
 		return m.heartbeat.Error
 	}

@@ -16,20 +16,21 @@ import (
 	"carillon/train/roster"
 )
 
-// A state of the ledger outlives its leader, so a panic on one would end all coordinators for good.
-// Random entries lead to states. On each the leader decides and
-// answers with random heartbeats, and the ledger must accept what it decides.
+// A state of the ledger outlives its leader, so a state that causes a panic would end all coordinators for good.
+// This test builds states from random entries. In each state the leader answers random heartbeats and decides,
+// and the ledger must accept its decision.
 func TestLeaderCanReadEveryStateOfTheLedger(t *testing.T) {
 	testtool.Long(t)
 	specs := []wire.JobInfo{
 		{}, submission(t, "", ""), submission(t, "", "min_nodes: 2\nnodes: 3\nmixed: true\n"),
 		submission(t, "", "load_best_model_at_end: true\nearly_stopping_patience: 1\n"),
 	}
+
 	decided := map[string]int{}
 	for seed := range uint64(400) {
 		g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), specs: specs}
 		for range 60 {
-			_ = g.state.Apply(g.entry()) // many are void
+			_ = g.state.Apply(g.entry()) // Many entries are void.
 			e := g.decide(t)
 			if e == nil {
 				continue
@@ -40,6 +41,7 @@ func TestLeaderCanReadEveryStateOfTheLedger(t *testing.T) {
 			}
 		}
 	}
+
 	for _, kind := range []string{"fail", "end ", "stop", "susp", "fing", "mix", "eval", "rost"} {
 		if decided[kind] == 0 {
 			t.Errorf("the leader never decided %q: %v", kind, decided)
@@ -62,10 +64,12 @@ func (g *generator) chance(oneIn int) bool { return g.IntN(oneIn) == 0 }
 
 func (g *generator) entry() ledger.Entry {
 	e := ledger.Entry{Version: ledger.Version, Job: oneOf[job.ID](g, "j", "j", "k"), Time: start}
-	j, step := g.state.Jobs[e.Job], g.Uint64N(22)
+	step := g.Uint64N(22)
+	j := g.state.Jobs[e.Job]
 	if j == nil {
 		j = &ledger.Job{}
 	}
+
 	switch g.IntN(13) {
 	case 0, 1:
 		i := oneOf(g, g.specs...)
@@ -126,6 +130,7 @@ func (g *generator) decide(t *testing.T) *ledger.Entry {
 	if j == nil {
 		return nil
 	}
+
 	l := newLeader(&g.alone, "")
 	l.cfg.Permanent = !g.chance(4)
 	s := &jobState{id: j.ID, submission: j.Submission, log: l.log, checkpoints: pendingCheckpoints{}, records: newRecords()}
@@ -133,6 +138,7 @@ func (g *generator) decide(t *testing.T) *ledger.Entry {
 	s.isActive = true
 	l.term = newTerm(1, l.log)
 	l.term.jobs[j.ID] = s
+
 	l.nodes.expectMembers(time.Now(), j)
 	l.MachineHeartbeat(wire.MachineHeartbeat{
 		ID: "m-1", Submission: j.Submission, FailedStarts: g.IntN(4), Error: "no driver", AtRisk: true,
@@ -143,6 +149,7 @@ func (g *generator) decide(t *testing.T) *ledger.Entry {
 			l.Disconnected(id)
 		}
 	}
+
 	l.assignMachines(time.Now().Add(l.cfg.HeartbeatTimeout), &g.state)
 	_, err1 := l.Status("")
 	_, err2 := l.Jobs()
@@ -150,7 +157,9 @@ func (g *generator) decide(t *testing.T) *ledger.Entry {
 	if err := errors.Join(err1, err2, err3); err != nil {
 		t.Fatal(err)
 	}
-	s.memory.fault, s.memory.unwritten = nil, lasting{} // the digests are not of the steps
+
+	s.memory.fault = nil // The random heartbeats have no valid digests.
+	s.memory.unwritten = lasting{}
 	e := decide(l.view(time.Now().Add(oneOf(g, 0, time.Second, time.Minute)), s, j)).entry
 	if e != nil {
 		e.Job = j.ID

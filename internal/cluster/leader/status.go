@@ -15,7 +15,7 @@ import (
 	"carillon/train/roster"
 )
 
-// Status returns the status of a job; "" means the oldest open one, or else the last.
+// Status returns the status of a job. An empty id means the oldest open job, or the last job if all have ended.
 func (l *Leader) Status(id job.ID) (s api.Status, err error) {
 	err = l.asLeader(func(now time.Time) error {
 		j := l.listedJob(id)
@@ -33,17 +33,26 @@ func (l *Leader) newStatus(now time.Time, j *ledger.Job) api.Status {
 	t := l.term
 	s := api.Status{
 		Version: wire.Version,
-		Leader:  api.Leader{ID: l.cfg.ID, PID: os.Getpid(), NATS: l.cfg.Hub.Addr(), Term: t.number, Since: now.Sub(t.since).Seconds()},
+		Leader: api.Leader{
+			ID:    l.cfg.ID,
+			PID:   os.Getpid(),
+			NATS:  l.cfg.Hub.Addr(),
+			Term:  t.number,
+			Since: now.Sub(t.since).Seconds(),
+		},
 	}
+
 	s.Errors = l.machineWarnings(now)
 	if j == nil {
 		s.Errors = fitErrors(s.Errors)
 		return s
 	}
+
 	state := t.stateOf(j)
 	for _, e := range state.errors {
 		s.Errors = append(s.Errors, e.text)
 	}
+
 	s.Job = j.ID
 	s.Owner = j.Owner
 	s.RunTime = j.RunTime(l.clock(now)).Seconds()
@@ -52,22 +61,30 @@ func (l *Leader) newStatus(now time.Time, j *ledger.Job) api.Status {
 	s.State, s.Waiting = l.stateAndReason(j)
 	s.Steps = j.Info.Steps
 	s.Generation = j.Generation
-	s.Roster, s.Rosters, s.Fired, s.End, s.Mixed = j.Roster, j.History, firedDrills(j), j.End, j.Mixed
+	s.Roster = j.Roster
+	s.Rosters = j.History
+	s.Fired = firedDrills(j)
+	s.End = j.End
+	s.Mixed = j.Mixed
 	s.Advice = roster.Advice(l.specs.get(j).Lanes, j.Roster.Members)
+
 	v := l.view(now, state, j)
 	s.Record = state.records.last
 	s.Evaluated = state.records.evaluated
 	s.RecordedStep = state.records.written
 	s.Ending = j.Stop != nil || state.waiting == waitingForMetrics
 	s.MetricsError = state.errors[topicMetrics].text
+
 	if !state.memory.storeOpened || j.End != nil {
 		v.memory.savedStep = j.SavedStep()
 	}
 	s.SavedStep = v.memory.savedStep
 	s.Step = v.step()
+
 	nodes := v.nodeStatuses()
 	s.Slowest = slowest(nodes)
 	s.Nodes, s.MoreNodes = fit(nodes)
+
 	slices.Sort(s.Errors)
 	s.Errors = fitErrors(append(s.Errors, v.errors()...))
 	return s
@@ -75,25 +92,31 @@ func (l *Leader) newStatus(now time.Time, j *ledger.Job) api.Status {
 
 // stateAndReason returns a job's state, and what it waits for. l.mu is held.
 func (l *Leader) stateAndReason(j *ledger.Job) (job.State, string) {
-	switch state := j.State(!l.canGetNodes(time.Now()) || l.term.scheduler.hasMachines(j.ID)); state {
+	hasMachines := !l.canGetNodes(time.Now()) || l.term.scheduler.hasMachines(j.ID)
+
+	switch state := j.State(hasMachines); state {
 	case job.Queued:
 		if why := l.term.stateOf(j).whyUnclaimed(j); why != "" {
 			return state, why
 		}
+
 		why := l.term.scheduler.whyQueued(j.ID)
 		if err := l.term.stateOf(j).memory.machines.startError(); err != "" {
 			why += " (" + err + ")"
 		}
 		return state, why
+
 	case job.Held:
 		if j.IsHeldByAdmin() {
 			return state, "it is held until it is released by an administrator"
 		}
 		return state, "it is held until it is released"
+
 	case job.Waiting:
 		s := l.term.stateOf(j)
 		failedStart := s.memory.machines.startError()
 		return state, cmp.Or(s.errors[topicStore].text, failedStart, s.waiting)
+
 	default:
 		return state, l.term.stateOf(j).waiting
 	}
@@ -111,7 +134,7 @@ func slowest(nodes []api.NodeStatus) string {
 // maxErrors is how many errors a status lists.
 const maxErrors = 30
 
-// fitErrors shortens a list of errors, and says so.
+// fitErrors truncates a list of errors, and adds a line that counts the omitted ones.
 func fitErrors(all []string) (out []string) {
 	for _, text := range all[:min(len(all), maxErrors)] {
 		out = append(out, wire.Shorten(text, maxErrorSize))
@@ -131,7 +154,9 @@ func (v *view) step() uint64 {
 		if hb.Step <= step || hb.Step > v.job.Info.Steps {
 			continue
 		}
-		if gone := (hb.Leaving || !v.alive(n)) && !v.job.Roster.Has(hb.ID); !gone && v.speaksForJob(*hb) {
+
+		isGone := (hb.Leaving || !v.alive(n)) && !v.job.Roster.Has(hb.ID)
+		if !isGone && v.speaksForJob(*hb) {
 			step = hb.Step
 		}
 	}
@@ -148,6 +173,7 @@ func (v *view) errors() (all []string) {
 			"checkpoints are skipped, because earlier ones are still being uploaded: "+
 				"the store does not respond, or is too slow for save_steps")
 	}
+
 	byMachine := map[string]string{}
 	for _, n := range slices.Backward(slices.SortedFunc(slices.Values(v.nodes), newestFirst)) {
 		if hb := n.heartbeat; hb.Error != "" {
@@ -156,11 +182,13 @@ func (v *view) errors() (all []string) {
 			byMachine[n.machine()] = hb.Name + ": " + hb.StoreError
 		}
 	}
+
 	for _, m := range v.machines {
 		if text := v.machineError(m); text != "" && m.alive(v.now, v.heartbeatTimeout) {
 			byMachine[m.name] = m.name + " cannot run the job: " + text
 		}
 	}
+
 	return append(all, slices.Sorted(maps.Values(byMachine))...)
 }
 
@@ -172,8 +200,8 @@ func (v *view) skipsCheckpoints() bool {
 	})
 }
 
-// nodeStatuses describes the job's nodes: the roster's by rank, then the others. For a node that
-// was restarted repeatedly it lists only the members and the last maxEnded that have ended.
+// nodeStatuses describes the job's nodes: the members by rank, then the others. If a node was restarted
+// repeatedly, only the last maxEnded of its ended processes are listed, besides members.
 func (v *view) nodeStatuses() (out []api.NodeStatus) {
 	const maxEnded = 4
 	ended := map[string]int{}
@@ -186,6 +214,8 @@ func (v *view) nodeStatuses() (out []api.NodeStatus) {
 		}
 		out = append(out, v.nodeStatus(n))
 	}
+
+	// The conversion to uint sorts the nodes that are not members, whose rank is -1, last.
 	slices.SortStableFunc(out, func(a, b api.NodeStatus) int {
 		return cmp.Or(cmp.Compare(uint(a.Rank), uint(b.Rank)), cmp.Compare(a.ID, b.ID))
 	})
@@ -212,12 +242,15 @@ func (v *view) nodeStatus(n *nodeState) api.NodeStatus {
 		Working:       hb.Working,
 		XLAFlags:      hb.XLAFlags,
 	}
+
 	if s.Rank >= 0 {
 		s.Lanes = r.Members[s.Rank].Lanes
 		s.Compute = hb.Pace.Lane * float64(r.Members[s.Rank].Rounds())
 	}
+
+	hasEndedCleanly := v.job.End != nil && hb.Error == ""
 	switch {
-	case hb.Leaving && (s.Rank < 0 || v.job.End != nil && hb.Error == ""):
+	case hb.Leaving && (s.Rank < 0 || hasEndedCleanly):
 		s.State = api.StateLeft
 	case !v.alive(n):
 		s.State = api.StateLost

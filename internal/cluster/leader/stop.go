@@ -10,14 +10,15 @@ import (
 )
 
 // This file holds the leader's rules for a job that stops before its end
-// (cluster/PROTOCOL.md#saving-comes-first). Each node saves on its own, so they need no roster.
+// (cluster/PROTOCOL.md#saving-comes-first). Each node saves on its own, so saving needs no roster.
 
-// stopAtTimeLimit stops a job that has run for as long as it may.
+// stopAtTimeLimit stops a job whose run time has reached its limit.
 func stopAtTimeLimit(v *view) decision {
 	limit := v.job.Scheduling.TimeLimit
 	if limit <= 0 || v.job.IsCancelled() || v.job.RunTime(v.clock) < limit {
 		return decision{}
 	}
+
 	why := fmt.Sprintf("its time limit of %v has passed", limit)
 	return decision{entry: &ledger.Entry{Stop: &ledger.Stop{Reason: why}}, reason: why}
 }
@@ -45,8 +46,13 @@ func stopWhenAllLeave(v *view) decision {
 func (v *view) allLeave() (asked bool) {
 	for _, n := range v.nodes {
 		hb := n.heartbeat
-		switch isMember := v.job.Roster.Has(hb.ID) && !v.isPlanned(n); {
-		case !v.alive(n) || hb.GaveUp || hb.Error != "" || !v.speaksForJob(hb) || v.isOver(hb):
+		isWorking := v.alive(n) && !hb.GaveUp && hb.Error == ""
+		if !isWorking || !v.speaksForJob(hb) || v.isOver(hb) {
+			continue
+		}
+
+		isMember := v.job.Roster.Has(hb.ID) && !v.isPlanned(n)
+		switch {
 		case hb.Leaving:
 			asked = asked || isMember || hb.Step > v.memory.savedStep
 		case isMember:
@@ -56,7 +62,8 @@ func (v *view) allLeave() (asked bool) {
 	return asked
 }
 
-// mustStop reports whether a node has to stop and save. Spares continue if only the others leave.
+// mustStop reports whether a node has to stop and save. Unless the job is cancelled, only nodes that are leaving
+// stop, and spares continue.
 func (v *view) mustStop(hb wire.NodeHeartbeat) bool {
 	return v.job.Stop != nil && v.speaksForJob(hb) && (hb.Leaving || v.job.IsCancelled())
 }
@@ -68,37 +75,49 @@ func endWhenStopped(v *view) decision {
 		return decision{}
 	}
 	if why := v.unsaved(); why != "" {
-		return decision{entry: nil, reason: why}
+		return decision{reason: why}
 	}
+
 	saved := v.job.SavedStep()
 	if v.canGetNodes && !v.job.IsCancelled() {
-		return decision{entry: &ledger.Entry{Suspend: &ledger.Suspend{}}, reason: fmt.Sprintf("all nodes have left, step %d is saved", saved)}
+		reason := fmt.Sprintf("all nodes have left, step %d is saved", saved)
+		return decision{entry: &ledger.Entry{Suspend: &ledger.Suspend{}}, reason: reason}
 	}
+
 	why := v.job.Stop.Reason
-	return decision{entry: &ledger.Entry{End: &ledger.End{Step: saved, Stopped: why}}, reason: fmt.Sprintf("stopped (%s), step %d is saved", why, saved)}
+	return decision{
+		entry:  &ledger.Entry{End: &ledger.End{Step: saved, Stopped: why}},
+		reason: fmt.Sprintf("stopped (%s), step %d is saved", why, saved),
+	}
 }
 
 // lastTestTimeout is how long a stopped job whose checkpoint is saved waits for its nodes' test batches. A node must first
 // finish the batch that it has begun.
 const lastTestTimeout = 5 * time.Second
 
-// afterLastTests delays the end or the suspension of a stopped job until its nodes have tested their devices. If one fails,
-// the emergency checkpoint is discarded, and not resumed.
+// afterLastTests delays the end or the suspension of a stopped job until its nodes have tested their devices. If a
+// test fails, the emergency checkpoint is discarded, so that the job does not resume from it.
 func (v *view) afterLastTests(d decision) decision {
-	ends := d.entry != nil && (d.entry.Suspend != nil || d.entry.End != nil && d.entry.End.Error == "")
-	if !ends || v.job.Stop == nil || min(v.memory.stopping.duration(v.now), v.now.Sub(v.memory.headChanged)) >= lastTestTimeout {
+	if d.entry == nil || v.job.Stop == nil {
 		return d
 	}
+
+	endsCleanly := d.entry.Suspend != nil || (d.entry.End != nil && d.entry.End.Error == "")
+	waited := min(v.memory.stopping.duration(v.now), v.now.Sub(v.memory.headChanged))
+	if !endsCleanly || waited >= lastTestTimeout {
+		return d
+	}
+
 	for _, n := range v.nodes {
 		if hb := n.heartbeat; hb.Untested > 0 && v.trains(n) && v.mustStop(hb) {
-			return decision{entry: nil, reason: hb.Name + " is testing its devices"}
+			return decision{reason: hb.Name + " is testing its devices"}
 		}
 	}
 	return d
 }
 
 // returnTimeout is how long the end of a stopped job waits for a silent node that may have unsaved
-// steps: it may be on a busy machine.
+// steps. The node may only be on a busy machine.
 const returnTimeout = 30 * time.Second
 
 // unsaved says what the end of a stopped job waits for, or "".
@@ -110,16 +129,26 @@ func (v *view) unsaved() string {
 	if why := v.savingFailedNode(); why != "" {
 		return why
 	}
+
 	oneHasStopped := slices.ContainsFunc(v.nodes, func(n *nodeState) bool {
 		return n.heartbeat.Stopped && v.job.Roster.Has(n.heartbeat.ID)
 	})
+
 	for _, n := range v.nodes {
-		hb, isMember := n.heartbeat, v.job.Roster.Has(n.heartbeat.ID)
-		switch unheard := isMember && !hb.Ready; { // by this leader
-		case !n.alive(v.now, returnTimeout) || hb.GaveUp || hb.Error != "" || !unheard && !v.mustStop(hb):
-		case !hb.Stopped && (v.alive(n) || isMember && !oneHasStopped): // silent members may have trained on together
+		hb := n.heartbeat
+		isMember := v.job.Roster.Has(hb.ID)
+		canSave := n.alive(v.now, returnTimeout) && !hb.GaveUp && hb.Error == ""
+		unheard := isMember && !hb.Ready // This leader has had no heartbeat from the member yet.
+		if !canSave || (!unheard && !v.mustStop(hb)) {
+			continue
+		}
+
+		// Until one member has stopped, the silent members may still be training together.
+		mayBeTraining := v.alive(n) || (isMember && !oneHasStopped)
+		if !hb.Stopped && mayBeTraining {
 			return fmt.Sprintf("%s has not stopped yet", hb.Name)
-		case hb.Step > saved:
+		}
+		if hb.Step > saved {
 			return fmt.Sprintf("step %d of %s is being saved", hb.Step, hb.Name)
 		}
 	}

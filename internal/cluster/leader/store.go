@@ -26,6 +26,7 @@ const storeRetryInterval = time.Second
 func (w storeWorker) run(ctx context.Context) {
 	tick := time.NewTicker(storeRetryInterval)
 	defer tick.Stop()
+
 	for more := ctx.Err() == nil; more; more = w.awaitWork(w.storeCh, tick.C) {
 		err := w.sync(ctx)
 		if ctx.Err() != nil {
@@ -75,20 +76,30 @@ func (w storeWorker) fail(why error) {
 // A checkpoint that cannot be finished does not hold up the next one.
 func (w storeWorker) sync(ctx context.Context) error {
 	j := w.job()
-	if j == nil || j.Info.Identity == "" || w.remembered().fault != nil && w.view(j).wrongNode() == nil {
+	if j == nil || j.Info.Identity == "" {
 		return nil
 	}
+	// After a fault, the only work left is a rollback.
+	if w.remembered().fault != nil && w.view(j).wrongNode() == nil {
+		return nil
+	}
+
 	if err := w.syncHead(ctx, j); err != nil {
 		return err
 	}
+
 	err := w.commitNewest(ctx)
-	for next := w.completeCheckpoint(); next != nil && ctx.Err() == nil; next = w.completeCheckpoint() {
+	for {
+		next := w.completeCheckpoint()
+		if next == nil || ctx.Err() != nil {
+			return err
+		}
+
 		if !w.l.propose(ctx, w.jobState, ledger.Entry{Checkpoint: next}) {
-			return err // the entry is void, or there is another leader
+			return err // The entry is void, or there is another leader.
 		}
 		err = w.commitNewest(ctx)
 	}
-	return err
 }
 
 // completeCheckpoint returns the next checkpoint for the ledger, or nil.
@@ -96,14 +107,20 @@ func (w storeWorker) completeCheckpoint() *ledger.Checkpoint {
 	j := w.job()
 	w.l.mu.Lock()
 	defer w.l.mu.Unlock()
+
 	if j == nil {
 		return nil
 	}
+
 	v := w.l.view(time.Now(), w.jobState, j)
 	complete := w.checkpoints.newest(func(p *pendingCheckpoint) bool { return p.isComplete() && v.isTestedOrExempt(p.step) })
-	if complete == nil || complete.evaluated && !canCommit(j, w.l.specs.get(j), complete.step) {
+	if complete == nil {
 		return nil
 	}
+	if complete.evaluated && !canCommit(j, w.l.specs.get(j), complete.step) {
+		return nil
+	}
+
 	next := complete.entry()
 	next.Replaces = j.LastCheckpoint != nil && j.LastCheckpoint.Step == next.Step
 	if !next.Follows(j.LastCheckpoint) {
@@ -117,9 +134,11 @@ func (w storeWorker) completeCheckpoint() *ledger.Checkpoint {
 func (w storeWorker) commitNewest(ctx context.Context) error {
 	j := w.job()
 	m := w.remembered()
-	if j == nil || !m.storeOpened || m.fault != nil || !m.lacks(j.LastCheckpoint) {
+	canWrite := m.storeOpened && m.fault == nil
+	if j == nil || !canWrite || !m.lacks(j.LastCheckpoint) {
 		return nil
 	}
+
 	began := time.Now()
 	head, err := checkpoint.Commit(ctx, w.l.cfg.Store, w.writer(j), manifestOf(j))
 	var missing *checkpoint.MissingError
@@ -135,6 +154,7 @@ func (w storeWorker) commitNewest(ctx context.Context) error {
 	case err != nil:
 		return fmt.Errorf("save step %d: %w", j.LastCheckpoint.Step, err)
 	}
+
 	w.setHead(head)
 	w.log.Info("saved", job.LogStep, head.Step, "generation", head.Generation, "seconds", time.Since(began).Seconds())
 	return w.prune(ctx, j)
@@ -142,7 +162,12 @@ func (w storeWorker) commitNewest(ctx context.Context) error {
 
 // lacks reports whether HEAD has yet to move to a complete checkpoint, which may be nil.
 func (m leaderMemory) lacks(c *ledger.Checkpoint) bool {
-	return c != nil && len(c.Chunks) > 0 && (c.Step > m.savedStep || c.Step == m.savedStep && m.evalDue && !c.EvalDue)
+	if c == nil || len(c.Chunks) == 0 {
+		return false
+	}
+
+	addsEval := c.Step == m.savedStep && m.evalDue && !c.EvalDue
+	return c.Step > m.savedStep || addsEval
 }
 
 // requestAgain notes that chunks of the newest complete checkpoint are not in the store,
@@ -150,16 +175,20 @@ func (m leaderMemory) lacks(c *ledger.Checkpoint) bool {
 func (w storeWorker) requestAgain(j *ledger.Job, chunks []int) bool {
 	w.l.mu.Lock()
 	defer w.l.mu.Unlock()
+
 	if time.Since(w.memory.jobSince) < holderTimeout {
-		return true // the nodes have not reported to this leader yet
+		return true // The nodes have not reported to this leader yet.
 	}
+
 	last := j.LastCheckpoint
 	key := checkpointKey{generation: last.Generation, step: last.Step, digest: last.Digest}
 	if len(w.l.view(time.Now(), w.jobState, j).holders(key)) == 0 {
 		delete(w.checkpoints, key)
 		return false
 	}
-	if p := w.checkpoints[key]; p != nil { // else the next heartbeat reports it
+
+	// If the checkpoint is not pending yet, the next heartbeat reports it.
+	if p := w.checkpoints[key]; p != nil {
 		p.setLost(chunks, last.Chunks)
 	}
 	return true
@@ -171,13 +200,19 @@ func (w storeWorker) prune(ctx context.Context, j *ledger.Job) error {
 	if s.SaveTotalLimit <= 0 {
 		return nil
 	}
-	keep := checkpoint.KeepPolicy{Last: s.SaveTotalLimit, Step: func(step uint64) bool { return s.KeepsState(step, j.Info.Steps) }}
-	if !w.view(j).havePassed(j.LastCheckpoint.Step) { // the job may have to go back to the one before
+
+	keep := checkpoint.KeepPolicy{
+		Last: s.SaveTotalLimit,
+		Step: func(step uint64) bool { return s.KeepsState(step, j.Info.Steps) },
+	}
+	if !w.view(j).havePassed(j.LastCheckpoint.Step) {
+		// A test batch may still fail, and the job then needs the previous checkpoint.
 		keep.Last = max(2, keep.Last)
 	}
 	if name := j.BestSoFar.Name; name != "" {
 		keep.Pinned = []string{name}
 	}
+
 	return checkpoint.Prune(ctx, w.l.cfg.Store, j.ID, keep, func(names []string) error {
 		if !w.l.propose(ctx, w.jobState, ledger.Entry{Remove: &ledger.Remove{Names: names}}) {
 			return errors.New("the ledger did not accept the removal of old checkpoints")
@@ -191,11 +226,24 @@ func (w storeWorker) prune(ctx context.Context, j *ledger.Job) error {
 func manifestOf(j *ledger.Job) checkpoint.Manifest {
 	c := j.LastCheckpoint
 	m := checkpoint.Manifest{
-		Job: j.ID, Identity: j.Info.Identity, BaseHash: j.Info.BaseHash, DataHash: j.Info.DataHash,
-		Incarnation: uint64(j.Incarnation), Generation: c.Generation, Step: c.Step, Digest: c.Digest,
-		Spec: j.Info.Spec, Size: c.Size, Eval: c.Eval, EvalDue: c.EvalDue, BestSoFar: c.BestSoFar,
-		Fingerprint: j.Fingerprint.Hash, Mixed: c.Mixed, Chunks: c.Chunks, Hashes: c.Hashes,
+		Job:         j.ID,
+		Identity:    j.Info.Identity,
+		BaseHash:    j.Info.BaseHash,
+		DataHash:    j.Info.DataHash,
+		Incarnation: uint64(j.Incarnation),
+		Generation:  c.Generation,
+		Step:        c.Step,
+		Digest:      c.Digest,
+		Spec:        j.Info.Spec,
+		Size:        c.Size,
+		Eval:        c.Eval,
+		EvalDue:     c.EvalDue,
+		BestSoFar:   c.BestSoFar,
+		Fingerprint: j.Fingerprint.Hash,
+		Mixed:       c.Mixed,
+		Chunks:      c.Chunks,
+		Hashes:      c.Hashes,
 	}
-	_ = json.Unmarshal(j.Info.Params, &m.Params) // Submit has checked that it parses
+	_ = json.Unmarshal(j.Info.Params, &m.Params) // Submit has checked that the JSON is valid.
 	return m
 }

@@ -19,7 +19,8 @@ const (
 	wholeNode = -1
 	// maxFailures is how many strikes make a machine unreliable, and after how many hangs a job leaves out a device.
 	maxFailures = 2
-	// maxStruck is the length of leaderMemory.struck. It exceeds what the table of nodes can repeat.
+	// maxStruck bounds leaderMemory.struck. It exceeds the number of old failures that the table of nodes can
+	// report again.
 	maxStruck = 4096
 )
 
@@ -44,14 +45,21 @@ func (v *view) reportedStrikes() (strikes []ledger.Strike) {
 	for _, n := range v.nodes {
 		if hb := &n.heartbeat; hb.Error != "" && causeOf(hb.ErrorCode) == causeUnclear {
 			strikes = append(strikes, ledger.Strike{
-				ID: hb.ID, Machine: n.machine(), Node: hb.Name, Devices: hb.BadDevices, Step: hb.Step, Code: hb.ErrorCode, Error: hb.Error,
+				ID:      hb.ID,
+				Machine: n.machine(),
+				Node:    hb.Name,
+				Devices: hb.BadDevices,
+				Step:    hb.Step,
+				Code:    hb.ErrorCode,
+				Error:   hb.Error,
 			})
 		}
 	}
 
 	for _, m := range v.machines {
 		hb := &m.heartbeat
-		isUnreported := hb.ErrorCode == errcode.MachineFault || hb.ErrorCode == errcode.Crashed // by the node itself
+		// A node does not report these failures itself.
+		isUnreported := hb.ErrorCode == errcode.MachineFault || hb.ErrorCode == errcode.Crashed
 		if isUnreported && hb.Submission == v.job.Submission && v.machineError(m) != "" {
 			id := job.NodeID(fmt.Sprintf("%s/%s/%d", hb.ID, hb.Submission, min(hb.Failures, maxFailures)))
 			strikes = append(strikes, ledger.Strike{ID: id, Machine: m.name, Code: hb.ErrorCode, Error: hb.Error})
@@ -78,10 +86,10 @@ func devicesOf(s ledger.Strike) []int {
 
 // machineHealth is what a machine's strikes mean for all jobs.
 type machineHealth struct {
-	devices       []int  // the quarantined ones
-	isQuarantined bool   // no device is left
+	devices       []int  // the quarantined devices
+	isQuarantined bool   // whether all devices are quarantined
 	quarantine    string // describes the quarantine, if there is one
-	failures      string // describes its other strikes, if they make it unreliable
+	failures      string // describes the other strikes, if they make the machine unreliable
 }
 
 func healthOf(strikes map[string][]ledger.Strike, m *machineState) (h machineHealth) {
@@ -116,8 +124,8 @@ func healthOf(strikes map[string][]ledger.Strike, m *machineState) (h machineHea
 	return h
 }
 
-// leftOut returns the devices that the job's nodes of a name must not use, and the last reason: the quarantined ones, and those that
-// have hung repeatedly in this job since the machine was last restarted.
+// leftOut returns the devices that a node of the given name must not use in this job, and the reason for the last
+// of them. These devices are quarantined, or have hung repeatedly in this job since the machine last restarted.
 func (v *view) leftOut(name string) (devices []int, why string) {
 	machine := wire.MachineOf(name)
 	agent := v.agentOf(machine)
@@ -153,7 +161,8 @@ func (v *view) leftOutError(hb wire.NodeHeartbeat) error {
 	return errcode.New(errcode.DeviceSetup, fmt.Sprintf("%s is left out of this job: %s", hb.Name, why))
 }
 
-// isFailing reports whether a machine cannot run the job, and is itself at fault: its error says so, it is left out, or others train.
+// isFailing reports whether a machine cannot run the job through its own fault. That is the case if its error
+// code says so, if the job leaves it out, or if other nodes train the job.
 func (v *view) isFailing(m *machineState) bool {
 	if v.machineError(m) == "" {
 		return false
