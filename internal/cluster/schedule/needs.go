@@ -12,20 +12,20 @@ import (
 	"carillon/job"
 )
 
-// Offer is what a machine has to train with, as it reports it.
+// Offer is the hardware that a machine reports.
 type Offer struct {
 	Kind         string `json:"kind"`          // backend.Choice.DeviceKind
-	Nodes        int    `json:"nodes"`         // its processes
-	Accelerators int    `json:"accelerators"`  // its GPUs or TPU chips
-	Cores        int    `json:"cores"`         // that XLA computes on, if it has no accelerators
+	Nodes        int    `json:"nodes"`         // number of node processes
+	Accelerators int    `json:"accelerators"`  // number of GPUs or TPU chips
+	Cores        int    `json:"cores"`         // number of cores that XLA uses, if there are no accelerators
 	Memory       int64  `json:"memory"`        // in bytes; 0: not known
-	DeviceMemory int64  `json:"device_memory"` // of each accelerator, in bytes; 0: not known
+	DeviceMemory int64  `json:"device_memory"` // bytes per accelerator; 0: not known
 }
 
 // maxDevices bounds the counts that a machine reports.
 const maxDevices = 255
 
-// Hardware returns the offer without some accelerators that must not be used.
+// Hardware converts the offer for the scheduler. unusable is the number of accelerators to leave out.
 func (o Offer) Hardware(unusable int) Hardware {
 	nodes := min(max(1, o.Nodes), maxDevices)
 	return Hardware{
@@ -41,14 +41,15 @@ func (o Offer) Hardware(unusable int) Hardware {
 // Hardware describes a machine to the scheduler.
 type Hardware struct {
 	Kind         string // backend.Choice.DeviceKind
-	Nodes        int    // its processes, at least 1
-	Devices      int    // its GPUs or TPU chips, or else Nodes
-	Cores        int    // 0 if it has GPUs or TPU chips
+	Nodes        int    // number of node processes, at least 1
+	Devices      int    // number of GPUs or TPU chips, at least Nodes
+	Cores        int    // 0 if the machine has GPUs or TPU chips
 	Memory       int64  // in bytes; 0: not known
-	DeviceMemory int64  // of each GPU or TPU chip, in bytes; 0: not known
+	DeviceMemory int64  // bytes per GPU or TPU chip; 0: not known
 }
 
-// Pool returns the name that all kinds of machines with the same bits have: CPUs of any architecture are "cpu".
+// Pool returns the pool of a kind of machine. The kinds in a pool compute the same bits: CPUs of any
+// architecture form the pool "cpu".
 func Pool(kind string) string {
 	if strings.HasPrefix(kind, "cpu ") {
 		return "cpu"
@@ -59,7 +60,7 @@ func Pool(kind string) string {
 // Needs says which machines a job can use, and how many.
 type Needs struct {
 	Lanes, MinNodes, MaxNodes int    // 1 <= MinNodes <= MaxNodes <= Lanes
-	DeviceKind                string // the recipe's key
+	DeviceKind                string // the recipe's device_kind
 	Pool                      string // "": any
 	Memory                    job.NodeMemory
 }
@@ -72,12 +73,14 @@ func (n *Needs) fitsKind(h Hardware) bool {
 	return fitsPool && (n.DeviceKind == "" || job.AcceptsDeviceKind(n.DeviceKind, h.Kind))
 }
 
+// lackingMemory describes the memory that the job needs and a machine lacks, or returns "".
 func (n *Needs) lackingMemory(h Hardware) string {
 	host := n.Memory.Host
 	device := n.Memory.Device
 	if h.Cores > 0 {
-		host = n.Memory.CPU // several nodes share the frozen weights, and divide the lanes
+		host = n.Memory.CPU // The nodes of a machine share the frozen weights, and divide the lanes.
 	}
+
 	switch {
 	case h.Memory > 0 && host > h.Memory:
 		return humanize.Bytes(uint64(host)) + " of memory"
@@ -87,7 +90,7 @@ func (n *Needs) lackingMemory(h Hardware) string {
 	return ""
 }
 
-// capacity is what some machines have together.
+// capacity counts the nodes and devices of some machines.
 type capacity struct{ nodes, devices int }
 
 func (c capacity) add(machines int, h Hardware) capacity {
@@ -116,6 +119,7 @@ func (c Cluster) WhyQueued(j Job) string {
 		if why := j.lackingMemory(m.Hardware); why != "" {
 			lacking = why
 			continue
+
 		}
 		nodes += m.Nodes
 		if j.Problems[m.ID] == Failing {
@@ -125,6 +129,7 @@ func (c Cluster) WhyQueued(j Job) string {
 			outranking += m.Nodes
 		}
 	}
+
 	slices.Sort(kinds)
 	switch {
 	case len(kinds) == 0:
@@ -144,29 +149,32 @@ func (c Cluster) WhyQueued(j Job) string {
 	return "older jobs have the machines, or other owners whose turn has not ended; a higher priority takes them at once"
 }
 
-// AnyPool is the key in Wanted of the jobs that can run anywhere.
-const AnyPool = "any"
+// anyPool is the key under which Wanted counts the jobs that can run anywhere.
+const anyPool = "any"
 
-// Wanted returns how many machines the jobs could use, by pool. known has the hardware that the cluster has, or has had. If none of
-// it is of a job's kind, the job wants MinNodes machines, under its DeviceKind or AnyPool.
+// Wanted returns how many machines the jobs could use, by pool. known lists the hardware that the cluster has,
+// or has had. If no known hardware has a job's kind, the job wants MinNodes machines, which are counted under
+// its pool, its DeviceKind or anyPool.
 func Wanted(jobs []Job, known []Hardware) map[string]int {
-	wanted := map[string]int{AnyPool: 0}
+	wanted := map[string]int{anyPool: 0}
 	for _, h := range known {
 		wanted[Pool(h.Kind)] = 0
 	}
+
 	for _, j := range jobs {
 		if i := slices.IndexFunc(known, j.Fits); i >= 0 {
 			wanted[Pool(known[i].Kind)] += j.fastest(known[i])
 		} else if !slices.ContainsFunc(known, j.fitsKind) {
-			wanted[cmp.Or(j.Pool, j.DeviceKind, AnyPool)] += j.MinNodes
+			wanted[cmp.Or(j.Pool, j.DeviceKind, anyPool)] += j.MinNodes
 		}
 	}
 	return wanted
 }
 
-// fastest returns the fewest machines that give the shortest step.
+// fastest returns the smallest number of machines like h that gives the shortest step.
 func (n *Needs) fastest(h Hardware) (machines int) {
-	for n.rounds(capacity{}.add(machines, h)) > n.rounds(capacity{}.add(n.MaxNodes, h)) {
+	shortest := n.rounds(capacity{}.add(n.MaxNodes, h))
+	for n.rounds(capacity{}.add(machines, h)) > shortest {
 		machines++
 	}
 	return machines

@@ -7,29 +7,29 @@ import (
 )
 
 const (
-	// payback is how many times its Startup a machine works for a job before fair sharing moves it again.
+	// payback is how long a machine works for a job before fair sharing moves it again, in multiples of Job.Startup.
 	payback = 10
 	// MaxWait is how long an owner's oldest job waits for its fair share. Then it may take more, if it needs more to start.
 	MaxWait = time.Hour
 )
 
-// request is a job's turn.
+// request is one turn of a job to take machines.
 type request struct {
 	*plan
 	job        *allocation
-	starts     bool          // the job had fewer than MinNodes when its turn began
-	ownerWaits bool          // so had all jobs of its owner
-	harmed     []*allocation // by this turn
+	starts     bool          // whether the job had fewer than MinNodes when its turn began
+	ownerWaits bool          // whether the owner had no running job when the turn began
+	harmed     []*allocation // the jobs that this turn has slowed or suspended
 }
 
 // harm is what a job suffers if it loses a machine.
 type harm int
 
 const (
-	idle      harm = iota // the machine has no job
-	none                  // it does not shorten the job's step
-	slowed                // the step gets longer
-	suspended             // the job saves and waits
+	idle      harm = iota // The machine has no job.
+	none                  // The job is as fast without the machine.
+	slowed                // The job's step gets longer.
+	suspended             // The job saves and waits.
 )
 
 func (m *slot) harm() harm {
@@ -37,9 +37,12 @@ func (m *slot) harm() harm {
 	if j == nil {
 		return idle
 	}
+
 	isAsFastWithout := func(c capacity) bool { return j.rounds(c) >= j.rounds(c.add(-1, m.Hardware)) }
 	switch problem := j.Problems[m.ID]; {
-	case problem == Failing, !j.hasStarted(), problem == 0 && isAsFastWithout(j.healthy) && isAsFastWithout(j.working):
+	case problem == Failing || !j.hasStarted():
+		return none
+	case problem == 0 && isAsFastWithout(j.healthy) && isAsFastWithout(j.working):
 		return none
 	case j.working.nodes-m.Nodes >= j.MinNodes:
 		return slowed
@@ -50,25 +53,37 @@ func (m *slot) harm() harm {
 // cheapest returns the machine that the job should take next, or nil.
 func (r request) cheapest() (best *slot) {
 	for _, m := range r.machines {
-		if m.holder != r.job && r.job.Problems[m.ID] == 0 && r.mayTake(m) && r.job.Fits(m.Hardware) &&
-			(best == nil || r.compareCost(m, best) < 0) {
+		wouldHelp := m.holder != r.job && r.job.Problems[m.ID] == 0
+		if !wouldHelp || !r.mayTake(m) || !r.job.Fits(m.Hardware) {
+			continue
+		}
+
+		if best == nil || r.compareCost(m, best) < 0 {
 			best = m
 		}
 	}
 	return best
 }
 
+// compareCost is negative if the job should take machine a before b.
 func (r request) compareCost(a, b *slot) int {
 	order := cmp.Compare(a.rank(), b.rank())
 	if order == 0 && a.holder != nil && b.holder != nil {
 		order = cmp.Or(r.compareTurns(b.holder, a.holder), cmp.Compare(a.sunkTime(), b.sunkTime()))
 	}
+
+	// Ties go to the most usable devices, then the fewest unused devices, the most cores and the least memory.
 	lanes := r.job.Lanes
-	return cmp.Or(order, cmp.Compare(min(b.Devices, lanes), min(a.Devices, lanes)), cmp.Compare(a.Devices, b.Devices),
-		cmp.Compare(b.Cores, a.Cores), cmp.Compare(a.Memory, b.Memory))
+	return cmp.Or(
+		order,
+		cmp.Compare(min(b.Devices, lanes), min(a.Devices, lanes)),
+		cmp.Compare(a.Devices, b.Devices),
+		cmp.Compare(b.Cores, a.Cores),
+		cmp.Compare(a.Memory, b.Memory),
+	)
 }
 
-// rank orders the machines that a job may take.
+// rank orders the machines that a job may take. A machine of a lower rank is taken first.
 func (m *slot) rank() int {
 	switch harm := m.harm(); {
 	case harm >= slowed:
@@ -81,7 +96,8 @@ func (m *slot) rank() int {
 	return 0
 }
 
-// sunkTime makes a job lose its spares first, and then its newest members.
+// sunkTime returns how long a machine has worked for its job, or -1 for a spare. A job loses its spares first,
+// and then its newest members.
 func (m *slot) sunkTime() time.Duration {
 	if !m.Trains {
 		return -1
@@ -93,12 +109,15 @@ func (m *slot) sunkTime() time.Duration {
 func (r request) mayTake(m *slot) bool {
 	j := r.job
 	holder := m.holder
+
 	switch {
 	case holder == nil:
 		return true
-	case holder.ID != m.Job: // a machine moves once in a plan, so that Next ends
+	case holder.ID != m.Job:
+		// A machine moves at most once in a plan, so that Next terminates.
 		return false
-	case m.harm() == none: // but maybe only because of this turn
+	case m.harm() == none:
+		// The machine may be useless to its holder only because this turn has taken others.
 		return !slices.Contains(r.harmed, holder) || j.Priority > holder.Priority || r.isFair(m)
 	case !r.starts && j.endsWithin(payback*j.Startup):
 		return false
@@ -110,20 +129,32 @@ func (r request) mayTake(m *slot) bool {
 
 func (j *Job) endsWithin(d time.Duration) bool { return j.Remaining > 0 && j.Remaining < d }
 
-// hasPaidBack reports whether the machine's last move is long enough ago. A job that starts does not wait for that if the holder
-// keeps running. Nor does it wait for longer than that: among many machines, one has always just moved.
+// hasPaidBack reports whether the machine has worked long enough for its holder to be moved again.
 func (r request) hasPaidBack(m *slot) bool {
 	minimum := payback * m.holder.Startup
-	return m.For >= minimum || r.starts && (m.harm() == slowed || r.job.Waited >= minimum && r.job.MinNodes > m.Nodes)
+	if m.For >= minimum {
+		return true
+	}
+	if !r.starts {
+		return false
+	}
+
+	// A starting job need not wait if the holder keeps running. If it needs several machines, it waits for the
+	// minimum only once, because among many machines there is always one that has just moved.
+	needsSeveral := r.job.MinNodes > m.Nodes
+	return m.harm() == slowed || (needsSeveral && r.job.Waited >= minimum)
 }
 
 // isFair reports whether a move between two jobs of one priority makes the shares more equal.
 func (r request) isFair(m *slot) bool {
-	j, holder, suspends := r.job, m.holder, m.harm() == suspended
+	j := r.job
+	holder := m.holder
+	suspends := m.harm() == suspended
 	lost := m.Devices
 	if suspends {
 		lost = holder.working.devices
 	}
+
 	switch {
 	case j.Owner == holder.Owner && r.starts:
 		return !suspends || j.age < holder.age
@@ -134,9 +165,12 @@ func (r request) isFair(m *slot) bool {
 	case r.load(j.Owner)+float64(m.Devices) > r.load(holder.Owner)-float64(lost):
 		return false
 	}
-	return !suspends || r.ownerWaits || r.runningJobs(holder.Owner) > 1 // an owner's last job yields only to a first one
+
+	// An owner's last running job is suspended only for an owner who has no running job.
+	return !suspends || r.ownerWaits || r.runningJobs(holder.Owner) > 1
 }
 
+// isOverdue reports whether the job has waited for MaxWait, and no older job of its owner runs.
 func (r request) isOverdue() bool {
 	j := r.job
 	runsFirst := func(older *allocation) bool { return older.Owner == j.Owner && older.hasStarted() }

@@ -1,20 +1,16 @@
 // Package schedule decides which machine works for which job.
 //
-// # How
+// Next is a pure function of the jobs, the machines with their present jobs, and the owners' recent usage. Jobs
+// take turns by priority, then by their owner's load, then by age. In its turn a job takes the fewest machines
+// that start it, or that shorten its step: idle machines first, and then those of other jobs, by the rules in
+// preempt.go. If it cannot get that many, it takes none. The machines that are left become warm spares, which
+// any other job may take at once.
 //
-// Next is a pure function of the jobs, the machines with their present jobs, and the owners' recent usage. Jobs take turns by
-// priority, then by their owner's load, then by age. In its turn a job takes the fewest machines that start it, or that shorten
-// its step: idle ones first, and else those of other jobs, by the rules in preempt.go. If it cannot get that many, it takes none.
-// The machines that are left become warm spares, which any other job may take at once.
+// A machine that does not help its job does not count for it, so the job gets another one. A bad schedule costs
+// only time: a machine moves by leaving one job and joining another, which loses no step and changes no bit.
 //
-// # Failure
-//
-// A machine that does not help its job does not count for it, so the job gets another one. A bad schedule costs only time: a move
-// is a leave and a join, which lose no step and change no bit.
-//
-// # Who decides
-//
-// The coordinators' leader calls Next. The result is not in the ledger: machines report their jobs, and a new leader starts there.
+// The coordinators' leader calls Next. The result is not in the ledger: a new leader starts from the jobs that
+// the machines report.
 package schedule
 
 import (
@@ -29,11 +25,11 @@ import (
 type Machine struct {
 	ID job.NodeID
 	Hardware
-	Job    job.ID        // "": it is idle
-	For    time.Duration // how long it has had that job
-	Trains bool          // it has a member of that job's roster
+	Job    job.ID        // empty if the machine is idle
+	For    time.Duration // how long the machine has had that job
+	Trains bool          // whether the machine has a member of that job's roster
 
-	Unreliable bool // it has failed repeatedly, in any jobs
+	Unreliable bool // whether the machine has failed repeatedly, in any jobs
 }
 
 // Job is a job that wants machines.
@@ -43,18 +39,18 @@ type Job struct {
 	Priority int
 	Needs
 	Startup   time.Duration // how long a machine takes to load, compile and join: the cost of a move
-	Remaining time.Duration // until its last step, at its present speed; 0: not known
-	Waited    time.Duration // since it last had a machine
+	Remaining time.Duration // time until the last step, at the present speed; 0: not known
+	Waited    time.Duration // time since the job last had enough machines
 	Problems  map[job.NodeID]Problem
 }
 
-// Problem says why a machine does not count for a job. Zero means that it does.
+// Problem says why a machine does not count for a job. Zero means that the machine has no problem.
 type Problem int
 
-// The problems.
+// The problems that a machine can have with a job.
 const (
-	Degraded Problem = iota + 1 // the job keeps it, and gets another one beside it
-	Failing                     // any other job may take it
+	Degraded Problem = iota + 1 // The job keeps the machine, and gets an additional one.
+	Failing                     // Any other job may take the machine.
 )
 
 // Cluster is the input of Next.
@@ -67,7 +63,8 @@ type Cluster struct {
 // Next returns the job of each of c.Machines, or "". A machine keeps its job until another job takes it.
 func Next(c Cluster) []job.ID {
 	p := newPlan(c)
-	for turns := slices.SortedFunc(slices.Values(p.jobs), p.compareTurns); len(turns) > 0; {
+	turns := slices.SortedFunc(slices.Values(p.jobs), p.compareTurns)
+	for len(turns) > 0 {
 		if p.grow(turns[0]) {
 			slices.SortFunc(turns, p.compareTurns)
 		} else {
@@ -79,10 +76,12 @@ func Next(c Cluster) []job.ID {
 		p.replaceIfUnreliable(m)
 	}
 
-	turns := slices.SortedFunc(slices.Values(p.jobs), p.compareTurns)
+	turns = slices.SortedFunc(slices.Values(p.jobs), p.compareTurns)
 	for _, j := range turns {
 		p.retryIdle(j)
 	}
+
+	// Each round gives one spare to every job that can still use one.
 	for len(turns) > 0 {
 		turns = slices.DeleteFunc(turns, func(j *allocation) bool { return !p.addSpare(j) })
 	}
@@ -96,7 +95,7 @@ func Next(c Cluster) []job.ID {
 	return out
 }
 
-// plan is a schedule in the making.
+// plan is a schedule that Next is building.
 type plan struct {
 	Cluster
 	jobs     []*allocation
@@ -104,12 +103,12 @@ type plan struct {
 	devices  map[string]int // by owner
 }
 
-// allocation is a job with what it has in a plan.
+// allocation is a job with the capacity that a plan gives it.
 type allocation struct {
 	*Job
-	age     int      // 0: the oldest
-	healthy capacity // of its machines without a problem
-	working capacity // with the degraded ones
+	age     int      // position in the queue; 0 is the oldest job
+	healthy capacity // the job's machines that have no problem
+	working capacity // the healthy and the degraded machines
 }
 
 func (j *allocation) hasStarted() bool { return j.working.nodes >= j.MinNodes }
@@ -117,7 +116,7 @@ func (j *allocation) hasStarted() bool { return j.working.nodes >= j.MinNodes }
 // slot is a machine with its job in a plan.
 type slot struct {
 	*Machine
-	holder *allocation // nil: it is idle
+	holder *allocation // nil if the machine is idle
 }
 
 func newPlan(c Cluster) *plan {
@@ -128,6 +127,7 @@ func newPlan(c Cluster) *plan {
 		p.jobs = append(p.jobs, j)
 		byID[j.ID] = j
 	}
+
 	for i := range c.Machines {
 		m := &slot{Machine: &c.Machines[i]}
 		p.machines = append(p.machines, m)
@@ -145,11 +145,13 @@ func (p *plan) move(m *slot, to *allocation) {
 	p.count(m, 1)
 }
 
+// count adds a machine to the totals of its holder, or subtracts it if sign is -1.
 func (p *plan) count(m *slot, sign int) {
 	j := m.holder
 	if j == nil || j.Problems[m.ID] == Failing {
 		return
 	}
+
 	p.devices[j.Owner] += sign * m.Devices
 	j.working = j.working.add(sign, m.Hardware)
 	if j.Problems[m.ID] == 0 {
@@ -166,6 +168,7 @@ func (p *plan) load(owner string) float64 {
 	return float64(p.devices[owner]) + float64(usageWeight*p.Usage[owner])
 }
 
+// compareTurns is negative if job a has its turn before b.
 func (p *plan) compareTurns(a, b *allocation) int {
 	size := func(j *allocation) int {
 		if !j.hasStarted() {
@@ -173,8 +176,13 @@ func (p *plan) compareTurns(a, b *allocation) int {
 		}
 		return j.working.devices
 	}
-	return cmp.Or(cmp.Compare(b.Priority, a.Priority), cmp.Compare(p.load(a.Owner), p.load(b.Owner)),
-		cmp.Compare(size(a), size(b)), cmp.Compare(a.age, b.age))
+
+	return cmp.Or(
+		cmp.Compare(b.Priority, a.Priority),
+		cmp.Compare(p.load(a.Owner), p.load(b.Owner)),
+		cmp.Compare(size(a), size(b)),
+		cmp.Compare(a.age, b.age),
+	)
 }
 
 // grow gives a job the fewest machines that start it or shorten its step, and reports whether there are that many.
@@ -182,20 +190,24 @@ func (p *plan) grow(j *allocation) bool {
 	r := request{plan: p, job: j, starts: !j.hasStarted(), ownerWaits: p.runningJobs(j.Owner) == 0}
 	before := j.rounds(j.healthy)
 	taken := map[*slot]*allocation{}
+
 	for before > 1 && j.healthy.nodes < j.MaxNodes {
 		m := r.cheapest()
 		if m == nil {
 			break
 		}
+
 		if m.harm() > none {
 			r.harmed = append(r.harmed, m.holder)
 		}
 		taken[m] = m.holder
 		p.move(m, j)
+
 		if j.rounds(j.healthy) < before {
 			return true
 		}
 	}
+
 	p.undo(taken)
 	return false
 }
@@ -221,7 +233,8 @@ func (p *plan) replaceIfUnreliable(m *slot) {
 		p.move(other, j)
 	}
 
-	// Only a job on one machine accepts a slower one. Others would take the unreliable machine again.
+	// Only a job that is limited to one machine accepts a slower replacement. Any other job would take the
+	// unreliable machine again.
 	if j.rounds(j.healthy) > before && j.MaxNodes > m.Nodes {
 		p.undo(moved)
 	}
@@ -247,7 +260,8 @@ func (p *plan) addSpare(j *allocation) bool {
 	}
 
 	for _, m := range p.machines {
-		if m.holder == nil && !m.Unreliable && j.Problems[m.ID] == 0 && j.Fits(m.Hardware) {
+		isFree := m.holder == nil && !m.Unreliable
+		if isFree && j.Problems[m.ID] == 0 && j.Fits(m.Hardware) {
 			p.move(m, j)
 			return true
 		}
@@ -255,18 +269,21 @@ func (p *plan) addSpare(j *allocation) bool {
 	return false
 }
 
-// retryIdle lets a job that could be faster try idle machines again with which it has had problems.
+// retryIdle gives a job all idle machines that fit, if they would make it faster, even though it has had
+// problems with them.
 func (p *plan) retryIdle(j *allocation) {
 	var idle []*slot
 	all := capacity{}
 	for _, m := range p.machines {
-		if m.holder == nil && j.Fits(m.Hardware) {
+		switch {
+		case m.holder == j:
+			all = all.add(1, m.Hardware)
+		case m.holder == nil && j.Fits(m.Hardware):
 			idle = append(idle, m)
-		} else if m.holder != j {
-			continue
+			all = all.add(1, m.Hardware)
 		}
-		all = all.add(1, m.Hardware)
 	}
+
 	if j.healthy.nodes < j.MaxNodes && j.rounds(all) < j.rounds(j.healthy) {
 		for _, m := range idle {
 			p.move(m, j)

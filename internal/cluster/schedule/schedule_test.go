@@ -1,6 +1,7 @@
 package schedule
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -13,7 +14,8 @@ import (
 
 var a10 = Hardware{Kind: "cuda NVIDIA A10G", Nodes: 1, Devices: 1, Memory: 16e9, DeviceMemory: 24e9}
 
-// cluster has a job of 8 lanes for each letter of jobs, and a machine for each letter of machines: its job, or a dot.
+// cluster returns a cluster with a job of 8 lanes for each letter of jobs, and a machine for each character of
+// machines. That character is the machine's job, or a dot if it is idle.
 // Ann owns a, b and c, and Bob the others.
 func cluster(jobs, machines string) Cluster {
 	c := Cluster{Usage: map[string]float64{}}
@@ -24,6 +26,7 @@ func cluster(jobs, machines string) Cluster {
 		}
 		c.Jobs = append(c.Jobs, j)
 	}
+
 	for i, id := range machines {
 		c.Machines = append(c.Machines, Machine{
 			ID: job.NodeID(fmt.Sprint(i)), Hardware: a10, Job: job.ID(strings.Trim(string(id), ".")), For: time.Hour, Trains: id != '.',
@@ -48,6 +51,7 @@ func TestNext(t *testing.T) {
 	problem := func(p Problem) change {
 		return func(c *Cluster) { c.Jobs[0].Problems = map[job.NodeID]Problem{"0": p} }
 	}
+
 	for _, tt := range []struct {
 		name, jobs, before, want string
 		changes                  []change
@@ -94,9 +98,10 @@ func TestNext(t *testing.T) {
 		for _, change := range tt.changes {
 			change(&c)
 		}
+
 		got := ""
 		for _, id := range Next(c) {
-			got += string(max(id, "."))
+			got += string(cmp.Or(id, "."))
 		}
 		if got != tt.want {
 			t.Errorf("%s: %s became %s, want %s", tt.name, tt.before, got, tt.want)
@@ -111,15 +116,20 @@ func TestSchedulesSettle(t *testing.T) {
 		c := cluster("axbycz"[:1+r.IntN(6)], strings.Repeat(".", 1+r.IntN(12)))
 		for i := range c.Jobs {
 			j := &c.Jobs[i]
-			j.Owner, j.Priority, j.Waited = fmt.Sprint(r.IntN(3)), r.IntN(4)/3, time.Duration(r.IntN(90))*time.Minute
-			j.MinNodes, j.MaxNodes = 1+r.IntN(4), 4+r.IntN(5)
+			j.Owner = fmt.Sprint(r.IntN(3))
+			j.Priority = r.IntN(4) / 3
+			j.Waited = time.Duration(r.IntN(90)) * time.Minute
+			j.MinNodes = 1 + r.IntN(4)
+			j.MaxNodes = 4 + r.IntN(5)
 			j.Problems = map[job.NodeID]Problem{job.NodeID(fmt.Sprint(r.IntN(12))): Problem(r.IntN(3))}
 			c.Usage[j.Owner] = r.Float64()
 		}
 		for i := range c.Machines {
-			c.Machines[i].Job, c.Machines[i].Devices = c.Jobs[r.IntN(len(c.Jobs))].ID, 1+r.IntN(4)/3
+			c.Machines[i].Job = c.Jobs[r.IntN(len(c.Jobs))].ID
+			c.Machines[i].Devices = 1 + r.IntN(4)/3
 			c.Machines[i].Unreliable = r.IntN(6) == 0
 		}
+
 		for round := 0; follow(&c); round++ {
 			if round > 4 {
 				t.Fatalf("seed %d: machines still move, from %v to %q, for %+v", seed, c.Machines, Next(c), c.Jobs)
@@ -150,14 +160,16 @@ func TestWanted(t *testing.T) {
 	c.Jobs[1].DeviceKind = "H100"
 	c.Jobs[1].MinNodes = 2
 	c.Jobs[2].Memory.Host = 1e12
-	if got := Wanted(c.Jobs, nil); !maps.Equal(got, map[string]int{AnyPool: 2, "H100": 2}) {
+	if got := Wanted(c.Jobs, nil); !maps.Equal(got, map[string]int{anyPool: 2, "H100": 2}) {
 		t.Errorf("without machines: %v", got)
 	}
+
 	large := a10
 	large.Devices = 4
-	if got := Wanted(c.Jobs, []Hardware{large}); !maps.Equal(got, map[string]int{AnyPool: 0, "H100": 2, a10.Kind: 2}) {
+	if got := Wanted(c.Jobs, []Hardware{large}); !maps.Equal(got, map[string]int{anyPool: 0, "H100": 2, a10.Kind: 2}) {
 		t.Errorf("with machines of four GPUs: %v", got)
 	}
+
 	for i, want := range map[int]string{1: `"H100"; the cluster has: cuda NVIDIA A10G`, 2: "1.0 TB of memory"} {
 		if got := c.WhyQueued(c.Jobs[i]); !strings.Contains(got, want) {
 			t.Errorf("job %d waits because %s", i, got)
@@ -165,7 +177,7 @@ func TestWanted(t *testing.T) {
 	}
 }
 
-// The longest queue, on a full cluster of 128 machines.
+// BenchmarkNext schedules the longest queue on a full cluster of 128 machines.
 func BenchmarkNext(b *testing.B) {
 	c := cluster(strings.Repeat("ax", 250), strings.Repeat(".", 128))
 	for i := range c.Jobs {
