@@ -1,18 +1,10 @@
 // Package backup keeps a copy of a permanent cluster's ledger in the object store.
 //
-// # How
+// The leader writes a backup after each request of a user, and removes the older backups. It signs each one with
+// the key of its certificate. checkpoint/FORMAT.md#backups-of-the-ledger specifies the object.
 //
-// The leader writes a backup after each request of a user, and removes its older ones. It signs each with the key of its
-// certificate. checkpoint/FORMAT.md#backups-of-the-ledger specifies the object.
-//
-// # Failure
-//
-// Users can write to the store. They cannot forge a backup, but they can delete one, or put an older one back. So a recovery shows
-// the backup's age.
-//
-// # Who decides
-//
-// An administrator decides to recover the ledger; see package coordinator.
+// Users can write to the store. They cannot forge a backup, but they can delete one, or put an older one back.
+// A recovery (see package coordinator) therefore shows the backup's age to the administrator.
 package backup
 
 import (
@@ -36,7 +28,7 @@ const prefix = "_ledger/"
 // Backup is a ledger's state at some time.
 type Backup struct {
 	State  ledger.State
-	Time   time.Time // by the writer's wall clock
+	Time   time.Time // time of writing, by the writer's wall clock
 	Signer pki.Name  // zero in a cluster without certificates
 }
 
@@ -61,7 +53,7 @@ func List(ctx context.Context, store objstore.Store) (keys []string, err error) 
 	return keys, err
 }
 
-// Replaces reports whether a new backup of a state makes the one under a key unnecessary.
+// Replaces reports whether a new backup of state supersedes the backup with the given key.
 func Replaces(state ledger.State, key string) bool {
 	return strings.HasPrefix(key, prefix+state.ID+"-") || slices.Contains(state.Superseded, key)
 }
@@ -98,7 +90,8 @@ func encode(id *pki.Identity, state ledger.State) ([]byte, error) {
 	return json.Marshal(e)
 }
 
-// Read returns a backup that a coordinator of id's cluster has signed. If id is nil, it returns only an unsigned one.
+// Read reads a backup, and verifies that a coordinator of id's cluster has signed it. If id is nil, the backup
+// must be unsigned.
 func Read(ctx context.Context, store objstore.Store, id *pki.Identity, key string) (Backup, error) {
 	data, _, err := objstore.ReadAll(ctx, store, key)
 	if err != nil {

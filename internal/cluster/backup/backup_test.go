@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 
 	"carillon/cluster/ledger"
@@ -30,8 +31,8 @@ func TestOnlyACoordinatorCanWriteABackup(t *testing.T) {
 	if err != nil || b.Signer.Name != "c1" || !slices.Equal(b.State.Revoked, state.Revoked) {
 		t.Errorf("a genuine backup gives %+v, %v", b, err)
 	}
-	if _, err := decode(nil, genuine); err == nil {
-		t.Error("a signed backup is accepted without a check")
+	if _, err := decode(nil, genuine); err == nil || !strings.Contains(err.Error(), "no certificate to verify it with") {
+		t.Errorf("a signed backup without a certificate to check it: %v", err)
 	}
 
 	for name, forged := range map[string][]byte{
@@ -41,8 +42,8 @@ func TestOnlyACoordinatorCanWriteABackup(t *testing.T) {
 		"another CA's": mustEncode(t, pkitest.New(t).Identity(t, "coordinator/c1")),
 		"changed":      bytes.Replace(genuine, []byte("user/bob"), []byte("user/eve"), 1),
 	} {
-		if _, err := decode(reader, forged); err == nil {
-			t.Errorf("%s: it is accepted", name)
+		if _, err := decode(reader, forged); err == nil || !strings.Contains(err.Error(), "no coordinator of this cluster has signed it") {
+			t.Errorf("%s: %v, want a refusal of the signature", name, err)
 		}
 	}
 }
