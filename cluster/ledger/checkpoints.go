@@ -10,8 +10,8 @@ import (
 
 // This file applies the entries about a job's checkpoints.
 
-// applyEval adds an evaluation. Nodes that go back to a checkpoint repeat some, which
-// are void.
+// applyEval records an evaluation. Nodes that go back to a checkpoint repeat some evaluations, and these
+// repetitions are void.
 func (j *Job) applyEval(e checkpoint.Eval) error {
 	if e.Step <= j.BestSoFar.Step {
 		return fmt.Errorf("evaluation of step %d, but step %d is already evaluated: %w", e.Step, j.BestSoFar.Step, ErrVoid)
@@ -23,10 +23,16 @@ func (j *Job) applyEval(e checkpoint.Eval) error {
 // Follows reports whether c may become complete after last, which may be nil: it is from a later
 // step, has the evaluation that last lacks, or replaces chunks that are lost.
 func (c *Checkpoint) Follows(last *Checkpoint) bool {
-	if last == nil || c.Step != last.Step {
-		return last == nil || c.Step > last.Step
+	if last == nil {
+		return true
 	}
-	return last.EvalDue && !c.EvalDue || c.Replaces && c.Digest == last.Digest && !slices.Equal(c.Chunks, last.Chunks)
+	if c.Step != last.Step {
+		return c.Step > last.Step
+	}
+
+	addsEval := last.EvalDue && !c.EvalDue
+	replacesChunks := c.Replaces && c.Digest == last.Digest && !slices.Equal(c.Chunks, last.Chunks)
+	return addsEval || replacesChunks
 }
 
 // applyCheckpoint records a complete checkpoint. An older one, or one of another
@@ -40,13 +46,15 @@ func (j *Job) applyCheckpoint(c Checkpoint) error {
 	case slices.Contains(j.Removed, c.Name):
 		return fmt.Errorf("checkpoint %s was removed: %w", c.Name, ErrVoid)
 	}
-	if v := &j.BestSoFar; v.Step > 0 {
-		if v.Best.Step == c.Step {
-			v.Name = c.Name
+
+	if j.BestSoFar.Step > 0 {
+		if j.BestSoFar.Best.Step == c.Step {
+			j.BestSoFar.Name = c.Name
 		}
-		now := *v
-		c.BestSoFar = &now
+		best := j.BestSoFar
+		c.BestSoFar = &best
 	}
+
 	c.Mixed = j.Mixed
 	j.LastCheckpoint = &c
 	return nil
@@ -63,30 +71,42 @@ func (j *Job) remove(names []string) error {
 			return fmt.Errorf("remove checkpoint %s: it has the best state: %w", n, ErrVoid)
 		}
 	}
+
 	removed := slices.Concat(j.Removed, names)
 	slices.Sort(removed)
 	removed = slices.Compact(removed)
-	j.Removed = removed[max(0, len(removed)-maxRemoved):] // older ones cannot follow the last checkpoint
+
+	// Older names can be forgotten, because their checkpoints cannot follow the last one anyway.
+	j.Removed = removed[max(0, len(removed)-maxRemoved):]
 	return nil
 }
 
-// claim makes the job continue from what HEAD names.
+// claim makes the job continue from the checkpoint that HEAD names.
 func (j *Job) claim(c Claim) error {
-	if c.Incarnation == 0 || j.Incarnation != 0 && !c.Moved || c.Incarnation < j.Incarnation {
+	isRepeated := j.Incarnation != 0 && !c.Moved
+	if c.Incarnation == 0 || isRepeated || c.Incarnation < j.Incarnation {
 		return fmt.Errorf("claim incarnation %d: the ledger has incarnation %d: %w", c.Incarnation, j.Incarnation, ErrVoid)
 	}
-	if last := j.LastCheckpoint; last != nil && c.Generation > j.Generation && c.Step < last.Step {
+
+	last := j.LastCheckpoint
+	losesCheckpoint := last != nil && c.Generation > j.Generation && c.Step < last.Step
+	if losesCheckpoint {
 		j.WentBack = fmt.Sprintf("the job WENT BACK from the checkpoint of step %d to step %d (%s): %d STEPS ARE LOST and will be repeated",
 			last.Step, c.Step, cmp.Or(c.Reason, "HEAD was moved"), last.Step-c.Step)
 	} else if c.Reason != "" {
 		j.WentBack = fmt.Sprintf("the job WENT BACK to step %d (%s): the steps since then will be repeated", c.Step, c.Reason)
 	}
-	if c.Fingerprint != "" && c.Fingerprint != j.Fingerprint.Hash || c.Name == "" && !c.Moved && j.Submission != "" {
+
+	hasOtherFingerprint := c.Fingerprint != "" && c.Fingerprint != j.Fingerprint.Hash
+	startsFromScratch := c.Name == "" && !c.Moved && j.Submission != ""
+	if hasOtherFingerprint || startsFromScratch {
 		j.Fingerprint = Fingerprint{Hash: c.Fingerprint}
 	}
+
 	j.Incarnation = c.Incarnation
 	j.Generation = c.Generation
-	j.Mixed = c.Mixed || j.Mixed && c.Moved
+	j.Mixed = c.Mixed || (j.Mixed && c.Moved)
+
 	j.LastCheckpoint = nil
 	j.BestSoFar = checkpoint.BestSoFar{}
 	if c.Name != "" {

@@ -11,8 +11,8 @@ import (
 type Redeem struct {
 	Token   string `json:"token"` // the token's id
 	Machine string `json:"machine"`
-	Request string `json:"request"` // SHA-256 of its name and signing request; a repeated request is not counted
-	Uses    int    `json:"uses"`    // how many machines may use it
+	Request string `json:"request"` // SHA-256 of the machine's name and signing request; a repeated request is not counted
+	Uses    int    `json:"uses"`    // how many machines may use the token
 }
 
 // Revoke says that the certificates of a name are refused permanently.
@@ -20,15 +20,15 @@ type Revoke struct {
 	Name string `json:"name"` // role/name
 }
 
-// UsedToken is a join token that machines have used. It is never forgotten: a leader whose
-// clock is ahead would take it for expired, and its uses would later be counted from 0.
+// UsedToken is a join token that machines have used. It is kept even after its expiry. Otherwise a leader whose
+// clock is ahead could drop a valid token, and its uses would be counted from 0 again.
 type UsedToken struct {
 	Machines []string `json:"machines"`
 	Requests []string `json:"requests"`
 }
 
-// applyCluster applies an entry about the cluster; is reports whether e is one.
-func (s *State) applyCluster(e Entry) (is bool, err error) {
+// applyCluster applies e if it is about the cluster, and reports whether it is.
+func (s *State) applyCluster(e Entry) (isAboutCluster bool, err error) {
 	switch {
 	case e.Redeem != nil:
 		return true, s.redeem(*e.Redeem)
@@ -64,8 +64,12 @@ func (s *State) redeem(r Redeem) error {
 	if len(used.Machines) >= r.Uses {
 		return fmt.Errorf("the token was used by %d machines (%v), its maximum: %w", len(used.Machines), used.Machines, ErrVoid)
 	}
+
 	tokens := copyOf(s.Tokens)
-	tokens[r.Token] = UsedToken{Machines: append(slices.Clip(used.Machines), r.Machine), Requests: append(slices.Clip(used.Requests), r.Request)}
+	tokens[r.Token] = UsedToken{
+		Machines: append(slices.Clip(used.Machines), r.Machine),
+		Requests: append(slices.Clip(used.Requests), r.Request),
+	}
 	s.Tokens = tokens
 	return nil
 }

@@ -9,8 +9,8 @@ import (
 	wal "github.com/hashicorp/raft-wal"
 )
 
-// disk is raft's log and votes. It knows whether they can be written, because raft does not
-// notice a disk that hangs, and does not tell that a follower's is full.
+// disk stores raft's log and votes, and monitors the writes. Raft itself does not notice a disk that hangs, and
+// does not report that the disk of a follower is full.
 type disk struct {
 	*wal.WAL
 	beforeWrite func() error // see Config
@@ -25,8 +25,8 @@ var (
 	_ raft.StableStore = (*disk)(nil)
 )
 
-// checkLog reads the whole log before its voter can vote: raft panics if it cannot read an entry, and another version may have
-// written them. The log is short, because snapshots replace its beginning.
+// checkLog reads the whole log before the voter starts. Another version may have written the entries, and raft
+// panics if it cannot read one. The log is short, because snapshots replace its beginning.
 func checkLog(log raft.LogStore) error { return readLog(log, 0, func(Entry) {}) }
 
 // readLog calls visit with the entries after an index.
@@ -63,6 +63,7 @@ func readLog(log raft.LogStore, after uint64, visit func(Entry)) error {
 func (l *Ledger) DiskError(patience time.Duration) error {
 	l.disk.mu.Lock()
 	defer l.disk.mu.Unlock()
+
 	if d := l.disk; !d.began.IsZero() && time.Since(d.began) > patience {
 		return fmt.Errorf("its disk has not answered for %v", time.Since(d.began).Round(time.Second))
 	}
@@ -74,7 +75,7 @@ func (l *Ledger) DiskError(patience time.Duration) error {
 
 // StoreLogs appends entries to the log.
 func (d *disk) StoreLogs(logs []*raft.Log) error {
-	err := d.watch(func() error {
+	err := d.monitor(func() error {
 		if d.beforeWrite != nil {
 			if err := d.beforeWrite(); err != nil {
 				return err
@@ -82,6 +83,7 @@ func (d *disk) StoreLogs(logs []*raft.Log) error {
 		}
 		return d.WAL.StoreLogs(logs)
 	})
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.err = err
@@ -90,16 +92,16 @@ func (d *disk) StoreLogs(logs []*raft.Log) error {
 
 // Set stores a value, such as whom this voter has voted for.
 func (d *disk) Set(key, value []byte) error {
-	return d.watch(func() error { return d.WAL.Set(key, value) })
+	return d.monitor(func() error { return d.WAL.Set(key, value) })
 }
 
 // SetUint64 stores a number, such as the term.
 func (d *disk) SetUint64(key []byte, value uint64) error {
-	return d.watch(func() error { return d.WAL.SetUint64(key, value) })
+	return d.monitor(func() error { return d.WAL.SetUint64(key, value) })
 }
 
-// watch notes when a write begins and that it has ended.
-func (d *disk) watch(write func() error) error {
+// monitor calls write, and records for DiskError that a write is in progress.
+func (d *disk) monitor(write func() error) error {
 	d.setBegan(time.Now())
 	defer d.setBegan(time.Time{})
 	return write()

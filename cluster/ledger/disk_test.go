@@ -28,16 +28,18 @@ func TestLogCanBeReadAfterItsEndWasReplaced(t *testing.T) {
 	if err := l.raft.Shutdown().Error(); err != nil {
 		t.Fatal(err)
 	}
+
 	last, err := l.log.LastIndex()
-	if err == nil {
-		err = l.disk.StoreLogs([]*raft.Log{{Index: last + 1, Term: 1, Type: raft.LogNoop}})
-	}
-	if err == nil {
-		err = l.disk.DeleteRange(last+1, last+1)
-	}
 	if err != nil {
 		t.Fatal(err)
 	}
+	if err := l.disk.StoreLogs([]*raft.Log{{Index: last + 1, Term: 1, Type: raft.LogNoop}}); err != nil {
+		t.Fatal(err)
+	}
+	if err := l.disk.DeleteRange(last+1, last+1); err != nil {
+		t.Fatal(err)
+	}
+
 	l.Close()
 	again, err := singleVoter(t, dir)
 	if err != nil {
@@ -53,6 +55,7 @@ func TestCheckLog(t *testing.T) {
 	if err := checkLog(log); err != nil {
 		t.Errorf("an empty log: %v", err)
 	}
+
 	if err := log.StoreLogs([]*raft.Log{{Type: raft.LogNoop, Index: 3}, {Type: raft.LogNoop, Index: 4}, {Index: 6}}); err != nil {
 		t.Fatal(err)
 	}

@@ -21,20 +21,22 @@ const Version = 4
 // set.
 type Entry struct {
 	Version int       `json:"version"`
-	Time    time.Time `json:"time"`           // by the proposer's wall clock, only for display
+	Time    time.Time `json:"time"`           // the proposer's wall clock, only for display
 	Clock   time.Time `json:"clock,omitzero"` // see State.Clock
 	Job     job.ID    `json:"job"`
+
 	// Submission is the job's submission when the leader decided; the entry is void for a later one.
 	// It is "" in a user's entries.
 	Submission string `json:"submission,omitempty"`
-	// Generation is the job's generation when the leader decided on an Eval or an End. They are void for a later one.
+	// Generation is the job's generation when the leader decided. An Eval or an End is void in a later generation.
 	Generation uint64 `json:"generation,omitempty"`
+
 	// User has asked for the entry, and Action describes it in the audit log.
 	User   string `json:"user,omitempty"`
 	Action string `json:"action,omitempty"`
-	// Ledger is a random id. The first one becomes State.ID.
+	// Ledger is a random id. The first entry that has one sets State.ID.
 	Ledger string `json:"ledger,omitempty"`
-	// Admin says that User is an administrator, whom no limit binds.
+	// Admin says that User is an administrator, to whom no limit applies.
 	Admin bool `json:"admin,omitempty"`
 
 	Submit      *Submit          `json:"submit,omitempty"`
@@ -53,10 +55,10 @@ type Entry struct {
 	End         *End             `json:"end,omitempty"`
 	Forget      *Forget          `json:"forget,omitempty"`
 
-	// Withdrawn, with End, has the ids of the strikes that were the fault of the job, and not of their machines.
+	// Withdrawn accompanies End. It lists the strikes that were the fault of the job, and not of their machines.
 	Withdrawn []job.NodeID `json:"withdrawn,omitempty"`
 
-	// These are about the cluster, and need no Job.
+	// These entries are about the cluster, and need no Job.
 	Note      *struct{}     `json:"note,omitempty"` // only advances the clock, and adds Action to the audit log
 	Redeem    *Redeem       `json:"redeem,omitempty"`
 	Revoke    *Revoke       `json:"revoke,omitempty"`
@@ -77,10 +79,11 @@ type Submit struct {
 	Store    string          `json:"store,omitempty"`
 	Model    string          `json:"model,omitempty"` // hash of the base model in the store
 	Drills   []job.Drill     `json:"drills,omitempty"`
-	Ledger   string          `json:"ledger,omitempty"`    // a random id: Job.Submission
-	NewSteps bool            `json:"new_steps,omitempty"` // the job has ended, and Steps replaces its number of steps
+	Ledger   string          `json:"ledger,omitempty"`    // a random id that becomes Job.Submission
+	NewSteps bool            `json:"new_steps,omitempty"` // whether Steps replaces the number of steps of a job that has ended
 
-	Scheduling job.Scheduling `json:"scheduling,omitzero"` // of a new or reopened job
+	// Scheduling applies only to a new or reopened job.
+	Scheduling job.Scheduling `json:"scheduling,omitzero"`
 }
 
 // Update changes a job's scheduling. Fields that are nil keep their values.
@@ -90,36 +93,41 @@ type Update struct {
 	TimeLimit *time.Duration `json:"time_limit,omitempty"`
 }
 
-// Claim says that HEAD belongs to this ledger, and what it names. The job continues from
+// Claim says that HEAD belongs to this ledger, and which checkpoint it names. The job continues from
 // there (cluster/PROTOCOL.md#the-ledger-follows-head).
 type Claim struct {
-	Incarnation uint32                `json:"incarnation"`
-	Generation  uint64                `json:"generation"`
-	Name        string                `json:"name,omitempty"` // the checkpoint's name; "": nothing is saved
-	Step        uint64                `json:"step,omitempty"`
-	BestSoFar   *checkpoint.BestSoFar `json:"best_so_far,omitempty"` // this and the next three: from its manifest
+	Incarnation uint32 `json:"incarnation"`
+	Generation  uint64 `json:"generation"`
+	Name        string `json:"name,omitempty"` // the checkpoint's name; "": nothing is saved
+	Step        uint64 `json:"step,omitempty"`
+
+	// These fields come from the checkpoint's manifest.
+	BestSoFar   *checkpoint.BestSoFar `json:"best_so_far,omitempty"`
 	EvalDue     bool                  `json:"evaluation_due,omitempty"`
 	Fingerprint string                `json:"fingerprint,omitempty"`
 	Mixed       bool                  `json:"mixed,omitempty"`
-	Moved       bool                  `json:"moved,omitempty"`  // this ledger has claimed HEAD before, but must continue from there again
-	Reason      string                `json:"reason,omitempty"` // why HEAD has gone back, if this leader knows
+
+	// Moved says that this ledger has claimed HEAD before, and that the job must continue from HEAD again.
+	Moved bool `json:"moved,omitempty"`
+	// Reason says why HEAD has gone back, if this leader knows.
+	Reason string `json:"reason,omitempty"`
 }
 
 // Fingerprint is the backend fingerprint that all nodes of the job must have.
 type Fingerprint struct {
 	Hash string     `json:"hash"` // hex
-	Node job.NodeID `json:"node"` // the first node that reported it; "": it is from a checkpoint
+	Node job.NodeID `json:"node"` // the first node that reported the fingerprint; empty if it comes from a checkpoint
 	Host string     `json:"host"`
-	Kind string     `json:"kind,omitempty"` // of that node's devices
+	Kind string     `json:"kind,omitempty"` // the kind of that node's devices
 }
 
-// Mix says that a node with another fingerprint is about to train, as the recipe's mixed allows.
+// Mix says that a node with another fingerprint is about to train, which the recipe allows with mixed: true.
 type Mix struct{}
 
 // Checkpoint says that all chunks of a state are stored. It has all that the manifest
 // needs, so that any later leader can write it.
 type Checkpoint struct {
-	Name       string             `json:"name"` // in the store
+	Name       string             `json:"name"` // name in the store
 	Generation uint64             `json:"generation"`
 	Step       uint64             `json:"step"`
 	Digest     string             `json:"digest"` // the state's digest, in hex
@@ -128,7 +136,9 @@ type Checkpoint struct {
 	Chunks     []checkpoint.Chunk `json:"chunks"` // in order
 	Eval       *checkpoint.Eval   `json:"eval,omitempty"`
 	EvalDue    bool               `json:"evaluation_due,omitempty"` // see checkpoint.Manifest
-	Replaces   bool               `json:"replaces,omitempty"`       // the last one, of the same state, some of whose chunks cannot be found
+
+	// Replaces says that the last checkpoint has the same state, but has lost some of its chunks.
+	Replaces bool `json:"replaces,omitempty"`
 
 	// These are the job's values when the checkpoint became complete. Apply sets them.
 	BestSoFar *checkpoint.BestSoFar `json:"best_so_far,omitempty"`
@@ -149,16 +159,16 @@ type Stop struct {
 // AllLeave is the reason of a Stop that only suspends a cluster's job.
 const AllLeave = "every node is leaving"
 
-// Suspend says that a job is saved and that it has no nodes. It continues when others come.
+// Suspend says that a job is saved and that it has no nodes. It continues when new nodes come.
 type Suspend struct{}
 
 // End says that a job is over. At most one of Paused, Stopped and Error is set.
 type End struct {
 	Step      uint64       `json:"step,omitempty"`       // the last checkpoint's step
 	Paused    bool         `json:"paused,omitempty"`     // Step is the recipe's PauseAfter, and steps are left
-	Stopped   string       `json:"stopped,omitempty"`    // why it was stopped before it was complete
-	Error     string       `json:"error,omitempty"`      // why it has failed
-	ErrorCode errcode.Code `json:"error_code,omitempty"` // of Error
+	Stopped   string       `json:"stopped,omitempty"`    // why the job was stopped before it was complete
+	Error     string       `json:"error,omitempty"`      // why the job has failed
+	ErrorCode errcode.Code `json:"error_code,omitempty"` // the code of Error
 }
 
 // State returns the state in which the job has ended.
@@ -182,7 +192,7 @@ func (e End) Err() error {
 	return errcode.New(e.ErrorCode, e.Error)
 }
 
-// Forget takes an ended job off the list. A later job of its name is a new one.
+// Forget takes an ended job off the list. A later submission with the same name creates a new job.
 type Forget struct{}
 
 // Encode returns the entry's bytes for the log.
@@ -191,7 +201,7 @@ func (e Entry) Encode() ([]byte, error) {
 	return json.Marshal(e)
 }
 
-// Decode is the inverse of Encode. It refuses what this program does not know.
+// Decode parses an entry of the log. It refuses other versions and unknown fields.
 func Decode(data []byte) (e Entry, err error) {
 	if err := decodeKnown(data, &e); err != nil {
 		return Entry{}, fmt.Errorf("ledger entry: %w", err)
@@ -203,7 +213,7 @@ func Decode(data []byte) (e Entry, err error) {
 var ErrOtherVersion = errors.New("another version of carillon wrote this; install the version that the other coordinators run, " +
 	"or upgrade them all as docs/cluster/setup.md#upgrading says")
 
-// decodeKnown decodes JSON of this version, all of whose fields are known.
+// decodeKnown decodes JSON. It returns ErrOtherVersion if the version differs or a field is unknown.
 func decodeKnown(data []byte, to any) error {
 	var header struct{ Version int }
 	if err := json.Unmarshal(data, &header); err != nil {
@@ -212,6 +222,7 @@ func decodeKnown(data []byte, to any) error {
 	if header.Version != Version {
 		return fmt.Errorf("it has version %d, and this program reads %d: %w", header.Version, Version, ErrOtherVersion)
 	}
+
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.DisallowUnknownFields()
 	if err := d.Decode(to); err != nil {

@@ -7,11 +7,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// fsm connects a State to hashicorp/raft. At an entry or a snapshot that it cannot read it
-// stops: if it skipped one, this coordinator would later lead with a state of its own.
+// fsm connects a State to hashicorp/raft. It stops at an entry or a snapshot that it cannot read. If it skipped
+// one, this coordinator could later lead with a state that differs from that of the others.
 type fsm struct {
 	state   atomic.Pointer[State] // replaced at every change, never modified
-	stopped atomic.Pointer[error] // why; nil: it has not
+	stopped atomic.Pointer[error] // why the fsm has stopped, or nil
 	changed func()                // called after every change; must not block
 }
 
@@ -23,14 +23,14 @@ func newFSM(changed func()) *fsm {
 	return f
 }
 
-// stop makes err the reason why no further entry is applied, and no snapshot taken.
+// stop stops the fsm with an error, which it returns. No further entry is applied, and no snapshot is taken.
 func (f *fsm) stop(err error) error {
 	f.stopped.CompareAndSwap(nil, &err)
 	f.changed()
 	return err
 }
 
-// err returns why it has stopped.
+// err returns why the fsm has stopped, or nil.
 func (f *fsm) err() error {
 	if err := f.stopped.Load(); err != nil {
 		return *err
@@ -43,14 +43,17 @@ func (f *fsm) Apply(l *raft.Log) any {
 	if err := f.err(); err != nil {
 		return err
 	}
+
 	e, err := Decode(l.Data)
 	if err != nil {
 		return f.stop(err)
 	}
+
 	next := *f.state.Load()
 	if err := next.Apply(e); err != nil {
 		return err
 	}
+
 	f.state.Store(&next)
 	f.changed()
 	return nil
@@ -66,10 +69,12 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	if err != nil {
 		return err
 	}
+
 	s, err := DecodeState(data)
 	if err != nil {
 		return f.stop(err)
 	}
+
 	f.state.Store(&s)
 	f.changed()
 	return nil
@@ -81,10 +86,12 @@ type snapshot struct{ state State }
 // Persist writes the state.
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	data, err := s.state.Encode()
-	if err == nil {
-		_, err = sink.Write(data)
-	}
 	if err != nil {
+		sink.Cancel()
+		return err
+	}
+
+	if _, err := sink.Write(data); err != nil {
 		sink.Cancel()
 		return err
 	}

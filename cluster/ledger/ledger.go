@@ -24,16 +24,16 @@ import (
 	"carillon/internal/durable"
 )
 
-// The values of Config.ElectionTimeout. Followers miss the leader after one to two times that. Training does not wait for an
-// election; only joins and checkpoints do.
+// These are the usual values of Config.ElectionTimeout. Followers start an election when the leader has been
+// silent for one to two timeouts. Training does not wait for an election; only joins and checkpoints do.
 const (
-	// DefaultElectionTimeout is etcd's. A vote takes six syncs, so it allows disks that need 100 ms for each.
+	// DefaultElectionTimeout is the same as in etcd. A vote takes six syncs, so each sync may take 100 ms.
 	DefaultElectionTimeout = time.Second
 	// LocalElectionTimeout is for voters on one machine, whose first election delays the start of a job.
 	LocalElectionTimeout = 250 * time.Millisecond
 )
 
-// commitTimeout is how much later followers apply an entry, at most.
+// commitTimeout bounds how long after the leader the followers apply an entry.
 const commitTimeout = 10 * time.Millisecond
 
 const (
@@ -56,37 +56,42 @@ var ErrNotLeader = errors.New("this coordinator is not the leader")
 
 // Peer is a voter.
 type Peer struct {
-	ID   string `json:"id"`   // belongs to the voter's directory
+	ID   string `json:"id"`   // A voter keeps its ID as long as it keeps its directory.
 	Addr string `json:"addr"` // host:port of its raft listener
 }
 
 // Config is what a Ledger needs. ID, Dir and Log are required.
 type Config struct {
 	ID       string
-	Peers    []Peer        // the first voters, this one included, in any order; none: the leader adds this one
+	Peers    []Peer        // the first voters in any order, including this one; empty if the leader adds this voter
 	Addr     string        // host:port at which the others reach this voter; "": its address in Peers
 	Listen   string        // host:port; "": Addr
 	Identity *pki.Identity // nil: only on loopback, and nothing is encrypted
-	Dir      string        // used by this voter only, also after a restart
+	Dir      string        // a directory for this voter alone, which it keeps across restarts
 	Log      *slog.Logger
 
 	ElectionTimeout time.Duration // 0: DefaultElectionTimeout
 	Protocol        string        // voters with different values, or different Versions, do not talk to each other
-	Recovered       *State        // with Peers, which is only this voter: the state that a new ledger begins with; nil: an empty one
 
-	BeforeWrite func() error // called before entries are written to the log; nil: nothing. In tests it is a disk that hangs or is full
+	// Recovered is the state with which a new ledger begins, or nil for an empty state. If it is set, Peers must list
+	// only this voter.
+	Recovered *State
+
+	// BeforeWrite, if set, is called before entries are written to the log. Tests use it to simulate a disk that
+	// hangs or is full.
+	BeforeWrite func() error
 }
 
-// Ledger is a voter. It is safe for concurrent use.
+// Ledger is one voter's replica of the State. It is safe for concurrent use.
 type Ledger struct {
 	raft      *raft.Raft
 	fsm       *fsm
 	transport *transport
 	stream    *stream
-	lock      *flock.Flock       // on the directory; without it, opening another voter's log would block forever
-	meta      *metadb.BoltMetaDB // the log's; the log does not close it
+	lock      *flock.Flock       // locks the directory; without it, opening another voter's log would block forever
+	meta      *metadb.BoltMetaDB // the log's metadata, which the log does not close
 	log       *wal.WAL
-	disk      *disk // the same log
+	disk      *disk // wraps log
 	notify    chan bool
 	done      chan struct{}
 	closing   sync.Once
@@ -104,18 +109,21 @@ func Open(cfg Config) (*Ledger, error) {
 	if err := durable.MkdirAll(cfg.logDir(), 0o755); err != nil {
 		return nil, err
 	}
+
 	l := &Ledger{notify: make(chan bool, 16), done: make(chan struct{}), changed: make(chan struct{}, 1)}
 	cfg.ElectionTimeout = cmp.Or(cfg.ElectionTimeout, DefaultElectionTimeout)
 	l.fsm = newFSM(l.signal)
+
 	if err := l.open(cfg, addr); err != nil {
 		if l.raft != nil {
 			err = errors.Join(err, l.raft.Shutdown().Error())
 		}
 		l.release()
-		err = cmp.Or(l.fsm.err(), err) // raft does not say why a snapshot cannot be read
+		err = cmp.Or(l.fsm.err(), err) // Raft's own error does not say why a snapshot cannot be read.
 		return nil, fmt.Errorf("open ledger in %s: %w", cfg.Dir, err)
 	}
-	go l.watchLeadership()
+
+	go l.followLeadership()
 	return l, nil
 }
 
@@ -127,22 +135,28 @@ func (c Config) check() (addr string, err error) {
 			addr = cmp.Or(addr, p.Addr)
 		}
 	}
+
 	switch {
 	case len(c.Peers) > 0 && len(c.Peers)%2 == 0:
 		return "", fmt.Errorf("%d coordinators: expected 1, or 3 (of which one may fail), or 5", len(c.Peers))
 	case len(c.Peers) > 0 && !slices.ContainsFunc(c.Peers, func(p Peer) bool { return p.ID == c.ID }):
 		return "", fmt.Errorf("coordinator %q is not among its peers %v", c.ID, c.Peers)
 	}
+
 	for _, a := range append([]string{addr, cmp.Or(c.Listen, addr)}, addrs(c.Peers)...) {
 		host, _, err := net.SplitHostPort(a)
 		if err != nil {
 			return "", fmt.Errorf("raft address of coordinator %s: %w", c.ID, err)
 		}
-		if ip := net.ParseIP(host); c.Identity == nil && host != "localhost" && (ip == nil || !ip.IsLoopback()) {
+
+		ip := net.ParseIP(host)
+		isLoopback := host == "localhost" || (ip != nil && ip.IsLoopback())
+		if c.Identity == nil && !isLoopback {
 			return "", fmt.Errorf("raft address %s is not on loopback, so coordinator %s needs a certificate: "+
 				"create one with carillon cluster ca issue, or use 127.0.0.1", a, c.ID)
 		}
 	}
+
 	return addr, nil
 }
 
@@ -153,16 +167,18 @@ func addrs(peers []Peer) (a []string) {
 	return a
 }
 
+// open opens the log, the snapshots and the listener, and starts raft. After an error, the caller must call release.
 func (l *Ledger) open(cfg Config, addr string) (err error) {
-	out := logWriter{log: cfg.Log}
 	if l.lock, err = lockDir(cfg.Dir); err != nil {
 		return err
 	}
+
 	l.meta = &metadb.BoltMetaDB{}
 	l.log, err = wal.Open(cfg.logDir(), wal.WithMetaStore(l.meta), wal.WithSegmentSize(segmentSize), wal.WithLogger(nullLogger()))
 	if err != nil {
 		return err
 	}
+
 	err = checkLog(l.log)
 	if errors.Is(err, ErrOtherVersion) {
 		return err
@@ -171,12 +187,14 @@ func (l *Ledger) open(cfg Config, addr string) (err error) {
 		return fmt.Errorf("the log is damaged: %w; if a majority of the coordinators runs, start this one with an empty directory: "+
 			"it joins them as a new one", err)
 	}
+
 	l.disk = &disk{WAL: l.log, beforeWrite: cfg.BeforeWrite}
 	snapshots, err := raft.NewFileSnapshotStore(cfg.Dir, 2, io.Discard)
 	if err != nil {
 		return err
 	}
-	// One request at a time: raft 1.8.0 can block forever in the pipeline of a
+
+	// Only one request is in flight at a time: raft 1.8.0 can block forever in the pipeline of a
 	// leader that steps down, and entries are small and few.
 	tc := &raft.NetworkTransportConfig{MaxPool: maxPool, MaxRPCsInFlight: 1, Timeout: dialTimeout, Logger: nullLogger()}
 	if l.stream, err = listen(cmp.Or(cfg.Listen, addr), addr, cfg.Identity); err != nil {
@@ -185,7 +203,8 @@ func (l *Ledger) open(cfg Config, addr string) (err error) {
 	l.stream.preamble = sha256.Sum256(fmt.Appendf(nil, "%d %s", Version, cfg.Protocol))
 	tc.Stream = l.stream
 	l.transport = &transport{NetworkTransport: raft.NewNetworkTransportWithConfig(tc)}
-	rc := cfg.raft(out, l.notify)
+
+	rc := cfg.raft(logWriter{log: cfg.Log}, l.notify)
 	hasState, err := raft.HasExistingState(l.log, l.log, snapshots)
 	if err != nil {
 		return err
@@ -207,17 +226,18 @@ func (l *Ledger) open(cfg Config, addr string) (err error) {
 	return durable.WriteFile(filepath.Join(cfg.Dir, voterFile), []byte(cfg.ID), 0o644)
 }
 
-// voterFile marks the directory of a voter that has started, and holds its ID. (The log's files
-// are there before that.)
+// voterFile marks the directory of a voter that has started, and holds its ID. The log's files cannot serve as
+// the mark, because they are created before the start.
 const voterFile = "voter"
 
 // lockDir locks the directory against other processes.
 func lockDir(dir string) (*flock.Flock, error) {
 	lock := flock.New(filepath.Join(dir, "lock"))
-	switch ok, err := lock.TryLock(); {
-	case err != nil:
+	ok, err := lock.TryLock()
+	if err != nil {
 		return nil, err
-	case !ok:
+	}
+	if !ok {
 		return nil, errors.New("another coordinator is using this directory")
 	}
 	return lock, nil
@@ -230,7 +250,7 @@ func (c Config) raft(out io.Writer, notify chan<- bool) *raft.Config {
 	rc.LocalID = raft.ServerID(c.ID)
 	rc.HeartbeatTimeout = c.ElectionTimeout
 	rc.ElectionTimeout = c.ElectionTimeout
-	rc.LeaderLeaseTimeout = c.ElectionTimeout * 4 / 5 // After it, a leader without a majority steps down.
+	rc.LeaderLeaseTimeout = c.ElectionTimeout * 4 / 5 // A leader without a majority steps down after this time.
 	rc.CommitTimeout = commitTimeout
 	rc.SnapshotThreshold = snapshotThreshold
 	rc.TrailingLogs = snapshotThreshold
@@ -247,13 +267,16 @@ func (c Config) voters() (v raft.Configuration) {
 	return v
 }
 
-// watchLeadership updates term when raft reports a change, until Close. A new leader
+// followLeadership updates term when raft reports a change, until Close. A new leader
 // first applies all entries of its predecessors.
-func (l *Ledger) watchLeadership() {
+func (l *Ledger) followLeadership() {
 	defer close(l.done)
 	for leads := range l.notify {
 		l.term.Store(0)
-		if term := l.raft.CurrentTerm(); leads && l.raft.Barrier(0).Error() == nil && l.raft.CurrentTerm() == term {
+
+		term := l.raft.CurrentTerm()
+		hasCaughtUp := leads && l.raft.Barrier(0).Error() == nil
+		if hasCaughtUp && l.raft.CurrentTerm() == term {
 			l.term.Store(term)
 		}
 		l.signal()
@@ -263,7 +286,7 @@ func (l *Ledger) watchLeadership() {
 func (l *Ledger) signal() {
 	select {
 	case l.changed <- struct{}{}:
-	default: // Watch has one to receive already
+	default: // A signal is already pending.
 	}
 }
 
@@ -271,14 +294,15 @@ func (l *Ledger) signal() {
 func (l *Ledger) CloseRevoked() { l.stream.closeRevoked() }
 
 // Watch returns a channel that receives after the state or the leadership has changed.
-// Changes that are close together are reported once. It is one channel, for one reader.
+// Changes that are close together are reported once. All calls return the same channel, so there can be only one
+// reader.
 func (l *Ledger) Watch() <-chan struct{} { return l.changed }
 
 // State returns the state as this voter has applied it. The caller must not modify it.
 func (l *Ledger) State() State { return *l.fsm.state.Load() }
 
 // Err returns an error if this voter cannot continue, because another version of the program wrote
-// an entry that this one does not know. It votes until Close.
+// an entry that this version cannot read. The voter still votes until Close.
 func (l *Ledger) Err() error { return l.fsm.err() }
 
 // Leader returns the leader's ID, or "" if it is not known.
@@ -305,18 +329,21 @@ func (l *Ledger) VerifyLeader(ctx context.Context, term uint64) bool {
 // Propose adds e to the ledger, and returns when it is applied here. The error is
 // ErrVoid if e does not fit the state, and ErrNotLeader if this voter is not the leader.
 // After ErrNotLeader, or if ctx has ended, e may still be applied later. A leader that
-// is cut off fails within its lease; one whose disk hangs only when ctx ends.
+// is cut off returns an error within its lease. If its disk hangs, Propose returns only when ctx ends.
 func (l *Ledger) Propose(ctx context.Context, e Entry) error {
 	if err := ctx.Err(); err != nil {
 		return context.Cause(ctx)
 	}
+
 	data, err := e.Encode()
 	if err != nil {
 		return fmt.Errorf("encode entry: %w", err)
 	}
-	if _, err := Decode(data); err != nil { // once it is in the log, all coordinators would stop
+	// An unreadable entry in the log would stop all coordinators.
+	if _, err := Decode(data); err != nil {
 		return err
 	}
+
 	f := l.raft.Apply(data, proposeTimeout)
 	if err := awaitUntil(ctx, "propose", f); err != nil {
 		return err
@@ -325,10 +352,12 @@ func (l *Ledger) Propose(ctx context.Context, e Entry) error {
 	return err
 }
 
-// awaitUntil is await, but ends with ctx: raft does not answer while its disk hangs.
+// awaitUntil waits for a future of raft until ctx ends. Raft does not answer while its disk hangs.
 func awaitUntil(ctx context.Context, doing string, f raft.Future) error {
 	done := make(chan error, 1)
-	go func() { done <- await(doing, f) }() // ends when the disk answers, or raft is shut down
+	// The goroutine ends when the disk answers, or raft is shut down.
+	go func() { done <- await(doing, f) }()
+
 	select {
 	case err := <-done:
 		return err
@@ -337,7 +366,7 @@ func awaitUntil(ctx context.Context, doing string, f raft.Future) error {
 	}
 }
 
-// await waits for raft, and returns ErrNotLeader for all errors that mean it.
+// await waits for a future of raft. It turns all errors that mean a lost leadership into ErrNotLeader.
 func await(doing string, f raft.Future) error {
 	switch err := f.Error(); {
 	case err == nil:

@@ -73,6 +73,7 @@ func TestLedgerSurvivesItsLeaderAndARestart(t *testing.T) {
 	for _, e := range initialEntries() {
 		propose(t, ls[first], e)
 	}
+
 	if err := ls[first].Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -106,6 +107,7 @@ func TestProposalToAFollowerAndAVoidOne(t *testing.T) {
 		}
 		return true
 	})
+
 	ctx := t.Context()
 	if err := ls[(at+1)%3].Propose(ctx, complete(initialEntries()[0])); !errors.Is(err, ErrNotLeader) {
 		t.Errorf("a follower answered %v", err)
@@ -113,6 +115,7 @@ func TestProposalToAFollowerAndAVoidOne(t *testing.T) {
 	if err := ls[at].Propose(ctx, complete(Entry{Stop: &Stop{}})); !errors.Is(err, ErrVoid) {
 		t.Errorf("a void entry got %v", err)
 	}
+
 	done, cancel := context.WithCancel(ctx)
 	cancel()
 	if err := ls[at].Propose(done, complete(initialEntries()[0])); !errors.Is(err, context.Canceled) {
@@ -126,6 +129,7 @@ func TestLeaderWithoutAMajorityStepsDown(t *testing.T) {
 	ls := voters(t, peers(t, 3), t.TempDir())
 	at := leader(t, ls)
 	propose(t, ls[at], initialEntries()[0])
+
 	ls[(at+1)%3].Close()
 	ls[(at+2)%3].Close()
 	if err := ls[at].Propose(t.Context(), complete(initialEntries()[1])); !errors.Is(err, ErrNotLeader) {
@@ -146,6 +150,7 @@ func TestOneVoterAndASnapshot(t *testing.T) {
 	for _, e := range initialEntries() {
 		propose(t, ls[0], e)
 	}
+
 	if err := ls[0].raft.Snapshot().Error(); err != nil {
 		t.Fatal(err)
 	}
@@ -154,6 +159,7 @@ func TestOneVoterAndASnapshot(t *testing.T) {
 	default:
 		t.Error("Watch did not report the changes")
 	}
+
 	ls[0].Close()
 	ls = voters(t, ps, dir)
 	leader(t, ls)
@@ -168,6 +174,7 @@ func TestFolderIsForOneVoterAtATime(t *testing.T) {
 	dir := t.TempDir()
 	ls := voters(t, ps, dir)
 	leader(t, ls)
+
 	l, err := Open(Config{ID: "c1", Peers: ps, Dir: filepath.Join(dir, "c1"), Log: slog.New(slog.DiscardHandler)})
 	if err == nil {
 		l.Close()
@@ -184,6 +191,7 @@ func TestOpenRefuses(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer taken.Close()
+
 	for _, tt := range []struct {
 		name, want string
 		id         string

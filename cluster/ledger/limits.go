@@ -13,8 +13,8 @@ import (
 
 // Limits apply to everybody but administrators.
 type Limits struct {
-	Priority int `json:"priority"`  // the highest that a user may give a job
-	OpenJobs int `json:"open_jobs"` // of each owner
+	Priority int `json:"priority"`  // the highest priority that a user may give a job
+	OpenJobs int `json:"open_jobs"` // the most open jobs that an owner may have
 }
 
 // LimitsUpdate changes the Limits. Fields that are nil keep their values.
@@ -25,18 +25,30 @@ type LimitsUpdate struct {
 
 var defaultLimits = Limits{Priority: 0, OpenJobs: 200}
 
-// The last reservedJobs places of the queue are for owners with fewer than fewJobs, so that some large sweeps cannot lock them out.
+// The last reservedJobs places of the queue are for owners with fewer than fewJobs open jobs, so that a few large
+// sweeps cannot lock these owners out.
 const (
 	reservedJobs = 100
 	fewJobs      = 5
 )
 
 // Limits returns the cluster's limits.
-func (s *State) Limits() Limits { return *cmp.Or(s.ChangedLimits, &defaultLimits) }
+func (s *State) Limits() Limits { return valueOr(s.ChangedLimits, defaultLimits) }
+
+// valueOr returns *p, or fallback if p is nil.
+func valueOr[T any](p *T, fallback T) T {
+	if p == nil {
+		return fallback
+	}
+	return *p
+}
 
 func (s *State) changeLimits(u LimitsUpdate) {
 	old := s.Limits()
-	s.ChangedLimits = &Limits{Priority: *cmp.Or(u.Priority, &old.Priority), OpenJobs: *cmp.Or(u.OpenJobs, &old.OpenJobs)}
+	s.ChangedLimits = &Limits{
+		Priority: valueOr(u.Priority, old.Priority),
+		OpenJobs: valueOr(u.OpenJobs, old.OpenJobs),
+	}
 }
 
 // checkAdmission returns an error if a job that an entry creates or reopens may not enter the queue.
@@ -54,7 +66,8 @@ func (s *State) checkAdmission(e Entry, j *Job) error {
 		return fmt.Errorf("the queue is full (%d jobs); submit again when one has ended: %w", MaxOpenJobs, ErrVoid)
 	case e.Admin:
 		return nil
-	case slices.Contains(s.Revoked, pki.Name{Role: pki.User, Name: j.Owner}.String()): // A server may still speak for them.
+	case slices.Contains(s.Revoked, pki.Name{Role: pki.User, Name: j.Owner}.String()):
+		// A revoked user may still send requests through a server.
 		return fmt.Errorf("its owner, %s, is revoked: %w", j.Owner, ErrVoid)
 	case own >= s.Limits().OpenJobs:
 		return fmt.Errorf("%s has %d open jobs, and the limit for an owner is %d; submit again when one has ended: %w",
@@ -87,7 +100,7 @@ func (s *State) checkSize(j *Job) error {
 
 // checkPriority returns an error if a job's owner may not give it a priority.
 func (s *State) checkPriority(priority int, j *Job) error {
-	limit := *cmp.Or(j.Imposed.Priority, new(s.Limits().Priority))
+	limit := valueOr(j.Imposed.Priority, s.Limits().Priority)
 	if priority > limit {
 		return fmt.Errorf("priority %d: expected at most %d; an administrator can raise it with carillon jobs update or jobs limits: %w",
 			priority, limit, ErrVoid)
@@ -105,10 +118,11 @@ func (s *State) checkUpdate(u Update, j *Job) error {
 		return fmt.Errorf("an administrator has limited it to %v, so only an administrator may extend it: %w",
 			*j.Imposed.TimeLimit, ErrVoid)
 	}
+
 	if u.Priority != nil {
 		return s.checkPriority(*u.Priority, j)
 	}
-	if releases { // The limit may have been lowered since.
+	if releases { // The priority limit may have been lowered while the job was held.
 		return s.checkPriority(j.Scheduling.Priority, j)
 	}
 	return nil
@@ -117,7 +131,7 @@ func (s *State) checkUpdate(u Update, j *Job) error {
 // IsHeldByAdmin reports whether the job's owner may not release it.
 func (j *Job) IsHeldByAdmin() bool { return j.Imposed.Held != nil && *j.Imposed.Held }
 
-// exceedsTimeLimit reports whether a time limit is longer than an administrator's.
+// exceedsTimeLimit reports whether a time limit is longer than the one that an administrator has imposed.
 func (j *Job) exceedsTimeLimit(limit time.Duration) bool {
 	return j.hasImposedTimeLimit() && (limit == 0 || limit > *j.Imposed.TimeLimit)
 }
@@ -125,18 +139,20 @@ func (j *Job) exceedsTimeLimit(limit time.Duration) bool {
 func (j *Job) hasImposedTimeLimit() bool {
 	return j.Imposed.TimeLimit != nil && *j.Imposed.TimeLimit > 0
 }
+
 func (j *Job) isDemoted() bool { return j.Imposed.Priority != nil && *j.Imposed.Priority <= 0 }
 
-// IsRestricted reports whether the owner would gain something by submitting the job as a new one.
+// IsRestricted reports whether an administrator has held the job, limited its time or lowered its priority. The
+// owner could evade that by submitting the job as a new one.
 func (j *Job) IsRestricted() bool {
 	return j.IsHeldByAdmin() || j.hasImposedTimeLimit() || j.isDemoted()
 }
 
 func (j *Job) update(u Update, byAdmin bool) {
 	s := &j.Scheduling
-	s.Priority = *cmp.Or(u.Priority, &s.Priority)
-	s.Held = *cmp.Or(u.Held, &s.Held)
-	s.TimeLimit = *cmp.Or(u.TimeLimit, &s.TimeLimit)
+	s.Priority = valueOr(u.Priority, s.Priority)
+	s.Held = valueOr(u.Held, s.Held)
+	s.TimeLimit = valueOr(u.TimeLimit, s.TimeLimit)
 
 	if byAdmin {
 		j.Imposed.Priority = cmp.Or(u.Priority, j.Imposed.Priority)
@@ -157,7 +173,7 @@ func (j *Job) keepImposed() {
 	}
 }
 
-// revoke refuses the certificates of a name. If they are a person's, it also holds their jobs.
+// revoke refuses the certificates of a name. If the name belongs to a user, it also holds that user's open jobs.
 func (s *State) revoke(r Revoke) {
 	s.Revoked = append(slices.Clip(s.Revoked), r.Name)
 

@@ -28,16 +28,16 @@ func (s *State) changeInventory(change Inventory) {
 
 // Strike says that a machine has failed while it worked for a job.
 type Strike struct {
-	ID      job.NodeID   `json:"id"`                // of the node that has failed; for a failed start, another unique id
+	ID      job.NodeID   `json:"id"`                // the id of the failed node; for a failed start, another unique id
 	Machine string       `json:"machine"`           // the machine's name
 	Node    string       `json:"node,omitempty"`    // the node's name
 	Agent   job.NodeID   `json:"agent,omitempty"`   // the machine's id, which a restart changes; "": not known
-	Devices []int        `json:"devices,omitempty"` // none: the whole node
-	Step    uint64       `json:"step"`              // the job's last finished one
+	Devices []int        `json:"devices,omitempty"` // the failed devices; empty if the whole node has failed
+	Step    uint64       `json:"step"`              // the job's last finished step
 	Code    errcode.Code `json:"code"`
 	Error   string       `json:"error"`
 
-	// Apply takes these from the entry.
+	// Apply takes these fields from the entry.
 	Submission string    `json:"submission,omitempty"`
 	Clock      time.Time `json:"clock,omitzero"`
 }
@@ -62,7 +62,7 @@ func HasStrike(strikes []Strike, id job.NodeID) bool {
 	return slices.ContainsFunc(strikes, func(s Strike) bool { return s.ID == id })
 }
 
-// addStrike records a strike, also if its job has ended meanwhile.
+// addStrike records a strike, even if its job has ended meanwhile.
 func (s *State) addStrike(e Entry) {
 	strike := *e.Strike
 	strike.Submission = e.Submission
@@ -76,7 +76,8 @@ func (s *State) addStrike(e Entry) {
 	strikes = append(strikes, strike)
 	if len(strikes) > maxStrikes {
 		oldest := slices.IndexFunc(strikes, func(old Strike) bool { return !old.Quarantines() })
-		if oldest < 0 { // No quarantine may be lost, so the newest covers the whole machine.
+		if oldest < 0 {
+			// All strikes are quarantines, and none may be lost, so the newest is extended to the whole machine.
 			oldest = 0
 			strikes[maxStrikes].Devices = nil
 		}

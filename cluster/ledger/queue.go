@@ -51,6 +51,7 @@ func (s *State) enqueue(j *Job, before *Job) {
 	if before != nil && before.End == nil {
 		return
 	}
+
 	rest := slices.DeleteFunc(slices.Clone(s.Order), func(id job.ID) bool { return id == j.ID })
 	s.Order = append(rest, j.ID)
 }
@@ -65,7 +66,7 @@ func (s *State) OpenJobs() (open []*Job) {
 	return open
 }
 
-// BySubmission returns the open job that has a submission, or nil.
+// BySubmission returns the open job with the given submission id, or nil.
 func (s *State) BySubmission(submission string) *Job {
 	for _, j := range s.Jobs {
 		if j.End == nil && j.Submission == submission && submission != "" {
@@ -75,14 +76,14 @@ func (s *State) BySubmission(submission string) *Job {
 	return nil
 }
 
-// forget takes a job off the list. s.Jobs is a map that nobody else sees yet.
+// forget takes a job off the list. It modifies s.Jobs, which the caller must have copied.
 func (s *State) forget(id job.ID) {
 	delete(s.Jobs, id)
 	s.Order = slices.DeleteFunc(slices.Clone(s.Order), func(other job.ID) bool { return other == id })
 }
 
-// forgetOldest keeps the list at MaxEndedJobs. It drops the oldest ended job of the owner who has most, so that nobody can flush
-// those of others, but never the one that has just ended.
+// forgetOldest keeps at most MaxEndedJobs ended jobs in the list. It drops the oldest ended job of the owner who
+// has the most, so that no owner can push out the jobs of others. It never drops the job that has just ended.
 func (s *State) forgetOldest(justEnded job.ID) {
 	var others []*Job
 	counts := map[string]int{}
@@ -94,6 +95,7 @@ func (s *State) forgetOldest(justEnded job.ID) {
 	}
 
 	if len(others) >= MaxEndedJobs {
-		s.forget(slices.MaxFunc(others, func(a, b *Job) int { return cmp.Compare(counts[a.Owner], counts[b.Owner]) }).ID)
+		oldest := slices.MaxFunc(others, func(a, b *Job) int { return cmp.Compare(counts[a.Owner], counts[b.Owner]) })
+		s.forget(oldest.ID)
 	}
 }

@@ -33,6 +33,7 @@ func TestEndedJobsLeaveTheLedger(t *testing.T) {
 			sizes = append(sizes, len(snapshot))
 		}
 	}
+
 	if sizes[3] != sizes[1] || len(s.Order) != MaxEndedJobs || s.Oldest().ID != "job-001999" {
 		t.Errorf("its snapshots have %d bytes; it lists %d jobs, up to %s", sizes, len(s.Order), s.Oldest().ID)
 	}
@@ -46,7 +47,7 @@ func TestTheQueueHasABound(t *testing.T) {
 	if err := s.Apply(Entry{Job: "more", Admin: true, Submit: &Submit{}}); !errors.Is(err, ErrVoid) {
 		t.Errorf("one more job: %v", err)
 	}
-	mustApply(t, &s, "7", Entry{Submit: &Submit{Steps: 5}}) // a listed job may be added to
+	mustApply(t, &s, "7", Entry{Submit: &Submit{Steps: 5}}) // A listed job can still be submitted again.
 }
 
 // The leader decides on a state that may be old when raft applies the entry.
@@ -54,6 +55,7 @@ func TestLateDecisionsAreVoid(t *testing.T) {
 	cancel := Entry{Stop: &Stop{Reason: "cancelled"}}
 	allLeave := Entry{Stop: &Stop{Reason: AllLeave}}
 	restore := Entry{Claim: &Claim{Incarnation: 2, Generation: 1, Moved: true}}
+
 	for name, tt := range map[string]struct {
 		before []Entry
 		late   Entry

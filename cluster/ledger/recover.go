@@ -67,8 +67,8 @@ func readSnapshot(dir string) (State, uint64, error) {
 	return *f.state.Load(), meta.Index, nil
 }
 
-// Recovered returns the state with which a new ledger can continue. The old one may have issued later rosters and checkpoints, so
-// each open job gets new nodes, and continues from what the store has.
+// Recovered returns the state with which a new ledger can continue. The old ledger may have issued later rosters
+// and checkpoints, so each open job gets new nodes, and continues from its HEAD in the store.
 func (s State) Recovered() State {
 	s.Jobs = copyOf(s.Jobs)
 	s.Revision++

@@ -18,14 +18,17 @@ const (
 // leader with a Term, it may be unable to write to its log.
 func (l *Ledger) Elected() bool { return l.raft.State() == raft.Leader }
 
-// Resign makes another voter the leader if this one is: the one with id to, or any if
-// that is "". Raft cannot hand over while its disk hangs, but still sends heartbeats, so
-// that the others would follow it forever. Resign then cuts raft's connections until they
-// have elected another leader.
+// Resign hands the leadership to the voter with the id to, or to any voter if to is "". It does nothing on a
+// follower. Raft cannot hand over while its disk hangs, but still sends heartbeats, so the other voters would
+// follow it forever. Resign then cuts raft's connections until they have elected another leader.
 func (l *Ledger) Resign(to string) {
-	if !l.Elected() || l.transfer(to) == nil {
+	if !l.Elected() {
 		return
 	}
+	if err := l.transfer(to); err == nil {
+		return
+	}
+
 	l.term.Store(0)
 	l.stream.silence(silentElections * l.raft.ReloadableConfig().ElectionTimeout)
 }
@@ -34,9 +37,12 @@ func (l *Ledger) Resign(to string) {
 func (l *Ledger) transfer(to string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), transferTimeout)
 	defer cancel()
+
+	// The barrier comes first, because raft may never answer a request to hand over while the disk hangs.
 	if err := awaitUntil(ctx, "barrier", l.raft.Barrier(transferTimeout)); err != nil {
-		return err // while the disk hangs, raft may never answer a request to hand over
+		return err
 	}
+
 	var f raft.Future
 	for _, p := range l.Voters() {
 		if p.ID == to {

@@ -22,9 +22,9 @@ var ErrVoid = errors.New("nothing was changed")
 // State is all that the coordinators agreed on.
 type State struct {
 	Version int             `json:"version"`
-	ID      string          `json:"id,omitempty"` // random; in the HEAD of each job that this ledger has claimed
+	ID      string          `json:"id,omitempty"` // a random id, which is written to the HEAD of each claimed job
 	Jobs    map[job.ID]*Job `json:"jobs"`
-	Order   []job.ID        `json:"order"` // of submission
+	Order   []job.ID        `json:"order"` // the jobs in the order of their submission
 
 	Usage map[string]Usage `json:"usage,omitempty"` // by owner
 	Audit []Action         `json:"audit,omitempty"`
@@ -34,7 +34,7 @@ type State struct {
 
 	ChangedLimits *Limits `json:"limits,omitempty"` // nil: the defaults; see Limits
 
-	Machines map[job.NodeID]schedule.Offer `json:"machines,omitempty"` // also those that have been silent for some minutes
+	Machines map[job.NodeID]schedule.Offer `json:"machines,omitempty"` // includes machines that have been silent for some minutes
 	Strikes  map[string][]Strike           `json:"strikes,omitempty"`  // by the machine's name, oldest first
 
 	// Clock is the ledger's own time, at its last entry. Each leader continues it with its monotonic clock, so durations do not
@@ -51,27 +51,28 @@ type State struct {
 type Job struct {
 	ID              job.ID         `json:"id"`
 	Info            Submit         `json:"info"`
-	FirstSubmission string         `json:"first_submission,omitempty"` // tells it from earlier jobs of its name
-	Submission      string         `json:"submission,omitempty"`       // random; new each time the job is reopened
+	FirstSubmission string         `json:"first_submission,omitempty"` // distinguishes the job from earlier jobs of the same name
+	Submission      string         `json:"submission,omitempty"`       // a random id that changes each time the job is reopened
 	Submitted       time.Time      `json:"submitted"`
 	Incarnation     uint32         `json:"incarnation"` // 0 before the store is claimed, and again after the job is reopened
 	Generation      uint64         `json:"generation"`
 	Fingerprint     Fingerprint    `json:"fingerprint"`
-	Mixed           bool           `json:"mixed,omitempty"` // a node with another fingerprint has trained
+	Mixed           bool           `json:"mixed,omitempty"` // whether a node with another fingerprint has trained
 	Roster          roster.Roster  `json:"roster"`
-	Former          []job.NodeID   `json:"former,omitempty"` // members of earlier rosters, the last maxFormer
+	Former          []job.NodeID   `json:"former,omitempty"` // the last maxFormer members of earlier rosters
 	History         []RosterChange `json:"history"`          // the last rosters of this submission, oldest first
-	// the newest complete one; after a claim HEAD's checkpoint, without its chunks
+
+	// LastCheckpoint is the newest complete checkpoint. After a claim it is HEAD's checkpoint, without its chunks.
 	LastCheckpoint *Checkpoint `json:"last_checkpoint"`
-	WentBack       string      `json:"went_back,omitempty"` // how many steps were lost with a damaged checkpoint or by a restore
+	WentBack       string      `json:"went_back,omitempty"` // a message about the steps lost by going back to an older checkpoint
 	Removed        []string    `json:"removed"`             // the last maxRemoved checkpoints that were pruned
 
-	Owner      string         `json:"owner,omitempty"` // who first submitted it
+	Owner      string         `json:"owner,omitempty"` // the user who first submitted the job
 	Scheduling job.Scheduling `json:"scheduling,omitzero"`
 	Imposed    Update         `json:"imposed,omitzero"`  // the part of Scheduling that an administrator has set
-	Devices    int            `json:"devices,omitempty"` // that its owner is charged for
-	Resized    time.Time      `json:"resized,omitzero"`  // State.Clock when Devices last changed, or it was submitted
-	Ran        time.Duration  `json:"ran,omitempty"`     // RunTime at that time
+	Devices    int            `json:"devices,omitempty"` // number of devices that the owner is charged for
+	Resized    time.Time      `json:"resized,omitzero"`  // State.Clock when Devices last changed, or the job was submitted
+	Ran        time.Duration  `json:"ran,omitempty"`     // the job's RunTime at Resized
 
 	// BestSoFar is zero unless the job tracks its best checkpoint (job.Spec.TracksBest).
 	BestSoFar checkpoint.BestSoFar `json:"best_so_far,omitzero"`
@@ -98,7 +99,7 @@ const (
 	maxRemoved = 64
 )
 
-// HasTrained reports whether a node is or was a member of a roster. What others report about the
+// HasTrained reports whether a node is or was a member of a roster. What other nodes report about the
 // training does not count (cluster/PROTOCOL.md#v11-only-members-speak-for-the-job).
 func (j *Job) HasTrained(id job.NodeID) bool {
 	return j.Roster.Has(id) || slices.Contains(j.Former, id)
@@ -116,7 +117,8 @@ func (s *State) Apply(e Entry) error {
 	}
 	e.Clock = next.Clock
 
-	if e.Action != "" || e.Redeem != nil || e.Strike != nil || e.End != nil {
+	needsBackup := e.Action != "" || e.Redeem != nil || e.Strike != nil || e.End != nil
+	if needsBackup {
 		next.Revision++
 	}
 
@@ -132,7 +134,7 @@ func (s *State) Apply(e Entry) error {
 	return nil
 }
 
-// copyOf returns a copy of a map, which may be nil, to which keys can be added.
+// copyOf returns a copy of a map. Unlike maps.Clone, it never returns nil, so keys can be added to the copy.
 func copyOf[K comparable, V any](m map[K]V) map[K]V {
 	out := make(map[K]V, len(m)+1)
 	maps.Copy(out, m)
@@ -163,24 +165,28 @@ func (s *State) applyToJob(e Entry) error {
 	return nil
 }
 
-// jobAfter returns the job after an entry is applied to it; the job may be nil.
+// jobAfter returns a copy of the job with an entry applied. old is nil if the job is not listed.
 func (s *State) jobAfter(e Entry, old *Job) (*Job, error) {
 	next := Job{ID: e.Job, Submitted: e.Time}
+	isByLeader := e.Submission != ""
+
 	switch {
-	case e.Job == "" || old == nil && e.Submit == nil:
+	case e.Job == "" || (old == nil && e.Submit == nil):
 		return nil, fmt.Errorf("it was never submitted: %w", ErrVoid)
 	case old == nil:
 		next.beginSubmission(e)
 		next.FirstSubmission = next.Submission
-	case e.Submission != "" && e.Submission != old.Submission:
+	case isByLeader && e.Submission != old.Submission:
 		return nil, fmt.Errorf("it was submitted again since: %w", ErrVoid)
-	case e.Submission != "" && (e.Eval != nil || e.End != nil) && e.Generation != old.Generation:
+	case isByLeader && (e.Eval != nil || e.End != nil) && e.Generation != old.Generation:
 		return nil, fmt.Errorf("it has gone back to an older checkpoint since: %w", ErrVoid)
 	default:
 		next = *old
 	}
+
 	if e.Stop != nil && next.endsAtOnce(*e.Stop) {
-		e.Stop, e.End = nil, &End{Step: next.SavedStep(), Stopped: e.Stop.Reason}
+		e.End = &End{Step: next.SavedStep(), Stopped: e.Stop.Reason}
+		e.Stop = nil
 	}
 	if err := next.apply(e); err != nil {
 		return nil, err
@@ -206,9 +212,12 @@ func (j *Job) endsAtOnce(stop Stop) bool {
 	return stop.Reason != AllLeave && j.Incarnation == 0
 }
 
-// apply changes j, a copy that nobody else sees yet. Slices are shared with older
+// apply modifies j, which must be a private copy. Its slices are shared with older
 // copies, so they are replaced, or appended to beyond the old length.
 func (j *Job) apply(e Entry) error {
+	// Checkpoints may be removed or restored after the job has ended.
+	isAllowedAfterEnd := e.Remove != nil || (e.Claim != nil && e.Claim.Moved)
+
 	switch {
 	case e.Submit != nil:
 		return j.submit(e)
@@ -216,12 +225,13 @@ func (j *Job) apply(e Entry) error {
 		if j.End == nil {
 			return fmt.Errorf("it has not ended: %w", ErrVoid)
 		}
-		if j.IsRestricted() && !e.Admin { // Its owner could resume it as a new job.
+		if j.IsRestricted() && !e.Admin { // The owner could otherwise resume the job as a new one.
 			return fmt.Errorf("an administrator has restricted it, so only an administrator may remove it: %w", ErrVoid)
 		}
-	case e.Update != nil && e.Admin && j.IsRestricted(): // A restriction outlasts the end, and so does the right to lift it.
+	case e.Update != nil && e.Admin && j.IsRestricted():
+		// A restriction outlasts the job's end, so an administrator can also lift it after the end.
 		j.update(*e.Update, true)
-	case j.End != nil && e.Remove == nil && (e.Claim == nil || !e.Claim.Moved): // checkpoints may be removed or restored after the end
+	case j.End != nil && !isAllowedAfterEnd:
 		return fmt.Errorf("it has ended: %w", ErrVoid)
 	case e.Update != nil:
 		j.update(*e.Update, e.Admin && e.User != j.Owner)
@@ -248,13 +258,14 @@ func (j *Job) apply(e Entry) error {
 			return fmt.Errorf("drill %v has fired: %w", *e.Drill, ErrVoid)
 		}
 		j.Fired = append(slices.Clip(j.Fired), *e.Drill)
-	case j.IsCancelled() && (e.Stop != nil || e.Suspend != nil): // the leader decided before it knew
+	case j.IsCancelled() && (e.Stop != nil || e.Suspend != nil): // The leader decided before it knew of the cancellation.
 		return fmt.Errorf("it is being stopped: %w", ErrVoid)
 	case e.Stop != nil:
 		j.Stop = e.Stop
 	case e.Suspend != nil:
-		j.Former = formerMembers(j, roster.Roster{}) // lost members may return with unsaved steps
-		j.Stop, j.Roster = nil, j.Roster.Emptied()
+		j.Former = formerMembers(j, roster.Roster{}) // Lost members may return with unsaved steps.
+		j.Stop = nil
+		j.Roster = j.Roster.Emptied()
 	case e.End != nil:
 		j.End = e.End
 	default:
@@ -276,25 +287,29 @@ func (j *Job) beginSubmission(e Entry) {
 	j.Scheduling = e.Submit.Scheduling
 	j.keepImposed()
 
-	if !j.hasImposedTimeLimit() { // That one covers all submissions together.
+	if !j.hasImposedTimeLimit() { // An imposed time limit covers all submissions together.
 		j.Ran = 0
 	}
 	j.Resized = e.Clock
 }
 
-// submit adds what is new. A job's identity cannot change; its recipe can, in the keys
+// submit merges a submission into the job. A job's identity cannot change; its recipe can, in the keys
 // that are not part of the identity.
 func (j *Job) submit(e Entry) error {
-	old, s := j.Info, *e.Submit
+	old := j.Info
+	s := *e.Submit
+	changesSteps := old.Steps > 0 && s.Steps > 0 && old.Steps != s.Steps
+
 	switch {
 	case conflicts(old.Identity, s.Identity), conflicts(old.DataHash, s.DataHash), conflicts(old.BaseHash, s.BaseHash):
 		return fmt.Errorf("a job with this name already exists with a different identity (recipe, base model or data); "+
 			"choose another name, or remove that job: %w", ErrVoid)
-	case s.NewSteps && (j.End == nil || j.LastCheckpoint != nil && j.LastCheckpoint.Step > s.Steps):
+	case s.NewSteps && (j.End == nil || j.SavedStep() > s.Steps):
 		return fmt.Errorf("it is running, or has run more than %d steps: %w", s.Steps, ErrVoid)
-	case old.Steps > 0 && s.Steps > 0 && old.Steps != s.Steps && !s.NewSteps:
+	case changesSteps && !s.NewSteps:
 		return fmt.Errorf("it has %d steps, not %d: %w", old.Steps, s.Steps, ErrVoid)
 	}
+
 	if len(s.Spec) > 0 {
 		j.Info.Spec = s.Spec
 	}
@@ -303,6 +318,7 @@ func (j *Job) submit(e Entry) error {
 	j.Info.BaseHash = cmp.Or(s.BaseHash, j.Info.BaseHash)
 	j.Info.Store = cmp.Or(s.Store, j.Info.Store)
 	j.Info.Model = cmp.Or(s.Model, j.Info.Model)
+
 	if s.NewSteps || j.Info.Steps == 0 {
 		j.Info.Steps = s.Steps
 	}
@@ -312,25 +328,40 @@ func (j *Job) submit(e Entry) error {
 	if len(s.Drills) > 0 {
 		j.Info.Drills = s.Drills
 	}
-	if j.End != nil { // reopen it, for new nodes
-		j.beginSubmission(e)
-		j.End, j.Stop, j.Fired, j.Roster = nil, nil, nil, j.Roster.Emptied()
-		if s.Ledger != "" { // others may have had the store meanwhile
-			j.Incarnation = 0
-			j.Removed = nil
-			j.WentBack = ""
-			if j.LastCheckpoint == nil { // nothing depends on the old nodes' backend
-				j.Fingerprint = Fingerprint{}
-			}
-		}
+
+	if j.End != nil {
+		j.reopen(e)
 	}
 	return nil
 }
 
+// reopen prepares a job that has ended for new nodes.
+func (j *Job) reopen(e Entry) {
+	j.beginSubmission(e)
+	j.End = nil
+	j.Stop = nil
+	j.Fired = nil
+	j.Roster = j.Roster.Emptied()
+
+	if e.Submit.Ledger == "" {
+		return
+	}
+
+	// Another ledger may have used the store in the meantime, so HEAD must be claimed again.
+	j.Incarnation = 0
+	j.Removed = nil
+	j.WentBack = ""
+
+	// Without a checkpoint, nothing depends on the backend of the old nodes.
+	if j.LastCheckpoint == nil {
+		j.Fingerprint = Fingerprint{}
+	}
+}
+
 func conflicts(old, with string) bool { return old != "" && with != "" && old != with }
 
-// setRoster makes r the current roster. It must have been decided on the present one, which
-// it follows, or replaces if both are planned
+// setRoster makes r the current roster. r must be based on the present roster. If that is only planned, r may
+// instead replace it, and have the same base
 // (cluster/PROTOCOL.md#v10-replace-a-plan-that-cannot-begin).
 func (j *Job) setRoster(r roster.Roster, at time.Time) error {
 	want := job.RosterNumber{Incarnation: j.Incarnation, Count: j.Roster.Number.Count + 1}
@@ -338,13 +369,15 @@ func (j *Job) setRoster(r roster.Roster, at time.Time) error {
 	switch {
 	case j.Incarnation == 0:
 		return fmt.Errorf("roster %v: the store is not claimed yet: %w", r.Number, ErrVoid)
-	case r.Number != want || r.Base != j.Roster.Number && !replaces:
+	case r.Number != want || (r.Base != j.Roster.Number && !replaces):
 		return fmt.Errorf("roster %v on base %v, the next is %v on %v: %w", r.Number, r.Base, want, j.Roster.Number, ErrVoid)
 	case len(r.Members) == 0:
 		return fmt.Errorf("roster %v has no members: %w", r.Number, ErrVoid)
 	}
+
 	j.Former = formerMembers(j, r)
 	j.Roster = r
+
 	from := max(0, len(j.History)+1-maxHistory)
 	j.History = append(slices.Clone(j.History[from:]), RosterChange{
 		Number: r.Number,
@@ -370,7 +403,7 @@ func formerMembers(j *Job, r roster.Roster) []job.NodeID {
 // Encode returns the snapshot's bytes.
 func (s *State) Encode() ([]byte, error) { return json.Marshal(s) }
 
-// DecodeState is the inverse of Encode.
+// DecodeState parses a snapshot. It refuses other versions and unknown fields.
 func DecodeState(data []byte) (State, error) {
 	var s State
 	if err := decodeKnown(data, &s); err != nil {

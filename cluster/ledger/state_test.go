@@ -29,10 +29,12 @@ func aRoster(count uint32, names ...string) *roster.Roster {
 	return &r
 }
 
-// planned returns a planned roster. If its base is not the roster before it, it replaces that.
+// planned returns a planned roster. If its base is older than the preceding roster, it replaces that roster.
 func planned(count, base uint32, names ...string) *roster.Roster {
 	r := aRoster(count, names...)
-	r.Kind, r.Base, r.Replaces = roster.Planned, number(base), base+1 < count
+	r.Kind = roster.Planned
+	r.Base = number(base)
+	r.Replaces = base+1 < count
 	return r
 }
 
@@ -169,6 +171,7 @@ func TestEntryThatFitsIsAppliedAndAnotherIsVoid(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			err = s.Apply(complete(tt.entry))
 			is, _ := s.Encode()
 			if errors.Is(err, ErrVoid) != tt.void || (err != nil && !tt.void) {
@@ -227,7 +230,7 @@ func TestReopenedJobForgetsAFingerprintOnlyWithoutACheckpoint(t *testing.T) {
 	}
 }
 
-// Who has left a roster is remembered, but not forever.
+// The nodes that have left a roster are remembered, but not forever.
 func TestFormerMembersHaveTrained(t *testing.T) {
 	entries := append(initialEntries(), Entry{Roster: aRoster(2, "a")}, Entry{Roster: aRoster(3, "c")}, Entry{Roster: aRoster(4, "a")})
 	s := applyAll(t, entries...)
@@ -236,6 +239,7 @@ func TestFormerMembersHaveTrained(t *testing.T) {
 			t.Errorf("%s has trained: %t, want %t", name, !want, want)
 		}
 	}
+
 	for i := range maxFormer {
 		entries = append(entries, Entry{Roster: aRoster(uint32(i+5), fmt.Sprint("x", i))})
 	}
@@ -252,11 +256,13 @@ func TestCopyOfStateIsASnapshot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for count := uint32(2); count < 100; count++ { // beyond maxHistory
 		if err := s.Apply(complete(Entry{Roster: aRoster(count, "a")})); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if is, _ := copied.Encode(); string(is) != string(was) {
 		t.Errorf("the copy became\n%s\nfrom\n%s", is, was)
 	}
@@ -280,6 +286,7 @@ func TestSnapshotAndEntryRoundTrip(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	data, err := s.Encode()
 	if err != nil {
 		t.Fatal(err)
@@ -300,6 +307,7 @@ func FuzzDecodeAndApply(f *testing.F) {
 		}
 		f.Add(data)
 	}
+
 	f.Fuzz(func(t *testing.T, data []byte) {
 		e, err := Decode(data)
 		if err != nil {
@@ -309,6 +317,7 @@ func FuzzDecodeAndApply(f *testing.F) {
 		if s.Apply(e) != nil {
 			return
 		}
+
 		written, err := s.Encode()
 		if err != nil {
 			t.Skip("a raw spec that is no JSON cannot come from Decode")

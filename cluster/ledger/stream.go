@@ -16,17 +16,16 @@ import (
 	"carillon/cluster/pki"
 )
 
-// stream connects the coordinators' rafts: TCP, with mutual TLS 1.3 if there is an
-// identity.
+// stream is raft's network layer between the coordinators: TCP, with mutual TLS 1.3 if there is an identity.
 type stream struct {
 	net.Listener
 	identity *pki.Identity     // nil: not encrypted
-	addr     address           // at which the others reach it
+	addr     address           // the address at which the other coordinators reach this one
 	preamble [sha256.Size]byte // begins each connection, and differs between versions
 
 	mu          sync.Mutex // guards the fields below
 	conns       map[*handshakeConn]bool
-	silentUntil time.Time // no connections before this time
+	silentUntil time.Time // Connections are refused until this time.
 }
 
 var _ raft.StreamLayer = (*stream)(nil)
@@ -48,13 +47,15 @@ func listen(addr, advertised string, identity *pki.Identity) (*stream, error) {
 // Addr returns the address that other coordinators use.
 func (s *stream) Addr() net.Addr { return s.addr }
 
-// Accept does not wait for the TLS handshake, so that a slow client delays only itself.
+// Accept returns the next connection. It does not wait for the TLS handshake, so that a slow client delays only
+// itself.
 func (s *stream) Accept() (net.Conn, error) {
 	for {
 		c, err := s.Listener.Accept()
 		if err != nil {
 			return nil, err
 		}
+
 		if s.identity != nil {
 			c = tls.Server(c, s.identity.ServerTLS(false, pki.Coordinator))
 		}
@@ -70,6 +71,7 @@ func (s *stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, e
 	if err != nil {
 		return nil, err
 	}
+
 	if s.identity != nil {
 		c = tls.Client(c, s.identity.ClientTLS(pki.Coordinator))
 	}
@@ -78,7 +80,7 @@ func (s *stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, e
 
 var errSilent = errors.New("this coordinator has stepped down and briefly refuses connections")
 
-// track remembers a connection until it is closed. During a silence it closes it at once.
+// track remembers a connection until it is closed. While the stream is silent, the connection is closed at once.
 func (s *stream) track(c net.Conn, dialed bool) (net.Conn, error) {
 	conn := &handshakeConn{Conn: c, stream: s, dialed: dialed}
 	s.mu.Lock()
@@ -87,6 +89,7 @@ func (s *stream) track(c net.Conn, dialed bool) (net.Conn, error) {
 		s.conns[conn] = true
 	}
 	s.mu.Unlock()
+
 	if silent {
 		conn.Close()
 		return nil, errSilent
@@ -100,6 +103,7 @@ func (s *stream) silence(d time.Duration) {
 	s.silentUntil = time.Now().Add(d)
 	all := slices.Collect(maps.Keys(s.conns))
 	s.mu.Unlock()
+
 	for _, conn := range all {
 		conn.Close()
 	}
@@ -110,6 +114,7 @@ func (s *stream) closeRevoked() {
 	s.mu.Lock()
 	all := slices.Collect(maps.Keys(s.conns))
 	s.mu.Unlock()
+
 	for _, conn := range all {
 		if name, ok := conn.peer(); ok && s.identity.Revoked(name) {
 			conn.Close()
@@ -117,12 +122,12 @@ func (s *stream) closeRevoked() {
 	}
 }
 
-// handshakeConn does its TLS handshake, if it has one, and compares the versions. That happens at the first Read or Write,
-// within dialTimeout.
+// handshakeConn is a connection whose first Read or Write does the TLS handshake, if it is encrypted, and
+// compares the versions of the two sides. Both must finish within dialTimeout.
 type handshakeConn struct {
 	net.Conn
 	stream *stream
-	dialed bool // by this side
+	dialed bool // whether this side opened the connection
 	once   sync.Once
 	err    error
 }
@@ -133,6 +138,7 @@ func (c *handshakeConn) peer() (pki.Name, bool) {
 	if !encrypted || len(t.ConnectionState().PeerCertificates) == 0 {
 		return pki.Name{}, false
 	}
+
 	name, err := pki.NameOf(t.ConnectionState().PeerCertificates[0])
 	return name, err == nil
 }
@@ -142,8 +148,9 @@ func (c *handshakeConn) Close() error {
 	c.stream.mu.Lock()
 	delete(c.stream.conns, c)
 	c.stream.mu.Unlock()
+
 	if t, encrypted := c.Conn.(*tls.Conn); encrypted {
-		return t.NetConn().Close() // t.Close would send an alert, which blocks if the other side does not read
+		return t.NetConn().Close() // t.Close would send an alert, which blocks if the other side does not read.
 	}
 	return c.Conn.Close()
 }
@@ -177,7 +184,8 @@ func (c *handshakeConn) handshake() error {
 	return c.err
 }
 
-// exchangePreamble also does the TLS handshake, as any first read or write does.
+// exchangePreamble sends the preamble on a dialed connection, and checks it on an accepted one. As the first
+// read or write, it also triggers the TLS handshake.
 func (c *handshakeConn) exchangePreamble() error {
 	if c.dialed {
 		_, err := c.Conn.Write(c.stream.preamble[:])

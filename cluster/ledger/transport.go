@@ -6,11 +6,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// transport is raft's, with a Close that waits for heartbeats. Raft 1.8.0 handles them on the transport's goroutines,
-// for which its Shutdown does not wait. A heartbeat of a new term writes to the log, and panics if that is closed.
+// transport wraps raft's transport with a Close that waits for heartbeats. Raft 1.8.0 handles them on the
+// transport's goroutines, for which its Shutdown does not wait. A heartbeat of a new term writes to the log, and
+// panics if the log is closed.
 type transport struct {
 	*raft.NetworkTransport
-	heartbeats sync.RWMutex // read-locked while one is handled
+	heartbeats sync.RWMutex // read-locked while a heartbeat is handled
 }
 
 // SetHeartbeatHandler implements raft.Transport.

@@ -14,8 +14,8 @@ import (
 // Usage is an owner's use of devices until Time. A node on a CPU counts as one device.
 type Usage struct {
 	Time    time.Time `json:"time"`
-	Devices int       `json:"devices"` // in the rosters of their jobs
-	Seconds float64   `json:"seconds"` // device seconds, ever
+	Devices int       `json:"devices"` // number of devices in the rosters of the owner's jobs
+	Seconds float64   `json:"seconds"` // total device seconds
 	Recent  float64   `json:"recent"`  // an exponential moving average of Devices
 }
 
@@ -27,7 +27,9 @@ func (u Usage) At(now time.Time) Usage {
 	elapsed := max(0, now.Sub(u.Time)).Seconds()
 	devices := float64(u.Devices)
 	u.Time = now
-	u.Seconds += float64(devices * elapsed) // the conversions prevent fused multiply-adds, which only some coordinators would use
+
+	// The conversions prevent fused multiply-adds, which only some coordinators would use.
+	u.Seconds += float64(devices * elapsed)
 	u.Recent = devices + float64((u.Recent-devices)*strictmath.Exp(-elapsed/usageTime.Seconds()))
 	return u
 }
@@ -40,7 +42,8 @@ func (j *Job) RunTime(now time.Time) time.Duration {
 	return j.Ran + max(0, now.Sub(j.Resized))
 }
 
-// account charges a job's owner for its devices until now, if their number has changed. Nobody else sees j yet.
+// account charges a job's owner for its devices until now, if their number has changed. It modifies j, which must
+// be a private copy.
 func (s *State) account(j *Job, now time.Time) {
 	devices := j.Roster.Devices()
 	if j.End != nil || j.Roster.Waits {
@@ -49,10 +52,12 @@ func (s *State) account(j *Job, now time.Time) {
 	if devices == j.Devices {
 		return
 	}
+
 	u := s.Usage[j.Owner].At(now)
 	u.Devices += devices - j.Devices
 	s.Usage = copyOf(s.Usage)
 	s.Usage[j.Owner] = u
+
 	j.Ran = j.RunTime(now)
 	j.Devices = devices
 	j.Resized = now
@@ -69,11 +74,13 @@ type Action struct {
 // maxActions is the length of the audit log.
 const maxActions = 2000
 
-// audit logs a user's entry. A full log drops the oldest action of whoever has the most, so nobody can flush those of others.
+// audit adds a user's entry to the audit log. A full log drops the oldest action of the user who has the most, so
+// that no user can push out the actions of others.
 func (s *State) audit(e Entry) {
 	if e.Action == "" {
 		return
 	}
+
 	s.Audit = append(slices.Clone(s.Audit), Action{
 		Time: e.Time,
 		User: e.User,
@@ -83,10 +90,12 @@ func (s *State) audit(e Entry) {
 	if len(s.Audit) <= maxActions {
 		return
 	}
+
 	counts := map[string]int{}
 	for _, a := range s.Audit {
 		counts[a.User]++
 	}
-	i := slices.Index(s.Audit, slices.MaxFunc(s.Audit, func(a, b Action) int { return cmp.Compare(counts[a.User], counts[b.User]) }))
+	oldest := slices.MaxFunc(s.Audit, func(a, b Action) int { return cmp.Compare(counts[a.User], counts[b.User]) })
+	i := slices.Index(s.Audit, oldest)
 	s.Audit = slices.Delete(s.Audit, i, i+1)
 }

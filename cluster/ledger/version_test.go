@@ -29,15 +29,25 @@ func TestUnknownEntryStopsAVoter(t *testing.T) {
 	for name, entry := range fromAnotherVersion {
 		t.Run(name, func(t *testing.T) {
 			f := newFSM(func() {})
-			apply := func(data []byte) error { err, _ := f.Apply(&raft.Log{Data: data}).(error); return err }
+			apply := func(data []byte) error {
+				err, _ := f.Apply(&raft.Log{Data: data}).(error)
+				return err
+			}
+
 			known, err := complete(initialEntries()[0]).Encode()
-			if err != nil || apply(known) != nil {
+			if err != nil {
 				t.Fatal(err)
 			}
-			if err := apply([]byte(entry)); err == nil ||
-				name != "cut by a disk" && (!errors.Is(err, ErrOtherVersion) || !strings.Contains(err.Error(), "install the version")) {
+			if err := apply(known); err != nil {
+				t.Fatal(err)
+			}
+
+			err = apply([]byte(entry))
+			blamesVersion := errors.Is(err, ErrOtherVersion) && strings.Contains(err.Error(), "install the version")
+			if err == nil || (name != "cut by a disk" && !blamesVersion) {
 				t.Errorf("the entry got %v", err)
 			}
+
 			before, _ := json.Marshal(f.state.Load())
 			if next, _ := complete(initialEntries()[1]).Encode(); apply(next) == nil {
 				t.Error("it goes on with the next entry")
@@ -71,6 +81,7 @@ func TestVoterThatStoppedDoesNotLead(t *testing.T) {
 	l := voters(t, ps, dir)[0]
 	leader(t, []*Ledger{l})
 	propose(t, l, initialEntries()[0])
+
 	if err := l.raft.Apply([]byte(fromAnotherVersion["a new kind"]), 0).Error(); err != nil {
 		t.Fatal(err)
 	}

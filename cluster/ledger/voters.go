@@ -17,11 +17,11 @@ func HasState(dir string) bool {
 
 // VoterID returns the ID of the voter that a directory belongs to, or "".
 func VoterID(dir string) string {
-	id, _ := os.ReadFile(filepath.Join(dir, voterFile)) // HasState tells whether there is one
+	id, _ := os.ReadFile(filepath.Join(dir, voterFile)) // Callers use HasState to detect a missing file.
 	return string(id)
 }
 
-// Voters lists the voters by ID.
+// Voters lists the voters, sorted by ID.
 func (l *Ledger) Voters() []Peer {
 	return l.servers(func(s raft.Server) bool { return s.Suffrage == raft.Voter })
 }
@@ -39,6 +39,7 @@ func (l *Ledger) servers(ok func(raft.Server) bool) (peers []Peer) {
 	if f.Error() != nil {
 		return nil
 	}
+
 	for _, s := range f.Configuration().Servers {
 		if ok(s) {
 			peers = append(peers, Peer{ID: string(s.ID), Addr: string(s.Address)})

@@ -51,9 +51,10 @@ func TestVotersOverTLS(t *testing.T) {
 	at := leader(t, ls)
 	propose(t, ls[at], Entry{Job: "j", Submit: &Submit{Steps: 7}})
 	testtool.Until(t, "the entry everywhere", func() bool {
-		return !slices.ContainsFunc(ls, func(l *Ledger) bool { s := l.State(); return s.Jobs["j"] == nil })
+		return !slices.ContainsFunc(ls, func(l *Ledger) bool { return l.State().Jobs["j"] == nil })
 	})
-	for _, role := range []string{"node/n1", "user/u"} { // only coordinators may connect
+
+	for _, role := range []string{"node/n1", "user/u"} { // Only coordinators may connect.
 		c, err := tls.Dial("tcp", ps[at].Addr, a.Identity(t, role).ClientTLS(pki.Coordinator))
 		if err == nil {
 			c.SetDeadline(time.Now().Add(5 * time.Second))
@@ -64,6 +65,7 @@ func TestVotersOverTLS(t *testing.T) {
 			t.Errorf("%s at raft's port: %v, want a refusal", role, err)
 		}
 	}
+
 	plain, err := net.Dial("tcp", ps[at].Addr)
 	if err != nil {
 		t.Fatal(err)
@@ -74,6 +76,7 @@ func TestVotersOverTLS(t *testing.T) {
 	if _, err := io.ReadAll(plain); err != nil && strings.Contains(err.Error(), "timeout") {
 		t.Error("a connection without TLS is kept open")
 	}
+
 	if ls[at].Term() == 0 {
 		t.Error("the leader was disturbed")
 	}
@@ -88,10 +91,12 @@ func TestALostVoterIsReplaced(t *testing.T) {
 	ls := voters(t, first, dir)
 	at := leader(t, ls)
 	propose(t, ls[at], Entry{Job: "j", Submit: &Submit{Steps: 7}})
+
 	dead := (at + 1) % 3
 	if err := ls[dead].Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	newcomer := Peer{ID: "fresh", Addr: ps[3].Addr}
 	if HasState(filepath.Join(dir, newcomer.ID)) || !HasState(filepath.Join(dir, first[at].ID)) {
 		t.Error("HasState is wrong")
@@ -99,21 +104,24 @@ func TestALostVoterIsReplaced(t *testing.T) {
 	if err := ls[at].AddNonvoter(newcomer); err != nil {
 		t.Fatal(err)
 	}
+
 	l, err := Open(Config{ID: newcomer.ID, Addr: newcomer.Addr, Dir: filepath.Join(dir, newcomer.ID), Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { l.Close() })
-	testtool.Until(t, "the new one knows the job", func() bool { s := l.State(); return s.Jobs["j"] != nil })
+	testtool.Until(t, "the new one knows the job", func() bool { return l.State().Jobs["j"] != nil })
 	if slices.Contains(ls[at].Voters(), newcomer) {
 		t.Error("the newcomer votes before AddVoter")
 	}
+
 	if err := ls[at].RemoveServer(first[dead].ID); err != nil {
 		t.Fatal(err)
 	}
 	if err := ls[at].AddVoter(newcomer); err != nil {
 		t.Fatal(err)
 	}
+
 	want := slices.SortedFunc(slices.Values([]Peer{first[at], first[3-at-dead], newcomer}), func(a, b Peer) int {
 		return strings.Compare(a.ID, b.ID)
 	})
@@ -127,6 +135,7 @@ func TestTokensAreCounted(t *testing.T) {
 	use := func(machine, request string) error {
 		return s.Apply(Entry{Version: Version, Redeem: &Redeem{Token: "t", Machine: machine, Request: request, Uses: 2}})
 	}
+
 	for i, tt := range []struct {
 		machine, request string
 		ok               bool
@@ -138,7 +147,10 @@ func TestTokensAreCounted(t *testing.T) {
 	if got := s.Tokens["t"].Machines; !slices.Equal(got, []string{"a", "b"}) {
 		t.Errorf("used by %v", got)
 	}
-	before, ahead := s, noon.AddDate(10, 0, 0) // by the clock of a leader that is wrong
+
+	// A leader whose clock is far ahead must not make the ledger forget the token.
+	before := s
+	ahead := noon.AddDate(10, 0, 0)
 	if err := s.Apply(Entry{Version: Version, Time: ahead, Redeem: &Redeem{Token: "u", Machine: "d", Request: "r4", Uses: 1}}); err != nil {
 		t.Fatal(err)
 	}
@@ -164,20 +176,22 @@ func TestJobsTakeTurns(t *testing.T) {
 		}
 		return ""
 	}
+
 	steps := []struct {
 		do   Entry
 		want string
 	}{
 		{Entry{Job: "a", Submit: &Submit{}}, "a"},
 		{Entry{Job: "b", Submit: &Submit{}}, "a"},
-		{Entry{Job: "a", Submit: &Submit{Steps: 3}}, "a"}, // adds to it
+		{Entry{Job: "a", Submit: &Submit{Steps: 3}}, "a"}, // A second submission keeps the job's place.
 		{Entry{Job: "c", Submit: &Submit{}}, "a"},
-		{Entry{Job: "c", Stop: &Stop{"cancelled"}}, "a"}, // a queued job ends at once
+		{Entry{Job: "c", Stop: &Stop{"cancelled"}}, "a"}, // A queued job ends at once.
 		{Entry{Job: "a", End: &End{Step: 3}}, "b"},
-		{Entry{Job: "a", Submit: &Submit{}}, "b"}, // reopened: behind the others
+		{Entry{Job: "a", Submit: &Submit{}}, "b"}, // A reopened job goes behind the others.
 		{Entry{Job: "b", End: &End{Step: 3}}, "a"},
-		{Entry{Job: "a", End: &End{Error: "x"}}, "a"}, // all have ended: the last one
+		{Entry{Job: "a", End: &End{Error: "x"}}, "a"}, // If all jobs have ended, the last one is returned.
 	}
+
 	if current() != "" {
 		t.Errorf("%s is current before there is one", current())
 	}
@@ -223,13 +237,18 @@ func TestLeaderWhoseDiskHangsResigns(t *testing.T) {
 	disks := make([]sync.Mutex, len(ps))
 	var all []Config
 	for i, p := range ps {
-		write := func() error { disks[i].Lock(); defer disks[i].Unlock(); return nil }
+		write := func() error {
+			disks[i].Lock()
+			defer disks[i].Unlock()
+			return nil
+		}
 		all = append(all, Config{
 			ID: p.ID, Peers: ps, Dir: filepath.Join(dir, p.ID), Log: slog.New(slog.DiscardHandler), BeforeWrite: write,
 		})
 	}
 	ls := openAll(t, all)
 	old := leader(t, ls)
+
 	disks[old].Lock()
 	answer := sync.OnceFunc(disks[old].Unlock)
 	defer answer()
@@ -238,12 +257,14 @@ func TestLeaderWhoseDiskHangsResigns(t *testing.T) {
 	if err := ls[old].Propose(ctx, complete(initialEntries()[0])); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("the proposal ended with %v", err)
 	}
+
 	ls[old].Resign("")
 	others := []*Ledger{ls[(old+1)%3], ls[(old+2)%3]}
 	propose(t, others[leader(t, others)], Entry{Submit: &Submit{Steps: 7}})
 	if ls[old].Term() != 0 {
 		t.Error("the old leader believes that it leads")
 	}
+
 	answer()
-	testtool.Until(t, "the old leader follows the new one", func() bool { s := ls[old].State(); return s.Jobs["j"] != nil })
+	testtool.Until(t, "the old leader follows the new one", func() bool { return ls[old].State().Jobs["j"] != nil })
 }

@@ -15,13 +15,15 @@ type logWriter struct{ log *slog.Logger }
 func (w logWriter) Write(line []byte) (int, error) {
 	text := strings.TrimSpace(string(line))
 	level := slog.LevelDebug
+
 	if _, rest, ok := strings.Cut(text, "["); ok {
 		name, message, _ := strings.Cut(rest, "]")
 		text = strings.TrimSpace(message)
 		if name == "ERROR" || name == "WARN" {
-			level = slog.LevelInfo // a normal election logs a dozen of them
+			level = slog.LevelInfo // A normal election logs a dozen errors and warnings.
 		}
 	}
+
 	w.log.Log(context.Background(), level, text)
 	return len(line), nil
 }
