@@ -2,7 +2,8 @@
 // answer them. All payloads are JSON.
 package api
 
-// The queries of users. The leader answers them, and every coordinator the last two.
+// These verbs are the queries of users, each with its request and its answer. Every coordinator answers
+// VerbMetrics and VerbLostLogs. Only the leader answers the others.
 const (
 	VerbStatus   = "status"   // a job's id as JSON, or nothing for the oldest open job -> Status
 	VerbJobs     = "jobs"     // -> []JobSummary
@@ -13,7 +14,7 @@ const (
 	VerbLostLogs = "lost"     // a job's id as JSON -> []LostLog
 )
 
-// The orders of users, with their payloads as JSON. The leader answers them, and each can be repeated.
+// These verbs are the orders of users, each with its JSON payload. The leader answers them, and each can be repeated.
 const (
 	VerbSubmit  = "submit"  // wire.JobInfo
 	VerbStop    = "stop"    // StopRequest
@@ -28,5 +29,5 @@ const (
 	VerbRevoke  = "revoke"  // role/name
 )
 
-// TokenPrefix and a token's ID are the name under which VerbRevoke knows it.
+// TokenPrefix, followed by a token's ID, is the name with which VerbRevoke revokes the token.
 const TokenPrefix = "token/"

@@ -25,7 +25,7 @@ var (
 	timeLimit = bound{max: int64(10 * 365 * 24 * time.Hour)}
 )
 
-// bounds has a row for each field of each request that is not a struct or a bool. A field without a row must be zero.
+// bounds has the bound of each field of a request, except for structs and bools. A field without a row must be zero.
 var bounds = map[string]bound{
 	"": name, // a request that is only a string
 
@@ -107,6 +107,7 @@ func check(v reflect.Value, field string, b bound) error {
 		if v.Kind() == reflect.String || v.Type().Elem().Kind() == reflect.Uint8 {
 			return nil
 		}
+
 		for i := range v.Len() {
 			if err := check(v.Index(i), field, b); err != nil {
 				return err
@@ -120,6 +121,7 @@ func check(v reflect.Value, field string, b bound) error {
 		if fitsSigned || fitsUnsigned {
 			return nil
 		}
+
 		if v.Type() == reflect.TypeFor[time.Duration]() {
 			return fmt.Errorf("%s is %v; expected 0 to %v", field, v, time.Duration(b.max))
 		}

@@ -62,7 +62,7 @@ func TestDecodeNamesWhatIsWrong(t *testing.T) {
 		}
 	}
 
-	if _, err := Decode[UpdateRequest]([]byte(`{"priority": 1001}`)); err == nil {
-		t.Error("a value behind a pointer has no bound")
+	if _, err := Decode[UpdateRequest]([]byte(`{"priority": 1001}`)); !strings.Contains(fmt.Sprint(err), "priority is 1001") {
+		t.Errorf("a value behind a pointer has no bound: %v", err)
 	}
 }

@@ -20,7 +20,8 @@ type ClusterStatus struct {
 	Tokens       map[string]int `json:"tokens"` // number of uses, by token id
 	Limits       ledger.Limits  `json:"limits"`
 
-	Details map[string]Details `json:"details"` // by coordinator id; one that the leader has not heard from is missing
+	// Details is keyed by coordinator id. It omits the coordinators that the leader has not heard from.
+	Details map[string]Details `json:"details"`
 }
 
 // CoordinatorID returns the id of the coordinator with this name or id.
@@ -37,6 +38,6 @@ func (s ClusterStatus) CoordinatorID(want string) (string, error) {
 
 // Details are the part of a coordinator's report that is only for users.
 type Details struct {
-	Program string    `json:"program"`                      // the version of its program
-	Expires time.Time `json:"certificate_expires,omitzero"` // zero: it has no certificate
+	Program string    `json:"program"`                      // the version of the coordinator's program
+	Expires time.Time `json:"certificate_expires,omitzero"` // zero without a certificate
 }

@@ -19,13 +19,13 @@ type JobSummary struct {
 	SavedStep uint64    `json:"saved_step"`
 	Steps     uint64    `json:"steps"`
 	Nodes     int       `json:"nodes"`
-	Stopped   string    `json:"stopped,omitempty"` // why it has ended before it was complete
-	Error     string    `json:"error,omitempty"`   // its beginning and end; Status has all of it
+	Stopped   string    `json:"stopped,omitempty"` // why the job has ended before it was complete
+	Error     string    `json:"error,omitempty"`   // the error, shortened; Status has the full text
 
 	Owner     string  `json:"owner,omitempty"`
 	Priority  int     `json:"priority"`
-	Waiting   string  `json:"waiting,omitempty"` // why it does not run or save, or that it is about to be held
-	Waited    float64 `json:"waited_seconds"`    // since it last ran, or was submitted; 0 if it runs or has ended
+	Waiting   string  `json:"waiting,omitempty"` // why the job does not run or save, or that it is about to be held
+	Waited    float64 `json:"waited_seconds"`    // time since the job last ran or was submitted; 0 if it runs or has ended
 	RunTime   float64 `json:"run_seconds"`
 	TimeLimit float64 `json:"time_limit_seconds,omitempty"`
 }
@@ -34,7 +34,7 @@ type JobSummary struct {
 type StopRequest struct {
 	Job     job.ID `json:"job"` // "": the oldest open job
 	Reason  string `json:"reason"`
-	Discard bool   `json:"discard,omitempty"` // end it at once, without the steps since its last checkpoint
+	Discard bool   `json:"discard,omitempty"` // ends the job at once, and drops the steps since its last checkpoint
 }
 
 // MetricsRequest asks for the lines of a job's metrics after a step.

@@ -11,18 +11,18 @@ type Machine struct {
 	Name    string       `json:"name"`
 	Host    string       `json:"host"`
 	State   string       `json:"state"`
-	Kind    string       `json:"kind"` // of its devices, for a recipe's device_kind; "": not open yet
+	Kind    string       `json:"kind"` // the kind of device, as in a recipe's device_kind; empty until the devices are open
 	Devices []string     `json:"devices"`
 	Silent  float64      `json:"silent_seconds"`
-	Error   string       `json:"error,omitempty"`  // why it cannot run its job
-	Health  string       `json:"health,omitempty"` // its quarantine, or its repeated failures in any jobs
-	Nodes   []NodeStatus `json:"nodes"`            // its job's nodes on this machine
+	Error   string       `json:"error,omitempty"`  // why the machine cannot run its job
+	Health  string       `json:"health,omitempty"` // describes a quarantine, or repeated failures in any jobs
+	Nodes   []NodeStatus `json:"nodes"`            // the nodes of Job on this machine
 
 	Job     job.ID       `json:"job,omitempty"`
-	History []Assignment `json:"history"` // its last jobs under this leader, oldest first
+	History []Assignment `json:"history"` // the machine's last jobs under this leader, oldest first
 
-	Program string    `json:"program"`                      // the version of its program
-	Expires time.Time `json:"certificate_expires,omitzero"` // zero: it has no certificate, or renews it by itself
+	Program string    `json:"program"`                      // the version of the machine's program
+	Expires time.Time `json:"certificate_expires,omitzero"` // zero if the machine has no certificate, or renews it by itself
 }
 
 // States of machines, besides those that they report themselves.
@@ -30,18 +30,18 @@ const (
 	StateLeft        = "left"
 	StateLost        = "lost"
 	StateDraining    = "draining"
-	StateQuarantined = "quarantined" // all its devices are; Health says why
-	StateFailing     = "failing"     // Error says why
+	StateQuarantined = "quarantined" // All devices are quarantined; Machine.Health says why.
+	StateFailing     = "failing"     // The machine cannot run its job; Machine.Error says why.
 )
 
-// MachinesRequest asks for the machines whose names come after one.
+// MachinesRequest asks for a page of the machines whose names sort after After.
 type MachinesRequest struct {
 	After string `json:"after"`
 }
 
 // Assignment says that a machine works for a job from some time on.
 type Assignment struct {
-	Job   job.ID    `json:"job"` // "": it is idle
+	Job   job.ID    `json:"job"` // empty if the machine is idle
 	Since time.Time `json:"since"`
 }
 
@@ -49,6 +49,6 @@ type Assignment struct {
 type LostLog struct {
 	Job     job.ID     `json:"job"`
 	Machine job.NodeID `json:"machine"`
-	Time    time.Time  `json:"time"` // of its last heartbeat
+	Time    time.Time  `json:"time"` // time of the machine's last heartbeat
 	Text    string     `json:"text"`
 }

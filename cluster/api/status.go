@@ -14,16 +14,16 @@ type Status struct {
 	Owner        string                `json:"owner,omitempty"`
 	Identity     string                `json:"identity,omitempty"`  // the job's identity, in hex
 	State        job.State             `json:"state,omitempty"`     // "": no job was submitted
-	Step         uint64                `json:"step"`                // the highest that a node has finished
+	Step         uint64                `json:"step"`                // the highest step that a node has finished
 	Steps        uint64                `json:"steps"`               // the job's number of steps
-	Record       *train.Record         `json:"record,omitempty"`    // the newest
-	Evaluated    *train.Record         `json:"evaluated,omitempty"` // the newest with an evaluation
-	RecordedStep uint64                `json:"recorded_step"`       // metrics.jsonl ends with this step
+	Record       *train.Record         `json:"record,omitempty"`    // the newest record
+	Evaluated    *train.Record         `json:"evaluated,omitempty"` // the newest record with an evaluation
+	RecordedStep uint64                `json:"recorded_step"`       // the last step in metrics.jsonl
 	Roster       roster.Roster         `json:"roster"`
 	Waiting      string                `json:"waiting,omitempty"` // why there is no new roster
-	Ending       bool                  `json:"ending,omitempty"`  // it will end without further steps
+	Ending       bool                  `json:"ending,omitempty"`  // whether the job will end without further steps
 	Advice       string                `json:"advice,omitempty"`
-	Slowest      string                `json:"slowest,omitempty"`    // the member that sets the pace, of several: see NodeStatus.Compute
+	Slowest      string                `json:"slowest,omitempty"`    // the member with the longest NodeStatus.Compute, if there are several
 	Rosters      []ledger.RosterChange `json:"rosters"`              // the last rosters, oldest first
 	Nodes        []NodeStatus          `json:"nodes"`                // members of the roster first, by rank
 	MoreNodes    int                   `json:"more_nodes,omitempty"` // how many nodes do not fit into the list
@@ -34,8 +34,9 @@ type Status struct {
 	Fired        []job.Drill           `json:"fired"`           // drills that killed a coordinator or put a node into a roster
 	Errors       []string              `json:"errors"`
 	RunTime      float64               `json:"run_seconds"`
-	OutOfTime    bool                  `json:"out_of_time,omitempty"` // its time limit has passed
-	// the one of Errors that says why steps are missing in the metrics file
+	OutOfTime    bool                  `json:"out_of_time,omitempty"` // whether the job's time limit has passed
+
+	// MetricsError repeats the element of Errors that says why steps are missing from the metrics file.
 	MetricsError string      `json:"metrics_error,omitempty"`
 	End          *ledger.End `json:"end,omitempty"`
 }
@@ -50,17 +51,17 @@ type NodeStatus struct {
 	Activity string           `json:"activity,omitempty"` // such as "saving step 100: 40 %"
 	Rank     int              `json:"rank"`               // -1: not in the roster
 	Lanes    []int            `json:"lanes"`
-	Roster   job.RosterNumber `json:"roster"` // the one the node is on
+	Roster   job.RosterNumber `json:"roster"` // the roster that the node is on
 	Step     uint64           `json:"step"`
 	Silent   float64          `json:"silent_seconds"`
-	Compute  float64          `json:"compute_seconds,omitempty"` // measured: for its lanes of a step
+	Compute  float64          `json:"compute_seconds,omitempty"` // measured time for the node's lanes of one step
 	Error    string           `json:"error,omitempty"`
 
-	KeptOut string `json:"kept_out,omitempty"` // which members it cannot reach, or cannot be reached by
+	KeptOut string `json:"kept_out,omitempty"` // which members the node cannot reach, or cannot be reached by
 
 	Devices       int   `json:"devices,omitempty"` // GPUs or TPU chips that work
 	FailedDevices int   `json:"failed_devices,omitempty"`
-	Working       []int `json:"working_devices,omitempty"` // with FailedDevices: the numbers of the others
+	Working       []int `json:"working_devices,omitempty"` // indices of the working devices, if some have failed
 
 	XLAFlags string `json:"xla_flags,omitempty"` // see backend.FlagsEnv
 }
