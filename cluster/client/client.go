@@ -1,17 +1,10 @@
 // Package client is a user's connection to a cluster: one method for each request that the coordinators answer.
 //
-// # How
+// A request goes to the leader, and is repeated while a new leader is elected. Metrics asks all coordinators,
+// because each has the steps that it wrote as the leader.
 //
-// A request goes to the leader, and is repeated while another one is elected. Metrics asks all coordinators, because each
-// has the steps that it wrote as the leader.
-//
-// # Failure
-//
-// A request without an answer ends with ErrNoAnswer. It may still have been carried out; every request can be repeated.
-//
-// # Who decides
-//
-// The leader.
+// A request without an answer ends with ErrNoAnswer. It may still have been carried out, but every request can
+// safely be repeated.
 package client
 
 import (
@@ -35,7 +28,7 @@ import (
 	"carillon/job/rng"
 )
 
-// Client is safe for concurrent use.
+// Client sends a user's requests to the coordinators. It is safe for concurrent use.
 type Client struct {
 	control      *wire.Control
 	user         *pki.Identity // nil on loopback
@@ -52,10 +45,12 @@ func Dial(coordinators string, user *pki.Identity) (*Client, error) {
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
+
 	cfg := wire.ControlConfig{Coordinators: urls, Log: slog.New(slog.DiscardHandler), HandshakeTimeout: handshakeTimeout}
 	if user != nil {
 		cfg.TLS = user.ClientTLS(pki.Coordinator)
 	}
+
 	control, err := wire.Dial(cfg)
 	if err != nil {
 		return nil, err
@@ -68,13 +63,13 @@ func Dial(coordinators string, user *pki.Identity) (*Client, error) {
 	}, nil
 }
 
-// Target is what another process on this machine needs to connect like a client.
+// Target has what another process on this machine needs to connect to the same cluster as the same user.
 type Target struct {
 	Coordinators string
 	User         *pki.Files // nil on loopback
 }
 
-// Target returns the client's Target.
+// Target returns the client's coordinators and the files of its certificate.
 func (c *Client) Target() Target {
 	if c.user == nil {
 		return Target{Coordinators: c.coordinators}
@@ -87,6 +82,7 @@ func (t Target) Dial() (*Client, error) {
 	if t.User == nil {
 		return Dial(t.Coordinators, nil)
 	}
+
 	user, err := pki.Load(*t.User)
 	if err != nil {
 		return nil, err
@@ -97,7 +93,8 @@ func (t Target) Dial() (*Client, error) {
 // Close ends the connections.
 func (c *Client) Close() { c.control.Close() }
 
-// The time limits of requests leave time to elect a leader: the first one, or another.
+// The timeouts of requests leave time for an election: startTimeout for a cluster's first one, and answerTimeout
+// for a later one.
 const (
 	startTimeout  = time.Minute
 	answerTimeout = 10 * time.Second
@@ -111,7 +108,7 @@ func (c *Client) Submit(ctx context.Context, info wire.JobInfo) error {
 	return c.order(ctx, startTimeout, api.VerbSubmit, info)
 }
 
-// Status describes a job; with "", the oldest open one, or else the last.
+// Status describes a job. An empty id means the oldest open job, or the last job if all have ended.
 func (c *Client) Status(ctx context.Context, id job.ID) (api.Status, error) {
 	return ask[api.Status](ctx, c, answerTimeout, api.VerbStatus, id)
 }
@@ -128,7 +125,8 @@ func (c *Client) Jobs(ctx context.Context) ([]api.JobSummary, error) {
 
 // Forget takes a job that has ended off the list.
 func (c *Client) Forget(ctx context.Context, id job.ID) error {
-	if _, err := c.Status(ctx, id); err != nil { // there is no such job
+	// The leader accepts an unknown job, so Status is asked first to report it.
+	if _, err := c.Status(ctx, id); err != nil {
 		return err
 	}
 	return c.order(ctx, answerTimeout, api.VerbForget, string(id))
@@ -139,7 +137,7 @@ func (c *Client) Cluster(ctx context.Context) (api.ClusterStatus, error) {
 	return ask[api.ClusterStatus](ctx, c, answerTimeout, api.VerbCluster, nil)
 }
 
-// Await is Cluster for coordinators that may just have been started.
+// Await waits up to a minute for coordinators that may just have been started, and describes the cluster.
 func (c *Client) Await(ctx context.Context) (api.ClusterStatus, error) {
 	return ask[api.ClusterStatus](ctx, c, startTimeout, api.VerbCluster, nil)
 }
@@ -150,6 +148,7 @@ func (c *Client) RemoveCoordinator(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
+
 	id, err := all.CoordinatorID(name)
 	if err != nil {
 		return err
@@ -182,45 +181,58 @@ func (c *Client) order(ctx context.Context, limit time.Duration, verb string, re
 
 // ask sends a request and decodes the answer, both as JSON.
 func ask[T any](ctx context.Context, c *Client, limit time.Duration, verb string, request any) (answer T, err error) {
-	text, err := json.Marshal(request)
-	if err == nil {
-		err = c.send(ctx, limit, func(ctx context.Context) (err error) {
-			text, err = c.control.Request(ctx, verb, text)
-			return err
-		})
+	payload, err := json.Marshal(request)
+	if err != nil {
+		return answer, err
 	}
-	if err == nil && len(text) > 0 {
-		err = json.Unmarshal(text, &answer)
+
+	var reply []byte
+	err = c.send(ctx, limit, func(ctx context.Context) (err error) {
+		reply, err = c.control.Request(ctx, verb, payload)
+		return err
+	})
+	if err != nil {
+		return answer, err
+	}
+
+	if len(reply) > 0 {
+		err = json.Unmarshal(reply, &answer)
 	}
 	return answer, err
 }
 
-// send returns the leader's own error without technical context.
+// send runs a request with a time limit. If the leader answers with an error, send returns that error unwrapped.
 func (c *Client) send(ctx context.Context, limit time.Duration, request func(context.Context) error) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no answer within %.0f seconds: %w", limit.Seconds(), ErrNoAnswer))
 	defer cancel()
+
 	err := request(ctx)
 	if remote, ok := errors.AsType[*wire.RemoteError](err); ok {
 		return remote
 	}
-	if _, expired := c.user.CheckExpiry(time.Now()); err != nil && expired != nil { // since Dial, or before
+
+	// An expired certificate explains the failure. It may have expired since Dial.
+	if _, expired := c.user.CheckExpiry(time.Now()); err != nil && expired != nil {
 		return expired
 	}
 	return err
 }
 
-// SenderOf returns the holder of a certificate. Without one it is the operating system's user, who may do everything.
+// SenderOf returns the holder of a certificate. If id is nil, it returns the operating system's user, as an
+// administrator.
 func SenderOf(id *pki.Identity) wire.Sender {
-	name := pki.Name{Role: pki.Admin, Name: strconv.Itoa(os.Getuid())}
 	if id != nil {
-		name = id.Name()
-	} else if u, err := user.Current(); err == nil {
+		return wire.Sender{Certificate: id.Name(), User: id.Name().Name}
+	}
+
+	name := pki.Name{Role: pki.Admin, Name: strconv.Itoa(os.Getuid())}
+	if u, err := user.Current(); err == nil {
 		name.Name = plainName(u.Username)
 	}
 	return wire.Sender{Certificate: name, User: name.Name}
 }
 
-// plainName returns a name that a certificate could have. Different names stay different.
+// plainName converts a user's name to one that is valid in a certificate. Different names stay different.
 func plainName(name string) string {
 	if pki.CheckUserName(name) == nil {
 		return name
@@ -231,7 +243,8 @@ func plainName(name string) string {
 // User returns the owner of the jobs that the client submits.
 func (c *Client) User() string { return c.sender.User }
 
-// For returns a client on the same connections that acts in another user's name, if that is set and the certificate allows it.
+// For returns a client that shares c's connections and acts in another user's name. The user stays the same if
+// name is empty, or if c has a certificate that is not a server's.
 func (c *Client) For(name string) *Client {
 	other := *c
 	if name != "" && (c.user == nil || c.sender.Certificate.Role == pki.Server) {
@@ -240,17 +253,26 @@ func (c *Client) For(name string) *Client {
 	return &other
 }
 
-// Resolve returns the id of the job that the user means: their own of that name, or else the one with that id. "" means their only
-// open job, or else their last one. It stays "" if they have none.
+// Resolve returns the id of the job that a name refers to. That is the user's own job of that name, if there is
+// one, and otherwise the name itself. An empty name refers to the user's only open job, or to their last job if
+// none is open. It stays empty if the user has no job.
 func (c *Client) Resolve(ctx context.Context, name job.ID) (job.ID, error) {
 	all, err := c.Jobs(ctx)
+	if err != nil {
+		return name, err
+	}
+
 	id := name
 	open := []string{}
 	for _, j := range all {
-		switch {
-		case j.ID == name.OwnedBy(c.User()):
+		if j.ID == name.OwnedBy(c.User()) {
 			return j.ID, nil
-		case name != "" || j.Owner != c.User():
+		}
+		if name != "" || j.Owner != c.User() {
+			continue
+		}
+
+		switch {
 		case !j.State.HasEnded():
 			id = j.ID
 			open = append(open, string(j.ID))
@@ -258,10 +280,11 @@ func (c *Client) Resolve(ctx context.Context, name job.ID) (job.ID, error) {
 			id = j.ID
 		}
 	}
+
 	if len(open) > 1 {
 		return "", fmt.Errorf("you have %d open jobs; name one: %s", len(open), wire.Shorten(strings.Join(open, ", "), 400))
 	}
-	return id, err
+	return id, nil
 }
 
 // Update changes a job's priority or time limit, or holds or releases it.
@@ -275,6 +298,7 @@ func (c *Client) Retry(ctx context.Context, id job.ID) error {
 	if err != nil {
 		return err
 	}
+
 	if s.End == nil {
 		return fmt.Errorf("job %s is %s; only a failed or stopped job can be retried", id, s.State)
 	}
@@ -293,7 +317,8 @@ func (c *Client) StopOwned(ctx context.Context, owner string, discard bool) (sto
 		return nil, err
 	}
 
-	for _, j := range slices.Backward(all) { // so that no queued one starts
+	// The newest jobs are stopped first, so that no queued job starts.
+	for _, j := range slices.Backward(all) {
 		if j.Owner != owner || j.State.HasEnded() {
 			continue
 		}
@@ -305,7 +330,7 @@ func (c *Client) StopOwned(ctx context.Context, owner string, discard bool) (sto
 	return stopped, nil
 }
 
-// AnnounceRestore returns an error unless the user may roll a job back, and records that they do.
+// AnnounceRestore checks that the user may roll a job back, and records the restore in the audit log.
 func (c *Client) AnnounceRestore(ctx context.Context, id job.ID) error {
 	return c.order(ctx, answerTimeout, api.VerbRestore, id)
 }
@@ -315,7 +340,7 @@ func (c *Client) Audit(ctx context.Context) ([]ledger.Action, error) {
 	return ask[[]ledger.Action](ctx, c, answerTimeout, api.VerbAudit, nil)
 }
 
-// StopAll stops those of the jobs that are open, and waits until they have ended. It outlasts elections.
+// StopAll stops those of the jobs that are open, and waits until they have ended. It keeps trying during elections.
 func (c *Client) StopAll(ctx context.Context, reason string, ids ...job.ID) error {
 	for tick := time.Tick(500 * time.Millisecond); ctx.Err() == nil; <-tick {
 		all, err := c.Jobs(ctx)
@@ -323,7 +348,9 @@ func (c *Client) StopAll(ctx context.Context, reason string, ids ...job.ID) erro
 		if err == nil && len(all) == 0 {
 			return nil
 		}
-		for _, j := range slices.Backward(all) { // so that no queued one starts
+
+		// The newest jobs are stopped first, so that no queued job starts.
+		for _, j := range slices.Backward(all) {
 			if err := c.Stop(ctx, api.StopRequest{Job: j.ID, Reason: reason}); wire.IsRemote(err) {
 				return err
 			}

@@ -23,6 +23,7 @@ func TestRequestWithAnExpiredCertificateSaysSo(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
+
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
 	if _, err := c.Jobs(ctx); !strings.Contains(fmt.Sprint(err), "certificate of user alice expired") {

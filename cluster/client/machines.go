@@ -8,15 +8,21 @@ import (
 	"carillon/cluster/api"
 )
 
-// Machines lists the machines, by name.
+// Machines lists the machines, sorted by name.
 func (c *Client) Machines(ctx context.Context) ([]api.Machine, error) {
 	all := []api.Machine{}
-	for after := ""; ; after = all[len(all)-1].Name {
+	after := ""
+	for {
 		page, err := ask[[]api.Machine](ctx, c, answerTimeout, api.VerbMachines, api.MachinesRequest{After: after})
-		if err != nil || len(page) == 0 {
+		if err != nil {
 			return all, err
 		}
+		if len(page) == 0 {
+			return all, nil
+		}
+
 		all = append(all, page...)
+		after = page[len(page)-1].Name
 	}
 }
 
@@ -39,23 +45,30 @@ func (c *Client) AwaitMachines(ctx context.Context, n int) {
 // listTimeout is how long a new leader may take to hear from all machines.
 const listTimeout = 4 * time.Second
 
-// Drain tells a machine to leave, and returns when it has. Saving a large state takes minutes, so it has no time limit.
+// Drain tells a machine to leave, and waits until it has left. There is no time limit, because saving a large state
+// takes minutes.
 func (c *Client) Drain(ctx context.Context, name string) error {
 	if err := c.order(ctx, answerTimeout, api.VerbDrain, name); err != nil {
 		return err
 	}
-	for lastListed := time.Now(); ; {
+
+	lastListed := time.Now()
+	for {
 		all, err := c.Machines(ctx)
+		if err != nil {
+			return err
+		}
+
 		listed := slices.DeleteFunc(all, func(m api.Machine) bool { return m.Name != name })
 		switch {
-		case err != nil:
-			return err
 		case slices.ContainsFunc(listed, isPresent):
 			lastListed = time.Now()
-		case len(listed) > 0 || time.Since(lastListed) > listTimeout: // a new leader's list is empty at first
+		case len(listed) > 0 || time.Since(lastListed) > listTimeout: // A new leader's list is empty at first.
 			return nil
 		}
-		_ = c.order(ctx, answerTimeout, api.VerbDrain, name) // again, for a new leader; an error may mean that it has just left
+
+		// Repeat the order in case there is a new leader. An error may only mean that the machine has just left.
+		_ = c.order(ctx, answerTimeout, api.VerbDrain, name)
 		select {
 		case <-time.After(200 * time.Millisecond):
 		case <-ctx.Done():

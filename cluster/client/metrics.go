@@ -25,15 +25,18 @@ func (c *Client) Metrics(ctx context.Context, id job.ID, after uint64) ([]train.
 		if err != nil {
 			return nil, err
 		}
+
 		answers, err := c.control.RequestAll(ctx, wire.Users, api.VerbMetrics, payload)
 		if err != nil && len(answers) == 0 {
 			return nil, err
 		}
 		partial = cmp.Or(partial, err)
+
 		if more, err = mergeMetrics(lines, answers, &after); err != nil {
 			return nil, err
 		}
 	}
+
 	all := slices.SortedFunc(maps.Values(lines), func(a, b train.Metrics) int { return cmp.Compare(a.Step, b.Step) })
 	if partial != nil {
 		partial = fmt.Errorf("%w: %w", ErrPartial, partial)
@@ -59,10 +62,12 @@ func mergeMetrics(lines map[uint64]train.Metrics, answers [][]byte, after *uint6
 			lines[m.Step] = m
 			last = m.Step
 		}
+
 		if last > *after && (reached == 0 || last < reached) {
-			reached = last // this coordinator may have more lines right after it
+			reached = last // This coordinator may have more lines after that step.
 		}
 	}
+
 	more = reached > *after
 	*after = max(*after, reached)
 	return more, nil
@@ -70,7 +75,8 @@ func mergeMetrics(lines map[uint64]train.Metrics, answers [][]byte, after *uint6
 
 // LostLogs returns the last lines of a job's lost machines, from the coordinators that answer.
 func (c *Client) LostLogs(ctx context.Context, id job.ID) (all []api.LostLog) {
-	answers, _ := c.control.RequestAll(ctx, wire.Users, api.VerbLostLogs, fmt.Appendf(nil, "%q", id)) // Metrics names the others
+	// The error is dropped, because Metrics already reports coordinators that do not answer.
+	answers, _ := c.control.RequestAll(ctx, wire.Users, api.VerbLostLogs, fmt.Appendf(nil, "%q", id))
 	for _, a := range answers {
 		var logs []api.LostLog
 		if json.Unmarshal(a, &logs) == nil {

@@ -21,11 +21,13 @@ func tunnel(t *testing.T, to string, delay time.Duration) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var all sync.WaitGroup
 	t.Cleanup(func() {
 		l.Close()
 		all.Wait()
 	})
+
 	all.Go(func() {
 		for {
 			near, err := l.Accept()
