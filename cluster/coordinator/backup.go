@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	// backupInterval is how soon a new ledger.State.Revision is backed up, at best.
+	// backupInterval is the shortest time between two backups.
 	backupInterval = 500 * time.Millisecond
-	// maxBackupAge is how often the ledger is backed up without one.
+	// maxBackupAge is how often the ledger is backed up while ledger.State.Revision does not change.
 	maxBackupAge = 10 * time.Minute
-	// backupRetryDelay is the time after a backup that has failed.
+	// backupRetryDelay is how long to wait after a backup has failed.
 	backupRetryDelay = 5 * time.Second
 )
 
@@ -23,7 +23,8 @@ func (c *Coordinator) keepBackup(ctx context.Context) {
 	var revision uint64
 	var writtenAt time.Time
 
-	for delay := backupInterval; ; {
+	delay := backupInterval
+	for {
 		select {
 		case <-ctx.Done():
 			return
@@ -70,7 +71,8 @@ func (c *Coordinator) writeBackup(ctx context.Context, term uint64, state ledger
 
 	var warning *string
 	for _, key := range older {
-		if !backup.Replaces(state, key) { // The store may not have been mounted when this ledger began.
+		if !backup.Replaces(state, key) {
+			// This ledger may have begun while the store was not mounted, and so have missed the backup.
 			warning = new(fmt.Sprintf("the store has a backup of another ledger, %s; recover that one, or delete it", key))
 			continue
 		}

@@ -20,8 +20,8 @@ import (
 // needs a join token or its last certificate.
 type JoinRequest struct {
 	Token   string `json:"token,omitempty"`
-	Cert    []byte `json:"cert,omitempty"` // its last certificate, PEM
-	Machine string `json:"machine"`        // the name it asks for
+	Cert    []byte `json:"cert,omitempty"` // the machine's last certificate, PEM
+	Machine string `json:"machine"`        // the name that the machine asks for
 	Request []byte `json:"request"`        // certificate signing request, DER
 }
 
@@ -32,36 +32,45 @@ func (c *Coordinator) join(payload []byte) ([]byte, error) {
 	if err := json.Unmarshal(payload, &j); err != nil {
 		return nil, fmt.Errorf("join: %w", err)
 	}
+
 	if c.ledger.Term() == 0 {
 		return nil, &wire.NotLeaderError{Addr: c.leaderAddr()}
 	}
+
 	if len(j.Cert) > 0 {
 		if err := c.cfg.Identity.CheckRenewal(j.Machine, j.Cert, j.Request); err != nil {
 			return nil, err
 		}
 		return c.renewCertificate(j.Machine, j.Request)
 	}
+
 	t, err := c.checkToken(j.Token)
 	if err != nil {
 		return nil, err
 	}
+
 	answer, err := c.renewCertificate(j.Machine, j.Request)
-	if err == nil {
-		err = c.redeem(t, j)
-	}
 	if err != nil {
 		return nil, err
 	}
+	if err := c.redeem(t, j); err != nil {
+		return nil, err
+	}
+
 	c.log.Info("a machine was certified", "machine", j.Machine, "token", t.ID)
 	return answer, nil
 }
 
 func (c *Coordinator) checkToken(text string) (pki.Token, error) {
 	t, err := c.cfg.Issuer.Check(text)
-	if err == nil && slices.Contains(c.ledger.State().Revoked, api.TokenPrefix+t.ID) {
-		err = fmt.Errorf("%w: it is revoked; create another with carillon cluster ca token", pki.ErrToken)
+	if err != nil {
+		return t, err
 	}
-	return t, err
+
+	if slices.Contains(c.ledger.State().Revoked, api.TokenPrefix+t.ID) {
+		return t, fmt.Errorf("%w: it is revoked; create another with carillon cluster ca token", pki.ErrToken)
+	}
+	return t, nil
 }
 
 // redeem counts a use of a token, if its uses are limited.
@@ -69,6 +78,7 @@ func (c *Coordinator) redeem(t pki.Token, j JoinRequest) error {
 	if t.Uses == 0 {
 		return nil
 	}
+
 	request := sha256.Sum256(append([]byte(j.Machine+" "), j.Request...))
 	err := c.leader.Propose(ledger.Entry{
 		Redeem: &ledger.Redeem{Token: t.ID, Machine: j.Machine, Request: hex.EncodeToString(request[:]), Uses: t.Uses},
@@ -79,7 +89,7 @@ func (c *Coordinator) redeem(t pki.Token, j JoinRequest) error {
 	return err
 }
 
-// renewCertificate issues a machine's next certificate. The machine has proved who it is.
+// renewCertificate issues a machine's next certificate. The caller has authenticated the machine.
 func (c *Coordinator) renewCertificate(machine string, request []byte) ([]byte, error) {
 	if c.cfg.Identity.Revoked(c.cfg.Identity.Name()) {
 		return nil, errors.New("this coordinator's certificate is revoked, so it cannot issue others")
@@ -87,6 +97,7 @@ func (c *Coordinator) renewCertificate(machine string, request []byte) ([]byte, 
 	if err := c.checkMachineName(machine); err != nil {
 		return nil, err
 	}
+
 	bundle, err := c.cfg.Issuer.Certify(request, machine)
 	if err != nil {
 		return nil, err

@@ -35,16 +35,18 @@ func (j *joiner) join(r JoinRequest) error {
 	if r.Request, err = pki.CreateCertificateRequest(j.dir); err != nil {
 		j.c.t.Fatal(err)
 	}
+
 	payload, _ := json.Marshal(r)
 	answer, err := j.control.Join(testtool.Context(j.c.t), payload)
+	if err != nil {
+		return err
+	}
+
 	var bundle pki.CertBundle
-	if err == nil {
-		err = json.Unmarshal(answer, &bundle)
+	if err := json.Unmarshal(answer, &bundle); err != nil {
+		return err
 	}
-	if err == nil {
-		err = bundle.Save(j.dir)
-	}
-	return err
+	return bundle.Save(j.dir)
 }
 
 func TestPermanentTokenLetsMachinesInUntilItIsRevoked(t *testing.T) {
@@ -58,6 +60,7 @@ func TestPermanentTokenLetsMachinesInUntilItIsRevoked(t *testing.T) {
 			t.Errorf("%s: %v", machine, err)
 		}
 	}
+
 	token, err := pki.ParseToken(text)
 	if err != nil {
 		t.Fatal(err)
@@ -78,6 +81,7 @@ func TestMachineJoinsAgainWithItsLastCertificate(t *testing.T) {
 	if err := m.join(JoinRequest{Token: a.IssueToken(t, []string{"c1"}, time.Hour, 1), Machine: "m1"}); err != nil {
 		t.Fatal(err)
 	}
+
 	last, err := os.ReadFile(filepath.Join(m.dir, pki.CertFile))
 	if err != nil {
 		t.Fatal(err)
@@ -85,6 +89,7 @@ func TestMachineJoinsAgainWithItsLastCertificate(t *testing.T) {
 	if err := m.join(JoinRequest{Cert: last, Machine: "m1"}); err != nil {
 		t.Error(err)
 	}
+
 	if err := c.request(api.VerbRevoke, "node/m1", nil); err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +98,7 @@ func TestMachineJoinsAgainWithItsLastCertificate(t *testing.T) {
 	}
 }
 
-// A power failure can leave the file of the id empty, or none.
+// A power failure can leave the file of the id empty or missing.
 func TestLostIDOfACoordinator(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{"none", "", "\n"} {
@@ -104,11 +109,13 @@ func TestLostIDOfACoordinator(t *testing.T) {
 				os.WriteFile(filepath.Join(dir, "id"), []byte(text), 0o600)
 			}
 		}
+
 		lose()
 		id, err := loadOrCreateID(dir, "c1")
 		if again, _ := loadOrCreateID(dir, "c1"); err != nil || job.NodeID(id).Name() != "c1" || again != id {
 			t.Errorf("%q: a new coordinator has the id %q, then %q, %v", text, id, again, err)
 		}
+
 		l, err := ledger.Open(ledger.Config{ID: id, Addr: "127.0.0.1:0", Dir: ledgerDir(dir), Log: quiet})
 		if err != nil {
 			t.Fatal(err)
@@ -118,7 +125,9 @@ func TestLostIDOfACoordinator(t *testing.T) {
 		if again, err := loadOrCreateID(dir, "c1"); err != nil || again != id {
 			t.Errorf("%q: a coordinator that has voted as %s comes back as %q, %v", text, id, again, err)
 		}
-		if err := os.WriteFile(filepath.Join(ledgerDir(dir), "voter"), nil, 0o644); err != nil { // lost, too
+
+		// The ledger's copy of the id is lost, too.
+		if err := os.WriteFile(filepath.Join(ledgerDir(dir), "voter"), nil, 0o644); err != nil {
 			t.Fatal(err)
 		}
 		if id, err := loadOrCreateID(dir, "c1"); err == nil || !strings.Contains(err.Error(), "write this coordinator's id into the file") {

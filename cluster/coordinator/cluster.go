@@ -31,20 +31,29 @@ type ClusterConfig struct {
 	Join      []string // URLs of the first coordinators, this one included
 }
 
-// FindAdvertise sets Advertise, unless that is set or Listen has a host: to the address from which this machine reaches
-// one of the other coordinators.
+// FindAdvertise sets Advertise to the address from which this machine reaches one of the other coordinators. It
+// does nothing if Advertise is already set, or if Listen names a host.
 func (k *ClusterConfig) FindAdvertise() error {
 	host, _, err := net.SplitHostPort(k.Listen)
 	if err != nil {
 		return fmt.Errorf("listen address %q: %w; expected host:port", k.Listen, err)
 	}
-	if ip := net.ParseIP(host); k.Advertise != "" || host != "" && (ip == nil || !ip.IsUnspecified()) {
+
+	listensOnAll := host == "" || net.ParseIP(host).IsUnspecified()
+	if k.Advertise != "" || !listensOnAll {
 		return nil
 	}
+
 	for _, other := range k.Join {
 		host, _, _ := net.SplitHostPort(strings.TrimPrefix(other, "nats://"))
 		own, err := wire.OutboundIP(other)
-		if ip := net.ParseIP(own); err == nil && own != host && ip != nil && !ip.IsLoopback() { // otherwise other is this machine
+		if err != nil {
+			continue
+		}
+
+		ip := net.ParseIP(own)
+		isOtherMachine := own != host && ip != nil && !ip.IsLoopback()
+		if isOtherMachine {
 			k.Advertise = own
 			return nil
 		}
@@ -54,9 +63,9 @@ func (k *ClusterConfig) FindAdvertise() error {
 
 // The requests of coordinators to each other.
 const (
-	verbPeerInfo    = "who"     // -> peerInfo
-	verbAddNonvoter = "admit"   // ledger.Peer: replicate the ledger to it
-	verbAddVoter    = "promote" // ledger.Peer: let it vote
+	verbPeerInfo    = "who"     // returns a peerInfo
+	verbAddNonvoter = "admit"   // starts to replicate the ledger to a ledger.Peer
+	verbAddVoter    = "promote" // lets a ledger.Peer vote
 )
 
 // peerInfo is what a coordinator tells others about itself.
@@ -112,6 +121,7 @@ func (c *Coordinator) ledgerConfig(ctx context.Context) (ledger.Config, error) {
 func (c *Coordinator) ownLedgerConfig() (lc ledger.Config, err error) {
 	cluster := c.cfg.Cluster
 	lc = ledger.Config{Dir: ledgerDir(c.cfg.Dir), Identity: c.cfg.Identity, Log: c.log}
+
 	if lc.ID, err = loadOrCreateID(c.cfg.Dir, cluster.Name); err != nil {
 		return lc, err
 	}
@@ -121,6 +131,7 @@ func (c *Coordinator) ownLedgerConfig() (lc ledger.Config, err error) {
 	if lc.Addr, err = wire.OffsetPort(strings.TrimPrefix(c.hub.Addr(), "nats://"), 1); err != nil {
 		return lc, err
 	}
+
 	c.self = ledger.Peer{ID: lc.ID, Addr: lc.Addr}
 	hadLedger := hasLedger(c.cfg.Dir)
 	c.hub.HandleFrom(wire.Voters, verbPeerInfo, func([]byte) ([]byte, error) {
@@ -136,7 +147,7 @@ func (c *Coordinator) ownLedgerConfig() (lc ledger.Config, err error) {
 	return lc, nil
 }
 
-// idFile has the coordinator's id, in its directory.
+// idFile is the file in the coordinator's directory that holds its id.
 const idFile = "id"
 
 func ledgerDir(dir string) string { return filepath.Join(dir, "ledger") }
@@ -146,11 +157,16 @@ func ledgerDir(dir string) string { return filepath.Join(dir, "ledger") }
 func loadOrCreateID(dir, name string) (string, error) {
 	path := filepath.Join(dir, idFile)
 	text, err := os.ReadFile(path)
-	id := cmp.Or(strings.TrimSpace(string(text)), ledger.VoterID(ledgerDir(dir))) // a power failure can empty a new file
-	switch {
-	case err != nil && !errors.Is(err, fs.ErrNotExist):
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", err
-	case id == "" && ledger.HasState(ledgerDir(dir)): // under another id its votes could count twice
+	}
+
+	// A power failure can leave a new file empty. The ledger has a second copy of the id.
+	id := cmp.Or(strings.TrimSpace(string(text)), ledger.VoterID(ledgerDir(dir)))
+	switch {
+	case id == "" && ledger.HasState(ledgerDir(dir)):
+		// Under a new id, the votes of this ledger could count twice.
+
 		return "", fmt.Errorf("%s is missing or empty, but there is a ledger beside it: "+
 			"write this coordinator's id into the file, as carillon cluster coordinators list shows it (%s-...); "+
 			"or move %s away, and this coordinator joins as a new one", path, name, dir)
@@ -160,6 +176,7 @@ func loadOrCreateID(dir, name string) (string, error) {
 		}
 		return id, nil
 	}
+
 	if err := durable.MkdirAll(dir, 0o700); err != nil {
 		return "", err
 	}
@@ -176,7 +193,8 @@ func (c *Coordinator) waitForPeers(ctx context.Context) ([]ledger.Peer, error) {
 	}
 	defer others.Close()
 
-	for logged := ""; !isRecovering(c.cfg.Dir); {
+	logged := ""
+	for !isRecovering(c.cfg.Dir) {
 		peers := c.discoverPeers(ctx, others)
 		if err := c.checkProtocol(peers); err != nil {
 			return nil, err
@@ -200,7 +218,8 @@ func (c *Coordinator) waitForPeers(ctx context.Context) ([]ledger.Peer, error) {
 	return nil, errRecovering
 }
 
-// tryToJoin is one attempt of waitForPeers. The error says what it waits for.
+// tryToJoin makes one attempt to find the first voters, or to join an existing ledger. The error says what this
+// coordinator waits for.
 func (c *Coordinator) tryToJoin(ctx context.Context, others *wire.Control, peers []peerInfo) ([]ledger.Peer, error) {
 	var voters []ledger.Peer
 	var withLedger []string
@@ -208,7 +227,7 @@ func (c *Coordinator) tryToJoin(ctx context.Context, others *wire.Control, peers
 		if p.Protocol != c.cfg.protocol {
 			return nil, fmt.Errorf("coordinator %s has the protocol version %q, and this one has %q", p.ID, p.Protocol, c.cfg.protocol)
 		}
-		if slices.Contains(p.Voters, c.self.ID) { // It was added before, but died before it knew.
+		if slices.Contains(p.Voters, c.self.ID) { // This coordinator was added before, but died before it learned of that.
 			return nil, nil
 		}
 
@@ -266,6 +285,7 @@ func (c *Coordinator) discoverPeers(ctx context.Context, others *wire.Control) (
 func (c *Coordinator) requestPeer(ctx context.Context, others *wire.Control, verb string, me ledger.Peer) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
+
 	payload, err := json.Marshal(me)
 	if err != nil {
 		return nil, err
@@ -281,14 +301,17 @@ func (c *Coordinator) ensureVoter(ctx context.Context) error {
 		return err
 	}
 	defer others.Close()
+
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
 		}
+
 		c.closeRevoked(others)
 		if isRecovering(c.cfg.Dir) {
 			return errRecovering
@@ -300,7 +323,9 @@ func (c *Coordinator) ensureVoter(ctx context.Context) error {
 		if err := c.checkProtocol(c.discoverPeers(ctx, others)); err != nil {
 			return err
 		}
-		if answer, err := c.requestPeer(ctx, others, verbAddVoter, c.self); err == nil && string(answer) == removedAnswer {
+
+		answer, err := c.requestPeer(ctx, others, verbAddVoter, c.self)
+		if err == nil && string(answer) == removedAnswer {
 			return fmt.Errorf("coordinator %s was removed from the cluster; to join again, start it with an empty directory", c.self.ID)
 		}
 	}
@@ -314,18 +339,20 @@ func (c *Coordinator) votes() bool {
 // removedAnswer is the answer to a coordinator that was removed.
 const removedAnswer = "removed"
 
-// addNonvoter answers verbAddNonvoter. If another voter has the new one's name or
-// address, it is dead and its directory is lost, so it is removed first.
+// addNonvoter answers verbAddNonvoter. A voter with the same name or address as the new coordinator has died and
+// lost its directory, so it is removed first.
 func (c *Coordinator) addNonvoter(payload []byte) ([]byte, error) {
 	return nil, c.changeVoters(payload, func(p ledger.Peer) error {
 		for _, old := range c.ledger.Servers() {
-			if old.ID != p.ID && (old.Addr == p.Addr || job.NodeID(old.ID).Name() == job.NodeID(p.ID).Name()) {
+			hasSameName := job.NodeID(old.ID).Name() == job.NodeID(p.ID).Name()
+			if old.ID != p.ID && (old.Addr == p.Addr || hasSameName) {
 				c.log.Info("coordinator replaced", "id", old.ID, "by", p.ID)
 				if err := c.ledger.RemoveServer(old.ID); err != nil {
 					return err
 				}
 			}
 		}
+
 		return c.ledger.AddNonvoter(p)
 	})
 }
@@ -338,6 +365,7 @@ func (c *Coordinator) addVoter(payload []byte) (answer []byte, err error) {
 			answer = []byte(removedAnswer)
 			return nil
 		}
+
 		c.log.Info("coordinator votes", "id", p.ID, "raft", p.Addr)
 		return c.ledger.AddVoter(p)
 	})

@@ -49,7 +49,8 @@ func TestCoordinatorsFindEachOther(t *testing.T) {
 	if !slices.Equal(names(status.Coordinators), []string{"c1", "c2", "c3"}) || status.Store != "there" {
 		t.Errorf("%+v", status)
 	}
-	// A restarted coordinator keeps its id, which is in its folder.
+
+	// A restarted coordinator keeps its id, which is in its directory.
 	before := status.Coordinators
 	other := c.members["c1"]
 	if status.Leader == "c1" {
@@ -77,6 +78,7 @@ func (m *member) voters() []string {
 		return nil
 	}
 	defer ctl.Close()
+
 	ctx, cancel := context.WithTimeout(m.cluster.t.Context(), 2*time.Second)
 	defer cancel()
 	answers, err := ctl.RequestAll(ctx, wire.Voters, verbPeerInfo, nil)
@@ -93,6 +95,7 @@ func TestALostDiskIsReplaced(t *testing.T) {
 	c := newTestCluster(t, nil, "c1", "c2", "c3")
 	c.submit(wire.JobInfo{ID: "kept"})
 	before := c.cluster()
+
 	lost := c.members["c1"]
 	id := before.Coordinators[0].ID
 	lost.stop()
@@ -100,19 +103,21 @@ func TestALostDiskIsReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	lost.start()
+
 	testtool.Until(t, "the new c1 instead of the old one", func() bool {
 		now := c.cluster().Coordinators
 		if !slices.Equal(names(now), []string{"c1", "c2", "c3"}) || now[0].ID == id {
 			return false
 		}
-		for _, m := range c.members { // a voter is elected only by members that know it as one
+		for _, m := range c.members { // Members elect only a coordinator that they know as a voter.
 			if !slices.Equal(m.voters(), []string{now[0].ID, now[1].ID, now[2].ID}) {
 				return false
 			}
 		}
 		return true
 	})
-	c.members["c2"].stop() // now the new c1 is needed for a majority
+
+	c.members["c2"].stop() // Now the new c1 is needed for a majority.
 	var jobs []api.JobSummary
 	if err := c.request(api.VerbJobs, nil, &jobs); err != nil || len(jobs) != 1 || jobs[0].ID != "kept" {
 		t.Errorf("%+v, %v; want the job that was there before", jobs, err)
@@ -126,19 +131,23 @@ func TestARemovedCoordinatorEnds(t *testing.T) {
 	if c.cluster().Leader == "c1" {
 		victim = "c2"
 	}
-	c.members[victim].coordinator() // else it may not know yet that it was added, and would join again
+	// Wait until the victim is open. Otherwise it may not know yet that it was added, and would join again.
+	c.members[victim].coordinator()
+
 	if _, err := c.cluster().CoordinatorID("c9"); err == nil || !strings.Contains(err.Error(), "c9") {
 		t.Errorf("a coordinator that does not exist: %v", err)
 	}
+
 	id, err := c.cluster().CoordinatorID(victim)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // the second time as if the first answer had been lost
+	for range 2 { // The request is repeated, as if the first answer had been lost.
 		if err := c.request(api.VerbRemove, id, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	testtool.Receive(t, c.members[victim].done)
 	if err := c.members[victim].err; err == nil || !strings.Contains(err.Error(), "was removed") {
 		t.Errorf("it ended with %v, want an error that it was removed", err)
@@ -158,6 +167,7 @@ func TestAMinorityDecidesNothing(t *testing.T) {
 			m.stop()
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 	defer cancel()
 	err := c.user.Order(ctx, admin, api.VerbSubmit, []byte(`{"id":"j"}`))
@@ -197,25 +207,35 @@ func TestJobsQueueForMachines(t *testing.T) {
 	if a := c.sendMachineHeartbeat(m, idle); a.Job != nil {
 		t.Errorf("got job %+v before one was submitted", a.Job)
 	}
+
 	spec := testSpec(t, nil)
 	for _, id := range []job.ID{"a", "b", "d"} {
 		c.submit(wire.JobInfo{ID: id, Spec: spec, Steps: 30})
 	}
-	testtool.Until(t, "job a's turn", func() bool { a := c.sendMachineHeartbeat(m, idle); return a.Job != nil && a.Job.ID == "a" })
+
+	awaitTurn := func(id job.ID) {
+		testtool.Until(t, fmt.Sprintf("job %s's turn", id), func() bool {
+			a := c.sendMachineHeartbeat(m, idle)
+			return a.Job != nil && a.Job.ID == id
+		})
+	}
+	awaitTurn("a")
 	testtool.Until(t, "the reason why b waits", func() bool {
 		c.sendMachineHeartbeat(m, idle)
 		var s api.Status
 		return c.request(api.VerbStatus, `"b"`, &s) == nil && s.Job == "b" && strings.Contains(s.Waiting, "older jobs")
 	})
+
 	for _, id := range []job.ID{"d", "a"} { // a queued job, and the current one
 		if err := c.request(api.VerbStop, api.StopRequest{Job: id, Reason: "enough"}, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
-	testtool.Until(t, "job b's turn", func() bool { a := c.sendMachineHeartbeat(m, idle); return a.Job != nil && a.Job.ID == "b" })
+	awaitTurn("b")
 	if a := c.sendHeartbeat(c.control("m1-2"), wire.NodeHeartbeat{ID: "m1-2", Job: "a"}); !a.Over {
 		t.Errorf("a node of a job that has ended got %+v, want that it ends", a)
 	}
+
 	var jobs []api.JobSummary
 	if err := c.request(api.VerbJobs, nil, &jobs); err != nil {
 		t.Fatal(err)
@@ -229,7 +249,7 @@ func TestJobsQueueForMachines(t *testing.T) {
 	}
 }
 
-// A job that was taken off the list is unknown, until one of its name is submitted: a new one.
+// A job that was taken off the list is unknown. A later submission with its name creates a new job.
 func TestEndedJobIsForgotten(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, nil, "c1")
@@ -237,6 +257,7 @@ func TestEndedJobIsForgotten(t *testing.T) {
 	if err := c.request(api.VerbForget, "a", nil); err == nil || !strings.Contains(err.Error(), "has not ended") {
 		t.Errorf("forget a job that is waiting: %v", err)
 	}
+
 	c.submit(wire.JobInfo{ID: "b", Spec: testSpec(t, nil)})
 	for _, id := range []job.ID{"b", "a"} {
 		if err := c.request(api.VerbStop, api.StopRequest{Job: id, Reason: "enough"}, nil); err != nil {
@@ -245,11 +266,13 @@ func TestEndedJobIsForgotten(t *testing.T) {
 	}
 	var s api.Status
 	testtool.Until(t, "the end of a", func() bool { return c.request(api.VerbStatus, "\"a\"", &s) == nil && s.End != nil })
-	for range 2 { // the second time as if the first answer had been lost
+
+	for range 2 { // The request is repeated, as if the first answer had been lost.
 		if err := c.request(api.VerbForget, "a", nil); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	var jobs []api.JobSummary
 	if err := c.request(api.VerbJobs, nil, &jobs); err != nil || len(jobs) != 1 || jobs[0].ID != "b" {
 		t.Errorf("jobs %+v, %v; want b", jobs, err)
@@ -260,6 +283,7 @@ func TestEndedJobIsForgotten(t *testing.T) {
 	if err := c.request(api.VerbStatus, nil, &s); err != nil || s.Job != "b" {
 		t.Errorf("the last job is %s, %v; want b", s.Job, err)
 	}
+
 	c.submit(wire.JobInfo{ID: "a", Spec: testSpec(t, nil), Identity: "02"})
 	s = api.Status{}
 	if err := c.request(api.VerbStatus, "\"a\"", &s); err != nil || s.End != nil {
@@ -273,18 +297,21 @@ func TestMachinesAreListedAndDrained(t *testing.T) {
 	m := c.control("m1-1")
 	idle := wire.MachineHeartbeat{ID: "m1-1", Host: "h", State: "idle"}
 	c.sendMachineHeartbeat(m, idle)
+
 	if err := c.request(api.VerbDrain, "m2", nil); err == nil || !strings.Contains(err.Error(), "available: m1") {
 		t.Errorf("drain a machine that does not exist: %v", err)
 	}
 	if a := c.sendMachineHeartbeat(m, idle); a.Drain {
 		t.Error("the machine must leave before it is drained")
 	}
+
 	if err := c.request(api.VerbDrain, "m1", nil); err != nil {
 		t.Fatal(err)
 	}
 	if a := c.sendMachineHeartbeat(m, idle); !a.Drain {
 		t.Error("the machine is not told to leave")
 	}
+
 	state := func() string {
 		var all []api.Machine
 		if err := c.request(api.VerbMachines, nil, &all); err != nil || len(all) != 1 {
@@ -295,6 +322,7 @@ func TestMachinesAreListedAndDrained(t *testing.T) {
 	if s := state(); s != api.StateDraining {
 		t.Errorf("the machine's state is %s", s)
 	}
+
 	idle.Leaving = true
 	c.sendMachineHeartbeat(m, idle)
 	m.Close()
@@ -306,45 +334,49 @@ func TestTokensThroughCoordinators(t *testing.T) {
 	a := pkitest.New(t)
 	c := newTestCluster(t, a, "c1", "c2", "c3")
 	c.cluster()
+
 	text := a.IssueToken(t, []string{"c1"}, time.Hour, 2)
 	token, err := pki.ParseToken(text)
 	if err != nil {
 		t.Fatal(err)
 	}
 	withToken := c.dial("", token.ClientTLS())
-	folders := []string{filepath.Join(c.dir, "m1"), filepath.Join(c.dir, "m2"), filepath.Join(c.dir, "m3")}
+	dirs := []string{filepath.Join(c.dir, "m1"), filepath.Join(c.dir, "m2"), filepath.Join(c.dir, "m3")}
 	if err := c.request(api.VerbRevoke, "node/bad", nil); err != nil {
 		t.Fatal(err)
 	}
-	for _, tt := range []struct{ text, machine, folder, want string }{
-		{text, "m1", folders[0], ""},
-		{text, "bad", folders[1], "revoked"},
-		{text, "m/2", folders[1], "name"},
-		{pkitest.New(t).IssueToken(t, []string{"c1"}, time.Hour, 2), "m2", folders[1], "another cluster"},
-		{a.IssueToken(t, []string{"c1"}, -time.Hour, 2), "m2", folders[1], "expired"},
-		{text, "m2", folders[1], ""},
-		{text, "m3", folders[2], "was used by 2 machines"},
-		{text, "m3", folders[0], "was used by 2 machines"}, // m1's key under another name
+
+	for _, tt := range []struct{ text, machine, dir, want string }{
+		{text, "m1", dirs[0], ""},
+		{text, "bad", dirs[1], "revoked"},
+		{text, "m/2", dirs[1], "name"},
+		{pkitest.New(t).IssueToken(t, []string{"c1"}, time.Hour, 2), "m2", dirs[1], "another cluster"},
+		{a.IssueToken(t, []string{"c1"}, -time.Hour, 2), "m2", dirs[1], "expired"},
+		{text, "m2", dirs[1], ""},
+		{text, "m3", dirs[2], "was used by 2 machines"},
+		{text, "m3", dirs[0], "was used by 2 machines"}, // m1's key under another name
 	} {
-		m := joiner{c, withToken, tt.folder}
-		if err := m.join(JoinRequest{Token: tt.text, Machine: tt.machine}); (err == nil) != (tt.want == "") ||
-			err != nil && !strings.Contains(err.Error(), tt.want) {
+		m := joiner{c, withToken, tt.dir}
+		err := m.join(JoinRequest{Token: tt.text, Machine: tt.machine})
+		if (err == nil) != (tt.want == "") || !strings.Contains(fmt.Sprint(err), tt.want) {
 			t.Errorf("%s joins: %v, want %q", tt.machine, err, tt.want)
 		}
 	}
-	id, err := pki.Load(pki.FilesIn(folders[0]))
+
+	id, err := pki.Load(pki.FilesIn(dirs[0]))
 	if err != nil {
 		t.Fatal(err)
 	}
 	m := c.dial("m1-1", id.ClientTLS(pki.Coordinator))
 	c.sendMachineHeartbeat(m, wire.MachineHeartbeat{ID: "m1-1"})
-	request, _ := pki.CreateCertificateRequest(folders[0])
+	request, _ := pki.CreateCertificateRequest(dirs[0])
 	if _, err := m.Renew(testtool.Context(t), "m1", request); err != nil {
 		t.Errorf("renew: %v", err)
 	}
 	if uses := c.cluster().Tokens[token.ID]; uses != 2 {
 		t.Errorf("the ledger has %d uses, want 2", uses)
 	}
+
 	// A revoked machine is cut off for good.
 	if err := c.request(api.VerbRevoke, "node/m1", nil); err != nil {
 		t.Fatal(err)
@@ -363,6 +395,7 @@ func TestARestartRefusesNobody(t *testing.T) {
 	n := c.control("n1-1")
 	heartbeat := wire.NodeHeartbeat{ID: "n1-1", Name: "n1", Job: "a", State: "compiling"}
 	c.sendHeartbeat(n, heartbeat)
+
 	c.members["c1"].stop()
 	c.members["c1"].start()
 	testtool.Until(t, "the leader's answer", func() bool {
@@ -401,6 +434,7 @@ func TestInvalidSubmissions(t *testing.T) {
 			t.Errorf("%+v: %v, want %q", info, err, want)
 		}
 	}
+
 	c.submit(wire.JobInfo{ID: "a", Store: "/etc"})
 	if got := c.leader().coordinator().ledger.State().Jobs["a"].Info.Store; got != "there" {
 		t.Errorf("the job's store is %s, want the cluster's own", got)
@@ -417,6 +451,7 @@ func TestMetricsForPrometheus(t *testing.T) {
 	}
 	c.cluster() // waits for a leader
 	g.Register(c.members["c1"].coordinator())
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -424,6 +459,7 @@ func TestMetricsForPrometheus(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- g.Serve(ctx, l) }()
+
 	client := &http.Client{Timeout: testtool.Limit(t), Transport: &http.Transport{DisableKeepAlives: true}}
 	resp, err := client.Get("http://" + l.Addr().String() + "/metrics")
 	if err != nil {
@@ -431,6 +467,7 @@ func TestMetricsForPrometheus(t *testing.T) {
 	}
 	text, err := io.ReadAll(resp.Body)
 	resp.Body.Close()
+
 	for _, want := range []string{
 		"carillon_leads 1", "carillon_refused_total 0", "carillon_nodes_refused_total 0", `carillon_store_bytes_total{call="put"} 4`,
 		`carillon_store_call_seconds_count{call="put",outcome="ok"} 1`,
@@ -439,6 +476,7 @@ func TestMetricsForPrometheus(t *testing.T) {
 			t.Errorf("no %s (%v)", want, err)
 		}
 	}
+
 	stop()
 	if err := testtool.Receive(t, done); err != nil {
 		t.Error(err)
@@ -453,20 +491,24 @@ func TestAMachineAtRiskHasTheJobSaved(t *testing.T) {
 	n := c.control("n1-1")
 	m := c.control("n1-2")
 	other := c.control("m1-1")
+
 	ready := wire.NodeHeartbeat{ID: "n1-1", Job: "a", Addr: "nats://127.0.0.1:1", Ready: true, Fingerprint: "aa", State: "ready"}
-	testtool.Until(t, "a roster", func() bool { a := c.sendHeartbeat(n, ready); return a.Roster != nil })
+	testtool.Until(t, "a roster", func() bool { return c.sendHeartbeat(n, ready).Roster != nil })
 	if a := c.sendHeartbeat(n, ready); a.SaveFrom > 0 {
 		t.Error("rank 0 must save before any machine is at risk")
 	}
+
 	submission := c.leader().coordinator().ledger.State().Jobs["a"].Submission
 	c.sendMachineHeartbeat(other, wire.MachineHeartbeat{ID: "m1-1", Submission: submission, AtRisk: true})
 	if a := c.sendHeartbeat(n, ready); a.SaveFrom > 0 {
 		t.Error("rank 0 must save although no member's machine is at risk")
 	}
+
 	c.sendMachineHeartbeat(m, wire.MachineHeartbeat{ID: "n1-2", Submission: submission, AtRisk: true})
 	if a := c.sendHeartbeat(n, ready); a.SaveFrom != 1 {
 		t.Error("rank 0 is not told to save")
 	}
+
 	ready.Step = 5
 	c.sendHeartbeat(n, ready)
 	c.sendMachineHeartbeat(m, wire.MachineHeartbeat{ID: "n1-2", Submission: submission, AtRisk: true})

@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 
@@ -71,7 +70,7 @@ var (
 	usageDesc    = prometheus.NewDesc("carillon_device_seconds_total", "Device time of an owner's jobs.", []string{"owner"}, nil)
 )
 
-// These states are reported also if nothing is in them, so that a query gives 0 instead of no data.
+// These states are reported even if they are empty, so that a query gives 0 instead of no data.
 var (
 	noJobs = map[job.State]int{
 		job.Queued: 0, job.Held: 0, job.Waiting: 0, job.Running: 0, job.Stopping: 0, job.Finished: 0, job.Failed: 0,
@@ -81,7 +80,7 @@ var (
 	}
 )
 
-// leaderCollector is a prometheus.Collector of what the leader knows.
+// leaderCollector exports the leader's view of the jobs and machines to Prometheus.
 type leaderCollector struct{ c *Coordinator }
 
 // Describe implements prometheus.Collector.
@@ -98,10 +97,12 @@ func (leaderCollector) Describe(out chan<- *prometheus.Desc) {
 func (l leaderCollector) Collect(out chan<- prometheus.Metric) {
 	overview, overviewErr := l.c.leader.Overview()
 	jobs, jobsErr := l.c.leader.Jobs()
-	if cmp.Or(overviewErr, jobsErr) != nil { // it is not the leader
+	isLeader := overviewErr == nil && jobsErr == nil
+	if !isLeader {
 		out <- sample(leadsDesc, 0)
 		return
 	}
+
 	out <- sample(leadsDesc, 1)
 	collectStates(out, jobsDesc, noJobs, overview.Jobs)
 	collectStates(out, machinesDesc, noMachines, overview.Machines)
@@ -109,16 +110,25 @@ func (l leaderCollector) Collect(out chan<- prometheus.Metric) {
 	for owner, u := range overview.Usage {
 		out <- prometheus.MustNewConstMetric(usageDesc, prometheus.CounterValue, u.Seconds, owner)
 	}
+
 	errs := slices.Concat(overview.Warnings, l.c.warnings())
-	for _, j := range slices.DeleteFunc(jobs, func(j api.JobSummary) bool { return j.State.HasEnded() }) {
+	for _, j := range jobs {
+		if j.State.HasEnded() {
+			continue
+		}
 		s, err := l.c.leader.Status(j.ID)
+		if err != nil {
+			continue
+		}
+
 		errs = append(errs, s.Errors...)
 		for _, g := range jobGauges {
-			if value, known := g.value(scrape{Status: s, summary: j, overview: overview}); known && err == nil {
+			if value, known := g.value(scrape{Status: s, summary: j, overview: overview}); known {
 				out <- sample(g.desc, value, string(j.ID), j.Owner)
 			}
 		}
 	}
+
 	slices.Sort(errs)
 	out <- sample(errorsDesc, float64(len(slices.Compact(errs))))
 }

@@ -22,6 +22,7 @@ func samples(t *testing.T, c *member) map[string]float64 {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	all := map[string]float64{}
 	for _, f := range families {
 		for _, m := range f.GetMetric() {
@@ -64,6 +65,7 @@ func TestMetricsOfQueueAndMachines(t *testing.T) {
 			c.sendMachineHeartbeat(ctl, hb)
 		}
 	}
+
 	ids := []job.ID{"a", "b", "d"}
 	for _, id := range ids {
 		c.submit(wire.JobInfo{ID: id, Spec: testSpec(t, func(s *job.Spec) { s.Lanes, s.MinNodes = 6, 3 }), Steps: 30})
@@ -96,6 +98,7 @@ func TestMetricsOfARunningJob(t *testing.T) {
 	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, nil)})
 	c.submit(wire.JobInfo{ID: "j", Identity: "ee", DataHash: "dd", BaseHash: "bb", Steps: 20, Store: c.dir})
 	c.waitForRoster("n1 n2 n3", nodes...)
+
 	first := record(1)
 	first.Seconds = 2.5
 	each(nodes, func(p *fakeNode) {
@@ -111,7 +114,8 @@ func TestMetricsOfARunningJob(t *testing.T) {
 	nodes[0].save(1, true)
 	c.awaitSamples(map[string]float64{"carillon_saved_step{job_id=j}{owner=u}": 1}, func() {})
 	got := c.awaitSamples(map[string]float64{"carillon_leads": 1}, func() {})
-	age, most := got["carillon_checkpoint_age_seconds{job_id=j}{owner=u}"], time.Since(beforeSave).Seconds()
+	age := got["carillon_checkpoint_age_seconds{job_id=j}{owner=u}"]
+	most := time.Since(beforeSave).Seconds()
 	if age <= 0 || age > most {
 		t.Errorf("the checkpoint is %f s old, and was saved within the last %f s", age, most)
 	}

@@ -23,12 +23,14 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 	flags.StringVar(&cfg.Dir, "dir", "", "directory of the ledger")
 	store := flags.String("store", "", "address of the object store: a directory, or s3://BUCKET/PREFIX")
 	flags.StringVar(&cfg.OutputDir, "out", "", "directory for metrics.jsonl")
+
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
 	if err := subprocess.RequireFlags(flags, "id", "peers", "dir", "store", "out"); err != nil {
 		return err
 	}
+
 	for p := range strings.SplitSeq(*peers, ",") {
 		fields := strings.Split(p, "=")
 		if len(fields) != 3 {
@@ -36,12 +38,15 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 		}
 		cfg.Peers = append(cfg.Peers, Peer{ID: fields[0], Raft: fields[1], NATS: fields[2]})
 	}
+
 	var err error
 	if cfg.Store, err = open.Store(ctx, *store); err != nil {
 		return err
 	}
+
 	ctx, stop := subprocess.Context(context.WithoutCancel(ctx), stdin)
 	defer stop()
+
 	c, err := Open(ctx, cfg)
 	if err != nil {
 		return err

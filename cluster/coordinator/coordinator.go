@@ -32,25 +32,25 @@ type Config struct {
 	Peers    []Peer // all coordinators, this one included: one, three or five
 	Cluster  *ClusterConfig
 	Identity *pki.Identity // nil: only on loopback, and nothing is encrypted
-	Issuer   *pki.Issuer   // nil: it issues no certificates
+	Issuer   *pki.Issuer   // nil: the coordinator issues no certificates
 
 	Permanent bool // see leader.Config; a permanent cluster also keeps a backup of its ledger in the store
 
 	Dir              string // the ledger's directory
 	Store            objstore.Store
 	StoreAddr        string        // the store's address, which users ask for
-	OutputDir        string        // the leader writes metrics.jsonl here; with Cluster, into a directory for each job
+	OutputDir        string        // directory of metrics.jsonl; with Cluster, of one metrics file for each job
 	Kill             func()        // how a drill kills the leader; nil: SIGKILL to this process
-	HeartbeatTimeout time.Duration // a node that is silent for longer is lost; 0: leader.DefaultHeartbeatTimeout
+	HeartbeatTimeout time.Duration // a node that is silent for longer is lost; 0: two seconds
 	Patience         time.Duration // a leader that cannot serve for longer steps down; 0: DefaultPatience
 	Linger           time.Duration // how long Run continues after the end of its context, while machines are connected
 	Log              *slog.Logger
 
 	beforeLedgerWrite func() error // for tests: see ledger.Config
-	protocol          string       // for tests: replaces the variable of this name
+	protocol          string       // for tests: overrides the protocol version
 }
 
-// DefaultPatience is longer than healthy disks and busy machines need.
+// DefaultPatience is the default of Config.Patience. It is longer than the delays of healthy disks and busy machines.
 const DefaultPatience = 2 * time.Second
 
 // Coordinator is a running coordinator.
@@ -61,11 +61,11 @@ type Coordinator struct {
 	ledger       *ledger.Ledger
 	leader       *leader.Leader
 	openedLedger atomic.Pointer[ledger.Ledger] // the same as ledger; safe for handlers that start before Open has set it
-	self         ledger.Peer                   // only with Config.Cluster
+	self         ledger.Peer                   // this coordinator as a voter; set only with Config.Cluster
 
-	gaveUp        atomic.Pointer[resignation] // nil: it has not, or has led again since
-	backupError   atomic.Pointer[string]      // nil: the last backup was written
-	foreignBackup atomic.Pointer[string]      // a warning; nil: the store has only backups of this ledger
+	gaveUp        atomic.Pointer[resignation] // the last resignation; nil if there was none, or the coordinator has led again since
+	backupError   atomic.Pointer[string]      // why the last backup failed, or nil
+	foreignBackup atomic.Pointer[string]      // a warning that the store has a backup of another ledger, or nil
 	reportsMu     sync.Mutex                  // guards reports
 	reports       map[string]receivedReport   // the coordinators' reports, by id
 }
@@ -80,6 +80,7 @@ func Open(ctx context.Context, cfg Config) (*Coordinator, error) {
 		hubConfig.Listen = k.Listen
 		hubConfig.Advertise = k.Advertise
 	}
+
 	c.log = cfg.Log.With("coordinator", c.cfg.ID)
 	hubConfig.Log = c.log
 	c.cfg.Patience = cmp.Or(cfg.Patience, DefaultPatience)
@@ -87,6 +88,7 @@ func Open(ctx context.Context, cfg Config) (*Coordinator, error) {
 	if c.cfg.Kill == nil {
 		c.cfg.Kill = killSelf
 	}
+
 	var err error
 	if c.hub, err = wire.Serve(hubConfig); err != nil {
 		return nil, err
@@ -95,6 +97,7 @@ func Open(ctx context.Context, cfg Config) (*Coordinator, error) {
 		c.hub.Close()
 		return nil, err
 	}
+
 	c.openedLedger.Store(c.ledger)
 	c.leader = c.newLeader()
 	c.applyRevocations()
@@ -107,6 +110,7 @@ func (c *Coordinator) openLedger(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	cfg.Protocol = c.cfg.protocol
 	cfg.BeforeWrite = c.cfg.beforeLedgerWrite
 	if c.cfg.Cluster == nil || len(c.cfg.Cluster.Join) == 1 {
@@ -117,6 +121,7 @@ func (c *Coordinator) openLedger(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	if cfg.Recovered != nil {
 		if err := c.endRecovery(); err != nil {
 			return errors.Join(err, c.ledger.Close())
@@ -153,13 +158,16 @@ func (c *Coordinator) registerHandlers() {
 	c.hub.HandleHeartbeat(c.leader.Heartbeat)
 	c.hub.HandleMachineHeartbeat(c.leader.MachineHeartbeat)
 	c.hub.HandleDisconnect(c.leader.Disconnected)
+
 	for verb, fn := range c.userHandlers() {
 		c.hub.Handle(verb, fn)
 	}
 	c.handleOrders()
+
 	c.hub.HandleFrom(wire.Voters, verbAddNonvoter, c.addNonvoter)
 	c.hub.HandleFrom(wire.Voters, verbAddVoter, c.addVoter)
 	c.hub.HandleFrom(wire.Voters, verbReport, c.exchangeReport)
+
 	if c.cfg.Issuer != nil {
 		c.hub.HandleJoin(c.join)
 		c.hub.HandleRenew(c.renewCertificate)
@@ -182,13 +190,14 @@ func (c *Coordinator) voterID() string { return cmp.Or(c.self.ID, c.cfg.ID) }
 
 func killSelf() { _ = syscall.Kill(os.Getpid(), syscall.SIGKILL) }
 
-func (c *Coordinator) peer(id string) (p Peer) {
+// peer returns the element of Config.Peers with an id, or the zero Peer.
+func (c *Coordinator) peer(id string) Peer {
 	for _, p := range c.cfg.Peers {
 		if p.ID == id {
 			return p
 		}
 	}
-	return p
+	return Peer{}
 }
 
 // Run does the coordinator's work until ctx ends, then closes it. A leader first hands
@@ -197,6 +206,7 @@ func (c *Coordinator) Run(ctx context.Context) error {
 	ctx, stop := c.lingering(ctx)
 	defer stop()
 	ctx, cancel := context.WithCancelCause(ctx)
+
 	var background sync.WaitGroup
 	if c.cfg.Cluster != nil {
 		background.Go(func() {
@@ -212,12 +222,15 @@ func (c *Coordinator) Run(ctx context.Context) error {
 	for _, hub := range c.hubs() {
 		background.Go(func() { c.exchangeReports(ctx, hub) })
 	}
-	background.Go(func() { cancel(c.watchLedger(ctx)) })
+	background.Go(func() { cancel(c.pollLedger(ctx)) })
+
 	c.leader.Run(ctx)
+
 	err := c.ledger.Close()
 	c.hub.Close()
 	c.leader.Wait()
 	background.Wait()
+
 	if cause := context.Cause(ctx); !errors.Is(cause, ctx.Err()) {
 		err = errors.Join(cause, err)
 	}
@@ -227,11 +240,12 @@ func (c *Coordinator) Run(ctx context.Context) error {
 // ledgerInterval is how often a coordinator looks for revocations in the ledger.
 const ledgerInterval = 50 * time.Millisecond
 
-// watchLedger applies the ledger's revocations until ctx ends, or the ledger has an entry
+// pollLedger applies the ledger's revocations until ctx ends, or the ledger has an entry
 // that this program cannot read.
-func (c *Coordinator) watchLedger(ctx context.Context) error {
+func (c *Coordinator) pollLedger(ctx context.Context) error {
 	tick := time.NewTicker(ledgerInterval)
 	defer tick.Stop()
+
 	for ctx.Err() == nil && c.ledger.Err() == nil {
 		c.applyRevocations()
 		select {
@@ -245,9 +259,11 @@ func (c *Coordinator) watchLedger(ctx context.Context) error {
 // leaderAddr returns the URL of the leader's hub, or "" if it is not known.
 func (c *Coordinator) leaderAddr() string {
 	id := c.ledger.Leader()
-	if id == "" || id == c.cfg.ID || id == c.self.ID { // this one is becoming the leader, or stepping down
+	// Raft still names this coordinator while it is becoming the leader, or is stepping down.
+	if id == "" || id == c.cfg.ID || id == c.self.ID {
 		return ""
 	}
+
 	if p := c.peer(id); p.NATS != "" {
 		return "nats://" + p.NATS
 	}

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -22,7 +23,10 @@ import (
 
 func TestMain(m *testing.M) {
 	if cfg := os.Getenv(childEnv); cfg != "" {
-		runAsChild(cfg)
+		if err := runAsChild(cfg); err != nil {
+			fmt.Fprintln(os.Stderr, "coordinator:", err)
+			os.Exit(1)
+		}
 		return
 	}
 	testtool.Overlap(8)
@@ -58,7 +62,10 @@ func TestJobOutlivesANodeAndTheLeader(t *testing.T) {
 	each(all, func(p *fakeNode) { p.step(12) })
 	c.waitForRoster("n1 n3 n4", n1, n3, n4)
 	all = append(all, n4)
-	each(all, func(p *fakeNode) { p.step(20); p.set(func(hb *wire.NodeHeartbeat) { hb.Finished = true }) })
+	each(all, func(p *fakeNode) {
+		p.step(20)
+		p.set(func(hb *wire.NodeHeartbeat) { hb.Finished = true })
+	})
 	n3.save(20, true)
 	testtool.Until(t, "the end", func() bool { return c.status().State == job.Finished })
 
@@ -85,7 +92,11 @@ func TestHolderIsAskedForAMissingChunk(t *testing.T) {
 	n3 := c.node("n3")
 	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, nil), Identity: "ee", Steps: 20})
 	c.waitForRoster("n1 n2 n3", n1, n2, n3)
-	each([]*fakeNode{n1, n2, n3}, func(p *fakeNode) { p.step(5); p.save(5, false) })
+
+	each([]*fakeNode{n1, n2, n3}, func(p *fakeNode) {
+		p.step(5)
+		p.save(5, false)
+	})
 	var holder *fakeNode
 	testtool.Until(t, "a holder is asked", func() bool {
 		for _, p := range []*fakeNode{n1, n2, n3} {
@@ -95,6 +106,7 @@ func TestHolderIsAskedForAMissingChunk(t *testing.T) {
 		}
 		return holder != nil
 	})
+
 	holder.save(5, true)
 	testtool.Until(t, "step 5 is saved", func() bool { return n1.last().SavedStep == 5 })
 }
@@ -109,8 +121,9 @@ func TestDrillHoldsRankZeroAndKillsTheLeader(t *testing.T) {
 	}
 	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, func(s *job.Spec) { s.Nodes = 1 }), Identity: "ee", Steps: 20, Drills: drills})
 	c.waitForRoster("n1", n1)
+
 	old := c.leader()
-	n1.step(2) // step 3 is under way
+	n1.step(2) // Step 3 is now under way.
 	testtool.Until(t, "the leader dies", func() bool {
 		select {
 		case <-old.done:
@@ -119,11 +132,19 @@ func TestDrillHoldsRankZeroAndKillsTheLeader(t *testing.T) {
 			return false
 		}
 	})
+
 	n1.step(4)
 	n1.set(func(hb *wire.NodeHeartbeat) { hb.Holding = 4 })
-	testtool.Until(t, "rank 0 is held", func() bool { a := n1.last(); return a.HoldAfter == 4 && a.Hold })
+	testtool.Until(t, "rank 0 is held", func() bool {
+		a := n1.last()
+		return a.HoldAfter == 4 && a.Hold
+	})
+
 	n2 := c.node("n2", func(hb *wire.NodeHeartbeat) { hb.JoinAfter = 4 })
-	testtool.Until(t, "rank 0 may go on", func() bool { a := n1.last(); return a.HoldAfter == 4 && !a.Hold })
+	testtool.Until(t, "rank 0 may go on", func() bool {
+		a := n1.last()
+		return a.HoldAfter == 4 && !a.Hold
+	})
 	c.waitForRoster("n1 n2", n1, n2)
 	if st := c.status(); !slices.Equal(st.Fired, drills) || st.Leader.ID == old.cfg.ID {
 		t.Errorf("fired %v under leader %s", st.Fired, st.Leader.ID)
@@ -137,6 +158,7 @@ func TestStopEndsTheJobAndASubmissionReopensIt(t *testing.T) {
 	n1 := c.node("n1")
 	c.submit(info)
 	c.waitForRoster("n1", n1)
+
 	n1.step(3)
 	if err := c.request(api.VerbStop, api.StopRequest{Reason: "Ctrl-C"}, nil); err != nil {
 		t.Fatal(err)
@@ -146,6 +168,7 @@ func TestStopEndsTheJobAndASubmissionReopensIt(t *testing.T) {
 	n1.set(func(hb *wire.NodeHeartbeat) { hb.Finished = true })
 	n1.save(4, true)
 	testtool.Until(t, "the end", func() bool { return c.status().State == job.Stopped })
+
 	n1.kill()
 	c.submit(info)
 	n1 = c.node("n1", func(hb *wire.NodeHeartbeat) { hb.Step, hb.Digest = 4, digestAt(4) })
@@ -162,6 +185,7 @@ func TestUnfitNodesAreRefused(t *testing.T) {
 	n2 := c.node("n2")
 	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, func(s *job.Spec) { s.Nodes = 2 }), Identity: "ee", Steps: 20})
 	c.waitForRoster("n1 n2", n1, n2)
+
 	for want, change := range map[string]func(*wire.NodeHeartbeat){
 		"give different bits":              func(hb *wire.NodeHeartbeat) { hb.Fingerprint, hb.Host = "bb", "there" },
 		"job's recipe, base model or data": func(hb *wire.NodeHeartbeat) { hb.Identity = "ff" },
@@ -175,6 +199,7 @@ func TestUnfitNodesAreRefused(t *testing.T) {
 	if st := c.status(); st.State != job.Running || len(st.Roster.Members) != 2 {
 		t.Errorf("status %+v", st)
 	}
+
 	if err := c.request(api.VerbSubmit, wire.JobInfo{ID: "j", Identity: "ff"}, nil); err == nil ||
 		!strings.Contains(err.Error(), "a different identity") {
 		t.Errorf("another identity: err = %v", err)
@@ -191,6 +216,7 @@ func TestJobFailsOnTwoDigests(t *testing.T) {
 	n2 := c.node("n2")
 	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, func(s *job.Spec) { s.Nodes = 2 }), Identity: "ee", Steps: 20})
 	c.waitForRoster("n1 n2", n1, n2)
+
 	n1.step(1)
 	n2.set(func(hb *wire.NodeHeartbeat) { hb.Step, hb.Digest = 1, digestAt(9) })
 	testtool.Until(t, "the job fails", func() bool { return c.status().State == job.Failed })
@@ -207,6 +233,7 @@ func TestOpenRefusesATakenPort(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer taken.Close()
+
 	ps := peers(t, 1)
 	for _, p := range []Peer{{"c1", taken.Addr().String(), ps[0].NATS}, {"c1", ps[0].Raft, taken.Addr().String()}} {
 		_, err := Open(t.Context(), Config{
@@ -216,6 +243,7 @@ func TestOpenRefusesATakenPort(t *testing.T) {
 			t.Errorf("err = %v", err)
 		}
 	}
+
 	if _, err := Open(t.Context(), Config{ID: "x", Peers: ps, Log: quiet}); err == nil || errors.Is(err, context.Canceled) {
 		t.Errorf("a coordinator that is not one of its peers: err = %v", err)
 	}
@@ -231,11 +259,13 @@ func TestNodeKeptOutIsToldWhy(t *testing.T) {
 	n2 := c.node("n2")
 	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, func(s *job.Spec) { s.Nodes = 2 }), Steps: 20})
 	c.waitForRoster("n1 n2", n1, n2)
+
 	for range 2 {
 		n1.set(func(hb *wire.NodeHeartbeat) { hb.Failed, hb.Suspects = true, []job.NodeID{n2.now().ID} })
 		testtool.Until(t, "another roster", func() bool { return !n1.now().Failed })
 	}
 	c.waitForRoster("n1", n1)
+
 	testtool.Until(t, "n2 is told why", func() bool {
 		return strings.Contains(n2.last().KeptOut, "n1 got no valid answer from this node at nats://127.0.0.1:1")
 	})

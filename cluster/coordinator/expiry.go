@@ -9,8 +9,8 @@ import (
 	"carillon/job"
 )
 
-// A coordinator's certificate cannot renew itself. Connections outlive it, so without a report its expiry would be
-// noticed only at the next restart.
+// A coordinator does not renew its own certificate. Open connections keep working after the expiry, so without a
+// warning it would be noticed only at the next restart.
 
 // expiryWarnings names the coordinators whose certificates expire soon, or have expired.
 func (c *Coordinator) expiryWarnings(now time.Time) (out []string) {
@@ -24,7 +24,7 @@ func (c *Coordinator) expiryWarnings(now time.Time) (out []string) {
 	return out
 }
 
-// registerExpiry adds the expiry of every coordinator's certificate, as far as c knows it.
+// registerExpiry registers a metric with the expiry of each coordinator's certificate, as far as c knows it.
 func (g *Gauges) registerExpiry(c *Coordinator) {
 	desc := prometheus.NewDesc("carillon_certificate_expiry_timestamp_seconds",
 		"When a coordinator's certificate expires, in Unix time.", []string{"coordinator"}, nil)

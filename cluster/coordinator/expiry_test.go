@@ -16,23 +16,25 @@ import (
 	"carillon/internal/version"
 )
 
-// The certificate of a coordinator cannot renew itself, so a user must learn of its end in time, whichever one leads.
+// A coordinator does not renew its certificate, so users must learn of the expiry in time, whichever coordinator leads.
 func TestEveryCoordinatorsCertificateIsReported(t *testing.T) {
 	t.Parallel()
 	a := pkitest.New(t)
 	c := newChangedCluster(t, func(cfg *Config) {
 		if cfg.ID != "c2" {
-			return // its certificate is valid for a day
+			return // The default certificate is valid for a day.
 		}
 		var err error
 		if cfg.Identity, err = pki.Load(pki.FilesIn(a.IssueFor(t, "coordinator/c2", 40*24*time.Hour))); err != nil {
 			t.Fatal(err)
 		}
 	}, a, "c1", "c2", "c3")
+
 	testtool.Until(t, "warnings of c1 and c3", func() bool {
 		text := strings.Join(c.status().Errors, "\n")
 		return strings.Contains(text, "coordinator c1 expires") && strings.Contains(text, "coordinator c3 expires")
 	})
+
 	var all api.ClusterStatus
 	testtool.Until(t, "the details of all", func() bool {
 		all = c.cluster()
@@ -41,10 +43,12 @@ func TestEveryCoordinatorsCertificateIsReported(t *testing.T) {
 	if errs := c.status().Errors; strings.Contains(strings.Join(errs, "\n"), "coordinator c2 expires") {
 		t.Errorf("errors: %q", errs)
 	}
+
 	g := NewGauges()
 	g.registerExpiry(c.members[all.Leader].coordinator())
 	metrics := httptest.NewRecorder()
 	promhttp.HandlerFor(g.registry, promhttp.HandlerOpts{}).ServeHTTP(metrics, httptest.NewRequest("GET", "/metrics", nil))
+
 	for i, name := range names(all.Coordinators) {
 		want := c.members[name].cfg.Identity.Expires()
 		if d := all.Details[all.Coordinators[i].ID]; !d.Expires.Equal(want) || d.Program != version.Program() {

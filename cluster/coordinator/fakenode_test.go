@@ -37,6 +37,7 @@ func (c *testCluster) node(name string, change ...func(*wire.NodeHeartbeat)) *fa
 	for _, fn := range change {
 		fn(&p.heartbeat)
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	p.stop = cancel
 	go p.run(ctx)
@@ -49,8 +50,10 @@ func (p *fakeNode) run(ctx context.Context) {
 	defer close(p.done)
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
+
 	for ctx.Err() == nil {
 		a, err := p.ctl.SendHeartbeat(ctx, p.now())
+
 		p.mu.Lock()
 		if r := a.Roster; r != nil && p.heartbeat.Roster.Less(r.Number) {
 			p.heartbeat.Roster = r.Number
@@ -68,6 +71,7 @@ func (p *fakeNode) run(ctx context.Context) {
 			})
 		}
 		p.mu.Unlock()
+
 		select {
 		case <-ctx.Done():
 		case <-tick.C:
@@ -112,8 +116,9 @@ func (p *fakeNode) save(step uint64, store bool) {
 	whole := wire.StoredChunk{
 		Generation: generation, Step: step, Digest: digestAt(step),
 		Chunk:  checkpoint.Chunk{Index: wire.FullState, Size: int64(len(state))},
-		Hashes: checkpoint.HashesOf(nil, nil, nil), // the state is no longer than a header, so it has no parameters
+		Hashes: checkpoint.HashesOf(nil, nil, nil), // The state is no longer than a header, so it has no parameters.
 	}
+
 	all := []wire.StoredChunk{whole}
 	if store {
 		sum, err := checkpoint.PutChunk(p.cluster.t.Context(), p.cluster.store, "j", generation, step, state)

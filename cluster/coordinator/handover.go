@@ -19,10 +19,10 @@ import (
 
 // report is what a coordinator tells the others about itself.
 type report struct {
-	ID      string   `json:"id"`                // its voter's
-	Fault   string   `json:"fault,omitempty"`   // why it cannot lead, or why it stepped down
-	Heard   []string `json:"heard,omitempty"`   // machines that have sent it heartbeats lately
-	Reached []string `json:"reached,omitempty"` // these, and the machines that are connected to it
+	ID      string   `json:"id"`                // the coordinator's voter id
+	Fault   string   `json:"fault,omitempty"`   // why the coordinator cannot lead, or why it stepped down
+	Heard   []string `json:"heard,omitempty"`   // machines that have sent heartbeats to the coordinator lately
+	Reached []string `json:"reached,omitempty"` // the machines in Heard, and those that are only connected
 	api.Details
 }
 
@@ -54,63 +54,76 @@ func (r report) servesBetter(me report) string {
 
 // compare is positive if r would serve better than other.
 func (r report) compare(other report) int {
-	return cmp.Or(cmp.Compare(len(r.Reached), len(other.Reached)), cmp.Compare(other.Fault, r.Fault), cmp.Compare(r.ID, other.ID))
+	return cmp.Or(
+		cmp.Compare(len(r.Reached), len(other.Reached)),
+		cmp.Compare(other.Fault, r.Fault),
+		cmp.Compare(r.ID, other.ID),
+	)
 }
 
 // tenure decides when a leader steps down.
 type tenure struct {
 	unfitSince time.Time // since when another coordinator would serve better; zero: none would
-	resigned   time.Time // the last time
-	times      int       // how often it has resigned
+	resigned   time.Time // when this coordinator last resigned
+	times      int       // number of recent resignations
 }
 
 const (
-	// maxBackOff is how often the patience with a leader is doubled.
+	// maxBackOff is how often the wait before a resignation is doubled, at most.
 	maxBackOff = 3
-	// backOffMemory is how long a resignation counts for the patience.
+	// backOffMemory is how long after a resignation the back-off is reset.
 	backOffMemory = 10 * time.Minute
 )
 
-// mustResign reports whether the leader must step down now. After each time it waits
-// longer, in case a change of the leader does not help.
+// mustResign reports whether the leader must step down now. The wait doubles after each resignation, in case a
+// change of the leader does not help.
 func (t *tenure) mustResign(now time.Time, unfit bool, patience time.Duration) bool {
 	if now.Sub(t.resigned) > backOffMemory {
 		t.times = 0
 	}
+
 	switch {
 	case !unfit:
 		t.unfitSince = time.Time{}
 	case t.unfitSince.IsZero():
 		t.unfitSince = now
 	}
-	if !unfit || now.Sub(t.unfitSince) < patience<<min(t.times, maxBackOff) {
+
+	wait := patience << min(t.times, maxBackOff)
+	if !unfit || now.Sub(t.unfitSince) < wait {
 		return false
 	}
+
 	*t = tenure{resigned: now, times: t.times + 1}
 	return true
 }
 
 // supervise lets this coordinator step down when another would serve better. It takes no
-// lock that the coordinator's other work holds, because that may be what hangs.
+// lock that the coordinator's other work holds, because that work may be hanging.
 func (c *Coordinator) supervise(ctx context.Context) {
 	var t tenure
 	tick := time.NewTicker(c.cfg.Patience / 4)
 	defer tick.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
+
 		now := time.Now()
 		term := c.ledger.Term()
 		if g := c.gaveUp.Load(); g != nil && term > g.term {
 			c.gaveUp.Store(nil)
 		}
+
 		to, why := successor(c.ownReport(now), c.otherReports(now))
-		if !t.mustResign(now, to != nil && c.ledger.Elected(), c.cfg.Patience) {
+		isUnfit := to != nil && c.ledger.Elected()
+		if !t.mustResign(now, isUnfit, c.cfg.Patience) {
 			continue
 		}
+
 		c.log.Warn("this coordinator is stepping down", "to", to.ID, "why", why)
 		c.gaveUp.Store(&resignation{at: now, term: term, why: why})
 		c.ledger.Resign(to.ID)
@@ -124,21 +137,23 @@ type resignation struct {
 	why  string
 }
 
-// resignationMemory is how long a coordinator that stepped down is thought to have the same
-// fault still. Only a leader finds out whether it has.
+// resignationMemory is how long a coordinator that stepped down keeps reporting its fault. It cannot find out
+// whether the fault persists until it leads again.
 const resignationMemory = time.Hour
 
 // ownReport returns what this coordinator tells the others.
 func (c *Coordinator) ownReport(now time.Time) report {
-	if fault := c.stallReason(now); fault != "" { // it serves nobody
+	if fault := c.stallReason(now); fault != "" { // A stalled coordinator serves no machine, so it lists none.
 		return report{ID: c.voterID(), Fault: fault, Details: c.ownDetails()}
 	}
+
 	h := c.leader.Health()
 	r := report{ID: c.voterID(), Fault: h.Fault, Heard: h.Heard, Reached: slices.Clone(h.Heard)}
 	r.Details = c.ownDetails()
 	if g := c.gaveUp.Load(); g != nil && now.Sub(g.at) < resignationMemory && !c.ledger.Elected() {
 		r.Fault = fmt.Sprintf("stepped down at %s: %s", g.at.Format(time.TimeOnly), g.why)
 	}
+
 	for _, id := range c.hub.Nodes() {
 		r.Reached = append(r.Reached, wire.MachineOf(id.Name()))
 	}

@@ -173,7 +173,7 @@ func (d *disk) write() error {
 	return d.err
 }
 
-// newClusterWithDisks returns the leader and its disk, too.
+// newClusterWithDisks returns a cluster with fake disks, its leader, and the leader's disk.
 func newClusterWithDisks(t *testing.T) (*testCluster, *member, *disk) {
 	disks := map[string]*disk{}
 	c := newLocalCluster(t, impatient, func(cfg *Config) {
@@ -228,8 +228,10 @@ func TestJobGoesOnWithALockedMetricsFile(t *testing.T) {
 	n1 := c.node("n1")
 	c.submit(oneNode(t))
 	c.waitForRoster("n1", n1)
+
 	n1.step(3)
 	leader := c.statusSays("metrics: ", "locked the file")
+
 	unlock()
 	testtool.Until(t, "three lines", func() bool { return c.status().RecordedStep == 3 })
 	if got := readSteps(t, path); !slices.Equal(got, []uint64{1, 2, 3}) {
@@ -247,10 +249,10 @@ func lockFile(t *testing.T, path string) (unlock func()) {
 		t.Fatal(err)
 	}
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o644)
-	if err == nil {
-		err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX)
-	}
 	if err != nil {
+		t.Fatal(err)
+	}
+	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { f.Close() })
@@ -263,12 +265,14 @@ func TestRevokedCoordinatorIsNotHeard(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, pkitest.New(t), "c1", "c2", "c3")
 	leader := c.members[c.cluster().Leader]
-	revoked := c.members[map[string]string{"c1": "c2", "c2": "c3", "c3": "c1"}[leader.cfg.ID]]
+	next := map[string]string{"c1": "c2", "c2": "c3", "c3": "c1"}
+	revoked := c.members[next[leader.cfg.ID]]
 	isHeard := func() bool {
 		return slices.ContainsFunc(leader.coordinator().otherReports(time.Now()), func(r report) bool {
 			return r.ID == revoked.coordinator().voterID()
 		})
 	}
+
 	testtool.Until(t, "the leader hears "+revoked.cfg.ID, isHeard)
 	if err := c.request(api.VerbRevoke, "coordinator/"+revoked.cfg.ID, nil); err != nil {
 		t.Fatal(err)
@@ -293,6 +297,7 @@ func TestRevokedLeaderIsReplaced(t *testing.T) {
 		}
 		return false
 	})
+
 	n1 := c.node("n1")
 	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, func(s *job.Spec) { s.Nodes = 1 }), Identity: "ee", Steps: 20})
 	c.waitForRoster("n1", n1)

@@ -46,7 +46,7 @@ type member struct {
 	cfg     Config
 	kill    context.CancelFunc
 	done    chan struct{}
-	err     error // of Run; read after done
+	err     error // the error of Open or Run; valid after done is closed
 	opened  chan *Coordinator
 }
 
@@ -92,12 +92,13 @@ func newChangedCluster(t *testing.T, change func(*Config), a *pkitest.Authority,
 	for i := range names {
 		c.hubs = append(c.hubs, "nats://"+free[2*i])
 	}
+
 	var cfgs []Config
 	for i, name := range names {
-		folder := filepath.Join(c.dir, name)
+		ownDir := filepath.Join(c.dir, name)
 		cfg := Config{
 			Cluster: &ClusterConfig{Name: name, Listen: free[2*i], Advertise: "127.0.0.1", Join: c.hubs},
-			ID:      name, Dir: folder, StoreAddr: "there", OutputDir: filepath.Join(folder, "jobs"), Permanent: true,
+			ID:      name, Dir: ownDir, StoreAddr: "there", OutputDir: filepath.Join(ownDir, "jobs"), Permanent: true,
 		}
 		if a != nil {
 			certs := a.Issue(t, "coordinator/"+name)
@@ -122,9 +123,11 @@ func (c *testCluster) start(cfgs []Config) *testCluster {
 	if c.store, err = dir.Open(filepath.Join(c.dir, "store")); err != nil {
 		c.t.Fatal(err)
 	}
+
 	c.members = map[string]*member{}
 	for _, cfg := range cfgs {
-		cfg.Store, cfg.Log = c.store, cmp.Or(cfg.Log, quiet)
+		cfg.Store = c.store
+		cfg.Log = cmp.Or(cfg.Log, quiet)
 		m := &member{cluster: c, cfg: cfg}
 		c.members[cfg.ID] = m
 		m.start()
@@ -140,6 +143,7 @@ func (m *member) start() {
 	m.done = make(chan struct{})
 	m.opened = make(chan *Coordinator, 1)
 	m.cfg.Kill = cancel
+
 	go func() {
 		defer close(m.done)
 		c, err := Open(ctx, m.cfg)
@@ -204,6 +208,7 @@ func (c *testCluster) dial(self job.NodeID, tlsConfig *tls.Config) *wire.Control
 // request sends a user's request to the leader. The payload of a query may be a text; others are sent as JSON.
 func (c *testCluster) request(verb string, payload, into any) error {
 	c.t.Helper()
+
 	var b []byte
 	orders := []string{api.VerbSubmit, api.VerbStop, api.VerbUpdate, api.VerbForget, api.VerbDrain, api.VerbRemove, api.VerbRevoke}
 	isOrder := slices.Contains(orders, verb)
@@ -215,6 +220,7 @@ func (c *testCluster) request(verb string, payload, into any) error {
 			c.t.Fatal(err)
 		}
 	}
+
 	ctx := testtool.Context(c.t)
 	if isOrder {
 		return c.user.Order(ctx, admin, verb, b)
@@ -267,6 +273,7 @@ func testSpec(t *testing.T, change func(*job.Spec)) json.RawMessage {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	spec := parsed.Spec()
 	if change != nil {
 		change(&spec)

@@ -40,12 +40,19 @@ func TestMissingChunkDoesNotStopSaving(t *testing.T) {
 	n2 := c.node("n2")
 	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, func(s *job.Spec) { s.Nodes = 2 }), Identity: "ee", Steps: 20})
 	c.waitForRoster("n1 n2", n1, n2)
+
 	all := []*fakeNode{n1, n2}
-	each(all, func(p *fakeNode) { p.step(5); p.loseChunk(5) })
+	each(all, func(p *fakeNode) {
+		p.step(5)
+		p.loseChunk(5)
+	})
 	testtool.Until(t, "the error is shown", func() bool {
 		return strings.Contains(fmt.Sprint(c.status().Errors), "chunks [0] are not stored")
 	})
-	each(all, func(p *fakeNode) { p.step(10); p.save(10, true) })
+	each(all, func(p *fakeNode) {
+		p.step(10)
+		p.save(10, true)
+	})
 	c.untilSaved(10)
 
 	each(all, func(p *fakeNode) {
@@ -76,14 +83,17 @@ func TestCheckpointThatNobodyHasIsGivenUp(t *testing.T) {
 	n1 := c.node("n1")
 	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, func(s *job.Spec) { s.Nodes = 1 }), Identity: "ee", Steps: 20})
 	c.waitForRoster("n1", n1)
+
 	n1.step(5)
 	n1.save(5, true)
 	c.untilSaved(5)
+
 	n1.step(15)
 	n1.loseChunk(15)
 	testtool.Until(t, "the checkpoint is in the ledger", func() bool { return c.savedInLedger() == 15 })
 	n1.kill()
 	testtool.Until(t, "it is given up", func() bool { return c.savedInLedger() == 5 })
+
 	n2 := c.node("n2", func(hb *wire.NodeHeartbeat) { hb.Step, hb.Digest = 5, digestAt(5) })
 	c.waitForRoster("n2", n2)
 	n2.step(8)
@@ -119,10 +129,10 @@ func savedTwice(t *testing.T) (*testCluster, *fakeNode, wire.JobInfo) {
 func (c *testCluster) restore(step uint64) {
 	c.t.Helper()
 	m, err := checkpoint.Find(c.t.Context(), c.store, "j", checkpoint.Name(0, step))
-	if err == nil {
-		err = checkpoint.RestoreTo(c.t.Context(), c.store, m)
-	}
 	if err != nil {
+		c.t.Fatal(err)
+	}
+	if err := checkpoint.RestoreTo(c.t.Context(), c.store, m); err != nil {
 		c.t.Fatal(err)
 	}
 }
@@ -146,6 +156,7 @@ func (c *testCluster) checkGoesOnFrom4() {
 func TestClusterGoesOnFromARestoredCheckpoint(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
+
 	t.Run("ended", func(t *testing.T) {
 		c, n1, info := savedTwice(t)
 		n1.set(func(hb *wire.NodeHeartbeat) { hb.Finished = true })
@@ -158,12 +169,14 @@ func TestClusterGoesOnFromARestoredCheckpoint(t *testing.T) {
 		c.submit(info)
 		c.checkGoesOnFrom4()
 	})
+
 	t.Run("waiting", func(t *testing.T) {
 		c, n1, _ := savedTwice(t)
 		n1.kill()
 		c.restore(4)
 		c.checkGoesOnFrom4()
 	})
+
 	t.Run("training", func(t *testing.T) {
 		c, n1, _ := savedTwice(t)
 		c.restore(4)
@@ -179,6 +192,7 @@ func TestClusterGoesBackFromADamagedCheckpoint(t *testing.T) {
 	t.Parallel()
 	c, n1, _ := savedTwice(t)
 	n1.kill()
+
 	m, err := checkpoint.Find(t.Context(), c.store, "j", checkpoint.Name(0, 8))
 	if err != nil {
 		t.Fatal(err)
@@ -190,6 +204,7 @@ func TestClusterGoesBackFromADamagedCheckpoint(t *testing.T) {
 	if err := c.store.PutIfAbsent(t.Context(), chunk, strings.NewReader("rust"), 4); err != nil {
 		t.Fatal(err)
 	}
+
 	n2 := c.node("n2", func(hb *wire.NodeHeartbeat) { hb.DamagedStep = 8 })
 	testtool.Until(t, "the node is told to start again", func() bool { return n2.last().Over })
 	n2.kill()
@@ -209,6 +224,7 @@ func TestJobComesBackFromAnotherRun(t *testing.T) {
 	if s := c.status(); !strings.Contains(s.End.Error, "another run has claimed") {
 		t.Errorf("it ended with %q", s.End.Error)
 	}
+
 	n1.kill()
 	c.submit(info)
 	n2 := c.node("n2", func(hb *wire.NodeHeartbeat) { hb.Step, hb.Digest = 8, digestAt(8) })

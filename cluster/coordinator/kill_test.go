@@ -3,7 +3,6 @@ package coordinator
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -24,31 +23,33 @@ type childConfig struct {
 }
 
 // runAsChild runs a coordinator until stdin closes.
-func runAsChild(text string) {
+func runAsChild(text string) error {
 	var cc childConfig
-	err := json.Unmarshal([]byte(text), &cc)
+	if err := json.Unmarshal([]byte(text), &cc); err != nil {
+		return err
+	}
+
 	ctx, cancel := context.WithCancel(context.Background())
-	go func() { io.Copy(io.Discard, os.Stdin); cancel() }()
-	var c *Coordinator
-	if err == nil {
-		store, serr := dir.Open(filepath.Join(cc.Dir, "store"))
-		if err = serr; err == nil {
-			c, err = Open(context.Background(), Config{
-				ID: cc.ID, Peers: cc.Peers, Dir: filepath.Join(cc.Dir, cc.ID), Store: store, OutputDir: cc.Dir, Log: quiet,
-			})
-		}
-	}
-	if err == nil {
-		err = c.Run(ctx)
-	}
+	go func() {
+		io.Copy(io.Discard, os.Stdin)
+		cancel()
+	}()
+
+	store, err := dir.Open(filepath.Join(cc.Dir, "store"))
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "coordinator:", err)
-		os.Exit(1)
+		return err
 	}
+	c, err := Open(context.Background(), Config{
+		ID: cc.ID, Peers: cc.Peers, Dir: filepath.Join(cc.Dir, cc.ID), Store: store, OutputDir: cc.Dir, Log: quiet,
+	})
+	if err != nil {
+		return err
+	}
+	return c.Run(ctx)
 }
 
 // After SIGKILL of the leader another one answers, and the killed coordinator comes back on its
-// port with its folder.
+// port with its directory.
 func TestLeaderIsReplacedAfterSIGKILL(t *testing.T) {
 	t.Parallel()
 	c := &testCluster{t: t, dir: t.TempDir()}
@@ -67,15 +68,20 @@ func TestLeaderIsReplacedAfterSIGKILL(t *testing.T) {
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { cmd.Process.Kill(); cmd.Wait() })
+		t.Cleanup(func() {
+			cmd.Process.Kill()
+			cmd.Wait()
+		})
 		return cmd
 	}
+
 	procs := map[string]*exec.Cmd{}
 	for _, p := range ps {
 		procs[p.ID] = spawn(p.ID)
 		c.hubs = append(c.hubs, "nats://"+p.NATS)
 	}
 	c.user = c.control("")
+
 	for range 3 {
 		old := c.status().Leader.ID
 		if err := procs[old].Process.Kill(); err != nil {

@@ -16,6 +16,7 @@ func TestCoordinatorLingersUntilItsNodesHaveSaved(t *testing.T) {
 	n1 := c.node("n1")
 	c.waitForRoster("n1", n1)
 	n1.step(3)
+
 	c.members["c1"].kill()
 	n1.set(func(hb *wire.NodeHeartbeat) { hb.Leaving = true })
 	testtool.Until(t, "the order to stop", func() bool { return n1.now().Stopped })

@@ -49,6 +49,7 @@ func TestDeploymentsNameOnlyMetricsThatExist(t *testing.T) {
 	for len(descs) > 0 {
 		all += (<-descs).String()
 	}
+
 	for _, file := range []string{
 		"alerts.yaml", "alerts_test.yaml", "dashboard.json", "../kubernetes/keda.yaml", "../terraform/aws/coordinator.yaml.tftpl",
 		"../../docs/cluster/setup.md",
@@ -70,6 +71,7 @@ func TestPrometheusScrapesACoordinator(t *testing.T) {
 	if !*withPrometheus {
 		t.Skip("with -prometheus only (make e2e SUITE=monitoring)")
 	}
+
 	c := newTestCluster(t, nil, "c1")
 	id := job.NewNodeID("n1")
 	machine := c.control(id)
@@ -90,6 +92,7 @@ func TestPrometheusScrapesACoordinator(t *testing.T) {
 	if err := json.Unmarshal([]byte(readText(t, monitoringDir+"dashboard.json")), &dashboard); err != nil || dashboard.Panels == nil {
 		t.Fatalf("the dashboard has no panels: %v", err)
 	}
+
 	await := func(expr, want string) {
 		testtool.Poll(t, 200*time.Millisecond, time.Minute, expr+" has "+want, func() bool {
 			beat()
@@ -101,12 +104,14 @@ func TestPrometheusScrapesACoordinator(t *testing.T) {
 			await(target.Expr, `"value"`)
 		}
 	}
+
 	wanted := regexp.MustCompile(`query: (.*)`).FindStringSubmatch(readText(t, monitoringDir+"../kubernetes/keda.yaml"))[1]
 	await(wanted, `,"2"]`)
 	if err := c.request(api.VerbStop, api.StopRequest{Job: "j", Discard: true}, nil); err != nil {
 		t.Fatal(err)
 	}
 	await(wanted, `,"0"]`)
+
 	c.leader().stop()
 	beat = func() {}
 	await(wanted, `"result":[]`)
@@ -119,22 +124,29 @@ func startPrometheus(t *testing.T, c *Coordinator) (query func(string) string) {
 	dir := t.TempDir()
 	addrs := testtool.FreePorts(t, 2)
 	g.Register(c)
+
 	l, err1 := net.Listen("tcp", addrs[0])
 	rules, err2 := filepath.Abs(monitoringDir + "alerts.yaml")
 	err3 := os.WriteFile(filepath.Join(dir, "prometheus.yml"), fmt.Appendf(nil, `global: {scrape_interval: 1s, evaluation_interval: 1s}
 rule_files: [%q]
 scrape_configs: [{job_name: carillon, static_configs: [{targets: [%q]}]}]`, rules, addrs[0]), 0o644)
+
 	cmd := testtool.Command(t, "prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data", "--log.level=warn",
 		"--web.listen-address="+addrs[1])
-	cmd.Dir, cmd.Stderr = dir, t.Output()
+	cmd.Dir = dir
+	cmd.Stderr = t.Output()
 	if err := errors.Join(err1, err2, err3, cmd.Start()); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
+	t.Cleanup(func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+	})
 	go g.Serve(t.Context(), l)
+
 	return func(expr string) string {
 		r, err := http.PostForm("http://"+addrs[1]+"/api/v1/query", url.Values{"query": {expr}})
-		if err != nil { // it is still starting
+		if err != nil { // Prometheus is still starting.
 			return ""
 		}
 		defer r.Body.Close()

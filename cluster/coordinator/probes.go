@@ -19,7 +19,8 @@ func probe(problem func() string) http.HandlerFunc {
 	}
 }
 
-// whyUnhealthy says why the coordinator should be restarted, or returns "". A restart does not help one that lacks a majority.
+// whyUnhealthy says why the coordinator should be restarted, or returns "". A missing majority does not count,
+// because a restart would not help.
 func (g *Gauges) whyUnhealthy() string {
 	if c := g.coordinator.Load(); c != nil {
 		return c.stallReason(time.Now())

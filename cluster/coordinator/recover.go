@@ -28,8 +28,9 @@ type Source struct {
 	Where         string
 }
 
-// FindSources returns the copies of the ledger in a coordinator's directory and in the store, the newest first, and why it has
-// refused others. store may be nil; id is nil in a cluster without certificates.
+// FindSources returns the copies of the ledger in a coordinator's directory and in the store, the newest first.
+// refused has an error for each copy that cannot be used. store may be nil, and id is nil in a cluster without
+// certificates.
 func FindSources(ctx context.Context, dir string, store objstore.Store, id *pki.Identity) (found []Source, refused []error) {
 	if own := ledgerDir(dir); ledger.HasState(own) {
 		state, err := ledger.ReadState(own)
@@ -74,8 +75,8 @@ func FindSources(ctx context.Context, dir string, store objstore.Store, id *pki.
 	return found, refused
 }
 
-// Recover makes the coordinator of a directory begin a new ledger with a state at its next start. If it is running, it exits.
-// The new ledger replaces the copies in seen.
+// Recover leaves a state in a coordinator's directory, with which that coordinator begins a new ledger at its
+// next start. A running coordinator exits. The new ledger supersedes the copies in seen.
 func Recover(dir string, state ledger.State, seen []Source) error {
 	if _, err := os.Stat(filepath.Join(dir, idFile)); err != nil {
 		return fmt.Errorf("no coordinator has been started with the directory %s: %w", dir, err)
@@ -94,7 +95,9 @@ func Recover(dir string, state ledger.State, seen []Source) error {
 	if err != nil {
 		return err
 	}
-	return durable.WriteFile(recoveryPath(dir), data, 0o644) // The administrator may have another account than the coordinator.
+
+	// The file is readable by all, because the administrator may have another account than the coordinator.
+	return durable.WriteFile(recoveryPath(dir), data, 0o644)
 }
 
 func recoveryPath(dir string) string { return filepath.Join(dir, "recovered.json") }
@@ -131,7 +134,8 @@ func (c *Coordinator) beginRecovery(ctx context.Context) (*ledger.State, error) 
 		return nil, err
 	}
 	for _, old := range []string{ledgerDir(c.cfg.Dir), filepath.Join(c.cfg.Dir, idFile)} {
-		if err := durable.Rename(old, filepath.Join(aside, filepath.Base(old))); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		err := durable.Rename(old, filepath.Join(aside, filepath.Base(old)))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
 	}
@@ -150,7 +154,7 @@ func (c *Coordinator) awaitEmptyMajority(ctx context.Context) error {
 	defer others.Close()
 
 	for attempt := 0; ; attempt++ {
-		peers := c.discoverPeers(ctx, others) // This one does not answer yet.
+		peers := c.discoverPeers(ctx, others) // The result lacks this coordinator, which does not answer yet.
 		for _, p := range peers {
 			if p.HasLedger {
 				err := fmt.Errorf("the recovery is cancelled, because coordinator %s still has a ledger, and there must not be two; "+
@@ -181,7 +185,7 @@ func (c *Coordinator) endRecovery() error {
 	return durable.Sync(c.cfg.Dir)
 }
 
-// checkNoBackup returns an error if a new, empty ledger would forget an earlier one.
+// checkNoBackup returns an error if a permanent cluster's store has a backup, which a new, empty ledger would ignore.
 func (c *Coordinator) checkNoBackup(ctx context.Context) error {
 	if !c.cfg.Permanent {
 		return nil

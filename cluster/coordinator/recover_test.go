@@ -106,13 +106,13 @@ func TestLedgerIsRecoveredFromASurvivor(t *testing.T) {
 	c.checkHistory()
 }
 
-// textWatcher notices a text in a log.
-type textWatcher struct {
+// textDetector notices a text in a log.
+type textDetector struct {
 	text string
 	seen atomic.Bool
 }
 
-func (w *textWatcher) Write(line []byte) (int, error) {
+func (w *textDetector) Write(line []byte) (int, error) {
 	if strings.Contains(string(line), w.text) {
 		w.seen.Store(true)
 	}
@@ -126,7 +126,7 @@ func TestLedgerIsRecoveredFromTheStore(t *testing.T) {
 		m.loseDisk()
 	}
 
-	refusal := &textWatcher{text: "the store has a backup"}
+	refusal := &textDetector{text: "the store has a backup"}
 	for _, m := range c.members {
 		m.cfg.Log = slog.New(slog.NewTextHandler(refusal, nil))
 		m.start()
@@ -151,8 +151,8 @@ func TestRecoveryDoesNotSplitAPartitionedCluster(t *testing.T) {
 	c := clusterWithHistory(t)
 
 	m := c.members["c1"]
-	waits := &textWatcher{text: "the recovery waits"}
-	m.coordinator() // It has read its configuration.
+	waits := &textDetector{text: "the recovery waits"}
+	m.coordinator() // Wait until the member has read its configuration.
 	m.cfg.Log = slog.New(slog.NewTextHandler(waits, nil))
 	c.members["c2"].stop()
 	c.members["c3"].stop()

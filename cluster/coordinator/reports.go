@@ -17,7 +17,7 @@ import (
 // This file exchanges the coordinators' reports, by which a leader knows whether another one would
 // serve better (handover.go).
 
-// verbReport is the request by which coordinators exchange reports: report -> report
+// verbReport is the request by which coordinators exchange reports. Its payload and its answer are both a report.
 const verbReport = "report"
 
 // exchangeReport answers verbReport.
@@ -39,16 +39,18 @@ func (c *Coordinator) receiveReport(data []byte) error {
 	if err := json.Unmarshal(data, &r); err != nil {
 		return fmt.Errorf("report of a coordinator: %w", err)
 	}
+
 	c.reportsMu.Lock()
 	defer c.reportsMu.Unlock()
 	c.reports[r.ID] = receivedReport{report: r, at: time.Now()}
 	return nil
 }
 
-// otherReports returns the new reports of the other voters, by id.
+// otherReports returns the recent reports of the other voters, sorted by id.
 func (c *Coordinator) otherReports(now time.Time) (out []report) {
 	c.reportsMu.Lock()
 	defer c.reportsMu.Unlock()
+
 	for _, id := range slices.Sorted(maps.Keys(c.reports)) {
 		if r := c.reports[id]; id != c.voterID() && now.Sub(r.at) < 2*c.cfg.Patience {
 			out = append(out, r.report)
@@ -57,8 +59,8 @@ func (c *Coordinator) otherReports(now time.Time) (out []report) {
 	return out
 }
 
-// exchangeReports exchanges reports with the coordinator at a hub until ctx ends. Each has its
-// own connection, so that one that does not answer delays no other.
+// exchangeReports exchanges reports with the coordinator at a hub until ctx ends. Each hub gets its own
+// connection, so that a coordinator that does not answer delays no other.
 func (c *Coordinator) exchangeReports(ctx context.Context, hub string) {
 	other, err := c.dialCoordinators(hub)
 	if err != nil {
@@ -66,8 +68,10 @@ func (c *Coordinator) exchangeReports(ctx context.Context, hub string) {
 		return
 	}
 	defer other.Close()
+
 	tick := time.NewTicker(c.cfg.Patience / 2)
 	defer tick.Stop()
+
 	for ctx.Err() == nil {
 		c.closeRevoked(other)
 		c.sendReport(ctx, other)
@@ -83,9 +87,11 @@ func (c *Coordinator) sendReport(ctx context.Context, other *wire.Control) {
 	if err != nil {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Patience)
 	defer cancel()
-	answers, _ := other.RequestAll(ctx, wire.Voters, verbReport, data) // it may be down
+
+	answers, _ := other.RequestAll(ctx, wire.Voters, verbReport, data) // The other coordinator may be down.
 	for _, a := range answers {
 		_ = c.receiveReport(a)
 	}
@@ -115,8 +121,10 @@ func (c *Coordinator) ownDetails() api.Details {
 func (c *Coordinator) details() map[string]api.Details {
 	all := map[string]api.Details{c.voterID(): c.ownDetails()}
 	servers := c.ledger.Servers()
+
 	c.reportsMu.Lock()
 	defer c.reportsMu.Unlock()
+
 	for _, p := range servers {
 		if r, heard := c.reports[p.ID]; heard && p.ID != c.voterID() {
 			all[p.ID] = r.Details

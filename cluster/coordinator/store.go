@@ -8,8 +8,8 @@ import (
 	"carillon/objstore/open"
 )
 
-// OpenStore opens cfg.StoreAddr, and checks that it can hold checkpoints. A coordinator that has a ledger must vote while the store
-// is down, so it does both when it first needs the store.
+// OpenStore opens cfg.StoreAddr, and checks that it can hold checkpoints. If the coordinator has a ledger, the
+// store is opened and checked at its first use instead, because the coordinator must vote while the store is down.
 func OpenStore(ctx context.Context, cfg Config) (objstore.Store, error) {
 	openChecked := func(ctx context.Context) (objstore.Store, error) {
 		store, err := open.Store(ctx, cfg.StoreAddr)

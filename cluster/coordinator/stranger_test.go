@@ -19,6 +19,7 @@ func TestAStrangerCannotEndOrReplaceTheJob(t *testing.T) {
 	c.waitForRoster("n1", n1)
 	n1.step(3)
 	testtool.Until(t, "step 3", func() bool { return c.status().RecordedStep == 3 })
+
 	stranger := c.node("odd", func(hb *wire.NodeHeartbeat) { hb.Step, hb.Digest = 3, digestAt(99) })
 	stranger.save(20, true)
 	stranger.set(func(hb *wire.NodeHeartbeat) {
@@ -41,7 +42,7 @@ func TestAStrangerCannotEndOrReplaceTheJob(t *testing.T) {
 	}
 }
 
-// What a leaver stores after the others have gone on without it counts.
+// The chunks of a leaving node count, even if it stores them after the others have gone on without it.
 func TestTheLastChunksOfALeaverCount(t *testing.T) {
 	t.Parallel()
 	c := newLocalCluster(t)
@@ -49,10 +50,11 @@ func TestTheLastChunksOfALeaverCount(t *testing.T) {
 	n2 := c.node("n2")
 	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, func(s *job.Spec) { s.Nodes = 2 }), Identity: "ee", Steps: 20})
 	c.waitForRoster("n1 n2", n1, n2)
+
 	each([]*fakeNode{n1, n2}, func(p *fakeNode) { p.step(5) })
 	n2.set(func(hb *wire.NodeHeartbeat) { hb.Leaving = true })
 	c.waitForRoster("n1", n1)
-	c.leader().stop() // the next one has only the ledger
+	c.leader().stop() // The next leader has only the ledger.
 	n2.save(5, true)
 	testtool.Until(t, "step 5 is saved", func() bool { return n1.last().SavedStep == 5 })
 }

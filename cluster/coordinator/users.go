@@ -29,7 +29,7 @@ func (c *Coordinator) handleOrders() {
 	handleOrder(c, api.VerbRevoke, pki.Admin, c.revoke)
 }
 
-// handleOrder answers a verb for all users, or only for those with the role pki.Admin.
+// handleOrder registers the handler of an order. If needed is pki.Admin, only administrators may give the order.
 func handleOrder[T any](c *Coordinator, verb string, needed pki.Role, do func(leader.User, T) error) {
 	c.hub.HandleOrder(verb, func(from wire.Sender, payload []byte) error {
 		role := from.Certificate.Role
@@ -37,12 +37,17 @@ func handleOrder[T any](c *Coordinator, verb string, needed pki.Role, do func(le
 			return fmt.Errorf("only an administrator may %s, and this certificate is for %s; "+
 				"use carillon cluster ca issue to create one with the role admin", verb, from.Certificate)
 		}
+
+		request, err := api.Decode[T](payload)
+		if err != nil {
+			return err
+		}
+
 		u := leader.User{Name: from.User, Admin: role == pki.Admin || role == pki.Server}
 		if role == pki.Server {
 			u.Via = from.Certificate.String()
 		}
-		_, err := decoding(func(request T) ([]byte, error) { return nil, do(u, request) })(payload)
-		return err
+		return do(u, request)
 	})
 }
 
@@ -82,7 +87,7 @@ func encode[T any](answer T, err error) ([]byte, error) {
 	return json.Marshal(answer)
 }
 
-// status returns a job's status, with what is wrong with the coordinators.
+// status returns a job's status, and adds the coordinators' warnings to its errors.
 func (c *Coordinator) status(id job.ID) (api.Status, error) {
 	s, err := c.leader.Status(id)
 	s.Errors = append(s.Errors, c.warnings()...)
@@ -101,15 +106,16 @@ func (c *Coordinator) warnings() []string {
 	return all
 }
 
-// asLeader makes a change to the ledger. If this coordinator is not the leader, the error
-// names it, if it is known.
+// asLeader calls change if this coordinator is the leader. Otherwise it returns a *wire.NotLeaderError, with the
+// leader's address if that is known.
 func (c *Coordinator) asLeader(change func() error) error {
 	if c.ledger.Term() == 0 {
 		return &wire.NotLeaderError{Addr: c.leaderAddr()}
 	}
+
 	err := change()
 	if errors.Is(err, ledger.ErrNotLeader) {
-		return &wire.NotLeaderError{} // the new leader is not known yet
+		return &wire.NotLeaderError{} // The new leader is not known yet.
 	}
 	return err
 }
@@ -118,13 +124,24 @@ func (c *Coordinator) asLeader(change func() error) error {
 func (c *Coordinator) cluster([]byte) ([]byte, error) {
 	s := c.ledger.State()
 	out := api.ClusterStatus{
-		Store: c.cfg.StoreAddr, Leader: c.cfg.ID, Coordinators: c.ledger.Servers(), Nonvoters: c.ledger.Nonvoters(),
-		Refused: c.hub.Refused(), Revoked: s.Revoked, Tokens: map[string]int{}, Details: c.details(), Limits: s.Limits(),
+		Store:        c.cfg.StoreAddr,
+		Leader:       c.cfg.ID,
+		Coordinators: c.ledger.Servers(),
+		Nonvoters:    c.ledger.Nonvoters(),
+		Refused:      c.hub.Refused(),
+		Revoked:      s.Revoked,
+		Tokens:       map[string]int{},
+		Details:      c.details(),
+		Limits:       s.Limits(),
 	}
 	for id, t := range s.Tokens {
 		out.Tokens[id] = len(t.Machines)
 	}
-	return encode(out, c.asLeader(func() error { return nil }))
+
+	if c.ledger.Term() == 0 {
+		return nil, &wire.NotLeaderError{Addr: c.leaderAddr()}
+	}
+	return json.Marshal(out)
 }
 
 // remove answers VerbRemove: a coordinator loses its vote permanently. An unknown id is not
@@ -138,7 +155,9 @@ func (c *Coordinator) remove(u leader.User, id string) error {
 		if len(all) == 1 {
 			return fmt.Errorf("coordinator %s is the only one, so it cannot be removed", id)
 		}
-		if err := c.leader.Record(u, "", "remove coordinator "+id); err != nil { // first, because the leader may remove itself
+
+		// The action is recorded first, because the leader may be removing itself.
+		if err := c.leader.Record(u, "", "remove coordinator "+id); err != nil {
 			return err
 		}
 		return c.ledger.RemoveServer(id)

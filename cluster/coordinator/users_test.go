@@ -24,6 +24,7 @@ func TestWhoMayChangeWhat(t *testing.T) {
 		return api.UpdateRequest{Job: id, Update: ledger.Update{Held: new(true)}}
 	}
 	const notBobs, noAdmin = "belongs to alice", "role admin"
+
 	for _, tt := range []struct {
 		certificate, user, verb string
 		request                 any
@@ -62,6 +63,7 @@ func TestWhoMayChangeWhat(t *testing.T) {
 			t.Errorf("%s: %s %.40s: error %v, want %q", tt.certificate, tt.verb, payload, err, tt.refusal)
 		}
 	}
+
 	var log []ledger.Action
 	err := c.request(api.VerbAudit, nil, &log)
 	got := ""

@@ -13,7 +13,8 @@ import (
 	"carillon/job/recipe"
 )
 
-// protocol names all that the coordinators of a cluster must agree on (cluster/PROTOCOL.md#one-version-at-a-time).
+// protocol names the versions that all coordinators of a cluster must share
+// (cluster/PROTOCOL.md#one-version-at-a-time).
 var protocol = fmt.Sprintf("ledger %d, messages %d, jobs %d", ledger.Version, wire.Version, recipe.IdentityFormat)
 
 // checkProtocol returns an error if a majority of the coordinators has another protocol than this one.

@@ -36,7 +36,8 @@ func TestSubmissionOfAnotherVersionIsRefused(t *testing.T) {
 	}
 }
 
-// It exits with its old directory and with an empty one. Raft does not reach it, or it would find a leader and stay.
+// A coordinator of another version exits, with its old directory or with an empty one. Raft must not reach it,
+// or it would find a leader and stay.
 func TestCoordinatorOfAnotherVersionRefusesToJoin(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, nil, "c1", "c2", "c3")
