@@ -293,10 +293,10 @@ func (l *Ledger) signal() {
 // CloseRevoked closes the connections of revoked coordinators.
 func (l *Ledger) CloseRevoked() { l.stream.closeRevoked() }
 
-// Watch returns a channel that receives after the state or the leadership has changed.
+// Changes returns a channel that receives after the state or the leadership has changed.
 // Changes that are close together are reported once. All calls return the same channel, so there can be only one
 // reader.
-func (l *Ledger) Watch() <-chan struct{} { return l.changed }
+func (l *Ledger) Changes() <-chan struct{} { return l.changed }
 
 // State returns the state as this voter has applied it. The caller must not modify it.
 func (l *Ledger) State() State { return *l.fsm.state.Load() }

@@ -155,9 +155,9 @@ func TestOneVoterAndASnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	select {
-	case <-ls[0].Watch():
+	case <-ls[0].Changes():
 	default:
-		t.Error("Watch did not report the changes")
+		t.Error("Changes did not report the changes")
 	}
 
 	ls[0].Close()

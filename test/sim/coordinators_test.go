@@ -227,8 +227,8 @@ func (r replica) Term() uint64              { return r.term.Load() }
 func (r replica) Addr() string              { return string(r.ID) }
 func (r replica) Refuse(string, job.NodeID) {}
 
-// Watch is called in each turn of the leader's loop, so this is where a paused one stands still.
-func (r replica) Watch() <-chan struct{} {
+// Changes is called in each turn of the leader's loop, so this is where a paused one stands still.
+func (r replica) Changes() <-chan struct{} {
 	_ = r.Process.Run(context.Background()) // if it has ended, so has the loop's context
 	return r.changed
 }

@@ -25,7 +25,7 @@ type alone struct {
 }
 
 func (a *alone) Term() uint64                              { return 1 }
-func (a *alone) Watch() <-chan struct{}                    { return nil }
+func (a *alone) Changes() <-chan struct{}                  { return nil }
 func (a *alone) Addr() string                              { return "here" }
 func (a *alone) PublishRoster(job.ID, roster.Roster) error { return nil }
 

@@ -23,7 +23,7 @@ type Ledger interface {
 	State() ledger.State
 	Term() uint64
 	Propose(context.Context, ledger.Entry) error
-	Watch() <-chan struct{}
+	Changes() <-chan struct{}
 }
 
 // Hub is the server to which nodes connect. *wire.Hub documents the methods.
@@ -141,7 +141,7 @@ func (l *Leader) Run(ctx context.Context) {
 		case <-ctx.Done():
 		case <-tick.C:
 		case <-l.wakeCh:
-		case <-l.cfg.Ledger.Watch():
+		case <-l.cfg.Ledger.Changes():
 		}
 	}
 }
