@@ -31,17 +31,19 @@ func FreePorts(n int) ([]string, error) {
 	return nil, fmt.Errorf("find %d consecutive free ports: %w", n, errors.Join(errs[:3]...))
 }
 
-// nextPorts returns the first of n ports. This process gets them again only after all others, because a child may not listen on
-// them yet. It begins at random, so that two processes that search at the same time rarely collide.
+// nextPorts returns the first of the next n ports to try. It cycles through the whole range before it repeats a
+// port, because a child may not yet listen on the port that it was given. The cycle begins at a random port, so
+// that two processes that search at the same time rarely collide.
 func nextPorts(n int) int {
-	return lowestPort + int((portOffset()+portsTaken.Add(uint64(n))-uint64(n))%(highestPort-lowestPort))
+	taken := portsTaken.Add(uint64(n)) - uint64(n)
+	return lowestPort + int((portOffset()+taken)%(highestPort-lowestPort))
 }
 
 var (
 	portsTaken atomic.Uint64
 	portOffset = sync.OnceValue(func() uint64 {
 		var b [4]byte
-		rand.Read(b[:]) // never fails
+		rand.Read(b[:]) // Read never fails.
 		return uint64(binary.LittleEndian.Uint32(b[:]))
 	})
 )

@@ -12,6 +12,7 @@ func TestFreePorts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var ports []int
 	for _, a := range addrs {
 		l, err := net.Listen("tcp", a)
@@ -22,6 +23,7 @@ func TestFreePorts(t *testing.T) {
 		defer l.Close()
 		ports = append(ports, l.Addr().(*net.TCPAddr).Port)
 	}
+
 	if want := []int{ports[0], ports[0] + 1, ports[0] + 2}; !slices.Equal(ports, want) || ports[2] > highestPort+3 {
 		t.Errorf("ports %v, want three consecutive ones below %d", ports, highestPort)
 	}

@@ -101,7 +101,7 @@ func (p *Process) ExitStatus() int {
 	if p.Running() {
 		return -1
 	}
-	return p.cmd.ProcessState.ExitCode() // -1 without a state
+	return p.cmd.ProcessState.ExitCode() // ExitCode returns -1 for a nil state.
 }
 
 // Killed reports whether a signal ended the child.
@@ -112,7 +112,7 @@ func (p *Process) Killed() bool {
 // Signal sends a signal to the child, if it still runs.
 func (p *Process) Signal(s os.Signal) { _ = p.cmd.Process.Signal(s) }
 
-// Kill sends SIGKILL and waits for the end.
+// Kill sends SIGKILL and waits until the child has ended.
 func (p *Process) Kill() error {
 	if err := p.cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return fmt.Errorf("kill %s: %w", p.Name, err)
@@ -146,7 +146,7 @@ func (p *Process) Stop(timeout time.Duration) {
 
 // PrintError prints the error that ends a child, as its last line. The parent gets it from ExitError.
 func PrintError(stderr io.Writer, err error) {
-	text := strings.ReplaceAll(strings.TrimSpace(err.Error()), "\n", "; ") // errors.Join makes several lines
+	text := strings.ReplaceAll(strings.TrimSpace(err.Error()), "\n", "; ") // The text of errors.Join has several lines.
 	if code := errcode.Of(err); code != "" {
 		fmt.Fprintf(stderr, "carillon (%s): %s\n", code, text)
 	} else {
@@ -154,7 +154,7 @@ func PrintError(stderr io.Writer, err error) {
 	}
 }
 
-// errorLine matches the line of PrintError. Its groups are the code and the text.
+// errorLine matches the line that PrintError prints, and captures the code and the text.
 var errorLine = regexp.MustCompile(`^carillon(?: \((\w+)\))?: (.*)`)
 
 // ExitError says in one line why the child ended: the error that its main printed last,
@@ -183,6 +183,7 @@ const tailSize = 8 << 10
 func (t *Tail) Write(b []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	t.buf = append(t.buf, b...)
 	if len(t.buf) > 2*tailSize {
 		t.buf = bytes.Clone(t.buf[len(t.buf)-tailSize:])

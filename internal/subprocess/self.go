@@ -11,8 +11,8 @@ var runsChildren atomic.Bool
 // AllowSelf says that this program's main function runs the commands of its child processes.
 func AllowSelf() { runsChildren.Store(true) }
 
-// Self returns this program's executable, to start children with. Without AllowSelf that is an error: each child would
-// run the user's main function again.
+// Self returns this program's executable, to start children with. It fails unless AllowSelf was called, because
+// each child would run the user's main function again.
 func Self() (string, error) {
 	if !runsChildren.Load() {
 		return "", errors.New("this program cannot start nodes: call carillon.RunChild first in its main function")

@@ -19,21 +19,25 @@ func notifyStop(c chan<- os.Signal) {
 // hangupIgnored is read at the start, because Notify changes it.
 var hangupIgnored = signal.Ignored(syscall.SIGHUP)
 
-// echoTime is how long after a signal another one is the same request: timeout(1) and some
-// supervisors signal a process, and then its group.
-const echoTime = 250 * time.Millisecond
+// duplicateSignalWindow is the time in which a second signal counts as a duplicate of the first: timeout(1) and
+// some supervisors signal a process, and then its process group.
+const duplicateSignalWindow = 250 * time.Millisecond
 
-// OnStop calls first at the first signal of notifyStop, and second when a person insists with Ctrl-C.
-// Programs repeat SIGTERM and SIGHUP without that meaning. second may be nil.
+// OnStop calls first at the first Ctrl-C, SIGTERM or SIGHUP. It calls second, which may be nil, at each later
+// Ctrl-C. A repeated SIGTERM or SIGHUP is ignored, because programs repeat them without meaning to force an exit.
 func OnStop(first func(os.Signal), second func(os.Signal)) {
 	signals := make(chan os.Signal, 2)
 	notifyStop(signals)
-	go func() { // ends with the process
+
+	// The goroutine runs until the process exits.
+	go func() {
 		s := <-signals
 		began := time.Now()
 		first(s)
+
 		for s := range signals {
-			if s == os.Interrupt && time.Since(began) > echoTime && second != nil {
+			insists := s == os.Interrupt && time.Since(began) > duplicateSignalWindow
+			if insists && second != nil {
 				second(s)
 			}
 		}

@@ -1,20 +1,11 @@
-// Package subprocess starts the processes of a job and ends each of them with its parent.
+// Package subprocess starts, limits and kills child processes, and ends each of them with its parent.
 //
-// # How
+// The parent holds the write end of the child's standard input. When the parent ends, even by SIGKILL, the
+// system closes the pipe, and the child's Context is cancelled. A child that is busy with something that
+// cannot be interrupted, such as a compilation, exits five seconds later anyway. A child that a user starts
+// by hand also runs until its standard input ends.
 //
-// The parent holds the write end of the child's standard input. When the parent ends,
-// even by SIGKILL, the system closes the pipe, and the child's context is cancelled.
-//
-// # Failure
-//
-// A child that is busy with something that cannot be interrupted, such as a compilation,
-// exits five seconds later anyway.
-//
-// A process that a user starts by hand also runs until its standard input ends.
-//
-// # Who decides
-//
-// The parent decides when to start and stop a child: see package launch.
+// A program that does not cooperate in this way, such as a user's script, runs in a GuardedGroup.
 package subprocess
 
 import (
@@ -35,7 +26,9 @@ const exitTimeout = 5 * time.Second
 func Context(ctx context.Context, stdin io.Reader) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})
-	go func() { // a read cannot be cancelled, so this may run until the process exits
+
+	// A read cannot be cancelled, so the goroutine may run until the process exits.
+	go func() {
 		_, _ = io.Copy(io.Discard, stdin)
 		cancel()
 		select {
@@ -44,7 +37,11 @@ func Context(ctx context.Context, stdin io.Reader) (context.Context, context.Can
 			os.Exit(1)
 		}
 	}()
-	return ctx, sync.OnceFunc(func() { cancel(); close(ended) })
+
+	return ctx, sync.OnceFunc(func() {
+		cancel()
+		close(ended)
+	})
 }
 
 // RequireFlags returns an error that names the first of the given flags that is empty.

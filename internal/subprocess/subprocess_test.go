@@ -16,6 +16,7 @@ func TestContextEndsWithTheInput(t *testing.T) {
 	if err := ctx.Err(); err != nil {
 		t.Fatalf("while the input is open: %v, want no error", err)
 	}
+
 	w.Close()
 	testtool.Receive(t, ctx.Done())
 }
@@ -27,9 +28,11 @@ func TestRequireFlagsNamesTheFirstEmptyFlag(t *testing.T) {
 	if err := flags.Parse([]string{"--name", "n1"}); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := subprocess.RequireFlags(flags, "name"); err != nil {
 		t.Errorf("flag given: %v", err)
 	}
+
 	const want = "node: --job is missing: id of the job"
 	if err := subprocess.RequireFlags(flags, "name", "job"); err == nil || err.Error() != want {
 		t.Errorf("flag missing: got %v, want %s", err, want)

@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 	if os.Getenv(stuckEnv) != "" {
 		_, stop := subprocess.Context(context.Background(), os.Stdin)
 		defer stop()
-		select {} // ignores its context
+		select {} // This child ignores its context.
 	}
 	if os.Getenv(failingEnv) != "" {
 		err := fmt.Errorf("step 3: %w", errcode.New(errcode.Code(os.Getenv(codeEnv)), "no room"))
@@ -49,6 +49,7 @@ func TestChildThatIgnoresItsContextExits(t *testing.T) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	stdin.Close()
 	var exit *exec.ExitError
 	if err := cmd.Wait(); !errors.As(err, &exit) || exit.ExitCode() != 1 {
@@ -66,6 +67,7 @@ func TestErrorOfAChildKeepsItsCode(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		p.Stop(time.Minute)
 		if err := p.ExitError(); errcode.Of(err) != code || err.Error() != "step 3: no room; close failed" {
 			t.Errorf("got %q with code %q, want the child's text and code %q", err, errcode.Of(err), code)
@@ -84,6 +86,7 @@ func TestKillTreeEndsTheDescendants(t *testing.T) {
 	if _, err := fmt.Fscanln(r, &grandchild.Pid); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := p.KillTree(); err != nil {
 		t.Fatal(err)
 	}
