@@ -6,14 +6,14 @@ import (
 )
 
 var (
-	// markup changes no value. Any other LaTeX command is taken for an operator.
+	// markup matches formatting, which does not change a value. Any other LaTeX command counts as an operator.
 	markup  = regexp.MustCompile(`\\(?:boxed|text\w*|mathrm|left|right|approx)\b|\^\{?\\circ|\\[()\[\]%]|</?\w+>|\*\*`)
 	command = regexp.MustCompile(`\\[a-zA-Z]+|\bln\b`)
 
-	// prose matches up to the last word, sentence or line, or the last mark of GSM8K.
+	// prose matches a text up to the end of its last word, sentence, line or GSM8K marker.
 	prose = regexp.MustCompile(`(?s)^.*(?:\pL{2}|\p{Lo}|\. |\n|####|>>)`)
 
-	// These match what makes a number a part of a formula: x+y=0; 5 : 1 and x < 2; 1-i and 2x; (1,3).
+	// These patterns recognize a number that is a part of a formula: x+y=0; 5 : 1 and x < 2; 1-i and 2x; (1,3).
 	equation   = regexp.MustCompile(`[a-z](?:\^| ?[-+]).*=`)
 	termBefore = regexp.MustCompile(`(?:[\d^_+<>≤≥≠]|[<>!]=|[a-z] ?-)[^=]*$`)
 	termAfter  = regexp.MustCompile(`^[ )\]}]*(?:[-+*<>,] ?(?:[a-z]\b|\+)|[a-z]? ?\+|[abinxyz](?:$|[}),]))`)

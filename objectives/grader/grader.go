@@ -21,31 +21,31 @@ import (
 // ErrFailed is in the chain of all errors of Grade.
 var ErrFailed = errcode.New(errcode.GraderFailed, "a grader has failed")
 
-// ErrNotAllowed says that a program needs consent.
+// ErrNotAllowed is returned for a grader that is a program, unless Set.AllowPrograms is set.
 var ErrNotAllowed = errors.New("a grader is a program, and the operator of this machine has not allowed grader programs")
 
-// Answer is what is graded. A program gets it as a line of JSON.
+// Answer is a sampled answer to be graded. A grader program gets it as a line of JSON.
 type Answer struct {
-	Completion string          `json:"completion"`          // without special tokens
+	Completion string          `json:"completion"`          // the text without special tokens
 	Reasoning  string          `json:"reasoning,omitempty"` // what the model wrote before Completion; only a program reads it
-	Ended      bool            `json:"ended"`               // by a stop token
-	Record     json.RawMessage `json:"record"`              // an object with the columns of its prompt
+	Ended      bool            `json:"ended"`               // whether a stop token ended the answer
+	Record     json.RawMessage `json:"record"`              // an object with the columns of the answer's prompt
 }
 
 // Grade is an answer's reward: the weighted sum of the scores.
 type Grade struct {
 	Reward float64
-	Scores []float64 // by grader
+	Scores []float64 // one score for each grader
 }
 
-// Set is the graders of a valid recipe. It is safe for concurrent use.
+// Set holds the graders of a valid recipe. It is safe for concurrent use.
 type Set struct {
 	Graders       []job.Grader
 	AllowPrograms bool
 }
 
-// comparisons are the graders that need a reference, and checks the other built-in ones.
 var (
+	// comparisons are the built-in graders that compare an answer with a reference.
 	comparisons = map[string]func(answer, reference string) float64{
 		"exact":       func(a, r string) float64 { return score(strings.TrimSpace(a) == strings.TrimSpace(r)) },
 		"contains":    func(a, r string) float64 { return score(strings.Contains(a, r)) },
@@ -53,8 +53,10 @@ var (
 		"f1":          func(a, r string) float64 { return metrics.OfPair(a, r)[metrics.TokenF1] },
 		"rouge":       func(a, r string) float64 { return metrics.OfPair(a, r)[metrics.RougeL] },
 	}
+
+	// checks are the built-in graders that need no reference.
 	checks = map[string]func(Answer) bool{
-		"regex": func(Answer) bool { return true }, // the pattern has matched
+		"regex": func(Answer) bool { return true }, // Set.scores gives 0 if the pattern does not match.
 		"ended": func(a Answer) bool { return a.Ended },
 		"json": func(a Answer) bool {
 			return json.Valid([]byte(a.Completion)) && strings.IndexAny(strings.TrimSpace(a.Completion), "{[") == 0
@@ -70,7 +72,8 @@ func Field(g job.Grader) string {
 	return cmp.Or(g.Field, "answer")
 }
 
-// Grade grades answers. yield is called while a program runs, and ends it with an error; it may be nil.
+// Grade grades answers. While a grader program runs, yield is called every second, and an error from it kills
+// the program. yield may be nil.
 func (s Set) Grade(answers []Answer, yield func() error) ([]Grade, error) {
 	grades := make([]Grade, len(answers))
 	for _, g := range s.Graders {
@@ -86,34 +89,43 @@ func (s Set) Grade(answers []Answer, yield func() error) ([]Grade, error) {
 	return grades, nil
 }
 
+// scores returns one grader's score for each answer. An answer that does not match the grader's pattern gets 0.
 func (s Set) scores(g job.Grader, answers []Answer, yield func() error) (scores []float64, err error) {
 	if g.Type == job.ProgramGrader && !s.AllowPrograms {
 		return nil, ErrNotAllowed
 	}
+
 	pattern, err := patternOf(g)
 	if err != nil {
 		return nil, err
 	}
+
 	parts := slices.Clone(answers)
 	matched := make([]bool, len(answers))
 	for i, a := range answers {
 		parts[i].Completion, matched[i] = gradedPart(pattern, visibleText(g, a.Completion))
 	}
+
 	if g.Type == job.ProgramGrader {
 		scores, err = runTwice(g.Program, parts, yield)
 	} else {
 		scores, err = builtIn(g, parts)
 	}
+	if err != nil {
+		return nil, err
+	}
+
 	for i := range scores {
 		if !matched[i] {
 			scores[i] = 0
 		}
 	}
-	return scores, err
+	return scores, nil
 }
 
-// visibleText returns what a grader reads of an answer or a reference. These still start with their reasoning if the chat template
-// does not know its tags. Then only a program sees it, or a pattern that looks for the tags.
+// visibleText returns the part of an answer or a reference that a grader reads. The text still starts with the
+// reasoning if the chat template does not know the reasoning tags. That reasoning is removed, unless the grader
+// is a program or its pattern looks for the tags.
 func visibleText(g job.Grader, text string) string {
 	if g.Type == job.ProgramGrader || g.ReasoningTags().Open != "" {
 		return text
@@ -129,8 +141,9 @@ func patternOf(g job.Grader) (*regexp.Regexp, error) {
 	return regexp.Compile(cmp.Or(g.Pattern, "(?s).*"))
 }
 
-// gradedPart returns the pattern's last match in an answer that is not empty, or the first group of that match. The last one
-// counts because a model may take back what it has said. Without a match, gradedPart returns the whole answer and false.
+// gradedPart returns the pattern's last non-empty match in an answer, or the first submatch of that match. The
+// last match counts because a model may take back what it has said. Without a match, gradedPart returns the
+// whole answer and false.
 func gradedPart(pattern *regexp.Regexp, answer string) (part string, matched bool) {
 	matches := pattern.FindAllStringSubmatch(answer, -1)
 	if matches == nil {
@@ -172,23 +185,28 @@ func builtIn(g job.Grader, answers []Answer) ([]float64, error) {
 	return scores, nil
 }
 
-// References returns the references in a record that a grader compares with, if it does, or an error if it cannot use them.
+// References returns the references in a record with which a grader compares answers. It returns nil if the
+// grader needs none, and an error if the grader cannot use them.
 func References(g job.Grader, record json.RawMessage) (references []string, err error) {
 	if Field(g) == "" {
 		return nil, nil
 	}
+
 	var columns map[string]json.RawMessage
 	if err := json.Unmarshal(record, &columns); err != nil {
 		return nil, err
 	}
+
+	// The column holds a list of references, or a single one.
 	var values []json.RawMessage
 	if json.Unmarshal(columns[Field(g)], &values) != nil || len(values) == 0 {
 		values = []json.RawMessage{columns[Field(g)]}
 	}
+
 	for _, value := range values {
 		var text string
 		if json.Unmarshal(value, &text) != nil && string(value) != "[]" {
-			text = string(value) // such as a number
+			text = string(value) // A value that is not a string, such as a number, is used as written.
 		}
 
 		text = visibleText(g, text)

@@ -57,6 +57,7 @@ func TestGraders(t *testing.T) {
 			t.Errorf("%+v: %v, %v; want %v", tt, got, err, want)
 		}
 	}
+
 	if len(tested) != len(job.GraderTypes) {
 		t.Errorf("tested %v, want all of %v", tested, job.GraderTypes)
 	}
@@ -73,8 +74,8 @@ func TestAFailureIsNeverAScore(t *testing.T) {
 		`"label" is missing`:     {Type: "exact", Field: "label"},
 		`"answer" is "many"`:     {Type: "last_number"},
 	} {
-		if got, err := grade(g, `{"answer": "many"}`, "a", "b"); got != nil || !errors.Is(err, ErrFailed) ||
-			!strings.Contains(err.Error(), want) {
+		got, err := grade(g, `{"answer": "many"}`, "a", "b")
+		if got != nil || !errors.Is(err, ErrFailed) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, %v; want an error with %s", got, err, want)
 		}
 	}
@@ -92,6 +93,7 @@ func TestAProgramEndsWithItsCaller(t *testing.T) {
 	if fifo := os.Getenv("GRADER_FIFO"); fifo != "" {
 		t.Fatal(grade(script("exec >"+fifo+"; tail -f /dev/null & kill -9 $PPID; wait"), `{}`, "a"))
 	}
+
 	dir := t.TempDir()
 	fifo := filepath.Join(dir, "fifo")
 	caller := exec.Command(os.Args[0], "-test.run="+t.Name())
@@ -100,9 +102,11 @@ func TestAProgramEndsWithItsCaller(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer caller.Wait()
+
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if err := exec.CommandContext(ctx, "cat", fifo).Run(); err != nil { // it ends with the last writer
+	// cat ends when the last process that writes to the FIFO has ended.
+	if err := exec.CommandContext(ctx, "cat", fifo).Run(); err != nil {
 		t.Errorf("the program or its child still runs: %v", err)
 	}
 }
@@ -168,7 +172,7 @@ func TestSelfTest(t *testing.T) {
 func TestProgramsNeedPermission(t *testing.T) {
 	trace := filepath.Join(t.TempDir(), "trace")
 	_, err := Set{Graders: []job.Grader{script("touch " + trace)}}.Grade(nil, nil)
-	if _, missing := os.Stat(trace); err == nil || missing == nil {
+	if _, missing := os.Stat(trace); !errors.Is(err, ErrNotAllowed) || missing == nil {
 		t.Errorf("error %v, and the program's file: %v; want both", err, missing)
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"carillon/metrics"
 )
 
-// notations rewrite other ways to write a number, in this order.
+// notations rewrite the various ways to write a number to the plain one. They apply in this order.
 var notations = []struct {
 	pattern *regexp.Regexp
 	plain   string
@@ -33,10 +33,11 @@ var (
 	spacedThousands = regexp.MustCompile(`^[1-9]\d{0,2}(?: \d{3})+(?:[.,]\d+)?$`)
 	spacedNumerals  = regexp.MustCompile(`[A-Za-z]?\d+(?:[ .,:/]\d+)+`)
 
-	// numeral matches digits with all that joins them. A minus after a word or a digit is not a sign.
+	// numeral matches digits and the separators between them. A minus after a word or a digit is not a sign.
 	numeral = regexp.MustCompile(`(?:\B-)?(?:\d+ \d+/)?\d+(?:[.,:/]\d+)*(?:[eE][-+]?\d{1,3}\b)?`)
 
-	// These match the texts around a numeral that is only a part of a value, as in x/2, \frac{x}{2}, \sqrt{2}, 3^2, 1e9999 and 3².
+	// These patterns match the text around a numeral that is only a part of a value, as in x/2, \frac{x}{2},
+	// \sqrt{2}, 3^2, 1e9999 and 3².
 	beforeOperand = regexp.MustCompile(`(?:/ ?|\}\{|(?:sqrt|√|\^)[{(]?|\d[eE])[-+]?$`)
 	afterOperand  = regexp.MustCompile(`^(?:[\^¹²³⁰⁴-⁹⁻万萬亿億千百]|\}\{| ?(?:\\pi|π))`)
 	degrees       = regexp.MustCompile(`^\^\{?\\circ`)
@@ -47,8 +48,8 @@ var (
 	fraction     = regexp.MustCompile(`^(?:(\d+) )?(\d+/\d+)$`)                              // 1 1/2
 )
 
-// lastNumber returns the last number in a text, in one form for each value. A numeral without a value, such as 9:30, is returned
-// as it is. The result is "" if there is no number, or if the last one is a part of an expression.
+// lastNumber returns the last number in a text, in canonical form. A numeral without a value, such as 9:30, is
+// returned as it is. The result is "" if there is no number, or if the last one is a part of an expression.
 func lastNumber(text string) string {
 	before, number, after := cutLastNumeral(text)
 
@@ -69,18 +70,21 @@ func lastNumber(text string) string {
 	return value.RatString()
 }
 
-// sameLastNumber reports whether an answer ends in the number of a reference. It may reduce the reference's fraction.
+// sameLastNumber reports whether an answer and a reference end in the same number. The answer may give the
+// reference's fraction in lowest terms.
 func sameLastNumber(answer, reference string) bool {
 	got := lastNumber(answer)
 	want := lastNumber(reference)
 
 	reduced, ok := new(big.Rat).SetString(want)
-	return got == want || ok && got == reduced.RatString()
+	return got == want || (ok && got == reduced.RatString())
 }
 
-// cutLastNumeral rewrites the numbers of a text in plain notation, and cuts it around the last one, which may be "".
+// cutLastNumeral rewrites the numbers of a text in plain notation, and cuts the text around the last one.
+// number is "" if the text has none.
 func cutLastNumeral(text string) (before, number, after string) {
-	text = metrics.JoinSigns(metrics.FoldNumerals(vulgarFraction.ReplaceAllStringFunc(text, spellFraction)))
+	text = vulgarFraction.ReplaceAllStringFunc(text, spellFraction)
+	text = metrics.JoinSigns(metrics.FoldNumerals(text))
 	for _, n := range notations {
 		text = n.pattern.ReplaceAllString(text, n.plain)
 	}
@@ -110,8 +114,8 @@ func spellFraction(text string) string {
 	return strings.TrimSpace(whole + " " + norm.NFKC.String(text[len(whole):]))
 }
 
-// valueOf returns the value of a numeral without a sign. A fraction has one only in its lowest terms, because otherwise a model
-// could answer a division by repeating it.
+// valueOf returns the value of a numeral without a sign. It accepts a fraction only in lowest terms, because
+// otherwise a model could answer a division by repeating it.
 func valueOf(digits string) (value *big.Rat, ok bool) {
 	switch {
 	case decimalPoint.MatchString(digits), scientific.MatchString(digits):

@@ -20,12 +20,12 @@ import (
 )
 
 const (
-	maxProgramBytes = 64 << 10 // the text travels with the job's recipe
+	maxProgramBytes = 64 << 10 // A program's text is sent with the job's recipe.
 	maxOutputBytes  = 1 << 20
 	maxScore        = 1e3
 )
 
-// programTimeout limits a run, which grades the answers of one lane. Only tests change it.
+// programTimeout limits one run of a program, which grades the answers of one lane. Only tests change it.
 var programTimeout = 5 * time.Minute
 
 // WithPrograms returns the graders with the text of each program in place of the name of its file.
@@ -35,16 +35,25 @@ func WithPrograms(graders []job.Grader) ([]job.Grader, error) {
 		if g.Program == "" || strings.HasPrefix(g.Program, "#!") {
 			continue
 		}
-		text, err := bounded.ReadFile(g.Program, maxProgramBytes)
-		if err == nil && !(bytes.HasPrefix(text, []byte("#!")) && utf8.Valid(text)) {
-			err = fmt.Errorf("%s is not a script; expected UTF-8 text with a first line such as #!/usr/bin/env python3", g.Program)
-		}
+
+		text, err := readScript(g.Program)
 		if err != nil {
 			return nil, fmt.Errorf("graders[%d].program: %w", i, err)
 		}
-		graders[i].Program = string(text)
+		graders[i].Program = text
 	}
 	return graders, nil
+}
+
+func readScript(path string) (string, error) {
+	text, err := bounded.ReadFile(path, maxProgramBytes)
+	if err != nil {
+		return "", err
+	}
+	if !bytes.HasPrefix(text, []byte("#!")) || !utf8.Valid(text) {
+		return "", fmt.Errorf("%s is not a script; expected UTF-8 text with a first line such as #!/usr/bin/env python3", path)
+	}
+	return string(text), nil
 }
 
 // runTwice runs a program on the answers, and again in reverse order. That finds most programs that are not pure functions
@@ -54,32 +63,40 @@ func runTwice(program string, answers []Answer, yield func() error) ([]float64, 
 	if err != nil {
 		return nil, err
 	}
+
 	reversed := slices.Clone(answers)
 	slices.Reverse(reversed)
 	again, err := run(program, reversed, yield)
+	if err != nil {
+		return nil, err
+	}
 	slices.Reverse(again)
-	for i := 0; err == nil && i < len(scores); i++ {
+
+	for i := range scores {
 		if scores[i] != again[i] {
-			err = fmt.Errorf("it scored %.60q as %v, and then as %v; it must be deterministic", answers[i].Completion, scores[i], again[i])
+			return nil, fmt.Errorf("it scored %.60q as %v, and then as %v; it must be deterministic",
+				answers[i].Completion, scores[i], again[i])
 		}
 	}
-	return scores, err
+	return scores, nil
 }
 
-// run gives a program a line of JSON for each answer, and reads a number for each. It runs in an empty directory, and without
-// the node's environment, which has the credentials of the store. That is no sandbox.
+// run gives a program a line of JSON for each answer, and reads a number for each. The program runs in an empty
+// directory, and without the node's environment, which has the store's credentials. This is not a sandbox.
 func run(program string, answers []Answer, yield func() error) ([]float64, error) {
 	dir, err := os.MkdirTemp("", "carillon-grader")
 	if err != nil {
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
+
 	var input bytes.Buffer
 	for _, a := range answers {
 		if err := json.NewEncoder(&input).Encode(a); err != nil {
 			return nil, err
 		}
 	}
+
 	const script = "./grader"
 	if err := os.WriteFile(filepath.Join(dir, script), []byte(program), 0o600); err != nil {
 		return nil, err
@@ -87,7 +104,7 @@ func run(program string, answers []Answer, yield func() error) ([]float64, error
 
 	// The interpreter is called directly, because the directory may not allow executing files.
 	interpreter, _, _ := strings.Cut(strings.TrimPrefix(program, "#!"), "\n")
-	var stdout limited
+	var stdout limitedBuffer
 	var stderr subprocess.Tail
 	command := subprocess.Command{
 		Args:   append(strings.Fields(interpreter), script),
@@ -128,10 +145,10 @@ func runWithTimeout(command subprocess.Command, yield func() error) error {
 
 var errTooMuchOutput = fmt.Errorf("it printed more than %d bytes; expected a line for each answer", maxOutputBytes)
 
-// limited keeps what is written to it, and fails after maxOutputBytes.
-type limited []byte
+// limitedBuffer keeps what is written to it, and fails after maxOutputBytes.
+type limitedBuffer []byte
 
-func (l *limited) Write(p []byte) (int, error) {
+func (l *limitedBuffer) Write(p []byte) (int, error) {
 	*l = append(*l, p...)
 	if len(*l) > maxOutputBytes {
 		return 0, errTooMuchOutput
@@ -142,12 +159,14 @@ func (l *limited) Write(p []byte) (int, error) {
 func parseScores(output string, n int) (scores []float64, err error) {
 	for line := range strings.Lines(strings.TrimSpace(output)) {
 		x, err := strconv.ParseFloat(strings.TrimSpace(line), 64)
-		if err != nil || !(math.Abs(x) <= maxScore) {
-			return nil, fmt.Errorf("line %d of its output is %.60q; expected a number from %v to %v", len(scores)+1, line, -maxScore,
-				maxScore)
+		isScore := err == nil && math.Abs(x) <= maxScore
+		if !isScore {
+			return nil, fmt.Errorf("line %d of its output is %.60q; expected a number from %v to %v",
+				len(scores)+1, line, -maxScore, maxScore)
 		}
 		scores = append(scores, x)
 	}
+
 	if len(scores) != n {
 		return nil, fmt.Errorf("it printed %d scores for %d answers; expected a line for each", len(scores), n)
 	}

@@ -11,11 +11,11 @@ import (
 
 // Record holds the columns that the graders read for one prompt.
 type Record struct {
-	From    string          // its file and line
-	Columns json.RawMessage // as in Answer
+	From    string          // the record's file and line
+	Columns json.RawMessage // a JSON object, like Answer.Record
 }
 
-// maxCompared bounds the different references that are compared with each other.
+// maxCompared limits the number of distinct references that are compared with each other.
 const maxCompared = 300
 
 // SelfTest grades the references of the records as if they were answers. It returns warnings if a reference does not get the
@@ -29,7 +29,9 @@ func SelfTest(g job.Grader, records []Record) (warnings []string, err error) {
 	var (
 		total, failed int
 		firstFailure  string
-		different     []string // of each record only the first reference, because its others are right, too
+
+		// distinct has only the first reference of each record, because its other references are right, too.
+		distinct []string
 	)
 	for _, record := range records {
 		references, err := References(g, record.Columns)
@@ -39,11 +41,12 @@ func SelfTest(g job.Grader, records []Record) (warnings []string, err error) {
 
 		for i, reference := range references {
 			total++
-			if i == 0 && len(different) < maxCompared && !slices.Contains(different, reference) {
-				different = append(different, reference)
+			if i == 0 && len(distinct) < maxCompared && !slices.Contains(distinct, reference) {
+				distinct = append(distinct, reference)
 			}
 
-			part, _ := gradedPart(pattern, reference) // a reference need not have the tags that the pattern looks for
+			// A reference need not have the tags that the pattern looks for.
+			part, _ := gradedPart(pattern, reference)
 			if got := compare(g, part, reference); got < 1 {
 				failed++
 				firstFailure = cmp.Or(firstFailure, fmt.Sprintf("%s: %.40q gets %.2g", record.From, reference, got))
@@ -56,15 +59,15 @@ func SelfTest(g job.Grader, records []Record) (warnings []string, err error) {
 			"change its type or its pattern, or the field %q", g.Label(), failed, total, firstFailure, Field(g)))
 	}
 	if g.Type == "contains" {
-		if wrong := wrongAnswer(g, different, len(records)); wrong != "" {
+		if wrong := wrongAnswer(g, distinct, len(records)); wrong != "" {
 			warnings = append(warnings, fmt.Sprintf("grader %s accepts %s: use last_number, or exact with a pattern", g.Label(), wrong))
 		}
 	}
 	return warnings, nil
 }
 
-// wrongAnswer describes a wrong answer that a grader of type contains accepts, or returns "". The references are the different
-// ones of a number of records.
+// wrongAnswer describes a wrong answer that a grader of type contains accepts, or returns "". The references
+// must be distinct, and records is the number of records that they come from.
 func wrongAnswer(g job.Grader, references []string, records int) string {
 	for _, long := range references {
 		for _, short := range references {
