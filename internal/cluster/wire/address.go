@@ -11,28 +11,33 @@ import (
 
 // The default ports.
 const (
-	HubPort  = 7400 // coordinators, for nodes, users and each other
-	RaftPort = 7401 // coordinators' raft: always the port after the hub's
-	NodePort = 7402 // nodes, for each other; a machine's next devices use the next ports
+	HubPort  = 7400 // a coordinator's port for nodes, users and other coordinators
+	RaftPort = 7401 // a coordinator's port for Raft, always the one after the hub's
+	NodePort = 7402 // a node's port for other nodes; a machine's further nodes use the next ports
 )
 
-// HubAddress returns "host:port", with HubPort if s has no port.
-func HubAddress(s string) (string, error) {
+// hubAddress returns "host:port", with HubPort if s has no port.
+func hubAddress(s string) (string, error) {
 	s = strings.TrimPrefix(strings.TrimSpace(s), "nats://")
 	host, port, err := net.SplitHostPort(s)
 	if err != nil {
-		host, port = strings.Trim(s, "[]"), strconv.Itoa(HubPort)
+		host = strings.Trim(s, "[]")
+		port = strconv.Itoa(HubPort)
 	}
-	if n, err := strconv.ParseUint(port, 10, 16); host == "" || err != nil || n == 0 || strings.ContainsAny(host, "/ @") {
+
+	n, err := strconv.ParseUint(port, 10, 16)
+	validPort := err == nil && n != 0
+	validHost := host != "" && !strings.ContainsAny(host, "/ @")
+	if !validHost || !validPort {
 		return "", fmt.Errorf("coordinator address %q: expected a host, or host:port", s)
 	}
 	return net.JoinHostPort(host, port), nil
 }
 
-// HubURLs returns the URLs of several coordinators, separated by commas in list.
+// HubURLs returns the URLs for a comma-separated list of coordinator addresses.
 func HubURLs(list string) (urls []string, err error) {
 	for s := range strings.SplitSeq(list, ",") {
-		addr, err := HubAddress(s)
+		addr, err := hubAddress(s)
 		if err != nil {
 			return nil, err
 		}
@@ -61,8 +66,10 @@ func OffsetPort(addr string, d int) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	port, err := strconv.Atoi(text)
-	if err != nil || port+d < 1 || port+d > 65535 {
+	valid := err == nil && port+d >= 1 && port+d <= 65535
+	if !valid {
 		return "", fmt.Errorf("address %q: its port and port%+d must both be from 1 to 65535", addr, d)
 	}
 	return net.JoinHostPort(host, strconv.Itoa(port+d)), nil

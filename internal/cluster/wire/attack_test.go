@@ -36,7 +36,7 @@ func flush(t *testing.T, nc *nats.Conn) {
 	}
 }
 
-// A stranger sends frames of rosters to come, until no room would be left for the members'.
+// A stranger sends so many frames for future rosters that they would leave no room for the members' frames.
 func TestFramesOfStrangersTakeNoRoom(t *testing.T) {
 	t.Parallel()
 	a := pkitest.New(t)
@@ -47,6 +47,7 @@ func TestFramesOfStrangersTakeNoRoom(t *testing.T) {
 	}
 	form(t, links, peers, 1, nil)
 	links[0].Expect(rosterOf(number(2), peers))
+
 	attacker := attack(t, a, peers[0])
 	const each = 200
 	for _, n := range []uint32{2, 1 << 31} {
@@ -76,13 +77,14 @@ func TestFramesOfStrangersTakeNoRoom(t *testing.T) {
 		defer links[0].mu.Unlock()
 		return len(links[0].upcoming) == 1 && len(links[0].upcoming[0].frames) == 1
 	})
+
 	behind, err := links[0].Form(testtool.Context(t), number(2), peers, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	behind.Begin(7, 0)
-	if in, err := behind.Exchange(testtool.Context(t), hop0, [][]byte{nil, []byte("late")}, []int{1}, 5); err != nil ||
-		string(in[1]) != "early" {
+	in, err := behind.Exchange(testtool.Context(t), hop0, [][]byte{nil, []byte("late")}, []int{1}, 5)
+	if err != nil || string(in[1]) != "early" {
 		t.Errorf("got %q, %v", in, err)
 	}
 	if err := testtool.Receive(t, done); err != nil {
@@ -90,17 +92,18 @@ func TestFramesOfStrangersTakeNoRoom(t *testing.T) {
 	}
 }
 
-// A member has room for what its window allows, on the rosters that can still come.
+// A member's early frames are kept up to a limit, and only for rosters that can still be formed.
 func TestEarlyFramesHaveBounds(t *testing.T) {
 	t.Parallel()
-	links, peers := group(t, 2)
+	links, peers := openNodes(t, 2)
 	l := links[1]
 	send := func(count uint32, frames int) {
 		for range frames {
-			l.receive("n0",
-				trailer{job: l.jobHash, roster: number(count), op: op{1, 0}, hop: hop0, pieces: 1}.appendTo(make([]byte, frameData)))
+			tr := trailer{job: l.jobHash, roster: number(count), op: op{1, 0}, hop: hop0, pieces: 1}
+			l.receive("n0", tr.appendTo(make([]byte, frameData)))
 		}
 	}
+
 	kept := func() (numbers []uint32, bytes int) {
 		for _, u := range l.upcoming {
 			numbers = append(numbers, u.number.Count)
@@ -110,11 +113,13 @@ func TestEarlyFramesHaveBounds(t *testing.T) {
 		}
 		return numbers, bytes
 	}
+
 	expect := func(count uint32, kind roster.Kind) {
 		r := rosterOf(number(count), peers)
 		r.Kind = kind
 		l.Expect(r)
 	}
+
 	expect(1, roster.Forced)
 	expect(2, roster.Planned)
 	send(1, 100)
@@ -122,6 +127,7 @@ func TestEarlyFramesHaveBounds(t *testing.T) {
 	if numbers, size := kept(); len(numbers) != 2 || size > 2*maxEarly || size < 2*minWindow {
 		t.Errorf("%d bytes are kept for rosters %d, want %d to %d for 1 and 2", size, numbers, 2*minWindow, 2*maxEarly)
 	}
+
 	expect(3, roster.Forced)
 	expect(2, roster.Planned)
 	if numbers, size := kept(); len(numbers) != 1 || numbers[0] != 3 || size != 0 {
@@ -143,6 +149,7 @@ func TestRequestsOfAStrangerDelayOnlyItself(t *testing.T) {
 		<-proceed
 		return nil, nil
 	})
+
 	attacker := attack(t, a, p)
 	for range 20 {
 		if err := attacker.Publish(requestSubject(testJob, "n1-a", "hello", "n3-e"), make([]byte, 1<<20)); err != nil {
@@ -151,6 +158,7 @@ func TestRequestsOfAStrangerDelayOnlyItself(t *testing.T) {
 	}
 	flush(t, attacker)
 	testtool.Until(t, "most are refused", func() bool { return l.Refused() >= 15 })
+
 	l.handlers.mu.Lock()
 	q := l.handlers.queues[len(l.handlers.queues)-1]
 	l.handlers.mu.Unlock()
@@ -159,24 +167,33 @@ func TestRequestsOfAStrangerDelayOnlyItself(t *testing.T) {
 		t.Errorf("the attacker's requests in the queue: %+v", w)
 	}
 	q.mu.Unlock()
+
 	result := make(chan error, 1)
 	go func() {
 		_, err := member.Request(within(t, 10*time.Second), p, "hello", nil)
 		result <- err
 	}()
-	testtool.Until(t, "the member's request waits", func() bool { q.mu.Lock(); defer q.mu.Unlock(); return q.waiting["n2"] != nil })
+	testtool.Until(t, "the member's request waits", func() bool {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		return q.waiting["n2"] != nil
+	})
+
 	before := len(answered)
 	close(proceed)
 	if err := testtool.Receive(t, result); err != nil {
 		t.Fatal(err)
 	}
+
 	for range before {
 		testtool.Receive(t, answered)
 	}
 	for i := 0; ; i++ {
-		if from := testtool.Receive(t, answered); from == "n2-b" {
+		from := testtool.Receive(t, answered)
+		if from == "n2-b" {
 			break
-		} else if i > 1 {
+		}
+		if i > 1 {
 			t.Fatalf("%s was answered %d times before the member", from, i+1)
 		}
 	}
@@ -198,6 +215,7 @@ func TestARevokedCoordinatorIsNotObeyed(t *testing.T) {
 	}
 	good := serve("c1", NodeReply{Leader: true, Revoked: []string{"coordinator/c2"}})
 	bad := serve("c2", NodeReply{Leader: true, Refused: "end"})
+
 	id := a.Identity(t, "node/n1")
 	c, err := Dial(ControlConfig{
 		Coordinators: []string{good.Addr(), bad.Addr()}, Job: testJob, Self: "n1-x", TLS: id.ClientTLS(pki.Coordinator), Log: quiet,
@@ -207,12 +225,15 @@ func TestARevokedCoordinatorIsNotObeyed(t *testing.T) {
 	}
 	t.Cleanup(c.Close)
 	testtool.Until(t, "both are connected", func() bool { return c.hubs[0].nc.IsConnected() && c.hubs[1].nc.IsConnected() })
+
 	if answer := sendUntilAnswered(t, c, NodeHeartbeat{ID: "n1-x"}); !id.AddRevoked(answer.Revoked) {
 		t.Fatal(answer)
 	}
+
 	c.CloseRevoked(id.Revoked)
 	refused := id.Refused()
 	testtool.Until(t, "c2 is refused when it is dialed again", func() bool { return id.Refused() > refused })
+
 	if err := bad.PublishRoster(testJob, roster.Roster{Number: job.RosterNumber{Incarnation: 9, Count: 9}}); err != nil {
 		t.Fatal(err)
 	}
@@ -222,6 +243,7 @@ func TestARevokedCoordinatorIsNotObeyed(t *testing.T) {
 	if r := testtool.Receive(t, c.Rosters()); r.Number != number(1) {
 		t.Errorf("a roster of the revoked coordinator is heard: %v", r.Number)
 	}
+
 	good.Close()
 	if answer, err := c.SendHeartbeat(within(t, time.Second), NodeHeartbeat{ID: "n1-x"}); err == nil || answer.Refused != "" {
 		t.Errorf("the revoked coordinator is obeyed: %+v, %v", answer, err)
@@ -236,13 +258,16 @@ func TestTextsInHeartbeatsHaveBounds(t *testing.T) {
 		got.Store(&hb.Error)
 		return NodeReply{Leader: true}
 	})
+
 	c := dial(t, "n0", h.Addr())
 	long := "it began here " + strings.Repeat("ü", maxPayload) + " and ended here"
 	sendUntilAnswered(t, c, NodeHeartbeat{ID: "n0", Error: long})
-	if text := *got.Load(); len(text) > maxErrorSize || !strings.HasPrefix(text, "it began here") ||
-		!strings.HasSuffix(text, "and ended here") {
+	text := *got.Load()
+	keepsBothEnds := strings.HasPrefix(text, "it began here") && strings.HasSuffix(text, "and ended here")
+	if len(text) > maxErrorSize || !keepsBothEnds {
 		t.Errorf("the coordinator got %d bytes: %.20q", len(text), text)
 	}
+
 	answer := sendUntilAnswered(t, c, NodeHeartbeat{ID: "n0", Host: strings.Repeat("x", maxTextSize)})
 	if !strings.Contains(answer.Refused, "strings have") {
 		t.Errorf("a long host name: %+v", answer)
@@ -268,6 +293,7 @@ func TestOneMachineCannotTakeAllConnections(t *testing.T) {
 	a := pkitest.New(t)
 	l, p := openTLS(t, a, "n1-a")
 	l.auth.maxPerMachine = 5
+
 	evil := a.Identity(t, "node/n3")
 	for i := range 10 {
 		if _, err := rogue(t, evil, p.Addr, "n3-e"); (err == nil) != (i < 5) {
@@ -317,6 +343,7 @@ func TestNobodyOrdersInAnotherName(t *testing.T) {
 		got <- from.Certificate.String() + "." + from.User
 		return nil
 	})
+
 	const prefix = controlPrefix + "order.stop."
 	for _, tt := range []struct{ certificate, client, allowed string }{
 		{"node/alice", "alice", ""}, {"node/alice", relayPrefix + "alice", ""},
@@ -326,16 +353,18 @@ func TestNobodyOrdersInAnotherName(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, forged := range []string{
 			"user/alice.alice", "user/eve.alice", "admin/eve.eve", "server/eve.alice", "admin/ops.alice", "admin/web.web",
 			"*.*", "server/web.*",
 		} {
 			nc.Publish(prefix+forged, nil)
-			nc.PublishRequest(controlPrefix+"ask.status", prefix+forged, nil) // the hub itself would send the answer there
+			nc.PublishRequest(controlPrefix+"ask.status", prefix+forged, nil) // The hub itself would send its answer to that subject.
 		}
 		if err := nc.Flush(); err != nil {
 			t.Fatal(err)
 		}
+
 		if tt.allowed == "" {
 			continue
 		}

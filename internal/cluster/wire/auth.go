@@ -19,18 +19,20 @@ import (
 // allowed.
 type authenticator struct {
 	identity       *pki.Identity
-	permissionsFor func(client pki.Name, self string) *server.Permissions // nil: may not connect
-	roles          []pki.Role                                             // the roles that clients may have
-	allowAnonymous bool                                                   // clients without a certificate may connect, too
+	roles          []pki.Role // the roles that clients may have
+	allowAnonymous bool       // whether clients without a certificate may connect
+
+	// permissionsFor returns the permissions of a client that calls itself self, or nil if it must not connect.
+	permissionsFor func(client pki.Name, self string) *server.Permissions
 
 	secret     string // token of this process's own connections
-	userSuffix string // random; ends the NATS user names of accepted clients, so that nobody can fake one
+	userSuffix string // random suffix of accepted clients' NATS user names, so that nobody can fake one
 	srv        atomic.Pointer[server.Server]
 	refusals   *refusals
 
-	maxPerMachine int // how many connections a machine may have; the constant, except in a test
+	maxPerMachine int // a machine's connection limit; only tests change it
 
-	anonymous atomic.Int32 // clients without a certificate that are connected
+	anonymous atomic.Int32 // number of clients without a certificate that were admitted within anonymousTimeout
 }
 
 var _ server.Authentication = (*authenticator)(nil)
@@ -57,12 +59,15 @@ const maxSubscriptions = 4096
 
 // configure sets a server's options for authentication.
 func (a *authenticator) configure(o *server.Options) {
-	a.secret, a.userSuffix = rand.Text(), " "+rand.Text()
+	a.secret = rand.Text()
+	a.userSuffix = " " + rand.Text()
 	a.maxPerMachine = maxPerMachine
+
 	o.CustomClientAuthentication = a
 	o.MaxConn = maxConnections
 	o.MaxSubs = maxSubscriptions
 	o.AuthTimeout = handshakeTimeout
+
 	if a.identity == nil {
 		return
 	}
@@ -85,22 +90,29 @@ func (a *authenticator) Check(c server.ClientAuthentication) bool {
 		}
 		return true
 	}
+
 	if a.identity == nil {
 		return true
 	}
-	client, ok := clientName(c.GetTLSConnectionState())
+
+	client, hasCertificate := clientName(c.GetTLSConnectionState())
 	p := a.permissionsFor(client, opts.Name)
+	authorized := p != nil && checkSubjectToken("name", opts.Name) == nil && (hasCertificate || a.allowAnonymous)
+
+	// The certificate may have been revoked since the TLS handshake.
+	revoked := hasCertificate && a.identity.Revoked(client)
+
 	switch {
-	// it may have been revoked since the handshake
-	case p == nil || checkSubjectToken("name", opts.Name) != nil || !ok && !a.allowAnonymous, ok && a.identity.Revoked(client):
+	case !authorized || revoked:
 		a.refusals.add("unauthorized connections", c.RemoteAddress())
 		return false
-	case !ok:
+	case !hasCertificate:
 		return a.admitAnonymous(c, p)
 	case a.hasTooMany(client):
 		a.refusals.add("connections over a machine's limit", client)
 		return false
 	}
+
 	c.RegisterUser(&server.User{Username: client.String() + a.userSuffix, Permissions: p})
 	return true
 }
@@ -111,6 +123,7 @@ func (a *authenticator) hasTooMany(client pki.Name) bool {
 	if srv == nil || srv.NumClients() < a.maxPerMachine {
 		return false
 	}
+
 	n := 0
 	for _, c := range connections(srv) {
 		if c.AuthorizedUser == client.String()+a.userSuffix {
@@ -127,6 +140,7 @@ func (a *authenticator) admitAnonymous(c server.ClientAuthentication, p *server.
 		a.refusals.add("connections without a certificate over the limit", c.RemoteAddress())
 		return false
 	}
+
 	time.AfterFunc(anonymousTimeout, func() { a.anonymous.Add(-1) })
 	c.RegisterUser(&server.User{Username: clientPrefix, Permissions: p, ConnectionDeadline: time.Now().Add(anonymousTimeout)})
 	return true
@@ -151,11 +165,11 @@ func (a *authenticator) Refused() uint64 {
 	return n
 }
 
-// closeRevoked closes the connections of revoked names.
+// closeRevoked closes the connections of clients whose certificates are revoked.
 func (a *authenticator) closeRevoked(revoked func(pki.Name) bool) {
 	for _, c := range connections(a.srv.Load()) {
 		if n, ok := a.parseUser(c.AuthorizedUser); ok && revoked(n) {
-			_ = a.srv.Load().DisconnectClientByID(c.Cid) // it may be closed already
+			_ = a.srv.Load().DisconnectClientByID(c.Cid) // The connection may be closed already.
 		}
 	}
 }
@@ -181,7 +195,7 @@ func permissions(self string, publish, subscribe []string) *server.Permissions {
 	}
 }
 
-// inboxPrefix begins the subjects on which a client receives answers.
+// inboxPrefix returns the prefix of the subjects on which a client receives answers.
 func inboxPrefix(self string) string { return "_INBOX." + self }
 
 // respond answers a message, but only if the answer goes to the sender's own inbox. NATS
@@ -191,15 +205,15 @@ func (a *authenticator) respond(m *nats.Msg, from string, answer []byte) {
 		a.refusals.add("requests whose answer would go to another process", from)
 		return
 	}
-	_ = m.Respond(answer) // the sender tries again
+	_ = m.Respond(answer) // If the answer is lost, the sender tries again.
 }
 
 // canActAs reports whether the holder of a certificate may use a node id: the id of its
 // machine or of one of the machine's devices.
 func canActAs(client pki.Name, id job.NodeID) bool {
 	name := id.Name()
-	return client.Role == pki.Node && (name == client.Name || strings.HasPrefix(name, client.Name+DeviceSeparator)) &&
-		checkSubjectToken("node id", string(id)) == nil
+	isOwnName := name == client.Name || strings.HasPrefix(name, client.Name+DeviceSeparator)
+	return client.Role == pki.Node && isOwnName && checkSubjectToken("node id", string(id)) == nil
 }
 
 // DeviceSeparator separates the machine's name from the device's number in node names.
@@ -211,7 +225,7 @@ func MachineOf(node string) string {
 	return machine
 }
 
-// clientPrefix begins the names of clients that are not nodes. No node's name does.
+// clientPrefix is the prefix of the names of clients that are not nodes. No node's name begins with it.
 const clientPrefix = "~"
 
 // tlsOptions returns a client's TLS options; none if cfg is nil. check, if not nil, also checks
@@ -220,6 +234,7 @@ func tlsOptions(cfg *tls.Config, check func(tls.ConnectionState) error) []nats.O
 	if cfg == nil {
 		return nil
 	}
+
 	if check != nil {
 		trusted := cfg.VerifyConnection
 		cfg = cfg.Clone()
@@ -230,5 +245,6 @@ func tlsOptions(cfg *tls.Config, check func(tls.ConnectionState) error) []nats.O
 			return check(s)
 		}
 	}
+
 	return []nats.Option{nats.Secure(cfg), nats.TLSHandshakeFirst()}
 }

@@ -42,17 +42,19 @@ func TestNodesExchangeOverTLS(t *testing.T) {
 	links := make([]*Links, 3)
 	peers := make([]Peer, 3)
 	for i, id := range []job.NodeID{"n1-a", "n2-b", "m:0-c"} {
-		if i == 2 { // a device of a machine m
+		if i == 2 { // This node is a device of machine m.
 			l, err := Open(Config{Job: testJob, Self: id, Listen: "127.0.0.1:0", Identity: a.Identity(t, "node/m"), Log: quiet})
 			if err != nil {
 				t.Fatal(err)
 			}
 			t.Cleanup(l.Close)
-			links[i], peers[i] = l, Peer{id, l.Addr()}
+			links[i] = l
+			peers[i] = Peer{id, l.Addr()}
 			continue
 		}
 		links[i], peers[i] = openTLS(t, a, id)
 	}
+
 	meshes := form(t, links, peers, 1, nil)
 	big := make([]byte, 3*frameData+17)
 	noErrors(t, everyRank(3, func(r int) error {
@@ -65,6 +67,7 @@ func TestNodesExchangeOverTLS(t *testing.T) {
 		}
 		return err
 	}))
+
 	links[0].Handle("echo", func(from job.NodeID, p []byte) ([]byte, error) { return append([]byte(from+" "), p...), nil })
 	got, err := links[1].Request(testtool.Context(t), peers[0], "echo", []byte("x"))
 	if err != nil || string(got) != "n2-b x" {
@@ -89,22 +92,26 @@ func TestNobodyConnectsAsAnother(t *testing.T) {
 	a := pkitest.New(t)
 	l, p := openTLS(t, a, "n1-a")
 	n2 := a.Identity(t, "node/n2")
+
 	for _, name := range []string{"n1-a", "n3-x", "n22-x", "n2-x.>", "n2-*", "", "~v"} {
 		if _, err := rogue(t, n2, p.Addr, name); err == nil {
 			t.Errorf("n2's certificate was let in as %q", name)
 		}
 	}
+
 	for _, role := range []string{"user/u", "coordinator/c"} {
 		if _, err := rogue(t, a.Identity(t, role), p.Addr, "n2-x"); err == nil {
 			t.Errorf("%s was let in at a node", role)
 		}
 	}
+
 	if _, err := rogue(t, pkitest.New(t).Identity(t, "node/n2"), p.Addr, "n2-x"); err == nil {
 		t.Error("a node of another cluster was let in")
 	}
 	if _, err := nats.Connect(p.Addr, nats.Timeout(2*time.Second), ignoreErrors); err == nil {
 		t.Error("a client without TLS was let in")
 	}
+
 	if n := l.auth.Refused(); n < 9 {
 		t.Errorf("%d refusals are counted, want at least 9", n)
 	}
@@ -125,18 +132,21 @@ func TestFramesOfImpostorsAreDropped(t *testing.T) {
 	}
 	meshes := form(t, links, peers, 1, nil)
 	meshes[0].Begin(1, 0)
+
 	attacker, err := rogue(t, a.Identity(t, "node/n3"), peers[0].Addr, "n3-e")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	forged := trailer{job: links[0].jobHash, roster: number(1), op: op{1, 0}, hop: hop0, pieces: 1, source: 1}.appendTo([]byte("lie"))
 	spoiled := append([]byte{}, forged...)
 	spoiled[0] ^= 1
 	for _, frame := range [][]byte{forged, forged, spoiled} {
-		attacker.Publish(frameSubject(testJob, "n1-a", "0", "n3-e"), frame) // in its own name: n3 is not a member
-		attacker.Publish(frameSubject(testJob, "n1-a", "0", "n2-b"), frame) // as n2: the server refuses it
+		attacker.Publish(frameSubject(testJob, "n1-a", "0", "n3-e"), frame) // The node drops this frame, because n3 is not a member.
+		attacker.Publish(frameSubject(testJob, "n1-a", "0", "n2-b"), frame) // The server refuses this frame, because n3 is not n2.
 	}
 	attacker.Publish(requestSubject(testJob, "n1-a", "hello", "n2-b"), []byte("x"))
+
 	if _, err := attacker.Subscribe(frameSubject(testJob, "n1-a", "0", "*"), func(*nats.Msg) {
 		t.Error("an attacker receives frames")
 	}); err != nil {
@@ -148,6 +158,7 @@ func TestFramesOfImpostorsAreDropped(t *testing.T) {
 	if err := attacker.FlushTimeout(5 * time.Second); err != nil {
 		t.Fatal(err)
 	}
+
 	noErrors(t, everyRank(2, func(r int) error {
 		meshes[r].Begin(1, 0)
 		in, err := meshes[r].Exchange(testtool.Context(t), hop0, toOthers(2, r, []byte("truth")), others(2, r), anySize)
@@ -171,6 +182,7 @@ func serveTLS(t *testing.T, a *pkitest.Authority, allowJoin bool) *Hub {
 		t.Fatal(err)
 	}
 	t.Cleanup(h.Close)
+
 	h.HandleHeartbeat(func(b NodeHeartbeat) NodeReply { return NodeReply{Leader: true, Recorded: b.Step} })
 	h.Handle("status", func([]byte) ([]byte, error) { return []byte("well"), nil })
 	h.HandleFrom(Voters, "who", func([]byte) ([]byte, error) { return []byte("me"), nil })
@@ -198,6 +210,7 @@ func TestWhatEachRoleMayRequest(t *testing.T) {
 	t.Parallel()
 	a := pkitest.New(t)
 	h := serveTLS(t, a, true)
+
 	token, err := pki.ParseToken(a.IssueToken(t, []string{"c1"}, time.Hour, 1))
 	if err != nil {
 		t.Fatal(err)
@@ -207,10 +220,14 @@ func TestWhatEachRoleMayRequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(withToken.Close)
+
 	controls := map[string]*Control{
-		"node": dialTLS(t, h, a.Identity(t, "node/n1"), "n1-x"), "user": dialTLS(t, h, a.Identity(t, "user/u"), ""),
-		"coordinator": dialTLS(t, h, a.Identity(t, "coordinator/c2"), ""), "nobody": withToken,
+		"node":        dialTLS(t, h, a.Identity(t, "node/n1"), "n1-x"),
+		"user":        dialTLS(t, h, a.Identity(t, "user/u"), ""),
+		"coordinator": dialTLS(t, h, a.Identity(t, "coordinator/c2"), ""),
+		"nobody":      withToken,
 	}
+
 	for _, tt := range []struct {
 		what    string
 		allowed []string
@@ -224,23 +241,35 @@ func TestWhatEachRoleMayRequest(t *testing.T) {
 			_, err := c.SendHeartbeat(ctx, NodeHeartbeat{ID: "n2-x"})
 			return err
 		}},
-		{
-			"request as a user", []string{"user", "coordinator"},
-			func(ctx context.Context, c *Control) error { _, err := c.Request(ctx, "status", nil); return err },
-		},
+		{"request as a user", []string{"user", "coordinator"}, func(ctx context.Context, c *Control) error {
+			_, err := c.Request(ctx, "status", nil)
+			return err
+		}},
 		{"request as a coordinator", []string{"coordinator"}, func(ctx context.Context, c *Control) error {
 			_, err := c.RequestAs(ctx, Voters, "who", nil)
 			return err
 		}},
-		{"join", []string{"nobody"}, func(ctx context.Context, c *Control) error { _, err := c.Join(ctx, nil); return err }},
-		{"renew", []string{"node"}, func(ctx context.Context, c *Control) error { _, err := c.Renew(ctx, "n1", nil); return err }},
-		{"renew for another", nil, func(ctx context.Context, c *Control) error { _, err := c.Renew(ctx, "n2", nil); return err }},
+		{"join", []string{"nobody"}, func(ctx context.Context, c *Control) error {
+			_, err := c.Join(ctx, nil)
+			return err
+		}},
+		{"renew", []string{"node"}, func(ctx context.Context, c *Control) error {
+			_, err := c.Renew(ctx, "n1", nil)
+			return err
+		}},
+		{"renew for another", nil, func(ctx context.Context, c *Control) error {
+			_, err := c.Renew(ctx, "n2", nil)
+			return err
+		}},
 	} {
 		for role, c := range controls {
 			testtool.Until(t, "a connection", func() bool { return c.hubs[0].nc.IsConnected() })
-			if slices.Contains(tt.allowed, role) { // on a busy machine a heartbeat's answer may be late
+
+			// An allowed request is repeated, because its answer may be late on a busy machine. A forbidden one gets
+			// no answer.
+			if slices.Contains(tt.allowed, role) {
 				testtool.Until(t, role+" can "+tt.what, func() bool { return tt.send(within(t, 30*time.Second), c) == nil })
-			} else if tt.send(within(t, 400*time.Millisecond), c) == nil { // what is not allowed gets no answer
+			} else if tt.send(within(t, 400*time.Millisecond), c) == nil {
 				t.Errorf("%s can %s", role, tt.what)
 			}
 		}
@@ -257,11 +286,13 @@ func TestRostersAreTheCoordinatorsToPublish(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	testtool.Until(t, "a connection", func() bool { return c.hubs[0].nc.IsConnected() && c.hubs[0].nc.FlushTimeout(time.Second) == nil })
 	attacker.Publish(rosterSubject(testJob), []byte(`{"number":{"incarnation":9,"count":9}}`))
 	if err := attacker.FlushTimeout(5 * time.Second); err != nil {
 		t.Fatal(err)
 	}
+
 	want := roster.Roster{Number: number(3)}
 	if err := h.PublishRoster(testJob, want); err != nil {
 		t.Fatal(err)
@@ -277,6 +308,7 @@ func TestRevokedNamesAreCutOff(t *testing.T) {
 	h := serveTLS(t, a, false)
 	disconnected := make(chan job.NodeID, 16)
 	h.HandleDisconnect(func(id job.NodeID) { disconnected <- id })
+
 	c := dialTLS(t, h, a.Identity(t, "node/n1"), "n1-x")
 	stays := dialTLS(t, h, a.Identity(t, "node/n2"), "n2-x")
 	sendsHeartbeat := func(c *Control, id job.NodeID) bool {
@@ -284,15 +316,18 @@ func TestRevokedNamesAreCutOff(t *testing.T) {
 		return err == nil
 	}
 	testtool.Until(t, "both nodes are connected", func() bool { return sendsHeartbeat(c, "n1-x") && sendsHeartbeat(stays, "n2-x") })
+
 	h.cfg.Identity.AddRevoked([]string{"node/n1"})
 	h.CloseRevoked()
-	for id := range disconnected { // on a busy machine, n2 may have connected twice
+	for id := range disconnected { // On a busy machine, n2 may have connected twice.
 		if id == "n1-x" {
 			break
 		}
 	}
+
+	// The revoked node tries to connect again.
 	refused := h.Refused()
-	testtool.Until(t, "the revoked node is refused", func() bool { return h.Refused() > refused }) // the revoked node tries again
+	testtool.Until(t, "the revoked node is refused", func() bool { return h.Refused() > refused })
 	if sendsHeartbeat(c, "n1-x") {
 		t.Error("a revoked node's heartbeat was answered")
 	}
@@ -301,8 +336,7 @@ func TestRevokedNamesAreCutOff(t *testing.T) {
 	}
 }
 
-// manyConnections returns more than a server accepts, if this process may open that
-// many.
+// manyConnections returns a number of connections above a server's limit, or as many as this process may open.
 func manyConnections(t *testing.T) int {
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
@@ -326,6 +360,7 @@ func TestSlowAndManyConnections(t *testing.T) {
 	if _, err := peer.Request(testtool.Context(t), p, "echo", []byte("x")); err != nil {
 		t.Fatal(err)
 	}
+
 	addr := strings.TrimPrefix(p.Addr, "nats://")
 	var wg sync.WaitGroup
 	var mu sync.Mutex
@@ -340,7 +375,7 @@ func TestSlowAndManyConnections(t *testing.T) {
 			defer c.Close()
 			c.SetDeadline(time.Now().Add(20 * time.Second))
 			if i%2 == 0 {
-				c.Write([]byte("C")) // else it says nothing
+				c.Write([]byte("C")) // The other half of the clients send nothing.
 			}
 			if _, err := io.Copy(io.Discard, c); !errors.Is(err, os.ErrDeadlineExceeded) {
 				mu.Lock()
@@ -349,11 +384,13 @@ func TestSlowAndManyConnections(t *testing.T) {
 			}
 		})
 	}
+
 	for range 20 {
 		if _, err := peer.Request(testtool.Context(t), p, "echo", []byte("x")); err != nil {
 			t.Errorf("with slow connections: %v", err)
 		}
 	}
+
 	wg.Wait()
 	if dropped < many*9/10 {
 		t.Errorf("%d of %d slow connections were dropped", dropped, many)
@@ -366,12 +403,13 @@ func TestALargeMessageEndsItsConnectionOnly(t *testing.T) {
 	l, p := openTLS(t, a, "n1-a")
 	peer, _ := openTLS(t, a, "n2-b")
 	l.Handle("echo", func(_ job.NodeID, b []byte) ([]byte, error) { return b, nil })
+
 	attacker, err := rogue(t, a.Identity(t, "node/n3"), p.Addr, "n3-e")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := attacker.Publish(requestSubject(testJob, "n1-a", "echo", "n3-e"), make([]byte, maxPayload+1)); !errors.Is(err,
-		nats.ErrMaxPayload) {
+	err = attacker.Publish(requestSubject(testJob, "n1-a", "echo", "n3-e"), make([]byte, maxPayload+1))
+	if !errors.Is(err, nats.ErrMaxPayload) {
 		t.Errorf("a message of %d bytes: %v", maxPayload+1, err)
 	}
 	if _, err := peer.Request(testtool.Context(t), p, "echo", []byte("x")); err != nil {
@@ -385,11 +423,15 @@ func TestRepliesGoToTheCallersInboxOnly(t *testing.T) {
 	a := pkitest.New(t)
 	h := serveTLS(t, a, false)
 	stopped := make(chan []byte, 1)
-	h.Handle("stop", func(p []byte) ([]byte, error) { stopped <- p; return nil, nil })
+	h.Handle("stop", func(p []byte) ([]byte, error) {
+		stopped <- p
+		return nil, nil
+	})
 	attacker, err := rogue(t, a.Identity(t, "node/n2"), h.Addr(), "n2-e")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	heartbeat := []byte(`{"version":2,"id":"n2-e"}`)
 	refused := h.Refused()
 	for _, to := range []string{controlPrefix + "ask.stop", inboxPrefix("n1-x") + ".1", inboxPrefix("n2-eve") + ".1"} {
@@ -398,6 +440,7 @@ func TestRepliesGoToTheCallersInboxOnly(t *testing.T) {
 		}
 	}
 	testtool.Until(t, "three refusals", func() bool { return h.Refused() >= refused+3 })
+
 	reply, err := attacker.SubscribeSync(inboxPrefix("n2-e") + ".1")
 	if err != nil {
 		t.Fatal(err)
@@ -406,6 +449,7 @@ func TestRepliesGoToTheCallersInboxOnly(t *testing.T) {
 	if _, err := reply.NextMsg(5 * time.Second); err != nil {
 		t.Errorf("its own inbox: %v", err)
 	}
+
 	select {
 	case p := <-stopped:
 		t.Errorf("a node has sent a user's request: %s", p)
@@ -420,17 +464,20 @@ func TestARefusedClientIsNoDisconnect(t *testing.T) {
 	h := serveTLS(t, a, true)
 	disconnected := make(chan job.NodeID, 16)
 	h.HandleDisconnect(func(id job.NodeID) { disconnected <- id })
+
 	n1 := a.Identity(t, "node/n1")
 	for _, name := range []string{"n2-x", "n2-y"} {
 		if _, err := rogue(t, n1, h.Addr(), name); err == nil {
 			t.Errorf("n1 is let in as %s", name)
 		}
 	}
+
 	anonymous := append(tlsOptions(&tls.Config{InsecureSkipVerify: true}, nil), nats.Name("n2-z"), nats.UserInfo("node/n2", ""),
 		ignoreErrors, nats.NoReconnect())
 	if _, err := nats.Connect(h.Addr(), anonymous...); err == nil {
 		t.Error("a client without a certificate was let in as n2-z")
 	}
+
 	own, err := rogue(t, n1, h.Addr(), "n1-x")
 	if err != nil {
 		t.Fatal(err)
@@ -460,6 +507,7 @@ func TestAnonymousClientsAreLimited(t *testing.T) {
 	h := serveTLS(t, a, true)
 	const free = 4
 	h.auth.anonymous.Add(maxAnonymous - free)
+
 	in := 0
 	for range 2 * free {
 		opts := append(tlsOptions(&tls.Config{InsecureSkipVerify: true}, nil), nats.Name(clientPrefix+"v"), ignoreErrors,
@@ -473,6 +521,7 @@ func TestAnonymousClientsAreLimited(t *testing.T) {
 	if in != free {
 		t.Errorf("%d were let in, want %d", in, free)
 	}
+
 	c := dialTLS(t, h, a.Identity(t, "node/n1"), "n1-x")
 	testtool.Until(t, "a heartbeat is answered", func() bool {
 		_, err := c.SendHeartbeat(within(t, time.Second), NodeHeartbeat{ID: "n1-x"})

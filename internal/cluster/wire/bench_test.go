@@ -30,7 +30,7 @@ func BenchmarkExchange(b *testing.B) {
 	for _, n := range []int{2, 3} {
 		for _, size := range []int{200, 12_000, 1 << 20} {
 			b.Run(fmt.Sprintf("nodes=%d/bytes=%d", n, size), func(b *testing.B) {
-				links, peers := group(b, n)
+				links, peers := openNodes(b, n)
 				meshes := form(b, links, peers, 1, nil)
 				message := make([]byte, size)
 				start := cpu()
@@ -52,7 +52,8 @@ func BenchmarkExchange(b *testing.B) {
 	}
 }
 
-// BenchmarkSum adds up the integers of eight lanes in q8, over TLS: the agreement and the sum, without quantization and update.
+// BenchmarkSum all-reduces the integers of eight lanes in q8, over TLS. It includes the agreement on exponents,
+// but neither the quantization nor the update.
 func BenchmarkSum(b *testing.B) {
 	for _, nodes := range []int{2, 3, 8} {
 		for _, values := range []int{1 << 12, 1 << 15, 1 << 18, 1 << 21, 25 << 20} {
@@ -80,19 +81,24 @@ func benchmarkSum(b *testing.B, meshes []*Mesh, values int, alg allreduce.Algori
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	n := len(meshes)
 	noise := rng.NewKey(1, rng.ForRequantize)
-	own, top := make([]int32, values), uint32(127*8/n/2) // half of what a node's lanes can reach
+	own := make([]int32, values)
+	top := uint32(127 * 8 / n / 2) // half of the largest sum of a node's lanes
 	for i := range own {
 		own[i] = int32(noise.Uint32(uint64(i))%(2*top+1) - top)
 	}
+
 	sums := make([][]int32, n)
 	exps := make([][]byte, n)
 	var wall, used time.Duration
 	for step := uint64(1); b.Loop(); step++ {
 		for r := range n {
-			sums[r], exps[r] = append(sums[r][:0], own...), bytes.Repeat([]byte{120}, allreduce.Blocks(values))
+			sums[r] = append(sums[r][:0], own...)
+			exps[r] = bytes.Repeat([]byte{120}, allreduce.Blocks(values))
 		}
+
 		began := time.Now()
 		before := cpu()
 		noErrors(b, everyRank(n, func(r int) error {
@@ -102,8 +108,10 @@ func benchmarkSum(b *testing.B, meshes []*Mesh, values int, alg allreduce.Algori
 			}
 			return allreduce.Sum(b.Context(), meshes[r], alg, q, sums[r], exps[r], noise)
 		}))
-		wall, used = wall+time.Since(began), used+cpu()-before
+		wall += time.Since(began)
+		used += cpu() - before
 	}
+
 	b.ReportMetric(float64(wall)/float64(b.N), "ns/op")
 	b.ReportMetric(float64(used)/float64(n)/float64(meshes[0].BytesSent()), "cpu-ns/B")
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -17,13 +16,13 @@ type channel struct {
 	index int
 
 	exchanging sync.Mutex // held during exchange
-	conns      []*link    // by rank, nil for this node; nil before connect
+	conns      []*link    // connections by rank, with nil for this node; set by connect
 	buf        []byte     // the frame that exchange is sending
-	cursor     []int      // pieces that exchange has sent to each rank
+	cursor     []int      // number of pieces that exchange has sent to each rank
 	wake       chan struct{}
 
 	sending atomic.Pointer[link] // the link that send is writing to
-	ended   atomic.Bool          // set with failed
+	ended   atomic.Bool          // whether failed is set; readable without mu
 
 	mu      sync.Mutex // guards the fields below
 	op      op
@@ -33,11 +32,18 @@ type channel struct {
 	pending *pendingExchange // nil between exchanges
 }
 
+// newChannel returns a channel without connections. Its windows are based on first, the links of channel 0.
 func newChannel(m *Mesh, index int, first []*link) *channel {
 	n := m.Size()
 	c := &channel{
-		mesh: m, index: index, out: make([]sendState, n), in: make([]receiveState, n), cursor: make([]int, n), wake: make(chan struct{}, 1),
+		mesh:   m,
+		index:  index,
+		out:    make([]sendState, n),
+		in:     make([]receiveState, n),
+		cursor: make([]int, n),
+		wake:   make(chan struct{}, 1),
 	}
+
 	for r, conn := range first {
 		if conn != nil {
 			c.out[r] = newSendState(conn)
@@ -46,18 +52,24 @@ func newChannel(m *Mesh, index int, first []*link) *channel {
 	return c
 }
 
-// connect opens the channel's connections before its first exchange. So a job with small sums has only those of channel 0.
+// connect opens the channel's connections just before its first exchange, so that a job with small gradients
+// has only the connections of channel 0.
 func (c *channel) connect(ctx context.Context) error {
 	if c.conns != nil || c.ended.Load() {
 		return nil
 	}
+
 	conns, err := c.mesh.links.connectAll(ctx, c.mesh.rank, c.mesh.peers, c.index)
-	if err == nil {
-		c.use(conns)
-	} else if ctx.Err() != nil { // no member is to blame
-		return context.Cause(ctx)
+	if err != nil {
+		// If ctx has ended, no member is to blame.
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		return err
 	}
-	return err
+
+	c.use(conns)
+	return nil
 }
 
 // use sets the channel's connections.
@@ -70,10 +82,11 @@ func (c *channel) use(conns []*link) {
 	}
 }
 
-// begin is Mesh.Begin for this channel.
+// begin starts a round of a step, and drops the frames of earlier ones. See Mesh.Begin.
 func (c *channel) begin(next op) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if next == c.op {
 		return
 	}
@@ -82,6 +95,7 @@ func (c *channel) begin(next op) {
 			next.step, next.round, c.op.step, c.op.round))
 		return
 	}
+
 	c.op = next
 	for r := range c.mesh.peers {
 		c.out[r].reset()
@@ -89,46 +103,61 @@ func (c *channel) begin(next op) {
 	}
 }
 
-// free waits for a running exchange of a channel that has ended, and frees the queued frames.
+// free frees the queued frames of a channel that has ended. It first waits for a running exchange to return.
 func (c *channel) free() {
 	c.exchanging.Lock()
 	defer c.exchanging.Unlock()
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.in = make([]receiveState, len(c.mesh.peers))
 }
 
-// exchange is Mesh.Exchange for a hop of this channel.
+// exchange sends and receives the messages of one hop. See Mesh.Exchange.
 func (c *channel) exchange(ctx context.Context, hop allreduce.Hop, out [][]byte, from []int, limit int) ([][]byte, error) {
 	c.exchanging.Lock()
 	defer c.exchanging.Unlock()
+
 	if err := c.connect(ctx); err != nil {
 		return nil, fmt.Errorf("%v: %w", hop, c.failExchange(err))
 	}
 	if err := c.start(hop, out, from, limit); err != nil {
 		return nil, fmt.Errorf("%v: %w", hop, err)
 	}
-	defer context.AfterFunc(ctx, c.unblock)()
-	for {
-		sent, err := c.push(ctx, hop, out)
-		if err == nil {
-			err = c.sendAcks(ctx)
-		}
-		got := false
-		if err == nil {
-			got, err = c.arrived()
-		}
-		if err == nil && sent && got {
-			return c.finish(out, from), nil
-		}
-		if err == nil {
-			err = c.wait(ctx)
-		}
-		if err != nil && ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) {
+
+	stop := context.AfterFunc(ctx, c.unblock)
+	defer stop()
+
+	if err := c.transfer(ctx, hop, out); err != nil {
+		if ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) {
 			err = c.timeoutError(ctx, out)
 		}
+		return nil, fmt.Errorf("%v: %w", hop, c.failExchange(err))
+	}
+	return c.finish(out, from), nil
+}
+
+// transfer sends frames and acknowledgements until all messages of the exchange have been sent and received.
+func (c *channel) transfer(ctx context.Context, hop allreduce.Hop, out [][]byte) error {
+	for {
+		sent, err := c.push(ctx, hop, out)
 		if err != nil {
-			return nil, fmt.Errorf("%v: %w", hop, c.failExchange(err))
+			return err
+		}
+		if err := c.sendAcks(ctx); err != nil {
+			return err
+		}
+
+		received, err := c.arrived()
+		if err != nil {
+			return err
+		}
+		if sent && received {
+			return nil
+		}
+
+		if err := c.wait(ctx); err != nil {
+			return err
 		}
 	}
 }
@@ -147,19 +176,23 @@ func (c *channel) wait(ctx context.Context) error {
 func (c *channel) start(hop allreduce.Hop, out [][]byte, from []int, limit int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.failed != nil {
 		return c.failed
 	}
 	if len(out) != len(c.mesh.peers) {
 		return fmt.Errorf("there are messages for %d ranks, expected %d", len(out), len(c.mesh.peers))
 	}
-	if i := slices.IndexFunc(from, func(r int) bool { return r < 0 || r >= len(c.mesh.peers) }); i >= 0 {
-		return fmt.Errorf("cannot receive from rank %d of %d", from[i], len(c.mesh.peers))
+	for _, r := range from {
+		if r < 0 || r >= len(c.mesh.peers) {
+			return fmt.Errorf("cannot receive from rank %d of %d", r, len(c.mesh.peers))
+		}
 	}
 
-	// The exchanges before a sum wait until the slowest member has computed its lanes, which says nothing about a link.
-	beginsSum := hop == allreduce.Hop{Phase: allreduce.PhaseReduce}
-	if beginsSum {
+	// The exchanges before the reduce phase wait until the slowest member has computed its lanes, so their
+	// duration says nothing about a link's speed.
+	beginsReduce := hop == allreduce.Hop{Phase: allreduce.PhaseReduce}
+	if beginsReduce {
 		for r := range c.out {
 			c.out[r].restartTiming()
 		}
@@ -181,17 +214,21 @@ func (c *channel) timeoutError(ctx context.Context, out [][]byte) error {
 	if !errors.Is(ctx.Err(), context.DeadlineExceeded) && !errors.Is(cause, allreduce.ErrStalled) {
 		return cause
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	var errs []error
 	for r, p := range c.mesh.peers {
+		unsent := r != c.mesh.rank && out[r] != nil && c.cursor[r] < pieceCount(len(out[r]))
 		switch {
 		case c.pending.ranks[r].missing:
 			errs = append(errs, &allreduce.PeerError{Rank: r, ID: p.ID, Err: fmt.Errorf("its message did not arrive: %w", cause)})
-		case r != c.mesh.rank && out[r] != nil && c.cursor[r] < pieceCount(len(out[r])):
+		case unsent:
 			errs = append(errs, &allreduce.PeerError{Rank: r, ID: p.ID, Err: fmt.Errorf("it did not read our message: %w", cause)})
 		}
 	}
+
 	if len(errs) == 0 {
 		return cause
 	}
@@ -220,6 +257,7 @@ func (c *channel) arrived() (bool, error) {
 func (c *channel) finish(out [][]byte, from []int) [][]byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	in := make([][]byte, len(c.mesh.peers))
 	for _, r := range from {
 		in[r] = c.pending.ranks[r].data
@@ -228,6 +266,7 @@ func (c *channel) finish(out [][]byte, from []int) [][]byte {
 		}
 		c.in[r].last = in[r]
 	}
+
 	c.pending = nil
 	return in
 }
@@ -242,6 +281,7 @@ func (c *channel) fail(err error) {
 	if c.failed != nil {
 		return
 	}
+
 	c.failed = err
 	c.ended.Store(true)
 	c.unblock()
@@ -258,6 +298,6 @@ func (c *channel) reason() error {
 func (c *channel) wakeExchange() {
 	select {
 	case c.wake <- struct{}{}:
-	default: // it was woken already
+	default: // A wake-up is pending already.
 	}
 }

@@ -18,7 +18,7 @@ type rawConn struct {
 	onError func(error) // called once, at the first error; must not block
 }
 
-// Read reads, and reports an error.
+// Read implements net.Conn, and passes the connection's first error to onError.
 func (c *rawConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if err != nil {
@@ -27,7 +27,7 @@ func (c *rawConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Write writes, and reports an error.
+// Write implements net.Conn, and passes the connection's first error to onError.
 func (c *rawConn) Write(p []byte) (int, error) {
 	n, err := c.Conn.Write(p)
 	if err != nil {
@@ -62,8 +62,10 @@ func (d *abortableDialer) Dial(network, addr string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	d.made.Add(1)
 	c := &rawConn{Conn: raw, onError: d.onError}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.aborted {

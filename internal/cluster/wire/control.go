@@ -24,7 +24,7 @@ import (
 const (
 	// redialInterval is the time between two attempts to reach a coordinator.
 	redialInterval = 100 * time.Millisecond
-	// maxRedialInterval is the same for a coordinator that refuses this process.
+	// maxRedialInterval is the longest such time, for a coordinator that keeps refusing this process.
 	maxRedialInterval = 5 * time.Second
 	// redialTimeout limits one such attempt.
 	redialTimeout = 500 * time.Millisecond
@@ -32,8 +32,8 @@ const (
 	// the next one is tried. It is longer than any normal pause, but short, so that a
 	// stopped leader does not use up the caller's time.
 	heartbeatTimeout = 300 * time.Millisecond
-	// requestTimeout is the same for a request, for which raft may have to agree on an
-	// entry.
+	// requestTimeout is how long one coordinator may take to answer a request, for which Raft may have to
+	// commit an entry.
 	requestTimeout = 5 * time.Second
 )
 
@@ -41,19 +41,20 @@ const (
 // reached is the leader or knows it. The next attempt may succeed.
 var ErrNoLeader = errors.New("no coordinator is the leader")
 
-// ControlConfig is what a Control needs.
+// ControlConfig configures a Control.
 type ControlConfig struct {
-	Coordinators []string    // URLs of their hubs, at least one
-	Job          job.ID      // receive this job's rosters; "": none
+	Coordinators []string    // URLs of the coordinators' hubs, at least one
+	Job          job.ID      // the job whose rosters to receive, or ""
 	Self         job.NodeID  // "" if the caller is not a node
 	TLS          *tls.Config // nil: nothing is encrypted
 	Log          *slog.Logger
 
-	// HandshakeTimeout limits the TLS and NATS handshakes of one attempt to connect; 0: as long as on a local network.
+	// HandshakeTimeout limits the TLS and NATS handshakes of one attempt to connect. The default suits a local
+	// network.
 	HandshakeTimeout time.Duration
 }
 
-// Control is a process's connections to all coordinators. They reconnect by themselves.
+// Control holds a process's connections to all coordinators, which reconnect by themselves.
 // It is safe for concurrent use.
 type Control struct {
 	cfg     ControlConfig
@@ -66,13 +67,19 @@ type Control struct {
 	newest job.RosterNumber
 }
 
-// Dial starts to connect to all coordinators and does not wait for any. It tries until
-// Close to reach each.
+// Dial starts to connect to all coordinators, and does not wait for any. The Control keeps trying to reach
+// each of them until it is closed.
 func Dial(cfg ControlConfig) (*Control, error) {
 	if len(cfg.Coordinators) == 0 {
 		return nil, errors.New("dial coordinators: no address is given")
 	}
-	c := &Control{cfg: cfg, name: cmp.Or(string(cfg.Self), clientPrefix+rand.Text()), rosters: make(chan roster.Roster, 1)}
+
+	c := &Control{
+		cfg:     cfg,
+		name:    cmp.Or(string(cfg.Self), clientPrefix+rand.Text()),
+		rosters: make(chan roster.Roster, 1),
+	}
+
 	for _, addr := range cfg.Coordinators {
 		h := &hubConn{addr: addr, dialer: &abortableDialer{timeout: redialTimeout, onError: func(error) {}}}
 		if err := c.dial(h); err != nil {
@@ -86,14 +93,26 @@ func Dial(cfg ControlConfig) (*Control, error) {
 
 func (c *Control) dial(h *hubConn) (err error) {
 	opts := append(tlsOptions(c.cfg.TLS, h.server.store),
-		h.recordErrors(), nats.Name(c.name), nats.CustomInboxPrefix(inboxPrefix(c.name)),
-		nats.SetCustomDialer(h.dialer), nats.FlusherTimeout(redialTimeout),
+		h.recordErrors(),
+		nats.Name(c.name),
+		nats.CustomInboxPrefix(inboxPrefix(c.name)),
+		nats.SetCustomDialer(h.dialer),
+		nats.FlusherTimeout(redialTimeout),
 		nats.Timeout(cmp.Or(c.cfg.HandshakeTimeout, redialTimeout)),
-		nats.RetryOnFailedConnect(true), nats.MaxReconnects(-1), nats.CustomReconnectDelay(h.redialDelay), nats.ReconnectBufSize(-1),
-		nats.IgnoreAuthErrorAbort(), nats.IgnoreDiscoveredServers())
+		nats.RetryOnFailedConnect(true),
+		nats.MaxReconnects(-1),
+		nats.CustomReconnectDelay(h.redialDelay),
+		nats.ReconnectBufSize(-1),
+		nats.IgnoreAuthErrorAbort(),
+		nats.IgnoreDiscoveredServers(),
+	)
 	h.nc, err = nats.Connect(h.addr, opts...)
-	if err != nil || c.cfg.Job == "" {
+	if err != nil {
 		return err
+	}
+
+	if c.cfg.Job == "" {
+		return nil
 	}
 	_, err = h.nc.Subscribe(rosterSubject(c.cfg.Job), c.receiveRoster)
 	return err
@@ -109,17 +128,20 @@ func (c *Control) receiveRoster(m *nats.Msg) {
 		c.cfg.Log.Warn("cannot parse a roster", "error", err)
 		return
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.newest.Less(r.Number) {
-		return // it came from another coordinator already
+		return // Another coordinator has already sent this roster, or a newer one.
 	}
 	c.newest = r.Number
+
+	// Replace an unread roster. The send cannot block, because only this function sends, with c.mu held.
 	select {
 	case <-c.rosters:
 	default:
 	}
-	c.rosters <- r // has room: only this function sends, with c.mu held
+	c.rosters <- r
 }
 
 // SendHeartbeat sends a heartbeat to the leader and returns its reply. If no leader is
@@ -132,7 +154,8 @@ func (c *Control) SendHeartbeat(ctx context.Context, hb NodeHeartbeat) (NodeRepl
 	return sendHeartbeat[NodeReply](ctx, c, heartbeatSubject(hb.ID), hb)
 }
 
-// SendMachineHeartbeat is SendHeartbeat for a machine.
+// SendMachineHeartbeat sends a machine's heartbeat to the leader and returns its reply. If no leader is found,
+// the error is ErrNoLeader.
 func (c *Control) SendMachineHeartbeat(ctx context.Context, hb MachineHeartbeat) (MachineReply, error) {
 	hb.Version = Version
 	hb.Error = Shorten(hb.Error, maxErrorSize)
@@ -147,7 +170,8 @@ type heartbeatReply interface {
 func (r NodeReply) header() (bool, string, string)    { return r.Leader, r.LeaderAddr, r.Refused }
 func (r MachineReply) header() (bool, string, string) { return r.Leader, r.LeaderAddr, r.Refused }
 
-// sendHeartbeat returns the leader's reply, or the refusal of a majority. One coordinator of another version must not end a node.
+// sendHeartbeat returns the leader's reply, or a refusal once a majority of the coordinators has refused. A single
+// coordinator of another version must not be able to end a node.
 func sendHeartbeat[Reply heartbeatReply](ctx context.Context, c *Control, subject string, hb any) (Reply, error) {
 	var last Reply
 	data, err := json.Marshal(hb)
@@ -167,7 +191,8 @@ func sendHeartbeat[Reply heartbeatReply](ctx context.Context, c *Control, subjec
 		if refused != "" {
 			refusals++
 		}
-		if !isLeader && 2*refusals <= len(c.hubs) {
+		majorityRefuses := 2*refusals > len(c.hubs)
+		if !isLeader && !majorityRefuses {
 			return &NotLeaderError{Addr: addr}
 		}
 		return nil
@@ -186,11 +211,12 @@ func (c *Control) Request(ctx context.Context, verb string, payload []byte) (ans
 	return c.RequestAs(ctx, Users, verb, payload)
 }
 
-// RequestAs is Request for other callers.
+// RequestAs sends a request as the given kind of caller. Otherwise it behaves like Request.
 func (c *Control) RequestAs(ctx context.Context, callers Callers, verb string, payload []byte) ([]byte, error) {
 	if err := checkSubjectToken("verb", verb); err != nil {
 		return nil, err
 	}
+
 	answer, err := c.requestWithRetry(ctx, controlPrefix+string(callers)+"."+verb, payload)
 	if err != nil {
 		return nil, fmt.Errorf("request %s: %w", verb, err)
@@ -198,7 +224,8 @@ func (c *Control) RequestAs(ctx context.Context, callers Callers, verb string, p
 	return answer, nil
 }
 
-// Order is Request for a handler of HandleOrder. An order that the certificate does not allow gets no answer.
+// Order sends a request that changes something to the leader, and retries like Request. An order that the
+// certificate does not allow gets no answer.
 func (c *Control) Order(ctx context.Context, from Sender, verb string, payload []byte) error {
 	_, err := c.requestWithRetry(ctx, orderSubject(verb, from.Certificate.String(), from.User), payload)
 	return err
@@ -217,9 +244,10 @@ func (c *Control) Renew(ctx context.Context, machine string, payload []byte) ([]
 // requestWithRetry sends a request until a leader has answered or ctx ends.
 func (c *Control) requestWithRetry(ctx context.Context, subject string, payload []byte) (answer []byte, err error) {
 	handleReply := func(reply []byte) (err error) {
-		answer, err = openReply(reply)
+		answer, err = decodeReply(reply)
 		return err
 	}
+
 	for {
 		err = c.sendToLeader(ctx, requestTimeout, subject, payload, handleReply)
 		if !errors.Is(err, ErrNoLeader) || !sleep(ctx, redialInterval) {
@@ -238,7 +266,7 @@ func (c *Control) RequestAll(ctx context.Context, callers Callers, verb string, 
 		reply, err := h.request(ctx, requestTimeout, controlPrefix+string(callers)+"."+verb, payload)
 		var answer []byte
 		if err == nil {
-			answer, err = openReply(reply)
+			answer, err = decodeReply(reply)
 		}
 		if err != nil {
 			reasons = append(reasons, fmt.Errorf("%s: %w", h.addr, err))
@@ -246,6 +274,7 @@ func (c *Control) RequestAll(ctx context.Context, callers Callers, verb string, 
 		}
 		answers = append(answers, answer)
 	}
+
 	if len(reasons) == 0 {
 		return answers, nil
 	}
@@ -260,26 +289,32 @@ func (c *Control) sendToLeader(
 ) error {
 	var reasons errorList
 	left := c.leaderFirst()
-	for followed := false; len(left) > 0 && ctx.Err() == nil; {
+	redirected := false
+
+	for len(left) > 0 && ctx.Err() == nil {
 		i := left[0]
 		left = left[1:]
 		reply, err := c.hubs[i].request(ctx, timeout, subject, data)
 		if err == nil {
 			err = handleReply(reply)
 		}
+
 		var other *NotLeaderError
 		switch {
 		case err == nil:
 			c.setLeader(i)
 			return nil
 		case errors.As(err, &other):
-			if j := c.index(other.Addr); j >= 0 && j != i && !followed {
-				left = append([]int{j}, slices.DeleteFunc(left, func(k int) bool { return k == j })...)
-				followed = true // only once: two coordinators may name each other
+			// Follow only one redirect, because two coordinators may name each other.
+			if j := c.index(other.Addr); j >= 0 && j != i && !redirected {
+				left = slices.DeleteFunc(left, func(k int) bool { return k == j })
+				left = slices.Insert(left, 0, j)
+				redirected = true
 			}
 		case IsRemote(err):
 			return err
-		case errors.Is(err, context.DeadlineExceeded): // it may be cut off; the next call begins with another
+		case errors.Is(err, context.DeadlineExceeded):
+			// This coordinator may be cut off, so the next call begins with another.
 			c.setLeader((i + 1) % len(c.hubs))
 		}
 		reasons = append(reasons, fmt.Errorf("%s: %w", c.hubs[i].addr, err))
@@ -304,6 +339,7 @@ func (c *Control) setLeader(i int) {
 	c.leader = i
 }
 
+// index returns the index in c.hubs of the coordinator at addr, or -1.
 func (c *Control) index(addr string) int {
 	plain := func(addr string) string { return strings.TrimPrefix(addr, "nats://") }
 	return slices.IndexFunc(c.hubs, func(h *hubConn) bool { return plain(h.addr) == plain(addr) })

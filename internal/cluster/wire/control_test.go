@@ -96,11 +96,12 @@ func TestHeartbeatsFindTheLeader(t *testing.T) {
 	c := dial(t, "n0", cluster.addrs()...)
 	for _, leader := range []int{0, 2, 1, 0} {
 		cluster.leader.Store(int32(leader))
-		testtool.Until(t, "the leader answers", func() bool { // it may not be connected at first
+		testtool.Until(t, "the leader answers", func() bool { // The leader may not be connected at first.
 			a, err := c.SendHeartbeat(within(t, time.Second), NodeHeartbeat{Job: testJob, ID: "n0", Step: 7})
 			return err == nil && a.Leader && a.SavedStep == uint64(leader) && a.Recorded == 7
 		})
 	}
+
 	cluster.leader.Store(-1)
 	testtool.Until(t, "a follower's answer", func() bool {
 		a, err := c.SendHeartbeat(t.Context(), NodeHeartbeat{ID: "n0"})
@@ -109,6 +110,7 @@ func TestHeartbeatsFindTheLeader(t *testing.T) {
 		}
 		return a.Version == Version
 	})
+
 	cluster.hubs[0].Close()
 	cluster.leader.Store(1)
 	sendUntilAnswered(t, c, NodeHeartbeat{ID: "n0"})
@@ -122,13 +124,15 @@ func TestRequestsGoToTheLeader(t *testing.T) {
 	if err != nil || string(got) != "got j1" {
 		t.Errorf("got %q, %v", got, err)
 	}
+
 	var remote *RemoteError
 	if _, err := c.Request(testtool.Context(t), "submit", nil); !errors.As(err, &remote) || remote.Error() != "an empty job" {
 		t.Errorf("err = %v, want the handler's own", err)
 	}
+
 	cluster.leader.Store(-1)
-	if _, err := c.Request(within(t, 200*time.Millisecond), "submit", []byte("j1")); !errors.Is(err, ErrNoLeader) ||
-		!errors.Is(err, context.DeadlineExceeded) {
+	_, err = c.Request(within(t, 200*time.Millisecond), "submit", []byte("j1"))
+	if !errors.Is(err, ErrNoLeader) || !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("err = %v; want ErrNoLeader at the deadline", err)
 	}
 }
@@ -139,6 +143,7 @@ func TestRostersArePushedOnceAndInOrder(t *testing.T) {
 	for _, h := range c.hubs {
 		testtool.Until(t, "a connection", func() bool { return h.nc.IsConnected() && h.nc.FlushTimeout(time.Second) == nil })
 	}
+
 	want := roster.Roster{
 		Number: number(3), Kind: roster.Forced, Members: []roster.Member{{ID: "n0", Addr: "a", Lanes: []int{0, 1}}}, Reason: "first",
 	}
@@ -153,7 +158,8 @@ func TestRostersArePushedOnceAndInOrder(t *testing.T) {
 	if got := testtool.Receive(t, c.Rosters()); got.Number != want.Number || len(got.Members) != 1 || got.Reason != "first" {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
-	for _, n := range []uint32{2, 3, 4} { // an old one, the same, and a new one
+
+	for _, n := range []uint32{2, 3, 4} { // an older roster, the same one, and a newer one
 		cluster.hubs[1].PublishRoster(testJob, roster.Roster{Number: number(n)})
 	}
 	if got := testtool.Receive(t, c.Rosters()); got.Number != number(4) {
@@ -166,15 +172,16 @@ func TestALostControlConnectionIsReportedAtOnce(t *testing.T) {
 	disconnected := make(chan job.NodeID, 10)
 	h.HandleDisconnect(func(id job.NodeID) { disconnected <- id })
 	h.HandleHeartbeat(func(NodeHeartbeat) NodeReply { return NodeReply{Leader: true} })
+
 	for _, id := range []job.NodeID{"", "n0"} {
 		c := dial(t, id, h.Addr())
 		testtool.Until(t, "a heartbeat is answered", func() bool {
 			_, err := c.SendHeartbeat(within(t, time.Second), NodeHeartbeat{ID: job.NodeID(c.name)})
 			return err == nil
 		})
-		c.hubs[0].dialer.abort() // as the kernel does when the process is killed
+		c.hubs[0].dialer.abort() // The kernel does the same when the process is killed.
 		if id == "" {
-			continue // a user's connection is not a node's
+			continue // The loss of a user's connection is not reported.
 		}
 		if got := testtool.Receive(t, disconnected); got != id {
 			t.Errorf("disconnected: %q, want %q", got, id)
@@ -187,16 +194,19 @@ func TestControlReconnects(t *testing.T) {
 	addr := strings.TrimPrefix(h.Addr(), "nats://")
 	leads := func(NodeHeartbeat) NodeReply { return NodeReply{Leader: true} }
 	h.HandleHeartbeat(leads)
-	c := dial(t, "n0", "127.0.0.1:1", h.Addr()) // nobody answers at the first address
+
+	c := dial(t, "n0", "127.0.0.1:1", h.Addr()) // Nobody answers at the first address.
 	sendsHeartbeat := func() bool {
 		_, err := c.SendHeartbeat(within(t, time.Second), NodeHeartbeat{ID: "n0"})
 		return err == nil
 	}
 	testtool.Until(t, "a heartbeat is answered", sendsHeartbeat)
+
 	h.Close()
 	if sendsHeartbeat() {
 		t.Error("a closed coordinator answers")
 	}
+
 	restarted, err := Serve(HubConfig{Listen: addr, Log: quiet})
 	if err != nil {
 		t.Fatal(err)
@@ -214,6 +224,7 @@ func TestRefusedProcessDialsRarely(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer accepts.Close()
+
 	h := &hubConn{dialer: &abortableDialer{timeout: time.Second, onError: func(error) {}}}
 	delay := func(attempt int, addr string) time.Duration {
 		if c, err := h.dialer.Dial("tcp", addr); err == nil {
@@ -221,10 +232,11 @@ func TestRefusedProcessDialsRarely(t *testing.T) {
 		}
 		return h.redialDelay(attempt)
 	}
+
 	last := time.Duration(0)
 	for attempt := range 50 {
 		d := delay(attempt+1, accepts.Addr().String())
-		if d < last || attempt < patientRedials && d != redialInterval {
+		if d < last || (attempt < patientRedials && d != redialInterval) {
 			t.Errorf("%v before attempt %d, after %v", d, attempt+1, last)
 		}
 		last = d
@@ -232,6 +244,7 @@ func TestRefusedProcessDialsRarely(t *testing.T) {
 	if last != maxRedialInterval {
 		t.Errorf("%v before the last attempt, want %v", last, maxRedialInterval)
 	}
+
 	for attempt := range 50 {
 		if d := delay(attempt+1, "127.0.0.1:1"); d != redialInterval {
 			t.Fatalf("%v before attempt %d to reach a coordinator that is down, want %v", d, attempt+1, redialInterval)
@@ -260,6 +273,7 @@ func stoppedServer(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -272,7 +286,10 @@ func stoppedServer(t *testing.T) string {
 			io.WriteString(conn, `INFO {"server_id":"x","version":"2.15.2","max_payload":1048576,"headers":true,"proto":1}`+"\r\nPONG\r\n")
 		}
 	}()
-	t.Cleanup(func() { l.Close(); testtool.Receive(t, done) })
+	t.Cleanup(func() {
+		l.Close()
+		testtool.Receive(t, done)
+	})
 	return "nats://" + l.Addr().String()
 }
 
@@ -286,6 +303,7 @@ func TestASilentLeaderIsAskedOnce(t *testing.T) {
 		answer, err := c.Request(ctx, "submit", []byte("job"))
 		return string(answer), err
 	}
+
 	testtool.Until(t, "both connections", func() bool { return c.hubs[0].nc.IsConnected() && c.hubs[1].nc.IsConnected() })
 	if answer, err := ask(50 * time.Millisecond); err == nil {
 		t.Fatalf("the silent coordinator has answered %q", answer)
@@ -301,6 +319,7 @@ func TestHeartbeatOfAnotherVersionIsRefused(t *testing.T) {
 	h.HandleHeartbeat(func(hb NodeHeartbeat) NodeReply { return NodeReply{Leader: true, SavedStep: hb.Step} })
 	c := dial(t, "n0", h.Addr())
 	testtool.Until(t, "a connection", func() bool { return c.hubs[0].nc.IsConnected() })
+
 	for version, want := range map[int]string{Version + 1: "install", Version - 1: "install", Version: "cannot parse"} {
 		hb := fmt.Appendf(nil, `{"version": %d, "id": "n0", "suspects": "other type", "unknown": 1, "step": 7}`, version)
 		reply, err := c.hubs[0].request(t.Context(), testtool.Limit(t), heartbeatSubject("n0"), hb)
@@ -312,11 +331,11 @@ func TestHeartbeatOfAnotherVersionIsRefused(t *testing.T) {
 }
 
 func FuzzReply(f *testing.F) {
-	f.Add(wrapReply([]byte("x"), nil))
-	f.Add(wrapReply(nil, &NotLeaderError{"a"}))
-	f.Add(wrapReply(nil, errors.New("e")))
+	f.Add(encodeReply([]byte("x"), nil))
+	f.Add(encodeReply(nil, &NotLeaderError{"a"}))
+	f.Add(encodeReply(nil, errors.New("e")))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if got, err := openReply(b); err == nil && string(got) != string(b[1:]) {
+		if got, err := decodeReply(b); err == nil && string(got) != string(b[1:]) {
 			t.Errorf("%q opens as %q", b, got)
 		}
 	})

@@ -1,20 +1,18 @@
 // Package wire carries all messages between nodes and coordinators, over NATS.
 //
-// # How
-//
 // There is no message broker. Each process embeds a NATS server. To send to a node, connect
 // to that node's server. The main files:
 //
-//   - messages.go is what nodes and coordinators tell each other;
-//   - links.go connects a node to other nodes, and mesh.go the members of one roster, with a channel.go for each
-//     exchange that may run at the same time;
+//   - messages.go defines what nodes and coordinators tell each other;
+//   - links.go connects a node to other nodes, and mesh.go connects the members of one roster;
+//   - channel.go runs one exchange at a time, and a mesh has several channels;
 //   - hub.go is a coordinator's server, and control.go connects a process to all of them;
 //   - auth.go decides who may connect, and what each client may send.
 //
 // Three kinds of connections are separate, so that none delays another:
 //
 //   - frames: the bulk data of a Mesh (frame.go has their format);
-//   - requests: Links.Request and Handle, from node to node (hellos, state);
+//   - requests: Links.Request and Handle, from node to node (handshakes, state);
 //   - control: a node's Control sends heartbeats and requests to each coordinator's Hub,
 //     and the Hubs send rosters back.
 //
@@ -35,8 +33,7 @@
 // context. Control connections do reconnect. A node keeps sending heartbeats even if no
 // coordinator answers.
 //
-// # Who decides
+// # Security
 //
-// Not this package: it does not know what rosters, heartbeats and orders mean. Certificates
-// decide who may connect. Without them, processes listen only on loopback.
+// Certificates decide who may connect. Without them, processes listen only on loopback.
 package wire

@@ -7,9 +7,9 @@ import (
 	"carillon/train/roster"
 )
 
-// All members say hello before the first sum of a roster. A node may answer hellos before
-// Form has connected it to everybody, so the first frames of the others can come before Form
-// returns. They are kept until then.
+// All members exchange handshakes before the first all-reduce of a roster. A node may answer handshakes before
+// Form has connected it to every member, so the first frames of the others can arrive before Form returns.
+// These early frames are kept until then.
 
 // maxEarly limits what a member can send before this node has formed the roster, in bytes. Its
 // window allows it only half of that.
@@ -23,14 +23,15 @@ type upcoming struct {
 	frames []frame            // the early frames, in order of arrival
 }
 
-// Expect announces a roster that this node may have to form. Call it before this node says
-// hello on that roster: only the members of such rosters can send frames
+// Expect announces a roster that this node may have to form. Call it before this node's handshakes on that
+// roster: only the members of announced rosters can send frames
 // (cluster/PROTOCOL.md#v11-only-members-speak-for-the-job).
 func (l *Links) Expect(r roster.Roster) {
 	u := &upcoming{number: r.Number, kind: r.Kind, sizes: map[job.NodeID]int{}}
 	for _, m := range r.Members {
 		u.sizes[m.ID] = 0
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.expect(u)
@@ -39,15 +40,20 @@ func (l *Links) Expect(r roster.Roster) {
 // expect adds u, and frees the rosters that cannot come any more, because u replaces them. So
 // there are never more than one forced and one planned roster. l.mu is held.
 func (l *Links) expect(u *upcoming) {
-	if l.mesh != nil && !l.mesh.number.Less(u.number) ||
-		slices.ContainsFunc(l.upcoming, func(old *upcoming) bool { return old.number == u.number || old.replaces(u) }) {
+	if l.mesh != nil && !l.mesh.number.Less(u.number) {
 		return
 	}
+	for _, known := range l.upcoming {
+		if known.number == u.number || known.replaces(u) {
+			return
+		}
+	}
+
 	l.upcoming = append(slices.DeleteFunc(l.upcoming, u.replaces), u)
 }
 
-// replaces reports whether old is not formed any more once u is known: a forced roster cancels
-// all before it, and there is only one planned roster at a time.
+// replaces reports whether u makes old obsolete: a forced roster cancels all earlier rosters, and there is
+// only one planned roster at a time.
 func (u *upcoming) replaces(old *upcoming) bool {
 	return old.number.Less(u.number) && (u.kind == roster.Forced || old.kind == roster.Planned)
 }
@@ -60,12 +66,14 @@ func (l *Links) keepEarly(f frame) {
 		l.refuse(f)
 		return
 	}
+
 	u := l.upcoming[i]
 	size, isMember := u.sizes[f.from]
 	if !isMember || size+f.memory() > maxEarly {
-		l.refuse(f) // the gap in a member's sequence will be noticed
+		l.refuse(f) // If the sender is a member, the gap in its sequence numbers will be noticed.
 		return
 	}
+
 	u.sizes[f.from] = size + f.memory()
 	u.frames = append(u.frames, f)
 }

@@ -36,10 +36,17 @@ func joinErrors(errs []error) error {
 
 // withCause adds the reason why ctx ended to an error that follows from it.
 func withCause(ctx context.Context, err error) error {
-	if deadline, ok := ctx.Deadline(); err != nil && ok && time.Until(deadline) <= 0 {
-		<-ctx.Done() // on a busy machine, a connection's timeout may be noticed a moment earlier
+	if err == nil {
+		return nil
 	}
-	if err == nil || ctx.Err() == nil || errors.Is(err, context.Cause(ctx)) {
+
+	// On a busy machine, a connection may time out a moment before ctx notices its own deadline.
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= 0 {
+		<-ctx.Done()
+	}
+
+	if ctx.Err() == nil || errors.Is(err, context.Cause(ctx)) {
+
 		return err
 	}
 	return fmt.Errorf("%w: %w", err, context.Cause(ctx))

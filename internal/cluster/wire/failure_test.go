@@ -28,10 +28,12 @@ func TestAKilledProcessIsNoticedAtOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	formChild(peers)
+
 	m.Begin(1, 0)
 	if _, err := m.Exchange(testtool.Context(t), hop0, toOthers(2, 0, []byte("me")), []int{1}, anySize); err != nil {
 		t.Fatal(err)
 	}
+
 	result := make(chan error, 1)
 	go func() {
 		for {
@@ -41,6 +43,7 @@ func TestAKilledProcessIsNoticedAtOnce(t *testing.T) {
 			}
 		}
 	}()
+
 	c.cmd.Process.Kill()
 	if err := testtool.Receive(t, result); !slices.Equal(allreduce.Suspects(err), []job.NodeID{"child"}) {
 		t.Errorf("err = %v; want one that names the child", err)
@@ -48,6 +51,7 @@ func TestAKilledProcessIsNoticedAtOnce(t *testing.T) {
 	if id := testtool.Receive(t, broken); id != "child" {
 		t.Errorf("onBroken was called for %s", id)
 	}
+
 	m.Close()
 	if len(broken) > 0 {
 		t.Error("onBroken was called twice")
@@ -68,12 +72,13 @@ func TestAStoppedProcessBlocksNobody(t *testing.T) {
 	if got, err := me.Request(testtool.Context(t), c.peer, "echo", []byte("hello")); err != nil || string(got) != "hello" {
 		t.Fatalf("ask: %q, %v", got, err)
 	}
+
 	c.stop(t)
 	defer c.cmd.Process.Signal(syscall.SIGCONT)
 
 	untilDeadline(t, "exchange", func(ctx context.Context) error {
 		m.Begin(1, 0)
-		m.channels[0].out[1].window = 1 << 40 // so that the socket fills up; a normal window is too small
+		m.channels[0].out[1].window = 1 << 40 // A normal window is too small to fill the socket.
 		_, err := m.Exchange(ctx, hop0, [][]byte{nil, make([]byte, 64<<20)}, []int{1}, anySize)
 		if !slices.Equal(allreduce.Suspects(err), []job.NodeID{"child"}) {
 			t.Errorf("err = %v; want one that names the child", err)
@@ -90,7 +95,8 @@ func TestAStoppedProcessBlocksNobody(t *testing.T) {
 		}
 		return err
 	})
-	other := open(t, "other") // not connected to the child yet
+
+	other := open(t, "other") // This node is not connected to the child yet.
 	untilDeadline(t, "form", func(ctx context.Context) error {
 		_, err := other.Form(ctx, number(1), []Peer{{"other", other.Addr()}, c.peer}, nil)
 		return err
@@ -183,12 +189,14 @@ func TestFormNoticesASilentPeer(t *testing.T) {
 	if _, err := me.Form(testtool.Context(t), number(1), peers, nil); err != nil {
 		t.Fatal(err)
 	}
+
 	c.stop(t)
 	_, err := me.Form(within(t, time.Minute), number(2), peers, nil)
 	c.cmd.Process.Signal(syscall.SIGCONT)
 	if !slices.Equal(allreduce.Suspects(err), []job.NodeID{"child"}) {
 		t.Errorf("err = %v; want one that names the child", err)
 	}
+
 	if _, err := me.Form(within(t, time.Minute), number(3), peers, nil); err != nil {
 		t.Errorf("after it went on: %v", err)
 	}
@@ -213,8 +221,10 @@ func TestCloseFreesAStuckWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	formChild(peers)
+
 	c.stop(t)
 	defer c.cmd.Process.Signal(syscall.SIGCONT)
+
 	m.Begin(1, 0)
 	m.channels[0].out[1].window = 1 << 40
 	result := make(chan error, 1)
@@ -222,6 +232,7 @@ func TestCloseFreesAStuckWrite(t *testing.T) {
 		_, err := m.Exchange(context.Background(), hop0, [][]byte{nil, make([]byte, 64<<20)}, nil, anySize)
 		result <- err
 	}()
+
 	var last uint64
 	testtool.Until(t, "the sockets are full", func() bool {
 		now := m.BytesSent()
@@ -229,15 +240,16 @@ func TestCloseFreesAStuckWrite(t *testing.T) {
 		last = now
 		return stuck
 	})
+
 	m.Close()
-	if err := testtool.Receive(t, result); !errors.Is(err, ErrClosed) {
+	if err := testtool.Receive(t, result); !errors.Is(err, errClosed) {
 		t.Errorf("err = %v, want closed", err)
 	}
 }
 
 func TestAllPeersNoticeABrokenConnection(t *testing.T) {
 	t.Parallel()
-	links, peers := group(t, 3)
+	links, peers := openNodes(t, 3)
 	broken := make(chan job.NodeID, 10)
 	meshes := form(t, links, peers, 1, func(r int) func(job.NodeID, error) {
 		return func(id job.NodeID, _ error) {
@@ -246,6 +258,7 @@ func TestAllPeersNoticeABrokenConnection(t *testing.T) {
 			}
 		}
 	})
+
 	links[2].Close()
 	for range 2 {
 		if id := testtool.Receive(t, broken); id != "n2" {
@@ -253,11 +266,12 @@ func TestAllPeersNoticeABrokenConnection(t *testing.T) {
 		}
 	}
 	for r := range 2 {
-		if _, err := meshes[r].Exchange(testtool.Context(t), hop0, make([][]byte, 3), []int{1 - r},
-			anySize); !slices.Equal(allreduce.Suspects(err), []job.NodeID{"n2"}) {
+		_, err := meshes[r].Exchange(testtool.Context(t), hop0, make([][]byte, 3), []int{1 - r}, anySize)
+		if !slices.Equal(allreduce.Suspects(err), []job.NodeID{"n2"}) {
 			t.Errorf("rank %d: err = %v; want one that names n2", r, err)
 		}
 	}
+
 	two := form(t, links[:2], peers[:2], 2, nil)
 	noErrors(t, everyRank(2, func(r int) error {
 		_, err := two[r].Exchange(testtool.Context(t), hop0, toOthers(2, r, []byte{}), others(2, r), anySize)
@@ -269,11 +283,12 @@ func TestAllPeersNoticeABrokenConnection(t *testing.T) {
 // already.
 func TestALeaverGetsWhatWasSentToIt(t *testing.T) {
 	t.Parallel()
-	links, peers := group(t, 2)
+	links, peers := openNodes(t, 2)
 	meshes := form(t, links, peers, 1, nil)
 	for _, m := range meshes {
 		m.Begin(1, 0)
 	}
+
 	last := make([]byte, minWindow)
 	if _, err := meshes[0].Exchange(testtool.Context(t), hop0, [][]byte{nil, last}, nil, anySize); err != nil {
 		t.Fatal(err)
@@ -281,22 +296,28 @@ func TestALeaverGetsWhatWasSentToIt(t *testing.T) {
 	if _, err := links[0].Form(testtool.Context(t), number(2), peers[:1], nil); err != nil {
 		t.Fatal(err)
 	}
-	if in, err := meshes[1].Exchange(testtool.Context(t), hop0, make([][]byte, 2), []int{0}, anySize); err != nil ||
-		len(in[0]) != len(last) {
-		t.Errorf("the leaver got %d bytes, %v; want %d", len(in[0]), err, len(last))
+
+	in, err := meshes[1].Exchange(testtool.Context(t), hop0, make([][]byte, 2), []int{0}, anySize)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(in[0]) != len(last) {
+		t.Errorf("the leaver got %d bytes, want %d", len(in[0]), len(last))
 	}
 }
 
 // A peer that was lost before Form returned is reported like any other.
 func TestAPeerThatBreaksWhileFormingIsReported(t *testing.T) {
 	t.Parallel()
-	links, peers := group(t, 2)
+	links, peers := openNodes(t, 2)
 	if _, err := links[0].Form(testtool.Context(t), number(1), peers, nil); err != nil {
 		t.Fatal(err)
 	}
+
 	k := links[0].frameLinks[route{peers[1], 0}]
 	links[1].Close()
 	testtool.Until(t, "the link has ended", func() bool { return !k.alive() })
+
 	told := make(chan error, 1)
 	k.setOnBroken(func(err error) { told <- err })
 	if err := testtool.Receive(t, told); err == nil {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -31,18 +30,22 @@ const flushTimeout = time.Second
 func (l *Links) Form(ctx context.Context, number job.RosterNumber, peers []Peer, onBroken func(job.NodeID, error)) (*Mesh, error) {
 	l.forming.Lock()
 	defer l.forming.Unlock()
+
 	rank := slices.IndexFunc(peers, func(p Peer) bool { return p.ID == l.cfg.Self })
 	if rank < 0 || len(peers) > 1<<16 {
 		return nil, fmt.Errorf("form roster %v: %s is not among its %d members", number, l.cfg.Self, len(peers))
 	}
+
 	if err := l.closePrevious(number, peers); err != nil {
 		return nil, fmt.Errorf("form roster %v: %w", number, err)
 	}
+
 	l.Expect(rosterOf(number, peers))
 	links, err := l.connectAll(ctx, rank, peers, 0)
 	if err != nil {
 		return nil, fmt.Errorf("form roster %v: %w", number, err)
 	}
+
 	m := newMesh(l, number, rank, peers, links, onBroken)
 	if err := l.setMesh(m); err != nil {
 		return nil, fmt.Errorf("form roster %v: %w", number, err)
@@ -65,12 +68,14 @@ func (l *Links) closePrevious(number job.RosterNumber, peers []Peer) error {
 	l.mu.Lock()
 	previous := l.mesh
 	l.mu.Unlock()
-	if previous != nil && !previous.number.Less(number) {
-		return fmt.Errorf("roster %v is formed already", previous.number)
-	}
+
 	if previous != nil {
+		if !previous.number.Less(number) {
+			return fmt.Errorf("roster %v is formed already", previous.number)
+		}
 		previous.Close()
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for p, conn := range l.frameLinks {
@@ -79,9 +84,10 @@ func (l *Links) closePrevious(number job.RosterNumber, peers []Peer) error {
 			l.flushAndClose(conn)
 		}
 	}
+
 	for p, conn := range l.requestLinks {
 		// A relayed link would stay open at the coordinator after the peer's death.
-		if !slices.Contains(peers, p) && strings.HasPrefix(p.Addr, relayScheme) {
+		if !slices.Contains(peers, p) && p.isRelayed() {
 			delete(l.requestLinks, p)
 			l.flushAndClose(conn)
 		}
@@ -90,17 +96,18 @@ func (l *Links) closePrevious(number job.RosterNumber, peers []Peer) error {
 }
 
 // flushAndClose closes a connection that is no longer needed, after the peer has
-// received what was sent to it: a node that leaves may still need it for its last sum.
-// l.mu is held.
+// received what was sent to it: a node that leaves may still need that data for its last
+// all-reduce. l.mu is held.
 func (l *Links) flushAndClose(conn *link) {
 	if l.closed {
 		conn.close()
 		return
 	}
+
 	conn.setOnBroken(nil)
 	l.closing[conn] = true
 	l.closers.Go(func() {
-		conn.nc.FlushTimeout(flushTimeout) // best effort: the peer may be dead
+		conn.nc.FlushTimeout(flushTimeout) // An error is ignored, because the peer may be dead.
 		conn.close()
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -120,14 +127,19 @@ func (l *Links) connectAll(ctx context.Context, self int, peers []Peer, channel 
 	errs := make([]error, len(peers))
 	var wg sync.WaitGroup
 	for r, p := range peers {
-		if r != self {
-			wg.Go(func() {
-				if links[r], errs[r] = l.connectPeer(ctx, route{Peer: p, channel: channel}); errs[r] != nil {
-					errs[r] = &allreduce.PeerError{Rank: r, ID: p.ID, Err: errs[r]}
-				}
-			})
+		if r == self {
+			continue
 		}
+		wg.Go(func() {
+			conn, err := l.connectPeer(ctx, route{Peer: p, channel: channel})
+			if err != nil {
+				errs[r] = &allreduce.PeerError{Rank: r, ID: p.ID, Err: err}
+				return
+			}
+			links[r] = conn
+		})
 	}
+
 	wg.Wait()
 	return links, joinErrors(errs)
 }
@@ -148,10 +160,11 @@ func (l *Links) answers(ctx context.Context, conn *link) bool {
 	return conn.handshake(ctx, handshakeSubject(l.cfg.Job, conn.peer.ID, l.cfg.Self)) == nil
 }
 
-// closeSilent closes a connection whose peer does not answer, and that for requests to it.
+// closeSilent closes a frame link whose peer does not answer, and the request link to the same peer.
 func (l *Links) closeSilent(to route, conn *link) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	delete(l.frameLinks, to)
 	l.flushAndClose(conn)
 	if requests := l.requestLinks[conn.peer]; requests != nil {
@@ -160,26 +173,30 @@ func (l *Links) closeSilent(to route, conn *link) {
 	}
 }
 
+// connectPeer returns the frame link of a route. It reuses an open link if the peer still answers on it.
 func (l *Links) connectPeer(ctx context.Context, p route) (*link, error) {
 	l.mu.Lock()
 	conn := l.frameLinks[p]
 	l.mu.Unlock()
+
 	if conn != nil && conn.alive() {
 		if l.answers(ctx, conn) {
 			return conn, nil
 		}
 		l.closeSilent(p, conn)
 	}
+
 	conn, err := dialLink(ctx, l.cfg, p.Peer, frameWriteTimeout)
 	if err != nil {
 		return nil, err
 	}
 	conn.frames = frameSubject(l.cfg.Job, p.ID, strconv.Itoa(p.channel), l.cfg.Self)
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
 		conn.close()
-		return nil, ErrClosed
+		return nil, errClosed
 	}
 	l.frameLinks[p] = conn
 	return conn, nil
@@ -189,12 +206,14 @@ func (l *Links) connectPeer(ctx context.Context, p route) (*link, error) {
 func (l *Links) setMesh(m *Mesh) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	switch {
 	case l.closed:
-		return ErrClosed
+		return errClosed
 	case l.mesh != nil && !l.mesh.number.Less(m.number):
 		return fmt.Errorf("roster %v is formed already", l.mesh.number)
 	}
+
 	l.mesh = m
 	for _, f := range l.takeEarly(m.number) {
 		l.deliver(f)

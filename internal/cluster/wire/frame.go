@@ -40,7 +40,7 @@ const (
 	trailerSize   = 64
 	frameMagic    = 0x4E4C5243 // "CRLN"
 	phaseAck      = allreduce.Phase(255)
-	maxPieces     = 1 << 17 // 7.5 GiB: limits the memory for a damaged count
+	maxPieces     = 1 << 17 // 7.5 GiB, which limits the memory that a damaged count can claim
 	versionOffset = 54
 	magicOffset   = 56
 	crcOffset     = 60
@@ -55,7 +55,7 @@ type op struct {
 }
 
 func (a op) less(b op) bool {
-	return a.step < b.step || a.step == b.step && a.round < b.round
+	return a.step < b.step || (a.step == b.step && a.round < b.round)
 }
 
 // trailer says where a frame belongs.
@@ -84,6 +84,7 @@ func (f frame) memory() int { return len(f.data) + 4*trailerSize }
 func (t trailer) appendTo(buf []byte) []byte {
 	n := len(buf)
 	buf = append(buf, make([]byte, trailerSize)...)
+
 	b := buf[n:]
 	le := binary.LittleEndian
 	le.PutUint64(b[0:], t.job)
@@ -100,6 +101,7 @@ func (t trailer) appendTo(buf []byte) []byte {
 	le.PutUint32(b[50:], t.hop.Segment)
 	le.PutUint16(b[versionOffset:], Version)
 	le.PutUint32(b[magicOffset:], frameMagic)
+
 	le.PutUint32(b[crcOffset:], crc32.Checksum(buf[:n+crcOffset], castagnoli))
 	return buf
 }
@@ -114,6 +116,7 @@ func parseFrame(msg []byte) (frame, error) {
 	if n < 0 || n > frameData {
 		return frame{}, fmt.Errorf("the frame has %d bytes, expected %d to %d", len(msg), trailerSize, frameData+trailerSize)
 	}
+
 	b := msg[n:]
 	le := binary.LittleEndian
 	if m := le.Uint32(b[magicOffset:]); m != frameMagic {
@@ -122,6 +125,7 @@ func parseFrame(msg []byte) (frame, error) {
 	if v := le.Uint16(b[versionOffset:]); v != Version {
 		return frame{}, fmt.Errorf("the frame has version %d, expected %d; run one version of carillon on all nodes", v, Version)
 	}
+
 	f := frame{data: msg[:n:n], trailer: trailer{
 		job:      le.Uint64(b[0:]),
 		roster:   job.RosterNumber{Incarnation: le.Uint32(b[8:]), Count: le.Uint32(b[12:])},
@@ -132,6 +136,7 @@ func parseFrame(msg []byte) (frame, error) {
 		hop:      allreduce.Hop{Phase: allreduce.Phase(b[48]), N: le.Uint16(b[38:]), Segment: le.Uint32(b[50:])},
 		sequence: le.Uint64(b[40:]),
 	}}
+
 	switch {
 	case le.Uint32(b[crcOffset:]) != crc32.Checksum(msg[:n+crcOffset], castagnoli):
 		return f, errCRC

@@ -11,8 +11,14 @@ import (
 )
 
 var example = trailer{
-	job: 0x0102030405060708, roster: job.RosterNumber{Incarnation: 1, Count: 7}, op: op{1200, 2},
-	hop: allreduce.Hop{Phase: allreduce.PhaseGather, N: 3}, piece: 4, pieces: 5, source: 6, sequence: 99,
+	job:      0x0102030405060708,
+	roster:   job.RosterNumber{Incarnation: 1, Count: 7},
+	op:       op{step: 1200, round: 2},
+	hop:      allreduce.Hop{Phase: allreduce.PhaseGather, N: 3},
+	piece:    4,
+	pieces:   5,
+	source:   6,
+	sequence: 99,
 }
 
 // Other programs rely on a frame's bytes.
@@ -57,7 +63,7 @@ func FuzzFrame(f *testing.F) {
 	})
 }
 
-// Whatever frames come, a message is an error or what was sent. It never panics.
+// Any sequence of frames gives an error or a message of the right size, and never a panic.
 func FuzzMessage(f *testing.F) {
 	f.Add([]byte{0, 2, 1, 2})
 	f.Fuzz(func(t *testing.T, script []byte) {
@@ -76,6 +82,7 @@ func FuzzMessage(f *testing.F) {
 				return
 			}
 		}
+
 		if msg.pieces > 0 && !msg.missing && len(msg.data) != (msg.pieces-1)*frameData+3 {
 			t.Errorf("a message of %d pieces has %d bytes", msg.pieces, len(msg.data))
 		}

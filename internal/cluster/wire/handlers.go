@@ -19,8 +19,8 @@ type handlers struct {
 	running sync.WaitGroup
 }
 
-// answer calls fn for each request of a node on subject, in one goroutine, until stop. The
-// machines take turns. machine returns the sender's machine.
+// answer calls fn for each request of a node on subject, in one goroutine, until stop is called. The sending
+// machines take turns; the function machine finds the sender's machine in a subject.
 func (h *handlers) answer(nc *nats.Conn, subject string, machine func(subject string) string, fn func(*nats.Msg)) {
 	q := newQueue()
 	h.mu.Lock()
@@ -35,6 +35,7 @@ func (h *handlers) answer(nc *nats.Conn, subject string, machine func(subject st
 		}
 	})
 	h.mu.Unlock()
+
 	h.subscribe(nc, subject, func(m *nats.Msg) {
 		if from := machine(m.Subject); !q.add(from, m) {
 			h.refusals.add("requests that come faster than they are answered", from)
@@ -42,8 +43,8 @@ func (h *handlers) answer(nc *nats.Conn, subject string, machine func(subject st
 	})
 }
 
-// subscribe calls fn for each message on subject, in one goroutine, until stop. If fn is slow,
-// messages are lost. When it returns, the server has the subscription.
+// subscribe calls fn for each message on subject, in one goroutine, until stop is called. If fn is slow,
+// messages are lost. When subscribe returns, the server knows the subscription.
 func (h *handlers) subscribe(nc *nats.Conn, subject string, fn func(*nats.Msg)) *nats.Subscription {
 	sub, err := nc.Subscribe(subject, func(m *nats.Msg) {
 		if h.start() {
@@ -60,7 +61,7 @@ func (h *handlers) subscribe(nc *nats.Conn, subject string, fn func(*nats.Msg)) 
 	return sub
 }
 
-// start counts a running function, and returns false after stop.
+// start registers a running handler. After stop it returns false, and the handler must not run.
 func (h *handlers) start() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -70,7 +71,7 @@ func (h *handlers) start() bool {
 	return !h.stopped
 }
 
-// stop waits for the running functions, and lets no other start.
+// stop waits for the running handlers, and prevents others from starting.
 func (h *handlers) stop() {
 	h.mu.Lock()
 	h.stopped = true

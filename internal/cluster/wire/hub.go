@@ -1,7 +1,6 @@
 package wire
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"log/slog"
@@ -17,10 +16,10 @@ import (
 	"carillon/train/roster"
 )
 
-// HubConfig is what a Hub needs. Listen and Log are required.
+// HubConfig configures a Hub. Listen and Log are required.
 type HubConfig struct {
 	Listen    string        // host:port; a restarted coordinator keeps its port
-	Advertise string        // host at which others reach it; "": Listen's host
+	Advertise string        // host at which others reach the hub; "": Listen's host
 	Identity  *pki.Identity // nil: only on loopback, and nothing is encrypted
 	AllowJoin bool          // machines without a certificate may request one
 	Log       *slog.Logger
@@ -33,8 +32,8 @@ type Hub struct {
 	cfg      HubConfig
 	auth     *authenticator
 	srv      *server.Server
-	nc       *nats.Conn // in-process, to the account of the clients
-	events   *nats.Conn // in-process, to the server's system account
+	nc       *nats.Conn // in-process connection to the clients' account
+	events   *nats.Conn // in-process connection to the server's system account
 	handlers handlers
 
 	mu           sync.Mutex // guards the fields below
@@ -47,11 +46,17 @@ type Hub struct {
 // heartbeats like a coordinator that knows no leader.
 func Serve(cfg HubConfig) (*Hub, error) {
 	auth := &authenticator{
-		refusals: newRefusals(cfg.Log), identity: cfg.Identity, permissionsFor: cfg.permissionsFor,
-		roles: append([]pki.Role{pki.Node, pki.Coordinator}, pki.UserRoles...), allowAnonymous: cfg.AllowJoin,
+		refusals:       newRefusals(cfg.Log),
+		identity:       cfg.Identity,
+		permissionsFor: cfg.permissionsFor,
+		roles:          append([]pki.Role{pki.Node, pki.Coordinator}, pki.UserRoles...),
+		allowAnonymous: cfg.AllowJoin,
 	}
+
 	srv, err := startServer(cfg.Listen, auth, cfg.Log, func(o *server.Options) {
-		o.NoSystemAccount = false // it reports lost connections
+		// The system account reports lost connections.
+		o.NoSystemAccount = false
+
 		// A node that is reached through this server may read slowly. Close its connection
 		// only if it reads nothing at all.
 		o.WriteTimeout = server.WriteTimeoutPolicyRetry
@@ -59,21 +64,28 @@ func Serve(cfg HubConfig) (*Hub, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	h := &Hub{cfg: cfg, auth: auth, srv: srv, handlers: handlers{log: cfg.Log, refusals: auth.refusals}}
 	if err := h.connect(); err != nil {
 		h.Close()
 		return nil, fmt.Errorf("connect to this process's server: %w", err)
 	}
-	h.handlers.answer(h.nc, heartbeatSubject("*"), machineOf, h.answerNode)
-	h.handlers.answer(h.nc, machineSubject("*"), machineOf, h.answerMachine)
+
+	h.handlers.answer(h.nc, heartbeatSubject("*"), senderMachine, h.answerNode)
+	h.handlers.answer(h.nc, machineSubject("*"), senderMachine, h.answerMachine)
 	h.handlers.subscribe(h.events, "$SYS.ACCOUNT.*.DISCONNECT", h.receiveDisconnect)
 	return h, nil
 }
 
 func (h *Hub) connect() (err error) {
 	own := []nats.Option{
-		nats.InProcessServer(h.srv), nats.Timeout(startTimeout), ignoreErrors, nats.NoReconnect(), nats.FlusherTimeout(writeTimeout),
+		nats.InProcessServer(h.srv),
+		nats.Timeout(startTimeout),
+		ignoreErrors,
+		nats.NoReconnect(),
+		nats.FlusherTimeout(writeTimeout),
 	}
+
 	if h.nc, err = nats.Connect("", append(own, nats.Token(h.auth.secret))...); err != nil {
 		return err
 	}
@@ -81,10 +93,11 @@ func (h *Hub) connect() (err error) {
 	return err
 }
 
-// permissionsFor returns what a client may do at a coordinator; nil: it must not
+// permissionsFor returns what a client that calls itself self may do at a coordinator, or nil if it must not
 // connect.
 func (c HubConfig) permissionsFor(client pki.Name, self string) *server.Permissions {
 	isNonNode := strings.HasPrefix(self, clientPrefix)
+
 	switch client.Role {
 	case pki.Node:
 		if name, ok := strings.CutPrefix(self, relayPrefix); ok && canActAs(client, job.NodeID(name)) {
@@ -94,15 +107,18 @@ func (c HubConfig) permissionsFor(client pki.Name, self string) *server.Permissi
 			publish := []string{heartbeatSubject(job.NodeID(self)), machineSubject(job.NodeID(self)), renewSubject(client.Name)}
 			return permissions(self, publish, []string{rosterSubject("*")})
 		}
+
 	case pki.User, pki.Server, pki.Admin:
 		if isNonNode {
 			return permissions(self, []string{controlPrefix + string(Users) + ".*", allowedOrders(client)}, nil)
 		}
+
 	case pki.Coordinator:
 		if isNonNode {
 			return permissions(self, []string{controlPrefix + string(Users) + ".*", controlPrefix + string(Voters) + ".*"}, nil)
 		}
-	case "":
+
+	case "": // The client has no certificate.
 		if isNonNode && c.AllowJoin {
 			return permissions(self, []string{joinSubject}, nil)
 		}
@@ -110,7 +126,7 @@ func (c HubConfig) permissionsFor(client pki.Name, self string) *server.Permissi
 	return nil
 }
 
-// CloseRevoked closes the connections of revoked names.
+// CloseRevoked closes the connections of clients whose certificates are revoked.
 func (h *Hub) CloseRevoked() {
 	if h.cfg.Identity != nil {
 		h.auth.closeRevoked(h.cfg.Identity.Revoked)
@@ -120,8 +136,8 @@ func (h *Hub) CloseRevoked() {
 // Refused returns how many connections and messages were refused so far.
 func (h *Hub) Refused() uint64 { return h.auth.Refused() }
 
-// Refuse counts a message that the coordinator has refused, and logs it once in a while. what
-// is the kind of message, one of a few.
+// Refuse counts a message that the coordinator has refused. what describes the kind of message, and should be
+// a constant: each kind is logged at most once a minute.
 func (h *Hub) Refuse(what string, from job.NodeID) { h.auth.refusals.add(what, from) }
 
 // Addr returns the URL of the hub's server, for Dial.
@@ -134,7 +150,7 @@ func (h *Hub) HandleHeartbeat(fn func(NodeHeartbeat) NodeReply) {
 	h.onHeartbeat = fn
 }
 
-// HandleMachineHeartbeat is HandleHeartbeat for machines.
+// HandleMachineHeartbeat sets the function that answers the machines' heartbeats, one at a time.
 func (h *Hub) HandleMachineHeartbeat(fn func(MachineHeartbeat) MachineReply) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -155,7 +171,7 @@ type Callers string
 
 // The kinds of callers.
 const (
-	Users  Callers = "ask"   // and coordinators
+	Users  Callers = "ask"   // users and coordinators
 	Voters Callers = "voter" // coordinators only
 )
 
@@ -165,43 +181,42 @@ func (h *Hub) Handle(verb string, fn func(payload []byte) ([]byte, error)) {
 	h.HandleFrom(Users, verb, fn)
 }
 
-// HandleFrom is Handle for other callers.
+// HandleFrom answers the given callers' requests of verb with fn, as Handle does.
 func (h *Hub) HandleFrom(callers Callers, verb string, fn func(payload []byte) ([]byte, error)) {
 	if err := checkSubjectToken("verb", verb); err != nil {
 		panic(err)
 	}
 	h.handlers.subscribe(h.nc, controlPrefix+string(callers)+"."+verb, func(m *nats.Msg) {
-		h.auth.respond(m, clientPrefix, wrapReply(fn(m.Data)))
+		h.auth.respond(m, clientPrefix, encodeReply(fn(m.Data)))
 	})
 }
 
-// HandleOrder is Handle for orders.
+// HandleOrder answers users' orders of verb with fn, one at a time. fn gets the authenticated sender.
 func (h *Hub) HandleOrder(verb string, fn func(from Sender, payload []byte) error) {
 	h.handlers.subscribe(h.nc, orderSubject(verb, "*", "*"), func(m *nats.Msg) {
-		tokens := strings.Split(m.Subject, ".")
-		certificate, err := pki.ParseName(unescapeDots(tokens[4]))
-		user := unescapeDots(tokens[5])
-		nameErr := pki.CheckUserName(user)
-		if err = cmp.Or(err, nameErr); err == nil {
-			err = fn(Sender{Certificate: certificate, User: user}, m.Data)
+		from, err := orderSender(m.Subject)
+		if err == nil {
+			err = fn(from, m.Data)
 		}
-		h.auth.respond(m, clientPrefix, wrapReply(nil, err))
+		h.auth.respond(m, clientPrefix, encodeReply(nil, err))
 	})
 }
 
 // HandleJoin answers machines that have only a join token with fn, one at a time.
 func (h *Hub) HandleJoin(fn func(payload []byte) ([]byte, error)) {
-	h.handlers.subscribe(h.nc, joinSubject, func(m *nats.Msg) { h.auth.respond(m, clientPrefix, wrapReply(fn(m.Data))) })
+	h.handlers.subscribe(h.nc, joinSubject, func(m *nats.Msg) {
+		h.auth.respond(m, clientPrefix, encodeReply(fn(m.Data)))
+	})
 }
 
 // HandleRenew answers machines whose certificates expire soon with fn, one at a time.
 // The server has checked that the request comes from machine.
 func (h *Hub) HandleRenew(fn func(machine string, payload []byte) ([]byte, error)) {
 	prefix := len(renewSubject(""))
-	sender := func(subject string) string { return subject[prefix:] } // a node of that name
+	sender := func(subject string) string { return subject[prefix:] }
 	h.handlers.answer(h.nc, renewSubject("*"), sender, func(m *nats.Msg) {
 		machine := sender(m.Subject)
-		h.auth.respond(m, machine+"-", wrapReply(fn(machine, m.Data)))
+		h.auth.respond(m, machine+"-", encodeReply(fn(machine, m.Data)))
 	})
 }
 
@@ -235,6 +250,7 @@ func (h *Hub) Close() {
 			nc.Close()
 		}
 	}
+
 	h.handlers.stop()
 	stopServer(h.srv)
 }
@@ -257,7 +273,7 @@ func (h *Hub) answerNode(m *nats.Msg) {
 	h.replyToHeartbeat(m, reply)
 }
 
-// answerMachine is answerNode for machines.
+// answerMachine calls the handler of the machines' heartbeats, and sends its reply.
 func (h *Hub) answerMachine(m *nats.Msg) {
 	h.mu.Lock()
 	handle := h.onMachine
@@ -302,8 +318,8 @@ func (h *Hub) replyToHeartbeat(m *nats.Msg, reply any) {
 	h.auth.respond(m, string(sender)+".", data)
 }
 
-// isNode reports whether a disconnected client was a node. A client that was refused may
-// have claimed any id.
+// isNode reports whether the client with a NATS user and an id is a node or a machine's agent. A client that
+// was refused may have claimed any id.
 func (h *Hub) isNode(user string, id job.NodeID) bool {
 	if h.cfg.Identity == nil {
 		return id != "" && !strings.HasPrefix(string(id), clientPrefix) && !strings.HasPrefix(string(id), relayPrefix)
@@ -319,6 +335,7 @@ func (h *Hub) receiveDisconnect(m *nats.Msg) {
 		h.cfg.Log.Warn("cannot parse a disconnect event", "error", err)
 		return
 	}
+
 	h.mu.Lock()
 	fn := h.onDisconnect
 	h.mu.Unlock()

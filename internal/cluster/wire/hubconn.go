@@ -18,9 +18,9 @@ type hubConn struct {
 	addr      string
 	nc        *nats.Conn
 	dialer    *abortableDialer
-	lastError atomic.Pointer[error] // why it could not be reached
+	lastError atomic.Pointer[error] // why the coordinator could not be reached
 	server    serverName
-	before    uint64 // connections that dialer had made when the last one was lost; for redialDelay
+	before    uint64 // the value of dialer.made when the last connection was lost
 }
 
 // serverName is the name in the server's certificate on the last connection.
@@ -43,9 +43,9 @@ func (n *serverName) isRevoked(revoked func(pki.Name) bool) bool {
 // a few.
 const patientRedials = 4
 
-// redialDelay returns the pause before an attempt to connect; the first after a loss is 1. A
-// coordinator that is down may be back at any moment. One that accepts connections, but refuses
-// this process, is asked more and more rarely.
+// redialDelay returns the pause before an attempt to connect. Attempts count from 1 after each lost connection.
+// The pause stays short while a coordinator is down, because it may be back at any moment. The pause grows
+// while a coordinator accepts connections, but refuses this process.
 func (h *hubConn) redialDelay(attempt int) time.Duration {
 	made := h.dialer.made.Load()
 	if attempt == 1 {
@@ -70,7 +70,11 @@ const connectTimeout = time.Second
 func (h *hubConn) awaitConnection(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	for !h.nc.IsConnected() && sleep(ctx, connectTimeout/50) {
+
+	for !h.nc.IsConnected() {
+		if !sleep(ctx, connectTimeout/50) {
+			return
+		}
 	}
 }
 
@@ -82,24 +86,25 @@ func (h *hubConn) notConnectedError() error {
 	return errors.New("not connected")
 }
 
-// request sends one request, for at most timeout: a write to a coordinator that does not
-// read ends, too. If the connection breaks, request fails at once, because the answer
-// would never come.
+// request sends one request, and waits at most timeout, even if the coordinator does not read. If the
+// connection breaks, request fails at once, because the answer would never come.
 func (h *hubConn) request(ctx context.Context, timeout time.Duration, subject string, data []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	broken := h.nc.StatusChanged(nats.RECONNECTING, nats.CLOSED)
-	watching := make(chan struct{})
+	monitorDone := make(chan struct{})
 	go func() {
-		defer close(watching)
+		defer close(monitorDone)
 		if _, ok := <-broken; ok {
 			cancel()
 		}
 	}()
 	defer func() {
-		h.nc.RemoveStatusListener(broken) // closes the channel
-		<-watching
+		h.nc.RemoveStatusListener(broken) // This closes the channel.
+		<-monitorDone
 	}()
+
 	if !h.nc.IsConnected() {
 		return nil, h.notConnectedError()
 	}

@@ -17,7 +17,7 @@ import (
 // Peer is a node and its address.
 type Peer struct {
 	ID   job.NodeID
-	Addr string // as Links.Addr gives it
+	Addr string // the result of the peer's Links.Addr
 }
 
 // isRelayed reports whether the peer is reached through a coordinator.
@@ -45,10 +45,10 @@ type link struct {
 	nc     *nats.Conn
 	dialer *abortableDialer
 	rtt    time.Duration // the handshake's round-trip time
-	frames string        // the subject of its frames, if it is for frames
+	frames string        // the subject on which frames are sent; "" in a request link
 
 	mu       sync.Mutex // guards the fields below
-	err      error      // why it ended; nil: it is open
+	err      error      // why the link ended, or nil while it is open
 	onBroken func(error)
 }
 
@@ -59,15 +59,25 @@ func dialLink(ctx context.Context, cfg Config, peer Peer, maxBlocked time.Durati
 	l.dialer = &abortableDialer{timeout: dialTimeoutFor(ctx), onError: l.handleError}
 	stop := context.AfterFunc(ctx, l.dialer.abort)
 	defer stop()
+
 	url, opts := cfg.dialOptions(peer)
-	nc, err := nats.Connect(url, append(opts, nats.CustomInboxPrefix(peerInboxPrefix(cfg.Self, peer.ID)), ignoreErrors,
-		nats.NoEcho(), nats.NoReconnect(), nats.ReconnectBufSize(-1), nats.Timeout(l.dialer.timeout), nats.FlusherTimeout(maxBlocked),
-		nats.SetCustomDialer(l.dialer))...)
+	opts = append(opts,
+		nats.CustomInboxPrefix(peerInboxPrefix(cfg.Self, peer.ID)),
+		ignoreErrors,
+		nats.NoEcho(),
+		nats.NoReconnect(),
+		nats.ReconnectBufSize(-1),
+		nats.Timeout(l.dialer.timeout),
+		nats.FlusherTimeout(maxBlocked),
+		nats.SetCustomDialer(l.dialer),
+	)
+	nc, err := nats.Connect(url, opts...)
 	if err != nil {
 		l.dialer.abort()
 		return nil, withCause(ctx, fmt.Errorf("connect to %s at %s: %w", peer.ID, peer.Addr, dialError(err)))
 	}
 	l.nc = nc
+
 	if err := l.handshake(ctx, handshakeSubject(cfg.Job, peer.ID, cfg.Self)); err != nil {
 		l.close()
 		return nil, withCause(ctx, fmt.Errorf("handshake with %s at %s: %w", peer.ID, peer.Addr, err))
@@ -79,6 +89,7 @@ func dialLink(ctx context.Context, cfg Config, peer Peer, maxBlocked time.Durati
 func (l *link) handshake(ctx context.Context, subject string) error {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
+
 	start := time.Now()
 	msg, err := l.nc.RequestWithContext(ctx, subject, nil)
 	switch {
@@ -89,6 +100,7 @@ func (l *link) handshake(ctx context.Context, subject string) error {
 	case len(msg.Data) != 2:
 		return fmt.Errorf("its version has %d bytes, expected 2", len(msg.Data))
 	}
+
 	l.rtt = time.Since(start)
 	if v := binary.LittleEndian.Uint16(msg.Data); v != Version {
 		return fmt.Errorf("it has message version %d, this node %d; run one version of carillon on all nodes", v, Version)
@@ -115,6 +127,7 @@ func (l *link) handleError(err error) {
 	}
 	onBroken := l.onBroken
 	err = l.err
+
 	l.mu.Unlock()
 	if onBroken != nil {
 		onBroken(err)
@@ -140,7 +153,7 @@ func (l *link) abort(reason error) {
 
 // close aborts the link and frees its memory. It never blocks.
 func (l *link) close() {
-	l.abort(ErrClosed)
+	l.abort(errClosed)
 	l.nc.Close()
 }
 

@@ -23,16 +23,15 @@ import (
 	"carillon/job/rng"
 )
 
-// ErrClosed is returned by calls on closed Links, a closed Mesh or a closed Control. The
-// next Form closes a Mesh, too.
-var ErrClosed = errors.New("closed")
+// errClosed is returned by calls on closed Links or a closed Mesh. The next Form closes a Mesh, too.
+var errClosed = errors.New("closed")
 
 // Config configures Links. All fields are required unless their comment says otherwise.
 type Config struct {
 	Job       job.ID
 	Self      job.NodeID
 	Listen    string        // address of the node's own server; "127.0.0.1:0": any free port on loopback
-	Advertise string        // host at which others reach it; "": Listen's host
+	Advertise string        // host at which others reach the node; "": Listen's host
 	Hubs      []string      // URLs of coordinators; if set, the node listens nowhere and is reached through one of them
 	OnHubLost func(error)   // called when the connection to that coordinator ends; must not block; may be nil
 	Identity  *pki.Identity // nil: only on loopback, and nothing is encrypted
@@ -45,13 +44,16 @@ type Links struct {
 	cfg     Config
 	jobHash uint64 // hash of the job's id in frames
 	auth    *authenticator
-	srv     *server.Server // nil with Hubs
-	nc      *nats.Conn     // to srv, in-process, or to the coordinator's server
-	readers []*nats.Conn   // for frames: nc, and with srv one more for each further channel
-	addr    string         // with Hubs: the address at that coordinator
-	hub     serverName     // with Hubs: that coordinator
 
-	dropped  atomic.Uint64 // frames of no use, for tests
+	srv     *server.Server // the node's own server; nil if Config.Hubs is set
+	nc      *nats.Conn     // the connection to srv, or to the coordinator's server
+	readers []*nats.Conn   // the connections that receive frames: one per channel with srv, otherwise only nc
+
+	// These fields are used only if Config.Hubs is set.
+	addr string     // this node's address at the coordinator
+	hub  serverName // the name in the coordinator's certificate
+
+	dropped  atomic.Uint64 // number of dropped frames, for tests
 	handlers handlers
 	closers  sync.WaitGroup // calls of flushAndClose under way
 
@@ -61,10 +63,10 @@ type Links struct {
 	closed       bool
 	verbs        map[string]bool
 	requestLinks map[Peer]*link
-	frameLinks   map[route]*link // to the members of mesh
+	frameLinks   map[route]*link // links to the members of mesh
 	closing      map[*link]bool  // links that flushAndClose has not closed yet
-	mesh         *Mesh           // the newest; nil before the first Form
-	upcoming     []*upcoming     // newer rosters than mesh's
+	mesh         *Mesh           // the newest mesh; nil before the first Form
+	upcoming     []*upcoming     // announced rosters that are newer than mesh's
 }
 
 // Open starts the node's server, or connects to a coordinator's, and receives messages
@@ -74,20 +76,32 @@ func Open(cfg Config) (*Links, error) {
 	if err := errors.Join(checkSubjectToken("job id", jobToken), checkSubjectToken("node id", string(cfg.Self))); err != nil {
 		return nil, err
 	}
+
 	auth := &authenticator{
-		refusals: newRefusals(cfg.Log), identity: cfg.Identity, roles: []pki.Role{pki.Node}, permissionsFor: cfg.permissionsFor,
+		refusals:       newRefusals(cfg.Log),
+		identity:       cfg.Identity,
+		roles:          []pki.Role{pki.Node},
+		permissionsFor: cfg.permissionsFor,
 	}
 	l := &Links{
-		cfg: cfg, jobHash: rng.HashName(string(cfg.Job)), auth: auth, handlers: handlers{log: cfg.Log, refusals: auth.refusals},
-		verbs: map[string]bool{}, requestLinks: map[Peer]*link{}, frameLinks: map[route]*link{}, closing: map[*link]bool{},
+		cfg:          cfg,
+		jobHash:      rng.HashName(string(cfg.Job)),
+		auth:         auth,
+		handlers:     handlers{log: cfg.Log, refusals: auth.refusals},
+		verbs:        map[string]bool{},
+		requestLinks: map[Peer]*link{},
+		frameLinks:   map[route]*link{},
+		closing:      map[*link]bool{},
 	}
 	if err := l.listen(); err != nil {
 		return nil, err
 	}
+
 	handshakePrefix := len(handshakeSubject(cfg.Job, cfg.Self, ""))
-	l.handlers.answer(l.nc, handshakeSubject(cfg.Job, cfg.Self, "*"), machineOf, func(m *nats.Msg) {
+	l.handlers.answer(l.nc, handshakeSubject(cfg.Job, cfg.Self, "*"), senderMachine, func(m *nats.Msg) {
 		auth.respond(m, m.Subject[handshakePrefix:]+".", binary.LittleEndian.AppendUint16(nil, Version))
 	})
+
 	for channel := range allreduce.Channels {
 		l.receiveFrames(l.readers[channel%len(l.readers)], strconv.Itoa(channel))
 	}
@@ -100,7 +114,10 @@ func (l *Links) receiveFrames(nc *nats.Conn, channel string) {
 	frames := l.handlers.subscribe(nc, frameSubject(l.cfg.Job, l.cfg.Self, channel, "*"), func(m *nats.Msg) {
 		l.receive(job.NodeID(m.Subject[prefix:]), m.Data)
 	})
-	_ = frames.SetPendingLimits(-1, -1) // nats.go would drop frames; receive is quick, and members' windows limit them
+
+	// With limits, nats.go would drop frames. None are needed: receive is quick, and the members' windows limit
+	// the frames in flight.
+	_ = frames.SetPendingLimits(-1, -1)
 }
 
 // listen starts the server, or connects to a coordinator, where others reach this node.
@@ -108,14 +125,23 @@ func (l *Links) listen() (err error) {
 	if len(l.cfg.Hubs) > 0 {
 		return l.connectToHub(l.cfg.Hubs)
 	}
+
 	if l.srv, err = startServer(l.cfg.Listen, l.auth, l.cfg.Log, nil); err != nil {
 		return err
 	}
+
 	for range allreduce.Channels {
-		nc, err := nats.Connect("", nats.InProcessServer(l.srv), nats.Timeout(startTimeout), nats.Token(l.auth.secret), ignoreErrors,
-			nats.Name(string(l.cfg.Self)), nats.NoReconnect(), nats.FlusherTimeout(writeTimeout))
+		nc, err := nats.Connect("",
+			nats.InProcessServer(l.srv),
+			nats.Timeout(startTimeout),
+			nats.Token(l.auth.secret),
+			ignoreErrors,
+			nats.Name(string(l.cfg.Self)),
+			nats.NoReconnect(),
+			nats.FlusherTimeout(writeTimeout),
+		)
 		if err != nil {
-			stopServer(l.srv) // which ends the other connections
+			stopServer(l.srv) // This also ends the connections made so far.
 			return fmt.Errorf("connect to this process's server: %w", err)
 		}
 		l.readers = append(l.readers, nc)
@@ -131,8 +157,13 @@ func (c Config) permissionsFor(client pki.Name, self string) *server.Permissions
 	if !canActAs(client, id) {
 		return nil
 	}
-	return permissions(self,
-		[]string{handshakeSubject("*", "*", id), frameSubject(c.Job, c.Self, "*", id), requestSubject(c.Job, c.Self, "*", id)}, nil)
+
+	publish := []string{
+		handshakeSubject("*", "*", id),
+		frameSubject(c.Job, c.Self, "*", id),
+		requestSubject(c.Job, c.Self, "*", id),
+	}
+	return permissions(self, publish, nil)
 }
 
 // dialOptions returns how to connect to another node: to its own server, whose
@@ -142,6 +173,7 @@ func (c Config) dialOptions(to Peer) (url string, opts []nats.Option) {
 	if hub, ok := strings.CutPrefix(to.Addr, relayScheme); ok {
 		return "nats://" + hub, append(c.clientOptions(nil, pki.Coordinator), nats.Name(relayPrefix+string(c.Self)))
 	}
+
 	isPeer := func(s tls.ConnectionState) error {
 		if client, ok := clientName(&s); !ok || !canActAs(client, to.ID) {
 			return fmt.Errorf("%w: %s answers there, not %s", pki.ErrRefused, client, to.ID)
@@ -160,14 +192,16 @@ func (c Config) clientOptions(check func(tls.ConnectionState) error, role pki.Ro
 	return tlsOptions(c.Identity.ClientTLS(role), check)
 }
 
-// CloseRevoked closes the connections of revoked machines, and that to a revoked
-// coordinator.
+// CloseRevoked closes the connections from revoked machines. A node that is reached through a coordinator
+// closes its connection if that coordinator is revoked.
 func (l *Links) CloseRevoked() {
-	switch {
-	case l.cfg.Identity == nil:
-	case l.srv == nil:
+	if l.cfg.Identity == nil {
+		return
+	}
+
+	if l.srv == nil {
 		l.leaveRevokedHub(l.cfg.Identity.Revoked)
-	default:
+	} else {
 		l.auth.closeRevoked(l.cfg.Identity.Revoked)
 	}
 }
@@ -189,7 +223,7 @@ func (l *Links) Addr() string {
 func advertisedURL(srv *server.Server, host string) string {
 	addr, ok := srv.Addr().(*net.TCPAddr)
 	if !ok {
-		return "" // the server is being stopped
+		return "" // The server is being stopped.
 	}
 	if host == "" {
 		host = addr.IP.String()
@@ -211,6 +245,7 @@ func (l *Links) Close() {
 	all = slices.AppendSeq(all, maps.Values(l.requestLinks))
 	all = slices.AppendSeq(all, maps.Keys(l.closing))
 	l.mu.Unlock()
+
 	if mesh != nil {
 		mesh.Close()
 	}
@@ -220,6 +255,7 @@ func (l *Links) Close() {
 	for _, nc := range l.readers {
 		nc.Close()
 	}
+
 	l.handlers.stop()
 	l.closers.Wait()
 	if l.srv != nil {

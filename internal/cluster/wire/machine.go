@@ -14,18 +14,18 @@ type MachineHeartbeat struct {
 	ID      job.NodeID `json:"id"` // new at each start of the agent
 	Host    string     `json:"host"`
 	Program string     `json:"program"`                      // version.Program
-	Expires time.Time  `json:"certificate_expires,omitzero"` // zero: it has no certificate, or renews it by itself
+	Expires time.Time  `json:"certificate_expires,omitzero"` // zero if the machine has no certificate, or renews it by itself
 
-	Devices []string       `json:"devices"` // for display, one for each node
-	Offer   schedule.Offer `json:"offer"`   // without a Kind until the devices are open
+	Devices []string       `json:"devices"` // device names for display, one for each node
+	Offer   schedule.Offer `json:"offer"`   // its Kind is "" until the devices are open
 	State   string         `json:"state"`   // one word for display
 	Leaving bool           `json:"leaving,omitempty"`
 	AtRisk  bool           `json:"at_risk,omitempty"` // the cloud may soon take this machine away
 
-	Submission   string       `json:"submission,omitempty"`    // of the job that it works on; "": none
+	Submission   string       `json:"submission,omitempty"`    // the job submission that the machine works on, or ""
 	FailedStarts int          `json:"failed_starts,omitempty"` // how often each node has failed since the job's last new step
-	Failures     uint         `json:"failures,omitempty"`      // of all its nodes, since it has had the job
-	Error        string       `json:"error,omitempty"`         // why its devices do not open, or why its last node has ended
+	Failures     uint         `json:"failures,omitempty"`      // total failures of the machine's nodes on this job
+	Error        string       `json:"error,omitempty"`         // why the devices do not open, or why the last node has ended
 	ErrorCode    errcode.Code `json:"error_code,omitempty"`
 	Log          string       `json:"log,omitempty"` // the last lines of the job's nodes
 }
@@ -48,13 +48,13 @@ type MachineReply struct {
 	Revoked    []string `json:"revoked,omitempty"`     // revoked certificates, as role/name
 
 	Job       *JobInfo `json:"job,omitempty"`        // the job that the machine should work for; nil: none
-	Refused   string   `json:"refused,omitempty"`    // why it gets no job
-	NameTaken bool     `json:"name_taken,omitempty"` // with Refused: another machine has its name
-	Drain     bool     `json:"drain,omitempty"`      // it must leave
+	Refused   string   `json:"refused,omitempty"`    // why the machine gets no job
+	NameTaken bool     `json:"name_taken,omitempty"` // the reason for Refused is that another machine has the same name
+	Drain     bool     `json:"drain,omitempty"`      // the machine must leave
 
 	// These fields are about the job that the heartbeat names.
 	Step     uint64   `json:"step,omitempty"`      // the highest step that a node has finished
 	Alive    []string `json:"alive,omitempty"`     // the names of the machine's nodes that send heartbeats
-	HandOver bool     `json:"hand_over,omitempty"` // its nodes may have to save before they leave
-	Failing  bool     `json:"failing,omitempty"`   // it cannot run the job, and is itself at fault
+	HandOver bool     `json:"hand_over,omitempty"` // the machine's nodes may have to save before they leave
+	Failing  bool     `json:"failing,omitempty"`   // the machine cannot run the job, and is itself at fault
 }

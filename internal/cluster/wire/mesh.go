@@ -25,13 +25,20 @@ type Mesh struct {
 	channels [allreduce.Channels]*channel
 
 	bytes  atomic.Uint64
-	lost   []atomic.Bool // by rank: onBroken was called
-	closed atomic.Bool   // Close was called: no more calls of onBroken
+	lost   []atomic.Bool // whether onBroken was called, by rank
+	closed atomic.Bool   // whether Close was called, after which onBroken is not called
 }
 
-// newMesh returns a mesh whose channel 0 is to use the connections first.
+// newMesh returns the mesh of a roster. first holds the links of channel 0, by rank.
 func newMesh(l *Links, number job.RosterNumber, rank int, peers []Peer, first []*link, onBroken func(job.NodeID, error)) *Mesh {
-	m := &Mesh{links: l, number: number, rank: rank, peers: peers, onBroken: onBroken, lost: make([]atomic.Bool, len(peers))}
+	m := &Mesh{
+		links:    l,
+		number:   number,
+		rank:     rank,
+		peers:    peers,
+		onBroken: onBroken,
+		lost:     make([]atomic.Bool, len(peers)),
+	}
 	for i := range m.channels {
 		m.channels[i] = newChannel(m, i, first)
 	}
@@ -75,7 +82,7 @@ func (m *Mesh) Exchange(ctx context.Context, hop allreduce.Hop, out [][]byte, fr
 // open for the next roster.
 func (m *Mesh) Close() {
 	m.closed.Store(true)
-	m.end(fmt.Errorf("the mesh of roster %v: %w", m.number, ErrClosed))
+	m.end(fmt.Errorf("the mesh of roster %v: %w", m.number, errClosed))
 	for _, c := range m.channels {
 		c.free()
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -21,14 +22,15 @@ func TestExchangeDeliversEveryMessageToItsRank(t *testing.T) {
 	for _, n := range []int{1, 2, 4} {
 		for _, size := range []int{0, 300, frameData, frameData + 1, 2*minWindow + 1} {
 			if n > 2 && size > minWindow {
-				continue // two nodes are enough to test windows
+				continue // Two nodes are enough to test windows.
 			}
 			t.Run(fmt.Sprintf("%d nodes %d bytes", n, size), func(t *testing.T) {
-				links, peers := group(t, n)
+				links, peers := openNodes(t, n)
 				meshes := form(t, links, peers, 1, nil)
 				text := func(from, to, step int) []byte {
 					return bytes.Repeat([]byte{byte(from), byte(to), byte(step)}, size/3+1)[:size]
 				}
+
 				noErrors(t, everyRank(n, func(r int) error {
 					for step := range 2 {
 						meshes[r].Begin(uint64(step+1), 0)
@@ -59,7 +61,7 @@ func TestSumIsTheSameOverNATS(t *testing.T) {
 	for _, n := range []int{1, 2, 3} {
 		for _, alg := range []allreduce.Algorithm{allreduce.TwoShot, allreduce.Ring, allreduce.FanOut} {
 			t.Run(fmt.Sprintf("%d nodes %v", n, alg), func(t *testing.T) {
-				links, peers := group(t, n)
+				links, peers := openNodes(t, n)
 				meshes := form(t, links, peers, 1, nil)
 				sums := make([][]int32, n)
 				exps := make([][]byte, n)
@@ -68,6 +70,7 @@ func TestSumIsTheSameOverNATS(t *testing.T) {
 					sums[r], exps[r], err = sumLanes(testtool.Context(t), meshes[r], alg, params, lanes)
 					return err
 				}))
+
 				alone := form(t, []*Links{open(t, "alone")}, []Peer{{"alone", ""}}, 1, nil)
 				want, wantExps, err := sumLanes(t.Context(), alone[0], alg, params, lanes)
 				if err != nil {
@@ -89,6 +92,7 @@ func sumLanes(ctx context.Context, m *Mesh, alg allreduce.Algorithm, params, lan
 	if err != nil {
 		return nil, nil, err
 	}
+
 	noise := rng.NewKey(1, rng.ForRounding)
 	g := make([]float32, params)
 	exps := make([]byte, allreduce.Blocks(params))
@@ -98,6 +102,7 @@ func sumLanes(ctx context.Context, m *Mesh, alg allreduce.Algorithm, params, lan
 			g[i] = float32(noise.Uint32(uint64(i*lanes+lane))>>8)/(1<<24) - 0.5
 		}
 	}
+
 	for lane := m.Rank(); lane < lanes; lane += m.Size() {
 		fill(lane)
 		allreduce.MaxExponents(exps, g)
@@ -105,6 +110,7 @@ func sumLanes(ctx context.Context, m *Mesh, alg allreduce.Algorithm, params, lan
 	if _, _, err := allreduce.Agree(ctx, m, exps, allreduce.Counters{}, []byte("directive")); err != nil {
 		return nil, nil, err
 	}
+
 	var own []allreduce.Lane
 	for lane := m.Rank(); lane < lanes; lane += m.Size() {
 		fill(lane)
@@ -117,9 +123,10 @@ func sumLanes(ctx context.Context, m *Mesh, alg allreduce.Algorithm, params, lan
 
 func TestFramesThatComeEarlyAreKept(t *testing.T) {
 	t.Parallel()
-	links, peers := group(t, 2)
+	links, peers := openNodes(t, 2)
 	first := form(t, links, peers, 1, nil)
 	links[1].Expect(rosterOf(number(2), peers))
+
 	// Rank 0 starts step 7 on roster 2, while rank 1 is still on roster 1.
 	ahead, err := links[0].Form(testtool.Context(t), number(2), peers, nil)
 	if err != nil {
@@ -136,6 +143,7 @@ func TestFramesThatComeEarlyAreKept(t *testing.T) {
 		defer links[1].mu.Unlock()
 		return len(links[1].upcoming) == 1 && len(links[1].upcoming[0].frames) == 1
 	})
+
 	first[1].Close()
 	m, err := links[1].Form(testtool.Context(t), number(2), peers, nil)
 	if err != nil {
@@ -163,16 +171,17 @@ func TestOldFramesAreDropped(t *testing.T) {
 		{"a good frame", func(*trailer) {}, true},
 		{"another job", func(t *trailer) { t.job++ }, false},
 		{"an older roster", func(t *trailer) { t.roster = number(1) }, false},
-		{"an older incarnation", func(t *trailer) { t.roster.Incarnation = 0; t.roster.Count = 9 }, false},
+		{"an older incarnation", func(t *trailer) { t.roster = job.RosterNumber{Incarnation: 0, Count: 9} }, false},
 		{"an older step", func(t *trailer) { t.op = op{4, 2} }, false},
 		{"an older round", func(t *trailer) { t.op = op{5, 0} }, false},
 		{"a rank that does not exist", func(t *trailer) { t.source = 2 }, false},
 		{"this node's own rank", func(t *trailer) { t.source = 1 }, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			links, peers := group(t, 2)
+			links, peers := openNodes(t, 2)
 			m := form(t, links, peers, 2, nil)[1]
 			m.Begin(5, 1)
+
 			tr := good
 			tt.change(&tr)
 			before := links[1].dropped.Load()
@@ -190,25 +199,36 @@ func TestOldFramesAreDropped(t *testing.T) {
 func TestWrongFramesEndTheMeshAndNameTheirRank(t *testing.T) {
 	t.Parallel()
 	good := trailer{job: rng.HashName(string(testJob)), roster: number(1), op: op{5, 0}, hop: hop0, pieces: 1, source: 0}
+	damagedAt := func(offset int) []byte {
+		b := good.appendTo([]byte("data"))
+		b[offset] ^= 1
+		return b
+	}
+
+	afterGap := good
+	afterGap.sequence = 1
+	firstOfTwo := good
+	firstOfTwo.pieces = 2
+	ack := good
+	ack.hop.Phase = phaseAck
+
 	for _, tt := range []struct {
-		name string
-		make func() []byte
-		want string
+		name  string
+		frame []byte
+		want  string
 	}{
-		{"damaged data", func() []byte { b := good.appendTo([]byte("data")); b[0] ^= 1; return b }, "CRC"},
-		{"damaged trailer", func() []byte { b := good.appendTo([]byte("data")); b[4+28] ^= 1; return b }, "CRC"},
-		{"a gap", func() []byte { t := good; t.sequence = 1; return t.appendTo(nil) }, "frames were lost"},
-		{"a short piece", func() []byte { t := good; t.pieces = 2; return t.appendTo([]byte("data")) }, "piece 0 of 2"},
-		{"a false acknowledgement", func() []byte { t := good; t.hop.Phase = phaseAck; return t.appendTo(make([]byte, 7, 8)[:7:7]) }, ""},
-		{
-			"bytes that were never sent",
-			func() []byte { t := good; t.hop.Phase = phaseAck; return t.appendTo([]byte{0, 0, 1, 0, 0, 0, 0, 0}) }, "never sent",
-		},
+		{"damaged data", damagedAt(0), "CRC"},
+		{"damaged trailer", damagedAt(4 + 28), "CRC"},
+		{"a gap", afterGap.appendTo(nil), "frames were lost"},
+		{"a short piece", firstOfTwo.appendTo([]byte("data")), "piece 0 of 2"},
+		{"a false acknowledgement", ack.appendTo(make([]byte, 7)), ""},
+		{"bytes that were never sent", ack.appendTo([]byte{0, 0, 1, 0, 0, 0, 0, 0}), "never sent"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			links, peers := group(t, 2)
+			links, peers := openNodes(t, 2)
 			m := form(t, links, peers, 1, nil)[1]
 			m.Begin(5, 0)
+
 			result := make(chan error, 1)
 			go func() {
 				_, err := m.Exchange(within(t, 200*time.Millisecond), hop0, make([][]byte, 2), []int{0}, anySize)
@@ -219,9 +239,10 @@ func TestWrongFramesEndTheMeshAndNameTheirRank(t *testing.T) {
 				defer m.channels[0].mu.Unlock()
 				return m.channels[0].pending != nil
 			})
-			links[1].receive("n0", tt.make())
+
+			links[1].receive("n0", tt.frame)
 			err := testtool.Receive(t, result)
-			if !slices.Equal(allreduce.Suspects(err), []job.NodeID{"n0"}) || !bytes.Contains([]byte(err.Error()), []byte(tt.want)) {
+			if !slices.Equal(allreduce.Suspects(err), []job.NodeID{"n0"}) || !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("err = %v; want one that names n0 and %q", err, tt.want)
 			}
 			if tt.want != "" && errors.Is(err, context.DeadlineExceeded) {
@@ -233,13 +254,14 @@ func TestWrongFramesEndTheMeshAndNameTheirRank(t *testing.T) {
 
 func TestADeadlineNamesWhoIsLate(t *testing.T) {
 	t.Parallel()
-	links, peers := group(t, 3)
+	links, peers := openNodes(t, 3)
 	meshes := form(t, links, peers, 1, nil)
 	errs := everyRank(2, func(r int) error {
 		meshes[r].Begin(1, 0)
 		_, err := meshes[r].Exchange(within(t, 50*time.Millisecond), hop0, toOthers(3, r, []byte("x")), others(3, r), anySize)
 		return err
 	})
+
 	for r, err := range errs {
 		if !errors.Is(err, context.DeadlineExceeded) || !slices.Equal(allreduce.Suspects(err), []job.NodeID{"n2"}) {
 			t.Errorf("rank %d: err = %v; want deadline exceeded that names n2", r, err)
@@ -250,13 +272,14 @@ func TestADeadlineNamesWhoIsLate(t *testing.T) {
 	}
 }
 
-// The same if the caller finds that nobody makes progress.
+// An exchange that is cancelled for lack of progress names the late ranks. Any other cancellation names none.
 func TestAStalledExchangeNamesWhoIsLate(t *testing.T) {
 	t.Parallel()
 	for cause, want := range map[error][]job.NodeID{allreduce.ErrStalled: {"n1"}, errors.New("another roster"): nil} {
-		links, peers := group(t, 2)
+		links, peers := openNodes(t, 2)
 		mesh := form(t, links, peers, 1, nil)[0]
 		mesh.Begin(1, 0)
+
 		ctx, cancel := context.WithCancelCause(t.Context())
 		time.AfterFunc(50*time.Millisecond, func() { cancel(cause) })
 		_, err := mesh.Exchange(ctx, hop0, toOthers(2, 0, []byte("x")), others(2, 0), anySize)
@@ -268,13 +291,14 @@ func TestAStalledExchangeNamesWhoIsLate(t *testing.T) {
 
 func TestAMessageWithoutAReaderStopsAtItsWindow(t *testing.T) {
 	t.Parallel()
-	links, peers := group(t, 2)
+	links, peers := openNodes(t, 2)
 	meshes := form(t, links, peers, 1, nil)
 	meshes[0].Begin(1, 0)
 	_, err := meshes[0].Exchange(within(t, 100*time.Millisecond), hop0, [][]byte{nil, make([]byte, 16<<20)}, nil, anySize)
 	if !errors.Is(err, context.DeadlineExceeded) || !slices.Equal(allreduce.Suspects(err), []job.NodeID{"n1"}) {
 		t.Errorf("err = %v; want deadline exceeded that names n1", err)
 	}
+
 	if sent := meshes[0].BytesSent(); sent > minWindow+frameData+1<<16 {
 		t.Errorf("%d bytes are under way, want at most the window of %d", sent, minWindow)
 	}
@@ -282,15 +306,17 @@ func TestAMessageWithoutAReaderStopsAtItsWindow(t *testing.T) {
 
 func TestCloseIsSticky(t *testing.T) {
 	t.Parallel()
-	links, peers := group(t, 2)
+	links, peers := openNodes(t, 2)
 	meshes := form(t, links, peers, 1, nil)
+
 	t.Run("before the exchange", func(t *testing.T) {
 		meshes[0].Close()
 		meshes[0].Begin(1, 0)
-		if _, err := meshes[0].Exchange(testtool.Context(t), hop0, make([][]byte, 2), []int{1}, anySize); !errors.Is(err, ErrClosed) {
+		if _, err := meshes[0].Exchange(testtool.Context(t), hop0, make([][]byte, 2), []int{1}, anySize); !errors.Is(err, errClosed) {
 			t.Errorf("err = %v, want closed", err)
 		}
 	})
+
 	t.Run("during the exchange", func(t *testing.T) {
 		result := make(chan error, 1)
 		go func() {
@@ -303,10 +329,11 @@ func TestCloseIsSticky(t *testing.T) {
 			return meshes[1].channels[0].pending != nil
 		})
 		meshes[1].Close()
-		if err := testtool.Receive(t, result); !errors.Is(err, ErrClosed) {
+		if err := testtool.Receive(t, result); !errors.Is(err, errClosed) {
 			t.Errorf("err = %v, want closed", err)
 		}
 	})
+
 	t.Run("the next roster is fresh, on the same connections", func(t *testing.T) {
 		before := links[0].frameLinks[route{peers[1], 0}]
 		next := form(t, links, peers, 2, nil)
@@ -322,7 +349,7 @@ func TestCloseIsSticky(t *testing.T) {
 
 func TestFormRefuses(t *testing.T) {
 	t.Parallel()
-	links, peers := group(t, 2)
+	links, peers := openNodes(t, 2)
 	form(t, links, peers, 3, nil)
 	stranger := open(t, "stranger")
 	for _, tt := range []struct {
@@ -340,7 +367,7 @@ func TestFormRefuses(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			_, err := links[0].Form(within(t, 2*time.Second), number(tt.number), tt.peers, nil)
-			if err == nil || !bytes.Contains([]byte(err.Error()), []byte(tt.want)) {
+			if err == nil || !strings.Contains(err.Error(), tt.want) {
 				t.Fatalf("err = %v, want %q", err, tt.want)
 			}
 			if got := allreduce.Suspects(err); !slices.Equal(got, tt.suspect) {
@@ -348,16 +375,20 @@ func TestFormRefuses(t *testing.T) {
 			}
 		})
 	}
+
 	if _, err := links[0].Form(testtool.Context(t), number(4), peers, nil); err != nil {
 		t.Errorf("the number is refused after failures: %v", err)
 	}
 }
 
-// A large sum opens a connection for each channel, and a small one only the first.
+// A large all-reduce opens a connection for each channel, and a small one only for the first.
 func TestALargeSumTakesAllChannels(t *testing.T) {
 	t.Parallel()
 	meshes := meshesOverTLS(t, 2)
-	for step, tt := range []struct{ params, connections int }{{40_000, 1}, {ringtest.Segments(2, allreduce.Channels), allreduce.Channels}} {
+	for step, tt := range []struct{ params, connections int }{
+		{40_000, 1},
+		{ringtest.Segments(2, allreduce.Channels), allreduce.Channels},
+	} {
 		sums := make([][]int32, 2)
 		noErrors(t, everyRank(2, func(r int) (err error) {
 			meshes[r].Begin(uint64(step+1), 0)
@@ -369,9 +400,10 @@ func TestALargeSumTakesAllChannels(t *testing.T) {
 				tt.params, got, tt.connections, slices.Equal(sums[0], sums[1]))
 		}
 	}
+
 	meshes[0].links.frameLinks[route{meshes[0].peers[1], allreduce.Channels - 1}].dialer.disconnect()
-	if _, err := meshes[0].Exchange(within(t, time.Minute), hop0, make([][]byte, 2), []int{1},
-		anySize); !slices.Equal(allreduce.Suspects(err), []job.NodeID{"n1-a"}) {
+	_, err := meshes[0].Exchange(within(t, time.Minute), hop0, make([][]byte, 2), []int{1}, anySize)
+	if !slices.Equal(allreduce.Suspects(err), []job.NodeID{"n1-a"}) {
 		t.Errorf("after the last channel broke: %v; want an error that names n1-a", err)
 	}
 }

@@ -1,15 +1,12 @@
 package wire
 
 import (
-	"strings"
 	"sync"
 
 	"github.com/nats-io/nats.go"
-
-	"carillon/job"
 )
 
-// What one machine can have waiting at a handler.
+// These limits apply to the requests of one machine that wait for one handler.
 const (
 	maxWaiting     = 1024           // requests
 	maxWaitingSize = 2 * maxPayload // bytes
@@ -20,8 +17,8 @@ const (
 type queue struct {
 	mu      sync.Mutex // guards the fields below
 	waiting map[string]*waitingRequests
-	turns   []string   // the machines in waiting, the next one first
-	changed *sync.Cond // for next
+	turns   []string   // the keys of waiting, in the order in which they are served
+	changed *sync.Cond // wakes next
 	closed  bool
 }
 
@@ -41,6 +38,7 @@ func newQueue() *queue {
 func (q *queue) add(machine string, m *nats.Msg) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	w := q.waiting[machine]
 	switch {
 	case w == nil:
@@ -50,6 +48,7 @@ func (q *queue) add(machine string, m *nats.Msg) bool {
 	case len(w.messages) == maxWaiting || w.size+len(m.Data) > maxWaitingSize:
 		return false
 	}
+
 	w.messages = append(w.messages, m)
 	w.size += len(m.Data)
 	q.changed.Signal()
@@ -60,18 +59,21 @@ func (q *queue) add(machine string, m *nats.Msg) bool {
 func (q *queue) next() *nats.Msg {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	for len(q.turns) == 0 && !q.closed {
 		q.changed.Wait()
 	}
 	if q.closed {
 		return nil
 	}
+
 	machine := q.turns[0]
 	q.turns = q.turns[1:]
 	w := q.waiting[machine]
 	m := w.messages[0]
 	w.messages = w.messages[1:]
 	w.size -= len(m.Data)
+
 	if len(w.messages) > 0 {
 		q.turns = append(q.turns, machine)
 	} else {
@@ -85,15 +87,4 @@ func (q *queue) close() {
 	defer q.mu.Unlock()
 	q.closed = true
 	q.changed.Signal()
-}
-
-// machineOf returns the machine of the node that a subject ends with. With certificates, the
-// server has checked that it is the sender's.
-func machineOf(subject string) string {
-	return MachineOf(senderOf(subject).Name())
-}
-
-// senderOf returns the last token of a subject.
-func senderOf(subject string) job.NodeID {
-	return job.NodeID(subject[strings.LastIndexByte(subject, '.')+1:])
 }

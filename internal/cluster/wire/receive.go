@@ -20,6 +20,7 @@ func (l *Links) receive(from job.NodeID, msg []byte) {
 		return
 	}
 	f.from = from
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err != nil {
@@ -43,8 +44,9 @@ func (l *Links) handleDamaged(f frame, err error) {
 // deliver gives a frame to the mesh, keeps it for a later one, or drops it. l.mu is
 // held.
 func (l *Links) deliver(f frame) {
+	isStale := l.mesh != nil && f.roster.Less(l.mesh.number)
 	switch {
-	case f.job != l.jobHash || l.mesh != nil && f.roster.Less(l.mesh.number):
+	case f.job != l.jobHash || isStale:
 		l.dropped.Add(1)
 	case l.mesh == nil || l.mesh.number.Less(f.roster):
 		l.keepEarly(f)
@@ -59,16 +61,16 @@ func (l *Links) deliver(f frame) {
 type pendingExchange struct {
 	hop     allreduce.Hop
 	limit   int       // maximal size of a message, in bytes
-	ranks   []message // empty for ranks that send nothing
+	ranks   []message // the incoming messages by rank; empty for ranks that send nothing
 	missing int       // number of incomplete messages
 }
 
 // message collects the pieces of one message. They come in order.
 type message struct {
-	missing bool   // expected, but not complete
+	missing bool   // whether the message is expected, but not yet complete
 	data    []byte // the pieces so far
 	pieces  int    // number of pieces; 0: not known yet
-	got     int
+	got     int    // number of pieces received
 }
 
 // add adds a piece of a message of at most limit bytes.
@@ -86,6 +88,7 @@ func (msg *message) add(f frame, limit int) error {
 	case f.piece+1 < f.pieces && len(f.data) != frameData:
 		return fmt.Errorf("piece %d of %d has %d bytes, expected %d", f.piece, f.pieces, len(f.data), frameData)
 	}
+
 	msg.data = append(msg.data, f.data...)
 	msg.got++
 	msg.missing = msg.got < msg.pieces
@@ -95,7 +98,7 @@ func (msg *message) add(f frame, limit int) error {
 // receiveState tracks the frames received from one rank.
 type receiveState struct {
 	sequence uint64  // the next frame's sequence number
-	last     []byte  // the last message, whose memory the next one takes
+	last     []byte  // the last message, whose buffer the next one reuses
 	queue    []frame // frames of later exchanges, in order
 	queued   int     // memory for queue, in bytes
 	consumed uint64  // bytes that exchanges of this op have taken
@@ -109,17 +112,17 @@ func (s *receiveState) reset(o op) (dropped uint64) {
 	return s.remove(func(f frame) bool { return f.op.less(o) }, nil)
 }
 
-// remove removes the frames that match from the queue, calls then for each, and returns
-// their number.
-func (s *receiveState) remove(match func(frame) bool, then func(frame)) (n uint64) {
+// remove removes the matching frames from the queue, and returns their number. It calls onRemoved for each,
+// unless that is nil.
+func (s *receiveState) remove(match func(frame) bool, onRemoved func(frame)) (n uint64) {
 	s.queue = slices.DeleteFunc(s.queue, func(f frame) bool {
 		if !match(f) {
 			return false
 		}
 		n++
 		s.queued -= f.memory()
-		if then != nil {
-			then(f)
+		if onRemoved != nil {
+			onRemoved(f)
 		}
 		return true
 	})
@@ -142,6 +145,7 @@ func (c *channel) expectFrom(r int) {
 	if msg.missing {
 		return
 	}
+
 	msg.missing = true
 	msg.data = c.in[r].last[:0]
 	c.pending.missing++
@@ -158,6 +162,7 @@ func (c *channel) isExpected(f frame) bool {
 func (c *channel) accept(f frame) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	r := int(f.source)
 	if c.failed != nil || r >= len(c.mesh.peers) || r == c.mesh.rank {
 		return false
@@ -165,12 +170,14 @@ func (c *channel) accept(f frame) bool {
 	if f.hop.Phase == phaseAck {
 		return c.handleAck(r, f)
 	}
+
 	s := &c.in[r]
 	if f.sequence != s.sequence {
 		c.failRank(r, fmt.Errorf("got frame %d, expected %d: frames were lost", f.sequence, s.sequence))
 		return false
 	}
 	s.sequence++
+
 	switch {
 	case f.op.less(c.op):
 		return false
@@ -178,7 +185,8 @@ func (c *channel) accept(f frame) bool {
 		c.addFrame(f)
 	default:
 		s.queue = append(s.queue, f)
-		if s.queued += f.memory(); s.queued > maxQueued {
+		s.queued += f.memory()
+		if s.queued > maxQueued {
 			c.failRank(r, fmt.Errorf("it has sent %d bytes ahead of time, more than its window allows", s.queued))
 		}
 	}
@@ -195,6 +203,7 @@ func (c *channel) addFrame(f frame) {
 		c.failRank(r, err)
 		return
 	}
+
 	s.consumed += uint64(len(f.data))
 	if !msg.missing {
 		c.pending.missing--

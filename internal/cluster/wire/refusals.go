@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// refusals counts what was refused, and logs it, each kind at most once in refusalLogInterval: so
-// nobody can fill the disk.
+// refusals counts and logs refused connections and messages. Each kind is logged at most once in
+// refusalLogInterval, so that nobody can fill the disk.
 type refusals struct {
 	log   *slog.Logger
 	total atomic.Uint64
@@ -17,9 +17,9 @@ type refusals struct {
 	kinds map[string]*refusal
 }
 
-// refusal is a kind of refusals.
+// refusal is the logging state of one kind of refusal.
 type refusal struct {
-	count  uint64 // since it was logged
+	count  uint64 // refusals since the last log line
 	logged time.Time
 }
 
@@ -29,21 +29,23 @@ func newRefusals(log *slog.Logger) *refusals {
 	return &refusals{log: log, kinds: map[string]*refusal{}}
 }
 
-// add counts a refusal. what is its kind, one of a few; from says who was refused last.
+// add counts and logs a refusal. what is a constant that describes its kind, and from says who was refused.
 func (r *refusals) add(what string, from any) {
 	r.total.Add(1)
 	r.warn("refused: "+what, from)
 }
 
-// warn only logs.
+// warn logs a warning at the limited rate, without adding it to the total.
 func (r *refusals) warn(what string, from any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	k := r.kinds[what]
 	if k == nil {
 		k = &refusal{}
 		r.kinds[what] = k
 	}
+
 	k.count++
 	if now := time.Now(); now.Sub(k.logged) >= refusalLogInterval {
 		r.log.Warn(what, "from", from, "times", k.count)

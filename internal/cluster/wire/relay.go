@@ -41,16 +41,26 @@ func (l *Links) connectToHub(hubs []string) error {
 	for i := range hubs {
 		url := hubs[(first+i)%len(hubs)]
 		opts := append(l.cfg.clientOptions(l.hub.store, pki.Coordinator),
-			nats.Name(relayPrefix+string(l.cfg.Self)), ignoreErrors,
-			nats.NoReconnect(), nats.Timeout(dialTimeout), nats.FlusherTimeout(writeTimeout),
-			nats.PingInterval(pingInterval), nats.MaxPingsOutstanding(maxPingsOutstanding),
-			nats.ClosedHandler(func(nc *nats.Conn) { l.hubLost(url, nc.LastError()) }))
+			nats.Name(relayPrefix+string(l.cfg.Self)),
+			ignoreErrors,
+			nats.NoReconnect(),
+			nats.Timeout(dialTimeout),
+			nats.FlusherTimeout(writeTimeout),
+			nats.PingInterval(pingInterval),
+			nats.MaxPingsOutstanding(maxPingsOutstanding),
+			nats.ClosedHandler(func(nc *nats.Conn) { l.hubLost(url, nc.LastError()) }),
+		)
+
 		nc, err := nats.Connect(url, opts...)
-		if err == nil {
-			l.nc, l.readers, l.addr = nc, []*nats.Conn{nc}, relayScheme+strings.TrimPrefix(url, "nats://")
-			return nil
+		if err != nil {
+			errs[i] = fmt.Errorf("connect to the coordinator at %s: %w", url, dialError(err))
+			continue
 		}
-		errs[i] = fmt.Errorf("connect to the coordinator at %s: %w", url, dialError(err))
+
+		l.nc = nc
+		l.readers = []*nats.Conn{nc}
+		l.addr = relayScheme + strings.TrimPrefix(url, "nats://")
+		return nil
 	}
 	return joinErrors(errs)
 }
@@ -67,6 +77,7 @@ func (l *Links) hubLost(from string, cause error) {
 	l.mu.Lock()
 	closed := l.closed
 	l.mu.Unlock()
+
 	if !closed && l.cfg.OnHubLost != nil {
 		l.cfg.OnHubLost(fmt.Errorf("lost the connection to the coordinator at %s, through which the others reach this node: %v",
 			from, cause))
@@ -78,11 +89,20 @@ func (l *Links) hubLost(from string, cause error) {
 // names both nodes, so that no node can answer for another.
 func relayPermissions(id job.NodeID) *server.Permissions {
 	publish := []string{
-		handshakeSubject("*", "*", id), frameSubject("*", "*", "*", id), requestSubject("*", "*", "*", id), peerInboxPrefix("*", id) + ".>",
+		handshakeSubject("*", "*", id),
+		frameSubject("*", "*", "*", id),
+		requestSubject("*", "*", "*", id),
+		peerInboxPrefix("*", id) + ".>",
 	}
-	subscribe := []string{handshakeSubject("*", id, "*"), frameSubject("*", id, "*", "*"), requestSubject("*", id, "*", "*")}
+	subscribe := []string{
+		handshakeSubject("*", id, "*"),
+		frameSubject("*", id, "*", "*"),
+		requestSubject("*", id, "*", "*"),
+	}
 	return permissions(string(id), publish, subscribe)
 }
 
-// peerInboxPrefix begins the subjects on which node id receives from's answers.
-func peerInboxPrefix(id, from job.NodeID) string { return inboxPrefix(string(id) + "." + string(from)) }
+// peerInboxPrefix returns the prefix of the subjects on which node id receives the answers of node from.
+func peerInboxPrefix(id, from job.NodeID) string {
+	return inboxPrefix(string(id) + "." + string(from))
+}

@@ -38,27 +38,31 @@ func exchangeAll(t *testing.T, links []*Links, peers []Peer) {
 			return append([]byte(string(peers[i].ID)+" got "+string(from)+" "), p...), nil
 		})
 	}
+
 	meshes := form(t, links, peers, 1, nil)
 	noErrors(t, everyRank(len(links), func(r int) error {
 		meshes[r].Begin(1, 0)
 		big := slices.Repeat([]byte{byte(r)}, 3*frameData+17)
 		in, err := meshes[r].Exchange(testtool.Context(t), hop0, toOthers(len(links), r, big), others(len(links), r), anySize)
-		for _, i := range others(len(links), r) {
-			if err == nil && (len(in[i]) != len(big) || in[i][0] != byte(i)) {
-				err = errors.New("a message is not whole")
-			}
+		if err != nil {
+			return err
 		}
-		for i, p := range peers {
-			if err != nil || i == r {
-				continue
+
+		for _, i := range others(len(links), r) {
+			if len(in[i]) != len(big) || in[i][0] != byte(i) {
+				return errors.New("a message is not whole")
 			}
-			var got []byte
-			got, err = links[r].Request(testtool.Context(t), p, "echo", []byte("x"))
-			if want := string(p.ID) + " got " + string(peers[r].ID) + " x"; err == nil && string(got) != want {
+
+			got, err := links[r].Request(testtool.Context(t), peers[i], "echo", []byte("x"))
+			if err != nil {
+				return err
+			}
+			if want := string(peers[i].ID) + " got " + string(peers[r].ID) + " x"; string(got) != want {
 				t.Errorf("answer %q, want %q", got, want)
 			}
 		}
-		return err
+		return nil
+
 	}))
 }
 
@@ -69,7 +73,7 @@ func TestNodesTalkThroughCoordinators(t *testing.T) {
 	hubs := []string{serveTLS(t, a, true).Addr(), serveTLS(t, a, true).Addr()}
 	links := make([]*Links, 4)
 	peers := make([]Peer, 4)
-	for i, id := range []job.NodeID{"n1-a", "n2-b", "m:0-c"} { // a device of a machine m
+	for i, id := range []job.NodeID{"n1-a", "n2-b", "m:0-c"} { // The last node is a device of machine m.
 		links[i], peers[i] = openRelayed(t, id, a.Identity(t, "node/"+strings.TrimSuffix(id.Name(), ":0")), nil, hubs...)
 		if !strings.HasPrefix(peers[i].Addr, "hub://127.0.0.1:") {
 			t.Errorf("%s is at %s", id, peers[i].Addr)
@@ -86,6 +90,7 @@ func TestNodesTalkThroughACoordinatorOnLoopback(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(h.Close)
+
 	links := make([]*Links, 2)
 	peers := make([]Peer, 2)
 	for i, id := range []job.NodeID{"n1-a", "n2-b"} {
@@ -101,11 +106,13 @@ func TestNobodyImpersonatesANodeAtACoordinator(t *testing.T) {
 	h := serveTLS(t, a, false)
 	l, p := openRelayed(t, "n1-a", a.Identity(t, "node/n1"), nil, h.Addr())
 	n3 := a.Identity(t, "node/n3")
+
 	for _, name := range []string{"@n1-a", "@n3-x.>", "@~v", "@@n3-x", "@"} {
 		if _, err := rogue(t, n3, h.Addr(), name); err == nil {
 			t.Errorf("n3's certificate was let in as %q", name)
 		}
 	}
+
 	attacker, err := rogue(t, n3, h.Addr(), "@n3-e")
 	if err != nil {
 		t.Fatal(err)
@@ -119,6 +126,7 @@ func TestNobodyImpersonatesANodeAtACoordinator(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	forged := []string{
 		frameSubject(testJob, "n1-a", "0", "n2-b"), requestSubject(testJob, "n1-a", "hello", "n2-b"),
 		peerInboxPrefix("n1-a", "n2-b") + ".x",
@@ -128,6 +136,7 @@ func TestNobodyImpersonatesANodeAtACoordinator(t *testing.T) {
 	if err := attacker.FlushTimeout(5 * time.Second); err != nil {
 		t.Fatal(err)
 	}
+
 	before := h.Refused()
 	for _, subject := range forged {
 		if err := attacker.Publish(subject, []byte("lie")); err != nil {
@@ -140,7 +149,9 @@ func TestNobodyImpersonatesANodeAtACoordinator(t *testing.T) {
 	if got := h.Refused() - before; got != uint64(len(forged)) {
 		t.Errorf("%d of %d forged messages were refused", got, len(forged))
 	}
-	honest, _ := openRelayed(t, "n2-b", a.Identity(t, "node/n2"), nil, h.Addr()) // causes messages that the attacker must not receive
+
+	// An honest node and the coordinator send messages that the attacker must not receive.
+	honest, _ := openRelayed(t, "n2-b", a.Identity(t, "node/n2"), nil, h.Addr())
 	l.Handle("truth", func(job.NodeID, []byte) ([]byte, error) { return []byte("told"), nil })
 	if got, err := honest.Request(testtool.Context(t), p, "truth", nil); err != nil || string(got) != "told" {
 		t.Errorf("%q, %v", got, err)
@@ -158,7 +169,9 @@ func TestNobodyImpersonatesANodeAtACoordinator(t *testing.T) {
 		t.Fatal(err)
 	}
 	testtool.Until(t, "the answer is refused", func() bool { return l.auth.Refused() >= 1 })
-	if err := attacker.FlushTimeout(5 * time.Second); err != nil { // by now it has received all that it may
+
+	// After this flush, the attacker has received everything that the server has sent to it.
+	if err := attacker.FlushTimeout(5 * time.Second); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -188,12 +201,14 @@ func TestOnlyTheControlReportsADisconnect(t *testing.T) {
 			h, identity := tt.make(t)
 			disconnected := make(chan job.NodeID, 16)
 			h.HandleDisconnect(func(id job.NodeID) { disconnected <- id })
+
 			n1 := identity("node/n1")
 			l, _ := openRelayed(t, "n1-a", n1, nil, h.Addr())
 			_, other := openRelayed(t, "n2-b", identity("node/n2"), nil, h.Addr())
-			_, _ = l.Request(within(t, 5*time.Second), other, "nothing", nil) // connects
+			_, _ = l.Request(within(t, 5*time.Second), other, "nothing", nil) // This opens a link.
 			control := dialTLS(t, h, n1, "n1-a")
 			sendUntilAnswered(t, control, NodeHeartbeat{ID: "n1-a"})
+
 			l.Close()
 			control.Close()
 			if id := testtool.Receive(t, disconnected); id != "n1-a" {
@@ -224,12 +239,14 @@ func TestANodeLeavesARevokedCoordinator(t *testing.T) {
 	n1 := a.Identity(t, "node/n1")
 	onHubLost := make(chan error, 1)
 	l, _ := openRelayed(t, "n1-a", n1, func(err error) { onHubLost <- err }, h.Addr())
+
 	l.CloseRevoked()
 	select {
 	case err := <-onHubLost:
 		t.Errorf("it left a coordinator that was not revoked: %v", err)
 	default:
 	}
+
 	n1.AddRevoked([]string{"coordinator/c1"})
 	l.CloseRevoked()
 	testtool.Receive(t, onHubLost)
@@ -244,18 +261,24 @@ func TestASlowReaderIsNotCutOff(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(h.Close)
+
 	onHubLost := make(chan error, 1)
 	l, p := openRelayed(t, "n1-a", nil, func(err error) { onHubLost <- err }, slowProxy(t, h.Addr()))
 	got := make(chan int, 64)
-	l.Handle("take", func(_ job.NodeID, b []byte) ([]byte, error) { got <- len(b); return nil, nil })
+	l.Handle("take", func(_ job.NodeID, b []byte) ([]byte, error) {
+		got <- len(b)
+		return nil, nil
+	})
 	other, _ := openRelayed(t, "n2-b", nil, nil, h.Addr())
-	p.Addr = relayScheme + strings.TrimPrefix(h.Addr(), "nats://") // the sender does not use the slow proxy
+	p.Addr = relayScheme + strings.TrimPrefix(h.Addr(), "nats://") // The sender does not use the slow proxy.
+
 	const messages, size = 24, 1 << 20
 	for range messages {
 		if err := tell(testtool.Context(t), other, p, "take", make([]byte, size)); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	for range messages {
 		select {
 		case <-got:
@@ -267,15 +290,20 @@ func TestASlowReaderIsNotCutOff(t *testing.T) {
 	}
 }
 
-// slowProxy forwards to addr, and returns some megabytes per second.
+// slowProxy starts a proxy for addr, and returns its URL. Data from addr passes at a few megabytes per second.
 func slowProxy(t *testing.T, addr string) string {
 	t.Helper()
 	at, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var all sync.WaitGroup
-	t.Cleanup(func() { at.Close(); all.Wait() })
+	t.Cleanup(func() {
+		at.Close()
+		all.Wait()
+	})
+
 	all.Go(func() {
 		for {
 			in, err := at.Accept()
@@ -287,7 +315,11 @@ func slowProxy(t *testing.T, addr string) string {
 				in.Close()
 				return
 			}
-			all.Go(func() { io.Copy(out, in); out.Close() })
+
+			all.Go(func() {
+				io.Copy(out, in)
+				out.Close()
+			})
 			all.Go(func() {
 				defer in.Close()
 				for tick := time.Tick(10 * time.Millisecond); ; <-tick {
@@ -310,11 +342,13 @@ func TestACoordinatorThatAnswersIsFound(t *testing.T) {
 	nobody := dead.Addr()
 	dead.Close()
 	h := serveTLS(t, a, false)
+
 	for _, hubs := range [][]string{{nobody, h.Addr()}, {h.Addr(), nobody}} {
 		if _, p := openRelayed(t, "n1-a", n1, nil, hubs...); p.Addr != "hub://"+strings.TrimPrefix(h.Addr(), "nats://") {
 			t.Errorf("its address is %s", p.Addr)
 		}
 	}
+
 	_, err := Open(Config{Job: testJob, Self: "n1-a", Hubs: []string{nobody}, Identity: n1, Log: quiet})
 	if err == nil || !strings.Contains(err.Error(), nobody) || !strings.Contains(err.Error(), "refused") {
 		t.Errorf("nobody is there: %v", err)

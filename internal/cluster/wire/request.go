@@ -10,8 +10,8 @@ import (
 	"carillon/job"
 )
 
-// ErrNoHandler is returned by Request if the node does not handle the verb, or not yet.
-var ErrNoHandler = errors.New("the node has no handler for this request")
+// errNoHandler is returned by Request if the node does not handle the verb, or not yet.
+var errNoHandler = errors.New("the node has no handler for this request")
 
 // Request sends a request to a node's handler of verb and returns its answer. It uses a
 // connection of its own, which it opens when needed: the nodes need no common roster,
@@ -30,23 +30,26 @@ func (l *Links) roundTrip(ctx context.Context, to Peer, verb string, payload []b
 	if err != nil {
 		return nil, err
 	}
+
 	inbox := conn.nc.NewInbox()
 	sub, err := conn.nc.SubscribeSync(inbox)
 	if err != nil {
 		return nil, err
 	}
 	defer sub.Unsubscribe()
+
 	if err := conn.publish(ctx, requestSubject(l.cfg.Job, to.ID, verb, l.cfg.Self), inbox, payload); err != nil {
 		return nil, err
 	}
+
 	msg, err := sub.NextMsgWithContext(ctx)
 	switch {
 	case errors.Is(err, nats.ErrNoResponders):
-		return nil, ErrNoHandler
+		return nil, errNoHandler
 	case err != nil:
 		return nil, withCause(ctx, err)
 	}
-	return openReply(msg.Data)
+	return decodeReply(msg.Data)
 }
 
 // publish writes a message to the link. If ctx ends during the write, the peer does not
@@ -63,16 +66,18 @@ func (l *Links) requestLink(ctx context.Context, to Peer, verb string) (*link, e
 	if err := checkSubjectToken("verb", verb); err != nil {
 		return nil, err
 	}
+
 	l.mu.Lock()
 	conn := l.requestLinks[to]
 	closed := l.closed
 	l.mu.Unlock()
 	if closed {
-		return nil, ErrClosed
+		return nil, errClosed
 	}
 	if conn != nil && conn.alive() {
 		return conn, nil
 	}
+
 	conn, err := dialLink(ctx, l.cfg, to, writeTimeout)
 	if err != nil {
 		return nil, err
@@ -80,6 +85,8 @@ func (l *Links) requestLink(ctx context.Context, to Peer, verb string) (*link, e
 	return l.addRequestLink(conn)
 }
 
+// addRequestLink stores a new link and returns it. If the peer already has a live link, addRequestLink closes
+// the new one and returns the existing one.
 func (l *Links) addRequestLink(conn *link) (*link, error) {
 	l.mu.Lock()
 	old := l.requestLinks[conn.peer]
@@ -89,13 +96,14 @@ func (l *Links) addRequestLink(conn *link) (*link, error) {
 		l.requestLinks[conn.peer] = conn
 	}
 	l.mu.Unlock()
+
 	switch {
 	case keep:
 		conn.setOnBroken(func(error) { l.removeRequestLink(conn) })
 		return conn, nil
 	case closed:
 		conn.close()
-		return nil, ErrClosed
+		return nil, errClosed
 	}
 	conn.close()
 	return old, nil
@@ -116,6 +124,7 @@ func (l *Links) Handle(verb string, fn func(from job.NodeID, payload []byte) (re
 	if err := checkSubjectToken("verb", verb); err != nil {
 		panic(err)
 	}
+
 	l.mu.Lock()
 	handled := l.verbs[verb]
 	l.verbs[verb] = true
@@ -123,9 +132,11 @@ func (l *Links) Handle(verb string, fn func(from job.NodeID, payload []byte) (re
 	if handled {
 		panic(fmt.Errorf("verb %q is handled already", verb))
 	}
+
 	prefix := len(requestSubject(l.cfg.Job, l.cfg.Self, verb, ""))
-	l.handlers.answer(l.nc, requestSubject(l.cfg.Job, l.cfg.Self, verb, "*"), machineOf, func(m *nats.Msg) {
-		answer, err := fn(job.NodeID(m.Subject[prefix:]), m.Data)
-		l.auth.respond(m, m.Subject[prefix:]+".", wrapReply(answer, err))
+	l.handlers.answer(l.nc, requestSubject(l.cfg.Job, l.cfg.Self, verb, "*"), senderMachine, func(m *nats.Msg) {
+		from := m.Subject[prefix:]
+		answer, err := fn(job.NodeID(from), m.Data)
+		l.auth.respond(m, from+".", encodeReply(answer, err))
 	})
 }

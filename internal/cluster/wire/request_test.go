@@ -15,7 +15,7 @@ import (
 
 func TestRequest(t *testing.T) {
 	t.Parallel()
-	links, peers := group(t, 2)
+	links, peers := openNodes(t, 2)
 	links[1].Handle("double", func(from job.NodeID, p []byte) ([]byte, error) {
 		return append([]byte(from+":"), append(p, p...)...), nil
 	})
@@ -28,11 +28,12 @@ func TestRequest(t *testing.T) {
 		{"refuse", "", "request refuse from n1: step 7 is not here"},
 		{"large", string(make([]byte, 1<<20)), ""},
 		{"larger", "", "request it in pieces"},
-		{"unknown", "", ErrNoHandler.Error()},
+		{"unknown", "", errNoHandler.Error()},
 		{"two words", "", "expected a word"},
 	} {
 		got, err := links[0].Request(testtool.Context(t), peers[1], tt.verb, []byte("x"))
-		if string(got) != tt.want || (err == nil) != (tt.err == "") || err != nil && !strings.Contains(err.Error(), tt.err) {
+		wrongError := (err == nil) != (tt.err == "") || (err != nil && !strings.Contains(err.Error(), tt.err))
+		if string(got) != tt.want || wrongError {
 			t.Errorf("%s: got %.20q, %v; want %.20q, %q", tt.verb, got, err, tt.want, tt.err)
 		}
 	}
@@ -49,16 +50,18 @@ func tell(ctx context.Context, l *Links, to Peer, verb string, payload []byte) e
 
 func TestRequestReachesARestartedNode(t *testing.T) {
 	t.Parallel()
-	links, peers := group(t, 2)
+	links, peers := openNodes(t, 2)
 	echo := func(_ job.NodeID, p []byte) ([]byte, error) { return p, nil }
 	links[1].Handle("echo", echo)
 	if _, err := links[0].Request(testtool.Context(t), peers[1], "echo", nil); err != nil {
 		t.Fatal(err)
 	}
+
 	links[1].Close()
 	if _, err := links[0].Request(within(t, time.Second), peers[1], "echo", nil); err == nil {
 		t.Error("a closed node answers")
 	}
+
 	restarted := open(t, "n1b")
 	restarted.Handle("echo", echo)
 	if _, err := links[0].Request(testtool.Context(t), Peer{"n1b", restarted.Addr()}, "echo", nil); err != nil {
@@ -68,8 +71,9 @@ func TestRequestReachesARestartedNode(t *testing.T) {
 
 func TestManyRequestsAtOnce(t *testing.T) {
 	t.Parallel()
-	links, peers := group(t, 2)
+	links, peers := openNodes(t, 2)
 	links[1].Handle("echo", func(_ job.NodeID, p []byte) ([]byte, error) { return p, nil })
+
 	var wg sync.WaitGroup
 	for i := range 50 {
 		wg.Go(func() {
@@ -80,6 +84,7 @@ func TestManyRequestsAtOnce(t *testing.T) {
 		})
 	}
 	wg.Wait()
+
 	links[0].mu.Lock()
 	defer links[0].mu.Unlock()
 	if n := len(links[0].requestLinks); n != 1 {

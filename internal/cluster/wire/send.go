@@ -10,16 +10,20 @@ import (
 )
 
 const (
+	// A window is the number of unacknowledged bytes that a channel may have sent to one rank.
 	minWindow = 1 << 20
 	maxWindow = 8 << 20
+
 	// ackEvery is how many bytes a receiver takes between two acknowledgements. At the
 	// end of an exchange fewer than that are unacknowledged, so the next exchange starts
 	// with at least three quarters of minWindow.
 	ackEvery = minWindow / 4
+
 	// minRelayedWindow replaces minWindow for a member that is reached through a coordinator.
 	// All its channels share one queue there, in which pings would time out on a slow link.
 	// A smaller window would never be acknowledged.
 	minRelayedWindow = ackEvery
+
 	// maxQueued is the most that can be waiting from one rank: one window of this node's
 	// step and one of the next, because a peer can be one step ahead, but not two. A
 	// window can be exceeded by less than a frame. The rest is for small frames, which take
@@ -37,13 +41,13 @@ func window(bytesPerSecond float64, rtt time.Duration, floor uint64) uint64 {
 // sendState tracks what this node has sent to one rank.
 type sendState struct {
 	sequence uint64        // the next frame's sequence number
-	rtt      time.Duration // of the first handshake
+	rtt      time.Duration // round-trip time of the handshake on channel 0
 	window   uint64        // bytes
 	floor    uint64        // the smallest window
 	sent     uint64        // bytes of data sent in this op
 	acked    uint64        // sent bytes that the receiver has acknowledged
-	untimed  uint64        // the first bytes of this op, which do not count for the link's speed
-	since    time.Time     // when the byte after those was sent
+	untimed  uint64        // number of bytes at the start of this op that do not count for the link's speed
+	since    time.Time     // when the first timed byte was sent
 }
 
 // newSendState returns the state of a link on which nothing was sent.
@@ -101,10 +105,11 @@ func (c *channel) push(ctx context.Context, hop allreduce.Hop, out [][]byte) (al
 		progress = false
 		all = true
 		for i := 1; i < len(out); i++ {
-			r := (c.mesh.rank + i) % len(out) // ranks start with different receivers
+			r := (c.mesh.rank + i) % len(out) // Each rank starts with a different receiver.
 			if out[r] == nil || c.cursor[r] == pieceCount(len(out[r])) {
 				continue
 			}
+
 			t, ok := c.reserve(r, hop, out[r])
 			if !ok {
 				all = false
@@ -125,19 +130,30 @@ func (c *channel) push(ctx context.Context, hop allreduce.Hop, out [][]byte) (al
 func (c *channel) reserve(r int, hop allreduce.Hop, message []byte) (trailer, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	s := &c.out[r]
 	if !s.reserve(len(pieceAt(message, c.cursor[r]))) {
 		return trailer{}, false
 	}
+
 	t := c.trailer(hop)
-	t.piece, t.pieces, t.sequence = uint32(c.cursor[r]), uint32(pieceCount(len(message))), s.sequence
+	t.piece = uint32(c.cursor[r])
+	t.pieces = uint32(pieceCount(len(message)))
+	t.sequence = s.sequence
 	s.sequence++
 	return t, true
 }
 
 // trailer returns the trailer of a message of one piece. c.mu is held.
 func (c *channel) trailer(hop allreduce.Hop) trailer {
-	return trailer{job: c.mesh.links.jobHash, roster: c.mesh.number, op: c.op, hop: hop, pieces: 1, source: uint16(c.mesh.rank)}
+	return trailer{
+		job:    c.mesh.links.jobHash,
+		roster: c.mesh.number,
+		op:     c.op,
+		hop:    hop,
+		pieces: 1,
+		source: uint16(c.mesh.rank),
+	}
 }
 
 // send writes a frame to rank r's connection. If the write blocks, it ends with ctx or
@@ -146,12 +162,14 @@ func (c *channel) send(ctx context.Context, r int, t trailer, data []byte) error
 	c.buf = t.appendTo(append(c.buf[:0], data...))
 	c.sending.Store(c.conns[r])
 	defer c.sending.Store(nil)
+
 	if c.ended.Load() {
 		return c.reason()
 	}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
+
 	if err := c.conns[r].nc.Publish(c.conns[r].frames, c.buf); err != nil {
 		return &allreduce.PeerError{Rank: r, ID: c.mesh.ID(r), Err: withCause(ctx, fmt.Errorf("send: %w", err))}
 	}

@@ -29,7 +29,8 @@ func TestWaitingForAMemberDoesNotShrinkTheWindow(t *testing.T) {
 		const rtt = 80 * time.Millisecond
 		c := newChannel(&Mesh{peers: make([]Peer, 2)}, 0, []*link{nil, {rtt: rtt}})
 
-		roundTrip(t, &c.out[1], time.Minute) // the exponents wait until the member has computed its lanes
+		// The exchange of exponents waits until the member has computed its lanes.
+		roundTrip(t, &c.out[1], time.Minute)
 
 		if err := c.start(allreduce.Hop{Phase: allreduce.PhaseReduce}, make([][]byte, 2), nil, 0); err != nil {
 			t.Fatal(err)

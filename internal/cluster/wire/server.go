@@ -17,18 +17,22 @@ const (
 	// maxPayload is the size of the largest message: an answer of 1 MiB, with room to
 	// spare.
 	maxPayload = 2 << 20
-	// maxPending is how much the server keeps for a slow reader before it disconnects
-	// it. The windows of the Mesh keep frames far below.
+
+	// maxPending is how many bytes the server buffers for a slow reader before it disconnects
+	// the reader. The windows of the Mesh keep frames far below this limit.
 	maxPending = 256 << 20
+
 	// writeTimeout is how long a write may block because the other process does not
 	// read, on both sides of a connection.
 	writeTimeout = 2 * time.Second
+
 	// frameWriteTimeout replaces writeTimeout for the sender of frames. A window may be larger
 	// than the socket's buffer, which takes long to drain on a slow link. The exchange's
 	// context ends a write to a member that has stopped.
 	frameWriteTimeout = time.Minute
-	// startTimeout is how long this process's own server may take to start and to accept it. Only a very busy
-	// machine needs more than a moment.
+
+	// startTimeout is how long this process's own server may take to start, and to accept the process's own
+	// connections. Only a very busy machine needs more than a moment.
 	startTimeout = 30 * time.Second
 )
 
@@ -43,10 +47,12 @@ func startServer(addr string, auth *authenticator, log *slog.Logger, adjust func
 	if adjust != nil {
 		adjust(opts)
 	}
+
 	srv, err := server.NewServer(opts)
 	if err != nil {
 		return nil, fmt.Errorf("configure nats server on %s: %w", addr, err)
 	}
+
 	l := &serverLog{log: log, refusals: auth.refusals}
 	auth.srv.Store(srv)
 	srv.SetLoggerV2(l, false, false, false)
@@ -72,9 +78,15 @@ func serverOptions(addr string, encrypted bool) (*server.Options, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen address %q: port %q is not a number from 0 to 65535", addr, portText)
 	}
+
 	opts := &server.Options{
-		Host: host, Port: int(port), NoSigs: true, NoSystemAccount: true,
-		MaxPayload: maxPayload, MaxPending: maxPending, WriteDeadline: writeTimeout,
+		Host:            host,
+		Port:            int(port),
+		NoSigs:          true,
+		NoSystemAccount: true,
+		MaxPayload:      maxPayload,
+		MaxPending:      maxPending,
+		WriteDeadline:   writeTimeout,
 	}
 	if port == 0 {
 		opts.Port = server.RANDOM_PORT
@@ -90,7 +102,7 @@ func isLoopback(host string) bool {
 func connections(srv *server.Server) []*server.ConnInfo {
 	all, err := srv.Connz(&server.ConnzOptions{Username: true, Limit: maxConnections})
 	if err != nil {
-		return nil // the server is being stopped
+		return nil // The server is being stopped.
 	}
 	return all.Conns
 }
@@ -129,8 +141,7 @@ func (l *serverLog) Fatalf(format string, v ...any) {
 	l.lastFatal = fmt.Errorf(format, v...)
 }
 
-// Errorf passes a message on, unless others of its kind come all the time. Those about
-// permissions are refusals.
+// Errorf logs the message as a warning, at a limited rate. A permission violation also counts as a refusal.
 func (l *serverLog) Errorf(format string, v ...any) {
 	switch text := fmt.Sprintf(format, v...); {
 	case strings.Contains(text, " Violation "):
@@ -142,8 +153,10 @@ func (l *serverLog) Errorf(format string, v ...any) {
 	}
 }
 
-// Warnf passes a message on.
-func (l *serverLog) Warnf(format string, v ...any) { l.log.Debug("nats: " + fmt.Sprintf(format, v...)) }
+// Warnf logs the message at debug level.
+func (l *serverLog) Warnf(format string, v ...any) {
+	l.log.Debug("nats: " + fmt.Sprintf(format, v...))
+}
 
 // Noticef drops the server's banner and its messages about clients.
 func (l *serverLog) Noticef(string, ...any) {}

@@ -8,7 +8,7 @@ import (
 	"carillon/train/roster"
 )
 
-// TrainLinks lets Links be train.Links.
+// TrainLinks adapts Links to the interface train.Links.
 type TrainLinks struct{ *Links }
 
 var _ train.Links = TrainLinks{}
@@ -19,9 +19,10 @@ func (l TrainLinks) Form(ctx context.Context, r roster.Roster, onBroken func(job
 	for i, m := range r.Members {
 		peers[i] = Peer{ID: m.ID, Addr: m.Addr}
 	}
+
 	m, err := l.Links.Form(ctx, r.Number, peers, onBroken)
 	if err != nil {
-		return nil, err // not m: a nil *Mesh in the interface is not nil
+		return nil, err // Returning m would put a nil *Mesh into a non-nil interface.
 	}
 	return m, nil
 }

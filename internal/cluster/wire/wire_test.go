@@ -46,8 +46,8 @@ func open(t testing.TB, id job.NodeID) *Links {
 	return l
 }
 
-// group opens n nodes, n0 to n(n-1).
-func group(t testing.TB, n int) ([]*Links, []Peer) {
+// openNodes opens n nodes, n0 to n(n-1).
+func openNodes(t testing.TB, n int) ([]*Links, []Peer) {
 	t.Helper()
 	links := make([]*Links, n)
 	peers := make([]Peer, n)
@@ -147,6 +147,7 @@ func runChild(id job.NodeID) {
 	}
 	l.Handle("echo", func(_ job.NodeID, payload []byte) ([]byte, error) { return payload, nil })
 	fmt.Println(l.Addr())
+
 	in := bufio.NewScanner(os.Stdin)
 	var peers []Peer
 	for in.Scan() && in.Text() != "form" {
@@ -159,6 +160,7 @@ func runChild(id job.NodeID) {
 		os.Exit(1)
 	}
 	fmt.Println("formed")
+
 	for err == nil {
 		m.Begin(1, 0)
 		_, err = m.Exchange(context.Background(), hop0, toOthers(m.Size(), m.Rank(), []byte("child")), others(m.Size(), m.Rank()), anySize)
@@ -182,6 +184,7 @@ func startChild(t testing.TB, id job.NodeID) (c child, form func([]Peer)) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -190,6 +193,7 @@ func startChild(t testing.TB, id job.NodeID) (c child, form func([]Peer)) {
 		cmd.Process.Kill()
 		cmd.Wait()
 	})
+
 	lines := bufio.NewScanner(stdout)
 	lines.Scan()
 	return child{Peer{id, lines.Text()}, cmd}, func(peers []Peer) {

@@ -15,8 +15,8 @@ const (
 	replyNotLeader = 2 // the leader's address, "" if it is not known
 )
 
-// RemoteError is an error that another process's handler returned.
-type RemoteError struct{ Err error } // Err has the text and the code of that error
+// RemoteError is an error that another process's handler returned. Err has that error's text and code.
+type RemoteError struct{ Err error }
 
 // Error returns the handler's text.
 func (e *RemoteError) Error() string { return e.Err.Error() }
@@ -32,7 +32,9 @@ func IsRemote(err error) bool {
 
 // NotLeaderError is returned by a coordinator's handler if only the leader may answer.
 // Control.Request then asks the leader.
-type NotLeaderError struct{ Addr string } // Addr is the leader's hub; "" if it is not known
+type NotLeaderError struct {
+	Addr string // the address of the leader's hub, or "" if it is not known
+}
 
 // Error names the leader, if it is known.
 func (e *NotLeaderError) Error() string {
@@ -42,11 +44,12 @@ func (e *NotLeaderError) Error() string {
 	return "this coordinator is not the leader; the leader is " + e.Addr
 }
 
-// wrapReply encodes a handler's answer or error as a message.
-func wrapReply(answer []byte, err error) []byte {
+// encodeReply encodes a handler's answer or error as a message.
+func encodeReply(answer []byte, err error) []byte {
 	if err == nil && len(answer)+1 > maxPayload {
 		err = fmt.Errorf("the answer has %d bytes, but a message holds at most %d; request it in pieces", len(answer), maxPayload-1)
 	}
+
 	var notLeader *NotLeaderError
 	kind := byte(replyOK)
 	switch {
@@ -54,17 +57,20 @@ func wrapReply(answer []byte, err error) []byte {
 		kind = replyNotLeader
 		answer = []byte(notLeader.Addr)
 	case err != nil:
-		kind, answer = replyError, fmt.Appendf(nil, "%s:%v", errcode.Of(err), err)
+		kind = replyError
+		answer = fmt.Appendf(nil, "%s:%v", errcode.Of(err), err)
 	}
 	return append([]byte{kind}, answer...)
 }
 
-// openReply decodes a message of wrapReply.
-func openReply(msg []byte) ([]byte, error) {
+// decodeReply decodes a message that encodeReply has encoded.
+func decodeReply(msg []byte) ([]byte, error) {
 	if len(msg) == 0 {
 		return nil, errors.New("the reply is empty")
 	}
-	switch kind, rest := msg[0], msg[1:]; kind {
+
+	rest := msg[1:]
+	switch kind := msg[0]; kind {
 	case replyOK:
 		return rest, nil
 	case replyError:

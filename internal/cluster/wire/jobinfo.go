@@ -1,0 +1,57 @@
+package wire
+
+import (
+	"encoding/json"
+	"fmt"
+
+	"carillon/job"
+	"carillon/job/recipe"
+)
+
+// JobInfo describes a job, both in a submission and to the nodes. Fields are set as they become known:
+// a node compiles the model from Spec while the data is still being tokenized. Nodes get DataHash
+// only when the leader has checked the job's checkpoints.
+type JobInfo struct {
+	ID         job.ID          `json:"id"`
+	Submission string          `json:"submission,omitempty"` // set by the leader; a resumed job has a new submission, and new nodes
+	Spec       json.RawMessage `json:"spec,omitempty"`       // job.Spec
+	Identity   string          `json:"identity,omitempty"`
+	DataHash   string          `json:"data_hash,omitempty"`
+	Steps      uint64          `json:"steps,omitempty"` // the job's total steps
+	Store      string          `json:"store,omitempty"` // address of the object store
+	Model      string          `json:"model,omitempty"` // hash of the base model in the store; "": use the directory that Spec names
+	BaseHash   string          `json:"base_hash,omitempty"`
+	Generation uint64          `json:"generation,omitempty"`
+
+	// These fields are set in replies to a node.
+	Fingerprint string `json:"fingerprint,omitempty"` // the fingerprint of the job's backend, once it is known
+	LeftOut     []int  `json:"left_out,omitempty"`    // the node's devices that must not be used
+
+	// These fields are for the coordinators, which do not pass them on to the nodes.
+	Params     json.RawMessage `json:"params,omitempty"` // []checkpoint.Param: the trainable parameters in flat order
+	Drills     []job.Drill     `json:"drills,omitempty"`
+	Scheduling job.Scheduling  `json:"scheduling,omitzero"`
+}
+
+// DecodeSpec returns the job's spec. A leader has accepted the spec, so a failure to decode it means that the
+// versions differ, and the error wraps job.ErrOtherVersion.
+func (i JobInfo) DecodeSpec() (job.Spec, error) {
+	spec, err := recipe.DecodeSpec(i.Spec)
+	if err != nil {
+		return spec, fmt.Errorf("%w (%v)", job.ErrOtherVersion, err)
+	}
+	return spec, nil
+}
+
+// CheckVersion returns job.ErrOtherVersion if this program cannot train a job that a leader has accepted. It returns nil
+// until the job's hashes are known.
+func (i JobInfo) CheckVersion() error {
+	if !job.IsSHA256(i.BaseHash) || !job.IsSHA256(i.DataHash) {
+		return nil
+	}
+	spec, err := i.DecodeSpec()
+	if err != nil {
+		return err
+	}
+	return recipe.CheckVersion(spec, i.Identity, i.BaseHash, i.DataHash)
+}
