@@ -1,15 +1,11 @@
 // Package bundle writes what the hosts and the users of a permanent cluster need, in one directory for each.
 //
-// # How
-//
 // Init creates this directory on the operator's machine, and Add extends it:
 //
 //	ca/           the certificate authority, and the cluster's settings; it is never copied
 //	hosts/HOST/   the program, systemd units, secrets, and the script that installs them
 //	users/NAME/   a certificate, and the coordinators' addresses
 //	admins/NAME/  the same for an administrator
-//
-// # Failure
 //
 // Names and addresses are checked before anything is written. A bundle is replaced atomically, and Add can write any bundle again.
 package bundle
@@ -37,12 +33,12 @@ type Members struct {
 
 // Settings are the same for all hosts of a cluster.
 type Settings struct {
-	Store          string `json:"store"`           // a bucket's address, or the absolute path of a group's folder
+	Store          string `json:"store"`           // a bucket's address, or the absolute path of a shared directory
 	CoordinatorEnv string `json:"coordinator_env"` // lines of NAME=VALUE, as in systemd's EnvironmentFile
 	NodeEnv        string `json:"node_env"`
 }
 
-// cluster is what Add must know of the earlier calls. It is stored in clusterFile.
+// cluster is the state that Init and Add keep in clusterFile, for later calls of Add.
 type cluster struct {
 	Settings
 	Coordinators []string `json:"coordinators"`
@@ -69,8 +65,9 @@ func Init(dir string, settings Settings, members Members, program string) ([]str
 	return c.write(dir, members, program)
 }
 
-// Add is Init for further members of the cluster in dir. A member that has a bundle gets a new one, with new secrets. The set of
-// coordinators cannot change, because every bundle has their addresses.
+// Add writes the bundles of further members of the cluster in dir, and returns their directories. A member that
+// has a bundle gets a new one, with new secrets. The set of coordinators cannot change, because every bundle has
+// their addresses.
 func Add(dir string, members Members, program string) ([]string, error) {
 	path := filepath.Join(dir, clusterFile)
 	text, err := os.ReadFile(path)
@@ -93,7 +90,7 @@ func Add(dir string, members Members, program string) ([]string, error) {
 	return c.write(dir, members, program)
 }
 
-// write stores the cluster, and writes the bundles of some members.
+// write stores the cluster, and writes the bundles of the given members.
 func (c cluster) write(dir string, members Members, program string) (bundles []string, err error) {
 	authority, err := pki.OpenAuthority(filepath.Join(dir, CADir))
 	if err != nil {
@@ -119,7 +116,10 @@ func (c cluster) write(dir string, members Members, program string) (bundles []s
 
 	for _, person := range members.people() {
 		bundle := filepath.Join(dir, string(person.Role)+"s", person.Name)
-		if err := replacePrivateDir(bundle, func(tmp string) error { return c.writeUser(tmp, authority, person) }); err != nil {
+		err := replacePrivateDir(bundle, func(tmp string) error {
+			return c.writeUser(tmp, authority, person)
+		})
+		if err != nil {
 			return nil, fmt.Errorf("write %s: %w", bundle, err)
 		}
 		bundles = append(bundles, bundle)
@@ -127,7 +127,7 @@ func (c cluster) write(dir string, members Members, program string) (bundles []s
 	return bundles, nil
 }
 
-// replacePrivateDir is durable.ReplaceDir for a directory that only its owner can read.
+// replacePrivateDir atomically replaces a directory with one that fill writes, and that only its owner can read.
 func replacePrivateDir(path string, fill func(tmp string) error) error {
 	return durable.ReplaceDir(path, func(tmp string) error {
 		if err := os.Chmod(tmp, 0o700); err != nil {
@@ -137,7 +137,7 @@ func replacePrivateDir(path string, fill func(tmp string) error) error {
 	})
 }
 
-// union returns the hosts of some lists, sorted, and each once.
+// union returns the hosts of all lists, sorted and without duplicates.
 func union(lists ...[]string) []string {
 	all := slices.Concat(lists...)
 	slices.Sort(all)

@@ -151,7 +151,8 @@ func TestSystemdAcceptsTheUnits(t *testing.T) {
 	for _, store := range []string{bucket, "/mnt/store"} {
 		initCluster(t, store)
 		for _, unit := range []string{"carillon-coordinator.service", "carillon-node.service"} {
-			text := strings.ReplaceAll(read(t, "hosts/c1/"+unit), "/usr/local/bin/carillon", program) // verify wants it to exist
+			// systemd-analyze requires the program to exist.
+			text := strings.ReplaceAll(read(t, "hosts/c1/"+unit), "/usr/local/bin/carillon", program)
 			if err := os.WriteFile(unit, []byte(text), 0o644); err != nil {
 				t.Fatal(err)
 			}

@@ -16,7 +16,7 @@ import (
 // Hosts and stores become part of units and of a script that root runs, so they must not need quotes.
 var (
 	hostPattern   = regexp.MustCompile(`^[A-Za-z0-9][\w.-]*$`)
-	folderPattern = regexp.MustCompile(`^(/[\w.@+=-]+)+/?$`)
+	dirPattern    = regexp.MustCompile(`^(/[\w.@+=-]+)+/?$`)
 	bucketPattern = regexp.MustCompile(`^[\w.@+=/:?&%\[\]-]+$`)
 )
 
@@ -27,7 +27,9 @@ func (c cluster) check(members Members, program string) error {
 	}
 
 	coordinators := strings.Join(c.Coordinators, ",")
-	if n := len(c.Coordinators); n%2 == 0 || n > 5 || len(union(c.Coordinators)) < n {
+	n := len(c.Coordinators)
+	hasDuplicates := len(union(c.Coordinators)) < n
+	if n%2 == 0 || n > 5 || hasDuplicates {
 		return fmt.Errorf("coordinators %q: expected 1, 3 or 5 different hosts", coordinators)
 	}
 	for _, host := range members.Coordinators {
@@ -63,7 +65,7 @@ func (c cluster) check(members Members, program string) error {
 
 func checkStore(address string) error {
 	if open.IsLocal(address) {
-		if !folderPattern.MatchString(address) {
+		if !dirPattern.MatchString(address) {
 			return fmt.Errorf("store %q: expected a bucket, or an absolute path of letters, digits and / _ . @ + = -", address)
 		}
 		return nil

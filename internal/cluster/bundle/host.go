@@ -29,7 +29,7 @@ type hostValues struct {
 	Roles  []pki.Role
 	Join   string
 	Store  string
-	Folder string // the store, if it is a folder
+	Folder string // the store's path, if the store is a directory
 }
 
 // machineName returns a host's name in the cluster: gpu1 for gpu1.example.com, and 10-0-0-1 for 10.0.0.1.
@@ -44,7 +44,12 @@ func machineName(host string) string {
 
 // writeHost writes the secrets, the environment and the unit for each role of a host, and the script that installs them.
 func (c cluster) writeHost(dir string, authority *pki.Authority, host string) error {
-	values := hostValues{Host: host, Name: machineName(host), Join: strings.Join(c.Coordinators, ","), Store: c.Store}
+	values := hostValues{
+		Host:  host,
+		Name:  machineName(host),
+		Join:  strings.Join(c.Coordinators, ","),
+		Store: c.Store,
+	}
 	if open.IsLocal(c.Store) {
 		values.Folder = c.Store
 	}
@@ -88,10 +93,11 @@ func (c cluster) writeToken(dir string, authority *pki.Authority) error {
 	return durable.WriteFile(filepath.Join(dir, "token"), []byte(token+"\n"), 0o600)
 }
 
-// render writes the template of a name to the file of that name in dir.
+// render executes the named template, and writes the result to the file of the same name in dir.
 func (v hostValues) render(dir, name string, mode os.FileMode) error {
-	escape := strings.NewReplacer("%", "%%").Replace // in a unit, % begins a specifier
-	t, err := template.New(name).Funcs(template.FuncMap{"escape": escape}).ParseFS(templates, "templates/"+name, "templates/common")
+	// In a systemd unit, % begins a specifier.
+	funcs := template.FuncMap{"escape": strings.NewReplacer("%", "%%").Replace}
+	t, err := template.New(name).Funcs(funcs).ParseFS(templates, "templates/"+name, "templates/common")
 	if err != nil {
 		return err
 	}
