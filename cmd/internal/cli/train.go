@@ -125,7 +125,7 @@ func (f trainFlags) watchSpotNotices(cmd *cobra.Command, env carillon.Env) (cont
 
 	ctx, leave := context.WithCancelCause(cmd.Context())
 	cmd.SetContext(ctx)
-	go spot.Watch(ctx, cloud, func(n spot.Notice) {
+	go spot.Monitor(ctx, cloud, func(n spot.Notice) {
 		if n.Leave {
 			leave(errors.New(n.String()))
 		} else {

@@ -15,11 +15,11 @@ func runsOnAWS(firmware func(name string) string) bool {
 	return firmware("sys_vendor") == "Amazon EC2" || strings.Contains(firmware("product_version"), "amazon")
 }
 
-// watchAWS polls the instance metadata service for a spot interruption, a scale-in and a rebalance
+// monitorAWS polls the instance metadata service for a spot interruption, a scale-in and a rebalance
 // recommendation. AWS_EC2_METADATA_SERVICE_ENDPOINT replaces the service's address.
 // (AWS, EC2 User Guide: "Spot Instance interruption notices", "EC2 instance rebalance
 // recommendations".)
-func watchAWS(ctx context.Context, notify func(Notice)) {
+func monitorAWS(ctx context.Context, notify func(Notice)) {
 	client := imds.New(imds.Options{})
 	poll(ctx, pollInterval, func() {
 		var action struct {
@@ -29,9 +29,11 @@ func watchAWS(ctx context.Context, notify func(Notice)) {
 		if json.Unmarshal(readAWS(ctx, client, "spot/instance-action"), &action) == nil {
 			notify(Notice{Cloud: AWS, Event: "spot interruption (" + action.Action + ")", At: action.Time, Leave: true})
 		}
+
 		if string(readAWS(ctx, client, "autoscaling/target-lifecycle-state")) == "Terminated" {
 			notify(Notice{Cloud: AWS, Event: "the autoscaling group removes this machine", Leave: true})
 		}
+
 		if json.Valid(readAWS(ctx, client, "events/recommendations/rebalance")) {
 			notify(Notice{Cloud: AWS, Event: "rebalance recommendation: an interruption is likely"})
 		}
@@ -42,9 +44,9 @@ func watchAWS(ctx context.Context, notify func(Notice)) {
 func readAWS(ctx context.Context, client *imds.Client, path string) []byte {
 	out, err := client.GetMetadata(ctx, &imds.GetMetadataInput{Path: path})
 	if err != nil {
-		return nil // 404: no notice; other errors: the next poll tries again
+		return nil // Status 404 means that there is no notice. After other errors, the next poll tries again.
 	}
 	defer out.Content.Close()
-	text, _ := io.ReadAll(out.Content) // a truncated text is no notice
+	text, _ := io.ReadAll(out.Content) // A truncated text is not recognized as a notice.
 	return text
 }

@@ -33,30 +33,40 @@ func runsOnAzure(firmware func(name string) string) bool {
 	return firmware("chassis_asset_tag") == "7783-7084-3265-9085-8269-3286-77"
 }
 
-// watchAzure polls the events of this machine. A preemption is announced 30 seconds ahead.
-func watchAzure(ctx context.Context, notify func(Notice)) {
-	watchAzureAt(ctx, azureEndpoint, notify)
+// monitorAzure polls the events of this machine. A preemption is announced 30 seconds ahead.
+func monitorAzure(ctx context.Context, notify func(Notice)) {
+	monitorAzureAt(ctx, azureEndpoint, notify)
 }
 
-func watchAzureAt(ctx context.Context, endpoint string, notify func(Notice)) {
-	client := &http.Client{Timeout: azureTimeout, Transport: &http.Transport{}} // no proxy: the service refuses proxies
+func monitorAzureAt(ctx context.Context, endpoint string, notify func(Notice)) {
+	// The empty Transport ignores the proxy settings, because the service refuses proxies.
+	client := &http.Client{Timeout: azureTimeout, Transport: &http.Transport{}}
 	name := ""
+
 	poll(ctx, azurePollInterval, func() {
 		if name == "" {
 			body, err := readAzure(ctx, client, endpoint+"/metadata/instance/compute/name?api-version=2021-02-01&format=text")
 			name = strings.TrimSpace(string(body))
-			if err != nil || name == "" {
+			if err != nil {
 				return
 			}
 		}
-		body, err := readAzure(ctx, client, endpoint+"/metadata/scheduledevents?api-version=2020-07-01")
-		var answer azureEvents
-		if err != nil || json.Unmarshal(body, &answer) != nil {
+		if name == "" {
 			return
 		}
+
+		body, err := readAzure(ctx, client, endpoint+"/metadata/scheduledevents?api-version=2020-07-01")
+		if err != nil {
+			return
+		}
+		var answer azureEvents
+		if err := json.Unmarshal(body, &answer); err != nil {
+			return
+		}
+
 		for _, e := range answer.Events {
 			if slices.Contains(e.Resources, name) {
-				at, _ := time.Parse(time.RFC1123, e.NotBefore) // zero: already started
+				at, _ := time.Parse(time.RFC1123, e.NotBefore) // The time is zero if the event has already started.
 				notify(Notice{Cloud: Azure, Event: strings.ToLower(e.EventType), At: at, Leave: e.EventType != "Freeze"})
 			}
 		}
@@ -69,11 +79,13 @@ func readAzure(ctx context.Context, client *http.Client, url string) ([]byte, er
 		return nil, err
 	}
 	req.Header.Set("Metadata", "true")
+
 	resp, err := client.Do(req)
 	if err != nil {
 		return nil, err
 	}
 	defer resp.Body.Close()
+
 	if resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("%s: %s", url, resp.Status)
 	}

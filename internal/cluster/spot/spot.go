@@ -1,18 +1,11 @@
-// Package spot watches for a cloud's notice that it will interrupt this spot machine.
-//
-// # How
+// Package spot reports a cloud's notice that it will interrupt this spot machine, so that the caller can save
+// and leave in time.
 //
 // Each cloud has a metadata service that every machine can reach. AWS's is polled every two
 // seconds, Azure's every second; Google's answers when something changes.
 //
-// # Failure
-//
-// If a service does not answer, Watch tries again forever. Notices are best effort on every
-// cloud: nothing must depend on one.
-//
-// # Who decides
-//
-// The caller of Watch decides what to do with a notice, usually to save and leave in time.
+// If a service does not answer, Monitor tries again forever. Notices are best effort on every
+// cloud, so nothing must depend on one.
 package spot
 
 import (
@@ -30,7 +23,7 @@ type Cloud string
 
 // The clouds, as a flag names them.
 const (
-	None   Cloud = "off" // not a supported cloud, or do not watch
+	None   Cloud = "off" // not a supported cloud, or notices are turned off
 	AWS    Cloud = "aws"
 	Google Cloud = "gcp"
 	Azure  Cloud = "azure"
@@ -42,24 +35,25 @@ var clouds = []struct {
 	cloud Cloud
 	// runs reports whether a machine runs in the cloud, judging by its firmware's DMI strings.
 	runs func(firmware func(name string) string) bool
-	// watch calls notify for each notice, until ctx ends. Notices may repeat.
-	watch func(ctx context.Context, notify func(Notice))
+	// monitor calls notify for each notice, until ctx ends. Notices may repeat.
+	monitor func(ctx context.Context, notify func(Notice))
 }{
-	{AWS, runsOnAWS, watchAWS},
-	{Google, runsOnGoogle, watchGoogle},
-	{Azure, runsOnAzure, watchAzure},
+	{cloud: AWS, runs: runsOnAWS, monitor: monitorAWS},
+	{cloud: Google, runs: runsOnGoogle, monitor: monitorGoogle},
+	{cloud: Azure, runs: runsOnAzure, monitor: monitorAzure},
 }
 
-// ParseCloud parses a flag's value; for "auto" it calls Detect.
+// ParseCloud parses a flag's value. For "auto" it detects the cloud from the machine's firmware.
 func ParseCloud(text string) (Cloud, error) {
 	for _, c := range clouds {
 		if text == string(c.cloud) {
 			return c.cloud, nil
 		}
 	}
+
 	switch text {
 	case "auto":
-		return Detect(), nil
+		return detect(), nil
 	case string(None):
 		return None, nil
 	}
@@ -78,8 +72,8 @@ func Names() string {
 // Notice is a cloud's announcement about this machine.
 type Notice struct {
 	Cloud Cloud
-	Event string    // the cloud's name for it
-	At    time.Time // when it happens; zero if unknown
+	Event string    // the cloud's name for the event
+	At    time.Time // when the event happens; zero if unknown
 	Leave bool      // the machine will stop; otherwise it is at risk or will pause
 }
 
@@ -92,8 +86,8 @@ func (n Notice) String() string {
 	return text
 }
 
-// Watch calls notify once for each different notice, until ctx ends. Calls do not overlap.
-func Watch(ctx context.Context, c Cloud, notify func(Notice)) {
+// Monitor calls notify once for each different notice, until ctx ends. Calls do not overlap.
+func Monitor(ctx context.Context, c Cloud, notify func(Notice)) {
 	var mu sync.Mutex
 	seen := map[Notice]bool{}
 	once := func(n Notice) {
@@ -104,21 +98,23 @@ func Watch(ctx context.Context, c Cloud, notify func(Notice)) {
 			notify(n)
 		}
 	}
+
 	for _, known := range clouds {
 		if known.cloud == c {
-			known.watch(ctx, once)
+			known.monitor(ctx, once)
 		}
 	}
 }
 
-// Detect returns the cloud that the machine's firmware names. It uses no network.
-func Detect() Cloud { return detectFrom("/sys/class/dmi/id") }
+// detect returns the cloud that the machine's firmware names. It uses no network.
+func detect() Cloud { return detectFrom("/sys/class/dmi/id") }
 
 func detectFrom(dir string) Cloud {
 	firmware := func(name string) string {
-		b, _ := os.ReadFile(filepath.Join(dir, name)) // "" if it is missing or not readable
+		b, _ := os.ReadFile(filepath.Join(dir, name)) // A missing or unreadable file counts as empty.
 		return strings.TrimSpace(string(b))
 	}
+
 	for _, c := range clouds {
 		if c.runs(firmware) {
 			return c.cloud
@@ -135,6 +131,7 @@ const pollInterval = 2 * time.Second
 func poll(ctx context.Context, interval time.Duration, request func()) {
 	t := time.NewTicker(interval)
 	defer t.Stop()
+
 	for ctx.Err() == nil {
 		request()
 		select {

@@ -17,14 +17,22 @@ import (
 )
 
 // first returns the first notice that matches.
-func first(t *testing.T, watch func(ctx context.Context, notify func(Notice)), matches func(Notice) bool) Notice {
+func first(t *testing.T, monitor func(ctx context.Context, notify func(Notice)), matches func(Notice) bool) Notice {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
+
 	got := make(chan Notice, 16)
 	done := make(chan struct{})
-	go func() { defer close(done); watch(ctx, func(n Notice) { got <- n }) }()
-	defer func() { cancel(); <-done }()
+	go func() {
+		defer close(done)
+		monitor(ctx, func(n Notice) { got <- n })
+	}()
+	defer func() {
+		cancel()
+		<-done
+	}()
+
 	for {
 		select {
 		case n := <-got:
@@ -49,6 +57,7 @@ func TestAWS(t *testing.T) {
 	}
 	host, port, _ := net.SplitHostPort(l.Addr().String())
 	l.Close()
+
 	cmd := testtool.Command(t, program, "spot", "--action", "terminate", "--hostname", host, "--port", port, "--mock-delay-sec", "1",
 		"--imdsv2", "--time", "2026-11-27T12:00:00Z")
 	cmd.Stdout = os.Stderr
@@ -56,17 +65,21 @@ func TestAWS(t *testing.T) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
+	t.Cleanup(func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+	})
 	t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", "http://"+net.JoinHostPort(host, port))
-	watch := func(ctx context.Context, notify func(Notice)) { Watch(ctx, AWS, notify) }
-	n := first(t, watch, leave)
+
+	monitor := func(ctx context.Context, notify func(Notice)) { Monitor(ctx, AWS, notify) }
+	n := first(t, monitor, leave)
 	if n.Event != "spot interruption (terminate)" || !n.At.Equal(time.Date(2026, 11, 27, 12, 0, 0, 0, time.UTC)) {
 		t.Errorf("%+v", n)
 	}
 	if got := n.String(); got != "aws: spot interruption (terminate) at 12:00:00 UTC" {
 		t.Errorf("%q", got)
 	}
-	if n := first(t, watch, warning); !strings.Contains(n.Event, "rebalance") {
+	if n := first(t, monitor, warning); !strings.Contains(n.Event, "rebalance") {
 		t.Errorf("%+v", n)
 	}
 }
@@ -86,7 +99,8 @@ func TestAWSScaleIn(t *testing.T) {
 	}))
 	defer server.Close()
 	t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", server.URL)
-	n := first(t, watchAWS, leave)
+
+	n := first(t, monitorAWS, leave)
 	if asked.Load() < 2 {
 		t.Errorf("a machine that is in service got the notice %v", n)
 	}
@@ -97,7 +111,6 @@ func TestAWSScaleIn(t *testing.T) {
 func googleServer(t *testing.T) (changes chan string) {
 	changes = make(chan string, 1)
 	ended := make(chan struct{})
-	var waits atomic.Int32
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case r.Header.Get("Metadata-Flavor") != "Google":
@@ -115,11 +128,11 @@ func googleServer(t *testing.T) (changes chan string) {
 			fmt.Fprint(w, "FALSE")
 			return
 		}
+
 		if r.FormValue("last_etag") == "" {
 			w.WriteHeader(http.StatusBadRequest)
 			return
 		}
-		waits.Add(1)
 		select {
 		case v := <-changes:
 			w.Header().Set("ETag", "2")
@@ -127,6 +140,7 @@ func googleServer(t *testing.T) (changes chan string) {
 		case <-ended:
 		}
 	}))
+
 	t.Cleanup(server.Close)
 	t.Cleanup(func() { close(ended) })
 	t.Setenv("GCE_METADATA_HOST", strings.TrimPrefix(server.URL, "http://"))
@@ -136,7 +150,7 @@ func googleServer(t *testing.T) (changes chan string) {
 func TestGoogle(t *testing.T) {
 	changes := googleServer(t)
 	changes <- "TRUE"
-	n := first(t, func(ctx context.Context, notify func(Notice)) { Watch(ctx, Google, notify) }, leave)
+	n := first(t, func(ctx context.Context, notify func(Notice)) { Monitor(ctx, Google, notify) }, leave)
 	if n.Event != "preempted" || n.Cloud != Google {
 		t.Errorf("%+v", n)
 	}
@@ -161,11 +175,12 @@ func TestAzure(t *testing.T) {
 		}
 	}))
 	t.Cleanup(server.Close)
-	watch := func(ctx context.Context, notify func(Notice)) { watchAzureAt(ctx, server.URL, notify) }
-	if n := first(t, watch, leave); n.Event != "preempt" || n.At.Second() != 58 || n.At.Minute() != 27 {
+
+	monitor := func(ctx context.Context, notify func(Notice)) { monitorAzureAt(ctx, server.URL, notify) }
+	if n := first(t, monitor, leave); n.Event != "preempt" || n.At.Second() != 58 || n.At.Minute() != 27 {
 		t.Errorf("%+v", n)
 	}
-	if n := first(t, watch, warning); n.Event != "freeze" {
+	if n := first(t, monitor, warning); n.Event != "freeze" {
 		t.Errorf("%+v", n)
 	}
 }
@@ -190,8 +205,9 @@ func TestWatchReportsANoticeOnce(t *testing.T) {
 	}))
 	t.Cleanup(server.Close)
 	t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", server.URL)
+
 	notices := 0
-	Watch(ctx, AWS, func(Notice) { notices++ })
+	Monitor(ctx, AWS, func(Notice) { notices++ })
 	if notices != 1 || requests.Load() < 3 {
 		t.Errorf("%d notices after %d requests, want one after at least 3", notices, requests.Load())
 	}
