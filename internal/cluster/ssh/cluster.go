@@ -22,27 +22,27 @@ import (
 type Config struct {
 	Hosts         []Host
 	Runner        Runner
-	Program       string   // file of this program
-	OtherPrograms []string // files of the same version for other platforms
+	Program       string   // path of this program
+	OtherPrograms []string // paths of the same version's programs for other platforms
 	Job           job.ID   // part of the remote directory's name
 	Store         string
 	AllowPrograms bool     // the nodes run the job's grader programs
 	Devices       string   // as in carillon node --devices, for hosts without slots
 	Port          int      // the coordinators' hub port; raft uses the next port, nodes the ports after that
 	Env           []string // names of environment variables to pass on, such as the credentials of the store
-	LogDir        string   // on this machine
+	LogDir        string   // local directory for the logs of the remote processes
 	Note          func(string)
 }
 
 // Cluster is a running cluster.
 type Cluster struct {
 	cfg          Config
-	localDir     string   // on this machine: the certificates and the token
-	remoteDir    string   // on each host, in its $TMPDIR
-	programs     []string // the path on each host
+	localDir     string   // local directory with the certificates and the token
+	remoteDir    string   // name of the cluster's directory in each host's $TMPDIR
+	programs     []string // the program's path on each host
 	coordinators []Host
 	processes    []*subprocess.Process
-	hostOf       map[*subprocess.Process]int
+	hostOf       map[*subprocess.Process]int // index in cfg.Hosts
 }
 
 const (
@@ -59,23 +59,28 @@ func Start(ctx context.Context, cfg Config) (*Cluster, error) {
 			return nil, err
 		}
 	}
+
 	c := &Cluster{cfg: cfg, coordinators: cfg.Hosts[:1], hostOf: map[*subprocess.Process]int{}}
 	if len(cfg.Hosts) >= 3 {
 		c.coordinators = cfg.Hosts[:3]
 	}
 	c.remoteDir = fmt.Sprintf("carillon-%s-%d", cfg.Job, time.Now().UnixNano())
-	err := c.makeCertificates()
-	if err == nil {
-		err = c.install(ctx)
-	}
-	if err == nil {
-		err = c.startAll()
-	}
-	if err != nil {
+
+	if err := c.setUp(ctx); err != nil {
 		c.Stop()
 		return nil, err
 	}
 	return c, nil
+}
+
+func (c *Cluster) setUp(ctx context.Context) error {
+	if err := c.makeCertificates(); err != nil {
+		return err
+	}
+	if err := c.install(ctx); err != nil {
+		return err
+	}
+	return c.startAll()
 }
 
 // makeCertificates creates the cluster's authority, the certificates of coordinators and user,
@@ -91,19 +96,24 @@ func (c *Cluster) makeCertificates() (err error) {
 	if err != nil {
 		return err
 	}
+
 	for i := range c.coordinators {
-		if err := a.Issue(pki.Name{Role: pki.Coordinator, Name: coordinatorName(i)}, certLifetime, c.path(coordinatorName(i))); err != nil {
+		name := coordinatorName(i)
+		if err := a.Issue(pki.Name{Role: pki.Coordinator, Name: name}, certLifetime, c.path(name)); err != nil {
 			return err
 		}
 	}
 	if err := a.Issue(pki.Name{Role: pki.Admin, Name: "launch"}, certLifetime, c.path("user")); err != nil {
 		return err
 	}
+
 	token, err := a.IssueToken(c.addresses(), certLifetime, len(c.cfg.Hosts))
 	if err != nil {
 		return err
 	}
-	if err := os.RemoveAll(c.path("ca")); err != nil { // nothing more is signed
+
+	// Nothing more is signed, so the CA's key is no longer needed.
+	if err := os.RemoveAll(c.path("ca")); err != nil {
 		return err
 	}
 	return durable.WriteFile(c.path("token"), []byte(token), 0o600)
@@ -136,10 +146,12 @@ func (c *Cluster) Identity() (*pki.Identity, error) { return pki.Load(pki.FilesI
 func (c *Cluster) install(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, installTimeout, fmt.Errorf("not reached within %v", installTimeout))
 	defer cancel()
+
 	programs, err := readPrograms(c.cfg.Program, c.cfg.OtherPrograms)
 	if err != nil {
 		return err
 	}
+
 	c.programs = make([]string, len(c.cfg.Hosts))
 	errs := make([]error, len(c.cfg.Hosts))
 	var all sync.WaitGroup
@@ -154,10 +166,17 @@ func (c *Cluster) install(ctx context.Context) error {
 func (c *Cluster) startAll() error {
 	for i, h := range c.coordinators {
 		args := []string{
-			"coordinator", "--name", coordinatorName(i), "--advertise", h.Addr(), "--listen", c.listen(h, 0),
+			"coordinator",
+			"--name", coordinatorName(i),
+			"--advertise", h.Addr(),
+			"--listen", c.listen(h, 0),
 			"--coordinators", c.Coordinators(),
-			"--dir", ownDir, "--store", c.cfg.Store, "--tls", ownDir + "/secrets", "--until-stdin-ends",
+			"--dir", ownDir,
+			"--store", c.cfg.Store,
+			"--tls", ownDir + "/secrets",
+			"--until-stdin-ends",
 		}
+
 		var secrets []string
 		for _, file := range []string{pki.CAFile, pki.CertFile, pki.KeyFile, pki.IssuerFile, pki.IssuerKeyFile, pki.TokenKeyFile} {
 			secrets = append(secrets, c.path(coordinatorName(i), file))
@@ -166,15 +185,23 @@ func (c *Cluster) startAll() error {
 			return err
 		}
 	}
+
 	for i, h := range c.cfg.Hosts {
 		devices, err := c.cfg.devicesOf(h)
 		if err != nil {
 			return err
 		}
+
 		name := fmt.Sprintf("n%d", i+1)
 		args := []string{
-			"node", "--name", name, "--advertise", h.Addr(), "--listen", c.listen(h, 2), "--token-file", ownDir + "/secrets/token",
-			"--dir", ownDir, "--devices", devices, "--until-stdin-ends",
+			"node",
+			"--name", name,
+			"--advertise", h.Addr(),
+			"--listen", c.listen(h, 2),
+			"--token-file", ownDir + "/secrets/token",
+			"--dir", ownDir,
+			"--devices", devices,
+			"--until-stdin-ends",
 		}
 		if c.cfg.AllowPrograms {
 			args = append(args, "--allow-grader-programs")
@@ -192,6 +219,7 @@ func (c Config) devicesOf(h Host) (string, error) {
 	if h.Slots == 0 {
 		return c.Devices, nil
 	}
+
 	switch kind, list, _ := strings.Cut(c.Devices, ":"); kind {
 	case "cuda":
 		if list != "" {
@@ -201,6 +229,7 @@ func (c Config) devicesOf(h Host) (string, error) {
 			}
 			return "cuda:" + strings.Join(given[:h.Slots], ","), nil
 		}
+
 		numbers := make([]string, h.Slots)
 		for i := range numbers {
 			numbers[i] = strconv.Itoa(i)
@@ -239,7 +268,9 @@ func (c *Cluster) Watch(ctx context.Context) error {
 			}
 		}()
 	}
-	for lost := 0; ; {
+
+	lost := 0
+	for {
 		select {
 		case p := <-ended:
 			err := fmt.Errorf("%s has ended: %w (log: %s)", p.Name, p.ExitError(), filepath.Join(c.cfg.LogDir, p.Name+".log"))
@@ -247,7 +278,8 @@ func (c *Cluster) Watch(ctx context.Context) error {
 			if isCoordinator(p) {
 				lost++
 			}
-			if 2*(len(c.coordinators)-lost) <= len(c.coordinators) {
+			hasMajority := 2*(len(c.coordinators)-lost) > len(c.coordinators)
+			if !hasMajority {
 				return err
 			}
 		case <-ctx.Done():
@@ -258,9 +290,11 @@ func (c *Cluster) Watch(ctx context.Context) error {
 
 // Stop ends all processes and removes the cluster's files from the hosts.
 func (c *Cluster) Stop() {
-	os.RemoveAll(c.localDir) // first, because Slurm may kill this process while it waits
+	// The local secrets are removed first, because Slurm may kill this process while it waits.
+	os.RemoveAll(c.localDir)
 
-	c.stop(func(p *subprocess.Process) bool { return !isCoordinator(p) }) // before the coordinators, which release them
+	// The nodes stop first, because they need the coordinators to release them.
+	c.stop(func(p *subprocess.Process) bool { return !isCoordinator(p) })
 	c.stop(isCoordinator)
 	c.removeLeftovers()
 }

@@ -1,8 +1,6 @@
 // Package ssh starts a cluster for one job on machines that the user can reach over
 // ssh or with srun, and removes it afterwards.
 //
-// # How
-//
 // The program copies itself to each machine (once for each version), creates a certificate
 // authority for this cluster, and starts a node on each machine and coordinators on the
 // first three (on the first, if there are fewer than three). The caller then submits the job.
@@ -14,8 +12,4 @@
 // The error for a machine that cannot be reached has its name and what ssh says. A node
 // that ends is reported, and the others continue. When this process ends, even by SIGKILL,
 // so does everything that it started. The job is in the store; --resume continues it.
-//
-// # Who decides
-//
-// The coordinators, as in any other cluster.
 package ssh

@@ -13,16 +13,20 @@ import (
 
 // Host is one line of a host file.
 type Host struct {
-	Name    string // as for ssh: host, user@host, or an alias from ssh's configuration
+	Name    string // ssh's destination: host, user@host, or an alias from ssh's configuration
 	Slots   int    // number of GPUs, or of node processes on the CPU; 0: as --devices says
-	Address string // at which the other hosts reach it; "": its name
+	Address string // address at which the other hosts reach this one; "": its name
 }
 
 // Addr returns the host's Address, or else its name without a user.
-func (h Host) Addr() string { return cmp.Or(h.Address, h.Name[strings.LastIndexByte(h.Name, '@')+1:]) }
+func (h Host) Addr() string {
+	withoutUser := h.Name[strings.LastIndexByte(h.Name, '@')+1:]
+	return cmp.Or(h.Address, withoutUser)
+}
 
 // ReadHosts reads a host file in the form of DeepSpeed and MPI: one host per line, with an
-// optional slots=N or :N after it. # starts a comment. A path with commas that is no file lists the hosts itself.
+// optional slots=N or :N after it. # starts a comment. If path has commas and cannot be opened, it is read as
+// a comma-separated list of hosts.
 func ReadHosts(path string) ([]Host, error) {
 	f, err := os.Open(path)
 	if err != nil && strings.Contains(path, ",") {
@@ -36,6 +40,7 @@ func ReadHosts(path string) ([]Host, error) {
 		return nil, fmt.Errorf("%w; expected a host file, or hosts with commas, as in \"gpu1,gpu2\" or \"gpu1,\"", err)
 	}
 	defer f.Close()
+
 	hosts, err := parseHosts(f)
 	if err != nil {
 		return nil, fmt.Errorf("%s:%w", path, err)
@@ -51,6 +56,7 @@ func parseHosts(r io.Reader) (hosts []Host, err error) {
 		if line = strings.TrimSpace(line); line == "" {
 			continue
 		}
+
 		h, err := parseHost(line)
 		if err != nil {
 			return nil, fmt.Errorf("%d: %w", n, err)
@@ -61,6 +67,7 @@ func parseHosts(r io.Reader) (hosts []Host, err error) {
 		seen[h.Name] = n
 		hosts = append(hosts, h)
 	}
+
 	if err := lines.Err(); err != nil {
 		return nil, fmt.Errorf("%d: %w", len(hosts)+1, err)
 	}
@@ -74,24 +81,32 @@ func parseHost(line string) (h Host, err error) {
 	fields := strings.Fields(line)
 	h.Name = fields[0]
 	slots := ""
-	if name, n, ok := strings.Cut(h.Name, ":"); ok && net.ParseIP(h.Name) == nil { // MPICH
+
+	// MPICH writes the slots as host:N.
+	if name, n, ok := strings.Cut(h.Name, ":"); ok && net.ParseIP(h.Name) == nil {
 		h.Name = name
 		slots = n
 	}
+
 	for _, field := range fields[1:] {
 		key, value, ok := strings.Cut(field, "=")
-		if !ok || key != "slots" && key != "max_slots" && key != "max-slots" {
+		isKnown := key == "slots" || key == "max_slots" || key == "max-slots"
+		if !ok || !isKnown {
 			return h, fmt.Errorf("%q: expected slots=N after a host", field)
 		}
 		if key == "slots" {
 			slots = value
 		}
 	}
+
 	if slots != "" {
-		if h.Slots, err = strconv.Atoi(slots); err != nil || h.Slots < 1 || h.Slots > 64 {
+		h.Slots, err = strconv.Atoi(slots)
+		valid := err == nil && h.Slots >= 1 && h.Slots <= 64
+		if !valid {
 			return h, fmt.Errorf("slots %q of host %s: expected a number from 1 to 64", slots, h.Name)
 		}
 	}
+
 	if h.Name == "" || strings.HasPrefix(h.Name, "-") || strings.ContainsAny(h.Name, "'\"\\;&|<>$`") {
 		return h, fmt.Errorf("%q is not a host name", h.Name)
 	}

@@ -9,14 +9,14 @@ import (
 	"sync"
 )
 
-// ownDir begins an argument that is a path in the process's own directory. Only the host knows where that is.
+// ownDir stands for a process's own directory at the start of an argument. The host's shell expands it.
 const ownDir = "$dir"
 
 // processScript runs the command in "$@", and removes its directory afterwards. Nothing else can remove it reliably: Slurm starts
 // no new step in a job that is ending, and a broken ssh connection may not come back.
 //
-// The shell outlives signals, which the program receives too. It reads the secrets and the environment from its standard input,
-// so that they are on no command line; read and printf are built into it.
+// The shell survives signals, which the program receives too. The script reads the secrets and the environment
+// from its standard input, so that they appear on no command line: read and printf are shell builtins.
 const processScript = `trap : HUP INT TERM PIPE
 umask=$(umask)
 umask 077
@@ -36,7 +36,7 @@ func (c *Cluster) directories(i int) string {
 	return fmt.Sprintf(`top="${TMPDIR:-/tmp}"/%s; host="$top/%d"`, shellQuote(c.remoteDir), i+1)
 }
 
-// start starts the program on host i. It copies the files in secrets to the folder "secrets" in ownDir.
+// start starts the program on host i. It copies the files in secrets to the directory "secrets" in ownDir.
 func (c *Cluster) start(i int, name string, args []string, secrets ...string) error {
 	input, err := c.scriptInput(secrets)
 	if err != nil {
@@ -52,7 +52,7 @@ func (c *Cluster) start(i int, name string, args []string, secrets ...string) er
 		}
 	}
 	script := fmt.Sprintf(`%s; dir="$host/%s"; set -- %s; %s`, c.directories(i), args[0], strings.Join(words, " "), processScript)
-	script = strings.ReplaceAll(script, "\n", "; ") // a login shell such as csh refuses a quoted newline
+	script = strings.ReplaceAll(script, "\n", "; ") // A login shell such as csh refuses a quoted newline.
 
 	p, err := startScript(c.cfg.Runner, c.cfg.Hosts[i], name, script, filepath.Join(c.cfg.LogDir, name+".log"))
 	if err != nil {
@@ -105,7 +105,10 @@ func (c *Cluster) removeLeftovers() {
 	var all sync.WaitGroup
 	for i := range failed {
 		script := c.directories(i) + `; [ -h "$top" ] || { [ -O "$top" ] && rm -rf "$host" && rmdir "$top"; }`
-		all.Go(func() { _, _ = runScript(ctx, c.cfg.Runner, c.cfg.Hosts[i], script, nil) }) // the host may be gone
+		all.Go(func() {
+			// An error is ignored, because the host may be gone.
+			_, _ = runScript(ctx, c.cfg.Runner, c.cfg.Hosts[i], script, nil)
+		})
 	}
 	all.Wait()
 }

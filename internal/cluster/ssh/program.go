@@ -24,12 +24,13 @@ type program struct {
 // programs are executables of one version for different platforms.
 type programs []program
 
-// readPrograms reads this process's executable and further ones, which are preferred to it.
+// readPrograms reads this process's executable and the other ones. The others come first, so choose prefers them.
 func readPrograms(own string, others []string) (programs, error) {
 	self, err := readProgram(own)
 	if err != nil {
 		return nil, err
 	}
+
 	var all programs
 	for _, file := range others {
 		p, err := readProgram(file)
@@ -49,21 +50,30 @@ func readProgram(file string) (p program, err error) {
 	if err != nil {
 		return p, fmt.Errorf("program: %w", err)
 	}
+
 	settings := map[string]string{}
 	for _, s := range info.Settings {
 		settings[s.Key] = s.Value
 	}
-	p = program{file: file, platform: settings["GOOS"] + "/" + settings["GOARCH"], version: info.Main.Path + " " + info.Main.Version}
+
+	p = program{
+		file:     file,
+		platform: settings["GOOS"] + "/" + settings["GOARCH"],
+		version:  info.Main.Path + " " + info.Main.Version,
+	}
 	p.sha256, err = download.HashFile(file, sha256.New())
 	return p, err
 }
 
-// goNames maps the lowercase words of uname to Go's.
+// goNames turns the lowercased output of `uname -sm` into GOOS/GOARCH.
 var goNames = strings.NewReplacer("x86_64", "amd64", "aarch64", "arm64", " ", "/")
 
-// choose returns the program for a host, given the last line of its `uname -sm`.
+// choose returns the program for a host, given the output of `uname -sm` there.
 func (all programs) choose(h Host, uname string) (program, error) {
-	platform := goNames.Replace(strings.ToLower(uname[strings.LastIndexByte(uname, '\n')+1:])) // a login script may print, too
+	// A login script may have printed other lines first.
+	lastLine := uname[strings.LastIndexByte(uname, '\n')+1:]
+	platform := goNames.Replace(strings.ToLower(lastLine))
+
 	var have []string
 	for _, p := range all {
 		if p.platform == platform {
@@ -77,10 +87,11 @@ func (all programs) choose(h Host, uname string) (program, error) {
 // ErrNoProgram is in the chain of the error for a host of another platform.
 var ErrNoProgram = errors.New("there is no program for it")
 
-// remotePath returns where a host keeps the program, for a shell.
+// remotePath returns where a host keeps the program. A shell must expand the path.
 func (p program) remotePath() string { return "$HOME/.cache/carillon/bin/carillon-" + p.sha256[:16] }
 
-// installProgram copies the program for its platform to a host, unless the host has it. It returns its remotePath.
+// installProgram copies the program for a host's platform to that host, unless it is there already. It returns
+// the program's remotePath.
 func (c Config) installProgram(ctx context.Context, h Host, all programs) (string, error) {
 	uname, err := runScript(ctx, c.Runner, h, "uname -sm", nil)
 	if err != nil {
@@ -90,16 +101,22 @@ func (c Config) installProgram(ctx context.Context, h Host, all programs) (strin
 	if err != nil {
 		return "", err
 	}
+
 	have, err := runScript(ctx, c.Runner, h, fmt.Sprintf(`sha256sum "%s" 2>/dev/null | cut -d' ' -f1`, p.remotePath()), nil)
-	if err != nil || have == p.sha256 {
-		return p.remotePath(), err
+	if err != nil {
+		return "", err
 	}
+	if have == p.sha256 {
+		return p.remotePath(), nil
+	}
+
 	c.Note("copying the program to " + h.Name)
 	f, err := os.Open(p.file)
 	if err != nil {
 		return "", err
 	}
 	defer f.Close()
+
 	script := fmt.Sprintf(
 		`set -e; mkdir -p "$(dirname "%[1]s")"; t="%[1]s.$$"; cat > "$t"; chmod 755 "$t"; mv "$t" "%[1]s"; "%[1]s" --version`,
 		p.remotePath())

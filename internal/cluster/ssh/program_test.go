@@ -14,6 +14,7 @@ func TestEachHostGetsTheProgramForItsPlatform(t *testing.T) {
 			t.Errorf("%q gets %q, %v; want %s", uname, p.file, err, want)
 		}
 	}
+
 	const want = "host g1 is linux/arm64, and there is no program for it, only for darwin/arm64"
 	if _, err := all[2:].choose(Host{Name: "g1"}, "Linux aarch64"); err == nil || err.Error() != want {
 		t.Errorf("error %v, want %s", err, want)

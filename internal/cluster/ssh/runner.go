@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 
 	"carillon/internal/subprocess"
@@ -24,8 +25,8 @@ type SSH struct{ Program []string } // ssh and its options
 
 // Command implements Runner. In batch mode, ssh fails instead of asking for a password.
 func (s SSH) Command(h Host, script string) []string {
-	return append(append([]string{}, s.Program...), "-o", "BatchMode=yes", "-o", "ConnectTimeout=10", "-T", h.Name,
-		"sh -c "+shellQuote(script))
+	options := []string{"-o", "BatchMode=yes", "-o", "ConnectTimeout=10", "-T"}
+	return slices.Concat(s.Program, options, []string{h.Name, "sh -c " + shellQuote(script)})
 }
 
 // Srun runs commands inside a Slurm allocation.
@@ -33,8 +34,8 @@ type Srun struct{ Program []string } // srun and its options
 
 // Command implements Runner. Each command is a Slurm step that may overlap others.
 func (s Srun) Command(h Host, script string) []string {
-	return append(append([]string{}, s.Program...), "--nodes=1", "--ntasks=1", "--overlap", "--kill-on-bad-exit=0", "--nodelist="+h.Name,
-		"sh", "-c", script)
+	options := []string{"--nodes=1", "--ntasks=1", "--overlap", "--kill-on-bad-exit=0", "--nodelist=" + h.Name}
+	return slices.Concat(s.Program, options, []string{"sh", "-c", script})
 }
 
 // shellQuote quotes a string for the shell.
@@ -45,6 +46,7 @@ func runScript(ctx context.Context, c Runner, h Host, script string, stdin io.Re
 	command := c.Command(h, script)
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Stdin = stdin
+
 	out, err := cmd.Output()
 	var exit *exec.ExitError
 	if errors.As(err, &exit) {

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// ErrNoSlurm is SlurmHosts' error outside an allocation.
+// ErrNoSlurm is returned by SlurmHosts outside an allocation.
 var ErrNoSlurm = errors.New("there is no host file, and this is not a Slurm allocation (SLURM_JOB_NODELIST is not set)")
 
 // InAllocation reports whether this process runs in a Slurm allocation.
@@ -69,7 +69,8 @@ func expandHostlist(list string) (hosts []string, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if hosts = append(hosts, expanded...); len(hosts) > maxHosts {
+		hosts = append(hosts, expanded...)
+		if len(hosts) > maxHosts {
 			return nil, fmt.Errorf("more than %d hosts", maxHosts)
 		}
 	}
@@ -94,6 +95,7 @@ func splitHostlist(list string) (items []string) {
 	return append(items, list[start:])
 }
 
+// expandItem expands the brackets in one item of a host list.
 func expandItem(item string) ([]string, error) {
 	before, rest, ok := strings.Cut(item, "[")
 	if !ok {
@@ -102,10 +104,12 @@ func expandItem(item string) ([]string, error) {
 		}
 		return []string{item}, nil
 	}
+
 	inside, after, ok := strings.Cut(rest, "]")
 	if !ok {
 		return nil, fmt.Errorf("%q: a bracket is not closed", item)
 	}
+
 	suffixes := []string{""}
 	if after != "" {
 		var err error
@@ -113,6 +117,7 @@ func expandItem(item string) ([]string, error) {
 			return nil, err
 		}
 	}
+
 	var hosts []string
 	for r := range strings.SplitSeq(inside, ",") {
 		numbers, err := expandRange(r)
@@ -137,12 +142,16 @@ func expandRange(r string) (numbers []string, err error) {
 	if !ok {
 		to = from
 	}
-	a, errA := strconv.ParseUint(from, 10, 32)
-	b, errB := strconv.ParseUint(to, 10, 32)
-	if errA != nil || errB != nil || b < a || b-a >= maxHosts {
+
+	first, firstErr := strconv.ParseUint(from, 10, 32)
+	last, lastErr := strconv.ParseUint(to, 10, 32)
+	areNumbers := firstErr == nil && lastErr == nil
+	if !areNumbers || last < first || last-first >= maxHosts {
 		return nil, fmt.Errorf("%q is not a range of numbers", r)
 	}
-	for n := a; n <= b; n++ {
+
+	for n := first; n <= last; n++ {
+
 		numbers = append(numbers, fmt.Sprintf("%0*d", len(from), n))
 	}
 	return numbers, nil

@@ -32,6 +32,7 @@ func TestHostFiles(t *testing.T) {
 		if err := os.WriteFile(path, []byte(tt.text), 0o644); err != nil {
 			t.Fatal(err)
 		}
+
 		hosts, err := ReadHosts(path)
 		switch {
 		case tt.want == "" && (err != nil || !slices.Equal(hosts, tt.hosts)):
@@ -40,6 +41,7 @@ func TestHostFiles(t *testing.T) {
 			t.Errorf("%q: %v; want %s:… %q", tt.text, err, path, tt.want)
 		}
 	}
+
 	if got := (Host{Name: "alice@a"}).Addr(); got != "a" {
 		t.Errorf("alice@a has the address %q, want a", got)
 	}
@@ -68,10 +70,12 @@ func TestAllocations(t *testing.T) {
 			t.Errorf("%s: %q, %v; want %q", list, got, err, want)
 		}
 	}
+
 	t.Setenv("SLURM_JOB_NODELIST", "")
 	if _, err := SlurmHosts(t.Context()); err == nil || !strings.Contains(err.Error(), "no host file") {
 		t.Errorf("outside an allocation: %v", err)
 	}
+
 	t.Setenv("SLURM_RESTART_COUNT", "2")
 	if !Requeued() {
 		t.Error("Requeued is false on the third start")
