@@ -1,8 +1,6 @@
 // Package agent offers a machine to a cluster: it runs one node process with all of its GPUs or
 // TPU chips, or any number on its cores, for one job after another.
 //
-// # How
-//
 // The agent opens and tests its devices, and sends heartbeats without a job to the coordinators. The replies name its
 // job; the agent starts a child process for each device, and tells them to leave when it gets another
 // job. The children use the machine's certificate.
@@ -13,11 +11,11 @@
 // say how often that has happened, and why. The children end with the agent, even if that is
 // killed. Without coordinators the agent waits.
 //
-// # Who decides
+// # Leaving
 //
-// The coordinators. SIGTERM, a cloud's notice and carillon cluster nodes drain all do the same: every child
-// is told to leave, the other nodes take over its lanes after a step, and the agent ends when
-// all children have. If all machines leave, their nodes save the last finished step instead.
+// SIGTERM, a cloud's notice and "carillon cluster nodes drain" all have the same effect: every child is told to
+// leave, the other nodes take over its lanes after a step, and the agent ends when all children have ended. If
+// all machines leave, their nodes save the last finished step instead.
 package agent
 
 import (
@@ -38,19 +36,20 @@ import (
 	"carillon/cluster/pki"
 	"carillon/internal/cluster/spot"
 	"carillon/internal/cluster/wire"
+	"carillon/internal/diskcache"
 	"carillon/internal/durable"
 	"carillon/internal/version"
 	"carillon/job"
 	"carillon/model/backend"
 )
 
-// Config configures an Agent.
+// Config configures an agent.
 type Config struct {
 	Name         string    // the machine's name
-	Coordinators []string  // URLs; empty: those in Token
+	Coordinators []string  // the coordinators' URLs; empty: the addresses in Token
 	Token        string    // join token, if there is no certificate yet
 	TLS          pki.Files // files of a certificate that the user renews; empty: the agent's own in Dir
-	Dir          string    // for certificate, shards and base models
+	Dir          string    // directory for the certificate, shards and base models
 	CacheSize    int64     // bytes of shards and base models that Dir keeps between jobs
 	Listen       string    // host:port of the first device; the others use the next ports. "": see Run
 	Advertise    string    // host at which other nodes reach this machine; "": detected
@@ -60,14 +59,14 @@ type Config struct {
 	Backend      backend.Options // Name is taken from Devices
 	Command      []string        // this program: executable and arguments before the subcommand
 	Cloud        spot.Cloud
-	Output       io.Writer // the children's output, line by line
+	Output       io.Writer // receives the children's output, line by line
 	Log          *slog.Logger
 
-	AllowPrograms bool // see node.Config
+	AllowPrograms bool // whether the nodes may run a job's grader programs
 }
 
-// Agent is a running agent.
-type Agent struct {
+// agent holds the state of Run.
+type agent struct {
 	cfg        Config
 	id         job.NodeID
 	log        *slog.Logger
@@ -89,12 +88,13 @@ var (
 // pidFile is the file in the agent's directory with its process id.
 const pidFile = "node.pid"
 
-// Run offers the machine to the cluster until it has left, for the first reason of
-// these: leave, the cloud's notice, a drain. If Listen is empty, a machine with a
-// certificate listens on all addresses, at wire.NodePort and the ports after it; without
-// one, on any free port of loopback.
+// Run offers the machine to the cluster until the machine has left. It leaves when a reason arrives on leave,
+// when the cloud announces an interruption, or when a user drains it.
+//
+// If Listen is empty, a machine with a certificate listens on all addresses, at wire.NodePort and the ports
+// after it. A machine without one listens on any free port of loopback.
 func Run(ctx context.Context, cfg Config, leave <-chan string) error {
-	a := &Agent{
+	a := &agent{
 		cfg:        cfg,
 		id:         job.NewNodeID(cfg.Name),
 		log:        cfg.Log,
@@ -102,53 +102,66 @@ func Run(ctx context.Context, cfg Config, leave <-chan string) error {
 		unanswered: make(chan struct{}, 1),
 	}
 	a.supervisor = NewSupervisor(SupervisorConfig{
-		ID: a.id, Devices: a.deviceNames(), SendHeartbeat: a.sendHeartbeat, RunNode: a.runNode, TrimCache: a.trimCache, Log: a.log,
-		OpenDevices: a.openDevices, MaxFailing: cfg.MaxFailing,
+		ID:            a.id,
+		Devices:       a.deviceNames(),
+		SendHeartbeat: a.sendHeartbeat,
+		OpenDevices:   a.openDevices,
+		MaxFailing:    cfg.MaxFailing,
+		RunNode:       a.runNode,
+		TrimCache:     a.trimCache,
+		Log:           a.log,
 	})
+
 	unlock, err := a.lock()
 	if err != nil {
 		return err
 	}
 	defer unlock()
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go a.watchForLeave(ctx, leave)
+	go a.forwardNotices(ctx, leave)
+
 	if err := a.connect(ctx); err != nil {
 		if a.supervisor.leaving.Err() != nil {
-			return nil // it never joined
+			return nil // The machine was told to leave before it had joined.
 		}
 		return err
 	}
 	defer a.control.Close()
 	go a.renewLoop(ctx)
+
 	a.lastAnswered = time.Now()
 	a.log.Info("waiting for a job", "machine", cfg.Name, "devices", a.deviceNames(), "coordinators", strings.Join(a.coordinators(), ","))
 	return a.supervisor.Run(ctx)
 }
 
 // lock makes sure that no other agent uses the directory, and writes the PID file.
-func (a *Agent) lock() (unlock func(), err error) {
+func (a *agent) lock() (unlock func(), err error) {
 	if err := os.MkdirAll(a.cfg.Dir, 0o700); err != nil {
 		return nil, err
 	}
+
 	l := flock.New(filepath.Join(a.cfg.Dir, "lock"))
-	switch ok, err := l.TryLock(); {
-	case err != nil:
+	locked, err := l.TryLock()
+	if err != nil {
 		return nil, err
-	case !ok:
+	}
+	if !locked {
 		return nil, fmt.Errorf("%s: %w", a.cfg.Dir, ErrFolderInUse)
 	}
+
 	pid := filepath.Join(a.cfg.Dir, pidFile)
-	err = durable.WriteFile(pid, []byte(strconv.Itoa(os.Getpid())), 0o600)
-	return func() {
+	unlock = func() {
 		os.Remove(pid)
 		l.Unlock()
-	}, err
+	}
+	return unlock, durable.WriteFile(pid, []byte(strconv.Itoa(os.Getpid())), 0o600)
 }
 
-// watchForLeave waits for the first reason to leave.
-func (a *Agent) watchForLeave(ctx context.Context, leave <-chan string) {
-	go spot.Watch(ctx, a.cfg.Cloud, func(n spot.Notice) {
+// forwardNotices passes the cloud's notices, and the first reason that arrives on leave, to the supervisor.
+func (a *agent) forwardNotices(ctx context.Context, leave <-chan string) {
+	go spot.Monitor(ctx, a.cfg.Cloud, func(n spot.Notice) {
 		a.log.Warn("notice", "notice", n.String())
 		if n.Leave {
 			a.supervisor.Leave(n.String())
@@ -156,6 +169,7 @@ func (a *Agent) watchForLeave(ctx context.Context, leave <-chan string) {
 			a.supervisor.AtRisk()
 		}
 	})
+
 	select {
 	case reason := <-leave:
 		a.supervisor.Leave(reason)
@@ -165,10 +179,12 @@ func (a *Agent) watchForLeave(ctx context.Context, leave <-chan string) {
 
 // connect loads or requests the certificate, and starts to connect to the coordinators.
 // It ends when the agent must leave.
-func (a *Agent) connect(ctx context.Context) (err error) {
+func (a *agent) connect(ctx context.Context) (err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(a.supervisor.leaving, func() { cancel(errLeft) })()
+	stop := context.AfterFunc(a.supervisor.leaving, func() { cancel(errLeft) })
+	defer stop()
+
 	if len(a.coordinators()) == 0 {
 		return ErrNoCoordinators
 	}
@@ -176,6 +192,7 @@ func (a *Agent) connect(ctx context.Context) (err error) {
 		return err
 	}
 	a.loadRevoked()
+
 	controlConfig := wire.ControlConfig{Coordinators: a.coordinators(), Self: a.id, Log: a.log}
 	if a.identity != nil {
 		controlConfig.TLS = a.identity.ClientTLS(pki.Coordinator)
@@ -190,29 +207,32 @@ func (a *Agent) connect(ctx context.Context) (err error) {
 var errLeft = errors.New("told to leave before joining")
 
 // coordinators returns the coordinators' URLs.
-func (a *Agent) coordinators() []string {
+func (a *agent) coordinators() []string {
 	if len(a.cfg.Coordinators) > 0 || a.cfg.Token == "" {
 		return a.cfg.Coordinators
 	}
+
 	t, err := pki.ParseToken(a.cfg.Token)
 	if err != nil {
 		return nil
 	}
-	urls, _ := wire.HubURLs(strings.Join(t.Coordinators, ",")) // checked when the token was made
+	urls, _ := wire.HubURLs(strings.Join(t.Coordinators, ",")) // The addresses were checked when the token was made.
 	return urls
 }
 
 // setAddresses sets where the nodes listen, and how others reach them.
-func (a *Agent) setAddresses() (err error) {
+func (a *agent) setAddresses() (err error) {
 	if a.cfg.ViaHub {
 		return nil
 	}
+
 	if a.identity == nil {
 		if a.cfg.Listen == "" {
 			a.cfg.Listen = "127.0.0.1:0"
 		}
 		return nil
 	}
+
 	if a.cfg.Listen == "" {
 		a.cfg.Listen = ":" + strconv.Itoa(wire.NodePort)
 	}
@@ -220,13 +240,15 @@ func (a *Agent) setAddresses() (err error) {
 	if err != nil {
 		return fmt.Errorf("listen address %q: %w; expected host:port", a.cfg.Listen, err)
 	}
-	if ip := net.ParseIP(host); a.cfg.Advertise == "" && (host == "" || ip != nil && ip.IsUnspecified()) {
+
+	listensEverywhere := host == "" || net.ParseIP(host).IsUnspecified()
+	if a.cfg.Advertise == "" && listensEverywhere {
 		a.cfg.Advertise, err = wire.OutboundIP(a.coordinators()[0])
 	}
 	return err
 }
 
-func (a *Agent) deviceNames() (names []string) {
+func (a *agent) deviceNames() (names []string) {
 	for _, d := range a.cfg.Devices {
 		names = append(names, d.Name)
 	}
@@ -234,18 +256,20 @@ func (a *Agent) deviceNames() (names []string) {
 }
 
 // sendHeartbeat implements SupervisorConfig.SendHeartbeat, and applies certificate revocations.
-func (a *Agent) sendHeartbeat(ctx context.Context, hb wire.MachineHeartbeat) (wire.MachineReply, error) {
+func (a *agent) sendHeartbeat(ctx context.Context, hb wire.MachineHeartbeat) (wire.MachineReply, error) {
 	hb.Host, _ = os.Hostname()
 	hb.Log = a.out.lastLines(hb.Submission == "")
 	hb.Program = version.Program()
 	if a.hasExternalCert() {
 		hb.Expires = a.identity.Expires()
 	}
+
 	reply, err := a.control.SendMachineHeartbeat(ctx, hb)
 	if err != nil {
 		a.warnNoAnswer(err)
 		return reply, err
 	}
+
 	a.lastAnswered = time.Now()
 	a.lastWarned = time.Time{}
 	a.addRevoked(reply.Revoked)
@@ -256,18 +280,37 @@ func (a *Agent) sendHeartbeat(ctx context.Context, hb wire.MachineHeartbeat) (wi
 // warning.
 const noAnswerTimeout = 10 * time.Second
 
-// warnNoAnswer logs why no coordinator answers, at most once a minute. The reason may be the
-// certificate.
-func (a *Agent) warnNoAnswer(err error) {
-	if now := time.Now(); now.Sub(a.lastAnswered) > noAnswerTimeout && now.Sub(a.lastWarned) > 6*noAnswerTimeout {
-		a.lastWarned = now
-		if _, expired := a.identity.CheckExpiry(now); expired != nil && a.hasExternalCert() {
-			err = expired
-		}
-		a.log.Warn("no coordinator answers; trying again", "error", err)
-		select {
-		case a.unanswered <- struct{}{}:
-		default: // renewLoop has already been notified
-		}
+// warnNoAnswer logs why no coordinator answers, at most once a minute. It also wakes renewLoop, because the
+// reason may be the certificate.
+func (a *agent) warnNoAnswer(err error) {
+	now := time.Now()
+	due := now.Sub(a.lastAnswered) > noAnswerTimeout && now.Sub(a.lastWarned) > 6*noAnswerTimeout
+	if !due {
+		return
+	}
+	a.lastWarned = now
+
+	if _, expired := a.identity.CheckExpiry(now); expired != nil && a.hasExternalCert() {
+		err = expired
+	}
+	a.log.Warn("no coordinator answers; trying again", "error", err)
+
+	select {
+	case a.unanswered <- struct{}{}:
+	default: // renewLoop has already been notified.
+	}
+}
+
+// trimCache removes the least recently used shards, base models and shared weights beyond the limit.
+// The shard and the base model of the job that is about to start stay.
+func (a *agent) trimCache(next wire.JobInfo) {
+	dir := filepath.Join(a.cfg.Dir, "cache")
+	models := filepath.Join(dir, "models")
+	cache := diskcache.Cache{Dir: dir, More: []string{models, filepath.Join(a.cfg.Dir, "weights")}}
+
+	nextShard := filepath.Join(dir, next.DataHash+".shard")
+	nextModel := filepath.Join(models, next.Model)
+	if err := cache.Trim(diskcache.Limit{Size: a.cfg.CacheSize}, nextShard, nextModel); err != nil {
+		a.log.Warn("cannot remove old files from the cache", "error", err)
 	}
 }

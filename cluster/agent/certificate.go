@@ -17,13 +17,13 @@ import (
 )
 
 // certDir returns the directory of the certificate that the machine got with a token.
-func (a *Agent) certDir() string { return filepath.Join(a.cfg.Dir, "tls") }
+func (a *agent) certDir() string { return filepath.Join(a.cfg.Dir, "tls") }
 
 // hasExternalCert reports whether the user provides and renews the certificate.
-func (a *Agent) hasExternalCert() bool { return a.cfg.TLS != pki.Files{} }
+func (a *agent) hasExternalCert() bool { return a.cfg.TLS != pki.Files{} }
 
 // certFiles returns the files of the machine's certificate.
-func (a *Agent) certFiles() pki.Files {
+func (a *agent) certFiles() pki.Files {
 	if a.hasExternalCert() {
 		return a.cfg.TLS
 	}
@@ -32,25 +32,28 @@ func (a *Agent) certFiles() pki.Files {
 
 // loadIdentity returns the machine's certificate: the user's, or the one that it got
 // with a token, now or at an earlier start. It is nil on loopback, where none is needed.
-func (a *Agent) loadIdentity(ctx context.Context) (*pki.Identity, error) {
+func (a *agent) loadIdentity(ctx context.Context) (*pki.Identity, error) {
 	if a.hasExternalCert() {
 		return pki.Load(a.cfg.TLS)
 	}
+
 	dir := a.certDir()
 	id, err := pki.Load(pki.FilesIn(dir))
+	isOwn := err == nil && id.Name().Name == a.cfg.Name && a.certMatchesToken()
+
 	switch {
-	case err == nil && id.Name().Name == a.cfg.Name && a.certMatchesToken():
+	case isOwn:
 		a.identity = id
 		if time.Now().Before(id.Expires()) {
 			return id, nil
 		}
-		return id, a.rejoin(ctx) // id reads the new files
+		return id, a.rejoin(ctx) // The identity reloads the new files by itself.
 	case a.cfg.Token != "":
 		bundle, err := a.joinWithToken(ctx)
-		if err == nil {
-			err = bundle.Save(dir)
-		}
 		if err != nil {
+			return nil, err
+		}
+		if err := bundle.Save(dir); err != nil {
 			return nil, err
 		}
 		a.log.Info("joined", "machine", a.cfg.Name)
@@ -66,7 +69,7 @@ func (a *Agent) loadIdentity(ctx context.Context) (*pki.Identity, error) {
 
 // certMatchesToken reports whether the certificate belongs to the token's cluster, or there is
 // no token.
-func (a *Agent) certMatchesToken() bool {
+func (a *agent) certMatchesToken() bool {
 	if a.cfg.Token == "" {
 		return true
 	}
@@ -75,33 +78,37 @@ func (a *Agent) certMatchesToken() bool {
 }
 
 // joinWithToken requests a certificate with the token.
-func (a *Agent) joinWithToken(ctx context.Context) (pki.CertBundle, error) {
+func (a *agent) joinWithToken(ctx context.Context) (pki.CertBundle, error) {
 	t, err := pki.ParseToken(a.cfg.Token)
 	if err != nil {
 		return pki.CertBundle{}, err
 	}
-	if !a.certMatchesToken() { // this is another cluster, with names of its own
+
+	// The names that the previous cluster has revoked do not apply to another cluster.
+	if !a.certMatchesToken() {
 		_ = os.Remove(a.revokedPath())
 	}
 	return a.join(ctx, t.ClientTLS(), coordinator.JoinRequest{Token: a.cfg.Token})
 }
 
 // joinWithOldCert requests a certificate by proving that this machine owns the previous one.
-func (a *Agent) joinWithOldCert(ctx context.Context) (pki.CertBundle, error) {
+func (a *agent) joinWithOldCert(ctx context.Context) (pki.CertBundle, error) {
 	return a.join(ctx, a.identity.AnonymousTLS(), coordinator.JoinRequest{Cert: a.identity.Chain()})
 }
 
 // join requests a certificate without presenting one. The private key never leaves the machine.
-func (a *Agent) join(ctx context.Context, tlsConfig *tls.Config, j coordinator.JoinRequest) (bundle pki.CertBundle, err error) {
+func (a *agent) join(ctx context.Context, tlsConfig *tls.Config, j coordinator.JoinRequest) (bundle pki.CertBundle, err error) {
 	j.Machine = a.cfg.Name
 	if j.Request, err = pki.CreateCertificateRequest(a.certDir()); err != nil {
 		return bundle, err
 	}
+
 	c, err := wire.Dial(wire.ControlConfig{Coordinators: a.coordinators(), TLS: tlsConfig, Log: a.log})
 	if err != nil {
 		return bundle, err
 	}
 	defer c.Close()
+
 	payload, err := json.Marshal(j)
 	if err != nil {
 		return bundle, err
@@ -115,7 +122,7 @@ func (a *Agent) join(ctx context.Context, tlsConfig *tls.Config, j coordinator.J
 }
 
 // requestJoin asks until a coordinator answers, and logs why none does.
-func (a *Agent) requestJoin(ctx context.Context, c *wire.Control, payload []byte) ([]byte, error) {
+func (a *agent) requestJoin(ctx context.Context, c *wire.Control, payload []byte) ([]byte, error) {
 	for {
 		requestCtx, cancel := context.WithTimeoutCause(ctx, noAnswerTimeout, fmt.Errorf("no answer within %v", noAnswerTimeout))
 		answer, err := c.Join(requestCtx, payload)
@@ -131,27 +138,31 @@ const (
 	// renewInterval is how often the agent renews its certificate, which is valid for much
 	// longer.
 	renewInterval = 24 * time.Hour
-	// renewRetry is how long it waits after a failure, and how long one attempt may take.
+	// renewRetry is how long the agent waits after a failed renewal, and how long one attempt may take.
 	renewRetry = 10 * time.Second
 )
 
 // renewLoop renews the certificate that the machine got with a token: now, every day, and if
 // no coordinator answers. Running nodes load the new one.
-func (a *Agent) renewLoop(ctx context.Context) {
+func (a *agent) renewLoop(ctx context.Context) {
 	if a.identity == nil || a.hasExternalCert() {
 		return
 	}
+
 	t := time.NewTicker(renewRetry)
 	defer t.Stop()
-	for renewed := (time.Time{}); ; {
+
+	var renewed time.Time
+	for {
 		if renewalDue(time.Now(), renewed) || a.identity.IssuerRevoked() {
 			switch err := a.renew(ctx); {
 			case err == nil:
 				renewed = time.Now()
-			case wire.IsRemote(err): // run reports if nobody answers
+			case wire.IsRemote(err): // If no coordinator answers at all, warnNoAnswer reports that.
 				a.log.Warn("the certificate cannot be renewed; trying again", "error", err)
 			}
 		}
+
 		select {
 		case <-ctx.Done():
 			return
@@ -162,34 +173,35 @@ func (a *Agent) renewLoop(ctx context.Context) {
 	}
 }
 
-// renewalDue compares wall-clock times, because timers stop while a machine
-// sleeps. If the clock was set back, it is due too.
+// renewalDue reports whether the certificate must be renewed. It compares wall-clock times, because timers
+// stop while a machine sleeps. A renewal is also due if the clock was set back.
 func renewalDue(now, renewed time.Time) bool {
 	age := now.Round(0).Sub(renewed.Round(0))
 	return age < 0 || age >= renewInterval
 }
 
 // renew gets the next certificate, over the agent's own connection if there is one.
-func (a *Agent) renew(ctx context.Context) error {
+func (a *agent) renew(ctx context.Context) error {
 	connected, cancel := context.WithTimeout(ctx, renewRetry)
 	defer cancel()
 	bundle, err := a.renewConnected(connected)
 	if err == nil {
 		return bundle.SaveRenewed(a.certDir())
 	}
+
 	ctx, cancel = context.WithTimeout(ctx, renewRetry)
 	defer cancel()
 	return a.rejoin(ctx)
 }
 
-// rejoin gets the next certificate if coordinators refuse connections with the present one,
-// by their clocks. It authenticates with the old key or, if that is refused, with the token.
-func (a *Agent) rejoin(ctx context.Context) error {
+// rejoin gets the next certificate when the coordinators refuse connections with the present one, as they do
+// once it has expired by their clocks. It authenticates with the old key or, if that is refused, with the token.
+func (a *agent) rejoin(ctx context.Context) error {
 	bundle, err := a.joinWithOldCert(ctx)
 	if wire.IsRemote(err) && a.cfg.Token != "" {
-		old := err
+		refusal := err
 		if bundle, err = a.joinWithToken(ctx); err != nil {
-			err = errors.Join(old, err)
+			err = errors.Join(refusal, err)
 		}
 	}
 	if err != nil {
@@ -199,10 +211,11 @@ func (a *Agent) rejoin(ctx context.Context) error {
 }
 
 // renewConnected requests the next certificate over the agent's own connection.
-func (a *Agent) renewConnected(ctx context.Context) (bundle pki.CertBundle, err error) {
+func (a *agent) renewConnected(ctx context.Context) (bundle pki.CertBundle, err error) {
 	if time.Now().After(a.identity.Expires()) {
 		return bundle, errors.New("the certificate has expired")
 	}
+
 	request, err := pki.CreateCertificateRequest(a.certDir())
 	if err != nil {
 		return bundle, err

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"os"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -24,10 +25,16 @@ var quiet = slog.New(slog.DiscardHandler)
 func TestRenewalIsDue(t *testing.T) {
 	renewed := time.Now()
 	for _, tt := range []struct {
-		after time.Duration // by the clock
+		after time.Duration // wall-clock time since the renewal
 		due   bool
-	}{{0, false}, {23 * time.Hour, false}, {25 * time.Hour, true}, {-time.Hour, true}, {900 * 24 * time.Hour, true}} {
-		now := time.Unix(0, renewed.Add(tt.after).UnixNano()) // without the time that a timer would count
+	}{
+		{0, false},
+		{23 * time.Hour, false},
+		{25 * time.Hour, true},
+		{-time.Hour, true},
+		{900 * 24 * time.Hour, true},
+	} {
+		now := time.Unix(0, renewed.Add(tt.after).UnixNano()) // This strips the monotonic clock reading.
 		if got := renewalDue(now, renewed); got != tt.due {
 			t.Errorf("after %v: due %t, want %t", tt.after, got, tt.due)
 		}
@@ -37,7 +44,7 @@ func TestRenewalIsDue(t *testing.T) {
 	}
 }
 
-// A machine whose certificate has ended comes back by itself: the coordinators refuse its
+// A machine whose certificate has expired comes back by itself: the coordinators refuse its
 // connection, and accept the proof that it has the key.
 func TestMachineWithAnEndedCertificateComesBack(t *testing.T) {
 	authority := pkitest.New(t)
@@ -50,6 +57,7 @@ func TestMachineWithAnEndedCertificateComesBack(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	hub, err := wire.Serve(wire.HubConfig{Listen: "127.0.0.1:0", Identity: identity, AllowJoin: true, Log: quiet})
 	if err != nil {
 		t.Fatal(err)
@@ -70,18 +78,24 @@ func TestMachineWithAnEndedCertificateComesBack(t *testing.T) {
 		return json.Marshal(bundle)
 	})
 
-	a := &Agent{
-		out: &lineWriter{},
-		cfg: Config{Name: "m1", Dir: t.TempDir(), Coordinators: []string{hub.Addr()}, ViaHub: true, Log: quiet},
-		id:  job.NewNodeID("m1"), log: quiet, supervisor: NewSupervisor(SupervisorConfig{}),
+	a := &agent{
+		out:        &lineWriter{},
+		cfg:        Config{Name: "m1", Dir: t.TempDir(), Coordinators: []string{hub.Addr()}, ViaHub: true, Log: quiet},
+		id:         job.NewNodeID("m1"),
+		log:        quiet,
+		supervisor: NewSupervisor(SupervisorConfig{}),
 	}
-	for when, comeBack := range []func(context.Context) error{a.connect, a.renew} { // at its start, and while it runs
-		if err := errors.Join(os.RemoveAll(a.certDir()), os.Rename(authority.IssueFor(t, "node/m1", -time.Hour), a.certDir())); err != nil {
+
+	// The machine comes back both when it starts (connect) and while it runs (renew).
+	for when, comeBack := range []func(context.Context) error{a.connect, a.renew} {
+		expired := authority.IssueFor(t, "node/m1", -time.Hour)
+		if err := errors.Join(os.RemoveAll(a.certDir()), os.Rename(expired, a.certDir())); err != nil {
 			t.Fatal(err)
 		}
 		if a.identity, err = pki.Load(a.certFiles()); err != nil {
 			t.Fatal(err)
 		}
+
 		if err := comeBack(t.Context()); err != nil {
 			t.Fatal(when, err)
 		}
@@ -92,18 +106,22 @@ func TestMachineWithAnEndedCertificateComesBack(t *testing.T) {
 	}
 }
 
-// The leader warns of a certificate that the user must replace, and not of one that the machine renews.
+// A machine reports the expiry of a certificate that the user must replace, but not of one that it renews itself.
 func TestMachineReportsTheExpiryOfAnExternalCertificate(t *testing.T) {
 	hub, err := wire.Serve(wire.HubConfig{Listen: "127.0.0.1:0", Log: quiet})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer hub.Close()
+
+	var received atomic.Pointer[wire.MachineHeartbeat]
 	hub.HandleMachineHeartbeat(func(hb wire.MachineHeartbeat) wire.MachineReply {
-		return wire.MachineReply{Leader: true, Drain: pki.ExpiresSoon(hb.Expires, time.Now())}
+		received.Store(&hb)
+		return wire.MachineReply{Leader: true}
 	})
-	files := pki.FilesIn(pkitest.New(t).Issue(t, "node/m1")) // for a day
-	a := &Agent{log: quiet, out: &lineWriter{}}
+
+	files := pki.FilesIn(pkitest.New(t).Issue(t, "node/m1"))
+	a := &agent{log: quiet, out: &lineWriter{}}
 	if a.identity, err = pki.Load(files); err != nil {
 		t.Fatal(err)
 	}
@@ -111,14 +129,23 @@ func TestMachineReportsTheExpiryOfAnExternalCertificate(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer a.control.Close()
-	for _, a.cfg.TLS = range []pki.Files{{}, files} {
-		var reply wire.MachineReply
+
+	for _, tt := range []struct {
+		name string
+		tls  pki.Files
+		want time.Time
+	}{
+		{name: "the agent's own certificate"},
+		{name: "an external certificate", tls: files, want: a.identity.Expires()},
+	} {
+		a.cfg.TLS = tt.tls
 		testtool.Until(t, "a reply", func() bool {
-			reply, err = a.sendHeartbeat(t.Context(), wire.MachineHeartbeat{ID: "m1-1"})
+			_, err := a.sendHeartbeat(t.Context(), wire.MachineHeartbeat{ID: "m1-1"})
 			return err == nil
 		})
-		if reply.Drain != a.hasExternalCert() {
-			t.Errorf("with the files %q, the leader sees an expiry: %t", a.cfg.TLS, reply.Drain)
+
+		if got := received.Load().Expires; !got.Equal(tt.want) {
+			t.Errorf("%s: the leader sees the expiry %v, want %v", tt.name, got, tt.want)
 		}
 	}
 }

@@ -12,9 +12,9 @@ import (
 
 // Device is what one node computes on: cores, or all GPUs or TPU chips that the machine offers.
 type Device struct {
-	Name    string   // "cuda:0,1"
-	Backend string   // for --backend: auto, cuda, tpu, cpu or go
-	Env     []string // hides the GPUs that the user has not listed
+	Name    string   // for example "cuda:0,1"
+	Backend string   // the value of --backend: auto, cuda, tpu, cpu or go
+	Env     []string // environment that hides the GPUs that the user has not listed
 }
 
 // ParseDevices parses the devices that a machine offers: all (every GPU, else the TPU,
@@ -24,24 +24,32 @@ func ParseDevices(text string) ([]Device, error) { return parseDevices(text, "/"
 
 func parseDevices(text, root string) ([]Device, error) {
 	kind, rest, numbered := strings.Cut(text, ":")
+
 	switch {
 	case text == "all":
-		kind := backend.Accelerator(root) // named, so that it is an error if it does not open
+		// An accelerator is named explicitly, so that a failure to open it is an error.
+		kind := backend.Accelerator(root)
 		return []Device{{Name: cmp.Or(kind, backend.CPU), Backend: cmp.Or(kind, backend.Auto)}}, nil
+
 	case kind == backend.FakeGPU:
 		return []Device{{Name: text, Backend: text}}, backend.CheckName(text)
+
 	case kind == backend.CPU || kind == backend.Go:
-		n := 1
-		if numbered {
-			var err error
-			if n, err = strconv.Atoi(rest); err != nil || n < 1 || n > 64 {
-				return nil, fmt.Errorf("devices %q: expected %s:N with N from 1 to 64", text, kind)
-			}
+		if !numbered {
+			return repeatDevice(kind, 1), nil
+		}
+		n, err := strconv.Atoi(rest)
+		valid := err == nil && n >= 1 && n <= 64
+		if !valid {
+			return nil, fmt.Errorf("devices %q: expected %s:N with N from 1 to 64", text, kind)
 		}
 		return repeatDevice(kind, n), nil
+
 	case kind == backend.CUDA && numbered:
 		return parseGPUs(strings.Split(rest, ","))
-	case text == backend.CUDA || text == backend.TPU: // CUDA counts its GPUs itself: in a container, /dev/nvidia3 may be its first
+
+	case text == backend.CUDA || text == backend.TPU:
+		// The numbering is left to CUDA: in a container, /dev/nvidia3 may be its first GPU.
 		return []Device{{Name: text, Backend: text}}, nil
 	}
 	return nil, fmt.Errorf("devices %q: expected all, cpu, cpu:N, cuda, cuda:0,1, tpu or go", text)
@@ -57,15 +65,18 @@ func repeatDevice(kind string, n int) (all []Device) {
 	return all
 }
 
-// parseGPUs returns the one node that has these GPUs.
+// parseGPUs returns a single Device with all the GPUs, which are given by number or by UUID.
 func parseGPUs(numbers []string) ([]Device, error) {
 	for i, text := range numbers {
 		n, err := strconv.Atoi(text)
-		named := strings.HasPrefix(text, "GPU-") || strings.HasPrefix(text, "MIG-")
-		if !named && (err != nil || n < 0) || slices.Contains(numbers[:i], text) {
+		isNumber := err == nil && n >= 0
+		isUUID := strings.HasPrefix(text, "GPU-") || strings.HasPrefix(text, "MIG-")
+		isRepeated := slices.Contains(numbers[:i], text)
+		if (!isNumber && !isUUID) || isRepeated {
 			return nil, fmt.Errorf("devices: GPU %q: expected each GPU's number once, as in cuda:0,1", text)
 		}
 	}
+
 	list := strings.Join(numbers, ",")
 	return []Device{{Name: "cuda:" + list, Backend: backend.CUDA, Env: []string{visibleGPUs + "=" + list}}}, nil
 }

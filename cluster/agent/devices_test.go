@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// rootWith returns a folder with some files.
+// rootWith returns a new directory with the given files.
 func rootWith(t *testing.T, files map[string]string) string {
 	root := t.TempDir()
 	for name, text := range files {
@@ -39,13 +39,17 @@ func TestDevices(t *testing.T) {
 		{"cpu:2", dev, "-", []string{"cpu:0 ", "cpu:1 "}},
 		{"go", dev, "-", []string{"go:0 "}},
 		{"tpu", dev, "-", []string{"tpu "}},
-		{"cuda:0,0", dev, "-", nil}, {"cuda:x", dev, "-", nil}, {"cpu:0", dev, "-", nil}, {"gpu", dev, "-", nil},
+		{"cuda:0,0", dev, "-", nil},
+		{"cuda:x", dev, "-", nil},
+		{"cpu:0", dev, "-", nil},
+		{"gpu", dev, "-", nil},
 		{"", dev, "-", nil},
 	} {
-		t.Setenv(visibleGPUs, tt.visible) // restores the old value after the test
+		t.Setenv(visibleGPUs, tt.visible) // Setenv restores the old value after the test, also if it is unset below.
 		if tt.visible == "-" {
 			os.Unsetenv(visibleGPUs)
 		}
+
 		all, err := parseDevices(tt.text, tt.dev)
 		var got []string
 		for _, d := range all {

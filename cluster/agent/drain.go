@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// Drain tells the agent that uses a directory on this machine to leave, and waits until it has ended. Saving a large state
-// takes minutes, so it has no time limit.
+// Drain tells the agent that uses dir on this machine to leave, and waits until it has ended. Drain has no time
+// limit of its own, because saving a large state takes minutes.
 func Drain(ctx context.Context, dir string) error {
 	path := filepath.Join(dir, pidFile)
 	pid, err := readPID(path)
@@ -23,13 +23,20 @@ func Drain(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
+
 	if err := syscall.Kill(pid, syscall.SIGTERM); err != nil && !errors.Is(err, syscall.ESRCH) {
 		return fmt.Errorf("process %d: %w", pid, err)
 	}
-	for tick := time.Tick(200 * time.Millisecond); ctx.Err() == nil; <-tick {
-		if now, _ := readPID(path); now != pid || syscall.Kill(pid, 0) != nil { // the process removes the file last
+
+	tick := time.Tick(200 * time.Millisecond)
+	for ctx.Err() == nil {
+		// Removing the PID file is the last thing that the agent does.
+		current, _ := readPID(path)
+		hasEnded := current != pid || syscall.Kill(pid, 0) != nil
+		if hasEnded {
 			return nil
 		}
+		<-tick
 	}
 	return ctx.Err()
 }

@@ -16,14 +16,14 @@ import (
 // jobRun is this machine's work on one job: a node for each device.
 type jobRun struct {
 	job      wire.JobInfo
-	leave    func() // starts no more nodes, and tells the others to leave
+	leave    func() // stops restarting nodes, and tells the running ones to leave
 	kill     func()
 	deadline *time.Timer   // calls kill; nil: the nodes have no time limit. Used only by Run
 	done     chan struct{} // closed when all nodes have ended
 	failures failures
 	liveness liveness
 	hadError atomic.Bool // a node has ended with an error; unlike failures, this includes the restart after a hang
-	forgiven int         // failures.count when the leader last found no fault; used only by Run
+	forgiven int         // the value of failures.count when the leader last found no fault; used only by Run
 }
 
 // finishTimeout is how long nodes may take to end after their job. Then they are killed.
@@ -34,13 +34,21 @@ func (s *Supervisor) startJob(ctx context.Context, info wire.JobInfo) *jobRun {
 	ctx, kill := context.WithCancel(ctx)
 	leave, tellToLeave := context.WithCancel(s.leaving)
 	context.AfterFunc(ctx, tellToLeave)
+
 	run := &jobRun{
-		job: info, leave: tellToLeave, kill: kill, done: make(chan struct{}), failures: failures{counts: make([]int, len(s.cfg.Devices))},
+		job:      info,
+		leave:    tellToLeave,
+		kill:     kill,
+		done:     make(chan struct{}),
+		failures: failures{counts: make([]int, len(s.cfg.Devices))},
 	}
-	go func() { // Run waits for done
+
+	// Run waits for this goroutine through run.done.
+	go func() {
 		defer close(run.done)
 		defer kill()
 		s.cfg.TrimCache(info)
+
 		var nodes sync.WaitGroup
 		for i := range s.cfg.Devices {
 			nodes.Go(func() {
@@ -53,7 +61,8 @@ func (s *Supervisor) startJob(ctx context.Context, info wire.JobInfo) *jobRun {
 	return run
 }
 
-// limit kills the nodes after finishTimeout, unless it is called with false before.
+// limit starts a timer that kills the nodes after finishTimeout, if isOver is set and no timer runs yet.
+// If isOver is not set, limit cancels the timer.
 func (run *jobRun) limit(isOver bool) {
 	switch {
 	case isOver && run.deadline == nil:
@@ -90,6 +99,7 @@ func (s *Supervisor) superviseNode(ctx context.Context, run *jobRun, start NodeS
 		if err != nil && !errors.Is(err, context.Canceled) {
 			run.hadError.Store(true)
 		}
+
 		if start.Leave.Err() != nil {
 			return
 		}
@@ -99,6 +109,7 @@ func (s *Supervisor) superviseNode(ctx context.Context, run *jobRun, start NodeS
 		if err == nil || time.Since(began) > stableUptime {
 			delay = minRestartDelay
 		}
+
 		s.cfg.Log.Warn("a node has exited; restarting it", "node", start.Name, "error", err, "in", delay)
 		select {
 		case <-time.After(delay):
@@ -112,7 +123,7 @@ func (s *Supervisor) runNode(ctx context.Context, run *jobRun, start NodeStart) 
 	ctx, kill := context.WithCancelCause(ctx)
 	defer kill(nil)
 
-	start.Started = func() { run.liveness.watch(start.Name, kill) }
+	start.Started = func() { run.liveness.add(start.Name, kill) }
 	err := s.cfg.RunNode(ctx, start)
 	if errors.Is(context.Cause(ctx), errFrozen) {
 		return errFrozen
@@ -132,10 +143,10 @@ func (s *Supervisor) nodeName(i int) string {
 // start, or is killed for lack of memory, sends no heartbeat that says so.
 type failures struct {
 	mu     sync.Mutex // guards the fields below
-	counts []int      // by device, since the job's last new step
-	total  int        // of all devices, since the job began
+	counts []int      // failures by device, since the job's last new step
+	total  int        // failures of all devices, since the job began
 	last   error
-	step   uint64 // the job's highest so far
+	step   uint64 // the job's highest step so far
 }
 
 func (f *failures) add(device int, err error) {

@@ -19,7 +19,7 @@ type lineWriter struct {
 // maxTail is small, because every heartbeat repeats the tail.
 const maxTail = 4 << 10
 
-// lastLines returns the tail. An idle machine forgets it, so that the next job does not get it.
+// lastLines returns the tail. An idle machine clears the tail, so that the next job does not get old lines.
 func (l *lineWriter) lastLines(isIdle bool) string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -30,7 +30,9 @@ func (l *lineWriter) lastLines(isIdle bool) string {
 }
 
 // withPrefix returns a writer for one child's output; each line gets the child's name.
-func (l *lineWriter) withPrefix(name string) io.WriteCloser { return &prefixWriter{to: l, name: name} }
+func (l *lineWriter) withPrefix(name string) io.WriteCloser {
+	return &prefixWriter{to: l, name: name}
+}
 
 type prefixWriter struct {
 	to      *lineWriter
@@ -62,6 +64,7 @@ func (p *prefixWriter) Close() error {
 func (p *prefixWriter) print(line string) {
 	p.to.mu.Lock()
 	defer p.to.mu.Unlock()
+
 	fmt.Fprintf(p.to.w, "%s: %s\n", p.name, line)
 	p.to.tail += p.name + ": " + wire.Shorten(strings.ToValidUTF8(line, "?"), maxTail/4) + "\n"
 	for len(p.to.tail) > maxTail {

@@ -13,6 +13,7 @@ func TestTheTailHasTheLastLinesOfOneJob(t *testing.T) {
 	if got := l.lastLines(false); len(got) > maxTail || !strings.HasPrefix(got, "n1: old\n") || !strings.HasSuffix(got, "x\nn1: last\n") {
 		t.Errorf("the tail is %q", got)
 	}
+
 	l.lastLines(true)
 	if got := l.lastLines(false); got != "" {
 		t.Errorf("the next job begins with %q", got)

@@ -18,27 +18,28 @@ var errFrozen = errcode.New(errcode.MachineFault, fmt.Sprintf("its node sent no 
 // liveness finds frozen nodes, whose own watchdog is frozen with them. It counts replies instead of time, so that a machine which was
 // suspended or cut off as a whole keeps its nodes.
 type liveness struct {
-	mu    sync.Mutex              // guards nodes
-	nodes map[string]*watchedNode // by name
+	mu    sync.Mutex                // guards nodes
+	nodes map[string]*monitoredNode // by name
 }
 
-type watchedNode struct {
-	misses int // consecutive replies that did not name it
+type monitoredNode struct {
+	misses int // number of consecutive replies that did not name the node
 	kill   context.CancelCauseFunc
 }
 
-// watch starts to watch a node, instead of the previous one of its name.
-func (l *liveness) watch(name string, kill context.CancelCauseFunc) {
+// add starts to monitor a node, which replaces any earlier node of the same name.
+func (l *liveness) add(name string, kill context.CancelCauseFunc) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
 	if l.nodes == nil {
-		l.nodes = map[string]*watchedNode{}
+		l.nodes = map[string]*monitoredNode{}
 	}
-	l.nodes[name] = &watchedNode{kill: kill}
+	l.nodes[name] = &monitoredNode{kill: kill}
 }
 
-// observe takes the names of the nodes that the leader hears, once in each heartbeatInterval.
+// observe records the nodes whose heartbeats reach the leader, and kills those that have been silent for
+// frozenTimeout. It is called once in each heartbeatInterval.
 func (l *liveness) observe(alive []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

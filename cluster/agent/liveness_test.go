@@ -19,7 +19,7 @@ func TestSilentProcessIsKilled(t *testing.T) {
 	spec := parsed.Spec()
 
 	cfg := Config{Command: []string{"sh", "-c", "read never"}, Devices: []Device{{Backend: backend.Go}}, ViaHub: true}
-	a := &Agent{cfg: cfg, log: quiet, out: &lineWriter{w: io.Discard}}
+	a := &agent{cfg: cfg, log: quiet, out: &lineWriter{w: io.Discard}}
 	s := NewSupervisor(SupervisorConfig{RunNode: a.runNode})
 
 	run := &jobRun{}

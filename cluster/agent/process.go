@@ -19,7 +19,7 @@ import (
 )
 
 // runNode implements SupervisorConfig.RunNode with a child process.
-func (a *Agent) runNode(ctx context.Context, s NodeStart) error {
+func (a *agent) runNode(ctx context.Context, s NodeStart) error {
 	spec, err := s.Job.DecodeSpec()
 	if err != nil {
 		return err
@@ -34,15 +34,18 @@ func (a *Agent) runNode(ctx context.Context, s NodeStart) error {
 	}
 	s.Started()
 
-	defer context.AfterFunc(s.Leave, func() { p.Signal(syscall.SIGTERM) })()
-	defer context.AfterFunc(ctx, func() { _ = p.Kill() })()
+	stopLeave := context.AfterFunc(s.Leave, func() { p.Signal(syscall.SIGTERM) })
+	defer stopLeave()
+	stopKill := context.AfterFunc(ctx, func() { _ = p.Kill() })
+	defer stopKill()
 	<-p.Done()
+
 	switch {
 	case p.ExitStatus() == node.RestartStatus:
 		return fmt.Errorf("%w (%w)", node.ErrRestart, p.ExitError())
 	case p.Killed():
 		return errcode.New(errcode.Crashed, fmt.Sprintf("its node was killed (%v); the usual cause is running out of memory", p.Err()))
-	case errors.Is(p.ExitError(), p.Err()): // It has printed no error of its own.
+	case errors.Is(p.ExitError(), p.Err()): // The node has printed no error of its own.
 		return errcode.Wrap(errcode.Crashed, p.Err())
 	case p.Err() != nil:
 		return p.ExitError()
@@ -51,7 +54,7 @@ func (a *Agent) runNode(ctx context.Context, s NodeStart) error {
 }
 
 // startNode chooses a device's backend, and starts its node.
-func (a *Agent) startNode(s NodeStart, spec job.Spec) (*subprocess.Process, error) {
+func (a *agent) startNode(s NodeStart, spec job.Spec) (*subprocess.Process, error) {
 	d := a.cfg.Devices[s.Device]
 	opts := a.backendOptions(d)
 	opts.Threads = cmp.Or(spec.CPUThreads, opts.Threads)
@@ -61,6 +64,7 @@ func (a *Agent) startNode(s NodeStart, spec job.Spec) (*subprocess.Process, erro
 		return nil, err
 	}
 	a.log.Info("backend", "device", d.Name, "why", choice.Why)
+
 	args, err := a.nodeArgs(s, choice)
 	if err != nil {
 		return nil, err
@@ -68,28 +72,35 @@ func (a *Agent) startNode(s NodeStart, spec job.Spec) (*subprocess.Process, erro
 	if a.cfg.AllowPrograms {
 		args = append(args, "--"+node.AllowProgramsFlag)
 	}
-	return subprocess.Start(s.Name, slices.Concat(a.cfg.Command, args), append(backend.MallocEnv(), d.Env...), a.out.withPrefix(s.Name))
+
+	command := slices.Concat(a.cfg.Command, args)
+	env := append(backend.MallocEnv(), d.Env...)
+	return subprocess.Start(s.Name, command, env, a.out.withPrefix(s.Name))
 }
 
 // backendOptions returns the options that choose a device's backend.
-func (a *Agent) backendOptions(d Device) backend.Options {
+func (a *agent) backendOptions(d Device) backend.Options {
 	opts := a.cfg.Backend
-	opts.Name, opts.ProberEnv, opts.Threads = d.Backend, d.Env, backend.ShareOfCores(len(a.cfg.Devices))
+	opts.Name = d.Backend
+	opts.ProberEnv = d.Env
+	opts.Threads = backend.ShareOfCores(len(a.cfg.Devices))
 	opts.RequireXLA = true
 	return opts
 }
 
 // addressArgs returns the flags that say where others reach a device's node.
-func (a *Agent) addressArgs(i int) (args []string, err error) {
+func (a *agent) addressArgs(i int) (args []string, err error) {
 	if a.cfg.ViaHub {
 		return []string{"--hub"}, nil
 	}
+
 	listen := a.cfg.Listen
 	if !strings.HasSuffix(listen, ":0") {
 		if listen, err = wire.OffsetPort(listen, i); err != nil {
 			return nil, err
 		}
 	}
+
 	args = []string{"--listen", listen}
 	if a.cfg.Advertise != "" {
 		args = append(args, "--advertise", a.cfg.Advertise)
@@ -99,15 +110,17 @@ func (a *Agent) addressArgs(i int) (args []string, err error) {
 
 // nodeArgs returns a node's subcommand and flags. Each start puts another coordinator
 // first, because the previous one may be why the node ended.
-func (a *Agent) nodeArgs(s NodeStart, c backend.Choice) ([]string, error) {
+func (a *agent) nodeArgs(s NodeStart, c backend.Choice) ([]string, error) {
 	address, err := a.addressArgs(s.Device)
 	if err != nil {
 		return nil, err
 	}
+
 	coordinators := strings.Join(rotated(a.coordinators(), s.Attempt), ",")
 	cache := filepath.Join(a.cfg.Dir, "cache")
 	args := []string{"trainer", "--job", string(s.Job.ID), "--name", s.Name, "--coordinators", coordinators, "--cache", cache}
 	args = slices.Concat(args, c.Flags(), address)
+
 	if a.identity != nil {
 		f := a.certFiles()
 		revoked := strings.Join(a.identity.RevokedNames(), ",")

@@ -10,10 +10,10 @@ import (
 
 // revokedPath returns the file with the names of revoked certificates. A process that starts
 // must know them: the first coordinator that answers may be a revoked one.
-func (a *Agent) revokedPath() string { return filepath.Join(a.cfg.Dir, "revoked") }
+func (a *agent) revokedPath() string { return filepath.Join(a.cfg.Dir, "revoked") }
 
-// loadRevoked adds the names that this machine knew when it ran last.
-func (a *Agent) loadRevoked() {
+// loadRevoked loads the revoked names that this machine knew when it last ran.
+func (a *agent) loadRevoked() {
 	names, err := os.ReadFile(a.revokedPath())
 	if a.identity != nil && err == nil {
 		a.identity.AddRevoked(strings.Fields(string(names)))
@@ -22,7 +22,7 @@ func (a *Agent) loadRevoked() {
 
 // addRevoked adds names that a coordinator has sent, and ends the connections to revoked
 // coordinators.
-func (a *Agent) addRevoked(names []string) {
+func (a *agent) addRevoked(names []string) {
 	if a.identity == nil {
 		return
 	}

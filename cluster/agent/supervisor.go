@@ -16,23 +16,29 @@ import (
 	"carillon/job"
 )
 
-// SupervisorConfig is what a Supervisor needs. All fields but MaxFailing are required.
+// SupervisorConfig configures a Supervisor. All fields but MaxFailing are required.
 type SupervisorConfig struct {
-	ID      job.NodeID // the machine's
-	Devices []string   // their names
-	// SendHeartbeat is (*wire.Control).SendMachineHeartbeat.
+	ID      job.NodeID // the machine's id
+	Devices []string   // the names of the machine's devices
+
+	// SendHeartbeat sends a heartbeat to the leader, like (*wire.Control).SendMachineHeartbeat.
 	SendHeartbeat func(context.Context, wire.MachineHeartbeat) (wire.MachineReply, error)
-	// OpenDevices tests the devices, and returns what they are.
+
+	// OpenDevices tests the devices, and returns what the machine can offer.
 	OpenDevices func(context.Context) (schedule.Offer, error)
+
 	// MaxFailing is how long the machine stays while its devices do not open, or the leader finds it at fault.
-	// 0: no limit.
+	// Zero means no limit.
 	MaxFailing time.Duration
+
 	// RunNode runs a node until it has ended, and kills it when ctx ends. The error is
 	// node.ErrRestart if the node only needs a restart.
 	RunNode func(context.Context, NodeStart) error
+
 	// TrimCache makes room on the disk between two jobs, while no node runs. next may be zero.
 	TrimCache func(next wire.JobInfo)
-	Log       *slog.Logger
+
+	Log *slog.Logger
 }
 
 // NodeStart describes one start of a node.
@@ -42,7 +48,7 @@ type NodeStart struct {
 	Device  int             // index in SupervisorConfig.Devices
 	Attempt int             // number of earlier starts for this job and device
 	Leave   context.Context // ends when the node must be told to leave
-	Started func()          // RunNode calls it when the process has started, and should send heartbeats
+	Started func()          // called by RunNode once the process has started; heartbeats are then expected
 }
 
 // Supervisor runs a machine's nodes for one job after another. It knows neither processes nor
@@ -57,10 +63,10 @@ type Supervisor struct {
 
 	// Only Run uses the fields below.
 	run           *jobRun   // nil between jobs
-	refusal       string    // from the leader's last reply
-	failingSince  time.Time // zero: it is not failing
-	failure       error     // why it leaves, after MaxFailing
-	nameConflicts int       // consecutive replies that another machine has this name
+	refusal       string    // the refusal in the leader's last reply, or ""
+	failingSince  time.Time // zero unless the machine is failing
+	failure       error     // the error that Run returns once the machine has left
+	nameConflicts int       // number of consecutive replies that say that another machine has this name
 	health        healthCheck
 	openers       sync.WaitGroup // the goroutines that call OpenDevices
 }
@@ -99,6 +105,7 @@ func (s *Supervisor) Run(ctx context.Context) error {
 	opening, stopOpening := context.WithCancel(ctx)
 	defer stopOpening()
 	s.openers.Go(func() { s.open(opening) })
+
 	tick := time.NewTicker(heartbeatInterval)
 	defer tick.Stop()
 	for {
@@ -111,16 +118,21 @@ func (s *Supervisor) Run(ctx context.Context) error {
 		if s.run == nil {
 			s.checkHealth(opening)
 		}
+
 		left := s.run == nil && s.leaving.Err() != nil
 		hb := s.newHeartbeat()
 		reply, ok := s.sendHeartbeat(ctx, hb)
-		if ok && hb.Offer.Kind != "" && !s.health.isRunning() {
+		devicesReady := hb.Offer.Kind != "" && !s.health.isRunning()
+		if ok && devicesReady {
 			s.follow(ctx, reply)
 		}
 		if left {
 			return s.failure
 		}
-		s.noteFailing(hb, s.failsAgain(reply) || reply.Refused != "" || hb.Offer.Kind == "" && hb.Error != "")
+
+		cannotOpen := hb.Offer.Kind == "" && hb.Error != ""
+		s.noteFailing(hb, s.failsAgain(reply) || reply.Refused != "" || cannotOpen)
+
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -132,12 +144,13 @@ func (s *Supervisor) Run(ctx context.Context) error {
 	}
 }
 
-// failsAgain reports whether the leader finds the machine at fault, and its nodes have kept failing since. After one crash, the
-// next node may only need long to prepare.
+// failsAgain reports whether the leader finds the machine at fault, and its nodes have failed at least twice
+// since. One crash is not enough, because the next node may merely be slow to start.
 func (s *Supervisor) failsAgain(reply wire.MachineReply) bool {
 	if s.run == nil {
 		return false
 	}
+
 	count := s.run.failures.count()
 	if !reply.Failing {
 		s.run.forgiven = count
@@ -145,7 +158,8 @@ func (s *Supervisor) failsAgain(reply wire.MachineReply) bool {
 	return count-s.run.forgiven >= 2
 }
 
-// noteFailing lets a machine leave that has been failing for MaxFailing: it is paid for, and only another one can help.
+// noteFailing makes the machine leave once it has been failing for MaxFailing. Such a machine costs money, and
+// only a replacement can help.
 func (s *Supervisor) noteFailing(hb wire.MachineHeartbeat, isFailing bool) {
 	switch {
 	case !isFailing || s.cfg.MaxFailing == 0:
@@ -172,6 +186,7 @@ func (s *Supervisor) newHeartbeat() wire.MachineHeartbeat {
 		Leaving: s.leaving.Err() != nil,
 	}
 	s.opening.report(&hb)
+
 	if s.run != nil {
 		hb.State = "working"
 		hb.Submission = s.run.job.Submission
@@ -190,6 +205,7 @@ func (s *Supervisor) newHeartbeat() wire.MachineHeartbeat {
 func (s *Supervisor) sendHeartbeat(ctx context.Context, hb wire.MachineHeartbeat) (wire.MachineReply, bool) {
 	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
+
 	reply, err := s.cfg.SendHeartbeat(ctx, hb)
 	if reply.Drain {
 		s.Leave("drained by a user")
@@ -212,7 +228,8 @@ func (s *Supervisor) noteRefusal(why string) {
 // ErrNameTaken is in the chain of Run's error if another machine of the cluster has this one's name.
 var ErrNameTaken = errors.New("this machine cannot join")
 
-// nameTimeout is how long a machine waits for its name. After a restart, the leader must first notice that the old process is gone.
+// nameTimeout is how long a machine waits for its name to become free. After a restart, the leader must first
+// notice that the old process is gone.
 const nameTimeout = 5 * time.Second
 
 func (s *Supervisor) noteNameConflict(reply wire.MachineReply) {
@@ -239,6 +256,7 @@ func (s *Supervisor) follow(ctx context.Context, reply wire.MachineReply) {
 		s.run.leave()
 		s.run.limit(!reply.HandOver)
 	default:
+		// This call can cancel a running time limit, but never starts one.
 		s.run.limit(!reply.HandOver && s.run.deadline != nil)
 		s.run.failures.noteStep(reply.Step)
 		s.run.liveness.observe(reply.Alive)

@@ -3,7 +3,6 @@ package agent
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,9 +17,13 @@ import (
 func TestEndOfAJobEndsTheRestartDelay(t *testing.T) {
 	testtool.Bubble(t, func(t *testing.T) {
 		s := NewSupervisor(SupervisorConfig{
-			ID: job.NewNodeID("m1"), Devices: []string{"cpu"}, TrimCache: func(wire.JobInfo) {}, Log: slog.New(slog.DiscardHandler),
-			RunNode: func(context.Context, NodeStart) error { return errors.New("no driver") },
+			ID:        job.NewNodeID("m1"),
+			Devices:   []string{"cpu"},
+			TrimCache: func(wire.JobInfo) {},
+			Log:       quiet,
+			RunNode:   func(context.Context, NodeStart) error { return errors.New("no driver") },
 		})
+
 		run := s.startJob(t.Context(), wire.JobInfo{})
 		<-time.After(4 * minRestartDelay)
 		run.leave()
