@@ -20,10 +20,10 @@ import (
 const (
 	// authorityValidity is how long the CA's own certificate is valid.
 	authorityValidity = 10 * 365 * 24 * time.Hour
-	// DefaultValidity is how long the certificates that it issues are valid.
+	// DefaultValidity is how long the certificates that the CA issues are valid.
 	DefaultValidity = 365 * 24 * time.Hour
-	// clockSkew is how far other machines' clocks may be behind when the CA is created. All
-	// certificates are valid since then, so later a clock may be behind by the CA's age.
+	// clockSkew is how far the CA's certificate is backdated, for machines whose clocks are behind. All other
+	// certificates are valid from the same time, so the tolerance grows with the CA's age.
 	clockSkew = 24 * time.Hour
 )
 
@@ -44,14 +44,16 @@ func Init(dir string) error {
 	if err := durable.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	if _, err := os.Stat(filepath.Join(dir, CAKeyFile)); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(filepath.Join(dir, caKeyFile)); !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%s already holds a certificate authority; choose another directory for another cluster", dir)
 	}
+
 	now := time.Now()
 	tmpl := template(pkix.Name{CommonName: "carillon"}, nil, now.Add(-clockSkew), now.Add(authorityValidity))
 	tmpl.IsCA = true
 	tmpl.MaxPathLen = 1
 	tmpl.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
+
 	key, text, err := newKey()
 	if err != nil {
 		return err
@@ -60,14 +62,19 @@ func Init(dir string) error {
 	if err != nil {
 		return err
 	}
+
 	secret := make([]byte, sha256.Size)
-	rand.Read(secret) // never fails (crypto/rand)
-	return errors.Join(write(dir, TokenKeyFile, secret, true), write(dir, CAFile, certPEM(der), false), write(dir, CAKeyFile, text, true))
+	rand.Read(secret) // Read never fails.
+	return errors.Join(
+		writeSecret(dir, TokenKeyFile, secret),
+		writePublic(dir, CAFile, certPEM(der)),
+		writeSecret(dir, caKeyFile, text),
+	)
 }
 
 // OpenAuthority opens the CA that Init created in dir.
 func OpenAuthority(dir string) (*Authority, error) {
-	s, err := readSigner(dir, CAFile, CAKeyFile)
+	s, err := readSigner(dir, CAFile, caKeyFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%s holds no certificate authority; create one with carillon cluster ca init: %w", dir, err)
 	}
@@ -86,6 +93,7 @@ func (a *Authority) Issue(n Name, validity time.Duration, dir string) error {
 	if err := durable.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
+
 	key, text, err := newKey()
 	if err != nil {
 		return err
@@ -95,10 +103,18 @@ func (a *Authority) Issue(n Name, validity time.Duration, dir string) error {
 	if err != nil {
 		return err
 	}
-	err = errors.Join(write(dir, CAFile, certPEM(a.cert.Raw), false), write(dir, KeyFile, text, true),
-		write(dir, CertFile, certPEM(der, a.cert.Raw), false))
-	if err != nil || n.Role != Coordinator {
+
+	err = errors.Join(
+		writePublic(dir, CAFile, certPEM(a.cert.Raw)),
+		writeSecret(dir, KeyFile, text),
+		writePublic(dir, CertFile, certPEM(der, a.cert.Raw)),
+	)
+	if err != nil {
 		return err
+	}
+
+	if n.Role != Coordinator {
+		return nil
 	}
 	return a.issueIntermediate(n.Name, end, dir)
 }
@@ -111,7 +127,8 @@ func (a *Authority) issueIntermediate(name string, end time.Time, dir string) er
 	tmpl.MaxPathLenZero = true
 	tmpl.KeyUsage = x509.KeyUsageCertSign
 	tmpl.PermittedURIDomains = []string{string(Node) + trustDomain}
-	tmpl.PermittedDNSDomainsCritical = true // covers the URI domains too
+	tmpl.PermittedDNSDomainsCritical = true // This flag covers the URI domains too.
+
 	key, text, err := newKey()
 	if err != nil {
 		return err
@@ -120,12 +137,16 @@ func (a *Authority) issueIntermediate(name string, end time.Time, dir string) er
 	if err != nil {
 		return err
 	}
+
 	secret, err := os.ReadFile(filepath.Join(a.dir, TokenKeyFile))
 	if err != nil {
 		return err
 	}
-	return errors.Join(write(dir, TokenKeyFile, secret, true), write(dir, IssuerKeyFile, text, true),
-		write(dir, IssuerFile, certPEM(der, a.cert.Raw), false))
+	return errors.Join(
+		writeSecret(dir, TokenKeyFile, secret),
+		writeSecret(dir, IssuerKeyFile, text),
+		writePublic(dir, IssuerFile, certPEM(der, a.cert.Raw)),
+	)
 }
 
 // certify returns a certificate (DER) for the holder of a key.
@@ -136,7 +157,8 @@ func (s signer) certify(n Name, key crypto.PublicKey, end time.Time) ([]byte, er
 	return x509.CreateCertificate(rand.Reader, tmpl, s.cert, key, s.key)
 }
 
-// template leaves the serial number unset, so that x509.CreateCertificate generates a random one.
+// template returns a certificate template. It leaves the serial number unset, so that x509.CreateCertificate
+// generates a random one.
 func template(subject pkix.Name, uri *url.URL, begin, end time.Time) *x509.Certificate {
 	tmpl := &x509.Certificate{
 		Subject:               subject,

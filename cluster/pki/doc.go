@@ -1,8 +1,6 @@
 // Package pki issues and checks a cluster's certificates, and the join tokens with which
 // a new machine gets its certificate.
 //
-// # How
-//
 // Each cluster has its own certificate authority (CA), made by Init. The CA issues
 // certificates for coordinators, nodes and users. A certificate's URI,
 // spiffe://ROLE.carillon/NAME, gives the role and the name. Certificates contain no host
@@ -19,11 +17,11 @@
 // Files are read again when they change, so certificates and CAs can be replaced without a
 // restart. If a new file cannot be read, the old content stays in use. A revoked name is
 // refused forever, whatever certificate it presents. An expired certificate cannot open a
-// connection, but existing connections stay open, and a node's can still be renewed for some
-// weeks: its key authenticates the request. A certificate is valid from the same time as the CA, so a
-// slow clock locks nobody out.
+// connection, but existing connections stay open. A node can still renew an expired certificate
+// for some weeks, because its key authenticates the request. A certificate is valid from the same
+// time as the CA, so a slow clock locks nobody out.
 //
-// # Who decides
+// # Trust
 //
 // The holder of ca.key decides who gets a certificate. Users may bring certificates of their
 // own CA instead; then there are no tokens. The coordinators' ledger records the revoked

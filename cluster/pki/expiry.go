@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// expiryNotice is how long before its expiry a certificate is reported. Only the holder of ca.key can replace it.
+// expiryNotice is how long before its expiry a certificate causes warnings. Only the holder of ca.key can
+// replace the certificate.
 const expiryNotice = 30 * 24 * time.Hour
 
 // ExpiresSoon reports whether a certificate has expired, or will within a month. A zero time never expires.
@@ -19,6 +20,7 @@ func ExpiryWarning(owner Name, expires, now time.Time) string {
 	if !ExpiresSoon(expires, now) {
 		return ""
 	}
+
 	verb := "expires"
 	if now.After(expires) {
 		verb = "expired"
@@ -28,12 +30,13 @@ func ExpiryWarning(owner Name, expires, now time.Time) string {
 		owner.Role, owner.Name, verb, expires.UTC().Format(time.RFC3339))
 }
 
-// CheckExpiry returns an error if this process's certificate has expired, and otherwise its ExpiryWarning. The other side
-// of a connection would only answer "bad certificate". id may be nil.
+// CheckExpiry returns an error if this process's certificate has expired, and otherwise its ExpiryWarning.
+// Without this check, the user would see only the peer's "bad certificate". id may be nil.
 func (id *Identity) CheckExpiry(now time.Time) (warning string, err error) {
 	if id == nil {
 		return "", nil
 	}
+
 	expires := id.Expires()
 	warning = ExpiryWarning(id.Name(), expires, now)
 	if now.After(expires) {

@@ -18,7 +18,7 @@ import (
 // Names of the files in the CA's directory and in the directories that Issue writes.
 const (
 	CAFile        = "ca.crt"     // certificate of the CA
-	CAKeyFile     = "ca.key"     // key of the CA
+	caKeyFile     = "ca.key"     // key of the CA
 	CertFile      = "tls.crt"    // certificate chain of a process
 	KeyFile       = "tls.key"    // key of a process
 	IssuerFile    = "issuer.crt" // a coordinator's intermediate CA, which certifies nodes
@@ -26,13 +26,14 @@ const (
 	TokenKeyFile  = "token.key" // HMAC key of the join tokens
 )
 
-// write replaces a file atomically. Only the owner can read a secret.
-func write(dir, name string, data []byte, secret bool) error {
-	mode := os.FileMode(0o644)
-	if secret {
-		mode = 0o600
-	}
-	return durable.WriteFile(filepath.Join(dir, name), data, mode)
+// writePublic atomically replaces a file that everybody can read.
+func writePublic(dir, name string, data []byte) error {
+	return durable.WriteFile(filepath.Join(dir, name), data, 0o644)
+}
+
+// writeSecret atomically replaces a file that only its owner can read.
+func writeSecret(dir, name string, data []byte) error {
+	return durable.WriteFile(filepath.Join(dir, name), data, 0o600)
 }
 
 func certPEM(der ...[]byte) (out []byte) {
@@ -83,6 +84,7 @@ func parseCerts(data []byte) (certs []*x509.Certificate, err error) {
 		}
 		certs = append(certs, c)
 	}
+
 	if len(certs) == 0 {
 		return nil, errors.New("no certificate found; expected PEM, -----BEGIN CERTIFICATE-----")
 	}
@@ -95,6 +97,7 @@ func readKey(path string) (crypto.Signer, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	block, _ := pem.Decode(data)
 	if block == nil {
 		return nil, fmt.Errorf("%s: no key found; expected PEM, -----BEGIN PRIVATE KEY-----", path)
@@ -103,6 +106,7 @@ func readKey(path string) (crypto.Signer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
+
 	signer, ok := key.(crypto.Signer)
 	if !ok {
 		return nil, fmt.Errorf("%s: this kind of key cannot sign", path)

@@ -42,7 +42,11 @@ type Files struct {
 
 // FilesIn returns the paths in a directory that Authority.Issue or CertBundle.Save wrote.
 func FilesIn(dir string) Files {
-	return Files{CA: filepath.Join(dir, CAFile), Cert: filepath.Join(dir, CertFile), Key: filepath.Join(dir, KeyFile)}
+	return Files{
+		CA:   filepath.Join(dir, CAFile),
+		Cert: filepath.Join(dir, CertFile),
+		Key:  filepath.Join(dir, KeyFile),
+	}
 }
 
 // Load reads an identity from its files.
@@ -72,7 +76,7 @@ func (id *Identity) Expires() time.Time {
 func (id *Identity) IssuerRevoked() bool {
 	_, own := id.current()
 	for _, der := range own.Certificate[1:] {
-		if c, err := x509.ParseCertificate(der); err == nil && id.hasRevokedIssuer([]*x509.Certificate{nil, c}) {
+		if c, err := x509.ParseCertificate(der); err == nil && id.isRevokedIssuer(c) {
 			return true
 		}
 	}
@@ -116,8 +120,10 @@ func (id *Identity) ServerTLS(allowNoCert bool, roles ...Role) *tls.Config {
 	if allowNoCert {
 		auth = tls.RequestClientCert
 	}
+
 	return &tls.Config{
-		MinVersion: tls.VersionTLS13, ClientAuth: auth,
+		MinVersion: tls.VersionTLS13,
+		ClientAuth: auth,
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 			_, own := id.current()
 			return own, nil
@@ -135,7 +141,8 @@ func (id *Identity) ServerTLS(allowNoCert bool, roles ...Role) *tls.Config {
 // Host names are not checked; see the package comment.
 func (id *Identity) ClientTLS(roles ...Role) *tls.Config {
 	return &tls.Config{
-		MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, // VerifyConnection verifies
+		MinVersion:         tls.VersionTLS13,
+		InsecureSkipVerify: true, // VerifyConnection checks the certificate instead.
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			_, own := id.current()
 			return own, nil
@@ -144,51 +151,62 @@ func (id *Identity) ClientTLS(roles ...Role) *tls.Config {
 	}
 }
 
-// verify checks that a trusted CA signed the chain, that the peer has one of the roles, and
-// that neither it nor its issuer is revoked.
+// verify checks a peer's chain at the present time. It counts a failure, and wraps it in ErrRefused.
 func (id *Identity) verify(chain []*x509.Certificate, roles []Role) error {
 	_, err := id.check(chain, roles, id.clock.now())
 	if err != nil {
-		id.refused.Add(1)
-		return fmt.Errorf("%w: %w", ErrRefused, err)
+		return id.refuse(err)
 	}
 	return nil
 }
 
-// check is verify at another time.
+// refuse counts a refused certificate, and wraps the reason in ErrRefused.
+func (id *Identity) refuse(reason error) error {
+	id.refused.Add(1)
+	return fmt.Errorf("%w: %w", ErrRefused, reason)
+}
+
+// check returns the name in a chain. It fails unless a trusted CA has signed the chain, the chain is valid at the
+// given time, the name has one of the roles, and neither the name nor its issuer is revoked.
 func (id *Identity) check(chain []*x509.Certificate, roles []Role, at time.Time) (Name, error) {
 	roots, _ := id.current()
 	name, err := verifyChain(chain, roots, at)
-	switch {
-	case err != nil:
-	case !slices.Contains(roles, name.Role):
-		err = fmt.Errorf("%s must not connect here; allowed roles: %v", name, roles)
-	case id.Revoked(name):
-		err = fmt.Errorf("%s is revoked", name)
-	case id.hasRevokedIssuer(chain):
-		err = fmt.Errorf("%s has a certificate from a revoked coordinator", name)
+	if err != nil {
+		return name, err
 	}
-	return name, err
+
+	switch {
+	case !slices.Contains(roles, name.Role):
+		return name, fmt.Errorf("%s must not connect here; allowed roles: %v", name, roles)
+	case id.Revoked(name):
+		return name, fmt.Errorf("%s is revoked", name)
+	case slices.ContainsFunc(chain[1:], id.isRevokedIssuer):
+		return name, fmt.Errorf("%s has a certificate from a revoked coordinator", name)
+	}
+	return name, nil
 }
 
-// hasRevokedIssuer reports whether the chain contains the issuer of a revoked coordinator.
-func (id *Identity) hasRevokedIssuer(chain []*x509.Certificate) bool {
-	return slices.ContainsFunc(chain[1:], func(c *x509.Certificate) bool {
-		n, err := NameOf(c)
-		return err == nil && n.Role == issuer && id.Revoked(Name{Role: Coordinator, Name: n.Name})
-	})
+// isRevokedIssuer reports whether a certificate is the intermediate CA of a revoked coordinator.
+func (id *Identity) isRevokedIssuer(c *x509.Certificate) bool {
+	n, err := NameOf(c)
+	return err == nil && n.Role == issuer && id.Revoked(Name{Role: Coordinator, Name: n.Name})
 }
 
 func verifyChain(chain []*x509.Certificate, roots *x509.CertPool, at time.Time) (Name, error) {
 	if len(chain) == 0 {
 		return Name{}, errors.New("the peer sent none")
 	}
+
 	intermediates := x509.NewCertPool()
 	for _, c := range chain[1:] {
 		intermediates.AddCert(c)
 	}
+
 	opts := x509.VerifyOptions{
-		Roots: roots, Intermediates: intermediates, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+		Roots:         roots,
+		Intermediates: intermediates,
+		CurrentTime:   at,
+		KeyUsages:     []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}
 	if _, err := chain[0].Verify(opts); err != nil {
 		return Name{}, err
@@ -204,9 +222,11 @@ func (id *Identity) current() (*x509.CertPool, *tls.Certificate) {
 	id.mu.Lock()
 	due := time.Since(id.checkedAt) >= reloadInterval
 	id.mu.Unlock()
+
 	if due {
-		_ = id.reload() // on an error the old content stays in use
+		_ = id.reload() // After an error, the old content stays in use.
 	}
+
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	return id.roots, id.cert
@@ -217,11 +237,15 @@ func (id *Identity) reload() error {
 	modTimes, err := id.readModTimes()
 	id.mu.Lock()
 	id.checkedAt = time.Now()
-	unchanged := err == nil && modTimes == id.modTimes
+	unchanged := modTimes == id.modTimes
 	id.mu.Unlock()
-	if err != nil || unchanged {
+	if err != nil {
 		return err
 	}
+	if unchanged {
+		return nil
+	}
+
 	certs, err := readCerts(id.files.CA)
 	if err != nil {
 		return err
@@ -230,6 +254,7 @@ func (id *Identity) reload() error {
 	for _, c := range certs {
 		roots.AddCert(c)
 	}
+
 	own, err := tls.LoadX509KeyPair(id.files.Cert, id.files.Key)
 	if err != nil {
 		return fmt.Errorf("%s and %s: %w", id.files.Cert, id.files.Key, err)
@@ -238,6 +263,7 @@ func (id *Identity) reload() error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", id.files.Cert, err)
 	}
+
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	id.modTimes = modTimes

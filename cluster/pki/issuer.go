@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	// NodeValidity is how long a node's certificate is valid. Nodes renew it every day, so
+	// nodeValidity is how long a node's certificate is valid. Nodes renew it every day, so
 	// coordinators may be away for weeks.
-	NodeValidity = 30 * 24 * time.Hour
-	// RenewalGrace is how long after its expiry a node's certificate can still be renewed.
-	RenewalGrace = 60 * 24 * time.Hour
+	nodeValidity = 30 * 24 * time.Hour
+	// renewalGrace is how long after its expiry a node's certificate can still be renewed.
+	renewalGrace = 60 * 24 * time.Hour
 )
 
 // Issuer is a coordinator's intermediate CA: it certifies nodes. Its files are read again
@@ -29,8 +29,8 @@ type Issuer struct {
 // issuerFiles is the content of an issuer's files.
 type issuerFiles struct {
 	signer
-	roots  []byte // PEM
-	secret []byte
+	roots  []byte // certificates of the trusted CAs, in PEM
+	secret []byte // HMAC key of the join tokens
 }
 
 // OpenIssuer opens the issuer in a coordinator's directory. It returns nil if there is none,
@@ -85,6 +85,7 @@ func (i *Issuer) Certify(request []byte, name string) (CertBundle, error) {
 	if err != nil {
 		return CertBundle{}, err
 	}
+
 	now := i.clock.now()
 	end := files.cert.NotAfter
 	if now.Before(files.cert.NotBefore) || now.After(end) {
@@ -92,7 +93,8 @@ func (i *Issuer) Certify(request []byte, name string) (CertBundle, error) {
 			"set the clock, or renew the certificate with carillon cluster ca issue",
 			files.cert.NotBefore.Format(time.RFC3339), end.Format(time.RFC3339), now.Format(time.RFC3339))
 	}
-	if full := now.Add(NodeValidity); full.Before(end) {
+
+	if full := now.Add(nodeValidity); full.Before(end) {
 		end = full
 	}
 	der, err := files.certify(Name{Role: Node, Name: name}, key, end)

@@ -20,7 +20,8 @@ import (
 // chain, and the token contains its hash.
 func (t Token) ClientTLS() *tls.Config {
 	return &tls.Config{
-		MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, // VerifyConnection verifies
+		MinVersion:         tls.VersionTLS13,
+		InsecureSkipVerify: true, // VerifyConnection checks the certificate instead.
 		VerifyConnection: func(s tls.ConnectionState) error {
 			roots := x509.NewCertPool()
 			for _, c := range s.PeerCertificates {
@@ -28,6 +29,7 @@ func (t Token) ClientTLS() *tls.Config {
 					roots.AddCert(c)
 				}
 			}
+
 			name, err := verifyChain(s.PeerCertificates, roots, time.Now())
 			if err == nil && name.Role != Coordinator {
 				err = fmt.Errorf("%s is not a coordinator", name)
@@ -61,7 +63,7 @@ func createKeyFile(dir string) (crypto.Signer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return key, write(dir, KeyFile, text, true)
+	return key, writeSecret(dir, KeyFile, text)
 }
 
 // Save writes the certificates to dir, beside the key.
@@ -71,7 +73,7 @@ func (b CertBundle) Save(dir string) error {
 			return fmt.Errorf("certificate from the coordinator: %w", err)
 		}
 	}
-	return errors.Join(write(dir, CAFile, b.CA, false), write(dir, CertFile, b.Cert, false))
+	return errors.Join(writePublic(dir, CAFile, b.CA), writePublic(dir, CertFile, b.Cert))
 }
 
 // SaveRenewed replaces the certificate in dir. It never removes a trusted CA: while a new CA
@@ -85,9 +87,10 @@ func (b CertBundle) SaveRenewed(dir string) error {
 	if err != nil {
 		return fmt.Errorf("certificate from the coordinator: %w", err)
 	}
+
 	for _, c := range trusted {
 		if !slices.ContainsFunc(received, c.Equal) {
-			return write(dir, CertFile, b.Cert, false)
+			return writePublic(dir, CertFile, b.Cert)
 		}
 	}
 	return b.Save(dir)
@@ -96,5 +99,8 @@ func (b CertBundle) SaveRenewed(dir string) error {
 // MatchesCA reports whether an identity's files trust the token's CA.
 func (t Token) MatchesCA(f Files) bool {
 	certs, err := readCerts(f.CA)
-	return err == nil && slices.ContainsFunc(certs, func(c *x509.Certificate) bool { return fingerprint(c.Raw) == t.CA })
+	if err != nil {
+		return false
+	}
+	return slices.ContainsFunc(certs, func(c *x509.Certificate) bool { return fingerprint(c.Raw) == t.CA })
 }

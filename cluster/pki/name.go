@@ -76,7 +76,8 @@ func (n Name) check() error {
 func ParseName(s string) (Name, error) {
 	role, name, ok := strings.Cut(s, "/")
 	n := Name{Role: Role(role), Name: name}
-	if !ok || n.Role != Coordinator && n.Role != Node && !slices.Contains(UserRoles, n.Role) {
+	isKnownRole := n.Role == Coordinator || n.Role == Node || slices.Contains(UserRoles, n.Role)
+	if !ok || !isKnownRole {
 		return Name{}, fmt.Errorf("%q: expected coordinator/NAME, node/NAME, user/NAME, server/NAME or admin/NAME", s)
 	}
 	return n, n.check()
@@ -90,6 +91,7 @@ func NameOf(cert *x509.Certificate) (Name, error) {
 		if u.Scheme != "spiffe" || !ok {
 			continue
 		}
+
 		switch r := Role(role); r {
 		case Coordinator, Node, User, Server, Admin, issuer:
 			n := Name{Role: r, Name: name}

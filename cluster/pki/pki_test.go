@@ -38,6 +38,7 @@ func issue(t testing.TB, a *Authority, name string, validity time.Duration) (*Id
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	dir := filepath.Join(t.TempDir(), "issued")
 	if err := a.Issue(n, validity, dir); err != nil {
 		t.Fatal(err)
@@ -57,6 +58,7 @@ func handshake(t testing.TB, server, client *tls.Config) (atServer, atClient err
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	done := make(chan error, 1)
 	go func() {
 		c, err := l.Accept()
@@ -69,6 +71,7 @@ func handshake(t testing.TB, server, client *tls.Config) (atServer, atClient err
 		}
 		done <- err
 	}()
+
 	c, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
@@ -77,7 +80,7 @@ func handshake(t testing.TB, server, client *tls.Config) (atServer, atClient err
 	c.SetDeadline(time.Now().Add(testtool.Limit(t)))
 	s := tls.Client(c, client)
 	if atClient = s.Handshake(); atClient == nil {
-		_, atClient = s.Read(make([]byte, 1)) // TLS 1.3: the client sees a refusal only after its handshake
+		_, atClient = s.Read(make([]byte, 1)) // In TLS 1.3, the client sees a refusal only after its handshake.
 	}
 	return testtool.Receive(t, done), atClient
 }
@@ -102,8 +105,11 @@ func TestWhoMayConnect(t *testing.T) {
 	} {
 		id, _ := issue(t, tt.a, tt.name, tt.validity)
 		before := c1.Refused()
-		atServer, atClient := handshake(t, c1.ServerTLS(false, tt.roles...),
-			(&Identity{files: id.files, roots: c1.roots, cert: id.cert, checkedAt: time.Now().Add(time.Hour)}).ClientTLS(Coordinator))
+
+		// The client trusts the server's CA, so that only the server can refuse.
+		client := &Identity{files: id.files, roots: c1.roots, cert: id.cert, checkedAt: time.Now().Add(time.Hour)}
+		atServer, atClient := handshake(t, c1.ServerTLS(false, tt.roles...), client.ClientTLS(Coordinator))
+
 		switch {
 		case tt.refused == "" && (atServer != nil || atClient != nil):
 			t.Errorf("%s: refused: %v, %v", tt.what, atServer, atClient)
@@ -136,6 +142,7 @@ func TestNoCertificate(t *testing.T) {
 	if atServer, atClient := handshake(t, c1.ServerTLS(true, Node), bare); atServer != nil || atClient != nil {
 		t.Errorf("where no certificate is needed: %v, %v", atServer, atClient)
 	}
+
 	old := &tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12}
 	if atServer, _ := handshake(t, c1.ServerTLS(true, Node), old); atServer == nil {
 		t.Error("TLS 1.2 was accepted")
@@ -149,10 +156,12 @@ func TestRevoked(t *testing.T) {
 	if !c1.AddRevoked([]string{"node/n1"}) || c1.AddRevoked([]string{"node/n1"}) || c1.AddRevoked(nil) {
 		t.Error("want a change from the first AddRevoked only")
 	}
-	if atServer, _ := handshake(t, c1.ServerTLS(false, Node), n1.ClientTLS(Coordinator)); !errors.Is(atServer, ErrRefused) ||
-		!strings.Contains(atServer.Error(), "revoked") {
+
+	atServer, _ := handshake(t, c1.ServerTLS(false, Node), n1.ClientTLS(Coordinator))
+	if !errors.Is(atServer, ErrRefused) || !strings.Contains(atServer.Error(), "revoked") {
 		t.Errorf("a revoked node: %v", atServer)
 	}
+
 	n2, _ := issue(t, a, "node/n2", DefaultValidity)
 	if atServer, _ := handshake(t, c1.ServerTLS(false, Node), n2.ClientTLS(Coordinator)); atServer != nil {
 		t.Errorf("another node: %v", atServer)
@@ -170,6 +179,7 @@ func TestAnIssuerCertifiesNodesOnly(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, tt := range []struct {
 		uri string
 		ok  bool
@@ -187,16 +197,18 @@ func TestAnIssuerCertifiesNodesOnly(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		tmpl := template(pkix.Name{CommonName: "x"}, u, files.cert.NotBefore, time.Now().Add(time.Hour))
 		tmpl.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 		der, err := x509.CreateCertificate(rand.Reader, tmpl, files.cert, key.Public(), files.key)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		own := &tls.Certificate{Certificate: [][]byte{der, files.cert.Raw}, PrivateKey: key}
 		client := &Identity{roots: c1.roots, cert: own, checkedAt: time.Now().Add(time.Hour)}
-		if atServer, _ := handshake(t, c1.ServerTLS(false, Node, Coordinator, User, issuer),
-			client.ClientTLS(Coordinator)); (atServer == nil) != tt.ok {
+		atServer, _ := handshake(t, c1.ServerTLS(false, Node, Coordinator, User, issuer), client.ClientTLS(Coordinator))
+		if (atServer == nil) != tt.ok {
 			t.Errorf("%s certified by an issuer: %v; want accepted: %t", tt.uri, atServer, tt.ok)
 		}
 	}
@@ -208,11 +220,13 @@ func TestNamesOfCertificates(t *testing.T) {
 			t.Errorf("%q is accepted as a name", name)
 		}
 	}
+
 	for _, text := range []string{"n1", "nodes/n1", "issuer/c1", "node/", "node/a/b", "node/a.b", "user/..", "user/a~b"} {
 		if n, err := ParseName(text); err == nil {
 			t.Errorf("%q parses as %v", text, n)
 		}
 	}
+
 	bad := &x509.Certificate{
 		URIs: []*url.URL{{Scheme: "https", Host: "node.carillon", Path: "/n1"}, {Scheme: "spiffe", Host: "king.carillon", Path: "/n1"}},
 	}
@@ -231,7 +245,9 @@ func TestFilesAreReadAgain(t *testing.T) {
 	if atServer, _ := handshake(t, c1.ServerTLS(false, Node), client); !errors.Is(atServer, ErrRefused) {
 		t.Fatalf("before: %v, want a refusal", atServer)
 	}
-	both := append(certPEM(a.cert.Raw), certPEM(next.cert.Raw)...) // an authority is being replaced
+
+	// While a CA is being replaced, both are trusted.
+	both := append(certPEM(a.cert.Raw), certPEM(next.cert.Raw)...)
 	if err := os.WriteFile(filepath.Join(dir, CAFile), both, 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -239,6 +255,7 @@ func TestFilesAreReadAgain(t *testing.T) {
 	if atServer, atClient := handshake(t, c1.ServerTLS(false, Node), client); atServer != nil || atClient != nil {
 		t.Errorf("after: %v, %v", atServer, atClient)
 	}
+
 	if err := os.WriteFile(filepath.Join(dir, CAFile), []byte("nothing"), 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -252,7 +269,7 @@ func TestOnlyTheOwnerCanReadKeys(t *testing.T) {
 	a := authority(t)
 	_, dir := issue(t, a, "coordinator/c1", DefaultValidity)
 	for _, path := range []string{
-		filepath.Join(a.dir, CAKeyFile), filepath.Join(a.dir, TokenKeyFile), filepath.Join(dir, KeyFile),
+		filepath.Join(a.dir, caKeyFile), filepath.Join(a.dir, TokenKeyFile), filepath.Join(dir, KeyFile),
 		filepath.Join(dir, IssuerKeyFile), filepath.Join(dir, TokenKeyFile),
 	} {
 		info, err := os.Stat(path)
@@ -260,6 +277,7 @@ func TestOnlyTheOwnerCanReadKeys(t *testing.T) {
 			t.Errorf("%s: mode %v, %v; want 0600", path, info.Mode(), err)
 		}
 	}
+
 	if err := Init(a.dir); err == nil || !strings.Contains(err.Error(), "already") {
 		t.Errorf("a second authority in the same directory: %v", err)
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// clock tells the time; nil is time.Now. Tests inject a wrong one.
+// clock returns the current time. A nil clock uses time.Now, and tests inject a wrong one.
 type clock func() time.Time
 
 func (c clock) now() time.Time {
@@ -17,8 +17,8 @@ func (c clock) now() time.Time {
 	return c()
 }
 
-// AnonymousTLS is ClientTLS without this process's certificate, which the server would refuse if it
-// has expired. The server must be a coordinator.
+// AnonymousTLS returns the configuration of a client that does not present its certificate, which the server
+// would refuse if it has expired. The server must be a coordinator.
 func (id *Identity) AnonymousTLS() *tls.Config {
 	cfg := id.ClientTLS(Coordinator)
 	cfg.GetClientCertificate = nil
@@ -32,7 +32,7 @@ func (id *Identity) Chain() []byte {
 }
 
 // CheckRenewal verifies that a machine may get another certificate instead of its last one
-// (PEM). That one may have expired, at most RenewalGrace ago. The signing request (DER) must
+// (PEM). That one may have expired, at most renewalGrace ago. The signing request (DER) must
 // have the same key, and so proves that the machine is the owner.
 func (id *Identity) CheckRenewal(machine string, last, request []byte) error {
 	chain, err := parseCerts(last)
@@ -43,6 +43,8 @@ func (id *Identity) CheckRenewal(machine string, last, request []byte) error {
 	if err != nil {
 		return err
 	}
+
+	// An expired chain is checked at the last moment of its validity.
 	now := id.clock.now()
 	end := chain[0].NotAfter
 	at := now
@@ -50,18 +52,19 @@ func (id *Identity) CheckRenewal(machine string, last, request []byte) error {
 		at = end
 	}
 	name, err := id.check(chain, []Role{Node}, at)
-	owner, _ := chain[0].PublicKey.(interface{ Equal(crypto.PublicKey) bool })
-	switch {
-	case err != nil:
-	case now.After(end.Add(RenewalGrace)):
-		err = fmt.Errorf("the certificate of %s expired at %s, too long ago to be renewed; "+
-			"give the machine a token (carillon cluster ca token)",
-			name, end.Format(time.RFC3339))
-	case name.Name != machine || owner == nil || !owner.Equal(key):
-		err = fmt.Errorf("the certificate of %s does not belong to the machine that requests one for %s", name, machine)
-	default:
-		return nil
+	if err != nil {
+		return id.refuse(err)
 	}
-	id.refused.Add(1)
-	return fmt.Errorf("%w: %w", ErrRefused, err)
+	if now.After(end.Add(renewalGrace)) {
+		return id.refuse(fmt.Errorf("the certificate of %s expired at %s, too long ago to be renewed; "+
+			"give the machine a token (carillon cluster ca token)",
+			name, end.Format(time.RFC3339)))
+	}
+
+	lastKey, ok := chain[0].PublicKey.(interface{ Equal(crypto.PublicKey) bool })
+	isOwner := name.Name == machine && ok && lastKey.Equal(key)
+	if !isOwner {
+		return id.refuse(fmt.Errorf("the certificate of %s does not belong to the machine that requests one for %s", name, machine))
+	}
+	return nil
 }

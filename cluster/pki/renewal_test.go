@@ -38,7 +38,8 @@ func (c *cluster) clock(offset time.Duration) clock {
 
 // setClock sets the coordinator's clock.
 func (c *cluster) setClock(offset time.Duration) {
-	c.issuer.clock, c.c1.clock = c.clock(offset), c.clock(offset)
+	c.issuer.clock = c.clock(offset)
+	c.c1.clock = c.clock(offset)
 }
 
 // node returns a node that has just got its certificate, and its directory.
@@ -52,6 +53,7 @@ func (c *cluster) node(name string, offset time.Duration) (*Identity, string) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
+
 	id, err := Load(FilesIn(dir))
 	if err != nil {
 		c.t.Fatal(err)
@@ -76,7 +78,7 @@ func (c *cluster) connect(from, to *Identity) error {
 }
 
 // Without coordinators no certificate is renewed, and the nodes go on for weeks. A machine
-// that was off for longer gets its next certificate for the last one.
+// that was off for longer can still renew its expired certificate.
 func TestCertificatesOutlastAnAbsence(t *testing.T) {
 	c := newCluster(t)
 	n1, dir := c.node("n1", 0)
@@ -100,7 +102,7 @@ func TestCertificatesOutlastAnAbsence(t *testing.T) {
 // expect checks that err contains want, or is nil if want is "".
 func expect(t *testing.T, what string, err error, want string) {
 	t.Helper()
-	if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+	if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 		t.Errorf("%s: %v, want %q", what, err, want)
 	}
 }
@@ -125,20 +127,21 @@ func TestWrongClockShutsNobodyOut(t *testing.T) {
 	}
 }
 
-// The others' clocks count, not that of the machine that wants in.
+// A certificate expires by the server's clock, not by the clock of the machine that presents it.
 func TestWrongClockLetsNobodyIn(t *testing.T) {
 	c := newCluster(t)
 	n2, _ := c.node("n2", 0)
-	n1, dir := c.node("n1", -100*day)
+
+	// 95 days pass for everybody but n1, which therefore still accepts n2's certificate.
+	n1, dir := c.node("n1", -95*day)
 	c.now = c.now.Add(95 * day)
-	n2.clock = c.clock(0)
-	if err := c.connect(n1, n2); err == nil {
-		t.Error("a node whose certificate has ended is accepted")
+
+	if err := c.connect(n1, n2); err == nil || n2.Refused() == 0 {
+		t.Errorf("n2 does not refuse a node whose certificate has expired: %v", err)
 	}
-	if err := c.c1.CheckRenewal("n1", n1.Chain(), request(t, dir)); err == nil {
-		t.Error("a certificate that ended long ago is renewed")
-	}
-	c.setClock(-2 * 365 * day) // a machine without a battery starts like this
+	expect(t, "renewal", c.c1.CheckRenewal("n1", n1.Chain(), request(t, dir)), "too long ago")
+
+	c.setClock(-2 * 365 * day) // A machine without a battery starts with such a clock.
 	if _, err := c.issuer.Certify(request(t, dir), "n1"); err == nil || !strings.Contains(err.Error(), "set the clock") {
 		t.Errorf("a coordinator from before its own certificate answers %v", err)
 	}
@@ -163,10 +166,12 @@ func TestOnlyTheOwnerRenewsACertificate(t *testing.T) {
 	} {
 		expect(t, tt.what, c.c1.CheckRenewal(tt.machine, tt.last.Chain(), request(t, tt.keyIn)), tt.want)
 	}
-	for _, revoked := range []string{"node/n1", "coordinator/c1"} {
-		c.c1.AddRevoked([]string{revoked})
-		expect(t, revoked, c.c1.CheckRenewal("n1", n1.Chain(), request(t, dir)), "revoked")
-	}
+
+	c.c1.AddRevoked([]string{"node/n1"})
+	expect(t, "a revoked node", c.c1.CheckRenewal("n1", n1.Chain(), request(t, dir)), "node/n1 is revoked")
+
+	c.c1.AddRevoked([]string{"coordinator/c1"})
+	expect(t, "a revoked issuer", c.c1.CheckRenewal("n2", n2.Chain(), request(t, dir2)), "from a revoked coordinator")
 }
 
 func TestPermanentTokens(t *testing.T) {
@@ -180,6 +185,7 @@ func TestPermanentTokens(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	i.clock = func() time.Time { return time.Now().Add(3000 * day) }
 	if token, err := i.Check(text); err != nil || token.Uses != 0 {
 		t.Errorf("after years: %+v, %v", token, err)

@@ -14,7 +14,8 @@ type Signature struct {
 	Value []byte `json:"value"`
 }
 
-// signedMessage begins with a prefix that no TLS handshake and no certificate has, so that no signature serves two purposes.
+// signedMessage returns the bytes that are signed for a document. They begin with a prefix that no TLS handshake
+// and no certificate has, so that no signature serves two purposes.
 func signedMessage(document []byte) []byte {
 	return fmt.Appendf(nil, "carillon document %x", sha256.Sum256(document))
 }
@@ -37,7 +38,8 @@ func (id *Identity) Sign(document []byte) (Signature, error) {
 		return Signature{}, fmt.Errorf("%s: a key of type %T cannot sign", id.files.Key, own.PrivateKey)
 	}
 
-	value, err := crypto.SignMessage(signer, rand.Reader, signedMessage(document), signatureSchemes[own.Leaf.PublicKeyAlgorithm].hash)
+	scheme := signatureSchemes[own.Leaf.PublicKeyAlgorithm]
+	value, err := crypto.SignMessage(signer, rand.Reader, signedMessage(document), scheme.hash)
 	return Signature{Chain: certPEM(own.Certificate...), Value: value}, err
 }
 
@@ -58,5 +60,6 @@ func (id *Identity) Verify(document []byte, s Signature) (Name, error) {
 		return Name{}, err
 	}
 
-	return name, leaf.CheckSignature(signatureSchemes[leaf.PublicKeyAlgorithm].algorithm, signedMessage(document), s.Value)
+	scheme := signatureSchemes[leaf.PublicKeyAlgorithm]
+	return name, leaf.CheckSignature(scheme.algorithm, signedMessage(document), s.Value)
 }

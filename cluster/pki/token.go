@@ -38,6 +38,7 @@ func (a *Authority) IssueToken(coordinators []string, ttl time.Duration, uses in
 	if err != nil {
 		return "", err
 	}
+
 	t := Token{
 		ID:           rand.Text(),
 		Coordinators: coordinators,
@@ -47,6 +48,7 @@ func (a *Authority) IssueToken(coordinators []string, ttl time.Duration, uses in
 	if ttl != 0 {
 		t.Expires = time.Now().Add(ttl).UTC().Truncate(time.Second)
 	}
+
 	body, err := json.Marshal(t)
 	if err != nil {
 		return "", err
@@ -57,13 +59,26 @@ func (a *Authority) IssueToken(coordinators []string, ttl time.Duration, uses in
 
 // ParseToken parses a token without checking its signature. Its errors do not contain the
 // token, which is a secret.
-func ParseToken(s string) (t Token, err error) {
-	rest, ok := strings.CutPrefix(strings.TrimSpace(s), tokenPrefix)
+func ParseToken(s string) (Token, error) {
+	malformed := fmt.Errorf("%w: malformed; expected the text that carillon cluster ca token prints, which begins with %s",
+		ErrToken, tokenPrefix)
+
+	rest, hasPrefix := strings.CutPrefix(strings.TrimSpace(s), tokenPrefix)
 	body, _, signed := strings.Cut(rest, ".")
+	if !hasPrefix || !signed {
+		return Token{}, malformed
+	}
 	data, err := base64.RawURLEncoding.DecodeString(body)
-	if !ok || !signed || err != nil || json.Unmarshal(data, &t) != nil || len(t.Coordinators) == 0 {
-		return Token{}, fmt.Errorf("%w: malformed; expected the text that carillon cluster ca token prints, which begins with %s",
-			ErrToken, tokenPrefix)
+	if err != nil {
+		return Token{}, malformed
+	}
+
+	var t Token
+	if err := json.Unmarshal(data, &t); err != nil {
+		return Token{}, malformed
+	}
+	if len(t.Coordinators) == 0 {
+		return Token{}, malformed
 	}
 	return t, nil
 }
@@ -74,11 +89,14 @@ func verifyToken(secret []byte, s string, now time.Time) (Token, error) {
 	if err != nil {
 		return t, err
 	}
+
 	s = strings.TrimSpace(s)
 	i := strings.LastIndexByte(s, '.')
 	mac, err := base64.RawURLEncoding.DecodeString(s[i+1:])
+	isAuthentic := err == nil && hmac.Equal(mac, sign(secret, s[:i]))
+
 	switch {
-	case err != nil || !hmac.Equal(mac, sign(secret, s[:i])):
+	case !isAuthentic:
 		return t, fmt.Errorf("%w: it belongs to another cluster or was changed", ErrToken)
 	case !t.Expires.IsZero() && now.After(t.Expires):
 		return t, fmt.Errorf("%w: it expired at %s; create another with carillon cluster ca token",

@@ -24,6 +24,7 @@ func TestJoining(t *testing.T) {
 	if atServer, atClient := handshake(t, c1.ServerTLS(true, Node), token.ClientTLS()); atServer != nil || atClient != nil {
 		t.Errorf("with the token alone: %v, %v", atServer, atClient)
 	}
+
 	i, err := OpenIssuer(dir)
 	if err != nil {
 		t.Fatal(err)
@@ -31,6 +32,7 @@ func TestJoining(t *testing.T) {
 	if _, err := i.Check(text); err != nil {
 		t.Error(err)
 	}
+
 	dir7 := filepath.Join(t.TempDir(), "tls")
 	request, err := CreateCertificateRequest(dir7)
 	if err != nil {
@@ -43,14 +45,17 @@ func TestJoining(t *testing.T) {
 	if err := bundle.Save(dir7); err != nil {
 		t.Fatal(err)
 	}
+
 	n7, err := Load(FilesIn(dir7))
-	if err != nil || n7.Name() != (Name{Node, "n7"}) || time.Until(n7.Expires()) > NodeValidity {
+	if err != nil || n7.Name() != (Name{Node, "n7"}) || time.Until(n7.Expires()) > nodeValidity {
 		t.Fatalf("%v until %v, %v", n7.Name(), n7.Expires(), err)
 	}
 	if atServer, atClient := handshake(t, c1.ServerTLS(false, Node), n7.ClientTLS(Coordinator)); atServer != nil || atClient != nil {
 		t.Errorf("with its certificate: %v, %v", atServer, atClient)
 	}
-	renewal, err := CreateCertificateRequest(dir7) // with the same key
+
+	// A renewal uses the same key.
+	renewal, err := CreateCertificateRequest(dir7)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,6 +75,7 @@ func TestInvalidTokensAreRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	good, err := a.IssueToken([]string{"c1"}, time.Hour, 1)
 	if err != nil {
 		t.Fatal(err)
@@ -77,6 +83,7 @@ func TestInvalidTokensAreRefused(t *testing.T) {
 	foreign, _ := other.IssueToken([]string{"c1"}, time.Hour, 1)
 	old, _ := a.IssueToken([]string{"c1"}, -time.Second, 1)
 	cut := good[:len(good)-4]
+
 	for text, want := range map[string]string{
 		"":                        "malformed",
 		"carillon-join-1.e30":     "malformed",
@@ -94,6 +101,7 @@ func TestInvalidTokensAreRefused(t *testing.T) {
 			t.Errorf("the error contains the token: %v", err)
 		}
 	}
+
 	if _, err := i.Check("  " + good + "\n"); err != nil {
 		t.Errorf("with spaces around it: %v", err)
 	}
@@ -108,6 +116,7 @@ func TestATokenMatchesItsCoordinators(t *testing.T) {
 		t.Fatal(err)
 	}
 	token, _ := ParseToken(text)
+
 	for name, ca := range map[string]*Authority{"coordinator/c1": other, "node/n1": a} {
 		server, _ := issue(t, ca, name, DefaultValidity)
 		if _, err := handshake(t, server.ServerTLS(true, Node), token.ClientTLS()); !errors.Is(err, ErrRefused) {
@@ -126,13 +135,15 @@ func TestInvalidSigningRequestsAreRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	request[len(request)-5] ^= 1 // in the signature
+
+	request[len(request)-5] ^= 1 // This damages the signature.
 	if _, err := i.Certify(request, "n1"); err == nil || !strings.Contains(err.Error(), "signing request") {
 		t.Errorf("wrong signature: %v", err)
 	}
 	if _, err := i.Certify(request, "a/b"); err == nil || !strings.Contains(err.Error(), "name") {
 		t.Errorf("invalid name: %v", err)
 	}
+
 	if none, err := OpenIssuer(t.TempDir()); none != nil || err != nil {
 		t.Errorf("a directory without an issuer: %v, %v; want none", none, err)
 	}
