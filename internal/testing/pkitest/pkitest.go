@@ -13,7 +13,7 @@ import (
 // Authority is the certificate authority (CA) of one test.
 type Authority struct {
 	Dir string
-	a   *pki.Authority
+	ca  *pki.Authority
 }
 
 // New creates a CA.
@@ -23,11 +23,12 @@ func New(t testing.TB) *Authority {
 	if err := pki.Init(dir); err != nil {
 		t.Fatal(err)
 	}
+
 	a, err := pki.OpenAuthority(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &Authority{Dir: dir, a: a}
+	return &Authority{Dir: dir, ca: a}
 }
 
 // Issue writes certificates for "role/name" that are valid for a day, and returns their
@@ -37,15 +38,16 @@ func (a *Authority) Issue(t testing.TB, name string) (dir string) {
 	return a.IssueFor(t, name, 24*time.Hour)
 }
 
-// IssueFor is Issue with another validity.
+// IssueFor writes certificates for "role/name" with the given validity, and returns their directory.
 func (a *Authority) IssueFor(t testing.TB, name string, validity time.Duration) (dir string) {
 	t.Helper()
 	n, err := pki.ParseName(name)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	dir = filepath.Join(t.TempDir(), strings.ReplaceAll(name, "/", "-"))
-	if err := a.a.Issue(n, validity, dir); err != nil {
+	if err := a.ca.Issue(n, validity, dir); err != nil {
 		t.Fatal(err)
 	}
 	return dir
@@ -64,7 +66,7 @@ func (a *Authority) Identity(t testing.TB, name string) *pki.Identity {
 // IssueToken returns a new join token.
 func (a *Authority) IssueToken(t testing.TB, coordinators []string, ttl time.Duration, uses int) string {
 	t.Helper()
-	text, err := a.a.IssueToken(coordinators, ttl, uses)
+	text, err := a.ca.IssueToken(coordinators, ttl, uses)
 	if err != nil {
 		t.Fatal(err)
 	}
