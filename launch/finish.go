@@ -63,7 +63,7 @@ func (e *evaluator) finish(ctx context.Context) error {
 		RecipePath: r.Path(r.Files.Recipe),
 	}
 	r.Advice = training.Advise()
-	r.Alternative = training.AdviseAlternative()
+	r.BaselineAdvice = training.AdviseBaseline()
 
 	if err := report.Write(r, curve); err != nil {
 		return fmt.Errorf("the result is in %s, but its report cannot be written: %w", r.Export, err)

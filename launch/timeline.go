@@ -34,33 +34,33 @@ func (w *watcher) recordIncidents(s api.Status) {
 
 // newIncidents returns what a status shows and a timeline lacks. previous is the status before it, and is zero for the first
 // status that a process sees.
-func newIncidents(known run.Timeline, previous, s api.Status) []run.Incident {
+func newIncidents(known run.Timeline, previous, s api.Status) []run.TimelineEvent {
 	incidents := slices.Concat(leaderIncidents(known, previous, s), rosterIncidents(known, s))
 
-	saved := run.Incident{Kind: run.CheckpointSaved, Step: s.SavedStep}
+	saved := run.TimelineEvent{Kind: run.CheckpointSaved, Step: s.SavedStep}
 	if s.SavedStep > previous.SavedStep && !isKnown(known, saved) {
 		incidents = append(incidents, saved)
 	}
 
 	if s.End != nil && len(slices.Concat(known, incidents).Members()) > 0 {
-		incidents = append(incidents, run.Incident{Kind: run.JobEnded, Step: max(s.Step, s.End.Step)})
+		incidents = append(incidents, run.TimelineEvent{Kind: run.JobEnded, Step: max(s.Step, s.End.Step)})
 	}
 	return incidents
 }
 
 // isKnown reports whether a timeline has an incident that is about no single node.
-func isKnown(timeline run.Timeline, incident run.Incident) bool {
-	return slices.ContainsFunc(timeline, func(other run.Incident) bool {
+func isKnown(timeline run.Timeline, incident run.TimelineEvent) bool {
+	return slices.ContainsFunc(timeline, func(other run.TimelineEvent) bool {
 		return other.Kind == incident.Kind && other.Step == incident.Step && other.Roster == incident.Roster
 	})
 }
 
 // leaderIncidents returns the drills that have killed a leader, and the election of another leader.
-func leaderIncidents(known run.Timeline, previous, s api.Status) (incidents []run.Incident) {
+func leaderIncidents(known run.Timeline, previous, s api.Status) (incidents []run.TimelineEvent) {
 	step := max(previous.Step, s.Step)
 
 	for _, drill := range s.Fired {
-		killed := run.Incident{Kind: run.LeaderKilled, Step: drill.Step, Text: "a drill kills the leading coordinator"}
+		killed := run.TimelineEvent{Kind: run.LeaderKilled, Step: drill.Step, Text: "a drill kills the leading coordinator"}
 		if drill.Target == job.DrillCoordinator && !isKnown(known, killed) {
 			incidents = append(incidents, killed)
 			step = max(step, drill.Step)
@@ -69,29 +69,29 @@ func leaderIncidents(known run.Timeline, previous, s api.Status) (incidents []ru
 
 	if previous.Leader.ID != "" && s.Leader.ID != previous.Leader.ID {
 		text := fmt.Sprintf("coordinator %s replaces %s as the leader", s.Leader.ID, previous.Leader.ID)
-		incidents = append(incidents, run.Incident{Kind: run.LeaderElected, Step: step, Text: text})
+		incidents = append(incidents, run.TimelineEvent{Kind: run.LeaderElected, Step: step, Text: text})
 	}
 	return incidents
 }
 
 // rosterIncidents returns the new rosters, and the nodes that have gone or joined. A status names only the members of its newest
 // roster, so all changes since the last status count as that roster's.
-func rosterIncidents(known run.Timeline, s api.Status) (incidents []run.Incident) {
+func rosterIncidents(known run.Timeline, s api.Status) (incidents []run.TimelineEvent) {
 	// A submission without rosters follows one that was killed, if the timeline still has members.
 	abrupt := len(s.Rosters) == 0
 
 	for _, c := range s.Rosters {
-		formed := run.Incident{Kind: run.RosterFormed, Step: c.Step, Time: c.Time, Roster: c.Number, Text: c.Reason}
+		formed := run.TimelineEvent{Kind: run.RosterFormed, Step: c.Step, Time: c.Time, Roster: c.Number, Text: c.Reason}
 		if !isKnown(known, formed) {
 			incidents = append(incidents, formed)
 			abrupt = abrupt || c.Kind == roster.Forced
 		}
 	}
 
-	change := run.Incident{Step: s.Roster.Step, Roster: s.Roster.Number}
+	change := run.TimelineEvent{Step: s.Roster.Step, Roster: s.Roster.Number}
 	switch {
 	case len(s.Roster.Members) == 0: // A job that waits for machines keeps the number of its last roster.
-		change = run.Incident{Step: s.Step}
+		change = run.TimelineEvent{Step: s.Step}
 	case len(incidents) == 0:
 		return nil
 	}
@@ -120,7 +120,7 @@ func rosterIncidents(known run.Timeline, s api.Status) (incidents []run.Incident
 }
 
 // departureOf says whether a former member has left or was lost. If the node's state says neither, an abrupt change means a loss.
-func departureOf(id job.NodeID, nodes []api.NodeStatus, abrupt bool) run.IncidentKind {
+func departureOf(id job.NodeID, nodes []api.NodeStatus, abrupt bool) run.TimelineEventKind {
 	var state string
 	for _, node := range nodes {
 		if node.ID == id {

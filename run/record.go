@@ -49,15 +49,15 @@ type Record struct {
 	// reranker, it is the nodes' own measurement.
 	ValidationLoss *float64 `json:"validation_loss,omitempty"`
 
-	Scores       *metrics.Scores `json:"scores,omitempty"`        // the result on the validation examples
-	BaseScores   *metrics.Scores `json:"base_scores,omitempty"`   // the untuned base, if it can do the task
-	NotEvaluated string          `json:"not_evaluated,omitempty"` // why validation examples have no Scores
-	Forgetting   []Forgetting    `json:"forgetting,omitempty"`    // one for each watched file
-	Samples      []Sample        `json:"samples,omitempty"`       // a language model's answers
-	Mistakes     []Sample        `json:"mistakes,omitempty"`      // the worst predictions of a classifier or a regression
-	Advice       *Advice         `json:"advice,omitempty"`        // what to try if the model has not learned
-	Alternative  *Advice         `json:"alternative,omitempty"`   // how to get a baseline that scores better
-	Warnings     []string        `json:"warnings,omitempty"`
+	Scores         *metrics.Scores `json:"scores,omitempty"`        // the result on the validation examples
+	BaseScores     *metrics.Scores `json:"base_scores,omitempty"`   // the untuned base, if it can do the task
+	NotEvaluated   string          `json:"not_evaluated,omitempty"` // why validation examples have no Scores
+	Forgetting     []Forgetting    `json:"forgetting,omitempty"`    // one for each watched file
+	Samples        []Sample        `json:"samples,omitempty"`       // a language model's answers
+	Mistakes       []Sample        `json:"mistakes,omitempty"`      // the worst predictions of a classifier or a regression
+	Advice         *Advice         `json:"advice,omitempty"`        // what to try if the model has not learned
+	BaselineAdvice *Advice         `json:"alternative,omitempty"`   // how to get a baseline that scores better
+	Warnings       []string        `json:"warnings,omitempty"`
 
 	// CrossValidation is the score of the recipe on all records, if its folds were trained too.
 	CrossValidation *metrics.Headline `json:"cross_validation,omitempty"`
@@ -138,7 +138,7 @@ type Advice struct {
 
 // AllAdvice returns all advice that the record has: on training again, and on getting a better baseline.
 func (r Record) AllAdvice() []*Advice {
-	return slices.DeleteFunc([]*Advice{r.Advice, r.Alternative}, func(a *Advice) bool { return a == nil })
+	return slices.DeleteFunc([]*Advice{r.Advice, r.BaselineAdvice}, func(a *Advice) bool { return a == nil })
 }
 
 // Files names a run's files, relative to its directory.

@@ -14,13 +14,13 @@ import (
 )
 
 // Timeline is the content of TimelineFile: what has happened to the machines of a run, in the order in which it was observed.
-type Timeline []Incident
+type Timeline []TimelineEvent
 
-// Incident is an entry of a Timeline.
-type Incident struct {
-	Kind IncidentKind `json:"kind"`
-	Step uint64       `json:"step"` // the number of steps that were finished
-	Time time.Time    `json:"time"`
+// TimelineEvent is an entry of a Timeline.
+type TimelineEvent struct {
+	Kind TimelineEventKind `json:"kind"`
+	Step uint64            `json:"step"` // the number of steps that were finished
+	Time time.Time         `json:"time"`
 
 	Roster job.RosterNumber `json:"roster,omitzero"` // the roster with which the event takes effect, if any
 	Node   job.NodeID       `json:"node,omitempty"`
@@ -28,31 +28,31 @@ type Incident struct {
 	Text   string           `json:"text,omitempty"` // a sentence about a roster or a leader
 }
 
-// IncidentKind says what has happened.
-type IncidentKind string
+// TimelineEventKind says what has happened.
+type TimelineEventKind string
 
-// The kinds of incidents.
+// The kinds of events.
 const (
-	RosterFormed    IncidentKind = "roster"
-	NodeJoined      IncidentKind = "joined"
-	NodeLeft        IncidentKind = "left" // The node left in an orderly way, so no step was repeated.
-	NodeLost        IncidentKind = "lost" // The node died, hung or could not be reached.
-	LeaderKilled    IncidentKind = "leader_killed"
-	LeaderElected   IncidentKind = "leader_elected"
-	CheckpointSaved IncidentKind = "checkpoint"
-	JobEnded        IncidentKind = "ended" // All nodes stop. The job may be resumed later.
+	RosterFormed    TimelineEventKind = "roster"
+	NodeJoined      TimelineEventKind = "joined"
+	NodeLeft        TimelineEventKind = "left" // The node left in an orderly way, so no step was repeated.
+	NodeLost        TimelineEventKind = "lost" // The node died, hung or could not be reached.
+	LeaderKilled    TimelineEventKind = "leader_killed"
+	LeaderElected   TimelineEventKind = "leader_elected"
+	CheckpointSaved TimelineEventKind = "checkpoint"
+	JobEnded        TimelineEventKind = "ended" // All nodes stop. The job may be resumed later.
 )
 
-// Members returns the NodeJoined incidents of the nodes that still train at the end of the timeline.
-func (t Timeline) Members() []Incident {
-	var members []Incident
+// Members returns the NodeJoined events of the nodes that still train at the end of the timeline.
+func (t Timeline) Members() []TimelineEvent {
+	var members []TimelineEvent
 
-	for _, incident := range t {
-		switch incident.Kind {
+	for _, event := range t {
+		switch event.Kind {
 		case NodeJoined:
-			members = append(members, incident)
+			members = append(members, event)
 		case NodeLeft, NodeLost:
-			members = slices.DeleteFunc(members, func(member Incident) bool { return member.Node == incident.Node })
+			members = slices.DeleteFunc(members, func(member TimelineEvent) bool { return member.Node == event.Node })
 		case JobEnded:
 			members = nil
 		}
@@ -73,8 +73,8 @@ func (t Timeline) AlignedWith(curve Curve) Timeline {
 	}
 
 	aligned := slices.Clone(t)
-	for i, incident := range aligned {
-		if step, known := begins[incident.Roster]; known {
+	for i, event := range aligned {
+		if step, known := begins[event.Roster]; known {
 			aligned[i].Step = step
 		}
 	}
@@ -93,16 +93,16 @@ func (r *Run) Timeline() (Timeline, error) {
 
 	var timeline Timeline
 	for line := range bytes.Lines(text) {
-		var incident Incident
-		if json.Unmarshal(line, &incident) == nil {
-			timeline = append(timeline, incident)
+		var event TimelineEvent
+		if json.Unmarshal(line, &event) == nil {
+			timeline = append(timeline, event)
 		}
 	}
 	return timeline, nil
 }
 
-// AppendToTimeline adds incidents to the run's timeline.
-func (r *Run) AppendToTimeline(incidents []Incident) error {
+// AppendToTimeline adds events to the run's timeline.
+func (r *Run) AppendToTimeline(events []TimelineEvent) error {
 	file, err := os.OpenFile(r.Path(TimelineFile), os.O_RDWR|os.O_APPEND|os.O_CREATE, 0o644)
 	if err != nil {
 		return err
@@ -113,8 +113,8 @@ func (r *Run) AppendToTimeline(incidents []Incident) error {
 		// A crash has truncated the last line.
 		text.WriteByte('\n')
 	}
-	for _, incident := range incidents {
-		if err := json.NewEncoder(&text).Encode(incident); err != nil {
+	for _, event := range events {
+		if err := json.NewEncoder(&text).Encode(event); err != nil {
 			return errors.Join(err, file.Close())
 		}
 	}

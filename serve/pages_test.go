@@ -36,7 +36,7 @@ func TestAFolderOfRunsIsListed(t *testing.T) {
 
 	base := newBase(t)
 	finished := trainRun(t, base, classes, "method=feature")
-	finished.Alternative = &run.Advice{Text: "TF-IDF scores better", Command: []string{"compare", finished.Path("r.yaml")}}
+	finished.BaselineAdvice = &run.Advice{Text: "TF-IDF scores better", Command: []string{"compare", finished.Path("r.yaml")}}
 	must(0, finished.Save())
 
 	folder := filepath.Dir(finished.Dir)

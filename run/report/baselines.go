@@ -12,9 +12,9 @@ import (
 	"carillon/run"
 )
 
-// alternativeLines returns the scores of the baselines that were fitted for a classifier or a regression, or says
+// comparisonLines returns the scores of the baselines that were fitted for a classifier or a regression, or says
 // which baselines are missing from the comparison.
-func alternativeLines(s metrics.Scores) []string {
+func comparisonLines(s metrics.Scores) []string {
 	hasColumn := s.Baseline != nil && s.Baseline.Examples > 0
 	isColumn := func(c metrics.Comparison) bool { return c.Alternative == metrics.Column }
 	if hasColumn && !s.Task.HasHead() && !slices.ContainsFunc(s.Comparisons, isColumn) {
@@ -68,9 +68,9 @@ func verdictLines(s metrics.Scores) []string {
 	return []string{s.Verdict()}
 }
 
-// AdviseAlternative says how to get the strongest baseline if that scores better than the model, and otherwise
+// AdviseBaseline says how to get the strongest baseline if that scores better than the model, and otherwise
 // returns nil.
-func (t Training) AdviseAlternative() *run.Advice {
+func (t Training) AdviseBaseline() *run.Advice {
 	if t.Scores == nil || t.Scores.Strongest().Gain() >= 0 {
 		return nil
 	}

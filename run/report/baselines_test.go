@@ -28,7 +28,7 @@ func TestAdviceLeadsToAnAlternativeThatIsAhead(t *testing.T) {
 		}}
 
 		got := ""
-		if advice := training.AdviseAlternative(); advice != nil {
+		if advice := training.AdviseBaseline(); advice != nil {
 			got = strings.Join(append(advice.Set, advice.Command...), " ")
 		}
 		if got != tt.want {
@@ -70,7 +70,7 @@ func TestAdviceSaysHowTheBaseModelScoresPairs(t *testing.T) {
 		{Alternative: metrics.Untuned, Metric: metrics.Spearman, Baseline: 1},
 	}}
 
-	if advice := training.AdviseAlternative(); !strings.Contains(advice.Text, "cosine") {
+	if advice := training.AdviseBaseline(); !strings.Contains(advice.Text, "cosine") {
 		t.Errorf("advice %+v", advice)
 	}
 }

@@ -27,7 +27,7 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 		return "", err
 	}
 
-	saved, scores := ofRun(filepath.Dir(filepath.Clean(dir)))
+	saved, scores := recipeAndScores(filepath.Dir(filepath.Clean(dir)))
 	spec := saved.Spec()
 	task := cmp.Or(r.Task, spec.TaskType)
 
@@ -95,7 +95,7 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 	case input.Embeddings > 0:
 		fmt.Fprintf(&b, "\n## Use it\n\n```python\n%s```\n", pooledUsage(name, r, input))
 	case task.HF().Class != "":
-		fmt.Fprintf(&b, "\n## Use it\n\n```python\n%s```\n", usage(library, task, name, base, r))
+		fmt.Fprintf(&b, "\n## Use it\n\n```python\n%s```\n", loadingCode(library, task, name, base, r))
 		b.WriteString(thresholdUsage(r, name, base))
 	}
 
@@ -115,8 +115,8 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 	return b.String(), nil
 }
 
-// ofRun returns the recipe of the run in dir, and its scores as text. Both are empty if dir is not a run.
-func ofRun(dir string) (saved recipe.Recipe, scores string) {
+// recipeAndScores returns the recipe of the run in dir, and its scores as text. Both are empty if dir is not a run.
+func recipeAndScores(dir string) (saved recipe.Recipe, scores string) {
 	r, err := run.Open(dir)
 	if err != nil {
 		return saved, ""

@@ -56,12 +56,12 @@ type Point struct {
 	metrics.Estimate
 }
 
-// SVG draws the chart.
-func (c Chart) SVG() ([]byte, error) { return c.draw(18 * vg.Centimeter) }
+// svg draws the chart as an SVG file.
+func (c Chart) svg() ([]byte, error) { return c.draw(18 * vg.Centimeter) }
 
 // HTML draws the chart twice, for wide screens and for phones. The CSS in the template "head" shows one of them.
 func (c Chart) HTML() ([]byte, error) {
-	wide, err := c.SVG()
+	wide, err := c.svg()
 	if err != nil {
 		return nil, err
 	}

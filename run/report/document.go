@@ -100,7 +100,7 @@ func (d Document) Write(path string) error {
 			continue
 		}
 
-		svg, err := s.Chart.SVG()
+		svg, err := s.Chart.svg()
 		if err != nil {
 			return err
 		}

@@ -49,7 +49,7 @@ func Forgotten(f run.Forgetting) string {
 	if f.KL != nil {
 		parts = append(parts, fmt.Sprintf("KL divergence %.3f nats per token", f.KL.Value))
 	}
-	return strings.Join(parts, ", ") + quantizing(f) + notWatched(f)
+	return strings.Join(parts, ", ") + quantizationNote(f) + omissionNote(f)
 }
 
 func signedChange(c metrics.Estimate) string {
@@ -59,8 +59,8 @@ func signedChange(c metrics.Estimate) string {
 	return fmt.Sprintf("%+.3f", c.Value)
 }
 
-// quantizing says whether a change includes the loss from quantizing the base model, and how large that is.
-func quantizing(f run.Forgetting) string {
+// quantizationNote says whether a change includes the loss from quantizing the base model, and how large that is.
+func quantizationNote(f run.Forgetting) string {
 	switch u := f.Unquantized; {
 	case f.BaseBits == 0:
 		return ""
@@ -82,8 +82,8 @@ func beforeAndAfter(key string, f run.Forgetting) string {
 	return m.Format(f.Values[key])
 }
 
-// notWatched counts the records that were truncated or left out.
-func notWatched(f run.Forgetting) (text string) {
+// omissionNote counts the records that were truncated or left out.
+func omissionNote(f run.Forgetting) (text string) {
 	for _, why := range slices.Sorted(maps.Keys(f.LeftOut)) {
 		text += fmt.Sprintf("; %d of %d records left out: %s", f.LeftOut[why], f.Records, why)
 	}

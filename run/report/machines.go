@@ -21,8 +21,8 @@ type machinePanel struct {
 // machineRow shows a node, the leader, or the checkpoints.
 type machineRow struct {
 	name  string
-	spans []stepSpan     // the steps that the node has trained
-	marks []run.Incident // the events, each drawn with the symbol of its kind
+	spans []stepSpan          // the steps that the node has trained
+	marks []run.TimelineEvent // the events, each drawn with the symbol of its kind
 }
 
 // stepSpan is the range of steps (from, to].
@@ -34,18 +34,18 @@ const (
 	rowHeight     = vg.Length(16)
 )
 
-// symbols are the marks of the incidents, in the order of the legend.
+// symbols are the marks of the events, in the order of the legend.
 var symbols = []struct {
 	label string
-	kinds []run.IncidentKind
+	kinds []run.TimelineEventKind
 	ink   color.Color
 	shape draw.GlyphDrawer
 }{
-	{label: "lost", kinds: []run.IncidentKind{run.NodeLost, run.LeaderKilled}, ink: red, shape: boldCross{}},
-	{label: "joined", kinds: []run.IncidentKind{run.NodeJoined}, ink: green, shape: draw.PyramidGlyph{}},
-	{label: "left", kinds: []run.IncidentKind{run.NodeLeft}, ink: gray, shape: draw.SquareGlyph{}},
-	{label: "elected", kinds: []run.IncidentKind{run.LeaderElected}, ink: blue, shape: draw.RingGlyph{}},
-	{label: "saved", kinds: []run.IncidentKind{run.CheckpointSaved}, ink: gray, shape: draw.BoxGlyph{}},
+	{label: "lost", kinds: []run.TimelineEventKind{run.NodeLost, run.LeaderKilled}, ink: red, shape: boldCross{}},
+	{label: "joined", kinds: []run.TimelineEventKind{run.NodeJoined}, ink: green, shape: draw.PyramidGlyph{}},
+	{label: "left", kinds: []run.TimelineEventKind{run.NodeLeft}, ink: gray, shape: draw.SquareGlyph{}},
+	{label: "elected", kinds: []run.TimelineEventKind{run.LeaderElected}, ink: blue, shape: draw.RingGlyph{}},
+	{label: "saved", kinds: []run.TimelineEventKind{run.CheckpointSaved}, ink: gray, shape: draw.BoxGlyph{}},
 }
 
 // newMachinePanel arranges a timeline in rows. The nodes that still train are drawn up to lastStep.
@@ -54,24 +54,24 @@ func newMachinePanel(timeline run.Timeline, lastStep uint64) machinePanel {
 	leader := &machineRow{name: "leader"}
 	checkpoints := &machineRow{name: "checkpoints"}
 
-	for i, incident := range timeline {
-		switch incident.Kind {
+	for i, event := range timeline {
+		switch event.Kind {
 		case run.NodeJoined:
-			row := panel.nodeRow(incident.Name)
-			row.spans = append(row.spans, spanOf(incident, timeline[i+1:], lastStep))
-			if incident.Step > 0 {
-				row.marks = append(row.marks, incident)
+			row := panel.nodeRow(event.Name)
+			row.spans = append(row.spans, spanOf(event, timeline[i+1:], lastStep))
+			if event.Step > 0 {
+				row.marks = append(row.marks, event)
 			}
 
 		case run.NodeLeft, run.NodeLost:
-			row := panel.nodeRow(incident.Name)
-			row.marks = append(row.marks, incident)
+			row := panel.nodeRow(event.Name)
+			row.marks = append(row.marks, event)
 
 		case run.LeaderKilled, run.LeaderElected:
-			leader.marks = append(leader.marks, incident)
+			leader.marks = append(leader.marks, event)
 
 		case run.CheckpointSaved:
-			checkpoints.marks = append(checkpoints.marks, incident)
+			checkpoints.marks = append(checkpoints.marks, event)
 		}
 	}
 
@@ -99,12 +99,12 @@ func (m *machinePanel) nodeRow(name string) *machineRow {
 	return row
 }
 
-// spanOf returns the steps from a node's join to the first later incident that ends its work.
-func spanOf(joined run.Incident, later run.Timeline, lastStep uint64) stepSpan {
+// spanOf returns the steps from a node's join to the first later event that ends its work.
+func spanOf(joined run.TimelineEvent, later run.Timeline, lastStep uint64) stepSpan {
 	end := lastStep
-	for _, incident := range later {
-		if incident.Node == joined.Node || incident.Kind == run.JobEnded {
-			end = incident.Step
+	for _, event := range later {
+		if event.Node == joined.Node || event.Kind == run.JobEnded {
+			end = event.Step
 			break
 		}
 	}
@@ -128,7 +128,7 @@ func (m machinePanel) drawUnder(loss *plot.Plot, canvas draw.Canvas) {
 	text := loss.Y.Tick.Label
 	text.Font.Size = 10
 
-	// The axis covers all incidents, and begins to the right of the longest name.
+	// The axis covers all events, and begins to the right of the longest name.
 	var nameWidth vg.Length
 	loss.X.Min = 0
 	for _, row := range m.rows {
@@ -205,16 +205,16 @@ func (boldCross) DrawGlyph(canvas *draw.Canvas, style draw.GlyphStyle, at vg.Poi
 // MachineChanges says in words when and why the nodes or the leader of a run have changed. It returns nil if they never have.
 func MachineChanges(steps run.Curve, timeline run.Timeline) []string {
 	var lines []string
-	for _, incident := range timeline.AlignedWith(steps) {
-		if incident.Text == "" {
+	for _, event := range timeline.AlignedWith(steps) {
+		if event.Text == "" {
 			continue
 		}
 
 		when := "At the start"
-		if incident.Step > 0 {
-			when = fmt.Sprint("After step ", incident.Step)
+		if event.Step > 0 {
+			when = fmt.Sprint("After step ", event.Step)
 		}
-		lines = append(lines, when+", "+strings.Replace(incident.Text, " -> ", " → ", 1))
+		lines = append(lines, when+", "+strings.Replace(event.Text, " -> ", " → ", 1))
 	}
 
 	// A single line describes the first roster, which is not a change.

@@ -38,7 +38,7 @@ func TestNodesAreDrawnOverTheStepsThatTheyTrained(t *testing.T) {
 		t.Errorf("the rows are %q, want %q", got, want)
 	}
 
-	svg, err := chart.SVG()
+	svg, err := chart.svg()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func TestManyNodesShareTheLastRow(t *testing.T) {
 	var timeline run.Timeline
 	for i := range maxNodeRows + 5 {
 		name := fmt.Sprint("n", i)
-		timeline = append(timeline, run.Incident{Kind: run.NodeJoined, Node: job.NodeID(name), Name: name})
+		timeline = append(timeline, run.TimelineEvent{Kind: run.NodeJoined, Node: job.NodeID(name), Name: name})
 	}
 
 	rows := newMachinePanel(timeline, 1).rows

@@ -78,8 +78,8 @@ func PooledNote(dir string) string {
 	return "in Python, the classifier opens with sentence-transformers" + forPipeline
 }
 
-// usage returns the lines of Python that open a result with its library.
-func usage(library string, task tasks.Task, name, base string, r inspect.Report) string {
+// loadingCode returns the lines of Python that open a result with its library.
+func loadingCode(library string, task tasks.Task, name, base string, r inspect.Report) string {
 	if r.Multimodal && !task.HasHead() {
 		// AutoModelForCausalLM may choose a class whose modules have other names.
 		const load = "from transformers import AutoModelForImageTextToText\n\nmodel = AutoModelForImageTextToText.from_pretrained(%q)\n"

@@ -26,8 +26,8 @@ import (
 
 // The files that Write makes in a run's directory.
 const (
-	CurveFile      = "loss.svg"
-	ForgettingFile = "forgetting.svg"
+	curveFile      = "loss.svg"
+	forgettingFile = "forgetting.svg"
 	PageFile       = "report.html"
 )
 
@@ -42,12 +42,12 @@ func Write(r *run.Run, steps run.Curve) error {
 	var curve, forgetting []byte
 	if len(steps) > 0 {
 		chart := Curve(steps).WithMachines(steps, timeline)
-		if files[CurveFile], curve, err = drawTwice(chart); err != nil {
+		if files[curveFile], curve, err = drawTwice(chart); err != nil {
 			return err
 		}
 	}
 	if chart := forgettingChart(r.Forgetting); len(chart.Series) > 0 {
-		if files[ForgettingFile], forgetting, err = drawTwice(chart); err != nil {
+		if files[forgettingFile], forgetting, err = drawTwice(chart); err != nil {
 			return err
 		}
 	}
@@ -68,7 +68,7 @@ func Write(r *run.Run, steps run.Curve) error {
 
 // drawTwice draws a chart as an SVG file, and as a part of an HTML page.
 func drawTwice(c Chart) (file, html []byte, err error) {
-	if file, err = c.SVG(); err != nil {
+	if file, err = c.svg(); err != nil {
 		return nil, nil, err
 	}
 

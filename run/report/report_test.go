@@ -69,7 +69,7 @@ func TestWrite(t *testing.T) {
 		}
 	}
 
-	if _, err := os.Stat(r.Path(CurveFile)); err != nil {
+	if _, err := os.Stat(r.Path(curveFile)); err != nil {
 		t.Error(err)
 	}
 	if err := Write(r, nil); err != nil {

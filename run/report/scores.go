@@ -27,8 +27,8 @@ var (
 	}, answerMetrics...)
 )
 
-// list formats the metrics with the given keys, and skips those that have no value.
-func list(keys []string, values metrics.Values) string {
+// formatMetrics formats the metrics with the given keys, and skips those that have no value.
+func formatMetrics(keys []string, values metrics.Values) string {
 	var all []string
 	for _, key := range keys {
 		if x, ok := values[key]; ok {
@@ -44,11 +44,11 @@ func answerLines(s metrics.Scores) []string {
 	}
 
 	lines := []string{
-		english.Plural(s.Answers, "answer", "") + ": " + list(answerMetrics, s.Values),
-		metrics.CopyInput.Name() + ": " + list(answerMetrics, s.CopyInput),
+		english.Plural(s.Answers, "answer", "") + ": " + formatMetrics(answerMetrics, s.Values),
+		metrics.CopyInput.Name() + ": " + formatMetrics(answerMetrics, s.CopyInput),
 	}
 	if s.FirstSentence != nil {
-		lines = append(lines, metrics.FirstSentence.Name()+": "+list(answerMetrics, s.FirstSentence))
+		lines = append(lines, metrics.FirstSentence.Name()+": "+formatMetrics(answerMetrics, s.FirstSentence))
 	}
 	return lines
 }
@@ -60,7 +60,7 @@ func baselineLine(s metrics.Scores) string {
 		return fmt.Sprintf("the column %q has no prediction for these records", b.Column)
 	}
 
-	line := fmt.Sprintf("the column %q gives %s", b.Column, list(baselineMetrics, b.Values))
+	line := fmt.Sprintf("the column %q gives %s", b.Column, formatMetrics(baselineMetrics, b.Values))
 	if b.Examples < s.Examples {
 		line += fmt.Sprintf(" (on the %d of %d records that have a value)", b.Examples, s.Examples)
 	}
@@ -76,9 +76,9 @@ func Remarks(s metrics.Scores) (lines []string) {
 		lines = append(lines, baselineLine(s))
 	}
 	if len(s.TFIDF) > 0 {
-		lines = append(lines, metrics.TFIDF.Name()+": "+list(s.Task.Metrics(), s.TFIDF))
+		lines = append(lines, metrics.TFIDF.Name()+": "+formatMetrics(s.Task.Metrics(), s.TFIDF))
 	}
-	lines = append(lines, alternativeLines(s)...)
+	lines = append(lines, comparisonLines(s)...)
 	lines = append(lines, thresholdLines(s)...)
 
 	for _, why := range slices.Sorted(maps.Keys(s.LeftOut)) {
@@ -103,8 +103,8 @@ func Evaluation(s metrics.Scores, withClasses bool) []string {
 	return lines
 }
 
-// Groups returns a line of scores for each subgroup, which consists of the records with one value of a field.
-func Groups(field string, values []string, byValue map[string]metrics.Scores) (lines []string) {
+// Subgroups returns a line of scores for each subgroup, which consists of the records with one value of a field.
+func Subgroups(field string, values []string, byValue map[string]metrics.Scores) (lines []string) {
 	width := 0
 	for _, value := range values {
 		width = max(width, len(value))
@@ -237,7 +237,7 @@ func otherScores(s metrics.Scores) []string {
 	// Add the mean reward of each grader.
 	for _, key := range slices.Sorted(maps.Keys(s.Values)) {
 		if strings.HasSuffix(key, "/mean") {
-			all = append(all, list([]string{key}, s.Values))
+			all = append(all, formatMetrics([]string{key}, s.Values))
 		}
 	}
 	if all == nil {

@@ -14,7 +14,7 @@ const NotReproducible = "backends that compute different bits have trained this 
 
 // Summary returns lines about a finished run: its duration, the path and the hash of its result, and its scores.
 func Summary(r *run.Run) []string {
-	lines := []string{effort(r.Record), r.Export, "sha256 " + r.AdapterSHA256}
+	lines := []string{trainingLine(r.Record), r.Export, "sha256 " + r.AdapterSHA256}
 	if note := PooledNote(r.Export); note != "" {
 		lines = append(lines, note)
 	}
@@ -38,15 +38,15 @@ func State(r *run.Run) string {
 		return "the run is still running, or was killed"
 	}
 
-	text := "the run has finished: " + effort(r.Record)
+	text := "the run has finished: " + trainingLine(r.Record)
 	if r.Scores != nil {
 		text += "\n" + r.Scores.Main().String()
 	}
 	return text
 }
 
-// effort describes a run's duration and its final losses.
-func effort(r run.Record) string {
+// trainingLine describes a run's duration and its final losses.
+func trainingLine(r run.Record) string {
 	line := fmt.Sprintf("%d steps in %.1f s", r.Steps, r.Seconds)
 	if r.IsFitted() {
 		line = fmt.Sprintf("fitted in %.1f s", r.Seconds)

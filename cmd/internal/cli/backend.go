@@ -13,7 +13,7 @@ import (
 )
 
 func backendCommand() *cobra.Command {
-	cmd := group("backend", "Manages the compute backends")
+	cmd := parentCommand("backend", "Manages the compute backends")
 	cmd.AddCommand(backendInstallCommand())
 	return cmd
 }

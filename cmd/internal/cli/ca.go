@@ -12,7 +12,7 @@ import (
 )
 
 func caCommand() *cobra.Command {
-	cmd := group("ca", "Creates a cluster's certificates, and tokens for new machines")
+	cmd := parentCommand("ca", "Creates a cluster's certificates, and tokens for new machines")
 	cmd.Long = `Creates a cluster's certificates, and tokens with which new machines join. docs/cluster/security.md
 explains what each certificate allows, and how to use a certificate authority of your own.`
 	cmd.Example = `  carillon cluster ca init ca

@@ -85,7 +85,7 @@ func (f chatFlags) run(cmd *cobra.Command, args []string) error {
 type conversation struct {
 	options carillon.PredictOptions
 	models  []*carillon.Model
-	said    [][]carillon.Message // the messages so far, for each model
+	history [][]carillon.Message // the messages so far, for each model
 	out     io.Writer
 	errOut  io.Writer // destination of the models' reasoning
 }
@@ -177,10 +177,10 @@ func awaitLine(ctx context.Context, readLine lineReader) (string, error) {
 
 // reset starts a conversation.
 func (c *conversation) reset() {
-	c.said = make([][]carillon.Message, len(c.models))
-	for i := range c.said {
+	c.history = make([][]carillon.Message, len(c.models))
+	for i := range c.history {
 		if c.options.System != "" {
-			c.said[i] = []carillon.Message{{Role: "system", Content: c.options.System}}
+			c.history[i] = []carillon.Message{{Role: "system", Content: c.options.System}}
 		}
 	}
 }
@@ -196,7 +196,7 @@ func (c *conversation) answer(ctx context.Context, line string) error {
 			fmt.Fprintf(c.out, "%s: ", m.Name)
 		}
 
-		messages := append(c.said[i], carillon.Message{Role: "user", Content: line})
+		messages := append(c.history[i], carillon.Message{Role: "user", Content: line})
 		if err := c.answerWith(ctx, i, messages); err != nil {
 			return err
 		}
@@ -218,6 +218,6 @@ func (c *conversation) answerWith(ctx context.Context, i int, messages []carillo
 		return err
 	}
 
-	c.said[i] = append(messages, carillon.Message{Role: "assistant", Content: answer.Text})
+	c.history[i] = append(messages, carillon.Message{Role: "assistant", Content: answer.Text})
 	return endStream(c.out, answer.Cut)
 }

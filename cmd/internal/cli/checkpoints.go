@@ -19,7 +19,7 @@ import (
 
 func checkpointsCommand() *cobra.Command {
 	var f storeFlags
-	cmd := group("checkpoints", "Lists, checks, pins, prunes and restores checkpoints")
+	cmd := parentCommand("checkpoints", "Lists, checks, pins, prunes and restores checkpoints")
 	cmd.Long = `--store and --job can replace the RUN ("carillon store check --help" explains addresses).`
 	cmd.Example = `  carillon checkpoints list out/demo
   carillon checkpoints check --store s3://bucket/team --job demo`

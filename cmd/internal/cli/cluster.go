@@ -12,7 +12,7 @@ import (
 )
 
 func clusterCommand() *cobra.Command {
-	cmd := group("cluster", "Creates and manages a permanent cluster")
+	cmd := parentCommand("cluster", "Creates and manages a permanent cluster")
 	cmd.AddCommand(clusterInitCommand(), clusterAddCommand(), nodesCommand(), coordinatorsCommand(), caCommand(), revokeCommand())
 	return cmd
 }

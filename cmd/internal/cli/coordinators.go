@@ -15,7 +15,7 @@ import (
 )
 
 func coordinatorsCommand() *cobra.Command {
-	cmd := group("coordinators", "Lists, removes or recovers a cluster's coordinators")
+	cmd := parentCommand("coordinators", "Lists, removes or recovers a cluster's coordinators")
 	cmd.Long = `To add one, start it with --coordinators and an empty --dir.`
 
 	list := clusterQuery("list", "Lists the coordinators",

@@ -43,14 +43,14 @@ func printHelp(cmd *cobra.Command, _ []string) {
 }
 
 func usageLine(cmd *cobra.Command) string {
-	if isGroup(cmd) {
+	if isParent(cmd) {
 		return cmd.CommandPath() + " COMMAND"
 	}
 	return cmd.UseLine()
 }
 
-// isGroup reports whether a command only holds subcommands.
-func isGroup(cmd *cobra.Command) bool {
+// isParent reports whether a command only holds subcommands.
+func isParent(cmd *cobra.Command) bool {
 	return cmd.HasAvailableSubCommands() && cmd.Use == cmd.Name()
 }
 

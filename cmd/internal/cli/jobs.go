@@ -16,7 +16,7 @@ import (
 )
 
 func jobsCommand() *cobra.Command {
-	cmd := group("jobs", "Shows and changes a cluster's jobs")
+	cmd := parentCommand("jobs", "Shows and changes a cluster's jobs")
 	cmd.Long = "A JOB is a job's name, NAME@OWNER for another user's, or the path of its run."
 	cmd.Example = `  carillon jobs list
   carillon jobs status mails

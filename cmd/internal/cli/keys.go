@@ -47,7 +47,7 @@ func keysCommand() *cobra.Command {
 	}
 	jsonFlag(list)
 
-	cmd := group("keys", "Manages the server's API keys")
+	cmd := parentCommand("keys", "Manages the server's API keys")
 	for _, verb := range []*cobra.Command{create, list, revoke} {
 		serverDirFlag(verb, &file.Dir)
 		cmd.AddCommand(verb)

@@ -18,8 +18,8 @@ import (
 // A synonym maps commands or flags of other programs to Carillon's. It only improves the error message: the other
 // programs' words are never accepted.
 type synonym struct {
-	words string // the other programs' words, separated by spaces
-	right string // what to type instead
+	words       string // the other programs' words, separated by spaces
+	replacement string // what to type instead
 }
 
 var commandSynonyms = []synonym{
@@ -103,7 +103,7 @@ func unknownCommand(cmd *cobra.Command, word string) error {
 	root := cmd.Root()
 	for _, s := range commandSynonyms {
 		if cmd == root && s.has(word) {
-			return usage(cmd, "unknown command %q; use %s %s", word, root.Name(), s.right)
+			return usage(cmd, "unknown command %q; use %s %s", word, root.Name(), s.replacement)
 		}
 	}
 
@@ -132,7 +132,7 @@ func commandsNamed(cmd *cobra.Command, name string) (paths []string) {
 
 // flagError returns the error for flags that cannot be parsed.
 func flagError(cmd *cobra.Command, err error) error {
-	if isGroup(cmd) && cmd.Flags().NArg() > 0 {
+	if isParent(cmd) && cmd.Flags().NArg() > 0 {
 		// The flag belongs to a subcommand that does not exist.
 		return unknownCommand(cmd, cmd.Flags().Arg(0))
 	}
@@ -153,9 +153,9 @@ func adviceForFlag(cmd *cobra.Command, name string) string {
 	trains := hasFlag(cmd, "epochs")
 
 	for _, s := range flagSynonyms {
-		suggested := strings.Trim(strings.Fields(s.right)[0], "-,")
+		suggested := strings.Trim(strings.Fields(s.replacement)[0], "-,")
 		if s.has(name) && hasFlag(cmd, suggested) {
-			return "use " + s.right
+			return "use " + s.replacement
 		}
 	}
 
@@ -165,7 +165,7 @@ func adviceForFlag(cmd *cobra.Command, name string) string {
 		return "use --" + name
 	case adviceByCommand[cmd.Name()+" --"+name] != "":
 		return adviceByCommand[cmd.Name()+" --"+name]
-	case isGroup(cmd):
+	case isParent(cmd):
 		return "a command comes first" + asIn(cmd)
 	case slices.Contains(argumentWords, name) && !isKeyOfTraining:
 		return "it is an argument of " + cmd.Use + asIn(cmd)

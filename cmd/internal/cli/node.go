@@ -17,8 +17,8 @@ import (
 	"carillon/run"
 )
 
-// machineFlags are the flags of node.
-type machineFlags struct {
+// nodeFlags are the flags of node.
+type nodeFlags struct {
 	cert           certFlags
 	name           string
 	coordinators   string
@@ -38,7 +38,7 @@ type machineFlags struct {
 
 // Node returns the command node, which is also a standalone program.
 func Node() *cobra.Command {
-	var f machineFlags
+	var f nodeFlags
 	cmd := &cobra.Command{
 		Use:   "node",
 		Short: "Adds this machine to a cluster",
@@ -85,7 +85,7 @@ long it takes; a second signal ends it at once.`,
 	return cmd
 }
 
-func (f machineFlags) run(cmd *cobra.Command) error {
+func (f nodeFlags) run(cmd *cobra.Command) error {
 	cfg, err := f.config(cmd)
 	if err != nil {
 		return err
@@ -96,7 +96,7 @@ func (f machineFlags) run(cmd *cobra.Command) error {
 	return agent.Run(ctx, cfg, leave)
 }
 
-func (f machineFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
+func (f nodeFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
 	if f.tokenFile != "" && !cmd.Flags().Changed("tls") {
 		// Ignore $CARILLON_TLS, which is the certificate of this machine's user.
 		f.cert.dir = ""
@@ -176,7 +176,7 @@ func (f machineFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
 
 // token reads the join token from a file or the environment. There is no flag for it,
 // because other users can read a command line.
-func (f machineFlags) token() (string, error) {
+func (f nodeFlags) token() (string, error) {
 	if f.tokenFile == "" {
 		return os.Getenv("CARILLON_TOKEN"), nil
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 func nodesCommand() *cobra.Command {
-	cmd := group("nodes", "Lists, drains or clears a cluster's machines")
+	cmd := parentCommand("nodes", "Lists, drains or clears a cluster's machines")
 	list := clusterQuery("list", "Lists the machines",
 		"Lists a cluster's machines, with the job, the devices and the version of each, and the state of its nodes.",
 		(*client.Client).Machines, printMachines)

@@ -26,8 +26,8 @@ var realModels = flag.Bool("real", false, "run newcomer.txt and pages.txt with t
 // root is the repository.
 var root, _ = filepath.Abs("../../..")
 
-// standIns are tiny models that take the place of those in the documentation.
-var standIns = map[string]string{
+// tinyModels take the place of the models in the documentation.
+var tinyModels = map[string]string{
 	"sentence-transformers/all-MiniLM-L6-v2": tinyLlama,
 	"HuggingFaceTB/SmolLM2-135M-Instruct":    tinyLlama,
 	"google-t5/t5-small":                     infertest.T5,
@@ -51,7 +51,7 @@ func clone(ts *testscript.TestScript, _ bool, _ []string) {
 	ts.Check(err)
 	defer be.Close()
 
-	for name, config := range standIns {
+	for name, config := range tinyModels {
 		dir := ts.MkAbs(name)
 		if *realModels {
 			linkRealModel(ts, name)

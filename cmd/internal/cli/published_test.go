@@ -58,7 +58,7 @@ func once(rare, usual string) string {
 type publishedFile struct {
 	name, path string
 	text       string            // the content of a single file
-	folder     map[string]string // the contents of a directory's files, by name
+	files      map[string]string // the contents of a directory's files, by name
 	base       string            // "chat", or "" for an encoder
 
 	reads   string   // the reading, as readingOf writes it
@@ -67,7 +67,7 @@ type publishedFile struct {
 	shows   string   // a part of the preview
 }
 
-func classFolders(classes ...string) map[string]string {
+func classDirs(classes ...string) map[string]string {
 	files := map[string]string{}
 	for i := range madeUpRecords {
 		files[fmt.Sprintf("%s/%03d.txt", classes[i%len(classes)], i)] = filled("Title {N}\n\n{S}.\n", i)
@@ -144,7 +144,7 @@ var publishedFiles = []publishedFile{
 			return filled("{5|4|5|1|3}\t{31|30}-Jul-18\t{Black|Oak Finish|White}\t"+once(" ", filled("{S}", i))+"\t{1|1|1|0|1}", i)
 		}),
 	},
-	{name: "BBC news", path: "bbc", folder: classFolders("sport", "tech"), reads: "120 classification text -> label"},
+	{name: "BBC news", path: "bbc", files: classDirs("sport", "tech"), reads: "120 classification text -> label"},
 	{
 		name: "XQuAD", path: "xquad.en.json", base: "chat", reads: "120 instruction context,question -> answer",
 		text: "{\n  \"data\": [\n" + each(",\n", func(i int) string {
@@ -227,11 +227,11 @@ var filesWithAdvice = []publishedFile{
 	},
 	{
 		name: "splits in folders", path: "imdb", asks: []string{"80 classification text -> label"},
-		folder: classFolders("train/pos", "train/neg", "test/pos"),
+		files: classDirs("train/pos", "train/neg", "test/pos"),
 	},
 	{
 		name: "splits in files", path: "shop", asks: []string{"120 classification text -> label"},
-		folder: map[string]string{"train.csv": "text,label\n" + repeated("{S},{a|b}"), "test.csv": "text,label\nup,a\n"},
+		files: map[string]string{"train.csv": "text,label\n" + repeated("{S},{a|b}"), "test.csv": "text,label\nup,a\n"},
 	},
 	{
 		name: "stray quotes", path: "said.csv", asks: []string{"120 classification text -> label"},
@@ -314,10 +314,10 @@ func checkCommands(t *testing.T, commands [][]string, want []string) {
 // write writes the file or the directory, and returns its path.
 func (f publishedFile) write(t *testing.T) string {
 	path := filepath.Join(t.TempDir(), f.path)
-	if f.folder == nil {
+	if f.files == nil {
 		write(t, path, f.text)
 	}
-	for name, text := range f.folder {
+	for name, text := range f.files {
 		if err := os.MkdirAll(filepath.Dir(filepath.Join(path, name)), 0o755); err != nil {
 			t.Fatal(err)
 		}

@@ -75,7 +75,7 @@ func execute(ctx context.Context, cmd *cobra.Command, args []string, stdin io.Re
 // Carillon returns the program with all commands, grouped by what people do.
 func Carillon() *cobra.Command {
 	cobra.EnableCommandSorting = false
-	cmd := group("carillon", "Fine-tunes language models, with the same bits on one machine or many")
+	cmd := parentCommand("carillon", "Fine-tunes language models, with the same bits on one machine or many")
 	add := func(title string, commands ...*cobra.Command) {
 		cmd.AddGroup(&cobra.Group{ID: title, Title: title})
 		for _, c := range commands {
@@ -102,8 +102,8 @@ func Carillon() *cobra.Command {
 	return cmd
 }
 
-// group returns a command that only holds subcommands.
-func group(use, short string) *cobra.Command {
+// parentCommand returns a command that only holds subcommands.
+func parentCommand(use, short string) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: short, SuggestionsMinimumDistance: 2}
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 {

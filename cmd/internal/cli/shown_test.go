@@ -84,7 +84,7 @@ func wrong(command string) string {
 	if err != nil || !cmd.HasParent() {
 		return "no such verb"
 	}
-	if isGroup(cmd) && len(rest) > 0 && !strings.HasPrefix(rest[0], "-") {
+	if isParent(cmd) && len(rest) > 0 && !strings.HasPrefix(rest[0], "-") {
 		return "no verb " + rest[0] + " of " + cmd.Name()
 	}
 

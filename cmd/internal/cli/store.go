@@ -50,7 +50,7 @@ func runOrStore(n int, what string) cobra.PositionalArgs {
 }
 
 func storeCommand() *cobra.Command {
-	cmd := group("store", "Checks and prunes an object store")
+	cmd := parentCommand("store", "Checks and prunes an object store")
 	cmd.AddCommand(storeCheckCommand(), storePruneCommand())
 	return cmd
 }

@@ -57,7 +57,7 @@ func TestSurface(t *testing.T) {
 
 func TestHelpStartsWithExamplesThatExist(t *testing.T) {
 	for _, cmd := range allCommands(Carillon()) {
-		if cmd.Example == "" && !isGroup(cmd) {
+		if cmd.Example == "" && !isParent(cmd) {
 			t.Errorf("%s has no example", cmd.CommandPath())
 		}
 
@@ -90,10 +90,10 @@ func TestAdviceNamesWhatExists(t *testing.T) {
 		advice = append(advice, h.text)
 	}
 	for _, s := range flagSynonyms {
-		advice = append(advice, s.right)
+		advice = append(advice, s.replacement)
 	}
 	for _, s := range commandSynonyms {
-		advice = append(advice, "carillon "+s.right)
+		advice = append(advice, "carillon "+s.replacement)
 	}
 
 	for _, text := range advice {

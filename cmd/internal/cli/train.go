@@ -67,7 +67,7 @@ func (f trainFlags) run(cmd *cobra.Command, arg string) error {
 	env, v := f.env(cmd)
 	defer v.end()
 
-	stop, err := f.watchSpotNotices(cmd, env)
+	stop, err := f.monitorSpotNotices(cmd, env)
 	if err != nil {
 		return err
 	}
@@ -116,8 +116,8 @@ func (f *trainFlags) parse(cmd *cobra.Command) (err error) {
 	return nil
 }
 
-// watchSpotNotices ends the command's context when this machine is preempted.
-func (f trainFlags) watchSpotNotices(cmd *cobra.Command, env carillon.Env) (context.CancelCauseFunc, error) {
+// monitorSpotNotices ends the command's context when this machine is preempted.
+func (f trainFlags) monitorSpotNotices(cmd *cobra.Command, env carillon.Env) (context.CancelCauseFunc, error) {
 	cloud, err := spot.ParseCloud(f.spot)
 	if err != nil {
 		return nil, usage(cmd, "--spot: %v", err)

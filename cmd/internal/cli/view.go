@@ -97,7 +97,7 @@ func (v *view) show(event run.Event) {
 	}
 
 	if !v.terminal && v.quiet == nil {
-		v.quiet = time.AfterFunc(quietTime, v.breakSilence)
+		v.quiet = time.AfterFunc(quietTime, v.printIdleStatus)
 	}
 }
 
@@ -118,8 +118,8 @@ func (v *view) printDetail(message, summary string) {
 	}
 }
 
-// breakSilence prints the status line in a pipe.
-func (v *view) breakSilence() {
+// printIdleStatus prints the status line in a pipe.
+func (v *view) printIdleStatus() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 

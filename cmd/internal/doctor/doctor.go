@@ -40,8 +40,8 @@ func (l Line) String() string {
 	return fmt.Sprintf("%-16s %s", l.Name, l.Text)
 }
 
-// ErrFailed is returned by Run if a check has failed.
-var ErrFailed = errors.New("a check has failed; put the lines above into your bug report")
+// errFailed is returned by Run if a check has failed.
+var errFailed = errors.New("a check has failed; put the lines above into your bug report")
 
 type doctor struct {
 	env    carillon.Env
@@ -63,7 +63,7 @@ func Run(ctx context.Context, env carillon.Env, o Options, show func(Line)) erro
 	}
 
 	d := &doctor{env: env, show: show}
-	d.say("machine", machine(ctx))
+	d.say("machine", describeMachine(ctx))
 	d.say("NVIDIA driver", cmp.Or(backend.Driver(backend.CUDA), "none"))
 	d.describeGPUs(ctx)
 	if flags := backend.UserFlags(); flags != "" {
@@ -80,7 +80,7 @@ func Run(ctx context.Context, env carillon.Env, o Options, show func(Line)) erro
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	return ErrFailed
+	return errFailed
 }
 
 func (d *doctor) say(name, text string) { d.show(Line{Name: name, Text: text}) }
@@ -102,7 +102,7 @@ func (d *doctor) fail(name, why string) {
 	d.show(Line{Name: name, Text: strings.Join(strings.Fields(why), " "), Failed: true})
 }
 
-func machine(ctx context.Context) string {
+func describeMachine(ctx context.Context) string {
 	processor := "an unknown processor"
 	if all, err := cpu.InfoWithContext(ctx); err == nil && len(all) > 0 {
 		processor = cmp.Or(all[0].ModelName, processor)
@@ -133,7 +133,7 @@ func (d *doctor) testBackend(ctx context.Context) (backend.Choice, bool) {
 	}
 
 	result, err := o.Test(ctx, c.Name)
-	if !d.check("device test", passed(result), err) {
+	if !d.check("device test", describeDeviceTest(result), err) {
 		return c, false
 	}
 	for _, why := range result.Failed {
@@ -148,7 +148,7 @@ func (d *doctor) testBackend(ctx context.Context) (backend.Choice, bool) {
 	return c, true
 }
 
-func passed(r backend.TestResult) string {
+func describeDeviceTest(r backend.TestResult) string {
 	text := fmt.Sprintf("%d x %s: the same bits in each run, and within %.0e of the Go backend", len(r.Passed), r.Device, r.Worst)
 	if r.Memory > 0 {
 		text += "; " + humanize.Bytes(uint64(r.Memory)) + " can be used"
