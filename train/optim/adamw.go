@@ -1,16 +1,12 @@
 // Package optim updates parameters with a finished gradient: learning rate, clipping and
 // AdamW. It runs on the host, on flat float32 vectors.
 //
-// # Same bits
-//
 // The same input gives the same bits on every machine, and on any number of cores. All
 // operations are float32 in a fixed order. Each product is rounded before it is added,
 // because Go may fuse the two otherwise. Norms are added up in float64, block by block.
 // Values that are computed once for each step (learning rate, bias corrections, clip
 // factor) are float64, and rounded to float32 before use. There is no state here: the bias
 // corrections depend only on the number of updates.
-//
-// # Failure
 //
 // Nothing here can fail. Package allreduce has already checked that the gradient is finite.
 package optim
@@ -20,10 +16,10 @@ import (
 	"sort"
 )
 
-// ParamGroup is the elements [From, To) of a flat vector, which have the same settings.
+// ParamGroup is a range [From, To) of a flat vector whose elements share their optimizer settings.
 type ParamGroup struct {
 	From, To int
-	Decay    bool    // they have weight decay
+	Decay    bool    // whether weight decay applies
 	Rate     float64 // learning rate multiplier; 0 means 1
 }
 
@@ -51,7 +47,7 @@ type constants struct {
 
 // update holds the factors of an update for all elements.
 type update struct {
-	constants         // for elements in no group
+	constants         // factors for elements that are in no group
 	lr, decay float64 // lr and λ
 	bias      float64 // 1-β1ᵗ
 }
@@ -61,11 +57,14 @@ func (a *AdamW) newUpdate(updates uint64, lr, clip float64) update {
 	u := update{lr: lr, decay: a.WeightDecay, bias: 1 - power(a.Beta1, t)}
 	u.constants = constants{
 		clip: float32(clip),
-		b1:   float32(a.Beta1), c1: float32(1 - a.Beta1),
-		b2: float32(a.Beta2), c2: float32(1 - a.Beta2),
+		b1:   float32(a.Beta1),
+		c1:   float32(1 - a.Beta1),
+		b2:   float32(a.Beta2),
+		c2:   float32(1 - a.Beta2),
 		root: float32(math.Sqrt(1 - power(a.Beta2, t))),
 		eps:  float32(a.Epsilon),
 	}
+
 	u.constants = u.forGroup(ParamGroup{})
 	return u
 }
@@ -77,6 +76,7 @@ func (u *update) forGroup(g ParamGroup) constants {
 	if g.Rate != 0 {
 		lr *= g.Rate
 	}
+
 	c.keep = 1
 	c.step = float32(lr / u.bias)
 	if g.Decay {
@@ -96,9 +96,11 @@ func power(x float64, n uint64) float64 {
 	return p
 }
 
-// Updater returns a function that performs one update of the parameters w and the moments m and v, for the elements whose
-// gradient is g: g[0] belongs to the element first. updates is the number of updates before this one, lr the learning rate, and
-// clip the factor of the gradient (ClipFactor). Call the function once for each element; ranges may be updated concurrently.
+// Updater prepares one update of the parameters w and the moments m and v. updates is the number of earlier
+// updates, lr the learning rate, and clip the factor of the gradient (see ClipFactor).
+//
+// The returned function updates the elements [first, first+len(g)) with the gradient g. The calls must cover each
+// element once, and may run concurrently.
 func (a *AdamW) Updater(w, m, v []float32, updates uint64, lr, clip float64) func(first int, g []float32) {
 	u := a.newUpdate(updates, lr, clip)
 	return func(first int, g []float32) {
@@ -130,16 +132,20 @@ func (c *constants) apply(w, g, m, v []float32, from, to int) {
 	if from >= to {
 		return
 	}
+
 	w = w[from:to]
 	g = g[from:to]
 	m = m[from:to]
 	v = v[from:to]
+
+	// Vector instructions update as many elements as they can, and the loop below updates the rest.
 	done := c.applyVectors(w, g, m, v)
 	w = w[done:]
 	g = g[done:]
 	m = m[done:]
 	v = v[done:]
-	g, m, v = g[:len(w)], m[:len(w)], v[:len(w)] // so that the loop checks no bounds
+	g, m, v = g[:len(w)], m[:len(w)], v[:len(w)] // This removes the bounds checks from the loop.
+
 	for i := range w {
 		x := float32(g[i] * c.clip)
 		mi := float32(c.b1*m[i]) + float32(c.c1*x)

@@ -54,12 +54,14 @@ func TestAdamWMakesTheStepsOfPyTorch(t *testing.T) {
 		}
 	}
 	readJSON(t, "adamw.json", &fixtures)
+
 	for name, run := range fixtures.Runs {
 		w := fixtures.Initial.flat()
 		o := run.Options
 		a := AdamW{o.Betas[0], o.Betas[1], o.Eps, o.WeightDecay, decaying([2]int{0, len(w)})}
 		m := make([]float32, len(w))
 		v := make([]float32, len(w))
+
 		for step, grad := range fixtures.Grads {
 			a.UpdateAll(w, grad.flat(), m, v, uint64(step), o.LR, 1)
 			for i, want := range run.Params[step].flat() {
@@ -78,14 +80,14 @@ func newVectors(n int) vectors {
 	return vectors{draws(1, n, 11), draws(2, n, 5), draws(3, n, 7), positive(draws(4, n, 7))}
 }
 
-// draws returns random numbers of all magnitudes up to 2^38. Of each few of them, one is
-// zero and one is a denormal.
-func draws(what uint64, n, few int) []float32 {
+// draws returns n random numbers of all magnitudes up to 2^38. In each run of period numbers, one is zero and one
+// is a denormal.
+func draws(what uint64, n, period int) []float32 {
 	k := rng.NewKey(1, rng.ForFingerprint, what)
 	x := make([]float32, n)
 	for i := range x {
 		x[i] = float32(math.Ldexp(float64(k.Uniform(uint64(i))-0.5), int(k.Uint32(uint64(i))%80)-40))
-		switch i % few {
+		switch i % period {
 		case 1:
 			x[i] = 0
 		case 2:
@@ -168,9 +170,11 @@ func TestRateOfAGroup(t *testing.T) {
 		a.Updater(s.w, s.m, s.v, 3, lr, 1)(0, s.g[0:n])
 		return s
 	}
+
 	whole := ParamGroup{From: 0, To: n, Decay: true}
 	slow := update(1e-3, whole)
 	fast := update(16e-3, whole)
+
 	got := update(1e-3, ParamGroup{From: 0, To: 4, Decay: true}, ParamGroup{From: 4, To: n, Decay: true, Rate: 16})
 	want := append(slices.Clone(slow.w[:4]), fast.w[4:]...)
 	if !slices.Equal(got.w, want) || slices.Equal(slow.w, fast.w) {
@@ -189,6 +193,7 @@ func TestWeightDecayOfGroups(t *testing.T) {
 		}
 		m := make([]float32, n)
 		v := make([]float32, n)
+
 		a.Updater(w, m, v, 0, 0.5, 1)(0, zero[0:cut])
 		a.Updater(w, m, v, 0, 0.5, 1)(cut, zero[cut:n])
 		if want := []float32{1, 1, .75, .75, 1, 1, 1, .75, .75, .75}; !slices.Equal(w, want) {
@@ -205,6 +210,7 @@ func TestPowerStopsEarlyWithTheSameResult(t *testing.T) {
 		}
 		return p
 	}
+
 	for _, x := range []float64{0, 0.5, 0.9, 0.999, 0.9999} {
 		for _, n := range []int{0, 1, 2, 53, 54, 55, 1000, 50_000} {
 			if got, want := 1-power(x, uint64(n)), 1-slow(x, n); got != want {
@@ -228,6 +234,7 @@ func ExampleAdamW() {
 	g := []float32{2, -0.5}
 	m := make([]float32, 2)
 	v := make([]float32, 2)
+
 	mean := NewMean(len(g), 1)
 	mean.Divide(0, g)
 	a.UpdateAll(w, g, m, v, 0, 0.1, ClipFactor(math.Sqrt(mean.Squares()), 1))

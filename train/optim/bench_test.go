@@ -56,6 +56,7 @@ func BenchmarkAdamWAgainstPlain(b *testing.B) {
 				}
 				return time.Since(start).Seconds()
 			}
+
 			var ratios []float64
 			for b.Loop() {
 				plain := timed(func() { plainAdamW(s.w, s.g, s.m, s.v, 100, 1e-3, 0.9, 0.999, 1e-8, 0.01) })

@@ -12,8 +12,11 @@ func TestAnyRangesGiveTheSameBits(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 2000).Draw(t, "n")
 		a := AdamW{
-			Beta1: rapid.Float64Range(0, 0.99).Draw(t, "beta1"), Beta2: rapid.Float64Range(0, 0.9999).Draw(t, "beta2"),
-			Epsilon: 1e-8, WeightDecay: rapid.Float64Range(0, 1).Draw(t, "decay"), Groups: groups(bounds(t, n, "decaying")),
+			Beta1:       rapid.Float64Range(0, 0.99).Draw(t, "beta1"),
+			Beta2:       rapid.Float64Range(0, 0.9999).Draw(t, "beta2"),
+			Epsilon:     1e-8,
+			WeightDecay: rapid.Float64Range(0, 1).Draw(t, "decay"),
+			Groups:      groups(bounds(t, n, "decaying")),
 		}
 		updates := rapid.Uint64Range(0, 300).Draw(t, "updates")
 		lr := rapid.Float64Range(0, 0.1).Draw(t, "lr")
@@ -40,7 +43,7 @@ func bounds(t *rapid.T, n int, name string) []int {
 	return b
 }
 
-// groups makes a group of each two bounds.
+// groups makes a parameter group from each pair of bounds.
 func groups(bounds []int) []ParamGroup {
 	var g []ParamGroup
 	for i := 0; i+1 < len(bounds); i += 2 {

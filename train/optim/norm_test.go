@@ -18,12 +18,14 @@ func TestClipLikePyTorch(t *testing.T) {
 		}
 	}
 	readJSON(t, "clip.json", &fixtures)
+
 	for _, c := range fixtures.Cases {
 		g := c.Before.flat()
 		norm := meanAndNorm(g, 1)
 		if math.Abs(norm-c.Norm) > 1e-7*c.Norm {
 			t.Errorf("norm %v, want %v", norm, c.Norm)
 		}
+
 		factor := float32(ClipFactor(norm, c.MaxNorm))
 		for i, want := range c.After.flat() {
 			if got := g[i] * factor; math.Abs(float64(got-want)) > 1e-6*math.Abs(float64(want)) {
@@ -31,6 +33,7 @@ func TestClipLikePyTorch(t *testing.T) {
 			}
 		}
 	}
+
 	if got := ClipFactor(100, 0); got != 1 {
 		t.Errorf("without a limit: %v, want 1", got)
 	}

@@ -24,6 +24,7 @@ func NewSchedule(s job.Optimization) (Schedule, error) {
 	default:
 		return Schedule{}, fmt.Errorf("lr_scheduler %q: expected constant, linear or cosine", s.LRScheduler)
 	}
+
 	return Schedule{kind: s.LRScheduler, peak: s.LearningRate, ratio: s.WarmupRatio, warmup: s.WarmupSteps}, nil
 }
 
@@ -36,6 +37,7 @@ func (s Schedule) At(step, total uint64) float64 {
 	if t < warmup {
 		return s.peak * (t / max(1, warmup))
 	}
+
 	switch s.kind {
 	case "linear":
 		return s.peak * max(0, (n-t)/max(1, n-warmup))

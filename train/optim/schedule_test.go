@@ -32,10 +32,12 @@ func TestSchedulesAreThoseOfTransformers(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer file.Close()
+
 	rows, err := csv.NewReader(file).ReadAll()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for column, name := range rows[0][1:] {
 		c, ok := columns[name]
 		if !ok {
@@ -46,6 +48,7 @@ func TestSchedulesAreThoseOfTransformers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for step, row := range rows[1:] {
 			want, err := strconv.ParseFloat(row[column+1], 64)
 			if err != nil {
@@ -75,7 +78,9 @@ func TestWarmupRatioIsAShareOfAllSteps(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if s.At(tt.top, tt.total) != 1 || tt.top > 0 && s.At(tt.top-1, tt.total) >= 1 {
+
+		peaksEarlier := tt.top > 0 && s.At(tt.top-1, tt.total) >= 1
+		if s.At(tt.top, tt.total) != 1 || peaksEarlier {
 			t.Errorf("ratio %v, steps %d, of %d: %v at step %d; want the peak there first",
 				tt.keys.WarmupRatio, tt.keys.WarmupSteps, tt.total, s.At(tt.top, tt.total), tt.top)
 		}

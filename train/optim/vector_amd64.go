@@ -9,18 +9,19 @@ import "golang.org/x/sys/cpu"
 // useAVX reports whether this CPU has AVX. Tests change it.
 var useAVX = cpu.X86.HasAVX
 
-// applyVectors does the work of apply for the first values, and returns for how many. The
-// vectors have the same length.
+// applyVectors updates a prefix of the vectors with AVX, and returns its length. All vectors must have the same
+// length.
 func (c *constants) applyVectors(w, g, m, v []float32) int {
 	n := len(w) &^ 7
 	if !useAVX || n == 0 {
 		return 0
 	}
+
 	applyAVX(&w[0], &g[0], &m[0], &v[0], n, c)
 	return n
 }
 
-// divideVectors does the work of Divide for the first values, and returns for how many.
+// divideVectors divides a prefix of g by d with AVX, and returns its length.
 //
 // It divides in float32, which is three times as fast. If d is a float32, the result is the same, because float64 has more than
 // twice as many digits plus two (Figueroa, 1995, https://doi.org/10.1145/221332.221334).
@@ -35,7 +36,7 @@ func divideVectors(g []float32, d float64) int {
 	return n
 }
 
-// squaresVectors does the work of squares for the first blocks, and returns for how many.
+// squaresVectors computes the sums of squares of the first blocks with AVX, and returns the number of blocks done.
 func squaresVectors(sums []float64, g []float32) int {
 	if !useAVX {
 		return 0
@@ -51,7 +52,7 @@ func squaresVectors(sums []float64, g []float32) int {
 //go:noescape
 func squaresAVX(sums *[8]float64, values *[8 * block]float32)
 
-// n is a multiple of 8, not 0, here and below.
+// In divideAVX and applyAVX, n must be a positive multiple of 8.
 //
 //go:noescape
 func divideAVX(values *float32, n int, by float32)

@@ -14,13 +14,15 @@ func TestVectorsGiveThePlainBits(t *testing.T) {
 		t.Skip("this CPU has no AVX")
 	}
 	defer func() { useAVX = true }()
+
 	number := rapid.Custom(func(t *rapid.T) float32 {
 		x := math.Float32frombits(rapid.Uint32().Draw(t, "bits"))
-		if x != x || math.IsInf(float64(x), 0) {
+		if math.IsNaN(float64(x)) || math.IsInf(float64(x), 0) {
 			return 0
 		}
 		return x
 	})
+
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 50).Draw(t, "n")
 		draw := func(name string) []float32 { return rapid.SliceOfN(number, n, n).Draw(t, name) }
@@ -29,6 +31,7 @@ func TestVectorsGiveThePlainBits(t *testing.T) {
 		u := a.newUpdate(rapid.Uint64Range(0, 100).Draw(t, "updates"), 1e-3, rapid.Float64Range(0, 1).Draw(t, "clip"))
 		c := u.forGroup(ParamGroup{Decay: true})
 		from := rapid.IntRange(0, n-1).Draw(t, "from")
+
 		var after [2]vectors
 		for i := range after {
 			useAVX = i == 0
@@ -36,6 +39,7 @@ func TestVectorsGiveThePlainBits(t *testing.T) {
 			c.apply(s.w, s.g, s.m, s.v, from, n)
 			after[i] = s
 		}
+
 		if after[0].hash() != after[1].hash() {
 			t.Errorf("vectors: %v\nplain:   %v", after[0], after[1])
 		}
@@ -48,9 +52,11 @@ func TestVectorsDivideLikeThePlainLoop(t *testing.T) {
 		t.Skip("this CPU has no AVX")
 	}
 	defer func() { useAVX = true }()
+
 	rapid.Check(t, func(t *rapid.T) {
 		bits := rapid.SliceOfN(rapid.Uint32(), 1, 50).Draw(t, "bits")
 		d := float64(rapid.Int64Range(1, 1<<25).Draw(t, "tokens"))
+
 		var after [2][]float32
 		for i := range after {
 			useAVX = i == 0
@@ -59,8 +65,11 @@ func TestVectorsDivideLikeThePlainLoop(t *testing.T) {
 			}
 			Divide(after[i], d)
 		}
+
 		for i := range bits {
-			if a, b := after[0][i], after[1][i]; math.Float32bits(a) != math.Float32bits(b) && (a == a || b == b) {
+			a, b := after[0][i], after[1][i]
+			bothNaN := math.IsNaN(float64(a)) && math.IsNaN(float64(b))
+			if math.Float32bits(a) != math.Float32bits(b) && !bothNaN {
 				t.Errorf("%x / %v is %x with vectors, %x in the plain loop", bits[i], d, math.Float32bits(a), math.Float32bits(b))
 			}
 		}
