@@ -18,7 +18,7 @@ func taking(d time.Duration) func(func()) error {
 func TestLimitFollowsTheJobsTimes(t *testing.T) {
 	for _, tt := range []struct {
 		name      string
-		usual     time.Duration // of a call with 100 tokens; 0: there was no step yet
+		usual     time.Duration // duration of a call with 100 tokens; 0 if there was no step yet
 		length    int
 		compiling time.Duration
 		want      time.Duration
@@ -39,10 +39,12 @@ func TestLimitFollowsTheJobsTimes(t *testing.T) {
 					_ = w.Run(100, taking(0)) // The slowest call counts, not the last.
 					w.Calibrate()
 				}
+
 				began := time.Now()
 				never := make(chan error)
 				defer close(never)
 				w.Compiling = func() bool { return time.Since(began) <= tt.compiling }
+
 				err := w.Run(tt.length, func(func()) error { return <-never })
 				if got := time.Since(began); !errors.Is(err, ErrHung) || got != tt.want {
 					t.Errorf("%v after %v, want a hang after %v", err, got, tt.want)
@@ -67,6 +69,7 @@ func TestPauseIsNoHang(t *testing.T) {
 			}
 			paused = true
 		}
+
 		if err := w.Run(0, taking(8*time.Hour+10*time.Second)); err != nil {
 			t.Error(err)
 		}
