@@ -39,8 +39,8 @@ const (
 type Device struct {
 	ID      int
 	Buckets engine.Buckets
-	Cores   int // the lanes that run at the same time; 0 means 1
-	Width   int // the outputs of a row, for a BatchLoss
+	Cores   int // number of lanes that run at the same time; 0 means 1
+	Width   int // number of outputs per row, for a BatchLoss
 
 	// Kind returns a number that changes the gradient, as another type of GPU would. It may be nil.
 	Kind func() uint64
@@ -51,7 +51,7 @@ type Device struct {
 	Weights []float32
 
 	mu      sync.Mutex // guards keeping while lanes run
-	keeping []*pass
+	keeping []*pass    // passes that hold a gradient for Quantize
 }
 
 func (d *Device) before(c Call) error {
@@ -138,11 +138,11 @@ func (d *Device) Quantize(q allreduce.Quantizer, exps []byte, onHost func(allred
 type pass struct {
 	device *Device
 	batch  *shard.Batch
-	hash   uint64 // of the batch's tokens
+	hash   uint64 // hash of the batch's tokens
 	key    rng.Key
 
-	weights []float32 // those that the forward pass has read
-	buckets int       // those that have run forward, and not yet backward
+	weights []float32 // weights that the forward pass has read
+	buckets int       // number of buckets that have run forward, but not yet backward
 	kept    allreduce.Lane
 }
 

@@ -22,6 +22,7 @@ func (p *Process) Form(ctx context.Context, r roster.Roster, broken func(job.Nod
 	}
 	before := p.linked
 	p.net.mu.Unlock()
+
 	linked := map[job.NodeID]bool{}
 	var failed []error
 	for rank, err := range p.connect(ctx, m.peers, before) {
@@ -30,6 +31,7 @@ func (p *Process) Form(ctx context.Context, r roster.Roster, broken func(job.Nod
 			failed = append(failed, &allreduce.PeerError{Rank: rank, ID: m.ID(rank), Err: err})
 		}
 	}
+
 	p.net.change(func() {
 		p.linked = linked
 		if len(failed) == 0 {
@@ -52,9 +54,12 @@ type Mesh struct {
 }
 
 // Begin starts a round of a step.
-func (m *Mesh) Begin(step uint64, round uint32) { m.step, m.round = step, round }
+func (m *Mesh) Begin(step uint64, round uint32) {
+	m.step = step
+	m.round = round
+}
 
-// BytesSent counts nothing.
+// BytesSent always returns 0.
 func (m *Mesh) BytesSent() uint64 { return 0 }
 
 // Rank returns this process's rank.
@@ -67,9 +72,11 @@ func (m *Mesh) Size() int { return len(m.peers) }
 func (m *Mesh) ID(rank int) job.NodeID { return m.peers[rank].ID }
 
 // Close ends the reports of broken connections.
-func (m *Mesh) Close() { m.process.net.change(func() { m.process.broken = nil }) }
+func (m *Mesh) Close() {
+	m.process.net.change(func() { m.process.broken = nil })
+}
 
-// box is where a message of a sum arrives.
+// box identifies the mailbox of one message of an all-reduce.
 type box struct {
 	roster   job.RosterNumber
 	step     uint64
@@ -83,9 +90,10 @@ type parcel struct {
 	sent time.Time
 }
 
-// box returns the box of a message from one rank to another.
+// box returns the mailbox for a message from one rank to another.
 func (m *Mesh) box(hop allreduce.Hop, from, to int) chan parcel {
-	n, key := m.process.net, box{
+	n := m.process.net
+	key := box{
 		roster: m.roster.Number,
 		step:   m.step,
 		round:  m.round,
@@ -93,6 +101,7 @@ func (m *Mesh) box(hop allreduce.Hop, from, to int) chan parcel {
 		from:   m.ID(from),
 		to:     m.ID(to),
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.boxes[key] == nil {
@@ -106,6 +115,7 @@ func (m *Mesh) Exchange(ctx context.Context, hop allreduce.Hop, out [][]byte, fr
 	if err := m.send(ctx, hop, slices.Clone(out)); err != nil {
 		return nil, err
 	}
+
 	in := make([][]byte, m.Size())
 	for _, r := range from {
 		var err error
@@ -114,7 +124,9 @@ func (m *Mesh) Exchange(ctx context.Context, hop allreduce.Hop, out [][]byte, fr
 		}
 		if len(in[r]) > limit {
 			return nil, &allreduce.PeerError{
-				Rank: r, ID: m.ID(r), Err: fmt.Errorf("its message has %d bytes, expected at most %d", len(in[r]), limit),
+				Rank: r,
+				ID:   m.ID(r),
+				Err:  fmt.Errorf("its message has %d bytes, expected at most %d", len(in[r]), limit),
 			}
 		}
 	}
@@ -130,6 +142,7 @@ func (m *Mesh) send(ctx context.Context, hop allreduce.Hop, out [][]byte) error 
 	if err := m.process.Run(ctx); err != nil {
 		return err
 	}
+
 	for to, data := range out {
 		if data != nil {
 			m.box(hop, m.Rank(), to) <- parcel{data: append([]byte{}, data...), sent: time.Now()}
@@ -143,7 +156,8 @@ func (m *Mesh) receive(ctx context.Context, hop allreduce.Hop, from int) ([]byte
 	select {
 	case p := <-m.box(hop, from, m.Rank()):
 		n := m.process.net
-		return p.data, n.await(ctx, func() time.Time { return n.arrival(m.peers[from], m.process, len(p.data), p.sent) })
+		arrival := func() time.Time { return n.arrival(m.peers[from], m.process, len(p.data), p.sent) }
+		return p.data, n.await(ctx, arrival)
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}

@@ -12,8 +12,8 @@ import (
 	"carillon/job"
 )
 
-// Way is a direction between two machines. It has their names, because a restarted process has
-// the same network.
+// Way is one direction of the link between two machines. It names machines instead of processes, because a
+// restarted process has the same network.
 type Way struct{ From, To string }
 
 // Fault describes how a Way misbehaves.
@@ -36,21 +36,25 @@ type Network struct {
 	boxes     map[box]chan parcel
 }
 
-// New returns a network on which each message takes the latency.
+// New returns a network that delays each message between two machines by latency.
 func New(latency time.Duration) *Network {
 	return &Network{
-		latency: latency, changed: make(chan struct{}), faults: map[Way][]*Fault{}, processes: map[job.NodeID]*Process{},
-		boxes: map[box]chan parcel{},
+		latency:   latency,
+		changed:   make(chan struct{}),
+		faults:    map[Way][]*Fault{},
+		processes: map[job.NodeID]*Process{},
+		boxes:     map[box]chan parcel{},
 	}
 }
 
-// Break gives a fault to some ways, until fix is called.
+// Break injects a fault into the given ways, until fix is called.
 func (n *Network) Break(f Fault, ways ...Way) (fix func()) {
 	n.change(func() {
 		for _, w := range ways {
 			n.faults[w] = append(n.faults[w], &f)
 		}
 	})
+
 	return func() {
 		n.change(func() {
 			for _, w := range ways {
@@ -67,29 +71,34 @@ func (n *Network) Reach(a, b *Process) bool {
 	return n.whyUnreachable(a, b, false) == nil && n.whyUnreachable(b, a, false) == nil
 }
 
-// change changes the network or a process, and lets every await look again.
+// change calls f with n.mu held, and makes every await check its condition again.
 func (n *Network) change(f func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	f()
 	close(n.changed)
 	n.changed = make(chan struct{})
 }
 
-// await calls due, with n.mu held, until it returns a time that has come, or ctx ends. The
-// zero time means never, as long as the network does not change.
+// await waits until the time that due returns, or until ctx ends. It calls due, with n.mu held, again after each
+// change of the network. The zero time means never.
 func (n *Network) await(ctx context.Context, due func() time.Time) error {
 	for {
 		n.mu.Lock()
 		at := due()
 		changed := n.changed
 		n.mu.Unlock()
+
 		var timer <-chan time.Time
-		if left := time.Until(at); !at.IsZero() && left <= 0 {
-			return nil
-		} else if !at.IsZero() {
+		if !at.IsZero() {
+			left := time.Until(at)
+			if left <= 0 {
+				return nil
+			}
 			timer = time.After(left)
 		}
+
 		select {
 		case <-timer:
 		case <-changed:
@@ -113,7 +122,7 @@ func (n *Network) fault(from, to *Process) (sum Fault) {
 	return sum
 }
 
-// retransmission is how late a packet is that was lost twice.
+// retransmission is the delay of a packet that was lost twice.
 const retransmission = 600 * time.Millisecond
 
 // arrival returns when a message arrives, or the zero time if that is not known yet. n.mu is held.
@@ -135,9 +144,12 @@ func (n *Network) arrival(from, to *Process, size int, sent time.Time) time.Time
 func (n *Network) whyUnreachable(from, to *Process, connected bool) error {
 	there := n.fault(from, to)
 	back := n.fault(to, from)
+	blocked := there.Cut || back.Cut || (there.Firewall && !connected)
+
 	switch {
 	case to == from:
-	case there.Cut || back.Cut || there.Firewall && !connected || to.isSilent():
+		return nil
+	case blocked || to.isSilent():
 		return errTimeout
 	case to.ended:
 		return errRefused
