@@ -19,14 +19,16 @@ func BenchmarkSave(b *testing.B) {
 			st := &train.State{W: make([]float32, size), M: make([]float32, size), V: make([]float32, size)}
 			s := newSaver("j", &objstore.Mem{}, 0, size, 2, slog.New(slog.DiscardHandler), func() {})
 			b.SetBytes(12 * int64(size))
-			s.prefaulted.Wait() // in a job, the memory is ready long before the first step ends
+			s.prefaulted.Wait() // In a job, the memory is ready long before the first step ends.
+
 			began := time.Now()
 			save := func() {
 				st.Step++
-				if err := s.Save(st, 1, 1<<20, true); err != nil { // this rank stores no chunk
+				if err := s.Save(st, 1, 1<<20, true); err != nil { // This rank stores no chunk.
 					b.Fatal(err)
 				}
 			}
+
 			save()
 			first := time.Since(began)
 			save()

@@ -30,23 +30,27 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 	cfg := Config{Log: slog.New(slog.NewTextHandler(stderr, nil))}
 	flags := flag.NewFlagSet("node", flag.ContinueOnError)
 	flags.SetOutput(stderr)
+
 	flags.StringVar((*string)(&cfg.Job), "job", "", "id of the job")
 	flags.StringVar(&cfg.Name, "name", "", "name of this node, unique in the job")
 	coordinators := flags.String("coordinators", "", "addresses of the coordinators, separated by commas")
 	flags.StringVar(&cfg.Listen, "listen", "", "host:port for other nodes (default: any free port of 127.0.0.1)")
 	flags.StringVar(&cfg.Advertise, "advertise", "", "host at which other nodes reach this one")
 	flags.BoolVar(&cfg.ViaHub, "hub", false, "accept no connections: other nodes reach this one through a coordinator")
+
 	var certs pki.Files
 	flags.StringVar(&certs.CA, "tls-ca", "", "certificates of the authorities to trust (default: none, only for 127.0.0.1)")
 	flags.StringVar(&certs.Cert, "tls-cert", "", "this machine's certificate")
 	flags.StringVar(&certs.Key, "tls-key", "", "private key of --tls-cert")
 	revoked := flags.String("revoked", "", "names of revoked certificates (role/name), separated by commas")
+
 	flags.StringVar(&cfg.Cache, "cache", "", "directory for datasets and models downloaded from the store")
 	flags.StringVar(&cfg.Weights, "weights", "",
 		"directory for base weights that all nodes of this machine share, on the CPU (default: each has its own copy)")
 	flags.BoolVar(&cfg.Recompute, RecomputeFlag, false,
 		"on the CPU: recompute activations in the backward pass; uses less memory and gives identical results")
 	flags.BoolVar(&cfg.AllowPrograms, AllowProgramsFlag, false, "run the scripts that a job names as graders")
+
 	flags.StringVar(&cfg.Backend.Name, "backend", backend.Auto,
 		"compute backend: auto, cuda, tpu, cpu (XLA) or go; cuda:FILE and tpu:FILE name a plugin")
 	flags.IntVar(&cfg.Backend.Threads, "threads", 0, "cores for XLA on the CPU, unless the recipe has cpu_threads (default: all)")
@@ -55,17 +59,20 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 	flags.StringVar(&cfg.Backend.CacheDir, "plugins", "", "directory for the backend's plugins")
 	flags.BoolVar(&cfg.Backend.Offline, "offline", false, "never download a plugin")
 	flags.BoolVar(&cfg.Backend.Tried, "tried", false, "the parent process has tested the device already")
+
 	flags.Func("drill", "a drill for this node; may be repeated", func(s string) error {
 		d, err := job.ParseDrills(s)
 		cfg.Drills = append(cfg.Drills, d...)
 		return err
 	})
+
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
 	if err := subprocess.RequireFlags(flags, "job", "name", "coordinators", "cache"); err != nil {
 		return err
 	}
+
 	cfg.Coordinators = strings.Split(*coordinators, ",")
 	if certs.CA != "" {
 		id, err := pki.Load(certs)
@@ -75,28 +82,36 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 		id.AddRevoked(strings.FieldsFunc(*revoked, func(r rune) bool { return r == ',' }))
 		cfg.Identity = id
 	}
+
 	cfg.Backend.Log = cfg.Log
 	cfg.Backend.RequireXLA = true
 	cfg.Backend.Preallocate = true
 	cfg.Backend.Threads = cmp.Or(cfg.Backend.Threads, backend.ShareOfCores(1))
-	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 1) // lanes hold one for each core while they are in XLA; heartbeats need one, too
+
+	// Each lane occupies one of Go's processors while it is in XLA, so add one for the heartbeats.
+	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 1)
+
 	if exe, err := os.Executable(); err == nil {
-		cfg.Backend.Prober = []string{exe, "probe"} // a command of the same program
+		cfg.Backend.Prober = []string{exe, "probe"}
 	}
-	// The caller ends ctx at the first signal, which may have come already. A signal to all processes of a machine
-	// comes twice, because the parent passes it on. To end this one at once, the parent kills it.
+
+	// The caller cancels ctx at the first signal, which makes the node leave. A second signal does not force an
+	// exit: a signal to all processes of a machine arrives twice, because the parent forwards it. To end the node
+	// at once, the parent kills it.
 	leave := make(chan string, 1)
 	cfg.Leave = leave
 	defer context.AfterFunc(ctx, func() { leave <- "signal" })()
 	ctx, stop := subprocess.Context(context.WithoutCancel(ctx), stdin)
 	defer stop()
+
 	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(GCPercent(0)) // until the number of parameters is known
+		debug.SetGCPercent(GCPercent(0)) // This is adjusted once the number of parameters is known.
 		go collectEverySecond(ctx)
 	}
+
 	err := Run(ctx, cfg)
 	if errors.Is(err, ErrBusy) {
-		os.Exit(0) // the coordinators know that it leaves
+		os.Exit(0) // The coordinators know that the node is leaving.
 	}
 	if errors.Is(err, ErrRestart) {
 		subprocess.PrintError(stderr, err)

@@ -24,6 +24,7 @@ func TestCommandLeavesAfterAnEarlySignal(t *testing.T) {
 		}
 		return
 	}
+
 	child := testtool.Command(t, os.Args[0], "-test.run=^"+t.Name()+"$")
 	child.Env = append(os.Environ(), cacheEnv+"="+t.TempDir())
 	out, err := child.CombinedOutput()

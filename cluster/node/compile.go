@@ -38,22 +38,26 @@ func (c compiler) compile(ctx context.Context, spec job.Spec, info wire.JobInfo,
 	if info.Model == "" {
 		return c.compileDir(ctx, spec, spec.BaseModel, info, setState)
 	}
+
 	setState("fetching")
 	store, err := openStore(ctx, info.Store)
 	if err != nil {
 		return nil, err
 	}
+
 	cache := filepath.Join(c.Cache, "models")
 	dir, err := upload.Get(ctx, store, info.Model, cache, func(int64, int64) {})
 	if err != nil {
 		return nil, err
 	}
+
 	m, err := c.compileDir(ctx, spec, dir, info, setState)
 	if err == nil && hex.EncodeToString(m.BaseHash[:]) != info.BaseHash {
 		m.Close()
 		err = fmt.Errorf("%s has hash %.8x, but the job's base model has %.16s", dir, m.BaseHash, info.BaseHash)
 	}
-	if err != nil && ctx.Err() == nil { // a damaged copy is removed: the next start fetches it again
+	if err != nil && ctx.Err() == nil {
+		// Remove the cached copy if it is damaged, so that the next start fetches it again.
 		return nil, errors.Join(err, upload.Recheck(ctx, store, info.Model, cache))
 	}
 	return m, err
@@ -87,6 +91,7 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, dir string, inf
 	if err != nil {
 		return nil, onDevice(err)
 	}
+
 	setState("compiling")
 	set, err := devices.NewSet(all, devices.Options{Settings: settings, AllowPrograms: c.AllowPrograms, Log: c.log})
 	if err != nil {
@@ -97,11 +102,13 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, dir string, inf
 		return nil, onDevice(err)
 	}
 
+	// Extra XLA flags become part of the fingerprint, because the test batch may not show their effect.
 	flags := be.Choice().XLAFlags()
-	if flags != "" { // the test batch may not show what they change
+	if flags != "" {
 		c.log.Warn("XLA has further flags, which may change the bits", backend.FlagsEnv, flags)
 		fingerprint = sha256.Sum256(append(fingerprint[:], flags...))
 	}
+
 	compiled, loaded := backend.Compilations()
 	c.log.Info("programs", "compiled", compiled, "from the cache", loaded)
 	if found := backend.MachineDependent(); len(found) > 0 {
@@ -129,8 +136,8 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, dir string, inf
 	return m, err
 }
 
-// fingerprintOf runs the job's test batches under a watchdog, which compiles its programs.
-func fingerprintOf(set *devices.Set, spec job.Spec, ofJob string) ([32]byte, error) {
+// fingerprintOf runs the job's test batches under a watchdog. This also compiles the job's programs.
+func fingerprintOf(set *devices.Set, spec job.Spec, jobFingerprint string) ([32]byte, error) {
 	q, err := allreduce.NewQuantizer(allreduce.Codec(spec.Compression), spec.Lanes)
 	if err != nil {
 		return [32]byte{}, err
@@ -141,7 +148,7 @@ func fingerprintOf(set *devices.Set, spec job.Spec, ofJob string) ([32]byte, err
 
 	var fingerprint [32]byte
 	err = new(watchdog.Watchdog).Run(0, func(func()) (err error) {
-		fingerprint, err = set.Fingerprint(batch, q, ofJob)
+		fingerprint, err = set.Fingerprint(batch, q, jobFingerprint)
 		return err
 	})
 	if err != nil {
@@ -157,22 +164,28 @@ func (c compiler) load(be *backend.Backend, settings model.Settings, leftOut []i
 	if c.Recompute && be.Kind() == backend.CPU {
 		settings.GradientCheckpointing = true
 	}
-	used := slices.DeleteFunc(slices.Clone(be.Devices()), func(on *backend.Backend) bool {
-		isLeftOut := slices.Contains(leftOut, on.Number())
-		if isLeftOut {
-			c.log.Error("a device is left out of this job, because it has hung or computed wrongly", "device", on.Number())
+
+	var used []*backend.Backend
+	for _, device := range be.Devices() {
+		if slices.Contains(leftOut, device.Number()) {
+			c.log.Error("a device is left out of this job, because it has hung or computed wrongly", "device", device.Number())
+			continue
 		}
-		return isLeftOut
-	})
+		used = append(used, device)
+	}
 	if len(used) == 0 {
 		return nil, nil, errors.New("all devices are left out of this job, because they have hung or computed wrongly")
 	}
+
 	models, err := model.LoadOn(used, settings.BaseModel, options)
 	if err != nil {
 		return nil, nil, err
 	}
+
+	// Hashing a large model takes seconds, so start it now. The caller's own call to Hash waits for the result.
 	first := models[0]
-	go func() { _, _ = first.Hash() }() // takes seconds for a large model; the caller waits for it
+	go func() { _, _ = first.Hash() }()
+
 	var session *model.Session
 	var all []*model.Session
 	for _, m := range models {
@@ -181,6 +194,7 @@ func (c compiler) load(be *backend.Backend, settings model.Settings, leftOut []i
 		}
 		all = append(all, session)
 	}
+
 	if err := first.ShareError(); err != nil {
 		c.log.Warn("cannot share the base weights with other nodes of this machine; using a private copy", "error", err)
 	}

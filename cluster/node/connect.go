@@ -17,29 +17,42 @@ func Run(ctx context.Context, cfg Config) error {
 	log := cfg.Log.With(job.LogNode, id)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	lc := wire.Config{
-		Job: cfg.Job, Self: id, Listen: cmp.Or(cfg.Listen, "127.0.0.1:0"), Advertise: cfg.Advertise, Identity: cfg.Identity, Log: log,
+
+	linksCfg := wire.Config{
+		Job:       cfg.Job,
+		Self:      id,
+		Listen:    cmp.Or(cfg.Listen, "127.0.0.1:0"),
+		Advertise: cfg.Advertise,
+		Identity:  cfg.Identity,
+		Log:       log,
 	}
 	if cfg.ViaHub {
-		lc.Hubs = cfg.Coordinators
-		lc.OnHubLost = cancel
+		linksCfg.Hubs = cfg.Coordinators
+		linksCfg.OnHubLost = cancel
 	}
-	cc := wire.ControlConfig{Coordinators: cfg.Coordinators, Job: cfg.Job, Self: id, Log: log}
+
+	controlCfg := wire.ControlConfig{Coordinators: cfg.Coordinators, Job: cfg.Job, Self: id, Log: log}
 	if cfg.Identity != nil {
-		cc.TLS = cfg.Identity.ClientTLS(pki.Coordinator)
+		controlCfg.TLS = cfg.Identity.ClientTLS(pki.Coordinator)
 	}
-	conns, err := connect(ctx, lc, cc, cfg.Leave)
+
+	conns, err := connect(ctx, linksCfg, controlCfg, cfg.Leave)
 	if err != nil {
 		return err
 	}
 	defer conns.close()
+
 	return Serve(ctx, cfg, Env{
-		ID: id, Links: wire.TrainLinks{Links: conns.links}, Control: conns.control,
-		OpenStore: openStore, Compile: compiler{Config: cfg, log: log}.compile, Kill: killSelf,
+		ID:        id,
+		Links:     wire.TrainLinks{Links: conns.links},
+		Control:   conns.control,
+		OpenStore: openStore,
+		Compile:   compiler{Config: cfg, log: log}.compile,
+		Kill:      killSelf,
 	})
 }
 
-// connections are those to other nodes and to the coordinators.
+// connections holds a node's connections to other nodes and to the coordinators.
 type connections struct {
 	links   *wire.Links
 	control *wire.Control
@@ -55,10 +68,13 @@ func connect(ctx context.Context, lc wire.Config, cc wire.ControlConfig, leave <
 		defer close(done)
 		c, err = dial(lc, cc)
 	}()
-	closeLater := func() { // ends when dial has given up or succeeded
+
+	// dial cannot be interrupted, so abandoned connections are closed once it returns.
+	closeLater := func() {
 		<-done
 		c.close()
 	}
+
 	select {
 	case <-done:
 		return c, errcode.Wrap(errcode.MachineFault, err)
@@ -77,6 +93,7 @@ func dial(lc wire.Config, cc wire.ControlConfig) (*connections, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	control, err := wire.Dial(cc)
 	if err != nil {
 		links.Close()

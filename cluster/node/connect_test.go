@@ -16,8 +16,9 @@ func TestLeaveWhileConnecting(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer silent.Close()
+
 	leave := make(chan string, 1)
-	go func() { // a coordinator that accepts connections and sends nothing
+	go func() { // This coordinator accepts connections, and sends nothing.
 		for {
 			conn, err := silent.Accept()
 			if err != nil {
@@ -27,6 +28,7 @@ func TestLeaveWhileConnecting(t *testing.T) {
 			leave <- "a notice"
 		}
 	}()
+
 	err = Run(testtool.Context(t), Config{
 		Job: "bells", Name: "n1", ViaHub: true, Coordinators: []string{"nats://" + silent.Addr().String()},
 		Leave: leave, Log: slog.New(slog.DiscardHandler),

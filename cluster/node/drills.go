@@ -8,7 +8,7 @@ import (
 	"carillon/job"
 )
 
-// drillOf returns the drill of a kind that is about the node name, or one for step 0.
+// drillOf returns the drill of the given kind that targets the named node, or the zero Drill if there is none.
 func drillOf(drills []job.Drill, kind, name string) job.Drill {
 	for _, d := range drills {
 		if d.Kind == kind && d.Target == name {
@@ -28,7 +28,8 @@ func holdAfter(drills []job.Drill) (steps []uint64) {
 	return steps
 }
 
-// continueAfter returns the step after which a drill's joiner joins, once the leader no longer waits for it.
+// continueAfter returns the value of train.Orders.ContinueAfter: 0 while the leader waits for a drill's joiner,
+// and then the step after which rank 0 is waiting.
 func continueAfter(reply wire.NodeReply) uint64 {
 	if reply.Hold {
 		return 0

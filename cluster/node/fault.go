@@ -22,31 +22,34 @@ func isDeviceFault(err error) bool {
 	return code == errcode.DeviceFailed || code == errcode.DeviceHung || code == errcode.WrongResults
 }
 
-// reportFault reports a device's fault, and waits until the leader has released this node: it may need the state that the
-// trainer has offered, or must first take the job back (cluster/PROTOCOL.md#a-node-whose-device-fails-saves).
+// reportFault reports a device's fault, and waits until the leader has released this node. The leader may still
+// need this node's state, or may first have to roll the job back
+// (cluster/PROTOCOL.md#a-node-whose-device-fails-saves).
 func (n *node) reportFault(ctx context.Context, err error, devices []int) {
 	n.log.Error("this node cannot continue", "error", err, "devices", devices)
 	if len(devices) > 0 {
 		err = fmt.Errorf("device %s: %w", (*backend.DeviceList)(&devices), err)
 	}
+
 	n.report.mu.Lock()
 	n.report.failure = err
 	n.report.badDevices = devices
 	n.report.state = "failed"
 	n.report.restart = errors.Is(err, watchdog.ErrHung)
 	n.report.mu.Unlock()
+
 	n.Changed()
 	<-ctx.Done()
 }
 
-// machineErrors are the errors that a repair of the machine ends, and no change of the job.
+// machineErrors are the errors that are caused by the machine, and not by the job.
 var machineErrors = []error{
 	diskspace.ErrNoRoom, fs.ErrPermission,
 	syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.EIO, syscall.ESTALE, syscall.ENOTDIR, syscall.EMFILE, syscall.ENFILE,
 }
 
-// withCause gives an error of the machine or the store its code, so that the leader does not blame the job.
-func withCause(err error) error {
+// withErrorCode adds an error code to errors of the machine or the store, so that the leader does not blame the job.
+func withErrorCode(err error) error {
 	switch {
 	case errors.Is(err, objstore.ErrTemporary), errors.Is(err, objstore.ErrNotExist): // This machine may lack the store's mount.
 		return errcode.Wrap(errcode.StoreUnavailable, err)
@@ -56,7 +59,7 @@ func withCause(err error) error {
 	return err
 }
 
-// openStore opens the job's store. The address is the cluster's, so the job is not at fault if that fails.
+// openStore opens the job's store. The cluster provides the address, so a failure is not the job's fault.
 func openStore(ctx context.Context, address string) (objstore.Store, error) {
 	store, err := open.Store(ctx, address)
 	return store, errcode.Wrap(errcode.StoreUnavailable, err)

@@ -20,7 +20,7 @@ func TestErrorsSayWhoIsAtFault(t *testing.T) {
 		objstore.ErrFull:      errcode.StoreFull,
 		grader.ErrNotAllowed:  "",
 	} {
-		if got := withCause(fmt.Errorf("start: %w", err)); errcode.Of(got) != want || !errors.Is(got, err) {
+		if got := withErrorCode(fmt.Errorf("start: %w", err)); errcode.Of(got) != want || !errors.Is(got, err) {
 			t.Errorf("%v has the code %q, want %q", got, errcode.Of(got), want)
 		}
 	}

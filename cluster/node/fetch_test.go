@@ -25,6 +25,7 @@ func makeShard(t *testing.T) ([]byte, string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	data, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -57,6 +58,7 @@ func TestAShardIsFetchedOnce(t *testing.T) {
 	data, hash := makeShard(t)
 	broken := slices.Clone(data)
 	broken[len(broken)/2] ^= 1
+
 	for _, tt := range []struct {
 		name   string
 		cached []byte // file in the cache; nil: none
@@ -75,14 +77,16 @@ func TestAShardIsFetchedOnce(t *testing.T) {
 				os.MkdirAll(n.cfg.Cache, 0o755)
 				os.WriteFile(path, tt.cached, 0o644)
 			}
+
 			store := storeWith(t, hash, data)
-			for range 2 { // the second time it is in the cache
+			for range 2 { // The second time, the shard is in the cache.
 				s, err := n.fetchShard(t.Context(), store, hash)
 				if err != nil {
 					t.Fatal(err)
 				}
 				s.Close()
 			}
+
 			if got, _ := os.ReadFile(path); store.gets != tt.gets || !bytes.Equal(got, data) {
 				t.Errorf("fetched %d times, want %d; %d bytes in the cache, want %d", store.gets, tt.gets, len(got), len(data))
 			}
@@ -96,6 +100,7 @@ func TestADamagedShardInTheStoreIsAnError(t *testing.T) {
 	data, hash := makeShard(t)
 	flipped := slices.Clone(data)
 	flipped[len(flipped)/2] ^= 1
+
 	for _, tt := range []struct {
 		name, want string
 		stored     []byte
@@ -113,6 +118,7 @@ func TestADamagedShardInTheStoreIsAnError(t *testing.T) {
 			if left, _ := os.ReadDir(n.cfg.Cache); len(left) > 0 {
 				t.Errorf("%v is left in the cache", left)
 			}
+
 			s, err := n.fetchShard(t.Context(), storeWith(t, hash, data), hash)
 			if err != nil {
 				t.Fatalf("from a repaired store: %v", err)

@@ -11,8 +11,8 @@ import (
 
 // Most of a node's memory is large vectors without pointers, so frequent collections cost less than the garbage would.
 const (
-	maxGarbage  = 256 << 20 // bytes at which GOGC starts the collector
-	slowGarbage = 32 << 20  // bytes at which collectEverySecond does
+	maxGarbage  = 256 << 20 // bytes of garbage at which GOGC starts a collection
+	slowGarbage = 32 << 20  // bytes of garbage at which collectEverySecond starts one
 )
 
 // GCPercent returns the GOGC of a node with the given number of trainable parameters.
@@ -23,19 +23,21 @@ func GCPercent(trainable int) int {
 // collectEverySecond collects the garbage that GOGC leaves, until ctx ends. GOGC cannot be less than 1 %, which is a gigabyte
 // for 8 billion parameters.
 func collectEverySecond(ctx context.Context) {
-	for tick := time.Tick(time.Second); ; {
+	tick := time.Tick(time.Second)
+	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick:
 		}
+
 		if allocatedSinceCollection() > slowGarbage {
 			runtime.GC()
 		}
 	}
 }
 
-// allocatedSinceCollection returns by how many bytes the heap's objects exceed those that the last collection kept.
+// allocatedSinceCollection returns by how many bytes the heap has grown since the last garbage collection.
 func allocatedSinceCollection() int64 {
 	heap := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/heap/live:bytes"}}
 	metrics.Read(heap)

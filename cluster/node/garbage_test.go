@@ -12,6 +12,7 @@ func TestGarbageIsCollectedWithoutGOGC(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	runtime.GC()
 	runtime.AddCleanup(new([2 * slowGarbage]byte), func(collected context.CancelFunc) { collected() }, cancel)
 	collectEverySecond(ctx)

@@ -19,6 +19,8 @@ func fingerprintWithGraders(fingerprint string, graders grader.Set, data *shard.
 			answers = append(answers, grader.Answer{Completion: text, Ended: i%2 == 0, Record: json.RawMessage(g.Record)})
 		}
 	}
+
 	grades, err := graders.Grade(answers, nil)
-	return fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, fingerprint, grades))), err
+	hash := sha256.Sum256(fmt.Append(nil, fingerprint, grades))
+	return fmt.Sprintf("%x", hash), err
 }

@@ -16,22 +16,22 @@ import (
 	"carillon/train/roster"
 )
 
-// heartbeatInterval is the time between two heartbeats. News (a step, a failed sum) is sent
-// at once.
+// heartbeatInterval is the time between two heartbeats. News, such as a finished step or a failed all-reduce, is
+// sent at once.
 const heartbeatInterval = 100 * time.Millisecond
 
 // report is the content of the next heartbeat.
 type report struct {
-	activity train.Activity // what it reads from the store
+	activity train.Activity // progress of a download from the store
 
 	mu           sync.Mutex // guards the fields below
-	state        string     // for display
+	state        string     // what the node is doing, for display
 	model        *Model     // nil until the programs are compiled
-	failure      error      // it ends the job
-	badDevices   []int      // the devices that failure is about; nil: all
+	failure      error      // error that ends this node
+	badDevices   []int      // devices that caused the failure; nil means all
 	leaving      bool
-	askedToLeave bool           // else it leaves because it cannot continue
-	restart      bool           // it must be restarted
+	askedToLeave bool           // false if the node leaves because it cannot continue
+	restart      bool           // the node must be restarted
 	trainer      *train.Trainer // nil until the node is ready
 	saver        *saver
 	generation   uint64         // the job's generation when trainer was made
@@ -39,13 +39,13 @@ type report struct {
 	records      []train.Record // step records that the leader has not written yet
 	jobInfo      wire.JobInfo
 	othersTrain  bool      // the leader's last reply had a roster
-	savedStep    uint64    // as the leader has said last
+	savedStep    uint64    // step of the newest checkpoint, according to the leader
 	lastReply    time.Time // when a leader last replied
 	keptOut      string    // the leader's last NodeReply.KeptOut
 	reachability reachability
-	foreignSince time.Time     // since when the leader does not know this node's roster
-	began        time.Time     // of its first heartbeat
-	startup      time.Duration // from then until it was ready
+	foreignSince time.Time     // when the leader began to report this node's roster as unknown
+	began        time.Time     // time of the first heartbeat
+	startup      time.Duration // time from the first heartbeat until the node was ready
 }
 
 var _ train.Reporter = (*node)(nil)
@@ -54,13 +54,14 @@ var _ train.Reporter = (*node)(nil)
 func (n *node) Stepped(r train.Record) {
 	n.report.mu.Lock()
 	n.report.records = append(n.report.records, r)
-	if r.Seconds > 0 { // this node ran the step; it did not fetch the sum
+	if r.Seconds > 0 { // This node ran the step itself, instead of fetching its sum.
 		n.report.reachability.removals = 0
 	}
 	if n.report.model != nil {
 		n.report.model.Stepped()
 	}
 	n.report.mu.Unlock()
+
 	n.Changed()
 }
 
@@ -68,7 +69,7 @@ func (n *node) Stepped(r train.Record) {
 func (n *node) Changed() {
 	select {
 	case n.wake <- struct{}{}:
-	default: // it will be sent anyway
+	default: // A heartbeat is already pending.
 	}
 }
 
@@ -76,15 +77,17 @@ func (n *node) setState(state string) {
 	n.report.mu.Lock()
 	n.report.state = state
 	n.report.mu.Unlock()
+
 	n.log.Info(state)
 	n.Changed()
 }
 
-// setCompiled reports that the programs are compiled, the backend's fingerprint, and from now on its devices.
+// setCompiled reports that the programs are compiled. Heartbeats now include the model's fingerprint and devices.
 func (n *node) setCompiled(m *Model) {
 	n.report.mu.Lock()
 	n.report.model = m
 	n.report.mu.Unlock()
+
 	n.setState("compiled")
 }
 
@@ -96,6 +99,7 @@ func (n *node) setReady(t *train.Trainer, s *saver, generation uint64) {
 	n.report.generation = generation
 	n.report.startup = time.Since(n.report.began)
 	n.report.mu.Unlock()
+
 	n.setState("ready")
 }
 
@@ -104,8 +108,10 @@ func (n *node) setReady(t *train.Trainer, s *saver, generation uint64) {
 func (n *node) heartbeatLoop(ctx context.Context) {
 	tick := time.NewTicker(heartbeatInterval)
 	defer tick.Stop()
+
 	for {
 		n.sendHeartbeat(ctx)
+
 		select {
 		case <-ctx.Done():
 			return
@@ -120,13 +126,16 @@ func (n *node) heartbeatLoop(ctx context.Context) {
 func (n *node) sendHeartbeat(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
+
 	hb := n.newHeartbeat()
 	reply, err := n.Control.SendHeartbeat(ctx, hb)
 	if err != nil {
-		n.noteUnanswered() // there may be no leader; the next heartbeat reports everything again
+		// There may be no leader. Nothing is lost, because the next heartbeat reports everything again.
+		n.noteUnanswered()
 		n.leaveWithoutLeader(hb.Step)
 		return
 	}
+
 	n.applyReply(hb, reply)
 }
 
@@ -135,6 +144,7 @@ func (n *node) fail(err error) {
 	n.report.mu.Lock()
 	n.report.failure = err
 	n.report.mu.Unlock()
+
 	n.cancelWork(err)
 	n.Changed()
 }
@@ -147,6 +157,7 @@ func (n *node) sendLastHeartbeat(ctx context.Context, err error) {
 		n.report.failure = err
 	}
 	n.report.mu.Unlock()
+
 	n.sendHeartbeat(context.WithoutCancel(ctx))
 }
 
@@ -154,7 +165,11 @@ func (n *node) sendLastHeartbeat(ctx context.Context, err error) {
 func (n *node) newHeartbeat() wire.NodeHeartbeat {
 	n.report.mu.Lock()
 	defer n.report.mu.Unlock()
-	n.report.began = cmp.Or(n.report.began, time.Now())
+
+	if n.report.began.IsZero() {
+		n.report.began = time.Now()
+	}
+
 	b := wire.NodeHeartbeat{
 		Version:      wire.Version,
 		Job:          n.cfg.Job,
@@ -173,8 +188,9 @@ func (n *node) newHeartbeat() wire.NodeHeartbeat {
 		RefusedCount: n.Links.Refused(),
 		Startup:      n.report.startup,
 	}
-	b.ErrorCode, b.Error = errcode.Split(withCause(n.report.failure))
+	b.ErrorCode, b.Error = errcode.Split(withErrorCode(n.report.failure))
 	b.BadDevices = n.report.badDevices
+
 	if m := n.report.model; m != nil {
 		working, failed := m.Devices()
 		b.Fingerprint = m.Fingerprint
@@ -186,33 +202,46 @@ func (n *node) newHeartbeat() wire.NodeHeartbeat {
 			b.Working = working
 		}
 	}
+
 	if n.report.trainer != nil {
-		s := n.report.trainer.Status()
-		b.Ready, b.Roster, b.Step, b.Digest = true, s.Roster, s.Step, hex.EncodeToString(s.Digest[:])
-		b.Failed = s.Failed
-		b.Suspects = s.Suspects
-		b.Finished = s.Finished
-		b.Stopped = s.Stopped
-		b.Holding = s.Holding
-		b.Stalled = s.Stalled
-		b.AwaitsSave = s.AwaitsSave
-		b.Untested = s.Untested
-		b.Pace = s.Pace
-		b.Following, b.Unreachable = s.Following.Roster, s.Following.Unreachable
-		b.NeedsPause = s.Following.NeedsPause
-		b.Activity = cmp.Or(b.Activity, s.Activity)
-		if s.Following.TooSlow {
-			b.State = "too slow to join"
-		}
-		if e := s.Eval; e.Step > 0 {
-			b.Eval = &e
-		}
+		addTrainerStatus(&b, n.report.trainer.Status())
 		n.report.saver.report(&b)
 		b.Identity = n.report.jobInfo.Identity
 		b.Generation = n.report.generation
 		b.DamagedStep = n.report.damagedStep
 	}
+
 	return b
+}
+
+// addTrainerStatus copies a trainer's status into a heartbeat.
+func addTrainerStatus(b *wire.NodeHeartbeat, s train.Status) {
+	b.Ready = true
+	b.Roster = s.Roster
+	b.Step = s.Step
+	b.Digest = hex.EncodeToString(s.Digest[:])
+	b.Pace = s.Pace
+	b.Activity = cmp.Or(b.Activity, s.Activity)
+
+	b.Failed = s.Failed
+	b.Stalled = s.Stalled
+	b.Suspects = s.Suspects
+
+	b.Finished = s.Finished
+	b.Stopped = s.Stopped
+	b.Holding = s.Holding
+	b.AwaitsSave = s.AwaitsSave
+	b.Untested = s.Untested
+	if e := s.Eval; e.Step > 0 {
+		b.Eval = &e
+	}
+
+	b.Following = s.Following.Roster
+	b.Unreachable = s.Following.Unreachable
+	b.NeedsPause = s.Following.NeedsPause
+	if s.Following.TooSlow {
+		b.State = "too slow to join"
+	}
 }
 
 // maxRecords is how many records a heartbeat may have. The rest follows with the next one.
@@ -225,28 +254,41 @@ func (n *node) applyReply(hb wire.NodeHeartbeat, reply wire.NodeReply) {
 		n.cancelWork(errcode.New(reply.RefusedCode, reply.Refused))
 		return
 	}
-	t, s := n.noteReply(reply)
-	if reply.Over || reply.Released && (t == nil || hb.Error != "") {
+
+	trainer, saver := n.noteReply(reply)
+	notTraining := trainer == nil || hb.Error != ""
+	if reply.Over || (reply.Released && notTraining) {
 		n.exitNow()
 		return
 	}
+
 	if reply.Job != nil {
 		n.setJobInfo(*reply.Job)
 	}
 	if reply.Roster != nil {
 		n.offerRoster(*reply.Roster)
 	}
-	if t != nil {
-		t.SetOrders(train.Orders{
-			Stop: reply.Stop, SaveFrom: reply.SaveFrom, SaveNow: reply.SaveNow, Saved: reply.SavedStep, Final: reply.LastStep,
-			Released: reply.Released, Follow: reply.Follow, ContinueAfter: continueAfter(reply), TestThrough: reply.TestThrough,
-			StepTime: time.Duration(reply.StepSeconds * float64(time.Second)),
+
+	if trainer != nil {
+		trainer.SetOrders(train.Orders{
+			Stop:          reply.Stop,
+			SaveFrom:      reply.SaveFrom,
+			SaveNow:       reply.SaveNow,
+			Saved:         reply.SavedStep,
+			Final:         reply.LastStep,
+			Released:      reply.Released,
+			Follow:        reply.Follow,
+			ContinueAfter: continueAfter(reply),
+			TestThrough:   reply.TestThrough,
+			StepTime:      time.Duration(reply.StepSeconds * float64(time.Second)),
 		})
-		s.acknowledge(reply.ChunkEpoch)
-		s.setUrgent(reply.SaveNow)
-		s.setCommitted(reply.SavedStep)
-		s.storeChunks(reply.WantStep, reply.WantChunks)
+
+		saver.acknowledge(reply.ChunkEpoch)
+		saver.setUrgent(reply.SaveNow)
+		saver.setCommitted(reply.SavedStep)
+		saver.storeChunks(reply.WantStep, reply.WantChunks)
 	}
+
 	n.checkRoster(reply.Foreign)
 }
 
@@ -255,16 +297,20 @@ func (n *node) noteReply(reply wire.NodeReply) (*train.Trainer, *saver) {
 	r := &n.report
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	before := len(r.records)
 	for len(r.records) > 0 && r.records[0].Step <= reply.Recorded {
 		r.records = r.records[1:]
 	}
-	if len(r.records) > maxRecords && len(r.records) < before { // the leader takes more
+	if len(r.records) > maxRecords && len(r.records) < before {
+		// The leader is accepting records, so send more of the backlog at once.
 		n.Changed()
 	}
+
 	if reply.KeptOut != r.keptOut && reply.KeptOut != "" {
 		n.log.Warn("this node is kept out of the roster", "why", reply.KeptOut)
 	}
+
 	r.keptOut = reply.KeptOut
 	r.savedStep = max(r.savedStep, reply.SavedStep)
 	r.lastReply = time.Now()
@@ -272,7 +318,7 @@ func (n *node) noteReply(reply wire.NodeReply) (*train.Trainer, *saver) {
 	return r.trainer, r.saver
 }
 
-// othersTrain reports whether the job has a roster, before this node is ready.
+// othersTrain reports whether the job already has a roster. It is meaningful only before this node is ready.
 func (n *node) othersTrain() bool {
 	n.report.mu.Lock()
 	defer n.report.mu.Unlock()
@@ -290,22 +336,28 @@ func hostname() string {
 // setJobInfo stores what the coordinators have sent about the job.
 func (n *node) setJobInfo(info wire.JobInfo) {
 	n.report.mu.Lock()
-	if n.report.jobInfo.DataHash == "" { // else work has begun with it
+	if n.report.jobInfo.DataHash == "" { // Once the info is complete, it is in use and must not change.
 		n.report.jobInfo = info
 	}
 	n.report.mu.Unlock()
+
 	select {
 	case n.jobChanged <- struct{}{}:
-	default: // awaitJobInfo will look anyway
+	default: // A notification is already pending.
 	}
 }
 
-// offerRoster passes a roster to the trainer. Before there is one, no roster has this node.
+// offerRoster passes a roster to the trainer, if that exists yet. Until it does, no roster includes this node.
 func (n *node) offerRoster(r roster.Roster) {
 	n.report.mu.Lock()
 	t := n.report.trainer
-	unreachable := n.cfg.ViaHub && len(n.cfg.Coordinators) > 1 && !n.report.leaving && n.report.reachability.update(r, n.ID)
+	unreachable := false
+	canSwitchHubs := n.cfg.ViaHub && len(n.cfg.Coordinators) > 1
+	if canSwitchHubs && !n.report.leaving {
+		unreachable = n.report.reachability.update(r, n.ID)
+	}
 	n.report.mu.Unlock()
+
 	n.Links.Expect(r)
 	if t != nil {
 		t.Offer(r)

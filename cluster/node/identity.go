@@ -8,7 +8,7 @@ import (
 	"carillon/job"
 )
 
-// checkIdentity returns why the identity that this node has derived is not the job's, or nil.
+// checkIdentity returns an error if the job identity that this node has computed differs from the coordinator's.
 func checkIdentity(info wire.JobInfo, spec job.Spec, identity [32]byte) error {
 	if hex.EncodeToString(identity[:]) == info.Identity {
 		return nil

@@ -19,16 +19,19 @@ func TestOtherIdentityNamesItsCause(t *testing.T) {
 	info := wire.JobInfo{
 		Spec: spec.Encode(), Identity: fmt.Sprintf("%x", identity), BaseHash: fmt.Sprintf("%x", base), DataHash: fmt.Sprintf("%x", data),
 	}
+
 	if err := checkIdentity(info, spec, identity); err != nil {
 		t.Error(err)
 	}
 	if err := checkIdentity(info, spec, recipe.Identity(spec, [32]byte{3}, data)); !strings.Contains(fmt.Sprint(err), "base_model m") {
 		t.Errorf("with another base model: %v", err)
 	}
-	info.Identity = strings.Repeat("0", 64) // of an earlier IdentityFormat
+
+	info.Identity = strings.Repeat("0", 64) // This stands for an identity in an earlier format.
 	if err := checkIdentity(info, spec, identity); !errors.Is(err, job.ErrOtherVersion) || strings.Contains(err.Error(), "base_model") {
 		t.Errorf("with another version: %v", err)
 	}
+
 	info.Spec = []byte(`{"a_removed_key": 1}`)
 	if _, err := info.DecodeSpec(); !errors.Is(err, job.ErrOtherVersion) {
 		t.Errorf("with another version's recipe: %v", err)

@@ -31,13 +31,15 @@ type stateLoader struct {
 	data     shard.Hash
 }
 
-// first returns the state that a node starts with. If others train already it is empty, because theirs is newer than any checkpoint.
+// first returns the state that a node starts with. If other nodes are already training, it returns an empty
+// state, because theirs is newer than any checkpoint.
 func (l stateLoader) first(ctx context.Context) (train.State, error) {
 	w := l.model.Weights()
 	empty := train.State{W: w, M: make([]float32, len(w)), V: make([]float32, len(w))}
 	if l.node.othersTrain() {
 		return empty, nil
 	}
+
 	s, err := l.newest(ctx, empty, func() {})
 	if errors.Is(err, objstore.ErrNotExist) || errors.Is(err, checkpoint.ErrDamaged) {
 		return l.initial(ctx, empty)
@@ -51,7 +53,9 @@ func (l stateLoader) restore(ctx context.Context, into train.State, received fun
 	if !errors.Is(err, objstore.ErrNotExist) {
 		return s, err
 	}
-	if s, err = l.initial(ctx, into); err != nil && ctx.Err() == nil {
+
+	s, err = l.initial(ctx, into)
+	if err != nil && ctx.Err() == nil {
 		l.node.fail(err)
 	}
 	return s, err
@@ -61,10 +65,12 @@ func (l stateLoader) restore(ctx context.Context, into train.State, received fun
 func (l stateLoader) newest(ctx context.Context, into train.State, received func()) (train.State, error) {
 	activity := &l.node.report.activity
 	defer activity.Begin("reading the checkpoint", 0, checkpoint.StateSize(len(into.W)))()
+
 	counted := objstore.Counted(l.store, func(n int) {
 		activity.Add(int64(n))
 		received()
 	})
+
 	s, err := loadCheckpoint(ctx, counted, l.info, into)
 	return s, l.node.noteDamage(ctx, l.store, err)
 }
@@ -74,32 +80,35 @@ func (l stateLoader) initial(ctx context.Context, s train.State) (_ train.State,
 	if s.W, err = l.model.Initial(ctx, l.store); err != nil {
 		return train.State{}, err
 	}
+
 	clear(s.M)
 	clear(s.V)
 	s.Digest = checkpoint.InitialDigest(l.identity, l.model.BaseHash, l.data, s.W)
 	return s, nil
 }
 
-// loadInitialWeights copies the tensors of a job's init_from from the store to w. An adapter's head predicts in the
-// unit of its targets, and the job's head standardized ones.
+// loadInitialWeights copies the tensors of a job's init_from adapter from the store to w. It rescales a regression
+// head, which predicts in the targets' own unit when it is saved, but standardized values during training.
 func loadInitialWeights(ctx context.Context, store objstore.Store, hash string, scale job.Scale, params []model.Param, w []float32) error {
 	tensors, err := fetchInit(ctx, store, hash)
 	if err != nil {
 		return err
 	}
+
 	for _, t := range tensors {
 		i := slices.IndexFunc(params, func(p model.Param) bool { return p.Name == t.Name && slices.Equal(p.Shape, t.Shape) })
 		if i < 0 {
 			return fmt.Errorf("%s: tensor %s of shape %v is not a trainable parameter of this job",
 				checkpoint.InitKey(hash), t.Name, t.Shape)
 		}
+
 		methods.UnfoldScale(t.Name, t.Data, scale)
 		copy(w[params[i].Offset:], t.Data)
 	}
 	return nil
 }
 
-// fetchInit reads that file and verifies its hash.
+// fetchInit reads the tensors of a job's init_from adapter from the store, and verifies their hash.
 func fetchInit(ctx context.Context, store objstore.Store, hash string) ([]safetensors.Tensor, error) {
 	key := checkpoint.InitKey(hash)
 	r, _, err := store.Get(ctx, key, 0, -1)
@@ -107,6 +116,7 @@ func fetchInit(ctx context.Context, store objstore.Store, hash string) ([]safete
 		return nil, err
 	}
 	defer r.Close()
+
 	data, err := io.ReadAll(r)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", key, err)
@@ -114,6 +124,7 @@ func fetchInit(ctx context.Context, store objstore.Store, hash string) ([]safete
 	if sum := sha256.Sum256(data); hex.EncodeToString(sum[:]) != hash {
 		return nil, inputs.ReportDamage(ctx, store, key, fmt.Errorf("%s is damaged in the store: its SHA-256 is %x", key, sum))
 	}
+
 	tensors, err := safetensors.Decode(data)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", key, err)
@@ -133,9 +144,11 @@ func loadCheckpoint(ctx context.Context, store objstore.Store, info wire.JobInfo
 	if err != nil {
 		return train.State{}, err
 	}
+
 	s.Step = m.Step
 	s.Eval = m.Eval
 	s.EvalDue = m.EvalDue
+
 	digest, err := hex.DecodeString(m.Digest)
 	if err != nil || len(digest) != len(s.Digest) {
 		return train.State{}, errors.Join(fmt.Errorf("checkpoint of step %d: digest %q is not a SHA-256", m.Step, m.Digest), err)

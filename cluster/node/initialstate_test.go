@@ -26,9 +26,11 @@ func TestInitialWeightsComeFromTheStore(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
+
 	sum := sha256.Sum256([]byte(file.String()))
 	hash := hex.EncodeToString(sum[:])
 	params := []model.Param{{Name: "a", Shape: []int{1}}, {Name: "b", Shape: []int{2}, Offset: 1}, {Name: "c", Shape: []int{1}, Offset: 3}}
+
 	for _, tt := range []struct {
 		name, stored string
 		params       []model.Param
@@ -48,6 +50,7 @@ func TestInitialWeightsComeFromTheStore(t *testing.T) {
 			int64(len(tt.stored))); err != nil {
 			t.Fatal(err)
 		}
+
 		err := loadInitialWeights(t.Context(), store, hash, job.Scale{}, tt.params, w)
 		switch {
 		case tt.want == "" && (err != nil || !slices.Equal(w, []float32{1, 5, 6, 4})):
@@ -56,8 +59,9 @@ func TestInitialWeightsComeFromTheStore(t *testing.T) {
 			t.Errorf("%s: %v; want %s", tt.name, err, tt.want)
 		}
 	}
-	if err := loadInitialWeights(t.Context(), &objstore.Mem{}, hash, job.Scale{}, params, make([]float32, 4)); err == nil ||
-		!strings.Contains(err.Error(), hash) {
+
+	err := loadInitialWeights(t.Context(), &objstore.Mem{}, hash, job.Scale{}, params, make([]float32, 4))
+	if err == nil || !strings.Contains(err.Error(), hash) {
 		t.Errorf("not in the store: %v", err)
 	}
 }
@@ -67,19 +71,28 @@ func TestCheckpointOfAnotherJobIsRefused(t *testing.T) {
 	store := &objstore.Mem{}
 	state := checkpoint.EncodeState(nil, []float32{1}, []float32{2}, []float32{3}, 7)
 	sum, err := checkpoint.PutChunk(t.Context(), store, "j", 0, 7, state)
-	if err == nil {
-		size := int64(len(state))
-		_, err = checkpoint.Commit(t.Context(), store, checkpoint.Head{}, checkpoint.Manifest{
-			Job: "j", Identity: "ee", Step: 7, Digest: sum, Size: size, Chunks: []checkpoint.Chunk{{SHA256: sum, Size: size}},
-			Hashes: checkpoint.HashesOf([]float32{1}, []float32{2}, []float32{3}),
-		})
-	}
 	if err != nil {
 		t.Fatal(err)
 	}
+
+	size := int64(len(state))
+	_, err = checkpoint.Commit(t.Context(), store, checkpoint.Head{}, checkpoint.Manifest{
+		Job:      "j",
+		Identity: "ee",
+		Step:     7,
+		Digest:   sum,
+		Size:     size,
+		Chunks:   []checkpoint.Chunk{{SHA256: sum, Size: size}},
+		Hashes:   checkpoint.HashesOf([]float32{1}, []float32{2}, []float32{3}),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+
 	for identity, want := range map[string]error{"ee": nil, "ff": checkpoint.ErrOtherJob} {
-		if _, err := loadCheckpoint(t.Context(), store, wire.JobInfo{ID: "j", Identity: identity},
-			train.State{W: make([]float32, 1)}); !errors.Is(err, want) {
+		info := wire.JobInfo{ID: "j", Identity: identity}
+		_, err := loadCheckpoint(t.Context(), store, info, train.State{W: make([]float32, 1)})
+		if !errors.Is(err, want) {
 			t.Errorf("identity %s: the error is %v, want %v", identity, err, want)
 		}
 	}

@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// ErrLeft is in the chain of Run's error if the node has ended early, and nothing is wrong: it was
-// told to leave and is not needed, or its job is over.
+// ErrLeft means that the node has ended early without a failure: it was told to leave and is no longer needed, or
+// its job is over.
 var ErrLeft = errors.New("left")
 
-// ErrBusy is in the chain of Run's error if something still runs that cannot be
-// interrupted, such as a compilation. The caller must end the process.
+// ErrBusy means that the node has ended while something uninterruptible, such as a compilation, is still running.
+// The caller must end the process.
 var ErrBusy = errors.New("something that cannot be interrupted is still running")
 
 // cancelTimeout is how long work may take to end after ErrLeft.
@@ -23,6 +23,7 @@ const cancelTimeout = 300 * time.Millisecond
 func (n *node) workOrLeave(ctx context.Context) error {
 	done := make(chan error, 1)
 	go func() { done <- n.work(ctx) }()
+
 	for {
 		select {
 		case err := <-done:
@@ -45,7 +46,7 @@ func (n *node) workOrLeave(ctx context.Context) error {
 func (n *node) exitNow() {
 	select {
 	case n.left <- struct{}{}:
-	default: // it is ending already
+	default: // The node is already ending.
 	}
 }
 
@@ -57,6 +58,7 @@ func (n *node) leave(why string) {
 	n.report.state = "leaving"
 	ready := n.report.trainer != nil
 	n.report.mu.Unlock()
+
 	n.log.Info("leaving", "why", why)
 	if !ready {
 		n.exitNow()
@@ -71,7 +73,30 @@ const noLeaderTimeout = 10 * time.Second
 func (n *node) leaveWithoutLeader(step uint64) {
 	n.report.mu.Lock()
 	defer n.report.mu.Unlock()
-	if r := &n.report; r.askedToLeave && step <= r.savedStep && time.Since(r.lastReply) > noLeaderTimeout {
+
+	r := &n.report
+	allSaved := step <= r.savedStep
+	if r.askedToLeave && allSaved && time.Since(r.lastReply) > noLeaderTimeout {
 		n.exitNow()
 	}
+}
+
+// ErrRestart means that this node cannot continue, but a new one on the same machine probably can. Command then
+// exits with RestartStatus.
+var ErrRestart = errors.New("this node must be restarted")
+
+// RestartStatus is the exit status of a node that must be restarted: EX_TEMPFAIL of sysexits.h.
+const RestartStatus = 75
+
+// exitForRestart ends this node, so that its parent process restarts it. It also
+// reports that the node is leaving, because it must not join a roster while it still stores
+// chunks.
+func (n *node) exitForRestart(why error) {
+	n.report.mu.Lock()
+	n.report.leaving = true
+	n.report.restart = true
+	n.report.mu.Unlock()
+
+	n.cancelWork(why)
+	n.Changed()
 }

@@ -30,14 +30,15 @@ type Model struct {
 	Timeline      *timeline.Recorder // nil unless TraceEnv is set
 }
 
-// Loaded is what a node needs of a loaded model, besides computing with it.
+// Loaded has the operations on a loaded model that a node needs besides those of the engine.
 type Loaded interface {
-	// Weights returns memory for the trainable parameters, [parameters], which an upload need not copy.
+	// Weights returns memory for the trainable parameters, [parameters]. Uploading it needs no copy on the host.
 	Weights() []float32
 	// Initial returns the trainable parameters before the first step, [parameters]. If the job
-	// starts from an adapter, that is in the store.
+	// starts from an adapter, Initial reads it from the store.
 	Initial(context.Context, objstore.Store) ([]float32, error)
-	// Devices returns the numbers of the GPUs or TPU chips that work now, and how many have failed; none on the host's cores.
+	// Devices returns the numbers of the working GPUs or TPU chips, and how many have failed. On a CPU it returns
+	// nil and 0.
 	Devices() (working []int, failed int)
 	// Stepped is called after each step.
 	Stepped()
@@ -46,13 +47,15 @@ type Loaded interface {
 
 // sessions implements Loaded with a session of package model on each device.
 type sessions struct {
-	all      []*model.Session // They share the host's memory, so the first one has it even if its device has failed.
+	// The sessions share their host memory, so all[0] can provide it even after its device has failed.
+	all      []*model.Session
 	pool     *engine.Pool
 	backend  *backend.Backend
-	settings model.Settings // with the base model's directory on this machine
+	settings model.Settings // BaseModel is a directory on this machine
 	log      *slog.Logger
 
-	allocated, allocatedInStep atomic.Uint64 // bytes that the process has allocated: in all, and in the last step
+	allocated       atomic.Uint64 // bytes that the process had allocated at the end of the last step
+	allocatedInStep atomic.Uint64 // bytes that it allocated during that step
 }
 
 func (s *sessions) Weights() []float32 { return s.all[0].Memory() }

@@ -1,8 +1,6 @@
 // Package node is the process of one node. It connects package train with the outside:
 // other nodes, coordinators, compute backend and store. The leader decides what
-// it does. It decides only to end itself, if it cannot reach the others.
-//
-// # How
+// the node does, except that the node ends itself if it cannot reach the others.
 //
 // A node is started with the addresses of the coordinators and the job's id. It sends
 // heartbeats from the start, and the replies describe the job. While the coordinators still
@@ -10,12 +8,10 @@
 // from the store and, unless others train already, the newest checkpoint. It reports that it
 // is ready, and trains on the rosters that the replies bring.
 //
-// # Failure
-//
-// If a new roster can help, package train waits for one. Any other error goes into the last
-// heartbeats, and Run returns it. The coordinators then continue without this node, or end the job
-// if the others fail, too. After a fault of a device the node first stays until the leader has its state.
-// A node that is killed sends nothing: the others notice it.
+// If a new roster can fix a failure, package train waits for one. Any other error is reported in the last
+// heartbeats, and Serve returns it. The coordinators then continue without this node, or end the job if the
+// others fail, too. After a device fault, the node stays until the leader has its state. A node that is killed
+// sends nothing, and the others detect its absence.
 package node
 
 import (
@@ -48,24 +44,24 @@ import (
 // Config has the settings of a node.
 type Config struct {
 	Job           job.ID
-	Name          string        // for display, unique in the job
+	Name          string        // display name, unique in the job
 	Coordinators  []string      // NATS addresses of all coordinators
-	Listen        string        // host:port of its own server; "": any free port of 127.0.0.1
-	Advertise     string        // host under which other nodes reach it; "": Listen's host
-	ViaHub        bool          // it accepts no connections: others reach it through a coordinator
-	Identity      *pki.Identity // nil: no encryption, only for 127.0.0.1
+	Listen        string        // host:port of the node's own server; "" means any free port of 127.0.0.1
+	Advertise     string        // host at which other nodes reach this one; "" means the host of Listen
+	ViaHub        bool          // accept no connections, and let other nodes connect through a coordinator
+	Identity      *pki.Identity // nil disables encryption, which is only for 127.0.0.1
 	Leave         <-chan string // receives the reason once, if the node should leave; may be nil
 	Backend       backend.Options
 	Cache         string // directory for data and models from the store
 	Recompute     bool   // on the CPU: recompute activations in the backward pass (gradient_checkpointing)
-	Weights       string // directory for base weights that all nodes of this machine share; "": a private copy
+	Weights       string // directory for base weights that this machine's nodes share; "" disables sharing
 	AllowPrograms bool   // a job's graders may run its user's code
 	Drills        []job.Drill
 	Log           *slog.Logger
 }
 
-// Env connects a node with everything outside its process. Run makes a real one, and the
-// simulation has one in memory.
+// Env connects a node with everything outside its process. Run uses real connections, and the simulation
+// in-memory ones.
 type Env struct {
 	ID        job.NodeID
 	Links     Links
@@ -76,7 +72,7 @@ type Env struct {
 	Kill    func() // how a drill kills this node
 
 	Limits    train.Limits
-	MaxCopied int64 // bytes up to which a state is copied for checkpoints; 0: checkpoint.LargeState
+	MaxCopied int64 // size in bytes of the largest state that is copied for checkpoints; 0 means checkpoint.LargeState
 }
 
 // Links connects this node with other nodes. *wire.Links documents the methods.
@@ -108,25 +104,31 @@ func Serve(ctx context.Context, cfg Config, env Env) error {
 	}
 	ctx, n.cancelWork = context.WithCancelCause(ctx)
 	defer n.cancelWork(nil)
+
 	var loop sync.WaitGroup
 	loopCtx, stopLoop := context.WithCancel(context.WithoutCancel(ctx))
 	loop.Go(func() { n.heartbeatLoop(loopCtx) })
+
 	err := n.workOrLeave(ctx)
-	if errors.Is(err, context.Canceled) && ctx.Err() != nil && !errors.Is(err, ErrLeft) {
-		err = context.Cause(ctx) // such as the leader's refusal
+	wasCanceled := errors.Is(err, context.Canceled) && ctx.Err() != nil
+	if wasCanceled && !errors.Is(err, ErrLeft) {
+		err = context.Cause(ctx) // The cause may be, for example, that the leader has refused this node.
 	}
+
 	n.sendLastHeartbeat(ctx, err)
 	stopLoop()
 	loop.Wait()
+
 	n.report.mu.Lock()
 	defer n.report.mu.Unlock()
+
 	if isDeviceFault(n.report.failure) {
-		err = n.report.failure // it has left only because of that
+		err = n.report.failure // The fault is the real reason why the node has left.
 	}
 	if err != nil && n.report.restart {
 		return fmt.Errorf("%w: %w", ErrRestart, err)
 	}
-	return withCause(err)
+	return withErrorCode(err)
 }
 
 // node is a running node.
@@ -134,12 +136,12 @@ type node struct {
 	Env
 	cfg        Config
 	log        *slog.Logger
-	wake       chan struct{}           // send the next heartbeat now
-	jobChanged chan struct{}           // report.jobInfo has changed
-	left       chan struct{}           // end now: see exitNow
-	cancelWork context.CancelCauseFunc // ends work
+	wake       chan struct{}           // triggers a heartbeat
+	jobChanged chan struct{}           // signals that report.jobInfo has changed
+	left       chan struct{}           // signals that exitNow was called
+	cancelWork context.CancelCauseFunc // cancels the context of the work method
 
-	report report // for the next heartbeat
+	report report // content of the next heartbeat
 }
 
 // work prepares the job and trains.
@@ -149,10 +151,12 @@ func (n *node) work(ctx context.Context) (err error) {
 		return err
 	}
 	defer release()
+
 	info, err := n.awaitJobInfo(ctx, func(j wire.JobInfo) bool { return len(j.Spec) > 0 })
 	if err != nil {
 		return err
 	}
+
 	spec, err := info.DecodeSpec()
 	if err != nil {
 		return err
@@ -160,31 +164,39 @@ func (n *node) work(ctx context.Context) (err error) {
 	if spec.RunsPrograms() && !n.cfg.AllowPrograms {
 		return grader.ErrNotAllowed
 	}
+
 	m, err := n.Compile(ctx, spec, info, n.setState)
 	if err != nil {
 		return err
 	}
 	defer func() {
 		n.writeTrace(m.Timeline)
-		if !errors.Is(err, watchdog.ErrHung) { // else a call still uses it
+		if !errors.Is(err, watchdog.ErrHung) { // A hung call is still using the model.
 			m.Close()
 		}
 	}()
-	if !spec.RunsPrograms() { // else the fingerprint needs the data
+
+	// With grader programs, the fingerprint depends on the data, and is reported further below.
+	if !spec.RunsPrograms() {
 		n.setCompiled(m)
 	}
-	if info, err = n.awaitJobInfo(ctx, func(j wire.JobInfo) bool { return j.DataHash != "" }); err != nil {
+
+	info, err = n.awaitJobInfo(ctx, func(j wire.JobInfo) bool { return j.DataHash != "" })
+	if err != nil {
 		return err
 	}
+
 	store, err := n.OpenStore(ctx, info.Store)
 	if err != nil {
 		return err
 	}
+
 	data, err := n.fetchShard(ctx, store, info.DataHash)
 	if err != nil {
 		return err
 	}
 	defer data.Close()
+
 	if spec.RunsPrograms() {
 		graders := grader.Set{Graders: spec.Graders, AllowPrograms: n.cfg.AllowPrograms}
 		if m.Fingerprint, err = fingerprintWithGraders(m.Fingerprint, graders, data); err != nil {
@@ -192,11 +204,13 @@ func (n *node) work(ctx context.Context) (err error) {
 		}
 		n.setCompiled(m)
 	}
+
 	if m.KeepReference != nil {
 		if err := m.KeepReference(ctx, store); err != nil {
 			return err
 		}
 	}
+
 	return n.train(ctx, spec, info, m, store, data)
 }
 
@@ -206,6 +220,7 @@ func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *M
 	if err := checkIdentity(info, spec, identity); err != nil {
 		return err
 	}
+
 	states := stateLoader{
 		node:     n,
 		store:    store,
@@ -218,39 +233,57 @@ func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *M
 	if err != nil {
 		return err
 	}
+
 	size := len(start.W)
 	copies := copiesOf(spec.SaveSteps, spec.MaxSteps, size, cmp.Or(n.MaxCopied, checkpoint.LargeState))
 	saver := newSaver(n.cfg.Job, store, info.Generation, size, copies, n.log, n.Changed)
 	defer saver.wait()
+
 	kill := drillOf(n.cfg.Drills, job.DrillKill, n.cfg.Name)
 	t, err := train.New(train.Config{
-		Job: n.cfg.Job, Self: n.ID, Spec: spec, Steps: info.Steps, Identity: info.Identity,
-		Params: m.Params, Start: start, Limits: n.Limits,
-		Model: m.Model, Timeline: m.Timeline, Data: data,
-		Sampler: shard.Sampler(spec.SamplerConfig()), Links: n.Links, Reporter: n,
-		Saver: saver, Restore: states.restore,
-		KillAt: kill.Step, KillDuring: kill.During, Kill: n.Kill,
-		HoldAfter: holdAfter(n.cfg.Drills),
-		Log:       n.log,
+		Job:        n.cfg.Job,
+		Self:       n.ID,
+		Spec:       spec,
+		Steps:      info.Steps,
+		Identity:   info.Identity,
+		Params:     m.Params,
+		Start:      start,
+		Limits:     n.Limits,
+		Model:      m.Model,
+		Timeline:   m.Timeline,
+		Data:       data,
+		Sampler:    shard.Sampler(spec.SamplerConfig()),
+		Links:      n.Links,
+		Reporter:   n,
+		Saver:      saver,
+		Restore:    states.restore,
+		KillAt:     kill.Step,
+		KillDuring: kill.During,
+		Kill:       n.Kill,
+		HoldAfter:  holdAfter(n.cfg.Drills),
+		Log:        n.log,
 	})
 	if err != nil {
 		return err
 	}
+
 	n.setReady(t, saver, info.Generation)
-	switch err = t.Run(ctx); {
+	err = t.Run(ctx)
+
+	switch {
 	case errors.Is(err, train.ErrUnreachable):
 		n.exitForRestart(err)
 	case isDeviceFault(err):
 		n.reportFault(ctx, err, m.Pool.Faulty())
 	case err != nil && ctx.Err() == nil:
-		n.fail(err) // now, because it may take long to store the last chunks
+		n.fail(err) // Report the error now, because storing the last chunks may take long.
 	}
 	return err
 }
 
-// noteDamage reports it to the leader if err says that the newest checkpoint is damaged, and
-// returns err. Then this node gets the state from the other nodes. If they do not have it,
-// the leader goes back to an older checkpoint, and this node restarts.
+// noteDamage tells the leader if err says that the newest checkpoint is damaged, and returns err. This node then
+// gets the state from the other nodes. If they do not have it, the leader goes back to an older checkpoint, and
+// this node restarts.
 func (n *node) noteDamage(ctx context.Context, store objstore.Store, err error) error {
 	step := uint64(0)
 	if errors.Is(err, checkpoint.ErrDamaged) {
@@ -261,6 +294,7 @@ func (n *node) noteDamage(ctx context.Context, store objstore.Store, err error) 
 		}
 		step = head.Step
 	}
+
 	n.report.mu.Lock()
 	n.report.damagedStep = step
 	n.report.mu.Unlock()
@@ -273,9 +307,11 @@ func (n *node) awaitJobInfo(ctx context.Context, enough func(wire.JobInfo) bool)
 		n.report.mu.Lock()
 		info := n.report.jobInfo
 		n.report.mu.Unlock()
+
 		if enough(info) {
 			return info, nil
 		}
+
 		select {
 		case <-n.jobChanged:
 		case <-ctx.Done():
@@ -290,6 +326,7 @@ func (n *node) fetchShard(ctx context.Context, store objstore.Store, hash string
 	if err := os.MkdirAll(n.cfg.Cache, 0o755); err != nil {
 		return nil, err
 	}
+
 	path := filepath.Join(n.cfg.Cache, hash+".shard")
 	s, err := shard.OpenAs(path, hash)
 	if err == nil {
@@ -299,17 +336,22 @@ func (n *node) fetchShard(ctx context.Context, store objstore.Store, hash string
 	if !errors.Is(err, os.ErrNotExist) {
 		n.log.Warn("cannot use the shard in the cache; fetching it again", "error", err)
 	}
+
 	key := checkpoint.ShardKey(hash)
-	r, object, err := objstore.Counted(store, func(bytes int) { n.report.activity.Add(int64(bytes)) }).Get(ctx, key, 0, -1)
+	counted := objstore.Counted(store, func(bytes int) { n.report.activity.Add(int64(bytes)) })
+	r, object, err := counted.Get(ctx, key, 0, -1)
 	if err != nil {
 		return nil, fmt.Errorf("fetch shard %.16s from the store: %w", hash, err)
 	}
 	defer r.Close()
+
 	defer n.report.activity.Begin("fetching the data", 0, object.Size)()
 	if err := diskspace.Check(n.cfg.Cache, object.Size); err != nil {
 		return nil, fmt.Errorf("fetch %s from the store: %w", key, err)
 	}
-	if s, err = shard.Receive(path, hash, r); errors.Is(err, shard.ErrDamaged) {
+
+	s, err = shard.Receive(path, hash, r)
+	if errors.Is(err, shard.ErrDamaged) {
 		err = inputs.ReportDamage(ctx, store, key, err)
 	}
 	if err != nil {

@@ -13,7 +13,15 @@ import (
 // A node that joins and is removed twice, without a step, although its heartbeats get
 // replies, ends to be started again.
 func TestAnUnreachableNodeExitsForARestart(t *testing.T) {
-	const in, out, step, fetched, unanswered, later = "in", "out", "step", "fetched", "unanswered", "later"
+	const (
+		in         = "in"         // a roster includes the node
+		out        = "out"        // a roster leaves it out
+		step       = "step"       // it runs a step
+		fetched    = "fetched"    // it fetches a step's sum
+		unanswered = "unanswered" // a heartbeat gets no reply
+		later      = "later"      // some time passes
+	)
+
 	for name, tt := range map[string]struct {
 		happens []string
 		change  func(*node)
@@ -39,12 +47,15 @@ func TestAnUnreachableNodeExitsForARestart(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var why error
 			n := &node{
-				cfg: Config{ViaHub: true, Coordinators: []string{"a", "b"}}, wake: make(chan struct{}, 1),
-				cancelWork: func(err error) { why = err }, Env: Env{ID: "me", Links: wire.TrainLinks{Links: &wire.Links{}}},
+				cfg:        Config{ViaHub: true, Coordinators: []string{"a", "b"}},
+				wake:       make(chan struct{}, 1),
+				cancelWork: func(err error) { why = err },
+				Env:        Env{ID: "me", Links: wire.TrainLinks{Links: &wire.Links{}}},
 			}
 			if tt.change != nil {
 				tt.change(n)
 			}
+
 			for i, what := range tt.happens {
 				r := roster.Roster{Number: job.RosterNumber{Incarnation: 1, Count: uint32(i + 1)}, Members: []roster.Member{{ID: "a"}}}
 				switch what {
@@ -59,11 +70,12 @@ func TestAnUnreachableNodeExitsForARestart(t *testing.T) {
 					n.Stepped(train.Record{})
 				case unanswered:
 					n.noteUnanswered()
-				case later: // some time has passed
+				case later:
 					n.report.reachability.lastUnanswered = n.report.reachability.lastUnanswered.Add(-2 * unansweredTimeout)
 				}
 			}
-			if errors.Is(why, errUnreachable) != tt.restart || tt.restart && !n.report.leaving {
+
+			if errors.Is(why, errUnreachable) != tt.restart || (tt.restart && !n.report.leaving) {
 				t.Errorf("it ended with %v, leaving %v; want a restart: %v", why, n.report.leaving, tt.restart)
 			}
 		})

@@ -10,18 +10,21 @@ func (n *node) applyRevocations(revoked []string) {
 	if n.cfg.Identity == nil {
 		return
 	}
+
 	if n.cfg.Identity.AddRevoked(revoked) {
 		n.Links.CloseRevoked()
 	}
-	n.Control.CloseRevoked(n.cfg.Identity.Revoked) // always: one may have connected meanwhile
+
+	// This runs after every reply, because a connection to a revoked coordinator may have been made since.
+	n.Control.CloseRevoked(n.cfg.Identity.Revoked)
 }
 
-// errForeignRoster ends a node on a roster that the coordinators never issued. It came from a
-// coordinator that was revoked later, and its high number hides all real ones.
+// errForeignRoster ends a node whose roster the coordinators never issued. Such a roster comes from a coordinator
+// that was later revoked, and its high number would make the node ignore all real ones.
 var errForeignRoster = errors.New("the coordinators never issued this node's roster")
 
-// foreignTimeout is how long the leader must say so. For a moment, a node can know a new roster
-// before the leader does.
+// foreignTimeout is how long the leader must keep reporting a roster as foreign. A node can briefly know a new
+// roster before the leader does.
 const foreignTimeout = 5 * time.Second
 
 // checkRoster ends this node if it is on a foreign roster. Its machine's agent restarts it.
@@ -35,6 +38,7 @@ func (n *node) checkRoster(foreign bool) {
 	}
 	since := n.report.foreignSince
 	n.report.mu.Unlock()
+
 	if !since.IsZero() && time.Since(since) > foreignTimeout {
 		n.exitForRestart(errForeignRoster)
 	}

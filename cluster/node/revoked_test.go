@@ -14,13 +14,15 @@ func TestANodeOnAForeignRosterExitsForARestart(t *testing.T) {
 	testtool.Bubble(t, func(t *testing.T) {
 		var why error
 		n := &node{wake: make(chan struct{}, 1), cancelWork: func(err error) { why = err }}
+
 		for i := range 100 {
-			n.checkRoster(i%10 > 0) // never for long
+			n.checkRoster(i%10 > 0) // The roster is never foreign for long.
 			time.Sleep(heartbeatInterval)
 		}
 		if why != nil {
 			t.Fatalf("it ended with %v", why)
 		}
+
 		for range 100 {
 			n.checkRoster(true)
 			time.Sleep(heartbeatInterval)

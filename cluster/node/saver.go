@@ -48,17 +48,24 @@ func newSaver(
 	id job.ID, store objstore.Store, generation uint64, size, copies int, log *slog.Logger, onStored func(),
 ) *saver {
 	s := &saver{
-		copying: copies > 0, job: id, store: store, generation: generation, log: log, onStored: onStored,
-		changed: make(chan struct{}),
+		copying:    copies > 0,
+		job:        id,
+		store:      store,
+		generation: generation,
+		log:        log,
+		onStored:   onStored,
+		changed:    make(chan struct{}),
 	}
 	for range max(1, copies) {
 		s.copies = append(s.copies, &stateCopy{})
 	}
+
 	s.prefaulted.Go(func() {
 		for _, c := range s.copies[:copies] {
 			c.data = prefault(checkpoint.StateSize(size))
 		}
 	})
+
 	return s
 }
 
@@ -71,9 +78,9 @@ func prefault(n int64) []byte {
 	return b
 }
 
-// CheckpointCopies returns how many copies of the state a node keeps for checkpoints, for the given number
-// of trainable parameters: none if it is large, one if the job saves only by the clock and at
-// its end, else two, because one may still be on its way to the store.
+// CheckpointCopies returns how many copies of the state a node keeps for checkpoints, given the number of
+// trainable parameters. A large state has none. A job that saves only on a timer and at its end needs one. Other
+// jobs need two, because the previous copy may still be uploading.
 func CheckpointCopies(saveSteps, maxSteps, trainable int) int {
 	return copiesOf(saveSteps, maxSteps, trainable, checkpoint.LargeState)
 }
@@ -82,7 +89,9 @@ func copiesOf(saveSteps, maxSteps, trainable int, maxCopied int64) int {
 	if checkpoint.StateSize(trainable) > maxCopied {
 		return 0
 	}
-	if saveSteps == 0 || maxSteps > 0 && saveSteps >= maxSteps {
+
+	savesOnlyAtEnd := maxSteps > 0 && saveSteps >= maxSteps
+	if saveSteps == 0 || savesOnlyAtEnd {
 		return 1
 	}
 	return 2
@@ -95,6 +104,7 @@ func (s *saver) Save(st *train.State, rank, size int, needed bool) error {
 	if c == nil {
 		return nil
 	}
+
 	s.locked(func() {
 		c.reused = false
 		c.retryAt = time.Time{}
@@ -102,18 +112,20 @@ func (s *saver) Save(st *train.State, rank, size int, needed bool) error {
 		c.header.Eval = st.Eval
 		c.header.EvalDue = st.EvalDue
 	})
+
 	if rank >= 0 {
-		s.upload(c, checkpoint.ChunksOfRank(len(checkpoint.Ranges(c.header.Size)), rank, size))
+		count := len(checkpoint.Ranges(c.header.Size))
+		s.upload(c, checkpoint.ChunksOfRank(count, rank, size))
 	}
 	return nil
 }
 
-// copyOf returns the copy of a state, and makes it if it is new. If the oldest copy is still being
-// stored, the store is slower than the job saves. Then a needed checkpoint replaces that one, and
-// for any other copyOf returns nil.
+// copyOf returns the copy of a state, creating it if necessary in the memory of the oldest copy. If that one is
+// still being stored, a needed checkpoint replaces it anyway, and any other is skipped: copyOf then returns nil.
 func (s *saver) copyOf(st *train.State, needed bool) *stateCopy {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	oldest := s.copies[0]
 	newest := s.copies[len(s.copies)-1]
 	switch {
@@ -124,21 +136,35 @@ func (s *saver) copyOf(st *train.State, needed bool) *stateCopy {
 		s.log.Warn("checkpoint skipped: an earlier one is still being stored", "step", st.Step)
 		return nil
 	}
+
 	s.giveUp(oldest)
-	s.mu.Unlock() // heartbeats need it, and copying takes long
+
+	// Release the lock while copying, which is slow, because heartbeats need it.
+	s.mu.Unlock()
 	next := s.newCopy(st, oldest.data)
 	s.mu.Lock()
+
 	s.copies = append(slices.Clone(s.copies[1:]), next)
 	return next
 }
 
-// newCopy encodes a state into memory, if it is copied.
+// newCopy returns a stateCopy of st. Unless states are stored in place, it encodes st into memory.
 func (s *saver) newCopy(st *train.State, memory []byte) *stateCopy {
-	c := &stateCopy{state: *st, started: map[int]bool{}, header: wire.StoredChunk{
-		Chunk:      checkpoint.Chunk{Index: wire.FullState, Size: checkpoint.StateSize(len(st.W))},
-		Generation: s.generation, Step: st.Step, Digest: hex.EncodeToString(st.Digest[:]),
-		Hashes: st.Hashes, Eval: st.Eval, EvalDue: st.EvalDue, // a heartbeat may report the copy at once
-	}}
+	// The header must be complete from the start, because a heartbeat may report the copy at once.
+	c := &stateCopy{
+		state:   *st,
+		started: map[int]bool{},
+		header: wire.StoredChunk{
+			Chunk:      checkpoint.Chunk{Index: wire.FullState, Size: checkpoint.StateSize(len(st.W))},
+			Generation: s.generation,
+			Step:       st.Step,
+			Digest:     hex.EncodeToString(st.Digest[:]),
+			Hashes:     st.Hashes,
+			Eval:       st.Eval,
+			EvalDue:    st.EvalDue,
+		},
+	}
+
 	if s.copying {
 		c.data = checkpoint.EncodeState(memory[:0], st.W, st.M, st.V, st.Updates)
 	}
@@ -151,6 +177,7 @@ func (s *saver) giveUp(c *stateCopy) {
 	for _, cancel := range c.cancels {
 		cancel()
 	}
+
 	for c.uploads > 0 {
 		s.awaitChange(nil)
 	}
@@ -164,8 +191,10 @@ func (s *saver) Release(stored func()) {
 	if s.copying {
 		return
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	c := s.copies[len(s.copies)-1]
 	s.keepOnOffer(c, stored)
 
@@ -176,19 +205,22 @@ func (s *saver) Release(stored func()) {
 			s.giveUp(c)
 			return
 		}
+
 		s.awaitChange(time.After(time.Second))
 		stored()
 	}
 }
 
-// offerTime is how long an urgent checkpoint stays on offer after this node's last chunk. The leader needs two seconds to notice
-// that another node's chunks are missing.
+// offerTime is how long an urgent checkpoint stays available after this node has stored its last chunk. The leader
+// needs two seconds to notice that another node's chunks are missing.
 const offerTime = 5 * time.Second
 
-// keepOnOffer waits while this node may be asked for more chunks of an urgent checkpoint, because the machines that store the
-// others are about to go (cluster/PROTOCOL.md#a-second-notice-saves). s.mu is held, and released while waiting.
+// keepOnOffer waits while the leader may still ask this node for more chunks of an urgent checkpoint, because the
+// machines that should store them are about to shut down (cluster/PROTOCOL.md#a-second-notice-saves). s.mu is
+// held, and released while waiting.
 func (s *saver) keepOnOffer(c *stateCopy, stored func()) {
-	for lastBusy := time.Now(); time.Since(lastBusy) < offerTime; {
+	lastBusy := time.Now()
+	for time.Since(lastBusy) < offerTime {
 		isUrgent := s.urgent > 0 && s.urgent == c.header.Step
 		if !isUrgent || c.reused || !c.failingSince.IsZero() {
 			return
@@ -203,7 +235,7 @@ func (s *saver) keepOnOffer(c *stateCopy, stored func()) {
 	}
 }
 
-// setUrgent sets the step that must be saved before machines go, or 0.
+// setUrgent sets the step that must be saved before machines shut down, or 0.
 func (s *saver) setUrgent(step uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -225,6 +257,7 @@ func (s *saver) awaitChange(timer <-chan time.Time) {
 	changed := s.changed
 	s.mu.Unlock()
 	defer s.mu.Lock()
+
 	select {
 	case <-changed:
 	case <-timer:
@@ -237,17 +270,19 @@ func (s *saver) signal() {
 	s.changed = make(chan struct{})
 }
 
-// report fills in for a heartbeat what this node has stored of the copies that are newer than
-// HEAD, and what it could not store.
+// report adds to a heartbeat the stored chunks of uncommitted checkpoints, and any failure to store one.
 func (s *saver) report(hb *wire.NodeHeartbeat) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for _, c := range s.copies {
 		hb.Chunks = append(hb.Chunks, c.nextChunks()...)
 		if c.uploads > 0 && hb.Activity == "" {
-			hb.Activity = train.ActivityText(fmt.Sprintf("saving step %d", c.header.Step), int64(len(c.chunks)), int64(len(c.started)))
+			what := fmt.Sprintf("saving step %d", c.header.Step)
+			hb.Activity = train.ActivityText(what, int64(len(c.chunks)), int64(len(c.started)))
 		}
 	}
+
 	hb.SkippedCheckpoint = s.skipped
 	if s.storeError != nil {
 		hb.StoreError = s.storeError.Error()
@@ -257,14 +292,16 @@ func (s *saver) report(hb *wire.NodeHeartbeat) {
 	hb.LargeState = !s.copying
 }
 
-// acknowledge notes that the leader has the chunks of the last heartbeat, unless epoch is 0. In a new epoch all are
-// reported again.
+// acknowledge records that the leader has received the chunks listed in the last heartbeat. If the epoch has
+// changed, all chunks are reported again instead. Epoch 0 acknowledges nothing.
 func (s *saver) acknowledge(epoch uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if epoch == 0 {
 		return
 	}
+
 	for _, c := range s.copies {
 		if epoch == s.chunkEpoch {
 			c.acknowledged = c.listed
@@ -276,17 +313,20 @@ func (s *saver) acknowledge(epoch uint64) {
 	s.chunkEpoch = epoch
 }
 
-// setCommitted ends the reports of the checkpoints up to the saved step.
+// setCommitted stops reporting the checkpoints up to the saved step.
 func (s *saver) setCommitted(saved uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for _, c := range s.copies {
 		if c.header.Step <= saved {
 			c.committed = true
 			c.chunks = nil
 		}
 	}
-	if s.copies[len(s.copies)-1].committed { // by other nodes, if this one has failed
+
+	// A failure to store no longer matters if other nodes have completed the checkpoint.
+	if s.copies[len(s.copies)-1].committed {
 		s.storeError = nil
 	}
 }

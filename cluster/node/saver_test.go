@@ -20,7 +20,7 @@ import (
 	"carillon/train"
 )
 
-// fullStore fails every PutIfAbsent.
+// fullStore counts the calls of PutIfAbsent, and returns err from each.
 type fullStore struct {
 	objstore.Store
 	err  error
@@ -40,10 +40,12 @@ func stateAt(step uint64, w float32) *train.State {
 func TestCopyHasItsEvaluationFromTheStart(t *testing.T) {
 	s := newSaver("j", &objstore.Mem{}, 0, 1, 2, slog.New(slog.DiscardHandler), func() {})
 	s.prefaulted.Wait()
+
 	evaluated := stateAt(3, 1)
 	due := stateAt(4, 1)
 	evaluated.Eval = &checkpoint.Eval{Step: 3}
 	due.EvalDue = true
+
 	s.copyOf(evaluated, true)
 	s.copyOf(due, true)
 	if got := s.chunks(); len(got) != 2 || got[0].Eval == nil || !got[1].EvalDue {
@@ -59,7 +61,7 @@ func TestFullStoreIsReported(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.wait()
-		s.storeChunks(3, []int{0}) // as each reply to a heartbeat asks
+		s.storeChunks(3, []int{0}) // The leader asks for the chunk in each reply.
 		s.wait()
 
 		if got := s.heartbeat().StoreFull; got != isFull || store.puts.Load() != 1 {
@@ -73,24 +75,32 @@ func TestFullStoreIsReported(t *testing.T) {
 func TestStoredChunksAreOfTheirStep(t *testing.T) {
 	store := &objstore.Mem{}
 	s := newSaver("j", store, 0, 1, 2, slog.New(slog.DiscardHandler), func() {})
+
 	var asking sync.WaitGroup
 	for step := uint64(1); step <= 50; step++ {
-		if err := s.Save(stateAt(step, float32(step)), 1, 2, true); err != nil { // the one chunk is rank 0's
+		if err := s.Save(stateAt(step, float32(step)), 1, 2, true); err != nil { // The only chunk belongs to rank 0.
 			t.Fatal(err)
 		}
 		asking.Go(func() { s.storeChunks(step, []int{0}) })
 	}
 	asking.Wait()
 	s.wait()
-	seen := map[string]uint64{}
+
+	stored := 0
 	for _, p := range s.chunks() {
 		if p.Index == wire.FullState {
 			continue
 		}
-		if at, ok := seen[p.SHA256]; ok {
-			t.Errorf("steps %d and %d have the same chunk", at, p.Step)
+		stored++
+
+		state := stateAt(p.Step, float32(p.Step))
+		want := objstore.SHA256(checkpoint.EncodeState(nil, state.W, state.M, state.V, state.Updates))
+		if p.SHA256 != want {
+			t.Errorf("the chunk of step %d has the hash %s, want %s", p.Step, p.SHA256, want)
 		}
-		seen[p.SHA256] = p.Step
+	}
+	if stored != 2 {
+		t.Errorf("%d chunks are reported, want those of the last two steps", stored)
 	}
 }
 
@@ -102,9 +112,14 @@ func TestLostChunkIsStoredAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.wait()
+
 	var key string
 	lose := func() {
-		if err := store.List(t.Context(), "j/", func(k string) error { key = k; return nil }); err != nil {
+		err := store.List(t.Context(), "j/", func(k string) error {
+			key = k
+			return nil
+		})
+		if err != nil {
 			t.Fatal(err)
 		}
 		if err := store.Remove(t.Context(), key); err != nil {
@@ -117,11 +132,13 @@ func TestLostChunkIsStoredAgain(t *testing.T) {
 		_, _, err := objstore.ReadAll(t.Context(), store, key)
 		return err == nil
 	}
+
 	lose()
 	if isStored() {
 		t.Error("a chunk is stored again that the leader cannot know yet")
 	}
-	s.chunks() // as the next heartbeat does
+
+	s.chunks() // The next heartbeat reports the chunk.
 	if !isStored() || len(s.chunks()) != 2 {
 		t.Errorf("the lost chunk is not stored again, or not reported: %v", s.chunks())
 	}
@@ -138,6 +155,7 @@ func TestHeartbeatsOfALargeStateAreShort(t *testing.T) {
 	for i := range chunks {
 		c.chunks = append(c.chunks, checkpoint.Chunk{Index: i, SHA256: strings.Repeat("b", 64), Size: checkpoint.ChunkSize})
 	}
+
 	s := &saver{copies: []*stateCopy{c}}
 	seen := map[int]bool{}
 	for range chunks/maxListed + 1 {
@@ -153,6 +171,7 @@ func TestHeartbeatsOfALargeStateAreShort(t *testing.T) {
 	if len(seen) != chunks || len(s.chunks()) != 1 {
 		t.Errorf("%d of %d chunks were reported, and the next heartbeat has %d entries", len(seen), chunks, len(s.chunks()))
 	}
+
 	s.acknowledge(2)
 	if len(s.chunks()) != 1+maxListed {
 		t.Error("a new leader does not get the chunks again")
@@ -187,15 +206,18 @@ func slowStoreDoesNotHoldTraining(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for step := uint64(1); step <= 9; step++ {
 		save(step, false)
 	}
 	if got := s.heartbeat().SkippedCheckpoint; got != 9 {
 		t.Errorf("the last skipped checkpoint is of step %d, want 9", got)
 	}
-	save(10, true) // the job's last checkpoint takes the place of the oldest one
+
+	save(10, true) // A needed checkpoint replaces the oldest one.
 	close(slow.more)
 	s.wait()
+
 	stored := map[uint64]bool{}
 	for _, p := range s.chunks() {
 		if p.Index != wire.FullState {
@@ -244,13 +266,15 @@ func TestStateThatIsNotCopied(t *testing.T) {
 	if header := s.chunks()[0]; header.Index != wire.FullState {
 		t.Errorf("the node has the whole state, and reports %+v", header)
 	}
+
 	s.Release(func() {})
-	state.W[0] = 2 // the next update
+	state.W[0] = 2 // This stands for the next update.
 	s.storeChunks(3, []int{0})
 	s.wait()
+
 	reported := s.chunks()
-	if want := objstore.SHA256(checkpoint.EncodeState(nil, []float32{1}, []float32{0}, []float32{0}, 3)); len(reported) != 1 ||
-		reported[0].SHA256 != want {
+	want := objstore.SHA256(checkpoint.EncodeState(nil, []float32{1}, []float32{0}, []float32{0}, 3))
+	if len(reported) != 1 || reported[0].SHA256 != want {
 		t.Errorf("after the update the node reports %+v, want the chunk of step 3", reported)
 	}
 }
@@ -258,9 +282,10 @@ func TestStateThatIsNotCopied(t *testing.T) {
 // The leader asks for a chunk of a state that is not copied, and may be changing.
 func TestReleasedStateIsNotStored(t *testing.T) {
 	s := newSaver("j", &objstore.Mem{}, 0, 1, 0, slog.New(slog.DiscardHandler), func() {})
-	if err := s.Save(stateAt(3, 1), 1, 2, true); err != nil { // the one chunk is rank 0's
+	if err := s.Save(stateAt(3, 1), 1, 2, true); err != nil { // The only chunk belongs to rank 0.
 		t.Fatal(err)
 	}
+
 	s.Release(func() {})
 	s.storeChunks(3, []int{0})
 	s.wait()
@@ -293,6 +318,7 @@ func TestTrainingGoesOnWhileTheStoreIsDown(t *testing.T) {
 			testtool.Bubble(t, func(t *testing.T) {
 				s := newSaver("j", objstore.Retry(downStore{}, time.Minute), 0, len(v), copies, slog.New(slog.DiscardHandler), func() {})
 				defer s.wait()
+
 				for step := range uint64(3) {
 					began := time.Now()
 					_ = s.Save(&train.State{Step: step + 1, W: v, M: v, V: v}, 0, 1, needed)
@@ -301,6 +327,7 @@ func TestTrainingGoesOnWhileTheStoreIsDown(t *testing.T) {
 						t.Errorf("%d copies, needed %v: training has waited for %v", copies, needed, time.Since(began))
 					}
 				}
+
 				synctest.Wait()
 				if !strings.Contains(s.heartbeat().StoreError, "temporarily unavailable") {
 					t.Errorf("%d copies, needed %v: the heartbeat has the error %q", copies, needed, s.heartbeat().StoreError)
@@ -315,6 +342,7 @@ func TestSavingAStateAgainOnlyAddsItsEvaluation(t *testing.T) {
 	store := &fullStore{}
 	s := newSaver("j", store, 0, 1, 1, slog.New(slog.DiscardHandler), func() {})
 	state := stateAt(3, 1)
+
 	for _, due := range []bool{true, false} {
 		state.EvalDue = due
 		_ = s.Save(state, 0, 1, true)

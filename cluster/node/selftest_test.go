@@ -21,6 +21,7 @@ func compileOn(t *testing.T, name, method string, leftOut ...int) *Model {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	spec := parsed.Spec()
 	c := compiler{Config{Backend: backend.Options{Name: name, Offline: true}}, slog.New(slog.DiscardHandler)}
 	m, err := c.compileDir(t.Context(), spec, spec.BaseModel, wire.JobInfo{LeftOut: leftOut}, func(string) {})
@@ -35,8 +36,9 @@ func TestTestBatchPassesWithAnyWeights(t *testing.T) {
 	for name, method := range map[string]string{"fakegpu:2": "lora", "cpu": "full"} {
 		m := compileOn(t, name, method)
 		e := engine.New(m.Model, engine.Config{})
-		p, w := m.Params[0], m.Weights()
-		before := e.Verify(p.Name, w[:p.Size]) // a device fetches its weights when it needs them
+		p := m.Params[0]
+		w := m.Weights()
+		before := e.Verify(p.Name, w[:p.Size]) // This makes the devices fetch the old weights.
 
 		w[0]++
 		want := slices.Clone(w[:p.Size])
@@ -48,10 +50,11 @@ func TestTestBatchPassesWithAnyWeights(t *testing.T) {
 }
 
 func TestTestBatchFindsTheWrongDevice(t *testing.T) {
-	const programs = 100 // more than the start takes
+	const programs = 100 // The device fails after more programs than the start runs.
 	t.Setenv(backend.FailureEnv, "1@100:wrong")
 	m := compileOn(t, "fakegpu:3", "lora")
 	e := engine.New(m.Model, engine.Config{})
+
 	err := e.SelfTest()
 	for range programs {
 		if err == nil {
@@ -61,6 +64,7 @@ func TestTestBatchFindsTheWrongDevice(t *testing.T) {
 	if !errors.Is(err, engine.ErrWrongResults) || !slices.Equal(m.Pool.Faulty(), []int{1}) {
 		t.Errorf("the test gives %v, and blames the devices %v", err, m.Pool.Faulty())
 	}
+
 	if working, failed := compileOn(t, "fakegpu:3", "lora", 1).Devices(); !slices.Equal(working, []int{0, 2}) || failed != 1 {
 		t.Errorf("with one left out, the devices %v work, and %d have failed", working, failed)
 	}

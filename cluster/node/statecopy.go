@@ -11,39 +11,41 @@ import (
 	"carillon/train"
 )
 
-// stateCopy is an encoded state, parts of which this node stores.
+// stateCopy is the state of one checkpoint, and the progress of this node's uploads of its chunks.
 type stateCopy struct {
-	header wire.StoredChunk // describes it for the heartbeats
-	data   []byte           // nil: state is not copied
+	header wire.StoredChunk // describes the state in heartbeats
+	data   []byte           // encoded state; nil if the state is stored in place
 	state  train.State
 
-	started      map[int]bool       // chunks that this node is storing or has stored; nil: it has no state yet
-	chunks       []checkpoint.Chunk // the started chunks that are stored
-	reported     int                // how many of chunks were in a heartbeat
-	listed       int                // where the last heartbeat ended with chunks
-	acknowledged int                // how many of chunks the leader has
-	committed    bool               // HEAD names it, or a later one
-	reused       bool               // its memory is used for another copy now, or the state may change
+	started      map[int]bool       // chunks that this node is storing or has stored; nil until the copy has a state
+	chunks       []checkpoint.Chunk // chunks that are stored
+	reported     int                // chunks[:reported] have been in a heartbeat
+	listed       int                // index in chunks at which the last heartbeat's list ended
+	acknowledged int                // the leader has confirmed chunks[:acknowledged]
+	committed    bool               // HEAD points to this checkpoint or a later one
+	reused       bool               // the memory now belongs to another copy, or the state may change
 	uploads      int                // number of running uploads
 	cancels      []context.CancelFunc
-	failingSince time.Time // no chunk was stored since one failed then; zero: none has failed
-	retryAt      time.Time // an upload has failed; begin no other one before this time
+	failingSince time.Time // time of the first failure since the last stored chunk, or zero
+	retryAt      time.Time // earliest time for a new upload after a failed one
 }
 
-// chunks is memory for chunks of a state that is not copied.
-var chunks = sync.Pool{New: func() any { return new(make([]byte, 0, checkpoint.ChunkSize)) }}
+// chunkBuffers holds buffers for encoding the chunks of a state that is stored in place.
+var chunkBuffers = sync.Pool{New: func() any { return new(make([]byte, 0, checkpoint.ChunkSize)) }}
 
-// encoded returns a part of the encoded state, and a function that frees its memory.
-func (c *stateCopy) encoded(r checkpoint.Range) (part []byte, free func()) {
+// encoded returns a range of the encoded state, and a function that frees its memory.
+func (c *stateCopy) encoded(r checkpoint.Range) (data []byte, free func()) {
 	if c.data != nil {
 		return c.data[r.From:r.To], func() {}
 	}
-	memory := chunks.Get().(*[]byte)
-	return checkpoint.EncodeRange(*memory, r, c.state.W, c.state.M, c.state.V, c.state.Updates), func() { chunks.Put(memory) }
+
+	buffer := chunkBuffers.Get().(*[]byte)
+	data = checkpoint.EncodeRange(*buffer, r, c.state.W, c.state.M, c.state.V, c.state.Updates)
+	return data, func() { chunkBuffers.Put(buffer) }
 }
 
-// forgetReported makes this node store chunks again although it has reported them. One that
-// was stored after the last heartbeat is not lost: the leader does not know of it yet.
+// forgetReported marks the chunks that the leader asks for again as not stored. It keeps those that were never
+// reported, because they are not lost: the leader just does not know of them yet.
 func (c *stateCopy) forgetReported(indices []int) {
 	var kept []checkpoint.Chunk
 	for i, chunk := range c.chunks {
@@ -53,6 +55,7 @@ func (c *stateCopy) forgetReported(indices []int) {
 			kept = append(kept, chunk)
 		}
 	}
+
 	c.chunks = kept
 	c.reported = 0
 	c.listed = 0
@@ -63,31 +66,39 @@ func (c *stateCopy) forgetReported(indices []int) {
 // too long for a message.
 const maxListed = 1000
 
-// nextChunks returns an entry that says that this node has the full state, and the stored
-// chunks that the leader has not acknowledged: if they are many, the first of them.
+// nextChunks returns the entries for the next heartbeat: a header, if this node still has the full state, and up
+// to maxListed stored chunks that the leader has not acknowledged.
 func (c *stateCopy) nextChunks() (out []wire.StoredChunk) {
 	if c.started == nil || c.committed {
 		return nil
 	}
+
 	if !c.reused || c.uploads > 0 {
 		header := c.header
 		header.Storing = c.uploads > 0
 		out = append(out, header)
 	}
+
 	from := c.acknowledged
 	c.listed = min(from+maxListed, len(c.chunks))
 	c.reported = max(c.reported, c.listed)
 	for _, chunk := range c.chunks[from:c.listed] {
-		out = append(out, wire.StoredChunk{Chunk: chunk, Generation: c.header.Generation, Step: c.header.Step, Digest: c.header.Digest})
+		out = append(out, wire.StoredChunk{
+			Chunk:      chunk,
+			Generation: c.header.Generation,
+			Step:       c.header.Step,
+			Digest:     c.header.Digest,
+		})
 	}
 	return out
 }
 
-// claimChunks returns the chunks that the caller has to store now.
+// claimChunks marks the given chunks as started, and returns those that the caller now has to store.
 func (c *stateCopy) claimChunks(indices []int) (now []int) {
 	if c.reused || time.Now().Before(c.retryAt) {
 		return nil
 	}
+
 	count := len(checkpoint.Ranges(c.header.Size))
 	for _, i := range indices {
 		if i >= 0 && i < count && !c.started[i] {

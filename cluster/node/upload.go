@@ -14,7 +14,7 @@ import (
 	"carillon/objstore"
 )
 
-// putRetryDelay is how long a node stores no further chunks of a copy after one has failed.
+// putRetryDelay is how long a node waits after a failed upload before it stores more chunks of the same copy.
 const putRetryDelay = time.Second
 
 // storeChunks stores chunks that the leader asks for, because their node has not stored
@@ -29,23 +29,30 @@ func (s *saver) storeChunks(step uint64, chunks []int) {
 	c := s.copies[i]
 	c.forgetReported(chunks)
 	s.mu.Unlock()
+
 	s.upload(c, chunks)
 }
 
-// upload stores chunks of c in the background, except those that are being stored already. After
-// one has failed permanently it stores no others: the leader asks this node or another one for them.
+// upload stores chunks of c in the background, except those that are already being stored. It stops at the first
+// permanent failure; the leader then asks this node or another one for the missing chunks.
 func (s *saver) upload(c *stateCopy, chunks []int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if chunks = c.claimChunks(chunks); len(chunks) == 0 {
+
+	chunks = c.claimChunks(chunks)
+	if len(chunks) == 0 {
 		return
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	c.uploads++
 	c.cancels = append(c.cancels, cancel)
+
 	s.uploads.Go(func() {
 		defer cancel()
-		g, ctx := errgroup.WithContext(objstore.OnRetry(ctx, func(err error) { s.noteFailure(c, err) }))
+
+		ctx := objstore.OnRetry(ctx, func(err error) { s.noteFailure(c, err) })
+		g, ctx := errgroup.WithContext(ctx)
 		g.SetLimit(checkpoint.Concurrency(c.header.Size))
 		for _, i := range chunks {
 			g.Go(func() error { return s.storeChunk(ctx, c, i) })
@@ -54,25 +61,30 @@ func (s *saver) upload(c *stateCopy, chunks []int) {
 	})
 }
 
-// storeChunk stores one chunk. It may take long: the store ends calls that make no progress.
+// storeChunk stores one chunk. It needs no timeout, because the store aborts calls that make no progress.
 func (s *saver) storeChunk(ctx context.Context, c *stateCopy, i int) error {
 	chunk, err := c.put(ctx, s.store, s.job, i)
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	c.started[i] = err == nil
-	if err == nil {
-		c.chunks = append(c.chunks, chunk)
-		c.failingSince = time.Time{}
-		s.storeError = nil
-		s.signal()
+	if err != nil {
+		return err
 	}
-	return err
+
+	c.chunks = append(c.chunks, chunk)
+	c.failingSince = time.Time{}
+	s.storeError = nil
+	s.signal()
+	return nil
 }
 
 // noteFailure records for the heartbeats that the store has refused a chunk.
 func (s *saver) noteFailure(c *stateCopy, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if c.failingSince.IsZero() {
 		c.failingSince = time.Now()
 		s.log.Error("cannot store a chunk of a checkpoint", "step", c.header.Step, "error", err)
@@ -80,12 +92,13 @@ func (s *saver) noteFailure(c *stateCopy, err error) {
 	s.storeError = fmt.Errorf("the checkpoint of step %d cannot be stored: %w", c.header.Step, err)
 }
 
-// endUpload ends an upload of c.
+// endUpload records the result of an upload of c, and wakes those who wait for it.
 func (s *saver) endUpload(c *stateCopy, err error) {
 	failed := err != nil && !errors.Is(err, context.Canceled)
 	if failed {
 		s.noteFailure(c, err)
 	}
+
 	s.locked(func() {
 		c.uploads--
 		if c.uploads == 0 {
@@ -107,8 +120,10 @@ func (c *stateCopy) put(ctx context.Context, store objstore.Store, id job.ID, i 
 	if err := ctx.Err(); err != nil {
 		return checkpoint.Chunk{}, err
 	}
+
 	data, free := c.encoded(checkpoint.Ranges(c.header.Size)[i])
 	defer free()
+
 	sha, err := checkpoint.PutChunk(ctx, store, id, c.header.Generation, c.header.Step, data)
 	return checkpoint.Chunk{Index: i, SHA256: sha, Size: int64(len(data))}, err
 }
