@@ -11,26 +11,30 @@ import (
 
 // This file gives faster nodes more lanes (cluster/PROTOCOL.md#lanes-follow-the-measured-speed).
 
-// Pace is how long one device of a node computes, in seconds. All cores of a CPU count as one device. Zero: not measured.
+// Pace is the compute time of one device of a node. All cores of a CPU count as one device. The zero value means
+// that the pace has not been measured.
 type Pace struct {
-	Lane  float64 `json:"lane"`  // for a lane
-	Token float64 `json:"token"` // for a token of a lane's batch, with padding
+	Lane  float64 `json:"lane"`  // seconds per lane
+	Token float64 `json:"token"` // seconds per token, including padding
 }
 
 func (p Pace) isKnown() bool { return p.Lane > 0 && p.Token > 0 }
 
-// Two paces count as equal within a factor of equalPace, and within equalLane for a lane.
+// Two paces count as equal if they are within a factor of equalPace, or if their times per lane differ by less
+// than equalLane.
 const (
 	equalPace = 1.25
 	equalLane = 10 * time.Millisecond
 )
 
-// relativeTo returns how many times as long p takes as another pace. Lanes differ in length, and a device's time lies between
-// being constant and being proportional to that. So only the difference that both measures show counts.
+// relativeTo returns how many times slower p is than other. Lanes differ in length, and a device's time may be
+// anything from constant to proportional to that length. A difference therefore counts only to the extent that
+// both the time per lane and the time per token show it.
 func (p Pace) relativeTo(other Pace) float64 {
 	if !p.isKnown() || !other.isKnown() || math.Abs(p.Lane-other.Lane) < equalLane.Seconds() {
 		return 1
 	}
+
 	ratios := []float64{p.Lane / other.Lane, p.Token / other.Token, 1}
 	slices.Sort(ratios)
 	if median := ratios[1]; median > equalPace || median < 1/equalPace {
@@ -39,10 +43,10 @@ func (p Pace) relativeTo(other Pace) float64 {
 	return 1
 }
 
-// IsMuchSlowerThan reports whether a node of another pace should replace one of this pace.
+// IsMuchSlowerThan reports whether p is so slow that a node with the other pace should replace it.
 func (p Pace) IsMuchSlowerThan(other Pace) bool { return p.relativeTo(other) >= largeGain }
 
-// typicalPace returns the median pace of some nodes; of two, the faster one's.
+// typicalPace returns the median of the nodes' known paces. Of two middle values, it returns the faster.
 func typicalPace(nodes []Heartbeat) Pace {
 	var known []Pace
 	for _, b := range nodes {
@@ -53,23 +57,25 @@ func typicalPace(nodes []Heartbeat) Pace {
 	if len(known) == 0 {
 		return Pace{}
 	}
+
 	slices.SortFunc(known, func(a, b Pace) int { return cmp.Compare(a.Lane, b.Lane) })
 	return known[(len(known)-1)/2]
 }
 
 // Balance remembers the changes of the roster that were made for speed.
 type Balance struct {
-	Time       time.Time `json:"time"`                 // of the last one
-	Count      int       `json:"count"`                // how many there were, each within calmBalance of the one before
-	Stragglers []string  `json:"stragglers,omitempty"` // the names of the nodes that are spares because they did not help
+	Time       time.Time `json:"time"`                 // time of the last change
+	Count      int       `json:"count"`                // number of changes in a row, each within calmBalance of the previous one
+	Stragglers []string  `json:"stragglers,omitempty"` // names of the nodes that are spares because they were too slow
 }
 
 const (
-	// A change must shorten the step by smallGain. Unless it does so by largeGain, it waits for a pause, which
-	// doubles with each change from firstPause to maxPause. A node that was too slow always waits for that pause.
+	// A change must shorten the step by a factor of smallGain. Unless it gains largeGain, it must also wait for a
+	// back-off period, which doubles with each change from firstPause to maxPause. A straggler always waits for
+	// that period before it rejoins.
 	smallGain = 1.1
 	largeGain = 1.5
-	// calmBalance is the time without a change after which the pause is short again.
+	// calmBalance is the time without a change after which the back-off is reset.
 	calmBalance = time.Hour
 )
 
@@ -82,13 +88,15 @@ func (b Balance) isPaused(now time.Time) bool {
 // IsStraggler reports whether the node of this name is a spare because it was too slow to help.
 func (r Roster) IsStraggler(name string) bool { return slices.Contains(r.Balance.Stragglers, name) }
 
-// withLanes returns nodes as members, with their lanes. Lanes take memory, so none gets more than each of MinNodes would.
+// withLanes assigns the lanes to the nodes, and returns them as members. Lanes take memory, so no member gets
+// more than it would in a roster of MinNodes equal nodes.
 func (v *view) withLanes(nodes []Heartbeat) []Member {
 	workers := make([]worker, len(nodes))
 	typical := typicalPace(nodes)
 	for i, b := range nodes {
 		workers[i] = worker{devices: max(1, b.Devices), slowness: b.Pace.relativeTo(typical)}
 	}
+
 	limit := ceilDiv(v.policy.Lanes, min(v.minMembers(), len(nodes)))
 	members := make([]Member, len(nodes))
 	for i, lanes := range deal(v.policy.Lanes, limit, workers) {
@@ -108,42 +116,54 @@ func (v *view) stepTime(members []Member) (seconds float64) {
 	return seconds
 }
 
-// rebalance makes a planned roster if the living members would be faster with other lanes. Those without any become spares.
+// rebalance makes a planned roster if reassigning the lanes would speed up the step. Members that would get no
+// lane become spares.
 func (v *view) rebalance() (Roster, string) {
 	if v.planned || !v.typical.isKnown() {
 		return v.cur, ""
 	}
+
 	helping, slow, replacements := v.splitOffSlow()
 	before := v.stepTime(v.cur.Members)
 	after := v.stepTime(v.withLanes(helping))
 	afterJoins := v.stepTime(v.withLanes(slices.Concat(helping, replacements)))
-	isBetter := before >= smallGain*after || len(slow) > 0 && afterJoins <= before
-	if before < largeGain*after && (!isBetter || v.cur.Balance.isPaused(v.now)) {
+
+	gainIsModest := before < largeGain*after
+	replacingHelps := len(slow) > 0 && afterJoins <= before
+	isBetter := before >= smallGain*after || replacingHelps
+	if gainIsModest && (!isBetter || v.cur.Balance.isPaused(v.now)) {
 		return v.cur, ""
 	}
+
 	why := fmt.Sprintf("lanes follow the measured speed, %.3g s a step for %.3g s", min(after, afterJoins), before)
 	if len(slow) > 0 {
 		why += "; too slow to help: " + strings.Join(namesOf(slow), ", ")
 	}
+
 	r := v.newRoster(helping, why)
 	r.Kind = Planned
 	r.Balance = Balance{Time: v.now, Count: 1, Stragglers: append(r.Balance.Stragglers, namesOf(slow)...)}
 	if v.now.Sub(v.cur.Balance.Time) < calmBalance {
 		r.Balance.Count += v.cur.Balance.Count
 	}
+
 	return r, r.Reason
 }
 
-// splitOffSlow divides the living members into those that stay and those that become spares. A member becomes one if it
-// would get no lane, or if it is slow and takes the place of a spare that may be faster. Those spares are the replacements.
+// splitOffSlow divides the living members into those that stay and those that become spares. A member becomes a
+// spare if it would get no lane, or if it is slow and a spare that may be faster is waiting for its place. Those
+// waiting spares are returned as replacements.
 func (v *view) splitOffSlow() (helping, slow, replacements []Heartbeat) {
 	var spares []Heartbeat
 	if len(v.alive) == v.maxMembers() {
-		spares = slices.DeleteFunc(v.candidates(), func(b Heartbeat) bool { return v.cur.IsStraggler(b.Name) || !v.fits(b, v.alive) })
+		spares = slices.DeleteFunc(v.candidates(), func(b Heartbeat) bool {
+			return v.cur.IsStraggler(b.Name) || !v.fits(b, v.alive)
+		})
 		slices.SortFunc(spares, func(a, b Heartbeat) int {
 			return cmp.Compare(a.Pace.relativeTo(v.typical), b.Pace.relativeTo(v.typical))
 		})
 	}
+
 	for i, m := range v.withLanes(v.alive) {
 		b := v.alive[i]
 		mayGo := len(v.alive)-len(slow) > v.minMembers()
@@ -154,10 +174,11 @@ func (v *view) splitOffSlow() (helping, slow, replacements []Heartbeat) {
 			helping = append(helping, b)
 		}
 	}
+
 	return helping, slow, spares[:min(len(slow), len(spares))]
 }
 
-// helps reports whether a node may join the living members, as far as its speed goes.
+// helps reports whether a node is fast enough to join the living members.
 func (v *view) helps(b Heartbeat) bool {
 	if !v.cur.IsStraggler(b.Name) {
 		return true
@@ -165,9 +186,10 @@ func (v *view) helps(b Heartbeat) bool {
 	if v.cur.Balance.isPaused(v.now) {
 		return false
 	}
-	if !b.Pace.isKnown() { // it has been restarted
+	if !b.Pace.isKnown() { // The node has been restarted.
 		return true
 	}
+
 	with := v.withLanes(append(slices.Clone(v.alive), b))
 	return v.stepTime(v.withLanes(v.alive)) >= smallGain*v.stepTime(with)
 }

@@ -20,6 +20,7 @@ func TestEachLaneIsDealtOnce(t *testing.T) {
 			nodes[i].Devices = rapid.IntRange(0, 8).Draw(t, "devices")
 			nodes[i].Pace = Pace{rapid.Float64().Draw(t, "lane"), rapid.Float64().Draw(t, "token")}
 		}
+
 		var all []int
 		for _, m := range v.withLanes(nodes) {
 			all = append(all, m.Lanes...)
@@ -27,6 +28,7 @@ func TestEachLaneIsDealtOnce(t *testing.T) {
 				t.Errorf("a member has the lanes %v", m.Lanes)
 			}
 		}
+
 		slices.Sort(all)
 		if len(all) != lanes || len(slices.Compact(all)) != lanes {
 			t.Errorf("the lanes are %v", all)
@@ -57,7 +59,7 @@ func TestOnlyWhatBothMeasuresShowCounts(t *testing.T) {
 func TestNoMemberLeavesForALongerStep(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
-		seconds []float64 // for a lane on the members n1 and n2, and on a spare
+		seconds []float64 // time per lane of the members n1 and n2, and of a spare
 		leaves  bool
 	}{
 		{name: "it helps a little", seconds: []float64{1, 1.85}},
@@ -95,6 +97,7 @@ func TestFailuresOfASplitNetworkAreShort(t *testing.T) {
 			all = append(all, Failure{From: fmt.Sprint("gpu-", from), To: fmt.Sprint("gpu-", to), Time: start, Count: 2})
 		}
 	}
+
 	text, err := json.Marshal(all)
 	if err == nil {
 		err = json.Unmarshal(text, &back)

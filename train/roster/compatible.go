@@ -5,29 +5,34 @@ import (
 	"slices"
 )
 
-// compatible returns the largest set of nodes of which no two are kept apart. So the node
-// that fails with most others stays out. Of two that fail only with each other it is the
-// last, which is the newest.
+// compatible returns the largest set of nodes of which no two are kept apart, so a node that fails with many
+// others is left out. If two nodes fail only with each other, the later one, which is the newer, is left out.
 func (v *view) compatible(nodes []Heartbeat) []Heartbeat {
 	if !slices.ContainsFunc(v.failures.all, func(f Failure) bool { return f.keepsApart(v.now) }) {
 		return nodes
 	}
-	apart := make(pairs, len(nodes))
+
+	apart := make(conflictGraph, len(nodes))
 	all := make([]int, len(nodes))
 	recent := make([]int, len(nodes))
 	for i, a := range nodes {
 		all[i] = i
 		apart[i] = newNodeSet(len(nodes))
+
 		for j, b := range nodes {
 			f := v.failures.between(a.Name, b.Name)
-			if f != nil && f.keepsApart(v.now) {
+			if f == nil {
+				continue
+			}
+			if f.keepsApart(v.now) {
 				apart[i].add(j)
 			}
-			if f != nil && f.Roster == v.cur.Number {
+			if f.Roster == v.cur.Number {
 				recent[i]++
 			}
 		}
 	}
+
 	branches := maxBranches
 	var out []Heartbeat
 	for _, i := range apart.largest(all, recent, &branches) {
@@ -36,8 +41,8 @@ func (v *view) compatible(nodes []Heartbeat) []Heartbeat {
 	return out
 }
 
-// pairs has for each node, by index, those from which it is kept apart.
-type pairs []nodeSet
+// conflictGraph holds, for each node index, the set of nodes from which that node is kept apart.
+type conflictGraph []nodeSet
 
 // nodeSet has a bit for each node.
 type nodeSet []uint64
@@ -55,23 +60,28 @@ func (s nodeSet) common(other nodeSet) (n int) {
 	return n
 }
 
-// maxBranches limits the search for the largest set. After that, the node with most pairs is
-// left out each time, which gives nearly as large a set.
+// maxBranches limits the exact search for the largest set. Beyond it, the search greedily drops the node with the
+// most conflicts, which gives nearly as large a set.
 const maxBranches = 1000
 
-// largest returns the largest subset of nodes without a pair. Either the node with most pairs
-// stays out, or all its partners do. If several have as many, it is the one with most recent
-// failures: a node that reaches nobody must not drive out one after another.
-func (p pairs) largest(nodes, recent []int, branches *int) []int {
+// largest returns the largest subset of nodes without a conflict (a maximum independent set). It branches on the
+// node with the most conflicts: either that node is left out, or all its neighbors are. Ties go to the node with
+// the most failures on the current roster, which recent counts, so that a node that reaches nobody cannot drive
+// out the others one by one.
+func (p conflictGraph) largest(nodes, recent []int, branches *int) []int {
 	set := newNodeSet(len(p))
 	for _, i := range nodes {
 		set.add(i)
 	}
+
 	worst := -1
 	most := 0
 	for _, i := range nodes {
 		n := p[i].common(set)
-		if n > 0 && (n > most || n == most && recent[i] >= recent[worst]) {
+		if n == 0 {
+			continue
+		}
+		if n > most || (n == most && recent[i] >= recent[worst]) {
 			worst = i
 			most = n
 		}
@@ -79,15 +89,18 @@ func (p pairs) largest(nodes, recent []int, branches *int) []int {
 	if worst < 0 {
 		return nodes
 	}
+
 	*branches--
-	rest := p.largest(without(nodes, func(i int) bool { return i == worst }), recent, branches)
+	withoutWorst := p.largest(without(nodes, func(i int) bool { return i == worst }), recent, branches)
 	if most == 1 || *branches < 0 {
-		return rest
+		return withoutWorst
 	}
-	if with := p.largest(without(nodes, p[worst].has), recent, branches); len(with) > len(rest) {
-		return with
+
+	withWorst := p.largest(without(nodes, p[worst].has), recent, branches)
+	if len(withWorst) > len(withoutWorst) {
+		return withWorst
 	}
-	return rest
+	return withoutWorst
 }
 
 func without(nodes []int, out func(int) bool) []int {

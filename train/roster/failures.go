@@ -11,25 +11,24 @@ import (
 	"carillon/job"
 )
 
-// Failure remembers two nodes that could not train together: a sum failed on From, which
-// suspected To. It does not say which of the two is at fault: if a firewall lets only one of
-// them connect, the healthy one may be suspected. It has names, not ids, because a restarted
-// node has a new id and the same network.
+// Failure records that two nodes could not train together: an all-reduce failed on From, which suspected To.
+// Either may be at fault: if a firewall lets only one of them connect, the healthy one may be suspected. Nodes are
+// identified by name, because a restarted node has a new id but the same network.
 type Failure struct {
 	From   string           `json:"from"`
 	To     string           `json:"to"`
-	Roster job.RosterNumber `json:"roster"` // the last one on which they failed
-	Time   time.Time        `json:"time"`   // when that was
+	Roster job.RosterNumber `json:"roster"` // roster of the last failure
+	Time   time.Time        `json:"time"`   // time of the last failure
 	Step   uint64           `json:"step"`   // the highest step at that time
-	Count  int              `json:"count"`  // how often they failed in a row
+	Count  int              `json:"count"`  // number of failures in a row
 }
 
 const (
 	// After their second failure in a row, two nodes are kept apart for firstPause, and after
-	// each further one for twice as long, up to maxPause. The first may be a lost message.
+	// each further one for twice as long, up to maxPause. A single failure may be just a lost message.
 	firstPause = 10 * time.Second
 	maxPause   = 10 * time.Minute
-	// Two nodes that have trained together for calmSteps and calmTime since then start with a clean record.
+	// A failure is forgotten once the two nodes have trained together for calmSteps and calmTime.
 	calmSteps = 20
 	calmTime  = time.Minute
 )
@@ -58,41 +57,51 @@ func (f Failure) isOver(now time.Time, step uint64) bool {
 	return now.Sub(f.Time) > 2*f.pause()+calmTime && step >= f.Step+calmSteps
 }
 
-// Failures are those of a roster. A split network has one for each pair of nodes across the split, so JSON has one element
-// for all that differ only in To.
+// Failures is a roster's list of failures. A network partition produces one for each pair of nodes across it, so
+// the JSON encoding merges the failures that differ only in To.
 type Failures []Failure
 
-// failureGroup is a Failure, and more of the same with these nodes as To.
-type failureGroup struct {
+// mergedFailure encodes a Failure together with others that differ only in To, whose values Also lists.
+type mergedFailure struct {
 	Failure
 	Also []string `json:"also,omitempty"`
 }
 
 // MarshalJSON implements json.Marshaler.
 func (all Failures) MarshalJSON() ([]byte, error) {
-	var groups []failureGroup
+	var merged []mergedFailure
 	index := map[Failure]int{}
+
 	for _, f := range all {
 		key := f
-		key.To, key.Time = "", f.Time.UTC()
+		key.To = ""
+		key.Time = f.Time.UTC()
 		if i, ok := index[key]; ok {
-			groups[i].Also = append(groups[i].Also, f.To)
+			merged[i].Also = append(merged[i].Also, f.To)
 			continue
 		}
-		index[key] = len(groups)
-		groups = append(groups, failureGroup{Failure: f})
+
+		index[key] = len(merged)
+		merged = append(merged, mergedFailure{Failure: f})
 	}
-	return json.Marshal(groups)
+
+	return json.Marshal(merged)
+
 }
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (all *Failures) UnmarshalJSON(data []byte) error {
-	var groups []failureGroup
-	err := json.Unmarshal(data, &groups)
+	var merged []mergedFailure
+	err := json.Unmarshal(data, &merged)
+
 	*all = nil
-	for _, g := range groups {
-		for _, g.To = range append([]string{g.To}, g.Also...) {
-			*all = append(*all, g.Failure)
+	for _, entry := range merged {
+		f := entry.Failure
+		*all = append(*all, f)
+
+		for _, to := range entry.Also {
+			f.To = to
+			*all = append(*all, f)
 		}
 	}
 	return err
@@ -101,7 +110,7 @@ func (all *Failures) UnmarshalJSON(data []byte) error {
 // failureIndex finds the failure of two nodes.
 type failureIndex struct {
 	all    []Failure
-	byPair map[[2]string]int // indices of all; made when it is first needed
+	byPair map[[2]string]int // index into all for each pair of names; built on first use
 }
 
 func pairOf(a, b string) [2]string { return [2]string{min(a, b), max(a, b)} }
@@ -114,13 +123,15 @@ func (x *failureIndex) between(a, b string) *Failure {
 			x.byPair[pairOf(f.From, f.To)] = i
 		}
 	}
+
 	if i, ok := x.byPair[pairOf(a, b)]; ok {
 		return &x.all[i]
 	}
 	return nil
 }
 
-// add adds a failure, or counts it if the two nodes have failed before. Both may report it, which counts once.
+// add adds a failure, or raises its count if the two nodes have failed before. Reports from the same roster count
+// only once.
 func (x *failureIndex) add(f Failure) {
 	switch old := x.between(f.From, f.To); {
 	case old == nil:
@@ -132,16 +143,24 @@ func (x *failureIndex) add(f Failure) {
 	}
 }
 
-// remember adds what the members report on which a sum of cur failed.
+// remember records a Failure between each of the failed members and each member that it suspects.
 func (v *view) remember(failed []Heartbeat) {
 	names := map[job.NodeID]string{}
 	for _, m := range v.cur.Members {
 		names[m.ID] = m.Name
 	}
+
 	for _, b := range failed {
 		for _, id := range b.Suspects {
 			if name, ok := names[id]; ok && id != b.ID {
-				v.failures.add(Failure{From: b.Name, To: name, Roster: v.cur.Number, Time: v.now, Step: v.step, Count: 1})
+				v.failures.add(Failure{
+					From:   b.Name,
+					To:     name,
+					Roster: v.cur.Number,
+					Time:   v.now,
+					Step:   v.step,
+					Count:  1,
+				})
 			}
 		}
 	}
@@ -166,12 +185,13 @@ func (v *view) fits(b Heartbeat, members []Heartbeat) bool {
 // maxReasons is how many reasons KeptOut gives.
 const maxReasons = 4
 
-// KeptOut says why a node that is ready stays outside cur: which members it cannot reach, or cannot
-// be reached by, and at which address; or that it is too slow. It returns "" if there is no such reason.
+// KeptOut explains why a ready node is not in cur: it is too slow, or the connection to or from certain members
+// fails. It returns "" if there is no such reason.
 func KeptOut(now time.Time, cur Roster, b Heartbeat) string {
 	if cur.Has(b.ID) {
 		return ""
 	}
+
 	var why []string
 	for reason := range reasonsToStayOut(now, cur, b) {
 		if len(why) == maxReasons {
@@ -187,11 +207,16 @@ func reasonsToStayOut(now time.Time, cur Roster, b Heartbeat) iter.Seq[string] {
 		if cur.IsStraggler(b.Name) && !yield("it is too slow to help, and joins again when it is faster") {
 			return
 		}
+
 		for _, m := range cur.Members {
-			if slices.Contains(b.Unreachable, m.ID) && !yield(fmt.Sprintf("this node gets no answer from %s at %s", m.Name, m.Addr)) {
+			if !slices.Contains(b.Unreachable, m.ID) {
+				continue
+			}
+			if !yield(fmt.Sprintf("this node gets no answer from %s at %s", m.Name, m.Addr)) {
 				return
 			}
 		}
+
 		for i := range cur.Failures {
 			if why := cur.Failures[i].keepsOut(now, cur, b); why != "" && !yield(why) {
 				return
@@ -202,9 +227,11 @@ func reasonsToStayOut(now time.Time, cur Roster, b Heartbeat) iter.Seq[string] {
 
 // keepsOut says how the failure keeps a node out of a roster, or "" if it does not.
 func (f *Failure) keepsOut(now time.Time, cur Roster, b Heartbeat) string {
-	if f.From != b.Name && f.To != b.Name || !f.keepsApart(now) {
+	isInvolved := f.From == b.Name || f.To == b.Name
+	if !isInvolved || !f.keepsApart(now) {
 		return ""
 	}
+
 	until := f.Time.Add(f.pause()).UTC().Format(time.TimeOnly)
 	for _, m := range cur.Members {
 		switch {

@@ -17,18 +17,18 @@ type network struct {
 	reaches [][]bool // reaches[a][b]: node a can connect to node b
 	now     time.Time
 	cur     Roster
-	running Roster    // the one that its members are on
-	since   time.Time // when they switched to it, or made its last step
+	running Roster    // roster that the members are actually on
+	since   time.Time // time of the last switch or step
 	nodes   []Heartbeat
 
-	trials int // rosters without a step since the last step
-	worst  int // the most of these
-	size   int // of the roster that made the last step
+	attempts int // number of rosters since the last step
+	worst    int // largest value of attempts so far
+	size     int // size of the roster that ran the last step
 }
 
 const (
-	dialTime = 2 * time.Second        // until a node notices that it cannot reach another
-	stepTime = 500 * time.Millisecond // of a roster whose members all reach each other
+	dialTime = 2 * time.Second        // time until a node notices that it cannot reach another
+	stepTime = 500 * time.Millisecond // duration of a step if all members reach each other
 )
 
 func newNetwork(p Policy, reaches [][]bool) *network {
@@ -46,6 +46,7 @@ func (n *network) run(d time.Duration) {
 			n.nodes[i].LastSeen = n.now
 		}
 		n.work()
+
 		next, _ := Next(n.now, n.cur, n.nodes, n.policy)
 		if next.Number != n.cur.Number {
 			n.cur = next
@@ -64,8 +65,10 @@ func (n *network) work() {
 		n.switchTo(n.cur)
 	case broken || len(n.running.Members) == 0 || n.now.Sub(n.since) < stepTime:
 	default:
-		n.trials, n.size, n.since = 0, len(n.running.Members), n.now
-		for i := range n.nodes { // the others keep up with the members
+		n.attempts = 0
+		n.size = len(n.running.Members)
+		n.since = n.now
+		for i := range n.nodes { // Nodes outside the roster keep up with the members.
 			n.nodes[i].Step++
 		}
 		if isNext {
@@ -89,6 +92,7 @@ func (n *network) fail() (broken, failed bool) {
 		if len(suspects) == 0 {
 			continue
 		}
+
 		if !b.Failed && !n.now.Before(noticed) {
 			b.Failed = true
 			b.FailedSince = n.now
@@ -102,9 +106,11 @@ func (n *network) fail() (broken, failed bool) {
 }
 
 func (n *network) switchTo(r Roster) {
-	n.running, n.since = r, n.now
-	n.trials++
-	n.worst = max(n.worst, n.trials)
+	n.running = r
+	n.since = n.now
+	n.attempts++
+	n.worst = max(n.worst, n.attempts)
+
 	for i := range n.nodes {
 		b := &n.nodes[i]
 		b.Following = r.Number
@@ -116,8 +122,8 @@ func (n *network) switchTo(r Roster) {
 	}
 }
 
-// largestGroup returns the size of the largest set of nodes that all reach each other.
-func largestGroup(reaches [][]bool) (size int) {
+// largestClique returns the size of the largest set of nodes that all reach each other.
+func largestClique(reaches [][]bool) (size int) {
 	for set := range 1 << len(reaches) {
 		n := 0
 		ok := true
@@ -134,9 +140,9 @@ func largestGroup(reaches [][]bool) (size int) {
 	return size
 }
 
-// However the nodes reach each other: if MinNodes of them all do, at least so many train. After
-// at most a few failed rosters they make steps, and they spend little time on trying the others
-// again (cluster/PROTOCOL.md#v9-remember-who-fails-with-whom).
+// If MinNodes nodes all reach each other, at least that many train, whatever the rest of the network is like. They
+// run steps after at most a few failed rosters, and spend little time on retrying the other nodes
+// (cluster/PROTOCOL.md#v9-remember-who-fails-with-whom).
 func TestNodesThatReachEachOtherTrain(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		reaches := make([][]bool, rapid.IntRange(1, 7).Draw(t, "nodes"))
@@ -146,10 +152,13 @@ func TestNodesThatReachEachOtherTrain(t *testing.T) {
 				reaches[i][j] = i == j || rapid.IntRange(0, 5).Draw(t, "reaches") > 0
 			}
 		}
+
 		p := policy()
-		p.Nodes, p.MinNodes = len(reaches), largestGroup(reaches)
+		p.Nodes = len(reaches)
+		p.MinNodes = largestClique(reaches)
 		n := newNetwork(p, reaches)
 		n.run(5 * time.Minute)
+
 		if n.size < p.MinNodes {
 			t.Errorf("%d nodes train, but %d reach each other", n.size, p.MinNodes)
 		}
@@ -182,6 +191,7 @@ func TestKeptOutNamesNodeAndAddress(t *testing.T) {
 		{From: "a", To: "c", Time: start, Count: 2}, {From: "c", To: "b", Time: start, Count: 3},
 		{From: "a", To: "b", Time: start, Count: 1},
 	}
+
 	got := KeptOut(start.Add(time.Second), cur, heartbeat("c", 0, 9))
 	for _, want := range []string{
 		"a got no valid answer from this node at c; next try at 00:00:10 UTC",
@@ -191,6 +201,7 @@ func TestKeptOutNamesNodeAndAddress(t *testing.T) {
 			t.Errorf("KeptOut = %q, want %q in it", got, want)
 		}
 	}
+
 	if got := KeptOut(start.Add(time.Minute), cur, heartbeat("c", 0, 9)); got != "" {
 		t.Errorf("after the pause KeptOut = %q, want nothing", got)
 	}
@@ -207,16 +218,18 @@ func TestKeptOutNamesNodeAndAddress(t *testing.T) {
 // it takes no time to speak of.
 func TestLargestSetOfManyNodes(t *testing.T) {
 	const size = 100
-	p := make(pairs, size)
+	p := make(conflictGraph, size)
 	all := make([]int, size)
 	for i := range p {
-		all[i], p[i] = i, newNodeSet(size)
+		all[i] = i
+		p[i] = newNodeSet(size)
 		for j := range size {
-			if i%2 != j%2 || (i*j)%17 == 1 && i != j {
+			if i%2 != j%2 || ((i*j)%17 == 1 && i != j) {
 				p[i].add(j)
 			}
 		}
 	}
+
 	branches := maxBranches
 	got := p.largest(all, make([]int, len(all)), &branches)
 	if len(got) < size/4 ||

@@ -9,13 +9,14 @@ import (
 // AssignLanes spreads lanes evenly over members; the first members get one more if the lanes do not
 // divide evenly. Each member's lanes ascend.
 func AssignLanes(lanes, members int) [][]int {
-	return deal(lanes, lanes, slices.Repeat([]worker{{devices: 1, slowness: 1}}, members))
+	equal := worker{devices: 1, slowness: 1}
+	return deal(lanes, lanes, slices.Repeat([]worker{equal}, members))
 }
 
-// worker is a member, as far as its lanes depend on it.
+// worker holds the properties of a member that determine its lanes.
 type worker struct {
 	devices  int
-	slowness float64 // its time for a lane, relative to a typical member's
+	slowness float64 // time per lane, relative to a typical member
 }
 
 // slot is a device of a worker.
@@ -24,14 +25,16 @@ type slot struct {
 	lanes  int
 }
 
-// slowMargin makes a slow worker count as slower still. It gets a lane only if that clearly helps.
+// slowMargin exaggerates the time of a slow worker, so that it gets a lane only if that clearly helps.
 const slowMargin = 1.1
 
-// deal returns the lanes of each worker, at most limit. Each lane goes to the device that would finish it first. The examples
-// of a step get shorter from lane to lane, so equal devices take turns back and forth (snake order), from the last one on.
+// deal assigns the lanes to the workers, at most limit to each. Each lane goes to the device that would finish it
+// first. The examples of a step get shorter from lane to lane, so equal devices take turns in snake order,
+// starting with the last device.
 func deal(lanes, limit int, workers []worker) [][]int {
 	out := make([][]int, len(workers))
 	slots := slotsOf(workers)
+
 	finish := func(s *slot) float64 {
 		slowness := workers[s.worker].slowness
 		if slowness > 1 {
@@ -40,12 +43,18 @@ func deal(lanes, limit int, workers []worker) [][]int {
 		return float64(s.lanes+1) * slowness
 	}
 	isFull := func(s *slot) bool { return len(out[s.worker]) >= limit }
-	for lane := 0; lane < lanes; slots = slices.DeleteFunc(slots, isFull) {
-		first := finish(slices.MinFunc(slots, func(a, b *slot) int { return cmp.Compare(finish(a), finish(b)) }))
+
+	for lane := 0; lane < lanes; {
+		// All devices that would finish another lane first get one in this round.
+		earliest := slices.MinFunc(slots, func(a, b *slot) int { return cmp.Compare(finish(a), finish(b)) })
+		first := finish(earliest)
 		round := slices.DeleteFunc(slices.Clone(slots), func(s *slot) bool { return finish(s) > first })
-		if round[0].lanes%2 == 0 && len(round) <= lanes-lane {
+
+		isComplete := len(round) <= lanes-lane
+		if round[0].lanes%2 == 0 && isComplete {
 			slices.Reverse(round)
 		}
+
 		for _, s := range round {
 			if lane < lanes && !isFull(s) {
 				out[s.worker] = append(out[s.worker], lane)
@@ -53,19 +62,25 @@ func deal(lanes, limit int, workers []worker) [][]int {
 				lane++
 			}
 		}
+
+		slots = slices.DeleteFunc(slots, isFull)
 	}
+
 	return out
 }
 
 // slotsOf lists each worker's first device, then each second one, and so on. So among equal workers, every one gets a lane
 // before any gets two.
 func slotsOf(workers []worker) (slots []*slot) {
-	for device, more := 0, true; more; device++ {
-		more = false
+	maxDevices := 0
+	for _, w := range workers {
+		maxDevices = max(maxDevices, w.devices)
+	}
+
+	for device := range maxDevices {
 		for i, w := range workers {
 			if device < w.devices {
 				slots = append(slots, &slot{worker: i})
-				more = true
 			}
 		}
 	}
@@ -84,44 +99,46 @@ func devicesOf(members []Member) (n int) {
 	return n
 }
 
-// Efficiency is the fraction of the time that n nodes spend computing v lanes. In the rest,
-// nodes with fewer lanes wait for those with more.
-func Efficiency(v, n int) float64 {
-	maxLanes := ceilDiv(v, n) // lanes of one node
-	return float64(v) / float64(n*maxLanes)
+// efficiency returns the fraction of a step that equal nodes spend computing the lanes. For the rest of it, nodes
+// with fewer lanes wait for those with more.
+func efficiency(lanes, nodes int) float64 {
+	lanesPerNode := ceilDiv(lanes, nodes)
+	return float64(lanes) / float64(nodes*lanesPerNode)
 }
 
 // ChooseLanes returns a number of lanes for a job of minNodes to maxNodes nodes, between maxNodes and
-// 2*maxNodes: the one with the best average Efficiency over these numbers of nodes. If several
+// 2*maxNodes: the one with the best average efficiency over these numbers of nodes. If several
 // are equal it returns the smallest, because more lanes make a larger batch.
 func ChooseLanes(minNodes, maxNodes int) (best int) {
 	highest := -1.0
-	for v := maxNodes; v <= 2*maxNodes; v++ {
+	for lanes := maxNodes; lanes <= 2*maxNodes; lanes++ {
 		sum := 0.0
 		for n := max(1, minNodes); n <= maxNodes; n++ {
-			sum += Efficiency(v, n)
+			sum += efficiency(lanes, n)
 		}
+
 		if sum > highest+1e-9 {
-			best = v
+			best = lanes
 			highest = sum
 		}
 	}
 	return best
 }
 
-// Advice returns a hint if fewer nodes or devices than the members have would be just as fast for v lanes, else "".
-func Advice(v int, members []Member) string {
+// Advice returns a hint if fewer nodes or devices would compute the lanes just as fast, and otherwise "".
+func Advice(lanes int, members []Member) string {
 	n := devicesOf(members)
 	what := "devices"
 	if n == len(members) {
 		what = "nodes"
 	}
-	if n < 1 || v < 1 {
+	if n < 1 || lanes < 1 {
 		return ""
 	}
-	maxLanes := ceilDiv(v, n) // lanes of one node
-	if enough := ceilDiv(v, maxLanes); enough < n {
-		return fmt.Sprintf("%d lanes on %d %s: no faster than %d", v, n, what, enough)
+
+	lanesPerDevice := ceilDiv(lanes, n)
+	if enough := ceilDiv(lanes, lanesPerDevice); enough < n {
+		return fmt.Sprintf("%d lanes on %d %s: no faster than %d", lanes, n, what, enough)
 	}
 	return ""
 }

@@ -15,28 +15,28 @@ type Heartbeat struct {
 	ID          job.NodeID
 	Name        string
 	Addr        string
-	Devices     int              // see Member
+	Devices     int              // number of GPUs or TPU chips; 0 counts as 1
 	Roster      job.RosterNumber // the node's current roster
 	Step        uint64           // steps done
-	Failed      bool             // a sum of Roster failed on the node; of its base, if the node is no member
-	Stalled     bool             // with Failed: the suspects made no progress
-	Ready       bool             // it can train
-	Leaving     bool             // it wants to leave
-	Finished    bool             // it has done and evaluated the job's last step, and is saving it
-	CannotStore bool             // the job waits for a checkpoint, which the store refuses from this node
+	Failed      bool             // an all-reduce failed on Roster, or on its base if the node is not a member
+	Stalled     bool             // the all-reduce failed because the suspects made no progress
+	Ready       bool             // the node can train
+	Leaving     bool             // the node wants to leave
+	Finished    bool             // the node has run and evaluated the job's last step, and is saving it
+	CannotStore bool             // the job waits for a checkpoint that this node fails to store
 	Pace        Pace
-	JoinAfter   uint64           // drills: it may join after this step
-	Suspects    []job.NodeID     // with Failed: the nodes that it suspects
-	Fingerprint string           // its compute backend's fingerprint; "": not known yet
+	JoinAfter   uint64           // step after which a drill lets the node join
+	Suspects    []job.NodeID     // nodes that may have caused the failure
+	Fingerprint string           // fingerprint of the compute backend, or "" if it is not known yet
 	Following   job.RosterNumber // the roster that a joining node has (nearly) caught up with
 	Unreachable []job.NodeID     // members that do not answer this node, if it follows a roster
-	NeedsPause  time.Duration    // it cannot catch up soon, unless the members pause for about this long
+	NeedsPause  time.Duration    // how long the members must pause for the node to catch up; 0 if they need not
 
 	LastSeen     time.Time // when the last heartbeat came
 	ReadySince   time.Time // when the first heartbeat with Ready came
 	FailedSince  time.Time // when the first heartbeat with Failed came, on this Roster
-	Disconnected bool      // its connection has broken since then
-	Broken       bool      // it has ended with an error
+	Disconnected bool      // the node's connection has broken since LastSeen
+	Broken       bool      // the node has ended with an error
 }
 
 // Policy is what a job requires of its rosters.
@@ -46,15 +46,15 @@ type Policy struct {
 	Lanes            int           // the job's lanes, at least 1
 	Nodes            int           // how many nodes start together
 	MinNodes         int           // how many nodes are enough after JoinWait; fewer run no step
-	MaxNodes         int           // at most Lanes; 0: Lanes
-	Fingerprint      string        // the backend fingerprint that all members must have; "": any
+	MaxNodes         int           // size of the largest roster, at most Lanes; 0 means Lanes
+	Fingerprint      string        // backend fingerprint that all members must have; "" allows any
 	HeartbeatTimeout time.Duration // a node without a heartbeat for longer is lost
 	SuspectTimeout   time.Duration // a node that another one suspects is lost after this shorter time
 	JoinWait         time.Duration // how long MinNodes nodes wait for more
 }
 
 // Next returns the roster that follows cur, and the reason. If nothing has to change, it
-// returns cur. The reason then says what it waits for; "" means nothing.
+// returns cur, and the reason says what the job is waiting for, if anything.
 //
 // The rules, in this order:
 //
@@ -65,11 +65,11 @@ type Policy struct {
 //     that none of them can store, a forced roster with another node follows.
 //  3. If a member is lost, a forced roster without it follows. A member is lost if its
 //     connection broke, if it ended with an error, or if no heartbeat came for HeartbeatTimeout
-//     (for SuspectTimeout if another member suspects it). So is one that has not begun cur,
-//     although the others have waited for it in vain.
-//  4. If a sum failed and no member is lost, a forced roster of the same members follows
+//     (for SuspectTimeout if another member suspects it). A member is also lost if it has not
+//     entered cur, and the others have timed out waiting for it.
+//  4. If an all-reduce failed and no member is lost, a forced roster of the same members follows
 //     (cluster/PROTOCOL.md#v1-a-failed-sum-gets-a-new-roster). Before that, the leader waits for
-//     a new heartbeat of each suspected member, because it may hear of the failed sum
+//     a new heartbeat of each suspected member, because it may hear of the failure
 //     before it notices that a connection broke. Members that fail together again are kept
 //     apart for a while (cluster/PROTOCOL.md#v9-remember-who-fails-with-whom).
 //  5. If cur has fewer than MinNodes members, a forced roster follows when enough nodes are ready.
@@ -79,22 +79,24 @@ type Policy struct {
 //     members and has their state, so that nobody waits for it (see Followers).
 //  7. If a planned roster has not begun, and one of its new members cannot join, another
 //     planned roster replaces it (cluster/PROTOCOL.md#v10-replace-a-plan-that-cannot-begin).
-//     If a sum failed on a node that it leaves out, a forced roster follows.
+//     If an all-reduce failed on a node that it leaves out, a forced roster follows.
 //  8. If a node cannot catch up, a planned roster of the same members follows, who pause for it
 //     (cluster/PROTOCOL.md#the-members-pause-once).
 //  9. If another assignment of the lanes would shorten a step, a planned roster follows.
 func Next(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) (next Roster, reason string) {
 	v := newView(now, cur, heartbeats, p)
+
 	switch {
 	case len(v.alive) == 0:
 		return v.begin()
 	case v.noneCanStore():
 		return v.addUploader()
-	case !slices.ContainsFunc(v.alive, func(b Heartbeat) bool { return !b.Finished }):
+	case v.allFinished():
 		return cur, "all living members have finished"
 	case len(v.lost) > 0:
 		return v.forced(v.alive, strings.Join(v.lost, ", "))
 	}
+
 	if failed := v.failed(); len(failed) > 0 {
 		return v.retry(failed)
 	}
@@ -107,7 +109,13 @@ func Next(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) (next Ros
 	if cur.Waits && !v.planned {
 		return v.refill()
 	}
+
 	return v.joinAndLeave()
+}
+
+// allFinished reports whether all living members have finished the job's last step.
+func (v *view) allFinished() bool {
+	return !slices.ContainsFunc(v.alive, func(b Heartbeat) bool { return !b.Finished })
 }
 
 // begin makes a roster if there is none yet, or if all members of cur are lost.
@@ -116,16 +124,20 @@ func (v *view) begin() (Roster, string) {
 	ready := v.compatible(candidates)
 	minNodes := max(1, v.policy.MinNodes)
 	want := min(max(1, v.policy.Nodes), v.maxMembers())
+
 	why := fmt.Sprintf("%d of %d nodes are ready", len(ready), want)
-	if minNodes < want && want == v.maxMembers() { // any number may come
+	if minNodes < want && want == v.maxMembers() { // The job takes any number of nodes in a range.
 		why = fmt.Sprintf("%d nodes are ready, the job takes %d to %d", len(ready), minNodes, want)
 	}
 	if out := v.whyLeftOut(candidates, ready); out != "" {
 		why += ", " + out
 	}
-	if len(ready) < want && (len(ready) < minNodes || v.now.Sub(lastReady(ready)) < v.joinWait()) {
+
+	moreMayCome := v.now.Sub(lastReady(ready)) < v.joinWait()
+	if len(ready) < want && (len(ready) < minNodes || moreMayCome) {
 		return v.cur, why
 	}
+
 	if len(v.lost) > 0 {
 		why += ", " + strings.Join(v.lost, ", ")
 	}
@@ -170,35 +182,45 @@ func (v *view) forced(members []Heartbeat, why string) (Roster, string) {
 // newRoster makes the next roster. members are in rank order.
 func (v *view) newRoster(members []Heartbeat, why string) Roster {
 	r := Roster{
-		Number: job.RosterNumber{Incarnation: v.policy.Incarnation, Count: v.cur.Number.Count + 1},
-		Base:   v.cur.Number,
-		Reason: fmt.Sprintf("%d -> %d nodes: %s", len(v.members), len(members), why),
-		Step:   max(v.step, v.policy.Saved), Saved: v.policy.Saved, Failures: v.failures.all, Members: v.withLanes(members),
-		Waits: len(members) < v.minMembers(), Peak: max(v.cur.Peak, len(members)), Balance: v.cur.Balance,
+		Number:   job.RosterNumber{Incarnation: v.policy.Incarnation, Count: v.cur.Number.Count + 1},
+		Base:     v.cur.Number,
+		Reason:   fmt.Sprintf("%d -> %d nodes: %s", len(v.members), len(members), why),
+		Step:     max(v.step, v.policy.Saved),
+		Saved:    v.policy.Saved,
+		Failures: v.failures.all,
+		Members:  v.withLanes(members),
+		Waits:    len(members) < v.minMembers(),
+		Peak:     max(v.cur.Peak, len(members)),
+		Balance:  v.cur.Balance,
 	}
 
 	r.LastPause = v.cur.LastPause
 	r.LastPause.Joined = r.LastPause.Joined || r.Has(r.LastPause.For)
 
 	hasHalved := 2*len(members) <= r.Peak // cluster/PROTOCOL.md#a-shrinking-roster-saves
-	r.Saves = r.Waits || hasHalved || v.cur.Saves && v.cur.Saved == r.Saved
+	saveIsPending := v.cur.Saves && v.cur.Saved == r.Saved
+	r.Saves = r.Waits || hasHalved || saveIsPending
 	if hasHalved {
 		r.Peak = len(members)
 	}
+
+	// Forget the stragglers that are members again, or have gone.
 	r.Balance.Stragglers = slices.DeleteFunc(slices.Clone(r.Balance.Stragglers), func(name string) bool {
 		hasName := func(b Heartbeat) bool { return b.Name == name }
 		return slices.ContainsFunc(members, hasName) || !slices.ContainsFunc(v.heartbeats, hasName)
 	})
+
 	return r
 }
 
 // Released reports whether a node outside cur that wants to leave may exit: all members of
-// cur have sent a heartbeat from it, so none will ask the node for a hello, a sum or a
+// cur have sent a heartbeat from it, so none will ask the node for a handshake, a sum or a
 // state any more (cluster/PROTOCOL.md#v6-a-leaver-stays-until-released).
 func Released(id job.NodeID, cur Roster, heartbeats []Heartbeat) bool {
 	if cur.Has(id) {
 		return false
 	}
+
 	byID := indexByID(heartbeats)
 	for _, m := range cur.Members {
 		if b := byID[m.ID]; b == nil || b.Roster != cur.Number {

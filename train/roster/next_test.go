@@ -19,16 +19,25 @@ func policy() Policy {
 	}
 }
 
-// heartbeat is that of a healthy node on roster 1.count; 0: on none, but it follows roster 1.4.
+// heartbeat returns the heartbeat of a healthy node on roster 1.count. If count is 0, the node is on no roster,
+// and follows roster 1.4.
 func heartbeat(name string, count uint32, step uint64, change ...func(*Heartbeat)) Heartbeat {
 	b := Heartbeat{
-		ID: job.NodeID(name + "-1"), Name: name, Addr: name, Step: step, Ready: true, Fingerprint: "p", LastSeen: start, ReadySince: start,
+		ID:          job.NodeID(name + "-1"),
+		Name:        name,
+		Addr:        name,
+		Step:        step,
+		Ready:       true,
+		Fingerprint: "p",
+		LastSeen:    start,
+		ReadySince:  start,
 	}
 	if count > 0 {
 		b.Roster = job.RosterNumber{Incarnation: 1, Count: count}
 	} else {
 		b.Following = job.RosterNumber{Incarnation: 1, Count: 4}
 	}
+
 	for _, f := range change {
 		f(&b)
 	}
@@ -56,7 +65,8 @@ func fingerprint(p string) func(*Heartbeat)  { return func(b *Heartbeat) { b.Fin
 
 func failed(ago time.Duration, suspects ...string) func(*Heartbeat) {
 	return func(b *Heartbeat) {
-		b.Failed, b.FailedSince = true, start.Add(-ago)
+		b.Failed = true
+		b.FailedSince = start.Add(-ago)
 		for _, s := range suspects {
 			b.Suspects = append(b.Suspects, job.NodeID(s+"-1"))
 		}
@@ -66,8 +76,10 @@ func failed(ago time.Duration, suspects ...string) func(*Heartbeat) {
 // rosterOf returns roster 1.count of the named members.
 func rosterOf(count uint32, step uint64, names ...string) Roster {
 	r := Roster{
-		Number: job.RosterNumber{Incarnation: 1, Count: count}, Base: job.RosterNumber{Incarnation: 1, Count: count - 1}, Kind: Forced,
-		Step: step,
+		Number: job.RosterNumber{Incarnation: 1, Count: count},
+		Base:   job.RosterNumber{Incarnation: 1, Count: count - 1},
+		Kind:   Forced,
+		Step:   step,
 	}
 	lanes := AssignLanes(8, len(names))
 	for i, n := range names {
@@ -93,6 +105,7 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 		}
 		return r
 	}
+
 	plan := rosterOf(5, 9, "a", "b", "d")
 	plan.Kind = Planned
 	plan.Base = job.RosterNumber{Incarnation: 1, Count: 4}
@@ -100,6 +113,7 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 	newPlan := plan // replaces plan
 	newPlan.Number.Count = 6
 	least := func(p *Policy) { p.MinNodes = 2 }
+
 	for _, tt := range []struct {
 		rule       string
 		cur        Roster
@@ -107,7 +121,7 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 		adjust     func(*Policy)
 		kind       Kind // "" for no change
 		want       string
-		reason     string // part of it
+		reason     string // substring of the expected reason
 	}{
 		{"too few to start", Roster{}, []Heartbeat{heartbeat("a", 0, 0), heartbeat("b", 0, 0)}, nil, "", "", "2 of 3 nodes are ready"},
 		{
@@ -361,16 +375,19 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 			if tt.adjust != nil {
 				tt.adjust(&p)
 			}
+
 			next, reason := Next(start, tt.cur, tt.heartbeats, p)
-			if !strings.Contains(reason, tt.reason) || tt.reason == "" && reason != "" {
+			if !strings.Contains(reason, tt.reason) || (tt.reason == "" && reason != "") {
 				t.Errorf("reason = %q, want %q", reason, tt.reason)
 			}
+
 			if tt.kind == "" {
 				if next.Number != tt.cur.Number {
 					t.Fatalf("roster %v of %s, want no change", next.Number, names(next))
 				}
 				return
 			}
+
 			base := tt.cur.Number
 			if tt.cur.Kind == Planned && next.Kind == Planned { // it replaces tt.cur
 				base = tt.cur.Base
@@ -404,10 +421,13 @@ func TestLanesAreEvenAndAscend(t *testing.T) {
 		n := rapid.IntRange(1, 200).Draw(t, "nodes")
 		got := AssignLanes(v, n)
 		for i, lanes := range got {
-			if d := len(lanes) - v/n; d != 0 && (d != 1 || i >= v%n) || !slices.IsSorted(lanes) {
+			extra := len(lanes) - v/n
+			isEven := extra == 0 || (extra == 1 && i < v%n)
+			if !isEven || !slices.IsSorted(lanes) {
 				t.Fatalf("rank %d has %v of %d lanes on %d nodes", i, lanes, v, n)
 			}
 		}
+
 		all := slices.Sorted(slices.Values(slices.Concat(got...)))
 		if len(all) != v || all[0] != 0 || all[v-1] != v-1 || len(slices.Compact(all)) != v {
 			t.Fatalf("%v; want each of %d lanes once", got, v)
@@ -434,6 +454,7 @@ func TestEveryRosterIsValid(t *testing.T) {
 		p := policy()
 		p.MinNodes = rapid.IntRange(0, 3).Draw(t, "min")
 		p.Lanes = rapid.IntRange(1, 9).Draw(t, "lanes")
+
 		cur := Roster{}
 		for range rapid.IntRange(1, 8).Draw(t, "rounds") {
 			heartbeats := drawHeartbeats(t, cur)
@@ -451,8 +472,11 @@ func drawHeartbeats(t *rapid.T, cur Roster) (all []Heartbeat) {
 	flip := rapid.Bool()
 	for _, n := range []string{"a", "b", "c", "d", "e"} {
 		b := heartbeat(n, 0, rapid.Uint64Range(0, 9).Draw(t, "step"))
-		b.Ready, b.Disconnected, b.Failed = flip.Draw(t, "ready"), rapid.IntRange(0, 5).Draw(t, "gone") == 0, flip.Draw(t, "failed")
-		b.Leaving, b.Finished = rapid.IntRange(0, 5).Draw(t, "leaving") == 0, rapid.IntRange(0, 9).Draw(t, "finished") == 0
+		b.Ready = flip.Draw(t, "ready")
+		b.Disconnected = rapid.IntRange(0, 5).Draw(t, "gone") == 0
+		b.Failed = flip.Draw(t, "failed")
+		b.Leaving = rapid.IntRange(0, 5).Draw(t, "leaving") == 0
+		b.Finished = rapid.IntRange(0, 9).Draw(t, "finished") == 0
 		b.LastSeen = start.Add(-time.Duration(rapid.IntRange(0, 4000).Draw(t, "silent")) * time.Millisecond)
 		b.FailedSince = start.Add(-time.Duration(rapid.IntRange(0, 4000).Draw(t, "failed for")) * time.Millisecond)
 		b.ReadySince = start.Add(-time.Minute)
@@ -474,6 +498,7 @@ func checkRoster(t *rapid.T, cur, next Roster, heartbeats []Heartbeat, p Policy,
 	if len(next.Members) == 0 || len(next.Members) > p.Lanes {
 		t.Fatalf("%d members for %d lanes", len(next.Members), p.Lanes)
 	}
+
 	rank := -1
 	outside := false
 	lanes := 0
@@ -492,6 +517,7 @@ func checkRoster(t *rapid.T, cur, next Roster, heartbeats []Heartbeat, p Policy,
 			rank = r
 		}
 	}
+
 	if lanes != p.Lanes {
 		t.Fatalf("%d lanes, want %d", lanes, p.Lanes)
 	}
@@ -505,7 +531,7 @@ func checkRoster(t *rapid.T, cur, next Roster, heartbeats []Heartbeat, p Policy,
 	}
 }
 
-// Those that cannot join now do not take the places of others.
+// Nodes that cannot join now do not take the places of other followers.
 func TestFollowers(t *testing.T) {
 	p := policy()
 	p.MaxNodes = 4
@@ -515,6 +541,7 @@ func TestFollowers(t *testing.T) {
 		heartbeat("d", 0, 0, unreachable("a")), heartbeat("e", 0, 0, behind), heartbeat("f", 0, 0, preparing), heartbeat("g", 0, 0),
 		heartbeat("h", 0, 0),
 	}
+
 	if got, want := Followers(start, cur, append(members, spares...), p), []job.NodeID{"e-1", "g-1"}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
@@ -551,9 +578,10 @@ func TestChooseLanes(t *testing.T) {
 		if got < tt.most || got > 2*tt.most {
 			t.Errorf("%d to %d nodes: %d lanes", tt.least, tt.most, got)
 		}
+
 		mean := func(v int) (sum float64) {
 			for n := tt.least; n <= tt.most; n++ {
-				sum += Efficiency(v, n)
+				sum += efficiency(v, n)
 			}
 			return sum
 		}
@@ -563,11 +591,12 @@ func TestChooseLanes(t *testing.T) {
 			}
 		}
 	}
+
 	for _, tt := range []struct {
 		v, n int
 		want float64
 	}{{8, 1, 1}, {8, 3, 8. / 9}, {8, 5, 0.8}, {5, 8, 0.625}} {
-		if got := Efficiency(tt.v, tt.n); got != tt.want {
+		if got := efficiency(tt.v, tt.n); got != tt.want {
 			t.Errorf("%d lanes on %d nodes: %g, want %g", tt.v, tt.n, got, tt.want)
 		}
 	}
@@ -585,6 +614,7 @@ func TestLanesFollowTheDevices(t *testing.T) {
 		for _, n := range tt.devices {
 			nodes = append(nodes, Heartbeat{Devices: n})
 		}
+
 		members := (&view{policy: Policy{Lanes: tt.lanes}}).withLanes(nodes)
 		var all, counts []int
 		for _, m := range members {
@@ -596,6 +626,7 @@ func TestLanesFollowTheDevices(t *testing.T) {
 			t.Errorf("%d lanes on the devices %v: %+v, want each once, and %v of them", tt.lanes, tt.devices, members, tt.want)
 		}
 	}
+
 	if got, want := Advice(8, []Member{{Devices: 8}, {Devices: 8}}), "8 lanes on 16 devices: no faster than 8"; got != want {
 		t.Errorf("the advice is %q, want %q", got, want)
 	}

@@ -12,30 +12,31 @@ import (
 // Pause remembers a pause, so that no joiner can stall the job again and again.
 type Pause struct {
 	For     job.NodeID    `json:"for"`
-	Time    time.Time     `json:"time"`             // when it was granted
-	Limit   time.Duration `json:"limit"`            // how long it may last
+	Time    time.Time     `json:"time"`             // when the pause was granted
+	Limit   time.Duration `json:"limit"`            // how long the pause may last
 	Members int           `json:"members"`          // how many nodes paused
-	Joined  bool          `json:"joined,omitempty"` // a later roster had that node
-	Wasted  int           `json:"wasted,omitempty"` // how many pauses in a row before it have gained no lasting member
+	Joined  bool          `json:"joined,omitempty"` // a later roster included the node For
+	Wasted  int           `json:"wasted,omitempty"` // number of preceding pauses in a row that gained no lasting member
 }
 
 const (
 	// A pause may last twice as long as the node expects, plus joinPauseMargin, but at most maxJoinPause.
 	joinPauseMargin = 30 * time.Second
 	maxJoinPause    = 10 * time.Minute
-	// Two pauses are joinPauseSpacing times the first one's limit apart. Each wasted one doubles that, up to maxWasted times.
+	// The next pause starts no earlier than joinPauseSpacing times the limit of the previous one. Each wasted
+	// pause doubles this interval, up to maxWasted times.
 	joinPauseSpacing = 5
 	maxWasted        = 6
 )
 
-// next returns the pause that a node gets after p, and how much of it is left. That is 0 if it gets none now.
+// next returns the pause that node b gets after p, and its remaining time, which is 0 if b gets no pause now.
 func (p Pause) next(now time.Time, b Heartbeat, members int) (_ Pause, left time.Duration) {
 	if b.NeedsPause <= 0 || b.NeedsPause > maxJoinPause {
 		return p, 0
 	}
 
 	ago := max(0, now.Sub(p.Time))
-	if b.ID == p.For && ago < p.Limit { // another roster may have ended its pause
+	if b.ID == p.For && ago < p.Limit { // Resume a pause that another roster may have cut short.
 		return p, p.Limit - ago
 	}
 
@@ -55,12 +56,16 @@ func (p Pause) next(now time.Time, b Heartbeat, members int) (_ Pause, left time
 	return next, next.Limit
 }
 
-// pauseFor makes a planned roster of the same members, who pause for one of the candidates, if one needs that and may have it.
+// pauseFor makes a planned roster in which the same members pause for the first candidate that needs a pause and
+// is allowed one.
 func (v *view) pauseFor(candidates []Heartbeat) (_ Roster, ok bool) {
 	for _, b := range candidates {
 		pause, left := v.cur.LastPause.next(v.now, b, len(v.alive))
 		isGranted := pause == v.cur.LastPause && v.cur.PauseLimit > 0
-		if left == 0 || isGranted || len(b.Unreachable) > 0 || !v.isWelcome(b, v.alive) {
+		if left == 0 || isGranted {
+			continue
+		}
+		if len(b.Unreachable) > 0 || !v.isWelcome(b, v.alive) {
 			continue
 		}
 

@@ -22,7 +22,7 @@ func (v *view) onReplacedPlan() (Heartbeat, bool) {
 	return v.alive[i], true
 }
 
-// withoutLeavers returns the living members that stay, and "n2 leaves" for each other one.
+// withoutLeavers returns the living members that stay, and a reason such as "n2 leaves" for each of the others.
 func (v *view) withoutLeavers() (members []Heartbeat, why []string) {
 	for _, b := range v.alive {
 		if b.Leaving {
@@ -34,7 +34,8 @@ func (v *view) withoutLeavers() (members []Heartbeat, why []string) {
 	return members, why
 }
 
-// joinAndLeave makes a planned roster if nodes want to join or leave, or else if other lanes would be faster.
+// joinAndLeave makes a planned roster if nodes want to join or leave. Otherwise it considers a pause for a
+// joiner, and then a faster assignment of the lanes.
 func (v *view) joinAndLeave() (Roster, string) {
 	candidates := v.candidates()
 	why := v.lostJoiners(candidates)
@@ -46,24 +47,28 @@ func (v *view) joinAndLeave() (Roster, string) {
 			return v.cur, fmt.Sprintf("%s is not on roster %v yet", b.Name, v.cur.Number)
 		}
 	}
+
 	members, leaving := v.withoutLeavers()
 	why = append(why, leaving...)
 	staying := len(members)
 	if staying == 0 {
-		return v.cur, "" // if all want to leave, the coordinators stop the job
+		return v.cur, "" // If all members want to leave, the coordinators stop the job.
 	}
+
 	for _, b := range candidates {
 		if v.isNear(b) && v.isWelcome(b, members) {
 			members = append(members, b)
 			why = append(why, b.Name+" joins")
 		}
 	}
+
 	if len(why) == 0 {
 		if r, ok := v.pauseFor(candidates); ok {
 			return r, r.Reason
 		}
 		return v.rebalance()
 	}
+
 	r := v.newRoster(members, strings.Join(why, ", "))
 	r.Kind = Planned
 	r.Joiners = len(members) - staying
@@ -74,22 +79,25 @@ func (v *view) joinAndLeave() (Roster, string) {
 	return r, r.Reason
 }
 
-// isWelcome reports whether a candidate may join these members once it has their state. A node that may be dead must not join:
-// it may be one that was just left out because another one suspected it.
+// isWelcome reports whether a candidate may join these members once it has their state. Its heartbeat must be
+// recent, or a dead node that was just left out as a suspect could join again.
 func (v *view) isWelcome(b Heartbeat, members []Heartbeat) bool {
 	return v.isRecent(b) && len(members) < v.maxMembers() && v.fits(b, members) && v.helps(b)
 }
 
-// maxPlanSteps is how many steps the members run while a joiner of a planned roster is behind.
+// maxPlanSteps is the number of steps after which a planned roster stops waiting for a joiner that is behind.
 const maxPlanSteps = 20
 
-// lostJoiners says which joiners of the planned roster cur can no longer join, or not soon.
+// lostJoiners returns a reason for each joiner of the planned roster cur that cannot join soon.
 func (v *view) lostJoiners(candidates []Heartbeat) (why []string) {
 	for _, m := range v.cur.Members[len(v.members):] {
 		isJoiner := func(b Heartbeat) bool { return b.ID == m.ID }
 		i := slices.IndexFunc(candidates, isJoiner)
+		hasFinished := slices.ContainsFunc(v.heartbeats, func(b Heartbeat) bool { return isJoiner(b) && b.Finished })
+
 		switch {
-		case slices.ContainsFunc(v.heartbeats, func(b Heartbeat) bool { return isJoiner(b) && b.Finished }): // the others end soon, too
+		case hasFinished:
+			// The other members are about to finish, too.
 		case i < 0:
 			why = append(why, m.Name+" cannot join any more")
 		case len(candidates[i].Unreachable) > 0:
@@ -104,8 +112,8 @@ func (v *view) lostJoiners(candidates []Heartbeat) (why []string) {
 // isNear reports whether a node that is not a member has the members' state, or nearly, and
 // reaches them all.
 func (v *view) isNear(b Heartbeat) bool {
-	on := b.Following == v.cur.Number || v.planned && b.Following == v.cur.Base
-	return on && len(b.Unreachable) == 0
+	caughtUp := b.Following == v.cur.Number || (v.planned && b.Following == v.cur.Base)
+	return caughtUp && len(b.Unreachable) == 0
 }
 
 // Followers returns the nodes that should keep up with the steps of cur, because there is
@@ -116,20 +124,30 @@ func Followers(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) (ids
 	if len(v.alive) == 0 {
 		return nil
 	}
+
 	staying, _ := v.withoutLeavers()
 	room := v.maxMembers() - len(staying)
 	needsUploader := v.noneCanStore()
 	if needsUploader {
 		room = max(room, 1)
 	}
+
 	candidates := slices.DeleteFunc(v.candidates(), func(b Heartbeat) bool {
-		return !v.fits(b, v.alive) || needsUploader && b.CannotStore || !needsUploader && !v.helps(b)
+		if !v.fits(b, v.alive) {
+			return true
+		}
+		if needsUploader {
+			return b.CannotStore
+		}
+		return !v.helps(b)
 	})
+
 	// A node that is slow, or does not reach all members, must not take the place of a better one.
 	slices.SortStableFunc(candidates, func(a, b Heartbeat) int {
 		slower := cmp.Compare(a.Pace.relativeTo(v.typical), b.Pace.relativeTo(v.typical))
 		return cmp.Or(cmp.Compare(len(a.Unreachable), len(b.Unreachable)), slower)
 	})
+
 	for _, b := range candidates[:max(0, min(room, len(candidates)))] {
 		ids = append(ids, b.ID)
 	}

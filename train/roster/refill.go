@@ -6,31 +6,36 @@ import (
 	"strings"
 )
 
-// This file has the rules for members that run no more steps, so that no planned roster could begin.
+// This file has the rules for rosters whose members run no steps. A planned roster begins after a step, so these
+// rules make forced ones.
 
-// refill makes a forced roster when enough nodes are ready for one that waits
+// refill replaces a roster that waits for more members, once enough nodes are ready or a member leaves
 // (cluster/PROTOCOL.md#a-job-waits-below-min-nodes).
 func (v *view) refill() (Roster, string) {
 	members, why := v.withoutLeavers()
 	staying := len(members)
 	if staying == 0 {
-		return v.cur, "" // if all want to leave, the coordinators stop the job
+		return v.cur, "" // If all members want to leave, the coordinators stop the job.
 	}
+
 	for _, b := range v.candidates() {
 		if v.isRecent(b) && len(members) < v.maxMembers() && v.fits(b, members) {
 			members = append(members, b)
 		}
 	}
+
 	switch {
 	case len(members) >= v.minMembers():
-		return v.forced(members, strings.Join(append(why, strings.Join(namesOf(members[staying:]), ", ")+" can train"), ", "))
+		joiners := strings.Join(namesOf(members[staying:]), ", ")
+		why = append(why, joiners+" can train")
+		return v.forced(members, strings.Join(why, ", "))
 	case len(why) > 0:
 		return v.forced(members[:staying], strings.Join(why, ", "))
 	}
 	return v.cur, fmt.Sprintf("%d nodes are ready, and min_nodes is %d", len(members), v.minMembers())
 }
 
-// noneCanStore reports whether the job waits for a checkpoint that the store refuses from each living member.
+// noneCanStore reports whether the job waits for a checkpoint that every living member fails to store.
 func (v *view) noneCanStore() bool {
 	return !slices.ContainsFunc(v.alive, func(b Heartbeat) bool { return !b.CannotStore })
 }
@@ -40,6 +45,7 @@ func (v *view) noneCanStore() bool {
 func (v *view) addUploader() (Roster, string) {
 	const why = "no member can store the checkpoint"
 	members := v.alive[:min(len(v.alive), v.maxMembers()-1)]
+
 	for _, b := range v.candidates() {
 		if !b.CannotStore && v.isRecent(b) && v.isNear(b) && v.fits(b, members) {
 			return v.forced(append(slices.Clone(members), b), fmt.Sprintf("%s, so %s tries", why, b.Name))

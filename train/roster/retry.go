@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// failed returns the members on which a sum of cur failed.
+// failed returns the members whose all-reduce failed on cur.
 func (v *view) failed() []Heartbeat {
 	var out []Heartbeat
 	for _, b := range v.alive {
@@ -24,31 +24,37 @@ func (v *view) retry(failed []Heartbeat) (Roster, string) {
 	if wait := v.waitForReports(failed); wait != "" {
 		return v.cur, wait
 	}
+
 	v.remember(failed)
 	members := v.compatible(v.alive)
 	if len(members) == len(v.alive) {
 		return v.forced(v.alive, fmt.Sprintf("a sum failed on %s, and no node is lost", failed[0].Name))
 	}
-	// Nodes that are kept out because of a member may be more than those that stay with it.
-	if all := v.compatible(slices.Concat(v.alive, v.spares())); min(len(all), v.maxMembers()) > len(members) {
-		members = all[:min(len(all), v.maxMembers())]
+
+	// Replacing a member by the spares that conflict with it may give a larger roster.
+	withSpares := v.compatible(slices.Concat(v.alive, v.spares()))
+	if size := min(len(withSpares), v.maxMembers()); size > len(members) {
+		members = withSpares[:size]
 	}
 	return v.forced(members, v.whyLeftOut(v.alive, members))
 }
 
-// reportTime is how long the leader waits for what other members report about a failed sum.
+// reportTime is how long the leader waits for the other members to report a failed all-reduce.
 const reportTime = 300 * time.Millisecond
 
-// waitForReports says what is still missing before a new roster can follow a failed sum: a
+// waitForReports says what is still missing before a new roster can follow a failed all-reduce: a
 // heartbeat of each suspect, or time for the others to report whom they suspect.
 func (v *view) waitForReports(failed []Heartbeat) string {
 	for _, f := range failed {
 		for _, id := range f.Suspects {
-			if b := v.byID[id]; id != f.ID && v.isMember[id] && !b.LastSeen.After(f.FailedSince) {
+			b := v.byID[id]
+			isOtherMember := id != f.ID && v.isMember[id]
+			if isOtherMember && !b.LastSeen.After(f.FailedSince) {
 				return fmt.Sprintf("a sum failed on %s: waiting for a heartbeat of %s, which it suspects", f.Name, b.Name)
 			}
 		}
 	}
+
 	first := slices.MinFunc(failed, func(a, b Heartbeat) int { return a.FailedSince.Compare(b.FailedSince) })
 	if len(failed) < len(v.alive) && v.now.Sub(first.FailedSince) < reportTime {
 		return fmt.Sprintf("a sum failed on %s: waiting for reports of the others", first.Name)
@@ -61,13 +67,14 @@ func (v *view) spares() []Heartbeat {
 	return slices.DeleteFunc(v.candidates(), func(b Heartbeat) bool { return b.Step+2 < v.step })
 }
 
-// whyLeftOut says with whom each of the nodes has failed that is not in the next roster.
+// whyLeftOut explains, for each of the nodes that is not in next, with which member it has failed.
 func (v *view) whyLeftOut(nodes, next []Heartbeat) string {
 	var why []string
 	for _, b := range nodes {
 		if slices.ContainsFunc(next, func(m Heartbeat) bool { return m.ID == b.ID }) {
 			continue
 		}
+
 		for _, m := range next {
 			if f, ok := v.apart(b.Name, m.Name); ok {
 				why = append(why, fmt.Sprintf("%s is left out, its sums with %s failed %d times in a row", b.Name, m.Name, f.Count))

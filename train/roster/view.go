@@ -9,7 +9,7 @@ import (
 	"carillon/job"
 )
 
-// view is Next's input, sorted.
+// view holds the input of Next, and the facts that the rules derive from it.
 type view struct {
 	now        time.Time
 	cur        Roster
@@ -18,26 +18,36 @@ type view struct {
 	byID       map[job.NodeID]*Heartbeat
 	planned    bool                // cur is a planned roster, and nobody has switched to it yet
 	members    []Member            // cur's members; if planned, without its joiners
-	isMember   map[job.NodeID]bool // of members
+	isMember   map[job.NodeID]bool // set of the ids in members
 	alive      []Heartbeat         // the living members' heartbeats, in rank order
 	lost       []string            // "n2 is lost (why)" for each lost member
 	step       uint64              // the highest step that a living node has done
-	typical    Pace                // of the living members
+	typical    Pace                // median pace of the living members
 	failures   failureIndex        // which nodes could not train together
 }
 
 func newView(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) *view {
-	v := &view{now: now, cur: cur, policy: p, heartbeats: heartbeats, members: cur.Members, byID: indexByID(heartbeats)}
+	v := &view{
+		now:        now,
+		cur:        cur,
+		policy:     p,
+		heartbeats: heartbeats,
+		members:    cur.Members,
+		byID:       indexByID(heartbeats),
+	}
+
 	if stay := cur.staying(); cur.Kind == Planned && v.areStillOn(cur.Base, stay) {
 		v.planned = true
 		v.members = stay
 	}
-	v.sortMembers()
+
+	v.classifyMembers()
 	for _, b := range heartbeats {
 		if v.lostReason(b) == "" {
 			v.step = max(v.step, b.Step)
 		}
 	}
+
 	v.typical = typicalPace(v.alive)
 	v.failures.all = slices.DeleteFunc(slices.Clone(cur.Failures), func(f Failure) bool { return f.isOver(now, v.step) })
 	return v
@@ -51,11 +61,12 @@ func indexByID(heartbeats []Heartbeat) map[job.NodeID]*Heartbeat {
 	return byID
 }
 
-// sortMembers divides the members into the living and the lost.
-func (v *view) sortMembers() {
+// classifyMembers divides the members into the living and the lost.
+func (v *view) classifyMembers() {
 	suspectedBy := v.suspicions()
 	v.isMember = make(map[job.NodeID]bool, len(v.members))
 	v.alive = make([]Heartbeat, 0, len(v.members))
+
 	for _, m := range v.members {
 		v.isMember[m.ID] = true
 		b := v.byID[m.ID]
@@ -63,6 +74,7 @@ func (v *view) sortMembers() {
 		if b != nil {
 			why = cmp.Or(v.lostReason(*b), v.suspectReason(*b, suspectedBy[m.ID]))
 		}
+
 		if why != "" {
 			v.lost = append(v.lost, fmt.Sprintf("%s is lost (%s)", m.Name, why))
 		} else {
@@ -71,7 +83,8 @@ func (v *view) sortMembers() {
 	}
 }
 
-// suspicions returns for each suspected node a member that suspects it: if possible, one that has waited for it on cur.
+// suspicions maps each suspected node to a member that suspects it, preferably one that has timed out waiting
+// for it on cur.
 func (v *view) suspicions() map[job.NodeID]*Heartbeat {
 	by := map[job.NodeID]*Heartbeat{}
 	for _, m := range v.cur.Members {
@@ -79,6 +92,7 @@ func (v *view) suspicions() map[job.NodeID]*Heartbeat {
 		if f == nil || !f.Failed {
 			continue
 		}
+
 		for _, id := range f.Suspects {
 			if id != f.ID && (by[id] == nil || v.hasTimedOut(f)) {
 				by[id] = f
@@ -90,8 +104,7 @@ func (v *view) suspicions() map[job.NodeID]*Heartbeat {
 
 func (v *view) hasTimedOut(f *Heartbeat) bool { return f.Stalled && f.Roster == v.cur.Number }
 
-// areStillOn reports whether all these members are known to be on a roster, and at least one
-// is alive.
+// areStillOn reports whether all these members are known to be on roster r, and at least one is alive.
 func (v *view) areStillOn(r job.RosterNumber, members []Member) (alive bool) {
 	for _, m := range members {
 		b := v.byID[m.ID]
@@ -129,7 +142,7 @@ func (v *view) suspectReason(b Heartbeat, by *Heartbeat) string {
 	return ""
 }
 
-// isRecent reports whether a node's last heartbeat is so new that no suspicion could make it lost.
+// isRecent reports whether a node's last heartbeat is so recent that it counts as alive even if it is suspected.
 func (v *view) isRecent(b Heartbeat) bool { return v.now.Sub(b.LastSeen) <= v.policy.SuspectTimeout }
 
 // minMembers is the smallest number of members that run steps.
@@ -143,23 +156,28 @@ func (v *view) maxMembers() int { return MaxMembers(v.policy.Lanes, v.policy.Max
 func (v *view) candidates() []Heartbeat {
 	var out []Heartbeat
 	for _, b := range v.heartbeats {
-		fits := v.policy.Fingerprint == "" || b.Fingerprint == v.policy.Fingerprint
-		if fits && b.Ready && !b.Leaving && !(b.Finished && len(v.alive) > 0) && v.isDue(b) && v.lostReason(b) == "" && !v.isMember[b.ID] {
+		matches := v.policy.Fingerprint == "" || b.Fingerprint == v.policy.Fingerprint
+		isAvailable := b.Ready && !b.Leaving && v.isDue(b) && v.lostReason(b) == ""
+		isNeeded := !b.Finished || len(v.alive) == 0
+		if matches && isAvailable && isNeeded && !v.isMember[b.ID] {
 			out = append(out, b)
 		}
 	}
+
 	slices.SortFunc(out, func(a, b Heartbeat) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
 	})
 	return out
 }
 
-// isDue reports whether a drill lets a node join: after its step, or when no member is left that could reach that.
+// isDue reports whether a drill lets a node join: the job has reached its JoinAfter, or all members are lost.
 func (v *view) isDue(b Heartbeat) bool {
-	return b.JoinAfter <= v.step || len(v.alive) == 0 && len(v.lost) > 0
+	allLost := len(v.alive) == 0 && len(v.lost) > 0
+	return b.JoinAfter <= v.step || allLost
 }
 
-// failedLeaver returns a node that has left cur's base after a failed sum, in which the members may still wait for it.
+// failedLeaver returns a node that has left the base of cur after its all-reduce failed. The members may still
+// be waiting for it in that all-reduce.
 func (v *view) failedLeaver() (Heartbeat, bool) {
 	for _, b := range v.heartbeats {
 		if v.planned && b.Failed && b.Roster == v.cur.Number && !v.cur.Has(b.ID) {
