@@ -4,8 +4,6 @@
 // A Step computes the lanes' gradients bucket by bucket, and turns each bucket into one vector of integers. An Update brings the
 // optimizer's new weights to the devices. Which device computes a lane, and when, never changes the bits.
 //
-// # Failure
-//
 // Every call to a device runs under a watchdog. A device that returns an error leaves the Pool, and the step can be repeated on
 // the others (IsTransient). If the last device fails, or any device hangs or computes wrong results, the node must end.
 package engine
@@ -26,10 +24,10 @@ import (
 )
 
 var (
-	// ErrDeviceFailed is in the chain of an error if the last device has failed. Another machine may not.
+	// ErrDeviceFailed means that the node's last device has failed. The job may still run on another machine.
 	ErrDeviceFailed = errcode.New(errcode.DeviceFailed, "the device has failed")
 
-	// ErrWrongResults is in the chain of an error if a device has failed its test, or numbers have changed in memory.
+	// ErrWrongResults means that a device has failed its test, or that values have changed in memory.
 	ErrWrongResults = errcode.New(errcode.WrongResults, "this machine computes wrong results")
 
 	errDeviceLost  = errors.New("a device has failed")
@@ -65,7 +63,11 @@ type Engine struct {
 
 // New returns an engine. Call Upload before it runs a batch.
 func New(m Model, cfg Config) *Engine {
-	e := &Engine{model: m, cfg: cfg, watchdog: &watchdog.Watchdog{Compiling: m.Compiling, Waiting: cfg.Progress}}
+	e := &Engine{
+		model:    m,
+		cfg:      cfg,
+		watchdog: &watchdog.Watchdog{Compiling: m.Compiling, Waiting: cfg.Progress},
+	}
 	e.step = &Step{engine: e}
 	return e
 }
@@ -84,7 +86,9 @@ func (e *Engine) Concurrency() (n int) {
 // SelfTest runs the test batch on each device. It drops all lanes, because the test needs their memory.
 func (e *Engine) SelfTest() error {
 	e.DropLanes()
-	return unlessTransient(e.onEachDevice(e.model.Pool.working(), func(_ int, d *device) error { return d.SelfTest() }))
+
+	err := e.onEachDevice(e.model.Pool.working(), func(_ int, d *device) error { return d.SelfTest() })
+	return unlessTransient(err)
 }
 
 // call runs work on a device under the watchdog, and classifies its error. b is the batch that it computes, if any. The time
@@ -115,7 +119,7 @@ func (e *Engine) call(d *device, b *shard.Batch, work func(progress func()) erro
 	}
 }
 
-// rowLength returns the number of tokens in a row of a batch, with the decoder's.
+// rowLength returns the number of tokens in a row of a batch, including the decoder's tokens of an encoder-decoder.
 func rowLength(b *shard.Batch) int { return b.Len + b.TargetLen }
 
 // onEachDevice calls work for all of the devices at the same time, under the watchdog.
@@ -133,8 +137,8 @@ func (e *Engine) onEachDevice(devices []*device, work func(i int, d *device) err
 	return worst(errs...)
 }
 
-// schedule runs one task for each element of placement, which is the task's device, or nil if any will do. Each device takes its
-// tasks in order, as many at a time as it wants. No task begins after an error, or when ctx has ended.
+// schedule runs len(placement) tasks. placement[i] is the device of task i, or nil if any device will do. Each
+// device takes its tasks in order, up to its concurrency. No task begins after an error, or when ctx has ended.
 func (e *Engine) schedule(ctx context.Context, placement []*device, run func(task int, d *device) error) error {
 	var mu sync.Mutex // guards taken and failure
 	taken := make([]bool, len(placement))
@@ -173,10 +177,18 @@ func (e *Engine) schedule(ctx context.Context, placement []*device, run func(tas
 	}
 	workers.Wait()
 
-	if failure == nil && slices.Contains(taken, false) {
-		return cmp.Or(interruption(ctx), errDeviceLost)
+	if failure != nil {
+		return failure
 	}
-	return failure
+	if !slices.Contains(taken, false) {
+		return nil
+	}
+
+	// Tasks are left over either because ctx has ended, or because their device is no longer in the pool.
+	if err := interruption(ctx); err != nil {
+		return err
+	}
+	return errDeviceLost
 }
 
 // interruption returns an error if ctx has ended.
@@ -189,17 +201,23 @@ func interruption(ctx context.Context) error {
 
 // worst returns the error that matters most: wrong results, then any that ends the node, then any other.
 func worst(errs ...error) error {
-	var permanent error
 	for _, err := range errs {
 		if errors.Is(err, ErrWrongResults) {
 			return err
 		}
-		permanent = cmp.Or(permanent, unlessTransient(err))
 	}
-	return cmp.Or(permanent, cmp.Or(errs...))
+
+	for _, err := range errs {
+		if err != nil && !IsTransient(err) {
+			return err
+		}
+	}
+
+	return cmp.Or(errs...)
 }
 
-// unlessTransient is for work that a lost device need not finish. The Pool has logged the loss.
+// unlessTransient returns err, or nil if err is transient. It is used for work that a lost device need not finish;
+// the Pool has already logged the loss.
 func unlessTransient(err error) error {
 	if IsTransient(err) {
 		return nil

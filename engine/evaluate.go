@@ -14,12 +14,13 @@ type Evaluation struct {
 	tasks  []func(context.Context, *device) (allreduce.Counters, error)
 }
 
-// Evaluation returns the share of some lanes. With V lanes in the job, lane l has the validation batches l, l+V, l+2V, and so on.
+// Evaluation returns the share of the validation set that belongs to the given lanes. With V lanes in the job,
+// lane l has the batches l, l+V, l+2V, and so on.
 func (e *Engine) Evaluation(lanes []int) Evaluation {
 	ev := Evaluation{engine: e}
 	total := e.cfg.Data.EvalBatches(e.cfg.Sampler)
 
-	// A BatchLoss gets as many negatives as in a step.
+	// A BatchLoss evaluates V batches together, so that it has as many negatives as in a training step.
 	together := 1
 	if e.model.BatchLoss != nil {
 		together = e.cfg.Sampler.Lanes
@@ -56,7 +57,7 @@ func (ev Evaluation) Run(ctx context.Context, progress func()) (total allreduce.
 	return total, err
 }
 
-// validationLoss evaluates n validation batches, from the first on.
+// validationLoss evaluates the validation batches [first, first+n).
 func (ev Evaluation) validationLoss(ctx context.Context, d *device, first, n int) (counters allreduce.Counters, err error) {
 	e := ev.engine
 	batches := make([]shard.Batch, n)

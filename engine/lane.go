@@ -12,7 +12,7 @@ import (
 // lane is one micro-batch of a step, on its way through the forward and the backward pass.
 type lane struct {
 	engine *Engine
-	step   uint64 // the steps before this one
+	step   uint64 // number of steps before this one
 	number int
 
 	batch  shard.Batch
@@ -20,9 +20,9 @@ type lane struct {
 	pass   Pass    // nil before the forward pass, after the backward pass, and if the batch is empty
 
 	started   bool
-	forwarded int // the buckets whose forward pass has run
+	forwarded int // number of buckets whose forward pass has run
 
-	// These are the results of the last bucket of the backward pass.
+	// These fields hold the results of the bucket that the backward pass computed most recently.
 	gradient *allreduce.Gradient // unused if the device keeps the gradient
 	exps     []byte
 	counters allreduce.Counters
@@ -65,7 +65,7 @@ func (l *lane) start(ctx context.Context) error {
 	return nil
 }
 
-// forward runs the forward pass through a bucket, as far as it has not run yet.
+// forward continues the forward pass up to and including a bucket.
 func (l *lane) forward(ctx context.Context, bucket int) error {
 	if !l.started {
 		if err := l.start(ctx); err != nil {
@@ -97,7 +97,7 @@ func (l *lane) backward(ctx context.Context, bucket int) error {
 			return err
 		}
 
-		l.gradient.Reset(m.Buckets.Size(bucket), m.Buckets.Largest())
+		l.gradient.Reset(m.Buckets.Size(bucket), m.Buckets.largest())
 		err = p.Backward(l.gradient)
 		l.exps = l.gradient.Exponents()
 		return err

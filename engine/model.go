@@ -36,8 +36,8 @@ func (b Buckets) Count() int { return len(b) - 1 }
 // Size returns the number of parameters in a bucket.
 func (b Buckets) Size(bucket int) int { return b[bucket+1] - b[bucket] }
 
-// Largest returns the number of parameters in the largest bucket.
-func (b Buckets) Largest() (size int) {
+// largest returns the number of parameters in the largest bucket.
+func (b Buckets) largest() (size int) {
 	for bucket := range b.Count() {
 		size = max(size, b.Size(bucket))
 	}
@@ -69,15 +69,15 @@ type Device interface {
 	// SelfTest runs a test batch that does not depend on the parameters. It returns ErrWrongResults if the result has changed.
 	SelfTest() error
 
-	// Start opens the pass of a training batch. If that takes long, it calls yield often, and returns its error.
+	// Start opens the pass of a training batch. If that takes long, it calls yield often, and stops if yield fails.
 	Start(b *shard.Batch, dropout rng.Key, yield func() error) (Pass, error)
 	// Evaluate runs a batch without dropout, and returns what Pass.Result would.
 	Evaluate(b *shard.Batch, yield func() error) (Result, error)
 
 	// The methods below are called only with Model.QuantizesOnDevice.
 
-	// Quantize adds up the gradients that the open passes have kept, as q.SumLanes would, and frees them. It gives those
-	// that were offloaded to onHost instead. The caller must call the Download once.
+	// Quantize quantizes and sums the gradients that the open passes have kept, as q.SumLanes would, and frees
+	// them. Offloaded gradients are passed to onHost instead. The caller must call the Download once.
 	Quantize(q allreduce.Quantizer, exps []byte, onHost func(allreduce.Lane)) (Download, error)
 	// Unload frees the device's copy of the trainable parameters. Passes upload them again as they need them. No pass is
 	// open meanwhile.
@@ -97,17 +97,18 @@ type Pass interface {
 
 	// Backward computes the next bucket's gradient, summed over the target tokens, and adds it to g.
 	Backward(g *allreduce.Gradient) error
-	// BackwardOnDevice replaces Backward with Model.QuantizesOnDevice. It keeps the gradient and the random key for
-	// Device.Quantize, and returns the exponent of each block.
+	// BackwardOnDevice is called instead of Backward if Model.QuantizesOnDevice is set. It keeps the gradient and
+	// the random key for Device.Quantize, and returns the exponent of each block.
 	BackwardOnDevice(noise rng.Key) (exps []byte, err error)
 
-	// Result has the outputs after the forward pass, and the counters after the first bucket of the backward pass.
+	// Result returns the outputs, which are valid after the forward pass, and the counters, which are valid after
+	// the first bucket of the backward pass.
 	Result() Result
 	// Close frees the memory of the pass.
 	Close() error
 }
 
-// Result is what a batch gives besides its gradient.
+// Result holds the results of a batch other than its gradient.
 type Result struct {
 	Counters allreduce.Counters // zero with a BatchLoss
 	Outputs  []float32          // [Rows*Width], only with a BatchLoss

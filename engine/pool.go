@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 )
 
-// Pool is the devices of a node that work. A node continues without one that has failed
+// Pool holds the working devices of a node. If a device fails, the node continues without it
 // (cluster/PROTOCOL.md#a-machine-is-one-node). A Pool is safe for concurrent use.
 type Pool struct {
 	log *slog.Logger
@@ -22,7 +22,7 @@ type Pool struct {
 // device is a Device with what is known of its health.
 type device struct {
 	Device
-	calls atomic.Int64 // the calls that have not returned
+	calls atomic.Int64 // number of calls that have not returned
 	wrong atomic.Bool  // whether it has computed a wrong result
 }
 
@@ -49,8 +49,8 @@ func (p *Pool) Working() (numbers []int) {
 	return numbers
 }
 
-// Faulty returns the numbers of the devices that have computed wrong results, or are in a call that has not returned. It
-// returns nil if that is true of all.
+// Faulty returns the numbers of the devices that have computed wrong results, or are in a call that has not
+// returned. It returns nil if all devices are faulty.
 func (p *Pool) Faulty() (numbers []int) {
 	working := p.working()
 	for _, d := range working {
@@ -65,8 +65,9 @@ func (p *Pool) Faulty() (numbers []int) {
 	return numbers
 }
 
-// remove takes a device out of the pool because of an error, unless it is the last one. It wraps the error in errDeviceLost or
-// ErrDeviceFailed. So an error that is not the device's fault ends the node after all devices have had it.
+// remove takes a device out of the pool, and wraps its error in errDeviceLost. The last device stays, and its
+// error is wrapped in ErrDeviceFailed. An error that is not a device's fault therefore ends the node once it has
+// occurred on every device.
 func (p *Pool) remove(d *device, err error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -82,35 +83,41 @@ func (p *Pool) remove(d *device, err error) error {
 	return fmt.Errorf("%w: number %d: %w", errDeviceLost, d.Number(), err)
 }
 
-// KeepMatching takes each device's fingerprint or error. It keeps the devices that have the job's fingerprint (in hex; "" if the
-// job has none yet), or else the most common one, and returns it. A tie is an error, because either side may be wrong.
-func (p *Pool) KeepMatching(sums [][32]byte, errs []error, ofJob string) (common [32]byte, _ error) {
-	count := map[[32]byte]int{}
-	for i, sum := range sums {
+// KeepMatching takes each device's fingerprint or error, and removes the devices that disagree. It keeps those
+// that match jobFingerprint (in hex, or "" if the job has none yet), or else those with the most common
+// fingerprint, and returns that fingerprint. A tie is an error, because either side may be wrong.
+func (p *Pool) KeepMatching(fingerprints [][32]byte, errs []error, jobFingerprint string) (common [32]byte, _ error) {
+	votes := map[[32]byte]int{}
+	for i, f := range fingerprints {
 		if errs[i] == nil {
-			count[sum]++
+			votes[f]++
 		}
 	}
-	if len(count) == 0 {
+	if len(votes) == 0 {
 		return common, errs[0]
 	}
 
-	for sum := range count {
-		if hex.EncodeToString(sum[:]) == ofJob {
-			count[sum] = len(sums)
+	// The job's fingerprint wins against any majority.
+	for f := range votes {
+		if hex.EncodeToString(f[:]) == jobFingerprint {
+			votes[f] = len(fingerprints)
 		}
 	}
 
-	common = slices.MaxFunc(sums, func(a, b [32]byte) int { return cmp.Compare(count[a], count[b]) })
-	if slices.ContainsFunc(sums, func(sum [32]byte) bool { return sum != common && count[sum] == count[common] }) {
+	common = slices.MaxFunc(fingerprints, func(a, b [32]byte) int { return cmp.Compare(votes[a], votes[b]) })
+	isTie := slices.ContainsFunc(fingerprints, func(f [32]byte) bool { return f != common && votes[f] == votes[common] })
+	if isTie {
 		return common, fmt.Errorf("this machine's devices give different results on the test batch, and none has a majority "+
-			"(fingerprints %.4x); one is faulty, or they are of different kinds: use only some of them", sums)
+			"(fingerprints %.4x); one is faulty, or they are of different kinds: use only some of them", fingerprints)
 	}
 
 	for i, d := range p.working() {
-		if errs[i] != nil || sums[i] != common {
-			mismatch := fmt.Errorf("its fingerprint on the test batch is %.8x, but that of the other devices is %.8x", sums[i], common)
-			_ = p.remove(d, cmp.Or(errs[i], mismatch)) // It logs the error.
+		err := errs[i]
+		if err == nil && fingerprints[i] != common {
+			err = fmt.Errorf("its fingerprint on the test batch is %.8x, but that of the other devices is %.8x", fingerprints[i], common)
+		}
+		if err != nil {
+			_ = p.remove(d, err) // remove logs the error.
 		}
 	}
 	return common, nil

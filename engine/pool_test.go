@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -29,7 +30,7 @@ func newDevices(n int) (*Pool, []*device) {
 func TestADeviceWithOtherBitsIsLeftOut(t *testing.T) {
 	broken := errors.New("broken")
 	for name, tt := range map[string]struct {
-		sums []byte // 0: an error
+		sums []byte // each device's fingerprint; 0 stands for an error
 		want []int
 	}{
 		"all alike":        {[]byte{1, 1, 1}, []int{0, 1, 2}},
@@ -47,9 +48,11 @@ func TestADeviceWithOtherBitsIsLeftOut(t *testing.T) {
 		}
 
 		common, err := s.KeepMatching(sums, errs, "")
-		if err != nil || common != sums[tt.want[0]] ||
-			!slices.EqualFunc(s.working(), tt.want, func(d *device, i int) bool { return d == all[i] }) {
-			t.Errorf("%s: fingerprint %.1x, %v, %d devices; want the devices %v", name, common, err, len(s.working()), tt.want)
+		if err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+		if common != sums[tt.want[0]] || !slices.Equal(s.Working(), tt.want) {
+			t.Errorf("%s: fingerprint %.1x and the devices %v; want the devices %v", name, common, s.Working(), tt.want)
 		}
 	}
 }
@@ -58,8 +61,9 @@ func TestOnlyTheJobsFingerprintBreaksATie(t *testing.T) {
 	sums := [][32]byte{{2}, {1}}
 	errs := make([]error, 2)
 	s, all := newDevices(2)
-	if _, err := s.KeepMatching(sums, errs, ""); err == nil {
-		t.Error("one of two devices that disagree is trusted")
+
+	if _, err := s.KeepMatching(sums, errs, ""); err == nil || !strings.Contains(err.Error(), "none has a majority") {
+		t.Errorf("two devices that disagree give %v, want an error about the tie", err)
 	}
 	if _, err := s.KeepMatching(sums, errs, hex.EncodeToString(sums[1][:])); err != nil || !slices.Equal(s.working(), all[1:]) {
 		t.Errorf("%d devices remain, %v; want the second", len(s.working()), err)
@@ -69,7 +73,8 @@ func TestOnlyTheJobsFingerprintBreaksATie(t *testing.T) {
 func TestOnlyTheLastDeviceEndsItsNode(t *testing.T) {
 	s, all := newDevices(2)
 	broken := errors.New("broken")
-	for range 2 { // another lane of the same device fails, too
+
+	for range 2 { // A second lane on the same device fails, too.
 		if err := s.remove(all[0], broken); !IsTransient(err) || !slices.Equal(s.working(), all[1:]) {
 			t.Errorf("error %v; want a lost device, and lanes for the other one", err)
 		}

@@ -15,16 +15,16 @@ import (
 // MaxExponents and Quantize for each bucket, the last bucket first.
 type Step struct {
 	engine *Engine
-	number uint64 // the steps before this one
+	number uint64 // number of steps before this one
 	lanes  []*lane
 
 	batchLoss allreduce.Counters // zero unless this node counts a BatchLoss
 	took      time.Duration      // the time in which lanes ran
-	reused    bool               // some lanes were computed outside of that time
+	reused    bool               // some lanes were computed ahead or by an earlier attempt, so took is unreliable
 }
 
-// Begin returns the step that follows a number of steps, with these lanes. It continues the lanes that were computed ahead, or
-// that an earlier attempt has left, and drops all others.
+// Begin starts a step with the given lanes. number is the count of steps that are done. Begin reuses matching
+// lanes that were computed ahead or left by an earlier attempt, and drops all others.
 func (e *Engine) Begin(number uint64, lanes []int) *Step {
 	old := e.step
 	before := len(old.lanes)
@@ -35,7 +35,8 @@ func (e *Engine) Begin(number uint64, lanes []int) *Step {
 		return lost || l.step != number || !slices.Contains(lanes, l.number)
 	})
 
-	if unchanged := len(old.lanes) == before && before == len(lanes); unchanged && before > 0 {
+	unchanged := len(old.lanes) == before && before == len(lanes)
+	if unchanged && before > 0 {
 		return old
 	}
 
@@ -97,7 +98,7 @@ func (s *Step) drop(unwanted func(*lane) bool) {
 	})
 }
 
-// place gives each new lane the device that has the fewest. Lanes are sorted by length, so the devices take turns in
+// place assigns each new lane to the device with the fewest lanes. Lanes are sorted by length, so the devices take turns in
 // alternating order.
 func (s *Step) place(devices []*device) {
 	count := map[*device]int{}
@@ -153,12 +154,13 @@ func (s *Step) Prepare(ctx context.Context) (more bool, err error) {
 	waiting := slices.DeleteFunc(slices.Clone(s.lanes), func(l *lane) bool { return l.started })
 	next := waiting[:min(len(waiting), e.Concurrency())]
 
-	return len(next) > 0, s.run(ctx, next, func(l *lane) error {
+	err = s.run(ctx, next, func(l *lane) error {
 		if e.keepsLanesOpen() {
 			return l.forward(ctx, last)
 		}
 		return l.backward(ctx, last)
 	})
+	return len(next) > 0, err
 }
 
 // Gather runs the forward pass, and computes the model's BatchLoss. allGather gets the outputs of all lanes of the job, and fills in
@@ -228,7 +230,7 @@ func (s *Step) Backward(ctx context.Context, bucket int) (allreduce.Counters, er
 	return counters, nil
 }
 
-// nonEmpty returns the lanes that have examples. The last step of an epoch may have others.
+// nonEmpty returns the lanes that have examples. Some lanes may be empty in the last step of an epoch.
 func (s *Step) nonEmpty() []*lane {
 	return slices.DeleteFunc(slices.Clone(s.lanes), func(l *lane) bool { return l.batch.Real == 0 })
 }
@@ -244,8 +246,9 @@ func (s *Step) MaxExponents(exps []byte) {
 	allreduce.MergeExponents(exps, all...)
 }
 
-// Quantize rounds the lanes' gradients to integers on the exponents of all nodes, and adds them up into sum, [size of the bucket].
-// The sum is complete when finish has returned. The caller must call finish, and may do so beside the next Backward.
+// Quantize converts the lanes' gradients to integers, with the exponents that all nodes agreed on, and adds them up
+// into sum, [size of the bucket]. The sum is complete when finish has returned. The caller must call finish, and
+// may do so concurrently with the next Backward.
 func (s *Step) Quantize(bucket int, sum []int32, exps []byte) (finish func() error, err error) {
 	if s.engine.model.QuantizesOnDevice {
 		return s.quantizeOnDevices(sum, exps)
@@ -321,10 +324,10 @@ func (s *Step) quantizeOnDevices(sum []int32, exps []byte) (finish func() error,
 
 // Timing is the time that the lanes of a step took, without waiting for other nodes.
 type Timing struct {
-	Step   uint64 // the steps before this one
+	Step   uint64 // number of steps before this one
 	Took   time.Duration
-	Lanes  int // the lanes that have examples; 0 if the time is not known
-	Tokens int // the tokens in their batches, with padding
+	Lanes  int // number of lanes with examples; 0 if the time is not known
+	Tokens int // number of tokens in those lanes, including padding
 }
 
 // Timing returns the time of a step whose backward pass has run.

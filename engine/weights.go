@@ -33,7 +33,7 @@ func (e *Engine) Upload(weights []float32) ([]float32, error) {
 
 // Verify reads a parameter back from each device. The error wraps ErrWrongResults if a copy differs from the host's.
 func (e *Engine) Verify(name string, host []float32) error {
-	return unlessTransient(e.onEachDevice(e.model.Pool.working(), func(_ int, d *device) error {
+	err := e.onEachDevice(e.model.Pool.working(), func(_ int, d *device) error {
 		got, err := d.ReadBack(name)
 		if err != nil {
 			return fmt.Errorf("read %s back from the device: %w", name, err)
@@ -46,13 +46,14 @@ func (e *Engine) Verify(name string, host []float32) error {
 			}
 		}
 		return nil
-	}))
+	})
+	return unlessTransient(err)
 }
 
-// Update lets the devices follow an optimizer step, which changes the weights in place, the first bucket first.
+// Update passes new weights to the devices while the optimizer changes them in place, from the first bucket on.
 //
-// If the model streams its weights, the forward pass of the next step runs beside the optimizer, one bucket behind it
-// (cluster/PROTOCOL.md#the-forward-pass-follows-the-update). That pass only reads, and it pauses in End.
+// If the model streams its weights, the forward pass of the next step runs concurrently, one bucket behind the
+// optimizer (cluster/PROTOCOL.md#the-forward-pass-follows-the-update). That pass only reads, and End suspends it.
 //
 // The methods of a nil Update do nothing.
 type Update struct {
@@ -65,8 +66,9 @@ type Update struct {
 	err       error
 }
 
-// BeginUpdate precedes an optimizer step, after which that many steps are done. weights is the memory that Upload has returned.
-// nextLanes are this node's lanes of the next step, if there is one. The engine must not be used until End.
+// BeginUpdate must be called before an optimizer step. weights is the memory that Upload has returned, and done
+// the number of finished steps after the update. nextLanes are this node's lanes of the next step, if there is
+// one. The engine must not be used until End has returned.
 func (e *Engine) BeginUpdate(ctx context.Context, weights []float32, done uint64, nextLanes []int) *Update {
 	e.DropLanes()
 
