@@ -5,7 +5,8 @@ import (
 	"sync"
 )
 
-// Activity is what a node does besides steps, for display. It is safe for concurrent use; the zero value means no activity.
+// Activity describes, for display, what a node is doing besides training steps. It is safe for concurrent use.
+// The zero value means no activity.
 type Activity struct {
 	mu          sync.Mutex // guards the fields below
 	what        string
@@ -16,13 +17,15 @@ type Activity struct {
 func (a *Activity) Begin(what string, done, total int64) (end func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	a.what = what
 	a.done = done
 	a.total = total
+
 	return func() { a.Begin("", 0, 0) }
 }
 
-// Add counts units that are done.
+// Add records that n more units are done.
 func (a *Activity) Add(n int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -36,7 +39,7 @@ func (a *Activity) String() string {
 	return ActivityText(a.what, a.done, a.total)
 }
 
-// ActivityText is the text of an Activity with these values.
+// ActivityText formats an activity and its progress. If total is 0, the text has no percentage.
 func ActivityText(what string, done, total int64) string {
 	if total == 0 {
 		return what

@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// background runs tasks beside the trainer's goroutine.
+// background runs tasks concurrently with the trainer's goroutine.
 type background struct {
 	cancel  context.CancelCauseFunc
 	running sync.WaitGroup
@@ -14,7 +14,7 @@ type background struct {
 	err error // the first fatal error, or else the first error
 }
 
-// newBackground returns a context for the tasks and for the work beside them. It ends when any of them fails.
+// newBackground also returns a context for the tasks and for the caller's own work. The first error cancels it.
 func newBackground(ctx context.Context) (context.Context, *background) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	return ctx, &background{cancel: cancel}
@@ -24,9 +24,9 @@ func (b *background) start(task func() error) {
 	b.running.Go(func() { b.record(task()) })
 }
 
-// wait waits for all tasks. beside is the error of the work beside them, which counts like theirs.
-func (b *background) wait(beside error) error {
-	b.record(beside)
+// wait waits for all tasks. callerErr is the result of the caller's own work, and is treated like a task's error.
+func (b *background) wait(callerErr error) error {
+	b.record(callerErr)
 	b.running.Wait()
 	return b.err
 }

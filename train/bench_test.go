@@ -15,7 +15,12 @@ import (
 // BenchmarkHost measures the host's work in a step of a machine with 8 devices and 64 lanes, in ns for each parameter. Run it with
 // -cpu 1: package launch/steptime needs these rates.
 func BenchmarkHost(b *testing.B) {
-	const bucketSize, size, devices, lanes = 48 << 20, 3 * 48 << 20, 8, 64
+	const (
+		bucketSize = 48 << 20
+		size       = 3 * bucketSize
+		devices    = 8
+		lanes      = 64
+	)
 
 	u, err := newUpdater(Config{
 		Spec: job.Spec{

@@ -17,22 +17,22 @@ import (
 
 const (
 	testBuckets = 20
-	bucketTime  = 10 * time.Millisecond // of the backward pass; the forward pass takes half as long
+	bucketTime  = 10 * time.Millisecond // time of a bucket's backward pass; its forward pass takes half as long
 )
 
 // largeModel is a model with twenty buckets on two devices.
 type largeModel struct {
 	onHost bool // whether the host quantizes
 
-	// These take that long for each bucket.
+	// These are the durations of the stages for each bucket.
 	download, wire, update time.Duration
 
-	// Device 0 of the first node fails in this call of a kind, counted from 1.
+	// Device 0 of the first node fails in call number failAt of the kind failIn, counted from 1.
 	failIn enginetest.Call
 	failAt int64
 }
 
-// configure returns a change of a Config. calls counts device 0's calls of the kind failIn.
+// configure returns an option that installs the model in a Config. calls counts device 0's calls of kind failIn.
 func (m largeModel) configure(calls *atomic.Int64) func(*Config) {
 	var buckets engine.Buckets
 	for i := range testBuckets + 1 {

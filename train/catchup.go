@@ -13,8 +13,8 @@ import (
 	"carillon/train/roster"
 )
 
-// catchUp brings the replica to a later step without computing a gradient: with the sums that it has missed, with the state of
-// other nodes, or from a checkpoint. Only the trainer's goroutine uses it.
+// catchUp brings the replica to a later step without computing a gradient. It replays missed gradient sums,
+// fetches the state of other nodes, or restores a checkpoint. Only the trainer's goroutine uses it.
 type catchUp struct {
 	self       job.NodeID
 	replica    *replica
@@ -46,24 +46,25 @@ func newCatchUp(cfg Config, s *saving, m *membership, l *liveness, activity *Act
 	}
 }
 
-// withWaitingMembers catches up with the newest members of r, who run no step until this node has.
-func (c *catchUp) withWaitingMembers(ctx context.Context, r roster.Roster, hellos []Hello) error {
-	newest, from := newestMembers(r, hellos)
+// withWaitingMembers catches up with the members of r that are furthest ahead. They wait for this node.
+func (c *catchUp) withWaitingMembers(ctx context.Context, r roster.Roster, handshakes []handshake) error {
+	newest, from := newestMembers(r, handshakes)
 	c.fetcher.dropSlicesAfter(newest.Step)
 
 	return c.with(ctx, from, newest)
 }
 
-// with brings this node to the step of the given members, which are all at to's step. It
-// applies the sums that this node missed if the members still have them. Otherwise it
-// fetches their full state.
-func (c *catchUp) with(ctx context.Context, from []roster.Member, to Hello) error {
+// with brings this node to step to.Step, which all the given members have reached. It replays the missed
+// gradient sums if the members still have them, and otherwise fetches their full state.
+func (c *catchUp) with(ctx context.Context, from []roster.Member, to handshake) error {
 	before := c.replica.step()
 
 	err := c.replayMissedSums(ctx, from, to)
 	if errors.Is(err, errNotKept) {
-		c.membership.fallBehind() // this takes long
-		err = c.replaceState(func(into State) (State, [32]byte, error) { return c.fetcher.fetchState(ctx, from, into) })
+		c.membership.fallBehind() // Fetching the full state takes a long time.
+		err = c.replaceState(func(into State) (State, [32]byte, error) {
+			return c.fetcher.fetchState(ctx, from, into)
+		})
 	}
 	if err != nil {
 		return fmt.Errorf("catch up from step %d to %d: %w", before, to.Step, err)
@@ -71,7 +72,7 @@ func (c *catchUp) with(ctx context.Context, from []roster.Member, to Hello) erro
 
 	state := c.replica.state
 	if state.Step == to.Step && state.hexDigest() != to.Digest {
-		return fatal(&DivergenceError{Step: to.Step, A: c.self, B: to.Node, DigestA: state.hexDigest(), DigestB: to.Digest})
+		return fatal(&divergenceError{Step: to.Step, A: c.self, B: to.Node, DigestA: state.hexDigest(), DigestB: to.Digest})
 	}
 
 	c.reporter.Changed()
@@ -79,9 +80,8 @@ func (c *catchUp) with(ctx context.Context, from []roster.Member, to Hello) erro
 	return nil
 }
 
-// replayMissedSums fetches and applies one finished sum after another. Each is verified:
-// it must lead to the digest that the others have.
-func (c *catchUp) replayMissedSums(ctx context.Context, from []roster.Member, to Hello) error {
+// replayMissedSums fetches and applies the gradient sums of the missed steps, in order.
+func (c *catchUp) replayMissedSums(ctx context.Context, from []roster.Member, to handshake) error {
 	if c.replica.state.isEmpty() {
 		return errNotKept
 	}
@@ -95,18 +95,18 @@ func (c *catchUp) replayMissedSums(ctx context.Context, from []roster.Member, to
 	})
 }
 
-// replay applies a sum with which another node has come to the state of a proof.
+// replay applies a fetched gradient sum, and checks that it leads to the other node's digest, at.digest.
 func (c *catchUp) replay(sum *gradientSum, other job.NodeID, at proof) error {
 	rec, err := c.replica.optimizerStep(sum, nil)
 	if err != nil {
 		return err
 	}
 	if theirs := hex.EncodeToString(at.digest[:]); rec.Digest != theirs {
-		return fatal(&DivergenceError{Step: rec.Step, A: c.self, B: other, DigestA: rec.Digest, DigestB: theirs})
+		return fatal(&divergenceError{Step: rec.Step, A: c.self, B: other, DigestA: rec.Digest, DigestB: theirs})
 	}
 
-	// The nodes that ran this step may have died before they reported it. A node that only follows reports no step
-	// before it has joined.
+	// Report the previous step, because the nodes that ran it may have died before they reported it. A node
+	// reports nothing until it is a member.
 	current := c.membership.roster()
 	if current.Has(c.self) {
 		c.replica.report()
@@ -118,9 +118,9 @@ func (c *catchUp) replay(sum *gradientSum, other job.NodeID, at proof) error {
 	return nil
 }
 
-// restore replaces this node's state by the newest checkpoint, which is from step saved or a later one.
+// restore replaces this node's state by the newest checkpoint, whose step must be at least saved.
 func (c *catchUp) restore(ctx context.Context, saved uint64) error {
-	c.fetcher.partial = nil // it is in the same memory
+	c.fetcher.partial = nil // The checkpoint overwrites the memory of a partly fetched state.
 
 	err := c.replaceState(func(into State) (s State, hash [32]byte, err error) {
 		s, err = c.load(ctx, into, func() { c.fetcher.liveness.work.Add(1) })
@@ -140,13 +140,13 @@ func (c *catchUp) restore(ctx context.Context, saved uint64) error {
 	return nil
 }
 
-// replaceState lets fill build another state, with its hash, in the memory of this node's. Meanwhile, and after an error, the
-// node's state is empty (cluster/PROTOCOL.md#a-node-holds-one-state).
+// replaceState calls fill to build a new state in the memory of the current one. fill also returns the state's
+// hash. While it runs, and after an error, the node's state is empty (cluster/PROTOCOL.md#a-node-holds-one-state).
 func (c *catchUp) replaceState(fill func(into State) (State, [32]byte, error)) error {
-	c.replica.setRecord(nil) // the others reported its step long ago
+	c.replica.setRecord(nil) // The other nodes reported that step long ago.
 
 	if old := c.replica.state; !old.isEmpty() {
-		if err := c.saving.replaceState(old.Empty(), [32]byte{}); err != nil {
+		if err := c.saving.replaceState(old.emptied(), [32]byte{}); err != nil {
 			return err
 		}
 	}

@@ -18,7 +18,7 @@ import (
 // piece of the sum, and the other one has all of it.
 var lastHop = allreduce.Hop{Phase: allreduce.PhaseGather, N: 1}
 
-// One node has finished a sum, and the others fetch it (cluster/PROTOCOL.md#v3-say-hello-again).
+// One node has finished an all-reduce, and the others fetch its sum (cluster/PROTOCOL.md#v3-say-hello-again).
 func TestMissedSumIsFetched(t *testing.T) {
 	want := oneNodeOutcome(t)
 	testtool.Bubble(t, func(t *testing.T) {
@@ -26,6 +26,7 @@ func TestMissedSumIsFetched(t *testing.T) {
 		s.spec.Algorithm = "ring"
 		m := s.startAll(3)
 		s.faultAt("n2", 5, lastHop, false)
+
 		s.offer(s.roster(roster.Forced, m...))
 		s.until("n1 has step 5, the sum failed on the others", func() bool {
 			return m[0].at(5)() && m[1].trainer.Status().Failed && m[2].trainer.Status().Failed
@@ -33,13 +34,16 @@ func TestMissedSumIsFetched(t *testing.T) {
 		if got := m[1].trainer.Status().Step; got != 4 {
 			t.Fatalf("n2 is at step %d, want 4", got)
 		}
+
 		s.offer(s.roster(roster.Forced, m...))
 		s.checkOutcome(want)
-		// n3 may fetch it from n1, or from n2 once that has it.
+
+		// n3 may fetch the sum from n1, or from n2 once n2 has it.
 		sums := 0
 		states := 0
 		for _, node := range m {
-			sums, states = sums+node.Requests(verbSum), states+node.Requests(verbState)
+			sums += node.Requests(verbSum)
+			states += node.Requests(verbState)
 		}
 		if first := m[0].Requests(verbSum); sums != 2 || states != 0 || first < 1 {
 			t.Errorf("%d sums were requested, %d of them from n1, and %d states; want 2 (by n2 and n3), at least 1, and 0",
@@ -53,13 +57,14 @@ func TestStateIsFetchedIfSumsAreMissing(t *testing.T) {
 	want := oneNodeOutcome(t)
 	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
-		m := s.startAll(2)
-		m[0].trainer.server.keep = 2
+		m := []*member{s.start("n1", func(c *Config) { c.Limits.KeptSums = 2 }), s.start("n2")}
 		late := s.start("late")
+
 		s.offer(s.roster(roster.Forced, m[0]))
 		s.until("step 6", m[0].at(6))
 		s.offer(s.roster(roster.Forced, m[0], m[1], late))
 		s.checkOutcome(want)
+
 		if sums, states := m[0].Requests(verbSum), m[0].Requests(verbState); sums < 2 || states == 0 {
 			t.Errorf("%d sums and %d chunks of the state were requested, want some of both", sums, states)
 		}
@@ -74,7 +79,8 @@ func TestCheckpointIsRestoredIfAllAreBehindIt(t *testing.T) {
 		s.spec.SaveSteps = 4
 		old := s.startAll(1)[0]
 		s.offer(s.roster(roster.Forced, old))
-		fresh := []*member{s.start("f1"), s.start("f2")} // they start from step 0: nothing is saved yet
+		fresh := []*member{s.start("f1"), s.start("f2")} // They start from step 0, because nothing is saved yet.
+
 		s.until("step 9", old.at(9))
 		old.kill()
 		s.offer(s.roster(roster.Forced, fresh...))
@@ -89,10 +95,11 @@ func TestDifferentBitsEndTheJob(t *testing.T) {
 		m := []*member{s.start("n1"), s.start("n2", func(c *Config) { c.Start.Digest[0]++ })}
 		s.offer(s.roster(roster.Forced, m...))
 		s.join()
+
 		for _, m := range m {
-			var split *DivergenceError
+			var split *divergenceError
 			if !errors.As(m.err, &split) || split.Step != 0 {
-				t.Errorf("%s ended with %v, want a DivergenceError of step 0", m.name, m.err)
+				t.Errorf("%s ended with %v, want a divergenceError of step 0", m.name, m.err)
 			}
 		}
 	})
@@ -102,15 +109,19 @@ func TestDifferentBitsEndTheJob(t *testing.T) {
 func TestFetchedSumProvesItself(t *testing.T) {
 	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
-		m := []*member{s.start("n1"), s.start("n2", func(c *Config) { c.Start.W[3]++ })} // other bits under the right digest
+		// n2 has the right digest, but other weights.
+		m := []*member{s.start("n1"), s.start("n2", func(c *Config) { c.Start.W[3]++ })}
+
 		s.offer(s.roster(roster.Forced, m[0]))
 		s.until("step 2", m[0].at(2))
 		s.offer(s.roster(roster.Forced, m...))
 		s.until("n2 ends", m[1].ended)
-		var split *DivergenceError
+
+		var split *divergenceError
 		if !errors.As(m[1].err, &split) || split.Step != 1 {
-			t.Errorf("n2 ended with %v, want a DivergenceError of step 1", m[1].err)
+			t.Errorf("n2 ended with %v, want a divergenceError of step 1", m[1].err)
 		}
+
 		m[0].stop()
 		s.join()
 	})
@@ -129,10 +140,12 @@ func TestHalfCaughtUpNodeTrainsOn(t *testing.T) {
 			}
 			return m[0].trainer.server.answerSum(from, payload)
 		})
+
 		s.offer(s.roster(roster.Forced, m[0]))
 		s.until("n1 has step 3", m[0].at(3))
 		m[1].trainer.SetOrders(Orders{Follow: true})
 		s.until("n2 has step 1", m[1].at(1))
+
 		m[0].kill()
 		s.offer(s.roster(roster.Forced, m[1]))
 		s.checkOutcome(want)
@@ -142,6 +155,7 @@ func TestHalfCaughtUpNodeTrainsOn(t *testing.T) {
 func TestDamagedAnswersAreErrors(t *testing.T) {
 	state := State{W: make([]float32, size), M: make([]float32, size), V: make([]float32, size)}
 	good := encodeAnswer(proof{step: 7}, state.encodeSlice(0, size), 0)
+
 	for _, tt := range []struct {
 		name   string
 		answer []byte
@@ -158,11 +172,13 @@ func TestDamagedAnswersAreErrors(t *testing.T) {
 				s := newSystem(t)
 				m := s.startAll(2)
 				m[1].Handle(verbState, func(job.NodeID, []byte) ([]byte, error) { return tt.answer, nil })
+
 				r := s.roster(roster.Forced, m...)
-				_, _, err := m[0].trainer.catchUp.fetcher.fetchState(t.Context(), r.Members[1:], s.newest().Empty())
+				_, _, err := m[0].trainer.catchUp.fetcher.fetchState(t.Context(), r.Members[1:], s.newest().emptied())
 				if err == nil || !strings.Contains(err.Error(), tt.err) {
 					t.Errorf("got %v, want an error with %q", err, tt.err)
 				}
+
 				m[0].stop()
 				m[1].stop()
 				s.join()
@@ -209,24 +225,28 @@ func TestFetchedStateMustHaveTheDigestOfTheHello(t *testing.T) {
 	peers := []roster.Member{{ID: "n2"}}
 
 	c := catchUpAlone(t)
-	if err := c.with(t.Context(), peers, Hello{Step: 7, Digest: state.hexDigest()}); err != nil {
+	if err := c.with(t.Context(), peers, handshake{Step: 7, Digest: state.hexDigest()}); err != nil {
 		t.Fatal(err)
 	}
 	if got := c.replica.current(); got.hash != hash || got.state.Step != 7 {
 		t.Errorf("the node has %+v, want %+v", got.state, state)
 	}
 
-	var diverged *DivergenceError
-	if err := catchUpAlone(t).with(t.Context(), peers, Hello{Step: 7, Digest: "other"}); !errors.As(err, &diverged) {
-		t.Errorf("got %v, want a DivergenceError", err)
+	var diverged *divergenceError
+	if err := catchUpAlone(t).with(t.Context(), peers, handshake{Step: 7, Digest: "other"}); !errors.As(err, &diverged) {
+		t.Errorf("got %v, want a divergenceError", err)
 	}
 }
 
 func TestCheckpointThatIsTooOldLeavesAnEmptyState(t *testing.T) {
 	c := catchUpAlone(t)
 
-	if err := c.restore(t.Context(), 5); err == nil || !c.replica.current().state.isEmpty() {
-		t.Errorf("got %v at step %d, want an error and an empty state", err, c.replica.step())
+	err := c.restore(t.Context(), 5)
+	if err == nil || !strings.Contains(err.Error(), "it is from step 4, expected 5") {
+		t.Errorf("got %v, want an error about the checkpoint's step", err)
+	}
+	if !c.replica.current().state.isEmpty() {
+		t.Errorf("the node is at step %d, want an empty state", c.replica.step())
 	}
 
 	if err := c.restore(t.Context(), 4); err != nil {

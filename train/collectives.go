@@ -10,8 +10,8 @@ import (
 	"carillon/train/roster"
 )
 
-// memberTimeout is how long a node waits for members that report no progress. A dead one is noticed by its broken connection
-// or its missing heartbeats, and one whose device hangs says so itself. This is for one whose host hangs.
+// memberTimeout is how long a node waits for members that report no progress. It matters only if a member's host
+// hangs: a dead member is detected by its connection or its heartbeats, and a hung device by its own node.
 const memberTimeout = 10 * time.Minute
 
 // The names of the trainer's spans in Config.Timeline.
@@ -35,12 +35,12 @@ type collectives struct {
 	step     uint64 // counted from 1
 
 	total     *gradientSum
-	directive Directive
+	directive directive
 
 	began      time.Time     // the start of the step
 	reduced    time.Time     // the end of its last all-reduce
-	computing  time.Duration // the time in between in which the trainer waited for its own lanes
-	sentBefore uint64
+	computing  time.Duration // time between the two that was spent on this node's own lanes
+	sentBefore uint64        // mesh.BytesSent at the start of the step
 }
 
 // newCollectives returns the collectives of the next step.
@@ -64,7 +64,7 @@ func (t *Trainer) newCollectives(mesh Mesh, r roster.Roster) *collectives {
 
 // allGather fills in the outputs of the other members' lanes.
 func (c *collectives) allGather(ctx context.Context, outputs [][]float32) error {
-	c.computing = time.Since(c.began) // The forward pass has run so far.
+	c.computing = time.Since(c.began) // So far, the step has run only the forward pass.
 
 	var lanes [][]int
 	for _, m := range c.roster.Members {
@@ -82,8 +82,9 @@ func (c *collectives) allGather(ctx context.Context, outputs [][]float32) error 
 // round returns the round in which a bucket's exponents are exchanged. Its all-reduce is in the next one.
 func (c *collectives) round(bucket int) uint32 { return uint32(c.updater.buckets.Count() - bucket) }
 
-// agree replaces exps by the largest exponents of all nodes. It keeps the sum of their counters, and rank 0's directive.
-func (c *collectives) agree(ctx context.Context, bucket int, exps []byte, own allreduce.Counters, proposed Directive) error {
+// agree replaces exps by the largest exponents of all nodes. It also records the sum of the nodes' counters,
+// and rank 0's directive.
+func (c *collectives) agree(ctx context.Context, bucket int, exps []byte, own allreduce.Counters, proposed directive) error {
 	defer c.cfg.Timeline.Begin(hostProcess, exponentsSpan)()
 
 	c.cfg.maybeKill(c.step, "")
@@ -97,18 +98,19 @@ func (c *collectives) agree(ctx context.Context, bucket int, exps []byte, own al
 		return err
 	}
 
-	c.total.counters = counters // They are the same for every bucket.
+	c.total.counters = counters // The counters are the same for every bucket.
 	if c.directive, err = parseDirective(announced); err != nil {
 		return &allreduce.PeerError{Rank: 0, ID: c.mesh.ID(0), Err: err}
 	}
 	return nil
 }
 
-// allReduce adds up a bucket's integers of all nodes, and adds the result to the total.
+// allReduce all-reduces the quantized gradient of a bucket, and appends the result to c.total.
 func (c *collectives) allReduce(ctx context.Context, bucket int) error {
 	defer c.cfg.Timeline.Begin(hostProcess, allReduceSpan)()
 
-	// Nobody gets slices of the state meanwhile. With several buckets they do, because an all-reduce is nearly always under way.
+	// Stop serving the state while the all-reduce needs the network. With several buckets the server keeps
+	// running, because an all-reduce is nearly always in progress.
 	u := c.updater
 	if u.buckets.Count() == 1 {
 		defer c.server.pause()()

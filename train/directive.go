@@ -8,12 +8,12 @@ import (
 	"carillon/job"
 )
 
-// Directive is what rank 0 announces to all members at the start of a step, together with
-// the exponents. All members follow it after the same step.
-type Directive struct {
-	Algorithm allreduce.Algorithm // for this step's sum
+// directive is the message that rank 0 sends to all members in each step, together with the exponents. It makes
+// all members save or switch rosters after the same step.
+type directive struct {
+	Algorithm allreduce.Algorithm // algorithm of this step's all-reduce
 	Save      bool                // save a checkpoint of the state after this step
-	Switch    job.RosterNumber    // continue on this planned roster; zero: stay
+	Switch    job.RosterNumber    // planned roster to switch to after this step, or zero
 }
 
 // An encoded directive is: version, algorithm, flags (1 byte each), incarnation, count (4
@@ -25,22 +25,24 @@ const (
 	directiveSave = 1 << 0
 )
 
-func (d Directive) encode() []byte {
+func (d directive) encode() []byte {
 	var flags byte
 	if d.Save {
 		flags |= directiveSave
 	}
+
 	b := []byte{directiveVersion, byte(d.Algorithm), flags}
 	b = binary.LittleEndian.AppendUint32(b, d.Switch.Incarnation)
 	return binary.LittleEndian.AppendUint32(b, d.Switch.Count)
 }
 
-func parseDirective(b []byte) (Directive, error) {
+func parseDirective(b []byte) (directive, error) {
 	if len(b) != directiveSize || b[0] != directiveVersion || b[2]&^directiveSave != 0 {
-		return Directive{}, fmt.Errorf("rank 0's directive % x: expected %d bytes of version %d; run one version of carillon on all nodes",
+		return directive{}, fmt.Errorf("rank 0's directive % x: expected %d bytes of version %d; run one version of carillon on all nodes",
 			b, directiveSize, directiveVersion)
 	}
-	return Directive{
+
+	return directive{
 		Algorithm: allreduce.Algorithm(b[1]),
 		Save:      b[2]&directiveSave != 0,
 		Switch: job.RosterNumber{
@@ -50,9 +52,9 @@ func parseDirective(b []byte) (Directive, error) {
 	}, nil
 }
 
-// directive returns what this node announces with the next step if it is rank 0.
-func (t *Trainer) directive() Directive {
-	d := Directive{Algorithm: t.algorithm, Save: t.saving.shouldAnnounce()}
+// proposeDirective returns the directive that this node proposes for the next step. Only that of rank 0 takes effect.
+func (t *Trainer) proposeDirective() directive {
+	d := directive{Algorithm: t.algorithm, Save: t.saving.shouldAnnounce()}
 	if planned, ready := t.membership.plan(); ready {
 		d.Switch = planned
 	}
@@ -60,7 +62,7 @@ func (t *Trainer) directive() Directive {
 }
 
 // applyDirective follows the directive of a finished step, and keeps the step's record until it is reported.
-func (t *Trainer) applyDirective(d Directive, rec Record) {
+func (t *Trainer) applyDirective(d directive, rec Record) {
 	if d.Save {
 		t.saving.announce(rec.Step)
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 func TestDirectiveRoundTrip(t *testing.T) {
-	for _, d := range []Directive{
+	for _, d := range []directive{
 		{},
 		{Algorithm: allreduce.Ring, Save: true},
 		{Algorithm: allreduce.TwoShot},
@@ -22,9 +22,9 @@ func TestDirectiveRoundTrip(t *testing.T) {
 	}
 }
 
-// The bytes are a format: members may run different builds.
+// The encoding must not change, because members may run different builds.
 func TestDirectiveKeepsItsBytes(t *testing.T) {
-	d := Directive{Algorithm: allreduce.Ring, Save: true, Switch: job.RosterNumber{Incarnation: 2, Count: 0x0304}}
+	d := directive{Algorithm: allreduce.Ring, Save: true, Switch: job.RosterNumber{Incarnation: 2, Count: 0x0304}}
 	want := []byte{1, byte(allreduce.Ring), 1, 2, 0, 0, 0, 4, 3, 0, 0}
 	if got := d.encode(); !bytes.Equal(got, want) {
 		t.Errorf("%+v is encoded as % x, want % x", d, got, want)
@@ -32,7 +32,7 @@ func TestDirectiveKeepsItsBytes(t *testing.T) {
 }
 
 func TestUnknownDirectivesAreRefused(t *testing.T) {
-	good := Directive{Algorithm: allreduce.Ring}.encode()
+	good := directive{Algorithm: allreduce.Ring}.encode()
 	for name, b := range map[string][]byte{
 		"nothing":         nil,
 		"cut short":       good[:len(good)-1],
@@ -47,7 +47,7 @@ func TestUnknownDirectivesAreRefused(t *testing.T) {
 }
 
 func FuzzDirective(f *testing.F) {
-	f.Add(Directive{Algorithm: allreduce.Ring, Save: true}.encode())
+	f.Add(directive{Algorithm: allreduce.Ring, Save: true}.encode())
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if d, err := parseDirective(b); err == nil && !bytes.Equal(d.encode(), b) {

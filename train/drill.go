@@ -29,7 +29,8 @@ func (d *drill) setOrders(o Orders) {
 	}
 }
 
-// awaitJoiner waits until the next step can announce the roster with the node that joins after this step, if there is one.
+// awaitJoiner blocks rank 0 if the drill adds a node after this step. It returns when the next step can
+// announce the roster that includes the new node.
 func (d *drill) awaitJoiner(ctx context.Context, rank int, step uint64) error {
 	if rank != 0 || !slices.Contains(d.holdAfter, step) {
 		return nil
@@ -39,7 +40,8 @@ func (d *drill) awaitJoiner(ctx context.Context, rank int, step uint64) error {
 		fatal(fmt.Errorf("drill: no node has joined after step %d within %v", step, holdTimeout)))
 	defer cancel()
 
-	d.continueAfter.Store(0) // it may be about a plan that a forced roster has replaced
+	// An earlier order may refer to a planned roster that a forced one has since replaced.
+	d.continueAfter.Store(0)
 	d.holding.Store(step)
 	defer d.holding.Store(0)
 	d.reporter.Changed()
@@ -53,7 +55,7 @@ func (d *drill) awaitJoiner(ctx context.Context, rank int, step uint64) error {
 	})
 }
 
-// maybeKill kills this process if a drill wants that in this phase of a step.
+// maybeKill kills this process if a drill is scheduled for the given step and phase.
 func (cfg Config) maybeKill(step uint64, during string) {
 	if step > 0 && cfg.KillAt == step && cfg.KillDuring == during {
 		cfg.Kill()

@@ -21,9 +21,11 @@ func TestSaveDirectiveSavesAtOneStep(t *testing.T) {
 		m := s.startAll(2)
 		s.offer(s.roster(roster.Forced, m...))
 		s.until("step 4", m[0].at(4))
+
 		for _, m := range m {
 			m.trainer.SetOrders(Orders{SaveFrom: 5})
 		}
+
 		s.checkOutcome(want)
 		if len(s.saves) != 2 || s.saves[0] < 5 || s.saves[0] > 6 {
 			t.Errorf("saved at %v, want 5 or 6, and the last step", s.saves)
@@ -31,7 +33,7 @@ func TestSaveDirectiveSavesAtOneStep(t *testing.T) {
 	})
 }
 
-// No later checkpoint overtakes one for the forgetting curve.
+// Training waits for a checkpoint of the forgetting curve, so that no later checkpoint overtakes it.
 func TestTrainingWaitsForAWatchedCheckpoint(t *testing.T) {
 	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
@@ -40,6 +42,7 @@ func TestTrainingWaitsForAWatchedCheckpoint(t *testing.T) {
 		s.allShares = true
 		m := s.startAll(2)
 		s.withheld = m[1].id
+
 		s.offer(s.roster(roster.Forced, m...))
 		<-time.After(time.Minute)
 		if got := m[0].trainer.Status().Step; got != 6 {
@@ -48,7 +51,7 @@ func TestTrainingWaitsForAWatchedCheckpoint(t *testing.T) {
 	})
 }
 
-// The validation loss is the same on any number of nodes, also if its sum failed and was
+// The validation loss is the same on any number of nodes, even if its all-reduce failed and was
 // repeated.
 func TestEvaluationIsTheSameOnAnyNodes(t *testing.T) {
 	losses := func(n int, fail bool) map[uint64]allreduce.Counters {
@@ -60,9 +63,12 @@ func TestEvaluationIsTheSameOnAnyNodes(t *testing.T) {
 			if fail {
 				s.faultAt("n3", 5, allreduce.Hop{Phase: allreduce.PhaseEval}, true)
 			}
+
 			s.repair()
 			s.join()
-			for _, m := range m { // after the last step, the first node that finishes ends the job
+
+			// Look at all nodes, because the first one that finishes the last step ends the job.
+			for _, m := range m {
 				for _, rec := range m.records {
 					if rec.EvalCounters != nil {
 						got[rec.Step] = *rec.EvalCounters
@@ -72,10 +78,12 @@ func TestEvaluationIsTheSameOnAnyNodes(t *testing.T) {
 		})
 		return got
 	}
+
 	want := losses(1, false)
 	if len(want) != 3 || want[5] == want[10] || want[12][allreduce.Examples] != 10 {
 		t.Fatalf("alone: %v, want evaluations of 10 examples after 5, 10 and 12", want)
 	}
+
 	for name, got := range map[string]map[uint64]allreduce.Counters{"three nodes": losses(3, false), "repeated": losses(3, true)} {
 		for step, counters := range want {
 			if got[step] != counters {
@@ -92,6 +100,7 @@ func TestEveryStepIsReportedOnce(t *testing.T) {
 		m := s.startAll(3)
 		s.faultAt("n3", 6, allreduce.Hop{Phase: allreduce.PhaseReduce}, true)
 		s.repair()
+
 		for _, m := range m[:2] {
 			for i, rec := range m.records {
 				if rec.Step != uint64(i+1) || rec.Counters[allreduce.Examples] != 10 || rec.Norm <= 0 || math.IsNaN(rec.Norm) {
@@ -113,6 +122,7 @@ func TestGradientThatIsNotFiniteEndsTheJobOnAllNodes(t *testing.T) {
 		m[1].nan = 5 // n2 has two lanes, so this is in step 3
 		s.offer(s.roster(roster.Forced, m...))
 		s.join()
+
 		for _, m := range m {
 			if m.err == nil || !errors.Is(m.err, allreduce.ErrNotFinite) || !strings.Contains(m.err.Error(), "step 3") ||
 				!strings.Contains(m.err.Error(), "learning_rate") {
@@ -133,6 +143,7 @@ func TestBadDeviceMemoryIsFound(t *testing.T) {
 		m := s.startAll(1)[0]
 		synctest.Wait()
 		m.fakeModel.broken = true
+
 		s.offer(s.roster(roster.Forced, m))
 		s.join()
 		if m.err == nil || !strings.Contains(m.err.Error(), "bad memory") {
@@ -149,6 +160,7 @@ func TestDrillKillsInItsStep(t *testing.T) {
 		victim := s.start("n2", func(c *Config) { c.KillAt = 7 })
 		s.repair()
 		s.checkOutcome(want)
+
 		if got := victim.trainer.Status().Step; got != 6 || !victim.isDead() {
 			t.Errorf("n2 died after step %d, want 6", got)
 		}
@@ -163,6 +175,7 @@ func TestContextEndsEveryWait(t *testing.T) {
 		idle := s.start("idle")
 		s.offer(s.roster(roster.Forced, m[0], m[1])) // m[2] stands by
 		s.until("step 2", m[0].at(2))
+
 		for _, m := range []*member{idle, m[2], m[1], m[0]} {
 			m.stop()
 			s.until(m.name+" ends", m.ended)

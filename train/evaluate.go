@@ -6,8 +6,8 @@ import (
 	"carillon/allreduce"
 )
 
-// evaluate computes the validation loss if it is due after this step. Only the counters are summed. If that fails, the
-// next roster repeats the evaluation.
+// evaluate computes the validation loss if it is due after this step. The nodes all-reduce only their counters.
+// If the all-reduce fails, the next roster repeats the evaluation.
 func (t *Trainer) evaluate(ctx context.Context, mesh Mesh, lanes []int) error {
 	step := t.replica.step()
 	due := t.saving.isEvaluationStep(step) && step != t.replica.evaluated

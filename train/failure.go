@@ -9,14 +9,14 @@ import (
 	"carillon/internal/errcode"
 )
 
-// Why the context of a roster ended.
+// These errors are the causes with which the context of a roster is canceled.
 var (
-	errSuperseded = errors.New("superseded") // a higher forced roster has come
-	errLost       = errors.New("lost")       // a member died, or will not take part in this sum
+	errSuperseded = errors.New("superseded") // a newer roster has arrived
+	errLost       = errors.New("lost")       // a member died, or will not take part in this all-reduce
 	errDone       = errors.New("done")
 )
 
-// fatalError marks an error that would come again on any roster. It ends the job.
+// fatalError marks an error that would recur on any roster. It ends Run.
 type fatalError struct{ error }
 
 func (e fatalError) Unwrap() error { return e.error }
@@ -33,16 +33,18 @@ func isFatal(err error) bool {
 	return errors.As(err, &f)
 }
 
-// reportFailure records for the next heartbeat that a sum failed on this roster. It returns
-// nil, because the next roster repeats the step. Only if that would fail again does it
-// return an error, which ends Run.
+// reportFailure records, for the next heartbeat, that an all-reduce failed on the current roster. It returns nil
+// if the next roster can repeat the step, and otherwise an error that ends Run.
 func (t *Trainer) reportFailure(ctx context.Context, err error) error {
-	var diverged *DivergenceError
+	var diverged *divergenceError
 	if isFatal(err) || errors.As(err, &diverged) || errors.Is(err, errStopped) {
 		return err
 	}
-	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, errSuperseded) && !errors.Is(cause, errLost) {
-		return cause // Run's own context has ended
+
+	cause := context.Cause(ctx)
+	rosterEnded := errors.Is(cause, errSuperseded) || errors.Is(cause, errLost)
+	if cause != nil && !rosterEnded {
+		return cause // Run's own context has ended.
 	}
 
 	t.membership.fail(err)
@@ -54,22 +56,23 @@ func (t *Trainer) reportFailure(ctx context.Context, err error) error {
 	return nil
 }
 
-// afterFailure returns Run's error for one that has ended training. If a device has failed or hangs, the host's state is
-// still whole, so it is offered to the leader. A gradient that is not finite may come from a faulty device.
+// afterFailure handles the error that ended training, and returns the error for Run. If a device has failed or
+// hangs, the state on the host is intact, so it is offered to the leader. If the gradient is not finite, the
+// devices are tested, because a faulty one may be the cause.
 func (t *Trainer) afterFailure(err error) error {
-	var second error
+	var followUpErr error
 	switch code := errcode.Of(err); {
 	case code == errcode.DeviceFailed || code == errcode.DeviceHung:
 		if t.membership.isMember() {
 			t.replica.report()
 		}
-		second = t.saving.saveAnyway(-1, 0)
+		followUpErr = t.saving.saveAnyway(-1, 0)
 	case errors.Is(err, allreduce.ErrNotFinite):
-		second = t.health.test()
+		followUpErr = t.health.test()
 	}
 
-	if errors.Is(second, engine.ErrWrongResults) {
-		return second
+	if errors.Is(followUpErr, engine.ErrWrongResults) {
+		return followUpErr
 	}
 	return err
 }

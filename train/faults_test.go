@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,7 +16,7 @@ import (
 	"carillon/train/roster"
 )
 
-// A sum fails after the devices have added up their lanes, so the repeated step must compute them again.
+// An all-reduce fails after the devices have added up their lanes, so the repeated step must compute them again.
 func TestLanesThatADeviceHasAddedUpAreComputedAgain(t *testing.T) {
 	want := oneNodeOutcome(t)
 	testtool.Bubble(t, func(t *testing.T) {
@@ -23,6 +24,7 @@ func TestLanesThatADeviceHasAddedUpAreComputedAgain(t *testing.T) {
 		for _, name := range []string{"n1", "n2", "n3"} {
 			s.start(name, func(c *Config) { c.Model.QuantizesOnDevice = true })
 		}
+
 		s.faultAt("n3", 6, allreduce.Hop{Phase: allreduce.PhaseReduce}, true)
 		s.repair()
 		s.checkOutcome(want)
@@ -41,6 +43,7 @@ func TestStopWhileALargeStateIsStoredEndsWithThatState(t *testing.T) {
 		m := s.start("n1", func(c *Config) { c.Saver = slowSaver{c.Saver} })
 		s.offer(s.roster(roster.Forced, m))
 		s.every(time.Second, "step 2", m.at(2))
+
 		time.Sleep(10 * time.Second)
 		s.stop()
 		if !slices.Equal(s.saves, []uint64{2}) {
@@ -54,10 +57,12 @@ func TestSliceIsNotTakenWhileItsSumIsApplied(t *testing.T) {
 	state := State{W: make([]float32, 2), M: make([]float32, 2), V: make([]float32, 2)}
 	p := newPartialState(state, 1)
 	slice := state.encodeSlice(0, 1)
+
 	err := p.add(0, proof{step: 4}, slice)
 	p.beginStep()
 	err = errors.Join(err, p.add(1, proof{step: 4}, slice))
 	p.endStep(proof{step: 5}, true)
+
 	if got := p.missingSlices(); err != nil || !slices.Equal(got, []int{1}) {
 		t.Errorf("slices %v are missing, %v; want the second", got, err)
 	}
@@ -68,11 +73,13 @@ func TestFetchedStateProvesItself(t *testing.T) {
 	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		m := s.startAll(2)
-		synctest.Wait() // until they have uploaded their parameters
+		synctest.Wait() // Wait until the nodes have uploaded their parameters.
 		m[0].trainer.replica.state.V[7] = 1
-		into := m[1].trainer.replica.state.Empty()
-		if _, _, err := m[1].trainer.catchUp.fetcher.fetchState(t.Context(), s.roster(roster.Forced, m[0]).Members, into); err == nil {
-			t.Error("a state without its hash was taken")
+
+		into := m[1].trainer.replica.state.emptied()
+		_, _, err := m[1].trainer.catchUp.fetcher.fetchState(t.Context(), s.roster(roster.Forced, m[0]).Members, into)
+		if err == nil || !strings.Contains(err.Error(), "is damaged: its hash is") {
+			t.Errorf("got %v, want an error about the state's hash", err)
 		}
 	})
 }
@@ -85,6 +92,7 @@ func TestFlippedBitEndsItsNode(t *testing.T) {
 			m := s.start("n1", flipABitAfter(step))
 			s.offer(s.roster(roster.Forced, m))
 			s.join()
+
 			got := m.trainer.Status()
 			if !errors.Is(m.err, engine.ErrWrongResults) || got.Step != step || got.Untested != 1 || len(s.saves) > 0 {
 				t.Errorf("it has ended with %v at %+v, and saved the steps %v", m.err, got, s.saves)
@@ -93,7 +101,7 @@ func TestFlippedBitEndsItsNode(t *testing.T) {
 	}
 }
 
-// flipABitAfter returns a change of a Config that flips a bit of the host's parameters after a step.
+// flipABitAfter returns a Config option that flips a bit of the host's parameters after a step.
 func flipABitAfter(step uint64) func(*Config) {
 	var uploads uint64
 
@@ -118,6 +126,7 @@ func TestFaultyDeviceIsBlamedForNaN(t *testing.T) {
 		m := s.start("n1")
 		m.wrong = true
 		m.nan = 7
+
 		s.offer(s.roster(roster.Forced, m))
 		s.join()
 		if !errors.Is(m.err, engine.ErrWrongResults) {

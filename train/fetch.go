@@ -14,7 +14,7 @@ import (
 	"carillon/train/roster"
 )
 
-// fetcher gets finished sums, or the full state, from the stateServers of other nodes.
+// fetcher downloads gradient sums, or the full state, from the stateServers of other nodes.
 // Only the trainer's goroutine uses it, except for reading needsPause.
 type fetcher struct {
 	links     Links
@@ -30,16 +30,16 @@ type fetcher struct {
 	needsPause atomic.Int64 // Following.NeedsPause
 }
 
-// proof names a state, and proves that another node has the same one.
+// proof identifies a state, so that a node can verify the copy that it has fetched or computed.
 type proof struct {
 	step      uint64
-	digest    [32]byte // Digest of that state
-	stateHash [32]byte // checkpoint.StateHash of it
+	digest    [32]byte // State.Digest
+	stateHash [32]byte // checkpoint.StateHash of the vectors
 }
 
-// An answer to a request for a sum or a slice of the state is: version (1 byte), step (8),
-// digest and state hash after that step (32 each), total size (8), data. Without data, the
-// peer does not have it, or not now.
+// The answer to a request for a gradient sum or a slice of the state consists of the version (1 byte), the step
+// (8), the digest and the state hash after that step (32 each), the total size (8), and the data. An answer
+// without data means that the peer cannot serve the request now.
 const (
 	answerVersion = 2
 	answerHeader  = 1 + 8 + 32 + 32 + 8
@@ -51,6 +51,7 @@ func encodeAnswer(at proof, data []byte, off int64) []byte {
 		data = nil
 		off = 0
 	}
+
 	chunk := data[off:min(int64(len(data)), off+chunkSize)]
 	b := make([]byte, 0, answerHeader+len(chunk))
 	b = append(b, answerVersion)
@@ -58,6 +59,7 @@ func encodeAnswer(at proof, data []byte, off int64) []byte {
 	b = append(b, at.digest[:]...)
 	b = append(b, at.stateHash[:]...)
 	b = binary.LittleEndian.AppendUint64(b, uint64(len(data)))
+
 	return append(b, chunk...)
 }
 
@@ -70,27 +72,39 @@ func (f *fetcher) request(
 	if err != nil {
 		return at, nil, 0, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, stallTimeout) // the network may be slow; a dead peer ends ctx earlier
+
+	// The timeout is long, because the network may be slow. If the peer dies, ctx ends earlier.
+	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
 	defer cancel()
+
 	b, err := f.links.Request(ctx, peer, verb, payload)
 	if err != nil {
 		return at, nil, 0, err
 	}
 	f.liveness.noteAnswer(peer.ID)
+
 	if len(b) < answerHeader || b[0] != answerVersion {
 		return at, nil, 0, fmt.Errorf("fetch a %s from %v: its answer of %d bytes is not of version %d",
 			verb, peer.ID, len(b), answerVersion)
 	}
-	at = proof{step: binary.LittleEndian.Uint64(b[1:]), digest: [32]byte(b[9:]), stateHash: [32]byte(b[41:])}
-	if data = b[answerHeader:]; len(data) > 0 {
+
+	at = proof{
+		step:      binary.LittleEndian.Uint64(b[1:]),
+		digest:    [32]byte(b[9:]),
+		stateHash: [32]byte(b[41:]),
+	}
+	total = int64(binary.LittleEndian.Uint64(b[73:]))
+	data = b[answerHeader:]
+
+	if len(data) > 0 {
 		f.liveness.work.Add(1)
 		f.received.Add(int64(len(data)))
 	}
-	return at, data, int64(binary.LittleEndian.Uint64(b[73:])), nil
+	return at, data, total, nil
 }
 
-// chunkSize is how many bytes of a sum one answer holds: well below the limit of a message,
-// and so few that heartbeats are not delayed.
+// chunkSize is the number of bytes of a gradient sum in one answer. It is well below the message size limit, and
+// small enough not to delay heartbeats.
 const chunkSize = 512 << 10
 
 // sumRequest asks for a chunk of a finished sum.
@@ -102,7 +116,7 @@ type sumRequest struct {
 // errNotKept says that a peer no longer has the requested sum.
 var errNotKept = errors.New("the peer no longer has it")
 
-// fetchedSum is the canonical sum of a step, with the proof of the state after it.
+// fetchedSum is a step's gradient sum in its canonical encoding, with the proof of the resulting state.
 type fetchedSum struct {
 	at        proof
 	canonical []byte
@@ -115,7 +129,7 @@ func (f *fetcher) eachSum(ctx context.Context, from []roster.Member, first, last
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	sums := make(chan fetchedSum) // without a buffer, at most two sums are in memory
+	sums := make(chan fetchedSum) // The channel is unbuffered, so that at most two sums are in memory.
 	fetching.Go(func() error {
 		defer close(sums)
 
@@ -137,7 +151,7 @@ func (f *fetcher) eachSum(ctx context.Context, from []roster.Member, first, last
 	for sum := range sums {
 		if err := apply(sum); err != nil {
 			cancel()
-			_ = fetching.Wait() // its sum is not needed any more
+			_ = fetching.Wait() // The sum that is being fetched is no longer needed.
 			return err
 		}
 	}
@@ -150,8 +164,8 @@ func (f *fetcher) parse(sum fetchedSum) (*gradientSum, error) {
 	return f.updater.parseSum(sum.at.step, sum.canonical)
 }
 
-// fetchSum gets the canonical sum of a step from one of the members, and the proof of the
-// state after it. The error is errNotKept only if no member has the sum any more.
+// fetchSum fetches the encoded gradient sum of a step and the proof of the resulting state, trying each member in
+// turn. The error is errNotKept only if no member has the sum any more.
 func (f *fetcher) fetchSum(ctx context.Context, from []roster.Member, step uint64) (at proof, canonical []byte, err error) {
 	err = errNotKept
 	for _, peer := range from {
@@ -163,13 +177,14 @@ func (f *fetcher) fetchSum(ctx context.Context, from []roster.Member, step uint6
 			err = fmt.Errorf("fetch the sum of step %d from %v: %w", step, peer.ID, failed)
 		}
 	}
+
 	return at, nil, err
 }
 
-// fetchCanonical gets a sum in its canonical form. Its first chunk, from peer, says how long it is. The others are
-// requested at once from all members, so that no member's step is delayed by all of it.
+// fetchCanonical fetches an encoded gradient sum. The first chunk comes from peer, and gives the total size. The
+// other chunks are requested concurrently from all members, so that no single member is slowed down much.
 func (f *fetcher) fetchCanonical(ctx context.Context, peer roster.Member, all []roster.Member, step uint64) (proof, []byte, error) {
-	maxSize := int64(f.updater.size())*5 + 1<<20 // no sum is larger
+	maxSize := int64(f.updater.size())*5 + 1<<20 // This is an upper bound for any valid sum.
 	at, first, total, err := f.request(ctx, peer, verbSum, sumRequest{Step: step, Off: 0})
 	switch {
 	case err != nil:
@@ -220,6 +235,7 @@ func (f *fetcher) fetchChunk(ctx context.Context, peer roster.Member, request su
 	if err == nil && len(data) != len(chunk) {
 		return errNotKept
 	}
+
 	copy(chunk, data)
 	return err
 }

@@ -18,12 +18,12 @@ import (
 type distantLinks struct {
 	Links
 	sum       []byte
-	chunkTime time.Duration // on the wire
+	chunkTime time.Duration // transmission time of one chunk
 	roundTrip time.Duration
 
 	mu      sync.Mutex
 	free    time.Time     // when the link has sent all answers so far
-	longest time.Duration // that an answer has waited for the link
+	longest time.Duration // longest time that an answer has waited for the link
 }
 
 func (l *distantLinks) Request(ctx context.Context, _ roster.Member, _ string, payload []byte) ([]byte, error) {
@@ -47,7 +47,7 @@ func (l *distantLinks) transfer(ctx context.Context) {
 	sleep(ctx, queued+l.chunkTime+l.roundTrip, nil)
 }
 
-// The window fills a link of any latency with 4 GB, and builds no long queue on a slow one.
+// In a transfer of 4 GB, the window fills a link of any latency, and builds no long queue on a slow one.
 func TestWindowFillsTheLink(t *testing.T) {
 	const chunks = 8000
 	const at10Gbit = 456 * time.Microsecond

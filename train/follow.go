@@ -14,11 +14,10 @@ import (
 )
 
 const (
-	// followTimeout is for the hellos of a node that follows. It must not miss steps because
-	// one member does not answer.
+	// followTimeout limits the handshakes of a follower. It is short, so that the follower does not miss steps
+	// because one member does not answer.
 	followTimeout = time.Second
-	// retryDelay is how long a node waits before it tries again to fetch a state that
-	// changed faster than it came.
+	// retryDelay is how long a node waits after errTooSlow before it fetches the state again.
 	retryDelay = time.Minute
 )
 
@@ -33,13 +32,14 @@ var (
 // Following is the report of a node that is not a member, but keeps up with the members' steps,
 // so that it can join.
 type Following struct {
-	Roster      job.RosterNumber // the roster that it has (nearly) caught up with; zero: it is behind
-	Unreachable []job.NodeID     // members that do not answer it
-	TooSlow     bool             // it receives the state more slowly than the job changes it
-	NeedsPause  time.Duration    // it cannot catch up soon, unless the members pause for about this long
+	Roster      job.RosterNumber // roster that the node has (nearly) caught up with; zero if it is behind
+	Unreachable []job.NodeID     // members that do not answer the node
+	TooSlow     bool             // the job changes the state faster than the node receives it
+	NeedsPause  time.Duration    // how long the members must pause for the node to catch up; 0 if they need not
 }
 
-// joiner is a node's loop while it is no member yet, but keeps up with the members' steps. Only the trainer's goroutine uses it.
+// joiner keeps a node that is not yet a member up to date with the members' steps. Only the trainer's goroutine
+// uses it.
 type joiner struct {
 	self       job.NodeID
 	greeter    *greeter
@@ -52,9 +52,9 @@ type joiner struct {
 	log        *slog.Logger
 }
 
-// follow keeps this node at the step of r's members, while these train without it. It
-// returns true when one of them has switched to the planned roster r that includes this
-// node, and false when another roster has replaced r.
+// follow keeps this node at the same step as the members of r, which train without it. It returns true when r is
+// a planned roster that includes this node, and a member has switched to it. It returns false when another
+// roster has replaced r.
 func (j *joiner) follow(ctx context.Context, r roster.Roster) (started bool, _ error) {
 	ctx, stop := j.whileFollowing(ctx, r)
 	defer stop()
@@ -69,11 +69,16 @@ func (j *joiner) follow(ctx context.Context, r roster.Roster) (started bool, _ e
 		}
 
 		changed := j.changes.next()
-		mine := j.greeter.hello(r.Number)
+		mine := j.greeter.handshake(r.Number)
 		asked := time.Now()
 		others, errs := j.greeter.exchange(ctx, r, followTimeout)
-		if started, err := j.hasStarted(r, mine, others); started || err != nil {
-			return started, err
+
+		started, err := j.hasStarted(r, mine, others)
+		if err != nil {
+			return false, err
+		}
+		if started {
+			return true, nil
 		}
 
 		silent.update(r, j.self, asked, others)
@@ -85,7 +90,7 @@ func (j *joiner) follow(ctx context.Context, r roster.Roster) (started bool, _ e
 			return false, err
 		}
 		if j.replica.step() == mine.Step {
-			sleep(ctx, helloInterval, changed)
+			sleep(ctx, handshakeInterval, changed)
 		}
 	}
 
@@ -95,15 +100,17 @@ func (j *joiner) follow(ctx context.Context, r roster.Roster) (started bool, _ e
 	return false, nil
 }
 
-// whileFollowing returns a context that ends when this node has nothing more to do, or a forced
-// roster replaces r: a member from which this node fetches may be dead.
+// whileFollowing returns a context that ends when this node has nothing more to do, or when a forced roster
+// replaces r. A forced roster may mean that a member from which this node is fetching has died.
 func (j *joiner) whileFollowing(ctx context.Context, r roster.Roster) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	var watcher sync.WaitGroup
-	watcher.Go(func() {
+
+	var monitor sync.WaitGroup
+	monitor.Go(func() {
 		err := j.changes.await(ctx, func() bool {
 			next, over := j.nextRoster()
-			return over || next.Kind == roster.Forced && next.Number != r.Number
+			replaced := next.Kind == roster.Forced && next.Number != r.Number
+			return over || replaced
 		})
 		if err == nil {
 			cancel(errSuperseded)
@@ -112,15 +119,15 @@ func (j *joiner) whileFollowing(ctx context.Context, r roster.Roster) (_ context
 
 	return ctx, func() {
 		cancel(errDone)
-		watcher.Wait()
+		monitor.Wait()
 		j.membership.setFollowing(Following{})
 		j.catchUp.fetcher.needsPause.Store(0)
 	}
 }
 
-// hasStarted reports whether one of the others has switched to r, which includes this node. It
+// hasStarted reports whether r includes this node, and one of the other members has switched to r. It
 // returns an error if this node can never train with them.
-func (j *joiner) hasStarted(r roster.Roster, mine Hello, others []Hello) (started bool, _ error) {
+func (j *joiner) hasStarted(r roster.Roster, mine handshake, others []handshake) (started bool, _ error) {
 	for _, h := range others {
 		if h.Node == "" {
 			continue
@@ -128,17 +135,20 @@ func (j *joiner) hasStarted(r roster.Roster, mine Hello, others []Hello) (starte
 		if err := checkCompatible(mine, h); err != nil {
 			return false, fatal(err)
 		}
-		started = started || r.Has(j.self) && h.Roster == r.Number
+		if r.Has(j.self) && h.Roster == r.Number {
+			started = true
+		}
 	}
+
 	return started, nil
 }
 
-// followStep catches up if others are ahead, and reports how far this node is. While it does not
-// reach all members, it cannot join, and needs no state.
-func (j *joiner) followStep(ctx context.Context, r roster.Roster, mine Hello, others []Hello, silent silences) (err error) {
+// followStep catches up if other nodes are ahead, and updates this node's Following. It fetches nothing while a
+// member is unreachable, because the node could not join anyway.
+func (j *joiner) followStep(ctx context.Context, r roster.Roster, mine handshake, others []handshake, silent silences) (err error) {
 	f := Following{Unreachable: silent.unreachable()}
 	newest, from := sources(r, others)
-	behind := newest.Step > mine.Step || newest.hasState() && !mine.hasState()
+	behind := newest.Step > mine.Step || (newest.hasState() && !mine.hasState())
 	if behind && len(f.Unreachable) == 0 {
 		err = j.catchUp.with(ctx, from, newest)
 	}
@@ -149,20 +159,24 @@ func (j *joiner) followStep(ctx context.Context, r roster.Roster, mine Hello, ot
 	f.TooSlow = errors.Is(err, errTooSlow)
 	j.membership.setFollowing(f)
 
-	if err != nil && !isFatal(err) && ctx.Err() == nil && !errors.Is(err, errStopped) {
+	willRetry := err != nil && !isFatal(err) && ctx.Err() == nil && !errors.Is(err, errStopped)
+	if willRetry {
 		j.log.Warn("following the job to join it", job.LogAt, j.greeter.at(r), "error", err)
 	}
+
 	if f.TooSlow {
 		ctx, cancel := context.WithTimeout(ctx, retryDelay)
 		defer cancel()
-		_ = j.changes.await(ctx, func() bool { return j.superseded(r) }) // the next roster may pause for this node
+
+		// Retry early on a new roster, because it may pause for this node.
+		_ = j.changes.await(ctx, func() bool { return j.superseded(r) })
 	}
 	return err
 }
 
-// sources is newestMembers for members that train. Rank 0 also counts if it is about to finish that step, because it pauses only
-// as long as it gets requests.
-func sources(r roster.Roster, others []Hello) (newest Hello, from []roster.Member) {
+// sources returns the handshake with the highest step, and the members to fetch from while they train. These are
+// the members at that step, and rank 0 if it is one step behind: it holds a pause only while it gets requests.
+func sources(r roster.Roster, others []handshake) (newest handshake, from []roster.Member) {
 	newest, from = newestMembers(r, others)
 	if len(from) > 0 && others[0].hasState() && others[0].Step+1 == newest.Step {
 		from = slices.Insert(from, 1, r.Members[0])
@@ -170,18 +184,21 @@ func sources(r roster.Roster, others []Hello) (newest Hello, from []roster.Membe
 	return newest, from
 }
 
-// newestMembers returns the hello with the highest step, and the members at that step.
-func newestMembers(r roster.Roster, others []Hello) (newest Hello, at []roster.Member) {
+// newestMembers returns the handshake with the highest step, and the members at that step.
+func newestMembers(r roster.Roster, others []handshake) (newest handshake, at []roster.Member) {
 	for i, h := range others {
-		switch {
-		case !h.hasState() || len(at) > 0 && h.Step < newest.Step:
+		isBehind := len(at) > 0 && h.Step < newest.Step
+		if !h.hasState() || isBehind {
 			continue
-		case h.Step > newest.Step:
+		}
+
+		if h.Step > newest.Step {
 			at = nil
 		}
 		newest = h
 		at = append(at, r.Members[i])
 	}
+
 	return newest, at
 }
 

@@ -9,10 +9,11 @@ import (
 	"carillon/engine"
 )
 
-// All nodes add up the same wrong gradient, so equal digests cannot show that a device computes wrongly. Each node
-// therefore repeats its test batch at checkpoints (cluster/PROTOCOL.md#a-checkpoint-waits-for-the-test-batch).
+// A wrong gradient reaches all nodes through the all-reduce, so equal digests do not rule out a faulty device.
+// Each node therefore repeats its test batch at checkpoints
+// (cluster/PROTOCOL.md#a-checkpoint-waits-for-the-test-batch).
 
-// badMemory returns the error for a state that no longer has its hash.
+// badMemory returns the error for a state that no longer matches its hash.
 func badMemory(step uint64) error {
 	return fatal(fmt.Errorf("%w: the state of step %d has changed in its memory", engine.ErrWrongResults, step))
 }
@@ -26,7 +27,7 @@ type health struct {
 	reporter Reporter
 	changes  *signal
 
-	untested    atomic.Uint64 // the first step that this node has computed for since its last test; 0: none
+	untested    atomic.Uint64 // first step that this node has worked on since its last test, or 0
 	testThrough atomic.Uint64 // Orders.TestThrough
 }
 
@@ -43,8 +44,8 @@ func (h *health) noteWork(step uint64) {
 	}
 }
 
-// testDue reports whether a checkpoint waits for this node's test, or this node no longer trains. After the order to stop,
-// saving comes first: see testAfterStop.
+// testDue reports whether the test batch should run now: this node has untested work, and either a checkpoint
+// waits for the test or the node is no longer a member. After the order to stop, testAfterStop runs it instead.
 func (h *health) testDue() bool {
 	untested := h.untested.Load()
 	testThrough := h.testThrough.Load()
@@ -76,8 +77,8 @@ func (h *health) test() error {
 	return nil
 }
 
-// testAfterStop runs the test batch while the emergency checkpoint is being stored. It returns only engine.ErrWrongResults: the job
-// has stopped, so it needs no working device.
+// testAfterStop runs the test batch while the emergency checkpoint is being stored. It ignores all errors except
+// engine.ErrWrongResults, because a stopped job needs no working device.
 func (h *health) testAfterStop() error {
 	if h.untested.Load() == 0 {
 		return nil

@@ -15,9 +15,9 @@ import (
 	"carillon/train/roster"
 )
 
-// Two members may lose the network between them while both still reach the coordinators. No
-// heartbeat shows that, and the connection does not break for many minutes. So each member pings
-// every other one while they train. The answer reports whether it makes progress.
+// The network between two members may fail while both still reach the coordinators. Heartbeats do not show this,
+// and the connection takes many minutes to break. Each member therefore pings all others during training. The
+// answer to a ping also shows whether the peer is making progress.
 
 const (
 	pingInterval = time.Second
@@ -27,54 +27,60 @@ const (
 // errSilent says that a member does not answer any more.
 var errSilent = errors.New("it does not answer")
 
-// liveness tells a slow node from a dead one. It counts this node's progress for the others, and watches theirs. It is safe for
-// concurrent use.
+// liveness distinguishes slow nodes from dead ones. It reports this node's progress to the others, and monitors
+// theirs. It is safe for concurrent use.
 type liveness struct {
 	self  job.NodeID
 	links Links
 
-	work     atomic.Uint64        // rises with each lane and each piece of data that comes; the others wait as long as it does
-	news     atomic.Uint64        // rises when another node has made progress
-	mesh     atomic.Pointer[Mesh] // the current roster's mesh; nil before the first
-	answered sync.Map             // job.NodeID to the time.Time of its last answer
+	work         atomic.Uint64        // rises with each computed lane and each received piece of data
+	peerProgress atomic.Uint64        // rises when another node has made progress
+	mesh         atomic.Pointer[Mesh] // the current roster's mesh; nil before the first
+	answered     sync.Map             // job.NodeID to the time.Time of its last answer
 }
 
-// watchMembers calls lost if a member of r falls silent, until stop is called. What mesh sends counts as progress.
-func (l *liveness) watchMembers(ctx context.Context, r roster.Roster, mesh Mesh, lost func(job.NodeID, error)) (stop func()) {
+// monitorMembers pings the members of r until stop is called, and calls lost for each one that stops answering.
+// The bytes that mesh sends count as this node's progress.
+func (l *liveness) monitorMembers(ctx context.Context, r roster.Roster, mesh Mesh, lost func(job.NodeID, error)) (stop func()) {
 	l.mesh.Store(&mesh)
 
 	ctx, cancel := context.WithCancel(ctx)
-	var watchers sync.WaitGroup
+	var monitors sync.WaitGroup
 	for _, m := range r.Members {
 		if m.ID != l.self {
-			watchers.Go(func() { l.watchMember(ctx, m, lost) })
+			monitors.Go(func() { l.monitorMember(ctx, m, lost) })
 		}
 	}
 
 	return func() {
 		cancel()
-		watchers.Wait()
+		monitors.Wait()
 	}
 }
 
-func (l *liveness) watchMember(ctx context.Context, m roster.Member, lost func(job.NodeID, error)) {
+func (l *liveness) monitorMember(ctx context.Context, m roster.Member, lost func(job.NodeID, error)) {
 	var progress []byte
-	for silent := (silence{}); ctx.Err() == nil; sleep(ctx, pingInterval, nil) {
+	var silent silence
+
+	for ctx.Err() == nil {
 		asked := time.Now()
 		pingCtx, cancel := context.WithTimeout(ctx, pingTimeout)
 		answer, err := l.links.Request(pingCtx, m, verbPing, nil)
 		cancel()
+
 		if err == nil && !bytes.Equal(answer, progress) {
 			progress = answer
-			l.news.Add(1)
+			l.peerProgress.Add(1)
 		}
 
-		// Data that is on its way may delay the answer on a slow link, but also shows that the member is alive.
+		// On a slow link, a data transfer may delay the ping, but it also shows that the member is alive.
 		silent.update(asked, err == nil || l.answeredSince(m.ID, asked))
 		if silent.isLong() && ctx.Err() == nil {
 			lost(m.ID, errSilent)
 			return
 		}
+
+		sleep(ctx, pingInterval, nil)
 	}
 }
 
@@ -95,34 +101,43 @@ func (l *liveness) progress() uint64 {
 // noteAnswer records that a node has answered a request for data.
 func (l *liveness) noteAnswer(id job.NodeID) { l.answered.Store(id, time.Now()) }
 
-// answeredSince reports whether a node has answered such a request after the given time.
+// answeredSince reports whether a node has answered a request for data after the given time.
 func (l *liveness) answeredSince(id job.NodeID, since time.Time) bool {
 	last, ok := l.answered.Load(id)
 	return ok && last.(time.Time).After(since)
 }
 
-// untilStalled returns a context that ends when neither this node nor, as far as the others'
-// hellos and answers to pings tell, another one has made progress for the timeout.
+// untilStalled returns a context that ends when no node has made progress for the timeout. The progress of other
+// nodes is known from their handshakes and their answers to pings.
 func (l *liveness) untilStalled(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
 		tick := time.NewTicker(timeout / 10)
 		defer tick.Stop()
-		progress := func() uint64 { return l.progress() + l.news.Load() }
-		for last, since := progress(), time.Now(); ; {
+
+		progress := func() uint64 { return l.progress() + l.peerProgress.Load() }
+		last := progress()
+		since := time.Now()
+
+		for {
 			select {
 			case <-ctx.Done():
 				return
 			case <-tick.C:
 			}
+
 			if now := progress(); now != last {
-				last, since = now, time.Now()
-			} else if time.Since(since) >= timeout {
+				last = now
+				since = time.Now()
+				continue
+			}
+			if time.Since(since) >= timeout {
 				cancel(allreduce.ErrStalled)
 				return
 			}
 		}
 	}()
+
 	return ctx, func() { cancel(errDone) }
 }
 
@@ -139,7 +154,7 @@ const (
 	unreachableTimeout = 8 * time.Second
 )
 
-// update adds a request, and when it was made.
+// update records the outcome of a request that was sent at the time asked.
 func (s *silence) update(asked time.Time, answered bool) {
 	switch {
 	case answered:
@@ -156,11 +171,11 @@ func (s silence) isLong() bool {
 	return s.rounds >= unreachableRounds && time.Since(s.since) >= unreachableTimeout
 }
 
-// silences tells for each member how many hellos in a row it has not answered.
+// silences counts each member's consecutive unanswered handshakes.
 type silences map[job.NodeID]silence
 
-// update adds a round of hellos, and when they were sent.
-func (s silences) update(r roster.Roster, self job.NodeID, sent time.Time, others []Hello) {
+// update records the outcome of a round of handshakes.
+func (s silences) update(r roster.Roster, self job.NodeID, sent time.Time, others []handshake) {
 	for i, m := range r.Members {
 		if m.ID != self {
 			was := s[m.ID]
@@ -170,7 +185,7 @@ func (s silences) update(r roster.Roster, self job.NodeID, sent time.Time, other
 	}
 }
 
-// none reports whether all members have answered the last hello.
+// none reports whether all members have answered the last handshake.
 func (s silences) none() bool {
 	for _, m := range s {
 		if m.rounds > 0 {

@@ -1,7 +1,6 @@
 package train
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,22 +11,24 @@ import (
 	"carillon/train/roster"
 )
 
-// Run trains on one roster after another. It returns nil when the job's last step is saved, or
-// when this node has left and was released. After an order to stop it saves, tests its devices, and stays for the
-// leader's requests until ctx ends. It returns an error when ctx ends, or after an error that a
-// new roster cannot fix.
+// Run trains on one roster after another. It returns nil when the job's last step is saved, or when this node has
+// left and was released. After an order to stop, it saves the state, tests the devices, and waits to be released.
+// It returns an error when ctx ends, or after a failure that a new roster cannot fix.
 func (t *Trainer) Run(ctx context.Context) error {
 	defer t.engine.DropLanes()
 
-	work, drop := context.WithCancelCause(ctx)
+	work, cancelWork := context.WithCancelCause(ctx)
 	var savers errgroup.Group
-	savers.Go(func() error { return t.stopOnOrder(work, drop) })
-	savers.Go(func() error { return t.saveOnOrder(work, drop) })
+	savers.Go(func() error { return t.stopOnOrder(work, cancelWork) })
+	savers.Go(func() error { return t.saveOnOrder(work, cancelWork) })
 
 	err := t.afterFailure(t.runRosters(work))
 	if !errors.Is(err, errStopped) {
-		drop(errDone)
-		return cmp.Or(savers.Wait(), err)
+		cancelWork(errDone)
+		if saveErr := savers.Wait(); saveErr != nil {
+			return saveErr
+		}
+		return err
 	}
 
 	if err := savers.Wait(); err != nil {
@@ -39,14 +40,15 @@ func (t *Trainer) Run(ctx context.Context) error {
 	return t.changes.await(ctx, t.membership.isReleased)
 }
 
-// stopOnOrder waits for the order to stop, or for the end of ctx. On the order it calls drop, which ends the work under way, and
-// saves the state (cluster/PROTOCOL.md#saving-comes-first). It needs no other node for that, and does not wait for a
-// lane, which may take minutes: the state does not change until the next update.
-func (t *Trainer) stopOnOrder(ctx context.Context, drop context.CancelCauseFunc) error {
-	if t.changes.await(ctx, func() bool { return t.saving.current().stop }) != nil {
-		return nil
+// stopOnOrder waits for the order to stop, or for the end of ctx. On the order, it cancels the current work and
+// saves the state (cluster/PROTOCOL.md#saving-comes-first). It waits neither for other nodes nor for a running
+// lane, which may take minutes. This is safe, because only an update changes the state.
+func (t *Trainer) stopOnOrder(ctx context.Context, cancelWork context.CancelCauseFunc) error {
+	mustStop := func() bool { return t.saving.current().stop }
+	if t.changes.await(ctx, mustStop) != nil {
+		return nil // The work has ended without an order to stop.
 	}
-	drop(errStopped)
+	cancelWork(errStopped)
 
 	r := t.membership.roster()
 	defer func() { t.cfg.Log.Info("stopped", job.LogAt, t.greeter.at(r)) }()
@@ -54,9 +56,9 @@ func (t *Trainer) stopOnOrder(ctx context.Context, drop context.CancelCauseFunc)
 	return t.saving.saveLast(r.Rank(t.cfg.Self), len(r.Members))
 }
 
-// saveOnOrder follows Orders.SaveNow until ctx ends (cluster/PROTOCOL.md#a-second-notice-saves). If saving fails, it calls
-// drop.
-func (t *Trainer) saveOnOrder(ctx context.Context, drop context.CancelCauseFunc) error {
+// saveOnOrder follows Orders.SaveNow until ctx ends (cluster/PROTOCOL.md#a-second-notice-saves). If saving
+// fails, it cancels the current work.
+func (t *Trainer) saveOnOrder(ctx context.Context, cancelWork context.CancelCauseFunc) error {
 	isDue := func() bool { return t.saving.isUrgent() && t.membership.isMember() }
 
 	for t.changes.await(ctx, isDue) == nil {
@@ -66,7 +68,7 @@ func (t *Trainer) saveOnOrder(ctx context.Context, drop context.CancelCauseFunc)
 			return nil
 		}
 		if err != nil {
-			drop(err)
+			cancelWork(err)
 			return err
 		}
 	}
@@ -109,8 +111,8 @@ func (t *Trainer) runRosters(ctx context.Context) error {
 	}
 }
 
-// runRoster works on roster r until it ends for this node: it says hello, catches up, and
-// trains. It returns an error only if the same would happen on any roster.
+// runRoster works on roster r until it ends for this node: it exchanges handshakes, catches up, and trains. It
+// returns an error only if another roster cannot fix the failure.
 func (t *Trainer) runRoster(ctx context.Context, r roster.Roster) error {
 	if !r.Has(t.cfg.Self) {
 		t.membership.standBy(r)
@@ -129,8 +131,8 @@ func (t *Trainer) runRoster(ctx context.Context, r roster.Roster) error {
 	}
 	defer mesh.Close()
 
-	stopWatching := t.liveness.watchMembers(ctx, r, mesh, t.membership.lose)
-	defer stopWatching()
+	stopMonitoring := t.liveness.monitorMembers(ctx, r, mesh, t.membership.lose)
+	defer stopMonitoring()
 
 	if err := t.synchronize(ctx, r); err != nil {
 		return t.reportFailure(ctx, err)
@@ -143,7 +145,8 @@ func (t *Trainer) runRoster(ctx context.Context, r roster.Roster) error {
 
 // runSteps trains until the job or roster r ends. All members start from the same state.
 func (t *Trainer) runSteps(ctx context.Context, mesh Mesh, r roster.Roster) error {
-	if err := t.upload(); err != nil { // the state may have changed since the last step of this node
+	// Catching up may have changed the state since this node's last step.
+	if err := t.upload(); err != nil {
 		return err
 	}
 
@@ -159,13 +162,13 @@ func (t *Trainer) runSteps(ctx context.Context, mesh Mesh, r roster.Roster) erro
 		}
 	}
 
-	var directive Directive // the last step's directive
+	var last directive
 	for {
 		if err := t.betweenSteps(ctx, mesh, r); err != nil {
 			return err
 		}
-		if t.saving.finished() || !directive.Switch.IsZero() {
-			t.membership.announce(directive.Switch)
+		if t.saving.finished() || !last.Switch.IsZero() {
+			t.membership.announce(last.Switch)
 			t.cfg.Reporter.Changed()
 			return nil
 		}
@@ -176,7 +179,7 @@ func (t *Trainer) runSteps(ctx context.Context, mesh Mesh, r roster.Roster) erro
 		if err := t.health.idle(ctx, t.saving.mayContinue); err != nil {
 			return err
 		}
-		if t.saving.finished() { // early stopping has made this step the last one
+		if t.saving.finished() { // Early stopping has made this step the last one.
 			return nil
 		}
 		if err := t.drill.awaitJoiner(ctx, mesh.Rank(), t.replica.step()); err != nil {
@@ -184,7 +187,7 @@ func (t *Trainer) runSteps(ctx context.Context, mesh Mesh, r roster.Roster) erro
 		}
 
 		var err error
-		if directive, err = t.step(ctx, mesh, r); err != nil {
+		if last, err = t.step(ctx, mesh, r); err != nil {
 			return err
 		}
 	}
@@ -204,7 +207,8 @@ func (t *Trainer) betweenSteps(ctx context.Context, mesh Mesh, r roster.Roster) 
 	return t.health.testIfDue()
 }
 
-// saveFirst saves the state before a roster's first step, in which its few members may run out of memory.
+// saveFirst saves the state before the first step of a roster that has shrunk, because the remaining members may
+// run out of memory in that step.
 func (t *Trainer) saveFirst(ctx context.Context, mesh Mesh, r roster.Roster) error {
 	if err := t.betweenSteps(ctx, mesh, r); err != nil {
 		return err
@@ -213,7 +217,7 @@ func (t *Trainer) saveFirst(ctx context.Context, mesh Mesh, r roster.Roster) err
 		return err
 	}
 
-	if r.Waits { // no step follows, so the state stays on offer
+	if r.Waits { // No step follows, so the Saver can keep reading the state.
 		return nil
 	}
 	return t.saving.awaitStored()

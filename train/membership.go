@@ -19,25 +19,25 @@ type membership struct {
 	step    func() uint64 // returns this node's step; it is called with mu held
 	changes *signal
 
-	mu        sync.Mutex           // guards the fields below
-	current   roster.Roster        // may be without this node
-	forced    roster.Roster        // the highest forced roster so far
-	planned   roster.Roster        // the highest planned roster so far
-	lastAsked job.RosterNumber     // the last roster that this node has asked the coordinators for
-	hellos    map[job.NodeID]Hello // the last hello of each node
-	released  bool                 // Orders.Released
-	follows   bool                 // Orders.Follow
-	following Following
-	attempt   attempt
+	mu         sync.Mutex               // guards the fields below
+	current    roster.Roster            // does not always include this node
+	forced     roster.Roster            // the highest forced roster so far
+	planned    roster.Roster            // the highest planned roster so far
+	lastAsked  job.RosterNumber         // the last roster that this node has asked the coordinators for
+	handshakes map[job.NodeID]handshake // the last handshake of each node
+	released   bool                     // Orders.Released
+	follows    bool                     // Orders.Follow
+	following  Following
+	attempt    attempt
 }
 
-// attempt is what has happened on the current roster.
+// attempt records what has happened on the current roster.
 type attempt struct {
-	cancel       context.CancelCauseFunc // ends the work on it; nil if this node is no member
-	synchronized bool                    // all members had the same state, and train
+	cancel       context.CancelCauseFunc // ends the work on the roster; nil if this node is not a member
+	synchronized bool                    // all members have reached the same state, and training has begun
 	announced    job.RosterNumber        // the planned roster that rank 0 has announced
-	failed       bool                    // a sum has failed on this node
-	stalled      bool                    // it has failed because the suspects made no progress
+	failed       bool                    // an all-reduce has failed on this node
+	stalled      bool                    // the all-reduce failed because the suspects made no progress
 	suspects     []job.NodeID            // the members that this node suspects
 }
 
@@ -49,7 +49,7 @@ func (a *attempt) abort(cause error) {
 }
 
 func newMembership(self job.NodeID, step func() uint64, changes *signal) *membership {
-	return &membership{self: self, step: step, changes: changes, hellos: map[job.NodeID]Hello{}}
+	return &membership{self: self, step: step, changes: changes, handshakes: map[job.NodeID]handshake{}}
 }
 
 // roster returns the current roster.
@@ -80,11 +80,12 @@ func (m *membership) setOrders(o Orders) {
 	defer m.mu.Unlock()
 
 	released := m.released || o.Released
-	if released == m.released && o.Follow == m.follows { // as after most heartbeats
+	if released == m.released && o.Follow == m.follows { // Most heartbeats change nothing.
 		return
 	}
 
-	// If the others have switched after a failed sum, nothing else tells this node that its own sum will never end.
+	// If the others have switched rosters after a failed all-reduce, only the release tells this node that its own
+	// all-reduce will never finish.
 	if released {
 		m.attempt.abort(fmt.Errorf("this node is released: %w", errSuperseded))
 	}
@@ -140,14 +141,14 @@ func (m *membership) offer(r roster.Roster) {
 	m.changes.wake()
 }
 
-// missedBase reports whether the members of p's base train without this node, which has not heard
-// of that roster. Each of its members reported from it before p was planned. m.mu is held.
+// missedBase reports whether this node never received the base roster of p. In that case the base does not
+// include this node, because all its members confirmed it before p was planned. The caller must hold m.mu.
 func (m *membership) missedBase(p roster.Roster) bool {
 	return m.current.Number.Less(p.Base) && m.forced.Number.Less(p.Base)
 }
 
-// next returns the roster that this node must switch to now, or whose members it must follow. It returns the zero Roster
-// if there is none, and whether this node has nothing more to do. complete says that the job's last step is saved.
+// next returns the roster that this node must now switch to or follow, or the zero Roster if there is none. over
+// reports that this node has nothing more to do. complete says whether the job's last step is saved.
 func (m *membership) next(complete bool) (r roster.Roster, over bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -158,18 +159,21 @@ func (m *membership) next(complete bool) (r roster.Roster, over bool) {
 	switch p := m.planned; {
 	case m.current.Number.Less(m.forced.Number):
 		return m.forced, false
-	case !m.current.Number.Less(p.Number): // an old plan
+	case !m.current.Number.Less(p.Number):
+		// The planned roster is outdated.
 	case m.isOnBase(p):
-		// A member switches when rank 0 has announced it, or at once if its sum failed
-		// (cluster/PROTOCOL.md#v7-a-planned-roster-names-its-base). If another planned roster has
-		// replaced the announced one since, it takes that.
+		// A member switches when rank 0 has announced the switch, or at once if its all-reduce failed
+		// (cluster/PROTOCOL.md#v7-a-planned-roster-names-its-base). A newer planned roster takes the place of the
+		// announced one.
 		isAnnounced := !m.attempt.announced.IsZero() && !p.Number.Less(m.attempt.announced)
 		if isAnnounced || m.attempt.failed {
 			return p, false
 		}
-	case over: // nobody needs this node on it
+	case over:
+		// The planned roster does not need this node.
 	case p.Has(m.self) || !member || m.missedBase(p):
-		return p, false // it joins, or only learns who trains now
+		// This node joins, or only learns which nodes train now.
+		return p, false
 	}
 
 	if !over && !member && m.follows {
@@ -183,7 +187,7 @@ func (m *membership) isOnBase(p roster.Roster) bool {
 	return p.Base == m.current.Number && m.current.Has(m.self)
 }
 
-// isOutsider reports whether the members of r train without this node for now: it is to join, or only to follow.
+// isOutsider reports whether the members of r currently train without this node, so that it has to follow them.
 func (m *membership) isOutsider(r roster.Roster) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -211,8 +215,9 @@ func (m *membership) enter(ctx context.Context, r roster.Roster) (_ context.Cont
 	return ctx, func() { cancel(errDone) }
 }
 
-// standBy makes r the current roster, in which this node has no part. If its sum on the base of a planned roster has failed, it
-// keeps reporting that, because it sends no hello from which the others would learn it.
+// standBy makes r, which does not include this node, the current roster. If r is planned and this node's
+// all-reduce failed on its base, the node keeps reporting the failure: it sends no handshake on r, so the others
+// would not learn of it.
 func (m *membership) standBy(r roster.Roster) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -222,8 +227,8 @@ func (m *membership) standBy(r roster.Roster) {
 	m.attempt = attempt{failed: leaves && m.attempt.failed}
 }
 
-// plan returns the planned roster that is to follow the current one, or zero. It is ready if every new member has said hello,
-// and is at most two steps behind the step that starts now.
+// plan returns the number of the planned roster that follows the current one, or zero. The roster is ready if
+// every new member has sent a handshake on it, and is at most two steps behind the step that starts now.
 func (m *membership) plan() (_ job.RosterNumber, ready bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -234,7 +239,7 @@ func (m *membership) plan() (_ job.RosterNumber, ready bool) {
 	}
 
 	for _, member := range p.Members {
-		h := m.hellos[member.ID]
+		h := m.handshakes[member.ID]
 		isNear := h.Roster == p.Number && h.Step+2 >= m.step()+1
 		if !m.current.Has(member.ID) && !isNear {
 			return p.Number, false
@@ -251,9 +256,9 @@ func (m *membership) announce(n job.RosterNumber) {
 	m.attempt.announced = n
 }
 
-// hear takes another node's hello, and ends a sum that the hello shows to be hopeless. It ignores the hello, and returns false,
-// unless that node is in the current roster or in one that follows.
-func (m *membership) hear(h Hello) (known bool) {
+// hear records another node's handshake, and aborts the all-reduce if the handshake shows that it cannot finish.
+// It returns false, and does nothing, if the sender is in none of the current, planned and forced rosters.
+func (m *membership) hear(h handshake) (known bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -261,13 +266,13 @@ func (m *membership) hear(h Hello) (known bool) {
 		return false
 	}
 
-	if m.hellos[h.Node] != h {
-		m.hellos[h.Node] = h
+	if m.handshakes[h.Node] != h {
+		m.handshakes[h.Node] = h
 		m.changes.wake()
 	}
 
-	// If a member has left for a later roster before the end of the current sum, this node cannot finish the sum either.
-	// A member that has finished it has sent everything that the others need.
+	// If a member has switched to a later roster without finishing the current all-reduce, this node cannot finish
+	// it either. A member that did finish has already sent everything that the others need.
 	hasMovedOn := m.current.Has(h.Node) && m.current.Number.Less(h.Roster) && h.Step <= m.step()
 
 	switch {
@@ -281,18 +286,18 @@ func (m *membership) hear(h Hello) (known bool) {
 
 // isAhead reports whether h is from a member of the current roster, on that roster, and at a
 // higher step than this node. m.mu is held.
-func (m *membership) isAhead(h Hello) bool {
+func (m *membership) isAhead(h handshake) bool {
 	return h.Roster == m.current.Number && h.Step > m.step() && m.current.Has(h.Node)
 }
 
-// beginTraining records that all members have the same state. It returns false instead if one of them has said hello from a
-// higher step meanwhile.
+// beginTraining records that all members have the same state. It returns false instead if a member has
+// meanwhile sent a handshake with a higher step.
 func (m *membership) beginTraining() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
 	for _, member := range m.current.Members {
-		if m.isAhead(m.hellos[member.ID]) {
+		if m.isAhead(m.handshakes[member.ID]) {
 			return false
 		}
 	}
@@ -301,7 +306,8 @@ func (m *membership) beginTraining() bool {
 	return true
 }
 
-// shouldAskFor reports whether a roster is newer than all that this node knows. It does so once for each roster.
+// shouldAskFor reports whether roster n is newer than all that this node knows. It returns true at most once
+// for each roster.
 func (m *membership) shouldAskFor(n job.RosterNumber) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -313,7 +319,7 @@ func (m *membership) shouldAskFor(n job.RosterNumber) bool {
 	return unknown
 }
 
-// fail records that a sum has failed on the current roster.
+// fail records that an all-reduce has failed on the current roster.
 func (m *membership) fail(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -329,7 +335,7 @@ func (m *membership) fail(err error) {
 	}
 }
 
-// lose is called when the connection to a member breaks. It cancels the current sum.
+// lose is called when the connection to a member breaks. It cancels the current all-reduce.
 func (m *membership) lose(id job.NodeID, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -338,7 +344,7 @@ func (m *membership) lose(id job.NodeID, err error) {
 	m.attempt.abort(fmt.Errorf("%v: %w: %w", id, errLost, err))
 }
 
-// suspect adds a member of the current roster to those that the next heartbeat suspects. m.mu is held.
+// suspect adds a member of the current roster to the suspects in the next heartbeat. m.mu is held.
 func (m *membership) suspect(id job.NodeID) {
 	if m.current.Has(id) && !slices.Contains(m.attempt.suspects, id) {
 		m.attempt.suspects = append(m.attempt.suspects, id)

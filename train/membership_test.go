@@ -34,22 +34,22 @@ func enteredAt(t *testing.T, r roster.Roster, step uint64) (*membership, context
 	return m, ctx
 }
 
-// A node drops a sum that cannot be finished when a member says hello from a higher
+// A node abandons an all-reduce that cannot finish when a member sends a handshake with a higher
 // step (cluster/PROTOCOL.md#v8-a-later-hello-wins).
 func TestLaterHigherHelloWins(t *testing.T) {
 	r := rosterOf(1, 0, "n1", "n2")
 	m, work := enteredAt(t, r, 0)
 	m.beginTraining()
 
-	m.hear(Hello{Node: "n2", Roster: r.Number, Step: 0})
-	m.hear(Hello{Node: "n2", Roster: rosterOf(9, 0).Number, Step: 3})
+	m.hear(handshake{Node: "n2", Roster: r.Number, Step: 0})
+	m.hear(handshake{Node: "n2", Roster: rosterOf(9, 0).Number, Step: 3})
 	if cause := context.Cause(work); cause != nil {
-		t.Fatalf("the sum was dropped (%v), but no hello on its roster is from a higher step", cause)
+		t.Fatalf("the sum was dropped (%v), but no handshake on its roster is from a higher step", cause)
 	}
 
-	m.hear(Hello{Node: "n2", Roster: r.Number, Step: 1})
+	m.hear(handshake{Node: "n2", Roster: r.Number, Step: 1})
 	if cause := context.Cause(work); !errors.Is(cause, errLost) {
-		t.Errorf("a hello from a higher step ended the sum with %v, want errLost", cause)
+		t.Errorf("a handshake from a higher step ended the sum with %v, want errLost", cause)
 	}
 }
 
@@ -57,7 +57,7 @@ func TestTrainingDoesNotBeginAfterAHigherHello(t *testing.T) {
 	r := rosterOf(1, 0, "n1", "n2")
 	m, work := enteredAt(t, r, 0)
 
-	m.hear(Hello{Node: "n2", Roster: r.Number, Step: 1})
+	m.hear(handshake{Node: "n2", Roster: r.Number, Step: 1})
 	if m.beginTraining() || work.Err() != nil {
 		t.Error("the node must stay on the roster, and catch up first")
 	}
@@ -92,17 +92,17 @@ func TestSwitchWaitsUntilTheJoinerIsNear(t *testing.T) {
 	m.offer(plan)
 
 	for _, tt := range []struct {
-		name  string
-		hello Hello
-		want  bool
+		name      string
+		handshake handshake
+		want      bool
 	}{
-		{name: "no hello"},
-		{name: "of another roster", hello: Hello{Node: "late", Roster: base.Number, Step: 9}},
-		{name: "three steps behind", hello: Hello{Node: "late", Roster: plan.Number, Step: 7}},
-		{name: "two steps behind", hello: Hello{Node: "late", Roster: plan.Number, Step: 8}, want: true},
-		{name: "one step behind", hello: Hello{Node: "late", Roster: plan.Number, Step: 9}, want: true},
+		{name: "no handshake"},
+		{name: "of another roster", handshake: handshake{Node: "late", Roster: base.Number, Step: 9}},
+		{name: "three steps behind", handshake: handshake{Node: "late", Roster: plan.Number, Step: 7}},
+		{name: "two steps behind", handshake: handshake{Node: "late", Roster: plan.Number, Step: 8}, want: true},
+		{name: "one step behind", handshake: handshake{Node: "late", Roster: plan.Number, Step: 9}, want: true},
 	} {
-		m.hear(tt.hello)
+		m.hear(tt.handshake)
 
 		if number, ready := m.plan(); number != plan.Number || ready != tt.want {
 			t.Errorf("%s: roster %v is ready: %v, want %v", tt.name, number, ready, tt.want)
@@ -135,7 +135,8 @@ func TestMemberSwitchesToTheNewestPlan(t *testing.T) {
 	}
 }
 
-// The other members have switched to the planned roster after a failed sum. They send no hello to the node that leaves.
+// The other members have switched to the planned roster after a failed all-reduce. They send no handshake to the
+// node that leaves.
 func TestAReleasedNodeStopsWaitingForItsSum(t *testing.T) {
 	m := newMembership("n1", func() uint64 { return 5 }, &signal{})
 	base := roster.Roster{Number: job.RosterNumber{Incarnation: 1, Count: 1}, Members: []roster.Member{{ID: "n1"}, {ID: "n2"}}}

@@ -23,13 +23,21 @@ type Metrics struct {
 
 // NewMetrics turns the sums of a record into means.
 func NewMetrics(r Record) Metrics {
-	m := Metrics{StepInfo: r.StepInfo, Loss: r.Counters.MeanLoss(), GradNorm: r.Norm, Tokens: r.Counters[allreduce.Tokens]}
+	m := Metrics{
+		StepInfo: r.StepInfo,
+		Loss:     r.Counters.MeanLoss(),
+		GradNorm: r.Norm,
+		Tokens:   r.Counters[allreduce.Tokens],
+	}
+
 	if r.Seconds > 0 {
 		m.TokensPerSecond = float64(m.Tokens) / r.Seconds
 	}
 	if r.EvalCounters != nil {
+
 		m.EvalLoss = new(r.EvalCounters.MeanLoss())
 	}
+
 	return m
 }
 
@@ -40,17 +48,21 @@ func ReadMetrics(path string) (out []Metrics, err error) {
 	if err != nil {
 		return nil, err
 	}
-	for line := range bytes.Lines(data[:bytes.LastIndexByte(data, '\n')+1]) {
+
+	complete := data[:bytes.LastIndexByte(data, '\n')+1]
+	for line := range bytes.Lines(complete) {
 		var m Metrics
 		if err := json.Unmarshal(line, &m); err != nil {
 			return nil, fmt.Errorf("%s:%d: %w", path, len(out)+1, err)
 		}
 		out = append(out, m)
 	}
+
 	return out, nil
 }
 
-// Unit returns what the step counts as tokens: "examples" if each has one label, a class or a number, else "tokens".
+// Unit returns the unit of the step's token count: "examples" if each example has a single target, such as a
+// class or a number, and otherwise "tokens".
 func (r Record) Unit() string {
 	if r.Counters[allreduce.Tokens] == r.Counters[allreduce.Examples] {
 		return "examples"
@@ -58,7 +70,7 @@ func (r Record) Unit() string {
 	return "tokens"
 }
 
-// objectiveMetrics returns StepInfo.Objective.
+// objectiveMetrics computes the value of StepInfo.Objective from a step's counters.
 func objectiveMetrics(objective job.Objective, c allreduce.Counters) map[string]float64 {
 	means := c.Metrics(objective.StepMetrics())
 	if name := objective.TaskType.LossName(); means != nil && name != tasks.AsLoss {
@@ -67,7 +79,7 @@ func objectiveMetrics(objective job.Objective, c allreduce.Counters) map[string]
 	return means
 }
 
-// LossName is tasks.Task.LossName for the step's task.
+// LossName returns the name under which the step's loss is shown: as a reward or as a loss.
 func (s StepInfo) LossName() tasks.LossName {
 	if _, ok := s.Objective[string(tasks.AsReward)]; ok {
 		return tasks.AsReward

@@ -8,38 +8,48 @@ import (
 	"carillon/train/roster"
 )
 
-// This file has what a trainer and the coordinators tell each other.
+// This file defines the messages between a trainer and the coordinators.
 
-// Orders are what the coordinators want from a node. All but SaveNow, Follow, TestThrough and ContinueAfter stay in force:
-// a later false does not take them back.
+// Orders are the coordinators' instructions for a node. Later orders can withdraw SaveNow, Follow, TestThrough
+// and ContinueAfter. The others stay in force.
 type Orders struct {
-	Stop          bool          // drop the step or the evaluation, and save the last finished state
-	SaveFrom      uint64        // save a checkpoint of this step, or of the next one that begins
-	SaveNow       uint64        // save the state of this step or a later one, without waiting for the step under way
-	TestThrough   uint64        // run the test batch, if this node has computed for this step or an earlier one since the last time
-	Saved         uint64        // step of the newest checkpoint whose evaluation, if due, is recorded
-	Final         uint64        // the job's last step, which early stopping lowers; 0: unchanged
-	Released      bool          // this node has left: it may exit
-	Follow        bool          // keep up with the members' steps, so that this node can join; false takes it back
-	StepTime      time.Duration // of a recent step, on any node; 0: not known
-	ContinueAfter uint64        // drills: the joiner of this step is in the newest roster, or a spare
+	// Stop tells the node to abandon its step or evaluation, and to save the last finished state.
+	Stop bool
+	// SaveFrom requests a checkpoint of this step or, if that has passed, of the next step that begins.
+	SaveFrom uint64
+	// SaveNow requests a checkpoint of this step or a later one, without waiting for the running step.
+	SaveNow uint64
+	// TestThrough tells the node to run its test batch if it has untested work from this step or an earlier one.
+	TestThrough uint64
+	// Saved is the step of the newest checkpoint whose evaluation, if due, is recorded.
+	Saved uint64
+	// Final is the job's last step, which early stopping lowers. Zero leaves it unchanged.
+	Final uint64
+	// Released means that the node has left the job, and may exit.
+	Released bool
+	// Follow tells the node to keep up with the members' steps, so that it can join.
+	Follow bool
+	// StepTime is the duration of a recent step on any node, or 0 if it is unknown.
+	StepTime time.Duration
+	// ContinueAfter ends a drill's wait after this step: the joiner is in the newest roster, or is a spare.
+	ContinueAfter uint64
 }
 
 // SetOrders passes the leader's orders to the trainer. Only rank 0 acts on SaveFrom: it
 // announces the checkpoint to all members.
 func (t *Trainer) SetOrders(o Orders) {
 	t.engine.Expect(o.StepTime)
-	t.saving.setOrders(o) // first, because the order to stop overrides the others
+	t.saving.setOrders(o) // This comes first, because the order to stop overrides the others.
 	t.health.setOrders(o)
 	t.membership.setOrders(o)
 	t.drill.setOrders(o)
 }
 
 // Offer passes a roster from the ledger to the trainer, which ignores old and repeated
-// ones. A forced roster cancels the current sum.
+// ones. A forced roster cancels the current all-reduce.
 func (t *Trainer) Offer(r roster.Roster) {
 	isNew := t.membership.roster().Number.Less(r.Number)
-	if isNew && r.Has(t.cfg.Self) { // the roster may be faster than the orders
+	if isNew && r.Has(t.cfg.Self) { // The roster may arrive before the orders.
 		t.saving.learn(0, r.Saved)
 	}
 
@@ -48,22 +58,37 @@ func (t *Trainer) Offer(r roster.Roster) {
 
 // Status is what a node reports in its heartbeats.
 type Status struct {
-	Roster     job.RosterNumber
-	Step       uint64
-	Digest     [32]byte
-	Failed     bool            // a sum of Roster failed on this node; of its base, if this node is no member
-	Stalled    bool            // because the suspects made no progress
-	Suspects   []job.NodeID    // the members that it suspects
-	Finished   bool            // the job's last step is done, evaluated and given to the Saver
-	AwaitsSave bool            // the job cannot continue until the checkpoint of Step is stored
-	Untested   uint64          // the first step that it has computed for since its devices passed their test; 0: none
-	Pace       roster.Pace     // zero: not measured yet
-	Stopped    bool            // on an order; Step is its last one, and is given to the Saver
-	Holding    uint64          // drills: rank 0 waits after this step for a joiner
-	Eval       checkpoint.Eval // the last finished evaluation
+	Roster job.RosterNumber
+	Step   uint64
+	Digest [32]byte
 
-	Activity  string    // the text of its Activity
-	Following Following // if this node is not a member
+	// Failed means that an all-reduce has failed on this node: on Roster or, if the node is not a member, on the
+	// roster's base.
+	Failed bool
+	// Stalled means that the all-reduce failed because the suspects made no progress.
+	Stalled bool
+	// Suspects are the members that may have caused the failure.
+	Suspects []job.NodeID
+
+	// Finished means that the job's last step is done, evaluated and passed to the Saver.
+	Finished bool
+	// AwaitsSave means that the job cannot continue until the checkpoint of Step is stored.
+	AwaitsSave bool
+	// Untested is the first step that the node has worked on since its devices last passed their test, or 0.
+	Untested uint64
+	// Pace is the node's speed, or zero until it has been measured.
+	Pace roster.Pace
+	// Stopped means that the node has obeyed Orders.Stop, and passed the state of Step to the Saver.
+	Stopped bool
+	// Holding is the step after which rank 0 is waiting for a drill's joiner, or 0.
+	Holding uint64
+	// Eval is the last finished evaluation.
+	Eval checkpoint.Eval
+
+	// Activity describes what the node is doing besides training steps.
+	Activity string
+	// Following is set only while the node is not a member.
+	Following Following
 }
 
 // Status returns the node's status.

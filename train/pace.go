@@ -26,38 +26,47 @@ const (
 // paceMeter measures a node's pace. Only the trainer's goroutine uses it.
 type paceMeter struct {
 	member  roster.Member // this node, when it last had lanes
-	step    uint64        // in which all of them had examples
-	fastest roster.Pace   // of the current measurement
+	step    uint64        // last step in which all of the member's lanes had examples
+	fastest roster.Pace   // fastest sample of the current measurement
 	samples int
 	began   time.Time
 	history []roster.Pace // the last measurements
 }
 
-// add adds the time of a member's lanes, and returns the pace if that completes a measurement.
+// add records the timing of a member's lanes as a sample, and returns the pace if that completes a measurement.
 func (m *paceMeter) add(now time.Time, member roster.Member, timing engine.Timing) (_ roster.Pace, complete bool) {
-	if timing.Lanes == 0 || timing.Lanes < len(member.Lanes) { // at the end of an epoch
+	if timing.Lanes == 0 || timing.Lanes < len(member.Lanes) { // Some lanes are empty at the end of an epoch.
 		return roster.Pace{}, false
 	}
+
 	lane := timing.Took.Seconds() / float64(member.Rounds())
 	sample := roster.Pace{Lane: lane, Token: lane * float64(timing.Lanes) / float64(timing.Tokens)}
-	if len(member.Lanes) != len(m.member.Lanes) { // cores share few lanes less efficiently than many
+
+	// Start over if the number of lanes has changed, because cores share few lanes less efficiently than many.
+	if len(member.Lanes) != len(m.member.Lanes) {
 		*m = paceMeter{}
 	}
 	if m.samples == 0 {
-		m.fastest, m.began = sample, now.Add(-timing.Took)
+		m.fastest = sample
+		m.began = now.Add(-timing.Took)
 	}
+
 	m.member = member
 	m.step = timing.Step
 	m.fastest = fastest(m.fastest, sample)
 	m.samples++
+
 	if m.samples < paceSteps || now.Sub(m.began) < paceTime {
 		return roster.Pace{}, false
 	}
+
 	m.samples = 0
 	if m.fastest.Lane >= clearSlowdown*fastest(m.fastest, m.history...).Lane {
 		m.history = nil
 	}
-	m.history = append(m.history[max(0, len(m.history)+1-paceHistory):], m.fastest)
+
+	expired := max(0, len(m.history)+1-paceHistory)
+	m.history = append(m.history[expired:], m.fastest)
 	return fastest(m.fastest, m.history...), true
 }
 
@@ -75,23 +84,27 @@ func (t *Trainer) notePace(member roster.Member, timing engine.Timing) {
 	}
 }
 
-// awaitAsSpare is health.idle, but calls measureSpare at intervals.
+// awaitAsSpare waits until ready returns true or ctx ends. Meanwhile it runs the test batch when that is due,
+// and calls measureSpare at intervals.
 func (t *Trainer) awaitAsSpare(ctx context.Context, ready func() bool) error {
 	for {
 		interval, cancel := context.WithTimeout(ctx, spareInterval)
 		err := t.health.idle(interval, ready)
 		cancel()
-		if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
+
+		intervalEnded := errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil
+		if !intervalEnded {
 			return err
 		}
+
 		if err := t.measureSpare(ctx); err != nil {
 			return err
 		}
 	}
 }
 
-// measureSpare computes the lanes that this node had last, and discards them, if it is a spare because it was too slow.
-// So the leader learns when it has become faster. Its errors are fatal.
+// measureSpare samples the pace of a node that was left out for being too slow, so that the leader learns when it
+// has become faster. It recomputes the node's last lanes, and discards the result. Its errors are fatal.
 func (t *Trainer) measureSpare(ctx context.Context) error {
 	tooSlow := t.membership.roster().IsStraggler(t.cfg.Self.Name())
 	if !tooSlow {

@@ -7,7 +7,7 @@ import (
 	"carillon/train/roster"
 )
 
-// A node that cannot catch up asks for a pause, the leader grants it with a roster, and rank 0 keeps it
+// A node that cannot catch up asks for a pause. The leader grants it with a roster, and rank 0 carries it out
 // (cluster/PROTOCOL.md#the-members-pause-once).
 
 const (
@@ -18,21 +18,23 @@ const (
 	idlePause = 15 * time.Second
 )
 
-// transfer is what a node has received since it began to fetch the state.
+// transfer measures the data that a node has received since it began to fetch the state.
 type transfer struct {
 	elapsed  time.Duration
 	received int64 // bytes of slices and sums
 	state    int64 // bytes of slices
 }
 
-// timeFor returns how long some bytes would take if the link carried nothing else, between a second and a day.
+// timeFor estimates how long the given number of bytes would take if the link carried nothing else. The result
+// is clamped to between a second and a day.
 func (t transfer) timeFor(bytes int64) time.Duration {
 	estimate := float64(t.elapsed) * float64(bytes) / float64(max(1, t.received))
 	return max(time.Second, time.Duration(min(estimate, float64(24*time.Hour))))
 }
 
-// neededPause returns how long the members would have to pause for the missing bytes of the state. It returns 0 if these come
-// soon anyway, or if a pause would not even halve their time. A pause idles all members, and waiting only this node.
+// neededPause returns how long the members would have to pause to send the missing bytes of the state. It returns
+// 0 if the transfer will finish soon anyway, or if a pause would not halve its time: a pause idles all members,
+// whereas waiting idles only this node.
 func (t transfer) neededPause(missing int64) time.Duration {
 	if missing == 0 || t.elapsed < minFetchTime {
 		return 0
@@ -64,11 +66,11 @@ func (t *Trainer) pauseForJoiner(ctx context.Context, r roster.Roster) error {
 			return nil
 		}
 
-		if err := t.health.testIfDue(); err != nil { // A checkpoint may wait for it.
+		if err := t.health.testIfDue(); err != nil { // A checkpoint may be waiting for the test.
 			return err
 		}
 
-		t.liveness.work.Add(1) // the other members must not take the pause for a hang
+		t.liveness.work.Add(1) // The other members must not mistake the pause for a hang.
 		sleep(ctx, time.Second, changed)
 	}
 	return context.Cause(ctx)

@@ -28,7 +28,7 @@ func TestWhenAJoinerAsksForAPause(t *testing.T) {
 
 // A pause ends without a leader, whether the joiner is silent or fetches forever.
 func TestPauseEndsByItself(t *testing.T) {
-	const limit = 15 * time.Minute // longer than the members wait for one that hangs
+	const limit = 15 * time.Minute // This is longer than memberTimeout.
 
 	for fetches, want := range map[bool]time.Duration{false: idlePause, true: limit} {
 		testtool.Bubble(t, func(t *testing.T) {
@@ -54,7 +54,7 @@ func TestPauseEndsByItself(t *testing.T) {
 }
 
 func TestJoinerFetchesFromARank0ThatIsLate(t *testing.T) {
-	_, from := sources(rosterOf(1, 0, "n1", "n2"), []Hello{{Step: 4, Digest: "d4"}, {Step: 5, Digest: "d5"}})
+	_, from := sources(rosterOf(1, 0, "n1", "n2"), []handshake{{Step: 4, Digest: "d4"}, {Step: 5, Digest: "d5"}})
 	if len(from) != 2 {
 		t.Errorf("it fetches from %v, want both members", from)
 	}

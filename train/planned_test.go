@@ -12,7 +12,7 @@ import (
 	"carillon/train/roster"
 )
 
-// All members switch to the roster with the joiner after the same step, and no sum fails.
+// All members switch to the roster with the joiner after the same step, and no all-reduce fails.
 func TestAllMembersSwitchAfterTheSameStep(t *testing.T) {
 	want := oneNodeOutcome(t)
 	testtool.Bubble(t, func(t *testing.T) {
@@ -20,10 +20,12 @@ func TestAllMembersSwitchAfterTheSameStep(t *testing.T) {
 		m := s.startAll(2)
 		s.offer(s.roster(roster.Forced, m...))
 		s.until("step 3", m[0].at(3))
+
 		late := s.start("late")
 		r := s.roster(roster.Planned, m[0], m[1], late)
 		s.offer(r)
 		s.checkOutcome(want)
+
 		first := uint64(0)
 		for i, rec := range m[0].records {
 			other := m[1].records[i]
@@ -46,14 +48,17 @@ func TestLeaverStaysUntilReleased(t *testing.T) {
 		s := newSystem(t)
 		stayer := s.start("stayer")
 		leaver := s.start("leaver")
-		stayer.pace = time.Second // so that there are steps left
+		stayer.pace = time.Second // The job must not end too soon.
+
 		s.offer(s.roster(roster.Forced, stayer, leaver))
 		s.until("step 2", stayer.at(2))
 		s.offer(s.roster(roster.Planned, stayer))
 		s.until("step 8", stayer.at(8))
+
 		if step := leaver.trainer.Status().Step; leaver.ended() || step >= 8 {
 			t.Fatalf("the leaver has made %d steps, and has ended: %v; want it to wait beside the roster", step, leaver.ended())
 		}
+
 		leaver.trainer.SetOrders(Orders{Released: true})
 		s.until("the leaver ends", leaver.ended)
 	})
@@ -67,12 +72,14 @@ func TestNobodyWaitsForASlowJoiner(t *testing.T) {
 		m := s.startAll(2)
 		s.offer(s.roster(roster.Forced, m...))
 		s.until("step 2", m[0].at(2))
+
 		deaf := s.start("deaf")
 		deaf.deaf = true
 		s.offer(s.roster(roster.Planned, m[0], m[1], deaf))
 		for _, m := range m {
 			s.until(m.name+" ends", m.ended)
 		}
+
 		deaf.kill()
 		s.checkOutcome(want)
 		if got := m[0].records[11].Nodes; got != 2 {
@@ -87,24 +94,30 @@ func TestUnreachableJoinerEnds(t *testing.T) {
 	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		m := s.startAll(2)
-		m[0].pace, m[1].pace = time.Second, time.Second // so that there are steps left
+		for _, node := range m {
+			node.pace = time.Second // The job must not end too soon.
+		}
 		s.offer(s.roster(roster.Forced, m...))
 		s.until("step 2", m[0].at(2))
+
 		walled := s.start("walled")
 		s.net.Break(nettest.Fault{Firewall: true}, nettest.Way{From: "walled", To: "n1"}, nettest.Way{From: "walled", To: "n2"})
 		s.offer(s.roster(roster.Planned, m[0], m[1], walled))
+
 		began := time.Now()
 		<-walled.done
-		if took := time.Since(began); !errors.Is(walled.err, ErrUnreachable) || !strings.Contains(walled.err.Error(), "timeout") ||
-			took > 10*time.Second {
+		took := time.Since(began)
+		timedOut := errors.Is(walled.err, ErrUnreachable) && strings.Contains(walled.err.Error(), "timeout")
+		if !timedOut || took > 10*time.Second {
 			t.Errorf("after %v it ended with %v, want %v within ten seconds", took, walled.err, ErrUnreachable)
 		}
+
 		walled.kill()
 		s.checkOutcome(want)
 	})
 }
 
-// A member whose sum failed switches to the planned roster at once
+// A member whose all-reduce failed switches to the planned roster at once
 // (cluster/PROTOCOL.md#v7-a-planned-roster-names-its-base).
 func TestFailedSumTakesThePlannedRoster(t *testing.T) {
 	want := oneNodeOutcome(t)
@@ -114,8 +127,10 @@ func TestFailedSumTakesThePlannedRoster(t *testing.T) {
 		m := s.startAll(3)
 		s.faultAt("n2", 5, lastHop, false) // n1 has step 5, the others fail
 		late := s.start("late")
+
 		s.offer(s.roster(roster.Forced, m...))
 		s.until("the sum failed", func() bool { return m[1].trainer.Status().Failed && m[2].trainer.Status().Failed })
+
 		before := time.Now()
 		s.offer(s.roster(roster.Planned, append(m, late)...))
 		s.until("all are on the planned roster", func() bool {
@@ -124,6 +139,7 @@ func TestFailedSumTakesThePlannedRoster(t *testing.T) {
 		if took := time.Since(before); took > time.Second {
 			t.Errorf("n1, whose sum had not failed, switched only after %v", took)
 		}
+
 		s.checkOutcome(want)
 	})
 }
@@ -137,12 +153,14 @@ func TestSpareStandsBy(t *testing.T) {
 		spare := s.start("spare")
 		s.offer(s.roster(roster.Forced, m...))
 		s.until("step 4", m[0].at(4))
+
 		if st := spare.trainer.Status(); st.Step != 0 || st.Failed || st.Roster != s.current.Number {
 			t.Errorf("the spare is at %+v, want step 0 on the current roster", st)
 		}
-		if spare.calls != 0 || m[0].Requests(verbHello) > 3 {
-			t.Errorf("the spare computed %d gradients; n1 received %d hellos", spare.calls, m[0].Requests(verbHello))
+		if spare.calls != 0 || m[0].Requests(verbHandshake) > 3 {
+			t.Errorf("the spare computed %d gradients; n1 received %d handshakes", spare.calls, m[0].Requests(verbHandshake))
 		}
+
 		m[1].kill()
 		s.offer(s.roster(roster.Forced, m[0], spare))
 		s.checkOutcome(want)
@@ -157,19 +175,22 @@ func TestDrillWaitsForItsJoiner(t *testing.T) {
 		s.holds = []uint64{4}
 		m := s.startAll(2)
 		s.offer(s.roster(roster.Forced, m...))
+
 		s.until("rank 0 holds", func() bool { return m[0].trainer.Status().Holding == 4 })
 		<-time.After(10 * time.Second)
 		if got := m[0].trainer.Status().Step; got != 4 {
 			t.Fatalf("n1 is at step %d, want 4: the joiner has not compiled", got)
 		}
+
 		late := s.start("late")
 		resume := late.Pause()
 		s.offer(s.roster(roster.Planned, m[0], m[1], late))
 		m[0].trainer.SetOrders(Orders{ContinueAfter: 4})
 		<-time.After(time.Second)
 		if got := m[0].trainer.Status().Step; got != 4 {
-			t.Fatalf("n1 is at step %d, want 4: the joiner has not said hello", got)
+			t.Fatalf("n1 is at step %d, want 4: the joiner has not sent a handshake", got)
 		}
+
 		resume()
 		s.checkOutcome(want)
 		if !slices.ContainsFunc(late.records, func(r Record) bool { return r.Step == 6 && r.Nodes == 3 }) {

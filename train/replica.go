@@ -17,7 +17,7 @@ import (
 // snapshot directly. Other goroutines call current.
 type replica struct {
 	updater   *updater
-	server    *stateServer // serves every state that the replica takes
+	server    *stateServer // serves the replica's state to other nodes
 	reporter  Reporter
 	changes   *signal
 	objective job.Objective
@@ -35,7 +35,7 @@ type replica struct {
 type snapshot struct {
 	state     State
 	hash      [32]byte        // checkpoint.StateHash of state
-	evaluated uint64          // the last step whose evaluation no member lacks
+	evaluated uint64          // last step whose evaluation all members have
 	lastEval  checkpoint.Eval // the last evaluation that this node knows
 }
 
@@ -91,7 +91,7 @@ func (r *replica) replace(s State, hash [32]byte) {
 	r.changes.wake()
 }
 
-// uploaded records that the devices have the parameters, and that these are in w from now on.
+// uploaded records that the devices have the current weights. w replaces the state's weight vector.
 func (r *replica) uploaded(w []float32) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -111,7 +111,7 @@ func (r *replica) setEvaluation(counters allreduce.Counters) {
 	r.changes.wake()
 }
 
-// repeatEvaluationAfter records that a member has no evaluation of a later step than this one.
+// repeatEvaluationAfter marks any evaluation after the given step as not done, because a member lacks it.
 func (r *replica) repeatEvaluationAfter(step uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -137,7 +137,7 @@ func (r *replica) setSeconds(seconds float64) {
 	}
 }
 
-// report reports the last step, with its evaluation, unless that is done.
+// report passes the last step's record and evaluation to the reporter, at most once.
 func (r *replica) report() {
 	r.mu.Lock()
 	rec := r.unreported
@@ -154,20 +154,27 @@ func (r *replica) report() {
 	r.reporter.Stepped(*rec)
 }
 
-// optimizerStep runs the optimizer: mean, clipping, AdamW. g is the finished sum of a
-// step, computed with the other nodes or fetched from one of them. Only saving.changeState may call it.
-// devices is nil if they do not follow the update.
+// optimizerStep applies a step's gradient sum to the state: it takes the mean, clips it and runs AdamW. The sum
+// comes from an all-reduce or from another node. If devices is not nil, it receives the new weights as they are
+// computed. optimizerStep must be called inside saving.changeState.
 func (r *replica) optimizerStep(g *gradientSum, devices *engine.Update) (Record, error) {
 	defer r.server.pause()()
+
 	s := &r.state
-	rec := Record{Counters: g.counters, Norm: g.norm(), StepInfo: StepInfo{
-		Step:         s.Step + 1,
-		Epoch:        r.epoch(s.Step + 1),
-		LearningRate: r.updater.schedule.At(s.Step, r.updater.steps),
-		Objective:    objectiveMetrics(r.objective, g.counters),
-	}}
-	newDigest := checkpoint.NextDigest(s.Digest, g.canonical)      // hashes the sum during the update
-	stateHash, err := r.updater.updateState(s, r.hash, g, devices) // this line changes the weights
+	rec := Record{
+		Counters: g.counters,
+		Norm:     g.norm(),
+		StepInfo: StepInfo{
+			Step:         s.Step + 1,
+			Epoch:        r.epoch(s.Step + 1),
+			LearningRate: r.updater.schedule.At(s.Step, r.updater.steps),
+			Objective:    objectiveMetrics(r.objective, g.counters),
+		},
+	}
+
+	// NextDigest hashes the sum in the background, while updateState changes the weights.
+	newDigest := checkpoint.NextDigest(s.Digest, g.canonical)
+	stateHash, err := r.updater.updateState(s, r.hash, g, devices)
 	digest := newDigest(stateHash)
 	if err != nil {
 		return Record{}, err
@@ -177,12 +184,14 @@ func (r *replica) optimizerStep(g *gradientSum, devices *engine.Update) (Record,
 	// The update takes seconds for a large model. Heartbeats need r.mu, so only this part holds it.
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if g.counters[allreduce.Tokens] > 0 {
 		s.Updates++
 	}
 	s.Step = rec.Step
 	s.Digest = digest
 	r.hash = stateHash
+
 	r.server.publish(*s, stateHash, g.canonical)
 	r.changes.wake()
 	return rec, nil

@@ -36,8 +36,10 @@ func TestSameBitsOnAnyNumberOfCores(t *testing.T) {
 			start := time.Now()
 			m := s.start("n1")
 			m.Cores = cores
+
 			s.offer(s.roster(roster.Forced, m))
 			s.checkOutcome(want)
+
 			took := time.Since(start) // virtual time
 			if took >= before {
 				t.Errorf("%d cores took %v, fewer took %v", cores, took, before)
@@ -47,7 +49,7 @@ func TestSameBitsOnAnyNumberOfCores(t *testing.T) {
 	}
 }
 
-// A node dies, or is silent for a while, at any hop of a sum: the result has the same bits.
+// A node dies, or is silent for a while, at any hop of an all-reduce: the result has the same bits.
 func TestSameBitsAfterAFaultAtAnyHop(t *testing.T) {
 	want := oneNodeOutcome(t)
 	for _, kill := range []bool{true, false} {

@@ -1,7 +1,6 @@
 package train
 
 import (
-	"cmp"
 	"encoding/hex"
 	"errors"
 	"sync"
@@ -28,13 +27,13 @@ type saving struct {
 	work      *atomic.Uint64 // raised for each piece that is stored while an update waits
 	endPasses func()         // ends the passes that still read the parameters
 
-	stateLock chan struct{} // full while the state changes, or is given to the Saver
+	stateLock chan struct{} // held while the state changes, or is passed to the Saver
 
 	mu    sync.Mutex // guards marks; it is taken before replica.mu
 	marks saveMarks
 }
 
-// saveMarks is what the coordinators and rank 0 have ordered, and what this node has done about it.
+// saveMarks records which checkpoints the coordinators and rank 0 have ordered, and which ones are done.
 type saveMarks struct {
 	final        uint64 // the job's last step
 	saved        uint64 // Orders.Saved
@@ -46,14 +45,16 @@ type saveMarks struct {
 	stopped      bool   // it has stopped, and the Saver has its last state
 }
 
-// newest returns the last step that this node need not save any more.
+// newest returns the last step that is committed or has been passed to the Saver.
 func (m saveMarks) newest() uint64 { return max(m.savedLocally, m.saved) }
 
 // isComplete reports whether the job's last step is saved.
 func (m saveMarks) isComplete() bool { return m.saved >= m.final }
 
 func (m *saveMarks) learn(final, saved uint64) {
-	m.final = min(m.final, cmp.Or(final, m.final))
+	if final != 0 {
+		m.final = min(m.final, final)
+	}
 	m.saved = max(m.saved, saved)
 }
 
@@ -80,7 +81,7 @@ func (s *saving) current() saveMarks {
 	return s.marks
 }
 
-// mark changes the marks.
+// mark calls change with the lock held, and wakes the waiting goroutines if the marks have changed.
 func (s *saving) mark(change func(*saveMarks)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -92,7 +93,7 @@ func (s *saving) mark(change func(*saveMarks)) {
 	}
 }
 
-// setOrders takes the orders about checkpoints and the job's end. Only SaveNow can be taken back.
+// setOrders records the orders about checkpoints and the job's end. Only SaveNow can be withdrawn.
 func (s *saving) setOrders(o Orders) {
 	s.mark(func(m *saveMarks) {
 		m.stop = m.stop || o.Stop
@@ -102,7 +103,7 @@ func (s *saving) setOrders(o Orders) {
 	})
 }
 
-// learn takes the job's last step and its newest checkpoint from a roster or a hello. Zero means unknown.
+// learn takes the job's last step and its newest checkpoint from a roster or a handshake. Zero means unknown.
 func (s *saving) learn(final, saved uint64) {
 	s.mark(func(m *saveMarks) { m.learn(final, saved) })
 }
@@ -138,8 +139,8 @@ func (s *saving) isEvaluationStep(step uint64) bool {
 // isMultiple reports whether a step is at the end of an interval. An interval of 0 means never.
 func isMultiple(step uint64, interval int) bool { return interval > 0 && step%uint64(interval) == 0 }
 
-// isNeeded reports whether the job cannot do without the checkpoint of a step. Any other may be skipped, because the next
-// one follows.
+// isNeeded reports whether the job requires the checkpoint of a step. Other checkpoints may be skipped, because a
+// later one replaces them.
 func (s *saving) isNeeded(m saveMarks, step uint64) bool {
 	return step == m.final || s.isReadLater(step)
 }
@@ -167,7 +168,7 @@ func (s *saving) announce(step uint64) {
 	s.mark(func(m *saveMarks) { m.saveAfter = step })
 }
 
-// saveIfDue saves the share of a rank, if the recipe or rank 0 wants a checkpoint of the state.
+// saveIfDue saves this rank's share of the state, if the recipe or rank 0 asks for a checkpoint.
 func (s *saving) saveIfDue(rank, size int) error {
 	m := s.current()
 	step := s.replica.step()
@@ -181,13 +182,15 @@ func (s *saving) saveIfDue(rank, size int) error {
 	return s.withState(func() error { return s.save(rank, size, needed) })
 }
 
-// saveAnyway saves the share of a rank, whether or not a checkpoint is due. Rank -1 only offers the state.
+// saveAnyway saves this rank's share of the state, whether or not a checkpoint is due. Rank -1 has no share, and
+// only makes the state available to the leader.
 func (s *saving) saveAnyway(rank, size int) error {
 	return s.withState(func() error { return s.save(rank, size, true) })
 }
 
-// isUrgent reports whether the state must be saved beside the step under way. Its evaluation comes first, because no state is saved
-// twice. A needed state is left to saveIfDue, since no step runs beside it.
+// isUrgent reports whether the state must be saved now, concurrently with the running step. A due evaluation must
+// finish first, because no state is saved twice. A needed checkpoint is left to saveIfDue, since no step starts
+// before it is saved.
 func (s *saving) isUrgent() bool {
 	m := s.current()
 	now := s.replica.current()
@@ -198,7 +201,7 @@ func (s *saving) isUrgent() bool {
 	return isOrdered && !lacksEvaluation && !s.isNeeded(m, step)
 }
 
-// saveIfUrgent reports the last step and saves the share of a rank, if that is urgent.
+// saveIfUrgent reports the last step and saves this rank's share of the state, if isUrgent is true.
 func (s *saving) saveIfUrgent(rank, size int) error {
 	return s.withState(func() error {
 		if !s.isUrgent() {
@@ -210,8 +213,8 @@ func (s *saving) saveIfUrgent(rank, size int) error {
 	})
 }
 
-// awaitStored waits until a state that is too large for a copy is stored. A needed one must stay on offer instead: no step
-// follows until it is committed.
+// awaitStored waits until the Saver has stored a state that is too large to copy. It returns at once for a needed
+// checkpoint, which must remain available to the Saver: no step starts until that is committed.
 func (s *saving) awaitStored() error {
 	if s.isNeeded(s.current(), s.replica.step()) {
 		return nil
@@ -219,8 +222,8 @@ func (s *saving) awaitStored() error {
 	return s.changeState(func() error { return nil })
 }
 
-// saveLast follows the order to stop: it waits for an update that is under way, and saves the share of a rank. A member also
-// reports its last step.
+// saveLast carries out the order to stop: it waits for a running update, and saves this rank's share of the
+// state. A member also reports its last step.
 func (s *saving) saveLast(rank, size int) error {
 	s.stateLock <- struct{}{}
 	defer func() { <-s.stateLock }()
@@ -236,7 +239,8 @@ func (s *saving) saveLast(rank, size int) error {
 	return err
 }
 
-// save gives the state to the Saver, unless HEAD has it. The caller has the state's lock. Its errors are fatal.
+// save passes the state to the Saver, unless its step is already committed. The caller must hold stateLock. All
+// errors are fatal.
 func (s *saving) save(rank, size int, needed bool) error {
 	now := s.replica.current()
 	state := now.state
@@ -280,7 +284,9 @@ func (s *saving) changeState(change func() error) error {
 
 	return s.withState(func() error {
 		s.saver.Release(func() { s.work.Add(1) })
-		if s.current().stop { // the Saver may just have stored this state, which is then the last one
+
+		// The order may have arrived while the Saver stored this state, which must then be the last one.
+		if s.current().stop {
 			return errStopped
 		}
 		return change()

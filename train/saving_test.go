@@ -13,10 +13,10 @@ import (
 	"carillon/train/roster"
 )
 
-// recorder is the Saver and the Reporter of a part that is tested alone.
+// recorder is a Saver and a Reporter for testing a component of the Trainer alone.
 type recorder struct {
 	saved  []uint64 // the steps that were saved
-	needed []uint64 // those of them that the job cannot do without
+	needed []uint64 // the saved steps whose checkpoints were needed
 }
 
 func (r *recorder) Save(s *State, _, _ int, needed bool) error {
@@ -37,7 +37,7 @@ func stateAt(step uint64) (State, [32]byte) {
 	return s, checkpoint.StateHash(s.W, s.M, s.V)
 }
 
-// savingAlone returns the saving of a job of ten steps that saves every fourth.
+// savingAlone returns the saving component of a ten-step job that saves every fourth step.
 func savingAlone(t *testing.T) (*saving, *recorder) {
 	rec := &recorder{}
 	cfg := Config{Spec: newSystem(t).spec, Steps: 10, Data: &shard.Set{}, Saver: rec, Reporter: rec}

@@ -15,17 +15,18 @@ const (
 	// keptBytes is about how much memory the kept sums may use: enough for sixteen sums of an
 	// adapter, or for one of a large model in full fine-tuning.
 	keptBytes = 64 << 20
-	// sumsForJoiners is how many sums a node keeps at least while another one follows it. The
+	// sumsForJoiners is the minimum number of sums that a node keeps while another one follows it. The
 	// follower fetches a sum while the next step runs, and may be a little late.
 	sumsForJoiners = 3
-	// joinerSteps is for how many steps a node counts as following after a request.
+	// joinerSteps is the number of steps for which a node counts as a follower after its last request.
 	joinerSteps = 20
 )
 
-// keptSums is how many finished sums a node keeps for others, if each has size values.
+// keptSums returns how many gradient sums a node keeps for others, if each has size values.
 func keptSums(size int) int { return max(1, min(16, keptBytes/(4*max(1, size)))) }
 
-// SumsInMemory is how many sums of size values a node holds during a step, with that step's.
+// SumsInMemory returns how many gradient sums of size values a node holds during a step, including the sum that
+// the step is building.
 func SumsInMemory(size, nodes int, joining bool) int {
 	switch keep := keptSums(size); {
 	case joining:
@@ -33,11 +34,11 @@ func SumsInMemory(size, nodes int, joining bool) int {
 	case keep > 1 || nodes > 1:
 		return keep + 1
 	}
-	return 1 // see sumMemory
+	return 1 // sumMemory reuses the only kept sum.
 }
 
-// stateServer answers the fetchers of other nodes: with slices of the state that the trainer has
-// published, and with the last sums.
+// stateServer serves slices of the published state, and the most recent gradient sums, to the fetchers of other
+// nodes.
 type stateServer struct {
 	roster func() roster.Roster // returns the current roster; it takes membership.mu, so mu must not be held
 	keep   int                  // how many sums to keep
@@ -45,29 +46,34 @@ type stateServer struct {
 	mu        sync.Mutex // guards the fields below; taken after replica.mu
 	state     State      // shares its vectors with the trainer
 	proof     proof
-	resumed   chan struct{} // closed when a pause ends; nil: not paused
+	resumed   chan struct{} // closed when the pause ends; nil if the server is not paused
 	sums      []finishedSum // the last sums, for nodes that missed them
 	spare     []byte        // memory of the last sum that was removed
-	joinedBy  uint64        // up to this step another node may be joining, which needs sumsForJoiners
-	lastAsked time.Time     // when a node that is no member last asked for data
+	joinedBy  uint64        // last step at which at least sumsForJoiners sums are kept
+	lastAsked time.Time     // when a node that is not a member last asked for data
 }
 
 type finishedSum struct {
 	canonical []byte
-	proof     // names the state after it
+	proof     // identifies the state that results from the sum
 }
 
 // publish sets the state to serve. sum is the canonical sum that led to it, or nil.
 func (s *stateServer) publish(state State, hash [32]byte, sum []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.state, s.proof = state, proof{step: state.Step, digest: state.Digest, stateHash: hash}
+
+	s.state = state
+	s.proof = proof{step: state.Step, digest: state.Digest, stateHash: hash}
 	if sum == nil {
 		return
 	}
+
+	// The kept sums must be from consecutive steps.
 	if len(s.sums) > 0 && s.sums[len(s.sums)-1].step+1 != state.Step {
 		s.sums = nil
 	}
+
 	keep := s.keep
 	if state.Step <= s.joinedBy {
 		keep = max(keep, sumsForJoiners)
@@ -76,28 +82,33 @@ func (s *stateServer) publish(state State, hash [32]byte, sum []byte) {
 		s.spare = s.sums[0].canonical
 		s.sums = slices.Delete(s.sums, 0, 1)
 	}
+
 	s.sums = append(s.sums, finishedSum{canonical: sum, proof: s.proof})
 }
 
-// sumMemory returns memory for the canonical form of a step's sum, which the caller then gives
-// to publish. So full fine-tuning does not allocate hundreds of megabytes in each
-// step. A node that trains alone needs no sum of a large model: nobody has missed one.
+// sumMemory returns a recycled buffer for a step's encoded sum, which the caller later passes to publish. This
+// saves full fine-tuning from allocating hundreds of megabytes in each step.
 func (s *stateServer) sumMemory(step uint64, alone bool) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if alone && s.keep == 1 && len(s.sums) == 1 && step > s.joinedBy {
+
+	// If this node trains a large model alone, no other node can have missed the one sum that it keeps.
+	lastSumUnused := alone && s.keep == 1 && len(s.sums) == 1 && step > s.joinedBy
+	if lastSumUnused {
 		s.spare = s.sums[0].canonical
 		s.sums = nil
 	}
+
 	b := s.spare[:0]
 	s.spare = nil
 	return b
 }
 
-// pause stops serving slices, because a sum needs the network or an update changes the vectors.
+// pause stops serving slices, because an all-reduce needs the network or an update changes the vectors.
 func (s *stateServer) pause() (resume func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.resumed = make(chan struct{})
 	return func() {
 		s.mu.Lock()
@@ -107,18 +118,21 @@ func (s *stateServer) pause() (resume func()) {
 	}
 }
 
-// answerState answers a request for a slice of the state. During a pause the answer is empty,
-// and the peer asks again.
+// answerState answers a request for a slice of the state. During a pause it waits for up to resumeTimeout if the
+// request asks for that. If the pause continues, the answer is empty, and the peer asks again.
 func (s *stateServer) answerState(from job.NodeID, payload []byte) ([]byte, error) {
 	var req sliceRequest
 	if err := json.Unmarshal(payload, &req); err != nil {
 		return nil, fmt.Errorf("request for the state from %v: %w", from, err)
 	}
-	for timeout := time.After(steadyTimeout); ; {
+
+	timeout := time.After(resumeTimeout)
+	for {
 		answer, resumed, err := s.slice(from, req)
 		if resumed == nil || !req.Wait {
 			return answer, err
 		}
+
 		select {
 		case <-resumed:
 		case <-timeout:
@@ -132,8 +146,12 @@ func (s *stateServer) slice(from job.NodeID, req sliceRequest) (answer []byte, r
 	member := s.roster().Has(from)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch size := len(s.state.W); {
-	case req.From < 0 || req.To <= req.From || req.To > size || req.To-req.From > maxSlice:
+
+	size := len(s.state.W)
+	inRange := 0 <= req.From && req.From < req.To && req.To <= size
+
+	switch {
+	case !inRange || req.To-req.From > maxSlice:
 		return nil, nil, fmt.Errorf("request for the state from %v: elements %d to %d; expected at most %d of the %d",
 			from, req.From, req.To, maxSlice, size)
 	case s.state.isEmpty():
@@ -143,22 +161,26 @@ func (s *stateServer) slice(from job.NodeID, req sliceRequest) (answer []byte, r
 	case !member:
 		s.noteJoiner()
 	}
+
 	return encodeAnswer(s.proof, s.state.encodeSlice(req.From, req.To), 0), nil, nil
 }
 
-// answerSum answers a request for a finished sum. If it has none, the answer says at which step
-// this node is: the sum is gone, or still to come.
+// answerSum answers a request for a gradient sum. If this node does not have the sum, the answer carries only its
+// step, from which the peer can tell whether the sum was dropped or is still to come.
 func (s *stateServer) answerSum(from job.NodeID, payload []byte) ([]byte, error) {
 	var req sumRequest
 	if err := json.Unmarshal(payload, &req); err != nil {
 		return nil, fmt.Errorf("request for a sum from %v: %w", from, err)
 	}
+
 	member := s.roster().Has(from)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if !member {
 		s.noteJoiner()
 	}
+
 	for _, sum := range s.sums {
 		if sum.step == req.Step {
 			return encodeAnswer(sum.proof, sum.canonical, req.Off), nil
@@ -167,13 +189,13 @@ func (s *stateServer) answerSum(from job.NodeID, payload []byte) ([]byte, error)
 	return encodeAnswer(s.proof, nil, 0), nil
 }
 
-// noteJoiner records a request of a node that is no member. s.mu is held.
+// noteJoiner records a request of a node that is not a member. s.mu is held.
 func (s *stateServer) noteJoiner() {
 	s.joinedBy = s.state.Step + joinerSteps
 	s.lastAsked = time.Now()
 }
 
-// lastJoinerRequest returns when a node that is no member last asked for data.
+// lastJoinerRequest returns when a node that is not a member last asked for data.
 func (s *stateServer) lastJoinerRequest() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()

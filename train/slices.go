@@ -23,18 +23,18 @@ import (
 // however large the state is (cluster/PROTOCOL.md#a-joiner-listens).
 
 const (
-	// maxSlice is how many parameters, with their moments, one answer may hold: 384 KiB. That
-	// is below the limit of a message, and so little that heartbeats are not delayed.
+	// maxSlice is the maximum number of parameters in one answer. With their moments they take 384 KiB, which is
+	// below the message size limit, and small enough not to delay heartbeats.
 	maxSlice = 1 << 15
-	// steadyTimeout is how long a request for a slice may wait for the end of a sum.
-	steadyTimeout = 2 * time.Second
+	// resumeTimeout is how long a request for a slice may wait for the end of an all-reduce or an update.
+	resumeTimeout = 2 * time.Second
 )
 
 // sliceRequest asks for the elements [From, To) of the parameters and moments.
 type sliceRequest struct {
 	From int  `json:"from"`
 	To   int  `json:"to"`
-	Wait bool `json:"wait"` // for the end of a sum that is under way; else the answer is empty
+	Wait bool `json:"wait"` // wait if the server is paused, instead of getting an empty answer
 }
 
 // encodeSlice encodes the number of updates, and the elements [from, to) of the parameters
@@ -43,6 +43,7 @@ func (s *State) encodeSlice(from, to int) []byte {
 	n := to - from
 	b := binary.LittleEndian.AppendUint64(make([]byte, 0, 8+12*n), s.Updates)
 	b = b[:cap(b)]
+
 	for i, vector := range [][]float32{s.W, s.M, s.V} {
 		floatbytes.Put(b[8+4*n*i:], vector[from:to])
 	}
@@ -51,23 +52,25 @@ func (s *State) encodeSlice(from, to int) []byte {
 
 // partialState is a state that this node collects slice by slice.
 type partialState struct {
-	State              // Step and Updates: of the oldest slice
-	sliceSize int      // elements; the last slice may be shorter
-	proof     proof    // identifies the newest state that a peer has named
-	measured  transfer // the last attempt that received enough to tell the link speed
+	State              // Step and Updates are those of the oldest slice
+	sliceSize int      // elements per slice; the last slice may be shorter
+	proof     proof    // identifies the newest state that a peer has reported
+	measured  transfer // last attempt that received enough to estimate the link speed
 	mu        sync.Mutex
-	steps     []int64 // each slice's step; missing: -1
-	here      int     // slices that are not missing
+	steps     []int64 // each slice's step, or missing
+	arrived   int     // number of slices that have arrived
 	stepping  bool    // the sum of the step after Step is being applied
 }
 
+// missing stands in for the step of a slice that has not arrived.
 const missing = -1
 
 func newPartialState(into State, sliceSize int) *partialState {
-	return &partialState{State: into, sliceSize: sliceSize, steps: slices.Repeat([]int64{missing}, (len(into.W)+sliceSize-1)/sliceSize)}
+	count := (len(into.W) + sliceSize - 1) / sliceSize
+	return &partialState{State: into, sliceSize: sliceSize, steps: slices.Repeat([]int64{missing}, count)}
 }
 
-// bounds returns the elements of slice i.
+// bounds returns the range of elements in slice i.
 func (p *partialState) bounds(i int) (from, to int) {
 	return i * p.sliceSize, min(len(p.W), (i+1)*p.sliceSize)
 }
@@ -76,6 +79,7 @@ func (p *partialState) bounds(i int) (from, to int) {
 func (p *partialState) missingSlices() (out []int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for i, step := range p.steps {
 		if step == missing {
 			out = append(out, i)
@@ -97,40 +101,48 @@ func (p *partialState) add(i int, at proof, data []byte) error {
 	if len(data) != 8+12*n {
 		return fmt.Errorf("a slice of %d elements has %d bytes, expected %d", n, len(data), 8+12*n)
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	switch {
-	case p.here == 0:
-		p.Step, p.Updates = at.step, binary.LittleEndian.Uint64(data)
-	case at.step < p.Step || at.step == p.Step && p.stepping:
+	case p.arrived == 0:
+		p.Step = at.step
+		p.Updates = binary.LittleEndian.Uint64(data)
+	case at.step < p.Step || (at.step == p.Step && p.stepping):
 		return nil
 	}
+
 	for k, vector := range [][]float32{p.W, p.M, p.V} {
 		floatbytes.Get(vector[from:to], data[8+4*n*k:])
 	}
+
 	p.steps[i] = int64(at.step)
-	p.here++ // each slice is fetched once
-	p.see(at)
+	p.arrived++ // Each slice is fetched only once.
+	p.noteProof(at)
 	return nil
 }
 
-// see keeps the proof of the newest state.
-func (p *partialState) see(at proof) {
+// noteProof keeps the proof of the newest state.
+func (p *partialState) noteProof(at proof) {
 	if at.step >= p.proof.step {
 		p.proof = at
 	}
 }
 
-// beginStep begins the step after p.Step. It returns a function that updates the slices in a range that lack its sum. Slices
-// may be added meanwhile.
-func (p *partialState) beginStep() (change func(from, to int, update func(from, to int))) {
+// beginStep begins to apply the sum of the step after p.Step. The returned function updates only the slices that
+// are still at p.Step. More slices may be added concurrently.
+func (p *partialState) beginStep() rangeUpdater {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.stepping = true
 	steps := slices.Clone(p.steps)
+
 	return func(from, to int, update func(from, to int)) {
 		first := from / p.sliceSize
 		end := (to + p.sliceSize - 1) / p.sliceSize
+
 		parallel.Chunks(end-first, 1, func(i, _ int) {
 			i += first
 			if steps[i] == int64(p.Step) {
@@ -141,57 +153,62 @@ func (p *partialState) beginStep() (change func(from, to int, update func(from, 
 	}
 }
 
-// endStep ends that step, of which all slices have the sum now. at names the state after it.
+// endStep records that the sum has been applied to all slices that lacked it. at identifies the resulting state.
 func (p *partialState) endStep(at proof, updated bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for i, step := range p.steps {
 		if step == int64(p.Step) {
 			p.steps[i]++
 		}
 	}
+
 	p.Step++
 	p.stepping = false
 	if updated {
 		p.Updates++
 	}
-	p.see(at)
+	p.noteProof(at)
 }
 
-// fetchState returns the state of the given members, who may continue training, and its hash. It
-// takes the memory of an empty state. After an error the next call continues.
+// fetchState fetches the state of the given members, which may continue training, and returns it with its hash.
+// It reuses the memory of the empty state into. After an error, the next call resumes the transfer.
 func (f *fetcher) fetchState(ctx context.Context, from []roster.Member, into State) (_ State, hash [32]byte, _ error) {
 	if f.partial == nil {
 		f.partial = newPartialState(into, f.sliceSize)
 	}
 	p := f.partial
-	defer f.activity.Begin("fetching the state", int64(p.here), int64(len(p.steps)))()
+	defer f.activity.Begin("fetching the state", int64(p.arrived), int64(len(p.steps)))()
 
 	if err := f.complete(ctx, from, p); err != nil {
 		return State{}, hash, err
 	}
 
-	f.partial = nil // also if it is damaged: then all of it is fetched again
+	f.partial = nil // If the state turns out to be damaged, all of it is fetched again.
 	if hash = checkpoint.StateHash(p.W, p.M, p.V); hash != p.proof.stateHash {
 		return State{}, hash, fmt.Errorf(
 			"the state of step %d is damaged: its hash is %.8x, expected %.8x; one of the machines has bad memory",
 			p.Step, hash, p.proof.stateHash)
 	}
-	p.Digest, p.EvalDue = p.proof.digest, true // the nodes that know its evaluation may die
+
+	p.Digest = p.proof.digest
+	p.EvalDue = true // The nodes that have this state's evaluation may die.
 	return p.State, hash, nil
 }
 
-// complete fetches slices, and the sums of the steps that the members run meanwhile, until p is complete. It sets f.needsPause
-// while that goes too slowly. If a sum is gone, all slices are worthless, and the error is errTooSlow.
+// complete fetches slices, and the sums of the steps that the members run meanwhile, until p is complete. It sets
+// f.needsPause while the transfer is too slow. If the members have already dropped a required sum, it discards
+// all slices and returns errTooSlow.
 func (f *fetcher) complete(ctx context.Context, from []roster.Member, p *partialState) error {
 	began := time.Now()
 	receivedBefore := f.received.Load()
-	hereBefore := p.here
+	arrivedBefore := p.arrived
 	sliceBytes := int64(8 + 12*min(p.sliceSize, len(p.W)))
 
 	for !p.isComplete() {
 		var err error
-		if p.here > 0 && p.Step < p.proof.step {
+		if p.arrived > 0 && p.Step < p.proof.step {
 			err = f.applyNewSums(ctx, from, p)
 		} else {
 			err = f.fetchSlices(ctx, from, p)
@@ -200,7 +217,7 @@ func (f *fetcher) complete(ctx context.Context, from []roster.Member, p *partial
 		soFar := transfer{
 			elapsed:  time.Since(began),
 			received: f.received.Load() - receivedBefore,
-			state:    int64(p.here-hereBefore) * sliceBytes,
+			state:    int64(p.arrived-arrivedBefore) * sliceBytes,
 		}
 		if soFar.received >= sliceBytes {
 			p.measured = soFar
@@ -208,28 +225,32 @@ func (f *fetcher) complete(ctx context.Context, from []roster.Member, p *partial
 
 		if errors.Is(err, errNotKept) {
 			f.partial = nil
-			f.needsPause.Store(int64(p.measured.timeFor(int64(len(p.steps)) * sliceBytes)))
+			stateBytes := int64(len(p.steps)) * sliceBytes
+			f.needsPause.Store(int64(p.measured.timeFor(stateBytes)))
 			return fmt.Errorf("%w: the sum of step %d is gone already", errTooSlow, p.Step+1)
 		}
 		if err != nil {
 			f.needsPause.Store(0)
 			return err
 		}
-		f.needsPause.Store(int64(soFar.neededPause(int64(len(p.steps)-p.here) * sliceBytes)))
+
+		missingBytes := int64(len(p.steps)-p.arrived) * sliceBytes
+		f.needsPause.Store(int64(soFar.neededPause(missingBytes)))
 	}
+
 	return nil
 }
 
-// dropSlicesAfter forgets slices from a step later than the members' step, while they wait for this
-// node: the nodes that ran the later step have died, so its other slices would never come.
+// dropSlicesAfter discards the partial state if it is ahead of the step at which the members wait for this node.
+// The nodes that ran the later step have died, so the remaining slices of that step would never arrive.
 func (f *fetcher) dropSlicesAfter(step uint64) {
 	if f.partial != nil && f.partial.proof.step > step {
 		f.partial = nil
 	}
 }
 
-// fetchSlices gets missing slices from up to minRequests members at once. It stops when they begin a sum,
-// because that is the time to fetch the sum of the step before, or when they are two steps ahead.
+// fetchSlices fetches missing slices from up to minRequests members concurrently. It stops when the members begin
+// an all-reduce, which is the time to fetch the previous step's sum, or when they are two steps ahead.
 func (f *fetcher) fetchSlices(ctx context.Context, from []roster.Member, p *partialState) error {
 	wanted := make(chan int, len(p.steps))
 	for _, i := range p.missingSlices() {
@@ -245,11 +266,13 @@ func (f *fetcher) fetchSlices(ctx context.Context, from []roster.Member, p *part
 			return false
 		}
 
-		more, err := f.fetchSlice(ctx, from[worker%len(from)], p, i, isFirst) // only the first requests wait for the end of a sum
+		// Only a worker's first request waits for the end of an all-reduce.
+		more, err := f.fetchSlice(ctx, from[worker%len(from)], p, i, isFirst)
 		if err == nil {
 			answered.Store(true)
 		}
-		if err == nil && !more { // all workers end, or a few members would serve the whole rest
+		if err == nil && !more {
+			// Stop all workers. Otherwise a few members would serve all the remaining slices.
 			enough.Store(true)
 		}
 		if isFirst {
@@ -258,24 +281,29 @@ func (f *fetcher) fetchSlices(ctx context.Context, from []roster.Member, p *part
 		return more
 	})
 
-	if answered.Load() { // one member is enough
+	if answered.Load() { // It is enough that one member has answered.
 		return ctx.Err()
 	}
 	return errors.Join(errs...)
 }
 
-// fetchSlice gets slice i from a member, unless a sum is under way there. It reports whether
+// fetchSlice fetches slice i from a member, unless that member's server is paused. It reports whether
 // this is a good time for another slice.
 func (f *fetcher) fetchSlice(ctx context.Context, peer roster.Member, p *partialState, i int, wait bool) (more bool, err error) {
 	from, to := p.bounds(i)
 	at, data, _, err := f.request(ctx, peer, verbState, sliceRequest{From: from, To: to, Wait: wait})
-	if err != nil || len(data) == 0 {
+	if err != nil {
 		return false, err
 	}
+	if len(data) == 0 {
+		return false, nil
+	}
+
 	if err := p.add(i, at, data); err != nil {
 		return false, fmt.Errorf("fetch the state of %v: %w", peer.ID, err)
 	}
 	f.activity.Add(1)
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -286,8 +314,8 @@ func (f *fetcher) fetchSlice(ctx context.Context, peer roster.Member, p *partial
 	return at.step <= applied+1, nil
 }
 
-// applyNewSums applies the sums up to the newest step that a member has named. Each takes as long as an update. The link carries
-// the next sum meanwhile, and during the last one more slices.
+// applyNewSums applies the sums up to the newest step that a member has reported. To keep the link busy, it
+// fetches the next sum during each update, and more slices during the last update.
 func (f *fetcher) applyNewSums(ctx context.Context, from []roster.Member, p *partialState) error {
 	var fetching sync.WaitGroup
 	defer fetching.Wait()
@@ -296,7 +324,8 @@ func (f *fetcher) applyNewSums(ctx context.Context, from []roster.Member, p *par
 	return f.eachSum(ctx, from, p.Step+1, last, func(fetched fetchedSum) error {
 		change := p.beginStep()
 		if fetched.at.step == last {
-			fetching.Go(func() { _ = f.fetchSlices(ctx, from, p) }) // complete asks again for what is missing
+			// An error can be ignored, because complete requests the missing slices again.
+			fetching.Go(func() { _ = f.fetchSlices(ctx, from, p) })
 		}
 
 		sum, err := f.parse(fetched)

@@ -16,15 +16,15 @@ type State struct {
 	W, M, V []float32 // trainable parameters and AdamW's two moments, [parameters] each
 	Digest  [32]byte
 
-	// These are set only for a checkpoint, and by one.
+	// The fields below describe a state that is being saved, or was restored.
 	Hashes  checkpoint.Hashes
-	Eval    *checkpoint.Eval // this state's evaluation; nil: it has none
-	EvalDue bool             // its evaluation has not finished
+	Eval    *checkpoint.Eval // this state's evaluation, or nil
+	EvalDue bool             // an evaluation is due, but has not finished
 }
 
-// Empty returns a state that has only the memory of s. It is at step 0, has no digest, and must be fetched or restored before it
-// is used (cluster/PROTOCOL.md#a-node-holds-one-state).
-func (s State) Empty() State { return State{W: s.W, M: s.M, V: s.V} }
+// emptied returns an empty state that reuses the memory of s. An empty state is at step 0, has no digest, and must
+// be fetched or restored before it is used (cluster/PROTOCOL.md#a-node-holds-one-state).
+func (s State) emptied() State { return State{W: s.W, M: s.M, V: s.V} }
 
 func (s State) isEmpty() bool { return s.Digest == [32]byte{} }
 
@@ -40,7 +40,7 @@ func (s State) hexDigest() string {
 type Record struct {
 	StepInfo
 	Counters     allreduce.Counters  `json:"counters"`                // summed over all lanes
-	EvalCounters *allreduce.Counters `json:"eval_counters,omitempty"` // counters of the evaluation after this step; nil: there was none
+	EvalCounters *allreduce.Counters `json:"eval_counters,omitempty"` // counters of the evaluation after this step, or nil
 	Norm         float64             `json:"norm"`                    // the mean gradient's norm, before clipping
 }
 
@@ -53,7 +53,7 @@ type StepInfo struct {
 	Digest       string           `json:"digest"` // digest of the state after the step, in hex
 	Seconds      float64          `json:"seconds"`
 	SumSeconds   float64          `json:"sum_seconds"` // part of Seconds: waiting for other nodes, and all-reduce
-	BytesSent    uint64           `json:"bytes_sent"`  // by this node, in this step
+	BytesSent    uint64           `json:"bytes_sent"`  // bytes that this node sent in this step
 	Roster       job.RosterNumber `json:"roster"`
 	Nodes        int              `json:"nodes"`
 	// Objective has the job.Objective.StepMetrics of a task with groups, and the reward of sampled answers.

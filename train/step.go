@@ -1,7 +1,6 @@
 package train
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -11,9 +10,9 @@ import (
 
 // step runs one training step on roster r, and returns rank 0's directive.
 //
-// The state is unchanged until point 5. If a node dies before, the next roster repeats the step, or fetches the sum from a member
-// that has it. A fatalError means that repeating the step would fail again, so the job ends.
-func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (Directive, error) {
+// The state is unchanged until stage 5. If a node dies before that, the next roster repeats the step, or fetches
+// the gradient sum from a member that has it. A fatalError means that repeating the step would fail again.
+func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directive, error) {
 	defer t.cfg.Timeline.Begin(hostProcess, StepSpan)()
 
 	done := t.replica.step()
@@ -25,7 +24,7 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (Directi
 	defer lanes.End()
 
 	if err := t.gradient(ctx, lanes, nodes); err != nil {
-		return Directive{}, err
+		return directive{}, err
 	}
 	t.notePace(self, lanes.Timing())
 
@@ -34,8 +33,9 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (Directi
 
 // gradient computes the gradient of the global batch, and leaves it in nodes.total.
 //
-// Points 1 to 4 are repeated for each gradient bucket, so that only a few buckets of a large model are in memory. They form a
-// pipeline: while the devices compute one bucket, the one before is downloaded, and the one before that is all-reduced
+// Stages 1 to 4 are repeated for each gradient bucket, so that only a few buckets of a large model are in memory.
+// They form a pipeline: while the devices compute one bucket, the previous one is downloaded, and the one before
+// that is all-reduced
 // (cluster/PROTOCOL.md#the-sum-hides-behind-the-backward-pass).
 func (t *Trainer) gradient(ctx context.Context, lanes *engine.Step, nodes *collectives) error {
 	// 0. If the loss compares the rows of all lanes, run their forward passes, and gather their outputs.
@@ -64,11 +64,11 @@ func (t *Trainer) gradient(ctx context.Context, lanes *engine.Step, nodes *colle
 		// The same messages add up the counters (tokens, losses) and carry rank 0's directive.
 		sum, exps := t.updater.buffers(bucket)
 		lanes.MaxExponents(exps)
-		if err := nodes.agree(ctx, bucket, exps, counters, t.directive()); err != nil {
+		if err := nodes.agree(ctx, bucket, exps, counters, t.proposeDirective()); err != nil {
 			return err
 		}
 
-		// The network is free now, and the bucket before has arrived on the host. This is its point 4.
+		// The network is free now, and the previous bucket has arrived on the host. Start its stage 4.
 		if bucket < last {
 			background.start(func() error { return nodes.allReduce(ctx, bucket+1) })
 		}
@@ -81,17 +81,18 @@ func (t *Trainer) gradient(ctx context.Context, lanes *engine.Step, nodes *colle
 		background.start(func() error { return engineError(download()) })
 	}
 
-	// 4. Add up the integers of all nodes.
+	// 4. All-reduce the integers of all nodes. Only the final bucket is left.
 	if err := background.wait(nil); err != nil {
 		return err
 	}
 	return nodes.allReduce(ctx, 0)
 }
 
-// update is point 5: it runs the optimizer. All nodes have the same integers, so they get the same bits.
+// update is stage 5: it runs the optimizer. All nodes have the same integers, so they get the same bits.
 //
-// The devices may begin the forward pass of the next step meanwhile. Its gradient, a checkpoint and a joiner all wait until the
-// whole update has passed its hash check (cluster/PROTOCOL.md#the-forward-pass-follows-the-update).
+// Meanwhile the devices may begin the forward pass of the next step. That step's gradient, checkpoints and joiners
+// all wait until the whole update has passed its hash check
+// (cluster/PROTOCOL.md#the-forward-pass-follows-the-update).
 func (t *Trainer) update(ctx context.Context, nodes *collectives, nextLanes []int) error {
 	if nodes.step == t.saving.current().final || t.saving.isEvaluationStep(nodes.step) {
 		nextLanes = nil
@@ -114,8 +115,11 @@ func (t *Trainer) update(ctx context.Context, nodes *collectives, nextLanes []in
 
 	// The state is unlocked first, so that an emergency checkpoint never waits for a device.
 	deviceErr := fatal(devices.End())
-	if err := cmp.Or(err, deviceErr); err != nil {
+	if err != nil {
 		return err
+	}
+	if deviceErr != nil {
+		return deviceErr
 	}
 
 	t.replica.setSeconds(time.Since(nodes.began).Seconds())

@@ -18,10 +18,12 @@ func TestUpdateAndHash(t *testing.T) {
 		for _, cores := range []int{1, 4} {
 			t.Run(fmt.Sprintf("%d parameters on %d cores", size, cores), func(t *testing.T) {
 				defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(cores))
+
 				s := State{W: make([]float32, size), M: make([]float32, size), V: make([]float32, size)}
 				before := checkpoint.StateHash(s.W, s.M, s.V)
 				old := checkpoint.NewStateHasher(s.W, s.M, s.V)
 				h := checkpoint.NewStateHasher(s.W, s.M, s.V)
+
 				change := updateAndHash(old, h, size)
 				for _, r := range [][2]int{{0, size / 3}, {size / 3, size/3 + size/100}, {size/3 + size/100, size}} {
 					change(r[0], r[1], func(from, to int) {
@@ -33,6 +35,7 @@ func TestUpdateAndHash(t *testing.T) {
 					})
 				}
 				hash := h.Sum()
+
 				for i := range size {
 					if s.W[i] != float32(i) || s.M[i] != 1 || s.V[i] != 2 {
 						t.Fatalf("element %d is %v, %v, %v; want one update", i, s.W[i], s.M[i], s.V[i])
@@ -46,7 +49,7 @@ func TestUpdateAndHash(t *testing.T) {
 	}
 }
 
-// Growing would copy the sum, which has gigabytes.
+// The buffer must never grow, because that would copy a sum of gigabytes.
 func TestTheReservedMemoryHoldsTheWidestSum(t *testing.T) {
 	const size, buckets = 1 << 16, 16
 	for _, codec := range []allreduce.Codec{allreduce.Q8, allreduce.Q16, allreduce.Q32} {
@@ -56,6 +59,7 @@ func TestTheReservedMemoryHoldsTheWidestSum(t *testing.T) {
 			for bucket := range buckets + 1 {
 				u.buckets = append(u.buckets, bucket*size)
 			}
+
 			g := u.newSum(1, u.reserve(nil))
 			reserved := cap(g.canonical)
 			for bucket := range buckets {
@@ -66,6 +70,7 @@ func TestTheReservedMemoryHoldsTheWidestSum(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			if cap(g.canonical) != reserved || reserved > len(g.canonical)*5/4 {
 				t.Errorf("%s, %d lanes: %d bytes were reserved for a sum of %d", codec, lanes, reserved, len(g.canonical))
 			}
@@ -73,7 +78,7 @@ func TestTheReservedMemoryHoldsTheWidestSum(t *testing.T) {
 	}
 }
 
-// widestSum adds up lanes whose values all round to the largest integer.
+// widestSum adds up lanes whose values all quantize to the largest integer.
 func widestSum(q allreduce.Quantizer, lanes int, sum []int32, exps []byte) {
 	lane := allreduce.Lane{Gradient: slices.Repeat([]float32{math.Nextafter32(1, 0)}, len(sum))}
 	clear(exps)

@@ -21,6 +21,7 @@ func (s *system) stop() time.Duration {
 		s.until(m.name+" has stopped", func() bool { return m.trainer.Status().Stopped })
 	}
 	took := time.Since(began)
+
 	for _, m := range s.members {
 		m.stop()
 		<-m.done
@@ -41,9 +42,11 @@ func TestStopDoesNotWaitForALane(t *testing.T) {
 		}
 		s.offer(s.roster(roster.Forced, m...))
 		s.every(time.Second, "step 4", m[0].at(4))
+
 		if took := s.stop(); took > time.Second || !slices.Equal(s.saves, []uint64{4}) || m[0].outcome().step != 4 {
 			t.Errorf("after %v steps %d are saved, and n1 is at step %d; want 4 at once", took, s.saves, m[0].outcome().step)
 		}
+
 		s.offer(s.roster(roster.Forced, s.startAll(2)...))
 		s.checkOutcome(want)
 	})
@@ -56,15 +59,18 @@ func TestDroppedEvaluationIsRepeated(t *testing.T) {
 		m := s.startAll(2)
 		s.faultAt("n2", s.steps, allreduce.Hop{Phase: allreduce.PhaseEval}, false)
 		s.offer(s.roster(roster.Forced, m...))
+
 		s.until("the last step", m[0].at(s.steps))
 		synctest.Wait()
 		if m[0].trainer.Status().Finished {
 			t.Error("n1 says that it has finished, before its evaluation")
 		}
+
 		s.stop()
 		if s.checkpoint.Step != s.steps || !s.checkpoint.EvalDue || len(m[0].records) != int(s.steps) {
 			t.Fatalf("step %d is saved, evaluation due: %v, %d steps reported", s.checkpoint.Step, s.checkpoint.EvalDue, len(m[0].records))
 		}
+
 		next := s.start("n3")
 		s.offer(s.roster(roster.Forced, next))
 		s.until("it has finished", func() bool { return next.trainer.Status().Finished })

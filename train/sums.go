@@ -15,8 +15,8 @@ import (
 	"carillon/train/optim"
 )
 
-// gradientSum is the finished sum of a step. It is built bucket by bucket, the last one first. Only its canonical form is kept,
-// because that is a quarter as large as the integers or the mean gradient.
+// gradientSum is the all-reduced gradient of a step. It is built bucket by bucket, from last to first. Only its
+// canonical encoding is kept, which takes a quarter of the memory of the integers or the mean gradient.
 type gradientSum struct {
 	step      uint64
 	counters  allreduce.Counters
@@ -25,6 +25,7 @@ type gradientSum struct {
 	squares   []float64          // the sum of the squares of each bucket's mean gradient
 }
 
+// lengthSize is the size in bytes of the length that precedes each encoded bucket.
 const lengthSize = 8
 
 // updater builds and parses sums, and applies them to a state. All its loops over the parameters run on all cores.
@@ -71,15 +72,23 @@ func newUpdater(cfg Config) (_ *updater, err error) {
 
 func (u *updater) newSum(step uint64, canonical []byte) *gradientSum {
 	n := u.buckets.Count()
-	return &gradientSum{step: step, canonical: canonical, buckets: make([]allreduce.Packed, n), squares: make([]float64, n)}
+	return &gradientSum{
+		step:      step,
+		canonical: canonical,
+		buckets:   make([]allreduce.Packed, n),
+		squares:   make([]float64, n),
+	}
 }
 
-// reserve returns room for the widest sum, in b if that has it. Growing later would take twice the memory for a while.
-// The system provides only the pages that are written.
+// reserve returns a buffer for the largest possible encoded sum, reusing b if possible. Growing the buffer bucket
+// by bucket would temporarily double its memory. The operating system allocates only the pages that are written.
 func (u *updater) reserve(b []byte) []byte {
+	// One extra bit per value covers the exponents, widths and counters.
 	_, bits := u.quantizer.SumBits()
-	if room := (bits + 1) * u.size() / 8; u.buckets.Count() > 1 && cap(b) < room { // one bit for exponents, widths and counters
-		return make([]byte, 0, room) // slices.Grow would write all pages
+	maxSize := (bits + 1) * u.size() / 8
+
+	if u.buckets.Count() > 1 && cap(b) < maxSize {
+		return make([]byte, 0, maxSize) // slices.Grow would write to all pages.
 	}
 	return b
 }
@@ -87,13 +96,14 @@ func (u *updater) reserve(b []byte) []byte {
 // size returns the number of parameters.
 func (u *updater) size() int { return u.buckets[u.buckets.Count()] }
 
-// buffers returns memory for the integers and exponents of a bucket. It is shared with the buckets two before and after.
+// buffers returns memory for the integers and exponents of a bucket. All even buckets share the same memory, and
+// so do all odd ones.
 func (u *updater) buffers(bucket int) (sum []int32, exps []byte) {
 	size := u.buckets.Size(bucket)
 	return u.sums[bucket%2][:size], u.exps[bucket%2][:allreduce.Blocks(size)]
 }
 
-// addBucket adds a bucket's finished integers to a sum that has its counters.
+// addBucket appends a bucket's all-reduced integers to g, whose counters must already be set.
 func (u *updater) addBucket(g *gradientSum, bucket int, sum []int32, exps []byte) error {
 	at := len(g.canonical)
 	g.canonical = append(g.canonical, make([]byte, lengthSize)...)
@@ -115,7 +125,7 @@ func (u *updater) addSquares(g *gradientSum, bucket int) error {
 	return nil
 }
 
-// parseSum checks the canonical form of a step's sum from another node. It copies nothing.
+// parseSum validates and indexes an encoded gradient sum from another node. The result aliases canonical.
 func (u *updater) parseSum(step uint64, canonical []byte) (*gradientSum, error) {
 	encoded := make([][]byte, u.buckets.Count())
 	rest := canonical
@@ -137,7 +147,7 @@ func (u *updater) parseSum(step uint64, canonical []byte) (*gradientSum, error) 
 		return nil, fmt.Errorf("%d bytes are left after the sum", len(rest))
 	}
 
-	// Only one core can find the blocks of a bucket, so the buckets are parsed side by side.
+	// A single bucket can only be parsed sequentially, so the work is parallelized over the buckets.
 	g := u.newSum(step, canonical)
 	err := parallel.Each(len(encoded), runtime.GOMAXPROCS(0), func(bucket int) (err error) {
 		g.buckets[bucket], err = allreduce.ParsePacked(encoded[bucket], u.buckets.Size(bucket))
@@ -165,9 +175,13 @@ func (g *gradientSum) norm() float64 {
 	return math.Sqrt(total)
 }
 
-// apply applies the optimizer's update to s, bucket by bucket. change gets a bucket's range of the flat vector, and the function
-// that updates a part of it. That function unpacks the gradient on the way. devices may be nil.
-func (u *updater) apply(s *State, g *gradientSum, devices *engine.Update, change func(from, to int, update func(from, to int))) {
+// rangeUpdater updates the elements [from, to) of the flat vectors by calling update on subranges, which it may
+// do concurrently.
+type rangeUpdater func(from, to int, update func(from, to int))
+
+// apply applies the optimizer's update to s, dequantizing the gradient as it goes. It calls change once for each
+// bucket's range, in order. devices may be nil.
+func (u *updater) apply(s *State, g *gradientSum, devices *engine.Update, change rangeUpdater) {
 	tokens := float64(g.counters[allreduce.Tokens])
 	clip := optim.ClipFactor(g.norm(), u.maxGradNorm)
 	adam := u.adam.Updater(s.W, s.M, s.V, s.Updates, u.schedule.At(s.Step, u.steps), clip)
@@ -191,8 +205,8 @@ func (u *updater) apply(s *State, g *gradientSum, devices *engine.Update, change
 	}
 }
 
-// updateState updates s with a sum, and returns the hash of its vectors. They must have had the hash before, or a bit has
-// flipped since the last update (cluster/PROTOCOL.md#a-node-checks-its-own-state).
+// updateState applies a gradient sum to s, and returns the new hash of its vectors. It fails if their old hash is
+// not before, which means that a bit has flipped in memory (cluster/PROTOCOL.md#a-node-checks-its-own-state).
 func (u *updater) updateState(s *State, before [32]byte, g *gradientSum, devices *engine.Update) ([32]byte, error) {
 	old := checkpoint.NewStateHasher(s.W, s.M, s.V)
 	next := checkpoint.NewStateHasher(s.W, s.M, s.V)
@@ -204,22 +218,26 @@ func (u *updater) updateState(s *State, before [32]byte, g *gradientSum, devices
 	return next.Sum(), nil
 }
 
-// updateAndHash returns a function that updates one range after the other of vectors of a size, and
-// hashes them block by block before and after, on all cores. A block is hashed while it is still in the cache, so a
-// large state is read from memory only once.
-func updateAndHash(old, next *checkpoint.StateHasher, size int) func(from, to int, update func(from, to int)) {
+// updateAndHash returns a function that updates a range on all cores, and hashes each block before and after its
+// update. A block is hashed while it is still in the cache, so a large state is read from memory only once. size
+// is the length of the vectors. The ranges must be passed in order.
+func updateAndHash(old, next *checkpoint.StateHasher, size int) rangeUpdater {
 	const block = checkpoint.HashBlock
+
 	return func(from, to int, update func(from, to int)) {
 		first := from / block
 		end := (to + block - 1) / block
+
 		parallel.Chunks(end-first, 1, func(i, _ int) {
 			blockFrom := (first + i) * block
 			blockTo := min(blockFrom+block, size)
-			if blockFrom >= from { // else the range before has begun with this block
+
+			// If a block spans several ranges, the first one hashes its old values, and the last one its new values.
+			if blockFrom >= from {
 				old.HashRange(blockFrom, blockTo)
 			}
 			update(max(from, blockFrom), min(to, blockTo))
-			if blockTo <= to { // else the next range continues with this block
+			if blockTo <= to {
 				next.HashRange(blockFrom, blockTo)
 			}
 		})

@@ -12,43 +12,48 @@ import (
 	"carillon/train/roster"
 )
 
-// The requests between trainers.
+// These verbs identify the requests between trainers.
 const (
-	verbHello = "hello"
-	verbSum   = "sum"
-	verbState = "state"
-	verbPing  = "ping"
+	verbHandshake = "hello"
+	verbSum       = "sum"
+	verbState     = "state"
+	verbPing      = "ping"
 )
 
 const (
-	// stallTimeout is how long the members may make no progress towards the same state. There
-	// is no limit for all of it, because a large state takes long on a slow network. A dead member
-	// is noticed earlier, by its missing heartbeats.
+	// stallTimeout is how long the members may make no progress towards the same state. The total time is not
+	// limited, because a large state takes long on a slow network. A dead member is noticed earlier, by its
+	// missing heartbeats.
 	stallTimeout = time.Minute
-	// requestTimeout is for one request to one member.
+	// requestTimeout limits one request to one member.
 	requestTimeout = 5 * time.Second
-	// helloInterval is the time between two rounds of hellos. News ends it early.
-	helloInterval = 20 * time.Millisecond
+	// handshakeInterval is the longest wait between two rounds of handshakes. Any change ends the wait early.
+	handshakeInterval = 20 * time.Millisecond
 )
 
-// synchronize exchanges hellos on r, and catches up, until all members have the same step
+// synchronize exchanges handshakes on r, and catches up, until all members have the same step
 // and digest.
 func (t *Trainer) synchronize(ctx context.Context, r roster.Roster) error {
 	ctx, cancel := t.liveness.untilStalled(ctx, stallTimeout)
 	defer cancel()
 
-	var before []Hello
+	var before []handshake
 	for {
 		changed := t.changes.next()
-		mine := t.greeter.hello(r.Number)
+		mine := t.greeter.handshake(r.Number)
 		others, _ := t.greeter.exchange(ctx, r, requestTimeout)
-		if cause := context.Cause(ctx); errors.Is(cause, allreduce.ErrStalled) {
-			return blameStall(mine, r, before) // the last hellos that could be answered
-		} else if cause != nil {
+
+		cause := context.Cause(ctx)
+		if errors.Is(cause, allreduce.ErrStalled) {
+			// This round was cut short, so judge the members by the previous one.
+			return blameStall(mine, r, before)
+		}
+		if cause != nil {
 			return cause
 		}
+
 		if !slices.Equal(others, before) {
-			t.liveness.news.Add(1)
+			t.liveness.peerProgress.Add(1)
 			before = others
 		}
 
@@ -67,9 +72,9 @@ func (t *Trainer) synchronize(ctx context.Context, r roster.Roster) error {
 		case syncPrepare:
 			more, err = t.prepare(ctx, r)
 		case syncCatchUp:
-			err = t.catchUp.withWaitingMembers(ctx, r, sayingHelloOn(r.Number, others))
+			err = t.catchUp.withWaitingMembers(ctx, r, handshakesOn(r.Number, others))
 		case syncRestore:
-			err = t.catchUp.restore(ctx, newestSaved(t.greeter.hello(r.Number), others))
+			err = t.catchUp.restore(ctx, newestSaved(t.greeter.handshake(r.Number), others))
 		}
 		if isFatal(err) {
 			return err
@@ -80,7 +85,7 @@ func (t *Trainer) synchronize(ctx context.Context, r roster.Roster) error {
 
 		idle := err != nil || next == syncWait || (next == syncPrepare && !more)
 		if idle {
-			sleep(ctx, helloInterval, changed)
+			sleep(ctx, handshakeInterval, changed)
 		}
 	}
 }
@@ -94,56 +99,63 @@ func (t *Trainer) prepare(ctx context.Context, r roster.Roster) (more bool, err 
 		return false, err
 	}
 
-	more, err = t.engine.Begin(t.replica.step(), r.Members[r.Rank(t.cfg.Self)].Lanes).Prepare(ctx)
+	self := r.Members[r.Rank(t.cfg.Self)]
+	more, err = t.engine.Begin(t.replica.step(), self.Lanes).Prepare(ctx)
 	return more, engineError(err)
 }
 
 // blameStall returns an error that suspects the members that are missing or behind.
-func blameStall(mine Hello, r roster.Roster, others []Hello) error {
+func blameStall(mine handshake, r roster.Roster, others []handshake) error {
 	errs := []error{fmt.Errorf("hello on roster %v: %w for %v", r.Number, allreduce.ErrStalled, stallTimeout)}
-	newest, _ := newestMembers(r, sayingHelloOn(r.Number, others))
+	newest, _ := newestMembers(r, handshakesOn(r.Number, others))
+
 	for rank, h := range others {
-		if id := r.Members[rank].ID; id != mine.Node && (h.Roster != r.Number || !h.hasState() || h.Step < max(mine.Step, newest.Step)) {
+		id := r.Members[rank].ID
+		isMissing := h.Roster != r.Number
+		isBehind := !h.hasState() || h.Step < max(mine.Step, newest.Step)
+		if id != mine.Node && (isMissing || isBehind) {
 			errs = append(errs, &allreduce.PeerError{Rank: rank, ID: id, Err: allreduce.ErrStalled})
 		}
 	}
+
 	return errors.Join(errs...)
 }
 
-// sayingHelloOn returns the hellos, without those on other rosters.
-func sayingHelloOn(n job.RosterNumber, hellos []Hello) []Hello {
-	out := slices.Clone(hellos)
+// handshakesOn returns a copy of the handshakes in which those from rosters other than n are zeroed.
+func handshakesOn(n job.RosterNumber, handshakes []handshake) []handshake {
+	out := slices.Clone(handshakes)
 	for i, h := range out {
 		if h.Roster != n {
-			out[i] = Hello{}
+			out[i] = handshake{}
 		}
 	}
 	return out
 }
 
-// syncAction is what a node does after a round of hellos.
+// syncAction is what a node does after a round of handshakes.
 type syncAction uint8
 
 const (
-	syncWait    syncAction = iota // for more hellos
+	syncWait    syncAction = iota // wait for more handshakes
 	syncPrepare                   // compute lanes of the next step, until others have caught up
 	syncCatchUp                   // fetch sums, or the state, from the members with the highest step
 	syncRestore                   // load the newest checkpoint, because all members are behind it, or this node has no state
 	syncProceed                   // train: all members have the same state
 )
 
-// nextSyncAction returns what to do after a round of hellos. others has one element per rank: the
-// zero Hello for a member that has not answered; the element of this node (rank self) is
+// nextSyncAction returns what to do after a round of handshakes. others has one element per rank: the
+// zero handshake for a member that has not answered; the element of this node (rank self) is
 // ignored. It returns an error if waiting cannot help, for example if two members have
 // different digests at the same step.
 //
-// The highest step wins, and a node that is behind catches up and says hello again
+// The highest step wins. A node that is behind catches up, and repeats the handshake
 // (cluster/PROTOCOL.md#v3-say-hello-again).
-func nextSyncAction(mine Hello, self int, others []Hello) (syncAction, error) {
+func nextSyncAction(mine handshake, self int, others []handshake) (syncAction, error) {
 	lowest := mine.Step
 	highest := mine.Step
 	saved := newestSaved(mine, others)
 	var missing, empty bool
+
 	for i, h := range others {
 		if i == self {
 			continue
@@ -155,10 +167,12 @@ func nextSyncAction(mine Hello, self int, others []Hello) (syncAction, error) {
 		if err := checkCompatible(mine, h); err != nil {
 			return 0, err
 		}
+
 		lowest = min(lowest, h.Step)
 		highest = max(highest, h.Step)
 		empty = empty || !h.hasState()
 	}
+
 	switch {
 	case highest > mine.Step && highest >= saved:
 		return syncCatchUp, nil
@@ -173,9 +187,10 @@ func nextSyncAction(mine Hello, self int, others []Hello) (syncAction, error) {
 }
 
 // newestSaved returns the step of the newest checkpoint that any member knows of.
-func newestSaved(mine Hello, others []Hello) uint64 {
+func newestSaved(mine handshake, others []handshake) uint64 {
+	saved := mine.Saved
 	for _, h := range others {
-		mine.Saved = max(mine.Saved, h.Saved)
+		saved = max(saved, h.Saved)
 	}
-	return mine.Saved
+	return saved
 }

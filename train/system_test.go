@@ -43,7 +43,7 @@ type system struct {
 	members    []*member
 	faults     []*fault
 	current    roster.Roster
-	checkpoint State // the newest
+	checkpoint State // the newest checkpoint
 	saves      []uint64
 	allShares  bool                  // a checkpoint counts when all ranks have saved; else when the first has
 	withheld   job.NodeID            // this node's share never reaches the store
@@ -55,7 +55,7 @@ type fault struct {
 	name  string
 	step  uint64
 	hop   allreduce.Hop
-	kill  bool // false: it sends nothing until its roster ends
+	kill  bool // if false, the member only falls silent until its roster ends
 	fired bool
 }
 
@@ -97,9 +97,11 @@ func testData(t *testing.T) *shard.Set {
 		}
 		examples = append(examples, e)
 	}
+
 	if _, err := shard.Build(path, shard.Info{Task: tasks.CausalLM, Vocab: 50, Blank: -1}, examples); err != nil {
 		t.Fatal(err)
 	}
+
 	data, err := shard.Open(path)
 	if err != nil {
 		t.Fatal(err)
@@ -120,7 +122,7 @@ type member struct {
 	err     error // why Run ended; read after done
 	deaf    bool  // it receives no rosters
 
-	// Under system.mu:
+	// system.mu guards these fields.
 	dead    bool
 	records []Record
 
@@ -136,12 +138,13 @@ func (m *member) Form(ctx context.Context, r roster.Roster, broken func(job.Node
 	return mesh, nil
 }
 
-// strike lets the fault happen that a test has planned for a hop.
+// strike injects the fault that a test has planned for a hop, if any.
 func (m *member) strike(ctx context.Context, step uint64, hop allreduce.Hop, _ [][]byte) error {
-	if f := m.s.fault(m.name, step, hop); f != nil && f.kill {
-		m.kill()
-		return context.Canceled
-	} else if f != nil {
+	if f := m.s.fault(m.name, step, hop); f != nil {
+		if f.kill {
+			m.kill()
+			return context.Canceled
+		}
 		<-ctx.Done()
 	}
 	return context.Cause(ctx)
@@ -153,11 +156,22 @@ func (s *system) start(name string, change ...func(*Config)) *member {
 	m := &member{s: s, name: name, id: s.nodeID(name), done: make(chan struct{}), fakeModel: fakeModel{pace: 10 * time.Millisecond}}
 	m.Process = s.net.Start(m.id, name)
 	m.BeforeExchange = m.strike
+
 	cfg := Config{
-		Job: "j", Self: m.id, Spec: s.spec, Steps: s.steps, Identity: "same", Params: params, Start: s.newest(),
-		Limits: Limits{SliceSize: s.slice, KeptSums: s.kept},
-		Model:  enginetest.Model(engine.Buckets{0, size}, &m.fakeModel),
-		Data:   s.data, Sampler: shard.Sampler(s.spec.SamplerConfig()), Links: m, Reporter: m, Saver: m,
+		Job:       "j",
+		Self:      m.id,
+		Spec:      s.spec,
+		Steps:     s.steps,
+		Identity:  "same",
+		Params:    params,
+		Start:     s.newest(),
+		Limits:    Limits{SliceSize: s.slice, KeptSums: s.kept},
+		Model:     enginetest.Model(engine.Buckets{0, size}, &m.fakeModel),
+		Data:      s.data,
+		Sampler:   shard.Sampler(s.spec.SamplerConfig()),
+		Links:     m,
+		Reporter:  m,
+		Saver:     m,
 		Restore:   m.restore,
 		HoldAfter: s.holds,
 		Kill:      m.kill,
@@ -166,33 +180,40 @@ func (s *system) start(name string, change ...func(*Config)) *member {
 	for _, c := range change {
 		c(&cfg)
 	}
+
 	m.Buckets = cfg.Model.Buckets
 	var err error
 	if m.trainer, err = New(cfg); err != nil {
 		s.t.Fatal(err)
 	}
+
 	ctx, stop := context.WithCancel(s.t.Context())
 	m.stop = stop
 	s.mu.Lock()
 	s.members = append(s.members, m)
 	s.mu.Unlock()
-	s.t.Cleanup(func() { // also after a failure
+
+	s.t.Cleanup(func() {
 		m.stop()
 		<-m.done
 	})
+
 	go func() {
 		defer close(m.done)
 		defer func() {
-			if p := recover(); p != nil { // so that it fails only this test
+			if p := recover(); p != nil { // A panic must fail only this test.
 				s.t.Errorf("%s panics: %v\n%s", name, p, debug.Stack())
 			}
 		}()
-		m.err = m.trainer.Run(ctx) // its connections stay, so that the others' last sums end undisturbed
+
+		// The node's connections stay open afterwards, so that the others can finish their last all-reduce.
+		m.err = m.trainer.Run(ctx)
 	}()
+
 	return m
 }
 
-// restore is Config.Restore.
+// restore implements Config.Restore.
 func (m *member) restore(_ context.Context, into State, _ func()) (State, error) {
 	newest := m.s.newest()
 	into.copyFrom(&newest)
@@ -213,15 +234,17 @@ func (s *system) startAll(n int) []*member {
 	return all
 }
 
-// newest is the state to start from: the newest checkpoint, or the first one.
+// newest returns a copy of the newest checkpoint, or the initial state if there is none.
 func (s *system) newest() State {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	var c State
 	if s.checkpoint.Step > 0 {
 		c.copyFrom(&s.checkpoint)
 		return c
 	}
+
 	c = State{W: make([]float32, size), M: make([]float32, size), V: make([]float32, size)}
 	key := rng.NewKey(s.spec.Seed, rng.ForInit)
 	for i := range c.W {
@@ -275,6 +298,7 @@ func (m *member) Save(st *State, rank, size int, _ bool) error {
 	if m.id != s.withheld {
 		s.shares[m.id] = st.Step
 	}
+
 	ready := 0
 	for _, step := range s.shares {
 		if step == st.Step {
@@ -285,9 +309,11 @@ func (m *member) Save(st *State, rank, size int, _ bool) error {
 		s.checkpoint.copyFrom(st)
 		s.saves = append(s.saves, st.Step)
 	}
+
 	members := slices.Clone(s.members)
 	saved := s.checkpoint.Step
 	s.mu.Unlock()
+
 	for _, o := range members {
 		o.trainer.SetOrders(Orders{Saved: saved})
 	}
@@ -297,7 +323,7 @@ func (m *member) Save(st *State, rank, size int, _ bool) error {
 // fakeModel is a device that takes some time for each gradient.
 type fakeModel struct {
 	enginetest.Device
-	pace   time.Duration // for each gradient
+	pace   time.Duration // time per gradient
 	nan    uint64        // the gradient of this call (counted from 1) is not a number
 	calls  uint64
 	mu     sync.Mutex // guards calls while lanes run
@@ -351,12 +377,17 @@ func (s *system) roster(kind roster.Kind, members ...*member) roster.Roster {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r := roster.Roster{
-		Number: job.RosterNumber{Incarnation: 1, Count: s.current.Number.Count + 1}, Kind: kind, Base: s.current.Number, Reason: "test",
+		Number: job.RosterNumber{Incarnation: 1, Count: s.current.Number.Count + 1},
+		Kind:   kind,
+		Base:   s.current.Number,
+		Reason: "test",
 	}
+
 	lanes := roster.AssignLanes(s.spec.Lanes, len(members))
 	for i, m := range members {
 		r.Members = append(r.Members, roster.Member{ID: m.id, Name: m.name, Lanes: lanes[i]})
 	}
+
 	s.current = r
 	return r
 }
@@ -366,6 +397,7 @@ func (s *system) offer(r roster.Roster) {
 	s.mu.Lock()
 	members := slices.Clone(s.members)
 	s.mu.Unlock()
+
 	for _, m := range members {
 		if !m.isDead() && !m.deaf {
 			m.trainer.Offer(r)
@@ -379,13 +411,17 @@ func (m *member) isDead() bool {
 	return m.dead
 }
 
-// repair does the least that a leader does, until all members have ended: after a failed sum it
-// makes a roster of the living ones.
+// repair acts as a minimal leader until all members have ended: after a failed all-reduce, it makes a roster of
+// the living ones.
 func (s *system) repair() {
 	s.t.Helper()
 	s.every(100*time.Millisecond, "the end", func() bool {
 		living := slices.DeleteFunc(slices.Clone(s.members), func(m *member) bool { return m.isDead() || m.ended() })
-		hasFailed := func(m *member) bool { st := m.trainer.Status(); return st.Failed && st.Roster == s.current.Number }
+		hasFailed := func(m *member) bool {
+			status := m.trainer.Status()
+			return status.Failed && status.Roster == s.current.Number
+		}
+
 		if len(living) > 0 && (s.current.Number.IsZero() || slices.ContainsFunc(living, hasFailed)) {
 			s.offer(s.roster(roster.Forced, living...))
 		}
@@ -452,6 +488,7 @@ type outcome struct {
 func (s *system) checkOutcome(want outcome) {
 	s.t.Helper()
 	s.join()
+
 	live := 0
 	for _, m := range s.members {
 		if m.dead {
@@ -465,6 +502,7 @@ func (s *system) checkOutcome(want outcome) {
 			s.t.Errorf("%s ended at step %d with digest %.8x, want step %d and %.8x", m.name, got.step, got.digest, want.step, want.digest)
 		}
 	}
+
 	for _, f := range s.faults {
 		if !f.fired {
 			s.t.Errorf("the fault of %s at step %d, %v, did not happen", f.name, f.step, f.hop)
@@ -489,6 +527,7 @@ func oneNodeOutcome(t *testing.T, change ...func(*system)) outcome {
 		for _, c := range change {
 			c(s)
 		}
+
 		m := s.start("n1")
 		s.offer(s.roster(roster.Forced, m))
 		s.join()

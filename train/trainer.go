@@ -1,38 +1,31 @@
 // Package train trains a job on one node, together with the other nodes of its roster. Read
 // step.go first: it shows one training step in order.
 //
-// # How
-//
-// A Trainer works on one roster after another (loop.go). On each, the members first exchange hellos,
+// A Trainer works on one roster after another (loop.go). On each, the members first exchange handshakes,
 // and those that are behind catch up. When all have the same step and digest, they train,
 // until the job ends or another roster follows.
 //
-// The Trainer is only that loop. Each of its parts guards its own state, and none knows the Trainer:
+// The coordinators' leader decides who is in a roster (package roster), and Offer passes rosters to the Trainer.
+// Rank 0 announces after which step a planned roster starts (directive.go), so that all members switch together.
+// Each node decides from the handshakes whether to train, to catch up or to wait (nextSyncAction).
+//
+// The Trainer itself is only this loop. Each of its components guards its own state, and none knows the Trainer:
 //
 //   - The replica holds the trainable parameters, AdamW's moments, the step and the digest. An updater applies sums to them.
-//   - The membership knows the rosters, and decides which one is next. A greeter exchanges the hellos.
+//   - The membership knows the rosters, and decides which one is next. A greeter exchanges the handshakes.
 //   - saving decides which states become checkpoints, and when the state may change.
 //   - catchUp gets missed sums or the whole state from the stateServers of other nodes. A joiner repeats that until it is a member.
-//   - health tests this node's devices, and liveness watches the other nodes.
+//   - health tests this node's devices, and liveness monitors the other nodes.
 //   - The engine runs batches on the devices.
 //
 // # Failure
 //
-// A failed sum leaves the state unchanged. The node reports the failure, and which members
-// it suspects, and waits for the next roster. If the sum succeeded on some of the members,
-// these are one step ahead. The next hellos show that, and the others fetch the sum that
-// they missed, or the full state. If it succeeded on none, the next roster repeats the
-// step. Its result does not depend on which nodes compute it.
+// A failed all-reduce leaves the state unchanged. The node reports the failure and the members that it suspects,
+// and waits for the next roster. If the all-reduce succeeded on some members, these are one step ahead. The next
+// handshakes reveal this, and the others fetch the gradient sum that they missed, or the full state. If it
+// succeeded on none, the next roster repeats the step, whose result does not depend on which nodes compute it.
 //
 // A device that fails, hangs (package watchdog) or computes wrongly (health.go) ends Run.
-//
-// # Who decides
-//
-// The coordinators' leader decides who is in a roster (package roster), and Offer passes
-// rosters to the Trainer. Rank 0 decides after which step a planned roster starts. It
-// announces that with the step (directive.go), so all members switch at the same time. From
-// the hellos each node decides by itself whether to train, to catch up or to wait
-// (nextSyncAction, a pure function).
 package train
 
 import (
@@ -63,7 +56,7 @@ type Mesh interface {
 	Close()
 }
 
-// gatherRound is the first round of a step, for Mesh.Begin. Only a loss that compares all lanes has it.
+// gatherRound is the first round of a step, for Mesh.Begin. It is used only by losses that compare all lanes.
 const gatherRound = 0
 
 // evaluationRound is the last round of a step, for Mesh.Begin. It adds up the validation losses after
@@ -97,9 +90,8 @@ type Saver interface {
 	// background; rank -1 has no share. Without memory for another copy, a needed checkpoint
 	// replaces an older one, and any other is skipped. The same state may be saved again.
 	Save(s *State, rank, size int, needed bool) error
-	// Release returns when the state of the last Save may change: one that is too large for a copy
-	// is stored in place. stored is called for each piece meanwhile. It abandons the
-	// checkpoint if the store is down.
+	// Release blocks until the state of the last Save may be modified. A state that is too large to copy is stored
+	// in place, and Release calls stored after each piece. It abandons the checkpoint if the store is down.
 	Release(stored func())
 }
 
@@ -118,10 +110,10 @@ type Config struct {
 	Self     job.NodeID
 	Spec     job.Spec
 	Steps    uint64 // optimizer updates of the whole job
-	Identity string // the job's identity, in hex; sent in hellos
+	Identity string // the job's identity, in hex; sent in handshakes
 	Params   []Param
 	Limits   Limits // optional
-	Start    State  // initial, from a checkpoint, or Empty for a node that joins; the Trainer changes it in place
+	Start    State  // initial or restored state, or an empty one for a joiner; the Trainer changes it in place
 
 	Model    engine.Model
 	Data     *shard.Set
@@ -133,8 +125,9 @@ type Config struct {
 	// Restore loads the newest checkpoint into the memory of an empty state, or the initial state if nothing is saved. It is
 	// called if no member has a later state. It calls received whenever more bytes have come.
 	Restore func(ctx context.Context, into State, received func()) (State, error)
-	// For drills. Step KillAt calls Kill in the phase KillDuring (see job.Drill); 0 means never. After each step
-	// in HoldAfter, rank 0 waits for a new node.
+
+	// These fields configure drills (see job.Drill). Kill is called in phase KillDuring of step KillAt, unless that
+	// is 0. After each step in HoldAfter, rank 0 waits for a new node.
 	KillAt     uint64
 	KillDuring string
 	Kill       func()
@@ -144,12 +137,12 @@ type Config struct {
 	Timeline *timeline.Recorder // optional
 }
 
-// Limits let a small model be handled like a large one. Zero values follow from the model's size.
+// Limits let tests treat a small model like a large one. A zero value selects the default.
 type Limits struct {
 	SliceSize int // parameters in a slice of a fetched state
 	KeptSums  int // finished sums that a node keeps for others
 
-	ApplyTime time.Duration // is added to the time in which a fetched sum is applied
+	ApplyTime time.Duration // artificial delay before a fetched sum is applied
 }
 
 // Trainer trains a job on one node. Call Run once. The other methods are safe for
@@ -245,7 +238,7 @@ func New(cfg Config) (*Trainer, error) {
 		log:        cfg.Log,
 	}
 
-	cfg.Links.Handle(verbHello, t.greeter.answer)
+	cfg.Links.Handle(verbHandshake, t.greeter.answer)
 	cfg.Links.Handle(verbSum, t.server.answerSum)
 	cfg.Links.Handle(verbState, t.server.answerState)
 	cfg.Links.Handle(verbPing, t.liveness.answerPing)

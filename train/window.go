@@ -1,7 +1,6 @@
 package train
 
 import (
-	"cmp"
 	"sync"
 	"time"
 )
@@ -9,22 +8,23 @@ import (
 const (
 	// minRequests is how many requests for data are in flight on a slow link. More would delay the pings and the next sum.
 	minRequests = 8
-	// maxRequests fill a link of 10 Gbit/s with a round trip of 80 ms.
+	// maxRequests is enough to fill a link of 10 Gbit/s with a round trip of 80 ms.
 	maxRequests = 256
-	// maxRoundTrip is the longest time of an answer that may be the link's latency, and not a queue.
+	// maxRoundTrip is the longest round trip that is attributed to latency. A longer one means congestion.
 	maxRoundTrip = time.Second
 )
 
-// requestWindow keeps as many requests in flight as a link's latency needs. Like TCP Vegas, it takes a rising round trip for the
-// sign of a full link. The zero value is ready.
+// requestWindow keeps enough requests in flight to hide a link's latency. Like TCP Vegas, it treats a rising
+// round-trip time as a sign of congestion. The zero value is ready to use.
 type requestWindow struct {
 	mu      sync.Mutex    // guards the fields below
 	fastest time.Duration // the shortest round trip so far
 	extra   int           // the workers beyond minRequests
 }
 
-// run lets concurrent workers call request, each until it returns false. A call makes one request. The first minRequests workers
-// have a number each, which they pass on to the workers that they add; isFirst marks their first calls.
+// run starts minRequests numbered workers, and more while the link has room. Each worker calls request, which
+// makes one request, until it returns false. An extra worker inherits the number of the one that started it.
+// isFirst is true in the first call of each of the initial workers.
 func (w *requestWindow) run(request func(worker int, isFirst bool) (more bool)) {
 	var workers sync.WaitGroup
 	var work func(number int, isExtra bool)
@@ -62,7 +62,9 @@ func (w *requestWindow) observe(roundTrip time.Duration) (grown, congested bool)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	w.fastest = min(cmp.Or(w.fastest, roundTrip), roundTrip)
+	if w.fastest == 0 || roundTrip < w.fastest {
+		w.fastest = roundTrip
+	}
 
 	hasRoom := roundTrip < min(w.fastest*3/2, maxRoundTrip)
 	if hasRoom && minRequests+w.extra < maxRequests {

@@ -18,7 +18,8 @@ func (t *Trainer) upload() error {
 	return t.uploaded(weights)
 }
 
-// uploaded records that the devices have the parameters. Every readBackEvery steps it reads one of them back, to find bad memory.
+// uploaded records that the devices have the current weights. Every readBackEvery steps it reads one tensor
+// back, to detect bad device memory.
 func (t *Trainer) uploaded(weights []float32) error {
 	t.replica.uploaded(weights)
 

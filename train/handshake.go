@@ -15,27 +15,27 @@ import (
 // do not train together.
 const Protocol = 5
 
-// Hello is what a node tells the other members of a roster about itself. A node says hello
-// on a roster only after all sums of older rosters have ended on it. From then on its step
-// rises only by catching up, for which it may first fall to 0.
-type Hello struct {
+// handshake is the message in which a node describes itself to the other members of a roster. A node sends it only
+// after its all-reduces on older rosters have ended. Until training resumes, its step changes only by catching
+// up, during which it may temporarily be 0.
+type handshake struct {
 	Protocol  int              `json:"protocol"`
 	Node      job.NodeID       `json:"node"`
 	Roster    job.RosterNumber `json:"roster"`
 	Identity  string           `json:"identity"`
 	Step      uint64           `json:"step"`
-	Digest    string           `json:"digest"`    // "": its state is empty
+	Digest    string           `json:"digest"`    // "" if the node's state is empty
 	Evaluated uint64           `json:"evaluated"` // last step with a finished evaluation
 	Final     uint64           `json:"final"`     // the job's last step, as far as this node knows
 	Saved     uint64           `json:"saved"`     // step of the newest checkpoint, as far as this node knows
-	Work      uint64           `json:"work"`      // rises while it fetches a state, or computes
+	Work      uint64           `json:"work"`      // counter that rises while the node fetches or computes
 }
 
 // hasState reports whether a node has answered, and its state is not empty.
-func (h Hello) hasState() bool { return h.Digest != "" }
+func (h handshake) hasState() bool { return h.Digest != "" }
 
 // checkCompatible returns an error if two members cannot train together.
-func checkCompatible(a, b Hello) error {
+func checkCompatible(a, b handshake) error {
 	switch {
 	case a.Protocol != b.Protocol:
 		return fmt.Errorf("%v speaks protocol %d, %v protocol %d; run one version of carillon on all nodes",
@@ -45,25 +45,25 @@ func checkCompatible(a, b Hello) error {
 			"%v and %v have different recipes, base models or data (identities %.16s and %.16s); start them with the same ones",
 			a.Node, b.Node, a.Identity, b.Identity)
 	case a.Step == b.Step && a.Digest != b.Digest && a.hasState() && b.hasState():
-		return &DivergenceError{Step: a.Step, A: a.Node, B: b.Node, DigestA: a.Digest, DigestB: b.Digest}
+		return &divergenceError{Step: a.Step, A: a.Node, B: b.Node, DigestA: a.Digest, DigestB: b.Digest}
 	}
 	return nil
 }
 
-// DivergenceError says that two nodes have different digests at the same step. One of them
+// divergenceError says that two nodes have different digests at the same step. One of them
 // has computed a wrong result, so the job ends.
-type DivergenceError struct {
+type divergenceError struct {
 	Step             uint64
 	A, B             job.NodeID
 	DigestA, DigestB string
 }
 
-func (e *DivergenceError) Error() string {
+func (e *divergenceError) Error() string {
 	return fmt.Sprintf("step %d has digest %.16s on %v and %.16s on %v: one of the two machines computes wrong results or has bad memory",
 		e.Step, e.DigestA, e.A, e.DigestB, e.B)
 }
 
-// greeter exchanges hellos with other nodes. It has no state of its own, and is safe for concurrent use.
+// greeter exchanges handshakes with other nodes. It has no state of its own, and is safe for concurrent use.
 type greeter struct {
 	job        job.ID
 	self       job.NodeID
@@ -76,12 +76,12 @@ type greeter struct {
 	liveness   *liveness
 }
 
-// hello returns this node's hello on a roster.
-func (g *greeter) hello(n job.RosterNumber) Hello {
+// handshake returns this node's handshake on a roster.
+func (g *greeter) handshake(n job.RosterNumber) handshake {
 	marks := g.saving.current()
 	now := g.replica.current()
 
-	return Hello{
+	return handshake{
 		Protocol:  Protocol,
 		Node:      g.self,
 		Roster:    n,
@@ -95,37 +95,38 @@ func (g *greeter) hello(n job.RosterNumber) Hello {
 	}
 }
 
-// at returns the place that logs and errors name.
+// at returns this node's location in the job, for logs and errors.
 func (g *greeter) at(r roster.Roster) job.Location {
 	return job.Location{Job: g.job, Roster: r.Number, Step: g.replica.step(), Node: g.self}
 }
 
-// exchange sends this node's hello to all other members at once, and returns theirs
-// by rank. A member that does not answer has the zero Hello and an error.
-func (g *greeter) exchange(ctx context.Context, r roster.Roster, timeout time.Duration) (answers []Hello, errs []error) {
+// exchange sends this node's handshake to all other members at once, and returns theirs
+// by rank. A member that does not answer has the zero handshake and an error.
+func (g *greeter) exchange(ctx context.Context, r roster.Roster, timeout time.Duration) (answers []handshake, errs []error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
-	mine, err := json.Marshal(g.hello(r.Number))
+	mine, err := json.Marshal(g.handshake(r.Number))
 	if err != nil {
 		panic(fmt.Sprintf("train: encode a hello as JSON: %v", err))
 	}
 
-	answers = make([]Hello, len(r.Members))
+	answers = make([]handshake, len(r.Members))
 	errs = make([]error, len(r.Members))
 	var wg sync.WaitGroup
 	for i, m := range r.Members {
 		if m.ID == g.self {
 			continue
 		}
+
 		wg.Go(func() {
-			b, err := g.links.Request(ctx, m, verbHello, mine)
+			b, err := g.links.Request(ctx, m, verbHandshake, mine)
 			if err == nil {
 				err = json.Unmarshal(b, &answers[i])
 			}
 			errs[i] = err
 			if err != nil {
-				answers[i] = Hello{}
+				answers[i] = handshake{}
 			}
 		})
 	}
@@ -144,9 +145,9 @@ func (g *greeter) requestRoster(n job.RosterNumber) {
 	}
 }
 
-// answer handles another node's hello and answers with this node's.
+// answer handles another node's handshake and answers with this node's.
 func (g *greeter) answer(from job.NodeID, payload []byte) ([]byte, error) {
-	var h Hello
+	var h handshake
 	if err := json.Unmarshal(payload, &h); err != nil {
 		return nil, fmt.Errorf("hello from %v: %w", from, err)
 	}
@@ -157,12 +158,12 @@ func (g *greeter) answer(from job.NodeID, payload []byte) ([]byte, error) {
 	if known := g.membership.hear(h); known {
 		g.requestRoster(h.Roster)
 	}
-	return json.Marshal(g.hello(g.membership.roster().Number))
+	return json.Marshal(g.handshake(g.membership.roster().Number))
 }
 
-// adopt copies from the members' hellos what this node may have missed while it was behind: the job's last step, the newest
-// checkpoint, and whether an evaluation must be repeated.
-func (g *greeter) adopt(others []Hello) {
+// adopt learns from the members' handshakes what this node may have missed while it was behind: the job's last
+// step, the newest checkpoint, and whether an evaluation must be repeated.
+func (g *greeter) adopt(others []handshake) {
 	for _, h := range others {
 		if h.Node != "" {
 			g.saving.learn(h.Final, h.Saved)
