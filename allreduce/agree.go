@@ -9,13 +9,13 @@ import (
 // MaxDirective is the maximum size of rank 0's directive, in bytes.
 const MaxDirective = 64 << 10
 
-// fanOutRanks is the largest number of ranks for which all send their exponents to all.
+// fanOutRanks is the largest number of ranks for which each rank sends all its exponents to every other rank.
 const fanOutRanks = 8
 
 // Agree sends each rank's values to all others, and combines them:
 //   - each exponent becomes its maximum over all ranks, in place;
 //   - the counters of all ranks are added up and returned;
-//   - rank 0's directive, of any bytes, is returned on every rank.
+//   - rank 0's directive, which is opaque to this package, is returned on every rank.
 //
 // It takes one hop for up to 8 ranks, two for more.
 //
@@ -30,14 +30,16 @@ func Agree(ctx context.Context, m Mesh, exps []byte, counters Counters, directiv
 	if len(directive) > MaxDirective {
 		return Counters{}, nil, fmt.Errorf("the directive has %d bytes, at most %d are allowed", len(directive), MaxDirective)
 	}
-	a := agreement{exps: exps, counters: counters, directive: directive}
 	if m.Size() == 1 {
 		return counters, slices.Clone(directive), nil
 	}
+
+	a := agreement{exps: exps, counters: counters, directive: directive}
 	agree := a.twoShot
 	if m.Size() <= fanOutRanks {
 		agree = a.fanOut
 	}
+
 	err := agree(ctx, m)
 	return a.counters, a.directive, err
 }
@@ -47,6 +49,7 @@ func SumCounters(ctx context.Context, m Mesh, counters Counters) (Counters, erro
 	if m.Size() == 1 {
 		return counters, nil
 	}
+
 	total := counters
 	err := exchange(ctx, m, Hop{Phase: PhaseEval}, toAll(m, counters.append(nil)), others(m), countersSize, func(_ int, msg []byte) error {
 		if len(msg) != countersSize {
@@ -68,7 +71,8 @@ type agreement struct {
 // message encodes this rank's message about blocks [from, to).
 func (a *agreement) message(from, to int) []byte {
 	msg := a.counters.append(make([]byte, 0, countersSize+to-from+len(a.directive)))
-	return append(append(msg, a.exps[from:to]...), a.directive...)
+	msg = append(msg, a.exps[from:to]...)
+	return append(msg, a.directive...)
 }
 
 // maxMessage is the size of the longest message about n blocks.
@@ -76,21 +80,28 @@ func maxMessage(n int) int { return countersSize + n + MaxDirective }
 
 // addMessage adds another rank's message about blocks [from, to).
 func (a *agreement) addMessage(rank int, msg []byte, from, to int) error {
-	rest := len(msg) - countersSize - (to - from)
-	if rest < 0 || rest > MaxDirective || rest > 0 && rank != 0 {
+	maxDirective := 0
+	if rank == 0 {
+		maxDirective = MaxDirective
+	}
+
+	directiveSize := len(msg) - countersSize - (to - from)
+	if directiveSize < 0 || directiveSize > maxDirective {
 		return fmt.Errorf("%d bytes, expected %d for the counters and %d exponents; only rank 0 may add a directive",
 			len(msg), countersSize+to-from, to-from)
 	}
+
 	a.counters.Add(parseCounters(msg))
 	msg = msg[countersSize:]
 	MergeExponents(a.exps[from:to], msg[:to-from])
 	if rank == 0 {
 		a.directive = slices.Clone(msg[to-from:])
 	}
+
 	return nil
 }
 
-// fanOut sends everything to all ranks.
+// fanOut sends all exponents to all ranks, in one hop.
 func (a *agreement) fanOut(ctx context.Context, m Mesh) error {
 	out := toAll(m, a.message(0, len(a.exps)))
 	return exchange(ctx, m, Hop{Phase: PhaseExponents}, out, others(m), maxMessage(len(a.exps)), func(r int, msg []byte) error {
@@ -104,6 +115,8 @@ func (a *agreement) twoShot(ctx context.Context, m Mesh) error {
 	piece := func(r int) (from, to int) {
 		return r * len(a.exps) / m.Size(), (r + 1) * len(a.exps) / m.Size()
 	}
+
+	// Hop 0: each owner computes the maxima of its piece.
 	from, to := piece(m.Rank())
 	out := make([][]byte, m.Size())
 	for _, r := range others(m) {
@@ -115,11 +128,16 @@ func (a *agreement) twoShot(ctx context.Context, m Mesh) error {
 	if err != nil {
 		return err
 	}
+
+	// Hop 1: the owners of pieces that are not empty broadcast their maxima.
 	out = make([][]byte, m.Size())
 	if from < to {
 		out = toAll(m, slices.Clone(a.exps[from:to]))
 	}
-	owners := slices.DeleteFunc(others(m), func(r int) bool { from, to := piece(r); return from == to })
+	owners := slices.DeleteFunc(others(m), func(r int) bool {
+		from, to := piece(r)
+		return from == to
+	})
 	return exchange(ctx, m, Hop{Phase: PhaseExponents, N: 1}, out, owners, len(a.exps)/m.Size()+1, func(r int, msg []byte) error {
 		from, to := piece(r)
 		return a.setMaxima(msg, from, to)
@@ -131,11 +149,13 @@ func (a *agreement) setMaxima(msg []byte, from, to int) error {
 	if len(msg) != to-from {
 		return fmt.Errorf("%d bytes, expected %d exponents", len(msg), to-from)
 	}
+
 	for i, e := range msg {
 		if e < a.exps[from+i] {
 			return fmt.Errorf("block %d has exponent %d, but this rank has %d", from+i, e, a.exps[from+i])
 		}
 	}
+
 	copy(a.exps[from:], msg)
 	return nil
 }

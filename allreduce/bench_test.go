@@ -29,6 +29,7 @@ func BenchmarkSumLanes(b *testing.B) {
 			sum := make([]int32, len(g))
 			exps := make([]byte, allreduce.Blocks(len(g)))
 			allreduce.MaxExponents(exps, g)
+
 			b.SetBytes(4 * loraParameters)
 			for b.Loop() {
 				q.SumLanes(sum, exps, allreduce.Lane{Gradient: g, Noise: rounding})
@@ -45,13 +46,16 @@ func BenchmarkRequantizeAndDequantize(b *testing.B) {
 	for l := range g {
 		allreduce.MaxExponents(exps, g[l])
 	}
+
 	var lanes []allreduce.Lane
 	for l := range g {
 		lanes = append(lanes, allreduce.Lane{Gradient: g[l], Noise: rounding})
 	}
 	q.SumLanes(sum, exps, lanes...)
+
 	got := make([]int32, len(sum))
 	e := make([]byte, len(exps))
+
 	b.SetBytes(4 * loraParameters)
 	for b.Loop() {
 		copy(got, sum)
@@ -79,10 +83,11 @@ func benchmarkStep(b *testing.B, g [][]float32) {
 			b.Run(fmt.Sprintf("N=%d/%v", ranks, alg), func(b *testing.B) {
 				meshes := ringtest.New(ranks).Meshes()
 				for b.Loop() {
-					for _, err := range ringtest.Each(meshes, func(m allreduce.Mesh) error {
+					errs := ringtest.Each(meshes, func(m allreduce.Mesh) error {
 						_, _, err := ringtest.Step(b.Context(), m, alg, q, g, 3)
 						return err
-					}) {
+					})
+					for _, err := range errs {
 						if err != nil {
 							b.Fatal(err)
 						}

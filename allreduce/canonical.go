@@ -14,8 +14,8 @@ import (
 // Packed is a finished sum in its canonical form: the exponents of all blocks, the present blocks packed, and the counters.
 // The digest covers this form, and nodes that are behind fetch it. It does not depend on the algorithm or the number of nodes.
 //
-// Packed blocks differ in size, so an index lets each core begin in the middle. A Packed is safe for concurrent use, as long
-// as the bytes that it was made of do not change.
+// Packed blocks differ in size, so an index lets each core start at its own range. A Packed is safe for
+// concurrent use as long as the underlying bytes do not change.
 type Packed struct {
 	Counters Counters
 
@@ -82,7 +82,13 @@ func ParsePacked(data []byte, n int) (Packed, error) {
 	if n < 0 || rest == nil || n > len(rest)*Block {
 		return Packed{}, fmt.Errorf("canonical sum of %d bytes is too short for %d values", len(data), n)
 	}
-	p := Packed{Counters: counters, size: n, exps: rest[:Blocks(n)], blocks: rest[Blocks(n):]}
+
+	p := Packed{
+		Counters: counters,
+		size:     n,
+		exps:     rest[:Blocks(n)],
+		blocks:   rest[Blocks(n):],
+	}
 
 	offset := 0
 	for b, e := range p.exps {
@@ -134,7 +140,9 @@ func (p Packed) checkTight(from, to int) error {
 // onAllCores calls do for ranges that cover all blocks, and returns the error of the first range that has one.
 func (p Packed) onAllCores(do func(from, to int) error) error {
 	errs := make([]error, len(p.index))
-	parallel.Chunks(len(p.exps), indexStride, func(from, to int) { errs[from/indexStride] = do(from, to) })
+	parallel.Chunks(len(p.exps), indexStride, func(from, to int) {
+		errs[from/indexStride] = do(from, to)
+	})
 	return cmp.Or(errs...)
 }
 
@@ -171,7 +179,7 @@ func (r *blockReader) next() []byte {
 	return packed
 }
 
-// A tile is the floats that are dequantized at a time. It fits into a core's L1 cache.
+// A tile holds the floats that are dequantized at a time. It fits into a core's L1 cache.
 type tile [tileBlocks * Block]float32
 
 const tileBlocks = 8
@@ -182,8 +190,9 @@ var tiles = sync.Pool{New: func() any { return new(tile) }}
 //
 //	float32(s) * 2^(E-126-(b-1))
 //
-// Results below 2^-126 become zero. The floats are not stored: use gets a few whole blocks at a time, concurrently, with the
-// index of their first value. It may change them, but not keep them. Runs of absent blocks may be left out.
+// Results below 2^-126 become zero. The floats are not stored. Instead, use is called concurrently with a few whole
+// blocks at a time and the index of their first value. It may modify g, but must not retain it. Runs of absent
+// blocks may be skipped.
 //
 // If an exponent is 255 or a value does not fit into a float32, the error wraps ErrNotFinite and names the first such block.
 func (q Quantizer) Dequantize(p Packed, use func(from int, g []float32)) error {
@@ -196,8 +205,9 @@ func (q Quantizer) Dequantize(p Packed, use func(from int, g []float32)) error {
 	})
 }
 
-// DequantizeRange is Dequantize for all of the values [from, to), in order and on the caller's goroutine. The range may begin and
-// end within a block. It panics unless Dequantize accepts p.
+// DequantizeRange converts the values [from, to) to floats, and passes them to use in order, on the caller's
+// goroutine. It skips no values, and the range may begin and end within a block. It panics on values for which
+// Dequantize returns an error.
 func (q Quantizer) DequantizeRange(p Packed, from, to int, use func(from int, g []float32)) {
 	err := q.dequantizeTiles(p, from/Block, Blocks(to), func(first, next int, g []float32) {
 		offset := first * Block
@@ -235,9 +245,4 @@ func (q Quantizer) dequantizeTiles(p Packed, from, to int, use func(first, next 
 		use(first, next, g)
 	}
 	return nil
-}
-
-// lengthError says that the lengths of a vector and its exponents do not match.
-func lengthError(what string, n, blocks int) error {
-	return fmt.Errorf("%s of %d values has %d blocks, but %d exponents were given", what, n, Blocks(n), blocks)
 }

@@ -23,7 +23,7 @@ func ParseCanonical(data []byte, n int) (exps []byte, sum []int32, counters Coun
 	}
 
 	sum = make([]int32, n)
-	return p.exps, sum, p.Counters, Partition(p.exps, 1).setPacked(sum, p.exps, 0, p.blocks)
+	return p.exps, sum, p.Counters, partition(p.exps, 1).setPacked(sum, p.exps, 0, p.blocks)
 }
 
 // Floats packs a sum, and collects what Dequantize makes of it.
@@ -42,7 +42,7 @@ func TestAnyRangeOfAPackedSumCanBeRead(t *testing.T) {
 	exps := make([]byte, Blocks(size))
 	want := make([]float32, size)
 	for i := range sum {
-		if b := i / Block; b%37 < 20 { // The others are absent.
+		if b := i / Block; b%37 < 20 { // All other blocks are absent.
 			exps[b] = 133 // The scale is 1.
 			sum[i] = int32(key.Uint32(uint64(i))) >> (12 + b%20)
 			want[i] = float32(sum[i])

@@ -1,23 +1,23 @@
 package allreduce
 
 import (
-	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"math"
 )
 
 // Counters are integers that are added up over all lanes together with the gradient. They
-// are never rounded.
+// are never quantized.
 type Counters [16]int64
 
-// The indices of Counters. 4, 5 and 7 are reserved and zero.
+// These constants are the indices of Counters. Indices 4, 5 and 7 are reserved, and their counters are zero.
 const (
-	Tokens   = 0 // tokens with loss, or what else the gradient is divided by
+	Tokens   = 0 // the gradient's denominator: target tokens, examples or groups
 	Examples = 1
 	Loss     = 2 // summed loss in units of 2^-20 (FixedPointLoss)
 	BadLoss  = 3 // lanes whose loss is not finite; they add 0 to Loss
-	// Only a task with groups has the following. Its Loss and its metrics are sums over that many groups.
+
+	// Only tasks with groups set the following counters. Their loss and metrics are sums over the groups.
 	Groups      = 6
 	FirstMetric = 8 // the first of job.Objective.StepMetrics, in the units of Loss
 )
@@ -28,7 +28,7 @@ const countersSize = 8 * len(Counters{})
 // lossScale is a loss of 1 in the units of Loss.
 const lossScale = 1 << 20
 
-// maxFixedPointLoss limits one lane's loss to 2^30, so that the sum of MaxLanes cannot
+// maxFixedPointLoss limits one lane's loss to 2^30, so that the sum of maxLanes cannot
 // overflow.
 const maxFixedPointLoss = 1 << 50
 
@@ -50,14 +50,20 @@ func (c *Counters) AddLoss(loss float32) {
 	c[Loss] += FixedPointLoss(loss)
 }
 
-// MeanLoss returns the loss per token or group; 0 if there are none.
-func (c Counters) MeanLoss() float64 { return meanLoss(c[Loss], cmp.Or(c[Groups], c[Tokens])) }
+// MeanLoss returns the loss per group if there are groups, and otherwise per token. It returns 0 if there are neither.
+func (c Counters) MeanLoss() float64 {
+	if c[Groups] != 0 {
+		return meanLoss(c[Loss], c[Groups])
+	}
+	return meanLoss(c[Loss], c[Tokens])
+}
 
 // Metrics returns the means of the metrics with these names, or nil if there are no groups.
 func (c Counters) Metrics(names []string) map[string]float64 {
 	if c[Groups] == 0 {
 		return nil
 	}
+
 	means := map[string]float64{}
 	for i, name := range names {
 		means[name] = meanLoss(c[FirstMetric+i], c[Groups])
@@ -73,11 +79,12 @@ func (c Counters) MarshalJSON() ([]byte, error) {
 	return json.Marshal(c[:])
 }
 
-func meanLoss(sum, tokens int64) float64 {
-	if tokens == 0 {
+// meanLoss divides a fixed-point sum by count. It returns 0 if count is 0.
+func meanLoss(sum, count int64) float64 {
+	if count == 0 {
 		return 0
 	}
-	return float64(sum) / lossScale / float64(tokens)
+	return float64(sum) / lossScale / float64(count)
 }
 
 // Add adds another node's counters.
@@ -104,7 +111,8 @@ func parseCounters(b []byte) (c Counters) {
 	return c
 }
 
-// appendCanonical encodes the counters for the end of a canonical sum: the metrics, if there are groups, and then the others.
+// appendCanonical encodes the counters that end a canonical sum: first the metrics, if there are groups, and
+// then the other counters.
 func (c Counters) appendCanonical(dst []byte) []byte {
 	all := c.append(make([]byte, 0, countersSize))
 	if c[Groups] != 0 {
@@ -116,15 +124,21 @@ func (c Counters) appendCanonical(dst []byte) []byte {
 // cutCounters is the inverse of appendCanonical. rest is nil if b is too short.
 func cutCounters(b []byte) (rest []byte, c Counters) {
 	var all [countersSize]byte
+
+	// The counters at the very end tell whether metrics precede them.
 	for _, part := range [][]byte{all[:8*FirstMetric], all[8*FirstMetric:]} {
 		if len(b) < len(part) {
 			return nil, c
 		}
+
 		copy(part, b[len(b)-len(part):])
-		b, c = b[:len(b)-len(part)], parseCounters(all[:])
+		b = b[:len(b)-len(part)]
+
+		c = parseCounters(all[:])
 		if c[Groups] == 0 {
 			break
 		}
 	}
+
 	return b, c
 }

@@ -1,6 +1,7 @@
 package allreduce
 
-// DeviceSum is the sum of the quantized lanes of one device. At most one of its vectors is set; with neither, it is zero.
+// DeviceSum is the sum of the quantized lanes of one device. At most one of its vectors is set. If neither is,
+// the sum is zero.
 type DeviceSum struct {
 	Int16 []int16
 	Int32 []int32
@@ -25,7 +26,7 @@ func SumDevices(sum []int32, devices ...DeviceSum) {
 	})
 }
 
-// addTo adds len(total) values, from an offset on.
+// addTo adds the len(total) values that start at offset to total.
 func (d DeviceSum) addTo(total []int32, offset int) {
 	switch {
 	case d.Int16 != nil:

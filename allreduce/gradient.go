@@ -4,25 +4,28 @@ import (
 	"carillon/job/rng"
 )
 
-// Gradient collects a lane's gradient from pieces. It records each block's exponent while the piece is in the
-// cache. Blocks that get no piece are neither written nor read: most rows of an embedding's gradient.
-// The zero value is empty.
+// Gradient accumulates a lane's gradient. It records each block's exponent while the values are still in the
+// CPU cache. Blocks to which nothing is added, such as most rows of an embedding's gradient, are neither written
+// nor read. The zero value is an empty vector.
 type Gradient struct {
 	values []float32 // undefined in absent blocks
 	exps   []byte
 }
 
-// Reset makes g a vector of n zeros. It keeps its memory, or allocates capacity values, the most that g will ever need.
-// The system provides only the pages that are written.
+// Reset makes g a vector of n zeros. If its memory is too small, Reset allocates capacity values, which should be
+// the most that g will ever need. The operating system commits only the pages that are written.
 func (g *Gradient) Reset(n, capacity int) {
 	if cap(g.values) < n {
-		g.values, g.exps = make([]float32, capacity), make([]byte, Blocks(capacity))
+		g.values = make([]float32, capacity)
+		g.exps = make([]byte, Blocks(capacity))
 	}
-	g.values, g.exps = g.values[:n], g.exps[:Blocks(n)]
+
+	g.values = g.values[:n]
+	g.exps = g.exps[:Blocks(n)]
 	clear(g.exps)
 }
 
-// Add adds x to the values from index at on. A block of only denormal numbers counts as zero.
+// Add adds x to the values that start at index at. A block of only denormal numbers counts as zero.
 func (g *Gradient) Add(at int, x []float32) {
 	first := at / Block
 	inParallel(Blocks(at+len(x))-first, func(from, to int) {
@@ -32,25 +35,30 @@ func (g *Gradient) Add(at int, x []float32) {
 	})
 }
 
-// addToBlocks adds x at an index. It begins in block from, and ends in block to-1.
+// addToBlocks adds x to the values that start at index at. These must begin in block from and end in block to-1.
 func (g *Gradient) addToBlocks(from, to, at int, x []float32) {
 	switch {
 	case presentBlocks(g.exps[from:to]) == 0:
+		// Absent blocks hold undefined values, so they are overwritten.
 		values := blocks(g.values, from, to)
 		offset := at - from*Block
 		clear(values[:offset])
 		n := copy(g.values[at:], x)
 		clear(values[offset+n:])
+
 	case to-from > 1:
+		// Bisect the range until it is all absent, or a single present block.
 		middle := (from + to) / 2
 		g.addToBlocks(from, middle, at, x[:middle*Block-at])
 		g.addToBlocks(middle, to, middle*Block, x[middle*Block-at:])
 		return
+
 	default:
 		for i, v := range x {
 			g.values[at+i] += v
 		}
 	}
+
 	for b := from; b < to; b++ {
 		g.exps[b] = maxExponent(block(g.values, b))
 	}
@@ -59,7 +67,7 @@ func (g *Gradient) addToBlocks(from, to, at int, x []float32) {
 // Exponents returns the exponent of each block, as MaxExponents computes it. They are valid until g changes.
 func (g *Gradient) Exponents() []byte { return g.exps }
 
-// Lane returns the gradient for SumLanes, with the random key for rounding it.
+// Lane returns the gradient as an input for SumLanes, with the random key for stochastic rounding.
 func (g *Gradient) Lane(noise rng.Key) Lane {
 	return Lane{Gradient: g.values, Noise: noise, exps: g.exps}
 }

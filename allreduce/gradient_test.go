@@ -15,6 +15,7 @@ func TestPiecesAreRoundedAsTheirSum(t *testing.T) {
 	var g allreduce.Gradient
 	q := quantizer(t, allreduce.Q8, 8)
 	noise := rng.Key{1, 2}
+
 	rapid.Check(t, func(t *rapid.T) {
 		whole := make([]float32, rapid.IntRange(1, 5*allreduce.Block).Draw(t, "size"))
 		g.Reset(len(whole), len(whole))
@@ -27,6 +28,7 @@ func TestPiecesAreRoundedAsTheirSum(t *testing.T) {
 			}
 			g.Add(at, piece)
 		}
+
 		exps := make([]byte, allreduce.Blocks(len(whole)))
 		wantExps := make([]byte, allreduce.Blocks(len(whole)))
 		allreduce.MergeExponents(exps, g.Exponents())
@@ -34,6 +36,7 @@ func TestPiecesAreRoundedAsTheirSum(t *testing.T) {
 		if !slices.Equal(exps, wantExps) {
 			t.Fatalf("exponents %v, want %v", exps, wantExps)
 		}
+
 		agreed := slices.Repeat([]byte{130}, len(exps)) // another lane has values in all blocks
 		sum := make([]int32, len(whole))
 		want := make([]int32, len(whole))

@@ -13,13 +13,13 @@ import (
 // never change them.
 type Phase uint8
 
-// The phases of a step, in the order in which they happen.
+// These are the phases of a step. Except for PhaseOutputs, which comes first, they happen in this order.
 const (
 	PhaseExponents Phase = 1 // Agree: exponents, counters and rank 0's directive
 	PhaseReduce    Phase = 2 // partial sums to the owner of a piece
-	PhaseGather    Phase = 3 // finished pieces to all
+	PhaseGather    Phase = 3 // finished pieces to all ranks
 	PhaseEval      Phase = 4 // SumCounters: the counters of an evaluation
-	PhaseOutputs   Phase = 5 // AllGather, before all others: the outputs of a forward pass
+	PhaseOutputs   Phase = 5 // AllGather: the outputs of a forward pass
 )
 
 // String returns the phase's name in logs and errors.
@@ -42,8 +42,8 @@ func (p Phase) String() string {
 // Hop names one exchange within a step.
 type Hop struct {
 	Phase   Phase
-	N       uint16 // counts from 0 within the phase
-	Segment uint32 // of a large vector, from 0
+	N       uint16 // index of the hop within its phase
+	Segment uint32 // index of the vector's segment
 }
 
 // Channel returns the channel of the hop's messages, in [0, Channels).
@@ -64,33 +64,38 @@ var ErrStalled = errors.New("no progress")
 // this package in the same order, from one goroutine. Package wire implements Mesh on NATS,
 // and ringtest in memory.
 type Mesh interface {
-	// Rank is this node's place in the roster, from 0.
+	// Rank returns this node's index in the roster.
 	Rank() int
-	// Size is the number of ranks, at least 1.
+
+	// Size returns the number of ranks, which is at least 1.
 	Size() int
-	// ID is the id of a rank's node, for errors.
+
+	// ID returns the ID of a rank's node, for error messages.
 	ID(rank int) job.NodeID
+
 	// Exchange sends out[r] to each rank r, unless it is nil, and returns one message from
 	// each rank in from; the other elements of in are nil. len(out) and len(in) are Size,
-	// and no message is empty. None that it receives has more than limit bytes: a rank that
-	// sends a longer one is suspected. Everything happens at once, so ranks that all call
-	// Exchange cannot deadlock. Afterwards the caller may change out; in is valid until the next
-	// exchange of the hop's channel begins. The error wraps
-	// a PeerError for each suspected rank, and ctx's error if ctx ends first. If ctx's deadline
-	// has passed, or its cause is ErrStalled, the ranks that it waited for are suspected.
-	// Exchanges of different channels may run at the same time.
+	// and no message is empty. Sends and receives run concurrently, so ranks that all call
+	// Exchange cannot deadlock. Exchanges on different channels may run at the same time.
+	//
+	// The caller may modify out once Exchange has returned. The received messages are valid
+	// until the next exchange on the hop's channel begins.
+	//
+	// The error wraps a PeerError for each suspected rank, and ctx's error if ctx ends first.
+	// A rank that sends more than limit bytes is suspected. If ctx's deadline has passed, or its
+	// cause is ErrStalled, so are the ranks that Exchange was waiting for.
 	Exchange(ctx context.Context, hop Hop, out [][]byte, from []int, limit int) (in [][]byte, err error)
 }
 
-// Algorithm is a way to add up a vector. All give the same bits.
+// Algorithm is an all-reduce algorithm. All algorithms give the same bits.
 type Algorithm uint8
 
-// The algorithms. The numbers are sent with rank 0's directive, so never change them.
+// The numbers of the algorithms are sent with rank 0's directive, so never change them.
 const (
-	Auto    Algorithm = 0 // by the size of the vector and the number of ranks
+	Auto    Algorithm = 0 // chosen by the size of the vector and the number of ranks
 	Ring    Algorithm = 1 // 2(N-1) hops to the next rank; least traffic at any moment
 	TwoShot Algorithm = 2 // directly to the owner and back: two hops
-	FanOut  Algorithm = 3 // everything to all: one hop
+	FanOut  Algorithm = 3 // the whole vector to all ranks: one hop
 )
 
 var algorithmNames = [...]string{Auto: "auto", Ring: "ring", TwoShot: "twoshot", FanOut: "fanout"}

@@ -18,19 +18,22 @@ const maxPacked = 1 + 4*Block
 var errShort = errors.New("ends in the middle of a block")
 
 // packPartial encodes piece r of this rank's partial sum.
-func (p Pieces) packPartial(sum []int32, r int) []byte {
+func (p pieces) packPartial(sum []int32, r int) []byte {
 	p.messages[r] = p.pack(p.messages[r][:0], sum, p.agreed, r)
 	return p.messages[r]
 }
 
 // pack appends the blocks of piece r whose exponent in exps is not 0. Each core packs some
 // of them into its own slot in the spare capacity of dst.
-func (p Pieces) pack(dst []byte, sum []int32, exps []byte, r int) []byte {
+func (p pieces) pack(dst []byte, sum []int32, exps []byte, r int) []byte {
 	from, to := p.Range(r)
 	dst = slices.Grow(dst, p.sizeHint(r))
+
 	runs := make([][]byte, workersFor(to-from))
 	room := dst[len(dst):cap(dst)]
-	slot := min(len(room)/len(runs), ((to-from)/len(runs)+1)*maxPacked) // pages far beyond dst stay unwritten
+	// Limiting the slot size keeps the pages far beyond the end of dst untouched.
+	slot := min(len(room)/len(runs), ((to-from)/len(runs)+1)*maxPacked)
+
 	inParallelRuns(len(runs), to-from, func(i, first, next int) {
 		run := room[i*slot : i*slot : (i+1)*slot]
 		for b := from + first; b < from+next; b++ {
@@ -40,33 +43,37 @@ func (p Pieces) pack(dst []byte, sum []int32, exps []byte, r int) []byte {
 		}
 		runs[i] = run
 	})
+
 	return appendRuns(dst, runs, slot)
 }
 
-// appendRuns appends runs, which follow dst in slots of the given size. If one did not fit
-// into its slot, it allocates larger memory, which is enough when the caller uses it again
-// for the next step.
+// appendRuns appends runs, which lie in the spare capacity of dst in slots of the given size. If a run has
+// outgrown its slot, appendRuns allocates a larger buffer, so that the runs fit when the caller reuses it.
 func appendRuns(dst []byte, runs [][]byte, slot int) []byte {
 	longest := 0
 	for _, run := range runs {
 		longest = max(longest, len(run))
 	}
+
 	if longest > slot {
 		dst = slices.Grow(slices.Clip(dst), len(runs)*(longest+longest/8))
 	}
+
+	// Each run moves toward the start of the buffer, where it overwrites only runs that were already appended.
 	for _, run := range runs {
-		dst = append(dst, run...) // moves it down; only runs that were appended already lie there
+		dst = append(dst, run...)
 	}
 	return dst
 }
 
 // addPartial adds another rank's message from packPartial to piece r of sum.
-func (p Pieces) addPartial(sum []int32, r int, msg []byte) error {
+func (p pieces) addPartial(sum []int32, r int, msg []byte) error {
 	from, to := p.Range(r)
 	at, err := p.blockOffsets(len(sum), msg, p.agreed, r)
 	if err != nil {
 		return err
 	}
+
 	inParallel(to-from, func(first, next int) {
 		for b := from + first; b < from+next; b++ {
 			if p.agreed[b] != absent {
@@ -79,7 +86,7 @@ func (p Pieces) addPartial(sum []int32, r int, msg []byte) error {
 
 // packFinal encodes piece r of the finished sum: the exponents of its present blocks, then
 // the blocks that are not all zero.
-func (p Pieces) packFinal(sum []int32, exps []byte, r int) []byte {
+func (p pieces) packFinal(sum []int32, exps []byte, r int) []byte {
 	dst := slices.Grow(p.messages[r][:0], p.presentBlocks[r]+p.sizeHint(r))
 	from, to := p.Range(r)
 	for b := from; b < to; b++ {
@@ -87,17 +94,20 @@ func (p Pieces) packFinal(sum []int32, exps []byte, r int) []byte {
 			dst = append(dst, exps[b])
 		}
 	}
+
 	p.messages[r] = p.pack(dst, sum, exps, r)
 	return p.messages[r]
 }
 
 // setFinal sets piece r of sum and exps from a message of packFinal.
-func (p Pieces) setFinal(sum []int32, exps []byte, r int, msg []byte) error {
+func (p pieces) setFinal(sum []int32, exps []byte, r int, msg []byte) error {
 	if len(msg) < p.presentBlocks[r] {
 		return fmt.Errorf("%d bytes are too short for the exponents of %d blocks", len(msg), p.presentBlocks[r])
 	}
+
 	final := msg[:p.presentBlocks[r]]
 	msg = msg[p.presentBlocks[r]:]
+
 	from, to := p.Range(r)
 	for b := from; b < to; b++ {
 		if p.agreed[b] == absent {
@@ -105,21 +115,24 @@ func (p Pieces) setFinal(sum []int32, exps []byte, r int, msg []byte) error {
 		}
 		e := final[0]
 		final = final[1:]
+
 		if e != absent && e < p.agreed[b] {
 			return fmt.Errorf("block %d has exponent %d, less than the agreed %d", b, e, p.agreed[b])
 		}
 		exps[b] = e
 	}
+
 	return p.setPacked(sum, exps, r, msg)
 }
 
 // setPacked sets piece r of sum from the output of pack.
-func (p Pieces) setPacked(sum []int32, exps []byte, r int, msg []byte) error {
+func (p pieces) setPacked(sum []int32, exps []byte, r int, msg []byte) error {
 	from, to := p.Range(r)
 	at, err := p.blockOffsets(len(sum), msg, exps, r)
 	if err != nil {
 		return err
 	}
+
 	inParallel(to-from, func(first, next int) {
 		for b := from + first; b < from+next; b++ {
 			switch {
@@ -137,8 +150,9 @@ func (p Pieces) setPacked(sum []int32, exps []byte, r int, msg []byte) error {
 // blockOffsets returns where in msg each block of piece r starts. It returns an error
 // unless msg has exactly the blocks whose exponent in exps is not 0. n is the length of the
 // vector.
-func (p Pieces) blockOffsets(n int, msg []byte, exps []byte, r int) ([]int, error) {
+func (p pieces) blockOffsets(n int, msg []byte, exps []byte, r int) ([]int, error) {
 	from, to := p.Range(r)
+
 	at := make([]int, to-from+1)
 	for b := from; b < to; b++ {
 		size := 0
@@ -150,6 +164,7 @@ func (p Pieces) blockOffsets(n int, msg []byte, exps []byte, r int) ([]int, erro
 		}
 		at[b-from+1] = at[b-from] + size
 	}
+
 	if rest := len(msg) - at[to-from]; rest > 0 {
 		return nil, fmt.Errorf("%d bytes are left after the last block", rest)
 	}
@@ -162,10 +177,12 @@ func packedBlockSize(msg []byte, n int) (int, error) {
 	if len(msg) == 0 {
 		return 0, errShort
 	}
+
 	w := int(msg[0])
 	if w > 32 {
 		return 0, fmt.Errorf("width %d is not within 0 to 32", w)
 	}
+
 	size := 1 + packedSize(n, w)
 	if len(msg) < size {
 		return 0, errShort
@@ -175,14 +192,14 @@ func packedBlockSize(msg []byte, n int) (int, error) {
 
 // sizeHint estimates the size of piece r in bytes. It is ten bits for each value, as for
 // the sum of eight lanes in q8.
-func (p Pieces) sizeHint(r int) int { return p.presentBlocks[r] * (2 + Block*10/8) }
+func (p pieces) sizeHint(r int) int { return p.presentBlocks[r] * (2 + Block*10/8) }
 
 // maxPartial returns the size of the longest message that packPartial makes of piece r. It is
 // 0 if the piece is never sent.
-func (p Pieces) maxPartial(r int) int { return p.presentBlocks[r] * maxPacked }
+func (p pieces) maxPartial(r int) int { return p.presentBlocks[r] * maxPacked }
 
-// maxFinal is maxPartial for packFinal.
-func (p Pieces) maxFinal(r int) int { return p.presentBlocks[r] + p.maxPartial(r) }
+// maxFinal returns the size of the longest message that packFinal makes of piece r.
+func (p pieces) maxFinal(r int) int { return p.presentBlocks[r] + p.maxPartial(r) }
 
 // width returns how many bits the values of s need in two's complement.
 func width(s []int32) int {
@@ -193,6 +210,7 @@ func width(s []int32) int {
 	return bits.Len32(uint32(max(high, ^low))) + 1
 }
 
+// packedSize returns the size in bytes of n values of width bits each.
 func packedSize(n, width int) int { return (n*width + 7) / 8 }
 
 // packBlock appends s, at most Block values, as a packed block.
@@ -202,20 +220,25 @@ func packBlock(dst []byte, s []int32) []byte {
 	if w == 0 {
 		return dst
 	}
+
 	done := packVectors(dst[len(dst):cap(dst)], s, w)
 	dst = dst[:len(dst)+packedSize(done, w)]
 	s = s[done:]
+
 	mask := uint64(1)<<w - 1
-	var acc uint64 // its low n bits are not written yet; n < 32 between values
+	// The low n bits of acc are not written yet. Between two values, n is less than 32.
+	var acc uint64
 	n := 0
 	for _, x := range s {
-		acc |= uint64(x) & mask << n
-		if n += w; n >= 32 {
+		acc |= (uint64(x) & mask) << n
+		n += w
+		if n >= 32 {
 			dst = binary.LittleEndian.AppendUint32(dst, uint32(acc))
 			acc >>= 32
 			n -= 32
 		}
 	}
+
 	for ; n > 0; n -= 8 {
 		dst = append(dst, byte(acc))
 		acc >>= 8
@@ -223,7 +246,7 @@ func packBlock(dst []byte, s []int32) []byte {
 	return dst
 }
 
-// The modes of unpackBlock, which computes s&mode + x: overwrite the old values, or add to them.
+// These are the modes of unpackBlock. It computes s&mode + x, which overwrites the old value s or adds to it.
 const (
 	set int32 = 0
 	add int32 = -1
@@ -239,17 +262,23 @@ func unpackBlock(s []int32, msg []byte, mode int32) {
 		}
 		return
 	}
+
 	done := unpackVectors(s, src, w, mode)
 	unpack(s[done:], src[packedSize(done, w):], w, mode)
 }
 
 // unpack reads len(s) values of w bits. src has exactly as many bytes as they need.
 func unpack(s []int32, src []byte, w int, mode int32) {
-	if len(src)%4 != 0 { // the last block may be short: pad it to full words
+	// The last block may be short, and is then padded to whole 32-bit words.
+	if len(src)%4 != 0 {
 		var padded [4 * Block]byte
-		src = padded[:(copy(padded[:], src)+3)&^3]
+		size := copy(padded[:], src)
+		src = padded[:(size+3)&^3]
 	}
-	var acc uint64 // its low n bits are not read yet
+
+	// The low n bits of acc are not consumed yet.
+	var acc uint64
+
 	n := 0
 	unused := 32 - w
 	for i := range s {
@@ -258,7 +287,9 @@ func unpack(s []int32, src []byte, w int, mode int32) {
 			src = src[4:]
 			n += 32
 		}
-		s[i] = s[i]&mode + int32(uint32(acc)<<unused)>>unused // sign-extends
+
+		// The two shifts extend the sign.
+		s[i] = s[i]&mode + int32(uint32(acc)<<unused)>>unused
 		acc >>= w
 		n -= w
 	}

@@ -4,13 +4,14 @@ package allreduce
 // 16 bytes at a time, so the last values of a block are left to the plain loops, unless
 // there is more memory after them.
 
-// packVectors packs the first values of width w into dst, all of which it may overwrite. It returns
-// how many it has packed.
+// packVectors packs a prefix of s with w bits per value, and returns the length of the prefix. It may
+// overwrite all of dst.
 func packVectors(dst []byte, s []int32, w int) int {
 	const access = 16
 	if !useAVX2 || w > 15 || len(dst) < access {
 		return 0
 	}
+
 	n := min(len(s)/8, (len(dst)-access)/w+1)
 	if n > 0 {
 		packAVX2(&dst[0], &s[0], n, w)
@@ -18,13 +19,14 @@ func packVectors(dst []byte, s []int32, w int) int {
 	return 8 * n
 }
 
-// unpackVectors does the work of unpack for the first values, and returns for how many.
+// unpackVectors unpacks a prefix of the values into s, and returns the length of the prefix.
 func unpackVectors(s []int32, src []byte, w int, mode int32) int {
 	access := w/2 + 16
-	src = src[:cap(src)] // it ignores what follows
+	src = src[:cap(src)] // The assembly may read beyond the block, but ignores those bytes.
 	if !useAVX2 || w >= len(places) || len(src) < access {
 		return 0
 	}
+
 	n := min(len(s)/8, (len(src)-access)/w+1)
 	if n > 0 {
 		unpackAVX2(&s[0], &src[0], n, &places[w], mode)
@@ -34,20 +36,21 @@ func unpackVectors(s []int32, src []byte, w int, mode int32) int {
 
 // place says where eight values of one width lie in their bytes.
 type place struct {
-	bytes [32]byte  // the numbers of each value's four bytes: of values 4 to 7 from half on
-	left  [8]uint32 // how far to shift the four bytes to the left, so that the value is at the top
-	right uint32    // and then to the right
-	half  uint64    // first byte of value 4
-	size  uint64    // total size of all eight, in bytes
+	bytes [32]byte  // offsets of each value's four bytes; relative to half for values 4 to 7
+	left  [8]uint32 // left shift that moves each value to the top of its four bytes
+	right uint32    // right shift that then extends the sign
+	half  uint64    // offset of the first byte of value 4
+	size  uint64    // size of the eight values in bytes
 }
 
-// places has the place for each width up to 25: with those, a value is in four bytes.
+// places holds the place for each width up to 25 bits, at which a value still spans at most four bytes.
 var places = func() (all [26]place) {
 	for w := 1; w < len(all); w++ {
 		p := &all[w]
 		p.right = uint32(32 - w)
 		p.half = uint64(w / 2)
 		p.size = uint64(w)
+
 		for i := range 8 {
 			bit := i * w
 			if i >= 4 {
@@ -62,12 +65,12 @@ var places = func() (all [26]place) {
 	return all
 }()
 
-// It packs 8n values of w bits, 1 to 15, and writes w(n-1) + 16 bytes. n is not 0.
+// packAVX2 packs 8n values of w bits (1 to 15), and writes w(n-1) + 16 bytes. n must be positive.
 //
 //go:noescape
 func packAVX2(dst *byte, values *int32, n, w int)
 
-// It unpacks 8n values, and reads size(n-1) + half + 16 bytes. n is not 0.
+// unpackAVX2 unpacks 8n values, and reads p.size(n-1) + p.half + 16 bytes. n must be positive.
 //
 //go:noescape
 func unpackAVX2(values *int32, src *byte, n int, p *place, mode int32)

@@ -16,7 +16,9 @@ type PeerError struct {
 }
 
 // Error names the rank and what happened.
-func (e *PeerError) Error() string { return fmt.Sprintf("rank %d (%s): %v", e.Rank, e.ID, e.Err) }
+func (e *PeerError) Error() string {
+	return fmt.Sprintf("rank %d (%s): %v", e.Rank, e.ID, e.Err)
+}
 
 // Unwrap returns the underlying error.
 func (e *PeerError) Unwrap() error { return e.Err }

@@ -13,32 +13,33 @@ import (
 // for a float32. All ranks get this error at the same step, before the update.
 var ErrNotFinite = errcode.New(errcode.NotFinite, "gradient is not finite")
 
-// Codec names a way to round gradients. It changes the job's bits.
+// Codec names a way to quantize gradients. It changes the job's bits.
 type Codec string
 
-// The codecs of a recipe's `compression` key.
+// These codecs are the values of a recipe's `compression` key.
 const (
-	Q8  Codec = "q8"  // 8 bits, stochastic rounding; the sum is rounded, too
+	Q8  Codec = "q8"  // 8 bits, stochastic rounding; the sum is requantized
 	Q16 Codec = "q16" // 16 bits, rounded to nearest
-	Q32 Codec = "q32" // 31 bits minus those that the sum of V lanes needs, rounded to nearest
+	Q32 Codec = "q32" // 31 bits minus the carry bits of the sum, rounded to nearest
 )
 
-// MaxLanes is the largest number of lanes whose sum fits an int32 in every codec.
-const MaxLanes = 4096
+// maxLanes is the largest number of lanes whose sum fits an int32 in every codec.
+const maxLanes = 4096
 
-// Quantizer rounds lanes to integers on shared exponents, and converts sums back to floats.
+// Quantizer quantizes lanes to integers on shared exponents, and converts sums back to floats.
 // It has no state. Its methods may run concurrently on different memory.
 type Quantizer struct {
 	codec Codec
 	bits  int // b: the integers of a lane are in [-2^(b-1), 2^(b-1)]
-	carry int // the extra bits of a sum of all V lanes: ceil(log2 V)
+	carry int // extra bits that the sum of all lanes needs: ceil(log2 lanes)
 }
 
 // NewQuantizer returns the quantizer of a codec for a job with the given number of lanes.
 func NewQuantizer(c Codec, lanes int) (Quantizer, error) {
-	if lanes < 1 || lanes > MaxLanes {
-		return Quantizer{}, fmt.Errorf("lanes %d is not within 1 to %d", lanes, MaxLanes)
+	if lanes < 1 || lanes > maxLanes {
+		return Quantizer{}, fmt.Errorf("lanes %d is not within 1 to %d", lanes, maxLanes)
 	}
+
 	carry := bits.Len(uint(lanes - 1))
 	switch c {
 	case Q8:
@@ -54,12 +55,12 @@ func NewQuantizer(c Codec, lanes int) (Quantizer, error) {
 // Bits returns b: the integers of a lane are in [-2^(b-1), 2^(b-1)].
 func (q Quantizer) Bits() int { return q.bits }
 
-// SumBits returns how many bits a packed value takes at most: in an unfinished sum of all lanes, and in a finished one.
-// The largest integer, 2^(b-1), needs one more than b.
+// SumBits returns the maximum width of a packed value in a partial sum and in the finished sum. The largest
+// integer of a lane, 2^(b-1), needs b+1 bits.
 func (q Quantizer) SumBits() (partial, finished int) {
 	partial = q.bits + 1 + q.carry
 	if q.codec == Q8 {
-		return partial, q.bits + 1 // it is rounded again
+		return partial, q.bits + 1 // The finished sum is requantized.
 	}
 	return partial, partial
 }
@@ -67,33 +68,40 @@ func (q Quantizer) SumBits() (partial, finished int) {
 // Codec returns the quantizer's codec.
 func (q Quantizer) Codec() Codec { return q.codec }
 
-// Lane is one lane of a step.
+// Lane is the gradient of one lane of a step, with its random key for stochastic rounding.
 type Lane struct {
 	Gradient []float32
 	Noise    rng.Key // rng.NewKey(seed, rng.ForRounding, step, lane)
 
-	exps []byte // if not nil: the lane's own exponents; absent blocks of Gradient count as zero
+	// exps optionally holds the lane's own exponents. Blocks that are absent in it count as zero.
+	exps []byte
 }
 
-// SumLanes rounds each lane's gradient to integers q, and sets sum to their sum:
+// SumLanes quantizes each lane's gradient to integers q, and sets sum to their sum:
 //
 //	q = floor(x * 2^(b-1) / 2^(E-126) + u)
 //
 // b is Bits, and E the block's exponent from Agree. u is the lane's noise in [0, 1) at the
 // value's index (q8), or 1/2. Blocks with exponent 0 or 255 become zero. All vectors have
-// the same length, and len(exps) is its Blocks.
-func (q Quantizer) SumLanes(sum []int32, exps []byte, lanes ...Lane) { q.add(sum, exps, lanes, true) }
+// the same length, and len(exps) is Blocks(len(sum)).
+func (q Quantizer) SumLanes(sum []int32, exps []byte, lanes ...Lane) {
+	q.add(sum, exps, lanes, true)
+}
 
-// AddLanes is SumLanes, but adds to sum.
-func (q Quantizer) AddLanes(sum []int32, exps []byte, lanes ...Lane) { q.add(sum, exps, lanes, false) }
+// AddLanes quantizes the lanes as SumLanes does, and adds them to the values already in sum.
+func (q Quantizer) AddLanes(sum []int32, exps []byte, lanes ...Lane) {
+	q.add(sum, exps, lanes, false)
+}
 
 func (q Quantizer) add(sum []int32, exps []byte, lanes []Lane, fromZero bool) {
 	mustMatch("sum", len(sum), len(exps))
 	for _, l := range lanes {
 		mustMatch("gradient", len(l.Gradient), len(exps))
 	}
+
 	inParallel(len(exps), func(from, to int) {
-		for b := from; b < to; b++ { // all lanes of one block, while its sum is in the cache
+		// The lanes are the inner loop, so that a block's sum stays in the cache.
+		for b := from; b < to; b++ {
 			s := block(sum, b)
 			if fromZero {
 				clear(s)
@@ -101,6 +109,7 @@ func (q Quantizer) add(sum []int32, exps []byte, lanes []Lane, fromZero bool) {
 			if exps[b] == absent || exps[b] == notFinite {
 				continue
 			}
+
 			for _, l := range lanes {
 				if l.exps == nil || l.exps[b] != absent {
 					q.addBlock(s, int(exps[b]), block(l.Gradient, b), l.Noise, uint64(b)*Block)
@@ -110,6 +119,7 @@ func (q Quantizer) add(sum []int32, exps []byte, lanes []Lane, fromZero bool) {
 	})
 }
 
+// addBlock quantizes the block g on exponent e, and adds it to sum. first is the index of g[0] in the vector.
 func (q Quantizer) addBlock(sum []int32, e int, g []float32, noise rng.Key, first uint64) {
 	switch q.codec {
 	case Q8:
@@ -128,6 +138,7 @@ func addNoisy(sum []int32, k int, g []float32, noise rng.Key, first uint64) {
 	sum = sum[:len(g)]
 	shift := uint32(k) << 23
 	lowest := lowestNormal(k)
+
 	for i := addNoisyVectors(sum, shift, lowest, g, noise, first); i < len(g); i++ {
 		if w := math.Float32bits(g[i]); w&exponentField > lowest {
 			sum[i] += floor(math.Float32frombits(w+shift) + noise.Uniform(first+uint64(i)))
@@ -140,6 +151,7 @@ func addNearest(sum []int32, k int, g []float32) {
 	sum = sum[:len(g)]
 	shift := uint32(k) << 23
 	lowest := lowestNormal(k)
+
 	for i, x := range g {
 		if w := math.Float32bits(x); w&exponentField > lowest {
 			sum[i] += floor(math.Float32frombits(w+shift) + 0.5)
@@ -178,14 +190,14 @@ func floor(x float32) int32 {
 // becomes 255 if the values no longer fit into a float32). An all-zero block becomes
 // absent. Only q8 changes anything.
 //
-// sum and exps are the part of the vector that starts at block firstBlock. noise is
-// rng.NewKey(seed, rng.ForRequantize, step), with a value's index in the whole
-// vector.
+// sum and exps are the range of the vector that starts at block firstBlock. noise is
+// rng.NewKey(seed, rng.ForRequantize, step), and is indexed by a value's position in the whole vector.
 func (q Quantizer) Requantize(sum []int32, exps []byte, noise rng.Key, firstBlock int) {
 	mustMatch("sum", len(sum), len(exps))
 	if q.codec != Q8 {
 		return
 	}
+
 	inParallel(len(exps), func(from, to int) {
 		for b := from; b < to; b++ {
 			if exps[b] != absent && exps[b] != notFinite {
@@ -195,16 +207,19 @@ func (q Quantizer) Requantize(sum []int32, exps []byte, noise rng.Key, firstBloc
 	})
 }
 
+// requantizeBlock requantizes one block with exponent e, and returns its new exponent.
 func (q Quantizer) requantizeBlock(sum []int32, e byte, noise rng.Key, first uint64) byte {
 	low, high := extremes(sum)
 	k := bits.Len32(max(uint32(high), uint32(-low)))
 	if k == 0 {
 		return absent
 	}
+
 	shift := k - (q.bits - 1)
 	if shift <= 0 {
 		return e
 	}
+
 	shiftNoisy(sum, shift, noise, first)
 	return byte(min(int(e)+shift, notFinite))
 }
@@ -227,17 +242,20 @@ func extremes(s []int32) (low, high int32) {
 	return low, high
 }
 
-// dequantizeBlock multiplies by two powers of two, because their product may not fit into a
-// float32. The first multiplication is exact, so the result is rounded once. It returns
-// whether all values are finite. dst may be the memory of sum.
+// dequantizeBlock converts a block with exponent e to floats, and reports whether all of them are finite.
+// dst may share its memory with sum.
 func (q Quantizer) dequantizeBlock(dst []float32, sum []int32, e int) bool {
 	if e == absent || e == notFinite {
 		clear(dst)
 		return e == absent
 	}
+
+	// The scale 2^k may not fit into a float32, so it is split into two factors. The first multiplication is
+	// exact, so the result is rounded once.
 	k := e - 126 - (q.bits - 1)
 	f1 := powerOfTwo(k / 2)
 	f2 := powerOfTwo(k - k/2)
+
 	sum = sum[:len(dst)]
 	top, done := dequantizeVectors(dst, sum, f1, f2)
 	for i, s := range sum[done:] {
@@ -249,6 +267,7 @@ func (q Quantizer) dequantizeBlock(dst []float32, sum []int32, e int) bool {
 		top = max(top, field)
 		dst[done+i] = math.Float32frombits(w)
 	}
+
 	return top != exponentField
 }
 

@@ -36,6 +36,7 @@ func TestQuantizingGivesTheGoldenIntegers(t *testing.T) {
 		0, 1, -1, 0.5, -0.5, 0.3, -0.3, 1.0 / 3, 1.5, -1.5, 1.9999999, -1.9999999,
 		0.01, -0.01, 1e-3, -1e-3, 1e-30, -1e-30, tiny, -tiny, denormal, -denormal, 0.0078125, -0.0078125,
 	}
+
 	for codec, want := range map[allreduce.Codec][]int32{
 		allreduce.Q8:  goldenQ8,
 		allreduce.Q16: goldenQ16,
@@ -72,6 +73,7 @@ func TestRequantizingGivesTheGoldenIntegers(t *testing.T) {
 		if !slices.Equal(sum, tt.want) || exps[0] != tt.eOut {
 			t.Errorf("Requantize(%v, E %d) = %v, E %d; want %v, E %d", tt.sum, tt.e, sum, exps[0], tt.want, tt.eOut)
 		}
+
 		for _, codec := range []allreduce.Codec{allreduce.Q16, allreduce.Q32} {
 			sum := slices.Clone(tt.sum)
 			exps := []byte{tt.e}
@@ -111,7 +113,7 @@ func TestDequantizing(t *testing.T) {
 	} {
 		dst, err := quantizer(t, tt.codec, 8).Floats([]int32{tt.s}, []byte{tt.e})
 		switch {
-		case tt.want != tt.want:
+		case math.IsNaN(float64(tt.want)):
 			if !errors.Is(err, allreduce.ErrNotFinite) {
 				t.Errorf("%s: %d with E %d = %v, err %v; want ErrNotFinite", tt.codec, tt.s, tt.e, dst, err)
 			}
@@ -151,6 +153,7 @@ func TestExponents(t *testing.T) {
 		if exps[0] != tt.want {
 			t.Errorf("%s: got %d, want %d", tt.name, exps[0], tt.want)
 		}
+
 		exps[0] = 253
 		allreduce.MaxExponents(exps, tt.x)
 		if exps[0] != max(253, tt.want) {
@@ -165,6 +168,7 @@ func TestBitsOfACodec(t *testing.T) {
 			t.Errorf("q32 with %d lanes has %d bits, want %d", lanes, got, want)
 		}
 	}
+
 	for _, tt := range []struct {
 		codec allreduce.Codec
 		lanes int
@@ -204,15 +208,18 @@ func reference(codec allreduce.Codec, b, e int, x, u float32) int32 {
 	if codec == allreduce.Q32 {
 		precision = 53
 	}
+
 	smallest := big.NewFloat(0x1p-126)
 	exact := new(big.Float).SetPrec(300).SetFloat64(float64(x))
 	if new(big.Float).Abs(exact).Cmp(smallest) < 0 {
 		return 0
 	}
+
 	exact.SetMantExp(exact, b-1-(e-126))
 	if new(big.Float).Abs(exact).Cmp(smallest) < 0 {
 		return 0
 	}
+
 	v := new(big.Float).SetPrec(precision).Add(exact, big.NewFloat(float64(u)))
 	q, _ := v.Int64()
 	if v.Sign() < 0 && !v.IsInt() {
@@ -233,18 +240,21 @@ func TestSumLanesFollowsItsFormula(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		sum := make([]int32, len(g))
 		exps := make([]byte, allreduce.Blocks(len(g)))
 		allreduce.MaxExponents(exps, g)
 		for b := range exps { // other lanes may have larger values
 			exps[b] = max(exps[b], byte(rapid.IntRange(0, 254).Draw(t, "other lane")))
 		}
+
 		q.SumLanes(sum, exps, allreduce.Lane{Gradient: g, Noise: key})
 		for i, x := range g {
 			u := float32(0.5)
 			if codec == allreduce.Q8 {
 				u = key.Uniform(uint64(i))
 			}
+
 			e := int(exps[i/allreduce.Block])
 			want := int32(0)
 			if e != 0 {
@@ -269,6 +279,7 @@ func TestQ8IsUnbiased(t *testing.T) {
 			q.SumLanes(sum, exps, allreduce.Lane{Gradient: []float32{x}, Noise: rng.NewKey(uint64(i), rng.ForRounding, 0, 0)})
 			total += int64(sum[0])
 		}
+
 		if mean := float64(total) / draws / 64; math.Abs(mean-float64(x)) > 5*0.5/64/math.Sqrt(draws) {
 			t.Errorf("the mean of %g is %g", x, mean)
 		}
@@ -284,9 +295,11 @@ func TestRequantizingKeepsItsBounds(t *testing.T) {
 		for b := range exps {
 			exps[b] = byte(rapid.IntRange(1, 254).Draw(t, "exponent"))
 		}
+
 		got := slices.Clone(sum)
 		after := slices.Clone(exps)
 		q.Requantize(got, after, requantizing, 5)
+
 		for i, s := range got {
 			e := int(after[i/allreduce.Block])
 			before := int(exps[i/allreduce.Block])
@@ -302,7 +315,9 @@ func TestRequantizingKeepsItsBounds(t *testing.T) {
 				t.Fatalf("%d became %d << %d", sum[i], s, shift)
 			}
 		}
-		piece := slices.Clone(sum) // a piece alone gets the same bits
+
+		// Requantizing a piece on its own gives the same bits.
+		piece := slices.Clone(sum)
 		if n := len(exps); n > 1 {
 			q.Requantize(piece[allreduce.Block:], exps[1:], requantizing, 6)
 			if !slices.Equal(piece[allreduce.Block:], got[allreduce.Block:]) || !slices.Equal(exps[1:], after[1:]) {
@@ -319,11 +334,13 @@ func TestManyGoroutinesGiveTheSameBits(t *testing.T) {
 	for i := range g {
 		g[i] = float32(rounding.Uniform(uint64(i)) - 0.5)
 	}
+
 	q := quantizer(t, allreduce.Q16, 8)
 	sum := make([]int32, n)
 	exps := make([]byte, allreduce.Blocks(n))
 	allreduce.MaxExponents(exps, g)
 	q.SumLanes(sum, exps, allreduce.Lane{Gradient: g, Noise: rounding})
+
 	for from := 0; from < n; from += 100 * allreduce.Block {
 		to := min(n, from+100*allreduce.Block)
 		part := make([]int32, to-from)
@@ -343,6 +360,7 @@ func TestLanesAtOnceGiveTheSameBits(t *testing.T) {
 	for _, codec := range []allreduce.Codec{allreduce.Q8, allreduce.Q16, allreduce.Q32} {
 		q := quantizer(t, codec, 3)
 		exps := make([]byte, allreduce.Blocks(n))
+
 		var lanes []allreduce.Lane
 		for l := range 3 {
 			g := make([]float32, n)
@@ -353,7 +371,9 @@ func TestLanesAtOnceGiveTheSameBits(t *testing.T) {
 			allreduce.MaxExponents(exps, g)
 			lanes = append(lanes, allreduce.Lane{Gradient: g, Noise: key})
 		}
+
 		exps[1] = 255 // another node may have met a NaN
+
 		want := make([]int32, n)
 		got := slices.Repeat([]int32{7}, n)
 		one := make([]int32, n)
@@ -363,6 +383,7 @@ func TestLanesAtOnceGiveTheSameBits(t *testing.T) {
 				want[i] += s
 			}
 		}
+
 		q.SumLanes(got, exps, lanes...)
 		if !slices.Equal(got, want) {
 			t.Errorf("%s: other integers", codec)

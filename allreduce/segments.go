@@ -6,16 +6,18 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Channels is how many segments of a vector are added up at the same time. Each has connections of its own, so that one is
-// packed while another is sent, and no core or TCP connection carries everything
+// Channels is the number of segments that are all-reduced concurrently. Each channel has its own connections, so
+// one segment is packed while another is sent, and no core or TCP connection carries all the traffic
 // (cluster/PROTOCOL.md#a-large-sum-takes-several-channels).
 const Channels = 8
 
-// PieceBlocks is the fewest present blocks that a rank owns of a segment, if there are several segments: 256 Ki values.
+// PieceBlocks is the minimum number of present blocks in a rank's piece of a segment (256 Ki values). A vector is
+// split into segments only as far as this minimum allows.
 const PieceBlocks = 1 << 10
 
-// growthRounds is how many segments each channel gets before the segments grow instead. So a vector of medium size keeps
-// small pieces, which stay in a core's cache, and only half of a larger one is in messages at a time.
+// growthRounds is the number of segments per channel beyond which segments grow in size instead of in number. A
+// vector of medium size thus keeps small pieces, which stay in a core's cache, and at most half of a larger vector
+// is held in message buffers at a time.
 const growthRounds = 2
 
 // maxSegmentBlocks is the size to which segments grow: 4 Mi values. It limits the memory of a node's messages, and what a
@@ -35,12 +37,13 @@ func segmentCount(present, ranks int) int {
 	return min(rounds*Channels, withSmallestPieces)
 }
 
-// segment is a range of a vector's blocks that is added up on its own. As a Mesh it puts its number into each hop.
+// segment is a range of a vector's blocks that is all-reduced separately. It wraps a Mesh, and tags each hop with
+// the segment's number.
 type segment struct {
 	Mesh
 	number   uint32
 	from, to int
-	messages [][]byte // by piece: memory that the segments of a channel use in turn
+	messages [][]byte // message buffer for each piece, shared by the segments of a channel
 }
 
 // Exchange implements Mesh.
@@ -50,25 +53,30 @@ func (s segment) Exchange(ctx context.Context, hop Hop, out [][]byte, from []int
 }
 
 // eachSegment splits a vector into segments with equally many present blocks, and calls sum for each, on all channels at once.
-// The first error ends the others.
+// The first error cancels the other calls.
 func eachSegment(ctx context.Context, m Mesh, exps []byte, sum func(context.Context, segment) error) error {
-	cut := Partition(exps, segmentCount(presentBlocks(exps), m.Size()))
+	segments := partition(exps, segmentCount(presentBlocks(exps), m.Size()))
+
 	channels, ctx := errgroup.WithContext(ctx)
-	for channel := range min(Channels, cut.count()) {
-		channels.Go(func() (err error) {
+	for channel := range min(Channels, segments.count()) {
+		channels.Go(func() error {
 			messages := make([][]byte, m.Size())
-			for n := channel; n < cut.count() && err == nil; n += Channels {
-				from, to := cut.Range(n)
-				err = sum(ctx, segment{
+			for n := channel; n < segments.count(); n += Channels {
+				from, to := segments.Range(n)
+				err := sum(ctx, segment{
 					Mesh:     m,
 					number:   uint32(n),
 					from:     from,
 					to:       to,
 					messages: messages,
 				})
+				if err != nil {
+					return err
+				}
 			}
-			return err
+			return nil
 		})
 	}
+
 	return channels.Wait()
 }

@@ -7,19 +7,21 @@ import (
 	"carillon/job/rng"
 )
 
-// Sum adds up the vectors of all ranks and, with q8, rounds the result to 8 bits again. On
-// return sum and exps are the same on every rank. exps must be the exponents from Agree,
-// and alg, q and noise (rng.NewKey(seed, rng.ForRequantize, step)) must be equal on
-// every rank. After an error, sum and exps must be discarded. Sum does not wait after ctx
-// has ended.
+// Sum all-reduces a vector: it adds up the vectors of all ranks and, with q8, requantizes the result to 8 bits.
+// On return, sum and exps are the same on every rank.
+//
+// exps must be the exponents from Agree. alg, q and noise (rng.NewKey(seed, rng.ForRequantize, step)) must be
+// equal on every rank. After an error, sum and exps must be discarded. Sum stops waiting when ctx ends.
 func Sum(ctx context.Context, m Mesh, alg Algorithm, q Quantizer, sum []int32, exps []byte, noise rng.Key) error {
 	if Blocks(len(sum)) != len(exps) {
 		return lengthError("sum", len(sum), len(exps))
 	}
+
 	if m.Size() == 1 {
 		q.Requantize(sum, exps, noise, 0)
 		return nil
 	}
+
 	if alg == Auto {
 		alg = choose(m.Size(), presentBlocks(exps)*Block)
 	}
@@ -28,35 +30,40 @@ func Sum(ctx context.Context, m Mesh, alg Algorithm, q Quantizer, sum []int32, e
 	})
 }
 
-// sum is Sum for the values and exponents of a segment.
+// sum all-reduces the values and exponents of one segment.
 func (s segment) sum(ctx context.Context, alg Algorithm, q Quantizer, sum []int32, exps []byte, noise rng.Key) error {
 	owners := s.Size()
 	me := s.Rank()
-	if alg == FanOut { // each rank owns everything
+	if alg == FanOut {
+		// Every rank owns the whole segment.
 		owners = 1
 		me = 0
 	}
-	p := Partition(exps, owners)
+	p := partition(exps, owners)
 	p.messages = s.messages
+
 	if err := algorithms[alg].reduce(ctx, s, p, sum); err != nil {
 		return err
 	}
+
 	from, to := p.Range(me)
 	q.Requantize(blocks(sum, from, to), exps[from:to], noise, s.from+from)
+
 	return algorithms[alg].gather(ctx, s, p, sum, exps)
 }
 
 // algorithms has the two phases of each algorithm.
 var algorithms = [...]struct {
 	// reduce adds up the piece that each rank owns, in place. The other pieces must not be used afterwards.
-	reduce func(ctx context.Context, m Mesh, p Pieces, sum []int32) error
-	// gather copies each rank's own piece of sum and exps to all ranks. exps may differ from Agree's: rounding
+	reduce func(ctx context.Context, m Mesh, p pieces, sum []int32) error
+
+	// gather copies each rank's own piece of sum and exps to all ranks. exps may differ from Agree's: Requantize
 	// can raise an exponent, and sets it to 0 for a block of zeros.
-	gather func(ctx context.Context, m Mesh, p Pieces, sum []int32, exps []byte) error
+	gather func(ctx context.Context, m Mesh, p pieces, sum []int32, exps []byte) error
 }{
-	Ring:    {ringReduce, ringGather},
-	TwoShot: {twoShotReduce, twoShotGather},
-	FanOut:  {fanOutReduce, func(context.Context, Mesh, Pieces, []int32, []byte) error { return nil }},
+	Ring:    {reduce: ringReduce, gather: ringGather},
+	TwoShot: {reduce: twoShotReduce, gather: twoShotGather},
+	FanOut:  {reduce: fanOutReduce, gather: fanOutGather},
 }
 
 // choose returns the fastest algorithm for a vector with the given number of present values. FanOut saves a hop, but sends and adds up
@@ -77,9 +84,11 @@ func exchange(ctx context.Context, m Mesh, hop Hop, out [][]byte, from []int, li
 	if err != nil {
 		return fmt.Errorf("%v: %w", hop, err)
 	}
+
 	for _, r := range from {
 		if err := handle(r, in[r]); err != nil {
-			return fmt.Errorf("%v: %w", hop, &PeerError{Rank: r, ID: m.ID(r), Err: fmt.Errorf("invalid message: %w", err)})
+			peerErr := &PeerError{Rank: r, ID: m.ID(r), Err: fmt.Errorf("invalid message: %w", err)}
+			return fmt.Errorf("%v: %w", hop, peerErr)
 		}
 	}
 	return nil
@@ -96,7 +105,7 @@ func others(m Mesh) []int {
 	return ranks
 }
 
-// toAll returns the out of an exchange that sends msg to all other ranks.
+// toAll returns the outgoing messages of an exchange that sends msg to all other ranks.
 func toAll(m Mesh, msg []byte) [][]byte {
 	out := make([][]byte, m.Size())
 	for _, r := range others(m) {

@@ -55,15 +55,18 @@ func TestSumIsTheSameOnEveryNode(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			for ranks := 1; ranks <= lanes; ranks++ {
 				for _, alg := range algorithms {
-					for r, err := range ringtest.Each(ringtest.New(ranks).Meshes(), func(m allreduce.Mesh) error {
+					errs := ringtest.Each(ringtest.New(ranks).Meshes(), func(m allreduce.Mesh) error {
 						got, directive, err := ringtest.Step(t.Context(), m, alg, q, g, 3)
 						if err == nil && (!bytes.Equal(got, want) || string(directive) != ringtest.Directive) {
 							err = errors.New("other bits than on one node, or another directive")
 						}
 						return err
-					}) {
+					})
+
+					for r, err := range errs {
 						if err != nil {
 							t.Errorf("%d values, %s, %v, rank %d of %d: %v", n, codec, alg, r, ranks, err)
 						}
@@ -109,10 +112,12 @@ func TestAnyDistributionOfLanesGivesTheSameSum(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		exps := make([]byte, allreduce.Blocks(n))
 		for _, lane := range g {
 			allreduce.MaxExponents(exps, lane)
 		}
+
 		want := make([]int32, n)
 		for i, s := range naive(q, g, exps) {
 			if want[i] = int32(s); int64(want[i]) != s {
@@ -133,6 +138,7 @@ func TestAnyDistributionOfLanesGivesTheSameSum(t *testing.T) {
 			if _, _, err := allreduce.Agree(context.Background(), m, exps, allreduce.Counters{}, nil); err != nil {
 				return err
 			}
+
 			var mine []allreduce.Lane
 			for l, lane := range g {
 				if owner[l] == m.Rank() {
@@ -143,11 +149,13 @@ func TestAnyDistributionOfLanesGivesTheSameSum(t *testing.T) {
 			if err := allreduce.Sum(context.Background(), m, alg, q, sum, exps, requantizing); err != nil {
 				return err
 			}
+
 			if !slices.Equal(sum, want) || !slices.Equal(exps, wantExps) {
 				return errors.New("not the sum of naive")
 			}
 			return nil
 		})
+
 		for r, err := range errs {
 			if err != nil {
 				t.Fatalf("rank %d: %v", r, err)
@@ -156,8 +164,8 @@ func TestAnyDistributionOfLanesGivesTheSameSum(t *testing.T) {
 	})
 }
 
-// withExponents returns n values. The largest exponent of block b is at most that of tops,
-// in turn; 0 gives a block of denormals.
+// withExponents returns n random values. The exponents of block b are at most tops[b mod len(tops)], so 0 gives
+// a block of denormals.
 func withExponents(n int, tops []byte, key rng.Key) []float32 {
 	g := make([]float32, n)
 	for i := range g {
@@ -183,24 +191,31 @@ func TestAgree(t *testing.T) {
 				}
 				return e
 			}
+
 			for r := range ranks {
 				for b, e := range own(r) {
 					want[b] = max(want[b], e)
 				}
 			}
+
 			errs := ringtest.Each(ringtest.New(ranks).Meshes(), func(m allreduce.Mesh) error {
 				exps := own(m.Rank())
 				r := int64(m.Rank())
 				counters, directive, err := allreduce.Agree(t.Context(), m, exps, allreduce.Counters{1, r, -r},
 					fmt.Appendf(nil, "rank %d", r))
+				if err != nil {
+					return err
+				}
+
 				n := int64(ranks)
-				if wantCounters := (allreduce.Counters{n, n * (n - 1) / 2, -n * (n - 1) / 2}); err == nil &&
-					(counters != wantCounters || !bytes.Equal(exps, want) || string(directive) != "rank 0") {
-					err = fmt.Errorf("exponents %v, counters %v, directive %q; expected %v, %v, rank 0",
+				wantCounters := allreduce.Counters{n, n * (n - 1) / 2, -n * (n - 1) / 2}
+				if counters != wantCounters || !bytes.Equal(exps, want) || string(directive) != "rank 0" {
+					return fmt.Errorf("exponents %v, counters %v, directive %q; expected %v, %v, rank 0",
 						exps, counters, directive, want, wantCounters)
 				}
-				return err
+				return nil
 			})
+
 			for r, err := range errs {
 				if err != nil {
 					t.Errorf("%d blocks, rank %d of %d: %v", nblocks, r, ranks, err)
@@ -208,8 +223,9 @@ func TestAgree(t *testing.T) {
 			}
 		}
 	}
-	if _, _, err := allreduce.Agree(t.Context(), ringtest.New(2).Mesh(0), nil, allreduce.Counters{},
-		make([]byte, allreduce.MaxDirective+1)); err == nil {
+
+	tooLong := make([]byte, allreduce.MaxDirective+1)
+	if _, _, err := allreduce.Agree(t.Context(), ringtest.New(2).Mesh(0), nil, allreduce.Counters{}, tooLong); err == nil {
 		t.Error("a directive that is too long was sent")
 	}
 }
@@ -244,19 +260,23 @@ func TestAllRanksGetTheSameError(t *testing.T) {
 		for l := range g {
 			g[l] = []float32{tt.x, 1}
 		}
+
 		q := quantizer(t, allreduce.Q8, lanes)
-		for r, err := range ringtest.Each(ringtest.New(3).Meshes(), func(m allreduce.Mesh) error {
+		errs := ringtest.Each(ringtest.New(3).Meshes(), func(m allreduce.Mesh) error {
 			canonical, _, err := ringtest.Step(t.Context(), m, allreduce.Auto, q, g, 0)
 			if err != nil {
 				return fmt.Errorf("unexpected: %w", err)
 			}
+
 			exps, sum, _, err := allreduce.ParseCanonical(canonical, 2)
 			if err != nil {
 				return err
 			}
 			_, err = q.Floats(sum, exps)
 			return err
-		}) {
+		})
+
+		for r, err := range errs {
 			if !errors.Is(err, allreduce.ErrNotFinite) {
 				t.Errorf("%s: rank %d got %v, want ErrNotFinite", tt.name, r, err)
 			}
@@ -271,6 +291,7 @@ func TestSumWithALostNode(t *testing.T) {
 	reduce := func(n uint16) allreduce.Hop { return allreduce.Hop{Phase: allreduce.PhaseReduce, N: n} }
 	gather := func(n uint16) allreduce.Hop { return allreduce.Hop{Phase: allreduce.PhaseGather, N: n} }
 	exponents := allreduce.Hop{Phase: allreduce.PhaseExponents}
+
 	for _, tt := range []struct {
 		alg      allreduce.Algorithm
 		at       allreduce.Hop
@@ -291,9 +312,11 @@ func TestSumWithALostNode(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			testtool.Bubble(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), timeout)
 				defer cancel()
+
 				start := time.Now()
 				group := ringtest.New(ranks).LoseAt(lost, tt.at)
 				sums := make([][]byte, ranks)
@@ -301,6 +324,7 @@ func TestSumWithALostNode(t *testing.T) {
 					sums[m.Rank()], _, err = ringtest.Step(ctx, m, tt.alg, q, g, 3)
 					return err
 				})
+
 				if took := time.Since(start); took != timeout || group.Fired() != 1 {
 					t.Errorf("the slowest rank took %v, want %v; the fault fired %d times", took, timeout, group.Fired())
 				}
@@ -321,6 +345,7 @@ func TestSumWithALostNode(t *testing.T) {
 func TestSumWithABrokenConnection(t *testing.T) {
 	g := ringtest.Gradients(8, 3000)
 	q := quantizer(t, allreduce.Q8, 8)
+
 	testtool.Bubble(t, func(t *testing.T) {
 		start := time.Now()
 		group := ringtest.New(3).BreakAt(1, allreduce.Hop{Phase: allreduce.PhaseGather})
@@ -328,11 +353,13 @@ func TestSumWithABrokenConnection(t *testing.T) {
 			_, _, err := ringtest.Step(t.Context(), m, allreduce.TwoShot, q, g, 3)
 			return err
 		})
+
 		for rank, err := range errs {
 			if !errors.Is(err, ringtest.ErrBroken) {
 				t.Errorf("rank %d: %v, want ErrBroken", rank, err)
 			}
 		}
+
 		if time.Since(start) != 0 {
 			t.Errorf("it took %v", time.Since(start))
 		}
@@ -347,6 +374,7 @@ func TestSumWithACorruptMessage(t *testing.T) {
 	g := ringtest.Gradients(8, 3000)
 	q := quantizer(t, allreduce.Q8, 8)
 	cut := func(b []byte) []byte { return b[:len(b)/2] }
+
 	for _, tt := range []struct {
 		alg   allreduce.Algorithm
 		ranks int
@@ -363,22 +391,27 @@ func TestSumWithACorruptMessage(t *testing.T) {
 		testtool.Bubble(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
+
 			group := ringtest.New(tt.ranks).CorruptAt(1, tt.at, cut)
-			suspected := 0
-			for _, err := range ringtest.Each(group.Meshes(), func(m allreduce.Mesh) error {
+			errs := ringtest.Each(group.Meshes(), func(m allreduce.Mesh) error {
 				_, _, err := ringtest.Step(ctx, m, tt.alg, q, g, 3)
 				return err
-			}) {
+			})
+
+			suspected := 0
+			for _, err := range errs {
 				suspects := allreduce.Suspects(err)
 				if len(suspects) == 0 {
-					continue // it waited for a rank that had stopped
+					continue // This rank waited for one that had stopped.
 				}
+
 				suspected++
 				if !slices.Equal(suspects, []job.NodeID{"n2"}) ||
 					!strings.Contains(err.Error(), tt.at.String()+": rank 1 (n2): invalid message") {
 					t.Errorf("%v at %v: %v", tt.alg, tt.at, err)
 				}
 			}
+
 			if suspected == 0 || group.Fired() != 1 {
 				t.Errorf("%v at %v: no rank suspects the sender", tt.alg, tt.at)
 			}
@@ -387,9 +420,10 @@ func TestSumWithACorruptMessage(t *testing.T) {
 }
 
 func TestAVectorThatDoesNotFitIsAnError(t *testing.T) {
-	if allreduce.Sum(t.Context(), ringtest.New(2).Mesh(0), allreduce.Ring, quantizer(t, allreduce.Q8, 8), make([]int32, 300), []byte{1},
-		requantizing) == nil {
-		t.Error("300 values with one exponent are no error")
+	q := quantizer(t, allreduce.Q8, 8)
+	err := allreduce.Sum(t.Context(), ringtest.New(2).Mesh(0), allreduce.Ring, q, make([]int32, 300), []byte{1}, requantizing)
+	if want := "sum of 300 values has 2 blocks, but 1 exponents were given"; err == nil || err.Error() != want {
+		t.Errorf("got %v, want %s", err, want)
 	}
 }
 
@@ -398,14 +432,16 @@ func TestBytesSent(t *testing.T) {
 	q := quantizer(t, allreduce.Q8, 8)
 	sent := func(alg allreduce.Algorithm, g [][]float32) int {
 		group := ringtest.New(3)
-		if err := errors.Join(ringtest.Each(group.Meshes(), func(m allreduce.Mesh) error {
+		errs := ringtest.Each(group.Meshes(), func(m allreduce.Mesh) error {
 			_, _, err := ringtest.Step(t.Context(), m, alg, q, g, 3)
 			return err
-		})...); err != nil {
+		})
+		if err := errors.Join(errs...); err != nil {
 			t.Fatal(err)
 		}
 		return group.Sent(1)
 	}
+
 	zeros := make([][]float32, 8)
 	for l := range zeros {
 		zeros[l] = make([]float32, 32<<10)
@@ -414,6 +450,7 @@ func TestBytesSent(t *testing.T) {
 	if got := sent(allreduce.TwoShot, zeros); got != agree {
 		t.Errorf("a vector of zeros takes %d bytes, want %d", got, agree)
 	}
+
 	g := ringtest.Gradients(8, 32<<10) // a quarter is zero
 	ring := sent(allreduce.Ring, g)
 	twoShot := sent(allreduce.TwoShot, g)
@@ -429,9 +466,11 @@ func TestNames(t *testing.T) {
 			t.Errorf("ParseAlgorithm(%v) = %v, %v", a, got, err)
 		}
 	}
+
 	if _, err := allreduce.ParseAlgorithm("tree"); err == nil {
 		t.Error("tree is an algorithm")
 	}
+
 	for want, got := range map[string]fmt.Stringer{
 		"all-gather hop 2": allreduce.Hop{Phase: allreduce.PhaseGather, N: 2},
 		"eval hop 0":       allreduce.Hop{Phase: allreduce.PhaseEval},
@@ -444,17 +483,19 @@ func TestNames(t *testing.T) {
 	}
 }
 
-// A rank that is lost in one segment ends the sum on all channels.
+// A rank that is lost in one segment ends the all-reduce on all channels.
 func TestAFailedSegmentEndsTheOthers(t *testing.T) {
 	g := ringtest.Gradients(2, ringtest.Segments(2, 3))
 	testtool.Bubble(t, func(t *testing.T) {
-		group := ringtest.New(2).LoseAt(0, allreduce.Hop{Phase: allreduce.PhaseReduce}).BreakAt(0, allreduce.Hop{
-			Phase: allreduce.PhaseGather, Segment: 2,
-		})
-		for r, err := range ringtest.Each(group.Meshes(), func(m allreduce.Mesh) error {
+		group := ringtest.New(2).
+			LoseAt(0, allreduce.Hop{Phase: allreduce.PhaseReduce}).
+			BreakAt(0, allreduce.Hop{Phase: allreduce.PhaseGather, Segment: 2})
+		errs := ringtest.Each(group.Meshes(), func(m allreduce.Mesh) error {
 			_, _, err := ringtest.Step(t.Context(), m, allreduce.TwoShot, quantizer(t, allreduce.Q8, 2), g, 3)
 			return err
-		}) {
+		})
+
+		for r, err := range errs {
 			if !errors.Is(err, ringtest.ErrBroken) {
 				t.Errorf("rank %d: %v; want a broken link", r, err)
 			}

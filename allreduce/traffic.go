@@ -7,14 +7,17 @@ func MaxBytesSent(alg Algorithm, q Quantizer, ranks, n int) float64 {
 	others := float64(ranks - 1)
 	blocks := float64(Blocks(n))
 	foreign := others / float64(ranks) // the fraction of a vector that other ranks own
+
+	// Each block has a byte for its width. A finished block has another for its exponent.
 	partialBits, finishedBits := q.SumBits()
-	partial := blocks + float64(packedSize(n, partialBits))     // a block has its width
-	finished := 2*blocks + float64(packedSize(n, finishedBits)) // and then also its exponent
+	partial := blocks + float64(packedSize(n, partialBits))
+	finished := 2*blocks + float64(packedSize(n, finishedBits))
 
 	agree := others * (float64(countersSize) + blocks)
 	if ranks > fanOutRanks {
 		agree = others*float64(countersSize) + 2*foreign*blocks
 	}
+
 	if alg == Auto {
 		alg = choose(ranks, Blocks(n)*Block)
 	}

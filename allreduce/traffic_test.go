@@ -19,6 +19,7 @@ func TestMaxBytesSent(t *testing.T) {
 				g[l][i] = 1.999
 			}
 		}
+
 		for _, codec := range []allreduce.Codec{allreduce.Q8, allreduce.Q16} {
 			q := quantizer(t, codec, lanes)
 			for _, alg := range []allreduce.Algorithm{allreduce.Auto, allreduce.Ring, allreduce.TwoShot, allreduce.FanOut} {
@@ -37,12 +38,14 @@ func TestMaxBytesSent(t *testing.T) {
 func meanBytesSent(t *testing.T, alg allreduce.Algorithm, q allreduce.Quantizer, ranks int, g [][]float32) float64 {
 	t.Helper()
 	group := ringtest.New(ranks)
-	if err := errors.Join(ringtest.Each(group.Meshes(), func(m allreduce.Mesh) error {
+	errs := ringtest.Each(group.Meshes(), func(m allreduce.Mesh) error {
 		_, _, err := ringtest.Step(t.Context(), m, alg, q, g, 3)
 		return err
-	})...); err != nil {
+	})
+	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)
 	}
+
 	sent := 0
 	for r := range ranks {
 		sent += group.Sent(r)

@@ -3,7 +3,7 @@ package allreduce
 import "context"
 
 // twoShotReduce sends the partial sums of each piece directly to its owner.
-func twoShotReduce(ctx context.Context, m Mesh, p Pieces, sum []int32) error {
+func twoShotReduce(ctx context.Context, m Mesh, p pieces, sum []int32) error {
 	me := m.Rank()
 	out := make([][]byte, m.Size())
 	sending := false
@@ -13,10 +13,12 @@ func twoShotReduce(ctx context.Context, m Mesh, p Pieces, sum []int32) error {
 			sending = true
 		}
 	}
+
 	var from []int
 	if p.presentBlocks[me] > 0 {
 		from = others(m)
 	}
+
 	if !sending && len(from) == 0 {
 		return nil
 	}
@@ -26,12 +28,13 @@ func twoShotReduce(ctx context.Context, m Mesh, p Pieces, sum []int32) error {
 }
 
 // twoShotGather sends this rank's finished piece to all ranks.
-func twoShotGather(ctx context.Context, m Mesh, p Pieces, sum []int32, exps []byte) error {
+func twoShotGather(ctx context.Context, m Mesh, p pieces, sum []int32, exps []byte) error {
 	me := m.Rank()
 	out := make([][]byte, m.Size())
 	if p.presentBlocks[me] > 0 {
 		out = toAll(m, p.packFinal(sum, exps, me))
 	}
+
 	var from []int
 	limit := 0
 	for _, r := range others(m) {
@@ -40,6 +43,7 @@ func twoShotGather(ctx context.Context, m Mesh, p Pieces, sum []int32, exps []by
 			limit = max(limit, p.maxFinal(r))
 		}
 	}
+
 	if p.presentBlocks[me] == 0 && len(from) == 0 {
 		return nil
 	}
@@ -48,13 +52,19 @@ func twoShotGather(ctx context.Context, m Mesh, p Pieces, sum []int32, exps []by
 	})
 }
 
-// fanOutReduce sends a vector of one piece to all ranks, and each adds up everything.
-func fanOutReduce(ctx context.Context, m Mesh, whole Pieces, sum []int32) error {
+// fanOutReduce sends the whole vector, as a single piece, to all ranks. Each rank computes the whole sum.
+func fanOutReduce(ctx context.Context, m Mesh, whole pieces, sum []int32) error {
 	if whole.presentBlocks[0] == 0 {
 		return nil
 	}
+
 	out := toAll(m, whole.packPartial(sum, 0))
 	return exchange(ctx, m, Hop{Phase: PhaseReduce}, out, others(m), whole.maxPartial(0), func(_ int, msg []byte) error {
 		return whole.addPartial(sum, 0, msg)
 	})
+}
+
+// fanOutGather does nothing, because every rank already has the whole sum.
+func fanOutGather(context.Context, Mesh, pieces, []int32, []byte) error {
+	return nil
 }

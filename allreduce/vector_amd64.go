@@ -6,9 +6,9 @@ import (
 	"carillon/job/rng"
 )
 
-// Most of the work of rounding a gradient is its noise, with five multiplications for each
-// value. AVX2 computes eight values at once. The bits are the same, because the operations
-// are: integers, one exact product, one addition rounded to nearest, one rounding down.
+// Most of the cost of quantizing a gradient is the noise, which takes five multiplications per value. AVX2
+// computes eight values at once. It gives the same bits as the plain loops, because it does the same operations:
+// integer arithmetic, one exact multiplication, one addition rounded to nearest, and one floor.
 
 // useAVX2 reports whether this CPU has AVX2. Tests change it.
 var useAVX2 = cpu.X86.HasAVX2
@@ -17,24 +17,29 @@ var useAVX2 = cpu.X86.HasAVX2
 type constants struct {
 	first, k0, high, k1 uint32 // the random key and the index of the first value
 	shift               uint32 // added to the exponent field (addNoisy), or bits to shift right (shiftNoisy)
-	lowest              uint32 // addNoisy's argument
-	mask                uint32 // shiftNoisy's argument
+	lowest              uint32 // the result of lowestNormal (addNoisy)
+	mask                uint32 // the noise bits to keep (shiftNoisy)
 }
 
-// constantsAt returns the constants for indices from first on that have the same high 32
-// bits, as the indices of one block do.
+// constantsAt returns the constants for the indices that start at first. The indices must share their high 32
+// bits, as those of one block do.
 func constantsAt(noise rng.Key, first uint64) constants {
 	const golden = 0x9E3779B9 // as in rng.Key.Uint32
-	return constants{first: uint32(first), k0: noise[0], high: uint32(first>>32) * golden, k1: noise[1]}
+	return constants{
+		first: uint32(first),
+		k0:    noise[0],
+		high:  uint32(first>>32) * golden,
+		k1:    noise[1],
+	}
 }
 
-// addNoisyVectors does the work of addNoisy for the first values of a block. It returns for
-// how many.
+// addNoisyVectors does the work of addNoisy for a prefix of a block, and returns the length of the prefix.
 func addNoisyVectors(sum []int32, shift, lowest uint32, g []float32, noise rng.Key, first uint64) int {
 	n := len(g) &^ 7
 	if !useAVX2 || n == 0 {
 		return 0
 	}
+
 	k := constantsAt(noise, first)
 	k.shift = shift
 	k.lowest = lowest
@@ -42,15 +47,16 @@ func addNoisyVectors(sum []int32, shift, lowest uint32, g []float32, noise rng.K
 	return n
 }
 
-// shiftNoisyVectors does the work of shiftNoisy for the first values of a block. It returns
-// for how many.
+// shiftNoisyVectors does the work of shiftNoisy for a prefix of a block, and returns the length of the prefix.
 func shiftNoisyVectors(sum []int32, shift int, noise rng.Key, first uint64) int {
 	n := len(sum) &^ 7
 	if !useAVX2 || n == 0 {
 		return 0
 	}
+
 	k := constantsAt(noise, first)
-	k.shift, k.mask = uint32(shift), 1<<shift-1
+	k.shift = uint32(shift)
+	k.mask = 1<<shift - 1
 	shiftNoisyAVX2(&sum[0], n, &k)
 	return n
 }
@@ -85,7 +91,8 @@ func dequantizeVectors(dst []float32, sum []int32, f1, f2 float32) (top uint32, 
 	return dequantizeAVX2(&dst[0], &sum[0], n, f1, f2), n
 }
 
-// addInt16Vectors adds the first values to sum, and returns how many. The slices have the same length.
+// addInt16Vectors adds a prefix of values to sum, and returns the length of the prefix. The slices must have
+// the same length.
 func addInt16Vectors(sum []int32, values []int16) int {
 	n := len(values) &^ 15
 	if !useAVX2 || n == 0 {
@@ -95,32 +102,32 @@ func addInt16Vectors(sum []int32, values []int16) int {
 	return n
 }
 
-// n is a multiple of 16, not 0.
+// addInt16AVX2 requires n to be a positive multiple of 16.
 //
 //go:noescape
 func addInt16AVX2(sum *int32, values *int16, n int)
 
-// n is a multiple of 16, not 0.
+// extremesAVX2 requires n to be a positive multiple of 16.
 //
 //go:noescape
 func extremesAVX2(values *int32, n int) (low, high int32)
 
-// n is a multiple of 8, not 0.
+// dequantizeAVX2 requires n to be a positive multiple of 8.
 //
 //go:noescape
 func dequantizeAVX2(dst *float32, sum *int32, n int, f1, f2 float32) uint32
 
-// n is a multiple of 32, not 0.
+// maxMagnitudeAVX2 requires n to be a positive multiple of 32.
 //
 //go:noescape
 func maxMagnitudeAVX2(values *float32, n int) uint32
 
-// n is a multiple of 8, not 0.
+// addNoisyAVX2 requires n to be a positive multiple of 8.
 //
 //go:noescape
 func addNoisyAVX2(sum *int32, values *float32, n int, k *constants)
 
-// n is a multiple of 8, not 0; k.shift is 1 to 31.
+// shiftNoisyAVX2 requires n to be a positive multiple of 8, and k.shift to be 1 to 31.
 //
 //go:noescape
 func shiftNoisyAVX2(sum *int32, n int, k *constants)

@@ -24,10 +24,12 @@ func Run(t *testing.T, join func(t *testing.T, ranks int) []allreduce.Mesh) {
 			}
 		}
 	})
+
 	t.Run("messages reach their rank", func(t *testing.T) { messages(t, join(t, 3)) })
 	t.Run("the caller may change out afterwards", func(t *testing.T) { reuse(t, join(t, 2)) })
 	t.Run("a message that is too long is refused", func(t *testing.T) { tooLong(t, join(t, 2)) })
 	t.Run("the context ends a wait", func(t *testing.T) { deadline(t, join(t, 2)) })
+
 	for _, ranks := range []int{1, 2, 3, 5} {
 		t.Run(fmt.Sprintf("sums of %d ranks", ranks), func(t *testing.T) { sums(t, join(t, ranks), 10*allreduce.Block+7) })
 	}
@@ -37,9 +39,11 @@ func Run(t *testing.T, join func(t *testing.T, ranks int) []allreduce.Mesh) {
 // messages sends messages of several lengths to the next rank.
 func messages(t *testing.T, meshes []allreduce.Mesh) {
 	text := func(from, n int) []byte { return bytes.Repeat([]byte{byte('a' + from)}, n) }
+
 	check(t, meshes, func(ctx context.Context, m allreduce.Mesh) error {
 		me := m.Rank()
 		n := m.Size()
+
 		for i, size := range []int{1, 100, 60<<10 + 1, 3 << 20} {
 			out := make([][]byte, n)
 			out[(me+1)%n] = text(me, size)
@@ -48,10 +52,12 @@ func messages(t *testing.T, meshes []allreduce.Mesh) {
 			if err != nil {
 				return err
 			}
+
 			for r := range n {
 				if want := text(r, size); r == left && !bytes.Equal(in[r], want) {
 					return fmt.Errorf("rank %d got %d bytes from the previous rank, want %d times %q", me, len(in[r]), size, want[0])
-				} else if r != left && in[r] != nil {
+				}
+				if r != left && in[r] != nil {
 					return fmt.Errorf("rank %d got a message from rank %d, which is not in from", me, r)
 				}
 			}
@@ -60,8 +66,7 @@ func messages(t *testing.T, meshes []allreduce.Mesh) {
 	})
 }
 
-// reuse changes the message that it sent as soon as Exchange returns, and the one that it
-// received.
+// reuse overwrites both the sent and the received message as soon as Exchange returns.
 func reuse(t *testing.T, meshes []allreduce.Mesh) {
 	check(t, meshes, func(ctx context.Context, m allreduce.Mesh) error {
 		msg := make([]byte, 100_000)
@@ -70,12 +75,14 @@ func reuse(t *testing.T, meshes []allreduce.Mesh) {
 			for j := range msg {
 				msg[j] = byte(i + m.Rank())
 			}
+
 			out := make([][]byte, 2)
 			out[other] = msg
 			in, err := m.Exchange(ctx, allreduce.Hop{Phase: allreduce.PhaseReduce, N: uint16(i)}, out, []int{other}, len(msg))
 			if err != nil {
 				return err
 			}
+
 			if got := bytes.Count(in[other], []byte{byte(i + other)}); got != len(msg) {
 				return fmt.Errorf("exchange %d: %d of %d bytes are right", i, got, len(msg))
 			}
@@ -86,10 +93,11 @@ func reuse(t *testing.T, meshes []allreduce.Mesh) {
 }
 
 // tooLong lets rank 1 send 100 MiB where ten bytes are expected. Rank 0 must not wait for all of
-// it, and knows who sent it.
+// it, and must suspect the sender.
 func tooLong(t *testing.T, meshes []allreduce.Mesh) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
+
 	hop := allreduce.Hop{Phase: allreduce.PhaseReduce}
 	errs := Each(meshes, func(m allreduce.Mesh) error {
 		if m.Rank() == 0 {
@@ -100,8 +108,9 @@ func tooLong(t *testing.T, meshes []allreduce.Mesh) {
 		_, err := m.Exchange(ctx, hop, [][]byte{make([]byte, 100<<20), nil}, nil, 0)
 		return err
 	})
-	if got := allreduce.Suspects(errs[0]); !slices.Equal(got, []job.NodeID{meshes[0].ID(1)}) ||
-		errors.Is(errs[0], context.DeadlineExceeded) {
+
+	suspectsSender := slices.Equal(allreduce.Suspects(errs[0]), []job.NodeID{meshes[0].ID(1)})
+	if !suspectsSender || errors.Is(errs[0], context.DeadlineExceeded) {
 		t.Errorf("err = %v; want one that names rank 1, before the deadline", errs[0])
 	}
 }
@@ -110,6 +119,7 @@ func tooLong(t *testing.T, meshes []allreduce.Mesh) {
 func deadline(t *testing.T, meshes []allreduce.Mesh) {
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
+
 	_, err := meshes[0].Exchange(ctx, allreduce.Hop{Phase: allreduce.PhaseReduce}, make([][]byte, 2), []int{1}, 1)
 	if err == nil {
 		t.Error("Exchange with a silent rank returned no error")
@@ -125,11 +135,13 @@ func sums(t *testing.T, meshes []allreduce.Mesh, values int) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	g := Gradients(lanes, values)
 	want, _, err := Step(t.Context(), New(1).Mesh(0), allreduce.TwoShot, q, g, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	check(t, meshes, func(ctx context.Context, m allreduce.Mesh) error {
 		for _, alg := range []allreduce.Algorithm{allreduce.Ring, allreduce.TwoShot, allreduce.FanOut} {
 			got, directive, err := Step(ctx, m, alg, q, g, 0)
@@ -149,6 +161,7 @@ func sums(t *testing.T, meshes []allreduce.Mesh, values int) {
 func check(t *testing.T, meshes []allreduce.Mesh, do func(ctx context.Context, m allreduce.Mesh) error) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
+
 	for r, err := range Each(meshes, func(m allreduce.Mesh) error { return do(ctx, m) }) {
 		if err != nil {
 			t.Errorf("rank %d: %v", r, err)
@@ -159,8 +172,13 @@ func check(t *testing.T, meshes []allreduce.Mesh, do func(ctx context.Context, m
 // Directive is what rank 0 announces in Step.
 const Directive = "after this step, roster 1.2"
 
-// Segments returns the length at which ranks split a vector of Gradients into n segments. n is at most twice allreduce.Channels.
-func Segments(ranks, n int) int { return ranks*n*allreduce.PieceBlocks*4/3*allreduce.Block + 1000 }
+// Segments returns a length for Gradients at which the all-reduce of that many ranks has n segments. n is at most
+// twice allreduce.Channels.
+func Segments(ranks, n int) int {
+	// Only three of four blocks are present.
+	blocks := ranks * n * allreduce.PieceBlocks * 4 / 3
+	return blocks*allreduce.Block + 1000
+}
 
 // Gradients returns a gradient of n values for each lane. Every fourth block is zero in all
 // lanes, and the others are of many magnitudes.
@@ -187,22 +205,26 @@ func Step(
 	next := (m.Rank() + 1) * len(lanes) / m.Size()
 	sum := make([]int32, len(lanes[0]))
 	exps := make([]byte, allreduce.Blocks(len(sum)))
+
 	var counters allreduce.Counters
 	for _, g := range lanes[first:next] {
 		allreduce.MaxExponents(exps, g)
 		counters[allreduce.Tokens] += 10
 		counters.AddLoss(g[0])
 	}
+
 	counters, directive, err = allreduce.Agree(ctx, m, exps, counters, []byte(Directive))
 	if err != nil {
 		return nil, nil, err
 	}
+
 	const seed = 42
 	var mine []allreduce.Lane
 	for l := first; l < next; l++ {
 		mine = append(mine, allreduce.Lane{Gradient: lanes[l], Noise: rng.NewKey(seed, rng.ForRounding, step, uint64(l))})
 	}
 	q.SumLanes(sum, exps, mine...)
+
 	err = allreduce.Sum(ctx, m, alg, q, sum, exps, rng.NewKey(seed, rng.ForRequantize, step))
 	packed, _ := allreduce.Pack(nil, exps, sum, counters)
 	return packed, slices.Clone(directive), err

@@ -18,7 +18,7 @@ import (
 // ErrBroken is the error of ranks that exchange with one that BreakAt disconnected.
 var ErrBroken = errors.New("link is broken")
 
-// Group is all ranks of one roster. Add faults before the first exchange.
+// Group is a process group: it connects all ranks of one roster. Add faults before the first exchange.
 type Group struct {
 	ranks []*rank
 
@@ -33,7 +33,7 @@ type mailbox struct {
 	from, to int
 }
 
-// mailboxSize is how many sums a rank may be ahead of another. In fact it is never more
+// mailboxSize is how many all-reduces a rank may be ahead of another. In fact it is never more
 // than one.
 const mailboxSize = 4
 
@@ -51,7 +51,7 @@ var _ allreduce.Mesh = (*rank)(nil)
 type rank struct {
 	group  *Group
 	number int
-	faults []fault       // group.mu guards it
+	faults []fault       // guarded by group.mu
 	broken chan struct{} // closed once its links are broken
 	sent   atomic.Int64  // bytes
 }
@@ -133,11 +133,13 @@ func (r *rank) Exchange(ctx context.Context, hop allreduce.Hop, out [][]byte, fr
 	if len(out) != r.Size() {
 		return nil, fmt.Errorf("%d messages for %d ranks", len(out), r.Size())
 	}
+
 	select {
 	case <-r.broken:
 		return nil, ErrBroken
 	default:
 	}
+
 	f := r.fire(hop)
 	switch {
 	case f.silent:
@@ -147,14 +149,18 @@ func (r *rank) Exchange(ctx context.Context, hop allreduce.Hop, out [][]byte, fr
 		close(r.broken)
 		return nil, ErrBroken
 	}
+
 	if err := r.send(ctx, hop, out, f.corrupt); err != nil {
 		return nil, err
 	}
+
 	in, err := r.receive(ctx, hop, from)
 	for f, msg := range in {
 		if len(msg) > limit {
 			return nil, &allreduce.PeerError{
-				Rank: f, ID: r.ID(f), Err: fmt.Errorf("its message has %d bytes, expected at most %d", len(msg), limit),
+				Rank: f,
+				ID:   r.ID(f),
+				Err:  fmt.Errorf("its message has %d bytes, expected at most %d", len(msg), limit),
 			}
 		}
 	}
@@ -165,10 +171,12 @@ func (r *rank) Exchange(ctx context.Context, hop allreduce.Hop, out [][]byte, fr
 func (r *rank) fire(hop allreduce.Hop) fault {
 	r.group.mu.Lock()
 	defer r.group.mu.Unlock()
+
 	i := slices.IndexFunc(r.faults, func(f fault) bool { return f.hop == hop })
 	if i < 0 {
 		return fault{}
 	}
+
 	f := r.faults[i]
 	r.faults = slices.Delete(r.faults, i, i+1)
 	r.group.fired++
@@ -180,10 +188,12 @@ func (r *rank) send(ctx context.Context, hop allreduce.Hop, out [][]byte, corrup
 		if msg == nil {
 			continue
 		}
-		msg = append([]byte{}, msg...) // the caller may change out afterwards
+
+		msg = append([]byte{}, msg...) // The caller may modify out afterwards.
 		if corrupt != nil {
 			msg = corrupt(msg)
 		}
+
 		r.sent.Add(int64(len(msg)))
 		select {
 		case r.group.mailbox(mailbox{hop: hop, from: r.number, to: to}) <- msg:
@@ -198,11 +208,14 @@ func (r *rank) receive(ctx context.Context, hop allreduce.Hop, from []int) ([][]
 	in := make([][]byte, r.Size())
 	for _, f := range from {
 		b := r.group.mailbox(mailbox{hop: hop, from: f, to: r.number})
+
+		// A message that arrived before the connection broke is still delivered.
 		select {
-		case in[f] = <-b: // what arrived before the connection broke is valid
+		case in[f] = <-b:
 			continue
 		default:
 		}
+
 		select {
 		case in[f] = <-b:
 		case <-r.group.ranks[f].broken:
@@ -217,6 +230,7 @@ func (r *rank) receive(ctx context.Context, hop allreduce.Hop, from []int) ([][]
 func (g *Group) mailbox(b mailbox) chan []byte {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	c, ok := g.mailboxes[b]
 	if !ok {
 		c = make(chan []byte, mailboxSize)
