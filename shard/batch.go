@@ -7,33 +7,39 @@ import (
 	"carillon/job/tasks"
 )
 
-// Batch is the input of one forward and backward pass: tensors of Rows x Len, row by row. Its memory is used again when
-// it is filled again. For inference, Labels and Targets may be nil.
+// Batch is the input of one forward and backward pass: row-major tensors of shape [Rows, Len]. Refilling a batch
+// reuses its memory. For inference, Labels and Targets may be nil.
 type Batch struct {
 	Task      tasks.Task
 	Rows, Len int
-	Real      int     // rows with an example; they come first. 0: nothing to compute
+	Real      int     // number of leading rows that hold an example; the rest is padding
 	Tokens    []int32 // [Rows*Len], 0 on padding
+
 	// Labels, [Rows*Len], are for tasks with a label for each token. They are not shifted, as in Hugging Face. Ignore
 	// marks tokens without loss: prompts, padding and empty rows. For other tasks they are all Ignore.
 	Labels []int32
+
 	// Mask, [Rows*Len], is 0 on padding, else the number of the token's segment in its row, from 1.
 	Mask []int32
+
 	// TargetLen is the width of Targets: 1 for a class or a number, the number of classes for a set of classes, the
 	// length of a decoder's rows, else 0.
 	TargetLen int
+
 	// Targets, [Rows*TargetLen], are classes, the bits of a float32, or token ids; for a set of classes 1 for each class
 	// that the text has, else 0. Ignore on padding and empty rows.
 	Targets []int32
+
 	// DecoderTokens, [Rows*TargetLen], are the inputs of an encoder-decoder model's decoder: the targets shifted right,
 	// with DecoderStart first and 0 for Ignore, as in Hugging Face's T5.
 	DecoderTokens []int32
 
-	// Groups take the place of all tensors for a task with groups. Rows is then the number of their rows, and Real their own.
+	// Groups replace all tensors for a task with groups. Real is then the number of groups, and Rows the total
+	// number of their rows.
 	Groups []Group
 
 	picks []pick  // the examples of the real rows
-	words []int32 // memory for reading one of them
+	words []int32 // buffer for reading one example
 }
 
 // Batch fills b with the rows of a lane in [0, Lanes) at a step, counted from 0. A step has the
@@ -45,6 +51,7 @@ type Batch struct {
 func (s *Set) Batch(b *Batch, p Sampler, step uint64, lane int) {
 	b.picks = s.lanePicks(b.picks, p, step, lane)
 	s.rows(b, p)
+
 	for i, x := range b.picks {
 		switch {
 		case b.Task == tasks.MaskedLM:
@@ -55,8 +62,8 @@ func (s *Set) Batch(b *Batch, p Sampler, step uint64, lane int) {
 	}
 }
 
-// EvalLen returns how many validation examples the sampler evaluates.
-func (s *Set) EvalLen(p Sampler) int {
+// evalLen returns how many validation examples the sampler evaluates.
+func (s *Set) evalLen(p Sampler) int {
 	if p.EvalExamples > 0 {
 		return min(p.EvalExamples, s.ValidationLen())
 	}
@@ -64,9 +71,9 @@ func (s *Set) EvalLen(p Sampler) int {
 }
 
 // EvalBatches returns the number of evaluation batches: batch j, in
-// [0, EvalBatches), belongs to lane j mod V.
+// [0, EvalBatches), belongs to lane j mod Lanes.
 func (s *Set) EvalBatches(p Sampler) int {
-	return (s.EvalLen(p) + p.evalRows() - 1) / p.evalRows()
+	return (s.evalLen(p) + p.evalRows() - 1) / p.evalRows()
 }
 
 // EvalBatch fills b with evaluation batch j. The evaluated examples are sorted as those of a step
@@ -77,19 +84,22 @@ func (s *Set) EvalBatch(b *Batch, p Sampler, j int) {
 	if b.Task != tasks.MaskedLM {
 		return
 	}
+
 	for i, x := range b.picks {
 		s.maskRow(b, i, p, ValidationMaskKey(b.Tokens[i*b.Len:][:x.tokens]))
 	}
 }
 
-// rows fills the first rows of b with its picks.
+// rows fills the first rows of b with the examples in b.picks.
 func (s *Set) rows(b *Batch, p Sampler) {
 	if s.header.info.Task.HasGroups() {
 		s.groups(b, p)
 		return
 	}
+
 	b.reset(p.MicroBatch, p.length(b.picks), len(b.picks))
 	b.resetTargets(s.header.info, p.TargetLen)
+
 	for row, picked := range b.picks {
 		var x Example
 		x, b.words = s.read(s.entry(picked.example), b.words)
@@ -98,7 +108,7 @@ func (s *Set) rows(b *Batch, p Sampler) {
 	}
 }
 
-// length returns the length of a batch of examples.
+// length returns the padded length of a batch of these examples.
 func (p Sampler) length(picks []pick) int {
 	longest := 0
 	for _, x := range picks {
@@ -107,7 +117,7 @@ func (p Sampler) length(picks []pick) int {
 	return bucket(p.Buckets, longest)
 }
 
-// bucket returns the smallest bucket that holds n tokens.
+// bucket returns the smallest length bucket that holds n tokens.
 func bucket(buckets []int, n int) int {
 	i, _ := slices.BinarySearch(buckets, n)
 	return buckets[i]
@@ -120,6 +130,7 @@ func (s *Set) dropTokens(b *Batch, row int, p Sampler, position uint64) {
 	at := row * b.Len
 	tokens := b.Tokens[at : at+b.Len]
 	mask := b.Mask[at : at+b.Len]
+
 	for i := 1; i < len(mask) && mask[i] != 0; i++ {
 		if mask[i] == mask[i-1] && float64(key.Uniform(uint64(i))) < p.TokenDropout {
 			tokens[i] = s.header.info.Blank
@@ -138,6 +149,7 @@ func (b *Batch) Predicted() int64 {
 		predictsFirst = false
 	case tasks.MaskedTokens, tasks.TargetTokens, tasks.OneClass, tasks.TokenClasses, tasks.Number, tasks.Vector:
 	}
+
 	var n int64
 	for i, label := range b.Labels {
 		if label != Ignore && (predictsFirst || i%b.Len != 0) {

@@ -21,6 +21,7 @@ func firstTokens(b *Batch) []int32 {
 // Eight lanes of two rows hold the same examples as one lane of sixteen.
 func TestBatchDependsOnlyOnThePosition(t *testing.T) {
 	s := build(t, pairs(53))
+
 	var wide, narrow Batch
 	for _, step := range []uint64{0, 1, 5, 10_000_000} {
 		s.Batch(&wide, Sampler{Lanes: 1, MicroBatch: 16, Seed: 3, Buckets: []int{7}}, step, 0)
@@ -40,17 +41,20 @@ func TestBatchIsPaddedAndMasked(t *testing.T) {
 		{Tokens: []int32{5, 6, 7}, Labels: []int32{Ignore, Ignore, 7}},
 		{Tokens: []int32{8, 9}},
 	})
+
 	var b Batch
 	s.Batch(&b, Sampler{Lanes: 1, MicroBatch: 3, Epochs: 1, Buckets: []int{2, 4, 8}}, 0, 0)
 	if b.Rows != 3 || b.Len != 4 || b.Real != 2 {
 		t.Fatalf("%d rows of %d, %d real; want 3 of 4, 2 real", b.Rows, b.Len, b.Real)
 	}
+
 	pair := 0
 	text := 4
 	if b.Tokens[0] == 8 {
 		pair = 4
 		text = 0
 	}
+
 	for _, tt := range []struct {
 		name            string
 		at              int
@@ -72,7 +76,8 @@ func TestBatchIsPaddedAndMasked(t *testing.T) {
 			t.Errorf("%s: mask %v, want %v", tt.name, got, tt.mask)
 		}
 	}
-	if b.Predicted() != 2 { // 7 of the pair and 9 of the text; 8 has no token before it
+
+	if b.Predicted() != 2 { // Tokens 7 and 9 are predicted. Token 8 has no token before it.
 		t.Errorf("%d labels are predicted, want 2", b.Predicted())
 	}
 }
@@ -80,6 +85,7 @@ func TestBatchIsPaddedAndMasked(t *testing.T) {
 func TestEachLaneHasItsOwnBucket(t *testing.T) {
 	s := build(t, pairs(53))
 	p := Sampler{Lanes: 8, MicroBatch: 2, Buckets: []int{2, 4, 7}}
+
 	var b Batch
 	seen := map[int]bool{}
 	for step := range uint64(20) {
@@ -95,6 +101,7 @@ func TestEachLaneHasItsOwnBucket(t *testing.T) {
 			seen[b.Len] = true
 		}
 	}
+
 	if len(seen) != 3 {
 		t.Errorf("buckets seen: %v, want all three", seen)
 	}
@@ -104,6 +111,7 @@ func TestRowsAreEmptyAfterTheLastEpoch(t *testing.T) {
 	s := build(t, pairs(53))
 	var b Batch
 	p := Sampler{Lanes: 2, MicroBatch: 4, Epochs: 0.5, Buckets: []int{7}} // ends after 22 examples
+
 	var real []int
 	for step := range uint64(4) {
 		for lane := range 2 {
@@ -114,6 +122,7 @@ func TestRowsAreEmptyAfterTheLastEpoch(t *testing.T) {
 	if want := []int{4, 4, 4, 4, 4, 2, 0, 0}; !slices.Equal(real, want) {
 		t.Errorf("real rows %v, want %v", real, want)
 	}
+
 	s.Batch(&b, p, 1<<50, 0)
 	if b.Real != 0 || b.Predicted() != 0 {
 		t.Errorf("long after the end %d rows are real", b.Real)
@@ -134,6 +143,7 @@ func TestEvalBatchesHoldEveryValidationExampleOnce(t *testing.T) {
 			t.Errorf("eval_examples %d: %d examples in %d batches, want %d in %d",
 				tt.limit, len(all), s.EvalBatches(p), tt.want, tt.batches)
 		}
+
 		var want []int32
 		for k := range tt.want {
 			want = append(want, s.Validation(EvalOrder(k, 10)).Tokens[0])
@@ -142,6 +152,7 @@ func TestEvalBatchesHoldEveryValidationExampleOnce(t *testing.T) {
 		if !slices.Equal(all, want) {
 			t.Errorf("eval_examples %d: examples %v, want %v", tt.limit, all, want)
 		}
+
 		slices.Sort(all)
 		if len(slices.Compact(all)) != tt.want {
 			t.Errorf("eval_examples %d: an example occurs twice", tt.limit)
@@ -155,6 +166,7 @@ func TestCheckRefuses(t *testing.T) {
 	if err := s.Check(good); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, tt := range []struct {
 		want   string
 		change func(*Sampler)
@@ -190,7 +202,7 @@ func TestCheckRefusesLongTargets(t *testing.T) {
 	}
 }
 
-// Tests every task, at step 0 and at step ten million.
+// Filling a batch allocates nothing for any task, at step 0 or at step ten million.
 func TestBatchDoesNotAllocate(t *testing.T) {
 	for _, tt := range samples() {
 		s := buildAs(t, tt.info, tt.examples)
@@ -199,6 +211,7 @@ func TestBatchDoesNotAllocate(t *testing.T) {
 		if err := s.Check(p); err != nil {
 			t.Fatal(err)
 		}
+
 		for _, step := range []uint64{0, 10_000_000} {
 			var b Batch
 			once := func() {
@@ -208,6 +221,7 @@ func TestBatchDoesNotAllocate(t *testing.T) {
 				s.EvalBatch(&b, p, 1)
 				step++
 			}
+
 			for range 20 {
 				once()
 			}

@@ -18,6 +18,7 @@ func large(t testing.TB, info Info, bytes int) string {
 	if info.Task == tasks.SeqCls {
 		length = 16
 	}
+
 	key := rng.NewKey(1, rng.ForFingerprint)
 	examples := make([]Example, bytes/(4*length+entrySize))
 	for i := range examples {
@@ -34,6 +35,7 @@ func large(t testing.TB, info Info, bytes int) string {
 			x.Starts = []int32{int32(length / 2)}
 		}
 	}
+
 	path := filepath.Join(t.TempDir(), "data.shard")
 	if _, err := Build(path, info, examples); err != nil {
 		t.Fatal(err)
@@ -58,6 +60,7 @@ func TestOpenTakesNoMemory(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		if n := after.TotalAlloc - before.TotalAlloc; n > 64<<10 {
 			t.Errorf("%v: %d bytes of memory to open %d examples", info.Task, n, s.Len())
 		}
@@ -92,6 +95,7 @@ func BenchmarkBatch(b *testing.B) {
 			if err != nil {
 				b.Fatal(err)
 			}
+
 			for _, step := range []uint64{0, 10_000_000} {
 				b.Run(fmt.Sprintf("%v/%d_MB/step_%d", info.Task, size/1_000_000, step), func(b *testing.B) {
 					b.ReportAllocs()

@@ -10,8 +10,9 @@ import (
 // The batches decide a job's weights, so these hashes may change only with the format of the
 // job's identity. They date from format 4.
 func TestBatchesNeverChange(t *testing.T) {
-	s := build(t, append(pairs(53), Example{Tokens: []int32{900, 901, 902}})) // the last is text
+	s := build(t, append(pairs(53), Example{Tokens: []int32{900, 901, 902}})) // The last example is plain text.
 	p := Sampler{Seed: 42, Lanes: 8, MicroBatch: 2, Epochs: 2.5, Buckets: []int{2, 4, 7}, EvalExamples: 7}
+
 	for _, tt := range []struct {
 		name, want string
 		run        func(b *Batch, add func())
@@ -40,6 +41,7 @@ func TestBatchesNeverChange(t *testing.T) {
 				binary.Write(sum, binary.LittleEndian, values)
 			}
 		})
+
 		if got := hex.EncodeToString(sum.Sum(nil)[:8]); got != tt.want {
 			t.Errorf("%s: rows hash to %s, want %s", tt.name, got, tt.want)
 		}

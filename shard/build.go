@@ -18,22 +18,25 @@ var errNoExamples = errors.New("there is no training example")
 
 // Build writes the examples as one shard to path, atomically, and returns its hash. The same
 // examples in the same order give the same bytes. It returns an error if an example is invalid
-// for info's task (see Example), or if there is no training example. With pools, these
+// for info's task (see Example), or if there is no training example. The optional pools
 // decide how often the training examples are drawn.
 func Build(path string, info Info, examples []Example, pools ...Pool) (Hash, error) {
 	h, order, err := prepare(info, examples, pools)
 	if err != nil {
 		return Hash{}, fmt.Errorf("build shard %s: %w", path, err)
 	}
+
 	f, err := durable.Create(path, 0o644)
 	if err != nil {
 		return Hash{}, fmt.Errorf("build shard: %w", err)
 	}
 	defer f.Cleanup()
+
 	hash, err := write(f, h, order)
 	if err != nil {
 		return Hash{}, fmt.Errorf("write shard %s: %w", path, err)
 	}
+
 	if err := f.Replace(); err != nil {
 		return Hash{}, fmt.Errorf("write shard: %w", err)
 	}
@@ -46,6 +49,7 @@ func prepare(info Info, examples []Example, pools []Pool) (header, []*Example, e
 	if err := info.check(); err != nil {
 		return h, nil, err
 	}
+
 	order := make([]*Example, len(examples))
 	for i := range examples {
 		x := &examples[i]
@@ -58,7 +62,10 @@ func prepare(info Info, examples []Example, pools []Pool) (header, []*Example, e
 	if h.train == 0 {
 		return h, nil, errNoExamples
 	}
-	slices.SortStableFunc(order, func(a, b *Example) int { return cmp.Compare(a.sortKey(info.Task), b.sortKey(info.Task)) })
+
+	slices.SortStableFunc(order, func(a, b *Example) int {
+		return cmp.Compare(a.sortKey(info.Task), b.sortKey(info.Task))
+	})
 	return h, order, checkMembers(pools, order[:h.train])
 }
 
@@ -78,7 +85,9 @@ func (x *Example) sortKey(task tasks.Task) int64 {
 func write(w io.Writer, h header, order []*Example) (Hash, error) {
 	sum := sha256.New()
 	b := bufio.NewWriterSize(io.MultiWriter(w, sum), 1<<20)
-	b.Write(appendIndex(h.encode(), order)) // the Flush below reports the first error of all writes
+
+	// Flush reports the first error of all writes.
+	b.Write(appendIndex(h.encode(), order))
 	for _, x := range order {
 		for _, words := range [][]int32{x.Tokens, x.storedLabels(), x.Starts} {
 			writeInts(b, words)
@@ -88,12 +97,13 @@ func write(w io.Writer, h header, order []*Example) (Hash, error) {
 	if err := b.Flush(); err != nil {
 		return Hash{}, err
 	}
+
 	hash := Hash(sum.Sum(nil))
 	_, err := w.Write(hash[:])
 	return hash, err
 }
 
-// appendIndex appends a row for each example.
+// appendIndex appends the index, which has a row for each example.
 func appendIndex(b []byte, order []*Example) []byte {
 	b = slices.Grow(b, entrySize*len(order))
 	end := uint64(0)

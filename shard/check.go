@@ -19,10 +19,16 @@ func check(data []byte) (*Set, error) {
 	if want := h.hashAt() + hashSize; uint64(len(data)) != want {
 		return nil, fmt.Errorf("%d bytes, but the header says %d: truncated or damaged", len(data), want)
 	}
-	c := checker{set: &Set{header: h, data: data, mix: newMix(h.pools)}, seen: header{info: h.info}, sum: sha256.New()}
+
+	c := checker{
+		set:  &Set{header: h, data: data, mix: newMix(h.pools)},
+		seen: header{info: h.info},
+		sum:  sha256.New(),
+	}
 	fault := c.examples()
 	c.hash(int(h.hashAt()))
 	c.set.hash = Hash(c.sum.Sum(nil))
+
 	if stored := data[h.hashAt():]; !bytes.Equal(c.set.hash[:], stored) {
 		return nil, damaged(c.set.hash, stored, fault)
 	}
@@ -61,6 +67,7 @@ func (c *checker) hash(end int) {
 func (c *checker) examples() error {
 	h := &c.set.header
 	c.hash(int(h.wordsAt()))
+
 	for i := range int(h.train + h.validation) {
 		if err := c.example(i); err != nil {
 			return fmt.Errorf("example %d: %w", i, err)
@@ -73,6 +80,7 @@ func (c *checker) example(i int) error {
 	if err := c.set.checkRow(i); err != nil {
 		return err
 	}
+
 	var x Example
 	e := c.set.entry(i)
 	x, c.words = c.set.read(e, c.words)
@@ -91,6 +99,7 @@ func (c *checker) example(i int) error {
 	if end := e.at + 4*len(c.words); end-c.hashed >= hashStep {
 		c.hash(end)
 	}
+
 	if c.seen.info.Task.Output() == tasks.OneClass && !x.Validation && c.set.mix.pools() == 0 {
 		return c.set.addClass(i, x.Labels[0])
 	}
@@ -104,6 +113,7 @@ func (s *Set) checkRow(i int) error {
 	if end < begin || end > s.header.words {
 		return fmt.Errorf("ends at word %d, expected %d to %d", end, begin, s.header.words)
 	}
+
 	tokens := binary.LittleEndian.Uint32(row[8:])
 	labels := binary.LittleEndian.Uint32(row[12:])
 	if uint64(tokens)+uint64(labels) > end-begin {
@@ -114,12 +124,17 @@ func (s *Set) checkRow(i int) error {
 
 // addClass adds training example i to the table of classes.
 func (s *Set) addClass(i int, label int32) error {
-	if n := len(s.classes); n > 0 && s.classes[n-1].label == label {
-		s.classes[n-1].size++
-		return nil
-	} else if n > 0 && s.classes[n-1].label > label {
-		return fmt.Errorf("class %d after class %d; classes must ascend", label, s.classes[n-1].label)
+	if n := len(s.classes); n > 0 {
+		last := &s.classes[n-1]
+		if last.label > label {
+			return fmt.Errorf("class %d after class %d; classes must ascend", label, last.label)
+		}
+		if last.label == label {
+			last.size++
+			return nil
+		}
 	}
+
 	s.classes = append(s.classes, class{label: label, first: i, size: 1})
 	return nil
 }
@@ -128,6 +143,7 @@ func (s *Set) addClass(i int, label int32) error {
 func (c *checker) totals() error {
 	want := &c.set.header
 	got := &c.seen
+
 	for _, t := range []struct {
 		what      string
 		want, got uint64
@@ -141,6 +157,7 @@ func (c *checker) totals() error {
 			return fmt.Errorf("%s: %d in the header, %d in the examples", t.what, t.want, t.got)
 		}
 	}
+
 	if want.train == 0 {
 		return errNoExamples
 	}

@@ -20,7 +20,7 @@ func bytesOf(t testing.TB, s sample) []byte {
 	return slices.Clone(buildAs(t, s.info, s.examples).data)
 }
 
-// withHash corrects the hash at the end, so that Parse gets to the other checks.
+// withHash corrects the hash at the end, so that parse gets to the other checks.
 func withHash(data []byte) []byte {
 	if len(data) < hashSize {
 		return data
@@ -33,12 +33,13 @@ func TestADamagedShardIsRefused(t *testing.T) {
 	for _, tt := range samples() {
 		good := bytesOf(t, tt)
 		for n := range good {
-			if _, err := Parse(good[:n]); err == nil {
+			if _, err := parse(good[:n]); err == nil {
 				t.Fatalf("%v: the first %d of %d bytes are accepted", tt.info.Task, n, len(good))
 			}
+
 			bad := slices.Clone(good)
 			bad[n] ^= 1
-			_, err := Parse(bad)
+			_, err := parse(bad)
 			if err == nil {
 				t.Fatalf("%v: a shard with a change in byte %d is accepted", tt.info.Task, n)
 			}
@@ -46,7 +47,8 @@ func TestADamagedShardIsRefused(t *testing.T) {
 				t.Fatalf("%v: byte %d changed: err = %v; want one that says the file is damaged", tt.info.Task, n, err)
 			}
 		}
-		if _, err := Parse(append(good, 0)); err == nil || !strings.Contains(err.Error(), "but the header says") {
+
+		if _, err := parse(append(good, 0)); err == nil || !strings.Contains(err.Error(), "but the header says") {
 			t.Errorf("%v: with an extra byte: err = %v", tt.info.Task, err)
 		}
 	}
@@ -61,6 +63,7 @@ func TestTheErrorNamesADamagedFile(t *testing.T) {
 			t.Errorf("cut after %d bytes: err = %v; want one that names the file", n, err)
 		}
 	}
+
 	if _, err := Open(filepath.Join(t.TempDir(), "none")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("no such file: err = %v", err)
 	}
@@ -69,7 +72,7 @@ func TestTheErrorNamesADamagedFile(t *testing.T) {
 func TestTheErrorNamesADamagedExample(t *testing.T) {
 	data := bytesOf(t, samples()[0])
 	data[wordAt(data, 0)+2] = 1
-	if _, err := Parse(data); err == nil ||
+	if _, err := parse(data); err == nil ||
 		!strings.Contains(err.Error(), "damaged (example 0: token 0 is 65536, outside the vocabulary of 1000)") {
 		t.Errorf("err = %v; want the example and the token", err)
 	}
@@ -89,6 +92,7 @@ func TestInvalidNumbersAreRefused(t *testing.T) {
 	numbers := set[2]
 	targets := set[3]
 	const index = headerSize
+
 	for _, tt := range []struct {
 		name string
 		set  sample
@@ -142,7 +146,7 @@ func TestInvalidNumbersAreRefused(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			data := bytesOf(t, tt.set)
 			binary.LittleEndian.PutUint32(data[tt.at(data):], tt.to)
-			if _, err := Parse(withHash(data)); err == nil || !strings.Contains(err.Error(), tt.want) {
+			if _, err := parse(withHash(data)); err == nil || !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("err = %v; want %q", err, tt.want)
 			}
 		})
@@ -156,8 +160,8 @@ func word(i int) func(data []byte) int { return func(data []byte) int { return w
 func wordsOf(s sample, n int) (words int) {
 	for _, x := range s.examples {
 		if n > 0 && !x.Validation {
-			words = words + len(x.Tokens) + len(x.Labels) + len(x.Starts)
-			n = n - 1
+			words += len(x.Tokens) + len(x.Labels) + len(x.Starts)
+			n--
 		}
 	}
 	return words
@@ -168,7 +172,8 @@ func TestAShardWithoutTrainingExamplesIsRefused(t *testing.T) {
 	n := binary.LittleEndian.Uint64(data[40:]) + binary.LittleEndian.Uint64(data[48:])
 	binary.LittleEndian.PutUint64(data[40:], 0)
 	binary.LittleEndian.PutUint64(data[48:], n)
-	if _, err := Parse(withHash(data)); !errors.Is(err, errNoExamples) {
+
+	if _, err := parse(withHash(data)); !errors.Is(err, errNoExamples) {
 		t.Errorf("err = %v; want %v", err, errNoExamples)
 	}
 }
@@ -177,6 +182,7 @@ func TestAShardOfVersion1IsRefused(t *testing.T) {
 	old := append([]byte("CARSHARD\x01\x00\x00\x00"), make([]byte, 100)...)
 	path := filepath.Join(t.TempDir(), "old.shard")
 	os.WriteFile(path, withHash(old), 0o644)
+
 	_, err := Open(path)
 	if want := path + ": format version 1; this program reads version 2 or 3: build the shard again from its data"; err == nil ||
 		!strings.Contains(err.Error(), want) {
@@ -192,8 +198,9 @@ func FuzzParse(f *testing.F) {
 	}
 	f.Add(pooled(f))
 	f.Add([]byte{})
+
 	f.Fuzz(func(t *testing.T, data []byte) {
-		s, err := Parse(withHash(data))
+		s, err := parse(withHash(data))
 		if err != nil {
 			return
 		}
@@ -210,6 +217,7 @@ func readAll(t *testing.T, s *Set) {
 	if err := s.Check(p); err != nil {
 		t.Fatal(err)
 	}
+
 	for i := range s.Len() {
 		s.Example(i)
 		s.Batch(&b, p, uint64(i), i%2)

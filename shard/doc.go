@@ -1,21 +1,25 @@
 // Package shard stores a job's tokenized examples in one file and assembles the batches: it
 // decides which example is in which row of which lane at which step.
 //
-// # How
+// Build writes the training examples, then the validation examples, then the SHA-256 of all
+// preceding bytes, which is called the data hash. Open maps the file into memory and checks the
+// hash and every number in one pass.
 //
-// Build writes the training examples, then the validation examples, then the SHA-256 of
-// everything before, the data hash. Open maps the file into memory and checks the hash and
-// every number in one pass.
+// # Sampling
 //
-// Batch needs no shuffled list and no saved state. The example at a position of the job is a pure
-// function of the seed and that position: a keyed permutation of each epoch (position.go). A step
-// takes the next positions, and sorts their examples by length, so that the rows of a lane need
-// little padding (order.go).
-// If the shard has pools, the position first decides the pool, which has permutations of its own (mix.go).
-// So a batch costs the same at step ten million as at step 0, and is the same on every node.
-// The position, not the row, also decides the example of balanced sampling, token dropout, and the
-// masked tokens of tasks.MaskedTokens (mask.go). The masked tokens of a validation example depend only on
-// the example, so that evaluations can be compared.
+// A job draws one long sequence of examples, and a position is an index into that sequence. The
+// example at a position is a pure function of the seed and the position: a keyed permutation of each
+// epoch (position.go). If the shard has pools, the position first decides the pool, which has
+// permutations of its own (mix.go). Batch therefore needs no shuffled list and no saved state. A batch
+// costs the same at step ten million as at step 0, and is the same on every node.
+//
+// A step takes the next positions, and sorts their examples by length, so that the rows of a lane need
+// little padding (order.go). The length of a batch depends on the lane's examples and the job's length
+// buckets, never on the number of nodes or their memory.
+//
+// The position, not the row, also seeds balanced sampling, token dropout, and the masking of
+// tasks.MaskedTokens (mask.go). The masked tokens of a validation example depend only on the example,
+// so that evaluations can be compared.
 //
 // Only the mapped file grows with the number of training examples. They are sorted by
 // class, so balanced sampling needs no list of each class's examples.
@@ -25,10 +29,4 @@
 // If a file is truncated, damaged or of another version, Open returns an error that names
 // the file and the place. Build writes a temporary file and renames it, so there is never a
 // partial shard.
-//
-// # Who decides
-//
-// Package data decides what an example is, which ones form the validation set, and what is packed.
-// The length of a batch depends on the lane's examples and the job's length buckets, never
-// on the number of nodes or their memory.
 package shard

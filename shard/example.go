@@ -15,6 +15,7 @@ const Ignore = -100
 // Example is one tokenized example.
 type Example struct {
 	Tokens []int32 // ids, each in [0, Vocab); at least one
+
 	// Labels depend on the task.
 	//   - tasks.NextTokens: one for each token, not shifted, as in Hugging Face; Ignore for
 	//     tokens without loss. nil: the tokens themselves (plain text).
@@ -26,14 +27,18 @@ type Example struct {
 	//   - tasks.TokenClasses: one for each token, its class; Ignore for tokens without loss.
 	//   - a task with groups: nil.
 	Labels []int32
+
 	// Group has the rows of an example of a task with groups, and is nil for other tasks. Tokens are then those of its longest
 	// row, by which examples are sorted. Group.Example sets both.
 	Group *Group
+
 	// Starts are where the second and later segments start in Tokens, ascending: the
 	// examples of a pack (tasks.NextTokens), or the second text of a pair (tasks.OneClass,
 	// tasks.Number, tasks.ClassSet). nil: one segment.
-	Starts     []int32
+	Starts []int32
+
 	Validation bool // used only for evaluation
+
 	// Pool is the index of a training example's pool, for Build; 0 if there are none.
 	Pool int
 }
@@ -48,15 +53,18 @@ func (x *Example) check(info Info) error {
 			return fmt.Errorf("token %d is %d, outside the vocabulary of %d", i, t, info.Vocab)
 		}
 	}
+
 	if err := x.checkStarts(info.Task); err != nil {
 		return err
 	}
+
 	if info.Task.HasGroups() {
 		return x.checkGroup(info)
 	}
 	if x.Group != nil {
 		return fmt.Errorf("a group of rows; an example of %v has one row", info.Task)
 	}
+
 	switch info.Task.Output() {
 	case tasks.NextTokens:
 		return x.checkCausal(info)
@@ -70,7 +78,7 @@ func (x *Example) check(info Info) error {
 		return x.checkTokenClasses(info)
 	case tasks.OneClass, tasks.Number:
 		return x.checkAnswer(info)
-	case tasks.Vector: // all such tasks have groups
+	case tasks.Vector: // All such tasks have groups, and were handled above.
 	}
 	return info.Task.Check()
 }
@@ -79,6 +87,7 @@ func (x *Example) checkStarts(task tasks.Task) error {
 	if len(x.Starts) > 0 && !task.PerText() && task != tasks.CausalLM {
 		return fmt.Errorf("%d segments; an example of %v has one", len(x.Starts)+1, task)
 	}
+
 	before := int32(0)
 	for i, at := range x.Starts {
 		if at <= before || int(at) >= len(x.Tokens) {
@@ -108,6 +117,7 @@ func (x *Example) checkPack() error {
 	if x.Labels == nil {
 		return fmt.Errorf("%d segments without labels; the first token of each needs the label %d", len(x.Starts)+1, Ignore)
 	}
+
 	if x.Labels[0] != Ignore {
 		return fmt.Errorf("label 0 is %d at the start of segment 1, expected %d", x.Labels[0], Ignore)
 	}
@@ -131,15 +141,20 @@ func (x *Example) checkAnswer(info Info) error {
 	if len(x.Labels) != 1 {
 		return fmt.Errorf("%d labels, expected one", len(x.Labels))
 	}
+
 	label := x.Labels[0]
 	value := math.Float32frombits(uint32(label))
 	switch {
 	case info.Task.Output() == tasks.OneClass && uint32(label) >= uint32(info.Classes):
 		return fmt.Errorf("class %d, expected 0 to %d", label, info.Classes-1)
-	case info.Task.Output() == tasks.Number && value-value != 0: // infinite, or not a number
+	case info.Task.Output() == tasks.Number && !isFinite(value):
 		return fmt.Errorf("value %v, expected a finite number", value)
 	}
 	return nil
+}
+
+func isFinite(x float32) bool {
+	return !math.IsNaN(float64(x)) && !math.IsInf(float64(x), 0)
 }
 
 // checkClassSet checks the labels of tasks.ClassSet.
@@ -159,11 +174,13 @@ func (x *Example) checkTokenClasses(info Info) error {
 	if len(x.Labels) != len(x.Tokens) {
 		return fmt.Errorf("%d labels for %d tokens", len(x.Labels), len(x.Tokens))
 	}
+
 	for i, class := range x.Labels {
 		if class != Ignore && uint32(class) >= uint32(info.Classes) {
 			return fmt.Errorf("label %d is class %d, expected %d or 0 to %d", i, class, Ignore, info.Classes-1)
 		}
 	}
+
 	if slices.Max(x.Labels) == Ignore {
 		return fmt.Errorf("no token has a class: every label is %d", Ignore)
 	}

@@ -8,7 +8,7 @@ import (
 	"carillon/job/tasks"
 )
 
-// A shard file, all numbers little-endian:
+// A shard file has the following layout. All numbers are little-endian.
 //
 //	header   72 bytes: magic; uint32 version, task, vocabulary, classes, blank,
 //	         decoder start, longest example, longest target; uint64 training
@@ -49,11 +49,13 @@ func (h *header) add(x *Example) {
 	if h.info.Task.Output() == tasks.TargetTokens {
 		h.longestTarget = max(h.longestTarget, len(x.Labels))
 	}
+
 	if x.Validation {
 		h.validation++
 	} else {
 		h.train++
 	}
+
 	h.tokens += uint64(len(x.Tokens))
 	h.words += uint64(len(x.Tokens) + x.storedLabelsLen() + len(x.Starts))
 }
@@ -71,11 +73,22 @@ func (h *header) version() uint32 {
 }
 
 func (h *header) encode() []byte {
+	fields := []uint32{
+		h.version(),
+		h.info.Task.Code(),
+		uint32(h.info.Vocab),
+		uint32(h.info.Classes),
+		uint32(h.info.Blank),
+		uint32(h.info.DecoderStart),
+		uint32(h.longest),
+		uint32(h.longestTarget),
+	}
+
 	b := append(make([]byte, 0, headerSize), magic...)
-	for _, v := range []uint32{h.version(), h.info.Task.Code(), uint32(h.info.Vocab), uint32(h.info.Classes),
-		uint32(h.info.Blank), uint32(h.info.DecoderStart), uint32(h.longest), uint32(h.longestTarget)} {
+	for _, v := range fields {
 		b = binary.LittleEndian.AppendUint32(b, v)
 	}
+
 	for _, v := range []uint64{h.train, h.validation, h.tokens, h.words} {
 		b = binary.LittleEndian.AppendUint64(b, v)
 	}
@@ -89,6 +102,7 @@ func parseHeader(b []byte) (header, error) {
 	if string(b[:8]) != magic {
 		return header{}, fmt.Errorf("not a shard: it starts with %q, not with %q", b[:8], magic)
 	}
+
 	v := binary.LittleEndian.Uint32(b[8:])
 	if v != version && v != withPools {
 		return header{}, fmt.Errorf("format version %d; this program reads version %d or %d: build the shard again from its data",
@@ -97,11 +111,13 @@ func parseHeader(b []byte) (header, error) {
 	if len(b) < headerSize+hashSize {
 		return header{}, fmt.Errorf("%d bytes, too short for a shard", len(b))
 	}
+
 	field := func(i int) uint32 { return binary.LittleEndian.Uint32(b[12+4*i:]) }
 	task := tasks.Find(func(t tasks.Task) bool { return t.Code() == field(0) })
 	if task == "" {
 		return header{}, fmt.Errorf("task %d is unknown; a newer program may have written the shard", field(0))
 	}
+
 	h := header{
 		info: Info{
 			Task:         task,
@@ -113,16 +129,23 @@ func parseHeader(b []byte) (header, error) {
 		longest:       int(field(5)),
 		longestTarget: int(field(6)),
 	}
-	for i, v := range []*uint64{&h.train, &h.validation, &h.tokens, &h.words} {
-		if *v = binary.LittleEndian.Uint64(b[40+8*i:]); *v > maxItems {
-			return h, fmt.Errorf("the header has a count of %d; the limit is %d", *v, uint64(maxItems))
+
+	for i, count := range []*uint64{&h.train, &h.validation, &h.tokens, &h.words} {
+		*count = binary.LittleEndian.Uint64(b[40+8*i:])
+		if *count > maxItems {
+			return h, fmt.Errorf("the header has a count of %d; the limit is %d", *count, uint64(maxItems))
 		}
 	}
-	if err := h.info.check(); err != nil || v == version {
+
+	if err := h.info.check(); err != nil {
 		return h, err
 	}
-	err := h.readPools(b)
-	return h, err
+	if v == withPools {
+		if err := h.readPools(b); err != nil {
+			return h, err
+		}
+	}
+	return h, nil
 }
 
 // entry is an example's place in the file: the byte at which its words start, and the number

@@ -13,18 +13,24 @@ import (
 //   - for preferences, the prompt with the chosen and with the rejected answer;
 //   - where the answers are sampled, the prompt.
 type Group struct {
-	Rows   []Row
-	Class  int32  // the documents of groups with one class, from 1, are no negatives for each other; 0: none
-	Record string // a JSON object with the columns that graders read
-	// Position is its place in the job, or in the evaluation. Only the groups of a Batch have one.
+	Rows []Row
+
+	// Class marks related groups: the documents of groups with the same class are not used as negatives for each
+	// other. Classes are numbered from 1, and 0 means no class.
+	Class int32
+
+	// Record is a JSON object with the columns that graders read.
+	Record string
+
+	// Position is the group's position in the job or in the evaluation. It is set only in a Batch.
 	Position uint64
 }
 
 // Row is a text of a group.
 type Row struct {
 	Tokens []int32
-	Start  int32   // the first token of the answer, or of the second text of a pair; 0: there is none
-	Target float32 // of a document or a candidate: 1 if it is right, 0 if it is wrong, or a score
+	Start  int32   // index at which the answer, or the second text of a pair, starts; 0 if there is none
+	Target float32 // label of a document or candidate: 1 if it is right, 0 if it is wrong, or a score
 }
 
 // maxGroupRows limits the memory of a lane.
@@ -78,7 +84,7 @@ func (x *Example) checkGroup(info Info) error {
 			return fmt.Errorf("row %d has a token outside the vocabulary of %d", i, info.Vocab)
 		case startIsOutside || lacksPrompt:
 			return fmt.Errorf("row %d has %d tokens, and its second part starts at %d", i, len(r.Tokens), r.Start)
-		case r.Target-r.Target != 0:
+		case !isFinite(r.Target):
 			return fmt.Errorf("row %d has the target %v, expected a finite number", i, r.Target)
 		}
 	}
@@ -92,32 +98,41 @@ func fitsTask(rows int, task tasks.Task) bool {
 	case tasks.Prompt:
 		return rows == 1
 	case tasks.Pair:
-		return rows == 2 || task == tasks.Reward // Its loss takes any number of candidates, as a reranker's does.
+		// A reward model's loss takes any number of candidates, as a reranker's does.
+		return rows == 2 || task == tasks.Reward
 	case tasks.Candidates:
-		return rows >= 2 || task == tasks.Reranker // It reads the query and a document in one row.
+		// A reranker reads the query and a document in a single row.
+		return rows >= 2 || task == tasks.Reranker
 	}
 	return false
 }
 
-// groups fills b with the groups that it has picked, in new memory.
+// groups fills b with newly allocated groups, one for each example in b.picks.
 func (s *Set) groups(b *Batch, p Sampler) {
-	*b = Batch{Task: s.header.info.Task, Len: p.length(b.picks), Real: len(b.picks), picks: b.picks}
+	*b = Batch{
+		Task:  s.header.info.Task,
+		Len:   p.length(b.picks),
+		Real:  len(b.picks),
+		picks: b.picks,
+	}
+
 	for _, picked := range b.picks {
 		x, _ := s.read(s.entry(picked.example), nil)
-		g, _ := unpackGroup(x.Tokens, x.Labels) // Open has checked it
+		g, _ := unpackGroup(x.Tokens, x.Labels) // Open has validated the group.
 		g.Position = picked.position
 		b.Groups = append(b.Groups, *g)
 		b.Rows += len(g.Rows)
 	}
 }
 
-// PadRows returns a batch of n rows that begins with these. Its length is the first of lengths that holds them. For a task that
-// generates, the tokens of the answers are labeled.
+// PadRows returns a batch of n rows: the given rows, followed by empty ones. Its length is the smallest of lengths
+// that fits the longest row. For a task that generates, the tokens of the answers are labeled.
 func PadRows(task tasks.Task, rows []Row, n int, lengths []int) Batch {
 	longest := 0
 	for _, r := range rows {
 		longest = max(longest, len(r.Tokens))
 	}
+
 	b := Batch{Task: task}
 	b.reset(n, bucket(lengths, longest), len(rows))
 	for i, r := range rows {

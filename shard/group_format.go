@@ -15,7 +15,7 @@ import (
 const (
 	groupHeaderWords = 2
 	rowHeaderWords   = 3
-	// sameAsExample is the length of a row that has the example's own tokens. They are not stored again.
+	// sameAsExample, in place of a row's length, means that the row has the example's tokens, which are not repeated.
 	sameAsExample = -1
 )
 

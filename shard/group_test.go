@@ -10,9 +10,16 @@ import (
 )
 
 func FuzzGroup(f *testing.F) {
-	g := Group{Class: 3, Record: `{"a":"é"}`, Rows: []Row{{Tokens: []int32{1, 2}, Start: 1, Target: 0.5},
-		{Tokens: []int32{1, 2, 3}, Start: 2}}}
+	g := Group{
+		Class:  3,
+		Record: `{"a":"é"}`,
+		Rows: []Row{
+			{Tokens: []int32{1, 2}, Start: 1, Target: 0.5},
+			{Tokens: []int32{1, 2, 3}, Start: 2},
+		},
+	}
 	x := g.Example()
+
 	stored := x.storedLabels()
 	want := []int32{3, 2, 1, 0x3f000000, 2, 1, 2, 2, 0, -1, '{', '"', 'a', '"', ':', '"', 'é', '"', '}'}
 	if !slices.Equal(stored, want) || x.storedLabelsLen() != len(want) {
@@ -21,6 +28,7 @@ func FuzzGroup(f *testing.F) {
 	if got, err := unpackGroup(x.Tokens, stored); err != nil || !reflect.DeepEqual(*got, g) || len(x.Tokens) != 3 {
 		f.Fatalf("%+v, %v; want %+v", got, err, g)
 	}
+
 	f.Add(floatbytes.Of(stored))
 	f.Fuzz(func(t *testing.T, words []byte) {
 		x := Example{Tokens: x.Tokens, Labels: make([]int32, len(words)/4)}
@@ -28,6 +36,7 @@ func FuzzGroup(f *testing.F) {
 		if x.unpack() != nil {
 			return
 		}
+
 		g := x.Group
 		for _, task := range tasks.All() {
 			if task.HasGroups() && x.check(Info{Task: task, Vocab: 10}) == nil {

@@ -11,10 +11,12 @@ import (
 type Info struct {
 	Task    tasks.Task
 	Vocab   int // ids are in [0, Vocab)
-	Classes int // tasks.OneClass, tasks.ClassSet and tasks.TokenClasses: labels are in [0, Classes); else 0
-	// Blank is the id that replaces a token in token dropout and in tasks.MaskedTokens. -1: none.
+	Classes int // number of classes, or 0 if the task has none
+
+	// Blank is the id that replaces a token in token dropout and in tasks.MaskedTokens, or -1 if there is none.
 	Blank int32
-	// DecoderStart is the first id of a decoder's input. tasks.TargetTokens only, else 0.
+
+	// DecoderStart is the first id of a decoder's input. It is 0 except for tasks.TargetTokens.
 	DecoderStart int32
 }
 
@@ -25,6 +27,7 @@ func (in Info) check() error {
 	if err := in.Task.Check(); err != nil {
 		return err
 	}
+
 	switch {
 	case in.Vocab < 1 || in.Vocab > math.MaxInt32:
 		return fmt.Errorf("vocabulary of %d, expected 1 to %d", in.Vocab, math.MaxInt32)

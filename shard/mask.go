@@ -17,7 +17,7 @@ type Masking struct {
 	Vocab       int     // random tokens are in [0, Vocab)
 }
 
-// Fractions of the selected tokens; the others stay unchanged.
+// These fractions of the selected tokens are masked and randomized. The other tokens stay unchanged.
 const (
 	maskedFraction = 0.8
 	randomFraction = 0.1
@@ -32,7 +32,10 @@ func (m Masking) Apply(key rng.Key, tokens, labels []int32) {
 		if labels[i] == Ignore {
 			continue
 		}
-		if at := uint64(i) * drawsPerToken; i == lowest || float64(key.Uniform(at)) < m.Probability {
+
+		at := uint64(i) * drawsPerToken
+		selected := i == lowest || float64(key.Uniform(at)) < m.Probability
+		if selected {
 			tokens[i] = m.replacement(key, at, tokens[i])
 		} else {
 			labels[i] = Ignore
@@ -89,7 +92,7 @@ func ValidationMaskKey(tokens []int32) rng.Key {
 	return rng.NewKey(0, rng.ForValidationMasking, hash)
 }
 
-// maskRow masks tokens of one row of a batch. tasks.MaskedTokens only.
+// maskRow masks tokens in one row of a batch for tasks.MaskedTokens.
 func (s *Set) maskRow(b *Batch, row int, p Sampler, key rng.Key) {
 	at := row * b.Len
 	m := Masking{Probability: p.MLMProbability, Token: s.header.info.Blank, Vocab: s.header.info.Vocab}
@@ -97,14 +100,17 @@ func (s *Set) maskRow(b *Batch, row int, p Sampler, key rng.Key) {
 }
 
 // checkMasking checks the sampler's masking and token dropout against the task.
-func (info Info) checkMasking(p Sampler) error {
-	switch masked := info.Task == tasks.MaskedLM; {
-	case masked && !(p.MLMProbability > 0 && p.MLMProbability <= 1):
+func (in Info) checkMasking(p Sampler) error {
+	masked := in.Task == tasks.MaskedLM
+	inRange := p.MLMProbability > 0 && p.MLMProbability <= 1
+
+	switch {
+	case masked && !inRange:
 		return fmt.Errorf("mlm_probability %v: expected more than 0, and 1 or less", p.MLMProbability)
 	case !masked && p.MLMProbability != 0:
-		return fmt.Errorf("mlm_probability %v: the shard's task is %v, which masks no tokens", p.MLMProbability, info.Task)
+		return fmt.Errorf("mlm_probability %v: the shard's task is %v, which masks no tokens", p.MLMProbability, in.Task)
 	case masked && p.TokenDropout > 0:
-		return fmt.Errorf("token_dropout %v: the shard's task is %v, which already masks tokens", p.TokenDropout, info.Task)
+		return fmt.Errorf("token_dropout %v: the shard's task is %v, which already masks tokens", p.TokenDropout, in.Task)
 	}
 	return nil
 }
@@ -114,6 +120,7 @@ func (x *Example) checkMasked() error {
 	if len(x.Labels) != len(x.Tokens) {
 		return fmt.Errorf("%d labels for %d tokens", len(x.Labels), len(x.Tokens))
 	}
+
 	selectable := false
 	for i, label := range x.Labels {
 		if label != Ignore && label != x.Tokens[i] {
@@ -121,6 +128,7 @@ func (x *Example) checkMasked() error {
 		}
 		selectable = selectable || label != Ignore
 	}
+
 	if !selectable {
 		return fmt.Errorf("no token can be masked: every label is %d", Ignore)
 	}

@@ -22,7 +22,7 @@ func (p *Sampler) setMaskingOrDropout(info Info, share float64) {
 	}
 }
 
-// The tokens of the sets below.
+// The sets below use these token ids.
 const (
 	clsID, sepID, maskID = 1, 2, 3
 	firstWord            = 10 // the first id of a text's own tokens
@@ -32,9 +32,11 @@ const (
 func maskable(from, n int32, validation bool) Example {
 	x := Example{Tokens: []int32{clsID}, Labels: []int32{Ignore}, Validation: validation}
 	for i := range n {
-		x.Tokens, x.Labels = append(x.Tokens, firstWord+from+i), append(x.Labels, firstWord+from+i)
+		x.Tokens = append(x.Tokens, firstWord+from+i)
+		x.Labels = append(x.Labels, firstWord+from+i)
 	}
-	x.Tokens, x.Labels = append(x.Tokens, sepID), append(x.Labels, Ignore)
+	x.Tokens = append(x.Tokens, sepID)
+	x.Labels = append(x.Labels, Ignore)
 	return x
 }
 
@@ -59,19 +61,26 @@ func (c *counts) count(t *testing.T, b *Batch, x Example) {
 			}
 			continue
 		}
+
 		if x.Labels[at] != Ignore {
 			c.tokens++
 		}
-		switch was, is := x.Tokens[at], b.Tokens[i]; {
+
+		was := x.Tokens[at]
+		is := b.Tokens[i]
+		switch {
 		case label == Ignore && is == was:
 		case label != was || x.Labels[at] == Ignore || is < 0 || is >= 2000:
 			t.Fatalf("token %d was %d, is %d and has label %d", at, was, is, label)
 		case is == maskID:
-			c.masked, c.selected = c.masked+1, c.selected+1
+			c.masked++
+			c.selected++
 		case is != was:
-			c.random, c.selected = c.random+1, c.selected+1
+			c.random++
+			c.selected++
 		default:
-			c.unchanged, c.selected = c.unchanged+1, c.selected+1
+			c.unchanged++
+			c.selected++
 		}
 	}
 }
@@ -92,6 +101,7 @@ func TestMaskingShares(t *testing.T) {
 		if err := s.Check(p); err != nil {
 			t.Fatal(err)
 		}
+
 		var b Batch
 		var c counts
 		for step := range uint64(50) {
@@ -101,6 +111,7 @@ func TestMaskingShares(t *testing.T) {
 				t.Fatalf("%d predicted, want %d", b.Predicted(), selected)
 			}
 		}
+
 		near(t, "selected", c.selected, c.tokens, share)
 		near(t, "masked", c.masked, c.selected, 0.8+0.1/2000) // a random token can be maskID
 		near(t, "random", c.random, c.selected, 0.1)
@@ -124,6 +135,7 @@ func TestMaskingFollowsThePosition(t *testing.T) {
 	sampler := func(lanes, rows int) Sampler {
 		return Sampler{Seed: 3, Lanes: lanes, MicroBatch: rows, Buckets: []int{202}, MLMProbability: 0.15}
 	}
+
 	var wide, narrow Batch
 	seen := map[string]bool{}
 	for step := range uint64(3) {
@@ -139,9 +151,11 @@ func TestMaskingFollowsThePosition(t *testing.T) {
 			seen[text(row)] = true
 		}
 	}
+
 	if len(seen) != 18 {
 		t.Errorf("%d different masks in 18 rows, want 18", len(seen))
 	}
+
 	s.Batch(&narrow, Sampler{Seed: 4, Lanes: 1, MicroBatch: 1, Buckets: []int{202}, MLMProbability: 0.15}, 0, 0)
 	if seen[text(narrow.Labels)] {
 		t.Error("another seed masks the same tokens")
@@ -173,6 +187,7 @@ func TestValidationMasksAreAlwaysTheSame(t *testing.T) {
 		}
 		return out
 	}
+
 	a := masks(Sampler{Seed: 1, Lanes: 2, MicroBatch: 2, Buckets: []int{62}, MLMProbability: 0.15}, held...)
 	b := masks(Sampler{Seed: 2, Lanes: 1, MicroBatch: 1, Buckets: []int{42, 64}, MLMProbability: 0.15}, held[2], held[0])
 	if len(a) != 3 || len(b) != 2 {
@@ -189,6 +204,7 @@ func TestValidationMasksAreAlwaysTheSame(t *testing.T) {
 func TestEachRowHasAMaskedToken(t *testing.T) {
 	s := maskedSet(t, maskable(0, 1, false), maskable(5, 2, false), maskable(9, 1, true))
 	p := Sampler{Seed: 3, Lanes: 1, MicroBatch: 2, Buckets: []int{4}, MLMProbability: 0.01}
+
 	var b Batch
 	for step := range uint64(100) {
 		s.Batch(&b, p, step, 0)
@@ -196,6 +212,7 @@ func TestEachRowHasAMaskedToken(t *testing.T) {
 			t.Fatalf("step %d: labels %v; want one per row", step, b.Labels)
 		}
 	}
+
 	s.EvalBatch(&b, p, 0)
 	if want := []int32{Ignore, firstWord + 9, Ignore, Ignore, Ignore, Ignore, Ignore, Ignore}; !slices.Equal(b.Labels, want) {
 		t.Errorf("held out: labels %v, want %v", b.Labels, want)
@@ -241,6 +258,7 @@ func TestMasksNeverChange(t *testing.T) {
 		binary.Write(sum, binary.LittleEndian, b.Labels)
 		return hex.EncodeToString(sum.Sum(nil)[:8])
 	}
+
 	s.Batch(&b, p, 10_000_000, 1)
 	training := hash()
 	s.EvalBatch(&b, p, 0)

@@ -9,11 +9,15 @@ import (
 	"carillon/job/rng"
 )
 
-// Pool is a group of training examples that fills a fixed fraction of each epoch. It is shuffled in passes of its own, so
+// Pool is a set of training examples that fills a fixed fraction of each epoch. It is shuffled in passes of its own, so
 // no example repeats before all others of the pool have been drawn.
 type Pool struct {
+	// Examples is the number of examples in the pool.
 	Examples int
-	Draws    int // positions of each epoch; with more than Examples they are repeated, with fewer a pass takes several epochs
+
+	// Draws is the number of positions that the pool fills in each epoch. If it exceeds Examples, examples repeat
+	// within an epoch. If it is smaller, one pass over the pool takes more than an epoch.
+	Draws int
 }
 
 // poolSize is the size of a row in the file's table of pools.
@@ -27,6 +31,7 @@ func newMix(pools []Pool) mix {
 	if len(pools) == 0 {
 		return mix{}
 	}
+
 	m := mix{first: []uint64{0}, draws: []uint64{0}}
 	for i, p := range pools {
 		m.first = append(m.first, m.first[i]+uint64(p.Examples))
@@ -47,12 +52,15 @@ func (m mix) draw(position uint64) (pool int, earlier uint64) {
 		middle := (from + to) / 2
 		part := m.draws[middle] - m.draws[from]
 		all := m.draws[to] - m.draws[from]
-		if before := fractionOf(position, part, all); fractionOf(position+1, part, all) > before {
+
+		// The position belongs to the first half if it increases that half's rounded share.
+		before := fractionOf(position, part, all)
+		if fractionOf(position+1, part, all) > before {
 			to = middle
 			position = before
 		} else {
 			from = middle
-			position = position - before
+			position -= before
 		}
 	}
 	return from, position
@@ -73,7 +81,7 @@ func (m mix) example(seed, position uint64) int {
 	return int(m.first[pool] + Permute(passKey(seed, pool, earlier/n), earlier%n, n))
 }
 
-// passKey returns the key that shuffles a pass over a pool. The first pool has the order of a job without the others.
+// passKey returns the key that shuffles a pass over a pool. Pool 0 is shuffled as in a job without pools.
 func passKey(seed uint64, pool int, pass uint64) rng.Key {
 	if pool == 0 {
 		return rng.NewKey(seed, rng.ForExamples, pass)
@@ -81,8 +89,8 @@ func passKey(seed uint64, pool int, pass uint64) rng.Key {
 	return rng.NewKey(seed, rng.ForPools, uint64(pool), pass)
 }
 
-// FirstPositionIn is FirstPosition for an example of one of several pools, counted in that pool. Its time grows with
-// the result.
+// FirstPositionIn returns the position at which a job first draws an example, given as an index within its pool.
+// The running time grows with the result.
 func FirstPositionIn(seed uint64, pools []Pool, pool, example int) uint64 {
 	m := newMix(pools)
 	want := permute(passKey(seed, pool, 0), uint64(example), uint64(pools[pool].Examples), true)
@@ -101,7 +109,7 @@ func (s *Set) EpochLen() int {
 	return s.Len()
 }
 
-// checkPools returns an error unless the pools divide the training examples, and each is drawn from.
+// checkPools returns an error unless the pools partition the training examples, and each has at least one draw.
 func checkPools(pools []Pool, train uint64) error {
 	var examples, draws uint64
 	for i, p := range pools {
@@ -112,6 +120,7 @@ func checkPools(pools []Pool, train uint64) error {
 				i, p.Examples, p.Draws, uint64(maxItems))
 		}
 	}
+
 	if examples != train {
 		return fmt.Errorf("the pools have %d examples, expected all %d training examples", examples, train)
 	}
@@ -121,11 +130,12 @@ func checkPools(pools []Pool, train uint64) error {
 // checkMembers returns an error unless each pool has as many of the training examples as it says.
 func checkMembers(pools []Pool, train []*Example) error {
 	if len(pools) == 0 {
-		pools = []Pool{{len(train), len(train)}}
+		pools = []Pool{{Examples: len(train), Draws: len(train)}}
 	}
 	if err := checkPools(pools, uint64(len(train))); err != nil {
 		return err
 	}
+
 	for i, p := range pools {
 		if train[0].Pool != i || train[p.Examples-1].Pool != i {
 			return fmt.Errorf("pool %d does not have the %d examples that it declares", i, p.Examples)
@@ -137,7 +147,8 @@ func checkMembers(pools []Pool, train []*Example) error {
 
 func appendPools(b []byte, pools []Pool) []byte {
 	for _, p := range pools {
-		b = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, uint64(p.Examples)), uint64(p.Draws))
+		b = binary.LittleEndian.AppendUint64(b, uint64(p.Examples))
+		b = binary.LittleEndian.AppendUint64(b, uint64(p.Draws))
 	}
 	return b
 }
@@ -149,8 +160,12 @@ func (h *header) readPools(data []byte) error {
 	if from >= to || (to-from)%poolSize != 0 {
 		return errors.New("the table of pools is incomplete: truncated or damaged")
 	}
+
 	for row := data[from:to]; len(row) > 0; row = row[poolSize:] {
-		h.pools = append(h.pools, Pool{Examples: int(binary.LittleEndian.Uint64(row)), Draws: int(binary.LittleEndian.Uint64(row[8:]))})
+		h.pools = append(h.pools, Pool{
+			Examples: int(binary.LittleEndian.Uint64(row)),
+			Draws:    int(binary.LittleEndian.Uint64(row[8:])),
+		})
 	}
 	return checkPools(h.pools, h.train)
 }

@@ -18,13 +18,15 @@ var threePools = []Pool{{Examples: 40, Draws: 40}, {Examples: 3, Draws: 10}, {Ex
 func pooled(t testing.TB) []byte {
 	examples := []Example{{Tokens: []int32{9}, Labels: []int32{0}, Validation: true}}
 	for i, p := range slices.Backward(threePools) {
-		examples = append(examples,
-			slices.Repeat([]Example{{Tokens: []int32{int32(i)}, Labels: []int32{int32(2 - i)}, Pool: i}}, p.Examples)...)
+		x := Example{Tokens: []int32{int32(i)}, Labels: []int32{int32(2 - i)}, Pool: i}
+		examples = append(examples, slices.Repeat([]Example{x}, p.Examples)...)
 	}
+
 	path := filepath.Join(t.TempDir(), "shard")
 	if _, err := Build(path, Info{Task: tasks.SeqCls, Vocab: 10, Classes: 3, Blank: -1}, examples, threePools...); err != nil {
 		t.Fatal(err)
 	}
+
 	data, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -40,7 +42,9 @@ func TestPoolsHaveTheirSharesInEveryStretch(t *testing.T) {
 			pool, _ := m.draw(first + n - 1)
 			counts[pool]++
 			for i, p := range threePools {
-				if off := math.Abs(counts[i] - float64(int(n)*p.Draws)/55); off >= 2 || n%55 == 0 && off != 0 {
+				off := math.Abs(counts[i] - float64(int(n)*p.Draws)/55)
+				wholeEpochs := n%55 == 0
+				if off >= 2 || (wholeEpochs && off != 0) {
 					t.Fatalf("%d positions from %d have %v of the pools %v", n, first, counts, threePools)
 				}
 			}
@@ -49,10 +53,11 @@ func TestPoolsHaveTheirSharesInEveryStretch(t *testing.T) {
 }
 
 func TestEachPoolHasItsOwnPasses(t *testing.T) {
-	s, err := Parse(pooled(t))
+	s, err := parse(pooled(t))
 	if err != nil || s.EpochLen() != 55 || s.endPosition(Sampler{Epochs: 2}) != 110 {
 		t.Fatalf("%v; want two epochs of 55 positions", err)
 	}
+
 	var drawn [3][]int
 	for position := range uint64(55 * 17) {
 		example := s.example(Sampler{Seed: 7}, position)
@@ -63,6 +68,7 @@ func TestEachPoolHasItsOwnPasses(t *testing.T) {
 		}
 		drawn[pool] = append(drawn[pool], example)
 	}
+
 	for i, p := range threePools {
 		if n := p.Examples; n > 3 && slices.Equal(drawn[i][:n], drawn[i][n:2*n]) {
 			t.Errorf("pool %d: two passes have the same order", i)
@@ -73,8 +79,9 @@ func TestEachPoolHasItsOwnPasses(t *testing.T) {
 			}
 		}
 	}
+
 	for position, example := range drawn[0][:80] {
-		if _, alone := (&Set{header: header{train: 40}}).Epoch(7, uint64(position)); alone != example {
+		if _, alone := (&Set{header: header{train: 40}}).epoch(7, uint64(position)); alone != example {
 			t.Fatalf("draw %d of the first pool is example %d, and %d without the others", position, example, alone)
 		}
 	}
@@ -85,15 +92,21 @@ func TestBadPoolsAreRefused(t *testing.T) {
 		fromEnd int
 		value   uint64
 		want    string
-	}{{8, 0, "0 draws"}, {8, math.MaxUint64, "expected at least 1"}, {16, 18, "the pools have 61 examples"}} {
+	}{
+		{8, 0, "0 draws"},
+		{8, math.MaxUint64, "expected at least 1"},
+		{16, 18, "the pools have 61 examples"},
+	} {
 		data := pooled(t)
 		binary.LittleEndian.PutUint64(data[len(data)-hashSize-tt.fromEnd:], tt.value)
-		if _, err := Parse(withHash(data)); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if _, err := parse(withHash(data)); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%v; want %q", err, tt.want)
 		}
 	}
-	if _, _, err := prepare(Info{Task: tasks.CausalLM, Vocab: 2, Blank: -1}, []Example{{Tokens: []int32{1}}, {Tokens: []int32{1}}},
-		[]Pool{{1, 1}, {1, 1}}); err == nil {
-		t.Error("a pool without its example is accepted")
+
+	bothInPool0 := []Example{{Tokens: []int32{1}}, {Tokens: []int32{1}}}
+	_, _, err := prepare(Info{Task: tasks.CausalLM, Vocab: 2, Blank: -1}, bothInPool0, []Pool{{1, 1}, {1, 1}})
+	if want := "pool 1 does not have the 1 examples"; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("a pool without its example: %v; want %q", err, want)
 	}
 }

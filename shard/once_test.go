@@ -24,10 +24,12 @@ func numberedSet(t testing.TB, n int) *shard.Set {
 	for i := range n + 5 {
 		examples = append(examples, shard.Example{Tokens: slices.Repeat([]int32{int32(i)}, 1+i%3), Validation: i >= n})
 	}
+
 	path := filepath.Join(t.TempDir(), "data.shard")
 	if _, err := shard.Build(path, shard.Info{Task: tasks.CausalLM, Vocab: n + 5, Blank: -1}, examples); err != nil {
 		t.Fatal(err)
 	}
+
 	s, err := shard.Open(path)
 	if err != nil {
 		t.Fatal(err)
@@ -82,8 +84,14 @@ func (s *simulation) next(leaving int, failed bool) roster.Roster {
 	var heartbeats []roster.Heartbeat
 	for i, n := range slices.Concat(s.nodes, s.lost) {
 		b := roster.Heartbeat{
-			ID: job.NodeID(n), Name: n, Addr: n, Step: s.step, Ready: true, Fingerprint: "p", LastSeen: now,
-			ReadySince: now.Add(-time.Hour),
+			ID:          job.NodeID(n),
+			Name:        n,
+			Addr:        n,
+			Step:        s.step,
+			Ready:       true,
+			Fingerprint: "p",
+			LastSeen:    now,
+			ReadySince:  now.Add(-time.Hour),
 		}
 		b.Disconnected = i >= len(s.nodes)
 		b.Following = s.cur.Number
@@ -95,9 +103,14 @@ func (s *simulation) next(leaving int, failed bool) roster.Roster {
 		}
 		heartbeats = append(heartbeats, b)
 	}
+
 	p := roster.Policy{
-		Incarnation: 1, Lanes: s.sampler.Lanes, Nodes: len(s.nodes), MinNodes: 1, HeartbeatTimeout: time.Second,
-		SuspectTimeout: time.Second,
+		Incarnation:      1,
+		Lanes:            s.sampler.Lanes,
+		Nodes:            len(s.nodes),
+		MinNodes:         1,
+		HeartbeatTimeout: time.Second,
+		SuspectTimeout:   time.Second,
 	}
 	next, _ := roster.Next(now, s.cur, heartbeats, p)
 	return next
@@ -120,6 +133,7 @@ func (s *simulation) attempt(n int) {
 func (s *simulation) advance(leaving int, failed bool, computed int) {
 	next := s.next(leaving, failed)
 	changed := next.Number != s.cur.Number
+
 	if changed && next.Kind == roster.Forced {
 		s.attempt(min(computed, len(s.cur.Members))) // the result is discarded
 		s.void++
@@ -128,6 +142,7 @@ func (s *simulation) advance(leaving int, failed bool, computed int) {
 		s.seen = append(s.seen, slices.Concat(s.lanes...))
 		s.step++
 	}
+
 	if changed {
 		s.cur = next
 		s.lost = nil
@@ -147,6 +162,7 @@ func epochError(steps [][]int32, n int, epochs float64) string {
 	if got, want := len(slices.Concat(steps...)), int(math.Ceil(float64(n)*epochs)); got != want {
 		return fmt.Sprintf("%d examples in %v epochs of %d, expected %d", got, epochs, n, want)
 	}
+
 	uses := make([]int, n)
 	for step, examples := range steps {
 		for _, x := range examples {
@@ -170,6 +186,7 @@ func TestEachEpochHasEveryExampleOnceAtAnyNumberOfNodes(t *testing.T) {
 		sampler.Seed = 9
 		sampler.Epochs = 3
 		sampler.Buckets = []int{3}
+
 		for nodes := range sampler.Lanes {
 			s := newSimulation(set, sampler, nodes+1)
 			for s.step < s.steps() {
@@ -192,9 +209,11 @@ func TestEachEpochHasEveryExampleOnceUnderAnyRosterChange(t *testing.T) {
 	for _, n := range []int{1, 2, 7, 43, 128, 257} {
 		sets[n] = numberedSet(t, n)
 	}
+
 	steps := uint64(0)
 	void := 0
 	rounds := 0
+
 	rapid.Check(t, func(t *rapid.T) {
 		set := sets[rapid.SampledFrom([]int{1, 2, 7, 43, 128, 257}).Draw(t, "examples")]
 		sampler := shard.Sampler{
@@ -204,6 +223,7 @@ func TestEachEpochHasEveryExampleOnceUnderAnyRosterChange(t *testing.T) {
 			Epochs:     float64(rapid.IntRange(1, 10).Draw(t, "quarters")) / 4,
 			Buckets:    []int{1, 3},
 		}
+
 		s := newSimulation(set, sampler, rapid.IntRange(1, 8).Draw(t, "nodes"))
 		for s.step < s.steps() {
 			event := rapid.IntRange(0, 7).Draw(t, "event")
@@ -216,13 +236,14 @@ func TestEachEpochHasEveryExampleOnceUnderAnyRosterChange(t *testing.T) {
 				s.join()
 			case 3:
 				leaving = which % len(s.nodes)
-			case 4: // all but one at once
+			case 4: // All nodes but one fail at once.
 				for len(s.nodes) > 1 {
 					s.lose(which)
 				}
 			}
 			s.advance(leaving, event == 5, which)
 		}
+
 		alone := newSimulation(set, sampler, 1)
 		for alone.step < alone.steps() {
 			alone.advance(-1, false, 0)
@@ -233,10 +254,12 @@ func TestEachEpochHasEveryExampleOnceUnderAnyRosterChange(t *testing.T) {
 		if f := epochError(s.seen, set.Len(), sampler.Epochs); f != "" {
 			t.Fatal(f)
 		}
-		steps = steps + s.step
-		void = void + s.void
-		rounds = rounds + s.rounds
+
+		steps += s.step
+		void += s.void
+		rounds += s.rounds
 	})
+
 	if void < 100 || rounds < 200 {
 		t.Errorf("%d rosters and %d void steps in %d: too few to test anything", rounds, void, steps)
 	}

@@ -6,14 +6,14 @@ import (
 	"sync"
 )
 
-// pick is an example for a row.
+// pick is the example that was drawn for one row of a batch.
 type pick struct {
-	position uint64 // in the job, or in the order of evaluation
-	example  int
-	tokens   int
+	position uint64 // position in the job, or in the order of evaluation
+	example  int    // index of the example in the shard
+	tokens   int    // length of the example
 }
 
-// span names the examples of a step or of an evaluation: those at n positions from first on.
+// span identifies the examples of a step or an evaluation: those at the positions [first, first+n).
 type span struct {
 	first    uint64
 	n        int
@@ -31,17 +31,22 @@ type sorter struct {
 
 // batch returns micro batch j of a span whose examples are sorted by length: the longest first,
 // equal ones by position. It has fewer than rows examples if the span ends. It uses dst's memory.
-func (o *sorter) batch(dst []pick, of span, j, rows int, at func(position uint64) pick) []pick {
+func (o *sorter) batch(dst []pick, sp span, j, rows int, at func(position uint64) pick) []pick {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.span != of {
-		o.span, o.sorted = of, o.sorted[:0]
-		for i := range uint64(of.n) {
-			o.sorted = append(o.sorted, at(of.first+i))
+
+	if o.span != sp {
+		o.span = sp
+		o.sorted = o.sorted[:0]
+		for i := range uint64(sp.n) {
+			o.sorted = append(o.sorted, at(sp.first+i))
 		}
 		slices.SortFunc(o.sorted, longestFirst)
 	}
-	return append(dst[:0], o.sorted[min(j*rows, of.n):min((j+1)*rows, of.n)]...)
+
+	from := min(j*rows, sp.n)
+	to := min((j+1)*rows, sp.n)
+	return append(dst[:0], o.sorted[from:to]...)
 }
 
 func longestFirst(a, b pick) int {
@@ -53,15 +58,22 @@ func (s *Set) lanePicks(dst []pick, p Sampler, step uint64, lane int) []pick {
 	size := uint64(p.Lanes) * uint64(p.MicroBatch)
 	first := step * size
 	end := s.endPosition(p)
-	of := span{first: first, n: int(min(size, end-min(end, first))), seed: p.Seed, balanced: p.Balanced}
-	return s.steps.batch(dst, of, lane, p.MicroBatch, func(position uint64) pick {
+	remaining := end - min(end, first)
+
+	sp := span{
+		first:    first,
+		n:        int(min(size, remaining)),
+		seed:     p.Seed,
+		balanced: p.Balanced,
+	}
+	return s.steps.batch(dst, sp, lane, p.MicroBatch, func(position uint64) pick {
 		return s.pick(position, s.example(p, position))
 	})
 }
 
 // evalPicks returns the examples of evaluation batch j. It uses dst's memory.
 func (s *Set) evalPicks(dst []pick, p Sampler, j int) []pick {
-	return s.evaluations.batch(dst, span{n: s.EvalLen(p)}, j, p.evalRows(), func(k uint64) pick {
+	return s.evaluations.batch(dst, span{n: s.evalLen(p)}, j, p.evalRows(), func(k uint64) pick {
 		return s.pick(k, s.evalExample(int(k)))
 	})
 }

@@ -8,7 +8,7 @@ import (
 	"carillon/job/tasks"
 )
 
-// byLength compares two examples of pairs by their first tokens: the longer one comes first.
+// byLength orders two examples from pairs, identified by their first tokens, with the longer one first.
 func byLength(a, b int32) int { return int(b%7 - a%7) }
 
 // Lanes of different steps and seeds are filled at the same time. The last step has empty rows.
@@ -19,16 +19,19 @@ func TestAStepIsSortedByLength(t *testing.T) {
 		wg.Go(func() {
 			p := Sampler{Seed: i % 2, Lanes: 5, MicroBatch: 3, Epochs: 2, Buckets: []int{7}}
 			step := i / 2
+
 			var got, want []int32
 			for position := 15 * step; position < min(15*step+15, 86); position++ {
-				_, example := s.Epoch(p.Seed, position)
+				_, example := s.epoch(p.Seed, position)
 				want = append(want, s.Example(example).Tokens[0])
 			}
+
 			for lane := range p.Lanes {
 				var b Batch
 				s.Batch(&b, p, step, lane)
 				got = append(got, firstTokens(&b)...)
 			}
+
 			slices.SortStableFunc(want, byLength)
 			if !slices.Equal(got, want) {
 				t.Errorf("seed %d, step %d: examples %v, want %v", p.Seed, step, got, want)
@@ -59,6 +62,7 @@ func TestSortingKeepsTheRandomNumbersOfAnExample(t *testing.T) {
 	} {
 		p.MicroBatch = 1
 		p.Buckets = []int{42}
+
 		rows := func(lanes int) (all []string) {
 			p.Lanes = lanes
 			for i := range 6 {
@@ -68,6 +72,7 @@ func TestSortingKeepsTheRandomNumbersOfAnExample(t *testing.T) {
 			}
 			return slices.Sorted(slices.Values(all))
 		}
+
 		if !slices.Equal(rows(1), rows(6)) {
 			t.Errorf("%v: sorting changes the rows", s.Info().Task)
 		}

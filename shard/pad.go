@@ -10,19 +10,23 @@ import (
 
 // Batches yields batches without labels for inference, the longest examples first, and the indexes of their examples.
 // All batches have about the same number of tokens, and at most maxRows rows; the last rows of a batch may
-// be empty. longest is the model's longest row.
+// be empty. longest is the model's maximum sequence length.
 func Batches(examples []Example, longest, maxRows int) iter.Seq2[[]int, Batch] {
 	return func(yield func([]int, Batch) bool) {
 		order := make([]int, len(examples))
 		for i := range order {
 			order[i] = i
 		}
-		slices.SortStableFunc(order, func(a, b int) int { return len(examples[b].Tokens) - len(examples[a].Tokens) })
+		slices.SortStableFunc(order, func(a, b int) int {
+			return len(examples[b].Tokens) - len(examples[a].Tokens)
+		})
+
 		for len(order) > 0 {
 			length := min(job.PaddedLength(len(examples[order[0]].Tokens)), longest)
-			rows := min(max(1, BatchTokens/length), maxRows)
+			rows := min(max(1, batchTokens/length), maxRows)
 			batch := order[:min(rows, len(order))]
 			order = order[len(batch):]
+
 			picked := make([]Example, len(batch))
 			for row, i := range batch {
 				picked[row] = examples[i]
@@ -34,8 +38,8 @@ func Batches(examples []Example, longest, maxRows int) iter.Seq2[[]int, Batch] {
 	}
 }
 
-// BatchTokens is about the number of tokens in one of Batches.
-const BatchTokens = 2048
+// batchTokens is the approximate number of tokens in each batch that Batches yields.
+const batchTokens = 2048
 
 // PadInputs returns a batch without labels. The examples are in its first rows.
 func PadInputs(examples []Example, rows, length int) Batch {
@@ -48,11 +52,13 @@ func PadInputs(examples []Example, rows, length int) Batch {
 	return b
 }
 
-// Pad is PadInputs with the examples' labels, exactly as in training. targetLen is the length of a decoder's rows.
+// Pad returns a batch with the examples and their labels in its first rows, exactly as in training. targetLen is
+// the length of a decoder's rows.
 func (in Info) Pad(examples []Example, rows, length, targetLen int) Batch {
 	var b Batch
 	b.reset(rows, length, len(examples))
 	b.resetTargets(in, targetLen)
+
 	for row, x := range examples {
 		b.setTokens(row, x)
 		b.setLabels(row, x, in.DecoderStart)
@@ -60,19 +66,21 @@ func (in Info) Pad(examples []Example, rows, length, targetLen int) Batch {
 	return b
 }
 
-// reset makes b a batch of padding.
+// reset resizes b, and fills it with padding.
 func (b *Batch) reset(rows, length, real int) {
 	b.Rows = rows
 	b.Len = length
 	b.Real = real
+
 	b.Tokens = filled(b.Tokens, rows*length, 0)
 	b.Labels = filled(b.Labels, rows*length, Ignore)
 	b.Mask = filled(b.Mask, rows*length, 0)
 }
 
-// resetTargets gives b the targets of a task, all without a loss.
+// resetTargets resizes b's targets for a task, and sets them all to Ignore.
 func (b *Batch) resetTargets(info Info, targetLen int) {
 	b.Task = info.Task
+
 	decoder := 0
 	switch b.Task.Output() {
 	case tasks.NextTokens, tasks.MaskedTokens, tasks.TokenClasses, tasks.Vector:
@@ -85,6 +93,7 @@ func (b *Batch) resetTargets(info Info, targetLen int) {
 		b.TargetLen = targetLen
 		decoder = b.Rows * targetLen
 	}
+
 	b.Targets = filled(b.Targets, b.Rows*b.TargetLen, Ignore)
 	b.DecoderTokens = filled(b.DecoderTokens, decoder, 0)
 }
@@ -102,7 +111,8 @@ func filled(dst []int32, n int, v int32) []int32 {
 func (b *Batch) setTokens(row int, x Example) {
 	at := row * b.Len
 	copy(b.Tokens[at:at+b.Len], x.Tokens)
-	before := 0 // starts up to here
+
+	before := 0 // number of segment starts at or before token i
 	for i := range x.Tokens {
 		for before < len(x.Starts) && int(x.Starts[before]) <= i {
 			before++
@@ -115,9 +125,10 @@ func (b *Batch) setTokens(row int, x Example) {
 func (b *Batch) setLabels(row int, x Example, decoderStart int32) {
 	labels := b.Labels[row*b.Len:][:b.Len]
 	targets := b.Targets[row*b.TargetLen:][:b.TargetLen]
+
 	switch b.Task.Output() {
 	case tasks.NextTokens, tasks.MaskedTokens, tasks.TokenClasses:
-		if x.Labels == nil { // a plain text
+		if x.Labels == nil { // A plain text has its tokens as labels.
 			x.Labels = x.Tokens
 		}
 		copy(labels, x.Labels)

@@ -22,25 +22,28 @@ func FirstPosition(seed, example, n uint64) uint64 {
 func permute(key rng.Key, i, n uint64, inverse bool) uint64 {
 	half := uint((bits.Len64(n-1) + 1) / 2)
 	mask := uint64(1)<<half - 1
+
 	for {
 		left := i >> half
 		right := i & mask
 		for round := range uint64(4) {
 			if inverse {
-				left, right = right^uint64(key.Uint32((3-round)<<32|left))&mask, left
+				left, right = right^(uint64(key.Uint32((3-round)<<32|left))&mask), left
 			} else {
-				left, right = right, left^uint64(key.Uint32(round<<32|right))&mask
+				left, right = right, left^(uint64(key.Uint32(round<<32|right))&mask)
 			}
 		}
-		if i = left<<half | right; i < n {
+
+		i = left<<half | right
+		if i < n {
 			return i
 		}
 	}
 }
 
-// Epoch returns the epoch and the training example of position p: epoch = p / n, and the
+// epoch returns the epoch and the training example of position p: epoch = p / n, and the
 // example is element p mod n of that epoch's permutation.
-func (s *Set) Epoch(seed, p uint64) (epoch uint64, example int) {
+func (s *Set) epoch(seed, p uint64) (epoch uint64, example int) {
 	n := s.header.train
 	epoch = p / n
 	return epoch, int(Permute(rng.NewKey(seed, rng.ForExamples, epoch), p%n, n))
@@ -54,7 +57,8 @@ func (s *Set) example(p Sampler, position uint64) int {
 	if p.Balanced {
 		return s.balanced(p.Seed, position)
 	}
-	_, example := s.Epoch(p.Seed, position)
+
+	_, example := s.epoch(p.Seed, position)
 	return example
 }
 
@@ -79,7 +83,8 @@ func (s *Set) evalExample(k int) int {
 	return s.Len() + EvalOrder(k, s.ValidationLen())
 }
 
-// EvalOrder returns which of n validation examples is evaluated at place k. With eval_examples, only the first places are.
+// EvalOrder returns the index of the k-th of n validation examples to be evaluated. The setting eval_examples
+// evaluates only a prefix of this order.
 func EvalOrder(k, n int) int {
 	return int(Permute(rng.NewKey(0, rng.ForSplit), uint64(k), uint64(n)))
 }

@@ -70,7 +70,8 @@ func TestPermuteShuffles(t *testing.T) {
 			near++
 		}
 	}
-	if fixed > 10 || near > 10 { // one each is expected
+
+	if fixed > 10 || near > 10 { // A random permutation has about one of each.
 		t.Errorf("%d of %d stay where they are, %d keep their neighbour", fixed, n, near)
 	}
 }
@@ -82,6 +83,7 @@ func TestPermuteCanBeUndone(t *testing.T) {
 		n = max(n, 1)
 		i := rapid.Uint64Range(0, n-1).Draw(t, "i")
 		key := rng.NewKey(rapid.Uint64().Draw(t, "seed"), rng.ForExamples, rapid.Uint64().Draw(t, "epoch"))
+
 		at := Permute(key, i, n)
 		if at >= n {
 			t.Fatalf("element %d of %d is %d", i, n, at)
@@ -96,6 +98,7 @@ func TestPermuteCanBeUndone(t *testing.T) {
 func undo(key rng.Key, at, n uint64) uint64 {
 	half := uint((bits.Len64(n-1) + 1) / 2)
 	mask := uint64(1)<<half - 1
+
 	for {
 		left := at >> half
 		right := at & mask
@@ -111,7 +114,7 @@ func undo(key rng.Key, at, n uint64) uint64 {
 func TestIntNIsUniform(t *testing.T) {
 	for _, n := range []int{1, 2, 3, 7, 1000} {
 		times := make([]int, n)
-		for i := range 1000 * n { // evenly over all 64-bit numbers
+		for i := range 1000 * n { // The draws are spread evenly over all 64-bit numbers.
 			times[intN(n, uint32(uint64(i)<<32/uint64(1000*n)), math.MaxUint32)]++
 		}
 		if least, most := slices.Min(times), slices.Max(times); least < 999 || most > 1001 {

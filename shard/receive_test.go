@@ -16,14 +16,17 @@ func TestReceiveStoresTheShard(t *testing.T) {
 	want := build(t, pairs(20))
 	path := filepath.Join(t.TempDir(), "data.shard")
 	os.WriteFile(path, []byte("an old file"), 0o644)
+
 	s, err := Receive(path, want.Hash().String(), iotest.OneByteReader(bytes.NewReader(want.data)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
+
 	if got, _ := os.ReadFile(path); s.Hash() != want.Hash() || !bytes.Equal(got, want.data) {
 		t.Errorf("hash %v, %d bytes; want %v, %d", s.Hash(), len(got), want.Hash(), len(want.data))
 	}
+
 	again, err := OpenAs(path, want.Hash().String())
 	if err != nil {
 		t.Fatal(err)
@@ -37,6 +40,7 @@ func TestReceiveRefusesAndLeavesNothing(t *testing.T) {
 	broken := slices.Clone(set.data)
 	broken[100] ^= 1
 	lost := errors.New("the connection broke")
+
 	for _, tt := range []struct {
 		name, want string
 		r          io.Reader

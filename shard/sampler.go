@@ -13,7 +13,8 @@ import (
 // Its fields are described in package job; convert the result of job.Spec.SamplerConfig to get one.
 type Sampler job.SamplerConfig
 
-// evalRows returns the examples of an evaluation batch. Each has one answer, so it has as many answers as a training batch.
+// evalRows returns the number of examples in an evaluation batch. Evaluation generates one answer per example
+// instead of Generations, so this gives as many answers as in a training batch.
 func (p Sampler) evalRows() int { return p.MicroBatch * max(1, p.Generations) }
 
 // Check returns an error if the sampler does not fit this set. Batch and EvalBatch need a sampler

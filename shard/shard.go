@@ -22,7 +22,7 @@ func (h Hash) String() string { return hex.EncodeToString(h[:]) }
 // Set is an open shard. It is safe for concurrent use.
 type Set struct {
 	header  header
-	classes []class // tasks.OneClass: classes with training examples, ascending; none if there are pools
+	classes []class // classes that have training examples, ascending; only for tasks.OneClass without pools
 	mix     mix
 	data    []byte
 	hash    Hash
@@ -41,13 +41,14 @@ type class struct {
 // in it. Close unmaps it.
 func Open(path string) (*Set, error) { return OpenAs(path, "") }
 
-// OpenAs is Open for a shard that must have the given hash, in hexadecimal.
+// OpenAs opens a shard as Open does, and returns an error unless it has the given hash, in hexadecimal.
 func OpenAs(path, hash string) (*Set, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("open shard: %w", err)
 	}
 	defer f.Close()
+
 	s, err := mapped(f, hash)
 	if err != nil {
 		return nil, fmt.Errorf("shard %s: %w", path, err)
@@ -58,16 +59,20 @@ func OpenAs(path, hash string) (*Set, error) {
 // mapped maps and checks the shard in f. The caller may close f afterwards. hash is the
 // expected hash, "" for any.
 func mapped(f *os.File, hash string) (*Set, error) {
-	if info, err := f.Stat(); err != nil {
+	info, err := f.Stat()
+	if err != nil {
 		return nil, err
-	} else if info.Size() == 0 { // an empty file cannot be mapped
+	}
+	if info.Size() == 0 { // An empty file cannot be mapped.
 		return nil, errors.New("empty file")
 	}
+
 	m, err := mmap.Map(f, mmap.RDONLY, 0)
 	if err != nil {
 		return nil, fmt.Errorf("map it into memory: %w", err)
 	}
-	s, err := Parse(m)
+
+	s, err := parse(m)
 	if err == nil && hash != "" && s.hash.String() != hash {
 		err = fmt.Errorf("the hash is %v, expected %s", s.hash, hash)
 	}
@@ -75,12 +80,13 @@ func mapped(f *os.File, hash string) (*Set, error) {
 		m.Unmap()
 		return nil, err
 	}
+
 	s.unmap = m.Unmap
 	return s, nil
 }
 
-// Parse checks the bytes of a shard and returns it as a Set, which refers to data.
-func Parse(data []byte) (*Set, error) {
+// parse checks the bytes of a shard and returns it as a Set, which refers to data.
+func parse(data []byte) (*Set, error) {
 	s, err := check(data)
 	if err != nil {
 		return nil, err
@@ -112,7 +118,7 @@ func (s *Set) ValidationLen() int { return int(s.header.validation) }
 func (s *Set) MaxLen() int { return s.header.longest }
 
 // MaxTarget returns the number of tokens of the longest target, validation examples
-// included. tasks.TargetTokens only, else 0.
+// included. It is 0 except for tasks.TargetTokens.
 func (s *Set) MaxTarget() int { return s.header.longestTarget }
 
 // Tokens returns the number of tokens of all examples together.
@@ -131,7 +137,7 @@ func (s *Set) copyOf(i int, validation bool) Example {
 
 	switch task := s.header.info.Task; {
 	case task.HasGroups():
-		_ = x.unpack() // Open has checked it
+		_ = x.unpack() // Open has validated the group.
 	case x.Labels == nil && task.Output() == tasks.NextTokens:
 		x.Labels = slices.Clone(x.Tokens)
 	}
@@ -144,6 +150,7 @@ func (s *Set) read(e entry, buf []int32) (x Example, words []int32) {
 	n := e.tokens + e.labels + e.starts
 	words = slices.Grow(buf[:0], n)[:n]
 	floatbytes.Get(words, s.data[e.at:])
+
 	return Example{
 		Tokens: cut(words, 0, e.tokens),
 		Labels: cut(words, e.tokens, e.labels),

@@ -48,11 +48,13 @@ func buildAs(t testing.TB, info Info, examples []Example) *Set {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s, err := Open(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { s.Close() })
+
 	if s.Hash() != hash {
 		t.Fatalf("opened shard has hash %v, built %v", s.Hash(), hash)
 	}
@@ -70,14 +72,16 @@ type sample struct {
 // samples returns a small set for each task.
 func samples() []sample {
 	packs := pairs(20)
-	packs[3].Labels = nil // text
+	packs[3].Labels = nil // This example is plain text.
 	packs = append(packs, Example{Tokens: []int32{5, 6, 7, 8, 9}, Labels: []int32{Ignore, 6, Ignore, Ignore, 9}, Starts: []int32{2, 3}})
+
 	var classes, numbers, targets, masked, sets, tagged []Example
 	for i, x := range pairs(20) {
-		starts := []int32(nil)
+		var starts []int32
 		if len(x.Tokens) > 3 {
 			starts = []int32{2}
 		}
+
 		classes = append(classes, Example{Tokens: x.Tokens, Labels: []int32{int32(i*5%3) + 1}, Starts: starts, Validation: x.Validation})
 		numbers = append(numbers, Example{
 			Tokens: x.Tokens, Labels: []int32{bitsOf(float32(i) - 1.5)}, Starts: starts, Validation: x.Validation,
@@ -92,6 +96,7 @@ func samples() []sample {
 			Tokens: x.Tokens, Labels: append(slices.Repeat([]int32{int32(i)}, i%4), 1), Validation: x.Validation,
 		})
 	}
+
 	return []sample{
 		{texts, packs},
 		{Info{Task: tasks.SeqCls, Vocab: 1000, Classes: 5, Blank: 999}, classes}, // classes 0 and 4 have no examples
@@ -110,6 +115,7 @@ func TestAShardHasTheExamplesOfBuild(t *testing.T) {
 			if s.Info() != tt.info || s.Vocab() != 1000 || s.ValidationLen() != 4 || s.Len() != len(tt.examples)-4 || s.MaxLen() != 7 {
 				t.Fatalf("%+v: %d train, %d held out, longest %d", s.Info(), s.Len(), s.ValidationLen(), s.MaxLen())
 			}
+
 			tokens := 0
 			train := 0
 			held := 0
@@ -117,11 +123,12 @@ func TestAShardHasTheExamplesOfBuild(t *testing.T) {
 				var got Example
 				if want.Validation {
 					got = s.Validation(held)
-					held = held + 1
+					held++
 				} else {
 					got = s.Example(train)
-					train = train + 1
+					train++
 				}
+
 				if want.Labels == nil {
 					want.Labels = want.Tokens
 				}
@@ -131,6 +138,7 @@ func TestAShardHasTheExamplesOfBuild(t *testing.T) {
 				}
 				tokens += len(want.Tokens)
 			}
+
 			if s.Tokens() != tokens {
 				t.Errorf("%d tokens, want %d", s.Tokens(), tokens)
 			}
@@ -184,6 +192,7 @@ func TestBuildRefuses(t *testing.T) {
 		masked  = Info{Task: tasks.MaskedLM, Vocab: 1000, Blank: 1}
 	)
 	ids := func(v ...int32) []int32 { return v }
+
 	for _, tt := range []struct {
 		name     string
 		info     Info
@@ -287,6 +296,7 @@ func TestBuildOnAFullDisk(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		if _, err := Build(path, texts, slices.Repeat(pairs(20), 200)); !errors.Is(err, syscall.ENOSPC) ||
 			!strings.Contains(err.Error(), path) {
 			t.Errorf("err = %v; want one that says the disk is full, and the path", err)
@@ -294,6 +304,7 @@ func TestBuildOnAFullDisk(t *testing.T) {
 		if left, _ := os.ReadDir(dir); len(left) != 1 {
 			t.Errorf("%v in the folder, want the old shard alone", left)
 		}
+
 		s, err := Open(path)
 		if err != nil {
 			t.Fatal(err)

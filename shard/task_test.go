@@ -15,6 +15,7 @@ func inFileOrder(t *testing.T, s *Set, p Sampler) *Batch {
 	if err := s.Check(p); err != nil {
 		t.Fatal(err)
 	}
+
 	var b Batch
 	for i := range min(s.Len(), p.MicroBatch) {
 		b.picks = append(b.picks, s.pick(0, i))
@@ -32,23 +33,28 @@ func TestDecoderTokensAreTheTargetsShiftedRight(t *testing.T) {
 		{Tokens: []int32{199, 181}, Labels: []int32{153, 71, 56, 73, 1}},
 	})
 	b := inFileOrder(t, s, Sampler{Lanes: 1, MicroBatch: 4, Buckets: []int{3}, TargetLen: 11})
-	if want := []int32{
+
+	wantTargets := []int32{
 		160, 241, 214, 92, 207, 142, 244, 1, no, no, no,
 		241, 193, 41, 16, no, 52, 127, 22, 205, 68, 1,
 		153, 71, 56, 73, 1, no, no, no, no, no, no,
 		no, no, no, no, no, no, no, no, no, no, no, // an empty row
-	}; b.TargetLen != 11 || !slices.Equal(b.Targets, want) {
+	}
+	if b.TargetLen != 11 || !slices.Equal(b.Targets, wantTargets) {
 		t.Errorf("targets of %d: %v", b.TargetLen, b.Targets)
 	}
-	if want := []int32{
+
+	wantInputs := []int32{
 		0, 160, 241, 214, 92, 207, 142, 244, 1, 0, 0,
 		0, 241, 193, 41, 16, 0, 52, 127, 22, 205, 68,
 		0, 153, 71, 56, 73, 1, 0, 0, 0, 0, 0,
 		0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0,
-	}; !slices.Equal(b.DecoderTokens, want) {
+	}
+	if !slices.Equal(b.DecoderTokens, wantInputs) {
 		t.Errorf("decoder's inputs %v", b.DecoderTokens)
 	}
-	if n := b.Predicted(); n != 23 { // the case's "tokens"
+
+	if n := b.Predicted(); n != 23 { // This is the fixture's field "tokens".
 		t.Errorf("%d targets are predicted, want 23", n)
 	}
 	if want := []int32{198, 59, 0, 219, 40, 0, 199, 181, 0, 0, 0, 0}; !slices.Equal(b.Tokens, want) {
@@ -85,6 +91,7 @@ func TestBatchesOfClassesAndNumbers(t *testing.T) {
 			{Tokens: []int32{8, 9}, Labels: tt.labels[1:]},
 		})
 		b := inFileOrder(t, s, Sampler{Lanes: 1, MicroBatch: 3, Buckets: []int{4}})
+
 		if want := append(slices.Clone(tt.labels), Ignore); b.TargetLen != 1 || !slices.Equal(b.Targets, want) {
 			t.Errorf("%v: targets of %d: %v, want %v", tt.info.Task, b.TargetLen, b.Targets, want)
 		}
@@ -110,6 +117,7 @@ func TestTheMaskNumbersTheSegments(t *testing.T) {
 	})
 	p := Sampler{Lanes: 1, MicroBatch: 2, Buckets: []int{8}}
 	b := inFileOrder(t, s, p)
+
 	if want := []int32{1, 1, 2, 3, 3, 3, 0, 0}; !slices.Equal(b.Mask[:8], want) {
 		t.Errorf("mask %v, want %v", b.Mask[:8], want)
 	}
@@ -119,7 +127,8 @@ func TestTheMaskNumbersTheSegments(t *testing.T) {
 	if b.Predicted() != 3 || b.TargetLen != 0 || len(b.Targets) > 0 {
 		t.Errorf("%d labels are predicted, want 3; %d targets of %d, want none", b.Predicted(), len(b.Targets), b.TargetLen)
 	}
-	s.EvalBatch(b, p, 0) // the same memory, one segment
+
+	s.EvalBatch(b, p, 0) // The batch is reused for an example of one segment.
 	if want := []int32{1, 1, 0, 0, 0, 0, 0, 0}; !slices.Equal(b.Mask[:8], want) || b.Predicted() != 1 {
 		t.Errorf("held out: mask %v, want %v", b.Mask[:8], want)
 	}
@@ -134,6 +143,7 @@ func TestABatchCanBeReusedForAnotherTask(t *testing.T) {
 			s.Batch(&used, p, 1, 1)
 			fresh = Batch{}
 			s.Batch(&fresh, p, 1, 1)
+
 			for i, values := range [][2][]int32{
 				{used.Tokens, fresh.Tokens}, {used.Labels, fresh.Labels}, {used.Mask, fresh.Mask}, {used.Targets, fresh.Targets},
 				{used.DecoderTokens, fresh.DecoderTokens},
@@ -166,6 +176,7 @@ func unbalanced(t testing.TB) *Set {
 func TestBalancedDrawsClassesEquallyOften(t *testing.T) {
 	s := unbalanced(t)
 	p := Sampler{Seed: 5, Lanes: 4, MicroBatch: 5, Buckets: []int{2}, Balanced: true}
+
 	class := map[int32]int{}
 	member := map[int32]int{}
 	var b Batch
@@ -182,10 +193,12 @@ func TestBalancedDrawsClassesEquallyOften(t *testing.T) {
 			}
 		}
 	}
+
 	rows := steps * p.Lanes * p.MicroBatch
 	if len(class) != 2 || math.Abs(float64(class[1])/float64(rows)-0.5) > 0.02 {
 		t.Errorf("classes are drawn %v times of %d", class, rows)
 	}
+
 	for i := range int32(100) { // 111 or 1000 times each are expected
 		want := float64(rows) / 2 / 90
 		if i%10 == 9 {
@@ -202,6 +215,7 @@ func TestBalancedNeverChanges(t *testing.T) {
 	s := unbalanced(t)
 	var b Batch
 	s.Batch(&b, Sampler{Seed: 42, Lanes: 1, MicroBatch: 8, Buckets: []int{2}, Balanced: true}, 10_000_000, 0)
+
 	var got []int32
 	for i := range b.Real {
 		got = append(got, b.Tokens[2*i+1])
@@ -215,6 +229,7 @@ func TestBalancedFollowsThePositionAndEndsWithTheEpochs(t *testing.T) {
 	s := unbalanced(t)
 	var wide, narrow Batch
 	s.Batch(&wide, Sampler{Seed: 5, Lanes: 1, MicroBatch: 12, Epochs: 1, Buckets: []int{2}, Balanced: true}, 8, 0)
+
 	var rows []int32
 	for lane := range 4 {
 		s.Batch(&narrow, Sampler{Seed: 5, Lanes: 4, MicroBatch: 3, Epochs: 1, Buckets: []int{2}, Balanced: true}, 8, lane)
@@ -229,11 +244,13 @@ func TestBalancedFollowsThePositionAndEndsWithTheEpochs(t *testing.T) {
 func long(t testing.TB) *Set {
 	x := Example{Starts: []int32{1, 2, 500}}
 	for i := range int32(1000) {
-		x.Tokens, x.Labels = append(x.Tokens, i), append(x.Labels, i)
+		x.Tokens = append(x.Tokens, i)
+		x.Labels = append(x.Labels, i)
 	}
 	for _, at := range append(x.Starts, 0) {
 		x.Labels[at] = Ignore
 	}
+
 	held := x
 	held.Validation = true
 	return buildAs(t, Info{Task: tasks.CausalLM, Vocab: 2000, Blank: 1999}, []Example{x, held})
@@ -244,6 +261,7 @@ func TestTokenDropoutReplacesItsShare(t *testing.T) {
 	p := Sampler{Seed: 3, Lanes: 2, MicroBatch: 1, Buckets: []int{1024}}
 	var plain, b Batch
 	s.Batch(&plain, p, 0, 0)
+
 	for _, share := range []float64{0.1, 0.5, 0.99} {
 		p.TokenDropout = share
 		blanks := 0
@@ -262,10 +280,12 @@ func TestTokenDropoutReplacesItsShare(t *testing.T) {
 				t.Fatal("labels or mask are changed too")
 			}
 		}
+
 		if got := float64(blanks) / (10 * 996); math.Abs(got-share) > 0.02 {
 			t.Errorf("a fraction of %v is blank, want %v", got, share)
 		}
 	}
+
 	s.EvalBatch(&b, p, 0)
 	if !slices.Equal(b.Tokens, plain.Tokens) {
 		t.Error("tokens of a validation example are blank")
@@ -277,6 +297,7 @@ func TestTokenDropoutFollowsThePosition(t *testing.T) {
 	s := long(t)
 	var wide, narrow Batch
 	s.Batch(&wide, Sampler{Seed: 3, Lanes: 1, MicroBatch: 4, Buckets: []int{1000}, TokenDropout: 0.3}, 5, 0)
+
 	for lane := range 4 {
 		s.Batch(&narrow, Sampler{Seed: 3, Lanes: 4, MicroBatch: 1, Buckets: []int{1000}, TokenDropout: 0.3}, 5, lane)
 		if row := wide.Tokens[1000*lane : 1000*(lane+1)]; !slices.Equal(row, narrow.Tokens) {
@@ -286,6 +307,7 @@ func TestTokenDropoutFollowsThePosition(t *testing.T) {
 			t.Error("two positions have the same blanks")
 		}
 	}
+
 	key := rng.NewKey(3, rng.ForTokenDropout, 20)
 	for i := range uint64(1000) {
 		if got := wide.Tokens[i] == 1999; i > 2 && i != 500 && got != (key.Uniform(i) < 0.3) {

@@ -14,19 +14,25 @@ type Padding struct {
 const maxCountedRows = 1 << 18
 
 // CountPadding counts the tokens of the batches that a job with the given number of steps draws from the shard that Build would
-// write. Of a long job it counts the steps of the first 262,144 rows. It returns the errors of Build and Check.
+// write. For a long job it counts only the steps that cover the first 262,144 rows. It returns the errors of Build and Check.
 // It counts nothing for a task with groups, whose lanes make their own batches.
 func CountPadding(info Info, examples []Example, p Sampler, steps uint64, pools ...Pool) (Padding, error) {
 	s, err := indexOf(info, examples, pools)
-	if err == nil {
-		err = s.Check(p)
-	}
-	if err != nil || info.Task.HasGroups() {
+	if err != nil {
 		return Padding{}, err
 	}
+	if err := s.Check(p); err != nil {
+		return Padding{}, err
+	}
+	if info.Task.HasGroups() {
+		return Padding{}, nil
+	}
+
+	maxSteps := uint64(max(1, maxCountedRows/(p.Lanes*p.MicroBatch)))
+
 	var count Padding
 	var picks []pick
-	for step := range min(steps, uint64(max(1, maxCountedRows/(p.Lanes*p.MicroBatch)))) {
+	for step := range min(steps, maxSteps) {
 		for lane := range p.Lanes {
 			picks = s.lanePicks(picks, p, step, lane)
 			count.add(s, p, picks)
@@ -40,10 +46,12 @@ func (c *Padding) add(s *Set, p Sampler, picks []pick) {
 	if len(picks) == 0 {
 		return
 	}
+
 	c.Computed += p.MicroBatch * p.length(picks)
 	for _, x := range picks {
 		c.Text += x.tokens
 	}
+
 	if s.header.info.Task.Output() == tasks.TargetTokens {
 		c.Computed += p.MicroBatch * p.TargetLen
 		for _, x := range picks {
@@ -59,10 +67,12 @@ func indexOf(info Info, examples []Example, pools []Pool) (*Set, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s := &Set{header: h, data: appendIndex(h.encode(), order), mix: newMix(pools)}
 	if info.Task.Output() != tasks.OneClass || len(pools) > 0 {
 		return s, nil
 	}
+
 	for i, x := range order[:s.Len()] {
 		if err := s.addClass(i, x.Labels[0]); err != nil {
 			return nil, err
