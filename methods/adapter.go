@@ -29,21 +29,25 @@ const AdapterName = "carillon"
 //
 // (Pfeiffer et al., 2020, https://arxiv.org/abs/2005.00247; Houlsby et al., 2019,
 // https://arxiv.org/abs/1902.00751; He et al., 2022, https://arxiv.org/abs/2110.04366.)
-// Names, shapes and initial values are AdapterHub's. Its bottlenecks start near zero,
-// with init_weights mam_adapter at zero, so the model starts near or at the base model.
+// Names, shapes and initial values are AdapterHub's. The bottlenecks' outputs start near zero (exactly zero with
+// init_weights mam_adapter), so training starts close to the base model.
 type Adapter struct {
-	Architecture      string
-	ReductionFactor   float64
-	ReductionFactors  map[string]float64 // overrides for single layers, by layer number
-	Size              int                // width m, instead of ReductionFactor; 0: unset
-	LeaveOut          []int              // layers without bottlenecks
-	NonLinearity      string
-	Scaling           float64
-	LearnScaling      string // learned (one number) or channel (one per output), initially 1; "": Scaling is fixed
-	LNBefore, LNAfter bool   // the bottleneck's own norms, on its input and output
-	OriginalLNBefore  bool   // bn reads LN(x + a) instead of a
-	ResidualBeforeLN  bool   // false: LN(x + a) is added to x instead of a
-	CrossAdapter      bool   // after cross-attention too
+	Architecture     string
+	ReductionFactor  float64
+	ReductionFactors map[string]float64 // overrides for single layers, by layer number
+	Size             int                // width m; overrides the reduction factors unless it is 0
+	LeaveOut         []int              // layers without bottlenecks
+	NonLinearity     string
+	Scaling          float64
+
+	// LearnScaling is "learned" to train one scaling factor, or "channel" to train one for each output. The
+	// factors start at 1. If it is empty, the fixed Scaling applies.
+	LearnScaling string
+
+	LNBefore, LNAfter bool   // whether the bottleneck normalizes its input and its output
+	OriginalLNBefore  bool   // whether the bottleneck's input is LN(x + a) instead of a
+	ResidualBeforeLN  bool   // if false, the bottleneck's input replaces a in the residual sum
+	CrossAdapter      bool   // whether cross-attention gets a bottleneck too
 	InitWeights       string // bert, houlsby or mam_adapter
 }
 
@@ -54,18 +58,30 @@ var architectures = map[string]Adapter{
 	"par_bn":        {ReductionFactor: 2, NonLinearity: "relu", Scaling: 4, InitWeights: "mam_adapter"},
 }
 
-var _ = register("adapter", func(settings Settings) (nn.Method, error) { return NewAdapter(*settings.Bottleneck), nil })
+func init() {
+	register("adapter", func(settings Settings) (nn.Method, error) {
+		return NewAdapter(*settings.Bottleneck), nil
+	})
+}
 
-// NewAdapter reads the recipe's section bottleneck.
+// NewAdapter returns the adapter for a recipe's bottleneck section, with its architecture's defaults filled in.
 func NewAdapter(b job.Bottleneck) Adapter {
 	defaults := architectures[b.Architecture]
 	return Adapter{
-		Architecture: b.Architecture, Size: b.BottleneckSize, LeaveOut: b.LeaveOut,
-		ReductionFactor: cmp.Or(b.ReductionFactor, defaults.ReductionFactor), ReductionFactors: b.ReductionFactors,
-		NonLinearity: cmp.Or(b.NonLinearity, defaults.NonLinearity), InitWeights: cmp.Or(b.InitWeights, defaults.InitWeights),
-		Scaling: cmp.Or(b.Scaling, defaults.Scaling), LearnScaling: b.LearnScaling, LNBefore: b.LNBefore, LNAfter: b.LNAfter,
-		OriginalLNBefore: orDefault(b.OriginalLNBefore, defaults.OriginalLNBefore), ResidualBeforeLN: orDefault(b.ResidualBeforeLN, true),
-		CrossAdapter: b.CrossAdapter,
+		Architecture:     b.Architecture,
+		ReductionFactor:  cmp.Or(b.ReductionFactor, defaults.ReductionFactor),
+		ReductionFactors: b.ReductionFactors,
+		Size:             b.BottleneckSize,
+		LeaveOut:         b.LeaveOut,
+		NonLinearity:     cmp.Or(b.NonLinearity, defaults.NonLinearity),
+		InitWeights:      cmp.Or(b.InitWeights, defaults.InitWeights),
+		Scaling:          cmp.Or(b.Scaling, defaults.Scaling),
+		LearnScaling:     b.LearnScaling,
+		LNBefore:         b.LNBefore,
+		LNAfter:          b.LNAfter,
+		OriginalLNBefore: orDefault(b.OriginalLNBefore, defaults.OriginalLNBefore),
+		ResidualBeforeLN: orDefault(b.ResidualBeforeLN, true),
+		CrossAdapter:     b.CrossAdapter,
 	}
 }
 
@@ -90,6 +106,7 @@ func (a Adapter) Residual(p nn.Params, r nn.Residual) *Node {
 	if a.Architecture == "par_bn" {
 		return Add(sum, a.bottleneck(p, layer, r.X))
 	}
+
 	in := r.A
 	out := r.A
 	if a.OriginalLNBefore {
@@ -98,9 +115,11 @@ func (a Adapter) Residual(p nn.Params, r nn.Residual) *Node {
 			in = r.Norm(sum)
 		}
 	}
+
 	if !a.ResidualBeforeLN {
 		out = in
 	}
+
 	return Add(Add(r.X, out), a.bottleneck(p, layer, in))
 }
 
@@ -119,11 +138,13 @@ func (a Adapter) appliesTo(r nn.Residual) bool {
 func (a Adapter) bottleneck(p nn.Params, layer int, x *Node) *Node {
 	key := p.Path() + ".adapters." + AdapterName + "."
 	d := x.Shape().Dim(2)
+
 	down := key + "adapter_down.0"
 	if a.LNBefore {
 		x = layerNorm(p, key+"adapter_norm_before", x)
 		down = key + "adapter_down.1"
 	}
+
 	init := initWeights[a.InitWeights]
 	h := nn.Activate(a.NonLinearity, linear(p, down, x, init.down(d), a.size(layer, d))) // [B, T, m]
 	y := a.scale(p, key, linear(p, key+"adapter_up", h, init.up, d))
@@ -150,6 +171,7 @@ func (a Adapter) scale(p nn.Params, key string, y *Node) *Node {
 	case "channel":
 		return nn.MulVector(y, p.Trainable(key+"scaling", nn.One, y.Shape().Dim(-1)))
 	}
+
 	if a.Scaling == 1 {
 		return y
 	}
@@ -165,7 +187,9 @@ func linear(p nn.Params, key string, x *Node, init nn.Init, out int) *Node {
 // layerNorm is a trained norm with PyTorch's epsilon.
 func layerNorm(p nn.Params, key string, x *Node) *Node {
 	d := x.Shape().Dim(-1)
-	return nn.LayerNormWith(x, p.TrainableVector(key+".weight", nn.One, d), p.TrainableVector(key+".bias", nn.Zero, d), 1e-5)
+	weight := p.TrainableVector(key+".weight", nn.One, d)
+	bias := p.TrainableVector(key+".bias", nn.Zero, d)
+	return nn.LayerNormWith(x, weight, bias, 1e-5)
 }
 
 // initWeights are the initial values of a bottleneck's weights.
@@ -173,7 +197,16 @@ var initWeights = map[string]struct {
 	down func(in int) nn.Init
 	up   nn.Init
 }{
-	"bert":        {func(int) nn.Init { return nn.Normal(0.02) }, nn.Normal(0.02)},
-	"houlsby":     {func(int) nn.Init { return nn.TruncatedNormal(0.01) }, nn.TruncatedNormal(0.01)},
-	"mam_adapter": {func(in int) nn.Init { return nn.Uniform(1 / math.Sqrt(float64(in))) }, nn.Zero},
+	"bert": {
+		down: func(int) nn.Init { return nn.Normal(0.02) },
+		up:   nn.Normal(0.02),
+	},
+	"houlsby": {
+		down: func(int) nn.Init { return nn.TruncatedNormal(0.01) },
+		up:   nn.TruncatedNormal(0.01),
+	},
+	"mam_adapter": {
+		down: func(in int) nn.Init { return nn.Uniform(1 / math.Sqrt(float64(in))) },
+		up:   nn.Zero,
+	},
 }

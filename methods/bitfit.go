@@ -12,7 +12,7 @@ import (
 // (Ben Zaken et al., 2022, https://arxiv.org/abs/2106.10199).
 type BitFit struct{}
 
-var _ = register("bitfit", newBitFit)
+func init() { register("bitfit", newBitFit) }
 
 func newBitFit(Settings) (nn.Method, error) { return BitFit{}, nil }
 

@@ -16,12 +16,12 @@ import (
 	"carillon/shard"
 )
 
-// The tolerances of the fixtures' README.
+// These tolerances come from the fixtures' README.
 const (
-	logitsTolerance   = 2e-5 // of the largest logit
-	lossTolerance     = 2e-6 // of the loss
-	gradientTolerance = 3e-5 // of the case's largest gradient
-	tensorTolerance   = 1e-4 // of the tensor's own largest gradient
+	logitsTolerance   = 2e-5 // relative to the largest logit
+	lossTolerance     = 2e-6 // relative to the loss
+	gradientTolerance = 3e-5 // relative to the case's largest gradient
+	tensorTolerance   = 1e-4 // relative to the tensor's own largest gradient
 )
 
 // reference is a case that transformers, PEFT or adapters computed in float64.
@@ -46,10 +46,12 @@ func readCase(t *testing.T, base, name string) (r reference) {
 	if err := json.Unmarshal(facts, &r); err != nil {
 		t.Fatal(err)
 	}
+
 	data, err := os.ReadFile(casePath(base, name) + ".safetensors")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	n := binary.LittleEndian.Uint64(data)
 	var header map[string]struct {
 		Offsets [2]int `json:"data_offsets"`
@@ -57,6 +59,7 @@ func readCase(t *testing.T, base, name string) (r reference) {
 	if err := json.Unmarshal(data[8:8+n], &header); err != nil {
 		t.Fatal(err)
 	}
+
 	r.tensors = map[string][]int32{}
 	for key, h := range header {
 		bits := make([]int32, (h.Offsets[1]-h.Offsets[0])/4)
@@ -76,9 +79,12 @@ func openBatch(t *testing.T, base string) shard.Batch {
 	for i, kind := range r["input/token_type_ids"] {
 		in.Mask[i] *= 1 + kind
 	}
+
 	switch labels := r["input/labels"]; {
 	case r["input/decoder_input_ids"] != nil:
-		in.Targets, in.DecoderTokens, in.TargetLen = labels, r["input/decoder_input_ids"], len(labels)/in.Rows
+		in.Targets = labels
+		in.DecoderTokens = r["input/decoder_input_ids"]
+		in.TargetLen = len(labels) / in.Rows
 	case len(labels) == in.Rows:
 		in.Targets = labels
 	default:
@@ -129,22 +135,27 @@ func (r reference) checkGradient(t *testing.T, s *model.Session, in shard.Batch)
 		copy(flat[p.Offset:], r.floats("init/"+p.Name))
 		top = max(top, largest(r.floats("grad/"+p.Name)))
 	}
+
 	loss, grad := gradient(t, s, in, flat)
 	if d := math.Abs(float64(loss)-r.LossSum) / r.LossSum; d > lossTolerance {
 		t.Errorf("loss sum %v, want %v (off by %.2g)", loss, r.LossSum, d)
 	}
+
 	for _, p := range s.Params() {
 		want := r.floats("grad/" + p.Name)
 		if len(want) != size(p.Shape) {
 			t.Errorf("gradient of %s: the case has %d numbers, the session %d", p.Name, len(want), size(p.Shape))
 			continue
 		}
+
 		got := grad[p.Offset:][:len(want)]
 		for _, noise := range r.Noise[p.Name] {
 			copy(got[noise[0]:noise[1]], want[noise[0]:noise[1]])
 		}
+
 		d := furthest(got, want)
-		if d > gradientTolerance*top || d > tensorTolerance*largest(want) && !slices.Contains(r.Zero, p.Name) {
+		offForTensor := d > tensorTolerance*largest(want) && !slices.Contains(r.Zero, p.Name)
+		if d > gradientTolerance*top || offForTensor {
 			t.Errorf("gradient of %s is off by %.2g: %.2g of the case's largest", p.Name, d, d/top)
 		}
 	}
@@ -163,10 +174,9 @@ func gradient(t *testing.T, s *model.Session, in shard.Batch, flat []float32) (f
 	return loss, grad
 }
 
-// checkDifferences compares the gradient with differences of the loss, if there is no
-// reference case: along random directions (only of tensors that along selects) at three
-// random places near the initial parameters, where no product is zero. At one of the
-// places a ReLU may have its bend.
+// checkDifferences compares the gradient with finite differences of the loss, for methods without a reference
+// case. It uses random directions within the tensors that along selects, at three random points near the initial
+// parameters, where no factor is zero. One point may fail, because it may lie on the kink of a ReLU.
 func checkDifferences(t *testing.T, s *model.Session, in shard.Batch, along func(name string) bool) {
 	t.Helper()
 	off := []float64{difference(t, s, in, along, 0), difference(t, s, in, along, 1), difference(t, s, in, along, 2)}
@@ -176,7 +186,7 @@ func checkDifferences(t *testing.T, s *model.Session, in shard.Batch, along func
 	}
 }
 
-// difference returns how far the gradient is from the difference of the loss at a place,
+// difference returns how far the gradient is from the finite difference of the loss at a random point,
 // as a fraction of the gradient's norm.
 func difference(t *testing.T, s *model.Session, in shard.Batch, along func(string) bool, place uint64) float64 {
 	t.Helper()
@@ -185,8 +195,10 @@ func difference(t *testing.T, s *model.Session, in shard.Batch, along func(strin
 	for i := range flat {
 		flat[i] += 0.3 * (shake.Uniform(uint64(i)) - 0.5)
 	}
+
 	loss, grad := gradient(t, s, in, flat)
 	u := direction(s, rng.NewKey(2, rng.ForFingerprint, place), along)
+
 	got := 0.0
 	norm := 0.0
 	for i, g := range grad {
@@ -194,7 +206,8 @@ func difference(t *testing.T, s *model.Session, in shard.Batch, along func(strin
 		norm += float64(g) * float64(g) * u[i] * u[i]
 	}
 	norm = math.Sqrt(norm)
-	h := 2e-5 * float64(loss) / norm // some hundred times the loss's last bit
+
+	h := 2e-5 * float64(loss) / norm // The step changes the loss by a few hundred ulps.
 	want := (lossAt(t, s, in, flat, u, h) - lossAt(t, s, in, flat, u, -h)) / (2 * h)
 	return math.Abs(got-want) / norm
 }
@@ -223,9 +236,11 @@ func lossAt(t *testing.T, s *model.Session, in shard.Batch, flat []float32, u []
 	for i, x := range flat {
 		at[i] = x + float32(h*u[i])
 	}
+
 	if err := s.Upload(at); err != nil {
 		t.Fatal(err)
 	}
+
 	loss, err := s.Loss(in)
 	if err != nil {
 		t.Fatal(err)
@@ -247,6 +262,7 @@ func furthest(a, b []float32) float64 {
 	if len(a) != len(b) {
 		return math.Inf(1)
 	}
+
 	m := 0.0
 	for i := range b {
 		d := math.Abs(float64(a[i]) - float64(b[i]))

@@ -12,7 +12,7 @@ import (
 // magnitudeSuffix ends the key of the magnitude vector m.
 const magnitudeSuffix = ".lora_magnitude_vector"
 
-// doraLinear is a linear layer whose weight W' has trained row lengths m [out] and row
+// doraLinear is a linear layer whose weight W' has trained row magnitudes m [out] and row
 // directions that LoRA corrects (DoRA: Liu et al., 2024,
 // https://arxiv.org/abs/2402.09353, equation 5):
 //
@@ -32,11 +32,15 @@ func (l LoRA) doraLinear(p nn.Params, m nn.Linear, init nn.Init) *Node {
 
 	factor := Div(magnitude, norms(m, MulScalar(b, s), a)) // [out]
 	x := p.Dropout(m.X, l.LoraDropout)
+
+	// The bias is not scaled, so it is added last.
 	bias := m.Bias
 	m.Bias = nil
+
 	low := nn.MatT(MulScalar(nn.MatT(x, a), s), b) // [..., out]
 	frozen := m.Apply(x)
 	y := nn.MulVector(Add(frozen, low), factor)
+
 	if x != m.X {
 		y = Add(y, Sub(m.Apply(m.X), frozen))
 	}
@@ -46,23 +50,27 @@ func (l LoRA) doraLinear(p nn.Params, m nn.Linear, init nn.Init) *Node {
 	return y
 }
 
-// norms returns the row lengths |W + B·A| [out], without a gradient.
+// norms returns the row norms |W + B·A| [out], without a gradient.
 func norms(m nn.Linear, b, a *Node) *Node {
-	w, axis := nn.Mat(b, a), 1 // [out, in]
+	w := nn.Mat(b, a) // [out, in]
+	axis := 1
 	if m.InOut {
-		w, axis = Transpose(w, 0, 1), 0 // [in, out]
+		w = Transpose(w, 0, 1) // [in, out]
+		axis = 0
 	}
+
 	w = Add(m.W, w)
 	return StopGradient(Sqrt(ReduceSum(Mul(w, w), axis)))
 }
 
-// rowNorms returns the lengths of W's rows as initial values.
+// rowNorms returns an initializer that computes the row norms of the named base weight.
 func rowNorms(name string, inOut bool, in, out int) nn.InitFromBase {
 	return func(base nn.Base, _ rng.Key, dst []float32) error {
 		w, err := base.Weight(name)
 		if err != nil {
 			return err
 		}
+
 		squares := make([]float64, out)
 		for i, x := range w {
 			o := i / in
@@ -71,6 +79,7 @@ func rowNorms(name string, inOut bool, in, out int) nn.InitFromBase {
 			}
 			squares[o] += float64(float64(x) * float64(x))
 		}
+
 		for o, sum := range squares {
 			dst[o] = float32(math.Sqrt(sum))
 		}

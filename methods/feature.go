@@ -11,7 +11,7 @@ import (
 // refuses it: package feature fits a classifier to the frozen model's outputs.
 type feature struct{ languageModel bool }
 
-var _ = register("feature", newFeature)
+func init() { register("feature", newFeature) }
 
 func newFeature(settings Settings) (nn.Method, error) {
 	return feature{languageModel: settings.Task.Generates()}, nil

@@ -23,11 +23,13 @@ func testFeature(t *testing.T, f family, be *backend.Backend) {
 		Tuning:    job.Tuning{Method: "feature"},
 		Batching:  job.Batching{Seed: 42},
 	}
+
 	m := load(t, be, f.dir())
 	if _, err := m.NewSession(model.Settings{Tuning: job.Tuning{Method: "feature"}}); err == nil ||
 		!strings.Contains(err.Error(), "trains nothing") {
 		t.Errorf("error %v, want one that says that nothing is trained", err)
 	}
+
 	f.task = tasks.SeqCls
 	f.labels = classes
 	data := f.examples(t, m.Config().Vocab)
@@ -36,21 +38,29 @@ func testFeature(t *testing.T, f family, be *backend.Backend) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	fit := func(name string) (feature.Result, string) {
 		cache := filepath.Join(dir, name, "cache")
 		out := filepath.Join(dir, name, "out")
 		r, err := feature.Train(t.Context(), be, feature.Job{
-			Settings: model.SettingsOf(spec), Base: base, Data: data, Cache: cache, Out: out, Progress: func(string, int, int) {},
+			Settings: model.SettingsOf(spec),
+			Base:     base,
+			Data:     data,
+			Cache:    cache,
+			Out:      out,
+			Progress: func(string, int, int) {},
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		weights, err := os.ReadFile(filepath.Join(out, "feature.safetensors"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		return r, string(weights)
 	}
+
 	first, weights := fit("one")
 	if first.Speed == 0 || !(first.Loss < math.Log(3)) || first.Trainable%len(classes) != 0 {
 		t.Errorf("%v vectors a second, loss %v, %d trained numbers", first.Speed, first.Loss, first.Trainable)
@@ -61,6 +71,7 @@ func testFeature(t *testing.T, f family, be *backend.Backend) {
 	if r, other := fit("two"); r.Speed == 0 || other != weights {
 		t.Errorf("in another directory: %v vectors a second, equal classifier: %v", r.Speed, other == weights)
 	}
+
 	if now, err := model.HashDir(f.dir(), model.Options{}); err != nil || now != hash(t, m) {
 		t.Errorf("the base's hash was %x and is %x (%v)", hash(t, m), now, err)
 	}

@@ -17,11 +17,11 @@ import (
 // layers, numbered from 0, layer i has decay^(L-i) times the rate, the embeddings
 // decay^(L+1) times, and parameters after the layers the full rate.
 type Full struct {
-	unfrozen []*expression // nil: all
-	decay    float64       // 0 and 1: none
+	unfrozen []*expression // patterns of the parameters to train; nil trains all
+	decay    float64       // layer-wise learning rate decay; 0 and 1 disable it
 }
 
-var _ = register("full", newFull)
+func init() { register("full", newFull) }
 
 // newFull reads unfrozen_parameters and layer_lr_decay.
 func newFull(settings Settings) (nn.Method, error) {
@@ -64,16 +64,18 @@ func expressionText(e *expression) string {
 	return strings.TrimSuffix(strings.TrimPrefix(e.String(), "^(?:"), ")")
 }
 
-// Rates returns the layers' factors of the learning rate.
+// Rates returns the learning rate multiplier of each trained tensor.
 func (f Full) Rates(trained []nn.Decl) []float64 {
 	rates := slices.Repeat([]float64{1}, len(trained))
 	if f.decay == 0 || f.decay == 1 {
 		return rates
 	}
+
 	layers := 0
 	for _, d := range trained {
 		layers = max(layers, d.Unit.Layer+1)
 	}
+
 	for i, d := range trained {
 		switch {
 		case d.Unit.Layer != nn.Between:

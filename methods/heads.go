@@ -13,7 +13,7 @@ const peftPrefix = "base_model.model."
 var HeadModules = []string{"classifier", "score"}
 
 // InHead reports whether a parameter or module belongs to a classification head. Like
-// PEFT it compares the ends of module names: pre_classifier belongs to it too.
+// PEFT, it matches suffixes of module names, so pre_classifier is part of the head too.
 func InHead(name string) bool {
 	for module := range strings.SplitSeq(name, ".") {
 		if slices.ContainsFunc(HeadModules, func(head string) bool { return strings.HasSuffix(module, head) }) {

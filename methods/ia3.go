@@ -19,18 +19,19 @@ import (
 type IA3 struct {
 	targets     targets
 	feedForward selection
-	defaults    bool // the recipe names no targets: the roles of the layers decide
+	defaults    bool // true if the recipe names no targets, so that layers are chosen by their role
 }
 
-var _ = register("ia3", newIA3)
+func init() { register("ia3", newIA3) }
 
-// newIA3 reads the recipe's section ia3.
+// newIA3 reads the recipe's ia3 section.
 func newIA3(settings Settings) (nn.Method, error) {
 	c := *settings.IA3
 	defaults := len(c.TargetModules) == 0
 	if defaults {
 		c.TargetModules = c.FeedforwardModules
 	}
+
 	t, err := newTargets("ia3", c.TargetModules, nil, nil, nil)
 	if err != nil {
 		return nil, err
@@ -39,11 +40,14 @@ func newIA3(settings Settings) (nn.Method, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	bothAreLists := !t.include.isAllLinear() && t.include.expression == nil && f.expression == nil
 	for _, name := range c.FeedforwardModules {
-		if !t.include.isAllLinear() && t.include.expression == nil && f.expression == nil && !slices.Contains(c.TargetModules, name) {
+		if bothAreLists && !slices.Contains(c.TargetModules, name) {
 			return nil, fmt.Errorf("ia3.feedforward_modules: %q is not among ia3.target_modules %q", name, c.TargetModules)
 		}
 	}
+
 	return IA3{targets: t, feedForward: f, defaults: defaults}, nil
 }
 
@@ -66,11 +70,18 @@ func (m IA3) Check(modules, _ []string) error {
 func (m IA3) Linear(p nn.Params, l nn.Linear) *Node {
 	key := peftPrefix + p.Path() + ".ia3_l"
 	named := m.targets.changesLinear(p.Path(), l.Role == nn.LMHead)
+
+	defaultInput := m.defaults && len(m.feedForward.names) == 0 && l.Role.Has(nn.Down)
+	defaultOutput := m.defaults && l.Role.Has(nn.Key|nn.Value)
+
 	switch {
-	case named && m.feedForward.has(p.Path()), m.defaults && len(m.feedForward.names) == 0 && l.Role.Has(nn.Down):
-		return l.Apply(nn.MulVector(l.X, Reshape(p.Trainable(key, nn.One, 1, l.In), l.In)))
-	case named, m.defaults && l.Role.Has(nn.Key|nn.Value):
-		return nn.MulVector(l.Apply(l.X), Reshape(p.Trainable(key, nn.One, l.Out, 1), l.Out))
+	case named && m.feedForward.has(p.Path()), defaultInput:
+		factors := Reshape(p.Trainable(key, nn.One, 1, l.In), l.In)
+		return l.Apply(nn.MulVector(l.X, factors))
+	case named, defaultOutput:
+		y := l.Apply(l.X)
+		factors := Reshape(p.Trainable(key, nn.One, l.Out, 1), l.Out)
+		return nn.MulVector(y, factors)
 	}
 	return l.Apply(l.X)
 }

@@ -30,36 +30,46 @@ type LoRA struct {
 	targets         targets
 	ranks           patterns[int]
 	alphas          patterns[float64]
-	embeddingLR     float64 // with LoRA+: factor of the learning rate for embeddings
+	embeddingLR     float64 // learning rate multiplier for embeddings under LoRA+
 	refuseUnmatched bool    // see Settings
 }
 
-var _ = register("lora", newLoRA)
+func init() { register("lora", newLoRA) }
 
-// newLoRA reads the recipe's section lora.
+// newLoRA reads the recipe's lora section.
 func newLoRA(settings Settings) (nn.Method, error) {
-	l := LoRA{LoRA: *settings.LoRA, embeddingLR: embeddingRate / settings.LearningRate, refuseUnmatched: settings.RefuseUnmatched}
+	l := LoRA{
+		LoRA:            *settings.LoRA,
+		embeddingLR:     embeddingRate / settings.LearningRate,
+		refuseUnmatched: settings.RefuseUnmatched,
+	}
+
 	var err error
 	l.targets, err = newTargets("lora", l.TargetModules, l.ExcludeModules, l.ModulesToSave, l.LayersToTransform)
-	if err == nil {
-		l.ranks, err = newPatterns("lora.rank_pattern", l.RankPattern)
+	if err != nil {
+		return l, err
 	}
-	if err == nil {
-		l.alphas, err = newPatterns("lora.alpha_pattern", l.AlphaPattern)
+
+	l.ranks, err = newPatterns("lora.rank_pattern", l.RankPattern)
+	if err != nil {
+		return l, err
 	}
+
+	l.alphas, err = newPatterns("lora.alpha_pattern", l.AlphaPattern)
 	return l, err
 }
 
 // Trains returns true for modules_to_save and the head. If Bias is "all", it returns true
 // for biases too.
 func (l LoRA) Trains(name string) (string, bool) {
-	return peftPrefix + name, l.trainsWhole(name) || l.Bias == "all" && strings.HasSuffix(name, ".bias")
+	trainedBias := l.Bias == "all" && strings.HasSuffix(name, ".bias")
+	return peftPrefix + name, l.trainsWhole(name) || trainedBias
 }
 
-// TrainsApart marks that modules_to_save with a common weight are untied.
+// TrainsApart is a marker method: modules_to_save that share a weight are untied.
 func (LoRA) TrainsApart() {}
 
-// trainsWhole reports whether a parameter belongs to a module that is trained itself: one
+// trainsWhole reports whether a parameter belongs to a module that is fully trained: one
 // of modules_to_save or a classifier's head. Like PEFT it compares the end of the
 // module's path.
 func (l LoRA) trainsWhole(name string) bool {
@@ -102,14 +112,21 @@ func (l LoRA) Check(modules, parameters []string) error {
 	}
 
 	changed := slices.DeleteFunc(slices.Clone(modules), func(path string) bool { return !l.targets.changesLinear(path, false) })
-	return errors.Join(l.targets.checkExclusions(modules), l.targets.checkLayers(changed), l.ranks.check(changed), l.alphas.check(changed))
+	return errors.Join(
+		l.targets.checkExclusions(modules),
+		l.targets.checkLayers(changed),
+		l.ranks.check(changed),
+		l.alphas.check(changed),
+	)
 }
 
 // checkSaved refuses modules_to_save without parameters.
 func (l LoRA) checkSaved(modules, parameters []string) error {
-	for _, path := range modules { // a tied head is a module without a parameter of its own
+	// A tied output layer is a module without a parameter of its own, so give every module a weight.
+	for _, path := range modules {
 		parameters = append(parameters, path+".weight")
 	}
+
 	for _, m := range l.ModulesToSave {
 		one := LoRA{LoRA: job.LoRA{ModulesToSave: []string{m}}}
 		if !slices.Contains(HeadModules, m) && !slices.ContainsFunc(parameters, one.trainsWhole) {
@@ -120,7 +137,7 @@ func (l LoRA) checkSaved(modules, parameters []string) error {
 	return nil
 }
 
-// moduleNames returns the distinct last names of the parameters' modules.
+// moduleNames returns the distinct last path components of the parameters' modules.
 func moduleNames(parameters []string) []string {
 	modules := make([]string, len(parameters))
 	for i, name := range parameters {
@@ -132,12 +149,13 @@ func moduleNames(parameters []string) []string {
 // embeddingRate is PEFT's default learning rate for embeddings with LoRA+.
 const embeddingRate = 1e-6
 
-// Rates returns 1 for all tensors, unless LoRA+ is on.
+// Rates returns the learning rate multiplier of each trained tensor. All are 1 unless LoRA+ is enabled.
 func (l LoRA) Rates(trained []nn.Decl) []float64 {
 	rates := slices.Repeat([]float64{1}, len(trained))
 	if l.LoraplusLRRatio == 0 {
 		return rates
 	}
+
 	for i, d := range trained {
 		switch key := d.Key; {
 		case strings.Contains(key, ".lora_embedding_"):
@@ -168,6 +186,7 @@ func (l LoRA) Linear(p nn.Params, m nn.Linear) *Node {
 	if !l.targets.changesLinear(path, m.Role == nn.LMHead) {
 		return m.Apply(m.X)
 	}
+
 	r := l.checkedRank(path, m.In, m.Out)
 	key := peftPrefix + path
 	init := nn.Uniform(1 / math.Sqrt(float64(m.In)))
@@ -177,6 +196,7 @@ func (l LoRA) Linear(p nn.Params, m nn.Linear) *Node {
 	if l.UseDoRA {
 		return l.doraLinear(p, m, init)
 	}
+
 	y := m.Apply(m.X)
 	a := p.Trainable(key+".lora_A.weight", init, r, m.In)
 	b := p.Trainable(key+".lora_B.weight", nn.Zero, m.Out, r)
@@ -185,13 +205,14 @@ func (l LoRA) Linear(p nn.Params, m nn.Linear) *Node {
 }
 
 // checkedRank returns the rank for a weight, and panics if the rank is larger than both of its
-// sides. One side may be smaller: a delta net has layers with a single output for each head.
+// dimensions. One may be smaller, because a DeltaNet has layers with a single output for each head.
 func (l LoRA) checkedRank(path string, in, out int) int {
 	r := l.Rank(path)
 	key := "lora.r"
 	if r != l.R {
 		key = "lora.rank_pattern"
 	}
+
 	if largest := max(in, out); r > largest {
 		panic(fmt.Errorf("%s is %d for %s with %d inputs and %d outputs; expected at most %d", key, r, path, in, out, largest))
 	}
@@ -206,12 +227,14 @@ func (l LoRA) Embedding(p nn.Params, e nn.Lookup) *Node {
 	if !l.targets.has(path) {
 		return x
 	}
+
 	dims := e.Table.Shape().Dimensions
 	r := l.checkedRank(path, dims[0], dims[1])
 	key := peftPrefix + path
 	if l.UseDoRA {
 		panic(fmt.Errorf("lora.use_dora does not support the embedding %s in target_modules; expected only linear layers", path))
 	}
+
 	a := p.Trainable(key+".lora_embedding_A", nn.Zero, r, dims[0])
 	b := p.Trainable(key+".lora_embedding_B", nn.Normal(1), dims[1], r)
 	low := nn.Embedding(Transpose(a, 0, 1), e.IDs)           // [B, T, R]

@@ -11,14 +11,14 @@ import (
 // Merger is a method that can be merged into the model's own weights, so that the model
 // alone gives the same outputs.
 type Merger interface {
-	// Merge changes the values of the base parameter w by the trained tensors for it,
-	// which it finds by key, and returns the keys that it has used. inOut: the base model
-	// stores linear weights as [in, out].
+	// Merge folds the trained tensors that belong to the base parameter w into its values, in place, and
+	// returns the keys of the tensors that it has used. inOut is true if the base model stores linear
+	// weights as [in, out].
 	Merge(w safetensors.Tensor, inOut bool, trained map[string]safetensors.Tensor) (used []string, err error)
 }
 
-// Merge adds a module's correction to its weight, W + s·B·A. With DoRA it then gives the
-// rows their trained lengths.
+// Merge adds a module's correction to its weight, W + s·B·A. With DoRA it then scales the
+// rows to their trained magnitudes.
 func (l LoRA) Merge(w safetensors.Tensor, inOut bool, trained map[string]safetensors.Tensor) (used []string, err error) {
 	path, ok := strings.CutSuffix(w.Name, ".weight")
 	key := peftPrefix + path
@@ -32,11 +32,14 @@ func (l LoRA) Merge(w safetensors.Tensor, inOut bool, trained map[string]safeten
 	if !ok || a.Name == "" {
 		return nil, nil
 	}
+
 	if err := checkShapes(w, a, b, inOut); err != nil {
 		return nil, err
 	}
+
 	sum := addLoRA(w, a, b, l.Scale(path), inOut)
 	used = []string{a.Name, b.Name}
+
 	if m := trained[key+magnitudeSuffix]; m.Name != "" {
 		if len(m.Data) != b.Shape[0] {
 			return nil, fmt.Errorf("tensor %s has shape %v; expected [%d]", m.Name, m.Shape, b.Shape[0])
@@ -44,6 +47,7 @@ func (l LoRA) Merge(w safetensors.Tensor, inOut bool, trained map[string]safeten
 		setRowNorms(sum, m.Data, a.Shape[1], inOut)
 		used = append(used, m.Name)
 	}
+
 	for i, x := range sum {
 		w.Data[i] = float32(x)
 	}
@@ -61,6 +65,7 @@ func checkShapes(w, a, b safetensors.Tensor, inOut bool) error {
 		}
 		fits = a.Shape[1] == in && b.Shape[0] == out
 	}
+
 	if !fits {
 		return fmt.Errorf("tensors %s %v and %s %v do not fit the weight of shape %v: the adapter is for another base model",
 			a.Name, a.Shape, b.Name, b.Shape, w.Shape)
@@ -74,10 +79,12 @@ func addLoRA(w, a, b safetensors.Tensor, s float64, inOut bool) []float64 {
 	r := a.Shape[0]
 	in := a.Shape[1]
 	out := b.Shape[0]
+
 	sum := make([]float64, len(w.Data))
 	for i, x := range w.Data {
 		sum[i] = float64(x)
 	}
+
 	row := make([]float64, in)
 	for o := range out {
 		clear(row)
@@ -102,7 +109,7 @@ func weightIndex(o, i, in, out int, inOut bool) int {
 	return o*in + i
 }
 
-// setRowNorms scales each output's row of w to the length in m.
+// setRowNorms scales each output's row of w to the magnitude in m.
 func setRowNorms(w []float64, m []float32, in int, inOut bool) {
 	for o, length := range m {
 		squares := 0.0
@@ -110,6 +117,7 @@ func setRowNorms(w []float64, m []float32, in int, inOut bool) {
 			x := w[weightIndex(o, i, in, len(m), inOut)]
 			squares += float64(x * x)
 		}
+
 		factor := float64(length) / math.Sqrt(squares)
 		for i := range in {
 			w[weightIndex(o, i, in, len(m), inOut)] *= factor
@@ -117,7 +125,8 @@ func setRowNorms(w []float64, m []float32, in int, inOut bool) {
 	}
 }
 
-// Merge scales a weight by output, and its bias too, or by input.
+// Merge multiplies a parameter by the trained factors. Factors for the outputs scale the weight and the bias;
+// factors for the inputs scale only the weight.
 func (m IA3) Merge(w safetensors.Tensor, inOut bool, trained map[string]safetensors.Tensor) (used []string, err error) {
 	path, isBias := strings.CutSuffix(w.Name, ".bias")
 	path, _ = strings.CutSuffix(path, ".weight")
@@ -125,22 +134,30 @@ func (m IA3) Merge(w safetensors.Tensor, inOut bool, trained map[string]safetens
 	if l.Name == "" || path == w.Name {
 		return nil, nil
 	}
+
 	byInput := m.feedForward.has(path)
 	if isBias {
-		inOut = true // its one axis is the outputs
+		inOut = true // As in an [in, out] weight, the last axis of a bias is the outputs.
 		if byInput {
 			return nil, nil
 		}
 	}
-	n := len(l.Data)
+
+	onFirstAxis := byInput == inOut
 	axis := len(w.Shape) - 1
-	if n == 0 || byInput == inOut && w.Shape[0] != n || byInput != inOut && w.Shape[axis] != n {
+	if onFirstAxis {
+		axis = 0
+	}
+
+	n := len(l.Data)
+	if n == 0 || w.Shape[axis] != n {
 		return nil, fmt.Errorf("tensor %s %v does not fit the parameter of shape %v: the adapter is for another base model",
 			l.Name, l.Shape, w.Shape)
 	}
+
 	for i := range w.Data {
-		at := i % n // the last axis
-		if byInput == inOut {
+		at := i % n
+		if onFirstAxis {
 			at = i / (len(w.Data) / n)
 		}
 		w.Data[i] = float32(float64(w.Data[i]) * float64(l.Data[at]))

@@ -18,7 +18,7 @@ import (
 	"carillon/nn"
 )
 
-// Settings are what a method is made from.
+// Settings configure a method.
 type Settings struct {
 	job.Tuning
 	Task         tasks.Task
@@ -33,10 +33,9 @@ type Settings struct {
 // constructors has the constructor of each method. Each method's file adds its own.
 var constructors = map[string]func(Settings) (nn.Method, error){}
 
-// register adds a method's constructor. It returns a value so that a variable can call it.
-func register(name string, new func(Settings) (nn.Method, error)) struct{} {
-	constructors[name] = new
-	return struct{}{}
+// register adds a method's constructor. Call it from an init function.
+func register(name string, construct func(Settings) (nn.Method, error)) {
+	constructors[name] = construct
 }
 
 // New returns the method that the settings name.

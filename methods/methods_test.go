@@ -8,13 +8,14 @@ import (
 	"carillon/job"
 )
 
-// A method has a row in job.Methods and a constructor here, or nothing.
+// Every method in job.Methods has a constructor here, and vice versa.
 func TestEveryMethodHasARow(t *testing.T) {
 	for name := range constructors {
 		if !slices.Contains(job.MethodNames(), name) {
 			t.Errorf("method %s has no row in job.Methods", name)
 		}
 	}
+
 	for _, name := range job.MethodNames() {
 		if constructors[name] == nil {
 			t.Errorf("no file registers method %s, which has a row in job.Methods", name)
@@ -32,9 +33,10 @@ func TestBadSpecsAreRefused(t *testing.T) {
 		}
 		return Settings{Tuning: job.Tuning{Method: "lora", LoRA: &l}}
 	}
+
 	for _, tt := range []struct {
 		spec Settings
-		want string // in the error; "" for none
+		want string // substring of the error; "" for no error
 	}{
 		{Settings{Tuning: job.Tuning{Method: "full"}}, ""},
 		{Settings{Tuning: job.Tuning{Method: "lore"}}, `"lore"`},
@@ -49,7 +51,7 @@ func TestBadSpecsAreRefused(t *testing.T) {
 		}, "no labels"},
 	} {
 		_, err := New(tt.spec)
-		if tt.want == "" && err != nil || tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)) {
+		if (err == nil) != (tt.want == "") || (err != nil && !strings.Contains(err.Error(), tt.want)) {
 			t.Errorf("%+v: error %v, want one with %q", tt.spec, err, tt.want)
 		}
 	}

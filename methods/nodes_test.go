@@ -29,8 +29,8 @@ type cluster struct {
 
 	mu      sync.Mutex // guards the fields below and member.verbs
 	members []*member
-	saved   map[uint64]train.State // of rank 0, like records
-	records []train.Record
+	saved   map[uint64]train.State // rank 0's saved states, by step
+	records []train.Record         // rank 0's records
 }
 
 // member is a node: a trainer, its model and its links.
@@ -50,20 +50,26 @@ func trainOn(t *testing.T, spec job.Spec, data *shard.Set, start train.State, se
 	c := &cluster{group: ringtest.New(len(sessions)), saved: map[uint64]train.State{}}
 	r := roster.Roster{Number: job.RosterNumber{Incarnation: 1, Count: 1}, Kind: roster.Forced}
 	lanes := roster.AssignLanes(spec.Lanes, len(sessions))
+
 	for i, s := range sessions {
 		m := &member{
-			cluster: c, session: s, id: job.NodeID(fmt.Sprintf("n%d", i)), rank: i,
-			verbs: map[string]func(job.NodeID, []byte) ([]byte, error){},
+			cluster: c,
+			session: s,
+			id:      job.NodeID(fmt.Sprintf("n%d", i)),
+			rank:    i,
+			verbs:   map[string]func(job.NodeID, []byte) ([]byte, error){},
 		}
 		c.members = append(c.members, m)
 		r.Members = append(r.Members, roster.Member{ID: m.id, Lanes: lanes[i]})
 	}
+
 	for _, m := range c.members {
 		var err error
 		if m.trainer, err = train.New(m.config(spec, data, start)); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	var nodes sync.WaitGroup
 	for _, m := range c.members {
 		m.trainer.Offer(r)
@@ -88,6 +94,7 @@ func (c *cluster) checkSame(t *testing.T, one *cluster) {
 				len(c.members), got.Step, got.Digest, got.Counters, want.Digest, want.Counters)
 		}
 	}
+
 	want := one.members[0].trainer.Status()
 	for _, m := range c.members {
 		if got := m.trainer.Status(); got.Step != want.Step || got.Digest != want.Digest {
@@ -99,10 +106,20 @@ func (c *cluster) checkSame(t *testing.T, one *cluster) {
 
 func (m *member) config(spec job.Spec, data *shard.Set, start train.State) train.Config {
 	return train.Config{
-		Job: "j", Self: m.id, Spec: spec, Steps: uint64(spec.MaxSteps), Identity: "same", Params: paramsOf(m.session), Start: copyOf(start),
-		Model: enginetest.Model(engine.Buckets{0, m.session.Size()}, m),
-		Data:  data, Sampler: shard.Sampler(spec.SamplerConfig()), Links: m, Reporter: m, Saver: m,
-		Log: slog.New(slog.DiscardHandler),
+		Job:      "j",
+		Self:     m.id,
+		Spec:     spec,
+		Steps:    uint64(spec.MaxSteps),
+		Identity: "same",
+		Params:   paramsOf(m.session),
+		Start:    copyOf(start),
+		Model:    enginetest.Model(engine.Buckets{0, m.session.Size()}, m),
+		Data:     data,
+		Sampler:  shard.Sampler(spec.SamplerConfig()),
+		Links:    m,
+		Reporter: m,
+		Saver:    m,
+		Log:      slog.New(slog.DiscardHandler),
 		Restore: func(context.Context, train.State, func()) (train.State, error) {
 			return train.State{}, errors.New("nothing is restored here")
 		},
@@ -125,11 +142,13 @@ func size(shape []int) int {
 }
 
 func copyOf(s train.State) train.State {
-	s.W, s.M, s.V = slices.Clone(s.W), slices.Clone(s.M), slices.Clone(s.V)
+	s.W = slices.Clone(s.W)
+	s.M = slices.Clone(s.M)
+	s.V = slices.Clone(s.V)
 	return s
 }
 
-// Upload copies, because several nodes may have one session.
+// Upload copies the parameters, because several nodes may share one session.
 func (m *member) Upload(flat []float32) ([]float32, error) { return flat, m.session.Upload(flat) }
 
 func (m *member) Concurrency() int { return 1 + m.rank }
@@ -164,7 +183,7 @@ func (p finishedPass) Backward(g *allreduce.Gradient) error {
 
 func (m *member) ReadBack(name string) ([]float32, error) { return m.session.ReadBack(name) }
 
-// Form returns this node's end of the group.
+// Form returns this node's mesh.
 func (m *member) Form(context.Context, roster.Roster, func(job.NodeID, error)) (train.Mesh, error) {
 	return mesh{m.group.Mesh(m.rank)}, nil
 }
@@ -215,6 +234,7 @@ func (m *member) Save(s *train.State, _, _ int, _ bool) error {
 		m.saved[s.Step] = copyOf(*s)
 	}
 	m.mu.Unlock()
+
 	m.trainer.SetOrders(train.Orders{Saved: s.Step})
 	return nil
 }

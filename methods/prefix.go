@@ -22,18 +22,18 @@ import (
 // https://arxiv.org/abs/2101.00190; names, shapes and order as in PEFT.)
 //
 // In a model with an encoder only the decoder's self-attention has a prefix. Its layer i
-// uses the slots 4i and 4i+1 mod 2L, where L are the encoder's layers: so PEFT reads its files.
+// uses the slots 4i and 4i+1 mod 2L, where L is the number of encoder layers. That is how PEFT reads its files.
 type Prefix struct {
 	N          int
 	Projection bool
 	Hidden     int    // width of the network's hidden layer; 0: H·hd
-	Init       string // text, sample_vocab, zero or random; "": text if there is one, sample_vocab otherwise
+	Init       string // text, sample_vocab, zero or random; defaults to text if Text is set, else to sample_vocab
 	Text       string
 }
 
-var _ = register("prefix", newPrefix)
+func init() { register("prefix", newPrefix) }
 
-// newPrefix reads the recipe's section prefix.
+// newPrefix reads the recipe's prefix section.
 func newPrefix(settings Settings) (nn.Method, error) {
 	p := settings.Prefix
 	return Prefix{
@@ -61,13 +61,17 @@ func (m Prefix) Input(_ nn.Params, s nn.Sequence) nn.Sequence {
 
 // KeysValues returns the prefixes of all blocks [2·layers, N·H·hd].
 func (m Prefix) KeysValues(p nn.Params, s nn.Layers) *Node {
-	d, decoder := s.KVHeads*s.HeadDim, s.First > 0 // decoder: the second stack of an encoder-decoder model
+	// Only the decoder of an encoder-decoder model has layers before it.
+	decoder := s.First > 0
+
+	d := s.KVHeads * s.HeadDim
 	n := 2 * cmp.Or(s.First, s.Count)
 	slots := Reshape(m.tensor(p, n, d, decoder), m.N, n, d)
 	all := Reshape(TransposeAllAxes(slots, 1, 0, 2), n, m.N*d)
 	if !decoder {
 		return all
 	}
+
 	order := make([]int32, 2*s.Count)
 	for i := range order {
 		order[i] = int32((4*(i/2) + i%2) % n)
@@ -80,14 +84,16 @@ func (m Prefix) tensor(p nn.Params, slots, d int, decoder bool) *Node {
 	if m.Projection {
 		return m.project(p, slots, d)
 	}
+
 	init := cmp.Or(m.Init, "sample_vocab")
 	if m.Init == "" && m.Text != "" {
 		init = "text"
 	}
+
 	switch {
 	case init == "random":
 		return p.Trainable(promptKey, nn.Normal(1), m.N, slots*d)
-	case init == "zero" || decoder && m.Init == "":
+	case init == "zero" || (decoder && m.Init == ""):
 		return p.Trainable(promptKey, nn.Zero, m.N, slots*d)
 	case decoder:
 		panic(fmt.Errorf("prefix.prefix_init is %s; expected zero or random: this model's decoder layers share prefix slots, "+
@@ -96,7 +102,7 @@ func (m Prefix) tensor(p nn.Params, slots, d int, decoder bool) *Node {
 	return p.TrainableFrom(promptKey, m.initValues, m.N, slots*d)
 }
 
-// project returns the prefix as the network computes it.
+// project computes the prefix [N, slots·d] with the projection network.
 func (m Prefix) project(p nn.Params, slots, d int) *Node {
 	const at = "prompt_encoder."
 	hidden := cmp.Or(m.Hidden, d)
@@ -109,7 +115,8 @@ func (m Prefix) project(p nn.Params, slots, d int) *Node {
 func torchLinear(p nn.Params, key string, x *Node, out int) *Node {
 	in := x.Shape().Dim(-1)
 	init := nn.Uniform(1 / math.Sqrt(float64(in)))
-	return nn.AddVector(nn.MatT(x, p.Trainable(key+".weight", init, out, in)), p.Trainable(key+".bias", init, out))
+	y := nn.MatT(x, p.Trainable(key+".weight", init, out, in))
+	return nn.AddVector(y, p.Trainable(key+".bias", init, out))
 }
 
 // initValues fills the prefix with the base model's keys and values of a text or of
@@ -121,10 +128,15 @@ func (m Prefix) initValues(b nn.Base, key rng.Key, dst []float32) (err error) {
 			return fmt.Errorf("prefix.prefix_init_text: %w", err)
 		}
 	}
+
 	values, err := b.KeysValues(ids)
-	if err == nil && len(values) != len(dst) {
-		err = fmt.Errorf("the base model has %d numbers of keys and values; expected %d", len(values), len(dst))
+	if err != nil {
+		return err
 	}
+	if len(values) != len(dst) {
+		return fmt.Errorf("the base model has %d numbers of keys and values; expected %d", len(values), len(dst))
+	}
+
 	copy(dst, values)
-	return err
+	return nil
 }

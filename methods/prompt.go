@@ -27,18 +27,19 @@ const promptKey = "prompt_embeddings"
 type Prompt struct {
 	N      int
 	Init   string   // random, sample_vocab, text or class_labels
-	Text   string   // for Init text
-	Labels []string // for Init class_labels
+	Text   string   // used if Init is "text"
+	Labels []string // used if Init is "class_labels"
 }
 
-var _ = register("prompt", newPrompt)
+func init() { register("prompt", newPrompt) }
 
-// newPrompt reads the recipe's section prompt.
+// newPrompt reads the recipe's prompt section.
 func newPrompt(settings Settings) (nn.Method, error) {
 	p := settings.Prompt
 	if p.PromptTuningInit == "class_labels" && len(settings.Labels) == 0 {
 		return nil, fmt.Errorf("prompt.prompt_tuning_init is class_labels, but the job has no labels; expected sample_vocab or text")
 	}
+
 	return Prompt{
 		N:      p.NumVirtualTokens,
 		Init:   p.PromptTuningInit,
@@ -58,10 +59,13 @@ func (m Prompt) Input(p nn.Params, s nn.Sequence) nn.Sequence {
 	g := p.Graph()
 	b := s.X.Shape().Dim(0)
 	d := s.X.Shape().Dim(2)
+
 	prompt := m.rows(p, d, s.Encoder) // [N, d]
 	s.X = Concatenate([]*Node{BroadcastToDims(ExpandDims(prompt, 0), b, m.N, d), s.X}, 1)
+
 	positions := Iota(g, shapes.Make(dtypes.Int32, b, m.N), 1)
 	s.Positions = Concatenate([]*Node{positions, AddScalar(s.Positions, int32(m.N))}, 1)
+
 	s.Mask = m.prepend(1, s.Mask)
 	if s.Labels != nil && !s.Encoder {
 		s.Labels = m.prepend(nn.IgnoreIndex, s.Labels)
@@ -69,7 +73,7 @@ func (m Prompt) Input(p nn.Params, s nn.Sequence) nn.Sequence {
 	return s
 }
 
-// prepend puts number N times before each row of x [B, T].
+// prepend inserts N copies of number before each row of x [B, T].
 func (m Prompt) prepend(number int32, x *Node) *Node {
 	front := BroadcastToDims(Scalar(x.Graph(), dtypes.Int32, number), x.Shape().Dim(0), m.N)
 	return Concatenate([]*Node{front, x}, 1)
@@ -87,37 +91,45 @@ func (m Prompt) rows(p nn.Params, d int, encoder bool) *Node {
 	return Slice(p.TrainableFrom(promptKey, m.initValues, n, d), AxisRange(0, m.N))
 }
 
-// initValues fills rows with embeddings of the base model.
+// initValues fills the prompt's rows with token embeddings of the base model.
 func (m Prompt) initValues(b nn.Base, key rng.Key, dst []float32) error {
-	width, err := b.Embeddings([]int32{0})
+	firstRow, err := b.Embeddings([]int32{0})
 	if err != nil {
 		return err
 	}
-	n := len(dst) / len(width)
+
+	width := len(firstRow)
+	n := len(dst) / width
 	ids := randomTokens(b, key, n)
 	if m.Init == "text" {
 		if ids, err = textTokens(b, m.Text, n); err != nil {
 			return fmt.Errorf("prompt.prompt_tuning_init_text: %w", err)
 		}
 	}
+
 	rows, err := b.Embeddings(ids)
-	copy(dst, rows)
-	if err != nil || m.Init != "class_labels" {
+	if err != nil {
 		return err
 	}
-	return m.initFromLabels(b, len(width), dst)
+	copy(dst, rows)
+
+	if m.Init == "class_labels" {
+		return m.initFromLabels(b, width, dst)
+	}
+	return nil
 }
 
-// initFromLabels replaces a row of dst [N, d] for each label with the mean embedding of its tokens.
+// initFromLabels sets row i of dst [N, d] to the mean embedding of the tokens of label i.
 func (m Prompt) initFromLabels(b nn.Base, d int, dst []float32) error {
 	for i, label := range m.Labels[:min(len(m.Labels), len(dst)/d)] {
 		tokens, err := b.Tokens(label, false)
-		if err == nil && len(tokens) == 0 {
-			err = fmt.Errorf("it has no tokens")
-		}
 		if err != nil {
 			return fmt.Errorf("label %q: %w", label, err)
 		}
+		if len(tokens) == 0 {
+			return fmt.Errorf("label %q: it has no tokens", label)
+		}
+
 		rows, err := b.Embeddings(tokens)
 		if err != nil {
 			return err
@@ -156,6 +168,7 @@ func textTokens(b nn.Base, text string, n int) ([]int32, error) {
 	if len(tokens) == 0 {
 		return nil, fmt.Errorf("%q has no tokens", text)
 	}
+
 	ids := make([]int32, n)
 	for i := range ids {
 		ids[i] = tokens[i%len(tokens)]
@@ -163,6 +176,8 @@ func textTokens(b nn.Base, text string, n int) ([]int32, error) {
 	return ids, nil
 }
 
-// headKey reports whether a parameter belongs to a classifier's head, and returns PEFT's
-// key for it beside a prompt or a prefix.
-func headKey(name string) (key string, ok bool) { return "base_model." + name, InHead(name) }
+// headKey reports whether a parameter belongs to a classifier's head, and returns its key in PEFT's files for
+// prompt tuning and prefix tuning.
+func headKey(name string) (key string, ok bool) {
+	return "base_model." + name, InHead(name)
+}

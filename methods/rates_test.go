@@ -21,6 +21,7 @@ func TestLoRAPlusRaisesTheRateOfB(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for i, key := range keys {
 			if got := method.(nn.Rates).Rates([]nn.Decl{{Key: key}})[0]; math.Abs(got-want[i]) > 1e-12 {
 				t.Errorf("ratio %v: %s has rate %v, want %v", ratio, keys[i], got, want[i])

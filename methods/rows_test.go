@@ -11,12 +11,12 @@ import (
 
 // family is a model of the fixtures.
 type family struct {
-	name   string // of its directories in the fixtures
+	name   string // name of its directories in the fixtures
 	task   tasks.Task
 	labels []string
 	lora   []string // target_modules of its LoRA cases
 	dora   []string // target_modules of its DoRA cases
-	one    string   // the variant for runs with only one
+	one    string   // the variant to test when only one is tested
 }
 
 var classes = []string{"negative", "neutral", "positive"}
@@ -67,18 +67,25 @@ var variants = []variant{
 		trains: `^base_model\.model\..*\.lora_[AB]\.weight$`,
 		spec:   func(f family) job.Spec { return lora(job.LoRA{TargetModules: f.lora}) },
 	},
-	{name: "rslora", cases: []string{"lora-rslora"}, merges: true, rate: 0.02, trains: `^base_model\.model\..*\.lora_[AB]\.weight$`,
-		spec: func(f family) job.Spec { return lora(job.LoRA{TargetModules: f.lora, UseRSLoRA: true}) }},
+	{
+		name: "rslora", cases: []string{"lora-rslora"}, merges: true, rate: 0.02,
+		trains: `^base_model\.model\..*\.lora_[AB]\.weight$`,
+		spec:   func(f family) job.Spec { return lora(job.LoRA{TargetModules: f.lora, UseRSLoRA: true}) },
+	},
 	{
 		name: "dora", cases: []string{"dora"}, starts: rounded, merges: true, rate: 0.02,
 		trains:  `^base_model\.model\..*\.lora_([AB]\.weight|magnitude_vector)$`,
 		spec:    func(f family) job.Spec { return lora(job.LoRA{TargetModules: f.dora, UseDoRA: true}) },
-		differs: `\.lora_magnitude_vector$`,
-	}, // for the others the gradient treats the norm as constant
-	{name: "ia3", cases: []string{"ia3"}, merges: true, rate: 0.02, trains: `^base_model\.model\..*\.ia3_l$`,
-		spec: anyModel(job.Spec{Tuning: job.Tuning{Method: "ia3", IA3: &job.IA3{}}})},
-	{name: "bitfit", cases: []string{"bitfit"}, rate: 0.02, trains: `\.bias$`, refused: noBiases,
-		spec: anyModel(job.Spec{Tuning: job.Tuning{Method: "bitfit"}})},
+		differs: `\.lora_magnitude_vector$`, // For the other tensors, the gradient treats the norm as constant.
+	},
+	{
+		name: "ia3", cases: []string{"ia3"}, merges: true, rate: 0.02, trains: `^base_model\.model\..*\.ia3_l$`,
+		spec: anyModel(job.Spec{Tuning: job.Tuning{Method: "ia3", IA3: &job.IA3{}}}),
+	},
+	{
+		name: "bitfit", cases: []string{"bitfit"}, rate: 0.02, trains: `\.bias$`, refused: noBiases,
+		spec: anyModel(job.Spec{Tuning: job.Tuning{Method: "bitfit"}}),
+	},
 	{name: "seq_bn", cases: []string{"adapter-seq_bn"}, starts: near, rate: 0.02, trains: bottleneckKeys, spec: bottleneck("seq_bn")},
 	{
 		name: "double_seq_bn", cases: []string{"adapter-double_seq_bn"}, starts: near, rate: 0.02, trains: bottleneckKeys,
@@ -144,7 +151,7 @@ func TestRowsHaveReferenceCases(t *testing.T) {
 func TestEveryMethodHasAVariant(t *testing.T) {
 	for _, name := range job.MethodNames() {
 		isOf := func(v variant) bool { return v.spec(families[0]).Method == name }
-		if name != "feature" && !slices.ContainsFunc(variants, isOf) { // testFeature tests it
+		if name != "feature" && !slices.ContainsFunc(variants, isOf) { // testFeature covers that method.
 			t.Errorf("method %s has no row in variants", name)
 		}
 	}
@@ -160,6 +167,7 @@ func (r row) job() job.Spec {
 	s.BaseModel = r.dir()
 	s.TaskType = r.task
 	s.Labels = r.labels
+
 	s.Lanes = 4
 	s.Seed = 42
 	s.MicroBatchSize = 2
@@ -170,6 +178,7 @@ func (r row) job() job.Spec {
 		s.SequenceLen = r.in.Len
 		s.MaxTargetLength = r.in.TargetLen
 	}
+
 	s.MaxSteps = steps
 	s.SaveSteps = steps / 2
 	s.MaxGradNorm = 1
@@ -178,13 +187,16 @@ func (r row) job() job.Spec {
 	s.AdamBeta1 = 0.9
 	s.AdamBeta2 = 0.999
 	s.AdamEpsilon = 1e-8
+
 	s.Compression = "q8"
 	s.Algorithm = "auto"
 	return s
 }
 
 // anyModel returns the same spec for all models.
-func anyModel(spec job.Spec) func(family) job.Spec { return func(family) job.Spec { return spec } }
+func anyModel(spec job.Spec) func(family) job.Spec {
+	return func(family) job.Spec { return spec }
+}
 
 // lora returns a LoRA spec with the rank and alpha of the fixtures.
 func lora(l job.LoRA) job.Spec {

@@ -7,8 +7,8 @@ import (
 	"carillon/job"
 )
 
-// outputLayers are the modules that compute a head's outputs. RoBERTa has classifier.dense before its one, and
-// DistilBERT pre_classifier.
+// outputLayers are the modules that compute a head's outputs. They exclude a head's hidden layers, such as
+// RoBERTa's classifier.dense and DistilBERT's pre_classifier.
 var outputLayers = []string{"classifier", "classifier.out_proj", "score"}
 
 // InOutputLayer reports whether a parameter is the weight or the bias of a head's last layer.
@@ -19,10 +19,12 @@ func InOutputLayer(name string) bool {
 }
 
 // IsOutputBias reports whether a parameter is the bias of a head's last layer.
-func IsOutputBias(name string) bool { return InOutputLayer(name) && strings.HasSuffix(name, ".bias") }
+func IsOutputBias(name string) bool {
+	return InOutputLayer(name) && strings.HasSuffix(name, ".bias")
+}
 
 // FoldScale changes a parameter of a model that predicts standardized targets, so that the model predicts them in
-// their unit: Std·(w·x + b) + Mean = (Std·w)·x + (Std·b + Mean). Only the output layer changes.
+// their original unit: Std·(w·x + b) + Mean = (Std·w)·x + (Std·b + Mean). Only the output layer changes.
 func FoldScale(name string, values []float32, s job.Scale) {
 	rescale(name, values, s, job.Scale.InUnit)
 }
@@ -36,9 +38,11 @@ func rescale(name string, values []float32, s job.Scale, convert func(job.Scale,
 	if s == (job.Scale{}) || !InOutputLayer(name) {
 		return
 	}
+
 	if !IsOutputBias(name) {
 		s.Mean = 0
 	}
+
 	for i, x := range values {
 		values[i] = float32(convert(s, float64(x)))
 	}

@@ -17,6 +17,7 @@ func TestOnlyTheOutputLayerTakesTheScale(t *testing.T) {
 		if values[0] != want {
 			t.Errorf("%s: folded to %v, want %v", name, values[0], want)
 		}
+
 		UnfoldScale(name, values, scale)
 		if values[0] != 2 {
 			t.Errorf("%s: unfolded to %v, want 2", name, values[0])

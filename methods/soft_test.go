@@ -16,6 +16,7 @@ func TestBottleneckSize(t *testing.T) {
 			t.Errorf("layer %d: %d units, want %d", layer, got, want)
 		}
 	}
+
 	if got := a.size(0, 8); got != 1 {
 		t.Errorf("%d units of a width below the factor, want 1", got)
 	}
@@ -31,10 +32,10 @@ func TestHeadKeys(t *testing.T) {
 		"classifier.weight": true, "classifier.out_proj.bias": true, "pre_classifier.weight": true, "score.weight": true,
 		"bert.pooler.dense.weight": false, "lm_head.weight": false,
 	} {
-		if key, ok := (Prompt{}).Trains(name); ok != head || ok && key != "base_model."+name {
+		if key, ok := (Prompt{}).Trains(name); ok != head || (ok && key != "base_model."+name) {
 			t.Errorf("%s beside a prompt: %q, %v", name, key, ok)
 		}
-		if key, ok := (Adapter{}).Trains(name); ok != head || ok && key != name {
+		if key, ok := (Adapter{}).Trains(name); ok != head || (ok && key != name) {
 			t.Errorf("%s beside an adapter: %q, %v", name, key, ok)
 		}
 	}
@@ -49,6 +50,7 @@ func (alphabet) Tokens(text string, special bool) (ids []int32, err error) {
 	if text == "?" {
 		return nil, fmt.Errorf("there is no tokenizer")
 	}
+
 	for _, r := range text {
 		ids = append(ids, r-'a')
 	}
@@ -88,6 +90,7 @@ func TestPromptInitialValues(t *testing.T) {
 			}
 		}
 	}
+
 	for _, p := range []Prompt{
 		{Init: "text", Text: "?"}, {Init: "class_labels", Labels: []string{"?"}}, {Init: "class_labels", Labels: []string{""}},
 	} {
@@ -107,6 +110,7 @@ func TestRandomTokens(t *testing.T) {
 	if !slices.Equal(ids, draw(rng.Key{1, 2})) || slices.Equal(ids, draw(rng.Key{1, 3})) {
 		t.Error("the ids do not follow from the key")
 	}
+
 	rows := make([]float32, 8)
 	if err := (Prompt{Init: "class_labels", Labels: []string{"b"}}).initValues(alphabet{}, rng.Key{1, 2}, rows); err != nil {
 		t.Fatal(err)

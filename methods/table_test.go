@@ -26,7 +26,7 @@ import (
 // end in the same bits as one node, export and import give the same bits, merging works
 // where it is supported, and the base model does not change.
 func TestEveryMethodInEveryFamily(t *testing.T) {
-	all := testtool.WithLongTests() && !raceDetector // otherwise the main rows
+	all := testtool.WithLongTests() && !raceDetector // Otherwise, only the main rows are tested.
 	for _, f := range families {
 		t.Run(f.name, func(t *testing.T) {
 			t.Parallel()
@@ -78,6 +78,7 @@ func (f family) runVariants(t *testing.T, be *backend.Backend, wanted func(varia
 	r := row{family: f, backend: be, model: load(t, be, f.dir()), in: openBatch(t, f.name)}
 	r.data = f.examples(t, r.model.Config().Vocab)
 	r.base = r.baseOutputs(t)
+
 	for _, v := range variants {
 		if wanted(v) {
 			t.Run(v.name, func(t *testing.T) {
@@ -96,11 +97,13 @@ func (r row) run(t *testing.T) {
 		}
 		return
 	}
+
 	s := start(t, r.model, model.SettingsOf(r.spec))
 	first := r.outputs(t, s)
 	r.checkStart(t, first)
 	r.checkNames(t, s)
 	r.checkGradient(t, s)
+
 	end := r.checkTraining(t, s)
 	if !r.compiles() {
 		r.checkExport(t, s, end)
@@ -118,7 +121,8 @@ func load(t *testing.T, be *backend.Backend, dir string) *model.Model {
 	if err != nil {
 		t.Fatal(err)
 	}
-	hash(t, m) // of the files as they are now
+	hash(t, m) // Hash the files now, before anything can change them.
+
 	t.Cleanup(func() {
 		if err := m.Close(); err != nil {
 			t.Error(err)
@@ -127,7 +131,7 @@ func load(t *testing.T, be *backend.Backend, dir string) *model.Model {
 	return m
 }
 
-// hash returns the base hash of when the model was loaded.
+// hash returns the base hash that the model had when it was loaded.
 func hash(t *testing.T, m *model.Model) [32]byte {
 	t.Helper()
 	sum, err := m.Hash()
@@ -143,6 +147,7 @@ func start(t *testing.T, m *model.Model, settings model.Settings) *model.Session
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		if err := s.Close(); err != nil {
 			t.Error(err)
@@ -194,7 +199,8 @@ func (r row) checkStart(t *testing.T, initial []float32) {
 	ok := false
 	switch r.starts {
 	case identical:
-		ok = d == 0 || r.compiles() && d <= logitsTolerance // the fixtures' numbers are rounded
+		// A row that compiles is compared with the fixtures, whose numbers are rounded.
+		ok = d == 0 || (r.compiles() && d <= logitsTolerance)
 	case rounded:
 		ok = d <= logitsTolerance
 	case near:
@@ -202,6 +208,7 @@ func (r row) checkStart(t *testing.T, initial []float32) {
 	case different:
 		ok = d > 0.01
 	}
+
 	if !ok {
 		t.Errorf("the initial outputs differ from the base model's by %.2g of the largest", d)
 	}
@@ -219,13 +226,14 @@ func (r row) checkNames(t *testing.T, s *model.Session) {
 			t.Errorf("%s is trained", p.Name)
 		}
 	}
+
 	if all := r.model.Config().Parameters; (s.Size() == all) != (r.variant.name == "full") {
 		t.Errorf("%d numbers of %d are trained", s.Size(), all)
 	}
 }
 
 // checkGradient compares the gradient with the fixtures, or without a case with
-// differences of the loss.
+// finite differences of the loss.
 func (r row) checkGradient(t *testing.T, s *model.Session) {
 	t.Helper()
 	if name := r.caseName(); name != "" {
@@ -242,6 +250,7 @@ func (r row) checkTraining(t *testing.T, s *model.Session) train.State {
 	w := s.Initial()
 	begin := train.State{W: w, M: make([]float32, len(w)), V: make([]float32, len(w))}
 	begin.Digest = checkpoint.InitialDigest([32]byte{}, [32]byte{}, r.data.Hash(), w)
+
 	one := trainOn(t, r.spec, r.data, begin, s)
 	first := one
 	if r.family.isMain(r.variant) || os.Getenv(allOnXLA) != "" {
@@ -251,13 +260,16 @@ func (r row) checkTraining(t *testing.T, s *model.Session) train.State {
 	if t.Failed() {
 		t.FailNow()
 	}
+
 	first.checkSame(t, one)
 	resumed.checkSame(t, one)
+
 	before := one.records[0].Counters[allreduce.Loss]
 	after := one.records[steps-1].Counters[allreduce.Loss]
 	if after >= before {
 		t.Errorf("the loss went from %v to %v", before, after)
 	}
+
 	end := one.saved[steps]
 	checkMoved(t, s, w, end.W)
 	return end
@@ -270,6 +282,7 @@ func (r row) nodes(t *testing.T, s *model.Session, n int) []*model.Session {
 	if r.compiles() {
 		return slices.Repeat([]*model.Session{s}, n)
 	}
+
 	all := make([]*model.Session, n)
 	for i := range all {
 		all[i] = start(t, r.model, model.SettingsOf(r.spec))
@@ -311,14 +324,17 @@ func (f family) examples(t *testing.T, vocab int) *shard.Set {
 	if err := task.Check(); err != nil {
 		t.Fatal(err)
 	}
+
 	examples := make([]shard.Example, 8)
 	for i := range examples {
 		examples[i] = exampleOf(task, int32(i))
 	}
+
 	path := filepath.Join(t.TempDir(), "data.shard")
 	if _, err := shard.Build(path, shard.Info{Task: task, Vocab: vocab, Classes: len(f.labels), Blank: -1}, examples); err != nil {
 		t.Fatal(err)
 	}
+
 	data, err := shard.Open(path)
 	if err != nil {
 		t.Fatal(err)

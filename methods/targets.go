@@ -1,7 +1,6 @@
 package methods
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"regexp"
@@ -19,15 +18,14 @@ import (
 // head.
 const AllLinear = "all-linear"
 
-// targets are the modules that a method changes, by PEFT's rules: a list of module paths
-// or their ends after a dot, or one regular expression (Python's) for full paths, or
-// AllLinear.
+// targets are the modules that a method changes. As in PEFT, they are given as a list of module paths or path
+// suffixes, as one regular expression (in Python's syntax) that matches full paths, or as AllLinear.
 type targets struct {
 	key           string // section of the recipe, for errors
 	include       selection
 	exclude       selection
-	modulesToSave []string // modules trained themselves; modules in them are not targets
-	layers        []int    // only modules in these layers; nil: in all
+	modulesToSave []string // fully trained modules, whose submodules are never targets
+	layers        []int    // layers to which the targets are restricted; nil means all
 }
 
 // selection is a list of module names, or one regular expression.
@@ -36,7 +34,7 @@ type selection struct {
 	expression *expression
 }
 
-// newSelection parses a list of the recipe.
+// newSelection parses the list that a recipe gives for key.
 func newSelection(key string, list []string) (selection, error) {
 	i := slices.IndexFunc(list, IsExpression)
 	if i < 0 {
@@ -46,6 +44,7 @@ func newSelection(key string, list []string) (selection, error) {
 		return selection{}, fmt.Errorf("%s: %q is a regular expression in a list; expected it as the only entry, or only module names",
 			key, list[i])
 	}
+
 	e, err := compile(key, "^(?:"+list[0]+")$", new(atomic.Bool))
 	return selection{names: list, expression: e}, err
 }
@@ -54,12 +53,12 @@ func newSelection(key string, list []string) (selection, error) {
 // module name has.
 func IsExpression(s string) bool { return strings.ContainsAny(s, `\*+?()[]{}|^$`) }
 
-// matchTimeout limits the time for matching one name: Python's expressions may need
-// exponentially long. Only tests change it.
+// matchTimeout limits the time for matching one name, because a backtracking expression can take exponential
+// time. Only tests change it.
 var matchTimeout = time.Second
 
-// expression is a regular expression for names of the model. An untrusted adapter can
-// have one that needs hours, so after the first timeout nothing more is matched.
+// expression is a regular expression for module or parameter names. An untrusted adapter can
+// have one that takes hours, so after the first timeout nothing more is matched.
 type expression struct {
 	*regexp2.Regexp
 	key     string
@@ -71,23 +70,27 @@ func compile(key, text string, tooSlow *atomic.Bool) (*expression, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", key, err)
 	}
+
 	e.MatchTimeout = matchTimeout
 	return &expression{Regexp: e, key: key, tooSlow: tooSlow}, nil
 }
 
-// matches reports whether the expression matches a name. After a timeout it returns false, and
-// err an error.
+// matches reports whether the expression matches a name. After a timeout it returns false, and the err method
+// reports the timeout.
 func (e *expression) matches(name string) bool {
 	if e.tooSlow.Load() {
 		return false
 	}
+
 	ok, err := e.MatchString(name)
 	if err != nil {
 		e.tooSlow.Store(true)
+		return false
 	}
-	return err == nil && ok
+	return ok
 }
 
+// err returns an error if matching has timed out. e may be nil.
 func (e *expression) err() error {
 	if e == nil || !e.tooSlow.Load() {
 		return nil
@@ -104,8 +107,10 @@ func (s selection) has(path string) bool {
 	return slices.ContainsFunc(s.names, func(name string) bool { return endsIn(path, name) })
 }
 
-// endsIn reports whether name is the path or its end after a dot.
-func endsIn(path, name string) bool { return path == name || strings.HasSuffix(path, "."+name) }
+// endsIn reports whether name is the whole path, or a suffix of it that follows a dot.
+func endsIn(path, name string) bool {
+	return path == name || strings.HasSuffix(path, "."+name)
+}
 
 // isAllLinear reports whether the selection includes AllLinear.
 func (s selection) isAllLinear() bool { return slices.Contains(s.names, AllLinear) }
@@ -118,6 +123,7 @@ func newTargets(key string, include, exclude, saved []string, layers []int) (t t
 	if t.exclude, err = newSelection(key+".exclude_modules", exclude); err != nil {
 		return t, err
 	}
+
 	if layers != nil && t.include.expression != nil {
 		return t, fmt.Errorf(
 			"%s.layers_to_transform is set with a regular expression in target_modules; select the layers in the expression", key)
@@ -127,17 +133,28 @@ func newTargets(key string, include, exclude, saved []string, layers []int) (t t
 
 // changesLinear reports whether a linear layer is a target.
 func (t targets) changesLinear(path string, head bool) bool {
-	return t.has(path) || t.include.isAllLinear() && !head && t.allowed(path) && t.inLayers(path)
+	if t.has(path) {
+		return true
+	}
+	return t.include.isAllLinear() && !head && t.allowed(path) && t.inLayers(path)
 }
 
 // has reports whether a module is a target by its name.
 func (t targets) has(path string) bool {
-	return t.include.has(path) && t.allowed(path) && (slices.Contains(t.include.names, path) || t.inLayers(path))
+	if !t.include.has(path) || !t.allowed(path) {
+		return false
+	}
+
+	// A module that is named by its full path is a target in any layer.
+	return slices.Contains(t.include.names, path) || t.inLayers(path)
 }
 
-// allowed reports whether a module is neither excluded nor trained itself.
+// allowed reports whether a module is neither excluded nor fully trained.
 func (t targets) allowed(path string) bool {
-	return !t.exclude.has(path) && !InHead(path) && !slices.ContainsFunc(t.modulesToSave, func(m string) bool {
+	if t.exclude.has(path) || InHead(path) {
+		return false
+	}
+	return !slices.ContainsFunc(t.modulesToSave, func(m string) bool {
 		return strings.Contains("."+path+".", "."+m+".")
 	})
 }
@@ -166,10 +183,16 @@ func (t targets) inLayers(path string) bool {
 
 // check returns an error if a name matches no module, or no module is a target.
 func (t targets) check(modules []string) error {
-	err := t.checkNames(modules)
-	errInclude := t.include.expression.err()
-	errExclude := t.exclude.expression.err()
-	return cmp.Or(errInclude, errExclude, err) // a timeout explains why nothing matches
+	namesErr := t.checkNames(modules)
+
+	// A timeout takes precedence, because it explains why nothing matches.
+	if err := t.include.expression.err(); err != nil {
+		return err
+	}
+	if err := t.exclude.expression.err(); err != nil {
+		return err
+	}
+	return namesErr
 }
 
 func (t targets) checkNames(modules []string) error {
@@ -181,6 +204,7 @@ func (t targets) checkNames(modules []string) error {
 			return fmt.Errorf("%s.target_modules: the model has no module %q; it has %q", t.key, name, byDistance(name, lastParts(modules)))
 		}
 	}
+
 	if !slices.ContainsFunc(modules, func(path string) bool { return t.changesLinear(path, false) }) {
 		return t.noTargetError(modules)
 	}
@@ -220,8 +244,11 @@ func (t targets) checkLayers(changed []string) error {
 
 // noTargetError explains why no module is a target.
 func (t targets) noTargetError(modules []string) error {
-	named := slices.DeleteFunc(slices.Clone(modules), func(path string) bool { return !t.include.isAllLinear() && !t.include.has(path) })
+	named := slices.DeleteFunc(slices.Clone(modules), func(path string) bool {
+		return !t.include.isAllLinear() && !t.include.has(path)
+	})
 	example, n := layersOf(modules)
+
 	switch {
 	case len(named) == 0:
 		return fmt.Errorf("%s.target_modules: %q matches no full module path such as %q; the paths end in %q",
@@ -230,6 +257,7 @@ func (t targets) noTargetError(modules []string) error {
 		return fmt.Errorf("%s.layers_to_transform: %v has no module of target_modules %q; the model's layers are 0 to %d",
 			t.key, t.layers, t.include.names, n-1)
 	}
+
 	return fmt.Errorf(
 		"%s.target_modules %q selects no module of %q; exclude_modules, modules_to_save and a classifier's head are never targets",
 		t.key, t.include.names, lastParts(modules))
@@ -248,7 +276,7 @@ func layersOf(modules []string) (path string, n int) {
 	return path, n
 }
 
-// lastParts returns the distinct last names of paths.
+// lastParts returns the distinct last components of the paths, sorted.
 func lastParts(paths []string) []string {
 	last := map[string]bool{}
 	for _, path := range paths {
@@ -266,12 +294,12 @@ func byDistance(name string, names []string) []string {
 	return names
 }
 
-// patterns are values for modules whose path ends (after a dot, or as a whole) with a
-// match of a regular expression (Python's).
+// patterns assign values to modules. A pattern is a regular expression (in Python's syntax) that must match a
+// module's whole path, or a suffix of it that follows a dot.
 type patterns[T any] []pattern[T]
 
 type pattern[T any] struct {
-	name       string // as the recipe has it
+	name       string // the pattern as written in the recipe
 	expression *expression
 	value      T
 }
@@ -308,14 +336,18 @@ func (p patterns[T]) check(changed []string) error {
 			continue
 		}
 
+		if err := p.err(); err != nil {
+			return err
+		}
+
 		example, _ := layersOf(changed)
-		noMatch := fmt.Errorf("%s: %q matches no target module such as %q; their paths end in %q",
+		return fmt.Errorf("%s: %q matches no target module such as %q; their paths end in %q",
 			q.expression.key, q.name, example, byDistance(q.name, lastParts(changed)))
-		return cmp.Or(p.err(), noMatch)
 	}
 	return nil
 }
 
+// err returns an error if matching has timed out. All patterns share one timeout flag.
 func (p patterns[T]) err() error {
 	if len(p) == 0 {
 		return nil

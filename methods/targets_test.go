@@ -44,13 +44,15 @@ func TestTargetsMatchAsInPEFT(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var got []string
 		for _, path := range someModules {
-			if targets.changesLinear(path, path == "lm_head") && !strings.HasPrefix(path, "transformer.w") ||
-				targets.has(path) {
+			isLinear := !strings.HasPrefix(path, "transformer.w")
+			if (isLinear && targets.changesLinear(path, path == "lm_head")) || targets.has(path) {
 				got = append(got, strings.TrimPrefix(path, "transformer."))
 			}
 		}
+
 		if strings.Join(got, " ") != tt.want {
 			t.Errorf("%v: %q are changed, want %q", tt, got, tt.want)
 		}
@@ -140,6 +142,7 @@ func TestSlowExpressionsAreRefused(t *testing.T) {
 	full := matchTimeout
 	defer func() { matchTimeout = full }()
 	matchTimeout = 10 * time.Millisecond
+
 	const slow = `(?:[\w.]|[\w.]{2}|[\w.]{3})+!`
 	base := job.LoRA{R: 1, LoraAlpha: 1, TargetModules: []string{"c_attn"}}
 	for name, change := range map[string]func(*job.LoRA){
@@ -153,6 +156,7 @@ func TestSlowExpressionsAreRefused(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, module := range someModules {
 			method.(LoRA).Scale(module)
 		}
@@ -168,9 +172,11 @@ func TestUnfrozenParametersMustExist(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	err = method.(Full).Check(nil, []string{"transformer.h.0.attn.c_attn.bias", "transformer.wte.weight"})
-	if want := `unfrozen_parameters: transformer\.h\.9 matches no parameter from its start; ` +
-		`the model has ["transformer.h.0.attn.c_attn.bias" `; err == nil || !strings.Contains(err.Error(), want) {
+	want := `unfrozen_parameters: transformer\.h\.9 matches no parameter from its start; ` +
+		`the model has ["transformer.h.0.attn.c_attn.bias" `
+	if err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("%v, want %s", err, want)
 	}
 }
@@ -183,6 +189,7 @@ func TestPatternsMatchTheEndsOfPaths(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for path, want := range map[string]int{
 		"transformer.h.0.mlp.c_fc":    2,
 		"transformer.h.1.mlp.c_fc":    2, // c_fc comes before h.1.mlp.c_fc
@@ -219,6 +226,7 @@ func TestModulesTrainedWholeAreNamedAsInPEFT(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var trained []string
 		for _, name := range parameters {
 			if key, ok := method.Trains(name); ok {
@@ -228,8 +236,9 @@ func TestModulesTrainedWholeAreNamedAsInPEFT(t *testing.T) {
 		if !slices.Equal(trained, tt.trained) {
 			t.Errorf("%q: %q are trained, want %q", tt.save, trained, tt.trained)
 		}
+
 		err = method.(LoRA).checkSaved(nil, parameters)
-		if (err == nil) != (tt.wrong == "") || err != nil && !strings.Contains(err.Error(), tt.wrong) {
+		if (err == nil) != (tt.wrong == "") || (err != nil && !strings.Contains(err.Error(), tt.wrong)) {
 			t.Errorf("%q: %v, want %q", tt.save, err, tt.wrong)
 		}
 	}

@@ -25,6 +25,7 @@ func (r row) checkExport(t *testing.T, s *model.Session, end train.State) {
 		t.Fatal(err)
 	}
 	want := r.outputs(t, s)
+
 	out := filepath.Join(t.TempDir(), "out")
 	if _, err := export.FromStore(t.Context(), r.store(t, s, end), export.Job{ID: "j"}, out, ""); err != nil {
 		t.Fatal(err)
@@ -33,10 +34,12 @@ func (r row) checkExport(t *testing.T, s *model.Session, end train.State) {
 		compare(t, "read back", r.outputsOfDir(t, out), want, 0)
 		return
 	}
+
 	info, tensors, err := export.Open(out)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	within := 0.0
 	if r.variant.name == "prefix-projection" { // the export has the prefix, not its network
 		within = logitsTolerance
@@ -57,6 +60,7 @@ func (r row) checkMerge(t *testing.T, adapter string, want []float32) {
 	if m := job.MethodNamed(r.spec.Method); r.merges != (m.Merges || r.spec.ExportsFullModel()) {
 		t.Errorf("job.Methods has Merges: %t for %s", m.Merges, m.Name)
 	}
+
 	out := filepath.Join(t.TempDir(), "merged")
 	switch _, err := export.MergeScaled(out, r.dir(), adapter, 1, export.MergeOptions{}); {
 	case r.merges && err != nil:
@@ -81,6 +85,7 @@ func (r row) withAdapter(t *testing.T, spec model.Settings, tensors []safetensor
 		}
 		copy(flat[p.Offset:], tensors[i].Data)
 	}
+
 	if len(tensors) != len(s.Params()) {
 		t.Errorf("%d tensors for %d trainables", len(tensors), len(s.Params()))
 	}
@@ -97,23 +102,27 @@ func (r row) store(t *testing.T, s *model.Session, end train.State) objstore.Sto
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	m := checkpoint.Manifest{Job: "j", Step: end.Step, Digest: hex.EncodeToString(end.Digest[:]), Updates: end.Updates, Spec: spec}
 	m.Hashes = checkpoint.HashesOf(end.W, end.M, end.V)
 	for _, p := range s.Params() {
 		m.Params = append(m.Params, checkpoint.Param{Name: p.Name, Shape: p.Shape})
 	}
+
 	store := &objstore.Mem{}
 	data := checkpoint.EncodeState(nil, end.W, end.M, end.V, end.Updates)
 	sum, err := checkpoint.PutChunk(t.Context(), store, m.Job, m.Generation, m.Step, data)
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.Size, m.Chunks = int64(len(data)), []checkpoint.Chunk{{SHA256: sum, Size: int64(len(data))}}
+	m.Size = int64(len(data))
+	m.Chunks = []checkpoint.Chunk{{SHA256: sum, Size: m.Size}}
+
 	head, err := checkpoint.Claim(t.Context(), store, m.Job, checkpoint.Head{Term: 1})
-	if err == nil {
-		_, err = checkpoint.Commit(t.Context(), store, head, m)
-	}
 	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := checkpoint.Commit(t.Context(), store, head, m); err != nil {
 		t.Fatal(err)
 	}
 	return store
