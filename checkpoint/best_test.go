@@ -10,7 +10,8 @@ import (
 
 func evalOf(step uint64, loss, bad int64) (e Eval) {
 	e.Step = step
-	e.Counters[allreduce.Loss], e.Counters[allreduce.BadLoss] = loss, bad
+	e.Counters[allreduce.Loss] = loss
+	e.Counters[allreduce.BadLoss] = bad
 	return e
 }
 
@@ -43,6 +44,7 @@ func TestTheBestIsExportedOnlyIfTheLastIsClearlyWorse(t *testing.T) {
 		Objective:  job.Objective{TaskType: tasks.Seq2SeqLM},
 		Evaluation: job.Evaluation{MaxLossIncrease: 0.2, EvalSteps: 10, MetricForBestModel: "bleu"},
 	}
+
 	for _, tt := range []struct {
 		spec     job.Spec
 		sum, bad int64

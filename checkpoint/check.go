@@ -17,16 +17,17 @@ import (
 	"carillon/objstore"
 )
 
-// Report says what a store has of a job.
+// Report describes the objects that a store holds for a job.
 type Report struct {
-	Head        Head   // zero if there is none
-	Checkpoints []Info // by generation and step
+	Head        Head   // zero if the job has no HEAD
+	Checkpoints []Info // sorted by generation and step
+
 	// Orphans are objects that no manifest names. They belong to a checkpoint that is being
 	// saved, or that was never finished, and do no harm.
 	Orphans []string
 }
 
-// Info is a checkpoint that has a manifest.
+// Info describes a checkpoint that has a manifest.
 type Info struct {
 	Generation, Step uint64
 	Manifest         string // key of the manifest
@@ -36,32 +37,39 @@ type Info struct {
 }
 
 // Check verifies all checkpoints of a job: HEAD names a stored manifest, each manifest
-// names only stored chunks, every object has the hash in its name, and all are of one job. The error joins
-// everything that is wrong. Check reads all objects. Do not prune while it runs.
+// names only stored chunks, every object has the hash in its name, and all checkpoints have the same
+// identity. The error joins all problems. Check reads all objects. Do not prune while it runs.
 func Check(ctx context.Context, store objstore.Store, id job.ID) (Report, error) {
 	var report Report
-	var wrong []error
 	stored, err := scan(ctx, store, id)
 	if err != nil {
 		return report, err
 	}
+
+	var errs []error
 	for _, c := range stored {
 		saved, orphans, err := c.check(ctx, store)
 		report.Checkpoints = append(report.Checkpoints, saved...)
 		report.Orphans = append(report.Orphans, orphans...)
-		wrong = append(wrong, err)
+		errs = append(errs, err)
 	}
+
 	report.Head, _, err = ReadHead(ctx, store, id)
 	if err != nil && !errors.Is(err, objstore.ErrNotExist) {
-		wrong = append(wrong, err)
+		errs = append(errs, err)
 	}
-	if key := report.Head.Manifest; key != "" && !slices.ContainsFunc(report.Checkpoints, func(i Info) bool { return i.Manifest == key }) {
-		wrong = append(wrong, fmt.Errorf("HEAD of job %s names %s, but this manifest is missing or damaged", id, key))
+
+	key := report.Head.Manifest
+	isStored := slices.ContainsFunc(report.Checkpoints, func(i Info) bool { return i.Manifest == key })
+	if key != "" && !isStored {
+		errs = append(errs, fmt.Errorf("HEAD of job %s names %s, but this manifest is missing or damaged", id, key))
 	}
-	return report, errors.Join(append(wrong, checkOneJob(id, report.Checkpoints))...)
+
+	errs = append(errs, checkOneJob(id, report.Checkpoints))
+	return report, errors.Join(errs...)
 }
 
-// checkOneJob returns an error if the checkpoints under a name are of several jobs.
+// checkOneJob returns an error if the checkpoints under a job's name differ in their identity.
 func checkOneJob(id job.ID, all []Info) error {
 	for _, c := range all {
 		if c.Identity != all[0].Identity {
@@ -86,13 +94,15 @@ func scan(ctx context.Context, store objstore.Store, id job.ID) ([]*storedCheckp
 		name, file, ok := strings.Cut(strings.TrimPrefix(key, string(id)+"/"), "/")
 		generation, step, isName := parseName(name)
 		if !ok || !isName {
-			return nil // HEAD, a pin, or an unknown object
+			return nil // The key is HEAD, a pin, or an unknown object.
 		}
+
 		c := found[name]
 		if c == nil {
 			c = &storedCheckpoint{generation: generation, step: step}
 			found[name] = c
 		}
+
 		if strings.HasPrefix(file, manifestPrefix) {
 			c.manifests = append(c.manifests, key)
 		} else {
@@ -100,6 +110,7 @@ func scan(ctx context.Context, store objstore.Store, id job.ID) ([]*storedCheckp
 		}
 		return nil
 	})
+
 	all := slices.SortedFunc(maps.Values(found), func(a, b *storedCheckpoint) int {
 		return cmp.Or(cmp.Compare(a.generation, b.generation), cmp.Compare(a.step, b.step))
 	})
@@ -108,20 +119,22 @@ func scan(ctx context.Context, store objstore.Store, id job.ID) ([]*storedCheckp
 
 // check verifies the objects of one checkpoint.
 func (c *storedCheckpoint) check(ctx context.Context, store objstore.Store) (saved []Info, orphans []string, err error) {
-	var wrong []error
+	var errs []error
 	named := map[string]bool{}
 	for _, key := range c.manifests {
 		m, err := readManifest(ctx, store, key)
 		if err != nil {
-			wrong = append(wrong, err)
+			errs = append(errs, err)
 			continue
 		}
+
 		for _, chunk := range m.Chunks {
 			named[chunkKey(m.Job, m.Generation, m.Step, chunk.SHA256)] = true
 		}
 		for _, err := range damageOf(ctx, store, m) {
-			wrong = append(wrong, err)
+			errs = append(errs, err)
 		}
+
 		saved = append(saved, Info{
 			Generation: m.Generation,
 			Step:       m.Step,
@@ -131,30 +144,33 @@ func (c *storedCheckpoint) check(ctx context.Context, store objstore.Store) (sav
 			Size:       m.Size,
 		})
 	}
+
 	for _, key := range c.chunks {
 		if !named[key] {
 			orphans = append(orphans, key)
 		}
 	}
-	return saved, orphans, errors.Join(wrong...)
+	return saved, orphans, errors.Join(errs...)
 }
 
-// damageOf reads a checkpoint, and yields the key of each object that is wrong, with the reason.
+// damageOf reads a checkpoint, and yields the key and the error of each damaged or unreadable object.
 func damageOf(ctx context.Context, store objstore.Store, m Manifest) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		state := newStreamHasher(m.Size)
-		whole := true
+		intact := true
 		for i, c := range m.Chunks {
 			key := chunkKey(m.Job, m.Generation, m.Step, c.SHA256)
-			err := checkChunk(ctx, store, m, i, key, state)
-			if err != nil && !yield(key, err) {
-				return
+			if err := checkChunk(ctx, store, m, i, key, state); err != nil {
+				if !yield(key, err) {
+					return
+				}
+				intact = false
 			}
-			whole = whole && err == nil
 		}
-		if !whole {
+		if !intact {
 			return
 		}
+
 		if err := m.checkHashes(state.hashes(), true); err != nil {
 			yield(m.key, err)
 		}
@@ -171,11 +187,13 @@ func checkChunk(ctx context.Context, store objstore.Store, m Manifest, i int, ke
 		return err
 	}
 	defer r.Close()
+
 	h := sha256.New()
 	n, err := io.Copy(io.MultiWriter(h, to), r)
 	if err != nil {
 		return fmt.Errorf("chunk %d (%s): %w", i, key, err)
 	}
+
 	if got := hex.EncodeToString(h.Sum(nil)); n != m.Chunks[i].Size || got != m.Chunks[i].SHA256 {
 		return damagef("checkpoint %s: chunk %d (%s) is damaged: it has %d bytes (expected %d) and SHA-256 %s",
 			m.Name(), i, key, n, m.Chunks[i].Size, got)

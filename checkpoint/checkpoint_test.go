@@ -35,8 +35,13 @@ func newCheckpoint(generation, step uint64) testCheckpoint {
 func largeCheckpoint(chunks int, generation, step uint64) testCheckpoint {
 	state := fmt.Appendf(make([]byte, int64(chunks)*ChunkSize), "state %d %d;", generation, step)
 	m := Manifest{
-		Job: id, Identity: objstore.SHA256([]byte("identity")), Generation: generation, Step: step, Digest: objstore.SHA256(state),
-		Size: int64(len(state)), Spec: json.RawMessage(`{"seed":1}`),
+		Job:        id,
+		Identity:   objstore.SHA256([]byte("identity")),
+		Generation: generation,
+		Step:       step,
+		Digest:     objstore.SHA256(state),
+		Size:       int64(len(state)),
+		Spec:       json.RawMessage(`{"seed":1}`),
 	}
 	for i, r := range Ranges(m.Size) {
 		m.Chunks = append(m.Chunks, Chunk{i, objstore.SHA256(state[r.From:r.To]), r.To - r.From})
@@ -96,18 +101,21 @@ func TestNothingSavedIsNotDamage(t *testing.T) {
 	if _, err := Latest(t.Context(), store, id); !errors.Is(err, objstore.ErrNotExist) {
 		t.Errorf("an empty store: %v, want ErrNotExist", err)
 	}
+
 	if _, err := Claim(t.Context(), store, id, Head{Term: 1}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Latest(t.Context(), store, id); !errors.Is(err, objstore.ErrNotExist) {
 		t.Errorf("a claimed store: %v, want ErrNotExist", err)
 	}
+
 	p := largeCheckpoint(2, 0, 10)
 	mustSave(t, store, term(1), p)
 	h, _, err := ReadHead(t.Context(), store, id)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if err := store.Remove(t.Context(), chunkKey(id, 0, 10, p.Chunks[1].SHA256)); err != nil {
 		t.Fatal(err)
 	}
@@ -116,6 +124,7 @@ func TestNothingSavedIsNotDamage(t *testing.T) {
 		errors.Is(err, objstore.ErrNotExist) {
 		t.Errorf("without its first two chunks, which are equal: %v, want a MissingError that is not ErrNotExist", err)
 	}
+
 	if err := store.Remove(t.Context(), h.Manifest); err != nil {
 		t.Fatal(err)
 	}
@@ -131,18 +140,21 @@ func TestPowerLostAnywhereInASave(t *testing.T) {
 	onEveryStore(t, func(t *testing.T, empty func() objstore.Store) {
 		before := newCheckpoint(0, 100)
 		after := largeCheckpoint(1, 0, 200)
+
 		for writes := 0; ; writes++ {
 			store := empty()
 			mustSave(t, store, term(1), before)
 			_, err := save(t.Context(), storetest.LosePowerAfter(writes, store), term(1), after)
+
 			report, cerr := Check(t.Context(), store, id)
 			if cerr != nil {
 				t.Fatalf("power lost after %d half writes: %v", writes, cerr)
 			}
-			if s := report.Head.Step; s != 100 && s != 200 || (err == nil && s != 200) {
+			if s := report.Head.Step; (s != 100 && s != 200) || (err == nil && s != 200) {
 				t.Fatalf("power lost after %d half writes (%v): HEAD is at step %d", writes, err, s)
 			}
 			wantLatest(t, store, report.Head.Step)
+
 			mustSave(t, store, term(2), after)
 			if err == nil {
 				return // the save needs no more writes: every crash point was tested
@@ -165,8 +177,12 @@ func TestPowerLostAnywhereInAPrune(t *testing.T) {
 			if _, err := PutChunk(t.Context(), store, id, 0, 15, []byte("never finished")); err != nil {
 				t.Fatal(err)
 			}
+
 			var named []string
-			log := func(names []string) error { named = names; return nil }
+			log := func(names []string) error {
+				named = names
+				return nil
+			}
 			err := Prune(t.Context(), storetest.LosePowerAfter(writes, store), id, KeepPolicy{Last: 2}, log)
 			if want := []string{Name(0, 10), Name(0, 15), Name(0, 20)}; !slices.Equal(named, want) {
 				t.Fatalf("named %q, want %q", named, want)
@@ -174,6 +190,7 @@ func TestPowerLostAnywhereInAPrune(t *testing.T) {
 			if _, cerr := Check(t.Context(), store, id); cerr != nil {
 				t.Fatalf("power lost after %d half writes: %v", writes, cerr)
 			}
+
 			if err := Prune(t.Context(), store, id, KeepPolicy{Last: 2}, log); err != nil {
 				t.Fatal(err)
 			}
@@ -193,6 +210,7 @@ func TestPruneRemovesNothingIfLoggingFails(t *testing.T) {
 	store := &objstore.Mem{}
 	mustSave(t, store, term(1), newCheckpoint(0, 10))
 	mustSave(t, store, term(1), newCheckpoint(0, 20))
+
 	no := errors.New("no leader")
 	if err := Prune(t.Context(), store, id, KeepPolicy{Last: 1}, func([]string) error { return no }); !errors.Is(err, no) {
 		t.Errorf("prune: %v, want %v", err, no)
@@ -213,6 +231,7 @@ func TestWhatPruneKeeps(t *testing.T) {
 	at := func(generation, step uint64, c *storedCheckpoint) Head {
 		return Head{Generation: generation, Step: step, Manifest: c.manifests[0]}
 	}
+
 	for _, tt := range []struct {
 		name string
 		keep KeepPolicy
@@ -257,6 +276,7 @@ func TestWhichLeaderMayMoveHead(t *testing.T) {
 	} {
 		store := &objstore.Mem{}
 		mustSave(t, store, tt.now, newCheckpoint(0, tt.nowStep))
+
 		h, err := save(t.Context(), store, tt.leader, newCheckpoint(tt.generation, tt.step))
 		if !errors.Is(err, tt.want) {
 			t.Errorf("%s: %v, want %v", tt.name, err, tt.want)
@@ -278,11 +298,13 @@ func TestNothingOlderFollowsARestore(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		mustSave(t, store, term(1), newCheckpoint(0, 20))
 		if err := RestoreTo(t.Context(), store, old); err != nil {
 			t.Fatal(err)
 		}
 		wantLatest(t, store, 10)
+
 		next := Head{Incarnation: 2, Term: 1}
 		if _, err := save(t.Context(), store, next, newCheckpoint(0, 30)); !errors.Is(err, ErrOutdated) {
 			t.Errorf("a checkpoint of the generation before: %v, want ErrOutdated", err)
@@ -297,9 +319,11 @@ func TestTheSameCheckpointCanBeSavedTwice(t *testing.T) {
 		p := newCheckpoint(0, 10)
 		mustSave(t, store, term(1), p)
 		mustSave(t, store, term(2), p)
+
 		other := p
 		other.Incarnation = 7 // a new ledger: another manifest of the same state
 		mustSave(t, store, Head{Incarnation: 7, Term: 1}, other)
+
 		other.Digest = objstore.SHA256([]byte("other bits"))
 		if _, err := save(t.Context(), store, Head{Incarnation: 7, Term: 1}, other); err == nil ||
 			!strings.Contains(err.Error(), "two digests") {
@@ -314,6 +338,7 @@ func TestNoManifestBeforeItsChunks(t *testing.T) {
 	if _, err := PutChunk(t.Context(), store, id, 0, 10, p.state[2*ChunkSize:]); err != nil {
 		t.Fatal(err)
 	}
+
 	var missing *MissingError
 	if _, err := Commit(t.Context(), store, term(1), p.Manifest); !errors.As(err, &missing) || !slices.Equal(missing.Chunks, []int{0, 1}) {
 		t.Errorf("commit: %v, want a MissingError with chunks 0 and 1", err)
@@ -327,6 +352,7 @@ func TestConcurrentClaims(t *testing.T) {
 	onEveryStore(t, func(t *testing.T, empty func() objstore.Store) {
 		store := empty()
 		mustSave(t, store, term(9), newCheckpoint(0, 10))
+
 		const clusters = 8
 		heads := make([]Head, clusters)
 		var wg sync.WaitGroup
@@ -339,12 +365,14 @@ func TestConcurrentClaims(t *testing.T) {
 			})
 		}
 		wg.Wait()
+
 		slices.SortFunc(heads, func(a, b Head) int { return int(a.Incarnation) - int(b.Incarnation) })
 		for i, h := range heads {
 			if h.Incarnation != uint64(i)+2 || h.Step != 10 {
 				t.Errorf("claim %d: %v, want incarnation %d at step 10", i, h, i+2)
 			}
 		}
+
 		if _, err := save(t.Context(), store, term(10), newCheckpoint(0, 20)); !errors.Is(err, ErrDeposed) {
 			t.Errorf("the ledger before the claims: %v, want ErrDeposed", err)
 		}
@@ -364,6 +392,7 @@ func TestConcurrentLeaders(t *testing.T) {
 			})
 		}
 		wg.Wait()
+
 		wantLatest(t, store, 80)
 		if store.back != "" {
 			t.Error(store.back)
@@ -385,10 +414,12 @@ type monotone struct {
 func (m *monotone) CompareAndSwap(ctx context.Context, key, old string, value []byte) (string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	tag, err := m.Store.CompareAndSwap(ctx, key, old, value)
 	if err != nil {
 		return "", err
 	}
+
 	h, err := parseHead(value)
 	if err != nil || h.Term < m.last.Term || h.Step < m.last.Step {
 		m.back = fmt.Sprintf("HEAD went from %v to %v (%v)", m.last, h, err)
@@ -412,6 +443,7 @@ func (d damaged) Get(ctx context.Context, key string, off, n int64) (r io.ReadCl
 		b = slices.Clone(b)
 		b[len(b)/2] ^= 1
 	}
+
 	copied := &objstore.Mem{}
 	if err := copied.PutIfAbsent(ctx, key, bytes.NewReader(b), int64(len(b))); err != nil {
 		return nil, info, err
@@ -427,6 +459,7 @@ func TestErrorsNameTheDamagedObject(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, key := range []string{h.Manifest, chunkKey(id, 0, 10, p.Chunks[2].SHA256)} {
 		broken := damaged{store, key}
 		_, _, lerr := loadState(t.Context(), broken, id)
@@ -443,6 +476,7 @@ func TestInvalidManifests(t *testing.T) {
 	good := largeCheckpoint(2, 0, 10).Manifest
 	good.Version = Version
 	good.StateVersion = stateVersion
+
 	for _, tt := range []struct {
 		name   string
 		change func(*Manifest)
@@ -457,17 +491,21 @@ func TestInvalidManifests(t *testing.T) {
 			m.Chunks = slices.Clone(m.Chunks)
 			m.Chunks[0], m.Chunks[2] = m.Chunks[2], m.Chunks[0]
 		}, "chunk 0"},
-		{"path in a hash", func(m *Manifest) { m.Chunks = slices.Clone(m.Chunks); m.Chunks[0].SHA256 = "../../x" }, "chunk 0"},
+		{"path in a hash", func(m *Manifest) {
+			m.Chunks = slices.Clone(m.Chunks)
+			m.Chunks[0].SHA256 = "../../x"
+		}, "chunk 0"},
 		{"tensors", func(m *Manifest) { m.Params = []Param{{"w", []int{3}}} }, "3 elements"},
 		{"huge tensor", func(m *Manifest) { m.Params = []Param{{"w", []int{1 << 40, 1 << 40}}} }, "does not fit"},
 	} {
 		m := good
 		tt.change(&m)
-		if err := m.Validate(); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if err := m.validate(); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: %v, want %q", tt.name, err, tt.want)
 		}
 	}
-	if err := good.Validate(); err != nil {
+
+	if err := good.validate(); err != nil {
 		t.Error(err)
 	}
 }
@@ -496,6 +534,7 @@ func FuzzParse(f *testing.F) {
 	}
 	f.Add(b)
 	f.Add([]byte(`{"version":1,"incarnation":1,"term":2,"generation":0,"step":10,"manifest":"` + key + `","nonce":"x"}`))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if h, err := parseHead(b); err == nil && h.Version != Version {
 			t.Errorf("%+v was accepted", h)

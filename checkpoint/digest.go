@@ -32,7 +32,11 @@ type StateHasher struct {
 // NewStateHasher returns a hasher of three vectors of one length.
 func NewStateHasher(w, m, v []float32) *StateHasher {
 	blocks := blocksOf(len(w))
-	return &StateHasher{vectors: [3][]float32{w, m, v}, blocks: blocks, hashes: make([][16]byte, 3*blocks)}
+	return &StateHasher{
+		vectors: [3][]float32{w, m, v},
+		blocks:  blocks,
+		hashes:  make([][16]byte, 3*blocks),
+	}
 }
 
 // HashRange hashes the elements [from, to) of all three vectors. They must be one block;
@@ -43,12 +47,14 @@ func (h *StateHasher) HashRange(from, to int) {
 	}
 }
 
-// Sum returns the state's hash. Every block must be hashed before.
+// Sum returns the state's hash. All blocks must have been hashed.
 func (h *StateHasher) Sum() [32]byte { return sumOfBlocks(h.hashes) }
 
 func blocksOf(size int) int { return (size + HashBlock - 1) / HashBlock }
 
-func hashBlock(block []float32) [16]byte { return xxh3.Hash128(floatbytes.Of(block)).Bytes() }
+func hashBlock(block []float32) [16]byte {
+	return xxh3.Hash128(floatbytes.Of(block)).Bytes()
+}
 
 // InitialDigest returns the digest of a job's state before the first step.
 func InitialDigest(identity, base, data [32]byte, params []float32) [32]byte {
@@ -62,13 +68,13 @@ func InitialDigest(identity, base, data [32]byte, params []float32) [32]byte {
 	return [32]byte(h.Sum(nil))
 }
 
-// sumPiece is how many bytes of a sum are hashed together. Pieces are hashed on all cores. They are small, because SHA-256
-// is assembly, which Go cannot interrupt: if a garbage collection began meanwhile, all goroutines would wait for the end,
-// also those that send heartbeats.
+// sumPiece is the number of bytes of a canonical sum that are hashed together. The pieces are hashed on all cores.
+// They are small because Go cannot preempt SHA-256's assembly: a garbage collection would stall all goroutines
+// until the hash is done, including those that send heartbeats.
 const sumPiece = 1 << 20
 
 // NextDigest returns a function that computes the digest after a step from the hash of the
-// new state. The digest also covers the one before and the step's sum in canonical form.
+// new state. The digest also covers the previous digest and the step's sum in canonical form.
 // That sum is hashed in the background, so it must not change until the function has
 // returned.
 func NextDigest(before [32]byte, canonical []byte) func(stateHash [32]byte) [32]byte {
@@ -81,6 +87,7 @@ func NextDigest(before [32]byte, canonical []byte) func(stateHash [32]byte) [32]
 			copy(pieces[from/sumPiece*sha256.Size:], hash[:])
 		})
 	}()
+
 	return func(stateHash [32]byte) [32]byte {
 		<-hashed
 		return sha256.Sum256(slices.Concat(before[:], pieces, stateHash[:]))

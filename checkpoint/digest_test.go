@@ -19,12 +19,14 @@ func TestHashesAreThoseOfTheFormatOnAnyCores(t *testing.T) {
 		whole := bytes.Join(plain[:], nil)
 		before := [32]byte{1, 2}
 		state := plainHash(plain)
+
 		var pieces []byte
 		for piece := range slices.Chunk(whole, 1<<20) {
 			hash := sha256.Sum256(piece)
 			pieces = append(pieces, hash[:]...)
 		}
 		digest := sha256.Sum256(slices.Concat(before[:], pieces, state[:]))
+
 		for _, cores := range []int{1, 4} {
 			was := runtime.GOMAXPROCS(cores)
 			if got := StateHash(vectors[0], vectors[1], vectors[2]); got != state {
@@ -54,7 +56,7 @@ func numbers(n int) (vectors [3][]float32, plain [3][]byte) {
 	return vectors, plain
 }
 
-// plainHash is StateHash of vectors as bytes.
+// plainHash computes StateHash without concurrency, from the vectors' bytes.
 func plainHash(vectors [3][]byte) [32]byte {
 	var hashes []byte
 	for _, v := range vectors {

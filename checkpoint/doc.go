@@ -1,9 +1,7 @@
-// Package checkpoint saves, reads, checks and prunes checkpoints in a store.
+// Package checkpoint saves, reads, checks and prunes checkpoints in a store. It maintains this invariant:
 //
 //	A manifest names only stored chunks, and HEAD names only a stored manifest.
 //	Removal happens in the reverse order.
-//
-// # How
 //
 // A state (parameters and moments, see EncodeState) is split into chunks of a fixed size. Any
 // node that has the state may store a chunk, under <job>/<generation>-<step>/<sha256>. When
@@ -11,14 +9,10 @@
 // <job>/HEAD to it by compare-and-swap. Only the checkpoint that HEAD names counts as
 // saved. checkpoint/FORMAT.md defines the bytes.
 //
-// # Failure
-//
-// A call that was interrupted can be repeated: the rule above holds at any moment. A
-// deposed leader gets ErrDeposed, and a checkpoint that is older than HEAD ErrOutdated.
+// An interrupted call can be repeated, because the invariant holds at every moment. A
+// deposed leader gets ErrDeposed, and a checkpoint that is older than HEAD gives ErrOutdated.
 // Everything that is read is verified, and an error names the damaged object.
 //
-// # Who decides
-//
-// Before this package is called, the ledger decides which checkpoints are complete, which
+// The caller's ledger, not this package, decides which checkpoints are complete, which
 // generation is valid, and which checkpoints may be removed.
 package checkpoint

@@ -9,11 +9,11 @@ import (
 	"carillon/internal/parallel"
 )
 
-// Hashes identify the values of a state as the update left them. A chunk's own hash is computed later, so it would also
-// cover a bit that has flipped in between (cluster/PROTOCOL.md#a-checkpoint-has-the-hash-of-its-state).
+// Hashes identify the values of a state as the optimizer produced them. A chunk's hash is computed later, so it
+// cannot detect a bit that has flipped in between (cluster/PROTOCOL.md#a-checkpoint-has-the-hash-of-its-state).
 type Hashes struct {
 	State   string `json:"state_hash,omitempty"`   // StateHash, in hex
-	Weights string `json:"weights_hash,omitempty"` // the same of the parameters alone, which is all that an export reads
+	Weights string `json:"weights_hash,omitempty"` // hash of the parameters alone, which are all that an export reads
 }
 
 // HashesOf returns the hashes of the parameters w and the moments m and v. If m and v are nil, only Weights is meaningful.
@@ -21,19 +21,22 @@ func HashesOf(w, m, v []float32) Hashes {
 	var blocks [][16]byte
 	for _, vector := range [][]float32{w, m, v} {
 		hashes := make([][16]byte, blocksOf(len(vector)))
-		parallel.Chunks(len(vector), HashBlock, func(from, to int) { hashes[from/HashBlock] = hashBlock(vector[from:to]) })
+		parallel.Chunks(len(vector), HashBlock, func(from, to int) {
+			hashes[from/HashBlock] = hashBlock(vector[from:to])
+		})
 		blocks = append(blocks, hashes...)
 	}
 	return hashesOfBlocks(blocks, len(w))
 }
 
-// hashesOfBlocks returns the hashes of a state with size parameters, from those of its blocks.
+// hashesOfBlocks computes the Hashes of a state with size parameters from the hashes of its blocks.
 func hashesOfBlocks(blocks [][16]byte, size int) Hashes {
 	state := sumOfBlocks(blocks)
 	weights := sumOfBlocks(blocks[:blocksOf(size)])
 	return Hashes{State: hex.EncodeToString(state[:]), Weights: hex.EncodeToString(weights[:])}
 }
 
+// sumOfBlocks returns the SHA-256 of the concatenated block hashes.
 func sumOfBlocks(hashes [][16]byte) [32]byte {
 	all := sha256.New()
 	for _, hash := range hashes {
@@ -55,20 +58,22 @@ func (m Manifest) checkHashes(got Hashes, withMoments bool) error {
 
 // streamHasher computes the Hashes of an encoded state that is written to it in order.
 type streamHasher struct {
-	size   int   // parameters
+	size   int   // number of parameters
 	offset int64 // bytes written
 	block  *xxh3.Hasher
 	blocks [][16]byte
 }
 
 func newStreamHasher(stateSize int64) *streamHasher {
-	return &streamHasher{size: int((stateSize - stateHeader) / 12), block: xxh3.New()}
+	const bytesPerParameter = 3 * 4 // a weight and two moments
+	return &streamHasher{size: int((stateSize - stateHeader) / bytesPerParameter), block: xxh3.New()}
 }
 
 func (h *streamHasher) Write(b []byte) (int, error) {
 	for rest := b; len(rest) > 0 && h.size > 0; {
 		left := h.leftInBlock()
 		n := min(int64(len(rest)), left)
+
 		if h.offset >= stateHeader {
 			_, _ = h.block.Write(rest[:n]) // never fails
 			if n == left {
@@ -76,17 +81,19 @@ func (h *streamHasher) Write(b []byte) (int, error) {
 				h.block.Reset()
 			}
 		}
+
 		h.offset += n
 		rest = rest[n:]
 	}
 	return len(b), nil
 }
 
-// leftInBlock returns the bytes up to the end of the header, or of the current block.
+// leftInBlock returns the number of bytes left in the header or in the current block.
 func (h *streamHasher) leftInBlock() int64 {
 	if h.offset < stateHeader {
 		return stateHeader - h.offset
 	}
+
 	vector := 4 * int64(h.size)
 	at := (h.offset - stateHeader) % vector
 	return min(4*HashBlock-at%(4*HashBlock), vector-at)

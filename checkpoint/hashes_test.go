@@ -25,6 +25,7 @@ func TestHashesOfAStreamAreThoseOfTheVectors(t *testing.T) {
 		for piece := range slices.Chunk(EncodeState(nil, w, m, v, 3), 100_003) {
 			stream.Write(piece)
 		}
+
 		want := Hashes{hex.EncodeToString(state[:]), HashesOf(w, nil, nil).Weights}
 		if stream.hashes() != want || HashesOf(w, m, v) != want {
 			t.Errorf("%d parameters: %v and %v, want %v", size, stream.hashes(), HashesOf(w, m, v), want)
@@ -36,10 +37,13 @@ func TestHashesOfAStreamAreThoseOfTheVectors(t *testing.T) {
 func withState(step uint64, flipAt int) testCheckpoint {
 	w, m, v := vectors(10)
 	c := newCheckpoint(0, step)
-	c.state, c.Hashes, c.Size = EncodeState(nil, w, m, v, step), HashesOf(w, m, v), StateSize(10)
+	c.state = EncodeState(nil, w, m, v, step)
+	c.Hashes = HashesOf(w, m, v)
+	c.Size = StateSize(10)
 	if flipAt > 0 {
 		c.state[flipAt] ^= 1
 	}
+
 	c.Digest = objstore.SHA256(c.state)
 	c.Chunks = []Chunk{{0, c.Digest, c.Size}}
 	return c
@@ -50,6 +54,7 @@ func TestCheckpointWithoutItsHashIsDamaged(t *testing.T) {
 		store := &objstore.Mem{}
 		mustSave(t, store, Head{}, withState(1, 0))
 		mustSave(t, store, Head{}, withState(2, flipAt))
+
 		newest, _ := Latest(t.Context(), store, id)
 		w, m, v := vectors(10)
 		_, restore := ReadVectors(t.Context(), store, newest, w, m, v)
@@ -58,6 +63,7 @@ func TestCheckpointWithoutItsHashIsDamaged(t *testing.T) {
 		if !errors.Is(restore, ErrDamaged) || errors.Is(export, ErrDamaged) != inWeights || !errors.Is(check, ErrDamaged) {
 			t.Errorf("byte %d: restore: %v; export: %v; check: %v", flipAt, restore, export, check)
 		}
+
 		if back, err := Recover(t.Context(), store, id); back == nil || back.To != Name(0, 1) {
 			t.Errorf("byte %d: it goes back %v, %v", flipAt, back, err)
 		}

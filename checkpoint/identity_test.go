@@ -15,6 +15,7 @@ func TestManifestWithTheEvaluationReplacesTheOneWithout(t *testing.T) {
 	with := newCheckpoint(0, 10)
 	without.EvalDue = true
 	with.Eval = &Eval{Step: 10}
+
 	for i, p := range []testCheckpoint{without, with, without} {
 		head, err := save(t.Context(), store, Head{}, p)
 		all, _ := List(t.Context(), store, id)
@@ -24,7 +25,7 @@ func TestManifestWithTheEvaluationReplacesTheOneWithout(t *testing.T) {
 	}
 }
 
-// After a user has deleted a job's folder, another ledger's incarnation may be the lower one.
+// After a user has deleted a job's directory, another ledger's incarnation may be the lower one.
 func TestHeadOfAnotherLedgerIsNotReplaced(t *testing.T) {
 	store := &objstore.Mem{}
 	mustSave(t, store, Head{Ledger: "new", Incarnation: 1}, newCheckpoint(0, 10))

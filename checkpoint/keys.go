@@ -15,7 +15,7 @@ import (
 // the simulation changes it, so that its small states have several chunks.
 var ChunkSize int64 = 8 << 20
 
-// Range means the bytes [From, To) of an encoded state.
+// Range is the byte range [From, To) of an encoded state.
 type Range struct{ From, To int64 }
 
 // Ranges returns the chunks of a state of size bytes.
@@ -27,7 +27,7 @@ func Ranges(size int64) []Range {
 	return all
 }
 
-// ChunksOfRank returns which of a state's chunks a rank stores if there are size nodes.
+// ChunksOfRank returns the indices of the chunks that a rank stores in a roster of size nodes.
 func ChunksOfRank(chunks, rank, size int) []int {
 	var mine []int
 	for i := rank; i < chunks; i += max(size, 1) {
@@ -39,38 +39,40 @@ func ChunksOfRank(chunks, rank, size int) []int {
 // HeadKey returns the key of HEAD, the only object of a job that is ever replaced.
 func HeadKey(id job.ID) string { return string(id) + "/HEAD" }
 
-// ShardKey returns the key of the tokenized dataset with a hash (hex).
+// ShardKey returns the key of a tokenized dataset, given its hash in hex.
 func ShardKey(hash string) string { return "shards/" + hash + ".shard" }
 
-// InitKey returns the key of a job's initial parameters with a hash (hex), if its recipe
-// starts from an adapter. It is a safetensors file.
+// InitKey returns the key of the adapter that a job starts from, given its hash in hex. The object is a
+// safetensors file.
 func InitKey(hash string) string { return "inits/" + hash + ".safetensors" }
 
-// ModelKey returns the key of the list of a base model's files with a hash (hex).
+// ModelKey returns the key of a base model's file list, given its hash in hex.
 func ModelKey(hash string) string { return "models/" + hash + ".json" }
 
-// ModelPieceKey returns the key of a piece of a base model's file with a hash (hex).
+// ModelPieceKey returns the key of a piece of a base model's file, given the piece's hash in hex.
 func ModelPieceKey(hash string) string { return "models/pieces/" + hash }
 
 // manifestPrefix starts the last part of a manifest's key.
 const manifestPrefix = "manifest-"
 
 func manifestKey(id job.ID, generation, step uint64, sum string) string {
-	return folder(id, generation, step) + manifestPrefix + sum + ".json"
+	return keyPrefix(id, generation, step) + manifestPrefix + sum + ".json"
 }
 
 func chunkKey(id job.ID, generation, step uint64, sum string) string {
-	return folder(id, generation, step) + sum
+	return keyPrefix(id, generation, step) + sum
 }
 
-// folder returns the prefix of a checkpoint's keys. Checkpoints share no chunks, because
+// keyPrefix returns the prefix of a checkpoint's keys. Checkpoints share no chunks, because
 // every parameter changes at every step.
-func folder(id job.ID, generation, step uint64) string {
+func keyPrefix(id job.ID, generation, step uint64) string {
 	return string(id) + "/" + Name(generation, step) + "/"
 }
 
 // Name returns a checkpoint's name, which is part of its keys.
-func Name(generation, step uint64) string { return fmt.Sprintf("%d-%010d", generation, step) }
+func Name(generation, step uint64) string {
+	return fmt.Sprintf("%d-%010d", generation, step)
+}
 
 // parseName is the inverse of Name.
 func parseName(name string) (generation, step uint64, ok bool) {
@@ -82,7 +84,8 @@ func parseName(name string) (generation, step uint64, ok bool) {
 
 // manifestHash returns the hash in a manifest's key.
 func manifestHash(key string) (sum string, ok bool) {
-	_, file, _ := strings.Cut(key[strings.LastIndexByte(key, '/')+1:], manifestPrefix)
+	base := key[strings.LastIndexByte(key, '/')+1:]
+	_, file, _ := strings.Cut(base, manifestPrefix)
 	sum, ok = strings.CutSuffix(file, ".json")
 	return sum, ok && job.IsSHA256(sum)
 }

@@ -18,30 +18,33 @@ const Version = 1
 // leader, the nodes or the time, so any leader makes the same manifest from the same ledger
 // entry.
 type Manifest struct {
-	Version      int    `json:"version"`       // Version; Commit fills it in
+	Version      int    `json:"version"`       // version of the manifest's format; Commit fills it in
 	StateVersion int    `json:"state_version"` // version of the state's encoding; Commit fills it in
 	Job          job.ID `json:"job"`
 	Identity     string `json:"identity"`              // the job's identity, SHA-256 in hex
 	BaseHash     string `json:"base_hash"`             // hash of the frozen base model, which is not in the checkpoint
 	DataHash     string `json:"data_hash"`             // hash of the tokenized data
 	Fingerprint  string `json:"fingerprint,omitempty"` // fingerprint of the backend that began the job, in hex
-	// a backend with another fingerprint has taken part: the state is not reproducible
-	Mixed       bool   `json:"mixed,omitempty"`
+
+	// Mixed is true if a backend with a different fingerprint has taken part, so the state is not reproducible.
+	Mixed bool `json:"mixed,omitempty"`
+
 	Incarnation uint64 `json:"incarnation"`
 	Generation  uint64 `json:"generation"` // number of restores before it was saved
 	Step        uint64 `json:"step"`       // steps done
 	Digest      string `json:"digest"`     // the training state's SHA-256, in hex
 	Hashes
-	Updates   uint64          `json:"updates,omitempty"`
+
+	Updates   uint64          `json:"updates,omitempty"`        // number of optimizer updates
 	Spec      json.RawMessage `json:"spec,omitempty"`           // job.Spec
 	Params    []Param         `json:"params,omitempty"`         // the trainable parameters in flat order, if known
 	Eval      *Eval           `json:"eval,omitempty"`           // this state's evaluation, if it has one
 	EvalDue   bool            `json:"evaluation_due,omitempty"` // the job was stopped before this state's evaluation had finished
-	BestSoFar *BestSoFar      `json:"best_so_far,omitempty"`    // if job.Spec.TracksBest
+	BestSoFar *BestSoFar      `json:"best_so_far,omitempty"`    // set only if job.Spec.TracksBest
 	Size      int64           `json:"size"`                     // bytes of the encoded state
 	Chunks    []Chunk         `json:"chunks"`                   // in order
 
-	key string // set when the manifest was read
+	key string // key in the store; set when the manifest is read
 }
 
 // Param is a trainable parameter.
@@ -58,7 +61,7 @@ type Eval struct {
 
 // Chunk describes a chunk of a state.
 type Chunk struct {
-	Index  int    `json:"index"`  // in Ranges
+	Index  int    `json:"index"`  // position in the result of Ranges
 	SHA256 string `json:"sha256"` // hex
 	Size   int64  `json:"size"`   // bytes
 }
@@ -69,10 +72,10 @@ func (m Manifest) Name() string { return Name(m.Generation, m.Step) }
 // Key returns the key of a manifest that was read from a store.
 func (m Manifest) Key() string { return m.key }
 
-// ErrOtherJob is in the chain of the error if a checkpoint has another identity than the job.
+// ErrOtherJob says that a checkpoint's identity differs from the job's.
 var ErrOtherJob = errcode.New(errcode.OtherJob, "the store holds another job of this name")
 
-// CheckIdentity returns an error unless the checkpoint is of the job with an identity (hex).
+// CheckIdentity returns an error that wraps ErrOtherJob unless the checkpoint has the given identity (in hex).
 func (m Manifest) CheckIdentity(identity string) error {
 	if m.Identity == identity {
 		return nil
@@ -81,8 +84,8 @@ func (m Manifest) CheckIdentity(identity string) error {
 		"give one of the jobs another name or store", ErrOtherJob, m.Name(), m.Job, m.Identity, identity)
 }
 
-// Validate returns an error if the manifest is invalid.
-func (m Manifest) Validate() error {
+// validate returns an error if the manifest is invalid.
+func (m Manifest) validate() error {
 	switch {
 	case m.Version != Version || m.StateVersion != stateVersion:
 		return fmt.Errorf("manifest: unknown format versions %d and %d; this program supports %d and %d",
@@ -92,6 +95,7 @@ func (m Manifest) Validate() error {
 	case !job.IsSHA256(m.Digest):
 		return fmt.Errorf("manifest: digest %q is not a SHA-256 in hex", m.Digest)
 	}
+
 	return errors.Join(m.checkChunks(), m.checkParams())
 }
 
@@ -100,6 +104,7 @@ func (m Manifest) checkChunks() error {
 	if m.Size < 0 || (m.Size+ChunkSize-1)/ChunkSize != int64(len(m.Chunks)) {
 		return fmt.Errorf("manifest: a state of %d bytes cannot have %d chunks", m.Size, len(m.Chunks))
 	}
+
 	for i, r := range Ranges(m.Size) {
 		if c := m.Chunks[i]; c.Index != i || c.Size != r.To-r.From || !job.IsSHA256(c.SHA256) {
 			return fmt.Errorf("manifest: chunk %d is {index %d, size %d, sha256 %q}; expected index %d, size %d and a SHA-256 in hex",
@@ -113,6 +118,7 @@ func (m Manifest) checkParams() error {
 	if len(m.Params) == 0 {
 		return nil
 	}
+
 	total := 0
 	for _, p := range m.Params {
 		n := 1
@@ -124,6 +130,7 @@ func (m Manifest) checkParams() error {
 		}
 		total += n
 	}
+
 	if StateSize(total) != m.Size {
 		return fmt.Errorf("manifest: its parameters have %d elements, which need a state of %d bytes, not %d",
 			total, StateSize(total), m.Size)
@@ -133,7 +140,7 @@ func (m Manifest) checkParams() error {
 
 // encode returns a manifest's bytes and its key.
 func (m Manifest) encode() (b []byte, key string, err error) {
-	if err := m.Validate(); err != nil {
+	if err := m.validate(); err != nil {
 		return nil, "", err
 	}
 	if b, err = json.Marshal(m); err != nil {
@@ -148,18 +155,21 @@ func parseManifest(key string, b []byte) (m Manifest, err error) {
 	if !ok {
 		return m, fmt.Errorf("%s is not the key of a manifest", key)
 	}
+
 	if got := objstore.SHA256(b); got != sum {
 		return m, damagef("%s is damaged: the SHA-256 of its %d bytes is %s", key, len(b), got)
 	}
+
 	if err := json.Unmarshal(b, &m); err != nil {
 		return m, fmt.Errorf("%s: %w", key, err)
 	}
-	if err := m.Validate(); err != nil {
+	if err := m.validate(); err != nil {
 		return m, fmt.Errorf("%s: %w", key, err)
 	}
 	if want := manifestKey(m.Job, m.Generation, m.Step, sum); key != want {
 		return m, fmt.Errorf("%s: its content belongs to the key %s", key, want)
 	}
+
 	m.key = key
 	return m, nil
 }

@@ -19,9 +19,11 @@ func Pin(ctx context.Context, store objstore.Store, id job.ID, name string) erro
 	if _, err := Find(ctx, store, id, name); err != nil {
 		return err
 	}
+
 	if err := objstore.PutOnce(ctx, store, pinKey(id, name), nil); err != nil {
 		return err
 	}
+
 	if _, err := Find(ctx, store, id, name); err != nil {
 		return errors.Join(fmt.Errorf("the checkpoint was pruned before the pin was stored: %w", err), Unpin(ctx, store, id, name))
 	}
@@ -51,26 +53,4 @@ func Pins(ctx context.Context, store objstore.Store, id job.ID) (names []string,
 		return nil
 	})
 	return names, err
-}
-
-// List returns the manifests of a job's checkpoints by generation and step. If some cannot
-// be read, it returns the others together with an error.
-func List(ctx context.Context, store objstore.Store, id job.ID) ([]Manifest, error) {
-	stored, err := scan(ctx, store, id)
-	if err != nil {
-		return nil, err
-	}
-	var all []Manifest
-	var errs []error
-	for _, c := range stored {
-		for _, key := range c.manifests {
-			m, err := readManifest(ctx, store, key)
-			if err != nil {
-				errs = append(errs, err)
-				continue
-			}
-			all = append(all, m)
-		}
-	}
-	return all, errors.Join(errs...)
 }

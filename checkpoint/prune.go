@@ -14,10 +14,10 @@ import (
 // KeepPolicy says which checkpoints Prune keeps. It always keeps the one that HEAD names,
 // and all that are not below it.
 type KeepPolicy struct {
-	Last   int               // this many of the newest, with HEAD's; 0: all
+	Last   int               // number of newest checkpoints to keep, including HEAD's; 0 keeps all
 	Every  uint64            // keep checkpoints whose step is a multiple of this; 0: ignored
 	Step   func(uint64) bool // reports whether to keep the checkpoints of a step; may be nil
-	Pinned []string          // names; those with a pin in the store, and the best one, are added
+	Pinned []string          // names to keep; Prune adds the pins in the store and the best checkpoint
 }
 
 // Prune removes all checkpoints below HEAD that keep does not protect, and the chunks of
@@ -27,14 +27,16 @@ type KeepPolicy struct {
 func Prune(ctx context.Context, store objstore.Store, id job.ID, keep KeepPolicy, logRemoval func(names []string) error) error {
 	head, _, err := ReadHead(ctx, store, id)
 	if errors.Is(err, objstore.ErrNotExist) {
-		return nil // without HEAD nothing is below it
+		return nil // Without a HEAD, no checkpoint is below it.
 	}
 	if err != nil {
 		return err
 	}
+
 	if keep, err = keep.withPins(ctx, store, id, head); err != nil {
 		return err
 	}
+
 	stored, err := scan(ctx, store, id)
 	if err != nil {
 		return err
@@ -43,6 +45,7 @@ func Prune(ctx context.Context, store objstore.Store, id job.ID, keep KeepPolicy
 	if len(remove) == 0 {
 		return nil
 	}
+
 	names := make([]string, len(remove))
 	for i, c := range remove {
 		names[i] = Name(c.generation, c.step)
@@ -50,12 +53,18 @@ func Prune(ctx context.Context, store objstore.Store, id job.ID, keep KeepPolicy
 	if err := logRemoval(names); err != nil {
 		return fmt.Errorf("prune %d checkpoints: %w", len(names), err)
 	}
+
 	for i, c := range remove {
-		pinned, err := isPinned(ctx, store, id, names[i]) // again, because removing takes long
-		if err == nil && !pinned {
-			err = c.remove(ctx, store)
-		}
+		// Removing takes a long time, so check whether the checkpoint has been pinned in the meantime.
+		pinned, err := isPinned(ctx, store, id, names[i])
 		if err != nil {
+			return fmt.Errorf("prune: %w", err)
+		}
+		if pinned {
+			continue
+		}
+
+		if err := c.remove(ctx, store); err != nil {
 			return fmt.Errorf("prune: %w", err)
 		}
 	}
@@ -66,13 +75,18 @@ func Prune(ctx context.Context, store objstore.Store, id job.ID, keep KeepPolicy
 // manifest names.
 func (k KeepPolicy) withPins(ctx context.Context, store objstore.Store, id job.ID, head Head) (KeepPolicy, error) {
 	pins, err := Pins(ctx, store, id)
-	if err != nil || head.Manifest == "" {
+	if err != nil {
 		return k, err
 	}
+	if head.Manifest == "" {
+		return k, nil
+	}
+
 	m, err := readManifest(ctx, store, head.Manifest)
 	if err != nil {
 		return k, fmt.Errorf("prune: the checkpoint that HEAD names: %w", err)
 	}
+
 	if m.BestSoFar != nil && m.BestSoFar.Name != "" {
 		pins = append(pins, m.BestSoFar.Name)
 	}
@@ -88,23 +102,40 @@ func (k KeepPolicy) removable(stored []*storedCheckpoint, head Head) []*storedCh
 		isBelow := c.generation < head.Generation || (c.generation == head.Generation && c.step < head.Step)
 		keep := !isBelow || slices.Contains(c.manifests, head.Manifest)
 		if len(c.manifests) > 0 {
-			keep = keep || k.Last <= 0 || newer < k.Last || (k.Every > 0 && c.step%k.Every == 0) ||
-				(k.Step != nil && k.Step(c.step)) || slices.Contains(k.Pinned, Name(c.generation, c.step))
+			keep = keep || k.protects(c, newer)
 			newer++
 		}
+
 		if !keep {
 			remove = append(remove, c)
 		}
 	}
+
 	slices.Reverse(remove)
 	return remove
+}
+
+// protects reports whether the policy keeps a complete checkpoint, given the number of newer complete ones.
+func (k KeepPolicy) protects(c *storedCheckpoint, newer int) bool {
+	switch {
+	case k.Last <= 0 || newer < k.Last:
+		return true
+	case k.Every > 0 && c.step%k.Every == 0:
+		return true
+	case k.Step != nil && k.Step(c.step):
+		return true
+	}
+	return slices.Contains(k.Pinned, Name(c.generation, c.step))
 }
 
 // remove removes a checkpoint, the manifest first, so that no manifest names a missing
 // chunk.
 func (c *storedCheckpoint) remove(ctx context.Context, store objstore.Store) error {
 	for _, keys := range [][]string{c.manifests, c.chunks} {
-		err := parallel.Each(len(keys), Concurrency(int64(len(keys))*ChunkSize), func(i int) error { return store.Remove(ctx, keys[i]) })
+		workers := Concurrency(int64(len(keys)) * ChunkSize)
+		err := parallel.Each(len(keys), workers, func(i int) error {
+			return store.Remove(ctx, keys[i])
+		})
 		if err != nil {
 			return err
 		}

@@ -26,16 +26,18 @@ func TestTwoLeadersRaceForHead(t *testing.T) {
 			var wg sync.WaitGroup
 			var heads [2]Head
 			var errs [2]error
-			for leader := range 2 { // each with a new term
+			for leader := range 2 { // Each leader has a new term.
 				wg.Go(func() {
 					heads[leader], errs[leader] = save(t.Context(), store, term(1+2*n+uint64(leader)), newCheckpoint(0, 10*(1+n)))
 				})
 			}
 			wg.Wait()
+
 			h, _, err := ReadHead(t.Context(), store, id)
 			if err != nil || h.Step != 10*(1+n) {
 				t.Fatalf("round %d: HEAD is at %v (%v)", n, h, err)
 			}
+
 			won := 0
 			for leader := range 2 {
 				switch {
@@ -49,6 +51,7 @@ func TestTwoLeadersRaceForHead(t *testing.T) {
 				t.Fatalf("round %d: no leader won: %v", n, errs)
 			}
 		}
+
 		if _, err := Check(t.Context(), store, id); err != nil {
 			t.Error(err)
 		}
@@ -56,7 +59,7 @@ func TestTwoLeadersRaceForHead(t *testing.T) {
 	})
 }
 
-// stopping pauses its caller before the n-th call, as SIGSTOP does, and runs meanwhile.
+// stopping pauses its caller before call number left, as SIGSTOP would, and runs the function meanwhile.
 type stopping struct {
 	objstore.Store
 	mu        sync.Mutex
@@ -95,11 +98,13 @@ func TestAPausedLeaderIsDeposed(t *testing.T) {
 		for call := 1; ; call++ {
 			store := empty()
 			mustSave(t, store, term(1), newCheckpoint(0, 10))
+
 			s := &stopping{Store: store, left: call, meanwhile: func() { mustSave(t, store, term(2), newCheckpoint(0, 30)) }}
 			_, err := save(t.Context(), s, term(1), newCheckpoint(0, 20))
 			if s.left > 0 {
 				return // the commit needs fewer calls: every one was tested
 			}
+
 			if !errors.Is(err, ErrDeposed) {
 				t.Fatalf("paused before call %d: %v, want ErrDeposed", call, err)
 			}
@@ -135,7 +140,7 @@ func TestHeadIsRemovedDuringACommit(t *testing.T) {
 	})
 }
 
-// 200 checkpoints are saved while others prune and read. A reader always gets a complete
+// Many checkpoints are saved while other goroutines prune and read. A reader always gets a complete
 // one, which is not older than the one before.
 func TestSavingPruningAndReadingAtOnce(t *testing.T) {
 	testtool.Long(t)
@@ -143,10 +148,12 @@ func TestSavingPruningAndReadingAtOnce(t *testing.T) {
 	onEveryStore(t, func(t *testing.T, empty func() objstore.Store) {
 		store := empty()
 		mustSave(t, store, term(1), newCheckpoint(0, 1))
+
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
 		wg.Go(func() { pruneUntil(ctx, t, store, KeepPolicy{Last: last, Every: 20}) })
 		wg.Go(func() { readUntil(ctx, t, store) })
+
 		for step := uint64(2); step <= saves; step++ {
 			if _, err := save(ctx, store, term(1), newCheckpoint(0, step)); err != nil {
 				t.Error(err)
@@ -154,6 +161,7 @@ func TestSavingPruningAndReadingAtOnce(t *testing.T) {
 		}
 		cancel()
 		wg.Wait()
+
 		if err := Prune(t.Context(), store, id, KeepPolicy{Last: last, Every: 20}, func([]string) error { return nil }); err != nil {
 			t.Fatal(err)
 		}
@@ -161,6 +169,7 @@ func TestSavingPruningAndReadingAtOnce(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var steps []uint64
 		for _, c := range report.Checkpoints {
 			steps = append(steps, c.Step)
@@ -219,6 +228,7 @@ func TestALedgerClaimsOnce(t *testing.T) {
 	for call := 1; ; call++ {
 		store := &objstore.Mem{}
 		mustSave(t, store, term(7), newCheckpoint(0, 10))
+
 		var successor Head
 		s := &stopping{Store: store, left: call, meanwhile: func() {
 			var err error
@@ -230,6 +240,7 @@ func TestALedgerClaimsOnce(t *testing.T) {
 		if s.left > 0 {
 			return // every call was tested
 		}
+
 		if h := mustHead(t, store); !errors.Is(err, ErrDeposed) || h != successor || h.Incarnation != 2 || h.Step != 10 {
 			t.Errorf("paused before call %d: %v; HEAD is at %v, want %v", call, err, h, successor)
 		}

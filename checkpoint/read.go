@@ -38,7 +38,7 @@ func (e *MissingError) Error() string {
 	return fmt.Sprintf("checkpoint %s: chunks %d are not stored", e.Checkpoint, e.Chunks)
 }
 
-// Is says that a MissingError is an ErrDamaged, too.
+// Is makes a MissingError match ErrDamaged.
 func (e *MissingError) Is(target error) bool { return target == ErrDamaged }
 
 // ErrDamaged says that a saved checkpoint cannot be read back as it was.
@@ -53,7 +53,9 @@ func (e damagedError) Is(target error) bool { return target == ErrDamaged }
 // errNoManifest says that HEAD or a user names a manifest that is not stored.
 const errNoManifest = damagedError("not stored")
 
-func damagef(format string, args ...any) error { return damagedError(fmt.Sprintf(format, args...)) }
+func damagef(format string, args ...any) error {
+	return damagedError(fmt.Sprintf(format, args...))
+}
 
 // Latest returns the manifest that HEAD names. The error is objstore.ErrNotExist only if
 // the job has saved nothing yet.
@@ -66,45 +68,56 @@ func Latest(ctx context.Context, store objstore.Store, id job.ID) (Manifest, err
 		if h.Manifest == "" {
 			return Manifest{}, fmt.Errorf("job %s has saved nothing yet: %w", id, objstore.ErrNotExist)
 		}
+
 		m, err := readManifest(ctx, store, h.Manifest)
 		if err == nil {
 			return m, nil
 		}
-		// HEAD may have moved, and the checkpoint that it named before may have been
-		// pruned.
-		if _, now, herr := ReadHead(ctx, store, id); herr != nil || now == tag {
-			return Manifest{}, errors.Join(fmt.Errorf("HEAD of job %s: %w", id, err), herr)
+
+		// HEAD may have moved, and its previous checkpoint may have been pruned. In that case, try again.
+		_, newTag, headErr := ReadHead(ctx, store, id)
+		moved := headErr == nil && newTag != tag
+		if !moved {
+			return Manifest{}, errors.Join(fmt.Errorf("HEAD of job %s: %w", id, err), headErr)
 		}
 	}
 }
 
-// Load calls read with the newest checkpoint's manifest, which it returns. If the checkpoint is
-// pruned meanwhile, it does so with the next one.
+// Load calls read with the newest checkpoint's manifest, and returns that manifest. If read fails and HEAD has
+// moved, the checkpoint may have been pruned, so Load tries again with the new one.
 func Load(ctx context.Context, store objstore.Store, id job.ID, read func(Manifest) error) (Manifest, error) {
 	for {
 		m, err := Latest(ctx, store, id)
 		if err != nil {
 			return Manifest{}, err
 		}
+
 		if err = read(m); err == nil {
 			return m, nil
 		}
-		if now, lerr := Latest(ctx, store, id); lerr != nil || now.Name() == m.Name() {
-			return Manifest{}, errors.Join(err, lerr)
+
+		latest, latestErr := Latest(ctx, store, id)
+		moved := latestErr == nil && latest.Name() != m.Name()
+		if !moved {
+			return Manifest{}, errors.Join(err, latestErr)
 		}
 	}
 }
 
-// Find returns the manifest of the checkpoint with a name.
+// Find returns the manifest of the named checkpoint.
 func Find(ctx context.Context, store objstore.Store, id job.ID, name string) (Manifest, error) {
 	if _, _, ok := parseName(name); !ok {
 		return Manifest{}, fmt.Errorf("%q is not the name of a checkpoint, such as %s", name, Name(0, 40))
 	}
+
 	stored, err := scan(ctx, store, id)
 	if err != nil {
 		return Manifest{}, err
 	}
-	i := slices.IndexFunc(stored, func(c *storedCheckpoint) bool { return Name(c.generation, c.step) == name && len(c.manifests) > 0 })
+
+	i := slices.IndexFunc(stored, func(c *storedCheckpoint) bool {
+		return Name(c.generation, c.step) == name && len(c.manifests) > 0
+	})
 	if i < 0 {
 		return Manifest{}, fmt.Errorf("checkpoint %s of job %s is not stored", name, id)
 	}
@@ -126,34 +139,47 @@ func readManifest(ctx context.Context, store objstore.Store, key string) (Manife
 
 // ReadVectors fills w, m and v with the state of a checkpoint, and returns the number of updates. It
 // verifies every byte that it reads, and needs no memory for the encoded state. If m and v are nil, it reads only the chunks of w.
-func ReadVectors(ctx context.Context, store objstore.Store, of Manifest, w, m, v []float32) (updates uint64, err error) {
-	if err := of.Validate(); err != nil {
+func ReadVectors(ctx context.Context, store objstore.Store, manifest Manifest, w, m, v []float32) (updates uint64, err error) {
+	if err := manifest.validate(); err != nil {
 		return 0, err
 	}
-	memory := sync.Pool{New: func() any { b := make([]byte, min(ChunkSize, of.Size)); return &b }}
-	err = eachChunk(ctx, of, func(ctx context.Context, i int, r Range) error {
-		if m == nil && r.From >= stateHeader+4*int64(len(w)) {
+
+	buffers := sync.Pool{New: func() any {
+		b := make([]byte, min(ChunkSize, manifest.Size))
+		return &b
+	}}
+	weightsEnd := stateHeader + 4*int64(len(w))
+
+	err = eachChunk(ctx, manifest, func(ctx context.Context, i int, r Range) error {
+		if m == nil && r.From >= weightsEnd {
 			return nil
 		}
-		whole := memory.Get().(*[]byte)
-		defer memory.Put(whole)
-		b := (*whole)[:r.To-r.From]
-		if err := readChunk(ctx, store, of, i, b); err != nil {
+
+		buffer := buffers.Get().(*[]byte)
+		defer buffers.Put(buffer)
+
+		b := (*buffer)[:r.To-r.From]
+		if err := readChunk(ctx, store, manifest, i, b); err != nil {
 			return err
 		}
+
 		if i == 0 {
-			if err := checkState(of.Size, b, len(w)); err != nil {
+			if err := checkState(manifest.Size, b, len(w)); err != nil {
 				return err
 			}
 			updates = binary.LittleEndian.Uint64(b[8:])
 		}
-		eachVector(r, [][]float32{w, m, v}, func(vector []byte, at int64) { copy(vector, b[at:]) })
+
+		eachVector(r, [][]float32{w, m, v}, func(vector []byte, at int64) {
+			copy(vector, b[at:])
+		})
 		return nil
 	})
 	if err != nil {
 		return 0, err
 	}
-	return updates, of.checkHashes(HashesOf(w, m, v), m != nil)
+
+	return updates, manifest.checkHashes(HashesOf(w, m, v), m != nil)
 }
 
 // eachChunk calls read for each chunk of a checkpoint, several at the same time. It returns a *MissingError with all
@@ -161,6 +187,7 @@ func ReadVectors(ctx context.Context, store objstore.Store, of Manifest, w, m, v
 func eachChunk(ctx context.Context, m Manifest, read func(ctx context.Context, i int, r Range) error) error {
 	var mu sync.Mutex // guards missing
 	var missing []int
+
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(Concurrency(m.Size))
 	for i, r := range Ranges(m.Size) {
@@ -168,12 +195,14 @@ func eachChunk(ctx context.Context, m Manifest, read func(ctx context.Context, i
 			if err := read(ctx, i, r); !errors.Is(err, objstore.ErrNotExist) {
 				return err
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
 			missing = append(missing, i)
 			return nil
 		})
 	}
+
 	if err := g.Wait(); err != nil {
 		return fmt.Errorf("checkpoint %s: %w", m.Name(), err)
 	}
@@ -192,9 +221,11 @@ func readChunk(ctx context.Context, store objstore.Store, m Manifest, i int, dst
 		return err
 	}
 	defer r.Close()
+
 	if info.Size != int64(len(dst)) {
 		return damagef("chunk %d (%s) is damaged: it has %d bytes, expected %d", i, key, info.Size, len(dst))
 	}
+
 	if _, err := io.ReadFull(r, dst); err != nil {
 		return fmt.Errorf("chunk %d (%s): %w", i, key, err)
 	}
@@ -204,8 +235,8 @@ func readChunk(ctx context.Context, store objstore.Store, m Manifest, i int, dst
 	return nil
 }
 
-// checkStored checks that all chunks of m are stored, and their sizes. That is enough,
-// because their keys have their hashes.
+// checkStored checks that all chunks of m are stored with the right size. It need not read them,
+// because their keys contain their hashes.
 func checkStored(ctx context.Context, store objstore.Store, m Manifest) error {
 	return eachChunk(ctx, m, func(ctx context.Context, i int, _ Range) error {
 		c := m.Chunks[i]
@@ -213,6 +244,7 @@ func checkStored(ctx context.Context, store objstore.Store, m Manifest) error {
 		if err != nil {
 			return err
 		}
+
 		if err := r.Close(); err != nil || info.Size != c.Size {
 			return errors.Join(fmt.Errorf("chunk %d has %d bytes in the store, expected %d", i, info.Size, c.Size), err)
 		}

@@ -11,11 +11,12 @@ import (
 	"carillon/objstore"
 )
 
-// Recovered says from which checkpoint a job continues, because its newest one is damaged.
+// Recovered describes the rollback of a job whose newest checkpoint is damaged.
 type Recovered struct {
-	From, To string // names of the damaged checkpoint and of the one that HEAD names now; To "": the job starts again
-	Lost     uint64 // number of steps between them
-	Damage   error  // what is wrong with From
+	From   string // name of the damaged checkpoint
+	To     string // name of the checkpoint that HEAD names now, or "" if the job restarts from step 0
+	Lost   uint64 // number of steps between them
+	Damage error  // what is wrong with From
 }
 
 // ErrMoved says that another process moved HEAD at the same time.
@@ -27,23 +28,30 @@ var ErrMoved = errors.New("HEAD was moved by another process; stop the job first
 // damaged. The error is objstore.ErrNotExist if the job has saved nothing, and wraps
 // ErrMoved if another process saves.
 //
-// Call it only for a job that no node trains: nodes that do have to start again.
+// Call it only while no node trains the job. Nodes that are still training it must restart.
 func Recover(ctx context.Context, store objstore.Store, id job.ID) (*Recovered, error) {
 	head, damage, err := checkHead(ctx, store, id)
-	if damage == nil || err != nil {
+	if err != nil {
 		return nil, err
 	}
+	if damage == nil {
+		return nil, nil
+	}
+
 	name, step, err := parseManifestKey(head.Manifest)
 	if err != nil {
 		return nil, err
 	}
+
 	m, err := newestIntact(ctx, store, id, step)
 	if err != nil {
 		return nil, errors.Join(damage, err)
 	}
+
 	if err := restoreFrom(ctx, store, head, m); err != nil {
 		return nil, err
 	}
+
 	r := &Recovered{From: name, Lost: step - m.Step, Damage: damage}
 	if m.key != "" {
 		r.To = m.Name()
@@ -60,7 +68,7 @@ func (r *Recovered) String() string {
 	return fmt.Sprintf("the checkpoint %s is damaged (%v): %s: %d STEPS ARE LOST and will be repeated", r.From, r.Damage, to, r.Lost)
 }
 
-// checkHead returns HEAD, and what is wrong with the checkpoint that it names. It reads a
+// checkHead returns HEAD, and what is wrong with the checkpoint that it names. It rereads a
 // damaged checkpoint twice, because it may have been corrupted in transit, or pruned after
 // HEAD had moved.
 func checkHead(ctx context.Context, store objstore.Store, id job.ID) (head Head, damage, err error) {
@@ -72,12 +80,14 @@ func checkHead(ctx context.Context, store objstore.Store, id job.ID) (head Head,
 		if now.Manifest == "" {
 			return head, nil, fmt.Errorf("job %s has saved nothing yet: %w", id, objstore.ErrNotExist)
 		}
+
 		if now == head {
 			tries++
 		} else {
 			head = now
 			tries = 0
 		}
+
 		_, damage = verify(ctx, store, head.Manifest)
 		if !errors.Is(damage, ErrDamaged) {
 			return head, nil, damage
@@ -86,7 +96,7 @@ func checkHead(ctx context.Context, store objstore.Store, id job.ID) (head Head,
 	return head, damage, nil
 }
 
-// DiscardFrom removes the checkpoints of the job's present generation from a step on, because their states may be wrong. Then
+// DiscardFrom removes the current generation's checkpoints at and after step, because their states may be wrong. Then
 // it moves HEAD from head to the newest intact checkpoint before that step, or to the start, with a new incarnation and
 // generation. It returns that checkpoint's step. If it is interrupted, HEAD is at worst damaged, which Recover fixes.
 func DiscardFrom(ctx context.Context, store objstore.Store, id job.ID, head Head, step uint64) (uint64, error) {
@@ -94,6 +104,7 @@ func DiscardFrom(ctx context.Context, store objstore.Store, id job.ID, head Head
 	if err != nil {
 		return 0, err
 	}
+
 	for _, c := range stored {
 		if c.generation != head.Generation || c.step < step {
 			continue
@@ -102,6 +113,7 @@ func DiscardFrom(ctx context.Context, store objstore.Store, id job.ID, head Head
 			return 0, err
 		}
 	}
+
 	m, err := newestIntact(ctx, store, id, step)
 	if err != nil {
 		return 0, err
@@ -111,11 +123,12 @@ func DiscardFrom(ctx context.Context, store objstore.Store, id job.ID, head Head
 
 // RestoreTo moves HEAD to any checkpoint of a job, with a new incarnation and generation,
 // which the job's ledger reads from HEAD. The checkpoint gets a pin and keeps it, because
-// another process may be pruning by the older HEAD.
+// another process may still be pruning on the basis of the previous HEAD.
 func RestoreTo(ctx context.Context, store objstore.Store, m Manifest) error {
 	if err := Pin(ctx, store, m.Job, m.Name()); err != nil {
 		return err
 	}
+
 	now, _, err := ReadHead(ctx, store, m.Job)
 	if err != nil {
 		return err
@@ -123,26 +136,32 @@ func RestoreTo(ctx context.Context, store objstore.Store, m Manifest) error {
 	return restoreFrom(ctx, store, now, m)
 }
 
-// restoreFrom moves HEAD from was to m. If m has been pruned at the same time, it moves
-// HEAD back.
-func restoreFrom(ctx context.Context, store objstore.Store, was Head, m Manifest) error {
-	moved, err := replaceHead(ctx, store, m.Job, was, Head{Step: m.Step, Manifest: m.key, EvalDue: m.EvalDue})
-	if err != nil || m.key == "" {
+// restoreFrom moves HEAD to the checkpoint m, provided that HEAD still equals previous. If m is pruned
+// concurrently, it moves HEAD back.
+func restoreFrom(ctx context.Context, store objstore.Store, previous Head, m Manifest) error {
+	moved, err := replaceHead(ctx, store, m.Job, previous, Head{Step: m.Step, Manifest: m.key, EvalDue: m.EvalDue})
+	if err != nil {
 		return err
 	}
+	if m.key == "" {
+		return nil
+	}
+
 	if _, err := readManifest(ctx, store, m.key); errors.Is(err, ErrDamaged) {
-		_, back := replaceHead(ctx, store, m.Job, moved, was)
-		return errors.Join(fmt.Errorf("checkpoint %s was pruned while HEAD was moved to it: %w", m.Name(), err), back)
+		_, undoErr := replaceHead(ctx, store, m.Job, moved, previous)
+		return errors.Join(fmt.Errorf("checkpoint %s was pruned while HEAD was moved to it: %w", m.Name(), err), undoErr)
 	}
 	return nil
 }
 
-// replaceHead makes HEAD name the manifest that to names, or none, if it has not changed since was.
-func replaceHead(ctx context.Context, store objstore.Store, id job.ID, was, to Head) (Head, error) {
+// replaceHead points HEAD at to.Manifest, which may be empty, in a new incarnation and generation. It returns
+// ErrMoved unless HEAD still equals previous.
+func replaceHead(ctx context.Context, store objstore.Store, id job.ID, previous, to Head) (Head, error) {
 	return moveHead(ctx, store, id, func(now Head) (Head, error) {
-		if now != was {
-			return now, fmt.Errorf("job %s: HEAD has changed from %v to %v: %w", id, was, now, ErrMoved)
+		if now != previous {
+			return now, fmt.Errorf("job %s: HEAD has changed from %v to %v: %w", id, previous, now, ErrMoved)
 		}
+
 		return Head{
 			Ledger:      now.Ledger,
 			Incarnation: now.Incarnation + 1,
@@ -173,6 +192,7 @@ func newestIntact(ctx context.Context, store objstore.Store, id job.ID, step uin
 		return Manifest{}, err
 	}
 	slices.SortStableFunc(stored, func(a, b *storedCheckpoint) int { return int(b.step) - int(a.step) })
+
 	for _, c := range stored {
 		if c.step >= step {
 			continue
@@ -184,6 +204,7 @@ func newestIntact(ctx context.Context, store objstore.Store, id job.ID, step uin
 			}
 		}
 	}
+
 	return Manifest{Job: id}, nil
 }
 
@@ -193,24 +214,31 @@ func verify(ctx context.Context, store objstore.Store, key string) (Manifest, er
 	if err != nil {
 		return m, confirmMissing(ctx, store, key, err)
 	}
+
+	// The first problem is enough.
 	for key, err := range damageOf(ctx, store, m) {
 		return m, confirmMissing(ctx, store, key, err)
 	}
 	return m, nil
 }
 
-// confirmMissing returns err, which says that an object is missing or damaged. If it is
-// missing but listed, the answer came from a proxy, so confirmMissing returns
-// objstore.ErrTemporary.
+// confirmMissing checks an error that reports an object as missing. If the store still lists the object, the
+// answer came from a proxy, and the result wraps objstore.ErrTemporary. Other errors are returned unchanged.
 func confirmMissing(ctx context.Context, store objstore.Store, key string, err error) error {
 	var missing *MissingError
 	if !errors.As(err, &missing) && !errors.Is(err, errNoManifest) {
 		return err
 	}
+
 	listed := false
-	if lerr := store.List(ctx, key, func(k string) error { listed = listed || k == key; return nil }); lerr != nil {
-		return lerr
+	listErr := store.List(ctx, key, func(k string) error {
+		listed = listed || k == key
+		return nil
+	})
+	if listErr != nil {
+		return listErr
 	}
+
 	if listed {
 		return fmt.Errorf("%s is listed, but cannot be read: %w", key, objstore.ErrTemporary)
 	}

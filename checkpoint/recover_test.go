@@ -29,6 +29,7 @@ func TestRecoverGoesBackToAnIntactCheckpoint(t *testing.T) {
 		if _, err := Recover(t.Context(), store, id); !errors.Is(err, objstore.ErrNotExist) {
 			t.Errorf("an empty store: %v, want ErrNotExist", err)
 		}
+
 		saved := map[uint64]testCheckpoint{}
 		for step := uint64(10); step <= 40; step += 10 {
 			saved[step] = newCheckpoint(0, step)
@@ -37,6 +38,7 @@ func TestRecoverGoesBackToAnIntactCheckpoint(t *testing.T) {
 		if r, err := Recover(t.Context(), store, id); r != nil || err != nil {
 			t.Fatalf("nothing is damaged: %+v, %v", r, err)
 		}
+
 		damageChunk(t, store, saved[40])
 		damageChunk(t, store, saved[30])
 		r, err := Recover(t.Context(), store, id)
@@ -44,9 +46,11 @@ func TestRecoverGoesBackToAnIntactCheckpoint(t *testing.T) {
 			t.Fatalf("%+v, %v", r, err)
 		}
 		wantLatest(t, store, 20)
+
 		if _, err := save(t.Context(), store, term(9), newCheckpoint(0, 50)); !errors.Is(err, ErrDeposed) {
 			t.Errorf("the old ledger: %v, want ErrDeposed", err)
 		}
+
 		// The next ledger claims the store, and saves the lost steps again.
 		h, err := Claim(t.Context(), store, id, Head{Term: 1})
 		if err != nil || h.Generation != 1 || h.Step != 20 {
@@ -62,16 +66,19 @@ func TestRecoverGoesBackToTheStart(t *testing.T) {
 	p := newCheckpoint(0, 10)
 	mustSave(t, store, term(1), p)
 	damageChunk(t, store, p)
+
 	r, err := Recover(t.Context(), store, id)
 	if err != nil || r == nil || r.To != "" || r.Lost != 10 || !strings.Contains(r.String(), "RESTARTING") {
 		t.Fatalf("%+v, %v", r, err)
 	}
+
 	if h := mustHead(t, store); h.Manifest != "" || h.Step != 0 || h.Generation != 1 {
 		t.Errorf("HEAD is at %v and names %q", h, h.Manifest)
 	}
 	if _, err := Latest(t.Context(), store, id); !errors.Is(err, objstore.ErrNotExist) {
 		t.Errorf("%v, want that nothing is saved", err)
 	}
+
 	mustSave(t, store, Head{Incarnation: 2, Term: 1}, newCheckpoint(1, 10))
 }
 
@@ -81,10 +88,12 @@ func TestPinnedCheckpointsStay(t *testing.T) {
 		for step := uint64(10); step <= 40; step += 10 {
 			mustSave(t, store, term(1), newCheckpoint(0, step))
 		}
+
 		prune := func() (left []uint64) {
 			if err := Prune(t.Context(), store, id, KeepPolicy{Last: 1}, func([]string) error { return nil }); err != nil {
 				t.Fatal(err)
 			}
+
 			all, err := List(t.Context(), store, id)
 			if err != nil {
 				t.Fatal(err)
@@ -94,20 +103,24 @@ func TestPinnedCheckpointsStay(t *testing.T) {
 			}
 			return left
 		}
+
 		for range 2 {
 			if err := Pin(t.Context(), store, id, Name(0, 20)); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		if err := Pin(t.Context(), store, id, Name(0, 25)); err == nil || !strings.Contains(err.Error(), "not stored") {
 			t.Errorf("pin a missing checkpoint: %v", err)
 		}
 		if err := Pin(t.Context(), store, id, "twenty"); err == nil || !strings.Contains(err.Error(), "not the name of a checkpoint") {
 			t.Errorf("pin an invalid name: %v", err)
 		}
+
 		if left := prune(); !slices.Equal(left, []uint64{20, 40}) {
 			t.Errorf("%v are left, want 20 and 40", left)
 		}
+
 		if err := Unpin(t.Context(), store, id, Name(0, 20)); err != nil {
 			t.Fatal(err)
 		}
@@ -129,30 +142,34 @@ func TestRecoverBesideAJobThatSaves(t *testing.T) {
 		mustSave(t, store, term(1), newCheckpoint(0, 10))
 		mustSave(t, store, term(1), bad)
 		damageChunk(t, store, bad)
+
 		var saved error
 		s := &stopping{Store: store, left: call, meanwhile: func() { _, saved = save(t.Context(), store, term(1), newCheckpoint(0, 30)) }}
 		r, err := Recover(t.Context(), s, id)
+
 		h := mustHead(t, store)
 		switch {
 		case s.left > 0 || errors.Is(saved, ErrDeposed): // nothing was saved, or too late
 			if err != nil || r == nil || r.To != Name(0, 10) || h.Step != 10 {
 				t.Errorf("call %d: %+v, %v; HEAD is at %v", call, r, err, h)
 			}
-		case saved != nil || r != nil || h.Step != 30 || err != nil && !errors.Is(err, ErrMoved):
+		case saved != nil || r != nil || h.Step != 30 || (err != nil && !errors.Is(err, ErrMoved)):
 			t.Errorf("saved before call %d (%v): %+v, %v; HEAD is at %v", call, saved, r, err, h)
 		}
+
 		if s.left > 0 {
 			return // every call was tested
 		}
 	}
 }
 
-// A byte that changes on the way once is no damage.
+// A byte that is corrupted once in transit does not count as damage.
 func TestRecoverReadsTwice(t *testing.T) {
 	store := &objstore.Mem{}
 	p := newCheckpoint(0, 20)
 	mustSave(t, store, term(1), newCheckpoint(0, 10))
 	mustSave(t, store, term(1), p)
+
 	once := &flickering{Store: store, key: chunkKey(id, 0, 20, p.Chunks[0].SHA256)}
 	if r, err := Recover(t.Context(), once, id); r != nil || err != nil || !once.done {
 		t.Errorf("%+v, %v", r, err)
@@ -181,6 +198,7 @@ func TestNotFoundFromAProxyIsNoDamage(t *testing.T) {
 	p := newCheckpoint(0, 20)
 	mustSave(t, store, term(1), newCheckpoint(0, 10))
 	mustSave(t, store, term(1), p)
+
 	for _, hidden := range []string{chunkKey(id, 0, 20, p.Chunks[0].SHA256), mustHead(t, store).Manifest} {
 		if r, err := Recover(t.Context(), hiding{store, hidden}, id); r != nil || !errors.Is(err, objstore.ErrTemporary) {
 			t.Errorf("%s: %+v, %v, want ErrTemporary", hidden, r, err)
@@ -222,18 +240,25 @@ func TestRestoreBesideAPrune(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		s := &stopping{Store: store, left: call, meanwhile: func() {
 			if err := Prune(t.Context(), store, id, KeepPolicy{Last: 1}, func([]string) error { return nil }); err != nil {
 				t.Error(err)
 			}
 		}}
 		err = RestoreTo(t.Context(), s, m)
+
 		if _, cerr := Check(t.Context(), store, id); cerr != nil {
 			t.Errorf("pruned before call %d (%v): %v", call, err, cerr)
 		}
-		if h := mustHead(t, store); err == nil && h.Step != 10 || err != nil && h.Step != 30 {
+		wantStep := uint64(10)
+		if err != nil {
+			wantStep = 30
+		}
+		if h := mustHead(t, store); h.Step != wantStep {
 			t.Errorf("pruned before call %d (%v): HEAD is at %v", call, err, h)
 		}
+
 		if s.left > 0 {
 			return
 		}

@@ -25,29 +25,37 @@ func EncodeState(dst []byte, w, m, v []float32, updates uint64) []byte {
 	dst = slices.Grow(dst, int(StateSize(len(w))))
 	dst = binary.LittleEndian.AppendUint64(dst, stateVersion)
 	dst = binary.LittleEndian.AppendUint64(dst, updates)
-	from := len(dst)
-	dst = dst[:from+4*(len(w)+len(m)+len(v))]
+
+	offset := len(dst)
+	dst = dst[:offset+4*(len(w)+len(m)+len(v))]
 	for _, vector := range [][]float32{w, m, v} {
-		out := dst[from:]
-		parallel.Chunks(len(vector), HashBlock, func(from, to int) { floatbytes.Put(out[4*from:], vector[from:to]) })
-		from += 4 * len(vector)
+		out := dst[offset:]
+		parallel.Chunks(len(vector), HashBlock, func(from, to int) {
+			floatbytes.Put(out[4*from:], vector[from:to])
+		})
+		offset += 4 * len(vector)
 	}
 	return dst
 }
 
-// EncodeRange returns a part of the encoded state. It uses memory for it, if that is large enough.
-func EncodeRange(memory []byte, r Range, w, m, v []float32, updates uint64) []byte {
+// EncodeRange returns the range r of the encoded state. It reuses buf if that is large enough.
+func EncodeRange(buf []byte, r Range, w, m, v []float32, updates uint64) []byte {
 	size := int(r.To - r.From)
-	out := slices.Grow(memory[:0], size)[:size]
+	out := slices.Grow(buf[:0], size)[:size]
+
 	if r.From < stateHeader {
-		copy(out, EncodeState(nil, nil, nil, nil, updates)[r.From:])
+		header := EncodeState(nil, nil, nil, nil, updates)
+		copy(out, header[r.From:])
 	}
-	eachVector(r, [][]float32{w, m, v}, func(vector []byte, at int64) { copy(out[at:], vector) })
+
+	eachVector(r, [][]float32{w, m, v}, func(vector []byte, at int64) {
+		copy(out[at:], vector)
+	})
 	return out
 }
 
-// eachVector calls do with what a range of an encoded state holds of each vector, and where in the
-// range that begins.
+// eachVector calls do for each vector that overlaps the range r of the encoded state. It passes the vector's
+// bytes within the range, and their offset from r.From.
 func eachVector(r Range, vectors [][]float32, do func(vector []byte, at int64)) {
 	from := int64(stateHeader)
 	for _, x := range vectors {

@@ -15,6 +15,7 @@ func TestStatesOfOthersAreRefused(t *testing.T) {
 	if err := checkState(int64(len(b)), b, 4); err == nil || !strings.Contains(err.Error(), "to another model") {
 		t.Errorf("with 4 parameters: %v", err)
 	}
+
 	binary.LittleEndian.PutUint64(b, 2)
 	if err := checkState(int64(len(b)), b, 3); err == nil || !strings.Contains(err.Error(), "version 2") {
 		t.Errorf("of version 2: %v", err)
@@ -51,6 +52,7 @@ func TestRangesAndRanksCoverAllChunks(t *testing.T) {
 		if at != size {
 			t.Errorf("size %d: the ranges end at %d", size, at)
 		}
+
 		for nodes := 1; nodes <= 9; nodes++ {
 			var all []int
 			for rank := range nodes {

@@ -20,21 +20,31 @@ type Holder struct {
 	Steps    uint64            // the job's total steps
 	Note     func(text string) // receives a message for the user if Hold must wait
 
-	holds []string // keys
+	holds []string // keys of the holds to release
 }
 
-// Hold protects the inputs with these keys. Upload them after it has returned, also if they were
-// stored before: if a Prune is removing one of them, Hold waits for it to finish.
+// Hold protects the inputs with these keys. If a Prune is removing one of them, Hold waits for it to finish.
+// The caller must therefore upload the inputs after Hold has returned, even if they were stored before.
 func (h *Holder) Hold(ctx context.Context, keys ...string) error {
 	head, _, err := checkpoint.ReadHead(ctx, h.Store, h.Job)
 	if ignoreMissing(err) != nil {
 		return err
 	}
-	hold := record{key: newHoldKey(h.Job), Inputs: keys, Identity: h.Identity, Steps: h.Steps, After: head.Manifest}
-	h.holds = append(h.holds, hold.key) // a write that fails may have taken effect
+
+	hold := record{
+		key:      newHoldKey(h.Job),
+		Inputs:   keys,
+		Identity: h.Identity,
+		Steps:    h.Steps,
+		After:    head.Manifest,
+	}
+
+	// Record the key first, because a write that fails may still have taken effect.
+	h.holds = append(h.holds, hold.key)
 	if err := hold.write(ctx, h.Store); err != nil {
 		return fmt.Errorf("protect the job's inputs from pruning: %w", err)
 	}
+
 	return h.awaitPrune(ctx, keys)
 }
 
@@ -52,39 +62,50 @@ func (h *Holder) Release(ctx context.Context) error {
 const (
 	// pruneCheckInterval is how often Hold checks whether a Prune has ended.
 	pruneCheckInterval = time.Second
-	// pruneTimeout is how long Hold waits for that. Then it fails: it never assumes that Prune has died.
+	// pruneTimeout is how long Hold waits for a Prune before it fails. Hold never assumes that a Prune has died.
 	pruneTimeout = 10 * time.Minute
 )
 
-// ErrPruning is in the chain of Hold's error if a Prune does not end. It may have been killed.
+// ErrPruning is wrapped by Hold's error if a Prune does not finish, possibly because it was killed.
 var ErrPruning = errors.New("if none is running, unlock the store")
 
 // awaitPrune waits until no announcement names one of the keys.
 func (h *Holder) awaitPrune(ctx context.Context, keys []string) error {
 	for waited := time.Duration(0); waited < pruneTimeout; waited += pruneCheckInterval {
-		if busy, err := isAnnounced(ctx, h.Store, keys); !busy {
+		announced, err := isAnnounced(ctx, h.Store, keys)
+		if err != nil {
 			return err
 		}
+		if !announced {
+			return nil
+		}
+
 		if waited == 0 {
 			h.Note("waiting for a prune of the store, which is removing inputs of this job; " + ErrPruning.Error())
 		}
+
 		select {
 		case <-time.After(pruneCheckInterval):
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
+
 	return fmt.Errorf("a prune of the store is still removing inputs of this job after %v; %w", pruneTimeout, ErrPruning)
 }
 
 // isAnnounced reports whether a Prune has announced that it may remove one of the keys.
 func isAnnounced(ctx context.Context, store objstore.Store, keys []string) (bool, error) {
-	all, err := readRecords(ctx, store, pruneFolder, announcementKey)
+	all, err := readRecords(ctx, store, pruneDir, announcementKey)
+	if err != nil {
+		return false, err
+	}
+
 	announced := map[string]bool{}
 	for _, a := range all {
 		addAll(announced, a.Inputs)
 	}
-	return slices.ContainsFunc(keys, func(key string) bool { return announced[key] }), err
+	return slices.ContainsFunc(keys, func(key string) bool { return announced[key] }), nil
 }
 
 func addAll(set map[string]bool, keys []string) {
@@ -97,12 +118,18 @@ func addAll(set map[string]bool, keys []string) {
 func hasFinished(ctx context.Context, store objstore.Store, hold record) (bool, error) {
 	m, err := checkpoint.Latest(ctx, store, hold.job())
 	if errors.Is(err, checkpoint.ErrDamaged) {
-		return false, nil // the job goes back to an older checkpoint
+		return false, nil // The job will roll back to an older checkpoint.
 	}
 	if err != nil {
 		return false, ignoreMissing(err)
 	}
+
 	spec, err := specOf(m)
-	last := m.Step >= hold.Steps || m.BestSoFar != nil && spec.StopsEarly(m.BestSoFar.Since)
-	return last && m.Identity == hold.Identity && m.Key() != hold.After, err
+	if err != nil {
+		return false, err
+	}
+
+	stoppedEarly := m.BestSoFar != nil && spec.StopsEarly(m.BestSoFar.Since)
+	last := m.Step >= hold.Steps || stoppedEarly
+	return last && m.Identity == hold.Identity && m.Key() != hold.After, nil
 }

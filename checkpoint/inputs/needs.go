@@ -11,15 +11,15 @@ import (
 	"carillon/objstore"
 )
 
-// needs says what the jobs of a store need.
+// needs records which inputs the jobs of a store need.
 type needs struct {
-	inputs     map[string]bool // by key
+	inputs     map[string]bool // keys of the needed inputs
 	holding    []job.ID        // jobs with a hold that has not ended
-	endedHolds []string        // keys
+	endedHolds []string        // keys of the holds that have ended
 }
 
-// readNeeds reads the holds, and after them the manifests: a job stores its manifest before its hold
-// is released, so in this order one of the two is seen. The holds of the released jobs have ended.
+// readNeeds finds the inputs that holds and manifests name. It reads the holds first: a job stores its manifest
+// before its hold is released, so at least one of the two is seen. Holds of the jobs in released count as ended.
 func readNeeds(ctx context.Context, store objstore.Store, released []job.ID) (needs, error) {
 	n := needs{inputs: map[string]bool{}}
 	err := n.addHolds(ctx, store, released)
@@ -37,6 +37,7 @@ func (n *needs) addHolds(ctx context.Context, store objstore.Store, released []j
 	if err != nil {
 		return err
 	}
+
 	for _, hold := range holds {
 		finished, err := hasFinished(ctx, store, hold)
 		if err != nil {
@@ -52,18 +53,23 @@ func (n *needs) addHold(hold record, ended bool) {
 		n.endedHolds = append(n.endedHolds, hold.key)
 		return
 	}
+
 	addAll(n.inputs, hold.Inputs)
 	if !slices.Contains(n.holding, hold.job()) {
 		n.holding = append(n.holding, hold.job())
 	}
 }
 
-// addManifest adds what a resumed job reads from the store. That is not the base model, which each
-// submission uploads.
+// addManifest adds the inputs that a resumed job reads from the store. The base model is not among them,
+// because each submission uploads it.
 func (n *needs) addManifest(m checkpoint.Manifest) error {
 	spec, err := specOf(m)
+	if err != nil {
+		return err
+	}
+
 	addAll(n.inputs, DataKeys(m.DataHash, spec.InitSHA256))
-	return err
+	return nil
 }
 
 // DataKeys returns the keys of a job's shard and of its initial adapter, by their hashes in hex. initHash is "" without an adapter.

@@ -13,9 +13,14 @@ import (
 
 // PruneOptions are the user's options for Prune.
 type PruneOptions struct {
-	DryRun  bool     // change nothing
-	Release []job.ID // jobs that are neither queued nor running, so that their holds have ended
-	Unlock  bool     // no other Prune is running, so that all announcements were abandoned
+	// DryRun reports what would be removed, and changes nothing.
+	DryRun bool
+
+	// Release lists jobs that the user knows to be neither queued nor running. Their holds are ended.
+	Release []job.ID
+
+	// Unlock removes all announcements. Set it only if no other Prune is running.
+	Unlock bool
 }
 
 // Object is an input in a store.
@@ -51,6 +56,7 @@ func Prune(ctx context.Context, store objstore.Store, opts PruneOptions) (Pruned
 			return Pruned{}, err
 		}
 	}
+
 	n, err := readNeeds(ctx, store, opts.Release)
 	if err != nil {
 		return Pruned{}, err
@@ -62,15 +68,19 @@ func Prune(ctx context.Context, store objstore.Store, opts PruneOptions) (Pruned
 	if opts.DryRun {
 		return Pruned{Removed: unused, Holding: n.holding}, nil
 	}
-	if err := removeAll(ctx, store, n.endedHolds...); err != nil || len(unused) == 0 {
+
+	if err := removeAll(ctx, store, n.endedHolds...); err != nil {
 		return Pruned{Holding: n.holding}, err
+	}
+	if len(unused) == 0 {
+		return Pruned{Holding: n.holding}, nil
 	}
 	return announceAndRemove(ctx, store, unused)
 }
 
 // unlock removes all announcements.
 func unlock(ctx context.Context, store objstore.Store) error {
-	keys, err := listKeys(ctx, store, pruneFolder, announcementKey)
+	keys, err := listKeys(ctx, store, pruneDir, announcementKey)
 	if err != nil {
 		return err
 	}
@@ -83,7 +93,12 @@ func (n needs) unused(ctx context.Context, store objstore.Store) (all []Object, 
 	if err != nil {
 		return nil, err
 	}
-	for _, key := range slices.DeleteFunc(keys, func(key string) bool { return n.inputs[key] }) {
+
+	for _, key := range keys {
+		if n.inputs[key] {
+			continue
+		}
+
 		size, exists, err := stat(ctx, store, key)
 		if err != nil {
 			return nil, err
@@ -95,25 +110,30 @@ func (n needs) unused(ctx context.Context, store objstore.Store) (all []Object, 
 	return all, nil
 }
 
-// announceAndRemove announces that it may remove some inputs, and removes those that are not needed
-// after that.
+// announceAndRemove announces the removal of the unused inputs, reads the needs again, and removes the inputs
+// that are still unused.
 func announceAndRemove(ctx context.Context, store objstore.Store, unused []Object) (p Pruned, err error) {
 	announcement := record{key: newAnnouncementKey()}
 	for _, o := range unused {
 		announcement.Inputs = append(announcement.Inputs, o.Key)
 	}
+
 	// A write that is cancelled could take effect later, so no write is cancelled.
 	writeCtx := context.WithoutCancel(ctx)
 	defer func() { err = errors.Join(err, store.Remove(writeCtx, announcement.key)) }()
 	if err := announcement.write(writeCtx, store); err != nil {
 		return p, err
 	}
-	n, err := readNeeds(ctx, store, nil) // a released job that has a hold now was submitted again
+
+	// No job counts as released here: one that has a hold now has been submitted again.
+	n, err := readNeeds(ctx, store, nil)
 	if err != nil {
 		return p, err
 	}
 	p.Holding = n.holding
-	for _, o := range slices.DeleteFunc(unused, func(o Object) bool { return n.inputs[o.Key] }) {
+
+	unused = slices.DeleteFunc(unused, func(o Object) bool { return n.inputs[o.Key] })
+	for _, o := range unused {
 		if err := checkAnnounced(ctx, store, announcement.key); err != nil {
 			return p, err
 		}
@@ -128,8 +148,11 @@ func announceAndRemove(ctx context.Context, store objstore.Store, unused []Objec
 // checkAnnounced returns an error if an announcement is gone, because then no submitter waits.
 func checkAnnounced(ctx context.Context, store objstore.Store, key string) error {
 	_, exists, err := stat(ctx, store, key)
-	if err == nil && !exists {
+	if err != nil {
+		return err
+	}
+	if !exists {
 		return fmt.Errorf("another prune has unlocked the store and removed %s, so this one stops; run it again", key)
 	}
-	return err
+	return nil
 }

@@ -36,13 +36,16 @@ func (j testJob) all() []string {
 
 // submit holds and uploads the inputs.
 func (j testJob) submit(t *testing.T) error {
-	err := j.Hold(t.Context(), j.all()...)
+	if err := j.Hold(t.Context(), j.all()...); err != nil {
+		return err
+	}
+
 	for _, key := range j.all() {
-		if err == nil {
-			err = Put(t.Context(), j.Store, key, strings.NewReader(content), int64(len(content)))
+		if err := Put(t.Context(), j.Store, key, strings.NewReader(content), int64(len(content))); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // save commits a checkpoint.
@@ -50,13 +53,21 @@ func (j testJob) save(t *testing.T, step uint64, changes ...func(*checkpoint.Man
 	t.Helper()
 	head, err := checkpoint.Claim(t.Context(), j.Store, j.Job, checkpoint.Head{Term: 1})
 	must(t, err)
+
 	m := checkpoint.Manifest{
-		Job: j.Job, Identity: j.Identity, DataHash: hash(string(j.Job)), Digest: hash(""), Incarnation: head.Incarnation, Step: step,
-		Spec: j.spec.Encode(), Hashes: checkpoint.HashesOf(nil, nil, nil),
+		Job:         j.Job,
+		Identity:    j.Identity,
+		DataHash:    hash(string(j.Job)),
+		Digest:      hash(""),
+		Incarnation: head.Incarnation,
+		Step:        step,
+		Spec:        j.spec.Encode(),
+		Hashes:      checkpoint.HashesOf(nil, nil, nil),
 	}
 	for _, change := range changes {
 		change(&m)
 	}
+
 	_, err = checkpoint.Commit(t.Context(), j.Store, head, m)
 	must(t, err)
 }
@@ -81,38 +92,49 @@ func testPruneKeepsWhatJobsNeed(t *testing.T, store objstore.Store) {
 	all := testJob.all
 	data := testJob.data
 	none := func(testJob) []string { return nil }
+
 	lives := map[job.ID]struct {
-		live func(j testJob) // after the submission
+		live func(j testJob) // what happens to the job after its submission
 		want func(testJob) []string
 	}{
-		"queued":    {func(testJob) {}, all},
-		"running":   {func(j testJob) { j.save(t, 5) }, all},
-		"stopped":   {func(j testJob) { j.save(t, 5); must(t, j.Release(t.Context())) }, data},
+		"queued":  {func(testJob) {}, all},
+		"running": {func(j testJob) { j.save(t, 5) }, all},
+		"stopped": {func(j testJob) {
+			j.save(t, 5)
+			must(t, j.Release(t.Context()))
+		}, data},
 		"failed":    {func(j testJob) { must(t, j.Release(t.Context())) }, none},
 		"abandoned": {func(testJob) {}, none},
 		"finished":  {func(j testJob) { j.save(t, 10) }, data},
-		"models":    {func(j testJob) { j.save(t, 10) }, data}, // it shares its folder with the base models
-		"again":     {func(j testJob) { j.save(t, 10); must(t, j.submit(t)) }, all},
+		"models":    {func(j testJob) { j.save(t, 10) }, data}, // This job shares its directory with the base models.
+		"again": {func(j testJob) {
+			j.save(t, 10)
+			must(t, j.submit(t))
+		}, all},
 		"early": {func(j testJob) {
 			j.save(t, 5, func(m *checkpoint.Manifest) { m.BestSoFar = &checkpoint.BestSoFar{Since: 2} })
 		}, data},
 		"namesake": {func(j testJob) { j.save(t, 10, func(m *checkpoint.Manifest) { m.Identity = hash("another job") }) }, all},
 	}
+
 	for id, tt := range lives {
 		j := newJob(store, id)
 		must(t, j.submit(t))
 		tt.live(j)
 	}
+
 	before := keysOf(t, store)
 	dry, err := Prune(t.Context(), store, PruneOptions{DryRun: true, Release: []job.ID{"abandoned"}})
 	if err != nil || !slices.Equal(keysOf(t, store), before) {
 		t.Fatalf("a dry run changes the store, or fails: %v", err)
 	}
+
 	p, err := Prune(t.Context(), store, PruneOptions{Release: []job.ID{"abandoned"}})
 	if want := []job.ID{"again", "namesake", "queued", "running"}; err != nil || !slices.Equal(p.Holding, want) ||
 		!slices.Equal(p.Removed, dry.Removed) {
 		t.Fatalf("%+v, %v; want the dry run's %v, and holds of %v", p, err, dry.Removed, want)
 	}
+
 	for id, tt := range lives {
 		if j := newJob(store, id); !slices.Equal(j.stored(t), tt.want(j)) {
 			t.Errorf("job %s has %q; want %q", id, j.stored(t), tt.want(j))
@@ -120,6 +142,7 @@ func testPruneKeepsWhatJobsNeed(t *testing.T, store objstore.Store) {
 		_, err := checkpoint.Check(t.Context(), store, id)
 		must(t, err)
 	}
+
 	if holds, _ := listKeys(t.Context(), store, "", holdKey); len(holds) != len(p.Holding) {
 		t.Errorf("the holds %q are left; want one for each of %v", holds, p.Holding)
 	}

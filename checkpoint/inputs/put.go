@@ -15,7 +15,7 @@ import (
 func ReportKey(key string) string { return "_damaged/" + key }
 
 // ReportDamage notes in the store that an input is damaged, so that the next Put replaces it. It
-// returns damage, which says what is wrong, with advice for the user.
+// returns the error damage, wrapped with advice for the user.
 func ReportDamage(ctx context.Context, store objstore.Store, key string, damage error) error {
 	if err := objstore.PutOnce(ctx, store, ReportKey(key), nil); err != nil {
 		return fmt.Errorf("%w; remove %s from the store, and submit the job again (the damage could not be reported: %v)", damage, key, err)
@@ -30,36 +30,52 @@ func Stored(ctx context.Context, store objstore.Store, key string, size int64) (
 	if !exists || got != size {
 		return false, err
 	}
+
 	_, reported, err := stat(ctx, store, ReportKey(key))
-	return !reported && err == nil, err
+	if err != nil {
+		return false, err
+	}
+	return !reported, nil
 }
 
 // Put stores the first size bytes of content as an input, unless it is Stored already. It replaces a
 // damaged input; a false report only costs one download.
 func Put(ctx context.Context, store objstore.Store, key string, content io.ReaderAt, size int64) error {
-	if stored, err := Stored(ctx, store, key, size); stored || err != nil {
+	stored, err := Stored(ctx, store, key, size)
+	if err != nil {
 		return err
 	}
+	if stored {
+		return nil
+	}
+
 	if err := removeIfDifferent(ctx, store, key, io.NewSectionReader(content, 0, size)); err != nil {
 		return fmt.Errorf("replace a damaged object: %w", err)
 	}
-	err := store.PutIfAbsent(ctx, key, io.NewSectionReader(content, 0, size), size)
+
+	err = store.PutIfAbsent(ctx, key, io.NewSectionReader(content, 0, size), size)
 	if err != nil && !errors.Is(err, objstore.ErrExist) {
 		return err
 	}
+
 	return store.Remove(ctx, ReportKey(key))
 }
 
-// removeIfDifferent removes an object if it exists with other bytes than content.
+// removeIfDifferent removes an object if it exists and differs from content.
 func removeIfDifferent(ctx context.Context, store objstore.Store, key string, content io.Reader) error {
 	stored, _, err := store.Get(ctx, key, 0, -1)
 	if err != nil {
 		return ignoreMissing(err)
 	}
+
 	got, err := hashOf(stored)
 	want, wantErr := hashOf(content)
-	if err := errors.Join(err, wantErr, stored.Close()); err != nil || got == want {
+	if err := errors.Join(err, wantErr, stored.Close()); err != nil {
 		return err
+	}
+
+	if got == want {
+		return nil
 	}
 	return store.Remove(ctx, key)
 }

@@ -21,7 +21,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// eachStore runs a test with a folder and with a bucket.
+// eachStore runs a test with a directory and with a bucket.
 func eachStore(t *testing.T, test func(*testing.T, objstore.Store)) {
 	t.Run("folder", func(t *testing.T) {
 		store, err := dir.Open(t.TempDir())
@@ -34,6 +34,7 @@ func eachStore(t *testing.T, test func(*testing.T, objstore.Store)) {
 			name, value, _ := strings.Cut(variable, "=")
 			t.Setenv(name, value)
 		}
+
 		store, err := open.Store(t.Context(), server.Address("team"))
 		must(t, err)
 		test(t, store)
@@ -55,6 +56,7 @@ func TestPutReplacesADamagedInput(t *testing.T) {
 					t.Error(err)
 				}
 			}
+
 			must(t, Put(t.Context(), store, key, strings.NewReader(content), int64(len(content))))
 			got, _, err := objstore.ReadAll(t.Context(), store, key)
 			if ok, _ := Stored(t.Context(), store, key, int64(len(content))); err != nil || string(got) != content || !ok {
@@ -72,11 +74,13 @@ func TestPutDownloadsNothingWithoutAReport(t *testing.T) {
 		}
 	})
 	put := func() { must(t, Put(t.Context(), store, "key", strings.NewReader(content), int64(len(content)))) }
+
 	put()
 	put()
 	if read != 0 {
 		t.Errorf("%d bytes were read", read)
 	}
+
 	_ = ReportDamage(t.Context(), store, "key", errDamage)
 	put()
 	if read != int64(len(content)) {

@@ -17,7 +17,7 @@ import (
 // interrupted is a store that calls event before one of its calls.
 type interrupted struct {
 	objstore.Store
-	calls int // before the event; negative after it
+	calls int // number of calls left before the event; negative after it
 	event func()
 }
 
@@ -55,10 +55,16 @@ func atEachCall(t *testing.T, first, second func(*testing.T, testJob)) {
 		testtool.Bubble(t, func(t *testing.T) {
 			var other sync.WaitGroup
 			j := withUnusedInputs(t)
-			store := &interrupted{j.Store, call, func() { other.Go(func() { second(t, j) }); synctest.Wait() }}
+			store := &interrupted{Store: j.Store, calls: call, event: func() {
+				other.Go(func() { second(t, j) })
+				synctest.Wait()
+			}}
+
 			first(t, newJob(store, j.Job))
 			other.Wait()
-			if reached = store.calls < 0; reached && !slices.Equal(j.stored(t), j.all()) {
+
+			reached = store.calls < 0
+			if reached && !slices.Equal(j.stored(t), j.all()) {
 				t.Errorf("interrupted before call %d, the job has only %q", call, j.stored(t))
 			}
 		})
@@ -92,13 +98,29 @@ func TestAJobThatEndsDuringAPruneKeepsItsData(t *testing.T) {
 			testtool.Bubble(t, func(t *testing.T) {
 				var other sync.WaitGroup
 				j := withUnusedInputs(t)
+
 				end := make(chan struct{})
-				endNow := sync.OnceFunc(func() { close(end); synctest.Wait() })
-				live := func() { submit(t, j); <-end; j.save(t, 5); _ = j.Release(t.Context()) }
-				store := &interrupted{j.Store, submitAt, func() { other.Go(live); synctest.Wait() }}
-				prune(t, newJob(&interrupted{store, submitAt + 1 + endAfter, endNow}, j.Job))
+				endNow := sync.OnceFunc(func() {
+					close(end)
+					synctest.Wait()
+				})
+				live := func() {
+					submit(t, j)
+					<-end
+					j.save(t, 5)
+					_ = j.Release(t.Context())
+				}
+
+				submitting := &interrupted{Store: j.Store, calls: submitAt, event: func() {
+					other.Go(live)
+					synctest.Wait()
+				}}
+				ending := &interrupted{Store: submitting, calls: submitAt + 1 + endAfter, event: endNow}
+
+				prune(t, newJob(ending, j.Job))
 				endNow()
 				other.Wait()
+
 				if !slices.Contains(j.stored(t), j.data()[0]) {
 					t.Errorf("submitted before call %d, and ended %d calls later, the job has lost its shard", submitAt, endAfter+1)
 				}
@@ -113,10 +135,12 @@ func TestAKilledPruneStopsOnlyJobsWithItsInputs(t *testing.T) {
 		if _, err := Prune(t.Context(), storetest.LosePowerAfter(4, j.Store), PruneOptions{}); err == nil {
 			t.Fatal("Prune was not interrupted")
 		}
+
 		must(t, newJob(j.Store, "other").submit(t))
 		if err := j.submit(t); err == nil || !strings.Contains(err.Error(), "unlock the store") {
 			t.Errorf("%v; want the advice to unlock", err)
 		}
+
 		_, err := Prune(t.Context(), j.Store, PruneOptions{Unlock: true})
 		must(t, err)
 		must(t, j.submit(t))

@@ -21,7 +21,7 @@ type record struct {
 	Version int      `json:"version"`
 	Inputs  []string `json:"inputs"` // keys
 
-	// A hold also says how to know that its job has finished.
+	// Only a hold has the following fields. They are used to tell whether its job has finished.
 	Identity string `json:"identity,omitempty"`
 	Steps    uint64 `json:"steps,omitempty"`
 	After    string `json:"after,omitempty"` // key of the manifest that HEAD named when the hold was written
@@ -29,19 +29,19 @@ type record struct {
 	key string // the record's own key in the store
 }
 
-// pruneFolder holds the announcements. No job's name begins with an underscore.
-const pruneFolder = "_prune/"
+// pruneDir holds the announcements. No job's name begins with an underscore.
+const pruneDir = "_prune/"
 
-// The keys of inputs and records. They are matched in full, because a job may be named models or shards.
+// These patterns match the keys of inputs and records in full, because a job may be named "models" or "shards".
 var (
 	inputKey = regexp.MustCompile(
 		`^(shards/[0-9a-f]{64}\.shard|inits/[0-9a-f]{64}\.safetensors|models/[0-9a-f]{64}\.json|models/pieces/[0-9a-f]{64})$`)
 	holdKey         = regexp.MustCompile(`^[^_/][^/]*/holds/[^/]+$`)
-	announcementKey = regexp.MustCompile(`^` + pruneFolder + `[^/]+$`)
+	announcementKey = regexp.MustCompile(`^` + pruneDir + `[^/]+$`)
 )
 
 func newHoldKey(id job.ID) string { return string(id) + "/holds/" + rand.Text() }
-func newAnnouncementKey() string  { return pruneFolder + rand.Text() }
+func newAnnouncementKey() string  { return pruneDir + rand.Text() }
 
 // job returns the job of a hold.
 func (r record) job() job.ID {
@@ -64,6 +64,7 @@ func readRecord(ctx context.Context, store objstore.Store, key string) (record, 
 	if err != nil {
 		return r, err
 	}
+
 	if err := json.Unmarshal(text, &r); err != nil {
 		return r, fmt.Errorf("%s is damaged (%w); remove it if the command that wrote it has ended", key, err)
 	}
@@ -80,13 +81,16 @@ func readRecords(ctx context.Context, store objstore.Store, prefix string, patte
 	if err != nil {
 		return nil, err
 	}
+
 	for _, key := range keys {
-		switch r, err := readRecord(ctx, store, key); {
-		case err == nil:
-			all = append(all, r)
-		case !errors.Is(err, objstore.ErrNotExist):
+		r, err := readRecord(ctx, store, key)
+		if errors.Is(err, objstore.ErrNotExist) {
+			continue
+		}
+		if err != nil {
 			return nil, err
 		}
+		all = append(all, r)
 	}
 	return all, nil
 }

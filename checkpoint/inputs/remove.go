@@ -20,17 +20,25 @@ func RemoveJob(ctx context.Context, store objstore.Store, id job.ID) error {
 	if err != nil {
 		return err
 	}
+
 	if err := removeAll(ctx, store, keys...); err != nil {
 		return err
 	}
+
 	n, err := readNeeds(ctx, store, nil)
 	if err != nil {
 		return err
 	}
 	unused, err := n.unused(ctx, store)
-	unused = slices.DeleteFunc(unused, func(o Object) bool { return strings.HasPrefix(o.Key, "models/") })
-	if err == nil && len(unused) > 0 {
-		_, err = announceAndRemove(ctx, store, unused)
+	if err != nil {
+		return err
 	}
+
+	unused = slices.DeleteFunc(unused, func(o Object) bool { return strings.HasPrefix(o.Key, "models/") })
+	if len(unused) == 0 {
+		return nil
+	}
+
+	_, err = announceAndRemove(ctx, store, unused)
 	return err
 }

@@ -5,11 +5,35 @@ import (
 	"errors"
 	"strings"
 
+	"carillon/job"
 	"carillon/objstore"
 )
 
-// EachManifest calls fn with the manifests of all jobs in a store, without those that are pruned
-// meanwhile. It stops at the first manifest that cannot be read, and at fn's first error.
+// List returns the manifests of a job's checkpoints by generation and step. If some cannot
+// be read, it returns the others together with an error.
+func List(ctx context.Context, store objstore.Store, id job.ID) ([]Manifest, error) {
+	stored, err := scan(ctx, store, id)
+	if err != nil {
+		return nil, err
+	}
+
+	var all []Manifest
+	var errs []error
+	for _, c := range stored {
+		for _, key := range c.manifests {
+			m, err := readManifest(ctx, store, key)
+			if err != nil {
+				errs = append(errs, err)
+				continue
+			}
+			all = append(all, m)
+		}
+	}
+	return all, errors.Join(errs...)
+}
+
+// EachManifest calls fn for each manifest of every job in a store, skipping manifests that are pruned
+// concurrently. It stops at the first manifest that cannot be read, and at fn's first error.
 func EachManifest(ctx context.Context, store objstore.Store, fn func(Manifest) error) error {
 	var keys []string
 	err := store.List(ctx, "", func(key string) error {
@@ -18,10 +42,16 @@ func EachManifest(ctx context.Context, store objstore.Store, fn func(Manifest) e
 		}
 		return nil
 	})
-	for i := 0; i < len(keys) && err == nil; i++ {
-		err = visitManifest(ctx, store, keys[i], fn)
+	if err != nil {
+		return err
 	}
-	return err
+
+	for _, key := range keys {
+		if err := visitManifest(ctx, store, key, fn); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // isManifestKey reports whether a key has the form JOB/NAME/manifest-SHA256.json.
@@ -30,6 +60,7 @@ func isManifestKey(key string) bool {
 	if _, ok := manifestHash(key); !ok || len(parts) != 3 {
 		return false
 	}
+
 	_, _, isName := parseName(parts[1])
 	return isName && strings.HasPrefix(parts[2], manifestPrefix)
 }
