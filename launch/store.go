@@ -107,7 +107,7 @@ func (t *training) openStore(ctx context.Context) (err error) {
 	if t.store, err = open.Interactive(ctx, t.storeAddr); err != nil {
 		return err
 	}
-	probe := objstore.ProbeFolder
+	probe := objstore.ProbeDir
 	if !open.IsLocal(t.storeAddr) {
 		probe = objstore.Probe
 	}

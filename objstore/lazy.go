@@ -13,7 +13,7 @@ func Lazy(open func(context.Context) (Store, error)) Store {
 
 type lazy struct {
 	open  func(context.Context) (Store, error)
-	turn  chan struct{} // a lock for store that a context can interrupt
+	turn  chan struct{} // guards store; unlike a mutex, waiting for it can be cancelled
 	store Store
 }
 

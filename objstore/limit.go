@@ -9,8 +9,8 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// MaxTransferRequests is the most concurrent requests of one large transfer. AWS advises a request for each 85 MB/s
-// ("Performance design patterns for Amazon S3"), so these fill about 20 Gbit/s.
+// MaxTransferRequests is the maximum number of concurrent requests of one large transfer. AWS advises one request
+// per 85 MB/s ("Performance design patterns for Amazon S3"), so they fill about 20 Gbit/s.
 const MaxTransferRequests = 32
 
 // LimitConcurrency returns a store that allows at most n concurrent calls of s; the others wait.
@@ -52,7 +52,10 @@ func (s limitedStore) PutIfAbsent(ctx context.Context, key string, r io.Reader, 
 }
 
 func (s limitedStore) CompareAndSwap(ctx context.Context, key, old string, value []byte) (tag string, err error) {
-	err = s.do(ctx, func() error { tag, err = s.Store.CompareAndSwap(ctx, key, old, value); return err })
+	err = s.do(ctx, func() error {
+		tag, err = s.Store.CompareAndSwap(ctx, key, old, value)
+		return err
+	})
 	return tag, err
 }
 
@@ -64,20 +67,28 @@ func (s limitedStore) Remove(ctx context.Context, key string) error {
 func (s limitedStore) List(ctx context.Context, prefix string, fn func(key string) error) error {
 	var keys []string
 	err := s.do(ctx, func() error {
-		return s.Store.List(ctx, prefix, func(key string) error { keys = append(keys, key); return nil })
+		return s.Store.List(ctx, prefix, func(key string) error {
+			keys = append(keys, key)
+			return nil
+		})
 	})
+	if err != nil {
+		return err
+	}
+
 	for _, key := range keys {
-		if err == nil {
-			err = fn(key)
+		if err := fn(key); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 func (s limitedStore) Get(ctx context.Context, key string, off, n int64) (io.ReadCloser, Info, error) {
 	if err := s.acquire(ctx); err != nil {
 		return nil, Info{}, err
 	}
+
 	r, info, err := s.Store.Get(ctx, key, off, n)
 	if err != nil {
 		s.release()

@@ -24,15 +24,19 @@ func (m *Mem) PutIfAbsent(ctx context.Context, key string, r io.Reader, size int
 	if err := CheckCall(ctx, key); err != nil {
 		return err
 	}
+
 	var b bytes.Buffer
 	if err := CopyExactly(&b, r, key, size); err != nil {
 		return err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if _, taken := m.objects[key]; taken {
 		return fmt.Errorf("put %s: %w", key, ErrExist)
 	}
+
 	m.set(key, b.Bytes())
 	return nil
 }
@@ -50,21 +54,26 @@ func (m *Mem) Get(ctx context.Context, key string, off, n int64) (io.ReadCloser,
 	if err := CheckCall(ctx, key); err != nil {
 		return nil, Info{}, err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	b, ok := m.objects[key]
 	if !ok {
 		return nil, Info{}, fmt.Errorf("get %s: %w", key, ErrNotExist)
 	}
+
 	from, to, err := ClampRange(key, int64(len(b)), off, n)
 	if err != nil {
 		return nil, Info{}, err
 	}
-	// The bytes of an object never change, so the reader needs no lock.
+
 	info := Info{Size: int64(len(b))}
 	if len(b) <= MaxSwap {
 		info.ETag = SHA256(b)
 	}
+
+	// The bytes of an object never change, so the reader needs no lock.
 	return io.NopCloser(bytes.NewReader(b[from:to])), info, nil
 }
 
@@ -73,8 +82,10 @@ func (m *Mem) CompareAndSwap(ctx context.Context, key, old string, value []byte)
 	if err := CheckSwap(ctx, key, value); err != nil {
 		return "", err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	tag := ""
 	if b, ok := m.objects[key]; ok {
 		tag = SHA256(b)
@@ -82,6 +93,7 @@ func (m *Mem) CompareAndSwap(ctx context.Context, key, old string, value []byte)
 	if tag != old {
 		return "", fmt.Errorf("swap %s: %w", key, ErrStale)
 	}
+
 	m.set(key, slices.Clone(value))
 	return SHA256(value), nil
 }
@@ -91,6 +103,7 @@ func (m *Mem) List(ctx context.Context, prefix string, fn func(key string) error
 	m.mu.Lock()
 	keys := slices.Sorted(maps.Keys(m.objects))
 	m.mu.Unlock()
+
 	for _, key := range keys {
 		if !strings.HasPrefix(key, prefix) {
 			continue
@@ -110,6 +123,7 @@ func (m *Mem) Remove(ctx context.Context, key string) error {
 	if err := CheckCall(ctx, key); err != nil {
 		return err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.objects, key)

@@ -16,7 +16,7 @@ import (
 type Promise struct {
 	Name string
 	Took time.Duration
-	Err  error // nil: the store behaves as required
+	Err  error // nil if the store behaves as required
 }
 
 // Probe tests the behaviour that checkpoints rely on, and returns the results in the order
@@ -25,12 +25,14 @@ type Promise struct {
 // Probe writes about 9 MB under "store-check/" and removes them.
 func Probe(ctx context.Context, s Store) []Promise { return probe(ctx, s, true) }
 
-// ProbeFolder is Probe without its large object: only buckets handle those differently.
-func ProbeFolder(ctx context.Context, s Store) []Promise { return probe(ctx, s, false) }
+// ProbeDir runs the tests of Probe on a directory. It skips the large object, because only buckets treat
+// large objects differently.
+func ProbeDir(ctx context.Context, s Store) []Promise { return probe(ctx, s, false) }
 
 func probe(ctx context.Context, s Store, withLarge bool) []Promise {
 	const large = "an existing object of 8 MiB is not overwritten"
 	p := prober{Store: s, prefix: "store-check/" + rand.Text() + "/"}
+
 	var all []Promise
 	for _, tt := range []struct {
 		name string
@@ -50,6 +52,7 @@ func probe(ctx context.Context, s Store, withLarge bool) []Promise {
 		if tt.name == large && !withLarge {
 			continue
 		}
+
 		start := time.Now()
 		err := tt.do(ctx)
 		all = append(all, Promise{Name: tt.name, Took: time.Since(start), Err: err})
@@ -95,10 +98,13 @@ func (p prober) create(ctx context.Context, name string, value []byte) error {
 // checkValue returns an error unless the object has this value.
 func (p prober) checkValue(ctx context.Context, name string, value []byte) error {
 	b, _, err := ReadAll(ctx, p.Store, p.prefix+name)
-	if err == nil && !bytes.Equal(b, value) {
-		err = fmt.Errorf("read %d bytes that differ from what was written", len(b))
+	if err != nil {
+		return err
 	}
-	return err
+	if !bytes.Equal(b, value) {
+		return fmt.Errorf("read %d bytes that differ from what was written", len(b))
+	}
+	return nil
 }
 
 // wantError returns nil if err is the expected error.
@@ -144,15 +150,20 @@ func (p prober) swap(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, err = p.CompareAndSwap(ctx, key, "", []byte("2")); wantError(err, ErrStale) != nil {
-		return fmt.Errorf("swap of an existing object without a tag: %w", wantError(err, ErrStale))
+
+	_, err = p.CompareAndSwap(ctx, key, "", []byte("2"))
+	if err := wantError(err, ErrStale); err != nil {
+		return fmt.Errorf("swap of an existing object without a tag: %w", err)
 	}
+
 	if _, err = p.CompareAndSwap(ctx, key, first, []byte("3")); err != nil {
 		return err
 	}
-	if _, err = p.CompareAndSwap(ctx, key, first, []byte("4")); wantError(err, ErrStale) != nil {
-		return fmt.Errorf("swap with an old tag: %w", wantError(err, ErrStale))
+	_, err = p.CompareAndSwap(ctx, key, first, []byte("4"))
+	if err := wantError(err, ErrStale); err != nil {
+		return fmt.Errorf("swap with an old tag: %w", err)
 	}
+
 	return p.checkValue(ctx, "head", []byte("3"))
 }
 
@@ -162,7 +173,11 @@ func (p prober) raceSwap(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return oneWins(ErrStale, func(i int) error { _, err := p.CompareAndSwap(ctx, key, tag, []byte{byte(i)}); return err })
+
+	return oneWins(ErrStale, func(i int) error {
+		_, err := p.CompareAndSwap(ctx, key, tag, []byte{byte(i)})
+		return err
+	})
 }
 
 // oneWins makes eight concurrent calls. One must succeed, the others must return want.
@@ -173,6 +188,7 @@ func oneWins(want error, call func(i int) error) error {
 		wg.Go(func() { errs[i] = call(i) })
 	}
 	wg.Wait()
+
 	winners := 0
 	for _, err := range errs {
 		if err == nil {
@@ -181,6 +197,7 @@ func oneWins(want error, call func(i int) error) error {
 			return err
 		}
 	}
+
 	if winners != 1 {
 		return fmt.Errorf("%d of %d calls succeeded, expected 1", winners, len(errs))
 	}
@@ -192,11 +209,16 @@ func (p prober) ranged(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	b, err := io.ReadAll(r)
-	if err = errors.Join(err, r.Close()); err == nil && (string(b) != "irs" || info.Size != 5) {
-		err = fmt.Errorf("read %q of an object of %d bytes, expected \"irs\" of 5", b, info.Size)
+	if err := errors.Join(err, r.Close()); err != nil {
+		return err
 	}
-	return err
+
+	if string(b) != "irs" || info.Size != 5 {
+		return fmt.Errorf("read %q of an object of %d bytes, expected \"irs\" of 5", b, info.Size)
+	}
+	return nil
 }
 
 func (p prober) list(ctx context.Context) error {
@@ -205,15 +227,23 @@ func (p prober) list(ctx context.Context) error {
 			return err
 		}
 	}
+
 	var got []string
-	err := p.List(ctx, p.prefix+"l", func(key string) error { got = append(got, key); return nil })
-	if err == nil && !slices.Equal(got, []string{p.prefix + "l-a", p.prefix + "l/b"}) {
-		err = fmt.Errorf("the listing is %q", got)
+	err := p.List(ctx, p.prefix+"l", func(key string) error {
+		got = append(got, key)
+		return nil
+	})
+	if err != nil {
+		return err
 	}
-	return err
+
+	if !slices.Equal(got, []string{p.prefix + "l-a", p.prefix + "l/b"}) {
+		return fmt.Errorf("the listing is %q", got)
+	}
+	return nil
 }
 
-// large uses the size of a checkpoint's chunks.
+// large checks that an object of the size of a checkpoint's chunk is not overwritten.
 func (p prober) large(ctx context.Context) error {
 	chunk := bytes.Repeat([]byte("carillon"), 1<<20)
 	if err := p.create(ctx, "chunk", chunk); err != nil {
@@ -228,12 +258,18 @@ func (p prober) large(ctx context.Context) error {
 // remove removes all objects of this probe.
 func (p prober) remove(ctx context.Context) error {
 	var keys []string
-	err := p.List(ctx, p.prefix, func(key string) error { keys = append(keys, key); return nil })
+	err := p.List(ctx, p.prefix, func(key string) error {
+		keys = append(keys, key)
+		return nil
+	})
 	for _, key := range keys {
 		err = errors.Join(err, p.Remove(ctx, key))
 	}
-	if err == nil {
-		err = p.List(ctx, p.prefix, func(key string) error { return fmt.Errorf("%s is still listed", key) })
+	if err != nil {
+		return err
 	}
-	return err
+
+	return p.List(ctx, p.prefix, func(key string) error {
+		return fmt.Errorf("%s is still listed", key)
+	})
 }

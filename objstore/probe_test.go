@@ -21,9 +21,13 @@ type faultyStore struct {
 }
 
 func (s faultyStore) PutIfAbsent(ctx context.Context, key string, r io.Reader, size int64) error {
+	if s.put == nil {
+		return s.Mem.PutIfAbsent(ctx, key, r, size)
+	}
+
 	b, err := io.ReadAll(r)
-	if err != nil || s.put == nil {
-		return s.Mem.PutIfAbsent(ctx, key, bytes.NewReader(b), size)
+	if err != nil {
+		return err
 	}
 	return s.put(s.Mem, ctx, key, b)
 }
@@ -44,16 +48,23 @@ func (s faultyStore) Get(ctx context.Context, key string, off, n int64) (io.Read
 
 func (s faultyStore) List(ctx context.Context, prefix string, fn func(string) error) error {
 	var keys []string
-	err := s.Mem.List(ctx, prefix, func(key string) error { keys = append(keys, key); return nil })
+	err := s.Mem.List(ctx, prefix, func(key string) error {
+		keys = append(keys, key)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+
 	if s.list != nil {
 		keys = s.list(keys)
 	}
 	for _, key := range keys {
-		if err == nil {
-			err = fn(key)
+		if err := fn(key); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // overwrite is a put of a server that ignores conditions.
@@ -107,12 +118,16 @@ func TestProbeFindsBrokenPromises(t *testing.T) {
 		},
 		{
 			"lists in wrong order", "a listing is complete and in order",
-			faultyStore{list: func(keys []string) []string { slices.Reverse(keys); return keys }},
+			faultyStore{list: func(keys []string) []string {
+				slices.Reverse(keys)
+				return keys
+			}},
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			tt.store.Mem = &objstore.Mem{}
 			promises := objstore.Probe(t.Context(), tt.store)
+
 			i := slices.IndexFunc(promises, func(p objstore.Promise) bool { return p.Name == tt.broken })
 			if i < 0 || promises[i].Err == nil {
 				t.Fatalf("Probe did not find that %q is broken: %v", tt.broken, promises)
@@ -129,7 +144,12 @@ func TestProbeLeavesNothing(t *testing.T) {
 	if err := objstore.Broken(objstore.Probe(t.Context(), m)); err != nil {
 		t.Fatal(err)
 	}
-	if err := m.List(t.Context(), "", func(key string) error { t.Errorf("%s is left", key); return nil }); err != nil {
+
+	err := m.List(t.Context(), "", func(key string) error {
+		t.Errorf("%s is left", key)
+		return nil
+	})
+	if err != nil {
 		t.Fatal(err)
 	}
 }

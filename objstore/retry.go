@@ -2,7 +2,6 @@ package objstore
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,10 +15,12 @@ import (
 // pauses, until timeout has passed since the first failure. A CompareAndSwap whose reply was
 // lost counts as successful if the object has the new value. A Get continues at the byte
 // where it was interrupted.
-func Retry(s Store, timeout time.Duration) Store { return retryStore{Store: s, timeout: timeout} }
+func Retry(s Store, timeout time.Duration) Store {
+	return retryStore{Store: s, timeout: timeout}
+}
 
-// OnRetry returns a context with which the store of Retry calls notify at each temporary failure.
-// So the caller learns at once that the store is down, and not only after the timeout.
+// OnRetry returns a context that makes a retrying store call notify at each temporary failure.
+// The caller thus learns at once that the store is down, and not only after the timeout.
 func OnRetry(ctx context.Context, notify func(error)) context.Context {
 	return context.WithValue(ctx, failureKey{}, notify)
 }
@@ -28,7 +29,7 @@ type failureKey struct{}
 
 type retryStore struct {
 	Store
-	timeout time.Duration // since the first failure
+	timeout time.Duration // measured from the first failure
 }
 
 const (
@@ -36,26 +37,38 @@ const (
 	maxRetryDelay   = 5 * time.Second
 )
 
-// do repeats a call until it succeeds, fails with another error than ErrTemporary, or the
+// do repeats a call until it succeeds, fails with an error other than ErrTemporary, or the
 // timeout has passed.
 func (s retryStore) do(ctx context.Context, call func() error) error {
+	b := &backoff.ExponentialBackOff{
+		InitialInterval:     firstRetryDelay,
+		RandomizationFactor: 0.5,
+		Multiplier:          2,
+		MaxInterval:         maxRetryDelay,
+	}
+
 	attempts := 0
 	var firstFailure time.Time
-	b := &backoff.ExponentialBackOff{InitialInterval: firstRetryDelay, RandomizationFactor: 0.5, Multiplier: 2, MaxInterval: maxRetryDelay}
 	_, err := backoff.Retry(ctx, func() (struct{}, error) {
 		attempts++
 		err := call()
 		if firstFailure.IsZero() {
-			firstFailure = time.Now() // after the call: a large object may take longer than the timeout
+			// The clock starts after the first call, because a large object may take longer than the timeout.
+			firstFailure = time.Now()
 		}
-		if notify, ok := ctx.Value(failureKey{}).(func(error)); ok && errors.Is(err, ErrTemporary) {
+
+		temporary := errors.Is(err, ErrTemporary)
+		if notify, ok := ctx.Value(failureKey{}).(func(error)); ok && temporary {
 			notify(err)
 		}
-		if err != nil && (!errors.Is(err, ErrTemporary) || time.Since(firstFailure) > s.timeout) {
+
+		retry := temporary && time.Since(firstFailure) <= s.timeout
+		if err != nil && !retry {
 			err = backoff.Permanent(err)
 		}
 		return struct{}{}, err
 	}, backoff.WithBackOff(b), backoff.WithMaxElapsedTime(0))
+
 	if attempts > 1 && errors.Is(err, ErrTemporary) {
 		return fmt.Errorf("%w (tried %d times)", err, attempts)
 	}
@@ -67,6 +80,7 @@ func (s retryStore) PutIfAbsent(ctx context.Context, key string, r io.Reader, si
 	if err != nil {
 		return fmt.Errorf("put %s: %w", key, err)
 	}
+
 	return s.do(ctx, func() error {
 		if _, err := body.Seek(start, io.SeekStart); err != nil {
 			return fmt.Errorf("put %s: %w", key, err)
@@ -76,10 +90,11 @@ func (s retryStore) PutIfAbsent(ctx context.Context, key string, r io.Reader, si
 }
 
 func (s retryStore) CompareAndSwap(ctx context.Context, key, old string, value []byte) (tag string, err error) {
-	replyLost := false // an earlier attempt may have succeeded
+	replyLost := false
 	err = s.do(ctx, func() error {
 		tag, err = s.Store.CompareAndSwap(ctx, key, old, value)
 		if replyLost && errors.Is(err, ErrStale) {
+			// An earlier attempt may have succeeded, in which case the object has the new value.
 			current, currentTag, readErr := ReadAll(ctx, s.Store, key)
 			if readErr == nil && bytes.Equal(current, value) {
 				tag = currentTag
@@ -88,6 +103,7 @@ func (s retryStore) CompareAndSwap(ctx context.Context, key, old string, value [
 				err = readErr
 			}
 		}
+
 		replyLost = replyLost || errors.Is(err, ErrTemporary)
 		return err
 	})
@@ -103,6 +119,7 @@ func (s retryStore) Remove(ctx context.Context, key string) error {
 func (s retryStore) List(ctx context.Context, prefix string, fn func(key string) error) error {
 	last := ""
 	var fnErr error
+
 	err := s.do(ctx, func() error {
 		err := s.Store.List(ctx, prefix, func(key string) error {
 			if last == "" || key > last {
@@ -116,7 +133,11 @@ func (s retryStore) List(ctx context.Context, prefix string, fn func(key string)
 		}
 		return err
 	})
-	return cmp.Or(fnErr, err)
+
+	if fnErr != nil {
+		return fnErr
+	}
+	return err
 }
 
 func (s retryStore) Get(ctx context.Context, key string, off, n int64) (r io.ReadCloser, info Info, err error) {
@@ -127,11 +148,21 @@ func (s retryStore) Get(ctx context.Context, key string, off, n int64) (r io.Rea
 	if err != nil {
 		return nil, Info{}, err
 	}
+
 	from, to, err := ClampRange(key, info.Size, off, n)
 	if err != nil {
 		return nil, Info{}, errors.Join(err, r.Close())
 	}
-	return &resumingReader{ctx: ctx, s: s, key: key, info: info, off: from, end: to, r: r}, info, nil
+
+	return &resumingReader{
+		ctx:  ctx,
+		s:    s,
+		key:  key,
+		info: info,
+		off:  from,
+		end:  to,
+		r:    r,
+	}, info, nil
 }
 
 // resumingReader reads a range of an object with as many Gets as necessary. (Only HEAD ever
@@ -152,20 +183,24 @@ func (r *resumingReader) Read(p []byte) (n int, err error) {
 	if len(p) == 0 {
 		return 0, nil
 	}
+
 	err = r.s.do(r.ctx, func() error {
 		if r.r == nil {
 			if err := r.resume(); err != nil {
 				return err
 			}
 		}
+
 		n, err = r.r.Read(p[:min(int64(len(p)), r.end-r.off)])
 		r.off += int64(n)
 		switch {
 		case n > 0 || err == nil:
 			return nil
-		case err == io.EOF: // the body is shorter than its announced size
+		case err == io.EOF: // The body is shorter than its announced size.
 			err = fmt.Errorf("get %s: %w: the body ended at byte %d of %d", r.key, ErrTemporary, r.off, r.end)
 		}
+
+		// The next attempt opens a new body.
 		_ = r.Close()
 		return err
 	})
@@ -181,6 +216,7 @@ func (r *resumingReader) resume() error {
 	if info != r.info {
 		return errors.Join(fmt.Errorf("get %s: the object changed during the read: %w", r.key, ErrStale), body.Close())
 	}
+
 	r.r = body
 	return nil
 }

@@ -27,6 +27,7 @@ func (s *flakyStore) call(do func() error) error {
 	if s.failures == 0 {
 		return do()
 	}
+
 	s.failures--
 	if s.loseReply {
 		_ = do()
@@ -39,7 +40,10 @@ func (s *flakyStore) PutIfAbsent(ctx context.Context, key string, r io.Reader, s
 }
 
 func (s *flakyStore) CompareAndSwap(ctx context.Context, key, old string, value []byte) (tag string, err error) {
-	err = s.call(func() error { tag, err = s.Store.CompareAndSwap(ctx, key, old, value); return err })
+	err = s.call(func() error {
+		tag, err = s.Store.CompareAndSwap(ctx, key, old, value)
+		return err
+	})
 	return tag, err
 }
 
@@ -51,6 +55,7 @@ func (s *flakyStore) List(ctx context.Context, prefix string, fn func(string) er
 	if s.failures == 0 {
 		return s.Store.List(ctx, prefix, fn)
 	}
+
 	s.failures--
 	cut := errors.New("cut")
 	n := 0
@@ -61,6 +66,7 @@ func (s *flakyStore) List(ctx context.Context, prefix string, fn func(string) er
 		}
 		return fn(key)
 	})
+
 	if errors.Is(err, cut) {
 		err = fmt.Errorf("connection lost: %w", objstore.ErrTemporary)
 	}
@@ -83,12 +89,14 @@ func TestRetryHandlesLostRequestsAndReplies(t *testing.T) {
 			ctx := t.Context()
 			flaky := &flakyStore{Store: &objstore.Mem{}, loseReply: loseReply}
 			s := objstore.Retry(flaky, time.Minute)
+
 			withFailures := func(what string, n int, do func() error) {
 				flaky.failures = n
 				if err := do(); err != nil || flaky.failures != 0 {
 					t.Errorf("loseReply=%v: %s: %v, %d failures left", loseReply, what, err, flaky.failures)
 				}
 			}
+
 			withFailures("put", 3, func() error {
 				err := s.PutIfAbsent(ctx, "a/x", strings.NewReader("0123456789"), 10)
 				if loseReply && errors.Is(err, objstore.ErrExist) {
@@ -96,12 +104,17 @@ func TestRetryHandlesLostRequestsAndReplies(t *testing.T) {
 				}
 				return err
 			})
+
 			var tag string
 			withFailures("create by swap", 3, func() (err error) {
 				tag, err = s.CompareAndSwap(ctx, "a/HEAD", "", []byte("one"))
 				return err
 			})
-			withFailures("swap", 3, func() (err error) { _, err = s.CompareAndSwap(ctx, "a/HEAD", tag, []byte("two")); return err })
+			withFailures("swap", 3, func() (err error) {
+				_, err = s.CompareAndSwap(ctx, "a/HEAD", tag, []byte("two"))
+				return err
+			})
+
 			withFailures("get", 3, func() error {
 				b, _, err := objstore.ReadAll(ctx, s, "a/x")
 				if string(b) != "0123456789" {
@@ -109,14 +122,19 @@ func TestRetryHandlesLostRequestsAndReplies(t *testing.T) {
 				}
 				return err
 			})
+
 			withFailures("list", 1, func() error {
 				var got []string
-				err := s.List(ctx, "a/", func(key string) error { got = append(got, key); return nil })
+				err := s.List(ctx, "a/", func(key string) error {
+					got = append(got, key)
+					return nil
+				})
 				if !slices.Equal(got, []string{"a/HEAD", "a/x"}) {
 					t.Errorf("listed %q", got)
 				}
 				return err
 			})
+
 			withFailures("remove", 3, func() error { return s.Remove(ctx, "a/x") })
 			if _, err := s.CompareAndSwap(ctx, "a/HEAD", tag, []byte("three")); !errors.Is(err, objstore.ErrStale) {
 				t.Errorf("a stale swap: %v", err)
@@ -132,8 +150,9 @@ func TestRetryDoesNotClaimTheSwapOfAnotherProcess(t *testing.T) {
 		if _, err := mem.CompareAndSwap(t.Context(), "HEAD", "", []byte("another's")); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := objstore.Retry(flaky, time.Minute).CompareAndSwap(t.Context(), "HEAD", "", []byte("mine")); !errors.Is(err,
-			objstore.ErrStale) {
+
+		_, err := objstore.Retry(flaky, time.Minute).CompareAndSwap(t.Context(), "HEAD", "", []byte("mine"))
+		if !errors.Is(err, objstore.ErrStale) {
 			t.Errorf("%v, want ErrStale", err)
 		}
 	})
@@ -146,8 +165,12 @@ func TestRetryReturnsTheCallbacksErrorOfList(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	calls := 0
-	err := objstore.Retry(mem, time.Minute).List(t.Context(), "", func(string) error { calls++; return objstore.ErrTemporary })
+	err := objstore.Retry(mem, time.Minute).List(t.Context(), "", func(string) error {
+		calls++
+		return objstore.ErrTemporary
+	})
 	if !errors.Is(err, objstore.ErrTemporary) || calls != 1 {
 		t.Errorf("%v after %d calls, want the callback's error after 1", err, calls)
 	}
@@ -162,6 +185,7 @@ func TestRetryGivesUp(t *testing.T) {
 			took > time.Minute+10*time.Second || took < time.Minute {
 			t.Errorf("after %v: %v", took, err)
 		}
+
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if err := s.Remove(ctx, "x"); !errors.Is(err, context.DeadlineExceeded) {
@@ -177,11 +201,13 @@ func TestRetryReadsARangeOverManyGets(t *testing.T) {
 		if err := mem.PutIfAbsent(t.Context(), "x", strings.NewReader(value), 100); err != nil {
 			t.Fatal(err)
 		}
+
 		s := objstore.Retry(&flakyStore{Store: mem, failures: 7}, time.Minute)
 		r, info, err := s.Get(t.Context(), "x", 10, 50)
 		if err != nil || info.Size != 100 {
 			t.Fatal(info, err)
 		}
+
 		b, err := io.ReadAll(r)
 		if err != nil || string(b) != value[10:60] {
 			t.Errorf("%q, %v", b, err)
@@ -209,18 +235,22 @@ func TestLimitConcurrencyBoundsTheCalls(t *testing.T) {
 	if err := mem.PutIfAbsent(ctx, "x", bytes.NewReader(nil), 0); err != nil {
 		t.Fatal(err)
 	}
+
 	s := objstore.LimitConcurrency(1, mem)
 	r, _, err := s.Get(ctx, "x", 0, -1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	ended, cancel := context.WithCancel(ctx)
-	cancel()
-	if err := s.Remove(ended, "x"); !errors.Is(err, context.Canceled) {
+
+	// The open reader holds the only slot, so a second call waits until its deadline.
+	short, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
+	defer cancel()
+	if err := s.Remove(short, "x"); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("a second call while a reader is open: %v", err)
 	}
+
 	r.Close()
-	r.Close() // has no effect
+	r.Close() // Closing twice must not release a second slot.
 	if err := s.Remove(ctx, "x"); err != nil {
 		t.Error(err)
 	}

@@ -2,20 +2,14 @@
 // created once and never change, and one small object, HEAD, that is replaced by
 // compare-and-swap.
 //
-// # How
-//
-// Store is the interface. Mem keeps objects in memory, objstore/dir in a folder, objstore/s3
+// Store is the interface. Mem keeps objects in memory, objstore/dir in a directory, objstore/s3
 // in a bucket; internal/testing/storetest tests them all. Retry, LimitConcurrency, RateLimit and
 // Instrument wrap any of them. Probe tests a store in use. Keys are paths with slashes; no
-// key is a folder of another.
-//
-// # Failure
+// key is a parent directory of another.
 //
 // A call that fails either changed nothing, or took effect and lost its reply. Callers
 // therefore repeat a PutIfAbsent and treat ErrExist as success, because keys are derived from
 // the content. They put a nonce into the values that they swap.
-//
-// # Who decides
 //
 // Package checkpoint decides what may be overwritten or removed, and in which order.
 package objstore
@@ -33,12 +27,13 @@ import (
 	"carillon/internal/errcode"
 )
 
-// The errors that callers check for. They are wrapped, with the key.
+// Callers check for these errors with errors.Is. Stores wrap them together with the key.
 var (
 	ErrExist    = errors.New("object exists")                         // PutIfAbsent: the key is taken
-	ErrNotExist = errors.New("object does not exist")                 // Get
+	ErrNotExist = errors.New("object does not exist")                 // Get: the key is unknown
 	ErrStale    = errors.New("object has changed")                    // CompareAndSwap: the object has another tag
 	ErrFull     = errcode.New(errcode.StoreFull, "the store is full") // a person must free space
+
 	// ErrTemporary means that a retry may succeed. The failed call may have taken effect.
 	ErrTemporary = errors.New("the store is temporarily unavailable")
 )
@@ -50,7 +45,7 @@ const MaxSwap = 64 << 10
 // Info describes an object.
 type Info struct {
 	Size int64
-	// ETag identifies the object's content for CompareAndSwap. "" is possible above MaxSwap.
+	// ETag identifies the object's content for CompareAndSwap. It may be empty for objects larger than MaxSwap.
 	ETag string
 }
 
@@ -60,17 +55,21 @@ type Store interface {
 	// PutIfAbsent stores the size bytes of r under key, atomically and durably. If key
 	// exists, it changes nothing and returns ErrExist.
 	PutIfAbsent(ctx context.Context, key string, r io.Reader, size int64) error
+
 	// Get returns n bytes from offset off (n < 0: all), fewer if the object is
 	// shorter, and the size and tag of the whole object. The caller closes the
 	// reader. If there is no object, it returns ErrNotExist.
 	Get(ctx context.Context, key string, off, n int64) (io.ReadCloser, Info, error)
+
 	// CompareAndSwap replaces the object if its tag is still old ("": there is no
 	// object), and returns the new tag. Otherwise it changes nothing and returns ErrStale.
 	// If the object with the tag old was removed, a store may create it instead, as MinIO does.
 	CompareAndSwap(ctx context.Context, key, old string, value []byte) (tag string, err error)
+
 	// List calls fn for each key that starts with prefix, in order. If fn returns an
 	// error, List stops and returns it.
 	List(ctx context.Context, prefix string, fn func(key string) error) error
+
 	// Remove deletes the object. Removing a missing object is not an error.
 	Remove(ctx context.Context, key string) error
 }
@@ -90,7 +89,9 @@ func CheckKey(key string) error {
 }
 
 func badRune(r rune) bool {
-	return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("-_.=+@", r)
+	isLetter := ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z')
+	isDigit := '0' <= r && r <= '9'
+	return !isLetter && !isDigit && !strings.ContainsRune("-_.=+@", r)
 }
 
 // CheckCall returns an error if ctx has ended or key is invalid. Implementations of Store call it first.
@@ -101,7 +102,8 @@ func CheckCall(ctx context.Context, key string) error {
 	return CheckKey(key)
 }
 
-// CheckSwap is CheckCall for a CompareAndSwap: it also checks the size of the value.
+// CheckSwap returns an error if value is larger than MaxSwap, ctx has ended, or key is invalid.
+// Implementations of CompareAndSwap call it first.
 func CheckSwap(ctx context.Context, key string, value []byte) error {
 	if len(value) > MaxSwap {
 		return fmt.Errorf("swap %s: %d bytes are too many; the limit is %d", key, len(value), MaxSwap)
@@ -144,15 +146,17 @@ func readAll(ctx context.Context, s Store, key string) ([]byte, string, error) {
 		return nil, "", err
 	}
 	defer r.Close()
+
 	if info.Size > MaxReadAll {
 		return nil, "", fmt.Errorf("get %s: it has %d bytes; the limit for such an object is %d", key, info.Size, MaxReadAll)
 	}
+
 	b, err := io.ReadAll(r)
-	if err == nil && int64(len(b)) != info.Size {
-		err = fmt.Errorf("read %d of %d bytes: %w", len(b), info.Size, io.ErrUnexpectedEOF)
-	}
 	if err != nil {
 		return nil, "", fmt.Errorf("get %s: %w", key, err)
+	}
+	if int64(len(b)) != info.Size {
+		return nil, "", fmt.Errorf("get %s: read %d of %d bytes: %w", key, len(b), info.Size, io.ErrUnexpectedEOF)
 	}
 	return b, info.ETag, nil
 }
@@ -174,12 +178,13 @@ func CopyExactly(w io.Writer, r io.Reader, key string, size int64) error {
 	if err != nil {
 		return err
 	}
-	if n == size {
-		var more [1]byte
-		if k, _ := io.ReadFull(r, more[:]); k == 0 {
-			return nil
-		}
+	if n != size {
+		return fmt.Errorf("put %s: the reader has %d bytes, not the announced %d", key, n, size)
+	}
+
+	var more [1]byte
+	if extra, _ := io.ReadFull(r, more[:]); extra > 0 {
 		return fmt.Errorf("put %s: the reader has more than the announced %d bytes", key, size)
 	}
-	return fmt.Errorf("put %s: the reader has %d bytes, not the announced %d", key, n, size)
+	return nil
 }

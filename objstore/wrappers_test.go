@@ -33,9 +33,11 @@ func TestRateLimitWaits(t *testing.T) {
 	put := func(ctx context.Context, key string) error {
 		return s.PutIfAbsent(ctx, key, strings.NewReader("x"), 1)
 	}
+
 	if err := put(t.Context(), "a"); err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	if err := put(ctx, "b"); err == nil || errors.Is(err, objstore.ErrExist) {
@@ -54,20 +56,24 @@ func TestInstrumentReportsEachCall(t *testing.T) {
 		defer mu.Unlock()
 		calls = append(calls, fmt.Sprint(call, " ", outcome, " ", bytes))
 	})
+
 	ctx := t.Context()
 	_ = s.PutIfAbsent(ctx, "a", strings.NewReader("four"), 4)
 	_ = s.PutIfAbsent(ctx, "a", strings.NewReader("four"), 4)
+
 	r, _, err := s.Get(ctx, "a", 1, 2)
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, _ = io.ReadAll(r)
 	r.Close()
+
 	_, _, _ = s.Get(ctx, "b", 0, -1)
 	_, _ = s.CompareAndSwap(ctx, "h", "", []byte("v"))
 	_, _ = s.CompareAndSwap(ctx, "h", "stale", []byte("v"))
 	_ = s.List(ctx, "", func(string) error { return nil })
 	_ = s.Remove(ctx, "a")
+
 	want := []string{"put ok 4", "put refused 4", "get ok 2", "get refused 0", "swap ok 1", "swap refused 1", "list ok 0", "remove ok 0"}
 	if !slices.Equal(calls, want) {
 		t.Errorf("reported %q, want %q", calls, want)

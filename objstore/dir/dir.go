@@ -1,24 +1,19 @@
-// Package dir keeps objects as files in a folder. Several machines can share it through
+// Package dir keeps objects as files in a directory. Several machines can share it through
 // a network file system that supports hard links and file locks.
-//
-// # How
 //
 // PutIfAbsent writes the object to a file under .tmp, syncs it to disk, and gives it its
 // name with link(2), which fails if the name is taken. CompareAndSwap holds a file lock,
-// compares the hash of the content, and renames. Both then sync the folder.
+// compares the hash of the content, and renames. Both then sync the directory.
 //
-// Other accounts may write to the folder, so each call works in an os.Root, and follows no symbolic link out of it.
+// Other accounts may write to the directory, so each call works in an os.Root, and follows no symbolic link out of it.
 //
-// # Failure
-//
-// A process that is killed leaves at most an empty hidden folder, or a file under .tmp; Open removes such files when
+// A process that is killed leaves at most an empty hidden directory, or a file under .tmp; Open removes such files when
 // they are a day old. If the disk is full, the call returns objstore.ErrFull and leaves
 // nothing of the object. A call that needs links or locks returns errors.ErrUnsupported if the file system has none.
 package dir
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,21 +35,23 @@ import (
 
 var _ objstore.Store = (*Store)(nil)
 
-// Store is a folder of objects. It holds no open files between calls.
+// Store is a directory of objects. It holds no open files between calls.
 type Store struct{ root string }
 
 // staleAfter is the age at which a file under .tmp is no longer in use.
 const staleAfter = 24 * time.Hour
 
-// Open returns the store in the folder path, and creates the folder if necessary.
+// Open returns the store in the directory path, and creates the directory if necessary.
 func Open(path string) (*Store, error) {
 	if path == "" {
 		return nil, errors.New("open store: the path is empty")
 	}
+
 	root, err := filepath.Abs(path)
 	if err != nil {
 		return nil, fmt.Errorf("open store: %w", err)
 	}
+
 	s := &Store{root: root}
 	if err := createRoot(root); err != nil {
 		return nil, s.explain("open store", err)
@@ -62,16 +59,18 @@ func Open(path string) (*Store, error) {
 	return s, s.explain("open store", s.sweep())
 }
 
-// The store's own names.
+// The store keeps its own files under these names.
 const (
 	tmpDir    = ".tmp"
 	tmpPrefix = "put-"
 	lockFile  = ".lock"
 )
 
-func (s *Store) path(key string) string { return filepath.Join(s.root, filepath.FromSlash(key)) }
+func (s *Store) path(key string) string {
+	return filepath.Join(s.root, filepath.FromSlash(key))
+}
 
-// sweep creates the folder for temporary files, and removes those of killed processes.
+// sweep creates the directory for temporary files, and removes those of killed processes.
 func (s *Store) sweep() error {
 	root, err := os.OpenRoot(s.root)
 	if err != nil {
@@ -82,10 +81,11 @@ func (s *Store) sweep() error {
 	if err := mkdirAll(root, tmpDir); err != nil {
 		return err
 	}
+
 	names, err := fs.Glob(root.FS(), tmpDir+"/"+tmpPrefix+"*")
 	for _, name := range names {
 		if info, err := root.Lstat(name); err == nil && time.Since(info.ModTime()) > staleAfter {
-			_ = root.Remove(name) // another process may remove it first
+			_ = root.Remove(name) // Another process may remove the file first.
 		}
 	}
 	return err
@@ -96,6 +96,7 @@ func (s *Store) PutIfAbsent(ctx context.Context, key string, r io.Reader, size i
 	if err := objstore.CheckCall(ctx, key); err != nil {
 		return err
 	}
+
 	root, err := os.OpenRoot(s.root)
 	if err != nil {
 		return s.explain("put "+key, err)
@@ -105,11 +106,15 @@ func (s *Store) PutIfAbsent(ctx context.Context, key string, r io.Reader, size i
 	if _, err := root.Lstat(key); err == nil {
 		return s.alreadyExists(key)
 	}
-	tmp, err := write(ctx, root, func(w io.Writer) error { return objstore.CopyExactly(w, r, key, size) })
+
+	tmp, err := write(ctx, root, func(w io.Writer) error {
+		return objstore.CopyExactly(w, r, key, size)
+	})
 	if err != nil {
 		return s.explain("put "+key, err)
 	}
 	defer root.Remove(tmp)
+
 	err = publish(root, tmp, key, root.Link)
 	if errors.Is(err, fs.ErrExist) {
 		return s.alreadyExists(key)
@@ -117,7 +122,7 @@ func (s *Store) PutIfAbsent(ctx context.Context, key string, r io.Reader, size i
 	return s.explain("put "+key, err)
 }
 
-// alreadyExists returns ErrExist after syncing the folder: the process that wrote the object
+// alreadyExists returns ErrExist after syncing the directory: the process that wrote the object
 // may have been killed before its own sync, and the caller relies on the object.
 func (s *Store) alreadyExists(key string) error {
 	if err := durable.Sync(filepath.Dir(s.path(key))); err != nil {
@@ -131,6 +136,7 @@ func (s *Store) Get(ctx context.Context, key string, off, n int64) (io.ReadClose
 	if err := objstore.CheckCall(ctx, key); err != nil {
 		return nil, objstore.Info{}, err
 	}
+
 	f, err := os.OpenInRoot(s.root, key)
 	if isNotExist(err) {
 		return nil, objstore.Info{}, fmt.Errorf("get %s: %w", key, objstore.ErrNotExist)
@@ -138,6 +144,7 @@ func (s *Store) Get(ctx context.Context, key string, off, n int64) (io.ReadClose
 	if err != nil {
 		return nil, objstore.Info{}, fmt.Errorf("get %s: %w", key, err)
 	}
+
 	r, info, err := openRange(f, key, off, n)
 	if err != nil {
 		f.Close()
@@ -149,24 +156,31 @@ func (s *Store) Get(ctx context.Context, key string, off, n int64) (io.ReadClose
 // that its tag belongs to the returned bytes.
 func openRange(f *os.File, key string, off, n int64) (io.ReadCloser, objstore.Info, error) {
 	stat, err := f.Stat()
-	if err != nil || !stat.Mode().IsRegular() {
-		return nil, objstore.Info{}, cmp.Or(err, fmt.Errorf("get %s: this is a folder, not an object: %w", key, objstore.ErrNotExist))
+	if err != nil {
+		return nil, objstore.Info{}, err
 	}
+	if !stat.Mode().IsRegular() {
+		return nil, objstore.Info{}, fmt.Errorf("get %s: this is a folder, not an object: %w", key, objstore.ErrNotExist)
+	}
+
 	info := objstore.Info{Size: stat.Size()}
 	from, to, err := objstore.ClampRange(key, info.Size, off, n)
 	if err != nil {
 		return nil, info, err
 	}
+
 	if info.Size > objstore.MaxSwap {
 		return readCloser{Reader: io.NewSectionReader(f, from, to-from), Closer: f}, info, nil
 	}
+
 	b, err := io.ReadAll(f)
-	if err == nil && int64(len(b)) != info.Size {
-		err = fmt.Errorf("get %s: read %d of %d bytes", key, len(b), info.Size)
-	}
 	if err != nil {
 		return nil, info, err
 	}
+	if int64(len(b)) != info.Size {
+		return nil, info, fmt.Errorf("get %s: read %d of %d bytes", key, len(b), info.Size)
+	}
+
 	info.ETag = objstore.SHA256(b)
 	return io.NopCloser(bytes.NewReader(b[from:to])), info, f.Close()
 }
@@ -185,6 +199,7 @@ func (s *Store) CompareAndSwap(ctx context.Context, key, old string, value []byt
 	if err := objstore.CheckSwap(ctx, key, value); err != nil {
 		return "", err
 	}
+
 	root, err := os.OpenRoot(s.root)
 	if err != nil {
 		return "", s.explain("swap "+key, err)
@@ -194,6 +209,7 @@ func (s *Store) CompareAndSwap(ctx context.Context, key, old string, value []byt
 	if err := createLockFile(ctx, root); err != nil {
 		return "", s.explain("swap "+key, err)
 	}
+
 	lock := flock.New(s.path(lockFile))
 	_, err = lock.TryLockContext(ctx, lockRetryInterval)
 	if filesystem.LacksLocks(err) {
@@ -203,14 +219,24 @@ func (s *Store) CompareAndSwap(ctx context.Context, key, old string, value []byt
 		return "", s.explain("swap "+key+": wait for the lock "+lock.Path(), err)
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
-	if tag, err := etag(root, key); err != nil || tag != old {
-		return "", cmp.Or(err, fmt.Errorf("swap %s: %w", key, objstore.ErrStale))
+
+	current, err := etag(root, key)
+	if err != nil {
+		return "", err
 	}
-	tmp, err := write(ctx, root, func(w io.Writer) error { _, err := w.Write(value); return err })
+	if current != old {
+		return "", fmt.Errorf("swap %s: %w", key, objstore.ErrStale)
+	}
+
+	tmp, err := write(ctx, root, func(w io.Writer) error {
+		_, err := w.Write(value)
+		return err
+	})
 	if err != nil {
 		return "", s.explain("swap "+key, err)
 	}
 	defer root.Remove(tmp)
+
 	if err := publish(root, tmp, key, root.Rename); err != nil {
 		return "", s.explain("swap "+key, err)
 	}
@@ -235,6 +261,7 @@ func (s *Store) List(ctx context.Context, prefix string, fn func(key string) err
 	if err != nil {
 		return fmt.Errorf("list %s: %w", prefix, err)
 	}
+
 	for _, key := range keys {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -246,13 +273,14 @@ func (s *Store) List(ctx context.Context, prefix string, fn func(key string) err
 	return nil
 }
 
-// keys returns the sorted keys with a prefix. It walks only the folder that can contain
+// keys returns the sorted keys with a prefix. It walks only the directory that can contain
 // them, and skips files that disappear during the walk.
 func (s *Store) keys(prefix string) (keys []string, err error) {
 	top := s.root
 	if i := strings.LastIndexByte(prefix, '/'); i > 0 {
 		top = s.path(prefix[:i])
 	}
+
 	err = filepath.WalkDir(top, func(path string, d fs.DirEntry, err error) error {
 		switch {
 		case isNotExist(err):
@@ -266,36 +294,44 @@ func (s *Store) keys(prefix string) (keys []string, err error) {
 			return nil
 		case d.Type().IsRegular():
 			rel, err := filepath.Rel(s.root, path)
-			if key := filepath.ToSlash(rel); err == nil && strings.HasPrefix(key, prefix) {
+			if err != nil {
+				return err
+			}
+			if key := filepath.ToSlash(rel); strings.HasPrefix(key, prefix) {
 				keys = append(keys, key)
 			}
-			return err
 		}
 		return nil
 	})
-	slices.Sort(keys) // WalkDir returns a/b before a-b
+
+	// WalkDir visits a/b before a-b, which is not the order of the keys.
+	slices.Sort(keys)
 	return keys, err
 }
 
-// Remove implements objstore.Store. It also removes folders that become empty.
+// Remove implements objstore.Store. It also removes directories that become empty.
 func (s *Store) Remove(ctx context.Context, key string) error {
 	if err := objstore.CheckCall(ctx, key); err != nil {
 		return err
 	}
+
 	root, err := os.OpenRoot(s.root)
 	if err != nil {
 		return s.explain("remove "+key, err)
 	}
 	defer root.Close()
 
-	if err := root.Remove(key); isNotExist(err) {
+	err = root.Remove(key)
+	if isNotExist(err) {
 		return nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return fmt.Errorf("remove %s: %w", key, err)
 	}
+
 	for parent := filepath.Dir(key); parent != "."; parent = filepath.Dir(parent) {
-		if root.Remove(parent) != nil { // not empty, or already removed
-			break
+		if root.Remove(parent) != nil {
+			break // The directory is not empty, or has already been removed.
 		}
 	}
 	return nil
@@ -309,7 +345,7 @@ func isNotExist(err error) bool {
 // explain adds the operation to an error and, if a person must act, what to do.
 func (s *Store) explain(op string, err error) error {
 	link, ok := errors.AsType[*os.LinkError](err)
-	isLink := ok && link.Op == "linkat" // renaming returns a LinkError too
+	isLink := ok && link.Op == "linkat" // Rename returns a LinkError too.
 
 	switch {
 	case err == nil:

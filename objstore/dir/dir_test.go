@@ -48,6 +48,7 @@ func TestRemoveDeletesEmptyFolders(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if err := errors.Join(s.PutIfAbsent(t.Context(), "j/0-10/x", strings.NewReader("x"), 1),
 		s.Remove(t.Context(), "j/0-10/x")); err != nil {
 		t.Fatal(err)
@@ -63,6 +64,7 @@ func TestOpenRemovesOldTemporaryFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	old := filepath.Join(s.path(tmpDir), "put-1")
 	young := filepath.Join(s.path(tmpDir), "put-2")
 	for path, age := range map[string]time.Duration{old: 2 * staleAfter, young: time.Minute} {
@@ -71,6 +73,7 @@ func TestOpenRemovesOldTemporaryFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if _, err := Open(root); err != nil {
 		t.Fatal(err)
 	}
@@ -87,6 +90,7 @@ func TestOpenExplainsErrors(t *testing.T) {
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	for path, want := range map[string]string{"": "path is empty", file: "not a directory", filepath.Join(file, "x"): "not a directory"} {
 		if _, err := Open(path); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("open %q: %v, want %q", path, err, want)
@@ -99,6 +103,7 @@ func BenchmarkPut8MiB(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	data := bytes.Repeat([]byte("01234567"), 1<<20)
 	b.SetBytes(int64(len(data)))
 	for b.Loop() {

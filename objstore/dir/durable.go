@@ -20,6 +20,7 @@ func write(ctx context.Context, root *os.Root, fill func(io.Writer) error) (name
 	if err != nil {
 		return "", err
 	}
+
 	if err := errors.Join(fillAndSync(ctx, f, fill), f.Close()); err != nil {
 		return "", errors.Join(err, root.Remove(name))
 	}
@@ -39,11 +40,11 @@ func fillAndSync(ctx context.Context, f *os.File, fill func(io.Writer) error) er
 	return ctx.Err()
 }
 
-// maxPublishAttempts limits how often publish creates a folder that a Remove deletes again.
+// maxPublishAttempts limits how often publish creates a directory that a Remove deletes again.
 const maxPublishAttempts = 16
 
-// publish calls link to give a temporary file the object's name, and syncs the folder.
-// It creates the folder first, and again if a concurrent Remove deleted it.
+// publish calls link to give a temporary file the object's name, and syncs the directory.
+// It creates the directory first, and again if a concurrent Remove deleted it.
 func publish(root *os.Root, tmp, key string, link func(from, to string) error) error {
 	var err error
 	for range maxPublishAttempts {
@@ -57,5 +58,6 @@ func publish(root *os.Root, tmp, key string, link func(from, to string) error) e
 	if err != nil {
 		return err
 	}
+
 	return durable.Sync(filepath.Join(root.Name(), filepath.Dir(key)))
 }

@@ -29,7 +29,7 @@ func TestTheProbeNamesWhatTheFileSystemLacks(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			got := fmt.Sprint(objstore.Broken(objstore.ProbeFolder(t.Context(), s)))
+			got := fmt.Sprint(objstore.Broken(objstore.ProbeDir(t.Context(), s)))
 			if !strings.Contains(got, "has no "+tt.feature) || strings.Contains(got, "\n") {
 				t.Errorf("want one line that names the feature:\n%s", got)
 			}

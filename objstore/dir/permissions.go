@@ -12,20 +12,21 @@ import (
 	"carillon/internal/durable"
 )
 
-// The umask decides the permissions of new files and folders. In a group's folder, the group also gets full access, as in a shared
-// Git repository. Otherwise one user with the usual umask of 022 would create folders in which no other account can write.
+// The umask decides the permissions of new files and directories. In a shared directory, its Unix group also gets
+// full access, as in a shared Git repository. Otherwise one user with the usual umask of 022 would create
+// directories to which no other account can write.
 
-// isGroupFolder reports whether a folder has the setgid bit, and its group may write to it.
-func isGroupFolder(path string) bool {
+// isSharedDir reports whether a directory has the setgid bit, and its group may write to it.
+func isSharedDir(path string) bool {
 	const bits = fs.ModeSetgid | 0o020
 
 	info, err := os.Stat(path)
 	return err == nil && info.Mode()&bits == bits
 }
 
-// shareWithGroup adds permissions to a new file or folder, if it is in a group's folder.
+// shareWithGroup adds permissions to a new file or directory, if its parent is a shared directory.
 func shareWithGroup(f *os.File, bits fs.FileMode) error {
-	if !isGroupFolder(filepath.Dir(f.Name())) {
+	if !isSharedDir(filepath.Dir(f.Name())) {
 		return nil
 	}
 
@@ -33,13 +34,15 @@ func shareWithGroup(f *os.File, bits fs.FileMode) error {
 	if err != nil {
 		return err
 	}
-	if info.Mode()&bits == bits { // systemd's RestrictSUIDSGID would refuse even a chmod that changes nothing
+
+	// systemd's RestrictSUIDSGID would refuse even a chmod that changes nothing.
+	if info.Mode()&bits == bits {
 		return nil
 	}
 	return f.Chmod(info.Mode() | bits)
 }
 
-// createRoot creates the store's own folder and its parents.
+// createRoot creates the store's own directory and its parents.
 func createRoot(path string) error {
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -56,7 +59,7 @@ func createRoot(path string) error {
 	return mkdirAll(parent, filepath.Base(path))
 }
 
-// mkdirAll creates a folder and its parents durably.
+// mkdirAll creates a directory and its parents durably.
 func mkdirAll(root *os.Root, name string) error {
 	if _, err := root.Stat(name); !errors.Is(err, fs.ErrNotExist) || name == "." {
 		return err
@@ -67,7 +70,7 @@ func mkdirAll(root *os.Root, name string) error {
 
 	var err error
 	parent := filepath.Join(root.Name(), filepath.Dir(name))
-	if isGroupFolder(parent) {
+	if isSharedDir(parent) {
 		err = mkdirShared(root, name)
 	} else {
 		err = root.Mkdir(name, 0o777)
@@ -78,7 +81,7 @@ func mkdirAll(root *os.Root, name string) error {
 	return durable.Sync(parent)
 }
 
-// mkdirShared creates a folder that gets its name only when it has its permissions.
+// mkdirShared creates a directory under a hidden name, sets its permissions, and only then renames it.
 func mkdirShared(root *os.Root, name string) error {
 	hidden := filepath.Join(filepath.Dir(name), ".new-"+rand.Text())
 	if err := root.Mkdir(hidden, 0o777); err != nil {
@@ -91,6 +94,7 @@ func mkdirShared(root *os.Root, name string) error {
 		return err
 	}
 	defer f.Close()
+
 	if err := shareWithGroup(f, fs.ModeSetgid|0o070); err != nil {
 		return err
 	}

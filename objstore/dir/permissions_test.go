@@ -13,7 +13,7 @@ import (
 	"carillon/objstore"
 )
 
-// openBelow opens a new store in a folder with the given mode.
+// openBelow opens a new store in a directory with the given mode.
 func openBelow(t *testing.T, mode fs.FileMode) *Store {
 	parent := t.TempDir()
 	if err := os.Chmod(parent, mode); err != nil {
@@ -63,7 +63,7 @@ func TestPermissions(t *testing.T) {
 	}
 }
 
-// Another member of the group must not make this process read, write or remove its own files.
+// Another user of a shared store must not be able to use symbolic links to reach files outside it.
 func TestLinksDoNotLeaveTheStore(t *testing.T) {
 	ctx := t.Context()
 	home := t.TempDir()

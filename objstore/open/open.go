@@ -1,4 +1,4 @@
-// Package open opens an object store by its address: the path of a folder, or
+// Package open opens an object store by its address: the path of a directory, or
 // s3://BUCKET/PREFIX.
 package open
 
@@ -22,12 +22,15 @@ type remoteStore struct {
 	perSecond float64 // limit of requests per second; 0: none
 }
 
-// remoteStores parse the addresses of remote stores, by what these start with. To add one,
+// remoteStores maps each URL scheme to the parser of its addresses. To add a kind of store,
 // write a package that passes internal/testing/storetest, and a row here.
 var remoteStores = map[string]func(address string) (remoteStore, error){
 	s3.Scheme: func(address string) (remoteStore, error) {
 		a, err := s3.ParseAddress(address)
-		return remoteStore{open: func() (objstore.Store, error) { return s3.Open(a) }, perSecond: a.PerSecond}, err
+		return remoteStore{
+			open:      func() (objstore.Store, error) { return s3.Open(a) },
+			perSecond: a.PerSecond,
+		}, err
 	},
 }
 
@@ -42,6 +45,7 @@ func parse(address string) (remoteStore, error) {
 			return parseAddress(address)
 		}
 	}
+
 	// The rest of the address may contain credentials.
 	scheme, _, _ := strings.Cut(address, "://")
 	return remoteStore{}, fmt.Errorf("address starts with %s://; expected a folder, or an address that starts with %s",
@@ -53,7 +57,7 @@ const (
 	maxConcurrentCalls = objstore.MaxTransferRequests + 4
 	// retryTimeout is how long a failing call to a bucket is retried.
 	retryTimeout = time.Minute
-	// interactiveTimeout is the same for the first call of a command that a user waits for:
+	// interactiveTimeout is how long the first call is retried while a user is waiting. It is short because
 	// the address may be mistyped.
 	interactiveTimeout = 10 * time.Second
 )
@@ -63,7 +67,7 @@ func Store(ctx context.Context, address string) (objstore.Store, error) {
 	return openRetrying(ctx, address, retryTimeout)
 }
 
-// Interactive is Store for a command that a user waits for: it gives up after 10 seconds.
+// Interactive opens the store at an address while a user is waiting. It gives up on a bucket after 10 seconds.
 func Interactive(ctx context.Context, address string) (objstore.Store, error) {
 	return openRetrying(ctx, address, interactiveTimeout)
 }
@@ -73,6 +77,7 @@ func openRetrying(ctx context.Context, address string, timeout time.Duration) (o
 	if IsLocal(address) {
 		return dir.Open(address)
 	}
+
 	remote, err := parse(address)
 	if err != nil {
 		return nil, fmt.Errorf("open store: %w", err)
@@ -81,20 +86,23 @@ func openRetrying(ctx context.Context, address string, timeout time.Duration) (o
 	if err != nil {
 		return nil, err
 	}
-	// List, because it distinguishes a missing bucket from one without permission.
-	if err := objstore.Retry(s, timeout).List(ctx, "store-check/none/", func(string) error { return nil }); err != nil {
+
+	// The first call is a List, because that distinguishes a missing bucket from a missing permission.
+	err = objstore.Retry(s, timeout).List(ctx, "store-check/none/", func(string) error { return nil })
+	if err != nil {
 		return nil, fmt.Errorf("open store %s: %w", s, err)
 	}
+
 	if remote.perSecond > 0 {
 		s = objstore.RateLimit(remote.perSecond, s)
 	}
 	return objstore.Retry(objstore.LimitConcurrency(maxConcurrentCalls, s), retryTimeout), nil
 }
 
-// IsLocal reports whether an address is the path of a folder.
+// IsLocal reports whether an address is the path of a directory.
 func IsLocal(address string) bool { return !strings.Contains(address, "://") }
 
-// Absolute makes a folder's path absolute and checks any other address.
+// Absolute makes a directory's path absolute and checks any other address.
 func Absolute(address string) (string, error) {
 	if IsLocal(address) {
 		return filepath.Abs(address)

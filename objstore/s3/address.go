@@ -16,9 +16,9 @@ import (
 // It contains no credentials and no file names, so it is valid on every machine of a job.
 type Address struct {
 	Bucket, Prefix string
-	Endpoint       string  // URL of the service; "": from the environment, else AWS
-	Region         string  // "": from the environment
-	PathStyle      *bool   // bucket in the path, not in the host name; nil: true unless on AWS
+	Endpoint       string  // URL of the service; defaults to the environment's, then to AWS
+	Region         string  // defaults to the environment's region
+	PathStyle      *bool   // whether the bucket goes in the path instead of the host name; nil means true except on AWS
 	SSE            string  // server-side encryption: "", "AES256" or "aws:kms"
 	KMSKey         string  // key id for aws:kms; "": the bucket's default key
 	PerSecond      float64 // limit of requests per second of one process; 0: none
@@ -49,6 +49,7 @@ func ParseAddress(text string) (Address, error) {
 	case u.Host == "":
 		return Address{}, errors.New("the store address has no bucket; expected s3://BUCKET/PREFIX")
 	}
+
 	a := Address{Bucket: u.Host, Prefix: strings.Trim(u.Path, "/")}
 	q, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
@@ -59,6 +60,7 @@ func ParseAddress(text string) (Address, error) {
 			return Address{}, fmt.Errorf("s3://%s: unknown key %q; expected one of %s", a.Bucket, key, strings.Join(addressKeys, ", "))
 		}
 	}
+
 	a.Endpoint = q.Get("endpoint")
 	a.Region = q.Get("region")
 	a.SSE = q.Get("sse")
@@ -69,6 +71,7 @@ func ParseAddress(text string) (Address, error) {
 	if err := a.setPerSecond(q.Get("requests_per_second")); err != nil {
 		return Address{}, err
 	}
+
 	return a, a.check()
 }
 
@@ -76,7 +79,10 @@ func (a *Address) setPerSecond(text string) (err error) {
 	if text == "" {
 		return nil
 	}
-	if a.PerSecond, err = strconv.ParseFloat(text, 64); err != nil || !(a.PerSecond > 0 && a.PerSecond <= 1e6) {
+
+	a.PerSecond, err = strconv.ParseFloat(text, 64)
+	valid := err == nil && a.PerSecond > 0 && a.PerSecond <= 1e6
+	if !valid {
 		return fmt.Errorf("s3://%s: requests_per_second: %q; expected a number above 0, at most 1000000", a.Bucket, text)
 	}
 	return nil
@@ -86,6 +92,7 @@ func (a *Address) setPathStyle(text string) error {
 	if text == "" {
 		return nil
 	}
+
 	b, err := strconv.ParseBool(text)
 	if err != nil {
 		return fmt.Errorf("s3://%s: path_style: %q; expected true or false", a.Bucket, text)
@@ -101,6 +108,7 @@ func (a Address) check() error {
 	case a.KMSKey != "" && a.SSE != "aws:kms":
 		return fmt.Errorf("s3://%s: sse_kms_key_id needs sse=aws:kms", a.Bucket)
 	}
+
 	if a.Endpoint == "" {
 		return nil
 	}
@@ -111,9 +119,15 @@ func (a Address) check() error {
 // parseEndpoint parses the URL of a service.
 func parseEndpoint(text string) (*url.URL, error) {
 	u, err := url.Parse(text)
-	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" || strings.Trim(u.Path, "/") != "" || u.User != nil ||
-		u.RawQuery != "" || u.Fragment != "" {
+	if err != nil || !isOrigin(u) {
 		return nil, errors.New("invalid endpoint of the store; expected https://HOST[:PORT], or http://HOST[:PORT] on a trusted network")
 	}
 	return u, nil
+}
+
+// isOrigin reports whether u consists of only an HTTP or HTTPS scheme, a host and an optional port.
+func isOrigin(u *url.URL) bool {
+	isHTTP := u.Scheme == "http" || u.Scheme == "https"
+	hasMore := strings.Trim(u.Path, "/") != "" || u.User != nil || u.RawQuery != "" || u.Fragment != ""
+	return isHTTP && u.Host != "" && !hasMore
 }

@@ -32,6 +32,7 @@ func BenchmarkBesidePlain(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	for _, tt := range []struct {
 		name         string
 		ours, theirs func(b *testing.B, n int)
@@ -48,6 +49,7 @@ func BenchmarkBesidePlain(b *testing.B) {
 				ratios = append(ratios, theirs/ours)
 				seconds = append(seconds, ours)
 			}
+
 			slices.Sort(ratios)
 			slices.Sort(seconds)
 			b.ReportMetric(ratios[len(ratios)/2], "times-plain")
@@ -104,6 +106,7 @@ func save(b *testing.B, store objstore.Store, n int) {
 	if err := g.Wait(); err != nil {
 		b.Fatal(err)
 	}
+
 	if _, err := checkpoint.Commit(b.Context(), store, checkpoint.Head{Incarnation: 1, Term: 1}, m); err != nil {
 		b.Fatal(err)
 	}
@@ -113,6 +116,7 @@ func restore(b *testing.B, store objstore.Store) {
 	w := make([]float32, parameters)
 	m := make([]float32, parameters)
 	v := make([]float32, parameters)
+
 	_, err := checkpoint.Load(b.Context(), store, "j", func(of checkpoint.Manifest) error {
 		_, err := checkpoint.ReadVectors(b.Context(), store, of, w, m, v)
 		return err

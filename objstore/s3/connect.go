@@ -15,15 +15,18 @@ import (
 // connect creates the client. It sends no request.
 func connect(a Address) (*Store, error) {
 	s := &Store{address: a, stallTimeout: stallTimeout}
+
 	set, err := a.complete()
 	if err != nil {
 		return s, err
 	}
 	s.endpoint = set.endpoint
+
 	u, err := parseEndpoint(set.endpoint)
 	if err != nil {
 		return s, err
 	}
+
 	transport, err := transport(u.Scheme == "https", set.caBundle)
 	if err != nil {
 		return s, err
@@ -31,11 +34,17 @@ func connect(a Address) (*Store, error) {
 	if s.sse, err = a.encryption(); err != nil {
 		return s, err
 	}
+
 	s.credentials = credentials.New(newChain())
 	client, err := minio.New(u.Host, &minio.Options{
-		Creds: s.credentials, Secure: u.Scheme == "https", Region: set.region, Transport: transport,
+		Creds:        s.credentials,
+		Secure:       u.Scheme == "https",
+		Region:       set.region,
+		Transport:    transport,
 		BucketLookup: a.lookup(set.endpoint != awsEndpoint),
-		MaxRetries:   1, // objstore.Retry retries: the library reports its own lost success as a conflict
+		// Retrying is left to objstore.Retry. After a lost reply, the library would report its own
+		// successful write as a conflict.
+		MaxRetries: 1,
 	})
 	s.core = minio.Core{Client: client}
 	return s, err
@@ -69,14 +78,19 @@ func transport(secure bool, caBundle string) (*http.Transport, error) {
 	if err != nil {
 		return nil, err
 	}
-	t.MaxIdleConnsPerHost = t.MaxIdleConns // the chunks of a large checkpoint take more than the default of 16
+
+	// A large checkpoint uses more connections than the default of 16.
+	t.MaxIdleConnsPerHost = t.MaxIdleConns
+
 	if caBundle == "" || !secure {
 		return t, nil
 	}
+
 	pem, err := os.ReadFile(caBundle)
 	if err != nil {
 		return nil, fmt.Errorf("AWS_CA_BUNDLE: %w", err)
 	}
+
 	pool, err := x509.SystemCertPool()
 	if err != nil {
 		pool = x509.NewCertPool()
@@ -84,6 +98,7 @@ func transport(secure bool, caBundle string) (*http.Transport, error) {
 	if !pool.AppendCertsFromPEM(pem) {
 		return nil, fmt.Errorf("AWS_CA_BUNDLE: %s contains no PEM certificate", caBundle)
 	}
+
 	t.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: pool}
 	return t, nil
 }

@@ -28,16 +28,17 @@ type source struct {
 type chain struct {
 	sources []source
 	current credentials.Provider
-	last    credentials.Value // from current
+	last    credentials.Value // the credentials that current returned last
 }
 
 var _ credentials.Provider = (*chain)(nil)
 
 func newChain() *chain {
 	c := &chain{sources: []source{
-		{"environment (AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY)", &credentials.EnvAWS{}},
-		{"profile " + cmp.Or(os.Getenv("AWS_PROFILE"), "default") + " of ~/.aws", &credentials.FileAWSCredentials{}},
+		{name: "environment (AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY)", Provider: &credentials.EnvAWS{}},
+		{name: "profile " + cmp.Or(os.Getenv("AWS_PROFILE"), "default") + " of ~/.aws", Provider: &credentials.FileAWSCredentials{}},
 	}}
+
 	if hasRole() {
 		role := &credentials.IAM{Client: roleClient(), Endpoint: roleEndpoint()}
 		c.sources = append(c.sources, source{name: "role of this machine, container or web identity", Provider: role})
@@ -57,7 +58,7 @@ func hasRole() bool {
 	return !strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true")
 }
 
-// roleClient returns the client for the service of a role. It follows no redirect, which would take
+// roleClient returns the HTTP client that fetches a role's credentials. It follows no redirect, which would take
 // the token of the machine, container or web identity to another server.
 func roleClient() *http.Client {
 	dialer := &net.Dialer{Timeout: 2 * time.Second}
@@ -81,7 +82,9 @@ func roleEndpoint() string {
 }
 
 // Retrieve implements credentials.Provider.
-func (c *chain) Retrieve() (credentials.Value, error) { return c.RetrieveWithCredContext(nil) }
+func (c *chain) Retrieve() (credentials.Value, error) {
+	return c.RetrieveWithCredContext(nil)
+}
 
 // RetrieveWithCredContext implements credentials.Provider. A role's credentials are renewed
 // long before they expire; if that fails, the old ones are used while they are valid.
@@ -96,6 +99,7 @@ func (c *chain) RetrieveWithCredContext(cc *credentials.CredContext) (credential
 		}
 		reasons = append(reasons, s.name+": "+s.reason(err))
 	}
+
 	switch {
 	case c.current == nil:
 		return credentials.Value{}, fmt.Errorf("%w: %s", errNoCredentials, strings.Join(reasons, "; "))

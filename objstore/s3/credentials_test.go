@@ -63,6 +63,7 @@ func roleCredentials() map[string]any {
 func TestAllSourcesOfCredentials(t *testing.T) {
 	server := s3test.Start(t, false)
 	pair := fmt.Sprintf("aws_access_key_id = %s\naws_secret_access_key = %s\n", s3test.AccessKey, s3test.SecretKey)
+
 	for name, setUp := range map[string]func(t *testing.T, home string){
 		"environment": func(t *testing.T, _ string) {
 			t.Setenv("AWS_ACCESS_KEY_ID", s3test.AccessKey)
@@ -132,14 +133,21 @@ func assumeRole(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusForbidden)
 		return
 	}
+
 	type creds struct {
 		AccessKeyId, SecretAccessKey, SessionToken string
 		Expiration                                 time.Time
 	}
-	_ = xml.NewEncoder(w).Encode(struct {
+	type response struct {
 		XMLName xml.Name `xml:"https://sts.amazonaws.com/doc/2011-06-15/ AssumeRoleWithWebIdentityResponse"`
 		Creds   creds    `xml:"AssumeRoleWithWebIdentityResult>Credentials"`
-	}{Creds: creds{s3test.AccessKey, s3test.SecretKey, "", time.Now().Add(time.Hour)}})
+	}
+
+	_ = xml.NewEncoder(w).Encode(response{Creds: creds{
+		AccessKeyId:     s3test.AccessKey,
+		SecretAccessKey: s3test.SecretKey,
+		Expiration:      time.Now().Add(time.Hour),
+	}})
 }
 
 // A role's credentials expire during a put, which sends a HEAD and a PUT. The retry has to
@@ -153,6 +161,7 @@ func TestExpiredCredentialsAreRenewed(t *testing.T) {
 
 func testRenewal(t *testing.T, server *s3test.Server, method string) {
 	clearCredentials(t)
+
 	var requests atomic.Int32
 	role := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		requests.Add(1)
@@ -160,6 +169,7 @@ func testRenewal(t *testing.T, server *s3test.Server, method string) {
 	}))
 	t.Cleanup(role.Close)
 	t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", role.URL+"/role")
+
 	raw, n := faulty(t, server)
 	n.expect(method, answers(http.StatusBadRequest, "ExpiredToken"))
 	s := objstore.Retry(raw, 10*time.Second)
@@ -176,6 +186,7 @@ func testRenewal(t *testing.T, server *s3test.Server, method string) {
 func TestAFailingRoleServiceIsATemporaryError(t *testing.T) {
 	server := s3test.Start(t, false)
 	clearCredentials(t)
+
 	var failing atomic.Bool
 	ends := time.Now().Add(time.Hour)
 	role := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -189,17 +200,22 @@ func TestAFailingRoleServiceIsATemporaryError(t *testing.T) {
 	}))
 	t.Cleanup(role.Close)
 	t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", role.URL+"/role")
+
 	s := open(t, server)
 	mustPut(t, s)
+
 	failing.Store(true)
 	s.credentials.Expire()
 	if err := s.Remove(t.Context(), "x"); err != nil {
 		t.Errorf("credentials that are valid for another hour are not used: %v", err)
 	}
+
+	// Fetch credentials that have already expired.
 	ends = time.Now().Add(-time.Minute)
 	failing.Store(false)
 	s.credentials.Expire()
 	_ = s.Remove(t.Context(), "x")
+
 	failing.Store(true)
 	s.credentials.Expire()
 	if err := s.Remove(t.Context(), "x"); !errors.Is(err, objstore.ErrTemporary) {
@@ -213,6 +229,7 @@ func TestTheProfileSetsTheEndpoint(t *testing.T) {
 	writeFile(t, filepath.Join(home, ".aws", "config"),
 		fmt.Sprintf("[default]\nendpoint_url = %s\nca_bundle = %s\naws_access_key_id = %s\naws_secret_access_key = %s\n",
 			server.Endpoint, server.CA, s3test.AccessKey, s3test.SecretKey))
+
 	a, err := ParseAddress("s3://" + server.Bucket + "/by/profile")
 	if err != nil {
 		t.Fatal(err)
@@ -228,6 +245,7 @@ func TestTheProfileSetsTheEndpoint(t *testing.T) {
 func TestErrorsSayWhatToDo(t *testing.T) {
 	server := s3test.Start(t, true)
 	plain := s3test.Start(t, false)
+
 	for _, tt := range []struct {
 		name, address, want string
 		change              func(t *testing.T)
@@ -255,6 +273,7 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 			if tt.change != nil {
 				tt.change(t)
 			}
+
 			a, err := ParseAddress(tt.address)
 			if err != nil {
 				t.Fatal(err)
@@ -263,6 +282,7 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			err = s.PutIfAbsent(t.Context(), "x", strings.NewReader("x"), 1)
 			if err == nil || !strings.Contains(err.Error(), tt.want) || strings.Contains(err.Error(), "\n") {
 				t.Errorf("%v\nwant one line with %q", err, tt.want)
@@ -270,6 +290,7 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 			if temporary := errors.Is(err, objstore.ErrTemporary); temporary != (tt.name == "no server") {
 				t.Errorf("temporary: %v: %v", temporary, err)
 			}
+
 			for _, secret := range []string{s3test.SecretKey, "b-secret-of-the-tests", "Signature="} {
 				if err != nil && strings.Contains(err.Error(), secret) {
 					t.Errorf("the error contains a secret: %v", err)
@@ -284,6 +305,7 @@ func TestABundleWithoutCertificatesIsAnError(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "ca.pem")
 	writeFile(t, path, "nothing")
 	t.Setenv("AWS_CA_BUNDLE", path)
+
 	_, err := Open(Address{Bucket: "b", Endpoint: "https://127.0.0.1"})
 	if err == nil || !strings.Contains(err.Error(), path) {
 		t.Errorf("%v, want an error that names %s", err, path)
@@ -293,15 +315,26 @@ func TestABundleWithoutCertificatesIsAnError(t *testing.T) {
 func TestARolesTokenFollowsNoRedirect(t *testing.T) {
 	server := s3test.Start(t, false)
 	clearCredentials(t)
+
 	other := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		t.Errorf("another server is asked, with the token %q", r.Header.Get("Authorization"))
 	}))
 	t.Cleanup(other.Close)
-	role := httptest.NewServer(http.RedirectHandler(other.URL, http.StatusTemporaryRedirect))
+
+	var gotToken atomic.Bool
+	role := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		gotToken.Store(r.Header.Get("Authorization") == "secret")
+		http.Redirect(w, r, other.URL, http.StatusTemporaryRedirect)
+	}))
 	t.Cleanup(role.Close)
 	t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", role.URL+"/role")
 	t.Setenv("AWS_CONTAINER_AUTHORIZATION_TOKEN", "secret")
-	if err := open(t, server).Remove(t.Context(), "x"); err == nil {
-		t.Error("a request succeeds without credentials")
+
+	err := open(t, server).Remove(t.Context(), "x")
+	if !errors.Is(err, errNoCredentials) || !strings.Contains(err.Error(), "307 Temporary Redirect") {
+		t.Errorf("got %v, want errNoCredentials with the redirect as the reason", err)
+	}
+	if !gotToken.Load() {
+		t.Error("the redirecting server never received the token")
 	}
 }

@@ -16,10 +16,10 @@ import (
 	"carillon/objstore"
 )
 
-// Errors that this package handles itself.
+// These errors are handled within this package.
 var (
-	errConflict = errors.New("another request is changing the object") // 409
-	errRange    = errors.New("the range is outside of the object")     // 416
+	errConflict = errors.New("another request is changing the object") // HTTP status 409
+	errRange    = errors.New("the range is outside of the object")     // HTTP status 416
 )
 
 // explain adds the operation to an error, wraps the error of package objstore that callers
@@ -31,10 +31,12 @@ func (s *Store) explain(ctx context.Context, op string, err error) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("%s: %w", op, ctx.Err())
 	}
+
 	var r minio.ErrorResponse
 	if !errors.As(err, &r) {
 		return s.explainConnection(op, err)
 	}
+
 	switch {
 	case r.Code == minio.NoSuchKey:
 		return fmt.Errorf("%s: %w", op, objstore.ErrNotExist)
@@ -48,12 +50,13 @@ func (s *Store) explain(ctx context.Context, op string, err error) error {
 		return fmt.Errorf("%s: there is no bucket %s at %s: create it or correct the address", op, s.address.Bucket, s.endpoint)
 	case isFull(r):
 		return fmt.Errorf("%s: %w: free space at %s: %s", op, objstore.ErrFull, s, describe(r))
-	case r.Code == minio.RequestTimeTooSkewed: // temporary, because most machines correct their clock themselves
+	case r.Code == minio.RequestTimeTooSkewed:
+		// This counts as temporary, because most machines correct their clocks themselves.
 		return fmt.Errorf("%s: %w: the clock of this machine is wrong, it says %s: set it, or start a time service such as chrony",
 			op, objstore.ErrTemporary, time.Now().UTC().Format(time.DateTime+" MST"))
 	case isTemporary(r):
 		if strings.HasPrefix(r.Code, "ExpiredToken") || hasNoMessage(r) {
-			s.credentials.Expire() // the next attempt gets new ones
+			s.credentials.Expire() // The next attempt fetches new credentials.
 		}
 		return fmt.Errorf("%s: %w: %s", op, objstore.ErrTemporary, describe(r))
 	case r.StatusCode == http.StatusForbidden || r.StatusCode == http.StatusUnauthorized:
@@ -62,11 +65,12 @@ func (s *Store) explain(ctx context.Context, op string, err error) error {
 	return errcode.Wrap(errcode.StoreUnavailable, fmt.Errorf("%s: %s answers: %s", op, s, describe(r)))
 }
 
-// explainConnection is explain for a request without a response.
+// explainConnection explains the error of a request that got no response.
 func (s *Store) explainConnection(op string, err error) error {
 	var unknown x509.UnknownAuthorityError
 	var wrongName x509.HostnameError
 	var record tls.RecordHeaderError
+
 	switch {
 	case errors.As(err, &unknown):
 		return fmt.Errorf("%s: this machine does not trust the certificate of %s: set AWS_CA_BUNDLE to the file of its CA: %w",
@@ -95,6 +99,7 @@ func isTemporary(r minio.ErrorResponse) bool {
 		"IncompleteBody":
 		return true
 	}
+
 	switch r.StatusCode {
 	case http.StatusRequestTimeout, http.StatusTooManyRequests:
 		return true

@@ -32,7 +32,7 @@ type faultyProxy struct {
 	mu       sync.Mutex // guards the fields below
 	method   string
 	faults   []fault
-	requests int // with that method
+	requests int // number of requests with that method
 }
 
 func (n *faultyProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -46,6 +46,7 @@ func (n *faultyProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	n.mu.Unlock()
+
 	if f == nil {
 		n.next.ServeHTTP(w, r)
 		return
@@ -68,13 +69,19 @@ func faulty(t *testing.T, server *s3test.Server) (*Store, *faultyProxy) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	// The request's Host header stays unchanged, because it is signed.
 	proxy := &httputil.ReverseProxy{
-		Rewrite: func(p *httputil.ProxyRequest) { p.Out.URL.Scheme, p.Out.URL.Host = target.Scheme, target.Host },
+		Rewrite: func(p *httputil.ProxyRequest) {
+			p.Out.URL.Scheme = target.Scheme
+			p.Out.URL.Host = target.Host
+		},
 	}
+
 	n := &faultyProxy{next: proxy}
 	front := httptest.NewServer(n)
 	t.Cleanup(front.Close)
+
 	proxied := *server
 	proxied.Endpoint = front.URL
 	s := open(t, &proxied)
@@ -128,6 +135,7 @@ func stallsHalfway(w http.ResponseWriter, r *http.Request, next http.Handler) {
 func half(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	rec := httptest.NewRecorder()
 	next.ServeHTTP(rec, r)
+
 	for key, values := range rec.Header() {
 		w.Header()[key] = values
 	}
@@ -182,6 +190,7 @@ func TestEveryCallSurvivesFaults(t *testing.T) {
 	server := s3test.Start(t, false)
 	ctx := t.Context()
 	value := bytes.Repeat([]byte("carillon"), 1<<14) // 128 KiB
+
 	put := func(s objstore.Store, key string) error {
 		return s.PutIfAbsent(ctx, key, bytes.NewReader(value), int64(len(value)))
 	}
@@ -192,14 +201,17 @@ func TestEveryCallSurvivesFaults(t *testing.T) {
 		}
 		return err
 	}
+
 	run := func(t *testing.T, method string, faults []fault, call func(s objstore.Store) error) {
 		t.Helper()
 		raw, n := faulty(t, server)
 		s := objstore.Retry(raw, 20*time.Second)
+
 		n.expect("none")
 		if err := put(s, "there"); err != nil {
 			t.Fatal(err)
 		}
+
 		n.expect(method, faults...)
 		if err := call(s); err != nil {
 			t.Error(err)
@@ -207,11 +219,13 @@ func TestEveryCallSurvivesFaults(t *testing.T) {
 		if n.requests <= len(faults) {
 			t.Errorf("%d requests, want more than the %d faults", n.requests, len(faults))
 		}
+
 		n.expect("none")
 		if err := same(s, "there"); err != nil {
 			t.Error(err)
 		}
 	}
+
 	for name, faults := range everyFault {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -226,7 +240,10 @@ func TestEveryCallSurvivesFaults(t *testing.T) {
 				{"put", http.MethodPut, func(s objstore.Store) error { return errors.Join(put(s, "new"), same(s, "new")) }},
 				{
 					"swap", http.MethodPut,
-					func(s objstore.Store) error { _, err := s.CompareAndSwap(ctx, "HEAD", "", []byte("1")); return err },
+					func(s objstore.Store) error {
+						_, err := s.CompareAndSwap(ctx, "HEAD", "", []byte("1"))
+						return err
+					},
 				},
 				{"get", http.MethodGet, func(s objstore.Store) error { return same(s, "there") }},
 				{"list", http.MethodGet, func(s objstore.Store) error { return s.List(ctx, "", func(string) error { return nil }) }},
@@ -236,6 +253,7 @@ func TestEveryCallSurvivesFaults(t *testing.T) {
 			}
 		})
 	}
+
 	t.Run("damaged body", func(t *testing.T) {
 		run(t, http.MethodPut, []fault{spoils}, func(s objstore.Store) error { return errors.Join(put(s, "new"), same(s, "new")) })
 	})
@@ -267,15 +285,18 @@ func TestALostReplyIsRecognizedAsSuccess(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			raw, n := faulty(t, server)
 			s := objstore.Retry(raw, 20*time.Second)
+
 			n.expect(http.MethodPut, lost)
 			tag, err := s.CompareAndSwap(t.Context(), "HEAD", "", []byte("mine"))
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			n.expect(http.MethodPut, lost)
 			if _, err := s.CompareAndSwap(t.Context(), "HEAD", tag, []byte("mine again")); err != nil {
 				t.Errorf("swap with the tag after a lost reply: %v", err)
 			}
+
 			n.expect(http.MethodPut, lost)
 			if err := s.PutIfAbsent(t.Context(), "x", strings.NewReader("x"), 1); !errors.Is(err, objstore.ErrExist) {
 				t.Errorf("put: %v, want ErrExist", err)
@@ -291,6 +312,7 @@ func TestALargeObjectIsNotOverwritten(t *testing.T) {
 	if err := s.PutIfAbsent(t.Context(), "large", bytes.NewReader(large), int64(len(large))); err != nil {
 		t.Fatal(err)
 	}
+
 	errs := make([]error, 4)
 	var wg sync.WaitGroup
 	for i := range errs {
@@ -300,6 +322,7 @@ func TestALargeObjectIsNotOverwritten(t *testing.T) {
 		})
 	}
 	wg.Wait()
+
 	for _, err := range errs {
 		if err == nil {
 			t.Error("the object was overwritten")
@@ -314,6 +337,7 @@ func TestAnEndedContextEndsAStalledCall(t *testing.T) {
 	s, n := faulty(t, s3test.Start(t, false))
 	s.stallTimeout = time.Hour
 	n.expect(http.MethodGet, stalls)
+
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if _, _, err := s.Get(ctx, "x", 0, -1); !errors.Is(err, context.DeadlineExceeded) {
@@ -327,6 +351,7 @@ func TestAnIgnoredRangeIsAnError(t *testing.T) {
 	if err := s.PutIfAbsent(t.Context(), "x", strings.NewReader("0123456789"), 10); err != nil {
 		t.Fatal(err)
 	}
+
 	n.expect(http.MethodGet, ignoresRange)
 	if _, _, err := s.Get(t.Context(), "x", 3, 4); err == nil || !strings.Contains(err.Error(), "ignored the requested range") {
 		t.Errorf("%v", err)

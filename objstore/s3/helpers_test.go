@@ -9,7 +9,7 @@ import (
 // prefixOf returns a prefix in the bucket for this test.
 func prefixOf(t *testing.T) string {
 	return strings.Map(func(r rune) rune {
-		if r == '/' || r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' {
+		if r == '/' || (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z') || (r >= '0' && r <= '9') {
 			return r
 		}
 		return '-'

@@ -1,18 +1,12 @@
 // Package s3 keeps objects in a bucket of Amazon S3 or of a compatible server.
 //
-// # How
-//
 // PutIfAbsent sends one PUT with If-None-Match, CompareAndSwap one PUT with If-Match. Neither
 // uses a multipart upload, in which the client library drops the condition above 16 MiB. The
 // body's SHA-256 is sent as a header, and the server verifies it.
 //
-// # Failure
-//
 // Every call sends its request once. If a retry may help, the error is
 // objstore.ErrTemporary, and objstore.Retry retries. A connection without progress for 30
 // seconds has failed. Errors contain the bucket and the key, never credentials.
-//
-// # Who decides
 //
 // objstore.Probe finds out whether a server really respects the conditions.
 package s3
@@ -39,8 +33,8 @@ import (
 
 var _ objstore.Store = (*Store)(nil)
 
-// MaxObject is the largest object that one PUT can carry, in bytes (Amazon S3's limit).
-const MaxObject = 5 << 30
+// maxObject is the largest object that one PUT can carry, in bytes (Amazon S3's limit).
+const maxObject = 5 << 30
 
 // Store is a place in a bucket.
 type Store struct {
@@ -89,18 +83,21 @@ func (s *Store) PutIfAbsent(ctx context.Context, key string, r io.Reader, size i
 	if err := objstore.CheckCall(ctx, key); err != nil {
 		return err
 	}
-	if size > MaxObject {
-		return fmt.Errorf("put %s: %d bytes are too many; S3 accepts at most %d in one request", key, size, int64(MaxObject))
+	if size > maxObject {
+		return fmt.Errorf("put %s: %d bytes are too many; S3 accepts at most %d in one request", key, size, int64(maxObject))
 	}
+
 	if size > statFirstSize {
 		if err := s.mustBeAbsent(ctx, key); err != nil {
 			return err
 		}
 	}
+
 	body, start, err := objstore.Seekable(r)
 	if err != nil {
 		return fmt.Errorf("put %s: %w", key, err)
 	}
+
 	sum := sha256.New()
 	if err := objstore.CopyExactly(sum, body, key, size); err != nil {
 		return err
@@ -108,8 +105,10 @@ func (s *Store) PutIfAbsent(ctx context.Context, key string, r io.Reader, size i
 	if _, err := body.Seek(start, io.SeekStart); err != nil {
 		return fmt.Errorf("put %s: %w", key, err)
 	}
+
 	_, err = s.put(ctx, "put "+key, key, body, size, sum.Sum(nil), "")
-	if errors.Is(err, errConflict) { // another process has written the object, or is still writing it
+	if errors.Is(err, errConflict) {
+		// Another process has written the object, or is still writing it.
 		if err = s.mustBeAbsent(ctx, key); err == nil {
 			err = fmt.Errorf("put %s: another process is writing it: %w", key, objstore.ErrTemporary)
 		}
@@ -125,8 +124,10 @@ func (s *Store) PutIfAbsent(ctx context.Context, key string, r io.Reader, size i
 // the connection, so that its response is lost.
 const statFirstSize = 64 << 10
 
+// mustBeAbsent returns objstore.ErrExist if the object exists.
 func (s *Store) mustBeAbsent(ctx context.Context, key string) error {
-	switch _, err := s.stat(ctx, key); {
+	_, err := s.stat(ctx, key)
+	switch {
 	case err == nil:
 		return fmt.Errorf("put %s: %w", key, objstore.ErrExist)
 	case !errors.Is(err, objstore.ErrNotExist):
@@ -140,6 +141,7 @@ func (s *Store) CompareAndSwap(ctx context.Context, key, old string, value []byt
 	if err := objstore.CheckSwap(ctx, key, value); err != nil {
 		return "", err
 	}
+
 	sum := sha256.Sum256(value)
 	tag, err := s.put(ctx, "swap "+key, key, bytes.NewReader(value), int64(len(value)), sum[:], old)
 	if errors.Is(err, errConflict) || errors.Is(err, objstore.ErrNotExist) {
@@ -154,7 +156,7 @@ const storedPerSecond = 32 << 20
 // put sends one PUT on the condition that the object's tag is old ("": there is no object).
 func (s *Store) put(ctx context.Context, op, key string, r io.Reader, size int64, sum []byte, old string) (tag string, err error) {
 	opts := minio.PutObjectOptions{
-		DisableContentSha256: true, // the checksum header below replaces it
+		DisableContentSha256: true, // The checksum header below takes its place.
 		UserMetadata:         map[string]string{"x-amz-checksum-sha256": base64.StdEncoding.EncodeToString(sum)},
 		ServerSideEncryption: s.sse,
 	}
@@ -163,10 +165,14 @@ func (s *Store) put(ctx context.Context, op, key string, r io.Reader, size int64
 	} else {
 		opts.SetMatchETag(old)
 	}
+
 	err = s.try(ctx, op, func(ctx context.Context, w *watchdog) error {
-		w.timeout += time.Duration(size/storedPerSecond) * time.Second // time for the server to store the body
+		// Give the server time to store the body.
+		w.timeout += time.Duration(size/storedPerSecond) * time.Second
+
 		body := &putBody{watchdog: w, r: io.LimitReader(r, size)}
 		defer body.end()
+
 		info, err := s.core.PutObject(ctx, s.address.Bucket, s.key(key), body, size, "", "", opts)
 		tag = info.ETag
 		return err
@@ -179,9 +185,12 @@ func (s *Store) Get(ctx context.Context, key string, off, n int64) (io.ReadClose
 	if err := objstore.CheckCall(ctx, key); err != nil {
 		return nil, objstore.Info{}, err
 	}
-	if off < 0 || n == 0 { // HTTP has no such ranges
+
+	// HTTP cannot express an empty range or a negative offset.
+	if off < 0 || n == 0 {
 		return s.emptyRange(ctx, key, off)
 	}
+
 	var opts minio.GetObjectOptions
 	switch {
 	case n > 0:
@@ -189,6 +198,7 @@ func (s *Store) Get(ctx context.Context, key string, off, n int64) (io.ReadClose
 	case off > 0:
 		opts.Set("Range", fmt.Sprintf("bytes=%d-", off))
 	}
+
 	body := &getBody{store: s, op: "get " + key}
 	info, err := body.open(ctx, key, opts)
 	if errors.Is(err, errRange) {
@@ -203,10 +213,10 @@ func (s *Store) Get(ctx context.Context, key string, off, n int64) (io.ReadClose
 // emptyRange returns an empty reader, or an error if the object has less than off bytes.
 func (s *Store) emptyRange(ctx context.Context, key string, off int64) (io.ReadCloser, objstore.Info, error) {
 	info, err := s.stat(ctx, key)
-	if err == nil {
-		_, _, err = objstore.ClampRange(key, info.Size, off, 0)
-	}
 	if err != nil {
+		return nil, objstore.Info{}, err
+	}
+	if _, _, err := objstore.ClampRange(key, info.Size, off, 0); err != nil {
 		return nil, objstore.Info{}, err
 	}
 	return http.NoBody, info, nil
@@ -227,11 +237,14 @@ func (s *Store) List(ctx context.Context, prefix string, fn func(key string) err
 	top := s.key("")
 	var keys []string
 	err := s.try(ctx, "list "+prefix, func(ctx context.Context, w *watchdog) error {
-		for o := range s.core.ListObjectsIter(ctx, s.address.Bucket, minio.ListObjectsOptions{Prefix: top + prefix, Recursive: true}) {
+		opts := minio.ListObjectsOptions{Prefix: top + prefix, Recursive: true}
+		for o := range s.core.ListObjectsIter(ctx, s.address.Bucket, opts) {
 			if o.Err != nil {
 				return o.Err
 			}
-			if key := strings.TrimPrefix(o.Key, top); objstore.CheckKey(key) == nil { // other objects are not this package's
+
+			// An object with an invalid key was not written by this package.
+			if key := strings.TrimPrefix(o.Key, top); objstore.CheckKey(key) == nil {
 				keys = append(keys, key)
 			}
 			w.reset()
@@ -259,6 +272,7 @@ func (s *Store) Remove(ctx context.Context, key string) error {
 	if err := objstore.CheckCall(ctx, key); err != nil {
 		return err
 	}
+
 	err := s.try(ctx, "remove "+key, func(ctx context.Context, _ *watchdog) error {
 		return s.core.RemoveObject(ctx, s.address.Bucket, s.key(key), minio.RemoveObjectOptions{})
 	})

@@ -17,6 +17,7 @@ func open(t *testing.T, server *s3test.Server) *Store {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s, err := Open(a)
 	if err != nil {
 		t.Fatal(err)
@@ -29,7 +30,8 @@ func TestS3(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			server := s3test.Start(t, secure)
 			storetest.Run(t, func(t *testing.T) objstore.Store {
-				if os.Getenv(s3test.EndpointEnv) != "" { // MinIO closes the connection of a refused write, under the next request
+				if os.Getenv(s3test.EndpointEnv) != "" {
+					// MinIO closes the connection after a refused write, which can break the next request on it.
 					return objstore.Retry(open(t, server), time.Minute)
 				}
 				return open(t, server)

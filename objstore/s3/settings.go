@@ -17,19 +17,22 @@ const awsEndpoint = "https://s3.amazonaws.com"
 // config file.
 type settings struct{ endpoint, region, caBundle string }
 
-// complete returns the address's settings, with the machine's for those that it leaves out.
+// complete returns the address's settings. Missing ones are taken from the environment and the config file.
 func (a Address) complete() (settings, error) {
 	p, err := readProfile()
 	if err != nil {
 		return settings{}, err
 	}
+
 	s := settings{
 		endpoint: cmp.Or(a.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), p.endpoint),
 		region:   cmp.Or(a.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), p.region),
 		caBundle: cmp.Or(os.Getenv("AWS_CA_BUNDLE"), p.caBundle),
 	}
+
 	if s.endpoint != "" && !strings.HasSuffix(s.endpoint, ".amazonaws.com") {
-		s.region = cmp.Or(s.region, "us-east-1") // accepted by other servers; for AWS the library asks for the region
+		// Other servers accept this region. On AWS, the library looks up the bucket's region.
+		s.region = cmp.Or(s.region, "us-east-1")
 	}
 	s.endpoint = cmp.Or(s.endpoint, awsEndpoint)
 	return s, nil
@@ -39,16 +42,22 @@ func (a Address) complete() (settings, error) {
 // there is one. (The client library reads the credentials, from this file and from
 // ~/.aws/credentials.)
 func readProfile() (settings, error) {
-	home, _ := os.UserHomeDir() // "" if it is unknown
+	home, _ := os.UserHomeDir() // The path is empty if the home directory is unknown.
 	path := cmp.Or(os.Getenv("AWS_CONFIG_FILE"), filepath.Join(home, ".aws", "config"))
 	f, err := ini.LoadSources(ini.LoadOptions{Loose: true, SkipUnrecognizableLines: true}, path)
 	if err != nil {
-		return settings{}, fmt.Errorf("%s cannot be parsed", path) // the library's error quotes lines, which may contain secrets
+		// The library's error quotes lines of the file, which may contain secrets.
+		return settings{}, fmt.Errorf("%s cannot be parsed", path)
 	}
+
 	section := f.Section("default")
 	if name := os.Getenv("AWS_PROFILE"); name != "" && name != "default" {
 		section = f.Section("profile " + name)
 	}
-	value := func(key string) string { return section.Key(key).String() }
-	return settings{endpoint: value("endpoint_url"), region: value("region"), caBundle: value("ca_bundle")}, nil
+
+	return settings{
+		endpoint: section.Key("endpoint_url").String(),
+		region:   section.Key("region").String(),
+		caBundle: section.Key("ca_bundle").String(),
+	}, nil
 }

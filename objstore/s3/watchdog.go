@@ -25,19 +25,28 @@ type watchdog struct {
 }
 
 func (s *Store) newWatchdog(stop context.CancelCauseFunc) *watchdog {
-	return &watchdog{timer: time.AfterFunc(s.stallTimeout, func() { stop(fmt.Errorf("%w for %v", errStalled, s.stallTimeout)) }), timeout: s.stallTimeout}
+	timer := time.AfterFunc(s.stallTimeout, func() {
+		stop(fmt.Errorf("%w for %v", errStalled, s.stallTimeout))
+	})
+	return &watchdog{timer: timer, timeout: s.stallTimeout}
 }
 
+// reset restarts the timeout, for example after progress.
 func (w *watchdog) reset() { w.timer.Reset(w.timeout) }
-func (w *watchdog) stop()  { w.timer.Stop() } // while the caller works, not the connection
+
+// stop suspends the watchdog while nobody is waiting for the connection.
+func (w *watchdog) stop() { w.timer.Stop() }
 
 // try makes one request with a watchdog and explains its error.
 func (s *Store) try(ctx context.Context, op string, do func(context.Context, *watchdog) error) error {
 	tryCtx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
+
 	w := s.newWatchdog(stop)
 	defer w.stop()
-	return s.explain(ctx, op, causeOf(tryCtx, do(tryCtx, w)))
+
+	err := do(tryCtx, w)
+	return s.explain(ctx, op, causeOf(tryCtx, err))
 }
 
 // causeOf returns errStalled instead of err if the watchdog cancelled the request.
@@ -60,6 +69,7 @@ type putBody struct {
 func (b *putBody) Read(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if b.r == nil {
 		return 0, errTryOver
 	}
@@ -81,7 +91,7 @@ var errTryOver = errors.New("this attempt has ended")
 type getBody struct {
 	store    *Store
 	op       string
-	ctx      context.Context // the caller's
+	ctx      context.Context // the caller's context
 	tryCtx   context.Context // cancelled by the watchdog and by Close
 	stop     context.CancelCauseFunc
 	watchdog *watchdog
@@ -93,6 +103,7 @@ func (b *getBody) open(ctx context.Context, key string, opts minio.GetObjectOpti
 	b.ctx = ctx
 	b.tryCtx, b.stop = context.WithCancelCause(ctx)
 	b.watchdog = b.store.newWatchdog(b.stop)
+
 	r, o, header, err := b.store.core.GetObject(b.tryCtx, b.store.address.Bucket, b.store.key(key), opts)
 	b.watchdog.stop()
 	if err != nil {
@@ -100,6 +111,7 @@ func (b *getBody) open(ctx context.Context, key string, opts minio.GetObjectOpti
 		return objstore.Info{}, b.explain(err)
 	}
 	b.r = r
+
 	size, err := wholeSize(o.Size, header, opts.Header().Get("Range") != "")
 	if err != nil {
 		return objstore.Info{}, errors.Join(fmt.Errorf("%s: %w", b.op, err), b.Close())
@@ -127,8 +139,8 @@ func (b *getBody) Close() error {
 	return b.r.Close()
 }
 
-// wholeSize returns the size of the whole object from a response with received bytes, which
-// may be a range of it.
+// wholeSize returns the size of the whole object. received is the length of the response's body, and ranged says
+// whether only a range was requested.
 func wholeSize(received int64, h http.Header, ranged bool) (int64, error) {
 	r := h.Get("Content-Range")
 	switch {
@@ -139,6 +151,7 @@ func wholeSize(received int64, h http.Header, ranged bool) (int64, error) {
 	case r == "":
 		return received, nil
 	}
+
 	_, total, _ := strings.Cut(r, "/")
 	size, err := strconv.ParseInt(total, 10, 64)
 	if err != nil {

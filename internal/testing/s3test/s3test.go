@@ -1,5 +1,5 @@
 // Package s3test runs an S3 server for tests: versitygw, on a free port of this machine, with
-// its objects in a temporary folder.
+// its objects in a temporary directory.
 package s3test
 
 import (
@@ -21,7 +21,7 @@ import (
 	"carillon/internal/testing/testtool"
 )
 
-// Credentials of the server.
+// AccessKey and SecretKey are the server's credentials.
 const (
 	AccessKey = "carillon"
 	SecretKey = "a-secret-of-the-tests"
@@ -31,10 +31,10 @@ const (
 type Server struct {
 	Endpoint string // http://127.0.0.1:PORT or https://
 	Bucket   string
-	CA       string // file of its certificate; "" without TLS
-	Dir      string // folder with the buckets; "" with EndpointEnv
+	CA       string // path of the server's certificate; empty without TLS
+	Dir      string // directory with the buckets; empty if EndpointEnv is used
 
-	folder string // begins every prefix, if other tests use the same bucket
+	namespace string // random key prefix that isolates tests which share a bucket
 }
 
 // EndpointEnv names the variable with the URL of a running server, which Start then uses for tests without TLS. The server must
@@ -43,16 +43,18 @@ const EndpointEnv = "CARILLON_TEST_S3"
 
 // Address returns the address of a prefix in the server's bucket.
 func (s *Server) Address(prefix string) string {
-	return "s3://" + s.Bucket + "/" + s.folder + prefix + "?endpoint=" + s.Endpoint
+	return "s3://" + s.Bucket + "/" + s.namespace + prefix + "?endpoint=" + s.Endpoint
 }
 
-// Objects returns the local folder with the objects under a prefix.
+// Objects returns the local directory with the objects under a prefix.
 func (s *Server) Objects(prefix string) string { return filepath.Join(s.Dir, s.Bucket, prefix) }
 
 // Env returns the environment variables of a client of the server.
 func (s *Server) Env() []string {
 	env := []string{
-		"AWS_ACCESS_KEY_ID=" + AccessKey, "AWS_SECRET_ACCESS_KEY=" + SecretKey, "AWS_CONFIG_FILE=" + os.DevNull,
+		"AWS_ACCESS_KEY_ID=" + AccessKey,
+		"AWS_SECRET_ACCESS_KEY=" + SecretKey,
+		"AWS_CONFIG_FILE=" + os.DevNull,
 		"AWS_EC2_METADATA_DISABLED=true",
 	}
 	if s.CA != "" {
@@ -67,7 +69,7 @@ func Start(t testing.TB, secure bool) *Server {
 	s := &Server{Bucket: "bucket"}
 	if endpoint := os.Getenv(EndpointEnv); endpoint != "" && !secure {
 		s.Endpoint = endpoint
-		s.folder = rand.Text() + "/"
+		s.namespace = rand.Text() + "/"
 	} else {
 		s.Dir = t.TempDir()
 		if err := os.Mkdir(filepath.Join(s.Dir, s.Bucket), 0o755); err != nil {
@@ -94,16 +96,19 @@ func (s *Server) run(t testing.TB, program string, secure bool) {
 		s.Endpoint = "https://" + address
 		args = append(args, "--cert", s.CA, "--key", key)
 	}
+
 	log, err := os.Create(filepath.Join(t.TempDir(), "versitygw.log"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	cmd := exec.Command(program, append(args, "posix", s.Dir)...)
 	cmd.Stdout = log
 	cmd.Stderr = log
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
 	t.Cleanup(func() {
@@ -111,6 +116,7 @@ func (s *Server) run(t testing.TB, program string, secure bool) {
 		testtool.Receive(t, ended)
 		log.Close()
 	})
+
 	s.await(t, address, ended, log.Name())
 }
 
@@ -124,6 +130,7 @@ func (s *Server) await(t testing.TB, address string, ended chan error, log strin
 			t.Fatalf("versitygw ended: %v\n%s", err, text)
 		default:
 		}
+
 		c, err := net.DialTimeout("tcp", address, time.Second)
 		if err == nil {
 			c.Close()
@@ -138,27 +145,37 @@ func certificate(t testing.TB) (cert, key string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	template := x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "carillon tests"},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour),
-		IsCA: true, BasicConstraintsValid: true, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		KeyUsage: x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+		SerialNumber:          big.NewInt(1),
+		Subject:               pkix.Name{CommonName: "carillon tests"},
+		NotBefore:             time.Now().Add(-time.Hour),
+		NotAfter:              time.Now().Add(24 * time.Hour),
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		IPAddresses:           []net.IP{net.IPv4(127, 0, 0, 1)},
+		KeyUsage:              x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
+		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	}
 	der, err := x509.CreateCertificate(rand.Reader, &template, &template, &private.PublicKey, private)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	secret, err := x509.MarshalPKCS8PrivateKey(private)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	dir := t.TempDir()
-	cert, key = filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
+	cert = filepath.Join(dir, "cert.pem")
+	key = filepath.Join(dir, "key.pem")
 	write := func(path, kind string, b []byte) {
 		if err := os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: b}), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	write(cert, "CERTIFICATE", der)
 	write(key, "PRIVATE KEY", secret)
 	return cert, key

@@ -23,7 +23,7 @@ func LosePowerAfter(n int, store objstore.Store) objstore.Store {
 type power struct {
 	objstore.Store
 	mu   sync.Mutex // guards the fields below; held during a write, to order the writes
-	left int        // half writes
+	left int        // number of half writes until the power is lost
 	off  bool
 }
 
@@ -41,9 +41,11 @@ func (p *power) half() error {
 func (p *power) write(do func() error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if err := p.half(); err != nil {
 		return err
 	}
+
 	err := do()
 	if perr := p.half(); perr != nil {
 		return perr
@@ -54,6 +56,7 @@ func (p *power) write(do func() error) error {
 func (p *power) read() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.off {
 		return ErrPower
 	}
@@ -65,7 +68,10 @@ func (p *power) PutIfAbsent(ctx context.Context, key string, r io.Reader, size i
 }
 
 func (p *power) CompareAndSwap(ctx context.Context, key, old string, value []byte) (tag string, err error) {
-	err = p.write(func() error { tag, err = p.Store.CompareAndSwap(ctx, key, old, value); return err })
+	err = p.write(func() error {
+		tag, err = p.Store.CompareAndSwap(ctx, key, old, value)
+		return err
+	})
 	return tag, err
 }
 

@@ -23,6 +23,7 @@ func OnSmallDisk(t *testing.T, size string, fn func(t *testing.T, dir string)) {
 		fn(t, dir)
 		return
 	}
+
 	cmd := testtool.Command(t, os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
 	cmd.Env = append(os.Environ(), smallDisk+"="+t.TempDir())
 	cmd.SysProcAttr = &syscall.SysProcAttr{
@@ -30,9 +31,10 @@ func OnSmallDisk(t *testing.T, size string, fn func(t *testing.T, dir string)) {
 		UidMappings: []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getuid(), Size: 1}},
 		GidMappings: []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getgid(), Size: 1}},
 	}
+
 	out, err := cmd.CombinedOutput()
-	if errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.ENOSPC) ||
-		bytes.Contains(out, []byte("--- SKIP")) {
+	noNamespace := errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.ENOSPC)
+	if noNamespace || bytes.Contains(out, []byte("--- SKIP")) {
 		t.Skipf("this machine does not permit a test to mount a disk: %v\n%s", err, out)
 	}
 	if err != nil {

@@ -1,5 +1,5 @@
-// Package storetest tests implementations of objstore.Store, and has faults for tests of their
-// users.
+// Package storetest is a conformance suite for implementations of objstore.Store. It also injects faults, for
+// tests of code that uses a store.
 package storetest
 
 import (
@@ -74,6 +74,7 @@ func putOnce(t *testing.T, s objstore.Store) {
 		}
 		want(t, s, key, value)
 	}
+
 	if _, _, err := s.Get(t.Context(), "j/1-10/missing", 0, -1); !errors.Is(err, objstore.ErrNotExist) {
 		t.Errorf("get a missing object: %v, want ErrNotExist", err)
 	}
@@ -85,8 +86,13 @@ func ranges(t *testing.T, s objstore.Store) {
 		value := strings.Repeat("0123456789", times)
 		mustPut(t, s, key, value)
 		size := int64(len(value))
+
 		for _, tt := range []struct{ off, n, from, to int64 }{
-			{off: 0, n: -1, from: 0, to: size}, {off: 3, n: 4, from: 3, to: 7}, {off: size - 2, n: 10, from: size - 2, to: size}, {off: size, n: -1, from: size, to: size}, {off: 0, n: 0, from: 0, to: 0},
+			{off: 0, n: -1, from: 0, to: size},
+			{off: 3, n: 4, from: 3, to: 7},
+			{off: size - 2, n: 10, from: size - 2, to: size},
+			{off: size, n: -1, from: size, to: size},
+			{off: 0, n: 0, from: 0, to: 0},
 		} {
 			r, info, err := s.Get(t.Context(), key, tt.off, tt.n)
 			if err != nil {
@@ -97,6 +103,7 @@ func ranges(t *testing.T, s objstore.Store) {
 				t.Errorf("get(%d, %d) of %d bytes: %d bytes of %d, %v", tt.off, tt.n, size, len(b), info.Size, err)
 			}
 		}
+
 		for _, off := range []int64{-1, size + 1} {
 			if _, _, err := s.Get(t.Context(), key, off, 1); err == nil {
 				t.Errorf("get from byte %d of %d: no error", off, size)
@@ -114,6 +121,7 @@ func wrongSize(t *testing.T, s objstore.Store) {
 			t.Errorf("after a failed put: %v, want ErrNotExist", err)
 		}
 	}
+
 	mustPut(t, s, "w/x", "abc")
 }
 
@@ -125,6 +133,7 @@ func raceCreate(t *testing.T, s objstore.Store) {
 		wg.Go(func() { errs[i] = put(t, s, "race/x", strings.Repeat(strconv.Itoa(i), 1000)) })
 	}
 	wg.Wait()
+
 	winner := slices.Index(errs, nil)
 	if winner < 0 {
 		t.Fatalf("no create succeeded: %v", errs)
@@ -143,12 +152,14 @@ func swap(t *testing.T, s objstore.Store) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if _, err := s.CompareAndSwap(ctx, "j/HEAD", "", []byte("b")); !errors.Is(err, objstore.ErrStale) {
 		t.Errorf("swap an existing object without a tag: %v, want ErrStale", err)
 	}
 	if _, tag, err := objstore.ReadAll(ctx, s, "j/HEAD"); err != nil || tag != first {
 		t.Errorf("get gives tag %q (%v), swap gave %q", tag, err, first)
 	}
+
 	if _, err := s.CompareAndSwap(ctx, "j/HEAD", first, []byte("b")); err != nil {
 		t.Fatal(err)
 	}
@@ -156,6 +167,7 @@ func swap(t *testing.T, s objstore.Store) {
 		t.Errorf("swap with an old tag: %v, want ErrStale", err)
 	}
 	want(t, s, "j/HEAD", "b")
+
 	if _, err := s.CompareAndSwap(ctx, "j/BIG", "", make([]byte, objstore.MaxSwap+1)); err == nil {
 		t.Errorf("a value over MaxSwap was swapped")
 	}
@@ -174,6 +186,7 @@ func raceSwap(t *testing.T, s objstore.Store) {
 		})
 	}
 	wg.Wait()
+
 	b, _, err := objstore.ReadAll(t.Context(), s, "counter")
 	if n, _, _ := strings.Cut(string(b), " "); err != nil || n != strconv.Itoa(writers*each) {
 		t.Errorf("the counter is %q (%v), want %d", b, err, writers*each)
@@ -188,6 +201,7 @@ func increment(ctx context.Context, s objstore.Store, writer int) error {
 		if err != nil && !errors.Is(err, objstore.ErrNotExist) {
 			return err
 		}
+
 		text, _, _ := strings.Cut(string(b), " ")
 		n, _ := strconv.Atoi(text) // 0 if there is no counter yet
 		_, err = s.CompareAndSwap(ctx, "counter", tag, fmt.Appendf(nil, "%d %d", n+1, writer))
@@ -202,21 +216,37 @@ func list(t *testing.T, s objstore.Store) {
 	for _, key := range keys {
 		mustPut(t, s, key, key)
 	}
+
 	for _, tt := range []struct {
 		prefix string
 		want   []string
 	}{
-		{"", keys}, {"a", keys[:5]}, {"a/", keys[1:4]}, {"a/b", keys[1:4]}, {"a/b/", keys[1:3]}, {"c", nil}, {"c/d", nil}, {"b/x", nil},
+		{"", keys},
+		{"a", keys[:5]},
+		{"a/", keys[1:4]},
+		{"a/b", keys[1:4]},
+		{"a/b/", keys[1:3]},
+		{"c", nil},
+		{"c/d", nil},
+		{"b/x", nil},
 	} {
 		var got []string
-		err := s.List(t.Context(), tt.prefix, func(key string) error { got = append(got, key); return nil })
+		err := s.List(t.Context(), tt.prefix, func(key string) error {
+			got = append(got, key)
+			return nil
+		})
 		if err != nil || !slices.Equal(got, tt.want) {
 			t.Errorf("list %q: %q (%v), want %q", tt.prefix, got, err, tt.want)
 		}
 	}
+
 	stop := errors.New("stop")
 	calls := 0
-	if err := s.List(t.Context(), "", func(string) error { calls++; return stop }); !errors.Is(err, stop) || calls != 1 {
+	err := s.List(t.Context(), "", func(string) error {
+		calls++
+		return stop
+	})
+	if !errors.Is(err, stop) || calls != 1 {
 		t.Errorf("list went on for %d calls and returned %v, want 1 and the error", calls, err)
 	}
 }
@@ -224,17 +254,21 @@ func list(t *testing.T, s objstore.Store) {
 func remove(t *testing.T, s objstore.Store) {
 	mustPut(t, s, "j/1/x", "1")
 	mustPut(t, s, "j/1/y", "2")
+
 	for range 2 {
 		if err := s.Remove(t.Context(), "j/1/x"); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if _, _, err := s.Get(t.Context(), "j/1/x", 0, -1); !errors.Is(err, objstore.ErrNotExist) {
 		t.Errorf("get after remove: %v, want ErrNotExist", err)
 	}
 	want(t, s, "j/1/y", "2")
+
 	mustPut(t, s, "j/1/x", "3")
 	want(t, s, "j/1/x", "3")
+
 	if err := s.Remove(t.Context(), "nothing/here"); err != nil {
 		t.Errorf("remove a missing object: %v", err)
 	}
@@ -247,7 +281,10 @@ func badKeys(t *testing.T, s objstore.Store) {
 		_, _, getErr := s.Get(t.Context(), key, 0, -1)
 		_, swapErr := s.CompareAndSwap(t.Context(), key, "", []byte("x"))
 		for what, err := range map[string]error{
-			"put": put(t, s, key, "x"), "get": getErr, "swap": swapErr, "remove": s.Remove(t.Context(), key),
+			"put":    put(t, s, key, "x"),
+			"get":    getErr,
+			"swap":   swapErr,
+			"remove": s.Remove(t.Context(), key),
 		} {
 			if err == nil || errors.Is(err, objstore.ErrNotExist) {
 				t.Errorf("%s %q: %v, want an error about the key", what, key, err)
@@ -260,15 +297,20 @@ func ended(t *testing.T, s objstore.Store) {
 	ctx, cancel := context.WithCancel(t.Context())
 	mustPut(t, s, "x", "1")
 	cancel()
+
 	_, _, getErr := s.Get(ctx, "x", 0, -1)
 	_, swapErr := s.CompareAndSwap(ctx, "y", "", []byte("x"))
 	for what, err := range map[string]error{
-		"put": s.PutIfAbsent(ctx, "y", bytes.NewReader(nil), 0), "get": getErr, "swap": swapErr, "remove": s.Remove(ctx, "x"),
-		"list": s.List(ctx, "", func(string) error { return nil }),
+		"put":    s.PutIfAbsent(ctx, "y", bytes.NewReader(nil), 0),
+		"get":    getErr,
+		"swap":   swapErr,
+		"remove": s.Remove(ctx, "x"),
+		"list":   s.List(ctx, "", func(string) error { return nil }),
 	} {
 		if !errors.Is(err, context.Canceled) {
 			t.Errorf("%s: %v, want context canceled", what, err)
 		}
 	}
+
 	want(t, s, "x", "1")
 }
