@@ -80,7 +80,7 @@ func trainWhileAlive(ctx context.Context, t *training, cluster *ssh.Cluster, c *
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() {
-		if err := cluster.Watch(alive); err != nil {
+		if err := cluster.Monitor(alive); err != nil {
 			lose(fmt.Errorf("no majority of the coordinators is left: %w", err))
 			cancel(context.Cause(alive))
 		}

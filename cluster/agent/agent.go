@@ -81,7 +81,7 @@ type agent struct {
 
 // Errors in the chain of Run's error.
 var (
-	ErrFolderInUse    = errors.New("another carillon node is using this directory")
+	ErrDirInUse       = errors.New("another carillon node is using this directory")
 	ErrNoCoordinators = errors.New("no coordinators are known")
 )
 
@@ -148,7 +148,7 @@ func (a *agent) lock() (unlock func(), err error) {
 		return nil, err
 	}
 	if !locked {
-		return nil, fmt.Errorf("%s: %w", a.cfg.Dir, ErrFolderInUse)
+		return nil, fmt.Errorf("%s: %w", a.cfg.Dir, ErrDirInUse)
 	}
 
 	pid := filepath.Join(a.cfg.Dir, pidFile)

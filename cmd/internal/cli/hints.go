@@ -72,7 +72,7 @@ var hints = []struct {
 	{is(xlaplugin.ErrDownload), installHint},
 	{is(xlaplugin.ErrOffline), "omit --offline"},
 	{is(wire.ErrOwnAddress), "set it with --advertise"},
-	{is(agent.ErrFolderInUse), "start each with its own --dir"},
+	{is(agent.ErrDirInUse), "start each with its own --dir"},
 	{is(agent.ErrNameTaken), "--name sets it"},
 	{is(client.ErrNoAnswer), "if a majority has lost its disks, see carillon cluster coordinators recover"},
 	{is(agent.ErrNoCoordinators), "set --coordinators or --token-file"},

@@ -252,9 +252,9 @@ func (c *Cluster) listen(h Host, portOffset int) string {
 	return net.JoinHostPort(host, strconv.Itoa(c.cfg.Port+portOffset))
 }
 
-// Watch reports processes that end, until ctx ends. It returns an error if no majority of the
+// Monitor reports processes that end, until ctx ends. It returns an error if no majority of the
 // coordinators is left.
-func (c *Cluster) Watch(ctx context.Context) error {
+func (c *Cluster) Monitor(ctx context.Context) error {
 	ended := make(chan *subprocess.Process)
 	for _, p := range c.processes {
 		go func() {
