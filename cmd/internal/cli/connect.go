@@ -125,6 +125,7 @@ func clusterVerb(
 
 		return do(cmd, c, args)
 	}
+
 	f.add(cmd)
 	return cmd
 }

@@ -22,6 +22,7 @@ func coordinatorsCommand() *cobra.Command {
 		"Lists the coordinators with their versions and the expiry of their certificates, the store, the\n"+
 			"number of refused connections, and revoked names.", (*client.Client).Cluster, printCluster)
 	list.Example = `  carillon cluster coordinators list`
+
 	remove := clusterVerb("remove NAME", "Removes a coordinator from the cluster",
 		"Removes a coordinator from the cluster, permanently, and ends its process. A majority of the\n"+
 			"coordinators (two of three) must be running.", arguments(1, 1, "NAME"),

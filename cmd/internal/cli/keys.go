@@ -30,6 +30,7 @@ func keysCommand() *cobra.Command {
 	create.Flags().StringVar(&role, "role", string(keys.Look),
 		"look (view runs, query models), train (also upload files, start jobs) or admin (also change the jobs of other keys)")
 	jsonFlag(create)
+
 	revoke := &cobra.Command{
 		Use:     "revoke NAME",
 		Short:   "Revokes a key, even on a running server",
