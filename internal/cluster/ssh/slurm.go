@@ -151,7 +151,6 @@ func expandRange(r string) (numbers []string, err error) {
 	}
 
 	for n := first; n <= last; n++ {
-
 		numbers = append(numbers, fmt.Sprintf("%0*d", len(from), n))
 	}
 	return numbers, nil

@@ -46,7 +46,6 @@ func withCause(ctx context.Context, err error) error {
 	}
 
 	if ctx.Err() == nil || errors.Is(err, context.Cause(ctx)) {
-
 		return err
 	}
 	return fmt.Errorf("%w: %w", err, context.Cause(ctx))
