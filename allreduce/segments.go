@@ -8,7 +8,7 @@ import (
 
 // Channels is the number of segments that are all-reduced concurrently. Each channel has its own connections, so
 // one segment is packed while another is sent, and no core or TCP connection carries all the traffic
-// (cluster/PROTOCOL.md#a-large-sum-takes-several-channels).
+// (cluster/PROTOCOL.md#a-large-all-reduce-takes-several-channels).
 const Channels = 8
 
 // PieceBlocks is the minimum number of present blocks in a rank's piece of a segment (256 Ki values). A vector is

@@ -18,7 +18,7 @@ import (
 // piece of the sum, and the other one has all of it.
 var lastHop = allreduce.Hop{Phase: allreduce.PhaseGather, N: 1}
 
-// One node has finished an all-reduce, and the others fetch its sum (cluster/PROTOCOL.md#v3-say-hello-again).
+// One node has finished an all-reduce, and the others fetch its sum (cluster/PROTOCOL.md#v3-repeat-the-handshake).
 func TestMissedSumIsFetched(t *testing.T) {
 	want := oneNodeOutcome(t)
 	testtool.Bubble(t, func(t *testing.T) {

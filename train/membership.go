@@ -276,7 +276,7 @@ func (m *membership) hear(h handshake) (known bool) {
 	hasMovedOn := m.current.Has(h.Node) && m.current.Number.Less(h.Roster) && h.Step <= m.step()
 
 	switch {
-	case m.attempt.synchronized && m.isAhead(h): // cluster/PROTOCOL.md#v8-a-later-hello-wins
+	case m.attempt.synchronized && m.isAhead(h): // cluster/PROTOCOL.md#v8-a-later-handshake-wins
 		m.attempt.abort(fmt.Errorf("%v is already at step %d: %w", h.Node, h.Step, errLost))
 	case hasMovedOn:
 		m.attempt.abort(fmt.Errorf("%v is at step %d and has switched to roster %v: %w", h.Node, h.Step, h.Roster, errLost))

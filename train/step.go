@@ -36,7 +36,7 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directi
 // Stages 1 to 4 are repeated for each gradient bucket, so that only a few buckets of a large model are in memory.
 // They form a pipeline: while the devices compute one bucket, the previous one is downloaded, and the one before
 // that is all-reduced
-// (cluster/PROTOCOL.md#the-sum-hides-behind-the-backward-pass).
+// (cluster/PROTOCOL.md#the-all-reduce-hides-behind-the-backward-pass).
 func (t *Trainer) gradient(ctx context.Context, lanes *engine.Step, nodes *collectives) error {
 	// 0. If the loss compares the rows of all lanes, run their forward passes, and gather their outputs.
 	if t.cfg.Model.BatchLoss != nil {

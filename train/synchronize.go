@@ -149,7 +149,7 @@ const (
 // different digests at the same step.
 //
 // The highest step wins. A node that is behind catches up, and repeats the handshake
-// (cluster/PROTOCOL.md#v3-say-hello-again).
+// (cluster/PROTOCOL.md#v3-repeat-the-handshake).
 func nextSyncAction(mine handshake, self int, others []handshake) (syncAction, error) {
 	lowest := mine.Step
 	highest := mine.Step

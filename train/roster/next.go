@@ -68,7 +68,7 @@ type Policy struct {
 //     (for SuspectTimeout if another member suspects it). A member is also lost if it has not
 //     entered cur, and the others have timed out waiting for it.
 //  4. If an all-reduce failed and no member is lost, a forced roster of the same members follows
-//     (cluster/PROTOCOL.md#v1-a-failed-sum-gets-a-new-roster). Before that, the leader waits for
+//     (cluster/PROTOCOL.md#v1-a-failed-all-reduce-gets-a-new-roster). Before that, the leader waits for
 //     a new heartbeat of each suspected member, because it may hear of the failure
 //     before it notices that a connection broke. Members that fail together again are kept
 //     apart for a while (cluster/PROTOCOL.md#v9-remember-who-fails-with-whom).

@@ -198,7 +198,7 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 			"a new leader without a heartbeat from a member", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("c", 4, 8)}, nil, Forced,
 			"a c", "b is lost (it no longer takes part)",
 		},
-		// cluster/PROTOCOL.md#v1-a-failed-sum-gets-a-new-roster
+		// cluster/PROTOCOL.md#v1-a-failed-all-reduce-gets-a-new-roster
 		{
 			"a sum failed, no node is lost", three,
 			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9, failed(time.Second)), heartbeat("c", 4, 8)}, nil, Forced, "a b c",
@@ -353,7 +353,7 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 			"all leave", three, []Heartbeat{heartbeat("a", 4, 9, leaving), heartbeat("b", 4, 9, leaving), heartbeat("c", 4, 8, leaving)},
 			nil, "", "", "",
 		},
-		// cluster/PROTOCOL.md#v8-a-later-hello-wins
+		// cluster/PROTOCOL.md#v8-a-later-handshake-wins
 		{
 			"a restarted node is a new one", three,
 			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8, disconnected), heartbeat("c2", 0, 0)}, nil,
