@@ -20,6 +20,7 @@ func checkRedirect(next *http.Request, earlier []*http.Request) error {
 	if len(earlier) >= maxRedirects {
 		return fmt.Errorf("stopped after %d redirects", maxRedirects)
 	}
+
 	if slices.ContainsFunc(earlier, func(r *http.Request) bool { return !SameOrigin(r.URL, next.URL) }) {
 		next.Header.Del("Authorization")
 	}
@@ -31,6 +32,8 @@ func SameOrigin(a, b *url.URL) bool {
 	return a.Scheme == b.Scheme && strings.EqualFold(a.Hostname(), b.Hostname()) && portOf(a) == portOf(b)
 }
 
+var defaultPorts = map[string]string{"http": "80", "https": "443"}
+
 func portOf(u *url.URL) string {
-	return cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme])
+	return cmp.Or(u.Port(), defaultPorts[u.Scheme])
 }

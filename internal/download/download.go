@@ -31,7 +31,7 @@ type File struct {
 	Path   string      // destination
 	Size   int64       // in bytes
 	Hash   hash.Hash
-	Sum    string // what Hash must give, in hex
+	Sum    string // the expected result of Hash, in hexadecimal
 
 	PartialPath string      // where the file is until it is complete; by default Path + Partial
 	Mode        fs.FileMode // permissions before the umask; by default 0o644
@@ -42,7 +42,7 @@ func (f File) partial() string { return cmp.Or(f.PartialPath, f.Path+Partial) }
 // Partial is the suffix of an incomplete file.
 const Partial = ".incomplete"
 
-// Silence is how long a server may send nothing.
+// Silence is the default for how long a server may send nothing before a download fails.
 const Silence = 20 * time.Second
 
 // ErrStalled is the error if a server sends nothing for too long.
@@ -56,7 +56,7 @@ type StatusError struct {
 	Code   int
 	Status string
 	Header http.Header
-	Body   string // its beginning, on one line
+	Body   string // the beginning of the body, on one line
 }
 
 func (e *StatusError) Error() string {
@@ -66,11 +66,13 @@ func (e *StatusError) Error() string {
 // parallel is how many files are fetched at a time.
 const parallel = 4
 
-// Files fetches files, several at a time. progress, which may be nil, gets the number of bytes received.
+// Files fetches files, several at a time. A transfer fails if the server sends nothing for the duration of silence.
+// progress may be nil. It is called concurrently with the number of bytes that have newly arrived.
 func Files(ctx context.Context, files []File, silence time.Duration, progress func(n int64)) error {
 	if err := checkSpace(files); err != nil {
 		return err
 	}
+
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(parallel)
 	for _, f := range files {
@@ -79,16 +81,18 @@ func Files(ctx context.Context, files []File, silence time.Duration, progress fu
 	return g.Wait()
 }
 
-// checkSpace returns an error if the bytes that are still missing do not fit into their folders.
+// checkSpace returns an error if the bytes that are still missing do not fit into their directories.
 func checkSpace(files []File) (err error) {
-	missing := map[string][]int64{} // by folder
+	missing := map[string][]int64{} // by directory
 	for _, f := range files {
 		size := f.Size
 		if info, err := os.Stat(f.partial()); err == nil {
 			size -= info.Size()
 		}
-		missing[filepath.Dir(f.Path)] = append(missing[filepath.Dir(f.Path)], size)
+		dir := filepath.Dir(f.Path)
+		missing[dir] = append(missing[dir], size)
 	}
+
 	for dir, sizes := range missing {
 		err = errors.Join(err, diskspace.Check(dir, sizes...))
 	}
@@ -104,17 +108,30 @@ func (f File) fetch(ctx context.Context, silence time.Duration, progress func(in
 			shown = have
 		}
 	}
-	restarted := false // once: the damage may be in what an earlier transfer has left
-	for before := int64(-1); ; {
+
+	restarted := false
+	before := int64(-1) // the size of the partial file after the previous attempt
+	for {
 		err := f.transfer(ctx, silence, show)
+		if err == nil {
+			return nil
+		}
+
+		// The damage may be in the bytes of an earlier transfer, so start once more from the beginning.
 		if errors.Is(err, errDamaged) && !restarted {
 			restarted = true
 			before = -1
 			continue
 		}
-		var refused *StatusError
+
+		_, isRefused := errors.AsType[*StatusError](err)
+		if isRefused || ctx.Err() != nil {
+			return err
+		}
+
 		info, statErr := os.Stat(f.partial())
-		if err == nil || ctx.Err() != nil || errors.As(err, &refused) || statErr != nil || info.Size() <= before || info.Size() == 0 {
+		madeProgress := statErr == nil && info.Size() > max(before, 0)
+		if !madeProgress {
 			return err
 		}
 		before = info.Size()
@@ -123,11 +140,13 @@ func (f File) fetch(ctx context.Context, silence time.Duration, progress func(in
 
 // transfer requests the missing bytes once. show receives the number of bytes on disk.
 func (f File) transfer(ctx context.Context, silence time.Duration, show func(have int64)) (err error) {
-	out, have, err := f.openPartial() // takes long if much is there
+	// Hashing a large partial file takes long, so it is done before the stall timer starts.
+	out, have, err := f.openPartial()
 	if err != nil {
 		return err
 	}
 	defer out.Close()
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stall := time.AfterFunc(silence, func() { cancel(ErrStalled) })
@@ -139,7 +158,8 @@ func (f File) transfer(ctx context.Context, silence time.Duration, show func(hav
 		return err
 	}
 	defer body.Close()
-	in := &watched{Reader: io.LimitReader(body, f.Size-have), onRead: func(n int) {
+
+	in := &reportingReader{Reader: io.LimitReader(body, f.Size-have), onRead: func(n int) {
 		stall.Reset(silence)
 		have += int64(n)
 		show(have)
@@ -147,6 +167,7 @@ func (f File) transfer(ctx context.Context, silence time.Duration, show func(hav
 	if _, err := io.Copy(io.MultiWriter(out, f.Hash), in); err != nil {
 		return err
 	}
+
 	if err := f.verify(body); err != nil {
 		return errors.Join(err, os.Remove(out.Name()))
 	}
@@ -167,21 +188,24 @@ func (f File) verify(rest io.Reader) error {
 	return nil
 }
 
-// openPartial opens the partial file, and hashes it.
+// openPartial opens the partial file, feeds its content to f.Hash, and returns its size.
 func (f File) openPartial() (out *os.File, have int64, err error) {
 	out, err = os.OpenFile(f.partial(), os.O_RDWR|os.O_CREATE, cmp.Or(f.Mode, 0o644))
 	if err != nil {
 		return nil, 0, err
 	}
 	f.Hash.Reset()
-	if info, err := out.Stat(); err == nil && info.Size() >= f.Size { // left by an earlier version of the file
+
+	// A partial file of the full size or more cannot be resumed. It may be from an earlier version of the file.
+	if info, err := out.Stat(); err == nil && info.Size() >= f.Size {
 		return out, 0, out.Truncate(0)
 	}
+
 	have, err = io.Copy(f.Hash, out)
 	return out, have, err
 }
 
-// request asks for the file, without the bytes that are there already.
+// request returns the file's content after the first have bytes. It calls alive while it has to skip bytes.
 func (f File) request(ctx context.Context, have int64, alive func(int)) (io.ReadCloser, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, f.URL, nil)
 	if err != nil {
@@ -190,17 +214,21 @@ func (f File) request(ctx context.Context, have int64, alive func(int)) (io.Read
 	if f.Header != nil {
 		req.Header = f.Header.Clone()
 	}
+
 	want := http.StatusOK
 	if have > 0 {
 		req.Header.Set("Range", fmt.Sprintf("bytes=%d-", have))
 		want = http.StatusPartialContent
 	}
+
 	resp, err := Client.Do(req)
 	if err != nil {
 		return nil, err
 	}
-	if resp.StatusCode == http.StatusOK && have > 0 { // the server always sends everything
-		_, err := io.CopyN(io.Discard, &watched{Reader: resp.Body, onRead: alive}, have)
+
+	// If the server has ignored the range, skip the bytes that are already on the disk.
+	if resp.StatusCode == http.StatusOK && have > 0 {
+		_, err := io.CopyN(io.Discard, &reportingReader{Reader: resp.Body, onRead: alive}, have)
 		return resp.Body, err
 	}
 	if resp.StatusCode != want {
@@ -221,13 +249,13 @@ func Refusal(resp *http.Response) error {
 	}
 }
 
-// watched tells onRead how much each Read has read.
-type watched struct {
+// reportingReader calls onRead with the number of bytes of each Read that is not empty.
+type reportingReader struct {
 	io.Reader
 	onRead func(n int)
 }
 
-func (w *watched) Read(p []byte) (int, error) {
+func (w *reportingReader) Read(p []byte) (int, error) {
 	n, err := w.Reader.Read(p)
 	if n > 0 {
 		w.onRead(n)
@@ -235,7 +263,7 @@ func (w *watched) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// causeOf returns why a context was cancelled, if that is why err happened.
+// causeOf replaces an error by the cause of the context's cancellation, if the context was cancelled.
 func causeOf(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); err != nil && cause != nil {
 		return cause
@@ -261,6 +289,7 @@ func HashFile(path string, h hash.Hash) (string, error) {
 		return "", err
 	}
 	defer f.Close()
+
 	// The wrappers make CopyBuffer use the large buffer.
 	_, err = io.CopyBuffer(struct{ io.Writer }{Writer: h}, struct{ io.Reader }{Reader: f}, make([]byte, 1<<20))
 	return hex.EncodeToString(h.Sum(nil)), err

@@ -16,15 +16,17 @@ import (
 	"carillon/internal/diskspace"
 )
 
-// A transfer goes on after the bytes that are there, also if the server sends everything again, and starts again if they
-// are damaged.
+// A transfer resumes after the bytes of a partial file, even if the server ignores ranges. It starts again if those
+// bytes are damaged.
 func TestWhatIsThereAlready(t *testing.T) {
 	content := bytes.Repeat([]byte("12345678"), 1<<15)
 	sum := sha256.Sum256(content)
+
 	for _, tt := range []struct {
-		name              string
-		ranges, damaged   bool
-		wantedFrom, wants int // where the first request starts, and the number of requests
+		name            string
+		ranges, damaged bool
+		wantFrom        int // the offset of the first request
+		wantRequests    int
 	}{
 		{"a part", true, false, 1 << 16, 1},
 		{"a part, but the server knows no ranges", false, false, 1 << 16, 1},
@@ -39,6 +41,7 @@ func TestWhatIsThereAlready(t *testing.T) {
 			}
 			_, _ = w.Write(content)
 		}))
+
 		path := filepath.Join(t.TempDir(), "file")
 		part := bytes.Clone(content[:1<<16])
 		if tt.damaged {
@@ -47,16 +50,18 @@ func TestWhatIsThereAlready(t *testing.T) {
 		if err := os.WriteFile(path+Partial, part, 0o644); err != nil {
 			t.Fatal(err)
 		}
+
 		f := File{URL: server.URL, Path: path, Size: int64(len(content)), Hash: sha256.New(), Sum: hex.EncodeToString(sum[:])}
 		if err := Files(t.Context(), []File{f}, Silence, nil); err != nil {
 			t.Errorf("%s: %v", tt.name, err)
 		}
 		server.Close()
+
 		if got, err := os.ReadFile(path); err != nil || !bytes.Equal(got, content) {
 			t.Errorf("%s: %d bytes, %v", tt.name, len(got), err)
 		}
-		if want := "bytes=" + strconv.Itoa(tt.wantedFrom) + "-"; len(asked) != tt.wants || asked[0] != want {
-			t.Errorf("%s: asked for %q; want %d requests, the first for %s", tt.name, asked, tt.wants, want)
+		if want := "bytes=" + strconv.Itoa(tt.wantFrom) + "-"; len(asked) != tt.wantRequests || asked[0] != want {
+			t.Errorf("%s: asked for %q; want %d requests, the first for %s", tt.name, asked, tt.wantRequests, want)
 		}
 	}
 }
@@ -64,6 +69,7 @@ func TestWhatIsThereAlready(t *testing.T) {
 func TestNothingIsFetchedIfOneFileDoesNotFit(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("the server is asked") }))
 	defer server.Close()
+
 	dir := t.TempDir()
 	small := File{URL: server.URL, Path: filepath.Join(dir, "small"), Size: 1, Hash: sha256.New()}
 	huge := File{URL: server.URL, Path: filepath.Join(dir, "huge"), Size: 1 << 60, Hash: sha256.New()}
@@ -75,6 +81,7 @@ func TestNothingIsFetchedIfOneFileDoesNotFit(t *testing.T) {
 func TestNoMoreIsWrittenThanAnnounced(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, 1<<20)) }))
 	defer server.Close()
+
 	dir := t.TempDir()
 	written := int64(0)
 	f := File{URL: server.URL, Path: filepath.Join(dir, "file"), Size: 100, Hash: sha256.New()}

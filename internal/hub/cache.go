@@ -26,7 +26,7 @@ const (
 	fileMode = 0o666
 )
 
-// writeFile replaces a file of the cache, and creates its folder.
+// writeFile replaces a file of the cache, and creates its directory.
 func writeFile(path string, content io.Reader) error {
 	if err := os.MkdirAll(filepath.Dir(path), dirMode); err != nil {
 		return err
@@ -45,20 +45,20 @@ func writeFile(path string, content io.Reader) error {
 }
 
 func (c Client) refPath(r Repo) string {
-	return filepath.Join(c.folder(r), "refs", filepath.FromSlash(r.Revision))
+	return filepath.Join(c.repoDir(r), "refs", filepath.FromSlash(r.Revision))
 }
 
 // readRef returns the commit that a revision had when it was last fetched, or "" if that is not known.
 func (c Client) readRef(r Repo) string {
-	if isCommit.MatchString(r.Revision) {
+	if commitPattern.MatchString(r.Revision) {
 		return r.Revision
 	}
 
 	text, _ := bounded.ReadFile(c.refPath(r), bounded.Config)
-	return isCommit.FindString(strings.TrimSpace(string(text)))
+	return commitPattern.FindString(strings.TrimSpace(string(text)))
 }
 
-// saveRef records the snapshot as the commit of its revision, unless it is that already.
+// saveRef points the revision's ref at the snapshot's commit, unless it already points there.
 func (s *Snapshot) saveRef() error {
 	if s.client.readRef(s.repo) == s.commit {
 		return nil
@@ -83,7 +83,7 @@ type storedFile struct {
 }
 
 func (c Client) listingPath(r Repo, commit string) string {
-	return filepath.Join(c.folder(r), "trees", commit+".json")
+	return filepath.Join(c.repoDir(r), "trees", commit+".json")
 }
 
 // readListing returns all files of a commit, if the cache has a valid listing of them.
@@ -113,7 +113,7 @@ func (c Client) readListing(r Repo, commit string) ([]file, error) {
 	return files, nil
 }
 
-// saveListing creates the snapshot's folder, and stores its listing, unless the cache has it.
+// saveListing creates the snapshot's directory, and stores its listing, unless the cache has it.
 func (s *Snapshot) saveListing() error {
 	if s.unlisted != nil {
 		return nil
@@ -139,10 +139,10 @@ func (s *Snapshot) saveListing() error {
 
 const lockRetryInterval = 100 * time.Millisecond
 
-// lock takes the locks under which huggingface_hub, too, fetches these files. It takes them in the order of their hashes,
-// so that two processes cannot wait for each other.
+// lock takes the same file locks that huggingface_hub takes to fetch these files. It takes them in the order of the
+// files' hashes, so that two processes cannot deadlock.
 func (s *Snapshot) lock(ctx context.Context, files []file) (unlock func(), err error) {
-	dir := filepath.Join(s.client.Cache, ".locks", filepath.Base(s.client.folder(s.repo)))
+	dir := filepath.Join(s.client.Cache, ".locks", filepath.Base(s.client.repoDir(s.repo)))
 	if err := os.MkdirAll(dir, dirMode); err != nil {
 		return nil, err
 	}
@@ -164,7 +164,8 @@ func (s *Snapshot) lock(ctx context.Context, files []file) (unlock func(), err e
 			_, err = lock.TryLockContext(ctx, lockRetryInterval)
 		}
 		if filesystem.LacksLocks(err) {
-			_ = os.Remove(lock.Path()) // here an older huggingface_hub would take the file itself for a lock
+			// On such a file system, older versions of huggingface_hub treat the file's existence as a held lock.
+			_ = os.Remove(lock.Path())
 		}
 		if err != nil {
 			unlock()

@@ -22,7 +22,7 @@ func setUmask(t *testing.T, mask int) {
 	t.Cleanup(func() { unix.Umask(before) })
 }
 
-// cacheEntries returns the files and folders of the cache by their paths, without the links.
+// cacheEntries returns the files and directories of the cache by their paths, without the links.
 func cacheEntries(t *testing.T) map[string]fs.FileInfo {
 	entries := map[string]fs.FileInfo{}
 	check(t, filepath.Walk(hub.New(io.Discard).Cache, func(path string, info fs.FileInfo, err error) error {

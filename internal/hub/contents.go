@@ -11,7 +11,7 @@ import (
 	"carillon/internal/safetensors"
 )
 
-// essentials has the files that make a folder a model, an adapter or a classifier: all files of one row.
+// A directory holds a model, an adapter or a classifier if it has all files in one row of essentials.
 var essentials = [][]string{
 	{"config.json", safetensors.SingleFile},
 	{"config.json", safetensors.IndexFile},
@@ -27,19 +27,21 @@ var extras = []string{
 	CardFile, "LICENSE", "LICENSE.md", "LICENSE.txt", "sentencepiece.bpe.model", "model-f16.gguf", "model-q8_0.gguf", "Modelfile",
 }
 
-// filesToPush returns the files of the model, adapter or classifier in a folder, and the names of its other entries.
+// filesToPush returns the files of the model, adapter or classifier in a directory, and the names of its other entries.
 func filesToPush(dir string) (files []*upload, leftOut []string, err error) {
 	names, err := entriesOf(dir)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	weights, err := safetensors.Files(filepath.Join(dir, safetensors.IndexFile))
 	if err != nil {
 		return nil, nil, err
 	}
 	known := slices.Concat(weights, adapterWeights, extras)
+
 	for _, name := range names {
-		isKnown := limits[name] > 0 || slices.Contains(known, name) || isInSubfolder(name)
+		isKnown := limits[name] > 0 || slices.Contains(known, name) || isInSubdirectory(name)
 		if !isKnown {
 			leftOut = append(leftOut, strings.TrimSuffix(name, "/"))
 			continue
@@ -52,13 +54,15 @@ func filesToPush(dir string) (files []*upload, leftOut []string, err error) {
 		f.name = name
 		files = append(files, f)
 	}
+
 	return files, leftOut, checkEssentials(dir, files)
 }
 
-// isInSubfolder reports whether a file is one that a model keeps in a folder.
-func isInSubfolder(file string) bool { return IsModuleFile(file) || isNamedTemplate(file) }
+// isInSubdirectory reports whether a file belongs to one of a model's known subdirectories.
+func isInSubdirectory(file string) bool { return IsModuleFile(file) || isNamedTemplate(file) }
 
-// entriesOf lists a model's directory. A folder with files of the model is replaced by its entries; others end in a slash.
+// entriesOf lists a model's directory. A subdirectory with files of the model is replaced by its entries. The names
+// of other subdirectories end in a slash.
 func entriesOf(dir string) (names []string, err error) {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
@@ -67,8 +71,8 @@ func entriesOf(dir string) (names []string, err error) {
 			continue
 		}
 
-		inside, _ := fs.Glob(os.DirFS(dir), e.Name()+"/*") // The name of a model's folder is a valid pattern.
-		if slices.ContainsFunc(inside, isInSubfolder) {
+		inside, _ := fs.Glob(os.DirFS(dir), e.Name()+"/*") // The name of a model's directory is a valid pattern.
+		if slices.ContainsFunc(inside, isInSubdirectory) {
 			names = append(names, inside...)
 		} else {
 			names = append(names, e.Name()+"/")
@@ -77,7 +81,7 @@ func entriesOf(dir string) (names []string, err error) {
 	return names, err
 }
 
-// uploadOf describes a file. It follows links, of which the cache's snapshots consist.
+// uploadOf describes a file. It follows symbolic links, because the cache's snapshots consist of them.
 func uploadOf(path string) (*upload, error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -89,11 +93,12 @@ func uploadOf(path string) (*upload, error) {
 	return &upload{path: path, name: filepath.Base(path), size: info.Size()}, nil
 }
 
-// checkEssentials returns an error if a folder does not contain a model, adapter or classifier.
+// checkEssentials returns an error if a directory does not contain a model, adapter or classifier.
 func checkEssentials(dir string, files []*upload) error {
 	missing := func(name string) bool {
 		return !slices.ContainsFunc(files, func(f *upload) bool { return f.name == name })
 	}
+
 	var wanted []string
 	for _, names := range essentials {
 		if !slices.ContainsFunc(names, missing) {
@@ -101,6 +106,7 @@ func checkEssentials(dir string, files []*upload) error {
 		}
 		wanted = append(wanted, strings.Join(names, " with "))
 	}
+
 	return fmt.Errorf("%s holds no model, adapter or classifier, so nothing was uploaded; expected one of: %s",
 		dir, strings.Join(wanted, ", "))
 }

@@ -28,8 +28,9 @@ func New(progress io.Writer) Client {
 	home := cmp.Or(os.Getenv("HF_HOME"), filepath.Join(caches, "huggingface"))
 	cache := cmp.Or(os.Getenv("HF_HUB_CACHE"), os.Getenv("HUGGINGFACE_HUB_CACHE"), filepath.Join(home, "hub"))
 
+	// "hf auth login" stores its token in this file.
 	tokenPath := cmp.Or(os.Getenv("HF_TOKEN_PATH"), filepath.Join(home, "token"))
-	stored, _ := os.ReadFile(expandHome(tokenPath)) // written by hf auth login
+	stored, _ := os.ReadFile(expandHome(tokenPath))
 
 	return Client{
 		Endpoint: strings.TrimSuffix(cmp.Or(os.Getenv("HF_ENDPOINT"), defaultEndpoint), "/"),

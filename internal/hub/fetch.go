@@ -23,8 +23,8 @@ import (
 	"carillon/internal/safetensors"
 )
 
-// Fetch puts all files that want accepts into Dir, or returns an error. It refuses a file that is longer than the limit
-// for its kind, and files that do not fit on the disk. Of a model's weights it takes only those that are read.
+// Fetch downloads the files that want accepts into Dir. It refuses a file that exceeds the size limit for its kind,
+// and files that do not fit on the disk. It skips weight files that the model does not load.
 func (s *Snapshot) Fetch(ctx context.Context, want func(path string) bool) error {
 	files := slices.DeleteFunc(slices.Clone(s.files), func(f file) bool { return !want(f.Path) })
 	if err := s.fetchUsed(ctx, files); err != nil {
@@ -38,7 +38,7 @@ func (s *Snapshot) Fetch(ctx context.Context, want func(path string) bool) error
 	return nil
 }
 
-// fetchUsed checks the sizes of files, and fetches those that are read.
+// fetchUsed checks the sizes of files, and fetches all but the unused weights.
 func (s *Snapshot) fetchUsed(ctx context.Context, files []file) (err error) {
 	if err := checkSizes(s.repo.Kind, files); err != nil {
 		return err
@@ -115,8 +115,8 @@ func (s *Snapshot) fetch(ctx context.Context, files []file, progress io.Writer) 
 		lack += fmt.Sprintf(" and %d more of %d files", len(missing)-1, len(files))
 	}
 
-	if why := cmp.Or(s.unlisted, s.client.checkOnline(s.repo)); why != nil {
-		return fmt.Errorf("%s, and %w; use it once with network access", lack, why)
+	if reason := cmp.Or(s.unlisted, s.client.checkOnline(s.repo)); reason != nil {
+		return fmt.Errorf("%s, and %w; use it once with network access", lack, reason)
 	}
 
 	switch err := s.add(ctx, missing, progress); {
@@ -155,7 +155,8 @@ func (s *Snapshot) add(ctx context.Context, files []file, progress io.Writer) er
 		defer unlock()
 	}
 
-	files = s.missing(files) // another process may have added some
+	// Another process may have added some files while this one waited for the locks.
+	files = s.missing(files)
 	blobs := s.missingBlobs(files)
 	err = s.client.retry(ctx, func() error { return s.download(ctx, s.missingBlobs(blobs), isLocked, progress) })
 	if err != nil {
@@ -173,7 +174,8 @@ func (s *Snapshot) add(ctx context.Context, files []file, progress io.Writer) er
 	}
 
 	for i, f := range files {
-		err := s.link(f, isNew[f.sum()] && lastUse[f.sum()] == i)
+		mayMove := isNew[f.sum()] && lastUse[f.sum()] == i
+		err := s.link(f, mayMove)
 		if err != nil && !exists(s.path(f)) {
 			return err
 		}

@@ -12,8 +12,8 @@ import (
 	"carillon/internal/safetensors"
 )
 
-// limits has the files that are read of a model, an adapter or a classifier, except the weights, and
-// the size limit of each, in bytes.
+// limits lists the files that Carillon reads from a model, an adapter or a classifier, apart from the weights. The
+// values are their size limits in bytes.
 var limits = map[string]int64{
 	"config.json":            bounded.Config,
 	"generation_config.json": bounded.Config,
@@ -52,23 +52,26 @@ func init() {
 	}
 }
 
-// adapterWeights are the files with the weights of PEFT's adapters, of AdapterHub's adapters and heads,
-// and of the classifiers of method feature.
+// adapterWeights are the weight files of PEFT's adapters, of AdapterHub's adapters and heads, and of classifiers
+// that were trained with the method "feature".
 var adapterWeights = []string{"adapter_model.safetensors", "adapter.safetensors", "model_head.safetensors", "feature.safetensors"}
 
 const (
 	weightsExt = ".safetensors"
+
 	// PoolingFile says how an embedding model of sentence-transformers pools a text into one vector.
 	PoolingFile = "1_Pooling/config.json"
-	// ModulesFile lists its modules, PromptsFile has its prompts, and TransformerFile the options of its first module.
-	ModulesFile     = "modules.json"
-	PromptsFile     = "config_sentence_transformers.json"
+	// ModulesFile lists the modules of a sentence-transformers model.
+	ModulesFile = "modules.json"
+	// PromptsFile has the prompts of a sentence-transformers model.
+	PromptsFile = "config_sentence_transformers.json"
+	// TransformerFile has the options of the first module of a sentence-transformers model.
 	TransformerFile = "sentence_bert_config.json"
 	// ClassifierDir has the Dense layer of a classifier on an embedding model.
 	ClassifierDir = "classifier"
 	// ReferenceFile has the hashes and the probes that a result is verified against.
 	ReferenceFile = "verify.json"
-	// TemplatesDir is the folder of a model in which transformers keeps chat templates other than the default, as NAME.jinja.
+	// TemplatesDir is the directory of a model in which transformers keeps chat templates other than the default, as NAME.jinja.
 	TemplatesDir = "additional_chat_templates"
 	// CardFile describes a repository. A dataset's card is read, because it lists the splits.
 	CardFile = "README.md"
@@ -77,7 +80,8 @@ const (
 // IsModelFile reports whether a file of a repository may belong to a model, an adapter or a classifier.
 // Many repositories have other files too, and the same weights in other formats.
 func IsModelFile(file string) bool {
-	return limits[file] > 0 || isNamedTemplate(file) || IsModuleFile(file) || !strings.Contains(file, "/") && path.Ext(file) == weightsExt
+	isTopLevelWeights := !strings.Contains(file, "/") && path.Ext(file) == weightsExt
+	return limits[file] > 0 || isNamedTemplate(file) || IsModuleFile(file) || isTopLevelWeights
 }
 
 var moduleFile = regexp.MustCompile(`^(\d+_Pooling|\d+_Dense|` + ClassifierDir + `)/(config\.json|model\.safetensors)$`)
@@ -92,8 +96,10 @@ func isNamedTemplate(file string) bool {
 
 // limitOf returns how many bytes a file may have. It is 0 for weights and data, which only the disk limits.
 func limitOf(kind Kind, file string) int64 {
+	isModuleConfig := IsModuleFile(file) && path.Ext(file) != weightsExt
+
 	switch {
-	case file == CardFile || isNamedTemplate(file) || IsModuleFile(file) && path.Ext(file) != weightsExt:
+	case file == CardFile || isNamedTemplate(file) || isModuleConfig:
 		return bounded.Config
 	case kind == Model:
 		return limits[file]

@@ -7,7 +7,7 @@
 // a branch was. Each download is checked by its hash. The cache may be shared or read-only, and needs neither file locks
 // nor links.
 //
-// If the hub fails or refuses, the cached snapshot is used. A file that it is known to lack is an error.
+// If the hub fails or refuses, the cached snapshot is used. It is an error if that snapshot lacks a needed file.
 //
 // The environment variables are those of Python's huggingface_hub. The token goes only to the scheme, host and port of
 // the endpoint.
@@ -28,28 +28,29 @@ import (
 	"carillon/internal/download"
 )
 
-// Client is a hub and a cache. Create it with New.
+// Client fetches files from a hub into a cache. Create it with New.
 type Client struct {
 	Endpoint string // address of the hub
-	Token    string // an account's access token; "": none
-	Cache    string // folder
+	Token    string // an account's access token; may be empty
+	Cache    string // directory of the cache
 	Offline  bool   // use only the cache
 	Progress io.Writer
 
-	// CheckConfig, unless it is nil, gets a model's config.json before the other files are fetched. Its error ends the fetch.
+	// CheckConfig is optional. It gets a model's config.json before the other files are fetched, and can reject the model.
 	CheckConfig func(config []byte) error
 
-	datasetsOffline bool          // Offline, for datasets alone
-	noSymlinks      bool          // snapshots hold the files themselves
-	resolveTimeout  time.Duration // for the first request, after which the cache is used
-	downloadTimeout time.Duration // how long the hub may send nothing later on
+	datasetsOffline bool          // use only the cache for datasets
+	noSymlinks      bool          // store files in snapshots instead of links to them
+	resolveTimeout  time.Duration // time to resolve a revision, after which the cache is used
+	downloadTimeout time.Duration // how long the hub may be silent in later requests
 }
 
 // Kind is a kind of repository, as the hub's addresses name it.
 type Kind string
 
+// These are the kinds of repositories. Adapters count as models.
 const (
-	Model   Kind = "models" // adapters, too
+	Model   Kind = "models"
 	Dataset Kind = "datasets"
 )
 
@@ -62,32 +63,37 @@ type Repo struct {
 
 var repoName = regexp.MustCompile(`^[A-Za-z0-9][\w.-]{0,95}/[A-Za-z0-9][\w.-]{0,95}(@[\w./-]+)?$`)
 
-// ParseName returns the repository of a name such as Qwen/Qwen3-0.6B, or Qwen/Qwen3-0.6B@REVISION. ok is false if text
-// cannot be one.
+// ParseName parses a name such as Qwen/Qwen3-0.6B or Qwen/Qwen3-0.6B@REVISION. ok is false if text is not a valid
+// name of a repository.
 func ParseName(kind Kind, text string) (r Repo, ok bool) {
 	if !repoName.MatchString(text) || strings.Contains(text, "..") || strings.Contains(text, "--") {
 		return Repo{}, false
 	}
+
 	id, revision, _ := strings.Cut(text, "@")
 	return Repo{Kind: kind, ID: id, Revision: cmp.Or(revision, "main")}, true
 }
 
 // SplitRevision divides a name such as Qwen/Qwen3-0.6B@REVISION. Anything else, such as a path with an @, has no revision.
 func SplitRevision(name string) (id, revision string) {
-	if _, err := os.Stat(name); err == nil || !repoName.MatchString(name) {
+	if exists(name) || !repoName.MatchString(name) {
 		return name, ""
 	}
+
 	id, revision, _ = strings.Cut(name, "@")
 	return id, revision
 }
 
-// folder is the repository's folder in the cache. Python's libraries name it as they were asked, so a model may be there
-// under its short name alone.
-func (c Client) folder(r Repo) string {
+// repoDir returns the repository's directory in the cache. Python's libraries use the name that they were given, so
+// a model may be cached only under its short name.
+func (c Client) repoDir(r Repo) string {
 	named := func(id string) string {
 		return filepath.Join(c.Cache, string(r.Kind)+"--"+strings.ReplaceAll(id, "/", "--"))
 	}
-	if short := path.Base(r.ID); r.Kind == Model && withOwner(short) == r.ID && !exists(named(r.ID)) && exists(named(short)) {
+
+	short := path.Base(r.ID)
+	hasShortName := r.Kind == Model && withOwner(short) == r.ID
+	if hasShortName && !exists(named(r.ID)) && exists(named(short)) {
 		return named(short)
 	}
 	return named(r.ID)
@@ -98,17 +104,26 @@ func exists(name string) bool {
 	return err == nil
 }
 
-// Portable undoes Locate. It returns NAME@COMMIT for the folder of a model in the cache, and any other path unchanged.
+// Portable undoes Locate. It returns NAME@COMMIT for the directory of a model in the cache, and any other path unchanged.
 // Results name their base model like this, because a cache may be emptied.
 func Portable(dir string) string {
 	absolute, err := filepath.Abs(dir)
-	parts := strings.Split(filepath.ToSlash(absolute), "/")
-	if n := len(parts); err == nil && n >= 3 && parts[n-2] == "snapshots" {
-		if name, ok := strings.CutPrefix(parts[n-3], string(Model)+"--"); ok {
-			return withOwner(strings.ReplaceAll(name, "--", "/")) + "@" + parts[n-1]
-		}
+	if err != nil {
+		return dir
 	}
-	return dir
+
+	// The path of a snapshot ends in models--OWNER--NAME/snapshots/COMMIT.
+	parts := strings.Split(filepath.ToSlash(absolute), "/")
+	n := len(parts)
+	if n < 3 || parts[n-2] != "snapshots" {
+		return dir
+	}
+	name, isModel := strings.CutPrefix(parts[n-3], string(Model)+"--")
+	if !isModel {
+		return dir
+	}
+
+	return withOwner(strings.ReplaceAll(name, "--", "/")) + "@" + parts[n-1]
 }
 
 // header returns the header of a request. Only the hub itself gets the token: its answers may name

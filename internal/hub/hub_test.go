@@ -16,17 +16,20 @@ import (
 	"carillon/internal/testing/hubtest"
 )
 
-// model is a repository with large and small files, some of which are not for us.
+// model returns a repository with large and small files, some of which Carillon does not read.
 func model() map[string][]byte {
 	return map[string][]byte{
-		"config.json": []byte(`{"model_type": "gpt2"}`), "tokenizer.json": bytes.Repeat([]byte("t"), 3000), "README.md": []byte("a model"),
-		"model.safetensors": bytes.Repeat([]byte("weights "), 20000), "pytorch_model.bin": bytes.Repeat([]byte("x"), 2000),
+		"config.json":            []byte(`{"model_type": "gpt2"}`),
+		"tokenizer.json":         bytes.Repeat([]byte("t"), 3000),
+		"README.md":              []byte("a model"),
+		"model.safetensors":      bytes.Repeat([]byte("weights "), 20000),
+		"pytorch_model.bin":      bytes.Repeat([]byte("x"), 2000),
 		"onnx/model.safetensors": []byte("other"),
 	}
 }
 
-// folder writes files into a new folder.
-func folder(t *testing.T, files map[string][]byte) string {
+// dirWith writes files into a new directory.
+func dirWith(t *testing.T, files map[string][]byte) string {
 	t.Helper()
 	dir := t.TempDir()
 	for name, content := range files {
@@ -51,6 +54,7 @@ func TestAModelIsFetchedOnce(t *testing.T) {
 	s := hubtest.Start(t)
 	s.Add("me/bell", model())
 	dir := locate(t, "me/bell")
+
 	entries, err := os.ReadDir(dir)
 	var names []string
 	for _, e := range entries {
@@ -62,18 +66,21 @@ func TestAModelIsFetchedOnce(t *testing.T) {
 	if want := []string{"config.json", "model.safetensors", "tokenizer.json"}; err != nil || !slices.Equal(names, want) {
 		t.Errorf("files %q, %v; want %q", names, err, want)
 	}
+
 	if got, commit := hub.Portable(dir), filepath.Base(dir); got != "me/bell@"+commit || locate(t, got) != dir {
 		t.Errorf("the folder is %q by name", got)
 	}
+
 	s.Requests()
-	if again := locate(t, "me/bell"); again != dir ||
-		slices.ContainsFunc(s.Requests(), func(r string) bool { return strings.Contains(r, "/resolve/") }) {
+	if again := locate(t, "me/bell"); again != dir || fetched(s) > 0 {
 		t.Errorf("a file was fetched twice, or %s is not %s", again, dir)
 	}
+
 	s.Close()
 	if got := locate(t, "me/bell"); got != dir {
 		t.Errorf("without the hub: %s; want %s from the cache", got, dir)
 	}
+
 	t.Setenv("HF_HUB_OFFLINE", "1")
 	if got := locate(t, "me/bell@main"); got != dir {
 		t.Errorf("with HF_HUB_OFFLINE: %s; want %s", got, dir)
@@ -83,6 +90,7 @@ func TestAModelIsFetchedOnce(t *testing.T) {
 func TestATransferGoesOnWhereItStopped(t *testing.T) {
 	s := hubtest.Start(t)
 	s.Add("me/bell", model())
+
 	var cuts atomic.Int32
 	var ranges []string
 	s.AnswerFiles(func(w http.ResponseWriter, r *http.Request) {
@@ -95,6 +103,7 @@ func TestATransferGoesOnWhereItStopped(t *testing.T) {
 			_, _ = w.Write(model()["model.safetensors"][:70000])
 		}
 	})
+
 	dir := locate(t, "me/bell")
 	if got, err := os.ReadFile(filepath.Join(dir, "model.safetensors")); err != nil || !bytes.Equal(got, model()["model.safetensors"]) {
 		t.Errorf("%d bytes, %v", len(got), err)
@@ -117,6 +126,7 @@ func TestWhatTheHubRefuses(t *testing.T) {
 			_, _ = w.Write([]byte("<html>login</html>"))
 		}
 	})
+
 	for _, tt := range []struct{ name, want string }{
 		{"me/gated", "me/gated is gated: accept its conditions at " + s.URL + "/me/gated, and set HF_TOKEN"},
 		{"me/none", s.URL + " has no model me/none; if it is private, set HF_TOKEN"},
@@ -130,34 +140,30 @@ func TestWhatTheHubRefuses(t *testing.T) {
 		{"./none", "there is no directory ./none"},
 		{"a/b/c", "there is no directory a/b/c"},
 	} {
-		if _, err := hub.New(io.Discard).Locate(t.Context(), tt.name); err == nil || !strings.Contains(err.Error(), tt.want) {
-			t.Errorf("%s: error %v; want %q", tt.name, err, tt.want)
-		}
+		wantError(t, tt.name, tt.want)
 	}
+
 	t.Setenv("HF_TOKEN", hubtest.Token)
 	locate(t, "me/gated")
+
 	s.Close()
-	if _, err := hub.New(io.Discard).Locate(t.Context(), "me/other"); err == nil ||
-		!strings.Contains(err.Error(), "me/other cannot be fetched") ||
-		!strings.Contains(err.Error(), "download it on a machine with network access") {
-		t.Errorf("without a network: %v", err)
-	}
+	wantError(t, "me/other", "me/other cannot be fetched")
+	wantError(t, "me/other", "download it on a machine with network access")
 }
 
-// The real hub lists the files of gated repositories, and refuses the files; and at times it is busy.
+// The real hub lists the files of a gated repository, but refuses to send them. At times it is also busy.
 func TestTheHubIsBusy(t *testing.T) {
 	s := hubtest.Start(t)
 	s.Add("me/bell", model())
+
 	s.AnswerFiles(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("X-Error-Code", "GatedRepo")
 		http.Error(w, "restricted", http.StatusUnauthorized)
 	})
-	if _, err := hub.New(io.Discard).Locate(t.Context(), "me/bell"); err == nil ||
-		!strings.Contains(err.Error(), "me/bell is gated: accept its conditions") {
-		t.Errorf("gated: %v", err)
-	}
+	wantError(t, "me/bell", "me/bell is gated: accept its conditions")
+
 	s.AnswerFiles(nil)
-	t.Setenv("HF_TOKEN", hubtest.Token+"\n") // as in mounted secrets
+	t.Setenv("HF_TOKEN", hubtest.Token+"\n") // A mounted secret often ends with a newline.
 	dir := locate(t, "me/bell")
 	for _, code := range []int{http.StatusTooManyRequests, http.StatusServiceUnavailable} {
 		s.Answer(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) })
@@ -165,8 +171,10 @@ func TestTheHubIsBusy(t *testing.T) {
 			t.Errorf("%d: %s", code, again)
 		}
 	}
+
+	// A token that is limited to one repository may not create repositories.
 	s.Answer(func(w http.ResponseWriter, r *http.Request) {
-		if strings.HasSuffix(r.URL.Path, "repos/create") { // a token for one repository
+		if strings.HasSuffix(r.URL.Path, "repos/create") {
 			http.Error(w, "no rights to create", http.StatusForbidden)
 		}
 	})
@@ -180,7 +188,9 @@ func TestTheHubIsBusy(t *testing.T) {
 // A path may have an @.
 func TestSplitRevision(t *testing.T) {
 	for name, want := range map[string]string{
-		"me/bell@v1": "me/bell|v1", "me/bell": "me/bell|", "/Drive-joe@mail.com/bell": "/Drive-joe@mail.com/bell|",
+		"me/bell@v1":               "me/bell|v1",
+		"me/bell":                  "me/bell|",
+		"/Drive-joe@mail.com/bell": "/Drive-joe@mail.com/bell|",
 	} {
 		if id, revision := hub.SplitRevision(name); id+"|"+revision != want {
 			t.Errorf("%s: %s, %s", name, id, revision)
@@ -197,17 +207,20 @@ func push(t *testing.T, dir string) (string, error) {
 
 func TestPush(t *testing.T) {
 	s := hubtest.Start(t)
-	dir := folder(t, model())
+	dir := dirWith(t, model())
 	if _, err := push(t, dir); err == nil || !strings.Contains(err.Error(), "set HF_TOKEN to a token with write access") {
 		t.Errorf("without a token: %v", err)
 	}
+
 	t.Setenv("HF_TOKEN", hubtest.Token)
-	for range 2 { // the second time everything is there
+	// In the second push, the hub already has all files.
+	for range 2 {
 		address, err := push(t, dir)
 		if err != nil || address != s.URL+"/me/ring" {
 			t.Fatal(address, err)
 		}
 	}
+
 	for name, text := range s.Files("me/ring") {
 		if !bytes.Equal(text, model()[name]) && (name != "CARD.md" || string(text) != "a card") {
 			t.Errorf("%s has %d bytes", name, len(text))

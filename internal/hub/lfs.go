@@ -12,10 +12,10 @@ import (
 	"carillon/internal/download"
 )
 
-// lfsMedia is the type of git LFS's messages.
+// lfsMedia is the media type of git LFS messages.
 const lfsMedia = "application/vnd.git-lfs+json"
 
-// action is what git LFS says to do with a file.
+// action is a request that the LFS server asks the client to make for a file.
 type action struct {
 	Href   string            `json:"href"`
 	Header map[string]string `json:"header"`
@@ -31,13 +31,16 @@ func (c Client) sendLarge(ctx context.Context, r Repo, files []*upload) error {
 			Message string `json:"message"`
 		} `json:"error,omitempty"`
 	}
+
 	var objects []object
 	large := map[string]*upload{} // by hash
 	for _, f := range files {
+		// Content that is not on the disk is always sent in the commit itself.
 		f.lfs = f.lfs && f.path != ""
 		if !f.lfs {
 			continue
 		}
+
 		var err error
 		if f.sum, err = download.HashFile(f.path, sha256.New()); err != nil {
 			return err
@@ -48,6 +51,7 @@ func (c Client) sendLarge(ctx context.Context, r Repo, files []*upload) error {
 	if len(objects) == 0 {
 		return nil
 	}
+
 	var answer struct {
 		Objects []object `json:"objects"`
 	}
@@ -56,18 +60,21 @@ func (c Client) sendLarge(ctx context.Context, r Repo, files []*upload) error {
 	if err := c.post(ctx, c.Endpoint+"/"+r.ID+".git/info/lfs/objects/batch", batch, &answer, media); err != nil {
 		return fmt.Errorf("publish %s: %w", r.ID, err)
 	}
+
 	for _, o := range answer.Objects {
 		f := large[o.OID]
 		if o.Error != nil || f == nil {
 			return fmt.Errorf("publish %s: the hub rejected a file: %+v", r.ID, o.Error)
 		}
 		if o.Actions["upload"] == nil {
-			continue // the hub has it
+			continue // The hub already has the file.
 		}
+
 		fmt.Fprintf(c.Progress, "sending %s\n", f.name)
 		if err := c.send(ctx, f, o.Actions["upload"]); err != nil {
 			return fmt.Errorf("send %s: %w", f.name, err)
 		}
+
 		if verify := o.Actions["verify"]; verify != nil {
 			if err := c.post(ctx, verify.Href, map[string]any{"oid": o.OID, "size": o.Size}, nil, c.verifyHeader(verify)); err != nil {
 				return fmt.Errorf("verify %s: %w", f.name, err)
@@ -77,8 +84,8 @@ func (c Client) sendLarge(ctx context.Context, r Repo, files []*upload) error {
 	return nil
 }
 
-// verifyHeader returns the header for the request that verifies a file. Another server than the hub
-// does not get the token, so it gets the credentials that the hub names for it.
+// verifyHeader returns the header for the request that verifies a file. A server other than the hub must not get
+// the token, so it gets the credentials that the hub has provided for it.
 func (c Client) verifyHeader(verify *action) http.Header {
 	h := http.Header{"Content-Type": {"application/json"}}
 	if !c.isHub(verify.Href) {
@@ -96,21 +103,27 @@ func (c Client) send(ctx context.Context, f *upload, to *action) error {
 		return err
 	}
 	defer in.Close()
+
 	size, err := strconv.ParseInt(to.Header["chunk_size"], 10, 64)
-	if err != nil { // no parts
+	if err != nil {
+		// Without a chunk size, the file is sent in one request.
 		_, err := put(ctx, to.Href, in, f.size)
 		return err
 	}
+
 	type part struct {
 		Number int    `json:"partNumber"`
 		ETag   string `json:"etag"`
 	}
-	addresses := map[int]string{} // by part; the hub writes the numbers with leading zeros
+
+	// The header has the address of each part under the part's number, with leading zeros.
+	addresses := map[int]string{}
 	for key, address := range to.Header {
 		if number, err := strconv.Atoi(key); err == nil {
 			addresses[number] = address
 		}
 	}
+
 	var parts []part
 	for number := 1; int64(number-1)*size < f.size; number++ {
 		n := min(size, f.size-int64(number-1)*size)
@@ -120,7 +133,9 @@ func (c Client) send(ctx context.Context, f *upload, to *action) error {
 		}
 		parts = append(parts, part{Number: number, ETag: etag})
 	}
-	header := http.Header{"Content-Type": {lfsMedia}, "Accept": {lfsMedia}, "Authorization": {}} // the address itself authorizes
+
+	// The address itself authorizes the request, so the token is removed.
+	header := http.Header{"Content-Type": {lfsMedia}, "Accept": {lfsMedia}, "Authorization": {}}
 	return c.post(ctx, to.Href, map[string]any{"oid": f.sum, "parts": parts}, nil, header)
 }
 
@@ -131,6 +146,7 @@ func put(ctx context.Context, address string, body io.Reader, n int64) (etag str
 		return "", err
 	}
 	req.ContentLength = n
+
 	resp, err := download.Client.Do(req)
 	if err != nil {
 		return "", err
@@ -139,5 +155,6 @@ func put(ctx context.Context, address string, body io.Reader, n int64) (etag str
 		return "", download.Refusal(resp)
 	}
 	defer resp.Body.Close()
+
 	return resp.Header.Get("ETag"), nil
 }

@@ -15,16 +15,18 @@ import (
 	carillonmodel "carillon/model"
 )
 
-// sharded is a model whose weights have an index, with files that nothing reads. used names the others.
+// sharded returns a model whose weights have an index. It includes unused files, and used lists all others.
 func sharded() (files map[string][]byte, used []string) {
 	used = append(slices.Clone(carillonmodel.TokenizerFiles), "config.json", "first.safetensors", "model.safetensors.index.json",
 		"second.safetensors")
+
 	files = map[string][]byte{}
-	for _, name := range append([]string{"notes.txt", "train.json", "other.model", "model.safetensors", "model.fp16.safetensors"},
-		used...) {
+	unused := []string{"notes.txt", "train.json", "other.model", "model.safetensors", "model.fp16.safetensors"}
+	for _, name := range slices.Concat(unused, used) {
 		files[name] = []byte(name)
 	}
 	files["model.safetensors.index.json"] = []byte(`{"weight_map": {"a": "first.safetensors", "b": "second.safetensors"}}`)
+
 	slices.Sort(used)
 	return files, used
 }
@@ -38,6 +40,7 @@ func TestOnlyFilesThatAreReadAreFetched(t *testing.T) {
 	s := hubtest.Start(t)
 	files, used := sharded()
 	s.Add("me/bell", files)
+
 	got := testtool.NamesIn(t, locate(t, "me/bell"))
 	if n := fetched(s); !slices.Equal(got, used) || n != len(used) {
 		t.Errorf("%d requests for %q; want %q", n, got, used)
@@ -50,6 +53,7 @@ func announce(s *hubtest.Server, sizes map[string]int64) {
 	for name, size := range sizes {
 		list = append(list, fmt.Sprintf(`{"type": "file", "path": %q, "size": %d, "oid": "%040d"}`, name, size, len(list)))
 	}
+
 	s.Answer(func(w http.ResponseWriter, r *http.Request) {
 		if strings.Contains(r.URL.Path, "/tree/") {
 			fmt.Fprintf(w, "[%s]", strings.Join(list, ","))
@@ -61,6 +65,7 @@ func TestHugeFilesAreRefusedBeforeTheFirstByte(t *testing.T) {
 	s := hubtest.Start(t)
 	s.Add("me/bell", model())
 	s.Add("datasets/me/bell", model())
+
 	for _, tt := range []struct {
 		kind  hub.Kind
 		sizes map[string]int64
@@ -95,8 +100,6 @@ func TestAListOfFilesWithoutEndIsRefused(t *testing.T) {
 			fmt.Fprint(w, "[]")
 		}
 	})
-	if _, err := hub.New(io.Discard).Locate(t.Context(), "me/bell"); err == nil ||
-		!strings.Contains(err.Error(), "the list of files does not end") {
-		t.Error(err)
-	}
+
+	wantError(t, "me/bell", "the list of files does not end")
 }

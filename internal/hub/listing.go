@@ -21,7 +21,7 @@ type file struct {
 	OID  string  `json:"oid"` // git's hash of the file
 	LFS  lfsInfo `json:"lfs"` // zero for small files
 
-	XetHash string `json:"xetHash"` // only stored, for huggingface_hub
+	XetHash string `json:"xetHash"` // not used, but cached for huggingface_hub
 }
 
 // lfsInfo describes the content of a large file.
@@ -32,7 +32,7 @@ type lfsInfo struct {
 
 // check returns an error if a file cannot be stored safely under its path and its hash.
 func (f file) check() error {
-	if !filepath.IsLocal(f.Path) || !isSum.MatchString(f.sum()) || f.Size < 0 {
+	if !filepath.IsLocal(f.Path) || !sumPattern.MatchString(f.sum()) || f.Size < 0 {
 		return fmt.Errorf("the hub lists a file %q with the hash %q", f.Path, f.sum())
 	}
 	return nil
@@ -61,11 +61,12 @@ func (f file) sum() string {
 	return f.OID
 }
 
-// newHash returns the hash function of sum.
+// newHash returns the hash function that gives f.sum().
 func (f file) newHash() hash.Hash {
 	if f.LFS.OID != "" {
 		return sha256.New()
 	}
+
 	h := gitHash{Hash: sha1.New(), size: f.Size}
 	h.Reset()
 	return h
@@ -95,7 +96,7 @@ func (c Client) current(ctx context.Context, r Repo) (*Snapshot, error) {
 	if _, err := c.get(ctx, r, base+"/revision/"+url.PathEscape(r.Revision), c.resolveTimeout, &info); err != nil {
 		return nil, err
 	}
-	if !isCommit.MatchString(info.SHA) {
+	if !commitPattern.MatchString(info.SHA) {
 		return nil, fmt.Errorf("the hub returned an invalid commit %q", info.SHA)
 	}
 
@@ -112,7 +113,8 @@ func (c Client) current(ctx context.Context, r Repo) (*Snapshot, error) {
 
 	s.files = slices.DeleteFunc(entries, func(f file) bool { return f.Type != "file" })
 	for _, f := range s.files {
-		if strings.HasPrefix(f.sum(), "*") { // the hash is masked for an account without access
+		// The hub masks the hash for an account without access.
+		if strings.HasPrefix(f.sum(), "*") {
 			return nil, r.gated(c.Endpoint)
 		}
 		if err := f.check(); err != nil {
@@ -135,6 +137,7 @@ func (c Client) pages(ctx context.Context, r Repo, next string) (files []file, e
 		if n == maxPages || len(files) > maxFiles {
 			return nil, fmt.Errorf("%s: the list of files does not end; the limit is %d files on %d pages", r.ID, maxFiles, maxPages)
 		}
+
 		var page []file
 		if next, err = c.get(ctx, r, next, c.downloadTimeout, &page); err != nil {
 			return nil, err
@@ -145,6 +148,6 @@ func (c Client) pages(ctx context.Context, r Repo, next string) (files []file, e
 }
 
 var (
-	isCommit = regexp.MustCompile(`^[0-9a-f]{40}$`)
-	isSum    = regexp.MustCompile(`^([0-9a-f]{40}|[0-9a-f]{64})$`)
+	commitPattern = regexp.MustCompile(`^[0-9a-f]{40}$`)
+	sumPattern    = regexp.MustCompile(`^([0-9a-f]{40}|[0-9a-f]{64})$`)
 )

@@ -15,7 +15,7 @@ import (
 	"carillon/internal/safetensors"
 )
 
-// Locate returns the folder of a model or an adapter: name itself if there is such a folder, or a snapshot of the
+// Locate returns the directory of a model or an adapter: name itself if there is such a directory, or a snapshot of the
 // hub's repository of that name, which may be an old short one such as bert-base-uncased. See IsPath for names that
 // could be both.
 func (c Client) Locate(ctx context.Context, name string) (dir string, err error) {
@@ -37,7 +37,8 @@ func (c Client) Locate(ctx context.Context, name string) (dir string, err error)
 		return "", noDirectory(name)
 	}
 
-	if similar, ok := similarDir(name); ok && strings.Contains(name, "/") && !strings.Contains(name, "@") {
+	isAmbiguous := strings.Contains(name, "/") && !strings.Contains(name, "@")
+	if similar, ok := similarDir(name); ok && isAmbiguous {
 		return "", fmt.Errorf("there is no directory %s; did you mean the directory %s? For the Hub's repository, write %[1]s@main",
 			name, similar)
 	}
@@ -56,19 +57,24 @@ func (c Client) Locate(ctx context.Context, name string) (dir string, err error)
 	return snapshot.Dir, nil
 }
 
-// checkFormat returns an error if the files of a repository are no model, or one in a format that cannot be loaded.
+// checkFormat returns an error if a repository has no model, or has it only in a format that cannot be loaded.
 func checkFormat(name string, files []string) error {
-	var weights, pickles, ggufs bool
+	var hasSafetensors, hasPickles, hasGGUF bool
 	for _, file := range files {
-		weights = weights || file == safetensors.SingleFile || file == safetensors.IndexFile || slices.Contains(adapterWeights, file)
-		pickles = pickles || !strings.Contains(file, "/") && path.Ext(file) == ".bin"
-		ggufs = ggufs || path.Ext(file) == ".gguf"
+		switch {
+		case file == safetensors.SingleFile, file == safetensors.IndexFile, slices.Contains(adapterWeights, file):
+			hasSafetensors = true
+		case path.Ext(file) == ".bin" && !strings.Contains(file, "/"):
+			hasPickles = true
+		case path.Ext(file) == ".gguf":
+			hasGGUF = true
+		}
 	}
 
 	switch {
-	case ggufs && !weights:
+	case hasGGUF && !hasSafetensors:
 		return ggufError(name)
-	case pickles && !weights:
+	case hasPickles && !hasSafetensors:
 		return fmt.Errorf("%s has only pickled weights, which are not loaded because they can run arbitrary code; "+
 			"use a repository with .safetensors files", name)
 	case !slices.ContainsFunc(files, IsModelFile):
@@ -89,6 +95,7 @@ func isGGUF(path string) bool {
 		return false
 	}
 	defer f.Close()
+
 	const magic = "GGUF"
 	start, _ := io.ReadAll(io.LimitReader(f, int64(len(magic))))
 	return string(start) == magic

@@ -20,19 +20,21 @@ import (
 
 // upload is a file to publish.
 type upload struct {
-	path, name string // on this machine, and in the repository
-	content    string // if there is no path
-	size       int64
-	sum        string // SHA-256, for large files
-	lfs        bool
+	path    string // the path on this machine
+	name    string // the path in the repository
+	content string // the file's content, if path is empty
+	size    int64
+	sum     string // the SHA-256, if lfs is set
+	lfs     bool   // whether the file is sent through git LFS
 }
 
-// Push publishes the model, adapter or classifier in a folder as one commit of a model's repository, which is created if
-// there is none. It leaves out the folder's other files, and tells Progress the names of both. If private is set, it sends
-// nothing unless the repository is known to be private.
+// Push publishes the model, adapter or classifier in a directory as one commit, and returns the repository's
+// address. It creates the repository if necessary. If private is set, it sends nothing unless the repository is known
+// to be private.
 //
-// It returns the repository's address. more has the content of further files, by name. Large files are sent first, by git LFS
-// (https://github.com/git-lfs/git-lfs/blob/main/docs/api/batch.md), and those that the hub has already are not sent.
+// Other files in the directory are left out. Progress gets the names of the files that are sent and left out. more
+// has the contents of additional files by name. Large files are sent first through git LFS, unless the hub already
+// has them (https://github.com/git-lfs/git-lfs/blob/main/docs/api/batch.md).
 func (c Client) Push(
 	ctx context.Context, r Repo, dir string, more map[string]string, private bool, message string,
 ) (address string, err error) {
@@ -40,6 +42,7 @@ func (c Client) Push(
 		return "", fmt.Errorf("publishing requires an account: set HF_TOKEN to a token with write access from %s/settings/tokens",
 			c.Endpoint)
 	}
+
 	files, leftOut, err := filesToPush(dir)
 	if err != nil {
 		return "", err
@@ -47,9 +50,11 @@ func (c Client) Push(
 	for name, content := range more {
 		files = append(files, &upload{name: name, content: content, size: int64(len(content))})
 	}
+
 	if err := c.create(ctx, r, private); err != nil {
 		return "", err
 	}
+
 	c.printFiles(r, files, leftOut)
 	if err := c.chooseUploadModes(ctx, r, files); err != nil {
 		return "", err
@@ -57,6 +62,7 @@ func (c Client) Push(
 	if err := c.sendLarge(ctx, r, files); err != nil {
 		return "", err
 	}
+
 	return c.Endpoint + "/" + r.ID, c.commit(ctx, r, files, message)
 }
 
@@ -71,7 +77,7 @@ func (c Client) printFiles(r Repo, files []*upload, leftOut []string) {
 	}
 }
 
-// post sends JSON and reads the answer into into, unless that is nil.
+// post sends body as JSON. It decodes the response if into is not nil.
 func (c Client) post(ctx context.Context, address string, body, into any, header http.Header) error {
 	text, err := json.Marshal(body)
 	if err != nil {
@@ -80,11 +86,13 @@ func (c Client) post(ctx context.Context, address string, body, into any, header
 	if header == nil {
 		header = http.Header{"Content-Type": {"application/json"}}
 	}
+
 	resp, err := c.do(ctx, http.MethodPost, address, text, header)
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
+
 	if into == nil {
 		return nil
 	}
@@ -97,14 +105,18 @@ func (c Client) create(ctx context.Context, r Repo, private bool) error {
 	if !found {
 		return fmt.Errorf("%s: expected the name of a repository with its owner, USER/NAME", r.ID)
 	}
+
 	request := map[string]any{"name": name, "organization": owner, "type": "model", "private": private}
 	err := c.post(ctx, c.Endpoint+"/api/repos/create", request, nil, nil)
 	if err == nil {
 		return nil
 	}
+
+	// A token that is limited to one repository is forbidden to create it, even if it exists.
 	exists := isStatus(err, http.StatusConflict)
-	if exists || isStatus(err, http.StatusForbidden) { // a token for this repository alone may not create one
-		if info, infoErr := c.describe(ctx, r); exists || infoErr == nil {
+	if exists || isStatus(err, http.StatusForbidden) {
+		info, infoErr := c.describe(ctx, r)
+		if exists || infoErr == nil {
 			return checkVisibility(r, private, info, infoErr)
 		}
 	}
@@ -118,7 +130,7 @@ func isStatus(err error, code int) bool {
 
 // repoInfo is what the hub says about a repository.
 type repoInfo struct {
-	Private *bool `json:"private"` // nil if it does not say
+	Private *bool `json:"private"` // nil if the response lacks the field
 }
 
 func (c Client) describe(ctx context.Context, r Repo) (info repoInfo, err error) {
@@ -130,7 +142,7 @@ func (c Client) describe(ctx context.Context, r Repo) (info repoInfo, err error)
 var ErrPublic = errors.New("so nothing was uploaded")
 
 // checkVisibility returns an error if an existing repository should be private, and is not known to be.
-// infoErr is why there is no info.
+// infoErr is the error of the request for info.
 func checkVisibility(r Repo, private bool, info repoInfo, infoErr error) error {
 	switch {
 	case !private:
@@ -149,8 +161,9 @@ func (c Client) chooseUploadModes(ctx context.Context, r Repo, files []*upload) 
 	type fileInfo struct {
 		Path   string `json:"path"`
 		Size   int64  `json:"size"`
-		Sample string `json:"sample"` // its first bytes, in base64
+		Sample string `json:"sample"` // the file's first bytes, in base64
 	}
+
 	var all []fileInfo
 	for _, f := range files {
 		start := []byte(f.content[:min(len(f.content), 512)])
@@ -162,6 +175,7 @@ func (c Client) chooseUploadModes(ctx context.Context, r Repo, files []*upload) 
 		}
 		all = append(all, fileInfo{Path: f.name, Size: f.size, Sample: base64.StdEncoding.EncodeToString(start)})
 	}
+
 	var answer struct {
 		Files []struct {
 			Path       string `json:"path"`
@@ -172,9 +186,12 @@ func (c Client) chooseUploadModes(ctx context.Context, r Repo, files []*upload) 
 	if err := c.post(ctx, address, map[string]any{"files": all}, &answer, nil); err != nil {
 		return fmt.Errorf("publish %s: %w", r.ID, err)
 	}
+
 	for _, f := range files {
 		for _, a := range answer.Files {
-			f.lfs = f.lfs || a.Path == f.name && a.UploadMode == "lfs"
+			if a.Path == f.name && a.UploadMode == "lfs" {
+				f.lfs = true
+			}
 		}
 	}
 	return nil
@@ -196,12 +213,14 @@ func (c Client) commit(ctx context.Context, r Repo, files []*upload, message str
 	add := func(key string, value map[string]any) error {
 		return lines.Encode(map[string]any{"key": key, "value": value})
 	}
+
 	err := add("header", map[string]any{"summary": message, "description": ""})
 	for _, f := range files {
 		if f.lfs {
 			err = errors.Join(err, add("lfsFile", map[string]any{"path": f.name, "algo": "sha256", "oid": f.sum, "size": f.size}))
 			continue
 		}
+
 		content := []byte(f.content)
 		if f.path != "" {
 			var readErr error
@@ -214,6 +233,7 @@ func (c Client) commit(ctx context.Context, r Repo, files []*upload, message str
 	if err != nil {
 		return err
 	}
+
 	address := fmt.Sprintf("%s/api/%s/%s/commit/%s", c.Endpoint, r.Kind, r.ID, r.Revision)
 	resp, err := c.do(ctx, http.MethodPost, address, body.Bytes(), http.Header{"Content-Type": {"application/x-ndjson"}})
 	if err != nil {

@@ -46,11 +46,13 @@ func TestPushSendsAModelsFilesAndNoOthers(t *testing.T) {
 		if index := "model.safetensors.index.json"; files[index] != nil {
 			files[index] = []byte(`{"weight_map": {"a": "first.safetensors"}}`)
 		}
+
 		var said strings.Builder
-		_, err := hub.New(&said).Push(t.Context(), ring, folder(t, files), nil, true, "ring")
+		_, err := hub.New(&said).Push(t.Context(), ring, dirWith(t, files), nil, true, "ring")
 		if got := slices.Sorted(maps.Keys(s.Files(ring.ID))); err != nil || !slices.Equal(got, own) {
 			t.Errorf("%q were sent, %v; want %q", got, err, own)
 		}
+
 		sent, leftOut, _ := strings.Cut(said.String(), "left out")
 		if slices.ContainsFunc(own, func(name string) bool { return !strings.Contains(sent, name) }) ||
 			!strings.Contains(leftOut, strings.Join(others, ", ")) {
@@ -63,11 +65,11 @@ func TestPushRefusesAFolderWithoutAModel(t *testing.T) {
 	s := startWithAccount(t)
 	for _, names := range [][]string{
 		{"README.md", "data.jsonl", "data.shard", "recipe.yaml"},
-		{"README.md", "config.json"}, // of any program
+		{"README.md", "config.json"}, // Any program may have a config.json.
 		{"adapter_config.json", "adapter_model.bin"},
 		{"config.json", "model.safetensors/x"},
 	} {
-		_, err := push(t, folder(t, named(names...)))
+		_, err := push(t, dirWith(t, named(names...)))
 		if asked := s.Requests(); err == nil || !strings.Contains(err.Error(), "holds no model, adapter or classifier") || len(asked) > 0 {
 			t.Errorf("%q: %v, after the requests %q", names, err, asked)
 		}
@@ -77,9 +79,10 @@ func TestPushRefusesAFolderWithoutAModel(t *testing.T) {
 func TestPushSendsNothingUnlessTheRepositoryIsPrivate(t *testing.T) {
 	const info = "/api/models/me/ring"
 	for _, tt := range []struct {
-		name, path string // the hub answers requests for this path
-		status     int    // with this status
-		want       string
+		name   string
+		path   string // the path whose response is replaced
+		status int    // the status of that response
+		want   string
 	}{
 		{"a public repository", "", 0, "me/ring is public"},
 		{"a token that may not create it", "/api/repos/create", http.StatusForbidden, "me/ring is public"},
@@ -94,11 +97,13 @@ func TestPushSendsNothingUnlessTheRepositoryIsPrivate(t *testing.T) {
 				fmt.Fprint(w, "{}")
 			}
 		})
-		dir := folder(t, model())
+
+		dir := dirWith(t, model())
 		_, err := push(t, dir)
 		if asked := s.Requests(); err == nil || !strings.Contains(err.Error(), tt.want) || asked[len(asked)-1] != "GET "+info {
 			t.Errorf("%s: %v, after the requests %q; want %q", tt.name, err, asked, tt.want)
 		}
+
 		if _, err := hub.New(io.Discard).Push(t.Context(), ring, dir, nil, false, "ring"); err != nil {
 			t.Errorf("%s, in public: %v", tt.name, err)
 		}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -21,7 +20,7 @@ func startWithPython(t *testing.T) *hubtest.Server {
 	}
 
 	t.Setenv("HF_HUB_DISABLE_XET", "1")
-	t.Setenv("HF_HUB_DISABLE_TELEMETRY", "1") // it makes requests of its own
+	t.Setenv("HF_HUB_DISABLE_TELEMETRY", "1") // Telemetry would make requests of its own.
 	return hubtest.Start(t)
 }
 
@@ -52,18 +51,20 @@ func TestPythonSharesTheCache(t *testing.T) {
 	s.Add("me/bell", model())
 	s.Add("me/other", model())
 	t.Setenv("HF_TOKEN", hubtest.Token)
+
 	dir := locate(t, "me/bell")
 	s.Requests()
-	if got := python(t, "print(h.hf_hub_download('me/bell', 'model.safetensors', local_files_only=True))"); got != filepath.Join(dir,
-		"model.safetensors") || len(s.Requests()) > 0 {
+	got := python(t, "print(h.hf_hub_download('me/bell', 'model.safetensors', local_files_only=True))")
+	if got != filepath.Join(dir, "model.safetensors") || len(s.Requests()) > 0 {
 		t.Errorf("Python finds %s", got)
 	}
+
 	theirs := python(t, "print(h.snapshot_download('me/other', allow_patterns=['*.json', 'model.safetensors']))")
 	s.Requests()
-	if got := locate(t, "me/other"); got != theirs ||
-		slices.ContainsFunc(s.Requests(), func(r string) bool { return strings.Contains(r, "/resolve/") }) {
+	if got := locate(t, "me/other"); got != theirs || fetched(s) > 0 {
 		t.Errorf("we find %s; Python has it in %s", got, theirs)
 	}
+
 	python(t, "h.create_repo('me/new'); h.upload_folder(repo_id='me/new', folder_path='"+dir+"')")
 	if got := s.Files("me/new"); !bytes.Equal(got["model.safetensors"], model()["model.safetensors"]) {
 		t.Errorf("Python's upload has %d files", len(got))

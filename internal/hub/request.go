@@ -23,14 +23,17 @@ var nextPage = regexp.MustCompile(`<([^>]+)>;\s*rel="next"`)
 func (c Client) get(ctx context.Context, r Repo, address string, timeout time.Duration, into any) (next string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	resp, err := c.do(ctx, http.MethodGet, address, nil, nil)
 	if err != nil {
 		return "", r.explain(c.Endpoint, err)
 	}
 	defer resp.Body.Close()
+
 	if err := json.NewDecoder(io.LimitReader(resp.Body, 64<<20)).Decode(into); err != nil {
 		return "", fmt.Errorf("%s did not answer with the hub's JSON (%w); %s", address, err, networkAdvice)
 	}
+
 	if found := nextPage.FindStringSubmatch(resp.Header.Get("Link")); found != nil {
 		next = found[1]
 	}
@@ -47,6 +50,7 @@ func (c Client) do(ctx context.Context, method, address string, body []byte, hea
 	for name, values := range header {
 		req.Header[name] = values
 	}
+
 	resp, err := download.Client.Do(req)
 	if err != nil {
 		return nil, err
@@ -65,7 +69,7 @@ var (
 	errNoRepo = errors.New("has no")
 )
 
-// isDenial reports whether the hub itself has answered that this account gets no such repository.
+// isDenial reports whether the hub has answered that a repository is gated, private or missing.
 func isDenial(err error) bool {
 	return errors.Is(err, errGated) || errors.Is(err, errNoRepo)
 }

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// owners has the names from the time before each model had an owner, by their owner today. Tutorials and old adapters
-// use them. No new ones arise, so any other name without an owner is a folder.
+// owners matches the short names from the time before every model had an owner, by the model's present owner.
+// Tutorials and old adapters use them. No new ones arise, so any other name without an owner is a directory.
 var owners = map[string]*regexp.Regexp{
 	"google-bert": regexp.MustCompile(`^bert-(base|large)-(cased|uncased|chinese|german|multilingual)[a-z-]*$`),
 	"distilbert":  regexp.MustCompile(`^(distilbert-base-(cased|uncased|german|multilingual)[a-z2-]*|distilgpt2|distilroberta-base)$`),

@@ -13,9 +13,12 @@ import (
 func TestShortNames(t *testing.T) {
 	s := hubtest.Start(t)
 	for short, owner := range map[string]string{
-		"bert-base-uncased": "google-bert", "distilbert-base-uncased-finetuned-sst-2-english": "distilbert",
-		"xlm-roberta-base": "FacebookAI",
-		"gpt2":             "openai-community", "roberta-base-openai-detector": "openai-community", "t5-small": "google-t5",
+		"bert-base-uncased": "google-bert",
+		"distilbert-base-uncased-finetuned-sst-2-english": "distilbert",
+		"xlm-roberta-base":             "FacebookAI",
+		"gpt2":                         "openai-community",
+		"roberta-base-openai-detector": "openai-community",
+		"t5-small":                     "google-t5",
 	} {
 		name := owner + "/" + short
 		s.Add(name, map[string][]byte{"config.json": []byte("{}")})
@@ -34,6 +37,7 @@ func TestTheCacheOfAShortName(t *testing.T) {
 	if err := os.Rename(ours, theirs); err != nil {
 		t.Fatal(err)
 	}
+
 	s.Requests()
 	dir := locate(t, "gpt2")
 	if name := hub.Portable(dir); !strings.HasPrefix(dir, theirs) || fetched(s) > 0 ||

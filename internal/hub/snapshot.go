@@ -11,7 +11,7 @@ import (
 
 // Snapshot is one commit of a repository.
 type Snapshot struct {
-	Dir string // the folder in the cache; it has the files that were fetched
+	Dir string // the directory in the cache that has the fetched files
 
 	client Client
 	repo   Repo
@@ -65,7 +65,7 @@ func (c Client) Resolve(ctx context.Context, r Repo) (*Snapshot, error) {
 }
 
 func (c Client) snapshot(r Repo, commit string) *Snapshot {
-	return &Snapshot{Dir: filepath.Join(c.folder(r), "snapshots", commit), client: c, repo: r, commit: commit}
+	return &Snapshot{Dir: filepath.Join(c.repoDir(r), "snapshots", commit), client: c, repo: r, commit: commit}
 }
 
 // cached returns the snapshot that the cache has of a revision. Some of its files may be missing.
@@ -73,7 +73,7 @@ func (c Client) cached(r Repo) (*Snapshot, error) {
 	s := c.snapshot(r, c.readRef(r))
 	if s.commit == "" || !exists(s.Dir) {
 		return nil, fmt.Errorf("it is not in the cache %s; download it on a machine with network access, "+
-			"and copy its folder %s into this cache", c.Cache, filepath.Base(c.folder(r)))
+			"and copy its folder %s into this cache", c.Cache, filepath.Base(c.repoDir(r)))
 	}
 
 	s.files, s.unlisted = c.readListing(r, s.commit)
@@ -116,5 +116,5 @@ func (s *Snapshot) path(f file) string {
 
 // blob returns where the cache keeps the content of a file.
 func (s *Snapshot) blob(f file) string {
-	return filepath.Join(s.client.folder(s.repo), "blobs", f.sum())
+	return filepath.Join(s.client.repoDir(s.repo), "blobs", f.sum())
 }

@@ -18,6 +18,7 @@ import (
 func otherServer(t *testing.T, answer http.HandlerFunc) (address string) {
 	t.Helper()
 	t.Setenv("HF_TOKEN", hubtest.Token)
+
 	var asked atomic.Bool
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		asked.Store(true)
@@ -26,6 +27,7 @@ func otherServer(t *testing.T, answer http.HandlerFunc) (address string) {
 		}
 		answer(w, r)
 	}))
+
 	t.Cleanup(func() {
 		server.Close()
 		if !asked.Load() {
@@ -47,6 +49,7 @@ func TestARedirectToAnotherServerGetsNoToken(t *testing.T) {
 	s := hubtest.Start(t)
 	s.Add("me/bell", model())
 	s.Gated["me/bell"] = true
+
 	other := otherServer(t, func(w http.ResponseWriter, r *http.Request) {
 		if strings.Contains(r.URL.Path, "/revision/") {
 			fmt.Fprintf(w, `{"sha": %q}`, s.Commit("me/bell"))
@@ -58,6 +61,7 @@ func TestARedirectToAnotherServerGetsNoToken(t *testing.T) {
 			http.Redirect(w, r, other+r.URL.Path, http.StatusFound)
 		}
 	})
+
 	locate(t, "me/bell")
 }
 
@@ -77,7 +81,8 @@ func TestLFSOnAnotherServerGetsNoToken(t *testing.T) {
 				objstore.SHA256(model()["model.safetensors"]), other+"/upload", other+"/verify")
 		}
 	})
-	if _, err := push(t, folder(t, model())); err != nil {
+
+	if _, err := push(t, dirWith(t, model())); err != nil {
 		t.Error(err)
 	}
 }

@@ -1,8 +1,6 @@
 // Package mlflow is a client for the part of MLflow's REST API that logs runs
 // (https://mlflow.org/docs/latest/api_reference/rest-api.html).
 //
-// # Failure
-//
 // No request is repeated, because one that has failed may still have taken effect. Errors contain no credentials.
 package mlflow
 

@@ -1,7 +1,9 @@
 package mlflow_test
 
 import (
+	"crypto/tls"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -56,8 +58,9 @@ func TestVariablesReachTheServer(t *testing.T) {
 		}
 	}
 
-	if _, err := getRun(t, server.URL+"/prefix", ""); err == nil {
-		t.Error("an unknown certificate was accepted")
+	_, err := getRun(t, server.URL+"/prefix", "")
+	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); !ok {
+		t.Errorf("an unknown certificate gives %v, want a failed verification", err)
 	}
 }
 

@@ -56,7 +56,7 @@ func newClient() (*Client, error) {
 	}
 
 	user := server.User
-	server.User = nil // Messages show the address.
+	server.User = nil // The address appears in error messages.
 	if name := os.Getenv("MLFLOW_TRACKING_USERNAME"); name != "" {
 		user = url.UserPassword(name, os.Getenv("MLFLOW_TRACKING_PASSWORD"))
 	}
@@ -79,7 +79,7 @@ func newClient() (*Client, error) {
 	}, nil
 }
 
-// parseURI does not quote a wrong URI, because that of a database may contain a password.
+// parseURI checks the address of a server. Its errors do not quote the URI, which may contain a database password.
 func parseURI(uri string) (*url.URL, error) {
 	const expected = "set it to the address of an MLflow server, such as http://localhost:5000"
 

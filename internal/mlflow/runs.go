@@ -11,8 +11,8 @@ import (
 
 // The limits of a server.
 const (
-	MaxValueBytes = 6000 // of a parameter
-	MaxMetrics    = 1000 // in one request
+	MaxValueBytes = 6000 // bytes in the value of a parameter
+	MaxMetrics    = 1000 // metrics in one request
 	maxPairs      = 100  // parameters or tags in one request
 )
 
@@ -43,7 +43,7 @@ type RunInfo struct {
 	Status       Status `json:"status"`
 }
 
-// RunData is what was logged to a run. Of each metric it has only the value with the highest step.
+// RunData is what was logged to a run. For each metric, the server returns only the value with the highest step.
 type RunData struct {
 	Metrics []Metric `json:"metrics"`
 	Params  Pairs    `json:"params"`

@@ -26,7 +26,7 @@ import (
 // Token may read gated repositories and write.
 const Token = "hf_test"
 
-// lfsSize is the size from which files are large.
+// lfsSize is the smallest size of a file that is stored in git LFS.
 const lfsSize = 1000
 
 // partSize is the size of the parts in which large files are sent.
@@ -50,19 +50,24 @@ type Server struct {
 // Start starts a hub, and points this process at it, with a cache of its own.
 func Start(t *testing.T) *Server {
 	t.Helper()
+
 	s := &Server{
-		Gated: map[string]bool{}, repos: map[string]map[string][]byte{}, private: map[string]bool{}, objects: map[string][]byte{},
-		parts: map[string][][]byte{},
+		Gated:   map[string]bool{},
+		repos:   map[string]map[string][]byte{},
+		private: map[string]bool{},
+		objects: map[string][]byte{},
+		parts:   map[string][][]byte{},
 	}
 	s.Server = httptest.NewServer(http.HandlerFunc(s.handle))
 	t.Cleanup(s.Close)
+
 	t.Setenv("HF_ENDPOINT", s.URL)
 	t.Setenv("HF_HOME", t.TempDir())
 	for _, name := range []string{
 		"HF_HUB_CACHE", "HUGGINGFACE_HUB_CACHE", "HF_TOKEN", "HF_TOKEN_PATH",
 		"HF_HUB_OFFLINE", "TRANSFORMERS_OFFLINE", "HF_DATASETS_OFFLINE", "HF_HUB_DISABLE_SYMLINKS",
 	} {
-		t.Setenv(name, "") // restores it after the test
+		t.Setenv(name, "") // Setenv restores the variable after the test.
 		os.Unsetenv(name)
 	}
 	return s
@@ -72,13 +77,14 @@ func Start(t *testing.T) *Server {
 func (s *Server) Add(repo string, files map[string][]byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.repos[repo] == nil {
 		s.repos[repo] = map[string][]byte{}
 	}
 	maps.Copy(s.repos[repo], files)
 }
 
-// SetPrivate sets what the hub says about who can see a repository. Add makes public ones.
+// SetPrivate sets the visibility that the hub reports for a repository. Repositories are public by default.
 func (s *Server) SetPrivate(repo string, private bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -105,36 +111,38 @@ func (s *Server) Commit(repo string) string { return commit(s.Files(repo)) }
 func (s *Server) Requests() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	all := s.requests
 	s.requests = nil
 	return all
 }
 
-// Answer lets f answer requests before the server does; the server answers where f writes nothing. nil ends it.
+// Answer passes each request to f first. If f writes nothing, the server responds as usual. A nil f removes the hook.
 func (s *Server) Answer(f http.HandlerFunc) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.all = f
 }
 
-// AnswerFiles is Answer for the contents of files, after their headers are set.
+// AnswerFiles passes each download of a file to f first, with the response's headers set. f works as in Answer.
 func (s *Server) AnswerFiles(f http.HandlerFunc) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.files = f
 }
 
-// answered reports whether f has answered.
+// answered calls f unless it is nil, and reports whether it has written a response.
 func answered(f http.HandlerFunc, w http.ResponseWriter, r *http.Request) bool {
 	if f == nil {
 		return false
 	}
-	wrote := &written{ResponseWriter: w}
-	f(wrote, r)
-	return wrote.yes
+
+	recorder := &writeRecorder{ResponseWriter: w}
+	f(recorder, r)
+	return recorder.wrote
 }
 
-// commit is the name of a repository's state.
+// commit derives a commit hash from a repository's files.
 func commit(files map[string][]byte) string {
 	h := sha1.New()
 	for _, name := range slices.Sorted(maps.Keys(files)) {
@@ -170,9 +178,11 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	s.requests = append(s.requests, r.Method+" "+r.URL.Path)
 	first := s.all
 	s.mu.Unlock()
+
 	if answered(first, w, r) {
 		return
 	}
+
 	path := strings.TrimPrefix(r.URL.Path, "/")
 	api, isAPI := strings.CutPrefix(path, "api/")
 	switch {
@@ -204,6 +214,7 @@ func (s *Server) find(w http.ResponseWriter, r *http.Request, repo string) map[s
 	return files
 }
 
+// api handles a path of the form REPO or REPO/VERB/REVISION.
 func (s *Server) api(w http.ResponseWriter, r *http.Request, path string) {
 	parts := strings.Split(path, "/")
 	n := 2
@@ -211,19 +222,24 @@ func (s *Server) api(w http.ResponseWriter, r *http.Request, path string) {
 		n = 3
 	}
 	repo := strings.Join(parts[:min(n, len(parts))], "/")
+
 	verb := "revision"
 	revision := "main"
 	if len(parts) > n {
-		verb, revision = parts[n], strings.Join(parts[n+1:], "/")
+		verb = parts[n]
+		revision = strings.Join(parts[n+1:], "/")
 	}
+
 	files := s.find(w, r, repo)
 	if files == nil {
 		return
 	}
-	if verb != "preupload" && verb != "commit" && revision != "main" && revision != commit(files) {
+	isUpload := verb == "preupload" || verb == "commit"
+	if !isUpload && revision != "main" && revision != commit(files) {
 		refuse(w, http.StatusNotFound, "RevisionNotFound", "Invalid rev id")
 		return
 	}
+
 	switch verb {
 	case "revision":
 		var siblings []map[string]string
@@ -231,7 +247,12 @@ func (s *Server) api(w http.ResponseWriter, r *http.Request, path string) {
 			siblings = append(siblings, map[string]string{"rfilename": name})
 		}
 		answer(w, map[string]any{
-			"id": repo, "sha": commit(files), "siblings": siblings, "private": s.isPrivate(repo), "downloads": 0, "tags": []string{},
+			"id":        repo,
+			"sha":       commit(files),
+			"siblings":  siblings,
+			"private":   s.isPrivate(repo),
+			"downloads": 0,
+			"tags":      []string{},
 		})
 	case "tree":
 		s.tree(w, r, files)
@@ -242,17 +263,20 @@ func (s *Server) api(w http.ResponseWriter, r *http.Request, path string) {
 	}
 }
 
-// tree lists three files a page.
+// tree lists a repository's files, three on each page.
 func (s *Server) tree(w http.ResponseWriter, r *http.Request, files map[string][]byte) {
 	const page = 3
 	names := slices.Sorted(maps.Keys(files))
-	names = names[min(len(names), max(0, slices.Index(names, r.URL.Query().Get("cursor")))):]
+	if start := slices.Index(names, r.URL.Query().Get("cursor")); start >= 0 {
+		names = names[start:]
+	}
 	if len(names) > page {
 		next := *r.URL
 		next.RawQuery = "recursive=true&cursor=" + names[page]
 		w.Header().Set("Link", fmt.Sprintf(`<%s%s>; rel="next"`, s.URL, next.String()))
 		names = names[:page]
 	}
+
 	all := []map[string]any{}
 	for _, name := range names {
 		f := map[string]any{"type": "file", "path": name, "size": len(files[name]), "oid": oid(files[name])}
@@ -264,15 +288,23 @@ func (s *Server) tree(w http.ResponseWriter, r *http.Request, files map[string][
 	answer(w, all)
 }
 
-// written reports whether anything was answered.
-type written struct {
+// writeRecorder records whether a handler has written anything.
+type writeRecorder struct {
 	http.ResponseWriter
-	yes bool
+	wrote bool
 }
 
-func (w *written) Write(p []byte) (int, error) { w.yes = true; return w.ResponseWriter.Write(p) }
-func (w *written) WriteHeader(code int)        { w.yes = true; w.ResponseWriter.WriteHeader(code) }
-func (w *written) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+func (w *writeRecorder) Write(p []byte) (int, error) {
+	w.wrote = true
+	return w.ResponseWriter.Write(p)
+}
+
+func (w *writeRecorder) WriteHeader(code int) {
+	w.wrote = true
+	w.ResponseWriter.WriteHeader(code)
+}
+
+func (w *writeRecorder) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 func (s *Server) file(w http.ResponseWriter, r *http.Request, repo, name string) {
 	files := s.find(w, r, repo)
@@ -284,12 +316,14 @@ func (s *Server) file(w http.ResponseWriter, r *http.Request, repo, name string)
 		refuse(w, http.StatusNotFound, "EntryNotFound", "Entry not found")
 		return
 	}
+
 	tag := oid(content)
 	if len(content) >= lfsSize {
 		tag = sum(content)
 	}
 	w.Header().Set("ETag", `"`+tag+`"`)
 	w.Header().Set("X-Repo-Commit", commit(files))
+
 	s.mu.Lock()
 	first := s.files
 	s.mu.Unlock()
@@ -308,11 +342,13 @@ func (s *Server) create(w http.ResponseWriter, r *http.Request) {
 		refuse(w, http.StatusUnauthorized, "", "Invalid credentials")
 		return
 	}
+
 	repo := want.Organization + "/" + want.Name
 	if s.Files(repo) != nil {
 		http.Error(w, "You already created this model repo", http.StatusConflict)
 		return
 	}
+
 	s.Add(repo, nil)
 	s.SetPrivate(repo, want.Private)
 	answer(w, map[string]string{"url": s.URL + "/" + repo, "name": repo})
@@ -326,6 +362,7 @@ func preupload(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	_ = json.NewDecoder(r.Body).Decode(&want)
+
 	var files []map[string]any
 	for _, f := range want.Files {
 		mode := "regular"
@@ -337,7 +374,7 @@ func preupload(w http.ResponseWriter, r *http.Request) {
 	answer(w, map[string]any{"files": files})
 }
 
-// batch names addresses for the files that are missing: one for a file, or one for each part.
+// batch implements the batch API of git LFS. It returns an upload address for each missing file, and for each part.
 func (s *Server) batch(w http.ResponseWriter, r *http.Request) {
 	var want struct {
 		Objects []struct {
@@ -346,8 +383,10 @@ func (s *Server) batch(w http.ResponseWriter, r *http.Request) {
 		} `json:"objects"`
 	}
 	_ = json.NewDecoder(r.Body).Decode(&want)
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	var objects []map[string]any
 	for _, o := range want.Objects {
 		answer := map[string]any{"oid": o.OID, "size": o.Size}
@@ -366,15 +405,18 @@ func (s *Server) batch(w http.ResponseWriter, r *http.Request) {
 		}
 		objects = append(objects, answer)
 	}
+
 	w.Header().Set("Content-Type", "application/vnd.git-lfs+json")
 	_ = json.NewEncoder(w).Encode(map[string]any{"transfer": "basic", "objects": objects})
 }
 
-// receive takes a large file, a part of one, the end of its parts, or a question whether it is there.
+// receive handles the upload of an LFS file or of a part, the completion of a multipart upload, and a verification.
 func (s *Server) receive(w http.ResponseWriter, r *http.Request, path []string) {
 	body, _ := io.ReadAll(r.Body)
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	id := path[1]
 	switch {
 	case r.Method == http.MethodPut && len(path) == 3:
@@ -386,6 +428,7 @@ func (s *Server) receive(w http.ResponseWriter, r *http.Request, path []string) 
 	case len(path) == 2:
 		s.objects[id] = bytes.Join(s.parts[id], nil)
 	}
+
 	if sum(s.objects[id]) != id {
 		http.Error(w, "another file has come", http.StatusBadRequest)
 	}
@@ -404,6 +447,7 @@ func (s *Server) commit(w http.ResponseWriter, r *http.Request, repo string) {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
+
 		switch line.Key {
 		case "file":
 			files[line.Value.Path], _ = base64.StdEncoding.DecodeString(line.Value.Content)
@@ -413,8 +457,11 @@ func (s *Server) commit(w http.ResponseWriter, r *http.Request, repo string) {
 			s.mu.Unlock()
 		}
 	}
+
 	s.Add(repo, files)
 	answer(w, map[string]any{
-		"success": true, "commitOid": commit(s.Files(repo)), "commitUrl": s.URL + "/" + repo + "/commit/" + commit(s.Files(repo)),
+		"success":   true,
+		"commitOid": commit(s.Files(repo)),
+		"commitUrl": s.URL + "/" + repo + "/commit/" + commit(s.Files(repo)),
 	})
 }

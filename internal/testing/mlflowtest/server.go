@@ -23,7 +23,7 @@ type Server struct {
 	mu       sync.Mutex
 	runs     []mlflow.Run // with all values of each metric; a run's id is its index
 	requests int
-	lost     int
+	lost     int // the number of the request whose response is lost
 }
 
 // Start starts a server, and points the environment to it until the test ends.
@@ -84,7 +84,7 @@ type request struct {
 
 func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	var body request
-	_ = json.NewDecoder(r.Body).Decode(&body) // A GET has none.
+	_ = json.NewDecoder(r.Body).Decode(&body) // A GET request has no body.
 	body.ID = cmp.Or(body.ID, r.FormValue("run_id"))
 
 	s.mu.Lock()

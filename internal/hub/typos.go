@@ -10,9 +10,9 @@ import (
 	"github.com/agnivade/levenshtein"
 )
 
-// IsPath reports whether a name such as runs/chat is a path, because its first component is a local directory. A typo in
-// it must not fetch a stranger's repository. A name with a revision is no such path, so a result finds its pinned base
-// model in any working directory. The default folder of runs counts even where it does not exist.
+// IsPath reports whether a name such as runs/chat is a path rather than a repository, so that a typo in a path does
+// not fetch a stranger's model. It is a path if its first component is a local directory, or "runs", the default
+// directory of runs. A name with a revision never counts, so that a pinned base model is found from any directory.
 func IsPath(name string) bool {
 	first, _, _ := strings.Cut(name, "/")
 	return (first == "runs" || isDir(first)) && !strings.Contains(name, "@")
@@ -55,7 +55,7 @@ func withoutHTTP(address string) string {
 	return strings.TrimPrefix(strings.TrimPrefix(address, "https://"), "http://")
 }
 
-// CheckTypo returns an error with a suggestion if a path does not exist, and a directory has a similar one.
+// CheckTypo returns an error with a suggestion if a path does not exist, but a directory with a similar path does.
 func CheckTypo(path string) error {
 	if exists(filepath.Clean(path)) {
 		return nil
@@ -94,7 +94,7 @@ func similarDir(path string) (similar string, ok bool) {
 
 	name := strings.ToLower(filepath.Base(path))
 	maxEdits := min(2, len(name)/2)
-	entries, _ := os.ReadDir(parent) // an unreadable directory has no suggestions
+	entries, _ := os.ReadDir(parent) // An unreadable directory gives no suggestions.
 
 	for _, entry := range entries {
 		candidate := filepath.Join(parent, entry.Name())

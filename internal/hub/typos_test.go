@@ -11,7 +11,7 @@ import (
 func TestAMistypedPathIsNotFetched(t *testing.T) {
 	s := hubtest.Start(t)
 	s.Add("runs/chat", model())
-	t.Chdir(folder(t, map[string][]byte{"runs/chats/config.json": nil, "runs/charts/config.json": nil}))
+	t.Chdir(dirWith(t, map[string][]byte{"runs/chats/config.json": nil, "runs/charts/config.json": nil}))
 
 	wantError(t, "runs/chat", "there is no directory runs/chat; did you mean runs/chats?")
 	wantError(t, "./rusn/chats/", "did you mean runs/chats?")
